@@ -21,7 +21,7 @@ pub struct Attachment {
 }
 
 impl Attachment {
-    /// An attachment without extra arguments.
+    /// Creates an attachment without extra arguments.
     pub fn new(
         container_id: impl Into<String>,
         netns: impl Into<PathBuf>,
@@ -36,12 +36,13 @@ impl Attachment {
         }
     }
 
-    /// `CNI_ARGS`: `key=value` pairs joined by semicolons.
+    /// Formats `CNI_ARGS` as `key=value` pairs joined by semicolons.
     pub(crate) fn cni_args(&self) -> String {
         self.args.iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(";")
     }
 
-    /// Checks what the specification asks of these values, before they become parts of paths and environments.
+    /// Validates the container ID, interface name and arguments against the CNI specification, before they
+    /// are used in file paths and environment variables.
     pub(crate) fn validate(&self) -> Result<()> {
         let invalid = |message: String| Err(Error::Invalid { message });
         if !is_identifier(&self.container_id) {
@@ -64,7 +65,7 @@ impl Attachment {
     }
 }
 
-/// The form of container identities and network names: they become parts of file names.
+/// Returns whether `name` is a valid container ID or network name. Both are used in file names.
 pub(crate) fn is_identifier(name: &str) -> bool {
     name.starts_with(|c: char| c.is_ascii_alphanumeric())
         && name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '_' | '.' | '-'))
@@ -75,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bad_parameters_are_refused() {
+    fn attachment_rejects_invalid_container_id_ifname_and_args() {
         let cases = [
             ("a", "eth0", true),
             ("", "eth0", false),

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use crate::{AddResult, Attachment, Config, Error, NetworkList, Result};
-pub(crate) use list::all;
+pub(crate) use list::list_records;
 
 const KIND: &str = "cniCacheV1";
 
@@ -19,32 +19,33 @@ const KIND: &str = "cniCacheV1";
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct Cached {
-    /// The configuration that `ADD` used.
+    /// The network configuration that `ADD` used.
     pub network: NetworkList,
-    /// The parameters that `ADD` used.
+    /// The runtime parameters that `ADD` used.
     pub attachment: Attachment,
-    /// `None` if the `ADD` is still running, was interrupted, or failed and could not be rolled back.
+    /// The result of `ADD`, or `None` if it is still running, was interrupted, or failed and could not be
+    /// rolled back.
     pub result: Option<AddResult>,
 }
 
-/// What is kept of one attachment between `ADD` and `DEL`, in the form that other CNI runtimes read.
+/// The on-disk record of one attachment between `ADD` and `DEL`, in the format that other CNI runtimes read.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub(crate) struct Kept {
+pub(crate) struct CacheRecord {
     kind: String,
     container_id: String,
-    /// The configuration list, in base64.
+    /// The network configuration list, base64-encoded.
     config: String,
     if_name: String,
     pub(crate) network_name: String,
     netns: PathBuf,
     cni_args: Option<Vec<(String, String)>>,
     capability_args: Option<Map<String, Value>>,
-    /// `Null` until the `ADD` has succeeded.
+    /// The CNI result, or `Null` until the `ADD` has succeeded.
     pub(crate) result: Value,
 }
 
-impl Kept {
+impl CacheRecord {
     fn new(network: &NetworkList, attachment: &Attachment, result: Value) -> Self {
         Self {
             kind: KIND.to_owned(),
@@ -59,108 +60,113 @@ impl Kept {
         }
     }
 
-    /// The network as it was when the container was attached; `None` when that cannot be told.
+    /// Returns the network configuration that `ADD` used, or `None` if it cannot be decoded.
     pub(crate) fn network(&self) -> Option<NetworkList> {
         let json = STANDARD.decode(&self.config).ok()?;
         NetworkList::parse(&json).ok()
     }
 
-    pub(crate) fn cached(&self) -> Option<Cached> {
+    pub(crate) fn to_cached(&self) -> Option<Cached> {
         let result = serde_json::from_value(self.result.clone()).ok();
         Some(Cached { network: self.network()?, attachment: self.attachment(), result })
     }
 
-    /// The attachment as it was made.
+    /// Returns the attachment as it was passed to `ADD`.
     pub(crate) fn attachment(&self) -> Attachment {
         let bare = Attachment::new(&*self.container_id, self.netns.clone(), &*self.if_name);
-        self.restored(&bare)
+        self.restore_args(&bare)
     }
 
-    /// `now` with the arguments that the attachment was made with.
-    pub(crate) fn restored(&self, now: &Attachment) -> Attachment {
+    /// Returns `current` with the CNI and capability arguments that `ADD` used.
+    pub(crate) fn restore_args(&self, current: &Attachment) -> Attachment {
         Attachment {
-            args: self.cni_args.clone().unwrap_or_else(|| now.args.clone()),
+            args: self.cni_args.clone().unwrap_or_else(|| current.args.clone()),
             capability_args: self.capability_args.clone().unwrap_or_default(),
-            ..now.clone()
+            ..current.clone()
         }
     }
 
-    fn is_of(&self, network: &str, attachment: &Attachment) -> bool {
+    fn belongs_to(&self, network: &str, attachment: &Attachment) -> bool {
         self.kind == KIND
             && self.network_name == network
             && self.container_id == attachment.container_id
             && self.if_name == attachment.ifname
     }
 
-    fn is_anothers(&self, network: &str, attachment: &Attachment) -> bool {
-        self.kind == KIND && !self.is_of(network, attachment)
+    fn belongs_to_other(&self, network: &str, attachment: &Attachment) -> bool {
+        self.kind == KIND && !self.belongs_to(network, attachment)
     }
 }
 
-/// The file of one attachment.
+/// The cache file of one attachment.
 #[derive(Clone, Debug)]
-pub(crate) struct Entry {
+pub(crate) struct CacheFile {
     network: String,
     attachment: Attachment,
     path: PathBuf,
-    /// Where the attachment's file is when a version wrote it that did not escape anything.
-    unescaped: PathBuf,
+    /// The legacy path of the file, from versions that did not escape the name.
+    legacy_path: PathBuf,
 }
 
-/// The name of an attachment's file. In container and interface no dash is left, so that what is before the last two dashes is the network, and every
-/// name is one attachment's. As long as there was none, it is the name that other runtimes look for.
+/// Returns the cache file name of an attachment. Dashes in the container ID and interface name are escaped,
+/// so that everything before the last two dashes is the network and names cannot collide. If nothing needs
+/// escaping, the name is the one that other CNI runtimes use.
 fn file_name(network: &str, container: &str, interface: &str) -> String {
     let escaped = |word: &str| word.replace('%', "%25").replace('-', "%2D");
     format!("{network}-{}-{}", escaped(container), escaped(interface))
 }
 
-fn folder(config: &Config) -> PathBuf {
+fn results_dir(config: &Config) -> PathBuf {
     config.cache_dir.join("results")
 }
 
-impl Entry {
-    pub(crate) fn of(config: &Config, network: &str, attachment: &Attachment) -> Self {
+impl CacheFile {
+    pub(crate) fn new(config: &Config, network: &str, attachment: &Attachment) -> Self {
         let (container, interface) = (&attachment.container_id, &attachment.ifname);
         Self {
             network: network.to_owned(),
             attachment: attachment.clone(),
-            path: folder(config).join(file_name(network, container, interface)),
-            unescaped: folder(config).join(format!("{network}-{container}-{interface}")),
+            path: results_dir(config).join(file_name(network, container, interface)),
+            legacy_path: results_dir(config).join(format!("{network}-{container}-{interface}")),
         }
     }
 
-    /// Writes the entry whole or not at all, and so that it outlasts a power cut: addresses are leased on disk too.
+    /// Writes the entry atomically and durably. It must survive a power loss, because IPAM leases are on disk too.
     pub(crate) async fn write(&self, network: &NetworkList, result: &Value) -> Result<()> {
-        let doing = format!("caching the result in {}", self.path.display());
-        let kept = Kept::new(network, &self.attachment, result.clone());
-        // An unescaped name may be another attachment's escaped one; it gets its own then.
-        let other = read(&self.path).await.filter(|other| other.is_anothers(&self.network, &self.attachment));
+        let context = format!("caching the result in {}", self.path.display());
+        let record = CacheRecord::new(network, &self.attachment, result.clone());
+        // Another attachment's legacy file may occupy this path; if so, move it to its own escaped name.
+        let other =
+            read(&self.path).await.filter(|other| other.belongs_to_other(&self.network, &self.attachment));
         let path = self.path.clone();
         let write = move || {
             if let Some(other) = other {
                 let name = file_name(&other.network_name, &other.container_id, &other.if_name);
                 std::fs::rename(&path, path.with_file_name(name))?;
             }
-            write(&path, &serde_json::to_vec(&kept)?)
+            write(&path, &serde_json::to_vec(&record)?)
         };
         let written = tokio::task::spawn_blocking(write).await.map_err(io::Error::other);
-        written.and_then(|done| done).map_err(Error::io(doing))
+        written.and_then(|done| done).map_err(Error::io(context))
     }
 
-    /// What was kept, if there is anything that can be read.
-    pub(crate) async fn read(&self) -> Option<Kept> {
-        for path in [&self.path, &self.unescaped] {
-            if let Some(kept) = read(path).await.filter(|kept| kept.is_of(&self.network, &self.attachment)) {
-                return Some(kept);
+    /// Returns the cached record, if a readable one exists.
+    pub(crate) async fn read(&self) -> Option<CacheRecord> {
+        for path in [&self.path, &self.legacy_path] {
+            if let Some(record) =
+                read(path).await.filter(|record| record.belongs_to(&self.network, &self.attachment))
+            {
+                return Some(record);
             }
         }
         None
     }
 
-    /// Removes what was kept, and what is damaged. A file of another attachment stays.
+    /// Removes the cached record, even if it is corrupt. Keeps a file that belongs to another attachment.
     pub(crate) async fn remove(&self) -> Result<()> {
-        for path in [&self.path, &self.unescaped] {
-            if read(path).await.is_some_and(|kept| kept.is_anothers(&self.network, &self.attachment)) {
+        for path in [&self.path, &self.legacy_path] {
+            if read(path).await.is_some_and(|record| record.belongs_to_other(&self.network, &self.attachment))
+            {
                 continue;
             }
             match tokio::fs::remove_file(path).await {
@@ -174,26 +180,26 @@ impl Entry {
     }
 }
 
-async fn read(path: &Path) -> Option<Kept> {
+async fn read(path: &Path) -> Option<CacheRecord> {
     parse(path, &tokio::fs::read(path).await.ok()?)
 }
 
-fn parse(path: &Path, json: &[u8]) -> Option<Kept> {
+fn parse(path: &Path, json: &[u8]) -> Option<CacheRecord> {
     let warn = |error: &serde_json::Error| tracing::warn!(path = %path.display(), %error, "ignoring corrupt cached CNI result");
     serde_json::from_slice(json).inspect_err(warn).ok()
 }
 
 fn write(path: &Path, content: &[u8]) -> io::Result<()> {
-    let folder = path.parent().unwrap_or(path);
-    std::fs::DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
-    // No escaped name has this end.
-    let mut fresh = path.as_os_str().to_owned();
-    fresh.push("%new");
-    let mut file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&fresh)?;
+    let dir = path.parent().unwrap_or(path);
+    std::fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
+    // No escaped name ends with this suffix.
+    let mut temp_path = path.as_os_str().to_owned();
+    temp_path.push("%new");
+    let mut file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&temp_path)?;
     file.write_all(content)?;
     file.sync_all()?;
-    std::fs::rename(&fresh, path)?;
-    File::open(folder)?.sync_all()
+    std::fs::rename(&temp_path, path)?;
+    File::open(dir)?.sync_all()
 }
 
 #[cfg(test)]
@@ -203,7 +209,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_attachment_has_a_file_of_its_own() {
+    fn cache_file_names_are_unique_per_attachment() {
         let words = ["a", "a.b", "a-b", "b", "b-a", "a-b-a", "a%2Db", "a%new"];
         let mut names = BTreeSet::new();
         for network in words.iter().filter(|word| !word.contains('%')) {

@@ -2,9 +2,9 @@ mod inventory;
 
 use serde_json::{Value, json};
 
-use crate::cache::{Entry, Kept};
-use crate::convert::in_version;
-use crate::exec::{Run, find};
+use crate::cache::{CacheFile, CacheRecord};
+use crate::convert::convert_result;
+use crate::exec::{PluginInvocation, find_plugin};
 use crate::{AddResult, Attachment, Config, Error, NetworkList, Result};
 
 /// Runs CNI operations on network configuration lists.
@@ -31,12 +31,12 @@ impl Client {
     /// a crash or a dropped future.
     ///
     /// # Errors
-    /// Any; see [`Error`].
+    /// Any [`Error`] from validation, the cache or a plugin.
     #[doc(alias = "AddNetworkList")]
     pub async fn add(&self, network: &NetworkList, attachment: &Attachment) -> Result<AddResult> {
         attachment.validate()?;
         self.find_plugins(network)?;
-        let entry = Entry::of(&self.config, &network.name, attachment);
+        let entry = CacheFile::new(&self.config, &network.name, attachment);
         entry.write(network, &Value::Null).await?;
         let added = self.try_add(network, attachment, &entry).await;
         if added.is_err()
@@ -51,24 +51,24 @@ impl Client {
         &self,
         network: &NetworkList,
         attachment: &Attachment,
-        entry: &Entry,
+        entry: &CacheFile,
     ) -> Result<AddResult> {
         let (mut result, mut parsed) = (None, AddResult::default());
         for plugin in &network.plugins {
-            let run = Run {
+            let run = PluginInvocation {
                 config: &self.config,
                 plugin: &plugin.kind,
                 command: "ADD",
                 attachment: Some(attachment),
             };
-            let made = run.call(&plugin.request(network, Some(attachment), result.as_ref())).await?;
-            if !made.is_object() {
-                return Err(run.broken("output is not a JSON object".into()));
+            let output = run.exec(&plugin.request(network, Some(attachment), result.as_ref())).await?;
+            if !output.is_object() {
+                return Err(run.invalid_output("output is not a JSON object".into()));
             }
-            let made = in_version(made, &network.cni_version);
-            parsed = serde_json::from_value(made.clone())
-                .map_err(|e| run.broken(format!("malformed result: {e}")))?;
-            result = Some(made);
+            let output = convert_result(output, &network.cni_version);
+            parsed = serde_json::from_value(output.clone())
+                .map_err(|e| run.invalid_output(format!("malformed result: {e}")))?;
+            result = Some(output);
         }
         entry.write(network, &result.unwrap_or_default()).await?;
         Ok(parsed)
@@ -79,14 +79,15 @@ impl Client {
     /// was never attached, is not an error.
     ///
     /// # Errors
-    /// The error of the first plugin that fails; `DEL` can be retried. The plugins before it in the list have not run,
-    /// unless the `ADD` never succeeded: a broken plugin must not keep the address that an earlier one allocated.
+    /// Returns the error of the first plugin that fails; `DEL` can be retried. The plugins before it in the
+    /// list are skipped, unless the `ADD` never succeeded: a broken plugin must not leak an address that an
+    /// earlier one allocated.
     #[doc(alias = "DelNetworkList")]
     pub async fn del(&self, network: &NetworkList, attachment: &Attachment) -> Result<()> {
         attachment.validate()?;
-        let entry = Entry::of(&self.config, &network.name, attachment);
+        let entry = CacheFile::new(&self.config, &network.name, attachment);
         match entry.read().await {
-            Some(kept) => match as_added(&kept, network, attachment) {
+            Some(record) => match restore_from_cache(&record, network, attachment) {
                 (network, attachment, Value::Null) => self.roll_back(&network, &attachment).await?,
                 (network, attachment, result) => self.detach(&network, &attachment, Some(&result)).await?,
             },
@@ -101,7 +102,7 @@ impl Client {
         attachment: &Attachment,
         previous: Option<&Value>,
     ) -> Result<()> {
-        let previous = previous.filter(|_| network.at_least("0.4.0"));
+        let previous = previous.filter(|_| network.is_version_at_least("0.4.0"));
         for plugin in network.plugins.iter().rev() {
             let request = plugin.request(network, Some(attachment), previous);
             self.run(&plugin.kind, "DEL", Some(attachment), &request).await?;
@@ -118,8 +119,9 @@ impl Client {
         deleted
     }
 
-    /// Runs `CHECK`: asks every plugin whether the attachment is still as `ADD` left it, using the configuration cached
-    /// then. Does nothing for lists that disable it and for versions before 0.4.0, which have no `CHECK`.
+    /// Runs `CHECK`: asks every plugin whether the attachment is still as `ADD` left it, using the
+    /// configuration cached by `ADD`. Does nothing for lists that disable it and for versions before 0.4.0,
+    /// which have no `CHECK`.
     ///
     /// # Errors
     /// [`Error::NotAttached`] without a cached result; [`Error::Plugin`] from a plugin that finds a difference.
@@ -128,9 +130,9 @@ impl Client {
         if network.disable_check {
             return Ok(());
         }
-        let kept = Entry::of(&self.config, &network.name, attachment).read().await;
-        let Some(kept) = kept.filter(|kept| !kept.result.is_null()) else {
-            return match network.at_least("0.4.0") {
+        let record = CacheFile::new(&self.config, &network.name, attachment).read().await;
+        let Some(record) = record.filter(|record| !record.result.is_null()) else {
+            return match network.is_version_at_least("0.4.0") {
                 false => Ok(()),
                 true => Err(Error::NotAttached {
                     network: network.name.clone(),
@@ -138,8 +140,8 @@ impl Client {
                 }),
             };
         };
-        let (network, attachment, result) = as_added(&kept, network, attachment);
-        for plugin in network.plugins.iter().filter(|_| network.at_least("0.4.0")) {
+        let (network, attachment, result) = restore_from_cache(&record, network, attachment);
+        for plugin in network.plugins.iter().filter(|_| network.is_version_at_least("0.4.0")) {
             let request = plugin.request(&network, Some(&attachment), Some(&result));
             self.run(&plugin.kind, "CHECK", Some(&attachment), &request).await?;
         }
@@ -152,7 +154,7 @@ impl Client {
     /// # Errors
     /// [`Error::Plugin`] from a plugin that is not ready.
     pub async fn status(&self, network: &NetworkList) -> Result<()> {
-        for plugin in network.plugins.iter().filter(|_| network.at_least("1.1.0")) {
+        for plugin in network.plugins.iter().filter(|_| network.is_version_at_least("1.1.0")) {
             self.run(&plugin.kind, "STATUS", None, &plugin.request(network, None, None)).await?;
         }
         Ok(())
@@ -161,19 +163,22 @@ impl Client {
     /// Checks that every plugin of the list is installed, without running any.
     ///
     /// # Errors
-    /// [`Error::PluginMissing`].
+    /// [`Error::PluginMissing`] if a plugin binary is not found.
     pub fn find_plugins(&self, network: &NetworkList) -> Result<()> {
-        network.plugins.iter().try_for_each(|plugin| find(&self.config.plugin_dirs, &plugin.kind).map(drop))
+        network
+            .plugins
+            .iter()
+            .try_for_each(|plugin| find_plugin(&self.config.plugin_dirs, &plugin.kind).map(drop))
     }
 
     /// Returns the CNI versions that a plugin supports (`VERSION`).
     ///
     /// # Errors
-    /// [`Error::PluginMissing`] or [`Error::PluginBroken`].
+    /// [`Error::PluginMissing`] if the binary is not found, or [`Error::PluginBroken`] if its output is invalid.
     pub async fn version(&self, plugin: &str) -> Result<Vec<String>> {
-        let answer = self.run(plugin, "VERSION", None, &json!({"cniVersion": "1.0.0"})).await?;
+        let output = self.run(plugin, "VERSION", None, &json!({"cniVersion": "1.0.0"})).await?;
         let supported =
-            answer.get("supportedVersions").and_then(Value::as_array).cloned().unwrap_or_default();
+            output.get("supportedVersions").and_then(Value::as_array).cloned().unwrap_or_default();
         Ok(supported.iter().filter_map(Value::as_str).map(str::to_owned).collect())
     }
 
@@ -184,13 +189,18 @@ impl Client {
         attachment: Option<&Attachment>,
         request: &Value,
     ) -> Result<Value> {
-        Run { config: &self.config, plugin, command, attachment }.call(request).await
+        PluginInvocation { config: &self.config, plugin, command, attachment }.exec(request).await
     }
 }
 
-/// Network, attachment and result as they were when the container was attached. The namespace is the one of now, since it may have gone.
-fn as_added(kept: &Kept, network: &NetworkList, attachment: &Attachment) -> (NetworkList, Attachment, Value) {
-    let network = kept.network().unwrap_or_else(|| network.clone());
-    let result = in_version(kept.result.clone(), &network.cni_version);
-    (network, kept.restored(attachment), result)
+/// Returns the network, attachment and result as they were at `ADD`. Uses the current network namespace path,
+/// since the original namespace may be gone.
+fn restore_from_cache(
+    record: &CacheRecord,
+    network: &NetworkList,
+    attachment: &Attachment,
+) -> (NetworkList, Attachment, Value) {
+    let network = record.network().unwrap_or_else(|| network.clone());
+    let result = convert_result(record.result.clone(), &network.cni_version);
+    (network, record.restore_args(attachment), result)
 }

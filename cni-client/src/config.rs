@@ -6,8 +6,8 @@ use std::time::Duration;
 pub struct Config {
     /// Directories searched in order for plugin binaries. Default: `/opt/cni/bin`.
     pub plugin_dirs: Vec<PathBuf>,
-    /// Where results are cached between `ADD` and `DEL`. Default: `/var/lib/cni`; results are stored in its `results/`,
-    /// in the format that other CNI runtimes use.
+    /// The directory for results cached between `ADD` and `DEL`. Default: `/var/lib/cni`. Results are stored
+    /// in its `results/` subdirectory, in the format that other CNI runtimes use.
     pub cache_dir: PathBuf,
     /// How long one plugin may run before it is killed. Default: 60 seconds.
     pub plugin_timeout: Duration,

@@ -1,17 +1,17 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// The outcome of an operation.
+/// The result of a CNI operation.
 pub type Result<T> = std::result::Result<T, Error>;
 
-/// Why an operation failed, grouped by what the caller can do.
+/// An error from a CNI operation. Variants are grouped by how the caller can react.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
     /// The configuration or a parameter is invalid and has to be corrected.
     #[error("{message}")]
     Invalid {
-        /// What is wrong, and where.
+        /// A description of the invalid value and its location.
         message: String,
     },
     /// There is no network configuration: the node's network is not set up yet. Try again later.
@@ -23,7 +23,7 @@ pub enum Error {
     /// A plugin of the list is not installed.
     #[error("failed to find plugin {plugin:?} in path {dirs:?}")]
     PluginMissing {
-        /// The plugin's type.
+        /// The plugin's `type`, which is the name of its binary.
         plugin: String,
         /// The directories that were searched.
         dirs: Vec<PathBuf>,
@@ -31,9 +31,9 @@ pub enum Error {
     /// A plugin returned an error result (section 5 of the specification).
     #[error("plugin {plugin} failed {command}: {message} (code {code})")]
     Plugin {
-        /// The plugin's type.
+        /// The plugin's `type`, which is the name of its binary.
         plugin: String,
-        /// The operation.
+        /// The CNI command, such as `ADD`.
         command: &'static str,
         /// The CNI error code; codes from 100 are plugin-specific, and 11 means "try again later".
         code: u32,
@@ -43,21 +43,21 @@ pub enum Error {
     /// A plugin exited without a well-formed result or error.
     #[error("plugin {plugin} returned no valid result for {command}: {message}")]
     PluginBroken {
-        /// The plugin's type.
+        /// The plugin's `type`, which is the name of its binary.
         plugin: String,
-        /// The operation.
+        /// The CNI command, such as `ADD`.
         command: &'static str,
-        /// How it exited and what it printed.
+        /// The plugin's exit status and output.
         message: String,
     },
     /// A plugin timed out and was killed.
     #[error("plugin {plugin} timed out on {command} after {after:?}")]
     Deadline {
-        /// The plugin's type.
+        /// The plugin's `type`, which is the name of its binary.
         plugin: String,
-        /// The operation.
+        /// The CNI command, such as `ADD`.
         command: &'static str,
-        /// The timeout.
+        /// The timeout that was exceeded.
         after: Duration,
     },
     /// `CHECK` without a cached result: the attachment was never added, or already deleted.
@@ -65,13 +65,13 @@ pub enum Error {
     NotAttached {
         /// The network's name.
         network: String,
-        /// The container.
+        /// The container ID.
         container_id: String,
     },
     /// A file or process operation failed.
     #[error("{context}")]
     Io {
-        /// What was being done.
+        /// A description of the operation that failed.
         context: String,
         /// The underlying I/O error.
         source: std::io::Error,
@@ -79,7 +79,7 @@ pub enum Error {
 }
 
 impl Error {
-    /// Whether the same operation can be expected to succeed later without a change.
+    /// Returns whether retrying the same operation later may succeed.
     pub fn is_retryable(&self) -> bool {
         matches!(self, Self::Deadline { .. } | Self::NotConfigured { .. } | Self::Plugin { code: 11, .. })
     }

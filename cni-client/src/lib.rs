@@ -23,13 +23,14 @@
 //! # Map
 //!
 //! - [`Client`]: the operations of the specification's section 2 over a whole list (`client.rs`).
-//! - [`NetworkList`]: a configuration list, section 1 (`network.rs`); [`Attachment`]: what is attached to it.
+//! - [`NetworkList`]: a network configuration list, section 1 (`network.rs`); [`Attachment`]: a container
+//!   interface on that network.
 //! - [`Cached`]: an attachment that awaits its `DEL` (`client/inventory.rs`).
 //! - [`AddResult`]: addresses, routes and interfaces, section 5 (`result.rs`).
 //! - `cache.rs` caches the configuration and result of an `ADD`, so that `CHECK`, `DEL` and `GC` invoke the same
 //!   plugins even if the network configuration has changed; `convert.rs` converts results to the version that a plugin
 //!   expects; `exec.rs` executes one plugin.
-//! - [`Error`]: what went wrong, grouped by the caller's next step.
+//! - [`Error`]: the error type, with variants grouped by how the caller can react.
 //!
 //! [spec]: https://github.com/containernetworking/cni/blob/main/SPEC.md
 

@@ -5,10 +5,10 @@ use serde_json::{Map, Value, json};
 use crate::attachment::is_identifier;
 use crate::{Attachment, Error, Result};
 
-/// The versions this client speaks to plugins, oldest first.
-pub(crate) const VERSIONS: [&str; 5] = ["0.3.0", "0.3.1", "0.4.0", "1.0.0", "1.1.0"];
+/// The supported CNI spec versions, oldest first.
+pub(crate) const SUPPORTED_VERSIONS: [&str; 5] = ["0.3.0", "0.3.1", "0.4.0", "1.0.0", "1.1.0"];
 
-/// The largest configuration file read, in bytes.
+/// The maximum size of a network configuration file, in bytes.
 const MAX_FILE_BYTES: u64 = 1 << 20;
 
 /// A network configuration list: a named chain of plugins.
@@ -19,25 +19,25 @@ pub struct NetworkList {
     pub name: String,
     /// The CNI version that its plugins are invoked with.
     pub cni_version: String,
-    /// Whether `CHECK` is to be skipped.
+    /// Whether `CHECK` is skipped (`disableCheck`).
     pub disable_check: bool,
-    /// Whether `GC` is to be skipped.
+    /// Whether `GC` is skipped (`disableGC`).
     pub disable_gc: bool,
-    /// The chain, in the order of `ADD`.
+    /// The plugin chain, in the order in which `ADD` runs it.
     pub plugins: Vec<Plugin>,
 }
 
-/// One plugin of a chain, as configured.
+/// The configuration of one plugin in a chain.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Plugin {
     /// The plugin's `type`: the name of its binary.
     pub kind: String,
-    /// Its whole configuration object.
+    /// The plugin's full JSON configuration.
     pub config: Map<String, Value>,
 }
 
 impl NetworkList {
-    /// Parses a configuration list, or a configuration of a single plugin, which becomes a list of one.
+    /// Parses a network configuration list. A single-plugin configuration becomes a list with one plugin.
     ///
     /// # Errors
     /// [`Error::Invalid`] naming the field that is missing or wrong.
@@ -52,7 +52,7 @@ impl NetworkList {
         if !is_identifier(&name) {
             return Err(invalid(format!("invalid network name {name:?}")));
         }
-        let cni_version = negotiated(&object)?;
+        let cni_version = negotiate_version(&object)?;
         let plugins = match object.get("plugins") {
             Some(Value::Array(plugins)) if !plugins.is_empty() => plugins.iter().map(Plugin::parse).collect(),
             Some(_) => Err(invalid(format!("error parsing configuration list {name}: no plugins in list"))),
@@ -96,12 +96,12 @@ impl NetworkList {
             .any(|plugin| plugin.config.get("capabilities").is_some_and(|all| all[name] == true))
     }
 
-    pub(crate) fn at_least(&self, version: &str) -> bool {
-        let rank = |v: &str| VERSIONS.iter().position(|known| *known == v);
+    pub(crate) fn is_version_at_least(&self, version: &str) -> bool {
+        let rank = |v: &str| SUPPORTED_VERSIONS.iter().position(|known| *known == v);
         rank(&self.cni_version) >= rank(version)
     }
 
-    /// The list as the cache keeps it.
+    /// Serializes the list for the result cache.
     pub(crate) fn to_json(&self) -> Value {
         let plugins: Vec<_> =
             self.plugins.iter().map(|plugin| Value::Object(plugin.config.clone())).collect();
@@ -122,8 +122,8 @@ impl Plugin {
         Ok(Self { kind: kind.into(), config: config.clone() })
     }
 
-    /// What this plugin reads on stdin: its configuration with the list's name and version, the values of the capabilities it
-    /// announces, and the result so far.
+    /// Builds the plugin's stdin: its configuration plus the list's name and version, the `runtimeConfig` for
+    /// its declared capabilities, and `prevResult`.
     pub(crate) fn request(
         &self,
         list: &NetworkList,
@@ -132,10 +132,10 @@ impl Plugin {
     ) -> Value {
         let mut config = self.config.clone();
         let capabilities = config.remove("capabilities");
-        let announced =
+        let is_declared =
             |name: &str| capabilities.as_ref().and_then(|c| c.get(name)) == Some(&Value::Bool(true));
         let values = attachment.map(|a| a.capability_args.clone()).unwrap_or_default();
-        let runtime: Map<_, _> = values.into_iter().filter(|(name, _)| announced(name)).collect();
+        let runtime: Map<_, _> = values.into_iter().filter(|(name, _)| is_declared(name)).collect();
         if !runtime.is_empty() {
             config.insert("runtimeConfig".into(), Value::Object(runtime));
         }
@@ -148,16 +148,16 @@ impl Plugin {
     }
 }
 
-/// The newest version that the list allows (`cniVersions`, else `cniVersion`) and this client speaks.
-fn negotiated(list: &Map<String, Value>) -> Result<String> {
+/// Returns the newest supported CNI version among the list's `cniVersion` and `cniVersions`.
+fn negotiate_version(list: &Map<String, Value>) -> Result<String> {
     let single = list.get("cniVersion").and_then(Value::as_str).unwrap_or("0.1.0");
     let mut offered: Vec<&str> = vec![single];
     if let Some(Value::Array(versions)) = list.get("cniVersions") {
         offered.extend(versions.iter().filter_map(Value::as_str));
     }
-    let best = VERSIONS.iter().rev().find(|version| offered.contains(version));
+    let best = SUPPORTED_VERSIONS.iter().rev().find(|version| offered.contains(version));
     best.map(|version| (*version).to_owned()).ok_or_else(|| Error::Invalid {
-        message: format!("cniVersion {single:?} is not one of {}", VERSIONS.join(", ")),
+        message: format!("cniVersion {single:?} is not one of {}", SUPPORTED_VERSIONS.join(", ")),
     })
 }
 

@@ -11,11 +11,11 @@ pub struct AddResult {
     pub cni_version: String,
     /// The interfaces created, on the host and in the container.
     pub interfaces: Vec<Interface>,
-    /// The addresses assigned.
+    /// The IP addresses assigned to the interfaces.
     pub ips: Vec<Address>,
-    /// The routes set.
+    /// The routes that the plugins added.
     pub routes: Vec<Route>,
-    /// Resolver settings the network asks for.
+    /// The DNS settings that the network requests.
     pub dns: Dns,
 }
 
@@ -23,57 +23,57 @@ pub struct AddResult {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Interface {
-    /// Its name.
+    /// The interface name.
     pub name: String,
-    /// Its MAC address.
+    /// The MAC address.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub mac: String,
-    /// Its MTU in bytes; 0 if the plugin does not say.
+    /// The MTU in bytes, or 0 if the plugin does not report it.
     #[serde(skip_serializing_if = "is_zero")]
     pub mtu: u32,
-    /// Its network namespace; empty for a host interface.
+    /// The network namespace path, or empty for a host interface.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub sandbox: String,
 }
 
-/// An address that a plugin assigned.
+/// An IP address that a plugin assigned.
 #[doc(alias = "IPConfig")]
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Address {
     /// The address with its prefix length.
     pub address: IpNet,
-    /// The default gateway of its subnet.
+    /// The default gateway of the subnet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gateway: Option<IpAddr>,
-    /// The index in [`AddResult::interfaces`] of the interface that has it.
+    /// The index in [`AddResult::interfaces`] of the interface with this address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub interface: Option<usize>,
 }
 
-/// A route that a plugin set.
+/// A route that a plugin added.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Route {
-    /// The destination.
+    /// The destination CIDR.
     pub dst: IpNet,
-    /// The next hop; absent for the interface's own gateway.
+    /// The next hop, or `None` to use the interface's default gateway.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gw: Option<IpAddr>,
 }
 
-/// Resolver settings.
+/// The DNS resolver settings in a CNI result.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Dns {
     /// Nameservers, in order of priority.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub nameservers: Vec<IpAddr>,
-    /// The local domain.
+    /// The local domain for short hostname lookups.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub domain: String,
     /// Search domains, in order of priority.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub search: Vec<String>,
-    /// Options of `resolv.conf`.
+    /// Resolver options, as in `resolv.conf`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub options: Vec<String>,
 }

@@ -23,14 +23,14 @@ pub struct Client {
     config: Config,
 }
 
-/// Container events as the runtime sends them, until it closes the stream.
+/// A stream of container events, which ends when the runtime closes it.
 pub type Events = futures::stream::BoxStream<'static, Result<v1::ContainerEventResponse>>;
 
 impl Client {
     /// Connects to the runtime that listens on the unix socket `socket`.
     ///
     /// # Errors
-    /// [`Error::Unreachable`] if nothing accepts connections there.
+    /// [`Error::Unreachable`] if the socket does not accept connections.
     pub async fn connect(socket: impl AsRef<Path>, config: Config) -> Result<Self> {
         let socket = socket.as_ref().to_owned();
         let unreachable = |source| Error::Unreachable { socket: socket.clone(), source };
@@ -40,10 +40,10 @@ impl Client {
             .connect_with_connector(unix_connector(socket.clone()))
             .await
             .map_err(|e| unreachable(e.into()))?;
-        Ok(Self::over(channel, config))
+        Ok(Self::from_channel(channel, config))
     }
 
-    fn over(channel: Channel, config: Config) -> Self {
+    fn from_channel(channel: Channel, config: Config) -> Self {
         let limit = config.max_message_bytes;
         Self {
             runtime: RuntimeServiceClient::new(channel.clone()).max_decoding_message_size(limit),
@@ -61,8 +61,9 @@ impl Client {
         let after = self.config.request_timeout;
         let failed = move |status: tonic::Status| Error::from_status(RPC, after, &status);
         let call = self.runtime.clone();
-        let stream =
-            within(RPC, after, async move { { call }.get_container_events(v1::GetEventsRequest {}).await });
+        let stream = call_with_timeout(RPC, after, async move {
+            { call }.get_container_events(v1::GetEventsRequest {}).await
+        });
         Ok(map_stream(stream.await?, failed))
     }
 }
@@ -87,20 +88,21 @@ fn unix_connector(
     })
 }
 
-async fn within<T>(
+async fn call_with_timeout<T>(
     rpc: &'static str,
     deadline: Duration,
     call: impl Future<Output = std::result::Result<tonic::Response<T>, tonic::Status>>,
 ) -> Result<T> {
     match tokio::time::timeout(deadline, call).await {
-        Ok(answer) => {
-            answer.map(tonic::Response::into_inner).map_err(|s| Error::from_status(rpc, deadline, &s))
+        Ok(response) => {
+            response.map(tonic::Response::into_inner).map_err(|s| Error::from_status(rpc, deadline, &s))
         }
         Err(_) => Err(Error::Deadline { rpc, after: deadline }),
     }
 }
 
-/// One row per RPC: its service, name, messages, and the deadline as a function of the configuration and the request.
+/// Generates one client method per RPC from its service, name, message types, and a function that computes
+/// its timeout.
 macro_rules! rpcs {
     ($($(#[$doc:meta])* $service:ident.$name:ident($request:ident) -> $response:ident, $deadline:expr;)*) => {
         impl Client {
@@ -112,85 +114,86 @@ macro_rules! rpcs {
                     let mut service = self.$service.clone();
                     let mut message = tonic::Request::new(request);
                     message.set_timeout(deadline);
-                    within(stringify!($name), deadline, service.$name(message)).await
+                    call_with_timeout(stringify!($name), deadline, service.$name(message)).await
                 }
             )*
         }
     };
 }
 
-/// The runtime's own timeouts (a grace period, a command's limit) come on top of the call's.
+/// Adds a request's own timeout in seconds, such as a grace period, to the RPC timeout.
 fn plus_seconds(base: Duration, seconds: i64) -> Duration {
     base.saturating_add(Duration::from_secs(u64::try_from(seconds).unwrap_or(0)))
 }
 
 rpcs! {
-    /// The runtime's name and version.
+    /// Returns the runtime's name and version.
     runtime.version(VersionRequest) -> VersionResponse, |c, _| c.request_timeout;
-    /// Whether the runtime and its network are ready.
+    /// Returns whether the runtime and its network are ready.
     runtime.status(StatusRequest) -> StatusResponse, |c, _| c.request_timeout;
-    /// Creates and starts a pod's sandbox with its network.
+    /// Creates and starts a pod sandbox, including its network.
     runtime.run_pod_sandbox(RunPodSandboxRequest) -> RunPodSandboxResponse, |c, _| c.request_timeout * 2;
-    /// Stops a sandbox and everything in it; a stopped or missing one is no error.
+    /// Stops a sandbox and its containers. Succeeds if it is already stopped or does not exist.
     runtime.stop_pod_sandbox(StopPodSandboxRequest) -> StopPodSandboxResponse, |c, _| c.request_timeout;
-    /// Removes a sandbox and its containers; a missing one is no error.
+    /// Removes a sandbox and its containers. Succeeds if it does not exist.
     runtime.remove_pod_sandbox(RemovePodSandboxRequest) -> RemovePodSandboxResponse, |c, _| c.request_timeout;
-    /// A sandbox's state and addresses.
+    /// Returns a sandbox's state and IP addresses.
     runtime.pod_sandbox_status(PodSandboxStatusRequest) -> PodSandboxStatusResponse, |c, _| c.request_timeout;
-    /// The sandboxes that match a filter.
+    /// Lists the sandboxes that match a filter.
     runtime.list_pod_sandbox(ListPodSandboxRequest) -> ListPodSandboxResponse, |c, _| c.request_timeout;
-    /// Creates a container in a sandbox, not yet started.
+    /// Creates a container in a sandbox without starting it.
     runtime.create_container(CreateContainerRequest) -> CreateContainerResponse, |c, _| c.request_timeout;
     /// Starts a created container.
     runtime.start_container(StartContainerRequest) -> StartContainerResponse, |c, _| c.request_timeout;
-    /// Stops a container: its stop signal, then after `timeout` seconds SIGKILL.
+    /// Stops a container by sending its stop signal, and SIGKILL after `timeout` seconds.
     runtime.stop_container(StopContainerRequest) -> StopContainerResponse, |c, r| plus_seconds(c.request_timeout, r.timeout);
-    /// Removes a container, killing it first if it runs; a missing one is no error.
+    /// Removes a container, killing it first if it is running. Succeeds if it does not exist.
     runtime.remove_container(RemoveContainerRequest) -> RemoveContainerResponse, |c, _| c.request_timeout;
-    /// The containers that match a filter.
+    /// Lists the containers that match a filter.
     runtime.list_containers(ListContainersRequest) -> ListContainersResponse, |c, _| c.request_timeout;
-    /// A container's state, exit code and times.
+    /// Returns a container's state, exit code and timestamps.
     runtime.container_status(ContainerStatusRequest) -> ContainerStatusResponse, |c, _| c.request_timeout;
-    /// Changes a running container's limits.
+    /// Updates the resource limits of a running container.
     runtime.update_container_resources(UpdateContainerResourcesRequest) -> UpdateContainerResourcesResponse, |c, _| c.request_timeout;
     /// Makes the runtime reopen a container's log file after it was rotated.
     runtime.reopen_container_log(ReopenContainerLogRequest) -> ReopenContainerLogResponse, |c, _| c.request_timeout;
-    /// Runs a command in a container and returns its output. A `timeout` of zero means none but this client's.
+    /// Runs a command in a container and returns its output. With a `timeout` of zero, only this client's
+    /// request timeout applies.
     runtime.exec_sync(ExecSyncRequest) -> ExecSyncResponse, |c, r| plus_seconds(c.request_timeout, r.timeout);
-    /// Prepares a command with streams; the answer's URL is for [`crate::streaming`].
+    /// Prepares a streaming exec session. Open the returned URL with [`crate::streaming`].
     runtime.exec(ExecRequest) -> ExecResponse, |c, _| c.request_timeout;
-    /// Prepares streams to a container's main process; the answer's URL is for [`crate::streaming`].
+    /// Prepares a session attached to a container's main process. Open the returned URL with [`crate::streaming`].
     runtime.attach(AttachRequest) -> AttachResponse, |c, _| c.request_timeout;
-    /// Prepares a port forward into a sandbox.
+    /// Prepares a port-forward session to a sandbox.
     runtime.port_forward(PortForwardRequest) -> PortForwardResponse, |c, _| c.request_timeout;
-    /// One container's resource use.
+    /// Returns the resource usage of one container.
     runtime.container_stats(ContainerStatsRequest) -> ContainerStatsResponse, |c, _| c.request_timeout;
-    /// All containers' resource use.
+    /// Returns the resource usage of all containers that match a filter.
     runtime.list_container_stats(ListContainerStatsRequest) -> ListContainerStatsResponse, |c, _| c.request_timeout;
-    /// One sandbox's resource use.
+    /// Returns the resource usage of one sandbox.
     runtime.pod_sandbox_stats(PodSandboxStatsRequest) -> PodSandboxStatsResponse, |c, _| c.request_timeout;
-    /// All sandboxes' resource use.
+    /// Returns the resource usage of all sandboxes that match a filter.
     runtime.list_pod_sandbox_stats(ListPodSandboxStatsRequest) -> ListPodSandboxStatsResponse, |c, _| c.request_timeout;
     /// Tells the runtime the node's pod CIDR.
     runtime.update_runtime_config(UpdateRuntimeConfigRequest) -> UpdateRuntimeConfigResponse, |c, _| c.request_timeout;
-    /// The runtime's cgroup driver.
+    /// Returns the runtime's configuration, which names its cgroup driver.
     runtime.runtime_config(RuntimeConfigRequest) -> RuntimeConfigResponse, |c, _| c.request_timeout;
-    /// Saves a container's state to a file. A `timeout` of zero means none but this client's.
+    /// Checkpoints a container to a file. With a `timeout` of zero, only this client's request timeout applies.
     runtime.checkpoint_container(CheckpointContainerRequest) -> CheckpointContainerResponse, |c, r| plus_seconds(c.request_timeout, r.timeout);
-    /// The metrics the runtime can report.
+    /// Lists the descriptors of the metrics that the runtime can report.
     runtime.list_metric_descriptors(ListMetricDescriptorsRequest) -> ListMetricDescriptorsResponse, |c, _| c.request_timeout;
-    /// All sandboxes' metrics.
+    /// Returns the metrics of all sandboxes.
     runtime.list_pod_sandbox_metrics(ListPodSandboxMetricsRequest) -> ListPodSandboxMetricsResponse, |c, _| c.request_timeout;
-    /// Changes a running sandbox's limits.
+    /// Updates the resource limits of a running sandbox.
     runtime.update_pod_sandbox_resources(UpdatePodSandboxResourcesRequest) -> UpdatePodSandboxResourcesResponse, |c, _| c.request_timeout;
-    /// The images the runtime has.
+    /// Lists the images that the runtime has stored.
     images.list_images(ListImagesRequest) -> ListImagesResponse, |c, _| c.request_timeout;
-    /// One image, or nothing if the runtime does not have it.
+    /// Returns the status of an image, which is empty if the image is not present.
     images.image_status(ImageStatusRequest) -> ImageStatusResponse, |c, _| c.request_timeout;
     /// Pulls an image from its registry.
     images.pull_image(PullImageRequest) -> PullImageResponse, |c, _| c.pull_timeout;
-    /// Removes an image; a missing one is no error.
+    /// Removes an image. Succeeds if it does not exist.
     images.remove_image(RemoveImageRequest) -> RemoveImageResponse, |c, _| c.request_timeout;
-    /// How much space images take.
+    /// Returns the usage of the filesystems that store images.
     images.image_fs_info(ImageFsInfoRequest) -> ImageFsInfoResponse, |c, _| c.request_timeout;
 }

@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-/// Timeouts of RPCs and the maximum message size.
+/// RPC timeouts and the maximum message size of a CRI client.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Config {

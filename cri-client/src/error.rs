@@ -1,12 +1,12 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// The outcome of a call.
+/// The result of a CRI call.
 pub type Result<T> = std::result::Result<T, Error>;
 
 type Source = Box<dyn std::error::Error + Send + Sync>;
 
-/// Why a call to the runtime failed, grouped by what the caller can do.
+/// An error from a CRI call. Variants are grouped by how the caller can react.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
@@ -23,7 +23,7 @@ pub enum Error {
     Deadline {
         /// The RPC's name.
         rpc: &'static str,
-        /// The timeout.
+        /// The timeout that was exceeded.
         after: Duration,
     },
     /// The container, sandbox or image does not exist: nothing is left to stop or remove.
@@ -31,15 +31,15 @@ pub enum Error {
     NotFound {
         /// The RPC's name.
         rpc: &'static str,
-        /// The runtime's message.
+        /// The runtime's error message.
         message: String,
     },
-    /// Something of that name exists already: look it up instead of creating it.
+    /// An object with that name already exists: look it up instead of creating it.
     #[error("{rpc}: {message}")]
     AlreadyExists {
         /// The RPC's name.
         rpc: &'static str,
-        /// The runtime's message.
+        /// The runtime's error message.
         message: String,
     },
     /// The request is invalid or conflicts with the object's state: do not retry it unchanged.
@@ -47,7 +47,7 @@ pub enum Error {
     Invalid {
         /// The RPC's name.
         rpc: &'static str,
-        /// The runtime's message.
+        /// The runtime's error message.
         message: String,
     },
     /// The runtime does not implement this RPC: do without it.
@@ -62,7 +62,7 @@ pub enum Error {
     Unavailable {
         /// The RPC's name.
         rpc: &'static str,
-        /// The runtime's message.
+        /// The runtime's error message.
         message: String,
     },
     /// The runtime returned an unclassified error with a human-readable message.
@@ -70,13 +70,13 @@ pub enum Error {
     Failed {
         /// The RPC's name.
         rpc: &'static str,
-        /// The runtime's message.
+        /// The runtime's error message.
         message: String,
     },
     /// A streaming session could not be opened or was interrupted.
     #[error("streaming session: {context}")]
     Stream {
-        /// What was being done.
+        /// A description of the operation that failed.
         context: String,
         /// The transport error, if any.
         source: Option<Source>,
@@ -94,7 +94,7 @@ impl Error {
                 Self::Invalid { rpc, message }
             }
             Code::Unimplemented => Self::Unsupported { rpc },
-            // tonic reports a deadline that passed on this side as cancelled.
+            // tonic reports a client-side timeout as `Cancelled`.
             Code::DeadlineExceeded | Code::Cancelled => Self::Deadline { rpc, after },
             Code::Unavailable | Code::ResourceExhausted | Code::Aborted => Self::Unavailable { rpc, message },
             _ => Self::Failed { rpc, message },

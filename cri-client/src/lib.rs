@@ -23,8 +23,8 @@
 //!
 //! # Map
 //!
-//! - [`Client`]: the connection and its calls (`client.rs`); [`Config`]: deadlines and size limits.
-//! - [`Error`]: what went wrong, grouped by the caller's next step.
+//! - [`Client`]: the connection and its RPCs (`client.rs`); [`Config`]: timeouts and size limits.
+//! - [`Error`]: the error type, with variants grouped by how the caller can react.
 //! - [`streaming`]: stdin, stdout, stderr, resize and exit status over a WebSocket; port-forward over SPDY, whose
 //!   client and server are in [`streaming::spdy`].
 //! - [`v1`]: the generated messages; with the feature `server` also the traits that a runtime implements.

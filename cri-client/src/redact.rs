@@ -2,7 +2,7 @@ use std::fmt;
 
 use crate::v1::AuthConfig;
 
-/// Credentials never reach a log: the generated `Debug` would print them.
+/// Omits the registry credentials, which the generated `Debug` would print to logs.
 impl fmt::Debug for AuthConfig {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("AuthConfig")
@@ -17,7 +17,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn credentials_are_not_printed() {
+    fn auth_config_debug_redacts_credentials() {
         let auth = AuthConfig {
             username: "me".into(),
             password: "s3cret".into(),

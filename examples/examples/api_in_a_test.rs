@@ -1,4 +1,4 @@
-//! An API server inside a unit test: no socket, no certificates, gone when dropped.
+//! Runs an API server inside a unit test, without sockets or certificates. It stops when dropped.
 //!
 //! `cargo run --example api_in_a_test`
 #![expect(clippy::print_stdout, reason = "an example shows what it does")]
@@ -20,18 +20,18 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("an API server and its client, after {:?}", started.elapsed());
 
     let config_maps: Api<ConfigMap> = Api::default_namespaced(client);
-    let wanted = serde_json::from_value(
+    let desired = serde_json::from_value(
         serde_json::json!({"metadata": {"generateName": "settings-"}, "data": {"a": "1"}}),
     )?;
-    let made = config_maps.create(&PostParams::default(), &wanted).await?;
-    let name = made.metadata.name.ok_or("the server names what it makes")?;
+    let created = config_maps.create(&PostParams::default(), &desired).await?;
+    let name = created.metadata.name.ok_or("the server names what it makes")?;
     println!(
         "made {name}; there are {} config maps",
         config_maps.list(&Default::default()).await?.items.len()
     );
 
-    let wrong = serde_json::from_value(serde_json::json!({"metadata": {"name": "Not A Name"}}))?;
-    match config_maps.create(&PostParams::default(), &wrong).await {
+    let invalid = serde_json::from_value(serde_json::json!({"metadata": {"name": "Not A Name"}}))?;
+    match config_maps.create(&PostParams::default(), &invalid).await {
         Err(kube::Error::Api(status)) => println!("refused with {}: {}", status.code, status.message),
         other => return Err(format!("a bad name was not refused: {other:?}").into()),
     }

@@ -1,6 +1,7 @@
-//! A controller of one's own for a kind of one's own, on any cluster: every `Website` gets a config map with its page.
+//! A custom controller for a CRD, which runs against any cluster: it creates a ConfigMap with the page of
+//! every `Website`.
 //!
-//! `cargo run --example custom_controller -- KUBECONFIG`, and then, for example:
+//! Run `cargo run --example custom_controller -- KUBECONFIG`, and then, for example:
 //!
 //! ```sh
 //! echo '{"apiVersion": "example.com/v1", "kind": "Website", "metadata": {"name": "home"}, "spec": {"text": "Hello"}}' | kubectl apply -f -
@@ -74,26 +75,26 @@ impl Kind for Website {
     }
 }
 
-/// The controller: shared caches of what it looks at.
-struct Websites {
+/// The `Website` controller and the informers that it reads.
+struct WebsiteController {
     sites: Informer<Website>,
     pages: Informer<ConfigMap>,
 }
 
-/// What there is for one key.
+/// The observed state for one reconcile: a `Website` and its ConfigMap, if that exists.
 struct View {
     site: Arc<Website>,
     page: Option<Arc<ConfigMap>>,
 }
 
-impl Websites {
+impl WebsiteController {
     fn new(informers: &Arc<Informers>) -> Self {
         Self { sites: informers.get(), pages: informers.get() }
     }
 }
 
-/// A page that changes brings the website that it belongs to.
-fn site_of(change: &Change<ConfigMap>) -> Vec<Key> {
+/// Maps a changed ConfigMap to the key of the `Website` that owns it.
+fn owner_key(change: &Change<ConfigMap>) -> Vec<Key> {
     let owner = change.latest().and_then(|page| {
         let owner = controller_of(page.as_ref()).filter(|owner| owner.kind == "Website")?;
         Some(Key::new(page.metadata.namespace.clone()?, &owner.name))
@@ -101,7 +102,7 @@ fn site_of(change: &Change<ConfigMap>) -> Vec<Key> {
     owner.into_iter().collect()
 }
 
-fn page(site: &Website) -> ConfigMap {
+fn desired_config_map(site: &Website) -> ConfigMap {
     let metadata = ObjectMeta {
         name: site.metadata.name.clone(),
         namespace: site.metadata.namespace.clone(),
@@ -112,7 +113,7 @@ fn page(site: &Website) -> ConfigMap {
     ConfigMap { metadata, data: Some([("index.html".into(), html)].into()), ..ConfigMap::default() }
 }
 
-impl Reconcile for Websites {
+impl Reconcile for WebsiteController {
     type View = View;
 
     fn name(&self) -> &'static str {
@@ -121,7 +122,7 @@ impl Reconcile for Websites {
 
     fn wire(&self, wiring: &Wiring) {
         wiring.primary::<Website>();
-        wiring.watch::<ConfigMap>(site_of);
+        wiring.watch::<ConfigMap>(owner_key);
     }
 
     async fn observe(&self, key: &Key) -> kube_ctrl::Result<Option<View>> {
@@ -129,19 +130,19 @@ impl Reconcile for Websites {
     }
 
     fn plan(&self, view: &View, _: Timestamp) -> Plan {
-        let wanted = page(&view.site);
+        let desired = desired_config_map(&view.site);
         Plan::of(match &view.page {
-            None => vec![Action::Create(wanted.into(), None)],
-            Some(page) if page.data == wanted.data => Vec::new(),
+            None => vec![Action::Create(desired.into(), None)],
+            Some(page) if page.data == desired.data => Vec::new(),
             Some(page) => {
-                vec![Action::Update(ConfigMap { data: wanted.data, ..page.as_ref().clone() }.into())]
+                vec![Action::Update(ConfigMap { data: desired.data, ..page.as_ref().clone() }.into())]
             }
         })
     }
 }
 
-/// Makes the kind known to the cluster.
-async fn define(client: Client) -> Result<(), Failure> {
+/// Applies the `Website` CRD.
+async fn apply_crd(client: Client) -> Result<(), Failure> {
     let text = json!({"type": "object", "properties": {"text": {"type": "string"}}, "required": ["text"]});
     let schema = json!({"type": "object", "properties": {"spec": text}, "required": ["spec"]});
     let definition = json!({
@@ -170,9 +171,9 @@ fn main() -> ExitCode {
     let flags = Flags::parse();
     roles::main(|shutdown| async move {
         let client = client::from_kubeconfig(&flags.kubeconfig).await?;
-        define(client.clone()).await?;
-        // None of the controllers that every cluster has already.
+        apply_crd(client.clone()).await?;
+        // Disable the built-in controllers, which the cluster already runs.
         let config = Config { controllers: Vec::new(), ..Config::default() };
-        Ok(ControllerManager::new(client, config).with(Websites::new).run(shutdown).await?)
+        Ok(ControllerManager::new(client, config).with(WebsiteController::new).run(shutdown).await?)
     })
 }

@@ -1,7 +1,7 @@
-//! A pod network of one's own behind the `NetworkPlugin` seam, examined by the seam's contract suite.
+//! A custom pod network that implements `NetworkPlugin`, tested with that trait's contract suite.
 //!
-//! It is for jobs that must stay offline: a pod gets an address on its loopback interface and no link to anywhere. `kubectl exec` and
-//! `port-forward` still reach it. To run pods on it, pass it to `EmbeddedConfig::new`.
+//! The network is for jobs that must stay offline: a pod gets an IP on its loopback interface and no other
+//! link. `kubectl exec` and `port-forward` still work. To run pods on it, pass it to `EmbeddedConfig::new`.
 //!
 //! ```sh
 //! cargo run --example custom_network   # as root, with iproute2
@@ -22,10 +22,10 @@ use tokio::io::AsyncReadExt;
 use tokio::process::{Child, Command};
 use tokio::sync::Mutex;
 
-/// Addresses lead nowhere, so it does no harm that a restart forgets them.
+/// A network plugin whose pod IPs are not routable, so it is harmless that a restart loses its allocations.
 #[derive(Default)]
-struct Offline {
-    range: Mutex<Option<IpNet>>,
+struct OfflineNetwork {
+    pod_cidr: Mutex<Option<IpNet>>,
     addresses: Mutex<BTreeMap<SandboxId, IpNet>>,
 }
 
@@ -49,14 +49,14 @@ async fn ip_address(pod: &PodNetwork, verb: &str, address: IpNet) -> Result<()> 
 }
 
 #[async_trait]
-impl NetworkPlugin for Offline {
+impl NetworkPlugin for OfflineNetwork {
     async fn configure(&self, pod_cidrs: &[IpNet]) -> Result<()> {
-        *self.range.lock().await = pod_cidrs.first().copied();
+        *self.pod_cidr.lock().await = pod_cidrs.first().copied();
         Ok(())
     }
 
     async fn add(&self, pod: &PodNetwork) -> Result<NetworkStatus> {
-        let (range, mut addresses) = (*self.range.lock().await, self.addresses.lock().await);
+        let (range, mut addresses) = (*self.pod_cidr.lock().await, self.addresses.lock().await);
         let free = || {
             range?.hosts().map(IpNet::from).find(|address| !addresses.values().any(|used| used == address))
         };
@@ -80,7 +80,7 @@ impl NetworkPlugin for Offline {
     }
 
     async fn ready(&self) -> Result<NetworkReady> {
-        Ok(match *self.range.lock().await {
+        Ok(match *self.pod_cidr.lock().await {
             Some(_) => NetworkReady { ready: true, ..NetworkReady::default() },
             None => NetworkReady {
                 ready: false,
@@ -91,8 +91,9 @@ impl NetworkPlugin for Offline {
     }
 }
 
-/// A process in a network namespace of its own, and that namespace's path. `None` without the privilege.
-async fn namespace() -> Option<(Child, String)> {
+/// Starts a process in a new network namespace, and returns it with the namespace's path. Returns `None`
+/// without the required privilege.
+async fn new_netns() -> Option<(Child, String)> {
     let mut command = Command::new("unshare");
     command.args(["--net", "sh", "-c", "echo; exec cat"]).stdin(Stdio::piped()).stdout(Stdio::piped());
     let mut child = command.spawn().ok()?;
@@ -104,14 +105,14 @@ async fn namespace() -> Option<(Child, String)> {
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), &'static str> {
     let ((_first, one), (_second, two)) =
-        namespace().await.zip(namespace().await).ok_or("network namespaces need root")?;
-    network_checks().run(&NetworkHarness::new(Arc::new(Offline::default()), [one, two])).await;
+        new_netns().await.zip(new_netns().await).ok_or("network namespaces need root")?;
+    network_checks().run(&NetworkHarness::new(Arc::new(OfflineNetwork::default()), [one, two])).await;
     println!("the offline network passes the contract suite");
     Ok(())
 }
 
 #[test]
-fn it_passes_the_contract_suite() {
+fn offline_network_passes_contract_suite() {
     if test_support::require_root() && test_support::require_programs(&["unshare"]) {
         main().unwrap();
     }

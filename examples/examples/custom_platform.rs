@@ -1,6 +1,8 @@
-//! A real cluster over a store and a container runtime of your own. As root: `cargo run --example custom_platform -- DATA_DIR`.
+//! Runs a full cluster with a custom store and a custom container runtime. As root:
+//! `cargo run --example custom_platform -- DATA_DIR`.
 //!
-//! It has DNS, the ingress, network policies and the metrics API, and other machines join it with `cluster join`.
+//! The cluster has DNS, ingress, network policies and the metrics API, and other machines can join it with
+//! `cluster join`.
 
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -11,7 +13,7 @@ use kube_cluster::wrap::{RuntimeWrapper, StoreWrapper, Wrapped, async_trait};
 use kube_node::seam::{ContainerConfig, ContainerId, Runtime, SandboxConfig, SandboxId};
 use kube_store::{Config, EmbeddedStore, Store, TxnRequest, TxnResponse};
 
-/// Counts transactions. A store from scratch implements [`Store`] instead.
+/// A store wrapper that counts transactions. A store written from scratch implements [`Store`] instead.
 #[derive(Debug)]
 struct CountingStore {
     inner: EmbeddedStore,
@@ -34,7 +36,7 @@ impl StoreWrapper for CountingStore {
     }
 }
 
-/// Gives every container the variable `PLATFORM`.
+/// A runtime wrapper that sets the environment variable `PLATFORM` in every container.
 struct BrandedRuntime(Arc<dyn Runtime>);
 
 #[async_trait]

@@ -1,5 +1,6 @@
-//! A `Runtime` of your own: containers are plain processes of this machine, with no image and no isolation. It runs the checks of the
-//! contract suite that apply to it. `Node::new` would put it into a cluster, and `CriServer::new` under any kubelet.
+//! A custom `Runtime` whose containers are plain host processes, without images or isolation. The example
+//! runs the applicable checks of the contract suite. `Node::new` would add the runtime to a cluster, and
+//! `CriServer::new` would serve it to any kubelet.
 //!
 //! `cargo run --example custom_runtime`
 #![expect(clippy::print_stdout, reason = "an example shows what it does")]
@@ -29,7 +30,7 @@ use tokio::sync::{Mutex, watch};
 use tokio::time::timeout;
 
 #[derive(Default)]
-struct Processes {
+struct ProcessRuntime {
     sandboxes: Mutex<BTreeMap<SandboxId, SandboxStatus>>,
     containers: Mutex<BTreeMap<ContainerId, Container>>,
     counter: AtomicU32,
@@ -43,7 +44,7 @@ struct Container {
 }
 
 #[async_trait]
-impl Runtime for Processes {
+impl Runtime for ProcessRuntime {
     async fn info(&self) -> Result<RuntimeInfo> {
         let (name, version) = ("processes".into(), "0.1.0".into());
         Ok(RuntimeInfo { name, version, ready: true, network_ready: true, ..Default::default() })
@@ -55,7 +56,7 @@ impl Runtime for Processes {
             return Err(Error::Invalid(format!("unknown handler {runtime_handler}")));
         }
         let number = self.counter.fetch_add(1, Ordering::Relaxed);
-        // Every address of 127.0.0.0/8 is this machine's.
+        // All of 127.0.0.0/8 is loopback, so each pod can get its own local IP.
         let (id, ips) =
             (SandboxId(format!("pod-{number}")), vec![Ipv4Addr::from(0x7f01_0001 + number).into()]);
         let (state, created_at) = (SandboxState::Ready, Timestamp::now());
@@ -125,7 +126,7 @@ impl Runtime for Processes {
             return Err(Error::Conflict(format!("{id} has been started before")));
         }
         let child = spawn(&container.config).map_err(|error| Error::Failed(error.to_string()));
-        let child = child.inspect_err(|_| exited(&container.status, 128, Reason::StartError))?;
+        let child = child.inspect_err(|_| mark_exited(&container.status, 128, Reason::StartError))?;
         container.group = child.id().and_then(|pid| Pid::from_raw(pid.cast_signed()));
         container.status.send_modify(|status| {
             (status.state, status.started_at) = (State::Running, Some(Timestamp::now()))
@@ -137,11 +138,11 @@ impl Runtime for Processes {
     async fn stop_container(&self, id: &ContainerId, grace: Duration, _signal: Option<&str>) -> Result<()> {
         let container = self.containers.lock().await.get(id).cloned();
         let Some(Container { status, group: Some(group), .. }) = container else { return Ok(()) };
-        for (signal, patience) in [(Signal::TERM, grace), (Signal::KILL, Duration::MAX)] {
-            if status.borrow().state == State::Running && !patience.is_zero() {
+        for (signal, wait) in [(Signal::TERM, grace), (Signal::KILL, Duration::MAX)] {
+            if status.borrow().state == State::Running && !wait.is_zero() {
                 let _gone = kill_process_group(group, signal);
                 let mut changes = status.subscribe();
-                let _deaf = timeout(patience, changes.wait_for(|now| now.state == State::Exited)).await;
+                let _timed_out = timeout(wait, changes.wait_for(|now| now.state == State::Exited)).await;
             }
         }
         Ok(())
@@ -164,19 +165,19 @@ impl Runtime for Processes {
 }
 
 fn spawn(config: &ContainerConfig) -> std::io::Result<Child> {
-    let mut words = config.command.iter().chain(&config.args);
-    let mut command = Command::new(words.next().ok_or(std::io::ErrorKind::InvalidInput)?);
-    command.args(words).envs(config.envs.iter().cloned()).process_group(0);
+    let mut argv = config.command.iter().chain(&config.args);
+    let mut command = Command::new(argv.next().ok_or(std::io::ErrorKind::InvalidInput)?);
+    command.args(argv).envs(config.envs.iter().cloned()).process_group(0);
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()
 }
 
-/// Writes a process's log, and then its exit status.
+/// Writes a process's output to the container log, and then records its exit status.
 async fn supervise(mut child: Child, status: watch::Sender<ContainerStatus>) {
     let (path, stdout, stderr) = (status.borrow().log_path.clone(), child.stdout.take(), child.stderr.take());
     let (exit, ..) = tokio::join!(child.wait(), log(stdout, "stdout", &path), log(stderr, "stderr", &path));
     let code =
         exit.ok().and_then(|exit| exit.code().or(exit.signal().map(|signal| 128 + signal))).unwrap_or(255);
-    exited(&status, code, if code == 0 { Reason::Completed } else { Reason::Error });
+    mark_exited(&status, code, if code == 0 { Reason::Completed } else { Reason::Error });
 }
 
 async fn log(stream: Option<impl AsyncRead + Unpin>, name: &str, path: &Path) -> Option<()> {
@@ -191,7 +192,7 @@ async fn log(stream: Option<impl AsyncRead + Unpin>, name: &str, path: &Path) ->
     Some(())
 }
 
-fn exited(status: &watch::Sender<ContainerStatus>, code: i32, reason: Reason) {
+fn mark_exited(status: &watch::Sender<ContainerStatus>, code: i32, reason: Reason) {
     status.send_modify(|status| {
         (status.state, status.exit_code, status.reason) = (State::Exited, code, reason);
         status.finished_at = Some(Timestamp::now());
@@ -202,8 +203,8 @@ fn exited(status: &watch::Sender<ContainerStatus>, code: i32, reason: Reason) {
 async fn main() -> std::io::Result<()> {
     let logs = tempfile::tempdir()?;
     let harness =
-        RuntimeHarness::with_shell(Arc::new(Processes::default()), "host", &["sh"], logs.path().into());
-    // It has no exec, attach, log rotation or metrics.
+        RuntimeHarness::with_shell(Arc::new(ProcessRuntime::default()), "host", &["sh"], logs.path().into());
+    // This runtime has no exec, attach, log rotation or metrics.
     let checks = runtime_checks().skip(&[
         "streams",
         "containers::print_into_their_log",
@@ -215,6 +216,6 @@ async fn main() -> std::io::Result<()> {
 }
 
 #[test]
-fn it_keeps_the_contract() {
+fn process_runtime_passes_contract_suite() {
     main().unwrap();
 }

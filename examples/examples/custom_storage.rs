@@ -1,5 +1,5 @@
-//! A storage plugin of your own: scratch volumes that are symlinks to directories. It passes the contract suite in process, and again when
-//! it is served as a CSI driver.
+//! A custom storage plugin whose scratch volumes are symlinks to directories. It passes the contract suite
+//! both in process and served as a CSI driver.
 //!
 //! `cargo run --example custom_storage`
 
@@ -13,21 +13,21 @@ use kube_node::seam::{PublishVolume, StoragePlugin, VolumeRef, VolumeStats};
 use kube_node::testing::{StorageHarness, storage_checks};
 use kube_node::{Error, Result, VolumeFolders};
 
-struct Links(VolumeFolders);
+struct SymlinkStorage(VolumeFolders);
 
 #[async_trait]
-impl StoragePlugin for Links {
+impl StoragePlugin for SymlinkStorage {
     fn name(&self) -> &str {
         "links.example.com"
     }
 
     async fn publish(&self, request: &PublishVolume) -> Result<()> {
-        let folder = self.0.make(&request.volume.id).await?;
-        unless(ErrorKind::AlreadyExists, tokio::fs::symlink(folder, &request.target_path).await)
+        let dir = self.0.make(&request.volume.id).await?;
+        ignore_error_kind(ErrorKind::AlreadyExists, tokio::fs::symlink(dir, &request.target_path).await)
     }
 
     async fn unpublish(&self, _: &VolumeRef, target_path: &Path) -> Result<()> {
-        unless(ErrorKind::NotFound, tokio::fs::remove_file(target_path).await)
+        ignore_error_kind(ErrorKind::NotFound, tokio::fs::remove_file(target_path).await)
     }
 
     async fn stats(&self, _: &VolumeRef, path: &Path) -> Result<VolumeStats> {
@@ -37,14 +37,14 @@ impl StoragePlugin for Links {
     }
 }
 
-/// Both calls are idempotent: that the work is done already is no error.
-fn unless(done: ErrorKind, result: std::io::Result<()>) -> Result<()> {
+/// Treats the error kind `done` as success, which makes publish and unpublish idempotent.
+fn ignore_error_kind(done: ErrorKind, result: std::io::Result<()>) -> Result<()> {
     result
         .or_else(|error| if error.kind() == done { Ok(()) } else { Err(Error::io("link the volume")(error)) })
 }
 
 async fn check(dir: PathBuf) -> Result<()> {
-    let plugin = Arc::new(Links(VolumeFolders::new(dir.join("volumes"))));
+    let plugin = Arc::new(SymlinkStorage(VolumeFolders::new(dir.join("volumes"))));
     storage_checks().run(&StorageHarness::new(plugin.clone(), "data", dir.join("node"))).await;
     tokio::spawn(CsiServer::new(plugin).listen(&dir.join("csi.sock"))?);
     let driver = Arc::new(CsiPlugin::connect(dir.join("csi.sock")).await?);
@@ -62,6 +62,6 @@ async fn main() -> Result<()> {
 }
 
 #[test]
-fn it_keeps_the_contract() {
+fn symlink_storage_passes_contract_suite() {
     main().unwrap();
 }

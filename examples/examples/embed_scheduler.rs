@@ -1,4 +1,4 @@
-//! The scheduler without any API server: where would this pod go, and if nowhere, why?
+//! Runs the scheduler without an API server, to show which node a pod would get or why it is unschedulable.
 //!
 //! `cargo run --example embed_scheduler`
 #![expect(clippy::print_stdout, reason = "an example shows what it does")]
@@ -25,10 +25,10 @@ fn pod(name: &str, cpu: &str) -> Result<Pod, serde_json::Error> {
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let snapshot = Snapshot::from_objects(&[node("small", "2")?, node("large", "8")?], &[])?;
     let profile = Profile::default();
-    for wanted in [pod("modest", "1")?, pod("greedy", "6")?, pod("impossible", "64")?] {
-        let name = wanted.metadata.name.clone().unwrap_or_default();
+    for pending in [pod("modest", "1")?, pod("greedy", "6")?, pod("impossible", "64")?] {
+        let name = pending.metadata.name.clone().unwrap_or_default();
         let decision =
-            schedule(&snapshot, &PodInfo::parse(wanted)?, &profile, &mut fastrand::Rng::with_seed(1));
+            schedule(&snapshot, &PodInfo::parse(pending)?, &profile, &mut fastrand::Rng::with_seed(1));
         match decision.node() {
             Some(node) => println!("{name} goes to {node}"),
             None => println!("{name} stays pending: {}", decision.message()),

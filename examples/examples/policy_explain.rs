@@ -1,4 +1,4 @@
-//! May this pod talk to that one, and which network policy says so?
+//! Explains whether one pod may connect to another, and which NetworkPolicy decides that.
 //!
 //! `kubectl get pods,ns,netpol -A -o json | cargo run --example policy_explain -- - shop/web shop/db 5432`
 #![expect(clippy::print_stdout, reason = "an example shows what it does")]
@@ -54,19 +54,19 @@ fn explain(dump: &str, from: &str, to: &str, port: &str) -> Result<String, Failu
     let (number, protocol) = port.split_once('/').unwrap_or((port, "tcp"));
     let protocol =
         Protocol::parse(Some(&protocol.to_uppercase())).ok_or("the protocol is tcp, udp or sctp")?;
-    let flow = Flow::new(address(&pods, from)?, address(&pods, to)?, protocol, number.parse()?);
+    let flow = Flow::new(resolve_ip(&pods, from)?, resolve_ip(&pods, to)?, protocol, number.parse()?);
     Ok(policies.decide(&flow).to_string())
 }
 
-/// The address of a pod, or the one given.
-fn address(pods: &[Pod], who: &str) -> Result<IpAddr, Failure> {
-    let Some((namespace, name)) = who.split_once('/') else { return Ok(who.parse()?) };
+/// Resolves `NAMESPACE/POD` to the pod's IP, or parses a literal IP address.
+fn resolve_ip(pods: &[Pod], endpoint: &str) -> Result<IpAddr, Failure> {
+    let Some((namespace, name)) = endpoint.split_once('/') else { return Ok(endpoint.parse()?) };
     let is = |pod: &&Pod| {
         (pod.metadata.namespace.as_deref(), pod.metadata.name.as_deref()) == (Some(namespace), Some(name))
     };
-    let pod = pods.iter().find(is).ok_or_else(|| format!("there is no pod {who}"))?;
+    let pod = pods.iter().find(is).ok_or_else(|| format!("there is no pod {endpoint}"))?;
     let ip = pod.status.as_ref().and_then(|status| status.pod_ip.as_deref());
-    Ok(ip.ok_or_else(|| format!("{who} has no address"))?.parse()?)
+    Ok(ip.ok_or_else(|| format!("{endpoint} has no address"))?.parse()?)
 }
 
 #[cfg(test)]
@@ -81,7 +81,7 @@ mod tests {
             {"from": [{"podSelector": {"matchLabels": {"app": "web"}}}], "ports": [{"port": 5432}]}]}}]}"#;
 
     #[test]
-    fn the_policy_is_named() {
+    fn explanation_names_deciding_network_policy() {
         let allowed = explain(DUMP, "shop/web", "shop/db", "5432").expect("an answer");
         assert!(allowed.starts_with("allowed") && allowed.ends_with("rule 0 of shop/db"), "{allowed}");
         assert!(explain(DUMP, "192.0.2.1", "shop/db", "5432").expect("an answer").starts_with("denied"));

@@ -1,4 +1,5 @@
-//! How many nodes do the pending pods need, can this node be emptied, and how well are the nodes packed?
+//! Capacity planning with the scheduler: estimates the nodes that pending pods need, simulates a drain, and
+//! reports how well the nodes are bin-packed.
 //!
 //! `kubectl get nodes,pods -A -o json | cargo run --example scheduler_plan_nodes -- - estimate --like NODE`
 //! `kubectl get nodes,pods -A -o json | cargo run --example scheduler_plan_nodes -- - drain NODE`
@@ -27,11 +28,11 @@ struct Flags {
     /// The output of `kubectl get nodes,pods -A -o json`; `-` reads standard input.
     dump: PathBuf,
     #[command(subcommand)]
-    what: What,
+    what: PlanCommand,
 }
 
 #[derive(Subcommand)]
-enum What {
+enum PlanCommand {
     /// Adds nodes until all pending pods fit: first fit, largest pods first.
     Estimate {
         /// The node whose shape the new ones have.
@@ -58,13 +59,14 @@ fn main() -> Result<(), Failure> {
     Ok(())
 }
 
-fn report(what: &What, dump: Dump) -> Result<Vec<String>, Failure> {
+fn report(command: &PlanCommand, dump: Dump) -> Result<Vec<String>, Failure> {
     let snapshot = Snapshot::from_objects(&dump.nodes, &dump.pods)?;
-    Ok(match what {
-        What::Estimate { like, max } => {
+    Ok(match command {
+        PlanCommand::Estimate { like, max } => {
             let pods = dump.pods.into_iter().map(PodInfo::parse).collect::<Result<Vec<_>, _>>()?;
             let pending = pods.into_iter().filter(|pod| pod.node_name.is_none() && !pod.is_finished());
-            let (added, left) = estimate(snapshot.fork(), pending.collect(), &shape(&snapshot, like)?, *max);
+            let (added, left) =
+                estimate(snapshot.fork(), pending.collect(), &node_template(&snapshot, like)?, *max);
             let first = match added {
                 0 => "no more nodes are needed".to_owned(),
                 1 => format!("1 more node like {like}"),
@@ -73,18 +75,18 @@ fn report(what: &What, dump: Dump) -> Result<Vec<String>, Failure> {
             let left = left.iter().map(|pod| format!("{} would still be pending", pod.key));
             std::iter::once(first).chain(left).collect()
         }
-        What::Drain { node } => {
-            let line = |(pod, place): Move| match place {
+        PlanCommand::Drain { node } => {
+            let line = |(pod, placement): Move| match placement {
                 Ok(node) => format!("{} -> {node}", pod.key),
                 Err(message) => format!("{} stays: {message}", pod.key),
             };
             drain(snapshot.fork(), node)?.into_iter().map(line).collect()
         }
-        What::Pack => pack(&snapshot)?,
+        PlanCommand::Pack => pack(&snapshot)?,
     })
 }
 
-fn shape(snapshot: &Snapshot, name: &str) -> Result<NodeInfo, Failure> {
+fn node_template(snapshot: &Snapshot, name: &str) -> Result<NodeInfo, Failure> {
     let info = snapshot.node(name).and_then(|view| view.info());
     let mut node = NodeInfo::clone(info.ok_or_else(|| format!("there is no node {name}"))?);
     node.unschedulable = false;
@@ -92,31 +94,31 @@ fn shape(snapshot: &Snapshot, name: &str) -> Result<NodeInfo, Failure> {
     Ok(node)
 }
 
-/// The pod's place, which is taken from then on.
-fn place(fork: &mut Snapshot, pod: &PodInfo, profile: &Profile) -> Result<Arc<str>, String> {
+/// Schedules a pod, assumes it on the chosen node in `fork`, and returns the node's name.
+fn schedule_and_assume(fork: &mut Snapshot, pod: &PodInfo, profile: &Profile) -> Result<Arc<str>, String> {
     let decision = schedule(fork, pod, profile, &mut Rng::with_seed(1));
     let node = decision.node().cloned().ok_or_else(|| decision.message())?;
     fork.assume(pod, &node);
     Ok(node)
 }
 
-/// How many nodes of a shape the pods need, and the pods that even those do not help.
+/// Returns how many nodes like `template` the pods need, and the pods that remain unschedulable.
 fn estimate(
     mut fork: Snapshot,
     mut pods: Vec<PodInfo>,
-    shape: &NodeInfo,
+    template: &NodeInfo,
     max: usize,
 ) -> (usize, Vec<PodInfo>) {
     largest_first(&mut pods);
     let (mut added, mut left, profile) = (0, Vec::new(), dump::profile());
     for pod in pods {
-        if place(&mut fork, &pod, &profile).is_ok() {
+        if schedule_and_assume(&mut fork, &pod, &profile).is_ok() {
             continue;
         }
-        // A new node is kept only if it helps; otherwise the fork is thrown away.
+        // Keep the new node only if the pod then fits; otherwise discard the fork.
         let mut larger = fork.fork();
-        larger.upsert_node(Arc::new(numbered(shape, added)));
-        if added < max && place(&mut larger, &pod, &profile).is_ok() {
+        larger.upsert_node(Arc::new(numbered(template, added)));
+        if added < max && schedule_and_assume(&mut larger, &pod, &profile).is_ok() {
             (fork, added) = (larger, added + 1);
         } else {
             left.push(pod);
@@ -129,20 +131,20 @@ fn largest_first(pods: &mut [PodInfo]) {
     pods.sort_by_key(|pod| Reverse((pod.requests.base.milli_cpu, pod.requests.base.memory)));
 }
 
-fn numbered(shape: &NodeInfo, number: usize) -> NodeInfo {
+fn numbered(template: &NodeInfo, number: usize) -> NodeInfo {
     let name = format!("new-{number}");
-    let mut node = NodeInfo { name: name.as_str().into(), ..shape.clone() };
+    let mut node = NodeInfo { name: name.as_str().into(), ..template.clone() };
     node.labels.insert("kubernetes.io/hostname".to_owned(), name);
     node
 }
 
 type Move = (PodInfo, Result<Arc<str>, String>);
 
-/// Where the pods of a node would go. Those that belong to the node go nowhere.
+/// Simulates draining a node and returns where each pod would go. Skips DaemonSet and static pods.
 fn drain(mut fork: Snapshot, name: &str) -> Result<Vec<Move>, Failure> {
     let view = fork.node(name).ok_or_else(|| format!("there is no node {name}"))?;
     let info = view.info().map(|info| NodeInfo::clone(info)).unwrap_or_default();
-    let mut pods: Vec<_> = view.pods().iter().filter(|pod| !stays(pod)).cloned().collect();
+    let mut pods: Vec<_> = view.pods().iter().filter(|pod| !is_tied_to_node(pod)).cloned().collect();
     pods.sort_by(|a, b| a.key.cmp(&b.key));
     fork.upsert_node(Arc::new(NodeInfo { unschedulable: true, ..info }));
     for pod in &pods {
@@ -151,41 +153,44 @@ fn drain(mut fork: Snapshot, name: &str) -> Result<Vec<Move>, Failure> {
     let profile = dump::profile();
     let moved = pods.iter().map(|pod| {
         let free = unbound(pod)?;
-        let place = place(&mut fork, &free, &profile);
-        Ok((free, place))
+        let placement = schedule_and_assume(&mut fork, &free, &profile);
+        Ok((free, placement))
     });
     moved.collect()
 }
 
-/// The pod before it had a node.
+/// Returns a copy of the pod without `spec.nodeName`.
 fn unbound(pod: &PodInfo) -> Result<PodInfo, Failure> {
     let mut object = pod.to_object();
     object.spec.get_or_insert_default().node_name = None;
     Ok(PodInfo::parse(object)?)
 }
 
-/// Whether a pod belongs to its node: a daemon set's, or a static one.
-fn stays(pod: &PodInfo) -> bool {
+/// Returns whether a pod is tied to its node, as DaemonSet and static pods are.
+fn is_tied_to_node(pod: &PodInfo) -> bool {
     let mut owners = pod.template.metadata.owner_references.iter().flatten();
     owners.any(|owner| matches!(owner.kind.as_str(), "DaemonSet" | "Node"))
 }
 
-/// How full each node is, and how many would do if every pod that can move went to the fullest node that has room.
+/// Reports each node's utilization, and how many nodes would suffice if every movable pod went to the fullest
+/// node that fits it.
 fn pack(snapshot: &Snapshot) -> Result<Vec<String>, Failure> {
-    let mut lines: Vec<_> = snapshot.nodes().map(fullness).collect();
+    let mut lines: Vec<_> = snapshot.nodes().map(utilization).collect();
     lines.sort_unstable();
-    let (mut fork, profile) = (snapshot.fork(), packing()?);
-    let mobile =
-        |view: NodeView<'_>| view.pods().iter().filter(|pod| !stays(pod)).cloned().collect::<Vec<_>>();
-    let busy = |snapshot: &Snapshot| snapshot.nodes().filter(|view| !mobile(*view).is_empty()).count();
+    let (mut fork, profile) = (snapshot.fork(), bin_packing_profile()?);
+    let movable = |view: NodeView<'_>| {
+        view.pods().iter().filter(|pod| !is_tied_to_node(pod)).cloned().collect::<Vec<_>>()
+    };
+    let busy = |snapshot: &Snapshot| snapshot.nodes().filter(|view| !movable(*view).is_empty()).count();
     let mut pods = Vec::new();
-    for pod in snapshot.nodes().flat_map(mobile) {
+    for pod in snapshot.nodes().flat_map(movable) {
         fork.remove_pod(&pod.key);
         pods.push(unbound(&pod)?);
     }
     largest_first(&mut pods);
-    let homeless = pods.iter().filter(|pod| place(&mut fork, pod, &profile).is_err()).count();
-    lines.push(match homeless {
+    let unschedulable =
+        pods.iter().filter(|pod| schedule_and_assume(&mut fork, pod, &profile).is_err()).count();
+    lines.push(match unschedulable {
         0 => format!(
             "{} pods that can move are on {} nodes and would fit on {}",
             pods.len(),
@@ -193,14 +198,17 @@ fn pack(snapshot: &Snapshot) -> Result<Vec<String>, Failure> {
             busy(&fork)
         ),
         _ => {
-            format!("{homeless} of {} pods found no node: packing them anew takes some luck here", pods.len())
+            format!(
+                "{unschedulable} of {} pods found no node: packing them anew takes some luck here",
+                pods.len()
+            )
         }
     });
     Ok(lines)
 }
 
-/// Prefers the fullest node, and nothing else.
-fn packing() -> Result<Profile, Failure> {
+/// Returns a profile that scores nodes only by `MostAllocated`.
+fn bin_packing_profile() -> Result<Profile, Failure> {
     let mut profile = dump::profile();
     profile
         .plugins
@@ -215,7 +223,7 @@ fn packing() -> Result<Profile, Failure> {
     Ok(profile)
 }
 
-fn fullness(node: NodeView<'_>) -> String {
+fn utilization(node: NodeView<'_>) -> String {
     let (total, used) = (node.allocatable(), node.requested());
     let percent = |used: i64, total: i64| used.saturating_mul(100).checked_div(total).unwrap_or_default();
     format!(
@@ -238,21 +246,21 @@ mod tests {
     }
 
     #[test]
-    fn pending_pods_get_as_many_nodes_as_they_need() {
+    fn estimate_adds_nodes_until_pending_pods_fit() {
         assert_eq!(lines(&["estimate", "--like", "worker-1"]), ["1 more node like worker-1"]);
         let none = lines(&["estimate", "--like", "worker-1", "--max", "0"]);
         assert_eq!(none, ["no more nodes are needed", "shop/batch would still be pending"]);
     }
 
     #[test]
-    fn a_drain_plan_has_a_line_for_each_pod_that_must_go() {
+    fn drain_plan_lists_each_evicted_pod() {
         assert_eq!(lines(&["drain", "worker-1"])[1..], ["shop/web-1 -> worker-2".to_owned()]);
         assert!(lines(&["drain", "worker-1"])[0].starts_with("shop/database-0 -> worker-2"));
         assert!(lines(&["drain", "control-plane"]).is_empty(), "what belongs to the node stays");
     }
 
     #[test]
-    fn a_packing_report_says_how_full_nodes_are_and_how_few_would_do() {
+    fn pack_reports_utilization_and_minimum_node_count() {
         assert_eq!(
             lines(&["pack"]),
             [

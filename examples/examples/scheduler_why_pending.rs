@@ -1,4 +1,4 @@
-//! Why is this pod pending, and would another node help?
+//! Explains why pods are pending, and whether another node would help.
 //!
 //! `kubectl get nodes,pods -A -o json | cargo run --example scheduler_why_pending -- - [--add-node-like NODE]`
 #![expect(clippy::print_stdout, reason = "an example shows what it does")]
@@ -44,8 +44,8 @@ fn explanations(flags: &Flags, dump: Dump) -> Result<Vec<String>, Failure> {
     let (profile, mut lines) = (dump::profile(), Vec::new());
     for pod in dump.pods {
         let pod = PodInfo::parse(pod)?;
-        let asked_for = flags.pod.as_deref().is_none_or(|wanted| wanted == &*pod.key);
-        if asked_for && pod.node_name.is_none() && !pod.is_finished() && !pod.is_terminating() {
+        let is_selected = flags.pod.as_deref().is_none_or(|wanted| wanted == &*pod.key);
+        if is_selected && pod.node_name.is_none() && !pod.is_finished() && !pod.is_terminating() {
             lines.extend(explain(&snapshot, larger.as_ref(), &pod, &profile));
         }
     }
@@ -55,7 +55,7 @@ fn explanations(flags: &Flags, dump: Dump) -> Result<Vec<String>, Failure> {
     Ok(lines)
 }
 
-/// What-if: a fork costs nothing, and the cluster itself stays as it is.
+/// Returns a cheap fork of the snapshot with one more node like `name`. The original is unchanged.
 fn with_node_like(snapshot: &Snapshot, name: &str) -> Result<Snapshot, Failure> {
     let view = snapshot.node(name).ok_or_else(|| format!("there is no node {name}"))?;
     let mut node = view.info().map(|info| NodeInfo::clone(info)).unwrap_or_default();
@@ -69,7 +69,7 @@ fn with_node_like(snapshot: &Snapshot, name: &str) -> Result<Snapshot, Failure> 
 }
 
 fn explain(snapshot: &Snapshot, larger: Option<&Snapshot>, pod: &PodInfo, profile: &Profile) -> Vec<String> {
-    if let Some(reason) = held_back(pod, profile) {
+    if let Some(reason) = skip_reason(pod, profile) {
         return vec![format!("{}: {reason}", pod.key)];
     }
     let decide = |snapshot| schedule(snapshot, pod, profile, &mut Rng::with_seed(1));
@@ -78,10 +78,10 @@ fn explain(snapshot: &Snapshot, larger: Option<&Snapshot>, pod: &PodInfo, profil
         return vec![format!("{}: would run on {node}", pod.key)];
     }
     let mut lines = vec![format!("{}: {}", pod.key, decision.message())];
-    lines.extend(by_reason(snapshot, &decision));
-    if let Some(way) = &decision.preemption {
-        let node = snapshot.view(way.node).name();
-        lines.push(format!("  would run on {node} once {} are evicted", way.victims.join(", ")));
+    lines.extend(rejections_by_reason(snapshot, &decision));
+    if let Some(preemption) = &decision.preemption {
+        let node = snapshot.view(preemption.node).name();
+        lines.push(format!("  would run on {node} once {} are evicted", preemption.victims.join(", ")));
     }
     let Some(larger) = larger else { return lines };
     let decision = decide(larger);
@@ -92,8 +92,8 @@ fn explain(snapshot: &Snapshot, larger: Option<&Snapshot>, pod: &PodInfo, profil
     lines
 }
 
-/// Why nobody looks for a node: gates, or another scheduler's pod.
-fn held_back(pod: &PodInfo, profile: &Profile) -> Option<String> {
+/// Returns why the pod is not scheduled at all: it has scheduling gates or belongs to another scheduler.
+fn skip_reason(pod: &PodInfo, profile: &Profile) -> Option<String> {
     if pod.scheduler_name() != profile.scheduler_name {
         return Some(format!("is left to the scheduler {}", pod.scheduler_name()));
     }
@@ -101,8 +101,8 @@ fn held_back(pod: &PodInfo, profile: &Profile) -> Option<String> {
     gates.find_map(|gate| gate.pre_enqueue(pod, &GateView::default()).err()).map(|status| status.message())
 }
 
-/// Which plugin refuses which nodes, and why.
-fn by_reason(snapshot: &Snapshot, decision: &Decision) -> Vec<String> {
+/// Groups the rejected nodes by filter plugin and reason.
+fn rejections_by_reason(snapshot: &Snapshot, decision: &Decision) -> Vec<String> {
     let mut nodes: BTreeMap<(&str, String), Vec<&str>> = BTreeMap::new();
     for refused in &decision.refused {
         let name = snapshot.view(refused.node).name();
@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_pending_pod_of_a_dump_is_explained() {
+    fn why_pending_explains_every_pending_pod() {
         let lines = |args: &[&str]| {
             let flags = Flags::parse_from([&["why", "-"], args].concat());
             explanations(&flags, Dump::parse(dump::SAMPLE).unwrap()).unwrap()

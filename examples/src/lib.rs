@@ -1,4 +1,4 @@
-//! The binaries. Their code is in [`kube_cluster::cli`], which this crate re-exports.
+//! The `cluster` and component binaries. Their code is in [`kube_cluster::cli`], which this crate re-exports.
 
 pub use kube_cluster::cli::{
     Allocator, Failure, accounts, agents, audit_flags, client, cluster, cores, deciders, demo, demo_image,

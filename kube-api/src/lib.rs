@@ -1,7 +1,7 @@
 //! The Kubernetes API server as a tower service.
 //!
-//! It keeps objects in a [`kube_store::Store`] and serves them to every other component: controllers, the scheduler and
-//! kubelets are its clients. It owns no listener; [`serve`] has the glue for one.
+//! The server keeps objects in a [`kube_store::Store`] and serves them to every other component: controllers,
+//! the scheduler and kubelets are its clients. It owns no listener; [`serve`] connects it to one.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
@@ -20,9 +20,10 @@
 //! ```
 //!
 //! # What it serves
-//! - The API of Kubernetes 1.35, or of a later [`Level`]: [`Builder::level`].
-//! - Kubernetes' stable kinds, custom resources defined by CRDs, and a program's own kinds ([`ApiServer::add_kinds`]).
-//!   All share one code path, with patches, server-side apply, watches, tables, discovery and OpenAPI.
+//! - The API of Kubernetes 1.35, or of a later [`Level`] selected with [`Builder::level`].
+//! - Kubernetes' stable kinds, custom resources defined by CRDs, and the embedding application's own kinds
+//!   ([`ApiServer::add_kinds`]). All share one code path, with patches, server-side apply, watches, tables,
+//!   discovery and OpenAPI.
 //! - Aggregated APIs: a service in this process ([`Builder::aggregated`]), or a server behind the Service that an
 //!   `APIService` names ([`Builder::proxy_client`]).
 //! - Objects, lists and errors as JSON, YAML or Kubernetes' protobuf, whichever the client accepts; request bodies in
@@ -33,10 +34,10 @@
 //!   authorizer. [`Builder::authorizers`] also takes ABAC policy files, webhooks and custom authorizers.
 //! - Authentication: client certificates, service account tokens, and whatever else [`auth::Authentication`] enables:
 //!   bootstrap tokens, OpenID Connect providers and token webhooks.
-//! - Audit logging, controlled by an audit policy: [`audit`].
+//! - Audit logging, controlled by an audit policy: see [`audit`].
 //! - Encryption at rest, with local keys or a KMS provider: [`encrypt`].
 //! - API Priority and Fairness (flow schemas and priority levels), once [`Builder::priority_and_fairness`] enables it.
-//! - Several servers over one store, each an endpoint of the Service `kubernetes`: [`EndpointReconciler`].
+//! - Several API servers on one store, each an endpoint of the `kubernetes` Service: see [`EndpointReconciler`].
 //! - Cluster IP allocation, single-stack or dual-stack ([`Config::secondary_service_cidr`]), and node port allocation.
 //!   Allocations are recorded in the store, so no two servers hand out the same one.
 //! - Admission control: quotas, limit ranges, the Pod Security Standards, webhooks and admission policies
@@ -56,15 +57,17 @@
 //!   (`v1alpha1`), which are enabled, and `StorageVersionMigration` (`v1beta1`), which is disabled:
 //!   [`kinds::Kinds::configured_at`]. [`FeatureGates`] control fields only: a gate that merely changes validation
 //!   upstream, such as `HPAScaleToZero`, follows the [`Level`], and no kind needs a gate.
-//! - When a hundred or more watchers want the same events, events in close succession are batched, so that writers keep
-//!   their share of the CPU. The delay is 20 µs for each watcher that a thread has to serve, four times that while
-//!   events keep coming, and 800 ms at most.
+//! - When a hundred or more watchers receive the same events, events in close succession are batched, so that
+//!   writers keep their share of the CPU. The delay is 20 µs for each watcher that a thread has to serve,
+//!   four times that while events keep coming, and 800 ms at most.
 //! - A watch can start from the events of the last five to ten minutes, within [`Config::watch_ring_bytes`]. Watches
 //!   survive a lost connection to the store, unless it has compacted their revision meanwhile or is restored from a
 //!   backup.
-//! - Servers have no identity Lease. A `Scale` has no table, and `meta.k8s.io/v1beta1` is offered as JSON and YAML only.
-//! - A URL has at most 65,534 bytes, and an object nests at most 120 levels deep, with its `managedFields`, which record a
-//!   field 5 levels deeper than it is. A deeper object is refused with 400; one that is stored already stays readable and writable.
+//! - API servers have no identity Lease. A `Scale` has no table output, and `meta.k8s.io/v1beta1` is offered
+//!   as JSON and YAML only.
+//! - A URL has at most 65,534 bytes. An object nests at most 120 levels deep, including its `managedFields`,
+//!   which record a field 5 levels below its actual depth. A deeper object is rejected with 400, unless it is
+//!   already stored, in which case it stays readable and writable.
 //! - Protobuf bodies must name their kind.
 //!
 //! # Differences from upstream
@@ -73,23 +76,25 @@
 //!   default.
 //! - A streaming session through `nodes/proxy` requires the `create` verb, whatever the method of its handshake: it
 //!   gives access to every pod on the node.
-//! - Names that cannot appear in a URL, with control characters or longer than 253, are rejected for every kind.
-//! - Without [`Config::service_account_key`] a pod does not wait for the service account `default`, so a test needs no
-//!   controller.
+//! - Object names that cannot appear in a URL, contain control characters or are longer than 253 characters
+//!   are rejected for every kind.
+//! - Without [`Config::service_account_key`], creating a pod does not wait for the `default` ServiceAccount,
+//!   so a test needs no controller.
 //! - A client error gets a 400 or 422 with its cause even where upstream returns 500 or gives no cause, and decoding
 //!   errors omit Go's types. A patch with another object's UID is a conflict.
 //! - `HEAD` works wherever `GET` does. A body may omit the name and the kind that its URL gives.
 //! - List items include their kind, since they are the stored bytes. Responses to reviews have no `managedFields`.
 //! - Admission sees a new object with its UID, and cannot change it. Plugins in the process also see a generated name.
-//! - A pod whose deletion nothing delays is deleted in one write: watchers see no earlier version of it with a
-//!   `deletionTimestamp`.
+//! - A pod that can be deleted immediately is removed in one write, so watchers see no intermediate version
+//!   with a `deletionTimestamp`.
 //! - Field errors show structures as JSON, without a diff. Warnings do not depend on the old object.
 //! - An empty string gets the field's default even where upstream rejects it. Device selectors are parsed, but not
 //!   type-checked.
-//! - So that no kubelet gets stuck, a status may have several addresses of one IP family, a duplicate address, and a
-//!   container that runs again.
-//! - The server does not set a volume's `lastPhaseTransitionTime`.
-//! - At 1.35 restart rules on a sidecar are rejected, as in the release; early builds of it dropped them.
+//! - So that no kubelet gets stuck, status validation accepts several addresses of one IP family, duplicate
+//!   addresses, and a terminated container that runs again.
+//! - The server does not set a PersistentVolume's `lastPhaseTransitionTime`.
+//! - At 1.35, restart rules on a sidecar container are rejected, as in the upstream release; upstream's early
+//!   1.35 builds dropped them instead.
 //! - Unknown fields are reported in alphabetical order, not in the order of the body.
 //!
 //! # The write path
@@ -104,18 +109,19 @@
 //! what server-side apply relies on. Admission sees objects without `managedFields`; an object that is too large with
 //! them is stored without, unless it was applied. Stored objects that have none get them on their first apply.
 //!
-//! Only binding a pod does not take the stored object through these steps again: it sets a few validated strings. A
-//! stored object that is malformed anyway, because something else wrote to the store, is served as it is and can be
+//! Pod binding is the only write that skips these steps, since it just sets a few validated strings. A stored
+//! object that is malformed, because another writer modified the store, is served unchanged and can be
 //! deleted; the next write removes the malformed parts and returns a warning.
 //!
 //! # Map
-//! - [`ApiServer`] is the service, [`Config`] its settings, [`Error`] what it answers when something is wrong.
-//! - Its layers, top down, each of which uses only those below: `server` (a request's steps, routes), `extension` (CRDs, aggregation) and
-//!   `bootstrap`, `registry` (one implementation of each verb), `policy` ([`auth`], [`admission`], [`audit`], flow control), `catalog`
-//!   (the kinds served now, [`discovery`], [`openapi`]) and `net` ([`serve`], [`node`], webhook calls).
-//! - Below those are crates, re-exported here: `kube-api-storage` (watch cache, [`request`], [`encrypt`]), `kube-api-kinds` ([`kinds`],
-//!   [`table`], [`convert`], server-side apply), `kube-api-schema` ([`schema`], [`decode`], [`patch`], [`selector`], [`field`]) and
-//!   `kube-api-pki` ([`pki`], [`token`]).
+//! - [`ApiServer`] is the service, [`Config`] its settings, and [`Error`] its error responses.
+//! - The layers, from top to bottom, each using only those below it: `server` (the handler chain and routes),
+//!   `extension` (CRDs, aggregation) and `bootstrap`, `registry` (one implementation of each verb), `policy`
+//!   ([`auth`], [`admission`], [`audit`], flow control), `catalog` (the currently served kinds,
+//!   [`discovery`], [`openapi`]) and `net` ([`serve`], [`node`], webhook calls).
+//! - The lowest layers are separate crates, re-exported here: `kube-api-storage` (watch cache, [`request`],
+//!   [`encrypt`]), `kube-api-kinds` ([`kinds`], [`table`], [`convert`], server-side apply), `kube-api-schema`
+//!   ([`schema`], [`decode`], [`patch`], [`selector`], [`field`]) and `kube-api-pki` ([`pki`], [`token`]).
 
 mod bootstrap;
 mod catalog;

@@ -1,5 +1,6 @@
-//! For implementers of the server's seams (feature `testing`): a [`Lookup`] in memory, with which an
-//! [`Admission`](crate::admission::Admission) plugin is tested without a server, and contract suites.
+//! Test support for implementers of the server's extension traits (feature `testing`): an in-memory
+//! [`Lookup`] for testing an [`Admission`](crate::admission::Admission) plugin without a server, and
+//! conformance suites.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
@@ -33,7 +34,7 @@ use crate::admission::Lookup;
 use crate::auth::{Authorizer, Decision, Question, TokenAuthenticator};
 use crate::{Result, User};
 
-/// A fixed set of objects.
+/// An in-memory [`Lookup`] over a fixed set of objects.
 #[derive(Debug, Clone, Default)]
 pub struct MemoryLookup(BTreeMap<[String; 4], Arc<Value>>);
 
@@ -60,8 +61,8 @@ impl Lookup for MemoryLookup {
     }
 
     async fn list(&self, group: &str, plural: &str, namespace: &str) -> Result<Vec<Arc<Value>>> {
-        let is_asked = |key: &[String; 4]| key[..2] == [group, plural] && ["", &key[2]].contains(&namespace);
-        Ok(self.0.iter().filter(|(key, _)| is_asked(key)).map(|(_, object)| Arc::clone(object)).collect())
+        let is_match = |key: &[String; 4]| key[..2] == [group, plural] && ["", &key[2]].contains(&namespace);
+        Ok(self.0.iter().filter(|(key, _)| is_match(key)).map(|(_, object)| Arc::clone(object)).collect())
     }
 
     fn suffix(&self) -> String {
@@ -69,7 +70,7 @@ impl Lookup for MemoryLookup {
     }
 }
 
-/// The checks of an [`Authorizer`].
+/// Returns the conformance suite for an [`Authorizer`].
 pub fn authorizer_checks() -> Suite<dyn Authorizer> {
     suite![judge_agrees_with_authorize, anonymous_cannot_read_secrets]
 }
@@ -77,41 +78,40 @@ pub fn authorizer_checks() -> Suite<dyn Authorizer> {
 async fn judge_agrees_with_authorize(authorizer: &dyn Authorizer) {
     for user in [User::admin(), User::anonymous(), User::new("conformance", ["system:authenticated"])] {
         let pods = Question::of_resource(&user, "create", ["", "pods", ""], "default", "");
-        for question in [pods, Question::of_path(&user, "get", "/healthz")] {
-            let is_allowed = authorizer.authorize(&question.attributes).await == Decision::Allow;
-            assert_eq!(authorizer.judge(&question).await.is_allowed(), is_allowed, "{question:?}");
+        for request in [pods, Question::of_path(&user, "get", "/healthz")] {
+            let is_allowed = authorizer.authorize(&request.attributes).await == Decision::Allow;
+            assert_eq!(authorizer.judge(&request).await.is_allowed(), is_allowed, "{request:?}");
         }
     }
 }
 
 async fn anonymous_cannot_read_secrets(authorizer: &dyn Authorizer) {
     for verb in ["get", "list", "watch"] {
-        let question =
-            Question::of_resource(&User::anonymous(), verb, ["", "secrets", ""], "kube-system", "");
-        assert!(!authorizer.judge(&question).await.is_allowed(), "{question:?}");
+        let request = Question::of_resource(&User::anonymous(), verb, ["", "secrets", ""], "kube-system", "");
+        assert!(!authorizer.judge(&request).await.is_allowed(), "{request:?}");
     }
 }
 
-/// A token authenticator to examine.
+/// The input of the token authenticator conformance suite.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct TokenHarness {
-    /// The authenticator.
+    /// The authenticator under test.
     pub authenticator: Arc<dyn TokenAuthenticator>,
-    /// A token that it accepts.
+    /// A token that the authenticator accepts.
     pub token: String,
     /// The audiences of the token. Default: none.
     pub audiences: Vec<String>,
 }
 
 impl TokenHarness {
-    /// A harness with a valid token.
+    /// Creates a harness from an authenticator and a valid token.
     pub fn new(authenticator: Arc<dyn TokenAuthenticator>, token: impl Into<String>) -> Self {
         Self { authenticator, token: token.into(), audiences: Vec::new() }
     }
 }
 
-/// The checks of a [`TokenAuthenticator`].
+/// Returns the conformance suite for a [`TokenAuthenticator`].
 pub fn token_checks() -> Suite<TokenHarness> {
     suite![a_valid_token_has_a_user, a_changed_token_is_refused_and_not_quoted]
 }

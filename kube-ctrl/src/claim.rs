@@ -1,4 +1,4 @@
-//! Which objects an owner controls, takes over, or lets go.
+//! Adopts and releases an owner's dependents by label selector, like upstream's `ControllerRefManager`.
 
 use crate::Result;
 use crate::runner::{
@@ -13,31 +13,31 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The name of the index by controller.
+/// The name of the index of objects by their controller ownerReference.
 pub(crate) const BY_CONTROLLER: &str = "controller";
 
-/// Index words: the controller's uid, or, for an orphan, a word for its namespace.
-pub(crate) fn controller_words<K: Kind>(object: &K) -> Vec<String> {
+/// Returns an object's index key: its controller's UID, or a per-namespace key if it is an orphan.
+pub(crate) fn controller_index_keys<K: Kind>(object: &K) -> Vec<String> {
     vec![match controller_of(object) {
         Some(owner) => owner.uid.clone(),
-        None => orphans_of(object.meta().namespace.as_deref().unwrap_or_default()),
+        None => orphan_index_key(object.meta().namespace.as_deref().unwrap_or_default()),
     }]
 }
 
-/// The index word of the orphans of a namespace.
-pub(crate) fn orphans_of(namespace: &str) -> String {
+/// Returns the index key of the orphans in a namespace.
+pub(crate) fn orphan_index_key(namespace: &str) -> String {
     format!("orphans in {namespace}")
 }
 
-/// An object that controls others, which it knows by their labels.
-pub(crate) trait Owner: Kind {
-    /// What the labels must be like; none if the owner can have nothing.
+/// A workload that selects the objects it controls by label.
+pub(crate) trait SelectorOwner: Kind {
+    /// Returns the owner's label selector, or `None` if it selects nothing.
     fn selector(&self) -> Option<Cow<'_, LabelSelector>>;
 }
 
 macro_rules! owners {
     ($($owner:ty),*) => {$(
-        impl Owner for $owner {
+        impl SelectorOwner for $owner {
             fn selector(&self) -> Option<Cow<'_, LabelSelector>> {
                 self.spec.given().map(|spec| Cow::Borrowed(&spec.selector))
             }
@@ -47,39 +47,43 @@ macro_rules! owners {
 
 owners!(ReplicaSet, Deployment, StatefulSet, DaemonSet);
 
-impl Owner for Job {
+impl SelectorOwner for Job {
     fn selector(&self) -> Option<Cow<'_, LabelSelector>> {
         self.spec.as_ref()?.selector.as_ref().map(Cow::Borrowed)
     }
 }
 
-impl Owner for CronJob {
+impl SelectorOwner for CronJob {
     fn selector(&self) -> Option<Cow<'_, LabelSelector>> {
         None
     }
 }
 
-impl Owner for ReplicationController {
+impl SelectorOwner for ReplicationController {
     fn selector(&self) -> Option<Cow<'_, LabelSelector>> {
         let spec = self.spec.as_ref()?;
         Some(Cow::Owned(LabelSelector { match_labels: spec.selector.clone(), match_expressions: None }))
     }
 }
 
-/// Whether a selector asks for anything at all.
-pub(crate) fn says_something(selector: &LabelSelector) -> bool {
+/// Whether a selector has at least one requirement.
+pub(crate) fn has_requirements(selector: &LabelSelector) -> bool {
     !selector.match_labels.as_ref().is_none_or(BTreeMap::is_empty)
         || !selector.match_expressions.as_ref().is_none_or(Vec::is_empty)
 }
 
-/// Whether labels match what an owner selects; an absent, broken or empty selector matches nothing, as for every workload.
-pub(crate) fn fits<O: Owner>(owner: &O) -> impl Fn(Option<&BTreeMap<String, String>>) -> bool {
-    let selector = owner.selector().filter(|selector| says_something(selector));
-    move |labels| selector.as_ref().is_some_and(|selector| selects(selector, labels))
+/// Returns a predicate that matches labels against an owner's selector. An absent, invalid or empty selector
+/// matches nothing, as for all workloads.
+pub(crate) fn owner_matcher<O: SelectorOwner>(
+    owner: &O,
+) -> impl Fn(Option<&BTreeMap<String, String>>) -> bool {
+    let selector = owner.selector().filter(|selector| has_requirements(selector));
+    move |labels| selector.as_ref().is_some_and(|selector| selector_matches(selector, labels))
 }
 
-/// Whether labels are what a selector asks for; a broken one matches nothing. Nothing is built for it, as most are asked once.
-pub(crate) fn selects(selector: &LabelSelector, labels: Option<&BTreeMap<String, String>>) -> bool {
+/// Whether labels match a selector. An invalid selector matches nothing. The selector is evaluated directly
+/// rather than compiled, since most are used only once.
+pub(crate) fn selector_matches(selector: &LabelSelector, labels: Option<&BTreeMap<String, String>>) -> bool {
     let label = |name: &String| labels?.get(name);
     selector.match_labels.iter().flatten().all(|(name, value)| label(name) == Some(value))
         && selector.match_expressions.iter().flatten().all(|term| {
@@ -93,8 +97,11 @@ pub(crate) fn selects(selector: &LabelSelector, labels: Option<&BTreeMap<String,
         })
 }
 
-/// The owners that a changed object concerns: its controller, or any that could adopt it.
-pub(crate) fn owners_of<O: Owner, K: Kind>(owners: &Informer<O>, change: &Change<K>) -> Vec<Key> {
+/// Returns the owners to reconcile for a changed object: its controller, or every owner that could adopt it.
+pub(crate) fn affected_owners<O: SelectorOwner, K: Kind>(
+    owners: &Informer<O>,
+    change: &Change<K>,
+) -> Vec<Key> {
     let mut keys = Vec::new();
     for object in change.versions() {
         let meta = object.meta();
@@ -104,8 +111,8 @@ pub(crate) fn owners_of<O: Owner, K: Kind>(owners: &Informer<O>, change: &Change
             Some(_) => {}
             None => {
                 let all = owners.in_namespace(namespace);
-                let could = all.iter().filter(|owner| fits(owner.as_ref())(meta.labels.as_ref()));
-                keys.extend(could.map(|owner| Key::of(owner.as_ref())));
+                let adopters = all.iter().filter(|owner| owner_matcher(owner.as_ref())(meta.labels.as_ref()));
+                keys.extend(adopters.map(|owner| Key::of(owner.as_ref())));
             }
         }
     }
@@ -113,61 +120,61 @@ pub(crate) fn owners_of<O: Owner, K: Kind>(owners: &Informer<O>, change: &Change
     keys
 }
 
-/// Asks the server itself whether an owner still lives: a cache may not know yet that it is being deleted and its
-/// dependents are being orphaned on purpose.
-async fn still_alive<K: Kind>(informers: &Informers, owner: &K) -> Result<bool> {
+/// Checks with a live read that the owner exists and is not being deleted. The informer cache may not yet
+/// show a deletion that deliberately orphans the dependents.
+async fn can_adopt<K: Kind>(informers: &Informers, owner: &K) -> Result<bool> {
     let meta = owner.meta();
     let api = K::api(informers.client(), meta.namespace.as_deref().unwrap_or_default());
     let fresh = api.get_metadata_opt(meta.name.as_deref().unwrap_or_default()).await?;
-    let lives = |fresh: &kube::api::PartialObjectMeta<K>| {
+    let is_live = |fresh: &kube::api::PartialObjectMeta<K>| {
         fresh.metadata.uid == meta.uid && fresh.metadata.deletion_timestamp.is_none()
     };
-    Ok(fresh.as_ref().is_some_and(lives))
+    Ok(fresh.as_ref().is_some_and(is_live))
 }
 
-/// The candidates of an owner, sorted into what it has, takes over and lets go.
+/// An owner's candidate dependents, split into those it owns, adopts and releases.
 #[derive(Clone, Debug)]
-pub(crate) struct Claim<K> {
-    /// Controlled by the owner and matching.
+pub(crate) struct ClaimedObjects<K> {
+    /// Objects that the owner controls and that match its selector.
     pub(crate) owned: Vec<Arc<K>>,
-    /// Matching orphans.
+    /// Orphans that match the owner's selector.
     pub(crate) adopt: Vec<Arc<K>>,
-    /// Controlled by the owner, but not matching any more.
+    /// Objects that the owner controls but that no longer match its selector.
     pub(crate) release: Vec<Arc<K>>,
 }
 
-impl<K: Kind> Claim<K> {
-    /// Sorts the objects that the owner controls and the orphans of its namespace, as far as they `count`. The objects need the index
-    /// [`BY_CONTROLLER`].
-    pub(crate) async fn of<O: Owner>(
+impl<K: Kind> ClaimedObjects<K> {
+    /// Classifies the owner's dependents and the orphans in its namespace that pass `filter`. The informer
+    /// must have the [`BY_CONTROLLER`] index.
+    pub(crate) async fn new<O: SelectorOwner>(
         informers: &Informers,
         owner: &O,
         objects: &Informer<K>,
-        count: impl Fn(&K) -> bool,
+        filter: impl Fn(&K) -> bool,
     ) -> Result<Self> {
         let meta = owner.meta();
         let mut candidates = objects.by_index(BY_CONTROLLER, meta.uid.as_deref().unwrap_or_default());
         let namespace = meta.namespace.as_deref().unwrap_or_default();
-        candidates.extend(objects.by_index(BY_CONTROLLER, &orphans_of(namespace)));
-        candidates.retain(|object| count(object));
-        let mut claim = Self::sort(owner, candidates);
-        if !claim.adopt.is_empty() && !still_alive(informers, owner).await? {
+        candidates.extend(objects.by_index(BY_CONTROLLER, &orphan_index_key(namespace)));
+        candidates.retain(|object| filter(object));
+        let mut claim = Self::classify(owner, candidates);
+        if !claim.adopt.is_empty() && !can_adopt(informers, owner).await? {
             claim.adopt.clear();
         }
         Ok(claim)
     }
 
-    fn sort<O: Owner>(owner: &O, candidates: Vec<Arc<K>>) -> Self {
-        let (fits, uid) = (fits(owner), owner.meta().uid.as_deref().unwrap_or_default());
-        let leaving = owner.meta().deletion_timestamp.is_some();
+    fn classify<O: SelectorOwner>(owner: &O, candidates: Vec<Arc<K>>) -> Self {
+        let (selects, uid) = (owner_matcher(owner), owner.meta().uid.as_deref().unwrap_or_default());
+        let is_deleting = owner.meta().deletion_timestamp.is_some();
         let mut claim = Self { owned: Vec::new(), adopt: Vec::new(), release: Vec::new() };
         for object in candidates {
-            let fits = fits(object.meta().labels.as_ref());
+            let matches = selects(object.meta().labels.as_ref());
             match controller_of(object.as_ref()) {
                 Some(controller) if controller.uid != uid => {}
-                Some(_) if fits => claim.owned.push(object),
-                Some(_) if !leaving => claim.release.push(object),
-                None if fits && !leaving && object.meta().deletion_timestamp.is_none() => {
+                Some(_) if matches => claim.owned.push(object),
+                Some(_) if !is_deleting => claim.release.push(object),
+                None if matches && !is_deleting && object.meta().deletion_timestamp.is_none() => {
                     claim.adopt.push(object)
                 }
                 _ => {}
@@ -176,20 +183,21 @@ impl<K: Kind> Claim<K> {
         claim
     }
 
-    /// The patches that take over and let go.
+    /// Returns the ownerReference patches that adopt and release objects.
     pub(crate) fn actions<O: Kind>(&self, owner: &O) -> Vec<Action> {
-        self.actions_with(owner, None)
+        self.actions_with_finalizer(owner, None)
     }
 
-    /// The same, where what is taken over gets a finalizer.
-    pub(crate) fn actions_with<O: Kind>(&self, owner: &O, finalizer: Option<&str>) -> Vec<Action> {
+    /// Returns the ownerReference patches that adopt and release objects, and adds `finalizer` to each
+    /// adopted object.
+    pub(crate) fn actions_with_finalizer<O: Kind>(&self, owner: &O, finalizer: Option<&str>) -> Vec<Action> {
         let adopt = self.adopt.iter().map(|object| adopt(owner, object.as_ref(), finalizer));
         let release = self.release.iter().map(|object| release(owner, object.as_ref()));
         let patches: Vec<Action> = adopt.chain(release).collect();
         if patches.is_empty() { Vec::new() } else { vec![Action::Together(patches)] }
     }
 
-    /// What the owner has once the patches are done.
+    /// Returns the objects that the owner controls once the patches are applied.
     pub(crate) fn members(&self) -> Vec<Arc<K>> {
         self.owned.iter().chain(&self.adopt).cloned().collect()
     }
@@ -198,9 +206,9 @@ impl<K: Kind> Claim<K> {
 fn adopt<O: Kind, K: Kind>(owner: &O, object: &K, finalizer: Option<&str>) -> Action {
     let mut owners = object.meta().owner_references.clone().unwrap_or_default();
     owners.push(controller_reference(owner));
-    let mut action = Action::from(owners_patch(object, &owners));
+    let mut action = Action::from(owner_references_patch(object, &owners));
     let mut finalizers = object.meta().finalizers.clone().unwrap_or_default();
-    let missing = finalizer.filter(|wanted| !finalizers.iter().any(|known| known == wanted));
+    let missing = finalizer.filter(|finalizer| !finalizers.iter().any(|existing| existing == finalizer));
     if let (Action::Patch(patch), Some(missing)) = (&mut action, missing) {
         finalizers.push(missing.to_owned());
         patch.body["metadata"]["finalizers"] = finalizers.into();
@@ -211,11 +219,11 @@ fn adopt<O: Kind, K: Kind>(owner: &O, object: &K, finalizer: Option<&str>) -> Ac
 fn release<O: Kind, K: Kind>(owner: &O, object: &K) -> Action {
     let mut owners = object.meta().owner_references.clone().unwrap_or_default();
     owners.retain(|reference| Some(&reference.uid) != owner.meta().uid.as_ref());
-    Action::from(owners_patch(object, &owners))
+    Action::from(owner_references_patch(object, &owners))
 }
 
-/// Replaces the owner references, provided that the object has not changed since it was seen.
-pub(crate) fn owners_patch<K: Kind>(object: &K, owners: &[OwnerReference]) -> Patch {
+/// Builds a patch that replaces an object's ownerReferences, with UID and resourceVersion preconditions.
+pub(crate) fn owner_references_patch<K: Kind>(object: &K, owners: &[OwnerReference]) -> Patch {
     let body = serde_json::json!({"metadata": {
         "uid": object.meta().uid,
         "resourceVersion": object.meta().resource_version,

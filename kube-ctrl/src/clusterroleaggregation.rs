@@ -26,30 +26,32 @@ impl ClusterRoleAggregationController {
     }
 }
 
-/// A rule without lists that are empty, which say as much as those that are missing.
-fn plain(rule: &PolicyRule) -> PolicyRule {
-    let some = |list: &Option<Vec<String>>| list.clone().filter(|list| !list.is_empty());
+/// Normalizes a rule by replacing empty lists with `None`, which means the same.
+fn normalize_rule(rule: &PolicyRule) -> PolicyRule {
+    let non_empty = |list: &Option<Vec<String>>| list.clone().filter(|list| !list.is_empty());
     PolicyRule {
-        api_groups: some(&rule.api_groups),
-        non_resource_urls: some(&rule.non_resource_urls),
-        resource_names: some(&rule.resource_names),
-        resources: some(&rule.resources),
+        api_groups: non_empty(&rule.api_groups),
+        non_resource_urls: non_empty(&rule.non_resource_urls),
+        resource_names: non_empty(&rule.resource_names),
+        resources: non_empty(&rule.resources),
         verbs: rule.verbs.clone(),
     }
 }
 
-/// What a role consists of; `None` if it has rules of its own.
-fn rules(role: &ClusterRole, all: &[Arc<ClusterRole>]) -> Option<Vec<PolicyRule>> {
+/// Returns the aggregated rules of a ClusterRole, or `None` if it has no `aggregationRule`.
+fn aggregated_rules(role: &ClusterRole, all: &[Arc<ClusterRole>]) -> Option<Vec<PolicyRule>> {
     let selectors = role.aggregation_rule.as_ref()?.cluster_role_selectors.as_deref().unwrap_or_default();
     let mut rules: Vec<PolicyRule> = Vec::new();
     let none = BTreeMap::new();
-    // An empty one selects every role, a broken one none.
+    // An empty selector matches every ClusterRole, and an invalid one matches none.
     for selector in selectors.iter().filter_map(|selector| Selector::try_from(selector.clone()).ok()) {
         let selected = |other: &&Arc<ClusterRole>| {
             other.metadata.name != role.metadata.name
                 && selector.matches(other.metadata.labels.as_ref().unwrap_or(&none))
         };
-        for rule in all.iter().filter(selected).flat_map(|other| other.rules.iter().flatten()).map(plain) {
+        for rule in
+            all.iter().filter(selected).flat_map(|other| other.rules.iter().flatten()).map(normalize_rule)
+        {
             if !rules.contains(&rule) {
                 rules.push(rule);
             }
@@ -59,7 +61,7 @@ fn rules(role: &ClusterRole, all: &[Arc<ClusterRole>]) -> Option<Vec<PolicyRule>
 }
 
 impl Reconcile for ClusterRoleAggregationController {
-    /// A role and what it consists of.
+    /// A ClusterRole and its aggregated rules.
     type View = (Arc<ClusterRole>, Vec<PolicyRule>);
 
     fn name(&self) -> &'static str {
@@ -77,14 +79,15 @@ impl Reconcile for ClusterRoleAggregationController {
 
     async fn observe(&self, key: &Key) -> Result<Option<Self::View>> {
         let Some(role) = self.roles.get(key) else { return Ok(None) };
-        let rules = rules(&role, &self.roles.list());
+        let rules = aggregated_rules(&role, &self.roles.list());
         Ok(rules.map(|rules| (role, rules)))
     }
 
     fn plan(&self, (role, rules): &Self::View, _: Timestamp) -> Plan {
-        // In whatever order and spelling: an API server may keep these roles itself, and two must not take turns.
-        let known: Vec<PolicyRule> = role.rules.iter().flatten().map(plain).collect();
-        if known.len() == rules.len() && rules.iter().all(|rule| known.contains(rule)) {
+        // Compare normalized rules in any order: the API server may also aggregate roles, and the two writers
+        // must not overwrite each other in a loop.
+        let current: Vec<PolicyRule> = role.rules.iter().flatten().map(normalize_rule).collect();
+        if current.len() == rules.len() && rules.iter().all(|rule| current.contains(rule)) {
             return Plan::nothing();
         }
         Plan::of(vec![Action::Update(
@@ -99,7 +102,7 @@ mod tests {
     use serde_json::{Value, json};
 
     #[test]
-    fn a_role_has_the_rules_of_those_it_selects_once_each() {
+    fn clusterrole_aggregation_merges_and_deduplicates_selected_rules() {
         let role = |name: &str, labels: Value, resources: &[&str]| {
             let rules: Vec<Value> =
                 resources.iter().map(|resource| json!({"verbs": ["get"], "resources": [resource]})).collect();
@@ -107,35 +110,37 @@ mod tests {
             Arc::new(serde_json::from_value::<ClusterRole>(role).unwrap())
         };
         let view = json!({"view": "true"});
-        let mut whole = role("whole", view.clone(), &["own"]).as_ref().clone();
+        let mut aggregate = role("whole", view.clone(), &["own"]).as_ref().clone();
         let selector = json!({"clusterRoleSelectors": [{"matchLabels": view}]});
-        whole.aggregation_rule = Some(serde_json::from_value(selector).unwrap());
+        aggregate.aggregation_rule = Some(serde_json::from_value(selector).unwrap());
         let all = [
             role("a", view.clone(), &["pods", "nodes"]),
             role("b", view, &["pods"]),
             role("c", json!({}), &["x"]),
         ];
-        let found = rules(&whole, &all).unwrap();
+        let found = aggregated_rules(&aggregate, &all).unwrap();
         let found: Vec<_> = found.iter().flat_map(|rule| rule.resources.clone().unwrap()).collect();
         assert_eq!(found, ["pods", "nodes"]);
-        assert_eq!(rules(&all[0], &all), None);
-        whole.aggregation_rule = Some(serde_json::from_value(json!({"clusterRoleSelectors": [{}]})).unwrap());
-        assert_eq!(rules(&whole, &all).unwrap().len(), 3, "an empty selector selects all");
+        assert_eq!(aggregated_rules(&all[0], &all), None);
+        aggregate.aggregation_rule =
+            Some(serde_json::from_value(json!({"clusterRoleSelectors": [{}]})).unwrap());
+        assert_eq!(aggregated_rules(&aggregate, &all).unwrap().len(), 3, "an empty selector selects all");
     }
 
     #[test]
-    fn rules_that_say_the_same_are_one() {
+    fn clusterrole_aggregation_treats_empty_and_absent_lists_as_equal() {
         let role = |name: &str, rule: Value| {
             let role = json!({"metadata": {"name": name}, "rules": [rule]});
             Arc::new(serde_json::from_value::<ClusterRole>(role).unwrap())
         };
         let short = json!({"verbs": ["get"], "resources": ["pods"]});
         let long = json!({"verbs": ["get"], "resources": ["pods"], "resourceNames": []});
-        let mut whole = role("whole", long.clone()).as_ref().clone();
-        whole.aggregation_rule = Some(serde_json::from_value(json!({"clusterRoleSelectors": [{}]})).unwrap());
-        let found = rules(&whole, &[role("a", short), role("b", long)]).unwrap();
+        let mut aggregate = role("whole", long.clone()).as_ref().clone();
+        aggregate.aggregation_rule =
+            Some(serde_json::from_value(json!({"clusterRoleSelectors": [{}]})).unwrap());
+        let found = aggregated_rules(&aggregate, &[role("a", short), role("b", long)]).unwrap();
         let controller = ClusterRoleAggregationController { roles: Informer::default() };
         assert_eq!(found.len(), 1);
-        assert_eq!(controller.plan(&(Arc::new(whole), found), Timestamp::UNIX_EPOCH), Plan::nothing());
+        assert_eq!(controller.plan(&(Arc::new(aggregate), found), Timestamp::UNIX_EPOCH), Plan::nothing());
     }
 }

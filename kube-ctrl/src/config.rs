@@ -1,18 +1,18 @@
-//! What the caller decides.
+//! Configuration of the controller manager.
 
-use crate::controllers::ROWS;
+use crate::controllers::CONTROLLER_DESCRIPTORS;
 use crate::horizontalpodautoscaler::AutoscalingConfig;
 use crate::persistentvolume::RecyclerTemplates;
-use crate::upstream::renamed;
+use crate::upstream::resolve_alias;
 use crate::{Clock, Error, Result};
 use std::time::Duration;
 
-/// The names of all controllers, as upstream's `--controllers` flag knows them.
+/// Returns the names of all controllers, as accepted by upstream's `--controllers` flag.
 pub fn controllers() -> Vec<&'static str> {
-    ROWS.iter().map(|row| row.name).collect()
+    CONTROLLER_DESCRIPTORS.iter().map(|row| row.name).collect()
 }
 
-/// The names of the first thirteen controllers.
+/// An incomplete list of thirteen controller names. Use `controllers()` for the full list.
 #[deprecated(
     note = "its length is part of its type, so that it cannot name those that came later: use `controllers()`"
 )]
@@ -92,8 +92,8 @@ impl Default for Config {
             node_cidr_mask: 24,
             node_cidr_mask_ipv6: 64,
             service_cidrs: Vec::new(),
-            max_endpoints_per_slice: crate::endpointslice::CAPACITY,
-            max_mirrored_endpoints: crate::endpointslicemirroring::CAPACITY,
+            max_endpoints_per_slice: crate::endpointslice::DEFAULT_MAX_ENDPOINTS_PER_SLICE,
+            max_mirrored_endpoints: crate::endpointslicemirroring::DEFAULT_MAX_ENDPOINTS_PER_SUBSET,
             node_monitor_grace: Duration::from_secs(40),
             node_startup_grace: Duration::from_secs(60),
             node_monitor_period: Duration::from_secs(5),
@@ -101,8 +101,8 @@ impl Default for Config {
             autoscaling: AutoscalingConfig::default(),
             recycler_image: crate::persistentvolume::RECYCLER_IMAGE.into(),
             recycler_templates: RecyclerTemplates::default(),
-            force_detach_after: Some(crate::attachdetach::PATIENCE),
-            legacy_token_period: crate::serviceaccounttoken::YEAR,
+            force_detach_after: Some(crate::attachdetach::DEFAULT_FORCE_DETACH_TIMEOUT),
+            legacy_token_period: crate::serviceaccounttoken::DEFAULT_CLEAN_UP_PERIOD,
             queue_capacity: 100_000,
             clock: Clock::system(),
             seed: 0,
@@ -111,14 +111,16 @@ impl Default for Config {
 }
 
 impl Config {
-    /// Checks what can be checked without a cluster.
+    /// Validates the settings that can be checked without a cluster.
     ///
     /// # Errors
-    /// [`Error::Config`] says what is wrong.
+    /// [`Error::Config`] if a setting is invalid.
     pub fn validate(&self) -> Result<()> {
-        let named = |name: &str| ROWS.iter().any(|row| row.name == name) || renamed(name).is_some();
-        let known = |name: &String| name == "*" || named(name.trim_start_matches('-'));
-        if !self.controllers.iter().all(known) {
+        let is_controller = |name: &str| {
+            CONTROLLER_DESCRIPTORS.iter().any(|row| row.name == name) || resolve_alias(name).is_some()
+        };
+        let is_valid = |name: &String| name == "*" || is_controller(name.trim_start_matches('-'));
+        if !self.controllers.iter().all(is_valid) {
             return Err(Error::Config("unknown controller name"));
         }
         if self.queue_capacity == 0 {
@@ -136,13 +138,14 @@ impl Config {
         }
         self.recycler_templates.validate()?;
         self.autoscaling.validate()?;
-        crate::nodeipam::Pool::all(self).map(|_| ())
+        crate::nodeipam::Pool::from_config(self).map(|_| ())
     }
 
     /// Whether a controller is enabled.
     pub fn runs(&self, name: &str) -> bool {
-        let is_meant = |word: &str| word == name || renamed(word) == Some(name);
-        let off = self.controllers.iter().any(|word| word.strip_prefix('-').is_some_and(is_meant));
-        !off && self.controllers.iter().any(|word| word == "*" || is_meant(word))
+        let matches_name = |entry: &str| entry == name || resolve_alias(entry) == Some(name);
+        let is_disabled =
+            self.controllers.iter().any(|entry| entry.strip_prefix('-').is_some_and(matches_name));
+        !is_disabled && self.controllers.iter().any(|entry| entry == "*" || matches_name(entry))
     }
 }

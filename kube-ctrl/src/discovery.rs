@@ -1,4 +1,4 @@
-//! Which resources the API server has.
+//! Discovers the resources that the API server serves.
 
 use crate::Result;
 use futures::future::join_all;
@@ -7,54 +7,55 @@ use kube::Client;
 use kube::api::ApiResource;
 use std::collections::HashSet;
 
-/// One resource in its group's preferred version, or in the first other one that has it.
+/// A discovered resource, in its group's preferred version or else in the first version that serves it.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Discovered {
-    /// Group, version, kind and plural.
+pub(crate) struct DiscoveredResource {
+    /// The resource's group, version, kind and plural name.
     pub(crate) resource: ApiResource,
-    /// Whether its objects live in namespaces.
+    /// Whether the resource is namespaced.
     pub(crate) namespaced: bool,
-    /// What can be done with it.
+    /// The verbs that the resource supports.
     pub(crate) verbs: Vec<String>,
 }
 
-impl Discovered {
-    /// Whether every one of these verbs is supported.
+impl DiscoveredResource {
+    /// Whether the resource supports all of these verbs.
     pub(crate) fn supports(&self, verbs: &[&str]) -> bool {
-        verbs.iter().all(|verb| self.verbs.iter().any(|known| known == verb))
+        verbs.iter().all(|verb| self.verbs.iter().any(|supported| supported == verb))
     }
 
-    /// Whether both are one resource, whatever can be done with it: less as soon as its definition is deleted.
+    /// Whether both describe the same resource. Verbs are ignored, because a CRD that is being deleted serves
+    /// fewer.
     pub(crate) fn is_same(&self, other: &Self) -> bool {
         self.resource == other.resource && self.namespaced == other.namespaced
     }
 
-    /// The resource as `plural.group`, as status messages name it.
+    /// Formats the resource as `plural.group`, as used in status messages.
     pub(crate) fn group_resource(&self) -> String {
         format!("{}.{}", self.resource.plural, self.resource.group)
     }
 }
 
-/// Every resource that could be discovered, without subresources, and what went wrong with the rest.
+/// The result of API discovery: the resources found, without subresources, and the group versions that failed.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Discovery {
-    /// The resources.
-    pub(crate) resources: Vec<Discovered>,
-    /// One message for each group version that could not be read.
+    /// The discovered resources, one per group and plural name.
+    pub(crate) resources: Vec<DiscoveredResource>,
+    /// An error message for each group version whose discovery failed.
     pub(crate) failures: Vec<String>,
 }
 
 impl Discovery {
-    /// Of a resource that several versions have, the first counts.
-    pub(crate) fn new(mut resources: Vec<Discovered>, failures: Vec<String>) -> Self {
-        let mut known = HashSet::new();
-        resources.retain(|found| known.insert(found.group_resource()));
+    /// Creates the result, keeping only the first version of a resource that is served in several.
+    pub(crate) fn new(mut resources: Vec<DiscoveredResource>, failures: Vec<String>) -> Self {
+        let mut seen = HashSet::new();
+        resources.retain(|found| seen.insert(found.group_resource()));
         Self { resources, failures }
     }
 }
 
-/// The versions of a group, the preferred one first.
-fn versions(group: &APIGroup) -> Vec<String> {
+/// Returns an API group's versions, with the preferred version first.
+fn group_versions(group: &APIGroup) -> Vec<String> {
     let preferred = group.preferred_version.iter().map(|version| &version.group_version);
     let mut versions: Vec<String> = preferred.cloned().collect();
     for GroupVersionForDiscovery { group_version, .. } in &group.versions {
@@ -65,16 +66,16 @@ fn versions(group: &APIGroup) -> Vec<String> {
     versions
 }
 
-/// Asks the server for all its resources, group by group.
+/// Discovers all resources with legacy discovery, using one request per group version.
 ///
 /// # Errors
-/// If not even the groups can be listed. A group that fails alone is a failure in the result.
+/// Fails if the API groups cannot be listed. The failure of a single group is reported in `Discovery::failures`.
 pub(crate) async fn discover(client: &Client) -> Result<Discovery> {
     let core =
         async { ("v1".to_owned(), client.list_core_api_resources("v1").await.map(|list| list.resources)) };
     let groups = client.list_api_groups().await?.groups;
     let versions: Vec<String> =
-        groups.iter().flat_map(versions).filter(|version| version.contains('/')).collect();
+        groups.iter().flat_map(group_versions).filter(|version| version.contains('/')).collect();
     let rest = versions.into_iter().map(|version| async move {
         let list = client.list_api_group_resources(&version).await.map(|list| list.resources);
         (version, list)
@@ -84,8 +85,8 @@ pub(crate) async fn discover(client: &Client) -> Result<Discovery> {
     for (version, list) in [core].into_iter().chain(rest) {
         match list {
             Ok(resources) => {
-                let plain = resources.into_iter().filter(|resource| !resource.name.contains('/'));
-                found.extend(plain.map(|resource| discovered(&version, resource)));
+                let top_level = resources.into_iter().filter(|resource| !resource.name.contains('/'));
+                found.extend(top_level.map(|resource| to_discovered(&version, resource)));
             }
             Err(error) => failures.push(format!("{version}: {error}")),
         }
@@ -93,7 +94,7 @@ pub(crate) async fn discover(client: &Client) -> Result<Discovery> {
     Ok(Discovery::new(found, failures))
 }
 
-fn discovered(group_version: &str, resource: APIResource) -> Discovered {
+fn to_discovered(group_version: &str, resource: APIResource) -> DiscoveredResource {
     let (group, version) = group_version.split_once('/').unwrap_or(("", group_version));
     let resource_type = ApiResource {
         group: group.into(),
@@ -102,7 +103,7 @@ fn discovered(group_version: &str, resource: APIResource) -> Discovered {
         kind: resource.kind,
         plural: resource.name,
     };
-    Discovered { resource: resource_type, namespaced: resource.namespaced, verbs: resource.verbs }
+    DiscoveredResource { resource: resource_type, namespaced: resource.namespaced, verbs: resource.verbs }
 }
 
 #[cfg(test)]
@@ -120,7 +121,7 @@ mod tests {
         json!({"kind": "APIResourceList", "groupVersion": "", "resources": resources})
     }
 
-    fn answer(path: &str) -> Value {
+    fn response_body(path: &str) -> Value {
         let version = |name: &str| json!({"groupVersion": format!("example.com/{name}"), "version": name});
         let versions = json!([version("v1alpha1"), version("v1")]);
         let group = json!({"name": "example.com", "versions": versions, "preferredVersion": version("v1")});
@@ -133,9 +134,9 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn every_resource_is_found_whatever_version_has_it() {
+    async fn discovery_finds_resources_in_non_preferred_versions() {
         let service = tower::service_fn(|request: Request<kube::client::Body>| async move {
-            let body = answer(request.uri().path()).to_string();
+            let body = response_body(request.uri().path()).to_string();
             Ok::<_, Infallible>(Response::new(Full::new(Bytes::from(body))))
         });
         let found = discover(&Client::new(service, "default")).await.unwrap();
@@ -145,7 +146,7 @@ mod tests {
             .map(|r| (r.resource.plural.as_str(), r.resource.version.as_str()))
             .collect();
         assert_eq!(names, [("pods", "v1"), ("rules", "v1"), ("scrapes", "v1alpha1")]);
-        let going = Discovered { verbs: Vec::new(), ..found.resources[1].clone() };
-        assert!(going.is_same(&found.resources[1]) && !going.is_same(&found.resources[2]));
+        let terminating = DiscoveredResource { verbs: Vec::new(), ..found.resources[1].clone() };
+        assert!(terminating.is_same(&found.resources[1]) && !terminating.is_same(&found.resources[2]));
     }
 }

@@ -1,36 +1,36 @@
-//! What can go wrong, grouped by what the caller can do about it.
+//! The crate's error type, with variants grouped by how the caller should react.
 
 use kube::core::Status;
 
-/// Shorthand for results of this crate.
+/// A `Result` with this crate's error type.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// Why an observation or an action failed.
+/// An error from observing the cluster or executing an action.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The object changed since it was read: observe again and retry at once.
+    /// A resourceVersion conflict: the object changed since it was read. Read it again and retry immediately.
     #[error("{}", .0.message)]
     Conflict(#[source] Box<Status>),
-    /// The object, or the kind itself, does not exist (any more).
+    /// The object or its resource type was not found.
     #[error("{}", .0.message)]
     NotFound(#[source] Box<Status>),
-    /// An object of that name exists already.
+    /// An object with the same name already exists.
     #[error("{}", .0.message)]
     AlreadyExists(#[source] Box<Status>),
-    /// The namespace is being deleted: nothing can be created in it, retrying is pointless.
+    /// The namespace is terminating, so creates in it fail and should not be retried.
     #[error("{}", .0.message)]
     Terminating(#[source] Box<Status>),
-    /// The server refused the request and will refuse it again unchanged: retry with backoff.
+    /// The API server rejected the request, and would reject the same request again. Retry with backoff.
     #[error("{}", .0.message)]
     Rejected(#[source] Box<Status>),
-    /// The server could not be reached or is overloaded: retry with backoff.
+    /// The API server is unreachable or overloaded. Retry with backoff.
     #[error("the API server is unavailable")]
     Unavailable(#[source] kube::Error),
-    /// An object could not be decoded or lacks what every stored object has.
+    /// An object could not be decoded, or lacks a field that every stored object has.
     #[error("malformed object: {0}")]
     Broken(#[from] serde_json::Error),
-    /// The configuration is not usable.
+    /// The configuration is invalid.
     #[error("invalid configuration: {0}")]
     Config(&'static str),
     /// Reconciliation has to wait for time to pass or for another component: requeue with backoff.
@@ -54,19 +54,19 @@ impl Error {
             (409, "AlreadyExists") => Self::AlreadyExists(status),
             (409, _) => Self::Conflict(status),
             (404, _) => Self::NotFound(status),
-            (403, _) if names_termination(&status) => Self::Terminating(status),
+            (403, _) if is_namespace_terminating(&status) => Self::Terminating(status),
             (429 | 500.., _) => Self::Unavailable(kube::Error::Api(status)),
             _ => Self::Rejected(status),
         }
     }
 
-    /// Whether the object was missing.
+    /// Whether this is a 404 Not Found error.
     pub fn is_not_found(&self) -> bool {
         matches!(self, Self::NotFound(_))
     }
 }
 
-fn names_termination(status: &Status) -> bool {
+fn is_namespace_terminating(status: &Status) -> bool {
     let by_cause = |details: &kube::core::response::StatusDetails| {
         details.causes.iter().any(|cause| cause.reason == "NamespaceTerminating")
     };

@@ -17,19 +17,19 @@ pub use kube_ctrl_informer::leader::Ended;
 #[doc(alias = "LeaderElectionConfig")]
 #[derive(Clone, Debug)]
 pub struct LeaderConfig {
-    /// The namespace of the lease. Default: `kube-system`.
+    /// The namespace of the Lease. Default: `kube-system`.
     pub namespace: String,
-    /// The name of the lease. Default: `kube-controller-manager`.
+    /// The name of the Lease. Default: `kube-controller-manager`.
     pub name: String,
     /// The candidate's holder identity; must be unique. Default: empty, which is invalid.
     pub identity: String,
-    /// How long others wait after the last renewal they saw. Default: 15 s.
+    /// How long other candidates wait after the last observed renewal before taking over the Lease. Default: 15 s.
     pub lease_duration: Duration,
-    /// How long the leader tries to renew before it gives up. Default: 10 s.
+    /// How long the leader retries renewing the Lease before it gives up leadership. Default: 10 s.
     pub renew_deadline: Duration,
-    /// The interval between attempts. Default: 2 s.
+    /// The interval between attempts to acquire or renew the Lease. Default: 2 s.
     pub retry_period: Duration,
-    /// The wall clock that times in the lease come from. Default: the machine's.
+    /// The wall clock for the timestamps in the Lease. Default: the system clock.
     pub clock: Clock,
 }
 
@@ -61,10 +61,10 @@ impl From<Invalid> for Error {
 }
 
 impl LeaderConfig {
-    /// Checks that the times leave room for retries.
+    /// Validates the settings, including that the durations leave room for retries.
     ///
     /// # Errors
-    /// [`Error::Config`] says what is wrong.
+    /// [`Error::Config`] if a setting is invalid.
     pub fn validate(&self) -> Result<()> {
         Ok(Candidate::from(self.clone()).validate()?)
     }

@@ -33,8 +33,9 @@
 //! A HorizontalPodAutoscaler (HPA) needs an API server that serves metrics; the `kube-ctrl-metrics` crate can provide
 //! pod metrics.
 //!
-//! The controllers work against API servers of Kubernetes 1.35 to 1.37, with any of these versions of `k8s-openapi`. One whose kind is not
-//! served waits for it. Fields of a pod template that the compiled types lack still reach its pods, and a change of them starts a rollout.
+//! The controllers work against API servers of Kubernetes 1.35 to 1.37, with any of these versions of
+//! `k8s-openapi`. A controller whose kind is not served waits until it is. Pod template fields that the
+//! compiled types lack are still copied to the pods, and changing them starts a rollout.
 //!
 //! Upstream's controllers for `StorageVersion`s, SELinux warnings and PodGroups are not implemented.
 //!
@@ -122,16 +123,16 @@ mod claim;
 mod config;
 mod controllers;
 mod devicetainteviction;
-mod directory;
 mod discovery;
+mod discovery_cache;
 mod error;
-mod level;
+mod int_or_percent;
 mod manager;
 mod pods;
-mod portion;
-mod recent;
+mod recent_kinds;
 mod revisions;
 mod scales;
+mod server_version;
 mod storage;
 mod upstream;
 mod zeros;

@@ -1,9 +1,11 @@
-//! Runs the configured controllers.
+//! The controller manager, which runs the configured controllers.
 
-use crate::certificates::{Authority, SIGNERS};
+use crate::certificates::{Authority, BUILTIN_SIGNERS};
 use crate::nodelifecycle::EvictionRates;
-use crate::runner::{Controller, Driver, Erased, Executor, Informers, Queue, Reconcile, Recorder, Wiring};
-use crate::{Config, Error, Metrics, Result, recent, upstream};
+use crate::runner::{
+    ControllerAdapter, DynController, DynWorker, Executor, Informers, Queue, Reconcile, Recorder, Wiring,
+};
+use crate::{Config, Error, Metrics, Result, recent_kinds, upstream};
 use futures::future::{BoxFuture, join_all};
 use kube::Client;
 use std::collections::BTreeMap;
@@ -24,17 +26,17 @@ pub struct ControllerManager {
     config: Config,
     signers: BTreeMap<String, Authority>,
     eviction_rates: EvictionRates,
-    accounts: Option<Accounts>,
+    client_factory: Option<ClientFactory>,
     metrics: Metrics,
     ready: watch::Sender<bool>,
-    guests: Vec<Guest>,
+    custom_controllers: Vec<CustomController>,
     decoders: Option<Handle>,
 }
 
-/// Wires a controller that is not in the table.
-type Guest = Box<dyn FnOnce(&mut Starter) -> Result<()> + Send + Sync>;
-/// Makes the client of an account.
-type Accounts = Arc<dyn Fn(&str) -> Client + Send + Sync>;
+/// Registers a custom controller, one that is not in the built-in table.
+type CustomController = Box<dyn FnOnce(&mut ControllerContext) -> Result<()> + Send + Sync>;
+/// Creates the client for a service account name.
+type ClientFactory = Arc<dyn Fn(&str) -> Client + Send + Sync>;
 
 impl fmt::Debug for ControllerManager {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -44,30 +46,31 @@ impl fmt::Debug for ControllerManager {
 
 type StartWorkers = Box<dyn FnOnce(&TaskTracker, &CancellationToken) + Send>;
 
-/// What is needed to start a controller.
-pub(crate) struct Starter {
+/// The shared context in which controllers are constructed and started.
+pub(crate) struct ControllerContext {
     pub(crate) config: Config,
     pub(crate) signers: BTreeMap<String, Authority>,
     pub(crate) eviction_rates: EvictionRates,
     pub(crate) informers: Arc<Informers>,
     pub(crate) tasks: TaskTracker,
     pub(crate) shutdown: CancellationToken,
-    accounts: Option<Accounts>,
-    /// The account that the next controller acts as; empty for the manager itself.
+    client_factory: Option<ClientFactory>,
+    /// The service account of the next controller added, or empty to use the manager's own client.
     account: String,
-    /// The next controller is none of this crate's table.
-    is_guest: bool,
-    /// The names that the next queues have in metrics, the last of them for all further ones; none for the controller's own.
-    names: Vec<&'static str>,
+    /// Whether the next controller added is a custom controller.
+    is_custom: bool,
+    /// The metric names of the next work queues. The last name is reused for any further queues; if there is
+    /// none, the controller's name is used.
+    queue_names: Vec<&'static str>,
     pub(crate) metrics: Metrics,
     queues: Vec<Arc<Queue>>,
-    /// Controllers wired, whose workers wait for full caches.
-    waiting: Vec<Waiting>,
+    /// Registered controllers whose workers wait for their informer caches to sync.
+    pending: Vec<PendingController>,
 }
 
-struct Waiting {
+struct PendingController {
     name: &'static str,
-    /// What the controller watches.
+    /// The informers that the controller uses.
     informers: Arc<Informers>,
     start: StartWorkers,
 }
@@ -76,17 +79,17 @@ impl ControllerManager {
     /// Creates a manager that uses `client` to reach the API server.
     pub fn new(client: Client, config: Config) -> Self {
         let (signers, eviction_rates) = (BTreeMap::new(), EvictionRates::default());
-        let (accounts, metrics) = (None, Metrics::default());
+        let (client_factory, metrics) = (None, Metrics::default());
         let ready = watch::channel(false).0;
         Self {
             client,
             config,
             signers,
             eviction_rates,
-            accounts,
+            client_factory,
             metrics,
             ready,
-            guests: Vec::new(),
+            custom_controllers: Vec::new(),
             decoders: None,
         }
     }
@@ -97,7 +100,7 @@ impl ControllerManager {
     #[doc(alias = "use-service-account-credentials")]
     #[must_use]
     pub fn acting_as(self, client_of: impl Fn(&str) -> Client + Send + Sync + 'static) -> Self {
-        Self { accounts: Some(Arc::new(client_of)), ..self }
+        Self { client_factory: Some(Arc::new(client_of)), ..self }
     }
 
     /// Records the controllers' metrics in `metrics`.
@@ -117,7 +120,7 @@ impl ControllerManager {
     /// Signs approved CSRs with this CA. Without a CA they are left to other signers.
     #[must_use]
     pub fn signing(self, authority: Authority) -> Self {
-        Self { signers: SIGNERS.map(|name| (name.to_owned(), authority.clone())).into(), ..self }
+        Self { signers: BUILTIN_SIGNERS.map(|name| (name.to_owned(), authority.clone())).into(), ..self }
     }
 
     /// Signs the approved CSRs of one signer, such as `kubernetes.io/kubelet-serving`, with this CA.
@@ -125,7 +128,7 @@ impl ControllerManager {
     /// # Errors
     /// [`Error::Config`] if it is not one of the four built-in signers.
     pub fn signing_for(mut self, signer: &str, authority: Authority) -> Result<Self> {
-        if !SIGNERS.contains(&signer) {
+        if !BUILTIN_SIGNERS.contains(&signer) {
             return Err(Error::Config("the signer name is not a built-in Kubernetes signer"));
         }
         self.signers.insert(signer.to_owned(), authority);
@@ -154,14 +157,15 @@ impl ControllerManager {
         make: impl FnOnce(&Arc<Informers>) -> R + Send + Sync + 'static,
     ) -> Self {
         let account = account.to_owned();
-        self.guests.push(Box::new(|starter| {
-            (starter.account, starter.names, starter.is_guest) = (account, Vec::new(), true);
-            starter.add(make)
+        self.custom_controllers.push(Box::new(|context| {
+            (context.account, context.queue_names, context.is_custom) = (account, Vec::new(), true);
+            context.add(make)
         }));
         self
     }
 
-    /// Becomes true once the controllers are running, except those whose kinds the API server does not serve.
+    /// Returns a channel that becomes true once the controllers are running, except those whose kinds the API
+    /// server does not serve.
     pub fn ready(&self) -> watch::Receiver<bool> {
         self.ready.subscribe()
     }
@@ -169,42 +173,46 @@ impl ControllerManager {
     /// Runs until `shutdown`, and returns when every task has ended.
     ///
     /// # Errors
-    /// [`crate::Error::Config`] if the configuration is not usable; nothing else ends it early.
+    /// [`crate::Error::Config`] if the configuration is invalid. No other error stops the manager.
     pub fn run(self, shutdown: CancellationToken) -> BoxFuture<'static, Result<()>> {
-        // An async function's code belongs to whoever polls it: boxed here, it is compiled in this crate, once.
-        Box::pin(self.manage(shutdown))
+        // Box the future so that it is compiled once in this crate, rather than in each crate that polls it.
+        Box::pin(self.run_controllers(shutdown))
     }
 
-    async fn manage(self, shutdown: CancellationToken) -> Result<()> {
+    async fn run_controllers(self, shutdown: CancellationToken) -> Result<()> {
         self.config.validate()?;
         let tasks = TaskTracker::new();
-        let mut starter = Starter {
+        let mut context = ControllerContext {
             informers: Arc::new(Informers::lean(self.client, self.config.seed, self.decoders)),
             config: self.config.clone(),
             signers: self.signers,
             eviction_rates: self.eviction_rates,
             tasks: tasks.clone(),
             shutdown: shutdown.clone(),
-            accounts: self.accounts,
+            client_factory: self.client_factory,
             account: String::new(),
-            is_guest: false,
-            names: Vec::new(),
+            is_custom: false,
+            queue_names: Vec::new(),
             metrics: self.metrics,
             queues: Vec::new(),
-            waiting: Vec::new(),
+            pending: Vec::new(),
         };
-        for row in crate::controllers::ROWS.iter().filter(|row| self.config.runs(row.name)) {
-            let names = upstream::names(row.name);
-            (starter.account, starter.names) = (names.account.to_owned(), names.queues.rsplit(' ').collect());
-            (row.start)(&mut starter)?;
+        for descriptor in crate::controllers::CONTROLLER_DESCRIPTORS
+            .iter()
+            .filter(|descriptor| self.config.runs(descriptor.name))
+        {
+            let names = upstream::names(descriptor.name);
+            (context.account, context.queue_names) =
+                (names.account.to_owned(), names.queues.rsplit(' ').collect());
+            (descriptor.start)(&mut context)?;
         }
-        for guest in self.guests {
-            guest(&mut starter)?;
+        for register in self.custom_controllers {
+            register(&mut context)?;
         }
-        starter.metrics.count_objects(&starter.informers);
-        let queues = starter.queues.clone();
+        context.metrics.count_objects(&context.informers);
+        let queues = context.queues.clone();
         tokio::select! {
-            () = starter.work() => { self.ready.send_replace(true); }
+            () = context.start_controllers() => { self.ready.send_replace(true); }
             () = shutdown.cancelled() => {}
         }
         shutdown.cancelled().await;
@@ -215,63 +223,64 @@ impl ControllerManager {
     }
 }
 
-impl Starter {
-    /// Wires a controller; its workers start once the caches are full that it asks for.
+impl ControllerContext {
+    /// Registers a controller. Its workers start once the informer caches that it requests have synced.
     pub(crate) fn add<R: Reconcile>(&mut self, make: impl FnOnce(&Arc<Informers>) -> R) -> Result<()> {
-        let informers = Arc::new(self.informers.share(self.client(), self.is_guest));
-        self.wire(Arc::new(Erased(Arc::new(make(&informers)))), informers);
+        let informers = Arc::new(self.informers.share(self.client(), self.is_custom));
+        self.wire(Arc::new(ControllerAdapter(Arc::new(make(&informers)))), informers);
         Ok(())
     }
 
-    fn wire(&mut self, controller: Arc<dyn Controller>, informers: Arc<Informers>) {
+    fn wire(&mut self, controller: Arc<dyn DynController>, informers: Arc<Informers>) {
         let (name, clock) = (controller.name(), self.config.clock);
         let queue = self.queue(name);
         let (wiring, shutdown) = (Wiring::new(informers.clone(), queue.clone()), self.shutdown.clone());
         controller.wire(&wiring);
         let refilling = wiring.refill();
         let timers = queue.clone();
-        let upkeep = async move { tokio::join!(refilling, timers.follow(clock)).0 };
-        self.tasks.spawn(async move { shutdown.run_until_cancelled(upkeep).await });
+        let background = async move { tokio::join!(refilling, timers.follow(clock)).0 };
+        self.tasks.spawn(async move { shutdown.run_until_cancelled(background).await });
         let (recorder, writer) = Recorder::new(informers.client(), clock);
         self.tasks.spawn(writer.run(self.shutdown.clone()));
         let executor = Executor::new(informers.clone(), recorder, name);
         let (workers, metrics) = (controller.workers(), self.metrics.clone());
-        let worker = Arc::new(Driver { controller, queue, executor, clock, metrics: metrics.clone() });
-        self.metrics.ask(Arc::<Driver>::downgrade(&worker));
+        let worker = Arc::new(DynWorker { controller, queue, executor, clock, metrics: metrics.clone() });
+        self.metrics.register_gauge_source(Arc::<DynWorker>::downgrade(&worker));
         let start: StartWorkers = Box::new(move |tasks, shutdown| {
-            metrics.runs(name);
+            metrics.set_running(name);
             for _ in 0..workers {
                 tasks.spawn(worker.clone().run(shutdown.clone()));
             }
         });
-        self.waiting.push(Waiting { name, informers, start });
+        self.pending.push(PendingController { name, informers, start });
     }
 
-    /// The client that the next controller acts with.
+    /// Returns the client for the next controller added, using its service account if configured.
     pub(crate) fn client(&self) -> Client {
-        match &self.accounts {
+        match &self.client_factory {
             Some(client_of) if !self.account.is_empty() => client_of(&self.account),
             _ => self.informers.client(),
         }
     }
 
     fn queue(&mut self, controller: &'static str) -> Arc<Queue> {
-        let name = match self.names.as_slice() {
+        let name = match self.queue_names.as_slice() {
             [] => controller,
             [last] => last,
             [.., first] => {
                 let first = *first;
-                self.names.pop();
+                self.queue_names.pop();
                 first
             }
         };
-        let queue = Arc::new(Queue::counted(self.config.queue_capacity, self.metrics.queue(name)));
-        self.metrics.watch(name, &queue);
+        let queue =
+            Arc::new(Queue::with_metrics(self.config.queue_capacity, self.metrics.queue_metrics(name)));
+        self.metrics.register_queue(name, &queue);
         self.queues.push(queue.clone());
         queue
     }
 
-    /// The same for a controller that looks at the configuration.
+    /// Registers a controller whose constructor also takes the manager's `Config`.
     pub(crate) fn add_with<R: Reconcile>(
         &mut self,
         make: impl FnOnce(&Arc<Informers>, &Config) -> R,
@@ -280,26 +289,28 @@ impl Starter {
         self.add(|informers| make(informers, &config))
     }
 
-    /// Fills the caches, and lets each controller's workers go when it has what it needs.
-    async fn work(self) {
-        let Self { informers, tasks, shutdown, waiting, .. } = self;
+    /// Starts the informers, and each controller's workers once its caches have synced.
+    async fn start_controllers(self) {
+        let Self { informers, tasks, shutdown, pending: waiting, .. } = self;
         informers.start(&tasks, &shutdown);
-        join_all(waiting.into_iter().map(|controller| controller.begin(&tasks, &shutdown))).await;
+        join_all(waiting.into_iter().map(|controller| controller.start_when_synced(&tasks, &shutdown))).await;
     }
 }
 
-impl Waiting {
-    /// Returns when the controller works, or when it is known that it has to wait for a kind.
-    async fn begin(self, tasks: &TaskTracker, shutdown: &CancellationToken) {
-        let missing = self.informers.missing().await;
+impl PendingController {
+    /// Starts the controller's workers once its caches have synced. If a kind is not served, returns early
+    /// and starts them in the background later.
+    async fn start_when_synced(self, tasks: &TaskTracker, shutdown: &CancellationToken) {
+        let missing = self.informers.unserved_kinds().await;
         if missing.is_empty() {
             return (self.start)(tasks, shutdown);
         }
-        // Servers have unstable versions only where somebody has switched them on, and recent kinds only from some release on.
+        // Do not warn about alpha and beta versions, which are opt-in, or about kinds that only recent
+        // releases serve.
         let stable: Vec<_> = missing
             .iter()
             .filter(|kind| !["alpha", "beta"].iter().any(|word| kind.version.contains(word)))
-            .filter(|kind| !recent::KINDS.contains(&kind.kind.as_str()))
+            .filter(|kind| !recent_kinds::KINDS.contains(&kind.kind.as_str()))
             .collect();
         if !stable.is_empty() {
             let kinds =
@@ -311,11 +322,11 @@ impl Waiting {
                 "API server does not serve required kinds, delaying controller start"
             );
         }
-        let (within, shutdown) = (tasks.clone(), shutdown.clone());
+        let (tracker, shutdown) = (tasks.clone(), shutdown.clone());
         tasks.spawn(async move {
             if shutdown.run_until_cancelled(self.informers.synced()).await.is_some() {
                 tracing::info!(controller = self.name, "informer caches synced, starting controller");
-                (self.start)(&within, &shutdown);
+                (self.start)(&tracker, &shutdown);
             }
         });
     }

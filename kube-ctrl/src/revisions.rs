@@ -1,11 +1,11 @@
-//! The versions that an owner's pod template has had, kept as ControllerRevisions.
+//! The revision history of a workload's pod template, stored as ControllerRevisions.
 //!
-//! Versions are told apart by what their templates mean, not by their bytes: what another implementation has stored is recognized, and starts
-//! no rollout.
+//! Revisions are compared semantically, not byte by byte, so a revision stored by another implementation is
+//! recognized and triggers no rollout.
 
-use crate::claim::Claim;
-use crate::deployment::{is_same, template_hash};
-use crate::runner::{Action, Delete, Kind, Patch, Target, controller_reference, keep_of_template};
+use crate::claim::ClaimedObjects;
+use crate::deployment::{is_same_template, template_hash};
+use crate::runner::{Action, Delete, Kind, Patch, Target, controller_reference, preserve_in_template};
 use k8s_openapi::api::apps::v1::ControllerRevision;
 use k8s_openapi::api::core::v1::PodTemplateSpec;
 use k8s_openapi::apimachinery::pkg::runtime::RawExtension;
@@ -14,22 +14,22 @@ use kube_ctrl_informer::Field;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-/// The label by which pods, and revisions of a DaemonSet, name a version.
-pub(crate) const VERSION: &str = "controller-revision-hash";
-/// What of the owner's name goes into that of a revision.
-const MAX_PREFIX: usize = 223;
+/// The label that identifies a revision on pods, and on the ControllerRevisions of a DaemonSet.
+pub(crate) const REVISION_HASH_LABEL: &str = "controller-revision-hash";
+/// The maximum length of the owner's name as the prefix of a ControllerRevision's name.
+const MAX_NAME_PREFIX_LEN: usize = 223;
 
-/// An owner's versions.
+/// The ControllerRevisions of one workload.
 #[derive(Debug)]
 pub(crate) struct Revisions {
-    /// Oldest first.
+    /// The existing revisions, oldest first.
     all: Vec<Arc<ControllerRevision>>,
     newest: Arc<ControllerRevision>,
-    /// What has to be written so that the newest one exists and is the newest.
+    /// The action that creates the newest revision or gives it the highest revision number, if one is needed.
     pub(crate) write: Option<Action>,
 }
 
-/// The name of a revision that has yet to be made, and its hash.
+/// Returns the name and the template hash for a new ControllerRevision.
 pub(crate) fn name<O: Kind>(
     owner: &O,
     template: &PodTemplateSpec,
@@ -37,32 +37,33 @@ pub(crate) fn name<O: Kind>(
 ) -> (String, String) {
     let hash = template_hash(template, collisions.filter(|count| *count > 0));
     let owner = owner.meta().name.as_deref().unwrap_or_default();
-    (format!("{}-{hash}", owner.get(..MAX_PREFIX).unwrap_or(owner)), hash)
+    (format!("{}-{hash}", owner.get(..MAX_NAME_PREFIX_LEN).unwrap_or(owner)), hash)
 }
 
-/// The template that a revision holds.
+/// Decodes the pod template stored in a ControllerRevision.
 pub(crate) fn template_of(revision: &ControllerRevision) -> Option<PodTemplateSpec> {
     let template = revision.data.given()?.0.get("spec")?.get("template")?;
     let mut decoded = serde_json::from_value(template.clone()).ok()?;
-    keep_of_template(&mut decoded, &template["spec"].to_string());
+    preserve_in_template(&mut decoded, &template["spec"].to_string());
     Some(decoded)
 }
 
-/// The word by which the pods of a DaemonSet name a revision.
-pub(crate) fn version_of(revision: &ControllerRevision) -> Option<&str> {
-    revision.metadata.labels.as_ref()?.get(VERSION).map(String::as_str)
+/// Returns the `controller-revision-hash` label by which DaemonSet pods refer to a revision.
+pub(crate) fn revision_hash(revision: &ControllerRevision) -> Option<&str> {
+    revision.metadata.labels.as_ref()?.get(REVISION_HASH_LABEL).map(String::as_str)
 }
 
-/// Whether a revision holds this template.
-pub(crate) fn holds(revision: &ControllerRevision, template: &PodTemplateSpec) -> bool {
-    template_of(revision).is_some_and(|theirs| is_same(&theirs, template))
+/// Whether a ControllerRevision stores a pod template equal to `template`.
+pub(crate) fn matches_template(revision: &ControllerRevision, template: &PodTemplateSpec) -> bool {
+    template_of(revision).is_some_and(|theirs| is_same_template(&theirs, template))
 }
 
 impl Revisions {
-    /// The versions that the owner has; a new one where none holds its template. `hash_label` is the label that the new one's hash goes under.
-    pub(crate) fn of<O: Kind>(
+    /// Builds the owner's history, adding a revision if none matches `template`. `hash_label` is the label
+    /// key for the new revision's hash.
+    pub(crate) fn new<O: Kind>(
         owner: &O,
-        claim: &Claim<ControllerRevision>,
+        claim: &ClaimedObjects<ControllerRevision>,
         template: &PodTemplateSpec,
         collisions: Option<i32>,
         hash_label: &str,
@@ -73,11 +74,11 @@ impl Revisions {
             (revision.revision, created, revision.metadata.name.clone())
         };
         all.sort_by_key(age);
-        let same = all.iter().rposition(|revision| holds(revision, template));
+        let same = all.iter().rposition(|revision| matches_template(revision, template));
         let others = all.iter().enumerate().filter(|(at, _)| Some(*at) != same);
         let next = others.map(|(_, revision)| revision.revision.value()).max().unwrap_or(0) + 1;
         let Some(same) = same.and_then(|at| all.get(at).cloned()) else {
-            let new = new(owner, template, collisions, hash_label, next);
+            let new = new_revision(owner, template, collisions, hash_label, next);
             let write = Some(Action::Create(new.clone().into(), None));
             return Self { all, newest: Arc::new(new), write };
         };
@@ -85,25 +86,28 @@ impl Revisions {
         Self { all, newest: same, write }
     }
 
-    /// The one that holds the owner's template.
+    /// Returns the revision that matches the owner's current pod template.
     pub(crate) fn newest(&self) -> &Arc<ControllerRevision> {
         &self.newest
     }
 
-    /// The one of that name.
-    pub(crate) fn named(&self, name: &str) -> Option<&Arc<ControllerRevision>> {
+    /// Looks up a revision by name.
+    pub(crate) fn by_name(&self, name: &str) -> Option<&Arc<ControllerRevision>> {
         let all = self.all.iter().chain([&self.newest]);
         all.into_iter().find(|revision| revision.metadata.name.as_deref() == Some(name))
     }
 
-    /// Those that hold the owner's template as well, and are one too many.
-    pub(crate) fn doubles(&self) -> impl Iterator<Item = &Arc<ControllerRevision>> {
+    /// Returns the redundant revisions that store the same pod template as the newest revision.
+    pub(crate) fn duplicates(&self) -> impl Iterator<Item = &Arc<ControllerRevision>> {
         let newest = template_of(&self.newest);
         let others = self.all.iter().filter(|revision| !Arc::ptr_eq(revision, &self.newest));
-        others.filter(move |revision| newest.as_ref().is_some_and(|template| holds(revision, template)))
+        others.filter(move |revision| {
+            newest.as_ref().is_some_and(|template| matches_template(revision, template))
+        })
     }
 
-    /// Deletes the oldest of those beyond the limit that nothing is `live` of.
+    /// Returns deletions for the oldest revisions beyond the history limit, skipping revisions for which
+    /// `live` is true.
     pub(crate) fn truncate(
         &self,
         limit: Option<i32>,
@@ -120,7 +124,7 @@ impl Revisions {
     }
 }
 
-/// Deletes a revision.
+/// Returns the action that deletes a ControllerRevision.
 pub(crate) fn delete(revision: &ControllerRevision) -> Action {
     Action::from(Delete::of(Target::of(revision)))
 }
@@ -130,7 +134,7 @@ fn renumber(revision: &ControllerRevision, number: i64) -> Action {
     Action::from(Patch { target: Target::of(revision), subresource: None, body })
 }
 
-fn new<O: Kind>(
+fn new_revision<O: Kind>(
     owner: &O,
     template: &PodTemplateSpec,
     collisions: Option<i32>,
@@ -141,7 +145,8 @@ fn new<O: Kind>(
     let mut labels = template.metadata.as_ref().and_then(|meta| meta.labels.clone()).unwrap_or_default();
     labels.insert(hash_label.to_owned(), hash);
     let mut content = serde_json::to_value(template).unwrap_or_default();
-    // So that whoever applies it as a patch, as `kubectl rollout undo` does, gets this template and nothing of the one before.
+    // Applying the data as a patch, as `kubectl rollout undo` does, must replace the previous template
+    // instead of merging with it.
     if let Value::Object(fields) = &mut content {
         fields.insert("$patch".into(), "replace".into());
     }
@@ -160,18 +165,20 @@ fn new<O: Kind>(
     }
 }
 
-/// Another revision has the name that the next one should get: the next hash takes one more collision into account.
-pub(crate) fn collision<O: Kind>(
+/// Returns an update that increments `status.collisionCount` if an unrelated revision has the next revision's
+/// name. The count feeds into the next hash.
+pub(crate) fn bump_collision_count<O: Kind>(
     owner: &O,
-    namesake: Option<&Arc<ControllerRevision>>,
+    conflicting: Option<&Arc<ControllerRevision>>,
     template: &PodTemplateSpec,
     collisions: Option<i32>,
 ) -> Option<Action> {
     let uid = owner.meta().uid.as_ref();
     let ours = |revision: &ControllerRevision| {
-        crate::runner::controller_of(revision).map(|owner| &owner.uid) == uid && holds(revision, template)
+        crate::runner::controller_of(revision).map(|owner| &owner.uid) == uid
+            && matches_template(revision, template)
     };
-    namesake.filter(|namesake| !ours(namesake))?;
+    conflicting.filter(|conflicting| !ours(conflicting))?;
     let body = json!({"status": {"collisionCount": collisions.unwrap_or(0) + 1}});
     Some(Patch { target: Target::of(owner), subresource: Some("status"), body }.amend())
 }

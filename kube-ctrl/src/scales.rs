@@ -1,6 +1,6 @@
-//! The sizes of whatever has one, whatever its kind: its subresource `scale`.
+//! Reads the `scale` subresource of objects of any kind.
 
-use crate::discovery::{Discovered, Discovery};
+use crate::discovery::{DiscoveredResource, Discovery};
 use crate::runner::Informers;
 use k8s_openapi::api::autoscaling::v1::Scale;
 use kube::Resource;
@@ -8,72 +8,73 @@ use kube::api::{DynamicObject, Request};
 use parking_lot::Mutex;
 use std::sync::Arc;
 
-/// Asks for sizes.
+/// A client for the `scale` subresource.
 #[derive(Debug)]
-pub(crate) struct Scales {
+pub(crate) struct ScaleClient {
     informers: Arc<Informers>,
-    /// What the server had when a kind was last looked for in vain.
-    kinds: Mutex<Arc<Discovery>>,
+    /// The cached discovery result, refreshed whenever a kind is not found in it.
+    discovery: Mutex<Arc<Discovery>>,
 }
 
-/// Why there is no size.
+/// An error from reading a `scale` subresource.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum NoScale {
-    /// Neither the object nor the subresource is there; the resource, and what the server said.
-    Missing(String, String),
-    /// Anything else.
+pub(crate) enum ScaleError {
+    /// The object or the subresource was not found. Holds the group resource and the API server's message.
+    NotFound(String, String),
+    /// Any other failure, with its message.
     Failed(String),
 }
 
-impl NoScale {
+impl ScaleError {
     pub(crate) fn message(self) -> String {
-        let (Self::Missing(_, message) | Self::Failed(message)) = self;
+        let (Self::NotFound(_, message) | Self::Failed(message)) = self;
         message
     }
 }
 
-fn failed(error: impl ToString) -> NoScale {
-    NoScale::Failed(error.to_string())
+fn failed(error: impl ToString) -> ScaleError {
+    ScaleError::Failed(error.to_string())
 }
 
-impl Scales {
+impl ScaleClient {
     pub(crate) fn new(informers: &Arc<Informers>) -> Self {
-        Self { informers: informers.clone(), kinds: Mutex::default() }
+        Self { informers: informers.clone(), discovery: Mutex::default() }
     }
 
-    /// The size of an object, and the resource that it belongs to.
+    /// Returns an object's API resource and its `Scale`.
     pub(crate) async fn get(
         &self,
         namespace: &str,
         (api_version, kind): (&str, &str),
         name: &str,
-    ) -> Result<(Discovered, Scale), NoScale> {
-        let kind = self.kind(api_version, kind).await?;
+    ) -> Result<(DiscoveredResource, Scale), ScaleError> {
+        let kind = self.resolve_kind(api_version, kind).await?;
         let path = Request::new(DynamicObject::url_path(&kind.resource, Some(namespace)));
         let request = path.get_subresource("scale", name).map_err(failed)?;
         match self.informers.client().request::<Scale>(request).await {
             Ok(scale) => Ok((kind, scale)),
             Err(kube::Error::Api(status)) if status.code == 404 => {
-                Err(NoScale::Missing(kind.group_resource(), status.message))
+                Err(ScaleError::NotFound(kind.group_resource(), status.message))
             }
             Err(error) => Err(failed(error)),
         }
     }
 
-    async fn kind(&self, api_version: &str, kind: &str) -> Result<Discovered, NoScale> {
+    async fn resolve_kind(&self, api_version: &str, kind: &str) -> Result<DiscoveredResource, ScaleError> {
         let group = api_version.split_once('/').map_or("", |(group, _)| group);
         let find = |all: &Discovery| {
             all.resources
                 .iter()
-                .find(|known| known.resource.group == group && known.resource.kind == kind)
+                .find(|cached| cached.resource.group == group && cached.resource.kind == kind)
                 .cloned()
         };
-        let known = self.kinds.lock().clone();
-        if let Some(known) = find(&known) {
-            return Ok(known);
+        let cached = self.discovery.lock().clone();
+        if let Some(cached) = find(&cached) {
+            return Ok(cached);
         }
         let all = self.informers.resources().await.map_err(failed)?;
-        *self.kinds.lock() = all.clone();
-        find(&all).ok_or_else(|| NoScale::Failed(format!("no matches for kind {kind:?} in group {group:?}")))
+        *self.discovery.lock() = all.clone();
+        find(&all)
+            .ok_or_else(|| ScaleError::Failed(format!("no matches for kind {kind:?} in group {group:?}")))
     }
 }

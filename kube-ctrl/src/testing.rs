@@ -26,8 +26,8 @@ use serde_json::{from_value, json};
 
 use crate::cloud::{CloudError, CloudProvider, Route};
 
-/// The checks, in the groups `instances`, `load_balancers` and `routes`. Skip the groups that a cloud does not support. They create
-/// two load balancers and a route, and delete them.
+/// Returns the contract checks, in the groups `instances`, `load_balancers` and `routes`. Skip the groups
+/// that a cloud does not support. The checks create two load balancers and a route, and delete them.
 pub fn cloud_checks() -> Suite<CloudHarness> {
     suite![
         instances::are_found_by_name_and_provider_id,
@@ -38,13 +38,13 @@ pub fn cloud_checks() -> Suite<CloudHarness> {
     ]
 }
 
-/// A cloud provider to examine.
+/// The cloud provider under test and the settings for the contract suite.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct CloudHarness {
-    /// The provider.
+    /// The cloud provider under test.
     pub cloud: Arc<dyn CloudProvider>,
-    /// The name of a node whose instance runs.
+    /// The name of a node whose instance is running.
     pub node: String,
     /// A pod CIDR that has no route. Default: `10.98.0.0/24`.
     pub pod_cidr: IpNet,
@@ -53,14 +53,18 @@ pub struct CloudHarness {
 }
 
 impl CloudHarness {
-    /// A harness with the defaults.
+    /// Creates a harness with the default pod CIDR and timeout.
     pub fn new(cloud: Arc<dyn CloudProvider>, node: impl Into<String>) -> Self {
         let pod_cidr = Ipv4Net::new_assert([10, 98, 0, 0].into(), 24).into();
         Self { cloud, node: node.into(), pod_cidr, timeout: Duration::from_secs(600) }
     }
 
-    /// The result of a call, once it is no longer in progress.
-    async fn settled<T, F: Future<Output = Result<T, CloudError>>>(&self, call: impl Fn() -> F) -> T {
+    /// Retries a provider call while it returns [`CloudError::NotYet`], and returns its result. Panics on any
+    /// other error or on timeout.
+    async fn retry_until_done<T, F: Future<Output = Result<T, CloudError>>>(
+        &self,
+        call: impl Fn() -> F,
+    ) -> T {
         let deadline = tokio::time::Instant::now() + self.timeout;
         loop {
             match call().await {
@@ -88,18 +92,19 @@ mod instances {
 
     pub(super) async fn are_found_by_name_and_provider_id(harness: &CloudHarness) {
         let (instances, new) = (harness.cloud.instances().expect("instances"), node(&harness.node, None));
-        let found = harness.settled(|| instances.find(&new)).await.expect("the node's instance is found");
+        let found =
+            harness.retry_until_done(|| instances.find(&new)).await.expect("the node's instance is found");
         let scheme = format!("{}://", harness.cloud.name());
         assert!(found.provider_id.starts_with(&scheme), "a provider ID starts with {scheme}: {found:?}");
         assert!(!found.is_shut_down, "the instance runs: {found:?}");
         let initialized = node(&harness.node, Some(&found.provider_id));
-        assert_eq!(harness.settled(|| instances.find(&initialized)).await, Some(found));
+        assert_eq!(harness.retry_until_done(|| instances.find(&initialized)).await, Some(found));
     }
 
     pub(super) async fn an_unknown_one_is_none(harness: &CloudHarness) {
         let (instances, unknown) =
             (harness.cloud.instances().expect("instances"), node("no-such-node", None));
-        assert_eq!(harness.settled(|| instances.find(&unknown)).await, None);
+        assert_eq!(harness.retry_until_done(|| instances.find(&unknown)).await, None);
     }
 }
 
@@ -109,18 +114,26 @@ mod load_balancers {
     pub(super) async fn keep_addresses_of_their_own(harness: &CloudHarness) {
         let balancers = harness.cloud.load_balancers().expect("load balancers");
         let (one, two, nodes) = (service("b"), service("a"), [Arc::new(node(&harness.node, None))]);
-        let first = harness.settled(|| balancers.ensure(&one, &nodes)).await;
+        let first = harness.retry_until_done(|| balancers.ensure(&one, &nodes)).await;
         assert!(first.ingress.iter().flatten().count() > 0, "a load balancer has an ingress point");
-        assert_ne!(harness.settled(|| balancers.ensure(&two, &nodes)).await, first, "two share no address");
-        assert_eq!(harness.settled(|| balancers.ensure(&one, &nodes)).await, first, "ensure is idempotent");
+        assert_ne!(
+            harness.retry_until_done(|| balancers.ensure(&two, &nodes)).await,
+            first,
+            "two share no address"
+        );
+        assert_eq!(
+            harness.retry_until_done(|| balancers.ensure(&one, &nodes)).await,
+            first,
+            "ensure is idempotent"
+        );
         for service in [&one, &one, &two] {
-            harness.settled(|| balancers.remove(service)).await;
+            harness.retry_until_done(|| balancers.remove(service)).await;
         }
     }
 
     pub(super) async fn an_unknown_one_can_be_removed(harness: &CloudHarness) {
         let (balancers, unknown) = (harness.cloud.load_balancers().expect("load balancers"), service("c"));
-        harness.settled(|| balancers.remove(&unknown)).await;
+        harness.retry_until_done(|| balancers.remove(&unknown)).await;
     }
 }
 
@@ -132,12 +145,20 @@ mod routes {
         let route = Route::new(&harness.node, harness.pod_cidr);
         let times = |listed: Vec<Route>| listed.iter().filter(|other| **other == route).count();
         for _ in 0..2 {
-            harness.settled(|| routes.create(&route)).await;
-            assert_eq!(times(harness.settled(|| routes.list()).await), 1, "a created route is listed once");
+            harness.retry_until_done(|| routes.create(&route)).await;
+            assert_eq!(
+                times(harness.retry_until_done(|| routes.list()).await),
+                1,
+                "a created route is listed once"
+            );
         }
         for _ in 0..2 {
-            harness.settled(|| routes.delete(&route)).await;
-            assert_eq!(times(harness.settled(|| routes.list()).await), 0, "a deleted route is not listed");
+            harness.retry_until_done(|| routes.delete(&route)).await;
+            assert_eq!(
+                times(harness.retry_until_done(|| routes.list()).await),
+                0,
+                "a deleted route is not listed"
+            );
         }
     }
 }

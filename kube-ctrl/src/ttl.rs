@@ -10,9 +10,10 @@ use parking_lot::Mutex;
 use serde_json::json;
 use std::sync::Arc;
 
-const TTL: &str = "node.alpha.kubernetes.io/ttl";
-/// Clusters of at least and at most so many nodes, and the seconds for them. They overlap, so that a node that comes and goes changes nothing.
-const STEPS: [(usize, usize, u32); 5] =
+const TTL_ANNOTATION: &str = "node.alpha.kubernetes.io/ttl";
+/// TTL boundaries as (minimum nodes, maximum nodes, TTL in seconds). The ranges overlap, so that adding and
+/// removing one node does not flip the TTL.
+const TTL_BOUNDARIES: [(usize, usize, u32); 5] =
     [(0, 100, 0), (90, 500, 15), (450, 1000, 30), (900, 2000, 60), (1800, usize::MAX, 300)];
 
 /// The controller `ttl-controller`.
@@ -29,19 +30,19 @@ impl TtlController {
     }
 }
 
-/// The step for a cluster that was on another one before.
-fn next(mut step: usize, nodes: usize) -> usize {
-    while STEPS.get(step).is_some_and(|(_, most, _)| nodes > *most) {
+/// Returns the index in [`TTL_BOUNDARIES`] for a cluster of `nodes` nodes, starting from the previous index.
+fn next_boundary(mut step: usize, nodes: usize) -> usize {
+    while TTL_BOUNDARIES.get(step).is_some_and(|(_, max_nodes, _)| nodes > *max_nodes) {
         step += 1;
     }
-    while STEPS.get(step).is_some_and(|(least, ..)| nodes < *least) {
+    while TTL_BOUNDARIES.get(step).is_some_and(|(min_nodes, ..)| nodes < *min_nodes) {
         step -= 1;
     }
     step
 }
 
 impl Reconcile for TtlController {
-    /// A node and the seconds for it.
+    /// A node and its desired TTL in seconds.
     type View = (Arc<Node>, u32);
 
     fn name(&self) -> &'static str {
@@ -55,30 +56,30 @@ impl Reconcile for TtlController {
     async fn observe(&self, key: &Key) -> Result<Option<Self::View>> {
         let Some(node) = self.nodes.get(key) else { return Ok(None) };
         let mut step = self.step.lock();
-        *step = next(*step, self.nodes.count());
-        Ok(STEPS.get(*step).map(|(.., seconds)| (node, *seconds)))
+        *step = next_boundary(*step, self.nodes.count());
+        Ok(TTL_BOUNDARIES.get(*step).map(|(.., seconds)| (node, *seconds)))
     }
 
     fn plan(&self, (node, seconds): &Self::View, _: Timestamp) -> Plan {
-        if annotation(&node.metadata, TTL) == Some(&seconds.to_string()) {
+        if annotation(&node.metadata, TTL_ANNOTATION) == Some(&seconds.to_string()) {
             return Plan::nothing();
         }
-        let body = json!({"metadata": {"annotations": {TTL: seconds.to_string()}}});
+        let body = json!({"metadata": {"annotations": {TTL_ANNOTATION: seconds.to_string()}}});
         Plan::of(vec![Patch { target: Target::of(node.as_ref()), subresource: None, body }.into()])
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::next;
+    use super::next_boundary;
 
     #[test]
-    fn a_node_that_comes_and_goes_changes_nothing() {
+    fn ttl_boundaries_have_hysteresis() {
         let mut step = 0;
         for (nodes, expected) in
             [(100, 0), (101, 1), (100, 1), (90, 1), (89, 0), (5000, 4), (1800, 4), (0, 0)]
         {
-            step = next(step, nodes);
+            step = next_boundary(step, nodes);
             assert_eq!(step, expected, "{nodes}");
         }
     }

@@ -1,16 +1,18 @@
-//! What upstream calls the parts of each controller.
+//! Upstream's aliases, service account names and work queue names for each controller.
 
-/// One controller's other names.
+/// Upstream's service account and work queue names for one controller.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Names {
-    /// The service account in `kube-system` that it acts as; empty where it acts as the manager itself, who makes the accounts' tokens.
+pub(crate) struct UpstreamNames {
+    /// The controller's service account in `kube-system`. Empty for the token controller, which uses the
+    /// controller manager's own credentials.
     pub(crate) account: &'static str,
-    /// What metrics call its queue; a word for each if it has several.
+    /// The name of the controller's work queue in metrics; space-separated if there are several.
     pub(crate) queues: &'static str,
 }
 
-/// Name, what the flag `--controllers` also takes for it from earlier releases, account and queues.
-const TABLE: &[(&str, &str, &str, &str)] = &[
+/// One row per controller: its name, its legacy alias for `--controllers`, its service account and its work
+/// queue names.
+const UPSTREAM_NAMES: &[(&str, &str, &str, &str)] = &[
     ("bootstrap-signer-controller", "bootstrapsigner", "bootstrap-signer", "bootstrap_signer_queue"),
     ("certificatesigningrequest-approving-controller", "csrapproving", CERTIFICATES, "certificate"),
     ("certificatesigningrequest-cleaner-controller", "csrcleaner", CERTIFICATES, "certificate"),
@@ -88,7 +90,7 @@ const TABLE: &[(&str, &str, &str, &str)] = &[
     ("volumeattributesclass-protection-controller", "", SAME, "vacprotection"),
 ];
 
-/// The account has the controller's name.
+/// Marks a service account that has the same name as its controller.
 const SAME: &str = "=";
 const AUTOSCALER: &str = "horizontal-pod-autoscaler";
 const BINDER: &str = "persistent-volume-binder";
@@ -98,17 +100,18 @@ const LEGACY: &str = "legacy-service-account-token-cleaner";
 const NODES: &str = "node-controller";
 const ROOT_CA: &str = "root-ca-cert-publisher";
 
-/// The other names of a controller.
-pub(crate) fn names(controller: &str) -> Names {
-    let Some((name, _, account, queues)) = TABLE.iter().find(|(name, ..)| *name == controller) else {
-        return Names::default();
+/// Looks up a controller's service account and work queue names.
+pub(crate) fn names(controller: &str) -> UpstreamNames {
+    let Some((name, _, account, queues)) = UPSTREAM_NAMES.iter().find(|(name, ..)| *name == controller)
+    else {
+        return UpstreamNames::default();
     };
-    Names { account: if *account == SAME { name } else { account }, queues }
+    UpstreamNames { account: if *account == SAME { name } else { account }, queues }
 }
 
-/// The controller that had this name in earlier releases.
-pub(crate) fn renamed(alias: &str) -> Option<&'static str> {
-    let found = TABLE.iter().find(|(_, known, ..)| *known == alias && !alias.is_empty());
+/// Resolves a legacy `--controllers` alias to the controller's canonical name.
+pub(crate) fn resolve_alias(alias: &str) -> Option<&'static str> {
+    let found = UPSTREAM_NAMES.iter().find(|(_, legacy, ..)| *legacy == alias && !alias.is_empty());
     found.map(|(name, ..)| *name)
 }
 
@@ -117,12 +120,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_controller_has_its_names() {
-        for row in crate::controllers::ROWS {
+    fn every_controller_has_upstream_names() {
+        for row in crate::controllers::CONTROLLER_DESCRIPTORS {
             assert!(!names(row.name).queues.is_empty(), "{}", row.name);
         }
         assert_eq!(names("deployment-controller").account, "deployment-controller");
-        assert_eq!(renamed("bootstrapsigner"), Some("bootstrap-signer-controller"));
-        assert_eq!(renamed(""), None);
+        assert_eq!(resolve_alias("bootstrapsigner"), Some("bootstrap-signer-controller"));
+        assert_eq!(resolve_alias(""), None);
     }
 }

@@ -1,8 +1,8 @@
-//! Tells users whose PVC was expanded that resizing the volume is up to its provisioner.
+//! Records an event on each expanded PVC, saying that an external controller must resize the volume.
 
 use crate::Result;
-use crate::runner::{Informer, Informers, Key, Note, Plan, Reconcile, Severity, Wiring, reference};
-use crate::storage::{size, wanted_size};
+use crate::runner::{Informer, Informers, Key, Plan, PlannedEvent, Reconcile, Severity, Wiring, reference};
+use crate::storage::{requested_size, size};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use std::sync::Arc;
@@ -20,11 +20,11 @@ impl VolumeExpansionController {
     }
 }
 
-/// Whether a claim asks for more than its volume has.
-fn has_grown(claim: &PersistentVolumeClaim) -> bool {
+/// Whether a bound PVC requests more storage than its current capacity.
+fn needs_expansion(claim: &PersistentVolumeClaim) -> bool {
     let status = claim.status.as_ref().filter(|status| status.phase.as_deref() == Some("Bound"));
-    let has = size(status.and_then(|status| status.capacity.as_ref()));
-    has.is_some_and(|has| has < wanted_size(claim))
+    let capacity = size(status.and_then(|status| status.capacity.as_ref()));
+    capacity.is_some_and(|capacity| capacity < requested_size(claim))
 }
 
 impl Reconcile for VolumeExpansionController {
@@ -39,28 +39,28 @@ impl Reconcile for VolumeExpansionController {
     }
 
     async fn observe(&self, key: &Key) -> Result<Option<Self::View>> {
-        Ok(self.claims.get(key).filter(|claim| has_grown(claim)))
+        Ok(self.claims.get(key).filter(|claim| needs_expansion(claim)))
     }
 
     fn plan(&self, claim: &Self::View, _: Timestamp) -> Plan {
-        let note = Note {
+        let event = PlannedEvent {
             about: reference(claim.as_ref()),
             severity: Severity::Normal,
             reason: "ExternalExpanding",
             message: "waiting for an external controller to expand this PVC".into(),
         };
-        Plan::of(vec![note.into()])
+        Plan::of(vec![event.into()])
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::has_grown;
+    use super::needs_expansion;
     use serde_json::json;
 
     #[test]
-    fn only_bound_claims_can_grow() {
-        for (phase, has, wanted, expected) in [
+    fn only_bound_pvc_above_capacity_needs_expansion() {
+        for (phase, capacity, requested, expected) in [
             ("Bound", "1Gi", "2Gi", true),
             ("Bound", "1Gi", "1024Mi", false),
             ("Bound", "2Gi", "1Gi", false),
@@ -68,13 +68,13 @@ mod tests {
         ] {
             let claim = json!({
                 "metadata": {"name": "c"},
-                "spec": {"resources": {"requests": {"storage": wanted}}},
-                "status": {"phase": phase, "capacity": {"storage": has}},
+                "spec": {"resources": {"requests": {"storage": requested}}},
+                "status": {"phase": phase, "capacity": {"storage": capacity}},
             });
             assert_eq!(
-                has_grown(&serde_json::from_value(claim).unwrap()),
+                needs_expansion(&serde_json::from_value(claim).unwrap()),
                 expected,
-                "{phase} {has} {wanted}"
+                "{phase} {capacity} {requested}"
             );
         }
     }

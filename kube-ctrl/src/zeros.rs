@@ -1,17 +1,19 @@
-//! Pod templates without values that say nothing.
+//! Normalizes pod templates by removing zero values that are equivalent to absent fields.
 //!
-//! Go leaves a field out when it is zero, unless the field is a pointer, and so do API servers when they store. Templates that were stored
-//! by one that did not, or that were written before a default was known, mean the same and must not look like another version: a rollout
-//! would replace all pods for nothing.
+//! Go omits zero-valued fields unless they are pointers, and so do API servers when they store objects. A
+//! template stored by a server that kept them, or before a default was introduced, has the same meaning. It
+//! must not look like a new revision, or a rollout would needlessly replace all pods.
 
 use k8s_openapi::api::core::v1::PodTemplateSpec;
 use serde_json::{Map, Value};
 
-/// Fields below a pod template that are pointers to a word, a number or a truth value in v1.35, so that their zero is not their absence.
+/// The pod template fields that are Go pointers to a string, number or bool in v1.35, so that their zero
+/// value differs from their absence.
 ///
-/// A few names stand for a pointer in one type and for a plain value in another (`fsType`, `namespace`, `readOnly`, `restartPolicy`, `type`,
-/// `value`): there the pointer's zero means its absence as well, and they are not listed.
-const POINTERS: [&str; 49] = [
+/// A few names are a pointer in one type and a plain value in another (`fsType`, `namespace`, `readOnly`,
+/// `restartPolicy`, `type`, `value`). They are not listed, since their zero value is equivalent to absence
+/// even as a pointer.
+const POINTER_FIELDS: [&str; 49] = [
     "activeDeadlineSeconds",
     "allowPrivilegeEscalation",
     "apiGroup",
@@ -63,8 +65,9 @@ const POINTERS: [&str; 49] = [
     "volumeMode",
 ];
 
-/// Maps, whose keys are the user's. An empty one says nothing, but whatever is in one does.
-const MAPS: [&str; 10] = [
+/// The map fields, whose keys are user-defined. An empty map is equivalent to absence, but every entry is
+/// significant.
+const MAP_FIELDS: [&str; 10] = [
     "annotations",
     "labels",
     "limits",
@@ -77,10 +80,12 @@ const MAPS: [&str; 10] = [
     "volumeAttributes",
 ];
 
-/// Structures that are no pointers: empty ones say nothing, while an empty `emptyDir` or `labelSelector` says a lot.
-const PLAIN: [&str; 5] = ["metadata", "podAffinityTerm", "preference", "resources", "spec"];
+/// The non-pointer struct fields, for which empty is equivalent to absence. In contrast, an empty `emptyDir`
+/// or `labelSelector` is significant.
+const NON_POINTER_STRUCT_FIELDS: [&str; 5] =
+    ["metadata", "podAffinityTerm", "preference", "resources", "spec"];
 
-/// The same template in the fewest words.
+/// Returns an equivalent template without insignificant zero values.
 pub(crate) fn without_zeros(template: &PodTemplateSpec) -> PodTemplateSpec {
     let Ok(Value::Object(mut fields)) = serde_json::to_value(template) else { return template.clone() };
     strip(&mut fields);
@@ -89,19 +94,21 @@ pub(crate) fn without_zeros(template: &PodTemplateSpec) -> PodTemplateSpec {
 
 fn strip(fields: &mut Map<String, Value>) {
     fields.retain(|name, value| {
-        let is_map = MAPS.contains(&name.as_str());
+        let is_map = MAP_FIELDS.contains(&name.as_str());
         if !is_map {
             strip_within(value);
         }
         match value {
             Value::Null => false,
             Value::Array(items) => !items.is_empty(),
-            Value::Object(fields) => !fields.is_empty() || !(is_map || PLAIN.contains(&name.as_str())),
-            // The least that a resource can be divided by, which stands for one.
+            Value::Object(fields) => {
+                !fields.is_empty() || !(is_map || NON_POINTER_STRUCT_FIELDS.contains(&name.as_str()))
+            }
+            // A `divisor` of `"0"` is the zero value of a quantity, and defaults to one.
             Value::String(text) if name == "divisor" => text != "0",
-            _ if POINTERS.contains(&name.as_str()) => true,
+            _ if POINTER_FIELDS.contains(&name.as_str()) => true,
             Value::String(text) => !text.is_empty(),
-            Value::Bool(truth) => *truth,
+            Value::Bool(flag) => *flag,
             Value::Number(number) => number.as_i64() != Some(0),
         }
     });
@@ -132,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn zeros_say_nothing_and_pointers_to_them_do() {
+    fn zero_values_are_stripped_except_in_pointer_fields() {
         let plain = template(json!({}), json!({}));
         let check = |pod: Value, container: Value, same: bool| {
             let other = without_zeros(&template(pod.clone(), container.clone()));
@@ -164,13 +171,13 @@ mod tests {
         check(json!({"volumes": [{"name": "v", "emptyDir": {}}]}), json!({}), false);
         check(json!({"nodeSelector": {"disk": ""}}), json!({}), false);
         check(json!({}), json!({"env": [{"name": "E"}]}), false);
-        let mut nowhere = plain.clone();
-        nowhere.metadata.get_or_insert_default().namespace = Some(String::new());
-        assert_eq!(without_zeros(&nowhere), plain);
+        let mut empty_namespace = plain.clone();
+        empty_namespace.metadata.get_or_insert_default().namespace = Some(String::new());
+        assert_eq!(without_zeros(&empty_namespace), plain);
     }
 
     #[test]
-    fn a_security_context_keeps_what_it_forbids() {
+    fn security_context_keeps_explicit_false_values() {
         let of = |context: Value| without_zeros(&template(json!({}), json!({"securityContext": context})));
         let none = of(json!({}));
         for field in ["privileged", "allowPrivilegeEscalation", "readOnlyRootFilesystem", "runAsNonRoot"] {

@@ -1,4 +1,5 @@
-//! What a pod costs in the caches of a manager. Alone in its process, since the process is what is measured.
+//! Measures the memory per cached pod in the controller manager. This is a separate test binary because it
+//! measures the process's RSS.
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 use bytes::Bytes;
@@ -14,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 const PODS: usize = 20_000;
 
-/// A pod as a deployment makes it and a node agent reports it, with the records of all who have written it.
+/// Builds a pod as a Deployment creates it and a kubelet reports it, including `managedFields`.
 fn pod(number: usize) -> Value {
     let name = format!("web-7d4b9c6f5d-{number:05}");
     let field = |names: &[&str]| {
@@ -22,7 +23,7 @@ fn pod(number: usize) -> Value {
     };
     let container = json!({"f:containers": {"k:{\"name\":\"web\"}": field(&["name", "image", "ports", "env", "resources", "imagePullPolicy"])}});
     let conditions = json!({"f:conditions": {"k:{\"type\":\"Ready\"}": field(&["type", "status", "lastProbeTime", "lastTransitionTime"])}});
-    let wrote = |manager: &str, fields: Value| {
+    let managed_fields_entry = |manager: &str, fields: Value| {
         json!({"manager": manager, "operation": "Update", "apiVersion": "v1",
         "time": "2026-01-01T00:00:00Z", "fieldsType": "FieldsV1", "fieldsV1": fields})
     };
@@ -33,7 +34,7 @@ fn pod(number: usize) -> Value {
     json!({
         "metadata": {"name": name, "namespace": "shop", "uid": format!("3f1c7a52-6d1b-4b8e-9c51-{number:012}"), "resourceVersion": "9",
             "creationTimestamp": since, "generateName": "web-7d4b9c6f5d-", "labels": {"app": "web", "pod-template-hash": "7d4b9c6f5d"},
-            "ownerReferences": [owner], "managedFields": [wrote("kube-controller-manager", json!({"f:spec": container})), wrote("kubelet", json!({"f:status": conditions}))]},
+            "ownerReferences": [owner], "managedFields": [managed_fields_entry("kube-controller-manager", json!({"f:spec": container})), managed_fields_entry("kubelet", json!({"f:status": conditions}))]},
         "spec": {"nodeName": "node-7", "restartPolicy": "Always", "dnsPolicy": "ClusterFirst", "schedulerName": "default-scheduler", "serviceAccountName": "default",
             "containers": [{"name": "web", "image": "registry.example.com/shop/web:1.4.2", "ports": [{"containerPort": 8080, "protocol": "TCP"}],
                 "env": [{"name": "LEVEL", "value": "info"}], "resources": {"requests": {"cpu": "100m", "memory": "128Mi"}},
@@ -49,14 +50,16 @@ fn pod(number: usize) -> Value {
     })
 }
 
-/// A page of the pods, and nothing of anything else.
+/// Returns one page of the pod list, or an empty list for any other resource.
 fn page(uri: &http::Uri) -> Value {
     if uri.path() != "/api/v1/pods" {
         return json!({"metadata": {"resourceVersion": "9"}, "items": []});
     }
-    let words = uri.query().unwrap_or_default().split('&');
-    let begin: usize =
-        words.filter_map(|word| word.strip_prefix("continue=")).find_map(|at| at.parse().ok()).unwrap_or(0);
+    let params = uri.query().unwrap_or_default().split('&');
+    let begin: usize = params
+        .filter_map(|param| param.strip_prefix("continue="))
+        .find_map(|at| at.parse().ok())
+        .unwrap_or(0);
     let (end, next) = (begin + 500, (begin + 500 < PODS).then(|| (begin + 500).to_string()));
     json!({"metadata": {"resourceVersion": "9", "continue": next}, "items": (begin..end).map(pod).collect::<Vec<_>>()})
 }
@@ -71,17 +74,17 @@ fn client() -> kube::Client {
     kube::Client::new(service, "default")
 }
 
-/// Bytes of this process that are in memory.
-fn resident() -> usize {
+/// Returns the resident set size of this process, in bytes.
+fn resident_bytes() -> usize {
     let text = std::fs::read_to_string("/proc/self/status").unwrap();
     let line = text.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
     line.trim().trim_end_matches(" kB").parse::<usize>().unwrap() * 1024
 }
 
-/// Wants whole pods, and does nothing with them.
-struct Guest(#[expect(dead_code, reason = "to ask for it is enough")] Informer<Pod>);
+/// A no-op controller that makes the manager cache full pods.
+struct FullPodConsumer(#[expect(dead_code, reason = "to ask for it is enough")] Informer<Pod>);
 
-impl Reconcile for Guest {
+impl Reconcile for FullPodConsumer {
     type View = ();
 
     fn name(&self) -> &'static str {
@@ -99,26 +102,26 @@ impl Reconcile for Guest {
     }
 }
 
-/// Bytes for each pod of a manager that has them all.
-async fn cost(whole: bool) -> usize {
-    let before = resident();
+/// Returns the RSS growth per pod, in bytes, once a manager has cached all pods.
+async fn bytes_per_pod(full_pods: bool) -> usize {
+    let before = resident_bytes();
     let config = Config { controllers: vec!["pod-garbage-collector-controller".into()], ..Config::default() };
     let mut manager = ControllerManager::new(client(), config);
-    if whole {
-        manager = manager.with(|informers: &Arc<Informers>| Guest(informers.get()));
+    if full_pods {
+        manager = manager.with(|informers: &Arc<Informers>| FullPodConsumer(informers.get()));
     }
     let (mut ready, shutdown) = (manager.ready(), CancellationToken::new());
     let running = tokio::spawn(manager.run(shutdown.clone()));
     ready.wait_for(|ready| *ready).await.unwrap();
-    let cost = resident().saturating_sub(before) / PODS;
+    let cost = resident_bytes().saturating_sub(before) / PODS;
     shutdown.cancel();
     running.await.unwrap().unwrap();
     cost
 }
 
 #[tokio::test]
-async fn a_pod_costs_less_than_six_kilobytes() {
-    // What has been given back is used again, so that the lean one has to come first.
-    let (lean, whole) = (cost(false).await, cost(true).await);
+async fn cached_pod_uses_less_than_six_kilobytes() {
+    // The allocator reuses freed memory, so the stripped pods must be measured first.
+    let (lean, whole) = (bytes_per_pod(false).await, bytes_per_pod(true).await);
     assert!(lean < 6_000, "{lean} bytes for a pod, {whole} more for a whole one");
 }

@@ -1,4 +1,4 @@
-//! Programs the packet filter of a network namespace of its own and says how long it took. Needs root.
+//! Benchmarks programming nftables in a private network namespace. Needs root.
 //!
 //! `cargo bench -p kube-netproxy` prints one tab-separated line per figure: name, value, unit.
 #![expect(clippy::print_stdout, clippy::print_stderr, clippy::unwrap_used, reason = "a program for people")]
@@ -18,7 +18,7 @@ fn main() {
         eprintln!("SKIPPED: needs root for a network namespace");
         return;
     }
-    // A thread of its own, as the namespace belongs to the thread that opens the dataplane.
+    // Use a dedicated thread, since the network namespace belongs to the thread that opens the dataplane.
     std::thread::spawn(measure).join().unwrap();
 }
 
@@ -28,10 +28,10 @@ fn measure() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async {
         for services in [1000, 5000, 8000, 20_000, 44_000] {
-            cold(services).await;
+            bench_cold_start(services).await;
         }
         for services in [1000, 20_000] {
-            changes(services).await;
+            bench_incremental_changes(services).await;
         }
     });
 }
@@ -63,7 +63,7 @@ fn slice(n: usize, endpoints: [usize; 3]) -> EndpointSlice {
     .unwrap()
 }
 
-fn filled(services: usize) -> Compiler {
+fn compiler_with_services(services: usize) -> Compiler {
     let config = Config {
         node_name: "n1".into(),
         cluster_cidrs: vec!["10.0.0.0/8".parse().unwrap()],
@@ -77,8 +77,8 @@ fn filled(services: usize) -> Compiler {
     compiler
 }
 
-async fn cold(services: usize) {
-    let mut compiler = filled(services);
+async fn bench_cold_start(services: usize) {
+    let mut compiler = compiler_with_services(services);
     let started = Instant::now();
     compiler.refresh();
     report(&format!("compile {services} services x 3"), started.elapsed());
@@ -90,9 +90,9 @@ async fn cold(services: usize) {
     dataplane.cleanup().await.unwrap();
 }
 
-/// From the object in hand to the kernel's word.
-async fn changes(services: usize) {
-    let mut compiler = filled(services);
+/// Measures the latency from receiving a changed object to the kernel's acknowledgement.
+async fn bench_incremental_changes(services: usize) {
+    let mut compiler = compiler_with_services(services);
     let dataplane = Nftables::new(Config::default()).unwrap();
     dataplane.apply(compiler.refresh()).await.unwrap();
     let mut times = Vec::new();

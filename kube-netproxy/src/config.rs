@@ -1,4 +1,4 @@
-//! Settings of the proxy.
+//! The service proxy's configuration.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use ipnet::IpNet;
 
 use crate::{Error, Result};
 
-/// Settings of rule compilation and of the driver.
+/// The configuration for compiling Service rules and syncing them to the dataplane.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Config {
     /// Name of the node this proxy serves; endpoints whose `nodeName` equals it are local. Default: empty, no endpoint is
@@ -64,7 +64,7 @@ impl Config {
     /// Validates the configuration.
     ///
     /// # Errors
-    /// [`Error::Invalid`] names the field.
+    /// Returns [`Error::Invalid`] with the name of the invalid field.
     pub fn validate(&self) -> Result<()> {
         if self.masquerade_bit > 31 {
             return Err(Error::Invalid {

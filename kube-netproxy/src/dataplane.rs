@@ -1,4 +1,4 @@
-//! The seam between compiled rules and what carries them out.
+//! The interface between compiled rules and the backends that program them.
 
 use std::fmt::Debug;
 
@@ -8,14 +8,14 @@ use ipnet::IpNet;
 use crate::policy::PolicyRules;
 use crate::{Error, Result, Ruleset};
 
-/// Statistics of one sync.
+/// Statistics of one dataplane sync.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Applied {
     /// Whether this was a full rebuild rather than an incremental update.
     pub rebuilt: bool,
-    /// Entries added.
+    /// The number of entries added.
     pub added: usize,
-    /// Entries removed.
+    /// The number of entries removed.
     pub removed: usize,
 }
 
@@ -25,15 +25,15 @@ pub struct Applied {
 /// - [`apply`](Dataplane::apply) makes the dataplane match the ruleset: anything not in the ruleset is removed, even if
 ///   an earlier process created it. The implementation remembers what it applied and changes only the difference
 ///   ([`Ruleset::changes_since`] computes it cheaply).
-/// - It is atomic: new connections see the state before or the state after, nothing between. Connections to endpoints that
-///   both states hold are not disturbed.
-/// - It is idempotent: applying the same ruleset twice changes nothing the second time.
+/// - A sync is atomic: new connections see the state before or the state after, nothing in between.
+///   Connections to endpoints that are in both states are not disturbed.
+/// - A sync is idempotent: applying the same ruleset twice changes nothing the second time.
 /// - After an error the state is either unchanged or unknown; the next call repairs it with a full rebuild.
-/// - It is cancel safe: if the future is dropped, all or none of the change happens, and the next call repairs the
-///   state.
+/// - A sync is cancel safe: if the future is dropped, all or none of the change happens, and the next call
+///   repairs the state.
 /// - Calls do not overlap: an implementation serialises them.
-/// - Rules stay in force when the value is dropped, as a proxy that restarts must not interrupt traffic, if the
-///   implementation can do that at all; [`cleanup`](Dataplane::cleanup) removes every trace.
+/// - Where the implementation supports it, rules stay in force when the dataplane is dropped, since a proxy
+///   restart must not interrupt traffic. [`cleanup`](Dataplane::cleanup) removes all of them.
 #[doc(alias = "Proxier")]
 #[async_trait]
 pub trait Dataplane: Debug + Send + Sync {
@@ -41,7 +41,7 @@ pub trait Dataplane: Debug + Send + Sync {
     /// [`apply`](Dataplane::apply). Rules left by an earlier process stay in force. The default does nothing.
     ///
     /// # Errors
-    /// As for [`apply`](Dataplane::apply).
+    /// Fails like [`apply`](Dataplane::apply).
     async fn prepare(&self) -> Result<()> {
         Ok(())
     }
@@ -50,7 +50,7 @@ pub trait Dataplane: Debug + Send + Sync {
     /// the next [`prepare`](Dataplane::prepare) or [`apply`](Dataplane::apply). The default does nothing.
     ///
     /// # Errors
-    /// As for [`apply`](Dataplane::apply).
+    /// Fails like [`apply`](Dataplane::apply).
     async fn guard(&self, ranges: &[IpNet]) -> Result<()> {
         let _ = ranges;
         Ok(())
@@ -63,14 +63,14 @@ pub trait Dataplane: Debug + Send + Sync {
     #[doc(alias = "syncProxyRules")]
     async fn apply(&self, ruleset: &Ruleset) -> Result<Applied>;
 
-    /// Whether it enforces `loadBalancerSourceRanges` ([`Ruleset::guarded`]). A dataplane that does not drops all
-    /// traffic to such addresses, as their ordinary frontends specify. Default: false.
+    /// Whether the dataplane enforces `loadBalancerSourceRanges` ([`Ruleset::guarded`]). A dataplane that
+    /// does not drops all traffic to such addresses, as their ordinary frontends specify. Default: false.
     fn honours_sources(&self) -> bool {
         false
     }
 
-    /// Whether it enforces `PolicyRules::egress_to_node`. If not, pods can reach their node regardless of egress
-    /// policies. Default: false.
+    /// Whether the dataplane enforces `PolicyRules::egress_to_node`. If not, pods can reach their node
+    /// regardless of egress policies. Default: false.
     fn honours_egress_to_node(&self) -> bool {
         false
     }
@@ -94,9 +94,9 @@ pub trait Dataplane: Debug + Send + Sync {
         std::future::pending().await
     }
 
-    /// Removes everything that this dataplane, also an earlier process's, left behind.
+    /// Removes all rules of this dataplane, including those left by an earlier process.
     ///
     /// # Errors
-    /// As for [`apply`](Dataplane::apply). That there is nothing to remove is not an error.
+    /// Fails like [`apply`](Dataplane::apply). Having nothing to remove is not an error.
     async fn cleanup(&self) -> Result<()>;
 }

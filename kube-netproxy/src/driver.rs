@@ -1,6 +1,6 @@
-//! Watches the cluster and keeps a dataplane in step with it.
+//! The Service proxy's main loop: watches the cluster and syncs a dataplane.
 
-mod spared;
+mod excluded_networks;
 
 use futures::future::BoxFuture;
 use std::fmt;
@@ -14,8 +14,8 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::feed::{Feed, Selection};
-use crate::intake::{Intake, NodeFeed, RangeFeed};
+use crate::service_watcher::{ServiceWatcher, WatchScope};
+use crate::trackers::{ChangeTracker, NodeWatcher, ServiceCidrWatcher};
 use crate::{Config, Dataplane, Error, HealthPorts, Metrics, Result};
 
 /// The proxy's sync status.
@@ -29,22 +29,28 @@ pub struct Status {
     pub failures: u64,
     /// Time of the last successful sync.
     pub last_sync: Option<Instant>,
-    /// Services that have rules.
+    /// Number of Services that have rules.
     pub services: usize,
-    /// Entries added and removed by all syncs.
+    /// Total number of entries added and removed by all syncs.
     pub changes: u64,
-    /// Since when a change has been waiting for a sync.
+    /// The time at which the oldest unsynced change arrived.
     pub pending_since: Option<Instant>,
     /// Whether load balancers should send traffic to this node, if the Node is [watched](Proxy::with_node).
     pub node_eligible: Option<bool>,
 }
 
 impl Status {
-    /// Whether the proxy is healthy: no change has been waiting for a sync for as long as `patience`.
-    #[doc(alias("is_healthy", "healthz"))]
+    /// Whether the proxy is healthy: no change has been waiting for a sync for as long as `timeout`.
+    #[doc(alias("is_well", "healthz"))]
     #[must_use]
-    pub fn is_well(&self, patience: Duration) -> bool {
-        self.pending_since.is_none_or(|since| since.elapsed() < patience)
+    pub fn is_healthy(&self, timeout: Duration) -> bool {
+        self.pending_since.is_none_or(|since| since.elapsed() < timeout)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `is_healthy`")]
+    pub fn is_well(&self, timeout: Duration) -> bool {
+        self.is_healthy(timeout)
     }
 }
 
@@ -70,14 +76,14 @@ pub struct Proxy {
     metrics: Metrics,
     health: Option<HealthPorts>,
     with_node: bool,
-    with_ranges: bool,
-    /// The ranges of the ServiceCIDRs.
-    ranges: Vec<IpNet>,
-    spared: Option<watch::Receiver<Vec<IpNet>>>,
+    watch_service_cidrs: bool,
+    /// The CIDRs from the cluster's ServiceCIDR objects.
+    service_cidrs: Vec<IpNet>,
+    excluded_networks: Option<watch::Receiver<Vec<IpNet>>>,
 }
 
-/// How long the start waits for the ranges of cluster IPs: who may not read them serves without.
-const RANGES_PATIENCE: Duration = Duration::from_secs(2);
+/// How long startup waits for the ServiceCIDRs. A proxy without permission to list them runs without them.
+const SERVICE_CIDR_SYNC_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl fmt::Debug for Proxy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -89,7 +95,7 @@ impl fmt::Debug for Proxy {
 }
 
 impl Proxy {
-    /// A proxy that does nothing until it is run.
+    /// Creates a proxy, which does nothing until it is run.
     #[must_use]
     pub fn new(client: Client, dataplane: Arc<dyn Dataplane>, config: Config) -> Self {
         Self {
@@ -100,42 +106,48 @@ impl Proxy {
             metrics: Metrics::default(),
             health: None,
             with_node: false,
-            with_ranges: false,
-            ranges: Vec::new(),
-            spared: None,
+            watch_service_cidrs: false,
+            service_cidrs: Vec::new(),
+            excluded_networks: None,
         }
     }
 
-    /// Also watches its Node, whose zone then replaces [`Config::zone`].
+    /// Watches the proxy's own Node, whose zone then replaces [`Config::zone`].
     #[must_use]
     pub fn with_node(mut self) -> Self {
         self.with_node = true;
         self
     }
 
-    /// Also watches the cluster's ServiceCIDRs, which apply in addition to [`Config::service_cidrs`].
+    /// Watches the cluster's ServiceCIDRs, which apply in addition to [`Config::service_cidrs`].
     #[must_use]
     pub fn with_service_cidrs(mut self) -> Self {
-        self.with_ranges = true;
+        self.watch_service_cidrs = true;
         self
     }
 
-    /// Exempts this changing set of networks, such as the host's LAN, from the blocking of unmatched traffic where they
-    /// overlap the Service CIDRs.
+    /// Exempts a changing set of networks, such as the host's LAN, from the rule that blocks traffic to
+    /// unallocated addresses in the Service CIDRs.
     #[must_use]
-    pub fn sparing(mut self, networks: watch::Receiver<Vec<IpNet>>) -> Self {
-        self.spared = Some(networks);
+    pub fn with_excluded_networks(mut self, networks: watch::Receiver<Vec<IpNet>>) -> Self {
+        self.excluded_networks = Some(networks);
         self
     }
 
-    /// Also serves each Service's `healthCheckNodePort`, which tells load balancers whether this node has endpoints.
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `with_excluded_networks`")]
+    pub fn sparing(self, networks: watch::Receiver<Vec<IpNet>>) -> Self {
+        self.with_excluded_networks(networks)
+    }
+
+    /// Serves each Service's `healthCheckNodePort`, which tells load balancers whether this node has endpoints.
     #[must_use]
     pub fn with_health_checks(mut self, ports: HealthPorts) -> Self {
         self.health = Some(ports);
         self
     }
 
-    /// The proxy's metrics.
+    /// Returns the proxy's metrics.
     #[must_use]
     pub fn metrics(&self) -> Metrics {
         self.metrics.clone()
@@ -147,76 +159,77 @@ impl Proxy {
         self.status.subscribe()
     }
 
-    /// Runs until `shutdown`. The rules stay in force afterwards; see [`Dataplane::cleanup`].
+    /// Runs the proxy until `shutdown` is cancelled. The rules stay installed afterwards; see
+    /// [`Dataplane::cleanup`].
     ///
     /// # Errors
-    /// Only permanent errors: [`Error::Invalid`], [`Error::Denied`], [`Error::Unsupported`].
+    /// Returns only permanent errors: [`Error::Invalid`], [`Error::Denied`], [`Error::Unsupported`].
     pub fn run(self, shutdown: CancellationToken) -> BoxFuture<'static, Result<()>> {
-        // An async function's code belongs to whoever polls it: boxed here, it is compiled in this crate, once.
-        Box::pin(self.keep_in_step(shutdown))
+        // Boxing the future compiles it once, in this crate, instead of in every crate that polls it.
+        Box::pin(self.sync_loop(shutdown))
     }
 
-    async fn keep_in_step(mut self, shutdown: CancellationToken) -> Result<()> {
+    async fn sync_loop(mut self, shutdown: CancellationToken) -> Result<()> {
         self.config.validate()?;
         let seed = seed_for(&self.config.node_name);
-        let mut ranges = RangeFeed::new(&self.client, self.with_ranges, seed);
-        if self.with_ranges
-            && let Ok(known) = tokio::time::timeout(RANGES_PATIENCE, ranges.next()).await
+        let mut ranges = ServiceCidrWatcher::new(&self.client, self.watch_service_cidrs, seed);
+        if self.watch_service_cidrs
+            && let Ok(cidrs) = tokio::time::timeout(SERVICE_CIDR_SYNC_TIMEOUT, ranges.next()).await
         {
-            self.ranges = known;
+            self.service_cidrs = cidrs;
         }
-        if !self.ranges.is_empty() || self.spared.is_some() {
-            self.guard().await?;
+        if !self.service_cidrs.is_empty() || self.excluded_networks.is_some() {
+            self.sync_service_cidrs().await?;
         }
         self.prepare().await?;
-        let mut feed = Feed::new(&self.client, Selection::ForProxies, seed);
-        let mut node = NodeFeed::new(&self.client, self.with_node.then_some(&self.config.node_name));
-        let mut intake = Intake::new(self.config.clone(), self.metrics.clone());
-        // When the next application is due: at once after a quiet period, else when the least time has passed.
-        let (mut dirty, mut due) = (true, Instant::now());
+        let mut feed = ServiceWatcher::new(&self.client, WatchScope::ForProxies, seed);
+        let mut node = NodeWatcher::new(&self.client, self.with_node.then_some(&self.config.node_name));
+        let mut tracker = ChangeTracker::new(self.config.clone(), self.metrics.clone());
+        // The next sync runs immediately after a quiet period, and otherwise once `min_sync_period` has passed.
+        let (mut dirty, mut next_sync) = (true, Instant::now());
         let dataplane = self.dataplane.clone();
         loop {
-            let waiting = dirty && feed.is_complete() && node.is_known();
+            let waiting = dirty && feed.has_synced() && node.has_synced();
             tokio::select! {
                 biased;
                 () = shutdown.cancelled() => return Ok(()),
-                () = tokio::time::sleep_until(due), if waiting => {
-                    let done = self.sync(&mut intake).await?;
+                () = tokio::time::sleep_until(next_sync), if waiting => {
+                    let done = self.sync(&mut tracker).await?;
                     dirty = !done;
-                    due = Instant::now() + if done { self.config.min_sync_period } else { self.config.retry_period };
+                    next_sync = Instant::now() + if done { self.config.min_sync_period } else { self.config.retry_period };
                 }
-                more = feed.next(&mut intake) => {
+                more = feed.next(&mut tracker) => {
                     if !more {
                         return Err(Error::Stopped);
                     }
                     dirty = true;
-                    self.note_pending();
+                    self.mark_pending();
                 }
-                facts = node.next() => if let Some(facts) = facts {
-                    self.status.send_modify(|status| status.node_eligible = Some(facts.eligible));
-                    intake.compiler.set_zone(&facts.zone);
+                node_state = node.next() => if let Some(node_state) = node_state {
+                    self.status.send_modify(|status| status.node_eligible = Some(node_state.eligible));
+                    tracker.compiler.set_zone(&node_state.zone);
                     dirty = true;
                 },
-                known = ranges.next() => {
-                    self.ranges = known;
-                    self.guard().await?;
+                cidrs = ranges.next() => {
+                    self.service_cidrs = cidrs;
+                    self.sync_service_cidrs().await?;
                     dirty = true;
                 }
-                () = spared::changed(&mut self.spared) => {
-                    self.guard().await?;
+                () = excluded_networks::changed(&mut self.excluded_networks) => {
+                    self.sync_service_cidrs().await?;
                     dirty = true;
                 }
                 () = dataplane.disturbed(), if !dirty => {
                     tracing::warn!("Service rules were modified externally, restoring them");
-                    // Two that each restore their own rules must not keep the machine busy.
-                    (dirty, due) = (true, due.max(Instant::now()) + self.config.min_sync_period);
-                    self.note_pending();
+                    // Delay the sync, so that two proxies that each restore their own rules do not busy-loop.
+                    (dirty, next_sync) = (true, next_sync.max(Instant::now()) + self.config.min_sync_period);
+                    self.mark_pending();
                 }
             }
         }
     }
 
-    fn note_pending(&self) {
+    fn mark_pending(&self) {
         self.status.send_if_modified(|status| {
             let first = status.pending_since.is_none();
             status.pending_since.get_or_insert_with(Instant::now);
@@ -224,13 +237,15 @@ impl Proxy {
         });
     }
 
-    /// Tells the dataplane which addresses are those of services.
-    async fn guard(&self) -> Result<()> {
-        let all = self.ranges.iter().chain(&self.config.service_cidrs).copied();
-        let spared = self.spared.as_ref().map(|spared| spared.borrow().clone()).unwrap_or_default();
-        let ranges = spared::without(all, &spared);
+    /// Passes the Service CIDRs, minus the excluded networks, to the dataplane, which blocks unallocated
+    /// cluster IPs.
+    async fn sync_service_cidrs(&self) -> Result<()> {
+        let all = self.service_cidrs.iter().chain(&self.config.service_cidrs).copied();
+        let excluded =
+            self.excluded_networks.as_ref().map(|excluded| excluded.borrow().clone()).unwrap_or_default();
+        let ranges = excluded_networks::subtract_cidrs(all, &excluded);
         match self.dataplane.guard(&ranges).await {
-            Err(error) if is_final(&error) => Err(error),
+            Err(error) if is_permanent(&error) => Err(error),
             Err(error) => {
                 tracing::warn!(%error, "failed to block traffic to unallocated cluster IPs");
                 Ok(())
@@ -239,10 +254,11 @@ impl Proxy {
         }
     }
 
-    /// Keeps traffic to services here until the rules are known. Where that fails for now the first application makes up for it.
+    /// Blocks Service traffic from leaving the node until the rules are known. After a transient failure, the
+    /// first sync takes over.
     async fn prepare(&self) -> Result<()> {
         match self.dataplane.prepare().await {
-            Err(error) if is_final(&error) => Err(error),
+            Err(error) if is_permanent(&error) => Err(error),
             Err(error) => {
                 tracing::warn!(%error, "failed to block Service traffic before the initial sync");
                 Ok(())
@@ -251,10 +267,10 @@ impl Proxy {
         }
     }
 
-    /// Applies the rules as they are now; says whether that worked.
-    async fn sync(&mut self, intake: &mut Intake) -> Result<bool> {
+    /// Applies the current ruleset to the dataplane. Returns whether the sync succeeded.
+    async fn sync(&mut self, tracker: &mut ChangeTracker) -> Result<bool> {
         let started = Instant::now();
-        let ruleset = intake.compiler.refresh();
+        let ruleset = tracker.compiler.refresh();
         if !self.dataplane.honours_sources() {
             for service in ruleset.guarded_services() {
                 tracing::debug!(
@@ -275,17 +291,17 @@ impl Proxy {
                     status.changes += (applied.added + applied.removed) as u64;
                     status.pending_since = None;
                 });
-                let triggers = std::mem::take(&mut intake.triggers);
-                self.metrics.synced(applied, started.elapsed(), &triggers, intake.compiler.unserved());
+                let triggers = std::mem::take(&mut tracker.trigger_times);
+                self.metrics.record_sync(applied, started.elapsed(), &triggers, tracker.compiler.unserved());
                 if let Some(health) = &mut self.health {
-                    health.update(intake.compiler.health_checks(), &self.status.subscribe()).await;
+                    health.update(tracker.compiler.health_checks(), &self.status.subscribe()).await;
                 }
                 Ok(true)
             }
-            Err(error) if is_final(&error) => Err(error),
+            Err(error) if is_permanent(&error) => Err(error),
             Err(error) => {
                 tracing::warn!(%error, "failed to sync Service rules, retrying");
-                self.metrics.failed();
+                self.metrics.record_sync_failure();
                 self.status.send_modify(|status| status.failures += 1);
                 Ok(false)
             }
@@ -293,7 +309,7 @@ impl Proxy {
     }
 }
 
-/// Whether trying again cannot heal it.
-fn is_final(error: &Error) -> bool {
+/// Whether the error is permanent, so that a retry cannot succeed.
+fn is_permanent(error: &Error) -> bool {
     matches!(error, Error::Denied { .. } | Error::Unsupported { .. } | Error::Invalid { .. })
 }

@@ -1,29 +1,29 @@
-//! The one error type of this crate.
+//! The crate's error type.
 
 use std::io;
 
-/// What went wrong, grouped by what the caller can do about it.
+/// Errors of this crate, grouped by what the caller can do about them.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
     /// A configuration value is invalid; correct it and restart.
     #[error("invalid configuration: {field}: {reason}")]
     Invalid {
-        /// The field of the configuration.
+        /// The name of the invalid configuration field.
         field: &'static str,
-        /// Why its value cannot be used.
+        /// The reason why the value is invalid.
         reason: String,
     },
     /// The process lacks permission to modify netfilter rules; use another dataplane or more privileges.
     #[error("not permitted to {action}")]
     Denied {
-        /// What was attempted.
+        /// The operation that was denied.
         action: &'static str,
     },
     /// The kernel has no support for something the dataplane needs; use another dataplane.
     #[error("the kernel does not support {what}")]
     Unsupported {
-        /// The missing feature.
+        /// The missing kernel feature.
         what: &'static str,
     },
     /// The kernel rejected a transaction. None of it was applied; a retry does a full rebuild.
@@ -37,15 +37,15 @@ pub enum Error {
     /// A system call failed; a retry may succeed.
     #[error("failed to {action}: {source}")]
     Io {
-        /// What was attempted.
+        /// The operation that failed.
         action: &'static str,
-        /// The cause.
+        /// The underlying I/O error.
         source: io::Error,
     },
     /// The peer of a socket violated its protocol.
     #[error("malformed {what}")]
     Malformed {
-        /// What could not be read.
+        /// The kind of data that could not be parsed.
         what: &'static str,
     },
     /// A limit was reached and the work was rejected.
@@ -53,7 +53,7 @@ pub enum Error {
     Exhausted {
         /// The exhausted resource.
         what: &'static str,
-        /// The limit.
+        /// The limit that was reached.
         limit: usize,
     },
     /// The component was stopped.
@@ -62,22 +62,22 @@ pub enum Error {
     /// A configuration file is invalid; correct it and restart.
     #[error("{reason}")]
     Settings {
-        /// Everything that is wrong with it.
+        /// All validation errors found in the file.
         reason: String,
     },
     /// A wait timed out; a retry may succeed.
     #[error("timed out waiting for {what} to be applied")]
     Unready {
-        /// What was waited for.
+        /// The rules or settings that were not applied in time.
         what: &'static str,
     },
 }
 
-/// Shorthand for results of this crate.
+/// A `Result` whose error type defaults to this crate's error.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 impl Error {
-    /// Wraps a failed call.
+    /// Returns a function that wraps an I/O error from `action`, mapping `PermissionDenied` to `Denied`.
     pub(crate) fn io(action: &'static str) -> impl FnOnce(io::Error) -> Self {
         move |source| match source.kind() {
             io::ErrorKind::PermissionDenied => Self::Denied { action },

@@ -1,4 +1,4 @@
-//! Answers load balancers that ask whether this node has endpoints of a service.
+//! Serves `healthCheckNodePort`, which tells load balancers whether this node has endpoints of a Service.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -17,47 +17,48 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::{HealthCheck, Status};
 
-/// Questions answered at a time, per service and address.
-const CONNECTIONS: usize = 64;
-/// Time to ask a question in.
-const PATIENCE: Duration = Duration::from_secs(5);
+/// Maximum number of concurrent connections, per Service and address.
+const MAX_CONNECTIONS: usize = 64;
+/// Timeout for reading the request headers.
+const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Serves the health-check node ports of services with `externalTrafficPolicy: Local`, for a [`Proxy`](crate::Proxy).
 #[derive(Debug)]
 pub struct HealthPorts {
     addresses: Vec<IpAddr>,
-    patience: Duration,
-    served: BTreeMap<String, Served>,
+    sync_timeout: Duration,
+    listeners: BTreeMap<String, HealthListener>,
 }
 
 #[derive(Debug)]
-struct Served {
+struct HealthListener {
     port: u16,
     local_endpoints: Arc<AtomicUsize>,
-    _end: DropGuard,
+    _shutdown: DropGuard,
 }
 
 impl HealthPorts {
-    /// Creates a server that will listen on these node addresses, or on all of them for the unspecified address. The
-    /// proxy reports itself unhealthy when a change waits longer than `patience` for a sync.
+    /// Creates a server that will listen on these node addresses, or on all of them for the unspecified
+    /// address. The proxy reports itself unhealthy when a change waits longer than `sync_timeout` for a sync.
     #[must_use]
-    pub fn new(addresses: Vec<IpAddr>, patience: Duration) -> Self {
-        Self { addresses, patience, served: BTreeMap::new() }
+    pub fn new(addresses: Vec<IpAddr>, sync_timeout: Duration) -> Self {
+        Self { addresses, sync_timeout, listeners: BTreeMap::new() }
     }
 
-    /// Opens and closes ports, and takes note of the numbers of endpoints.
+    /// Opens and closes listeners to match `checks`, and updates the local endpoint counts.
     pub(crate) async fn update(
         &mut self,
         checks: &BTreeMap<String, HealthCheck>,
         status: &watch::Receiver<Status>,
     ) {
-        self.served.retain(|name, served| checks.get(name).is_some_and(|check| check.port == served.port));
+        self.listeners
+            .retain(|name, listener| checks.get(name).is_some_and(|check| check.port == listener.port));
         for (name, check) in checks {
-            match self.served.get(name) {
-                Some(served) => served.local_endpoints.store(check.local_endpoints, Ordering::Relaxed),
+            match self.listeners.get(name) {
+                Some(listener) => listener.local_endpoints.store(check.local_endpoints, Ordering::Relaxed),
                 None => match self.open(name, *check, status).await {
-                    Ok(served) => _ = self.served.insert(name.clone(), served),
-                    // The next change tries again.
+                    Ok(listener) => _ = self.listeners.insert(name.clone(), listener),
+                    // The next sync retries.
                     Err(error) => {
                         tracing::warn!(service = name, port = check.port, %error, "failed to start healthcheck");
                     }
@@ -71,66 +72,69 @@ impl HealthPorts {
         name: &str,
         check: HealthCheck,
         status: &watch::Receiver<Status>,
-    ) -> std::io::Result<Served> {
-        let (local_endpoints, end) =
+    ) -> std::io::Result<HealthListener> {
+        let (local_endpoints, shutdown) =
             (Arc::new(AtomicUsize::new(check.local_endpoints)), CancellationToken::new());
-        let guard = end.clone().drop_guard();
+        let guard = shutdown.clone().drop_guard();
         for address in &self.addresses {
             let listener = TcpListener::bind((*address, check.port)).await?;
-            let subject = Subject {
+            let handler = HealthHandler {
                 name: name.to_owned(),
                 local_endpoints: local_endpoints.clone(),
-                patience: self.patience,
+                sync_timeout: self.sync_timeout,
                 status: status.clone(),
             };
-            tokio::spawn(end.clone().run_until_cancelled_owned(serve(listener, Arc::new(subject))));
+            tokio::spawn(shutdown.clone().run_until_cancelled_owned(serve(listener, Arc::new(handler))));
         }
-        Ok(Served { port: check.port, local_endpoints, _end: guard })
+        Ok(HealthListener { port: check.port, local_endpoints, _shutdown: guard })
     }
 }
 
-/// What one port is asked about.
-struct Subject {
+/// Responds to the health checks of one Service.
+struct HealthHandler {
     name: String,
     local_endpoints: Arc<AtomicUsize>,
-    patience: Duration,
+    sync_timeout: Duration,
     status: watch::Receiver<Status>,
 }
 
-async fn serve(listener: TcpListener, subject: Arc<Subject>) {
-    let slots = Arc::new(Semaphore::new(CONNECTIONS));
+async fn serve(listener: TcpListener, handler: Arc<HealthHandler>) {
+    let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     loop {
-        let Ok(slot) = slots.clone().acquire_owned().await else { return };
+        let Ok(permit) = permits.clone().acquire_owned().await else { return };
         let Ok((stream, _)) = listener.accept().await else {
-            tokio::time::sleep(PATIENCE / 100).await;
+            tokio::time::sleep(HEADER_READ_TIMEOUT / 100).await;
             continue;
         };
-        let subject = subject.clone();
+        let handler = handler.clone();
         tokio::spawn(async move {
             let answer = service_fn(|_: Request<hyper::body::Incoming>| {
-                let answer = subject.answer();
+                let answer = handler.response();
                 async move { Ok::<_, Infallible>(answer) }
             });
             let mut server = http1::Builder::new();
-            server.keep_alive(false).timer(TokioTimer::new()).header_read_timeout(PATIENCE);
-            let _ = tokio::time::timeout(PATIENCE * 2, server.serve_connection(TokioIo::new(stream), answer))
-                .await;
-            drop(slot);
+            server.keep_alive(false).timer(TokioTimer::new()).header_read_timeout(HEADER_READ_TIMEOUT);
+            let _ = tokio::time::timeout(
+                HEADER_READ_TIMEOUT * 2,
+                server.serve_connection(TokioIo::new(stream), answer),
+            )
+            .await;
+            drop(permit);
         });
     }
 }
 
-impl Subject {
-    fn answer(&self) -> Response<String> {
+impl HealthHandler {
+    fn response(&self) -> Response<String> {
         let (namespace, name) = self.name.split_once('/').unwrap_or_default();
         let count = self.local_endpoints.load(Ordering::Relaxed);
-        let well = self.status.borrow().is_well(self.patience);
+        let healthy = self.status.borrow().is_healthy(self.sync_timeout);
         let text = format!(
             "{{\n\t\"service\": {{\n\t\t\"namespace\": {namespace:?},\n\t\t\"name\": {name:?}\n\t}},\n\
-             \t\"localEndpoints\": {count},\n\t\"serviceProxyHealthy\": {well}\n}}"
+             \t\"localEndpoints\": {count},\n\t\"serviceProxyHealthy\": {healthy}\n}}"
         );
         let mut response = Response::new(text);
-        let usable = count > 0 && well;
+        let usable = count > 0 && healthy;
         *response.status_mut() = if usable { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
         let headers = response.headers_mut();
         headers.insert("content-type", http::HeaderValue::from_static("application/json"));

@@ -1,12 +1,12 @@
-//! Services, network policies and cluster DNS of a Kubernetes cluster.
+//! The Service proxy (kube-proxy), NetworkPolicy enforcement and cluster DNS for Kubernetes.
 //!
 //! Services and EndpointSlices are compiled to a [`Ruleset`], a plain value; a [`Dataplane`] applies the difference
 //! from the previous one in a single transaction. [`Proxy`] watches a cluster and does both continuously, and
 //! [`policy::Enforcer`] does the same for network policies.
 //!
-//! It does not allocate cluster IPs or node ports, create EndpointSlices, or connect pods to each other: that is the
-//! job of the API server, the controllers and the pod network. Ingresses and Gateways are in a separate crate,
-//! `kube-netproxy-ingress`.
+//! This crate does not allocate cluster IPs or node ports, create EndpointSlices, or connect pods to each
+//! other: that is the job of the API server, the controllers and the pod network. Ingresses and Gateways are
+//! in a separate crate, `kube-netproxy-ingress`.
 //!
 //! ```
 //! use kube_netproxy::{Config, compile};
@@ -44,9 +44,7 @@ mod dataplane;
 pub mod dns;
 mod driver;
 mod error;
-mod feed;
 mod health;
-mod intake;
 mod metrics;
 #[cfg(target_os = "linux")]
 mod netlink;
@@ -54,9 +52,11 @@ mod netlink;
 mod nftables;
 pub mod policy;
 mod ruleset;
+mod service_watcher;
 mod settings;
 #[cfg(feature = "testing")]
 pub mod testing;
+mod trackers;
 mod userspace;
 
 pub use compile::{Compiler, HealthCheck, compile, compile_service};

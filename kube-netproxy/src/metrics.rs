@@ -1,4 +1,4 @@
-//! What the proxy counts, under upstream's names.
+//! The proxy's Prometheus metrics, named as in upstream kube-proxy.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -13,14 +13,14 @@ use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 
 use crate::Applied;
-use crate::compile::{Count, Unserved};
+use crate::compile::{NoLocalEndpoints, PortsByFamily};
 
-type OfFamily = [(&'static str, &'static str); 1];
-type OfPolicy = [(&'static str, &'static str); 2];
-type Seconds = Gauge<f64, AtomicU64>;
+type FamilyLabels = [(&'static str, &'static str); 1];
+type TrafficPolicyLabels = [(&'static str, &'static str); 2];
+type TimestampGauge = Gauge<f64, AtomicU64>;
 
-/// One application serves both families, and counts for each.
-const FAMILIES: [OfFamily; 2] = [[("ip_family", "IPv4")], [("ip_family", "IPv6")]];
+/// A sync covers both IP families, so it is recorded under both labels.
+const IP_FAMILIES: [FamilyLabels; 2] = [[("ip_family", "IPv4")], [("ip_family", "IPv6")]];
 
 /// The proxy's Prometheus metrics. Clones share their values; [`register`](Metrics::register) exposes them.
 ///
@@ -28,52 +28,52 @@ const FAMILIES: [OfFamily; 2] = [[("ip_family", "IPv4")], [("ip_family", "IPv6")
 /// which belong to the server of those paths, and the conntrack reconciler's, since only the entries to be deleted are
 /// examined here.
 #[derive(Debug, Clone, Default)]
-pub struct Metrics(Arc<Families>);
+pub struct Metrics(Arc<ProxyMetrics>);
 
 #[derive(Debug)]
-struct Families {
-    /// The wall clock at a moment of tokio's, so that paused time pauses this too.
+struct ProxyMetrics {
+    /// The start time, and a wall clock driven by tokio's clock so that it stops when tests pause time.
     started: (Timestamp, Clock),
-    sync: Family<OfFamily, Histogram>,
-    full_sync: Family<OfFamily, Histogram>,
-    partial_sync: Family<OfFamily, Histogram>,
-    last_sync: Family<OfFamily, Seconds>,
-    last_queued: Family<OfFamily, Seconds>,
-    programming: Family<OfFamily, Histogram>,
+    sync: Family<FamilyLabels, Histogram>,
+    full_sync: Family<FamilyLabels, Histogram>,
+    partial_sync: Family<FamilyLabels, Histogram>,
+    last_sync: Family<FamilyLabels, TimestampGauge>,
+    last_queued: Family<FamilyLabels, TimestampGauge>,
+    network_programming: Family<FamilyLabels, Histogram>,
     endpoint_changes: Counter,
     endpoint_changes_pending: Gauge,
     service_changes: Counter,
     service_changes_pending: Gauge,
-    failures: Family<OfFamily, Counter>,
-    unserved: Family<OfPolicy, Gauge>,
+    failures: Family<FamilyLabels, Counter>,
+    no_local_endpoints: Family<TrafficPolicyLabels, Gauge>,
 }
 
-fn from_a_millisecond() -> Histogram {
+fn sync_duration_histogram() -> Histogram {
     Histogram::new(exponential_buckets(0.001, 2.0, 15))
 }
 
-/// Quarters of a second, seconds to a minute, then wider up to five.
-fn to_five_minutes() -> Histogram {
+/// A histogram with buckets at 0.25 s and 0.5 s, at every second up to a minute, then wider up to five minutes.
+fn network_programming_histogram() -> Histogram {
     let seconds = (1..=59).chain((60..=115).step_by(5)).chain((120..=300).step_by(30)).map(f64::from);
     Histogram::new([0.25, 0.5].into_iter().chain(seconds))
 }
 
-impl Default for Families {
+impl Default for ProxyMetrics {
     fn default() -> Self {
         Self {
             started: (Timestamp::now(), Clock::system()),
-            sync: Family::new_with_constructor(from_a_millisecond),
-            full_sync: Family::new_with_constructor(from_a_millisecond),
-            partial_sync: Family::new_with_constructor(from_a_millisecond),
+            sync: Family::new_with_constructor(sync_duration_histogram),
+            full_sync: Family::new_with_constructor(sync_duration_histogram),
+            partial_sync: Family::new_with_constructor(sync_duration_histogram),
             last_sync: Family::default(),
             last_queued: Family::default(),
-            programming: Family::new_with_constructor(to_five_minutes),
+            network_programming: Family::new_with_constructor(network_programming_histogram),
             endpoint_changes: Counter::default(),
             endpoint_changes_pending: Gauge::default(),
             service_changes: Counter::default(),
             service_changes_pending: Gauge::default(),
             failures: Family::default(),
-            unserved: Family::default(),
+            no_local_endpoints: Family::default(),
         }
     }
 }
@@ -86,7 +86,7 @@ impl Metrics {
             ("sync_proxy_rules_duration_seconds", "SyncProxyRules latency in seconds", &all.sync),
             ("sync_full_proxy_rules_duration_seconds", "The same for full resyncs", &all.full_sync),
             ("sync_partial_proxy_rules_duration_seconds", "The same for partial resyncs", &all.partial_sync),
-            ("network_programming_duration_seconds", "From a change to its rules", &all.programming),
+            ("network_programming_duration_seconds", "From a change to its rules", &all.network_programming),
         ];
         for (name, help, metric) in sync {
             registry.register(name, help, metric.clone());
@@ -114,7 +114,11 @@ impl Metrics {
         let failures = "sync_proxy_rules_nftables_sync_failures";
         registry.register(failures, "Applications of rules that failed", all.failures.clone());
         let unserved = "Ports of services with a Local traffic policy and no endpoints here";
-        registry.register("sync_proxy_rules_no_local_endpoints_total", unserved, all.unserved.clone());
+        registry.register(
+            "sync_proxy_rules_no_local_endpoints_total",
+            unserved,
+            all.no_local_endpoints.clone(),
+        );
     }
 
     fn now(&self) -> Timestamp {
@@ -124,56 +128,59 @@ impl Metrics {
     pub(crate) fn service_changed(&self) {
         self.0.service_changes.inc();
         self.0.service_changes_pending.inc();
-        self.queued();
+        self.record_queued();
     }
 
     pub(crate) fn endpoints_changed(&self) {
         self.0.endpoint_changes.inc();
         self.0.endpoint_changes_pending.inc();
-        self.queued();
+        self.record_queued();
     }
 
-    fn queued(&self) {
+    fn record_queued(&self) {
         let now = self.now().as_duration().as_secs_f64();
-        FAMILIES.iter().for_each(|family| _ = self.0.last_queued.get_or_create(family).set(now));
+        IP_FAMILIES.iter().for_each(|family| _ = self.0.last_queued.get_or_create(family).set(now));
     }
 
-    /// Whether something that happened then can be timed: what is older than the proxy waited for other reasons.
-    pub(crate) fn times(&self, trigger: Timestamp) -> bool {
+    /// Whether a trigger time counts toward network programming latency. Changes from before the proxy
+    /// started do not.
+    pub(crate) fn is_after_start(&self, trigger: Timestamp) -> bool {
         let (started, clock) = self.0.started;
         trigger >= clock.wall(started)
     }
 
-    pub(crate) fn synced(
+    pub(crate) fn record_sync(
         &self,
         applied: Applied,
-        took: Duration,
+        duration: Duration,
         triggers: &[Timestamp],
-        unserved: Unserved,
+        unserved: NoLocalEndpoints,
     ) {
         let (all, now) = (&*self.0, self.now());
-        for family in &FAMILIES {
+        for family in &IP_FAMILIES {
             let part = if applied.rebuilt { &all.full_sync } else { &all.partial_sync };
-            all.sync.get_or_create(family).observe(took.as_secs_f64());
-            part.get_or_create(family).observe(took.as_secs_f64());
+            all.sync.get_or_create(family).observe(duration.as_secs_f64());
+            part.get_or_create(family).observe(duration.as_secs_f64());
             all.last_sync.get_or_create(family).set(now.as_duration().as_secs_f64());
             for trigger in triggers {
-                all.programming
+                all.network_programming
                     .get_or_create(family)
                     .observe(now.duration_since(*trigger).as_secs_f64().max(0.0));
             }
         }
         all.endpoint_changes_pending.set(0);
         all.service_changes_pending.set(0);
-        for (policy, Count { v4, v6 }) in [("internal", unserved.internal), ("external", unserved.external)] {
+        for (policy, PortsByFamily { v4, v6 }) in
+            [("internal", unserved.internal), ("external", unserved.external)]
+        {
             for (family, count) in [("IPv4", v4), ("IPv6", v6)] {
                 let labels = [("traffic_policy", policy), ("ip_family", family)];
-                all.unserved.get_or_create(&labels).set(i64::try_from(count).unwrap_or(i64::MAX));
+                all.no_local_endpoints.get_or_create(&labels).set(i64::try_from(count).unwrap_or(i64::MAX));
             }
         }
     }
 
-    pub(crate) fn failed(&self) {
-        FAMILIES.iter().for_each(|family| _ = self.0.failures.get_or_create(family).inc());
+    pub(crate) fn record_sync_failure(&self) {
+        IP_FAMILIES.iter().for_each(|family| _ = self.0.failures.get_or_create(family).inc());
     }
 }

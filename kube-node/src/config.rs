@@ -6,155 +6,174 @@ use k8s_openapi::api::core::v1::{Pod, Taint};
 
 use crate::{Error, EvictionHard, EvictionSoft, Result, ShutdownGrace, pod::sysctl::check_pattern};
 
-/// Configuration of an [`Agent`](crate::Agent).
+/// The configuration of the kubelet, an [`Agent`](crate::Agent).
 #[derive(Debug, Clone)]
 pub struct Config {
-    /// Name of the Node object; default `localhost`.
+    /// The name of the Node object. Default: `localhost`.
     pub node_name: String,
-    /// Directory for pod volumes and `/etc/hosts` files, which the kubelet closes to other users of the machine; the seccomp profiles that pods
-    /// name are in `seccomp/` below it; default `/var/lib/kubelet`.
+    /// The directory for pod volumes and `/etc/hosts` files, which the kubelet makes inaccessible to other
+    /// users. Localhost seccomp profiles are read from its `seccomp/` subdirectory. Default:
+    /// `/var/lib/kubelet`.
     pub root_dir: PathBuf,
-    /// Folder of static pods: manifests (YAML or JSON) of pods that run here whatever the API server says; default none. Hidden files and what
-    /// editors leave beside a manifest (`web.yaml~`, `web.yaml.bak`) are none.
+    /// The directory of static pod manifests (YAML or JSON). Static pods run on this node independently of
+    /// the API server. Hidden files and editor backups (`web.yaml~`, `web.yaml.bak`) are ignored. Default:
+    /// none.
     pub static_pod_path: Option<PathBuf>,
-    /// What else a pod of that folder has to pass, for a program that has the API server's own validation; default none. Quantities, names, ports,
-    /// enumerations and references to API objects are always checked.
+    /// Additional validation for static pod manifests, for an application that embeds the API server's own
+    /// validation. Quantities, names, ports, enum values and references to API objects are always checked.
+    /// Default: none.
     pub static_pod_validator: Option<PodValidator>,
-    /// Time between two looks into that folder, beside those after the kernel has told of a change; default 20 s.
+    /// The interval for polling the static pod directory, in addition to reloads on inotify events. Default: 20 s.
     pub file_check: Duration,
-    /// Plugins that are asked for a registry's credentials before a pull; default none.
+    /// The credential provider plugins that supply registry credentials before an image pull. Default: none.
     pub credential_providers: crate::image::CredentialProviders,
-    /// Which images on the node a pod may use without credentials for them; default: all but those pulled with a pod's credentials.
+    /// The policy for which images on the node a pod may use without having credentials for them. Default:
+    /// all except those pulled with a pod's credentials.
     pub image_verification: crate::image::VerificationPolicy,
-    /// Directory for container logs. The kubelet removes those of its own pods when these are gone. Default `/var/log/pods`.
-    /// With [`Files::Skip`] it may be empty: then logs come from [`Runtime::logs`](crate::seam::Runtime::logs).
+    /// The directory for container logs. The kubelet removes the logs of its own pods once they are deleted.
+    /// With [`Files::Skip`] it may be empty, and logs then come from
+    /// [`Runtime::logs`](crate::seam::Runtime::logs). Default: `/var/log/pods`.
     pub log_dir: PathBuf,
-    /// Folder for a link to each container's log, where log collectors look: `/var/log/containers` on a usual node; default none.
+    /// The directory for symlinks to each container's log, which log collectors read; usually
+    /// `/var/log/containers`. Default: none.
     pub container_log_links: Option<PathBuf>,
-    /// Folder that the [`KubeletServer`](crate::KubeletServer) serves at `/logs/`: `/var/log` on a usual node; default none.
+    /// The directory that the [`KubeletServer`](crate::KubeletServer) serves at `/logs/`; usually `/var/log`.
+    /// Default: none.
     pub system_log_dir: Option<PathBuf>,
-    /// How long a container's log may get before another one is begun, in bytes; default 10 MiB.
+    /// The size in bytes above which a container's log is rotated. Default: 10 MiB.
     pub container_log_max_size: u64,
-    /// How many logs of a container there are at most, the current one among them; default 5, at least 2.
+    /// The maximum number of log files per container, including the current one. Must be at least 2. Default: 5.
     pub container_log_max_files: u32,
-    /// Time between two looks at the logs; default 10 s.
+    /// The interval between log rotation checks. Default: 10 s.
     pub container_log_check: Duration,
-    /// How full the disk of images may get before images that nobody uses are removed, in percent; default 85, 100 for never.
+    /// The image filesystem usage, in percent, at which unused images are removed. 100 disables image garbage
+    /// collection. Default: 85.
     pub image_gc_high_percent: u8,
-    /// How full the disk may be after that, in percent; default 80.
+    /// The image filesystem usage, in percent, that image garbage collection frees down to. Default: 80.
     pub image_gc_low_percent: u8,
-    /// How long an image stays at least; default 2 min.
+    /// The minimum age of an image before it can be garbage collected. Default: 2 min.
     pub image_gc_min_age: Duration,
-    /// Time between two looks at the disk of images; default 5 min.
+    /// The interval between image garbage collection checks. Default: 5 min.
     pub image_gc_check: Duration,
-    /// Whether volumes and pod files are really made; default [`Files::Write`].
+    /// Whether volumes and pod files are written to disk. Default: [`Files::Write`].
     pub files: Files,
-    /// Addresses of the node, the primary one first; default `127.0.0.1`.
+    /// The node's IP addresses, primary first. Default: `127.0.0.1`.
     pub node_ips: Vec<IpAddr>,
-    /// Further labels of the Node; default none.
+    /// Additional labels for the Node. Default: none.
     pub labels: BTreeMap<String, String>,
-    /// Taints that the Node is registered with; default none.
+    /// The taints that the Node is registered with. Default: none.
     pub taints: Vec<Taint>,
-    /// `spec.providerID` the Node is registered with; default none.
+    /// The `spec.providerID` that the Node is registered with. Default: none.
     pub provider_id: Option<String>,
-    /// Addresses of the cluster's DNS; default none, which leaves pods with the host's resolv.conf.
+    /// The addresses of the cluster DNS servers. Default: none, so pods use the host's `resolv.conf`.
     pub cluster_dns: Vec<IpAddr>,
-    /// The cluster's domain; default `cluster.local`.
+    /// The cluster's DNS domain. Default: `cluster.local`.
     pub cluster_domain: String,
-    /// The resolv.conf that pods inherit from, read for each new sandbox; default `/etc/resolv.conf`. Servers on the loopback, as systemd-resolved's
-    /// stub, are replaced by those behind them.
+    /// The `resolv.conf` that pods inherit from, which is reread for each new sandbox. Loopback nameservers,
+    /// such as the systemd-resolved stub, are replaced by their upstream servers. Default:
+    /// `/etc/resolv.conf`.
     pub resolv_conf: PathBuf,
-    /// How many pods the node takes; default 110.
+    /// The maximum number of pods on the node. Default: 110.
     pub max_pods: u32,
-    /// What the machine has; default: what `/proc` says.
+    /// Overrides the node's capacity. Default: read from `/proc`.
     pub capacity: Option<Capacity>,
-    /// What is kept back from pods, beside the thresholds of [`Config::eviction_hard`]; default nothing.
+    /// Resources reserved for the system and unavailable to pods, in addition to the thresholds of
+    /// [`Config::eviction_hard`]. Default: none.
     pub reserved: Capacity,
-    /// Process IDs that are kept back from pods; default 0.
+    /// The number of PIDs reserved for the system and unavailable to pods. Default: 0.
     pub reserved_pids: u32,
-    /// Whether the cgroup of all pods is limited to what is not reserved, instead of to the machine's capacity; default true.
+    /// Whether the `kubepods` cgroup is limited to capacity minus reserved resources, instead of the full
+    /// capacity. Default: true.
     pub enforce_allocatable: bool,
-    /// The cgroup in which `kubepods` is, as a path below each hierarchy's root; default `/`. Nodes of one machine that have the same one share
-    /// `kubepods` and its limits.
+    /// The parent cgroup of `kubepods`, as a path from the root of each hierarchy. Nodes on one host with the
+    /// same cgroup root share `kubepods` and its limits. Default: `/`.
     pub cgroup_root: String,
-    /// How many processes and threads a pod may have; default no limit.
+    /// The maximum number of processes and threads per pod. Default: no limit.
     pub pod_pids_limit: Option<u32>,
-    /// Whether the OOM killer ends only the process that it picks and not its whole container, as it always does with cgroup v1; default false.
+    /// Whether the OOM killer kills only the process that it selects, as it always does with cgroup v1,
+    /// instead of the whole container. Default: false.
     pub single_process_oom_kill: bool,
-    /// With cgroup v2, how far between its memory request and its limit a container is throttled (`memory.high`), above 0 and at most 1; default
-    /// none, which throttles no container.
+    /// With cgroup v2, the point between a container's memory request and limit at which it is throttled
+    /// (`memory.high`). Must be above 0 and at most 1. Default: none, which disables throttling.
     pub memory_throttling_factor: Option<f64>,
-    /// The OOM score adjustment that the kubelet gives its own process where pods run on this machine, -1000 to 1000; default -999.
+    /// The `oom_score_adj` of the kubelet process, from -1000 to 1000. Applied only if pods run on this host.
+    /// Default: -999.
     pub oom_score_adj: Option<i32>,
-    /// Sysctls that pods may set besides the safe ones, each a name or the beginning of one and `*`, e.g. `net.core.*`; default none. A pod can
-    /// disturb others of the node with them.
+    /// The unsafe sysctls that pods may set, each a name or a prefix followed by `*`, such as `net.core.*`. A
+    /// pod can affect other pods on the node through them. Default: none.
     pub allowed_unsafe_sysctls: Vec<String>,
-    /// Whether containers that name no seccomp profile get the runtime's default instead of none; default false.
+    /// Whether containers without a seccomp profile get `RuntimeDefault` instead of `Unconfined`. Default: false.
     pub seccomp_default: bool,
-    /// Thresholds below which the node reports pressure and evicts pods at once; default upstream's.
+    /// The hard eviction thresholds, below which the node reports pressure and evicts pods immediately. The
+    /// defaults match upstream.
     pub eviction_hard: EvictionHard,
-    /// Thresholds below which it does so after a while, and lets pods end in order; default none.
+    /// The soft eviction thresholds, which trigger graceful evictions after they have been met for their
+    /// grace period. Default: none.
     pub eviction_soft: EvictionSoft,
-    /// The longest that these pods have to end; default 0.
+    /// The maximum termination grace period for pods evicted by a soft threshold. Default: 0.
     pub eviction_max_pod_grace: Duration,
-    /// How long the node goes on to report pressure after it was last seen; default 5 min.
+    /// How long the node keeps reporting a pressure condition after it was last observed. Default: 5 min.
     pub eviction_pressure_transition: Duration,
-    /// How long pods have to end when the node is shutting down; default none, and they go with it. Somebody has to tell the kubelet:
-    /// [`Agent::with_shutdown_source`](crate::Agent::with_shutdown_source).
+    /// The grace periods for pods during a node shutdown. Requires a shutdown source, set with
+    /// [`Agent::with_shutdown_source`](crate::Agent::with_shutdown_source). Default: none, so pods are not
+    /// terminated gracefully.
     pub shutdown_grace: ShutdownGrace,
-    /// Port of the [`KubeletServer`](crate::KubeletServer), told to the API server; default 10250, 0 for none.
+    /// The port of the [`KubeletServer`](crate::KubeletServer) that is reported in the Node status, or 0 for
+    /// none. Default: 10250.
     pub kubelet_port: u16,
-    /// Whether that server also answers those whom the API server knows (TokenReview) and allows (SubjectAccessReview); default false.
+    /// Whether the kubelet's server also accepts clients that the API server authenticates (TokenReview) and
+    /// authorizes (SubjectAccessReview). Default: false.
     pub webhook_auth: bool,
-    /// Version to report, `v…`; default 1.35, which suits every API server.
+    /// The kubelet version to report, starting with `v`. Default: `v1.35.0`, which suits every API server.
     pub version: String,
-    /// Whether the API server's version is reported in its place, for a cluster of one binary whose level can be raised; default false.
+    /// Whether to report the API server's version instead of `version`, for a single-binary cluster whose
+    /// Kubernetes version can be raised. Default: false.
     pub reports_server_version: bool,
-    /// Time between two renewals of the Lease; default 10 s.
+    /// The interval between renewals of the node's Lease. Default: 10 s.
     pub lease_renew: Duration,
-    /// How long a Lease lasts; default 40 s.
+    /// The duration of the node's Lease. Default: 40 s.
     pub lease_duration: Duration,
-    /// Time between two looks at the node's own state; default 10 s.
+    /// The interval between checks of the node's status. Default: 10 s.
     pub status_check: Duration,
-    /// Time between two reports of an unchanged state; default 5 min.
+    /// The interval between Node status updates when nothing has changed. Default: 5 min.
     pub status_report: Duration,
-    /// Time between two audits of the runtime against the pods; default 60 s.
+    /// The interval between full reconciliations of the runtime's state against the node's pods. Default: 60 s.
     pub relist: Duration,
-    /// Seed of everything random (jitter, name suffixes); default 0.
+    /// The seed for all randomness, such as jitter and name suffixes. Default: 0.
     pub seed: u64,
 }
 
-/// Says what is wrong with a static pod; the text becomes an event of the node.
+/// Validates a static pod. The error message is reported as a node event.
 pub type PodValidator = fn(&Pod) -> std::result::Result<(), String>;
 
 /// Whether the kubelet writes files for pods.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Files {
-    /// Volumes, `/etc/hosts`, termination messages: all of it.
+    /// Write all pod files: volumes, `/etc/hosts` and termination messages.
     Write,
-    /// Nothing: for runtimes that run nothing.
+    /// Write no files. For simulated runtimes that run no real containers.
     Skip,
 }
 
-/// Amounts of the resources of a machine.
+/// Amounts of a node's CPU, memory and local disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Capacity {
-    /// Thousandths of a CPU.
+    /// CPU in millicores.
     pub cpu_millis: i64,
-    /// Bytes of memory.
+    /// Memory in bytes.
     pub memory_bytes: i64,
-    /// Bytes of local disk.
+    /// Local disk space in bytes.
     pub disk_bytes: i64,
 }
 
 impl Capacity {
-    /// What is left after `other`, and not less than nothing.
-    pub(crate) fn without(self, other: Self) -> Self {
-        let less = |all: i64, taken: i64| all.saturating_sub(taken).max(0);
+    /// Subtracts `other`, saturating at zero.
+    pub(crate) fn saturating_sub(self, other: Self) -> Self {
+        let subtract = |all: i64, taken: i64| all.saturating_sub(taken).max(0);
         Self {
-            cpu_millis: less(self.cpu_millis, other.cpu_millis),
-            memory_bytes: less(self.memory_bytes, other.memory_bytes),
-            disk_bytes: less(self.disk_bytes, other.disk_bytes),
+            cpu_millis: subtract(self.cpu_millis, other.cpu_millis),
+            memory_bytes: subtract(self.memory_bytes, other.memory_bytes),
+            disk_bytes: subtract(self.disk_bytes, other.disk_bytes),
         }
     }
 }
@@ -219,7 +238,7 @@ impl Default for Config {
 }
 
 impl Config {
-    /// Refuses what cannot work, naming the field.
+    /// Validates the configuration. The error names the invalid field.
     pub fn validate(&self) -> Result<()> {
         let invalid = |text: &str| Err(Error::Invalid(text.to_owned()));
         if self.node_name.is_empty() {
@@ -265,8 +284,8 @@ impl Config {
         self.image_verification.validate()
     }
 
-    /// Where a cgroup such as `/kubepods` is on this node.
-    pub(crate) fn cgroup(&self, group: &str) -> String {
+    /// Prefixes a cgroup path such as `/kubepods` with the node's `cgroup_root`.
+    pub(crate) fn cgroup_path(&self, group: &str) -> String {
         format!("{}{group}", self.cgroup_root.trim_end_matches('/'))
     }
 }

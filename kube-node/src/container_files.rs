@@ -1,4 +1,5 @@
-//! The files that each run of a container leaves outside the runtime: its log, its rotated logs and its termination message.
+//! Removes the files that each container instance leaves outside the runtime: its log, rotated logs and
+//! termination message.
 
 use std::{
     fs, io,
@@ -13,8 +14,8 @@ use crate::{
     volumes::{PodDirs, blocking},
 };
 
-/// Removes the files of those runs of a container whose attempt `is_obsolete`. Failures are logged.
-pub(crate) async fn remove_runs(
+/// Removes the files of a container's instances whose attempt number satisfies `is_obsolete`. Failures are logged.
+pub(crate) async fn remove_instance_files(
     config: &Config,
     pod: &PodRef,
     container: &str,
@@ -23,19 +24,24 @@ pub(crate) async fn remove_runs(
     let messages = PodDirs::new(&config.root_dir, &pod.uid).containers();
     let dirs = [log_dir(&config.log_dir, pod), messages].map(|dir| dir.join(container));
     let remove = move || {
-        let files = dirs.iter().flat_map(|dir| runs_in(dir)).filter(|(attempt, _)| is_obsolete(*attempt));
+        let files =
+            dirs.iter().flat_map(|dir| instance_files(dir)).filter(|(attempt, _)| is_obsolete(*attempt));
         files.map(|(_, path)| ignore_missing(fs::remove_file(path))).fold(Ok(()), io::Result::and)
     };
-    run(config, pod, remove).await;
+    run_removal(config, pod, remove).await;
 }
 
 /// Removes all logs of a pod. Failures are logged.
 pub(crate) async fn remove_logs(config: &Config, pod: &PodRef) {
     let dir = log_dir(&config.log_dir, pod);
-    run(config, pod, move || ignore_missing(fs::remove_dir_all(dir))).await;
+    run_removal(config, pod, move || ignore_missing(fs::remove_dir_all(dir))).await;
 }
 
-async fn run(config: &Config, pod: &PodRef, remove: impl FnOnce() -> io::Result<()> + Send + 'static) {
+async fn run_removal(
+    config: &Config,
+    pod: &PodRef,
+    remove: impl FnOnce() -> io::Result<()> + Send + 'static,
+) {
     if config.files == Files::Write
         && let Err(error) = blocking(move || remove().map_err(Error::io("remove container files"))).await
     {
@@ -43,13 +49,14 @@ async fn run(config: &Config, pod: &PodRef, remove: impl FnOnce() -> io::Result<
     }
 }
 
-fn runs_in(dir: &Path) -> impl Iterator<Item = (u32, PathBuf)> + use<> {
+fn instance_files(dir: &Path) -> impl Iterator<Item = (u32, PathBuf)> + use<> {
     let entries = fs::read_dir(dir).into_iter().flatten().flatten();
-    entries.filter_map(|entry| Some((attempt_of(entry.file_name().to_str()?)?, entry.path())))
+    entries.filter_map(|entry| Some((parse_attempt(entry.file_name().to_str()?)?, entry.path())))
 }
 
-/// The attempt of a termination message (`3`), a log (`3.log`) or a rotated log (`3.log.20260101-000000.gz`).
-fn attempt_of(file: &str) -> Option<u32> {
+/// Parses the attempt number from the name of a termination message (`3`), a log (`3.log`) or a rotated log
+/// (`3.log.20260101-000000.gz`).
+fn parse_attempt(file: &str) -> Option<u32> {
     let mut parts = file.split('.');
     parts.next()?.parse().ok().filter(|_| parts.next().is_none_or(|extension| extension == "log"))
 }

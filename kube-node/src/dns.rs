@@ -1,4 +1,4 @@
-//! `resolv.conf` and `/etc/hosts` of pods.
+//! Builds the `resolv.conf` and `/etc/hosts` of pods.
 
 use std::{collections::BTreeSet, net::IpAddr};
 
@@ -13,7 +13,8 @@ use crate::{
     seam::DnsConfig,
 };
 
-/// The DNS configuration of a pod by its `dnsPolicy` and `dnsConfig`; `host` is the node's own.
+/// Returns a pod's DNS configuration according to its `dnsPolicy` and `dnsConfig`. `host` is the node's own
+/// configuration.
 pub(crate) fn pod_dns(pod: &Pod, config: &Config, host: &DnsConfig) -> DnsConfig {
     let spec = spec_of(pod);
     let cluster_first = match spec.dns_policy.as_deref() {
@@ -27,12 +28,13 @@ pub(crate) fn pod_dns(pod: &Pod, config: &Config, host: &DnsConfig) -> DnsConfig
         Some(true) if !config.cluster_dns.is_empty() => cluster_dns(pod, config, host),
         Some(_) => host.clone(),
     };
-    if let Some(own) = &spec.dns_config {
+    if let Some(custom) = &spec.dns_config {
         let mut seen: BTreeSet<String> = dns.servers.iter().cloned().collect();
-        dns.servers.extend(own.nameservers.iter().flatten().filter(|s| seen.insert((*s).clone())).cloned());
+        dns.servers
+            .extend(custom.nameservers.iter().flatten().filter(|s| seen.insert((*s).clone())).cloned());
         let mut seen: BTreeSet<String> = dns.searches.iter().cloned().collect();
-        dns.searches.extend(own.searches.iter().flatten().filter(|s| seen.insert((*s).clone())).cloned());
-        for option in own.options.iter().flatten() {
+        dns.searches.extend(custom.searches.iter().flatten().filter(|s| seen.insert((*s).clone())).cloned());
+        for option in custom.options.iter().flatten() {
             let Some(name) = &option.name else { continue };
             let has_name = |o: &String| o.split(':').next() == Some(name);
             dns.options.retain(|o| !has_name(o));
@@ -54,7 +56,7 @@ fn cluster_dns(pod: &Pod, config: &Config, host: &DnsConfig) -> DnsConfig {
     }
 }
 
-/// `/etc/hosts` for a pod with its own network.
+/// Builds `/etc/hosts` for a pod with its own network namespace.
 pub(crate) fn hosts_file(pod: &Pod, ips: &[IpAddr], cluster_domain: &str) -> String {
     let mut text = String::from(
         "# Kubernetes-managed hosts file.\n127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\nfe00::0\tip6-localnet\n\
@@ -69,16 +71,16 @@ pub(crate) fn hosts_file(pod: &Pod, ips: &[IpAddr], cluster_domain: &str) -> Str
         }
     }
     let spec = spec_of(pod);
-    text + &aliases(spec.host_aliases.as_deref().unwrap_or_default())
+    text + &format_host_aliases(spec.host_aliases.as_deref().unwrap_or_default())
 }
 
-/// `/etc/hosts` for a pod with the host's network, whose own is `host`.
-pub(crate) fn host_hosts_file(host: &str, own: &[HostAlias]) -> String {
-    format!("# Kubernetes-managed hosts file (host network).\n{host}{}", aliases(own))
+/// Builds `/etc/hosts` for a `hostNetwork` pod from the node's own file content, `host`.
+pub(crate) fn host_network_hosts_file(host: &str, host_aliases: &[HostAlias]) -> String {
+    format!("# Kubernetes-managed hosts file (host network).\n{host}{}", format_host_aliases(host_aliases))
 }
 
-/// The lines for `hostAliases`.
-fn aliases(aliases: &[HostAlias]) -> String {
+/// Formats the `/etc/hosts` lines for `hostAliases`.
+fn format_host_aliases(aliases: &[HostAlias]) -> String {
     if aliases.is_empty() {
         return String::new();
     }

@@ -1,4 +1,4 @@
-//! The environment of containers.
+//! Resolves the environment variables of containers.
 
 pub(crate) mod file;
 
@@ -8,60 +8,62 @@ use k8s_openapi::api::core::v1::{ConfigMap, Container, EnvVar, EnvVarSource, Pod
 
 use crate::{
     Error, Result,
-    objects::Reference,
+    objects::ObjectDependency,
     pod::{
+        downward_api::{DownwardApiContext, resolve_field_ref, resolve_resource_field_ref},
         expand::expand,
-        fields::{FieldContext, field, resource},
         spec::spec_of,
     },
 };
 
-/// What environments are made from: the objects that [`references`] asked for (`None`: not there), services and fields.
+/// The inputs for resolving environment variables: the ConfigMaps and Secrets named by [`references`] (`None`
+/// if missing), Services and downward API fields.
 #[derive(Debug, Default)]
 pub(crate) struct EnvContext {
     pub(crate) config_maps: BTreeMap<String, Option<ConfigMap>>,
     pub(crate) secrets: BTreeMap<String, Option<Secret>>,
     pub(crate) services: Vec<std::sync::Arc<Service>>,
-    pub(crate) fields: FieldContext,
-    /// None on a node that writes no files.
-    pub(crate) files: Option<file::Files>,
+    pub(crate) fields: DownwardApiContext,
+    /// The env files for `fileKeyRef`. `None` on a node that writes no files.
+    pub(crate) files: Option<file::EnvFiles>,
 }
 
-/// Which objects the environment of a container comes from.
-pub(crate) fn references(container: &Container) -> BTreeSet<Reference> {
+/// Returns the ConfigMaps and Secrets that a container's environment references.
+pub(crate) fn references(container: &Container) -> BTreeSet<ObjectDependency> {
     let from = container.env_from.iter().flatten().flat_map(|source| {
-        let map = source.config_map_ref.as_ref().map(|r| Reference::ConfigMap(r.name.clone()));
-        let secret = source.secret_ref.as_ref().map(|r| Reference::Secret(r.name.clone()));
+        let map = source.config_map_ref.as_ref().map(|r| ObjectDependency::ConfigMap(r.name.clone()));
+        let secret = source.secret_ref.as_ref().map(|r| ObjectDependency::Secret(r.name.clone()));
         map.into_iter().chain(secret)
     });
     let keys = container.env.iter().flatten().filter_map(|e| e.value_from.as_ref()).flat_map(|source| {
-        let map = source.config_map_key_ref.as_ref().map(|r| Reference::ConfigMap(r.name.clone()));
-        let secret = source.secret_key_ref.as_ref().map(|r| Reference::Secret(r.name.clone()));
+        let map = source.config_map_key_ref.as_ref().map(|r| ObjectDependency::ConfigMap(r.name.clone()));
+        let secret = source.secret_key_ref.as_ref().map(|r| ObjectDependency::Secret(r.name.clone()));
         map.into_iter().chain(secret)
     });
     from.chain(keys).collect()
 }
 
-/// The environment, in order. Missing objects and keys are `Invalid` with upstream's words.
+/// Resolves a container's environment variables, in order. A missing object or key fails with `Invalid` and
+/// upstream's message.
 pub(crate) fn resolve(
     pod: &Pod,
     container: &Container,
     context: &EnvContext,
 ) -> Result<Vec<(String, String)>> {
     let mut own: Vec<(String, String)> = Vec::new();
-    from_objects(pod, container, context, &mut own)?;
+    resolve_env_from(pod, container, context, &mut own)?;
     let services = service_variables(pod, &context.services);
     let explicit: BTreeSet<&str> = container.env.iter().flatten().map(|e| e.name.as_str()).collect();
     let mut all: Vec<(String, String)> =
         own.into_iter().filter(|(k, _)| !explicit.contains(k.as_str())).collect();
     for var in container.env.iter().flatten() {
-        let known = |name: &str| {
+        let lookup = |name: &str| {
             let earlier = all.iter().rev().find(|(k, _)| k == name).map(|(_, v)| v.clone());
             earlier.or_else(|| services.get(name).cloned())
         };
         let value = match (&var.value, &var.value_from) {
-            (Some(value), _) if !value.is_empty() => Some(expand(value, known)),
-            (_, Some(source)) => from_source(pod, container, var, source, context)?,
+            (Some(value), _) if !value.is_empty() => Some(expand(value, lookup)),
+            (_, Some(source)) => resolve_value_from(pod, container, var, source, context)?,
             _ => Some(String::new()),
         };
         all.retain(|(k, _)| *k != var.name);
@@ -73,7 +75,7 @@ pub(crate) fn resolve(
     Ok(all)
 }
 
-fn from_objects(
+fn resolve_env_from(
     pod: &Pod,
     container: &Container,
     context: &EnvContext,
@@ -91,14 +93,16 @@ fn from_objects(
             match context.config_maps.get(&reference.name).cloned().flatten() {
                 Some(map) => map.data.into_iter().flatten().for_each(|(k, v)| add(&k, v)),
                 None if reference.optional == Some(true) => {}
-                None => return Err(missing("configmap", &reference.name)),
+                None => return Err(not_found_error("configmap", &reference.name)),
             }
         }
         if let Some(reference) = &source.secret_ref {
             match context.secrets.get(&reference.name).cloned().flatten() {
-                Some(secret) => secret.data.into_iter().flatten().for_each(|(k, v)| add(&k, text(v.0))),
+                Some(secret) => {
+                    secret.data.into_iter().flatten().for_each(|(k, v)| add(&k, lossy_string(v.0)))
+                }
                 None if reference.optional == Some(true) => {}
-                None => return Err(missing("secret", &reference.name)),
+                None => return Err(not_found_error("secret", &reference.name)),
             }
         }
     }
@@ -106,16 +110,16 @@ fn from_objects(
     Ok(())
 }
 
-fn missing(kind: &str, name: &str) -> Error {
+fn not_found_error(kind: &str, name: &str) -> Error {
     Error::Invalid(format!("{kind} \"{name}\" not found"))
 }
 
-fn text(bytes: Vec<u8>) -> String {
+fn lossy_string(bytes: Vec<u8>) -> String {
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
-/// The value of one variable; `None` for an optional reference to nothing.
-fn from_source(
+/// Resolves one `valueFrom` source. Returns `None` if an optional reference is missing.
+fn resolve_value_from(
     pod: &Pod,
     container: &Container,
     var: &EnvVar,
@@ -124,10 +128,10 @@ fn from_source(
 ) -> Result<Option<String>> {
     let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
     if let Some(selector) = &source.field_ref {
-        return field(pod, selector, &context.fields).map(Some);
+        return resolve_field_ref(pod, selector, &context.fields).map(Some);
     }
     if let Some(selector) = &source.resource_field_ref {
-        return resource(pod, selector, Some(&container.name), &context.fields).map(Some);
+        return resolve_resource_field_ref(pod, selector, Some(&container.name), &context.fields).map(Some);
     }
     if let Some(selector) = &source.file_key_ref {
         return context.files.as_ref().map_or(Ok(None), |files| file::value(files, selector));
@@ -137,7 +141,7 @@ fn from_source(
         return match map.map(|m| m.data.unwrap_or_default().remove(&r.key)) {
             Some(Some(value)) => Ok(Some(value)),
             _ if r.optional == Some(true) => Ok(None),
-            None => Err(missing("configmap", &r.name)),
+            None => Err(not_found_error("configmap", &r.name)),
             Some(None) => Err(Error::Invalid(format!(
                 "couldn't find key {} in ConfigMap {namespace}/{}",
                 r.key, r.name
@@ -147,9 +151,9 @@ fn from_source(
     if let Some(r) = &source.secret_key_ref {
         let secret = context.secrets.get(&r.name).cloned().flatten();
         return match secret.map(|s| s.data.unwrap_or_default().remove(&r.key)) {
-            Some(Some(value)) => Ok(Some(text(value.0))),
+            Some(Some(value)) => Ok(Some(lossy_string(value.0))),
             _ if r.optional == Some(true) => Ok(None),
-            None => Err(missing("secret", &r.name)),
+            None => Err(not_found_error("secret", &r.name)),
             Some(None) => {
                 Err(Error::Invalid(format!("couldn't find key {} in Secret {namespace}/{}", r.key, r.name)))
             }
@@ -158,21 +162,22 @@ fn from_source(
     Err(Error::Invalid(format!("environment variable {} has no supported source", var.name)))
 }
 
-/// `NAME_SERVICE_HOST` and its relatives. Without service links only the API server's own service has them.
+/// Builds the service link variables, such as `NAME_SERVICE_HOST`. If `enableServiceLinks` is false, only the
+/// `kubernetes` Service gets them.
 fn service_variables(pod: &Pod, services: &[std::sync::Arc<Service>]) -> BTreeMap<String, String> {
     let links = spec_of(pod).enable_service_links.unwrap_or(true);
     let mut out = BTreeMap::new();
     for service in services {
         let name = service.metadata.name.as_deref().unwrap_or_default();
-        let master = service.metadata.namespace.as_deref() == Some("default") && name == "kubernetes";
-        if links || master {
-            one_service(name, service, &mut out);
+        let is_api_server = service.metadata.namespace.as_deref() == Some("default") && name == "kubernetes";
+        if links || is_api_server {
+            add_service_variables(name, service, &mut out);
         }
     }
     out
 }
 
-fn one_service(name: &str, service: &Service, out: &mut BTreeMap<String, String>) {
+fn add_service_variables(name: &str, service: &Service, out: &mut BTreeMap<String, String>) {
     let Some(spec) = &service.spec else { return };
     let Some(ip) = spec.cluster_ip.as_deref().filter(|ip| !ip.is_empty() && *ip != "None") else { return };
     let base = name.to_uppercase().replace('-', "_");

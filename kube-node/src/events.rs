@@ -1,18 +1,18 @@
-//! Events in the API, as `kubectl describe` shows them.
+//! Records Kubernetes Events for pods and the node.
 
 use k8s_openapi::api::core::v1::{ObjectReference, Pod, PodSpec};
 use kube::Client;
-use kube_ctrl_informer::events::{self, Happening};
+use kube_ctrl_informer::events::{self, EventRecord};
 use tokio_util::sync::CancellationToken;
 
 use crate::Clock;
 
 pub(crate) use kube_ctrl_informer::events::Severity as Level;
 
-/// Who reports.
+/// The source component of the kubelet's events.
 const COMPONENT: &str = "kubelet";
 
-/// Takes events without waiting.
+/// Records events without blocking; a background task sends them to the API server.
 #[derive(Debug, Clone)]
 pub(crate) struct Recorder {
     recorder: events::Recorder,
@@ -20,7 +20,7 @@ pub(crate) struct Recorder {
 }
 
 impl Recorder {
-    /// A recorder and the task that writes what it takes.
+    /// Returns a recorder and the future that writes its events to the API server.
     pub(crate) fn new(
         client: Client,
         clock: Clock,
@@ -31,7 +31,7 @@ impl Recorder {
         (Self { recorder, host }, writer.run(shutdown))
     }
 
-    /// An event about a pod, or about one of its containers.
+    /// Records an event for a pod or one of its containers.
     pub(crate) fn pod(
         &self,
         pod: &Pod,
@@ -43,26 +43,32 @@ impl Recorder {
         self.send(reference(pod, container), level, reason, message);
     }
 
-    /// An event about the node. Its uid is its name, as upstream has it.
+    /// Records an event for the node. As upstream, the reference uses the node's name as its UID.
     pub(crate) fn node(&self, name: &str, level: Level, reason: &'static str, message: String) {
-        let about = ObjectReference {
+        let regarding = ObjectReference {
             kind: Some("Node".to_owned()),
             name: Some(name.to_owned()),
             uid: Some(name.to_owned()),
             ..ObjectReference::default()
         };
-        self.send(about, level, reason, message);
+        self.send(regarding, level, reason, message);
     }
 
-    pub(crate) fn send(&self, about: ObjectReference, level: Level, reason: &'static str, message: String) {
-        let about = ObjectReference { api_version: Some("v1".to_owned()), ..about };
-        let mut happening = Happening::new(COMPONENT, about, level, reason, message);
-        happening.instance = self.host.clone().into();
-        self.recorder.record(happening);
+    pub(crate) fn send(
+        &self,
+        regarding: ObjectReference,
+        level: Level,
+        reason: &'static str,
+        message: String,
+    ) {
+        let regarding = ObjectReference { api_version: Some("v1".to_owned()), ..regarding };
+        let mut event = EventRecord::new(COMPONENT, regarding, level, reason, message);
+        event.instance = self.host.clone().into();
+        self.recorder.record(event);
     }
 }
 
-/// A pod, or one of its containers, as events name it.
+/// Builds the event's object reference for a pod or one of its containers.
 pub(crate) fn reference(pod: &Pod, container: Option<&str>) -> ObjectReference {
     let meta = &pod.metadata;
     ObjectReference {
@@ -78,9 +84,10 @@ pub(crate) fn reference(pod: &Pod, container: Option<&str>) -> ObjectReference {
 fn container_path(pod: &Pod, container: &str) -> String {
     let spec = pod.spec.as_ref();
     let has_init =
-        |spec: &PodSpec| spec.init_containers.iter().flatten().any(|known| known.name == container);
-    let has_ephemeral =
-        |spec: &PodSpec| spec.ephemeral_containers.iter().flatten().any(|known| known.name == container);
+        |spec: &PodSpec| spec.init_containers.iter().flatten().any(|candidate| candidate.name == container);
+    let has_ephemeral = |spec: &PodSpec| {
+        spec.ephemeral_containers.iter().flatten().any(|candidate| candidate.name == container)
+    };
     match spec {
         Some(spec) if has_init(spec) => format!("spec.initContainers{{{container}}}"),
         Some(spec) if has_ephemeral(spec) => format!("spec.ephemeralContainers{{{container}}}"),

@@ -1,10 +1,10 @@
-//! A Kubernetes kubelet: it runs the pods that are bound to one node, over seams for runtime,
+//! A Kubernetes kubelet. It runs the pods that are bound to one node, with a pluggable container runtime,
 //! network and storage.
 //!
-//! It decides no placement and programs no Services. What runs is what the runtime lists, what should run is
-//! what the API server says, and both are looked at again after every start. It speaks to the cluster only
-//! through the [`kube::Client`] it is handed, and it owns no listener, no subscriber and no signal handler:
-//! those are the caller's.
+//! It does not schedule pods or proxy Services. The actual state comes from the runtime and the desired state
+//! from the API server, and both are reread at every start. It talks to the cluster only through the
+//! [`kube::Client`] that it is given. Listeners, the tracing subscriber and signal handlers are left to the
+//! caller.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread", start_paused = true)]
@@ -49,70 +49,83 @@
 //! ```
 //!
 //! # Node isolation
-//! Files of ConfigMaps, Secrets, projected and downward API volumes are read-only in containers, whatever a
-//! mount says. In volumes that containers write to, the kubelet trusts no name, link or file type, and
-//! [`Config::root_dir`] is closed to other users of the machine.
+//! ConfigMap, Secret, projected and downward API volumes are always read-only in containers, regardless of
+//! the mount's settings. In volumes that containers can write to, the kubelet trusts no file name, symlink or
+//! file type. [`Config::root_dir`] is inaccessible to other users of the host.
 //!
 //! # What the kubelet removes
-//! Only what it has made: it notes its pods in `owners/` of [`Config::root_dir`]. Directories, logs and (in a runtime that is
-//! [shared](seam::Isolation::shared)) sandboxes of another kubelet stay, and so do its sockets.
+//! The kubelet removes only what it created, and records its pods in `owners/` under [`Config::root_dir`]. It
+//! leaves alone another kubelet's directories, logs and sockets, and its sandboxes in a
+//! [shared](seam::Isolation::shared) runtime.
 //!
 //! # Static pods
-//! Manifests in [`Config::static_pod_path`] and pods of [`Agent::with_static_pods`] run with or without an API server, which shows each
-//! as a mirror pod. A changed file replaces its pods, and a removed one ends them; one that is invalid leaves them as they were,
-//! and the node's events say why. Deleting a mirror pod stops nothing. A new kubelet leaves a mirror pod's readiness as it is until a probe
-//! says otherwise.
+//! Manifests in [`Config::static_pod_path`] and pods from [`Agent::with_static_pods`] run with or without an
+//! API server, where each appears as a mirror pod. Changing a manifest replaces its pods, and removing it
+//! terminates them. An invalid manifest leaves its pods unchanged and is reported as a node event. Deleting a
+//! mirror pod does not stop the static pod. A restarted kubelet keeps a mirror pod's readiness until a probe
+//! reports otherwise.
 //!
 //! # Releasing a pod's resources
-//! Ports, devices, CPU and memory are free for the next pod when the containers have ended, also of a pod that was deleted by force, which the API
-//! server does not have any more. The next one waits for that, and an event says so. A pod whose worker panics is served again after 10 s, and
-//! its containers do not notice.
+//! A pod's host ports, devices, CPU and memory are released when its containers have exited, even if the pod
+//! was force-deleted from the API server earlier. The next pod waits for them, and an event reports the wait.
+//! If a pod's worker panics, it is restarted after 10 s without affecting the containers.
 //!
 //! # When pod status is reported
-//! At once when it changes, with one exception: while a pod is started, or stopped after its deletion, and nothing goes wrong, the API server
-//! hears nothing for half a second. So a pod that starts quickly is never seen as `ContainerCreating`, and costs one write instead of two.
+//! Status changes are reported immediately, with one exception: while a pod is starting, or stopping after
+//! its deletion, updates are held back for half a second unless an error occurs. A pod that starts quickly
+//! therefore never appears as `ContainerCreating`, and costs one write instead of two.
 //!
 //! # Graceful node shutdown
-//! A shutdown kills the pods, unless [`Config::shutdown_grace`] gives them time and somebody tells the kubelet ([`Agent::with_shutdown_source`]): a
-//! program that hears of it in its own way ([`ShutdownSwitch`]), or systemd's logind (feature `logind`). Then the node is not ready and takes no more
-//! pods, those that it has end by their priority, and the machine waits until the API server knows. Static pods run again when it is back.
+//! A node shutdown kills the pods, unless [`Config::shutdown_grace`] gives them a grace period and the
+//! kubelet has a shutdown source ([`Agent::with_shutdown_source`]): either the application's own trigger
+//! ([`ShutdownSwitch`]) or systemd-logind (feature `logind`). The node then reports NotReady, rejects new
+//! pods and terminates its pods in priority order, and the shutdown is delayed until the API server has their
+//! final status. Static pods run again after the reboot.
 //!
 //! # Limits
-//! - Volumes are files from the API, `emptyDir`, `hostPath`, `image`, `nfs`, `csi` and PVCs. Any other, as `iscsi` in a pod, keeps it from starting.
-//! - A `podCertificate` has a key of type `ECDSAP256`, `ECDSAP384` or `ED25519`; a pod that asks for another type does not start.
-//! - A driver's volume is touched once the node's status says that it is in use and attached, if the cluster has a
-//!   CSIDriver of that name that wants volumes attached. Without one nobody waits.
-//! - Running containers and pods get other CPU and memory where the runtime can do that ([`seam::Runtime::update_container`]).
-//! - Devices come from device plugins (`v1beta1`) and, for `resourceClaims` and extended resources, from DRA drivers (`v1`, `v1beta1`). Static
-//!   pods get none. A pod's status has the health of devices from device plugins only.
-//! - The [embedded runtime](runtime::embedded) gives containers what the files of the Container Device Interface say:
-//!   variables, device nodes, mounts, groups, and hooks of `createContainer` and `startContainer`. A container whose
-//!   device asks for anything else is not started.
-//! - A pod that has had claimed devices is neither reported as terminated nor deleted until their drivers have unprepared them.
+//! - The supported volumes are those populated from API objects, `emptyDir`, `hostPath`, `image`, `nfs`,
+//!   `csi` and PVCs. Any other type, such as an inline `iscsi` volume, keeps the pod from starting.
+//! - A `podCertificate` key must be of type `ECDSAP256`, `ECDSAP384` or `ED25519`. A pod that requests
+//!   another type does not start.
+//! - If the driver's CSIDriver object requires attachment, a volume is mounted only after the Node status
+//!   lists it as in use and attached. Without a CSIDriver object, the kubelet does not wait.
+//! - In-place resize of CPU and memory works if the runtime supports it ([`seam::Runtime::update_container`]).
+//! - Devices come from device plugins (`v1beta1`) and, for `resourceClaims` and extended resources, from DRA
+//!   drivers (`v1`, `v1beta1`). Static pods get no devices. The pod status reports device health only for
+//!   device plugins.
+//! - The [embedded runtime](runtime::embedded) applies these parts of CDI (Container Device Interface) specs:
+//!   environment variables, device nodes, mounts, groups, and `createContainer` and `startContainer` hooks. A
+//!   container whose device requires anything else is not started.
+//! - A pod with ResourceClaims is neither reported as terminated nor deleted until the DRA drivers have
+//!   unprepared the claims.
 //!
 //! # Map
-//! - [`Agent`] is the whole of it, [`Config`] its settings ([`EvictionHard`] among them), which [`Settings`] reads from a
-//!   kubelet's configuration file, [`Clock`] its time, [`Error`] what can go wrong; [`KubeletServer`] ([`server`]) serves logs, exec, port forwarding and
-//!   metrics to the API server.
-//! - [`identity`] gets the node's certificates and renews them.
-//! - [`seam`] has the traits and their plain values: [`seam::Runtime`], [`seam::ImageService`],
+//! - [`Agent`] is the kubelet. [`Config`] holds its settings, such as [`EvictionHard`], and [`Settings`]
+//!   reads them from a `KubeletConfiguration` file. [`Clock`] is its time source and [`Error`] its error
+//!   type. [`KubeletServer`] ([`server`]) serves logs, exec, port forwarding and metrics to the API server.
+//! - [`identity`] bootstraps and rotates the node's certificates.
+//! - [`seam`] defines the pluggable traits and their data types: [`seam::Runtime`], [`seam::ImageService`],
 //!   [`seam::NetworkPlugin`], [`seam::StoragePlugin`], [`seam::ShutdownSource`].
-//! - [`runtime`] implements the first two without anybody else: [`runtime::embedded`] with supervisors
-//!   ([`shim`]), [`image`]s and the routed [`network`]; [`runtime::fake`] runs nothing. [`adapter`]
-//!   implements them over others: [`adapter::cri`] for containerd and CRI-O, with a CRI server for any runtime,
-//!   [`adapter::cni`] for CNI plugins, `adapter::logind` for graceful node shutdown.
-//! - `agent` hands pods, the API server's and static ones, to workers; `worker` looks, asks and acts for one
-//!   pod, which it holds compressed while nothing happens; `pod` holds what it asks: decisions as functions from values to values.
-//! - `devices` gives containers what device plugins have, and `claims` what pods claim from DRA drivers; `plugins` finds
-//!   both, and `podresources` tells monitors who has which.
-//! - `volumes`, `env`, `dns` and `objects` prepare what containers find, and [`VolumeFolders`] are persistent
-//!   volumes on this node; `probe` watches over them; [`log`] reads what they print, and `container_files` removes it.
-//! - `testing` (feature): what every implementation of a seam has to pass, with a network and a driver in
-//!   memory.
-//! - `cgroups` weighs and limits the node's, the QoS and the pods' cgroups.
-//! - `stats` says what the node, its pods and their containers use, and `metrics` what the kubelet does.
-//! - `node` keeps the Node object and its Lease; `ledger` notes which pods are this kubelet's; `events` tells `kubectl describe`;
-//!   `rpc` speaks gRPC on sockets.
+//! - [`runtime`] has self-contained implementations of `Runtime` and `ImageService`: [`runtime::embedded`],
+//!   with container supervisors ([`shim`]), an [`image`] store and a routed [`network`], and
+//!   [`runtime::fake`], which runs nothing. [`adapter`] implements the traits over external components:
+//!   [`adapter::cri`] for containerd and CRI-O, with a CRI server for any runtime, [`adapter::cni`] for CNI
+//!   plugins, and `adapter::logind` for graceful node shutdown.
+//! - `agent` dispatches API server pods and static pods to pod workers. `worker` syncs one pod, and keeps it
+//!   compressed while it is idle. `pod` holds the workers' decision logic as pure functions.
+//! - `devices` allocates devices from device plugins, and `claims` prepares ResourceClaims with DRA drivers.
+//!   `plugins` discovers both kinds of plugin, and `podresources` serves the PodResources API to monitoring
+//!   agents.
+//! - `volumes`, `env`, `dns` and `objects` prepare a container's volumes, environment and DNS, and
+//!   [`VolumeFolders`] holds the node's local persistent volumes. `probe` runs container probes. [`log`]
+//!   reads container logs, and `container_files` removes them.
+//! - `testing` (feature) has the contract test suites that every trait implementation must pass, with an
+//!   in-memory network and storage driver.
+//! - `cgroups` sets the CPU weights and limits of the node allocatable, QoS and pod cgroups.
+//! - `stats` reports the resource usage of the node, its pods and their containers, and `metrics` has the
+//!   kubelet's own metrics.
+//! - `node` maintains the Node object and its Lease, `ownership` records which pods belong to this kubelet,
+//!   `events` records Kubernetes Events, and `rpc` implements gRPC over Unix sockets.
 
 pub mod adapter;
 mod agent;
@@ -127,11 +140,11 @@ mod env;
 mod events;
 pub mod identity;
 pub mod image;
-mod ledger;
 pub mod log;
 mod metrics;
 mod node;
 mod objects;
+mod ownership;
 mod packed;
 mod plugins;
 mod pod;

@@ -1,4 +1,4 @@
-//! ConfigMaps, Secrets, ClusterTrustBundles and Services that pods refer to.
+//! Fetches and watches the ConfigMaps, Secrets, ClusterTrustBundles and Services that pods reference.
 
 use std::{
     collections::HashMap,
@@ -21,13 +21,13 @@ use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use crate::{Error, Result};
 
-/// Where ClusterTrustBundles are, the preferred version first.
-const TRUST_BUNDLES: [&str; 2] = [
+/// The API paths of ClusterTrustBundles, preferred version first.
+const TRUST_BUNDLE_PATHS: [&str; 2] = [
     "/apis/certificates.k8s.io/v1/clustertrustbundles",
     "/apis/certificates.k8s.io/v1beta1/clustertrustbundles",
 ];
 
-/// A ClusterTrustBundle, which not every version of `k8s-openapi` has.
+/// A ClusterTrustBundle, defined here because not every version of `k8s-openapi` has the type.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct TrustBundle {
@@ -42,34 +42,34 @@ pub(crate) struct TrustBundleSpec {
     pub(crate) trust_bundle: String,
 }
 
-/// A ConfigMap or Secret by name, or all ClusterTrustBundles.
+/// An object that a pod depends on: a ConfigMap or Secret by name, or all ClusterTrustBundles.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) enum Reference {
+pub(crate) enum ObjectDependency {
     ConfigMap(String),
     Secret(String),
     TrustBundles,
 }
 
-/// Counts the changes of one object, as long as somebody is interested.
+/// A watch that counts the changes of one referenced object. The watch stops when this is dropped.
 #[derive(Debug)]
-pub(crate) struct Changes {
+pub(crate) struct ObjectWatch {
     pub(crate) version: watch::Receiver<u64>,
     _watch: AbortOnDropHandle<()>,
 }
 
-type Watched = Mutex<HashMap<(String, Reference), Weak<Changes>>>;
+type ActiveWatches = Mutex<HashMap<(String, ObjectDependency), Weak<ObjectWatch>>>;
 
-/// Reads and watches what pods refer to. One watch per object is shared by all pods of the node.
+/// Fetches and watches the objects that pods reference. All pods on the node share one watch per object.
 #[derive(Clone)]
-pub(crate) struct Objects {
+pub(crate) struct ReferencedObjects {
     client: Client,
-    watched: Arc<Watched>,
+    watched: Arc<ActiveWatches>,
     services: Informer<Service>,
     seed: u64,
 }
 
-impl Objects {
-    /// Starts the watch over all services, which the environment of containers needs.
+impl ReferencedObjects {
+    /// Starts the cluster-wide Service watch, which is needed for containers' service link variables.
     pub(crate) fn new(client: Client, node: &str, shutdown: CancellationToken) -> Self {
         let (services, seed) = (Informer::default(), seed_for(node));
         let (cache, source) = (services.clone(), Source::all::<Service>(client.clone(), seed));
@@ -90,18 +90,18 @@ impl Objects {
         struct List {
             items: Vec<TrustBundle>,
         }
-        for path in TRUST_BUNDLES {
+        for path in TRUST_BUNDLE_PATHS {
             let request =
                 Request::new(path).list(&ListParams::default()).map_err(kube::Error::BuildRequest)?;
             match self.client.request::<List>(request).await {
                 Err(kube::Error::Api(status)) if status.code == 404 => {}
-                answer => return Ok(answer?.items),
+                response => return Ok(response?.items),
             }
         }
         Err(Error::Failed("the API server does not serve ClusterTrustBundles".to_owned()))
     }
 
-    /// The services of a namespace and the API server's own.
+    /// Returns the Services in a namespace, plus the `kubernetes` Service.
     pub(crate) async fn services(&self, namespace: &str) -> Vec<Arc<Service>> {
         self.services.synced().await;
         let mut services = self.services.in_namespace(namespace);
@@ -111,38 +111,38 @@ impl Objects {
         services
     }
 
-    /// Changes of an object from now on.
-    pub(crate) fn changes(&self, namespace: &str, reference: &Reference) -> Arc<Changes> {
-        let namespace = if *reference == Reference::TrustBundles { "" } else { namespace };
+    /// Subscribes to future changes of an object.
+    pub(crate) fn changes(&self, namespace: &str, reference: &ObjectDependency) -> Arc<ObjectWatch> {
+        let namespace = if *reference == ObjectDependency::TrustBundles { "" } else { namespace };
         let key = (namespace.to_owned(), reference.clone());
         let mut watched = self.watched.lock();
-        if let Some(known) = watched.get(&key).and_then(Weak::upgrade) {
-            return known;
+        if let Some(existing) = watched.get(&key).and_then(Weak::upgrade) {
+            return existing;
         }
         watched.retain(|_, w| w.strong_count() > 0);
         let changes = Arc::new(match reference {
-            Reference::ConfigMap(name) => self.watch_one::<ConfigMap>(namespace, name),
-            Reference::Secret(name) => self.watch_one::<Secret>(namespace, name),
-            Reference::TrustBundles => Changes::of(
-                TRUST_BUNDLES.map(|path| Source::new(self.client.clone(), path, self.seed)).into(),
+            ObjectDependency::ConfigMap(name) => self.watch_one::<ConfigMap>(namespace, name),
+            ObjectDependency::Secret(name) => self.watch_one::<Secret>(namespace, name),
+            ObjectDependency::TrustBundles => ObjectWatch::spawn(
+                TRUST_BUNDLE_PATHS.map(|path| Source::new(self.client.clone(), path, self.seed)).into(),
             ),
         });
         watched.insert(key, Arc::downgrade(&changes));
         changes
     }
 
-    fn watch_one<K>(&self, namespace: &str, name: &str) -> Changes
+    fn watch_one<K>(&self, namespace: &str, name: &str) -> ObjectWatch
     where
         K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>,
     {
         let source = Source::new(self.client.clone(), K::url_path(&(), Some(namespace)), self.seed);
-        Changes::of(vec![source.fields(format!("metadata.name={name}"))])
+        ObjectWatch::spawn(vec![source.fields(format!("metadata.name={name}"))])
     }
 }
 
-impl Changes {
-    /// Nothing of an object is read but its version, so that nothing in it can be wrong.
-    fn of(sources: Vec<Source>) -> Self {
+impl ObjectWatch {
+    /// Starts metadata-only watches, so that malformed object content cannot break them.
+    fn spawn(sources: Vec<Source>) -> Self {
         let (sender, version) = watch::channel(0);
         let follow = move |source: Source| {
             let (objects, sender) = (Informer::default(), sender.clone());

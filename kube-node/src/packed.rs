@@ -1,4 +1,4 @@
-//! Values at rest, as compressed text. It halves the memory of a simulated pod.
+//! Stores idle values as compressed JSON. This halves the memory use of a simulated pod.
 
 use std::marker::PhantomData;
 use std::sync::{Arc, OnceLock};
@@ -6,29 +6,30 @@ use std::sync::{Arc, OnceLock};
 use lz4_flex::block::{compress_prepend_size_with_dict, decompress_size_prepended_with_dict};
 use serde::{Serialize, de::DeserializeOwned};
 
-/// Of a model, so many bytes are kept.
-const MODEL: usize = 16 << 10;
+/// The maximum size of the compression dictionary in bytes.
+const MAX_DICTIONARY_BYTES: usize = 16 << 10;
 
-/// The text of the first value that was packed with it. Any two pods have most of their words in common.
+/// A compression dictionary: the JSON of the first value packed with it. Any two pods share most of their JSON.
 #[derive(Debug, Default)]
-pub(crate) struct Model(OnceLock<Arc<[u8]>>);
+pub(crate) struct CompressionDictionary(OnceLock<Arc<[u8]>>);
 
-/// A `T` as compressed text, with the model's text.
+/// A `T` stored as compressed JSON, with the dictionary needed to decompress it.
 #[derive(Debug)]
 pub(crate) struct Packed<T>(Box<[u8]>, Arc<[u8]>, PhantomData<fn() -> T>);
 
-impl Model {
-    /// `None` for a value that would not read back: the caller keeps that one as it is.
+impl CompressionDictionary {
+    /// Compresses a value. Returns `None` if it would not deserialize again, in which case the caller keeps
+    /// it uncompressed.
     pub(crate) fn pack<T: Serialize + DeserializeOwned>(&self, value: &T) -> Option<Packed<T>> {
         let text = serde_json::to_vec(value).ok()?;
-        let model = self.0.get_or_init(|| text.get(..MODEL).unwrap_or(&text).into());
-        let bytes = compress_prepend_size_with_dict(&text, model)[..].into();
-        Some(Packed(bytes, Arc::clone(model), PhantomData)).filter(|packed| packed.decode().is_some())
+        let dictionary = self.0.get_or_init(|| text.get(..MAX_DICTIONARY_BYTES).unwrap_or(&text).into());
+        let bytes = compress_prepend_size_with_dict(&text, dictionary)[..].into();
+        Some(Packed(bytes, Arc::clone(dictionary), PhantomData)).filter(|packed| packed.decode().is_some())
     }
 }
 
 impl<T: DeserializeOwned> Packed<T> {
-    pub(crate) fn read(&self) -> T {
+    pub(crate) fn unpack(&self) -> T {
         self.decode().expect("`pack` has decoded the same bytes")
     }
 
@@ -38,7 +39,7 @@ impl<T: DeserializeOwned> Packed<T> {
     }
 
     #[cfg(test)]
-    pub(crate) fn bytes(&self) -> usize {
+    pub(crate) fn compressed_len(&self) -> usize {
         self.0.len()
     }
 }

@@ -1,6 +1,6 @@
-//! What can go wrong outside a decision.
+//! The crate's error type, for failures outside the scheduling algorithm.
 
-use crate::complaint::{Complaint, join};
+use crate::field_error::{FieldError, format_errors};
 
 /// Errors of this crate, grouped by what the caller can do about them.
 #[derive(Debug, thiserror::Error)]
@@ -13,12 +13,12 @@ pub enum Error {
     #[error("no plugin named {0:?} is registered")]
     UnknownPlugin(String),
     /// A plugin rejected its arguments.
-    #[error("invalid arguments for plugin {plugin}: {}", join(complaints))]
+    #[error("invalid arguments for plugin {plugin}: {}", format_errors(complaints))]
     PluginArgs {
         /// The plugin's name.
         plugin: String,
         /// The validation errors, with field paths relative to the arguments.
-        complaints: Vec<Complaint>,
+        complaints: Vec<FieldError>,
     },
     /// A document is not well-formed: a configuration, or an object that an extender or a benchmark is to read.
     #[error("failed to decode document")]
@@ -37,7 +37,7 @@ pub enum Error {
     Refused {
         /// The plugin's name.
         plugin: &'static str,
-        /// Its reason.
+        /// The plugin's reason for the rejection.
         reason: String,
     },
     /// The pod's volumes are not ready, and will not be soon; the pod is requeued.
@@ -63,11 +63,11 @@ pub enum Error {
 }
 
 impl Error {
-    /// Sorts a client error about the object called `what` into [`Error::Gone`], [`Error::Conflict`] or [`Error::Api`].
-    pub(crate) fn from_api(what: &str, error: kube::Error) -> Self {
+    /// Classifies a client error for the named `object` as [`Error::Gone`], [`Error::Conflict`] or [`Error::Api`].
+    pub(crate) fn from_api(object: &str, error: kube::Error) -> Self {
         match &error {
-            kube::Error::Api(status) if status.code == 404 => Self::Gone(what.to_owned()),
-            kube::Error::Api(status) if status.code == 409 => Self::Conflict(what.to_owned()),
+            kube::Error::Api(status) if status.code == 404 => Self::Gone(object.to_owned()),
+            kube::Error::Api(status) if status.code == 409 => Self::Conflict(object.to_owned()),
             _ => Self::Api(Box::new(error)),
         }
     }

@@ -47,10 +47,12 @@
 //! executable, and about as much is the connections used for bindings, [`Config::max_bindings`] at a time.
 //!
 //! # Differences from upstream
-//! The default profile has the features that Kubernetes v1.37 has on by default, whatever the API server's version. Those that
-//! need a field take no effect where the server drops it; storage capacity scoring, which v1.35 and v1.36 have off, does.
-//! Two are missing: a device with `allowMultipleAllocations` goes to one claim at a time, and no claims are made for the extended
-//! resources of DeviceClasses. `bindingTimeout` counts from the start of each attempt to bind, not from the allocation.
+//! The default profile has the features that Kubernetes v1.37 enables by default, regardless of the API
+//! server's version. Features that need an API field have no effect if the server drops the field; storage
+//! capacity scoring, which v1.35 and v1.36 disable, does take effect. Two features are missing: a device with
+//! `allowMultipleAllocations` is allocated to one claim at a time, and no claims are created for the extended
+//! resources of DeviceClasses. `bindingTimeout` counts from the start of each binding attempt, not from the
+//! allocation.
 //!
 //! Decisions, scores and messages were compared with kube-scheduler v1.35 on random clusters (`sim sched-peer`). These
 //! differences are intentional, or remain because they only arise in hand-crafted states:
@@ -76,11 +78,11 @@
 //! - [`terms`]: pod affinity terms and topology spread constraints
 //! - `testing` (feature `testing`): test fixtures, and the workloads of upstream's scheduler_perf
 
-mod complaint;
 mod config;
 mod driver;
 mod error;
 mod extender;
+mod field_error;
 pub mod framework;
 mod metrics;
 mod node;
@@ -99,11 +101,14 @@ pub mod terms;
 pub mod testing;
 mod workload;
 
-pub use complaint::Complaint;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `FieldError`")]
+pub use self::FieldError as Complaint;
 pub use config::{ClientConnection, Config, LeaderElection, Settings};
 pub use driver::{Scheduler, WaitingPod, WaitingPods};
 pub use error::Error;
 pub use extender::{Extender, ExtenderConfig, ExtenderTls};
+pub use field_error::FieldError;
 pub use kube_ctrl_informer::Clock;
 pub use metrics::Metrics;
 pub use node::NodeInfo;

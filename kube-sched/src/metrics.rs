@@ -1,6 +1,6 @@
-//! What the driver counts, under upstream's names.
+//! The scheduler's Prometheus metrics, under upstream's names.
 
-mod inside;
+mod alpha;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,17 +16,17 @@ use prometheus_client::registry::{Metric, Registry};
 use crate::framework::{Code, Verdict};
 use crate::queue::{Arrival, QueueSizes};
 
-use inside::Inside;
-pub(crate) use inside::{CacheSizes, Call};
+use alpha::AlphaMetrics;
+pub(crate) use alpha::{ApiCallType, CacheSizes};
 
-/// A label's value; the names of profiles are shared, for there are observations for every pod.
+/// A metric label value. Profile names are shared to avoid an allocation for every pod.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-enum Word {
+enum MetricLabel {
     Static(&'static str),
     Shared(Arc<str>),
 }
 
-impl EncodeLabelValue for Word {
+impl EncodeLabelValue for MetricLabel {
     fn encode(&self, encoder: &mut LabelValueEncoder<'_>) -> std::fmt::Result {
         match self {
             Self::Static(text) => text.encode(encoder),
@@ -35,10 +35,10 @@ impl EncodeLabelValue for Word {
     }
 }
 
-type Labels<const N: usize> = [(&'static str, Word); N];
+type Labels<const N: usize> = [(&'static str, MetricLabel); N];
 
 fn labels<const N: usize>(labels: [(&'static str, &'static str); N]) -> Labels<N> {
-    labels.map(|(name, value)| (name, Word::Static(value)))
+    labels.map(|(name, value)| (name, MetricLabel::Static(value)))
 }
 
 /// The scheduler's Prometheus metrics. Clones share their values; [`register`](Metrics::register) exposes them.
@@ -51,10 +51,10 @@ fn labels<const N: usize>(labels: [(&'static str, &'static str); N]) -> Labels<N
 /// Nodes with a verdict cached from the previous pod are not timed, nor are the filters in preemption's dry runs;
 /// neither counts as an evaluation. One in ten queueing hints is timed.
 #[derive(Debug, Clone, Default)]
-pub struct Metrics(Arc<Families>);
+pub struct Metrics(Arc<MetricFamilies>);
 
 #[derive(Debug)]
-struct Families {
+struct MetricFamilies {
     profiles: RwLock<Vec<Arc<str>>>,
     attempts: Family<Labels<2>, Counter>,
     attempt_duration: Family<Labels<2>, Histogram>,
@@ -69,18 +69,18 @@ struct Families {
     preemption_attempts: Counter,
     preemption_victims: Histogram,
     tasks: Family<Labels<1>, Gauge>,
-    inside: Inside,
+    alpha: AlphaMetrics,
 }
 
-/// How an attempt to schedule a pod ended.
+/// The result of a scheduling attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Attempt {
+pub(crate) enum AttemptResult {
     Scheduled,
     Unschedulable,
     Error,
 }
 
-impl Attempt {
+impl AttemptResult {
     fn as_str(self) -> &'static str {
         match self {
             Self::Scheduled => "scheduled",
@@ -90,49 +90,49 @@ impl Attempt {
     }
 }
 
-fn from_a_millisecond() -> Histogram {
+fn latency_histogram() -> Histogram {
     Histogram::new(exponential_buckets(0.001, 2.0, 15))
 }
 
-fn pod_lifetime() -> Histogram {
+fn pod_latency_histogram() -> Histogram {
     Histogram::new(exponential_buckets(0.01, 2.0, 20))
 }
 
-fn point() -> Histogram {
+fn extension_point_histogram() -> Histogram {
     Histogram::new(exponential_buckets(0.0001, 2.0, 12))
 }
 
-fn plugin() -> Histogram {
+fn plugin_histogram() -> Histogram {
     Histogram::new(exponential_buckets(0.000_01, 1.5, 20))
 }
 
-impl Default for Families {
+impl Default for MetricFamilies {
     fn default() -> Self {
         Self {
             profiles: RwLock::default(),
             attempts: Family::default(),
-            attempt_duration: Family::new_with_constructor(from_a_millisecond),
-            algorithm_duration: from_a_millisecond(),
-            pod_duration: Family::new_with_constructor(pod_lifetime),
+            attempt_duration: Family::new_with_constructor(latency_histogram),
+            algorithm_duration: latency_histogram(),
+            pod_duration: Family::new_with_constructor(pod_latency_histogram),
             pod_attempts: Histogram::new(exponential_buckets(1.0, 2.0, 5)),
             pending: Family::default(),
             incoming: Family::default(),
-            point_duration: Family::new_with_constructor(point),
-            plugin_duration: Family::new_with_constructor(plugin),
-            permit_wait: Family::new_with_constructor(from_a_millisecond),
+            point_duration: Family::new_with_constructor(extension_point_histogram),
+            plugin_duration: Family::new_with_constructor(plugin_histogram),
+            permit_wait: Family::new_with_constructor(latency_histogram),
             preemption_attempts: Counter::default(),
             preemption_victims: Histogram::new(exponential_buckets(1.0, 2.0, 7)),
             tasks: Family::default(),
-            inside: Inside::default(),
+            alpha: AlphaMetrics::default(),
         }
     }
 }
 
 impl Metrics {
-    /// Adds everything to a registry. Counters get the suffix `_total` when they are encoded.
+    /// Registers all scheduler metrics. Counters get the suffix `_total` when they are encoded.
     pub fn register(&self, registry: &mut Registry) {
         let (registry, all) = (registry.sub_registry_with_prefix("scheduler"), &*self.0);
-        let mut add = Adder(registry);
+        let mut add = MetricRegistrar(registry);
         add.add("schedule_attempts", "Attempts to schedule pods, by result", &all.attempts);
         add.add(
             "scheduling_attempt_duration_seconds",
@@ -162,39 +162,41 @@ impl Metrics {
         add.add("preemption_attempts", "Preemptions attempted", &all.preemption_attempts);
         add.add("preemption_victims", "Victims of a preemption", &all.preemption_victims);
         add.add("goroutines", "Tasks under way, by what they do", &all.tasks);
-        all.inside.register(&mut add);
+        all.alpha.register(&mut add);
     }
 
-    /// The name of a profile as a label; there are few of them.
-    fn profile(&self, name: &str) -> Word {
-        let find = |names: &[Arc<str>]| names.iter().find(|known| ***known == *name).cloned();
-        if let Some(known) = find(&self.0.profiles.read()) {
-            return Word::Shared(known);
+    /// Interns a profile name as a label value. There are few profiles, so a linear search suffices.
+    fn profile_label(&self, name: &str) -> MetricLabel {
+        let find = |names: &[Arc<str>]| names.iter().find(|interned| ***interned == *name).cloned();
+        if let Some(interned) = find(&self.0.profiles.read()) {
+            return MetricLabel::Shared(interned);
         }
         let new: Arc<str> = name.into();
         self.0.profiles.write().push(Arc::clone(&new));
-        Word::Shared(new)
+        MetricLabel::Shared(new)
     }
 
-    pub(crate) fn attempted(&self, result: Attempt, profile: &str, took: Duration) {
-        let labels = [("result", Word::Static(result.as_str())), ("profile", self.profile(profile))];
+    pub(crate) fn record_attempt(&self, result: AttemptResult, profile: &str, duration: Duration) {
+        let labels =
+            [("result", MetricLabel::Static(result.as_str())), ("profile", self.profile_label(profile))];
         self.0.attempts.get_or_create(&labels).inc();
-        self.0.attempt_duration.get_or_create(&labels).observe(took.as_secs_f64());
+        self.0.attempt_duration.get_or_create(&labels).observe(duration.as_secs_f64());
     }
 
-    pub(crate) fn decided(&self, took: Duration) {
-        self.0.algorithm_duration.observe(took.as_secs_f64());
+    pub(crate) fn record_algorithm_duration(&self, duration: Duration) {
+        self.0.algorithm_duration.observe(duration.as_secs_f64());
     }
 
-    /// A pod is bound, after so many attempts and so long after it entered the queue.
-    pub(crate) fn bound(&self, attempts: u32, took: Duration) {
-        let number = usize::try_from(attempts).ok().and_then(|number| ATTEMPTS.get(number)).unwrap_or(&"16+");
+    /// Records a bound pod's number of attempts and its latency since entering the queue.
+    pub(crate) fn record_pod_scheduled(&self, attempts: u32, duration: Duration) {
+        let number =
+            usize::try_from(attempts).ok().and_then(|number| ATTEMPT_LABELS.get(number)).unwrap_or(&"16+");
         let labels = labels([("attempts", *number)]);
-        self.0.pod_duration.get_or_create(&labels).observe(took.as_secs_f64());
+        self.0.pod_duration.get_or_create(&labels).observe(duration.as_secs_f64());
         self.0.pod_attempts.observe(attempts.into());
     }
 
-    pub(crate) fn pending(&self, sizes: QueueSizes) {
+    pub(crate) fn set_pending_pods(&self, sizes: QueueSizes) {
         let queues = [
             ("active", sizes.active),
             ("backoff", sizes.backoff),
@@ -207,69 +209,75 @@ impl Metrics {
         }
     }
 
-    pub(crate) fn incoming(&self, arrival: Arrival, number: u64) {
+    pub(crate) fn add_incoming_pods(&self, arrival: Arrival, number: u64) {
         let labels = labels([("event", arrival.cause), ("queue", arrival.queue)]);
         self.0.incoming.get_or_create(&labels).inc_by(number);
     }
 
-    pub(crate) fn point(&self, point: &'static str, status: &'static str, profile: &str, took: Duration) {
+    pub(crate) fn record_extension_point(
+        &self,
+        point: &'static str,
+        status: &'static str,
+        profile: &str,
+        duration: Duration,
+    ) {
         let labels = [
-            ("extension_point", Word::Static(point)),
-            ("status", Word::Static(status)),
-            ("profile", self.profile(profile)),
+            ("extension_point", MetricLabel::Static(point)),
+            ("status", MetricLabel::Static(status)),
+            ("profile", self.profile_label(profile)),
         ];
-        self.0.point_duration.get_or_create(&labels).observe(took.as_secs_f64());
+        self.0.point_duration.get_or_create(&labels).observe(duration.as_secs_f64());
     }
 
-    pub(crate) fn plugin(
+    pub(crate) fn record_plugin(
         &self,
         plugin: &'static str,
         point: &'static str,
         status: &'static str,
-        took: Duration,
+        duration: Duration,
     ) {
         let labels = labels([("plugin", plugin), ("extension_point", point), ("status", status)]);
-        self.0.plugin_duration.get_or_create(&labels).observe(took.as_secs_f64());
+        self.0.plugin_duration.get_or_create(&labels).observe(duration.as_secs_f64());
     }
 
-    pub(crate) fn permitted(&self, success: bool, took: Duration) {
+    pub(crate) fn record_permit_wait(&self, success: bool, duration: Duration) {
         let status = if success { SUCCESS } else { status(Some(Code::Unschedulable)) };
-        self.0.permit_wait.get_or_create(&labels([("result", status)])).observe(took.as_secs_f64());
+        self.0.permit_wait.get_or_create(&labels([("result", status)])).observe(duration.as_secs_f64());
     }
 
-    pub(crate) fn preempted(&self, victims: usize) {
+    pub(crate) fn record_preemption_attempt(&self, victims: usize) {
         self.0.preemption_attempts.inc();
         if victims > 0 {
             self.0.preemption_victims.observe(victims as f64);
         }
     }
 
-    pub(crate) fn bindings(&self, number: usize) {
+    pub(crate) fn set_active_bindings(&self, number: usize) {
         let gauge = self.0.tasks.get_or_create(&labels([("operation", "binding")]));
         gauge.set(i64::try_from(number).unwrap_or(i64::MAX));
     }
 }
 
-struct Adder<'a>(&'a mut Registry);
+struct MetricRegistrar<'a>(&'a mut Registry);
 
-impl Adder<'_> {
+impl MetricRegistrar<'_> {
     fn add(&mut self, name: &str, help: &str, metric: &(impl Metric + Clone)) {
         self.0.register(name, help, metric.clone());
     }
 }
 
-/// Numbers of attempts as labels.
-const ATTEMPTS: [&str; 16] =
+/// The values of the `attempts` label.
+const ATTEMPT_LABELS: [&str; 16] =
     ["0", "1", "2", "3", "4", "5", "6", "7", "8", "9", "10", "11", "12", "13", "14", "15"];
 
-/// The status of a yes.
+/// The `status` label value for success.
 pub(crate) const SUCCESS: &str = "Success";
-/// The status of a permission that a pod has to wait for.
+/// The `status` label value for a pod that waits on Permit.
 pub(crate) const WAIT: &str = "Wait";
-/// The status of a failure.
+/// The `status` label value for an error.
 pub(crate) const ERROR: &str = "Error";
 
-/// What upstream calls a verdict.
+/// Returns upstream's `status` label value for a verdict.
 pub(crate) fn status(verdict: Verdict) -> &'static str {
     match verdict {
         None => SUCCESS,

@@ -1,4 +1,4 @@
-//! A node as the scheduler sees it.
+//! The scheduler's parsed representation of a Node.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -8,24 +8,24 @@ use k8s_openapi::api::core::v1::{Node, Taint};
 
 use crate::Error;
 use crate::resources::Resources;
-use crate::shared::Names;
+use crate::shared::NameInterner;
 
-/// A node in parsed form. Two nodes are equal when no decision could tell them apart, so a heartbeat changes nothing.
+/// A parsed Node. It holds only the fields that affect scheduling, so a heartbeat leaves it equal.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct NodeInfo {
-    /// Its name.
+    /// The node's name.
     pub name: Arc<str>,
-    /// Its labels.
+    /// The node's labels.
     pub labels: BTreeMap<String, String>,
-    /// Its taints, in the object's order.
+    /// The node's taints, in the order of `spec.taints`.
     pub taints: Vec<Taint>,
-    /// Its allocatable resources.
+    /// The node's allocatable resources.
     pub allocatable: Resources,
-    /// Whether it is cordoned.
+    /// Whether the node is cordoned.
     pub unschedulable: bool,
-    /// Images present on it, under each of their names, with their size in bytes.
+    /// The size in bytes of each image on the node, under each of the image's names.
     pub images: BTreeMap<Arc<str>, i64>,
-    /// The features that its kubelet declares.
+    /// The features that the node's kubelet declares.
     pub declared_features: Vec<Arc<str>>,
 }
 
@@ -35,18 +35,18 @@ impl NodeInfo {
     /// # Errors
     /// [`Error::Quantity`] when an allocatable quantity is malformed.
     pub fn parse(node: &Node) -> Result<Self, Error> {
-        Self::parse_among(node, &mut Names::default())
+        Self::parse_interned(node, &mut NameInterner::default())
     }
 
-    /// Parses a node, which has the names of its images in common with those parsed before.
-    pub(crate) fn parse_among(node: &Node, names: &mut Names) -> Result<Self, Error> {
+    /// Parses a node, interning its image and feature names in `names`.
+    pub(crate) fn parse_interned(node: &Node, names: &mut NameInterner) -> Result<Self, Error> {
         let spec = node.spec.as_ref();
         let status = node.status.as_ref();
         let allocatable = status.and_then(|s| s.allocatable.as_ref()).map(Resources::parse).transpose()?;
         let images = status.and_then(|s| s.images.as_deref()).unwrap_or_default();
         let declared = status.and_then(|s| s.declared_features.as_deref()).unwrap_or_default();
         Ok(Self {
-            declared_features: declared.iter().map(|feature| names.share(feature)).collect(),
+            declared_features: declared.iter().map(|feature| names.intern(feature)).collect(),
             name: node.metadata.name.as_deref().unwrap_or_default().into(),
             labels: node.metadata.labels.clone().unwrap_or_default(),
             taints: spec.and_then(|s| s.taints.clone()).unwrap_or_default(),
@@ -58,13 +58,13 @@ impl NodeInfo {
                     let size = image.size_bytes.unwrap_or_default();
                     image.names.iter().flatten().map(move |name| (name, size))
                 })
-                .map(|(name, size)| (names.share(&normalized_image(name)), size))
+                .map(|(name, size)| (names.intern(&normalized_image(name)), size))
                 .collect(),
         })
     }
 }
 
-/// An image's name with `:latest` when it has no tag.
+/// Appends `:latest` to an image name that has no tag.
 #[must_use]
 pub(crate) fn normalized_image(name: &str) -> Cow<'_, str> {
     if name.rfind(':') <= name.rfind('/') { format!("{name}:latest").into() } else { name.into() }
@@ -77,11 +77,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_image_has_one_name_on_all_nodes() {
-        let mut names = Names::default();
+    fn image_names_are_normalized_and_interned() {
+        let mut names = NameInterner::default();
         let mut image = |name: &str| {
             let node = json!({"status": {"images": [{"names": [name], "sizeBytes": 7}]}});
-            let node = NodeInfo::parse_among(&from_value(node).unwrap(), &mut names).unwrap();
+            let node = NodeInfo::parse_interned(&from_value(node).unwrap(), &mut names).unwrap();
             node.images.into_iter().next().unwrap()
         };
         let (one, other) = (image("registry:5000/web"), image("registry:5000/web:latest"));

@@ -1,13 +1,13 @@
-//! How far a pod has come.
+//! Pod lifecycle phases.
 
 /// A pod's `status.phase`.
 #[doc(alias = "PodPhase")]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Phase {
-    /// Not all of its containers have started.
+    /// Not all of the pod's containers have started.
     #[default]
     Pending,
-    /// A container runs.
+    /// At least one container is running.
     Running,
     /// All containers have terminated successfully.
     Succeeded,
@@ -32,7 +32,7 @@ impl Phase {
         }
     }
 
-    /// A pod is created without one.
+    /// Parses a phase. A missing or unrecognized value means `Pending`, since a new pod has no phase.
     pub(crate) fn parse(name: &str) -> Self {
         Self::ALL.into_iter().find(|phase| phase.name() == name).unwrap_or_default()
     }

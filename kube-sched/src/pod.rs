@@ -1,4 +1,4 @@
-//! A pod as the scheduler sees it.
+//! The scheduler's parsed representation of a Pod.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,56 +11,56 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use crate::Error;
 use crate::phase::Phase;
 use crate::resources::{Amounts, Resources, effective_requests, nonzero_requests};
-use crate::shared::{PodTemplate, Templates, remove_credentials};
+use crate::shared::{PodTemplate, TemplateInterner, remove_token_volume};
 use crate::terms::PodTerms;
 
-/// A pod in parsed form: what decisions read, computed once when the object arrives.
+/// A parsed Pod: the values that scheduling reads, computed once when the object arrives.
 ///
 /// It holds only the per-pod fields. The rest, which is most of it, is its [template](PodTemplate), shared with
 /// equivalent pods if they were parsed by the [`Scheduler`](crate::Scheduler) or
 /// [`Snapshot::from_objects`](crate::Snapshot::from_objects).
 #[derive(Clone)]
 pub struct PodInfo {
-    /// `namespace/name`.
+    /// The pod's `namespace/name` key.
     pub key: Arc<str>,
-    /// The object's UID; tells a pod from its successor of the same name.
+    /// The pod's UID, which distinguishes it from a recreated pod with the same name.
     pub uid: Arc<str>,
-    /// Its `resourceVersion`.
+    /// The pod's `resourceVersion`.
     pub version: Option<Arc<str>>,
-    /// Its `metadata.generation`.
+    /// The pod's `metadata.generation`.
     pub generation: Option<i64>,
-    /// The node it is bound to, if any.
+    /// The node that the pod is bound to, if any.
     pub node_name: Option<Arc<str>>,
-    /// Its priority; higher goes first and may preempt lower.
+    /// The pod's priority. A higher-priority pod is scheduled first and may preempt lower-priority pods.
     pub priority: i32,
-    /// Its `status.phase`.
+    /// The pod's `status.phase`.
     pub phase: Phase,
-    /// When it was created.
+    /// The pod's `creationTimestamp`.
     pub created: Timestamp,
-    /// Its `status.startTime`, once the kubelet has accepted it.
+    /// The pod's `status.startTime`, set once the kubelet has accepted it.
     pub started: Option<Timestamp>,
-    /// Its `deletionTimestamp`, if it is terminating.
+    /// The pod's `deletionTimestamp`, if it is terminating.
     pub deleted: Option<Timestamp>,
-    /// Its effective requests, as used by filters; `pods` is always one.
+    /// The pod's effective requests, as used by filters; `pods` is always one.
     pub requests: Resources,
-    /// Its requests as used for scoring, with defaults for containers that request no CPU or memory.
+    /// The pod's requests as used for scoring, with defaults for containers that request no CPU or memory.
     pub nonzero: Amounts,
-    /// The rest of its status that matters to scheduling: the nominated node, its generated ResourceClaims, and the
-    /// conditions that mark it unschedulable (`PodScheduled`) or preempted (`DisruptionTarget`). Most pods have none of
-    /// these.
+    /// The other status fields that affect scheduling: the nominated node, the generated ResourceClaims, and
+    /// the conditions that mark the pod unschedulable (`PodScheduled`) or preempted (`DisruptionTarget`).
+    /// Most pods have none of these.
     pub status: Option<Arc<PodStatus>>,
-    /// Its annotations.
+    /// The pod's annotations.
     pub annotations: Option<Arc<BTreeMap<String, String>>>,
-    /// The rest of the object.
+    /// The remaining metadata and the spec, shared with equivalent pods.
     pub template: Arc<PodTemplate>,
 }
 
 /// A container's `hostPort`, with its protocol and host IP.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct HostPort {
-    /// `TCP`, `UDP` or `SCTP`.
+    /// The protocol: `TCP`, `UDP` or `SCTP`.
     pub protocol: Arc<str>,
-    /// The address; `0.0.0.0` means all.
+    /// The host IP; `0.0.0.0` means all addresses.
     pub ip: Arc<str>,
     /// The port number.
     pub port: i32,
@@ -78,7 +78,7 @@ impl HostPort {
 }
 
 impl fmt::Debug for PodInfo {
-    /// Which pod it is and where; the object may be pages long.
+    /// Prints only the identity, node, priority and requests, because the full object can be very long.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut pod = f.debug_struct("PodInfo");
         pod.field("key", &self.key).field("uid", &self.uid).field("node_name", &self.node_name);
@@ -92,11 +92,11 @@ impl PodInfo {
     /// # Errors
     /// [`Error::Quantity`] when one of its quantities is malformed.
     pub fn parse(object: Pod) -> Result<Self, Error> {
-        Self::parse_among(object, &mut Templates::default())
+        Self::parse_interned(object, &mut TemplateInterner::default())
     }
 
-    /// Parses a pod, which has its template in common with those parsed before that are alike.
-    pub(crate) fn parse_among(mut object: Pod, templates: &mut Templates) -> Result<Self, Error> {
+    /// Parses a pod, sharing its template with identical pods that were parsed through `templates`.
+    pub(crate) fn parse_interned(mut object: Pod, templates: &mut TemplateInterner) -> Result<Self, Error> {
         let mut requests = effective_requests(&object)?;
         let nonzero = nonzero_requests(&object)?.base;
         requests.base.pods = 1;
@@ -116,8 +116,8 @@ impl PodInfo {
         let mut spec = object.spec.as_mut();
         let node_name = spec.as_mut().and_then(|spec| spec.node_name.take());
         let priority = spec.as_ref().and_then(|spec| spec.priority).unwrap_or_default();
-        spec.map(remove_credentials);
-        let (template, annotations) = templates.share(object, annotations);
+        spec.map(remove_token_volume);
+        let (template, annotations) = templates.intern(object, annotations);
         Ok(Self {
             key,
             uid,
@@ -131,7 +131,7 @@ impl PodInfo {
             deleted,
             requests,
             nonzero,
-            status: concerning(status).map(Arc::new),
+            status: scheduling_status(status).map(Arc::new),
             annotations,
             template,
         })
@@ -161,13 +161,13 @@ impl PodInfo {
         Pod { metadata, spec, status: Some(status) }
     }
 
-    /// The namespace.
+    /// The pod's namespace.
     #[must_use]
     pub fn namespace(&self) -> &str {
         self.key.split_once('/').map_or("", |(namespace, _)| namespace)
     }
 
-    /// The name.
+    /// The pod's name.
     #[must_use]
     pub fn name(&self) -> &str {
         self.key.split_once('/').map_or("", |(_, name)| name)
@@ -209,7 +209,7 @@ impl PodInfo {
         self.status.as_ref()?.nominated_node_name.as_deref().filter(|name| !name.is_empty())
     }
 
-    /// Whether deletion has begun.
+    /// Whether the pod has a `deletionTimestamp`.
     #[must_use]
     pub fn is_terminating(&self) -> bool {
         self.deleted.is_some()
@@ -221,17 +221,17 @@ impl PodInfo {
         matches!(self.phase, Phase::Succeeded | Phase::Failed)
     }
 
-    /// Whether it is the same to the pods around it: placed where it was, asking for what it did, and at most its status tells of
-    /// something else.
-    pub(crate) fn asks_the_same(&self, later: &Self) -> bool {
-        self.node_name == later.node_name
-            && self.requests == later.requests
-            && self.is_terminating() == later.is_terminating()
-            && self.is_like(later)
+    /// Whether an update is irrelevant to the scheduling of other pods: the node, requests, terminating
+    /// state, template and annotations are unchanged.
+    pub(crate) fn is_equivalent_for_scheduling(&self, updated: &Self) -> bool {
+        self.node_name == updated.node_name
+            && self.requests == updated.requests
+            && self.is_terminating() == updated.is_terminating()
+            && self.has_same_template(updated)
     }
 
     /// Whether two pods have the same template and the same annotations.
-    pub(crate) fn is_like(&self, other: &Self) -> bool {
+    pub(crate) fn has_same_template(&self, other: &Self) -> bool {
         self.annotations == other.annotations
             && (Arc::ptr_eq(&self.template, &other.template) || self.template == other.template)
     }
@@ -251,8 +251,8 @@ impl PodInfo {
     }
 }
 
-/// What of a status is read while a pod waits or makes room; `None` if there is nothing of that.
-fn concerning(status: PodStatus) -> Option<PodStatus> {
+/// Keeps the status fields needed for pending and preempted pods; `None` if none of them is set.
+fn scheduling_status(status: PodStatus) -> Option<PodStatus> {
     let PodStatus { conditions, nominated_node_name, resource_claim_statuses, .. } = status;
     let mut conditions = conditions.unwrap_or_default();
     conditions.retain(|condition| match condition.type_.as_str() {
@@ -261,8 +261,9 @@ fn concerning(status: PodStatus) -> Option<PodStatus> {
     });
     conditions.shrink_to_fit();
     let conditions = Some(conditions).filter(|conditions| !conditions.is_empty());
-    let anything = conditions.is_some() || nominated_node_name.is_some() || resource_claim_statuses.is_some();
-    anything.then(|| PodStatus {
+    let has_fields =
+        conditions.is_some() || nominated_node_name.is_some() || resource_claim_statuses.is_some();
+    has_fields.then(|| PodStatus {
         conditions,
         nominated_node_name,
         resource_claim_statuses,
@@ -276,18 +277,18 @@ mod tests {
 
     use super::*;
 
-    /// There is one for each pod, and a second one while it is on its way.
+    /// There is one `PodInfo` per pod, and a second while the pod is being scheduled.
     #[test]
-    fn what_is_a_pods_own_is_small() {
+    fn pod_info_size_is_at_most_320_bytes() {
         assert!(size_of::<PodInfo>() <= 320, "{} bytes", size_of::<PodInfo>());
     }
 
     #[test]
-    fn the_object_is_made_again() {
+    fn pod_info_to_object_rebuilds_pod() {
         let volume = json!({"name": "kube-api-access-abcde", "projected": {"sources": []}});
         let claim = json!({"name": "data", "persistentVolumeClaim": {"claimName": "data"}});
         let object = |volumes: &[&serde_json::Value], managed: Option<&str>, status: serde_json::Value| {
-            let managed = managed.map(|who| json!([{"manager": who}]));
+            let managed = managed.map(|manager| json!([{"manager": manager}]));
             json!({"apiVersion": "v1", "kind": "Pod",
                 "metadata": {"name": "p", "namespace": "ns", "uid": "u", "resourceVersion": "7", "generation": 2,
                     "generateName": "p-", "creationTimestamp": "2026-01-01T00:00:00Z", "deletionTimestamp": "2026-01-02T00:00:00Z",
@@ -308,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn of_a_status_only_what_concerns_scheduling_is_kept() {
+    fn pod_info_keeps_only_scheduling_status() {
         let kept = |status| {
             let pod = json!({"metadata": {"name": "p"}, "status": status});
             PodInfo::parse(from_value::<Pod>(pod).unwrap()).unwrap().status
@@ -330,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn a_status_of_a_placed_pod_matters_to_others_only_by_what_it_asks_for() {
+    fn pod_status_update_matters_only_if_requests_change() {
         let object = json!({"metadata": {"name": "p", "labels": {"a": "b"}}, "spec": {"nodeName": "n", "containers": [
             {"name": "c", "resources": {"requests": {"cpu": "1"}}}]}});
         let parse = |object| PodInfo::parse(from_value::<Pod>(object).unwrap()).unwrap();
@@ -353,7 +354,7 @@ mod tests {
             let (mut later, path) =
                 (object.clone(), pointer.trim_start_matches('/').split_once('/').unwrap());
             later[path.0][path.1] = value;
-            assert_eq!(old.asks_the_same(&parse(later)), same, "{pointer}");
+            assert_eq!(old.is_equivalent_for_scheduling(&parse(later)), same, "{pointer}");
         }
     }
 }

@@ -21,7 +21,7 @@ pub fn tolerated(tolerations: &[Toleration], taint: &Taint) -> bool {
     tolerations.iter().any(|toleration| tolerates(toleration, taint))
 }
 
-/// Whether a value (or its absence) meets a requirement.
+/// Whether a label value (or its absence) satisfies a node selector requirement.
 #[must_use]
 pub fn meets(requirement: &NodeSelectorRequirement, value: Option<&str>) -> bool {
     let values = requirement.values.as_deref().unwrap_or_default();
@@ -43,7 +43,7 @@ pub fn term_matches(term: &NodeSelectorTerm, name: &str, labels: &BTreeMap<Strin
 pub fn labels_match(selector: Option<&LabelSelector>, labels: Option<&BTreeMap<String, String>>) -> bool {
     let Some(selector) = selector else { return false };
     let value = |key: &str| labels.and_then(|labels| labels.get(key)).map(String::as_str);
-    selector.match_labels.iter().flatten().all(|(key, wanted)| value(key) == Some(wanted))
+    selector.match_labels.iter().flatten().all(|(key, expected)| value(key) == Some(expected))
         && selector.match_expressions.iter().flatten().all(|r| {
             matches!(r.operator.as_str(), "In" | "NotIn" | "Exists" | "DoesNotExist")
                 && kube_api_values::selector::meets(
@@ -54,8 +54,8 @@ pub fn labels_match(selector: Option<&LabelSelector>, labels: Option<&BTreeMap<S
         })
 }
 
-/// Selects the node of this name.
-pub(crate) fn only_node(node: &str) -> NodeSelector {
+/// Builds a `NodeSelector` that matches only the named node.
+pub(crate) fn single_node_selector(node: &str) -> NodeSelector {
     let name = NodeSelectorRequirement {
         key: "metadata.name".to_owned(),
         operator: "In".to_owned(),
@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn tolerations_follow_the_api_documentation() {
+    fn toleration_matching_follows_api_semantics() {
         let table = [
             (serde_json::json!({"key": "k", "value": "v"}), true),
             (serde_json::json!({"key": "k", "value": "w"}), false),
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn requirements_compare_values() {
+    fn node_selector_operators_match_values() {
         let table = [
             ("In", vec!["a", "b"], Some("a"), true),
             ("In", vec!["b"], Some("a"), false),

@@ -1,10 +1,11 @@
-//! The Workload API of 1.35, which is alpha there and missing from the types of later versions.
+//! The alpha Workload API of Kubernetes 1.35, which the `k8s-openapi` types of later versions lack.
 
 use k8s_openapi::api::core::v1::Pod;
 
 use crate::pod::PodInfo;
 
-/// Where a pod has the `spec.workloadRef` that its type lacks. The key is not valid, so no stored pod has it.
+/// The annotation that carries `spec.workloadRef` when the Pod type lacks that field. It is not a valid key,
+/// so no stored pod has it.
 pub(crate) const ANNOTATION: &str = "spec workloadRef";
 
 k8s_openapi::k8s_if_1_35! {
@@ -15,7 +16,7 @@ k8s_openapi::k8s_if_1_35! {
         pod.spec()?.workload_ref.clone()
     }
 
-    pub(crate) fn keep(_: &mut Pod, _: &str) {}
+    pub(crate) fn preserve_workload_ref(_: &mut Pod, _: &str) {}
 }
 
 k8s_openapi::k8s_if_ge_1_36! {
@@ -28,7 +29,7 @@ k8s_openapi::k8s_if_ge_1_36! {
         pub(crate) pod_group_replica_key: Option<String>,
     }
 
-    /// A Workload of `scheduling.k8s.io/v1alpha1`, as far as the scheduler reads it.
+    /// A Workload of `scheduling.k8s.io/v1alpha1`, reduced to the fields that the scheduler reads.
     #[derive(Debug, Clone, serde::Deserialize)]
     pub struct Workload {
         pub(crate) metadata: kube::api::ObjectMeta,
@@ -48,7 +49,7 @@ k8s_openapi::k8s_if_ge_1_36! {
         pub(crate) policy: PodGroupPolicy,
     }
 
-    /// How the pods of a group are scheduled.
+    /// The scheduling policy of a pod group.
     #[derive(Debug, Clone, serde::Deserialize)]
     pub struct PodGroupPolicy {
         pub(crate) gang: Option<GangSchedulingPolicy>,
@@ -64,8 +65,8 @@ k8s_openapi::k8s_if_ge_1_36! {
         serde_json::from_str(pod.annotations.as_ref()?.get(ANNOTATION)?).ok()
     }
 
-    /// Notes the reference that a pod has lost by being decoded from this text.
-    pub(crate) fn keep(pod: &mut Pod, text: &str) {
+    /// Copies `spec.workloadRef` from the pod's JSON into an annotation, because decoding drops the field.
+    pub(crate) fn preserve_workload_ref(pod: &mut Pod, text: &str) {
         let whole = text.contains("\"workloadRef\"").then(|| serde_json::from_str::<serde_json::Value>(text).ok());
         if let Some(reference) = whole.flatten().as_ref().and_then(|whole| whole.pointer("/spec/workloadRef")) {
             pod.metadata.annotations.get_or_insert_default().insert(ANNOTATION.to_owned(), reference.to_string());

@@ -1,4 +1,4 @@
-//! Acknowledged, synced puts of small values through the whole store, by engine and number of clients.
+//! Benchmarks durable puts of small values through the whole store, by engine and number of clients.
 
 #![expect(clippy::unwrap_used, reason = "a benchmark that fails has nothing better to do")]
 
@@ -11,17 +11,17 @@ use kube_store::engine::{Batch, Engine, LogEngine, Visit};
 use kube_store::{Config, EmbeddedStore, StoreExt};
 use tokio::runtime::Runtime;
 
-/// The floor: appends each batch to a file and syncs, and could not be opened again.
+/// A baseline engine that only appends each batch to a file and syncs it. It cannot be reopened.
 #[derive(Debug)]
-struct AppendOnly(std::fs::File);
+struct AppendOnlyEngine(std::fs::File);
 
-impl AppendOnly {
+impl AppendOnlyEngine {
     fn open(dir: &Path) -> std::io::Result<Self> {
         std::fs::File::create(dir.join("log")).map(Self)
     }
 }
 
-impl Engine for AppendOnly {
+impl Engine for AppendOnlyEngine {
     fn scan(&self, _: &[u8], _: &mut Visit<'_>) -> std::io::Result<()> {
         Ok(())
     }
@@ -39,8 +39,8 @@ impl Engine for AppendOnly {
     }
 }
 
-/// Puts `total` values of 256 bytes from `clients` tasks; answers the time it took.
-async fn puts(store: &Arc<EmbeddedStore>, clients: u64, total: u64) -> Duration {
+/// Puts `total` values of 256 bytes from `clients` tasks and returns the elapsed time.
+async fn time_puts(store: &Arc<EmbeddedStore>, clients: u64, total: u64) -> Duration {
     let start = tokio::time::Instant::now();
     let tasks: Vec<_> = (0..clients)
         .map(|client| {
@@ -58,7 +58,7 @@ async fn puts(store: &Arc<EmbeddedStore>, clients: u64, total: u64) -> Duration 
     start.elapsed()
 }
 
-fn engine<E: Engine>(c: &mut Criterion, name: &str, open: impl Fn(&Path) -> std::io::Result<E>) {
+fn bench_engine<E: Engine>(c: &mut Criterion, name: &str, open: impl Fn(&Path) -> std::io::Result<E>) {
     let runtime = Runtime::new().unwrap();
     let mut group = c.benchmark_group(name);
     group.throughput(Throughput::Elements(1)).sample_size(10);
@@ -71,7 +71,7 @@ fn engine<E: Engine>(c: &mut Criterion, name: &str, open: impl Fn(&Path) -> std:
         group.bench_function(BenchmarkId::new("put", clients), |b| {
             b.to_async(&runtime).iter_custom(|total| {
                 let store = store.clone();
-                async move { puts(&store, clients, total).await }
+                async move { time_puts(&store, clients, total).await }
             });
         });
     }
@@ -79,11 +79,11 @@ fn engine<E: Engine>(c: &mut Criterion, name: &str, open: impl Fn(&Path) -> std:
 }
 
 fn engines(c: &mut Criterion) {
-    engine(c, "append-only", AppendOnly::open);
-    engine(c, "log", LogEngine::open);
+    bench_engine(c, "append-only", AppendOnlyEngine::open);
+    bench_engine(c, "log", LogEngine::open);
 }
 
-/// Opening an empty store, and closing it.
+/// Benchmarks opening and closing an empty store.
 fn open(c: &mut Criterion) {
     let runtime = Runtime::new().unwrap();
     c.bench_function("open an empty directory", |b| {

@@ -1,4 +1,4 @@
-//! Limits and retention.
+//! Store configuration: request limits, quota and history retention.
 
 use std::time::Duration;
 
@@ -15,10 +15,11 @@ pub struct Config {
     /// GiB.
     #[doc(alias = "quota-backend-bytes")]
     pub quota_bytes: u64,
-    /// Room beyond the quota, in bytes, for puts that overwrite a key and grow it by at most 1 KiB. With it a full store still takes
-    /// heartbeats, and the updates with which a deletion may begin. Default 0, as in etcd.
+    /// Extra bytes beyond the quota for puts that overwrite a key and grow it by at most 1 KiB. This lets a
+    /// full store still accept heartbeats and the updates that start a deletion. Default 0, as in etcd.
     pub quota_reserve_bytes: u64,
-    /// Key prefixes below which any put may use the reserve, such as those that the store's clients need to run. Default none.
+    /// Key prefixes under which any put may use the quota reserve, such as those that the store's clients
+    /// need to run. Default none.
     pub quota_reserve_prefixes: Vec<String>,
     /// How many bytes of keys and values a watcher takes from the shared history at once, and thus the most that it
     /// buffers for a slow reader. Default 1 MiB.
@@ -44,7 +45,7 @@ pub struct Config {
 /// When history is compacted automatically. Until then, it is held in memory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AutoCompaction {
-    /// Never: the caller has to call `compact`.
+    /// No auto-compaction: the caller has to call `compact`.
     Off,
     /// Compacts history older than this, give or take 10%.
     #[doc(alias = "periodic")]

@@ -1,4 +1,4 @@
-//! The store on the local disk.
+//! The embedded store, which persists to the local disk.
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use crate::driver::Driver;
 use crate::engine::{Engine, LogEngine};
-use crate::mvcc::State;
+use crate::mvcc::MvccState;
 use crate::{
     Config, Error, LeaseRequest, LeaseResponse, RangeRequest, RangeResponse, Result, Revision, Store,
     StoreStatus, TxnRequest, TxnResponse, WatchRequest, WatchStream,
@@ -28,7 +28,7 @@ impl EmbeddedStore {
     /// Opens or creates the store in `dir`, and locks the directory against other processes. Call it within a tokio
     /// runtime. Returns [`Error::Unavailable`] if another process, or another store in this one, holds the lock.
     pub async fn open(dir: impl AsRef<Path>, config: Config) -> Result<Self> {
-        Self::in_dir(dir.as_ref(), LogEngine::open, config).await
+        Self::open_with(dir.as_ref(), LogEngine::open, config).await
     }
 
     /// Opens or creates a store in `dir` with the RocksDB engine. It and the default engine cannot read each other's
@@ -46,7 +46,7 @@ impl EmbeddedStore {
         snapshot: impl AsRef<Path>,
         check: crate::SnapshotCheck,
     ) -> Result<Revision> {
-        Self::fill(dir.as_ref(), LogEngine::open, snapshot.as_ref(), check).await
+        Self::restore_with(dir.as_ref(), LogEngine::open, snapshot.as_ref(), check).await
     }
 
     /// Restores a snapshot from etcd or this crate's server into `dir` with the RocksDB engine. `dir` must not contain
@@ -61,7 +61,7 @@ impl EmbeddedStore {
     }
 
     #[cfg(feature = "server")]
-    async fn fill<E: Engine>(
+    async fn restore_with<E: Engine>(
         dir: &Path,
         open: fn(&Path) -> std::io::Result<E>,
         snapshot: &Path,
@@ -76,7 +76,7 @@ impl EmbeddedStore {
         tokio::task::spawn_blocking(fill).await.map_err(|_| Error::closed())?
     }
 
-    async fn in_dir<E: Engine>(
+    async fn open_with<E: Engine>(
         dir: &Path,
         open: fn(&Path) -> std::io::Result<E>,
         config: Config,
@@ -94,11 +94,11 @@ impl EmbeddedStore {
         Self::with_engine(engine, config).await
     }
 
-    /// Opens the store that `engine` holds.
+    /// Opens the store persisted in `engine`.
     pub async fn with_engine(engine: impl Engine, config: Config) -> Result<Self> {
         config.validate()?;
         let now = Instant::now();
-        let load = move || State::load(&engine, now).map(|state| (state, engine));
+        let load = move || MvccState::load(&engine, now).map(|state| (state, engine));
         let (state, engine) = tokio::task::spawn_blocking(load).await.map_err(|_| Error::closed())??;
         let driver = Driver::start_durable(state, config, Box::new(engine))?;
         driver.flush().await?;

@@ -1,4 +1,4 @@
-//! What can go wrong, grouped by what the caller can do about it.
+//! Store errors, grouped by how the caller can recover.
 
 use std::sync::Arc;
 
@@ -23,9 +23,9 @@ pub enum Error {
     /// The requested revision does not exist yet.
     #[error("revision {requested} is in the future, the current one is {current}")]
     FutureRevision {
-        /// Revision of the request.
+        /// The revision that the request asked for.
         requested: Revision,
-        /// Newest revision of the store.
+        /// The store's current revision.
         current: Revision,
     },
     /// The request is invalid; do not retry it.
@@ -36,11 +36,12 @@ pub enum Error {
     Precondition(#[from] Precondition),
     /// The quota is exceeded: puts are rejected until keys are deleted and history is compacted. Reads, deletes and
     /// compaction still work.
-    #[error("no space: {}", usage(*used, *quota))]
+    #[error("no space: {}", quota_message(*used, *quota))]
     NoSpace {
         /// Bytes used by keys, values and retained history.
         used: u64,
-        /// Configured limit; 0, like `used`, from an etcd server, which reports neither.
+        /// The configured quota in bytes. Both this and `used` are 0 in errors from an etcd server, which
+        /// reports neither.
         quota: u64,
     },
     /// This member is not the leader: send the request to another one.
@@ -74,7 +75,7 @@ pub enum Error {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum InvalidRequest {
-    /// A key is empty.
+    /// The request has an empty key.
     #[error("key is not provided")]
     EmptyKey,
     /// A transaction changes one key twice.
@@ -83,23 +84,23 @@ pub enum InvalidRequest {
     /// Too many operations in one list of a transaction.
     #[error("too many operations in txn request: {found}, at most {limit}")]
     TooManyOps {
-        /// Operations in the list.
+        /// The number of operations in the list.
         found: usize,
-        /// Configured limit.
+        /// The configured maximum number of operations.
         limit: usize,
     },
     /// Transactions are nested too deeply.
     #[error("txn requests are nested deeper than {limit}")]
     TooDeep {
-        /// Fixed limit.
+        /// The maximum nesting depth, which is not configurable.
         limit: usize,
     },
-    /// Keys and values of the request together are too large.
+    /// The total size of the request's keys and values exceeds the limit.
     #[error("request is too large: {found} bytes, at most {limit}")]
     TooLarge {
-        /// Bytes in the request.
+        /// The size of the request, in bytes.
         found: usize,
-        /// Configured limit.
+        /// The configured maximum request size, in bytes.
         limit: usize,
     },
     /// A put has both a value and `ignore_value`.
@@ -129,10 +130,10 @@ pub enum Precondition {
     /// The requested lease ID is already in use.
     #[error("lease {0} already exists")]
     LeaseExists(i64),
-    /// The group has no member with this ID.
+    /// The Raft group has no member with this ID.
     #[error("member {0:x} not found")]
     MemberNotFound(u64),
-    /// The group has, or once had, a member with this ID.
+    /// The Raft group has, or once had, a member with this ID.
     #[error("member {0:x} already exists")]
     MemberExists(u64),
     /// Only a learner can be promoted.
@@ -141,12 +142,12 @@ pub enum Precondition {
     /// Only a learner that has caught up with the leader can be promoted: wait until it has.
     #[error("the learner is not in sync with the leader")]
     LearnerBehind,
-    /// The change would leave the group without voting members.
+    /// The membership change would leave the Raft group without voting members.
     #[error("membership change would remove the last voter")]
     LastVoter,
 }
 
-fn usage(used: u64, quota: u64) -> String {
+fn quota_message(used: u64, quota: u64) -> String {
     let usage = match quota {
         0 => "etcd's database space is exceeded".to_owned(),
         _ => format!("{used} of {quota} bytes are used"),

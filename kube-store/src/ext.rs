@@ -1,4 +1,4 @@
-//! Conveniences over the seam.
+//! Convenience methods on top of the `Store` trait.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::{
 /// The outcome of a compare-and-swap.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Swap {
-    /// Written at this revision.
+    /// The write succeeded at this revision.
     Done(Revision),
     /// The comparison failed; this is the key's current state, read in the same transaction.
     Conflict(Option<KeyValue>),
@@ -64,9 +64,9 @@ pub trait StoreExt: Store {
 
     /// Writes one key, with all the options of a [`PutRequest`].
     async fn put_with(&self, put: PutRequest) -> Result<PutResponse> {
-        match single(self.txn(TxnRequest::of([Op::Put(put)])).await?)? {
+        match single_result(self.txn(TxnRequest::of([Op::Put(put)])).await?)? {
             OpResult::Put(response) => Ok(response),
-            _ => Err(mismatch()),
+            _ => Err(response_mismatch()),
         }
     }
 
@@ -74,7 +74,7 @@ pub trait StoreExt: Store {
     #[doc(alias("compare_and_swap", "cas"))]
     async fn put_if(&self, put: PutRequest, expected: Revision) -> Result<Swap> {
         let key = put.key.clone();
-        swap(self, key, expected, put.into()).await
+        compare_and_swap(self, key, expected, put.into()).await
     }
 
     /// Writes a key only if it does not exist.
@@ -95,19 +95,19 @@ pub trait StoreExt: Store {
 
     /// Deletes keys, with all the options of a [`DeleteRequest`].
     async fn delete_with(&self, delete: DeleteRequest) -> Result<DeleteResponse> {
-        match single(self.txn(TxnRequest::of([Op::Delete(delete)])).await?)? {
+        match single_result(self.txn(TxnRequest::of([Op::Delete(delete)])).await?)? {
             OpResult::Delete(response) => Ok(response),
-            _ => Err(mismatch()),
+            _ => Err(response_mismatch()),
         }
     }
 
     /// Deletes a key only if its mod revision is `expected`.
     async fn delete_if(&self, key: impl Into<Bytes> + Send, expected: Revision) -> Result<Swap> {
         let key = key.into();
-        swap(self, key.clone(), expected, DeleteRequest::key(key).into()).await
+        compare_and_swap(self, key.clone(), expected, DeleteRequest::key(key).into()).await
     }
 
-    /// The store's revision.
+    /// Returns the store's current revision.
     async fn revision(&self) -> Result<Revision> {
         self.head().await
     }
@@ -115,24 +115,29 @@ pub trait StoreExt: Store {
 
 impl<S: Store + ?Sized> StoreExt for S {}
 
-async fn swap<S: Store + ?Sized>(store: &S, key: Bytes, expected: Revision, op: Op) -> Result<Swap> {
+async fn compare_and_swap<S: Store + ?Sized>(
+    store: &S,
+    key: Bytes,
+    expected: Revision,
+    op: Op,
+) -> Result<Swap> {
     let txn = TxnRequest::of([op])
         .when(Compare::mod_revision_eq(key.clone(), expected))
         .or_else(RangeRequest::key(key));
     let response = store.txn(txn).await?;
     let revision = response.revision;
-    match (response.succeeded, single(response)?) {
+    match (response.succeeded, single_result(response)?) {
         (true, _) => Ok(Swap::Done(revision)),
         (false, OpResult::Range(mut range)) => Ok(Swap::Conflict(range.kvs.pop())),
-        _ => Err(mismatch()),
+        _ => Err(response_mismatch()),
     }
 }
 
-fn single(mut response: TxnResponse) -> Result<OpResult> {
-    response.results.pop().ok_or_else(mismatch)
+fn single_result(mut response: TxnResponse) -> Result<OpResult> {
+    response.results.pop().ok_or_else(response_mismatch)
 }
 
-fn mismatch() -> Error {
+fn response_mismatch() -> Error {
     Error::corrupt("store response does not match the requested operation")
 }
 

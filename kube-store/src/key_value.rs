@@ -1,11 +1,12 @@
-//! Keys, values and sets of keys.
+//! Revisions, key-value pairs and key ranges.
 
 use bytes::Bytes;
 
-/// Number of a committed transaction; an empty store is at 1, every transaction that changes something adds 1.
+/// The revision of a committed transaction. An empty store is at 1, and every transaction that changes a key
+/// adds 1.
 pub type Revision = i64;
 
-/// One key with its value and history counters. Cloning copies no bytes.
+/// A key with its value, revisions and version. Cloning copies no bytes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct KeyValue {
     /// The key, never empty.
@@ -16,14 +17,14 @@ pub struct KeyValue {
     pub create_revision: Revision,
     /// Revision of the last change.
     pub mod_revision: Revision,
-    /// Puts since the key was created, from 1; 0 in delete events.
+    /// The number of puts since the key was created, starting at 1; 0 in delete events.
     pub version: i64,
     /// ID of the lease that the key is attached to, 0 for none.
     pub lease: i64,
 }
 
 impl KeyValue {
-    /// Bytes of key and value.
+    /// Returns the combined size of the key and value, in bytes.
     pub fn bytes(&self) -> usize {
         self.key.len() + self.value.len()
     }
@@ -36,9 +37,9 @@ pub enum KeyRange {
     Key(Bytes),
     /// All keys that start with these bytes; empty means all keys.
     Prefix(Bytes),
-    /// Keys from the first, included, to the second, excluded.
+    /// The half-open range from the first key (inclusive) to the second (exclusive).
     Range(Bytes, Bytes),
-    /// This key and all after it.
+    /// All keys greater than or equal to this key.
     From(Bytes),
     /// Every key.
     All,
@@ -75,7 +76,7 @@ impl KeyRange {
         }
     }
 
-    /// Bytes of the keys that describe the set.
+    /// Returns the size of the range's bounds, in bytes.
     pub(crate) fn bytes(&self) -> usize {
         match self {
             Self::Key(k) | Self::Prefix(k) | Self::From(k) => k.len(),
@@ -84,13 +85,13 @@ impl KeyRange {
         }
     }
 
-    /// Whether the set is a single, empty key.
+    /// Whether the range is a single, empty key.
     pub(crate) fn is_empty_key(&self) -> bool {
         matches!(self, Self::Key(k) if k.is_empty())
     }
 }
 
-/// First byte string after all that start with `prefix`; `None` when there is none.
+/// Returns the smallest byte string greater than all strings with `prefix`, or `None` if there is none.
 fn prefix_end(prefix: &[u8]) -> Option<Bytes> {
     let last = prefix.iter().rposition(|b| *b != u8::MAX)?;
     let mut end = prefix.get(..=last)?.to_vec();
@@ -105,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn prefixes_end_where_the_next_one_starts() {
+    fn prefix_end_increments_last_byte() {
         for (prefix, end) in [("a", Some("b")), ("/pods/", Some("/pods0")), ("", None)] {
             assert_eq!(prefix_end(prefix.as_bytes()), end.map(Bytes::from), "{prefix}");
         }
@@ -114,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn bounds_agree_with_contains() {
+    fn key_range_bounds_agree_with_contains() {
         let ranges = [
             KeyRange::Key("b".into()),
             KeyRange::Prefix("b".into()),

@@ -1,4 +1,4 @@
-//! Leases: keys bound to one disappear when it is not kept alive.
+//! Lease requests and responses. Keys attached to a lease are deleted when it expires.
 
 use std::time::Duration;
 
@@ -40,19 +40,19 @@ pub enum LeaseResponse {
     Granted {
         /// The lease ID.
         id: i64,
-        /// Its time to live.
+        /// The granted TTL.
         ttl: Duration,
     },
-    /// The lease and its keys are gone.
+    /// The lease was revoked and its keys were deleted.
     Revoked {
-        /// The store's revision after it.
+        /// The store's revision after the revocation.
         revision: i64,
     },
     /// The lease was renewed.
     KeptAlive {
         /// The lease ID.
         id: i64,
-        /// Its time to live, from now.
+        /// The renewed TTL, counted from the keep-alive.
         ttl: Duration,
     },
     /// The lease's TTL and keys.

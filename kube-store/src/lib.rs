@@ -1,7 +1,7 @@
 //! A versioned, watchable key-value store with etcd v3 semantics.
 //!
-//! It deals in bytes and revisions and knows nothing of Kubernetes: objects, their encoding and their rules belong to
-//! the API server.
+//! The store deals in bytes and revisions and knows nothing of Kubernetes: objects, their encoding and their
+//! validation belong to the API server.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
@@ -61,9 +61,9 @@ mod etcd;
 mod ext;
 mod key_value;
 mod lease;
-#[cfg(feature = "server")]
-mod measure;
 mod memory;
+#[cfg(feature = "server")]
+mod metric_types;
 mod mvcc;
 mod packer;
 #[cfg(feature = "raft")]

@@ -1,9 +1,9 @@
-//! The store that keeps nothing.
+//! The in-memory store, which persists nothing.
 
 use async_trait::async_trait;
 
 use crate::driver::Driver;
-use crate::mvcc::State;
+use crate::mvcc::MvccState;
 use crate::{
     Config, LeaseRequest, LeaseResponse, RangeRequest, RangeResponse, Result, Revision, Store, StoreStatus,
     TxnRequest, TxnResponse, WatchRequest, WatchStream,
@@ -18,13 +18,13 @@ impl MemoryStore {
     /// Creates an empty store with the default limits. Call it within a tokio runtime; without one, leases do not
     /// expire and there is no auto-compaction.
     pub fn new() -> Self {
-        Self(Driver::start(State::new(false), Config::default()))
+        Self(Driver::start(MvccState::new(false), Config::default()))
     }
 
-    /// An empty store with these limits.
+    /// Creates an empty store with the given configuration.
     pub fn with_config(config: Config) -> Result<Self> {
         config.validate()?;
-        Ok(Self(Driver::start(State::new(false), config)))
+        Ok(Self(Driver::start(MvccState::new(false), config)))
     }
 }
 

@@ -1,4 +1,5 @@
-//! Values told by how they differ from a similar one. Most are made by the same few programs, and alone they would hardly shrink.
+//! Dictionary compression of values against similar earlier values. Most values come from the same few
+//! clients, and would hardly compress by themselves.
 
 use std::cmp::Reverse;
 use std::collections::VecDeque;
@@ -8,13 +9,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use lz4_flex::block::{compress_with_dict, decompress_with_dict};
 
-/// Smaller values gain nothing, and larger ones hold a lock for too long.
-const SIZES: RangeInclusive<usize> = 256..=32 << 10;
-/// Models that are offered to what comes next.
-const OFFERED: usize = 64;
-/// When what was packed by a model takes so many times the room of a value, that value becomes a model too. It may be a better one, and
-/// to try costs little beside the rest.
-const RENEWED: usize = 16;
+/// The value sizes that are compressed. Smaller values gain nothing, and larger ones would hold a lock for
+/// too long.
+const PACKED_SIZES: RangeInclusive<usize> = 256..=32 << 10;
+/// The maximum number of candidate dictionaries.
+const MAX_DICTIONARIES: usize = 64;
+/// Once a dictionary's compressed output reaches this multiple of a value's size, that value becomes a
+/// dictionary too. It may be a better one, and the relative cost of trying is small.
+const RENEWAL_FACTOR: usize = 16;
 
 /// Compresses values in memory using similar earlier values as LZ4 dictionaries, as
 /// [`Config::pack`](crate::Config::pack) does; meant for caches in front of a store. It retains at most 64 values of up
@@ -29,21 +31,21 @@ const RENEWED: usize = 16;
 #[doc(alias = "Compressor")]
 #[derive(Debug, Default)]
 pub struct Packer {
-    /// Each with the bytes that were packed by it since a newer one was tried.
-    offered: VecDeque<(Arc<Model>, usize)>,
+    /// The candidate dictionaries, each with the compressed bytes it has produced since a newer one was tried.
+    dictionaries: VecDeque<(Arc<Dictionary>, usize)>,
 }
 
 /// A value compressed to a third of its size or less.
 #[derive(Debug, Clone)]
 pub struct Packed {
     pub(crate) bytes: Bytes,
-    pub(crate) model: Arc<Model>,
+    pub(crate) dictionary: Arc<Dictionary>,
     pub(crate) length: u32,
 }
 
-/// A value that others are told by, with its key. It stays until the last of them goes.
+/// A value that serves as a compression dictionary, with its key. It lives as long as any value compressed with it.
 #[derive(Debug)]
-pub(crate) struct Model {
+pub(crate) struct Dictionary {
     key: Bytes,
     value: Bytes,
 }
@@ -53,26 +55,28 @@ impl Packer {
     /// dictionary for later values, which happens if no earlier value is similar, and occasionally otherwise.
     #[doc(alias = "compress")]
     pub fn pack(&mut self, key: &Bytes, value: &Bytes) -> Option<Packed> {
-        if !SIZES.contains(&value.len()) {
+        if !PACKED_SIZES.contains(&value.len()) {
             return None;
         }
-        // Of about its size, so that a value never keeps much more alive than it would take itself.
-        let distance = |model: &Model| model.value.len().abs_diff(value.len());
-        let alike = self.offered.iter_mut().filter(|(model, _)| distance(model) <= value.len() / 4);
-        if let Some((model, spent)) =
-            alike.max_by_key(|(model, _)| (model.kinship(key), Reverse(distance(model))))
-        {
-            if *spent >= RENEWED * value.len() {
-                *spent = 0;
-            } else if let Some(packed) = model.pack(value) {
-                *spent += packed.bytes.len();
+        // Consider only dictionaries of similar size, so that a value never keeps much more memory alive than
+        // its own size.
+        let distance = |dictionary: &Dictionary| dictionary.value.len().abs_diff(value.len());
+        let candidates =
+            self.dictionaries.iter_mut().filter(|(dictionary, _)| distance(dictionary) <= value.len() / 4);
+        if let Some((dictionary, output_bytes)) = candidates.max_by_key(|(dictionary, _)| {
+            (dictionary.shared_path_segments(key), Reverse(distance(dictionary)))
+        }) {
+            if *output_bytes >= RENEWAL_FACTOR * value.len() {
+                *output_bytes = 0;
+            } else if let Some(packed) = dictionary.pack(value) {
+                *output_bytes += packed.bytes.len();
                 return Some(packed);
             }
         }
-        if self.offered.len() == OFFERED {
-            self.offered.pop_front();
+        if self.dictionaries.len() == MAX_DICTIONARIES {
+            self.dictionaries.pop_front();
         }
-        self.offered.push_back((Arc::new(Model { key: key.clone(), value: value.clone() }), 0));
+        self.dictionaries.push_back((Arc::new(Dictionary { key: key.clone(), value: value.clone() }), 0));
         None
     }
 }
@@ -81,12 +85,12 @@ impl Packed {
     /// Decompresses the value.
     #[doc(alias = "decompress")]
     pub fn unpack(&self) -> Bytes {
-        self.model.unpack(&self.bytes, self.length)
+        self.dictionary.unpack(&self.bytes, self.length)
     }
 }
 
-impl Model {
-    /// What was packed has been read back once, so this does not fail.
+impl Dictionary {
+    /// Decompresses a value. This cannot fail, because every compressed value was verified by a round trip.
     pub(crate) fn unpack(&self, packed: &[u8], length: u32) -> Bytes {
         decompress_with_dict(packed, length as usize, &self.value).unwrap_or_default().into()
     }
@@ -94,11 +98,15 @@ impl Model {
     fn pack(self: &Arc<Self>, value: &[u8]) -> Option<Packed> {
         let (packed, length) = (compress_with_dict(value, &self.value), value.len().try_into().ok()?);
         let is_good = packed.len() <= value.len() / 3 && self.unpack(&packed, length) == value;
-        is_good.then(|| Packed { bytes: Bytes::copy_from_slice(&packed), model: Arc::clone(self), length })
+        is_good.then(|| Packed {
+            bytes: Bytes::copy_from_slice(&packed),
+            dictionary: Arc::clone(self),
+            length,
+        })
     }
 
-    /// How many folders a key has in common with this one's.
-    fn kinship(&self, key: &[u8]) -> usize {
+    /// Returns the number of leading path segments that `key` shares with the dictionary's key.
+    fn shared_path_segments(&self, key: &[u8]) -> usize {
         self.key.iter().zip(key).take_while(|(a, b)| a == b).filter(|(byte, _)| **byte == b'/').count()
     }
 }

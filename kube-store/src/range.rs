@@ -1,4 +1,4 @@
-//! Reading keys.
+//! Range requests and responses, for reading keys.
 
 use bytes::Bytes;
 
@@ -7,80 +7,80 @@ use crate::{KeyRange, KeyValue, Revision};
 /// A request to read a range of keys, in key order unless a sort is given.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RangeRequest {
-    /// Which keys.
+    /// The keys to read.
     pub range: KeyRange,
-    /// The revision to read at; `None` or a number below 1 for the current one.
+    /// The revision to read at. `None` or a value below 1 means the current revision.
     pub revision: Option<Revision>,
     /// Maximum number of keys, 0 for no limit.
     pub limit: usize,
     /// The sort order, applied before `limit`.
     pub sort: Option<Sort>,
-    /// What to return for each key.
+    /// Whether to return keys and values, only keys, or only a count.
     pub content: RangeContent,
-    /// Leave out keys changed before this revision, 0 for none.
+    /// Excludes keys last modified before this revision. 0 disables the filter.
     pub min_mod_revision: Revision,
-    /// Leave out keys changed after this revision, 0 for none.
+    /// Excludes keys last modified after this revision. 0 disables the filter.
     pub max_mod_revision: Revision,
-    /// Leave out keys created before this revision, 0 for none.
+    /// Excludes keys created before this revision. 0 disables the filter.
     pub min_create_revision: Revision,
-    /// Leave out keys created after this revision, 0 for none.
+    /// Excludes keys created after this revision. 0 disables the filter.
     pub max_create_revision: Revision,
 }
 
-/// What a range request returns for each key.
+/// The data that a range request returns.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum RangeContent {
-    /// Keys with values.
+    /// Returns keys and their values.
     #[default]
     KeysAndValues,
-    /// Keys with an empty value.
+    /// Returns keys with empty values.
     KeysOnly,
-    /// Only the number of keys.
+    /// Returns only the number of keys.
     CountOnly,
 }
 
 /// The sort order of a range response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Sort {
-    /// What to compare.
+    /// The field to sort by.
     pub target: SortTarget,
-    /// In which direction.
+    /// The sort direction.
     pub order: SortOrder,
 }
 
-/// What a sort compares.
+/// The field by which a range response is sorted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SortTarget {
-    /// The key.
+    /// Sorts by key.
     Key,
-    /// The version: the number of puts since creation.
+    /// Sorts by version, the number of puts since the key was created.
     Version,
-    /// Revision of creation.
+    /// Sorts by the revision at which the key was created.
     CreateRevision,
-    /// Revision of the last change.
+    /// Sorts by the revision at which the key was last modified.
     ModRevision,
-    /// The value.
+    /// Sorts by value.
     Value,
 }
 
-/// Direction of a sort.
+/// The direction in which a range response is sorted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SortOrder {
-    /// Smallest first.
+    /// Sorts the smallest value first.
     Ascending,
-    /// Largest first.
+    /// Sorts the largest value first.
     Descending,
 }
 
 impl Default for RangeRequest {
-    /// Every key, now.
+    /// Reads all keys at the current revision.
     fn default() -> Self {
         Self::new(KeyRange::All)
     }
 }
 
 impl RangeRequest {
-    /// The keys of `range`, now.
+    /// Creates a request for the keys in `range` at the current revision.
     pub fn new(range: KeyRange) -> Self {
         Self {
             range,
@@ -95,58 +95,58 @@ impl RangeRequest {
         }
     }
 
-    /// One key.
+    /// Creates a request for a single key.
     pub fn key(key: impl Into<Bytes>) -> Self {
         Self::new(KeyRange::Key(key.into()))
     }
 
-    /// All keys that start with `prefix`.
+    /// Creates a request for all keys that start with `prefix`.
     pub fn prefix(prefix: impl Into<Bytes>) -> Self {
         Self::new(KeyRange::Prefix(prefix.into()))
     }
 
-    /// At most `limit` keys, 0 for all.
+    /// Limits the response to `limit` keys. 0 means no limit.
     #[must_use]
     pub fn with_limit(mut self, limit: usize) -> Self {
         self.limit = limit;
         self
     }
 
-    /// As of `revision`.
+    /// Reads at `revision` instead of the current revision.
     #[must_use]
     pub fn at_revision(mut self, revision: Revision) -> Self {
         self.revision = Some(revision);
         self
     }
 
-    /// In this order.
+    /// Sorts the response by `target` in the given order.
     #[must_use]
     pub fn sorted(mut self, target: SortTarget, order: SortOrder) -> Self {
         self.sort = Some(Sort { target, order });
         self
     }
 
-    /// Keys without values.
+    /// Omits values from the response.
     #[must_use]
     pub fn keys_only(mut self) -> Self {
         self.content = RangeContent::KeysOnly;
         self
     }
 
-    /// Only the number of keys.
+    /// Returns only the number of keys.
     #[must_use]
     pub fn count_only(mut self) -> Self {
         self.content = RangeContent::CountOnly;
         self
     }
 
-    /// The revision asked for, if it is not the current one.
+    /// Returns the requested revision, or `None` for the current revision.
     pub(crate) fn revision(&self) -> Option<Revision> {
         self.revision.filter(|r| *r > 0)
     }
 
-    /// Whether the revision filters let `kv` pass.
-    pub(crate) fn admits(&self, kv: &KeyValue) -> bool {
+    /// Returns whether `kv` passes the revision filters.
+    pub(crate) fn matches_revision_filters(&self, kv: &KeyValue) -> bool {
         let within = |value, min, max| value >= min && (max == 0 || value <= max);
         within(kv.mod_revision, self.min_mod_revision, self.max_mod_revision)
             && within(kv.create_revision, self.min_create_revision, self.max_create_revision)
@@ -159,7 +159,7 @@ pub struct RangeResponse {
     /// The store's revision at the time of the response (not the requested one); within a transaction, the
     /// transaction's revision once it has changed something.
     pub revision: Revision,
-    /// The keys.
+    /// The matching key-value pairs.
     pub kvs: Vec<KeyValue>,
     /// Whether `limit` truncated the response.
     pub more: bool,

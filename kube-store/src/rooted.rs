@@ -1,4 +1,4 @@
-//! A part of a store as a store.
+//! Exposes the keys under a prefix as a store of their own.
 
 use std::sync::Arc;
 
@@ -26,46 +26,46 @@ impl RootedStore {
         Self { inner, root: root.into() }
     }
 
-    fn key(&self, key: &Bytes) -> Bytes {
-        // An empty key stays one, which every store refuses.
-        if key.is_empty() { Bytes::new() } else { self.below(key) }
+    fn prefix_key(&self, key: &Bytes) -> Bytes {
+        // Keep an empty key empty, so that the inner store rejects it.
+        if key.is_empty() { Bytes::new() } else { self.with_root(key) }
     }
 
-    fn below(&self, key: &[u8]) -> Bytes {
+    fn with_root(&self, key: &[u8]) -> Bytes {
         Bytes::from([self.root.as_ref(), key].concat())
     }
 
-    fn place(&self, range: &KeyRange) -> KeyRange {
+    fn prefix_range(&self, range: &KeyRange) -> KeyRange {
         match range {
-            KeyRange::Key(key) => KeyRange::Key(self.key(key)),
-            KeyRange::Prefix(prefix) => KeyRange::Prefix(self.below(prefix)),
-            KeyRange::Range(start, end) => KeyRange::Range(self.below(start), self.below(end)),
+            KeyRange::Key(key) => KeyRange::Key(self.prefix_key(key)),
+            KeyRange::Prefix(prefix) => KeyRange::Prefix(self.with_root(prefix)),
+            KeyRange::Range(start, end) => KeyRange::Range(self.with_root(start), self.with_root(end)),
             KeyRange::All => KeyRange::Prefix(self.root.clone()),
             KeyRange::From(start) => match KeyRange::Prefix(self.root.clone()).end() {
-                Some(end) => KeyRange::Range(self.below(start), end),
-                None => KeyRange::From(self.below(start)),
+                Some(end) => KeyRange::Range(self.with_root(start), end),
+                None => KeyRange::From(self.with_root(start)),
             },
         }
     }
 
-    fn place_txn(&self, mut txn: TxnRequest) -> TxnRequest {
+    fn prefix_txn(&self, mut txn: TxnRequest) -> TxnRequest {
         for compare in &mut txn.compares {
-            compare.range = self.place(&compare.range);
+            compare.range = self.prefix_range(&compare.range);
         }
         for op in txn.success.iter_mut().chain(&mut txn.failure) {
             match op {
-                Op::Range(range) => range.range = self.place(&range.range),
-                Op::Put(put) => put.key = self.key(&put.key),
-                Op::Delete(delete) => delete.range = self.place(&delete.range),
-                Op::Txn(inner) => **inner = self.place_txn(std::mem::take(inner)),
+                Op::Range(range) => range.range = self.prefix_range(&range.range),
+                Op::Put(put) => put.key = self.prefix_key(&put.key),
+                Op::Delete(delete) => delete.range = self.prefix_range(&delete.range),
+                Op::Txn(inner) => **inner = self.prefix_txn(std::mem::take(inner)),
             }
         }
         txn
     }
 }
 
-/// Takes the root off keys that were read.
-fn strip<'k>(root: &Bytes, kvs: impl IntoIterator<Item = &'k mut KeyValue>) {
+/// Strips the root prefix from returned keys.
+fn strip_root<'k>(root: &Bytes, kvs: impl IntoIterator<Item = &'k mut KeyValue>) {
     for kv in kvs {
         kv.key = kv.key.slice(root.len().min(kv.key.len())..);
     }
@@ -74,9 +74,9 @@ fn strip<'k>(root: &Bytes, kvs: impl IntoIterator<Item = &'k mut KeyValue>) {
 fn strip_results(root: &Bytes, response: &mut TxnResponse) {
     for result in &mut response.results {
         match result {
-            OpResult::Range(range) => strip(root, &mut range.kvs),
-            OpResult::Put(put) => strip(root, &mut put.prev),
-            OpResult::Delete(delete) => strip(root, &mut delete.prev),
+            OpResult::Range(range) => strip_root(root, &mut range.kvs),
+            OpResult::Put(put) => strip_root(root, &mut put.prev),
+            OpResult::Delete(delete) => strip_root(root, &mut delete.prev),
             OpResult::Txn(inner) => strip_results(root, inner),
         }
     }
@@ -84,7 +84,7 @@ fn strip_results(root: &Bytes, response: &mut TxnResponse) {
 
 fn strip_events(root: &Bytes, mut response: WatchResponse) -> WatchResponse {
     for event in &mut response.events {
-        strip(root, [&mut event.kv].into_iter().chain(&mut event.prev));
+        strip_root(root, [&mut event.kv].into_iter().chain(&mut event.prev));
     }
     response
 }
@@ -92,32 +92,32 @@ fn strip_events(root: &Bytes, mut response: WatchResponse) -> WatchResponse {
 #[async_trait]
 impl Store for RootedStore {
     async fn range(&self, request: RangeRequest) -> Result<RangeResponse> {
-        let range = self.place(&request.range);
+        let range = self.prefix_range(&request.range);
         let mut response = self.inner.range(RangeRequest { range, ..request }).await?;
-        strip(&self.root, &mut response.kvs);
+        strip_root(&self.root, &mut response.kvs);
         Ok(response)
     }
 
     async fn txn(&self, request: TxnRequest) -> Result<TxnResponse> {
-        let mut response = self.inner.txn(self.place_txn(request)).await?;
+        let mut response = self.inner.txn(self.prefix_txn(request)).await?;
         strip_results(&self.root, &mut response);
         Ok(response)
     }
 
     async fn watch(&self, request: WatchRequest) -> Result<WatchStream> {
-        let range = self.place(&request.range);
+        let range = self.prefix_range(&request.range);
         let stream = self.inner.watch(WatchRequest { range, ..request }).await?;
         let (revision, progress, root) = (stream.revision(), stream.progress(), self.root.clone());
         let stripped = stream.map(move |response| response.map(|response| strip_events(&root, response)));
         Ok(WatchStream::new(revision, progress, stripped))
     }
 
-    /// For all users of the store.
+    /// Compacts the whole underlying store, not only this prefix.
     async fn compact(&self, revision: Revision) -> Result<()> {
         self.inner.compact(revision).await
     }
 
-    /// Leases of all users of the store, who should not choose the same numbers.
+    /// Leases are shared with all users of the underlying store, which must avoid choosing the same lease IDs.
     async fn lease(&self, request: LeaseRequest) -> Result<LeaseResponse> {
         let mut response = self.inner.lease(request).await?;
         if let LeaseResponse::TimeToLive { keys, .. } = &mut response {
@@ -132,12 +132,12 @@ impl Store for RootedStore {
     }
 
     async fn head(&self) -> Result<Revision> {
-        // Who may see nothing but this part may ask for this.
-        let none = RangeRequest::key(self.below(&[0])).count_only();
-        Ok(self.inner.range(none).await?.revision)
+        // Use a range request, which a user with access to only this prefix is authorized to make.
+        let probe = RangeRequest::key(self.with_root(&[0])).count_only();
+        Ok(self.inner.range(probe).await?.revision)
     }
 
-    /// Of the whole store, but for the number of keys.
+    /// Returns the status of the underlying store, counting only the keys under this prefix.
     async fn status(&self) -> Result<StoreStatus> {
         let keys = self.range(RangeRequest::default().count_only()).await?.count;
         Ok(StoreStatus { keys, ..self.inner.status().await? })
@@ -150,7 +150,7 @@ mod tests {
     use crate::{MemoryStore, StoreExt, testing};
 
     #[tokio::test(start_paused = true)]
-    async fn it_is_a_store_and_leaves_the_rest_alone() {
+    async fn rooted_store_passes_conformance_and_isolates_prefixes() {
         testing::conformance(async || {
             let inner = Arc::new(MemoryStore::new());
             RootedStore::new(inner, "/a/")

@@ -1,4 +1,4 @@
-//! The seam.
+//! The `Store` trait, which every storage backend implements.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -21,7 +21,7 @@ use crate::{
 /// - **Cancellation.** If the future of a write is dropped, the write may or may not be applied; a read has no effect.
 #[async_trait]
 pub trait Store: Send + Sync + Debug + 'static {
-    /// Reads keys, now or at an earlier revision that is not compacted.
+    /// Reads keys at the current revision, or at an earlier one that has not been compacted.
     async fn range(&self, request: RangeRequest) -> Result<RangeResponse>;
 
     /// Executes a transaction.
@@ -57,7 +57,8 @@ pub trait Store: Send + Sync + Debug + 'static {
         Err(InvalidRequest::NoRecords.into())
     }
 
-    /// A counter that increases whenever records change, whoever changed them; a cache uses it to detect staleness.
+    /// A counter that increases on every change to the metadata records, by any writer. Caches use it to
+    /// detect staleness.
     fn records_version(&self) -> u64 {
         0
     }
@@ -76,7 +77,7 @@ pub trait Store: Send + Sync + Debug + 'static {
         Ok(())
     }
 
-    /// The store's current revision. A store whose full status needs a remote call overrides this.
+    /// Returns the current revision. Stores whose full status needs a remote call override this.
     async fn head(&self) -> Result<Revision> {
         Ok(self.status().await?.revision)
     }
@@ -88,20 +89,21 @@ pub trait Store: Send + Sync + Debug + 'static {
 /// A store's revision, sizes and health.
 #[derive(Debug, Clone, Default)]
 pub struct StoreStatus {
-    /// Newest revision.
+    /// The current revision.
     pub revision: Revision,
-    /// Oldest revision that can be read, 0 when nothing was ever compacted or it is not known.
+    /// The compaction revision, which is the oldest readable one. 0 if the store was never compacted or the
+    /// revision is unknown.
     pub compacted: Revision,
     /// Number of keys.
     pub keys: u64,
     /// Bytes of keys and values, including retained history and bookkeeping overhead in memory.
     pub bytes: u64,
-    /// Bytes on disk, 0 for a store without one.
+    /// The size on disk in bytes, or 0 for an in-memory store.
     pub bytes_on_disk: u64,
     /// Number of watchers.
     pub watchers: u64,
     /// Number of leases.
     pub leases: u64,
-    /// Why writes are refused, if they are.
+    /// The error that makes the store reject writes, if any.
     pub failure: Option<Error>,
 }

@@ -1,4 +1,4 @@
-//! Transactions: compare, then do one list of operations or the other, all in one revision.
+//! Transactions: evaluate comparisons, then run the success or the failure operations in a single revision.
 
 use bytes::Bytes;
 
@@ -8,51 +8,51 @@ use crate::{KeyRange, KeyValue, RangeRequest, RangeResponse, Revision};
 /// however many operations write. A key may be modified only once.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TxnRequest {
-    /// Conditions on the state before the transaction; none means success.
+    /// Comparisons against the state before the transaction. An empty list counts as success.
     pub compares: Vec<Compare>,
-    /// Done in order when all conditions hold.
+    /// The operations to run, in order, if all comparisons hold.
     pub success: Vec<Op>,
-    /// Done in order when one does not.
+    /// The operations to run, in order, if any comparison fails.
     pub failure: Vec<Op>,
 }
 
-/// One operation of a transaction. A range sees the puts and deletes before it.
+/// One operation of a transaction. A range sees the effects of earlier puts and deletes in the transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Op {
-    /// Read.
+    /// Reads a range of keys.
     Range(RangeRequest),
-    /// Write a key.
+    /// Writes a key.
     Put(PutRequest),
-    /// Delete keys.
+    /// Deletes a range of keys.
     Delete(DeleteRequest),
     /// A nested transaction; its comparisons also see the state before the outermost transaction.
     Txn(Box<TxnRequest>),
 }
 
-/// Writes one key.
+/// A request to write one key.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PutRequest {
-    /// The key, not empty.
+    /// The key to write. Must not be empty.
     pub key: Bytes,
-    /// The value.
+    /// The value to write.
     pub value: Bytes,
     /// The lease to attach the key to, 0 for none. A put without a lease detaches the key.
     pub lease: i64,
-    /// Return the previous key-value pair.
+    /// Whether to return the previous key-value pair.
     pub prev_kv: bool,
-    /// Keep the value that the key has; it must exist.
+    /// Whether to keep the key's current value. The key must exist.
     pub ignore_value: bool,
-    /// Keep the lease that the key has; it must exist.
+    /// Whether to keep the key's current lease. The key must exist.
     pub ignore_lease: bool,
 }
 
-/// Deletes keys; deleting what does not exist is fine and makes no revision.
+/// A request to delete a range of keys. Deleting nothing succeeds and does not create a revision.
 #[doc(alias = "DeleteRangeRequest")]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeleteRequest {
-    /// Which keys.
+    /// The keys to delete.
     pub range: KeyRange,
-    /// Return the deleted key-value pairs.
+    /// Whether to return the deleted key-value pairs.
     pub prev_kv: bool,
 }
 
@@ -60,26 +60,26 @@ pub struct DeleteRequest {
 /// and lease are 0; a value comparison then fails.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Compare {
-    /// Which keys.
+    /// The keys to compare.
     pub range: KeyRange,
-    /// What to compare with.
+    /// The field to compare, and the value to compare it with.
     pub target: CompareTarget,
-    /// How what is stored has to relate to it.
+    /// The comparison operator, with the stored value on the left.
     pub op: CompareOp,
 }
 
-/// What a condition looks at, and the value to compare with.
+/// The field that a comparison reads, and the value to compare it with.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum CompareTarget {
-    /// The value.
+    /// Compares the key's value.
     Value(Bytes),
-    /// The version: the number of puts since creation.
+    /// Compares the key's version, the number of puts since it was created.
     Version(i64),
-    /// Revision of creation.
+    /// Compares the revision at which the key was created.
     CreateRevision(Revision),
-    /// Revision of the last change.
+    /// Compares the revision at which the key was last modified.
     ModRevision(Revision),
-    /// The lease.
+    /// Compares the ID of the key's lease.
     Lease(i64),
 }
 
@@ -90,18 +90,18 @@ pub enum CompareOp {
     Equal,
     /// The stored value differs from the given one.
     NotEqual,
-    /// Stored is greater.
+    /// The stored value is greater than the given one.
     Greater,
-    /// Stored is less.
+    /// The stored value is less than the given one.
     Less,
 }
 
 /// The response to a [`TxnRequest`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TxnResponse {
-    /// Revision of the transaction, or the current one when it changed nothing.
+    /// The revision of the transaction, or the current revision if it changed nothing.
     pub revision: Revision,
-    /// Whether the conditions held.
+    /// Whether all comparisons held.
     pub succeeded: bool,
     /// One result per operation of the executed branch.
     pub results: Vec<OpResult>,
@@ -120,23 +120,23 @@ pub enum OpResult {
     Txn(TxnResponse),
 }
 
-/// Result of a put.
+/// The response to a put.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PutResponse {
-    /// Revision of the transaction.
+    /// The revision of the transaction.
     pub revision: Revision,
-    /// The key before, if it existed and was asked for.
+    /// The previous key-value pair, if the key existed and `prev_kv` was set.
     pub prev: Option<KeyValue>,
 }
 
-/// Result of a delete.
+/// The response to a delete.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct DeleteResponse {
-    /// Revision of the transaction, or the one before when nothing is changed up to here.
+    /// The revision of the transaction, or the preceding revision if the transaction has changed nothing so far.
     pub revision: Revision,
     /// Number of keys deleted.
     pub deleted: u64,
-    /// The keys before, if asked for.
+    /// The deleted key-value pairs, if `prev_kv` was set.
     pub prev: Vec<KeyValue>,
 }
 
@@ -146,28 +146,28 @@ impl TxnRequest {
         Self { success: ops.into_iter().collect(), ..Self::default() }
     }
 
-    /// Adds a condition.
+    /// Adds a comparison to the transaction.
     #[must_use]
     pub fn when(mut self, compare: Compare) -> Self {
         self.compares.push(compare);
         self
     }
 
-    /// Adds an operation for when the conditions hold.
+    /// Adds an operation to the success branch.
     #[must_use]
     pub fn and_then(mut self, op: impl Into<Op>) -> Self {
         self.success.push(op.into());
         self
     }
 
-    /// Adds an operation for when a condition fails.
+    /// Adds an operation to the failure branch.
     #[must_use]
     pub fn or_else(mut self, op: impl Into<Op>) -> Self {
         self.failure.push(op.into());
         self
     }
 
-    /// Whether no branch can change anything.
+    /// Returns whether both branches contain only reads.
     pub fn is_read_only(&self) -> bool {
         self.success.iter().chain(&self.failure).all(|op| match op {
             Op::Range(_) => true,
@@ -223,7 +223,7 @@ impl DeleteRequest {
 }
 
 impl Compare {
-    /// Holds when `key` was last changed at `revision`; 0 means that it does not exist.
+    /// Holds when the mod revision of `key` is `revision`. 0 means that the key does not exist.
     pub fn mod_revision_eq(key: impl Into<Bytes>, revision: Revision) -> Self {
         Self::key(key, CompareTarget::ModRevision(revision), CompareOp::Equal)
     }
@@ -243,12 +243,12 @@ impl Compare {
         Self::key(key, CompareTarget::Value(value.into()), CompareOp::Equal)
     }
 
-    /// A condition on one key.
+    /// Creates a comparison on a single key.
     pub fn key(key: impl Into<Bytes>, target: CompareTarget, op: CompareOp) -> Self {
         Self { range: KeyRange::Key(key.into()), target, op }
     }
 
-    /// Whether the condition holds for `kv`; `None` is a key that does not exist.
+    /// Returns whether the comparison holds for `kv`, where `None` is a missing key.
     pub(crate) fn holds(&self, kv: Option<&KeyValue>) -> bool {
         let number = |f: fn(&KeyValue) -> i64| kv.map_or(0, f);
         let ordering = match &self.target {

@@ -1,4 +1,4 @@
-//! Watching keys.
+//! Watch requests, events and streams.
 
 use std::fmt;
 use std::pin::Pin;
@@ -13,36 +13,36 @@ use crate::{KeyRange, KeyValue, Result, Revision};
 /// A request to watch a range of keys, starting at a revision.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WatchRequest {
-    /// Which keys.
+    /// The keys to watch.
     pub range: KeyRange,
     /// The first revision to report; `None` or a number below 1 for changes after the call. It may be a future
     /// revision, in which case there are no progress notifications until the store approaches it.
     pub start_revision: Option<Revision>,
-    /// Report each key as it was before the change.
+    /// Whether each event includes the previous key-value pair.
     pub prev_kv: bool,
-    /// Which kinds of events to report.
+    /// The kinds of events to deliver.
     pub filter: EventFilter,
     /// Send periodic progress notifications (empty responses) while the watch is idle; the store's configuration sets
     /// the interval.
     pub progress_notify: bool,
 }
 
-/// Which kinds of events a watcher wants.
+/// Selects the kinds of events that a watch delivers.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub enum EventFilter {
-    /// Puts and deletes.
+    /// Delivers both put and delete events.
     #[default]
     All,
-    /// No deletes.
+    /// Delivers only put events.
     PutsOnly,
-    /// No puts.
+    /// Delivers only delete events.
     DeletesOnly,
     /// No events, only progress notifications.
     Nothing,
 }
 
 impl EventFilter {
-    /// Whether an event of this kind passes.
+    /// Returns whether an event of this kind passes the filter.
     pub fn admits(self, kind: EventKind) -> bool {
         match self {
             Self::All => true,
@@ -54,17 +54,17 @@ impl EventFilter {
 }
 
 impl WatchRequest {
-    /// Changes of `range` after the call.
+    /// Creates a request to watch `range` for future changes.
     pub fn new(range: KeyRange) -> Self {
         Self { range, start_revision: None, prev_kv: false, filter: EventFilter::All, progress_notify: false }
     }
 
-    /// Changes of one key after the call.
+    /// Creates a request to watch a single key for future changes.
     pub fn key(key: impl Into<Bytes>) -> Self {
         Self::new(KeyRange::Key(key.into()))
     }
 
-    /// Changes of all keys that start with `prefix` after the call.
+    /// Creates a request to watch all keys that start with `prefix` for future changes.
     pub fn prefix(prefix: impl Into<Bytes>) -> Self {
         Self::new(KeyRange::Prefix(prefix.into()))
     }
@@ -94,34 +94,34 @@ impl WatchRequest {
 /// The events of one revision, or a progress notification.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct WatchResponse {
-    /// Revision of the events; everything up to it has been reported when the events are read.
+    /// The revision of the events. With this response, everything up to this revision has been delivered.
     pub revision: Revision,
-    /// All watched changes of exactly this revision, in the order of the transaction; empty for a progress report.
+    /// All watched changes of this revision, in transaction order. Empty for a progress notification.
     pub events: Vec<Event>,
 }
 
-/// One change of one key.
+/// A watch event: one change to one key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Event {
-    /// What was done.
+    /// Whether the key was written or deleted.
     pub kind: EventKind,
-    /// The key after it; for a delete only key and mod revision are set.
+    /// The key-value pair after the change. For a delete, only the key and the mod revision are set.
     pub kv: KeyValue,
-    /// The key before it, if it existed, was asked for and is not compacted away.
+    /// The previous key-value pair, if it existed, was requested and has not been compacted.
     pub prev: Option<KeyValue>,
 }
 
-/// What was done to a key.
+/// The type of a watch event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum EventKind {
-    /// Created or replaced.
+    /// The key was created or updated.
     Put,
-    /// Deleted.
+    /// The key was deleted.
     Delete,
 }
 
-/// The events of one watcher: a stream of [`WatchResponse`]s with strictly rising revisions (progress reports may repeat the
-/// last one). It ends after an error. Dropping it ends the watch.
+/// A watch: a stream of [`WatchResponse`]s with strictly increasing revisions (progress notifications may
+/// repeat the last one). The stream ends after an error. Dropping it cancels the watch.
 pub struct WatchStream {
     revision: Revision,
     progress: WatchProgress,

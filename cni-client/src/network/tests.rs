@@ -1,21 +1,21 @@
 use super::*;
 
 #[test]
-fn lists_and_single_plugins_are_read() {
+fn parse_accepts_conflist_and_single_plugin_config() {
     let list = NetworkList::parse(
         br#"{"cniVersion":"1.0.0","name":"net","disableCheck":true,"plugins":[{"type":"bridge"},{"type":"portmap"}]}"#,
     )
     .unwrap();
     assert_eq!(list.plugins.iter().map(|p| p.kind.as_str()).collect::<Vec<_>>(), ["bridge", "portmap"]);
-    assert!(list.disable_check && list.at_least("0.4.0") && !list.at_least("1.1.0"));
+    assert!(list.disable_check && list.is_version_at_least("0.4.0") && !list.is_version_at_least("1.1.0"));
     let single =
         NetworkList::parse(br#"{"cniVersion":"0.3.1","name":"net","type":"ptp","mtu":1400}"#).unwrap();
     assert_eq!(single.plugins[0].config["mtu"], 1400);
-    assert!(!single.at_least("0.4.0"));
+    assert!(!single.is_version_at_least("0.4.0"));
 }
 
 #[test]
-fn wrong_lists_say_what_is_wrong() {
+fn parse_errors_describe_invalid_field() {
     let cases = [
         ("{", "error parsing configuration list"),
         (r#"{"cniVersion":"1.0.0","plugins":[{"type":"a"}]}"#, "no name"),
@@ -35,13 +35,13 @@ fn wrong_lists_say_what_is_wrong() {
 }
 
 #[test]
-fn the_newest_common_version_is_spoken() {
+fn negotiation_picks_newest_common_cni_version() {
     let list = br#"{"cniVersion":"0.4.0","cniVersions":["0.3.1","1.0.0","7.0.0"],"name":"a","plugins":[{"type":"a"}]}"#;
     assert_eq!(NetworkList::parse(list).unwrap().cni_version, "1.0.0");
 }
 
 #[test]
-fn only_announced_capabilities_reach_a_plugin() {
+fn runtime_config_contains_only_declared_capabilities() {
     let list = NetworkList::parse(
         br#"{"cniVersion":"1.0.0","name":"a","plugins":[{"type":"p","capabilities":{"portMappings":true,"dns":false}}]}"#,
     )
@@ -57,7 +57,7 @@ fn only_announced_capabilities_reach_a_plugin() {
 }
 
 #[test]
-fn the_first_file_by_name_counts() {
+fn first_in_loads_first_config_file_by_name() {
     let dir = tempfile::tempdir().unwrap();
     assert!(matches!(NetworkList::first_in(dir.path()), Err(Error::NotConfigured { .. })));
     let file = |name: &str, network: &str| {

@@ -4,10 +4,10 @@ use std::process::Command;
 use cni_client::{Attachment, Client, Config, Error, NetworkList};
 use test_support::{require, require_programs, require_root};
 
-/// Debian's place for plugins, and upstream's.
+/// The CNI plugin directories of Debian and of upstream.
 const PLUGIN_DIRS: [&str; 2] = ["/usr/lib/cni", "/opt/cni/bin"];
 
-/// Two named network namespaces, one as the host and one as the container; removed with the value.
+/// Two named network namespaces, acting as the host and the container. Deleted on drop.
 struct Namespaces {
     host: String,
     container: String,
@@ -33,8 +33,9 @@ impl Drop for Namespaces {
     }
 }
 
-/// Wraps plugins so that they run in the namespace that plays the host: the machine's own network stays as it is.
-fn wrapped(dir: &Path, host: &str, plugins: &[&str]) -> PathBuf {
+/// Writes wrapper scripts that run the plugins in the fake host namespace, so that the machine's own network
+/// is untouched.
+fn wrap_plugins(dir: &Path, host: &str, plugins: &[&str]) -> PathBuf {
     use std::os::unix::fs::PermissionsExt;
     let wrappers = dir.join("bin");
     std::fs::create_dir(&wrappers).unwrap();
@@ -61,13 +62,13 @@ fn network(dir: &Path) -> NetworkList {
 }
 
 #[tokio::test]
-async fn root_the_reference_plugins_attach_check_and_detach() {
+async fn root_reference_plugins_add_check_and_del() {
     if !can_run() {
         return;
     }
     let dir = tempfile::tempdir().unwrap();
     let namespaces = Namespaces::new();
-    let bin = wrapped(dir.path(), &namespaces.host, &["bridge", "tuning", "host-local"]);
+    let bin = wrap_plugins(dir.path(), &namespaces.host, &["bridge", "tuning", "host-local"]);
     let client = Client::new(Config {
         plugin_dirs: vec![bin],
         cache_dir: dir.path().join("cache"),

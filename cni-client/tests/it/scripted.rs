@@ -3,15 +3,16 @@ use std::time::Duration;
 
 use cni_client::{Attachment, Client, Config, Error, NetworkList};
 
-/// A plugin that notes each call in `calls` and answers with the script's output.
-fn plugin(dir: &Path, name: &str, body: &str) {
+/// Installs a shell-script plugin that logs each invocation to the file `calls` and then runs `body`.
+fn install_plugin(dir: &Path, name: &str, body: &str) {
     let script = format!(
         "#!/bin/sh\nconfig=$(cat)\necho \"{name} $CNI_COMMAND $CNI_IFNAME $CNI_ARGS $config\" >> {}/calls\n{body}\n",
         dir.display()
     );
     let text = dir.join(format!("{name}.txt"));
     std::fs::write(&text, script).unwrap();
-    // By another process: what this one has open for writing, a plugin that another test starts just then has too, and Linux runs no such file.
+    // Install from a separate process to avoid `ETXTBSY`: a child forked by a concurrent test would inherit
+    // our open write descriptor.
     let installed = std::process::Command::new("install").arg(&text).arg(dir.join(name)).status();
     assert!(installed.unwrap().success());
 }
@@ -31,21 +32,21 @@ fn network(plugins: &str) -> NetworkList {
         .unwrap()
 }
 
-/// The calls noted so far, each as plugin, command and whether the previous result was given.
+/// Returns the logged invocations, each as the plugin, the command and whether `prevResult` was passed.
 fn calls(dir: &Path) -> Vec<String> {
-    let noted = std::fs::read_to_string(dir.join("calls")).unwrap_or_default();
+    let log = std::fs::read_to_string(dir.join("calls")).unwrap_or_default();
     let brief = |line: &str| {
         let words: Vec<_> = line.split(' ').take(2).collect();
         format!("{}{}", words.join(" "), if line.contains("prevResult") { " +prev" } else { "" })
     };
-    noted.lines().map(brief).collect()
+    log.lines().map(brief).collect()
 }
 
 #[tokio::test]
-async fn a_chain_runs_forward_to_add_and_backward_to_delete() {
+async fn plugin_chain_runs_forward_on_add_and_reversed_on_del() {
     let dir = tempfile::tempdir().unwrap();
-    plugin(dir.path(), "one", RESULT);
-    plugin(dir.path(), "two", RESULT);
+    install_plugin(dir.path(), "one", RESULT);
+    install_plugin(dir.path(), "two", RESULT);
     let (client, network) = (client(dir.path()), network(r#"{"type":"one"},{"type":"two"}"#));
     let mut attachment = Attachment::new("c1", "/ns", "eth0");
     attachment.args.push(("K8S_POD_NAME".into(), "web".into()));
@@ -66,19 +67,19 @@ async fn a_chain_runs_forward_to_add_and_backward_to_delete() {
         "one DEL",
     ];
     assert_eq!(calls(dir.path()), expected);
-    let noted = std::fs::read_to_string(dir.path().join("calls")).unwrap();
-    assert!(noted.starts_with("one ADD eth0 K8S_POD_NAME=web {"), "{noted}");
+    let log = std::fs::read_to_string(dir.path().join("calls")).unwrap();
+    assert!(log.starts_with("one ADD eth0 K8S_POD_NAME=web {"), "{log}");
     let unattached = client.check(&network, &attachment).await.unwrap_err();
     assert!(matches!(unattached, Error::NotAttached { .. }), "{unattached:?}");
 }
 
 #[tokio::test]
-async fn a_failed_add_is_taken_back_and_reported() {
+async fn failed_add_is_rolled_back_and_reported() {
     let dir = tempfile::tempdir().unwrap();
-    plugin(dir.path(), "one", RESULT);
+    install_plugin(dir.path(), "one", RESULT);
     let failing =
         r#"[ "$CNI_COMMAND" = ADD ] || exit 0; echo '{"code":11,"msg":"busy","details":"later"}'; exit 1"#;
-    plugin(dir.path(), "two", failing);
+    install_plugin(dir.path(), "two", failing);
     let network = network(r#"{"type":"one"},{"type":"two"}"#);
     let error = client(dir.path()).add(&network, &Attachment::new("c1", "/ns", "eth0")).await.unwrap_err();
     assert_eq!(error.to_string(), "plugin two failed ADD: busy; later (code 11)");
@@ -86,18 +87,18 @@ async fn a_failed_add_is_taken_back_and_reported() {
     assert_eq!(calls(dir.path()), ["one ADD", "two ADD +prev", "two DEL", "one DEL"]);
 }
 
-/// The configuration that a plugin was given in its last call of this command.
-fn given(dir: &Path, command: &str) -> serde_json::Value {
-    let noted = std::fs::read_to_string(dir.join("calls")).unwrap();
-    let line = noted.lines().rfind(|line| line.split(' ').nth(1) == Some(command)).unwrap();
+/// Returns the stdin configuration of the last invocation with this command.
+fn last_config(dir: &Path, command: &str) -> serde_json::Value {
+    let log = std::fs::read_to_string(dir.join("calls")).unwrap();
+    let line = log.lines().rfind(|line| line.split(' ').nth(1) == Some(command)).unwrap();
     serde_json::from_str(&line[line.find('{').unwrap()..]).unwrap()
 }
 
 #[tokio::test]
-async fn a_container_is_detached_as_it_was_attached() {
+async fn check_and_del_use_config_cached_at_add() {
     let dir = tempfile::tempdir().unwrap();
-    plugin(dir.path(), "old", RESULT);
-    plugin(dir.path(), "new", "");
+    install_plugin(dir.path(), "old", RESULT);
+    install_plugin(dir.path(), "new", "");
     let client = client(dir.path());
     let list = |version: &str, kind: &str| {
         let json = format!(
@@ -109,7 +110,7 @@ async fn a_container_is_detached_as_it_was_attached() {
     attachment.args.push(("K8S_POD_NAME".into(), "web".into()));
     attachment.capability_args.insert("portMappings".into(), serde_json::json!([1]));
     client.add(&list("0.4.0", "old"), &attachment).await.unwrap();
-    // The network has been changed, and the runtime started again: it knows the container and nothing else.
+    // Simulate a changed network configuration and a restarted runtime that knows only the container ID.
     let (now, bare) = (list("1.0.0", "new"), Attachment::new("c1", "", "eth0"));
     client.check(&now, &bare).await.unwrap();
     client.del(&now, &bare).await.unwrap();
@@ -118,18 +119,19 @@ async fn a_container_is_detached_as_it_was_attached() {
     let ip = serde_json::json!({"address": "10.1.0.2/24", "gateway": "10.1.0.1", "version": "4"});
     let expected = serde_json::json!({"type": "old", "mtu": 1400, "name": "net", "cniVersion": "0.4.0",
         "runtimeConfig": {"portMappings": [1]}, "prevResult": {"cniVersion": "0.4.0", "ips": [ip]}});
-    assert_eq!(given(dir.path(), "CHECK"), expected);
-    let noted = std::fs::read_to_string(dir.path().join("calls")).unwrap();
-    assert!(noted.contains("old DEL eth0 K8S_POD_NAME=web {"), "{noted}");
+    assert_eq!(last_config(dir.path(), "CHECK"), expected);
+    let log = std::fs::read_to_string(dir.path().join("calls")).unwrap();
+    assert!(log.contains("old DEL eth0 K8S_POD_NAME=web {"), "{log}");
 }
 
 #[tokio::test]
-async fn what_the_first_version_kept_is_found() {
+async fn legacy_unescaped_cache_files_are_found() {
     let dir = tempfile::tempdir().unwrap();
-    plugin(dir.path(), "one", RESULT);
+    install_plugin(dir.path(), "one", RESULT);
     let results = dir.path().join("cache/results");
     std::fs::create_dir_all(&results).unwrap();
-    // As the first version wrote them, for containers `c` and `c-1`; the base64 is a list of plugin `one` in version 0.4.0.
+    // Legacy cache files for the containers `c` and `c-1`. The base64 is a version 0.4.0 list with the plugin
+    // `one`.
     let config = "eyJjbmlWZXJzaW9uIjoiMC40LjAiLCJkaXNhYmxlQ2hlY2siOmZhbHNlLCJuYW1lIjoibmV0IiwicGx1Z2lucyI6W3sidHlwZSI6Im9uZSJ9XX0=";
     for id in ["c", "c-1"] {
         let entry = format!(
@@ -138,23 +140,23 @@ async fn what_the_first_version_kept_is_found() {
         std::fs::write(results.join(format!("net-{id}-eth0")), entry).unwrap();
     }
     let (client, now) = (client(dir.path()), network(r#"{"type":"one"}"#));
-    // Its file would have the name that the first version gave another one's.
+    // This attachment's file name collides with the legacy name of `c-1`.
     let other = NetworkList { name: "net-c".into(), ..now.clone() };
     client.add(&other, &Attachment::new("1", "/ns", "eth0")).await.unwrap();
     for id in ["c", "c-1"] {
         let attachment = Attachment::new(id, "/ns", "eth0");
         client.check(&now, &attachment).await.unwrap();
         client.del(&now, &attachment).await.unwrap();
-        assert_eq!(given(dir.path(), "DEL")["prevResult"]["cniVersion"], "0.4.0");
+        assert_eq!(last_config(dir.path(), "DEL")["prevResult"]["cniVersion"], "0.4.0");
     }
     client.check(&other, &Attachment::new("1", "/ns", "eth0")).await.unwrap();
     assert_eq!(std::fs::read_dir(results).unwrap().count(), 1);
 }
 
 #[tokio::test]
-async fn what_nobody_needs_is_detached_and_the_plugins_are_told() {
+async fn gc_deletes_stale_attachments_and_notifies_plugins() {
     let dir = tempfile::tempdir().unwrap();
-    plugin(dir.path(), "one", RESULT);
+    install_plugin(dir.path(), "one", RESULT);
     let client = client(dir.path());
     let list = |name: &str, version: &str| {
         let json = format!(r#"{{"cniVersion":"{version}","name":"{name}","plugins":[{{"type":"one"}}]}}"#);
@@ -168,16 +170,16 @@ async fn what_nobody_needs_is_detached_and_the_plugins_are_told() {
     client.gc(&list("net", "1.1.0"), &attachments[..1]).await.unwrap();
     assert_eq!(calls(dir.path())[3..], ["one DEL +prev", "one GC"]);
     let valid = serde_json::json!([{"containerID": "a", "ifname": "eth0"}]);
-    assert_eq!(given(dir.path(), "GC")["cni.dev/valid-attachments"], valid);
+    assert_eq!(last_config(dir.path(), "GC")["cni.dev/valid-attachments"], valid);
     client.gc(&list("net", "1.0.0"), &[]).await.unwrap();
     assert_eq!(calls(dir.path())[5..], ["one DEL +prev"]);
 }
 
 #[tokio::test]
-async fn plugins_that_misbehave_are_named() {
+async fn errors_name_missing_or_broken_plugin() {
     let dir = tempfile::tempdir().unwrap();
-    plugin(dir.path(), "crash", "echo oops >&2; exit 2");
-    plugin(dir.path(), "prose", "echo hello");
+    install_plugin(dir.path(), "crash", "echo oops >&2; exit 2");
+    install_plugin(dir.path(), "prose", "echo hello");
     let cases = [
         ("missing", "failed to find plugin \"missing\""),
         ("crash", "plugin crash returned no valid result for ADD: exit status: 2: oops"),
@@ -191,9 +193,9 @@ async fn plugins_that_misbehave_are_named() {
 }
 
 #[tokio::test]
-async fn a_plugin_that_hangs_is_killed() {
+async fn hanging_plugin_is_killed_on_timeout() {
     let dir = tempfile::tempdir().unwrap();
-    plugin(dir.path(), "hang", "exec sleep 1000");
+    install_plugin(dir.path(), "hang", "exec sleep 1000");
     let config = Config {
         plugin_dirs: vec![dir.path().into()],
         cache_dir: dir.path().into(),
@@ -204,10 +206,10 @@ async fn a_plugin_that_hangs_is_killed() {
 }
 
 #[tokio::test]
-async fn a_plugin_that_always_fails_does_not_stop_the_rollback() {
+async fn rollback_continues_past_failing_plugin() {
     let dir = tempfile::tempdir().unwrap();
-    plugin(dir.path(), "one", RESULT);
-    plugin(dir.path(), "two", "echo rubbish; exit 1");
+    install_plugin(dir.path(), "one", RESULT);
+    install_plugin(dir.path(), "two", "echo rubbish; exit 1");
     let (client, attachment) = (client(dir.path()), Attachment::new("c-1", "/ns", "eth0"));
     let error = client.add(&network(r#"{"type":"one"},{"type":"two"}"#), &attachment).await.unwrap_err();
     assert_eq!(error.to_string(), "plugin two returned no valid result for ADD: exit status: 1: rubbish");
@@ -217,16 +219,16 @@ async fn a_plugin_that_always_fails_does_not_stop_the_rollback() {
     };
     assert_eq!((unfinished.network.plugins.len(), &unfinished.result), (2, &None));
     assert_eq!(client.cached_for(&Attachment::new("1", "/ns", "eth0")).await.unwrap(), []);
-    plugin(dir.path(), "two", "echo still rubbish");
+    install_plugin(dir.path(), "two", "echo still rubbish");
     client.del(&unfinished.network, &attachment).await.unwrap();
     assert_eq!(client.cached().await.unwrap(), []);
 }
 
 #[tokio::test]
-async fn a_dropped_add_kills_the_plugins_children_and_stays_cached() {
+async fn cancelled_add_kills_plugin_children_and_stays_cached() {
     let dir = tempfile::tempdir().unwrap();
     let pid = dir.path().join("pid");
-    plugin(
+    install_plugin(
         dir.path(),
         "hang",
         &format!("sleep 1000 & echo $! > {0}.new; mv {0}.new {0}; wait", pid.display()),
@@ -235,14 +237,14 @@ async fn a_dropped_add_kills_the_plugins_children_and_stays_cached() {
     let attachment = Attachment::new("c", "/ns", "eth0");
     tokio::select! {
         added = client.add(&network, &attachment) => panic!("{added:?}"),
-        () = until(|| pid.exists()) => {}
+        () = wait_until(|| pid.exists()) => {}
     }
     let status = format!("/proc/{}/status", std::fs::read_to_string(pid).unwrap().trim());
-    until(|| !std::fs::read_to_string(&status).is_ok_and(|status| !status.contains("zombie"))).await;
+    wait_until(|| !std::fs::read_to_string(&status).is_ok_and(|status| !status.contains("zombie"))).await;
     assert_eq!(client.cached().await.unwrap().len(), 1);
 }
 
-async fn until(holds: impl Fn() -> bool) {
+async fn wait_until(holds: impl Fn() -> bool) {
     let poll = async {
         while !holds() {
             tokio::time::sleep(Duration::from_millis(5)).await;

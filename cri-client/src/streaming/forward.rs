@@ -18,21 +18,22 @@ use super::session::authority;
 use super::spdy::{Reader, Session, Stream};
 use crate::{Error, Result};
 
-/// Bytes buffered in each direction.
-const BUFFER: usize = 64 << 10;
-/// How long a connection that its owner has dropped may still deliver what was written to it.
+/// The buffer size in each direction, in bytes.
+const BUFFER_BYTES: usize = 64 << 10;
+/// How long a dropped connection may keep sending data that was already written.
 const LINGER: Duration = Duration::from_secs(30);
 
-/// How long the end of the data waits for the runtime's word on why. Runtimes end the data first.
-const LAST_WORD: Duration = Duration::from_secs(5);
+/// How long to wait for the error stream after the data stream ends. Runtimes close the data stream first.
+const ERROR_STREAM_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A port-forward connection to a sandbox; shutting it down closes only the write direction. If nothing listens on the
 /// port, the runtime reports that only after the connection is open: reading then fails with the runtime's message.
 pub struct Forwarded {
     data: DuplexStream,
-    /// What the runtime says at the end; taken when it has been heard.
-    verdict: Option<Pin<Box<dyn Future<Output = io::Result<()>> + Send + Sync>>>,
-    _held: oneshot::Sender<()>,
+    /// Resolves to the error that the runtime reports on the error stream, if any. `None` once it has been
+    /// polled to completion.
+    remote_error: Option<Pin<Box<dyn Future<Output = io::Result<()>> + Send + Sync>>>,
+    _drop_guard: oneshot::Sender<()>,
 }
 
 impl fmt::Debug for Forwarded {
@@ -56,47 +57,53 @@ pub async fn forward(url: &str, port: u16) -> Result<Forwarded> {
 /// Connects to `port` of the sandbox behind the port-forward URL `url`, over a connection that the caller opened.
 ///
 /// # Errors
-/// As [`forward`].
+/// Fails in the same cases as [`forward`].
 pub async fn forward_over<S>(connection: S, url: &str, port: u16) -> Result<Forwarded>
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let session = upgrade(connection, url).await?;
-    let refused = |e| Error::stream(format!("forwarding port {port} through {url}"), e);
+    let to_error = |e| Error::stream(format!("forwarding port {port} through {url}"), e);
     let port = port.to_string();
     let headers = |kind| [("streamtype", kind), ("port", port.as_str()), ("requestid", "0")].into();
-    let (errors, nothing) = session.open(headers("error")).await.map_err(refused)?.split();
-    nothing.finish().await.map_err(refused)?;
-    let stream = session.open(headers("data")).await.map_err(refused)?;
-    let (data, far) = duplex(BUFFER);
-    let (held, dropped) = oneshot::channel();
-    tokio::spawn(carry(session, stream, far, dropped));
-    Ok(Forwarded { data, verdict: Some(Box::pin(verdict(errors))), _held: held })
+    let (errors, error_writer) = session.open(headers("error")).await.map_err(to_error)?.split();
+    error_writer.finish().await.map_err(to_error)?;
+    let stream = session.open(headers("data")).await.map_err(to_error)?;
+    let (data, peer_end) = duplex(BUFFER_BYTES);
+    let (drop_guard, dropped) = oneshot::channel();
+    tokio::spawn(copy_data_stream(session, stream, peer_end, dropped));
+    Ok(Forwarded { data, remote_error: Some(Box::pin(read_error_stream(errors))), _drop_guard: drop_guard })
 }
 
-/// Holds the session until both its data and its owner are gone.
-async fn carry(session: Session, stream: Stream, far: DuplexStream, mut dropped: oneshot::Receiver<()>) {
-    let carried = stream.carry(far);
-    tokio::pin!(carried);
+/// Copies the data stream, and keeps the session open until the copy has ended and the `Forwarded` has been
+/// dropped.
+async fn copy_data_stream(
+    session: Session,
+    stream: Stream,
+    peer_end: DuplexStream,
+    mut dropped: oneshot::Receiver<()>,
+) {
+    let copying = stream.carry(peer_end);
+    tokio::pin!(copying);
     tokio::select! {
-        _ = &mut carried => { let _dropped = dropped.await; }
-        _ = &mut dropped => { let _given_up = tokio::time::timeout(LINGER, carried).await; }
+        _ = &mut copying => { let _dropped = dropped.await; }
+        _ = &mut dropped => { let _timed_out = tokio::time::timeout(LINGER, copying).await; }
     }
     drop(session);
 }
 
-/// Fails with what the runtime writes before it ends `errors`.
-async fn verdict(mut errors: Reader) -> io::Result<()> {
-    let mut words = Vec::new();
+/// Reads the error stream until it ends or times out, and returns its contents as an error if there are any.
+async fn read_error_stream(mut errors: Reader) -> io::Result<()> {
+    let mut message = Vec::new();
     let listen = async {
-        while let Ok(Some(piece)) = errors.next().await {
-            words.extend_from_slice(&piece[..piece.len().min(BUFFER - words.len())]);
+        while let Ok(Some(chunk)) = errors.next().await {
+            message.extend_from_slice(&chunk[..chunk.len().min(BUFFER_BYTES - message.len())]);
         }
     };
-    let _patience = tokio::time::timeout(LAST_WORD, listen).await;
-    match words.is_empty() {
+    let _timed_out = tokio::time::timeout(ERROR_STREAM_TIMEOUT, listen).await;
+    match message.is_empty() {
         true => Ok(()),
-        false => Err(io::Error::other(String::from_utf8_lossy(&words).into_owned())),
+        false => Err(io::Error::other(String::from_utf8_lossy(&message).into_owned())),
     }
 }
 
@@ -117,11 +124,11 @@ where
     let http = hyper::client::conn::http1::handshake(TokioIo::new(connection)).await;
     let (mut sender, driver) = http.map_err(|e| Error::stream(context(), e))?;
     tokio::spawn(driver.with_upgrades());
-    let answer = sender.send_request(request).await.map_err(|e| Error::stream(context(), e))?;
-    if answer.status() != StatusCode::SWITCHING_PROTOCOLS {
-        return Err(Error::stream(context(), format!("runtime responded with {}", answer.status())));
+    let response = sender.send_request(request).await.map_err(|e| Error::stream(context(), e))?;
+    if response.status() != StatusCode::SWITCHING_PROTOCOLS {
+        return Err(Error::stream(context(), format!("runtime responded with {}", response.status())));
     }
-    let upgraded = hyper::upgrade::on(answer).await.map_err(|e| Error::stream(context(), e))?;
+    let upgraded = hyper::upgrade::on(response).await.map_err(|e| Error::stream(context(), e))?;
     Ok(Session::client(TokioIo::new(upgraded)))
 }
 
@@ -136,10 +143,10 @@ impl AsyncRead for Forwarded {
         if buf.filled().len() > before || room == 0 {
             return Poll::Ready(Ok(()));
         }
-        let Some(verdict) = &mut self.verdict else { return Poll::Ready(Ok(())) };
-        let heard = ready!(verdict.as_mut().poll(cx));
-        self.verdict = None;
-        Poll::Ready(heard)
+        let Some(remote_error) = &mut self.remote_error else { return Poll::Ready(Ok(())) };
+        let result = ready!(remote_error.as_mut().poll(cx));
+        self.remote_error = None;
+        Poll::Ready(result)
     }
 }
 

@@ -9,7 +9,7 @@ pub(super) const STATUS: u8 = 3;
 pub(super) const RESIZE: u8 = 4;
 pub(super) const CLOSE: u8 = 255;
 
-/// The subprotocols this client speaks, best first.
+/// The supported WebSocket subprotocols, in order of preference.
 pub(super) const PROTOCOLS: &str = "v5.channel.k8s.io, v4.channel.k8s.io";
 
 pub(super) fn data(channel: u8, payload: &[u8]) -> Vec<u8> {
@@ -30,8 +30,8 @@ pub(super) fn resize(size: TerminalSize) -> Vec<u8> {
     data(RESIZE, &json.unwrap_or_default())
 }
 
-/// Reads the `Status` of channel 3: success, a command's exit code among the causes, or a message.
-pub(super) fn exit(status: &[u8]) -> Exit {
+/// Parses the `Status` sent on channel 3 into success, an exit code from its causes, or an error message.
+pub(super) fn parse_exit_status(status: &[u8]) -> Exit {
     #[derive(Deserialize, Default)]
     #[serde(default)]
     struct Status {
@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn exit_statuses() {
+    fn status_channel_parses_exit_codes_and_failures() {
         let cases: [(&[u8], Exit); 4] = [
             (br#"{"status":"Success"}"#, Exit::Code(0)),
             (
@@ -77,12 +77,12 @@ mod tests {
             (b"not json", Exit::Failed("not json".into())),
         ];
         for (input, expected) in cases {
-            assert_eq!(exit(input), expected);
+            assert_eq!(parse_exit_status(input), expected);
         }
     }
 
     #[test]
-    fn resize_is_json_with_capital_names() {
+    fn resize_frame_uses_pascal_case_json() {
         assert_eq!(resize(TerminalSize { width: 80, height: 24 }), b"\x04{\"Width\":80,\"Height\":24}");
     }
 }

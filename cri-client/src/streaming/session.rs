@@ -13,24 +13,24 @@ use tokio_tungstenite::tungstenite::http::{HeaderValue, header::SEC_WEBSOCKET_PR
 use super::frame;
 use crate::{Error, Result};
 
-/// Bytes buffered in each direction of each stream; a slow reader holds the session back instead of filling memory.
+/// The buffer size of each stream, in bytes. A slow reader applies backpressure instead of growing memory.
 const STREAM_BUFFER: usize = 64 << 10;
 
 /// A terminal's size in characters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TerminalSize {
-    /// Columns.
+    /// The width in columns.
     pub width: u16,
-    /// Rows.
+    /// The height in rows.
     pub height: u16,
 }
 
-/// How a session's command ended.
+/// The exit status of an exec or attach session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Exit {
-    /// The command ran and returned this code.
+    /// The command ran and exited with this code.
     Code(i32),
-    /// The command could not be run, or the runtime does not say how it ended.
+    /// The command could not be run, or the runtime reported no exit code.
     Failed(String),
 }
 
@@ -65,7 +65,7 @@ pub async fn open(url: &str) -> Result<Session> {
 /// namespace or behind a tunnel.
 ///
 /// # Errors
-/// As [`open`].
+/// Fails in the same cases as [`open`].
 pub async fn open_over<S>(connection: S, url: &str) -> Result<Session>
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
@@ -94,13 +94,19 @@ fn spawn<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
     let (stderr, stderr_end) = duplex(STREAM_BUFFER);
     let (resize, sizes) = mpsc::channel(4);
     let (exit_sender, exit) = oneshot::channel();
-    let ends = Ends { stdin: stdin_end, sizes, stdout: stdout_end, stderr: stderr_end, exit: exit_sender };
-    tokio::spawn(serve(socket, ends, closes_stdin));
+    let channels = SessionChannels {
+        stdin: stdin_end,
+        sizes,
+        stdout: stdout_end,
+        stderr: stderr_end,
+        exit: exit_sender,
+    };
+    tokio::spawn(serve(socket, channels, closes_stdin));
     Session { stdin, stdout, stderr, resize, exit }
 }
 
-/// The other ends of a [`Session`]'s parts.
-struct Ends {
+/// The background task's ends of a [`Session`]'s channels.
+struct SessionChannels {
     stdin: DuplexStream,
     sizes: mpsc::Receiver<TerminalSize>,
     stdout: DuplexStream,
@@ -108,36 +114,36 @@ struct Ends {
     exit: oneshot::Sender<Exit>,
 }
 
-/// Serves a session until the runtime closes the connection or the caller has dropped every part; either closes it.
+/// Drives a session until the runtime closes the connection or the caller has dropped all of the session's fields.
 async fn serve<S: AsyncRead + AsyncWrite + Unpin + Send>(
     socket: WebSocketStream<S>,
-    ends: Ends,
+    channels: SessionChannels,
     closes_stdin: bool,
 ) {
-    let Ends { stdin, sizes, stdout, stderr, mut exit } = ends;
+    let SessionChannels { stdin, sizes, stdout, stderr, mut exit } = channels;
     let (mut sink, stream) = socket.split();
     let (stdout_dropped, stdout) = split(stdout);
     let (stderr_dropped, stderr) = split(stderr);
-    let nobody_is_left = async {
-        let input = write(&mut sink, stdin, sizes, closes_stdin);
-        tokio::join!(input, dropped(stdout_dropped), dropped(stderr_dropped), exit.closed());
+    let all_dropped = async {
+        let input = write_loop(&mut sink, stdin, sizes, closes_stdin);
+        tokio::join!(input, wait_for_drop(stdout_dropped), wait_for_drop(stderr_dropped), exit.closed());
     };
     let status = tokio::select! {
-        status = read(stream, stdout, stderr) => status,
-        () = nobody_is_left => None,
+        status = read_loop(stream, stdout, stderr) => status,
+        () = all_dropped => None,
     };
     if let Some(status) = status {
         let _ = exit.send(status);
     }
 }
 
-/// Ends when the caller has dropped its side of an output. Nothing is meant to be written there; it would be ignored.
-async fn dropped(mut output: ReadHalf<DuplexStream>) {
+/// Resolves when the caller has dropped its end of an output pipe. Anything written to that end is discarded.
+async fn wait_for_drop(mut output: ReadHalf<DuplexStream>) {
     let _ = tokio::io::copy(&mut output, &mut tokio::io::sink()).await;
 }
 
-/// Carries stdin and sizes to the runtime, until both have ended.
-async fn write<S: AsyncRead + AsyncWrite + Unpin + Send>(
+/// Sends stdin and resize events to the runtime until both have ended.
+async fn write_loop<S: AsyncRead + AsyncWrite + Unpin + Send>(
     sink: &mut SplitSink<WebSocketStream<S>, Message>,
     mut stdin: DuplexStream,
     mut sizes: mpsc::Receiver<TerminalSize>,
@@ -166,8 +172,8 @@ async fn write<S: AsyncRead + AsyncWrite + Unpin + Send>(
     }
 }
 
-/// Carries output from the runtime until it closes the connection; the exit status, if it sent one.
-async fn read<S: AsyncRead + AsyncWrite + Unpin + Send>(
+/// Forwards output from the runtime until it closes the connection. Returns the exit status, if one was sent.
+async fn read_loop<S: AsyncRead + AsyncWrite + Unpin + Send>(
     mut stream: SplitStream<WebSocketStream<S>>,
     mut stdout: WriteHalf<DuplexStream>,
     mut stderr: WriteHalf<DuplexStream>,
@@ -176,11 +182,11 @@ async fn read<S: AsyncRead + AsyncWrite + Unpin + Send>(
     while let Some(Ok(message)) = stream.next().await {
         let payload = message.into_data();
         let Some((&channel, data)) = payload.split_first() else { continue };
-        // A reader that has gone away must not keep the others from being served.
+        // Ignore write errors, so that a dropped reader does not stop the other streams.
         match channel {
             frame::STDOUT => _ = stdout.write_all(data).await,
             frame::STDERR => _ = stderr.write_all(data).await,
-            frame::STATUS if !data.is_empty() => status = Some(frame::exit(data)),
+            frame::STATUS if !data.is_empty() => status = Some(frame::parse_exit_status(data)),
             _ => {}
         }
     }

@@ -6,7 +6,7 @@ use test_support::{require, require_programs, require_root};
 
 use crate::image;
 
-/// A containerd of the test's own: its own directories, socket, mount and network namespaces. Ends with the value.
+/// A private containerd with its own directories, socket, and mount and network namespaces. Killed on drop.
 pub(crate) struct Containerd {
     child: Child,
     pub(crate) client: Client,
@@ -15,7 +15,7 @@ pub(crate) struct Containerd {
 
 pub(crate) const IMAGE: &str = "localhost/busybox:test";
 
-/// The path of busybox, or `None` if the test is skipped.
+/// Returns the path of busybox, or `None` if the test must be skipped.
 fn requirements() -> Option<PathBuf> {
     let busybox = ["/bin/busybox", "/usr/bin/busybox"].into_iter().map(PathBuf::from).find(|p| p.exists());
     let can_run = require_root()
@@ -25,7 +25,7 @@ fn requirements() -> Option<PathBuf> {
 }
 
 impl Containerd {
-    /// Starts containerd, or says on stderr why the calling test is skipped.
+    /// Starts containerd, or returns `None` and prints why the test is skipped.
     pub(crate) async fn start() -> Option<Self> {
         let busybox = requirements()?;
         let dir = tempfile::tempdir().expect("a temporary directory");
@@ -46,8 +46,8 @@ impl Containerd {
 }
 
 impl Containerd {
-    /// Connects to a TCP address inside containerd's network namespace. A thread joins the namespace for it, since
-    /// namespaces belong to threads.
+    /// Connects to a TCP address inside containerd's network namespace. Uses a separate thread, since `setns`
+    /// affects only the calling thread.
     pub(crate) async fn dial(&self, address: &str) -> tokio::net::TcpStream {
         let (namespace, address) = (format!("/proc/{}/ns/net", self.child.id()), address.to_owned());
         let thread = std::thread::spawn(move || {
@@ -130,7 +130,7 @@ async fn connect(socket: &Path) -> Client {
 
 impl Drop for Containerd {
     fn drop(&mut self) {
-        // unshare passes the end on to its child, and the pods are removed by the test before.
+        // `unshare --kill-child` kills containerd too. The test has already removed its pods.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

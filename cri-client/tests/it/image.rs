@@ -3,7 +3,7 @@ use std::path::Path;
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
-/// Writes a `docker save` archive of an image that holds busybox and nothing else.
+/// Writes a `docker save` archive of an image that contains only busybox.
 pub(crate) fn busybox_archive(to: &Path, name: &str, busybox: &Path) -> std::io::Result<()> {
     let layer = layer(busybox)?;
     let digest: String = Sha256::digest(&layer).iter().map(|b| format!("{b:02x}")).collect();

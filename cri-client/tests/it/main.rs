@@ -1,4 +1,4 @@
-//! Integration tests: the generated code, a server that is not there, and Debian's containerd.
+//! Integration tests: the generated code, an unreachable runtime, and Debian's containerd.
 
 mod codegen;
 mod containerd;
@@ -8,7 +8,7 @@ mod root_containerd;
 use cri_client::{Client, Error};
 
 #[tokio::test]
-async fn a_missing_socket_is_unreachable() {
+async fn connect_to_missing_socket_returns_unreachable() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let error =
         Client::connect(dir.path().join("none.sock"), Default::default()).await.expect_err("nobody listens");

@@ -22,7 +22,7 @@ fn sandbox_config(logs: &Path) -> v1::PodSandboxConfig {
     }
 }
 
-async fn run(
+async fn run_container(
     client: &Client,
     sandbox: &str,
     config: &v1::PodSandboxConfig,
@@ -50,7 +50,7 @@ async fn run(
     container_id
 }
 
-async fn exited(client: &Client, container_id: &str) -> v1::ContainerStatus {
+async fn wait_for_exit(client: &Client, container_id: &str) -> v1::ContainerStatus {
     for _ in 0..600 {
         let request = v1::ContainerStatusRequest { container_id: container_id.into(), verbose: false };
         let status = client.container_status(request).await.expect("status").status.expect("a status");
@@ -62,9 +62,9 @@ async fn exited(client: &Client, container_id: &str) -> v1::ContainerStatus {
     panic!("the container does not end");
 }
 
-/// One containerd serves the whole life of a pod: starting it takes longer than everything that is asked of it.
+/// Covers the whole pod lifecycle in one test, because starting containerd takes longer than all the checks.
 #[tokio::test]
-async fn root_a_pod_lives_and_dies_in_containerd() {
+async fn root_containerd_runs_full_pod_lifecycle() {
     let Some(containerd) = Containerd::start().await else { return };
     let client = &containerd.client;
     let logs = containerd.dir.path().join("logs");
@@ -72,12 +72,12 @@ async fn root_a_pod_lives_and_dies_in_containerd() {
     let request = v1::RunPodSandboxRequest { config: Some(config.clone()), runtime_handler: String::new() };
     let sandbox = client.run_pod_sandbox(request).await.expect("the sandbox runs").pod_sandbox_id;
 
-    let short = run(client, &sandbox, &config, "short", "echo out; echo err >&2; exit 3").await;
-    assert_eq!(exited(client, &short).await.exit_code, 3);
+    let short = run_container(client, &sandbox, &config, "short", "echo out; echo err >&2; exit 3").await;
+    assert_eq!(wait_for_exit(client, &short).await.exit_code, 3);
     let log = std::fs::read_to_string(logs.join("short.log")).expect("the log is there");
     assert!(log.contains(" stdout F out\n") && log.contains(" stderr F err\n"), "{log}");
 
-    let long = run(client, &sandbox, &config, "long", "sleep 1000").await;
+    let long = run_container(client, &sandbox, &config, "long", "sleep 1000").await;
     exec_returns_output_and_code(client, &long).await;
     streams_carry_stdin_and_the_exit_code(&containerd, &long).await;
     missing_things_are_not_found(client).await;
@@ -86,7 +86,7 @@ async fn root_a_pod_lives_and_dies_in_containerd() {
         .stop_pod_sandbox(v1::StopPodSandboxRequest { pod_sandbox_id: sandbox.clone() })
         .await
         .expect("stopped");
-    assert_eq!(exited(client, &long).await.exit_code, 137);
+    assert_eq!(wait_for_exit(client, &long).await.exit_code, 137);
     client
         .remove_pod_sandbox(v1::RemovePodSandboxRequest { pod_sandbox_id: sandbox })
         .await

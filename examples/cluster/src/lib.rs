@@ -1,7 +1,9 @@
-//! A whole Kubernetes cluster as a value: the API server, the controllers, the scheduler and nodes in one process, over your backends.
+//! An embeddable Kubernetes cluster: the API server, controllers, scheduler and nodes in one process, with
+//! pluggable backends.
 //!
-//! [`Cluster::builder`] composes the roles; [`TestCluster`] is the same for tests, with simulated nodes, fault injection and paused time.
-//! The crate opens no file and no socket unless asked, installs no log subscriber and handles no signal.
+//! [`Cluster::builder`] composes the components. [`TestCluster`] is a cluster for tests, with simulated
+//! nodes, fault injection and paused time. The crate opens no files or sockets unless configured to, and
+//! installs no log subscriber or signal handler.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread", start_paused = true)]
@@ -17,49 +19,54 @@
 //! ```
 //!
 //! # Your own parts
-//! | part | where it goes |
+//! | Extension | Registered with |
 //! |---|---|
-//! | [`Store`](kube_store::Store) | [`Builder::store`] |
-//! | kinds, admission plugins, in-process webhooks | [`Builder::kinds`], [`Builder::admission`], [`Builder::webhook`] |
-//! | controllers | [`Builder::controller`] |
-//! | scheduler plugins | [`Builder::scheduler_plugin`] |
+//! | A storage backend: [`Store`](kube_store::Store) | [`Builder::store`] |
+//! | API kinds, admission plugins, in-process webhooks | [`Builder::kinds`], [`Builder::admission`], [`Builder::webhook`] |
+//! | Custom controllers | [`Builder::controller`] |
+//! | Scheduler plugins | [`Builder::scheduler_plugin`] |
 //! | [`Runtime`](kube_node::seam::Runtime), [`StoragePlugin`](kube_node::seam::StoragePlugin), [`Dataplane`](kube_netproxy::Dataplane) | [`Node`] |
-//! | [`NetworkPlugin`](kube_node::seam::NetworkPlugin) | the runtime, which calls it: `Node::embedded` |
+//! | [`NetworkPlugin`](kube_node::seam::NetworkPlugin) | The container runtime, which calls the plugin: `Node::embedded` |
 //!
-//! [`wrap`] puts a store or runtime in front of another one. Every role's crate is re-exported, as are `kube` and `k8s_openapi`, so this is
-//! the only dependency that a program needs beside tokio.
+//! [`wrap`] helps to decorate an existing store or runtime. All component crates are re-exported, as are
+//! `kube` and `k8s_openapi`, so an application needs only this crate and tokio.
 //!
 //! # Add-ons
-//! [`Builder::dns`], `Builder::ingress`, [`Builder::network_policies`] and [`Builder::metrics_api`] each start one, with its roles and objects.
+//! [`Builder::dns`], `Builder::ingress`, [`Builder::network_policies`] and [`Builder::metrics_api`] each
+//! start an add-on, with its RBAC roles and other API objects.
 //!
 //! # A real cluster
-//! | you want | use |
+//! | Goal | Entry point |
 //! |---|---|
-//! | all that the program `cluster` does (PKI, pod network, join, backups), from a typed configuration | `machine::run` with a `machine::MachineConfig` |
-//! | that program's whole command line | `cli::cluster::Runner` |
+//! | Everything that the `cluster` binary does (PKI, pod network, join, backups), from a typed configuration | `machine::run` with a `machine::MachineConfig` |
+//! | The complete command line of the `cluster` binary | `cli::cluster::Runner` |
 //!
-//! Both take your `machine::Backends`.
+//! Both entry points accept custom `machine::Backends`.
 //!
 //! # Features
-//! | feature | what it adds |
+//! | Cargo feature | Enables |
 //! |---|---|
 //! | `testing` (default) | [`TestCluster`] |
-//! | `v1_37` (default), `v1_36`, `v1_35` | selects that version of `k8s-openapi` |
-//! | `embedded` | the embedded container runtime |
-//! | `ingress` | the ingress |
-//! | `backup` | module `backup`: backup files, their retention, and restore |
-//! | `s3` | copies of backups in an S3 bucket |
-//! | `machine` | module `machine`: a real machine of a cluster |
-//! | `cli` | the programs `cluster`, `kubelet` and the others |
+//! | `v1_37` (default), `v1_36`, `v1_35` | The matching Kubernetes version of `k8s-openapi` |
+//! | `embedded` | The embedded container runtime |
+//! | `ingress` | The built-in ingress controller |
+//! | `backup` | The `backup` module: backup files, retention and restore |
+//! | `s3` | Copying backups to an S3 bucket |
+//! | `machine` | The `machine` module, which runs a cluster node on a real host |
+//! | `cli` | The entry points of `cluster`, `kubelet` and the other binaries |
 //!
 //! # Rules
-//! - Components are API clients with their stock identities, under the Node authorizer and RBAC.
-//! - A component that fails stops the cluster; [`Cluster::wait`] and [`Cluster::stop`] return its error.
-//! - Dropping the last clone of a [`Cluster`] stops it.
+//! - Components are API clients that use their upstream identities, and are subject to the Node authorizer
+//!   and RBAC.
+//! - If a component fails, the cluster stops, and [`Cluster::wait`] and [`Cluster::stop`] return the
+//!   component's error.
+//! - Dropping the last clone of a [`Cluster`] stops the cluster.
 //!
 //! # Limits
-//! - Service account tokens need a key ([`kube_api::Config::service_account_key`]), and CSRs a signer ([`Builder::controller_manager`]).
-//! - With a store or control plane changes of your own, workers can join a cluster, but no further control plane nodes.
+//! - Service account tokens need a signing key ([`kube_api::Config::service_account_key`]), and CSRs need a
+//!   signer ([`Builder::controller_manager`]).
+//! - With a custom store or a customized control plane, worker nodes can join the cluster, but additional
+//!   control plane nodes cannot.
 
 #[cfg(feature = "cli")]
 pub mod cli;

@@ -1,12 +1,12 @@
-//! Who may use a console.
+//! Access control for the console.
 
 use http::{HeaderMap, Uri, header, uri::Authority};
 use subtle::ConstantTimeEq;
 
 use crate::error::{Error, Result};
 
-/// What a request must show. The `Host` check defeats DNS rebinding, the `Origin` check other sites' scripts, and the token the other
-/// users of the machine.
+/// The checks that console requests must pass. The `Host` check prevents DNS rebinding, the
+/// `Origin` check blocks cross-site scripts, and the token blocks other local users.
 #[derive(Clone)]
 pub struct Access {
     token: Option<String>,
@@ -20,41 +20,44 @@ impl std::fmt::Debug for Access {
 }
 
 impl Access {
-    /// For those who open the page as `#token=TOKEN`, on `localhost` or a loopback address. An empty token admits nobody.
+    /// Requires the page to be opened with `#token=TOKEN`, on `localhost` or a loopback address. An empty
+    /// token rejects all API requests.
     pub fn token(token: impl Into<String>) -> Self {
         Self { token: Some(token.into()), hosts: ["localhost", "127.0.0.1", "[::1]"].map(Into::into).into() }
     }
 
-    /// For a platform that has authenticated the user already and serves the console under this host name.
+    /// Requires no token, for a platform that has already authenticated the user and serves the console under
+    /// `host`.
     pub fn authenticated(host: impl Into<String>) -> Self {
         Self { token: None, hosts: vec![host.into()] }
     }
 
-    /// Allows another host name, on any port.
+    /// Allows an additional hostname, on any port.
     #[must_use]
     pub fn with_host(mut self, host: impl Into<String>) -> Self {
         self.hosts.push(host.into());
         self
     }
 
-    /// The request's host and port, if they are allowed.
+    /// Returns the request's host and port, or an error if the host is not allowed.
     pub(crate) fn check_host(&self, uri: &Uri, headers: &HeaderMap) -> Result<Authority> {
-        let named = || Authority::try_from(headers.get(header::HOST)?.as_bytes()).ok();
+        let from_header = || Authority::try_from(headers.get(header::HOST)?.as_bytes()).ok();
         let is_allowed = |it: &Authority| self.hosts.iter().any(|host| host.eq_ignore_ascii_case(it.host()));
-        let authority = uri.authority().cloned().or_else(named).filter(is_allowed);
+        let authority = uri.authority().cloned().or_else(from_header).filter(is_allowed);
         authority.ok_or(Error::Forbidden("this Host is not allowed"))
     }
 
-    pub(crate) fn check_call(&self, host: &Authority, headers: &HeaderMap) -> Result<()> {
+    pub(crate) fn check_api_request(&self, host: &Authority, headers: &HeaderMap) -> Result<()> {
         let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
         let origin = text(header::ORIGIN).and_then(|origin| origin.split_once("://"));
         if origin.is_none_or(|(_, authority)| host != authority) {
             return Err(Error::Forbidden("this Origin is not allowed"));
         }
         let Some(token) = &self.token else { return Ok(()) };
-        let shown = text(header::AUTHORIZATION).and_then(|value| value.strip_prefix("Bearer "));
-        match shown.is_some_and(|shown| !shown.is_empty() && shown.as_bytes().ct_eq(token.as_bytes()).into())
-        {
+        let presented = text(header::AUTHORIZATION).and_then(|value| value.strip_prefix("Bearer "));
+        match presented.is_some_and(|presented| {
+            !presented.is_empty() && presented.as_bytes().ct_eq(token.as_bytes()).into()
+        }) {
             true => Ok(()),
             false => Err(Error::Token),
         }

@@ -1,4 +1,4 @@
-//! The page's files.
+//! The console's embedded static files.
 
 macro_rules! assets {
     ($($name:literal),*) => { &[$(($name, include_str!(concat!("../assets/", $name)))),*] };
@@ -22,16 +22,16 @@ const ASSETS: &[(&str, &str)] = assets![
     "table.js"
 ];
 
-const TYPES: [(&str, &str); 4] = [
+const MEDIA_TYPES: [(&str, &str); 4] = [
     (".html", "text/html; charset=utf-8"),
     (".css", "text/css; charset=utf-8"),
     (".js", "text/javascript; charset=utf-8"),
     (".svg", "image/svg+xml"),
 ];
 
-/// The media type and content of the file at a path.
+/// Returns the media type and content of the static file at `path`.
 pub(crate) fn find(path: &str) -> Option<(&'static str, &'static str)> {
     let name = path.strip_prefix('/').filter(|name| !name.is_empty()).unwrap_or("index.html");
     let (_, content) = ASSETS.iter().find(|(known, _)| *known == name)?;
-    Some((TYPES.iter().find(|(ending, _)| name.ends_with(ending))?.1, content))
+    Some((MEDIA_TYPES.iter().find(|(extension, _)| name.ends_with(extension))?.1, content))
 }

@@ -1,4 +1,4 @@
-//! The service: routes, checks and headers.
+//! The console's HTTP service: routing, access checks and response headers.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -17,8 +17,8 @@ use crate::{Access, assets, calls};
 /// The body of the console's responses.
 pub type Body = UnsyncBoxBody<Bytes, Infallible>;
 
-/// The most bytes of a call.
-const LIMIT: usize = 16 << 10;
+/// The maximum body size of an API request, in bytes.
+const MAX_REQUEST_BYTES: usize = 16 << 10;
 const HEADERS: [(header::HeaderName, &str); 4] = [
     (
         header::CONTENT_SECURITY_POLICY,
@@ -30,7 +30,8 @@ const HEADERS: [(header::HeaderName, &str); 4] = [
     (header::CACHE_CONTROL, "no-store"),
 ];
 
-/// The console of the cluster that a client speaks to. Its page uses relative URLs, so it can be mounted under a prefix that is stripped.
+/// The web console for a client's cluster. The page uses relative URLs, so it can be mounted under a path
+/// prefix that is stripped.
 #[derive(Clone)]
 pub struct Console {
     client: Client,
@@ -45,18 +46,19 @@ impl std::fmt::Debug for Console {
 }
 
 impl Console {
-    /// A console that acts as `client`. That is cheap: a platform may make one for each request, with that user's client.
+    /// Creates a console that acts as `client`. This is cheap, so a platform can create one per request with
+    /// that user's client.
     pub fn new(client: Client, access: Access) -> Self {
         Self { client, access: Arc::new(access), title: "".into() }
     }
 
-    /// Names the cluster in the page's header and in confirmations.
+    /// Sets the cluster name shown in the page header and in confirmation dialogs.
     #[must_use]
     pub fn titled(self, title: &str) -> Self {
         Self { title: title.into(), ..self }
     }
 
-    async fn answer<B>(self, request: Request<B>) -> Result<(&'static str, Body)>
+    async fn handle<B>(self, request: Request<B>) -> Result<(&'static str, Body)>
     where
         B: http_body::Body<Error: Into<tower::BoxError>>,
     {
@@ -64,13 +66,14 @@ impl Console {
         let host = self.access.check_host(&head.uri, &head.headers)?;
         match (head.method, head.uri.path().strip_prefix("/api/")) {
             (Method::POST, Some(name)) => {
-                self.access.check_call(&host, &head.headers)?;
-                let input = Limited::new(body, LIMIT).collect().await.map_err(invalid)?.to_bytes();
+                self.access.check_api_request(&host, &head.headers)?;
+                let input =
+                    Limited::new(body, MAX_REQUEST_BYTES).collect().await.map_err(invalid)?.to_bytes();
                 calls::call(self.client, &self.title, name, &input).await
             }
             (Method::GET | Method::HEAD, None) => {
-                let (kind, content) = assets::find(head.uri.path()).ok_or(Error::NotFound)?;
-                Ok((kind, whole(content)))
+                let (content_type, content) = assets::find(head.uri.path()).ok_or(Error::NotFound)?;
+                Ok((content_type, full_body(content)))
             }
             _ => Err(Error::NotFound),
         }
@@ -90,22 +93,22 @@ where
     }
 
     fn call(&mut self, request: Request<B>) -> Self::Future {
-        let answer = self.clone().answer(request);
-        Box::pin(async move { Ok(respond(answer.await)) })
+        let result = self.clone().handle(request);
+        Box::pin(async move { Ok(respond(result.await)) })
     }
 }
 
-fn respond(answer: Result<(&'static str, Body)>) -> Response<Body> {
-    let status = answer.as_ref().map_or_else(Error::status, |_| http::StatusCode::OK);
-    let (kind, body) =
-        answer.unwrap_or_else(|error| (calls::JSON, whole(json!({"error": error.to_string()}).to_string())));
+fn respond(result: Result<(&'static str, Body)>) -> Response<Body> {
+    let status = result.as_ref().map_or_else(Error::status, |_| http::StatusCode::OK);
+    let (content_type, body) = result
+        .unwrap_or_else(|error| (calls::JSON, full_body(json!({"error": error.to_string()}).to_string())));
     let mut response = Response::new(body);
     *response.status_mut() = status;
-    let headers = HEADERS.into_iter().chain([(header::CONTENT_TYPE, kind)]);
+    let headers = HEADERS.into_iter().chain([(header::CONTENT_TYPE, content_type)]);
     response.headers_mut().extend(headers.map(|(name, value)| (name, HeaderValue::from_static(value))));
     response
 }
 
-pub(crate) fn whole(content: impl Into<Bytes>) -> Body {
+pub(crate) fn full_body(content: impl Into<Bytes>) -> Body {
     Full::new(content.into()).boxed_unsync()
 }

@@ -1,4 +1,4 @@
-//! What a call can fail with, and its HTTP status.
+//! The console's API errors and their HTTP status codes.
 
 use http::StatusCode;
 
@@ -14,9 +14,9 @@ pub(crate) enum Error {
     NotFound,
     #[error("{0}")]
     Invalid(String),
-    /// The API server has answered, and would answer the same again.
+    /// The API server rejected the request, and a retry would fail the same way.
     #[error("{message}")]
-    Refused { code: u16, message: String },
+    Rejected { code: u16, message: String },
     #[error("the API server is unavailable: {0}")]
     Unavailable(String),
 }
@@ -28,16 +28,16 @@ impl Error {
             Self::Forbidden(_) => StatusCode::FORBIDDEN,
             Self::NotFound => StatusCode::NOT_FOUND,
             Self::Invalid(_) => StatusCode::BAD_REQUEST,
-            Self::Refused { code, .. } => StatusCode::from_u16(*code).unwrap_or(StatusCode::BAD_REQUEST),
+            Self::Rejected { code, .. } => StatusCode::from_u16(*code).unwrap_or(StatusCode::BAD_REQUEST),
             Self::Unavailable(_) => StatusCode::BAD_GATEWAY,
         }
     }
 
-    /// The error for a `Status` of the API server.
-    pub(crate) fn of_status(code: u16, message: String) -> Self {
+    /// Converts an API server `Status` code and message to an error.
+    pub(crate) fn from_status(code: u16, message: String) -> Self {
         match code {
             401 => Self::Unavailable(format!("it does not accept the client's credentials: {message}")),
-            400..429 => Self::Refused { code, message },
+            400..429 => Self::Rejected { code, message },
             _ => Self::Unavailable(message),
         }
     }
@@ -46,7 +46,7 @@ impl Error {
 impl From<kube::Error> for Error {
     fn from(error: kube::Error) -> Self {
         match error {
-            kube::Error::Api(status) => Self::of_status(status.code, status.message),
+            kube::Error::Api(status) => Self::from_status(status.code, status.message),
             error => {
                 let causes = std::iter::successors(Some(&error as &dyn std::error::Error), |it| it.source());
                 Self::Unavailable(causes.last().map(ToString::to_string).unwrap_or_default())
@@ -61,7 +61,7 @@ impl From<std::io::Error> for Error {
     }
 }
 
-/// For requests, answers and objects that cannot be read or written.
+/// Returns a 400 error for a request, response or object that cannot be decoded or encoded.
 pub(crate) fn invalid(error: impl std::fmt::Display) -> Error {
     Error::Invalid(error.to_string())
 }

@@ -1,4 +1,4 @@
-//! Answers that stream: one JSON value a line, and an empty line as heartbeat.
+//! Streaming responses with one JSON value per line and empty lines as heartbeats.
 
 use std::time::Duration;
 
@@ -12,14 +12,15 @@ use tokio::sync::mpsc;
 use crate::console::Body;
 use crate::error::Result;
 
-/// The page takes a silence of two of these for a lost connection.
+/// The heartbeat interval. The page treats two missed heartbeats as a lost connection.
 const HEARTBEAT: Duration = Duration::from_secs(10);
 
-/// Where messages go. A slow browser slows their producer.
-pub(crate) struct Feed(mpsc::Sender<Bytes>);
+/// Sends messages to a streaming response. A slow browser applies backpressure.
+pub(crate) struct JsonLinesSender(mpsc::Sender<Bytes>);
 
-impl Feed {
-    /// A body of what `work` sends, which runs as long as that body is read. Its last message is `end`, or an error.
+impl JsonLinesSender {
+    /// Returns a body that streams the messages from `work`, which runs only while the body is read. The last
+    /// message is `end` or an error.
     pub(crate) fn body<F>(work: impl FnOnce(Self) -> F) -> Body
     where
         F: Future<Output = Result<()>> + Send + 'static,
@@ -46,8 +47,11 @@ impl Feed {
     }
 }
 
-/// The next line, or its next `most` bytes; `None` at the end.
-pub(crate) async fn line(reader: &mut (impl AsyncBufRead + Unpin), most: u64) -> Result<Option<Vec<u8>>> {
+/// Reads the next line, up to `max_bytes`. Returns `None` at the end of the stream.
+pub(crate) async fn read_line(
+    reader: &mut (impl AsyncBufRead + Unpin),
+    max_bytes: u64,
+) -> Result<Option<Vec<u8>>> {
     let mut line = Vec::new();
-    Ok((reader.take(most).read_until(b'\n', &mut line).await? > 0).then_some(line))
+    Ok((reader.take(max_bytes).read_until(b'\n', &mut line).await? > 0).then_some(line))
 }

@@ -17,20 +17,22 @@
 //! ```
 //!
 //! # Rules
-//! - Everything is done with the client's own permissions. The only writes are scale, restart, cordon, uncordon and delete, each
-//!   on the UID that the user has seen.
-//! - Every request needs an allowed `Host`; every call also the token and the page's own `Origin`. See [`Access`].
-//! - What comes from the cluster is shown as text, under a Content Security Policy without inline scripts.
-//! - The values of a Secret, and its annotations, do not reach the browser until the user asks for them.
-//! - Why a pod is pending is decided by `kube-sched` with the default profile, whatever scheduler the cluster runs. Whether a connection is
-//!   allowed is decided by `kube-netproxy` from NetworkPolicies alone, whatever enforces them.
+//! - All requests use the client's own permissions. The only writes are scale, restart, cordon, uncordon and
+//!   delete, each conditional on the UID that the user saw.
+//! - Every request needs an allowed `Host`. API requests also need the token and the page's own
+//!   `Origin`. See [`Access`].
+//! - Cluster data is rendered as text, under a Content Security Policy that forbids inline scripts.
+//! - A Secret's values and annotations are not sent to the browser until the user asks for them.
+//! - Pending pods are explained by `kube-sched` with the default profile, whichever scheduler the cluster
+//!   runs. Connectivity is evaluated by `kube-netproxy` from NetworkPolicies alone, whichever plugin enforces
+//!   them.
 //!
 //! | module | purpose |
 //! |---|---|
-//! | `console`, `access` | routes, and who may use them |
-//! | `calls` | what the page asks, as `POST api/NAME` with JSON; not a public API |
-//! | `target`, `feed` | paths and paged lists of the Kubernetes API; answers that stream |
-//! | `assets/` | the page: ES modules with JSDoc types, served as they are |
+//! | `console`, `access` | routing and access control |
+//! | `calls` | the page's JSON API at `POST api/NAME`; not a public API |
+//! | `target`, `feed` | Kubernetes API paths and paginated lists; streaming responses |
+//! | `assets/` | the page: ES modules with JSDoc types, served without a build step |
 
 mod access;
 mod assets;

@@ -1,4 +1,4 @@
-//! What a call is about, as a path of the Kubernetes API.
+//! Builds Kubernetes API requests for the resource or object that a console request refers to.
 
 use http::{Method, Request, header};
 use kube::{Client, Resource};
@@ -10,13 +10,13 @@ use crate::error::{Error, Result, invalid};
 
 pub(crate) const JSON: &str = "application/json";
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b':');
-/// Objects in one page of a list.
-const PAGE: &str = "500";
+/// The `limit` of each page of a list.
+const PAGE_SIZE: &str = "500";
 
-/// A resource, or one object of it. What is empty does not narrow it.
+/// A reference to a resource or a single object. An empty namespace, name or selector matches everything.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
-pub(crate) struct Target {
+pub(crate) struct ResourceRef {
     pub(crate) group: String,
     pub(crate) version: String,
     pub(crate) resource: String,
@@ -28,7 +28,7 @@ pub(crate) struct Target {
     pub(crate) labels: String,
 }
 
-impl Target {
+impl ResourceRef {
     pub(crate) fn new(group: &str, version: &str, resource: &str) -> Self {
         Self { group: group.into(), version: version.into(), resource: resource.into(), ..Self::default() }
     }
@@ -41,13 +41,14 @@ impl Target {
         Self { namespace: namespace.into(), name: name.into(), ..self }
     }
 
-    /// A request with these parameters, except empty ones. No part of a target can lead to another path, such as a subresource.
+    /// Builds a request with the non-empty query parameters. The target's fields cannot redirect it to
+    /// another path, such as a subresource.
     pub(crate) fn request(&self, subresource: &str, query: &[(&str, &str)]) -> Result<Request<Vec<u8>>> {
         let root = if self.group.is_empty() { "api" } else { "apis" };
         let scope = if self.namespace.is_empty() { "" } else { "namespaces" };
         let parts = [root, &self.group, &self.version, scope, &self.namespace, &self.resource, &self.name];
-        let is_odd = |part: &&str| matches!(*part, "." | "..") || part.contains(['/', '%']);
-        if self.version.is_empty() || self.resource.is_empty() || parts.iter().any(is_odd) {
+        let is_unsafe = |part: &&str| matches!(*part, "." | "..") || part.contains(['/', '%']);
+        if self.version.is_empty() || self.resource.is_empty() || parts.iter().any(is_unsafe) {
             return Err(invalid("no such resource or name"));
         }
         let parts = parts.into_iter().chain([subresource]).filter(|part| !part.is_empty());
@@ -59,7 +60,7 @@ impl Target {
         Request::get(format!("{path}?{}", query.join("&"))).body(Vec::new()).map_err(invalid)
     }
 
-    /// Fails unless this is one object.
+    /// Fails unless the target names a single object.
     pub(crate) fn object(&self) -> Result<&Self> {
         Some(self).filter(|target| !target.name.is_empty()).ok_or_else(|| invalid("a name is required"))
     }
@@ -68,30 +69,31 @@ impl Target {
         serde_json::from_value(fetch(client, self.object()?.request("", &[])?).await?).map_err(invalid)
     }
 
-    /// The page of the list that `token` continues with, and the token of the next one, which is empty at the end.
+    /// Fetches the list page at continue token `token`. Also returns the next token, which is empty on the
+    /// last page.
     pub(crate) async fn page(
         &self,
         client: &Client,
         accept: &'static str,
         token: &str,
     ) -> Result<(Value, String)> {
-        let request = self.request("", &[("limit", PAGE), ("continue", token)])?;
-        let page = fetch(client, accepting(request, accept)).await?;
+        let request = self.request("", &[("limit", PAGE_SIZE), ("continue", token)])?;
+        let page = fetch(client, with_accept(request, accept)).await?;
         let next = text(&page["metadata"]["continue"]).to_owned();
         Ok((page, next))
     }
 
-    /// Hands over each object of the list. One that cannot be decoded is skipped.
+    /// Calls `visit` for each object in the list, skipping objects that cannot be decoded.
     pub(crate) async fn each<T: DeserializeOwned>(
         &self,
         client: &Client,
-        mut take: impl FnMut(T),
+        mut visit: impl FnMut(T),
     ) -> Result<()> {
         let mut token = String::new();
         loop {
             let (mut page, next) = self.page(client, JSON, &token).await?;
             let items = page["items"].as_array_mut().map(std::mem::take).unwrap_or_default();
-            items.into_iter().filter_map(|item| serde_json::from_value(item).ok()).for_each(&mut take);
+            items.into_iter().filter_map(|item| serde_json::from_value(item).ok()).for_each(&mut visit);
             if next.is_empty() {
                 return Ok(());
             }
@@ -100,22 +102,26 @@ impl Target {
     }
 }
 
-pub(crate) fn accepting(mut request: Request<Vec<u8>>, accept: &'static str) -> Request<Vec<u8>> {
+pub(crate) fn with_accept(mut request: Request<Vec<u8>>, accept: &'static str) -> Request<Vec<u8>> {
     request.headers_mut().insert(header::ACCEPT, header::HeaderValue::from_static(accept));
     request
 }
 
-pub(crate) fn writing(mut request: Request<Vec<u8>>, method: Method, body: &Value) -> Request<Vec<u8>> {
-    let kind = if method == Method::PATCH { "application/merge-patch+json" } else { JSON };
-    request.headers_mut().insert(header::CONTENT_TYPE, header::HeaderValue::from_static(kind));
+pub(crate) fn with_json_body(
+    mut request: Request<Vec<u8>>,
+    method: Method,
+    body: &Value,
+) -> Request<Vec<u8>> {
+    let content_type = if method == Method::PATCH { "application/merge-patch+json" } else { JSON };
+    request.headers_mut().insert(header::CONTENT_TYPE, header::HeaderValue::from_static(content_type));
     (*request.method_mut(), *request.body_mut()) = (method, body.to_string().into_bytes());
     request
 }
 
-/// The answer, which is an object.
+/// Sends a request and returns the response, which must be a JSON object.
 pub(crate) async fn fetch(client: &Client, request: Request<Vec<u8>>) -> Result<Value> {
-    let answer = serde_json::from_str(&client.request_text(request).await?).ok().filter(Value::is_object);
-    answer.ok_or_else(|| Error::Unavailable("its answer is no JSON object".into()))
+    let response = serde_json::from_str(&client.request_text(request).await?).ok().filter(Value::is_object);
+    response.ok_or_else(|| Error::Unavailable("its answer is no JSON object".into()))
 }
 
 pub(crate) fn text(value: &Value) -> &str {

@@ -1,4 +1,4 @@
-//! A cluster as `kubectl get nodes,pods -A -o json` prints it.
+//! Reads a cluster dump, as printed by `kubectl get nodes,pods -A -o json`.
 
 use std::io::Read;
 use std::path::Path;
@@ -8,31 +8,31 @@ use k8s_openapi::api::core::v1::{Node, Pod};
 use kube_sched::framework::Profile;
 use serde_json::{Value, from_value};
 
-/// The plugins that judge by objects which such a dump does not have. They would find every claim missing.
-const BLIND: [&str; 5] =
+/// The scheduler plugins that need objects that the dump lacks. They would report every claim as missing.
+const UNSUPPORTED_PLUGINS: [&str; 5] =
     ["VolumeBinding", "VolumeRestrictions", "VolumeZone", "NodeVolumeLimits", "DynamicResources"];
 
-/// The default profile without plugins that cannot judge by nodes and pods alone.
+/// Returns the default scheduler profile without the plugins that need more than nodes and pods.
 pub(crate) fn profile() -> Profile {
     let mut profile = Profile::default();
-    profile.plugins.retain(|enabled| !BLIND.contains(&enabled.plugin.name()));
+    profile.plugins.retain(|enabled| !UNSUPPORTED_PLUGINS.contains(&enabled.plugin.name()));
     profile
 }
 
-/// Nodes and pods.
+/// The nodes and pods of a cluster dump.
 #[derive(Debug, Default)]
 pub(crate) struct Dump {
-    /// The nodes.
+    /// All nodes of the cluster.
     pub(crate) nodes: Vec<Node>,
     /// The pods of all namespaces.
     pub(crate) pods: Vec<Pod>,
 }
 
 impl Dump {
-    /// Reads a file, or standard input if it is `-`.
+    /// Reads a dump from a file, or from stdin if `path` is `-`.
     ///
     /// # Errors
-    /// If it cannot be read, is no list or has a malformed object.
+    /// Fails if the input cannot be read, is not a list or contains a malformed object.
     pub(crate) fn read(path: &Path) -> Result<Self, Failure> {
         let mut text = String::new();
         if path == Path::new("-") {
@@ -43,10 +43,10 @@ impl Dump {
         Self::parse(&text)
     }
 
-    /// Reads a list of objects; other kinds than nodes and pods are passed over.
+    /// Parses a JSON list of objects, ignoring kinds other than Node and Pod.
     ///
     /// # Errors
-    /// If it is no list or has a malformed object.
+    /// Fails if the input is not a list or contains a malformed object.
     pub(crate) fn parse(text: &str) -> Result<Self, Failure> {
         let list: Value = serde_json::from_str(text)?;
         let items = list.get("items").and_then(Value::as_array).ok_or("not a list of objects")?;
@@ -62,7 +62,7 @@ impl Dump {
     }
 }
 
-/// A small cluster: a tainted node of the control plane, two workers, and pods of every sort.
+/// A small sample cluster: a tainted control plane node, two workers, and various kinds of pods.
 #[cfg(test)]
 pub(crate) const SAMPLE: &str = include_str!("sample.json");
 
@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nodes_and_pods_are_told_apart() {
+    fn dump_parses_nodes_and_pods_and_skips_other_kinds() {
         let text = r#"{"kind": "List", "items": [
             {"kind": "Node", "metadata": {"name": "n"}}, {"kind": "Pod", "metadata": {"name": "p"}}, {"kind": "Secret"}]}"#;
         let dump = Dump::parse(text).unwrap();

@@ -1,4 +1,4 @@
-//! The cloud controller manager as a process of its own.
+//! The standalone cloud-controller-manager binary.
 
 use std::process::ExitCode;
 

@@ -1,4 +1,4 @@
-//! A whole cluster in one process: `cargo run --release --bin cluster`.
+//! Runs a complete Kubernetes cluster in one process: `cargo run --release --bin cluster`.
 
 use std::process::ExitCode;
 

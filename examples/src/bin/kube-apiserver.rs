@@ -1,4 +1,4 @@
-//! The API server as a process of its own.
+//! The standalone kube-apiserver binary.
 
 use std::process::ExitCode;
 

@@ -1,4 +1,4 @@
-//! The controller manager as a process of its own.
+//! The standalone kube-controller-manager binary.
 
 use std::process::ExitCode;
 

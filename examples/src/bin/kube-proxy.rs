@@ -1,4 +1,4 @@
-//! kube-proxy as a process of its own.
+//! The standalone kube-proxy binary.
 
 use std::process::ExitCode;
 

@@ -1,4 +1,4 @@
-//! The scheduler as a process of its own, against any Kubernetes API server.
+//! The standalone kube-scheduler binary. Works with any Kubernetes API server.
 
 use std::process::ExitCode;
 

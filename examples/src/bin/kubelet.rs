@@ -1,4 +1,4 @@
-//! The kubelet as a process of its own.
+//! The standalone kubelet binary.
 
 use std::process::ExitCode;
 

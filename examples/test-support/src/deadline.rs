@@ -1,13 +1,13 @@
 use std::panic::Location;
 use std::time::{Duration, Instant};
 
-/// Long enough that only a hang reaches it, even on an overloaded machine.
+/// The test deadline, long enough that only a hang reaches it, even on an overloaded machine.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Fails a polling loop after two minutes.
 ///
-/// It measures real time. A paused tokio clock stands still while a loop only yields, and runs ahead while a loop waits for
-/// a socket or another thread, so a tokio timeout would fire never or too early.
+/// The deadline uses real time. A paused tokio clock stands still while a loop only yields, and jumps ahead
+/// while a loop waits for a socket or another thread, so a tokio timeout would fire too early or never.
 #[derive(Debug, Clone, Copy)]
 pub struct Deadline {
     started: Instant,
@@ -16,7 +16,7 @@ pub struct Deadline {
 }
 
 impl Deadline {
-    /// Starts the clock. A failure names the caller's line.
+    /// Starts the deadline. A timeout panic names the caller's source line.
     #[track_caller]
     #[expect(clippy::disallowed_methods, reason = "the deadline must pass while tokio's clock is paused")]
     pub fn start() -> Self {
@@ -48,7 +48,7 @@ mod tests {
 
     #[tokio::test]
     #[should_panic(expected = "deadline.rs")]
-    async fn expired_deadline_names_the_wait() {
+    async fn expired_deadline_panics_with_caller_location() {
         Deadline { timeout: Duration::ZERO, ..Deadline::start() }.yield_now().await;
     }
 }

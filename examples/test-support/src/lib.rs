@@ -1,4 +1,5 @@
-//! Skips and deadlines for this repository's own tests. It is a dev-dependency only, and is not published.
+//! Helpers for skipping tests and for polling deadlines in this repository's tests. This crate is an
+//! unpublished dev-dependency.
 //!
 //! ```
 //! # async fn test(is_ready: impl Fn() -> bool) {

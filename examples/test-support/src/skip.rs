@@ -1,13 +1,13 @@
 use std::io::Write;
 use std::path::Path;
 
-/// The reasons for which CI may skip a test. The shell scenarios read the same file.
+/// The file listing the reasons for which CI may skip a test. The shell scenarios read it too.
 const ALLOWED_SKIPS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../.ci/allowed-skips");
 
 /// Reports that the calling test, or a part of it, does not run: prints `SKIPPED <test>: <reason>` on stderr.
 ///
 /// # Panics
-/// Under `CI=true`, unless `.ci/allowed-skips` lists the reason.
+/// Panics under `CI=true`, unless `.ci/allowed-skips` lists the reason.
 #[track_caller]
 pub fn skip(reason: &str) {
     if std::env::var_os("CI").is_some_and(|ci| ci == "true") {
@@ -29,7 +29,7 @@ pub fn require(available: bool, reason: &str) -> bool {
     available
 }
 
-/// Whether this process is root. Calls [`skip`] if not.
+/// Whether this process runs as root. Calls [`skip`] if not.
 #[must_use]
 #[track_caller]
 pub fn require_root() -> bool {
@@ -54,7 +54,7 @@ fn is_executable(path: &Path) -> bool {
     path.is_file() && rustix::fs::access(path, rustix::fs::Access::EXEC_OK).is_ok()
 }
 
-/// An entry is `<reason> # <why CI cannot avoid it>`.
+/// Whether the allowlist contains `reason`. Each entry has the form `<reason> # <why CI cannot avoid it>`.
 fn is_listed(list: &str, reason: &str) -> bool {
     list.lines().filter_map(|line| line.split_once(" # ")).any(|(listed, _)| listed == reason)
 }
@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn allowed_skip_needs_the_exact_reason_and_a_justification() {
+    fn allowed_skip_needs_exact_reason_and_justification() {
         let list = "# needs root # a comment\nneeds a GPU # CI has none\nneeds etcd\n";
         assert!(is_listed(list, "needs a GPU"));
         for reason in ["needs root", "needs etcd", "needs a", ""] {

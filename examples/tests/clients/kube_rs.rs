@@ -1,6 +1,8 @@
-//! An operator with kube-rs and nothing of this workspace: every `Greeting` gets a config map that it owns, and says so in its status.
+//! An operator that uses only kube-rs and no crate of this workspace. It creates an owned ConfigMap for each
+//! `Greeting` and updates the `Greeting`'s status.
 //!
-//! `cargo run --example kube_rs_client -- KUBECONFIG` runs it, uses it, and ends. Then it talks with a pod.
+//! `cargo run --example kube_rs_client -- KUBECONFIG` runs and exercises the operator, then tests exec,
+//! port-forward and logs on a pod, and exits.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -24,7 +26,7 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 const GROUP: &str = "kube-rs.example.com";
-const PATIENCE: Duration = Duration::from_secs(50);
+const TIMEOUT: Duration = Duration::from_secs(50);
 
 #[derive(Parser)]
 struct Flags {
@@ -32,41 +34,40 @@ struct Flags {
     kubeconfig: PathBuf,
 }
 
-fn resource() -> ApiResource {
+fn greeting_resource() -> ApiResource {
     ApiResource::from_gvk_with_plural(&GroupVersionKind::gvk(GROUP, "v1", "Greeting"), "greetings")
 }
 
-fn apply() -> PatchParams {
+fn apply_params() -> PatchParams {
     PatchParams::apply("kube-rs-operator").force()
 }
 
-async fn define(client: &Client) -> Result<(), Failure> {
-    let text = |name: &str| json!({"type": "object", "properties": {name: {"type": "string"}}});
-    let schema = json!({"type": "object", "properties": {"spec": text("to"), "status": text("said")}});
-    let definition = json!({
+async fn install_crd(client: &Client) -> Result<(), Failure> {
+    let object_schema = |name: &str| json!({"type": "object", "properties": {name: {"type": "string"}}});
+    let schema = json!({"type": "object", "properties": {"spec": object_schema("to"), "status": object_schema("said")}});
+    let crd = json!({
         "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition", "metadata": {"name": format!("greetings.{GROUP}")},
         "spec": {
             "group": GROUP, "scope": "Namespaced", "names": {"plural": "greetings", "singular": "greeting", "kind": "Greeting"},
             "versions": [{"name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema": schema}, "subresources": {"status": {}}}],
         },
     });
-    let (definitions, name) =
-        (Api::<CustomResourceDefinition>::all(client.clone()), format!("greetings.{GROUP}"));
-    definitions.patch(&name, &apply(), &Patch::Apply(definition)).await?;
-    await_condition(definitions, &name, conditions::is_crd_established()).await?;
+    let (crds, name) = (Api::<CustomResourceDefinition>::all(client.clone()), format!("greetings.{GROUP}"));
+    crds.patch(&name, &apply_params(), &Patch::Apply(crd)).await?;
+    await_condition(crds, &name, conditions::is_crd_established()).await?;
     Ok(())
 }
 
-/// Leaves a mark in the namespace of a greeting that goes.
-async fn mark(greeting: &DynamicObject, maps: &Api<ConfigMap>) -> kube::Result<Action> {
+/// The finalizer's cleanup step: creates a marker ConfigMap in the namespace of the deleted `Greeting`.
+async fn cleanup_greeting(greeting: &DynamicObject, maps: &Api<ConfigMap>) -> kube::Result<Action> {
     let name = format!("{}-is-gone", greeting.name_any());
-    let mark = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}});
-    maps.patch(&name, &apply(), &Patch::Apply(mark)).await?;
+    let marker = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}});
+    maps.patch(&name, &apply_params(), &Patch::Apply(marker)).await?;
     Ok(Action::await_change())
 }
 
-/// Makes what is wanted of a greeting, and says so.
-async fn make(
+/// Applies the ConfigMap that a `Greeting` owns, and updates the `Greeting`'s status.
+async fn apply_greeting(
     greeting: &DynamicObject,
     greetings: &Api<DynamicObject>,
     maps: &Api<ConfigMap>,
@@ -76,80 +77,81 @@ async fn make(
     let owner = json!({"apiVersion": version, "kind": "Greeting", "name": name, "uid": greeting.uid(), "controller": true});
     let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name, "ownerReferences": [owner]},
         "data": {"text": format!("Hello {to}")}});
-    maps.patch(&name, &apply(), &Patch::Apply(map)).await?;
+    maps.patch(&name, &apply_params(), &Patch::Apply(map)).await?;
     let status = json!({"apiVersion": version, "kind": "Greeting", "status": {"said": to}});
-    greetings.patch_status(&name, &apply(), &Patch::Apply(status)).await?;
+    greetings.patch_status(&name, &apply_params(), &Patch::Apply(status)).await?;
     Ok(Action::await_change())
 }
 
 async fn reconcile(greeting: Arc<DynamicObject>, client: Arc<Client>) -> Result<Action, Error<kube::Error>> {
     let namespace = greeting.namespace().unwrap_or_default();
-    let greetings = Api::<DynamicObject>::namespaced_with((*client).clone(), &namespace, &resource());
+    let greetings =
+        Api::<DynamicObject>::namespaced_with((*client).clone(), &namespace, &greeting_resource());
     let maps = Api::<ConfigMap>::namespaced((*client).clone(), &namespace);
-    let (own, children) = (&greetings, &maps);
-    let step = |event| async move {
+    let (greetings_api, maps_api) = (&greetings, &maps);
+    let handle_event = |event| async move {
         match event {
-            Event::Apply(greeting) => make(&greeting, own, children).await,
-            Event::Cleanup(greeting) => mark(&greeting, children).await,
+            Event::Apply(greeting) => apply_greeting(&greeting, greetings_api, maps_api).await,
+            Event::Cleanup(greeting) => cleanup_greeting(&greeting, maps_api).await,
         }
     };
-    finalizer(&greetings, &format!("{GROUP}/mark"), greeting, step).await
+    finalizer(&greetings, &format!("{GROUP}/mark"), greeting, handle_event).await
 }
 
-/// Waits until an object of this name is as it should be.
-async fn until<K>(api: &Api<K>, name: &str, is_right: impl Fn(&K) -> bool + Send) -> Result<(), Failure>
+/// Waits until the named object exists and satisfies `predicate`.
+async fn wait_for<K>(api: &Api<K>, name: &str, predicate: impl Fn(&K) -> bool + Send) -> Result<(), Failure>
 where
     K: Clone + std::fmt::Debug + Send + serde::de::DeserializeOwned + kube::Resource + 'static,
 {
-    let right = |object: Option<&K>| object.is_some_and(&is_right);
-    tokio::time::timeout(PATIENCE, await_condition(api.clone(), name, right)).await??;
+    let condition = |object: Option<&K>| object.is_some_and(&predicate);
+    tokio::time::timeout(TIMEOUT, await_condition(api.clone(), name, condition)).await??;
     Ok(())
 }
 
-async fn operate(client: &Client) -> Result<(), Failure> {
-    let greetings = Api::<DynamicObject>::default_namespaced_with(client.clone(), &resource());
+async fn check_operator(client: &Client) -> Result<(), Failure> {
+    let greetings = Api::<DynamicObject>::default_namespaced_with(client.clone(), &greeting_resource());
     let maps = Api::<ConfigMap>::default_namespaced(client.clone());
-    let controller = Controller::new_with(greetings.clone(), watcher::Config::default(), resource())
+    let controller = Controller::new_with(greetings.clone(), watcher::Config::default(), greeting_resource())
         .owns(maps.clone(), watcher::Config::default())
         .run(reconcile, |_, _, _| Action::requeue(Duration::from_secs(1)), Arc::new(client.clone()))
         .for_each(|_| std::future::ready(()));
     let controller = tokio::spawn(controller);
-    let mut greeting = DynamicObject::new("world", &resource());
+    let mut greeting = DynamicObject::new("world", &greeting_resource());
     greeting.data = json!({"spec": {"to": "world"}});
     greetings.create(&PostParams::default(), &greeting).await?;
-    let says = |text: &'static str| {
+    let has_text = |text: &'static str| {
         move |map: &ConfigMap| {
             map.data.as_ref().is_some_and(|data| data.get("text").is_some_and(|t| t == text))
         }
     };
-    until(&maps, "world", says("Hello world")).await?;
-    let said = |object: &DynamicObject| object.data["status"]["said"] == "world";
-    until(&greetings, "world", said).await?;
-    // What others change is put right.
+    wait_for(&maps, "world", has_text("Hello world")).await?;
+    let has_status = |object: &DynamicObject| object.data["status"]["said"] == "world";
+    wait_for(&greetings, "world", has_status).await?;
+    // The operator reverts changes that other clients make to its ConfigMap.
     let other: Patch<Value> = Patch::Merge(json!({"data": {"text": "Go away"}}));
     maps.patch("world", &PatchParams::default(), &other).await?;
-    until(&maps, "world", says("Hello world")).await?;
+    wait_for(&maps, "world", has_text("Hello world")).await?;
     greetings.delete("world", &DeleteParams::default()).await?;
-    until(&maps, "world-is-gone", |_| true).await?;
+    wait_for(&maps, "world-is-gone", |_| true).await?;
     controller.abort();
     Ok(())
 }
 
-/// Runs a command in a pod, reads its log, and asks it over a port.
-async fn talk(client: &Client) -> Result<(), Failure> {
+/// Tests exec, port-forward and logs on a pod.
+async fn check_pod_streams(client: &Client) -> Result<(), Failure> {
     let pods = Api::<Pod>::default_namespaced(client.clone());
     let container = json!({"name": "c", "image": "localhost/demo"});
     let pod = json!({"metadata": {"name": "kube-rs"}, "spec": {"containers": [container], "terminationGracePeriodSeconds": 0}});
     pods.create(&PostParams::default(), &serde_json::from_value(pod)?).await?;
-    tokio::time::timeout(PATIENCE, await_condition(pods.clone(), "kube-rs", conditions::is_pod_running()))
+    tokio::time::timeout(TIMEOUT, await_condition(pods.clone(), "kube-rs", conditions::is_pod_running()))
         .await??;
     let params = AttachParams::default().stdin(true).stderr(false);
     let mut cat = pods.exec("kube-rs", ["cat"], &params).await?;
     let (mut stdin, mut stdout) = (cat.stdin().ok_or("stdin")?, cat.stdout().ok_or("stdout")?);
     stdin.write_all(b"through a pod").await?;
     stdin.shutdown().await?;
-    let mut said = String::new();
-    stdout.read_to_string(&mut said).await?;
+    let mut echoed = String::new();
+    stdout.read_to_string(&mut echoed).await?;
     cat.join().await?;
     let mut forwarder = pods.portforward("kube-rs", &[8080]).await?;
     let mut port = forwarder.take_stream(8080).ok_or("a port")?;
@@ -159,9 +161,9 @@ async fn talk(client: &Client) -> Result<(), Failure> {
     let mut log = pods.log_stream("kube-rs", &Default::default()).await?.lines();
     let line = log.next().await.transpose()?;
     pods.delete("kube-rs", &DeleteParams::default()).await?;
-    match (said.as_str(), page.contains("kube-rs")) {
+    match (echoed.as_str(), page.contains("kube-rs")) {
         ("through a pod", true) => Ok(()),
-        _ => Err(format!("a command said {said:?}, a port {page:?}, the log begins with {line:?}").into()),
+        _ => Err(format!("a command said {echoed:?}, a port {page:?}, the log begins with {line:?}").into()),
     }
 }
 
@@ -169,8 +171,8 @@ fn main() -> ExitCode {
     let flags = Flags::parse();
     roles::main(|_| async move {
         let client = client::from_kubeconfig(&flags.kubeconfig).await?;
-        define(&client).await?;
-        operate(&client).await?;
-        talk(&client).await
+        install_crd(&client).await?;
+        check_operator(&client).await?;
+        check_pod_streams(&client).await
     })
 }

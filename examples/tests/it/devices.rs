@@ -1,4 +1,4 @@
-//! Pods whose claims are made from a template, from the template to the device and back.
+//! Tests the DRA lifecycle of a ResourceClaim generated from a ResourceClaimTemplate, from allocation to release.
 
 use std::time::Duration;
 
@@ -10,14 +10,14 @@ use kube_sched::Scheduler;
 use serde_json::{from_value, json};
 use tokio_util::sync::CancellationToken;
 
-use crate::server::{PATIENCE, Server, bound, create, node};
+use crate::server::{TIMEOUT, TestApiServer, create, create_node, wait_until_bound};
 
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// One node with one device, and a template for claims to it.
-async fn device(server: &Server) {
+/// Creates a node with one device, its DeviceClass, and a ResourceClaimTemplate that requests the device.
+async fn create_node_with_device(server: &TestApiServer) {
     let client = &server.client;
-    node(client).await;
+    create_node(client).await;
     let classes: Api<DeviceClass> = Api::all(client.clone());
     let class = from_value(json!({"metadata": {"name": "gpu"}, "spec": {}})).unwrap();
     classes.create(&PostParams::default(), &class).await.unwrap();
@@ -31,39 +31,42 @@ async fn device(server: &Server) {
     create::<ResourceClaimTemplate>(client, template).await;
 }
 
-fn pod(name: &str) -> serde_json::Value {
+fn pod_with_claim(name: &str) -> serde_json::Value {
     let claims = json!([{"name": "gpu", "resourceClaimTemplateName": "one-gpu"}]);
     let container = json!({"name": "c", "image": "pause", "resources": {"claims": [{"name": "gpu"}]}});
     json!({"metadata": {"name": name}, "spec": {"containers": [container], "resourceClaims": claims}})
 }
 
-/// Waits until the claims are as they should be, and hands them over.
-async fn claims(server: &Server, fit: impl Fn(&[ResourceClaim]) -> bool) -> Vec<ResourceClaim> {
+/// Polls the ResourceClaims until they satisfy `predicate`, and returns them.
+async fn wait_for_claims(
+    server: &TestApiServer,
+    predicate: impl Fn(&[ResourceClaim]) -> bool,
+) -> Vec<ResourceClaim> {
     let api: Api<ResourceClaim> = Api::default_namespaced(server.client.clone());
-    let look = async {
+    let poll = async {
         loop {
             let claims = api.list(&ListParams::default()).await.unwrap().items;
-            if fit(&claims) {
+            if predicate(&claims) {
                 return claims;
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
-    tokio::time::timeout(PATIENCE, look).await.expect("the claims are never as they should be")
+    tokio::time::timeout(TIMEOUT, poll).await.expect("the claims are never as they should be")
 }
 
-fn users(claim: &ResourceClaim) -> Vec<&str> {
+fn reserved_for(claim: &ResourceClaim) -> Vec<&str> {
     let status = claim.status.as_ref();
-    let users = status.and_then(|status| status.reserved_for.as_deref()).unwrap_or_default();
-    users.iter().map(|user| user.name.as_str()).collect()
+    let consumers = status.and_then(|status| status.reserved_for.as_deref()).unwrap_or_default();
+    consumers.iter().map(|user| user.name.as_str()).collect()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_device_goes_from_pod_to_pod_with_claims_made_from_a_template() {
-    let server = Server::start().await;
-    device(&server).await;
+async fn dra_reallocates_device_to_next_pod_with_claim_template() {
+    let server = TestApiServer::start().await;
+    create_node_with_device(&server).await;
     let shutdown = CancellationToken::new();
-    let _end = shutdown.clone().drop_guard();
+    let _shutdown_guard = shutdown.clone().drop_guard();
     let controllers = ["resourceclaim-controller", "garbage-collector-controller"];
     let config = kube_ctrl::Config {
         controllers: controllers.map(str::to_owned).into(),
@@ -73,10 +76,10 @@ async fn a_device_goes_from_pod_to_pod_with_claims_made_from_a_template() {
     let scheduler = Scheduler::new(server.client.clone(), kube_sched::Config::default()).unwrap();
     tokio::spawn(scheduler.run(shutdown));
 
-    create::<Pod>(&server.client, pod("first")).await;
-    let first = bound(&server.client, "first").await;
+    create::<Pod>(&server.client, pod_with_claim("first")).await;
+    let first = wait_until_bound(&server.client, "first").await;
     let claims_of_first =
-        claims(&server, |claims| claims.iter().any(|claim| users(claim) == ["first"])).await;
+        wait_for_claims(&server, |claims| claims.iter().any(|claim| reserved_for(claim) == ["first"])).await;
     let [claim] = claims_of_first.as_slice() else { panic!("{claims_of_first:?}") };
     let statuses = first.status.unwrap().resource_claim_statuses.unwrap();
     assert_eq!(statuses[0].resource_claim_name, claim.metadata.name);
@@ -84,18 +87,19 @@ async fn a_device_goes_from_pod_to_pod_with_claims_made_from_a_template() {
     let allocation = claim.status.as_ref().unwrap().allocation.as_ref().unwrap();
     assert_eq!(allocation.devices.as_ref().unwrap().results.as_ref().unwrap()[0].device, "gpu-0");
 
-    // The device is taken until the first pod is done, and goes on to the next one then.
-    create::<Pod>(&server.client, pod("second")).await;
-    claims(&server, |claims| claims.len() == 2).await;
+    // The device stays allocated until the first pod succeeds, and is then allocated to the second pod.
+    create::<Pod>(&server.client, pod_with_claim("second")).await;
+    wait_for_claims(&server, |claims| claims.len() == 2).await;
     let pods: Api<Pod> = Api::default_namespaced(server.client.clone());
     let done = Patch::Merge(json!({"status": {"phase": "Succeeded"}}));
     pods.patch_status("first", &PatchParams::default(), &done).await.unwrap();
-    bound(&server.client, "second").await;
-    let left = claims(&server, |claims| claims.len() == 1 && users(&claims[0]) == ["second"]).await;
-    assert!(left[0].metadata.name.as_deref().unwrap().starts_with("second-gpu-"));
+    wait_until_bound(&server.client, "second").await;
+    let remaining =
+        wait_for_claims(&server, |claims| claims.len() == 1 && reserved_for(&claims[0]) == ["second"]).await;
+    assert!(remaining[0].metadata.name.as_deref().unwrap().starts_with("second-gpu-"));
 
-    // A pod that is deleted takes its claim along.
+    // Deleting a pod also deletes its generated ResourceClaim.
     let now = DeleteParams { grace_period_seconds: Some(0), ..DeleteParams::default() };
     pods.delete("second", &now).await.unwrap();
-    claims(&server, <[_]>::is_empty).await;
+    wait_for_claims(&server, <[_]>::is_empty).await;
 }

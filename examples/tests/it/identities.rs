@@ -1,4 +1,4 @@
-//! The roles under the names that `cluster` gives them, with the rights that Kubernetes gives these names.
+//! Runs each component as the user that `cluster` assigns to it, with that user's default Kubernetes permissions.
 
 use std::convert::Infallible;
 use std::net::IpAddr;
@@ -22,30 +22,30 @@ use serde_json::json;
 use tokio_util::sync::CancellationToken;
 use tower::ServiceExt;
 
-use crate::server::{PATIENCE, create};
+use crate::server::{TIMEOUT, create};
 
-/// What the server refused.
-type Refusals = Arc<Mutex<Vec<String>>>;
+/// The requests that the API server rejected with 403 Forbidden.
+type ForbiddenRequests = Arc<Mutex<Vec<String>>>;
 
-/// A client that notes what it may not do.
-fn client(api: &ApiServer, user: &str, groups: &[&str], refusals: &Refusals) -> Client {
-    let (service, refusals) = (api.as_user(User::new(user, groups.iter().copied())), refusals.clone());
+/// Returns a client for `user` that records its forbidden requests.
+fn client(api: &ApiServer, user: &str, groups: &[&str], forbidden: &ForbiddenRequests) -> Client {
+    let (service, forbidden) = (api.as_user(User::new(user, groups.iter().copied())), forbidden.clone());
     let user = user.to_owned();
-    let noting = tower::service_fn(move |request: http::Request<kube::client::Body>| {
-        let asked = format!("{user} {} {}", request.method(), request.uri());
-        let (answer, refusals) = (service.clone().oneshot(request), refusals.clone());
+    let recording = tower::service_fn(move |request: http::Request<kube::client::Body>| {
+        let request_line = format!("{user} {} {}", request.method(), request.uri());
+        let (response, forbidden) = (service.clone().oneshot(request), forbidden.clone());
         async move {
-            let answer = answer.await?;
-            if answer.status() == http::StatusCode::FORBIDDEN {
-                refusals.lock().unwrap().push(asked);
+            let response = response.await?;
+            if response.status() == http::StatusCode::FORBIDDEN {
+                forbidden.lock().unwrap().push(request_line);
             }
-            Ok::<_, Infallible>(answer)
+            Ok::<_, Infallible>(response)
         }
     });
-    Client::new(noting, "default")
+    Client::new(recording, "default")
 }
 
-fn agent_config(dir: &std::path::Path) -> kube_node::Config {
+fn kubelet_config(dir: &std::path::Path) -> kube_node::Config {
     kube_node::Config {
         node_name: "n".into(),
         root_dir: dir.join("kubelet"),
@@ -58,19 +58,19 @@ fn agent_config(dir: &std::path::Path) -> kube_node::Config {
     }
 }
 
-/// Starts every role, each as who it is.
-fn start(
+/// Starts every component under its own identity.
+fn start_components(
     client: impl Fn(&str, &[&str]) -> Client + Clone + Send + Sync + 'static,
     dir: &std::path::Path,
     stop: &CancellationToken,
 ) {
-    // Pods wait for the authority that they are to trust.
+    // Pods cannot start until the root CA is published.
     let config = kube_ctrl::Config { root_ca: "PEM".into(), ..kube_ctrl::Config::default() };
-    let of_account = client.clone();
+    let service_account_client = client.clone();
     let controllers = ControllerManager::new(client("system:kube-controller-manager", &[]), config)
         .acting_as(move |name| {
             let groups = ["system:serviceaccounts", "system:serviceaccounts:kube-system"];
-            of_account(&format!("system:serviceaccount:kube-system:{name}"), &groups)
+            service_account_client(&format!("system:serviceaccount:kube-system:{name}"), &groups)
         });
     tokio::spawn(controllers.run(stop.clone()));
     let scheduler =
@@ -81,29 +81,29 @@ fn start(
     tokio::spawn(Proxy::new(client("system:kube-proxy", &[]), dataplane, config).run(stop.clone()));
     let runtime = Arc::new(FakeRuntime::new(Clock::system(), Vec::new()));
     let node = client("system:node:n", &["system:nodes"]);
-    let agent = Agent::new(node, runtime, Vec::new(), Clock::system(), agent_config(dir)).unwrap();
-    tokio::spawn(agent.run(stop.clone()));
+    let kubelet = Agent::new(node, runtime, Vec::new(), Clock::system(), kubelet_config(dir)).unwrap();
+    tokio::spawn(kubelet.run(stop.clone()));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_role_may_do_its_work_under_its_own_name() {
-    let (dir, refusals) = (tempfile::tempdir().unwrap(), Refusals::default());
+async fn rbac_and_node_authorizer_allow_component_requests() {
+    let (dir, forbidden) = (tempfile::tempdir().unwrap(), ForbiddenRequests::default());
     let pki = Pki::open(dir.path().join("pki"), jiff::Timestamp::now()).unwrap();
     let key = Some(pki.service_account_key().into());
     let config = kube_api::Config { service_account_key: key, ..kube_api::Config::default() };
     let builder = ApiServer::builder(Arc::new(MemoryStore::new())).config(config);
     let modes = [AuthorizationMode::Node, AuthorizationMode::Rbac];
     let api = builder.authorization(modes).build().await.unwrap();
-    let noted = refusals.clone();
-    let client = move |user: &str, groups: &[&str]| client(&api, user, groups, &noted);
+    let recorded = forbidden.clone();
+    let client = move |user: &str, groups: &[&str]| client(&api, user, groups, &recorded);
     let stop = CancellationToken::new();
-    let _end = stop.clone().drop_guard();
-    start(client.clone(), dir.path(), &stop);
+    let _stop_guard = stop.clone().drop_guard();
+    start_components(client.clone(), dir.path(), &stop);
 
     let admin = client("admin", &["system:masters"]);
     let accounts: Api<ServiceAccount> = Api::default_namespaced(admin.clone());
     let exists = await_condition(accounts, "default", |account: Option<&ServiceAccount>| account.is_some());
-    tokio::time::timeout(PATIENCE, exists).await.expect("there is an account").unwrap();
+    tokio::time::timeout(TIMEOUT, exists).await.expect("there is an account").unwrap();
     create::<ConfigMap>(&admin, json!({"metadata": {"name": "c"}, "data": {"a": "b"}})).await;
     create::<Secret>(&admin, json!({"metadata": {"name": "s"}, "stringData": {"a": "b"}})).await;
     let container = json!({"name": "c", "image": "pause", "envFrom": [{"configMapRef": {"name": "c"}}, {"secretRef": {"name": "s"}}],
@@ -117,17 +117,21 @@ async fn every_role_may_do_its_work_under_its_own_name() {
     .await;
     let pods: Api<Pod> = Api::default_namespaced(admin.clone());
     let runs = await_condition(pods.clone(), "p", conditions::is_pod_running());
-    if tokio::time::timeout(PATIENCE, runs).await.is_err() {
+    if tokio::time::timeout(TIMEOUT, runs).await.is_err() {
         let events = Api::<Event>::default_namespaced(admin).list(&ListParams::default()).await.unwrap();
-        let said: Vec<_> = events.items.into_iter().filter_map(|event| event.message).collect();
-        panic!("refused: {:?}, said: {said:?}", refusals.lock().unwrap());
+        let messages: Vec<_> = events.items.into_iter().filter_map(|event| event.message).collect();
+        panic!("refused: {:?}, said: {messages:?}", forbidden.lock().unwrap());
     }
     pods.delete("p", &DeleteParams::default().grace_period(1)).await.unwrap();
     let gone = await_condition(pods, "p", |pod: Option<&Pod>| pod.is_none());
-    tokio::time::timeout(PATIENCE, gone).await.expect("the pod goes").unwrap();
-    // A lease and a status are due by now.
+    tokio::time::timeout(TIMEOUT, gone).await.expect("the pod goes").unwrap();
+    // Gives the kubelet time to update its Lease and the node status.
     tokio::time::sleep(Duration::from_millis(500)).await;
-    // Kinds of alpha versions are in no role, since this server does not have them. Some of upstream's roles allow no events.
-    refusals.lock().unwrap().retain(|asked| !asked.contains("alpha") && !asked.contains("/events"));
-    assert_eq!(*refusals.lock().unwrap(), Vec::<String>::new());
+    // No role covers alpha resources, because this server does not serve them. Some upstream roles do not
+    // allow Events.
+    forbidden
+        .lock()
+        .unwrap()
+        .retain(|request_line| !request_line.contains("alpha") && !request_line.contains("/events"));
+    assert_eq!(*forbidden.lock().unwrap(), Vec::<String>::new());
 }

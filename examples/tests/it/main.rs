@@ -1,4 +1,4 @@
-//! The binaries of the roles, as processes, and parts that need an API server.
+//! Integration tests that run the component binaries as processes, or that need an API server.
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking, in its helpers too")]
 
 mod devices;

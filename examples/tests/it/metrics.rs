@@ -1,10 +1,10 @@
-//! Pods of a simulated node are measured, and scaled by that: in one thread, with paused time and without a socket.
+//! Tests resource metrics and HPA scaling on a simulated node: single-threaded, with paused time and no sockets.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use examples::agents::{Agents, measurements};
+use examples::agents::{KubeletConnector, measurements};
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::autoscaling::v2::HorizontalPodAutoscaler;
 use kube::api::{Api, PostParams};
@@ -20,20 +20,22 @@ use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
 #[derive(Debug)]
-struct Nobody;
+struct FailingNodeConnector;
 
 #[async_trait]
-impl NodeConnector for Nobody {
+impl NodeConnector for FailingNodeConnector {
     async fn connect(&self, node: &NodeAddress) -> std::io::Result<Box<dyn Connection>> {
         Err(std::io::Error::other(format!("there is no {node}")))
     }
 }
 
-/// A cluster of one simulated node that has what scaling takes.
-async fn cluster(shutdown: &CancellationToken) -> Client {
-    let (agents, metrics) =
-        (Arc::new(Agents::new(Nobody)), MetricsServer::new(kube_ctrl_metrics::Config::default()));
-    let api = ApiServer::builder(Arc::new(kube_store::MemoryStore::new())).node_connector(agents.clone());
+/// Starts a cluster with one simulated node, the metrics server and the controllers that autoscaling needs.
+async fn start_cluster(shutdown: &CancellationToken) -> Client {
+    let (kubelets, metrics) = (
+        Arc::new(KubeletConnector::new(FailingNodeConnector)),
+        MetricsServer::new(kube_ctrl_metrics::Config::default()),
+    );
+    let api = ApiServer::builder(Arc::new(kube_store::MemoryStore::new())).node_connector(kubelets.clone());
     let api = api.aggregated("metrics.k8s.io", "v1beta1", measurements(&metrics)).build().await.unwrap();
     let admin = Client::new(api.as_user(User::admin()), "default");
     let names = ["serviceaccount", "deployment", "replicaset", "horizontal-pod-autoscaler"];
@@ -48,9 +50,9 @@ async fn cluster(shutdown: &CancellationToken) -> Client {
         node_ips: vec![[192, 0, 2, 1].into()],
         ..kube_node::Config::default()
     };
-    let agent = Agent::new(admin.clone(), runtime, Vec::new(), clock, config).unwrap();
-    agents.add("n1", agent.server(Allowed::default())).await;
-    tokio::spawn(agent.run(shutdown.clone()));
+    let kubelet = Agent::new(admin.clone(), runtime, Vec::new(), clock, config).unwrap();
+    kubelets.add("n1", kubelet.server(Allowed::default())).await;
+    tokio::spawn(kubelet.run(shutdown.clone()));
     tokio::spawn(metrics.run(admin.clone(), shutdown.clone()));
     admin
 }
@@ -69,10 +71,10 @@ async fn get(client: &Client, path: &str) -> Value {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_deployment_grows_by_what_its_simulated_pods_use() {
+async fn hpa_scales_deployment_on_simulated_cpu_usage() {
     let shutdown = CancellationToken::new();
     let _stop = shutdown.clone().drop_guard();
-    let client = cluster(&shutdown).await;
+    let client = start_cluster(&shutdown).await;
     let labels = json!({"app": "web"});
     let container = json!({"name": "c", "image": "web", "resources": {"requests": {"cpu": "100m"}}});
     let template = json!({
@@ -82,12 +84,12 @@ async fn a_deployment_grows_by_what_its_simulated_pods_use() {
     let spec = json!({"replicas": 1, "selector": {"matchLabels": labels}, "template": template});
     create::<Deployment>(&client, json!({"metadata": {"name": "web"}, "spec": spec})).await;
     let cpu = json!({"name": "cpu", "target": {"type": "Utilization", "averageUtilization": 60}});
-    let scaler = json!({
+    let hpa = json!({
         "metadata": {"name": "web"},
         "spec": {"scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}, "maxReplicas": 3,
                  "metrics": [{"type": "Resource", "resource": cpu}]},
     });
-    create::<HorizontalPodAutoscaler>(&client, scaler).await;
+    create::<HorizontalPodAutoscaler>(&client, hpa).await;
     let path = "/apis/autoscaling/v2/namespaces/default/horizontalpodautoscalers/web/status";
     let mut status = Value::Null;
     for _ in 0..300 {

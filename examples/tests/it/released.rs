@@ -1,5 +1,6 @@
-//! What version 0.1.0 has stored opens whole. `released/` has the store of its `cluster --runtime fake`, which was killed, and what
-//! that cluster answered just before, by path.
+//! Tests that a store written by version 0.1.0 opens without data loss. `released/` holds the store of a
+//! killed `cluster --runtime fake` of that version, and the API responses recorded just before the kill,
+//! keyed by path.
 
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -17,22 +18,22 @@ use kube_store::EmbeddedStore;
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
-use crate::server::PATIENCE;
+use crate::server::TIMEOUT;
 
 const WEB: &str = "/apis/apps/v1/namespaces/shop/deployments/web";
 
-fn unpack(packed: &[u8]) -> Vec<u8> {
+fn gunzip(compressed: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::new();
-    GzDecoder::new(packed).read_to_end(&mut bytes).unwrap();
+    GzDecoder::new(compressed).read_to_end(&mut bytes).unwrap();
     bytes
 }
 
-fn answers() -> BTreeMap<String, Value> {
-    serde_json::from_slice(&unpack(include_bytes!("released/answers.json.gz"))).unwrap()
+fn recorded_responses() -> BTreeMap<String, Value> {
+    serde_json::from_slice(&gunzip(include_bytes!("released/answers.json.gz"))).unwrap()
 }
 
-async fn open(dir: &Path) -> Client {
-    std::fs::write(dir.join("00000001.log"), unpack(include_bytes!("released/00000001.log.gz"))).unwrap();
+async fn open_released_store(dir: &Path) -> Client {
+    std::fs::write(dir.join("00000001.log"), gunzip(include_bytes!("released/00000001.log.gz"))).unwrap();
     let store = EmbeddedStore::open(dir, kube_store::Config::default()).await.unwrap();
     let server = ApiServer::builder(Arc::new(store)).build().await.unwrap();
     Client::new(server.as_user(User::admin()), "shop")
@@ -48,49 +49,56 @@ async fn patch(client: &Client, path: &str, change: Value) -> Value {
     client.request(request.body(change.to_string().into_bytes()).unwrap()).await.expect(path)
 }
 
-/// Everything that was there is there; defaults may have come, and empty texts be left out.
-fn assert_within(then: &Value, now: &Value, path: &str) {
-    match then {
+/// Asserts that `actual` contains every field of `recorded`. New defaults may appear, and empty strings may
+/// be omitted.
+fn assert_subset(recorded: &Value, actual: &Value, path: &str) {
+    match recorded {
         Value::Object(fields) => {
-            fields.iter().for_each(|(name, then)| assert_within(then, &now[name], &format!("{path} {name}")));
+            fields.iter().for_each(|(name, recorded)| {
+                assert_subset(recorded, &actual[name], &format!("{path} {name}"))
+            });
         }
         Value::Array(items) => {
-            assert_eq!(items.len(), now.as_array().map_or(0, Vec::len), "{path}");
-            items.iter().enumerate().for_each(|(at, then)| assert_within(then, &now[at], path));
+            assert_eq!(items.len(), actual.as_array().map_or(0, Vec::len), "{path}");
+            items
+                .iter()
+                .enumerate()
+                .for_each(|(index, recorded)| assert_subset(recorded, &actual[index], path));
         }
-        Value::String(text) if text.is_empty() && now.is_null() => {}
-        _ => assert_eq!(then, now, "{path}"),
+        Value::String(text) if text.is_empty() && actual.is_null() => {}
+        _ => assert_eq!(recorded, actual, "{path}"),
     }
 }
 
 #[tokio::test]
-async fn every_object_is_as_it_was_and_can_be_changed() {
+async fn released_store_objects_are_intact_and_patchable() {
     let dir = tempfile::tempdir().unwrap();
-    let (client, answers) = (open(dir.path()).await, answers());
-    assert!(answers.contains_key(WEB));
-    for (path, then) in &answers {
-        assert_within(then, &get(&client, path).await, path);
+    let (client, responses) = (open_released_store(dir.path()).await, recorded_responses());
+    assert!(responses.contains_key(WEB));
+    for (path, recorded) in &responses {
+        assert_subset(recorded, &get(&client, path).await, path);
     }
-    for path in answers.keys() {
+    for path in responses.keys() {
         let changed = patch(&client, path, json!({"metadata": {"labels": {"seen": "yes"}}})).await;
         assert_eq!(changed["metadata"]["labels"]["seen"], "yes", "{path}");
     }
 }
 
 #[tokio::test]
-async fn a_deployment_grows_without_being_rolled_out_anew() {
+async fn released_deployment_scales_without_new_rollout() {
     let dir = tempfile::tempdir().unwrap();
-    let (client, shutdown) = (open(dir.path()).await, CancellationToken::new());
+    let (client, shutdown) = (open_released_store(dir.path()).await, CancellationToken::new());
     tokio::spawn(ControllerManager::new(client.clone(), kube_ctrl::Config::default()).run(shutdown.clone()));
     patch(&client, WEB, json!({"spec": {"replicas": 4}})).await;
-    let has_grown =
+    let is_scaled =
         |web: Option<&Deployment>| web.and_then(|web| web.status.as_ref()?.updated_replicas) == Some(4);
-    let grown = await_condition(Api::default_namespaced(client.clone()), "web", has_grown);
-    tokio::time::timeout(PATIENCE, grown).await.unwrap().unwrap();
+    let scaled = await_condition(Api::default_namespaced(client.clone()), "web", is_scaled);
+    tokio::time::timeout(TIMEOUT, scaled).await.unwrap().unwrap();
     let sets = get(&client, "/apis/apps/v1/namespaces/shop/replicasets").await;
-    let now: Vec<_> = sets["items"].as_array().unwrap().iter().map(|set| &set["metadata"]["uid"]).collect();
-    let answers = answers();
-    let then = answers.iter().filter(|(path, _)| path.contains("/shop/replicasets/"));
-    assert_eq!(now, then.map(|(_, set)| &set["metadata"]["uid"]).collect::<Vec<_>>());
+    let actual: Vec<_> =
+        sets["items"].as_array().unwrap().iter().map(|set| &set["metadata"]["uid"]).collect();
+    let responses = recorded_responses();
+    let recorded = responses.iter().filter(|(path, _)| path.contains("/shop/replicasets/"));
+    assert_eq!(actual, recorded.map(|(_, set)| &set["metadata"]["uid"]).collect::<Vec<_>>());
     shutdown.cancel();
 }

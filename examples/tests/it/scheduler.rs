@@ -1,4 +1,5 @@
-//! `kube-scheduler`: two processes and their lease, what they serve, what they write and what they refuse.
+//! Tests the `kube-scheduler` binary: leader election, health and metrics endpoints, `--write-config-to`, and
+//! configuration validation.
 
 use kube_ctrl_informer::Field;
 use std::net::TcpListener;
@@ -14,90 +15,90 @@ use kube_sched::Settings;
 use kube_sched::framework::Registry;
 use serde_json::{from_value, json};
 
-use crate::server::{PATIENCE, Server, bound, create, node};
+use crate::server::{TIMEOUT, TestApiServer, create, create_node, wait_until_bound};
 
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-fn scheduler() -> Command {
+fn scheduler_command() -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_kube-scheduler"));
     command.env_remove("RUST_LOG");
     command
 }
 
-/// Runs a scheduler that is to end by itself.
-fn output(args: &[&str]) -> Output {
-    scheduler().args(args).output().unwrap()
+/// Runs a scheduler that is expected to exit, and returns its output.
+fn run_to_exit(args: &[&str]) -> Output {
+    scheduler_command().args(args).output().unwrap()
 }
 
 fn stderr(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
-/// A process that is killed with its owner, and a client of what it serves.
-struct Process {
+/// A scheduler process that is killed on drop, and a client for its health and metrics endpoints.
+struct SchedulerProcess {
     child: Child,
     health: Client,
     port: u16,
 }
 
-impl Drop for Process {
+impl Drop for SchedulerProcess {
     fn drop(&mut self) {
-        // It may be gone already.
+        // The process may have exited already.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 }
 
-/// A port that nobody listens on, to be listened on at once.
+/// Returns an unused port. The port is not reserved, so bind it immediately.
 fn free_port() -> u16 {
     TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
 }
 
-impl Process {
-    async fn start(server: &Server, config: &Path, more: &[&str]) -> Self {
-        let (port, (cert, key)) = (free_port(), server.serving());
-        let child = scheduler()
+impl SchedulerProcess {
+    async fn start(server: &TestApiServer, config: &Path, extra_args: &[&str]) -> Self {
+        let (port, (cert, key)) = (free_port(), server.write_serving_cert());
+        let child = scheduler_command()
             .arg(format!("--config={}", config.display()))
             .arg(format!("--secure-port={port}"))
             .arg(format!("--tls-cert-file={}", cert.display()))
             .arg(format!("--tls-private-key-file={}", key.display()))
-            .args(more)
+            .args(extra_args)
             .stdout(Stdio::null())
             .spawn()
             .unwrap();
-        let process = Self { child, health: server.component(port, None), port };
-        process.until("/livez", |answer| answer == "ok").await;
+        let process = Self { child, health: server.component_client(port, None), port };
+        process.wait_for_body("/livez", |response| response == "ok").await;
         process
     }
 
-    /// The text under a path, or the code of what is said instead.
+    /// Returns the response body for `path`, or the HTTP status code of the error.
     async fn get(&self, client: &Client, path: &str) -> Result<String, u16> {
         match client.request_text(http::Request::get(path).body(Vec::new()).unwrap()).await {
             Ok(text) => Ok(text),
             Err(Error::Api(status)) => Err(status.code),
-            // Not listening yet.
+            // The process is not listening yet.
             Err(_) => Err(0),
         }
     }
 
-    async fn until(&self, path: &str, fits: impl Fn(&str) -> bool) {
-        let look = async {
-            while !self.get(&self.health, path).await.is_ok_and(|text| fits(&text)) {
-                tokio::time::sleep(LOOK).await;
+    async fn wait_for_body(&self, path: &str, predicate: impl Fn(&str) -> bool) {
+        let poll = async {
+            while !self.get(&self.health, path).await.is_ok_and(|text| predicate(&text)) {
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
         };
-        tokio::time::timeout(PATIENCE, look).await.unwrap_or_else(|_| panic!("{path} never fits"));
+        tokio::time::timeout(TIMEOUT, poll).await.unwrap_or_else(|_| panic!("{path} never fits"));
     }
 
-    async fn leads(&self) -> bool {
+    async fn is_leader(&self) -> bool {
         let metrics = self.get(&self.health, "/metrics").await.unwrap();
         metrics.contains("leader_election_master_status{name=\"kube-scheduler\"} 1")
     }
 }
 
-/// A configuration with times that a test can wait for.
-fn config(server: &Server) -> std::path::PathBuf {
-    let kubeconfig = server.kubeconfig("system:kube-scheduler", &server.address);
+/// Writes a scheduler configuration with short leader election timeouts, and returns its path.
+fn write_config(server: &TestApiServer) -> std::path::PathBuf {
+    let kubeconfig = server.write_kubeconfig("system:kube-scheduler", &server.address);
     server.write(
         "scheduler.yaml",
         &format!(
@@ -111,90 +112,104 @@ leaderElection: {{leaseDuration: 3s, renewDeadline: 2s, retryPeriod: 500ms}}
     )
 }
 
-/// Creates a pod and waits until it has a node.
+/// Creates a pod and waits until it is bound to a node.
 async fn schedule(client: &Client, name: &str) {
     let pod = json!({"metadata": {"name": name}, "spec": {"containers": [{"name": "c", "image": "pause"}]}});
     create::<Pod>(client, pod).await;
-    bound(client, name).await;
+    wait_until_bound(client, name).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn another_process_takes_over_when_the_leader_is_killed() {
-    let server = Server::start().await;
-    node(&server.client).await;
-    let config = config(&server);
-    let first = Process::start(&server, &config, &[]).await;
-    let second = Process::start(&server, &config, &[]).await;
+async fn leader_election_fails_over_when_leader_is_killed() {
+    let server = TestApiServer::start().await;
+    create_node(&server.client).await;
+    let config = write_config(&server);
+    let first = SchedulerProcess::start(&server, &config, &[]).await;
+    let second = SchedulerProcess::start(&server, &config, &[]).await;
     schedule(&server.client, "first").await;
-    let (mut leader, standby) = if first.leads().await { (first, second) } else { (second, first) };
-    assert!(leader.leads().await && !standby.leads().await, "one of the two works");
+    let (mut leader, standby) = if first.is_leader().await { (first, second) } else { (second, first) };
+    assert!(leader.is_leader().await && !standby.is_leader().await, "one of the two works");
     for process in [&leader, &standby] {
         for path in ["/healthz", "/livez", "/readyz"] {
-            process.until(path, |answer| answer == "ok").await;
+            process.wait_for_body(path, |response| response == "ok").await;
         }
         assert_eq!(process.get(&process.health, "/nothing").await, Err(404));
     }
-    let counted = "scheduler_schedule_attempts_total{";
-    leader.until("/metrics", |metrics| metrics.contains(counted) && metrics.ends_with("# EOF\n")).await;
+    let attempts_metric = "scheduler_schedule_attempts_total{";
+    leader
+        .wait_for_body("/metrics", |metrics| {
+            metrics.contains(attempts_metric) && metrics.ends_with("# EOF\n")
+        })
+        .await;
     let verbose = standby.get(&standby.health, "/readyz?verbose").await.unwrap();
     assert_eq!(verbose, "[+]sched-handler-sync ok\nreadyz check passed\n");
 
-    // SIGKILL: the lease is not given back.
+    // After SIGKILL the leader cannot release its Lease.
     leader.child.kill().unwrap();
     leader.child.wait().unwrap();
     schedule(&server.client, "second").await;
-    assert!(standby.leads().await);
+    assert!(standby.is_leader().await);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn callers_of_metrics_are_asked_who_they_are_if_somebody_can_tell() {
-    let server = Server::start().await;
+async fn metrics_endpoint_uses_delegated_authn_and_authz() {
+    let server = TestApiServer::start().await;
     let token = async |account: &str| {
         let accounts: Api<ServiceAccount> = Api::namespaced(server.client.clone(), "kube-system");
         let object = from_value(json!({"metadata": {"name": account}})).unwrap();
         accounts.create(&PostParams::default(), &object).await.unwrap();
         let request: TokenRequest = from_value(json!({"spec": {"audiences": []}})).unwrap();
-        let answer = accounts.create_token_request(account, &PostParams::default(), &request).await;
-        answer.unwrap().status.unwrap().token
+        let response = accounts.create_token_request(account, &PostParams::default(), &request).await;
+        response.unwrap().status.unwrap().token
     };
-    let kubeconfig = server.kubeconfig("system:kube-scheduler", &server.address);
-    let gate = format!("--authorization-kubeconfig={}", kubeconfig.display());
-    let process = Process::start(&server, &config(&server), &[&gate, "--leader-elect=false"]).await;
-    let ask = async |token: Option<&str>, path: &str| {
-        process.get(&server.component(process.port, token), path).await.map(|text| text.len() > 1)
+    let kubeconfig = server.write_kubeconfig("system:kube-scheduler", &server.address);
+    let authorization_flag = format!("--authorization-kubeconfig={}", kubeconfig.display());
+    let process = SchedulerProcess::start(
+        &server,
+        &write_config(&server),
+        &[&authorization_flag, "--leader-elect=false"],
+    )
+    .await;
+    let get_with_token = async |token: Option<&str>, path: &str| {
+        process.get(&server.component_client(process.port, token), path).await.map(|text| text.len() > 1)
     };
-    assert_eq!(ask(None, "/readyz").await, Ok(true), "health is no secret");
+    assert_eq!(get_with_token(None, "/readyz").await, Ok(true), "health is no secret");
     for path in ["/metrics", "/configz", "/nothing"] {
-        assert_eq!(ask(None, path).await, Err(403), "{path}");
+        assert_eq!(get_with_token(None, path).await, Err(403), "{path}");
     }
-    assert_eq!(ask(Some("made.up.token"), "/metrics").await, Err(401));
-    let (stranger, controller) = (token("stranger").await.value(), token("metrics-controller").await.value());
-    assert_eq!(ask(Some(&stranger), "/metrics").await, Err(403));
-    assert_eq!(ask(Some(&controller), "/metrics").await, Ok(true));
-    assert_eq!(ask(Some(&controller), "/configz").await, Ok(true));
-    assert_eq!(ask(Some(&controller), "/nothing").await, Err(404));
-    assert_eq!(ask(Some(&stranger), "/version").await, Err(404), "each path is asked about by its own name");
+    assert_eq!(get_with_token(Some("made.up.token"), "/metrics").await, Err(401));
+    let (unauthorized, controller) =
+        (token("stranger").await.value(), token("metrics-controller").await.value());
+    assert_eq!(get_with_token(Some(&unauthorized), "/metrics").await, Err(403));
+    assert_eq!(get_with_token(Some(&controller), "/metrics").await, Ok(true));
+    assert_eq!(get_with_token(Some(&controller), "/configz").await, Ok(true));
+    assert_eq!(get_with_token(Some(&controller), "/nothing").await, Err(404));
+    assert_eq!(
+        get_with_token(Some(&unauthorized), "/version").await,
+        Err(404),
+        "each path is asked about by its own name"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_server_can_be_named_instead_of_the_kubeconfigs() {
-    let server = Server::start().await;
-    node(&server.client).await;
-    // Nobody listens there.
+async fn master_flag_overrides_kubeconfig_server() {
+    let server = TestApiServer::start().await;
+    create_node(&server.client).await;
+    // The kubeconfig points at a closed port.
     let kubeconfig =
-        server.kubeconfig("system:kube-scheduler", &format!("https://127.0.0.1:{}", free_port()));
-    let child = scheduler()
+        server.write_kubeconfig("system:kube-scheduler", &format!("https://127.0.0.1:{}", free_port()));
+    let child = scheduler_command()
         .arg(format!("--kubeconfig={}", kubeconfig.display()))
         .arg(format!("--master={}", server.address))
         .args(["--secure-port=0", "--leader-elect=false", "--kube-api-qps=5", "--kube-api-burst=7", "--v=0"])
         .spawn()
         .unwrap();
-    let _process = Process { child, health: server.client.clone(), port: 0 };
+    let _process = SchedulerProcess { child, health: server.client.clone(), port: 0 };
     schedule(&server.client, "p").await;
 }
 
 #[test]
-fn bad_configurations_are_refused_in_upstreams_words() {
+fn invalid_config_is_rejected_with_upstream_messages() {
     let dir = tempfile::tempdir().unwrap();
     let head = "apiVersion: kubescheduler.config.k8s.io/v1\nkind: KubeSchedulerConfiguration\n";
     for (body, expected) in [
@@ -207,9 +222,9 @@ fn bad_configurations_are_refused_in_upstreams_words() {
     ] {
         let path = dir.path().join("config.yaml");
         std::fs::write(&path, format!("{head}{body}")).unwrap();
-        let refused = output(&["--config", path.to_str().unwrap()]);
-        assert_eq!(refused.status.code(), Some(1));
-        assert!(stderr(&refused).contains(expected), "{}", stderr(&refused));
+        let result = run_to_exit(&["--config", path.to_str().unwrap()]);
+        assert_eq!(result.status.code(), Some(1));
+        assert!(stderr(&result).contains(expected), "{}", stderr(&result));
     }
     for (args, expected) in [
         (&["--config=/nowhere/config.yaml"][..], "open /nowhere/config.yaml: No such file or directory"),
@@ -221,14 +236,14 @@ fn bad_configurations_are_refused_in_upstreams_words() {
         (&["--no-such-flag"], "--no-such-flag"),
         (&[], "no configuration has been provided"),
     ] {
-        let refused = output(args);
-        assert_eq!(refused.status.code(), Some(1), "{args:?}");
-        assert!(stderr(&refused).contains(expected), "{args:?}: {}", stderr(&refused));
+        let result = run_to_exit(args);
+        assert_eq!(result.status.code(), Some(1), "{args:?}");
+        assert!(stderr(&result).contains(expected), "{args:?}: {}", stderr(&result));
     }
 }
 
 #[test]
-fn the_configuration_is_written_with_its_defaults() {
+fn write_config_to_includes_defaults() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("written.yaml");
     let written = format!("--write-config-to={}", path.display());
@@ -242,14 +257,14 @@ fn the_configuration_is_written_with_its_defaults() {
         "--logging-format=json",
         "-v=1",
     ];
-    let done = output(&flags);
-    assert!(done.status.success(), "{}", stderr(&done));
+    let result = run_to_exit(&flags);
+    assert!(result.status.success(), "{}", stderr(&result));
     for note in [
         "note: --profiling has no effect: profiling endpoints are not served",
         "note: --logging-format has no effect",
         "note: the feature gate Other has no effect",
     ] {
-        assert!(stderr(&done).contains(note), "{note}: {}", stderr(&done));
+        assert!(stderr(&result).contains(note), "{note}: {}", stderr(&result));
     }
     let text = std::fs::read_to_string(&path).unwrap();
     for line in [
@@ -265,10 +280,10 @@ fn the_configuration_is_written_with_its_defaults() {
     let settings = Settings::from_yaml(&text, &Registry::default()).unwrap();
     assert!(!settings.leader_election.leader_elect);
     assert_eq!(settings.client_connection.qps, 7.0);
-    // What was written is complete: writing it again changes nothing.
+    // The written configuration is complete, so a round trip does not change it.
     let again = dir.path().join("again.yaml");
     let config = format!("--config={}", path.display());
-    let done = output(&[&config, &format!("--write-config-to={}", again.display())]);
-    assert!(done.status.success(), "{}", stderr(&done));
+    let result = run_to_exit(&[&config, &format!("--write-config-to={}", again.display())]);
+    assert!(result.status.success(), "{}", stderr(&result));
     assert_eq!(std::fs::read_to_string(again).unwrap(), text);
 }

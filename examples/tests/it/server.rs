@@ -1,4 +1,4 @@
-//! An API server in this process that others reach over TLS.
+//! An in-process API server that other processes connect to over TLS.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
@@ -19,16 +19,16 @@ use serde_json::{from_value, json};
 use tokio::net::TcpListener;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-/// How long anything may take.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+/// The timeout for every wait in these tests.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 const LOOPBACK: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 
-/// The server's own rules, and an account that may read what components tell about themselves.
+/// Delegates to `SystemAuthorizer`, but also allows the service account that scrapes component metrics.
 #[derive(Debug)]
-struct WithMetrics;
+struct MetricsReaderAuthorizer;
 
 #[async_trait]
-impl Authorizer for WithMetrics {
+impl Authorizer for MetricsReaderAuthorizer {
     async fn authorize(&self, attributes: &Attributes) -> Decision {
         match attributes.user.name.as_str() {
             "system:serviceaccount:kube-system:metrics-controller" => Decision::Allow,
@@ -37,8 +37,8 @@ impl Authorizer for WithMetrics {
     }
 }
 
-/// A server with its certificates and the folder for everything a test writes.
-pub(crate) struct Server {
+/// An API server with its PKI and a temporary directory for the test's files.
+pub(crate) struct TestApiServer {
     pub(crate) client: Client,
     pub(crate) address: String,
     pki: Pki,
@@ -46,7 +46,7 @@ pub(crate) struct Server {
     _serving: DropGuard,
 }
 
-impl Server {
+impl TestApiServer {
     pub(crate) async fn start() -> Self {
         let dir = tempfile::tempdir().unwrap();
         let pki = Pki::open(dir.path().join("pki"), jiff::Timestamp::now()).unwrap();
@@ -59,7 +59,7 @@ impl Server {
             ..kube_api::Config::default()
         };
         let builder = ApiServer::builder(Arc::new(MemoryStore::new())).config(config);
-        let api = builder.authorizer(Arc::new(WithMetrics)).build().await.unwrap();
+        let api = builder.authorizer(Arc::new(MetricsReaderAuthorizer)).build().await.unwrap();
         let client = Client::new(api.as_user(User::admin()), "default");
         let identity = pki.server("apiserver", "kube-apiserver", &["localhost"], &[LOOPBACK]).unwrap();
         let tls = tls_config(&identity, pki.ca_pem()).unwrap();
@@ -69,20 +69,20 @@ impl Server {
         Self { client, address, pki, dir, _serving: shutdown.drop_guard() }
     }
 
-    /// Where a file of the test lies.
+    /// Returns the path of `name` in the test's temporary directory.
     pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.dir.path().join(name)
     }
 
-    /// A file with this text.
+    /// Writes `text` to a file in the temporary directory, and returns its path.
     pub(crate) fn write(&self, name: &str, text: &str) -> PathBuf {
         let path = self.path(name);
         std::fs::write(&path, text).unwrap();
         path
     }
 
-    /// The kubeconfig of a user, for the server at an address.
-    pub(crate) fn kubeconfig(&self, user: &str, address: &str) -> PathBuf {
+    /// Writes a kubeconfig for `user` and the API server at `address`, and returns its path.
+    pub(crate) fn write_kubeconfig(&self, user: &str, address: &str) -> PathBuf {
         let identity = self.pki.client(&user.replace(':', "-"), &Subject::new(user)).unwrap();
         self.write(
             &format!("{}.kubeconfig", user.replace(':', "-")),
@@ -90,17 +90,17 @@ impl Server {
         )
     }
 
-    /// Files with a certificate and its key for something that serves on loopback.
-    pub(crate) fn serving(&self) -> (PathBuf, PathBuf) {
+    /// Writes a serving certificate and key for a component on loopback, and returns their paths.
+    pub(crate) fn write_serving_cert(&self) -> (PathBuf, PathBuf) {
         let Identity { cert_pem, key_pem } =
             self.pki.server("component", "component", &["localhost"], &[LOOPBACK]).unwrap();
         (self.write("component.crt", &cert_pem), self.write("component.key", &key_pem))
     }
 
-    /// A client of something on loopback that serves with such a certificate.
-    pub(crate) fn component(&self, port: u16, token: Option<&str>) -> Client {
+    /// Returns a client for a component on a loopback port whose serving certificate the test CA signed.
+    pub(crate) fn component_client(&self, port: u16, token: Option<&str>) -> Client {
         let mut config = kube::Config::new(format!("https://127.0.0.1:{port}").parse().unwrap());
-        let (_, der) = pem_of(&self.write("ca.crt", self.pki.ca_pem()));
+        let (_, der) = read_pem(&self.write("ca.crt", self.pki.ca_pem()));
         config.root_cert = Some(vec![der]);
         config.auth_info.token = token.map(|token| token.to_owned().into());
         Client::try_from(config).unwrap()
@@ -117,8 +117,8 @@ where
     api.create(&PostParams::default(), &from_value(object).unwrap()).await.unwrap();
 }
 
-/// A node that takes pods.
-pub(crate) async fn node(client: &Client) {
+/// Creates a schedulable node and the default ServiceAccount.
+pub(crate) async fn create_node(client: &Client) {
     let allocatable = json!({"cpu": "8", "memory": "8Gi", "pods": "110"});
     let node = json!({"metadata": {"name": "n"}, "status": {"allocatable": allocatable}});
     let nodes: Api<Node> = Api::all(client.clone());
@@ -128,17 +128,17 @@ pub(crate) async fn node(client: &Client) {
     create::<ServiceAccount>(client, json!({"metadata": {"name": "default"}})).await;
 }
 
-/// Waits until a pod has a node.
-pub(crate) async fn bound(client: &Client, name: &str) -> Pod {
+/// Waits until a pod is bound to a node.
+pub(crate) async fn wait_until_bound(client: &Client, name: &str) -> Pod {
     let has_node = |pod: Option<&Pod>| {
         pod.is_some_and(|pod| pod.spec.as_ref().is_some_and(|spec| spec.node_name.is_some()))
     };
     let bound = await_condition(Api::<Pod>::default_namespaced(client.clone()), name, has_node);
-    tokio::time::timeout(PATIENCE, bound).await.expect("in time").unwrap().unwrap()
+    tokio::time::timeout(TIMEOUT, bound).await.expect("in time").unwrap().unwrap()
 }
 
-/// The first certificate of a PEM file.
-fn pem_of(path: &Path) -> (String, Vec<u8>) {
+/// Returns the text of a PEM file and the DER encoding of its first certificate.
+fn read_pem(path: &Path) -> (String, Vec<u8>) {
     use base64::Engine;
     let text = std::fs::read_to_string(path).unwrap();
     let body: String = text.lines().skip(1).take_while(|line| !line.starts_with("-----")).collect();

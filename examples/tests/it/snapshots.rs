@@ -1,4 +1,5 @@
-//! Output that users and later releases depend on, compared with the files in `snapshots/`. `UPDATE_SNAPSHOTS=1` rewrites those.
+//! Snapshot tests for output that users and later releases depend on. `UPDATE_SNAPSHOTS=1` rewrites the files
+//! in `snapshots/`.
 
 use std::os::unix::process::CommandExt;
 use std::path::Path;
@@ -7,7 +8,7 @@ use std::process::Command;
 use kube_cluster::cli::machine::{default_data_dir, host_name};
 
 const CLUSTER: &str = env!("CARGO_BIN_EXE_cluster");
-const PROGRAMS: [(&str, &str); 9] = [
+const BINARIES: [(&str, &str); 9] = [
     ("cluster", CLUSTER),
     ("etcd", CLUSTER),
     ("etcdctl", CLUSTER),
@@ -29,21 +30,21 @@ fn assert_snapshot(name: &str, actual: &str) {
     assert!(expected == actual, "{name} differs (expected, actual): {difference:#?}");
 }
 
-/// The help of a command, followed by that of its subcommands.
-fn help(executable: &str, words: &[&str]) -> String {
-    let output = Command::new(executable).arg0(words[0]).args(&words[1..]).arg("--help").output().unwrap();
+/// Returns the `--help` output of a command, followed by that of its subcommands.
+fn help(executable: &str, args: &[&str]) -> String {
+    let output = Command::new(executable).arg0(args[0]).args(&args[1..]).arg("--help").output().unwrap();
     let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
     let listed =
         text.lines().skip_while(|line| *line != "Commands:").skip(1).take_while(|line| !line.is_empty());
     let names = listed.filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
     let subcommands = names.filter(|name| !["", "help"].contains(name));
-    let nested = String::from_iter(subcommands.map(|name| help(executable, &[words, &[name]].concat())));
-    format!("$ {} --help\n{text}\n{nested}", words.join(" "))
+    let nested = String::from_iter(subcommands.map(|name| help(executable, &[args, &[name]].concat())));
+    format!("$ {} --help\n{text}\n{nested}", args.join(" "))
 }
 
 #[test]
-fn help_of_every_command_matches_its_snapshot() {
-    for (name, executable) in PROGRAMS {
+fn help_output_matches_snapshots() {
+    for (name, executable) in BINARIES {
         let text = help(executable, &[name])
             .replace(&format!("[default: {}]", default_data_dir().display()), "[default: /var/lib/kube]")
             .replace(&format!("[default: {}]", host_name()), "[default: HOST]");

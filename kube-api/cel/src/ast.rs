@@ -1,60 +1,60 @@
-//! The shape of an expression.
+//! The abstract syntax tree of a CEL expression.
 
 use std::sync::Arc;
 
 use crate::functions::Function;
 use crate::value::Value;
 
-/// An expression and where it stands, in bytes from the beginning of the text.
+/// An expression and its byte offset in the source text.
 #[derive(Debug, Clone)]
 pub(crate) struct Expr {
-    pub(crate) at: usize,
-    pub(crate) kind: Kind,
+    pub(crate) offset: usize,
+    pub(crate) kind: ExprKind,
 }
 
-/// Names are resolved: a variable is its place among those that are visible.
+/// The kinds of expression nodes. Names are already resolved: a variable is an index into the visible variables.
 #[derive(Debug, Clone)]
-pub(crate) enum Kind {
-    /// A value that stands in the expression.
+pub(crate) enum ExprKind {
+    /// A literal value.
     Constant(Value<'static>),
-    /// A variable that the environment declares.
+    /// A variable declared by the environment.
     Global(usize),
-    /// An expression that the environment defines.
+    /// A named expression defined by the environment.
     Defined(usize),
-    /// A variable of a macro.
+    /// A variable bound by a macro.
     Variable(usize),
-    Get(Access),
-    /// Whether a field is there.
+    Get(MemberAccess),
+    /// The `has()` macro, which tests for a field's presence.
     Has(Box<Expr>, Arc<str>),
     List(Vec<Expr>),
     Map(Vec<(Expr, Expr)>),
-    /// A structure of a type with its fields.
+    /// A struct literal: the type name and its fields.
     Struct(Arc<str>, Vec<(Arc<str>, Expr)>),
-    /// An element of a list or a value of a map that is optional, and left out if it is not there.
+    /// An optional list element or map value, which is omitted if absent.
     IfPresent(Box<Expr>),
     Not(Box<Expr>),
     Negate(Box<Expr>),
-    /// True if all are; one that is false counts more than errors.
+    /// Logical AND. A false operand takes precedence over errors.
     And(Vec<Expr>),
-    /// True if any is; one that is true counts more than errors.
+    /// Logical OR. A true operand takes precedence over errors.
     Or(Vec<Expr>),
     Conditional(Box<[Expr; 3]>),
     Binary(Operator, Box<[Expr; 2]>),
     Call(Function, Vec<Expr>),
     Comprehension(Box<Comprehension>),
-    /// A value with a name, and the expression that uses it.
+    /// A variable binding: the value, and the expression that uses it.
     Bind(Box<[Expr; 2]>),
 }
 
-/// Looking into a value: `of.key` and `of[key]`.
+/// A field selection or index operation: `target.key` or `target[key]`.
 #[derive(Debug, Clone)]
-pub(crate) struct Access {
-    pub(crate) of: Box<Expr>,
+pub(crate) struct MemberAccess {
+    pub(crate) target: Box<Expr>,
     pub(crate) key: Box<Expr>,
-    /// Gives an optional value, rather than failing, when nothing is there.
+    /// Whether the access yields an optional value instead of failing on a missing key.
     pub(crate) optional: bool,
-    /// Whether the key is the name of a field, written after a dot.
-    pub(crate) field: bool,
+    /// Whether the key is a field name written after a dot.
+    pub(crate) is_field: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -74,7 +74,7 @@ pub(crate) enum Operator {
 }
 
 impl Operator {
-    /// The name in signatures and messages.
+    /// Returns the operator's name in signatures and error messages.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Equal => "_==_",
@@ -93,33 +93,33 @@ impl Operator {
     }
 }
 
-/// A macro that looks at each element of a list, at each key of a map, or into an optional value.
+/// A macro that iterates over a list, over a map's keys or over an optional value.
 #[derive(Debug, Clone)]
 pub(crate) struct Comprehension {
-    pub(crate) kind: Macro,
-    pub(crate) over: Expr,
-    /// Which elements count; all if absent.
+    pub(crate) kind: MacroKind,
+    pub(crate) range: Expr,
+    /// The filter for elements. `None` keeps all of them.
     pub(crate) condition: Option<Expr>,
-    /// What becomes of an element.
+    /// The expression evaluated for each element.
     pub(crate) body: Expr,
-    /// Whether there are two variables: an index or key, and what stands there.
-    pub(crate) pairs: bool,
+    /// Whether the macro binds two variables: an index or key, and its value.
+    pub(crate) has_two_variables: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Macro {
+pub(crate) enum MacroKind {
     All,
     Exists,
     ExistsOne,
     Filter,
     Map,
     SortBy,
-    /// A map with the same keys.
+    /// `transformMap`: builds a map with the same keys and new values.
     TransformMap,
-    /// A map of the entries that elements become.
+    /// `transformMapEntry`: builds a map from the entries that the body returns.
     TransformMapEntry,
-    /// What becomes of an optional value that is there.
+    /// `optMap`: transforms an optional value if it is present.
     OptMap,
-    /// The same, where that is optional itself.
+    /// `optFlatMap`: like `optMap`, for a body that returns an optional value.
     OptFlatMap,
 }

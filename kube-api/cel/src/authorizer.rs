@@ -1,10 +1,10 @@
-//! The authorizer: what an expression can ask about rights.
+//! The CEL `authorizer` library, with which expressions run authorization checks.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use crate::evaluate::Run;
-use crate::functions::{Answer, Function};
+use crate::evaluate::Evaluator;
+use crate::functions::{CallResult, Function};
 use crate::value::Value;
 use crate::{Failure, Text};
 
@@ -12,7 +12,7 @@ use crate::{Failure, Text};
 #[doc(alias("AuthorizationCheck", "Attributes"))]
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
-pub struct Question {
+pub struct AuthorizerCheck {
     /// Namespace and name of the service account to check; `None` for the requesting user.
     pub service_account: Option<(String, String)>,
     /// A non-resource path. If it is set, only it and the verb are used.
@@ -35,11 +35,11 @@ pub struct Question {
     pub verb: String,
 }
 
-/// The authorization decision for a [`Question`].
+/// The decision for an [`AuthorizerCheck`].
 #[doc(alias = "Decision")]
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Ruling {
+pub struct AuthorizerDecision {
     /// Whether the request is allowed.
     pub allowed: bool,
     /// The authorizer's reason; may be empty.
@@ -48,7 +48,7 @@ pub struct Ruling {
     pub error: Option<String>,
 }
 
-impl Ruling {
+impl AuthorizerDecision {
     /// Creates a decision with its reason.
     #[must_use]
     pub fn new(allowed: bool, reason: impl Into<String>) -> Self {
@@ -56,75 +56,79 @@ impl Ruling {
     }
 }
 
-/// The known authorization decisions.
-pub type Rulings = HashMap<Question, Arc<Ruling>>;
+/// The decisions that are already known, by check.
+pub type AuthorizerDecisions = HashMap<AuthorizerCheck, Arc<AuthorizerDecision>>;
 
-/// How far an authorization check has been built.
+/// The builder stage of an authorization check, which determines the methods available next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Stage {
-    /// The principal.
-    Whom,
-    /// A path.
+pub enum AuthorizerStage {
+    /// The principal is set, but no path or API group yet.
+    Principal,
+    /// A non-resource path is set.
     Path,
-    /// An API group.
+    /// An API group is set.
     Group,
-    /// A resource.
+    /// A resource is set.
     Resource,
 }
 
-/// The cost of one question, which allows two in an expression, as upstream.
-const COST: usize = 3_499_990;
+/// The cost of one authorization check. As upstream, it allows two checks per expression.
+const CHECK_COST: usize = 3_499_990;
 
 pub(crate) fn call<'d>(
     function: Function,
-    run: &mut Run<'d, '_>,
-    (question, stage): (&Question, Stage),
+    run: &mut Evaluator<'d, '_>,
+    (check, stage): (&AuthorizerCheck, AuthorizerStage),
     rest: &[Value<'d>],
-) -> Answer<'d> {
-    let mut next = question.clone();
-    let then = match (function, stage, rest) {
-        (Function::Check, Stage::Path | Stage::Resource, [Value::Text(verb)]) => {
+) -> CallResult<'d> {
+    let mut next = check.clone();
+    let next_stage = match (function, stage, rest) {
+        (Function::Check, AuthorizerStage::Path | AuthorizerStage::Resource, [Value::Text(verb)]) => {
             next.verb = verb.to_string();
-            return ask(run, next).map(Some);
+            return run_check(run, next).map(Some);
         }
-        (Function::ServiceAccount, Stage::Whom, [Value::Text(namespace), Value::Text(name)]) => {
-            next.service_account = Some(account(namespace, name)?);
-            Stage::Whom
+        (
+            Function::ServiceAccount,
+            AuthorizerStage::Principal,
+            [Value::Text(namespace), Value::Text(name)],
+        ) => {
+            next.service_account = Some(validate_service_account(namespace, name)?);
+            AuthorizerStage::Principal
         }
-        (Function::Path, Stage::Whom, [path]) => {
-            next.path = given(path, "path")?;
-            Stage::Path
+        (Function::Path, AuthorizerStage::Principal, [path]) => {
+            next.path = non_empty_text(path, "path")?;
+            AuthorizerStage::Path
         }
-        (Function::Group, Stage::Whom, [Value::Text(group)]) => {
+        (Function::Group, AuthorizerStage::Principal, [Value::Text(group)]) => {
             next.group = group.to_string();
-            Stage::Group
+            AuthorizerStage::Group
         }
-        (Function::Resource, Stage::Group, [resource]) => {
-            next.resource = given(resource, "resource")?;
-            Stage::Resource
+        (Function::Resource, AuthorizerStage::Group, [resource]) => {
+            next.resource = non_empty_text(resource, "resource")?;
+            AuthorizerStage::Resource
         }
-        (_, Stage::Resource, [Value::Text(text)]) => {
-            let Some(part) = part(&mut next, function) else { return Ok(None) };
-            *part = text.to_string();
-            Stage::Resource
+        (_, AuthorizerStage::Resource, [Value::Text(text)]) => {
+            let Some(attribute) = attribute_mut(&mut next, function) else { return Ok(None) };
+            *attribute = text.to_string();
+            AuthorizerStage::Resource
         }
         _ => return Ok(None),
     };
-    Ok(Some(Value::Authorizer(Arc::new(next), then)))
+    Ok(Some(Value::Authorizer(Arc::new(next), next_stage)))
 }
 
-fn part(question: &mut Question, function: Function) -> Option<&mut String> {
+fn attribute_mut(check: &mut AuthorizerCheck, function: Function) -> Option<&mut String> {
     Some(match function {
-        Function::Subresource => &mut question.subresource,
-        Function::Namespace => &mut question.namespace,
-        Function::Name => &mut question.name,
-        Function::FieldSelector => &mut question.field_selector,
-        Function::LabelSelector => &mut question.label_selector,
+        Function::Subresource => &mut check.subresource,
+        Function::Namespace => &mut check.namespace,
+        Function::Name => &mut check.name,
+        Function::FieldSelector => &mut check.field_selector,
+        Function::LabelSelector => &mut check.label_selector,
         _ => return None,
     })
 }
 
-fn given(value: &Value<'_>, what: &str) -> Result<String, Failure> {
+fn non_empty_text(value: &Value<'_>, what: &str) -> Result<String, Failure> {
     match value {
         Value::Text(text) if text.trim().is_empty() => Err(format!("{what} must not be empty").into()),
         Value::Text(text) => Ok(text.to_string()),
@@ -132,31 +136,34 @@ fn given(value: &Value<'_>, what: &str) -> Result<String, Failure> {
     }
 }
 
-fn account(namespace: &Text<'_>, name: &Text<'_>) -> Result<(String, String), Failure> {
-    let wrong = |what: &str| Err(Failure::Error(format!("Invalid service account {what}")));
-    if !crate::named::NamedFormat::Dns1123Subdomain.complaints(name).is_empty() {
-        return wrong("name");
+fn validate_service_account(namespace: &Text<'_>, name: &Text<'_>) -> Result<(String, String), Failure> {
+    let invalid = |what: &str| Err(Failure::Error(format!("Invalid service account {what}")));
+    if !crate::named_format::NamedFormat::Dns1123Subdomain.validate(name).is_empty() {
+        return invalid("name");
     }
-    if !crate::named::NamedFormat::Dns1123Label.complaints(namespace).is_empty() {
-        return wrong("namespace");
+    if !crate::named_format::NamedFormat::Dns1123Label.validate(namespace).is_empty() {
+        return invalid("namespace");
     }
     Ok((namespace.to_string(), name.to_string()))
 }
 
-fn ask<'d>(run: &mut Run<'d, '_>, question: Question) -> Result<Value<'d>, Failure> {
-    run.pay(COST)?;
-    match run.ruling(&question) {
-        Some(ruling) => Ok(Value::Decision(ruling)),
-        None => Err(Failure::Unanswered(Box::new(question))),
+fn run_check<'d>(run: &mut Evaluator<'d, '_>, check: AuthorizerCheck) -> Result<Value<'d>, Failure> {
+    run.charge_alloc(CHECK_COST)?;
+    match run.authorization_decision(&check) {
+        Some(decision) => Ok(Value::Decision(decision)),
+        None => Err(Failure::Unanswered(Box::new(check))),
     }
 }
 
-pub(crate) fn of_ruling<'d>(function: Function, ruling: &Ruling) -> Option<Value<'d>> {
+pub(crate) fn call_decision_method<'d>(
+    function: Function,
+    decision: &AuthorizerDecision,
+) -> Option<Value<'d>> {
     Some(match function {
-        Function::Allowed => Value::Bool(ruling.allowed),
-        Function::Reason => Value::text(ruling.reason.as_str()),
-        Function::Errored => Value::Bool(ruling.error.is_some()),
-        Function::Error => Value::text(ruling.error.as_deref().unwrap_or_default()),
+        Function::Allowed => Value::Bool(decision.allowed),
+        Function::Reason => Value::text(decision.reason.as_str()),
+        Function::Errored => Value::Bool(decision.error.is_some()),
+        Function::Error => Value::text(decision.error.as_deref().unwrap_or_default()),
         _ => return None,
     })
 }

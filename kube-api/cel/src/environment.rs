@@ -1,10 +1,10 @@
-//! What expressions may speak of.
+//! The CEL environment, which declares variables and compiles expressions into programs.
 
 use std::sync::Arc;
 
 use crate::ast::Expr;
 use crate::check::check;
-use crate::error::{CompileError, Fault};
+use crate::error::{CompileError, CompileIssue};
 use crate::parser::{MAX_DEPTH, parse};
 use crate::types::Type;
 
@@ -12,16 +12,16 @@ use crate::types::Type;
 #[derive(Debug, Clone, Default)]
 pub struct Environment {
     pub(crate) variables: Vec<(Arc<str>, Type)>,
-    pub(crate) definitions: Vec<Definition>,
-    pub(crate) patches: bool,
+    pub(crate) definitions: Vec<CompositedVariable>,
+    pub(crate) patches_enabled: bool,
 }
 
-/// An expression with a name, which others use as `variables.NAME`.
+/// A composited variable: a named expression that other expressions reference as `variables.NAME`.
 #[derive(Debug, Clone)]
-pub(crate) struct Definition {
+pub(crate) struct CompositedVariable {
     pub(crate) name: Arc<str>,
-    pub(crate) of: Type,
-    /// The expression, or why there is none.
+    pub(crate) ty: Type,
+    /// The compiled expression, or its compile error.
     pub(crate) program: Result<Program, Arc<CompileError>>,
 }
 
@@ -29,13 +29,14 @@ pub(crate) struct Definition {
 #[derive(Debug, Clone)]
 pub struct Program {
     pub(crate) expr: Expr,
-    /// Names of the variables that occur.
-    uses: Vec<Arc<str>>,
-    /// Places of the definitions that occur, also in one another, in ascending order.
-    pub(crate) needs: Vec<usize>,
-    /// How deep it is together with what it needs.
+    /// The names of the variables that the expression references.
+    used_variables: Vec<Arc<str>>,
+    /// The indices of the composited variables that the expression references, directly or transitively, in
+    /// ascending order.
+    pub(crate) dependencies: Vec<usize>,
+    /// The AST depth of the expression, plus that of its deepest dependency.
     pub(crate) depth: usize,
-    of: Type,
+    result_type: Type,
     cost: u64,
 }
 
@@ -48,15 +49,15 @@ impl Environment {
 
     /// Declares a variable.
     #[must_use]
-    pub fn with(mut self, name: &str, of: Type) -> Self {
-        self.variables.push((name.into(), of));
+    pub fn with(mut self, name: &str, ty: Type) -> Self {
+        self.variables.push((name.into(), ty));
         self
     }
 
     /// Enables object construction in expressions: `Object{…}`, `Object.spec{…}` and `JSONPatch{…}`.
     #[must_use]
     pub fn with_patches(self) -> Self {
-        Self { patches: true, ..self }
+        Self { patches_enabled: true, ..self }
     }
 
     /// Parses an expression without type checking.
@@ -64,57 +65,58 @@ impl Environment {
     /// # Errors
     /// On a syntax error or an undeclared reference.
     pub fn parse(&self, text: &str) -> Result<Program, CompileError> {
-        let parsed = parse(text, self).map_err(|fault| CompileError::new(text, vec![fault]))?;
-        let uses = parsed.variables.iter().filter_map(|place| self.variables.get(*place));
+        let parsed = parse(text, self).map_err(|issue| CompileError::new(text, vec![issue]))?;
+        let uses = parsed.variables.iter().filter_map(|index| self.variables.get(*index));
         let uses = uses.map(|(name, _)| Arc::clone(name)).collect();
-        let (needs, deepest) = self.needs(&parsed.definitions);
+        let (dependencies, max_depth) = self.transitive_dependencies(&parsed.definitions);
         Ok(Program {
             expr: parsed.expr,
-            uses,
-            needs,
-            depth: parsed.depth + deepest,
-            of: Type::dynamic(),
+            used_variables: uses,
+            dependencies,
+            depth: parsed.depth + max_depth,
+            result_type: Type::dynamic(),
             cost: u64::MAX,
         })
     }
 
-    /// Everything that these definitions need, with them, and how deep the deepest is.
-    fn needs(&self, used: &[usize]) -> (Vec<usize>, usize) {
-        let (mut needs, mut deepest) = (used.to_vec(), 0);
-        for program in used.iter().filter_map(|place| self.definitions.get(*place)?.program.as_ref().ok()) {
-            needs.extend(&program.needs);
-            deepest = deepest.max(program.depth.min(MAX_DEPTH));
+    /// Returns the indices of the composited variables in `used` and of their transitive dependencies, and
+    /// the greatest AST depth among them.
+    fn transitive_dependencies(&self, used: &[usize]) -> (Vec<usize>, usize) {
+        let (mut dependencies, mut max_depth) = (used.to_vec(), 0);
+        for program in used.iter().filter_map(|index| self.definitions.get(*index)?.program.as_ref().ok()) {
+            dependencies.extend(&program.dependencies);
+            max_depth = max_depth.max(program.depth.min(MAX_DEPTH));
         }
-        needs.sort_unstable();
-        needs.dedup();
-        (needs, deepest)
+        dependencies.sort_unstable();
+        dependencies.dedup();
+        (dependencies, max_depth)
     }
 
     /// Parses an expression, type-checks it as far as types are known, and estimates its cost.
     ///
     /// # Errors
-    /// All errors, each with its position.
+    /// Returns the syntax error or all type errors, each with its source position.
     pub fn compile(&self, text: &str) -> Result<Program, CompileError> {
         let mut program = self.parse(text)?;
-        let (of, cost) = check(&program.expr, self).map_err(|faults| CompileError::new(text, faults))?;
-        (program.of, program.cost) = (of, cost);
+        let (ty, cost) = check(&program.expr, self).map_err(|issues| CompileError::new(text, issues))?;
+        (program.result_type, program.cost) = (ty, cost);
         Ok(program)
     }
 
-    /// Compiles an expression that later ones can use as `variables.NAME` (variable composition). One that fails to
-    /// compile can still be referenced, but has no value.
+    /// Compiles an expression that later expressions can reference as `variables.NAME` (variable
+    /// composition). A variable that fails to compile can still be referenced, but fails to evaluate.
     ///
     /// # Errors
-    /// The compile error.
+    /// If the expression fails to compile.
     pub fn define(&mut self, name: &str, text: &str) -> Result<(), Arc<CompileError>> {
         let program = self.compile(text).map_err(Arc::new);
-        let of = program.as_ref().map_or_else(|_| Type::dynamic(), |program| program.of.clone());
-        let outcome = program.as_ref().map(|_| ()).map_err(Arc::clone);
-        self.definitions.push(Definition { name: name.into(), of, program });
-        outcome
+        let ty = program.as_ref().map_or_else(|_| Type::dynamic(), |program| program.result_type.clone());
+        let result = program.as_ref().map(|_| ()).map_err(Arc::clone);
+        self.definitions.push(CompositedVariable { name: name.into(), ty, program });
+        result
     }
 
-    pub(crate) fn definition(&self, name: &str) -> Result<usize, String> {
+    pub(crate) fn definition_index(&self, name: &str) -> Result<usize, String> {
         let found = self.definitions.iter().rposition(|definition| *definition.name == *name);
         found.ok_or_else(|| format!("undefined field '{name}'"))
     }
@@ -124,25 +126,37 @@ impl Program {
     /// The result type; [dynamic](Type::dynamic) if the expression was not type-checked.
     #[must_use]
     pub fn result(&self) -> &Type {
-        &self.of
+        &self.result_type
     }
 
     /// The estimated worst-case cost, as upstream computes it.
     #[doc(alias = "estimated_cost")]
     #[must_use]
-    pub fn most_cost(&self) -> u64 {
+    pub fn estimated_max_cost(&self) -> u64 {
         self.cost
     }
 
-    /// Whether a variable occurs in it.
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `estimated_max_cost`")]
+    pub fn most_cost(&self) -> u64 {
+        self.estimated_max_cost()
+    }
+
+    /// Whether the expression references `variable`.
     #[must_use]
+    pub fn used_variables(&self, variable: &str) -> bool {
+        self.used_variables.iter().any(|name| **name == *variable)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `used_variables`")]
     pub fn uses(&self, variable: &str) -> bool {
-        self.uses.iter().any(|name| **name == *variable)
+        self.used_variables(variable)
     }
 }
 
-impl Fault {
+impl CompileIssue {
     pub(crate) fn new(at: usize, message: impl Into<String>) -> Self {
-        Self { at, message: message.into() }
+        Self { offset: at, message: message.into() }
     }
 }

@@ -1,8 +1,8 @@
-//! What can go wrong.
+//! CEL compile errors and evaluation errors.
 
 use std::fmt;
 
-use crate::authorizer::Question;
+use crate::authorizer::AuthorizerCheck;
 
 /// A CEL evaluation error.
 #[doc(alias = "EvalError")]
@@ -18,7 +18,7 @@ pub enum Failure {
     TooDear,
     /// The expression needs an authorization decision that is not known yet: evaluate again with the decision.
     #[error("an authorization check has no decision yet")]
-    Unanswered(Box<Question>),
+    Unanswered(Box<AuthorizerCheck>),
 }
 
 impl From<String> for Failure {
@@ -27,10 +27,10 @@ impl From<String> for Failure {
     }
 }
 
-/// Something wrong at a place of an expression, in bytes from its beginning.
+/// A syntax or type error, with its byte offset in the expression.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Fault {
-    pub(crate) at: usize,
+pub(crate) struct CompileIssue {
+    pub(crate) offset: usize,
     pub(crate) message: String,
 }
 
@@ -38,33 +38,33 @@ pub(crate) struct Fault {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CompileError {
     source: String,
-    /// At least one, in the order of their places.
-    faults: Vec<Fault>,
+    /// The errors, sorted by source offset. Never empty.
+    issues: Vec<CompileIssue>,
 }
 
-/// Errors that are shown, and the longest line that is shown with them.
-const MAX_SHOWN: usize = 100;
-const MAX_LINE: usize = 16_384;
+/// The maximum number of errors to display, and the longest source line to display with an error.
+const MAX_REPORTED_ERRORS: usize = 100;
+const MAX_SNIPPET_LEN: usize = 16_384;
 
 impl CompileError {
-    pub(crate) fn new(source: &str, mut faults: Vec<Fault>) -> Self {
-        faults.sort_by_key(|fault| fault.at);
-        Self { source: source.to_owned(), faults }
+    pub(crate) fn new(source: &str, mut issues: Vec<CompileIssue>) -> Self {
+        issues.sort_by_key(|issue| issue.offset);
+        Self { source: source.to_owned(), issues }
     }
 
     /// The first error, without its position.
     #[must_use]
     pub fn message(&self) -> &str {
-        self.faults.first().map_or("", |fault| fault.message.as_str())
+        self.issues.first().map_or("", |issue| issue.message.as_str())
     }
 
-    fn show(&self, fault: &Fault, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let before = self.source.get(..fault.at).unwrap_or(&self.source);
+    fn write_issue(&self, issue: &CompileIssue, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let before = self.source.get(..issue.offset).unwrap_or(&self.source);
         let (line, start) = (before.matches('\n').count() + 1, before.rfind('\n').map_or(0, |at| at + 1));
         let column = before.get(start..).unwrap_or_default().chars().count();
-        write!(f, "ERROR: <input>:{line}:{}: {}", column + 1, fault.message)?;
+        write!(f, "ERROR: <input>:{line}:{}: {}", column + 1, issue.message)?;
         let text = self.source.get(start..).and_then(|rest| rest.lines().next()).unwrap_or_default();
-        if text.len() > MAX_LINE {
+        if text.len() > MAX_SNIPPET_LEN {
             return Ok(());
         }
         write!(f, "\n | {}\n | ", text.replace('\t', " "))?;
@@ -78,13 +78,13 @@ impl CompileError {
 
 impl fmt::Display for CompileError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (place, fault) in self.faults.iter().take(MAX_SHOWN).enumerate() {
-            if place > 0 {
+        for (index, issue) in self.issues.iter().take(MAX_REPORTED_ERRORS).enumerate() {
+            if index > 0 {
                 f.write_str("\n")?;
             }
-            self.show(fault, f)?;
+            self.write_issue(issue, f)?;
         }
-        match self.faults.len().checked_sub(MAX_SHOWN) {
+        match self.issues.len().checked_sub(MAX_REPORTED_ERRORS) {
             Some(more @ 1..) => write!(f, "\n{more} more errors were truncated"),
             _ => Ok(()),
         }

@@ -1,63 +1,65 @@
-//! What an expression is worth.
+//! The CEL interpreter: evaluates an AST within a cost budget.
 
 use std::sync::Arc;
 
-use crate::ast::{Access, Expr, Kind};
-use crate::authorizer::{Question, Ruling};
+use crate::ast::{Expr, ExprKind, MemberAccess};
+use crate::authorizer::{AuthorizerCheck, AuthorizerDecision};
 use crate::environment::{Environment, Program};
 use crate::error::Failure;
 use crate::functions::Function;
-use crate::json::{self, Fields, Items};
+use crate::json::{self, JsonList, JsonObject};
 use crate::parser::MAX_DEPTH;
 use crate::scope::Scope;
 use crate::structure::Struct;
 use crate::value::Value;
 
-pub(crate) type Evaluated<'d> = Result<Value<'d>, Failure>;
+pub(crate) type EvalResult<'d> = Result<Value<'d>, Failure>;
 
 pub(crate) fn no_overload() -> Failure {
     Failure::Error("no such overload".to_owned())
 }
 
-/// Whether an expression in which no variable occurs has a value.
+/// Whether an expression evaluates successfully without any variables.
 pub(crate) fn is_constant(expr: &Expr) -> bool {
     let (environment, mut budget) = (Environment::default(), crate::MAX_COST);
-    Run::new(&mut Scope::new(&environment, Vec::new()), &mut budget).value(expr).is_ok()
+    Evaluator::new(&mut Scope::new(&environment, Vec::new()), &mut budget).eval(expr).is_ok()
 }
 
-/// The work of evaluating one node, in hundredths of a unit. Upstream charges nothing for constants and logic, and 1 for the rest.
-const STEP: usize = 25;
+/// The cost of evaluating one AST node, in hundredths of a cost unit. Upstream charges nothing for constants
+/// and logical operators, and 1 for other nodes.
+const NODE_COST: usize = 25;
 
-/// An evaluation.
-pub(crate) struct Run<'d, 's> {
+/// The state of one evaluation of a CEL expression.
+pub(crate) struct Evaluator<'d, 's> {
     scope: &'s mut Scope<'d>,
     budget: &'s mut u64,
-    /// What is paid for and not used yet, in hundredths of a unit.
+    /// Cost that has been deducted from the budget but not used yet, in hundredths of a cost unit.
     credit: usize,
-    /// The values of the macros' variables that are visible.
-    variables: Vec<Value<'d>>,
+    /// The values of the comprehension and `cel.bind` variables in scope.
+    locals: Vec<Value<'d>>,
 }
 
-impl<'d, 's> Run<'d, 's> {
+impl<'d, 's> Evaluator<'d, 's> {
     pub(crate) fn new(scope: &'s mut Scope<'d>, budget: &'s mut u64) -> Self {
-        Self { scope, budget, credit: 0, variables: Vec::new() }
+        Self { scope, budget, credit: 0, locals: Vec::new() }
     }
 }
 
-impl<'d> Run<'d, '_> {
-    /// Pays for making so many bytes, where an element counts as ten. This bounds the memory.
-    pub(crate) fn pay(&mut self, bytes: usize) -> Result<(), Failure> {
-        self.work(bytes.saturating_mul(10))
+impl<'d> Evaluator<'d, '_> {
+    /// Charges the budget for allocating `bytes` bytes; a list element counts as ten bytes. This bounds memory use.
+    pub(crate) fn charge_alloc(&mut self, bytes: usize) -> Result<(), Failure> {
+        self.charge_read(bytes.saturating_mul(10))
     }
 
-    /// Pays for reading so many bytes. At the price of making them, objects that upstream accepts would exceed the limit.
-    pub(crate) fn work(&mut self, bytes: usize) -> Result<(), Failure> {
+    /// Charges the budget for reading `bytes` bytes. Reading is cheaper than allocating, because objects that
+    /// upstream accepts would otherwise exceed the cost limit.
+    pub(crate) fn charge_read(&mut self, bytes: usize) -> Result<(), Failure> {
         let units = bytes.saturating_sub(self.credit).div_ceil(100);
         self.credit = units.saturating_mul(100).saturating_add(self.credit).saturating_sub(bytes);
         let cost = u64::try_from(units).unwrap_or(u64::MAX);
         match self.budget.checked_sub(cost) {
-            Some(left) => {
-                *self.budget = left;
+            Some(remaining) => {
+                *self.budget = remaining;
                 Ok(())
             }
             None => {
@@ -67,73 +69,76 @@ impl<'d> Run<'d, '_> {
         }
     }
 
-    pub(crate) fn ruling(&self, question: &Question) -> Option<Arc<Ruling>> {
-        self.scope.ruling(question)
+    pub(crate) fn authorization_decision(
+        &self,
+        question: &AuthorizerCheck,
+    ) -> Option<Arc<AuthorizerDecision>> {
+        self.scope.authorization_decision(question)
     }
 
-    pub(crate) fn value(&mut self, expr: &Expr) -> Evaluated<'d> {
-        self.work(STEP)?;
+    pub(crate) fn eval(&mut self, expr: &Expr) -> EvalResult<'d> {
+        self.charge_read(NODE_COST)?;
         match &expr.kind {
-            Kind::Constant(value) => Ok(value.clone()),
-            Kind::Global(place) => self.scope.values.get(*place).cloned().ok_or_else(no_overload),
-            Kind::Defined(place) => self.defined(*place),
-            Kind::Variable(place) => self.variables.get(*place).cloned().ok_or_else(no_overload),
-            Kind::Get(access) => self.get(access),
-            Kind::Has(of, field) => self.has(of, field),
-            Kind::List(items) => self.list(items),
-            Kind::Map(entries) => self.map(entries),
-            Kind::Struct(name, fields) => self.structure(name, fields),
-            Kind::IfPresent(inner) => self.value(inner),
-            Kind::Not(operand) => match self.value(operand)? {
+            ExprKind::Constant(value) => Ok(value.clone()),
+            ExprKind::Global(index) => self.scope.values.get(*index).cloned().ok_or_else(no_overload),
+            ExprKind::Defined(index) => self.eval_composited_variable(*index),
+            ExprKind::Variable(index) => self.locals.get(*index).cloned().ok_or_else(no_overload),
+            ExprKind::Get(access) => self.eval_access(access),
+            ExprKind::Has(of, field) => self.eval_has(of, field),
+            ExprKind::List(items) => self.eval_list(items),
+            ExprKind::Map(entries) => self.eval_map(entries),
+            ExprKind::Struct(name, fields) => self.eval_struct(name, fields),
+            ExprKind::IfPresent(inner) => self.eval(inner),
+            ExprKind::Not(operand) => match self.eval(operand)? {
                 Value::Bool(value) => Ok(Value::Bool(!value)),
                 _ => Err(no_overload()),
             },
-            Kind::Negate(operand) => negated(&self.value(operand)?),
-            Kind::And(operands) => self.decide(operands.iter(), false, Self::value),
-            Kind::Or(operands) => self.decide(operands.iter(), true, Self::value),
-            Kind::Conditional(parts) => self.conditional(parts),
-            Kind::Binary(operator, sides) => {
+            ExprKind::Negate(operand) => negate(&self.eval(operand)?),
+            ExprKind::And(operands) => self.short_circuit(operands.iter(), false, Self::eval),
+            ExprKind::Or(operands) => self.short_circuit(operands.iter(), true, Self::eval),
+            ExprKind::Conditional(parts) => self.eval_conditional(parts),
+            ExprKind::Binary(operator, sides) => {
                 let [left, right] = &**sides;
-                let (left, right) = (self.value(left)?, self.value(right)?);
-                self.binary(*operator, &left, &right)
+                let (left, right) = (self.eval(left)?, self.eval(right)?);
+                self.eval_binary(*operator, &left, &right)
             }
-            Kind::Call(Function::Or, args) => self.either(args, false),
-            Kind::Call(Function::OrValue, args) => self.either(args, true),
-            Kind::Call(function, args) => {
-                let args = self.values(args)?;
+            ExprKind::Call(Function::Or, args) => self.eval_optional_or(args, false),
+            ExprKind::Call(Function::OrValue, args) => self.eval_optional_or(args, true),
+            ExprKind::Call(function, args) => {
+                let args = self.eval_all(args)?;
                 function.call(self, &args)
             }
-            Kind::Comprehension(comprehension) => self.comprehension(comprehension),
-            Kind::Bind(parts) => {
+            ExprKind::Comprehension(comprehension) => self.eval_comprehension(comprehension),
+            ExprKind::Bind(parts) => {
                 let [value, body] = &**parts;
-                let value = self.value(value)?;
-                self.with([value], body)
+                let value = self.eval(value)?;
+                self.eval_with_locals([value], body)
             }
         }
     }
 
-    fn conditional(&mut self, parts: &[Expr; 3]) -> Evaluated<'d> {
+    fn eval_conditional(&mut self, parts: &[Expr; 3]) -> EvalResult<'d> {
         let [condition, then, otherwise] = parts;
-        match self.value(condition)? {
-            Value::Bool(true) => self.value(then),
-            Value::Bool(false) => self.value(otherwise),
+        match self.eval(condition)? {
+            Value::Bool(true) => self.eval(then),
+            Value::Bool(false) => self.eval(otherwise),
             _ => Err(no_overload()),
         }
     }
 
-    /// What the environment defines, evaluated when it is first needed.
-    fn defined(&mut self, place: usize) -> Evaluated<'d> {
-        if let Some(Some(known)) = self.scope.defined.get(place) {
-            return known.clone();
+    /// Returns the value of a composited variable, which is evaluated on first use and then cached.
+    fn eval_composited_variable(&mut self, index: usize) -> EvalResult<'d> {
+        if let Some(Some(cached)) = self.scope.composited_values.get(index) {
+            return cached.clone();
         }
         let environment = self.scope.environment;
-        let definition = environment.definitions.get(place).ok_or_else(no_overload)?;
+        let definition = environment.definitions.get(index).ok_or_else(no_overload)?;
         let name = &definition.name;
-        let outcome = match &definition.program {
+        let result = match &definition.program {
             Err(error) => {
                 Err(Failure::Error(format!("composited variable {name:?} fails to compile: {error}")))
             }
-            Ok(program) => match self.computed(program) {
+            Ok(program) => match self.eval_program(program) {
                 Err(Failure::Error(text)) => {
                     Err(Failure::Error(format!("composited variable {name:?} fails to evaluate: {text}")))
                 }
@@ -141,78 +146,80 @@ impl<'d> Run<'d, '_> {
                 Ok(value) => Ok(value),
             },
         };
-        if let Some(known) = self.scope.defined.get_mut(place) {
-            *known = Some(outcome.clone());
+        if let Some(cached) = self.scope.composited_values.get_mut(index) {
+            *cached = Some(result.clone());
         }
-        outcome
+        result
     }
 
-    fn computed(&mut self, program: &Program) -> Evaluated<'d> {
-        // What a long chain of definitions needs comes one after the other, so that it takes no deep stack.
-        for needed in program.needs.iter().filter(|_| program.depth > MAX_DEPTH) {
-            if let Err(failure @ (Failure::TooDear | Failure::Unanswered(_))) = self.defined(*needed) {
+    fn eval_program(&mut self, program: &Program) -> EvalResult<'d> {
+        // Evaluate a long chain of dependencies iteratively, to avoid deep recursion.
+        for needed in program.dependencies.iter().filter(|_| program.depth > MAX_DEPTH) {
+            if let Err(failure @ (Failure::TooDear | Failure::Unanswered(_))) =
+                self.eval_composited_variable(*needed)
+            {
                 return Err(failure);
             }
         }
-        let variables = std::mem::take(&mut self.variables);
-        let value = self.value(&program.expr);
-        self.variables = variables;
+        let variables = std::mem::take(&mut self.locals);
+        let value = self.eval(&program.expr);
+        self.locals = variables;
         value
     }
 
-    fn structure(&mut self, name: &Arc<str>, fields: &[(Arc<str>, Expr)]) -> Evaluated<'d> {
-        let mut made = Vec::with_capacity(fields.len());
-        for (field, of) in fields {
-            let value = self.value(of)?;
-            if let Some(value) = present(of, value, "field")? {
-                made.push((Arc::clone(field), value));
+    fn eval_struct(&mut self, name: &Arc<str>, fields: &[(Arc<str>, Expr)]) -> EvalResult<'d> {
+        let mut evaluated = Vec::with_capacity(fields.len());
+        for (field, expr) in fields {
+            let value = self.eval(expr)?;
+            if let Some(value) = unwrap_optional_entry(expr, value, "field")? {
+                evaluated.push((Arc::clone(field), value));
             }
         }
-        Ok(Value::Struct(Arc::new(Struct { name: Arc::clone(name), fields: made })))
+        Ok(Value::Struct(Arc::new(Struct { name: Arc::clone(name), fields: evaluated })))
     }
 
-    fn values(&mut self, exprs: &[Expr]) -> Result<Vec<Value<'d>>, Failure> {
-        exprs.iter().map(|expr| self.value(expr)).collect()
+    fn eval_all(&mut self, exprs: &[Expr]) -> Result<Vec<Value<'d>>, Failure> {
+        exprs.iter().map(|expr| self.eval(expr)).collect()
     }
 
-    fn list(&mut self, items: &[Expr]) -> Evaluated<'d> {
-        self.pay(5 * items.len())?;
+    fn eval_list(&mut self, items: &[Expr]) -> EvalResult<'d> {
+        self.charge_alloc(5 * items.len())?;
         let mut list = Vec::with_capacity(items.len());
         for item in items {
-            let value = self.value(item)?;
-            if let Some(value) = present(item, value, "list element")? {
+            let value = self.eval(item)?;
+            if let Some(value) = unwrap_optional_entry(item, value, "list element")? {
                 list.push(value);
             }
         }
         Ok(Value::list(list))
     }
 
-    fn map(&mut self, entries: &[(Expr, Expr)]) -> Evaluated<'d> {
+    fn eval_map(&mut self, entries: &[(Expr, Expr)]) -> EvalResult<'d> {
         let mut map: Vec<(Value<'d>, Value<'d>)> = Vec::with_capacity(entries.len());
-        for (key, of) in entries {
-            let key = self.value(key)?;
+        for (key, expr) in entries {
+            let key = self.eval(key)?;
             if !matches!(key, Value::Bool(_) | Value::Int(_) | Value::Uint(_) | Value::Text(_)) {
                 return Err("unsupported key type".to_owned().into());
             }
-            let value = self.value(of)?;
-            let Some(value) = present(of, value, "map entry")? else { continue };
-            self.pay(size_of(&key).saturating_add(1).saturating_mul(map.len()))?;
-            // The last of several equal keys counts.
+            let value = self.eval(expr)?;
+            let Some(value) = unwrap_optional_entry(expr, value, "map entry")? else { continue };
+            self.charge_alloc(value_size(&key).saturating_add(1).saturating_mul(map.len()))?;
+            // For duplicate keys, the last value wins.
             map.retain(|(other, _)| !other.equals(&key));
             map.push((key, value));
         }
         Ok(Value::Map(Arc::new(map)))
     }
 
-    /// The first of two values if it is there, or else the second, which is evaluated only then. The answer is optional too, unless
-    /// the value itself is `wanted`.
-    fn either(&mut self, args: &[Expr], wanted: bool) -> Evaluated<'d> {
+    /// Evaluates `or`, or `orValue` if `unwrap` is set. The second argument is evaluated only if the first is
+    /// `optional.none()`.
+    fn eval_optional_or(&mut self, args: &[Expr], unwrap: bool) -> EvalResult<'d> {
         let [first, second] = args else { return Err(no_overload()) };
-        match (self.value(first)?, wanted) {
+        match (self.eval(first)?, unwrap) {
             (Value::Optional(Some(inner)), true) => Ok((*inner).clone()),
             (found @ Value::Optional(Some(_)), false) => Ok(found),
-            (Value::Optional(None), true) => self.value(second),
-            (Value::Optional(None), false) => match self.value(second)? {
+            (Value::Optional(None), true) => self.eval(second),
+            (Value::Optional(None), false) => match self.eval(second)? {
                 found @ Value::Optional(_) => Ok(found),
                 _ => Err(no_overload()),
             },
@@ -220,21 +227,26 @@ impl<'d> Run<'d, '_> {
         }
     }
 
-    /// Evaluates with more variables.
-    pub(crate) fn with<const N: usize>(&mut self, variables: [Value<'d>; N], body: &Expr) -> Evaluated<'d> {
-        self.variables.extend(variables);
-        let value = self.value(body);
-        self.variables.truncate(self.variables.len() - N);
+    /// Evaluates `body` with additional local variables in scope.
+    pub(crate) fn eval_with_locals<const N: usize>(
+        &mut self,
+        variables: [Value<'d>; N],
+        body: &Expr,
+    ) -> EvalResult<'d> {
+        self.locals.extend(variables);
+        let value = self.eval(body);
+        self.locals.truncate(self.locals.len() - N);
         value
     }
 
-    /// Looks for an operand that is `decisive`; only if there is none do errors count.
-    pub(crate) fn decide<T>(
+    /// Evaluates operands until one equals `decisive`, as `&&` and `||` do. An operand's error is returned
+    /// only if no operand short-circuits.
+    pub(crate) fn short_circuit<T>(
         &mut self,
         operands: impl Iterator<Item = T>,
         decisive: bool,
-        mut evaluate: impl FnMut(&mut Self, T) -> Evaluated<'d>,
-    ) -> Evaluated<'d> {
+        mut evaluate: impl FnMut(&mut Self, T) -> EvalResult<'d>,
+    ) -> EvalResult<'d> {
         let mut first_error = None;
         for operand in operands {
             match evaluate(self, operand) {
@@ -248,115 +260,127 @@ impl<'d> Run<'d, '_> {
         first_error.map_or(Ok(Value::Bool(!decisive)), Err)
     }
 
-    fn get(&mut self, access: &Access) -> Evaluated<'d> {
-        let (of, key) = (self.value(&access.of)?, self.value(&access.key)?);
-        // A chain that began with an optional value stays optional.
-        let (of, optional) = match of {
+    fn eval_access(&mut self, access: &MemberAccess) -> EvalResult<'d> {
+        let (operand, key) = (self.eval(&access.target)?, self.eval(&access.key)?);
+        // Optional chaining: a selection on an optional value yields an optional value.
+        let (operand, optional) = match operand {
             Value::Optional(None) => return Ok(Value::Optional(None)),
             Value::Optional(Some(inner)) => ((*inner).clone(), true),
-            of => (of, access.optional),
+            operand => (operand, access.optional),
         };
-        self.pay_for_key(&of, &key)?;
-        match (of.at(&key), optional) {
-            (found, true) => Ok(Value::Optional(tested(&of, found)?.map(Arc::new))),
-            (found, false) => found?.ok_or_else(|| missing(&of, &key)),
+        self.charge_key_lookup(&operand, &key)?;
+        match (operand.lookup(&key), optional) {
+            (found, true) => Ok(Value::Optional(presence_result(&operand, found)?.map(Arc::new))),
+            (found, false) => found?.ok_or_else(|| missing_key_error(&operand, &key)),
         }
     }
 
-    fn has(&mut self, of: &Expr, field: &Arc<str>) -> Evaluated<'d> {
-        let of = match self.value(of)? {
+    fn eval_has(&mut self, operand: &Expr, field: &Arc<str>) -> EvalResult<'d> {
+        let operand = match self.eval(operand)? {
             Value::Optional(None) => return Ok(Value::Bool(false)),
             Value::Optional(Some(inner)) => (*inner).clone(),
-            of => of,
+            operand => operand,
         };
-        if of.is_list() {
+        if operand.is_list() {
             return Err(no_overload());
         }
         let field = Value::text(Arc::clone(field));
-        self.pay_for_key(&of, &field)?;
-        Ok(Value::Bool(tested(&of, of.at(&field))?.is_some()))
+        self.charge_key_lookup(&operand, &field)?;
+        Ok(Value::Bool(presence_result(&operand, operand.lookup(&field))?.is_some()))
     }
 
-    /// A key is looked for among all of a map.
-    fn pay_for_key(&mut self, of: &Value<'d>, key: &Value<'d>) -> Result<(), Failure> {
-        match of {
-            Value::Map(entries) => self.work(size_of(key).saturating_add(1).saturating_mul(entries.len())),
+    /// Charges for a key lookup, which is a linear scan in a map built by the expression.
+    fn charge_key_lookup(&mut self, operand: &Value<'d>, key: &Value<'d>) -> Result<(), Failure> {
+        match operand {
+            Value::Map(entries) => {
+                self.charge_read(value_size(key).saturating_add(1).saturating_mul(entries.len()))
+            }
             _ => Ok(()),
         }
     }
 }
 
-/// The outcome of a presence test. What has neither fields nor items, such as `null`, simply lacks them all.
-fn tested<'d>(of: &Value<'d>, found: Result<Option<Value<'d>>, String>) -> Result<Option<Value<'d>>, String> {
-    if matches!(of, Value::Foreign(..)) { found } else { Ok(found.unwrap_or_default()) }
+/// Returns the result of a presence test. On a value without fields or items, such as `null`, every field is
+/// absent rather than an error.
+fn presence_result<'d>(
+    operand: &Value<'d>,
+    found: Result<Option<Value<'d>>, String>,
+) -> Result<Option<Value<'d>>, String> {
+    if matches!(operand, Value::Foreign(..)) { found } else { Ok(found.unwrap_or_default()) }
 }
 
-/// The value of an element or an entry; nothing if that is optional and not there.
-fn present<'d>(expr: &Expr, value: Value<'d>, what: &str) -> Result<Option<Value<'d>>, Failure> {
+/// Unwraps an optional element or entry (`?x`) of a literal; `None` if it is absent. Other values are
+/// returned unchanged.
+fn unwrap_optional_entry<'d>(
+    expr: &Expr,
+    value: Value<'d>,
+    what: &str,
+) -> Result<Option<Value<'d>>, Failure> {
     match (&expr.kind, value) {
-        (Kind::IfPresent(_), Value::Optional(inner)) => Ok(inner.map(|inner| (*inner).clone())),
-        (Kind::IfPresent(_), _) => {
+        (ExprKind::IfPresent(_), Value::Optional(inner)) => Ok(inner.map(|inner| (*inner).clone())),
+        (ExprKind::IfPresent(_), _) => {
             Err(format!("cannot initialize optional {what} from non-optional value").into())
         }
         (_, value) => Ok(Some(value)),
     }
 }
 
-fn negated<'d>(value: &Value<'d>) -> Evaluated<'d> {
+fn negate<'d>(value: &Value<'d>) -> EvalResult<'d> {
     let overflow = |what: &str| Failure::Error(format!("{what} overflow"));
     Ok(match value {
         Value::Int(value) => Value::Int(value.checked_neg().ok_or_else(|| overflow("integer"))?),
         Value::Double(value) => Value::Double(-value),
-        Value::Duration(span) => Value::Duration(span.checked_neg().ok_or_else(|| overflow("duration"))?),
+        Value::Duration(nanos) => Value::Duration(nanos.checked_neg().ok_or_else(|| overflow("duration"))?),
         _ => return Err(no_overload()),
     })
 }
 
-/// Bytes and elements, to bound the work of comparing. A list in which others occur again and again is larger than the memory it
-/// takes, so counting has an end, and what goes beyond it gets a size that no expression may read.
-pub(crate) fn size_of(value: &Value<'_>) -> usize {
-    const END: usize = 20_000_000;
-    const UNREADABLE: usize = 200 * crate::MAX_COST as usize;
-    let mut left = END;
-    count(value, &mut left);
-    if left == 0 { UNREADABLE } else { END - left }
+/// Returns a value's size in bytes and elements, to bound the cost of comparisons. A list that shares nested
+/// lists can be far larger than its memory, so counting stops at a limit, and larger values get a size that
+/// exceeds any cost budget.
+pub(crate) fn value_size(value: &Value<'_>) -> usize {
+    const MAX_COUNTED: usize = 20_000_000;
+    const OVER_BUDGET_SIZE: usize = 200 * crate::MAX_COST as usize;
+    let mut remaining = MAX_COUNTED;
+    subtract_size(value, &mut remaining);
+    if remaining == 0 { OVER_BUDGET_SIZE } else { MAX_COUNTED - remaining }
 }
 
-fn count(value: &Value<'_>, left: &mut usize) {
-    let own = match value {
+fn subtract_size(value: &Value<'_>, remaining: &mut usize) {
+    let own_size = match value {
         Value::Text(text) => text.len(),
         Value::Bytes(bytes) => bytes.len(),
         Value::Url(url) => url.len(),
-        Value::Items(Items { items, .. }) => {
-            items.iter().for_each(|item| json::count(item, left));
+        Value::Items(JsonList { items, .. }) => {
+            items.iter().for_each(|item| json::subtract_size(item, remaining));
             10 * items.len()
         }
-        Value::Fields(Fields { map, .. }) => {
-            map.values().for_each(|value| json::count(value, left));
+        Value::Fields(JsonObject { map, .. }) => {
+            map.values().for_each(|value| json::subtract_size(value, remaining));
             20 * map.len()
         }
         Value::List(items) => 10 * items.len(),
-        // Each entry is looked for among all.
+        // Comparing maps is quadratic: each key is found by a linear scan.
         Value::Map(entries) => 20_usize.saturating_mul(entries.len()).saturating_mul(entries.len()),
         _ => 0,
     };
-    *left = left.saturating_sub(own);
-    let inside: &mut dyn Iterator<Item = &Value<'_>> = match value {
+    *remaining = remaining.saturating_sub(own_size);
+    let children: &mut dyn Iterator<Item = &Value<'_>> = match value {
         Value::List(items) => &mut items.iter(),
         Value::Map(entries) => &mut entries.iter().flat_map(|(key, value)| [key, value]),
         Value::Optional(Some(inner)) => &mut std::iter::once(&**inner),
         _ => return,
     };
-    for inner in inside {
-        if *left == 0 {
+    for inner in children {
+        if *remaining == 0 {
             return;
         }
-        count(inner, left);
+        subtract_size(inner, remaining);
     }
 }
 
-fn missing(of: &Value<'_>, key: &Value<'_>) -> Failure {
-    let text = match (of, key) {
+fn missing_key_error(operand: &Value<'_>, key: &Value<'_>) -> Failure {
+    let text = match (operand, key) {
         (Value::List(_) | Value::Items(_), Value::Int(index)) => format!("index out of bounds: {index}"),
         (_, Value::Text(key)) => format!("no such key: {key}"),
         (_, Value::Int(key)) => format!("no such key: {key}"),

@@ -1,16 +1,16 @@
-//! `format` and `strings.quote`.
+//! The CEL string functions `format` and `strings.quote`.
 
 use crate::error::Failure;
 use crate::functions::text_of;
 use crate::value::Value;
 
-fn wrong(rule: &str, value: &Value<'_>) -> Failure {
+fn wrong_type_error(rule: &str, value: &Value<'_>) -> Failure {
     Failure::Error(format!("error during formatting: {rule}, was given {}", value.type_name()))
 }
 
-/// The text of `%…` clauses filled in with the values, one after the other.
+/// Replaces each `%` clause in `text` with the next of `values`.
 pub(crate) fn format(text: &str, values: &[Value<'_>]) -> Result<String, Failure> {
-    let (mut out, mut rest, mut taken) = (String::new(), text, 0);
+    let (mut out, mut rest, mut arg_index) = (String::new(), text, 0);
     while let Some((before, clause)) = rest.split_once('%') {
         out += before;
         if let Some(after) = clause.strip_prefix('%') {
@@ -18,65 +18,70 @@ pub(crate) fn format(text: &str, values: &[Value<'_>]) -> Result<String, Failure
             rest = after;
             continue;
         }
-        let value = values.get(taken).ok_or_else(|| Failure::Error(format!("index {taken} out of range")))?;
-        taken += 1;
-        let (precision, clause) = precision(clause)?;
+        let value =
+            values.get(arg_index).ok_or_else(|| Failure::Error(format!("index {arg_index} out of range")))?;
+        arg_index += 1;
+        let (precision, clause) = parse_precision(clause)?;
         let mut chars = clause.chars();
         let kind = chars.next().ok_or_else(|| Failure::Error("unexpected end of string".to_owned()))?;
-        out += &filled(kind, precision, value)?;
+        out += &format_clause(kind, precision, value)?;
         rest = chars.as_str();
     }
     Ok(out + rest)
 }
 
-fn unknown(clause: &str) -> Failure {
+fn unknown_clause_error(clause: &str) -> Failure {
     Failure::Error(format!("could not parse formatting clause: unrecognized formatting clause {clause:?}"))
 }
 
-/// The number of digits that a clause such as `.3f` begins with, and what follows it.
-fn precision(clause: &str) -> Result<(usize, &str), Failure> {
+/// Parses the precision of a clause such as `.3f` (6 by default), and returns it with the rest of the clause.
+fn parse_precision(clause: &str) -> Result<(usize, &str), Failure> {
     let Some(digits) = clause.strip_prefix('.') else { return Ok((6, clause)) };
     let end = digits.find(|c: char| !c.is_ascii_digit()).unwrap_or(digits.len());
     let (digits, rest) = digits.split_at(end);
     match digits.parse() {
-        // More digits than a number has, and no more memory than the budget was charged for.
+        // 100 digits are more than a double has, and no more memory than the budget was charged for.
         Ok(digits @ 0..=100) => Ok((digits, rest)),
         _ => Err(Failure::Error(format!("error while parsing precision: {digits:?}"))),
     }
 }
 
-fn filled(kind: char, precision: usize, value: &Value<'_>) -> Result<String, Failure> {
+fn format_clause(kind: char, precision: usize, value: &Value<'_>) -> Result<String, Failure> {
     Ok(match (kind, value) {
-        ('s', value) => plain(value)?,
+        ('s', value) => format_as_string(value)?,
         ('d', Value::Int(value)) => value.to_string(),
         ('d', Value::Uint(value)) => value.to_string(),
-        ('d', value) => return Err(wrong("decimal clause can only be used on integers", value)),
-        ('f' | 'e', value) => match (kind, number(value)) {
-            ('f', Some(value)) => fixed(value, precision),
-            (_, Some(value)) => scientific(value, precision),
-            ('f', None) => return Err(wrong("fixed-point clause can only be used on doubles", value)),
-            _ => return Err(wrong("scientific clause can only be used on doubles", value)),
+        ('d', value) => return Err(wrong_type_error("decimal clause can only be used on integers", value)),
+        ('f' | 'e', value) => match (kind, as_double(value)) {
+            ('f', Some(value)) => format_fixed(value, precision),
+            (_, Some(value)) => format_scientific(value, precision),
+            ('f', None) => {
+                return Err(wrong_type_error("fixed-point clause can only be used on doubles", value));
+            }
+            _ => return Err(wrong_type_error("scientific clause can only be used on doubles", value)),
         },
         ('b', Value::Bool(value)) => u8::from(*value).to_string(),
         ('b' | 'o' | 'x' | 'X', Value::Int(value)) => {
             let sign = if *value < 0 { "-" } else { "" };
-            format!("{sign}{}", based(kind, value.unsigned_abs()))
+            format!("{sign}{}", format_radix(kind, value.unsigned_abs()))
         }
-        ('b' | 'o' | 'x' | 'X', Value::Uint(value)) => based(kind, *value),
-        ('x' | 'X', Value::Text(text)) => hex(kind, text.as_bytes()),
-        ('x' | 'X', Value::Bytes(bytes)) => hex(kind, bytes),
-        ('b', value) => return Err(wrong("only integers and bools can be formatted as binary", value)),
-        ('o', value) => return Err(wrong("octal clause can only be used on integers", value)),
+        ('b' | 'o' | 'x' | 'X', Value::Uint(value)) => format_radix(kind, *value),
+        ('x' | 'X', Value::Text(text)) => format_hex(kind, text.as_bytes()),
+        ('x' | 'X', Value::Bytes(bytes)) => format_hex(kind, bytes),
+        ('b', value) => {
+            return Err(wrong_type_error("only integers and bools can be formatted as binary", value));
+        }
+        ('o', value) => return Err(wrong_type_error("octal clause can only be used on integers", value)),
         ('x' | 'X', value) => {
             let rule = "only integers, byte buffers, and strings can be formatted as hex";
-            return Err(wrong(rule, value));
+            return Err(wrong_type_error(rule, value));
         }
-        (other, _) => return Err(unknown(&other.to_string())),
+        (other, _) => return Err(unknown_clause_error(&other.to_string())),
     })
 }
 
-/// A number, or a text that stands for what is none.
-fn number(value: &Value<'_>) -> Option<f64> {
+/// Converts a double, or one of the strings `NaN`, `Infinity` and `-Infinity`, to an `f64`.
+fn as_double(value: &Value<'_>) -> Option<f64> {
     match value {
         Value::Double(value) => Some(*value),
         Value::Text(text) => match &**text {
@@ -89,22 +94,22 @@ fn number(value: &Value<'_>) -> Option<f64> {
     }
 }
 
-fn hex(kind: char, bytes: &[u8]) -> String {
+fn format_hex(kind: char, bytes: &[u8]) -> String {
     let digits = |byte: &u8| if kind == 'x' { format!("{byte:02x}") } else { format!("{byte:02X}") };
     bytes.iter().map(digits).collect()
 }
 
-/// With commas between groups of three digits, as people in the United States write numbers.
-fn fixed(value: f64, precision: usize) -> String {
+/// Formats a double for `%f`, with commas as thousands separators (the `en-US` locale).
+fn format_fixed(value: f64, precision: usize) -> String {
     if !value.is_finite() {
-        return unbounded(value);
+        return format_non_finite(value);
     }
     let text = format!("{value:.precision$}");
     let (whole, fraction) = text.split_at(text.find('.').unwrap_or(text.len()));
     let (sign, digits) = whole.strip_prefix('-').map_or(("", whole), |digits| ("-", digits));
     let mut grouped = String::new();
-    for (place, digit) in digits.chars().enumerate() {
-        if place > 0 && (digits.len() - place).is_multiple_of(3) {
+    for (index, digit) in digits.chars().enumerate() {
+        if index > 0 && (digits.len() - index).is_multiple_of(3) {
             grouped.push(',');
         }
         grouped.push(digit);
@@ -112,7 +117,7 @@ fn fixed(value: f64, precision: usize) -> String {
     format!("{sign}{grouped}{fraction}")
 }
 
-fn unbounded(value: f64) -> String {
+fn format_non_finite(value: f64) -> String {
     if value.is_nan() {
         "NaN"
     } else if value > 0.0 {
@@ -123,7 +128,7 @@ fn unbounded(value: f64) -> String {
     .to_owned()
 }
 
-fn based(kind: char, value: u64) -> String {
+fn format_radix(kind: char, value: u64) -> String {
     match kind {
         'b' => format!("{value:b}"),
         'o' => format!("{value:o}"),
@@ -132,25 +137,25 @@ fn based(kind: char, value: u64) -> String {
     }
 }
 
-/// With the exponent written as a power of ten, of two digits at least.
-fn scientific(value: f64, precision: usize) -> String {
+/// Formats a double for `%e`, as a power of ten with a superscript exponent of at least two digits.
+fn format_scientific(value: f64, precision: usize) -> String {
     let text = format!("{value:.precision$e}");
-    let Some((mantissa, exponent)) = text.split_once('e') else { return unbounded(value) };
+    let Some((mantissa, exponent)) = text.split_once('e') else { return format_non_finite(value) };
     let (sign, digits) = exponent.strip_prefix('-').map_or(("", exponent), |digits| ("\u{207b}", digits));
-    let raised = |digit: char| {
-        let raised = ['⁰', '¹', '²', '³', '⁴', '⁵', '⁶', '⁷', '⁸', '⁹'];
+    let superscript = |digit: char| {
+        let superscript = ['⁰', '¹', '²', '³', '⁴', '⁵', '⁶', '⁷', '⁸', '⁹'];
         digit
             .to_digit(10)
-            .and_then(|digit| raised.get(usize::try_from(digit).ok()?))
+            .and_then(|digit| superscript.get(usize::try_from(digit).ok()?))
             .copied()
             .unwrap_or(digit)
     };
-    let exponent: String = format!("{digits:0>2}").chars().map(raised).collect();
+    let exponent: String = format!("{digits:0>2}").chars().map(superscript).collect();
     format!("{mantissa}\u{202f}×\u{202f}10{sign}{exponent}")
 }
 
-/// A value as `%s` writes it.
-pub(crate) fn plain(value: &Value<'_>) -> Result<String, Failure> {
+/// Formats a value for `%s`.
+pub(crate) fn format_as_string(value: &Value<'_>) -> Result<String, Failure> {
     if let Some(text) = text_of(value)?.filter(|_| !matches!(value, Value::Ip(_) | Value::Cidr(_))) {
         return Ok(text.to_string());
     }
@@ -159,12 +164,13 @@ pub(crate) fn plain(value: &Value<'_>) -> Result<String, Failure> {
         Value::Type(name) => (*name).to_owned(),
         list if list.is_list() => {
             let items = list.elements().unwrap_or_default();
-            let items = items.iter().map(literal).collect::<Result<Vec<_>, _>>()?;
+            let items = items.iter().map(format_literal).collect::<Result<Vec<_>, _>>()?;
             format!("[{}]", items.join(", "))
         }
         map if map.is_map() => {
-            let entry =
-                |(key, value): &(Value<'_>, Value<'_>)| Ok(format!("{}:{}", literal(key)?, literal(value)?));
+            let entry = |(key, value): &(Value<'_>, Value<'_>)| {
+                Ok(format!("{}:{}", format_literal(key)?, format_literal(value)?))
+            };
             let entries = map.pairs()?.unwrap_or_default();
             let mut entries = entries.iter().map(entry).collect::<Result<Vec<_>, Failure>>()?;
             entries.sort_unstable();
@@ -172,13 +178,13 @@ pub(crate) fn plain(value: &Value<'_>) -> Result<String, Failure> {
         }
         other => {
             let rule = "string clause can only be used on strings, bools, bytes, ints, doubles, maps, lists, types, durations, and timestamps";
-            return Err(wrong(rule, other));
+            return Err(wrong_type_error(rule, other));
         }
     })
 }
 
-/// A string in quotes, with Go's escapes.
-fn quoted(text: &str) -> String {
+/// Quotes a string with Go's escape sequences.
+fn go_quote(text: &str) -> String {
     let escaped = |char: char| match ("\x07\x08\t\n\x0b\x0c\r\"\\".find(char), u32::from(char)) {
         (Some(at), _) => format!("\\{}", &"abtnvfr\"\\"[at..=at]),
         _ if char == '\'' || char.escape_debug().len() == 1 => char.to_string(),
@@ -189,20 +195,20 @@ fn quoted(text: &str) -> String {
     format!("\"{}\"", text.chars().map(escaped).collect::<String>())
 }
 
-/// A value within another, as it could stand in an expression.
-fn literal(value: &Value<'_>) -> Result<String, Failure> {
+/// Formats an element of a list or map as a CEL literal.
+fn format_literal(value: &Value<'_>) -> Result<String, Failure> {
     Ok(match value {
-        Value::Text(text) => quoted(text),
-        Value::Bytes(bytes) => format!("b{}", quoted(&String::from_utf8_lossy(bytes))),
+        Value::Text(text) => go_quote(text),
+        Value::Bytes(bytes) => format!("b{}", go_quote(&String::from_utf8_lossy(bytes))),
         Value::Double(value) if value.is_finite() => format!("{value:.6}"),
-        Value::Double(_) => format!("{:?}", plain(value)?),
-        Value::Timestamp(_) => format!("timestamp({:?})", plain(value)?),
-        Value::Duration(_) => format!("duration({:?})", plain(value)?),
-        other => plain(other)?,
+        Value::Double(_) => format!("{:?}", format_as_string(value)?),
+        Value::Timestamp(_) => format!("timestamp({:?})", format_as_string(value)?),
+        Value::Duration(_) => format!("duration({:?})", format_as_string(value)?),
+        other => format_as_string(other)?,
     })
 }
 
-/// The text in quotes, with what cannot be seen written out.
+/// Implements `strings.quote`: quotes a string and escapes control characters, quotes and backslashes.
 pub(crate) fn quote(text: &str) -> String {
     let mut quoted = String::from('"');
     for char in text.chars() {

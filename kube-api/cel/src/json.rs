@@ -1,143 +1,145 @@
-//! Lists, maps and objects that lie in JSON.
+//! CEL lists, maps and objects that borrow from a JSON value.
 
 use serde_json::{Map, Value as Json};
 
 use crate::Text;
-use crate::moment::{Moment, parse_span};
-use crate::types::{Kind, Merge, Type};
+use crate::timestamp::{CelTimestamp, parse_duration};
+use crate::types::{Kind, ListType, Type};
 use crate::value::Value;
 
-/// A list, and the type that its schema gives it, if there is one.
+/// A borrowed JSON array, with the CEL type from its schema, if any.
 #[derive(Debug, Clone, Copy)]
-pub struct Items<'d> {
+pub struct JsonList<'d> {
     pub(crate) items: &'d [Json],
-    pub(crate) of: Option<&'d Type>,
+    pub(crate) ty: Option<&'d Type>,
 }
 
-/// A map or an object, and the type that its schema gives it, if there is one.
+/// A borrowed JSON object, with the CEL map or object type from its schema, if any.
 #[derive(Debug, Clone, Copy)]
-pub struct Fields<'d> {
+pub struct JsonObject<'d> {
     pub(crate) map: &'d Map<String, Json>,
-    pub(crate) of: Option<&'d Type>,
+    pub(crate) ty: Option<&'d Type>,
 }
 
 impl<'d> Value<'d> {
     /// Wraps a JSON value without a schema.
     #[must_use]
     pub fn json(json: &'d Json) -> Self {
-        Self::read(json, None)
+        Self::from_json_with_type(json, None)
     }
 
     /// Wraps a JSON value with the type from its schema.
     #[must_use]
-    pub fn typed(json: &'d Json, of: &'d Type) -> Self {
-        Self::read(json, Some(of))
+    pub fn typed(json: &'d Json, ty: &'d Type) -> Self {
+        Self::from_json_with_type(json, Some(ty))
     }
 
-    fn read(json: &'d Json, of: Option<&'d Type>) -> Self {
+    fn from_json_with_type(json: &'d Json, ty: Option<&'d Type>) -> Self {
         match json {
             Json::Null => Self::Null,
             Json::Bool(value) => Self::Bool(*value),
-            Json::Number(number) => match (number.as_i64(), of.map(|of| &of.kind)) {
+            Json::Number(number) => match (number.as_i64(), ty.map(|ty| &ty.kind)) {
                 (Some(value), None | Some(Kind::Int | Kind::Dyn)) => Self::Int(value),
                 _ => Self::Double(number.as_f64().unwrap_or(f64::NAN)),
             },
-            Json::String(text) => {
-                of.and_then(|of| special(text, &of.kind)).unwrap_or(Self::Text(Text::Borrowed(text)))
-            }
-            Json::Array(items) => Self::Items(Items { items, of }),
-            Json::Object(map) => Self::Fields(Fields { map, of }),
+            Json::String(text) => ty
+                .and_then(|ty| parse_formatted_string(text, &ty.kind))
+                .unwrap_or(Self::Text(Text::Borrowed(text))),
+            Json::Array(items) => Self::Items(JsonList { items, ty }),
+            Json::Object(map) => Self::Fields(JsonObject { map, ty }),
         }
     }
 }
 
-/// What a text stands for, if its schema says that it is more than that. What is malformed stays a text.
-fn special<'d>(text: &str, kind: &Kind) -> Option<Value<'d>> {
+/// Parses a string that its schema types as bytes, a duration or a timestamp. Returns `None` for a malformed
+/// value, which stays a string.
+fn parse_formatted_string<'d>(text: &str, kind: &Kind) -> Option<Value<'d>> {
     match kind {
         Kind::Bytes => kube_api_compat::base64::decode(text).ok().map(|bytes| Value::Bytes(bytes.into())),
-        Kind::Duration => parse_span(text).map(Value::Duration),
+        Kind::Duration => parse_duration(text).map(Value::Duration),
         Kind::Timestamp if text.len() == 10 => {
-            Moment::parse(&format!("{text}T00:00:00Z"))?.ok().map(Value::Timestamp)
+            CelTimestamp::parse(&format!("{text}T00:00:00Z"))?.ok().map(Value::Timestamp)
         }
-        Kind::Timestamp => Moment::parse(text)?.ok().map(Value::Timestamp),
+        Kind::Timestamp => CelTimestamp::parse(text)?.ok().map(Value::Timestamp),
         _ => None,
     }
 }
 
-impl<'d> Items<'d> {
-    pub(crate) fn get(&self, place: usize) -> Option<Value<'d>> {
-        self.items.get(place).map(|item| self.read(item))
+impl<'d> JsonList<'d> {
+    pub(crate) fn get(&self, index: usize) -> Option<Value<'d>> {
+        self.items.get(index).map(|item| self.wrap_item(item))
     }
 
-    fn read(&self, item: &'d Json) -> Value<'d> {
-        let of = self.of.and_then(|of| match &of.kind {
-            Kind::List(of, _) => Some(&**of),
+    fn wrap_item(&self, item: &'d Json) -> Value<'d> {
+        let ty = self.ty.and_then(|ty| match &ty.kind {
+            Kind::List(ty, _) => Some(&**ty),
             _ => None,
         });
-        Value::read(item, of)
+        Value::from_json_with_type(item, ty)
     }
 
     pub(crate) fn iter(self) -> impl Iterator<Item = Value<'d>> {
-        self.items.iter().map(move |item| self.read(item))
+        self.items.iter().map(move |item| self.wrap_item(item))
     }
 
-    /// Which elements of it and of another list are the same.
-    pub(crate) fn merge(&self) -> &'d Merge {
-        match self.of.map(|of| &of.kind) {
+    /// Returns the list's `x-kubernetes-list-type`, which determines how its elements are identified.
+    pub(crate) fn list_type(&self) -> &'d ListType {
+        match self.ty.map(|ty| &ty.kind) {
             Some(Kind::List(_, merge)) => merge,
-            _ => &Merge::Atomic,
+            _ => &ListType::Atomic,
         }
     }
 }
 
-impl<'d> Fields<'d> {
-    /// What stands under a key, or in a field, which an expression may call differently than the data.
+impl<'d> JsonObject<'d> {
+    /// Returns the value of a map key or object field. A field is looked up by its escaped CEL name, which
+    /// may differ from its JSON name.
     pub(crate) fn get(&self, key: &str) -> Option<Value<'d>> {
-        match self.of.map(|of| &of.kind) {
-            Some(Kind::Object(object)) => {
+        match self.ty.map(|ty| &ty.kind) {
+            Some(Kind::ObjectType(object)) => {
                 let field = object.field(key)?;
                 self.map
                     .get(&field.name)
                     .filter(|value| !value.is_null())
-                    .map(|value| Value::typed(value, &field.of))
+                    .map(|value| Value::typed(value, &field.ty))
             }
-            Some(Kind::Map(of)) => self.map.get(key).map(|value| Value::typed(value, &of[1])),
+            Some(Kind::Map(ty)) => self.map.get(key).map(|value| Value::typed(value, &ty[1])),
             _ => self.map.get(key).map(Value::json),
         }
     }
 
     pub(crate) fn keys(self) -> Vec<&'d str> {
-        match self.of.map(|of| &of.kind) {
-            Some(Kind::Object(object)) => {
-                let there = object
+        match self.ty.map(|ty| &ty.kind) {
+            Some(Kind::ObjectType(object)) => {
+                let present = object
                     .fields
                     .iter()
                     .filter(|(_, field)| self.map.get(&field.name).is_some_and(|v| !v.is_null()));
-                there.map(|(name, _)| name.as_str()).collect()
+                present.map(|(name, _)| name.as_str()).collect()
             }
             _ => self.map.keys().map(String::as_str).collect(),
         }
     }
 }
 
-/// Bytes and elements, at most `left`, which is lowered.
-pub(crate) fn count(json: &Json, left: &mut usize) {
-    let own = match json {
+/// Subtracts a JSON value's size in bytes and elements from `remaining`, and stops at zero.
+pub(crate) fn subtract_size(json: &Json, remaining: &mut usize) {
+    let own_size = match json {
         Json::String(text) => text.len(),
         Json::Array(items) => 10 * items.len(),
         Json::Object(map) => 20 * map.len(),
         _ => 1,
     };
-    *left = left.saturating_sub(own);
-    let inside: &mut dyn Iterator<Item = &Json> = match json {
+    *remaining = remaining.saturating_sub(own_size);
+    let children: &mut dyn Iterator<Item = &Json> = match json {
         Json::Array(items) => &mut items.iter(),
         Json::Object(map) => &mut map.values(),
         _ => return,
     };
-    for inner in inside {
-        if *left == 0 {
+    for inner in children {
+        if *remaining == 0 {
             return;
         }
-        count(inner, left);
+        subtract_size(inner, remaining);
     }
 }

@@ -1,60 +1,60 @@
-//! From text to tokens.
+//! The CEL lexer.
 
 use std::sync::Arc;
 
-use crate::error::Fault;
+use crate::error::CompileIssue;
 
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Token {
-    /// As large as the smallest integer is without its sign, at most.
+    /// An integer literal without its sign; at most 2^63, the magnitude of `i64::MIN`.
     Int(i128),
     Uint(u64),
     Double(f64),
     Text(Arc<str>),
     Bytes(Arc<[u8]>),
-    Name(Arc<str>),
-    /// Operators and punctuation.
-    Sign(&'static str),
+    Ident(Arc<str>),
+    /// An operator or a punctuation mark.
+    Punct(&'static str),
 }
 
-/// Longer signs first.
-const SIGNS: [&str; 25] = [
+/// All operators and punctuation marks, longest first so that the longest match wins.
+const PUNCTUATION: [&str; 25] = [
     "&&", "||", "==", "!=", "<=", ">=", "<", ">", "+", "-", "*", "/", "%", "!", "?", ":", ".", ",", "(", ")",
     "[", "]", "{", "}", "=",
 ];
 
-/// The tokens of a text, each with its place in bytes.
-pub(crate) fn tokens(text: &str) -> Result<Vec<(Token, usize)>, Fault> {
+/// Splits an expression into tokens, each with its byte offset.
+pub(crate) fn tokenize(text: &str) -> Result<Vec<(Token, usize)>, CompileIssue> {
     let (mut rest, mut tokens) = (text, Vec::new());
     loop {
-        rest = skip_blanks(rest);
+        rest = skip_whitespace_and_comments(rest);
         let at = text.len() - rest.len();
         let Some(first) = rest.chars().next() else { return Ok(tokens) };
-        let (token, left) = next(rest, first).map_err(|message| Fault::new(at, message))?;
+        let (token, left) = next_token(rest, first).map_err(|message| CompileIssue::new(at, message))?;
         tokens.push((token, at));
         rest = left;
     }
 }
 
-fn next(text: &str, first: char) -> Result<(Token, &str), String> {
-    let point_first =
+fn next_token(text: &str, first: char) -> Result<(Token, &str), String> {
+    let starts_with_point =
         text.strip_prefix('.').is_some_and(|rest| rest.starts_with(|c: char| c.is_ascii_digit()));
-    if first.is_ascii_digit() || point_first {
-        return number(text);
+    if first.is_ascii_digit() || starts_with_point {
+        return lex_number(text);
     }
-    if let Some(quoted) = quoted(text)? {
+    if let Some(quoted) = lex_string(text)? {
         return Ok(quoted);
     }
     if first.is_ascii_alphabetic() || first == '_' {
         let end = text.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(text.len());
-        return Ok((Token::Name(text[..end].into()), &text[end..]));
+        return Ok((Token::Ident(text[..end].into()), &text[end..]));
     }
-    let sign = SIGNS.into_iter().find(|sign| text.starts_with(sign));
-    let sign = sign.ok_or_else(|| format!("Syntax error: token recognition error at: '{first}'"))?;
-    Ok((Token::Sign(sign), &text[sign.len()..]))
+    let punct = PUNCTUATION.into_iter().find(|punct| text.starts_with(punct));
+    let punct = punct.ok_or_else(|| format!("Syntax error: token recognition error at: '{first}'"))?;
+    Ok((Token::Punct(punct), &text[punct.len()..]))
 }
 
-fn skip_blanks(mut text: &str) -> &str {
+fn skip_whitespace_and_comments(mut text: &str) -> &str {
     loop {
         text = text.trim_start();
         let Some(comment) = text.strip_prefix("//") else { return text };
@@ -62,26 +62,26 @@ fn skip_blanks(mut text: &str) -> &str {
     }
 }
 
-fn number(text: &str) -> Result<(Token, &str), String> {
+fn lex_number(text: &str) -> Result<(Token, &str), String> {
     let (hex, body) = text.strip_prefix("0x").map_or((false, text), |body| (true, body));
     let digits = |text: &str| {
         text.find(|c: char| !(c.is_ascii_digit() || hex && c.is_ascii_hexdigit())).unwrap_or(text.len())
     };
     let mut end = digits(body);
-    let mut whole = true;
+    let mut is_integer = true;
     if let Some(fraction) = body[end..].strip_prefix('.').filter(|rest| !hex && digits(rest) > 0) {
         end += 1 + digits(fraction);
-        whole = false;
+        is_integer = false;
     }
     if let Some(exponent) = body[end..].strip_prefix(['e', 'E']).filter(|_| !hex) {
         let signed = exponent.strip_prefix(['+', '-']).unwrap_or(exponent);
         if digits(signed) > 0 {
             end += 1 + (exponent.len() - signed.len()) + digits(signed);
-            whole = false;
+            is_integer = false;
         }
     }
     let (number, rest) = body.split_at(end);
-    if !whole {
+    if !is_integer {
         return Ok((Token::Double(number.parse().map_err(|_| "invalid double literal")?), rest));
     }
     let radix = if hex { 16 } else { 10 };
@@ -89,15 +89,16 @@ fn number(text: &str) -> Result<(Token, &str), String> {
         let value = u64::from_str_radix(number, radix).map_err(|_| "invalid uint literal")?;
         return Ok((Token::Uint(value), rest));
     }
-    // The smallest integer has no positive counterpart.
+    // Allow 2^63, because `i64::MIN` has no positive counterpart.
     match i128::from_str_radix(number, radix) {
         Ok(value) if value <= 1 << 63 => Ok((Token::Int(value), rest)),
         _ => Err("invalid int literal".to_owned()),
     }
 }
 
-/// A string, if there is one: in single, double or triple quotes, raw if an `r` is in front, and of bytes if a `b` is.
-fn quoted(text: &str) -> Result<Option<(Token, &str)>, String> {
+/// Lexes a string literal, if `text` starts with one: in single, double or triple quotes, with an optional
+/// `b` (bytes) and `r` (raw) prefix.
+fn lex_string(text: &str) -> Result<Option<(Token, &str)>, String> {
     let (bytes, body) = text.strip_prefix(['b', 'B']).map_or((false, text), |body| (true, body));
     let (raw, body) = body.strip_prefix(['r', 'R']).map_or((false, body), |body| (true, body));
     let Some(quote) = ["\"\"\"", "'''", "\"", "'"].into_iter().find(|quote| body.starts_with(quote)) else {
@@ -107,40 +108,41 @@ fn quoted(text: &str) -> Result<Option<(Token, &str)>, String> {
     let (mut rest, mut content) = (&body[quote.len()..], Vec::new());
     loop {
         if let Some(rest) = rest.strip_prefix(quote) {
-            return Ok(Some((token(bytes, content)?, rest)));
+            return Ok(Some((string_token(bytes, content)?, rest)));
         }
         let mut chars = rest.chars();
         match chars.next().ok_or_else(unterminated)? {
             '\n' | '\r' if quote.len() == 1 => return Err(unterminated()),
             '\\' if !raw => {
-                rest = escape(chars.as_str(), bytes, &mut content).ok_or("unable to unescape string")?;
+                rest = lex_escape(chars.as_str(), bytes, &mut content).ok_or("unable to unescape string")?;
             }
             '\r' => {
-                // All ends of lines are the same.
+                // Normalize line endings to `\n`.
                 content.push(b'\n');
                 rest = chars.as_str().strip_prefix('\n').unwrap_or(chars.as_str());
             }
             plain => {
-                push(plain, &mut content);
+                push_char(plain, &mut content);
                 rest = chars.as_str();
             }
         }
     }
 }
 
-fn token(bytes: bool, content: Vec<u8>) -> Result<Token, String> {
+fn string_token(bytes: bool, content: Vec<u8>) -> Result<Token, String> {
     if bytes {
         return Ok(Token::Bytes(content.into()));
     }
     String::from_utf8(content).map(|text| Token::Text(text.into())).map_err(|error| error.to_string())
 }
 
-fn push(char: char, content: &mut Vec<u8>) {
+fn push_char(char: char, content: &mut Vec<u8>) {
     content.extend_from_slice(char.encode_utf8(&mut [0; 4]).as_bytes());
 }
 
-/// Reads what stands after a backslash. Codes are those of bytes among bytes, and of characters otherwise.
-fn escape<'t>(text: &'t str, bytes: bool, content: &mut Vec<u8>) -> Option<&'t str> {
+/// Lexes the escape sequence after a backslash. A numeric escape is a byte in a bytes literal, and a code
+/// point otherwise.
+fn lex_escape<'t>(text: &'t str, bytes: bool, content: &mut Vec<u8>) -> Option<&'t str> {
     let mut chars = text.chars();
     let kind = chars.next()?;
     let rest = chars.as_str();
@@ -165,11 +167,11 @@ fn escape<'t>(text: &'t str, bytes: bool, content: &mut Vec<u8>) -> Option<&'t s
             let code = u32::from_str_radix(code.strip_prefix('+').map_or(code, |_| ""), radix).ok()?;
             match bytes {
                 true => content.push(u8::try_from(code).ok()?),
-                false => push(char::from_u32(code)?, content),
+                false => push_char(char::from_u32(code)?, content),
             }
             return Some(rest);
         }
     };
-    push(plain, content);
+    push_char(plain, content);
     Some(rest)
 }

@@ -1,6 +1,6 @@
 //! The Common Expression Language (CEL) as used by Kubernetes v1.35.
 //!
-//! An [`Environment`] declares variables and compiles expressions; a [`Scope`] binds the variables and evaluates the
+//! An [`Environment`] declares variables and compiles expressions; a [`FieldScope`] binds the variables and evaluates the
 //! expressions. The crate borrows [`serde_json::Value`]s without copying, does no I/O and uses no Kubernetes API types.
 //!
 //! ```
@@ -24,22 +24,23 @@
 //! - [`Environment::compile`] type-checks: it reports unknown fields and type errors with their position, where the
 //!   variables' types are known, and estimates the cost. [`Environment::parse`] only parses, so adding a string to a
 //!   number then fails at evaluation.
-//! - Runtime cost follows the work done by this implementation: one unit for four steps, for reading 100 bytes, or for making
-//!   ten bytes or an element. That is meant to stay below upstream's, so that data which it accepts is within the limits here.
+//! - Runtime cost follows the work that this implementation does: one unit for evaluating four AST nodes, for
+//!   reading 100 bytes, or for allocating ten bytes or one element. This is meant to stay below upstream's
+//!   cost, so that data that upstream accepts is within the limits here.
 //! - An expression that calls the authorizer stops with [`Failure::Unanswered`]; the caller obtains the decision and
 //!   evaluates again. Authorization checks therefore never block a thread.
 //! - The estimated cost is never above upstream's, and lower where more is known about sizes.
 //! - Regular expressions are Go's, from `kube-api-compat`.
 //!
 //! # Why not the `cel` crate
-//! Expressions are untrusted input and are evaluated while others wait, so each needs a cost budget and a nesting
-//! limit. The `cel` crate (and `kube-cel`, which adds Kubernetes' libraries to it) has neither a cost budget nor a type
-//! checker, overflows its stack on 200 nested parentheses, and copies the input data.
+//! Expressions are untrusted input and are evaluated while requests wait, so each needs a cost budget and a
+//! nesting limit. The `cel` crate (and `kube-cel`, which adds Kubernetes' libraries to it) has neither a cost
+//! budget nor a type checker, overflows its stack on 200 nested parentheses, and copies the input data.
 //!
 //! # Modules
-//! `lexer`, `parser` and `names` turn source text into an AST; `check`, `signatures`, `cost` and `path` type-check it and
-//! estimate its cost; `evaluate`, `operate`, `macros` and `functions` evaluate it; `value`, `json` and `types` define
-//! values and types.
+//! `lexer`, `parser` and `names` turn source text into an AST; `check`, `signatures`, `cost` and `path`
+//! type-check it and estimate its cost; `evaluate`, `operators`, `macros` and `functions` evaluate it;
+//! `value`, `json` and `types` define values and types.
 
 mod ast;
 mod authorizer;
@@ -52,20 +53,20 @@ mod format;
 mod functions;
 mod json;
 mod lexer;
-mod look;
 mod macros;
-mod moment;
-mod named;
+mod named_format;
 mod names;
-mod operate;
+mod operators;
 mod parser;
 mod path;
+mod references;
 mod schema;
 mod scope;
 mod semver;
 mod signatures;
 mod structure;
 mod text;
+mod timestamp;
 mod types;
 mod url;
 mod value;
@@ -73,16 +74,28 @@ mod value;
 #[cfg(test)]
 mod tests;
 
-pub use authorizer::{Question, Ruling, Rulings};
+#[doc(hidden)]
+#[deprecated(note = "renamed to `AuthorizerCheck`")]
+pub use self::AuthorizerCheck as Question;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `AuthorizerDecision`")]
+pub use self::AuthorizerDecision as Ruling;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `AuthorizerDecisions`")]
+pub use self::AuthorizerDecisions as Rulings;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `ForeignPosition`")]
+pub use self::ForeignPosition as Place;
+pub use authorizer::{AuthorizerCheck, AuthorizerDecision, AuthorizerDecisions};
 pub use environment::{Environment, Program};
 pub use error::{CompileError, Failure};
 pub use schema::escape;
 pub use scope::Scope;
 pub use text::Text;
 pub use types::Type;
-pub use value::{Foreign, Place, Value};
+pub use value::{Foreign, ForeignPosition, Value};
 
-/// What evaluating one expression may cost, as upstream.
+/// The cost limit for evaluating one expression (upstream's `PerCallLimit`).
 pub const MAX_COST: u64 = 1_000_000;
 
 #[cfg(doctest)]

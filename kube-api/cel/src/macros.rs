@@ -1,94 +1,108 @@
-//! The macros, which evaluate an expression for each element.
+//! Evaluates CEL's comprehension macros, such as `all`, `map` and `filter`.
 
 use std::sync::Arc;
 
-use crate::ast::{Comprehension, Expr, Macro};
+use crate::ast::{Comprehension, Expr, MacroKind};
 use crate::error::Failure;
-use crate::evaluate::{Evaluated, Run, no_overload, size_of};
-use crate::functions::sorted;
+use crate::evaluate::{EvalResult, Evaluator, no_overload, value_size};
+use crate::functions::sort_by_keys;
 use crate::value::Value;
 
-/// What the variables of a macro are in one step: an element, or an index or key and what stands there.
-type Step<'d> = (Value<'d>, Option<Value<'d>>);
+/// The variables of one iteration of a comprehension: an element, or an index or key with its value.
+type Iteration<'d> = (Value<'d>, Option<Value<'d>>);
 
-impl<'d> Run<'d, '_> {
-    pub(crate) fn comprehension(&mut self, comprehension: &Comprehension) -> Evaluated<'d> {
-        let Comprehension { kind, over, condition, body, pairs } = comprehension;
-        let over = self.value(over)?;
-        if matches!(kind, Macro::OptMap | Macro::OptFlatMap) {
-            return self.look_into(over, *kind == Macro::OptFlatMap, body);
+impl<'d> Evaluator<'d, '_> {
+    pub(crate) fn eval_comprehension(&mut self, comprehension: &Comprehension) -> EvalResult<'d> {
+        let Comprehension { kind, range: over, condition, body, has_two_variables: pairs } = comprehension;
+        let over = self.eval(over)?;
+        if matches!(kind, MacroKind::OptMap | MacroKind::OptFlatMap) {
+            return self.map_optional(over, *kind == MacroKind::OptFlatMap, body);
         }
-        let mut steps = steps(&over, *pairs)?;
-        let collects = !matches!(kind, Macro::All | Macro::Exists | Macro::ExistsOne | Macro::Filter);
-        self.pay(if collects { 10 * steps.len() } else { steps.len() })?;
+        let mut iterations = collect_iterations(&over, *pairs)?;
+        let collects =
+            !matches!(kind, MacroKind::All | MacroKind::Exists | MacroKind::ExistsOne | MacroKind::Filter);
+        self.charge_alloc(if collects { 10 * iterations.len() } else { iterations.len() })?;
         if let Some(condition) = condition {
-            steps = self.chosen(steps, condition)?;
+            iterations = self.filter_iterations(iterations, condition)?;
         }
         match kind {
-            Macro::All => self.decide(steps.into_iter(), false, |run, step| run.test(step, body)),
-            Macro::Exists => self.decide(steps.into_iter(), true, |run, step| run.test(step, body)),
-            Macro::ExistsOne => Ok(Value::Bool(self.chosen(steps, body)?.len() == 1)),
-            Macro::Filter => {
-                let chosen = self.chosen(steps, body)?;
-                self.pay(10 * chosen.len())?;
-                Ok(Value::list(chosen.into_iter().map(|(element, _)| element).collect()))
+            MacroKind::All => self.short_circuit(iterations.into_iter(), false, |evaluator, iteration| {
+                evaluator.eval_predicate(iteration, body)
+            }),
+            MacroKind::Exists => self.short_circuit(iterations.into_iter(), true, |evaluator, iteration| {
+                evaluator.eval_predicate(iteration, body)
+            }),
+            MacroKind::ExistsOne => Ok(Value::Bool(self.filter_iterations(iterations, body)?.len() == 1)),
+            MacroKind::Filter => {
+                let matching = self.filter_iterations(iterations, body)?;
+                self.charge_alloc(10 * matching.len())?;
+                Ok(Value::list(matching.into_iter().map(|(element, _)| element).collect()))
             }
-            Macro::Map => Ok(Value::list(self.mapped(steps, body)?)),
-            Macro::SortBy => {
-                let elements = steps.iter().map(|(element, _)| element.clone()).collect();
-                let keys = self.mapped(steps, body)?;
-                sorted(self, elements, keys)
+            MacroKind::Map => Ok(Value::list(self.map_iterations(iterations, body)?)),
+            MacroKind::SortBy => {
+                let elements = iterations.iter().map(|(element, _)| element.clone()).collect();
+                let keys = self.map_iterations(iterations, body)?;
+                sort_by_keys(self, elements, keys)
             }
-            Macro::TransformMap => {
-                let keys: Vec<_> = steps.iter().map(|(key, _)| key.clone()).collect();
-                let values = self.mapped(steps, body)?;
+            MacroKind::TransformMap => {
+                let keys: Vec<_> = iterations.iter().map(|(key, _)| key.clone()).collect();
+                let values = self.map_iterations(iterations, body)?;
                 Ok(Value::Map(Arc::new(keys.into_iter().zip(values).collect())))
             }
-            Macro::TransformMapEntry => self.entries(steps, body),
-            Macro::OptMap | Macro::OptFlatMap => Err(no_overload()),
+            MacroKind::TransformMapEntry => self.transform_map_entries(iterations, body),
+            MacroKind::OptMap | MacroKind::OptFlatMap => Err(no_overload()),
         }
     }
 
-    /// Evaluates an expression with the variables of a step.
-    fn step(&mut self, (first, second): Step<'d>, body: &Expr) -> Evaluated<'d> {
+    /// Evaluates `body` with the variables of one iteration.
+    fn eval_iteration(&mut self, (first, second): Iteration<'d>, body: &Expr) -> EvalResult<'d> {
         match second {
-            Some(second) => self.with([first, second], body),
-            None => self.with([first], body),
+            Some(second) => self.eval_with_locals([first, second], body),
+            None => self.eval_with_locals([first], body),
         }
     }
 
-    /// A step of `all` or `exists`. Upstream charges 3 units or more for its loop, and we a little less: what it accepts stays within the
-    /// limit, and what it finds far too dear is refused here too.
-    fn test(&mut self, step: Step<'d>, body: &Expr) -> Evaluated<'d> {
-        self.work(200)?;
-        self.step(step, body)
+    /// Evaluates one iteration of `all` or `exists`. Upstream charges 3 units or more per iteration, and this
+    /// charges slightly less: expressions that upstream accepts stay within the limit, and those far above
+    /// its limit are rejected here too.
+    fn eval_predicate(&mut self, iteration: Iteration<'d>, body: &Expr) -> EvalResult<'d> {
+        self.charge_read(200)?;
+        self.eval_iteration(iteration, body)
     }
 
-    fn mapped(&mut self, steps: Vec<Step<'d>>, body: &Expr) -> Result<Vec<Value<'d>>, Failure> {
-        steps.into_iter().map(|step| self.step(step, body)).collect()
+    fn map_iterations(
+        &mut self,
+        iterations: Vec<Iteration<'d>>,
+        body: &Expr,
+    ) -> Result<Vec<Value<'d>>, Failure> {
+        iterations.into_iter().map(|iteration| self.eval_iteration(iteration, body)).collect()
     }
 
-    fn chosen(&mut self, steps: Vec<Step<'d>>, condition: &Expr) -> Result<Vec<Step<'d>>, Failure> {
-        let mut chosen = Vec::new();
-        for step in steps {
-            match self.step(step.clone(), condition)? {
-                Value::Bool(true) => chosen.push(step),
+    fn filter_iterations(
+        &mut self,
+        iterations: Vec<Iteration<'d>>,
+        condition: &Expr,
+    ) -> Result<Vec<Iteration<'d>>, Failure> {
+        let mut matching = Vec::new();
+        for iteration in iterations {
+            match self.eval_iteration(iteration.clone(), condition)? {
+                Value::Bool(true) => matching.push(iteration),
                 Value::Bool(false) => {}
                 _ => return Err(no_overload()),
             }
         }
-        Ok(chosen)
+        Ok(matching)
     }
 
-    /// A map of all entries of the maps that the steps make.
-    fn entries(&mut self, steps: Vec<Step<'d>>, body: &Expr) -> Evaluated<'d> {
+    /// Implements `transformMapEntry`: merges the maps that the iterations produce. A duplicate key is an error.
+    fn transform_map_entries(&mut self, iterations: Vec<Iteration<'d>>, body: &Expr) -> EvalResult<'d> {
         let mut entries: Vec<(Value<'d>, Value<'d>)> = Vec::new();
-        for step in steps {
-            let more = self.step(step, body)?;
+        for iteration in iterations {
+            let more = self.eval_iteration(iteration, body)?;
             for (key, value) in &more.pairs()?.filter(|_| more.is_map()).ok_or_else(no_overload)? {
-                self.pay(size_of(key).saturating_add(10).saturating_mul(entries.len()))?;
+                self.charge_alloc(value_size(key).saturating_add(10).saturating_mul(entries.len()))?;
                 if entries.iter().any(|(other, _)| other.equals(key)) {
-                    let key = crate::format::plain(key)?;
+                    let key = crate::format::format_as_string(key)?;
                     return Err(format!("insert failed: key {key} already exists").into());
                 }
                 entries.push((key.clone(), value.clone()));
@@ -97,11 +111,11 @@ impl<'d> Run<'d, '_> {
         Ok(Value::Map(Arc::new(entries)))
     }
 
-    /// Looks into an optional value; what is found there is optional too, `flat` if it is by itself.
-    fn look_into(&mut self, over: Value<'d>, flat: bool, body: &Expr) -> Evaluated<'d> {
+    /// Implements `optMap`, or `optFlatMap` if `flat` is set, in which case `body` must itself yield an optional.
+    fn map_optional(&mut self, over: Value<'d>, flat: bool, body: &Expr) -> EvalResult<'d> {
         let Value::Optional(inner) = over else { return Err(no_overload()) };
         let Some(inner) = inner else { return Ok(Value::Optional(None)) };
-        match (self.with([(*inner).clone()], body)?, flat) {
+        match (self.eval_with_locals([(*inner).clone()], body)?, flat) {
             (found @ Value::Optional(_), true) => Ok(found),
             (_, true) => Err(no_overload()),
             (found, false) => Ok(Value::Optional(Some(Arc::new(found)))),
@@ -109,7 +123,7 @@ impl<'d> Run<'d, '_> {
     }
 }
 
-fn steps<'d>(over: &Value<'d>, pairs: bool) -> Result<Vec<Step<'d>>, Failure> {
+fn collect_iterations<'d>(over: &Value<'d>, pairs: bool) -> Result<Vec<Iteration<'d>>, Failure> {
     if pairs {
         let pairs = over.pairs()?.ok_or_else(no_overload)?;
         return Ok(pairs.into_iter().map(|(key, value)| (key, Some(value))).collect());

@@ -1,69 +1,73 @@
-//! From tokens to an expression whose names are resolved.
+//! The CEL parser: turns tokens into an AST with resolved names.
 
 use std::sync::Arc;
 
 use crate::Text;
-use crate::ast::{Access, Expr, Kind, Operator};
+use crate::ast::{Expr, ExprKind, MemberAccess, Operator};
 use crate::environment::Environment;
-use crate::error::Fault;
-use crate::lexer::{Token, tokens};
+use crate::error::CompileIssue;
+use crate::lexer::{Token, tokenize};
 use crate::types;
 use crate::value::Value;
 
-/// How deep brackets may be nested, and how deep an expression may be.
+/// The maximum nesting of brackets, and the maximum depth of the AST.
 const MAX_NESTING: usize = 40;
 pub(crate) const MAX_DEPTH: usize = 150;
-const TOO_DEEP: &str = "expression recursion limit exceeded";
+const RECURSION_LIMIT_ERROR: &str = "expression recursion limit exceeded";
 
-/// An expression and how deep it is.
-pub(crate) type Node = (Expr, usize);
+/// An expression with its AST depth.
+pub(crate) type ExprWithDepth = (Expr, usize);
 
-/// An expression and what it uses of its environment, by place.
-pub(crate) struct Parsed {
+/// A parsed expression, with the indices of the environment's variables and composited variables that it
+/// references.
+pub(crate) struct ParsedExpr {
     pub(crate) expr: Expr,
     pub(crate) depth: usize,
     pub(crate) variables: Vec<usize>,
     pub(crate) definitions: Vec<usize>,
 }
 
-pub(crate) fn parse(text: &str, environment: &Environment) -> Result<Parsed, Fault> {
-    let (tokens, places) = tokens(text)?.into_iter().unzip();
+pub(crate) fn parse(text: &str, environment: &Environment) -> Result<ParsedExpr, CompileIssue> {
+    let (tokens, offsets) = tokenize(text)?.into_iter().unzip();
     let mut parser = Parser {
         environment,
         tokens,
-        places,
+        offsets,
         end: text.trim_end().len(),
-        at: 0,
+        position: 0,
         nesting: 0,
-        blame: None,
-        variables: Vec::new(),
-        patterns: 0,
+        error_offset: None,
+        locals: Vec::new(),
+        precompiled_regex_size: 0,
         used: (Vec::new(), Vec::new()),
     };
-    match parser.whole() {
+    match parser.parse_to_end() {
         Ok((expr, depth)) => {
             let (variables, definitions) = parser.used;
-            Ok(Parsed { expr, depth, variables, definitions })
+            Ok(ParsedExpr { expr, depth, variables, definitions })
         }
-        Err(message) => Err(Fault::new(parser.blame.unwrap_or_else(|| parser.place(parser.at)), message)),
+        Err(message) => Err(CompileIssue::new(
+            parser.error_offset.unwrap_or_else(|| parser.token_offset(parser.position)),
+            message,
+        )),
     }
 }
 
 pub(crate) struct Parser<'e> {
     pub(crate) environment: &'e Environment,
     tokens: Vec<Token>,
-    /// Where the tokens stand, in bytes.
-    places: Vec<usize>,
+    /// The byte offset of each token.
+    offsets: Vec<usize>,
     end: usize,
-    at: usize,
+    position: usize,
     nesting: usize,
-    /// Where the mistake is that was found, if not at the next token.
-    blame: Option<usize>,
-    /// The variables of macros that are visible, in the order of their places.
-    pub(crate) variables: Vec<Arc<str>>,
-    /// How many regular expressions have been compiled to be kept.
-    pub(crate) patterns: usize,
-    /// The environment's variables and definitions that occur.
+    /// The byte offset of the error being returned, if it is not at the next token.
+    error_offset: Option<usize>,
+    /// The comprehension and `cel.bind` variables in scope, in slot order.
+    pub(crate) locals: Vec<Arc<str>>,
+    /// The total size of the regular expressions precompiled so far.
+    pub(crate) precompiled_regex_size: usize,
+    /// The indices of the environment's variables and composited variables referenced so far.
     pub(crate) used: (Vec<usize>, Vec<usize>),
 }
 
@@ -75,17 +79,17 @@ fn unexpected(token: Option<&Token>) -> String {
         Some(Token::Double(value)) => value.to_string(),
         Some(Token::Text(text)) => format!("{text:?}"),
         Some(Token::Bytes(bytes)) => format!("b{:?}", String::from_utf8_lossy(bytes)),
-        Some(Token::Name(name)) => name.to_string(),
-        Some(Token::Sign(sign)) => (*sign).to_owned(),
+        Some(Token::Ident(name)) => name.to_string(),
+        Some(Token::Punct(punct)) => (*punct).to_owned(),
     };
     format!("Syntax error: extraneous input '{text}'")
 }
 
-/// The precedence of an operator with two sides; higher binds more tightly.
+/// Returns the precedence of a binary operator; higher binds more tightly.
 fn precedence(token: &Token) -> Option<u8> {
     Some(match token {
-        Token::Name(name) if &**name == "in" => 3,
-        Token::Sign(sign) => match *sign {
+        Token::Ident(name) if &**name == "in" => 3,
+        Token::Punct(punct) => match *punct {
             "||" => 1,
             "&&" => 2,
             "==" | "!=" | "<" | "<=" | ">" | ">=" => 3,
@@ -99,8 +103,8 @@ fn precedence(token: &Token) -> Option<u8> {
 
 fn operator(token: &Token) -> Option<Operator> {
     Some(match token {
-        Token::Name(_) => Operator::In,
-        Token::Sign(sign) => match *sign {
+        Token::Ident(_) => Operator::In,
+        Token::Punct(punct) => match *punct {
             "==" => Operator::Equal,
             "!=" => Operator::NotEqual,
             "<" => Operator::Less,
@@ -118,128 +122,132 @@ fn operator(token: &Token) -> Option<Operator> {
     })
 }
 
-pub(crate) fn deeper(at: usize, kind: Kind, depths: impl IntoIterator<Item = usize>) -> Result<Node, String> {
+pub(crate) fn parent_node(
+    at: usize,
+    kind: ExprKind,
+    depths: impl IntoIterator<Item = usize>,
+) -> Result<ExprWithDepth, String> {
     let depth = depths.into_iter().max().unwrap_or_default() + 1;
     if depth > MAX_DEPTH {
-        return Err(TOO_DEEP.to_owned());
+        return Err(RECURSION_LIMIT_ERROR.to_owned());
     }
-    Ok((Expr { at, kind }, depth))
+    Ok((Expr { offset: at, kind }, depth))
 }
 
 impl Parser<'_> {
-    fn whole(&mut self) -> Result<Node, String> {
-        let node = self.expression()?;
+    fn parse_to_end(&mut self) -> Result<ExprWithDepth, String> {
+        let node = self.parse_expression()?;
         match self.peek() {
             None => Ok(node),
             Some(token) => Err(unexpected(Some(token))),
         }
     }
 
-    fn place(&self, token: usize) -> usize {
-        self.places.get(token).copied().unwrap_or(self.end)
+    fn token_offset(&self, token: usize) -> usize {
+        self.offsets.get(token).copied().unwrap_or(self.end)
     }
 
-    /// Where the token stands that was read last.
-    pub(crate) fn last(&self) -> usize {
-        self.place(self.at.saturating_sub(1))
+    /// Returns the byte offset of the last consumed token.
+    pub(crate) fn last_offset(&self) -> usize {
+        self.token_offset(self.position.saturating_sub(1))
     }
 
-    /// Says where the mistake is that is about to be returned.
-    pub(crate) fn wrong_at(&mut self, place: usize, message: String) -> String {
-        self.blame = Some(place);
+    /// Records the byte offset of an error and returns its message.
+    pub(crate) fn error_at(&mut self, offset: usize, message: String) -> String {
+        self.error_offset = Some(offset);
         message
     }
 
-    pub(crate) fn constant(&self, value: Value<'static>) -> Node {
-        (Expr { at: self.last(), kind: Kind::Constant(value) }, 1)
+    pub(crate) fn constant(&self, value: Value<'static>) -> ExprWithDepth {
+        (Expr { offset: self.last_offset(), kind: ExprKind::Constant(value) }, 1)
     }
 
     pub(crate) fn peek(&self) -> Option<&Token> {
-        self.tokens.get(self.at)
+        self.tokens.get(self.position)
     }
 
-    /// What stands so many tokens further.
-    pub(crate) fn ahead(&self, tokens: usize) -> Option<&Token> {
-        self.tokens.get(self.at + tokens)
+    /// Peeks at the token `tokens` positions ahead.
+    pub(crate) fn peek_nth(&self, tokens: usize) -> Option<&Token> {
+        self.tokens.get(self.position + tokens)
     }
 
-    /// Passes so many tokens.
-    pub(crate) fn pass(&mut self, tokens: usize) {
-        self.at += tokens;
+    pub(crate) fn advance(&mut self, tokens: usize) {
+        self.position += tokens;
     }
 
-    fn next(&mut self) -> Option<Token> {
-        let token = self.tokens.get(self.at).cloned();
-        self.at += 1;
+    fn next_token(&mut self) -> Option<Token> {
+        let token = self.tokens.get(self.position).cloned();
+        self.position += 1;
         token
     }
 
     fn unexpected(&mut self, token: Option<&Token>) -> String {
-        self.wrong_at(self.last(), unexpected(token))
+        self.error_at(self.last_offset(), unexpected(token))
     }
 
-    pub(crate) fn skip(&mut self, sign: &'static str) -> bool {
-        let found = self.peek() == Some(&Token::Sign(sign));
-        self.at += usize::from(found);
+    pub(crate) fn eat(&mut self, punct: &'static str) -> bool {
+        let found = self.peek() == Some(&Token::Punct(punct));
+        self.position += usize::from(found);
         found
     }
 
-    pub(crate) fn expect(&mut self, sign: &'static str) -> Result<(), String> {
-        if self.skip(sign) { Ok(()) } else { Err(unexpected(self.peek())) }
+    pub(crate) fn expect(&mut self, punct: &'static str) -> Result<(), String> {
+        if self.eat(punct) { Ok(()) } else { Err(unexpected(self.peek())) }
     }
 
-    pub(crate) fn name(&mut self) -> Result<Arc<str>, String> {
-        match self.next() {
-            Some(Token::Name(name)) => Ok(name),
+    pub(crate) fn expect_identifier(&mut self) -> Result<Arc<str>, String> {
+        match self.next_token() {
+            Some(Token::Ident(name)) => Ok(name),
             other => Err(self.unexpected(other.as_ref())),
         }
     }
 
-    pub(crate) fn expression(&mut self) -> Result<Node, String> {
+    pub(crate) fn parse_expression(&mut self) -> Result<ExprWithDepth, String> {
         self.nesting += 1;
         if self.nesting > MAX_NESTING {
-            return Err(TOO_DEEP.to_owned());
+            return Err(RECURSION_LIMIT_ERROR.to_owned());
         }
-        let mut node = self.binary(1)?;
-        if self.skip("?") {
-            let at = self.last();
-            let then = self.binary(1)?;
+        let mut node = self.parse_binary(1)?;
+        if self.eat("?") {
+            let at = self.last_offset();
+            let then = self.parse_binary(1)?;
             self.expect(":")?;
-            let otherwise = self.expression()?;
+            let otherwise = self.parse_expression()?;
             let depths = [node.1, then.1, otherwise.1];
-            node = deeper(at, Kind::Conditional(Box::new([node.0, then.0, otherwise.0])), depths)?;
+            node = parent_node(at, ExprKind::Conditional(Box::new([node.0, then.0, otherwise.0])), depths)?;
         }
         self.nesting -= 1;
         Ok(node)
     }
 
-    /// Operands and operators of this precedence and higher ones.
-    fn binary(&mut self, lowest: u8) -> Result<Node, String> {
-        let mut left = self.unary()?;
+    /// Parses a binary expression whose operators have at least the precedence `min_precedence`.
+    fn parse_binary(&mut self, min_precedence: u8) -> Result<ExprWithDepth, String> {
+        let mut left = self.parse_unary()?;
         loop {
             let Some(token) = self.peek().cloned() else { return Ok(left) };
-            let Some(precedence) = precedence(&token).filter(|precedence| *precedence >= lowest) else {
+            let Some(precedence) = precedence(&token).filter(|precedence| *precedence >= min_precedence)
+            else {
                 return Ok(left);
             };
-            self.at += 1;
-            let at = self.last();
-            let right = self.binary(precedence + 1)?;
-            left = join(at, &token, left, right)?;
+            self.position += 1;
+            let at = self.last_offset();
+            let right = self.parse_binary(precedence + 1)?;
+            left = binary_node(at, &token, left, right)?;
         }
     }
 
-    fn unary(&mut self) -> Result<Node, String> {
-        let start = self.place(self.at);
+    fn parse_unary(&mut self) -> Result<ExprWithDepth, String> {
+        let start = self.token_offset(self.position);
         let (mut nots, mut minuses) = (0_usize, 0_usize);
-        while self.skip("!") {
+        while self.eat("!") {
             nots += 1;
         }
-        while nots == 0 && self.skip("-") {
+        while nots == 0 && self.eat("-") {
             minuses += 1;
         }
-        // A sign before a number belongs to it, so that the smallest integer can be written.
+        // Fold a minus sign into a numeric literal, so that `i64::MIN` can be written.
         if minuses > 0 {
-            minuses -= match self.tokens.get_mut(self.at) {
+            minuses -= match self.tokens.get_mut(self.position) {
                 Some(Token::Int(value)) => {
                     *value = -*value;
                     1
@@ -251,64 +259,76 @@ impl Parser<'_> {
                 _ => 0,
             };
         }
-        let mut node = self.member()?;
-        // Every further pair changes nothing but the demand on the type, which the first makes already.
+        let mut node = self.parse_member()?;
+        // Repeated operators cancel in pairs. One pair of `!` is kept, because it still requires a `bool` operand.
         let wraps = if nots > 0 { 2 - nots % 2 } else { minuses % 2 };
         for _ in 0..wraps {
             let (expr, depth) = (Box::new(node.0), node.1);
-            node = deeper(start, if nots > 0 { Kind::Not(expr) } else { Kind::Negate(expr) }, [depth])?;
+            node = parent_node(
+                start,
+                if nots > 0 { ExprKind::Not(expr) } else { ExprKind::Negate(expr) },
+                [depth],
+            )?;
         }
         Ok(node)
     }
 
-    fn member(&mut self) -> Result<Node, String> {
-        let mut node = self.primary()?;
+    fn parse_member(&mut self) -> Result<ExprWithDepth, String> {
+        let mut node = self.parse_primary()?;
         loop {
-            if self.skip(".") {
-                let at = self.last();
-                let optional = self.skip("?");
-                let name = self.name()?;
-                node = if !optional && self.skip("(") {
-                    self.method(node, &name)?
+            if self.eat(".") {
+                let at = self.last_offset();
+                let optional = self.eat("?");
+                let name = self.expect_identifier()?;
+                node = if !optional && self.eat("(") {
+                    self.parse_method_call(node, &name)?
                 } else {
-                    self.field(at, node, name, optional)?
+                    self.select_field(at, node, name, optional)?
                 };
-            } else if self.skip("[") {
-                let at = self.last();
-                let optional = self.skip("?");
-                let key = self.expression()?;
+            } else if self.eat("[") {
+                let at = self.last_offset();
+                let optional = self.eat("?");
+                let key = self.parse_expression()?;
                 self.expect("]")?;
                 let depths = [node.1, key.1];
                 let (of, key) = (Box::new(node.0), Box::new(key.0));
-                node = deeper(at, Kind::Get(Access { of, key, optional, field: false }), depths)?;
+                node = parent_node(
+                    at,
+                    ExprKind::Get(MemberAccess { target: of, key, optional, is_field: false }),
+                    depths,
+                )?;
             } else {
                 return Ok(node);
             }
         }
     }
 
-    fn field(
+    fn select_field(
         &mut self,
         at: usize,
-        (of, depth): Node,
+        (of, depth): ExprWithDepth,
         name: Arc<str>,
         optional: bool,
-    ) -> Result<Node, String> {
-        if let Kind::Global(place) = &of.kind
-            && let Some((_, declared)) = self.environment.variables.get(*place)
-            && let types::Kind::Object(object) = &declared.kind
+    ) -> Result<ExprWithDepth, String> {
+        if let ExprKind::Global(index) = &of.kind
+            && let Some((_, declared)) = self.environment.variables.get(*index)
+            && let types::Kind::ObjectType(object) = &declared.kind
             && object.field(&name).is_none()
         {
-            return Err(self.wrong_at(at, format!("undefined field '{name}'")));
+            return Err(self.error_at(at, format!("undefined field '{name}'")));
         }
-        let key = Kind::Constant(Value::Text(Text::Shared(name)));
-        let key = Box::new(Expr { at, kind: key });
-        deeper(at, Kind::Get(Access { of: Box::new(of), key, optional, field: true }), [depth])
+        let key = ExprKind::Constant(Value::Text(Text::Shared(name)));
+        let key = Box::new(Expr { offset: at, kind: key });
+        parent_node(
+            at,
+            ExprKind::Get(MemberAccess { target: Box::new(of), key, optional, is_field: true }),
+            [depth],
+        )
     }
 
-    fn primary(&mut self) -> Result<Node, String> {
-        let token = self.next();
-        let at = self.last();
+    fn parse_primary(&mut self) -> Result<ExprWithDepth, String> {
+        let token = self.next_token();
+        let at = self.last_offset();
         Ok(match token {
             Some(Token::Int(value)) => {
                 let value = i64::try_from(value).map_err(|_| "invalid int literal")?;
@@ -318,51 +338,52 @@ impl Parser<'_> {
             Some(Token::Double(value)) => self.constant(Value::Double(value)),
             Some(Token::Text(text)) => self.constant(Value::text(text)),
             Some(Token::Bytes(bytes)) => self.constant(Value::Bytes(bytes)),
-            Some(Token::Name(name)) => self.named(name)?,
-            // A name from the root, which is where all are.
-            Some(Token::Sign(".")) => {
-                let name = self.name()?;
-                self.named(name)?
+            Some(Token::Ident(name)) => self.parse_identifier(name)?,
+            // A leading dot resolves a name in the root scope, which is the only scope.
+            Some(Token::Punct(".")) => {
+                let name = self.expect_identifier()?;
+                self.parse_identifier(name)?
             }
-            Some(Token::Sign("(")) => {
-                let node = self.expression()?;
+            Some(Token::Punct("(")) => {
+                let node = self.parse_expression()?;
                 self.expect(")")?;
                 node
             }
-            Some(Token::Sign("[")) => {
-                let (items, depth) = self.items("]")?;
-                deeper(at, Kind::List(items), [depth])?
+            Some(Token::Punct("[")) => {
+                let (items, depth) = self.parse_list_elements("]")?;
+                parent_node(at, ExprKind::List(items), [depth])?
             }
-            Some(Token::Sign("{")) => self.map(at)?,
+            Some(Token::Punct("{")) => self.parse_map(at)?,
             other => return Err(self.unexpected(other.as_ref())),
         })
     }
 
-    /// Expressions up to a closing bracket, and how deep the deepest is.
-    pub(crate) fn list(&mut self, end: &'static str) -> Result<(Vec<Expr>, usize), String> {
-        self.several(end, Self::expression)
+    /// Parses comma-separated expressions up to the closing bracket `end`, and returns them with their
+    /// maximum depth.
+    pub(crate) fn parse_expressions(&mut self, end: &'static str) -> Result<(Vec<Expr>, usize), String> {
+        self.parse_comma_separated(end, Self::parse_expression)
     }
 
-    /// The same, each of which may be optional.
-    fn items(&mut self, end: &'static str) -> Result<(Vec<Expr>, usize), String> {
-        self.several(end, |parser| {
-            let optional = parser.skip("?");
-            let item = parser.expression()?;
-            if_present(optional, item)
+    /// Parses the elements of a list literal, each of which may be optional (`?x`).
+    fn parse_list_elements(&mut self, end: &'static str) -> Result<(Vec<Expr>, usize), String> {
+        self.parse_comma_separated(end, |parser| {
+            let optional = parser.eat("?");
+            let item = parser.parse_expression()?;
+            wrap_if_optional(optional, item)
         })
     }
 
-    pub(crate) fn several<T>(
+    pub(crate) fn parse_comma_separated<T>(
         &mut self,
         end: &'static str,
         mut item: impl FnMut(&mut Self) -> Result<(T, usize), String>,
     ) -> Result<(Vec<T>, usize), String> {
         let (mut items, mut depth) = (Vec::new(), 0);
-        while !self.skip(end) {
-            let (item, its_depth) = item(self)?;
+        while !self.eat(end) {
+            let (item, item_depth) = item(self)?;
             items.push(item);
-            depth = depth.max(its_depth);
-            if !self.skip(",") {
+            depth = depth.max(item_depth);
+            if !self.eat(",") {
                 self.expect(end)?;
                 break;
             }
@@ -370,38 +391,50 @@ impl Parser<'_> {
         Ok((items, depth))
     }
 
-    fn map(&mut self, at: usize) -> Result<Node, String> {
-        let (entries, depth) = self.several("}", |parser| {
-            let optional = parser.skip("?");
-            let (key, depth_of_key) = parser.expression()?;
+    fn parse_map(&mut self, at: usize) -> Result<ExprWithDepth, String> {
+        let (entries, depth) = self.parse_comma_separated("}", |parser| {
+            let optional = parser.eat("?");
+            let (key, key_depth) = parser.parse_expression()?;
             parser.expect(":")?;
-            let value = parser.expression()?;
-            let (value, depth) = if_present(optional, value)?;
-            Ok(((key, value), depth.max(depth_of_key)))
+            let value = parser.parse_expression()?;
+            let (value, depth) = wrap_if_optional(optional, value)?;
+            Ok(((key, value), depth.max(key_depth)))
         })?;
-        deeper(at, Kind::Map(entries), [depth])
+        parent_node(at, ExprKind::Map(entries), [depth])
     }
 }
 
-pub(crate) fn if_present(optional: bool, (expr, depth): Node) -> Result<Node, String> {
-    if optional { deeper(expr.at, Kind::IfPresent(Box::new(expr)), [depth]) } else { Ok((expr, depth)) }
+pub(crate) fn wrap_if_optional(
+    optional: bool,
+    (expr, depth): ExprWithDepth,
+) -> Result<ExprWithDepth, String> {
+    if optional {
+        parent_node(expr.offset, ExprKind::IfPresent(Box::new(expr)), [depth])
+    } else {
+        Ok((expr, depth))
+    }
 }
 
-/// Joins two sides. Chains of `&&` and of `||` are flat, so that long ones are not deep.
-fn join(at: usize, token: &Token, left: Node, right: Node) -> Result<Node, String> {
+/// Builds a binary expression. Chains of `&&` and of `||` are flattened, so that long chains do not add depth.
+fn binary_node(
+    at: usize,
+    token: &Token,
+    left: ExprWithDepth,
+    right: ExprWithDepth,
+) -> Result<ExprWithDepth, String> {
     let depths = [left.1, right.1];
-    let Expr { at: start, kind } = left.0;
+    let Expr { offset: start, kind } = left.0;
     let (all, depth) = match (token, operator(token), kind) {
         (_, Some(operator), kind) => {
-            let sides = Box::new([Expr { at: start, kind }, right.0]);
-            return deeper(at, Kind::Binary(operator, sides), depths);
+            let operands = Box::new([Expr { offset: start, kind }, right.0]);
+            return parent_node(at, ExprKind::Binary(operator, operands), depths);
         }
-        (Token::Sign("&&"), _, Kind::And(mut all)) | (Token::Sign("||"), _, Kind::Or(mut all)) => {
+        (Token::Punct("&&"), _, ExprKind::And(mut all)) | (Token::Punct("||"), _, ExprKind::Or(mut all)) => {
             all.push(right.0);
             (all, depths[0].max(depths[1] + 1))
         }
-        (_, _, kind) => (vec![Expr { at: start, kind }, right.0], depths[0].max(depths[1]) + 1),
+        (_, _, kind) => (vec![Expr { offset: start, kind }, right.0], depths[0].max(depths[1]) + 1),
     };
-    let kind = if *token == Token::Sign("&&") { Kind::And(all) } else { Kind::Or(all) };
-    deeper(at, kind, [depth - 1])
+    let kind = if *token == Token::Punct("&&") { ExprKind::And(all) } else { ExprKind::Or(all) };
+    parent_node(at, kind, [depth - 1])
 }

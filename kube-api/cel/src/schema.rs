@@ -1,4 +1,4 @@
-//! From OpenAPI schemas to types.
+//! Converts OpenAPI structural schemas to CEL types.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use serde_json::{Map, Value as Json};
 
-use crate::types::{Field, Kind, Merge, Object, Type};
+use crate::types::{FieldDecl, Kind, ListType, ObjectType, Type};
 
-/// The largest object that a server takes, in bytes.
-const MAX_REQUEST: u64 = 3 * 1024 * 1024;
-/// Names of fields that are words of the language.
+/// The maximum size of a request body that the API server accepts, in bytes.
+const MAX_REQUEST_BYTES: u64 = 3 * 1024 * 1024;
+/// CEL keywords and reserved words, which are escaped when they are property names.
 pub(crate) const RESERVED: [&str; 21] = [
     "true",
     "false",
@@ -34,7 +34,7 @@ pub(crate) const RESERVED: [&str; 21] = [
     "void",
     "while",
 ];
-/// Objects in objects are looked at to this depth.
+/// The maximum nesting depth to which a schema is converted.
 const MAX_DEPTH: usize = 64;
 
 /// Escapes a property name for use in expressions; `None` if it is not accessible from CEL.
@@ -57,120 +57,129 @@ pub fn escape(name: &str) -> Option<Cow<'_, str>> {
     Some(name.replace('-', "__dash__").replace('/', "__slash__").into())
 }
 
-/// A type, and how few bytes a value of it takes as JSON.
-type Sized = (Type, u64);
+/// A CEL type, with the minimum size of its JSON serialization in bytes.
+type TypeWithMinSize = (Type, u64);
 
 impl Type {
     /// The CEL type of a structural schema; `None` if it is not accessible from CEL. The type of a whole resource has
     /// some implicit fields.
     #[must_use]
-    pub fn of_schema(schema: &Json, resource: bool) -> Option<Self> {
-        sized(schema, resource, "object", 0).map(|(of, _)| of)
+    pub fn of_schema(schema: &Json, is_resource: bool) -> Option<Self> {
+        schema_type(schema, is_resource, "object", 0).map(|(of, _)| of)
     }
 
     /// The maximum cardinality of a schema: how often its value can occur in one request, at any position.
     #[must_use]
-    pub fn most_in_a_request(schema: &Json, resource: bool) -> u64 {
-        MAX_REQUEST / sized(schema, resource, "object", 0).map_or(1, |(_, least)| least + 1)
+    pub fn max_cardinality(schema: &Json, is_resource: bool) -> u64 {
+        MAX_REQUEST_BYTES
+            / schema_type(schema, is_resource, "object", 0).map_or(1, |(_, min_size)| min_size + 1)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `max_cardinality`")]
+    pub fn most_in_a_request(schema: &Json, is_resource: bool) -> u64 {
+        Self::max_cardinality(schema, is_resource)
     }
 }
 
-fn number(schema: &Json, key: &str) -> Option<u64> {
+fn get_u64(schema: &Json, key: &str) -> Option<u64> {
     let number = schema.get(key)?;
     number.as_u64().or_else(|| number.as_i64().map(|_| 0))
 }
 
-fn flag(schema: &Json, key: &str) -> bool {
+fn is_set(schema: &Json, key: &str) -> bool {
     schema.get(key).is_some_and(|value| *value == true)
 }
 
-fn sized(schema: &Json, resource: bool, name: &str, depth: usize) -> Option<Sized> {
+fn schema_type(schema: &Json, is_resource: bool, name: &str, depth: usize) -> Option<TypeWithMinSize> {
     if depth > MAX_DEPTH {
         return None;
     }
-    if flag(schema, "x-kubernetes-int-or-string") {
-        return Some((Type::dynamic().at_most(text_length(schema, MAX_REQUEST - 2)), 1));
+    if is_set(schema, "x-kubernetes-int-or-string") {
+        return Some((Type::dynamic().with_max_size(max_string_bytes(schema, MAX_REQUEST_BYTES - 2)), 1));
     }
-    let resource = resource || flag(schema, "x-kubernetes-embedded-resource");
+    let is_resource = is_resource || is_set(schema, "x-kubernetes-embedded-resource");
     Some(match schema.get("type").and_then(Json::as_str) {
-        Some("array") => list(schema, name, depth)?,
+        Some("array") => list_type_of(schema, name, depth)?,
         Some("object") => match schema.get("additionalProperties").filter(|of| of.is_object()) {
-            Some(of) => map(schema, of, name, depth)?,
-            None => object(schema, resource, name, depth),
+            Some(of) => map_type_of(schema, of, name, depth)?,
+            None => object_type_of(schema, is_resource, name, depth),
         },
-        Some("string") => text(schema),
-        Some("boolean") => (Type::bool().at_most(0), 4),
-        Some("number") => (Type::new(Kind::Double).at_most(0), 1),
-        Some("integer") => (Type::int().at_most(0), 1),
+        Some("string") => string_type_of(schema),
+        Some("boolean") => (Type::bool().with_max_size(0), 4),
+        Some("number") => (Type::new(Kind::Double).with_max_size(0), 1),
+        Some("integer") => (Type::int().with_max_size(0), 1),
         _ => return None,
     })
 }
 
-fn list(schema: &Json, name: &str, depth: usize) -> Option<Sized> {
-    let (of, least) = sized(schema.get("items")?, false, &format!("{name}.@idx"), depth + 1)?;
-    let most = number(schema, "maxItems").unwrap_or((MAX_REQUEST - 2) / (least + 1));
+fn list_type_of(schema: &Json, name: &str, depth: usize) -> Option<TypeWithMinSize> {
+    let (of, min_size) = schema_type(schema.get("items")?, false, &format!("{name}.@idx"), depth + 1)?;
+    let max_size = get_u64(schema, "maxItems").unwrap_or((MAX_REQUEST_BYTES - 2) / (min_size + 1));
     let keys = schema.get("x-kubernetes-list-map-keys").and_then(Json::as_array).into_iter().flatten();
-    let merge = match schema.get("x-kubernetes-list-type").and_then(Json::as_str) {
-        Some("set") => Merge::Set,
-        Some("map") => Merge::Map(keys.filter_map(|key| Some(key.as_str()?.to_owned())).collect()),
-        _ => Merge::Atomic,
+    let list_type = match schema.get("x-kubernetes-list-type").and_then(Json::as_str) {
+        Some("set") => ListType::Set,
+        Some("map") => ListType::Map(keys.filter_map(|key| Some(key.as_str()?.to_owned())).collect()),
+        _ => ListType::Atomic,
     };
-    Some((Type::new(Kind::List(Arc::new(of), merge)).at_most(most), 2))
+    Some((Type::new(Kind::List(Arc::new(of), list_type)).with_max_size(max_size), 2))
 }
 
-fn map(schema: &Json, of: &Json, name: &str, depth: usize) -> Option<Sized> {
-    let (of, least) = sized(of, false, &format!("{name}.@elem"), depth + 1)?;
-    let most = number(schema, "maxProperties").unwrap_or((MAX_REQUEST - 2) / (least + 6));
-    Some((Type::map(of).at_most(most), 2))
+fn map_type_of(schema: &Json, of: &Json, name: &str, depth: usize) -> Option<TypeWithMinSize> {
+    let (of, min_size) = schema_type(of, false, &format!("{name}.@elem"), depth + 1)?;
+    let max_size = get_u64(schema, "maxProperties").unwrap_or((MAX_REQUEST_BYTES - 2) / (min_size + 6));
+    Some((Type::map(of).with_max_size(max_size), 2))
 }
 
-fn object(schema: &Json, resource: bool, name: &str, depth: usize) -> Sized {
+fn object_type_of(schema: &Json, is_resource: bool, name: &str, depth: usize) -> TypeWithMinSize {
     let empty = Map::new();
     let properties = schema.get("properties").and_then(Json::as_object).unwrap_or(&empty);
     let required = schema.get("required").and_then(Json::as_array);
     let is_required = |name: &str| required.is_some_and(|all| all.iter().any(|other| other == name));
-    let (mut fields, mut least) = (BTreeMap::new(), 2);
+    let (mut fields, mut min_size) = (BTreeMap::new(), 2);
     for (key, property) in properties {
-        let Some((of, size)) = sized(property, false, &format!("{name}.{key}"), depth + 1) else { continue };
+        let Some((of, size)) = schema_type(property, false, &format!("{name}.{key}"), depth + 1) else {
+            continue;
+        };
         if is_required(key) && property.get("default").is_none() {
-            least += key.len() as u64 + size + 4;
+            min_size += key.len() as u64 + size + 4;
         }
         if let Some(escaped) = escape(key) {
-            fields.insert(escaped.into_owned(), Field { name: key.clone(), of });
+            fields.insert(escaped.into_owned(), FieldDecl { name: key.clone(), ty: of });
         }
     }
-    if resource {
-        let string = |pointer: &str| text(schema.pointer(pointer).unwrap_or(&Json::Null)).0;
+    if is_resource {
+        let string = |pointer: &str| string_type_of(schema.pointer(pointer).unwrap_or(&Json::Null)).0;
         for key in ["apiVersion", "kind"] {
             fields.insert(
                 key.to_owned(),
-                Field { name: key.to_owned(), of: string(&format!("/properties/{key}")) },
+                FieldDecl { name: key.to_owned(), ty: string(&format!("/properties/{key}")) },
             );
         }
         let name = |key| (key, string(&format!("/properties/metadata/properties/{key}")));
         let names = Type::object("metadata", ["name", "generateName"].map(name));
-        fields.insert("metadata".to_owned(), Field { name: "metadata".to_owned(), of: names });
+        fields.insert("metadata".to_owned(), FieldDecl { name: "metadata".to_owned(), ty: names });
     }
-    (Type::new(Kind::Object(Arc::new(Object { name: name.to_owned(), fields }))), least)
+    (Type::new(Kind::ObjectType(Arc::new(ObjectType { name: name.to_owned(), fields }))), min_size)
 }
 
-/// Characters may take four bytes each.
-fn text_length(schema: &Json, otherwise: u64) -> u64 {
-    number(schema, "maxLength").map_or(otherwise, |most| most.saturating_mul(4))
+/// Returns a string's maximum size in bytes. `maxLength` counts characters, which take up to four bytes each.
+fn max_string_bytes(schema: &Json, default: u64) -> u64 {
+    get_u64(schema, "maxLength").map_or(default, |max_size| max_size.saturating_mul(4))
 }
 
-fn text(schema: &Json) -> Sized {
-    let kind = |kind, most, least| (Type::new(kind).at_most(most), least);
+fn string_type_of(schema: &Json) -> TypeWithMinSize {
+    let kind = |kind, max_size, min_size| (Type::new(kind).with_max_size(max_size), min_size);
     match schema.get("format").and_then(Json::as_str) {
-        Some("byte") => kind(Kind::Bytes, number(schema, "maxLength").unwrap_or(MAX_REQUEST - 2), 2),
+        Some("byte") => kind(Kind::Bytes, get_u64(schema, "maxLength").unwrap_or(MAX_REQUEST_BYTES - 2), 2),
         Some("duration") => kind(Kind::Duration, 32, 3),
         Some("date") => kind(Kind::Timestamp, 12, 12),
         Some("date-time") => kind(Kind::Timestamp, 32, 21),
         _ => {
             let values = schema.get("enum").and_then(Json::as_array);
             let longest = values.and_then(|all| all.iter().filter_map(Json::as_str).map(str::len).max());
-            let otherwise = longest.map_or(MAX_REQUEST - 2, |length| length as u64);
-            kind(Kind::Text, text_length(schema, otherwise), 2)
+            let default = longest.map_or(MAX_REQUEST_BYTES - 2, |length| length as u64);
+            kind(Kind::Text, max_string_bytes(schema, default), 2)
         }
     }
 }

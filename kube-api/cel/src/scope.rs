@@ -1,12 +1,12 @@
-//! Values for the variables of an environment.
+//! Binds an environment's variables to values for evaluation.
 
 use std::sync::Arc;
 
 use crate::MAX_COST;
-use crate::authorizer::{Question, Ruling, Rulings};
+use crate::authorizer::{AuthorizerCheck, AuthorizerDecision, AuthorizerDecisions};
 use crate::environment::{Environment, Program};
 use crate::error::Failure;
-use crate::evaluate::Run;
+use crate::evaluate::Evaluator;
 use crate::value::Value;
 
 /// The variable bindings for evaluation. The environment's defined variables are evaluated lazily and cached for later
@@ -16,8 +16,8 @@ use crate::value::Value;
 pub struct Scope<'d> {
     pub(crate) environment: &'d Environment,
     pub(crate) values: Vec<Value<'d>>,
-    pub(crate) defined: Vec<Option<Result<Value<'d>, Failure>>>,
-    rulings: Option<&'d Rulings>,
+    pub(crate) composited_values: Vec<Option<Result<Value<'d>, Failure>>>,
+    decisions: Option<&'d AuthorizerDecisions>,
 }
 
 impl<'d> Scope<'d> {
@@ -25,17 +25,20 @@ impl<'d> Scope<'d> {
     #[must_use]
     pub fn new(environment: &'d Environment, values: Vec<Value<'d>>) -> Self {
         let defined = vec![None; environment.definitions.len()];
-        Self { environment, values, defined, rulings: None }
+        Self { environment, values, composited_values: defined, decisions: None }
     }
 
     /// Provides the decisions for the expressions' authorizer checks.
     #[must_use]
-    pub fn with_rulings(self, rulings: &'d Rulings) -> Self {
-        Self { rulings: Some(rulings), ..self }
+    pub fn with_rulings(self, rulings: &'d AuthorizerDecisions) -> Self {
+        Self { decisions: Some(rulings), ..self }
     }
 
-    pub(crate) fn ruling(&self, question: &Question) -> Option<Arc<Ruling>> {
-        self.rulings?.get(question).cloned()
+    pub(crate) fn authorization_decision(
+        &self,
+        question: &AuthorizerCheck,
+    ) -> Option<Arc<AuthorizerDecision>> {
+        self.decisions?.get(question).cloned()
     }
 
     /// Evaluates a program. Its cost, at most [`MAX_COST`], is deducted from `budget`; a budget of 0 afterwards means
@@ -45,9 +48,9 @@ impl<'d> Scope<'d> {
     /// See [`Failure`].
     pub fn evaluate(&mut self, program: &Program, budget: &mut u64) -> Result<Value<'d>, Failure> {
         let allowed = (*budget).min(MAX_COST);
-        let mut left = allowed;
-        let outcome = Run::new(self, &mut left).value(&program.expr);
-        *budget -= allowed - left;
-        outcome
+        let mut remaining = allowed;
+        let result = Evaluator::new(self, &mut remaining).eval(&program.expr);
+        *budget -= allowed - remaining;
+        result
     }
 }

@@ -6,18 +6,18 @@ use std::cmp::Ordering;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Version {
     pub(crate) numbers: [u64; 3],
-    before: Vec<Identifier>,
+    prerelease: Vec<PrereleaseIdentifier>,
 }
 
-/// Part of what stands behind a `-`. Numbers are smaller than texts.
+/// A pre-release identifier. Numeric identifiers sort before alphanumeric identifiers.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-enum Identifier {
+enum PrereleaseIdentifier {
     Number(u64),
     Text(String),
 }
 
 impl Version {
-    /// Reads a version, or says in upstream's words why it is none.
+    /// Parses a version. The error messages match upstream's.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         if text.is_empty() {
             return Err("Version string empty".to_owned());
@@ -27,11 +27,14 @@ impl Version {
             return Err("No Major.Minor.Patch elements found".to_owned());
         };
         let (rest, build) = rest.split_once('+').map_or((rest, None), |(rest, build)| (rest, Some(build)));
-        let (patch, before) =
-            rest.split_once('-').map_or((rest, None), |(patch, before)| (patch, Some(before)));
-        let numbers = [number("major", major)?, number("minor", minor)?, number("patch", patch)?];
-        let before =
-            before.map_or_else(|| Ok(Vec::new()), |text| text.split('.').map(identifier).collect())?;
+        let (patch, prerelease) =
+            rest.split_once('-').map_or((rest, None), |(patch, prerelease)| (patch, Some(prerelease)));
+        let numbers =
+            [parse_number("major", major)?, parse_number("minor", minor)?, parse_number("patch", patch)?];
+        let prerelease = prerelease.map_or_else(
+            || Ok(Vec::new()),
+            |text| text.split('.').map(parse_prerelease_identifier).collect(),
+        )?;
         for part in build.iter().flat_map(|build| build.split('.')) {
             if part.is_empty() {
                 return Err("Build meta data is empty".to_owned());
@@ -40,13 +43,14 @@ impl Version {
                 return Err(format!("Invalid character(s) found in build meta data {part:?}"));
             }
         }
-        Ok(Self { numbers, before })
+        Ok(Self { numbers, prerelease })
     }
 
-    /// Reads what people write: a leading `v`, missing numbers and leading zeros are mended.
-    pub(crate) fn parse_tolerantly(text: &str) -> Result<Self, String> {
+    /// Parses a version after normalizing it: strips a leading `v` and leading zeros, and fills in a missing
+    /// minor or patch number.
+    pub(crate) fn parse_normalized(text: &str) -> Result<Self, String> {
         let text = text.strip_prefix('v').unwrap_or(text);
-        let mut parts: Vec<_> = text.splitn(3, '.').map(without_zeros).collect();
+        let mut parts: Vec<_> = text.splitn(3, '.').map(strip_leading_zeros).collect();
         if parts.len() < 3 {
             if parts.last().is_some_and(|part| part.contains(['+', '-'])) {
                 return Err("short version cannot contain PreRelease/Build meta data".to_owned());
@@ -57,22 +61,22 @@ impl Version {
     }
 }
 
-/// A number without leading zeros, but for one that stands alone.
-fn without_zeros(part: &str) -> String {
-    let mended = part.trim_start_matches('0');
-    match mended.bytes().next() {
+/// Strips leading zeros from a number, but keeps a single `0`.
+fn strip_leading_zeros(part: &str) -> String {
+    let stripped = part.trim_start_matches('0');
+    match stripped.bytes().next() {
         _ if part.len() < 2 => part.to_owned(),
-        Some(first) if first.is_ascii_digit() => mended.to_owned(),
-        _ => format!("0{mended}"),
+        Some(first) if first.is_ascii_digit() => stripped.to_owned(),
+        _ => format!("0{stripped}"),
     }
 }
 
 impl Ord for Version {
     fn cmp(&self, other: &Self) -> Ordering {
-        // A version comes after all that lead to it.
-        let released = |version: &Self| version.before.is_empty();
+        // A release sorts after all of its pre-releases.
+        let released = |version: &Self| version.prerelease.is_empty();
         let order = self.numbers.cmp(&other.numbers).then_with(|| released(self).cmp(&released(other)));
-        order.then_with(|| self.before.cmp(&other.before))
+        order.then_with(|| self.prerelease.cmp(&other.prerelease))
     }
 }
 
@@ -82,12 +86,12 @@ impl PartialOrd for Version {
     }
 }
 
-fn only_digits(text: &str) -> bool {
+fn is_numeric(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit())
 }
 
-fn number(name: &str, text: &str) -> Result<u64, String> {
-    if !only_digits(text) {
+fn parse_number(name: &str, text: &str) -> Result<u64, String> {
+    if !is_numeric(text) {
         return Err(format!("Invalid character(s) found in {name} number {text:?}"));
     }
     if text.len() > 1 && text.starts_with('0') {
@@ -105,18 +109,18 @@ fn is_identifier(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-')
 }
 
-fn identifier(text: &str) -> Result<Identifier, String> {
+fn parse_prerelease_identifier(text: &str) -> Result<PrereleaseIdentifier, String> {
     if text.is_empty() {
         return Err("Prerelease is empty".to_owned());
     }
     if !is_identifier(text) {
         return Err(format!("Invalid character(s) found in prerelease {text:?}"));
     }
-    if !only_digits(text) {
-        return Ok(Identifier::Text(text.to_owned()));
+    if !is_numeric(text) {
+        return Ok(PrereleaseIdentifier::Text(text.to_owned()));
     }
     if text.len() > 1 && text.starts_with('0') {
         return Err(format!("Numeric PreRelease version must not contain leading zeroes {text:?}"));
     }
-    text.parse().map(Identifier::Number).map_err(|_| out_of_range(text))
+    text.parse().map(PrereleaseIdentifier::Number).map_err(|_| out_of_range(text))
 }

@@ -1,4 +1,4 @@
-//! Which types functions and operators take, and what they make of them.
+//! The type signatures of CEL functions and operators, and overload resolution.
 
 use std::collections::HashMap;
 use std::sync::LazyLock;
@@ -15,32 +15,34 @@ pub(crate) const SEMVER: &str = "kubernetes.Semver";
 pub(crate) const URL: &str = "kubernetes.URL";
 pub(crate) const FORMAT: &str = "kubernetes.NamedFormat";
 
-/// One a line: a name (methods with a dot before it), the types of its arguments, and that of the result. `A` and `B` stand for any
-/// type, which is the same everywhere in a line.
-const TABLE: &str = include_str!("signatures.txt");
+/// One signature per line: the name (with a leading dot for methods), the argument types and the result type.
+/// `A` and `B` are type parameters.
+const SIGNATURE_TABLE: &str = include_str!("signatures.txt");
 
 struct Signature {
-    /// For each argument the types that it may have.
+    /// The allowed types of each argument.
     args: Vec<Vec<Type>>,
     result: Type,
 }
 
 static SIGNATURES: LazyLock<HashMap<&'static str, Vec<Signature>>> = LazyLock::new(|| {
     let mut all: HashMap<_, Vec<_>> = HashMap::new();
-    for line in TABLE.lines() {
+    for line in SIGNATURE_TABLE.lines() {
         let Some(((name, args), result)) =
             line.rsplit_once(')').and_then(|(left, result)| Some((left.split_once('(')?, result)))
         else {
             continue;
         };
-        let args = parts(args, ',').into_iter().map(|arg| parts(arg, '|').into_iter().map(named).collect());
-        all.entry(name).or_default().push(Signature { args: args.collect(), result: named(result) });
+        let args = split_top_level(args, ',')
+            .into_iter()
+            .map(|arg| split_top_level(arg, '|').into_iter().map(parse_type).collect());
+        all.entry(name).or_default().push(Signature { args: args.collect(), result: parse_type(result) });
     }
     all
 });
 
-/// The parts of a text between separators that stand in no brackets.
-fn parts(text: &str, separator: char) -> Vec<&str> {
+/// Splits `text` at each `separator` outside angle brackets.
+fn split_top_level(text: &str, separator: char) -> Vec<&str> {
     let mut depth = 0;
     let split = |char: char| {
         depth += i32::from(char == '<') - i32::from(char == '>');
@@ -49,10 +51,10 @@ fn parts(text: &str, separator: char) -> Vec<&str> {
     text.split(split).map(str::trim).filter(|part| !part.is_empty()).collect()
 }
 
-fn named(text: &str) -> Type {
+fn parse_type(text: &str) -> Type {
     let text = text.trim();
     if let Some((outer, inner)) = text.strip_suffix('>').and_then(|text| text.split_once('<')) {
-        let mut inner = parts(inner, ',').into_iter().map(named);
+        let mut inner = split_top_level(inner, ',').into_iter().map(parse_type);
         let first = inner.next().unwrap_or_else(Type::dynamic);
         return match (outer, inner.next()) {
             ("map", Some(value)) => Type::new(Kind::Map([first, value].into())),
@@ -72,43 +74,44 @@ fn named(text: &str) -> Type {
         "duration" => Kind::Duration,
         "timestamp" => Kind::Timestamp,
         "type" => Kind::Type,
-        "ip" => Kind::Named("net.IP"),
-        "cidr" => Kind::Named("net.CIDR"),
-        "url" => Kind::Named(URL),
-        "format" => Kind::Named(FORMAT),
-        "quantity" => Kind::Named(QUANTITY),
-        "semver" => Kind::Named(SEMVER),
-        "authorizer" => Kind::Named(AUTHORIZER),
-        "path" => Kind::Named(PATH),
-        "group" => Kind::Named(GROUP),
-        "resource" => Kind::Named(RESOURCE),
-        "decision" => Kind::Named(DECISION),
+        "ip" => Kind::Opaque("net.IP"),
+        "cidr" => Kind::Opaque("net.CIDR"),
+        "url" => Kind::Opaque(URL),
+        "format" => Kind::Opaque(FORMAT),
+        "quantity" => Kind::Opaque(QUANTITY),
+        "semver" => Kind::Opaque(SEMVER),
+        "authorizer" => Kind::Opaque(AUTHORIZER),
+        "path" => Kind::Opaque(PATH),
+        "group" => Kind::Opaque(GROUP),
+        "resource" => Kind::Opaque(RESOURCE),
+        "decision" => Kind::Opaque(DECISION),
         _ => Kind::Dyn,
     })
 }
 
-/// What `A` and `B` stand for.
-type Bound = [Option<Type>; 2];
+/// The types bound to the type parameters `A` and `B`.
+type TypeBindings = [Option<Type>; 2];
 
-/// The type of what a function makes of arguments of these types; `None` if it does not take them. Methods have a dot before their name.
-pub(crate) fn result(name: &str, args: &[&Type]) -> Option<Type> {
-    // All comparisons take the same.
+/// Returns the result type of a call with these argument types; `None` if no overload matches. Method names
+/// have a leading dot.
+pub(crate) fn resolve_overload(name: &str, args: &[&Type]) -> Option<Type> {
+    // All ordering operators share the signatures of `<`.
     let name = if matches!(name, "_<=_" | "_>_" | "_>=_") { "_<_" } else { name };
     let mut found: Option<Type> = None;
     for signature in SIGNATURES.get(name)?.iter().filter(|signature| signature.args.len() == args.len()) {
-        let mut bound = Bound::default();
+        let mut bindings = TypeBindings::default();
         let fits = signature.args.iter().zip(args).all(|(allowed, arg)| {
             allowed.iter().any(|param| {
-                let mut attempt = bound.clone();
-                let fits = accepts(param, arg, &mut attempt);
+                let mut attempt = bindings.clone();
+                let fits = unify(param, arg, &mut attempt);
                 if fits {
-                    bound = attempt;
+                    bindings = attempt;
                 }
                 fits
             })
         });
         if fits {
-            let result = filled(&signature.result, &bound);
+            let result = substitute(&signature.result, &bindings);
             found = Some(match found {
                 Some(other) if !other.is_same(&result) => Type::dynamic(),
                 _ => result,
@@ -118,10 +121,10 @@ pub(crate) fn result(name: &str, args: &[&Type]) -> Option<Type> {
     found
 }
 
-fn accepts(param: &Type, arg: &Type, bound: &mut Bound) -> bool {
+fn unify(param: &Type, arg: &Type, bindings: &mut TypeBindings) -> bool {
     match (&param.kind, &arg.kind) {
-        (Kind::Param(place), _) => match bound.get_mut(*place) {
-            Some(Some(known)) => known.agrees(arg),
+        (Kind::Param(index), _) => match bindings.get_mut(*index) {
+            Some(Some(bound_type)) => bound_type.is_compatible_with(arg),
             Some(free) => {
                 *free = Some(arg.clone());
                 true
@@ -129,31 +132,31 @@ fn accepts(param: &Type, arg: &Type, bound: &mut Bound) -> bool {
             None => false,
         },
         (Kind::List(param, _), Kind::List(arg, _)) | (Kind::Optional(param), Kind::Optional(arg)) => {
-            accepts(param, arg, bound)
+            unify(param, arg, bindings)
         }
         (Kind::Map(param), Kind::Map(arg)) => {
-            accepts(&param[0], &arg[0], bound) && accepts(&param[1], &arg[1], bound)
+            unify(&param[0], &arg[0], bindings) && unify(&param[1], &arg[1], bindings)
         }
-        _ => param.agrees(arg),
+        _ => param.is_compatible_with(arg),
     }
 }
 
-fn filled(result: &Type, bound: &Bound) -> Type {
+fn substitute(result: &Type, bindings: &TypeBindings) -> Type {
     let kind = match &result.kind {
-        Kind::Param(place) => {
-            return bound.get(*place).cloned().flatten().unwrap_or_else(Type::dynamic);
+        Kind::Param(index) => {
+            return bindings.get(*index).cloned().flatten().unwrap_or_else(Type::dynamic);
         }
-        Kind::List(of, merge) => Kind::List(filled(of, bound).into(), merge.clone()),
-        Kind::Optional(of) => Kind::Optional(filled(of, bound).into()),
-        Kind::Map(of) => Kind::Map([filled(&of[0], bound), filled(&of[1], bound)].into()),
+        Kind::List(of, list_type) => Kind::List(substitute(of, bindings).into(), list_type.clone()),
+        Kind::Optional(of) => Kind::Optional(substitute(of, bindings).into()),
+        Kind::Map(of) => Kind::Map([substitute(&of[0], bindings), substitute(&of[1], bindings)].into()),
         _ => return result.clone(),
     };
     Type::new(kind)
 }
 
 impl Type {
-    /// Whether values of both can stand for each other, as far as is known.
-    pub(crate) fn agrees(&self, other: &Self) -> bool {
+    /// Whether the two types are assignable to each other, as far as is known statically.
+    pub(crate) fn is_compatible_with(&self, other: &Self) -> bool {
         match (&self.kind, &other.kind) {
             (Kind::Dyn | Kind::Error | Kind::Param(_), _) | (_, Kind::Dyn | Kind::Error | Kind::Param(_)) => {
                 true
@@ -163,21 +166,23 @@ impl Type {
                 Kind::Null
                     | Kind::Duration
                     | Kind::Timestamp
-                    | Kind::Object(_)
-                    | Kind::Named(_)
+                    | Kind::ObjectType(_)
+                    | Kind::Opaque(_)
                     | Kind::Struct(_)
                     | Kind::Optional(_)
             ),
-            (Kind::List(a, _), Kind::List(b, _)) | (Kind::Optional(a), Kind::Optional(b)) => a.agrees(b),
-            (Kind::Map(a), Kind::Map(b)) => a[0].agrees(&b[0]) && a[1].agrees(&b[1]),
-            (Kind::Object(a), Kind::Object(b)) => a.name == b.name,
-            (Kind::Named(a), Kind::Named(b)) => a == b,
+            (Kind::List(a, _), Kind::List(b, _)) | (Kind::Optional(a), Kind::Optional(b)) => {
+                a.is_compatible_with(b)
+            }
+            (Kind::Map(a), Kind::Map(b)) => a[0].is_compatible_with(&b[0]) && a[1].is_compatible_with(&b[1]),
+            (Kind::ObjectType(a), Kind::ObjectType(b)) => a.name == b.name,
+            (Kind::Opaque(a), Kind::Opaque(b)) => a == b,
             (Kind::Struct(a), Kind::Struct(b)) => a == b,
             (a, b) => std::mem::discriminant(a) == std::mem::discriminant(b),
         }
     }
 
     fn is_same(&self, other: &Self) -> bool {
-        self.is_dynamic() == other.is_dynamic() && self.agrees(other)
+        self.is_dynamic() == other.is_dynamic() && self.is_compatible_with(other)
     }
 }

@@ -1,9 +1,9 @@
-//! Structures that expressions make, and values as JSON.
+//! CEL struct literals, and the conversion of CEL values to JSON.
 
 use serde_json::{Map, Number, Value as Json};
 
 use crate::Value;
-use crate::json::{Fields, Items};
+use crate::json::{JsonList, JsonObject};
 
 /// A typed struct with its fields.
 #[derive(Debug)]
@@ -24,8 +24,8 @@ impl Value<'_> {
             Self::Int(value) => (*value).into(),
             Self::Uint(value) => (*value).into(),
             Self::Double(value) => Number::from_f64(*value).map_or(Json::Null, Json::Number),
-            Self::Items(Items { items, .. }) => items.to_vec().into(),
-            Self::Fields(Fields { map, .. }) => Json::Object((*map).clone()),
+            Self::Items(JsonList { items, .. }) => items.to_vec().into(),
+            Self::Fields(JsonObject { map, .. }) => Json::Object((*map).clone()),
             Self::List(items) => items.iter().map(Self::to_json).collect::<Result<Vec<_>, _>>()?.into(),
             Self::Map(entries) => {
                 let entry = |(key, value): &(Self, Self)| match key {
@@ -57,7 +57,7 @@ impl Struct<'_> {
     fn to_json(&self) -> Result<Json, String> {
         let mut map = Map::new();
         for (field, value) in &self.fields {
-            // The name of a type is the path to the field that it is for.
+            // A nested struct's type name must be the path of its field, such as `Object.spec`.
             if let Some(found) = value.structure()
                 && self.name.starts_with("Object")
             {
@@ -68,14 +68,14 @@ impl Struct<'_> {
                     ));
                 }
             }
-            map.insert(plain(field), value.to_json()?);
+            map.insert(unescape_field_name(field), value.to_json()?);
         }
         Ok(Json::Object(map))
     }
 }
 
-/// The name of a field in the data.
-fn plain(escaped: &str) -> String {
+/// Converts an escaped CEL field name back to its JSON property name.
+fn unescape_field_name(escaped: &str) -> String {
     let inner = escaped.strip_prefix("__").and_then(|rest| rest.strip_suffix("__"));
     if let Some(inner) = inner
         && crate::escape(inner).is_some_and(|again| again == escaped)

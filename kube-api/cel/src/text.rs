@@ -1,4 +1,4 @@
-//! Texts.
+//! CEL string values.
 
 use std::fmt;
 use std::ops::Deref;

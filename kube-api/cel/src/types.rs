@@ -1,4 +1,4 @@
-//! The types of expressions, and how large their values can be.
+//! CEL types, with the maximum sizes of their values for cost estimation.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -6,22 +6,22 @@ use std::sync::Arc;
 
 use crate::schema::RESERVED;
 
-/// A size of which nothing is known.
-pub(crate) const UNKNOWN: u64 = u64::MAX;
+/// The maximum size of a value whose size is unbounded or unknown.
+pub(crate) const UNKNOWN_SIZE: u64 = u64::MAX;
 
 /// The type of a variable or of an expression.
 #[derive(Debug, Clone)]
 pub struct Type {
     pub(crate) kind: Kind,
-    /// The most elements, characters or bytes that a value has.
-    pub(crate) most: u64,
+    /// The maximum number of elements, characters or bytes in a value of this type.
+    pub(crate) max_size: u64,
 }
 
 #[derive(Debug, Clone)]
 pub(crate) enum Kind {
-    /// Anything: what it is shows when the expression is evaluated.
+    /// Any type; checked only at evaluation.
     Dyn,
-    /// That of what is wrong, so that it is complained of once.
+    /// The type of an expression with a type error, so that the error is reported only once.
     Error,
     Null,
     Bool,
@@ -32,57 +32,58 @@ pub(crate) enum Kind {
     Bytes,
     Duration,
     Timestamp,
-    /// That of types.
+    /// The type of type values, such as the result of `type(x)`.
     Type,
-    List(Arc<Type>, Merge),
+    List(Arc<Type>, ListType),
     Map(Arc<[Type; 2]>),
     Optional(Arc<Type>),
-    Object(Arc<Object>),
-    /// One of a library's, by its name.
-    Named(&'static str),
-    /// A structure that an expression makes.
+    ObjectType(Arc<ObjectType>),
+    /// An opaque library type, such as `kubernetes.Quantity`.
+    Opaque(&'static str),
+    /// The type of a struct literal, such as `Object.spec`.
     Struct(Arc<str>),
-    /// Whatever the place of this number in a signature got.
+    /// A type parameter in a function signature, by index.
     Param(usize),
 }
 
-/// Which elements of two lists are the same.
+/// A list's `x-kubernetes-list-type`, which determines how its elements are identified.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Merge {
-    /// Those at the same place.
+pub(crate) enum ListType {
+    /// Elements are identified by position.
     Atomic,
-    /// Equal ones.
+    /// Elements are identified by value.
     Set,
-    /// Those of which these fields are equal.
+    /// Elements are identified by these key fields (`x-kubernetes-list-map-keys`).
     Map(Arc<[String]>),
 }
 
-/// An object with known fields.
+/// An object type with declared fields.
 #[derive(Debug, Default)]
-pub(crate) struct Object {
+pub(crate) struct ObjectType {
     pub(crate) name: String,
-    /// By the name that expressions use.
-    pub(crate) fields: BTreeMap<String, Field>,
+    /// The fields, keyed by their escaped CEL name.
+    pub(crate) fields: BTreeMap<String, FieldDecl>,
 }
 
-impl Object {
-    /// After a dot a reserved word needs no escaping: `self.namespace` is `self.__namespace__`.
-    pub(crate) fn field(&self, name: &str) -> Option<&Field> {
+impl ObjectType {
+    /// Looks up a field by its CEL name. A reserved word needs no escaping after a dot: `self.namespace` is
+    /// `self.__namespace__`.
+    pub(crate) fn field(&self, name: &str) -> Option<&FieldDecl> {
         let escaped = || RESERVED.contains(&name).then(|| self.fields.get(&format!("__{name}__")))?;
         self.fields.get(name).or_else(escaped)
     }
 }
 
 #[derive(Debug)]
-pub(crate) struct Field {
-    /// The name in the data.
+pub(crate) struct FieldDecl {
+    /// The JSON property name.
     pub(crate) name: String,
-    pub(crate) of: Type,
+    pub(crate) ty: Type,
 }
 
 impl Type {
     pub(crate) fn new(kind: Kind) -> Self {
-        let most = match kind {
+        let max_size = match kind {
             Kind::Bool
             | Kind::Int
             | Kind::Uint
@@ -90,15 +91,15 @@ impl Type {
             | Kind::Duration
             | Kind::Timestamp
             | Kind::Type => 1,
-            Kind::Optional(ref of) => of.most,
-            Kind::Object(_) => 0,
-            _ => UNKNOWN,
+            Kind::Optional(ref ty) => ty.max_size,
+            Kind::ObjectType(_) => 0,
+            _ => UNKNOWN_SIZE,
         };
-        Self { kind, most }
+        Self { kind, max_size }
     }
 
-    pub(crate) fn at_most(self, most: u64) -> Self {
-        Self { most, ..self }
+    pub(crate) fn with_max_size(self, max_size: u64) -> Self {
+        Self { max_size, ..self }
     }
 
     /// CEL's `dyn`: any type, checked only at evaluation.
@@ -133,43 +134,43 @@ impl Type {
         Self::new(Kind::Timestamp)
     }
 
-    /// Lists of elements of one type.
+    /// A list type with the given element type.
     #[must_use]
-    pub fn list(of: Self) -> Self {
-        Self::new(Kind::List(Arc::new(of), Merge::Atomic))
+    pub fn list(ty: Self) -> Self {
+        Self::new(Kind::List(Arc::new(ty), ListType::Atomic))
     }
 
-    /// Maps from strings to values of one type. No schema can limit the length of keys, so cost estimates count them as
-    /// empty, as upstream's do.
+    /// A map type from strings to the given value type. No schema can limit the length of keys, so cost
+    /// estimates count them as empty, as upstream's do.
     #[must_use]
-    pub fn map(of: Self) -> Self {
-        Self::new(Kind::Map(Arc::new([Self::text().at_most(0), of])))
+    pub fn map(ty: Self) -> Self {
+        Self::new(Kind::Map(Arc::new([Self::text().with_max_size(0), ty])))
     }
 
     /// CEL's optional type.
     #[must_use]
-    pub fn optional(of: Self) -> Self {
-        Self::new(Kind::Optional(Arc::new(of)))
+    pub fn optional(ty: Self) -> Self {
+        Self::new(Kind::Optional(Arc::new(ty)))
     }
 
-    /// Objects that have these fields and no others.
+    /// An object type with exactly these fields.
     #[must_use]
     pub fn object<'f>(name: &str, fields: impl IntoIterator<Item = (&'f str, Self)>) -> Self {
-        let field = |(name, of): (&str, Self)| (name.to_owned(), Field { name: name.to_owned(), of });
+        let field = |(name, ty): (&str, Self)| (name.to_owned(), FieldDecl { name: name.to_owned(), ty });
         let fields = fields.into_iter().map(field).collect();
-        Self::new(Kind::Object(Arc::new(Object { name: name.to_owned(), fields })))
+        Self::new(Kind::ObjectType(Arc::new(ObjectType { name: name.to_owned(), fields })))
     }
 
-    /// The authorizer.
+    /// The type of the `authorizer` variable.
     #[must_use]
     pub fn authorizer() -> Self {
-        Self::new(Kind::Named(crate::signatures::AUTHORIZER))
+        Self::new(Kind::Opaque(crate::signatures::AUTHORIZER))
     }
 
     /// The type of an authorizer resource check that lacks only the verb.
     #[must_use]
     pub fn resource_check() -> Self {
-        Self::new(Kind::Named(crate::signatures::RESOURCE))
+        Self::new(Kind::Opaque(crate::signatures::RESOURCE))
     }
 
     /// Whether this is `bool`.
@@ -190,8 +191,8 @@ impl Type {
         matches!(self.kind, Kind::Dyn | Kind::Error)
     }
 
-    /// The type of an optional value that is there, if it is one of optional values.
-    pub(crate) fn unwrapped(&self) -> (&Self, bool) {
+    /// Returns the inner type and `true` for an optional type; otherwise the type itself and `false`.
+    pub(crate) fn unwrap_optional(&self) -> (&Self, bool) {
         match &self.kind {
             Kind::Optional(inner) => (inner, true),
             _ => (self, false),
@@ -214,13 +215,13 @@ impl fmt::Display for Type {
             Kind::Duration => "duration",
             Kind::Timestamp => "timestamp",
             Kind::Type => "type",
-            Kind::Named(name) => name,
+            Kind::Opaque(name) => name,
             Kind::Struct(name) => name,
-            Kind::Object(object) => &object.name,
+            Kind::ObjectType(object) => &object.name,
             Kind::Param(_) => "dyn",
-            Kind::List(of, _) => return write!(f, "list({of})"),
-            Kind::Optional(of) => return write!(f, "optional_type({of})"),
-            Kind::Map(of) => return write!(f, "map({}, {})", of[0], of[1]),
+            Kind::List(ty, _) => return write!(f, "list({ty})"),
+            Kind::Optional(ty) => return write!(f, "optional_type({ty})"),
+            Kind::Map(ty) => return write!(f, "map({}, {})", ty[0], ty[1]),
         })
     }
 }

@@ -1,25 +1,25 @@
-//! URLs, read as Go's `net/url` reads them, which normalises nothing.
+//! Parses URLs like Go's `net/url`, without normalizing them.
 
 use std::collections::BTreeMap;
 
-/// The parts of a URL.
+/// A parsed URL.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Url {
     pub(crate) scheme: String,
-    /// What follows the scheme if that is no hierarchy.
+    /// The part after the scheme in a non-hierarchical URL, such as `a@b` in `mailto:a@b`.
     opaque: String,
     user: String,
-    /// The host, with the port.
+    /// The host, including any port.
     pub(crate) host: String,
-    /// The path, with what cannot stand in one written as `%20` and the like.
+    /// The percent-encoded path.
     pub(crate) path: String,
     query: String,
     fragment: String,
 }
 
-/// Where in a URL a text stands.
+/// A component of a URL, which determines its percent-encoding rules.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Place {
+enum UrlComponent {
     Host,
     Path,
     User,
@@ -28,33 +28,34 @@ enum Place {
 }
 
 impl Url {
-    /// Reads an absolute URL, or says in Go's words why it is none.
+    /// Parses an absolute URL or path. The error messages match Go's.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
-        Self::check(text)?;
-        let refused = |reason: String| format!("parse {text:?}: {reason}");
+        Self::validate_request_uri(text)?;
+        let parse_error = |reason: String| format!("parse {text:?}: {reason}");
         let (main, fragment) = text.split_once('#').unwrap_or((text, ""));
-        let mut url = Self::parts(main, false).map_err(refused)?;
-        url.fragment = decoded(fragment, Place::Fragment).map_err(refused)?;
+        let mut url = Self::parse_components(main, false).map_err(parse_error)?;
+        url.fragment = percent_decode(fragment, UrlComponent::Fragment).map_err(parse_error)?;
         Ok(url)
     }
 
-    /// Whether it is what a request could be sent to. A fragment counts as part of what is before it.
-    pub(crate) fn check(text: &str) -> Result<(), String> {
-        Self::parts(text, true).map(drop).map_err(|reason| format!("parse {text:?}: {reason}"))
+    /// Validates a request URI, like Go's `ParseRequestURI`. A fragment is treated as part of the preceding
+    /// component.
+    pub(crate) fn validate_request_uri(text: &str) -> Result<(), String> {
+        Self::parse_components(text, true).map(drop).map_err(|reason| format!("parse {text:?}: {reason}"))
     }
 
-    fn parts(text: &str, request: bool) -> Result<Self, String> {
+    fn parse_components(text: &str, is_request_uri: bool) -> Result<Self, String> {
         if text.bytes().any(|byte| byte < b' ' || byte == 0x7f) {
             return Err("net/url: invalid control character in URL".to_owned());
         }
-        if text.is_empty() && request {
+        if text.is_empty() && is_request_uri {
             return Err("empty url".to_owned());
         }
         let mut url = Self::default();
         if text == "*" {
             return Ok(Self { path: text.to_owned(), ..url });
         }
-        let (scheme, rest) = scheme(text)?;
+        let (scheme, rest) = split_scheme(text)?;
         url.scheme = scheme.to_ascii_lowercase();
         let (mut rest, query) = rest.split_once('?').unwrap_or((rest, ""));
         query.clone_into(&mut url.query);
@@ -62,25 +63,25 @@ impl Url {
             if !scheme.is_empty() {
                 return Ok(Self { opaque: rest.to_owned(), ..url });
             }
-            if request {
+            if is_request_uri {
                 return Err("invalid URI for request".to_owned());
             }
             if rest.split('/').next().is_some_and(|first| first.contains(':')) {
                 return Err("first path segment in URL cannot contain colon".to_owned());
             }
         }
-        let named = !scheme.is_empty() || !request && !rest.starts_with("///");
-        if let Some(authority) = rest.strip_prefix("//").filter(|_| named) {
+        let allows_authority = !scheme.is_empty() || !is_request_uri && !rest.starts_with("///");
+        if let Some(authority) = rest.strip_prefix("//").filter(|_| allows_authority) {
             let end = authority.find('/').unwrap_or(authority.len());
             let (authority, path) = authority.split_at(end);
-            (url.user, url.host) = read_authority(authority)?;
+            (url.user, url.host) = parse_authority(authority)?;
             rest = path;
         }
-        url.path = path(rest)?;
+        url.path = escaped_path(rest)?;
         Ok(url)
     }
 
-    /// The host without the port and without brackets.
+    /// Returns the host without the port and without IPv6 brackets.
     pub(crate) fn hostname(&self) -> &str {
         let host = self.host.rsplit_once(':').filter(|(_, port)| is_digits(port));
         let host = host.map_or(self.host.as_str(), |(host, _)| host);
@@ -91,19 +92,21 @@ impl Url {
         self.host.rsplit_once(':').map(|(_, port)| port).filter(|port| is_digits(port)).unwrap_or_default()
     }
 
-    /// The keys of the query, each with its values in their order. What is malformed is left out.
+    /// Parses the query into its keys, each with its values in order. Malformed pairs are skipped.
     pub(crate) fn query(&self) -> BTreeMap<String, Vec<String>> {
         let mut found: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for pair in self.query.split('&').filter(|pair| !pair.is_empty() && !pair.contains(';')) {
             let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
-            if let (Ok(key), Ok(value)) = (decoded(key, Place::Query), decoded(value, Place::Query)) {
+            if let (Ok(key), Ok(value)) =
+                (percent_decode(key, UrlComponent::Query), percent_decode(value, UrlComponent::Query))
+            {
                 found.entry(key).or_default().push(value);
             }
         }
         found
     }
 
-    /// How many bytes it takes.
+    /// Returns the total length of the host, path and query in bytes.
     pub(crate) fn len(&self) -> usize {
         self.host.len() + self.path.len() + self.query.len()
     }
@@ -113,7 +116,7 @@ fn is_digits(text: &str) -> bool {
     text.bytes().all(|byte| byte.is_ascii_digit())
 }
 
-fn scheme(text: &str) -> Result<(&str, &str), String> {
+fn split_scheme(text: &str) -> Result<(&str, &str), String> {
     for (at, byte) in text.bytes().enumerate() {
         match byte {
             b'a'..=b'z' | b'A'..=b'Z' => {}
@@ -126,21 +129,21 @@ fn scheme(text: &str) -> Result<(&str, &str), String> {
     Ok(("", text))
 }
 
-/// The user and the host.
-fn read_authority(authority: &str) -> Result<(String, String), String> {
+/// Parses a URL's authority into the userinfo and the host.
+fn parse_authority(authority: &str) -> Result<(String, String), String> {
     let Some((user, host)) = authority.rsplit_once('@') else {
-        return Ok((String::new(), read_host(authority)?));
+        return Ok((String::new(), parse_host(authority)?));
     };
-    let host = read_host(host)?;
+    let host = parse_host(host)?;
     let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._:~!$&'()*+,;=%@".contains(&byte);
     if !user.bytes().all(plain) {
         return Err("net/url: invalid userinfo".to_owned());
     }
-    decoded(user, Place::User)?;
+    percent_decode(user, UrlComponent::User)?;
     Ok((user.to_owned(), host))
 }
 
-fn read_host(host: &str) -> Result<String, String> {
+fn parse_host(host: &str) -> Result<String, String> {
     let after = match host.strip_prefix('[') {
         Some(_) => match host.rfind(']') {
             Some(end) => &host[end + 1..],
@@ -151,19 +154,19 @@ fn read_host(host: &str) -> Result<String, String> {
     if !after.is_empty() && !after.strip_prefix(':').is_some_and(is_digits) {
         return Err(format!("invalid port {after:?} after host"));
     }
-    decoded(host, Place::Host)
+    percent_decode(host, UrlComponent::Host)
 }
 
-/// A path as it was written, if that was right, and otherwise with all that must be escaped.
-fn path(raw: &str) -> Result<String, String> {
-    let decoded = decoded_bytes(raw, Place::Path)?;
-    let fine = |byte: u8| !must_be_escaped(byte, Place::Path) || b"!'()*[]%".contains(&byte);
-    if raw.bytes().all(fine) {
+/// Returns the path unchanged if it is validly percent-encoded, and re-encodes it otherwise.
+fn escaped_path(raw: &str) -> Result<String, String> {
+    let decoded = percent_decode_bytes(raw, UrlComponent::Path)?;
+    let is_valid = |byte: u8| !must_be_escaped(byte, UrlComponent::Path) || b"!'()*[]%".contains(&byte);
+    if raw.bytes().all(is_valid) {
         return Ok(raw.to_owned());
     }
     let mut path = String::new();
     for byte in decoded {
-        match must_be_escaped(byte, Place::Path) {
+        match must_be_escaped(byte, UrlComponent::Path) {
             true => path += &format!("%{byte:02X}"),
             false => path.push(char::from(byte)),
         }
@@ -171,21 +174,21 @@ fn path(raw: &str) -> Result<String, String> {
     Ok(path)
 }
 
-fn must_be_escaped(byte: u8, place: Place) -> bool {
-    let plain: &[u8] = match place {
-        Place::Host => b"-_.~!$&'()*+,;=:[]<>\"",
-        Place::Path => b"-_.~$&+,/:;=@",
+fn must_be_escaped(byte: u8, component: UrlComponent) -> bool {
+    let plain: &[u8] = match component {
+        UrlComponent::Host => b"-_.~!$&'()*+,;=:[]<>\"",
+        UrlComponent::Path => b"-_.~$&+,/:;=@",
         _ => b"-_.~",
     };
     !byte.is_ascii_alphanumeric() && !plain.contains(&byte)
 }
 
-fn decoded(text: &str, place: Place) -> Result<String, String> {
-    decoded_bytes(text, place).map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
+fn percent_decode(text: &str, component: UrlComponent) -> Result<String, String> {
+    percent_decode_bytes(text, component).map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
 }
 
-/// The text with each `%20` and the like replaced by what it stands for.
-fn decoded_bytes(text: &str, place: Place) -> Result<Vec<u8>, String> {
+/// Percent-decodes a URL component.
+fn percent_decode_bytes(text: &str, component: UrlComponent) -> Result<Vec<u8>, String> {
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();
     while let [byte, more @ ..] = rest {
@@ -195,17 +198,21 @@ fn decoded_bytes(text: &str, place: Place) -> Result<Vec<u8>, String> {
                 let code = more.get(..2).and_then(|digits| std::str::from_utf8(digits).ok());
                 let value = code.filter(|code| code.bytes().all(|digit| digit.is_ascii_hexdigit()));
                 let value = value.and_then(|code| u8::from_str_radix(code, 16).ok());
-                // A host in which ASCII is escaped could be read in two ways.
-                let value = value.filter(|value| place != Place::Host || *value >= 0x80 || *value == b'%');
+                // Reject percent-encoded ASCII in a host, because it would be ambiguous.
+                let value =
+                    value.filter(|value| component != UrlComponent::Host || *value >= 0x80 || *value == b'%');
                 let Some(value) = value else {
-                    let shown = String::from_utf8_lossy(more.get(..2).unwrap_or(more));
-                    return Err(format!("invalid URL escape {:?}", format!("%{shown}")));
+                    let escape = String::from_utf8_lossy(more.get(..2).unwrap_or(more));
+                    return Err(format!("invalid URL escape {:?}", format!("%{escape}")));
                 };
                 bytes.push(value);
                 rest = more.get(2..).unwrap_or_default();
             }
-            b'+' if place == Place::Query => bytes.push(b' '),
-            byte if place == Place::Host && byte.is_ascii() && must_be_escaped(*byte, place) => {
+            b'+' if component == UrlComponent::Query => bytes.push(b' '),
+            byte if component == UrlComponent::Host
+                && byte.is_ascii()
+                && must_be_escaped(*byte, component) =>
+            {
                 return Err(format!("invalid character {:?} in host name", char::from(*byte).to_string()));
             }
             byte => bytes.push(*byte),

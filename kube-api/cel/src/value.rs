@@ -1,4 +1,4 @@
-//! What expressions compute with.
+//! CEL runtime values.
 
 use std::cmp::Ordering;
 use std::fmt::Debug;
@@ -9,13 +9,13 @@ use ipnet::IpNet;
 use kube_api_compat::regexp::Regex;
 
 use crate::Text;
-use crate::authorizer::{Question, Ruling, Stage};
-use crate::json::{Fields, Items};
-use crate::moment::Moment;
-use crate::named::NamedFormat;
+use crate::authorizer::{AuthorizerCheck, AuthorizerDecision, AuthorizerStage};
+use crate::json::{JsonList, JsonObject};
+use crate::named_format::NamedFormat;
 use crate::semver::Version;
 use crate::structure::Struct;
-use crate::types::Merge;
+use crate::timestamp::CelTimestamp;
+use crate::types::ListType;
 use crate::url::Url;
 
 pub(crate) const DURATION: &str = "google.protobuf.Duration";
@@ -43,17 +43,17 @@ pub enum Value<'d> {
     /// A duration in nanoseconds.
     Duration(i64),
     /// A timestamp.
-    Timestamp(Moment),
+    Timestamp(CelTimestamp),
     /// A type, by its name.
     Type(&'static str),
     /// A list created during evaluation.
     List(Arc<Vec<Value<'d>>>),
     /// A map created during evaluation.
     Map(Arc<Vec<(Value<'d>, Value<'d>)>>),
-    /// A list in JSON.
-    Items(Items<'d>),
-    /// A map or an object in JSON.
-    Fields(Fields<'d>),
+    /// A list borrowed from JSON.
+    Items(JsonList<'d>),
+    /// A map or object borrowed from JSON.
+    Fields(JsonObject<'d>),
     /// A resource quantity in units of 10⁻⁹.
     Quantity(i128),
     /// A semantic version.
@@ -71,11 +71,11 @@ pub enum Value<'d> {
     /// An optional value.
     Optional(Option<Arc<Value<'d>>>),
     /// A position in a caller-provided object.
-    Foreign(&'d dyn Foreign, Place),
+    Foreign(&'d dyn Foreign, ForeignPosition),
     /// A partly built authorization check.
-    Authorizer(Arc<Question>, Stage),
+    Authorizer(Arc<AuthorizerCheck>, AuthorizerStage),
     /// An authorization decision.
-    Decision(Arc<Ruling>),
+    Decision(Arc<AuthorizerDecision>),
     /// A struct constructed by the expression.
     Struct(Arc<Struct<'d>>),
 }
@@ -83,24 +83,24 @@ pub enum Value<'d> {
 /// A caller-provided object that is not JSON and is accessed in place.
 pub trait Foreign: Debug + Send + Sync {
     /// The type name of the value at `place`.
-    fn type_name(&self, place: &Place) -> &'static str;
+    fn type_name(&self, place: &ForeignPosition) -> &'static str;
 
     /// Looks up `key` at `place`.
     ///
     /// # Errors
-    /// The reason, if the entry has no value.
-    fn get(&self, place: &Place, key: &str) -> Result<Option<Value<'_>>, String>;
+    /// If the entry exists but its value cannot be read; the error gives the reason.
+    fn get(&self, place: &ForeignPosition, key: &str) -> Result<Option<Value<'_>>, String>;
 
     /// The keys at `place`; `None` if it is not a map.
-    fn keys(&self, place: &Place) -> Option<Vec<Arc<str>>>;
+    fn keys(&self, place: &ForeignPosition) -> Option<Vec<Arc<str>>>;
 }
 
 /// A position in a [`Foreign`] object, which defines the meaning of the fields.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Place {
-    /// Which part of it.
+pub struct ForeignPosition {
+    /// Identifies a part of the [`Foreign`] object.
     pub part: u8,
-    /// A name in that part.
+    /// An optional key within that part.
     pub name: Option<Arc<str>>,
 }
 
@@ -121,23 +121,23 @@ impl<'d> Value<'d> {
         }
     }
 
-    /// The authorizer.
+    /// The value of the `authorizer` variable.
     #[must_use]
     pub fn authorizer() -> Self {
-        Self::Authorizer(Arc::default(), Stage::Whom)
+        Self::Authorizer(Arc::default(), AuthorizerStage::Principal)
     }
 
     /// An authorizer resource check that lacks only the verb.
     #[must_use]
-    pub fn resource_check(question: Question) -> Self {
-        Self::Authorizer(Arc::new(question), Stage::Resource)
+    pub fn resource_check(question: AuthorizerCheck) -> Self {
+        Self::Authorizer(Arc::new(question), AuthorizerStage::Resource)
     }
 
     pub(crate) fn list(items: Vec<Self>) -> Self {
         Self::List(Arc::new(items))
     }
 
-    /// The name of its type in messages.
+    /// Returns the CEL type name, as shown in error messages.
     #[must_use]
     pub fn type_name(&self) -> &'static str {
         match self {
@@ -161,10 +161,10 @@ impl<'d> Value<'d> {
             Self::Format(_) => crate::signatures::FORMAT,
             Self::Optional(_) => "optional_type",
             Self::Foreign(object, place) => object.type_name(place),
-            Self::Authorizer(_, Stage::Whom) => crate::signatures::AUTHORIZER,
-            Self::Authorizer(_, Stage::Path) => crate::signatures::PATH,
-            Self::Authorizer(_, Stage::Group) => crate::signatures::GROUP,
-            Self::Authorizer(_, Stage::Resource) => crate::signatures::RESOURCE,
+            Self::Authorizer(_, AuthorizerStage::Principal) => crate::signatures::AUTHORIZER,
+            Self::Authorizer(_, AuthorizerStage::Path) => crate::signatures::PATH,
+            Self::Authorizer(_, AuthorizerStage::Group) => crate::signatures::GROUP,
+            Self::Authorizer(_, AuthorizerStage::Resource) => crate::signatures::RESOURCE,
             Self::Decision(_) => crate::signatures::DECISION,
             Self::Struct(_) => "Object",
         }
@@ -182,7 +182,7 @@ impl<'d> Value<'d> {
         }
     }
 
-    /// How many elements a list or entries a map has.
+    /// Returns the number of elements of a list or entries of a map.
     pub(crate) fn len(&self) -> Option<usize> {
         Some(match self {
             Self::List(items) => items.len(),
@@ -194,8 +194,8 @@ impl<'d> Value<'d> {
         })
     }
 
-    /// What stands under a key; `None` if nothing does.
-    pub(crate) fn at(&self, key: &Self) -> Result<Option<Self>, String> {
+    /// Looks up a map key, struct field or list index; `None` if it is absent.
+    pub(crate) fn lookup(&self, key: &Self) -> Result<Option<Self>, String> {
         match (self, key) {
             (Self::Fields(fields), Self::Text(key)) => Ok(fields.get(key)),
             (Self::Foreign(object, place), Self::Text(key)) => object.get(place, key),
@@ -221,7 +221,7 @@ impl<'d> Value<'d> {
         }
     }
 
-    /// What stands at each index of a list or under each key of a map.
+    /// Returns the index-value pairs of a list or the key-value pairs of a map.
     pub(crate) fn pairs(&self) -> Result<Option<Vec<(Self, Self)>>, String> {
         Ok(Some(match self {
             Self::List(items) => (0_i64..).map(Self::Int).zip(items.iter().cloned()).collect(),
@@ -231,7 +231,7 @@ impl<'d> Value<'d> {
                 let Some(keys) = self.elements() else { return Ok(None) };
                 let mut pairs = Vec::with_capacity(keys.len());
                 for key in keys {
-                    let value = self.at(&key)?.unwrap_or(Self::Null);
+                    let value = self.lookup(&key)?.unwrap_or(Self::Null);
                     pairs.push((key, value));
                 }
                 pairs
@@ -240,7 +240,7 @@ impl<'d> Value<'d> {
         }))
     }
 
-    /// The elements of a list or the keys of a map.
+    /// Returns the elements of a list or the keys of a map.
     pub(crate) fn elements(&self) -> Option<Vec<Self>> {
         Some(match self {
             Self::List(items) => items.to_vec(),
@@ -254,12 +254,12 @@ impl<'d> Value<'d> {
         })
     }
 
-    /// Values of different types are different, but for numbers.
+    /// CEL equality. Values of different types are unequal, except that numbers are compared by value.
     pub(crate) fn equals(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Null, Self::Null) => true,
-            (a, b) if a.is_list() && b.is_list() => a.has_elements_of(b),
-            (a, b) if a.is_map() && b.is_map() => a.has_entries_of(b),
+            (a, b) if a.is_list() && b.is_list() => a.list_equals(b),
+            (a, b) if a.is_map() && b.is_map() => a.map_equals(b),
             (Self::Optional(a), Self::Optional(b)) => match (a, b) {
                 (Some(a), Some(b)) => a.equals(b),
                 (a, b) => a.is_none() && b.is_none(),
@@ -275,32 +275,33 @@ impl<'d> Value<'d> {
         }
     }
 
-    /// The order does not count in lists that are sets or maps by their schema.
-    fn has_elements_of(&self, other: &Self) -> bool {
+    /// Compares two lists. Order is ignored if the list type is `set` or `map`.
+    fn list_equals(&self, other: &Self) -> bool {
         if self.len() != other.len() {
             return false;
         }
         let (a, b) = (self.elements().unwrap_or_default(), other.elements().unwrap_or_default());
         match self {
-            Self::Items(list) if *list.merge() != Merge::Atomic => {
+            Self::Items(list) if *list.list_type() != ListType::Atomic => {
                 a.iter().all(|element| b.iter().any(|other| element.equals(other)))
             }
             _ => a.iter().zip(b.iter()).all(|(a, b)| a.equals(b)),
         }
     }
 
-    fn has_entries_of(&self, other: &Self) -> bool {
+    fn map_equals(&self, other: &Self) -> bool {
         let (Ok(Some(a)), Ok(b)) = (self.pairs(), other.elements().ok_or(())) else { return false };
-        let has = |key: &Self, value: &Self| matches!(other.at(key), Ok(Some(found)) if value.equals(&found));
+        let has =
+            |key: &Self, value: &Self| matches!(other.lookup(key), Ok(Some(found)) if value.equals(&found));
         a.len() == b.len() && a.iter().all(|(key, value)| has(key, value))
     }
 
-    /// Whether it is what a variable of its type is when nothing is assigned to it.
+    /// Whether this is the zero value of its type.
     pub(crate) fn is_zero(&self) -> bool {
         match self {
             Self::Null | Self::Bool(false) | Self::Int(0) | Self::Uint(0) | Self::Optional(None) => true,
-            Self::Duration(span) => *span == 0,
-            Self::Timestamp(moment) => moment.is_first(),
+            Self::Duration(nanos) => *nanos == 0,
+            Self::Timestamp(timestamp) => timestamp.is_zero(),
             Self::Bytes(bytes) => bytes.is_empty(),
             Self::Double(value) => *value == 0.0,
             Self::Text(text) => text.is_empty(),
@@ -308,7 +309,8 @@ impl<'d> Value<'d> {
         }
     }
 
-    /// Whether values of this type have an order that operators and lists know. Quantities and versions have methods for that.
+    /// Whether the comparison operators and list functions can order values of this type. Quantities and
+    /// versions are compared by methods instead.
     pub(crate) fn is_comparable(&self) -> bool {
         matches!(
             self,
@@ -327,7 +329,7 @@ impl<'d> Value<'d> {
         matches!(self, Self::Int(_) | Self::Uint(_) | Self::Double(_))
     }
 
-    /// The order of two values, if they have one.
+    /// Compares two values; `None` if they are unordered.
     pub(crate) fn compare(&self, other: &Self) -> Option<Ordering> {
         Some(match (self, other) {
             (Self::Bool(a), Self::Bool(b)) => a.cmp(b),
@@ -338,30 +340,30 @@ impl<'d> Value<'d> {
             (Self::Quantity(a), Self::Quantity(b)) => a.cmp(b),
             (Self::Version(a), Self::Version(b)) => a.cmp(b),
             (Self::Double(a), Self::Double(b)) => return a.partial_cmp(b),
-            (Self::Double(a), b) => return a.partial_cmp(&b.whole()?.approximate()),
-            (a, Self::Double(b)) => return a.whole()?.approximate().partial_cmp(b),
-            (a, b) => a.whole()?.0.cmp(&b.whole()?.0),
+            (Self::Double(a), b) => return a.partial_cmp(&b.as_wide_int()?.as_f64()),
+            (a, Self::Double(b)) => return a.as_wide_int()?.as_f64().partial_cmp(b),
+            (a, b) => a.as_wide_int()?.0.cmp(&b.as_wide_int()?.0),
         })
     }
 
-    fn whole(&self) -> Option<Whole> {
+    fn as_wide_int(&self) -> Option<WideInt> {
         match self {
-            Self::Int(value) => Some(Whole(i128::from(*value))),
-            Self::Uint(value) => Some(Whole(i128::from(*value))),
+            Self::Int(value) => Some(WideInt(i128::from(*value))),
+            Self::Uint(value) => Some(WideInt(i128::from(*value))),
             _ => None,
         }
     }
 }
 
-/// A whole number of either sign.
-struct Whole(i128);
+/// A CEL `int` or `uint`, widened so that the two can be compared.
+struct WideInt(i128);
 
-impl Whole {
+impl WideInt {
     #[expect(
         clippy::cast_precision_loss,
         reason = "CEL compares whole numbers and floating-point ones as the latter"
     )]
-    fn approximate(&self) -> f64 {
+    fn as_f64(&self) -> f64 {
         self.0 as f64
     }
 }

@@ -1,4 +1,4 @@
-//! Wall-clock time: the system's in production, simulated where tokio's time is paused.
+//! Wall-clock time: the system clock in production, and simulated while tokio's time is paused.
 
 mod step;
 
@@ -7,11 +7,11 @@ use std::time::Duration;
 use jiff::{SignedDuration, Timestamp};
 use tokio::time::Instant;
 
-use step::Reading;
+use step::ClockReading;
 
-/// How often a timer looks whether the clock was set, and the least step that it cares about.
-const POLL: Duration = Duration::from_secs(2);
-const NOTABLE: SignedDuration = SignedDuration::from_millis(500);
+/// How often a timer polls for clock steps, and the smallest step that it reacts to.
+const STEP_POLL_INTERVAL: Duration = Duration::from_secs(2);
+const MIN_STEP: SignedDuration = SignedDuration::from_millis(500);
 
 /// A wall clock that advances with tokio's clock, so that a test that pauses time controls it too. Cheap to copy.
 ///
@@ -20,22 +20,22 @@ const NOTABLE: SignedDuration = SignedDuration::from_millis(500);
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
     wall: Timestamp,
-    since: Instant,
-    steps: Steps,
+    started_at: Instant,
+    step_source: StepSource,
 }
 
-/// Who sets a clock.
+/// The source of a clock's steps: none, the system clock, or a test.
 #[derive(Clone, Copy, Debug)]
-enum Steps {
-    Nobody,
-    System(Reading),
+enum StepSource {
+    Never,
+    System(ClockReading),
     Simulated(fn() -> SignedDuration),
 }
 
 impl Clock {
     /// A clock that starts at `wall` and is never stepped.
     pub fn starting_at(wall: Timestamp) -> Self {
-        Self { wall, since: Instant::now(), steps: Steps::Nobody }
+        Self { wall, started_at: Instant::now(), step_source: StepSource::Never }
     }
 
     /// A clock that starts at `wall`; an alias of [`Clock::starting_at`].
@@ -43,39 +43,39 @@ impl Clock {
         Self::starting_at(wall)
     }
 
-    /// The system clock, including its steps. While tokio's time is paused it follows only that.
+    /// The system clock, including its steps. While tokio's time is paused, it follows only tokio's clock.
     pub fn system() -> Self {
-        let reading = Reading::now();
-        Self { steps: Steps::System(reading), ..Self::starting_at(reading.wall) }
+        let reading = ClockReading::now();
+        Self { step_source: StepSource::System(reading), ..Self::starting_at(reading.wall) }
     }
 
     /// A clock that a test can step: `step` returns the total offset.
     #[must_use]
     pub fn with_steps(self, step: fn() -> SignedDuration) -> Self {
-        Self { steps: Steps::Simulated(step), ..self }
+        Self { step_source: StepSource::Simulated(step), ..self }
     }
 
     /// Whether tokio's clock is paused on this thread.
     #[expect(clippy::disallowed_methods, reason = "the clock that a test cannot pause is the point")]
     pub fn is_paused() -> bool {
-        let (ours, real) = (Instant::now(), std::time::Instant::now());
+        let (tokio_now, real) = (Instant::now(), std::time::Instant::now());
         while real.elapsed().is_zero() {
             std::hint::spin_loop();
         }
-        ours.elapsed().is_zero()
+        tokio_now.elapsed().is_zero()
     }
 
-    /// The time now.
+    /// Returns the current wall-clock time.
     pub fn now(&self) -> Timestamp {
         self.at(Instant::now())
     }
 
-    /// Now, in whole seconds as objects carry it: `2026-01-02T03:04:05Z`.
+    /// Returns the current time in RFC 3339 with whole seconds, as in API objects: `2026-01-02T03:04:05Z`.
     pub fn rfc3339(&self) -> String {
         self.rfc3339_after(Duration::ZERO)
     }
 
-    /// A later time, in whole seconds as objects carry it.
+    /// Returns the time `later` from now, in RFC 3339 with whole seconds, as in API objects.
     pub fn rfc3339_after(&self, later: Duration) -> String {
         let seconds = self.now().as_second().saturating_add_unsigned(later.as_secs());
         Timestamp::from_second(seconds).unwrap_or(Timestamp::MAX).to_string()
@@ -90,10 +90,10 @@ impl Clock {
 
     /// The sum of all steps since the clock was created.
     pub fn step(&self) -> SignedDuration {
-        match self.steps {
-            Steps::Nobody => SignedDuration::ZERO,
-            Steps::System(first) => Reading::now().step_since(first),
-            Steps::Simulated(step) => step(),
+        match self.step_source {
+            StepSource::Never => SignedDuration::ZERO,
+            StepSource::System(first) => ClockReading::now().step_since(first),
+            StepSource::Simulated(step) => step(),
         }
     }
 
@@ -102,20 +102,20 @@ impl Clock {
         steady.saturating_add(self.step()).unwrap_or(steady)
     }
 
-    /// What it shows at a moment of tokio's clock.
-    pub fn at(&self, moment: Instant) -> Timestamp {
-        self.wall(self.steady_at(moment))
+    /// Converts an instant of tokio's clock to wall-clock time.
+    pub fn at(&self, instant: Instant) -> Timestamp {
+        self.wall(self.steady_at(instant))
     }
 
-    fn steady_at(&self, moment: Instant) -> Timestamp {
-        let passed = SignedDuration::try_from(moment - self.since).unwrap_or(SignedDuration::MAX);
-        self.wall.checked_add(passed).unwrap_or(Timestamp::MAX)
+    fn steady_at(&self, instant: Instant) -> Timestamp {
+        let elapsed = SignedDuration::try_from(instant - self.started_at).unwrap_or(SignedDuration::MAX);
+        self.wall.checked_add(elapsed).unwrap_or(Timestamp::MAX)
     }
 
     /// Converts `at` to tokio's clock, assuming no further step. A time before the clock's start maps to its start.
     pub fn instant(&self, at: Timestamp) -> Instant {
         let after = at.duration_since(self.wall).saturating_sub(self.step());
-        Duration::try_from(after).map_or(self.since, |after| self.since + after)
+        Duration::try_from(after).map_or(self.started_at, |after| self.started_at + after)
     }
 
     /// Waits until the clock shows `at`, even if it is stepped meanwhile. Cancel safe.
@@ -129,19 +129,19 @@ impl Clock {
         }
     }
 
-    /// Whether the clock was stepped by half a second or more since [`Clock::step`] was `known`.
-    pub fn has_stepped_since(&self, known: SignedDuration) -> bool {
-        self.step().saturating_sub(known).abs() >= NOTABLE
+    /// Whether the clock was stepped by half a second or more since [`Clock::step`] returned `last_step`.
+    pub fn has_stepped_since(&self, last_step: SignedDuration) -> bool {
+        self.step().saturating_sub(last_step).abs() >= MIN_STEP
     }
 
-    /// Waits until [`Clock::has_stepped_since`] holds, which it notices within two seconds. Cancel safe.
-    pub async fn stepped_since(&self, known: SignedDuration) {
-        while !self.has_stepped_since(known) {
-            match self.steps {
-                // A timer that never ends would slow down tests that pass days.
-                Steps::Nobody => std::future::pending().await,
-                Steps::System(first) if first.is_paused => std::future::pending().await,
-                _ => tokio::time::sleep(POLL).await,
+    /// Waits until [`Clock::has_stepped_since`] is true, which takes up to two seconds to detect. Cancel safe.
+    pub async fn stepped_since(&self, last_step: SignedDuration) {
+        while !self.has_stepped_since(last_step) {
+            match self.step_source {
+                // Do not poll: a periodic timer would slow down tests that advance time by days.
+                StepSource::Never => std::future::pending().await,
+                StepSource::System(first) if first.is_paused => std::future::pending().await,
+                _ => tokio::time::sleep(STEP_POLL_INTERVAL).await,
             }
         }
     }

@@ -1,4 +1,5 @@
-//! Wall-clock time that follows tokio's clock, so that a test that pauses time moves every timestamp of a cluster.
+//! Wall-clock time that follows tokio's clock, so that a test that pauses time controls every timestamp in a
+//! cluster.
 //!
 //! `kube-api`, `kube-ctrl-informer` and `kube-node` re-export [`Clock`].
 

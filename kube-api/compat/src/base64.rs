@@ -1,4 +1,5 @@
-//! Standard base64, with padding. Line breaks are skipped, and the unused bits of the last character may be set.
+//! Decodes standard, padded base64 like Go: line breaks are skipped, and the unused bits of the last
+//! character may be set.
 
 use base64::engine::{GeneralPurpose, GeneralPurposeConfig};
 use base64::{Engine, alphabet};
@@ -8,19 +9,19 @@ const LENIENT: GeneralPurpose = GeneralPurpose::new(
     GeneralPurposeConfig::new().with_decode_allow_trailing_bits(true),
 );
 
-/// The text is not base64.
+/// The input is not valid base64.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("illegal base64 data at input byte {0}")]
 pub struct Error(usize);
 
-/// Decodes a text.
+/// Decodes a base64 string.
 ///
 /// # Errors
-/// At a character outside the alphabet, or if padding is missing or misplaced.
+/// If the input has a character outside the alphabet, or its padding is missing or misplaced.
 pub fn decode(text: &str) -> Result<Vec<u8>, Error> {
     LENIENT.decode(text).or_else(|_| LENIENT.decode(text.replace(['\r', '\n'], ""))).map_err(|_| {
-        let is_foreign = |byte: u8| !byte.is_ascii_alphanumeric() && !b"+/\r\n".contains(&byte);
-        Error(text.bytes().position(is_foreign).unwrap_or(text.len() / 4 * 4))
+        let is_invalid = |byte: u8| !byte.is_ascii_alphanumeric() && !b"+/\r\n".contains(&byte);
+        Error(text.bytes().position(is_invalid).unwrap_or(text.len() / 4 * 4))
     })
 }
 
@@ -29,7 +30,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn line_breaks_and_unused_bits_are_overlooked() {
+    fn base64_ignores_line_breaks_and_trailing_bits() {
         for text in ["YQ==", "YR==", "Y\r\nQ=\n=\n"] {
             assert_eq!(decode(text), Ok(b"a".to_vec()), "{text:?}");
         }

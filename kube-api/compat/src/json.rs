@@ -1,20 +1,21 @@
-//! JSON from Go programs, which write `null` for an empty list or map and read it as a field that is absent.
+//! Deserializes JSON from Go programs, which write `null` for an empty list or map and read `null` as an
+//! absent field.
 
 use serde::de::DeserializeOwned;
 use serde_json::{Result, Value};
 
-/// Reads a `T` whose fields have defaults, as if no field that is `null` were there.
+/// Deserializes a `T`, treating `null` fields as absent so that their serde defaults apply.
 ///
 /// # Errors
-/// If it is no JSON, or no `T`.
+/// If the input is not valid JSON or does not match `T`.
 pub fn from_slice<T: DeserializeOwned>(json: &[u8]) -> Result<T> {
     from_value(serde_json::from_slice(json)?)
 }
 
-/// [`from_slice`] for JSON that is parsed already.
+/// Like [`from_slice`], for JSON that is already parsed.
 ///
 /// # Errors
-/// If it is no `T`.
+/// If the value does not match `T`.
 pub fn from_value<T: DeserializeOwned>(mut value: Value) -> Result<T> {
     drop_nulls(&mut value);
     serde_json::from_value(value)
@@ -40,7 +41,7 @@ mod tests {
     }
 
     #[test]
-    fn null_is_absent_at_any_depth() {
+    fn json_null_fields_are_absent_at_any_depth() {
         let read: List = super::from_slice(br#"{"items": [{"items": null}]}"#).unwrap();
         assert_eq!(read, List { items: vec![List::default()] });
     }

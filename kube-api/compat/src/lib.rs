@@ -1,4 +1,4 @@
-//! Regular expressions, YAML, JSON and base64 as Kubernetes' Go libraries read them.
+//! Parses regular expressions, YAML, JSON and base64 the way Kubernetes' Go libraries do.
 //!
 //! Manifests, CRDs and configuration files are written against Go's behaviour, and Rust's usual crates differ from it in
 //! details that change their meaning. The crate writes no files and no YAML. Go's rules for certificates are in

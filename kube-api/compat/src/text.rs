@@ -1,6 +1,6 @@
-//! Text files as editors and shells save them: UTF-8 or UTF-16, with or without a byte order mark.
+//! Decodes text files as editors and shells save them: UTF-8 or UTF-16, with or without a byte order mark (BOM).
 //!
-//! Every file that a person writes is read through this module. Line endings are left to the parsers.
+//! Every hand-written file is read through this module. Line endings are left to the parsers.
 //!
 //! ```
 //! let powershell = [0xff, 0xfe, b'a', 0, b':', 0];
@@ -16,7 +16,7 @@ const BOM: &str = "\u{feff}";
 /// Reads a text file.
 ///
 /// # Errors
-/// Those of [`std::fs::read`] and of [`decode`].
+/// If [`std::fs::read`] or [`decode`] fails.
 pub fn read(path: impl AsRef<Path>) -> Result<String> {
     decode(std::fs::read(path)?)
 }
@@ -24,11 +24,11 @@ pub fn read(path: impl AsRef<Path>) -> Result<String> {
 /// Decodes the contents of a text file.
 ///
 /// # Errors
-/// [`ErrorKind::InvalidData`] with the first line that has another encoding.
+/// [`ErrorKind::InvalidData`] for any other encoding, with the number of the first invalid line.
 pub fn decode(bytes: impl Into<Vec<u8>>) -> Result<String> {
     let bytes = to_utf8(bytes.into());
     let valid = bytes.utf8_chunks().next().map_or("", |chunk| chunk.valid());
-    // NUL bytes are UTF-32, or UTF-16 that `>>` has appended to a UTF-8 file.
+    // NUL bytes indicate UTF-32, or UTF-16 that `>>` has appended to a UTF-8 file.
     let valid = valid.split('\0').next().unwrap_or_default();
     if valid.len() == bytes.len() {
         return Ok(valid.to_owned());
@@ -41,18 +41,18 @@ pub fn decode(bytes: impl Into<Vec<u8>>) -> Result<String> {
 #[must_use]
 pub fn to_utf8(bytes: Vec<u8>) -> Vec<u8> {
     let text = match bytes[..] {
-        [0xff, 0xfe, ..] | [1..0x80, 0, ..] => utf16(&bytes, u16::from_le_bytes).ok_or(bytes),
-        [0xfe, 0xff, ..] | [0, 1..0x80, ..] => utf16(&bytes, u16::from_be_bytes).ok_or(bytes),
+        [0xff, 0xfe, ..] | [1..0x80, 0, ..] => decode_utf16(&bytes, u16::from_le_bytes).ok_or(bytes),
+        [0xfe, 0xff, ..] | [0, 1..0x80, ..] => decode_utf16(&bytes, u16::from_be_bytes).ok_or(bytes),
         _ => String::from_utf8(bytes).map_err(std::string::FromUtf8Error::into_bytes),
     };
     match text {
-        // Concatenated files, such as a certificate chain, have a mark at the start of each part.
+        // Concatenated files, such as a certificate chain, have a BOM at the start of each part.
         Ok(text) => text.trim_start_matches(BOM).replace("\n\u{feff}", "\n").into_bytes(),
         Err(bytes) => bytes.strip_prefix(BOM.as_bytes()).unwrap_or(&bytes).to_vec(),
     }
 }
 
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Option<String> {
+fn decode_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Option<String> {
     let (pairs, []) = bytes.as_chunks() else { return None };
     char::decode_utf16(pairs.iter().copied().map(unit)).map(|character| character.ok()).collect()
 }
@@ -78,12 +78,12 @@ mod tests {
     }
 
     #[test]
-    fn concatenated_files_lose_every_bom() {
+    fn bom_is_stripped_from_each_concatenated_file() {
         assert_eq!(decode(format!("{BOM}{TEXT}").repeat(2)).unwrap(), TEXT.repeat(2));
     }
 
     #[test]
-    fn other_encodings_are_refused_with_the_line() {
+    fn unsupported_encodings_are_rejected_with_line_number() {
         let appended = [b"a: 1\n".to_vec(), encode("b: 2\n", u16::to_le_bytes)].concat();
         let truncated = b"\xff\xfea\0b".to_vec();
         for (bytes, line) in [(b"a\nb\n\xe9".to_vec(), 3), (appended, 2), (truncated, 1)] {
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn der_is_unchanged() {
+    fn to_utf8_leaves_der_unchanged() {
         let der = vec![0x30, 0x82, 0x01, 0x00, 0xff];
         assert_eq!(to_utf8(der.clone()), der);
     }

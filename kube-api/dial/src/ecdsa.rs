@@ -1,4 +1,4 @@
-//! The signature algorithms of rustls' ring provider, and the ECDSA ones that Go has besides.
+//! The signature algorithms of rustls' ring provider, plus the additional ECDSA algorithms that Go supports.
 
 use std::sync::LazyLock;
 
@@ -33,7 +33,7 @@ pub(crate) fn algorithms() -> WebPkiSupportedAlgorithms {
     WebPkiSupportedAlgorithms { all: &ALL, mapping: &MAPPING }
 }
 
-/// TLS 1.3 uses only the first algorithm of a scheme.
+/// The ECDSA algorithms with SHA-512. P-521 comes first, because TLS 1.3 uses only the first algorithm of a scheme.
 static SHA512: &[Algorithm] = &[
     &Ecdsa(Curve::P521, Hash::Sha512),
     &Ecdsa(Curve::P384, Hash::Sha512),
@@ -103,13 +103,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_ecdsa_scheme_takes_p521_but_prefers_its_own_curve() {
+    fn ecdsa_schemes_accept_p521_but_prefer_own_curve() {
         for (scheme, curve) in [
             (SignatureScheme::ECDSA_NISTP256_SHA256, alg_id::ECDSA_P256),
             (SignatureScheme::ECDSA_NISTP384_SHA384, alg_id::ECDSA_P384),
             (SignatureScheme::ECDSA_NISTP521_SHA512, alg_id::ECDSA_P521),
         ] {
-            let (_, all) = algorithms().mapping.iter().find(|(known, _)| *known == scheme).unwrap();
+            let (_, all) = algorithms().mapping.iter().find(|(candidate, _)| *candidate == scheme).unwrap();
             assert_eq!(all[0].public_key_alg_id(), curve);
             assert!(all.iter().any(|one| one.public_key_alg_id() == alg_id::ECDSA_P521), "{scheme:?}");
             assert!(all.iter().all(|one| one.signature_alg_id() == all[0].signature_alg_id()), "{scheme:?}");

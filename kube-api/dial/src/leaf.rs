@@ -1,8 +1,9 @@
-//! A peer's own certificate in a form that webpki takes.
+//! Adapts a peer's leaf certificate so that webpki accepts it.
 //!
-//! Go accepts two kinds that webpki refuses on sight: version 1, which `openssl x509 -req` makes, and `CA:TRUE`, which
-//! `openssl req -x509` sets. webpki gets a copy that differs in this one field, so that it still builds the chain and checks dates,
-//! purposes and name constraints. The issuer's signature is verified over the original bytes.
+//! Go accepts two kinds of leaf certificate that webpki rejects outright: X.509 version 1, which
+//! `openssl x509 -req` creates, and `CA:TRUE`, which `openssl req -x509` sets. webpki gets a copy that
+//! differs only in that field, so that it still builds the chain and checks validity periods, key usages and
+//! name constraints. The issuer's signature is verified over the original bytes.
 
 use rustls::CertificateError;
 use rustls::pki_types::{
@@ -16,41 +17,45 @@ use x509_parser::x509::X509Version;
 const SEQUENCE: u8 = 0x30;
 const VERSION_3: [u8; 5] = [0xa0, 3, 2, 1, 2];
 
-pub(crate) struct Leaf<'c> {
+pub(crate) struct LeafCertificate<'c> {
     pub(crate) original: X509Certificate<'c>,
-    /// What webpki is shown.
+    /// The DER that is passed to webpki: the patched copy, if one is needed.
     pub(crate) der: CertificateDer<'c>,
 }
 
-impl<'c> Leaf<'c> {
+impl<'c> LeafCertificate<'c> {
     pub(crate) fn parse(der: &'c [u8]) -> Result<Self, CertificateError> {
         let Ok(([], original)) = X509Certificate::from_der(der) else {
             return Err(CertificateError::BadEncoding);
         };
-        let copy =
-            if original.version() == X509Version::V1 { as_version_3(der) } else { as_no_ca(der, &original) };
+        let copy = if original.version() == X509Version::V1 {
+            patch_to_version_3(der)
+        } else {
+            clear_ca_flag(der, &original)
+        };
         Ok(Self { original, der: copy.map_or_else(|| der.into(), Into::into) })
     }
 
-    /// The same algorithms, which verify the original when they are asked about the copy.
+    /// Wraps the signature algorithms so that they verify the original certificate when webpki passes them
+    /// the patched copy.
     pub(crate) fn algorithms(
         &self,
         all: &[&'static dyn SignatureVerificationAlgorithm],
-    ) -> Vec<Restoring<'_>> {
-        let copy = parts(&self.der).map_or(&[][..], |(signed, _)| signed);
+    ) -> Vec<OriginalBytesAlgorithm<'_>> {
+        let copy = split_tbs_certificate(&self.der).map_or(&[][..], |(signed, _)| signed);
         let original = self.original.tbs_certificate.as_ref();
-        all.iter().map(|algorithm| Restoring { algorithm: *algorithm, copy, original }).collect()
+        all.iter().map(|algorithm| OriginalBytesAlgorithm { algorithm: *algorithm, copy, original }).collect()
     }
 }
 
 #[derive(Debug)]
-pub(crate) struct Restoring<'l> {
+pub(crate) struct OriginalBytesAlgorithm<'l> {
     algorithm: &'static dyn SignatureVerificationAlgorithm,
     copy: &'l [u8],
     original: &'l [u8],
 }
 
-impl SignatureVerificationAlgorithm for Restoring<'_> {
+impl SignatureVerificationAlgorithm for OriginalBytesAlgorithm<'_> {
     fn verify_signature(&self, key: &[u8], message: &[u8], signature: &[u8]) -> Result<(), InvalidSignature> {
         self.algorithm.verify_signature(
             key,
@@ -68,30 +73,30 @@ impl SignatureVerificationAlgorithm for Restoring<'_> {
     }
 }
 
-/// The signed part of a certificate, and what follows it.
-fn parts(certificate: &[u8]) -> Option<(&[u8], &[u8])> {
+/// Splits a certificate into its `TBSCertificate` and the signature fields that follow.
+fn split_tbs_certificate(certificate: &[u8]) -> Option<(&[u8], &[u8])> {
     let whole = Any::from_der(certificate).ok()?.1.data;
     let (rest, _) = Any::from_der(whole).ok()?;
     whole.split_at_checked(whole.len() - rest.len())
 }
 
-fn as_version_3(certificate: &[u8]) -> Option<Vec<u8>> {
-    let (signed, signature) = parts(certificate)?;
+fn patch_to_version_3(certificate: &[u8]) -> Option<Vec<u8>> {
+    let (signed, signature) = split_tbs_certificate(certificate)?;
     let fields = Any::from_der(signed).ok()?.1.data;
-    Some(sequence(&[&sequence(&[&VERSION_3, fields]), signature]))
+    Some(der_sequence(&[&der_sequence(&[&VERSION_3, fields]), signature]))
 }
 
-fn as_no_ca(certificate: &[u8], parsed: &X509Certificate<'_>) -> Option<Vec<u8>> {
+fn clear_ca_flag(certificate: &[u8], parsed: &X509Certificate<'_>) -> Option<Vec<u8>> {
     let constraints = parsed.get_extension_unique(&OID_X509_EXT_BASIC_CONSTRAINTS).ok()??.value;
     let [SEQUENCE, _, 1, 1, is_ca @ 0xff, ..] = constraints else { return None };
-    // The parser borrows from the certificate.
+    // The parsed extension borrows from `certificate`, so its address gives the offset.
     let at = certificate.iter().position(|byte| std::ptr::eq(byte, is_ca))?;
     let mut copy = certificate.to_vec();
     copy[at] = 0;
     Some(copy)
 }
 
-fn sequence(parts: &[&[u8]]) -> Vec<u8> {
+fn der_sequence(parts: &[&[u8]]) -> Vec<u8> {
     let content = parts.concat();
     let length: Vec<u8> = content.len().to_be_bytes().into_iter().skip_while(|byte| *byte == 0).collect();
     match length[..] {

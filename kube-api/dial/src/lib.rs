@@ -29,7 +29,7 @@ mod no_proxy;
 mod proxies;
 mod proxy;
 mod stream;
-mod trust;
+mod trust_store;
 mod verifier;
 
 pub use proxies::Proxies;

@@ -1,4 +1,4 @@
-//! Which proxy leads to a host.
+//! Selects the proxy for a host.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
@@ -8,24 +8,24 @@ use ipnet::IpNet;
 use parking_lot::RwLock;
 
 use crate::Proxy;
-use crate::no_proxy::{self, Rule};
+use crate::no_proxy::{self, NoProxyRule};
 
-/// Names that no proxy can resolve to what is meant.
+/// Local and cluster-internal names, which a proxy cannot resolve correctly.
 const LOCAL_NAMES: &str = "localhost,.svc,.svc.cluster.local,.pod.cluster.local";
 
-/// A variable's proxy, or why it is none.
-type Setting = Option<Result<Proxy, String>>;
+/// The proxy from an environment variable, or its parse error; `None` if the variable is unset.
+type ProxySetting = Option<Result<Proxy, String>>;
 
 /// A process's proxy configuration. The default has no proxies.
 ///
-/// Regardless of `NO_PROXY`, these are reached directly: `localhost`, the machine's own addresses, names under `.svc`,
-/// and the [cluster's networks](Self::set_cluster_networks). Clones share the latter.
+/// Regardless of `NO_PROXY`, these bypass the proxy: `localhost`, the host's own IP addresses, names under
+/// `.svc`, and the [cluster's networks](Self::set_cluster_networks). Clones share the cluster's networks.
 #[derive(Debug, Clone, Default)]
 pub struct Proxies {
-    http: Setting,
-    https: Setting,
-    no_proxy: Vec<Rule>,
-    cluster: Arc<RwLock<Vec<IpNet>>>,
+    http: ProxySetting,
+    https: ProxySetting,
+    no_proxy: Vec<NoProxyRule>,
+    cluster_networks: Arc<RwLock<Vec<IpNet>>>,
 }
 
 impl Proxies {
@@ -39,12 +39,17 @@ impl Proxies {
         };
         let proxy = |name| Some(Proxy::parse(&read(name)?).map_err(|error| format!("{name}: {error}")));
         let no_proxy = no_proxy::parse(&format!("{LOCAL_NAMES},{}", read("NO_PROXY").unwrap_or_default()));
-        Self { http: proxy("HTTP_PROXY"), https: proxy("HTTPS_PROXY"), no_proxy, cluster: Arc::default() }
+        Self {
+            http: proxy("HTTP_PROXY"),
+            https: proxy("HTTPS_PROXY"),
+            no_proxy,
+            cluster_networks: Arc::default(),
+        }
     }
 
     /// Replaces the node, pod and Service CIDRs, which bypass the proxy.
     pub fn set_cluster_networks(&self, networks: impl IntoIterator<Item = IpNet>) {
-        *self.cluster.write() = networks.into_iter().collect();
+        *self.cluster_networks.write() = networks.into_iter().collect();
     }
 
     /// The proxy for `https://host:port`; `None` to connect directly.
@@ -63,26 +68,27 @@ impl Proxies {
         self.select(&self.http, host, port)
     }
 
-    fn select<'a>(&self, setting: &'a Setting, host: &str, port: u16) -> io::Result<Option<&'a Proxy>> {
-        let setting = setting.as_ref().filter(|_| !self.is_direct(host, port));
+    fn select<'a>(&self, setting: &'a ProxySetting, host: &str, port: u16) -> io::Result<Option<&'a Proxy>> {
+        let setting = setting.as_ref().filter(|_| !self.bypasses_proxy(host, port));
         let invalid = |cause: &String| io::Error::new(io::ErrorKind::InvalidInput, cause.clone());
         setting.map(|setting| setting.as_ref().map_err(invalid)).transpose()
     }
 
-    fn is_direct(&self, host: &str, port: u16) -> bool {
+    fn bypasses_proxy(&self, host: &str, port: u16) -> bool {
         let host = host.trim_matches(['[', ']']).trim_end_matches('.').to_lowercase();
-        let is_inside = |address: IpAddr| {
+        let is_internal = |address: IpAddr| {
             address.is_loopback()
-                || self.cluster.read().iter().any(|network| network.contains(&address))
-                || is_own(address)
+                || self.cluster_networks.read().iter().any(|network| network.contains(&address))
+                || is_local_address(address)
         };
         self.no_proxy.iter().any(|rule| rule.matches(&host, port))
-            || host.parse().is_ok_and(|address: IpAddr| is_inside(address.to_canonical()))
+            || host.parse().is_ok_and(|address: IpAddr| is_internal(address.to_canonical()))
     }
 }
 
-/// Whether the machine has this address now: packets to it would carry it as their source. None is sent.
-fn is_own(address: IpAddr) -> bool {
+/// Whether `address` is currently assigned to this host: connects a UDP socket to it and compares the source
+/// address. No packet is sent.
+fn is_local_address(address: IpAddr) -> bool {
     let any: IpAddr =
         if address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
     let source = UdpSocket::bind((any, 0)).and_then(|socket| {

@@ -1,4 +1,4 @@
-//! One proxy.
+//! Connects through an HTTP, HTTPS or SOCKS5 proxy.
 
 mod socks;
 
@@ -12,10 +12,10 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::{Stream, Verifier};
 
-/// The longest answer to `CONNECT`, in bytes.
-const MAX_HEAD: usize = 64 << 10;
+/// The maximum size of the response head to a `CONNECT` request, in bytes.
+const MAX_RESPONSE_HEAD_BYTES: usize = 64 << 10;
 
-/// A proxy. Its credentials are never printed.
+/// An HTTP, HTTPS or SOCKS5 proxy. Its credentials are never printed.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Proxy {
     scheme: &'static str,
@@ -25,10 +25,11 @@ pub struct Proxy {
 }
 
 impl Proxy {
-    /// Reads `[SCHEME://][USER:PASSWORD@]HOST[:PORT]`; the scheme is `http` (the default), `https`, `socks5` or `socks5h`.
+    /// Parses `[SCHEME://][USER:PASSWORD@]HOST[:PORT]`; the scheme is `http` (the default), `https`, `socks5`
+    /// or `socks5h`.
     ///
     /// # Errors
-    /// If it is not of this form.
+    /// If the URL is malformed or has an unsupported scheme.
     pub fn parse(url: &str) -> io::Result<Self> {
         let invalid = |cause: String| io::Error::new(io::ErrorKind::InvalidInput, cause);
         let (scheme, rest) = url.trim().split_once("://").unwrap_or(("http", url.trim()));
@@ -38,9 +39,10 @@ impl Proxy {
             "socks5" | "socks5h" => ("socks5", 1080),
             other => return Err(invalid(format!("unsupported proxy scheme {other:?}"))),
         };
-        let (user, place) = rest.rsplit_once('@').map_or((None, rest), |(user, place)| (Some(user), place));
-        let bad = || invalid(format!("invalid proxy address {place:?}"));
-        let uri: Uri = format!("http://{place}").parse().map_err(|_| bad())?;
+        let (user, address) =
+            rest.rsplit_once('@').map_or((None, rest), |(user, address)| (Some(user), address));
+        let bad = || invalid(format!("invalid proxy address {address:?}"));
+        let uri: Uri = format!("http://{address}").parse().map_err(|_| bad())?;
         let host = uri.host().filter(|host| !host.is_empty()).ok_or_else(bad)?;
         let is_portless = uri.authority().is_some_and(|authority| authority == host);
         let port = uri.port_u16().or(is_portless.then_some(default_port)).ok_or_else(bad)?;
@@ -54,33 +56,34 @@ impl Proxy {
     /// timeout.
     ///
     /// # Errors
-    /// If the proxy is unreachable or refuses; the error names the proxy.
+    /// If the proxy is unreachable or refuses the tunnel; the error names the proxy.
     pub async fn tunnel(&self, host: &str, port: u16) -> io::Result<Stream> {
         let host = host.trim_matches(['[', ']']);
         let tunnel = async {
             let mut stream = self.connect().await?;
             match self.scheme {
                 "socks5" => socks::connect(&mut stream, host, port, self.credentials.as_ref()).await?,
-                _ => self.ask(&mut stream, host, port).await?,
+                _ => self.send_connect(&mut stream, host, port).await?,
             }
             Ok(stream)
         };
-        tunnel.await.map_err(|error| self.named(&error))
+        tunnel.await.map_err(|error| self.wrap_error(&error))
     }
 
-    /// A connection for plain HTTP requests to `host:port`. HTTP proxies forward these themselves, and most refuse to tunnel them: the
-    /// requests have to be in absolute form, as hyper's client then sends them, and need [`authorization`](Self::authorization).
+    /// Opens a connection for plain HTTP requests to `host:port`. HTTP proxies forward such requests
+    /// themselves, and most refuse to tunnel them. The requests must be in absolute form, which hyper's
+    /// client uses on this connection, and need the [`authorization`](Self::authorization) header.
     ///
     /// # Errors
     /// If the proxy cannot be reached.
     pub async fn forward(&self, host: &str, port: u16) -> io::Result<Stream> {
         match self.scheme {
             "socks5" => self.tunnel(host, port).await,
-            _ => self.connect().await.map(Stream::forwarding).map_err(|error| self.named(&error)),
+            _ => self.connect().await.map(Stream::forwarding).map_err(|error| self.wrap_error(&error)),
         }
     }
 
-    /// The value of `Proxy-Authorization`, if this proxy takes one.
+    /// Returns the `Proxy-Authorization` header value, if this is an HTTP or HTTPS proxy with credentials.
     pub fn authorization(&self) -> Option<HeaderValue> {
         let (user, password) = self.credentials.as_ref().filter(|_| self.scheme != "socks5")?;
         let encoded = STANDARD.encode([user, &b":"[..], password].concat());
@@ -99,7 +102,7 @@ impl Proxy {
         stream.secure(&self.host, tls.into()).await
     }
 
-    async fn ask(&self, stream: &mut Stream, host: &str, port: u16) -> io::Result<()> {
+    async fn send_connect(&self, stream: &mut Stream, host: &str, port: u16) -> io::Result<()> {
         let target = if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
         let target: http::uri::Authority = target.parse().map_err(io::Error::other)?;
         let mut request = format!("CONNECT {target} HTTP/1.1\r\nHost: {target}\r\n").into_bytes();
@@ -109,25 +112,27 @@ impl Proxy {
         request.extend(b"\r\n");
         stream.write_all(&request).await?;
         stream.flush().await?;
-        let status = status(stream).await?;
+        let status = read_response_status(stream).await?;
         match status.is_success() {
             true => Ok(()),
             false => Err(io::Error::other(format!("CONNECT {target}: {status}"))),
         }
     }
 
-    fn named(&self, error: &io::Error) -> io::Error {
+    fn wrap_error(&self, error: &io::Error) -> io::Error {
         io::Error::new(error.kind(), format!("proxyconnect {self}: {error}"))
     }
 }
 
-/// Reads an answer's head, byte by byte, since what follows it is the tunnel's.
-async fn status(stream: &mut Stream) -> io::Result<http::StatusCode> {
+/// Reads the response head and returns its status code. Reads byte by byte, because the bytes after the head
+/// belong to the tunnel.
+async fn read_response_status(stream: &mut Stream) -> io::Result<http::StatusCode> {
     let mut head = Vec::new();
-    while !(head.ends_with(b"\n\r\n") || head.ends_with(b"\n\n")) && head.len() < MAX_HEAD {
+    while !(head.ends_with(b"\n\r\n") || head.ends_with(b"\n\n")) && head.len() < MAX_RESPONSE_HEAD_BYTES {
         head.push(stream.read_u8().await?);
     }
-    let code = head.get(9..12).filter(|_| head.starts_with(b"HTTP/1.") && head.len() < MAX_HEAD);
+    let code =
+        head.get(9..12).filter(|_| head.starts_with(b"HTTP/1.") && head.len() < MAX_RESPONSE_HEAD_BYTES);
     let status = code.and_then(|code| http::StatusCode::from_bytes(code).ok());
     status.ok_or_else(|| io::Error::other("the response to CONNECT is not HTTP"))
 }

@@ -1,4 +1,4 @@
-//! A connection, however it was made.
+//! An outbound connection, direct or through a proxy.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -16,10 +16,11 @@ trait Io: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Sync + Unpin> Io for T {}
 
-/// A connection: direct or through a proxy, with TLS or without. In a `TokioIo` it is what a connector of hyper's client returns.
+/// An outbound connection: direct or through a proxy, with or without TLS. Wrapped in a `TokioIo`, it can be
+/// returned from a connector for hyper's client.
 pub struct Stream {
     io: Box<dyn Io>,
-    /// Whether an HTTP proxy reads the requests.
+    /// Whether requests go to a forwarding HTTP proxy rather than through a tunnel.
     is_forwarding: bool,
 }
 

@@ -1,4 +1,4 @@
-//! Peers' certificates.
+//! Verifies the TLS certificates of servers and clients.
 
 use std::sync::Arc;
 
@@ -10,60 +10,65 @@ use rustls::server::ParsedCertificate;
 use rustls::{ClientConfig, ConfigBuilder, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 
 use crate::ecdsa::algorithms;
-use crate::leaf::Leaf;
-use crate::trust::{Peer, Trust};
+use crate::leaf::LeafCertificate;
+use crate::trust_store::{PeerRole, TrustStore};
 
-/// Verifies certificates as Go does: one is accepted if a trusted CA signed it, or if it is itself in the trust store.
+/// Verifies certificates as Go does: a certificate is accepted if a trusted CA signed it, or if it is itself
+/// in the trust store.
 ///
-/// Unlike rustls alone it takes a peer's certificate of version 1 or with `CA:TRUE`, as OpenSSL makes them by default, and
-/// ECDSA with P-521 or SHA-512. It is stricter about the trust store: a certificate there signs others only if it is a CA and
-/// within its validity period. Name, dates, extended key usage and the handshake signature are always checked.
+/// Unlike plain rustls, this accepts leaf certificates of X.509 version 1 or with `CA:TRUE`, which OpenSSL
+/// creates by default, and ECDSA with P-521 or SHA-512. It is stricter about the trust store: a trusted
+/// certificate can sign others only if it is a CA and within its validity period. The host name, validity
+/// period, extended key usage and handshake signature are always checked.
 #[derive(Debug, Clone)]
 pub struct Verifier {
-    /// `None` believes every server.
-    trust: Option<Arc<Trust>>,
+    /// The trust store; `None` skips the verification of server certificates.
+    trust_store: Option<Arc<TrustStore>>,
 }
 
 impl Verifier {
-    /// Trusts these certificates only. Those that cannot be parsed are left out.
+    /// Creates a verifier that trusts only these certificates. Certificates that cannot be parsed are skipped.
     pub fn new(trusted: impl IntoIterator<Item = CertificateDer<'static>>) -> Self {
-        Self { trust: Some(Arc::new(Trust::new(trusted))) }
+        Self { trust_store: Some(Arc::new(TrustStore::new(trusted))) }
     }
 
-    /// Trusts the operating system's certificates, which are read now, and these. Blocks.
-    pub fn with_system_roots(more: impl IntoIterator<Item = CertificateDer<'static>>) -> Self {
-        Self::new(rustls_native_certs::load_native_certs().certs.into_iter().chain(more))
+    /// Creates a verifier that trusts the system's root certificates and `extra`. Blocks while loading the
+    /// system's roots.
+    pub fn with_system_roots(extra: impl IntoIterator<Item = CertificateDer<'static>>) -> Self {
+        Self::new(rustls_native_certs::load_native_certs().certs.into_iter().chain(extra))
     }
 
     /// Accepts any certificate whose private key the server holds, like `InsecureSkipVerify`.
     pub fn insecure() -> Self {
-        Self { trust: None }
+        Self { trust_store: None }
     }
 
-    /// The subjects of the trusted certificates, which a server names when it asks for a client's.
+    /// Returns the subjects of the trusted certificates, which a server lists when it requests a client
+    /// certificate.
     pub fn subjects(&self) -> &[DistinguishedName] {
-        self.trust.as_ref().map_or(&[], |trust| &trust.subjects)
+        self.trust_store.as_ref().map_or(&[], |trust| &trust.subjects)
     }
 
-    /// Verifies a client's certificate. That the client holds its key is a matter of the handshake, whose signatures the methods of
-    /// [`ServerCertVerifier`] verify for either end.
+    /// Verifies a client's certificate chain. The handshake proves that the client holds the private key; the
+    /// methods of [`ServerCertVerifier`] verify handshake signatures for both clients and servers.
     ///
     /// # Errors
-    /// Why it is not accepted. An [insecure](Self::insecure) verifier accepts no client.
+    /// If the certificate is not accepted. An [insecure](Self::insecure) verifier rejects every client.
     pub fn verify_client(
         &self,
         leaf: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<(), Error> {
-        self.trust.clone().unwrap_or_default().verify((leaf, intermediates), Peer::Client, now)?;
+        self.trust_store.clone().unwrap_or_default().verify((leaf, intermediates), PeerRole::Client, now)?;
         Ok(())
     }
 
-    /// A rustls client config builder with this verifier, which lacks only client authentication.
+    /// Returns a rustls client config builder that uses this verifier; only client authentication remains to
+    /// be configured.
     ///
     /// # Errors
-    /// If rustls was built without a usable version of TLS.
+    /// If rustls was built without a usable TLS version.
     pub fn client_config(self) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, Error> {
         let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
         Ok(builder
@@ -82,8 +87,8 @@ impl ServerCertVerifier for Verifier {
         _ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        if let Some(trust) = &self.trust {
-            let leaf = trust.verify((leaf, intermediates), Peer::Server, now)?;
+        if let Some(trust) = &self.trust_store {
+            let leaf = trust.verify((leaf, intermediates), PeerRole::Server, now)?;
             verify_server_name(&ParsedCertificate::try_from(&leaf.der)?, name)?;
         }
         Ok(ServerCertVerified::assertion())
@@ -95,7 +100,7 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, &Leaf::parse(certificate)?.der, signature, &algorithms())
+        verify_tls12_signature(message, &LeafCertificate::parse(certificate)?.der, signature, &algorithms())
     }
 
     fn verify_tls13_signature(
@@ -104,7 +109,7 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, &Leaf::parse(certificate)?.der, signature, &algorithms())
+        verify_tls13_signature(message, &LeafCertificate::parse(certificate)?.der, signature, &algorithms())
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

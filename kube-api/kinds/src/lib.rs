@@ -1,24 +1,27 @@
-//! The kinds of a Kubernetes API: one row a kind, with its defaults, validation and printer columns.
+//! The kinds of a Kubernetes API, each with its defaults, validation and printer columns.
 //!
-//! A layer of `kube-api`, which re-exports it. It stores and serves nothing, so a linter or an admission webhook can use it alone.
+//! This crate is a layer of `kube-api`, which re-exports it. It has no storage or HTTP server, so a linter or
+//! an admission webhook can use it on its own.
 //!
-//! - [`kinds`] has the table of built-in kinds, and [`Kind::from_crd`](kinds::Kind::from_crd) for your own.
+//! - [`kinds`] has the table of built-in kinds, and [`Kind::from_crd`](kinds::Kind::from_crd) for custom resources.
 //! - [`table`] prints objects as `kubectl get` does.
-//! - [`convert`] is the seam for conversion between versions, and [`lookup`] what a converter may read.
-//! - `crd` validates CRDs and custom resources, `rules` their CEL rules; `apply` is server-side apply and field managers.
+//! - [`convert`] is the extension point for conversion between API versions, and [`lookup`] gives converters
+//!   read access to objects.
+//! - `crd` validates CRDs and custom resources, `rules` evaluates their CEL rules, and `apply` implements
+//!   server-side apply and field managers.
 
 pub mod convert;
 pub mod kinds;
 pub mod lookup;
 pub mod table;
 
-// For the layers of `kube-api` above this one, which are released together with it. Not a public API.
+// Not a public API: only for the higher `kube-api` crates, which are released together with this one.
+#[doc(hidden)]
+pub mod admission_context;
 #[doc(hidden)]
 pub mod apply;
 #[doc(hidden)]
 pub mod crd;
-#[doc(hidden)]
-pub mod notes;
 mod rules;
 
 #[cfg(doctest)]

@@ -12,15 +12,15 @@ use crate::kinds::Kinds;
 /// Reads objects, in their storage versions, for admission plugins and converters.
 #[async_trait]
 pub trait Lookup: Send + Sync {
-    /// One object; namespace empty for cluster-scoped kinds.
+    /// Gets one object by name. `namespace` is empty for cluster-scoped kinds.
     async fn get(&self, group: &str, plural: &str, namespace: &str, name: &str)
     -> Result<Option<Arc<Value>>>;
 
-    /// All objects of a kind in a namespace, or everywhere.
+    /// Lists the objects of a resource in one namespace, or in all namespaces if `namespace` is empty.
     async fn list(&self, group: &str, plural: &str, namespace: &str) -> Result<Vec<Arc<Value>>>;
 
-    /// The labels of an object as they were a moment ago; `None`: there is no such object. Where very many ask, this costs less than
-    /// [`Lookup::get`].
+    /// Returns an object's labels, possibly slightly stale, or `None` if the object does not exist. Cheaper
+    /// than [`Lookup::get`] under many concurrent calls.
     async fn labels(
         &self,
         group: &str,
@@ -32,38 +32,40 @@ pub trait Lookup: Send + Sync {
         Ok(found.map(|object| labels(&object)))
     }
 
-    /// Whether webhooks are dialled at an endpoint of their Service (`Config::dial_endpoints`).
+    /// Whether webhooks are called at one of their Service's endpoints rather than at its cluster IP
+    /// (`Config::dial_endpoints`).
     fn dials_endpoints(&self) -> bool {
         false
     }
 
-    /// The webhook in this process that answers for `host`, if there is one.
+    /// Returns the in-process webhook that is registered for `host`, if any.
     fn webhook(&self, _host: &str) -> Option<Arc<dyn Webhook>> {
         None
     }
 
-    /// Five random letters.
+    /// Returns a random five-character suffix for a generated name.
     fn suffix(&self) -> String;
 
-    /// The kinds that are served at the moment, if that is known.
+    /// Returns the kinds that are currently served, if known.
     fn kinds(&self) -> Option<Arc<Kinds>> {
         None
     }
 
-    /// Whether there are objects of this kind at all: a platform may serve its own kinds and none of the built-in ones.
+    /// Whether this resource is served. A platform may serve its own kinds and none of the built-in ones.
     fn serves(&self, _group: &str, _plural: &str) -> bool {
         true
     }
 }
 
-/// An admission or conversion webhook in the API server's process, called without a connection. Its configuration object decides as ever
-/// what it is asked, its timeout and its failure policy. A closure from the path and the review to the response is one.
+/// An admission or conversion webhook that runs in the API server's process and is called without a network
+/// connection. Its configuration object still determines which requests it receives, its timeout and its
+/// failure policy. Implemented for closures from the path and the review to the response.
 #[async_trait]
 pub trait Webhook: Send + Sync + 'static {
-    /// Answers an `AdmissionReview` or a `ConversionReview` that was posted to `path`.
+    /// Handles an `AdmissionReview` or a `ConversionReview` that was posted to `path`.
     ///
     /// # Errors
-    /// Any text; it counts as a call that failed, not as a denial.
+    /// Returns an error message, which counts as a failed call rather than a denial.
     async fn review(&self, path: &str, review: Value) -> Result<Value, String>;
 }
 

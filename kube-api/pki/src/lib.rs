@@ -1,6 +1,6 @@
 //! A cluster's CA, certificates and kubeconfigs ([`pki`]), and its service account tokens ([`token`]).
 //!
-//! A layer of `kube-api`, which re-exports it. It opens no connection and decides no permissions.
+//! This crate is a layer of `kube-api`, which re-exports it. It does no networking and no authorization.
 
 pub mod pki;
 pub mod token;

@@ -1,16 +1,16 @@
-//! What can go wrong with a request, grouped by what the client can do about it.
+//! Errors of API requests, grouped by how a client can react to them.
 
 use std::collections::HashSet;
 use std::fmt;
 
-use crate::budget::Exceeded;
+use crate::budget::BudgetExceeded;
 use crate::decode::DecodeError;
 use crate::field::FieldError;
 
-/// Result of a request.
+/// The result of an API request.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// The object a request was about, as messages name it: `deployments.apps "web"`.
+/// The object that a request refers to, displayed in messages as `deployments.apps "web"`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Target {
     /// API group; empty for the core group.
@@ -22,12 +22,12 @@ pub struct Target {
 }
 
 impl Target {
-    /// The object of this name.
+    /// Creates a target from an API group, a resource and an object name.
     pub fn new(group: impl Into<String>, resource: impl Into<String>, name: impl Into<String>) -> Self {
         Self { group: group.into(), resource: resource.into(), name: name.into() }
     }
 
-    /// `deployments.apps`.
+    /// Returns the group-qualified resource, such as `deployments.apps`.
     pub fn group_resource(&self) -> String {
         if self.group.is_empty() {
             self.resource.clone()
@@ -44,155 +44,156 @@ impl fmt::Display for Target {
     }
 }
 
-/// A field that an applied configuration would change although somebody else owns it.
+/// A server-side apply conflict: a field that the request would change, but that another field manager owns.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct FieldConflict {
-    /// Who owns it, as messages say it: `"kubectl-edit" using apps/v1`.
+    /// The owning field manager, as formatted in messages: `"kubectl-edit" using apps/v1`.
     pub owner: String,
-    /// The field: `.spec.replicas`.
+    /// The field path, such as `.spec.replicas`.
     pub field: String,
 }
 
 impl FieldConflict {
-    /// The conflict with a field manager about one field.
+    /// Creates a conflict with the field manager `owner` over `field`.
     pub fn new(owner: String, field: String) -> Self {
         Self { owner, field }
     }
 }
 
-/// Why a request was not answered as asked. The texts are the ones Kubernetes' clients know.
+/// An error from an API request. The messages match upstream's, which clients rely on.
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
     /// The object does not exist.
     #[error("{0} not found")]
     NotFound(Target),
-    /// There is no such resource.
+    /// The server does not serve the requested resource.
     #[error("the server could not find the requested resource")]
     UnknownResource,
-    /// There is an object of this name.
+    /// An object with this name already exists.
     #[error("{0} already exists")]
     AlreadyExists(Target),
-    /// The object is not what the request expects: read it and try again.
+    /// A precondition such as the resourceVersion does not hold. The client should re-read the object and retry.
     #[error("Operation cannot be fulfilled on {target}: {detail}")]
     Conflict {
-        /// Which object.
+        /// The object that the request refers to.
         target: Target,
-        /// What differs.
+        /// A description of the conflict.
         detail: String,
     },
-    /// An applied configuration changes what others own: force it, or leave it to them.
-    #[error("{}", conflicts(.0))]
+    /// A server-side apply would change fields that other managers own. The client can force the apply or
+    /// omit those fields.
+    #[error("{}", format_conflicts(.0))]
     ApplyConflict(Vec<FieldConflict>),
-    /// An applied configuration is not of its kind's type.
+    /// A server-side apply configuration does not match its kind's schema.
     #[error("{0}")]
     Untyped(String),
-    /// The object breaks rules of its kind.
-    #[error("{}", invalid(kind, group, name, errors))]
+    /// The object failed validation.
+    #[error("{}", format_invalid(kind, group, name, errors))]
     Invalid {
-        /// Kind of the object.
+        /// The object's kind.
         kind: String,
-        /// Its group.
+        /// The object's API group.
         group: String,
-        /// Its name.
+        /// The object's name.
         name: String,
-        /// Which rules, field by field.
+        /// The validation errors, per field.
         errors: Vec<FieldError>,
     },
-    /// The store takes no object of this size.
+    /// The object is too large for the store.
     #[error("{0}")]
     Unstorable(String),
-    /// The request does not make sense; repeating it does not help.
+    /// The request is malformed, and retrying will not help.
     #[error("{0}")]
     BadRequest(String),
-    /// The client is not allowed to do this.
+    /// The client is not allowed to perform the request.
     #[error("{target} is forbidden: {detail}")]
     Forbidden {
-        /// What it wanted.
+        /// The object or collection that the request refers to.
         target: Target,
-        /// Why not.
+        /// The reason for the denial.
         detail: String,
-        /// The namespace that is being deleted, when that is the reason.
+        /// The terminating namespace, if that is the reason for the denial.
         terminating: Option<String>,
     },
-    /// A path that is no resource is not allowed.
+    /// The client is not allowed to access a non-resource URL.
     #[error("forbidden: User {user:?} cannot {verb} path {path:?}")]
     ForbiddenPath {
-        /// Who.
+        /// The user's name.
         user: String,
         /// HTTP method in lower case.
         verb: String,
-        /// The path.
+        /// The request path.
         path: String,
     },
-    /// It is not known who the client is.
+    /// The client is not authenticated.
     #[error("Unauthorized")]
     Unauthorized,
-    /// The resource exists and cannot be asked for this.
+    /// The resource exists but does not support this verb.
     #[error("the server does not allow this method on the requested resource")]
     MethodNotAllowed,
     /// The body is larger than the limit, in bytes.
     #[error("Request entity too large: limit is {0}")]
     TooLarge(usize),
-    /// The body is within the limit, but what it becomes when it is decoded and defaulted is not.
-    #[error("Request entity too large: {}", Exceeded)]
+    /// The body is within the size limit, but exceeds the memory budget once decoded and defaulted.
+    #[error("Request entity too large: {}", BudgetExceeded)]
     TooComplex,
-    /// The body's content type is not understood.
+    /// The body's content type is not supported.
     #[error("{0}")]
     UnsupportedMediaType(String),
-    /// Nothing the client accepts can be produced.
+    /// The server cannot produce any media type in the `Accept` header.
     #[error("only the following media types are accepted: {0}")]
     NotAcceptable(String),
-    /// The revision is too old: list again.
+    /// The resourceVersion is too old, so the client must relist.
     #[error("{0}")]
     Expired(String),
-    /// It took too long, or the revision does not exist yet.
+    /// The request timed out, or its resourceVersion does not exist yet.
     #[error("{message}")]
     Timeout {
-        /// What was waited for.
+        /// A description of the operation that timed out.
         message: String,
-        /// Seconds after which to try again.
+        /// The number of seconds to wait before retrying.
         retry_after: u32,
-        /// Whether the resourceVersion lies ahead.
+        /// Whether the requested resourceVersion is newer than the server's.
         too_large_version: bool,
     },
-    /// Too much at once: wait and repeat.
+    /// There are too many concurrent requests. The client should back off and retry.
     #[error("{0}")]
     TooManyRequests(String),
-    /// There are more requests of this priority than places for them.
+    /// The request's priority level has no free seats.
     #[error("Too many requests, please try again later.")]
     Overloaded {
-        /// Seconds after which to try again.
+        /// The number of seconds to wait before retrying.
         retry_after: u32,
     },
-    /// The pod's disruption budget does not allow that it is evicted now.
+    /// Evicting the pod now would violate its `PodDisruptionBudget`.
     #[error("Cannot evict pod as it would violate the pod's disruption budget.")]
     Disruption {
-        /// What the budget lacks.
+        /// The reason why the budget does not allow the eviction.
         message: String,
-        /// Seconds after which to try again; 0: whenever the budget allows it.
+        /// The number of seconds to wait before retrying, or 0 to retry whenever the budget allows.
         retry_after: u32,
     },
-    /// A webhook or a policy refuses the write, and says with which `Status`.
+    /// An admission webhook or policy denied the request with this `Status`.
     #[error("{}", .0.get("message").and_then(serde_json::Value::as_str).unwrap_or("refused without explanation"))]
     Refused(Box<serde_json::Value>),
-    /// The store or a node cannot be reached now.
+    /// The store or a node is temporarily unreachable.
     #[error("{0}")]
     Unavailable(String),
-    /// Nobody can rewrite an object into the version that is asked for, and why.
+    /// An object could not be converted to the requested API version.
     #[error("{0}")]
     Conversion(String),
-    /// What is stored cannot be read, and waiting does not help.
+    /// A stored object is corrupt or unreadable, and retrying will not help.
     #[error("Internal error occurred: {0}")]
     Unreadable(String),
-    /// A fault of the server.
+    /// An internal server error.
     #[error("Internal error occurred: {0}")]
     Internal(String),
 }
 
-/// The fields by owner.
-fn conflicts(conflicts: &[FieldConflict]) -> String {
+/// Formats server-side apply conflicts, grouped by field manager.
+fn format_conflicts(conflicts: &[FieldConflict]) -> String {
     if let [FieldConflict { owner, field }] = conflicts {
         return format!("Apply failed with 1 conflict: conflict with {owner}: {field}");
     }
@@ -206,10 +207,10 @@ fn conflicts(conflicts: &[FieldConflict]) -> String {
     text
 }
 
-fn invalid(kind: &str, group: &str, name: &str, errors: &[FieldError]) -> String {
+fn format_invalid(kind: &str, group: &str, name: &str, errors: &[FieldError]) -> String {
     let kind = if group.is_empty() { kind.to_owned() } else { format!("{kind}.{group}") };
-    let mut known = HashSet::new();
-    let lines = errors.iter().map(ToString::to_string).filter(|line| known.insert(line.clone()));
+    let mut seen = HashSet::new();
+    let lines = errors.iter().map(ToString::to_string).filter(|line| seen.insert(line.clone()));
     let lines: Vec<String> = lines.collect();
     match lines.as_slice() {
         [one] => format!("{kind} {name:?} is invalid: {one}"),
@@ -223,9 +224,9 @@ impl Error {
         Self::BadRequest(message.to_string())
     }
 
-    /// A body that cannot be decoded, with what stands before the decoder's words.
+    /// Converts a decode error into a request error, with `prefix` before the decoder's message.
     #[doc(hidden)]
-    pub fn undecodable(prefix: &str, error: &DecodeError) -> Self {
+    pub fn from_decode_error(prefix: &str, error: &DecodeError) -> Self {
         match error {
             DecodeError::TooLarge => Self::TooComplex,
             error => Self::BadRequest(format!("{prefix}{error}")),
@@ -250,8 +251,8 @@ impl Error {
     }
 }
 
-impl From<Exceeded> for Error {
-    fn from(_: Exceeded) -> Self {
+impl From<BudgetExceeded> for Error {
+    fn from(_: BudgetExceeded) -> Self {
         Self::TooComplex
     }
 }

@@ -1,14 +1,14 @@
-//! Validation errors of single fields, in Kubernetes' words.
+//! Field validation errors, with the same messages as upstream's `field.Error`.
 
 use std::fmt;
 
 use serde_json::Value;
 
-/// What is wrong with a field.
+/// The type of a field validation error, like upstream's `field.ErrorType`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum FieldErrorKind {
-    /// A value that must be given is missing.
+    /// A required value is missing.
     Required,
     /// The value is malformed or out of bounds.
     Invalid,
@@ -16,7 +16,7 @@ pub enum FieldErrorKind {
     NotSupported,
     /// The value is well-formed but not permitted here.
     Forbidden,
-    /// The value must be unique and is not.
+    /// The value must be unique but is a duplicate.
     Duplicate,
     /// The value is too long.
     TooLong,
@@ -24,9 +24,9 @@ pub enum FieldErrorKind {
     TooMany,
     /// The value has the wrong type.
     TypeInvalid,
-    /// What the value names does not exist.
+    /// The value refers to something that does not exist.
     NotFound,
-    /// The server failed while looking at the field.
+    /// An internal error occurred while validating the field.
     Internal,
 }
 
@@ -47,7 +47,7 @@ impl FieldErrorKind {
         }
     }
 
-    fn words(self) -> &'static str {
+    fn message_prefix(self) -> &'static str {
         match self {
             Self::Required => "Required value",
             Self::Invalid | Self::TypeInvalid => "Invalid value",
@@ -62,43 +62,43 @@ impl FieldErrorKind {
     }
 }
 
-/// One field that failed validation. Its `Display` is the line a client reads, e.g.
+/// A validation error on one field. `Display` gives the message that clients see, e.g.
 /// `spec.replicas: Invalid value: -1: must be greater than or equal to 0`.
 #[derive(Debug, Clone, PartialEq)]
 pub struct FieldError {
-    /// What is wrong.
+    /// The type of the error.
     pub kind: FieldErrorKind,
-    /// Where: `spec.containers[0].name`.
+    /// The field path, such as `spec.containers[0].name`.
     pub path: String,
-    /// The offending value; left out of the message by the kinds that never show it.
+    /// The offending value, or `None` for error types that never show it.
     pub value: Option<Value>,
-    /// Why, in words; may be empty.
+    /// A human-readable explanation, which may be empty.
     pub detail: String,
 }
 
 impl FieldError {
     fn new(kind: FieldErrorKind, path: impl Into<String>, value: Option<Value>, detail: String) -> Self {
-        crate::budget::errors::charged(Self { kind, path: path.into(), value, detail })
+        crate::budget::errors::charge_error(Self { kind, path: path.into(), value, detail })
     }
 
-    /// A value that must be given is missing.
+    /// Creates an error for a missing required value.
     pub fn required(path: impl Into<String>, detail: impl Into<String>) -> Self {
         Self::new(FieldErrorKind::Required, path, None, detail.into())
     }
 
-    /// The value is malformed or out of bounds.
+    /// Creates an error for a malformed or out-of-bounds value.
     pub fn invalid(path: impl Into<String>, value: impl Into<Value>, detail: impl Into<String>) -> Self {
         Self::new(FieldErrorKind::Invalid, path, Some(value.into()), detail.into())
     }
 
-    /// As [`FieldError::invalid`] for a structure, which clients are shown as Go knows it.
+    /// Like [`FieldError::invalid`], for a struct value that is shown with Go's field names.
     #[doc(hidden)]
     pub fn invalid_struct(path: impl Into<String>, fields: &[&str], value: &Value, detail: &str) -> Self {
-        let detail = format!("{}: {detail}", as_go(fields, value));
+        let detail = format!("{}: {detail}", format_go_struct(fields, value));
         Self::new(FieldErrorKind::Invalid, path, None, detail)
     }
 
-    /// As [`FieldError::not_supported`] for a structure, which clients are shown as Go knows it.
+    /// Like [`FieldError::not_supported`], for a struct value that is shown with Go's field names.
     #[doc(hidden)]
     pub fn not_supported_struct(
         path: impl Into<String>,
@@ -107,12 +107,13 @@ impl FieldError {
         supported: &[&str],
     ) -> Self {
         let mut error = Self::not_supported(path, Value::Null, supported);
-        error.detail = format!("{}: {}", as_go(fields, value), error.detail);
+        error.detail = format!("{}: {}", format_go_struct(fields, value), error.detail);
         error.value = None;
         error
     }
 
-    /// The value is not one of `supported`, which the message lists in the order given.
+    /// Creates an error for a value that is not in `supported`. The message lists the supported values in the
+    /// given order.
     pub fn not_supported<S: fmt::Debug>(
         path: impl Into<String>,
         value: impl Into<Value>,
@@ -127,23 +128,23 @@ impl FieldError {
         Self::new(FieldErrorKind::NotSupported, path, Some(value.into()), detail)
     }
 
-    /// The value is not permitted here.
+    /// Creates an error for a value that is not permitted in this context.
     pub fn forbidden(path: impl Into<String>, detail: impl Into<String>) -> Self {
         Self::new(FieldErrorKind::Forbidden, path, None, detail.into())
     }
 
-    /// The value occurs twice where it must be unique.
+    /// Creates an error for a duplicate value that must be unique.
     pub fn duplicate(path: impl Into<String>, value: impl Into<Value>) -> Self {
         Self::new(FieldErrorKind::Duplicate, path, Some(value.into()), String::new())
     }
 
-    /// The value is longer than `max` bytes.
+    /// Creates an error for a value that is longer than `max` bytes.
     pub fn too_long(path: impl Into<String>, max: usize) -> Self {
         let unit = if max == 1 { "byte" } else { "bytes" };
         Self::new(FieldErrorKind::TooLong, path, None, format!("may not be more than {max} {unit}"))
     }
 
-    /// The list has `actual` items where `max` are allowed.
+    /// Creates an error for a list with `actual` items where at most `max` are allowed.
     pub fn too_many(path: impl Into<String>, actual: usize, max: usize) -> Self {
         let unit = if max == 1 { "item" } else { "items" };
         Self::new(
@@ -154,7 +155,7 @@ impl FieldError {
         )
     }
 
-    /// What the value names does not exist.
+    /// Creates an error for a value that refers to something that does not exist.
     pub fn not_found(path: impl Into<String>, value: impl Into<Value>) -> Self {
         Self::new(FieldErrorKind::NotFound, path, Some(value.into()), String::new())
     }
@@ -164,9 +165,9 @@ impl FieldError {
         self.kind.reason()
     }
 
-    /// The message without the path: what a cause in a `Status` carries as its `message`.
+    /// Returns the message without the field path, as used for the `message` of a `Status` cause.
     pub fn body(&self) -> String {
-        let mut text = self.kind.words().to_owned();
+        let mut text = self.kind.message_prefix().to_owned();
         if let Some(value) = &self.value {
             text.push_str(": ");
             text.push_str(&value.to_string());
@@ -179,8 +180,8 @@ impl FieldError {
     }
 }
 
-/// A structure with all its fields, in Go's order and with Go's names.
-fn as_go(fields: &[&str], value: &Value) -> String {
+/// Formats a struct as upstream does: with all fields, in Go's order and with Go's names.
+fn format_go_struct(fields: &[&str], value: &Value) -> String {
     let shown = fields.iter().map(|field| {
         let capitals =
             ["api", "seL"].iter().find(|start| field.starts_with(**start)).map_or(1, |start| start.len());
@@ -206,7 +207,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn errors_read_as_kubernetes_writes_them() {
+    fn field_error_messages_match_upstream() {
         let cases = [
             (
                 FieldError::invalid("spec.replicas", -1, "must be greater than or equal to 0"),

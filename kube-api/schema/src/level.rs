@@ -1,5 +1,5 @@
-//! The minor versions of Kubernetes that can be served, and their tables. The next one is another folder in `schemas/`, a column
-//! of `gates.txt` and a row here.
+//! The Kubernetes minor versions that can be served, and their generated tables. To add a version, add a
+//! directory in `schemas/`, a column in `gates.txt` and a row here.
 
 use std::fmt;
 use std::str::FromStr;
@@ -18,7 +18,7 @@ use crate::error::Error;
 #[doc(alias = "emulated_version")]
 #[non_exhaustive]
 pub enum Level {
-    /// Kubernetes 1.35: that of a program, and of a store, that names no level.
+    /// Kubernetes 1.35, the default when neither the configuration nor the store specifies a version.
     #[default]
     V1_35,
     /// Kubernetes 1.36.
@@ -27,20 +27,20 @@ pub enum Level {
     V1_37,
 }
 
-/// The files of one level.
-pub(crate) struct Tables {
+/// The embedded schema files of one Kubernetes version.
+pub(crate) struct VersionTables {
     minor: u8,
     version: &'static str,
     pub(crate) structure: &'static str,
     pub(crate) descriptions: &'static [u8],
-    /// In addition to those of the levels below, as are the roles.
+    /// Defaults that this version adds to those of older versions. `roles` is cumulative in the same way.
     defaults: &'static str,
     roles: &'static str,
 }
 
 macro_rules! tables {
     ($minor:literal, $defaults:expr) => {
-        Tables {
+        VersionTables {
             minor: $minor,
             version: concat!("v1.", $minor, ".0"),
             structure: include_str!(concat!("../schemas/v1.", $minor, "/structure.txt")),
@@ -51,18 +51,18 @@ macro_rules! tables {
     };
 }
 
-pub(crate) const COUNT: usize = Level::ALL.len();
-static TABLES: [Tables; COUNT] = [
+pub(crate) const LEVEL_COUNT: usize = Level::ALL.len();
+static TABLES: [VersionTables; LEVEL_COUNT] = [
     tables!(35, include_str!("../schemas/v1.35/defaults.txt")),
     tables!(36, ""),
     tables!(37, include_str!("../schemas/v1.37/defaults.txt")),
 ];
 
 impl Level {
-    /// Every level, the oldest first.
+    /// All supported versions, oldest first.
     pub const ALL: &[Self] = &[Self::V1_35, Self::V1_36, Self::V1_37];
-    /// The newest level. It rises with the releases of this crate.
-    pub const LATEST: Self = Self::ALL[COUNT - 1];
+    /// The newest supported version. It increases with new releases of this crate.
+    pub const LATEST: Self = Self::ALL[LEVEL_COUNT - 1];
 
     /// The minor version, such as 37.
     pub const fn minor(self) -> u8 {
@@ -74,20 +74,20 @@ impl Level {
         self.tables().version
     }
 
-    /// The paragraphs of `defaults.txt` that hold at this level.
+    /// Returns the paragraphs of `defaults.txt` that apply to this version.
     #[doc(hidden)]
     pub fn defaults(self) -> impl Iterator<Item = &'static str> {
         TABLES[..=self as usize].iter().flat_map(|tables| tables.defaults.split("\n\n"))
     }
 
-    /// The lines of `roles.txt` that hold at this level.
+    /// Returns the lines of `roles.txt` that apply to this version.
     #[doc(hidden)]
     pub fn roles(self) -> impl Iterator<Item = &'static str> {
         let lines = TABLES[..=self as usize].iter().flat_map(|tables| tables.roles.lines());
         lines.filter(|line| !line.starts_with('#'))
     }
 
-    pub(crate) const fn tables(self) -> &'static Tables {
+    pub(crate) const fn tables(self) -> &'static VersionTables {
         &TABLES[self as usize]
     }
 }
@@ -101,7 +101,7 @@ impl fmt::Display for Level {
 impl FromStr for Level {
     type Err = Error;
 
-    /// Reads `1.37` or `v1.37`.
+    /// Parses `1.37` or `v1.37`.
     fn from_str(text: &str) -> Result<Self, Error> {
         let number = text.strip_prefix('v').unwrap_or(text);
         Self::ALL.iter().copied().find(|level| level.to_string() == number).ok_or_else(|| {

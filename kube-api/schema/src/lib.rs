@@ -1,12 +1,15 @@
-//! The shape of Kubernetes objects: schemas, JSON, YAML, CBOR and protobuf, patches, selectors and field errors.
+//! Schemas and encodings of Kubernetes objects: JSON, YAML, CBOR and protobuf, plus patches, selectors and
+//! field errors.
 //!
-//! The lowest layer of `kube-api`, which re-exports it. Everything is a function on [`serde_json::Value`]s: no I/O, no kinds, no server.
+//! This crate is the lowest layer of `kube-api`, which re-exports it. It consists of functions on
+//! [`serde_json::Value`]s, with no I/O, no per-kind logic and no server.
 //!
-//! - [`schema`] has the types, defaults and merge keys of the built-in kinds, generated into `schemas/`; [`gates`] the feature gates.
-//!   Both depend on the [`Level`], the minor version of Kubernetes.
-//! - [`decode`] reads request bodies, [`patch`] applies JSON, merge and strategic merge patches.
+//! - [`schema`] has the types, defaults and merge keys of the built-in kinds, generated into `schemas/`, and
+//!   [`gates`] has the feature gates. Both depend on the [`Level`], the Kubernetes minor version.
+//! - [`decode`] decodes request bodies, and [`patch`] applies JSON, merge and strategic merge patches.
 //! - [`selector`] parses and matches label and field selectors; [`names`] validates DNS labels and the like.
-//! - [`field`] has field errors in upstream's words, and [`error`] the errors that become a `Status`.
+//! - [`field`] has field validation errors with upstream's messages, and [`error`] has the errors that become
+//!   a `Status`.
 
 pub mod decode;
 pub mod error;
@@ -20,23 +23,23 @@ pub mod selector;
 
 pub use level::Level;
 
-// For the layers of `kube-api` above this one, which are released together with it. Not a public API.
+// Not a public API: only for the higher `kube-api` crates, which are released together with this one.
 #[doc(hidden)]
 pub mod budget;
 #[doc(hidden)]
-pub mod dated;
+pub mod chunked;
 #[doc(hidden)]
 pub mod nesting;
 #[doc(hidden)]
 pub mod object;
-#[doc(hidden)]
-pub mod pieces;
 #[doc(hidden)]
 pub mod pointer;
 #[doc(hidden)]
 pub mod protobuf;
 #[doc(hidden)]
 pub mod status;
+#[doc(hidden)]
+pub mod versioned_object;
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

@@ -1,20 +1,21 @@
-//! The nesting depth of JSON documents, and a parser for those that are deeper than `serde_json` reads.
+//! Measures the nesting depth of JSON documents, and parses those that exceed `serde_json`'s recursion limit.
 
 use std::collections::BTreeMap;
 
 use serde_json::value::RawValue;
 use serde_json::{Result, Value};
 
-/// The most levels of objects and arrays that `serde_json` parses.
+/// The maximum nesting depth of objects and arrays that `serde_json` parses.
 pub const PARSER_LIMIT: usize = 127;
 
-/// The most levels that a write may store, `managedFields` included.
+/// The maximum nesting depth of an object that is written to the store, including `managedFields`.
 ///
-/// The deepest envelope adds six: an audit `EventList` around the `Table` of a list. So every document that carries an object stays
-/// within [`PARSER_LIMIT`], also for clients and webhooks written in Rust.
+/// The deepest wrapper, an audit `EventList` around the `Table` of a list, adds six levels. Every document
+/// that embeds an object therefore stays within [`PARSER_LIMIT`], which also suits clients and webhooks
+/// written in Rust.
 pub const MAX_DEPTH: usize = 120;
 
-/// The levels of objects and arrays in a JSON text; 0 for a scalar.
+/// Returns the nesting depth of a JSON text, which is 0 for a scalar.
 pub fn depth(json: &[u8]) -> usize {
     let (mut current, mut deepest, mut bytes) = (0_usize, 0, json.iter());
     while let Some(byte) = bytes.next() {
@@ -35,7 +36,7 @@ pub fn depth(json: &[u8]) -> usize {
     deepest
 }
 
-/// The levels of objects and arrays in a value; 0 for a scalar.
+/// Returns the nesting depth of a JSON value, which is 0 for a scalar.
 pub fn value_depth(value: &Value) -> usize {
     match value {
         Value::Array(items) => 1 + items.iter().map(value_depth).max().unwrap_or(0),
@@ -44,17 +45,19 @@ pub fn value_depth(value: &Value) -> usize {
     }
 }
 
-/// Parses a stored object, or an envelope around one, of up to twice [`PARSER_LIMIT`] levels. Earlier releases stored such objects.
+/// Parses a stored object, or a document that embeds one, with up to twice [`PARSER_LIMIT`] levels of
+/// nesting. Earlier releases stored objects that deep.
 ///
 /// Request bodies go through [`crate::decode`] instead, which bounds their memory.
 pub fn parse(json: &[u8]) -> Result<Value> {
-    serde_json::from_slice(json).or_else(|_| split(serde_json::from_slice(json)?, PARSER_LIMIT))
+    serde_json::from_slice(json).or_else(|_| parse_members(serde_json::from_slice(json)?, PARSER_LIMIT))
 }
 
-/// Parses each member on its own, so that the parser's limit starts anew. Switching the limit off would leave the recursion unbounded.
-fn split(json: &RawValue, levels: usize) -> Result<Value> {
+/// Parses each member separately, which resets the parser's depth counter. Disabling the limit instead would
+/// leave the recursion unbounded.
+fn parse_members(json: &RawValue, levels: usize) -> Result<Value> {
     let member = |json: &RawValue| match serde_json::from_str(json.get()) {
-        Err(_) if levels > 1 => split(json, levels - 1),
+        Err(_) if levels > 1 => parse_members(json, levels - 1),
         parsed => parsed,
     };
     match json.get().as_bytes().first() {
@@ -80,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn deep_documents_are_measured_and_parsed() {
+    fn deeply_nested_json_is_measured_and_parsed() {
         for levels in [0, 1, 2, PARSER_LIMIT, PARSER_LIMIT + 1, 2 * PARSER_LIMIT] {
             let json = nested(levels);
             let value = parse(json.as_bytes()).unwrap();
@@ -91,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn malformed_and_overly_deep_documents_are_errors() {
+    fn nested_json_parser_rejects_malformed_and_too_deep_input() {
         for json in [nested(2 * PARSER_LIMIT + 1), "[".repeat(100_000), "[1e999]".to_owned(), String::new()] {
             assert!(parse(json.as_bytes()).is_err());
         }

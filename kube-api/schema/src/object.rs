@@ -1,81 +1,94 @@
-//! Objects as bytes.
+//! Encodes objects for storage, and provides accessors for their metadata.
 //!
-//! An object is stored as the JSON that clients read, less its `resourceVersion`, which the store only knows once the write
-//! is done. Encoding puts `kind`, `apiVersion` and `metadata` first, so that the version can be spliced in at the first
-//! `"metadata":{` without parsing anything ([`Dated`]).
+//! An object is stored as the JSON that clients read, without its `resourceVersion`, which is known only
+//! after the write commits. `kind`, `apiVersion` and `metadata` are encoded first, so that the
+//! resourceVersion can be spliced in at the first `"metadata":{` without parsing ([`VersionedObject`]).
 
 use bytes::Bytes;
 use kube_store::Revision;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
-use crate::dated::Dated;
 use crate::error::{Error, Result};
 use crate::nesting;
-use crate::pointer::Reach;
+use crate::pointer::ValueExt;
+use crate::versioned_object::VersionedObject;
 
-const METADATA: &[u8] = b"\"metadata\":{";
-/// What stored objects begin with, in this order.
-const FIRST: [&str; 3] = ["kind", "apiVersion", "metadata"];
-/// What stored metadata begins with if the object's fields have owners.
-const OWNERS: &[u8] = b"\"managedFields\":";
-/// What metadata is stored without, and what is written before the rest.
-const UNKEPT: [&str; 3] = ["resourceVersion", "selfLink", "managedFields"];
+const METADATA_PREFIX: &[u8] = b"\"metadata\":{";
+/// The fields that every stored object starts with, in order.
+const LEADING_FIELDS: [&str; 3] = ["kind", "apiVersion", "metadata"];
+/// The first key of stored metadata, if the object has `managedFields`.
+const MANAGED_FIELDS_KEY: &[u8] = b"\"managedFields\":";
+/// Metadata fields that the generic loop skips: two are never stored, and `managedFields` is written first.
+const SPECIAL_METADATA_FIELDS: [&str; 3] = ["resourceVersion", "selfLink", "managedFields"];
 
-/// Encodes an object for the store; its `resourceVersion` is left out.
+/// Encodes an object for the store, omitting its `resourceVersion`.
 pub fn encode(object: &Value) -> Result<Bytes> {
-    encode_owned(object, "")
+    encode_with_managed_fields(object, "")
 }
 
-/// Encodes an object for the store, with the text of its `managedFields` if they are kept separately.
-pub fn encode_owned(object: &Value, owners: &str) -> Result<Bytes> {
+/// Encodes an object for the store, with `managedFields` given separately as raw JSON. If that is empty, the
+/// object's own are used.
+pub fn encode_with_managed_fields(object: &Value, managed_fields: &str) -> Result<Bytes> {
     let map = object.as_object().ok_or_else(|| Error::internal("not an object"))?;
-    let mut out = Vec::with_capacity(4096 + owners.len());
-    write_first(&mut out, map, owners).map_err(Error::internal)?;
-    for (key, value) in map.iter().filter(|(key, _)| !FIRST.contains(&key.as_str())) {
+    let mut out = Vec::with_capacity(4096 + managed_fields.len());
+    write_leading_fields(&mut out, map, managed_fields).map_err(Error::internal)?;
+    for (key, value) in map.iter().filter(|(key, _)| !LEADING_FIELDS.contains(&key.as_str())) {
         out.push(b',');
         write_field(&mut out, key, value).map_err(Error::internal)?;
     }
     out.push(b'}');
-    // What is kept for as long as the object is there takes no more room than it needs.
+    // Copy into an exact-size buffer, since it stays in memory for the object's lifetime.
     Ok(Bytes::copy_from_slice(&out))
 }
 
-/// Parts a stored object from its `managedFields`, if its metadata begins with them as [`encode`] writes it.
-pub fn part(stored: &[u8]) -> Option<(Vec<u8>, &str)> {
+/// Splits a stored object into its JSON without `managedFields`, and the raw `managedFields`. Returns `None`
+/// unless they come first in the metadata, as [`encode`] writes them.
+pub fn split_managed_fields(stored: &[u8]) -> Option<(Vec<u8>, &str)> {
     let (head, tail) = stored.split_at_checked(metadata_start(stored))?;
-    let rest = tail.strip_prefix(OWNERS)?;
-    let owners: &RawValue = serde_json::Deserializer::from_slice(rest).into_iter().next()?.ok()?;
-    let rest = rest.get(owners.get().len()..)?;
-    Some(([head, rest.strip_prefix(b",").unwrap_or(rest)].concat(), owners.get()))
+    let rest = tail.strip_prefix(MANAGED_FIELDS_KEY)?;
+    let managed_fields: &RawValue = serde_json::Deserializer::from_slice(rest).into_iter().next()?.ok()?;
+    let rest = rest.get(managed_fields.get().len()..)?;
+    Some(([head, rest.strip_prefix(b",").unwrap_or(rest)].concat(), managed_fields.get()))
 }
 
-/// Begins an object with the fields that come first.
-fn write_first(out: &mut Vec<u8>, map: &Map<String, Value>, owners: &str) -> serde_json::Result<()> {
+/// Writes the opening brace, `kind`, `apiVersion` and `metadata`.
+fn write_leading_fields(
+    out: &mut Vec<u8>,
+    map: &Map<String, Value>,
+    managed_fields: &str,
+) -> serde_json::Result<()> {
     let mut open = b'{';
-    for key in FIRST {
+    for key in LEADING_FIELDS {
         out.push(std::mem::replace(&mut open, b','));
         match map.get(key) {
-            Some(Value::Object(metadata)) if key == "metadata" => write_metadata(out, metadata, owners)?,
+            Some(Value::Object(metadata)) if key == "metadata" => {
+                write_metadata(out, metadata, managed_fields)?
+            }
             value => write_field(out, key, value.unwrap_or(&Value::Null))?,
         }
     }
     Ok(())
 }
 
-/// Writes metadata without what is never kept, and the owners of fields first, where they can be cut out.
-fn write_metadata(out: &mut Vec<u8>, metadata: &Map<String, Value>, owners: &str) -> serde_json::Result<()> {
-    out.extend_from_slice(METADATA);
+/// Writes `metadata` without `resourceVersion` and `selfLink`. `managedFields` comes first, so that it is
+/// easy to cut out.
+fn write_metadata(
+    out: &mut Vec<u8>,
+    metadata: &Map<String, Value>,
+    managed_fields: &str,
+) -> serde_json::Result<()> {
+    out.extend_from_slice(METADATA_PREFIX);
     let start = out.len();
     match metadata.get("managedFields") {
-        Some(known) if owners.is_empty() => write_field(out, "managedFields", known)?,
-        None if owners.is_empty() => {}
+        Some(existing) if managed_fields.is_empty() => write_field(out, "managedFields", existing)?,
+        None if managed_fields.is_empty() => {}
         _ => {
-            out.extend_from_slice(OWNERS);
-            out.extend_from_slice(owners.as_bytes());
+            out.extend_from_slice(MANAGED_FIELDS_KEY);
+            out.extend_from_slice(managed_fields.as_bytes());
         }
     }
-    for (key, value) in metadata.iter().filter(|(key, _)| !UNKEPT.contains(&key.as_str())) {
+    for (key, value) in metadata.iter().filter(|(key, _)| !SPECIAL_METADATA_FIELDS.contains(&key.as_str())) {
         if out.len() > start {
             out.push(b',');
         }
@@ -91,39 +104,43 @@ fn write_field(out: &mut Vec<u8>, key: &str, value: &Value) -> serde_json::Resul
     serde_json::to_writer(out, value)
 }
 
-/// Where the first field of the metadata begins; 0 if there are none.
+/// Returns the byte offset of the first field in `metadata`, or 0 if there is no `metadata`.
 pub(crate) fn metadata_start(object: &[u8]) -> usize {
-    object.windows(METADATA.len()).position(|w| w == METADATA).map_or(0, |at| at + METADATA.len())
+    object
+        .windows(METADATA_PREFIX.len())
+        .position(|w| w == METADATA_PREFIX)
+        .map_or(0, |at| at + METADATA_PREFIX.len())
 }
 
-/// Stored bytes as the client reads them.
+/// Returns the stored JSON with `resourceVersion` spliced in, as clients read it.
 pub fn with_version(stored: &Bytes, revision: Revision) -> Bytes {
-    Dated::new(stored.clone(), revision).bytes()
+    VersionedObject::new(stored.clone(), revision).bytes()
 }
 
-/// Stored bytes as a value with its version.
+/// Parses a stored object and sets its `resourceVersion`.
 pub fn decode(stored: &[u8], revision: Revision) -> Result<Value> {
     let mut object = nesting::parse(stored).map_err(|e| Error::internal(format!("stored object: {e}")))?;
     set_version(&mut object, revision);
     Ok(object)
 }
 
-/// Writes the version into the metadata.
+/// Sets `metadata.resourceVersion`.
 pub fn set_version(object: &mut Value, revision: Revision) {
     set_meta(object, "resourceVersion", revision.to_string());
 }
 
-/// A text of the metadata, empty when absent.
+/// Returns a string field of `metadata`, or an empty string if it is absent.
 pub fn meta<'v>(object: &'v Value, key: &str) -> &'v str {
     object.field("metadata").and_then(|m| m.field(key)).and_then(Value::as_str).unwrap_or_default()
 }
 
-/// The version that a client insists on; "0" is any, as none is.
-pub fn given_version(object: &Value) -> Option<&str> {
+/// Returns the resourceVersion that the client requires as a precondition. An empty value and "0" mean no
+/// precondition.
+pub fn resource_version_precondition(object: &Value) -> Option<&str> {
     Some(meta(object, "resourceVersion")).filter(|version| !matches!(*version, "" | "0"))
 }
 
-/// The metadata for writing; it is created when absent.
+/// Returns `metadata` for modification, creating it if it is absent.
 pub fn meta_mut(object: &mut Value) -> Option<&mut Map<String, Value>> {
     let map = object.as_object_mut()?;
     let metadata = map.entry("metadata").or_insert_with(|| Value::Object(Map::new()));
@@ -133,7 +150,7 @@ pub fn meta_mut(object: &mut Value) -> Option<&mut Map<String, Value>> {
     metadata.as_object_mut()
 }
 
-/// A value as an object for writing; anything else gives way to an empty one.
+/// Returns a value as a mutable JSON object, first replacing any other type with an empty object.
 pub fn map_mut(value: &mut Value) -> &mut Map<String, Value> {
     if !value.is_object() {
         *value = Value::Object(Map::new());
@@ -141,47 +158,47 @@ pub fn map_mut(value: &mut Value) -> &mut Map<String, Value> {
     value.as_object_mut().expect("it is an object, or was made one")
 }
 
-/// The same for what is in a field of an object.
+/// Returns the field `key` as a mutable JSON object, creating it or replacing any other type.
 pub fn field_mut<'v>(object: &'v mut Value, key: &str) -> &'v mut Map<String, Value> {
     map_mut(map_mut(object).entry(key).or_insert(Value::Null))
 }
 
-/// Sets a field of the metadata.
+/// Sets a field of `metadata`.
 pub fn set_meta(object: &mut Value, key: &str, value: impl Into<Value>) {
     if let Some(metadata) = meta_mut(object) {
         metadata.insert(key.to_owned(), value.into());
     }
 }
 
-/// Removes a field of the metadata.
+/// Removes a field of `metadata`.
 pub fn clear_meta(object: &mut Value, key: &str) {
     if let Some(metadata) = object.get_mut("metadata").and_then(Value::as_object_mut) {
         metadata.remove(key);
     }
 }
 
-/// A copy of the labels.
+/// Returns a copy of the object's labels.
 pub fn labels(object: &Value) -> Map<String, Value> {
     object.at("/metadata/labels").and_then(Value::as_object).cloned().unwrap_or_default()
 }
 
-/// Whether the object is being deleted.
+/// Returns whether the object has a `deletionTimestamp`.
 pub fn is_deleting(object: &Value) -> bool {
     !meta(object, "deletionTimestamp").is_empty()
 }
 
-/// A list of texts in the metadata.
+/// Returns a string list in `metadata`, such as `finalizers`.
 pub fn meta_list<'v>(object: &'v Value, key: &str) -> Vec<&'v str> {
     let list = object.field("metadata").and_then(|m| m.field(key)).and_then(Value::as_array);
     list.into_iter().flatten().filter_map(Value::as_str).collect()
 }
 
-/// The list at a JSON pointer, empty when absent.
+/// Returns the array at a JSON pointer, or an empty slice if it is absent.
 pub fn list<'v>(object: &'v Value, pointer: &str) -> &'v [Value] {
     object.at(pointer).and_then(Value::as_array).map_or(&[], Vec::as_slice)
 }
 
-/// The text at a JSON pointer, empty when absent.
+/// Returns the string at a JSON pointer, or an empty string if it is absent.
 pub fn text<'v>(object: &'v Value, pointer: &str) -> &'v str {
     object.at(pointer).and_then(Value::as_str).unwrap_or_default()
 }
@@ -193,7 +210,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_version_is_spliced_into_the_metadata_and_nowhere_else() {
+    fn resource_version_is_spliced_only_into_metadata() {
         let object = json!({
             "apiVersion": "v1", "kind": "ConfigMap", "data": {"metadata": "\"metadata\":{"},
             "metadata": {"name": "a", "resourceVersion": "3", "annotations": {"metadata": "{}"}},

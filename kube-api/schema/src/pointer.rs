@@ -1,5 +1,5 @@
-//! Finding fields. Every write asks for hundreds, most of which are not there: [`Value::pointer`] copies each step twice, and
-//! [`Value::get`] calls the C library for each key that it passes.
+//! Fast field lookup in JSON values. Every write does hundreds of lookups, mostly of absent fields.
+//! [`Value::pointer`] copies each segment twice, and [`Value::get`] calls into libc for every key comparison.
 
 use std::borrow::Borrow;
 use std::cmp::Ordering;
@@ -7,25 +7,25 @@ use std::cmp::Ordering;
 use ref_cast::RefCast;
 use serde_json::Value;
 
-/// Looking into values.
-pub trait Reach {
-    /// What is in a field, as [`Value::get`] says.
+/// Faster equivalents of [`Value::get`] and [`Value::pointer`].
+pub trait ValueExt {
+    /// Returns the value of an object's field, like [`Value::get`].
     fn field(&self, name: &str) -> Option<&Value>;
 
-    /// What lies at `/one/other`.
+    /// Returns the value at a JSON pointer such as `/spec/replicas`.
     fn at(&self, pointer: &str) -> Option<&Value>;
 }
 
-impl Reach for Value {
+impl ValueExt for Value {
     fn field(&self, name: &str) -> Option<&Value> {
-        self.as_object()?.get(key(name))
+        self.as_object()?.get(map_key(name))
     }
 
     fn at(&self, pointer: &str) -> Option<&Value> {
         let Some(mut rest) = pointer.strip_prefix('/') else { return self.pointer(pointer) };
         let mut value = self;
         loop {
-            let (key, next) = step(rest, b'/');
+            let (key, next) = split_first_segment(rest, b'/');
             value = match value {
                 _ if key.bytes().any(|byte| byte == b'~') => return self.pointer(pointer),
                 Self::Array(items) => items.get(key.parse::<usize>().ok()?),
@@ -39,39 +39,39 @@ impl Reach for Value {
     }
 }
 
-/// A text in the order of all texts, where the first byte mostly decides.
+/// A map key that orders like `str` but compares the first byte inline, which usually decides.
 #[derive(Debug, PartialEq, Eq, Hash, RefCast)]
 #[repr(transparent)]
-pub struct Key(str);
+pub struct MapKey(str);
 
-/// A name as maps find it soonest.
-pub fn key(name: &str) -> &Key {
-    Key::ref_cast(name)
+/// Wraps a string as a [`MapKey`] for fast map lookups.
+pub fn map_key(name: &str) -> &MapKey {
+    MapKey::ref_cast(name)
 }
 
-impl Borrow<Key> for String {
-    fn borrow(&self) -> &Key {
-        key(self)
+impl Borrow<MapKey> for String {
+    fn borrow(&self) -> &MapKey {
+        map_key(self)
     }
 }
 
-impl Ord for Key {
+impl Ord for MapKey {
     #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
         self.0.as_bytes().first().cmp(&other.0.as_bytes().first()).then_with(|| self.0.cmp(&other.0))
     }
 }
 
-impl PartialOrd for Key {
+impl PartialOrd for MapKey {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-/// The first step of a path and the rest. Steps are too short for the searches of the standard library to pay.
-pub fn step(path: &str, mark: u8) -> (&str, &str) {
-    let parted = |at| Some((path.get(..at)?, path.get(at + 1..)?));
-    path.bytes().position(|byte| byte == mark).and_then(parted).unwrap_or((path, ""))
+/// Splits a path at the first `separator`. Segments are too short for the standard library's search to pay off.
+pub fn split_first_segment(path: &str, separator: u8) -> (&str, &str) {
+    let split_at = |at| Some((path.get(..at)?, path.get(at + 1..)?));
+    path.bytes().position(|byte| byte == separator).and_then(split_at).unwrap_or((path, ""))
 }
 
 #[cfg(test)]
@@ -79,15 +79,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_are_in_the_order_of_their_texts() {
+    fn map_key_ordering_matches_str() {
         let texts = ["", "\0", "A", "a", "a\0", "aa", "ab", "b", "ü", "üa", "€"];
         for (one, other) in texts.iter().flat_map(|one| texts.map(|other| (one, other))) {
-            assert_eq!(key(one).cmp(key(other)), one.cmp(&other), "{one:?} {other:?}");
+            assert_eq!(map_key(one).cmp(map_key(other)), one.cmp(&other), "{one:?} {other:?}");
         }
     }
 
     #[test]
-    fn pointers_lead_where_they_always_do() {
+    fn json_pointer_lookup_matches_serde_json() {
         let value = serde_json::json!({"a": {"b": [1, {"ü": 2}], "x/y": {"z": 3}, "": 4}});
         let found = ["", "/a", "/a/", "/a/b/0", "/a/b/1/ü", "/a/x~1y/z"];
         for pointer in found.into_iter().chain(["a", "/", "/b/x~1y", "/a/b/2", "/a/b/c", "/a/b/0/c"]) {

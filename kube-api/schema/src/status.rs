@@ -1,4 +1,5 @@
-//! Errors as Kubernetes `Status` objects: the only place that knows which error has which code and reason.
+//! Converts errors to Kubernetes `Status` objects. This is the only place that maps errors to HTTP codes and
+//! reasons.
 
 use http::StatusCode;
 use serde_json::{Map, Value, json};
@@ -35,15 +36,15 @@ impl Error {
             Self::TooManyRequests(_) | Self::Disruption { .. } | Self::Overloaded { .. } => {
                 (StatusCode::TOO_MANY_REQUESTS, "TooManyRequests")
             }
-            Self::Refused(status) => refused(status),
+            Self::Refused(status) => classify_denial(status),
             Self::Unavailable(_) => (StatusCode::SERVICE_UNAVAILABLE, "ServiceUnavailable"),
             Self::Internal(_) | Self::Unreadable(_) => (StatusCode::INTERNAL_SERVER_ERROR, "InternalError"),
-            // As upstream answers what it has no reason for.
+            // Like upstream, respond with 500 and no reason for unclassified errors.
             Self::Untyped(_) | Self::Conversion(_) => (StatusCode::INTERNAL_SERVER_ERROR, ""),
         }
     }
 
-    /// The `Status` object.
+    /// Converts the error to a `Status` object.
     pub fn status(&self) -> Value {
         if let Self::Refused(status) = self {
             return Value::clone(status);
@@ -65,7 +66,7 @@ impl Error {
         status
     }
 
-    /// Seconds after which the client may try again.
+    /// Returns the number of seconds after which the client may retry, if any.
     pub fn retry_after(&self) -> Option<u32> {
         match self {
             Self::Timeout { retry_after, .. } | Self::Disruption { retry_after, .. } if *retry_after > 0 => {
@@ -105,8 +106,8 @@ impl Error {
     }
 }
 
-/// The code of a `Status` that somebody else made, and its reason if that is one of upstream's for refusals.
-fn refused(status: &Value) -> (StatusCode, &'static str) {
+/// Returns the code of a `Status` from a webhook or policy, and its reason if that is a standard one for denials.
+fn classify_denial(status: &Value) -> (StatusCode, &'static str) {
     const REASONS: [&str; 9] = [
         "BadRequest",
         "Conflict",
@@ -124,7 +125,7 @@ fn refused(status: &Value) -> (StatusCode, &'static str) {
     (code, reason.unwrap_or_default())
 }
 
-/// The `Status` of a delete that is done.
+/// Builds the `Status` for a successful delete.
 pub fn success(target: &Target, uid: &str) -> Value {
     let mut details = target_details(target);
     details.insert("uid".to_owned(), uid.into());

@@ -1,60 +1,65 @@
-//! Writes the rules of aggregated ClusterRoles.
+//! The ClusterRole aggregation controller, which writes the rules of aggregated ClusterRoles.
 
 use std::sync::Weak;
 use std::time::Duration;
 
-use kube_api_kinds::apply::Live;
-use kube_api_kinds::kinds::Part;
+use kube_api_kinds::apply::LiveObject;
+use kube_api_kinds::kinds::UpdateTarget;
 use kube_api_schema::error::Result;
 use kube_api_storage::user::User;
 use serde_json::json;
 
 use crate::catalog::view::View;
 use crate::policy::auth::rbac::GROUP;
-use crate::policy::auth::rbac::aggregate::{Due, due};
-use crate::registry::own_options;
-use crate::registry::{Registry, Subject};
+use crate::policy::auth::rbac::aggregate::{AggregatedRoleUpdate, pending_aggregations};
+use crate::registry::server_write_options;
+use crate::registry::{Registry, RequestSubject};
 
-/// How long what was written may take to show.
-const PAUSE: Duration = Duration::from_millis(50);
-/// The pause after a write has failed, as it does for as long as a webhook is down.
-const RETRY: Duration = Duration::from_secs(2);
+/// The delay that lets a write reach the watch cache before the next pass.
+const CACHE_SYNC_DELAY: Duration = Duration::from_millis(50);
+/// The retry delay after a failed write. Writes keep failing for as long as a webhook is down.
+const RETRY_DELAY: Duration = Duration::from_secs(2);
 
-/// Writes the rules of aggregated roles whenever those change that they are made of.
+/// Updates the rules of aggregated ClusterRoles whenever the ClusterRoles that they select change.
 #[derive(Debug)]
-pub(crate) struct Aggregator(View<Vec<Due>>);
+pub(crate) struct ClusterRoleAggregator(View<Vec<AggregatedRoleUpdate>>);
 
-impl Aggregator {
+impl ClusterRoleAggregator {
     pub(crate) fn new(registry: &Registry) -> Self {
-        Self(registry.view(&[(GROUP, "clusterroles")], |objects| due(objects.of(GROUP, "clusterroles"))))
+        Self(registry.view(&[(GROUP, "clusterroles")], |objects| {
+            pending_aggregations(objects.list(GROUP, "clusterroles"))
+        }))
     }
 
-    /// Works until the owner of the registry is gone.
+    /// Runs until the registry's owner is dropped.
     pub(crate) async fn run<O: AsRef<Registry>>(self, owner: Weak<O>) {
         loop {
-            self.0.until(|due| !due.is_empty()).await;
+            self.0.wait_until(|due| !due.is_empty()).await;
             let Some(owner) = owner.upgrade() else { return };
-            let mut pause = PAUSE;
+            let mut delay = CACHE_SYNC_DELAY;
             for due in self.0.get().iter() {
-                if let Err(error) = fill(owner.as_ref().as_ref(), due).await {
+                if let Err(error) = update_rules(owner.as_ref().as_ref(), due).await {
                     tracing::warn!(role = due.name, %error, "failed to update aggregated ClusterRole");
-                    pause = RETRY;
+                    delay = RETRY_DELAY;
                 }
             }
             drop(owner);
-            tokio::time::sleep(pause).await;
+            tokio::time::sleep(delay).await;
         }
     }
 }
 
-async fn fill(registry: &Registry, due: &Due) -> Result<()> {
+async fn update_rules(registry: &Registry, due: &AggregatedRoleUpdate) -> Result<()> {
     let kind = registry.kind(GROUP, "v1", "clusterroles")?.clone();
-    let subject = Subject::new(&kind, "", &due.name, User::server());
+    let subject = RequestSubject::new(&kind, "", &due.name, User::server());
     let rules = json!(due.rules);
-    let make = |live: &Live| {
+    let mutate = |live: &LiveObject| {
         let mut role = live.object.clone();
         role["rules"] = rules.clone();
         Ok(role.into())
     };
-    registry.change(&subject, Part::Whole, &own_options()?, make).await.map(drop)
+    registry
+        .guaranteed_update(&subject, UpdateTarget::MainResource, &server_write_options()?, mutate)
+        .await
+        .map(drop)
 }

@@ -1,4 +1,4 @@
-//! What every cluster has from the start.
+//! Creates the default objects of a cluster at API server startup.
 
 pub(crate) mod advertise;
 mod aggregator;
@@ -8,8 +8,8 @@ mod roles;
 use std::sync::Arc;
 
 use futures::future::try_join_all;
-use kube_api_kinds::apply::Live;
-use kube_api_kinds::kinds::Part;
+use kube_api_kinds::apply::LiveObject;
+use kube_api_kinds::kinds::UpdateTarget;
 use kube_api_schema::decode::Decoded;
 use kube_api_schema::error::{Error, Result};
 use kube_api_storage::keys;
@@ -18,84 +18,87 @@ use serde_json::{Value, json};
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
-use crate::bootstrap::advertise::{Advertiser, EndpointReconciler};
-use crate::policy::flow::Flow;
-use crate::registry::{Registry, Subject, own_options};
+use crate::bootstrap::advertise::{EndpointAdvertiser, EndpointReconciler};
+use crate::policy::flow::FlowController;
+use crate::registry::{Registry, RequestSubject, server_write_options};
 
-pub(crate) use aggregator::Aggregator;
+pub(crate) use aggregator::ClusterRoleAggregator;
 
-/// How often an object is looked at again that somebody else creates.
-const ATTEMPTS: usize = 3;
+/// The number of attempts to reconcile an object that another server is creating concurrently.
+const MAX_ATTEMPTS: usize = 3;
 
-/// The namespaces that every cluster has, which what lies in them waits for.
+/// Creates the system namespaces once. Bootstrap steps for namespaced objects wait on it.
 #[derive(Debug, Default)]
-pub(crate) struct Namespaces(OnceCell<()>);
+pub(crate) struct SystemNamespaces(OnceCell<()>);
 
-impl Namespaces {
-    /// Makes them, or waits for whoever does.
-    pub(crate) async fn made(&self, registry: &Registry) -> Result<()> {
-        self.0.get_or_try_init(|| namespaces(registry)).await.copied()
+impl SystemNamespaces {
+    /// Creates the system namespaces, or waits for the task that is already creating them.
+    pub(crate) async fn ensure_created(&self, registry: &Registry) -> Result<()> {
+        self.0.get_or_try_init(|| ensure_namespaces(registry)).await.copied()
     }
 }
 
-/// What a start makes besides what every cluster has.
+/// Selects the optional objects that are created at startup.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Wanted {
-    /// The default roles and bindings.
-    pub(crate) has_roles: bool,
-    /// The default objects of priority and fairness.
-    pub(crate) has_flow: bool,
+pub(crate) struct BootstrapOptions {
+    /// Whether to create the default RBAC roles and bindings.
+    pub(crate) create_rbac_defaults: bool,
+    /// Whether to create the default API Priority and Fairness objects.
+    pub(crate) create_flow_control_defaults: bool,
     pub(crate) endpoints: EndpointReconciler,
 }
 
-/// Creates what is missing and restores what the allocators must know. There is nothing to create of kinds that are not served. What does not
-/// need each other is made at the same time, since each write of a store waits for a disk.
+/// Creates the missing default objects and restores the allocators' state, skipping resources that are not
+/// served. Independent steps run concurrently, because every store write waits for the disk.
 pub(crate) async fn run(
     registry: &Registry,
-    wanted: Wanted,
-) -> Result<(Option<Arc<Advertiser>>, Option<Flow>)> {
-    let namespaces = Namespaces::default();
-    let roles =
-        async { if wanted.has_roles { roles::reconcile(registry, &namespaces).await } else { Ok(()) } };
-    let flow = async { if wanted.has_flow { flow::start(registry).await.map(Some) } else { Ok(None) } };
+    options: BootstrapOptions,
+) -> Result<(Option<Arc<EndpointAdvertiser>>, Option<FlowController>)> {
+    let namespaces = SystemNamespaces::default();
+    let roles = async {
+        if options.create_rbac_defaults { roles::reconcile(registry, &namespaces).await } else { Ok(()) }
+    };
+    let flow = async {
+        if options.create_flow_control_defaults { flow::start(registry).await.map(Some) } else { Ok(None) }
+    };
     let endpoints = async {
-        let advertiser = Advertiser::start(wanted.endpoints, registry).await;
-        namespaces.made(registry).await?;
+        let advertiser = EndpointAdvertiser::start(options.endpoints, registry).await;
+        namespaces.ensure_created(registry).await?;
         if let Some(advertiser) = &advertiser {
             advertiser.publish(registry).await;
         }
         Ok(advertiser)
     };
     let ((), advertiser, flow, ..) = tokio::try_join!(
-        part("namespaces", namespaces.made(registry)),
-        part("endpoints", endpoints),
-        part("priority and fairness", flow),
-        part("roles", roles),
-        part("services", services(registry, &namespaces)),
-        part("token tracking", token_tracking(registry, &namespaces)),
-        part("priority classes", priority_classes(registry)),
+        timed_phase("namespaces", namespaces.ensure_created(registry)),
+        timed_phase("endpoints", endpoints),
+        timed_phase("priority and fairness", flow),
+        timed_phase("roles", roles),
+        timed_phase("services", bootstrap_services(registry, &namespaces)),
+        timed_phase("token tracking", ensure_token_tracking(registry, &namespaces)),
+        timed_phase("priority classes", ensure_priority_classes(registry)),
     )?;
     Ok((advertiser, flow))
 }
 
-/// Does a part of a start, and says in the log how long that took.
-pub(crate) async fn part<T>(name: &'static str, work: impl Future<Output = T>) -> T {
-    let begun = Instant::now();
-    let done = work.await;
-    tracing::debug!(part = name, took = ?begun.elapsed(), "startup phase finished");
-    done
+/// Runs a startup phase and logs its duration.
+pub(crate) async fn timed_phase<T>(name: &'static str, work: impl Future<Output = T>) -> T {
+    let started_at = Instant::now();
+    let output = work.await;
+    tracing::debug!(part = name, took = ?started_at.elapsed(), "startup phase finished");
+    output
 }
 
-async fn namespaces(registry: &Registry) -> Result<()> {
+async fn ensure_namespaces(registry: &Registry) -> Result<()> {
     let names = ["default", "kube-system", "kube-public", "kube-node-lease"];
-    let made = names.map(|name| {
+    let creations = names.map(|name| {
         let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}});
         ensure(registry, "namespaces", "", namespace)
     });
-    try_join_all(made).await.map(drop)
+    try_join_all(creations).await.map(drop)
 }
 
-async fn priority_classes(registry: &Registry) -> Result<()> {
+async fn ensure_priority_classes(registry: &Registry) -> Result<()> {
     let classes = [
         (
             "system-cluster-critical",
@@ -108,66 +111,71 @@ async fn priority_classes(registry: &Registry) -> Result<()> {
             "Used for system critical pods that must not be moved from their current node.",
         ),
     ];
-    let made = classes.map(|(name, value, description)| {
+    let creations = classes.map(|(name, value, description)| {
         let class = json!({
             "apiVersion": "scheduling.k8s.io/v1", "kind": "PriorityClass", "metadata": {"name": name},
             "value": value, "description": description, "preemptionPolicy": "PreemptLowerPriority",
         });
         ensure(registry, "priorityclasses", "", class)
     });
-    try_join_all(made).await.map(drop)
+    try_join_all(creations).await.map(drop)
 }
 
-/// Since when the use of tokens in Secrets is noted: without this no controller may take one for unused.
-async fn token_tracking(registry: &Registry, namespaces: &Namespaces) -> Result<()> {
+/// Creates the ConfigMap that records since when the use of legacy service account tokens is tracked. Without
+/// it, no controller may treat a token as unused.
+async fn ensure_token_tracking(registry: &Registry, namespaces: &SystemNamespaces) -> Result<()> {
     if registry.config.service_account_key.is_none() {
         return Ok(());
     }
-    namespaces.made(registry).await?;
+    namespaces.ensure_created(registry).await?;
     let since = registry.config.clock.now().strftime("%Y-%m-%d").to_string();
     let metadata = json!({"name": "kube-apiserver-legacy-service-account-token-tracking"});
     ensure(registry, "configmaps", "kube-system", json!({"metadata": metadata, "data": {"since": since}}))
         .await
 }
 
-async fn services(registry: &Registry, namespaces: &Namespaces) -> Result<()> {
-    registry.take_stock().await?;
-    tokio::try_join!(service_range(registry), kubernetes_service(registry, namespaces)).map(drop)
+async fn bootstrap_services(registry: &Registry, namespaces: &SystemNamespaces) -> Result<()> {
+    registry.repair_allocations().await?;
+    tokio::try_join!(ensure_service_cidr(registry), ensure_kubernetes_service(registry, namespaces)).map(drop)
 }
 
-/// The range of services as an object. What it says is a setting of the server, so that nobody has to accept it.
-async fn service_range(registry: &Registry) -> Result<()> {
+/// Creates the default ServiceCIDR and marks it `Ready` directly, because it comes from the server's
+/// configuration and needs no controller's approval.
+async fn ensure_service_cidr(registry: &Registry) -> Result<()> {
     let cidrs: Vec<String> = registry.pool.cidrs.iter().map(ToString::to_string).collect();
-    let range = json!({
+    let service_cidr = json!({
         "apiVersion": "networking.k8s.io/v1", "kind": "ServiceCIDR", "metadata": {"name": "kubernetes"},
         "spec": {"cidrs": cidrs},
     });
-    let Ok(subject) = subject(registry, "servicecidrs", "", &range) else { return Ok(()) };
+    let Ok(subject) = subject(registry, "servicecidrs", "", &service_cidr) else { return Ok(()) };
     if exists(registry, &subject).await? {
-        // A cluster may gain its second family; no other change of the ranges is possible.
-        let widened = |known: &Value| {
-            let mut known = if known.is_null() { range.clone() } else { known.clone() };
-            if known["spec"]["cidrs"] == json!([cidrs.first()]) {
-                known["spec"] = range["spec"].clone();
+        // The only permitted change to the CIDRs is adding the second IP family.
+        let add_second_family = |current: &Value| {
+            let mut current = if current.is_null() { service_cidr.clone() } else { current.clone() };
+            if current["spec"]["cidrs"] == json!([cidrs.first()]) {
+                current["spec"] = service_cidr["spec"].clone();
             }
-            known
+            current
         };
-        return settle(registry, &subject, widened).await.map(drop);
+        return create_or_update(registry, &subject, add_second_family).await.map(drop);
     }
-    ensure(registry, "servicecidrs", "", range.clone()).await?;
-    let mut ready = range;
+    ensure(registry, "servicecidrs", "", service_cidr.clone()).await?;
+    let mut ready = service_cidr;
     ready["status"] = json!({"conditions": [{
         "type": "Ready", "status": "True", "reason": "", "message": "Kubernetes default Service CIDR is ready",
         "lastTransitionTime": registry.config.clock.rfc3339(),
     }]});
     let body = Decoded { value: ready, duplicates: Vec::new() };
-    registry.update(&subject, Part::Status, body, &own_options()?).await.map(drop)
+    registry.update(&subject, UpdateTarget::Status, body, &server_write_options()?).await.map(drop)
 }
 
-async fn kubernetes_service(registry: &Registry, namespaces: &Namespaces) -> Result<()> {
-    namespaces.made(registry).await?;
+async fn ensure_kubernetes_service(registry: &Registry, namespaces: &SystemNamespaces) -> Result<()> {
+    namespaces.ensure_created(registry).await?;
     let config = &registry.config;
-    let first = registry.pool.first().ok_or_else(|| Error::bad_request("service_cidr is too small"))?;
+    let first = registry
+        .pool
+        .kubernetes_service_ip()
+        .ok_or_else(|| Error::bad_request("service_cidr is too small"))?;
     let labels = json!({"component": "apiserver", "provider": "kubernetes"});
     let service = json!({
         "apiVersion": "v1", "kind": "Service",
@@ -180,57 +188,60 @@ async fn kubernetes_service(registry: &Registry, namespaces: &Namespaces) -> Res
     ensure(registry, "services", "default", service).await
 }
 
-fn subject(registry: &Registry, plural: &str, namespace: &str, object: &Value) -> Result<Subject> {
+fn subject(registry: &Registry, plural: &str, namespace: &str, object: &Value) -> Result<RequestSubject> {
     let (group, version) =
         object["apiVersion"].as_str().and_then(|v| v.split_once('/')).unwrap_or(("", "v1"));
     let user = User::server();
     let name = object["metadata"]["name"].as_str().unwrap_or_default();
-    Ok(Subject::new(&registry.kind(group, version, plural)?, namespace, name, user))
+    Ok(RequestSubject::new(&registry.kind(group, version, plural)?, namespace, name, user))
 }
 
-/// Whether there is an object, by the first list of its kind or what was written since.
-async fn exists(registry: &Registry, subject: &Subject) -> Result<bool> {
+/// Returns whether an object exists according to the watch cache, after waiting for its initial list.
+async fn exists(registry: &Registry, subject: &RequestSubject) -> Result<bool> {
     let (kind, namespace, name) = (&subject.kind, &subject.namespace, &subject.name);
     let cache = registry.cache(kind)?;
     cache.wait_ready().await?;
-    Ok(cache.near(&keys::key(kind, namespace, name)).is_some())
+    Ok(cache.get_with_own_writes(&keys::key(kind, namespace, name)).is_some())
 }
 
-/// Creates an object unless there is one of its name.
+/// Creates an object unless one with the same name exists.
 async fn ensure(registry: &Registry, plural: &str, namespace: &str, object: Value) -> Result<()> {
     let Ok(subject) = subject(registry, plural, namespace, &object) else { return Ok(()) };
     if exists(registry, &subject).await? {
         return Ok(());
     }
     let body = Decoded { value: object, duplicates: Vec::new() };
-    let Err(error) = registry.create(&subject, body, &own_options()?).await else { return Ok(()) };
-    // Another server begins, too: an address that is taken by then is no reason to end.
-    let found = registry.find(&subject.kind, &subject.namespace, &subject.name).await?;
-    if found.is_some() { Ok(()) } else { Err(error) }
+    let Err(error) = registry.create(&subject, body, &server_write_options()?).await else { return Ok(()) };
+    // Another server may be starting concurrently, so an error such as an already allocated IP is ignored if
+    // the object exists.
+    let existing = registry.find(&subject.kind, &subject.namespace, &subject.name).await?;
+    if existing.is_some() { Ok(()) } else { Err(error) }
 }
 
-/// Makes an object what `make` makes of it, and writes nothing if it is that already. `make` gets `null` while there is none. Answers what it
-/// is then.
-pub(crate) async fn settle(
+/// Creates or updates an object to the result of `mutate`, which receives `null` if the object does not
+/// exist. Skips the write if nothing changes, and returns the resulting object.
+pub(crate) async fn create_or_update(
     registry: &Registry,
-    subject: &Subject,
-    make: impl Fn(&Value) -> Value + Send + Sync,
+    subject: &RequestSubject,
+    mutate: impl Fn(&Value) -> Value + Send + Sync,
 ) -> Result<Value> {
-    let (kind, options) = (&subject.kind, own_options()?);
-    for _ in 0..ATTEMPTS {
-        let found = registry.nearby(&kind.group, &kind.plural, &subject.namespace, &subject.name).await?;
-        if let Some(found) = found {
-            let wanted = make(&found);
-            if wanted == *found {
-                return Ok(wanted);
+    let (kind, options) = (&subject.kind, server_write_options()?);
+    for _ in 0..MAX_ATTEMPTS {
+        let existing =
+            registry.get_cached(&kind.group, &kind.plural, &subject.namespace, &subject.name).await?;
+        if let Some(existing) = existing {
+            let desired = mutate(&existing);
+            if desired == *existing {
+                return Ok(desired);
             }
-            let change = |live: &Live| Ok(make(&live.object).into());
-            let written = registry.change(subject, Part::Whole, &options, change).await?;
+            let change = |live: &LiveObject| Ok(mutate(&live.object).into());
+            let written =
+                registry.guaranteed_update(subject, UpdateTarget::MainResource, &options, change).await?;
             return Ok(written.object());
         }
-        let body = Decoded { value: make(&Value::Null), duplicates: Vec::new() };
+        let body = Decoded { value: mutate(&Value::Null), duplicates: Vec::new() };
         match registry.create(subject, body, &options).await {
-            // Another server begins, too.
+            // Another starting server created the object first, so retry as an update.
             Err(Error::AlreadyExists(_)) => {}
             created => return created.map(|written| written.object()),
         }

@@ -1,9 +1,9 @@
-//! The roles and bindings that every cluster has.
+//! Reconciles the default RBAC roles and bindings.
 
 use std::collections::HashMap;
 
 use futures::{StreamExt, stream};
-use kube_api_kinds::kinds::Part;
+use kube_api_kinds::kinds::UpdateTarget;
 use kube_api_schema::decode::Decoded;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::meta;
@@ -11,65 +11,72 @@ use kube_api_storage::request::DeleteOptions;
 use kube_api_storage::user::User;
 use serde_json::Value;
 
-use crate::bootstrap::Namespaces;
-use crate::policy::auth::rbac::defaults::{Default, defaults};
-use crate::policy::auth::rbac::reconcile::{Change, change};
+use crate::bootstrap::SystemNamespaces;
+use crate::policy::auth::rbac::defaults::{BootstrapRbacObject, defaults};
+use crate::policy::auth::rbac::reconcile::{ReconcileAction, reconcile_action};
 use crate::policy::auth::rbac::{GROUP, KINDS};
-use crate::registry::own_options;
-use crate::registry::{Registry, Subject};
+use crate::registry::server_write_options;
+use crate::registry::{Registry, RequestSubject};
 
-/// How many objects are written at once: a store that syncs each of them alone would make a start slow.
-const AT_ONCE: usize = 64;
+/// The maximum number of concurrent writes. Syncing each write to disk separately would slow down startup.
+const MAX_CONCURRENT_WRITES: usize = 64;
 
-/// Creates what is missing and completes what has lost something, unless it is annotated to be left alone. What cannot be written is
-/// named, and keeps nothing else from it.
-pub(crate) async fn reconcile(registry: &Registry, namespaces: &Namespaces) -> Result<()> {
+/// Creates missing default roles and bindings and restores what was removed from existing ones, unless an
+/// annotation disables auto-update. A failed write is logged and does not block the others.
+pub(crate) async fn reconcile(registry: &Registry, namespaces: &SystemNamespaces) -> Result<()> {
     let mut stored = HashMap::new();
     for kind in KINDS {
-        for object in registry.at_hand(*kind).await? {
+        for object in registry.list_synced(*kind).await? {
             let key = (kind.1, meta(&object, "namespace").to_owned(), meta(&object, "name").to_owned());
             stored.insert(key, object);
         }
     }
-    // It may change everything, so it exists only where somebody wants migrations.
-    let migrates =
+    // The storage version migrator's role can modify every resource, so it is created only if the migration
+    // API is served.
+    let serves_migrations =
         registry.catalog().resource("storagemigration.k8s.io", "storageversionmigrations").is_some();
-    let is_wanted =
-        |made: &Default| migrates || made.name != "system:controller:storage-version-migrator-controller";
-    let writes = defaults(registry.level()).into_iter().filter(is_wanted).filter_map(|made| {
-        let key = (made.plural, made.namespace.clone(), made.name.clone());
+    let is_enabled = |default_object: &BootstrapRbacObject| {
+        serves_migrations || default_object.name != "system:controller:storage-version-migrator-controller"
+    };
+    let writes = defaults(registry.level()).into_iter().filter(is_enabled).filter_map(|default_object| {
+        let key = (default_object.plural, default_object.namespace.clone(), default_object.name.clone());
         let change = match stored.get(&key) {
-            Some(found) => change(found, &made.object)?,
-            None => Change::Create,
+            Some(existing) => reconcile_action(existing, &default_object.object)?,
+            None => ReconcileAction::Create,
         };
-        Some((made, change))
+        Some((default_object, change))
     });
-    let write = async |(made, change): (Default, Change)| {
-        let (plural, name) = (made.plural, made.name.clone());
-        match write(registry, namespaces, made, change).await {
-            // Another server starts, too.
+    let write = async |(default_object, change): (BootstrapRbacObject, ReconcileAction)| {
+        let (plural, name) = (default_object.plural, default_object.name.clone());
+        match write(registry, namespaces, default_object, change).await {
+            // Another server is starting concurrently and wrote the object first.
             Ok(()) | Err(Error::AlreadyExists(_) | Error::Conflict { .. }) => {}
             Err(error) => tracing::error!(plural, name, %error, "failed to reconcile default RBAC object"),
         }
     };
-    stream::iter(writes).for_each_concurrent(AT_ONCE, write).await;
+    stream::iter(writes).for_each_concurrent(MAX_CONCURRENT_WRITES, write).await;
     Ok(())
 }
 
-async fn write(registry: &Registry, namespaces: &Namespaces, made: Default, change: Change) -> Result<()> {
-    if !made.namespace.is_empty() {
-        namespaces.made(registry).await?;
+async fn write(
+    registry: &Registry,
+    namespaces: &SystemNamespaces,
+    default_object: BootstrapRbacObject,
+    change: ReconcileAction,
+) -> Result<()> {
+    if !default_object.namespace.is_empty() {
+        namespaces.ensure_created(registry).await?;
     }
-    let kind = registry.kind(GROUP, "v1", made.plural)?.clone();
+    let kind = registry.kind(GROUP, "v1", default_object.plural)?.clone();
     let user = User::server();
-    let subject = Subject::new(&kind, &made.namespace, &made.name, user);
-    let options = own_options()?;
+    let subject = RequestSubject::new(&kind, &default_object.namespace, &default_object.name, user);
+    let options = server_write_options()?;
     let body = |value: Value| Decoded { value, duplicates: Vec::new() };
-    if let Change::Update(object) = change {
-        return registry.update(&subject, Part::Whole, body(object), &options).await.map(drop);
+    if let ReconcileAction::Update(object) = change {
+        return registry.update(&subject, UpdateTarget::MainResource, body(object), &options).await.map(drop);
     }
-    if change == Change::Replace {
+    if change == ReconcileAction::Replace {
         registry.delete(&subject, &DeleteOptions::default()).await?;
     }
-    registry.create(&subject, body(made.object), &options).await.map(drop)
+    registry.create(&subject, body(default_object.object), &options).await.map(drop)
 }

@@ -1,4 +1,4 @@
-//! The watch caches of versions that only a converter can make.
+//! Watch caches for API versions that require a conversion webhook.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -6,51 +6,57 @@ use std::sync::Arc;
 use kube_api_kinds::convert::Converter;
 use kube_api_kinds::kinds::Kind;
 use kube_api_schema::error::{Error, Result};
-use kube_api_storage::cache::Cache;
+use kube_api_storage::cache::WatchCache;
 use kube_api_storage::config::Config;
-use kube_api_storage::services::Services;
+use kube_api_storage::store_lookup::StoreLookup;
 use kube_store::Store;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
-/// Those of one stored resource by version, each begun when somebody first asks for it. They go when any row of the resource changes.
+/// The converted watch caches of one stored resource, by version. Each starts on first use, and all stop when
+/// any version of the resource changes.
 #[derive(Debug)]
-pub(super) struct Converted {
-    caches: Mutex<HashMap<String, Cache>>,
-    services: Arc<Services>,
+pub(super) struct ConvertedCaches {
+    caches: Mutex<HashMap<String, WatchCache>>,
+    services: Arc<StoreLookup>,
     config: Config,
     stop: CancellationToken,
 }
 
-impl Converted {
+impl ConvertedCaches {
     pub(super) fn new(store: &Arc<dyn Store>, config: &Config, stop: CancellationToken) -> Self {
-        let services = Arc::new(Services::new(Arc::clone(store), config));
+        let services = Arc::new(StoreLookup::new(Arc::clone(store), config));
         Self { caches: Mutex::default(), services, config: config.clone(), stop }
     }
 
-    /// The objects of `stored` in the version of `kind`.
-    pub(super) fn cache(&self, stored: &Cache, kind: &Kind, converter: Arc<dyn Converter>) -> Result<Cache> {
+    /// Returns the watch cache that converts the objects of `stored` to the version of `kind`.
+    pub(super) fn cache(
+        &self,
+        stored: &WatchCache,
+        kind: &Kind,
+        converter: Arc<dyn Converter>,
+    ) -> Result<WatchCache> {
         let mut caches = self.caches.lock();
         if self.stop.is_cancelled() {
             let message = "the resource was changed meanwhile, please try again";
             return Err(Error::Unavailable(message.to_owned()));
         }
-        let begin = || {
-            let with = (converter, Arc::clone(&self.services));
-            stored.converted(kind, with, &self.config, self.stop.child_token())
+        let start_cache = || {
+            let conversion = (converter, Arc::clone(&self.services));
+            stored.start_converted(kind, conversion, &self.config, self.stop.child_token())
         };
-        Ok(caches.entry(kind.version.to_string()).or_insert_with(begin).clone())
+        Ok(caches.entry(kind.version.to_string()).or_insert_with(start_cache).clone())
     }
 
-    /// Ends all watches.
-    pub(super) fn cut(&self) {
-        self.caches.lock().values().for_each(Cache::cut);
+    /// Terminates all open watches.
+    pub(super) fn terminate_watches(&self) {
+        self.caches.lock().values().for_each(WatchCache::terminate_watchers);
     }
 
-    /// Ends them all. Whoever watches is cut.
-    pub(super) fn end(&self) {
+    /// Stops all the caches and terminates their watches.
+    pub(super) fn shut_down(&self) {
         let caches = std::mem::take(&mut *self.caches.lock());
         self.stop.cancel();
-        caches.into_values().for_each(|cache| cache.end());
+        caches.into_values().for_each(|cache| cache.stop());
     }
 }

@@ -1,18 +1,18 @@
-//! Looking up objects: from the watch cache where it has them, and otherwise from the store.
+//! Object lookups that read from the watch cache and fall back to the store.
 
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use kube_api_kinds::apply::Live;
+use kube_api_kinds::apply::LiveObject;
 use kube_api_kinds::convert;
 use kube_api_kinds::kinds::{Kind, Kinds};
 use kube_api_kinds::lookup::{Lookup, Webhook};
-use kube_api_schema::dated::Dated;
 use kube_api_schema::error::Result;
 use kube_api_schema::object;
 use kube_api_schema::object::{is_deleting, labels};
-use kube_api_storage::cache::Cache;
+use kube_api_schema::versioned_object::VersionedObject;
+use kube_api_storage::cache::WatchCache;
 use kube_api_storage::keys;
 use kube_api_storage::stored::Stored;
 use kube_store::{KeyValue, StoreExt};
@@ -21,14 +21,14 @@ use serde_json::{Map, Value};
 use super::Reader;
 
 impl Reader {
-    /// The watch cache whose objects are those in the store, byte for byte.
-    pub(crate) fn plain(&self, kind: &Kind) -> Option<Cache> {
-        let is_plain = !kind.converts() && kind.strategy.converter().is_none();
-        self.catalog().cache(kind).filter(|_| is_plain && !kind.strategy.lifecycle().expires).cloned()
+    /// Returns the watch cache of a kind, if its objects are byte-identical to those in the store.
+    pub(crate) fn verbatim_cache(&self, kind: &Kind) -> Option<WatchCache> {
+        let is_verbatim = !kind.converts() && kind.strategy.converter().is_none();
+        self.catalog().cache(kind).filter(|_| is_verbatim && !kind.strategy.lifecycle().expires).cloned()
     }
 
-    /// An object from the watch cache, decoded; read from the store where the cache does not have it.
-    pub(crate) async fn nearby(
+    /// Returns a decoded object from the watch cache, or from the store on a cache miss.
+    pub(crate) async fn get_cached(
         &self,
         group: &str,
         plural: &str,
@@ -37,31 +37,36 @@ impl Reader {
     ) -> Result<Option<Arc<Value>>> {
         let Some(kind) = self.catalog().resource(group, plural) else { return Ok(None) };
         let key = keys::key(&kind, namespace, name);
-        let near = self.plain(&kind).and_then(|cache| cache.near(&key));
-        let known = near.map(|near| self.known.value(&kind, key, near.revision, || near.into()));
-        // One that is being deleted may be gone by now, and another one have its name.
-        match known.filter(|object| !is_deleting(object)) {
-            Some(known) => Ok(Some(known)),
+        let cached = self.verbatim_cache(&kind).and_then(|cache| cache.get_with_own_writes(&key));
+        let decoded = cached
+            .map(|cached| self.decode_cache.get_or_decode(&kind, key, cached.revision, || cached.into()));
+        // A terminating object may already be deleted and recreated under the same name, so read it from the store.
+        match decoded.filter(|object| !is_deleting(object)) {
+            Some(decoded) => Ok(Some(decoded)),
             None => self.lookup(group, plural, namespace, name).await,
         }
     }
 
-    /// All objects in a namespace, or everywhere; `None`: only the store can tell.
-    fn all_near(&self, kind: &Kind, namespace: &str) -> Option<Vec<Arc<Value>>> {
-        let found = self.plain(kind)?.all_near(&keys::prefix(kind, namespace))?;
-        let value = |(key, near): (Bytes, Dated)| self.known.value(kind, key, near.revision, || near.into());
+    /// Lists objects from the watch cache, in one namespace or in all. Returns `None` if the store must be
+    /// read instead.
+    fn list_cached(&self, kind: &Kind, namespace: &str) -> Option<Vec<Arc<Value>>> {
+        let found = self.verbatim_cache(kind)?.list_with_own_writes(&keys::prefix(kind, namespace))?;
+        let value = |(key, cached): (Bytes, VersionedObject)| {
+            self.decode_cache.get_or_decode(kind, key, cached.revision, || cached.into())
+        };
         Some(found.into_iter().map(value).collect())
     }
 
-    /// What was read from the store, with the object in the version of `kind`.
-    pub(crate) async fn converted(&self, kind: &Kind, stored: Stored) -> Result<Stored> {
+    /// Converts an object read from the store to the version of `kind`.
+    pub(crate) async fn convert_stored(&self, kind: &Kind, stored: Stored) -> Result<Stored> {
         let Some(converter) = kind.strategy.converter() else { return Ok(stored) };
-        let Live { object, owners, .. } = Live::read(&stored.bytes, stored.revision)?;
-        let object = convert::one(&*converter, object, &kind.api_version(), self).await?;
-        Ok(stored.with(object::encode_owned(&object, &owners)?))
+        let LiveObject { object, managed_fields: owners, .. } =
+            LiveObject::read(&stored.bytes, stored.revision)?;
+        let object = convert::convert_one(&*converter, object, &kind.api_version(), self).await?;
+        Ok(stored.with(object::encode_with_managed_fields(&object, &owners)?))
     }
 
-    /// The object of a built-in kind in its storage version, if it exists.
+    /// Reads an object of a built-in kind from the store, in its storage version.
     pub(crate) async fn lookup(
         &self,
         group: &str,
@@ -71,27 +76,32 @@ impl Reader {
     ) -> Result<Option<Arc<Value>>> {
         let Some(kind) = self.catalog().resource(group, plural) else { return Ok(None) };
         match self.store.get(keys::key(&kind, namespace, name)).await? {
-            Some(found) => self.known(&kind, found).await.map(Some),
+            Some(found) => self.decode_stored(&kind, found).await.map(Some),
             None => Ok(None),
         }
     }
 
-    /// All objects of a kind in a namespace, or everywhere, as they are in the store.
-    pub(crate) async fn all(&self, group: &str, plural: &str, namespace: &str) -> Result<Vec<Arc<Value>>> {
+    /// Lists the objects of a kind from the store, in one namespace or in all.
+    pub(crate) async fn list_from_store(
+        &self,
+        group: &str,
+        plural: &str,
+        namespace: &str,
+    ) -> Result<Vec<Arc<Value>>> {
         let Some(kind) = self.catalog().resource(group, plural) else { return Ok(Vec::new()) };
         let range = self.store.list(keys::prefix(&kind, namespace)).await?;
         let mut found = Vec::with_capacity(range.kvs.len());
         for kv in range.kvs {
-            found.push(self.known(&kind, kv).await?);
+            found.push(self.decode_stored(&kind, kv).await?);
         }
         Ok(found)
     }
 
-    async fn known(&self, kind: &Kind, read: KeyValue) -> Result<Arc<Value>> {
+    async fn decode_stored(&self, kind: &Kind, kv: KeyValue) -> Result<Arc<Value>> {
         if kind.strategy.converter().is_none() {
-            return Ok(self.known.value(kind, read.key.clone(), read.mod_revision, || read.into()));
+            return Ok(self.decode_cache.get_or_decode(kind, kv.key.clone(), kv.mod_revision, || kv.into()));
         }
-        self.converted(kind, read.into()).await?.value(kind).map(Arc::new)
+        self.convert_stored(kind, kv.into()).await?.value(kind).map(Arc::new)
     }
 }
 
@@ -104,10 +114,10 @@ impl Lookup for Reader {
         namespace: &str,
         name: &str,
     ) -> Result<Option<Arc<Value>>> {
-        self.nearby(group, plural, namespace, name).await
+        self.get_cached(group, plural, namespace, name).await
     }
 
-    /// They come from the watch cache, unless the object is so new that only the store has it.
+    /// Reads an object's labels from the watch cache, or from the store if the cache has not seen the object yet.
     async fn labels(
         &self,
         group: &str,
@@ -116,19 +126,20 @@ impl Lookup for Reader {
         name: &str,
     ) -> Result<Option<Map<String, Value>>> {
         let Some(kind) = self.catalog().resource(group, plural) else { return Ok(None) };
-        let known = self.cache(&kind)?.entry(&keys::key(&kind, namespace, name)).map(|entry| entry.labels());
-        if known.is_some() {
-            return Ok(known);
+        let cached_labels =
+            self.cache(&kind)?.entry(&keys::key(&kind, namespace, name)).map(|entry| entry.labels());
+        if cached_labels.is_some() {
+            return Ok(cached_labels);
         }
-        let found = self.nearby(group, plural, namespace, name).await?;
+        let found = self.get_cached(group, plural, namespace, name).await?;
         Ok(found.map(|object| labels(&object)))
     }
 
     async fn list(&self, group: &str, plural: &str, namespace: &str) -> Result<Vec<Arc<Value>>> {
         let Some(kind) = self.catalog().resource(group, plural) else { return Ok(Vec::new()) };
-        match self.all_near(&kind, namespace) {
-            Some(near) => Ok(near),
-            None => self.all(group, plural, namespace).await,
+        match self.list_cached(&kind, namespace) {
+            Some(cached) => Ok(cached),
+            None => self.list_from_store(group, plural, namespace).await,
         }
     }
 

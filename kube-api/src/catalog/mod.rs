@@ -1,18 +1,19 @@
-//! What the server serves at one moment: kinds, their watch caches, discovery and OpenAPI, as one value that never changes.
+//! An immutable snapshot of the served APIs: kinds, their watch caches, discovery and OpenAPI.
 //!
-//! When kinds come or go, another catalog takes its place as a whole ([`Served`]). A call takes one at its start and goes on with it, so
-//! that what it sees fits together. What is the same in both is carried over: watch caches go on, and so do documents.
+//! When kinds are added or removed, the whole catalog is replaced (see [`SharedCatalog`]). A request takes
+//! one snapshot at its start and keeps it, so that it has a consistent view. Unchanged watch caches and
+//! documents carry over to the new catalog.
 
 pub(crate) mod aggregated;
 mod converted;
+mod decode_cache;
 pub mod discovery;
-mod documents;
-mod known;
+mod discovery_cache;
 mod lookup;
 pub mod openapi;
 mod reader;
 mod resource;
-mod served;
+mod shared;
 pub(crate) mod view;
 
 use std::collections::HashMap;
@@ -20,64 +21,65 @@ use std::sync::Arc;
 
 use kube_api_kinds::kinds::{Kind, Kinds};
 use kube_api_schema::error::{Error, Result};
-use kube_api_storage::cache::Cache;
+use kube_api_storage::cache::WatchCache;
 
-use crate::catalog::aggregated::Apis;
+use crate::catalog::aggregated::AggregatedApis;
 use crate::catalog::openapi::OpenApi;
 
-pub(crate) use reader::{Reader, check_fields};
-pub(crate) use served::Served;
+pub(crate) use reader::{Reader, validate_field_selector};
+pub(crate) use shared::SharedCatalog;
 
-use documents::Discovery;
-use resource::{Place, Resource, place};
+use discovery_cache::DiscoveryCache;
+use resource::{StorageResourceKey, StoredResource, storage_resource_key};
 
-/// See the module.
+/// An immutable snapshot of the served kinds, aggregated APIs and watch caches.
 #[derive(Debug)]
 pub(crate) struct Catalog {
-    /// The kinds, in the order of discovery.
+    /// The served kinds, in discovery order.
     pub(crate) kinds: Arc<Kinds>,
     pub(crate) openapi: OpenApi,
-    pub(crate) discovery: Discovery,
-    /// What others answer for.
-    pub(crate) apis: Apis,
-    resources: HashMap<Place, Resource>,
+    pub(crate) discovery: DiscoveryCache,
+    /// The aggregated APIs.
+    pub(crate) apis: AggregatedApis,
+    resources: HashMap<StorageResourceKey, StoredResource>,
 }
 
 impl Catalog {
-    /// The watch cache that shows a kind's objects in its version.
+    /// Returns the watch cache that serves a kind's objects in the kind's own version.
     ///
     /// # Errors
-    /// When it has no objects, or is gone.
-    pub(crate) fn shown(&self, kind: &Kind) -> Result<Cache> {
-        let resource = self.resources.get(&place(kind)).ok_or(Error::MethodNotAllowed)?;
+    /// Fails if the kind is virtual or is no longer served.
+    pub(crate) fn versioned_cache(&self, kind: &Kind) -> Result<WatchCache> {
+        let resource = self.resources.get(&storage_resource_key(kind)).ok_or(Error::MethodNotAllowed)?;
         match kind.strategy.converter() {
             Some(converter) => resource.converted.cache(&resource.cache, kind, converter),
             None => Ok(resource.cache.clone()),
         }
     }
 
-    /// The watch cache that a kind's objects are in as they are stored; `None`: it has no objects, or is gone.
-    pub(crate) fn cache(&self, kind: &Kind) -> Option<&Cache> {
-        self.resources.get(&place(kind)).map(|resource| &resource.cache)
+    /// Returns the watch cache that holds a kind's objects in their storage version, or `None` if the kind is
+    /// virtual or is no longer served.
+    pub(crate) fn cache(&self, kind: &Kind) -> Option<&WatchCache> {
+        self.resources.get(&storage_resource_key(kind)).map(|resource| &resource.cache)
     }
 
-    /// All watch caches, each with its group and plural.
-    pub(crate) fn caches(&self) -> impl Iterator<Item = (&str, &str, &Cache)> {
+    /// Iterates over all watch caches, each with its group and plural resource name.
+    pub(crate) fn caches(&self) -> impl Iterator<Item = (&str, &str, &WatchCache)> {
         let caches =
             self.resources.values().map(|resource| (&resource.cache.kind().storage, &resource.cache));
         caches.map(|(storage, cache)| (&*storage.group, &*storage.plural, cache))
     }
 
-    /// Ends all watches, in every version.
-    pub(crate) fn cut(&self) {
+    /// Terminates all open watches, in every API version.
+    pub(crate) fn terminate_watches(&self) {
         for resource in self.resources.values() {
-            resource.cache.cut();
-            resource.converted.cut();
+            resource.cache.terminate_watchers();
+            resource.converted.terminate_watches();
         }
     }
 
-    /// The kind of this name, in the version that comes first.
+    /// Returns the kind for a group and plural resource name, in the first version in discovery order.
     pub(crate) fn resource(&self, group: &str, plural: &str) -> Option<Arc<Kind>> {
-        self.kinds.first(group, plural).cloned()
+        self.kinds.find_any_version(group, plural).cloned()
     }
 }

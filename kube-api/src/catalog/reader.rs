@@ -1,4 +1,4 @@
-//! The read side of a server.
+//! Read-only access to the API server's store, configuration and watch caches.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use kube_api_kinds::kinds::{Kind, Kinds};
 use kube_api_schema::Level;
 use kube_api_schema::error::{Error, Result};
 use kube_api_storage::cache;
-use kube_api_storage::cache::{Cache, Filter};
+use kube_api_storage::cache::{ObjectFilter, WatchCache};
 use kube_api_storage::config::Config;
 use kube_api_storage::keys;
 use kube_api_storage::request::ListOptions;
@@ -14,30 +14,31 @@ use kube_store::Store;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
-use super::known::Known;
-use super::{Catalog, Served};
+use super::decode_cache::DecodeCache;
+use super::{Catalog, SharedCatalog};
 
-/// The store, the settings and the served kinds with their watch caches: all that policy may see of a server. Writes go through the
-/// registry, which is above policy.
+/// The store, the configuration and the served kinds with their watch caches: all the server state that
+/// authentication, authorization and admission may access. Writes go through the registry, which is the layer
+/// above them.
 #[derive(Debug)]
 pub(crate) struct Reader {
     pub(crate) store: Arc<dyn Store>,
     pub(crate) config: Config,
-    /// What is served, which may change at any time: a call looks once and goes on with what it saw.
-    pub(crate) served: Served,
-    /// Ends background tasks.
+    /// The current catalog, which may be replaced at any time. A request takes one snapshot and keeps it.
+    pub(crate) shared_catalog: SharedCatalog,
+    /// Cancels the background tasks.
     pub(crate) stop: CancellationToken,
-    pub(super) known: Known,
+    pub(super) decode_cache: DecodeCache,
     random: Mutex<fastrand::Rng>,
 }
 
 impl Reader {
-    /// Starts the watch caches of these kinds.
+    /// Creates a reader and starts the watch caches for `kinds`.
     pub(crate) fn start(store: Arc<dyn Store>, kinds: Arc<Kinds>, config: Config) -> Self {
         let stop = CancellationToken::new();
         Self {
-            served: Served::new(kinds, Arc::clone(&store), config.clone(), stop.clone()),
-            known: Known::default(),
+            shared_catalog: SharedCatalog::new(kinds, Arc::clone(&store), config.clone(), stop.clone()),
+            decode_cache: DecodeCache::default(),
             random: Mutex::new(config.seed.map_or_else(fastrand::Rng::new, fastrand::Rng::with_seed)),
             stop,
             store,
@@ -45,20 +46,20 @@ impl Reader {
         }
     }
 
-    /// What selects objects in a watch cache; an empty namespace or name selects all.
+    /// Builds the watch cache filter for a list or watch. An empty namespace or name matches all.
     pub(crate) fn filter(
         &self,
         kind: &Kind,
         namespace: &str,
         name: &str,
         options: &ListOptions,
-    ) -> Result<Filter> {
-        check_fields(kind, options)?;
-        let cache = self.shown(kind)?;
+    ) -> Result<ObjectFilter> {
+        validate_field_selector(kind, options)?;
+        let cache = self.versioned_cache(kind)?;
         let mut fields = options.fields.clone();
         for requirement in &mut fields.requirements {
             if let Some(field) = kind.fields.iter().find(|field| field.name == requirement.field) {
-                requirement.field = cache::index(field);
+                requirement.field = cache::cache_field_name(field);
             }
         }
         if !name.is_empty() {
@@ -70,54 +71,54 @@ impl Reader {
             fields.requirements.push(name);
         }
         let prefix = keys::prefix(kind, namespace);
-        Ok(Filter { kind: Arc::clone(cache.kind()), prefix, labels: options.labels.clone(), fields })
+        Ok(ObjectFilter { kind: Arc::clone(cache.kind()), prefix, labels: options.labels.clone(), fields })
     }
 
     pub(crate) fn level(&self) -> Level {
         self.config.feature_gates.level()
     }
 
-    /// What is served now.
+    /// Returns a snapshot of the currently served APIs.
     pub(crate) fn catalog(&self) -> Arc<Catalog> {
-        self.served.now()
+        self.shared_catalog.current()
     }
 
-    /// The watch cache that shows a kind's objects in its version.
-    pub(crate) fn shown(&self, kind: &Kind) -> Result<Cache> {
-        self.catalog().shown(kind)
+    /// Returns the watch cache that serves a kind's objects in the kind's own version.
+    pub(crate) fn versioned_cache(&self, kind: &Kind) -> Result<WatchCache> {
+        self.catalog().versioned_cache(kind)
     }
 
-    /// The watch cache that a kind's objects are in as they are stored.
-    pub(crate) fn cache(&self, kind: &Kind) -> Result<Cache> {
+    /// Returns the watch cache that holds a kind's objects in their storage version.
+    pub(crate) fn cache(&self, kind: &Kind) -> Result<WatchCache> {
         self.catalog().cache(kind).cloned().ok_or(Error::MethodNotAllowed)
     }
 
-    /// The kind of this name that is served now.
+    /// Returns the currently served kind for a group, version and plural resource name.
     pub(crate) fn kind(&self, group: &str, version: &str, plural: &str) -> Result<Arc<Kind>> {
         self.catalog().kinds.find(group, version, plural).cloned().ok_or(Error::UnknownResource)
     }
 
-    /// A version 4 UUID.
+    /// Generates a version 4 UUID.
     pub(crate) fn uid(&self) -> String {
         let bytes = self.random.lock().u128(..).to_be_bytes();
         uuid::Builder::from_random_bytes(bytes).into_uuid().to_string()
     }
 
-    /// Five letters that form no words.
+    /// Generates a five-character `generateName` suffix. The alphabet has no vowels, so that it cannot spell words.
     pub(crate) fn suffix(&self) -> String {
         const ALPHABET: &[u8] = b"bcdfghjklmnpqrstvwxz2456789";
         let mut random = self.random.lock();
         (0..5).filter_map(|_| ALPHABET.get(random.usize(..ALPHABET.len())).map(|b| char::from(*b))).collect()
     }
 
-    /// A random number below `bound`.
+    /// Returns a random number below `bound`.
     pub(crate) fn random_below(&self, bound: u64) -> u64 {
         if bound == 0 { 0 } else { self.random.lock().u64(..bound) }
     }
 }
 
-/// Refuses to select by fields that the kind does not offer.
-pub(crate) fn check_fields(kind: &Kind, options: &ListOptions) -> Result<()> {
+/// Rejects field selectors on fields that the kind does not support.
+pub(crate) fn validate_field_selector(kind: &Kind, options: &ListOptions) -> Result<()> {
     let unknown = |name: &&str| kind.field_pointer(name).is_none();
     match options.fields.requirements.iter().map(|requirement| requirement.field.as_str()).find(unknown) {
         Some(name) if kind.fields.is_empty() && kind.strategy.open_api().is_none() => {

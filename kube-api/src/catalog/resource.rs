@@ -1,39 +1,39 @@
-//! Stored resources: what one or more versions of a kind share.
+//! Stored resources: the storage and watch cache that the API versions of a kind share.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
 use std::sync::Arc;
 
 use kube_api_kinds::kinds::{Kind, Kinds};
-use kube_api_storage::cache::Cache;
+use kube_api_storage::cache::WatchCache;
 
-use super::converted::Converted;
+use super::converted::ConvertedCaches;
 
-/// Group and plural that objects are stored under; the group without a name is none.
-pub(super) type Place = (Option<Cow<'static, str>>, Cow<'static, str>);
+/// The group and plural resource name that objects are stored under. The core group is `None`.
+pub(super) type StorageResourceKey = (Option<Cow<'static, str>>, Cow<'static, str>);
 
-pub(super) fn place(kind: &Kind) -> Place {
+pub(super) fn storage_resource_key(kind: &Kind) -> StorageResourceKey {
     (Some(kind.storage.group.clone()).filter(|group| !group.is_empty()), kind.storage.plural.clone())
 }
 
-/// The versions that share a watch cache.
+/// The API versions of a resource and the watch cache that they share.
 #[derive(Debug, Clone)]
-pub(super) struct Resource {
+pub(super) struct StoredResource {
     pub(super) versions: Vec<Arc<Kind>>,
-    pub(super) cache: Cache,
-    /// The same objects in versions that only a converter can make.
-    pub(super) converted: Arc<Converted>,
+    pub(super) cache: WatchCache,
+    /// The watch caches for versions that require a conversion webhook.
+    pub(super) converted: Arc<ConvertedCaches>,
 }
 
-impl Resource {
-    /// Whether it is made for these very rows.
-    pub(super) fn is_of(&self, versions: &[Arc<Kind>]) -> bool {
+impl StoredResource {
+    /// Whether the resource was built from exactly these kinds, compared by pointer.
+    pub(super) fn has_same_versions(&self, versions: &[Arc<Kind>]) -> bool {
         let mut pairs = self.versions.iter().zip(versions);
         self.versions.len() == versions.len() && pairs.all(|(a, b)| Arc::ptr_eq(a, b))
     }
 
-    /// Whether objects that are read by another row are the same.
-    pub(super) fn reads_as(&self, reader: &Kind) -> bool {
+    /// Whether the kind `reader` decodes stored objects exactly as the current watch cache does.
+    pub(super) fn decodes_like(&self, reader: &Kind) -> bool {
         let kind = self.cache.kind();
         kind.strategy.reading() == reader.strategy.reading()
             && kind.storage == reader.storage
@@ -41,23 +41,28 @@ impl Resource {
             && kind.fields == reader.fields
     }
 
-    /// Whether each of these versions shows objects as before: what was rewritten for one is kept with the objects.
-    pub(super) fn shows_as(&self, versions: &[Arc<Kind>]) -> bool {
+    /// Whether every previously served version keeps its schema. This matters because converted objects are
+    /// cached alongside the stored ones.
+    pub(super) fn has_same_schemas(&self, versions: &[Arc<Kind>]) -> bool {
         versions.iter().all(|kind| {
-            let before = self.versions.iter().find(|known| known.api_version() == kind.api_version());
+            let before = self.versions.iter().find(|existing| existing.api_version() == kind.api_version());
             before.is_none_or(|before| before.strategy.open_api() == kind.strategy.open_api())
         })
     }
 }
 
-/// The kinds that have objects, by where these are; those that are `stored` in a version which is not served, too.
-pub(super) fn by_place(kinds: &Kinds, stored: &[Arc<Kind>]) -> HashMap<Place, Vec<Arc<Kind>>> {
-    let mut places: HashMap<Place, Vec<Arc<Kind>>> = HashMap::new();
+/// Groups the non-virtual kinds by storage resource. Includes the storage versions in `stored`, even if they
+/// are not served.
+pub(super) fn group_by_storage_resource(
+    kinds: &Kinds,
+    stored: &[Arc<Kind>],
+) -> HashMap<StorageResourceKey, Vec<Arc<Kind>>> {
+    let mut by_resource: HashMap<StorageResourceKey, Vec<Arc<Kind>>> = HashMap::new();
     for kind in kinds.iter().chain(stored).filter(|kind| !kind.is_virtual) {
-        let versions = places.entry(place(kind)).or_default();
-        if !versions.iter().any(|known| Arc::ptr_eq(known, kind)) {
+        let versions = by_resource.entry(storage_resource_key(kind)).or_default();
+        if !versions.iter().any(|existing| Arc::ptr_eq(existing, kind)) {
             versions.push(Arc::clone(kind));
         }
     }
-    places
+    by_resource
 }

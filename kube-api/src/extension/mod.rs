@@ -1,4 +1,4 @@
-//! APIs that come and go while the server runs: CRDs and aggregated APIs.
+//! APIs that are added and removed at runtime: CRDs and aggregated APIs.
 
 pub(crate) mod aggregate;
 pub(crate) mod crd;

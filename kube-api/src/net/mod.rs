@@ -1,4 +1,4 @@
-//! Connections: the listener, the way to kubelets, and outbound calls to webhooks.
+//! Networking: the HTTPS listener, connections to kubelets, and outbound calls to webhooks.
 
 pub mod node;
 pub(crate) mod outbound;

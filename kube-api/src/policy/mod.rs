@@ -1,4 +1,5 @@
-//! Authentication, authorization, admission, audit and flow control. They read objects through `catalog`, and write none.
+//! Authentication, authorization, admission, audit and flow control. These modules read objects through
+//! `catalog` and never write any.
 
 pub mod admission;
 pub mod audit;

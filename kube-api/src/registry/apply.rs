@@ -1,81 +1,85 @@
-//! Applying configurations on the server.
+//! Server-side apply.
 
 use kube_api_compat::yaml::Document;
 use kube_api_kinds::apply;
-use kube_api_kinds::apply::{Compared, Live, Operation, Refusal, Scope};
-use kube_api_kinds::kinds::Part;
+use kube_api_kinds::apply::{ApplyError, CrossVersionChanges, FieldScope, LiveObject, Operation};
+use kube_api_kinds::kinds::UpdateTarget;
 use kube_api_schema::decode;
 use kube_api_schema::decode::Decoded;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::meta;
-use kube_api_schema::pointer::Reach;
+use kube_api_schema::pointer::ValueExt;
 use kube_api_schema::schema::{CheckError, FieldValidation};
 use kube_api_storage::request::WriteOptions;
 use serde_json::Value;
 
-use super::{Form, Proposal, Registry, Subject, Written};
+use super::{BodyType, ProposedObject, Registry, RequestSubject, WriteResult};
 
-/// A configuration that somebody applies, and what they should be warned about.
+/// A decoded apply configuration and the warnings for the client.
 #[derive(Debug)]
-pub(crate) struct Configuration {
+pub(crate) struct ApplyConfiguration {
     pub(crate) value: Value,
     pub(crate) warnings: Vec<String>,
 }
 
-impl Configuration {
-    /// Reads the body of a request that applies an object of this form.
-    pub(crate) fn read(form: &Form<'_>, body: &[u8], options: &WriteOptions) -> Result<Self> {
+impl ApplyConfiguration {
+    /// Decodes the body of an apply request and checks that it has the expected kind.
+    pub(crate) fn decode(form: &BodyType<'_>, body: &[u8], options: &WriteOptions) -> Result<Self> {
         let Decoded { value, duplicates } = decode::yaml_or_json(body)
-            .map_err(|error| Error::undecodable("error decoding YAML: ", &error))?;
+            .map_err(|error| Error::from_decode_error("error decoding YAML: ", &error))?;
         let text = |key: &str| value.get(key).and_then(Value::as_str).unwrap_or_default();
         let (version, kind) = (text("apiVersion"), text("kind"));
         if version != form.api_version() || kind != form.kind {
             let slash = if version.contains('/') { "" } else { "/" };
             return Err(Error::bad_request(format!("invalid object type: {slash}{version}, Kind={kind}")));
         }
-        if value.at("/metadata/managedFields").is_some_and(|owners| !owners.is_null()) {
+        if value.at("/metadata/managedFields").is_some_and(|managed_fields| !managed_fields.is_null()) {
             return Err(Error::bad_request("metadata.managedFields must be nil"));
         }
-        let twice = duplicates.first().filter(|_| options.validation != FieldValidation::Ignore);
-        let complaint = twice.map(|path| duplicate(body, path));
-        match complaint {
-            Some(complaint) if options.validation == FieldValidation::Strict => {
-                Err(Error::bad_request(format!("error strict decoding YAML: {complaint}")))
+        let duplicate_path = duplicates.first().filter(|_| options.validation != FieldValidation::Ignore);
+        let message = duplicate_path.map(|path| duplicate_key_message(body, path));
+        match message {
+            Some(message) if options.validation == FieldValidation::Strict => {
+                Err(Error::bad_request(format!("error strict decoding YAML: {message}")))
             }
-            complaint => Ok(Self { value, warnings: complaint.into_iter().collect() }),
+            message => Ok(Self { value, warnings: message.into_iter().collect() }),
         }
     }
 }
 
-/// The complaint about a key that occurs twice, in the words of the parser that upstream uses.
-fn duplicate(body: &[u8], path: &str) -> String {
+/// Formats the error for a duplicate key like upstream's YAML parser.
+fn duplicate_key_message(body: &[u8], path: &str) -> String {
     let found = Document::from_slice(body).and_then(Document::strict).err();
     let cause = found.map_or_else(|| format!("key {path:?} already set in map"), |error| error.to_string());
     format!("error converting YAML to JSON: yaml: unmarshal errors:\n  {cause}")
 }
 
 impl Registry {
-    /// Applies a configuration to an object that exists.
+    /// Applies a configuration to an existing object.
     pub(super) async fn apply(
         &self,
-        subject: &Subject,
-        part: Part,
+        subject: &RequestSubject,
+        part: UpdateTarget,
         body: &[u8],
         options: &WriteOptions,
-    ) -> Result<Written> {
-        let Configuration { value, warnings } = Configuration::read(&Form::of(&subject.kind), body, options)?;
-        let make = |live: &Live| self.applied(subject, part, Some(live), &value, options);
-        self.change(subject, part, options, make).await.map(|written| written.warned(warnings))
+    ) -> Result<WriteResult> {
+        let ApplyConfiguration { value, warnings } =
+            ApplyConfiguration::decode(&BodyType::for_kind(&subject.kind), body, options)?;
+        let make = |live: &LiveObject| self.merge_applied(subject, part, Some(live), &value, options);
+        self.guaranteed_update(subject, part, options, make)
+            .await
+            .map(|written| written.with_warnings(warnings))
     }
 
-    /// Creates an object from a configuration; the caller has made sure that its sender may.
+    /// Creates an object from an apply configuration. The caller must have authorized the `create` verb.
     pub(crate) async fn apply_new(
         &self,
-        subject: &Subject,
+        subject: &RequestSubject,
         body: &[u8],
         options: &WriteOptions,
-    ) -> Result<Written> {
-        let Configuration { value, warnings } = Configuration::read(&Form::of(&subject.kind), body, options)?;
+    ) -> Result<WriteResult> {
+        let ApplyConfiguration { value, warnings } =
+            ApplyConfiguration::decode(&BodyType::for_kind(&subject.kind), body, options)?;
         let uid = meta(&value, "uid");
         if !uid.is_empty() {
             let detail = format!(
@@ -83,55 +87,57 @@ impl Registry {
             );
             return Err(Error::Conflict { target: subject.target(), detail });
         }
-        let proposal = self.applied(subject, Part::Whole, None, &value, options)?;
-        self.create_proposed(subject, proposal, options).await.map(|written| written.warned(warnings))
+        let proposal = self.merge_applied(subject, UpdateTarget::MainResource, None, &value, options)?;
+        self.create_proposed(subject, proposal, options).await.map(|written| written.with_warnings(warnings))
     }
 
-    /// What an object becomes when a configuration of its kind is applied to it.
-    pub(crate) fn applied(
+    /// Merges an apply configuration into the live object, if any, and returns the result.
+    pub(crate) fn merge_applied(
         &self,
-        subject: &Subject,
-        part: Part,
-        live: Option<&Live>,
+        subject: &RequestSubject,
+        part: UpdateTarget,
+        live: Option<&LiveObject>,
         config: &Value,
         options: &WriteOptions,
-    ) -> Result<Proposal> {
-        let nobody = Compared::default();
-        let compared = live.map_or(&nobody, |live| &live.elsewhere);
-        let elsewhere = |version: &str, old: &Value, new: &Value| {
-            self.changes_elsewhere(&subject.kind, part, version, (old, new), compared)
+    ) -> Result<ProposedObject> {
+        let empty = CrossVersionChanges::default();
+        let compared = live.map_or(&empty, |live| &live.cross_version);
+        let diff_in_version = |version: &str, old: &Value, new: &Value| {
+            self.changes_in_version(&subject.kind, part, version, (old, new), compared)
         };
         let applied = apply::apply(
-            live.map(|live| (&live.object, live.owners.as_str())),
+            live.map(|live| (&live.object, live.managed_fields.as_str())),
             config,
-            &Scope::new(&subject.kind, part),
-            &self.writer(subject, options, Operation::Apply),
-            &elsewhere,
+            &FieldScope::new(&subject.kind, part),
+            &self.field_writer(subject, options, Operation::Apply),
+            &diff_in_version,
             options.force,
         );
         match applied {
-            Ok(applied) => Ok(Proposal { owners: Some(applied.owners), ..applied.object.into() }),
-            Err(refusal) => Err(refused(subject, config, refusal)),
+            Ok(applied) => {
+                Ok(ProposedObject { managed_fields: Some(applied.managed_fields), ..applied.object.into() })
+            }
+            Err(refusal) => Err(apply_error(subject, config, refusal)),
         }
     }
 }
 
-fn refused(subject: &Subject, config: &Value, refusal: Refusal) -> Error {
+fn apply_error(subject: &RequestSubject, config: &Value, refusal: ApplyError) -> Error {
     match refusal {
-        Refusal::Conflicts(conflicts) => Error::ApplyConflict(conflicts),
-        Refusal::Untyped(_) if is_too_large(subject, config) => Error::TooComplex,
-        Refusal::Untyped(complaint) => {
+        ApplyError::Conflicts(conflicts) => Error::ApplyConflict(conflicts),
+        ApplyError::SchemaMismatch(_) if is_too_large(subject, config) => Error::TooComplex,
+        ApplyError::SchemaMismatch(message) => {
             let (kind, name, namespace) = (&subject.kind, meta(config, "name"), meta(config, "namespace"));
             Error::Untyped(format!(
-                "failed to create typed patch object ({namespace}/{name}; {}/{}, Kind={}): {complaint}",
+                "failed to create typed patch object ({namespace}/{name}; {}/{}, Kind={}): {message}",
                 kind.group, kind.version, kind.kind
             ))
         }
     }
 }
 
-/// Whether a configuration would be refused for its size, were it not for its types. That says more than a 500 does.
-fn is_too_large(subject: &Subject, config: &Value) -> bool {
-    Form::of(&subject.kind).check(&mut config.clone(), &[], FieldValidation::Ignore)
+/// Whether an ill-typed configuration also exceeds the size limit, which is a more useful error than a 500.
+fn is_too_large(subject: &RequestSubject, config: &Value) -> bool {
+    BodyType::for_kind(&subject.kind).check(&mut config.clone(), &[], FieldValidation::Ignore)
         == Err(CheckError::TooLarge)
 }

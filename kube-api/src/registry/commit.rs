@@ -1,4 +1,4 @@
-//! The last step of every write: what was decided goes into the store, unless somebody was faster.
+//! The last step of every write: stores the admitted object, unless a concurrent write came first.
 
 use bytes::Bytes;
 use kube_api_schema::error::{Error, Result};
@@ -8,109 +8,129 @@ use kube_api_storage::stored::Stored;
 use kube_store::{PutRequest, Revision, Swap};
 use serde_json::Value;
 
-use super::charge::Step;
-use super::graceful::is_finished;
+use super::graceful::is_ready_for_removal;
+use super::quota_write::ConditionalWrite;
 use super::readable::check_encoded;
-use super::{Registry, Subject, Written};
+use super::{Registry, RequestSubject, WriteResult};
 
-/// A write that nobody has refused.
+/// A write that has passed validation and admission.
 #[derive(Debug)]
-pub(super) struct Decided<'d> {
-    /// What it replaces.
+pub(super) struct AdmittedWrite<'d> {
+    /// The stored object that the write replaces.
     pub(super) stored: Option<&'d Stored>,
-    /// The same, decoded; `None` also where the change cannot concern quotas or addresses.
+    /// The decoded old object. Also `None` if the change cannot affect quotas or Service allocations.
     pub(super) old: Option<Value>,
     pub(super) new: Value,
-    /// The text of the `managedFields`.
-    pub(super) owners: &'d str,
-    pub(super) is_dry: bool,
+    /// The `managedFields` as JSON text.
+    pub(super) managed_fields: &'d str,
+    pub(super) dry_run: bool,
 }
 
 impl Registry {
-    /// Writes what changed, if anything. An object whose last finalizer went is deleted instead. `None`: somebody else was faster.
-    pub(super) async fn commit(&self, subject: &Subject, decided: Decided<'_>) -> Result<Option<Written>> {
-        let Decided { stored, old, new, owners, is_dry } = decided;
+    /// Stores the object if it changed, or deletes it if its last finalizer was removed. Returns `None` on a
+    /// write conflict.
+    pub(super) async fn commit(
+        &self,
+        subject: &RequestSubject,
+        admitted: AdmittedWrite<'_>,
+    ) -> Result<Option<WriteResult>> {
+        let AdmittedWrite { stored, old, new, managed_fields, dry_run } = admitted;
         let kind = &subject.kind;
-        let bytes = self.stored_bytes(kind, &new, owners).await?;
-        let shown = if kind.is_stored() { bytes.clone() } else { object::encode_owned(&new, owners)? };
-        let gone = stored.filter(|_| is_finished(kind, &new));
-        if gone.is_none() {
+        let bytes = self.stored_bytes(kind, &new, managed_fields).await?;
+        let response = if kind.is_storage_version() {
+            bytes.clone()
+        } else {
+            object::encode_with_managed_fields(&new, managed_fields)?
+        };
+        let finalized = stored.filter(|_| is_ready_for_removal(kind, &new));
+        if finalized.is_none() {
             check_encoded(&bytes, stored)?;
-            if !kind.is_stored() {
-                check_encoded(&shown, stored)?;
+            if !kind.is_storage_version() {
+                check_encoded(&response, stored)?;
             }
         }
-        let matters = old.is_some() || stored.is_none();
-        let [old, new] = self.needed(subject, [old, Some(new).filter(|_| matters)]);
-        if is_dry || (stored.is_some_and(|stored| stored.bytes == bytes) && !self.is_stale(subject).await?) {
-            let revision = Box::pin(self.rehearse(subject, stored, [old, new])).await?;
-            let shown =
-                if stored.is_none() { self.reread(kind, bytes, 0).await.unwrap_or(shown) } else { shown };
-            return Ok(revision.map(|revision| Written::new(shown, revision)));
+        let is_needed = old.is_some() || stored.is_none();
+        let [old, new] = self.retain_if_needed(subject, [old, Some(new).filter(|_| is_needed)]);
+        if dry_run
+            || (stored.is_some_and(|stored| stored.bytes == bytes)
+                && !self.needs_reencryption(subject).await?)
+        {
+            let revision = Box::pin(self.dry_run_write(subject, stored, [old, new])).await?;
+            let response = if stored.is_none() {
+                self.as_read_back(kind, bytes, 0).await.unwrap_or(response)
+            } else {
+                response
+            };
+            return Ok(revision.map(|revision| WriteResult::new(response, revision)));
         }
-        if let Some(stored) = gone {
+        if let Some(stored) = finalized {
             let revision = Box::pin(self.remove(subject, stored, old)).await?;
-            // What this very write was given goes, too.
+            // Also release the ClusterIPs and NodePorts that this write allocated.
             if let (Some(_), Some(new)) = (revision, &new) {
                 self.release(subject, new, None).await;
             }
-            return Ok(revision.map(|revision| Written::new(shown, revision)));
+            return Ok(revision.map(|revision| WriteResult::new(response, revision)));
         }
         let Some((bytes, revision)) = self.put(subject, stored, bytes, [old, new]).await? else {
             return Ok(None);
         };
-        // An update began with what a reader sees, while a new object has not met the defaults of its status yet.
-        if kind.is_stored() && stored.is_some() {
-            return Ok(Some(Written::new(bytes, revision)));
+        // An update started from a defaulted object, but a new object's status has not been defaulted yet.
+        if kind.is_storage_version() && stored.is_some() {
+            return Ok(Some(WriteResult::new(bytes, revision)));
         }
-        Ok(Some(Written::new(self.reread(kind, bytes, revision).await.unwrap_or(shown), revision)))
+        Ok(Some(WriteResult::new(
+            self.as_read_back(kind, bytes, revision).await.unwrap_or(response),
+            revision,
+        )))
     }
 
-    /// The values, if quotas or addresses depend on them. Otherwise they go before the store is waited for: a decoded object takes ten
-    /// times the room of its text, and those of all waiting writes together would push each other out of the processor's caches.
-    pub(super) fn needed<T: Default>(&self, subject: &Subject, values: T) -> T {
-        let matters = subject.kind.strategy.lifecycle().has_addresses || self.may_have_quotas(subject);
-        if matters { values } else { T::default() }
+    /// Keeps the decoded objects only if quotas or Service allocations need them, and otherwise drops them
+    /// before the store is awaited. A decoded object is ten times the size of its JSON, so those of all
+    /// pending writes would thrash the CPU caches.
+    pub(super) fn retain_if_needed<T: Default>(&self, subject: &RequestSubject, values: T) -> T {
+        let is_needed =
+            subject.kind.strategy.lifecycle().allocates_ips_and_ports || self.may_have_quotas(subject);
+        if is_needed { values } else { T::default() }
     }
 
-    /// Whether a write would happen, and the version that the object keeps.
-    async fn rehearse(
+    /// Checks a write without performing it. Returns the object's unchanged revision, or `None` on a conflict.
+    async fn dry_run_write(
         &self,
-        subject: &Subject,
+        subject: &RequestSubject,
         stored: Option<&Stored>,
         [old, new]: [Option<Value>; 2],
     ) -> Result<Option<Revision>> {
-        let is_late = match stored {
+        let has_conflict = match stored {
             Some(stored) => self.is_outdated(subject, stored).await?,
             None => self.find(&subject.kind, &subject.namespace, &subject.name).await?.is_some(),
         };
-        if is_late {
+        if has_conflict {
             return Ok(None);
         }
-        self.fits(subject, old.as_ref(), new.as_ref()).await?;
+        self.check_quota(subject, old.as_ref(), new.as_ref()).await?;
         Ok(Some(stored.map_or(0, |stored| stored.revision)))
     }
 
-    /// Takes an object out of the store.
+    /// Deletes an object from the store.
     pub(super) async fn remove(
         &self,
-        subject: &Subject,
+        subject: &RequestSubject,
         stored: &Stored,
         old: Option<Value>,
     ) -> Result<Option<Revision>> {
         let key = keys::key(&subject.kind, &subject.namespace, &subject.name);
-        let step = Step { old: old.as_ref(), ..Step::delete(key, stored.revision) };
-        let Swap::Done(revision) = self.write(subject, step).await? else { return Ok(None) };
+        let step = ConditionalWrite { old: old.as_ref(), ..ConditionalWrite::delete(key, stored.revision) };
+        let Swap::Done(revision) = self.write_conditional(subject, step).await? else { return Ok(None) };
         if let Some(old) = &old {
             self.release(subject, old, None).await;
         }
         Ok(Some(revision))
     }
 
-    /// Stores an object, and returns what was stored.
+    /// Stores an object and returns the stored bytes and revision.
     async fn put(
         &self,
-        subject: &Subject,
+        subject: &RequestSubject,
         stored: Option<&Stored>,
         mut bytes: Bytes,
         [old, new]: [Option<Value>; 2],
@@ -124,10 +144,16 @@ impl Registry {
         let revision = loop {
             let key = keys::key(&subject.kind, &subject.namespace, &subject.name);
             let put = PutRequest::new(key, bytes.clone()).with_lease(lease);
-            match self.write(subject, Step { old, new, ..Step::put(put, expected) }).await {
+            match self
+                .write_conditional(
+                    subject,
+                    ConditionalWrite { old, new, ..ConditionalWrite::put(put, expected) },
+                )
+                .await
+            {
                 Ok(Swap::Done(revision)) => break revision,
                 Ok(Swap::Conflict(_)) => return Ok(None),
-                Err(error @ Error::Unstorable(_)) => bytes = without_owners(&bytes).ok_or(error)?,
+                Err(error @ Error::Unstorable(_)) => bytes = without_managed_fields(&bytes).ok_or(error)?,
                 Err(error) => return Err(error),
             }
         };
@@ -137,15 +163,16 @@ impl Registry {
         Ok(Some((bytes, revision)))
     }
 
-    /// Whether an object is to be encrypted anew, so that it is written although it does not change.
-    async fn is_stale(&self, subject: &Subject) -> Result<bool> {
+    /// Whether the object must be re-encrypted, which forces a write even if it is unchanged.
+    async fn needs_reencryption(&self, subject: &RequestSubject) -> Result<bool> {
         let Some(store) = &self.encrypted else { return Ok(false) };
         Ok(store.is_stale(&keys::key(&subject.kind, &subject.namespace, &subject.name)).await?)
     }
 }
 
-/// An object that is too large with the owners of its fields is stored without, unless somebody applied it: that would be forgotten.
-fn without_owners(stored: &[u8]) -> Option<Bytes> {
-    let (rest, owners) = object::part(stored)?;
-    (!owners.contains("\"operation\":\"Apply\"")).then(|| rest.into())
+/// Strips `managedFields` from an object that is too large to store. Returns `None` if it has an `Apply`
+/// entry, whose ownership must not be lost.
+fn without_managed_fields(stored: &[u8]) -> Option<Bytes> {
+    let (rest, managed_fields) = object::split_managed_fields(stored)?;
+    (!managed_fields.contains("\"operation\":\"Apply\"")).then(|| rest.into())
 }

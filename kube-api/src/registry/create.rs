@@ -1,115 +1,119 @@
-//! Creating.
+//! The `create` verb.
 
-use kube_api_kinds::notes;
+use kube_api_kinds::admission_context;
 use kube_api_schema::budget;
 use kube_api_schema::decode::Decoded;
 use kube_api_schema::error::{Error, Result};
-use kube_api_schema::object::{clear_meta, given_version, meta, set_meta};
+use kube_api_schema::object::{clear_meta, meta, resource_version_precondition, set_meta};
 use kube_api_storage::request::WriteOptions;
 use serde_json::Value;
 
-use super::commit::Decided;
+use super::commit::AdmittedWrite;
+use super::proposal::ensure_name_matches_url;
 use super::readable::check_proposed;
-use super::shape::address;
-use super::{Form, Proposal, Registry, Subject, Written};
-use crate::policy::admission::{Operation, Shown};
+use super::{BodyType, ProposedObject, Registry, RequestSubject, WriteResult};
+use crate::policy::admission::{ExternalView, Operation};
 
-/// How often another name is tried when a generated one is taken.
+/// The maximum number of attempts to generate an unused name.
 const NAME_ATTEMPTS: usize = 8;
-/// What the server says about a new object, and no admission step.
-const IDENTITY: [&str; 3] = ["uid", "creationTimestamp", "deletionTimestamp"];
-/// Generated names have at most 63 characters.
-const MAX_BASE: usize = 58;
+/// Metadata fields of a new object that the server sets and admission cannot change.
+const SYSTEM_FIELDS: [&str; 3] = ["uid", "creationTimestamp", "deletionTimestamp"];
+/// The maximum length of the `generateName` prefix, so that generated names have at most 63 characters.
+const MAX_NAME_PREFIX: usize = 58;
 
 impl Registry {
     /// Creates an object.
     pub(crate) async fn create(
         &self,
-        subject: &Subject,
+        subject: &RequestSubject,
         body: Decoded,
         options: &WriteOptions,
-    ) -> Result<Written> {
+    ) -> Result<WriteResult> {
         self.create_proposed(subject, body.into(), options).await
     }
 
-    /// Creates an object, of whose fields somebody may be the owner already.
+    /// Creates an object from a proposal, which may already carry `managedFields`.
     pub(super) async fn create_proposed(
         &self,
-        subject: &Subject,
-        mut proposal: Proposal,
+        subject: &RequestSubject,
+        mut proposal: ProposedObject,
         options: &WriteOptions,
-    ) -> Result<Written> {
-        let owners = proposal.owners.take();
-        let (mut object, warnings) = Form::of(&subject.kind).shape(proposal, options)?;
+    ) -> Result<WriteResult> {
+        let managed_fields = proposal.managed_fields.take();
+        let (mut object, warnings) = BodyType::for_kind(&subject.kind).normalize(proposal, options)?;
         clear_meta(&mut object, "managedFields");
-        address(subject, &mut object)?;
-        notes::set_addressed(!subject.name.is_empty());
-        if is_unnamed(&object) {
+        ensure_name_matches_url(subject, &mut object)?;
+        admission_context::set_name_in_url(!subject.name.is_empty());
+        if needs_generated_name(&object) {
             for _ in 1..NAME_ATTEMPTS {
-                match self.create_once(subject, object.clone(), owners.clone(), options).await {
+                match self.create_once(subject, object.clone(), managed_fields.clone(), options).await {
                     Err(Error::AlreadyExists(_)) => {}
-                    result => return result.map(|w| w.warned(warnings)),
+                    result => return result.map(|w| w.with_warnings(warnings)),
                 }
             }
         }
-        self.create_once(subject, object, owners, options).await.map(|w| w.warned(warnings))
+        self.create_once(subject, object, managed_fields, options).await.map(|w| w.with_warnings(warnings))
     }
 
     fn generate_name(&self, object: &mut Value) {
-        let base: String = meta(object, "generateName").chars().take(MAX_BASE).collect();
+        let base: String = meta(object, "generateName").chars().take(MAX_NAME_PREFIX).collect();
         set_meta(object, "name", format!("{base}{}", self.suffix()));
     }
 
-    /// Gives a new object its name, defaults and identity, and has admission change it. Returns what admission is shown besides.
+    /// Sets a new object's name, defaults and system fields, and runs mutating admission. Returns the extra
+    /// context for admission.
     async fn admit_new(
         &self,
-        addressed: &Subject,
+        url_subject: &RequestSubject,
         object: &mut Value,
-        owners: Option<String>,
+        managed_fields: Option<String>,
         options: &WriteOptions,
-    ) -> Result<Shown<'static>> {
-        let is_name_generated = is_unnamed(object);
+    ) -> Result<ExternalView<'static>> {
+        let is_name_generated = needs_generated_name(object);
         if is_name_generated {
             self.generate_name(object);
         }
-        let (subject, prefix) = (named(addressed, object), meta(object, "generateName").to_owned());
-        self.begin(&subject, object)?;
-        let managers = owners.unwrap_or_else(|| self.first_owner(&subject, object, options));
+        let (subject, prefix) =
+            (subject_with_name(url_subject, object), meta(object, "generateName").to_owned());
+        self.init_new_object(&subject, object)?;
+        let managers =
+            managed_fields.unwrap_or_else(|| self.initial_managed_fields(&subject, object, options));
         check_proposed(object, &managers, None)?;
-        let mut shown = Shown { managers, old_managers: "", is_name_generated };
+        let mut context =
+            ExternalView { managed_fields: managers, old_managed_fields: "", is_name_generated };
         let review = subject.review(Operation::Create, options.dry_run);
-        let identity = IDENTITY.map(|key| object["metadata"].get(key).cloned());
-        self.admission.admit(&*self.reader, &review, object, None, &mut shown).await?;
-        for (key, value) in IDENTITY.into_iter().zip(identity) {
+        let system_fields = SYSTEM_FIELDS.map(|key| object["metadata"].get(key).cloned());
+        self.admission.admit(&*self.reader, &review, object, None, &mut context).await?;
+        for (key, value) in SYSTEM_FIELDS.into_iter().zip(system_fields) {
             match value {
                 Some(value) => set_meta(object, key, value),
                 None => clear_meta(object, key),
             }
         }
-        if shown.is_name_generated
+        if context.is_name_generated
             && meta(object, "name") == subject.name
             && meta(object, "generateName") != prefix
         {
             clear_meta(object, "name");
         }
-        address(addressed, object)?;
-        if is_unnamed(object) {
+        ensure_name_matches_url(url_subject, object)?;
+        if needs_generated_name(object) {
             self.generate_name(object);
         }
         if meta(object, "name") != subject.name {
-            budget::growing(|| subject.kind.default(object))?;
+            budget::with_default_budget(|| subject.kind.default(object))?;
         }
-        Ok(shown)
+        Ok(context)
     }
 
-    fn begin(&self, subject: &Subject, object: &mut Value) -> Result<()> {
+    fn init_new_object(&self, subject: &RequestSubject, object: &mut Value) -> Result<()> {
         let kind = &subject.kind;
         if kind.strategy.lifecycle().is_ending {
             let detail = "create not allowed while custom resource definition is terminating";
             return Err(Error::forbidden(subject.target(), detail));
         }
-        // Some defaults follow the name.
-        budget::growing(|| kind.default(object))?;
+        // Some defaults depend on the name.
+        budget::with_default_budget(|| kind.default(object))?;
         for key in ["deletionTimestamp", "deletionGracePeriodSeconds", "selfLink"] {
             clear_meta(object, key);
         }
@@ -120,42 +124,42 @@ impl Registry {
 
     async fn create_once(
         &self,
-        addressed: &Subject,
+        url_subject: &RequestSubject,
         mut object: Value,
-        owners: Option<String>,
+        managed_fields: Option<String>,
         options: &WriteOptions,
-    ) -> Result<Written> {
-        let shown = self.admit_new(addressed, &mut object, owners, options).await?;
-        let subject = &named(addressed, &object);
+    ) -> Result<WriteResult> {
+        let context = self.admit_new(url_subject, &mut object, managed_fields, options).await?;
+        let subject = &subject_with_name(url_subject, &object);
         let (kind, review) = (&subject.kind, subject.review(Operation::Create, options.dry_run));
-        let mut warnings = self.dropped.apply(&kind.schema, &mut object, None);
+        let mut warnings = self.disabled_fields.apply(&kind.schema, &mut object, None);
         kind.prepare_create(&mut object);
-        Form::of(kind).validate(&subject.name, || kind.validate(&object))?;
-        self.admission.check(&*self.reader, &review, Some(&object), None, &shown).await?;
-        if given_version(&object).is_some() {
+        BodyType::for_kind(kind).validate(&subject.name, || kind.validate(&object))?;
+        self.admission.validate(&*self.reader, &review, Some(&object), None, &context).await?;
+        if resource_version_precondition(&object).is_some() {
             return Err(Error::bad_request("resourceVersion should not be set on objects to be created"));
         }
         warnings.extend(kind.warnings(&object));
-        warnings.extend(self.admission.advice(&*self.reader, &review, &object, None).await?);
-        let claim = self.allocate(subject, &mut object, None, options.dry_run).await?;
-        let decided = Decided {
+        warnings.extend(self.admission.warnings(&*self.reader, &review, &object, None).await?);
+        let allocations = self.allocate(subject, &mut object, None, options.dry_run).await?;
+        let admitted = AdmittedWrite {
             stored: None,
             old: None,
             new: object,
-            owners: &shown.managers,
-            is_dry: options.dry_run,
+            managed_fields: &context.managed_fields,
+            dry_run: options.dry_run,
         };
-        match claim.unless(self.commit(subject, decided).await).await? {
-            Some(written) => Ok(Written { created: true, ..written }.warned(warnings)),
+        match allocations.rollback_unless_written(self.commit(subject, admitted).await).await? {
+            Some(written) => Ok(WriteResult { created: true, ..written }.with_warnings(warnings)),
             None => Err(Error::AlreadyExists(subject.target())),
         }
     }
 }
 
-fn is_unnamed(object: &Value) -> bool {
+fn needs_generated_name(object: &Value) -> bool {
     meta(object, "name").is_empty() && !meta(object, "generateName").is_empty()
 }
 
-fn named(addressed: &Subject, object: &Value) -> Subject {
-    Subject { name: meta(object, "name").to_owned(), ..addressed.clone() }
+fn subject_with_name(url_subject: &RequestSubject, object: &Value) -> RequestSubject {
+    RequestSubject { name: meta(object, "name").to_owned(), ..url_subject.clone() }
 }

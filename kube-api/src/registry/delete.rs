@@ -1,7 +1,7 @@
-//! Deleting.
+//! The `delete` and `deletecollection` verbs.
 
 use futures::{StreamExt, stream};
-use kube_api_kinds::notes;
+use kube_api_kinds::admission_context;
 use kube_api_schema::error::{Error, Result, Target};
 use kube_api_schema::object;
 use kube_api_schema::object::meta;
@@ -11,22 +11,27 @@ use kube_api_storage::request::{DeleteOptions, ListOptions};
 use kube_api_storage::stored::Stored;
 use serde_json::{Value, json};
 
-use super::commit::Decided;
-use super::graceful::{Fate, decide, orphans_unasked};
-use super::update::ATTEMPTS;
-use super::{Registry, Subject, Written};
-use crate::policy::admission::{Operation, Shown};
+use super::commit::AdmittedWrite;
+use super::graceful::{DeletionOutcome, deletion_outcome, orphans_by_default};
+use super::update::MAX_CONFLICT_ATTEMPTS;
+use super::{Registry, RequestSubject, WriteResult};
+use crate::policy::admission::{ExternalView, Operation};
 
-/// How many objects of a collection are deleted at the same time, so that they share the store's syncs.
-const AT_ONCE: usize = 32;
+/// The number of concurrent deletions in `deletecollection`, so that they share the store's fsyncs.
+const DELETE_CONCURRENCY: usize = 32;
 
 impl Registry {
-    /// Deletes an object or marks it as to be deleted. What was written is the object, or a `Status` where upstream answers one.
-    pub(crate) async fn delete(&self, subject: &Subject, options: &DeleteOptions) -> Result<Written> {
-        let mut near = self.near(subject, options.dry_run);
-        for _ in 0..ATTEMPTS {
-            let stored = match near.take() {
-                Some(near) => near,
+    /// Deletes an object or sets its `deletionTimestamp`. The result holds the object, or a `Status` where
+    /// upstream returns one.
+    pub(crate) async fn delete(
+        &self,
+        subject: &RequestSubject,
+        options: &DeleteOptions,
+    ) -> Result<WriteResult> {
+        let mut cached = self.cached_for_write(subject, options.dry_run);
+        for _ in 0..MAX_CONFLICT_ATTEMPTS {
+            let stored = match cached.take() {
+                Some(cached) => cached,
                 None => self.get(subject).await?,
             };
             match self.delete_once(subject, options, &stored).await {
@@ -40,100 +45,114 @@ impl Registry {
         Err(Error::modified(subject.target()))
     }
 
-    /// One round; `None`: somebody changed the object meanwhile.
+    /// Makes one deletion attempt. Returns `None` on a write conflict.
     async fn delete_once(
         &self,
-        subject: &Subject,
+        subject: &RequestSubject,
         options: &DeleteOptions,
         stored: &Stored,
-    ) -> Result<Option<Written>> {
-        let (kind, is_dry) = (&subject.kind, options.dry_run);
-        let live = stored.live(kind).map(|live| (live.object, live.owners));
-        let (current, owners) = live.unwrap_or_else(|_| (unreadable(subject), String::new()));
-        preconditions(subject, &current, options)?;
+    ) -> Result<Option<WriteResult>> {
+        let (kind, dry_run) = (&subject.kind, options.dry_run);
+        let live = stored.live(kind).map(|live| (live.object, live.managed_fields));
+        let (current, managed_fields) =
+            live.unwrap_or_else(|_| (stub_for_undecodable(subject), String::new()));
+        check_preconditions(subject, &current, options)?;
         let review = subject.review(Operation::Delete, options.dry_run);
-        if !options.goes_unasked {
-            let shown = Shown { old_managers: &owners, ..Shown::default() };
-            self.admission.check(&*self.reader, &review, None, Some(&current), &shown).await?;
+        if !options.skip_admission {
+            let context = ExternalView { old_managed_fields: &managed_fields, ..ExternalView::default() };
+            self.admission.validate(&*self.reader, &review, None, Some(&current), &context).await?;
         }
-        if orphans_unasked(kind, &current, options) {
+        if orphans_by_default(kind, &current, options) {
             let plural = &kind.plural;
-            notes::warn(format!(
+            admission_context::warn(format!(
                 "child pods are preserved by default when {plural} are deleted; set propagationPolicy=Background to remove them or set propagationPolicy=Orphan to suppress this warning"
             ));
         }
-        let written = match decide(kind, &current, options, &self.config.clock) {
-            Fate::Gone => return self.end(subject, stored, (current, &owners), is_dry).await,
-            Fate::Unchanged if self.is_outdated(subject, stored).await? => None,
-            Fate::Unchanged => Some(Written::new(object::encode_owned(&current, &owners)?, stored.revision)),
-            Fate::Marked(new) => {
-                let decided =
-                    Decided { stored: Some(stored), old: Some(current), new, owners: &owners, is_dry };
-                Box::pin(self.commit(subject, decided)).await?
+        let written = match deletion_outcome(kind, &current, options, &self.config.clock) {
+            DeletionOutcome::Removed => {
+                return self.delete_immediately(subject, stored, (current, &managed_fields), dry_run).await;
+            }
+            DeletionOutcome::Unchanged if self.is_outdated(subject, stored).await? => None,
+            DeletionOutcome::Unchanged => Some(WriteResult::new(
+                object::encode_with_managed_fields(&current, &managed_fields)?,
+                stored.revision,
+            )),
+            DeletionOutcome::Terminating(new) => {
+                let admitted = AdmittedWrite {
+                    stored: Some(stored),
+                    old: Some(current),
+                    new,
+                    managed_fields: &managed_fields,
+                    dry_run,
+                };
+                Box::pin(self.commit(subject, admitted)).await?
             }
         };
-        Ok(written.map(|written| Written { lingers: true, ..written }))
+        Ok(written.map(|written| WriteResult { is_terminating: true, ..written }))
     }
 
-    /// Deletes an object that nothing keeps.
-    async fn end(
+    /// Removes an object that has no finalizers or grace period left.
+    async fn delete_immediately(
         &self,
-        subject: &Subject,
+        subject: &RequestSubject,
         stored: &Stored,
-        (last, owners): (Value, &str),
-        is_dry: bool,
-    ) -> Result<Option<Written>> {
+        (last, managed_fields): (Value, &str),
+        dry_run: bool,
+    ) -> Result<Option<WriteResult>> {
         let is_returned = subject.kind.strategy.lifecycle().returns_deleted;
-        let answer = match is_returned {
-            true if subject.kind.is_stored() => stored.bytes.clone(),
-            true => object::encode_owned(&last, owners)?,
+        let response = match is_returned {
+            true if subject.kind.is_storage_version() => stored.bytes.clone(),
+            true => object::encode_with_managed_fields(&last, managed_fields)?,
             false => status::success(&subject.target(), meta(&last, "uid")).to_string().into(),
         };
-        let revision = match is_dry {
+        let revision = match dry_run {
             true => (!self.is_outdated(subject, stored).await?).then_some(stored.revision),
-            false => self.remove(subject, stored, self.needed(subject, Some(last))).await?,
+            false => self.remove(subject, stored, self.retain_if_needed(subject, Some(last))).await?,
         };
-        Ok(revision.map(|revision| Written::new(answer, if is_returned { revision } else { 0 })))
+        Ok(revision.map(|revision| WriteResult::new(response, if is_returned { revision } else { 0 })))
     }
 
-    /// Deletes everything that the options select, and returns it as a list.
+    /// Deletes all objects that the list options select, and returns them as a list.
     pub(crate) async fn delete_collection(
         &self,
-        subject: &Subject,
+        subject: &RequestSubject,
         list: &ListOptions,
         options: &DeleteOptions,
-    ) -> Result<super::Page> {
+    ) -> Result<super::ListPage> {
         let page = self.list(subject, list).await?;
-        let names: Vec<_> =
-            page.entries.iter().filter_map(|entry| keys::names(&subject.kind, &entry.key)).collect();
+        let names: Vec<_> = page
+            .entries
+            .iter()
+            .filter_map(|entry| keys::namespace_and_name(&subject.kind, &entry.key))
+            .collect();
         let deletions = stream::iter(names).map(|(namespace, name)| async move {
-            self.delete(&Subject { namespace, name, ..subject.clone() }, options).await
+            self.delete(&RequestSubject { namespace, name, ..subject.clone() }, options).await
         });
-        let (mut deletions, mut refused) = (deletions.buffered(AT_ONCE), None);
+        let (mut deletions, mut first_error) = (deletions.buffered(DELETE_CONCURRENCY), None);
         while let Some(deleted) = deletions.next().await {
-            // One that stays keeps none of the others.
-            refused = refused.or(deleted.err().filter(|error| !matches!(error, Error::NotFound(_))));
+            // One failed deletion does not stop the others.
+            first_error = first_error.or(deleted.err().filter(|error| !matches!(error, Error::NotFound(_))));
         }
-        refused.map_or(Ok(page), Err)
+        first_error.map_or(Ok(page), Err)
     }
 }
 
-/// What is known of an object that is no JSON at all, so that it can be deleted.
-fn unreadable(subject: &Subject) -> Value {
+/// Builds a stub for a stored object that is not valid JSON, so that it can still be deleted.
+fn stub_for_undecodable(subject: &RequestSubject) -> Value {
     let metadata = json!({"name": subject.name, "namespace": subject.namespace});
     json!({"kind": subject.kind.kind, "apiVersion": subject.kind.api_version(), "metadata": metadata})
 }
 
-fn preconditions(subject: &Subject, current: &Value, options: &DeleteOptions) -> Result<()> {
+fn check_preconditions(subject: &RequestSubject, current: &Value, options: &DeleteOptions) -> Result<()> {
     let checks = [
         ("UID", "uid", &options.uid, "deleted and then recreated"),
         ("ResourceVersion", "resourceVersion", &options.version, "modified"),
     ];
-    for (word, key, wanted, cause) in checks {
+    for (label, key, expected, cause) in checks {
         let actual = meta(current, key);
-        if let Some(wanted) = wanted.as_ref().filter(|wanted| *wanted != actual) {
+        if let Some(expected) = expected.as_ref().filter(|expected| *expected != actual) {
             let detail = format!(
-                "the {word} in the precondition ({wanted}) does not match the {word} in record ({actual}). The object might have been {cause}"
+                "the {label} in the precondition ({expected}) does not match the {label} in record ({actual}). The object might have been {cause}"
             );
             let target = Target { resource: subject.kind.kind.to_string(), ..subject.target() };
             return Err(Error::Conflict { target, detail });

@@ -1,28 +1,32 @@
-//! What an update may leave out.
+//! Carries over the metadata that an update may omit.
 
 use kube_api_schema::error::{Error, Result};
-use kube_api_schema::object::{clear_meta, given_version, is_deleting, meta, set_meta};
+use kube_api_schema::object::{clear_meta, is_deleting, meta, resource_version_precondition, set_meta};
 use serde_json::Value;
 
-use super::Subject;
+use super::RequestSubject;
 
-/// What the client need not repeat in an update.
-pub(super) fn inherit(subject: &Subject, object: &mut Value, current: &Value) -> Result<()> {
+/// Copies omitted system metadata from the current object, and checks the UID precondition.
+pub(super) fn inherit_metadata(subject: &RequestSubject, object: &mut Value, current: &Value) -> Result<()> {
     let (given, actual) = (meta(object, "uid").to_owned(), meta(current, "uid"));
     if !given.is_empty() && given != actual {
         let detail =
             format!("Precondition failed: UID in precondition: {given}, UID in object meta: {actual}");
         return Err(Error::Conflict { target: subject.target(), detail });
     }
-    if given_version(object).is_none() {
-        let any = subject.kind.strategy.lifecycle().unconditional_update;
-        set_meta(object, "resourceVersion", if any { meta(current, "resourceVersion") } else { "" });
+    if resource_version_precondition(object).is_none() {
+        let is_unconditional = subject.kind.strategy.lifecycle().unconditional_update;
+        set_meta(
+            object,
+            "resourceVersion",
+            if is_unconditional { meta(current, "resourceVersion") } else { "" },
+        );
     }
     let before = current.get("metadata");
     for key in ["uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds", "generateName"]
     {
         let absent = object.get("metadata").and_then(|m| m.get(key)).is_none_or(Value::is_null);
-        // A manifest that was exported elsewhere has another time.
+        // Always keep `creationTimestamp`, since a manifest exported from another cluster has a different one.
         if let (true, Some(value)) = (absent || key == "creationTimestamp", before.and_then(|m| m.get(key))) {
             set_meta(object, key, value.clone());
         }

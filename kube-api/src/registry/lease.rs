@@ -1,4 +1,4 @@
-//! Leases that let events expire.
+//! Store leases that implement the TTL of Events.
 
 use std::time::Duration;
 
@@ -8,11 +8,11 @@ use tokio::time::Instant;
 
 use super::Registry;
 
-/// Events written within this time share a lease.
-const SHARED: Duration = Duration::from_secs(60);
+/// Events written within this window share one lease.
+const LEASE_REUSE_WINDOW: Duration = Duration::from_secs(60);
 
 impl Registry {
-    /// The lease of an event that is written now.
+    /// Returns the lease for a new Event, granting a new lease when the reuse window has passed.
     pub(super) async fn event_lease(&self) -> Result<i64> {
         let now = Instant::now();
         let current = *self.event_lease.lock();
@@ -21,10 +21,10 @@ impl Registry {
         {
             return Ok(id);
         }
-        let ttl = self.config.event_ttl + SHARED;
+        let ttl = self.config.event_ttl + LEASE_REUSE_WINDOW;
         match self.store.lease(LeaseRequest::Grant { ttl, id: 0 }).await? {
             LeaseResponse::Granted { id, .. } => {
-                *self.event_lease.lock() = Some((id, now + SHARED));
+                *self.event_lease.lock() = Some((id, now + LEASE_REUSE_WINDOW));
                 Ok(id)
             }
             _ => Err(Error::internal("the store's response does not match the requested operation")),

@@ -1,30 +1,30 @@
-//! The generic path of every kind over the store: there is one implementation of each verb, and a kind is a row.
+//! The generic registry over the store. Each verb has one implementation, and each kind is a table row.
 
 pub(crate) mod allocate;
 mod apply;
-mod assign;
-mod charge;
+mod binding;
+mod body_type;
+mod cached;
 mod commit;
+mod continue_token;
 mod create;
 mod delete;
-mod form;
 mod graceful;
 mod inherit;
 mod lease;
 mod list;
-mod near;
+mod managed_fields;
 mod objects;
-mod owners;
 mod patch;
+mod proposal;
+mod quota_write;
 mod read;
 mod readable;
-mod shape;
 mod stream;
 pub(crate) mod subresource;
-mod token;
 mod update;
 mod version;
-mod written;
+mod write_result;
 
 use std::collections::HashSet;
 use std::ops::Deref;
@@ -35,10 +35,10 @@ use bytes::Bytes;
 use kube_api_kinds::crd;
 use kube_api_kinds::kinds::{Kind, Kinds};
 use kube_api_schema::error::{Result, Target};
-use kube_api_schema::gates::Dropped;
+use kube_api_schema::gates::DisabledFields;
 use kube_api_schema::object;
 use kube_api_storage::config::Config;
-use kube_api_storage::encode::Frames;
+use kube_api_storage::encode::WatchFrameCache;
 use kube_api_storage::encrypt::EncryptedStore;
 use kube_api_storage::user::User;
 use kube_store::{Revision, Store};
@@ -48,43 +48,43 @@ use tokio::sync::watch;
 use tokio_util::sync::DropGuard;
 
 use crate::catalog::Reader;
-use crate::policy::admission::{Admission, Chain, Operation, Review};
-use crate::registry::allocate::Pool;
+use crate::policy::admission::{Admission, AdmissionChain, Operation, Review};
+use crate::registry::allocate::AllocationPool;
 
-pub(crate) use apply::Configuration;
-pub(crate) use assign::Assignment;
-pub(crate) use form::Form;
-pub(crate) use list::Page;
-pub(crate) use objects::own_options;
+pub(crate) use apply::ApplyConfiguration;
+pub(crate) use binding::PodBinding;
+pub(crate) use body_type::BodyType;
+pub(crate) use list::ListPage;
+pub(crate) use objects::server_write_options;
 pub(crate) use patch::{PatchType, apply as apply_patch};
-pub(crate) use shape::{Proposal, address};
-pub(crate) use written::Written;
+pub(crate) use proposal::{ProposedObject, ensure_name_matches_url};
+pub(crate) use write_result::WriteResult;
 
-/// How long a client waits at most until what it wrote is served.
+/// The maximum time that a CRD write waits for the CRD to be served.
 const CRD_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The write side of a server; it dereferences to the read side.
+/// The server's write path. Dereferences to the read path.
 #[derive(Debug)]
 pub(crate) struct Registry {
     pub(crate) reader: Arc<Reader>,
-    /// The store, if it encrypts.
+    /// The encrypting store, if encryption at rest is enabled.
     pub(crate) encrypted: Option<Arc<EncryptedStore>>,
-    pub(crate) pool: Pool,
-    pub(crate) admission: Chain,
-    dropped: Dropped,
-    turns: charge::Turns,
+    pub(crate) pool: AllocationPool,
+    pub(crate) admission: AdmissionChain,
+    disabled_fields: DisabledFields,
+    quota_locks: quota_write::QuotaLocks,
     event_lease: Mutex<Option<(i64, tokio::time::Instant)>>,
-    pub(crate) frames: Arc<Frames>,
-    /// Up to which revision CRDs are served, or refused.
-    pub(crate) defined: watch::Sender<Revision>,
-    /// The CRDs whose objects are being deleted, by uid.
-    pub(crate) cleaning: Mutex<HashSet<String>>,
+    pub(crate) frames: Arc<WatchFrameCache>,
+    /// The revision up to which CRDs have been established or rejected.
+    pub(crate) crd_revision: watch::Sender<Revision>,
+    /// The UIDs of the CRDs whose custom resources are being deleted.
+    pub(crate) finalizing_crds: Mutex<HashSet<String>>,
     _stop: DropGuard,
 }
 
-/// The object that a request is about, and on whose behalf.
+/// The object that a request addresses, and the requesting user.
 #[derive(Debug, Clone)]
-pub(crate) struct Subject {
+pub(crate) struct RequestSubject {
     pub(crate) kind: Arc<Kind>,
     pub(crate) namespace: String,
     pub(crate) name: String,
@@ -92,13 +92,13 @@ pub(crate) struct Subject {
     pub(crate) user: User,
 }
 
-impl Subject {
+impl RequestSubject {
     pub(crate) fn new(kind: &Arc<Kind>, namespace: &str, name: &str, user: User) -> Self {
         let (namespace, name) = (namespace.to_owned(), name.to_owned());
         Self { kind: Arc::clone(kind), namespace, name, subresource: String::new(), user }
     }
 
-    /// This write, as admission sees it.
+    /// Returns the admission attributes of this write.
     pub(crate) fn review(&self, operation: Operation, dry_run: bool) -> Review<'_> {
         let Self { kind, namespace, name, subresource, user } = self;
         Review { operation, kind, namespace, name, subresource, user, dry_run }
@@ -110,7 +110,7 @@ impl Subject {
 }
 
 impl Registry {
-    /// Starts the watch caches of these kinds.
+    /// Creates the registry and starts the watch caches for `kinds`.
     pub(crate) fn start(
         store: Arc<dyn Store>,
         kinds: Arc<Kinds>,
@@ -119,28 +119,30 @@ impl Registry {
     ) -> Self {
         let reader = Arc::new(Reader::start(store, kinds, config));
         Self {
-            pool: Pool::new(&reader.config),
-            dropped: Dropped::new(&reader.config.feature_gates),
-            turns: charge::Turns::default(),
+            pool: AllocationPool::new(&reader.config),
+            disabled_fields: DisabledFields::new(&reader.config.feature_gates),
+            quota_locks: quota_write::QuotaLocks::default(),
             event_lease: Mutex::default(),
             frames: Arc::default(),
-            defined: watch::Sender::default(),
-            cleaning: Mutex::default(),
+            crd_revision: watch::Sender::default(),
+            finalizing_crds: Mutex::default(),
             _stop: reader.stop.clone().drop_guard(),
             reader,
             encrypted: None,
-            admission: Chain::new(admission),
+            admission: AdmissionChain::new(admission),
         }
     }
 
-    /// Waits, for a while, until a CRD that was just written is served or refused. Other objects are of no concern.
-    pub(crate) async fn settled(&self, kind: &Kind, revision: Revision) {
+    /// Waits, with a timeout, until a just-written CRD is established or rejected. Returns immediately for
+    /// other kinds.
+    pub(crate) async fn wait_for_crd(&self, kind: &Kind, revision: Revision) {
         if kind.group != crd::GROUP || kind.plural != crd::PLURAL {
             return;
         }
-        let mut seen = self.defined.subscribe();
-        // The client gets its answer in any case.
-        let _served = tokio::time::timeout(CRD_TIMEOUT, seen.wait_for(|settled| *settled >= revision)).await;
+        let mut receiver = self.crd_revision.subscribe();
+        // The client gets its response even after a timeout.
+        let _served =
+            tokio::time::timeout(CRD_TIMEOUT, receiver.wait_for(|settled| *settled >= revision)).await;
     }
 }
 
@@ -152,13 +154,13 @@ impl Deref for Registry {
     }
 }
 
-/// An object as it is stored, which may be in another version, with the text of its `managedFields` if they are apart. Where only a
-/// converter can tell, see [`Registry::stored_bytes`].
-fn stored_bytes(kind: &Kind, object: &Value, owners: &str) -> Result<Bytes> {
-    if kind.is_stored() {
-        return object::encode_owned(object, owners);
+/// Encodes an object in its storage version, with `managedFields` if they are passed separately. For kinds
+/// that need a converter, use [`Registry::stored_bytes`].
+fn stored_bytes(kind: &Kind, object: &Value, managed_fields: &str) -> Result<Bytes> {
+    if kind.is_storage_version() {
+        return object::encode_with_managed_fields(object, managed_fields);
     }
     let mut stored = object.clone();
     kind.to_storage(&mut stored);
-    object::encode_owned(&stored, owners)
+    object::encode_with_managed_fields(&stored, managed_fields)
 }

@@ -1,8 +1,8 @@
-//! Patching.
+//! The `patch` verb.
 
 use bytes::Bytes;
-use kube_api_kinds::apply::Live;
-use kube_api_kinds::kinds::Part;
+use kube_api_kinds::apply::LiveObject;
+use kube_api_kinds::kinds::UpdateTarget;
 use kube_api_schema::budget;
 use kube_api_schema::decode;
 use kube_api_schema::decode::MediaType;
@@ -11,15 +11,15 @@ use kube_api_schema::patch::{PatchError, json_patch, merge_patch, strategic_merg
 use kube_api_storage::request::WriteOptions;
 use serde_json::Value;
 
-use super::{Form, Proposal, Registry, Subject, Written};
+use super::{BodyType, ProposedObject, Registry, RequestSubject, WriteResult};
 
-/// The kinds of patches.
+/// The supported patch content types.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum PatchType {
     Json,
     Merge,
     Strategic,
-    /// A configuration for server-side apply.
+    /// Server-side apply.
     Apply,
 }
 
@@ -38,49 +38,50 @@ impl PatchType {
 }
 
 impl Registry {
-    /// Changes an object by a patch.
+    /// Patches an object.
     pub(crate) async fn patch(
         &self,
-        subject: &Subject,
-        part: Part,
+        subject: &RequestSubject,
+        part: UpdateTarget,
         patch: (PatchType, Bytes),
         options: &WriteOptions,
-    ) -> Result<Written> {
+    ) -> Result<WriteResult> {
         if patch.0 == PatchType::Apply {
             return self.apply(subject, part, &patch.1, options).await;
         }
-        let form = Form::of(&subject.kind);
-        // Owners are kept apart from the object, and only this patch addresses what must be there.
-        let names_owners = patch.0 == PatchType::Json && names_owners(&patch.1);
-        let make = |live: &Live| {
-            let whole = names_owners.then(|| live.whole());
+        let body_type = BodyType::for_kind(&subject.kind);
+        // `managedFields` are kept outside the object. Only a JSON Patch needs them present, to address them
+        // by path.
+        let needs_managed_fields = patch.0 == PatchType::Json && may_touch_managed_fields(&patch.1);
+        let make = |live: &LiveObject| {
+            let whole = needs_managed_fields.then(|| live.to_full_object());
             let current = whole.as_ref().unwrap_or(&live.object);
-            apply(&form, &subject.name, current, patch.0, &patch.1)
+            apply(&body_type, &subject.name, current, patch.0, &patch.1)
         };
-        self.change(subject, part, options, make).await
+        self.guaranteed_update(subject, part, options, make).await
     }
 }
 
-fn names_owners(patch: &[u8]) -> bool {
+fn may_touch_managed_fields(patch: &[u8]) -> bool {
     std::str::from_utf8(patch).is_ok_and(|patch| patch.contains("managedFields") || patch.contains('\\'))
 }
 
-/// What a patch makes of an object.
+/// Applies a JSON, merge or strategic merge patch to an object.
 pub(crate) fn apply(
-    form: &Form<'_>,
+    body_type: &BodyType<'_>,
     name: &str,
     current: &Value,
     patch_type: PatchType,
     patch: &Bytes,
-) -> Result<Proposal> {
+) -> Result<ProposedObject> {
     if patch_type == PatchType::Json {
         let mut object = current.clone();
-        budget::decoding(patch.len(), || json_patch(&mut object, patch))?
-            .map_err(|e| refused(form, name, &e))?;
-        return Ok(Proposal { patch: Some(patch.clone()), ..object.into() });
+        budget::with_decode_budget(patch.len(), || json_patch(&mut object, patch))?
+            .map_err(|e| patch_error(body_type, name, &e))?;
+        return Ok(ProposedObject { patch: Some(patch.clone()), ..object.into() });
     }
     let body = decode::decode(patch, MediaType::Json)
-        .map_err(|e| Error::undecodable("error decoding patch: ", &e))?;
+        .map_err(|e| Error::from_decode_error("error decoding patch: ", &e))?;
     if !body.value.is_object() {
         return Err(Error::bad_request(
             "error decoding patch: json: cannot unmarshal into Go value of type map[string]interface {}",
@@ -91,17 +92,18 @@ pub(crate) fn apply(
         merge_patch(&mut object, &body.value);
         object
     } else {
-        strategic_merge(current, &body.value, &form.schema).map_err(|e| refused(form, name, &e))?
+        strategic_merge(current, &body.value, &body_type.schema)
+            .map_err(|e| patch_error(body_type, name, &e))?
     };
-    Ok(Proposal { duplicates: body.duplicates, patch: Some(patch.clone()), ..object.into() })
+    Ok(ProposedObject { duplicates: body.duplicates, patch: Some(patch.clone()), ..object.into() })
 }
 
-fn refused(form: &Form<'_>, name: &str, error: &PatchError) -> Error {
+fn patch_error(body_type: &BodyType<'_>, name: &str, error: &PatchError) -> Error {
     match error {
         PatchError::TooMany { max, .. } => Error::TooLarge(*max),
         PatchError::Unprocessable(_) => Error::Invalid {
-            kind: form.kind.to_owned(),
-            group: form.group.to_owned(),
+            kind: body_type.kind.to_owned(),
+            group: body_type.group.to_owned(),
             name: name.to_owned(),
             errors: vec![kube_api_schema::field::FieldError::invalid(
                 "patch",

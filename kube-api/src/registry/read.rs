@@ -1,44 +1,49 @@
-//! Reading one object.
+//! Reads single objects.
 
 use kube_api_kinds::kinds::Kind;
-use kube_api_schema::dated::Dated;
 use kube_api_schema::error::{Error, Result};
+use kube_api_schema::versioned_object::VersionedObject;
 use kube_api_storage::keys;
 use kube_api_storage::stored::Stored;
 use kube_store::{RangeRequest, StoreExt};
 
-use super::{Registry, Subject};
+use super::{Registry, RequestSubject};
 
 impl Registry {
-    /// The object, if it exists.
+    /// Reads an object from the store, or returns `None` if it does not exist.
     pub(crate) async fn find(&self, kind: &Kind, namespace: &str, name: &str) -> Result<Option<Stored>> {
         let kv = self.store.get(keys::key(kind, namespace, name)).await?;
         Ok(kv.map(Stored::from))
     }
 
-    /// The object.
-    pub(crate) async fn get(&self, subject: &Subject) -> Result<Stored> {
+    /// Reads an object from the store, or fails with `NotFound`.
+    pub(crate) async fn get(&self, subject: &RequestSubject) -> Result<Stored> {
         let found = self.find(&subject.kind, &subject.namespace, &subject.name).await?;
         let stored = found.ok_or_else(|| Error::NotFound(subject.target()))?;
-        self.converted(&subject.kind, stored).await
+        self.convert_stored(&subject.kind, stored).await
     }
 
-    /// The object as clients read it, if the watch cache has it: the store only says whether that is still how it is. Should it be another by
-    /// now, that comes along.
-    pub(crate) async fn confirmed(&self, subject: &Subject) -> Result<Option<Dated>> {
+    /// Returns the object from the watch cache after confirming its revision with the store. If the store has
+    /// a newer version, the same request returns it.
+    pub(crate) async fn get_cached_consistent(
+        &self,
+        subject: &RequestSubject,
+    ) -> Result<Option<VersionedObject>> {
         let kind = &subject.kind;
-        if !kind.is_stored() || kind.strategy.converter().is_some() {
+        if !kind.is_storage_version() || kind.strategy.converter().is_some() {
             return Ok(None);
         }
         let key = keys::key(kind, &subject.namespace, &subject.name);
-        let Some(known) = self.cache(kind)?.newest(&key) else { return Ok(None) };
-        let later = RangeRequest { min_mod_revision: known.revision + 1, ..RangeRequest::key(key) };
-        let mut found = self.store.range(later).await?;
+        let Some(cached) = self.cache(kind)?.get_latest(&key) else { return Ok(None) };
+        let if_newer = RangeRequest { min_mod_revision: cached.revision + 1, ..RangeRequest::key(key) };
+        let mut found = self.store.range(if_newer).await?;
         match found.kvs.pop() {
-            Some(other) => Ok((!kind.converts()).then(|| Dated::new(other.value, other.mod_revision))),
+            Some(newer) => {
+                Ok((!kind.converts()).then(|| VersionedObject::new(newer.value, newer.mod_revision)))
+            }
             None if found.count == 0 => Err(Error::NotFound(subject.target())),
-            // A store that was restored from a backup is behind the cache.
-            None => Ok((found.revision >= known.revision).then_some(known)),
+            // A store that was restored from a backup may be behind the cache.
+            None => Ok((found.revision >= cached.revision).then_some(cached)),
         }
     }
 }

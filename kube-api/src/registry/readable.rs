@@ -1,15 +1,15 @@
-//! Refuses a write whose result clients could not decode.
+//! Rejects writes whose result clients could not decode.
 //!
-//! An object that is stored already keeps what it has, so that its finalizers can be removed.
+//! Existing violations in a stored object are tolerated, so that its finalizers can be removed.
 
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::nesting::{MAX_DEPTH, depth, value_depth};
 use kube_api_storage::stored::Stored;
 use serde_json::Value;
 
-/// `serde_json` takes an object that begins with this key for its own encoding of a `RawValue`.
+/// `serde_json` treats an object that starts with this key as its own encoding of a `RawValue`.
 const RESERVED_KEY: &str = "\"$serde_json::private::RawValue\":";
-/// The object and its metadata enclose `managedFields`.
+/// The nesting depth of `managedFields`, which lies inside the object and its `metadata`.
 const ABOVE_MANAGED_FIELDS: usize = 2;
 
 /// Checks an object before admission, so that no webhook is sent a review that it cannot decode.

@@ -1,4 +1,4 @@
-//! Watches as streams of bytes.
+//! The `watch` verb, served as a stream of encoded events.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -8,99 +8,108 @@ use bytes::Bytes;
 use futures::Stream;
 use kube_api_kinds::kinds::Kind;
 use kube_api_schema::error::{Error, Result};
-use kube_api_storage::cache::{Cache, Delivery, Filter, Start, Told, Watcher};
-use kube_api_storage::encode::Frames;
+use kube_api_storage::cache::{
+    ObjectFilter, SharedWatchEvent, WatchCache, WatchMessage, WatchStart, Watcher,
+};
+use kube_api_storage::encode::WatchFrameCache;
 use kube_api_storage::request::{ListOptions, VersionMatch};
 use tokio::time::Sleep;
 
-use super::{Registry, Subject};
+use super::{Registry, RequestSubject};
 use crate::server::present::Presenter;
 
-/// A watch in progress.
+/// The state of one open watch request.
 #[derive(Debug)]
-struct Session {
+struct WatchSession {
     kind: Arc<Kind>,
     watcher: Watcher,
     presenter: Presenter,
-    frames: Arc<Frames>,
+    frames: Arc<WatchFrameCache>,
     deadline: Pin<Box<Sleep>>,
-    stage: Stage,
-    mark_initial: bool,
-    /// What the kind says, which is too slow to ask for each event of each watcher.
+    stage: WatchStage,
+    send_initial_events_end: bool,
+    /// A copy of `Kind::is_cached`, which is too slow to call for every event of every watcher.
     is_cached: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Stage {
+enum WatchStage {
     Initial,
     Live,
 }
 
 impl Registry {
-    /// Starts a watch. A start revision that is forgotten gives a stream of one `ERROR` event.
+    /// Starts a watch. An expired resourceVersion yields a stream with a single `ERROR` event.
     pub(crate) async fn watch(
         &self,
-        subject: &Subject,
+        subject: &RequestSubject,
         options: &ListOptions,
         presenter: Presenter,
     ) -> Result<impl Stream<Item = Bytes> + Send + 'static> {
         let filter = self.filter(&subject.kind, &subject.namespace, &subject.name, options)?;
-        let cache = self.shown(&subject.kind)?;
+        let cache = self.versioned_cache(&subject.kind)?;
         cache.wait_ready().await?;
         let initial = options.send_initial;
         let start = match (options.version, initial) {
             (VersionMatch::Latest, Some(false)) => {
                 cache.wait_fresh().await?;
-                Start::Now
+                WatchStart::Now
             }
             (VersionMatch::Latest, _) => {
                 cache.wait_fresh().await?;
-                Start::Current
+                WatchStart::Current
             }
-            (VersionMatch::Any, Some(false)) => Start::Now,
-            (VersionMatch::Any, _) => Start::Current,
+            (VersionMatch::Any, Some(false)) => WatchStart::Now,
+            (VersionMatch::Any, _) => WatchStart::Current,
             (VersionMatch::NotOlderThan(revision) | VersionMatch::Exact(revision), Some(true)) => {
                 cache.wait_for(revision).await?;
-                Start::Current
+                WatchStart::Current
             }
             (VersionMatch::NotOlderThan(revision) | VersionMatch::Exact(revision), _) => {
-                Start::After(revision)
+                WatchStart::After(revision)
             }
         };
-        let watcher = self.watcher(&cache, filter, start, options.bookmarks).await;
+        let watcher = self.start_watcher(&cache, filter, start, options.bookmarks).await;
         let format = presenter.format();
-        let session = watcher.map(|watcher| Session {
+        let session = watcher.map(|watcher| WatchSession {
             kind: Arc::clone(&subject.kind),
             watcher,
             presenter,
             frames: Arc::clone(&self.frames),
             deadline: Box::pin(tokio::time::sleep(self.watch_timeout(options))),
-            stage: Stage::Initial,
+            stage: WatchStage::Initial,
             is_cached: subject.kind.is_cached(),
-            mark_initial: initial == Some(true) && options.bookmarks,
+            send_initial_events_end: initial == Some(true) && options.bookmarks,
         });
         Ok(match session {
-            Ok(session) => {
-                futures::future::Either::Left(futures::stream::unfold(Box::new(session), Session::step))
-            }
+            Ok(session) => futures::future::Either::Left(futures::stream::unfold(
+                Box::new(session),
+                WatchSession::next_frame,
+            )),
             Err(error @ Error::Expired(_)) => {
-                let event = format.event("ERROR", &error.status());
+                let event = format.encode_watch_event("ERROR", &error.status());
                 futures::future::Either::Right(futures::stream::iter(event))
             }
             Err(error) => return Err(error),
         })
     }
 
-    /// Begins a watch, with the help of the store where the cache lacks what it begins with.
-    async fn watcher(&self, cache: &Cache, filter: Filter, start: Start, bookmarks: bool) -> Result<Watcher> {
+    /// Creates the watcher, reading from the store if the cache lacks the initial objects or events.
+    async fn start_watcher(
+        &self,
+        cache: &WatchCache,
+        filter: ObjectFilter,
+        start: WatchStart,
+        bookmarks: bool,
+    ) -> Result<Watcher> {
         match start {
-            Start::After(revision) => cache.watch_after(filter, revision, bookmarks).await,
-            Start::Current if cache.is_hollow() => {
-                // The store may have forgotten the revision of a cache that had nothing to do.
+            WatchStart::After(revision) => cache.watch_after(filter, revision, bookmarks).await,
+            WatchStart::Current if cache.is_history_only() => {
+                // The store may have compacted the revision of an idle cache.
                 cache.wait_fresh().await?;
-                let mut watcher = cache.watch(filter.clone(), Start::Now, bookmarks)?;
+                let mut watcher = cache.watch(filter.clone(), WatchStart::Now, bookmarks)?;
                 let entries = self.list_at(&filter, watcher.revision, None, 0).await?.entries;
-                watcher.begin_with(entries.into_iter().map(Delivery::added).collect());
+                watcher.set_initial(entries.into_iter().map(WatchMessage::added).collect());
                 Ok(watcher)
             }
             _ => cache.watch(filter, start, bookmarks),
@@ -108,38 +117,38 @@ impl Registry {
     }
 
     fn watch_timeout(&self, options: &ListOptions) -> Duration {
-        let least = self.config.min_watch_timeout;
-        options.timeout.unwrap_or_else(|| least + Duration::from_secs(self.random_below(least.as_secs())))
+        let min = self.config.min_watch_timeout;
+        options.timeout.unwrap_or_else(|| min + Duration::from_secs(self.random_below(min.as_secs())))
     }
 }
 
-impl Session {
-    async fn step(mut self: Box<Self>) -> Option<(Bytes, Box<Self>)> {
+impl WatchSession {
+    async fn next_frame(mut self: Box<Self>) -> Option<(Bytes, Box<Self>)> {
         loop {
-            let delivery = match (self.stage, self.watcher.initial()) {
+            let delivery = match (self.stage, self.watcher.next_initial()) {
                 (_, Some(delivery)) => delivery,
-                (Stage::Live, None) => self.live().await?,
-                (Stage::Initial, None) => {
-                    self.stage = Stage::Live;
-                    if !self.mark_initial {
+                (WatchStage::Live, None) => self.next_live_event().await?,
+                (WatchStage::Initial, None) => {
+                    self.stage = WatchStage::Live;
+                    if !self.send_initial_events_end {
                         continue;
                     }
-                    let mark = self.presenter.bookmark(&self.kind, self.watcher.revision, true);
-                    return Some((self.presenter.format().event("BOOKMARK", &mark)?, self));
+                    let bookmark = self.presenter.bookmark(&self.kind, self.watcher.revision, true);
+                    return Some((self.presenter.format().encode_watch_event("BOOKMARK", &bookmark)?, self));
                 }
             };
-            if let Some(bytes) = self.bytes(&delivery) {
+            if let Some(bytes) = self.encode_delivery(&delivery) {
                 return Some((bytes, self));
             }
         }
     }
 
-    /// What comes next; `None`: the watch is over.
-    async fn live(&mut self) -> Option<Delivery> {
-        if let Ok(delivery) = self.watcher.waiting() {
+    /// Returns the next live event, or `None` when the watch has ended.
+    async fn next_live_event(&mut self) -> Option<WatchMessage> {
+        if let Ok(delivery) = self.watcher.try_next() {
             return (!self.deadline.is_elapsed()).then_some(delivery);
         }
-        self.watcher.rest().await;
+        self.watcher.batching_delay().await;
         tokio::select! {
             biased;
             () = &mut self.deadline => None,
@@ -147,21 +156,25 @@ impl Session {
         }
     }
 
-    fn bytes(&mut self, delivery: &Delivery) -> Option<Bytes> {
+    fn encode_delivery(&mut self, delivery: &WatchMessage) -> Option<Bytes> {
         match delivery {
-            Delivery::Bookmark(revision) => {
-                let mark = self.presenter.bookmark(&self.kind, *revision, false);
-                self.presenter.format().event("BOOKMARK", &mark)
+            WatchMessage::Bookmark(revision) => {
+                let bookmark = self.presenter.bookmark(&self.kind, *revision, false);
+                self.presenter.format().encode_watch_event("BOOKMARK", &bookmark)
             }
-            Delivery::Change(told) => self.change(told),
+            WatchMessage::Change(event) => self.encode_change(event),
         }
     }
 
-    fn change(&mut self, told: &Told) -> Option<Bytes> {
-        let live = (self.stage == Stage::Live).then_some(&*self.frames);
+    fn encode_change(&mut self, event: &SharedWatchEvent) -> Option<Bytes> {
+        let live = (self.stage == WatchStage::Live).then_some(&*self.frames);
         if self.is_cached {
-            return self.presenter.change(&self.kind, told, live);
+            return self.presenter.encode_event(&self.kind, event, live);
         }
-        self.presenter.change(&self.kind, &Told::new(told.kind, told.entry.served(&self.kind).ok()?), live)
+        self.presenter.encode_event(
+            &self.kind,
+            &SharedWatchEvent::new(event.kind, event.entry.in_version_of(&self.kind).ok()?),
+            live,
+        )
     }
 }

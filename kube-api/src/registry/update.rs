@@ -1,72 +1,82 @@
-//! Changing an object: one loop of read, change, check, compare and swap for updates, patches and every part of an object.
+//! The read, modify, validate and compare-and-swap loop behind updates, patches and subresource writes.
 
-use kube_api_kinds::apply::{Live, settled};
-use kube_api_kinds::kinds::Part;
+use kube_api_kinds::apply::{LiveObject, ignore_timestamp_only_change};
+use kube_api_kinds::kinds::UpdateTarget;
 use kube_api_schema::budget;
 use kube_api_schema::error::{Error, Result};
-use kube_api_schema::object::{clear_meta, given_version, meta};
+use kube_api_schema::object::{clear_meta, meta, resource_version_precondition};
 use kube_api_storage::request::WriteOptions;
 use kube_api_storage::stored::Stored;
 
-use super::commit::Decided;
-use super::inherit::inherit;
+use super::commit::AdmittedWrite;
+use super::inherit::inherit_metadata;
+use super::proposal::{NormalizedUpdate, ensure_name_matches_url};
 use super::readable::check_proposed;
-use super::shape::{Shaped, address};
-use super::{Form, Proposal, Registry, Subject, Written};
-use crate::policy::admission::{Operation, Shown};
+use super::{BodyType, ProposedObject, Registry, RequestSubject, WriteResult};
+use crate::policy::admission::{ExternalView, Operation};
 
-/// How often a change is tried again when somebody else was faster. Each round that is lost is one that somebody has won, so this is about how
-/// many may write one object at the same time; the request's time limit usually comes first.
-pub(super) const ATTEMPTS: usize = 1000;
+/// The maximum number of attempts on write conflicts. Each conflict means that another writer succeeded, so
+/// this roughly bounds the concurrent writers of one object. The request timeout usually expires first.
+pub(super) const MAX_CONFLICT_ATTEMPTS: usize = 1000;
 
 impl Registry {
-    /// Replaces an object.
+    /// Replaces an object (the `update` verb).
     pub(crate) async fn update(
         &self,
-        subject: &Subject,
-        part: Part,
-        body: impl Into<Proposal>,
+        subject: &RequestSubject,
+        part: UpdateTarget,
+        body: impl Into<ProposedObject>,
         options: &WriteOptions,
-    ) -> Result<Written> {
-        let body: Proposal = body.into();
-        let version = given_version(&body.object).map(str::to_owned);
-        let is_seen = |near: &Stored| version.as_ref().is_none_or(|seen| *seen == near.revision.to_string());
-        let near = self.near(subject, options.dry_run).filter(is_seen);
-        // Who insists on a version is told when somebody else was faster, so that only the others' bodies are copied.
+    ) -> Result<WriteResult> {
+        let body: ProposedObject = body.into();
+        let version = resource_version_precondition(&body.object).map(str::to_owned);
+        let matches_version = |cached: &Stored| {
+            version.as_ref().is_none_or(|expected| *expected == cached.revision.to_string())
+        };
+        let cached = self.cached_for_write(subject, options.dry_run).filter(matches_version);
+        // A request with a resourceVersion fails on conflict, so only unconditional updates need to clone
+        // their body.
         let mut body = Some(body);
-        let make = |_: &Live| {
+        let try_update = |_: &LiveObject| {
             let body = if version.is_some() { body.take() } else { body.clone() };
             body.ok_or_else(|| Error::modified(subject.target()))
         };
-        self.change_from(near, subject, part, options, make).await
+        self.guaranteed_update_from(cached, subject, part, options, try_update).await
     }
 
-    /// Changes an object to what `make` makes of it, which may be called again when somebody else was faster and the
-    /// proposal does not insist on a version, or when it has to know how changes look in other versions.
-    pub(crate) async fn change(
+    /// Updates an object with the result of `try_update`. The closure is called again after a conflict if its
+    /// result has no resourceVersion precondition, or when it needs a diff in another API version.
+    pub(crate) async fn guaranteed_update(
         &self,
-        subject: &Subject,
-        part: Part,
+        subject: &RequestSubject,
+        part: UpdateTarget,
         options: &WriteOptions,
-        make: impl FnMut(&Live) -> Result<Proposal> + Send,
-    ) -> Result<Written> {
-        self.change_from(self.near(subject, options.dry_run), subject, part, options, make).await
+        try_update: impl FnMut(&LiveObject) -> Result<ProposedObject> + Send,
+    ) -> Result<WriteResult> {
+        self.guaranteed_update_from(
+            self.cached_for_write(subject, options.dry_run),
+            subject,
+            part,
+            options,
+            try_update,
+        )
+        .await
     }
 
-    async fn change_from(
+    async fn guaranteed_update_from(
         &self,
-        mut near: Option<Stored>,
-        subject: &Subject,
-        part: Part,
+        mut cached: Option<Stored>,
+        subject: &RequestSubject,
+        part: UpdateTarget,
         options: &WriteOptions,
-        mut make: impl FnMut(&Live) -> Result<Proposal> + Send,
-    ) -> Result<Written> {
-        for _ in 0..ATTEMPTS {
-            let stored = match near.take() {
-                Some(near) => near,
+        mut try_update: impl FnMut(&LiveObject) -> Result<ProposedObject> + Send,
+    ) -> Result<WriteResult> {
+        for _ in 0..MAX_CONFLICT_ATTEMPTS {
+            let stored = match cached.take() {
+                Some(cached) => cached,
                 None => self.get(subject).await?,
             };
-            match self.attempt(subject, part, options, &stored, &mut make).await {
+            match self.attempt_update(subject, part, options, &stored, &mut try_update).await {
                 Ok(Some(written)) => return Ok(written),
                 Ok(None) => {}
                 Err(error) if !self.is_outdated(subject, &stored).await? => return Err(error),
@@ -76,73 +86,83 @@ impl Registry {
         Err(Error::modified(subject.target()))
     }
 
-    /// One round; `None`: somebody else was faster.
-    async fn attempt(
+    /// Makes one update attempt. Returns `None` on a write conflict.
+    async fn attempt_update(
         &self,
-        subject: &Subject,
-        part: Part,
+        subject: &RequestSubject,
+        part: UpdateTarget,
         options: &WriteOptions,
         stored: &Stored,
-        make: &mut (impl FnMut(&Live) -> Result<Proposal> + Send),
-    ) -> Result<Option<Written>> {
+        try_update: &mut (impl FnMut(&LiveObject) -> Result<ProposedObject> + Send),
+    ) -> Result<Option<WriteResult>> {
         let live = stored.live(&subject.kind)?;
-        let mut proposal = make(&live);
-        while self.compare(&subject.kind, part, &live.elsewhere).await? {
-            proposal = make(&live);
+        let mut proposal = try_update(&live);
+        while self.resolve_missing_diffs(&subject.kind, part, &live.cross_version).await? {
+            proposal = try_update(&live);
         }
         let proposal = proposal?;
-        let version = given_version(&proposal.object);
+        let version = resource_version_precondition(&proposal.object);
         if version.is_some_and(|version| version != meta(&live.object, "resourceVersion")) {
             return Err(Error::modified(subject.target()));
         }
-        self.change_once(subject, part, options, stored, live, proposal).await
+        self.admit_and_commit_update(subject, part, options, stored, live, proposal).await
     }
 
-    async fn change_once(
+    async fn admit_and_commit_update(
         &self,
-        subject: &Subject,
-        part: Part,
+        subject: &RequestSubject,
+        part: UpdateTarget,
         options: &WriteOptions,
         stored: &Stored,
-        Live { object: current, owners, .. }: Live,
-        mut proposal: Proposal,
-    ) -> Result<Option<Written>> {
+        LiveObject { object: current, managed_fields: owners, .. }: LiveObject,
+        mut proposal: ProposedObject,
+    ) -> Result<Option<WriteResult>> {
         let kind = &subject.kind;
-        let (decided, given) = (proposal.owners.take(), proposal.take_given(&owners)?);
-        let Shaped { mut object, current, mut warnings } = proposal.shape(kind, current, options)?;
-        address(subject, &mut object)?;
-        // Some defaults follow the name.
-        budget::growing(|| kind.default(&mut object))?;
-        inherit(subject, &mut object, &current)?;
+        let (decided, given) =
+            (proposal.managed_fields.take(), proposal.take_client_managed_fields(&owners)?);
+        let NormalizedUpdate { mut object, current, mut warnings } =
+            proposal.normalize_update(kind, current, options)?;
+        ensure_name_matches_url(subject, &mut object)?;
+        // Some defaults depend on the name.
+        budget::with_default_budget(|| kind.default(&mut object))?;
+        inherit_metadata(subject, &mut object, &current)?;
         clear_meta(&mut object, "managedFields");
         let managers = match decided {
-            Some(decided) => settled(decided, owners.clone(), (&current, &object)),
+            Some(decided) => ignore_timestamp_only_change(decided, owners.clone(), (&current, &object)),
             None => {
-                self.next_owners(subject, part, options, (owners.clone(), given), (&current, &object)).await
+                self.updated_managed_fields(
+                    subject,
+                    part,
+                    options,
+                    (owners.clone(), given),
+                    (&current, &object),
+                )
+                .await
             }
         };
         check_proposed(&object, &managers, Some(stored))?;
-        let mut shown = Shown { managers, old_managers: &owners, is_name_generated: false };
+        let mut context =
+            ExternalView { managed_fields: managers, old_managed_fields: &owners, is_name_generated: false };
         let review = subject.review(Operation::Update, options.dry_run);
-        self.admission.admit(&*self.reader, &review, &mut object, Some(&current), &mut shown).await?;
-        warnings.extend(self.dropped.apply(&kind.schema, &mut object, Some(&current)));
+        self.admission.admit(&*self.reader, &review, &mut object, Some(&current), &mut context).await?;
+        warnings.extend(self.disabled_fields.apply(&kind.schema, &mut object, Some(&current)));
         part.prepare(kind, &mut object, &current);
-        Form::of(kind).validate(&subject.name, || part.validate(kind, &object, &current))?;
-        self.admission.check(&*self.reader, &review, Some(&object), Some(&current), &shown).await?;
-        warnings.extend(self.admission.advice(&*self.reader, &review, &object, Some(&current)).await?);
-        if part == Part::Whole {
+        BodyType::for_kind(kind).validate(&subject.name, || part.validate(kind, &object, &current))?;
+        self.admission.validate(&*self.reader, &review, Some(&object), Some(&current), &context).await?;
+        warnings.extend(self.admission.warnings(&*self.reader, &review, &object, Some(&current)).await?);
+        if part == UpdateTarget::MainResource {
             warnings.extend(kind.warnings(&object));
         }
-        let is_dry = options.dry_run;
-        let claim = self.allocate(subject, &mut object, Some(&current), is_dry).await?;
-        let decided = Decided {
+        let dry_run = options.dry_run;
+        let allocations = self.allocate(subject, &mut object, Some(&current), dry_run).await?;
+        let decided = AdmittedWrite {
             stored: Some(stored),
             old: Some(current),
             new: object,
-            owners: &shown.managers,
-            is_dry,
+            managed_fields: &context.managed_fields,
+            dry_run,
         };
-        let written = claim.unless(self.commit(subject, decided).await).await?;
-        Ok(written.map(|written| written.warned(warnings)))
+        let written = allocations.rollback_unless_written(self.commit(subject, decided).await).await?;
+        Ok(written.map(|written| written.with_warnings(warnings)))
     }
 }

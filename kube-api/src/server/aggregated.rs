@@ -1,4 +1,4 @@
-//! Requests for APIs that others answer for.
+//! Proxies requests to aggregated APIs.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -17,22 +17,25 @@ use tokio::sync::OwnedSemaphorePermit;
 use tower::util::BoxCloneSyncService;
 use tower::{Service, ServiceExt};
 
-use super::call::{Call, Incoming, timed_out};
-use super::{ApiServer, Inner, answer};
-use crate::catalog::aggregated::{Api, Backend, identity_headers};
-use crate::net::node::{NodeBody, NodeError, asks_for_upgrade, drop_identity, drop_token};
-use crate::policy::flow::Seat;
+use super::call::{ApiRequest, RequestBody, timed_out};
+use super::{ApiServer, Inner, respond};
+use crate::catalog::aggregated::{AggregatedApi, ApiBackend, identity_headers};
+use crate::net::node::{
+    NodeBody, NodeError, asks_for_upgrade, strip_identity_headers, strip_token_subprotocol,
+};
+use crate::policy::flow::SeatGuard;
 
 impl ApiServer {
-    /// Leaves one version of an API group to a service in this process, from when this returns: an aggregated API without another server.
-    /// Its group is in discovery like every other, and has an `APIService` that says `Local`, unless somebody changes that to name a Service
-    /// of the cluster, which then counts.
+    /// Delegates an API group version to an in-process service, effective when this returns: an aggregated
+    /// API without a separate server. The group appears in discovery and gets a `Local` `APIService`. If that
+    /// object is changed to reference a Service in the cluster, the Service takes precedence.
     ///
-    /// The service gets the requests of everybody whom the server's authorizer lets, for paths from `/apis/GROUP/VERSION` on. That path itself
-    /// answers an `APIResourceList`, which is read once. Who asks is the [`User`](crate::User) among the request's extensions; bodies are
-    /// complete and no larger than [`max_body_bytes`](crate::Config::max_body_bytes), and what is no watch has to be answered within
-    /// [`request_timeout`](crate::Config::request_timeout). Another [`ApiServer`] with kinds of its own is such a service, too. A service that
-    /// holds this very server keeps it alive.
+    /// The service receives all authorized requests under `/apis/GROUP/VERSION`. It must respond to that path
+    /// itself with an `APIResourceList`, which is read once. The requester is the [`User`](crate::User) in
+    /// the request's extensions. Bodies are fully buffered and at most
+    /// [`max_body_bytes`](crate::Config::max_body_bytes) long, and requests other than watches must complete
+    /// within [`request_timeout`](crate::Config::request_timeout). Another [`ApiServer`] with its own kinds
+    /// can be the service. A service that holds a handle to this server keeps the server alive.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -64,12 +67,14 @@ impl ApiServer {
             + 'static,
         S::Future: Send + 'static,
     {
-        let api = Api::in_process(group.into(), version.into(), BoxCloneSyncService::new(service)).await;
-        self.0.registry.served.answer(api);
+        let api =
+            AggregatedApi::in_process(group.into(), version.into(), BoxCloneSyncService::new(service)).await;
+        self.0.registry.shared_catalog.register_in_process_api(api);
     }
 
-    /// Serves an API as [`add_aggregated`](Self::add_aggregated) does, but without an `APIService`, and only while nobody has created one that
-    /// names a Service. Helm refuses to install an object that exists, so this is for APIs that a chart may bring.
+    /// Serves an API like [`add_aggregated`](Self::add_aggregated), but without an `APIService`, and only
+    /// while no `APIService` for it references a Service. Use this for APIs that a Helm chart may provide,
+    /// since Helm refuses to install an object that already exists.
     pub async fn add_fallback<S>(&self, group: impl Into<String>, version: impl Into<String>, service: S)
     where
         S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>
@@ -79,53 +84,63 @@ impl ApiServer {
             + 'static,
         S::Future: Send + 'static,
     {
-        let api = Api::in_process(group.into(), version.into(), BoxCloneSyncService::new(service)).await;
-        self.0.registry.served.answer(Api { is_registered: false, ..api });
+        let api =
+            AggregatedApi::in_process(group.into(), version.into(), BoxCloneSyncService::new(service)).await;
+        self.0
+            .registry
+            .shared_catalog
+            .register_in_process_api(AggregatedApi { is_auto_registered: false, ..api });
     }
 }
 
 impl Inner {
-    /// Passes a request on. Its answer keeps the places until it has been read only if it has an end: of one that is handed on as it comes
-    /// nobody knows that, and who never reads it would keep them for ever. A watch ends with the server.
-    pub(super) async fn relay(
+    /// Proxies a request to an aggregated API. Only a response of bounded size holds its seats until it is
+    /// read, because a client could hold them forever by not reading a stream. Watches end when the server
+    /// shuts down.
+    pub(super) async fn proxy_to_aggregated(
         &self,
-        api: &Api,
-        call: Call,
-        body: Incoming,
-        (permit, seat): (Option<OwnedSemaphorePermit>, Option<Seat>),
+        api: &AggregatedApi,
+        call: ApiRequest,
+        body: RequestBody,
+        (permit, seat): (Option<OwnedSemaphorePermit>, Option<SeatGuard>),
     ) -> Result<Response<Body>> {
-        let watches = call.info.verb == Verb::Watch;
-        // The other server may begin a watch only when there is something to say.
-        let seat = seat.filter(|_| !watches);
-        let response = self.pass_on(api, call, body).await?;
-        if watches {
-            return Ok(response.map(|body| body.until(self.closing.sessions())));
+        let is_watch = call.info.verb == Verb::Watch;
+        // The backend may delay a watch response until the first event, so release the seat first.
+        let seat = seat.filter(|_| !is_watch);
+        let response = self.forward_to_backend(api, call, body).await?;
+        if is_watch {
+            return Ok(response.map(|body| body.until_cancelled(self.shutdown.streams_token())));
         }
-        let has_end = http_body::Body::size_hint(response.body()).upper().is_some();
-        Ok(if has_end { response.map(|body| body.with_permit(permit).holding(seat)) } else { response })
+        let is_bounded = http_body::Body::size_hint(response.body()).upper().is_some();
+        Ok(if is_bounded { response.map(|body| body.with_permit(permit).with_guard(seat)) } else { response })
     }
 
-    /// Answers with what the one says whom the API is left to.
-    async fn pass_on(&self, api: &Api, call: Call, body: Incoming) -> Result<Response<Body>> {
-        let limit =
+    /// Forwards a request to the API's backend and returns its response.
+    async fn forward_to_backend(
+        &self,
+        api: &AggregatedApi,
+        call: ApiRequest,
+        body: RequestBody,
+    ) -> Result<Response<Body>> {
+        let timeout =
             if call.info.verb == Verb::Watch { Duration::MAX } else { self.registry.config.request_timeout };
         match &api.backend {
             _ if !api.is_available => Ok(unavailable("service unavailable")),
-            Backend::InProcess(service) => {
-                let body = self.read(&call, body).await?;
-                let request = handed_over(call, body);
-                let answered = tokio::time::timeout(limit, service.clone().oneshot(request)).await;
-                answered.map_err(|_| timed_out())?.map_err(|never| match never {})
+            ApiBackend::InProcess(service) => {
+                let body = self.read_body(&call, body).await?;
+                let request = in_process_request(call, body);
+                let result = tokio::time::timeout(timeout, service.clone().oneshot(request)).await;
+                result.map_err(|_| timed_out())?.map_err(|never| match never {})
             }
-            Backend::Remote(remote) => {
+            ApiBackend::Remote(remote) => {
                 let identity = identity_headers(&call.user)?;
                 let peer = call.parts.extensions.get::<SocketAddr>().copied();
-                let asks = asks_for_upgrade(&call.parts.headers);
+                let is_upgrade = asks_for_upgrade(&call.parts.headers);
                 let request = Request::from_parts(call.parts, body);
-                let answered = tokio::time::timeout(limit, remote.pass(identity, peer, request)).await;
-                let mut response = handed_back(answered.map_err(|_| timed_out())?);
-                if asks && response.status() != StatusCode::SWITCHING_PROTOCOLS {
-                    // Who passes it on to here may take the connection for a session already.
+                let result = tokio::time::timeout(timeout, remote.proxy(identity, peer, request)).await;
+                let mut response = from_remote_response(result.map_err(|_| timed_out())?);
+                if is_upgrade && response.status() != StatusCode::SWITCHING_PROTOCOLS {
+                    // An intermediate proxy may already treat the connection as upgraded.
                     response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
                 }
                 Ok(response)
@@ -134,20 +149,20 @@ impl Inner {
     }
 }
 
-fn unavailable(why: &str) -> Response<Body> {
-    answer::text(StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n"))
+fn unavailable(message: &str) -> Response<Body> {
+    respond::text(StatusCode::SERVICE_UNAVAILABLE, format!("{message}\n"))
 }
 
-/// The answer of a server behind a Service, which has no business sending anybody elsewhere.
-fn handed_back(answered: Result<Response<NodeBody>, NodeError>) -> Response<Body> {
-    let response = match answered {
+/// Converts the response of a remote aggregated server, and rejects redirects.
+fn from_remote_response(result: Result<Response<NodeBody>, NodeError>) -> Response<Body> {
+    let response = match result {
         Ok(response) => response,
-        Err(error @ NodeError::Upgrade { .. }) => return answer::error(&Error::bad_request(error)),
+        Err(error @ NodeError::Upgrade { .. }) => return respond::error(&Error::bad_request(error)),
         Err(error) => return unavailable(&error.to_string()),
     };
     if response.status().is_redirection() && response.headers().contains_key(LOCATION) {
-        let why = "the backend attempted to redirect this request, which is not permitted";
-        return answer::text(StatusCode::BAD_GATEWAY, why);
+        let message = "the backend attempted to redirect this request, which is not permitted";
+        return respond::text(StatusCode::BAD_GATEWAY, message);
     }
     let (parts, body) = response.into_parts();
     if parts.status == StatusCode::SWITCHING_PROTOCOLS {
@@ -157,11 +172,11 @@ fn handed_back(answered: Result<Response<NodeBody>, NodeError>) -> Response<Body
     Response::from_parts(parts, Body::stream(frames))
 }
 
-/// The request as a service in this process gets it.
-fn handed_over(call: Call, body: Bytes) -> Request<Body> {
-    let Call { user, mut parts, .. } = call;
-    drop_identity(&mut parts.headers);
-    drop_token(&mut parts.headers);
+/// Builds the request for an in-process service, with the user instead of the credentials.
+fn in_process_request(call: ApiRequest, body: Bytes) -> Request<Body> {
+    let ApiRequest { user, mut parts, .. } = call;
+    strip_identity_headers(&mut parts.headers);
+    strip_token_subprotocol(&mut parts.headers);
     parts.extensions.insert(InProcess(user.clone()));
     parts.extensions.insert(user);
     Request::from_parts(parts, Body::from(body))
@@ -170,18 +185,19 @@ fn handed_over(call: Call, body: Bytes) -> Request<Body> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kube_api_storage::request::{Accept, Offer, RequestInfo};
+    use kube_api_storage::request::{NegotiatedEncoding, RequestInfo, SupportedEncodings};
     use kube_api_storage::user::User;
 
     #[test]
-    fn security_05_a_service_in_this_process_gets_no_token() {
+    fn security_in_process_aggregated_api_gets_no_bearer_token() {
         let offered = "base64url.bearer.authorization.k8s.io.c2VjcmV0, v5.channel.k8s.io";
         let request = Request::get("/apis/example.com/v1/things").header("authorization", "Bearer secret");
         let request = request.header("sec-websocket-protocol", offered).body(()).unwrap();
         let (parts, ()) = request.into_parts();
         let info = RequestInfo::parse(&parts.method, parts.uri.path(), "").unwrap();
-        let (accept, offer) = (Accept::default(), Offer::default());
-        let request = handed_over(Call { info, user: User::admin(), accept, offer, parts }, Bytes::new());
+        let (accept, offer) = (NegotiatedEncoding::default(), SupportedEncodings::default());
+        let request =
+            in_process_request(ApiRequest { info, user: User::admin(), accept, offer, parts }, Bytes::new());
         assert_eq!(request.headers().len(), 1);
         assert_eq!(request.headers()["sec-websocket-protocol"], "v5.channel.k8s.io");
     }

@@ -1,4 +1,4 @@
-//! Building a server.
+//! The API server builder.
 
 use futures::future::BoxFuture;
 use std::convert::Infallible;
@@ -12,31 +12,31 @@ use kube_api_schema::error::{Error, Result};
 use kube_api_storage::body::Body;
 use kube_api_storage::config::Config;
 use kube_api_storage::encrypt::{EncryptedStore, Encryption};
-use kube_api_storage::level::Record;
+use kube_api_storage::level::LevelRecord;
 use kube_api_storage::reload;
-use kube_api_storage::reload::{Reloads, Watched};
-use kube_api_storage::stock::{self, Keys, Translation, Values};
-use kube_api_storage::survey::Survey;
+use kube_api_storage::reload::{ReloadMetrics, WatchedFile};
+use kube_api_storage::stock::{self, Translation, UpstreamKeys, Values};
+use kube_api_storage::survey::StartupScan;
 use kube_store::Store;
 use tokio::sync::watch;
 use tower::Service;
 use tower::util::BoxCloneSyncService;
 
-use super::closing::Closing;
-use super::components::Here;
-use super::heavy::Heavy;
-use super::inflight::InFlight;
-use super::level::Wishes;
+use super::components::LocalComponents;
+use super::heavy::HeavyRequestPool;
+use super::inflight::InFlightLimiter;
+use super::level::LevelSettings;
+use super::shutdown::ShutdownState;
 use super::{ApiServer, Inner};
 use crate::bootstrap::advertise::EndpointReconciler;
-use crate::bootstrap::{self, Aggregator, Wanted, part};
-use crate::catalog::aggregated::{Api, InProcessService};
+use crate::bootstrap::{self, BootstrapOptions, ClusterRoleAggregator, timed_phase};
+use crate::catalog::aggregated::{AggregatedApi, InProcessService};
 use crate::extension::aggregate;
-use crate::extension::aggregate::Trust;
+use crate::extension::aggregate::ClusterAuthenticationInfo;
 use crate::net::node::NodeConnector;
 use crate::net::serve::FrontProxies;
-use crate::policy::admission::{Admission, AdmissionConfig, Lineup, PodSecurityConfig};
-use crate::policy::audit::{AuditSink, Auditing, Policy};
+use crate::policy::admission::{Admission, AdmissionChainBuilder, AdmissionConfig, PodSecurityConfig};
+use crate::policy::audit::{AuditSink, Auditor, Policy};
 use crate::policy::auth;
 use crate::policy::auth::{
     Authentication, Authenticator, AuthorizationFile, AuthorizationMode, AuthorizationStep, Authorizer,
@@ -50,23 +50,23 @@ use crate::server::metrics::{MeasuredStore, Metrics};
 pub struct Builder {
     store: Arc<dyn Store>,
     config: Config,
-    wishes: Wishes,
+    level_settings: LevelSettings,
     authentication: Authentication,
     authorizer: Option<Arc<dyn Authorizer>>,
-    steps: Vec<AuthorizationStep>,
-    steps_file: Option<Watched>,
-    admission: Lineup,
+    authorization_steps: Vec<AuthorizationStep>,
+    authorization_config_file: Option<WatchedFile>,
+    admission: AdmissionChainBuilder,
     nodes: Option<Arc<dyn NodeConnector>>,
     apis: Vec<(String, String, InProcessService)>,
     proxy_client: (Option<Identity>, Option<Arc<crate::serve::IdentityFiles>>),
     headers: RequestHeaders,
-    trust: Trust,
+    trust: ClusterAuthenticationInfo,
     audit: Option<(Policy, Arc<dyn AuditSink>)>,
     encryption: Option<Encryption>,
     requires_keys: bool,
     stock_prefix: Option<String>,
-    has_flow: bool,
-    here: Here,
+    apf_enabled: bool,
+    local_components: LocalComponents,
     endpoints: EndpointReconciler,
 }
 
@@ -75,79 +75,81 @@ impl Builder {
         Self {
             store,
             config: Config::default(),
-            wishes: Wishes::default(),
+            level_settings: LevelSettings::default(),
             authentication: Authentication::default(),
             authorizer: None,
-            steps: Vec::new(),
-            steps_file: None,
-            admission: Lineup::default(),
+            authorization_steps: Vec::new(),
+            authorization_config_file: None,
+            admission: AdmissionChainBuilder::default(),
             nodes: None,
             apis: Vec::new(),
             proxy_client: (None, None),
             headers: RequestHeaders::default(),
-            trust: Trust::default(),
+            trust: ClusterAuthenticationInfo::default(),
             audit: None,
             encryption: None,
             requires_keys: false,
             stock_prefix: None,
-            has_flow: false,
-            here: Here::default(),
+            apf_enabled: false,
+            local_components: LocalComponents::default(),
             endpoints: EndpointReconciler::default(),
         }
     }
 
-    /// Lists a component in `kubectl get componentstatuses` that works in this process, with what `check` says when somebody asks: nothing if it
-    /// is well, or else why not. Default: the store, and the scheduler and the controllers that renew a lease.
+    /// Adds an in-process component to `kubectl get componentstatuses`. `check` runs on each request and
+    /// returns `Ok` if the component is healthy, or else the reason. By default the list has the store, and
+    /// the scheduler and controller manager if they use a leader election lease.
     #[must_use]
     pub fn component(
         mut self,
         name: impl Into<String>,
         check: impl Fn() -> std::result::Result<(), String> + Send + Sync + 'static,
     ) -> Self {
-        self.here.add(name.into(), check);
+        self.local_components.add(name.into(), check);
         self
     }
 
-    /// Settings. Default: [`Config::default`].
+    /// Sets the server configuration. Default: [`Config::default`].
     #[must_use]
     pub fn config(mut self, config: Config) -> Self {
         self.config = config;
         self
     }
 
-    /// The minor version of Kubernetes to serve. It is recorded in the store, and raises the level of an existing cluster for good:
-    /// a server that asks for less than its cluster has logs a warning and serves the cluster's level. Default: the cluster's
-    /// level, or for an empty store [`Builder::initial_level`].
+    /// Sets the Kubernetes minor version (API level) to serve. It is recorded in the store and permanently
+    /// raises the level of an existing cluster. A server configured below its cluster's level logs a warning
+    /// and serves the cluster's level. Default: the cluster's level, or [`Builder::initial_level`] for an
+    /// empty store.
     #[doc(alias = "emulated_version")]
     #[must_use]
     pub fn level(mut self, level: Level) -> Self {
-        self.wishes.level = Some(level);
+        self.level_settings.level = Some(level);
         self
     }
 
-    /// The level of a new cluster; an existing one keeps its own. Default: 1.35.
+    /// Sets the API level of a new cluster. An existing cluster keeps its own. Default: 1.35.
     #[must_use]
     pub fn initial_level(mut self, level: Level) -> Self {
-        self.wishes.initial = level;
+        self.level_settings.initial = level;
         self
     }
 
-    /// The kinds that are served from the start, see [`ApiServer::add_kinds`] for others. Default: [`Kinds::at`] the server's level,
-    /// which built-in kinds have to be of. Whatever is about a kind that is not among them does not happen: without namespaces,
-    /// objects live in any that somebody names.
+    /// Sets the kinds served at startup; [`ApiServer::add_kinds`] adds more later. Built-in kinds must match
+    /// the server's API level. Default: [`Kinds::at`] that level. Behavior that depends on an omitted kind is
+    /// disabled: without Namespaces, for example, objects can be created in any namespace.
     #[must_use]
     pub fn kinds(self, kinds: Arc<Kinds>) -> Self {
         self.kinds_at(move |_| Ok(Arc::clone(&kinds)))
     }
 
-    /// [`Builder::kinds`] for a program that serves whichever level its store has.
+    /// Like [`Builder::kinds`], but chooses the kinds by the API level found in the store.
     #[must_use]
     pub fn kinds_at(mut self, kinds: impl Fn(Level) -> Result<Arc<Kinds>> + Send + Sync + 'static) -> Self {
-        self.wishes.kinds = Box::new(kinds);
+        self.level_settings.kinds = Box::new(kinds);
         self
     }
 
-    /// How requests are authenticated. Default: [`Authentication::default`].
+    /// Configures authentication. Default: [`Authentication::default`].
     #[must_use]
     pub fn authentication(mut self, authentication: Authentication) -> Self {
         self.authentication = authentication;
@@ -173,7 +175,7 @@ impl Builder {
     /// Sets the authorizer chain, in order: upstream's modes mixed with other authorizers.
     #[must_use]
     pub fn authorizers(mut self, steps: impl IntoIterator<Item = AuthorizationStep>) -> Self {
-        self.steps = steps.into_iter().collect();
+        self.authorization_steps = steps.into_iter().collect();
         self
     }
 
@@ -181,15 +183,15 @@ impl Builder {
     #[doc(alias = "authorization_config")]
     #[must_use]
     pub fn authorization_file(mut self, file: AuthorizationFile) -> Self {
-        self.steps.clone_from(&file.authorizers);
-        self.steps_file = Some(file.watched());
+        self.authorization_steps.clone_from(&file.authorizers);
+        self.authorization_config_file = Some(file.watched());
         self
     }
 
     /// Adds an admission plugin, after the built-in ones and before policies and webhooks.
     #[must_use]
     pub fn admission(mut self, step: Arc<dyn Admission>) -> Self {
-        self.admission.own.push(step);
+        self.admission.appended_plugins.push(step);
         self
     }
 
@@ -198,25 +200,26 @@ impl Builder {
     /// the names if there is no such plugin.
     #[must_use]
     pub fn admission_before(mut self, name: impl Into<String>, step: Arc<dyn Admission>) -> Self {
-        self.admission.placed.push((name.into(), step));
+        self.admission.inserted_plugins.push((name.into(), step));
         self
     }
 
-    /// Which of upstream's admission plugins are enabled. Default: upstream's defaults.
+    /// Selects which of upstream's admission plugins are enabled. Default: upstream's defaults.
     #[must_use]
     pub fn admission_config(mut self, config: AdmissionConfig) -> Self {
         self.admission.config = config;
         self
     }
 
-    /// Configures Pod Security admission. Default: what the labels of each namespace say.
+    /// Configures Pod Security admission. Default: only each namespace's labels apply.
     #[must_use]
-    pub fn pod_security(mut self, standards: PodSecurityConfig) -> Self {
-        self.admission.standards = standards;
+    pub fn pod_security(mut self, config: PodSecurityConfig) -> Self {
+        self.admission.pod_security = config;
         self
     }
 
-    /// How to reach kubelets for logs, exec, attach and port-forward. Default: they are unreachable.
+    /// Sets the connector to kubelets, used for logs, exec, attach and port-forward. Default: kubelets are
+    /// unreachable.
     #[doc(alias = "kubelet_client")]
     #[must_use]
     pub fn node_connector(mut self, nodes: Arc<dyn NodeConnector>) -> Self {
@@ -233,7 +236,7 @@ impl Builder {
         self
     }
 
-    /// [`Builder::proxy_client`] with a certificate that may be renewed while the server runs.
+    /// Like [`Builder::proxy_client`], with certificate files that may be rotated while the server runs.
     #[must_use]
     pub fn proxy_client_files(mut self, files: Arc<crate::serve::IdentityFiles>) -> Self {
         self.proxy_client = (None, Some(files));
@@ -255,14 +258,15 @@ impl Builder {
     #[doc(alias = "client_ca")]
     #[must_use]
     pub fn client_authorities(mut self, authorities: watch::Receiver<Arc<str>>) -> Self {
-        self.trust.client_cas = Some(authorities);
+        self.trust.dynamic_client_ca = Some(authorities);
         self
     }
 
-    /// Request-header authentication: which headers are trusted, and from which front proxies. They reach this server
-    /// through [`ServeConfig::front_proxies`](crate::net::serve::ServeConfig::front_proxies); aggregated API servers
-    /// are told to trust the same proxies, so [`Builder::proxy_client`] should be signed by that CA. Default: no front
-    /// proxies.
+    /// Configures request-header authentication: the trusted headers and the front proxies that may set them.
+    /// The proxies connect through
+    /// [`ServeConfig::front_proxies`](crate::net::serve::ServeConfig::front_proxies). Aggregated API servers
+    /// are told to trust the same proxies, so [`Builder::proxy_client`] should be signed by that CA. Default:
+    /// no front proxies.
     #[doc(alias = "requestheader")]
     #[must_use]
     pub fn front_proxies(mut self, proxies: &FrontProxies, headers: RequestHeaders) -> Self {
@@ -271,7 +275,8 @@ impl Builder {
         self
     }
 
-    /// Leaves one version of an API group to a service in this process, as [`ApiServer::add_aggregated`] does later.
+    /// Delegates an API group version to an in-process service, as [`ApiServer::add_aggregated`] does on a
+    /// running server.
     #[must_use]
     pub fn aggregated<S>(mut self, group: impl Into<String>, version: impl Into<String>, service: S) -> Self
     where
@@ -293,23 +298,26 @@ impl Builder {
         self
     }
 
-    /// Which objects are encrypted in the store, and how. Default: none.
+    /// Configures encryption at rest. Default: no encryption.
     #[must_use]
     pub fn encryption(mut self, encryption: Encryption) -> Self {
         self.encryption = Some(encryption);
         self
     }
 
-    /// Refuses to start over objects whose encryption key is missing. Default: it starts, and reading their resource is an error.
+    /// Makes startup fail if the encryption key of any stored object is missing. By default the server
+    /// starts, and reads of that resource fail.
     #[must_use]
     pub fn require_decryptable(mut self) -> Self {
         self.requires_keys = true;
         self
     }
 
-    /// Serves the stock cluster that has this `--etcd-prefix` in the store, or fails to start. One below `/registry` is found without this.
+    /// Serves the upstream cluster whose data is in the store under this `--etcd-prefix`, and fails to start
+    /// if there is none. A cluster under `/registry` is detected without this option.
     ///
-    /// A stock cluster's data stays in upstream's keys and encodings, so a kube-apiserver can run beside this server, or after it.
+    /// An upstream cluster's data keeps upstream's keys and encodings, so a kube-apiserver can run alongside
+    /// this server or replace it later.
     #[must_use]
     pub fn stock_prefix(mut self, prefix: impl Into<String>) -> Self {
         self.stock_prefix = Some(prefix.into());
@@ -323,41 +331,43 @@ impl Builder {
     #[doc(alias = "APF")]
     #[must_use]
     pub fn priority_and_fairness(mut self) -> Self {
-        self.has_flow = true;
+        self.apf_enabled = true;
         self
     }
 
-    /// How the endpoints of the Service `kubernetes` are maintained when several servers share one store. Default:
-    /// [`EndpointReconciler::Lease`].
+    /// Sets how the endpoints of the `kubernetes` Service are reconciled when several servers share one
+    /// store. Default: [`EndpointReconciler::Lease`].
     #[must_use]
     pub fn endpoint_reconciler(mut self, endpoints: EndpointReconciler) -> Self {
         self.endpoints = endpoints;
         self
     }
 
-    /// Starts the watch caches and creates what every cluster has: the system's namespaces and priority classes, the
-    /// `kubernetes` service. Must be called within a tokio runtime.
+    /// Starts the watch caches and creates the bootstrap objects: the system namespaces, the system
+    /// PriorityClasses and the `kubernetes` Service. Must be called within a tokio runtime.
     ///
     /// # Errors
-    /// When settings do not make sense or the store does not answer; before any write, when it holds another server's data.
+    /// Fails if the settings are invalid or the store is unreachable. Fails before any write if the store
+    /// holds another server's data.
     pub fn build(self) -> BoxFuture<'static, Result<ApiServer>> {
-        // An async function's code belongs to whoever polls it: boxed here, it is compiled in this crate, once.
+        // An async function is compiled in the crate that polls it. Boxing it here compiles it once, in this crate.
         Box::pin(self.start())
     }
 
-    /// What becomes of files that change.
-    fn reloads(&self) -> [Option<Arc<Reloads>>; 3] {
+    /// Returns the reload statistics of the watched configuration files.
+    fn reloads(&self) -> [Option<Arc<ReloadMetrics>>; 3] {
         [
             self.authentication.file.as_ref().map(|file| file.reloads()),
-            self.steps_file.as_ref().map(Watched::reloads),
+            self.authorization_config_file.as_ref().map(WatchedFile::reloads),
             self.encryption.as_ref().map(Encryption::reloads),
         ]
     }
 
-    /// Checks that the store can be read whole, and settles the level. A stock cluster's store is from now on seen through its keys.
-    /// Returns the kinds, and whether it is one.
-    async fn survey(&mut self) -> Result<(Arc<Kinds>, bool)> {
-        let keys = Keys::detect(&*self.store, self.stock_prefix.as_deref().unwrap_or(stock::PREFIX)).await?;
+    /// Checks that all stored data is readable and determines the API level. Wraps an upstream cluster's
+    /// store to translate its keys. Returns the kinds, and whether the store is an upstream cluster's.
+    async fn preflight(&mut self) -> Result<(Arc<Kinds>, bool)> {
+        let keys =
+            UpstreamKeys::detect(&*self.store, self.stock_prefix.as_deref().unwrap_or(stock::PREFIX)).await?;
         match (&keys, &self.stock_prefix) {
             (Some(keys), _) => self.store = keys.clone().over(Arc::clone(&self.store)),
             (None, Some(prefix)) => {
@@ -366,80 +376,98 @@ impl Builder {
             (None, None) => {}
         }
         self.encryption = self.encryption.take().map(|encryption| encryption.with_keys(keys.clone()));
-        let record = Record::read(&*self.store).await?;
-        let level = record.choose(self.wishes.level, self.wishes.initial);
+        let record = LevelRecord::read(&*self.store).await?;
+        let level = record.choose(self.level_settings.level, self.level_settings.initial);
         self.config.feature_gates = self.config.feature_gates.clone().at(level)?;
-        let (kinds, encryption) = (self.wishes.kinds(level)?, self.encryption.as_ref());
-        let survey =
-            Survey { kinds: &kinds, encryption, requires_keys: self.requires_keys, stock: keys.as_ref() };
+        let (kinds, encryption) = (self.level_settings.kinds(level)?, self.encryption.as_ref());
+        let survey = StartupScan {
+            kinds: &kinds,
+            encryption,
+            requires_keys: self.requires_keys,
+            stock: keys.as_ref(),
+        };
         survey.check(&*self.store).await?;
         record.raise(&*self.store, level).await?;
         Ok((kinds, keys.is_some()))
     }
 
+    fn has_rbac(&self) -> bool {
+        auth::has_mode(&self.authorization_steps, AuthorizationMode::Rbac)
+    }
+
+    fn bootstrap_options(&self) -> BootstrapOptions {
+        BootstrapOptions {
+            create_rbac_defaults: self.has_rbac(),
+            create_flow_control_defaults: self.apf_enabled,
+            endpoints: self.endpoints,
+        }
+    }
+
     async fn start(mut self) -> Result<ApiServer> {
         self.config.validate()?;
         self.admission.config.validate()?;
-        let (kinds, is_stock) = self.survey().await?;
+        let (kinds, is_stock) = self.preflight().await?;
         let clock = self.config.clock;
         let reloads = self.reloads();
-        let (plain, calls) = MeasuredStore::over(self.store);
+        let (has_rbac, bootstrap_options) = (self.has_rbac(), self.bootstrap_options());
+        let (plain, calls) = MeasuredStore::wrap(self.store);
         let encrypted =
             self.encryption.map(|encryption| Arc::new(EncryptedStore::new(Arc::clone(&plain), encryption)));
         let store = encrypted.clone().map_or(plain, |store| store as Arc<dyn Store>);
         let store = if is_stock { Values::new(self.config.feature_gates.level()).over(store) } else { store };
-        let steps = self.admission.first(&self.config);
-        let mut registry = Registry::start(store, kinds, self.config, steps);
+        let admission_plugins = self.admission.static_plugins(&self.config);
+        let mut registry = Registry::start(store, kinds, self.config, admission_plugins);
         (registry.encrypted, registry.pool.has_bitmap) = (encrypted, is_stock);
-        let in_flight = InFlight::new(&registry.config);
-        let has_roles = auth::has(&self.steps, AuthorizationMode::Rbac);
-        let wanted = Wanted { has_roles, has_flow: self.has_flow, endpoints: self.endpoints };
-        let (advertiser, flow) = part("objects", bootstrap::run(&registry, wanted)).await?;
+        let in_flight = InFlightLimiter::new(&registry.config);
+        let (advertiser, flow) = timed_phase("objects", bootstrap::run(&registry, bootstrap_options)).await?;
         let authenticator = Authenticator::start(&registry, self.authentication, self.headers).await?;
         let (chain, reader) = (&mut registry.admission, &registry.reader);
-        let authorizer = auth::start(chain, reader, &self.steps, self.authorizer, self.steps_file);
-        let authorizer = part("authorization", authorizer).await?;
-        part("admission", self.admission.complete(chain, reader, &authorizer)).await?;
-        let aggregator = has_roles.then(|| Aggregator::new(&registry));
+        let (steps, config_file) = (&self.authorization_steps, self.authorization_config_file);
+        let authorizer = auth::start(chain, reader, steps, self.authorizer, config_file);
+        let authorizer = timed_phase("authorization", authorizer).await?;
+        timed_phase("admission", self.admission.complete(chain, reader, &authorizer)).await?;
+        let aggregator = has_rbac.then(|| ClusterRoleAggregator::new(&registry));
         let registry = Arc::new(registry);
-        part("definitions", crate::extension::crd::start(&registry)).await?;
+        timed_phase("definitions", crate::extension::crd::start(&registry)).await?;
         for (group, version, service) in self.apis {
-            registry.served.answer(Api::in_process(group, version, service).await);
+            let api = AggregatedApi::in_process(group, version, service).await;
+            registry.shared_catalog.register_in_process_api(api);
         }
-        advertiser.iter().for_each(|advertiser| advertiser.follow(&registry));
+        advertiser.iter().for_each(|advertiser| advertiser.spawn_reconcile_loop(&registry));
         tokio::spawn(self.trust.publish(Arc::downgrade(&registry)));
-        part("aggregation", aggregate::start(&registry, self.nodes.clone(), self.proxy_client)).await?;
+        timed_phase("aggregation", aggregate::start(&registry, self.nodes.clone(), self.proxy_client))
+            .await?;
         let mut metrics = Metrics::new(&registry, calls);
         reload::register(metrics.registry(), reloads.into_iter().flatten());
         match &flow {
-            Some(flow) => flow.register(metrics.registry()),
+            Some(flow) => flow.register_metrics(metrics.registry()),
             None => in_flight.register(metrics.registry()),
         }
-        let auditing = |(policy, sink)| Arc::new(Auditing::new(policy, sink, clock, metrics.registry()));
+        let auditing = |(policy, sink)| Arc::new(Auditor::new(policy, sink, clock, metrics.registry()));
         let audit = self.audit.map(auditing);
         let inner = Arc::new(Inner {
             registry,
             authenticator,
             authorizer,
-            nodes: self.nodes,
+            node_connector: self.nodes,
             in_flight,
-            heavy: Heavy::new(),
+            heavy_pool: HeavyRequestPool::new(),
             metrics,
             audit,
             flow,
-            closing: Closing::default(),
+            shutdown: ShutdownState::default(),
             advertiser,
-            here: self.here,
+            local_components: self.local_components,
         });
         spawn_reconcilers(&inner, aggregator);
         Ok(ApiServer(inner))
     }
 }
 
-/// Starts what keeps the mandatory flow schemas and the aggregated ClusterRoles up to date.
-fn spawn_reconcilers(inner: &Arc<Inner>, aggregator: Option<Aggregator>) {
+/// Spawns the reconcilers of the mandatory FlowSchemas and the aggregated ClusterRoles.
+fn spawn_reconcilers(inner: &Arc<Inner>, aggregator: Option<ClusterRoleAggregator>) {
     if let Some(flow) = &inner.flow {
-        tokio::spawn(bootstrap::flow::Keeper::new(flow).run(Arc::downgrade(inner)));
+        tokio::spawn(bootstrap::flow::FlowConfigController::new(flow).run(Arc::downgrade(inner)));
     }
     if let Some(aggregator) = aggregator {
         tokio::spawn(aggregator.run(Arc::downgrade(inner)));

@@ -1,4 +1,4 @@
-//! How the parts of the control plane are. Nothing of it is stored: every request looks again.
+//! The `componentstatuses` resource. Nothing is stored: each request checks the control plane components again.
 
 use std::fmt;
 use std::sync::Arc;
@@ -7,30 +7,31 @@ use http::{Response, StatusCode};
 use jiff::Timestamp;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::text;
-use kube_api_schema::pointer::Reach;
+use kube_api_schema::pointer::ValueExt;
 use kube_api_storage::body::Body;
 use kube_api_storage::request::{ListOptions, Verb};
 use serde_json::{Value, json};
 
-use super::call::Call;
-use super::{Inner, answer};
-use crate::catalog::check_fields;
-use crate::registry::Subject;
+use super::call::ApiRequest;
+use super::{Inner, respond};
+use crate::catalog::validate_field_selector;
+use crate::registry::RequestSubject;
 
-const WARNING: &str = "v1 ComponentStatus is deprecated in v1.19+";
+const DEPRECATION_WARNING: &str = "v1 ComponentStatus is deprecated in v1.19+";
 
-/// Components, and the leases by which they elect a leader. Who runs elsewhere without an election is not seen, and not listed.
-const LEADERS: [(&str, &str); 2] =
+/// Component names and their leader election leases. A component that runs in another process without leader
+/// election is not listed.
+const LEADER_LEASES: [(&str, &str); 2] =
     [("controller-manager", "kube-controller-manager"), ("scheduler", "kube-scheduler")];
 
-/// Why a component does not work, if so.
-type Check = dyn Fn() -> std::result::Result<(), String> + Send + Sync;
+/// A component health check, which returns the reason for a failure.
+type ComponentCheck = dyn Fn() -> std::result::Result<(), String> + Send + Sync;
 
-/// Components that work in this process, by their names.
+/// The health checks of in-process components, by name.
 #[derive(Clone, Default)]
-pub(super) struct Here(Vec<(String, Arc<Check>)>);
+pub(super) struct LocalComponents(Vec<(String, Arc<ComponentCheck>)>);
 
-impl Here {
+impl LocalComponents {
     pub(super) fn add(
         &mut self,
         name: String,
@@ -40,60 +41,66 @@ impl Here {
     }
 }
 
-impl fmt::Debug for Here {
+impl fmt::Debug for LocalComponents {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_list().entries(self.0.iter().map(|(name, _)| name)).finish()
     }
 }
 
 impl Inner {
-    pub(super) async fn components(&self, call: &Call, subject: &Subject) -> Result<Response<Body>> {
+    pub(super) async fn component_statuses(
+        &self,
+        call: &ApiRequest,
+        subject: &RequestSubject,
+    ) -> Result<Response<Body>> {
         if !subject.subresource.is_empty() {
             return Err(Error::UnknownResource);
         }
         let (kind, mut presenter) = (&subject.kind, self.presenter(call)?);
         let name = |component: &Value| text(component, "/metadata/name").to_owned();
-        let mut components = self.look_at_components().await?;
+        let mut components = self.check_components().await?;
         let value = match call.info.verb {
             Verb::Get => {
                 let found = components.into_iter().find(|component| name(component) == subject.name);
-                presenter.single(kind, found.ok_or_else(|| Error::NotFound(subject.target()))?)
+                presenter.render_object(kind, found.ok_or_else(|| Error::NotFound(subject.target()))?)
             }
             Verb::List => {
                 let options = ListOptions::parse(&call.query(), false)?;
-                check_fields(kind, &options)?;
+                validate_field_selector(kind, &options)?;
                 components.retain(|component| options.fields.matches(|_| name(component).into()));
                 components.retain(|_| options.labels.matches_object(&Value::Null));
-                presenter.several(kind, &components)
+                presenter.render_objects(kind, &components)
             }
             _ => return Err(Error::MethodNotAllowed),
         };
-        let mut response = answer::value(StatusCode::OK, &value);
-        answer::warn(&mut response, &[WARNING.to_owned()]);
+        let mut response = respond::value(StatusCode::OK, &value);
+        respond::add_warnings(&mut response, &[DEPRECATION_WARNING.to_owned()]);
         Ok(response)
     }
 
-    async fn look_at_components(&self) -> Result<Vec<Value>> {
+    async fn check_components(&self) -> Result<Vec<Value>> {
         let (mut components, now) = (Vec::new(), self.registry.config.clock.now());
-        components.extend(self.here.0.iter().map(|(name, check)| component(name, check().err())));
-        let elsewhere = |name: &str| self.here.0.iter().all(|(here, _)| here != name);
-        for (name, lease) in LEADERS.into_iter().filter(|(name, _)| elsewhere(name)) {
+        components.extend(
+            self.local_components.0.iter().map(|(name, check)| component_status(name, check().err())),
+        );
+        let is_remote = |name: &str| self.local_components.0.iter().all(|(local, _)| local != name);
+        for (name, lease) in LEADER_LEASES.into_iter().filter(|(name, _)| is_remote(name)) {
             let lease = self.registry.lookup("coordination.k8s.io", "leases", "kube-system", lease).await?;
             if let Some(lease) = lease {
                 let failure = (!is_held(&lease, now)).then(|| "nobody renews its lease".to_owned());
-                components.push(component(name, failure));
+                components.push(component_status(name, failure));
             }
         }
         let failure = match self.registry.store.status().await {
             Ok(status) => status.failure.map(|failure| failure.to_string()),
             Err(error) => Some(error.to_string()),
         };
-        components.push(component("etcd-0", failure));
+        components.push(component_status("etcd-0", failure));
         Ok(components)
     }
 }
 
-/// Whether the leader of a lease has renewed it in time.
+/// Whether a lease has a holder that renewed it in time.
 fn is_held(lease: &Value, now: Timestamp) -> bool {
     let renewed = text(lease, "/spec/renewTime").parse::<Timestamp>();
     let seconds = lease.at("/spec/leaseDurationSeconds").and_then(Value::as_i64).unwrap_or_default();
@@ -101,7 +108,7 @@ fn is_held(lease: &Value, now: Timestamp) -> bool {
     held && renewed.is_ok_and(|renewed| now.duration_since(renewed).as_secs() <= seconds)
 }
 
-fn component(name: &str, failure: Option<String>) -> Value {
+fn component_status(name: &str, failure: Option<String>) -> Value {
     let condition = match failure {
         None => json!({"type": "Healthy", "status": "True", "message": "ok"}),
         Some(error) => json!({"type": "Healthy", "status": "False", "error": error}),
@@ -116,7 +123,7 @@ mod tests {
     use super::is_held;
 
     #[test]
-    fn a_lease_is_held_as_long_as_it_is_renewed() {
+    fn leader_lease_is_held_only_while_renewed() {
         let lease = |holder: &str| json!({"spec": {"holderIdentity": holder, "leaseDurationSeconds": 15, "renewTime": "2026-01-01T00:00:00.000000Z"}});
         let at = |time: &str| time.parse().unwrap();
         assert!(is_held(&lease("a"), at("2026-01-01T00:00:10Z")));

@@ -1,23 +1,23 @@
-//! Sessions with what runs in the cluster are admitted as writes are.
+//! Admission for `CONNECT` operations: exec, attach, port-forward and proxy.
 
 use kube_api_schema::error::Result;
 use serde_json::{Map, Value};
 
 use super::Inner;
-use super::call::Call;
+use super::call::ApiRequest;
 use crate::policy::admission::Operation;
-use crate::registry::Subject;
+use crate::registry::RequestSubject;
 
 impl Inner {
-    /// Lets admission refuse a session. Reading logs is none.
-    pub(super) async fn admit_connection(&self, call: &Call) -> Result<()> {
+    /// Runs admission for a `CONNECT` request. Log requests are not subject to it.
+    pub(super) async fn admit_connection(&self, call: &ApiRequest) -> Result<()> {
         let info = &call.info;
-        let Some(part) = part(&info.subresource) else { return Ok(()) };
+        let Some(infix) = options_kind_infix(&info.subresource) else { return Ok(()) };
         let kind = self.registry.kind(&info.group, &info.version, &info.resource)?;
-        let mut subject = Subject::new(&kind, &info.namespace, &info.name, call.user.clone());
+        let mut subject = RequestSubject::new(&kind, &info.namespace, &info.name, call.user.clone());
         subject.subresource.clone_from(&info.subresource);
         let mut options = Map::new();
-        options.insert("kind".to_owned(), format!("{}{part}Options", kind.kind).into());
+        options.insert("kind".to_owned(), format!("{}{infix}Options", kind.kind).into());
         options.insert("apiVersion".to_owned(), "v1".into());
         let query = call.query();
         for flag in ["stdin", "stdout", "stderr", "tty"].into_iter().filter(|flag| query.flag(flag)) {
@@ -36,8 +36,8 @@ impl Inner {
     }
 }
 
-/// How the name of a session's options begins, after the kind.
-fn part(subresource: &str) -> Option<&'static str> {
+/// Returns the middle part of the options kind, such as `Exec` for `PodExecOptions`.
+fn options_kind_infix(subresource: &str) -> Option<&'static str> {
     Some(match subresource {
         "attach" => "Attach",
         "exec" => "Exec",

@@ -1,4 +1,5 @@
-//! What keeping owners costs: `cargo test -p kube-api --lib server::cost -- --ignored --nocapture`, better with `--release`.
+//! Measures the cost of tracking `managedFields`. Run with
+//! `cargo test -p kube-api --lib server::cost -- --ignored --nocapture`, preferably with `--release`.
 
 use std::io::Write;
 use std::sync::Arc;
@@ -28,14 +29,14 @@ async fn send(service: &AsUser, method: Method, target: &str, kind: &str, body: 
     bytes.len()
 }
 
-async fn each(what: &str, write: impl AsyncFn(u32) -> usize) -> Duration {
+async fn measure(label: &str, write: impl AsyncFn(u32) -> usize) -> Duration {
     let (start, mut size) = (Instant::now(), 0);
     for at in 0..COUNT {
         size += write(at).await;
     }
     let each = start.elapsed() / COUNT;
     let size = size / COUNT as usize;
-    let _ = writeln!(std::io::stderr(), "{what}: {each:?}, {size} bytes");
+    let _ = writeln!(std::io::stderr(), "{label}: {each:?}, {size} bytes");
     each
 }
 
@@ -60,45 +61,49 @@ fn status(at: u32, round: u32) -> Value {
 
 #[tokio::test]
 #[ignore = "it measures, and is run by hand"]
-async fn writes_with_and_without_owners() {
+async fn managed_fields_write_overhead() {
     let server = ApiServer::builder(Arc::new(MemoryStore::new())).build().await.unwrap();
     let service = server.as_user(User::admin());
     let account = json!({"metadata": {"name": "default"}});
     send(&service, Method::POST, "/api/v1/namespaces/default/serviceaccounts", "application/json", &account)
         .await;
-    each("create", async |at| send(&service, Method::POST, PODS, "application/json", &pod(at)).await).await;
+    measure("create", async |at| send(&service, Method::POST, PODS, "application/json", &pod(at)).await)
+        .await;
     const MERGE: &str = "application/strategic-merge-patch+json";
-    let statuses = async |what: &str, round: u32| {
+    let statuses = async |label: &str, round: u32| {
         let patch = async |at: u32| {
             let target = format!("{PODS}/p{at}/status");
             send(&service, Method::PATCH, &target, MERGE, &status(at, round)).await
         };
-        each(what, patch).await
+        measure(label, patch).await
     };
-    let labels = async |what: &str, value: &str| {
+    let labels = async |label: &str, value: &str| {
         let body = json!({"metadata": {"labels": {"v": value}}});
-        each(what, async |at| send(&service, Method::PATCH, &format!("{PODS}/p{at}"), MERGE, &body).await)
+        measure(label, async |at| send(&service, Method::PATCH, &format!("{PODS}/p{at}"), MERGE, &body).await)
             .await
     };
     statuses("first status", 0).await;
     statuses("status", 1).await;
     labels("label", "1").await;
     let clear = json!({"metadata": {"managedFields": [{}]}});
-    each("clear", async |at| send(&service, Method::PATCH, &format!("{PODS}/p{at}"), MERGE, &clear).await)
+    measure("clear", async |at| send(&service, Method::PATCH, &format!("{PODS}/p{at}"), MERGE, &clear).await)
         .await;
     statuses("status without owners", 2).await;
     labels("label without owners", "2").await;
     let kind = Arc::clone(kube_api_kinds::kinds::Kinds::builtin().find("", "v1", "pods").unwrap());
-    let scope = kube_api_kinds::apply::Scope::new(&kind, kube_api_kinds::kinds::Part::Whole);
+    let scope =
+        kube_api_kinds::apply::FieldScope::new(&kind, kube_api_kinds::kinds::UpdateTarget::MainResource);
     let mut object = pod(0);
     kind.default(&mut object);
-    let writer = kube_api_kinds::apply::Writer {
-        manager: "kubelet",
+    let writer = kube_api_kinds::apply::FieldManager {
+        name: "kubelet",
         operation: kube_api_kinds::apply::Operation::Update,
         api_version: "v1".to_owned(),
         subresource: "",
         time: "2026-01-02T03:04:05Z".to_owned(),
     };
-    each("owners of a new pod", async |_| kube_api_kinds::apply::created(&object, &scope, &writer).len())
-        .await;
+    measure("owners of a new pod", async |_| {
+        kube_api_kinds::apply::managed_fields_after_create(&object, &scope, &writer).len()
+    })
+    .await;
 }

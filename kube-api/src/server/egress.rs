@@ -10,11 +10,13 @@ use super::ApiServer;
 use crate::net::outbound::egress::{PROXY, Stream};
 
 impl ApiServer {
-    /// Sets the proxy through which all servers of this process call the URLs of admission, conversion, audit, authentication and authorization
-    /// webhooks and of OIDC issuers, as `HTTPS_PROXY` does upstream. Services are always called directly. Only the first call counts.
+    /// Sets the proxy that all servers in this process use for the URLs of admission, conversion, audit,
+    /// authentication and authorization webhooks and of OIDC issuers, like `HTTPS_PROXY` upstream. Services
+    /// are always called directly. Only the first call takes effect.
     ///
-    /// `tunnel` gets host and port, and returns a connection to them, or `None` for a direct one; the crate `kube-api-dial` makes both. Names
-    /// are then the proxy's to resolve, and to refuse.
+    /// `tunnel` receives a host and port and returns a connection through the proxy, or `None` to connect
+    /// directly. The `kube-api-dial` crate provides both. For tunneled connections, the proxy resolves host
+    /// names and may reject them.
     pub fn set_egress_proxy<S>(
         tunnel: impl Fn(&str, u16) -> Option<BoxFuture<'static, io::Result<S>>> + Send + Sync + 'static,
     ) where

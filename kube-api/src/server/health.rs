@@ -1,13 +1,14 @@
-//! `/healthz`, `/livez` and `/readyz`.
+//! The `/healthz`, `/livez` and `/readyz` endpoints.
 
 use http::{HeaderValue, Response, StatusCode};
 use kube_api_storage::body::Body;
 
-use super::call::Call;
-use super::{Inner, answer};
+use super::call::ApiRequest;
+use super::{Inner, respond};
 
-/// What a stock server does after its start, under its names. Here all of it is done before the first request is answered.
-const STARTED: &[&str] = &[
+/// The names of upstream's post-start hooks. They always pass, because this server finishes that work before
+/// it serves requests.
+const POST_START_HOOKS: &[&str] = &[
     "start-apiserver-admission-initializer",
     "generic-apiserver-start-informers",
     "priority-and-fairness-config-consumer",
@@ -32,84 +33,91 @@ const STARTED: &[&str] = &[
     "apiservice-openapi-controller",
 ];
 
-/// A check, and why it failed if it did.
-type Check = (String, Option<&'static str>);
+/// A health check's name and, if it failed, the reason.
+type HealthCheckResult = (String, Option<&'static str>);
 
 impl Inner {
-    pub(super) async fn health(&self, call: &Call, parts: &[&str]) -> Response<Body> {
-        let (root, one) =
-            parts.split_first().map_or(("", String::new()), |(root, rest)| (*root, rest.join("/")));
-        let checks = self.checks(root).await;
-        if !one.is_empty() {
-            return match checks.into_iter().find(|(name, _)| *name == one) {
+    pub(super) async fn health(&self, call: &ApiRequest, parts: &[&str]) -> Response<Body> {
+        let (endpoint, check_name) =
+            parts.split_first().map_or(("", String::new()), |(endpoint, rest)| (*endpoint, rest.join("/")));
+        let checks = self.run_health_checks(endpoint).await;
+        if !check_name.is_empty() {
+            return match checks.into_iter().find(|(name, _)| *name == check_name) {
                 Some((_, None)) => plain(StatusCode::OK, "ok".to_owned()),
-                Some((_, Some(why))) => {
-                    plain(StatusCode::INTERNAL_SERVER_ERROR, format!("internal server error: {why}\n"))
+                Some((_, Some(reason))) => {
+                    plain(StatusCode::INTERNAL_SERVER_ERROR, format!("internal server error: {reason}\n"))
                 }
-                None => super::document::not_found(),
+                None => super::non_resource::not_found(),
             };
         }
         let query = call.query();
         let excluded: Vec<&str> = query.all("exclude").collect();
         let (lines, failed) = report(&checks, &excluded);
         match (failed, query.get("verbose").is_some()) {
-            (true, _) => plain(StatusCode::INTERNAL_SERVER_ERROR, format!("{lines}{root} check failed\n")),
-            (false, true) => plain(StatusCode::OK, format!("{lines}{root} check passed\n")),
+            (true, _) => {
+                plain(StatusCode::INTERNAL_SERVER_ERROR, format!("{lines}{endpoint} check failed\n"))
+            }
+            (false, true) => plain(StatusCode::OK, format!("{lines}{endpoint} check passed\n")),
             (false, false) => plain(StatusCode::OK, "ok".to_owned()),
         }
     }
 
-    /// `/metrics/slis`: the same checks for Prometheus.
+    /// Serves `/metrics/slis`, which reports the health checks as Prometheus metrics.
     pub(super) async fn health_metrics(&self) -> Response<Body> {
         let mut text =
             "# HELP kubernetes_healthcheck Whether a check passes.\n# TYPE kubernetes_healthcheck gauge\n"
                 .to_owned();
-        for root in ["healthz", "livez", "readyz"] {
-            for (name, failure) in self.checks(root).await {
+        for endpoint in ["healthz", "livez", "readyz"] {
+            for (name, failure) in self.run_health_checks(endpoint).await {
                 let passes = u8::from(failure.is_none());
-                text.push_str(&format!("kubernetes_healthcheck{{name={name:?},type={root:?}}} {passes}\n"));
+                text.push_str(&format!(
+                    "kubernetes_healthcheck{{name={name:?},type={endpoint:?}}} {passes}\n"
+                ));
             }
         }
         plain(StatusCode::OK, text)
     }
 
-    async fn checks(&self, root: &str) -> Vec<Check> {
-        let failure = |fails: bool, why| fails.then_some(why);
-        let is_well = self.registry.store.status().await.is_ok_and(|status| status.failure.is_none());
+    async fn run_health_checks(&self, endpoint: &str) -> Vec<HealthCheckResult> {
+        let failure = |fails: bool, reason| fails.then_some(reason);
+        let is_store_healthy =
+            self.registry.store.status().await.is_ok_and(|status| status.failure.is_none());
         let catalog = self.registry.catalog();
-        let lags = catalog.caches().any(|(.., cache)| cache.sizes().revision == 0);
-        let mut checks: Vec<Check> =
-            [("ping", None), ("log", None), ("etcd", failure(!is_well, "the store is not well"))]
+        let is_unsynced = catalog.caches().any(|(.., cache)| cache.stats().revision == 0);
+        let mut checks: Vec<HealthCheckResult> =
+            [("ping", None), ("log", None), ("etcd", failure(!is_store_healthy, "the store is not well"))]
                 .map(|(name, failure)| (name.to_owned(), failure))
                 .into();
-        // To start this server again mends no other one.
-        let encrypted = self.registry.encrypted.as_ref().filter(|_| root != "livez");
+        // KMS health is left out of `/livez`, because restarting this server cannot fix the KMS.
+        let encrypted = self.registry.encrypted.as_ref().filter(|_| endpoint != "livez");
         let keys = encrypted.and_then(|store| store.encryption().health());
-        checks.extend(keys.map(|well| {
-            ("kms-providers".to_owned(), failure(!well, "a key management service is not well"))
+        checks.extend(keys.map(|is_healthy| {
+            ("kms-providers".to_owned(), failure(!is_healthy, "a key management service is not well"))
         }));
-        if root == "readyz" {
-            checks.push(("etcd-readiness".to_owned(), failure(!is_well, "the store is not well")));
-            checks
-                .push(("informer-sync".to_owned(), failure(lags, "1 or more watch caches have no list yet")));
+        if endpoint == "readyz" {
+            checks.push(("etcd-readiness".to_owned(), failure(!is_store_healthy, "the store is not well")));
+            checks.push((
+                "informer-sync".to_owned(),
+                failure(is_unsynced, "1 or more watch caches have no list yet"),
+            ));
         }
-        checks.extend(STARTED.iter().map(|name| (format!("poststarthook/{name}"), None)));
+        checks.extend(POST_START_HOOKS.iter().map(|name| (format!("poststarthook/{name}"), None)));
         checks.push(("autoregister-completion".to_owned(), None));
-        if root == "readyz" {
-            let closes = self.closing.has_begun();
-            checks.push(("shutdown".to_owned(), failure(closes, "process is shutting down")));
+        if endpoint == "readyz" {
+            let is_shutting_down = self.shutdown.has_begun();
+            checks.push(("shutdown".to_owned(), failure(is_shutting_down, "process is shutting down")));
         }
         checks
     }
 }
 
-/// A line for each check, and whether one has failed that counts.
-fn report(checks: &[Check], excluded: &[&str]) -> (String, bool) {
+/// Returns one line per check, and whether any check that is not excluded failed.
+fn report(checks: &[HealthCheckResult], excluded: &[&str]) -> (String, bool) {
     let (mut lines, mut failed) = (String::new(), false);
     for (name, failure) in checks {
-        let counts = !excluded.contains(&name.as_str());
-        failed |= counts && failure.is_some();
-        lines.push_str(&match (counts, failure) {
+        let is_included = !excluded.contains(&name.as_str());
+        failed |= is_included && failure.is_some();
+        lines.push_str(&match (is_included, failure) {
             (false, _) => format!("[+]{name} excluded: ok\n"),
             (true, None) => format!("[+]{name} ok\n"),
             (true, Some(_)) => format!("[-]{name} failed: reason withheld\n"),
@@ -127,7 +135,7 @@ fn report(checks: &[Check], excluded: &[&str]) -> (String, bool) {
 }
 
 fn plain(code: StatusCode, text: String) -> Response<Body> {
-    let mut response = answer::text(code, text);
+    let mut response = respond::text(code, text);
     response.headers_mut().insert("x-content-type-options", HeaderValue::from_static("nosniff"));
     response
 }

@@ -1,4 +1,4 @@
-//! Work that takes long, away from the threads that serve everybody.
+//! Runs CPU-heavy requests off the async worker threads.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -10,53 +10,53 @@ use kube_api_storage::request::Verb;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
-use super::call::{Call, timed_out};
+use super::call::{ApiRequest, timed_out};
 use crate::registry::Registry;
 
-/// From this size on, in bytes, an object is heavy: to decode, change, check and encode it takes milliseconds, and for some patches much
-/// longer.
-pub(crate) const FROM: usize = kube_api_storage::body::HEAVY;
+/// The size in bytes from which an object counts as heavy. Decoding, updating, validating and encoding it
+/// takes milliseconds, and much longer for some patches.
+pub(crate) const HEAVY_MIN_BYTES: usize = kube_api_storage::body::LARGE_BODY_BYTES;
 
-/// Whether a request may keep a thread for long: its body is large, it changes a large object, or it asks for a document that is made from
-/// every kind's schema.
-pub(super) fn is_heavy(registry: &Registry, call: &Call, body: usize) -> bool {
+/// Whether a request may block a thread for long: it has a large body, patches a large object, or fetches an
+/// OpenAPI document, which is built from every kind's schema.
+pub(super) fn is_heavy(registry: &Registry, call: &ApiRequest, body: usize) -> bool {
     let info = &call.info;
-    if body >= FROM || info.path.starts_with("/openapi/") {
+    if body >= HEAVY_MIN_BYTES || info.path.starts_with("/openapi/") {
         return true;
     }
     info.verb == Verb::Patch && {
         let cached = registry.kind(&info.group, &info.version, &info.resource).and_then(|kind| {
             let key = keys::key(&kind, info.object_namespace(), &info.name);
-            Ok(registry.cache(&kind)?.length(&key))
+            Ok(registry.cache(&kind)?.object_len(&key))
         });
-        cached.is_ok_and(|length| length >= FROM)
+        cached.is_ok_and(|length| length >= HEAVY_MIN_BYTES)
     }
 }
 
-/// Threads for heavy requests: half as many as the machine has cores. The others wait in line.
+/// Limits heavy requests to half the number of CPU cores. The rest wait in a queue.
 #[derive(Debug)]
-pub(super) struct Heavy(Arc<Semaphore>);
+pub(super) struct HeavyRequestPool(Arc<Semaphore>);
 
-impl Heavy {
+impl HeavyRequestPool {
     pub(super) fn new() -> Self {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         Self(Arc::new(Semaphore::new(cores.div_ceil(2))))
     }
 
-    /// Runs `work` to its end on a thread of its own, also when nobody waits for it any more.
+    /// Runs `work` to completion on a blocking thread, even if the caller is cancelled.
     ///
     /// # Errors
-    /// Those of `work`, and a timeout when no thread is free within `patience`.
+    /// Returns the error of `work`, or a timeout if no thread becomes free within `timeout`.
     pub(super) async fn run<T: Send + 'static>(
         &self,
-        patience: Duration,
+        timeout: Duration,
         work: impl Future<Output = Result<T>> + Send + 'static,
     ) -> Result<T> {
-        let place = tokio::time::timeout(patience, Arc::clone(&self.0).acquire_owned()).await;
-        let place = place.map_err(|_| timed_out())?.map_err(Error::internal)?;
+        let permit = tokio::time::timeout(timeout, Arc::clone(&self.0).acquire_owned()).await;
+        let permit = permit.map_err(|_| timed_out())?.map_err(Error::internal)?;
         let runtime = Handle::current();
         let done = tokio::task::spawn_blocking(move || {
-            let _place = place;
+            let _permit = permit;
             runtime.block_on(work)
         });
         done.await.map_err(Error::internal)?
@@ -68,10 +68,10 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn nobody_waits_for_ever() {
-        let heavy = Heavy::new();
-        let places = u32::try_from(heavy.0.available_permits()).unwrap();
-        let taken = heavy.0.acquire_many(places).await.unwrap();
+    async fn heavy_request_times_out_when_pool_is_full() {
+        let heavy = HeavyRequestPool::new();
+        let permits = u32::try_from(heavy.0.available_permits()).unwrap();
+        let taken = heavy.0.acquire_many(permits).await.unwrap();
         let late = heavy.run(Duration::from_millis(1), async { Ok(()) }).await.unwrap_err();
         assert_eq!(late.code().as_u16(), 504);
         drop(taken);

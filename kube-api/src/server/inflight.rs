@@ -1,4 +1,4 @@
-//! How many requests are answered at once.
+//! Max-in-flight request limits.
 
 use std::sync::Arc;
 
@@ -13,57 +13,59 @@ use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Registry;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Parts of objects that are streams.
-const STREAMS: [&str; 5] = ["attach", "exec", "log", "portforward", "proxy"];
-/// Who asks for these wants to know whether the server is well, most of all when it has much to do.
-const HEALTH: [&str; 3] = ["healthz", "livez", "readyz"];
+/// The long-running subresources.
+const LONG_RUNNING_SUBRESOURCES: [&str; 5] = ["attach", "exec", "log", "portforward", "proxy"];
+/// The health endpoints, which are exempt so that probes also get a response under load.
+const HEALTH_ENDPOINTS: [&str; 3] = ["healthz", "livez", "readyz"];
 
-/// Places for requests that read and for those that change something; `None` is any number.
+/// The concurrency limits for read-only and mutating requests. `None` means unlimited.
 #[derive(Debug, Clone)]
-pub(super) struct InFlight {
-    reading: Option<Arc<Semaphore>>,
-    changing: Option<Arc<Semaphore>>,
-    sizes: [usize; 2],
+pub(super) struct InFlightLimiter {
+    read_only: Option<Arc<Semaphore>>,
+    mutating: Option<Arc<Semaphore>>,
+    limits: [usize; 2],
 }
 
-impl Collector for InFlight {
+impl Collector for InFlightLimiter {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> std::fmt::Result {
         let (name, help) = ("apiserver_current_inflight_requests", "Requests that are being answered");
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
-        let kinds = ["readOnly", "mutating"].into_iter().zip([&self.reading, &self.changing]).zip(self.sizes);
-        for ((kind, places), size) in kinds {
-            let taken = places.as_ref().map_or(0, |places| size.saturating_sub(places.available_permits()));
+        let kinds =
+            ["readOnly", "mutating"].into_iter().zip([&self.read_only, &self.mutating]).zip(self.limits);
+        for ((kind, limiter), size) in kinds {
+            let taken =
+                limiter.as_ref().map_or(0, |limiter| size.saturating_sub(limiter.available_permits()));
             ConstGauge::new(taken).encode(family.encode_family(&[("request_kind", kind)])?)?;
         }
         Ok(())
     }
 }
 
-impl InFlight {
+impl InFlightLimiter {
     pub(super) fn new(config: &Config) -> Self {
-        let places = |number: usize| {
+        let limiter = |number: usize| {
             (number > 0).then(|| Arc::new(Semaphore::new(number.min(Semaphore::MAX_PERMITS))))
         };
         Self {
-            reading: places(config.max_requests_inflight),
-            changing: places(config.max_mutating_requests_inflight),
-            sizes: [config.max_requests_inflight, config.max_mutating_requests_inflight],
+            read_only: limiter(config.max_requests_inflight),
+            mutating: limiter(config.max_mutating_requests_inflight),
+            limits: [config.max_requests_inflight, config.max_mutating_requests_inflight],
         }
     }
 
-    /// Shows how many places are taken.
+    /// Registers the gauge of in-flight requests.
     pub(super) fn register(&self, registry: &mut Registry) {
         registry.register_collector(Box::new(self.clone()));
     }
 
-    /// A place, to be kept until the answer has been read; `None` for a request that needs none.
+    /// Acquires a permit, to be held until the response has been read. Returns `None` for exempt requests.
     pub(super) fn admit(&self, user: &User, info: &RequestInfo) -> Result<Option<OwnedSemaphorePermit>> {
-        if needs_no_place(info) {
+        if is_exempt(info) {
             return Ok(None);
         }
-        let places = if reads(&info.verb) { &self.reading } else { &self.changing };
-        let Some(places) = places else { return Ok(None) };
-        match Arc::clone(places).try_acquire_owned() {
+        let limiter = if is_read_only(&info.verb) { &self.read_only } else { &self.mutating };
+        let Some(limiter) = limiter else { return Ok(None) };
+        match Arc::clone(limiter).try_acquire_owned() {
             Ok(permit) => Ok(Some(permit)),
             Err(_) if user.is_in("system:masters") => Ok(None),
             Err(_) => Err(Error::TooManyRequests("Too many requests, please try again later.".to_owned())),
@@ -71,7 +73,7 @@ impl InFlight {
     }
 }
 
-fn reads(verb: &Verb) -> bool {
+fn is_read_only(verb: &Verb) -> bool {
     match verb {
         Verb::Get | Verb::List => true,
         Verb::Http(method) => matches!(method.as_str(), "get" | "head"),
@@ -79,14 +81,14 @@ fn reads(verb: &Verb) -> bool {
     }
 }
 
-/// Whether the answer goes on for as long as somebody listens.
-pub(super) fn lasts(info: &RequestInfo) -> bool {
-    info.verb == Verb::Watch || STREAMS.contains(&info.subresource.as_str())
+/// Whether a request is long-running: a watch or a streaming subresource.
+pub(super) fn is_long_running(info: &RequestInfo) -> bool {
+    info.verb == Verb::Watch || LONG_RUNNING_SUBRESOURCES.contains(&info.subresource.as_str())
 }
 
-fn needs_no_place(info: &RequestInfo) -> bool {
+fn is_exempt(info: &RequestInfo) -> bool {
     let root = || info.path.split('/').nth(1).unwrap_or_default();
-    lasts(info) || !info.is_resource && HEALTH.contains(&root())
+    is_long_running(info) || !info.is_resource && HEALTH_ENDPOINTS.contains(&root())
 }
 
 #[cfg(test)]
@@ -96,34 +98,34 @@ mod tests {
     use super::*;
 
     #[test]
-    fn places_are_for_those_who_need_one() {
+    fn max_in_flight_rejects_excess_but_exempts_long_running_and_health() {
         let config =
             Config { max_requests_inflight: 1, max_mutating_requests_inflight: 1, ..Config::default() };
-        let places = InFlight::new(&config);
-        let ask = |user: &User, method: Method, target: &str| {
+        let limiter = InFlightLimiter::new(&config);
+        let admit = |user: &User, method: Method, target: &str| {
             let (path, query) = target.split_once('?').unwrap_or((target, ""));
-            places.admit(user, &RequestInfo::parse(&method, path, query).unwrap())
+            limiter.admit(user, &RequestInfo::parse(&method, path, query).unwrap())
         };
         let (user, pods) = (User::new("a", ["b"]), "/api/v1/namespaces/a/pods");
-        let reading = ask(&user, Method::GET, pods).unwrap();
-        let changing = ask(&user, Method::POST, pods).unwrap();
+        let reading = admit(&user, Method::GET, pods).unwrap();
+        let changing = admit(&user, Method::POST, pods).unwrap();
         assert!(reading.is_some() && changing.is_some());
         for (method, target) in
             [(Method::GET, pods), (Method::GET, "/version"), (Method::HEAD, "/version"), (Method::PUT, pods)]
         {
-            let refused = ask(&user, method, target).unwrap_err();
+            let refused = admit(&user, method, target).unwrap_err();
             assert_eq!(refused.to_string(), "Too many requests, please try again later.", "{target}");
             assert_eq!((refused.code().as_u16(), refused.retry_after()), (429, Some(1)));
         }
-        assert!(ask(&User::admin(), Method::GET, pods).unwrap().is_none(), "always gets an answer");
+        assert!(admit(&User::admin(), Method::GET, pods).unwrap().is_none(), "always gets an answer");
         for target in ["?watch=true", "/x/log", "/x/exec", "/x/attach", "/x/portforward"] {
-            assert!(ask(&user, Method::GET, &format!("{pods}{target}")).unwrap().is_none(), "{target}");
+            assert!(admit(&user, Method::GET, &format!("{pods}{target}")).unwrap().is_none(), "{target}");
         }
-        assert!(ask(&User::anonymous(), Method::GET, "/livez/ping").unwrap().is_none());
+        assert!(admit(&User::anonymous(), Method::GET, "/livez/ping").unwrap().is_none());
         drop((reading, changing));
-        assert!(ask(&user, Method::GET, pods).unwrap().is_some());
+        assert!(admit(&user, Method::GET, pods).unwrap().is_some());
         let any = Config { max_requests_inflight: 0, ..config };
         let get = RequestInfo::parse(&Method::GET, pods, "").unwrap();
-        assert!(InFlight::new(&any).admit(&user, &get).unwrap().is_none());
+        assert!(InFlightLimiter::new(&any).admit(&user, &get).unwrap().is_none());
     }
 }

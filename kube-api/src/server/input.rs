@@ -1,20 +1,20 @@
-//! What the body of a request says.
+//! Decodes request bodies.
 
 use bytes::Bytes;
+use kube_api_kinds::admission_context;
 use kube_api_kinds::kinds::Kind;
-use kube_api_kinds::notes;
 use kube_api_schema::decode;
 use kube_api_schema::decode::{Decoded, MediaType};
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::schema;
 use kube_api_schema::schema::FieldValidation;
-use kube_api_storage::request::{DeleteOptions, Offer};
+use kube_api_storage::request::{DeleteOptions, SupportedEncodings};
 
-use super::call::Call;
-use crate::registry::{PatchType, Proposal};
+use super::call::ApiRequest;
+use crate::registry::{PatchType, ProposedObject};
 
-/// The kind of a patch, if objects of this kind take it.
-pub(super) fn patch_type(call: &Call, kind: &Kind) -> Result<PatchType> {
+/// Returns the request's patch type, or an error if the kind does not support it.
+pub(super) fn patch_type(call: &ApiRequest, kind: &Kind) -> Result<PatchType> {
     let patch = PatchType::from_content_type(call.content_type())?;
     if patch == PatchType::Strategic && !kind.strategy.lifecycle().strategic_merge {
         return Err(Error::UnsupportedMediaType(
@@ -24,22 +24,25 @@ pub(super) fn patch_type(call: &Call, kind: &Kind) -> Result<PatchType> {
     Ok(patch)
 }
 
-/// A request's body as a value.
-pub(super) fn parse(call: &Call, body: &Bytes) -> Result<Decoded> {
-    decoded(call, call.offer, body)
+/// Decodes a request body.
+pub(super) fn parse(call: &ApiRequest, body: &Bytes) -> Result<Decoded> {
+    decode_body(call, call.offer, body)
 }
 
-/// The same for an object that takes the place of another. Where a key comes twice, only reading all of it tells what is left.
-pub(super) fn replacement(call: &Call, body: &Bytes) -> Result<Proposal> {
+/// Decodes the body of an update, leaving `managedFields` unparsed. A body with duplicate keys is decoded in
+/// full, to determine which value wins.
+pub(super) fn parse_update(call: &ApiRequest, body: &Bytes) -> Result<ProposedObject> {
     let is_json = MediaType::from_content_type(call.content_type()) == Some(MediaType::Json);
-    match is_json.then(|| decode::parted(body)) {
-        Some(Ok((object, given))) if object.duplicates.is_empty() => Ok(Proposal { given, ..object.into() }),
-        _ => parse(call, body).map(Proposal::from),
+    match is_json.then(|| decode::decode_splitting_managed_fields(body)) {
+        Some(Ok((object, given))) if object.duplicates.is_empty() => {
+            Ok(ProposedObject { client_managed_fields: given, ..object.into() })
+        }
+        _ => parse(call, body).map(ProposedObject::from),
     }
 }
 
-/// The value of a body that may be in any of the formats that are offered.
-fn decoded(call: &Call, offer: Offer, body: &Bytes) -> Result<Decoded> {
+/// Decodes a body in any of the offered formats.
+fn decode_body(call: &ApiRequest, offer: SupportedEncodings, body: &Bytes) -> Result<Decoded> {
     let media = MediaType::from_content_type(call.content_type()).filter(|media| match media {
         MediaType::Protobuf => offer.protobuf,
         MediaType::Cbor => offer.cbor,
@@ -51,27 +54,28 @@ fn decoded(call: &Call, offer: Offer, body: &Bytes) -> Result<Decoded> {
             offer.media_types()
         ))
     })?;
-    decode::decode(body, media).map_err(|error| Error::undecodable("", &error))
+    decode::decode(body, media).map_err(|error| Error::from_decode_error("", &error))
 }
 
-/// The options of a deletion, which admission is told, too.
-pub(super) fn delete_options(call: &Call, body: &Bytes) -> Result<DeleteOptions> {
-    let said = (!body.is_empty()).then(|| said_options(call, body)).transpose()?;
-    let options = DeleteOptions::parse(&call.query(), said.as_ref())?;
-    notes::keep_options([
+/// Parses the `DeleteOptions` and records them for admission.
+pub(super) fn delete_options(call: &ApiRequest, body: &Bytes) -> Result<DeleteOptions> {
+    let from_body = (!body.is_empty()).then(|| decode_delete_options(call, body)).transpose()?;
+    let options = DeleteOptions::parse(&call.query(), from_body.as_ref())?;
+    admission_context::set_options([
         ("gracePeriodSeconds", options.grace.map(Into::into)),
         ("propagationPolicy", options.propagation.clone().map(Into::into)),
         ("orphanDependents", options.orphan.map(Into::into)),
-        ("preconditions", said.and_then(|said| said.get("preconditions").cloned())),
+        ("preconditions", from_body.and_then(|from_body| from_body.get("preconditions").cloned())),
     ]);
     Ok(options)
 }
 
-/// They may be of any version, since they are the same in all; what is malformed must not be overlooked where it may be a precondition.
-fn said_options(call: &Call, body: &Bytes) -> Result<serde_json::Value> {
+/// Decodes a `DeleteOptions` body in any API version, since all are identical. Malformed fields are errors,
+/// because they may be preconditions.
+fn decode_delete_options(call: &ApiRequest, body: &Bytes) -> Result<serde_json::Value> {
     const DEFINITION: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.DeleteOptions";
-    let offer = Offer { protobuf: true, ..call.offer };
-    let Decoded { mut value, duplicates } = decoded(call, offer, body)?;
+    let offer = SupportedEncodings { protobuf: true, ..call.offer };
+    let Decoded { mut value, duplicates } = decode_body(call, offer, body)?;
     if value.get("kind").is_some_and(|kind| kind != "" && kind != "DeleteOptions") {
         return Err(Error::bad_request("decoded object cannot be converted to DeleteOptions"));
     }

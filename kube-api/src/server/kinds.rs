@@ -1,4 +1,4 @@
-//! Kinds that come and go while a server runs.
+//! Adds and removes kinds on a running server.
 
 use std::sync::Arc;
 
@@ -8,18 +8,18 @@ use kube_api_schema::Level;
 use super::ApiServer;
 
 impl ApiServer {
-    /// The minor version of Kubernetes that is served.
+    /// Returns the Kubernetes minor version that is served.
     pub fn level(&self) -> Level {
         self.0.registry.level()
     }
 
-    /// The kinds that are served now.
+    /// Returns the kinds that are currently served.
     pub fn kinds(&self) -> Arc<Kinds> {
         Arc::clone(&self.0.registry.catalog().kinds)
     }
 
-    /// Serves these kinds, too, from now on: objects, discovery and OpenAPI. One takes the place of another that has the same group, version
-    /// and plural. Must be called within a tokio runtime.
+    /// Starts serving these kinds, including discovery and OpenAPI. A kind replaces an existing one with the
+    /// same group, version and plural. Must be called within a tokio runtime.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -46,17 +46,20 @@ impl ApiServer {
     /// ```
     pub fn add_kinds(&self, kinds: impl IntoIterator<Item = Kind>) {
         let new: Vec<Arc<Kind>> = kinds.into_iter().map(Arc::new).collect();
-        self.0.registry.served.change(|known| Some(Kinds::new(known.iter().cloned().chain(new))));
+        self.0
+            .registry
+            .shared_catalog
+            .update_kinds(|current| Some(Kinds::new(current.iter().cloned().chain(new))));
     }
 
-    /// Serves a kind no more; whether it was served. Watches of it end. Its objects stay in the store, and are there again when the kind
-    /// comes back.
+    /// Stops serving a kind and returns whether it was served. Its watches end. Its objects stay in the store
+    /// and reappear if the kind is added again.
     pub fn remove_kind(&self, group: &str, version: &str, plural: &str) -> bool {
-        let is_it =
+        let is_match =
             |kind: &Arc<Kind>| kind.group == group && kind.version == version && kind.plural == plural;
-        self.0.registry.served.change(|known| {
-            let rest = known.iter().filter(|kind| !is_it(kind)).cloned();
-            known.find(group, version, plural).map(|_| Kinds::new(rest))
+        self.0.registry.shared_catalog.update_kinds(|current| {
+            let rest = current.iter().filter(|kind| !is_match(kind)).cloned();
+            current.find(group, version, plural).map(|_| Kinds::new(rest))
         })
     }
 }

@@ -1,4 +1,4 @@
-//! Which level a server starts at, and with which kinds.
+//! The API level and the kinds that a server starts with.
 
 use std::fmt;
 use std::sync::Arc;
@@ -7,14 +7,14 @@ use kube_api_kinds::kinds::Kinds;
 use kube_api_schema::Level;
 use kube_api_schema::error::{Error, Result};
 
-/// What the builder was told.
-pub(super) struct Wishes {
+/// The builder's settings for the API level and the served kinds.
+pub(super) struct LevelSettings {
     pub(super) level: Option<Level>,
     pub(super) initial: Level,
     pub(super) kinds: Box<dyn Fn(Level) -> Result<Arc<Kinds>> + Send + Sync>,
 }
 
-impl Default for Wishes {
+impl Default for LevelSettings {
     fn default() -> Self {
         Self {
             level: None,
@@ -24,22 +24,23 @@ impl Default for Wishes {
     }
 }
 
-impl Wishes {
-    /// The kinds to serve. Those of another level would drop the fields of this one, or let in the fields of theirs.
+impl LevelSettings {
+    /// Returns the kinds to serve at `level`. Kinds of another level are rejected, because they would drop
+    /// this level's fields or accept unknown ones.
     pub(super) fn kinds(&self, level: Level) -> Result<Arc<Kinds>> {
         let kinds = (self.kinds)(level)?;
-        match kinds.level().filter(|own| *own != level) {
-            Some(own) => Err(Error::bad_request(format!(
-                "the kinds are those of {own}, and the cluster is at {level}"
+        match kinds.level().filter(|kinds_level| *kinds_level != level) {
+            Some(kinds_level) => Err(Error::bad_request(format!(
+                "the kinds are those of {kinds_level}, and the cluster is at {level}"
             ))),
             None => Ok(kinds),
         }
     }
 }
 
-impl fmt::Debug for Wishes {
+impl fmt::Debug for LevelSettings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Wishes")
+        f.debug_struct("LevelSettings")
             .field("level", &self.level)
             .field("initial", &self.initial)
             .finish_non_exhaustive()

@@ -1,6 +1,7 @@
-//! Counters in upstream's names. Labels come from the server's own words only, or from those of the cluster's objects, never from a request.
+//! Prometheus metrics under upstream's names. Label values come only from constants or cluster objects, never
+//! from a request.
 //!
-//! Upstream's `workqueue_*` are missing: nothing in this process works off a queue of keys.
+//! Upstream's `workqueue_*` metrics are absent, because the API server has no work queues.
 
 mod process;
 mod requests;
@@ -19,30 +20,31 @@ use prometheus_client::registry::Registry;
 
 use crate::net::outbound;
 use crate::net::serve::{METRICS_CONTENT_TYPE, metrics_text};
-use requests::Requests;
+use requests::RequestMetrics;
 
-pub(crate) use requests::{Outcome, Sent};
-pub(crate) use store::{Calls, MeasuredStore};
+pub(crate) use requests::{RequestOutcome, ResponseObserver};
+pub(crate) use store::{MeasuredStore, StoreMetrics};
 
-type Text = Cow<'static, str>;
+type LabelValue = Cow<'static, str>;
 
-/// What is counted as one, whatever it was that the server does not know.
-const OTHER: Text = Text::Borrowed("other");
-const NONE: Text = Text::Borrowed("");
+/// The label value for any resource or subresource that the server does not know.
+const OTHER: LabelValue = LabelValue::Borrowed("other");
+const NONE: LabelValue = LabelValue::Borrowed("");
 
-/// What a request was about, in the words of the server's own tables: a client that makes up names makes up no labels.
+/// The metric labels of a request. They come from the server's own tables, so a client cannot create new
+/// label values.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(crate) struct Target {
+pub(crate) struct RequestLabels {
     verb: &'static str,
-    group: Text,
-    version: Text,
-    resource: Text,
-    subresource: Text,
+    group: LabelValue,
+    version: LabelValue,
+    resource: LabelValue,
+    subresource: LabelValue,
     scope: &'static str,
     dry_run: &'static str,
 }
 
-impl Target {
+impl RequestLabels {
     pub(crate) fn new(kinds: &Kinds, info: Option<&RequestInfo>, method: &Method, is_dry_run: bool) -> Self {
         let dry_run = if is_dry_run { "All" } else { "" };
         let method = method_label(method);
@@ -88,70 +90,70 @@ impl Target {
     }
 }
 
-/// What is counted.
+/// The API server's metrics.
 #[derive(Debug)]
 pub(crate) struct Metrics {
     registry: Registry,
-    requests: Requests,
-    /// What is served, and the calls to the store about it.
-    stored: Option<(Arc<crate::registry::Registry>, Calls)>,
+    requests: RequestMetrics,
+    /// The object registry and the store request metrics, used to prune the series of deleted CRDs.
+    stored: Option<(Arc<crate::registry::Registry>, StoreMetrics)>,
 }
 
 impl Metrics {
-    /// What is counted of a server over these objects, and of its calls to the store.
-    pub(crate) fn new(objects: &Arc<crate::registry::Registry>, calls: Calls) -> Self {
+    /// Creates the metrics for a server's object registry and its store requests.
+    pub(crate) fn new(objects: &Arc<crate::registry::Registry>, calls: StoreMetrics) -> Self {
         let mut metrics = Self::empty();
-        metrics.registry.register_collector(Box::new(storage::Storage(Arc::clone(objects))));
+        metrics.registry.register_collector(Box::new(storage::StorageCollector(Arc::clone(objects))));
         metrics.registry.register_collector(Box::new(calls.clone()));
         metrics.stored = Some((Arc::clone(objects), calls));
-        metrics.registry.register_collector(Box::new(process::Process(objects.level())));
-        metrics.registry.register_collector(Box::new(objects.admission.reviews.counts.clone()));
-        metrics.registry.register_collector(Box::new(outbound::Calls));
+        metrics.registry.register_collector(Box::new(process::ProcessCollector(objects.level())));
+        metrics.registry.register_collector(Box::new(objects.admission.timings.metrics.clone()));
+        metrics.registry.register_collector(Box::new(outbound::ClientMetricsCollector));
         metrics
     }
 
     fn empty() -> Self {
-        let (mut registry, requests) = (Registry::default(), Requests::default());
+        let (mut registry, requests) = (Registry::default(), RequestMetrics::default());
         registry.register_collector(Box::new(requests.clone()));
         Self { registry, requests, stored: None }
     }
 
-    /// Where other parts of the server add what they count.
+    /// Returns the Prometheus registry, where other modules register their collectors.
     pub(crate) fn registry(&mut self) -> &mut Registry {
         &mut self.registry
     }
 
-    /// Counts a client's certificate that is good for so many seconds.
-    pub(crate) fn certificate(&self, seconds: i64) {
-        self.requests.certificate(seconds);
+    /// Records the remaining lifetime of a client certificate, in seconds.
+    pub(crate) fn observe_certificate_lifetime(&self, seconds: i64) {
+        self.requests.observe_certificate_lifetime(seconds);
     }
 
-    /// Counts a request, and its answer for as long as what this returns is kept.
-    pub(crate) fn observe(&self, target: Target, outcome: Outcome) -> Sent {
-        // Also here, for a server that nobody scrapes.
+    /// Records a request. The returned observer tracks the response until it is dropped.
+    pub(crate) fn observe(&self, target: RequestLabels, outcome: RequestOutcome) -> ResponseObserver {
+        // Prune here too, in case the metrics are never scraped.
         if target.verb == "DELETE" && target.resource == "customresourcedefinitions" {
-            self.forget_deleted();
+            self.prune_deleted_crd_series();
         }
         self.requests.observe(target, outcome)
     }
 
     /// Drops the series of custom resources whose CRD is gone.
-    fn forget_deleted(&self) {
+    fn prune_deleted_crd_series(&self) {
         let Some((objects, calls)) = &self.stored else { return };
         let catalog = objects.catalog();
         let served: HashSet<_> = catalog.caches().map(|(group, plural, _)| (group, plural)).collect();
-        // The group of a CRD has a dot.
-        let stays = |group: &str, plural: &str| {
+        // A CRD's group always contains a dot.
+        let should_keep = |group: &str, plural: &str| {
             !group.contains('.')
                 || served.contains(&(group, plural))
                 || catalog.resource(group, plural).is_some()
         };
-        self.requests.retain(|target| stays(&target.group, &target.resource));
-        calls.retain(stays);
+        self.requests.retain(|target| should_keep(&target.group, &target.resource));
+        calls.retain(should_keep);
     }
 
     pub(crate) fn response(&self) -> Response<Body> {
-        self.forget_deleted();
+        self.prune_deleted_crd_series();
         let mut response = Response::new(Body::from(metrics_text(&self.registry)));
         response
             .headers_mut()
@@ -192,41 +194,47 @@ mod tests {
 
     use http::StatusCode;
 
-    use kube_api_storage::body::Observer;
+    use kube_api_storage::body::BodyObserver;
 
     use super::*;
 
-    fn outcome(code: StatusCode) -> Outcome {
+    fn outcome(code: StatusCode) -> RequestOutcome {
         let (took, waited) = (Duration::from_millis(300), Duration::from_millis(200));
-        Outcome { code, took, waited, ended: code == StatusCode::TOO_MANY_REQUESTS, lasts: false }
+        RequestOutcome {
+            code,
+            duration: took,
+            queue_wait: waited,
+            is_terminated: code == StatusCode::TOO_MANY_REQUESTS,
+            is_long_running: false,
+        }
     }
 
-    fn page(metrics: &Metrics) -> String {
+    fn scrape(metrics: &Metrics) -> String {
         metrics_text(&metrics.registry)
     }
 
     #[test]
-    fn dashboards_find_what_they_read() {
+    fn request_metrics_use_upstream_names_and_labels() {
         let metrics = Metrics::empty();
         let target = |method: &Method, path: &str, query: &str| {
             let info = RequestInfo::parse(method, path, query).unwrap();
-            Target::new(Kinds::builtin(), Some(&info), method, query.contains("dryRun"))
+            RequestLabels::new(Kinds::builtin(), Some(&info), method, query.contains("dryRun"))
         };
         let pods = "/api/v1/namespaces/a/pods";
-        metrics.observe(target(&Method::GET, pods, ""), outcome(StatusCode::OK)).piece(2000);
+        metrics.observe(target(&Method::GET, pods, ""), outcome(StatusCode::OK)).on_chunk(2000);
         drop(
             metrics
                 .observe(target(&Method::POST, pods, "dryRun=All"), outcome(StatusCode::TOO_MANY_REQUESTS)),
         );
-        let watch = Outcome { lasts: true, ..outcome(StatusCode::OK) };
+        let watch = RequestOutcome { is_long_running: true, ..outcome(StatusCode::OK) };
         let watching = metrics.observe(target(&Method::GET, pods, "watch=true"), watch);
-        watching.piece(3000);
+        watching.on_chunk(3000);
         let of = |verb: &str, dry_run: &str| {
             format!(
                 "{{verb=\"{verb}\",dry_run=\"{dry_run}\",group=\"\",version=\"v1\",resource=\"pods\",subresource=\"\",scope=\"namespace\",component=\"apiserver\""
             )
         };
-        let text = page(&metrics);
+        let text = scrape(&metrics);
         for line in [
             format!("apiserver_request_total{},code=\"200\"}} 1", of("LIST", "")),
             format!("apiserver_request_terminations_total{},code=\"429\"}} 1", of("CREATE", "All")),
@@ -241,31 +249,31 @@ mod tests {
             assert!(text.contains(&line), "{line}\n{text}");
         }
         drop(watching);
-        assert!(page(&metrics).contains(&format!("apiserver_longrunning_requests{}}} 0", of("WATCH", ""))));
+        assert!(scrape(&metrics).contains(&format!("apiserver_longrunning_requests{}}} 0", of("WATCH", ""))));
     }
 
     #[test]
-    fn security_19_no_label_comes_from_a_client() {
+    fn security_metric_labels_never_come_from_client_input() {
         let (metrics, mut seen) = (Metrics::empty(), HashSet::new());
-        let mut ask = |method: &str, path: &str, code: u16| {
+        let mut observe = |method: &str, path: &str, code: u16| {
             let method = Method::from_bytes(method.as_bytes()).unwrap();
             let info = RequestInfo::parse(&method, path, "").ok();
-            let target = Target::new(Kinds::builtin(), info.as_ref(), &method, false);
+            let target = RequestLabels::new(Kinds::builtin(), info.as_ref(), &method, false);
             drop(metrics.observe(target.clone(), outcome(StatusCode::from_u16(code).unwrap())));
             seen.insert(target);
         };
-        ask("GET", "/api/v1/namespaces/a/pods/b/status", 200);
+        observe("GET", "/api/v1/namespaces/a/pods/b/status", 200);
         for at in 0..100 {
             for code in [200, 400, 403, 404, 413, 500, 600 + at] {
-                ask("GET", &format!("/api/v1/made-up-{at}"), code);
-                ask("POST", &format!("/apis/made-up-{at}.io/v{at}/pods"), code);
-                ask("GET", &format!("/api/v1/namespaces/a/pods/b/made-up-{at}"), code);
-                ask(&format!("MADEUP{at}"), "/api/v1/pods", code);
-                ask("GET", &format!("/made-up-{at}"), code);
+                observe("GET", &format!("/api/v1/made-up-{at}"), code);
+                observe("POST", &format!("/apis/made-up-{at}.io/v{at}/pods"), code);
+                observe("GET", &format!("/api/v1/namespaces/a/pods/b/made-up-{at}"), code);
+                observe(&format!("MADEUP{at}"), "/api/v1/pods", code);
+                observe("GET", &format!("/made-up-{at}"), code);
             }
         }
         assert_eq!(seen.len(), 6, "{seen:?}");
-        let text = page(&metrics);
+        let text = scrape(&metrics);
         assert!(!text.to_ascii_lowercase().contains("made") && !text.contains("code=\"6"), "{text}");
         assert!(
             text.contains(

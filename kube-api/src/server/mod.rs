@@ -1,15 +1,12 @@
-//! The service: from a request to an answer.
+//! The API server as an HTTP service.
 
 mod aggregated;
-mod answer;
 mod builder;
 mod call;
-mod closing;
 mod components;
 mod connect;
 #[cfg(test)]
 mod cost;
-mod document;
 mod egress;
 mod health;
 mod heavy;
@@ -19,12 +16,15 @@ mod kinds;
 mod level;
 mod metrics;
 mod node;
+mod non_resource;
 mod pipe;
 pub(crate) mod present;
 mod read;
 mod resource;
+mod respond;
 mod review;
-mod socket;
+mod shutdown;
+mod websocket;
 mod write;
 
 use std::convert::Infallible;
@@ -42,19 +42,19 @@ use tower::Service;
 
 pub use builder::Builder;
 
-use crate::bootstrap::advertise::Advertiser;
+use crate::bootstrap::advertise::EndpointAdvertiser;
 use crate::net::node::NodeConnector;
-use crate::policy::audit::Auditing;
+use crate::policy::audit::Auditor;
 use crate::policy::auth::{Authenticator, Authorizer};
-use crate::policy::flow::Flow;
+use crate::policy::flow::FlowController;
 use crate::registry::Registry;
 use crate::server::metrics::Metrics;
 
-/// A Kubernetes API server: a [`tower::Service`] over HTTP requests. Cheap to clone; what it runs in the background ends
-/// with the last clone.
+/// A Kubernetes API server: a [`tower::Service`] over HTTP requests. Cheap to clone. Its background tasks
+/// stop when the last clone is dropped.
 ///
-/// Who asks is found out from the request: a [`crate::net::serve::ClientCertificate`] among its extensions or a bearer token.
-/// [`ApiServer::as_user`] is for callers in the same process.
+/// Requests are authenticated by a [`crate::net::serve::ClientCertificate`] in their extensions or by a
+/// bearer token. In-process callers use [`ApiServer::as_user`].
 #[derive(Debug, Clone)]
 pub struct ApiServer(Arc<Inner>);
 
@@ -63,19 +63,19 @@ struct Inner {
     registry: Arc<Registry>,
     authenticator: Authenticator,
     authorizer: Arc<dyn Authorizer>,
-    nodes: Option<Arc<dyn NodeConnector>>,
-    in_flight: inflight::InFlight,
-    heavy: heavy::Heavy,
+    node_connector: Option<Arc<dyn NodeConnector>>,
+    in_flight: inflight::InFlightLimiter,
+    heavy_pool: heavy::HeavyRequestPool,
     metrics: Metrics,
-    /// `None`: nobody wants to know who did what.
-    audit: Option<Arc<Auditing>>,
-    /// `None`: [`inflight::InFlight`] limits requests.
-    flow: Option<Flow>,
-    closing: closing::Closing,
-    /// `None`: the Service `kubernetes` does not lead here.
-    advertiser: Option<Arc<Advertiser>>,
-    /// Components of the control plane in this process.
-    here: components::Here,
+    /// `None` if audit logging is disabled.
+    audit: Option<Arc<Auditor>>,
+    /// `None` if APF is disabled, in which case [`inflight::InFlightLimiter`] limits requests.
+    flow: Option<FlowController>,
+    shutdown: shutdown::ShutdownState,
+    /// `None` if this server is not an endpoint of the `kubernetes` Service.
+    advertiser: Option<Arc<EndpointAdvertiser>>,
+    /// The control plane components that run in this process.
+    local_components: components::LocalComponents,
 }
 
 impl AsRef<Registry> for Inner {
@@ -84,7 +84,7 @@ impl AsRef<Registry> for Inner {
     }
 }
 
-/// The answer to come.
+/// The future that resolves to the server's response.
 pub type ResponseFuture = Pin<Box<dyn Future<Output = Result<Response<Body>, Infallible>> + Send>>;
 
 impl ApiServer {
@@ -93,8 +93,8 @@ impl ApiServer {
         Builder::new(store)
     }
 
-    /// The service for a caller in this process who is this user. Sessions (exec, attach, port-forward) work through it as they do over a
-    /// socket.
+    /// Returns a service for in-process callers that acts as `user`. Exec, attach and port-forward work
+    /// through it as they do over a socket.
     pub fn as_user(&self, user: User) -> AsUser {
         AsUser { server: self.clone(), user }
     }
@@ -114,11 +114,11 @@ where
     }
 
     fn call(&mut self, request: Request<B>) -> ResponseFuture {
-        Arc::clone(&self.0).answered(boxed(request))
+        Arc::clone(&self.0).handle_request(box_body(request))
     }
 }
 
-/// An [`ApiServer`] used by one user of the same process.
+/// An [`ApiServer`] handle that sends in-process requests as a fixed user.
 #[derive(Debug, Clone)]
 pub struct AsUser {
     server: ApiServer,
@@ -139,19 +139,23 @@ where
     }
 
     fn call(&mut self, request: Request<B>) -> ResponseFuture {
-        let request = boxed(request);
-        if pipe::is_needed(&request) { pipe::through(self.clone(), request) } else { self.answered(request) }
+        let request = box_body(request);
+        if pipe::is_needed(&request) {
+            pipe::call_over_duplex(self.clone(), request)
+        } else {
+            self.handle_request(request)
+        }
     }
 }
 
 impl AsUser {
-    fn answered(&self, mut request: Request<call::Incoming>) -> ResponseFuture {
+    fn handle_request(&self, mut request: Request<call::RequestBody>) -> ResponseFuture {
         request.extensions_mut().insert(InProcess(self.user.clone()));
-        Arc::clone(&self.server.0).answered(request)
+        Arc::clone(&self.server.0).handle_request(request)
     }
 }
 
-fn boxed<B>(request: Request<B>) -> Request<call::Incoming>
+fn box_body<B>(request: Request<B>) -> Request<call::RequestBody>
 where
     B: http_body::Body<Data = Bytes, Error: std::fmt::Display> + Send + 'static,
 {

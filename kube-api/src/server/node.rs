@@ -1,4 +1,4 @@
-//! Requests that something in the cluster answers: the agent of a pod's node (logs, exec, attach, port-forward), a pod, or the node itself.
+//! Requests that are proxied into the cluster: to a kubelet (logs, exec, attach, port-forward), a pod or a node.
 
 mod path;
 mod proxy;
@@ -12,25 +12,25 @@ use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt, BodyStream, Limited};
 use kube_api_schema::error::{Error, Result, Target};
 use kube_api_schema::object::text;
-use kube_api_schema::pointer::Reach;
+use kube_api_schema::pointer::ValueExt;
 use kube_api_storage::body::Body;
 use kube_api_storage::request::{Query, RequestInfo, Verb};
 use serde_json::Value;
 
-use super::call::{Call, Incoming};
-use super::{Inner, answer};
+use super::call::{ApiRequest, RequestBody};
+use super::{Inner, respond};
 use crate::net::node::{NodeAddress, NodeBody, NodeError, asks_for_upgrade, forward};
 use crate::policy::admission::AuditAnnotations;
 
-use super::socket::{self, Socket};
-use path::agent_path;
+use super::websocket::{self, WebSocketUpgrade};
+use path::kubelet_path;
 
-/// Bytes of an agent's explanation that are read at most.
-const MAX_REASON: usize = 50_000;
+/// The maximum number of bytes read from a kubelet's error response.
+const MAX_ERROR_BODY_BYTES: usize = 50_000;
 
-/// Whether a node answers it.
+/// Whether the request is proxied to a kubelet, pod, Service or node.
 pub(super) fn is_for_node(info: &RequestInfo) -> bool {
-    const PARTS: [&str; 4] = ["log", "exec", "attach", "portforward"];
+    const KUBELET_SUBRESOURCES: [&str; 4] = ["log", "exec", "attach", "portforward"];
     let reads = info.subresource != "log" || info.verb == Verb::Get;
     if info.subresource == "proxy" && info.group.is_empty() && info.version == "v1" {
         return matches!(info.resource.as_str(), "pods" | "services" | "nodes") && !info.name.is_empty();
@@ -38,67 +38,79 @@ pub(super) fn is_for_node(info: &RequestInfo) -> bool {
     info.is_resource
         && info.group.is_empty()
         && info.resource == "pods"
-        && PARTS.contains(&info.subresource.as_str())
+        && KUBELET_SUBRESOURCES.contains(&info.subresource.as_str())
         && !info.name.is_empty()
         && reads
 }
 
-/// Through a node's agent sessions lead into all of its pods: who opens one needs the right to create, whatever the method of the handshake
-/// says, or a right to read measurements would be one to run commands.
-pub(super) fn counts_as_session(info: &RequestInfo, parts: &Parts) -> bool {
+/// Whether the request is a `nodes/proxy` upgrade. Such a request can reach every pod on the node, so it
+/// needs the `create` verb regardless of its HTTP method. Otherwise permission to read metrics would allow
+/// running commands.
+pub(super) fn is_node_proxy_upgrade(info: &RequestInfo, parts: &Parts) -> bool {
     info.group.is_empty()
         && (info.resource.as_str(), info.subresource.as_str()) == ("nodes", "proxy")
         && asks_for_upgrade(&parts.headers)
 }
 
 impl Inner {
-    /// Answers with what the agent says, and with what admission says about that. Logs that are followed end with the server; whatever else is
-    /// cut would look complete.
-    pub(super) async fn node_request(&self, mut call: Call, body: Incoming) -> Result<Response<Body>> {
+    /// Proxies a request and adds admission warnings to the response. Only followed logs are ended at
+    /// shutdown, because any other truncated response would look complete.
+    pub(super) async fn node_request(
+        &self,
+        mut call: ApiRequest,
+        body: RequestBody,
+    ) -> Result<Response<Body>> {
         let follows = call.info.subresource == "log" && call.query().flag("follow");
-        let known = call.parts.extensions.remove::<AuditAnnotations>();
+        let annotations = call.parts.extensions.remove::<AuditAnnotations>();
         let accept = call.parts.headers.get(ACCEPT).cloned();
-        let response = self.noted(accept.as_ref(), known, self.session(call, body)).await?;
+        let response =
+            self.with_admission_notes(accept.as_ref(), annotations, self.admit_and_proxy(call, body)).await?;
         Ok(match follows {
-            true => response.map(|body| body.until(self.closing.sessions())),
+            true => response.map(|body| body.until_cancelled(self.shutdown.streams_token())),
             false => response,
         })
     }
 
-    /// Answers with what the agent says. What asked for an upgrade and got none is the last request of its connection: who passes it on,
-    /// here or before this server, may take the connection for a session already.
-    async fn session(&self, call: Call, body: Incoming) -> Result<Response<Body>> {
-        let asks = asks_for_upgrade(&call.parts.headers);
-        let answered = match self.admit_connection(&call).await {
+    /// Admits and proxies a request. A failed upgrade closes the connection, because a proxy here or in front
+    /// of this server may already treat it as upgraded.
+    async fn admit_and_proxy(&self, call: ApiRequest, body: RequestBody) -> Result<Response<Body>> {
+        let is_upgrade = asks_for_upgrade(&call.parts.headers);
+        let result = match self.admit_connection(&call).await {
             Ok(()) if call.info.subresource == "proxy" => self.proxy(call, body).await,
-            Ok(()) => self.ask_agent(call, body, asks).await,
+            Ok(()) => self.proxy_to_kubelet(call, body, is_upgrade).await,
             Err(error) => Err(error),
         };
-        if !asks {
-            return answered;
+        if !is_upgrade {
+            return result;
         }
-        let mut response = answered.unwrap_or_else(|error| answer::error(&error));
+        let mut response = result.unwrap_or_else(|error| respond::error(&error));
         if response.status() != StatusCode::SWITCHING_PROTOCOLS {
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }
         Ok(response)
     }
 
-    async fn ask_agent(&self, call: Call, body: Incoming, upgrade: bool) -> Result<Response<Body>> {
-        let Call { info, mut parts, .. } = call;
+    async fn proxy_to_kubelet(
+        &self,
+        call: ApiRequest,
+        body: RequestBody,
+        upgrade: bool,
+    ) -> Result<Response<Body>> {
+        let ApiRequest { info, mut parts, .. } = call;
         let (namespace, name) = (&info.namespace, &info.name);
         let pod = self.registry.lookup("", "pods", namespace, name).await?;
         let pod = pod.ok_or_else(|| Error::NotFound(Target::new("", "pods", name)))?;
-        let path = agent_path(&info, &pod, &Query::parse(parts.uri.query().unwrap_or_default()))?;
+        let path = kubelet_path(&info, &pod, &Query::parse(parts.uri.query().unwrap_or_default()))?;
         let is_log = info.subresource == "log";
         if !is_log && !upgrade {
             return Err(Error::bad_request("Upgrade request required"));
         }
-        let socket = (is_log && upgrade).then(|| Socket::take(&mut parts, socket::LOGS)).transpose()?;
+        let socket =
+            (is_log && upgrade).then(|| WebSocketUpgrade::take(&mut parts, websocket::LOGS)).transpose()?;
         let node_name = text(&pod, "/spec/nodeName");
         if node_name.is_empty() && is_log {
-            // Nothing has been said yet.
-            return Ok(answer::text(StatusCode::NO_CONTENT, ""));
+            // An unscheduled pod has no logs yet.
+            return Ok(respond::text(StatusCode::NO_CONTENT, ""));
         }
         if node_name.is_empty() {
             return Err(Error::bad_request(format!("pod {name} does not have a host assigned")));
@@ -106,14 +118,14 @@ impl Inner {
         let node = self.registry.lookup("", "nodes", "", node_name).await?;
         let node = node.ok_or_else(|| Error::NotFound(Target::new("", "nodes", node_name)))?;
         let connector = self
-            .nodes
+            .node_connector
             .as_deref()
             .ok_or_else(|| Error::Unavailable("this server has no way to reach kubelets".to_owned()))?;
         let request = Request::from_parts(parts, body);
-        let agent = address(&node, node_name, &self.registry.config.node_address_types)?;
-        let response = forward(connector, &agent, &path, request).await.map_err(refused)?;
+        let kubelet = kubelet_address(&node, node_name, &self.registry.config.node_address_types)?;
+        let response = forward(connector, &kubelet, &path, request).await.map_err(map_node_error)?;
         if is_log && !response.status().is_success() {
-            return Err(failure(response).await);
+            return Err(kubelet_error(response).await);
         }
         let (parts, body) = response.into_parts();
         let frames = BodyStream::new(body).filter_map(|frame| async move { frame.ok()?.into_data().ok() });
@@ -124,31 +136,33 @@ impl Inner {
     }
 }
 
-fn refused(error: NodeError) -> Error {
+fn map_node_error(error: NodeError) -> Error {
     match error {
         NodeError::Upgrade { .. } => Error::BadRequest(error.to_string()),
         other => Error::Internal(other.to_string()),
     }
 }
 
-/// Why there is no log, in the agent's words.
-async fn failure(response: Response<NodeBody>) -> Error {
+/// Converts a kubelet's error response to a log request into an API error.
+async fn kubelet_error(response: Response<NodeBody>) -> Error {
     let status = response.status();
-    // What is longer, or breaks off, explains nothing.
-    let said = Limited::new(response.into_body(), MAX_REASON).collect().await;
-    let said = said.map(|said| String::from_utf8_lossy(&said.to_bytes()).into_owned()).unwrap_or_default();
+    // A body that is too long or incomplete yields an empty message.
+    let message = Limited::new(response.into_body(), MAX_ERROR_BODY_BYTES).collect().await;
+    let message =
+        message.map(|message| String::from_utf8_lossy(&message.to_bytes()).into_owned()).unwrap_or_default();
     match status {
-        StatusCode::BAD_REQUEST => Error::BadRequest(said),
+        StatusCode::BAD_REQUEST => Error::BadRequest(message),
         StatusCode::NOT_FOUND => Error::UnknownResource,
-        StatusCode::INTERNAL_SERVER_ERROR => Error::Internal(said),
-        _ => Error::Internal(format!("the kubelet responded with {status}: {said}")),
+        StatusCode::INTERNAL_SERVER_ERROR => Error::Internal(message),
+        _ => Error::Internal(format!("the kubelet responded with {status}: {message}")),
     }
 }
 
-/// Where the agent of a node listens.
-fn address(node: &Value, name: &str, types: &[String]) -> Result<NodeAddress> {
+/// Returns the address of a node's kubelet.
+fn kubelet_address(node: &Value, name: &str, types: &[String]) -> Result<NodeAddress> {
     let addresses = node.at("/status/addresses").and_then(Value::as_array);
-    let of_type = |wanted: &String| addresses.into_iter().flatten().find(|a| a["type"] == **wanted);
+    let of_type =
+        |address_type: &String| addresses.into_iter().flatten().find(|a| a["type"] == **address_type);
     let host = types.iter().find_map(of_type).and_then(|a| a["address"].as_str());
     let host = host.ok_or_else(|| {
         Error::internal(format!("no preferred addresses found; known addresses: [] ({name})"))
@@ -171,8 +185,8 @@ mod tests {
     use super::*;
     use crate::policy::admission::{Admission, Review};
     use crate::server::ApiServer;
+    use kube_api_kinds::admission_context;
     use kube_api_kinds::lookup::Lookup;
-    use kube_api_kinds::notes;
     use kube_api_storage::user::User;
 
     #[derive(Debug)]
@@ -181,13 +195,13 @@ mod tests {
     #[async_trait]
     impl Admission for Careful {
         async fn connect(&self, _: &Review<'_>, _: &Value, _: &dyn Lookup) -> Result<()> {
-            notes::warn("careful".to_owned());
+            admission_context::warn("careful".to_owned());
             Ok(())
         }
     }
 
     #[tokio::test]
-    async fn what_admission_says_about_a_session_reaches_the_client() {
+    async fn exec_response_includes_admission_warning() {
         let builder = ApiServer::builder(Arc::new(MemoryStore::new())).admission(Arc::new(Careful));
         let admin = builder.build().await.unwrap().as_user(User::admin());
         let request = Request::post("/api/v1/namespaces/default/pods/a/exec?command=ls");
@@ -197,18 +211,18 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_agent_s_refusal_becomes_a_status() {
+    async fn kubelet_error_response_maps_to_status() {
         let cases = [
             (400, 400, "why"),
             (404, 404, "the server could not find the requested resource"),
             (500, 500, "Internal error occurred: why"),
             (401, 500, "Internal error occurred: the kubelet responded with 401 Unauthorized: why"),
         ];
-        for (said, code, message) in cases {
+        for (kubelet_code, code, message) in cases {
             let body = Full::<Bytes>::from("why").map_err(|never| match never {}).boxed_unsync();
             let mut response = Response::new(body);
-            *response.status_mut() = StatusCode::from_u16(said).unwrap();
-            let error = failure(response).await;
+            *response.status_mut() = StatusCode::from_u16(kubelet_code).unwrap();
+            let error = kubelet_error(response).await;
             assert_eq!((error.code().as_u16(), error.to_string().as_str()), (code, message));
         }
     }

@@ -1,4 +1,5 @@
-//! Sessions of callers in this process. Only a connection can be upgraded, so such a request gets one in memory.
+//! Upgrade requests from in-process callers. Only a connection can be upgraded, so each such request gets an
+//! in-memory connection.
 
 use futures::StreamExt;
 use http::{Request, Response};
@@ -10,32 +11,35 @@ use hyper_util::service::TowerToHyperService;
 use kube_api_schema::error::Error;
 use kube_api_storage::body::Body;
 
-use super::call::Incoming;
-use super::{AsUser, ResponseFuture, answer, boxed};
+use super::call::RequestBody;
+use super::{AsUser, ResponseFuture, box_body, respond};
 
-/// Bytes on their way, in each direction.
-const ROOM: usize = 64 * 1024;
+/// The buffer size of the in-memory connection per direction, in bytes.
+const BUFFER_SIZE: usize = 64 * 1024;
 
 pub(super) fn is_needed<B>(request: &Request<B>) -> bool {
     request.headers().contains_key(http::header::UPGRADE) && request.extensions().get::<OnUpgrade>().is_none()
 }
 
-pub(super) fn through(service: AsUser, request: Request<Incoming>) -> ResponseFuture {
+pub(super) fn call_over_duplex(service: AsUser, request: Request<RequestBody>) -> ResponseFuture {
     Box::pin(async move {
-        Ok(ask(service, request).await.unwrap_or_else(|error| answer::error(&Error::internal(error))))
+        Ok(send_request(service, request)
+            .await
+            .unwrap_or_else(|error| respond::error(&Error::internal(error))))
     })
 }
 
-async fn ask(user: AsUser, request: Request<Incoming>) -> hyper::Result<Response<Body>> {
-    let service =
-        tower::service_fn(move |request: Request<hyper::body::Incoming>| user.answered(boxed(request)));
-    let (near, far) = tokio::io::duplex(ROOM);
+async fn send_request(user: AsUser, request: Request<RequestBody>) -> hyper::Result<Response<Body>> {
+    let service = tower::service_fn(move |request: Request<hyper::body::Incoming>| {
+        user.handle_request(box_body(request))
+    });
+    let (client_io, server_io) = tokio::io::duplex(BUFFER_SIZE);
     let served = server::conn::http1::Builder::new()
-        .serve_connection(TokioIo::new(far), TowerToHyperService::new(service));
+        .serve_connection(TokioIo::new(server_io), TowerToHyperService::new(service));
     tokio::spawn(served.with_upgrades());
-    let (mut sender, connection) = client::conn::http1::handshake(TokioIo::new(near)).await?;
+    let (mut sender, connection) = client::conn::http1::handshake(TokioIo::new(client_io)).await?;
     tokio::spawn(connection.with_upgrades());
     let response = sender.send_request(request).await?;
     Ok(response
-        .map(|body| Body::stream(body.into_data_stream().filter_map(|piece| std::future::ready(piece.ok())))))
+        .map(|body| Body::stream(body.into_data_stream().filter_map(|chunk| std::future::ready(chunk.ok())))))
 }

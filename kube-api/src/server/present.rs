@@ -1,4 +1,4 @@
-//! Answers in the shape that the client asked for.
+//! Renders responses as objects, Tables or PartialObjectMetadata, as the client requested.
 
 use std::sync::Arc;
 
@@ -8,101 +8,109 @@ use kube_api_kinds::kinds::Kind;
 use kube_api_kinds::table::{IncludeObject, partial_list, partial_object, row, table};
 use kube_api_schema::nesting;
 use kube_api_storage::body::Body;
-use kube_api_storage::cache::Told;
+use kube_api_storage::cache::SharedWatchEvent;
 use kube_api_storage::encode;
-use kube_api_storage::encode::{Format, Frames, Heading};
-use kube_api_storage::request::{Accept, Form};
+use kube_api_storage::encode::{Format, ListHeader, WatchFrameCache};
+use kube_api_storage::request::{NegotiatedEncoding, Representation};
 use kube_store::Revision;
 use serde_json::{Value, json};
 
-use crate::registry::Page;
+use crate::registry::ListPage;
 
-/// Turns objects into what a client wants to see.
+/// Converts objects to the negotiated representation.
 #[derive(Debug)]
 pub(crate) struct Presenter {
-    form: Form,
+    form: Representation,
     format: Format,
-    /// Whether tables and metadata are `v1beta1`.
+    /// Whether Tables and PartialObjectMetadata use `meta.k8s.io/v1beta1`.
     beta: bool,
     clock: Clock,
     include: IncludeObject,
-    /// Whether a table with columns was already sent on this watch.
-    described: bool,
+    /// Whether this watch has already sent the Table's column definitions.
+    has_sent_columns: bool,
 }
 
 impl Presenter {
-    pub(crate) fn new(accept: &Accept, include: IncludeObject, clock: Clock) -> Self {
-        Self { form: accept.form, format: accept.format, beta: accept.beta, clock, include, described: false }
+    pub(crate) fn new(accept: &NegotiatedEncoding, include: IncludeObject, clock: Clock) -> Self {
+        Self {
+            form: accept.form,
+            format: accept.format,
+            beta: accept.beta,
+            clock,
+            include,
+            has_sent_columns: false,
+        }
     }
 
-    /// What pages and watches are written in. Single objects are JSON until the whole answer is rewritten.
+    /// Returns the encoding of lists and watch events. Single objects stay JSON until the whole response is
+    /// re-encoded.
     pub(crate) fn format(&self) -> Format {
         self.format
     }
 
-    /// Whether stored bytes are the answer.
+    /// Whether the client wants full objects, so that the stored bytes can be sent unchanged.
     pub(crate) fn is_plain(&self) -> bool {
-        self.form == Form::Object
+        self.form == Representation::Object
     }
 
-    /// One object.
-    pub(crate) fn single(&mut self, kind: &Kind, object: Value) -> Value {
-        let shaped = match self.form {
-            Form::Object => object,
-            Form::Metadata => partial_object(&object),
-            Form::Table => {
+    /// Renders one object.
+    pub(crate) fn render_object(&mut self, kind: &Kind, object: Value) -> Value {
+        let rendered = match self.form {
+            Representation::Object => object,
+            Representation::Metadata => partial_object(&object),
+            Representation::Table => {
                 let metadata = json!({"resourceVersion": object["metadata"]["resourceVersion"]});
                 self.table(kind, &[object], metadata)
             }
         };
-        self.versioned(shaped)
+        self.with_meta_version(rendered)
     }
 
-    /// A few objects that nobody stores.
-    pub(crate) fn several(&mut self, kind: &Kind, objects: &[Value]) -> Value {
+    /// Renders a short list of objects that are not stored, such as ComponentStatuses.
+    pub(crate) fn render_objects(&mut self, kind: &Kind, objects: &[Value]) -> Value {
         let metadata = json!({});
-        let shaped = match self.form {
-            Form::Object => {
+        let rendered = match self.form {
+            Representation::Object => {
                 let (name, version) = (format!("{}List", kind.kind), kind.api_version());
                 json!({"kind": name, "apiVersion": version, "metadata": metadata, "items": objects})
             }
-            Form::Metadata => partial_list(objects, metadata),
-            Form::Table => self.table(kind, objects, metadata),
+            Representation::Metadata => partial_list(objects, metadata),
+            Representation::Table => self.table(kind, objects, metadata),
         };
-        self.versioned(shaped)
+        self.with_meta_version(rendered)
     }
 
-    /// A page, put together while it is read.
-    pub(crate) async fn page(&mut self, kind: &Arc<Kind>, page: &Page) -> Body {
+    /// Renders a list page, encoding it while the client reads it.
+    pub(crate) async fn render_page(&mut self, kind: &Arc<Kind>, page: &ListPage) -> Body {
         if self.is_plain() && self.format == Format::Json {
             return page.body(kind);
         }
         let (form, include, now) = (self.form, self.include, self.clock.now());
-        let heading = self.heading(kind, page);
+        let heading = self.list_header(kind, page);
         let (kind, beta) = (Arc::clone(kind), self.beta);
-        let shape = move |object: Value| {
-            let mut shaped = match form {
-                Form::Object => object,
-                Form::Metadata => partial_object(&object),
-                Form::Table => row(&kind, &object, include, now),
+        let render = move |object: Value| {
+            let mut rendered = match form {
+                Representation::Object => object,
+                Representation::Metadata => partial_object(&object),
+                Representation::Table => row(&kind, &object, include, now),
             };
             if beta {
-                as_beta(&mut shaped);
+                convert_to_v1beta1(&mut rendered);
             }
-            shaped
+            rendered
         };
-        encode::list(self.format, heading, page.entries.clone(), shape).await
+        encode::encode_list(self.format, heading, page.entries.clone(), render).await
     }
 
-    fn heading(&mut self, kind: &Kind, page: &Page) -> Heading {
+    fn list_header(&mut self, kind: &Kind, page: &ListPage) -> ListHeader {
         let metadata = page.metadata();
         let (fields, items) = match self.form {
-            Form::Object => (page.fields(kind), "items"),
-            Form::Metadata => {
+            Representation::Object => (page.fields(kind), "items"),
+            Representation::Metadata => {
                 let (kind, version) = ("PartialObjectMetadataList", "meta.k8s.io/v1");
                 (json!({"kind": kind, "apiVersion": version, "metadata": metadata}), "items")
             }
-            Form::Table => {
+            Representation::Table => {
                 let mut fields = self.table(kind, &[], metadata);
                 if let Some(fields) = fields.as_object_mut() {
                     fields.remove("rows");
@@ -110,38 +118,44 @@ impl Presenter {
                 (fields, "rows")
             }
         };
-        Heading { form: self.form, fields: self.versioned(fields), items }
+        ListHeader { form: self.form, fields: self.with_meta_version(fields), items_field: items }
     }
 
-    /// A change as an event of a watch. Those that are `live` reach everybody who watches at the same time.
-    pub(crate) fn change(&mut self, kind: &Kind, told: &Told, live: Option<&Frames>) -> Option<Bytes> {
-        let (change, entry) = (told.kind, &told.entry);
+    /// Encodes a change as a watch event. Live events are shared with concurrent watchers through the `live`
+    /// frame cache.
+    pub(crate) fn encode_event(
+        &mut self,
+        kind: &Kind,
+        event: &SharedWatchEvent,
+        live: Option<&WatchFrameCache>,
+    ) -> Option<Bytes> {
+        let (change, entry) = (event.kind, &event.entry);
         if self.is_plain() && self.format == Format::Json {
-            return Some(told.line());
+            return Some(event.json_line());
         }
         let (form, live) = ((self.form, self.format), live.filter(|_| !self.beta));
         let mut encode = || {
             let value = nesting::parse(&entry.bytes()).ok()?;
-            form.1.event(change.name(), &self.single(kind, value))
+            form.1.encode_watch_event(change.name(), &self.render_object(kind, value))
         };
         match live {
-            // The first table of a watch describes its columns.
-            Some(frames) if form.0 != Form::Table => frames.get(entry, change, form, encode),
+            // Tables are not shared, because the first Table of a watch includes the column definitions.
+            Some(frames) if form.0 != Representation::Table => frames.get(entry, change, form, encode),
             _ => encode(),
         }
     }
 
-    /// An empty object with only a version.
+    /// Builds a bookmark: an empty object with only a resourceVersion.
     pub(crate) fn bookmark(&self, kind: &Kind, revision: Revision, initial_end: bool) -> Value {
         let mut metadata = json!({"resourceVersion": revision.to_string(), "creationTimestamp": null});
         if initial_end {
             metadata["annotations"] = json!({"k8s.io/initial-events-end": "true"});
         }
         let (name, version) = match self.form {
-            Form::Object => (kind.kind.to_string(), kind.api_version()),
-            Form::Metadata => ("PartialObjectMetadata".to_owned(), "meta.k8s.io/v1".to_owned()),
-            Form::Table => {
-                return self.versioned(json!({
+            Representation::Object => (kind.kind.to_string(), kind.api_version()),
+            Representation::Metadata => ("PartialObjectMetadata".to_owned(), "meta.k8s.io/v1".to_owned()),
+            Representation::Table => {
+                return self.with_meta_version(json!({
                     "kind": "Table", "apiVersion": "meta.k8s.io/v1", "columnDefinitions": null, "rows": [{
                         "cells": [],
                         "object": {"kind": kind.kind, "apiVersion": kind.api_version(), "metadata": metadata},
@@ -149,33 +163,33 @@ impl Presenter {
                 }));
             }
         };
-        self.versioned(json!({"kind": name, "apiVersion": version, "metadata": metadata}))
+        self.with_meta_version(json!({"kind": name, "apiVersion": version, "metadata": metadata}))
     }
 
-    fn versioned(&self, mut shaped: Value) -> Value {
+    fn with_meta_version(&self, mut rendered: Value) -> Value {
         if self.beta {
-            as_beta(&mut shaped);
+            convert_to_v1beta1(&mut rendered);
         }
-        shaped
+        rendered
     }
 
     fn table(&mut self, kind: &Kind, objects: &[Value], metadata: Value) -> Value {
-        let headings = !std::mem::replace(&mut self.described, true);
+        let headings = !std::mem::replace(&mut self.has_sent_columns, true);
         table(kind, objects, metadata, self.include, self.clock.now(), headings)
     }
 }
 
-/// Tables, their rows and metadata differ between the versions in nothing but `apiVersion`.
-fn as_beta(shaped: &mut Value) {
-    match shaped {
-        Value::Array(items) => items.iter_mut().for_each(as_beta),
+/// Converts a Table or PartialObjectMetadata to `v1beta1`, which differs only in `apiVersion`.
+fn convert_to_v1beta1(rendered: &mut Value) {
+    match rendered {
+        Value::Array(items) => items.iter_mut().for_each(convert_to_v1beta1),
         Value::Object(fields)
             if fields.get("apiVersion").is_none_or(|version| version == "meta.k8s.io/v1") =>
         {
             for (key, value) in fields {
                 match key.as_str() {
                     "apiVersion" => *value = "meta.k8s.io/v1beta1".into(),
-                    "rows" | "items" | "object" => as_beta(value),
+                    "rows" | "items" | "object" => convert_to_v1beta1(value),
                     _ => {}
                 }
             }

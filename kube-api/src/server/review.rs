@@ -1,4 +1,4 @@
-//! Questions about who somebody is and what somebody may.
+//! The review APIs: TokenReview, SelfSubjectReview, SelfSubjectRulesReview and the SubjectAccessReview variants.
 
 use std::sync::Arc;
 
@@ -8,44 +8,51 @@ use kube_api_kinds::kinds::Kind;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::field::FieldError;
 use kube_api_schema::object::text;
-use kube_api_schema::pointer::Reach;
+use kube_api_schema::pointer::ValueExt;
 use kube_api_schema::selector::{FieldRequirement, FieldSelector};
 use kube_api_storage::body::Body;
 use kube_api_storage::request::{Verb, WriteOptions};
 use kube_api_storage::user::User;
 use serde_json::{Map, Value, json};
 
-use super::call::Call;
+use super::call::ApiRequest;
 use super::input::parse;
-use super::{Inner, answer};
+use super::{Inner, respond};
 use crate::policy::auth::{Question, Verdict};
-use crate::registry::Form;
+use crate::registry::BodyType;
 
 impl Inner {
-    pub(super) async fn review(&self, call: &Call, kind: &Arc<Kind>, body: Bytes) -> Result<Response<Body>> {
+    pub(super) async fn handle_review(
+        &self,
+        call: &ApiRequest,
+        kind: &Arc<Kind>,
+        body: Bytes,
+    ) -> Result<Response<Body>> {
         if call.info.verb != Verb::Create || !call.info.subresource.is_empty() {
             return Err(Error::MethodNotAllowed);
         }
         let options = WriteOptions::parse(&call.query())?;
         let body = parse(call, &body)?;
         let mut object = body.value;
-        let warnings = self.registry.shape(kind, &mut object, &body.duplicates, &options)?;
+        let warnings = self.registry.normalize_and_default(kind, &mut object, &body.duplicates, &options)?;
         let status = match kind.kind.as_ref() {
             "SelfSubjectReview" => {
                 object["metadata"]["creationTimestamp"] = self.registry.config.clock.rfc3339().into();
                 json!({"userInfo": user_info(&call.user)})
             }
             "TokenReview" => self.token_review(&object).await?,
-            "SelfSubjectRulesReview" => self.rules(&call.user, text(&object, "/spec/namespace")).await?,
+            "SelfSubjectRulesReview" => {
+                self.rules_review_status(&call.user, text(&object, "/spec/namespace")).await?
+            }
             _ if kind.group == "authorization.k8s.io" => {
-                let asked = Asked { kind, object: &object, namespace: &call.info.namespace };
-                self.access(&asked.question(&call.user)?).await
+                let access_review = AccessReview { kind, object: &object, namespace: &call.info.namespace };
+                self.access_review_status(&access_review.to_authorization_request(&call.user)?).await
             }
             _ => return Err(Error::MethodNotAllowed),
         };
         object["status"] = status;
-        let mut response = answer::value(StatusCode::CREATED, &object);
-        answer::warn(&mut response, &warnings);
+        let mut response = respond::value(StatusCode::CREATED, &object);
+        respond::add_warnings(&mut response, &warnings);
         Ok(response)
     }
 
@@ -54,7 +61,7 @@ impl Inner {
         if token.is_empty() {
             return Err(Error::bad_request("token is required for TokenReview in authentication"));
         }
-        Ok(match self.authenticator.token(token, &audiences, &*self.registry).await? {
+        Ok(match self.authenticator.authenticate_token(token, &audiences, &*self.registry).await? {
             Ok(accepted) => {
                 let (user, audiences) = (user_info(&accepted.owner.user), accepted.owner.audiences);
                 json!({"authenticated": true, "user": user, "audiences": audiences})
@@ -63,8 +70,8 @@ impl Inner {
         })
     }
 
-    async fn access(&self, question: &Question) -> Value {
-        let verdict = self.authorizer.judge(question).await;
+    async fn access_review_status(&self, request: &Question) -> Value {
+        let verdict = self.authorizer.judge(request).await;
         let mut status = json!({"allowed": verdict.is_allowed()});
         if matches!(verdict, Verdict::Deny(_)) {
             status["denied"] = true.into();
@@ -75,7 +82,7 @@ impl Inner {
         status
     }
 
-    async fn rules(&self, user: &User, namespace: &str) -> Result<Value> {
+    async fn rules_review_status(&self, user: &User, namespace: &str) -> Result<Value> {
         if namespace.is_empty() {
             return Err(Error::bad_request("no namespace on request"));
         }
@@ -92,40 +99,46 @@ impl Inner {
     }
 }
 
-/// A review of what somebody may do.
-struct Asked<'r> {
+/// The body of a SubjectAccessReview or its self or local variant.
+struct AccessReview<'r> {
     kind: &'r Kind,
     object: &'r Value,
-    /// The namespace in the address.
+    /// The namespace from the request URL.
     namespace: &'r str,
 }
 
-impl Asked<'_> {
-    /// The question that the review asks, about the caller if it names nobody.
-    fn question(&self, caller: &User) -> Result<Question> {
-        let is_own = self.kind.kind == "SelfSubjectAccessReview";
-        Form::of(self.kind).invalid("", self.errors(is_own))?;
-        let user = if is_own { caller.clone() } else { self.reviewed() };
-        let part = |field: &str| text(self.object, &format!("/spec/resourceAttributes/{field}"));
-        if self.part("resourceAttributes").is_none() {
-            let part = |field: &str| text(self.object, &format!("/spec/nonResourceAttributes/{field}"));
-            return Ok(Question::of_path(&user, part("verb"), part("path")));
+impl AccessReview<'_> {
+    /// Validates the review and builds its authorization request. A SelfSubjectAccessReview is about the caller.
+    fn to_authorization_request(&self, caller: &User) -> Result<Question> {
+        let is_self_review = self.kind.kind == "SelfSubjectAccessReview";
+        BodyType::for_kind(self.kind).fail_if_invalid("", self.validate(is_self_review))?;
+        let user = if is_self_review { caller.clone() } else { self.reviewed_user() };
+        let attribute = |field: &str| text(self.object, &format!("/spec/resourceAttributes/{field}"));
+        if self.spec_attributes("resourceAttributes").is_none() {
+            let attribute = |field: &str| text(self.object, &format!("/spec/nonResourceAttributes/{field}"));
+            return Ok(Question::of_path(&user, attribute("verb"), attribute("path")));
         }
-        let resource = ["group", "resource", "subresource"].map(part);
-        let mut question =
-            Question::of_resource(&user, part("verb"), resource, part("namespace"), part("name"));
-        part("version").clone_into(&mut question.attributes.info.version);
-        question.fields = fields(self.object.at("/spec/resourceAttributes/fieldSelector"));
-        Ok(question)
+        let resource = ["group", "resource", "subresource"].map(attribute);
+        let mut request = Question::of_resource(
+            &user,
+            attribute("verb"),
+            resource,
+            attribute("namespace"),
+            attribute("name"),
+        );
+        attribute("version").clone_into(&mut request.attributes.info.version);
+        request.fields = parse_field_selector(self.object.at("/spec/resourceAttributes/fieldSelector"));
+        Ok(request)
     }
 
-    fn part(&self, name: &str) -> Option<&Value> {
+    fn spec_attributes(&self, name: &str) -> Option<&Value> {
         self.object.get("spec")?.get(name).filter(|part| part.is_object())
     }
 
-    fn errors(&self, is_own: bool) -> Vec<FieldError> {
+    fn validate(&self, is_self_review: bool) -> Vec<FieldError> {
         let mut errors = Vec::new();
-        let (resource, path) = (self.part("resourceAttributes"), self.part("nonResourceAttributes"));
+        let (resource, path) =
+            (self.spec_attributes("resourceAttributes"), self.spec_attributes("nonResourceAttributes"));
         match (resource, path) {
             (Some(_), Some(path)) => {
                 let detail = "cannot be specified in combination with resourceAttributes";
@@ -137,7 +150,7 @@ impl Asked<'_> {
             }
             _ => {}
         }
-        if !is_own && text(self.object, "/spec/user").is_empty() && self.groups().is_empty() {
+        if !is_self_review && text(self.object, "/spec/user").is_empty() && self.groups().is_empty() {
             let detail = "at least one of user or group must be specified";
             errors.push(FieldError::invalid("spec.user", "", detail));
         }
@@ -159,7 +172,7 @@ impl Asked<'_> {
         strings(self.object.at("/spec/groups"))
     }
 
-    fn reviewed(&self) -> User {
+    fn reviewed_user(&self) -> User {
         let extra = self.object.at("/spec/extra").and_then(Value::as_object).into_iter().flatten();
         User {
             name: text(self.object, "/spec/user").to_owned(),
@@ -170,8 +183,8 @@ impl Asked<'_> {
     }
 }
 
-/// The selector of a review, less what makes no sense in it: then more is asked for, never less.
-fn fields(selector: Option<&Value>) -> FieldSelector {
+/// Parses the review's field selector, dropping invalid parts. That can only broaden the access being checked.
+fn parse_field_selector(selector: Option<&Value>) -> FieldSelector {
     let Some(selector) = selector else { return FieldSelector::default() };
     let mut fields = FieldSelector::parse(text(selector, "/rawSelector")).unwrap_or_default();
     for requirement in selector.get("requirements").and_then(Value::as_array).into_iter().flatten() {

@@ -1,156 +1,173 @@
-//! What is special about requests that write: who owns the fields, and that whoever creates by them may create.
+//! The create, update and patch handlers: field manager options, and authorizing `create` when an update or
+//! apply creates the object.
 
 use bytes::Bytes;
-use kube_api_kinds::kinds::Part;
-use kube_api_kinds::notes;
+use kube_api_kinds::admission_context;
+use kube_api_kinds::kinds::UpdateTarget;
 use kube_api_schema::decode::Decoded;
 use kube_api_schema::decode::MediaType;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::field::FieldError;
-use kube_api_schema::object::{given_version, is_deleting};
+use kube_api_schema::object::{is_deleting, resource_version_precondition};
 use kube_api_schema::schema::FieldValidation;
 use kube_api_storage::request::{Verb, WriteOptions};
 
 use super::Inner;
-use super::call::Call;
-use super::input::{parse, patch_type, replacement};
+use super::call::ApiRequest;
+use super::input::{parse, parse_update, patch_type};
 use crate::policy::auth::{Attributes, Question};
-use crate::registry::{PatchType, Subject, Written};
+use crate::registry::{PatchType, RequestSubject, WriteResult};
 
-/// How often an object is looked for again that somebody else creates or deletes meanwhile.
-const ATTEMPTS: usize = 5;
-/// The most bytes a manager's name has.
-const MAX_MANAGER: usize = 128;
+/// The maximum number of attempts when the object is created or deleted concurrently.
+const MAX_ATTEMPTS: usize = 5;
+/// The maximum length of a field manager name, in bytes.
+const MAX_FIELD_MANAGER_BYTES: usize = 128;
 
-/// The options of a write. Who does not say who they are is called as their program is.
-pub(super) fn options(call: &Call) -> Result<WriteOptions> {
+/// Parses the options of a write. The field manager defaults to the product name in the `User-Agent`.
+pub(super) fn write_options(call: &ApiRequest) -> Result<WriteOptions> {
     let query = call.query();
     let kind = match call.info.verb {
         Verb::Patch => "PatchOptions",
         Verb::Update => "UpdateOptions",
         _ => "CreateOptions",
     };
-    let errors = complaints(call, query.text("fieldManager"), query.get("force").is_some());
-    let mut options = WriteOptions::of_kind(kind, &query, errors)?;
-    notes::keep_options(["fieldManager", "fieldValidation"].map(|key| (key, query.get(key).map(Into::into))));
+    let errors = validate_options(call, query.text("fieldManager"), query.get("force").is_some());
+    let mut options = WriteOptions::parse_as(kind, &query, errors)?;
+    admission_context::set_options(
+        ["fieldManager", "fieldValidation"].map(|key| (key, query.get(key).map(Into::into))),
+    );
     if MediaType::from_content_type(call.content_type()) == Some(MediaType::Protobuf) {
-        // Protobuf has no unknown fields to complain of: a newer client sends those of its own level.
+        // Ignore unknown fields in protobuf, since a newer client always sends the fields of its own version.
         options.validation = FieldValidation::Ignore;
     }
     if options.manager.is_empty() {
-        let agent = call.parts.headers.get(http::header::USER_AGENT).and_then(|agent| agent.to_str().ok());
-        options.manager = program(agent.unwrap_or_default());
+        let user_agent =
+            call.parts.headers.get(http::header::USER_AGENT).and_then(|user_agent| user_agent.to_str().ok());
+        options.manager = manager_from_user_agent(user_agent.unwrap_or_default());
     }
     Ok(options)
 }
 
-fn complaints(call: &Call, manager: &str, says_force: bool) -> Vec<FieldError> {
+fn validate_options(call: &ApiRequest, manager: &str, has_force: bool) -> Vec<FieldError> {
     let mut errors = Vec::new();
     if call.info.verb == Verb::Patch {
-        let applies = call.content_type().starts_with("application/apply-patch");
-        if applies && manager.is_empty() {
+        let is_apply = call.content_type().starts_with("application/apply-patch");
+        if is_apply && manager.is_empty() {
             errors.push(FieldError::required("fieldManager", "is required for apply patch"));
         }
-        if !applies && says_force {
+        if !is_apply && has_force {
             errors.push(FieldError::forbidden("force", "may not be specified for non-apply patch"));
         }
     }
-    if manager.len() > MAX_MANAGER {
-        errors.push(FieldError::too_long("fieldManager", MAX_MANAGER));
+    if manager.len() > MAX_FIELD_MANAGER_BYTES {
+        errors.push(FieldError::too_long("fieldManager", MAX_FIELD_MANAGER_BYTES));
     }
-    for (at, letter) in manager.char_indices().filter(|(_, letter)| !is_printable(*letter)) {
-        let detail = format!("invalid character U+{:04X} (at position {at})", u32::from(letter));
+    for (at, ch) in manager.char_indices().filter(|(_, ch)| !is_printable(*ch)) {
+        let detail = format!("invalid character U+{:04X} (at position {at})", u32::from(ch));
         errors.push(FieldError::invalid("fieldManager", manager, detail));
     }
     errors
 }
 
-fn is_printable(letter: char) -> bool {
-    letter == ' ' || !(letter.is_control() || letter.is_whitespace())
+fn is_printable(ch: char) -> bool {
+    ch == ' ' || !(ch.is_control() || ch.is_whitespace())
 }
 
-/// What stands before the first slash of a `User-Agent`, as far as it can be a manager's name.
-fn program(agent: &str) -> String {
-    let name = agent.split('/').next().unwrap_or_default();
+/// Derives a valid field manager name from the part of a `User-Agent` before the first slash.
+fn manager_from_user_agent(user_agent: &str) -> String {
+    let name = user_agent.split('/').next().unwrap_or_default();
     let mut length = 0;
-    let fits = |letter: &char| {
-        length += letter.len_utf8();
-        length <= MAX_MANAGER
+    let fits = |ch: &char| {
+        length += ch.len_utf8();
+        length <= MAX_FIELD_MANAGER_BYTES
     };
-    name.chars().filter(|letter| is_printable(*letter)).take_while(fits).collect()
+    name.chars().filter(|ch| is_printable(*ch)).take_while(fits).collect()
 }
 
-/// What creates an object that is not there.
-enum Edit {
+/// A write that creates the object if it does not exist.
+enum UpsertBody {
     Apply(Bytes),
     Replace(Decoded),
 }
 
 impl Inner {
-    /// Creates an object. Who finds its name taken is told if that is not for long.
-    pub(super) async fn created(&self, call: &Call, subject: &Subject, body: &Bytes) -> Result<Written> {
-        let made = self.registry.create(subject, parse(call, body)?, &options(call)?).await;
-        let Err(error @ Error::AlreadyExists(taken)) = &made else { return made };
-        let other = self.registry.nearby(&taken.group, &taken.resource, &subject.namespace, &taken.name);
-        if !Box::pin(other).await.is_ok_and(|other| other.is_some_and(|other| is_deleting(&other))) {
-            return made;
+    /// Creates an object. The `AlreadyExists` error says so if the existing object is being deleted.
+    pub(super) async fn handle_create(
+        &self,
+        call: &ApiRequest,
+        subject: &RequestSubject,
+        body: &Bytes,
+    ) -> Result<WriteResult> {
+        let result = self.registry.create(subject, parse(call, body)?, &write_options(call)?).await;
+        let Err(error @ Error::AlreadyExists(target)) = &result else { return result };
+        let existing =
+            self.registry.get_cached(&target.group, &target.resource, &subject.namespace, &target.name);
+        if !Box::pin(existing)
+            .await
+            .is_ok_and(|existing| existing.is_some_and(|existing| is_deleting(&existing)))
+        {
+            return result;
         }
         let mut status = error.status();
         status["message"] = format!("object is being deleted: {error}").into();
         Err(Error::Refused(Box::new(status)))
     }
 
-    /// Patches an object. One that is applied need not exist, if its sender may create it.
-    pub(super) async fn patched(
+    /// Patches an object. Server-side apply creates a missing object if the user may create it.
+    pub(super) async fn handle_patch(
         &self,
-        call: &Call,
-        subject: &Subject,
-        part: Part,
+        call: &ApiRequest,
+        subject: &RequestSubject,
+        part: UpdateTarget,
         body: Bytes,
-    ) -> Result<Written> {
+    ) -> Result<WriteResult> {
         let patch = patch_type(call, &subject.kind)?;
-        let options = options(call)?;
-        if (patch, part) != (PatchType::Apply, Part::Whole) {
+        let options = write_options(call)?;
+        if (patch, part) != (PatchType::Apply, UpdateTarget::MainResource) {
             return self.registry.patch(subject, part, (patch, body), &options).await;
         }
-        Box::pin(self.put(call, subject, &Edit::Apply(body), &options)).await
+        Box::pin(self.upsert(call, subject, &UpsertBody::Apply(body), &options)).await
     }
 
-    /// Replaces an object. Those of some kinds need not exist, if their sender may create them.
-    pub(super) async fn replaced(
+    /// Replaces an object. For kinds that allow create-on-update, creates a missing object if the user may
+    /// create it.
+    pub(super) async fn handle_update(
         &self,
-        call: &Call,
-        subject: &Subject,
-        part: Part,
+        call: &ApiRequest,
+        subject: &RequestSubject,
+        part: UpdateTarget,
         body: &Bytes,
-    ) -> Result<Written> {
-        let options = options(call)?;
-        let proposal = replacement(call, body)?;
+    ) -> Result<WriteResult> {
+        let options = write_options(call)?;
+        let proposal = parse_update(call, body)?;
         let creates = subject.kind.strategy.lifecycle().create_on_update;
-        if !creates || part != Part::Whole || given_version(&proposal.object).is_some() {
+        if !creates
+            || part != UpdateTarget::MainResource
+            || resource_version_precondition(&proposal.object).is_some()
+        {
             return self.registry.update(subject, part, proposal, &options).await;
         }
-        Box::pin(self.put(call, subject, &Edit::Replace(parse(call, body)?), &options)).await
+        Box::pin(self.upsert(call, subject, &UpsertBody::Replace(parse(call, body)?), &options)).await
     }
 
-    /// Changes an object, or creates it if that is allowed, too.
-    async fn put(
+    /// Updates an object, or creates it after authorizing the `create` verb.
+    async fn upsert(
         &self,
-        call: &Call,
-        subject: &Subject,
-        edit: &Edit,
+        call: &ApiRequest,
+        subject: &RequestSubject,
+        edit: &UpsertBody,
         options: &WriteOptions,
-    ) -> Result<Written> {
-        let (whole, registry) = (Part::Whole, &self.registry);
+    ) -> Result<WriteResult> {
+        let (whole, registry) = (UpdateTarget::MainResource, &self.registry);
         let mut result = Err(Error::modified(subject.target()));
-        for _ in 0..ATTEMPTS {
+        for _ in 0..MAX_ATTEMPTS {
             result = match edit {
-                Edit::Apply(body) => {
+                UpsertBody::Apply(body) => {
                     registry.patch(subject, whole, (PatchType::Apply, body.clone()), options).await
                 }
-                Edit::Replace(body) => registry.update(subject, whole, body.clone(), options).await,
+                UpsertBody::Replace(body) => registry.update(subject, whole, body.clone(), options).await,
             };
-            // What else is missing, such as the role of a binding, is not made by this.
+            // Only create if the object itself is missing, not another one such as a binding's role.
             if !matches!(&result, Err(Error::NotFound(missing)) if *missing == subject.target()) {
                 break;
             }
@@ -158,8 +175,8 @@ impl Inner {
             info.verb = Verb::Create;
             self.authorize(&Question::new(Attributes { user: call.user.clone(), info })).await?;
             result = match edit {
-                Edit::Apply(body) => registry.apply_new(subject, body, options).await,
-                Edit::Replace(body) => registry.create(subject, body.clone(), options).await,
+                UpsertBody::Apply(body) => registry.apply_new(subject, body, options).await,
+                UpsertBody::Replace(body) => registry.create(subject, body.clone(), options).await,
             };
             if !matches!(result, Err(Error::AlreadyExists(_))) {
                 break;

@@ -1,4 +1,4 @@
-//! Bodies of answers.
+//! HTTP response bodies.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -12,122 +12,127 @@ use http_body::{Frame, SizeHint};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::sync::CancellationToken;
 
-/// Bodies from this size on, in bytes, are decoded off the async worker threads.
+/// Bodies of at least this many bytes are decoded off the async worker threads.
 #[doc(hidden)]
-pub const HEAVY: usize = 128 * 1024;
-/// Larger chunks are handed over in parts, so that it shows whether the client reads.
-const PART: usize = 256 * 1024;
-/// What is made of an answer of unknown size before it begins: a short one has a size then.
-const SHORT: usize = 128 * 1024;
+pub const LARGE_BODY_BYTES: usize = 128 * 1024;
+/// Larger chunks are split into frames of this size, so that a client that stops reading is noticed.
+const MAX_FRAME_BYTES: usize = 256 * 1024;
+/// Up to this many bytes of a body of unknown size are generated up front, so that a short body gets an exact
+/// length.
+const PREFETCH_BYTES: usize = 128 * 1024;
 
-type Chunks = Pin<Box<dyn Stream<Item = Bytes> + Send>>;
-/// Pieces that are made when they are asked for, none of them empty.
+type ChunkStream = Pin<Box<dyn Stream<Item = Bytes> + Send>>;
+/// Lazily generated, non-empty chunks of a body.
 #[doc(hidden)]
-pub type Pieces = Box<dyn Iterator<Item = Bytes> + Send>;
+pub type ChunkIter = Box<dyn Iterator<Item = Bytes> + Send>;
 
-/// The body of an answer: shared chunks that are known, pieces that are made while they are read, or a stream without an end in sight.
+/// An HTTP response body: buffered chunks, chunks that are generated lazily as the client reads, or an
+/// unbounded stream.
 pub struct Body {
-    inner: Inner,
-    /// The request counts as one in flight until its answer has been read.
+    inner: BodySource,
+    /// Keeps the request counted as in flight until its response has been read.
     permit: Option<OwnedSemaphorePermit>,
-    /// What learns by being dropped that the response is complete: the audit trail, the request's seats.
+    /// Guards that are dropped when the response is complete, such as the audit event and the request's flow
+    /// control seats.
     guards: Vec<Box<dyn Send + Sync>>,
-    /// Counts what is sent.
-    sent: Option<Box<dyn Observer>>,
+    /// An observer that counts the chunks that are sent.
+    observer: Option<Box<dyn BodyObserver>>,
 }
 
-/// Counts the chunks of a body.
+/// Observes the chunks of a response body, for metrics.
 #[doc(hidden)]
-pub trait Observer: Send + Sync {
-    /// A chunk of this size was sent; of a watch, that is an event.
-    fn piece(&self, size: usize);
+pub trait BodyObserver: Send + Sync {
+    /// Called for each chunk that is sent. In a watch, each chunk is one event.
+    fn on_chunk(&self, size: usize);
 }
 
-enum Inner {
-    Known(VecDeque<Bytes>),
-    /// With the number of bytes that are left, if it is known.
-    Made(Pieces, Option<u64>),
-    Stream(Chunks),
+enum BodySource {
+    Buffered(VecDeque<Bytes>),
+    /// Lazily generated chunks, with the number of remaining bytes if known.
+    Lazy(ChunkIter, Option<u64>),
+    Stream(ChunkStream),
 }
 
-impl From<Inner> for Body {
-    fn from(inner: Inner) -> Self {
-        Self { inner, permit: None, guards: Vec::new(), sent: None }
+impl From<BodySource> for Body {
+    fn from(inner: BodySource) -> Self {
+        Self { inner, permit: None, guards: Vec::new(), observer: None }
     }
 }
 
 impl Body {
-    /// Nothing.
+    /// Creates an empty body.
     pub fn empty() -> Self {
-        Inner::Known(VecDeque::new()).into()
+        BodySource::Buffered(VecDeque::new()).into()
     }
 
-    /// The chunks one after another.
+    /// Creates a body from a sequence of buffered chunks.
     #[doc(hidden)]
     pub fn chunks(chunks: impl IntoIterator<Item = Bytes>) -> Self {
-        Inner::Known(chunks.into_iter().filter(|c| !c.is_empty()).collect()).into()
+        BodySource::Buffered(chunks.into_iter().filter(|c| !c.is_empty()).collect()).into()
     }
 
-    /// Pieces that are made while the client reads, so that one that does not read costs nothing but the next piece; `size` is what they
-    /// add up to, if it is known.
+    /// Creates a body whose chunks are generated as the client reads, so that a stalled client holds only the
+    /// next chunk. `size` is the total length, if known.
     #[doc(hidden)]
-    pub fn made(mut pieces: impl Iterator<Item = Bytes> + Send + 'static, size: Option<u64>) -> Self {
+    pub fn lazy(mut pieces: impl Iterator<Item = Bytes> + Send + 'static, size: Option<u64>) -> Self {
         if size.is_some() {
-            return Inner::Made(Box::new(pieces), size).into();
+            return BodySource::Lazy(Box::new(pieces), size).into();
         }
         let (mut first, mut length) = (VecDeque::new(), 0);
-        while length < SHORT {
-            let Some(piece) = pieces.next() else { return Inner::Known(first).into() };
+        while length < PREFETCH_BYTES {
+            let Some(piece) = pieces.next() else { return BodySource::Buffered(first).into() };
             length += piece.len();
             first.push_back(piece);
         }
-        Inner::Made(Box::new(first.into_iter().chain(pieces)), None).into()
+        BodySource::Lazy(Box::new(first.into_iter().chain(pieces)), None).into()
     }
 
-    /// Whatever the stream gives, until it ends.
+    /// Creates a body that forwards a stream until it ends.
     pub fn stream(stream: impl Stream<Item = Bytes> + Send + 'static) -> Self {
-        Inner::Stream(Box::pin(stream)).into()
+        BodySource::Stream(Box::pin(stream)).into()
     }
 
-    /// Keeps a permit until the body has been read or is dropped.
+    /// Holds a permit until the body has been read or dropped.
     #[doc(hidden)]
     pub fn with_permit(self, permit: Option<OwnedSemaphorePermit>) -> Self {
         Self { permit, ..self }
     }
 
-    /// Keeps a guard until the body has been read or is dropped.
+    /// Holds a guard until the body has been read or dropped.
     #[doc(hidden)]
-    pub fn holding(mut self, guard: Option<impl Send + Sync + 'static>) -> Self {
+    pub fn with_guard(mut self, guard: Option<impl Send + Sync + 'static>) -> Self {
         self.guards.extend(guard.map(|guard| Box::new(guard) as _));
         self
     }
 
-    /// Counts what is sent until the body has been read or is dropped.
+    /// Reports each sent chunk to an observer, until the body has been read or dropped.
     #[doc(hidden)]
-    pub fn counted(self, sent: impl Observer + 'static) -> Self {
-        Self { sent: Some(Box::new(sent)), ..self }
+    pub fn with_observer(self, observer: impl BodyObserver + 'static) -> Self {
+        Self { observer: Some(Box::new(observer)), ..self }
     }
 
-    /// A stream that ends when this is cancelled; any other body as it is.
+    /// Ends a streaming body when `stop` is cancelled. Other bodies are returned unchanged.
     #[doc(hidden)]
-    pub fn until(self, stop: CancellationToken) -> Self {
+    pub fn until_cancelled(self, stop: CancellationToken) -> Self {
         let inner = match self.inner {
-            Inner::Stream(stream) => Inner::Stream(Box::pin(stream.take_until(stop.cancelled_owned()))),
+            BodySource::Stream(stream) => {
+                BodySource::Stream(Box::pin(stream.take_until(stop.cancelled_owned())))
+            }
             other => other,
         };
         Self { inner, ..self }
     }
 
-    /// The body again, and all of it if it ends within so many bytes.
+    /// Returns the body unconsumed, together with its full contents if it is finite and at most `limit` bytes long.
     #[doc(hidden)]
-    pub fn seen(self, limit: usize) -> (Self, Option<Bytes>) {
+    pub fn peek(self, limit: usize) -> (Self, Option<Bytes>) {
         let (inner, whole) = match self.inner {
-            Inner::Known(chunks) => {
+            BodySource::Buffered(chunks) => {
                 let fits = chunks.iter().map(Bytes::len).sum::<usize>() <= limit;
-                let whole = fits.then(|| joined(&chunks));
-                (Inner::Known(chunks), whole)
+                let whole = fits.then(|| concat_chunks(&chunks));
+                (BodySource::Buffered(chunks), whole)
             }
-            Inner::Made(mut pieces, left) => {
+            BodySource::Lazy(mut pieces, remaining) => {
                 let (mut first, mut length) = (VecDeque::new(), 0);
                 while length <= limit
                     && let Some(piece) = pieces.next()
@@ -135,27 +140,27 @@ impl Body {
                     length += piece.len();
                     first.push_back(piece);
                 }
-                let whole = (length <= limit).then(|| joined(&first));
-                (Inner::Made(Box::new(first.into_iter().chain(pieces)), left), whole)
+                let whole = (length <= limit).then(|| concat_chunks(&first));
+                (BodySource::Lazy(Box::new(first.into_iter().chain(pieces)), remaining), whole)
             }
-            stream @ Inner::Stream(_) => (stream, None),
+            stream @ BodySource::Stream(_) => (stream, None),
         };
         (Self { inner, ..self }, whole)
     }
 
-    /// All pieces, in order; the body itself if it is a stream.
+    /// Converts the body into an iterator over its chunks, or returns it as the error if it is a stream.
     #[doc(hidden)]
-    pub fn into_pieces(self) -> Result<Pieces, Self> {
+    pub fn into_chunks(self) -> Result<ChunkIter, Self> {
         match self.inner {
-            Inner::Known(chunks) => Ok(Box::new(chunks.into_iter())),
-            Inner::Made(pieces, _) => Ok(pieces),
-            Inner::Stream(_) => Err(self),
+            BodySource::Buffered(chunks) => Ok(Box::new(chunks.into_iter())),
+            BodySource::Lazy(pieces, _) => Ok(pieces),
+            BodySource::Stream(_) => Err(self),
         }
     }
 }
 
-/// The chunks as one, without a copy if they are.
-fn joined(chunks: &VecDeque<Bytes>) -> Bytes {
+/// Concatenates the chunks, without copying if there is only one.
+fn concat_chunks(chunks: &VecDeque<Bytes>) -> Bytes {
     match chunks.len() {
         0 | 1 => chunks.front().cloned().unwrap_or_default(),
         _ => chunks.iter().map(Bytes::as_ref).collect::<Vec<_>>().concat().into(),
@@ -177,9 +182,9 @@ impl Default for Body {
 impl fmt::Debug for Body {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let kind = match self.inner {
-            Inner::Known(_) => "known",
-            Inner::Made(..) => "made",
-            Inner::Stream(_) => "stream",
+            BodySource::Buffered(_) => "known",
+            BodySource::Lazy(..) => "made",
+            BodySource::Stream(_) => "stream",
         };
         f.debug_tuple("Body").field(&kind).finish()
     }
@@ -194,23 +199,23 @@ impl http_body::Body for Body {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
         let piece = match &mut self.inner {
-            Inner::Known(chunks) => match chunks.front_mut() {
-                Some(chunk) if chunk.len() > PART => Some(chunk.split_to(PART)),
+            BodySource::Buffered(chunks) => match chunks.front_mut() {
+                Some(chunk) if chunk.len() > MAX_FRAME_BYTES => Some(chunk.split_to(MAX_FRAME_BYTES)),
                 _ => chunks.pop_front(),
             },
-            Inner::Made(pieces, left) => {
+            BodySource::Lazy(pieces, remaining) => {
                 let piece = pieces.next();
                 let length = piece.as_ref().map_or(0, |p| p.len() as u64);
-                *left = left.map(|left| left.saturating_sub(length));
+                *remaining = remaining.map(|remaining| remaining.saturating_sub(length));
                 piece
             }
-            Inner::Stream(stream) => std::task::ready!(stream.as_mut().poll_next(cx)),
+            BodySource::Stream(stream) => std::task::ready!(stream.as_mut().poll_next(cx)),
         };
-        if let (Some(piece), Some(sent)) = (&piece, &self.sent) {
-            sent.piece(piece.len());
+        if let (Some(piece), Some(observer)) = (&piece, &self.observer) {
+            observer.on_chunk(piece.len());
         }
         if piece.is_none() {
-            self.sent = None;
+            self.observer = None;
             self.permit = None;
             self.guards.clear();
         }
@@ -219,23 +224,23 @@ impl http_body::Body for Body {
 
     fn is_end_stream(&self) -> bool {
         match &self.inner {
-            Inner::Known(chunks) => chunks.is_empty(),
-            Inner::Made(_, left) => *left == Some(0),
-            Inner::Stream(_) => false,
+            BodySource::Buffered(chunks) => chunks.is_empty(),
+            BodySource::Lazy(_, remaining) => *remaining == Some(0),
+            BodySource::Stream(_) => false,
         }
     }
 
     fn size_hint(&self) -> SizeHint {
         match &self.inner {
-            Inner::Known(chunks) => SizeHint::with_exact(chunks.iter().map(|c| c.len() as u64).sum()),
-            Inner::Made(_, Some(left)) => SizeHint::with_exact(*left),
-            // It has an end, unlike a stream.
-            Inner::Made(_, None) => {
+            BodySource::Buffered(chunks) => SizeHint::with_exact(chunks.iter().map(|c| c.len() as u64).sum()),
+            BodySource::Lazy(_, Some(remaining)) => SizeHint::with_exact(*remaining),
+            // An upper bound marks the body as finite, unlike a stream.
+            BodySource::Lazy(_, None) => {
                 let mut hint = SizeHint::new();
                 hint.set_upper(u64::MAX);
                 hint
             }
-            Inner::Stream(_) => SizeHint::default(),
+            BodySource::Stream(_) => SizeHint::default(),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Settings.
+//! The API server's configuration.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
@@ -12,64 +12,70 @@ use kube_api_kinds::lookup::Webhook;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::gates::FeatureGates;
 
-/// Webhooks by host.
+/// In-process webhooks, by host name.
 #[derive(Debug, Clone, Default)]
 pub struct Webhooks(BTreeMap<String, Arc<dyn Webhook>>);
 
-// `Config` was released as unwind safe, and a shared handler has no state that a panic of the caller leaves half-changed.
+// `Config` is publicly unwind safe, and a panic in the caller cannot leave a shared webhook handler in an
+// inconsistent state.
 impl std::panic::UnwindSafe for Webhooks {}
 impl std::panic::RefUnwindSafe for Webhooks {}
 
 impl Webhooks {
-    /// Lets `webhook` answer for `host`.
+    /// Registers `webhook` for `host`.
     pub fn insert(&mut self, host: impl Into<String>, webhook: Arc<dyn Webhook>) {
         self.0.insert(host.into(), webhook);
     }
 
-    /// The webhook that answers for `host`.
+    /// Returns the webhook that is registered for `host`.
     pub fn get(&self, host: &str) -> Option<Arc<dyn Webhook>> {
         self.0.get(host).cloned()
     }
 }
 
-/// Settings of an `ApiServer`.
+/// The configuration of an `ApiServer`.
 #[derive(Debug, Clone)]
 pub struct Config {
-    /// Addresses of services; the first one is the `kubernetes` service's. Default: 10.96.0.0/12.
+    /// The CIDR for Service cluster IPs. Its first address belongs to the `kubernetes` Service. Default:
+    /// 10.96.0.0/12.
     pub service_cidr: IpNet,
-    /// Addresses of the other family, for services that want both (dual stack) or that one. Default: none.
+    /// A Service CIDR of the other IP family, for dual-stack Services or those that request that family.
+    /// Default: none.
     pub secondary_service_cidr: Option<IpNet>,
-    /// Ports of NodePort and LoadBalancer services. Default: 30000-32767.
+    /// The node port range for NodePort and LoadBalancer Services. Default: 30000-32767.
     pub node_ports: RangeInclusive<u16>,
-    /// Where pods reach this server: what the `kubernetes` service leads to, unless it is a loopback address.
-    /// Default: 127.0.0.1.
+    /// The address at which pods reach this server. It becomes the endpoint of the `kubernetes` Service,
+    /// unless it is a loopback address. Default: 127.0.0.1.
     pub advertise_address: IpAddr,
-    /// The port there. Default: 6443.
+    /// The port that is advertised with `advertise_address`. Default: 6443.
     pub advertise_port: u16,
     /// Issuer of service account tokens. Default: `https://kubernetes.default.svc.cluster.local`.
     pub issuer: String,
     /// Audiences of service account tokens that this server accepts. Default: the issuer.
     pub audiences: Vec<String>,
-    /// PKCS#8 PEM of the P-256 key that signs service account tokens; without one they are neither issued nor accepted.
-    /// Default: none.
+    /// The PKCS#8 PEM of the P-256 key that signs service account tokens. Without a key, tokens are neither
+    /// issued nor accepted. Default: none.
     pub service_account_key: Option<String>,
-    /// Largest body in bytes. Default: 3 MiB.
+    /// The maximum size of a request body, in bytes. Default: 3 MiB.
     pub max_body_bytes: usize,
-    /// The longest a request that is no watch and no stream may take. Default: 60 s.
+    /// The timeout for requests other than watches and streams. Default: 60 s.
     pub request_timeout: Duration,
-    /// Watches without `timeoutSeconds` end after a random time between this and twice this. Default: 30 min.
+    /// A watch without `timeoutSeconds` ends after a random time between one and two times this value.
+    /// Default: 30 min.
     pub min_watch_timeout: Duration,
-    /// Bytes of recent changes kept per kind, so that watches can start in the past; all but the last 100 go after five to ten
-    /// minutes. Of events, and with `pack_objects`, a sixteenth is kept and the rest read from the store's history. A kind whose objects
-    /// take more than this keeps a sixteenth of their size, at least. Default: 8 MiB.
+    /// The size in bytes of each kind's change history, which lets watches start from a past resourceVersion.
+    /// All but the last 100 changes are evicted after five to ten minutes. For Events, and with
+    /// `pack_objects`, a sixteenth is kept in memory and the rest is replayed from the store. A kind whose
+    /// objects are larger than this in total keeps at least a sixteenth of their size. Default: 8 MiB.
     pub watch_ring_bytes: usize,
-    /// Whether the watch cache compresses objects that have not changed lately. One that is like others then takes a third or less, and
-    /// about a microsecond longer to read. A store in the same process
-    /// shares its bytes with the cache, so there this only saves memory together with [`kube_store::Config::pack`]. Default: no.
+    /// Whether the watch cache compresses objects that have not changed recently. An object that resembles
+    /// others shrinks to a third or less, and takes about a microsecond longer to read. An in-process store
+    /// shares its bytes with the cache, so there this saves memory only together with
+    /// [`kube_store::Config::pack`]. Default: false.
     pub pack_objects: bool,
-    /// Changes that may wait for one watcher before it is cut. Default: 8192.
+    /// The maximum number of changes queued for one watcher before it is terminated. Default: 8192.
     pub watch_queue: usize,
-    /// How many bytes they may have together; more and the watcher is cut, too. Default: 64 MiB.
+    /// The maximum number of bytes queued for one watcher before it is terminated. Default: 64 MiB.
     pub watch_queue_bytes: usize,
     /// Maximum number of read-only requests in flight; 0 for no limit. Watches, logs and streaming sessions do not
     /// count, and neither in-process callers nor the group `system:masters` are ever rejected. Default: 400.
@@ -77,26 +83,30 @@ pub struct Config {
     /// Maximum number of mutating requests in flight, with the same exemptions as for read-only requests; 0 for no
     /// limit. Default: 200.
     pub max_mutating_requests_inflight: usize,
-    /// How often watchers that allow it get a bookmark. Default: 60 s.
+    /// The interval between bookmarks for watches that allow them. Default: 60 s.
     pub bookmark_interval: Duration,
-    /// How long events are kept. Default: 1 h.
+    /// How long Events are retained. Default: 1 h.
     pub event_ttl: Duration,
-    /// Bodies from this size on are compressed for clients that accept it, in bytes. Default: 128 KiB.
+    /// The minimum response size in bytes for gzip compression, if the client accepts it. Default: 128 KiB.
     pub gzip_from_bytes: usize,
-    /// Which of a node's addresses leads to its kubelet, the first that it has. Default: `InternalIP`, `Hostname`, `ExternalIP`.
+    /// The node address types for reaching a kubelet, in order of preference. Default: `InternalIP`,
+    /// `Hostname`, `ExternalIP`.
     pub node_address_types: Vec<String>,
-    /// Whether webhooks and aggregated servers are dialled at an endpoint of their Service instead of its address, for a machine without a
-    /// proxy for Services. Default: no.
+    /// Whether webhooks and aggregated API servers are called at an endpoint of their Service instead of its
+    /// cluster IP. Needed on hosts without kube-proxy. Default: false.
     pub dial_endpoints: bool,
-    /// Admission and conversion webhooks in this process, by the host that they stand for: `NAME.NAMESPACE.svc`, or that of a URL. Default: none.
+    /// In-process admission and conversion webhooks, keyed by the host that they replace:
+    /// `NAME.NAMESPACE.svc`, or the host of a URL. Default: none.
     pub webhooks: Webhooks,
-    /// Whether objects can be had and sent as CBOR, too, which is an alpha feature of Kubernetes (`CBORServingAndStorage`). Default: no.
+    /// Whether requests and responses may use CBOR, an alpha feature upstream (`CBORServingAndStorage`).
+    /// Default: false.
     pub cbor: bool,
-    /// Which fields that are not stable are kept. Default: about as upstream, see [`FeatureGates`].
+    /// The feature gates, which decide which alpha and beta fields are kept. Default: mostly as upstream; see
+    /// [`FeatureGates`].
     pub feature_gates: FeatureGates,
-    /// The clock that timestamps come from. Default: the system's.
+    /// The clock for timestamps. Default: the system clock.
     pub clock: Clock,
-    /// Seed of generated names; uids too. Default: random.
+    /// The random seed for generated names and UIDs. Default: random.
     pub seed: Option<u64>,
 }
 
@@ -136,10 +146,10 @@ impl Default for Config {
 }
 
 impl Config {
-    /// Whether the settings make sense together.
+    /// Checks that the settings are valid and consistent.
     ///
     /// # Errors
-    /// [`Error::BadRequest`] names the setting that does not.
+    /// Returns [`Error::BadRequest`] with the name of the invalid setting.
     pub fn validate(&self) -> Result<()> {
         let checks = [
             (self.max_body_bytes > 0, "max_body_bytes must not be 0"),

@@ -1,15 +1,15 @@
-//! Store keys: `/registry/<group or core>/<plural>/[<namespace>/]<name>`. A kind's prefix ends in a slash and no part can
-//! contain one, so that no name reaches into another kind or namespace.
+//! Storage keys: `/registry/<group or core>/<plural>/[<namespace>/]<name>`. A kind's prefix ends in a slash
+//! and no segment can contain one, so a name cannot escape into another kind or namespace.
 
 use bytes::Bytes;
 use kube_api_kinds::kinds::Kind;
 
-/// The prefix of a kind's keys, or of one namespace of it.
+/// Returns the key prefix of a kind, or of one namespace of that kind.
 pub fn prefix(kind: &Kind, namespace: &str) -> Bytes {
     key(kind, namespace, "")
 }
 
-/// The key of an object.
+/// Returns the storage key of an object.
 pub fn key(kind: &Kind, namespace: &str, name: &str) -> Bytes {
     let group = if kind.storage.group.is_empty() { "core" } else { &kind.storage.group };
     let [namespace, slash] =
@@ -17,8 +17,8 @@ pub fn key(kind: &Kind, namespace: &str, name: &str) -> Bytes {
     ["/registry/", group, "/", &kind.storage.plural, "/", namespace, slash, name].concat().into()
 }
 
-/// The namespace and the name that a key of this kind is of.
-pub fn names(kind: &Kind, key: &[u8]) -> Option<(String, String)> {
+/// Extracts the namespace and name from a storage key of this kind.
+pub fn namespace_and_name(kind: &Kind, key: &[u8]) -> Option<(String, String)> {
     let rest = std::str::from_utf8(key.strip_prefix(prefix(kind, "").as_ref())?).ok()?;
     let (namespace, name) = rest.split_once('/').unwrap_or(("", rest));
     Some((namespace.to_owned(), name.to_owned()))

@@ -1,6 +1,6 @@
-//! The level of a cluster lies in its store, so that all its servers and its backups agree on it.
+//! Records the cluster's Kubernetes version in its store, so that all API servers and backups agree on it.
 //!
-//! A cluster without a record is at 1.35, as all were before there were levels; so at that level nothing is written.
+//! A cluster without a record is at 1.35, which predates the record, so nothing is written for that version.
 
 use kube_api_kinds::kinds::Kinds;
 use kube_api_schema::Level;
@@ -11,22 +11,22 @@ use crate::keys;
 
 const KEY: &str = "/registry/level/version";
 
-/// What a store says of its level.
+/// The Kubernetes version that is recorded in a store.
 #[derive(Debug)]
-pub struct Record {
-    /// `None`: the store holds no cluster yet.
+pub struct LevelRecord {
+    /// The cluster's version, or `None` if the store holds no cluster yet.
     level: Option<Level>,
     revision: Revision,
 }
 
-impl Record {
+impl LevelRecord {
     /// # Errors
-    /// If the level is one that only a newer release has.
+    /// Fails if the recorded version is newer than this release supports.
     pub async fn read(store: &dyn Store) -> Result<Self> {
-        // In this order: another server that starts a new cluster writes the record first.
-        let is_used = holds(store, "/registry/core/namespaces/".into()).await?;
+        // The order matters: another server that bootstraps a cluster writes the record before any namespace.
+        let has_cluster = has_keys_with_prefix(store, "/registry/core/namespaces/".into()).await?;
         let Some(found) = store.get(KEY).await? else {
-            return Ok(Self { level: is_used.then(Level::default), revision: 0 });
+            return Ok(Self { level: has_cluster.then(Level::default), revision: 0 });
         };
         let text = String::from_utf8_lossy(&found.value);
         let newer = |_| {
@@ -38,39 +38,41 @@ impl Record {
         Ok(Self { level: Some(text.parse().map_err(newer)?), revision: found.mod_revision })
     }
 
-    /// The level to serve: never a lower one than the cluster has, whose fields would be dropped by the next write.
-    pub fn choose(&self, asked: Option<Level>, initial: Level) -> Level {
-        match (self.level, asked) {
-            (Some(level), Some(asked)) if asked < level => {
+    /// Chooses the version to serve. It is never lower than the cluster's, because writes would then drop the
+    /// newer fields.
+    pub fn choose(&self, requested: Option<Level>, initial: Level) -> Level {
+        match (self.level, requested) {
+            (Some(level), Some(requested)) if requested < level => {
                 tracing::warn!(
-                    "ignoring the emulated version {asked}: the cluster is at {level}, and a level is never lowered"
+                    "ignoring the emulated version {requested}: the cluster is at {level}, and a level is never lowered"
                 );
                 level
             }
-            (level, asked) => asked.or(level).unwrap_or(initial),
+            (level, requested) => requested.or(level).unwrap_or(initial),
         }
     }
 
-    /// The cluster's level; `None` if the store holds no cluster yet.
+    /// Returns the cluster's version, or `None` if the store holds no cluster yet.
     pub fn level(&self) -> Option<Level> {
         self.level
     }
 
-    /// Checks a [raise](Self::raise), and writes nothing.
+    /// Checks whether [raising](Self::raise) the version would succeed, without writing anything.
     ///
     /// # Errors
-    /// If objects would no longer be served.
+    /// Fails if stored objects would no longer be served.
     pub async fn check_raise(&self, store: &dyn Store, level: Level) -> Result<()> {
         match self.level {
-            Some(before) if before < level => refuse_losses(store, before, level).await,
+            Some(before) if before < level => ensure_no_removed_kinds_in_use(store, before, level).await,
             _ => Ok(()),
         }
     }
 
-    /// Makes `level` that of the cluster.
+    /// Records `level` as the cluster's version, if it is higher than the current one.
     ///
     /// # Errors
-    /// If objects would no longer be served, or another server has chosen another level meanwhile.
+    /// Fails if stored objects would no longer be served, or if another server has concurrently recorded a
+    /// different version.
     pub async fn raise(&self, store: &dyn Store, level: Level) -> Result<()> {
         let before = self.level.unwrap_or_default();
         if level <= before {
@@ -87,10 +89,10 @@ impl Record {
     }
 }
 
-async fn refuse_losses(store: &dyn Store, before: Level, level: Level) -> Result<()> {
+async fn ensure_no_removed_kinds_in_use(store: &dyn Store, before: Level, level: Level) -> Result<()> {
     for kind in Kinds::at(before).iter() {
-        if Kinds::at(level).first(&kind.group, &kind.plural).is_none()
-            && holds(store, keys::prefix(kind, "")).await?
+        if Kinds::at(level).find_any_version(&kind.group, &kind.plural).is_none()
+            && has_keys_with_prefix(store, keys::prefix(kind, "")).await?
         {
             return Err(Error::Unavailable(format!(
                 "{level} has no {} {}, and the cluster has some; it stays at {before}. Start it at that level and delete them first",
@@ -102,6 +104,6 @@ async fn refuse_losses(store: &dyn Store, before: Level, level: Level) -> Result
     Ok(())
 }
 
-async fn holds(store: &dyn Store, prefix: bytes::Bytes) -> Result<bool> {
+async fn has_keys_with_prefix(store: &dyn Store, prefix: bytes::Bytes) -> Result<bool> {
     Ok(!store.range(RangeRequest::prefix(prefix).with_limit(1).keys_only()).await?.kvs.is_empty())
 }

@@ -1,12 +1,14 @@
-//! How an API server keeps objects: store keys, the watch cache, response encodings and encryption at rest.
+//! The API server's storage layer: storage keys, the watch cache, response encodings and encryption at rest.
 //!
-//! A layer of `kube-api`, which re-exports it. It authorizes, admits and validates nothing.
+//! This crate is a layer of `kube-api`, which re-exports it. It does no authorization, admission or validation.
 //!
-//! - [`encrypt`] wraps a store as an `EncryptionConfiguration` says.
-//! - [`request`] parses URLs and options, [`user`] is who sent a request, and [`body`] the body of a response.
-//! - [`config`] has the settings of a server.
-//! - `keys` says where an object is stored, `cache` is the watch cache, `encode` writes responses; `survey` checks a store before the
-//!   first write, `level` records its level, `stock` translates to upstream's keys and encodings, and `reload` follows configuration files.
+//! - [`encrypt`] wraps a store according to an `EncryptionConfiguration`.
+//! - [`request`] parses URLs and options, [`user`] describes the authenticated user, and [`body`] has the
+//!   response body.
+//! - [`config`] has the API server's settings.
+//! - `keys` builds storage keys, `cache` is the watch cache, and `encode` encodes responses. `survey` checks
+//!   a store before the first write, `level` records its Kubernetes version, `stock` translates to upstream's
+//!   keys and encodings, and `reload` watches configuration files.
 
 pub mod body;
 pub mod config;
@@ -14,7 +16,7 @@ pub mod encrypt;
 pub mod request;
 pub mod user;
 
-// For the layers of `kube-api` above this one, which are released together with it. Not a public API.
+// Not a public API: only for the higher `kube-api` crates, which are released together with this one.
 #[doc(hidden)]
 pub mod cache;
 #[doc(hidden)]
@@ -28,9 +30,9 @@ pub mod metrics;
 #[doc(hidden)]
 pub mod reload;
 #[doc(hidden)]
-pub mod services;
-#[doc(hidden)]
 pub mod stock;
+#[doc(hidden)]
+pub mod store_lookup;
 #[doc(hidden)]
 pub mod stored;
 #[doc(hidden)]

@@ -1,38 +1,38 @@
 //! An object as it was read from the store or the watch cache.
 
 use bytes::Bytes;
-use kube_api_kinds::apply::Live;
+use kube_api_kinds::apply::LiveObject;
 use kube_api_kinds::kinds::Kind;
-use kube_api_schema::dated::Dated;
 use kube_api_schema::error::Result;
 use kube_api_schema::object;
+use kube_api_schema::versioned_object::VersionedObject;
 use kube_store::{KeyValue, Revision};
 use serde_json::Value;
 
-/// An object as it is in the store.
+/// A serialized object in its storage version, with its revision and lease.
 #[derive(Debug, Clone)]
 pub struct Stored {
     pub bytes: Bytes,
     pub revision: Revision,
     pub lease: i64,
-    /// Whether it comes from the watch cache, so that another server may have changed it meanwhile.
-    pub is_near: bool,
-    /// The object in the version of that kind, where only a converter can tell.
+    /// Whether the object came from the watch cache, and so may be stale after a write by another API server.
+    pub is_cached: bool,
+    /// The object in the requested version, if producing that version took a converter.
     pub converted: Option<Bytes>,
 }
 
 impl Stored {
-    /// The object in the version of `kind`, parted from who owns its fields.
-    pub fn live(&self, kind: &Kind) -> Result<Live> {
+    /// Returns the object in the version of `kind`, with its `managedFields` split off.
+    pub fn live(&self, kind: &Kind) -> Result<LiveObject> {
         if let Some(converted) = &self.converted {
-            return Live::read(converted, self.revision);
+            return LiveObject::read(converted, self.revision);
         }
-        let mut live = Live::read(&self.bytes, self.revision)?;
+        let mut live = LiveObject::read(&self.bytes, self.revision)?;
         kind.from_storage(&mut live.object);
         Ok(live)
     }
 
-    /// The object in the version of `kind`.
+    /// Decodes the object in the version of `kind`.
     pub fn value(&self, kind: &Kind) -> Result<Value> {
         if let Some(converted) = &self.converted {
             return object::decode(converted, self.revision);
@@ -42,12 +42,12 @@ impl Stored {
         Ok(value)
     }
 
-    /// Replaces the object with its converted form.
+    /// Sets the converted form, which is then returned instead of the stored bytes.
     pub fn with(self, converted: Bytes) -> Self {
         Self { converted: Some(converted), ..self }
     }
 
-    /// The bytes that a client of `kind` reads.
+    /// Returns the serialized object as served to a client of `kind`.
     pub fn served(&self, kind: &Kind) -> Result<Bytes> {
         if let Some(converted) = &self.converted {
             return Ok(object::with_version(converted, self.revision));
@@ -62,12 +62,12 @@ impl Stored {
 impl From<KeyValue> for Stored {
     fn from(kv: KeyValue) -> Self {
         let (bytes, revision) = (kv.value, kv.mod_revision);
-        Self { bytes, revision, lease: kv.lease, is_near: false, converted: None }
+        Self { bytes, revision, lease: kv.lease, is_cached: false, converted: None }
     }
 }
 
-impl From<Dated> for Stored {
-    fn from(near: Dated) -> Self {
-        Self { bytes: near.stored, revision: near.revision, lease: 0, is_near: true, converted: None }
+impl From<VersionedObject> for Stored {
+    fn from(cached: VersionedObject) -> Self {
+        Self { bytes: cached.stored, revision: cached.revision, lease: 0, is_cached: true, converted: None }
     }
 }

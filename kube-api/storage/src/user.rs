@@ -1,17 +1,17 @@
-//! Users.
+//! The identity of the user behind a request.
 
 use std::collections::BTreeMap;
 
-/// Somebody who asks.
+/// The user who makes a request, like upstream's `user.Info`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct User {
-    /// The name: `system:kube-scheduler`.
+    /// The user name, such as `system:kube-scheduler`.
     pub name: String,
-    /// The uid; only service accounts have one.
+    /// The user's UID. Only service accounts have one.
     pub uid: String,
-    /// The groups.
+    /// The groups that the user belongs to.
     pub groups: Vec<String>,
-    /// Whatever else is known.
+    /// Extra attributes supplied by the authenticator.
     pub extra: BTreeMap<String, Vec<String>>,
 }
 
@@ -19,7 +19,7 @@ pub struct User {
 pub const AUTHENTICATED: &str = "system:authenticated";
 
 impl User {
-    /// A user of these groups and `system:authenticated`.
+    /// Creates a user in the given groups and in `system:authenticated`.
     pub fn new(name: impl Into<String>, groups: impl IntoIterator<Item = impl Into<String>>) -> Self {
         let mut groups: Vec<String> = groups.into_iter().map(Into::into).collect();
         if !groups.iter().any(|g| g == AUTHENTICATED) {
@@ -28,18 +28,18 @@ impl User {
         Self { name: name.into(), groups, ..Self::default() }
     }
 
-    /// One who may do everything.
+    /// Returns a cluster administrator in `system:masters`.
     pub fn admin() -> Self {
         Self::new("kubernetes-admin", ["system:masters"])
     }
 
-    /// The server itself.
+    /// Returns `system:apiserver`, the API server's own loopback user.
     #[doc(hidden)]
     pub fn server() -> Self {
         Self::new("system:apiserver", ["system:masters"])
     }
 
-    /// Somebody unknown.
+    /// Returns the unauthenticated user `system:anonymous`.
     pub fn anonymous() -> Self {
         Self {
             name: "system:anonymous".to_owned(),
@@ -54,8 +54,8 @@ impl User {
     }
 }
 
-/// A user that the caller in this process vouches for. It travels in the request's extensions, which nothing on the wire
-/// can set.
+/// A user asserted by an in-process caller. It is carried in the request's extensions, which a network client
+/// cannot set.
 #[derive(Debug, Clone)]
 #[doc(hidden)]
 pub struct InProcess(pub User);

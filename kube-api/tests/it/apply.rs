@@ -1,4 +1,4 @@
-//! Server-side apply and who owns fields, through raw requests and kube-rs.
+//! Server-side apply and `managedFields`, tested with raw requests and kube-rs.
 
 use std::sync::Arc;
 
@@ -14,16 +14,16 @@ use kube_store::MemoryStore;
 use serde_json::{Value, json};
 use tower::ServiceExt;
 
-use crate::raw::{Admin, Answer, admin};
+use crate::raw::{AdminFixture, TestResponse, admin};
 
-const MAPS: &str = "/api/v1/namespaces/default/configmaps";
+const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/default/deployments";
 
-async fn apply(admin: &Admin, target: &str, config: &Value) -> Answer {
+async fn apply(admin: &AdminFixture, target: &str, config: &Value) -> TestResponse {
     admin.call(Method::PATCH, target, "application/apply-patch+yaml", config.to_string()).await
 }
 
-fn map(data: Value) -> Value {
+fn config_map(data: Value) -> Value {
     json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a"}, "data": data})
 }
 
@@ -31,7 +31,7 @@ fn deployment(spec: Value) -> Value {
     json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web"}, "spec": spec})
 }
 
-fn web(image: &str) -> Value {
+fn web_deployment(image: &str) -> Value {
     let container = json!({"name": "web", "image": image, "ports": [{"containerPort": 80}]});
     deployment(json!({
         "selector": {"matchLabels": {"app": "web"}},
@@ -39,8 +39,8 @@ fn web(image: &str) -> Value {
     }))
 }
 
-/// Manager, operation, part and fields of every entry.
-fn owners(object: &Value) -> Vec<(String, Value)> {
+/// Returns each `managedFields` entry as its manager, operation and subresource, with its fields.
+fn managed_fields(object: &Value) -> Vec<(String, Value)> {
     let entries = object["metadata"]["managedFields"].as_array().cloned().unwrap_or_default();
     let name = |entry: &Value| {
         let text = |key: &str| entry[key].as_str().unwrap_or_default().to_owned();
@@ -50,53 +50,58 @@ fn owners(object: &Value) -> Vec<(String, Value)> {
 }
 
 #[track_caller]
-fn check(object: &Value, expected: &[(&str, Value)]) {
+fn assert_managed_fields(object: &Value, expected: &[(&str, Value)]) {
     let expected: Vec<(String, Value)> =
         expected.iter().map(|(name, fields)| ((*name).to_owned(), fields.clone())).collect();
-    assert_eq!(owners(object), expected);
+    assert_eq!(managed_fields(object), expected);
 }
 
 #[tokio::test]
-async fn configurations_create_merge_and_conflict() {
+async fn server_side_apply_creates_merges_and_conflicts() {
     let admin = admin().await;
-    let target = format!("{MAPS}/a?fieldManager=one");
-    let created = apply(&admin, &target, &map(json!({"k": "1", "l": "1"}))).await;
+    let target = format!("{CONFIG_MAPS}/a?fieldManager=one");
+    let created = apply(&admin, &target, &config_map(json!({"k": "1", "l": "1"}))).await;
     assert_eq!(created.code, 201, "{created:?}");
     let object = created.json();
-    check(&object, &[("one Apply", json!({"f:data": {"f:k": {}, "f:l": {}}}))]);
-    let again = apply(&admin, &target, &map(json!({"k": "1", "l": "1"}))).await;
+    assert_managed_fields(&object, &[("one Apply", json!({"f:data": {"f:k": {}, "f:l": {}}}))]);
+    let again = apply(&admin, &target, &config_map(json!({"k": "1", "l": "1"}))).await;
     assert_eq!((again.code, again.json()), (200, object), "nothing changes, not even the time");
-    let other = format!("{MAPS}/a?fieldManager=two");
-    let refused = apply(&admin, &other, &map(json!({"k": "2"}))).await;
+    let other = format!("{CONFIG_MAPS}/a?fieldManager=two");
+    let refused = apply(&admin, &other, &config_map(json!({"k": "2"}))).await;
     let text = "Apply failed with 1 conflict: conflict with \"one\": .data.k";
     assert_eq!(refused.status(), (409, "Conflict".to_owned(), text.to_owned()));
     let cause =
         json!({"reason": "FieldManagerConflict", "message": "conflict with \"one\"", "field": ".data.k"});
     assert_eq!(refused.json()["details"]["causes"], json!([cause]));
-    let dry = apply(&admin, &format!("{other}&force=true&dryRun=All"), &map(json!({"k": "2"}))).await.ok();
+    let dry =
+        apply(&admin, &format!("{other}&force=true&dryRun=All"), &config_map(json!({"k": "2"}))).await.ok();
     let expected =
         [("one Apply", json!({"f:data": {"f:l": {}}})), ("two Apply", json!({"f:data": {"f:k": {}}}))];
-    check(&dry, &expected);
-    assert_eq!(admin.get(&format!("{MAPS}/a")).await.ok()["data"]["k"], "1");
-    let forced = apply(&admin, &format!("{other}&force=true"), &map(json!({"k": "2"}))).await.ok();
-    check(&forced, &expected);
-    assert_eq!(admin.get(&format!("{MAPS}/a")).await.ok(), forced, "what is answered is what is stored");
+    assert_managed_fields(&dry, &expected);
+    assert_eq!(admin.get(&format!("{CONFIG_MAPS}/a")).await.ok()["data"]["k"], "1");
+    let forced = apply(&admin, &format!("{other}&force=true"), &config_map(json!({"k": "2"}))).await.ok();
+    assert_managed_fields(&forced, &expected);
+    assert_eq!(
+        admin.get(&format!("{CONFIG_MAPS}/a")).await.ok(),
+        forced,
+        "what is answered is what is stored"
+    );
 }
 
 #[tokio::test]
-async fn what_is_wrong_with_a_configuration_is_said_as_upstream_says_it() {
+async fn server_side_apply_errors_match_upstream() {
     let admin = admin().await;
-    let target = format!("{MAPS}/a?fieldManager=one");
+    let target = format!("{CONFIG_MAPS}/a?fieldManager=one");
     let with = |key: &str, value: Value| {
-        let mut config = map(json!({}));
+        let mut config = config_map(json!({}));
         config[key] = value;
         config
     };
     let owned = json!({"name": "a", "managedFields": [{}]});
     for (target, config, code, text) in [
         (
-            format!("{MAPS}/a"),
-            map(json!({})),
+            format!("{CONFIG_MAPS}/a"),
+            config_map(json!({})),
             422,
             "PatchOptions.meta.k8s.io \"\" is invalid: fieldManager: Required value: is required for apply patch",
         ),
@@ -115,8 +120,8 @@ async fn what_is_wrong_with_a_configuration_is_said_as_upstream_says_it() {
             "Operation cannot be fulfilled on configmaps \"a\": uid mismatch: the provided object specified uid u, and no existing object was found",
         ),
         (
-            format!("{MAPS}/a/status?fieldManager=one"),
-            map(json!({})),
+            format!("{CONFIG_MAPS}/a/status?fieldManager=one"),
+            config_map(json!({})),
             404,
             "the server could not find the requested resource",
         ),
@@ -126,19 +131,20 @@ async fn what_is_wrong_with_a_configuration_is_said_as_upstream_says_it() {
     }
     let yaml = "\napiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: a\ndata:\n  foo: a\n  foo: b\n";
     let strict = format!("{target}&fieldValidation=Strict");
-    let answer = admin.call(Method::PATCH, &strict, "application/apply-patch+yaml", yaml).await;
-    let (code, _, message) = answer.status();
+    let response = admin.call(Method::PATCH, &strict, "application/apply-patch+yaml", yaml).await;
+    let (code, _, message) = response.status();
     assert!(code == 400 && message.contains("line 8: key \"foo\" already set in map"), "{message}");
-    let answer = admin.patch(&format!("{MAPS}/a?force=true"), "merge-patch", json!({})).await;
-    assert!(answer.status().2.contains("force: Forbidden: may not be specified for non-apply patch"));
-    let applied = apply(&admin, &format!("{DEPLOYMENTS}/web/status?fieldManager=one"), &web("a")).await;
+    let response = admin.patch(&format!("{CONFIG_MAPS}/a?force=true"), "merge-patch", json!({})).await;
+    assert!(response.status().2.contains("force: Forbidden: may not be specified for non-apply patch"));
+    let applied =
+        apply(&admin, &format!("{DEPLOYMENTS}/web/status?fieldManager=one"), &web_deployment("a")).await;
     assert_eq!(applied.code, 404, "only whole objects are created");
 }
 
 #[tokio::test]
-async fn every_part_has_owners_of_its_own() {
+async fn managed_fields_track_status_and_scale_separately() {
     let admin = admin().await;
-    apply(&admin, &format!("{DEPLOYMENTS}/web?fieldManager=one"), &web("1")).await.ok();
+    apply(&admin, &format!("{DEPLOYMENTS}/web?fieldManager=one"), &web_deployment("1")).await.ok();
     let status = json!({"status": {"replicas": 3}});
     let target = format!("{DEPLOYMENTS}/web/status?fieldManager=controller");
     admin.patch(&target, "merge-patch", status).await.ok();
@@ -147,14 +153,14 @@ async fn every_part_has_owners_of_its_own() {
     let object = admin.get(&format!("{DEPLOYMENTS}/web")).await.ok();
     let replicas = json!({"f:spec": {"f:replicas": {}}});
     assert_eq!(
-        owners(&object)[1..],
+        managed_fields(&object)[1..],
         [
             ("controller Update status".to_owned(), json!({"f:status": {"f:replicas": {}}})),
             ("scaler Update scale".to_owned(), replicas.clone()),
         ]
     );
-    // Applying the number conflicts with whoever scales, and a Scale can be applied itself.
-    let mut config = web("1");
+    // Applying `replicas` conflicts with the manager that scaled, and a Scale can itself be applied.
+    let mut config = web_deployment("1");
     config["spec"]["replicas"] = json!(2);
     let refused = apply(&admin, &format!("{DEPLOYMENTS}/web?fieldManager=one"), &config).await.status();
     let text = "Apply failed with 1 conflict: conflict with \"scaler\" with subresource \"scale\" using apps/v1: .spec.replicas";
@@ -165,7 +171,7 @@ async fn every_part_has_owners_of_its_own() {
     let scaled = apply(&admin, &format!("{target}&force=true"), &config).await.ok();
     assert_eq!((&scaled["kind"], &scaled["spec"]["replicas"]), (&json!("Scale"), &json!(7)));
     let object = admin.get(&format!("{DEPLOYMENTS}/web")).await.ok();
-    let entries = owners(&object);
+    let entries = managed_fields(&object);
     assert!(entries.contains(&("applier Apply scale".to_owned(), replicas)), "{entries:?}");
     assert!(entries.iter().all(|(name, _)| !name.starts_with("scaler")), "{entries:?}");
     let config = json!({"apiVersion": "apps/v1", "kind": "Deployment", "status": {"replicas": 4}, "spec": {"replicas": 1}});
@@ -173,44 +179,46 @@ async fn every_part_has_owners_of_its_own() {
     let object = apply(&admin, &target, &config).await.ok();
     assert_eq!((&object["status"]["replicas"], &object["spec"]["replicas"]), (&json!(4), &json!(7)));
     assert!(
-        owners(&object)
+        managed_fields(&object)
             .contains(&("status Apply status".to_owned(), json!({"f:status": {"f:replicas": {}}})))
     );
 }
 
 #[tokio::test]
-async fn owners_are_cleared_and_kept_as_clients_expect() {
+async fn managed_fields_are_cleared_only_on_request() {
     let admin = admin().await;
-    let one = format!("{MAPS}/a?fieldManager=one");
+    let one = format!("{CONFIG_MAPS}/a?fieldManager=one");
     for (kind, patch) in [
         ("merge-patch", json!({"metadata": {"managedFields": [{}]}})),
         ("strategic-merge-patch", json!({"metadata": {"managedFields": [{}]}})),
         ("json-patch", json!([{"op": "replace", "path": "/metadata/managedFields", "value": [{}]}])),
     ] {
-        apply(&admin, &one, &map(json!({"k": "1"}))).await.ok();
-        let cleared = admin.patch(&format!("{MAPS}/a"), kind, patch).await.ok();
+        apply(&admin, &one, &config_map(json!({"k": "1"}))).await.ok();
+        let cleared = admin.patch(&format!("{CONFIG_MAPS}/a"), kind, patch).await.ok();
         assert!(cleared["metadata"].get("managedFields").is_none(), "{kind}: {cleared}");
         let changed =
-            admin.patch(&format!("{MAPS}/a"), "merge-patch", json!({"data": {"l": "1"}})).await.ok();
-        assert!(owners(&changed).is_empty(), "{kind}: {changed}");
+            admin.patch(&format!("{CONFIG_MAPS}/a"), "merge-patch", json!({"data": {"l": "1"}})).await.ok();
+        assert!(managed_fields(&changed).is_empty(), "{kind}: {changed}");
     }
-    let object = apply(&admin, &one, &map(json!({"k": "1"}))).await.ok();
-    // A client that knows nothing of owners does not take them away, and one that sends nonsense neither.
+    let object = apply(&admin, &one, &config_map(json!({"k": "1"}))).await.ok();
+    // An update with missing or incomplete `managedFields` leaves them unchanged.
     let mut unaware = object.clone();
     unaware["metadata"].as_object_mut().unwrap().remove("managedFields");
-    assert_eq!(admin.put(&format!("{MAPS}/a"), unaware.clone()).await.ok(), object);
+    assert_eq!(admin.put(&format!("{CONFIG_MAPS}/a"), unaware.clone()).await.ok(), object);
     unaware["metadata"]["managedFields"] = json!([{"manager": "x", "operation": "Update"}]);
-    assert_eq!(admin.put(&format!("{MAPS}/a"), unaware.clone()).await.ok(), object);
-    assert_eq!(admin.put(&format!("{MAPS}/a"), object.clone()).await.ok(), object);
+    assert_eq!(admin.put(&format!("{CONFIG_MAPS}/a"), unaware.clone()).await.ok(), object);
+    assert_eq!(admin.put(&format!("{CONFIG_MAPS}/a"), object.clone()).await.ok(), object);
     unaware["metadata"]["managedFields"] = json!([{"manager": 1}]);
-    assert_eq!(admin.put(&format!("{MAPS}/a"), unaware).await.code, 400);
+    assert_eq!(admin.put(&format!("{CONFIG_MAPS}/a"), unaware).await.code, 400);
 }
 
 #[tokio::test]
-async fn a_replacement_may_name_other_owners_and_is_told_what_it_says_twice() {
-    let (admin, target) = (admin().await, format!("{MAPS}/a?fieldValidation=Strict"));
-    let text =
-        apply(&admin, &format!("{MAPS}/a?fieldManager=one"), &map(json!({"k": "1"}))).await.ok().to_string();
+async fn update_can_rewrite_managed_fields_and_reports_duplicates() {
+    let (admin, target) = (admin().await, format!("{CONFIG_MAPS}/a?fieldValidation=Strict"));
+    let text = apply(&admin, &format!("{CONFIG_MAPS}/a?fieldManager=one"), &config_map(json!({"k": "1"})))
+        .await
+        .ok()
+        .to_string();
     let put =
         |from: &str, to: &str| admin.call(Method::PUT, &target, "application/json", text.replace(from, to));
     for (field, path) in
@@ -220,15 +228,18 @@ async fn a_replacement_may_name_other_owners_and_is_told_what_it_says_twice() {
         let message = refused["message"].as_str().unwrap();
         assert!(message.ends_with(&format!("duplicate field \"metadata.{path}\"")), "{message}");
     }
-    check(&put("\"one\"", "\"two\"").await.ok(), &[("two Apply", json!({"f:data": {"f:k": {}}}))]);
+    assert_managed_fields(
+        &put("\"one\"", "\"two\"").await.ok(),
+        &[("two Apply", json!({"f:data": {"f:k": {}}}))],
+    );
 }
 
-/// Lets everybody change everything, and nobody create anything.
+/// Allows every verb except `create`.
 #[derive(Debug)]
-struct NothingNew;
+struct NoCreateAuthorizer;
 
 #[async_trait::async_trait]
-impl Authorizer for NothingNew {
+impl Authorizer for NoCreateAuthorizer {
     async fn authorize(&self, attributes: &Attributes) -> Decision {
         match attributes.info.verb {
             Verb::Create => Decision::NoOpinion(String::new()),
@@ -238,26 +249,26 @@ impl Authorizer for NothingNew {
 }
 
 #[tokio::test]
-async fn who_may_not_create_does_not_so_by_applying() {
-    let server = ApiServer::builder(Arc::new(MemoryStore::new())).authorizer(Arc::new(NothingNew));
+async fn server_side_apply_needs_create_permission_for_new_object() {
+    let server = ApiServer::builder(Arc::new(MemoryStore::new())).authorizer(Arc::new(NoCreateAuthorizer));
     let service = server.build().await.unwrap().as_user(User::admin());
-    let body = Bytes::from(map(json!({"k": "1"})).to_string());
-    let request = Request::patch(format!("{MAPS}/a?fieldManager=one"));
+    let body = Bytes::from(config_map(json!({"k": "1"})).to_string());
+    let request = Request::patch(format!("{CONFIG_MAPS}/a?fieldManager=one"));
     let request =
         request.header("content-type", "application/apply-patch+yaml").body(Full::new(body)).unwrap();
     assert_eq!(service.clone().oneshot(request).await.unwrap().status(), 403);
-    let request = Request::get(format!("{MAPS}/a")).body(Full::new(Bytes::new())).unwrap();
+    let request = Request::get(format!("{CONFIG_MAPS}/a")).body(Full::new(Bytes::new())).unwrap();
     assert_eq!(service.oneshot(request).await.unwrap().status(), 404);
 }
 
 #[tokio::test]
-async fn kube_rs_applies() {
+async fn server_side_apply_works_with_kube_rs() {
     let client = admin().await.client().await;
     let deployments: Api<Deployment> = Api::default_namespaced(client);
     let params = PatchParams::apply("controller");
-    let created = deployments.patch("web", &params, &Patch::Apply(web("1"))).await.unwrap();
+    let created = deployments.patch("web", &params, &Patch::Apply(web_deployment("1"))).await.unwrap();
     assert_eq!(created.metadata.managed_fields.as_ref().map(Vec::len), Some(1));
-    let mut config = web("2");
+    let mut config = web_deployment("2");
     config["spec"]["template"]["spec"]["containers"][0].as_object_mut().unwrap().remove("ports");
     let changed = deployments.patch("web", &params, &Patch::Apply(config.clone())).await.unwrap();
     let container = Option::<k8s_openapi::api::apps::v1::DeploymentSpec>::from(changed.spec)
@@ -268,8 +279,10 @@ async fn kube_rs_applies() {
         .containers
         .remove(0);
     assert_eq!((container.image.as_deref(), container.ports), (Some("2"), None));
-    let error =
-        deployments.patch("web", &PatchParams::apply("other"), &Patch::Apply(web("3"))).await.unwrap_err();
+    let error = deployments
+        .patch("web", &PatchParams::apply("other"), &Patch::Apply(web_deployment("3")))
+        .await
+        .unwrap_err();
     let kube::Error::Api(status) = error else { panic!("{error}") };
     let field = ".spec.template.spec.containers[name=\"web\"].image";
     assert_eq!(
@@ -277,5 +290,5 @@ async fn kube_rs_applies() {
         format!("Apply failed with 1 conflict: conflict with \"controller\": {field}")
     );
     let forced = PatchParams::apply("other").force();
-    deployments.patch("web", &forced, &Patch::Apply(web("3"))).await.unwrap();
+    deployments.patch("web", &forced, &Patch::Apply(web_deployment("3"))).await.unwrap();
 }

@@ -1,4 +1,4 @@
-//! Who did what, as a server tells it.
+//! Audit logging.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -18,27 +18,27 @@ use serde_json::{Value, json};
 use test_support::Deadline;
 use tower::ServiceExt;
 
-use crate::hooks::Hooks;
-use crate::raw::{Admin, Answer, collect};
+use crate::hooks::FakeWebhookServer;
+use crate::raw::{AdminFixture, TestResponse, collect};
 
-const MAPS: &str = "/api/v1/namespaces/default/configmaps";
+const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
 
-async fn server(policy: Policy, sink: Arc<dyn AuditSink>) -> Admin {
+async fn server_with_audit(policy: Policy, sink: Arc<dyn AuditSink>) -> AdminFixture {
     let server = ApiServer::builder(Arc::new(MemoryStore::new())).audit(policy, sink).build().await.unwrap();
-    Admin { service: server.as_user(User::admin()), server }
+    AdminFixture { service: server.as_user(User::admin()), server }
 }
 
-async fn at(level: Level) -> (Admin, Arc<MemorySink>) {
+async fn server_at_level(level: Level) -> (AdminFixture, Arc<MemorySink>) {
     let sink = Arc::new(MemorySink::default());
-    (server(Policy::everything(level), sink.clone()).await, sink)
+    (server_with_audit(Policy::everything(level), sink.clone()).await, sink)
 }
 
-fn map(name: &str) -> Value {
+fn config_map(name: &str) -> Value {
     json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": {"a": "b"}})
 }
 
-/// Asks from outside, with these headers.
-async fn outside(admin: &Admin, target: &str, headers: &[(&str, &str)]) -> Answer {
+/// Sends a GET with these headers as an external client, without an in-process identity.
+async fn external_get(admin: &AdminFixture, target: &str, headers: &[(&str, &str)]) -> TestResponse {
     let mut request = Request::get(target);
     for (name, value) in headers {
         request = request.header(*name, *value);
@@ -48,28 +48,28 @@ async fn outside(admin: &Admin, target: &str, headers: &[(&str, &str)]) -> Answe
 }
 
 #[tokio::test]
-async fn every_request_leaves_what_its_level_says() {
-    let (admin, sink) = at(Level::RequestResponse).await;
-    let made = admin.post(MAPS, map("a")).await;
+async fn audit_event_content_follows_policy_level() {
+    let (admin, sink) = server_at_level(Level::RequestResponse).await;
+    let created = admin.post(CONFIG_MAPS, config_map("a")).await;
     let events = sink.take();
     let [event] = events.as_slice() else { panic!("{events:?}") };
     assert_eq!(
         (event.stage, event.verb.as_str(), event.user.name.as_str()),
         (Stage::ResponseComplete, "create", "kubernetes-admin")
     );
-    assert_eq!(made.headers["audit-id"], event.audit_id.as_str());
+    assert_eq!(created.headers["audit-id"], event.audit_id.as_str());
     let target = event.object_ref.as_ref().unwrap();
     assert_eq!((target.resource.as_str(), target.name.as_str()), ("configmaps", "a"));
-    assert_eq!(event.request_object.as_ref().unwrap(), &map("a"));
-    assert_eq!(event.response_object.as_ref().unwrap(), &made.ok());
+    assert_eq!(event.request_object.as_ref().unwrap(), &config_map("a"));
+    assert_eq!(event.response_object.as_ref().unwrap(), &created.ok());
     assert_eq!(event.annotations["authorization.k8s.io/decision"], "allow");
-    let missing = admin.get(&format!("{MAPS}/b")).await;
+    let missing = admin.get(&format!("{CONFIG_MAPS}/b")).await;
     let event = sink.take().remove(0);
     let status = event.response_status.unwrap();
     assert_eq!((status.code, status.reason.as_str(), status.message), (404, "NotFound", missing.status().2));
-    // At a lower level nothing is in it but whom it is about.
-    let (admin, sink) = at(Level::Metadata).await;
-    admin.post(MAPS, map("a")).await.ok();
+    // At the `Metadata` level the event has an object reference but no bodies.
+    let (admin, sink) = server_at_level(Level::Metadata).await;
+    admin.post(CONFIG_MAPS, config_map("a")).await.ok();
     let event = sink.take().remove(0);
     assert_eq!(
         (event.request_object, event.response_object, event.object_ref.unwrap().name),
@@ -78,20 +78,22 @@ async fn every_request_leaves_what_its_level_says() {
 }
 
 #[tokio::test]
-async fn a_watch_has_a_beginning_and_an_end() {
-    let (admin, sink) = at(Level::Metadata).await;
-    let request =
-        Request::get(format!("{MAPS}?watch=1")).header("audit-id", "mine").body(Full::default()).unwrap();
+async fn audit_logs_watch_start_and_completion() {
+    let (admin, sink) = server_at_level(Level::Metadata).await;
+    let request = Request::get(format!("{CONFIG_MAPS}?watch=1"))
+        .header("audit-id", "mine")
+        .body(Full::default())
+        .unwrap();
     let watch = admin.send(request).await;
     let begun = sink.take();
     assert_eq!(begun.iter().map(|event| event.stage).collect::<Vec<_>>(), [Stage::ResponseStarted]);
     assert_eq!((begun[0].audit_id.as_str(), begun[0].response_status.as_ref().unwrap().code), ("mine", 200));
     drop(watch);
-    assert_eq!(next(&sink).await.stage, Stage::ResponseComplete);
+    assert_eq!(next_event(&sink).await.stage, Stage::ResponseComplete);
 }
 
-/// The next event that comes.
-async fn next(sink: &MemorySink) -> Event {
+/// Waits for the next audit event.
+async fn next_event(sink: &MemorySink) -> Event {
     let deadline = Deadline::start();
     loop {
         if let Some(event) = sink.take().into_iter().next() {
@@ -102,13 +104,14 @@ async fn next(sink: &MemorySink) -> Event {
 }
 
 #[tokio::test]
-async fn who_goes_early_is_seen_all_the_same() {
-    let (admin, sink) = at(Level::Metadata).await;
+async fn audit_logs_request_cancelled_by_client() {
+    let (admin, sink) = server_at_level(Level::Metadata).await;
     let never = StreamBody::new(futures::stream::pending::<Result<Frame<Bytes>, Infallible>>());
-    let mut answer = Box::pin(admin.service.clone().oneshot(Request::post(MAPS).body(never).unwrap()));
-    assert!(futures::poll!(answer.as_mut()).is_pending());
-    drop(answer);
-    let event = next(&sink).await;
+    let mut response =
+        Box::pin(admin.service.clone().oneshot(Request::post(CONFIG_MAPS).body(never).unwrap()));
+    assert!(futures::poll!(response.as_mut()).is_pending());
+    drop(response);
+    let event = next_event(&sink).await;
     assert_eq!(
         (event.verb.as_str(), event.response_status.unwrap().message.as_str()),
         ("create", "Connection closed early")
@@ -116,10 +119,10 @@ async fn who_goes_early_is_seen_all_the_same() {
 }
 
 #[tokio::test]
-async fn security_16_refusals_and_impersonation_are_told() {
-    let (admin, sink) = at(Level::Metadata).await;
+async fn security_audit_logs_denials_and_impersonation() {
+    let (admin, sink) = server_at_level(Level::Metadata).await;
     let token = [("authorization", "Bearer very-secret"), ("x-forwarded-for", "192.0.2.7")];
-    assert_eq!(outside(&admin, MAPS, &token).await.code, 401);
+    assert_eq!(external_get(&admin, CONFIG_MAPS, &token).await.code, 401);
     let event = sink.take().remove(0);
     let status = event.response_status.clone().unwrap();
     assert_eq!((status.code, status.message.as_str()), (401, "Authentication failed, attempted: bearer"));
@@ -127,11 +130,11 @@ async fn security_16_refusals_and_impersonation_are_told() {
         (event.stage, event.source_ips[0].to_string()),
         (Stage::ResponseStarted, "192.0.2.7".to_owned())
     );
-    assert_eq!(outside(&admin, MAPS, &[]).await.code, 403);
+    assert_eq!(external_get(&admin, CONFIG_MAPS, &[]).await.code, 403);
     let event = sink.take().remove(0);
     assert_eq!((event.user.name.as_str(), event.response_status.unwrap().code), ("system:anonymous", 403));
     assert_eq!(event.annotations["authorization.k8s.io/decision"], "forbid");
-    let request = Request::get(MAPS).header("impersonate-user", "eve").body(Full::default()).unwrap();
+    let request = Request::get(CONFIG_MAPS).header("impersonate-user", "eve").body(Full::default()).unwrap();
     assert_eq!(admin.send(request).await.status(), 403);
     let event = sink.take().remove(0);
     assert_eq!(
@@ -141,8 +144,8 @@ async fn security_16_refusals_and_impersonation_are_told() {
 }
 
 #[tokio::test]
-async fn security_15_no_secret_is_in_an_event() {
-    let (admin, sink) = at(Level::RequestResponse).await;
+async fn security_audit_events_contain_no_secrets() {
+    let (admin, sink) = server_at_level(Level::RequestResponse).await;
     let secrets = "/api/v1/namespaces/default/secrets";
     let secret = json!({"metadata": {"name": "s"}, "stringData": {"password": "hunter2"}});
     let encoded = "aHVudGVyMg==";
@@ -152,7 +155,12 @@ async fn security_15_no_secret_is_in_an_event() {
         .patch(&format!("{secrets}/s"), "merge-patch", json!({"stringData": {"more": "hunter2"}}))
         .await
         .ok();
-    outside(&admin, &format!("{MAPS}?access_token=hunter2"), &[("authorization", "Bearer hunter2")]).await;
+    external_get(
+        &admin,
+        &format!("{CONFIG_MAPS}?access_token=hunter2"),
+        &[("authorization", "Bearer hunter2")],
+    )
+    .await;
     let events = sink.take();
     assert_eq!(events.len(), 4);
     for event in events {
@@ -161,12 +169,12 @@ async fn security_15_no_secret_is_in_an_event() {
     }
 }
 
-/// Loses everything.
+/// An audit sink that fails every write.
 #[derive(Debug)]
-struct Broken;
+struct FailingSink;
 
 #[async_trait]
-impl AuditSink for Broken {
+impl AuditSink for FailingSink {
     async fn record(&self, _: &Event) -> Result<(), AuditError> {
         Err(AuditError("the disk is full".to_owned()))
     }
@@ -177,14 +185,14 @@ impl AuditSink for Broken {
 }
 
 #[tokio::test]
-async fn security_16_what_cannot_be_told_does_not_happen() {
+async fn security_audit_failure_rejects_request() {
     let policy = Policy::from_yaml(
         "{apiVersion: audit.k8s.io/v1, kind: Policy, rules: [{level: Metadata, verbs: [create]}]}",
     );
-    let admin = server(policy.unwrap(), Arc::new(Broken)).await;
-    let (code, _, message) = admin.post(MAPS, map("a")).await.status();
+    let admin = server_with_audit(policy.unwrap(), Arc::new(FailingSink)).await;
+    let (code, _, message) = admin.post(CONFIG_MAPS, config_map("a")).await.status();
     assert_eq!((code, message.as_str()), (500, "Internal error occurred: failed to store audit event"));
-    assert_eq!(admin.get(MAPS).await.ok()["items"], json!([]));
+    assert_eq!(admin.get(CONFIG_MAPS).await.ok()["items"], json!([]));
     let metrics = String::from_utf8(admin.get("/metrics").await.bytes.to_vec()).unwrap();
     for line in [
         "apiserver_audit_requests_rejected_total 1",
@@ -197,12 +205,13 @@ async fn security_16_what_cannot_be_told_does_not_happen() {
 }
 
 #[tokio::test]
-async fn a_log_is_written_before_the_answer_is_given() {
+async fn audit_log_file_is_written_before_response() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("audit.log");
-    let admin = server(Policy::everything(Level::Metadata), log(LogConfig::new(&path)).unwrap()).await;
+    let admin =
+        server_with_audit(Policy::everything(Level::Metadata), log(LogConfig::new(&path)).unwrap()).await;
     for name in ["a", "b"] {
-        admin.post(MAPS, map(name)).await.ok();
+        admin.post(CONFIG_MAPS, config_map(name)).await.ok();
     }
     let text = std::fs::read_to_string(&path).unwrap();
     let events: Vec<Value> = text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
@@ -211,8 +220,8 @@ async fn a_log_is_written_before_the_answer_is_given() {
 }
 
 #[tokio::test]
-async fn a_webhook_gets_lists() {
-    let hooks = Hooks::start(|_, _| Some(json!({}))).await;
+async fn audit_webhook_receives_event_lists() {
+    let hooks = FakeWebhookServer::start(|_, _| Some(json!({}))).await;
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("kubeconfig");
     let client = hooks.webhook("audit", json!({}))["clientConfig"].clone();
@@ -222,9 +231,9 @@ async fn a_webhook_gets_lists() {
     std::fs::write(&path, kubeconfig.to_string()).unwrap();
     let mut config = WebhookConfig::new(&path);
     let sink = webhook(&config).unwrap();
-    let admin = server(Policy::everything(Level::Metadata), Arc::clone(&sink)).await;
-    admin.post(MAPS, map("a")).await.ok();
-    admin.get(MAPS).await.ok();
+    let admin = server_with_audit(Policy::everything(Level::Metadata), Arc::clone(&sink)).await;
+    admin.post(CONFIG_MAPS, config_map("a")).await.ok();
+    admin.get(CONFIG_MAPS).await.ok();
     sink.flush().await;
     assert_eq!((hooks.count("audit"), sink.lost()), (1, Vec::new()));
     let list = hooks.bodies.lock().unwrap().remove(0);
@@ -232,7 +241,7 @@ async fn a_webhook_gets_lists() {
     assert_eq!(list["items"][0]["verb"], "create");
     config.delivery = Delivery::to_log();
     config.delivery.mode = DeliveryMode::BlockingStrict;
-    let admin = server(Policy::everything(Level::Metadata), webhook(&config).unwrap()).await;
-    admin.get(MAPS).await.ok();
+    let admin = server_with_audit(Policy::everything(Level::Metadata), webhook(&config).unwrap()).await;
+    admin.get(CONFIG_MAPS).await.ok();
     assert_eq!(hooks.count("audit"), 2, "the answer waits for it");
 }

@@ -1,71 +1,77 @@
-//! Whatever a client sends, it gets a `Status` that says what is wrong, and nothing half-done is stored.
+//! Invalid requests get a `Status` that explains the error, and store nothing.
 
 use http::Method;
 use serde_json::{Value, json};
 
-use crate::raw::{Admin, admin};
+use crate::raw::{AdminFixture, admin};
 
-const MAPS: &str = "/api/v1/namespaces/default/configmaps";
+const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const JSON: &str = "application/json";
 
-fn map(name: &str) -> Value {
+fn config_map(name: &str) -> Value {
     json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}})
 }
 
-fn with(name: &str, key: &str, value: Value) -> Value {
-    let mut map = map(name);
+fn config_map_with(name: &str, key: &str, value: Value) -> Value {
+    let mut map = config_map(name);
     map[key] = value;
     map
 }
 
-async fn stored(admin: &Admin) -> Vec<Value> {
-    admin.get(MAPS).await.ok()["items"].as_array().unwrap().clone()
+async fn stored_config_maps(admin: &AdminFixture) -> Vec<Value> {
+    admin.get(CONFIG_MAPS).await.ok()["items"].as_array().unwrap().clone()
 }
 
-/// Sends a body and expects a refusal that mentions something, and an untouched store.
-async fn check(admin: &Admin, target: &str, kind: &str, body: &str, expected: (u16, &str, &str)) {
-    let before = stored(admin).await;
+/// Posts a body and asserts the expected code, reason and message, and that nothing was stored.
+async fn assert_rejected(
+    admin: &AdminFixture,
+    target: &str,
+    kind: &str,
+    body: &str,
+    expected: (u16, &str, &str),
+) {
+    let before = stored_config_maps(admin).await;
     let status = admin.call(Method::POST, target, kind, body.to_owned()).await.status();
     let (code, reason, message) = &status;
     assert_eq!((*code, reason.as_str()), (expected.0, expected.1), "{body:.200}: {message}");
     assert!(message.contains(expected.2), "{body:.200}: {message:?} should contain {:?}", expected.2);
-    assert_eq!(stored(admin).await, before);
+    assert_eq!(stored_config_maps(admin).await, before);
 }
 
-/// Sends each to the config maps, as JSON.
-async fn check_maps(cases: impl IntoIterator<Item = (Value, (u16, &str, &str))>) {
+/// Posts each case as JSON to the ConfigMap collection and asserts the rejection.
+async fn assert_all_rejected(cases: impl IntoIterator<Item = (Value, (u16, &str, &str))>) {
     let admin = admin().await;
     for (body, expected) in cases {
-        check(&admin, MAPS, JSON, &body.to_string(), expected).await;
+        assert_rejected(&admin, CONFIG_MAPS, JSON, &body.to_string(), expected).await;
     }
 }
 
 #[tokio::test]
-async fn fields_that_are_not_the_kinds_are_refused() {
+async fn unknown_duplicate_and_mistyped_fields_are_rejected() {
     let admin = admin().await;
-    let strict = format!("{MAPS}?fieldValidation=Strict");
-    let unknown = with("a", "datum", json!({})).to_string();
-    check(&admin, &strict, JSON, &unknown, (400, "BadRequest", "unknown field \"datum\"")).await;
+    let strict = format!("{CONFIG_MAPS}?fieldValidation=Strict");
+    let unknown = config_map_with("a", "datum", json!({})).to_string();
+    assert_rejected(&admin, &strict, JSON, &unknown, (400, "BadRequest", "unknown field \"datum\"")).await;
     let twice = r#"{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"a"},"data":{"x":"1","x":"2"}}"#;
-    check(&admin, &strict, JSON, twice, (400, "BadRequest", "duplicate field \"data.x\"")).await;
+    assert_rejected(&admin, &strict, JSON, twice, (400, "BadRequest", "duplicate field \"data.x\"")).await;
     let number = "ConfigMap in version \"v1\" cannot be handled as a ConfigMap";
-    check_maps([
-        (with("a", "data", json!({"x": 1})), (400, "BadRequest", number)),
-        (with("a", "data", json!("x")), (400, "BadRequest", "cannot be handled as a ConfigMap")),
+    assert_all_rejected([
+        (config_map_with("a", "data", json!({"x": 1})), (400, "BadRequest", number)),
+        (config_map_with("a", "data", json!("x")), (400, "BadRequest", "cannot be handled as a ConfigMap")),
     ])
     .await;
 }
 
 #[tokio::test]
-async fn objects_that_do_not_belong_where_they_are_sent_are_refused() {
+async fn create_rejects_invalid_name_kind_namespace_or_version() {
     let other = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "a"}});
     let meta = |meta: Value| json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": meta});
     let unnamed = "metadata.name: Required value: name or generateName is required";
     let elsewhere = "the namespace of the provided object does not match the namespace sent on the request";
     let versioned = "resourceVersion should not be set on objects to be created";
-    check_maps([
-        (map("A_b"), (422, "Invalid", "metadata.name: Invalid value: \"A_b\"")),
-        (map("../../secrets/x"), (422, "Invalid", "metadata.name")),
+    assert_all_rejected([
+        (config_map("A_b"), (422, "Invalid", "metadata.name: Invalid value: \"A_b\"")),
+        (config_map("../../secrets/x"), (422, "Invalid", "metadata.name")),
         (meta(json!({})), (422, "Invalid", unnamed)),
         (other, (400, "BadRequest", "Secret")),
         (meta(json!({"name": "a", "namespace": "kube-system"})), (400, "BadRequest", elsewhere)),
@@ -75,20 +81,21 @@ async fn objects_that_do_not_belong_where_they_are_sent_are_refused() {
 }
 
 #[tokio::test]
-async fn bodies_that_are_no_objects_are_refused() {
+async fn malformed_request_bodies_are_rejected() {
     let admin = admin().await;
     for body in ["{", "[]", "", &"[".repeat(100_000)] {
-        check(&admin, MAPS, JSON, body, (400, "BadRequest", "")).await;
+        assert_rejected(&admin, CONFIG_MAPS, JSON, body, (400, "BadRequest", "")).await;
     }
-    check(&admin, MAPS, "application/yaml", "a: [", (400, "BadRequest", "")).await;
+    assert_rejected(&admin, CONFIG_MAPS, "application/yaml", "a: [", (400, "BadRequest", "")).await;
     let unknown = (415, "UnsupportedMediaType", "unknown format");
-    check(&admin, MAPS, "application/xml", "<a/>", unknown).await;
+    assert_rejected(&admin, CONFIG_MAPS, "application/xml", "<a/>", unknown).await;
 }
 
 #[tokio::test]
-async fn addresses_that_lead_nowhere_are_refused() {
+async fn unknown_paths_and_invalid_write_options_are_rejected() {
     let admin = admin().await;
-    let (dry, sometimes) = (format!("{MAPS}?dryRun=Some"), format!("{MAPS}?fieldValidation=Sometimes"));
+    let (dry, sometimes) =
+        (format!("{CONFIG_MAPS}?dryRun=Some"), format!("{CONFIG_MAPS}?fieldValidation=Sometimes"));
     let cases = [
         ("/api/v1/namespaces/nowhere/configmaps", (404, "NotFound", "namespaces \"nowhere\" not found")),
         (
@@ -99,50 +106,53 @@ async fn addresses_that_lead_nowhere_are_refused() {
         (&sometimes, (422, "Invalid", "fieldValidation")),
     ];
     for (target, expected) in cases {
-        check(&admin, target, JSON, &map("a").to_string(), expected).await;
+        assert_rejected(&admin, target, JSON, &config_map("a").to_string(), expected).await;
     }
 }
 
 #[tokio::test]
-async fn collections_and_objects_have_their_own_verbs() {
+async fn wrong_method_for_collection_or_object_returns_405() {
     let admin = admin().await;
-    let (before, object) = (stored(&admin).await, format!("{MAPS}/a"));
-    for (method, target) in [(Method::POST, object.as_str()), (Method::PUT, MAPS), (Method::PATCH, MAPS)] {
+    let (before, object) = (stored_config_maps(&admin).await, format!("{CONFIG_MAPS}/a"));
+    for (method, target) in
+        [(Method::POST, object.as_str()), (Method::PUT, CONFIG_MAPS), (Method::PATCH, CONFIG_MAPS)]
+    {
         let kind = if method == Method::PATCH { "application/merge-patch+json" } else { "application/json" };
-        let (code, reason, _) = admin.call(method.clone(), target, kind, map("a").to_string()).await.status();
+        let (code, reason, _) =
+            admin.call(method.clone(), target, kind, config_map("a").to_string()).await.status();
         assert_eq!((code, reason.as_str()), (405, "MethodNotAllowed"), "{method} {target}");
     }
-    assert_eq!(stored(&admin).await, before);
+    assert_eq!(stored_config_maps(&admin).await, before);
 }
 
 #[tokio::test]
-async fn bodies_have_a_limit() {
+async fn oversized_request_body_returns_413() {
     let admin = admin().await;
     let body = format!("{{\"a\":\"{}\"}}", "x".repeat(3 * 1024 * 1024));
     let expected = (413, "RequestEntityTooLarge", "limit is 3145728");
-    check(&admin, MAPS, "application/json", &body, expected).await;
+    assert_rejected(&admin, CONFIG_MAPS, "application/json", &body, expected).await;
 }
 
 #[tokio::test]
-async fn bad_parameters_are_refused() {
+async fn invalid_query_parameters_and_paths_are_rejected() {
     let admin = admin().await;
-    admin.post(MAPS, map("a")).await.ok();
-    admin.post(MAPS, map("b")).await.ok();
-    let first = admin.get(&format!("{MAPS}?limit=1")).await.ok();
+    admin.post(CONFIG_MAPS, config_map("a")).await.ok();
+    admin.post(CONFIG_MAPS, config_map("b")).await.ok();
+    let first = admin.get(&format!("{CONFIG_MAPS}?limit=1")).await.ok();
     let token = first["metadata"]["continue"].as_str().unwrap();
     let foreign = format!("/api/v1/namespaces/default/secrets?limit=1&continue={token}");
     let cases = [
-        (format!("{MAPS}?labelSelector=a%20in"), 400, "BadRequest"),
-        (format!("{MAPS}?labelSelector=%3D%3D%3D"), 400, "BadRequest"),
-        (format!("{MAPS}?fieldSelector=spec.none%3Dx"), 400, "BadRequest"),
-        (format!("{MAPS}?limit=99999999999999999999"), 400, "BadRequest"),
-        (format!("{MAPS}?resourceVersion=x"), 400, "BadRequest"),
-        (format!("{MAPS}?resourceVersion=-1"), 400, "BadRequest"),
-        (format!("{MAPS}?resourceVersionMatch=Exact"), 422, "Invalid"),
-        (format!("{MAPS}?resourceVersion=18446744073709551615"), 504, "Timeout"),
-        (format!("{MAPS}?limit=1&continue=nonsense"), 400, "BadRequest"),
-        (format!("{MAPS}?limit=1&continue=e30"), 400, "BadRequest"),
-        (format!("{MAPS}?sendInitialEvents=true"), 422, "Invalid"),
+        (format!("{CONFIG_MAPS}?labelSelector=a%20in"), 400, "BadRequest"),
+        (format!("{CONFIG_MAPS}?labelSelector=%3D%3D%3D"), 400, "BadRequest"),
+        (format!("{CONFIG_MAPS}?fieldSelector=spec.none%3Dx"), 400, "BadRequest"),
+        (format!("{CONFIG_MAPS}?limit=99999999999999999999"), 400, "BadRequest"),
+        (format!("{CONFIG_MAPS}?resourceVersion=x"), 400, "BadRequest"),
+        (format!("{CONFIG_MAPS}?resourceVersion=-1"), 400, "BadRequest"),
+        (format!("{CONFIG_MAPS}?resourceVersionMatch=Exact"), 422, "Invalid"),
+        (format!("{CONFIG_MAPS}?resourceVersion=18446744073709551615"), 504, "Timeout"),
+        (format!("{CONFIG_MAPS}?limit=1&continue=nonsense"), 400, "BadRequest"),
+        (format!("{CONFIG_MAPS}?limit=1&continue=e30"), 400, "BadRequest"),
+        (format!("{CONFIG_MAPS}?sendInitialEvents=true"), 422, "Invalid"),
         (foreign, 400, "BadRequest"),
         ("/api/v1/namespaces/a%2fb/configmaps".to_owned(), 400, "BadRequest"),
         ("/api/v1/namespaces/default/configmaps/%2e%2e".to_owned(), 400, "BadRequest"),
@@ -155,10 +165,10 @@ async fn bad_parameters_are_refused() {
 }
 
 #[tokio::test]
-async fn bad_patches_change_nothing() {
+async fn invalid_patches_leave_object_unchanged() {
     let admin = admin().await;
-    let target = format!("{MAPS}/a");
-    let before = admin.post(MAPS, map("a")).await.ok();
+    let target = format!("{CONFIG_MAPS}/a");
+    let before = admin.post(CONFIG_MAPS, config_map("a")).await.ok();
     let many: Vec<Value> =
         (0..10_001).map(|_| json!({"op": "copy", "from": "/metadata", "path": "/data"})).collect();
     let cases = [
@@ -183,7 +193,7 @@ async fn bad_patches_change_nothing() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_accepted_is_said() {
+async fn unsupported_accept_header_returns_406() {
     let admin = admin().await;
     let get = |accept: &str| {
         let request = http::Request::builder().uri("/api/v1/namespaces/default").header("accept", accept);

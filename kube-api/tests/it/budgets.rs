@@ -1,16 +1,17 @@
-//! Bodies within the size limit that would take gigabytes, and dense ones that do not.
+//! Memory budgets for decoding: bodies within the size limit that would expand to gigabytes are rejected, and
+//! dense ones are accepted.
 
 use http::Method;
 use serde_json::{Value, json};
 use test_support::Deadline;
 
-use crate::raw::{Admin, admin};
+use crate::raw::{AdminFixture, admin};
 
 const PODS: &str = "/api/v1/namespaces/default/pods";
 const THINGS: &str = "/apis/a.example/v1/things";
 const JSON: &str = "application/json";
 
-fn many(item: &str, count: usize) -> String {
+fn repeated_array(item: &str, count: usize) -> String {
     format!("[{}]", vec![item; count].join(","))
 }
 
@@ -20,8 +21,8 @@ fn pod(containers: &str) -> String {
     )
 }
 
-/// A field of a protobuf message.
-fn field(number: u8, bytes: &[u8]) -> Vec<u8> {
+/// Encodes a length-delimited protobuf field.
+fn protobuf_field(number: u8, bytes: &[u8]) -> Vec<u8> {
     let (mut out, mut length) = (vec![number << 3 | 2], bytes.len());
     while length > 127 {
         out.push(length.to_le_bytes()[0] | 128);
@@ -30,7 +31,7 @@ fn field(number: u8, bytes: &[u8]) -> Vec<u8> {
     [&out, &length.to_le_bytes()[..1], bytes].concat()
 }
 
-async fn with_things(spec: Value) -> Admin {
+async fn server_with_crd(spec: Value) -> AdminFixture {
     let (admin, schema) = (admin().await, json!({"type": "object", "properties": {"spec": spec}}));
     let version =
         json!({"name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema": schema}});
@@ -50,18 +51,20 @@ fn thing(spec: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_pod_with_a_million_containers_is_too_large_in_every_format() {
-    let (admin, containers) = (admin().await, many("{}", 1_000_000));
+async fn decode_budget_rejects_million_containers_in_every_format() {
+    let (admin, containers) = (admin().await, repeated_array("{}", 1_000_000));
     admin.client().await;
     admin.call(Method::POST, PODS, JSON, pod(r#"[{"name":"c","image":"i"}]"#)).await.ok();
-    let names = field(1, &[field(1, b"v1"), field(2, b"Pod")].concat());
-    let protobuf = [b"k8s\0".to_vec(), names, field(2, &field(2, &b"\x12\0".repeat(1_000_000)))].concat();
+    let names = protobuf_field(1, &[protobuf_field(1, b"v1"), protobuf_field(2, b"Pod")].concat());
+    let protobuf =
+        [b"k8s\0".to_vec(), names, protobuf_field(2, &protobuf_field(2, &b"\x12\0".repeat(1_000_000)))]
+            .concat();
     let cbor = [b"\xa1\x64spec\xa1\x6acontainers\x9f".to_vec(), b"\xa1\x60\x60".repeat(1_000_000)].concat();
     let one = format!("{PODS}/p?fieldManager=m");
     let replace = format!(r#"[{{"op":"replace","path":"/spec/containers","value":{containers}}}]"#);
     for (method, target, media, body) in [
         (Method::POST, PODS, JSON, pod(&containers).into_bytes()),
-        (Method::POST, PODS, JSON, pod(&many(r#"{"":0}"#, 400_000)).into_bytes()),
+        (Method::POST, PODS, JSON, pod(&repeated_array(r#"{"":0}"#, 400_000)).into_bytes()),
         (Method::POST, PODS, "application/vnd.kubernetes.protobuf", protobuf),
         (Method::PATCH, &one, "application/merge-patch+json", pod(&containers).into_bytes()),
         (Method::PATCH, &one, "application/apply-patch+yaml", pod(&containers).into_bytes()),
@@ -71,46 +74,47 @@ async fn a_pod_with_a_million_containers_is_too_large_in_every_format() {
     }
     use kube_api::decode::{DecodeError, MediaType, decode};
     assert_eq!(decode(&cbor, MediaType::Cbor), Err(DecodeError::TooLarge));
-    let aliases = format!("a: &a {}\nb: {}", "x".repeat(1 << 20), many("*a", 50));
+    let aliases = format!("a: &a {}\nb: {}", "x".repeat(1 << 20), repeated_array("*a", 50));
     assert_eq!(decode(aliases.as_bytes(), MediaType::Yaml), Err(DecodeError::TooLarge));
 }
 
 #[tokio::test]
-async fn error_lists_have_an_end() {
+async fn validation_error_list_is_truncated() {
     let admin = admin().await;
     admin.client().await;
-    let owners = many(r#"{"controller":true}"#, 20_000);
+    let owners = repeated_array(r#"{"controller":true}"#, 20_000);
     let owned = format!(r#"{{"metadata":{{"name":"p","ownerReferences":{owners}}}}}"#);
-    for body in [pod(&many("{}", 20_000)), owned] {
-        let answer = admin.call(Method::POST, PODS, JSON, body).await;
-        let (code, _, message) = answer.status();
+    for body in [pod(&repeated_array("{}", 20_000)), owned] {
+        let response = admin.call(Method::POST, PODS, JSON, body).await;
+        let (code, _, message) = response.status();
         assert!(code == 422 && message.ends_with("the rest is not shown]"), "{code}");
         assert!(
-            message.len() < 3 << 20 && answer.json()["details"]["causes"].as_array().unwrap().len() <= 1001
+            message.len() < 3 << 20 && response.json()["details"]["causes"].as_array().unwrap().len() <= 1001
         );
     }
 }
 
 #[tokio::test]
-async fn defaults_that_multiply_are_too_large() {
+async fn decode_budget_rejects_exponential_crd_defaults() {
     let mut nested = json!({"type": "string", "default": "x".repeat(1000)});
     for _ in 0..4 {
         let items = json!({"type": "object", "properties": {"a": nested}});
         nested = json!({"type": "array", "items": items, "default": vec![json!({}); 100]});
     }
-    let admin = with_things(nested).await;
+    let admin = server_with_crd(nested).await;
     assert_eq!(admin.call(Method::POST, THINGS, JSON, thing("[{}]")).await.code, 413);
     admin.call(Method::POST, THINGS, JSON, thing("[]")).await.ok();
 }
 
 #[tokio::test]
-async fn dense_objects_pass() {
+async fn decode_budget_accepts_dense_objects() {
     let either =
         json!({"x-kubernetes-int-or-string": true, "anyOf": [{"type": "integer"}, {"type": "string"}]});
     let items = json!({"type": "object", "properties": {"a": either}});
-    let admin = with_things(json!({"type": "array", "items": items})).await;
-    let (body, apply) = (thing(&many(r#"{"a":""}"#, 150_000)), format!("{THINGS}/t?fieldManager=m"));
+    let admin = server_with_crd(json!({"type": "array", "items": items})).await;
+    let (body, apply) =
+        (thing(&repeated_array(r#"{"a":""}"#, 150_000)), format!("{THINGS}/t?fieldManager=m"));
     assert_eq!(admin.call(Method::PATCH, &apply, "application/apply-patch+yaml", body).await.code, 201);
-    let full = many(r#"{"name":"v12345"}"#, (3 << 20) / 18);
+    let full = repeated_array(r#"{"name":"v12345"}"#, (3 << 20) / 18);
     assert!(kube_api::decode::decode(full.as_bytes(), kube_api::decode::MediaType::Json).is_ok());
 }

@@ -1,4 +1,4 @@
-//! Kinds that come and go while the server runs.
+//! Adding and removing kinds on a running server.
 
 use std::sync::Arc;
 
@@ -7,13 +7,13 @@ use kube_api::{ApiServer, User};
 use kube_store::MemoryStore;
 use serde_json::{Value, json};
 
-use crate::raw::{Admin, admin};
-use crate::watch::Lines;
+use crate::raw::{AdminFixture, admin};
+use crate::watch::WatchReader;
 
 pub(crate) const NOTES: &str = "/apis/example.com/v1/namespaces/default/notes";
 
-/// A config map by another name.
-pub(crate) fn notes(scope: Scope) -> Kind {
+/// Returns a `Note` kind, which is a renamed copy of ConfigMap.
+pub(crate) fn note_kind(scope: Scope) -> Kind {
     let map = Kinds::builtin().find("", "v1", "configmaps").unwrap();
     let storage = StorageKey { group: "example.com".into(), plural: "notes".into(), version: "v1".into() };
     Kind {
@@ -32,14 +32,14 @@ pub(crate) fn note(name: &str) -> Value {
 }
 
 #[tokio::test]
-async fn a_kind_comes_is_watched_and_goes() {
+async fn kind_added_at_runtime_is_served_until_removed() {
     let admin = admin().await;
     assert_eq!(admin.get(NOTES).await.code, 404);
     let pods = admin.server.kinds().find("", "v1", "pods").cloned().unwrap();
-    let mut others = Lines::start(&admin, "").await;
-    admin.server.add_kinds([notes(Scope::Namespaced)]);
+    let mut others = WatchReader::start(&admin, "").await;
+    admin.server.add_kinds([note_kind(Scope::Namespaced)]);
     assert!(Arc::ptr_eq(&pods, admin.server.kinds().find("", "v1", "pods").unwrap()));
-    let mut lines = Lines::of(&admin, NOTES, "").await;
+    let mut lines = WatchReader::start_at(&admin, NOTES, "").await;
     admin.post(NOTES, note("a")).await.ok();
     assert_eq!(lines.event().await, ("ADDED".to_owned(), "a".to_owned()));
     assert_eq!(admin.get(&format!("{NOTES}/a")).await.ok()["data"], json!({"a": "b"}));
@@ -52,21 +52,21 @@ async fn a_kind_comes_is_watched_and_goes() {
     assert_eq!(lines.next().await, None, "a watch of what is gone ends");
     assert_eq!(admin.get(NOTES).await.code, 404);
     assert_eq!(admin.get("/apis/example.com/v1").await.code, 404);
-    // Other kinds never noticed.
+    // Watches of other kinds are unaffected.
     let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "m"}});
     admin.post("/api/v1/namespaces/default/configmaps", map).await.ok();
     assert_eq!(others.event().await, ("ADDED".to_owned(), "m".to_owned()));
-    // What was stored is there when the kind is.
-    admin.server.add_kinds([notes(Scope::Namespaced)]);
+    // Stored objects reappear when the kind is added again.
+    admin.server.add_kinds([note_kind(Scope::Namespaced)]);
     assert_eq!(admin.get(NOTES).await.ok()["items"][0]["metadata"]["name"], "a");
 }
 
 #[tokio::test]
-async fn a_platform_may_have_only_kinds_of_its_own() {
+async fn server_works_with_only_custom_kinds() {
     for scope in [Scope::Cluster, Scope::Namespaced] {
-        let kinds = Arc::new(Kinds::new([Arc::new(notes(scope))]));
+        let kinds = Arc::new(Kinds::new([Arc::new(note_kind(scope))]));
         let server = ApiServer::builder(Arc::new(MemoryStore::new())).kinds(kinds).build().await.unwrap();
-        let admin = Admin { service: server.as_user(User::admin()), server };
+        let admin = AdminFixture { service: server.as_user(User::admin()), server };
         let path = if scope == Scope::Cluster { "/apis/example.com/v1/notes" } else { NOTES };
         admin.post(path, note("a")).await.ok();
         assert_eq!(admin.get(path).await.ok()["items"].as_array().unwrap().len(), 1);
@@ -77,11 +77,11 @@ async fn a_platform_may_have_only_kinds_of_its_own() {
 }
 
 #[tokio::test]
-async fn versions_share_what_is_watched() {
+async fn core_and_events_api_share_watch_and_field_selectors() {
     let admin = admin().await;
     let (core, events) =
         ("/api/v1/namespaces/default/events", "/apis/events.k8s.io/v1/namespaces/default/events");
-    let mut lines = Lines::of(&admin, events, "fieldSelector=regarding.name%3Dweb").await;
+    let mut lines = WatchReader::start_at(&admin, events, "fieldSelector=regarding.name%3Dweb").await;
     for name in ["db", "web"] {
         let object = json!({"kind": "Pod", "name": name, "namespace": "default"});
         let event = json!({
@@ -104,15 +104,15 @@ async fn versions_share_what_is_watched() {
         .await
         .ok();
     assert_eq!(found["items"][0]["involvedObject"]["name"], "db");
-    // Newer events say who reports, not where from.
+    // Newer Events set `reportingComponent` instead of `source`.
     let found = admin.get(&format!("{core}?fieldSelector=source%3Ddb-controller")).await.ok();
     assert_eq!(found["items"][0]["metadata"]["name"], "db");
 }
 
 #[tokio::test]
-async fn aggregated_discovery_is_sent_once() {
+async fn aggregated_discovery_supports_etag_caching() {
     let admin = admin().await;
-    let ask = async |tag: Option<&http::HeaderValue>| {
+    let get_discovery = async |tag: Option<&http::HeaderValue>| {
         let accept = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
         let mut request = http::Request::builder().uri("/apis").header("accept", accept);
         if let Some(tag) = tag {
@@ -120,11 +120,11 @@ async fn aggregated_discovery_is_sent_once() {
         }
         crate::raw::collect(admin.send(request.body(http_body_util::Full::default()).unwrap()).await).await
     };
-    let first = ask(None).await;
+    let first = get_discovery(None).await;
     let tag = &first.headers["etag"];
     assert_eq!(first.ok()["kind"], "APIGroupDiscoveryList");
-    let same = ask(Some(tag)).await;
+    let same = get_discovery(Some(tag)).await;
     assert_eq!((same.code, &same.headers["content-type"]), (304, &first.headers["content-type"]));
-    admin.server.add_kinds([notes(Scope::Cluster)]);
-    assert_eq!(ask(Some(tag)).await.code, 200);
+    admin.server.add_kinds([note_kind(Scope::Cluster)]);
+    assert_eq!(get_discovery(Some(tag)).await.code, 200);
 }

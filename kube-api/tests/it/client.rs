@@ -1,4 +1,4 @@
-//! kube-rs over the service, without a socket.
+//! The kube-rs client against the in-process service.
 
 use futures::{StreamExt, TryStreamExt};
 use k8s_openapi::api::apps::v1::Deployment;
@@ -14,7 +14,7 @@ fn config_map(name: &str, value: &str) -> ConfigMap {
 }
 
 #[tokio::test]
-async fn every_verb_works_through_a_client() {
+async fn kube_rs_client_supports_every_verb() {
     let client = admin().await.client().await;
     let maps: Api<ConfigMap> = Api::default_namespaced(client);
     let created = maps.create(&PostParams::default(), &config_map("a", "1")).await.unwrap();
@@ -52,7 +52,7 @@ async fn every_verb_works_through_a_client() {
 }
 
 #[tokio::test]
-async fn lists_select_by_labels_and_fields() {
+async fn list_filters_by_label_and_field_selector() {
     let client = admin().await.client().await;
     let maps: Api<ConfigMap> = Api::default_namespaced(client);
     for name in ["a", "b", "c"] {
@@ -68,7 +68,7 @@ async fn lists_select_by_labels_and_fields() {
 }
 
 #[tokio::test]
-async fn a_deployment_and_a_pod_are_defaulted_and_admitted() {
+async fn deployment_and_pod_get_defaults_and_admission() {
     let client = admin().await.client().await;
     let deployments: Api<Deployment> = Api::default_namespaced(client.clone());
     let template =

@@ -1,4 +1,4 @@
-//! What becomes of a connection whose request is refused, over TLS on loopback.
+//! Connection handling for rejected requests, over TLS on loopback.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -17,14 +17,14 @@ use crate::unread::connector;
 
 type Stream = TlsStream<TcpStream>;
 
-struct Served {
+struct TlsServerFixture {
     address: SocketAddr,
     ca_pem: String,
-    /// Of another CA.
-    stranger: Identity,
+    /// A client certificate from an untrusted CA.
+    untrusted_client: Identity,
 }
 
-async fn served() -> Served {
+async fn start_server() -> TlsServerFixture {
     let dir = tempfile::tempdir().unwrap();
     let [pki, other] =
         ["own", "other"].map(|name| Pki::open(dir.path().join(name), Clock::system().now()).unwrap());
@@ -39,11 +39,11 @@ async fn served() -> Served {
     let address = listener.local_addr().unwrap();
     let tls = tls_config(&pki.server("s", "s", &["localhost"], &[]).unwrap(), pki.ca_pem()).unwrap();
     tokio::spawn(serve(listener, tls, server, ServeConfig::default(), CancellationToken::new()));
-    let stranger = other.client("m", &Subject::new("m").organization("system:masters")).unwrap();
-    Served { address, ca_pem: pki.ca_pem().to_owned(), stranger }
+    let untrusted_client = other.client("m", &Subject::new("m").organization("system:masters")).unwrap();
+    TlsServerFixture { address, ca_pem: pki.ca_pem().to_owned(), untrusted_client }
 }
 
-impl Served {
+impl TlsServerFixture {
     async fn connect(&self, client: Option<&Identity>, protocol: &[u8]) -> Stream {
         let stream = TcpStream::connect(self.address).await.unwrap();
         connector(&self.ca_pem, client, protocol)
@@ -53,7 +53,7 @@ impl Served {
     }
 }
 
-/// Sends the pieces of a request one by one, and returns the head of the response.
+/// Sends a request in chunks and returns the response head.
 async fn exchange(stream: &mut Stream, pieces: &[&str]) -> String {
     for piece in pieces {
         stream.write_all(piece.as_bytes()).await.unwrap();
@@ -68,9 +68,9 @@ async fn exchange(stream: &mut Stream, pieces: &[&str]) -> String {
 }
 
 #[tokio::test]
-async fn a_bad_certificate_leaves_a_good_token_its_say() {
-    let served = served().await;
-    let mut stream = served.connect(Some(&served.stranger), b"http/1.1").await;
+async fn valid_token_authenticates_despite_untrusted_client_certificate() {
+    let fixture = start_server().await;
+    let mut stream = fixture.connect(Some(&fixture.untrusted_client), b"http/1.1").await;
     for (header, status) in
         [("", "401"), ("authorization: Bearer bad\r\n", "401"), ("authorization: Bearer good\r\n", "200")]
     {
@@ -81,16 +81,20 @@ async fn a_bad_certificate_leaves_a_good_token_its_say() {
 }
 
 #[tokio::test]
-async fn an_unread_body_is_skipped_or_the_end_is_announced() {
-    let mut stream = served().await.connect(None, b"http/1.1").await;
+async fn unread_body_is_drained_or_connection_closed() {
+    let mut stream = start_server().await.connect(None, b"http/1.1").await;
     let head = |length: usize| {
         format!(
             "POST /api/v1/nodes HTTP/1.1\r\nhost: a\r\nauthorization: Bearer bad\r\ncontent-length: {length}\r\n\r\n"
         )
     };
     for _ in 0..10 {
-        let answer = exchange(&mut stream, &[&head(60_000), &" ".repeat(30_000), &" ".repeat(30_000)]).await;
-        assert!(answer.starts_with("HTTP/1.1 401") && !answer.contains("connection: close"), "{answer}");
+        let response =
+            exchange(&mut stream, &[&head(60_000), &" ".repeat(30_000), &" ".repeat(30_000)]).await;
+        assert!(
+            response.starts_with("HTTP/1.1 401") && !response.contains("connection: close"),
+            "{response}"
+        );
     }
     assert!(exchange(&mut stream, &[&head(1 << 20)]).await.contains("connection: close"));
 }
@@ -100,7 +104,7 @@ fn frame(kind: u8, flags: u8, stream: u8, payload: &[u8]) -> Vec<u8> {
         .concat()
 }
 
-/// The frames of a GET whose path has between 16,511 and 2 million bytes.
+/// Encodes the HTTP/2 frames of a GET whose path has between 16,511 and 2 million bytes.
 fn long_get(stream: u8, length: usize) -> Vec<u8> {
     let size = [0, 7, 14]
         .map(|shift| u8::try_from((length - 127) >> shift & 0x7f).unwrap() | u8::from(shift < 14) << 7);
@@ -114,8 +118,8 @@ fn long_get(stream: u8, length: usize) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn a_url_that_is_too_long_gets_a_response_over_http2() {
-    let mut stream = served().await.connect(None, b"h2").await;
+async fn overlong_url_returns_414_over_http2() {
+    let mut stream = start_server().await.connect(None, b"h2").await;
     stream
         .write_all(&[&b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"[..], &frame(4, 0, 0, &[])].concat())
         .await

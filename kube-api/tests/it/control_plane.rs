@@ -1,4 +1,4 @@
-//! What the control plane says about itself.
+//! ComponentStatuses and the default ServiceCIDR.
 
 use std::sync::Arc;
 
@@ -6,10 +6,10 @@ use kube_api::{ApiServer, User};
 use kube_store::MemoryStore;
 use serde_json::json;
 
-use crate::raw::{Admin, admin};
+use crate::raw::{AdminFixture, admin};
 
 #[tokio::test]
-async fn components_are_looked_at_when_somebody_asks() {
+async fn component_status_reports_store_and_leader_leases() {
     let admin = admin().await;
     let names = async || {
         let list = admin.get("/api/v1/componentstatuses").await.ok();
@@ -37,26 +37,29 @@ async fn components_are_looked_at_when_somebody_asks() {
 }
 
 #[tokio::test]
-async fn components_in_the_same_process_say_themselves_how_they_are() {
+async fn component_status_reports_in_process_checks() {
     let builder = ApiServer::builder(Arc::new(MemoryStore::new()));
     let builder =
         builder.component("scheduler", || Ok(())).component("other", || Err("it has ended".to_owned()));
     let server = builder.build().await.unwrap();
-    let admin = Admin { service: server.as_user(User::admin()), server };
+    let admin = AdminFixture { service: server.as_user(User::admin()), server };
     let list = admin.get("/api/v1/componentstatuses").await.ok();
-    let told = |at: usize| {
+    let reported = |at: usize| {
         (list["items"][at]["metadata"]["name"].clone(), list["items"][at]["conditions"][0].clone())
     };
-    assert_eq!(told(0), (json!("scheduler"), json!({"type": "Healthy", "status": "True", "message": "ok"})));
     assert_eq!(
-        told(1),
+        reported(0),
+        (json!("scheduler"), json!({"type": "Healthy", "status": "True", "message": "ok"}))
+    );
+    assert_eq!(
+        reported(1),
         (json!("other"), json!({"type": "Healthy", "status": "False", "error": "it has ended"}))
     );
-    assert_eq!(told(2).0, "etcd-0");
+    assert_eq!(reported(2).0, "etcd-0");
 }
 
 #[tokio::test]
-async fn the_range_of_services_is_an_object() {
+async fn default_service_cidr_object_is_created() {
     let range = admin().await.get("/apis/networking.k8s.io/v1/servicecidrs/kubernetes").await.ok();
     assert_eq!(range["spec"]["cidrs"], json!(["10.96.0.0/12"]));
     assert_eq!(range["status"]["conditions"][0]["type"], "Ready");

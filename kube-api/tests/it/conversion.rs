@@ -1,4 +1,4 @@
-//! Custom resources in several versions that a webhook converts.
+//! CRDs with several versions and a conversion webhook.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -8,15 +8,15 @@ use kube_api::Config;
 use kube_store::{MemoryStore, StoreExt};
 use serde_json::{Value, json};
 
-use crate::custom::{DEFINITIONS, gone};
-use crate::hooks::Hooks;
-use crate::raw::{Admin, Answer};
-use crate::watch::Lines;
+use crate::custom::{CRDS, wait_for_crd_deletion};
+use crate::hooks::FakeWebhookServer;
+use crate::raw::{AdminFixture, TestResponse};
+use crate::watch::WatchReader;
 
 const V1: &str = "/apis/example.com/v1/namespaces/default/doors";
 const V2: &str = "/apis/example.com/v2/namespaces/default/doors";
 
-/// Version 1 has one text for what version 2 has two for.
+/// Converts between `hostPort` in v1 and separate `host` and `port` fields in v2.
 fn convert(request: &Value) -> Value {
     let version = request["desiredAPIVersion"].as_str().unwrap();
     let one = |object: &Value| {
@@ -38,7 +38,7 @@ fn convert(request: &Value) -> Value {
     json!({"convertedObjects": objects, "result": {"status": "Success"}})
 }
 
-fn definition(hooks: &Hooks, stored: &str) -> Value {
+fn definition(hooks: &FakeWebhookServer, stored: &str) -> Value {
     let version = |name: &str, fields: &[&str]| {
         let text = |field: &&str| ((*field).to_owned(), json!({"type": "string"}));
         let properties: serde_json::Map<String, Value> = fields.iter().map(text).collect();
@@ -60,36 +60,36 @@ fn definition(hooks: &Hooks, stored: &str) -> Value {
     })
 }
 
-fn door(name: &str, version: &str, fields: Value) -> Value {
-    let mut door =
+fn custom_resource(name: &str, version: &str, fields: Value) -> Value {
+    let mut object =
         json!({"apiVersion": format!("example.com/{version}"), "kind": "Door", "metadata": {"name": name}});
-    door.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
-    door
+    object.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
+    object
 }
 
-async fn apply(admin: &Admin, collection: &str, manager: &str, config: Value) -> Answer {
+async fn apply(admin: &AdminFixture, collection: &str, manager: &str, config: Value) -> TestResponse {
     let target =
         format!("{collection}/{}?fieldManager={manager}", config["metadata"]["name"].as_str().unwrap());
     admin.call(Method::PATCH, &target, "application/apply-patch+yaml", config.to_string()).await
 }
 
 #[tokio::test]
-async fn objects_are_read_and_written_in_every_version() {
-    let hooks = Hooks::start(|_, request| Some(convert(request))).await;
+async fn conversion_webhook_serves_reads_and_writes_in_every_version() {
+    let hooks = FakeWebhookServer::start(|_, request| Some(convert(request))).await;
     let store = Arc::new(MemoryStore::new());
-    let admin = Admin::over(Arc::clone(&store), Config::default()).await;
-    admin.post(DEFINITIONS, definition(&hooks, "v1")).await.ok();
-    admin.post(V1, door("a", "v1", json!({"hostPort": "localhost:80"}))).await.ok();
+    let admin = AdminFixture::with_store(Arc::clone(&store), Config::default()).await;
+    admin.post(CRDS, definition(&hooks, "v1")).await.ok();
+    admin.post(V1, custom_resource("a", "v1", json!({"hostPort": "localhost:80"}))).await.ok();
     assert_eq!(hooks.count("convert"), 0, "who needs no webhook asks none");
     let read = admin.get(&format!("{V2}/a")).await.ok();
     assert_eq!(
         (&read["apiVersion"], &read["host"], &read["port"]),
         (&json!("example.com/v2"), &json!("localhost"), &json!("80"))
     );
-    let mut lines = Lines::of(&admin, V2, "fieldSelector=host%3Dlocalhost").await;
+    let mut lines = WatchReader::start_at(&admin, V2, "fieldSelector=host%3Dlocalhost").await;
     assert_eq!(lines.event().await, ("ADDED".to_owned(), "a".to_owned()));
-    let made = admin.post(V2, door("b", "v2", json!({"host": "b", "port": "1"}))).await.ok();
-    assert_eq!((&made["host"], made.get("hostPort")), (&json!("b"), None));
+    let created = admin.post(V2, custom_resource("b", "v2", json!({"host": "b", "port": "1"}))).await.ok();
+    assert_eq!((&created["host"], created.get("hostPort")), (&json!("b"), None));
     let stored = store.get("/registry/example.com/doors/default/b").await.unwrap().unwrap();
     let stored: Value = serde_json::from_slice(&stored.value).unwrap();
     assert_eq!((&stored["apiVersion"], &stored["hostPort"]), (&json!("example.com/v1"), &json!("b:1")));
@@ -105,34 +105,34 @@ async fn objects_are_read_and_written_in_every_version() {
 }
 
 #[tokio::test]
-async fn fields_have_one_owner_in_all_versions() {
-    let hooks = Hooks::start(|_, request| Some(convert(request))).await;
-    let admin = Admin::over(Arc::new(MemoryStore::new()), Config::default()).await;
-    admin.post(DEFINITIONS, definition(&hooks, "v1")).await.ok();
-    apply(&admin, V2, "one", door("a", "v2", json!({"host": "h", "port": "1"}))).await.ok();
-    let other = door("a", "v1", json!({"hostPort": "h:2"}));
+async fn managed_fields_conflict_across_converted_versions() {
+    let hooks = FakeWebhookServer::start(|_, request| Some(convert(request))).await;
+    let admin = AdminFixture::with_store(Arc::new(MemoryStore::new()), Config::default()).await;
+    admin.post(CRDS, definition(&hooks, "v1")).await.ok();
+    apply(&admin, V2, "one", custom_resource("a", "v2", json!({"host": "h", "port": "1"}))).await.ok();
+    let other = custom_resource("a", "v1", json!({"hostPort": "h:2"}));
     let (code, _, message) = apply(&admin, V1, "two", other.clone()).await.status();
     assert_eq!((code, message.as_str()), (409, "Apply failed with 1 conflict: conflict with \"one\": .port"));
-    // Who writes without asking takes only what changes.
+    // An update takes ownership only of the fields that it changes.
     admin.patch(&format!("{V1}/a?fieldManager=three"), "merge-patch", json!({"hostPort": "h:3"})).await.ok();
     let read = admin.get(&format!("{V1}/a")).await.ok();
-    let owners = read["metadata"]["managedFields"].as_array().unwrap();
+    let managed_fields = read["metadata"]["managedFields"].as_array().unwrap();
     let fields =
-        |manager: &str| &owners.iter().find(|entry| entry["manager"] == manager).unwrap()["fieldsV1"];
+        |manager: &str| &managed_fields.iter().find(|entry| entry["manager"] == manager).unwrap()["fieldsV1"];
     assert_eq!((fields("one"), fields("three")), (&json!({"f:host": {}}), &json!({"f:hostPort": {}})));
 }
 
 #[tokio::test]
-async fn objects_that_are_stored_in_several_versions_are_listed_together() {
-    let hooks = Hooks::start(|_, request| Some(convert(request))).await;
-    let admin = Admin::over(Arc::new(MemoryStore::new()), Config::default()).await;
-    admin.post(DEFINITIONS, definition(&hooks, "v1")).await.ok();
-    admin.post(V1, door("a", "v1", json!({"hostPort": "a:1"}))).await.ok();
-    let one = format!("{DEFINITIONS}/doors.example.com");
+async fn list_converts_objects_with_mixed_storage_versions() {
+    let hooks = FakeWebhookServer::start(|_, request| Some(convert(request))).await;
+    let admin = AdminFixture::with_store(Arc::new(MemoryStore::new()), Config::default()).await;
+    admin.post(CRDS, definition(&hooks, "v1")).await.ok();
+    admin.post(V1, custom_resource("a", "v1", json!({"hostPort": "a:1"}))).await.ok();
+    let one = format!("{CRDS}/doors.example.com");
     let mut next = admin.get(&one).await.ok();
     next["spec"]["versions"] = definition(&hooks, "v2")["spec"]["versions"].clone();
     assert_eq!(admin.put(&one, next).await.ok()["status"]["storedVersions"], json!(["v1", "v2"]));
-    admin.post(V1, door("b", "v1", json!({"hostPort": "b:1"}))).await.ok();
+    admin.post(V1, custom_resource("b", "v1", json!({"hostPort": "b:1"}))).await.ok();
     for (collection, key, values) in [(V1, "hostPort", ["a:1", "b:1"]), (V2, "host", ["a", "b"])] {
         for page in ["", "?limit=1"] {
             let mut listed = admin.get(&format!("{collection}{page}")).await.ok();
@@ -148,30 +148,30 @@ async fn objects_that_are_stored_in_several_versions_are_listed_together() {
 }
 
 #[tokio::test]
-async fn a_broken_webhook_fails_only_those_who_need_it() {
+async fn failing_conversion_webhook_affects_only_requests_needing_conversion() {
     let is_broken = Arc::new(AtomicBool::new(true));
     let switch = Arc::clone(&is_broken);
-    let hooks = Hooks::start(move |_, request| {
+    let hooks = FakeWebhookServer::start(move |_, request| {
         let failure = json!({"result": {"status": "Failure", "message": "out of order"}});
         Some(if switch.load(Ordering::Relaxed) { failure } else { convert(request) })
     })
     .await;
-    let admin = Admin::over(Arc::new(MemoryStore::new()), Config::default()).await;
-    admin.post(DEFINITIONS, definition(&hooks, "v1")).await.ok();
-    let made = admin.post(V1, door("a", "v1", json!({"hostPort": "a:1"}))).await.ok();
-    let (mut other, one) = (door("a", "v2", json!({"host": "a", "port": "2"})), format!("{V2}/a"));
-    other["metadata"] = made["metadata"].clone();
-    let answers = [
+    let admin = AdminFixture::with_store(Arc::new(MemoryStore::new()), Config::default()).await;
+    admin.post(CRDS, definition(&hooks, "v1")).await.ok();
+    let created = admin.post(V1, custom_resource("a", "v1", json!({"hostPort": "a:1"}))).await.ok();
+    let (mut other, one) = (custom_resource("a", "v2", json!({"host": "a", "port": "2"})), format!("{V2}/a"));
+    other["metadata"] = created["metadata"].clone();
+    let responses = [
         admin.get(&one).await,
         admin.get(V2).await,
-        admin.post(V2, door("b", "v2", json!({"host": "b", "port": "1"}))).await,
+        admin.post(V2, custom_resource("b", "v2", json!({"host": "b", "port": "1"}))).await,
         admin.put(&one, other).await,
         admin.patch(&one, "merge-patch", json!({"port": "2"})).await,
         admin.delete(&one).await,
         admin.delete(V2).await,
     ];
-    for answer in answers {
-        let (code, _, message) = answer.status();
+    for response in responses {
+        let (code, _, message) = response.status();
         assert_eq!(code, 500, "{message}");
         assert!(message.starts_with("conversion webhook for example.com/v"), "{message}");
         assert!(message.ends_with(", Kind=Door failed: out of order"), "{message}");
@@ -180,8 +180,8 @@ async fn a_broken_webhook_fails_only_those_who_need_it() {
     assert_eq!(admin.get(V1).await.ok()["items"][0]["hostPort"], "a:3");
     is_broken.store(false, Ordering::Relaxed);
     assert_eq!(admin.get(V2).await.ok()["items"][0]["port"], "3");
-    // Objects go with their definition, whoever could convert them.
+    // Deleting the CRD removes its objects even while conversion fails.
     is_broken.store(true, Ordering::Relaxed);
-    admin.delete(&format!("{DEFINITIONS}/doors.example.com")).await.ok();
-    gone(&admin, "doors.example.com").await;
+    admin.delete(&format!("{CRDS}/doors.example.com")).await.ok();
+    wait_for_crd_deletion(&admin, "doors.example.com").await;
 }

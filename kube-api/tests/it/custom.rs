@@ -1,4 +1,4 @@
-//! Custom resources: raw requests, kube-rs and kubectl.
+//! Custom resources, tested with raw requests, kube-rs and kubectl.
 
 use std::sync::Arc;
 
@@ -11,10 +11,10 @@ use kube_store::MemoryStore;
 use serde_json::{Value, json};
 
 use crate::kubectl::Kubectl;
-use crate::raw::{Admin, Answer, admin};
-use crate::watch::Lines;
+use crate::raw::{AdminFixture, TestResponse, admin};
+use crate::watch::WatchReader;
 
-pub(crate) const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
+pub(crate) const CRDS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 pub(crate) const WIDGETS: &str = "/apis/example.com/v1/namespaces/default/widgets";
 
 fn schema() -> Value {
@@ -58,25 +58,28 @@ pub(crate) fn widget(name: &str, spec: Value) -> Value {
     json!({"apiVersion": "example.com/v1", "kind": "Widget", "metadata": {"name": name}, "spec": spec})
 }
 
-pub(crate) async fn defined() -> Admin {
+pub(crate) async fn server_with_widget_crd() -> AdminFixture {
     let admin = admin().await;
-    admin.post(DEFINITIONS, definition()).await.ok();
+    admin.post(CRDS, definition()).await.ok();
     admin
 }
 
 #[tokio::test]
-async fn an_object_can_follow_its_definition_at_once() {
-    let admin = defined().await;
+async fn custom_resource_is_usable_immediately_after_crd_creation() {
+    let admin = server_with_widget_crd().await;
     let spec = json!({"color": "red", "ports": [{"port": 80}], "amount": "5%", "any": {"thing": 1}});
-    let made = admin.post(WIDGETS, widget("a", spec)).await.ok();
-    assert_eq!(made["spec"]["replicas"], 1);
-    assert_eq!(made["spec"]["ports"], json!([{"port": 80, "protocol": "TCP"}]));
-    assert_eq!((&made["spec"]["any"], &made["metadata"]["generation"]), (&json!({"thing": 1}), &json!(1)));
-    let definition = admin.get(&format!("{DEFINITIONS}/widgets.example.com")).await.ok();
+    let created = admin.post(WIDGETS, widget("a", spec)).await.ok();
+    assert_eq!(created["spec"]["replicas"], 1);
+    assert_eq!(created["spec"]["ports"], json!([{"port": 80, "protocol": "TCP"}]));
+    assert_eq!(
+        (&created["spec"]["any"], &created["metadata"]["generation"]),
+        (&json!({"thing": 1}), &json!(1))
+    );
+    let definition = admin.get(&format!("{CRDS}/widgets.example.com")).await.ok();
     assert_eq!(definition["status"]["acceptedNames"]["listKind"], "WidgetList");
     assert_eq!(definition["status"]["storedVersions"], json!(["v1"]));
     let other = admin.get("/apis/example.com/v1beta1/namespaces/default/widgets/a").await.ok();
-    assert_eq!((&other["apiVersion"], &other["spec"]), (&json!("example.com/v1beta1"), &made["spec"]));
+    assert_eq!((&other["apiVersion"], &other["spec"]), (&json!("example.com/v1beta1"), &created["spec"]));
     let listed = admin.get("/apis/example.com/v1beta1/widgets?fieldSelector=spec.color%3Dred").await.ok();
     assert_eq!(
         (&listed["kind"], &listed["items"][0]["apiVersion"]),
@@ -89,8 +92,8 @@ async fn an_object_can_follow_its_definition_at_once() {
 }
 
 #[tokio::test]
-async fn configurations_are_merged_by_the_schema() {
-    let admin = defined().await;
+async fn custom_resource_apply_merges_lists_by_schema() {
+    let admin = server_with_widget_crd().await;
     let apply = async |manager: &str, port: u16| {
         let config = widget("a", json!({"color": "red", "ports": [{"port": port}]})).to_string();
         let target = format!("{WIDGETS}/a?fieldManager={manager}");
@@ -102,10 +105,10 @@ async fn configurations_are_merged_by_the_schema() {
 }
 
 #[tokio::test]
-async fn lists_have_the_kind_that_the_definition_names() {
+async fn custom_resource_list_uses_crd_list_kind() {
     let (admin, mut definition) = (admin().await, definition());
     definition["spec"]["names"]["listKind"] = json!("Widgetry");
-    admin.post(DEFINITIONS, definition).await.ok();
+    admin.post(CRDS, definition).await.ok();
     assert_eq!(admin.get(WIDGETS).await.ok()["kind"], "Widgetry");
     let published = admin.get("/openapi/v3/apis/example.com/v1").await.ok();
     let list = &published["components"]["schemas"]["com.example.v1.WidgetList"];
@@ -113,8 +116,8 @@ async fn lists_have_the_kind_that_the_definition_names() {
 }
 
 #[tokio::test]
-async fn objects_are_compared_with_the_schema() {
-    let admin = defined().await;
+async fn custom_resource_is_validated_and_pruned_by_schema() {
+    let admin = server_with_widget_crd().await;
     let refused = async |spec: Value| admin.post(WIDGETS, widget("a", spec)).await.status();
     let (code, reason, message) = refused(json!({"color": "green", "replicas": "3", "ports": [{}]})).await;
     assert_eq!((code, reason.as_str()), (422, "Invalid"));
@@ -138,8 +141,8 @@ async fn objects_are_compared_with_the_schema() {
 }
 
 #[tokio::test]
-async fn parts_are_written_on_their_own() {
-    let admin = defined().await;
+async fn custom_resource_supports_status_and_scale_subresources() {
+    let admin = server_with_widget_crd().await;
     let one = format!("{WIDGETS}/a");
     admin.post(WIDGETS, widget("a", json!({"color": "red"}))).await.ok();
     let patch = json!({"spec": {"color": "blue"}, "status": {"replicas": 2, "selector": "a=b"}});
@@ -169,8 +172,8 @@ async fn parts_are_written_on_their_own() {
 }
 
 #[tokio::test]
-async fn documents_have_them_at_once() {
-    let admin = defined().await;
+async fn crd_appears_in_discovery_and_openapi_immediately() {
+    let admin = server_with_widget_crd().await;
     let listed = admin.get("/apis/example.com/v1").await.ok();
     let names: Vec<&str> =
         listed["resources"].as_array().unwrap().iter().filter_map(|r| r["name"].as_str()).collect();
@@ -192,13 +195,13 @@ async fn documents_have_them_at_once() {
 }
 
 #[tokio::test]
-async fn names_belong_to_one_definition() {
-    let admin = defined().await;
+async fn crd_with_conflicting_names_is_not_established() {
+    let admin = server_with_widget_crd().await;
     let mut other = definition();
     other["metadata"]["name"] = "wheels.example.com".into();
     other["spec"]["names"] = json!({"plural": "wheels", "kind": "Widget"});
-    admin.post(DEFINITIONS, other).await.ok();
-    let one = format!("{DEFINITIONS}/wheels.example.com");
+    admin.post(CRDS, other).await.ok();
+    let one = format!("{CRDS}/wheels.example.com");
     let refused = admin.get(&one).await.ok();
     let conditions = refused["status"]["conditions"].as_array().unwrap();
     assert_eq!(
@@ -206,24 +209,25 @@ async fn names_belong_to_one_definition() {
         (&json!("ListKindConflict"), &json!("False"))
     );
     assert_eq!(admin.get("/apis/example.com/v1/wheels").await.code, 404);
-    // The names are free when their owner is gone.
-    admin.delete(&format!("{DEFINITIONS}/widgets.example.com")).await.ok();
-    gone(&admin, "widgets.example.com").await;
-    let mut lines = Lines::of(&admin, DEFINITIONS, "").await;
+    // The names become available once the conflicting CRD is deleted.
+    admin.delete(&format!("{CRDS}/widgets.example.com")).await.ok();
+    wait_for_crd_deletion(&admin, "widgets.example.com").await;
+    let mut lines = WatchReader::start_at(&admin, CRDS, "").await;
     while lines.next().await.unwrap()["object"]["status"]["conditions"][1]["status"] != "True" {}
 }
 
-/// Waits until a definition is.
-pub(crate) async fn gone(admin: &Admin, name: &str) {
-    let mut lines = Lines::of(admin, DEFINITIONS, &format!("fieldSelector=metadata.name%3D{name}")).await;
-    if admin.get(&format!("{DEFINITIONS}/{name}")).await.code != 404 {
+/// Waits until a CRD has been deleted.
+pub(crate) async fn wait_for_crd_deletion(admin: &AdminFixture, name: &str) {
+    let mut lines =
+        WatchReader::start_at(admin, CRDS, &format!("fieldSelector=metadata.name%3D{name}")).await;
+    if admin.get(&format!("{CRDS}/{name}")).await.code != 404 {
         while lines.next().await.unwrap()["type"] != "DELETED" {}
     }
 }
 
 #[tokio::test]
-async fn objects_go_with_their_definition() {
-    let admin = defined().await;
+async fn crd_deletion_removes_its_custom_resources() {
+    let admin = server_with_widget_crd().await;
     for name in ["a", "b"] {
         admin.post(WIDGETS, widget(name, json!({"color": "red"}))).await.ok();
     }
@@ -235,42 +239,42 @@ async fn objects_go_with_their_definition() {
         )
         .await
         .ok();
-    let mut lines = Lines::of(&admin, WIDGETS, "").await;
-    let going = admin.delete(&format!("{DEFINITIONS}/widgets.example.com")).await.ok();
-    assert_eq!(going["metadata"]["finalizers"], json!(["customresourcecleanup.apiextensions.k8s.io"]));
+    let mut lines = WatchReader::start_at(&admin, WIDGETS, "").await;
+    let terminating = admin.delete(&format!("{CRDS}/widgets.example.com")).await.ok();
+    assert_eq!(terminating["metadata"]["finalizers"], json!(["customresourcecleanup.apiextensions.k8s.io"]));
     while lines.event().await != ("DELETED".to_owned(), "a".to_owned()) {}
-    let refused: Answer = admin.post(WIDGETS, widget("c", json!({"color": "red"}))).await;
+    let refused: TestResponse = admin.post(WIDGETS, widget("c", json!({"color": "red"}))).await;
     assert!(
         refused.status().2.ends_with("create not allowed while custom resource definition is terminating")
     );
     admin.patch(&format!("{WIDGETS}/b"), "merge-patch", json!({"metadata": {"finalizers": null}})).await.ok();
-    gone(&admin, "widgets.example.com").await;
+    wait_for_crd_deletion(&admin, "widgets.example.com").await;
     while lines.next().await.is_some() {}
     assert_eq!(admin.get(WIDGETS).await.code, 404);
 }
 
 #[tokio::test]
-async fn a_new_schema_counts_for_old_objects() {
+async fn crd_schema_defaults_apply_to_existing_objects() {
     let store = Arc::new(MemoryStore::new());
-    let admin = Admin::over(Arc::clone(&store), Config::default()).await;
-    admin.post(DEFINITIONS, definition()).await.ok();
+    let admin = AdminFixture::with_store(Arc::clone(&store), Config::default()).await;
+    admin.post(CRDS, definition()).await.ok();
     admin.post(WIDGETS, widget("a", json!({"color": "red"}))).await.ok();
-    let mut next = admin.get(&format!("{DEFINITIONS}/widgets.example.com")).await.ok();
+    let mut next = admin.get(&format!("{CRDS}/widgets.example.com")).await.ok();
     for version in next["spec"]["versions"].as_array_mut().unwrap() {
         version["schema"]["openAPIV3Schema"]["properties"]["spec"]["properties"]["size"] =
             json!({"type": "string", "default": "m"});
     }
-    admin.put(&format!("{DEFINITIONS}/widgets.example.com"), next).await.ok();
+    admin.put(&format!("{CRDS}/widgets.example.com"), next).await.ok();
     assert_eq!(admin.get(&format!("{WIDGETS}/a")).await.ok()["spec"]["size"], "m");
     assert_eq!(admin.get(WIDGETS).await.ok()["items"][0]["spec"]["size"], "m");
     drop(admin);
-    // Whoever starts over the same store serves the same.
-    let admin = Admin::over(store, Config::default()).await;
+    // A server restarted on the same store returns the same result.
+    let admin = AdminFixture::with_store(store, Config::default()).await;
     assert_eq!(admin.get(WIDGETS).await.ok()["items"][0]["spec"]["size"], "m");
 }
 
 #[tokio::test]
-async fn kube_rs_defines_and_creates() {
+async fn kube_rs_creates_crd_and_custom_resource() {
     let admin = admin().await;
     let client = admin.client().await;
     let definitions = kube::Api::<CustomResourceDefinition>::all(client.clone());
@@ -278,9 +282,9 @@ async fn kube_rs_defines_and_creates() {
     definitions.create(&PostParams::default(), &typed).await.unwrap();
     let resource = ApiResource::from_gvk(&GroupVersionKind::gvk("example.com", "v1", "Widget"));
     let widgets: kube::Api<DynamicObject> = kube::Api::default_namespaced_with(client, &resource);
-    let mut made = DynamicObject::new("a", &resource).data(json!({"spec": {"color": "red"}}));
-    made = widgets.create(&PostParams::default(), &made).await.unwrap();
-    assert_eq!(made.data["spec"]["replicas"], 1);
+    let mut created = DynamicObject::new("a", &resource).data(json!({"spec": {"color": "red"}}));
+    created = widgets.create(&PostParams::default(), &created).await.unwrap();
+    assert_eq!(created.data["spec"]["replicas"], 1);
     let established =
         definitions.get("widgets.example.com").await.unwrap().status.unwrap().conditions.unwrap();
     assert!(
@@ -289,8 +293,8 @@ async fn kube_rs_defines_and_creates() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_stock_kubectl_works_with_them() {
-    let Some(kubectl) = Kubectl::find().await else { return };
+async fn kubectl_manages_crd_and_custom_resources() {
+    let Some(kubectl) = Kubectl::try_start().await else { return };
     let write =
         |name: &str, object: Value| std::fs::write(kubectl.path().join(name), object.to_string()).unwrap();
     write("definition.json", definition());
@@ -302,7 +306,7 @@ async fn the_stock_kubectl_works_with_them() {
     assert!(kubectl.ok("get all").await.contains("widget.example.com/a"));
     let explained = kubectl.ok("explain widget.spec.color").await;
     assert!(explained.contains("What it looks like.") && explained.contains("blue"), "{explained}");
-    assert!(kubectl.refused("apply -f wrong.json").await.contains("unknown field \"spec.colour\""));
+    assert!(kubectl.fails("apply -f wrong.json").await.contains("unknown field \"spec.colour\""));
     write("widget.json", widget("a", json!({"color": "blue", "ports": [{"port": 80}]})));
     assert!(kubectl.ok("apply -f widget.json").await.contains("configured"));
     kubectl.ok("patch wd a --type merge -p {\"spec\":{\"replicas\":3}}").await;
@@ -310,12 +314,12 @@ async fn the_stock_kubectl_works_with_them() {
     assert_eq!(kubectl.ok("get wd a -o jsonpath={.spec.color}{.spec.replicas}").await, "blue4");
     kubectl.ok("wait --for=condition=Established crd/widgets.example.com --timeout=60s").await;
     assert!(kubectl.ok("delete -f definition.json --timeout=60s").await.contains("deleted"));
-    kubectl.refused("get wd").await;
+    kubectl.fails("get wd").await;
 }
 
 #[tokio::test]
-async fn a_field_selector_follows_changes_among_many_objects() {
-    let admin = defined().await;
+async fn crd_field_selector_tracks_updates_among_many_objects() {
+    let admin = server_with_widget_crd().await;
     for number in 0..300 {
         let color = if number % 100 == 0 { "blue" } else { "red" };
         admin.post(WIDGETS, widget(&format!("w{number}"), json!({"color": color}))).await.ok();
@@ -344,12 +348,12 @@ async fn a_field_selector_follows_changes_among_many_objects() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_metrics_of_a_crd_go_with_it() {
-    let admin = defined().await;
+async fn crd_metrics_are_dropped_after_deletion() {
+    let admin = server_with_widget_crd().await;
     admin.post(WIDGETS, widget("a", json!({"color": "red"}))).await.ok();
     let has_series = async || String::from_utf8_lossy(&admin.get("/metrics").await.bytes).contains("widgets");
     assert!(has_series().await);
-    admin.delete(&format!("{DEFINITIONS}/widgets.example.com")).await.ok();
+    admin.delete(&format!("{CRDS}/widgets.example.com")).await.ok();
     tokio::time::sleep(std::time::Duration::from_secs(60)).await;
     assert!(!has_series().await);
 }

@@ -1,4 +1,4 @@
-//! Stores that somebody else has filled.
+//! Startup checks on stores with foreign, undecryptable or corrupt data.
 
 use std::sync::Arc;
 
@@ -7,13 +7,13 @@ use kube_api::{ApiServer, Builder, User};
 use kube_store::{MemoryStore, StoreExt};
 use serde_json::json;
 
-use crate::raw::Admin;
+use crate::raw::AdminFixture;
 
 const SECRETS: &str = "/api/v1/namespaces/default/secrets";
 const KEY: &str = "YWJjZGVmZ2hpamtsbW5vcHFyc3R1dnd4eXoxMjM0NTY=";
 const OTHER_KEY: &str = "QUJDREVGR0hJSktMTU5PUFFSU1RVVldYWVoxMjM0NTY=";
 
-/// A server as the binaries build it, with these providers for Secrets.
+/// Returns a builder configured as in the binaries, with these encryption providers for Secrets.
 async fn builder(store: &Arc<MemoryStore>, providers: &str) -> Builder {
     let builder = ApiServer::builder(Arc::clone(store) as Arc<dyn kube_store::Store>).require_decryptable();
     if providers.is_empty() {
@@ -26,11 +26,11 @@ async fn builder(store: &Arc<MemoryStore>, providers: &str) -> Builder {
     builder.encryption(Encryption::open(file.path()).await.unwrap())
 }
 
-/// A store of ours with the Secrets `a` and `b`, whose server has ended.
-async fn own(providers: &str) -> Arc<MemoryStore> {
+/// Returns a store that a stopped server left behind, with the Secrets `a` and `b`.
+async fn populated_store(providers: &str) -> Arc<MemoryStore> {
     let (first, copy) = (Arc::new(MemoryStore::new()), Arc::new(MemoryStore::new()));
     let server = builder(&first, providers).await.build().await.unwrap();
-    let admin = Admin { service: server.as_user(User::admin()), server };
+    let admin = AdminFixture { service: server.as_user(User::admin()), server };
     for name in ["a", "b"] {
         admin.post(SECRETS, json!({"metadata": {"name": name}})).await.ok();
     }
@@ -40,7 +40,7 @@ async fn own(providers: &str) -> Arc<MemoryStore> {
     copy
 }
 
-async fn refusal(store: &Arc<MemoryStore>, providers: &str) -> String {
+async fn startup_error(store: &Arc<MemoryStore>, providers: &str) -> String {
     let before = store.revision().await.unwrap();
     let error = builder(store, providers).await.build().await.unwrap_err();
     assert_eq!(store.revision().await.unwrap(), before, "{error}");
@@ -52,7 +52,7 @@ fn provider(kind: &str, name: &str, secret: &str) -> String {
 }
 
 #[tokio::test]
-async fn foreign_data_is_refused_before_the_first_write() {
+async fn startup_rejects_foreign_data_before_first_write() {
     for (key, value, named) in [
         ("/registry/namespaces/default", "k8s\0", "stock Kubernetes"),
         ("/registry/minions/a", "{}", "stock Kubernetes"),
@@ -62,38 +62,40 @@ async fn foreign_data_is_refused_before_the_first_write() {
         let store = Arc::new(MemoryStore::new());
         store.put("/registry/a.example/things/default/a", "{}").await.unwrap();
         store.put(key, value).await.unwrap();
-        let refusal = refusal(&store, "").await;
+        let refusal = startup_error(&store, "").await;
         assert!(refusal.contains(named) && refusal.contains(key), "{refusal}");
     }
-    let mixed = own("").await;
+    let mixed = populated_store("").await;
     mixed.put("/registry/namespaces/default", "k8s\0").await.unwrap();
-    assert!(refusal(&mixed, "").await.contains("stock Kubernetes"));
+    assert!(startup_error(&mixed, "").await.contains("stock Kubernetes"));
 }
 
 #[tokio::test]
-async fn every_encryption_key_must_be_there() {
+async fn startup_requires_every_encryption_key() {
     for kind in ["aesgcm", "aescbc", "secretbox"] {
-        let store = own(&provider(kind, "one", KEY)).await;
+        let store = populated_store(&provider(kind, "one", KEY)).await;
         for wrong in [String::new(), provider(kind, "two", KEY), provider(kind, "one", OTHER_KEY)] {
-            let refusal = refusal(&store, &wrong).await;
+            let refusal = startup_error(&store, &wrong).await;
             assert!(refusal.contains(&format!("k8s:enc:{kind}:v1:one: (2 key(s)")), "{refusal}");
         }
         let damaged = format!("k8s:enc:{kind}:v1:one:damaged");
         store.put("/registry/core/secrets/default/a", damaged).await.unwrap();
         builder(&store, &provider(kind, "one", KEY)).await.build().await.unwrap();
     }
-    assert!(refusal(&own("").await, &provider("aesgcm", "one", KEY)).await.contains("identity"));
+    assert!(
+        startup_error(&populated_store("").await, &provider("aesgcm", "one", KEY)).await.contains("identity")
+    );
 }
 
 #[tokio::test]
-async fn one_corrupt_object_locks_nobody_out() {
+async fn startup_tolerates_single_corrupt_object() {
     for value in ["{\"metadata\":", "noise", "k8s\0noise"] {
-        let store = own("").await;
+        let store = populated_store("").await;
         for key in ["/registry/core/secrets/default/a", "/registry/stray", "/elsewhere"] {
             store.put(key, value).await.unwrap();
         }
         let server = builder(&store, "").await.build().await.unwrap();
-        let admin = Admin { service: server.as_user(User::admin()), server };
+        let admin = AdminFixture { service: server.as_user(User::admin()), server };
         admin.get(&format!("{SECRETS}/b")).await.ok();
     }
 }

@@ -1,4 +1,4 @@
-//! Clients that say for whom their requests are, over TLS on loopback.
+//! Request-header (front proxy) authentication, over TLS on loopback.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -19,11 +19,11 @@ use test_support::Deadline;
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
 
-use crate::raw::Admin;
+use crate::raw::AdminFixture;
 use crate::unread::connector;
 
-/// Asks as whom a client counts that calls itself Ann; a number if the server says no.
-async fn who(address: SocketAddr, ca: &str, client: Option<&Identity>) -> Result<String, u16> {
+/// Sends `X-Remote-User: ann` and returns the authenticated username, or the status code of the error.
+async fn authenticated_user(address: SocketAddr, ca: &str, client: Option<&Identity>) -> Result<String, u16> {
     let name = ServerName::try_from("localhost").unwrap();
     let stream = TcpStream::connect(address).await.unwrap();
     let stream = connector(ca, client, b"http/1.1").connect(name, stream).await.unwrap();
@@ -44,7 +44,7 @@ async fn who(address: SocketAddr, ca: &str, client: Option<&Identity>) -> Result
 }
 
 #[tokio::test]
-async fn security_06_only_front_proxies_say_for_whom_they_ask() {
+async fn security_only_front_proxies_may_set_identity_headers() {
     let dir = tempfile::tempdir().unwrap();
     let open = |name: &str| Pki::open(dir.path().join(name), Clock::system().now()).unwrap();
     let (pki, front) = (open("cluster"), open("front"));
@@ -68,10 +68,10 @@ async fn security_06_only_front_proxies_say_for_whom_they_ask() {
         (Some(client(&front, "bob")), Err(401)),
         (Some(client(&pki, "front-proxy-client")), Ok("front-proxy-client".to_owned())),
     ] {
-        assert_eq!(who(address, pki.ca_pem(), client.as_ref()).await, expected, "{client:?}");
+        assert_eq!(authenticated_user(address, pki.ca_pem(), client.as_ref()).await, expected, "{client:?}");
     }
-    assert_ne!(who(address, pki.ca_pem(), None).await, Ok("ann".to_owned()));
-    let admin = Admin { service: server.as_user(User::admin()), server };
+    assert_ne!(authenticated_user(address, pki.ca_pem(), None).await, Ok("ann".to_owned()));
+    let admin = AdminFixture { service: server.as_user(User::admin()), server };
     let path = "/api/v1/namespaces/kube-system/configmaps/extension-apiserver-authentication";
     let deadline = Deadline::start();
     while admin.get(path).await.code != 200 {

@@ -1,4 +1,4 @@
-//! A webhook server on loopback.
+//! A scripted webhook server on loopback.
 
 use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex};
@@ -16,24 +16,24 @@ use kube_api::serve::tls_config;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
-/// What a webhook answers to the `request` of a review: a `response` without its uid, or nothing, ever.
-type Script = dyn Fn(&str, &Value) -> Option<Value> + Send + Sync;
+/// Maps a path and a review's `request` to its `response` without the UID. `None` makes the webhook hang.
+type Responder = dyn Fn(&str, &Value) -> Option<Value> + Send + Sync;
 
-/// Path and request of calls.
-type Calls = Vec<(String, Value)>;
+/// The path and the review's `request` of each call.
+type RecordedCalls = Vec<(String, Value)>;
 
-/// See the module.
-pub(crate) struct Hooks {
+/// A running webhook server that records its calls.
+pub(crate) struct FakeWebhookServer {
     port: u16,
     ca: String,
-    /// Path and request of every call.
-    pub(crate) calls: Arc<Mutex<Calls>>,
-    /// What it was sent, as a whole.
+    /// The path and the review's `request` of each call.
+    pub(crate) calls: Arc<Mutex<RecordedCalls>>,
+    /// The complete request bodies received.
     pub(crate) bodies: Arc<Mutex<Vec<Value>>>,
 }
 
-impl Hooks {
-    /// Starts a server that answers by the path that it is asked at.
+impl FakeWebhookServer {
+    /// Starts a server that responds with `script`.
     pub(crate) async fn start(
         script: impl Fn(&str, &Value) -> Option<Value> + Send + Sync + 'static,
     ) -> Self {
@@ -44,7 +44,7 @@ impl Hooks {
         let tls = tokio_rustls::TlsAcceptor::from(tls_config(&identity, pki.ca_pem()).unwrap());
         let listener = TcpListener::bind((address, 0)).await.unwrap();
         let port = listener.local_addr().unwrap().port();
-        let (calls, script): (Arc<Mutex<Vec<_>>>, Arc<Script>) = (Arc::default(), Arc::new(script));
+        let (calls, script): (Arc<Mutex<Vec<_>>>, Arc<Responder>) = (Arc::default(), Arc::new(script));
         let (seen, bodies) = (Arc::clone(&calls), Arc::<Mutex<Vec<Value>>>::default());
         let sent = Arc::clone(&bodies);
         tokio::spawn(async move {
@@ -53,7 +53,7 @@ impl Hooks {
                 let sent = Arc::clone(&sent);
                 tokio::spawn(async move {
                     let Ok(stream) = tls.accept(stream).await else { return };
-                    let answer = service_fn(|request| answer(request, (&seen, &sent), &*script));
+                    let answer = service_fn(|request| handle_request(request, (&seen, &sent), &*script));
                     let _ = hyper::server::conn::http1::Builder::new()
                         .serve_connection(TokioIo::new(stream), answer)
                         .await;
@@ -63,7 +63,8 @@ impl Hooks {
         Self { port, ca: STANDARD.encode(pki.ca_pem()), calls, bodies }
     }
 
-    /// A webhook at a path, asked about config maps that are created or updated; `more` takes the place of what it says.
+    /// Returns the configuration of a webhook at `path` for ConfigMap creates and updates. `more` overrides
+    /// its fields.
     pub(crate) fn webhook(&self, path: &str, more: Value) -> Value {
         let mut webhook = json!({
             "name": format!("{path}.example.com"), "sideEffects": "None", "admissionReviewVersions": ["v1"],
@@ -76,16 +77,16 @@ impl Hooks {
         webhook
     }
 
-    /// How often it was asked at a path.
+    /// Returns the number of calls to a path.
     pub(crate) fn count(&self, path: &str) -> usize {
         self.calls.lock().unwrap().iter().filter(|(at, _)| at == path).count()
     }
 }
 
-async fn answer(
+async fn handle_request(
     request: Request<hyper::body::Incoming>,
-    (seen, sent): (&Mutex<Calls>, &Mutex<Vec<Value>>),
-    script: &Script,
+    (seen, sent): (&Mutex<RecordedCalls>, &Mutex<Vec<Value>>),
+    script: &Responder,
 ) -> Result<Response<Full<Bytes>>, std::convert::Infallible> {
     let path = request.uri().path().trim_start_matches('/').to_owned();
     let body = request.into_body().collect().await.unwrap().to_bytes();
@@ -107,7 +108,7 @@ async fn answer(
     Ok(Response::new(Full::new(review.to_string().into())))
 }
 
-/// An answer that changes the object.
-pub(crate) fn patched(patch: &Value) -> Value {
+/// Builds an admission response that allows the request with a JSON Patch.
+pub(crate) fn patch_response(patch: &Value) -> Value {
     json!({"allowed": true, "patchType": "JSONPatch", "patch": STANDARD.encode(patch.to_string())})
 }

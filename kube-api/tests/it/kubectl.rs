@@ -1,4 +1,4 @@
-//! The stock kubectl over TLS on loopback.
+//! The upstream kubectl against the server, over TLS on loopback.
 
 use std::net::Ipv4Addr;
 use std::path::Path;
@@ -22,8 +22,8 @@ pub(crate) struct Kubectl {
 }
 
 impl Kubectl {
-    /// A kubectl with a server of its own; `None`: there is none on this machine.
-    pub(crate) async fn find() -> Option<Self> {
+    /// Starts a server and a kubectl configured for it. Returns `None` if kubectl is not installed.
+    pub(crate) async fn try_start() -> Option<Self> {
         if !require_programs(&["kubectl"]) {
             return None;
         }
@@ -58,11 +58,11 @@ impl Kubectl {
     }
 
     pub(crate) fn command(&self, line: &str) -> Command {
-        self.program("kubectl", line)
+        self.tool_command("kubectl", line)
     }
 
-    /// Another program that finds the server as kubectl does.
-    pub(crate) fn program(&self, name: &str, line: &str) -> Command {
+    /// Builds a command for another binary, such as `helm`, with the same kubeconfig.
+    pub(crate) fn tool_command(&self, name: &str, line: &str) -> Command {
         let mut command = Command::new(name);
         command.args(line.split_whitespace()).current_dir(self.path());
         command.env("KUBECONFIG", self.path().join("config")).env("HOME", self.path());
@@ -73,15 +73,15 @@ impl Kubectl {
         self.command(line).output().await.unwrap()
     }
 
-    /// Runs a command that must succeed and returns what it prints.
+    /// Runs a kubectl command that must succeed and returns its stdout.
     pub(crate) async fn ok(&self, line: &str) -> String {
         let output = self.run(line).await;
         assert!(output.status.success(), "kubectl {line}: {}", String::from_utf8_lossy(&output.stderr));
         String::from_utf8(output.stdout).unwrap()
     }
 
-    /// Runs a command that must fail and returns what it complains about.
-    pub(crate) async fn refused(&self, line: &str) -> String {
+    /// Runs a kubectl command that must fail and returns its stderr.
+    pub(crate) async fn fails(&self, line: &str) -> String {
         let output = self.run(line).await;
         assert!(!output.status.success(), "kubectl {line}: {}", String::from_utf8_lossy(&output.stdout));
         String::from_utf8(output.stderr).unwrap()
@@ -111,22 +111,22 @@ spec: {selector: {app: web}, ports: [{port: 80}]}
 ";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_stock_kubectl_finds_what_it_expects() {
-    let Some(kubectl) = Kubectl::find().await else { return };
+async fn kubectl_common_commands_work_end_to_end() {
+    let Some(kubectl) = Kubectl::try_start().await else { return };
     assert!(kubectl.ok("version").await.contains("Server Version: v1.35"));
     assert!(kubectl.ok("api-resources").await.contains("deployments"));
     assert!(kubectl.ok("get --raw /readyz?verbose").await.contains("[+]etcd ok"));
     assert!(kubectl.ok("explain deployment.spec.strategy").await.contains("RollingUpdate"));
     assert!(kubectl.ok("auth whoami").await.contains("kubernetes-admin"));
     assert_eq!(kubectl.ok("auth can-i delete pods").await.trim(), "yes");
-    creates(&kubectl).await;
-    applies(&kubectl).await;
-    changes(&kubectl).await;
-    refuses(&kubectl).await;
-    grants(&kubectl).await;
+    check_create_commands(&kubectl).await;
+    check_apply(&kubectl).await;
+    check_edit_commands(&kubectl).await;
+    check_errors(&kubectl).await;
+    check_rbac_commands(&kubectl).await;
     assert!(
         kubectl
-            .refused("get pods nothing")
+            .fails("get pods nothing")
             .await
             .contains("Error from server (NotFound): pods \"nothing\" not found")
     );
@@ -134,24 +134,24 @@ async fn the_stock_kubectl_finds_what_it_expects() {
     assert!(kubectl.ok("get namespaces").await.contains("kube-system"));
 }
 
-async fn refuses(kubectl: &Kubectl) {
+async fn check_errors(kubectl: &Kubectl) {
     let monitor = "apiVersion: monitoring.coreos.com/v1\nkind: ServiceMonitor\nmetadata: {name: web}\n";
     std::fs::write(kubectl.path().join("unknown.yaml"), monitor).unwrap();
     for command in ["apply", "create"] {
-        let refusal = kubectl.refused(&format!("{command} -f unknown.yaml")).await;
+        let stderr = kubectl.fails(&format!("{command} -f unknown.yaml")).await;
         let expected = "no matches for kind \"ServiceMonitor\" in version \"monitoring.coreos.com/v1\"";
-        assert!(refusal.contains(expected), "{refusal}");
+        assert!(stderr.contains(expected), "{stderr}");
     }
     for flags in ["--as alice", "--as alice --as-group people", "--as alice --as-uid 1"] {
-        let refusal = kubectl.refused(&format!("delete cm plain {flags}")).await;
+        let stderr = kubectl.fails(&format!("delete cm plain {flags}")).await;
         let expected = "User \"alice\" cannot delete resource \"configmaps\" in API group \"\"";
-        assert!(refusal.contains("Error from server (Forbidden)"), "{refusal}");
-        assert!(refusal.contains(expected), "{refusal}");
+        assert!(stderr.contains("Error from server (Forbidden)"), "{stderr}");
+        assert!(stderr.contains(expected), "{stderr}");
     }
     assert_eq!(kubectl.ok("get cm plain -o jsonpath={.data.a}").await, "b");
 }
 
-const READER: &str = "
+const READER_ROLE: &str = "
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata: {name: reader, namespace: default}
@@ -164,20 +164,20 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: reader}
 subjects: [{apiGroup: rbac.authorization.k8s.io, kind: User, name: alice}]
 ";
 
-async fn grants(kubectl: &Kubectl) {
+async fn check_rbac_commands(kubectl: &Kubectl) {
     kubectl.ok("create rolebinding alice --clusterrole=view --user=alice").await;
     let deadline = Deadline::start();
-    // Rights follow their objects a moment later.
+    // RBAC changes take effect asynchronously.
     while !kubectl.run("auth can-i list pods --as alice").await.status.success() {
         deadline.check();
     }
-    assert!(kubectl.refused("get secrets --as alice").await.contains("cannot list resource \"secrets\""));
+    assert!(kubectl.fails("get secrets --as alice").await.contains("cannot list resource \"secrets\""));
     let list = kubectl.ok("auth can-i --list --as alice").await;
     assert!(list.contains("endpointslices.discovery.k8s.io") && list.contains("[get list watch]"), "{list}");
     for verb in ["get", "list"] {
-        std::fs::write(kubectl.path().join("reader.yaml"), READER.replace("VERB", verb)).unwrap();
-        let said = kubectl.ok("auth reconcile -f reader.yaml").await;
-        assert!(said.contains("role.rbac.authorization.k8s.io/reader reconciled"), "{said}");
+        std::fs::write(kubectl.path().join("reader.yaml"), READER_ROLE.replace("VERB", verb)).unwrap();
+        let stdout = kubectl.ok("auth reconcile -f reader.yaml").await;
+        assert!(stdout.contains("role.rbac.authorization.k8s.io/reader reconciled"), "{stdout}");
     }
     assert_eq!(kubectl.ok("get role reader -o jsonpath={.rules[*].verbs[*]}").await, "get list");
     let deadline = Deadline::start();
@@ -186,8 +186,8 @@ async fn grants(kubectl: &Kubectl) {
     }
 }
 
-/// These commands send protobuf.
-async fn creates(kubectl: &Kubectl) {
+/// Checks the `kubectl create` commands, which send protobuf.
+async fn check_create_commands(kubectl: &Kubectl) {
     kubectl.ok("create serviceaccount default").await;
     kubectl.ok("create configmap plain --from-literal=a=b").await;
     assert_eq!(kubectl.ok("get cm plain -o jsonpath={.data.a}").await, "b");
@@ -208,7 +208,7 @@ async fn creates(kubectl: &Kubectl) {
     kubectl.ok("run single --image=x").await;
 }
 
-async fn applies(kubectl: &Kubectl) {
+async fn check_apply(kubectl: &Kubectl) {
     let file = kubectl.path().join("m.yaml");
     std::fs::write(&file, MANIFEST.replace("COLOR", "red")).unwrap();
     assert!(kubectl.ok("apply -f m.yaml").await.contains("deployment.apps/web created"));
@@ -219,11 +219,11 @@ async fn applies(kubectl: &Kubectl) {
     let table = kubectl.ok("get deploy,svc,cm").await;
     assert!(table.contains("READY") && table.contains("CLUSTER-IP") && table.contains("0/2"), "{table}");
     std::fs::write(kubectl.path().join("bad.yaml"), MANIFEST.replace("data:", "datum:")).unwrap();
-    let refusal = kubectl.refused("create -f bad.yaml --dry-run=server").await;
-    assert!(refusal.contains("unknown field \"datum\""), "{refusal}");
+    let stderr = kubectl.fails("create -f bad.yaml --dry-run=server").await;
+    assert!(stderr.contains("unknown field \"datum\""), "{stderr}");
 }
 
-async fn changes(kubectl: &Kubectl) {
+async fn check_edit_commands(kubectl: &Kubectl) {
     kubectl.ok("scale deploy/web --replicas=5").await;
     kubectl.ok("label deploy/web tier=front").await;
     kubectl.ok("annotate deploy/web note=x").await;

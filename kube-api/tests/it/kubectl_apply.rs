@@ -1,4 +1,4 @@
-//! The stock kubectl applies on the server's side.
+//! Server-side apply with the upstream kubectl and Helm.
 
 use serde_json::{Value, json};
 use test_support::require_programs;
@@ -6,7 +6,7 @@ use test_support::require_programs;
 use crate::kubectl::Kubectl;
 
 impl Kubectl {
-    /// Applies a map with these data.
+    /// Applies a ConfigMap with this data.
     async fn apply(&self, flags: &str, data: Value) -> Result<String, String> {
         let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a"}, "data": data});
         std::fs::write(self.path().join("a.json"), map.to_string()).unwrap();
@@ -21,8 +21,8 @@ impl Kubectl {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn managers_share_conflict_and_force() {
-    let Some(kubectl) = Kubectl::find().await else { return };
+async fn kubectl_server_side_apply_detects_and_forces_conflicts() {
+    let Some(kubectl) = Kubectl::try_start().await else { return };
     let applied = kubectl.apply("--server-side", json!({"color": "red", "size": "1"})).await;
     assert!(applied.unwrap().contains("configmap/a serverside-applied"));
     let shown = kubectl.ok("get cm a -o yaml --show-managed-fields").await;
@@ -42,7 +42,7 @@ async fn managers_share_conflict_and_force() {
     kubectl.apply(&format!("{other} --force-conflicts"), json!({"color": "blue"})).await.unwrap();
     kubectl.apply("--server-side", json!({"size": "1"})).await.unwrap();
     assert_eq!(kubectl.data().await, json!({"color": "blue", "size": "1"}));
-    // An editor takes what it changes, and nothing else.
+    // `kubectl edit` takes ownership only of the fields that it changes.
     let mut edit = kubectl.command("edit cm a");
     let edited = edit.env("KUBE_EDITOR", "sed -i s/blue/green/").output().await.unwrap();
     assert!(edited.status.success(), "{edited:?}");
@@ -50,10 +50,10 @@ async fn managers_share_conflict_and_force() {
     assert!(refused.contains("conflict with \"kubectl-edit\" using v1: .data.color"), "{refused}");
 }
 
-/// The steps of upstream's own test.
+/// Follows the steps of upstream's test for this migration.
 #[tokio::test(flavor = "multi_thread")]
-async fn from_the_client_s_side_to_the_server_s_and_back() {
-    let Some(kubectl) = Kubectl::find().await else { return };
+async fn kubectl_migrates_between_client_and_server_side_apply() {
+    let Some(kubectl) = Kubectl::try_start().await else { return };
     kubectl.apply("", json!({"key": "value", "legacy": "unused"})).await.unwrap();
     kubectl.apply("--server-side", json!({"key": "value", "legacy": "unused"})).await.unwrap();
     kubectl.apply("--server-side", json!({"key": "value", "server": "1"})).await.unwrap();
@@ -62,7 +62,7 @@ async fn from_the_client_s_side_to_the_server_s_and_back() {
     assert_eq!(kubectl.data().await, json!({"key": "value", "client": "1"}));
     kubectl.apply("--server-side", json!({"key": "value", "server": "1"})).await.unwrap();
     assert_eq!(kubectl.data().await, json!({"key": "value", "server": "1"}));
-    // With a name of one's own the annotation is given up.
+    // With a custom field manager, the `last-applied-configuration` annotation is dropped.
     kubectl.ok("delete cm a").await;
     let mine = "--server-side --field-manager=mine";
     kubectl.apply("--field-manager=mine", json!({"key": "1", "legacy": "1"})).await.unwrap();
@@ -73,8 +73,8 @@ async fn from_the_client_s_side_to_the_server_s_and_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whoever_scales_owns_the_number() {
-    let Some(kubectl) = Kubectl::find().await else { return };
+async fn kubectl_scale_takes_ownership_of_replicas() {
+    let Some(kubectl) = Kubectl::try_start().await else { return };
     let container = json!({"name": "web", "image": "web"});
     let spec = json!({
         "replicas": 2, "selector": {"matchLabels": {"app": "web"}},
@@ -85,7 +85,7 @@ async fn whoever_scales_owns_the_number() {
     std::fs::write(kubectl.path().join("web.json"), deployment.to_string()).unwrap();
     kubectl.ok("apply --server-side -f web.json").await;
     kubectl.ok("scale deploy/web --replicas=5").await;
-    let refused = kubectl.refused("apply --server-side -f web.json").await;
+    let refused = kubectl.fails("apply --server-side -f web.json").await;
     assert!(refused.contains("with subresource \"scale\" using apps/v1: .spec.replicas"), "{refused}");
     kubectl.ok("apply --server-side --force-conflicts -f web.json").await;
     assert_eq!(kubectl.ok("get deploy web -o jsonpath={.spec.replicas}").await, "2");
@@ -115,8 +115,8 @@ spec:
 ];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn helm_installs_upgrades_and_goes_back() {
-    let Some(kubectl) = Kubectl::find().await else { return };
+async fn helm_installs_upgrades_and_rolls_back_release() {
+    let Some(kubectl) = Kubectl::try_start().await else { return };
     if !require_programs(&["helm"]) {
         return;
     }
@@ -129,12 +129,12 @@ async fn helm_installs_upgrades_and_goes_back() {
         ("upgrade web web --set color=blue,replicas=3", json!({"color": "blue", "blue": "set"}), "3"),
         ("rollback web 1", json!({"color": "red", "red": "set"}), "1"),
     ] {
-        let output = kubectl.program("helm", line).output().await.unwrap();
+        let output = kubectl.tool_command("helm", line).output().await.unwrap();
         assert!(output.status.success(), "helm {line}: {output:?}");
         assert_eq!(kubectl.data().await, data, "{line}");
         assert_eq!(kubectl.ok("get deploy web -o jsonpath={.spec.replicas}").await, replicas, "{line}");
     }
-    let output = kubectl.program("helm", "uninstall web").output().await.unwrap();
+    let output = kubectl.tool_command("helm", "uninstall web").output().await.unwrap();
     assert!(output.status.success(), "{output:?}");
-    assert!(kubectl.refused("get cm a").await.contains("not found"));
+    assert!(kubectl.fails("get cm a").await.contains("not found"));
 }

@@ -1,4 +1,4 @@
-//! What clients may not do, and what they cannot take from others.
+//! Impersonation, in-flight limits, and isolation of slow requests.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -12,13 +12,13 @@ use kube_api::{Body, Config};
 use serde_json::{Value, json};
 use tower::ServiceExt;
 
-use crate::raw::{Admin, Answer, admin, collect};
+use crate::raw::{AdminFixture, TestResponse, admin, collect};
 
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const SERVICES: &str = "/api/v1/services";
 
 #[tokio::test]
-async fn who_acts_as_somebody_else_has_no_rights_of_their_own() {
+async fn impersonation_drops_callers_own_permissions() {
     let admin = admin().await;
     let send = async |header: &str, method: &str, target: &str, body: &str| {
         let request = Request::builder().method(method).uri(target).header(header, "alice");
@@ -37,8 +37,8 @@ async fn who_acts_as_somebody_else_has_no_rights_of_their_own() {
     assert_eq!(admin.get(MAPS).await.ok()["items"], json!([]), "and nothing is done as the caller");
 }
 
-/// Asks for the services as somebody who comes from outside.
-async fn from_outside(admin: &Admin) -> Response<Body> {
+/// Lists Services as an external client with the kube-proxy certificate.
+async fn external_list(admin: &AdminFixture) -> Response<Body> {
     let mut request = Request::get(SERVICES).body(Full::<Bytes>::default()).unwrap();
     let proxy = ClientCertificate { common_name: "system:kube-proxy".to_owned(), organizations: Vec::new() };
     request.extensions_mut().insert(proxy);
@@ -46,30 +46,32 @@ async fn from_outside(admin: &Admin) -> Response<Body> {
 }
 
 #[tokio::test]
-async fn a_request_is_in_flight_until_its_answer_has_been_read() {
-    let admin = Admin::with(Config { max_requests_inflight: 2, ..Config::default() }).await;
-    let (first, second) = (from_outside(&admin).await, from_outside(&admin).await);
+async fn max_in_flight_counts_request_until_response_is_read() {
+    let admin = AdminFixture::with_config(Config { max_requests_inflight: 2, ..Config::default() }).await;
+    let (first, second) = (external_list(&admin).await, external_list(&admin).await);
     assert_eq!((first.status(), second.status()), (http::StatusCode::OK, http::StatusCode::OK));
-    let refused = collect(from_outside(&admin).await).await;
+    let refused = collect(external_list(&admin).await).await;
     assert_eq!(refused.headers["retry-after"], "1");
     let (code, reason, message) = refused.status();
     assert_eq!((code, reason.as_str()), (429, "TooManyRequests"));
     assert_eq!(message, "Too many requests, please try again later.");
     admin.get(SERVICES).await.ok();
     first.into_body().collect().await.unwrap();
-    assert_eq!(from_outside(&admin).await.status(), 200);
+    assert_eq!(external_list(&admin).await.status(), 200);
 }
 
 #[tokio::test]
-async fn a_question_keeps_no_place_for_a_body_that_never_comes() {
-    let admin = Admin::with(Config { request_timeout: Duration::from_secs(5), ..Config::default() }).await;
+async fn get_request_does_not_wait_for_announced_body() {
+    let admin =
+        AdminFixture::with_config(Config { request_timeout: Duration::from_secs(5), ..Config::default() })
+            .await;
     let never = StreamBody::new(futures::stream::pending::<Result<Frame<Bytes>, Infallible>>());
     let request = Request::get("/version").header("content-length", "9").body(never).unwrap();
     assert_eq!(admin.server.clone().oneshot(request).await.unwrap().status(), 200);
 }
 
 #[tokio::test]
-async fn what_takes_long_keeps_nobody_waiting() {
+async fn heavy_request_does_not_block_other_requests() {
     let admin = admin().await;
     admin.client().await;
     let deployments = "/apis/apps/v1/namespaces/default/deployments";
@@ -84,22 +86,26 @@ async fn what_takes_long_keeps_nobody_waiting() {
     }});
     admin.post(deployments, deployment).await.ok();
     let target = format!("{deployments}/d");
-    // A large patch, and a small one of what is large.
+    // Try a large patch, and a small patch of a large object.
     for patch in [template(env("2")), json!({"spec": {"replicas": 2}})] {
-        let changed = meanwhile(&admin, admin.patch(&target, "strategic-merge-patch", patch)).await;
+        let changed =
+            assert_does_not_block(&admin, admin.patch(&target, "strategic-merge-patch", patch)).await;
         let changed = changed.pointer("/spec/template/spec/containers/0/env").unwrap().as_array().unwrap();
         assert_eq!((changed.len(), &changed[19_999]["value"]), (20_000, &json!("2")));
     }
-    meanwhile(&admin, admin.get("/openapi/v2")).await;
+    assert_does_not_block(&admin, admin.get("/openapi/v2")).await;
 }
 
-/// What is answered while the only thread that serves answers somebody else first.
-async fn meanwhile(admin: &Admin, answer: impl Future<Output = Answer>) -> Value {
-    let mut answer = std::pin::pin!(answer);
+/// Awaits a slow request, and asserts that the single runtime thread serves another request first.
+async fn assert_does_not_block(
+    admin: &AdminFixture,
+    slow_request: impl Future<Output = TestResponse>,
+) -> Value {
+    let mut slow_request = std::pin::pin!(slow_request);
     tokio::select! {
         biased;
-        _ = &mut answer => panic!("the thread was kept"),
+        _ = &mut slow_request => panic!("the thread was kept"),
         other = admin.get("/version") => other.ok(),
     };
-    answer.await.ok()
+    slow_request.await.ok()
 }

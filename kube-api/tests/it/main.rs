@@ -1,4 +1,4 @@
-//! The server as its clients see it: kube-rs in process, and raw requests.
+//! Integration tests of the API server, using in-process kube-rs and raw HTTP requests.
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
@@ -6,8 +6,8 @@ mod addresses;
 mod aggregated;
 mod apply;
 mod audit;
+mod authorization;
 mod bad_input;
-mod behind;
 mod budgets;
 mod catalog;
 mod client;
@@ -42,7 +42,7 @@ mod proxies;
 mod quotas;
 mod raw;
 mod reload;
-mod rights;
+mod remote_aggregated;
 mod runtime_class;
 mod scheduling;
 mod security;

@@ -1,4 +1,4 @@
-//! A malformed object that is in the store already stops nobody: it can be read, mended and deleted, and so can everything beside it.
+//! A malformed stored object can still be read, repaired and deleted, and does not affect other objects.
 
 use std::sync::Arc;
 
@@ -6,12 +6,13 @@ use kube_api::Config;
 use kube_store::{MemoryStore, StoreExt};
 use serde_json::{Value, json};
 
-use crate::raw::Admin;
+use crate::raw::AdminFixture;
 
 const PODS: &str = "/api/v1/namespaces/default/pods";
 
-/// A server over a store with a malformed pod `a`, which has a finalizer if asked for, and the rest of the text of pod `b`.
-async fn damaged(spec: Value, finalizers: Value) -> Admin {
+/// Starts a server on a store with a malformed pod `a` that has these finalizers, and a pod `b` whose JSON is
+/// truncated.
+async fn server_with_malformed_pods(spec: Value, finalizers: Value) -> AdminFixture {
     let store = Arc::new(MemoryStore::new());
     let metadata = json!({"name": "a", "namespace": "default", "uid": "1", "finalizers": finalizers, "labels": {"x": "y"}});
     let pod = json!({"kind": "Pod", "apiVersion": "v1", "metadata": metadata, "spec": spec, "status": {"phase": "Running"}});
@@ -19,7 +20,7 @@ async fn damaged(spec: Value, finalizers: Value) -> Admin {
         let key = format!("/registry/core/pods/default/{name}");
         store.put(key, text).await.unwrap();
     }
-    let admin = Admin::over(store, Config::default()).await;
+    let admin = AdminFixture::with_store(store, Config::default()).await;
     admin
         .post("/api/v1/namespaces/default/serviceaccounts", json!({"metadata": {"name": "default"}}))
         .await
@@ -29,8 +30,8 @@ async fn damaged(spec: Value, finalizers: Value) -> Admin {
     admin
 }
 
-/// Specifications that no version of the server would take.
-fn specifications() -> [Value; 4] {
+/// Returns pod specs that no version of the server would accept.
+fn malformed_specs() -> [Value; 4] {
     let containers = json!([{"name": "c", "image": "i"}]);
     [
         json!({"containers": containers, "ephemeralContainers": "x"}),
@@ -41,9 +42,9 @@ fn specifications() -> [Value; 4] {
 }
 
 #[tokio::test]
-async fn malformed_objects_are_read_mended_and_deleted() {
-    for spec in specifications() {
-        let admin = damaged(spec.clone(), json!(["example.com/wait"])).await;
+async fn malformed_stored_pod_can_be_read_updated_and_deleted() {
+    for spec in malformed_specs() {
+        let admin = server_with_malformed_pods(spec.clone(), json!(["example.com/wait"])).await;
         let target = format!("{PODS}/a");
         assert_eq!(admin.get(&target).await.ok()["spec"], spec);
         let names: Vec<Value> = {
@@ -67,35 +68,35 @@ async fn malformed_objects_are_read_mended_and_deleted() {
 }
 
 #[tokio::test]
-async fn an_update_mends_what_it_does_not_set() {
-    let [spec, ..] = specifications();
-    let admin = damaged(spec, json!([])).await;
+async fn update_drops_malformed_stored_fields_with_warning() {
+    let [spec, ..] = malformed_specs();
+    let admin = server_with_malformed_pods(spec, json!([])).await;
     let target = format!("{PODS}/a");
-    let answer = admin.patch(&target, "merge-patch", json!({"metadata": {"labels": {"new": "1"}}})).await;
-    let warning = answer.headers["warning"].to_str().unwrap();
+    let response = admin.patch(&target, "merge-patch", json!({"metadata": {"labels": {"new": "1"}}})).await;
+    let warning = response.headers["warning"].to_str().unwrap();
     assert!(warning.contains("spec.ephemeralContainers: removed"), "{warning}");
-    let pod = answer.ok();
+    let pod = response.ok();
     assert_eq!(pod["metadata"]["labels"], json!({"x": "y", "new": "1"}));
     assert_eq!(pod["spec"]["ephemeralContainers"], Value::Null);
-    // What the client itself says wrong is refused all the same.
+    // A malformed value sent by the client is still rejected.
     let wrong = admin.patch(&target, "merge-patch", json!({"spec": {"ephemeralContainers": "x"}})).await;
     assert_eq!(wrong.code, 422);
 }
 
 #[tokio::test]
-async fn malformed_pods_can_be_assigned() {
-    for spec in specifications() {
-        let admin = damaged(spec.clone(), json!([])).await;
-        let answer = admin.post(&format!("{PODS}/a/binding"), json!({"target": {"name": "n"}})).await;
-        assert_eq!(answer.code, 201, "{spec}: {answer:?}");
+async fn malformed_stored_pod_can_be_bound() {
+    for spec in malformed_specs() {
+        let admin = server_with_malformed_pods(spec.clone(), json!([])).await;
+        let response = admin.post(&format!("{PODS}/a/binding"), json!({"target": {"name": "n"}})).await;
+        assert_eq!(response.code, 201, "{spec}: {response:?}");
         assert_eq!(admin.get(&format!("{PODS}/a")).await.ok()["spec"]["nodeName"], "n");
     }
 }
 
 #[tokio::test]
-async fn collections_are_deleted_around_what_stays() {
-    let [spec, ..] = specifications();
-    let admin = damaged(spec, json!([])).await;
+async fn delete_collection_succeeds_despite_malformed_objects() {
+    let [spec, ..] = malformed_specs();
+    let admin = server_with_malformed_pods(spec, json!([])).await;
     admin.delete(PODS).await.ok();
     assert_eq!(admin.get(PODS).await.ok()["items"], json!([]));
     admin.delete("/api/v1/namespaces/default/serviceaccounts").await.ok();

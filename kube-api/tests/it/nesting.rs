@@ -10,16 +10,16 @@ use kube_api_schema::nesting::parse;
 use kube_store::{MemoryStore, StoreExt};
 use serde_json::{Value, json};
 
-use crate::custom::DEFINITIONS;
-use crate::hooks::{Hooks, patched};
-use crate::raw::{Admin, Answer, admin, collect};
-use crate::webhooks::register;
+use crate::custom::CRDS;
+use crate::hooks::{FakeWebhookServer, patch_response};
+use crate::raw::{AdminFixture, TestResponse, admin, collect};
+use crate::webhooks::register_webhooks;
 
 const TREES: &str = "/apis/example.com/v1/namespaces/default/trees";
 const TREES_V2: &str = "/apis/example.com/v2/namespaces/default/trees";
-/// The deepest object whose `managedFields` fit.
-const DEEPEST: usize = 115;
-const VIEWS: [&str; 3] = [
+/// The maximum nesting depth of an object whose `managedFields` still fit the limit.
+const MAX_OBJECT_DEPTH: usize = 115;
+const ACCEPT_HEADERS: [&str; 3] = [
     "application/json",
     "application/json;as=Table;v=v1;g=meta.k8s.io",
     "application/json;as=PartialObjectMetadata;v=v1;g=meta.k8s.io,\
@@ -30,33 +30,33 @@ fn nested(levels: usize, key: &str, leaf: Value) -> Value {
     (0..levels).fold(leaf, |inner, _| Value::from_iter([(key, inner)]))
 }
 
-/// An object of this many levels.
+/// Builds a custom resource nested `levels` deep.
 fn tree(name: &str, levels: usize) -> Value {
     let spec = nested(levels - 1, "a", json!(1));
     json!({"apiVersion": "example.com/v1", "kind": "Tree", "metadata": {"name": name}, "spec": spec})
 }
 
-async fn define(admin: &Admin, conversion: Value) {
+async fn create_tree_crd(admin: &AdminFixture, conversion: Value) {
     let schema = json!({"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}});
     let versions = ["v1", "v2"].map(|name| {
         json!({"name": name, "served": true, "storage": name == "v1", "schema": schema, "subresources": {"status": {}}})
     });
     let names = json!({"plural": "trees", "kind": "Tree"});
     let spec = json!({"group": "example.com", "scope": "Namespaced", "names": names, "versions": versions, "conversion": conversion});
-    admin.post(DEFINITIONS, json!({"metadata": {"name": "trees.example.com"}, "spec": spec})).await.ok();
+    admin.post(CRDS, json!({"metadata": {"name": "trees.example.com"}, "spec": spec})).await.ok();
 }
 
 fn with_cbor() -> Config {
     Config { cbor: true, ..Config::default() }
 }
 
-async fn with_trees(admin: Admin) -> Admin {
-    define(&admin, json!({"strategy": "None"})).await;
+async fn with_trees(admin: AdminFixture) -> AdminFixture {
+    create_tree_crd(&admin, json!({"strategy": "None"})).await;
     admin
 }
 
-/// A server whose store has the deepest object that an earlier release accepted, with a finalizer.
-async fn with_stored_tree() -> Admin {
+/// Starts a server whose store holds the deepest object that an earlier release accepted, with a finalizer.
+async fn with_stored_tree() -> AdminFixture {
     let fields = json!({"f:spec": nested(126, "f:a", json!({}))});
     let entry = json!({"apiVersion": "example.com/v1", "fieldsType": "FieldsV1", "fieldsV1": fields, "manager": "m", "operation": "Update"});
     let mut old = tree("old", 127);
@@ -65,59 +65,60 @@ async fn with_stored_tree() -> Admin {
     let store = Arc::new(MemoryStore::new());
     let encoded = kube_api_schema::object::encode(&old).unwrap();
     store.put("/registry/example.com/trees/default/old", encoded).await.unwrap();
-    with_trees(Admin::over(store, with_cbor()).await).await
+    with_trees(AdminFixture::with_store(store, with_cbor()).await).await
 }
 
-fn accepting(target: &str, accept: &str) -> Request<Full<bytes::Bytes>> {
+fn get_request(target: &str, accept: &str) -> Request<Full<bytes::Bytes>> {
     Request::get(target).header("accept", accept).body(Full::default()).unwrap()
 }
 
-/// The answers to a get, a list and a watch of one object, in every view.
-async fn reads(admin: &Admin, collection: &str, name: &str) -> Vec<Vec<u8>> {
-    let mut answers = Vec::new();
-    for accept in VIEWS {
+/// Returns the response bodies of a get, a list and a watch of one object, in every representation.
+async fn read_all_representations(admin: &AdminFixture, collection: &str, name: &str) -> Vec<Vec<u8>> {
+    let mut bodies = Vec::new();
+    for accept in ACCEPT_HEADERS {
         for target in [format!("{collection}/{name}"), collection.to_owned()] {
-            let answer = collect(admin.send(accepting(&target, accept)).await).await;
-            assert_eq!(answer.code, 200, "{target} as {accept}: {answer:?}");
-            answers.push(answer.bytes.to_vec());
+            let response = collect(admin.send(get_request(&target, accept)).await).await;
+            assert_eq!(response.code, 200, "{target} as {accept}: {response:?}");
+            bodies.push(response.bytes.to_vec());
         }
-        let mut events = admin.send(accepting(&format!("{collection}?watch=true"), accept)).await.into_body();
+        let mut events =
+            admin.send(get_request(&format!("{collection}?watch=true"), accept)).await.into_body();
         let mut line = Vec::new();
         while !line.ends_with(b"\n") {
             let frame = tokio::time::timeout(Duration::from_secs(60), events.frame()).await.unwrap();
             line.extend(frame.unwrap().unwrap().into_data().unwrap());
         }
-        answers.push(line);
+        bodies.push(line);
     }
-    let names_it =
-        |answer: &Vec<u8>| String::from_utf8_lossy(answer).contains(&format!("\"name\":\"{name}\""));
-    assert!(answers.iter().all(names_it));
-    answers
+    let contains_name =
+        |response: &Vec<u8>| String::from_utf8_lossy(response).contains(&format!("\"name\":\"{name}\""));
+    assert!(bodies.iter().all(contains_name));
+    bodies
 }
 
 #[track_caller]
-fn assert_too_deep(answer: &Answer) {
-    let (code, _, message) = answer.status();
+fn assert_too_deep(response: &TestResponse) {
+    let (code, _, message) = response.status();
     assert!(code == 400 && message.contains("deep") && message.contains("120"), "{code} {message}");
 }
 
 #[tokio::test(start_paused = true)]
 async fn deepest_accepted_object_is_readable_with_serde_json() {
     let admin = with_trees(admin().await).await;
-    admin.post(TREES, tree("deep", DEEPEST)).await.ok();
-    for answer in reads(&admin, TREES, "deep").await {
-        let audited = [br#"{"items":[{"responseObject":"#, &answer[..], b"}]}"].concat();
+    admin.post(TREES, tree("deep", MAX_OBJECT_DEPTH)).await.ok();
+    for response in read_all_representations(&admin, TREES, "deep").await {
+        let audited = [br#"{"items":[{"responseObject":"#, &response[..], b"}]}"].concat();
         serde_json::from_slice::<Value>(&audited).unwrap();
     }
     admin.delete(&format!("{TREES}/deep")).await.ok();
 }
 
 #[tokio::test(start_paused = true)]
-async fn deeper_object_is_refused_by_every_verb_and_format() {
-    let admin = with_trees(Admin::with(with_cbor()).await).await;
+async fn too_deep_object_is_rejected_by_every_verb_and_format() {
+    let admin = with_trees(AdminFixture::with_config(with_cbor()).await).await;
     let version = admin.post(TREES, tree("t", 2)).await.ok()["metadata"]["resourceVersion"].clone();
     let (one, status) = (format!("{TREES}/t?fieldManager=m"), format!("{TREES}/t/status"));
-    for levels in [DEEPEST + 1, 122, 125] {
+    for levels in [MAX_OBJECT_DEPTH + 1, 122, 125] {
         let (new, mut changed) = (tree("new", levels), tree("t", levels));
         changed["metadata"]["resourceVersion"] = version.clone();
         let mut cbor = Vec::new();
@@ -141,7 +142,7 @@ async fn deeper_object_is_refused_by_every_verb_and_format() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn deep_managed_fields_and_reserved_keys_are_refused() {
+async fn deep_managed_fields_and_reserved_keys_are_rejected() {
     let admin = with_trees(admin().await).await;
     let maps = "/api/v1/namespaces/default/configmaps";
     let mut map = admin.post(maps, json!({"metadata": {"name": "m"}, "data": {"a": "b"}})).await.ok();
@@ -155,11 +156,13 @@ async fn deep_managed_fields_and_reserved_keys_are_refused() {
 }
 
 #[tokio::test]
-async fn webhooks_cannot_nest_an_object_too_deeply() {
-    let hooks = Hooks::start(|path, request| match path {
+async fn webhooks_cannot_exceed_nesting_limit() {
+    let hooks = FakeWebhookServer::start(|path, request| match path {
         "mutate" => {
             let levels = if request["object"]["metadata"]["name"] == "mutated" { 121 } else { 1 };
-            Some(patched(&json!([{"op": "add", "path": "/more", "value": nested(levels, "a", json!(1))}])))
+            Some(patch_response(
+                &json!([{"op": "add", "path": "/more", "value": nested(levels, "a", json!(1))}]),
+            ))
         }
         _ => {
             let mut object = request["objects"][0].clone();
@@ -172,13 +175,13 @@ async fn webhooks_cannot_nest_an_object_too_deeply() {
     let admin = admin().await;
     let client = &hooks.webhook("convert", json!({}))["clientConfig"];
     let webhook = json!({"clientConfig": client, "conversionReviewVersions": ["v1"]});
-    define(&admin, json!({"strategy": "Webhook", "webhook": webhook})).await;
+    create_tree_crd(&admin, json!({"strategy": "Webhook", "webhook": webhook})).await;
     assert_too_deep(&admin.post(TREES_V2, json!({"metadata": {"name": "converted"}})).await);
 
     let rule = json!({"apiGroups": ["*"], "apiVersions": ["*"], "resources": ["configmaps", "trees"], "operations": ["CREATE"]});
-    register(&admin, "Mutating", vec![hooks.webhook("mutate", json!({"rules": [rule]}))]).await;
+    register_webhooks(&admin, "Mutating", vec![hooks.webhook("mutate", json!({"rules": [rule]}))]).await;
     assert_too_deep(&admin.post(TREES, tree("mutated", 2)).await);
-    admin.post(TREES, tree("deepest", DEEPEST)).await.ok();
+    admin.post(TREES, tree("deepest", MAX_OBJECT_DEPTH)).await.ok();
     let calls = hooks.count("mutate");
     assert_too_deep(&admin.post(TREES, tree("deeper", 125)).await);
     assert_eq!(hooks.count("mutate"), calls);
@@ -188,14 +191,17 @@ async fn webhooks_cannot_nest_an_object_too_deeply() {
 async fn stored_deep_object_is_served_in_every_version_and_format() {
     let admin = with_stored_tree().await;
     for collection in [TREES, TREES_V2] {
-        let answers = reads(&admin, collection, "old").await;
-        assert_eq!(parse(&answers[0]).unwrap()["spec"], tree("old", 127)["spec"]);
+        let bodies = read_all_representations(&admin, collection, "old").await;
+        assert_eq!(parse(&bodies[0]).unwrap()["spec"], tree("old", 127)["spec"]);
     }
     for accept in ["application/yaml", "application/cbor"] {
         for target in [TREES, &format!("{TREES}/old")] {
-            let answer = collect(admin.send(accepting(target, accept)).await).await;
-            assert_eq!(answer.headers["content-type"], accept);
-            assert!(String::from_utf8_lossy(&answer.bytes).contains("example.com/wait"), "{target} {accept}");
+            let response = collect(admin.send(get_request(target, accept)).await).await;
+            assert_eq!(response.headers["content-type"], accept);
+            assert!(
+                String::from_utf8_lossy(&response.bytes).contains("example.com/wait"),
+                "{target} {accept}"
+            );
         }
     }
 }
@@ -210,14 +216,14 @@ async fn stored_deep_object_can_be_finalized_by_every_verb() {
         let mut deleting = parse(&admin.delete(&target).await.bytes).unwrap();
         deleting["metadata"]["finalizers"] = json!([]);
         deleting["metadata"]["managedFields"].as_array_mut().unwrap().reverse();
-        let answer = match verb {
+        let response = match verb {
             "merge-patch" => admin.patch(&target, verb, json!({"metadata": {"finalizers": null}})).await,
             "json-patch" => {
                 admin.patch(&target, verb, json!([{"op": "remove", "path": "/metadata/finalizers"}])).await
             }
             _ => admin.put(&target, deleting).await,
         };
-        assert_eq!((answer.code, admin.get(&target).await.code), (200, 404), "{verb}: {answer:?}");
+        assert_eq!((response.code, admin.get(&target).await.code), (200, 404), "{verb}: {response:?}");
     }
 }
 
@@ -225,10 +231,10 @@ async fn stored_deep_object_can_be_finalized_by_every_verb() {
 async fn list_warns_of_undecodable_objects() {
     let store = Arc::new(MemoryStore::new());
     store.put("/registry/core/configmaps/default/broken", "{\"kind\":").await.unwrap();
-    let admin = Admin::over(store, Config::default()).await;
+    let admin = AdminFixture::with_store(store, Config::default()).await;
     let warning = async |namespace: &str| {
-        let answer = admin.get(&format!("/api/v1/namespaces/{namespace}/configmaps")).await;
-        answer.headers.get("warning").map(|text| text.to_str().unwrap().to_owned())
+        let response = admin.get(&format!("/api/v1/namespaces/{namespace}/configmaps")).await;
+        response.headers.get("warning").map(|text| text.to_str().unwrap().to_owned())
     };
     assert!(warning("default").await.unwrap().contains("omits 1 stored object"));
     assert_eq!(warning("kube-public").await, None);

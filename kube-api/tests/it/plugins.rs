@@ -1,4 +1,4 @@
-//! Which steps of admission a server has, and where.
+//! Enabling, disabling and ordering admission plugins.
 
 use std::sync::Arc;
 
@@ -8,14 +8,14 @@ use kube_api::{ApiServer, Builder, Result, User};
 use kube_store::MemoryStore;
 use serde_json::{Value, json};
 
-use crate::raw::{Admin, admin};
+use crate::raw::{AdminFixture, admin};
 
 const NAMESPACE: &str = "/api/v1/namespaces/default";
 const PODS: &str = "/api/v1/namespaces/default/pods";
 
-async fn built(with: impl FnOnce(Builder) -> Builder) -> Result<Admin> {
+async fn build_server(with: impl FnOnce(Builder) -> Builder) -> Result<AdminFixture> {
     let server = with(ApiServer::builder(Arc::new(MemoryStore::new()))).build().await?;
-    Ok(Admin { service: server.as_user(User::admin()), server })
+    Ok(AdminFixture { service: server.as_user(User::admin()), server })
 }
 
 fn config(enable: &str, disable: &str) -> AdmissionConfig {
@@ -32,20 +32,20 @@ fn pod(mut spec: Value, mut container: Value) -> Value {
 }
 
 #[tokio::test]
-async fn a_bare_server_takes_a_pod_and_its_manifest_again() {
+async fn default_admission_accepts_pod_and_reapplied_manifest() {
     let admin = admin().await;
     assert_eq!(admin.post(PODS, pod(json!({"serviceAccountName": "other"}), json!({}))).await.code, 403);
-    let made = admin.post(PODS, pod(json!({}), json!({}))).await.ok();
+    let created = admin.post(PODS, pod(json!({}), json!({}))).await.ok();
     let again =
         admin.put(&format!("{PODS}/p"), pod(json!({"serviceAccountName": "default"}), json!({}))).await.ok();
-    assert_eq!(again["spec"], made["spec"]);
+    assert_eq!(again["spec"], created["spec"]);
 }
 
 #[derive(Debug)]
-struct Important;
+struct CriticalPriorityPlugin;
 
 #[async_trait]
-impl Admission for Important {
+impl Admission for CriticalPriorityPlugin {
     fn handles(&self, review: &Review<'_>) -> bool {
         review.is(Operation::Create, "", "pods")
     }
@@ -57,22 +57,23 @@ impl Admission for Important {
 }
 
 #[tokio::test]
-async fn an_own_step_stands_where_it_is_put() {
-    let before = |name| built(move |builder| builder.admission_before(name, Arc::new(Important)));
+async fn custom_admission_plugin_runs_at_requested_position() {
+    let before =
+        |name| build_server(move |builder| builder.admission_before(name, Arc::new(CriticalPriorityPlugin)));
     for (name, priority) in [("Priority", 2_000_000_000), ("ValidatingAdmissionPolicy", 0)] {
-        let made = before(name).await.unwrap().post(PODS, pod(json!({}), json!({}))).await.ok();
-        assert_eq!(made["spec"]["priority"], priority);
+        let created = before(name).await.unwrap().post(PODS, pod(json!({}), json!({}))).await.ok();
+        assert_eq!(created["spec"]["priority"], priority);
     }
     assert!(before("Nobody").await.err().unwrap().to_string().contains("LimitRanger, ServiceAccount"));
 }
 
 #[tokio::test]
-async fn plugins_are_turned_on_and_off() {
+async fn admission_plugins_can_be_enabled_and_disabled() {
     let on =
         "AlwaysPullImages ExtendedResourceToleration LimitPodHardAntiAffinityTopology DenyServiceExternalIPs";
     let mut settings = config(on, "DefaultTolerationSeconds ResourceQuota AlwaysDeny");
     settings.allow_privileged = false;
-    let admin = built(|builder| builder.admission_config(settings)).await.unwrap();
+    let admin = build_server(|builder| builder.admission_config(settings)).await.unwrap();
     let post = async |plural: &str, spec| {
         admin
             .post(&format!("{NAMESPACE}/{plural}"), json!({"metadata": {"name": "a"}, "spec": spec}))
@@ -81,8 +82,8 @@ async fn plugins_are_turned_on_and_off() {
     };
     assert_eq!(post("resourcequotas", json!({"hard": {"pods": "0"}})).await, 201);
     assert_eq!(post("services", json!({"externalIPs": ["192.0.2.1"], "ports": [{"port": 1}]})).await, 403);
-    let apart = json!({"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [{"topologyKey": "zone"}]}});
-    assert_eq!(admin.post(PODS, pod(json!({"affinity": apart}), json!({}))).await.code, 403);
+    let anti_affinity = json!({"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [{"topologyKey": "zone"}]}});
+    assert_eq!(admin.post(PODS, pod(json!({"affinity": anti_affinity}), json!({}))).await.code, 403);
     let refused =
         admin.post(PODS, pod(json!({}), json!({"securityContext": {"privileged": true}}))).await.status().2;
     assert!(
@@ -91,11 +92,11 @@ async fn plugins_are_turned_on_and_off() {
         ),
         "{refused}"
     );
-    let made =
+    let created =
         admin.post(PODS, pod(json!({}), json!({"resources": {"limits": {"a.b/gpu": "1"}}}))).await.ok();
-    assert_eq!(made["spec"]["containers"][0]["imagePullPolicy"], "Always");
+    assert_eq!(created["spec"]["containers"][0]["imagePullPolicy"], "Always");
     assert_eq!(
-        made["spec"]["tolerations"],
+        created["spec"]["tolerations"],
         json!([{"key": "a.b/gpu", "operator": "Exists", "effect": "NoSchedule"}])
     );
     for (enable, disable) in [("Priority", "Priority"), ("PodNodeSelector", ""), ("", "NoEscalation")] {
@@ -104,7 +105,7 @@ async fn plugins_are_turned_on_and_off() {
 }
 
 #[tokio::test]
-async fn priorities_come_from_classes_alone() {
+async fn priority_admission_enforces_priority_classes() {
     let (admin, classes) = (admin().await, "/apis/scheduling.k8s.io/v1/priorityclasses");
     for (name, code) in [("a", 201), ("b", 403)] {
         let class = json!({"metadata": {"name": name}, "value": 1, "globalDefault": true, "preemptionPolicy": "Never"});
@@ -118,13 +119,13 @@ async fn priorities_come_from_classes_alone() {
 }
 
 #[tokio::test]
-async fn the_audit_log_learns_what_a_standard_would_refuse() {
+async fn pod_security_audit_mode_adds_audit_annotation() {
     let admin = admin().await;
     let labels = json!({"metadata": {"labels": {"pod-security.kubernetes.io/audit": "baseline"}}});
     admin.patch(NAMESPACE, "merge-patch", labels).await.ok();
     let body = pod(json!({"hostPID": true}), json!({})).to_string();
-    let made = admin.send(http::Request::post(PODS).body(body.into()).unwrap()).await;
-    let noted = &made.extensions().get::<AuditAnnotations>().unwrap().0["pod-security.kubernetes.io/audit-violations"];
-    assert_eq!(noted, "would violate PodSecurity \"baseline:latest\": host namespaces (hostPID=true)");
-    assert_eq!(made.status(), 201);
+    let created = admin.send(http::Request::post(PODS).body(body.into()).unwrap()).await;
+    let annotation = &created.extensions().get::<AuditAnnotations>().unwrap().0["pod-security.kubernetes.io/audit-violations"];
+    assert_eq!(annotation, "would violate PodSecurity \"baseline:latest\": host namespaces (hostPID=true)");
+    assert_eq!(created.status(), 201);
 }

@@ -1,4 +1,4 @@
-//! Admission policies.
+//! Validating and mutating admission policies.
 
 use std::time::Duration;
 
@@ -7,10 +7,10 @@ use serde_json::{Value, json};
 use test_support::Deadline;
 
 use crate::kubectl::Kubectl;
-use crate::raw::{Admin, admin};
+use crate::raw::{AdminFixture, admin};
 
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
-const APPS: &str = "/apis/apps/v1/namespaces/default/deployments";
+const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/default/deployments";
 const GROUP: &str = "/apis/admissionregistration.k8s.io";
 
 fn deployment(name: &str, replicas: u32) -> Value {
@@ -25,7 +25,7 @@ fn constraints(group: &str, resource: &str) -> Value {
     json!({"resourceRules": [rule]})
 }
 
-async fn until(admin: &Admin, path: &str, object: Value, code: u16) {
+async fn wait_for_dry_run_status(admin: &AdminFixture, path: &str, object: Value, code: u16) {
     let deadline = Deadline::start();
     while admin.post(&format!("{path}?dryRun=All"), object.clone()).await.code != code {
         deadline.sleep(Duration::from_millis(5)).await;
@@ -33,7 +33,7 @@ async fn until(admin: &Admin, path: &str, object: Value, code: u16) {
 }
 
 #[tokio::test]
-async fn deployments_keep_to_policies() {
+async fn validating_admission_policy_denies_warns_and_audits() {
     let admin = admin().await;
     let policies = format!("{GROUP}/v1/validatingadmissionpolicies");
     let spec = json!({
@@ -54,23 +54,23 @@ async fn deployments_keep_to_policies() {
     let bind = |name: &str, actions: &[&str], policy: &str| json!({"metadata": {"name": name}, "spec": {"policyName": policy, "validationActions": actions}});
     let bindings = format!("{GROUP}/v1/validatingadmissionpolicybindings");
     admin.post(&bindings, bind("size", &["Deny"], "size")).await.ok();
-    until(&admin, APPS, deployment("marker", 1), 422).await;
-    let words = "deployments.apps \"a\" is forbidden: ValidatingAdmissionPolicy 'size' with binding 'size' denied request: ";
-    let refused = admin.post(APPS, deployment("a", 1)).await.status();
-    assert_eq!(refused, (422, "Invalid".to_owned(), format!("{words}wants replicas > 1, got 1")));
-    let refused = admin.post(APPS, deployment("a", 2)).await.status();
-    assert_eq!(refused, (403, "Forbidden".to_owned(), format!("{words}failed expression: variables.odd")));
-    let request = http::Request::post(APPS).header("content-type", "application/json");
-    let made = admin.send(request.body(deployment("a", 3).to_string().into()).unwrap()).await;
-    assert_eq!(made.status(), 201);
-    assert_eq!(made.extensions().get::<AuditAnnotations>().unwrap().0["size/size"], "r3");
+    wait_for_dry_run_status(&admin, DEPLOYMENTS, deployment("marker", 1), 422).await;
+    let expected = "deployments.apps \"a\" is forbidden: ValidatingAdmissionPolicy 'size' with binding 'size' denied request: ";
+    let refused = admin.post(DEPLOYMENTS, deployment("a", 1)).await.status();
+    assert_eq!(refused, (422, "Invalid".to_owned(), format!("{expected}wants replicas > 1, got 1")));
+    let refused = admin.post(DEPLOYMENTS, deployment("a", 2)).await.status();
+    assert_eq!(refused, (403, "Forbidden".to_owned(), format!("{expected}failed expression: variables.odd")));
+    let request = http::Request::post(DEPLOYMENTS).header("content-type", "application/json");
+    let created = admin.send(request.body(deployment("a", 3).to_string().into()).unwrap()).await;
+    assert_eq!(created.status(), 201);
+    assert_eq!(created.extensions().get::<AuditAnnotations>().unwrap().0["size/size"], "r3");
     admin.delete(&format!("{bindings}/size")).await.ok();
     admin.post(&bindings, bind("mild", &["Warn", "Audit"], "size")).await.ok();
-    until(&admin, APPS, deployment("marker", 1), 201).await;
+    wait_for_dry_run_status(&admin, DEPLOYMENTS, deployment("marker", 1), 201).await;
     let deadline = Deadline::start();
     let warned = loop {
-        let made = admin.post(&format!("{APPS}?dryRun=All"), deployment("b", 1)).await;
-        if let Some(warning) = made.headers.get("warning") {
+        let created = admin.post(&format!("{DEPLOYMENTS}?dryRun=All"), deployment("b", 1)).await;
+        if let Some(warning) = created.headers.get("warning") {
             break warning.to_str().unwrap().to_owned();
         }
         deadline.sleep(Duration::from_millis(5)).await;
@@ -82,7 +82,7 @@ async fn deployments_keep_to_policies() {
 }
 
 #[tokio::test]
-async fn parameters_are_objects_that_may_be_absent() {
+async fn admission_policy_resolves_params_and_handles_missing_ones() {
     let admin = admin().await;
     let spec = json!({
         "paramKind": {"apiVersion": "v1", "kind": "ConfigMap"}, "matchConstraints": constraints("apps", "deployments"),
@@ -94,20 +94,20 @@ async fn parameters_are_objects_that_may_be_absent() {
     let param = json!({"name": "limits", "parameterNotFoundAction": "Deny"});
     let binding = json!({"metadata": {"name": "most"}, "spec": {"policyName": "most", "paramRef": param, "validationActions": ["Deny"]}});
     admin.post(&format!("{GROUP}/v1/validatingadmissionpolicybindings"), binding).await.ok();
-    until(&admin, APPS, deployment("marker", 1), 422).await;
-    let (_, _, message) = admin.post(APPS, deployment("a", 1)).await.status();
+    wait_for_dry_run_status(&admin, DEPLOYMENTS, deployment("marker", 1), 422).await;
+    let (_, _, message) = admin.post(DEPLOYMENTS, deployment("a", 1)).await.status();
     assert!(message.ends_with("failed to configure binding: no params found for policy binding with `Deny` parameterNotFoundAction"), "{message}");
     admin.post(MAPS, json!({"metadata": {"name": "limits"}, "data": {"most": "2"}})).await.ok();
-    admin.post(APPS, deployment("a", 2)).await.ok();
-    let (code, _, message) = admin.post(APPS, deployment("b", 3)).await.status();
+    admin.post(DEPLOYMENTS, deployment("a", 2)).await.ok();
+    let (code, _, message) = admin.post(DEPLOYMENTS, deployment("b", 3)).await.status();
     assert!(code == 422 && message.ends_with("denied request: too many"), "{message}");
     let mut exempt = deployment("c", 3);
     exempt["metadata"]["labels"] = json!({"a": "b"});
-    admin.post(APPS, exempt).await.ok();
+    admin.post(DEPLOYMENTS, exempt).await.ok();
 }
 
 #[tokio::test]
-async fn policies_change_objects() {
+async fn mutating_admission_policy_applies_configuration_and_json_patch() {
     let admin = admin().await;
     let apply = "Object{metadata: Object.metadata{labels: {'team': variables.team}}, spec: Object.spec{template: Object.spec.template{spec: \
         Object.spec.template.spec{containers: [Object.spec.template.spec.containers{name: 'side', image: 'example.com/side:1'}]}}}}";
@@ -125,22 +125,22 @@ async fn policies_change_objects() {
     let binding = json!({"metadata": {"name": "side"}, "spec": {"policyName": "side"}});
     admin.post(&format!("{GROUP}/v1beta1/mutatingadmissionpolicybindings"), binding).await.ok();
     let deadline = Deadline::start();
-    let made = loop {
-        let made = admin.post(&format!("{APPS}?dryRun=All"), deployment("a", 1)).await.ok();
-        if made["spec"]["replicas"] == 2 {
-            break made;
+    let created = loop {
+        let created = admin.post(&format!("{DEPLOYMENTS}?dryRun=All"), deployment("a", 1)).await.ok();
+        if created["spec"]["replicas"] == 2 {
+            break created;
         }
         deadline.sleep(Duration::from_millis(5)).await;
     };
-    assert_eq!(made["metadata"]["labels"]["team"], "core");
-    let containers = made.pointer("/spec/template/spec/containers").unwrap().as_array().unwrap();
+    assert_eq!(created["metadata"]["labels"]["team"], "core");
+    let containers = created.pointer("/spec/template/spec/containers").unwrap().as_array().unwrap();
     let names: Vec<_> = containers.iter().map(|container| container["name"].as_str().unwrap()).collect();
     assert!(names.len() == 2 && names.contains(&"main") && names.contains(&"side"), "{names:?}");
     assert_eq!(containers[0]["imagePullPolicy"], "IfNotPresent", "what is added gets its defaults");
 }
 
 #[tokio::test]
-async fn bindings_and_evictions_keep_to_policies() {
+async fn admission_policy_applies_to_binding_and_eviction() {
     let admin = admin().await;
     admin.client().await;
     let pods = "/api/v1/namespaces/default/pods";
@@ -155,14 +155,14 @@ async fn bindings_and_evictions_keep_to_policies() {
     let binding = json!({"metadata": {"name": "parts"}, "spec": {"policyName": "parts", "validationActions": ["Deny"]}});
     admin.post(&format!("{GROUP}/v1/validatingadmissionpolicybindings"), binding).await.ok();
     let to = |node: &str| json!({"metadata": {"name": "p"}, "target": {"kind": "Node", "name": node}});
-    until(&admin, &format!("{pods}/p/binding"), to("bad"), 422).await;
+    wait_for_dry_run_status(&admin, &format!("{pods}/p/binding"), to("bad"), 422).await;
     let eviction = json!({"metadata": {"name": "p"}});
     assert_eq!(admin.post(&format!("{pods}/p/eviction"), eviction).await.code, 422);
     admin.post(&format!("{pods}/p/binding"), to("good")).await.ok();
 }
 
 #[tokio::test]
-async fn expressions_are_checked_when_they_are_written() {
+async fn invalid_cel_expression_is_rejected_on_write() {
     let admin = admin().await;
     let conditions = json!([{"name": "a", "expression": "... [] bad expression"}]);
     let webhook = json!({
@@ -170,8 +170,8 @@ async fn expressions_are_checked_when_they_are_written() {
         "clientConfig": {"url": "https://localhost/"},
     });
     let configuration = json!({"metadata": {"name": "a"}, "webhooks": [webhook]});
-    let answer = admin.post(&format!("{GROUP}/v1/validatingwebhookconfigurations"), configuration).await;
-    let (code, reason, message) = answer.status();
+    let response = admin.post(&format!("{GROUP}/v1/validatingwebhookconfigurations"), configuration).await;
+    let (code, reason, message) = response.status();
     assert_eq!((code, reason.as_str()), (422, "Invalid"));
     assert!(
         message.contains("webhooks[0].matchConditions[0].expression")
@@ -181,7 +181,7 @@ async fn expressions_are_checked_when_they_are_written() {
 }
 
 #[tokio::test]
-async fn kubectl_shows_what_policies_say() {
+async fn kubectl_shows_admission_policy_denial() {
     let kubectl = Kubectl::start().await;
     let rule = json!({"apiGroups": [""], "apiVersions": ["v1"], "resources": ["configmaps"], "operations": ["CREATE"]});
     let spec = json!({
@@ -204,16 +204,16 @@ async fn kubectl_shows_what_policies_say() {
     while kubectl.run(&format!("{create} --dry-run=server")).await.status.success() {
         deadline.check();
     }
-    let refused = kubectl.refused(create).await;
-    let words =
+    let refused = kubectl.fails(create).await;
+    let expected =
         "ValidatingAdmissionPolicy 'names' with binding 'names' denied request: names begin with team-";
-    assert!(refused.contains(words), "{refused}");
+    assert!(refused.contains(expected), "{refused}");
     kubectl.ok("create configmap team-mine --from-literal=a=b").await;
     assert!(kubectl.ok("get validatingadmissionpolicies").await.contains("names"));
 }
 
 #[tokio::test]
-async fn policies_know_what_options_say() {
+async fn admission_policy_can_read_request_options() {
     let admin = admin().await;
     let rule =
         json!({"apiGroups": [""], "apiVersions": ["v1"], "resources": ["configmaps"], "operations": ["*"]});
@@ -227,9 +227,9 @@ async fn policies_know_what_options_say() {
 }
 
 #[tokio::test]
-async fn policies_see_what_was_sent_to_a_subresource() {
+async fn admission_policy_sees_subresource_body_kind() {
     let (admin, pods) = (admin().await, "/api/v1/namespaces/default/pods");
-    admin.post(APPS, deployment("a", 1)).await.ok();
+    admin.post(DEPLOYMENTS, deployment("a", 1)).await.ok();
     admin
         .post(
             pods,
@@ -241,13 +241,16 @@ async fn policies_see_what_was_sent_to_a_subresource() {
         json!({"apiGroups": ["", "apps"], "apiVersions": ["v1"], "resources": ["*/*"], "operations": ["*"]});
     let expression = "request.kind.kind in ['Scale', 'Eviction'] && object.kind == request.kind.kind";
     enforce(&admin, rule, expression).await;
-    admin.patch(&format!("{APPS}/a/scale"), "merge-patch", json!({"spec": {"replicas": 2}})).await.ok();
+    admin
+        .patch(&format!("{DEPLOYMENTS}/a/scale"), "merge-patch", json!({"spec": {"replicas": 2}}))
+        .await
+        .ok();
     admin.post(&format!("{pods}/a/eviction"), json!({"metadata": {"name": "a"}})).await.ok();
     assert_eq!(admin.get(&format!("{pods}/a")).await.code, 404);
 }
 
-/// Puts a policy in force that refuses a plain ConfigMap.
-async fn enforce(admin: &Admin, rule: Value, expression: &str) {
+/// Installs a policy with a binding, and waits until it rejects a plain ConfigMap.
+async fn enforce(admin: &AdminFixture, rule: Value, expression: &str) {
     let spec =
         json!({"matchConstraints": {"resourceRules": [rule]}, "validations": [{"expression": expression}]});
     let binding = json!({"policyName": "a", "validationActions": ["Deny"]});
@@ -260,5 +263,5 @@ async fn enforce(admin: &Admin, rule: Value, expression: &str) {
             .await
             .ok();
     }
-    until(admin, MAPS, json!({"metadata": {"name": "a"}}), 422).await;
+    wait_for_dry_run_status(admin, MAPS, json!({"metadata": {"name": "a"}}), 422).await;
 }

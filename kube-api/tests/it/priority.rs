@@ -1,4 +1,4 @@
-//! Who is served when there is much to do.
+//! API Priority and Fairness, and graceful shutdown.
 
 use std::sync::Arc;
 
@@ -12,39 +12,39 @@ use serde_json::{Value, json};
 use test_support::Deadline;
 use tower::ServiceExt;
 
-use crate::raw::{Admin, collect};
+use crate::raw::{AdminFixture, collect};
 
 const GROUP: &str = "/apis/flowcontrol.apiserver.k8s.io/v1";
 const SERVICES: &str = "/api/v1/services";
 
-async fn server(store: &Arc<MemoryStore>, places: usize) -> Admin {
+async fn server(store: &Arc<MemoryStore>, seats: usize) -> AdminFixture {
     let config =
-        Config { max_requests_inflight: places, max_mutating_requests_inflight: 0, ..Config::default() };
+        Config { max_requests_inflight: seats, max_mutating_requests_inflight: 0, ..Config::default() };
     let builder = ApiServer::builder(store.clone()).config(config).priority_and_fairness();
     let server = builder.build().await.unwrap();
-    Admin { service: server.as_user(User::admin()), server }
+    AdminFixture { service: server.as_user(User::admin()), server }
 }
 
-/// Asks as somebody who comes from outside.
-async fn ask(admin: &Admin, target: &str) -> Response<Body> {
+/// Sends a GET as an external client with the kube-proxy certificate.
+async fn external_get(admin: &AdminFixture, target: &str) -> Response<Body> {
     let mut request = Request::get(target).body(Full::<Bytes>::default()).unwrap();
     let proxy = ClientCertificate { common_name: "system:kube-proxy".to_owned(), organizations: Vec::new() };
     request.extensions_mut().insert(proxy);
     admin.server.clone().oneshot(request).await.unwrap()
 }
 
-fn schema(level: &str) -> Value {
+fn flow_schema(level: &str) -> Value {
     json!({"metadata": {"name": "mine"}, "spec": {
         "matchingPrecedence": 50, "priorityLevelConfiguration": {"name": level}, "rules": [{
             "subjects": [{"kind": "User", "user": {"name": "system:kube-proxy"}}],
             "resourceRules": [{"verbs": ["*"], "apiGroups": ["*"], "resources": ["*"], "clusterScope": true, "namespaces": ["*"]}]}]}})
 }
 
-/// Asks until the condition of a schema is this.
-async fn dangles(admin: &Admin, name: &str, status: &str) -> Value {
+/// Waits until a FlowSchema's `Dangling` condition has this status.
+async fn wait_for_dangling(admin: &AdminFixture, name: &str, status: &str) -> Value {
     let deadline = Deadline::start();
     loop {
-        // There is none for a moment when one is made anew.
+        // The FlowSchema is briefly missing while it is recreated.
         let schema = admin.get(&format!("{GROUP}/flowschemas/{name}")).await.json();
         let condition = &schema["status"]["conditions"][0];
         if condition["type"] == "Dangling" && condition["status"] == status {
@@ -55,19 +55,19 @@ async fn dangles(admin: &Admin, name: &str, status: &str) -> Value {
 }
 
 #[tokio::test]
-async fn objects_decide_who_is_served() {
+async fn apf_applies_custom_flow_schema_and_priority_level() {
     let admin = server(&Arc::new(MemoryStore::new()), 600).await;
-    let before = ask(&admin, SERVICES).await;
+    let before = external_get(&admin, SERVICES).await;
     assert!(before.headers()["x-kubernetes-pf-flowschema-uid"].len() == 36);
     drop(before);
-    admin.post(&format!("{GROUP}/flowschemas"), schema("small")).await.ok();
-    dangles(&admin, "mine", "True").await;
+    admin.post(&format!("{GROUP}/flowschemas"), flow_schema("small")).await.ok();
+    wait_for_dangling(&admin, "mine", "True").await;
     let level = json!({"metadata": {"name": "small"}, "spec": {"type": "Limited", "limited": {
         "nominalConcurrencyShares": 0, "borrowingLimitPercent": 0, "limitResponse": {"type": "Reject"}}}});
     let level = admin.post(&format!("{GROUP}/prioritylevelconfigurations"), level).await.ok();
-    let mine = dangles(&admin, "mine", "False").await;
-    // The level has no places at all, so that everybody is refused there.
-    let refused = collect(ask(&admin, SERVICES).await).await;
+    let mine = wait_for_dangling(&admin, "mine", "False").await;
+    // The priority level has no seats, so it rejects every request.
+    let refused = collect(external_get(&admin, SERVICES).await).await;
     assert_eq!(refused.headers["x-kubernetes-pf-flowschema-uid"], mine["metadata"]["uid"].as_str().unwrap());
     assert_eq!(
         refused.headers["x-kubernetes-pf-prioritylevel-uid"],
@@ -90,13 +90,13 @@ async fn objects_decide_who_is_served() {
 }
 
 #[tokio::test]
-async fn every_cluster_has_its_levels_and_nothing_is_written_twice() {
+async fn apf_default_objects_are_created_once_and_restored() {
     let store = Arc::new(MemoryStore::new());
     let admin = server(&store, 600).await;
     for name in ["exempt", "probes", "system-nodes", "global-default", "catch-all"] {
-        dangles(&admin, name, "False").await;
+        wait_for_dangling(&admin, name, "False").await;
     }
-    let versions = async |admin: &Admin| {
+    let versions = async |admin: &AdminFixture| {
         let mut versions = Vec::new();
         for plural in ["flowschemas", "prioritylevelconfigurations"] {
             let list = admin.get(&format!("{GROUP}/{plural}")).await.ok();
@@ -111,38 +111,38 @@ async fn every_cluster_has_its_levels_and_nothing_is_written_twice() {
         versions
     };
     for name in ["service-accounts", "kube-scheduler", "system-node-high", "system-leader-election"] {
-        dangles(&admin, name, "False").await;
+        wait_for_dangling(&admin, name, "False").await;
     }
     for name in ["kube-controller-manager", "kube-system-service-accounts"] {
-        dangles(&admin, name, "False").await;
+        wait_for_dangling(&admin, name, "False").await;
     }
     let before = versions(&admin).await;
     assert_eq!(before.len(), 11 + 8);
     let again = server(&store, 600).await;
     tokio::time::sleep(std::time::Duration::from_millis(200)).await;
     assert_eq!(versions(&again).await, before);
-    // What nobody may do without comes back.
+    // A deleted mandatory FlowSchema is recreated.
     admin.delete(&format!("{GROUP}/flowschemas/catch-all")).await.ok();
-    dangles(&admin, "catch-all", "False").await;
+    wait_for_dangling(&admin, "catch-all", "False").await;
 }
 
 #[tokio::test]
-async fn who_finds_no_place_waits_for_one() {
-    // Every level has one place then.
+async fn apf_queues_request_until_seat_is_free() {
+    // With a limit of 1, every priority level has one seat.
     let admin = server(&Arc::new(MemoryStore::new()), 1).await;
-    let first = ask(&admin, SERVICES).await;
-    let mut second = Box::pin(ask(&admin, SERVICES));
+    let first = external_get(&admin, SERVICES).await;
+    let mut second = Box::pin(external_get(&admin, SERVICES));
     assert!(futures::poll!(second.as_mut()).is_pending());
     admin.get(SERVICES).await.ok();
     first.into_body().collect().await.unwrap();
     assert_eq!(second.await.status(), 200);
-    let watch = ask(&admin, &format!("{SERVICES}?watch=1")).await;
-    assert_eq!(ask(&admin, SERVICES).await.status(), 200, "a watch that has begun takes no place");
+    let watch = external_get(&admin, &format!("{SERVICES}?watch=1")).await;
+    assert_eq!(external_get(&admin, SERVICES).await.status(), 200, "a watch that has begun takes no place");
     drop(watch);
 }
 
 #[tokio::test]
-async fn a_server_ends_one_step_after_another() {
+async fn drain_fails_readyz_and_ends_watches() {
     let admin = server(&Arc::new(MemoryStore::new()), 600).await;
     let ready = admin.get("/readyz?verbose").await;
     let text = String::from_utf8(ready.bytes.to_vec()).unwrap();
@@ -150,10 +150,10 @@ async fn a_server_ends_one_step_after_another() {
     {
         assert!(text.contains(&format!("[+]{name} ok\n")), "{text}");
     }
-    let watch = ask(&admin, &format!("{SERVICES}?watch=1")).await;
+    let watch = external_get(&admin, &format!("{SERVICES}?watch=1")).await;
     admin.server.drain(std::time::Duration::ZERO).await;
     watch.into_body().collect().await.unwrap();
-    let late = ask(&admin, &format!("{SERVICES}?watch=1")).await;
+    let late = external_get(&admin, &format!("{SERVICES}?watch=1")).await;
     late.into_body().collect().await.unwrap();
     let ready = admin.get("/readyz").await;
     assert!(

@@ -1,4 +1,4 @@
-//! Corners of the protocol that are the same for all kinds.
+//! API edge cases that apply to all kinds.
 
 use std::time::Duration;
 
@@ -6,12 +6,12 @@ use futures::future::join_all;
 use http_body_util::BodyExt;
 use serde_json::{Value, json};
 
-use crate::raw::{Admin, admin};
+use crate::raw::{AdminFixture, admin};
 
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const MAP: &str = "/api/v1/namespaces/default/configmaps/a";
 
-async fn with_map() -> Admin {
+async fn server_with_config_map() -> AdminFixture {
     let admin = admin().await;
     admin
         .post(MAPS, json!({"metadata": {"name": "a", "finalizers": ["a/a", "a/b"]}, "data": {"a": "1"}}))
@@ -21,8 +21,8 @@ async fn with_map() -> Admin {
 }
 
 #[tokio::test(start_paused = true)]
-async fn requests_get_the_codes_and_words_of_a_stock_server() {
-    let admin = with_map().await;
+async fn status_codes_and_messages_match_upstream() {
+    let admin = server_with_config_map().await;
     #[rustfmt::skip]
     let table = [
         ("DELETE /api/v1/configmaps", "", 405, "does not allow this method"),
@@ -41,33 +41,33 @@ async fn requests_get_the_codes_and_words_of_a_stock_server() {
         ("DELETE ~/a?orphanDependents=false", "", 202, "deletionTimestamp"),
         ("POST ~", r#"{"metadata": {"name": "a"}}"#, 409, "object is being deleted: "),
     ];
-    for (request, body, code, words) in table {
+    for (request, body, code, expected) in table {
         let (method, target) = request.split_once(' ').unwrap();
-        let answer = admin
+        let response = admin
             .call(method.parse().unwrap(), &target.replace('~', MAPS), "application/json", body.to_owned())
             .await;
-        let text = String::from_utf8_lossy(&answer.bytes);
-        assert!(answer.code == code && text.contains(words), "{request}: {} {text}", answer.code);
+        let text = String::from_utf8_lossy(&response.bytes);
+        assert!(response.code == code && text.contains(expected), "{request}: {} {text}", response.code);
     }
 }
 
 #[tokio::test]
-async fn json_patches_may_be_as_loose_as_upstream_takes_them() {
+async fn json_patch_accepts_upstream_extensions() {
     let patch = json!([{"op": "replace", "path": "/data/b", "value": "2"}, {"op": "remove", "path": "/metadata/finalizers/-1"}]);
-    let map = with_map().await.patch(MAP, "json-patch", patch).await.ok();
+    let map = server_with_config_map().await.patch(MAP, "json-patch", patch).await.ok();
     assert_eq!((&map["data"]["b"], &map["metadata"]["finalizers"]), (&json!("2"), &json!(["a/a"])));
 }
 
 #[tokio::test]
-async fn many_may_patch_one_object_at_once() {
-    let admin = with_map().await;
+async fn concurrent_patches_to_one_object_all_succeed() {
+    let admin = server_with_config_map().await;
     let patches = (0..40).map(|n| admin.patch(MAP, "merge-patch", json!({"data": {format!("k{n}"): ""}})));
-    assert!(join_all(patches).await.iter().all(|answer| answer.code == 200));
+    assert!(join_all(patches).await.iter().all(|response| response.code == 200));
     assert_eq!(admin.get(MAP).await.ok()["data"].as_object().unwrap().len(), 41);
 }
 
 #[tokio::test]
-async fn the_pods_of_a_job_stay_unless_a_policy_is_named() {
+async fn job_deletion_orphans_pods_by_default() {
     let (admin, jobs) = (admin().await, "/apis/batch/v1/namespaces/default/jobs");
     let pod = json!({"spec": {"restartPolicy": "Never", "containers": [{"name": "c", "image": "i"}]}});
     for (query, finalizers) in [("propagationPolicy=Background", Value::Null), ("", json!(["orphan"]))] {
@@ -79,8 +79,8 @@ async fn the_pods_of_a_job_stay_unless_a_policy_is_named() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_crowd_of_watchers_gets_every_change_in_few_sendings() {
-    let admin = with_map().await;
+async fn watch_events_are_batched_for_many_watchers() {
+    let admin = server_with_config_map().await;
     let request = || http::Request::get(format!("{MAPS}?watch=1")).body("".into()).unwrap();
     let watches = join_all((0..500).map(|_| admin.send(request()))).await;
     let read = watches.into_iter().map(async |mut watch| {
@@ -98,6 +98,6 @@ async fn a_crowd_of_watchers_gets_every_change_in_few_sendings() {
             admin.patch(MAP, "merge-patch", json!({"data": {"a": n.to_string()}})).await.ok();
         }
     };
-    let (sendings, ()) = tokio::join!(join_all(read), write);
-    assert!(sendings.iter().all(|count| *count < 10), "{sendings:?}");
+    let (batches, ()) = tokio::join!(join_all(read), write);
+    assert!(batches.iter().all(|count| *count < 10), "{batches:?}");
 }

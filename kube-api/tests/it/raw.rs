@@ -1,4 +1,4 @@
-//! Raw requests.
+//! Helpers for sending raw HTTP requests to a test server.
 
 use std::sync::Arc;
 
@@ -10,26 +10,26 @@ use kube_store::MemoryStore;
 use serde_json::Value;
 use tower::ServiceExt;
 
-/// A server over a store of its own and one who may do everything there.
-pub(crate) struct Admin {
+/// A test server with an in-process administrator client.
+pub(crate) struct AdminFixture {
     pub(crate) server: ApiServer,
     pub(crate) service: AsUser,
 }
 
-/// An answer.
+/// A fully buffered HTTP response.
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct TestResponse {
     pub(crate) code: u16,
     pub(crate) headers: http::HeaderMap,
     pub(crate) bytes: Bytes,
 }
 
-impl Answer {
+impl TestResponse {
     pub(crate) fn json(&self) -> Value {
         serde_json::from_slice(&self.bytes).unwrap_or_else(|e| panic!("{e}: {:?}", self.bytes))
     }
 
-    /// Code, reason and message of a `Status`.
+    /// Returns the code, reason and message of a `Status` response.
     pub(crate) fn status(&self) -> (u16, String, String) {
         let status = self.json();
         let text = |key: &str| status[key].as_str().unwrap_or_default().to_owned();
@@ -43,17 +43,17 @@ impl Answer {
     }
 }
 
-pub(crate) async fn admin() -> Admin {
-    Admin::with(Config::default()).await
+pub(crate) async fn admin() -> AdminFixture {
+    AdminFixture::with_config(Config::default()).await
 }
 
-impl Admin {
-    pub(crate) async fn with(config: Config) -> Self {
-        Self::over(Arc::new(MemoryStore::new()), config).await
+impl AdminFixture {
+    pub(crate) async fn with_config(config: Config) -> Self {
+        Self::with_store(Arc::new(MemoryStore::new()), config).await
     }
 
-    /// A server over what is in a store.
-    pub(crate) async fn over(store: Arc<MemoryStore>, config: Config) -> Self {
+    /// Starts a server on an existing store.
+    pub(crate) async fn with_store(store: Arc<MemoryStore>, config: Config) -> Self {
         let server = ApiServer::builder(store).config(config).build().await.unwrap();
         Self { service: server.as_user(User::admin()), server }
     }
@@ -74,7 +74,7 @@ impl Admin {
         target: &str,
         content_type: &str,
         body: impl Into<Bytes>,
-    ) -> Answer {
+    ) -> TestResponse {
         let mut request = Request::builder().method(method).uri(target);
         if !content_type.is_empty() {
             request = request.header("content-type", content_type);
@@ -82,29 +82,29 @@ impl Admin {
         collect(self.send(request.body(Full::new(body.into())).unwrap()).await).await
     }
 
-    pub(crate) async fn get(&self, target: &str) -> Answer {
+    pub(crate) async fn get(&self, target: &str) -> TestResponse {
         self.call(Method::GET, target, "", "").await
     }
 
-    pub(crate) async fn post(&self, target: &str, body: Value) -> Answer {
+    pub(crate) async fn post(&self, target: &str, body: Value) -> TestResponse {
         self.call(Method::POST, target, "application/json", body.to_string()).await
     }
 
-    pub(crate) async fn put(&self, target: &str, body: Value) -> Answer {
+    pub(crate) async fn put(&self, target: &str, body: Value) -> TestResponse {
         self.call(Method::PUT, target, "application/json", body.to_string()).await
     }
 
-    pub(crate) async fn patch(&self, target: &str, kind: &str, body: Value) -> Answer {
+    pub(crate) async fn patch(&self, target: &str, kind: &str, body: Value) -> TestResponse {
         self.call(Method::PATCH, target, &format!("application/{kind}+json"), body.to_string()).await
     }
 
-    pub(crate) async fn delete(&self, target: &str) -> Answer {
+    pub(crate) async fn delete(&self, target: &str) -> TestResponse {
         self.call(Method::DELETE, target, "", "").await
     }
 }
 
-pub(crate) async fn collect(response: Response<Body>) -> Answer {
+pub(crate) async fn collect(response: Response<Body>) -> TestResponse {
     let (parts, body) = response.into_parts();
     let bytes = body.collect().await.unwrap().to_bytes();
-    Answer { code: parts.status.as_u16(), headers: parts.headers, bytes }
+    TestResponse { code: parts.status.as_u16(), headers: parts.headers, bytes }
 }

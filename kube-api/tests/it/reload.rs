@@ -1,4 +1,4 @@
-//! Configuration files that change while the server runs.
+//! Reloading configuration files on a running server.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,15 +13,15 @@ use kube_store::MemoryStore;
 use serde_json::json;
 use tower::ServiceExt;
 
-use crate::raw::{Answer, collect};
+use crate::raw::{TestResponse, collect};
 
-async fn ask(server: &ApiServer, user: User, path: &str) -> Answer {
+async fn get_as(server: &ApiServer, user: User, path: &str) -> TestResponse {
     let request = Request::get(path).body(Full::<bytes::Bytes>::default()).unwrap();
     collect(server.as_user(user).oneshot(request).await.unwrap()).await
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_decides_may_change_and_a_wrong_file_changes_nothing() {
+async fn authorization_config_reloads_and_ignores_invalid_file() {
     let file = tempfile::NamedTempFile::new().unwrap();
     let write = |kind: &str| {
         let authorizers = json!([{"type": kind, "name": kind.to_lowercase()}]);
@@ -42,8 +42,8 @@ async fn who_decides_may_change_and_a_wrong_file_changes_nothing() {
     ] {
         write(kind);
         tokio::time::sleep(Duration::from_secs(20)).await;
-        assert_eq!(ask(&server, User::new("ann", ["people"]), "/version").await.code, code, "{kind}");
-        let page = ask(&server, User::admin(), "/metrics").await;
+        assert_eq!(get_as(&server, User::new("ann", ["people"]), "/version").await.code, code, "{kind}");
+        let page = get_as(&server, User::admin(), "/metrics").await;
         let page = String::from_utf8(page.bytes.to_vec()).unwrap();
         for (status, count) in ["success", "failure"].into_iter().zip(counts) {
             let name = "apiserver_authorization_config_controller_automatic_reloads_total";
@@ -54,9 +54,9 @@ async fn who_decides_may_change_and_a_wrong_file_changes_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn aggregated_servers_are_told_of_new_authorities() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = |name: &str| folder.path().join(name);
+async fn rotated_cas_are_published_to_aggregated_servers() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = |name: &str| dir.path().join(name);
     let write = |name: &str, text: &str| std::fs::write(path(name), text).unwrap();
     let open = |name: &str| Pki::open(path(name), Clock::system().now()).unwrap();
     let [old, new, old_front, new_front] = ["old", "new", "old-front", "new-front"].map(open);
@@ -73,16 +73,16 @@ async fn aggregated_servers_are_told_of_new_authorities() {
     let builder =
         ApiServer::builder(Arc::new(MemoryStore::new())).front_proxies(proxies, RequestHeaders::default());
     let server = builder.client_authorities(config.client_ca.clone().unwrap()).build().await.unwrap();
-    let said = async || {
+    let published_cas = async || {
         tokio::time::sleep(Duration::from_secs(20)).await;
         let map = "/api/v1/namespaces/kube-system/configmaps/extension-apiserver-authentication";
-        let data = ask(&server, User::admin(), map).await.ok()["data"].take();
+        let data = get_as(&server, User::admin(), map).await.ok()["data"].take();
         ["client-ca-file", "requestheader-client-ca-file"].map(|key| data[key].as_str().unwrap().to_owned())
     };
-    assert_eq!(said().await, [old.ca_pem(), old_front.ca_pem()]);
+    assert_eq!(published_cas().await, [old.ca_pem(), old_front.ca_pem()]);
     write("ca", new.ca_pem());
     write("front", new_front.ca_pem());
-    // Other servers may still go by the old ones.
+    // The old CAs stay published, because other servers may still use them.
     let both = |old: &Pki, new: &Pki| [old.ca_pem(), new.ca_pem()].concat();
-    assert_eq!(said().await, [both(&old, &new), both(&old_front, &new_front)]);
+    assert_eq!(published_cas().await, [both(&old, &new), both(&old_front, &new_front)]);
 }

@@ -1,13 +1,13 @@
-//! Pods that ask for a runtime get what its class says.
+//! RuntimeClass admission.
 
 use serde_json::{Value, json};
 
-use crate::raw::{Admin, Answer, admin};
+use crate::raw::{AdminFixture, TestResponse, admin};
 
 const PODS: &str = "/api/v1/namespaces/default/pods";
 const CLASSES: &str = "/apis/node.k8s.io/v1/runtimeclasses";
 
-async fn with_class(overhead: Value, scheduling: Value) -> Admin {
+async fn with_class(overhead: Value, scheduling: Value) -> AdminFixture {
     let admin = admin().await;
     admin.client().await;
     let mut class = json!({"apiVersion": "node.k8s.io/v1", "kind": "RuntimeClass", "metadata": {"name": "slow"},
@@ -21,7 +21,7 @@ async fn with_class(overhead: Value, scheduling: Value) -> Admin {
     admin
 }
 
-async fn create(admin: &Admin, name: &str, class: &str, mut spec: Value) -> Answer {
+async fn create(admin: &AdminFixture, name: &str, class: &str, mut spec: Value) -> TestResponse {
     spec["containers"] = json!([{"name": "c", "image": "pause"}]);
     if !class.is_empty() {
         spec["runtimeClassName"] = class.into();
@@ -31,13 +31,13 @@ async fn create(admin: &Admin, name: &str, class: &str, mut spec: Value) -> Answ
 }
 
 #[track_caller]
-fn refused(answer: &Answer, reason: &str) {
-    let (code, _, message) = answer.status();
+fn assert_forbidden(response: &TestResponse, reason: &str) {
+    let (code, _, message) = response.status();
     assert_eq!((code, message), (403, format!("pods \"p\" is forbidden: {reason}")));
 }
 
 #[tokio::test]
-async fn pods_cost_what_their_runtime_costs() {
+async fn runtime_class_sets_and_checks_pod_overhead() {
     let admin = with_class(json!({"podFixed": {"cpu": "1", "memory": "1Gi"}}), Value::Null).await;
     let pod = create(&admin, "a", "slow", json!({})).await.ok();
     assert_eq!(pod["spec"]["overhead"], json!({"cpu": "1", "memory": "1Gi"}));
@@ -49,15 +49,16 @@ async fn pods_cost_what_their_runtime_costs() {
 
     let other = || json!({"overhead": {"cpu": "2", "memory": "1Gi"}});
     let mismatch = "pod rejected: Pod's Overhead doesn't match RuntimeClass's defined Overhead";
-    refused(&create(&admin, "p", "slow", other()).await, mismatch);
-    let unfounded = "pod rejected: Pod Overhead set without corresponding RuntimeClass defined Overhead";
-    refused(&create(&admin, "p", "", other()).await, unfounded);
+    assert_forbidden(&create(&admin, "p", "slow", other()).await, mismatch);
+    let unexpected_overhead =
+        "pod rejected: Pod Overhead set without corresponding RuntimeClass defined Overhead";
+    assert_forbidden(&create(&admin, "p", "", other()).await, unexpected_overhead);
     let missing = create(&admin, "p", "none", json!({})).await;
-    refused(&missing, "pod rejected: RuntimeClass \"none\" not found");
+    assert_forbidden(&missing, "pod rejected: RuntimeClass \"none\" not found");
 }
 
 #[tokio::test]
-async fn pods_run_where_their_runtime_does() {
+async fn runtime_class_merges_node_selector_and_tolerations() {
     let tolerations = json!([{"key": "slow", "operator": "Exists", "effect": "NoSchedule"}]);
     let scheduling = json!({"nodeSelector": {"runtime": "slow"}, "tolerations": tolerations});
     let admin = with_class(Value::Null, scheduling).await;
@@ -71,7 +72,11 @@ async fn pods_run_where_their_runtime_does() {
 
     let conflict = create(&admin, "p", "slow", json!({"nodeSelector": {"runtime": "fast"}})).await;
     let reason = "conflict: runtimeClass.scheduling.nodeSelector[runtime] = slow; pod.spec.nodeSelector[runtime] = fast";
-    refused(&conflict, reason);
-    let unfounded = "pod rejected: Pod Overhead set without corresponding RuntimeClass defined Overhead";
-    refused(&create(&admin, "p", "slow", json!({"overhead": {"cpu": "1"}})).await, unfounded);
+    assert_forbidden(&conflict, reason);
+    let unexpected_overhead =
+        "pod rejected: Pod Overhead set without corresponding RuntimeClass defined Overhead";
+    assert_forbidden(
+        &create(&admin, "p", "slow", json!({"overhead": {"cpu": "1"}})).await,
+        unexpected_overhead,
+    );
 }

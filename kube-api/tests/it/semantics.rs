@@ -1,4 +1,4 @@
-//! Lists, deletion, preconditions, subresources, access.
+//! Core API semantics: lists, deletion, preconditions, subresources and anonymous access.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -8,16 +8,16 @@ use kube_api::Config;
 use kube_store::{MemoryStore, Store};
 use serde_json::{Value, json};
 
-use crate::raw::{Admin, admin, collect};
+use crate::raw::{AdminFixture, admin, collect};
 
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const PODS: &str = "/api/v1/namespaces/default/pods";
 
-fn map(name: &str) -> Value {
+fn config_map(name: &str) -> Value {
     json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}})
 }
 
-async fn pod(admin: &Admin, name: &str) -> Value {
+async fn create_pod(admin: &AdminFixture, name: &str) -> Value {
     let account = json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "default"}});
     admin.post("/api/v1/namespaces/default/serviceaccounts", account).await;
     let spec = json!({"containers": [{"name": "c", "image": "i"}], "terminationGracePeriodSeconds": 30});
@@ -27,7 +27,7 @@ async fn pod(admin: &Admin, name: &str) -> Value {
         .ok()
 }
 
-async fn bind(admin: &Admin, pod: &str) -> crate::raw::Answer {
+async fn bind(admin: &AdminFixture, pod: &str) -> crate::raw::TestResponse {
     let target = json!({"apiVersion": "v1", "kind": "Node", "name": "n1"});
     let binding = json!({"apiVersion": "v1", "kind": "Binding", "metadata": {"name": pod}, "target": target});
     admin.post(&format!("{PODS}/{pod}/binding"), binding).await
@@ -42,9 +42,9 @@ fn names(list: &Value) -> Vec<String> {
         .collect()
 }
 
-/// Upstream's clients ask for nodes that are not unschedulable, and most nodes do not say.
+/// Upstream clients select nodes with `spec.unschedulable=false`, and most nodes omit that field.
 #[tokio::test]
-async fn a_field_that_is_absent_selects_as_the_zero_of_its_type() {
+async fn field_selector_treats_absent_field_as_zero_value() {
     const NODES: &str = "/api/v1/nodes";
     let admin = admin().await;
     for (name, unschedulable) in [("a", Value::Null), ("b", json!(true)), ("c", json!(false))] {
@@ -52,7 +52,7 @@ async fn a_field_that_is_absent_selects_as_the_zero_of_its_type() {
         let node = json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": name}, "spec": spec});
         admin.post(NODES, node).await.ok();
     }
-    pod(&admin, "p").await;
+    create_pod(&admin, "p").await;
     let cases = [
         (NODES, "spec.unschedulable=false", vec!["a", "c"]),
         (NODES, "spec.unschedulable!=false", vec!["b"]),
@@ -68,27 +68,27 @@ async fn a_field_that_is_absent_selects_as_the_zero_of_its_type() {
 }
 
 #[tokio::test]
-async fn an_update_of_version_zero_is_of_any_version() {
+async fn resource_version_zero_makes_update_unconditional() {
     let admin = admin().await;
-    let pod = pod(&admin, "p").await;
+    let pod = create_pod(&admin, "p").await;
     let path = format!("{PODS}/p/status");
-    let mut wanted = pod.clone();
-    wanted["status"]["message"] = json!("first");
-    admin.put(&path, wanted.clone()).await.ok();
-    wanted["status"]["message"] = json!("second");
-    let (code, reason, _) = admin.put(&path, wanted.clone()).await.status();
+    let mut desired = pod.clone();
+    desired["status"]["message"] = json!("first");
+    admin.put(&path, desired.clone()).await.ok();
+    desired["status"]["message"] = json!("second");
+    let (code, reason, _) = admin.put(&path, desired.clone()).await.status();
     assert_eq!((code, reason.as_str()), (409, "Conflict"));
-    wanted["metadata"]["resourceVersion"] = json!("0");
-    assert_eq!(admin.put(&path, wanted).await.ok()["status"]["message"], "second");
-    let mut zero = map("zero");
+    desired["metadata"]["resourceVersion"] = json!("0");
+    assert_eq!(admin.put(&path, desired).await.ok()["status"]["message"], "second");
+    let mut zero = config_map("zero");
     zero["metadata"]["resourceVersion"] = json!("0");
     assert_ne!(admin.post(MAPS, zero).await.ok()["metadata"]["resourceVersion"], "0");
 }
 
 #[tokio::test]
-async fn a_pod_with_gates_says_that_they_block_it() {
+async fn gated_pod_gets_scheduling_gated_condition() {
     let admin = admin().await;
-    pod(&admin, "free").await;
+    create_pod(&admin, "free").await;
     let spec = json!({"containers": [{"name": "c", "image": "i"}], "schedulingGates": [{"name": "example.com/gate"}]});
     let gated = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "gated"}, "spec": spec});
     let condition = &admin.post(PODS, gated).await.ok()["status"]["conditions"][0];
@@ -99,12 +99,12 @@ async fn a_pod_with_gates_says_that_they_block_it() {
 }
 
 #[tokio::test]
-async fn pages_are_of_one_version_whatever_happens_between() {
+async fn paginated_list_is_consistent_despite_concurrent_writes() {
     let admin = admin().await;
     for seed in 0..8 {
         let mut random = fastrand::Rng::with_seed(seed);
         for _ in 0..random.usize(5..25) {
-            admin.post(MAPS, map(&format!("m{}", random.u32(..1000)))).await;
+            admin.post(MAPS, config_map(&format!("m{}", random.u32(..1000)))).await;
         }
         let whole: BTreeSet<String> = names(&admin.get(MAPS).await.ok()).into_iter().collect();
         let limit = random.usize(1..6);
@@ -113,7 +113,7 @@ async fn pages_are_of_one_version_whatever_happens_between() {
         let mut paged = names(&page);
         while let Some(token) = page["metadata"]["continue"].as_str() {
             assert_eq!(paged.len() % limit, 0);
-            admin.post(MAPS, map(&format!("new{}", random.u32(..1000)))).await;
+            admin.post(MAPS, config_map(&format!("new{}", random.u32(..1000)))).await;
             let victim = whole.iter().nth(random.usize(..whole.len())).unwrap();
             admin.delete(&format!("{MAPS}/{victim}")).await;
             page = admin.get(&format!("{MAPS}?limit={limit}&continue={token}")).await.ok();
@@ -125,14 +125,14 @@ async fn pages_are_of_one_version_whatever_happens_between() {
 }
 
 #[tokio::test]
-async fn a_list_whose_version_is_gone_goes_on_with_what_is_there() {
+async fn expired_continue_token_resumes_at_latest_revision() {
     let store = Arc::new(MemoryStore::new());
-    let admin = Admin::over(Arc::clone(&store), Config::default()).await;
+    let admin = AdminFixture::with_store(Arc::clone(&store), Config::default()).await;
     for name in ["a", "b", "c", "d"] {
-        admin.post(MAPS, map(name)).await.ok();
+        admin.post(MAPS, config_map(name)).await.ok();
     }
     let first = admin.get(&format!("{MAPS}?limit=1")).await.ok();
-    let newest = admin.post(MAPS, map("new")).await.ok();
+    let newest = admin.post(MAPS, config_map("new")).await.ok();
     let newest = newest["metadata"]["resourceVersion"].as_str().unwrap();
     store.compact(newest.parse().unwrap()).await.unwrap();
     let next =
@@ -148,10 +148,10 @@ async fn a_list_whose_version_is_gone_goes_on_with_what_is_there() {
 }
 
 #[tokio::test]
-async fn a_list_can_be_of_an_earlier_version() {
+async fn list_supports_exact_resource_version_match() {
     let admin = admin().await;
-    let first = admin.post(MAPS, map("a")).await.ok();
-    admin.post(MAPS, map("b")).await.ok();
+    let first = admin.post(MAPS, config_map("a")).await.ok();
+    admin.post(MAPS, config_map("b")).await.ok();
     let version = first["metadata"]["resourceVersion"].as_str().unwrap();
     let exact = admin.get(&format!("{MAPS}?resourceVersion={version}&resourceVersionMatch=Exact")).await.ok();
     assert_eq!(names(&exact), ["a"]);
@@ -160,9 +160,9 @@ async fn a_list_can_be_of_an_earlier_version() {
 }
 
 #[tokio::test]
-async fn a_running_pod_is_deleted_in_two_steps() {
+async fn bound_pod_is_deleted_gracefully() {
     let admin = admin().await;
-    pod(&admin, "a").await;
+    create_pod(&admin, "a").await;
     assert_eq!(bind(&admin, "a").await.code, 201);
     let again = bind(&admin, "a").await.status();
     assert_eq!((again.0, again.1.as_str()), (409, "Conflict"));
@@ -179,18 +179,18 @@ async fn a_running_pod_is_deleted_in_two_steps() {
 }
 
 #[tokio::test]
-async fn a_pod_without_a_node_is_deleted_at_once() {
+async fn unscheduled_pod_is_deleted_immediately() {
     let admin = admin().await;
-    pod(&admin, "a").await;
+    create_pod(&admin, "a").await;
     assert_eq!(admin.delete(&format!("{PODS}/a")).await.ok()["kind"], "Pod");
     let gone = admin.get(&format!("{PODS}/a")).await.status();
     assert_eq!(gone, (404, "NotFound".to_owned(), "pods \"a\" not found".to_owned()));
 }
 
 #[tokio::test]
-async fn finalizers_and_preconditions_hold_a_deletion() {
+async fn finalizers_and_preconditions_block_deletion() {
     let admin = admin().await;
-    let mut held = map("a");
+    let mut held = config_map("a");
     held["metadata"]["finalizers"] = json!(["example.com/wait"]);
     admin.post(MAPS, held).await.ok();
     let target = format!("{MAPS}/a");
@@ -210,20 +210,20 @@ async fn finalizers_and_preconditions_hold_a_deletion() {
     assert_eq!(more.code, 422);
     admin.patch(&target, "merge-patch", json!({"metadata": {"finalizers": null}})).await.ok();
     assert_eq!(admin.get(&target).await.code, 404);
-    admin.post(MAPS, map("b")).await.ok();
+    admin.post(MAPS, config_map("b")).await.ok();
     let foreground = admin.delete(&format!("{MAPS}/b?propagationPolicy=Foreground")).await.ok();
     assert_eq!(foreground["metadata"]["finalizers"], json!(["foregroundDeletion"]));
 }
 
 #[tokio::test]
-async fn namespaces_end_through_finalize() {
+async fn namespace_is_removed_through_finalize_subresource() {
     let admin = admin().await;
     let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "x"}});
     let created = admin.post("/api/v1/namespaces", namespace).await.ok();
     assert_eq!(created["spec"]["finalizers"], json!(["kubernetes"]));
     assert_eq!(created["status"]["phase"], "Active");
     assert_eq!(admin.delete("/api/v1/namespaces/x").await.ok()["status"]["phase"], "Terminating");
-    let refused = admin.post("/api/v1/namespaces/x/configmaps", map("a")).await;
+    let refused = admin.post("/api/v1/namespaces/x/configmaps", config_map("a")).await;
     let status = refused.status();
     assert_eq!((status.0, status.1.as_str()), (403, "Forbidden"));
     assert_eq!(refused.json()["details"]["causes"][0]["reason"], "NamespaceTerminating");
@@ -235,7 +235,7 @@ async fn namespaces_end_through_finalize() {
 }
 
 #[tokio::test]
-async fn services_get_addresses_of_their_own_and_give_them_back() {
+async fn service_cluster_ips_are_unique_and_released_on_delete() {
     let admin = admin().await;
     let services = "/api/v1/namespaces/default/services";
     let service = |name: &str, address: &str| {
@@ -260,18 +260,18 @@ async fn services_get_addresses_of_their_own_and_give_them_back() {
 }
 
 #[tokio::test]
-async fn dry_runs_store_nothing() {
+async fn dry_run_stores_nothing() {
     let admin = admin().await;
-    assert_eq!(admin.post(&format!("{MAPS}?dryRun=All"), map("a")).await.code, 201);
+    assert_eq!(admin.post(&format!("{MAPS}?dryRun=All"), config_map("a")).await.code, 201);
     assert_eq!(admin.get(&format!("{MAPS}/a")).await.code, 404);
-    admin.post(MAPS, map("a")).await.ok();
+    admin.post(MAPS, config_map("a")).await.ok();
     admin.patch(&format!("{MAPS}/a?dryRun=All"), "merge-patch", json!({"data": {"a": "b"}})).await.ok();
     admin.delete(&format!("{MAPS}/a?dryRun=All")).await.ok();
     assert_eq!(admin.get(&format!("{MAPS}/a")).await.ok()["data"], Value::Null);
 }
 
 #[tokio::test]
-async fn strangers_get_nothing_but_health() {
+async fn anonymous_user_can_read_only_health_and_version() {
     let admin = admin().await;
     let call = async |target: &str, header: Option<(&str, &str)>| {
         let mut request = http::Request::builder().uri(target);
@@ -298,7 +298,7 @@ async fn strangers_get_nothing_but_health() {
 }
 
 #[tokio::test]
-async fn a_large_object_is_read_as_it_is_now() {
+async fn get_of_large_object_returns_latest_version() {
     let admin = admin().await;
     let maps = "/api/v1/namespaces/default/configmaps";
     let data = json!({"a": "x".repeat(100_000)});
@@ -312,14 +312,14 @@ async fn a_large_object_is_read_as_it_is_now() {
 }
 
 #[tokio::test]
-async fn large_lists_are_compressed_for_those_who_ask() {
+async fn large_list_is_gzipped_when_accepted() {
     let admin = admin().await;
-    let mut large = map("a");
+    let mut large = config_map("a");
     large["data"] = json!({"x": "y".repeat(200_000)});
     admin.post(MAPS, large).await.ok();
     let request = http::Request::builder().uri(MAPS).header("accept-encoding", "gzip");
-    let answer = collect(admin.send(request.body(http_body_util::Full::default()).unwrap()).await).await;
-    assert_eq!(answer.headers["content-encoding"], "gzip");
-    assert!(answer.bytes.len() < 10_000);
-    assert!(answer.headers.contains_key("audit-id"));
+    let response = collect(admin.send(request.body(http_body_util::Full::default()).unwrap()).await).await;
+    assert_eq!(response.headers["content-encoding"], "gzip");
+    assert!(response.bytes.len() < 10_000);
+    assert!(response.headers.contains_key("audit-id"));
 }

@@ -1,8 +1,8 @@
-//! Services that change their type, and what the cluster fills in.
+//! Service type changes, and the values that the server fills in for Services, PVCs and CSRs.
 
 use serde_json::{Value, json};
 
-use crate::raw::{Admin, admin};
+use crate::raw::{AdminFixture, admin};
 
 const SERVICES: &str = "/api/v1/namespaces/default/services";
 
@@ -10,8 +10,8 @@ fn service(name: &str, spec: Value) -> Value {
     json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": name}, "spec": spec})
 }
 
-/// Gives a service another type as `kubectl edit` does: everything else is sent as it was.
-async fn retype(admin: &Admin, name: &str, ty: &str) -> Value {
+/// Changes a Service's type like `kubectl edit`, sending all other fields unchanged.
+async fn change_type(admin: &AdminFixture, name: &str, ty: &str) -> Value {
     let path = format!("{SERVICES}/{name}");
     let mut object = admin.get(&path).await.ok();
     object["spec"]["type"] = ty.into();
@@ -22,43 +22,43 @@ async fn retype(admin: &Admin, name: &str, ty: &str) -> Value {
 }
 
 #[tokio::test]
-async fn a_service_changes_its_type_and_gives_back_what_it_had() {
+async fn service_type_change_releases_cluster_ip_and_node_port() {
     let admin = admin().await;
-    let made = service("a", json!({"type": "NodePort", "ports": [{"port": 80}]}));
-    let spec = admin.post(SERVICES, made).await.ok()["spec"].take();
+    let created = service("a", json!({"type": "NodePort", "ports": [{"port": 80}]}));
+    let spec = admin.post(SERVICES, created).await.ok()["spec"].take();
     let (port, address) = (spec["ports"][0]["nodePort"].clone(), spec["clusterIP"].clone());
     assert!(port.as_u64().is_some());
     let taken = json!({"type": "NodePort", "ports": [{"port": 80, "nodePort": port}]});
     assert_eq!(admin.post(SERVICES, service("b", taken.clone())).await.code, 422);
-    let spec = retype(&admin, "a", "ClusterIP").await;
+    let spec = change_type(&admin, "a", "ClusterIP").await;
     assert_eq!((&spec["clusterIP"], spec["ports"][0].get("nodePort")), (&address, None));
     admin.post(SERVICES, service("b", taken)).await.ok();
-    let spec = retype(&admin, "a", "LoadBalancer").await;
+    let spec = change_type(&admin, "a", "LoadBalancer").await;
     assert_ne!(spec["ports"][0]["nodePort"], port, "somebody else has it");
-    let spec = retype(&admin, "a", "ExternalName").await;
+    let spec = change_type(&admin, "a", "ExternalName").await;
     assert_eq!((spec.get("clusterIP"), spec.get("ipFamilies")), (None, None));
     let free = json!({"clusterIP": address, "ports": [{"port": 80}]});
     admin.post(SERVICES, service("c", free)).await.ok();
-    let spec = retype(&admin, "a", "NodePort").await;
+    let spec = change_type(&admin, "a", "NodePort").await;
     assert_ne!(spec["clusterIP"], address, "somebody else has it");
 }
 
 #[tokio::test]
-async fn load_balancers_are_told_where_pods_are() {
+async fn local_load_balancer_allocates_health_check_node_port() {
     let admin = admin().await;
     let local = json!({"type": "LoadBalancer", "externalTrafficPolicy": "Local", "ports": [{"port": 53, "name": "t"}, {"port": 53, "name": "u", "protocol": "UDP"}]});
     let spec = admin.post(SERVICES, service("a", local)).await.ok()["spec"].take();
     let check = spec["healthCheckNodePort"].clone();
     let (tcp, udp) = (&spec["ports"][0]["nodePort"], &spec["ports"][1]["nodePort"]);
     assert!(tcp == udp && *tcp != check, "{spec}");
-    let wanted = json!({"type": "NodePort", "ports": [{"port": 80, "nodePort": check}]});
-    assert_eq!(admin.post(SERVICES, service("b", wanted.clone())).await.code, 422);
-    assert_eq!(retype(&admin, "a", "NodePort").await.get("healthCheckNodePort"), None);
-    admin.post(SERVICES, service("b", wanted)).await.ok();
+    let requested = json!({"type": "NodePort", "ports": [{"port": 80, "nodePort": check}]});
+    assert_eq!(admin.post(SERVICES, service("b", requested.clone())).await.code, 422);
+    assert_eq!(change_type(&admin, "a", "NodePort").await.get("healthCheckNodePort"), None);
+    admin.post(SERVICES, service("b", requested)).await.ok();
 }
 
 #[tokio::test]
-async fn claims_get_a_class_and_protection() {
+async fn pvc_gets_default_storage_class_and_protection_finalizer() {
     const CLASSES: &str = "/apis/storage.k8s.io/v1/storageclasses";
     let admin = admin().await;
     let mark = json!({"storageclass.kubernetes.io/is-default-class": "true"});
@@ -76,13 +76,13 @@ async fn claims_get_a_class_and_protection() {
 }
 
 #[tokio::test]
-async fn nobody_asks_for_a_certificate_in_anothers_name() {
+async fn csr_username_is_set_from_authenticated_user() {
     let admin = admin().await;
     let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let request = rcgen::CertificateParams::default().serialize_request(&key).unwrap().pem().unwrap();
     let encoded = base64::Engine::encode(&base64::engine::general_purpose::STANDARD, request);
     let spec = json!({"request": encoded, "signerName": "a.b/c", "usages": ["client auth"], "username": "system:admin"});
     let request = json!({"apiVersion": "certificates.k8s.io/v1", "kind": "CertificateSigningRequest", "metadata": {"name": "r"}, "spec": spec});
-    let made = admin.post("/apis/certificates.k8s.io/v1/certificatesigningrequests", request).await.ok();
-    assert_eq!(made["spec"]["username"], "kubernetes-admin");
+    let created = admin.post("/apis/certificates.k8s.io/v1/certificatesigningrequests", request).await.ok();
+    assert_eq!(created["spec"]["username"], "kubernetes-admin");
 }

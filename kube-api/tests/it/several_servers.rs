@@ -1,4 +1,4 @@
-//! Several servers over one store: whatever one knows of an object, what the other wrote a moment ago counts.
+//! Several API servers on one store. A server's stale cache must never hide another server's recent write.
 
 use std::sync::Arc;
 
@@ -8,23 +8,26 @@ use kube_api::{ApiServer, Config, User};
 use kube_store::MemoryStore;
 use serde_json::{Value, json};
 
-use crate::raw::{Admin, Answer};
+use crate::raw::{AdminFixture, TestResponse};
 
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 
-async fn pair() -> [Admin; 2] {
+async fn two_servers() -> [AdminFixture; 2] {
     let store = Arc::new(MemoryStore::new());
-    [Admin::over(Arc::clone(&store), Config::default()).await, Admin::over(store, Config::default()).await]
+    [
+        AdminFixture::with_store(Arc::clone(&store), Config::default()).await,
+        AdminFixture::with_store(store, Config::default()).await,
+    ]
 }
 
-async fn patch(admin: &Admin, patch: Value) -> Answer {
+async fn patch(admin: &AdminFixture, patch: Value) -> TestResponse {
     let target = format!("{MAPS}/a");
     admin.call(Method::PATCH, &target, "application/merge-patch+json", patch.to_string()).await
 }
 
 #[tokio::test]
-async fn nothing_is_lost_whoever_writes() {
-    let [one, other] = pair().await;
+async fn alternating_patches_from_two_servers_lose_no_updates() {
+    let [one, other] = two_servers().await;
     one.post(MAPS, json!({"metadata": {"name": "a"}})).await.ok();
     for round in 0..20 {
         for (admin, key) in [(&one, "one"), (&other, "other"), (&other, "again")] {
@@ -35,21 +38,21 @@ async fn nothing_is_lost_whoever_writes() {
 }
 
 #[tokio::test]
-async fn nobody_is_refused_or_served_for_what_was_before() {
-    let [one, other] = pair().await;
+async fn stale_cache_never_decides_write_outcome() {
+    let [one, other] = two_servers().await;
     let target = format!("{MAPS}/a");
     one.post(MAPS, json!({"metadata": {"name": "a"}, "immutable": true, "data": {"a": "b"}})).await.ok();
     for round in 0..10 {
         one.delete(&target).await.ok();
-        let made = other.post(MAPS, json!({"metadata": {"name": "a"}, "data": {"a": "c"}})).await.ok();
-        // It was immutable for this server, and now it is not.
-        let mut changed = made.clone();
+        let created = other.post(MAPS, json!({"metadata": {"name": "a"}, "data": {"a": "c"}})).await.ok();
+        // This server may still have the deleted immutable object cached, but the new one is mutable.
+        let mut changed = created.clone();
         changed["data"]["a"] = format!("{round}").into();
         let put = one.call(Method::PUT, &target, "application/json", changed.to_string()).await.ok();
-        // Nothing changes by this, but the object is another one than the other server knows.
+        // This patch is a no-op on the stored object, which differs from the other server's cached copy.
         let same = patch(&other, json!({"data": {"a": format!("{round}")}})).await.ok();
         assert_eq!(same["metadata"]["resourceVersion"], put["metadata"]["resourceVersion"]);
-        let late = other.call(Method::PUT, &target, "application/json", made.to_string()).await;
+        let late = other.call(Method::PUT, &target, "application/json", created.to_string()).await;
         assert_eq!(late.status().0, 409);
         other.delete(&target).await.ok();
         assert_eq!(patch(&one, json!({"data": {"b": "c"}})).await.status().0, 404);
@@ -58,8 +61,8 @@ async fn nobody_is_refused_or_served_for_what_was_before() {
 }
 
 #[tokio::test]
-async fn admission_knows_what_this_server_has_written() {
-    let [one, _] = pair().await;
+async fn admission_sees_own_servers_latest_writes() {
+    let [one, _] = two_servers().await;
     for round in 0..10 {
         let name = format!("n{round}");
         one.post("/api/v1/namespaces", json!({"metadata": {"name": name}})).await.ok();
@@ -72,8 +75,8 @@ async fn admission_knows_what_this_server_has_written() {
 }
 
 #[tokio::test]
-async fn nothing_comes_into_a_namespace_that_ends_elsewhere() {
-    let [one, other] = pair().await;
+async fn create_fails_in_namespace_deleted_by_other_server() {
+    let [one, other] = two_servers().await;
     for round in 0..10 {
         let name = format!("n{round}");
         let (namespaces, maps) =
@@ -87,9 +90,9 @@ async fn nothing_comes_into_a_namespace_that_ends_elsewhere() {
 }
 
 #[tokio::test]
-async fn a_budget_that_another_server_has_made_protects_at_once() {
+async fn pdb_created_by_other_server_blocks_eviction_immediately() {
     const PODS: &str = "/api/v1/namespaces/default/pods";
-    let [one, other] = pair().await;
+    let [one, other] = two_servers().await;
     one.client().await;
     let spec = json!({"containers": [{"name": "c", "image": "i"}]});
     one.post(PODS, json!({"metadata": {"name": "p", "labels": {"a": "b"}}, "spec": spec})).await.ok();
@@ -102,12 +105,12 @@ async fn a_budget_that_another_server_has_made_protects_at_once() {
 }
 
 #[tokio::test]
-async fn the_next_start_reads_each_kind_once_and_writes_no_role() {
+async fn restart_lists_rbac_resources_once_and_writes_none() {
     let store = Arc::new(MemoryStore::new());
     let start = async || {
         let builder = ApiServer::builder(Arc::clone(&store) as _).authorization([AuthorizationMode::Rbac]);
         let server = builder.priority_and_fairness().build().await.unwrap();
-        Admin { service: server.as_user(User::admin()), server }
+        AdminFixture { service: server.as_user(User::admin()), server }
     };
     drop(start().await);
     let page = start().await.get("/metrics").await;

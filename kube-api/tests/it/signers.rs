@@ -1,4 +1,4 @@
-//! Requests for certificates: who decides about them, and what may be said.
+//! Approval and admission rules for CertificateSigningRequests.
 
 use std::sync::Arc;
 
@@ -13,16 +13,16 @@ use kube_store::MemoryStore;
 use serde_json::{Value, json};
 use tower::ServiceExt;
 
-use crate::raw::{Answer, collect};
+use crate::raw::{TestResponse, collect};
 
-const REQUESTS: &str = "/apis/certificates.k8s.io/v1/certificatesigningrequests";
+const CSRS: &str = "/apis/certificates.k8s.io/v1/certificatesigningrequests";
 
-/// Everybody may do everything, but only alice may approve, and only for one domain.
+/// Allows everything, except that only `alice` may approve, and only for signers in the `a.b` domain.
 #[derive(Debug)]
-struct Rights;
+struct SignerAuthorizer;
 
 #[async_trait]
-impl Authorizer for Rights {
+impl Authorizer for SignerAuthorizer {
     async fn authorize(&self, attributes: &Attributes) -> Decision {
         let info = &attributes.info;
         if info.resource != "signers" || (attributes.user.name == "alice" && info.name == "a.b/*") {
@@ -32,7 +32,7 @@ impl Authorizer for Rights {
     }
 }
 
-async fn call(server: &ApiServer, user: &str, method: &str, target: &str, body: Value) -> Answer {
+async fn call(server: &ApiServer, user: &str, method: &str, target: &str, body: Value) -> TestResponse {
     let request = Request::builder().method(method).uri(target).header("content-type", "application/json");
     let service = server.as_user(User::new(user, [""; 0]));
     collect(service.oneshot(request.body(Full::from(body.to_string())).unwrap()).await.unwrap()).await
@@ -48,11 +48,14 @@ fn request(organization: &str, signer: &str) -> Value {
 }
 
 #[tokio::test]
-async fn only_who_may_speak_for_a_signer_decides() {
-    let server =
-        ApiServer::builder(Arc::new(MemoryStore::new())).authorizer(Arc::new(Rights)).build().await.unwrap();
-    call(&server, "bob", "POST", REQUESTS, request("o", "a.b/c")).await.ok();
-    let approval = format!("{REQUESTS}/r/approval");
+async fn csr_approval_needs_permission_on_signer() {
+    let server = ApiServer::builder(Arc::new(MemoryStore::new()))
+        .authorizer(Arc::new(SignerAuthorizer))
+        .build()
+        .await
+        .unwrap();
+    call(&server, "bob", "POST", CSRS, request("o", "a.b/c")).await.ok();
+    let approval = format!("{CSRS}/r/approval");
     let mut object = call(&server, "bob", "GET", &approval, Value::Null).await.ok();
     object["status"]["conditions"] =
         json!([{"type": "Approved", "status": "True", "reason": "r", "message": "m"}]);
@@ -71,7 +74,7 @@ async fn only_who_may_speak_for_a_signer_decides() {
     );
     assert_eq!(approved["spec"]["signerName"], "a.b/c");
 
-    // What was decided stays, and who signs decides nothing.
+    // An approval cannot be removed, and the `status` subresource cannot approve or deny.
     object["metadata"]["resourceVersion"] = Value::Null;
     object["status"]["conditions"] = json!([]);
     let (code, _, message) = call(&server, "alice", "PUT", &approval, object.clone()).await.status();
@@ -79,17 +82,20 @@ async fn only_who_may_speak_for_a_signer_decides() {
     assert!(message.contains("updates may not remove a condition of type \"Approved\""), "{message}");
     object["status"]["conditions"] = json!([{"type": "Denied", "status": "True"}]);
     let (code, _, message) =
-        call(&server, "alice", "PUT", &format!("{REQUESTS}/r/status"), object).await.status();
+        call(&server, "alice", "PUT", &format!("{CSRS}/r/status"), object).await.status();
     assert_eq!(code, 422);
     assert!(message.contains("updates may not add a condition of type \"Denied\""), "{message}");
 }
 
 #[tokio::test]
-async fn nobody_asks_to_be_one_who_may_do_everything() {
-    let server =
-        ApiServer::builder(Arc::new(MemoryStore::new())).authorizer(Arc::new(Rights)).build().await.unwrap();
-    let asked = request("system:masters", "kubernetes.io/kube-apiserver-client");
-    let (code, _, message) = call(&server, "bob", "POST", REQUESTS, asked).await.status();
+async fn csr_for_system_masters_group_is_rejected() {
+    let server = ApiServer::builder(Arc::new(MemoryStore::new()))
+        .authorizer(Arc::new(SignerAuthorizer))
+        .build()
+        .await
+        .unwrap();
+    let csr = request("system:masters", "kubernetes.io/kube-apiserver-client");
+    let (code, _, message) = call(&server, "bob", "POST", CSRS, csr).await.status();
     assert_eq!(code, 403);
     assert!(message.ends_with(
         "use of kubernetes.io/kube-apiserver-client signer with system:masters group is not allowed"

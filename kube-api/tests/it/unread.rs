@@ -1,4 +1,4 @@
-//! Clients that ask for much and read nothing, over TLS on loopback.
+//! Slow clients that request large lists and never read them, over TLS on loopback.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -19,13 +19,13 @@ use crate::raw::admin;
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const READERS: usize = 300;
 
-/// Memory that this process has, in bytes.
-fn resident() -> usize {
+/// Returns the resident memory of this process, in bytes.
+fn resident_bytes() -> usize {
     let pages = std::fs::read_to_string("/proc/self/statm").unwrap();
     pages.split(' ').nth(1).unwrap().parse::<usize>().unwrap() * 4096
 }
 
-/// A client that trusts an authority, and shows who it is, if that is known.
+/// Builds a TLS connector that trusts a CA and presents a client certificate, if given.
 pub(crate) fn connector(ca_pem: &str, client: Option<&Identity>, protocol: &[u8]) -> TlsConnector {
     let mut roots = rustls::RootCertStore::empty();
     roots.add(CertificateDer::from_pem_slice(ca_pem.as_bytes()).unwrap()).unwrap();
@@ -47,12 +47,12 @@ pub(crate) fn connector(ca_pem: &str, client: Option<&Identity>, protocol: &[u8]
     TlsConnector::from(Arc::new(config))
 }
 
-/// The request for the list, over HTTP/2 with windows that would hold it all.
-fn http2() -> Vec<u8> {
+/// Encodes the list request in HTTP/2, with flow control windows large enough for the whole response.
+fn http2_list_request() -> Vec<u8> {
     let frame = |kind: u8, flags: u8, stream: u8, payload: &[u8]| {
         [&[0, 0, u8::try_from(payload.len()).unwrap(), kind, flags, 0, 0, 0, stream], payload].concat()
     };
-    // GET, https, and path and authority as they are.
+    // HPACK for `GET` and `https`, followed by the literal path and authority.
     let path =
         [&[0x82, 0x87, 0x04, u8::try_from(MAPS.len()).unwrap()], MAPS.as_bytes(), b"\x01\x09localhost"]
             .concat();
@@ -65,19 +65,23 @@ fn http2() -> Vec<u8> {
     .concat()
 }
 
-async fn ask(address: SocketAddr, connector: &TlsConnector, request: &[u8]) -> TlsStream<TcpStream> {
+async fn start_request(
+    address: SocketAddr,
+    connector: &TlsConnector,
+    request: &[u8],
+) -> TlsStream<TcpStream> {
     let stream = TcpStream::connect(address).await.unwrap();
     let mut stream = connector.connect(ServerName::try_from("localhost").unwrap(), stream).await.unwrap();
     stream.write_all(request).await.unwrap();
-    // The answer has begun.
+    // Wait until the response has started.
     stream.read_exact(&mut [0; 256]).await.unwrap();
     stream
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn lists_that_nobody_reads_take_little_room() {
+async fn unread_list_responses_use_bounded_memory() {
     let admin = admin().await;
-    // Five megabytes, and none of them large enough to be handed over as it is.
+    // Store 5 MB in objects that are each too small to be sent without copying.
     for at in 0..1_250 {
         let data = json!({"a": "x".repeat(4000)});
         let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": format!("m{at}")}, "data": data});
@@ -93,14 +97,14 @@ async fn lists_that_nobody_reads_take_little_room() {
     let _stop = stop.drop_guard();
     let client = pki.client("admin", &Subject::new("admin").organization("system:masters")).unwrap();
     let http1 = format!("GET {MAPS} HTTP/1.1\r\nhost: localhost\r\n\r\n").into_bytes();
-    for (protocol, request) in [(&b"http/1.1"[..], http1), (b"h2", http2())] {
-        let (connector, before) = (connector(pki.ca_pem(), Some(&client), protocol), resident());
+    for (protocol, request) in [(&b"http/1.1"[..], http1), (b"h2", http2_list_request())] {
+        let (connector, before) = (connector(pki.ca_pem(), Some(&client), protocol), resident_bytes());
         let mut readers = Vec::new();
         for _ in 0..READERS {
-            readers.push(ask(address, &connector, &request).await);
+            readers.push(start_request(address, &connector, &request).await);
         }
-        let grown = resident().saturating_sub(before);
-        // A copy for each would be 1.5 GB.
+        let grown = resident_bytes().saturating_sub(before);
+        // One copy per reader would take 1.5 GB.
         assert!(grown < 300 << 20, "{} MB for {READERS} readers", grown >> 20);
     }
 }

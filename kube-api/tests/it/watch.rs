@@ -1,25 +1,25 @@
-//! What watchers see.
+//! Watch semantics.
 
 use futures::StreamExt;
 use http_body_util::{BodyExt, BodyStream, Full};
 use serde_json::{Value, json};
 
-use crate::raw::{Admin, admin};
+use crate::raw::{AdminFixture, admin};
 
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 
-/// The lines of a watch as they come.
-pub(crate) struct Lines {
+/// Reads the events of a JSON watch stream.
+pub(crate) struct WatchReader {
     body: BodyStream<kube_api::Body>,
     rest: Vec<u8>,
 }
 
-impl Lines {
-    pub(crate) async fn start(admin: &Admin, parameters: &str) -> Self {
-        Self::of(admin, MAPS, parameters).await
+impl WatchReader {
+    pub(crate) async fn start(admin: &AdminFixture, parameters: &str) -> Self {
+        Self::start_at(admin, MAPS, parameters).await
     }
 
-    pub(crate) async fn of(admin: &Admin, path: &str, parameters: &str) -> Self {
+    pub(crate) async fn start_at(admin: &AdminFixture, path: &str, parameters: &str) -> Self {
         let request = http::Request::builder().uri(format!("{path}?watch=true&{parameters}"));
         let response = admin.send(request.body(Full::default()).unwrap()).await;
         assert_eq!(response.status(), 200);
@@ -36,7 +36,7 @@ impl Lines {
         }
     }
 
-    /// Type and name of the next event.
+    /// Returns the next event's type and object name.
     pub(crate) async fn event(&mut self) -> (String, String) {
         let event = self.next().await.expect("the watch goes on");
         let text = |v: &Value| v.as_str().unwrap_or_default().to_owned();
@@ -44,7 +44,7 @@ impl Lines {
     }
 }
 
-fn map(name: &str, label: &str) -> Value {
+fn config_map(name: &str, label: &str) -> Value {
     json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name, "labels": {"l": label}}})
 }
 
@@ -53,87 +53,91 @@ fn event(kind: &str, name: &str) -> (String, String) {
 }
 
 #[tokio::test]
-async fn a_watch_begins_with_what_there_is_and_goes_on() {
+async fn watch_sends_initial_objects_then_changes() {
     let admin = admin().await;
-    admin.post(MAPS, map("a", "1")).await.ok();
-    let mut lines = Lines::start(&admin, "").await;
-    assert_eq!(lines.event().await, event("ADDED", "a"));
-    admin.post(MAPS, map("b", "1")).await.ok();
+    admin.post(MAPS, config_map("a", "1")).await.ok();
+    let mut watch = WatchReader::start(&admin, "").await;
+    assert_eq!(watch.event().await, event("ADDED", "a"));
+    admin.post(MAPS, config_map("b", "1")).await.ok();
     admin.patch(&format!("{MAPS}/b"), "merge-patch", json!({"data": {"x": "y"}})).await.ok();
     admin.delete(&format!("{MAPS}/a")).await.ok();
-    assert_eq!(lines.event().await, event("ADDED", "b"));
-    assert_eq!(lines.event().await, event("MODIFIED", "b"));
-    assert_eq!(lines.event().await, event("DELETED", "a"));
+    assert_eq!(watch.event().await, event("ADDED", "b"));
+    assert_eq!(watch.event().await, event("MODIFIED", "b"));
+    assert_eq!(watch.event().await, event("DELETED", "a"));
 }
 
 #[tokio::test]
-async fn a_watch_from_a_version_misses_nothing() {
+async fn watch_from_resource_version_misses_no_events() {
     let admin = admin().await;
     let version = admin.get(MAPS).await.ok()["metadata"]["resourceVersion"].as_str().unwrap().to_owned();
     for name in ["a", "b", "c"] {
-        admin.post(MAPS, map(name, "1")).await.ok();
+        admin.post(MAPS, config_map(name, "1")).await.ok();
     }
-    let mut lines = Lines::start(&admin, &format!("resourceVersion={version}")).await;
+    let mut watch = WatchReader::start(&admin, &format!("resourceVersion={version}")).await;
     for name in ["a", "b", "c"] {
-        assert_eq!(lines.event().await, event("ADDED", name));
+        assert_eq!(watch.event().await, event("ADDED", name));
     }
 }
 
 #[tokio::test]
-async fn an_object_that_leaves_the_selector_is_deleted_for_the_watcher() {
+async fn watch_sends_deleted_when_object_leaves_selector() {
     let admin = admin().await;
-    let mut lines = Lines::start(&admin, "labelSelector=l%3Din").await;
+    let mut watch = WatchReader::start(&admin, "labelSelector=l%3Din").await;
     let label = async |value: &str| {
         admin
             .patch(&format!("{MAPS}/a"), "merge-patch", json!({"metadata": {"labels": {"l": value}}}))
             .await
             .ok()
     };
-    admin.post(MAPS, map("a", "out")).await.ok();
+    admin.post(MAPS, config_map("a", "out")).await.ok();
     label("in").await;
     let left = label("out").await;
     label("in").await;
     admin.delete(&format!("{MAPS}/a")).await.ok();
-    assert_eq!(lines.event().await, event("ADDED", "a"));
-    let gone = lines.next().await.unwrap();
+    assert_eq!(watch.event().await, event("ADDED", "a"));
+    let gone = watch.next().await.unwrap();
     assert_eq!(gone["type"], "DELETED");
     assert_eq!(gone["object"]["metadata"]["labels"]["l"], "in");
     assert_eq!(gone["object"]["metadata"]["resourceVersion"], left["metadata"]["resourceVersion"]);
-    assert_eq!(lines.event().await, event("ADDED", "a"));
-    assert_eq!(lines.event().await, event("DELETED", "a"));
+    assert_eq!(watch.event().await, event("ADDED", "a"));
+    assert_eq!(watch.event().await, event("DELETED", "a"));
 }
 
 #[tokio::test]
-async fn initial_events_end_with_a_bookmark() {
+async fn watch_initial_events_end_with_bookmark() {
     let admin = admin().await;
-    admin.post(MAPS, map("a", "1")).await.ok();
+    admin.post(MAPS, config_map("a", "1")).await.ok();
     let parameters = "sendInitialEvents=true&resourceVersionMatch=NotOlderThan&allowWatchBookmarks=true";
-    let mut lines = Lines::start(&admin, parameters).await;
-    assert_eq!(lines.event().await, event("ADDED", "a"));
-    let mark = lines.next().await.unwrap();
-    assert_eq!(mark["type"], "BOOKMARK");
-    assert_eq!(mark["object"]["metadata"]["annotations"]["k8s.io/initial-events-end"], "true");
+    let mut watch = WatchReader::start(&admin, parameters).await;
+    assert_eq!(watch.event().await, event("ADDED", "a"));
+    let bookmark = watch.next().await.unwrap();
+    assert_eq!(bookmark["type"], "BOOKMARK");
+    assert_eq!(bookmark["object"]["metadata"]["annotations"]["k8s.io/initial-events-end"], "true");
 }
 
 #[tokio::test]
-async fn initial_events_can_be_left_out() {
+async fn watch_skips_initial_events_when_disabled() {
     let admin = admin().await;
-    admin.post(MAPS, map("a", "1")).await.ok();
-    let mut lines = Lines::start(&admin, "sendInitialEvents=false&resourceVersionMatch=NotOlderThan").await;
-    admin.post(MAPS, map("b", "1")).await.ok();
-    assert_eq!(lines.event().await, event("ADDED", "b"));
+    admin.post(MAPS, config_map("a", "1")).await.ok();
+    let mut watch =
+        WatchReader::start(&admin, "sendInitialEvents=false&resourceVersionMatch=NotOlderThan").await;
+    admin.post(MAPS, config_map("b", "1")).await.ok();
+    assert_eq!(watch.event().await, event("ADDED", "b"));
 }
 
 #[tokio::test]
-async fn bookmarks_come_when_nothing_else_does() {
+async fn idle_watch_receives_bookmarks() {
     let interval = std::time::Duration::from_millis(10);
-    let admin =
-        Admin::with(kube_api::Config { bookmark_interval: interval, ..kube_api::Config::default() }).await;
+    let admin = AdminFixture::with_config(kube_api::Config {
+        bookmark_interval: interval,
+        ..kube_api::Config::default()
+    })
+    .await;
     let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "s"}});
     let secret = admin.post("/api/v1/namespaces/default/secrets", secret).await.ok();
     let version = secret["metadata"]["resourceVersion"].as_str().unwrap();
-    let mut lines =
-        Lines::start(&admin, &format!("allowWatchBookmarks=true&resourceVersion={version}")).await;
+    let mut watch =
+        WatchReader::start(&admin, &format!("allowWatchBookmarks=true&resourceVersion={version}")).await;
     admin
         .post(
             "/api/v1/namespaces",
@@ -141,24 +145,24 @@ async fn bookmarks_come_when_nothing_else_does() {
         )
         .await
         .ok();
-    let mark = lines.next().await.unwrap();
-    assert_eq!(mark["type"], "BOOKMARK");
+    let bookmark = watch.next().await.unwrap();
+    assert_eq!(bookmark["type"], "BOOKMARK");
     let number = |v: &Value| v["metadata"]["resourceVersion"].as_str().unwrap().parse::<u64>().unwrap();
-    assert!(number(&mark["object"]) > number(&secret));
+    assert!(number(&bookmark["object"]) > number(&secret));
 }
 
 #[tokio::test]
-async fn a_watch_ends_after_its_timeout() {
+async fn watch_ends_after_timeout_seconds() {
     let admin = admin().await;
-    let mut lines = Lines::start(&admin, "timeoutSeconds=1").await;
-    assert_eq!(lines.next().await, None);
+    let mut watch = WatchReader::start(&admin, "timeoutSeconds=1").await;
+    assert_eq!(watch.next().await, None);
 }
 
 #[tokio::test]
-async fn a_version_that_is_forgotten_is_an_error_event() {
+async fn watch_from_expired_version_gets_410_error_event() {
     let config = kube_api::Config { watch_ring_bytes: 1, ..kube_api::Config::default() };
-    let admin = Admin::with(config).await;
-    let first = admin.post(MAPS, map("a", "1")).await.ok();
+    let admin = AdminFixture::with_config(config).await;
+    let first = admin.post(MAPS, config_map("a", "1")).await.ok();
     for label in ["2", "3", "4"] {
         admin
             .patch(&format!("{MAPS}/a"), "merge-patch", json!({"metadata": {"labels": {"l": label}}}))
@@ -167,37 +171,42 @@ async fn a_version_that_is_forgotten_is_an_error_event() {
     }
     admin.get(MAPS).await.ok();
     let version = first["metadata"]["resourceVersion"].as_str().unwrap();
-    let mut lines = Lines::start(&admin, &format!("resourceVersion={version}")).await;
-    let error = lines.next().await.unwrap();
+    let mut watch = WatchReader::start(&admin, &format!("resourceVersion={version}")).await;
+    let error = watch.next().await.unwrap();
     assert_eq!(error["type"], "ERROR");
     assert_eq!((&error["object"]["code"], &error["object"]["reason"]), (&json!(410), &json!("Expired")));
-    assert_eq!(lines.next().await, None);
+    assert_eq!(watch.next().await, None);
 }
 
 #[tokio::test]
-async fn a_watcher_that_does_not_read_is_cut() {
-    cut(kube_api::Config { watch_queue: 4, ..kube_api::Config::default() }).await;
-    cut(kube_api::Config { watch_queue_bytes: 2048, ..kube_api::Config::default() }).await;
+async fn slow_watcher_is_terminated() {
+    assert_slow_watcher_is_terminated(kube_api::Config { watch_queue: 4, ..kube_api::Config::default() })
+        .await;
+    assert_slow_watcher_is_terminated(kube_api::Config {
+        watch_queue_bytes: 2048,
+        ..kube_api::Config::default()
+    })
+    .await;
 }
 
-async fn cut(config: kube_api::Config) {
-    let admin = Admin::with(config).await;
-    let mut lines = Lines::start(&admin, "timeoutSeconds=10").await;
+async fn assert_slow_watcher_is_terminated(config: kube_api::Config) {
+    let admin = AdminFixture::with_config(config).await;
+    let mut watch = WatchReader::start(&admin, "timeoutSeconds=10").await;
     for at in 0..20 {
-        admin.post(MAPS, map(&format!("m{at}"), "1")).await.ok();
+        admin.post(MAPS, config_map(&format!("m{at}"), "1")).await.ok();
     }
     admin.get(MAPS).await.ok();
     let mut seen = 0;
-    while lines.next().await.is_some() {
+    while watch.next().await.is_some() {
         seen += 1;
     }
     assert!(seen < 20, "{seen}");
 }
 
 #[tokio::test]
-async fn tables_are_watched_too() {
+async fn watch_supports_table_format() {
     let admin = admin().await;
-    admin.post(MAPS, map("a", "1")).await.ok();
+    admin.post(MAPS, config_map("a", "1")).await.ok();
     let request = http::Request::builder().uri(format!("{MAPS}?watch=true&timeoutSeconds=1"));
     let request = request.header("accept", "application/json;as=Table;v=v1;g=meta.k8s.io");
     let response = admin.send(request.body(Full::default()).unwrap()).await;
@@ -209,11 +218,11 @@ async fn tables_are_watched_too() {
 }
 
 #[tokio::test]
-async fn events_are_listed_and_watched_like_all_else_though_no_cache_holds_them() {
+async fn uncached_events_can_be_listed_and_watched() {
     const EVENTS: &str = "/api/v1/namespaces/default/events";
     let admin = admin().await;
     let before = admin.get(EVENTS).await.ok()["metadata"]["resourceVersion"].as_str().unwrap().to_owned();
-    // More than the cache keeps of their changes.
+    // These Events exceed the change history that the cache keeps.
     for name in ["a", "b", "c"] {
         let about = json!({"kind": "Pod", "namespace": "default", "name": name});
         let one =
@@ -226,8 +235,8 @@ async fn events_are_listed_and_watched_like_all_else_though_no_cache_holds_them(
         (&page["items"][0]["metadata"]["name"], &page["metadata"]["remainingItemCount"]),
         (&json!("b"), &json!(1))
     );
-    let mut past = Lines::of(&admin, EVENTS, &format!("resourceVersion={before}")).await;
-    let mut now = Lines::of(&admin, EVENTS, "fieldSelector=involvedObject.name%3Dc").await;
+    let mut past = WatchReader::start_at(&admin, EVENTS, &format!("resourceVersion={before}")).await;
+    let mut now = WatchReader::start_at(&admin, EVENTS, "fieldSelector=involvedObject.name%3Dc").await;
     admin.delete(&format!("{EVENTS}/c")).await.ok();
     for (kind, name) in [("ADDED", "a"), ("ADDED", "b"), ("ADDED", "c"), ("DELETED", "a"), ("DELETED", "c")] {
         assert_eq!(past.event().await, event(kind, name));

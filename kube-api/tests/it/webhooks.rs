@@ -1,4 +1,4 @@
-//! Admission webhooks, asked over TLS on loopback.
+//! Admission webhooks, called over TLS on loopback.
 
 use std::sync::Arc;
 
@@ -9,24 +9,24 @@ use kube_store::{MemoryStore, StoreExt};
 use serde_json::{Value, json};
 use test_support::Deadline;
 
-use crate::hooks::{Hooks, patched};
-use crate::raw::{Admin, admin};
+use crate::hooks::{FakeWebhookServer, patch_response};
+use crate::raw::{AdminFixture, admin};
 
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const GROUP: &str = "/apis/admissionregistration.k8s.io/v1";
 
-fn map(name: &str, data: Value) -> Value {
+fn config_map(name: &str, data: Value) -> Value {
     json!({"metadata": {"name": name}, "data": data})
 }
 
-/// Registers webhooks, and waits until the server knows them: then the first is asked about a write that does not happen.
-pub(crate) async fn register(admin: &Admin, kind: &str, webhooks: Vec<Value>) {
+/// Registers webhooks and waits until they are active, by probing an extra marker webhook with dry-run creates.
+pub(crate) async fn register_webhooks(admin: &AdminFixture, kind: &str, webhooks: Vec<Value>) {
     let name = format!("{}-{}", kind.to_lowercase(), webhooks.len());
     let plural = format!("{GROUP}/{}webhookconfigurations", kind.to_lowercase());
     let mut all = webhooks;
     let marker = json!({"kube-api.test/marker": name});
     let selector = json!({"matchLabels": marker});
-    // Refuses the marker by its conditions alone.
+    // This webhook rejects the marker object through its failing match condition, without being called.
     let mut gate = all[0].clone();
     gate["name"] = "gate.example.com".into();
     gate["objectSelector"] = selector;
@@ -43,14 +43,15 @@ pub(crate) async fn register(admin: &Admin, kind: &str, webhooks: Vec<Value>) {
 }
 
 #[tokio::test]
-async fn objects_are_changed_in_order_and_again_if_others_change_them() {
-    let add = |key: &str| patched(&json!([{"op": "add", "path": format!("/data/{key}"), "value": "yes"}]));
-    let hooks = Hooks::start(move |path, request| {
+async fn mutating_webhooks_run_in_order_and_are_reinvoked() {
+    let add =
+        |key: &str| patch_response(&json!([{"op": "add", "path": format!("/data/{key}"), "value": "yes"}]));
+    let hooks = FakeWebhookServer::start(move |path, request| {
         let has = |key: &str| request["object"]["data"].get(key).is_some();
         Some(match path {
             "first" if !has("first") => add("first"),
             "second" if has("first") && !has("second") => add("second"),
-            "wrong" => patched(&json!([{"op": "add", "path": "/data", "value": 7}])),
+            "wrong" => patch_response(&json!([{"op": "add", "path": "/data", "value": 7}])),
             _ => json!({"allowed": true, "warnings": [format!("{path} was here")], "auditAnnotations": {"seen": "it"}}),
         })
     })
@@ -63,21 +64,21 @@ async fn objects_are_changed_in_order_and_again_if_others_change_them() {
         hooks.webhook("second", json!({})),
         hooks.webhook("wrong", chosen),
     ];
-    register(&admin, "Mutating", webhooks).await;
-    let made = admin.post(MAPS, map("a", json!({"own": "1"}))).await;
-    assert_eq!(made.ok()["data"], json!({"own": "1", "first": "yes", "second": "yes"}));
+    register_webhooks(&admin, "Mutating", webhooks).await;
+    let created = admin.post(MAPS, config_map("a", json!({"own": "1"}))).await;
+    assert_eq!(created.ok()["data"], json!({"own": "1", "first": "yes", "second": "yes"}));
     assert_eq!((hooks.count("first"), hooks.count("second"), hooks.count("wrong")), (2, 1, 0));
-    let warnings: Vec<_> = made.headers.get_all("warning").iter().collect();
+    let warnings: Vec<_> = created.headers.get_all("warning").iter().collect();
     assert_eq!(warnings, ["299 - \"first was here\""]);
-    // What comes from outside has the shape of its kind.
-    let (code, _, message) = admin.post(MAPS, map("wrong", json!({"own": "1"}))).await.status();
+    // A webhook's patch must yield an object that conforms to the schema.
+    let (code, _, message) = admin.post(MAPS, config_map("wrong", json!({"own": "1"}))).await.status();
     assert_eq!(code, 500, "{message}");
     assert!(message.contains("ConfigMap"), "{message}");
 }
 
 #[tokio::test]
-async fn objects_are_refused_in_the_words_of_the_webhook() {
-    let hooks = Hooks::start(|path, request| {
+async fn validating_webhook_denial_returns_its_message() {
+    let hooks = FakeWebhookServer::start(|path, request| {
         let bad = request["object"]["data"]["bad"] == "yes";
         Some(match path {
             "judge" if bad => json!({"allowed": false, "status": {"reason": "Forbidden", "code": 403, "message": "bad data"}}),
@@ -89,15 +90,15 @@ async fn objects_are_refused_in_the_words_of_the_webhook() {
     let admin = admin().await;
     let moved = json!({"objectSelector": {"matchLabels": {"moved": "yes"}}});
     let webhooks = vec![hooks.webhook("judge", json!({})), hooks.webhook("moved", moved)];
-    register(&admin, "Validating", webhooks).await;
-    let refused = admin.post(MAPS, map("a", json!({"bad": "yes"}))).await.status();
-    let words = "admission webhook \"judge.example.com\" denied the request: bad data";
-    assert_eq!(refused, (403, "Forbidden".to_owned(), words.to_owned()));
+    register_webhooks(&admin, "Validating", webhooks).await;
+    let refused = admin.post(MAPS, config_map("a", json!({"bad": "yes"}))).await.status();
+    let expected = "admission webhook \"judge.example.com\" denied the request: bad data";
+    assert_eq!(refused, (403, "Forbidden".to_owned(), expected.to_owned()));
     let request = http::Request::post(MAPS).header("content-type", "application/json");
-    let fine = admin.send(request.body(map("a", json!({})).to_string().into()).unwrap()).await;
+    let fine = admin.send(request.body(config_map("a", json!({})).to_string().into()).unwrap()).await;
     let annotations = fine.extensions().get::<AuditAnnotations>().unwrap();
     assert_eq!(annotations.0["judge.example.com/seen"], "it");
-    // Where an answer leads is not followed, and what it says is not repeated.
+    // The redirect is not followed, and its location does not leak into the error.
     let labelled = |label: &str| json!({"metadata": {"name": "b", "labels": {label: "yes"}}});
     let (code, _, message) = admin.post(MAPS, labelled("moved")).await.status();
     assert_eq!(code, 500);
@@ -105,8 +106,8 @@ async fn objects_are_refused_in_the_words_of_the_webhook() {
 }
 
 #[tokio::test]
-async fn what_admission_does_is_counted() {
-    let hooks = Hooks::start(|path, _| match path {
+async fn admission_webhook_calls_are_recorded_in_metrics() {
+    let hooks = FakeWebhookServer::start(|path, _| match path {
         "silent" => None,
         _ => Some(json!({"allowed": false, "status": {"code": 418}})),
     })
@@ -118,7 +119,7 @@ async fn what_admission_does_is_counted() {
         "matchConditions": [{"name": "a", "expression": "object.metadata.name != 'b'"}],
     });
     let webhooks = vec![hooks.webhook("silent", silent), hooks.webhook("judge", judge)];
-    register(&admin, "Validating", webhooks).await;
+    register_webhooks(&admin, "Validating", webhooks).await;
     let create = async |name: &str, ask: &str| {
         admin.post(MAPS, json!({"metadata": {"name": name, "labels": {"ask": ask}}})).await.code
     };
@@ -148,8 +149,9 @@ async fn what_admission_does_is_counted() {
 }
 
 #[tokio::test]
-async fn security_24_a_webhook_sees_what_changes_and_its_silence_is_no_consent() {
-    let hooks = Hooks::start(|path, _| (path != "silent").then(|| json!({"allowed": true}))).await;
+async fn security_webhook_sees_changes_and_timeout_fails_closed() {
+    let hooks =
+        FakeWebhookServer::start(|path, _| (path != "silent").then(|| json!({"allowed": true}))).await;
     let admin = admin().await;
     let silent = |policy: &str| {
         let only = json!({"matchLabels": {"ask": policy}});
@@ -160,8 +162,8 @@ async fn security_24_a_webhook_sees_what_changes_and_its_silence_is_no_consent()
         hooks.webhook("silent", silent("Fail")),
         hooks.webhook("silent", silent("Ignore")),
     ];
-    register(&admin, "Validating", webhooks).await;
-    admin.post(MAPS, map("a", json!({"n": "1"}))).await.ok();
+    register_webhooks(&admin, "Validating", webhooks).await;
+    admin.post(MAPS, config_map("a", json!({"n": "1"}))).await.ok();
     let labels = json!({"metadata": {"labels": {"x": "y"}, "annotations": {"b": "c"}}, "data": {"n": "2"}});
     admin.patch(&format!("{MAPS}/a"), "merge-patch", labels).await.ok();
     let request = hooks.calls.lock().unwrap().last().unwrap().1.clone();
@@ -172,25 +174,25 @@ async fn security_24_a_webhook_sees_what_changes_and_its_silence_is_no_consent()
     let (old, new) = (&request["oldObject"], &request["object"]);
     assert_eq!((&old["data"]["n"], &new["data"]["n"]), (&json!("1"), &json!("2")));
     assert!(old["metadata"].get("labels").is_none() && new["metadata"]["labels"]["x"] == "y");
-    let asking =
+    let labelled_for =
         |policy: &str| json!({"metadata": {"name": policy.to_lowercase(), "labels": {"ask": policy}}});
-    let (code, _, message) = admin.post(MAPS, asking("Fail")).await.status();
+    let (code, _, message) = admin.post(MAPS, labelled_for("Fail")).await.status();
     assert_eq!(code, 500);
     assert!(
         message.contains("failed calling webhook \"fail.example.com\"")
             && message.contains("context deadline exceeded"),
         "{message}"
     );
-    admin.post(MAPS, asking("Ignore")).await.ok();
+    admin.post(MAPS, labelled_for("Ignore")).await.ok();
     assert_eq!(admin.get(&format!("{MAPS}/fail")).await.code, 404);
 }
 
 #[tokio::test]
-async fn nobody_is_asked_about_who_is_asked() {
-    let hooks = Hooks::start(|_, _| Some(json!({"allowed": false}))).await;
+async fn webhooks_are_not_called_for_webhook_configurations() {
+    let hooks = FakeWebhookServer::start(|_, _| Some(json!({"allowed": false}))).await;
     let admin = admin().await;
     let everything = json!({"rules": [{"apiGroups": ["*"], "apiVersions": ["*"], "resources": ["*/*"], "operations": ["*"]}]});
-    register(&admin, "Validating", vec![hooks.webhook("no", everything)]).await;
+    register_webhooks(&admin, "Validating", vec![hooks.webhook("no", everything)]).await;
     let deleted = admin.delete("/api/v1/namespaces/kube-system/serviceaccounts/none").await;
     assert_eq!(deleted.code, 404);
     let (code, _, message) =
@@ -203,10 +205,10 @@ async fn nobody_is_asked_about_who_is_asked() {
     admin.call(Method::DELETE, &own, "", "").await.ok();
 }
 
-/// Such a configuration can no longer be made, but there may be some.
+/// A configuration with `sideEffects: Some` cannot be created through the API, but may exist in the store.
 #[tokio::test]
-async fn a_server_that_starts_knows_what_was_stored_and_asks_nobody_who_has_effects_about_nothing() {
-    let hooks = Hooks::start(|_, _| Some(json!({"allowed": false}))).await;
+async fn stored_webhook_with_side_effects_rejects_dry_run() {
+    let hooks = FakeWebhookServer::start(|_, _| Some(json!({"allowed": false}))).await;
     let webhook = hooks
         .webhook("old", json!({"sideEffects": "Some", "timeoutSeconds": 10, "matchPolicy": "Equivalent"}));
     let stored = json!({
@@ -216,25 +218,26 @@ async fn a_server_that_starts_knows_what_was_stored_and_asks_nobody_who_has_effe
     let store = Arc::new(MemoryStore::new());
     let key = "/registry/admissionregistration.k8s.io/validatingwebhookconfigurations/old";
     store.put(key, stored.to_string()).await.unwrap();
-    let admin = Admin::over(store, Config::default()).await;
-    let (code, _, message) = admin.post(&format!("{MAPS}?dryRun=All"), map("a", json!({}))).await.status();
-    let words = "admission webhook \"old.example.com\" does not support dry run";
-    assert_eq!((code, message.as_str(), hooks.count("old")), (400, words, 0));
-    let (code, _, message) = admin.post(MAPS, map("a", json!({}))).await.status();
+    let admin = AdminFixture::with_store(store, Config::default()).await;
+    let (code, _, message) =
+        admin.post(&format!("{MAPS}?dryRun=All"), config_map("a", json!({}))).await.status();
+    let expected = "admission webhook \"old.example.com\" does not support dry run";
+    assert_eq!((code, message.as_str(), hooks.count("old")), (400, expected, 0));
+    let (code, _, message) = admin.post(MAPS, config_map("a", json!({}))).await.status();
     assert_eq!(
         (code, message.as_str()),
         (400, "admission webhook \"old.example.com\" denied the request without explanation")
     );
 }
 
-/// Rules of a definition are kept to, and webhooks see custom resources: what they add beyond the schema is taken out.
+/// CEL validation rules of a CRD are enforced, and fields that a webhook adds outside the schema are pruned.
 #[tokio::test]
-async fn custom_resources_have_rules_and_webhooks() {
-    let hooks = Hooks::start(|_, _| {
+async fn custom_resources_pass_cel_rules_and_mutating_webhooks() {
+    let hooks = FakeWebhookServer::start(|_, _| {
         let more = [("known", "yes"), ("unknown", "yes")];
         let add =
             more.map(|(key, value)| json!({"op": "add", "path": format!("/spec/{key}"), "value": value}));
-        Some(patched(&json!(add)))
+        Some(patch_response(&json!(add)))
     })
     .await;
     let admin = admin().await;
@@ -261,19 +264,19 @@ async fn custom_resources_have_rules_and_webhooks() {
     admin.post(definitions, define(&spec)).await.ok();
     let all = json!({"rules": [{"apiGroups": ["", "example.com"], "apiVersions": ["*"], "resources": ["spans", "configmaps"], "operations": ["CREATE"]}]});
     let chosen = json!({"rules": all["rules"], "matchConditions": [{"name": "a", "expression": "request.kind.kind == 'Span'"}]});
-    register(&admin, "Mutating", vec![hooks.webhook("more", chosen)]).await;
+    register_webhooks(&admin, "Mutating", vec![hooks.webhook("more", chosen)]).await;
     let span = |least: u32, most: u32| json!({"apiVersion": "example.com/v1", "kind": "Span", "metadata": {"name": "a"}, "spec": {"least": least, "most": most}});
     let spans = "/apis/example.com/v1/namespaces/default/spans";
     let (code, _, message) = admin.post(spans, span(2, 1)).await.status();
     assert!(code == 422 && message.ends_with("spec: Invalid value: least is more than most"), "{message}");
-    let made = admin.post(spans, span(1, 2)).await.ok();
-    assert_eq!(made["spec"], json!({"least": 1, "most": 2, "known": "yes"}));
+    let created = admin.post(spans, span(1, 2)).await.ok();
+    assert_eq!(created["spec"], json!({"least": 1, "most": 2, "known": "yes"}));
 }
 
 #[tokio::test]
-async fn a_webhook_may_rename_a_new_object_but_not_take_its_uid() {
-    let hooks = Hooks::start(|_, _| {
-        Some(patched(&json!([
+async fn mutating_webhook_can_rename_object_but_not_remove_uid() {
+    let hooks = FakeWebhookServer::start(|_, _| {
+        Some(patch_response(&json!([
             {"op": "replace", "path": "/metadata/name", "value": "other"},
             {"op": "remove", "path": "/metadata/uid"},
             {"op": "add", "path": "/metadata/labels", "value": {"a": "b"}},
@@ -281,8 +284,11 @@ async fn a_webhook_may_rename_a_new_object_but_not_take_its_uid() {
     })
     .await;
     let admin = admin().await;
-    register(&admin, "Mutating", vec![hooks.webhook("all", json!({}))]).await;
-    let made = admin.post(MAPS, map("a", json!({}))).await.ok();
-    assert_eq!((&made["metadata"]["name"], &made["metadata"]["labels"]["a"]), (&json!("other"), &json!("b")));
-    assert!(made["metadata"]["uid"].is_string(), "{made}");
+    register_webhooks(&admin, "Mutating", vec![hooks.webhook("all", json!({}))]).await;
+    let created = admin.post(MAPS, config_map("a", json!({}))).await.ok();
+    assert_eq!(
+        (&created["metadata"]["name"], &created["metadata"]["labels"]["a"]),
+        (&json!("other"), &json!("b"))
+    );
+    assert!(created["metadata"]["uid"].is_string(), "{created}");
 }

@@ -1,16 +1,16 @@
-//! One way for every write: whatever part of an object is written, by whatever verb, nothing malformed gets into the store.
+//! All writes share one path, so no verb or subresource can store a malformed object.
 
 use http::Method;
 use serde_json::{Value, json};
 
-use crate::raw::{Admin, admin};
+use crate::raw::{AdminFixture, admin};
 
 const PODS: &str = "/api/v1/namespaces/default/pods";
 const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/default/deployments";
 const ACCOUNTS: &str = "/api/v1/namespaces/default/serviceaccounts";
 
-/// A server with a pod and a deployment called `a`. No body says its kind: the address does.
-async fn furnished() -> Admin {
+/// Starts a server with a pod and a Deployment named `a`. The bodies omit `kind`, which the URL implies.
+async fn server_with_workloads() -> AdminFixture {
     let admin = admin().await;
     let containers = json!([{"name": "c", "image": "i"}]);
     admin.post(ACCOUNTS, json!({"metadata": {"name": "default"}})).await.ok();
@@ -24,8 +24,8 @@ async fn furnished() -> Admin {
 const EPHEMERAL: &str = "json: cannot unmarshal string into Go struct field PodSpec.spec.ephemeralContainers of type []v1.EphemeralContainer";
 
 #[tokio::test]
-async fn malformed_parts_are_refused_by_their_names() {
-    let admin = furnished().await;
+async fn malformed_subresource_body_is_rejected_with_field_name() {
+    let admin = server_with_workloads().await;
     let (pod, deployment) = (format!("{PODS}/a"), format!("{DEPLOYMENTS}/a"));
     let namespace = "/api/v1/namespaces/default".to_owned();
     let spec = |field: &str, value: Value| json!({"spec": {field: value}});
@@ -61,11 +61,11 @@ async fn malformed_parts_are_refused_by_their_names() {
         (&format!("{ACCOUNTS}/default"), "token", json!([]), "the body is not an object"),
         (&format!("{ACCOUNTS}/default"), "token", spec("audiences", json!("x")), "spec.audiences"),
     ];
-    for (object, part, body, text) in cases {
+    for (object, subresource, body, text) in cases {
         let before = admin.get(object).await.ok();
-        let target = format!("{object}/{part}");
-        let created = matches!(part, "binding" | "eviction" | "token");
-        let answers = match created {
+        let target = format!("{object}/{subresource}");
+        let created = matches!(subresource, "binding" | "eviction" | "token");
+        let responses = match created {
             true => vec![admin.post(&target, body.clone()).await],
             false => vec![
                 admin.put(&target, body.clone()).await,
@@ -73,9 +73,9 @@ async fn malformed_parts_are_refused_by_their_names() {
                 admin.patch(&target, "strategic-merge-patch", body.clone()).await,
             ],
         };
-        for answer in answers {
-            let (code, _, message) = answer.status();
-            // Upstream refuses namespaces/finalize by patch, as it has no such verb.
+        for response in responses {
+            let (code, _, message) = response.status();
+            // As upstream, `namespaces/finalize` has no `patch` verb and returns 405.
             if code != 405 {
                 assert!(matches!(code, 400 | 422), "{target} {body}: {code} {message}");
                 assert!(message.contains(text), "{target} {body}: {message}");
@@ -86,8 +86,8 @@ async fn malformed_parts_are_refused_by_their_names() {
 }
 
 #[tokio::test]
-async fn an_update_of_a_part_touches_nothing_else() {
-    let admin = furnished().await;
+async fn subresource_update_changes_only_its_own_fields() {
+    let admin = server_with_workloads().await;
     let target = format!("{PODS}/a/ephemeralcontainers");
     let debugger = |name: &str| json!({"name": name, "image": "j", "tty": false});
     let given = json!({"metadata": {"labels": {"x": "y"}}, "spec": {"hostname": "other", "ephemeralContainers": [debugger("d")]}});
@@ -107,11 +107,11 @@ async fn an_update_of_a_part_touches_nothing_else() {
 }
 
 #[tokio::test]
-async fn the_address_says_which_kind_it_is() {
-    let admin = furnished().await;
+async fn body_kind_defaults_from_url_and_must_match() {
+    let admin = server_with_workloads().await;
     let maps = "/api/v1/namespaces/default/configmaps";
-    let made = admin.post(maps, json!({"metadata": {"name": "w"}})).await.ok();
-    assert_eq!((&made["kind"], &made["apiVersion"]), (&json!("ConfigMap"), &json!("v1")));
+    let created = admin.post(maps, json!({"metadata": {"name": "w"}})).await.ok();
+    assert_eq!((&created["kind"], &created["apiVersion"]), (&json!("ConfigMap"), &json!("v1")));
     let body = json!({"metadata": {"name": "w"}, "data": {"a": "b"}});
     assert_eq!(admin.put(&format!("{maps}/w"), body).await.ok()["kind"], "ConfigMap");
     let body = json!({"metadata": {"labels": {"a": "b"}}});
@@ -126,7 +126,7 @@ async fn the_address_says_which_kind_it_is() {
         json!({})
     );
     admin.post(&format!("{PODS}/a/binding"), json!({"target": {"name": "n"}})).await.ok();
-    // A wrong one is refused wherever it comes.
+    // A mismatched `kind` or `apiVersion` is rejected on every endpoint.
     for (target, version, kind) in [
         (maps, "v1", "Secret"),
         (maps, "apps/v1", "ConfigMap"),
@@ -141,29 +141,29 @@ async fn the_address_says_which_kind_it_is() {
     }
 }
 
-/// A controller writes the status all the time, and did not write the rest.
+/// Controllers update the status constantly, and should not get warnings about a spec that they did not write.
 #[tokio::test]
-async fn whoever_writes_a_status_hears_nothing_about_the_rest() {
+async fn status_update_returns_no_spec_warnings() {
     let admin = admin().await;
     let volumes = "/api/v1/persistentvolumes";
     let spec = json!({
         "capacity": {"storage": "1Gi"}, "accessModes": ["ReadWriteOnce"], "hostPath": {"path": "/a"},
         "persistentVolumeReclaimPolicy": "Recycle", "other": 1,
     });
-    let answer = admin.post(volumes, json!({"metadata": {"name": "a"}, "spec": spec})).await;
+    let response = admin.post(volumes, json!({"metadata": {"name": "a"}, "spec": spec})).await;
     let warnings: Vec<&str> =
-        answer.headers.get_all("warning").iter().map(|text| text.to_str().unwrap()).collect();
-    assert_eq!(warnings.len(), 2, "{answer:?}");
+        response.headers.get_all("warning").iter().map(|text| text.to_str().unwrap()).collect();
+    assert_eq!(warnings.len(), 2, "{response:?}");
     assert!(warnings[0].contains("spec.other") && warnings[1].contains("Recycle"), "{warnings:?}");
     let status = json!({"status": {"phase": "Available"}});
-    let answer = admin.patch(&format!("{volumes}/a/status"), "merge-patch", status).await;
-    assert_eq!(answer.ok()["status"]["phase"], "Available");
-    assert!(!answer.headers.contains_key("warning"), "{answer:?}");
+    let response = admin.patch(&format!("{volumes}/a/status"), "merge-patch", status).await;
+    assert_eq!(response.ok()["status"]["phase"], "Available");
+    assert!(!response.headers.contains_key("warning"), "{response:?}");
 }
 
 #[tokio::test]
-async fn deletions_take_what_they_are_told_seriously() {
-    let admin = furnished().await;
+async fn delete_options_are_validated_and_dry_run_is_honored() {
+    let admin = server_with_workloads().await;
     let pod = format!("{PODS}/a");
     admin.post(&format!("{pod}/eviction?dryRun=All"), json!({})).await.ok();
     assert_eq!(admin.get(&pod).await.code, 200, "a dry run evicts nobody");
@@ -174,8 +174,8 @@ async fn deletions_take_what_they_are_told_seriously() {
         json!({"kind": "Pod"}),
         json!([]),
     ] {
-        let answer = admin.call(Method::DELETE, &pod, "application/json", options.to_string()).await;
-        assert_eq!(answer.code, 400, "{options}");
+        let response = admin.call(Method::DELETE, &pod, "application/json", options.to_string()).await;
+        assert_eq!(response.code, 400, "{options}");
         assert_eq!(admin.get(&pod).await.code, 200, "{options}");
     }
     admin
@@ -186,16 +186,16 @@ async fn deletions_take_what_they_are_told_seriously() {
 }
 
 #[tokio::test]
-async fn the_fields_of_a_gate_that_is_off_are_dropped_unless_an_object_has_them() {
+async fn disabled_feature_gate_drops_fields_unless_already_set() {
     const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/default/leases";
     let lease =
         |name: &str| json!({"metadata": {"name": name}, "spec": {"strategy": "OldestEmulationVersion"}});
     let (store, mut config) =
         (std::sync::Arc::new(kube_store::MemoryStore::new()), kube_api::Config::default());
     config.feature_gates.set("CoordinatedLeaderElection", true).unwrap();
-    let on = Admin::over(store.clone(), config).await;
+    let on = AdminFixture::with_store(store.clone(), config).await;
     assert_eq!(on.post(LEASES, lease("old")).await.ok()["spec"], lease("old")["spec"]);
-    let off = Admin::over(store, kube_api::Config::default()).await;
+    let off = AdminFixture::with_store(store, kube_api::Config::default()).await;
     assert_eq!(off.post(LEASES, lease("new")).await.ok()["spec"], json!({}));
     for (name, kept) in [("new", json!({})), ("old", lease("old")["spec"].take())] {
         let patched = off.patch(&format!("{LEASES}/{name}"), "merge-patch", lease(name)).await;

@@ -1,4 +1,5 @@
-//! Zeros are stored and answered as upstream's types have them, so that two texts which mean the same are the same.
+//! Zero values are stored and returned as upstream's Go types serialize them, so that equivalent objects are
+//! identical.
 
 use std::sync::Arc;
 
@@ -6,7 +7,7 @@ use kube_api::Config;
 use kube_store::{MemoryStore, StoreExt};
 use serde_json::{Value, json};
 
-use crate::raw::{Admin, admin};
+use crate::raw::{AdminFixture, admin};
 
 const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/default/deployments";
 
@@ -36,7 +37,7 @@ fn with_zeros() -> Value {
 }
 
 #[tokio::test]
-async fn what_means_the_same_changes_nothing() {
+async fn explicit_zero_values_make_update_a_no_op() {
     let admin = admin().await;
     let target = format!("{DEPLOYMENTS}/a");
     let first = admin.post(DEPLOYMENTS, with_zeros()).await.ok();
@@ -50,11 +51,11 @@ async fn what_means_the_same_changes_nothing() {
     assert_eq!(first["spec"]["template"], template);
 }
 
-/// Earlier versions stored what clients wrote.
+/// Earlier versions stored objects exactly as clients sent them.
 #[tokio::test]
-async fn what_is_stored_with_its_zeros_is_the_same_object() {
+async fn stored_zero_values_do_not_bump_generation() {
     let store = Arc::new(MemoryStore::new());
-    let first = Admin::over(Arc::clone(&store), Config::default()).await;
+    let first = AdminFixture::with_store(Arc::clone(&store), Config::default()).await;
     let mut old = first.post(DEPLOYMENTS, plain()).await.ok();
     old["spec"]["paused"] = json!(false);
     old["spec"]["template"]["spec"]["tolerations"] = json!([]);
@@ -68,7 +69,7 @@ async fn what_is_stored_with_its_zeros_is_the_same_object() {
         old["metadata"], old["spec"]
     );
     store.put("/registry/apps/deployments/default/a", text).await.unwrap();
-    let admin = Admin::over(store, Config::default()).await;
+    let admin = AdminFixture::with_store(store, Config::default()).await;
     let target = format!("{DEPLOYMENTS}/a");
     assert_eq!(admin.get(&target).await.ok()["spec"]["paused"], false, "it is read as it is");
     let labelled =
@@ -86,23 +87,23 @@ async fn what_is_stored_with_its_zeros_is_the_same_object() {
     );
 }
 
-/// Creates objects of a group's kinds and compares what they answer as their status.
-async fn check(root: &str, cases: impl IntoIterator<Item = (&str, Value, Value)>) {
+/// Creates objects under an API path and asserts the initial status of each.
+async fn assert_initial_status(root: &str, cases: impl IntoIterator<Item = (&str, Value, Value)>) {
     let admin = admin().await;
     for (plural, spec, status) in cases {
         let object = json!({"metadata": {"name": "a"}, "spec": spec, "status": {}});
-        let made = admin.post(&format!("/{root}/{plural}"), object).await.ok();
-        let mut actual = made["status"].clone();
+        let created = admin.post(&format!("/{root}/{plural}"), object).await.ok();
+        let mut actual = created["status"].clone();
         if let Some(actual) = actual.as_object_mut() {
             actual.remove("lastPhaseTransitionTime");
         }
         assert_eq!(actual, status, "{plural}");
-        assert_eq!(admin.get(&format!("/{root}/{plural}/a")).await.ok(), made, "{plural}");
+        assert_eq!(admin.get(&format!("/{root}/{plural}/a")).await.ok(), created, "{plural}");
     }
 }
 
 #[tokio::test]
-async fn new_objects_answer_with_their_first_status() {
+async fn new_objects_have_upstream_initial_status() {
     let volume =
         json!({"capacity": {"storage": "1Gi"}, "accessModes": ["ReadWriteOnce"], "hostPath": {"path": "/a"}});
     let claim = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
@@ -110,9 +111,12 @@ async fn new_objects_answer_with_their_first_status() {
         "architecture": "", "bootID": "", "containerRuntimeVersion": "", "kernelVersion": "", "kubeProxyVersion": "",
         "kubeletVersion": "", "machineID": "", "operatingSystem": "", "osImage": "", "systemUUID": "",
     }});
-    check("api/v1", [("nodes", json!({}), node), ("persistentvolumes", volume, json!({"phase": "Pending"}))])
-        .await;
-    check(
+    assert_initial_status(
+        "api/v1",
+        [("nodes", json!({}), node), ("persistentvolumes", volume, json!({"phase": "Pending"}))],
+    )
+    .await;
+    assert_initial_status(
         "api/v1/namespaces/default",
         [
             ("persistentvolumeclaims", claim, json!({"phase": "Pending"})),
@@ -124,12 +128,12 @@ async fn new_objects_answer_with_their_first_status() {
 }
 
 #[tokio::test]
-async fn new_workloads_count_from_nothing() {
+async fn new_workloads_have_zeroed_status_counters() {
     let spec = plain()["spec"].clone();
     let daemons = json!({
         "currentNumberScheduled": 0, "desiredNumberScheduled": 0, "numberMisscheduled": 0, "numberReady": 0,
     });
-    check(
+    assert_initial_status(
         "apis/apps/v1/namespaces/default",
         [
             ("deployments", spec.clone(), json!({})),

@@ -8,7 +8,7 @@ const NANO: i128 = 1_000_000_000;
 /// The largest magnitude a quantity may have; larger ones are capped.
 const MAX_NANOS: i128 = i64::MAX as i128 * NANO;
 
-/// The suffix family a quantity was written with and is written back in.
+/// The suffix format that a quantity was parsed from, and is serialized in.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Format {
     Binary,
@@ -31,14 +31,14 @@ pub struct Quantity {
     format: Format,
 }
 
-/// Text that is not a quantity.
+/// An error from parsing a quantity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum QuantityError {
-    /// Not a number followed by a suffix.
+    /// The text is not a number followed by a suffix.
     #[error("quantities must match the regular expression '^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'")]
     Format,
-    /// The suffix is not one of the known ones.
+    /// The suffix is unknown.
     #[error("unable to parse quantity's suffix")]
     Suffix,
 }
@@ -65,7 +65,7 @@ impl Quantity {
         self.with_nanos(0)
     }
 
-    /// A new value in this quantity's format.
+    /// Returns a quantity of `nanos` units of 10⁻⁹, in this quantity's format.
     #[must_use]
     pub fn with_nanos(self, nanos: i128) -> Self {
         Self { nanos, ..self }
@@ -116,7 +116,8 @@ impl Ord for Quantity {
 impl std::ops::Add for Quantity {
     type Output = Self;
 
-    /// The sum, capped as every quantity is, and written as the first one is that is not zero.
+    /// Adds two quantities, saturating at the maximum magnitude. The sum takes the format of the first
+    /// non-zero operand.
     fn add(self, other: Self) -> Self {
         let format = if self.nanos == 0 { other.format } else { self.format };
         Self { nanos: (self.nanos + other.nanos).clamp(-MAX_NANOS, MAX_NANOS), format }
@@ -131,23 +132,24 @@ impl FromStr for Quantity {
         let split = unsigned.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(unsigned.len());
         let (number, suffix) = unsigned.split_at(split);
         let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-        if whole.is_empty() && fraction.is_empty() || fraction.contains('.') || !suffix_shape(suffix) {
+        if whole.is_empty() && fraction.is_empty() || fraction.contains('.') || !is_well_formed_suffix(suffix)
+        {
             return Err(QuantityError::Format);
         }
-        let (base, exponent, format) = scale(suffix).ok_or(QuantityError::Suffix)?;
+        let (base, exponent, format) = parse_suffix(suffix).ok_or(QuantityError::Suffix)?;
         let magnitude = nanos(whole, fraction, base, exponent);
         Ok(Self { nanos: if text.starts_with('-') { -magnitude } else { magnitude }, format })
     }
 }
 
-fn suffix_shape(suffix: &str) -> bool {
+fn is_well_formed_suffix(suffix: &str) -> bool {
     let digits = suffix.trim_start_matches(|c| "eEinumkKMGTP".contains(c));
     let digits = digits.strip_prefix(['+', '-']).unwrap_or(digits);
     digits.bytes().all(|b| b.is_ascii_digit())
 }
 
-/// Base, exponent and family of a suffix.
-fn scale(suffix: &str) -> Option<(i128, i32, Format)> {
+/// Parses a suffix into its base, exponent and format.
+fn parse_suffix(suffix: &str) -> Option<(i128, i32, Format)> {
     const DECIMAL: [(&str, i32); 10] = [
         ("n", -9),
         ("u", -6),
@@ -171,7 +173,7 @@ fn scale(suffix: &str) -> Option<(i128, i32, Format)> {
     digits.parse().ok().map(|exponent| (10, exponent, Format::Exponent))
 }
 
-/// The magnitude in nanos: rounded up below one nano, capped above.
+/// Computes the magnitude in units of 10⁻⁹, rounded up and capped at `MAX_NANOS`.
 fn nanos(whole: &str, fraction: &str, base: i128, exponent: i32) -> i128 {
     let fraction = fraction.trim_end_matches('0');
     let mut digits = whole.bytes().chain(fraction.bytes()).skip_while(|digit| *digit == b'0');
@@ -182,7 +184,7 @@ fn nanos(whole: &str, fraction: &str, base: i128, exponent: i32) -> i128 {
     }
     let dropped = i32::try_from(digits.count()).unwrap_or(i32::MAX);
     let fraction_digits = i32::try_from(fraction.len()).unwrap_or(i32::MAX);
-    let mut ten = 9_i32.saturating_add(dropped).saturating_sub(fraction_digits);
+    let mut power_of_ten = 9_i32.saturating_add(dropped).saturating_sub(fraction_digits);
     let mut value = mantissa;
     if base == 2 {
         match 2_i128.checked_pow(exponent.unsigned_abs()).and_then(|f| value.checked_mul(f)) {
@@ -190,17 +192,17 @@ fn nanos(whole: &str, fraction: &str, base: i128, exponent: i32) -> i128 {
             None => return MAX_NANOS,
         }
     } else {
-        ten = ten.saturating_add(exponent);
+        power_of_ten = power_of_ten.saturating_add(exponent);
     }
-    shift_ten(value, ten, dropped > 0).min(MAX_NANOS)
+    scale_by_power_of_ten(value, power_of_ten, dropped > 0).min(MAX_NANOS)
 }
 
-fn shift_ten(value: i128, ten: i32, inexact: bool) -> i128 {
-    if ten >= 0 {
-        let factor = 10_i128.checked_pow(ten.unsigned_abs());
+fn scale_by_power_of_ten(value: i128, power_of_ten: i32, inexact: bool) -> i128 {
+    if power_of_ten >= 0 {
+        let factor = 10_i128.checked_pow(power_of_ten.unsigned_abs());
         return factor.and_then(|f| value.checked_mul(f)).unwrap_or(MAX_NANOS);
     }
-    match 10_i128.checked_pow(ten.unsigned_abs()) {
+    match 10_i128.checked_pow(power_of_ten.unsigned_abs()) {
         Some(divisor) => div_up(value, divisor) + i128::from(inexact && value % divisor == 0),
         None => 1,
     }
@@ -213,9 +215,9 @@ impl fmt::Display for Quantity {
         }
         let small = self.nanos.abs() < 1024 * NANO || self.is_fractional();
         match self.format {
-            Format::Binary if !small => binary(self.nanos / NANO, f),
-            Format::Exponent => decimal(self.nanos, f, |f, exponent| write!(f, "e{exponent}")),
-            _ => decimal(self.nanos, f, |f, exponent| {
+            Format::Binary if !small => write_binary(self.nanos / NANO, f),
+            Format::Exponent => write_decimal(self.nanos, f, |f, exponent| write!(f, "e{exponent}")),
+            _ => write_decimal(self.nanos, f, |f, exponent| {
                 let suffixes = ["n", "u", "m", "", "k", "M", "G", "T", "P", "E"];
                 let at = usize::try_from(exponent / 3 + 3).unwrap_or_default();
                 f.write_str(suffixes.get(at).unwrap_or(&""))
@@ -224,7 +226,7 @@ impl fmt::Display for Quantity {
     }
 }
 
-fn binary(mut value: i128, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+fn write_binary(mut value: i128, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     let mut suffixes = ["", "Ki", "Mi", "Gi", "Ti", "Pi", "Ei"].iter().peekable();
     let mut suffix = suffixes.next().unwrap_or(&"");
     while value % 1024 == 0 {
@@ -235,7 +237,7 @@ fn binary(mut value: i128, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     write!(f, "{value}{suffix}")
 }
 
-fn decimal(
+fn write_decimal(
     mut value: i128,
     f: &mut fmt::Formatter<'_>,
     suffix: impl Fn(&mut fmt::Formatter<'_>, i32) -> fmt::Result,
@@ -254,7 +256,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn quantities_are_written_canonically() {
+    fn quantities_serialize_in_canonical_form() {
         let cases = [
             ("0", "0"),
             ("0.5", "500m"),
@@ -279,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn malformed_quantities_are_refused() {
+    fn malformed_quantities_are_rejected() {
         for text in ["", "a", "1.2.3", "1 Gi", "--1", "+", "1Gi5x"] {
             assert_eq!(text.parse::<Quantity>(), Err(QuantityError::Format), "{text}");
         }

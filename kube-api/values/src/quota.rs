@@ -11,12 +11,13 @@ use crate::totals::{Amounts, held};
 
 pub use scope::is_about;
 
-const BY_STORAGE_CLASS: &str = ".storageclass.storage.k8s.io/";
-const BY_DEVICE_CLASS: &str = ".deviceclass.resource.k8s.io/devices";
-/// Kinds that could be counted by their names before all kinds could.
-const COUNTED: [&str; 4] = ["configmaps", "replicationcontrollers", "resourcequotas", "secrets"];
-/// The most devices that a request for all of them gets.
-const ALL_DEVICES: i64 = 32;
+const STORAGE_CLASS_INFIX: &str = ".storageclass.storage.k8s.io/";
+const DEVICE_CLASS_SUFFIX: &str = ".deviceclass.resource.k8s.io/devices";
+/// Resources whose object count also has a legacy quota name without the `count/` prefix.
+const LEGACY_COUNTED_RESOURCES: [&str; 4] =
+    ["configmaps", "replicationcontrollers", "resourcequotas", "secrets"];
+/// The number of devices charged for a request with `allocationMode: All`, which is the most it can be allocated.
+const MAX_DEVICES_PER_REQUEST: i64 = 32;
 
 /// The quota resource name for the object count of a kind.
 pub fn count(group: &str, plural: &str) -> String {
@@ -32,9 +33,9 @@ pub fn kind_of(name: &str) -> (&str, &str) {
     match name {
         "services" | "services.loadbalancers" | "services.nodeports" => ("", "services"),
         "persistentvolumeclaims" | "requests.storage" => ("", "persistentvolumeclaims"),
-        name if name.contains(BY_STORAGE_CLASS) => ("", "persistentvolumeclaims"),
-        name if name.ends_with(BY_DEVICE_CLASS) => ("resource.k8s.io", "resourceclaims"),
-        name if COUNTED.contains(&name) => ("", name),
+        name if name.contains(STORAGE_CLASS_INFIX) => ("", "persistentvolumeclaims"),
+        name if name.ends_with(DEVICE_CLASS_SUFFIX) => ("resource.k8s.io", "resourceclaims"),
+        name if LEGACY_COUNTED_RESOURCES.contains(&name) => ("", name),
         _ => ("", "pods"),
     }
 }
@@ -45,17 +46,19 @@ pub fn usage(group: &str, plural: &str, object: &Value) -> Amounts {
     let mut usage = Amounts::from([(count(group, plural), one)]);
     match (group, plural) {
         ("", "pods") if matches!(object["status"]["phase"].as_str(), Some("Succeeded" | "Failed")) => {}
-        ("", "pods") => pod(object, &mut usage),
-        ("", "services") => service(&object["spec"], &mut usage),
-        ("", "persistentvolumeclaims") => claim(object, &mut usage),
-        ("resource.k8s.io", "resourceclaims") => devices(object, &mut usage),
-        ("", plural) if COUNTED.contains(&plural) => _ = usage.insert(plural.to_owned(), one),
+        ("", "pods") => add_pod_usage(object, &mut usage),
+        ("", "services") => add_service_usage(&object["spec"], &mut usage),
+        ("", "persistentvolumeclaims") => add_pvc_usage(object, &mut usage),
+        ("resource.k8s.io", "resourceclaims") => add_resource_claim_usage(object, &mut usage),
+        ("", plural) if LEGACY_COUNTED_RESOURCES.contains(&plural) => {
+            _ = usage.insert(plural.to_owned(), one)
+        }
         _ => {}
     }
     usage
 }
 
-fn pod(pod: &Value, usage: &mut Amounts) {
+fn add_pod_usage(pod: &Value, usage: &mut Amounts) {
     usage.insert("pods".to_owned(), Quantity::from(1));
     for (name, amount) in held(pod, "requests") {
         let is_basic = matches!(name.as_str(), "cpu" | "memory" | "ephemeral-storage");
@@ -71,11 +74,11 @@ fn pod(pod: &Value, usage: &mut Amounts) {
     }
 }
 
-fn service(spec: &Value, usage: &mut Amounts) {
+fn add_service_usage(spec: &Value, usage: &mut Amounts) {
     let ports = || spec["ports"].as_array().into_iter().flatten();
-    let balanced = spec["type"] == "LoadBalancer";
+    let is_load_balancer = spec["type"] == "LoadBalancer";
     let node_ports = match spec["type"].as_str() {
-        // Only the ports that somebody asked for.
+        // Only explicitly requested NodePorts count.
         Some("LoadBalancer") if spec["allocateLoadBalancerNodePorts"] == false => {
             ports().filter(|port| port["nodePort"].as_i64().is_some_and(|port| port != 0)).count()
         }
@@ -83,41 +86,46 @@ fn service(spec: &Value, usage: &mut Amounts) {
         _ => 0,
     };
     usage.insert("services".to_owned(), Quantity::from(1));
-    usage.insert("services.loadbalancers".to_owned(), Quantity::from(i64::from(balanced)));
+    usage.insert("services.loadbalancers".to_owned(), Quantity::from(i64::from(is_load_balancer)));
     let node_ports = i64::try_from(node_ports).unwrap_or(i64::MAX);
     usage.insert("services.nodeports".to_owned(), Quantity::from(node_ports));
 }
 
-fn claim(object: &Value, usage: &mut Amounts) {
+fn add_pvc_usage(object: &Value, usage: &mut Amounts) {
     let size = |list: &Value| list["storage"].as_str().and_then(|text| text.parse::<Quantity>().ok());
     let (spec, status) = (&object["spec"], &object["status"]);
-    let wanted = size(&spec["resources"]["requests"]);
-    // A claim that was to grow and shall not any more still holds what it was given.
-    let held = wanted.map(|wanted| size(&status["allocatedResources"]).map_or(wanted, |had| had.max(wanted)));
-    let whole = |size: Quantity| if size.is_fractional() { Quantity::from(size.value()) } else { size };
-    let earlier = &object["metadata"]["annotations"]["volume.beta.kubernetes.io/storage-class"];
-    let class = earlier.as_str().or_else(|| spec["storageClassName"].as_str()).unwrap_or_default();
-    let taken = [("persistentvolumeclaims", Some(Quantity::from(1))), ("requests.storage", held.map(whole))];
-    for (name, amount) in taken.into_iter().filter_map(|(name, amount)| Some((name, amount?))) {
+    let requested = size(&spec["resources"]["requests"]);
+    // A PVC whose expansion was rolled back is still charged for its `allocatedResources`.
+    let charged = requested.map(|requested| {
+        size(&status["allocatedResources"]).map_or(requested, |allocated| allocated.max(requested))
+    });
+    let round_up = |size: Quantity| if size.is_fractional() { Quantity::from(size.value()) } else { size };
+    let beta_annotation = &object["metadata"]["annotations"]["volume.beta.kubernetes.io/storage-class"];
+    let class = beta_annotation.as_str().or_else(|| spec["storageClassName"].as_str()).unwrap_or_default();
+    let charges =
+        [("persistentvolumeclaims", Some(Quantity::from(1))), ("requests.storage", charged.map(round_up))];
+    for (name, amount) in charges.into_iter().filter_map(|(name, amount)| Some((name, amount?))) {
         usage.insert(name.to_owned(), amount);
         if !class.is_empty() {
-            usage.insert(format!("{class}{BY_STORAGE_CLASS}{name}"), amount);
+            usage.insert(format!("{class}{STORAGE_CLASS_INFIX}{name}"), amount);
         }
     }
 }
 
-fn devices(claim: &Value, usage: &mut Amounts) {
+fn add_resource_claim_usage(claim: &Value, usage: &mut Amounts) {
     let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
     for request in list(&claim["spec"]["devices"]["requests"]) {
-        let mut most = Amounts::new();
-        // Of alternatives the one that takes the most counts.
-        for one in list(&request["firstAvailable"]).iter().chain([&request["exactly"]]) {
-            let Some(class) = one["deviceClassName"].as_str() else { continue };
-            let all = one["allocationMode"] == "All";
-            let number = if all { ALL_DEVICES } else { one["count"].as_i64().unwrap_or(1) };
-            let most = most.entry(format!("{class}{BY_DEVICE_CLASS}")).or_insert(Quantity::from(0));
-            *most = (*most).max(Quantity::from(number));
+        let mut max_count = Amounts::new();
+        // Of the `firstAvailable` alternatives, the largest count per device class is charged.
+        for alternative in list(&request["firstAvailable"]).iter().chain([&request["exactly"]]) {
+            let Some(class) = alternative["deviceClassName"].as_str() else { continue };
+            let all = alternative["allocationMode"] == "All";
+            let number =
+                if all { MAX_DEVICES_PER_REQUEST } else { alternative["count"].as_i64().unwrap_or(1) };
+            let max_count =
+                max_count.entry(format!("{class}{DEVICE_CLASS_SUFFIX}")).or_insert(Quantity::from(0));
+            *max_count = (*max_count).max(Quantity::from(number));
         }
-        crate::totals::add(usage, &most);
+        crate::totals::add(usage, &max_count);
     }
 }

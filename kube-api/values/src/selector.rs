@@ -1,6 +1,7 @@
-//! Selector requirements.
+//! Matching of label and field selector requirements.
 
-/// Whether a label or field, or its absence, meets a requirement. An unknown operator is met by nothing.
+/// Whether a label or field value, or its absence, satisfies a selector requirement. An unknown operator
+/// never matches.
 ///
 /// ```
 /// use kube_api_values::selector::meets;

@@ -12,10 +12,10 @@
 #[inline]
 pub fn tolerates(operator: Option<&str>, toleration: [Option<&str>; 3], taint: [Option<&str>; 3]) -> bool {
     let [[key, value, effect], taint] = [toleration, taint].map(|parts| parts.map(Option::unwrap_or_default));
-    let is_meant = match operator.unwrap_or_default() {
+    let matches_key_and_value = match operator.unwrap_or_default() {
         "" | "Equal" => !key.is_empty() && [key, value] == taint[..2],
         "Exists" => key.is_empty() || key == taint[0],
         _ => false,
     };
-    is_meant && (effect.is_empty() || effect == taint[2])
+    matches_key_and_value && (effect.is_empty() || effect == taint[2])
 }

@@ -27,19 +27,19 @@ pub fn is_shared(name: &str) -> bool {
 
 /// The total over a pod's containers; init containers count only where they need more.
 pub fn of_containers(spec: &Value, field: &str) -> Amounts {
-    containers(spec, |container| amounts(&container["resources"][field]))
+    sum_containers(spec, |container| amounts(&container["resources"][field]))
 }
 
-fn containers(spec: &Value, of: impl Fn(&Value) -> Amounts) -> Amounts {
+fn sum_containers(spec: &Value, resources_of: impl Fn(&Value) -> Amounts) -> Amounts {
     let mut sum = Sum::default();
     for container in items(&spec["initContainers"]) {
         if container["restartPolicy"] == "Always" {
-            sum.stays(&of(container))
+            sum.stays(&resources_of(container))
         } else {
-            sum.ends(of(container))
+            sum.ends(resources_of(container))
         }
     }
-    items(&spec["containers"]).for_each(|container| sum.stays(&of(container)));
+    items(&spec["containers"]).for_each(|container| sum.stays(&resources_of(container)));
     sum.total()
 }
 
@@ -49,7 +49,7 @@ fn items(list: &Value) -> impl Iterator<Item = &Value> {
 
 /// The total of a pod: pod-level resources take precedence over the containers' total, and the pod's overhead is added.
 pub fn of_pod(spec: &Value, field: &str) -> Amounts {
-    whole(spec, field, of_containers(spec, field))
+    apply_pod_level_and_overhead(spec, field, of_containers(spec, field))
 }
 
 /// The total of a pod during an in-place resize, using its status: a decrease counts only once the kubelet has applied
@@ -58,27 +58,28 @@ pub fn held(pod: &Value, field: &str) -> Amounts {
     let status = &pod["status"];
     let is_infeasible =
         items(&status["conditions"]).any(|c| c["type"] == "PodResizePending" && c["reason"] == "Infeasible");
-    let of = |container: &Value| {
+    let resources_of = |container: &Value| {
         let mut all = items(&status["containerStatuses"]).chain(items(&status["initContainerStatuses"]));
-        let known = all.find(|known| known["name"] == container["name"]).unwrap_or_default();
-        let is_wanted = !is_infeasible || known["resources"].is_null();
-        let mut need = if is_wanted { amounts(&container["resources"][field]) } else { Amounts::new() };
-        need.raise(&amounts(&known["resources"][field]));
+        let container_status =
+            all.find(|container_status| container_status["name"] == container["name"]).unwrap_or_default();
+        let counts_spec = !is_infeasible || container_status["resources"].is_null();
+        let mut need = if counts_spec { amounts(&container["resources"][field]) } else { Amounts::new() };
+        need.raise(&amounts(&container_status["resources"][field]));
         need
     };
-    whole(&pod["spec"], field, containers(&pod["spec"], of))
+    apply_pod_level_and_overhead(&pod["spec"], field, sum_containers(&pod["spec"], resources_of))
 }
 
-fn whole(spec: &Value, field: &str, mut sum: Amounts) -> Amounts {
+fn apply_pod_level_and_overhead(spec: &Value, field: &str, mut sum: Amounts) -> Amounts {
     sum.extend(amounts(&spec["resources"][field]).into_iter().filter(|(name, _)| is_shared(name)));
     let mut overhead = amounts(&spec["overhead"]);
-    // What is not limited is not limited to its overhead.
+    // Overhead is added to a limit only for resources that have a limit.
     overhead.retain(|name, _| field == "requests" || sum.contains_key(name));
     add(&mut sum, &overhead);
     sum
 }
 
-/// Adds amounts to a sum.
+/// Adds each quantity in `more` to the same resource in `sum`.
 pub fn add(sum: &mut Amounts, more: &Amounts) {
     for (name, amount) in more {
         sum.entry(name.clone()).and_modify(|sum| *sum = *sum + *amount).or_insert(*amount);
@@ -104,17 +105,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pod_has_what_it_says_for_all_and_its_overhead() {
+    fn pod_total_uses_pod_level_resources_and_adds_overhead() {
         let resources = |list: &Value| json!({"requests": list, "limits": list});
         let container = |cpu: &str| json!({"resources": resources(&json!({"cpu": cpu, "x.y/z": "1"}))});
         let mut pod = json!({"containers": [container("100m"), container("200m")], "overhead": {"cpu": "50m", "memory": "1Mi"}});
-        let shown = |pod: &Value, field: &str| {
+        let format_total = |pod: &Value, field: &str| {
             let all = of_pod(pod, field).into_iter().map(|(name, amount)| format!("{name}={amount}"));
             all.collect::<Vec<_>>().join(" ")
         };
-        assert_eq!(shown(&pod, "requests"), "cpu=350m memory=1Mi x.y/z=2");
-        assert_eq!(shown(&pod, "limits"), "cpu=350m x.y/z=2");
+        assert_eq!(format_total(&pod, "requests"), "cpu=350m memory=1Mi x.y/z=2");
+        assert_eq!(format_total(&pod, "limits"), "cpu=350m x.y/z=2");
         pod["resources"] = resources(&json!({"cpu": "1"}));
-        assert_eq!(shown(&pod, "limits"), "cpu=1050m x.y/z=2");
+        assert_eq!(format_total(&pod, "limits"), "cpu=1050m x.y/z=2");
     }
 }

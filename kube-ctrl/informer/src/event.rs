@@ -1,4 +1,4 @@
-//! What becomes known of the objects of a source.
+//! The events of the list-and-watch loop, and object decoding.
 
 use futures::stream::{BoxStream, StreamExt, unfold};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -9,10 +9,10 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 use crate::Source;
-use crate::follower::{Follower, Told};
-use crate::legible::{Unreadable, metadata};
+use crate::reflector::{RawEvent, Reflector};
+use crate::unreadable::{Unreadable, lenient_metadata};
 
-/// Why an object could not be decoded.
+/// An error from decoding an object.
 pub type ReadError = Box<dyn std::error::Error + Send + Sync>;
 
 /// An event of the list-and-watch loop.
@@ -23,7 +23,7 @@ pub type ReadError = Box<dyn std::error::Error + Send + Sync>;
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum Event<T> {
-    /// A list begins.
+    /// A list or relist has started.
     Begun,
     /// An object was listed, added or modified.
     Applied(T),
@@ -41,9 +41,9 @@ pub enum Event<T> {
     Absent,
 }
 
-/// A decoded object that knows its resource version, from which an interrupted watch resumes.
+/// A decoded object that exposes its resourceVersion, from which an interrupted watch resumes.
 pub trait Versioned {
-    /// The resource version.
+    /// Returns the object's resourceVersion.
     fn version(&self) -> Option<&str>;
 }
 
@@ -53,34 +53,34 @@ impl<K: Resource> Versioned for K {
     }
 }
 
-/// Go's time that nobody has set. Conditions always have one, which servers write as `null`.
-const NEVER: &str = "0001-01-01T00:00:00Z";
+/// Go's zero time, which API servers serialize as `null` even where a condition requires a time.
+const GO_ZERO_TIME: &str = "0001-01-01T00:00:00Z";
 
 /// Decodes an object as type `K`.
 ///
 /// # Errors
-/// If the JSON does not match the type.
+/// Fails if the JSON does not match the type.
 pub fn decode<K: DeserializeOwned>(text: &RawValue) -> Result<K, ReadError> {
     serde_json::from_str(text.get()).or_else(|error| {
         let mut object: Value = serde_json::from_str(text.get())?;
-        set_times(&mut object);
-        // Not from the value: that would compile a second reader for each kind.
+        fill_null_transition_times(&mut object);
+        // Decode from text, since decoding from a `Value` would instantiate a second deserializer for each kind.
         serde_json::from_str(&object.to_string()).map_err(|_| error.into())
     })
 }
 
-/// Gives conditions a time that have none.
-fn set_times(value: &mut Value) {
+/// Replaces every null `lastTransitionTime` with Go's zero time.
+fn fill_null_transition_times(value: &mut Value) {
     match value {
         Value::Object(fields) => {
             for (name, value) in fields {
                 match value {
-                    Value::Null if name == "lastTransitionTime" => *value = NEVER.into(),
-                    _ => set_times(value),
+                    Value::Null if name == "lastTransitionTime" => *value = GO_ZERO_TIME.into(),
+                    _ => fill_null_transition_times(value),
                 }
             }
         }
-        Value::Array(items) => items.iter_mut().for_each(set_times),
+        Value::Array(items) => items.iter_mut().for_each(fill_null_transition_times),
         _ => {}
     }
 }
@@ -90,7 +90,7 @@ fn set_times(value: &mut Value) {
 /// # Errors
 /// Never fails.
 pub fn decode_metadata(text: &RawValue) -> Result<PartialObjectMeta, ReadError> {
-    Ok(ObjectMeta { managed_fields: None, ..metadata(text.get()) }.into_response_partial())
+    Ok(ObjectMeta { managed_fields: None, ..lenient_metadata(text.get()) }.into_response_partial())
 }
 
 impl Source {
@@ -108,34 +108,34 @@ impl Source {
     }
 
     /// Lists and watches like [`Self::events`], with a decoder that validates the JSON itself, such as
-    /// [`Sieve::decode`](crate::Sieve::decode).
+    /// [`JsonProjection::decode`](crate::JsonProjection::decode).
     pub fn events_from_text<T, R>(self, read: R) -> BoxStream<'static, Event<T>>
     where
         T: Versioned + Send + 'static,
         R: FnMut(&str) -> Result<T, ReadError> + Send + 'static,
     {
-        unfold((Follower::new(self), read), |(mut follower, mut read)| async move {
-            let event = match follower.next().await {
-                Told::There(at) => match read(follower.text(&at)) {
+        unfold((Reflector::new(self), read), |(mut reflector, mut read)| async move {
+            let event = match reflector.next().await {
+                RawEvent::Applied(at) => match read(reflector.text(&at)) {
                     Ok(object) => {
-                        follower.reached(object.version());
+                        reflector.set_resume_version(object.version());
                         Event::Applied(object)
                     }
                     Err(error) => {
-                        follower.passed(&at);
-                        Event::Unreadable(Box::new(follower.unreadable(&at, &*error)))
+                        reflector.advance_past(&at);
+                        Event::Unreadable(Box::new(reflector.unreadable(&at, &*error)))
                     }
                 },
-                Told::Gone(at) => {
-                    follower.gone(&at);
-                    Event::Deleted(Box::new(metadata(follower.text(&at))))
+                RawEvent::Deleted(at) => {
+                    reflector.advance_past_deleted(&at);
+                    Event::Deleted(Box::new(lenient_metadata(reflector.text(&at))))
                 }
-                Told::Begun => Event::Begun,
-                Told::Listed(version) => Event::Listed(version),
-                Told::Passed(version) => Event::Passed(version),
-                Told::Absent => Event::Absent,
+                RawEvent::ListStarted => Event::Begun,
+                RawEvent::Listed(version) => Event::Listed(version),
+                RawEvent::Bookmark(version) => Event::Passed(version),
+                RawEvent::Absent => Event::Absent,
             };
-            Some((event, (follower, read)))
+            Some((event, (reflector, read)))
         })
         .boxed()
     }
@@ -148,7 +148,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_time_that_nobody_has_set_keeps_no_object_from_being_read() {
+    fn null_last_transition_time_does_not_fail_decoding() {
         let read = |name: &str| {
             let condition = r#"{"type": "Ready", "status": "True", "lastTransitionTime": null, "reason": "", "message": ""}"#;
             let text = format!(

@@ -3,7 +3,8 @@
 use k8s_openapi::api::{apps, authentication, autoscaling, batch, resource};
 use k8s_openapi::apimachinery::pkg::runtime::RawExtension;
 
-/// A field that is a `T` with one API version of k8s-openapi and an `Option<T>` with another, so that one source builds with all.
+/// Abstracts over a field that is a `T` in one API version of k8s-openapi and an `Option<T>` in another, so
+/// that the same code builds with both.
 ///
 /// ```
 /// use k8s_openapi::api::apps::v1::Deployment;
@@ -14,24 +15,24 @@ use k8s_openapi::apimachinery::pkg::runtime::RawExtension;
 /// assert_eq!(deployment.spec.given().and_then(|spec| spec.replicas), Some(3));
 /// ```
 pub trait Field: Sized {
-    /// The `T`.
+    /// The field's type without the `Option`.
     type Value: Default;
 
-    /// The field with this value.
+    /// Wraps a value as this field's type.
     fn of(value: Self::Value) -> Self;
 
-    /// The value, unless it is absent.
+    /// Returns the value, or `None` if the field is absent.
     fn given(&self) -> Option<&Self::Value>;
 
-    /// The value for writing; an absent one is made the default first.
+    /// Returns the value mutably, inserting the default if the field is absent.
     fn given_mut(&mut self) -> &mut Self::Value;
 
-    /// The value, or its default.
+    /// Returns the value, or its default if the field is absent.
     fn value(mut self) -> Self::Value {
         std::mem::take(self.given_mut())
     }
 
-    /// Whether it has this value.
+    /// Whether the field is present and equal to `other`.
     fn is<T: ?Sized>(&self, other: &T) -> bool
     where
         Self::Value: PartialEq<T>,
@@ -39,7 +40,7 @@ pub trait Field: Sized {
         self.given().is_some_and(|value| value == other)
     }
 
-    /// The items of a list; an absent one has none.
+    /// Returns the items of a list field, or an empty slice if the field is absent.
     fn items<T>(&self) -> &[T]
     where
         Self: Field<Value = Vec<T>>,
@@ -64,7 +65,7 @@ impl<T: Default> Field for Option<T> {
     }
 }
 
-/// The types are named, since an implementation for all would hold for `Option` too.
+/// Implements `Field` for the listed types. A blanket implementation would overlap with the one for `Option`.
 macro_rules! required {
     ($($({$item:ident})? $name:ty),*) => {$(
         impl$(<$item>)? Field for $name {

@@ -1,4 +1,4 @@
-//! A shared, indexed cache of one kind, fed by a watch and by the answers to our own writes.
+//! A shared, indexed cache of one kind, fed by a watch and by the responses to the client's own writes.
 
 mod cache;
 mod feed;
@@ -9,37 +9,37 @@ mod object;
 mod state;
 
 use crate::{Head, Key, ReadError, Source, Unreadable};
-use cache::{Cache, Progress};
+use cache::{SharedCache, SyncStatus};
 use kube::Resource;
-use object::{Object, typed, typed_ref};
+use object::{CachedObject, downcast, downcast_ref};
 use serde_json::value::RawValue;
-use state::name;
+use state::store_key;
 use std::fmt;
 use std::marker::PhantomData;
 use std::sync::Arc;
 
 pub use state::revision_of;
 
-/// What an informer can hold: any Kubernetes object, or just its metadata.
+/// A type that an informer can cache: any Kubernetes object, or just its metadata.
 pub trait Cached: Resource + Clone + Send + Sync + 'static {}
 impl<K: Resource + Clone + Send + Sync + 'static> Cached for K {}
 
-/// One change in the cache.
+/// An addition, update or deletion of a cached object.
 #[derive(Debug)]
 pub struct Change<K> {
-    /// The object before, none if it is new.
+    /// The previous object, or `None` if it was added.
     pub old: Option<Arc<K>>,
-    /// The object now, none if it is gone.
+    /// The current object, or `None` if it was deleted.
     pub new: Option<Arc<K>>,
 }
 
 impl<K> Change<K> {
-    /// The newest version of the object.
+    /// Returns the current object, or its last state if it was deleted.
     pub fn latest(&self) -> Option<&Arc<K>> {
         self.new.as_ref().or(self.old.as_ref())
     }
 
-    /// Both versions that exist.
+    /// Iterates over the old and the new object, where present.
     pub fn versions(&self) -> impl Iterator<Item = &Arc<K>> {
         self.old.iter().chain(self.new.iter())
     }
@@ -60,7 +60,7 @@ pub type IndexFn<K> = fn(&K) -> Vec<String>;
 /// [`Informer::unreadable`].
 #[doc(alias("SharedInformer", "reflector", "Store"))]
 pub struct Informer<K> {
-    cache: Arc<Cache>,
+    cache: Arc<SharedCache>,
     kind: PhantomData<K>,
 }
 
@@ -80,75 +80,79 @@ impl<K> fmt::Debug for Informer<K> {
 
 impl<K: Cached> Default for Informer<K> {
     fn default() -> Self {
-        Self { cache: Cache::new(), kind: PhantomData }
+        Self { cache: SharedCache::new(), kind: PhantomData }
     }
 }
 
 impl<K: Cached> Informer<K> {
-    /// The object of that key.
+    /// Returns the cached object with this key.
     pub fn get(&self, key: &Key) -> Option<Arc<K>> {
-        self.cache.state.read().get(&name(&key.namespace, &key.name)).and_then(typed)
+        self.cache.state.read().get(&store_key(&key.namespace, &key.name)).and_then(downcast)
     }
 
-    /// Every object, ordered by namespace and name.
+    /// Lists all cached objects, ordered by namespace and name.
     pub fn list(&self) -> Vec<Arc<K>> {
         Self::all(self.cache.list())
     }
 
-    /// The number of objects.
+    /// Returns the number of cached objects.
     pub fn count(&self) -> usize {
         self.cache.state.read().all().len()
     }
 
-    /// Every object of a namespace, ordered by name.
+    /// Lists the cached objects in a namespace, ordered by name.
     pub fn in_namespace(&self, namespace: &str) -> Vec<Arc<K>> {
-        Self::all(self.cache.within(namespace))
+        Self::all(self.cache.in_namespace(namespace))
     }
 
-    /// Whether a namespace has no object.
+    /// Whether the cache has no objects in a namespace.
     pub fn is_empty_in(&self, namespace: &str) -> bool {
-        self.cache.state.read().within(namespace).next().is_none()
+        self.cache.state.read().in_namespace(namespace).next().is_none()
     }
 
-    /// Every object with this index key in an index added by [`Informer::index`], ordered by key.
-    pub fn by_index(&self, index: &str, word: &str) -> Vec<Arc<K>> {
-        Self::all(self.cache.state.read().indexed(index, word))
+    /// Lists the objects with this index key in an index added by [`Informer::index`], ordered by namespace
+    /// and name.
+    pub fn by_index(&self, index: &str, index_key: &str) -> Vec<Arc<K>> {
+        Self::all(self.cache.state.read().indexed(index, index_key))
     }
 
     /// The number of objects that [`Informer::by_index`] returns.
-    pub fn count_by_index(&self, index: &str, word: &str) -> usize {
-        self.cache.state.read().count(index, word)
+    pub fn count_by_index(&self, index: &str, index_key: &str) -> usize {
+        self.cache.state.read().count(index, index_key)
     }
 
-    /// Like [`Informer::by_index`], for the index key with the fewest objects: the candidates for having all of these keys.
-    pub fn by_rarest(&self, index: &str, words: &[String]) -> Vec<Arc<K>> {
-        Self::all(self.cache.state.read().rarest(index, words))
+    /// Like [`Informer::by_index`], for the index key with the fewest objects. The result includes every
+    /// object that has all of the keys.
+    pub fn by_rarest(&self, index: &str, index_keys: &[String]) -> Vec<Arc<K>> {
+        Self::all(self.cache.state.read().rarest(index, index_keys))
     }
 
-    /// The existing objects whose latest version could not be decoded, ordered by key.
+    /// Lists the existing objects whose latest version could not be decoded, ordered by key.
     pub fn unreadable(&self) -> Vec<Arc<Unreadable>> {
         self.cache.state.read().unreadable.values().cloned().collect()
     }
 
-    /// Adds an index, once per name.
-    pub fn index(&self, name: &'static str, words: IndexFn<K>) {
-        let words = move |object: &dyn Object| typed_ref(object).map(words).unwrap_or_default();
-        self.cache.state.write().index(name, Box::new(words));
+    /// Adds an index. Does nothing if an index with this name exists.
+    pub fn index(&self, name: &'static str, index_fn: IndexFn<K>) {
+        let index_fn =
+            move |object: &dyn CachedObject| downcast_ref(object).map(index_fn).unwrap_or_default();
+        self.cache.state.write().index(name, Box::new(index_fn));
     }
 
-    /// Calls `handler` for every change from now on. It must be quick: it runs on the watch.
+    /// Calls `handler` for every subsequent change. The handler must be fast, since it runs on the watch task.
     #[doc(alias = "add_event_handler")]
     pub fn on_change(&self, handler: impl Fn(&Change<K>) + Send + Sync + 'static) {
-        let version = |object: &Option<Arc<dyn Object>>| object.clone().and_then(typed);
+        let version = |object: &Option<Arc<dyn CachedObject>>| object.clone().and_then(downcast);
         self.cache.handlers.write().push(Box::new(move |change| {
             handler(&Change { old: version(&change.old), new: version(&change.new) })
         }));
     }
 
-    /// Calls `handler` for every object whose latest version cannot be decoded, and again, with `true`, when it is
-    /// deleted. It may be called for an unchanged object. It must be quick: it runs on the watch.
+    /// Calls `handler` for every object whose latest version cannot be decoded, and again, with `true`, when
+    /// the object is deleted. The handler may be called for an unchanged object. It must be fast, since it
+    /// runs on the watch task.
     pub fn on_unreadable(&self, handler: impl Fn(&Unreadable, bool) + Send + Sync + 'static) {
-        self.cache.odd_handlers.write().push(Box::new(handler));
+        self.cache.unreadable_handlers.write().push(Box::new(handler));
     }
 
     /// Whether the cache has synced its initial list.
@@ -160,17 +164,17 @@ impl<K: Cached> Informer<K> {
     /// Waits for the cache to sync its initial list.
     #[doc(alias = "wait_for_cache_sync")]
     pub async fn synced(&self) {
-        self.cache.until(|progress| *progress == Progress::Synced).await;
+        self.cache.wait_until(|progress| *progress == SyncStatus::Synced).await;
     }
 
     /// Whether the cache has not synced because the API server does not serve the kind.
     pub fn is_absent(&self) -> bool {
-        *self.cache.progress.borrow() == Progress::Absent
+        *self.cache.progress.borrow() == SyncStatus::Absent
     }
 
     /// Waits until the cache has synced, or the API server is known not to serve the kind.
     pub async fn settled(&self) {
-        self.cache.until(|progress| *progress != Progress::Waiting).await;
+        self.cache.wait_until(|progress| *progress != SyncStatus::Waiting).await;
     }
 
     /// Resyncs the informer: calls every handler with every cached object, as if each had just changed.
@@ -178,12 +182,12 @@ impl<K: Cached> Informer<K> {
         self.cache.resync();
     }
 
-    fn all(objects: Vec<Arc<dyn Object>>) -> Vec<Arc<K>> {
-        objects.into_iter().filter_map(typed).collect()
+    fn all(objects: Vec<Arc<dyn CachedObject>>) -> Vec<Arc<K>> {
+        objects.into_iter().filter_map(downcast).collect()
     }
 }
 
-/// Feeding the cache.
+/// Methods that populate the cache.
 impl<K: Cached> Informer<K> {
     /// Lists and watches `source` to keep the cache in sync. Never returns; drop the future to stop.
     pub async fn follow(&self, source: Source, read: fn(&RawValue) -> Result<K, ReadError>) {
@@ -198,7 +202,7 @@ impl<K: Cached> Informer<K> {
 
     /// Replaces the cache with a full list at a revision; objects not in it are removed.
     pub fn replace(&self, items: Vec<K>, revision: u64) {
-        self.cache.take_list(items.into_iter().map(|item| Arc::new(item) as _).collect(), &[], revision);
+        self.cache.apply_list(items.into_iter().map(|item| Arc::new(item) as _).collect(), &[], revision);
     }
 
     /// Applies an added or modified object from the watch.
@@ -216,16 +220,16 @@ impl<K: Cached> Informer<K> {
         self.cache.progress(revision);
     }
 
-    /// Caches the API server's response to our own create, update or patch.
+    /// Caches the API server's response to the caller's own create, update or patch.
     pub fn absorb(&self, object: K) {
         self.cache.absorb(Arc::new(object));
     }
 
-    /// Caches the JSON response to our own write, decoding it only if the watch has not delivered it yet. An
-    /// undecodable response is left to the watch.
+    /// Caches the JSON response to the caller's own write, decoding it only if the watch has not delivered it
+    /// yet. An undecodable response is left to the watch.
     pub fn absorb_text(&self, text: &str, read: fn(&str) -> Result<K, ReadError>) {
-        let is_news = state::revision(Some(&Head::of(text).version)) > self.cache.state.read().revision;
-        if is_news && let Ok(object) = read(text) {
+        let is_newer = state::revision(Some(&Head::of(text).version)) > self.cache.state.read().revision;
+        if is_newer && let Ok(object) = read(text) {
             self.absorb(object);
         }
     }

@@ -1,4 +1,4 @@
-//! The name of one object of a known kind.
+//! The namespace and name that identify an object of a known kind.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::Resource;
@@ -10,22 +10,22 @@ use std::fmt;
 pub struct Key {
     /// The namespace, empty for cluster-scoped objects.
     pub namespace: String,
-    /// The name, or any other word a controller keys its work by.
+    /// The object's name, or any other string by which a controller keys its work.
     pub name: String,
 }
 
 impl Key {
-    /// A key in a namespace.
+    /// Creates a key for a namespaced object.
     pub fn new(namespace: impl Into<String>, name: impl Into<String>) -> Self {
         Self { namespace: namespace.into(), name: name.into() }
     }
 
-    /// A key without a namespace.
+    /// Creates a key for a cluster-scoped object.
     pub fn cluster(name: impl Into<String>) -> Self {
         Self::new("", name)
     }
 
-    /// The key of an object.
+    /// Returns an object's key.
     pub fn of<K: Resource>(object: &K) -> Self {
         object.meta().into()
     }

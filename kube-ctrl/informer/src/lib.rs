@@ -3,7 +3,7 @@
 //!
 //! A [`Source`] selects the objects. [`Source::events`] lists them in pages, watches them, and resumes or relists when
 //! the server closes the watch, fails, or reports an expired resourceVersion. [`Informer`] caches the objects with
-//! indexes, and [`Known`] caches a value derived from each. [`events`] records Kubernetes Events and [`leader`]
+//! indexes, and [`WatchedMap`] caches a value derived from each. [`events`] records Kubernetes Events and [`leader`]
 //! implements leader election; nothing else writes to the cluster.
 //!
 //! ```
@@ -56,42 +56,48 @@
 //! | module | purpose |
 //! |---|---|
 //! | `source`, `wire` | requests and responses |
-//! | `follower`, `pace` | the list-and-watch loop and its backoff |
-//! | `text` | an object's identity from raw JSON ([`Head`]), and a projection of the fields to decode ([`Sieve`]) |
-//! | `event`, `legible`, `complaints` | watch events, undecodable objects and warnings |
-//! | `informer`, `key` | the cache |
-//! | `field` | [`Field`], for what is optional in only some API versions |
-//! | `known` | a watched map of derived values, for recomputing on any change |
+//! | `reflector`, `backoff` | the list-and-watch loop and its backoff |
+//! | `text` | an object's identity from raw JSON ([`Head`]), and a projection of the fields to decode ([`JsonProjection`]) |
+//! | `event`, `unreadable`, `warnings` | watch events, undecodable objects and warnings |
+//! | `informer`, `key` | the informer cache and object keys |
+//! | `field` | [`Field`], for fields that are optional in only some API versions |
+//! | `watched_map` | a watched map of derived values, for recomputing on any change |
 //! | [`events`] | event recording |
 //! | [`leader`] | Lease-based leader election |
 
 pub mod events;
 pub mod leader;
 
-mod complaints;
+mod backoff;
 mod event;
 mod field;
-mod follower;
 mod informer;
 mod key;
-mod known;
-mod legible;
-mod pace;
+mod reflector;
 mod source;
 #[cfg(test)]
 mod tests;
 mod text;
+mod unreadable;
+mod warnings;
+mod watched_map;
 mod wire;
 
+#[doc(hidden)]
+#[deprecated(note = "renamed to `JsonProjection`")]
+pub use self::JsonProjection as Sieve;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `WatchedMap`")]
+pub use self::WatchedMap as Known;
 pub use event::{Event, ReadError, Versioned, decode, decode_metadata};
 pub use field::Field;
 pub use informer::{Cached, Change, IndexFn, Informer, revision_of};
 pub use key::Key;
-pub use known::Known;
 pub use kube_api_clock::Clock;
-pub use legible::Unreadable;
 pub use source::{Source, seed_for};
-pub use text::{Head, Sieve};
+pub use text::{Head, JsonProjection};
+pub use unreadable::Unreadable;
+pub use watched_map::WatchedMap;
 pub use wire::Text;
 
 #[cfg(doctest)]

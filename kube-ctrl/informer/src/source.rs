@@ -1,4 +1,4 @@
-//! What is listed and watched, and how the server is asked for it.
+//! Selects the objects to list and watch, and sends the list and watch requests.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
@@ -10,17 +10,19 @@ use kube::{Client, Resource, core::Request};
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 
-use crate::wire::Stop;
+use crate::wire::StopReason;
 
-/// Objects of a list that are asked for at a time.
-const PAGE: u32 = 500;
-/// How long the server is asked to let a watch live, in seconds. Watches that began together must not all end together.
-const WATCH_SECONDS: std::ops::RangeInclusive<u32> = 200..=290;
-/// An answer that takes longer than any watch may live will not come.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(300);
+/// The number of objects requested per list page.
+const PAGE_SIZE: u32 = 500;
+/// The range of the watch's `timeoutSeconds`. It is randomized so that watches that started together do not
+/// all end together.
+const WATCH_TIMEOUT_SECONDS: std::ops::RangeInclusive<u32> = 200..=290;
+/// The client-side timeout for a response or a watch event. It is longer than any watch lasts, so reaching it
+/// means that the connection is dead.
+pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// The lines of a watch.
-pub(crate) type Lines = futures::io::Lines<std::pin::Pin<Box<dyn AsyncBufRead + Send>>>;
+/// The lines of a watch response, one per event.
+pub(crate) type WatchLines = futures::io::Lines<std::pin::Pin<Box<dyn AsyncBufRead + Send>>>;
 
 /// Derives a jitter seed from a client's unique name, such as a node name.
 pub fn seed_for(name: &str) -> u64 {
@@ -55,9 +57,9 @@ pub struct Source {
 impl std::fmt::Debug for Source {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let Self { path, labels, fields, whole, .. } = self;
-        let mut shown = f.debug_struct("Source");
-        shown.field("path", &path.url_path).field("labels", labels).field("fields", fields);
-        shown.field("whole", whole).finish_non_exhaustive()
+        let mut debug = f.debug_struct("Source");
+        debug.field("path", &path.url_path).field("labels", labels).field("fields", fields);
+        debug.field("whole", whole).finish_non_exhaustive()
     }
 }
 
@@ -76,7 +78,7 @@ impl Source {
         }
     }
 
-    /// Every object of a kind.
+    /// Creates a source for all objects of a kind, in all namespaces.
     pub fn all<K: Resource<DynamicType = ()>>(client: Client, seed: u64) -> Self {
         Self::new(client, K::url_path(&(), None), seed)
     }
@@ -118,44 +120,50 @@ impl Source {
         &self.path.url_path
     }
 
-    /// What is asked for counts as well as the seed, or else all watches of one client would end and begin together.
+    /// Returns the jitter generator, seeded with the path and selectors too, so that one client's watches do
+    /// not all restart together.
     pub(crate) fn random(&self) -> fastrand::Rng {
         let mut hasher = DefaultHasher::new();
         (self.seed, self.path(), &self.labels, &self.fields).hash(&mut hasher);
         fastrand::Rng::with_seed(hasher.finish())
     }
 
-    /// The page of a list that a token stands for, `None` for the first one; `all` asks for everything in one page. It is read
-    /// into `text`, which is empty.
-    pub(crate) async fn page(
+    /// Fetches the list page for a continue token, or the first page for `None`, into the empty buffer
+    /// `text`. `unpaginated` requests all objects at once.
+    pub(crate) async fn list_page(
         self,
         token: Option<String>,
-        all: bool,
+        unpaginated: bool,
         mut text: Vec<u8>,
-    ) -> Result<String, Stop> {
+    ) -> Result<String, StopReason> {
         let params = ListParams {
             label_selector: self.labels.clone(),
             field_selector: self.fields.clone(),
-            limit: (!all).then_some(PAGE),
+            limit: (!unpaginated).then_some(PAGE_SIZE),
             continue_token: token,
             ..ListParams::default()
         };
         let request = if self.whole { self.path.list(&params) } else { self.path.list_metadata(&params) };
-        // The client's own decoding would log the whole answer where it fails, with the secrets in it, and its text is a second copy.
-        let answer = async {
+        // Read the body directly: on failure the client's own decoding would log the whole response,
+        // including secrets, and its text API makes a second copy.
+        let response = async {
             let body = self.client.request_stream(request.map_err(kube::Error::BuildRequest)?).await?;
             futures::io::copy_buf(body, &mut text).await.map_err(kube::Error::ReadEvents)?;
             String::from_utf8(text).map_err(kube::Error::FromUtf8)
         };
-        Ok(timeout(PATIENCE, answer).await.map_err(|_| Stop::Silent)??)
+        Ok(timeout(IDLE_TIMEOUT, response).await.map_err(|_| StopReason::TimedOut)??)
     }
 
-    /// What happens after a version.
-    pub(crate) async fn watch(&self, version: &str, random: &mut fastrand::Rng) -> Result<Lines, Stop> {
+    /// Starts a watch from a resourceVersion.
+    pub(crate) async fn watch(
+        &self,
+        version: &str,
+        random: &mut fastrand::Rng,
+    ) -> Result<WatchLines, StopReason> {
         let params = WatchParams {
             label_selector: self.labels.clone(),
             field_selector: self.fields.clone(),
-            ..WatchParams::default().timeout(random.u32(WATCH_SECONDS))
+            ..WatchParams::default().timeout(random.u32(WATCH_TIMEOUT_SECONDS))
         };
         let request = if self.whole {
             self.path.watch(&params, version)
@@ -163,10 +171,11 @@ impl Source {
             self.path.watch_metadata(&params, version)
         };
         let mut request = request.map_err(kube::Error::BuildRequest)?;
-        // Servers compress watches one event at a time, which the client's decompression takes for the end.
+        // API servers compress each watch event separately, and the client's decompressor would take the end
+        // of the first for the end of the stream.
         request.headers_mut().insert(ACCEPT_ENCODING, HeaderValue::from_static("identity"));
-        let stream = timeout(PATIENCE, self.client.request_stream(request)).await;
-        let stream = stream.map_err(|_| Stop::Silent)??;
+        let stream = timeout(IDLE_TIMEOUT, self.client.request_stream(request)).await;
+        let stream = stream.map_err(|_| StopReason::TimedOut)??;
         Ok((Box::pin(stream) as std::pin::Pin<Box<dyn AsyncBufRead + Send>>).lines())
     }
 }

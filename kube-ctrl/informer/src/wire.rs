@@ -1,4 +1,4 @@
-//! What a server answers to a list and to a watch, without the objects in it.
+//! Parses the envelopes of list and watch responses, leaving the objects undecoded.
 
 use std::ops::Range;
 
@@ -6,30 +6,32 @@ use kube::core::Status;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use crate::text::Scan;
+use crate::text::JsonScanner;
 
 /// An object's raw JSON, as the API server sent it.
 pub type Text = Box<RawValue>;
 
-/// A page of a list.
+/// One page of a list response.
 #[derive(Default)]
-pub(crate) struct Page {
-    /// The kind of its objects, and `List`.
+pub(crate) struct ListPage {
+    /// The list's kind, such as `PodList`.
     pub(crate) kind: String,
-    pub(crate) metadata: PageMeta,
-    /// Where its objects are in its text.
+    pub(crate) metadata: ListPageMeta,
+    /// The byte ranges of the items in the response body.
     pub(crate) items: Vec<Range<usize>>,
 }
 
-impl Page {
-    pub(crate) fn of(text: &str) -> Result<Self, Stop> {
+impl ListPage {
+    pub(crate) fn parse(text: &str) -> Result<Self, StopReason> {
         let (mut page, mut metadata) = (Self::default(), "");
-        let read = Scan::new(text).members(|scan, name| match name {
+        let read = JsonScanner::new(text).members(|scan, name| match name {
             "kind" => scan.string().map(|kind| page.kind = kind.into()),
             "metadata" => scan.value().map(|text| metadata = text),
-            // Servers write `null` where there are none.
-            "items" if scan.peek()? != b'n' => scan.items(|scan| scan.place().map(|at| page.items.push(at))),
-            _ => scan.place().map(drop),
+            // API servers may write `null` for an empty list.
+            "items" if scan.peek()? != b'n' => {
+                scan.items(|scan| scan.skip_value().map(|at| page.items.push(at)))
+            }
+            _ => scan.skip_value().map(drop),
         });
         read.ok_or_else(|| malformed("a list"))?;
         Ok(Self { metadata: serde_json::from_str(metadata)?, ..page })
@@ -38,30 +40,30 @@ impl Page {
 
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct PageMeta {
+pub(crate) struct ListPageMeta {
     pub(crate) resource_version: Option<String>,
     pub(crate) r#continue: Option<String>,
 }
 
-/// The type of a watch's event, and where its object is in its line.
-pub(crate) fn event(line: &str) -> Result<(EventKind, Range<usize>), Stop> {
+/// Parses a watch line into the event type and the byte range of its object.
+pub(crate) fn parse_watch_event(line: &str) -> Result<(WatchEventType, Range<usize>), StopReason> {
     let (mut kind, mut object) = ("", None);
-    let read = Scan::new(line).members(|scan, name| match name {
+    let read = JsonScanner::new(line).members(|scan, name| match name {
         "type" => scan.value().map(|text| kind = text),
-        "object" => scan.place().map(|at| object = Some(at)),
-        _ => scan.place().map(drop),
+        "object" => scan.skip_value().map(|at| object = Some(at)),
+        _ => scan.skip_value().map(drop),
     });
     let object = read.and(object).ok_or_else(|| malformed("an event"))?;
     Ok((serde_json::from_str(kind)?, object))
 }
 
-fn malformed(expected: &str) -> Stop {
+fn malformed(expected: &str) -> StopReason {
     <serde_json::Error as serde::de::Error>::custom(format!("expected {expected}")).into()
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "UPPERCASE")]
-pub(crate) enum EventKind {
+pub(crate) enum WatchEventType {
     Added,
     Modified,
     Deleted,
@@ -69,58 +71,58 @@ pub(crate) enum EventKind {
     Error,
 }
 
-/// Why a list or a watch goes no further.
+/// The reason why a list or watch ended.
 #[derive(Debug)]
-pub(crate) enum Stop {
-    /// The server closed the watch in good order.
+pub(crate) enum StopReason {
+    /// The API server closed the watch cleanly.
     Closed,
-    /// The connection is dead, as far as anybody can tell.
-    Silent,
-    /// The version or the token is too old.
+    /// The request timed out, so the connection is presumed dead.
+    TimedOut,
+    /// The resourceVersion or the continue token has expired (410).
     Expired,
-    /// The server does not have the kind.
+    /// The API server does not serve the kind.
     Absent,
-    /// The server does not take the question, and would not take it again.
-    Refused(kube::Error),
-    /// Anything else, which may pass.
+    /// The API server rejected the request with a client error, and would reject a retry too.
+    Rejected(kube::Error),
+    /// Any other error, which may be transient.
     Failed(kube::Error),
 }
 
-impl Stop {
-    pub(crate) fn of(status: Box<Status>) -> Self {
+impl StopReason {
+    pub(crate) fn from_status(status: Box<Status>) -> Self {
         match status.code {
             410 => Self::Expired,
             404 => Self::Absent,
             429 => Self::Failed(kube::Error::Api(status)),
-            400..500 => Self::Refused(kube::Error::Api(status)),
+            400..500 => Self::Rejected(kube::Error::Api(status)),
             _ => Self::Failed(kube::Error::Api(status)),
         }
     }
 
-    /// What it means for this path. Roles know the kinds of an alpha or beta version only where these are switched on: one that may not be read is
-    /// one that the server does not have.
-    pub(crate) fn about(self, path: &str) -> Self {
+    /// Treats a 403 for an alpha or beta `path` as an unserved kind, since RBAC roles cover such kinds only
+    /// where they are enabled.
+    pub(crate) fn for_path(self, path: &str) -> Self {
         let is_optional = path
             .split('/')
             .nth(3)
             .is_some_and(|version| version.contains("alpha") || version.contains("beta"));
         match self {
-            Self::Refused(kube::Error::Api(status)) if is_optional && status.code == 403 => Self::Absent,
+            Self::Rejected(kube::Error::Api(status)) if is_optional && status.code == 403 => Self::Absent,
             other => other,
         }
     }
 }
 
-impl From<kube::Error> for Stop {
+impl From<kube::Error> for StopReason {
     fn from(error: kube::Error) -> Self {
         match error {
-            kube::Error::Api(status) => Self::of(status),
+            kube::Error::Api(status) => Self::from_status(status),
             error => Self::Failed(error),
         }
     }
 }
 
-impl From<serde_json::Error> for Stop {
+impl From<serde_json::Error> for StopReason {
     fn from(error: serde_json::Error) -> Self {
         Self::Failed(kube::Error::SerdeError(error))
     }

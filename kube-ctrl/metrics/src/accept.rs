@@ -1,38 +1,38 @@
 use http::HeaderMap;
 use http::header::ACCEPT;
 
-/// What an answer looks like.
+/// The response format negotiated from the `Accept` header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Shape {
-    /// The objects themselves.
-    Whole,
-    /// Rows and columns, as `kubectl get` prints them.
+pub(crate) enum ResponseFormat {
+    /// The full objects.
+    Full,
+    /// A `Table`, as `kubectl get` prints it.
     Table,
-    /// Only the objects' metadata.
+    /// `PartialObjectMetadata`, with only the objects' metadata.
     Metadata,
-    /// All resources of all groups at once, where these are asked for.
+    /// Aggregated discovery, which lists all resources of all groups in one response.
     Discovery,
 }
 
-impl Shape {
-    /// The first shape of JSON that the client takes; nothing where it takes none.
-    pub(crate) fn of(headers: &HeaderMap) -> Option<Self> {
+impl ResponseFormat {
+    /// Returns the first acceptable JSON format, or `None` if the client accepts none.
+    pub(crate) fn negotiate(headers: &HeaderMap) -> Option<Self> {
         let mut accepted = headers.get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok()).peekable();
         if accepted.peek().is_none() {
-            return Some(Self::Whole);
+            return Some(Self::Full);
         }
-        accepted.flat_map(|value| value.split(',')).find_map(Self::of_range)
+        accepted.flat_map(|value| value.split(',')).find_map(Self::from_media_range)
     }
 
-    fn of_range(range: &str) -> Option<Self> {
-        let mut words = range.split(';').map(str::trim);
-        if !matches!(words.next()?, "application/json" | "application/*" | "*/*") {
+    fn from_media_range(range: &str) -> Option<Self> {
+        let mut parts = range.split(';').map(str::trim);
+        if !matches!(parts.next()?, "application/json" | "application/*" | "*/*") {
             return None;
         }
-        let parameters: Vec<(&str, &str)> = words.filter_map(|word| word.split_once('=')).collect();
+        let parameters: Vec<(&str, &str)> = parts.filter_map(|part| part.split_once('=')).collect();
         let find = |name| parameters.iter().find(|(key, _)| *key == name).map(|(_, value)| *value);
         match (find("as"), find("v")) {
-            (None, _) => Some(Self::Whole),
+            (None, _) => Some(Self::Full),
             (Some("Table"), Some("v1")) => Some(Self::Table),
             (Some("PartialObjectMetadata" | "PartialObjectMetadataList"), Some("v1")) => Some(Self::Metadata),
             (Some("APIGroupDiscoveryList"), Some("v2")) => Some(Self::Discovery),
@@ -46,22 +46,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_range_that_is_json_counts() {
+    fn accept_header_selects_first_supported_json_range() {
         let table = "application/json;as=Table;v=v1;g=meta.k8s.io,application/json;as=Table;v=v1beta1;g=meta.k8s.io,application/json";
         let discovery =
             "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList,application/json";
         for (accept, expected) in [
-            (table, Some(Shape::Table)),
-            (discovery, Some(Shape::Discovery)),
-            ("application/vnd.kubernetes.protobuf, */*", Some(Shape::Whole)),
-            ("application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1", Some(Shape::Metadata)),
-            ("application/json;as=Table;v=v1beta1;g=meta.k8s.io,application/json", Some(Shape::Whole)),
+            (table, Some(ResponseFormat::Table)),
+            (discovery, Some(ResponseFormat::Discovery)),
+            ("application/vnd.kubernetes.protobuf, */*", Some(ResponseFormat::Full)),
+            (
+                "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1",
+                Some(ResponseFormat::Metadata),
+            ),
+            (
+                "application/json;as=Table;v=v1beta1;g=meta.k8s.io,application/json",
+                Some(ResponseFormat::Full),
+            ),
             ("application/vnd.kubernetes.protobuf", None),
             ("text/html", None),
         ] {
             let headers = HeaderMap::from_iter([(ACCEPT, accept.parse().unwrap())]);
-            assert_eq!(Shape::of(&headers), expected, "{accept}");
+            assert_eq!(ResponseFormat::negotiate(&headers), expected, "{accept}");
         }
-        assert_eq!(Shape::of(&HeaderMap::new()), Some(Shape::Whole));
+        assert_eq!(ResponseFormat::negotiate(&HeaderMap::new()), Some(ResponseFormat::Full));
     }
 }

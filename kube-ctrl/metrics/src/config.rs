@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-/// Settings of a [`MetricsServer`](crate::MetricsServer). Start from the default.
+/// The configuration of a [`MetricsServer`](crate::MetricsServer). Start from the default.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Config {

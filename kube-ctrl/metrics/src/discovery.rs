@@ -1,10 +1,10 @@
-//! What the group has, for clients and for the API server in front.
+//! Discovery documents of the metrics API group, for clients and for the aggregating API server.
 
 use serde_json::{Value, json};
 
 use crate::route::{GROUP, VERSION};
 
-/// Resources with their kinds, and whether they are in namespaces.
+/// The served resources, as (plural, kind, namespaced).
 const RESOURCES: [(&str, &str, bool); 2] = [("nodes", "NodeMetrics", false), ("pods", "PodMetrics", true)];
 const VERBS: [&str; 2] = ["get", "list"];
 
@@ -13,19 +13,19 @@ fn group() -> Value {
     json!({"name": GROUP, "versions": [version], "preferredVersion": version})
 }
 
-/// `/apis`.
+/// Returns the `APIGroupList` for `/apis`.
 pub(crate) fn groups() -> Value {
     json!({"kind": "APIGroupList", "apiVersion": "v1", "groups": [group()]})
 }
 
-/// `/apis/GROUP`.
-pub(crate) fn one_group() -> Value {
+/// Returns the `APIGroup` for `/apis/GROUP`.
+pub(crate) fn api_group() -> Value {
     let mut group = group();
     (group["kind"], group["apiVersion"]) = ("APIGroup".into(), "v1".into());
     group
 }
 
-/// `/apis/GROUP/VERSION`.
+/// Returns the `APIResourceList` for `/apis/GROUP/VERSION`.
 pub(crate) fn resources() -> Value {
     let resources = RESOURCES.map(|(name, kind, namespaced)| {
         json!({"name": name, "singularName": "", "namespaced": namespaced, "kind": kind, "verbs": VERBS})
@@ -34,7 +34,7 @@ pub(crate) fn resources() -> Value {
     json!({"kind": "APIResourceList", "apiVersion": "v1", "groupVersion": version, "resources": resources})
 }
 
-/// `/apis` with everything below it.
+/// Returns the aggregated discovery document for `/apis`.
 pub(crate) fn aggregated() -> Value {
     let resources = RESOURCES.map(|(name, kind, namespaced)| {
         let scope = if namespaced { "Namespaced" } else { "Cluster" };

@@ -49,7 +49,7 @@
 //! | module | purpose |
 //! |---|---|
 //! | `text` | parses a kubelet's response into samples |
-//! | `held` | the last two samples of each series, and the usage between them |
+//! | `store` | the last two samples of each series, and the usage between them |
 //! | `route`, `accept`, `objects`, `discovery`, `openapi` | request handling and JSON responses |
 //! | `source` | the API client |
 //! | `server`, `collect` | the service and the scrape loop |
@@ -58,12 +58,12 @@ mod accept;
 mod collect;
 mod config;
 mod discovery;
-mod held;
 mod objects;
 mod openapi;
 mod route;
 mod server;
 mod source;
+mod store;
 #[cfg(test)]
 mod tests;
 mod text;

@@ -1,24 +1,24 @@
-//! Measurements as the API's objects.
+//! Renders usage as NodeMetrics and PodMetrics objects, lists and tables.
 
 use jiff::Timestamp;
 use kube_api_values::quantity::Quantity;
 use serde_json::{Map, Value, json};
 
-use crate::held::Usage;
-use crate::route::{GROUP, Kind, VERSION};
-use crate::source::Object;
+use crate::route::{GROUP, MetricsKind, VERSION};
+use crate::source::NodeOrPod;
+use crate::store::Usage;
 
-/// A node or pod, and what it or each of its containers uses.
+/// A node with its usage, or a pod with the usage of each container.
 #[derive(Debug)]
-pub(crate) struct Measured {
-    pub(crate) kind: Kind,
-    pub(crate) object: Object,
-    /// Without a name for a node.
+pub(crate) struct ObjectUsage {
+    pub(crate) kind: MetricsKind,
+    pub(crate) object: NodeOrPod,
+    /// Usage by container name. A node has one entry without a name.
     pub(crate) usage: Vec<(Option<String>, Usage)>,
 }
 
 fn quantities(cpu: u64, memory: u64) -> [(&'static str, String); 2] {
-    // What a quantity is written in, it has from a text.
+    // A quantity's format can only be set by parsing, so parse one with a binary suffix.
     let binary: Quantity = "1Ki".parse().unwrap_or(Quantity::from(0));
     [
         ("cpu", Quantity::from(0).with_nanos(cpu.into()).to_string()),
@@ -35,13 +35,13 @@ fn resources(usage: &Usage) -> Value {
     )
 }
 
-/// A time of so many milliseconds since 1970, without fractions.
-fn time(at: i64) -> String {
+/// Formats milliseconds since the Unix epoch as an RFC 3339 time with whole seconds.
+fn format_time(at: i64) -> String {
     format!("{:.0}", Timestamp::from_millisecond(at).unwrap_or_default())
 }
 
-/// A length of time as Go writes it: `15.02s`, `1m0s`.
-fn duration(millis: i64) -> String {
+/// Formats milliseconds as a Go duration, such as `15.02s` or `1m0s`.
+fn format_duration(millis: i64) -> String {
     if millis < 1000 {
         return if millis > 0 { format!("{millis}ms") } else { "0s".to_owned() };
     }
@@ -57,7 +57,7 @@ fn duration(millis: i64) -> String {
     }
 }
 
-impl Kind {
+impl MetricsKind {
     fn name(self) -> &'static str {
         match self {
             Self::Node => "NodeMetrics",
@@ -66,9 +66,10 @@ impl Kind {
     }
 }
 
-impl Measured {
-    /// The end of the measurement and its length. Containers are measured at different moments: the earliest counts.
-    fn span(&self) -> (i64, i64) {
+impl ObjectUsage {
+    /// Returns the timestamp and the window of the usage. Containers are sampled at different times, so the
+    /// earliest is used.
+    fn timestamp_and_window(&self) -> (i64, i64) {
         let spans = self.usage.iter().map(|(_, usage)| (usage.at, usage.window));
         spans.min().unwrap_or_default()
     }
@@ -79,19 +80,18 @@ impl Measured {
         if let Some(namespace) = &of.namespace {
             metadata.insert("namespace".into(), namespace.clone().into());
         }
-        metadata.insert("creationTimestamp".into(), time(self.span().0).into());
+        metadata.insert("creationTimestamp".into(), format_time(self.timestamp_and_window().0).into());
         if !of.labels.is_empty() {
             metadata.insert("labels".into(), json!(of.labels));
         }
         metadata.into()
     }
 
-    fn whole(&self) -> Value {
-        let (at, window) = self.span();
-        let mut object =
-            json!({"metadata": self.metadata(), "timestamp": time(at), "window": duration(window)});
+    fn to_json(&self) -> Value {
+        let (at, window) = self.timestamp_and_window();
+        let mut object = json!({"metadata": self.metadata(), "timestamp": format_time(at), "window": format_duration(window)});
         match (self.kind, self.usage.first()) {
-            (Kind::Node, Some((_, usage))) => object["usage"] = resources(usage),
+            (MetricsKind::Node, Some((_, usage))) => object["usage"] = resources(usage),
             _ => {
                 let containers =
                     self.usage.iter().map(|(name, usage)| json!({"name": name, "usage": resources(usage)}));
@@ -102,43 +102,44 @@ impl Measured {
     }
 }
 
-fn typed(mut object: Value, kind: &str, version: &str) -> Value {
+fn with_type_meta(mut object: Value, kind: &str, version: &str) -> Value {
     (object["kind"], object["apiVersion"]) = (kind.into(), version.into());
     object
 }
 
-fn own_version() -> String {
+fn api_version() -> String {
     format!("{GROUP}/{VERSION}")
 }
 
-pub(crate) fn one(measured: &Measured) -> Value {
-    typed(measured.whole(), measured.kind.name(), &own_version())
+pub(crate) fn one(measured: &ObjectUsage) -> Value {
+    with_type_meta(measured.to_json(), measured.kind.name(), &api_version())
 }
 
-pub(crate) fn list(kind: Kind, measured: &[Measured]) -> Value {
-    let items: Vec<Value> = measured.iter().map(Measured::whole).collect();
-    typed(json!({"metadata": {}, "items": items}), &format!("{}List", kind.name()), &own_version())
+pub(crate) fn list(kind: MetricsKind, measured: &[ObjectUsage]) -> Value {
+    let items: Vec<Value> = measured.iter().map(ObjectUsage::to_json).collect();
+    with_type_meta(json!({"metadata": {}, "items": items}), &format!("{}List", kind.name()), &api_version())
 }
 
-fn partial(measured: &Measured) -> Value {
-    typed(json!({"metadata": measured.metadata()}), "PartialObjectMetadata", "meta.k8s.io/v1")
+fn partial(measured: &ObjectUsage) -> Value {
+    with_type_meta(json!({"metadata": measured.metadata()}), "PartialObjectMetadata", "meta.k8s.io/v1")
 }
 
-pub(crate) fn one_metadata(measured: &Measured) -> Value {
+pub(crate) fn one_metadata(measured: &ObjectUsage) -> Value {
     partial(measured)
 }
 
-pub(crate) fn list_metadata(measured: &[Measured]) -> Value {
+pub(crate) fn list_metadata(measured: &[ObjectUsage]) -> Value {
     let items: Vec<Value> = measured.iter().map(partial).collect();
-    typed(json!({"metadata": {}, "items": items}), "PartialObjectMetadataList", "meta.k8s.io/v1")
+    with_type_meta(json!({"metadata": {}, "items": items}), "PartialObjectMetadataList", "meta.k8s.io/v1")
 }
 
-/// Columns for people; rows come with as much of their objects as `include` says.
-pub(crate) fn table(measured: &[Measured], include: &str) -> Value {
-    let row = |one: &Measured| {
+/// Renders a `Table`. `include` is the `includeObject` parameter, which selects how much of each object its
+/// row carries.
+pub(crate) fn table(measured: &[ObjectUsage], include: &str) -> Value {
+    let row = |one: &ObjectUsage| {
         let sum = |of: fn(&Usage) -> u64| one.usage.iter().map(|(_, usage)| of(usage)).sum();
         let [cpu, memory] = quantities(sum(|usage| usage.cpu), sum(|usage| usage.memory));
-        let mut row = json!({"cells": [one.object.metadata.name, cpu.1, memory.1, duration(one.span().1)]});
+        let mut row = json!({"cells": [one.object.metadata.name, cpu.1, memory.1, format_duration(one.timestamp_and_window().1)]});
         match include {
             "None" => {}
             "Object" => row["object"] = self::one(one),
@@ -154,7 +155,11 @@ pub(crate) fn table(measured: &[Measured], include: &str) -> Value {
         column("Window", "duration", ""),
     ];
     let rows: Vec<Value> = measured.iter().map(row).collect();
-    typed(json!({"metadata": {}, "columnDefinitions": columns, "rows": rows}), "Table", "meta.k8s.io/v1")
+    with_type_meta(
+        json!({"metadata": {}, "columnDefinitions": columns, "rows": rows}),
+        "Table",
+        "meta.k8s.io/v1",
+    )
 }
 
 #[cfg(test)]
@@ -162,7 +167,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lengths_of_time_are_written_as_go_does() {
+    fn durations_are_formatted_like_go() {
         for (millis, expected) in [
             (0, "0s"),
             (250, "250ms"),
@@ -172,12 +177,12 @@ mod tests {
             (75_500, "1m15.5s"),
             (3_600_000, "1h0m0s"),
         ] {
-            assert_eq!(duration(millis), expected);
+            assert_eq!(format_duration(millis), expected);
         }
     }
 
     #[test]
-    fn amounts_are_written_as_quantities() {
+    fn usage_is_formatted_as_quantities() {
         let text = |cpu, memory| quantities(cpu, memory).map(|(_, text)| text);
         assert_eq!(text(250_000_000, 10 << 20), ["250m", "10Mi"]);
         assert_eq!(text(1_234_567, 1025), ["1234567n", "1025"]);

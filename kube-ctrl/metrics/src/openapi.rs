@@ -1,46 +1,46 @@
-//! What the objects look like, for `kubectl explain` and for the API server in front.
+//! OpenAPI documents of the metrics API, for `kubectl explain` and for the aggregating API server.
 
 use serde_json::{Map, Value, json};
 
 use crate::route::{GROUP, VERSION};
 
-/// What the names of definitions begin with, as upstream.
+/// The prefix of the schema definition names, the same as upstream's.
 const PACKAGE: &str = "io.k8s.metrics.pkg.apis.metrics.v1beta1";
 
-/// Resource, its kind, and where its objects lie.
+/// The served resources, as (plural, kind, collection paths).
 const RESOURCES: [(&str, &str, &[&str]); 2] =
     [("nodes", "NodeMetrics", &["nodes"]), ("pods", "PodMetrics", &["pods", "namespaces/{namespace}/pods"])];
 
-/// One of the two versions of OpenAPI.
+/// The OpenAPI version of a document.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Flavor {
+enum OpenApiVersion {
     V2,
     V3,
 }
 
-impl Flavor {
+impl OpenApiVersion {
     fn reference(self, name: &str) -> Value {
-        let place = if self == Self::V2 { "#/definitions" } else { "#/components/schemas" };
-        json!({"$ref": format!("{place}/{PACKAGE}.{name}")})
+        let prefix = if self == Self::V2 { "#/definitions" } else { "#/components/schemas" };
+        json!({"$ref": format!("{prefix}/{PACKAGE}.{name}")})
     }
 }
 
-/// `/openapi/v2`.
+/// Returns the document for `/openapi/v2`.
 pub(crate) fn v2() -> Value {
-    json!({"swagger": "2.0", "info": info(), "paths": paths(Flavor::V2), "definitions": schemas(Flavor::V2)})
+    json!({"swagger": "2.0", "info": info(), "paths": paths(OpenApiVersion::V2), "definitions": schemas(OpenApiVersion::V2)})
 }
 
-/// `/openapi/v3`.
+/// Returns the index of group versions for `/openapi/v3`.
 pub(crate) fn index() -> Value {
-    let place = format!("apis/{GROUP}/{VERSION}");
-    let url = format!("/openapi/v3/{place}");
-    json!({"paths": {place: {"serverRelativeURL": url}}})
+    let path = format!("apis/{GROUP}/{VERSION}");
+    let url = format!("/openapi/v3/{path}");
+    json!({"paths": {path: {"serverRelativeURL": url}}})
 }
 
-/// `/openapi/v3/apis/GROUP/VERSION`.
+/// Returns the document for `/openapi/v3/apis/GROUP/VERSION`.
 pub(crate) fn v3() -> Value {
-    let components = json!({"schemas": schemas(Flavor::V3)});
-    json!({"openapi": "3.0.0", "info": info(), "paths": paths(Flavor::V3), "components": components})
+    let components = json!({"schemas": schemas(OpenApiVersion::V3)});
+    json!({"openapi": "3.0.0", "info": info(), "paths": paths(OpenApiVersion::V3), "components": components})
 }
 
 fn info() -> Value {
@@ -51,40 +51,40 @@ fn kind(name: &str) -> Value {
     json!({"group": GROUP, "version": VERSION, "kind": name})
 }
 
-fn paths(flavor: Flavor) -> Value {
+fn paths(flavor: OpenApiVersion) -> Value {
     let mut paths = Map::new();
-    for (_, name, places) in RESOURCES {
-        for place in places {
-            let mut path = |place: String, action: &str, answer: &str| {
-                let schema = flavor.reference(answer);
-                let answer = match flavor {
-                    Flavor::V2 => json!({"description": "OK", "schema": schema}),
-                    Flavor::V3 => {
+    for (_, name, collection_paths) in RESOURCES {
+        for subpath in collection_paths {
+            let mut path = |subpath: String, action: &str, response: &str| {
+                let schema = flavor.reference(response);
+                let response = match flavor {
+                    OpenApiVersion::V2 => json!({"description": "OK", "schema": schema}),
+                    OpenApiVersion::V3 => {
                         json!({"description": "OK", "content": {"application/json": {"schema": schema}}})
                     }
                 };
                 let get = json!({
-                    "responses": {"200": answer}, "x-kubernetes-action": action, "x-kubernetes-group-version-kind": kind(name),
+                    "responses": {"200": response}, "x-kubernetes-action": action, "x-kubernetes-group-version-kind": kind(name),
                 });
-                paths.insert(format!("/apis/{GROUP}/{VERSION}/{place}"), json!({"get": get}));
+                paths.insert(format!("/apis/{GROUP}/{VERSION}/{subpath}"), json!({"get": get}));
             };
-            path((*place).to_owned(), "list", &format!("{name}List"));
-            if *place != "pods" {
-                path(format!("{place}/{{name}}"), "get", name);
+            path((*subpath).to_owned(), "list", &format!("{name}List"));
+            if *subpath != "pods" {
+                path(format!("{subpath}/{{name}}"), "get", name);
             }
         }
     }
     paths.into()
 }
 
-/// A field: name, and what is said about it.
-type Field = (&'static str, Value);
+/// A schema property: its name and its schema.
+type SchemaProperty = (&'static str, Value);
 
-fn text(description: &str) -> Value {
+fn string_schema(description: &str) -> Value {
     json!({"type": "string", "description": description})
 }
 
-fn usage() -> Field {
+fn usage() -> SchemaProperty {
     let quantity = json!({"type": "string", "description": "A quantity, as `250m` or `64Mi`."});
     (
         "usage",
@@ -92,43 +92,54 @@ fn usage() -> Field {
     )
 }
 
-fn measured() -> [Field; 2] {
+fn window_properties() -> [SchemaProperty; 2] {
     let moment = json!({"type": "string", "format": "date-time", "description": "When it was measured."});
-    [("timestamp", moment), ("window", text("The time before that over which the use of CPU is a mean."))]
+    [
+        ("timestamp", moment),
+        ("window", string_schema("The time before that over which the use of CPU is a mean.")),
+    ]
 }
 
-fn schemas(flavor: Flavor) -> Value {
+fn schemas(flavor: OpenApiVersion) -> Value {
     let containers = json!({
         "type": "array", "items": flavor.reference("ContainerMetrics"), "description": "What each container uses.",
     });
-    let of_node: Vec<Field> = measured().into_iter().chain([usage()]).collect();
-    let of_pod: Vec<Field> = measured().into_iter().chain([("containers", containers)]).collect();
-    let container = [("name", text("The container's name.")), usage()];
+    let of_node: Vec<SchemaProperty> = window_properties().into_iter().chain([usage()]).collect();
+    let of_pod: Vec<SchemaProperty> =
+        window_properties().into_iter().chain([("containers", containers)]).collect();
+    let container = [("name", string_schema("The container's name.")), usage()];
     let mut all = Map::new();
     let mut add = |name: &str, schema: Value| all.insert(format!("{PACKAGE}.{name}"), schema);
     add("ContainerMetrics", object("What a container uses.", container));
     for (name, description, fields) in
         [("NodeMetrics", "What a node uses.", of_node), ("PodMetrics", "What a pod uses.", of_pod)]
     {
-        add(name, whole(name, description, fields));
+        add(name, top_level_schema(name, description, fields));
         let items = json!({"type": "array", "items": flavor.reference(name), "description": "The objects."});
-        add(&format!("{name}List"), whole(&format!("{name}List"), "A list of them.", [("items", items)]));
+        add(
+            &format!("{name}List"),
+            top_level_schema(&format!("{name}List"), "A list of them.", [("items", items)]),
+        );
     }
     all.into()
 }
 
-fn object(description: &str, fields: impl IntoIterator<Item = Field>) -> Value {
+fn object(description: &str, fields: impl IntoIterator<Item = SchemaProperty>) -> Value {
     let fields: Map<String, Value> =
         fields.into_iter().map(|(name, field)| (name.to_owned(), field)).collect();
     json!({"type": "object", "description": description, "required": fields.keys().collect::<Vec<_>>(), "properties": fields})
 }
 
-/// An object with a kind and metadata.
-fn whole(name: &str, description: &str, fields: impl IntoIterator<Item = Field>) -> Value {
+/// Builds the schema of a top-level object, with `kind`, `apiVersion` and `metadata`.
+fn top_level_schema(
+    name: &str,
+    description: &str,
+    fields: impl IntoIterator<Item = SchemaProperty>,
+) -> Value {
     let mut schema = object(description, fields);
     schema["x-kubernetes-group-version-kind"] = json!([kind(name)]);
-    schema["properties"]["kind"] = text("The kind.");
-    schema["properties"]["apiVersion"] = text("Group and version.");
+    schema["properties"]["kind"] = string_schema("The kind.");
+    schema["properties"]["apiVersion"] = string_schema("Group and version.");
     schema["properties"]["metadata"] =
         json!({"type": "object", "description": "The metadata of what is measured."});
     schema
@@ -138,12 +149,12 @@ fn whole(name: &str, description: &str, fields: impl IntoIterator<Item = Field>)
 mod tests {
     use super::*;
 
-    /// Every reference leads to a definition, and every resource has its kind at the path where clients look for it.
+    /// Every `$ref` resolves to a definition, and every resource path carries its group, version and kind.
     #[test]
-    fn documents_are_whole() {
-        for (document, place) in [(v2(), "/definitions"), (v3(), "/components/schemas")] {
+    fn openapi_references_resolve_and_paths_have_gvk() {
+        for (document, pointer) in [(v2(), "/definitions"), (v3(), "/components/schemas")] {
             let (text, defined) =
-                (document.to_string(), document.pointer(place).unwrap().as_object().unwrap());
+                (document.to_string(), document.pointer(pointer).unwrap().as_object().unwrap());
             for reference in text.split("\"$ref\":\"#").skip(1) {
                 let name = reference.split('"').next().unwrap().rsplit('/').next().unwrap();
                 assert!(defined.contains_key(name), "{name}");

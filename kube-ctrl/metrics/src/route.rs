@@ -1,45 +1,45 @@
-/// The group, and its one version.
+/// The name of the metrics API group.
 pub(crate) const GROUP: &str = "metrics.k8s.io";
 pub(crate) const VERSION: &str = "v1beta1";
 
-/// What is measured.
+/// The kind of object that metrics are reported for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum MetricsKind {
     Node,
     Pod,
 }
 
-/// Whose measurements are asked for.
+/// The nodes or pods whose metrics a request asks for.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Wanted<'a> {
-    pub(crate) kind: Kind,
+pub(crate) struct MetricsTarget<'a> {
+    pub(crate) kind: MetricsKind,
     pub(crate) namespace: Option<&'a str>,
-    /// One object; else all of them that selectors match.
+    /// The name of a single object, or `None` to list all objects that match the selectors.
     pub(crate) name: Option<&'a str>,
 }
 
-/// Where a request goes.
+/// The endpoint that a request path resolves to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Route<'a> {
-    /// `/apis`
+    /// The group list, at `/apis`.
     Groups,
-    /// `/apis/GROUP`
+    /// The API group, at `/apis/GROUP`.
     Group,
-    /// `/apis/GROUP/VERSION`
+    /// The resource list, at `/apis/GROUP/VERSION`.
     Resources,
-    /// `/openapi/v2`
+    /// The OpenAPI v2 document, at `/openapi/v2`.
     OpenApi,
-    /// `/openapi/v3`
+    /// The OpenAPI v3 index, at `/openapi/v3`.
     OpenApiIndex,
-    /// `/openapi/v3/apis/GROUP/VERSION`
+    /// The OpenAPI v3 document, at `/openapi/v3/apis/GROUP/VERSION`.
     OpenApi3,
-    Objects(Wanted<'a>),
+    Objects(MetricsTarget<'a>),
 }
 
 impl<'a> Route<'a> {
     pub(crate) fn parse(path: &'a str) -> Option<Self> {
         let parts: Vec<&str> = path.trim_matches('/').split('/').collect();
-        let objects = |kind, namespace, name| Some(Self::Objects(Wanted { kind, namespace, name }));
+        let objects = |kind, namespace, name| Some(Self::Objects(MetricsTarget { kind, namespace, name }));
         match parts[..] {
             ["apis"] => Some(Self::Groups),
             ["apis", GROUP] => Some(Self::Group),
@@ -48,11 +48,13 @@ impl<'a> Route<'a> {
             ["openapi", "v3", "apis", GROUP, VERSION] => Some(Self::OpenApi3),
             ["apis", GROUP, VERSION, ref rest @ ..] if rest.iter().all(|part| is_name(part)) => match *rest {
                 [] => Some(Self::Resources),
-                ["nodes"] => objects(Kind::Node, None, None),
-                ["nodes", name] => objects(Kind::Node, None, Some(name)),
-                ["pods"] => objects(Kind::Pod, None, None),
-                ["namespaces", namespace, "pods"] => objects(Kind::Pod, Some(namespace), None),
-                ["namespaces", namespace, "pods", name] => objects(Kind::Pod, Some(namespace), Some(name)),
+                ["nodes"] => objects(MetricsKind::Node, None, None),
+                ["nodes", name] => objects(MetricsKind::Node, None, Some(name)),
+                ["pods"] => objects(MetricsKind::Pod, None, None),
+                ["namespaces", namespace, "pods"] => objects(MetricsKind::Pod, Some(namespace), None),
+                ["namespaces", namespace, "pods", name] => {
+                    objects(MetricsKind::Pod, Some(namespace), Some(name))
+                }
                 _ => None,
             },
             _ => None,
@@ -60,7 +62,7 @@ impl<'a> Route<'a> {
     }
 }
 
-/// Whether this can be part of an object's address as it stands.
+/// Whether a path segment is a plain object name, which is safe to put into a URL unescaped.
 fn is_name(part: &str) -> bool {
     part.starts_with(|first: char| first.is_ascii_alphanumeric())
         && part.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.'))
@@ -71,17 +73,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_lead_to_what_is_measured() {
-        let objects = |kind, namespace, name| Some(Route::Objects(Wanted { kind, namespace, name }));
+    fn route_parses_metrics_api_paths() {
+        let objects = |kind, namespace, name| Some(Route::Objects(MetricsTarget { kind, namespace, name }));
         for (path, expected) in [
             ("/apis", Some(Route::Groups)),
             ("/apis/metrics.k8s.io/", Some(Route::Group)),
             ("/apis/metrics.k8s.io/v1beta1", Some(Route::Resources)),
-            ("/apis/metrics.k8s.io/v1beta1/nodes", objects(Kind::Node, None, None)),
-            ("/apis/metrics.k8s.io/v1beta1/nodes/n1.local", objects(Kind::Node, None, Some("n1.local"))),
-            ("/apis/metrics.k8s.io/v1beta1/pods", objects(Kind::Pod, None, None)),
-            ("/apis/metrics.k8s.io/v1beta1/namespaces/a/pods", objects(Kind::Pod, Some("a"), None)),
-            ("/apis/metrics.k8s.io/v1beta1/namespaces/a/pods/b", objects(Kind::Pod, Some("a"), Some("b"))),
+            ("/apis/metrics.k8s.io/v1beta1/nodes", objects(MetricsKind::Node, None, None)),
+            (
+                "/apis/metrics.k8s.io/v1beta1/nodes/n1.local",
+                objects(MetricsKind::Node, None, Some("n1.local")),
+            ),
+            ("/apis/metrics.k8s.io/v1beta1/pods", objects(MetricsKind::Pod, None, None)),
+            ("/apis/metrics.k8s.io/v1beta1/namespaces/a/pods", objects(MetricsKind::Pod, Some("a"), None)),
+            (
+                "/apis/metrics.k8s.io/v1beta1/namespaces/a/pods/b",
+                objects(MetricsKind::Pod, Some("a"), Some("b")),
+            ),
             ("/apis/metrics.k8s.io/v1beta1/namespaces/a/nodes", None),
             ("/apis/metrics.k8s.io/v1beta1/nodes/..", None),
             ("/apis/metrics.k8s.io/v1beta1/nodes/a%2Fproxy", None),

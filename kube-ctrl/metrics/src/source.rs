@@ -1,4 +1,4 @@
-//! Asks the API server: which nodes and pods there are, and what agents say.
+//! Lists nodes and pods, and scrapes kubelets, through the API server.
 
 use std::collections::BTreeMap;
 
@@ -8,25 +8,25 @@ use kube::Client;
 use kube::core::Status;
 use serde::Deserialize;
 
-use crate::route::{Kind, Wanted};
+use crate::route::{MetricsKind, MetricsTarget};
 
-/// Objects of a list that are asked for at a time.
-const PAGE: usize = 500;
-/// Bytes that an agent may say; one container takes a few hundred.
-const MOST_TEXT: usize = 16 << 20;
+/// The number of objects requested per list page.
+const PAGE_SIZE: usize = 500;
+/// The maximum size of a kubelet's metrics response, in bytes. One container takes a few hundred.
+const MAX_RESPONSE_BYTES: usize = 16 << 20;
 
-/// What is looked at of a node or pod.
+/// The fields of a node or pod that the metrics server needs.
 #[derive(Debug, Clone, Default, Deserialize)]
-pub(crate) struct Object {
-    pub(crate) metadata: Metadata,
+pub(crate) struct NodeOrPod {
+    pub(crate) metadata: PartialMetadata,
     #[serde(default)]
-    pub(crate) spec: Spec,
+    pub(crate) spec: PartialSpec,
     #[serde(default)]
-    pub(crate) status: State,
+    pub(crate) status: PartialStatus,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
-pub(crate) struct Metadata {
+pub(crate) struct PartialMetadata {
     pub(crate) name: String,
     pub(crate) namespace: Option<String>,
     #[serde(default)]
@@ -35,44 +35,44 @@ pub(crate) struct Metadata {
 
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Spec {
+pub(crate) struct PartialSpec {
     #[serde(default)]
     pub(crate) node_name: String,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct State {
+pub(crate) struct PartialStatus {
     #[serde(default)]
     pub(crate) phase: String,
-    daemon_endpoints: Option<Daemons>,
+    daemon_endpoints: Option<DaemonEndpoints>,
 }
 
 #[derive(Debug, Clone, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Daemons {
-    kubelet_endpoint: Option<Endpoint>,
+struct DaemonEndpoints {
+    kubelet_endpoint: Option<DaemonEndpoint>,
 }
 
 #[derive(Debug, Clone, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Endpoint {
+struct DaemonEndpoint {
     port: u16,
 }
 
-impl Object {
-    /// Whether the agent of a node says that nobody can ask it anything.
-    pub(crate) fn is_mute(&self) -> bool {
+impl NodeOrPod {
+    /// Whether the node reports kubelet port 0, meaning that its kubelet serves no API.
+    pub(crate) fn is_kubelet_port_disabled(&self) -> bool {
         let daemons = self.status.daemon_endpoints.as_ref();
         daemons.and_then(|all| all.kubelet_endpoint.as_ref()).is_some_and(|endpoint| endpoint.port == 0)
     }
 }
 
 #[derive(Deserialize)]
-struct Page {
+struct ListPage {
     #[serde(default)]
     metadata: PageMetadata,
-    items: Option<Vec<Object>>,
+    items: Option<Vec<NodeOrPod>>,
 }
 
 #[derive(Default, Deserialize)]
@@ -81,31 +81,32 @@ struct PageMetadata {
     next: Option<String>,
 }
 
-/// A parameter of a query as it was written.
+/// Returns a query parameter without percent-decoding it, or an empty string if it is absent.
 pub(crate) fn parameter<'a>(query: &'a str, name: &str) -> &'a str {
     let mut pairs = query.split('&').filter_map(|pair| pair.split_once('='));
     pairs.find(|(key, _)| *key == name).map_or("", |(_, value)| value)
 }
 
-/// The query that finds the same objects among nodes or pods, of which only those that run use anything.
-fn selectors(kind: Kind, query: &str) -> String {
+/// Builds the selector query for listing the matching nodes or pods. Pods are restricted to the `Running`
+/// phase.
+fn selectors(kind: MetricsKind, query: &str) -> String {
     let labels = parameter(query, "labelSelector");
     let fields = match (kind, parameter(query, "fieldSelector")) {
-        (Kind::Node, fields) => fields.to_owned(),
-        (Kind::Pod, "") => "status.phase%3DRunning".to_owned(),
-        (Kind::Pod, fields) => format!("{fields}%2Cstatus.phase%3DRunning"),
+        (MetricsKind::Node, fields) => fields.to_owned(),
+        (MetricsKind::Pod, "") => "status.phase%3DRunning".to_owned(),
+        (MetricsKind::Pod, fields) => format!("{fields}%2Cstatus.phase%3DRunning"),
     };
     format!("labelSelector={labels}&fieldSelector={fields}")
 }
 
-fn path(wanted: &Wanted<'_>) -> String {
-    let plural = if wanted.kind == Kind::Node { "nodes" } else { "pods" };
-    let of = wanted.namespace.map(|namespace| format!("/namespaces/{namespace}")).unwrap_or_default();
-    let name = wanted.name.map(|name| format!("/{name}")).unwrap_or_default();
+fn path(target: &MetricsTarget<'_>) -> String {
+    let plural = if target.kind == MetricsKind::Node { "nodes" } else { "pods" };
+    let of = target.namespace.map(|namespace| format!("/namespaces/{namespace}")).unwrap_or_default();
+    let name = target.name.map(|name| format!("/{name}")).unwrap_or_default();
     format!("/api/v1{of}/{plural}{name}")
 }
 
-fn escaped(text: &str) -> String {
+fn percent_encode(text: &str) -> String {
     let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte);
     text.bytes()
         .map(|byte| if plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") })
@@ -116,16 +117,20 @@ fn get<B: From<Vec<u8>>>(uri: String) -> kube::Result<Request<B>> {
     Request::get(uri).body(Vec::new().into()).map_err(kube::Error::HttpError)
 }
 
-/// The nodes or pods that are wanted, with the selectors in `query`.
-pub(crate) async fn find(client: &Client, wanted: &Wanted<'_>, query: &str) -> kube::Result<Vec<Object>> {
-    let path = path(wanted);
-    if wanted.name.is_some() {
+/// Gets or lists the target nodes or pods, applying the selectors in `query`.
+pub(crate) async fn find(
+    client: &Client,
+    target: &MetricsTarget<'_>,
+    query: &str,
+) -> kube::Result<Vec<NodeOrPod>> {
+    let path = path(target);
+    if target.name.is_some() {
         return Ok(vec![client.request(get(path)?).await?]);
     }
-    let (selectors, mut found, mut next) = (selectors(wanted.kind, query), Vec::new(), String::new());
+    let (selectors, mut found, mut next) = (selectors(target.kind, query), Vec::new(), String::new());
     loop {
-        let uri = format!("{path}?limit={PAGE}&{selectors}&continue={}", escaped(&next));
-        let page: Page = client.request(get(uri)?).await?;
+        let uri = format!("{path}?limit={PAGE_SIZE}&{selectors}&continue={}", percent_encode(&next));
+        let page: ListPage = client.request(get(uri)?).await?;
         found.extend(page.items.unwrap_or_default());
         next = page.metadata.next.unwrap_or_default();
         if next.is_empty() {
@@ -134,18 +139,21 @@ pub(crate) async fn find(client: &Client, wanted: &Wanted<'_>, query: &str) -> k
     }
 }
 
-/// What the agent of a node says that it and its containers use.
-pub(crate) async fn measure(client: &Client, node: &str) -> kube::Result<String> {
-    let uri = format!("/api/v1/nodes/{}/proxy/metrics/resource", escaped(node));
-    let answer = client.send(get(uri)?).await?;
-    let status = answer.status();
-    let body = Limited::new(answer.into_body(), MOST_TEXT).collect().await.map_err(kube::Error::Service)?;
+/// Fetches a kubelet's `/metrics/resource` through the `nodes/proxy` subresource.
+pub(crate) async fn scrape_kubelet(client: &Client, node: &str) -> kube::Result<String> {
+    let uri = format!("/api/v1/nodes/{}/proxy/metrics/resource", percent_encode(node));
+    let response = client.send(get(uri)?).await?;
+    let status = response.status();
+    let body = Limited::new(response.into_body(), MAX_RESPONSE_BYTES)
+        .collect()
+        .await
+        .map_err(kube::Error::Service)?;
     let text = String::from_utf8_lossy(&body.to_bytes()).into_owned();
     if status == StatusCode::OK {
         return Ok(text);
     }
-    let unclear = || Status::failure(text.trim(), "").with_code(status.as_u16());
-    Err(kube::Error::Api(serde_json::from_str::<Status>(&text).unwrap_or_else(|_| unclear()).boxed()))
+    let fallback = || Status::failure(text.trim(), "").with_code(status.as_u16());
+    Err(kube::Error::Api(serde_json::from_str::<Status>(&text).unwrap_or_else(|_| fallback()).boxed()))
 }
 
 #[cfg(test)]
@@ -153,21 +161,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn selectors_are_handed_on_as_they_were_written() {
+    fn selectors_are_forwarded_verbatim() {
         let query = "limit=5&labelSelector=app%3Dweb%2Cx&fieldSelector=metadata.name%3Da";
         let expected = "labelSelector=app%3Dweb%2Cx&fieldSelector=metadata.name%3Da%2Cstatus.phase%3DRunning";
-        assert_eq!(selectors(Kind::Pod, query), expected);
-        assert_eq!(selectors(Kind::Pod, ""), "labelSelector=&fieldSelector=status.phase%3DRunning");
-        assert_eq!(selectors(Kind::Node, "fieldSelector=a"), "labelSelector=&fieldSelector=a");
+        assert_eq!(selectors(MetricsKind::Pod, query), expected);
+        assert_eq!(selectors(MetricsKind::Pod, ""), "labelSelector=&fieldSelector=status.phase%3DRunning");
+        assert_eq!(selectors(MetricsKind::Node, "fieldSelector=a"), "labelSelector=&fieldSelector=a");
     }
 
     #[test]
-    fn only_a_port_of_zero_is_mute() {
-        let is_mute = |status: &str| {
+    fn only_kubelet_port_zero_disables_scraping() {
+        let is_disabled = |status: &str| {
             let node = format!("{{\"metadata\": {{\"name\": \"n\"}}, \"status\": {status}}}");
-            serde_json::from_str::<Object>(&node).unwrap().is_mute()
+            serde_json::from_str::<NodeOrPod>(&node).unwrap().is_kubelet_port_disabled()
         };
-        assert!(is_mute(r#"{"daemonEndpoints": {"kubeletEndpoint": {"Port": 0}}}"#));
-        assert!(!is_mute(r#"{"daemonEndpoints": {"kubeletEndpoint": {"Port": 10250}}}"#) && !is_mute("{}"));
+        assert!(is_disabled(r#"{"daemonEndpoints": {"kubeletEndpoint": {"Port": 0}}}"#));
+        assert!(
+            !is_disabled(r#"{"daemonEndpoints": {"kubeletEndpoint": {"Port": 10250}}}"#)
+                && !is_disabled("{}")
+        );
     }
 }

@@ -1,4 +1,4 @@
-//! The server over an API server of the test's own, with paused time.
+//! Tests the metrics server against a fake API server, in paused tokio time.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -20,8 +20,9 @@ fn pod(name: &str, node: &str, phase: &str) -> Value {
     json!({"metadata": {"name": name, "namespace": "shop", "labels": {"app": name}}, "spec": {"nodeName": node}, "status": {"phase": phase}})
 }
 
-/// What the agent of `n1` says after so many seconds: it uses half a CPU, and each container a tenth.
-fn text(second: u64) -> String {
+/// Returns the kubelet metrics of `n1` after `second` seconds: the node uses half a CPU, and each container a
+/// tenth.
+fn kubelet_metrics(second: u64) -> String {
     let at = 1_767_225_600_000 + second * 1000;
     let used = |share: f64| 100.0 + second as f64 * share;
     let mut text = format!(
@@ -37,8 +38,9 @@ fn text(second: u64) -> String {
     text
 }
 
-/// An API server with the nodes `n1`, whose agent answers, and `n2`, whose does not. `asked` counts the questions to `n1`.
-fn api(asked: Arc<AtomicU64>) -> Client {
+/// Returns a client for a fake API server with the nodes `n1`, whose kubelet responds, and `n2`, whose
+/// kubelet does not. `scrapes` counts the scrapes of `n1`.
+fn fake_api_client(scrapes: Arc<AtomicU64>) -> Client {
     let start = tokio::time::Instant::now();
     let service = tower::service_fn(move |request: Request<kube::client::Body>| {
         let (path, query) =
@@ -54,8 +56,8 @@ fn api(asked: Arc<AtomicU64>) -> Client {
             "/api/v1/nodes/n1" => (200, node("n1").to_string()),
             "/api/v1/nodes/n2" => (200, node("n2").to_string()),
             "/api/v1/nodes/n1/proxy/metrics/resource" => {
-                asked.fetch_add(1, Ordering::Relaxed);
-                (200, text(start.elapsed().as_secs()))
+                scrapes.fetch_add(1, Ordering::Relaxed);
+                (200, kubelet_metrics(start.elapsed().as_secs()))
             }
             "/api/v1/namespaces/shop/pods" if query.contains("labelSelector=bad") => (
                 400,
@@ -81,50 +83,50 @@ fn api(asked: Arc<AtomicU64>) -> Client {
     Client::new(service, "default")
 }
 
-async fn ask(server: &MetricsServer, path: &str, accept: &str) -> (u16, Value) {
+async fn get_json(server: &MetricsServer, path: &str, accept: &str) -> (u16, Value) {
     let uri = format!("/apis/metrics.k8s.io/v1beta1{path}");
     let request = Request::get(uri).header(ACCEPT, accept).body(()).unwrap();
-    let answer = server.clone().oneshot(request).await.unwrap();
-    let status = answer.status().as_u16();
-    (status, serde_json::from_slice(&answer.into_body().collect().await.unwrap().to_bytes()).unwrap())
+    let response = server.clone().oneshot(request).await.unwrap();
+    let status = response.status().as_u16();
+    (status, serde_json::from_slice(&response.into_body().collect().await.unwrap().to_bytes()).unwrap())
 }
 
-/// A server that has run for a while.
-async fn running(asked: Arc<AtomicU64>) -> MetricsServer {
+/// Starts a metrics server and waits until it has scraped twice.
+async fn start_server(scrapes: Arc<AtomicU64>) -> MetricsServer {
     let server = MetricsServer::new(Config::default());
-    assert_eq!(ask(&server, "/nodes", "*/*").await.0, 503, "before it runs");
-    tokio::spawn(server.clone().run(api(asked), CancellationToken::new()));
+    assert_eq!(get_json(&server, "/nodes", "*/*").await.0, 503, "before it runs");
+    tokio::spawn(server.clone().run(fake_api_client(scrapes), CancellationToken::new()));
     tokio::time::sleep(Duration::from_secs(1)).await;
-    assert_eq!(ask(&server, "/nodes", "*/*").await.1["items"], json!([]), "one look is not enough");
+    assert_eq!(get_json(&server, "/nodes", "*/*").await.1["items"], json!([]), "one look is not enough");
     tokio::time::sleep(Duration::from_secs(2)).await;
     server
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_known_is_told_after_two_looks() {
-    let asked = Arc::<AtomicU64>::default();
-    let server = running(asked.clone()).await;
-    let (_, nodes) = ask(&server, "/nodes", "application/vnd.kubernetes.protobuf, */*").await;
+async fn metrics_are_served_after_two_scrapes() {
+    let scrapes = Arc::<AtomicU64>::default();
+    let server = start_server(scrapes.clone()).await;
+    let (_, nodes) = get_json(&server, "/nodes", "application/vnd.kubernetes.protobuf, */*").await;
     let node = json!({"metadata": {"name": "n1", "creationTimestamp": "2026-01-01T00:00:02Z"},
         "timestamp": "2026-01-01T00:00:02Z", "window": "2s", "usage": {"cpu": "500m", "memory": "1Mi"}});
     assert_eq!(
         nodes,
         json!({"kind": "NodeMetricsList", "apiVersion": "metrics.k8s.io/v1beta1", "metadata": {}, "items": [node]})
     );
-    let (_, pods) = ask(&server, "/namespaces/shop/pods", "application/json").await;
+    let (_, pods) = get_json(&server, "/namespaces/shop/pods", "application/json").await;
     let usage = json!({"cpu": "100m", "memory": "2Ki"});
     let web = json!({"metadata": {"name": "web", "namespace": "shop", "creationTimestamp": "2026-01-01T00:00:02Z", "labels": {"app": "web"}},
         "timestamp": "2026-01-01T00:00:02Z", "window": "2s",
         "containers": [{"name": "a", "usage": usage}, {"name": "b", "usage": usage}]});
     assert_eq!(pods["items"], json!([web]), "not what has ended, and nothing that another node's agent says");
-    assert_eq!(ask(&server, "/namespaces/shop/pods/web", "*/*").await.1["kind"], "PodMetrics");
+    assert_eq!(get_json(&server, "/namespaces/shop/pods/web", "*/*").await.1["kind"], "PodMetrics");
     tokio::time::sleep(Duration::from_secs(60)).await;
-    assert_eq!(asked.load(Ordering::Relaxed), 6, "every 15 s, however often somebody asks");
+    assert_eq!(scrapes.load(Ordering::Relaxed), 6, "every 15 s, however often somebody asks");
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_not_known_is_said_in_upstream_s_words() {
-    let server = running(Arc::default()).await;
+async fn metrics_api_errors_match_upstream_messages() {
+    let server = start_server(Arc::default()).await;
     for (path, code, message) in [
         ("/nodes/n2", 404, "nodemetrics.metrics.k8s.io \"n2\" not found"),
         ("/namespaces/shop/pods/new", 404, "podmetrics.metrics.k8s.io \"shop/new\" not found"),
@@ -136,26 +138,26 @@ async fn what_is_not_known_is_said_in_upstream_s_words() {
         ),
         ("/services", 404, "the server could not find the requested resource"),
     ] {
-        let (status, answer) = ask(&server, path, "*/*").await;
+        let (status, response) = get_json(&server, path, "*/*").await;
         assert_eq!(
-            (status, &answer["message"], &answer["kind"]),
+            (status, &response["message"], &response["kind"]),
             (code, &json!(message), &json!("Status")),
             "{path}"
         );
     }
-    assert_eq!(ask(&server, "/nodes", "application/vnd.kubernetes.protobuf").await.0, 406);
+    assert_eq!(get_json(&server, "/nodes", "application/vnd.kubernetes.protobuf").await.0, 406);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_table_is_for_people() {
-    let server = running(Arc::default()).await;
+async fn metrics_are_served_as_table() {
+    let server = start_server(Arc::default()).await;
     let (_, table) =
-        ask(&server, "/namespaces/shop/pods", "application/json;as=Table;v=v1;g=meta.k8s.io").await;
+        get_json(&server, "/namespaces/shop/pods", "application/json;as=Table;v=v1;g=meta.k8s.io").await;
     let names: Vec<&Value> =
         table["columnDefinitions"].as_array().unwrap().iter().map(|c| &c["name"]).collect();
     assert_eq!(names, ["Name", "cpu", "memory", "Window"]);
     assert_eq!(table["rows"][0]["cells"], json!(["web", "200m", "4Ki", "2s"]));
     assert_eq!(table["rows"][0]["object"]["kind"], "PartialObjectMetadata");
-    let (_, resources) = ask(&server, "", "application/json").await;
+    let (_, resources) = get_json(&server, "", "application/json").await;
     assert_eq!(resources["resources"][1]["kind"], "PodMetrics");
 }

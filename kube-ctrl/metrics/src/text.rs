@@ -1,35 +1,35 @@
-//! What an agent says at `/metrics/resource`, in Prometheus' text format.
+//! Parses a kubelet's `/metrics/resource` response, in the Prometheus text format.
 
 use std::collections::{BTreeMap, HashMap};
 
-/// A pod: its namespace and its name.
-pub(crate) type Name = (String, String);
+/// A pod's namespace and name.
+pub(crate) type PodKey = (String, String);
 
-/// What a node or container had used at a moment. Times are milliseconds since 1970.
+/// One sample of a node's or container's CPU and memory usage. Times are milliseconds since the Unix epoch.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Point {
-    /// When it started, where that is known.
+pub(crate) struct MetricsPoint {
+    /// The start time, or 0 if unknown.
     pub(crate) start: i64,
     pub(crate) at: i64,
-    /// CPU time since its start.
+    /// The cumulative CPU time since the start, in nanoseconds.
     pub(crate) cpu_nanos: u64,
     pub(crate) memory: u64,
 }
 
-/// What one node says.
+/// The samples from one scrape of a kubelet.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Batch {
-    pub(crate) node: Option<Point>,
-    pub(crate) pods: HashMap<Name, BTreeMap<String, Point>>,
+pub(crate) struct MetricsBatch {
+    pub(crate) node: Option<MetricsPoint>,
+    pub(crate) pods: HashMap<PodKey, BTreeMap<String, MetricsPoint>>,
 }
 
-impl Point {
+impl MetricsPoint {
     fn is_complete(&self) -> bool {
         self.at > 0 && self.cpu_nanos > 0 && self.memory > 0
     }
 
-    fn set(&mut self, what: &str, value: f64, at: Option<i64>) {
-        match what {
+    fn set(&mut self, metric: &str, value: f64, at: Option<i64>) {
+        match metric {
             "cpu_usage_seconds_total" => {
                 (self.cpu_nanos, self.at) = ((value * 1e9).round() as u64, at.unwrap_or(0))
             }
@@ -40,16 +40,16 @@ impl Point {
     }
 }
 
-/// Reads what is known of the node and of containers; the rest is passed over. Of a pod with a container that is not completely
-/// known nothing is.
-pub(crate) fn parse(text: &str) -> Batch {
-    let mut node = Point::default();
-    let mut pods: HashMap<Name, BTreeMap<String, Point>> = HashMap::new();
+/// Parses the node and container samples and ignores other metrics. A pod is dropped if any of its containers
+/// has an incomplete sample.
+pub(crate) fn parse(text: &str) -> MetricsBatch {
+    let mut node = MetricsPoint::default();
+    let mut pods: HashMap<PodKey, BTreeMap<String, MetricsPoint>> = HashMap::new();
     for line in text.lines() {
-        let Some((name, labels, value, at)) = sample(line) else { continue };
-        if let Some(what) = name.strip_prefix("node_") {
-            node.set(what, value, at);
-        } else if let Some(what) = name.strip_prefix("container_") {
+        let Some((name, labels, value, at)) = parse_sample(line) else { continue };
+        if let Some(metric) = name.strip_prefix("node_") {
+            node.set(metric, value, at);
+        } else if let Some(metric) = name.strip_prefix("container_") {
             let label =
                 |name: &str| labels.iter().find(|(label, _)| *label == name).map(|(_, text)| text.clone());
             let Some(((container, pod), namespace)) =
@@ -57,31 +57,31 @@ pub(crate) fn parse(text: &str) -> Batch {
             else {
                 continue;
             };
-            pods.entry((namespace, pod)).or_default().entry(container).or_default().set(what, value, at);
+            pods.entry((namespace, pod)).or_default().entry(container).or_default().set(metric, value, at);
         }
     }
-    pods.retain(|_, containers| containers.values().all(Point::is_complete));
-    Batch { node: Some(node).filter(Point::is_complete), pods }
+    pods.retain(|_, containers| containers.values().all(MetricsPoint::is_complete));
+    MetricsBatch { node: Some(node).filter(MetricsPoint::is_complete), pods }
 }
 
-/// A metric's name, its labels, its value and the time of its measurement.
-type Sample<'a> = (&'a str, Vec<(&'a str, String)>, f64, Option<i64>);
+/// A Prometheus sample: its metric name, labels, value and timestamp.
+type PrometheusSample<'a> = (&'a str, Vec<(&'a str, String)>, f64, Option<i64>);
 
-/// `NAME{LABEL="TEXT",…} VALUE TIME`, where labels and time may be missing.
-fn sample(line: &str) -> Option<Sample<'_>> {
+/// Parses a line of the form `NAME{LABEL="TEXT",…} VALUE TIME`, where the labels and the time are optional.
+fn parse_sample(line: &str) -> Option<PrometheusSample<'_>> {
     let end = line.find(['{', ' ']).filter(|end| *end > 0 && !line.starts_with('#'))?;
     let (name, rest) = line.split_at(end);
     let (labels, rest) = match rest.strip_prefix('{') {
-        Some(rest) => labels(rest)?,
+        Some(rest) => parse_labels(rest)?,
         None => (Vec::new(), rest),
     };
-    let mut words = rest.split_whitespace();
-    let value = words.next()?.parse().ok()?;
-    Some((name, labels, value, words.next().and_then(|at| at.parse().ok())))
+    let mut fields = rest.split_whitespace();
+    let value = fields.next()?.parse().ok()?;
+    Some((name, labels, value, fields.next().and_then(|at| at.parse().ok())))
 }
 
-/// Labels up to the closing brace, and what follows it.
-fn labels(mut rest: &str) -> Option<(Vec<(&str, String)>, &str)> {
+/// Parses labels up to the closing brace, and returns them with the rest of the line.
+fn parse_labels(mut rest: &str) -> Option<(Vec<(&str, String)>, &str)> {
     let mut labels = Vec::new();
     loop {
         rest = rest.trim_start_matches([',', ' ']);
@@ -122,24 +122,25 @@ scrape_error 0
 "#;
 
     #[test]
-    fn what_upstream_s_agent_says_is_understood() {
+    fn upstream_kubelet_metrics_are_parsed() {
         let batch = parse(TEXT);
-        let node = Point { start: 0, at: 1633253809720, cpu_nanos: 357354910000, memory: 1616273408 };
+        let node = MetricsPoint { start: 0, at: 1633253809720, cpu_nanos: 357354910000, memory: 1616273408 };
         assert_eq!(batch.node, Some(node));
-        let web = Point { start: 1633253754730, at: 1633253812125, cpu_nanos: 4710169000, memory: 12533760 };
+        let web =
+            MetricsPoint { start: 1633253754730, at: 1633253812125, cpu_nanos: 4710169000, memory: 12533760 };
         let pods = HashMap::from([(("shop".into(), "web".into()), BTreeMap::from([("a".into(), web)]))]);
         assert_eq!(batch.pods, pods, "one that is half known is not");
     }
 
     #[test]
-    fn labels_may_hold_anything() {
-        let (name, labels, value, at) = sample(r#"m{a="x,} \"y\"\\\n", b=""} 1 2"#).unwrap();
+    fn label_values_may_contain_escapes_and_delimiters() {
+        let (name, labels, value, at) = parse_sample(r#"m{a="x,} \"y\"\\\n", b=""} 1 2"#).unwrap();
         assert_eq!((name, value, at), ("m", 1.0, Some(2)));
         assert_eq!(labels, [("a", "x,} \"y\"\\\n".to_owned()), ("b", String::new())]);
     }
 
     #[test]
-    fn other_texts_say_nothing() {
+    fn malformed_metrics_yield_empty_batch() {
         for text in [
             "",
             "\n",
@@ -151,11 +152,11 @@ scrape_error 0
             "m x",
             "<html>no</html>",
         ] {
-            assert_eq!(parse(text), Batch::default(), "{text}");
+            assert_eq!(parse(text), MetricsBatch::default(), "{text}");
         }
         assert_eq!(
             parse("node_cpu_usage_seconds_total NaN 5\nnode_memory_working_set_bytes -1 5"),
-            Batch::default()
+            MetricsBatch::default()
         );
     }
 }

@@ -7,15 +7,15 @@
 //! stays attached, unless the node is out of service, or is not ready and no pod has needed the volume there for six
 //! minutes (force detach).
 
-mod levels;
+mod metrics;
 mod plan;
 #[cfg(test)]
 mod tests;
 
-use crate::metrics::Tally;
+use crate::metrics::MetricSample;
 use crate::pods::Pod;
 use crate::pods::{self, BY_NODE};
-use crate::runner::{Informer, Informers, Key, Look, Plan, Reconcile, Wiring};
+use crate::runner::{Informer, Informers, Key, Plan, Reconcile, ReconcileSummary, Wiring};
 use crate::storage::{self, BY_CLAIM, annotation};
 use crate::{Clock, Config, Result};
 use jiff::Timestamp;
@@ -26,18 +26,18 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// On a node: its agent leaves attaching to this controller.
-const MANAGED: &str = "volumes.kubernetes.io/controller-managed-attach-detach";
-/// How long a node that is not ready may keep what it has mounted, by default.
-pub(crate) const PATIENCE: Duration = Duration::from_mins(6);
-/// On a node: what ended pods have used stays attached.
-const KEEP_TERMINATED: &str = "volumes.kubernetes.io/keep-terminated-pod-volumes";
-/// The index of attachments by node.
-const ON_NODE: &str = "node";
-/// The index of attachments by volume.
-const OF_VOLUME: &str = "volume";
+/// The node annotation by which the kubelet delegates attach and detach to this controller.
+const CONTROLLER_MANAGED_ANNOTATION: &str = "volumes.kubernetes.io/controller-managed-attach-detach";
+/// The default time after which a mounted volume is force-detached from a node that is not ready.
+pub(crate) const DEFAULT_FORCE_DETACH_TIMEOUT: Duration = Duration::from_mins(6);
+/// The node annotation that keeps the volumes of terminated pods attached.
+const KEEP_TERMINATED_ANNOTATION: &str = "volumes.kubernetes.io/keep-terminated-pod-volumes";
+/// The name of the index of `VolumeAttachment`s by node.
+const NODE_INDEX: &str = "node";
+/// The name of the index of `VolumeAttachment`s by PV.
+const VOLUME_INDEX: &str = "volume";
 
-/// The controller `attachdetach-controller`.
+/// The `attachdetach-controller`, which manages the `VolumeAttachment`s of each node.
 #[derive(Debug)]
 pub struct AttachDetachController {
     nodes: Informer<Node>,
@@ -47,17 +47,17 @@ pub struct AttachDetachController {
     drivers: Informer<CSIDriver>,
     attachments: Informer<VolumeAttachment>,
     clock: Clock,
-    patience: Option<Duration>,
-    memory: Mutex<HashMap<String, Memory>>,
+    force_detach_timeout: Option<Duration>,
+    node_states: Mutex<HashMap<String, NodeAttachState>>,
 }
 
-/// What is remembered of a node.
+/// Per-node state kept between reconciles.
 #[derive(Clone, Debug, Default)]
-struct Memory {
-    /// Since when each attachment has not been wanted.
-    unwanted: BTreeMap<String, Timestamp>,
-    /// The problems that have been told.
-    told: BTreeSet<String>,
+struct NodeAttachState {
+    /// The time at which each attachment stopped being desired, by attachment name.
+    detach_requested_at: BTreeMap<String, Timestamp>,
+    /// The messages of attach failures already reported as Events.
+    reported: BTreeSet<String>,
 }
 
 /// A node with its actual and desired volume attachments.
@@ -65,31 +65,32 @@ struct Memory {
 pub struct View {
     name: String,
     node: Option<Arc<Node>>,
-    /// By the names that their attachments have.
-    wanted: BTreeMap<String, Wanted>,
-    present: Vec<Present>,
-    /// The problems that have not been told yet.
-    news: Vec<plan::Problem>,
-    /// How long the node may keep what it has mounted while it is not ready.
-    patience: Option<Duration>,
+    /// The desired attachments, by `VolumeAttachment` name.
+    desired: BTreeMap<String, DesiredAttachment>,
+    actual: Vec<ActualAttachment>,
+    /// The attach failures not yet reported as Events.
+    new_failures: Vec<plan::AttachFailure>,
+    /// The time after which a mounted volume is force-detached if the node is not ready.
+    force_detach_timeout: Option<Duration>,
 }
 
-/// A volume that pods of the node use.
+/// A volume that pods on the node need attached.
 #[derive(Debug)]
-struct Wanted {
+struct DesiredAttachment {
     volume: Arc<PersistentVolume>,
     pods: Vec<Arc<Pod>>,
-    /// The pods that keep it on other nodes, if it can be on one only and is on another one; the list may be empty.
-    taken: Option<Vec<Arc<Pod>>>,
+    /// Set if the volume forbids multi-attach and is attached to another node. Holds the pods that use it on
+    /// other nodes, possibly none.
+    multi_attach_conflict: Option<Vec<Arc<Pod>>>,
 }
 
-/// An attachment that exists.
+/// An existing `VolumeAttachment` of the node, with its PV.
 #[derive(Debug)]
-struct Present {
+struct ActualAttachment {
     attachment: Arc<VolumeAttachment>,
     volume: Option<Arc<PersistentVolume>>,
-    /// Since when nobody wants it.
-    unwanted: Option<Timestamp>,
+    /// The time at which the attachment stopped being desired.
+    detach_requested_at: Option<Timestamp>,
 }
 
 impl AttachDetachController {
@@ -97,10 +98,10 @@ impl AttachDetachController {
     pub fn new(informers: &Arc<Informers>, clock: Clock) -> Self {
         let (pods, attachments): (Informer<Pod>, Informer<VolumeAttachment>) =
             (informers.get(), informers.get());
-        pods.index(BY_NODE, pods::node_words);
-        pods.index(BY_CLAIM, storage::claim_words);
-        attachments.index(ON_NODE, |attachment| vec![attachment.spec.node_name.clone()]);
-        attachments.index(OF_VOLUME, |attachment| {
+        pods.index(BY_NODE, pods::node_index_keys);
+        pods.index(BY_CLAIM, storage::claim_index_values);
+        attachments.index(NODE_INDEX, |attachment| vec![attachment.spec.node_name.clone()]);
+        attachments.index(VOLUME_INDEX, |attachment| {
             attachment.spec.source.persistent_volume_name.iter().cloned().collect()
         });
         Self {
@@ -111,74 +112,94 @@ impl AttachDetachController {
             drivers: informers.get(),
             attachments,
             clock,
-            patience: Some(PATIENCE),
-            memory: Mutex::default(),
+            force_detach_timeout: Some(DEFAULT_FORCE_DETACH_TIMEOUT),
+            node_states: Mutex::default(),
         }
     }
 
     /// Creates the attach/detach controller with the clock and the force-detach timeout of `config`.
     pub fn configured(informers: &Arc<Informers>, config: &Config) -> Self {
-        Self { patience: config.force_detach_after, ..Self::new(informers, config.clock) }
+        Self { force_detach_timeout: config.force_detach_after, ..Self::new(informers, config.clock) }
     }
 
-    /// The volume behind a claim of a pod, if it is bound.
-    fn bound(&self, claim: &Key) -> Option<Arc<PersistentVolume>> {
+    /// Returns the PV bound to a PVC.
+    fn bound_volume(&self, claim: &Key) -> Option<Arc<PersistentVolume>> {
         let claim = self.claims.get(claim)?;
         let volume = self.volumes.get(&Key::cluster(claim.spec.as_ref()?.volume_name.as_deref()?))?;
-        let is_ours = storage::claim_of(&volume).is_some_and(|owner| owner.uid == claim.metadata.uid);
-        is_ours.then_some(volume)
+        let is_bound = storage::claim_of(&volume).is_some_and(|owner| owner.uid == claim.metadata.uid);
+        is_bound.then_some(volume)
     }
 
-    /// The same, if it has to be attached.
-    fn volume(&self, claim: &Key) -> Option<Arc<PersistentVolume>> {
-        let volume = self.bound(claim)?;
+    /// Returns the PV bound to a PVC, if its CSI driver requires an attach.
+    fn attachable_volume(&self, claim: &Key) -> Option<Arc<PersistentVolume>> {
+        let volume = self.bound_volume(claim)?;
         let driver = self.drivers.get(&Key::cluster(&volume.spec.as_ref()?.csi.as_ref()?.driver));
-        let attaches = driver.is_none_or(|driver| driver.spec.attach_required != Some(false));
-        attaches.then_some(volume)
+        let requires_attach = driver.is_none_or(|driver| driver.spec.attach_required != Some(false));
+        requires_attach.then_some(volume)
     }
 
-    fn wanted(&self, node: &Node, name: &str) -> BTreeMap<String, Wanted> {
-        let mut wanted = BTreeMap::<String, Wanted>::new();
-        if annotation(&node.metadata, MANAGED) != Some("true") {
-            return wanted;
+    fn desired_attachments(&self, node: &Node, name: &str) -> BTreeMap<String, DesiredAttachment> {
+        let mut desired = BTreeMap::<String, DesiredAttachment>::new();
+        if annotation(&node.metadata, CONTROLLER_MANAGED_ANNOTATION) != Some("true") {
+            return desired;
         }
-        let keeps = annotation(&node.metadata, KEEP_TERMINATED) == Some("true");
-        for pod in self.pods.by_index(BY_NODE, name).iter().filter(|pod| keeps || !plan::is_over(pod)) {
-            for volume in storage::claims_of(pod).filter_map(|(claim, _)| self.volume(&claim)) {
-                let Some(attachment) = plan::name(&volume, name) else { continue };
-                let taken = self.taken(&volume, name);
-                let known = wanted.entry(attachment).or_insert(Wanted { volume, pods: Vec::new(), taken });
-                known.pods.push(pod.clone());
+        let keeps_terminated = annotation(&node.metadata, KEEP_TERMINATED_ANNOTATION) == Some("true");
+        for pod in self
+            .pods
+            .by_index(BY_NODE, name)
+            .iter()
+            .filter(|pod| keeps_terminated || !plan::is_pod_terminated(pod))
+        {
+            for volume in storage::claims_of(pod).filter_map(|(claim, _)| self.attachable_volume(&claim)) {
+                let Some(attachment) = plan::attachment_name(&volume, name) else { continue };
+                let multi_attach_conflict = self.find_multi_attach_conflict(&volume, name);
+                let entry = desired.entry(attachment).or_insert(DesiredAttachment {
+                    volume,
+                    pods: Vec::new(),
+                    multi_attach_conflict,
+                });
+                entry.pods.push(pod.clone());
             }
         }
-        wanted
+        desired
     }
 
-    /// Who keeps a volume on other nodes, if that keeps it from this one.
-    fn taken(&self, volume: &PersistentVolume, node: &str) -> Option<Vec<Arc<Pod>>> {
-        if plan::is_for_many(volume) {
+    /// Detects a multi-attach conflict. If an exclusive volume is attached to another node, returns the pods
+    /// that use it on other nodes.
+    fn find_multi_attach_conflict(&self, volume: &PersistentVolume, node: &str) -> Option<Vec<Arc<Pod>>> {
+        if plan::is_multi_attach_allowed(volume) {
             return None;
         }
-        let attachments = self.attachments.by_index(OF_VOLUME, volume.metadata.name.as_deref()?);
+        let attachments = self.attachments.by_index(VOLUME_INDEX, volume.metadata.name.as_deref()?);
         attachments.iter().find(|attachment| attachment.spec.node_name != node)?;
         let users = storage::claim_of(volume).map(storage::key_of).map(|claim| claim.to_string());
         let users = users.map(|claim| self.pods.by_index(BY_CLAIM, &claim)).unwrap_or_default();
-        let elsewhere = |pod: &Arc<Pod>| !pods::node(pod).is_empty() && pods::node(pod) != node;
+        let elsewhere = |pod: &Arc<Pod>| !pods::node_name(pod).is_empty() && pods::node_name(pod) != node;
         Some(users.into_iter().filter(elsewhere).collect())
     }
 
-    /// What is attached, with the time since when nobody wants it.
-    fn present(&self, node: &str, wanted: &BTreeMap<String, Wanted>, memory: &mut Memory) -> Vec<Present> {
-        let (now, before) = (self.clock.steady(), std::mem::take(&mut memory.unwanted));
-        let present = self.attachments.by_index(ON_NODE, node).into_iter().map(|attachment| {
+    /// Returns the node's `VolumeAttachment`s, and records when each stopped being desired.
+    fn actual_attachments(
+        &self,
+        node: &str,
+        desired: &BTreeMap<String, DesiredAttachment>,
+        state: &mut NodeAttachState,
+    ) -> Vec<ActualAttachment> {
+        let (now, before) = (self.clock.steady(), std::mem::take(&mut state.detach_requested_at));
+        let actual = self.attachments.by_index(NODE_INDEX, node).into_iter().map(|attachment| {
             let name = attachment.metadata.name.clone().unwrap_or_default();
             let volume = attachment.spec.source.persistent_volume_name.as_ref();
             let volume = volume.and_then(|volume| self.volumes.get(&Key::cluster(volume)));
-            let unwanted = (!wanted.contains_key(&name)).then(|| before.get(&name).copied().unwrap_or(now));
-            memory.unwanted.extend(unwanted.map(|since| (name, since)));
-            Present { attachment, volume, unwanted: unwanted.map(|since| self.clock.wall(since)) }
+            let detach_requested_at =
+                (!desired.contains_key(&name)).then(|| before.get(&name).copied().unwrap_or(now));
+            state.detach_requested_at.extend(detach_requested_at.map(|since| (name, since)));
+            ActualAttachment {
+                attachment,
+                volume,
+                detach_requested_at: detach_requested_at.map(|since| self.clock.wall(since)),
+            }
         });
-        present.collect()
+        actual.collect()
     }
 }
 
@@ -189,7 +210,7 @@ impl Reconcile for AttachDetachController {
         "attachdetach-controller"
     }
 
-    /// One, or else two nodes could be given a volume that only one may have.
+    /// Uses a single worker, so that an exclusive volume is never attached to two nodes concurrently.
     fn workers(&self) -> usize {
         1
     }
@@ -197,25 +218,25 @@ impl Reconcile for AttachDetachController {
     fn wire(&self, wiring: &Wiring) {
         wiring.primary::<Node>();
         wiring.watch::<Pod>(|change| {
-            let stored = change.versions().filter(|pod| storage::claims_of(pod).next().is_some());
-            stored
-                .filter(|pod| !pods::node(pod).is_empty())
-                .map(|pod| Key::cluster(pods::node(pod)))
+            let with_claims = change.versions().filter(|pod| storage::claims_of(pod).next().is_some());
+            with_claims
+                .filter(|pod| !pods::node_name(pod).is_empty())
+                .map(|pod| Key::cluster(pods::node_name(pod)))
                 .collect()
         });
         let pods = self.pods.clone();
-        let users = move |claim: Key| {
-            let users = pods.by_index(BY_CLAIM, &claim.to_string()).into_iter();
-            users
-                .filter(|pod| !pods::node(pod).is_empty())
-                .map(|pod| Key::cluster(pods::node(&pod)))
+        let nodes_using = move |claim: Key| {
+            let nodes_using = pods.by_index(BY_CLAIM, &claim.to_string()).into_iter();
+            nodes_using
+                .filter(|pod| !pods::node_name(pod).is_empty())
+                .map(|pod| Key::cluster(pods::node_name(&pod)))
                 .collect()
         };
-        let of_claim = users.clone();
+        let of_claim = nodes_using.clone();
         wiring.watch::<PersistentVolumeClaim>(move |change| {
             change.latest().map(|claim| of_claim(Key::of(claim.as_ref()))).unwrap_or_default()
         });
-        let of_volume = users.clone();
+        let of_volume = nodes_using.clone();
         wiring.watch::<PersistentVolume>(move |change| {
             let claim = change.latest().and_then(|volume| storage::claim_of(volume).map(storage::key_of));
             claim.map(&of_volume).unwrap_or_default()
@@ -226,8 +247,8 @@ impl Reconcile for AttachDetachController {
             let volume = attachment.spec.source.persistent_volume_name.as_ref();
             let volume = volume.and_then(|volume| volumes.get(&Key::cluster(volume)));
             let claim = volume.and_then(|volume| storage::claim_of(&volume).map(storage::key_of));
-            // Another node may have waited for it.
-            let waiting: Vec<Key> = claim.map(&users).unwrap_or_default();
+            // Pods on other nodes may be waiting for the volume to be detached.
+            let waiting: Vec<Key> = claim.map(&nodes_using).unwrap_or_default();
             waiting.into_iter().chain([Key::cluster(&attachment.spec.node_name)]).collect()
         });
         let nodes = self.nodes.clone();
@@ -236,30 +257,41 @@ impl Reconcile for AttachDetachController {
 
     async fn observe(&self, key: &Key) -> Result<Option<View>> {
         let (name, node) = (key.name.clone(), self.nodes.get(key));
-        let wanted = node.as_ref().map(|node| self.wanted(node, &name)).unwrap_or_default();
-        let mut memory = self.memory.lock().remove(&name).unwrap_or_default();
-        let present = self.present(&name, &wanted, &mut memory);
-        let mut news = plan::problems(&wanted, &present);
-        let told: BTreeSet<String> = news.iter().map(|problem| problem.message.clone()).collect();
-        news.retain(|problem| !memory.told.contains(&problem.message));
-        memory.told = told;
-        if !present.is_empty() || !memory.told.is_empty() {
-            self.memory.lock().insert(name.clone(), memory);
+        let desired = node.as_ref().map(|node| self.desired_attachments(node, &name)).unwrap_or_default();
+        let mut state = self.node_states.lock().remove(&name).unwrap_or_default();
+        let actual = self.actual_attachments(&name, &desired, &mut state);
+        let mut new_failures = plan::attach_failures(&desired, &actual);
+        let messages: BTreeSet<String> = new_failures.iter().map(|failure| failure.message.clone()).collect();
+        new_failures.retain(|failure| !state.reported.contains(&failure.message));
+        state.reported = messages;
+        if !actual.is_empty() || !state.reported.is_empty() {
+            self.node_states.lock().insert(name.clone(), state);
         }
-        Ok(Some(View { name, node, wanted, present, news, patience: self.patience }))
+        Ok(Some(View {
+            name,
+            node,
+            desired,
+            actual,
+            new_failures,
+            force_detach_timeout: self.force_detach_timeout,
+        }))
     }
 
     fn plan(&self, view: &View, now: Timestamp) -> Plan {
         plan::plan(view, now)
     }
 
-    fn count(&self, view: &View, look: &Look<'_>) -> Vec<Tally> {
-        let reasons = if look.outcome.is_ok() { plan::forced(view, look.now) } else { Vec::new() };
+    fn count(&self, view: &View, reconciliation: &ReconcileSummary<'_>) -> Vec<MetricSample> {
+        let reasons = if reconciliation.outcome.is_ok() {
+            plan::force_detach_reasons(view, reconciliation.now)
+        } else {
+            Vec::new()
+        };
         let name = "attach_detach_controller_attachdetach_controller_forced_detaches";
-        reasons.into_iter().map(|reason| Tally::one(name, [("reason", reason)])).collect()
+        reasons.into_iter().map(|reason| MetricSample::one(name, [("reason", reason)])).collect()
     }
 
-    fn measure(&self) -> Vec<Tally> {
-        self.levels()
+    fn measure(&self) -> Vec<MetricSample> {
+        self.volume_gauges()
     }
 }

@@ -1,5 +1,5 @@
-use super::plan::{self, name, plan};
-use super::{Present, View, Wanted};
+use super::plan::{self, attachment_name, plan};
+use super::{ActualAttachment, DesiredAttachment, View};
 use crate::pods::Pod;
 use crate::runner::{Action, Plan};
 use jiff::Timestamp;
@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 const DISK: &str = "kubernetes.io/csi/disk.example.com^7";
 
-fn from<K: DeserializeOwned>(value: Value) -> Arc<K> {
+fn from_json<K: DeserializeOwned>(value: Value) -> Arc<K> {
     Arc::new(serde_json::from_value(value).unwrap())
 }
 
@@ -22,48 +22,55 @@ fn at(minute: i64) -> Timestamp {
 
 fn volume() -> Arc<PersistentVolume> {
     let source = json!({"driver": "disk.example.com", "volumeHandle": "7"});
-    from(json!({"metadata": {"name": "pv"}, "spec": {"accessModes": ["ReadWriteOnce"], "csi": source}}))
+    from_json(json!({"metadata": {"name": "pv"}, "spec": {"accessModes": ["ReadWriteOnce"], "csi": source}}))
 }
 
 fn pod(name: &str) -> Arc<Pod> {
-    from(json!({"metadata": {"namespace": "ns", "name": name}, "spec": {"containers": []}}))
+    from_json(json!({"metadata": {"namespace": "ns", "name": name}, "spec": {"containers": []}}))
 }
 
 fn node(ready: bool, status: Value) -> Option<Arc<Node>> {
     let mut status = status;
     status["conditions"] = json!([{"type": "Ready", "status": if ready { "True" } else { "False" }}]);
-    Some(from(json!({"metadata": {"name": "n", "uid": "u", "resourceVersion": "7"}, "status": status})))
+    Some(from_json(json!({"metadata": {"name": "n", "uid": "u", "resourceVersion": "7"}, "status": status})))
 }
 
 fn attachment(status: Value) -> Arc<VolumeAttachment> {
     let source = json!({"persistentVolumeName": "pv"});
     let spec = json!({"attacher": "disk.example.com", "nodeName": "n", "source": source});
-    from(json!({"metadata": {"name": name(&volume(), "n")}, "spec": spec, "status": status}))
+    from_json(json!({"metadata": {"name": attachment_name(&volume(), "n")}, "spec": spec, "status": status}))
 }
 
-fn wanted(taken: Option<Vec<Arc<Pod>>>) -> BTreeMap<String, Wanted> {
-    let wanted = Wanted { volume: volume(), pods: vec![pod("web")], taken };
-    BTreeMap::from([(name(&volume(), "n").unwrap(), wanted)])
+fn desired_attachments(multi_attach_conflict: Option<Vec<Arc<Pod>>>) -> BTreeMap<String, DesiredAttachment> {
+    let desired = DesiredAttachment { volume: volume(), pods: vec![pod("web")], multi_attach_conflict };
+    BTreeMap::from([(attachment_name(&volume(), "n").unwrap(), desired)])
 }
 
 fn view(
     node: Option<Arc<Node>>,
-    wanted: BTreeMap<String, Wanted>,
+    desired: BTreeMap<String, DesiredAttachment>,
     status: Option<(Value, Option<i64>)>,
 ) -> View {
-    let present = status.map(|(status, since)| Present {
+    let actual = status.map(|(status, since)| ActualAttachment {
         attachment: attachment(status),
         volume: Some(volume()),
-        unwanted: since.map(at),
+        detach_requested_at: since.map(at),
     });
-    let present: Vec<Present> = present.into_iter().collect();
-    let news = plan::problems(&wanted, &present);
-    View { name: "n".into(), node, wanted, present, news, patience: Some(super::PATIENCE) }
+    let actual: Vec<ActualAttachment> = actual.into_iter().collect();
+    let new_failures = plan::attach_failures(&desired, &actual);
+    View {
+        name: "n".into(),
+        node,
+        desired,
+        actual,
+        new_failures,
+        force_detach_timeout: Some(super::DEFAULT_FORCE_DETACH_TIMEOUT),
+    }
 }
 
-/// What a plan does, in words.
-fn told(plan: &Plan) -> Vec<String> {
-    let word = |action: &Action| match action {
+/// Summarizes each action of a plan as a string.
+fn summarize(plan: &Plan) -> Vec<String> {
+    let describe = |action: &Action| match action {
         Action::Ensure(object) => {
             format!("attach {}", object.get::<VolumeAttachment>().unwrap().spec.node_name)
         }
@@ -72,50 +79,53 @@ fn told(plan: &Plan) -> Vec<String> {
         Action::Event(note) => note.message.clone(),
         other => panic!("{other:?}"),
     };
-    plan.actions.iter().map(word).collect()
+    plan.actions.iter().map(describe).collect()
 }
 
 #[test]
-fn an_attachment_has_the_name_that_attachers_expect() {
+fn attachment_name_matches_external_attacher_format() {
     let expected = "csi-bd8a0b5b171ace718243857b93dae0eb7e4c1127693dacec404dc57017a6f7e5";
-    assert_eq!(name(&volume(), "n").as_deref(), Some(expected));
-    assert_ne!(name(&volume(), "n"), name(&volume(), "m"));
+    assert_eq!(attachment_name(&volume(), "n").as_deref(), Some(expected));
+    assert_ne!(attachment_name(&volume(), "n"), attachment_name(&volume(), "m"));
 }
 
 #[test]
-fn what_a_pod_uses_is_attached_and_then_told() {
+fn pod_volume_is_attached_then_reported_in_node_status() {
     let empty = || node(true, json!({}));
-    assert_eq!(told(&plan(&view(empty(), wanted(None), None), at(0))), ["attach n"]);
-    let waiting = view(empty(), wanted(None), Some((json!({"attached": false}), None)));
-    assert_eq!(told(&plan(&waiting, at(0))), [""; 0]);
-    let attached = view(empty(), wanted(None), Some((json!({"attached": true}), None)));
+    assert_eq!(summarize(&plan(&view(empty(), desired_attachments(None), None), at(0))), ["attach n"]);
+    let waiting = view(empty(), desired_attachments(None), Some((json!({"attached": false}), None)));
+    assert_eq!(summarize(&plan(&waiting, at(0))), [""; 0]);
+    let attached = view(empty(), desired_attachments(None), Some((json!({"attached": true}), None)));
     let list = json!([{"devicePath": "", "name": DISK}]).to_string();
     let done = "AttachVolume.Attach succeeded for volume \"pv\" ".to_owned();
-    assert_eq!(told(&plan(&attached, at(0))), [list, done]);
+    assert_eq!(summarize(&plan(&attached, at(0))), [list, done]);
     let known = node(true, json!({"volumesAttached": [{"name": DISK, "devicePath": ""}]}));
-    let settled = view(known, wanted(None), Some((json!({"attached": true}), None)));
-    assert_eq!(told(&plan(&settled, at(0))), [""; 0]);
+    let settled = view(known, desired_attachments(None), Some((json!({"attached": true}), None)));
+    assert_eq!(summarize(&plan(&settled, at(0))), [""; 0]);
 }
 
 #[test]
-fn what_is_on_another_node_is_not_attached_and_a_failure_is_told() {
-    let blocked = view(node(true, json!({})), wanted(Some(vec![pod("db")])), None);
+fn multi_attach_conflict_and_attach_error_emit_events() {
+    let blocked = view(node(true, json!({})), desired_attachments(Some(vec![pod("db")])), None);
     let why = "Multi-Attach error for volume \"pv\" Volume is already used by pod(s) db";
-    assert_eq!(told(&plan(&blocked, at(0))), [why]);
+    assert_eq!(summarize(&plan(&blocked, at(0))), [why]);
     let error = json!({"attached": false, "attachError": {"message": "no such disk"}});
-    let failed = view(node(true, json!({})), wanted(None), Some((error, None)));
-    assert_eq!(told(&plan(&failed, at(0))), ["AttachVolume.Attach failed for volume \"pv\" : no such disk"]);
+    let failed = view(node(true, json!({})), desired_attachments(None), Some((error, None)));
+    assert_eq!(
+        summarize(&plan(&failed, at(0))),
+        ["AttachVolume.Attach failed for volume \"pv\" : no such disk"]
+    );
 }
 
 #[test]
-fn a_volume_is_detached_once_it_is_not_mounted_or_its_node_is_lost() {
+fn detach_waits_for_unmount_or_force_detach_timeout() {
     let status = json!({"volumesAttached": [{"name": DISK, "devicePath": ""}], "volumesInUse": [DISK]});
     let idle = json!({"volumesAttached": [{"name": DISK, "devicePath": ""}]});
-    let check = |node, minute, expected: &[&str], again: Option<u64>| {
+    let check = |node, minute, expected: &[&str], requeue_seconds: Option<u64>| {
         let view = view(node, BTreeMap::new(), Some((json!({"attached": true}), Some(0))));
         let plan = plan(&view, at(minute));
-        assert_eq!(told(&plan), expected);
-        assert_eq!(plan.requeue.map(|after| after.as_secs()), again);
+        assert_eq!(summarize(&plan), expected);
+        assert_eq!(plan.requeue.map(|after| after.as_secs()), requeue_seconds);
     };
     check(node(true, idle), 0, &["[]", "detach"], None);
     check(node(true, status.clone()), 99, &[], None);
@@ -126,35 +136,41 @@ fn a_volume_is_detached_once_it_is_not_mounted_or_its_node_is_lost() {
 }
 
 #[test]
-fn a_volume_stays_with_a_lost_node_where_nothing_is_forced() {
+fn disabled_force_detach_keeps_volume_on_unready_node() {
     let status = json!({"volumesAttached": [{"name": DISK, "devicePath": ""}], "volumesInUse": [DISK]});
     for node in [node(false, status), None] {
         let view = view(node, BTreeMap::new(), Some((json!({"attached": true}), Some(0))));
-        assert_eq!(plan(&View { patience: None, ..view }, at(99)), Plan::nothing());
+        assert_eq!(plan(&View { force_detach_timeout: None, ..view }, at(99)), Plan::nothing());
     }
 }
 
 #[test]
-fn what_a_node_begins_to_use_is_not_taken_from_it() {
+fn detach_status_patch_has_resource_version_precondition() {
     let volumes = |names: &[&str]| json!({"volumesAttached": names.iter().map(|name| json!({"name": name, "devicePath": ""})).collect::<Value>()});
-    let version = |status: Value, wanted: BTreeMap<_, _>, unwanted| {
-        let plan =
-            plan(&view(node(true, status), wanted, Some((json!({"attached": true}), unwanted))), at(0));
+    let version = |status: Value, desired: BTreeMap<_, _>, detach_requested_at| {
+        let plan = plan(
+            &view(node(true, status), desired, Some((json!({"attached": true}), detach_requested_at))),
+            at(0),
+        );
         let Some(Action::Patch(patch)) = plan.actions.first() else { panic!("{plan:?}") };
         patch.body["metadata"]["resourceVersion"].as_str().map(str::to_owned)
     };
     assert_eq!(version(volumes(&[DISK]), BTreeMap::new(), Some(0)).as_deref(), Some("7"));
-    assert_eq!(version(volumes(&[]), wanted(None), None), None, "what is added takes nothing away");
+    assert_eq!(
+        version(volumes(&[]), desired_attachments(None), None),
+        None,
+        "what is added takes nothing away"
+    );
 }
 
 #[test]
-fn it_is_counted_why_a_volume_goes_that_may_be_mounted() {
+fn force_detach_reason_is_counted() {
     let check = |taint: &str, minute, expected: &[&str]| {
         let mut node = node(false, json!({"volumesInUse": [DISK]})).unwrap();
         let taints = json!({"taints": [{"key": taint, "effect": "NoExecute"}]});
         Arc::make_mut(&mut node).spec = serde_json::from_value(taints).unwrap();
         let view = view(Some(node), BTreeMap::new(), Some((json!({"attached": true}), Some(0))));
-        assert_eq!(plan::forced(&view, at(minute)), expected);
+        assert_eq!(plan::force_detach_reasons(&view, at(minute)), expected);
     };
     check("other", 5, &[]);
     check("other", 6, &["timeout"]);
@@ -162,17 +178,17 @@ fn it_is_counted_why_a_volume_goes_that_may_be_mounted() {
 }
 
 #[test]
-fn what_has_no_name_to_compare_stays() {
+fn attachment_without_unique_volume_name_is_not_detached() {
     let other = json!({"devicePath": "/dev/x", "name": "kubernetes.io/csi/old.example.com^1"});
-    let old = from(json!({"metadata": {"name": "pv"}, "spec": {"hostPath": {"path": "/x"}}}));
+    let old = from_json(json!({"metadata": {"name": "pv"}, "spec": {"hostPath": {"path": "/x"}}}));
     let attached = || Some((json!({"attached": true}), Some(0)));
     let status = json!({"volumesAttached": [other, {"name": DISK, "devicePath": ""}]});
     for volume in [Some(old), None] {
         let mut one = view(node(true, json!({"volumesAttached": [other]})), BTreeMap::new(), attached());
-        one.present[0].volume = volume;
-        assert_eq!(told(&plan(&one, at(99))), [""; 0]);
+        one.actual[0].volume = volume;
+        assert_eq!(summarize(&plan(&one, at(99))), [""; 0]);
         let mut both = view(node(true, status.clone()), BTreeMap::new(), attached());
-        both.present.append(&mut one.present);
-        assert_eq!(told(&plan(&both, at(99))), [json!([other]).to_string(), "detach".to_owned()]);
+        both.actual.append(&mut one.actual);
+        assert_eq!(summarize(&plan(&both, at(99))), [json!([other]).to_string(), "detach".to_owned()]);
     }
 }

@@ -15,58 +15,59 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-const TYPE: &str = "bootstrap.kubernetes.io/token";
-/// Where the tokens are, which are called by their ids.
-const TOKENS: &str = "kube-system";
-const PREFIX: &str = "bootstrap-token-";
-const INFO: (&str, &str) = ("kube-public", "cluster-info");
-/// What is signed.
-const KUBECONFIG: &str = "kubeconfig";
-/// The signature of each token, by its id.
-const SIGNATURE: &str = "jws-kubeconfig-";
+const TOKEN_SECRET_TYPE: &str = "bootstrap.kubernetes.io/token";
+/// The namespace of bootstrap token Secrets, which are named after their token IDs.
+const TOKEN_NAMESPACE: &str = "kube-system";
+const TOKEN_SECRET_PREFIX: &str = "bootstrap-token-";
+const CLUSTER_INFO: (&str, &str) = ("kube-public", "cluster-info");
+/// The key of the signed kubeconfig in the `cluster-info` ConfigMap.
+const KUBECONFIG_KEY: &str = "kubeconfig";
+/// The prefix of a signature's key in the `cluster-info` ConfigMap, followed by the token ID.
+const SIGNATURE_KEY_PREFIX: &str = "jws-kubeconfig-";
 
-/// The controller `bootstrap-signer-controller`.
+/// The `bootstrap-signer-controller`, which signs the `cluster-info` ConfigMap with each bootstrap token.
 #[derive(Debug)]
 pub struct BootstrapSigner {
-    maps: Informer<ConfigMap>,
+    config_maps: Informer<ConfigMap>,
     secrets: Informer<Secret>,
     clock: Clock,
 }
 
-/// The controller `token-cleaner-controller`.
+/// The `token-cleaner-controller`, which deletes expired bootstrap tokens.
 #[derive(Debug)]
 pub struct TokenCleaner {
     secrets: Informer<Secret>,
 }
 
 fn is_token(secret: &Secret) -> bool {
-    secret.type_.as_deref() == Some(TYPE) && secret.metadata.namespace.as_deref() == Some(TOKENS)
+    secret.type_.as_deref() == Some(TOKEN_SECRET_TYPE)
+        && secret.metadata.namespace.as_deref() == Some(TOKEN_NAMESPACE)
 }
 
-fn text<'a>(secret: &'a Secret, key: &str) -> &'a str {
+fn secret_field<'a>(secret: &'a Secret, key: &str) -> &'a str {
     let data = secret.data.as_ref().and_then(|data| data.get(key));
     data.and_then(|value| std::str::from_utf8(&value.0).ok()).unwrap_or_default()
 }
 
-/// When a token ends; `None` for never. A time that makes no sense is over.
-fn end(secret: &Secret) -> Option<Timestamp> {
-    let end = text(secret, "expiration");
-    (!end.is_empty()).then(|| end.parse().unwrap_or(Timestamp::MIN))
+/// Returns when a token expires, or `None` if it never does. An unparsable expiration counts as expired.
+fn expiration(secret: &Secret) -> Option<Timestamp> {
+    let expiration = secret_field(secret, "expiration");
+    (!expiration.is_empty()).then(|| expiration.parse().unwrap_or(Timestamp::MIN))
 }
 
-/// The id and the secret of a token that may sign.
-fn signing(secret: &Secret, now: Timestamp) -> Option<(&str, &str)> {
-    let id = secret.metadata.name.as_deref()?.strip_prefix(PREFIX)?;
-    let key = text(secret, "token-secret");
-    let holds = text(secret, "token-id") == id
+/// Returns the ID and secret of a token that is valid, unexpired and allowed to sign.
+fn signing_credentials(secret: &Secret, now: Timestamp) -> Option<(&str, &str)> {
+    let id = secret.metadata.name.as_deref()?.strip_prefix(TOKEN_SECRET_PREFIX)?;
+    let key = secret_field(secret, "token-secret");
+    let is_valid = secret_field(secret, "token-id") == id
         && id.len() == 6
         && !key.is_empty()
-        && text(secret, "usage-bootstrap-signing") == "true"
-        && end(secret).is_none_or(|end| now < end);
-    holds.then_some((id, key))
+        && secret_field(secret, "usage-bootstrap-signing") == "true"
+        && expiration(secret).is_none_or(|expiration| now < expiration);
+    is_valid.then_some((id, key))
 }
 
-/// A JSON Web Signature (RFC 7515, appendix F) without what it signs.
+/// Computes a detached JSON Web Signature (RFC 7515, appendix F), which omits the payload.
 fn sign(content: &str, id: &str, key: &str) -> String {
     let header = URL_SAFE_NO_PAD.encode(serde_json::json!({"alg": "HS256", "kid": id}).to_string());
     let signed = format!("{header}.{}", URL_SAFE_NO_PAD.encode(content));
@@ -77,22 +78,24 @@ fn sign(content: &str, id: &str, key: &str) -> String {
 impl BootstrapSigner {
     /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>, clock: Clock) -> Self {
-        Self { maps: informers.get(), secrets: informers.get(), clock }
+        Self { config_maps: informers.get(), secrets: informers.get(), clock }
     }
 }
 
-/// The map with exactly these signatures, if it has others.
-fn signed(map: &ConfigMap, tokens: &BTreeMap<String, String>) -> Option<ConfigMap> {
-    let content = map.data.as_ref()?.get(KUBECONFIG)?;
+/// Returns the ConfigMap with exactly one signature per token, or `None` if it needs no update.
+fn with_signatures(map: &ConfigMap, tokens: &BTreeMap<String, String>) -> Option<ConfigMap> {
+    let content = map.data.as_ref()?.get(KUBECONFIG_KEY)?;
     let mut new = map.clone();
     let data = new.data.get_or_insert_default();
-    data.retain(|name, _| !name.starts_with(SIGNATURE));
-    data.extend(tokens.iter().map(|(id, key)| (format!("{SIGNATURE}{id}"), sign(content, id, key))));
+    data.retain(|name, _| !name.starts_with(SIGNATURE_KEY_PREFIX));
+    data.extend(
+        tokens.iter().map(|(id, key)| (format!("{SIGNATURE_KEY_PREFIX}{id}"), sign(content, id, key))),
+    );
     (new != *map).then_some(new)
 }
 
 impl Reconcile for BootstrapSigner {
-    /// The map and the tokens that sign it.
+    /// The `cluster-info` ConfigMap, and the signing tokens' secrets by token ID.
     type View = (Arc<ConfigMap>, BTreeMap<String, String>);
 
     fn name(&self) -> &'static str {
@@ -104,7 +107,7 @@ impl Reconcile for BootstrapSigner {
     }
 
     fn wire(&self, wiring: &Wiring) {
-        let info = || Key::new(INFO.0, INFO.1);
+        let info = || Key::new(CLUSTER_INFO.0, CLUSTER_INFO.1);
         wiring.watch::<ConfigMap>(move |change| {
             let map = change.new.as_ref().map(|map| Key::of(map.as_ref()));
             map.filter(|key| *key == info()).into_iter().collect()
@@ -115,16 +118,18 @@ impl Reconcile for BootstrapSigner {
     }
 
     async fn observe(&self, key: &Key) -> Result<Option<Self::View>> {
-        let Some(map) = self.maps.get(key) else { return Ok(None) };
-        let (secrets, now) = (self.secrets.in_namespace(TOKENS), self.clock.now());
-        let tokens =
-            secrets.iter().filter(|secret| is_token(secret)).filter_map(|secret| signing(secret, now));
+        let Some(map) = self.config_maps.get(key) else { return Ok(None) };
+        let (secrets, now) = (self.secrets.in_namespace(TOKEN_NAMESPACE), self.clock.now());
+        let tokens = secrets
+            .iter()
+            .filter(|secret| is_token(secret))
+            .filter_map(|secret| signing_credentials(secret, now));
         let tokens = tokens.map(|(id, key)| (id.to_owned(), key.to_owned())).collect();
         Ok(Some((map, tokens)))
     }
 
     fn plan(&self, (map, tokens): &Self::View, _: Timestamp) -> Plan {
-        Plan::of(signed(map, tokens).map(|map| Action::Update(map.into())).into_iter().collect())
+        Plan::of(with_signatures(map, tokens).map(|map| Action::Update(map.into())).into_iter().collect())
     }
 }
 
@@ -154,15 +159,16 @@ impl Reconcile for TokenCleaner {
     }
 
     async fn observe(&self, key: &Key) -> Result<Option<Arc<Secret>>> {
-        // Another secret may have come in the place of a token that was to end.
-        let lives = |secret: &Arc<Secret>| is_token(secret) && secret.metadata.deletion_timestamp.is_none();
-        Ok(self.secrets.get(key).filter(lives))
+        // The expiring token may have been replaced by a Secret of another type with the same name.
+        let is_live_token =
+            |secret: &Arc<Secret>| is_token(secret) && secret.metadata.deletion_timestamp.is_none();
+        Ok(self.secrets.get(key).filter(is_live_token))
     }
 
     fn plan(&self, secret: &Arc<Secret>, now: Timestamp) -> Plan {
-        match end(secret).map(|end| Duration::try_from(end.duration_since(now))) {
+        match expiration(secret).map(|expiration| Duration::try_from(expiration.duration_since(now))) {
             None => Plan::nothing(),
-            Some(Ok(left)) if !left.is_zero() => Plan::nothing().again_after(left),
+            Some(Ok(remaining)) if !remaining.is_zero() => Plan::nothing().again_after(remaining),
             Some(_) => Plan::of(vec![Action::from(Delete::of(Target::of(secret.as_ref())))]),
         }
     }

@@ -1,10 +1,10 @@
-//! Signs what was approved.
+//! The CA that signs approved CSRs.
 
 mod der;
 
-use super::request::Request;
+use super::request::ParsedCsr;
 use crate::{Error, Result};
-use der::{elements, pkcs8, sequence, signed};
+use der::{certificate_pem, elements, pkcs1_to_pkcs8, sequence};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::certificates::v1::CertificateSigningRequest as Csr;
 use rcgen::{
@@ -16,33 +16,33 @@ use std::sync::Arc;
 use std::time::Duration;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-/// Certificates begin a little early, for clocks that are behind.
+/// How far `notBefore` is backdated, to tolerate clock skew.
 const BACKDATE: SignedDuration = SignedDuration::from_mins(5);
-/// Those that live longer end that much early, too.
-const SHORT: SignedDuration = SignedDuration::from_hours(8);
-const SHORTEST: SignedDuration = SignedDuration::from_mins(10);
+/// For lifetimes of at least this duration, `notAfter` is also moved back by `BACKDATE`.
+const SHORT_LIFETIME: SignedDuration = SignedDuration::from_hours(8);
+const MIN_LIFETIME: SignedDuration = SignedDuration::from_mins(10);
 const YEAR: SignedDuration = SignedDuration::from_hours(365 * 24);
-/// `id-ce-subjectAltName`.
-const OTHER_NAMES: [u64; 4] = [2, 5, 29, 17];
+/// The OID of the subject alternative name extension, `id-ce-subjectAltName`.
+const SUBJECT_ALT_NAME_OID: [u64; 4] = [2, 5, 29, 17];
 
 /// A certificate authority (CA) with its private key. Cheap to clone; the key is never logged.
 #[doc(alias("CA", "CertificateAuthority"))]
 #[derive(Clone)]
 pub struct Authority {
-    inner: Arc<Inner>,
-    longest: SignedDuration,
+    inner: Arc<AuthorityInner>,
+    max_lifetime: SignedDuration,
 }
 
-struct Inner {
+struct AuthorityInner {
     issuer: Issuer<'static, KeyPair>,
-    /// As it is written in the certificate.
+    /// The CA's subject as raw DER, exactly as encoded in its certificate.
     subject: Vec<u8>,
-    ends: Timestamp,
+    not_after: Timestamp,
 }
 
 impl fmt::Debug for Authority {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Authority").field("ends", &self.inner.ends).finish_non_exhaustive()
+        f.debug_struct("Authority").field("ends", &self.inner.not_after).finish_non_exhaustive()
     }
 }
 
@@ -52,77 +52,88 @@ impl Authority {
     /// # Errors
     /// [`Error::Config`] if the certificate or the key is invalid.
     pub fn new(cert_pem: &str, key_pem: &str) -> Result<Self> {
-        let wrong = || Error::Config("invalid signing CA certificate or private key");
-        let (_, pem) = x509_parser::pem::parse_x509_pem(cert_pem.as_bytes()).map_err(|_| wrong())?;
-        let (_, cert) = X509Certificate::from_der(&pem.contents).map_err(|_| wrong())?;
+        let invalid = || Error::Config("invalid signing CA certificate or private key");
+        let (_, pem) = x509_parser::pem::parse_x509_pem(cert_pem.as_bytes()).map_err(|_| invalid())?;
+        let (_, cert) = X509Certificate::from_der(&pem.contents).map_err(|_| invalid())?;
         let key = match x509_parser::pem::parse_x509_pem(key_pem.as_bytes()) {
-            // As kubeadm and openssl write them.
-            Ok((_, pem)) if pem.label == "RSA PRIVATE KEY" => KeyPair::try_from(pkcs8(&pem.contents)),
+            // A PKCS#1 key, as written by kubeadm and openssl.
+            Ok((_, pem)) if pem.label == "RSA PRIVATE KEY" => {
+                KeyPair::try_from(pkcs1_to_pkcs8(&pem.contents))
+            }
             _ => KeyPair::from_pem(key_pem),
         };
-        let key = key.map_err(|_| wrong())?;
-        let ends = Timestamp::from_second(cert.validity().not_after.timestamp()).unwrap_or(Timestamp::MAX);
+        let key = key.map_err(|_| invalid())?;
+        let not_after =
+            Timestamp::from_second(cert.validity().not_after.timestamp()).unwrap_or(Timestamp::MAX);
         let subject = cert.subject().as_raw().to_vec();
-        let issuer = Issuer::from_ca_cert_pem(cert_pem, key).map_err(|_| wrong())?;
-        Ok(Self { inner: Arc::new(Inner { issuer, subject, ends }), longest: YEAR })
+        let issuer = Issuer::from_ca_cert_pem(cert_pem, key).map_err(|_| invalid())?;
+        Ok(Self { inner: Arc::new(AuthorityInner { issuer, subject, not_after }), max_lifetime: YEAR })
     }
 
     /// Sets the maximum validity of signed certificates. Default: one year.
     #[doc(alias = "cluster-signing-duration")]
     #[must_use]
-    pub fn for_at_most(self, longest: Duration) -> Self {
-        Self { longest: SignedDuration::try_from(longest).unwrap_or(SignedDuration::MAX), ..self }
+    pub fn for_at_most(self, max_lifetime: Duration) -> Self {
+        Self { max_lifetime: SignedDuration::try_from(max_lifetime).unwrap_or(SignedDuration::MAX), ..self }
     }
 
-    /// The certificate that a request asks for, PEM, or why there is none.
-    pub(super) fn answer(&self, csr: &Csr, now: Timestamp) -> Result<String, String> {
-        let request = Request::read(&csr.spec.request.0).ok_or("unable to parse the CSR")?;
+    /// Validates and signs a CSR. Returns the PEM certificate, or the reason for rejecting the CSR.
+    pub(super) fn sign_csr(&self, csr: &Csr, now: Timestamp) -> Result<String, String> {
+        let request = ParsedCsr::parse(&csr.spec.request.0).ok_or("unable to parse the CSR")?;
         let usages = csr.spec.usages.as_deref().unwrap_or_default();
-        request.check(&csr.spec.signer_name, usages)?;
-        if now >= self.inner.ends {
+        request.validate(&csr.spec.signer_name, usages)?;
+        if now >= self.inner.not_after {
             return Err(format!(
                 "refusing to sign a certificate that expired in the past: NotAfter={}",
-                self.inner.ends
+                self.inner.not_after
             ));
         }
-        let asked = csr.spec.expiration_seconds.map(|seconds| SignedDuration::from_secs(seconds.into()));
-        let life = asked.map_or(self.longest, |asked| asked.max(SHORTEST).min(self.longest));
-        let life = if life < SHORT { life } else { life - BACKDATE };
-        let ends = now.checked_add(life).unwrap_or(Timestamp::MAX).min(self.inner.ends);
-        let mut params = params(&request, usages, now.checked_sub(BACKDATE).unwrap_or(now), ends);
-        params.serial_number = Some(serial(csr));
+        let requested = csr.spec.expiration_seconds.map(|seconds| SignedDuration::from_secs(seconds.into()));
+        let lifetime = requested
+            .map_or(self.max_lifetime, |requested| requested.max(MIN_LIFETIME).min(self.max_lifetime));
+        let lifetime = if lifetime < SHORT_LIFETIME { lifetime } else { lifetime - BACKDATE };
+        let not_after = now.checked_add(lifetime).unwrap_or(Timestamp::MAX).min(self.inner.not_after);
+        let mut params =
+            certificate_params(&request, usages, now.checked_sub(BACKDATE).unwrap_or(now), not_after);
+        params.serial_number = Some(serial_number(csr));
         self.sign(&request, &params).ok_or_else(|| "unable to sign a certificate for this key".to_owned())
     }
 
-    /// A certificate with the request's subject as it is written: the library would keep one organization of several.
-    fn sign(&self, request: &Request, params: &CertificateParams) -> Option<String> {
-        let key = SubjectPublicKeyInfo::from_der(&request.key).ok()?;
-        let made = params.signed_by(&key, &self.inner.issuer).ok()?;
-        let outer = elements(made.der())?;
+    /// Signs a certificate with the CSR's raw subject spliced in, because `rcgen` would keep only one of
+    /// several organizations.
+    fn sign(&self, request: &ParsedCsr, params: &CertificateParams) -> Option<String> {
+        let key = SubjectPublicKeyInfo::from_der(&request.public_key).ok()?;
+        let certificate = params.signed_by(&key, &self.inner.issuer).ok()?;
+        let outer = elements(certificate.der())?;
         let [body, algorithm, _] = outer[..] else { return None };
         let mut fields = elements(body)?;
-        // Version, serial number, algorithm, issuer, validity, subject, and more.
+        // The `TBSCertificate` fields are version, serial number, algorithm, issuer, validity, subject and so on.
         *fields.get_mut(3)? = &self.inner.subject;
         *fields.get_mut(5)? = &request.subject;
         let body = sequence(&fields);
         let signature = self.inner.issuer.key().sign(&body).ok()?;
-        Some(signed(&body, algorithm, &signature))
+        Some(certificate_pem(&body, algorithm, &signature))
     }
 }
 
-/// A request is answered once, so that its uid tells certificates apart.
-fn serial(csr: &Csr) -> SerialNumber {
+/// Derives the serial number from the CSR's UID, which is unique because each CSR is signed only once.
+fn serial_number(csr: &Csr) -> SerialNumber {
     let digits = csr.metadata.uid.iter().flat_map(|uid| uid.chars()).filter_map(|c| c.to_digit(16));
     let number = digits.fold(0u128, |number, digit| number << 4 | u128::from(digit));
-    // Positive, and of one length.
+    // Make the serial number positive and of fixed length.
     SerialNumber::from_slice(&(number >> 2 | 1 << 126).to_be_bytes())
 }
 
-fn params(request: &Request, usages: &[String], begins: Timestamp, ends: Timestamp) -> CertificateParams {
+fn certificate_params(
+    request: &ParsedCsr,
+    usages: &[String],
+    not_before: Timestamp,
+    not_after: Timestamp,
+) -> CertificateParams {
     let mut params = CertificateParams::default();
     let date = |time: Timestamp| time::OffsetDateTime::from_unix_timestamp(time.as_second());
-    params.not_before = date(begins).unwrap_or(params.not_before);
-    params.not_after = date(ends).unwrap_or(params.not_after);
+    params.not_before = date(not_before).unwrap_or(params.not_before);
+    params.not_after = date(not_after).unwrap_or(params.not_after);
     params.is_ca = IsCa::ExplicitNoCa;
     params.use_authority_key_identifier_extension = true;
     for usage in usages {
@@ -138,15 +149,15 @@ fn params(request: &Request, usages: &[String], begins: Timestamp, ends: Timesta
             "email protection" => params.insert_extended_key_usage(ExtendedKeyUsagePurpose::EmailProtection),
             "timestamping" => params.insert_extended_key_usage(ExtendedKeyUsagePurpose::TimeStamping),
             "ocsp signing" => params.insert_extended_key_usage(ExtendedKeyUsagePurpose::OcspSigning),
-            // No certificate from here signs another.
+            // Other usages are ignored, so that an issued certificate can never sign certificates.
             _ => {}
         }
     }
     params.key_usages.dedup();
     let names = request
-        .other_names
+        .san_extension
         .iter()
-        .map(|names| CustomExtension::from_oid_content(&OTHER_NAMES, names.clone()));
+        .map(|names| CustomExtension::from_oid_content(&SUBJECT_ALT_NAME_OID, names.clone()));
     params.custom_extensions.extend(names);
     params
 }

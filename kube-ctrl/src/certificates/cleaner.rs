@@ -1,6 +1,6 @@
-//! Requests that are of no use any more.
+//! Deletes old CertificateSigningRequests.
 
-use super::{has_certificate, is};
+use super::{has_certificate, has_condition};
 use crate::Result;
 use crate::runner::{Action, Delete, Informer, Informers, Key, Plan, Reconcile, Target, Wiring};
 use jiff::{SignedDuration, Timestamp};
@@ -45,26 +45,26 @@ impl Reconcile for CsrCleaner {
     }
 
     fn plan(&self, request: &Arc<Csr>, now: Timestamp) -> Plan {
-        let Some(end) = end(request) else { return Plan::nothing() };
-        match Duration::try_from(end.duration_since(now)) {
-            Ok(left) if !left.is_zero() => Plan::nothing().again_after(left),
+        let Some(deadline) = deletion_time(request) else { return Plan::nothing() };
+        match Duration::try_from(deadline.duration_since(now)) {
+            Ok(remaining) if !remaining.is_zero() => Plan::nothing().again_after(remaining),
             _ => Plan::of(vec![Action::from(Delete::of(Target::of(request.as_ref())))]),
         }
     }
 }
 
-/// When the request is to go.
-pub(super) fn end(request: &Csr) -> Option<Timestamp> {
+/// Returns when a CSR is due for deletion.
+pub(super) fn deletion_time(request: &Csr) -> Option<Timestamp> {
     let conditions = request.status.iter().flat_map(|status| status.conditions.iter().flatten());
-    let ends = conditions.filter_map(|condition| {
-        let keep = match condition.type_.as_str() {
+    let deadlines = conditions.filter_map(|condition| {
+        let retention = match condition.type_.as_str() {
             "Approved" if !has_certificate(request) => DAY,
             "Approved" | "Denied" | "Failed" => HOUR,
             _ => return None,
         };
-        condition.last_update_time.as_ref()?.0.checked_add(keep).ok()
+        condition.last_update_time.as_ref()?.0.checked_add(retention).ok()
     });
-    let decided = ["Approved", "Denied", "Failed"].iter().any(|type_| is(request, type_));
-    let made = request.metadata.creation_timestamp.as_ref().filter(|_| !decided);
-    ends.chain(made.and_then(|made| made.0.checked_add(DAY).ok())).min()
+    let decided = ["Approved", "Denied", "Failed"].iter().any(|type_| has_condition(request, type_));
+    let created = request.metadata.creation_timestamp.as_ref().filter(|_| !decided);
+    deadlines.chain(created.and_then(|created| created.0.checked_add(DAY).ok())).min()
 }

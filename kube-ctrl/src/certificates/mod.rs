@@ -26,40 +26,45 @@ use k8s_openapi::ByteString;
 use k8s_openapi::api::certificates::v1::CertificateSigningRequest as Csr;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::api::{Api, ApiResource, DynamicObject, PostParams};
-use request::{CLIENT, KUBELET_CLIENT, KUBELET_SERVING, LEGACY, Request};
+use request::{API_SERVER_CLIENT, KUBELET_CLIENT, KUBELET_SERVING, LEGACY_UNKNOWN, ParsedCsr};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The signers that Kubernetes itself stands for.
-pub(crate) const SIGNERS: [&str; 4] = [KUBELET_CLIENT, KUBELET_SERVING, CLIENT, LEGACY];
+/// The names of the built-in Kubernetes signers.
+pub(crate) const BUILTIN_SIGNERS: [&str; 4] =
+    [KUBELET_CLIENT, KUBELET_SERVING, API_SERVER_CLIENT, LEGACY_UNKNOWN];
 
-/// The controller `certificatesigningrequest-approving-controller`.
+/// The `certificatesigningrequest-approving-controller`, which auto-approves kubelet client CSRs.
 #[derive(Debug)]
 pub struct CsrApprover {
     informers: Arc<Informers>,
     requests: Informer<Csr>,
 }
 
-/// The controller `certificatesigningrequest-signing-controller`.
+/// The `certificatesigningrequest-signing-controller`, which signs approved CSRs.
 #[derive(Debug)]
 pub struct CsrSigner {
     requests: Informer<Csr>,
-    /// By the name of the signer.
+    /// The CA for each signer name.
     authorities: BTreeMap<String, Authority>,
     clock: Clock,
 }
 
 /// A CSR and the update to write to it.
 #[derive(Debug)]
-pub struct Answer {
+pub struct CsrUpdate {
     request: Arc<Csr>,
     subresource: &'static str,
     status: Value,
 }
 
-/// Whether a condition of a type holds.
-fn is(request: &Csr, type_: &str) -> bool {
+#[doc(hidden)]
+#[deprecated(note = "renamed to `CsrUpdate`")]
+pub use self::CsrUpdate as Answer;
+
+/// Whether a CSR has a condition of this type with status `True`.
+fn has_condition(request: &Csr, type_: &str) -> bool {
     let conditions = request.status.iter().flat_map(|status| status.conditions.iter().flatten());
     conditions.into_iter().any(|condition| condition.type_ == type_ && condition.status == "True")
 }
@@ -69,14 +74,14 @@ fn has_certificate(request: &Csr) -> bool {
     certificate.is_some_and(|certificate| !certificate.0.is_empty())
 }
 
-/// The conditions with one more.
-fn conditions(request: &Csr, type_: &str, reason: &str, message: &str, now: Timestamp) -> Value {
-    let known = request.status.as_ref().and_then(|status| status.conditions.clone()).unwrap_or_default();
+/// Returns a CSR status with the existing conditions and one new condition appended.
+fn status_with_condition(request: &Csr, type_: &str, reason: &str, message: &str, now: Timestamp) -> Value {
+    let existing = request.status.as_ref().and_then(|status| status.conditions.clone()).unwrap_or_default();
     let new = json!({"type": type_, "status": "True", "reason": reason, "message": message, "lastUpdateTime": Time(now)});
-    json!({"conditions": known.iter().map(|known| json!(known)).chain([new]).collect::<Vec<_>>()})
+    json!({"conditions": existing.iter().map(|existing| json!(existing)).chain([new]).collect::<Vec<_>>()})
 }
 
-fn answer(view: &Answer) -> Plan {
+fn patch_csr(view: &CsrUpdate) -> Plan {
     let (meta, target) = (&view.request.metadata, Target::of(view.request.as_ref()));
     let body = json!({"metadata": {"uid": meta.uid, "resourceVersion": meta.resource_version}, "status": view.status});
     Plan::of(vec![Patch { target, subresource: Some(view.subresource), body }.amend()])
@@ -88,11 +93,12 @@ impl CsrApprover {
         Self { informers: informers.clone(), requests: informers.get() }
     }
 
-    /// Whether the requester may create certificates of this kind.
-    async fn is_allowed(&self, request: &Csr, kind: &str) -> Result<bool> {
+    /// Checks with a `SubjectAccessReview` whether the requester may create this subresource of
+    /// `certificatesigningrequests`.
+    async fn is_allowed(&self, request: &Csr, subresource: &str) -> Result<bool> {
         let spec = &request.spec;
         let attributes = json!({"group": "certificates.k8s.io", "version": "*", "resource": "certificatesigningrequests",
-            "verb": "create", "subresource": kind});
+            "verb": "create", "subresource": subresource});
         let review = json!({"apiVersion": "authorization.k8s.io/v1", "kind": "SubjectAccessReview", "metadata": {}, "spec": {
             "user": spec.username, "uid": spec.uid, "groups": spec.groups, "extra": spec.extra,
             "resourceAttributes": attributes}});
@@ -104,13 +110,13 @@ impl CsrApprover {
             plural: "subjectaccessreviews".into(),
         };
         let reviews: Api<DynamicObject> = Api::all_with(self.informers.client(), &resource);
-        let answer = reviews.create(&PostParams::default(), &serde_json::from_value(review)?).await?;
-        Ok(answer.data["status"]["allowed"] == true)
+        let response = reviews.create(&PostParams::default(), &serde_json::from_value(review)?).await?;
+        Ok(response.data["status"]["allowed"] == true)
     }
 }
 
 impl Reconcile for CsrApprover {
-    type View = Answer;
+    type View = CsrUpdate;
 
     fn name(&self) -> &'static str {
         "csrapproving"
@@ -120,46 +126,48 @@ impl Reconcile for CsrApprover {
         wiring.primary::<Csr>();
     }
 
-    async fn observe(&self, key: &Key) -> Result<Option<Answer>> {
+    async fn observe(&self, key: &Key) -> Result<Option<CsrUpdate>> {
         let undecided = |request: &Arc<Csr>| {
-            !has_certificate(request) && !is(request, "Approved") && !is(request, "Denied")
+            !has_certificate(request)
+                && !has_condition(request, "Approved")
+                && !has_condition(request, "Denied")
         };
         let Some(request) = self.requests.get(key).filter(undecided) else { return Ok(None) };
-        let Some(asked) = Request::read(&request.spec.request.0) else { return Ok(None) };
+        let Some(parsed) = ParsedCsr::parse(&request.spec.request.0) else { return Ok(None) };
         let usages = request.spec.usages.as_deref().unwrap_or_default();
-        if request.spec.signer_name != KUBELET_CLIENT || asked.check(KUBELET_CLIENT, usages).is_err() {
+        if request.spec.signer_name != KUBELET_CLIENT || parsed.validate(KUBELET_CLIENT, usages).is_err() {
             return Ok(None);
         }
-        let own = request.spec.username.as_deref() == Some(&asked.common_name);
-        let kinds = [
+        let is_renewal = request.spec.username.as_deref() == Some(&parsed.common_name);
+        let subresources = [
             ("selfnodeclient", "Auto approving self kubelet client certificate after SubjectAccessReview."),
             ("nodeclient", "Auto approving kubelet client certificate after SubjectAccessReview."),
         ];
-        for (kind, message) in kinds.into_iter().skip(usize::from(!own)) {
-            if self.is_allowed(&request, kind).await? {
+        for (subresource, message) in subresources.into_iter().skip(usize::from(!is_renewal)) {
+            if self.is_allowed(&request, subresource).await? {
                 let status = json!({"approved": message});
-                return Ok(Some(Answer { request, subresource: "approval", status }));
+                return Ok(Some(CsrUpdate { request, subresource: "approval", status }));
             }
         }
-        // Rights may be given later.
+        // Retry, because the permission may be granted later.
         Err(Error::Pending(format!("the requester of CSR {key} is not authorized for auto-approval")))
     }
 
-    fn plan(&self, view: &Answer, now: Timestamp) -> Plan {
+    fn plan(&self, view: &CsrUpdate, now: Timestamp) -> Plan {
         let message = view.status["approved"].as_str().unwrap_or_default();
-        let status = conditions(&view.request, "Approved", "AutoApproved", message, now);
-        answer(&Answer { request: view.request.clone(), subresource: view.subresource, status })
+        let status = status_with_condition(&view.request, "Approved", "AutoApproved", message, now);
+        patch_csr(&CsrUpdate { request: view.request.clone(), subresource: view.subresource, status })
     }
 }
 
 impl CsrSigner {
     /// Creates a controller that signs CSRs with this CA. Without a CA it leaves all CSRs to other signers.
     pub fn new(informers: &Arc<Informers>, authority: Option<Authority>, clock: Clock) -> Self {
-        let for_all = |authority: Authority| SIGNERS.map(|name| (name.to_owned(), authority.clone()));
-        Self::over(informers, authority.into_iter().flat_map(for_all).collect(), clock)
+        let for_all = |authority: Authority| BUILTIN_SIGNERS.map(|name| (name.to_owned(), authority.clone()));
+        Self::with_authorities(informers, authority.into_iter().flat_map(for_all).collect(), clock)
     }
 
-    pub(crate) fn over(
+    pub(crate) fn with_authorities(
         informers: &Arc<Informers>,
         authorities: BTreeMap<String, Authority>,
         clock: Clock,
@@ -169,7 +177,7 @@ impl CsrSigner {
 }
 
 impl Reconcile for CsrSigner {
-    type View = Answer;
+    type View = CsrUpdate;
 
     fn name(&self) -> &'static str {
         "csrsigning"
@@ -179,23 +187,25 @@ impl Reconcile for CsrSigner {
         wiring.primary::<Csr>();
     }
 
-    /// Signs, too: two signatures of the same are never the same.
-    async fn observe(&self, key: &Key) -> Result<Option<Answer>> {
+    /// Signs here rather than in `plan`, because signatures are not deterministic.
+    async fn observe(&self, key: &Key) -> Result<Option<CsrUpdate>> {
         let approved = |request: &Arc<Csr>| {
-            let open = !has_certificate(request) && !is(request, "Denied") && !is(request, "Failed");
-            open && is(request, "Approved")
+            let open = !has_certificate(request)
+                && !has_condition(request, "Denied")
+                && !has_condition(request, "Failed");
+            open && has_condition(request, "Approved")
         };
         let Some(request) = self.requests.get(key).filter(approved) else { return Ok(None) };
         let Some(authority) = self.authorities.get(&request.spec.signer_name) else { return Ok(None) };
         let now = self.clock.now();
-        let status = match authority.answer(&request, now) {
+        let status = match authority.sign_csr(&request, now) {
             Ok(pem) => json!({"certificate": ByteString(pem.into_bytes())}),
-            Err(reason) => conditions(&request, "Failed", "SignerValidationFailure", &reason, now),
+            Err(reason) => status_with_condition(&request, "Failed", "SignerValidationFailure", &reason, now),
         };
-        Ok(Some(Answer { request, subresource: "status", status }))
+        Ok(Some(CsrUpdate { request, subresource: "status", status }))
     }
 
-    fn plan(&self, view: &Answer, _: Timestamp) -> Plan {
-        answer(view)
+    fn plan(&self, view: &CsrUpdate, _: Timestamp) -> Plan {
+        patch_csr(view)
     }
 }

@@ -1,13 +1,14 @@
-//! PodCertificateRequests that have had their time.
+//! Deletes old PodCertificateRequests.
 
 use crate::Result;
-use crate::recent::PodCertificateRequest;
+use crate::recent_kinds::PodCertificateRequest;
 use crate::runner::{Delete, Informer, Informers, Key, Plan, Reconcile, Target, Wiring};
 use jiff::{SignedDuration, Timestamp};
 use std::sync::Arc;
 
-/// A signer has answered long before, and a kubelet that still waits makes another request.
-const KEPT: SignedDuration = SignedDuration::from_mins(15);
+/// How long a request is kept. Signers respond much sooner, and a kubelet that is still waiting creates a new
+/// request.
+const RETENTION: SignedDuration = SignedDuration::from_mins(15);
 
 /// The controller `podcertificaterequest-cleaner-controller`: deletes a PodCertificateRequest 15 minutes after its creation.
 #[derive(Debug)]
@@ -41,9 +42,16 @@ impl Reconcile for PodCertificateRequestCleaner {
     }
 
     fn plan(&self, request: &Self::View, now: Timestamp) -> Plan {
-        match request.metadata.creation_timestamp.as_ref().and_then(|made| made.0.checked_add(KEPT).ok()) {
-            Some(end) if end <= now => Plan::of(vec![Delete::of(Target::of(request.as_ref())).into()]),
-            end => Plan::nothing().again_at(end, now),
+        match request
+            .metadata
+            .creation_timestamp
+            .as_ref()
+            .and_then(|created| created.0.checked_add(RETENTION).ok())
+        {
+            Some(deadline) if deadline <= now => {
+                Plan::of(vec![Delete::of(Target::of(request.as_ref())).into()])
+            }
+            deadline => Plan::nothing().again_at(deadline, now),
         }
     }
 }

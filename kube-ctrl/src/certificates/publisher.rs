@@ -1,6 +1,6 @@
-//! The ClusterTrustBundle of the API server's serving certificate.
+//! Publishes the ClusterTrustBundle for the API server's serving certificate.
 
-use crate::recent::{ClusterTrustBundle, TrustBundleSpec};
+use crate::recent_kinds::{ClusterTrustBundle, TrustBundleSpec};
 use crate::runner::{Action, Delete, Informer, Informers, Key, Plan, Reconcile, Target, Wiring};
 use crate::{Config, Result};
 use jiff::Timestamp;
@@ -10,23 +10,25 @@ use std::sync::Arc;
 
 const SIGNER: &str = "kubernetes.io/kube-apiserver-serving";
 
-/// The controller `kube-apiserver-serving-clustertrustbundle-publisher-controller`: the signer has one bundle, with [`Config::root_ca`].
+/// The `kube-apiserver-serving-clustertrustbundle-publisher-controller`, which keeps exactly one bundle for
+/// the signer, containing [`Config::root_ca`].
 #[derive(Debug)]
 pub(crate) struct TrustBundlePublisher {
     bundles: Informer<ClusterTrustBundle>,
-    /// None without a certificate.
-    wanted: Option<ClusterTrustBundle>,
+    /// The desired bundle, or `None` if no root CA certificate is configured.
+    desired: Option<ClusterTrustBundle>,
 }
 
 impl TrustBundlePublisher {
     pub(crate) fn new(informers: &Arc<Informers>, config: &Config) -> Self {
         let pem = Some(&config.root_ca).filter(|pem| pem.contains("-----BEGIN CERTIFICATE-----"));
-        Self { bundles: informers.get(), wanted: pem.map(|pem| bundle(pem)) }
+        Self { bundles: informers.get(), desired: pem.map(|pem| build_bundle(pem)) }
     }
 }
 
-/// Its name is upstream's, after its content, so that either controller finds the other's.
-fn bundle(pem: &str) -> ClusterTrustBundle {
+/// Builds the bundle. Its name has the same content hash as upstream's, so that each implementation
+/// recognizes the other's bundle.
+fn build_bundle(pem: &str) -> ClusterTrustBundle {
     let hash: String =
         digest(&SHA256, pem.as_bytes()).as_ref().iter().take(12).map(|byte| format!("{byte:02x}")).collect();
     ClusterTrustBundle {
@@ -40,7 +42,7 @@ fn bundle(pem: &str) -> ClusterTrustBundle {
 }
 
 impl Reconcile for TrustBundlePublisher {
-    /// The signer's bundles.
+    /// The existing ClusterTrustBundles of the signer.
     type View = Vec<Arc<ClusterTrustBundle>>;
 
     fn name(&self) -> &'static str {
@@ -61,17 +63,17 @@ impl Reconcile for TrustBundlePublisher {
     }
 
     fn plan(&self, bundles: &Self::View, _: Timestamp) -> Plan {
-        let Some(wanted) = &self.wanted else { return Plan::nothing() };
-        let (own, others): (Vec<_>, Vec<_>) =
-            bundles.iter().partition(|one| one.metadata.name == wanted.metadata.name);
-        let write = match own.first() {
-            None => Some(Action::Create(wanted.clone().into(), None)),
-            Some(own) if own.spec == wanted.spec => None,
-            Some(own) => Some(Action::Update(
-                ClusterTrustBundle { metadata: own.metadata.clone(), ..wanted.clone() }.into(),
+        let Some(desired) = &self.desired else { return Plan::nothing() };
+        let (current, others): (Vec<_>, Vec<_>) =
+            bundles.iter().partition(|bundle| bundle.metadata.name == desired.metadata.name);
+        let write = match current.first() {
+            None => Some(Action::Create(desired.clone().into(), None)),
+            Some(current) if current.spec == desired.spec => None,
+            Some(current) => Some(Action::Update(
+                ClusterTrustBundle { metadata: current.metadata.clone(), ..desired.clone() }.into(),
             )),
         };
-        // The old ones go last, so that the signer is never without one.
+        // Delete stale bundles last, so that the signer always has a bundle.
         let old = others.into_iter().filter(|old| old.metadata.deletion_timestamp.is_none());
         Plan::of(
             write.into_iter().chain(old.map(|old| Delete::of(Target::of(old.as_ref())).into())).collect(),

@@ -1,4 +1,4 @@
-//! What a request asks to be, and whether its signer may say so.
+//! Parses X.509 certificate requests, and validates them against the rules of the built-in signers.
 
 use std::collections::BTreeSet;
 
@@ -9,34 +9,35 @@ use x509_parser::prelude::FromDer;
 
 pub(super) const KUBELET_CLIENT: &str = "kubernetes.io/kube-apiserver-client-kubelet";
 pub(super) const KUBELET_SERVING: &str = "kubernetes.io/kubelet-serving";
-pub(super) const CLIENT: &str = "kubernetes.io/kube-apiserver-client";
-pub(super) const LEGACY: &str = "kubernetes.io/legacy-unknown";
+pub(super) const API_SERVER_CLIENT: &str = "kubernetes.io/kube-apiserver-client";
+pub(super) const LEGACY_UNKNOWN: &str = "kubernetes.io/legacy-unknown";
 
-/// A request whose signature is its key's.
+/// A parsed PKCS#10 certificate request with a verified signature.
 #[derive(Debug, Default)]
-pub(super) struct Request {
+pub(super) struct ParsedCsr {
     pub(super) common_name: String,
     organizations: Vec<String>,
-    /// Which kinds of other names it has.
-    names: BTreeSet<Name>,
-    /// Subject, public key and other names as they are written.
+    /// The types of subject alternative name (SAN) present in the request.
+    san_types: BTreeSet<SanType>,
+    /// The subject as raw DER. The public key and the SAN extension below are raw DER too.
     pub(super) subject: Vec<u8>,
-    pub(super) key: Vec<u8>,
-    pub(super) other_names: Option<Vec<u8>>,
+    pub(super) public_key: Vec<u8>,
+    pub(super) san_extension: Option<Vec<u8>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Name {
+enum SanType {
     Dns,
     Email,
     Ip,
     Uri,
 }
 
-impl Request {
-    /// Reads a request in PEM; `None` if it is none, or if somebody else's key is in it. So is one whose subject not everybody reads alike: with
-    /// several common names, or with names in an encoding that is not read here.
-    pub(super) fn read(pem: &[u8]) -> Option<Self> {
+impl ParsedCsr {
+    /// Parses a PEM certificate request. Returns `None` if it is malformed, if its signature does not
+    /// match its key, or if its subject is ambiguous: several common names, or names in an unsupported string
+    /// encoding.
+    pub(super) fn parse(pem: &[u8]) -> Option<Self> {
         let (_, pem) = x509_parser::pem::parse_x509_pem(pem).ok()?;
         if pem.label != "CERTIFICATE REQUEST" {
             return None;
@@ -47,10 +48,10 @@ impl Request {
         let text =
             |name: &x509_parser::x509::AttributeTypeAndValue<'_>| name.as_str().ok().map(str::to_owned);
         let extensions = info.iter_attributes().filter_map(|attribute| match attribute.parsed_attribute() {
-            ParsedCriAttribute::ExtensionRequest(asked) => Some(&asked.extensions),
+            ParsedCriAttribute::ExtensionRequest(requested) => Some(&requested.extensions),
             _ => None,
         });
-        let other = extensions.flatten().find(|extension| names(extension).is_some());
+        let san_extension = extensions.flatten().find(|extension| san_types(extension).is_some());
         let common_names = info.subject.iter_common_name().map(text).collect::<Option<Vec<String>>>()?;
         if common_names.len() > 1 {
             return None;
@@ -58,52 +59,54 @@ impl Request {
         Some(Self {
             common_name: common_names.into_iter().next().unwrap_or_default(),
             organizations: info.subject.iter_organization().map(text).collect::<Option<Vec<String>>>()?,
-            names: other.and_then(names).unwrap_or_default(),
+            san_types: san_extension.and_then(san_types).unwrap_or_default(),
             subject: info.subject.as_raw().to_vec(),
-            key: info.subject_pki.raw.to_vec(),
-            other_names: other.map(|extension| extension.value.to_vec()),
+            public_key: info.subject_pki.raw.to_vec(),
+            san_extension: san_extension.map(|extension| extension.value.to_vec()),
         })
     }
 
-    /// Why a signer cannot sign it for these usages, in upstream's words.
-    pub(super) fn check(&self, signer: &str, usages: &[String]) -> Result<(), String> {
+    /// Validates the request and its usages against a signer's rules. The errors match upstream's messages.
+    pub(super) fn validate(&self, signer: &str, usages: &[String]) -> Result<(), String> {
         match signer {
-            KUBELET_CLIENT => self.check_node(usages, "client auth"),
-            KUBELET_SERVING => self.check_node(usages, "server auth"),
-            CLIENT => check_client(usages),
+            KUBELET_CLIENT => self.validate_kubelet(usages, "client auth"),
+            KUBELET_SERVING => self.validate_kubelet(usages, "server auth"),
+            API_SERVER_CLIENT => validate_client_usages(usages),
             _ => Ok(()),
         }
     }
 
-    fn check_node(&self, usages: &[String], purpose: &'static str) -> Result<(), String> {
-        let serves = purpose == "server auth";
-        let has = |name| self.names.contains(&name);
-        let fault = match () {
+    fn validate_kubelet(&self, usages: &[String], purpose: &'static str) -> Result<(), String> {
+        let is_serving = purpose == "server auth";
+        let has = |name| self.san_types.contains(&name);
+        let error = match () {
             () if self.organizations != ["system:nodes"] => "subject organization is not system:nodes",
-            () if serves && !has(Name::Dns) && !has(Name::Ip) => "DNS or IP subjectAltName is required",
-            () if !serves && has(Name::Dns) => "DNS subjectAltNames are not allowed",
-            () if has(Name::Email) => "Email subjectAltNames are not allowed",
-            () if !serves && has(Name::Ip) => "IP subjectAltNames are not allowed",
-            () if has(Name::Uri) => "URI subjectAltNames are not allowed",
+            () if is_serving && !has(SanType::Dns) && !has(SanType::Ip) => {
+                "DNS or IP subjectAltName is required"
+            }
+            () if !is_serving && has(SanType::Dns) => "DNS subjectAltNames are not allowed",
+            () if has(SanType::Email) => "Email subjectAltNames are not allowed",
+            () if !is_serving && has(SanType::Ip) => "IP subjectAltNames are not allowed",
+            () if has(SanType::Uri) => "URI subjectAltNames are not allowed",
             () if !self.common_name.starts_with("system:node:") => {
                 "subject common name does not begin with system:node:"
             }
             () => {
-                let mut wanted = BTreeSet::from(["digital signature", "key encipherment", purpose]);
-                let asked: BTreeSet<&str> = usages.iter().map(String::as_str).collect();
-                let all = wanted.iter().copied().collect::<Vec<_>>().join(" ");
-                // Keys that are not RSA encipher none.
-                let mut fits = asked == wanted;
-                wanted.remove("key encipherment");
-                fits |= asked == wanted;
-                return if fits { Ok(()) } else { Err(format!("usages did not match [{all}]")) };
+                let mut expected = BTreeSet::from(["digital signature", "key encipherment", purpose]);
+                let requested: BTreeSet<&str> = usages.iter().map(String::as_str).collect();
+                let all = expected.iter().copied().collect::<Vec<_>>().join(" ");
+                // The `key encipherment` usage is optional, since only RSA keys support it.
+                let mut is_match = requested == expected;
+                expected.remove("key encipherment");
+                is_match |= requested == expected;
+                return if is_match { Ok(()) } else { Err(format!("usages did not match [{all}]")) };
             }
         };
-        Err(fault.to_owned())
+        Err(error.to_owned())
     }
 }
 
-fn check_client(usages: &[String]) -> Result<(), String> {
+fn validate_client_usages(usages: &[String]) -> Result<(), String> {
     let other =
         |usage: &&String| !matches!(usage.as_str(), "digital signature" | "key encipherment" | "client auth");
     match usages.iter().find(other) {
@@ -113,14 +116,14 @@ fn check_client(usages: &[String]) -> Result<(), String> {
     }
 }
 
-/// The kinds of names in an extension that has names.
-fn names(extension: &X509Extension<'_>) -> Option<BTreeSet<Name>> {
+/// Returns the SAN types in an extension, or `None` if it is not a SAN extension.
+fn san_types(extension: &X509Extension<'_>) -> Option<BTreeSet<SanType>> {
     let ParsedExtension::SubjectAlternativeName(names) = extension.parsed_extension() else { return None };
     let kind = |name: &GeneralName<'_>| match name {
-        GeneralName::DNSName(_) => Some(Name::Dns),
-        GeneralName::RFC822Name(_) => Some(Name::Email),
-        GeneralName::IPAddress(_) => Some(Name::Ip),
-        GeneralName::URI(_) => Some(Name::Uri),
+        GeneralName::DNSName(_) => Some(SanType::Dns),
+        GeneralName::RFC822Name(_) => Some(SanType::Email),
+        GeneralName::IPAddress(_) => Some(SanType::Ip),
+        GeneralName::URI(_) => Some(SanType::Uri),
         _ => None,
     };
     Some(names.general_names.iter().filter_map(kind).collect())

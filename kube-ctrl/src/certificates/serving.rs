@@ -1,20 +1,20 @@
-//! Who may serve as a node.
+//! Auto-approval of kubelet serving CSRs.
 
-mod holders;
+mod address_owners;
 mod reserved;
 #[cfg(test)]
 mod tests;
 
-use super::request::{KUBELET_SERVING, Request};
-use super::{Answer, answer, conditions, has_certificate, is};
+use super::request::{KUBELET_SERVING, ParsedCsr};
+use super::{CsrUpdate, has_certificate, has_condition, patch_csr, status_with_condition};
 use crate::runner::{Informer, Informers, Key, Plan, Reconcile, Wiring};
 use crate::{Error, Result};
-use holders::{Holders, ips, read};
+use address_owners::{AddressOwners, node_ips, parse_ip};
 use jiff::Timestamp;
 use k8s_openapi::api::certificates::v1::CertificateSigningRequest as Csr;
 use k8s_openapi::api::core::v1::{ConfigMap, Endpoints, Node, Service};
 use kube::api::Api;
-use reserved::Reserved;
+use reserved::ReservedNames;
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -37,9 +37,9 @@ pub struct ServingApprover {
     requests: Informer<Csr>,
     nodes: Informer<Node>,
     services: Informer<Service>,
-    reserved: Reserved,
-    /// A ConfigMap with further reserved names.
-    reserved_in: Option<Key>,
+    reserved: ReservedNames,
+    /// A ConfigMap that lists additional reserved names.
+    reserved_config_map: Option<Key>,
 }
 
 impl ServingApprover {
@@ -51,8 +51,8 @@ impl ServingApprover {
             requests,
             nodes,
             services,
-            reserved: Reserved::default(),
-            reserved_in: None,
+            reserved: ReservedNames::default(),
+            reserved_config_map: None,
         }
     }
 
@@ -68,12 +68,12 @@ impl ServingApprover {
     /// each CSR, and nothing is approved while the read fails.
     #[must_use]
     pub fn reserving_from(self, namespace: &str, name: &str) -> Self {
-        Self { reserved_in: Some(Key::new(namespace, name)), ..self }
+        Self { reserved_config_map: Some(Key::new(namespace, name)), ..self }
     }
 
-    async fn reserved(&self) -> Result<Reserved> {
+    async fn load_reserved_names(&self) -> Result<ReservedNames> {
         let mut reserved = self.reserved.clone();
-        if let Some(key) = &self.reserved_in {
+        if let Some(key) = &self.reserved_config_map {
             let maps = Api::<ConfigMap>::namespaced(self.informers.client(), &key.namespace);
             let data = maps.get_opt(&key.name).await?.and_then(|map| map.data).unwrap_or_default();
             reserved.0.extend(data.values().flat_map(|names| names.split_whitespace()).map(str::to_owned));
@@ -81,8 +81,8 @@ impl ServingApprover {
         Ok(reserved)
     }
 
-    /// The addresses at which clients look for the API server.
-    async fn servers(&self) -> Result<BTreeSet<IpAddr>> {
+    /// Returns the API server's IPs: the cluster IPs and endpoints of the `kubernetes` Service.
+    async fn api_server_ips(&self) -> Result<BTreeSet<IpAddr>> {
         let client = self.informers.client();
         let service = Api::<Service>::namespaced(client.clone(), "default").get_opt("kubernetes").await?;
         let endpoints = Api::<Endpoints>::namespaced(client, "default").get_opt("kubernetes").await?;
@@ -92,13 +92,13 @@ impl ServingApprover {
         Ok(of_service
             .into_iter()
             .chain(addresses.map(|address| address.ip))
-            .filter_map(|ip| read(&ip))
+            .filter_map(|ip| parse_ip(&ip))
             .collect())
     }
 }
 
 impl Reconcile for ServingApprover {
-    type View = Answer;
+    type View = CsrUpdate;
 
     fn name(&self) -> &'static str {
         "kubelet-serving-approver"
@@ -112,75 +112,85 @@ impl Reconcile for ServingApprover {
         wiring.primary::<Csr>();
     }
 
-    async fn observe(&self, key: &Key) -> Result<Option<Answer>> {
+    async fn observe(&self, key: &Key) -> Result<Option<CsrUpdate>> {
         let undecided = |request: &Arc<Csr>| {
-            let is_decided = ["Approved", "Denied", "Failed"].iter().any(|type_| is(request, type_));
+            let is_decided =
+                ["Approved", "Denied", "Failed"].iter().any(|type_| has_condition(request, type_));
             request.spec.signer_name == KUBELET_SERVING && !has_certificate(request) && !is_decided
         };
         let Some(request) = self.requests.get(key).filter(undecided) else { return Ok(None) };
-        let Some(name) = requester(&request) else { return Ok(None) };
+        let Some(name) = requesting_node(&request) else { return Ok(None) };
         let node = self.nodes.get(&Key::cluster(name));
         let node =
             node.ok_or_else(|| Error::Pending(format!("node {name} is not in the informer cache yet")))?;
-        let (servers, reserved) = (self.servers().await?, self.reserved().await?);
+        let (api_server_ips, reserved) = (self.api_server_ips().await?, self.load_reserved_names().await?);
         let (nodes, services) = (self.nodes.list(), self.services.list());
-        // Its addresses may be known later.
-        refusal(&request, &node, Holders { nodes: &nodes, services: &services }, &servers, &reserved)
-            .map_or(Ok(()), |why| Err(Error::Pending(format!("CSR {key} needs manual approval: {why}"))))?;
-        Ok(Some(Answer { request, subresource: "approval", status: json!(null) }))
+        // Retry, because the node may report its addresses later.
+        manual_approval_reason(
+            &request,
+            &node,
+            AddressOwners { nodes: &nodes, services: &services },
+            &api_server_ips,
+            &reserved,
+        )
+        .map_or(Ok(()), |reason| Err(Error::Pending(format!("CSR {key} needs manual approval: {reason}"))))?;
+        Ok(Some(CsrUpdate { request, subresource: "approval", status: json!(null) }))
     }
 
-    fn plan(&self, view: &Answer, now: Timestamp) -> Plan {
+    fn plan(&self, view: &CsrUpdate, now: Timestamp) -> Plan {
         let message = "Auto approving kubelet serving certificate for the node's own name and addresses.";
-        let status = conditions(&view.request, "Approved", "AutoApproved", message, now);
-        answer(&Answer { request: view.request.clone(), subresource: view.subresource, status })
+        let status = status_with_condition(&view.request, "Approved", "AutoApproved", message, now);
+        patch_csr(&CsrUpdate { request: view.request.clone(), subresource: view.subresource, status })
     }
 }
 
-/// The node that has made a request.
-fn requester(request: &Csr) -> Option<&str> {
+/// Returns the name of the node that created a CSR, or `None` if the requester is not a node.
+fn requesting_node(request: &Csr) -> Option<&str> {
     let is_node = request.spec.groups.iter().flatten().any(|group| group == "system:nodes");
     request.spec.username.as_deref()?.strip_prefix("system:node:").filter(|name| is_node && !name.is_empty())
 }
 
-/// Why this is not the node's own name and addresses, and nobody else's.
-fn refusal(
+/// Returns why a CSR needs manual approval, or `None` if it requests only names and addresses that belong
+/// to the node alone.
+fn manual_approval_reason(
     request: &Csr,
     node: &Node,
-    holders: Holders<'_>,
-    servers: &BTreeSet<IpAddr>,
-    reserved: &Reserved,
+    owners: AddressOwners<'_>,
+    api_server_ips: &BTreeSet<IpAddr>,
+    reserved: &ReservedNames,
 ) -> Option<String> {
     let usages = request.spec.usages.as_deref().unwrap_or_default();
-    let Some(asked) = Request::read(&request.spec.request.0) else {
+    let Some(requested) = ParsedCsr::parse(&request.spec.request.0) else {
         return Some("the CSR cannot be parsed".into());
     };
-    if let Err(why) = asked.check(KUBELET_SERVING, usages) {
-        return Some(why);
+    if let Err(reason) = requested.validate(KUBELET_SERVING, usages) {
+        return Some(reason);
     }
-    if request.spec.username.as_deref() != Some(&asked.common_name) {
-        return Some(format!("common name {:?} is not the requester", asked.common_name));
+    if request.spec.username.as_deref() != Some(&requested.common_name) {
+        return Some(format!("common name {:?} is not the requester", requested.common_name));
     }
-    if let Some(server) = ips(node).find(|ip| servers.contains(ip)) {
+    if let Some(server) = node_ips(node).find(|ip| api_server_ips.contains(ip)) {
         return Some(format!("the API server is at {server}"));
     }
-    let other_names = asked.other_names.as_deref().unwrap_or_default();
-    let Ok((_, names)) = SubjectAlternativeName::from_der(other_names) else {
+    let san_extension = requested.san_extension.as_deref().unwrap_or_default();
+    let Ok((_, names)) = SubjectAlternativeName::from_der(san_extension) else {
         return Some("the subject alternative names cannot be parsed".into());
     };
-    names.general_names.iter().find_map(|asked| match asked {
+    names.general_names.iter().find_map(|requested| match requested {
         GeneralName::DNSName(name) if reserved.has_name(name) => Some(format!("{name} is reserved")),
-        GeneralName::IPAddress(bytes) if let Some(ip) = ip(bytes).filter(|ip| reserved.has_ip(*ip)) => {
+        GeneralName::IPAddress(bytes)
+            if let Some(ip) = ip_from_bytes(bytes).filter(|ip| reserved.has_ip(*ip)) =>
+        {
             Some(format!("{ip} is reserved"))
         }
-        GeneralName::DNSName(asked) => holders.doubt_name(asked, node),
-        GeneralName::IPAddress(bytes) => ip(bytes)
-            .map_or(Some("an IP address SAN cannot be parsed".into()), |ip| holders.doubt_ip(ip, node)),
+        GeneralName::DNSName(requested) => owners.dns_name_error(requested, node),
+        GeneralName::IPAddress(bytes) => ip_from_bytes(bytes)
+            .map_or(Some("an IP address SAN cannot be parsed".into()), |ip| owners.ip_error(ip, node)),
         other => Some(format!("{other} is not the node's own name")),
     })
 }
 
-fn ip(bytes: &[u8]) -> Option<IpAddr> {
+fn ip_from_bytes(bytes: &[u8]) -> Option<IpAddr> {
     let v4 = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
     let ip = v4.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from));
     ip.map(|ip| ip.to_canonical()).ok()

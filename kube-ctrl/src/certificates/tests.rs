@@ -1,4 +1,4 @@
-use super::request::{CLIENT, KUBELET_CLIENT, KUBELET_SERVING, LEGACY};
+use super::request::{API_SERVER_CLIENT, KUBELET_CLIENT, KUBELET_SERVING, LEGACY_UNKNOWN};
 use super::*;
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, KeyPair, KeyUsagePurpose};
 use std::time::Duration;
@@ -25,7 +25,7 @@ fn csr(name: &str, organization: &str, dns: &[&str], signer: &str, usages: &[&st
     params.distinguished_name.push(DnType::CommonName, name);
     let organization = organization.split_once('+').map_or((organization, None), |(a, b)| (a, Some(b)));
     params.distinguished_name.push(DnType::OrganizationName, organization.0);
-    // The library takes a second one of the same name for another name.
+    // `rcgen` keeps one value per attribute type, so add the second organization by its OID.
     let second = DnType::CustomDnType(vec![2, 5, 4, 10]);
     organization.1.into_iter().for_each(|name| params.distinguished_name.push(second.clone(), name));
     let pem = params
@@ -41,10 +41,10 @@ const CLIENT_USAGES: [&str; 2] = ["digital signature", "client auth"];
 const SERVER_USAGES: [&str; 3] = ["digital signature", "key encipherment", "server auth"];
 
 #[test]
-fn each_signer_has_its_rules() {
+fn builtin_signers_validate_subject_sans_and_usages() {
     let (authority, _) = authority();
     let check = |csr: &Csr, expected: Option<&str>| {
-        let found = authority.answer(csr, now()).err();
+        let found = authority.sign_csr(csr, now()).err();
         assert_eq!(found.as_deref(), expected, "{:?}", csr.spec.signer_name);
     };
     let node = |dns: &[&str], signer: &str, usages: &[&str]| {
@@ -67,15 +67,21 @@ fn each_signer_has_its_rules() {
     check(&user("team", KUBELET_CLIENT, &CLIENT_USAGES), Some("subject organization is not system:nodes"));
     let both = csr("system:node:a", "system:masters+system:nodes", &[], KUBELET_CLIENT, &CLIENT_USAGES);
     check(&both, Some("subject organization is not system:nodes"));
-    check(&user("team", CLIENT, &CLIENT_USAGES), None);
-    check(&user("team", CLIENT, &SERVER_USAGES), Some("invalid usage for client certificate: server auth"));
-    check(&user("team", CLIENT, &[]), Some("missing required usage for client certificate: client auth"));
-    check(&user("team", LEGACY, &SERVER_USAGES), None);
+    check(&user("team", API_SERVER_CLIENT, &CLIENT_USAGES), None);
+    check(
+        &user("team", API_SERVER_CLIENT, &SERVER_USAGES),
+        Some("invalid usage for client certificate: server auth"),
+    );
+    check(
+        &user("team", API_SERVER_CLIENT, &[]),
+        Some("missing required usage for client certificate: client auth"),
+    );
+    check(&user("team", LEGACY_UNKNOWN, &SERVER_USAGES), None);
 }
 
 #[test]
-fn nobody_is_signed_whom_others_may_take_for_somebody_else() {
-    let is_read = |second: DnType, value: rcgen::DnValue| {
+fn csr_with_ambiguous_subject_is_rejected() {
+    let is_parsed = |second: DnType, value: rcgen::DnValue| {
         let mut params = CertificateParams::new(Vec::<String>::new()).unwrap();
         params.distinguished_name = rcgen::DistinguishedName::new();
         params.distinguished_name.push(DnType::CommonName, "system:node:a");
@@ -86,21 +92,21 @@ fn nobody_is_signed_whom_others_may_take_for_somebody_else() {
             .unwrap()
             .pem()
             .unwrap();
-        Request::read(pem.as_bytes()).is_some()
+        ParsedCsr::parse(pem.as_bytes()).is_some()
     };
     let text = |text: &str| rcgen::DnValue::Utf8String(text.to_owned());
-    assert!(is_read(DnType::LocalityName, text("here")));
-    assert!(!is_read(DnType::CustomDnType(vec![2, 5, 4, 3]), text("admin")), "a second common name");
+    assert!(is_parsed(DnType::LocalityName, text("here")));
+    assert!(!is_parsed(DnType::CustomDnType(vec![2, 5, 4, 3]), text("admin")), "a second common name");
     let wide = rcgen::string::BmpString::try_from("system:masters").unwrap();
-    assert!(!is_read(DnType::CustomDnType(vec![2, 5, 4, 10]), rcgen::DnValue::BmpString(wide)));
+    assert!(!is_parsed(DnType::CustomDnType(vec![2, 5, 4, 10]), rcgen::DnValue::BmpString(wide)));
 }
 
 #[test]
-fn a_certificate_says_what_was_asked_for_and_no_longer_than_its_authority() {
+fn signed_certificate_matches_csr_and_caps_lifetime() {
     let (authority, ca) = authority();
-    let sign = |longest: u64| {
-        let csr = csr("jane", "team+other", &["a.b"], LEGACY, &SERVER_USAGES);
-        authority.clone().for_at_most(Duration::from_secs(longest)).answer(&csr, now()).unwrap()
+    let sign = |max_lifetime: u64| {
+        let csr = csr("jane", "team+other", &["a.b"], LEGACY_UNKNOWN, &SERVER_USAGES);
+        authority.clone().for_at_most(Duration::from_secs(max_lifetime)).sign_csr(&csr, now()).unwrap()
     };
     let der = |pem: &str| x509_parser::pem::parse_x509_pem(pem.as_bytes()).unwrap().1.contents;
     let (ca, signed) = (der(&ca), der(&sign(1 << 40)));
@@ -121,12 +127,12 @@ fn a_certificate_says_what_was_asked_for_and_no_longer_than_its_authority() {
 }
 
 #[test]
-fn requests_are_kept_for_as_long_as_somebody_may_want_them() {
+fn csr_cleaner_retention_depends_on_conditions() {
     let check = |status: Value, hours: i64| {
-        let mut csr = csr("jane", "team", &[], LEGACY, &[]);
+        let mut csr = csr("jane", "team", &[], LEGACY_UNKNOWN, &[]);
         csr.metadata.creation_timestamp = Some(Time(now()));
         csr.status = Some(serde_json::from_value(status.clone()).unwrap());
-        let kept = cleaner::end(&csr).unwrap().duration_since(now());
+        let kept = cleaner::deletion_time(&csr).unwrap().duration_since(now());
         assert_eq!(kept.as_hours(), hours, "{status}");
     };
     let since =
@@ -138,11 +144,11 @@ fn requests_are_kept_for_as_long_as_somebody_may_want_them() {
 }
 
 #[test]
-fn an_approval_is_one_more_condition() {
+fn csr_approval_appends_condition() {
     let mut csr = csr("system:node:a", "system:nodes", &[], KUBELET_CLIENT, &CLIENT_USAGES);
     csr.status = serde_json::from_value(json!({"conditions": [{"type": "Mine", "status": "True"}]})).unwrap();
-    let status = conditions(&csr, "Approved", "AutoApproved", "yes", now());
-    let plan = answer(&Answer { request: Arc::new(csr), subresource: "approval", status });
+    let status = status_with_condition(&csr, "Approved", "AutoApproved", "yes", now());
+    let plan = patch_csr(&CsrUpdate { request: Arc::new(csr), subresource: "approval", status });
     let [crate::runner::Action::Amend(patch)] = &plan.actions[..] else { panic!("{plan:?}") };
     let all = patch.body["status"]["conditions"].as_array().unwrap();
     assert_eq!(
@@ -151,14 +157,14 @@ fn an_approval_is_one_more_condition() {
     );
 }
 
-/// kubeadm's authority has an RSA key in PKCS#1.
+/// A CA generated by kubeadm has a PKCS#1 RSA key.
 #[test]
-fn an_rsa_key_signs() {
+fn ca_with_pkcs1_rsa_key_signs_csr() {
     let (cert, key) = (include_str!("testdata/rsa.crt"), include_str!("testdata/rsa.key"));
     assert!(key.starts_with("-----BEGIN RSA PRIVATE KEY-----"));
     let authority = Authority::new(cert, key).unwrap();
     let signed =
-        authority.answer(&csr("system:node:a", "system:nodes", &[], KUBELET_CLIENT, &CLIENT_USAGES), now());
+        authority.sign_csr(&csr("system:node:a", "system:nodes", &[], KUBELET_CLIENT, &CLIENT_USAGES), now());
     let (_, pem) = x509_parser::pem::parse_x509_pem(signed.unwrap().as_bytes()).unwrap();
     let (_, signed) = X509Certificate::from_der(&pem.contents).unwrap();
     let (_, pem) = x509_parser::pem::parse_x509_pem(cert.as_bytes()).unwrap();

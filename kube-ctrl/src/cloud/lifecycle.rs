@@ -1,12 +1,12 @@
-//! Nodes whose machines are gone or switched off.
+//! Deletes nodes whose cloud instance no longer exists, and taints those whose instance is shut down.
 
-use super::node::find;
+use super::node::find_instance;
 use super::{CloudProvider, Instance};
 use crate::Result;
 use crate::nodelifecycle::{is_ready, taints};
 use crate::runner::{
-    Action, Announce, Delete, Informer, Informers, Key, Note, Patch, Plan, Reconcile, Severity, Target,
-    Wiring, reference,
+    Action, Delete, Informer, Informers, Key, OutcomeEvents, Patch, Plan, PlannedEvent, Reconcile, Severity,
+    Target, Wiring, reference,
 };
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, Taint};
@@ -14,7 +14,7 @@ use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
 
-const SHUT_DOWN: &str = "node.cloudprovider.kubernetes.io/shutdown";
+const SHUTDOWN_TAINT: &str = "node.cloudprovider.kubernetes.io/shutdown";
 
 /// The controller `cloud-node-lifecycle-controller`. It queries the cloud provider only for nodes that are not ready,
 /// since a ready node has an instance.
@@ -29,15 +29,15 @@ pub struct CloudNodeLifecycleController {
 #[derive(Debug)]
 pub struct View {
     pub(super) node: Arc<Node>,
-    pub(super) machine: Machine,
+    pub(super) instance_state: InstanceState,
 }
 
-/// What is known of a node's machine.
+/// The state of a node's cloud instance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Machine {
-    Runs,
+pub(super) enum InstanceState {
+    Running,
     ShutDown,
-    Gone,
+    NotFound,
 }
 
 impl CloudNodeLifecycleController {
@@ -60,48 +60,52 @@ impl Reconcile for CloudNodeLifecycleController {
 
     async fn observe(&self, key: &Key) -> Result<Option<View>> {
         let Some(node) = self.nodes.get(key) else { return Ok(None) };
-        let machine = match is_ready(&node) {
-            true => Machine::Runs,
-            false => match find(self.cloud.as_ref(), &node).await? {
-                None => Machine::Gone,
-                Some(Instance { is_shut_down: true, .. }) => Machine::ShutDown,
-                Some(_) => Machine::Runs,
+        let instance_state = match is_ready(&node) {
+            true => InstanceState::Running,
+            false => match find_instance(self.cloud.as_ref(), &node).await? {
+                None => InstanceState::NotFound,
+                Some(Instance { is_shut_down: true, .. }) => InstanceState::ShutDown,
+                Some(_) => InstanceState::Running,
             },
         };
-        Ok(Some(View { node, machine }))
+        Ok(Some(View { node, instance_state }))
     }
 
     fn plan(&self, view: &View, now: Timestamp) -> Plan {
-        let plan = Plan::of(steps(view, now));
+        let plan = Plan::of(plan_actions(view, now));
         if is_ready(&view.node) { plan } else { plan.again_after(self.period) }
     }
 }
 
-pub(super) fn steps(view: &View, now: Timestamp) -> Vec<Action> {
+pub(super) fn plan_actions(view: &View, now: Timestamp) -> Vec<Action> {
     let node = view.node.as_ref();
-    let is_marked = taints(node).iter().any(|taint| taint.key == SHUT_DOWN);
+    let is_tainted = taints(node).iter().any(|taint| taint.key == SHUTDOWN_TAINT);
     let mut taints: Vec<Taint> =
-        taints(node).iter().filter(|taint| taint.key != SHUT_DOWN).cloned().collect();
-    match view.machine {
-        Machine::Gone => {
+        taints(node).iter().filter(|taint| taint.key != SHUTDOWN_TAINT).cloned().collect();
+    match view.instance_state {
+        InstanceState::NotFound => {
             let name = node.metadata.name.as_deref().unwrap_or_default();
             let message = format!("Deleting node {name} because it does not exist in the cloud provider");
-            let note =
-                Note { about: reference(node), severity: Severity::Normal, reason: "DeletingNode", message };
+            let event = PlannedEvent {
+                about: reference(node),
+                severity: Severity::Normal,
+                reason: "DeletingNode",
+                message,
+            };
             let failed = ("DeletingNodeFailed", format!("Failed deleting node {name}: ").into());
-            let announce = Some(Announce { about: reference(node), done: None, failed });
-            return vec![note.into(), Delete { announce, ..Delete::of(Target::of(node)) }.into()];
+            let announce = Some(OutcomeEvents { about: reference(node), done: None, failed });
+            return vec![event.into(), Delete { announce, ..Delete::of(Target::of(node)) }.into()];
         }
-        Machine::ShutDown if !is_marked => {
+        InstanceState::ShutDown if !is_tainted => {
             let since = Some(k8s_openapi::apimachinery::pkg::apis::meta::v1::Time(now));
             taints.push(Taint {
-                key: SHUT_DOWN.to_owned(),
+                key: SHUTDOWN_TAINT.to_owned(),
                 effect: "NoSchedule".to_owned(),
                 time_added: since,
                 ..Taint::default()
             });
         }
-        Machine::Runs if is_marked => {}
+        InstanceState::Running if is_tainted => {}
         _ => return Vec::new(),
     }
     let body =

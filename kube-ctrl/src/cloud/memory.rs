@@ -1,4 +1,4 @@
-//! A cloud in memory.
+//! An in-memory cloud provider for tests.
 
 use super::{CloudError, CloudProvider, Instance, Instances, LoadBalancers, Route, Routes};
 use async_trait::async_trait;
@@ -14,11 +14,11 @@ use std::sync::Arc;
 #[doc(alias = "FakeCloud")]
 #[derive(Debug, Default)]
 pub struct MemoryCloud {
-    state: Mutex<State>,
+    state: Mutex<MemoryCloudState>,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct MemoryCloudState {
     instances: BTreeMap<String, Instance>,
     balancers: BTreeMap<String, BTreeSet<String>>,
     /// The last octet of each load balancer's IP.
@@ -53,12 +53,12 @@ impl MemoryCloud {
         self.state.lock().routes.clone()
     }
 
-    /// Does something, or fails if that is due.
-    fn act<T>(&self, act: impl FnOnce(&mut State) -> T) -> Result<T, CloudError> {
+    /// Runs an operation on the state, or returns the next injected failure instead.
+    fn run_or_fail<T>(&self, operation: impl FnOnce(&mut MemoryCloudState) -> T) -> Result<T, CloudError> {
         let mut state = self.state.lock();
         match state.failures.pop_front() {
             Some(failure) => Err(failure),
-            None => Ok(act(&mut state)),
+            None => Ok(operation(&mut state)),
         }
     }
 }
@@ -85,7 +85,7 @@ impl CloudProvider for MemoryCloud {
 impl Instances for MemoryCloud {
     async fn find(&self, node: &Node) -> Result<Option<Instance>, CloudError> {
         let name = node.metadata.name.as_deref().unwrap_or_default();
-        self.act(|state| state.instances.get(name).cloned())
+        self.run_or_fail(|state| state.instances.get(name).cloned())
     }
 }
 
@@ -97,7 +97,7 @@ fn key(service: &Service) -> String {
 impl LoadBalancers for MemoryCloud {
     async fn ensure(&self, service: &Service, nodes: &[Arc<Node>]) -> Result<LoadBalancerStatus, CloudError> {
         let names = nodes.iter().filter_map(|node| node.metadata.name.clone()).collect();
-        let octet = self.act(|state| {
+        let octet = self.run_or_fail(|state| {
             let free = || (1..=254).find(|octet| !state.octets.values().any(|taken| taken == octet));
             let octet = state.octets.get(&key(service)).copied().or_else(free)?;
             state.octets.insert(key(service), octet);
@@ -112,21 +112,23 @@ impl LoadBalancers for MemoryCloud {
     }
 
     async fn remove(&self, service: &Service) -> Result<(), CloudError> {
-        self.act(|state| _ = (state.balancers.remove(&key(service)), state.octets.remove(&key(service))))
+        self.run_or_fail(|state| {
+            _ = (state.balancers.remove(&key(service)), state.octets.remove(&key(service)))
+        })
     }
 }
 
 #[async_trait]
 impl Routes for MemoryCloud {
     async fn list(&self) -> Result<Vec<Route>, CloudError> {
-        self.act(|state| state.routes.iter().cloned().collect())
+        self.run_or_fail(|state| state.routes.iter().cloned().collect())
     }
 
     async fn create(&self, route: &Route) -> Result<(), CloudError> {
-        self.act(|state| _ = state.routes.insert(route.clone()))
+        self.run_or_fail(|state| _ = state.routes.insert(route.clone()))
     }
 
     async fn delete(&self, route: &Route) -> Result<(), CloudError> {
-        self.act(|state| _ = state.routes.remove(route))
+        self.run_or_fail(|state| _ = state.routes.remove(route))
     }
 }

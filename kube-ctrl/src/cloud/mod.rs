@@ -19,10 +19,10 @@
 //!
 //! | module | controller |
 //! |---|---|
-//! | `node` | a new node gets its labels, its addresses and its identity in the cloud |
-//! | `lifecycle` | a node goes when its machine is gone |
-//! | `service` | services of type `LoadBalancer` |
-//! | `route` | the pod network of each node can be reached from all others |
+//! | `node` | initializes a new node with its labels, addresses and provider ID |
+//! | `lifecycle` | deletes a node whose instance no longer exists |
+//! | `service` | provisions load balancers for Services of type `LoadBalancer` |
+//! | `route` | creates routes that make each node's pod CIDR reachable from all other nodes |
 
 mod lifecycle;
 mod local;
@@ -47,8 +47,8 @@ use ipnet::IpNet;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The account of those controllers that write nodes.
-const NODES: &str = "node-controller";
+/// The service account of the cloud controllers that write Nodes.
+const NODE_SERVICE_ACCOUNT: &str = "node-controller";
 
 /// Settings of the cloud controllers.
 #[derive(Clone, Debug)]
@@ -83,18 +83,19 @@ pub fn attach(
     config: &CloudConfig,
 ) -> ControllerManager {
     if cloud.instances().is_some() {
-        let (known, period) = (cloud.clone(), config.node_status_period);
-        manager =
-            manager.with_account(NODES, move |informers| CloudNodeController::new(informers, known, period));
-        let (known, period) = (cloud.clone(), config.node_monitor_period);
-        manager = manager.with_account(NODES, move |informers| {
-            CloudNodeLifecycleController::new(informers, known, period)
+        let (provider, period) = (cloud.clone(), config.node_status_period);
+        manager = manager.with_account(NODE_SERVICE_ACCOUNT, move |informers| {
+            CloudNodeController::new(informers, provider, period)
+        });
+        let (provider, period) = (cloud.clone(), config.node_monitor_period);
+        manager = manager.with_account(NODE_SERVICE_ACCOUNT, move |informers| {
+            CloudNodeLifecycleController::new(informers, provider, period)
         });
     }
     if cloud.routes().is_some() && !config.cluster_cidrs.is_empty() {
-        let (known, config) = (cloud.clone(), config.clone());
+        let (provider, config) = (cloud.clone(), config.clone());
         manager = manager.with_account("route-controller", move |informers| {
-            RouteController::new(informers, known, &config)
+            RouteController::new(informers, provider, &config)
         });
     }
     if cloud.load_balancers().is_some() {

@@ -1,9 +1,10 @@
-//! What the cloud knows of a node.
+//! Initializes nodes from their cloud instance, and keeps their addresses up to date.
 
 use super::{CloudProvider, Instance};
-use crate::nodelifecycle::{REGION, ZONE, taints};
+use crate::nodelifecycle::{REGION_LABEL, ZONE_LABEL, taints};
 use crate::runner::{
-    Action, Informer, Informers, Key, Note, Patch, Plan, Reconcile, Severity, Target, Wiring, reference,
+    Action, Informer, Informers, Key, Patch, Plan, PlannedEvent, Reconcile, Severity, Target, Wiring,
+    reference,
 };
 use crate::{Error, Result};
 use jiff::Timestamp;
@@ -13,10 +14,10 @@ use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// On a node that the cloud has not been asked about yet: no pod comes before.
-const UNINITIALIZED: &str = "node.cloudprovider.kubernetes.io/uninitialized";
+/// The taint that keeps pods off a node until the cloud provider has initialized it.
+const UNINITIALIZED_TAINT: &str = "node.cloudprovider.kubernetes.io/uninitialized";
 
-/// The controller `cloud-node-controller`.
+/// The `cloud-node-controller`, which sets a node's provider ID, labels and addresses from its cloud instance.
 #[derive(Debug)]
 pub struct CloudNodeController {
     nodes: Informer<Node>,
@@ -38,10 +39,10 @@ impl CloudNodeController {
     }
 }
 
-/// The machine of a node; `None` if it is gone.
-pub(super) async fn find(cloud: &dyn CloudProvider, node: &Node) -> Result<Option<Instance>> {
+/// Looks up a node's cloud instance. Returns `None` if the instance no longer exists.
+pub(super) async fn find_instance(cloud: &dyn CloudProvider, node: &Node) -> Result<Option<Instance>> {
     let failed = |why: &dyn Display| Error::Pending(format!("cloud provider {}: {why}", cloud.name()));
-    // Who knows no machines can't say that one is gone.
+    // A provider without instance support is an error, not evidence that the instance is gone.
     let instances = cloud.instances().ok_or_else(|| failed(&"instances are not supported"))?;
     instances.find(node).await.map_err(|error| failed(&error))
 }
@@ -55,15 +56,16 @@ impl Reconcile for CloudNodeController {
 
     fn wire(&self, wiring: &Wiring) {
         wiring.watch::<Node>(|change| {
-            let waits = |node: &&Arc<Node>| taints(node).iter().any(|taint| taint.key == UNINITIALIZED);
-            let node = change.new.as_ref().filter(|node| change.old.is_none() || waits(node));
+            let is_uninitialized =
+                |node: &&Arc<Node>| taints(node).iter().any(|taint| taint.key == UNINITIALIZED_TAINT);
+            let node = change.new.as_ref().filter(|node| change.old.is_none() || is_uninitialized(node));
             node.map(|node| Key::of(node.as_ref())).into_iter().collect()
         });
     }
 
     async fn observe(&self, key: &Key) -> Result<Option<View>> {
         let Some(node) = self.nodes.get(key) else { return Ok(None) };
-        match find(self.cloud.as_ref(), &node).await? {
+        match find_instance(self.cloud.as_ref(), &node).await? {
             Some(instance) => Ok(Some(View { node, instance })),
             None => Err(Error::Pending(format!(
                 "cloud provider {} has no instance for node {key}",
@@ -73,41 +75,44 @@ impl Reconcile for CloudNodeController {
     }
 
     fn plan(&self, view: &View, _: Timestamp) -> Plan {
-        Plan::of(steps(view)).again_after(self.period)
+        Plan::of(plan_actions(view)).again_after(self.period)
     }
 }
 
-fn labels(instance: &Instance) -> Map<String, Value> {
-    let known = [
+fn instance_labels(instance: &Instance) -> Map<String, Value> {
+    let well_known = [
         (["node.kubernetes.io/instance-type", "beta.kubernetes.io/instance-type"], &instance.instance_type),
-        ([ZONE, "failure-domain.beta.kubernetes.io/zone"], &instance.zone),
-        ([REGION, "failure-domain.beta.kubernetes.io/region"], &instance.region),
+        ([ZONE_LABEL, "failure-domain.beta.kubernetes.io/zone"], &instance.zone),
+        ([REGION_LABEL, "failure-domain.beta.kubernetes.io/region"], &instance.region),
     ];
-    let known = known.into_iter().filter(|(_, value)| !value.is_empty());
-    let known = known.flat_map(|(names, value)| names.map(|name| (name.to_owned(), json!(value))));
-    known.chain(instance.labels.iter().map(|(name, value)| (name.clone(), json!(value)))).collect()
+    let well_known = well_known.into_iter().filter(|(_, value)| !value.is_empty());
+    let well_known = well_known.flat_map(|(names, value)| names.map(|name| (name.to_owned(), json!(value))));
+    well_known.chain(instance.labels.iter().map(|(name, value)| (name.clone(), json!(value)))).collect()
 }
 
-pub(super) fn steps(view: &View) -> Vec<Action> {
+pub(super) fn plan_actions(view: &View) -> Vec<Action> {
     let (node, instance) = (view.node.as_ref(), &view.instance);
     let mut actions = Vec::new();
-    let known = node.status.as_ref().and_then(|status| status.addresses.as_deref()).unwrap_or_default();
-    if !instance.addresses.is_empty() && known != instance.addresses {
+    let current = node.status.as_ref().and_then(|status| status.addresses.as_deref()).unwrap_or_default();
+    if !instance.addresses.is_empty() && current != instance.addresses {
         let body = json!({"status": {"addresses": instance.addresses}});
         actions.push(Patch { target: Target::of(node), subresource: Some("status"), body }.into());
     }
-    let left: Vec<&Taint> = taints(node).iter().filter(|taint| taint.key != UNINITIALIZED).collect();
-    if left.len() == taints(node).len() {
+    let remaining: Vec<&Taint> =
+        taints(node).iter().filter(|taint| taint.key != UNINITIALIZED_TAINT).collect();
+    if remaining.len() == taints(node).len() {
         return actions;
     }
-    let mut spec = json!({"taints": left});
+    let mut spec = json!({"taints": remaining});
     if node.spec.as_ref().is_none_or(|spec| spec.provider_id.is_none()) && !instance.provider_id.is_empty() {
         spec["providerID"] = json!(instance.provider_id);
     }
-    let body = json!({"metadata": {"uid": node.metadata.uid, "labels": labels(instance)}, "spec": spec});
+    let body =
+        json!({"metadata": {"uid": node.metadata.uid, "labels": instance_labels(instance)}, "spec": spec});
     actions.push(Patch { target: Target::of(node), subresource: None, body }.into());
     let message = "Node synced successfully".to_owned();
-    actions
-        .push(Note { about: reference(node), severity: Severity::Normal, reason: "Synced", message }.into());
+    actions.push(
+        PlannedEvent { about: reference(node), severity: Severity::Normal, reason: "Synced", message }.into(),
+    );
     actions
 }

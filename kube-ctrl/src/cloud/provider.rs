@@ -1,4 +1,4 @@
-//! The seam to a cloud.
+//! The cloud provider interface.
 
 use async_trait::async_trait;
 use ipnet::IpNet;
@@ -8,7 +8,7 @@ use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Why a cloud provider call did not succeed.
+/// An error from a cloud provider call.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CloudError {
@@ -57,13 +57,13 @@ pub struct Instance {
     pub provider_id: String,
     /// The provider's instance type; may be empty.
     pub instance_type: String,
-    /// Its addresses.
+    /// The instance's addresses, as reported in the Node's status.
     pub addresses: Vec<NodeAddress>,
-    /// The zone it is in; may be empty.
+    /// The instance's availability zone; may be empty.
     pub zone: String,
-    /// The region of the zone; may be empty.
+    /// The instance's region; may be empty.
     pub region: String,
-    /// Further labels for the node.
+    /// Additional labels to set on the Node.
     pub labels: BTreeMap<String, String>,
     /// Whether the instance exists but is shut down.
     pub is_shut_down: bool,
@@ -77,7 +77,7 @@ pub trait Instances: Send + Sync {
     async fn find(&self, node: &Node) -> Result<Option<Instance>, CloudError>;
 }
 
-/// Load balancers, one for each service.
+/// Provisions one cloud load balancer per Service.
 #[async_trait]
 pub trait LoadBalancers: Send + Sync {
     /// Whether a Service that was never passed to this provider gets its load balancer elsewhere, and is skipped.
@@ -110,10 +110,10 @@ impl Route {
     }
 }
 
-/// Routes between nodes.
+/// Manages the cloud routes to the nodes' pod CIDRs.
 #[async_trait]
 pub trait Routes: Send + Sync {
-    /// All routes of the cluster.
+    /// Lists all routes of the cluster.
     async fn list(&self) -> Result<Vec<Route>, CloudError>;
 
     /// Creates a route.

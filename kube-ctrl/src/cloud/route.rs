@@ -1,7 +1,7 @@
-//! Routes to the pod network of each node.
+//! Maintains a cloud route to each node's pod CIDRs.
 
 use super::{CloudConfig, CloudError, CloudProvider, Route};
-use crate::runner::{Action, Informer, Informers, Key, Note, Patch, Plan, Reconcile, Target, Wiring};
+use crate::runner::{Action, Informer, Informers, Key, Patch, Plan, PlannedEvent, Reconcile, Target, Wiring};
 use crate::{Error, Result};
 use ipnet::IpNet;
 use jiff::Timestamp;
@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-const CONDITION: &str = "NetworkUnavailable";
+const NETWORK_UNAVAILABLE: &str = "NetworkUnavailable";
 
 /// The controller `node-route-controller`. It has a single key, because routes can only be reconciled together.
 #[derive(Debug)]
@@ -23,7 +23,7 @@ pub struct RouteController {
     period: Duration,
 }
 
-/// The nodes, each with the reason why it is unreachable, if it is.
+/// The nodes with a pod CIDR, each with the error message if its route could not be created.
 #[derive(Debug)]
 pub struct View(pub(super) Vec<(Arc<Node>, Option<String>)>);
 
@@ -35,20 +35,25 @@ impl RouteController {
     }
 }
 
-/// The routes that lead to a node's pods.
-fn wanted(node: &Node) -> impl Iterator<Item = Route> {
+/// Returns the routes to a node's pod CIDRs.
+fn desired_routes(node: &Node) -> impl Iterator<Item = Route> {
     let spec = node.spec.as_ref();
     let all = spec.and_then(|spec| spec.pod_cidrs.as_ref()).into_iter().flatten();
     let name = node.metadata.name.clone().unwrap_or_default();
     all.filter_map(move |cidr| Some(Route::new(&name, cidr.parse().ok()?)))
 }
 
-/// Which routes have to be made and which removed. Those outside of the ranges are somebody else's.
-pub(super) fn difference(known: &[Route], nodes: &[Arc<Node>], cidrs: &[IpNet]) -> (Vec<Route>, Vec<Route>) {
-    let wanted: BTreeSet<Route> = nodes.iter().flat_map(|node| wanted(node)).collect();
-    let ours = |route: &&Route| cidrs.iter().any(|cidr| cidr.contains(&route.destination));
-    let stale = known.iter().filter(ours).filter(|route| !wanted.contains(route)).cloned().collect();
-    (wanted.iter().filter(|route| !known.contains(route)).cloned().collect(), stale)
+/// Returns the routes to create and the routes to delete. Routes outside the cluster CIDRs are never deleted.
+pub(super) fn diff_routes(
+    existing: &[Route],
+    nodes: &[Arc<Node>],
+    cidrs: &[IpNet],
+) -> (Vec<Route>, Vec<Route>) {
+    let desired: BTreeSet<Route> = nodes.iter().flat_map(|node| desired_routes(node)).collect();
+    let is_managed = |route: &&Route| cidrs.iter().any(|cidr| cidr.contains(&route.destination));
+    let stale =
+        existing.iter().filter(is_managed).filter(|route| !desired.contains(route)).cloned().collect();
+    (desired.iter().filter(|route| !existing.contains(route)).cloned().collect(), stale)
 }
 
 impl Reconcile for RouteController {
@@ -73,62 +78,66 @@ impl Reconcile for RouteController {
         });
     }
 
-    /// Makes and removes routes, too.
+    /// Lists the cloud routes, and also creates and deletes routes to match the nodes.
     async fn observe(&self, _: &Key) -> Result<Option<View>> {
         let Some(routes) = self.cloud.routes() else { return Ok(None) };
         let pending = |error: CloudError| {
             Error::Pending(format!("failed to list routes of cloud provider {}: {error}", self.cloud.name()))
         };
-        let (known, nodes) = (routes.list().await.map_err(pending)?, self.nodes.list());
-        let (new, stale) = difference(&known, &nodes, &self.cidrs);
+        let (existing, nodes) = (routes.list().await.map_err(pending)?, self.nodes.list());
+        let (new, stale) = diff_routes(&existing, &nodes, &self.cidrs);
         let mut failures = BTreeMap::new();
-        // An address leads to one place: the old way goes first.
+        // Delete stale routes first, because a destination can have only one route.
         for route in &stale {
             if let Err(error) = routes.delete(route).await {
                 tracing::warn!(node = route.node, destination = %route.destination, %error, "failed to delete cloud route");
             }
         }
         for route in &new {
-            let began = tokio::time::Instant::now();
+            let started = tokio::time::Instant::now();
             if let Err(error) = routes.create(route).await {
-                let (Route { node, destination }, took) = (route, began.elapsed());
+                let (Route { node, destination }, elapsed) = (route, started.elapsed());
                 failures.insert(
                     node.as_str(),
-                    format!("Could not create route {destination} for node {node} after {took:?}: {error}"),
+                    format!(
+                        "Could not create route {destination} for node {node} after {elapsed:?}: {error}"
+                    ),
                 );
             }
         }
         let state = |node: Arc<Node>| {
             let name = node.metadata.name.as_deref().unwrap_or_default();
-            wanted(&node).next().map(|_| (node.clone(), failures.get(name).cloned()))
+            desired_routes(&node).next().map(|_| (node.clone(), failures.get(name).cloned()))
         };
         Ok(Some(View(nodes.into_iter().filter_map(state).collect())))
     }
 
     fn plan(&self, view: &View, now: Timestamp) -> Plan {
-        let steps = view.0.iter().flat_map(|(node, failure)| {
-            let told =
-                failure.iter().map(|why| Note::warning(node.as_ref(), "FailedToCreateRoute", why).into());
-            told.chain(step(node, failure.is_none(), now))
+        let actions = view.0.iter().flat_map(|(node, failure)| {
+            let events = failure
+                .iter()
+                .map(|why| PlannedEvent::warning(node.as_ref(), "FailedToCreateRoute", why).into());
+            events.chain(network_condition_patch(node, failure.is_none(), now))
         });
-        Plan::of(steps.collect()).again_after(self.period)
+        Plan::of(actions.collect()).again_after(self.period)
     }
 }
 
-/// The write that makes a node say whether it is reached, if it does not.
-pub(super) fn step(node: &Node, reached: bool, now: Timestamp) -> Option<Action> {
-    let (status, reason, message) = match reached {
+/// Returns the patch that sets a node's `NetworkUnavailable` condition, or `None` if the condition is up
+/// to date.
+pub(super) fn network_condition_patch(node: &Node, has_route: bool, now: Timestamp) -> Option<Action> {
+    let (status, reason, message) = match has_route {
         true => ("False", "RouteCreated", "RouteController created a route"),
         false => ("True", "NoRouteCreated", "RouteController failed to create a route"),
     };
     let mut conditions =
         node.status.as_ref().and_then(|status| status.conditions.clone()).unwrap_or_default();
-    if conditions.iter().any(|known| known.type_ == CONDITION && known.status == status) {
+    if conditions.iter().any(|existing| existing.type_ == NETWORK_UNAVAILABLE && existing.status == status) {
         return None;
     }
-    conditions.retain(|known| known.type_ != CONDITION);
+    conditions.retain(|existing| existing.type_ != NETWORK_UNAVAILABLE);
     conditions.push(NodeCondition {
-        type_: CONDITION.to_owned(),
+        type_: NETWORK_UNAVAILABLE.to_owned(),
         status: status.to_owned(),
         reason: Some(reason.to_owned()),
         message: Some(message.to_owned()),

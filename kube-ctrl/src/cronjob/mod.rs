@@ -11,24 +11,24 @@ mod timing;
 
 use crate::Result;
 use crate::claim::{self, BY_CONTROLLER};
-use crate::metrics::Tally;
-use crate::runner::{Informer, Informers, Key, Look, Plan, Reconcile, Wiring};
+use crate::metrics::MetricSample;
+use crate::runner::{Informer, Informers, Key, Plan, Reconcile, ReconcileSummary, Wiring};
 use jiff::Timestamp;
 use k8s_openapi::api::batch::v1::{CronJob, Job};
 use std::sync::Arc;
 
-/// The controller `cronjob-controller`.
+/// The `cronjob-controller`, which creates Jobs on a cron schedule.
 #[derive(Debug)]
 pub struct CronJobController {
-    crons: Informer<CronJob>,
+    cron_jobs: Informer<CronJob>,
     jobs: Informer<Job>,
 }
 
 /// The observed state of one CronJob.
 #[derive(Debug)]
 pub struct View {
-    cron: Arc<CronJob>,
-    /// The jobs that it controls.
+    cron_job: Arc<CronJob>,
+    /// The Jobs that the CronJob controls.
     jobs: Vec<Arc<Job>>,
 }
 
@@ -36,8 +36,8 @@ impl CronJobController {
     /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {
         let jobs: Informer<Job> = informers.get();
-        jobs.index(BY_CONTROLLER, claim::controller_words);
-        Self { crons: informers.get(), jobs }
+        jobs.index(BY_CONTROLLER, claim::controller_index_keys);
+        Self { cron_jobs: informers.get(), jobs }
     }
 }
 
@@ -50,25 +50,30 @@ impl Reconcile for CronJobController {
 
     fn wire(&self, wiring: &Wiring) {
         wiring.primary::<CronJob>();
-        let crons = self.crons.clone();
-        wiring.watch::<Job>(move |change| claim::owners_of(&crons, change));
+        let cron_jobs = self.cron_jobs.clone();
+        wiring.watch::<Job>(move |change| claim::affected_owners(&cron_jobs, change));
     }
 
     async fn observe(&self, key: &Key) -> Result<Option<View>> {
-        let Some(cron) = self.crons.get(key) else { return Ok(None) };
+        let Some(cron) = self.cron_jobs.get(key) else { return Ok(None) };
         let jobs = self.jobs.by_index(BY_CONTROLLER, cron.metadata.uid.as_deref().unwrap_or_default());
-        Ok(Some(View { cron, jobs }))
+        Ok(Some(View { cron_job: cron, jobs }))
     }
 
     fn plan(&self, view: &View, now: Timestamp) -> Plan {
         plan::plan(view, now)
     }
 
-    fn count(&self, view: &View, look: &Look<'_>) -> Vec<Tally> {
-        let started = look.steps.created > 0 && look.outcome.is_ok();
-        let due = if started { plan::due(view, look.now) } else { None };
-        let late =
-            |at| Tally::of("cronjob_controller_job_creation_skew_duration_seconds", [], look.since(at));
-        due.map(late).into_iter().collect()
+    fn count(&self, view: &View, reconciliation: &ReconcileSummary<'_>) -> Vec<MetricSample> {
+        let started = reconciliation.steps.created > 0 && reconciliation.outcome.is_ok();
+        let due = if started { plan::due_time(view, reconciliation.now) } else { None };
+        let skew = |at| {
+            MetricSample::of(
+                "cronjob_controller_job_creation_skew_duration_seconds",
+                [],
+                reconciliation.seconds_since(at),
+            )
+        };
+        due.map(skew).into_iter().collect()
     }
 }

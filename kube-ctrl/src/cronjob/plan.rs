@@ -1,10 +1,12 @@
-//! What to do for one CronJob.
+//! Plans the actions for one CronJob.
 
 use super::View;
-use super::schedule::{Schedule, zone};
-use super::timing::{Due, Timing};
-use crate::job::{finished, is_finished};
-use crate::runner::{Action, Announce, Delete, Note, Plan, Target, controller_reference, reference};
+use super::schedule::{CronSchedule, time_zone};
+use super::timing::{DueRun, ScheduleTiming};
+use crate::job::{finished_condition, is_finished};
+use crate::runner::{
+    Action, Delete, OutcomeEvents, Plan, PlannedEvent, Target, controller_reference, reference,
+};
 use jiff::{SignedDuration, Timestamp, tz::TimeZone};
 use k8s_openapi::api::batch::v1::{CronJob, CronJobSpec, CronJobStatus, Job};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -12,11 +14,11 @@ use kube::api::{ObjectMeta, PropagationPolicy};
 use kube_ctrl_informer::Field;
 use std::sync::Arc;
 
-/// The annotation with the time that a job was due.
-const DUE: &str = "batch.kubernetes.io/cronjob-scheduled-timestamp";
+/// The annotation that holds a Job's scheduled time.
+const SCHEDULED_TIMESTAMP_ANNOTATION: &str = "batch.kubernetes.io/cronjob-scheduled-timestamp";
 
-/// A CronJob while its plan is being made.
-struct Steps<'a> {
+/// Accumulates the new status and the actions while a CronJob is planned.
+struct CronJobPlanner<'a> {
     cron: &'a CronJob,
     spec: &'a CronJobSpec,
     jobs: &'a [Arc<Job>],
@@ -24,162 +26,172 @@ struct Steps<'a> {
     actions: Vec<Action>,
 }
 
-/// The next steps. The status is written before a job starts, and names it afterwards.
+/// Plans one reconcile of a CronJob. The status is written before a new Job is created, and lists that Job
+/// only in a later reconcile.
 pub(super) fn plan(view: &View, now: Timestamp) -> Plan {
-    let cron = view.cron.as_ref();
+    let cron = view.cron_job.as_ref();
     let Some(spec) = cron.spec.given() else { return Plan::nothing() };
     let status = cron.status.clone().unwrap_or_default();
-    let mut steps = Steps { cron, spec, jobs: &view.jobs, status, actions: Vec::new() };
-    steps.note_jobs();
-    steps.forget_missing();
-    steps.clean_up();
+    let mut planner = CronJobPlanner { cron, spec, jobs: &view.jobs, status, actions: Vec::new() };
+    planner.update_status_from_jobs();
+    planner.remove_missing_jobs();
+    planner.enforce_history_limits();
     let mut start = None;
-    let mut again = None;
+    let mut requeue_at = None;
     if cron.metadata.deletion_timestamp.is_none() && spec.suspend != Some(true) {
-        match steps.schedule() {
+        match planner.parse_schedule() {
             Ok((schedule, zone)) => {
-                let served =
-                    steps.status.last_schedule_time.as_ref().or(cron.metadata.creation_timestamp.as_ref());
-                let timing = Timing { schedule: &schedule, served: served.map_or(now, |time| time.0), now };
-                start = steps.start(&timing, &zone);
-                again = timing.next();
+                let last_scheduled =
+                    planner.status.last_schedule_time.as_ref().or(cron.metadata.creation_timestamp.as_ref());
+                let timing = ScheduleTiming {
+                    schedule: &schedule,
+                    last_scheduled: last_scheduled.map_or(now, |time| time.0),
+                    now,
+                };
+                start = planner.start_due_job(&timing, &zone);
+                requeue_at = timing.requeue_time();
             }
-            Err(note) => steps.actions.push((*note).into()),
+            Err(event) => planner.actions.push((*event).into()),
         }
     }
-    let changed = Some(&steps.status) != cron.status.as_ref() && steps.status != CronJobStatus::default();
+    let changed = Some(&planner.status) != cron.status.as_ref() && planner.status != CronJobStatus::default();
     if changed {
-        let updated = CronJob { status: Some(steps.status), ..cron.clone() };
-        steps.actions.push(Action::UpdateStatus(updated.into()));
+        let updated = CronJob { status: Some(planner.status), ..cron.clone() };
+        planner.actions.push(Action::UpdateStatus(updated.into()));
     }
-    steps.actions.extend(start);
-    Plan::of(steps.actions).again_at(again, now)
+    planner.actions.extend(start);
+    Plan::of(planner.actions).again_at(requeue_at, now)
 }
 
-/// The time for which a job is started now.
-pub(super) fn due(view: &View, now: Timestamp) -> Option<Timestamp> {
-    let (cron, spec) = (view.cron.as_ref(), view.cron.spec.given()?);
+/// Returns the scheduled time of the Job that is due now.
+pub(super) fn due_time(view: &View, now: Timestamp) -> Option<Timestamp> {
+    let (cron, spec) = (view.cron_job.as_ref(), view.cron_job.spec.given()?);
     let status = cron.status.clone().unwrap_or_default();
-    let served =
+    let last_scheduled =
         status.last_schedule_time.as_ref().or(cron.metadata.creation_timestamp.as_ref()).map(|time| time.0);
-    let mut steps = Steps { cron, spec, jobs: &[], status, actions: Vec::new() };
-    let (schedule, _) = steps.schedule().ok()?;
-    let timing = Timing { schedule: &schedule, served: served.unwrap_or(now), now };
+    let mut planner = CronJobPlanner { cron, spec, jobs: &[], status, actions: Vec::new() };
+    let (schedule, _) = planner.parse_schedule().ok()?;
+    let timing = ScheduleTiming { schedule: &schedule, last_scheduled: last_scheduled.unwrap_or(now), now };
     timing.due(spec.starting_deadline_seconds).map(|due| due.at)
 }
 
-fn name(job: &Job) -> &str {
+fn job_name(job: &Job) -> &str {
     job.metadata.name.as_deref().unwrap_or_default()
 }
 
-/// When a job was due.
-fn due_at(job: &Job) -> Option<Timestamp> {
-    job.metadata.annotations.as_ref()?.get(DUE)?.parse().ok()
+/// Returns a Job's scheduled time from its annotation.
+fn scheduled_time(job: &Job) -> Option<Timestamp> {
+    job.metadata.annotations.as_ref()?.get(SCHEDULED_TIMESTAMP_ANNOTATION)?.parse().ok()
 }
 
-impl Steps<'_> {
-    fn tell(&mut self, note: Note) {
-        self.actions.push(note.into());
+impl CronJobPlanner<'_> {
+    fn record_event(&mut self, event: PlannedEvent) {
+        self.actions.push(event.into());
     }
 
-    /// Brings the status up to date with the jobs that there are.
-    fn note_jobs(&mut self) {
+    /// Updates the status from the CronJob's existing Jobs.
+    fn update_status_from_jobs(&mut self) {
         let last = self.status.last_schedule_time.as_ref().map(|time| time.0);
         for job in self.jobs {
             let active = self.status.active.get_or_insert_default();
-            let known = active.iter().position(|known| known.uid == job.metadata.uid);
-            let new = due_at(job).filter(|at| last.is_none_or(|last| *at > last));
-            match (known, finished(job)) {
+            let recorded = active.iter().position(|recorded| recorded.uid == job.metadata.uid);
+            let new = scheduled_time(job).filter(|at| last.is_none_or(|last| *at > last));
+            match (recorded, finished_condition(job)) {
                 (Some(at), Some(condition)) => {
                     active.remove(at);
-                    let message = format!("Saw completed job: {}, condition: {}", name(job), condition.type_);
-                    self.tell(Note::normal(self.cron, "SawCompletedJob", message));
+                    let message =
+                        format!("Saw completed job: {}, condition: {}", job_name(job), condition.type_);
+                    self.record_event(PlannedEvent::normal(self.cron, "SawCompletedJob", message));
                 }
-                // Started by us, though nobody could write that down any more.
+                // The controller created this Job, but has not recorded it in the status yet.
                 (None, None) if new.is_some() => active.push(reference(job.as_ref())),
                 (None, None) => {
                     let message =
-                        format!("Saw a job that the controller did not create or forgot: {}", name(job));
-                    self.tell(Note::warning(self.cron, "UnexpectedJob", message));
+                        format!("Saw a job that the controller did not create or forgot: {}", job_name(job));
+                    self.record_event(PlannedEvent::warning(self.cron, "UnexpectedJob", message));
                 }
                 _ => {}
             }
-            let known = self.status.last_schedule_time.as_ref().map(|time| time.0);
-            self.status.last_schedule_time = new.max(known).map(Time);
+            let recorded = self.status.last_schedule_time.as_ref().map(|time| time.0);
+            self.status.last_schedule_time = new.max(recorded).map(Time);
             let success = job.status.as_ref().and_then(|status| status.completion_time.clone());
-            let success = success.filter(|_| finished(job).is_some_and(|over| over.type_ == "Complete"));
-            let known = self.status.last_successful_time.take().map(|time| time.0);
-            self.status.last_successful_time = success.map(|time| time.0).max(known).map(Time);
+            let success = success
+                .filter(|_| finished_condition(job).is_some_and(|condition| condition.type_ == "Complete"));
+            let recorded = self.status.last_successful_time.take().map(|time| time.0);
+            self.status.last_successful_time = success.map(|time| time.0).max(recorded).map(Time);
         }
     }
 
-    fn forget_missing(&mut self) {
-        let there = |uid: &Option<String>| self.jobs.iter().any(|job| job.metadata.uid == *uid);
+    fn remove_missing_jobs(&mut self) {
+        let exists = |uid: &Option<String>| self.jobs.iter().any(|job| job.metadata.uid == *uid);
         let active = self.status.active.take().unwrap_or_default();
-        let (left, gone): (Vec<_>, Vec<_>) = active.into_iter().partition(|known| there(&known.uid));
+        let (left, gone): (Vec<_>, Vec<_>) = active.into_iter().partition(|recorded| exists(&recorded.uid));
         self.status.active = Some(left).filter(|left| !left.is_empty());
         for job in gone {
             let message = format!("Active job went missing: {}", job.name.unwrap_or_default());
-            self.tell(Note::normal(self.cron, "MissingJob", message));
+            self.record_event(PlannedEvent::normal(self.cron, "MissingJob", message));
         }
     }
 
-    /// Deletes the oldest jobs beyond what is to be kept.
-    fn clean_up(&mut self) {
+    /// Deletes the oldest finished Jobs beyond the history limits.
+    fn enforce_history_limits(&mut self) {
         let limits = [
             ("Complete", self.spec.successful_jobs_history_limit.unwrap_or(3)),
             ("Failed", self.spec.failed_jobs_history_limit.unwrap_or(1)),
         ];
-        for (how, limit) in limits {
-            let over = |job: &&Arc<Job>| finished(job).is_some_and(|condition| condition.type_ == how);
-            let mut ended: Vec<&Arc<Job>> = self.jobs.iter().filter(over).collect();
+        for (condition_type, limit) in limits {
+            let is_match = |job: &&Arc<Job>| {
+                finished_condition(job).is_some_and(|condition| condition.type_ == condition_type)
+            };
+            let mut finished_jobs: Vec<&Arc<Job>> = self.jobs.iter().filter(is_match).collect();
             let start = |job: &Job| Some(job.status.as_ref()?.start_time.as_ref()?.0);
-            ended.sort_by_key(|job| (start(job).is_none(), start(job), job.metadata.name.clone()));
-            let surplus = ended.len().saturating_sub(usize::try_from(limit).unwrap_or(0));
-            let doomed = ended.into_iter().take(surplus);
-            self.actions.extend(doomed.filter_map(|job| delete(self.cron, job)));
+            finished_jobs.sort_by_key(|job| (start(job).is_none(), start(job), job.metadata.name.clone()));
+            let surplus = finished_jobs.len().saturating_sub(usize::try_from(limit).unwrap_or(0));
+            let to_delete = finished_jobs.into_iter().take(surplus);
+            self.actions.extend(to_delete.filter_map(|job| delete_job(self.cron, job)));
         }
     }
 
-    fn schedule(&mut self) -> Result<(Schedule, TimeZone), Box<Note>> {
+    fn parse_schedule(&mut self) -> Result<(CronSchedule, TimeZone), Box<PlannedEvent>> {
         let (text, name) = (&self.spec.schedule, self.spec.time_zone.as_deref());
-        let zone = zone(name).map_err(|why| {
+        let zone = time_zone(name).map_err(|why| {
             let message = format!("invalid timeZone: {:?}: {why}", name.unwrap_or_default());
-            Box::new(Note::warning(self.cron, "UnknownTimeZone", message))
+            Box::new(PlannedEvent::warning(self.cron, "UnknownTimeZone", message))
         })?;
         if text.contains("TZ") {
             let message = format!(
                 "CRON_TZ or TZ used in schedule {text:?} is not officially supported, see https://kubernetes.io/docs/concepts/workloads/controllers/cron-jobs/ for more details"
             );
-            self.tell(Note::warning(self.cron, "UnsupportedSchedule", message));
+            self.record_event(PlannedEvent::warning(self.cron, "UnsupportedSchedule", message));
         }
-        let schedule = Schedule::parse(text, zone.clone()).map_err(|why| {
+        let schedule = CronSchedule::parse(text, zone.clone()).map_err(|why| {
             let message = format!("unparseable schedule: {text:?} : {why}");
-            Box::new(Note::warning(self.cron, "UnparseableSchedule", message))
+            Box::new(PlannedEvent::warning(self.cron, "UnparseableSchedule", message))
         })?;
-        let made =
+        let created =
             self.cron.metadata.creation_timestamp.as_ref().map_or(Timestamp::UNIX_EPOCH, |time| time.0);
-        if schedule.next(made).is_none() {
+        if schedule.next(created).is_none() {
             let message = format!(
                 "invalid schedule: {text} : time difference between two schedules is less than 1 second"
             );
-            return Err(Box::new(Note::warning(self.cron, "InvalidSchedule", message)));
+            return Err(Box::new(PlannedEvent::warning(self.cron, "InvalidSchedule", message)));
         }
         Ok((schedule, zone))
     }
 
-    /// The job that is due now, unless it is too late for it or another one keeps it from running.
-    fn start(&mut self, timing: &Timing<'_>, zone: &TimeZone) -> Option<Action> {
-        let Due { at, many_missed } = timing.due(self.spec.starting_deadline_seconds)?;
+    /// Returns the action that creates the Job now due, unless the starting deadline has passed or the
+    /// concurrency policy forbids it.
+    fn start_due_job(&mut self, timing: &ScheduleTiming<'_>, zone: &TimeZone) -> Option<Action> {
+        let DueRun { at, too_many_missed: many_missed } = timing.due(self.spec.starting_deadline_seconds)?;
         if many_missed {
             let message = "too many missed start times. Set or decrease .spec.startingDeadlineSeconds or check clock skew";
-            self.tell(Note::warning(self.cron, "TooManyMissedTimes", message));
+            self.record_event(PlannedEvent::warning(self.cron, "TooManyMissedTimes", message));
         }
         let deadline = self.spec.starting_deadline_seconds.map(SignedDuration::from_secs);
         if deadline.is_some_and(|deadline| timing.now.duration_since(at) > deadline) {
             let message =
                 format!("Missed scheduled time to start a job: {}", at.strftime("%a, %d %b %Y %H:%M:%S %z"));
-            self.tell(Note::warning(self.cron, "MissSchedule", message));
+            self.record_event(PlannedEvent::warning(self.cron, "MissSchedule", message));
             return None;
         }
         let running: Vec<Arc<Job>> = self.jobs.iter().filter(|job| self.is_active(job)).cloned().collect();
@@ -187,34 +199,34 @@ impl Steps<'_> {
             Some("Forbid") if !running.is_empty() => {
                 let message =
                     "Not starting job because prior execution is running and concurrency policy is Forbid";
-                self.tell(Note::normal(self.cron, "JobAlreadyActive", message));
+                self.record_event(PlannedEvent::normal(self.cron, "JobAlreadyActive", message));
                 return None;
             }
             Some("Replace") => {
-                self.actions.extend(running.iter().filter_map(|job| delete(self.cron, job)));
+                self.actions.extend(running.iter().filter_map(|job| delete_job(self.cron, job)));
                 self.status.active = None;
             }
             _ => {}
         }
         let (done, failed) =
             (("SuccessfulCreate", "Created job "), ("FailedCreate", "Error creating job: ".into()));
-        let announce = Announce { about: reference(self.cron), done: Some(done), failed };
-        Some(Action::Create(self.job(at, zone).into(), Some(Box::new(announce))))
+        let announce = OutcomeEvents { about: reference(self.cron), done: Some(done), failed };
+        Some(Action::Create(self.build_job(at, zone).into(), Some(Box::new(announce))))
     }
 
     fn is_active(&self, job: &Job) -> bool {
         let mut active = self.status.active.iter().flatten();
-        !is_finished(job) && active.any(|known| known.uid == job.metadata.uid)
+        !is_finished(job) && active.any(|recorded| recorded.uid == job.metadata.uid)
     }
 
-    fn job(&self, at: Timestamp, zone: &TimeZone) -> Job {
+    fn build_job(&self, at: Timestamp, zone: &TimeZone) -> Job {
         let template = self.spec.job_template.clone();
         let meta = template.metadata.unwrap_or_default();
         let mut annotations = meta.annotations.unwrap_or_default();
         let local = at.to_zoned(zone.clone());
         let format =
             if local.offset().seconds() == 0 { "%Y-%m-%dT%H:%M:%SZ" } else { "%Y-%m-%dT%H:%M:%S%:z" };
-        annotations.insert(DUE.into(), local.strftime(format).to_string());
+        annotations.insert(SCHEDULED_TIMESTAMP_ANNOTATION.into(), local.strftime(format).to_string());
         let cron = self.cron.metadata.name.as_deref().unwrap_or_default();
         let metadata = ObjectMeta {
             name: Some(format!("{cron}-{}", at.as_second() / 60)),
@@ -228,12 +240,12 @@ impl Steps<'_> {
     }
 }
 
-fn delete(cron: &CronJob, job: &Arc<Job>) -> Option<Action> {
+fn delete_job(cron: &CronJob, job: &Arc<Job>) -> Option<Action> {
     if job.metadata.deletion_timestamp.is_some() {
         return None;
     }
     let (done, failed) = (("SuccessfulDelete", "Deleted job "), ("FailedDelete", "Deleted job: ".into()));
-    let announce = Some(Announce { about: reference(cron), done: Some(done), failed });
+    let announce = Some(OutcomeEvents { about: reference(cron), done: Some(done), failed });
     let propagation = Some(PropagationPolicy::Background);
     Some(Delete { announce, propagation, ..Delete::of(Target::of(job.as_ref())) }.into())
 }

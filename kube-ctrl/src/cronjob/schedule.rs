@@ -1,4 +1,4 @@
-//! When something by the clock is due: five fields, or a word for them, in a time zone.
+//! Cron schedules: five fields or a macro such as `@daily`, evaluated in a time zone.
 
 use jiff::civil::Weekday;
 use jiff::tz::{TimeZone, TimeZoneDatabase};
@@ -7,49 +7,49 @@ use std::sync::LazyLock;
 
 static ZONES: LazyLock<TimeZoneDatabase> = LazyLock::new(TimeZoneDatabase::bundled);
 
-/// No time is looked for that is further away, in years.
-const HORIZON: i16 = 5;
+/// How many years ahead to search for the next matching time.
+const MAX_SEARCH_YEARS: i16 = 5;
 const MONTHS: [&str; 12] =
     ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
-const DAYS: [&str; 7] = ["sun", "mon", "tue", "wed", "thu", "fri", "sat"];
+const WEEKDAYS: [&str; 7] = ["sun", "mon", "tue", "wed", "thu", "fri", "sat"];
 
-/// A schedule.
+/// A parsed cron schedule with its time zone.
 #[derive(Clone, Debug)]
-pub(super) struct Schedule {
-    when: When,
+pub(super) struct CronSchedule {
+    recurrence: Recurrence,
     zone: TimeZone,
 }
 
 #[derive(Clone, Debug)]
-enum When {
+enum Recurrence {
     Every(SignedDuration),
-    At(Fields),
+    Cron(CronFields),
 }
 
-/// The numbers that fit, a bit each.
+/// The five cron fields, each as a bitset of its matching values.
 #[derive(Clone, Copy, Debug)]
-struct Fields {
+struct CronFields {
     minutes: u64,
     hours: u64,
     days: u64,
     months: u64,
     weekdays: u64,
-    /// Whether the day of the month and that of the week have both been chosen, so that either will do.
+    /// Whether both day-of-month and day-of-week are restricted, in which case a match of either is enough.
     either_day: bool,
 }
 
-/// The time zone of that name, UTC if there is none.
-pub(super) fn zone(name: Option<&str>) -> Result<TimeZone, String> {
+/// Looks up a time zone by name, defaulting to UTC if no name is given.
+pub(super) fn time_zone(name: Option<&str>) -> Result<TimeZone, String> {
     let name = name.filter(|name| !name.is_empty()).unwrap_or("UTC");
     ZONES.get(name).map_err(|_| format!("unknown time zone {name}"))
 }
 
-impl Schedule {
-    /// Reads a schedule in a time zone; one that names a zone itself is in that one.
+impl CronSchedule {
+    /// Parses a schedule in the given time zone. A `CRON_TZ=` or `TZ=` prefix overrides the zone.
     pub(super) fn parse(text: &str, zone: TimeZone) -> Result<Self, String> {
         let zoned = text.strip_prefix("CRON_TZ=").or_else(|| text.strip_prefix("TZ="));
         let (zone, text) = match zoned.and_then(|rest| rest.split_once(' ')) {
-            Some((name, rest)) => (self::zone(Some(name))?, rest.trim()),
+            Some((name, rest)) => (self::time_zone(Some(name))?, rest.trim()),
             None => (zone, text.trim()),
         };
         let fields = match text {
@@ -60,61 +60,64 @@ impl Schedule {
             "@hourly" => "0 * * * *",
             fields => fields,
         };
-        let when = match fields.strip_prefix("@every ") {
-            Some(pause) => {
-                When::Every(duration(pause).ok_or_else(|| format!("failed to parse duration {pause}"))?)
-            }
-            None => When::At(Fields::parse(fields)?),
+        let recurrence = match fields.strip_prefix("@every ") {
+            Some(interval) => Recurrence::Every(
+                parse_duration(interval).ok_or_else(|| format!("failed to parse duration {interval}"))?,
+            ),
+            None => Recurrence::Cron(CronFields::parse(fields)?),
         };
-        Ok(Self { when, zone })
+        Ok(Self { recurrence, zone })
     }
 
-    /// The first time after another one; none if that is years away.
+    /// Returns the first scheduled time after `after`, or `None` if there is none within `MAX_SEARCH_YEARS`.
     pub(super) fn next(&self, after: Timestamp) -> Option<Timestamp> {
-        match &self.when {
-            When::Every(pause) => Timestamp::from_second(after.as_second()).ok()?.checked_add(*pause).ok(),
-            When::At(fields) => fields.next(after, &self.zone),
+        match &self.recurrence {
+            Recurrence::Every(interval) => {
+                Timestamp::from_second(after.as_second()).ok()?.checked_add(*interval).ok()
+            }
+            Recurrence::Cron(fields) => fields.next(after, &self.zone),
         }
     }
 }
 
-impl Fields {
+impl CronFields {
     fn parse(text: &str) -> Result<Self, String> {
         let parts: Vec<&str> = text.split_whitespace().collect();
         let [minutes, hours, days, months, weekdays] = parts.as_slice() else {
             return Err(format!("expected exactly 5 fields, found {}: [{}]", parts.len(), parts.join(" ")));
         };
-        let open = |field: &str| field.split(',').any(|range| matches!(range, "*" | "?" | "*/1" | "?/1"));
+        let is_wildcard =
+            |field: &str| field.split(',').any(|range| matches!(range, "*" | "?" | "*/1" | "?/1"));
         Ok(Self {
-            minutes: field(minutes, 0, 59, &[])?,
-            hours: field(hours, 0, 23, &[])?,
-            days: field(days, 1, 31, &[])?,
-            months: field(months, 1, 12, &MONTHS)?,
-            weekdays: field(weekdays, 0, 6, &DAYS)?,
-            either_day: !open(days) && !open(weekdays),
+            minutes: parse_field(minutes, 0, 59, &[])?,
+            hours: parse_field(hours, 0, 23, &[])?,
+            days: parse_field(days, 1, 31, &[])?,
+            months: parse_field(months, 1, 12, &MONTHS)?,
+            weekdays: parse_field(weekdays, 0, 6, &WEEKDAYS)?,
+            either_day: !is_wildcard(days) && !is_wildcard(weekdays),
         })
     }
 
-    fn has_day(&self, at: &Zoned) -> bool {
-        let day = has(self.days, at.day());
-        let weekday = has(self.weekdays, Weekday::to_sunday_zero_offset(at.weekday()));
+    fn matches_day(&self, at: &Zoned) -> bool {
+        let day = has_bit(self.days, at.day());
+        let weekday = has_bit(self.weekdays, Weekday::to_sunday_zero_offset(at.weekday()));
         if self.either_day { day || weekday } else { day && weekday }
     }
 
-    /// Goes forward by the greatest unit that does not fit. Times that a change of the clock leaves out are left out, and those that come twice
-    /// come twice.
+    /// Finds the next matching time by advancing the largest field that does not match. Times skipped by a
+    /// daylight saving change never fire, and repeated times fire twice.
     fn next(&self, after: Timestamp, zone: &TimeZone) -> Option<Timestamp> {
         let minute = after.as_second().div_euclid(60) + 1;
         let mut at = Timestamp::from_second(minute * 60).ok()?.to_zoned(zone.clone());
-        let horizon = at.year().saturating_add(HORIZON);
-        while at.year() <= horizon {
-            at = if !has(self.months, at.month()) {
+        let last_year = at.year().saturating_add(MAX_SEARCH_YEARS);
+        while at.year() <= last_year {
+            at = if !has_bit(self.months, at.month()) {
                 at.date().last_of_month().tomorrow().ok()?.to_zoned(zone.clone()).ok()?
-            } else if !self.has_day(&at) {
+            } else if !self.matches_day(&at) {
                 at.date().tomorrow().ok()?.to_zoned(zone.clone()).ok()?
-            } else if !has(self.hours, at.hour()) {
+            } else if !has_bit(self.hours, at.hour()) {
                 at.checked_add((60 - i64::from(at.minute())).minutes()).ok()?
-            } else if !has(self.minutes, at.minute()) {
+            } else if !has_bit(self.minutes, at.minute()) {
                 at.checked_add(1.minute()).ok()?
             } else {
                 return Some(at.timestamp());
@@ -124,27 +127,25 @@ impl Fields {
     }
 }
 
-fn has(bits: u64, number: i8) -> bool {
+fn has_bit(bits: u64, number: i8) -> bool {
     u32::try_from(number).is_ok_and(|number| bits.checked_shr(number).unwrap_or(0) & 1 == 1)
 }
 
-/// The numbers of a field: ranges with steps, and commas between them.
-fn field(text: &str, least: u32, greatest: u32, names: &[&str]) -> Result<u64, String> {
+/// Parses a cron field, a comma-separated list of ranges with optional steps, into a bitset.
+fn parse_field(text: &str, min: u32, max: u32, names: &[&str]) -> Result<u64, String> {
     let number = |text: &str| {
-        let named = (least..).zip(names).find(|(_, name)| text.eq_ignore_ascii_case(name));
+        let named = (min..).zip(names).find(|(_, name)| text.eq_ignore_ascii_case(name));
         let number = named.map(|(number, _)| number).or_else(|| text.parse().ok());
-        number
-            .filter(|number| (least..=greatest).contains(number))
-            .ok_or_else(|| format!("no such value: {text}"))
+        number.filter(|number| (min..=max).contains(number)).ok_or_else(|| format!("no such value: {text}"))
     };
     let mut bits = 0;
     for range in text.split(',').filter(|range| !range.is_empty()) {
         let (bounds, step) =
             range.split_once('/').map_or((range, None), |(bounds, step)| (bounds, Some(step)));
         let (first, last) = match (bounds, bounds.split_once('-')) {
-            ("*" | "?", _) => (least, greatest),
+            ("*" | "?", _) => (min, max),
             (_, Some((first, last))) => (number(first)?, number(last)?),
-            (one, None) => (number(one)?, if step.is_some() { greatest } else { number(one)? }),
+            (one, None) => (number(one)?, if step.is_some() { max } else { number(one)? }),
         };
         let step = step.map_or(Ok(1), str::parse::<usize>).ok().filter(|step| *step > 0);
         let step = step.ok_or_else(|| format!("step of range should be a positive number: {range}"))?;
@@ -153,8 +154,8 @@ fn field(text: &str, least: u32, greatest: u32, names: &[&str]) -> Result<u64, S
     Ok(bits)
 }
 
-/// `1h30m`, in whole seconds and at least one.
-fn duration(text: &str) -> Option<SignedDuration> {
+/// Parses a Go duration such as `1h30m`, rounded down to whole seconds and at least one second.
+fn parse_duration(text: &str) -> Option<SignedDuration> {
     let (mut rest, mut seconds) = (text, 0.0);
     while !rest.is_empty() {
         let digits = rest.find(|c: char| !c.is_ascii_digit() && c != '.')?;

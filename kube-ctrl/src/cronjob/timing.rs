@@ -1,57 +1,58 @@
-//! Which time a CronJob is due for, and when it is to be looked at again.
+//! Computes a CronJob's most recent unmet schedule time, and when to requeue the CronJob.
 
-use super::schedule::Schedule;
+use super::schedule::CronSchedule;
 use jiff::{SignedDuration, Timestamp};
 
-/// So many missed times are worth a warning.
-const MANY: i64 = 100;
+/// The number of missed start times above which a warning Event is recorded.
+const MAX_MISSED_SCHEDULES: i64 = 100;
 
-/// The latest time that has come and is not served yet.
+/// The most recent scheduled time that has passed without a Job being started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Due {
+pub(super) struct DueRun {
     pub(super) at: Timestamp,
-    /// Whether very many others have been missed before it.
-    pub(super) many_missed: bool,
+    /// Whether more than `MAX_MISSED_SCHEDULES` start times were missed.
+    pub(super) too_many_missed: bool,
 }
 
-/// What a CronJob's times are counted from.
+/// The inputs for computing a CronJob's schedule times.
 #[derive(Debug)]
-pub(super) struct Timing<'a> {
-    pub(super) schedule: &'a Schedule,
-    /// The last time that is served; for a CronJob that has never run, when it was made.
-    pub(super) served: Timestamp,
+pub(super) struct ScheduleTiming<'a> {
+    pub(super) schedule: &'a CronSchedule,
+    /// The last schedule time, or the creation time if the CronJob has never run.
+    pub(super) last_scheduled: Timestamp,
     pub(super) now: Timestamp,
 }
 
-impl Timing<'_> {
-    /// The time that a job is due for now. Those that came longer ago than the starting deadline do not count.
-    pub(super) fn due(&self, deadline: Option<i64>) -> Option<Due> {
+impl ScheduleTiming<'_> {
+    /// Returns the scheduled time for which a Job is due now, ignoring times older than the starting deadline.
+    pub(super) fn due(&self, deadline: Option<i64>) -> Option<DueRun> {
         let oldest =
             deadline.and_then(|seconds| self.now.checked_sub(SignedDuration::from_secs(seconds)).ok());
-        self.latest_since(self.served.max(oldest.unwrap_or(Timestamp::MIN)))
+        self.latest_since(self.last_scheduled.max(oldest.unwrap_or(Timestamp::MIN)))
     }
 
-    /// When the next job is due, a moment later so that its time has surely come.
-    pub(super) fn next(&self) -> Option<Timestamp> {
-        let last = self.latest_since(self.served).map_or(self.served, |due| due.at);
+    /// Returns the requeue time: the next scheduled time plus 100 ms, so that it has certainly passed by then.
+    pub(super) fn requeue_time(&self) -> Option<Timestamp> {
+        let last = self.latest_since(self.last_scheduled).map_or(self.last_scheduled, |due| due.at);
         self.schedule.next(last)?.checked_add(SignedDuration::from_millis(100)).ok()
     }
 
-    fn latest_since(&self, since: Timestamp) -> Option<Due> {
+    fn latest_since(&self, since: Timestamp) -> Option<DueRun> {
         let first = self.schedule.next(since).filter(|first| *first <= self.now)?;
         let second = self.schedule.next(first).filter(|second| *second <= self.now);
-        let Some(second) = second else { return Some(Due { at: first, many_missed: false }) };
-        let pause = second.duration_since(first).as_secs().max(1);
-        let missed = self.now.duration_since(first).as_secs() / pause + 1;
-        // Near the end at once, since a schedule of seconds may have been off for years.
-        let near = first.checked_add(SignedDuration::from_secs((missed - 2) * pause)).ok();
+        let Some(second) = second else { return Some(DueRun { at: first, too_many_missed: false }) };
+        let interval = second.duration_since(first).as_secs().max(1);
+        let missed = self.now.duration_since(first).as_secs() / interval + 1;
+        // Skip ahead to just before now, since a schedule that fires every few seconds may have been
+        // suspended for years.
+        let near = first.checked_add(SignedDuration::from_secs((missed - 2) * interval)).ok();
         let at = near.and_then(|near| self.last_after(near)).or_else(|| self.last_after(second));
-        Some(Due { at: at.unwrap_or(second), many_missed: missed > MANY })
+        Some(DueRun { at: at.unwrap_or(second), too_many_missed: missed > MAX_MISSED_SCHEDULES })
     }
 
     fn last_after(&self, from: Timestamp) -> Option<Timestamp> {
-        let come = |at: &Timestamp| *at <= self.now;
-        let first = self.schedule.next(from).filter(come);
-        std::iter::successors(first, |at| self.schedule.next(*at).filter(come)).last()
+        let has_passed = |at: &Timestamp| *at <= self.now;
+        let first = self.schedule.next(from).filter(has_passed);
+        std::iter::successors(first, |at| self.schedule.next(*at).filter(has_passed)).last()
     }
 }

@@ -1,48 +1,53 @@
-//! How long a failed pod stays before it is replaced.
+//! Exponential backoff for replacing failed DaemonSet pods.
 
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The least time between the ends of two pods that fail on a node; it doubles each time.
-const FIRST: Duration = Duration::from_secs(1);
-/// It grows no longer than this, and is forgotten after twice as long.
-const LONGEST: Duration = Duration::from_secs(15 * 60);
-/// Nodes on which pods have failed that are remembered at the most.
-const REMEMBERED: usize = 10_000;
+/// The initial minimum delay between replacements of failed pods on a node. It doubles with each failure.
+const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
+/// The maximum delay. A backoff is reset after twice this time without a failure.
+const MAX_BACKOFF: Duration = Duration::from_secs(15 * 60);
+/// The maximum number of backoff entries kept.
+const MAX_ENTRIES: usize = 10_000;
 
-/// Where pods have failed of late. A controller that starts anew begins with none, and with the shortest pause.
+/// The backoff state by DaemonSet UID and node. It is kept only in memory, so a restarted controller begins
+/// with the initial delay.
 #[derive(Debug, Default)]
-pub(super) struct Failures(Mutex<HashMap<(String, String), Failure>>);
+pub(super) struct FailedPodBackoff(Mutex<HashMap<(String, String), BackoffEntry>>);
 
 #[derive(Debug)]
-struct Failure {
+struct BackoffEntry {
     pod: String,
-    /// When that pod may be replaced.
-    due: Instant,
-    pause: Duration,
+    /// The earliest time at which the failed pod may be replaced.
+    replace_at: Instant,
+    delay: Duration,
 }
 
-impl Failures {
-    /// How long a failed pod of a set stays on its node.
-    pub(super) fn left(&self, set: &str, node: &str, pod: &str) -> Duration {
-        let (now, mut known) = (Instant::now(), self.0.lock());
-        if known.len() >= REMEMBERED {
-            known.retain(|_, failure| failure.due + 2 * LONGEST > now);
-            if known.len() >= REMEMBERED {
-                known.clear();
+impl FailedPodBackoff {
+    /// Records a failed pod of a DaemonSet, and returns the backoff that remains before the pod may be replaced.
+    pub(super) fn remaining(&self, set: &str, node: &str, pod: &str) -> Duration {
+        let (now, mut entries) = (Instant::now(), self.0.lock());
+        if entries.len() >= MAX_ENTRIES {
+            entries.retain(|_, entry| entry.replace_at + 2 * MAX_BACKOFF > now);
+            if entries.len() >= MAX_ENTRIES {
+                entries.clear();
             }
         }
-        let place = (set.to_owned(), node.to_owned());
-        let first = || Failure { pod: pod.to_owned(), due: now, pause: FIRST };
-        let failure = known.entry(place).or_insert_with(first);
-        if failure.due + 2 * LONGEST < now {
-            *failure = first();
-        } else if failure.pod != pod {
-            let due = now.max(failure.due + failure.pause);
-            *failure = Failure { pod: pod.to_owned(), due, pause: (failure.pause * 2).min(LONGEST) };
+        let key = (set.to_owned(), node.to_owned());
+        let first = || BackoffEntry { pod: pod.to_owned(), replace_at: now, delay: INITIAL_BACKOFF };
+        let entry = entries.entry(key).or_insert_with(first);
+        if entry.replace_at + 2 * MAX_BACKOFF < now {
+            *entry = first();
+        } else if entry.pod != pod {
+            let due = now.max(entry.replace_at + entry.delay);
+            *entry = BackoffEntry {
+                pod: pod.to_owned(),
+                replace_at: due,
+                delay: (entry.delay * 2).min(MAX_BACKOFF),
+            };
         }
-        failure.due.saturating_duration_since(now)
+        entry.replace_at.saturating_duration_since(now)
     }
 }

@@ -12,7 +12,7 @@ mod status;
 #[cfg(test)]
 mod tests;
 
-use crate::claim::{self, BY_CONTROLLER, Claim};
+use crate::claim::{self, BY_CONTROLLER, ClaimedObjects};
 use crate::pods::{self, Pod};
 use crate::runner::{Change, Informer, Informers, Key, Plan, Reconcile, Wiring};
 use crate::statefulset::owners_of_revision;
@@ -25,7 +25,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The controller `daemonset-controller`.
+/// The `daemonset-controller`, which runs one pod of each DaemonSet per eligible node.
 #[derive(Debug)]
 pub struct DaemonSetController {
     informers: Arc<Informers>,
@@ -33,20 +33,20 @@ pub struct DaemonSetController {
     pods: Informer<Pod>,
     revisions: Informer<ControllerRevision>,
     nodes: Informer<Node>,
-    failures: backoff::Failures,
+    backoff: backoff::FailedPodBackoff,
 }
 
 /// The observed state of one DaemonSet.
 #[derive(Debug)]
 pub struct View {
     set: Arc<DaemonSet>,
-    pods: Claim<Pod>,
-    revisions: Claim<ControllerRevision>,
-    /// The revision that already has the name that the next one would get.
-    namesake: Option<Arc<ControllerRevision>>,
+    pods: ClaimedObjects<Pod>,
+    revisions: ClaimedObjects<ControllerRevision>,
+    /// The existing ControllerRevision with the name that a new revision would get, used to detect hash collisions.
+    same_name_revision: Option<Arc<ControllerRevision>>,
     nodes: Vec<Arc<Node>>,
-    /// How long failed pods stay before they are replaced, by uid.
-    patience: HashMap<String, Duration>,
+    /// The remaining backoff before each failed pod is replaced, by pod UID.
+    remaining_backoff: HashMap<String, Duration>,
 }
 
 impl DaemonSetController {
@@ -54,48 +54,48 @@ impl DaemonSetController {
     pub fn new(informers: &Arc<Informers>) -> Self {
         let (pods, revisions): (Informer<Pod>, Informer<ControllerRevision>) =
             (informers.get(), informers.get());
-        pods.index(BY_CONTROLLER, claim::controller_words);
-        revisions.index(BY_CONTROLLER, claim::controller_words);
+        pods.index(BY_CONTROLLER, claim::controller_index_keys);
+        revisions.index(BY_CONTROLLER, claim::controller_index_keys);
         Self {
             sets: informers.get(),
             nodes: informers.get(),
             informers: informers.clone(),
-            failures: backoff::Failures::default(),
+            backoff: backoff::FailedPodBackoff::default(),
             pods,
             revisions,
         }
     }
 
-    fn patience(&self, set: &DaemonSet, pods: &Claim<Pod>) -> HashMap<String, Duration> {
+    fn failed_pod_backoffs(&self, set: &DaemonSet, pods: &ClaimedObjects<Pod>) -> HashMap<String, Duration> {
         let set = set.metadata.uid.as_deref().unwrap_or_default();
         let members = pods.members().into_iter();
         let failed = members.filter(|pod| pods::phase(pod) == "Failed" && !pods::is_terminating(pod));
-        let left = |pod: Arc<Pod>| {
+        let remaining = |pod: Arc<Pod>| {
             let uid = pod.metadata.uid.clone()?;
-            Some((uid.clone(), self.failures.left(set, pod::node(&pod)?, &uid)))
+            Some((uid.clone(), self.backoff.remaining(set, pod::target_node(&pod)?, &uid)))
         };
-        failed.filter_map(left).collect()
+        failed.filter_map(remaining).collect()
     }
 }
 
-/// The sets for which a changed node has become another place than it was: all of them, if the node is new or gone.
-fn sets_of(sets: &Informer<DaemonSet>, change: &Change<Node>) -> Vec<Key> {
+/// Returns the DaemonSets for which a node's eligibility changed, or all of them if the node was added or deleted.
+fn affected_daemon_sets(sets: &Informer<DaemonSet>, change: &Change<Node>) -> Vec<Key> {
     let taints = |node: &Node| node.spec.as_ref().and_then(|spec| spec.taints.clone()).unwrap_or_default();
-    let changes = |set: &DaemonSet| match (&change.old, &change.new) {
+    let is_affected = |set: &DaemonSet| match (&change.old, &change.new) {
         (Some(old), Some(new)) => {
-            let fit = node::Fit::of(set);
-            fit.on(old) != fit.on(new)
+            let requirements = node::NodeRequirements::new(set);
+            requirements.eligibility(old) != requirements.eligibility(new)
         }
         _ => true,
     };
     match (&change.old, &change.new) {
-        // What nodes tell of themselves, and often, is nothing to a set.
+        // Only labels and taints affect eligibility, so the frequent node status updates are ignored.
         (Some(old), Some(new))
             if old.metadata.labels == new.metadata.labels && taints(old) == taints(new) =>
         {
             Vec::new()
         }
-        _ => sets.list().iter().filter(|set| changes(set)).map(|set| Key::of(set.as_ref())).collect(),
+        _ => sets.list().iter().filter(|set| is_affected(set)).map(|set| Key::of(set.as_ref())).collect(),
     }
 }
 
@@ -109,24 +109,24 @@ impl Reconcile for DaemonSetController {
     fn wire(&self, wiring: &Wiring) {
         wiring.primary::<DaemonSet>();
         let sets = self.sets.clone();
-        wiring.watch::<Pod>(move |change| claim::owners_of(&sets, change));
+        wiring.watch::<Pod>(move |change| claim::affected_owners(&sets, change));
         let sets = self.sets.clone();
         wiring.watch::<ControllerRevision>(move |change| owners_of_revision(&sets, change));
         let sets = self.sets.clone();
-        wiring.watch::<Node>(move |change| sets_of(&sets, change));
+        wiring.watch::<Node>(move |change| affected_daemon_sets(&sets, change));
     }
 
     async fn observe(&self, key: &Key) -> Result<Option<View>> {
         let Some(set) = self.sets.get(key) else { return Ok(None) };
         let Some(spec) = set.spec.given() else { return Ok(None) };
-        let pods = Claim::of(&self.informers, set.as_ref(), &self.pods, |_| true).await?;
-        let revisions = Claim::of(&self.informers, set.as_ref(), &self.revisions, |_| true).await?;
+        let pods = ClaimedObjects::new(&self.informers, set.as_ref(), &self.pods, |_| true).await?;
+        let revisions = ClaimedObjects::new(&self.informers, set.as_ref(), &self.revisions, |_| true).await?;
         let collisions = set.status.as_ref().and_then(|status| status.collision_count);
         let (name, _) = revisions::name(set.as_ref(), &spec.template, collisions);
-        let namesake = self.revisions.get(&Key::new(&key.namespace, name));
-        let patience = self.patience(&set, &pods);
+        let same_name_revision = self.revisions.get(&Key::new(&key.namespace, name));
+        let remaining_backoff = self.failed_pod_backoffs(&set, &pods);
         let nodes = self.nodes.list();
-        Ok(Some(View { patience, pods, revisions, namesake, nodes, set: set.clone() }))
+        Ok(Some(View { remaining_backoff, pods, revisions, same_name_revision, nodes, set: set.clone() }))
     }
 
     fn plan(&self, view: &View, now: Timestamp) -> Plan {

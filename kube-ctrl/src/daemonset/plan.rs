@@ -1,12 +1,12 @@
-//! What to do for one DaemonSet.
+//! Plans the actions for one DaemonSet.
 
-use super::node::{Fit, Place};
+use super::node::{NodeEligibility, NodeRequirements};
 use super::{View, pod};
 use crate::claim;
 use crate::pods::{self, Pod};
-use crate::replicaset::{announce, delete};
-use crate::revisions::{self, Revisions, VERSION};
-use crate::runner::{Action, Note, Patch, Plan, Target};
+use crate::replicaset::{delete_pod, pod_create_events};
+use crate::revisions::{self, REVISION_HASH_LABEL, Revisions};
+use crate::runner::{Action, Patch, Plan, PlannedEvent, Target};
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::DaemonSetSpec;
 use k8s_openapi::api::core::v1::Node;
@@ -16,34 +16,34 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// At most so many pods are made, and so many deleted, in one plan.
-const BURST: usize = 250;
+/// The maximum number of pod creations, and of pod deletions, in one reconcile.
+const BURST_REPLICAS: usize = 250;
 
-/// A set while its plan is being made.
+/// The derived state of a DaemonSet, used to plan one reconcile.
 #[derive(Debug)]
-pub(super) struct Steps<'a> {
+pub(super) struct DaemonSetPlanner<'a> {
     pub(super) view: &'a View,
     pub(super) spec: &'a DaemonSetSpec,
     pub(super) revisions: Revisions,
-    /// The label of pods of the newest version.
-    pub(super) version: String,
+    /// The `controller-revision-hash` label value of up-to-date pods.
+    pub(super) revision_hash: String,
     pub(super) now: Timestamp,
-    /// Every node that there is, with what it is to the set.
-    pub(super) nodes: BTreeMap<&'a str, Place>,
-    /// The pods by their node, those first that are bound, then the oldest.
+    /// Each node's eligibility for the DaemonSet, by node name.
+    pub(super) nodes: BTreeMap<&'a str, NodeEligibility>,
+    /// The pods by node name, sorted with bound pods first and then by age, oldest first.
     pub(super) pods: BTreeMap<String, Vec<Arc<Pod>>>,
 }
 
-/// The pods to make, by their nodes, and those to delete.
+/// The nodes that need a new pod, and the pods to delete.
 #[derive(Debug, Default)]
-pub(super) struct Moves {
-    pub(super) make: Vec<String>,
+pub(super) struct PodChanges {
+    pub(super) create: Vec<String>,
     pub(super) delete: Vec<Arc<Pod>>,
-    pub(super) notes: Vec<Action>,
-    pub(super) again: Option<Duration>,
+    pub(super) events: Vec<Action>,
+    pub(super) requeue_after: Option<Duration>,
 }
 
-/// The next steps.
+/// Plans one reconcile of a DaemonSet.
 pub(super) fn plan(view: &View, now: Timestamp) -> Plan {
     let set = view.set.as_ref();
     let mut actions = view.pods.actions(set);
@@ -51,163 +51,180 @@ pub(super) fn plan(view: &View, now: Timestamp) -> Plan {
     let Some(spec) = set.spec.given().filter(|_| set.metadata.deletion_timestamp.is_none()) else {
         return Plan::of(actions);
     };
-    if !claim::says_something(&spec.selector) {
+    if !claim::has_requirements(&spec.selector) {
         let message = "This daemon set is selecting all pods. A non-empty selector is required.";
-        return Plan::of(vec![Note::warning(set, "SelectingAll", message).into()]);
+        return Plan::of(vec![PlannedEvent::warning(set, "SelectingAll", message).into()]);
     }
-    let steps = Steps::of(view, spec, now);
-    actions.extend(steps.revisions.write.clone());
-    actions.extend(steps.merge_doubles());
-    let mut moves = steps.manage();
-    if moves.make.is_empty() && moves.delete.is_empty() {
-        let rolled = steps.roll();
-        moves = Moves { make: rolled.make, delete: rolled.delete, ..moves };
+    let planner = DaemonSetPlanner::new(view, spec, now);
+    actions.extend(planner.revisions.write.clone());
+    actions.extend(planner.dedup_revisions());
+    let mut changes = planner.manage();
+    if changes.create.is_empty() && changes.delete.is_empty() {
+        let rolled = planner.rolling_update();
+        changes = PodChanges { create: rolled.create, delete: rolled.delete, ..changes };
     }
-    let again = moves.again;
-    actions.extend(steps.carry_out(moves));
-    let of = |revision: &_| steps.has_pods(revisions::version_of(revision));
-    actions.extend(steps.revisions.truncate(spec.revision_history_limit, of));
+    let requeue_after = changes.requeue_after;
+    actions.extend(planner.pod_actions(changes));
+    let is_in_use = |revision: &_| planner.has_pods(revisions::revision_hash(revision));
+    actions.extend(planner.revisions.truncate(spec.revision_history_limit, is_in_use));
     let plan = Plan::of(actions);
-    again.into_iter().fold(plan, Plan::again_after)
+    requeue_after.into_iter().fold(plan, Plan::again_after)
 }
 
-impl<'a> Steps<'a> {
-    pub(super) fn of(view: &'a View, spec: &'a DaemonSetSpec, now: Timestamp) -> Self {
+impl<'a> DaemonSetPlanner<'a> {
+    pub(super) fn new(view: &'a View, spec: &'a DaemonSetSpec, now: Timestamp) -> Self {
         let set = view.set.as_ref();
         let collisions = set.status.as_ref().and_then(|status| status.collision_count);
-        let revisions = Revisions::of(set, &view.revisions, &spec.template, collisions, VERSION);
-        let version = revisions::version_of(revisions.newest()).unwrap_or_default().to_owned();
-        let fit = Fit::of(set);
-        let name = |node: &'a Arc<Node>| Some((node.metadata.name.as_deref()?, fit.on(node)));
+        let revisions = Revisions::new(set, &view.revisions, &spec.template, collisions, REVISION_HASH_LABEL);
+        let version = revisions::revision_hash(revisions.newest()).unwrap_or_default().to_owned();
+        let requirements = NodeRequirements::new(set);
+        let name =
+            |node: &'a Arc<Node>| Some((node.metadata.name.as_deref()?, requirements.eligibility(node)));
         let nodes = view.nodes.iter().filter_map(name).collect();
         let mut pods: BTreeMap<String, Vec<Arc<Pod>>> = BTreeMap::new();
         let mut members = view.pods.members();
         members.retain(|pod| !(pods::is_terminal(pod) && pods::is_terminating(pod)));
         members.sort_by_key(|pod| {
             let created = pod.metadata.creation_timestamp.as_ref().map(|time| time.0);
-            (pods::node(pod).is_empty(), created, pod.metadata.name.clone())
+            (pods::node_name(pod).is_empty(), created, pod.metadata.name.clone())
         });
         for pod in members {
-            if let Some(node) = pod::node(&pod) {
+            if let Some(node) = pod::target_node(&pod) {
                 pods.entry(node.to_owned()).or_default().push(pod.clone());
             }
         }
-        Self { view, spec, revisions, version, now, nodes, pods }
+        Self { view, spec, revisions, revision_hash: version, now, nodes, pods }
     }
 
     pub(super) fn is_current(&self, pod: &Pod) -> bool {
-        version(pod) == Some(&self.version)
+        pod_revision_hash(pod) == Some(&self.revision_hash)
     }
 
     pub(super) fn is_available(&self, pod: &Pod) -> bool {
         pods::is_available(pod, self.spec.min_ready_seconds.unwrap_or(0), self.now)
     }
 
-    fn has_pods(&self, wanted: Option<&str>) -> bool {
-        self.view.pods.members().iter().any(|pod| version(pod) == wanted)
+    fn has_pods(&self, hash: Option<&str>) -> bool {
+        self.view.pods.members().iter().any(|pod| pod_revision_hash(pod) == hash)
     }
 
-    /// Of several revisions with the same template one stays, and the others' pods become its own.
-    fn merge_doubles(&self) -> Vec<Action> {
+    /// Deletes ControllerRevisions that duplicate the current template, after relabelling their pods with the
+    /// current revision hash.
+    fn dedup_revisions(&self) -> Vec<Action> {
         let mut actions = Vec::new();
-        for double in self.revisions.doubles() {
+        for duplicate in self.revisions.duplicates() {
             let members = self.view.pods.members();
-            let theirs = members.iter().filter(|pod| version(pod) == revisions::version_of(double));
-            let body = json!({"metadata": {"labels": {VERSION: self.version}}});
-            actions.extend(theirs.map(|pod| {
+            let to_relabel =
+                members.iter().filter(|pod| pod_revision_hash(pod) == revisions::revision_hash(duplicate));
+            let body = json!({"metadata": {"labels": {REVISION_HASH_LABEL: self.revision_hash}}});
+            actions.extend(to_relabel.map(|pod| {
                 let target = Target::of(pod.as_ref());
                 Action::from(Patch { target, subresource: None, body: body.clone() })
             }));
-            actions.push(revisions::delete(double));
+            actions.push(revisions::delete(duplicate));
         }
         actions
     }
 
-    /// Gives every node the pod that it lacks, and takes away what is one too many.
-    fn manage(&self) -> Moves {
-        let mut moves = Moves::default();
-        for (node, place) in &self.nodes {
-            match (place, self.pods.get(*node)) {
-                (Place::Wanted, None) => moves.make.push((*node).to_owned()),
+    /// Plans a pod for each eligible node that has none, and the deletion of surplus pods.
+    fn manage(&self) -> PodChanges {
+        let mut changes = PodChanges::default();
+        for (node, eligibility) in &self.nodes {
+            match (eligibility, self.pods.get(*node)) {
+                (NodeEligibility::ShouldRun, None) => changes.create.push((*node).to_owned()),
                 (_, None) => {}
-                (Place::Unfit, Some(pods)) => {
-                    moves.delete.extend(pods.iter().filter(|pod| !pods::is_terminating(pod)).cloned());
+                (NodeEligibility::Ineligible, Some(pods)) => {
+                    changes.delete.extend(pods.iter().filter(|pod| !pods::is_terminating(pod)).cloned());
                 }
-                (place, Some(pods)) => self.manage_node(node, *place, pods, &mut moves),
+                (eligibility, Some(pods)) => self.manage_node(node, *eligibility, pods, &mut changes),
             }
         }
-        // Nobody will ever bind a pod to a node that is gone.
-        let lost = self.pods.iter().filter(|(node, _)| !self.nodes.contains_key(node.as_str()));
-        moves
-            .delete
-            .extend(lost.flat_map(|(_, pods)| pods).filter(|pod| pods::node(pod).is_empty()).cloned());
-        moves.make.truncate(moves.make.len().saturating_sub(self.homeless()));
-        moves
+        // Delete unbound pods that target a deleted node, since they can never be scheduled.
+        let on_deleted_nodes = self.pods.iter().filter(|(node, _)| !self.nodes.contains_key(node.as_str()));
+        changes.delete.extend(
+            on_deleted_nodes
+                .flat_map(|(_, pods)| pods)
+                .filter(|pod| pods::node_name(pod).is_empty())
+                .cloned(),
+        );
+        changes.create.truncate(changes.create.len().saturating_sub(self.count_pods_without_node()));
+        changes
     }
 
-    /// How many pods are for nobody knows which node, since somebody has changed them on their way. Without them in the count there would be more
-    /// and more.
-    fn homeless(&self) -> usize {
+    /// Counts active pods without a target node, whose node affinity was mutated on creation. They are
+    /// subtracted from the creations, which would otherwise repeat without bound.
+    fn count_pods_without_node(&self) -> usize {
         let members = self.view.pods.members();
-        members.iter().filter(|pod| pods::is_active(pod) && pod::node(pod).is_none()).count()
+        members.iter().filter(|pod| pods::is_active(pod) && pod::target_node(pod).is_none()).count()
     }
 
-    fn manage_node(&self, node: &str, place: Place, pods: &[Arc<Pod>], moves: &mut Moves) {
+    fn manage_node(
+        &self,
+        node: &str,
+        eligibility: NodeEligibility,
+        pods: &[Arc<Pod>],
+        changes: &mut PodChanges,
+    ) {
         let mut running = Vec::new();
         for pod in pods.iter().filter(|pod| !pods::is_terminating(pod)) {
             if !pods::is_terminal(pod) {
                 running.push(pod.clone());
-            } else if let Some(left) = self.patience(pod) {
-                moves.again = Some(moves.again.map_or(left, |known| known.min(left)));
+            } else if let Some(remaining) = self.remaining_backoff(pod) {
+                changes.requeue_after =
+                    Some(changes.requeue_after.map_or(remaining, |earliest| earliest.min(remaining)));
             } else {
-                moves.notes.push(self.ended(pod, node));
-                moves.delete.push(pod.clone());
+                changes.events.push(self.terminal_pod_event(pod, node));
+                changes.delete.push(pod.clone());
             }
         }
         if self.max_surge(1) == 0 {
-            moves.delete.extend(running.into_iter().skip(1));
-        } else if running.is_empty() && place == Place::Wanted {
-            moves.make.push(node.to_owned());
+            changes.delete.extend(running.into_iter().skip(1));
+        } else if running.is_empty() && eligibility == NodeEligibility::ShouldRun {
+            changes.create.push(node.to_owned());
         } else if running.len() > 1 {
-            moves.delete.extend(self.after_surge(running));
+            changes.delete.extend(self.surplus_surge_pods(running));
         }
     }
 
-    fn patience(&self, pod: &Pod) -> Option<Duration> {
-        let left = self.view.patience.get(pod.metadata.uid.as_deref()?)?;
-        Some(*left).filter(|left| !left.is_zero())
+    fn remaining_backoff(&self, pod: &Pod) -> Option<Duration> {
+        let remaining = self.view.remaining_backoff.get(pod.metadata.uid.as_deref()?)?;
+        Some(*remaining).filter(|remaining| !remaining.is_zero())
     }
 
-    fn ended(&self, pod: &Pod, node: &str) -> Action {
+    fn terminal_pod_event(&self, pod: &Pod, node: &str) -> Action {
         let meta = &pod.metadata;
         let name = [&meta.namespace, &meta.name].map(|part| part.as_deref().unwrap_or_default()).join("/");
         let set = self.view.set.as_ref();
         if pods::phase(pod) == "Failed" {
             let message = format!("Found failed daemon pod {name} on node {node}, will try to kill it");
-            return Note::warning(set, "FailedDaemonPod", message).into();
+            return PlannedEvent::warning(set, "FailedDaemonPod", message).into();
         }
         let message = format!("Found succeeded daemon pod {name} on node {node}, will try to delete it");
-        Note::normal(set, "SucceededDaemonPod", message).into()
+        PlannedEvent::normal(set, "SucceededDaemonPod", message).into()
     }
 
-    fn carry_out(&self, moves: Moves) -> Vec<Action> {
+    fn pod_actions(&self, changes: PodChanges) -> Vec<Action> {
         let set = self.view.set.as_ref();
-        let mut actions = moves.notes;
-        let doomed: Vec<Action> = moves.delete.iter().take(BURST).map(|pod| delete(set, pod)).collect();
-        if !doomed.is_empty() {
-            actions.push(Action::Together(doomed));
+        let mut actions = changes.events;
+        let deletes: Vec<Action> =
+            changes.delete.iter().take(BURST_REPLICAS).map(|pod| delete_pod(set, pod)).collect();
+        if !deletes.is_empty() {
+            actions.push(Action::Together(deletes));
         }
-        let make = |node: &String| {
-            Action::Create(pod::make(set, &self.version, node).into(), Some(Box::new(announce(set))))
+        let create = |node: &String| {
+            Action::Create(
+                pod::new_pod(set, &self.revision_hash, node).into(),
+                Some(Box::new(pod_create_events(set))),
+            )
         };
-        let made: Vec<Action> = moves.make.iter().take(BURST).map(make).collect();
-        if !made.is_empty() {
-            actions.push(Action::SlowStart(made));
+        let creates: Vec<Action> = changes.create.iter().take(BURST_REPLICAS).map(create).collect();
+        if !creates.is_empty() {
+            actions.push(Action::SlowStart(creates));
         }
         actions
     }
 }
 
-fn version(pod: &Pod) -> Option<&str> {
-    pod.metadata.labels.as_ref()?.get(VERSION).map(String::as_str)
+fn pod_revision_hash(pod: &Pod) -> Option<&str> {
+    pod.metadata.labels.as_ref()?.get(REVISION_HASH_LABEL).map(String::as_str)
 }

@@ -1,16 +1,16 @@
-//! A set's pods: for which node each is, and what a new one is like.
+//! Builds DaemonSet pods, and finds the target node of a pod.
 
 use crate::pods::Pod;
 use crate::replicaset::pod_from_template;
-use crate::revisions::VERSION;
+use crate::revisions::REVISION_HASH_LABEL;
 use k8s_openapi::api::apps::v1::DaemonSet;
 use k8s_openapi::api::core::v1::{
     self as core, NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, PodSpec, Toleration,
 };
 use kube_ctrl_informer::Field;
 
-/// What nodes in trouble are tainted with, and the effect.
-const TROUBLES: [(&str, &str); 6] = [
+/// The node condition taints that every DaemonSet pod tolerates, as key and effect.
+const NODE_CONDITION_TAINTS: [(&str, &str); 6] = [
     ("node.kubernetes.io/not-ready", "NoExecute"),
     ("node.kubernetes.io/unreachable", "NoExecute"),
     ("node.kubernetes.io/disk-pressure", "NoSchedule"),
@@ -18,36 +18,37 @@ const TROUBLES: [(&str, &str); 6] = [
     ("node.kubernetes.io/pid-pressure", "NoSchedule"),
     ("node.kubernetes.io/unschedulable", "NoSchedule"),
 ];
-/// What a node without a pod network is tainted with, which is nothing to pods that need none.
-const NO_NETWORK: (&str, &str) = ("node.kubernetes.io/network-unavailable", "NoSchedule");
-const GENERATION: &str = "deprecated.daemonset.template.generation";
-const NODE_NAME: &str = "metadata.name";
+/// The `network-unavailable` taint, which only host-network pods tolerate.
+const NETWORK_UNAVAILABLE_TAINT: (&str, &str) = ("node.kubernetes.io/network-unavailable", "NoSchedule");
+const TEMPLATE_GENERATION_ANNOTATION: &str = "deprecated.daemonset.template.generation";
+const NODE_NAME_FIELD: &str = "metadata.name";
 
-/// What the set's pods tolerate: what their template says, and the troubles of nodes.
+/// Returns the tolerations of a DaemonSet pod: those of its template, plus the node condition taints.
 pub(super) fn tolerations(pod: &PodSpec) -> Vec<Toleration> {
     let mut all = pod.tolerations.clone().unwrap_or_default();
-    let network = Some(NO_NETWORK).filter(|_| pod.host_network == Some(true));
-    for (key, effect) in TROUBLES.into_iter().chain(network) {
-        let own = Toleration {
+    let network = Some(NETWORK_UNAVAILABLE_TAINT).filter(|_| pod.host_network == Some(true));
+    for (key, effect) in NODE_CONDITION_TAINTS.into_iter().chain(network) {
+        let toleration = Toleration {
             key: Some(key.into()),
             operator: Some("Exists".into()),
             effect: Some(effect.into()),
             ..Toleration::default()
         };
-        let same = |known: &&mut Toleration| {
-            (&known.key, &known.operator, &known.effect) == (&own.key, &own.operator, &own.effect)
+        let same = |existing: &&mut Toleration| {
+            (&existing.key, &existing.operator, &existing.effect)
+                == (&toleration.key, &toleration.operator, &toleration.effect)
         };
         match all.iter_mut().find(same) {
-            Some(known) => *known = own,
-            None => all.push(own),
+            Some(existing) => *existing = toleration,
+            None => all.push(toleration),
         }
     }
     all
 }
 
-fn only(node: &str) -> NodeSelector {
+fn node_name_selector(node: &str) -> NodeSelector {
     let name = NodeSelectorRequirement {
-        key: NODE_NAME.into(),
+        key: NODE_NAME_FIELD.into(),
         operator: "In".into(),
         values: Some(vec![node.to_owned()]),
     };
@@ -55,23 +56,28 @@ fn only(node: &str) -> NodeSelector {
     NodeSelector { node_selector_terms: vec![term] }
 }
 
-/// A pod of the set for a node.
-pub(super) fn make(set: &DaemonSet, version: &str, node: &str) -> core::Pod {
+/// Builds the DaemonSet's pod for a node.
+pub(super) fn new_pod(set: &DaemonSet, version: &str, node: &str) -> core::Pod {
     let mut pod = pod_from_template(set, set.spec.given().map(|spec| &spec.template));
     let labels = pod.metadata.labels.get_or_insert_default();
-    labels.insert(VERSION.into(), version.into());
-    if let Some(generation) = set.metadata.annotations.as_ref().and_then(|known| known.get(GENERATION)) {
+    labels.insert(REVISION_HASH_LABEL.into(), version.into());
+    if let Some(generation) = set
+        .metadata
+        .annotations
+        .as_ref()
+        .and_then(|annotations| annotations.get(TEMPLATE_GENERATION_ANNOTATION))
+    {
         labels.insert("pod-template-generation".into(), generation.clone());
     }
     let spec = pod.spec.get_or_insert_default();
     spec.tolerations = Some(tolerations(spec));
     let affinity = spec.affinity.get_or_insert_default().node_affinity.get_or_insert_default();
-    affinity.required_during_scheduling_ignored_during_execution = Some(only(node));
+    affinity.required_during_scheduling_ignored_during_execution = Some(node_name_selector(node));
     pod
 }
 
-/// The node that a pod is bound to or made for.
-pub(super) fn node(pod: &Pod) -> Option<&str> {
+/// Returns the node that a pod is bound to, or else the node named by its node affinity.
+pub(super) fn target_node(pod: &Pod) -> Option<&str> {
     let spec = pod.spec.as_ref()?;
     if let Some(bound) = spec.node_name.as_deref().filter(|name| !name.is_empty()) {
         return Some(bound);
@@ -79,6 +85,6 @@ pub(super) fn node(pod: &Pod) -> Option<&str> {
     let affinity = spec.affinity.as_ref()?.node_affinity.as_ref()?;
     let required = affinity.required_during_scheduling_ignored_during_execution.as_ref()?;
     let fields = required.node_selector_terms.iter().flat_map(|term| term.match_fields.iter().flatten());
-    let mut names = fields.filter(|field| field.key == NODE_NAME && field.operator == "In");
+    let mut names = fields.filter(|field| field.key == NODE_NAME_FIELD && field.operator == "In");
     names.find_map(|field| field.values.as_ref()?.first().map(String::as_str))
 }

@@ -1,6 +1,6 @@
-use super::node::{Fit, Place};
+use super::node::{NodeEligibility, NodeRequirements};
 use super::{View, plan, pod, status};
-use crate::claim::Claim;
+use crate::claim::ClaimedObjects;
 use crate::pods::Pod;
 use crate::runner::{Action, Object};
 use jiff::Timestamp;
@@ -16,7 +16,7 @@ fn now() -> Timestamp {
     "2026-01-01T01:00:00Z".parse().unwrap()
 }
 
-fn set(spec: Value, pod: Value) -> DaemonSet {
+fn daemon_set(spec: Value, pod: Value) -> DaemonSet {
     let mut template =
         json!({"metadata": {"labels": {"app": "log"}}, "spec": {"containers": [{"name": "c"}]}});
     pod.as_object().unwrap().iter().for_each(|(name, value)| template["spec"][name] = value.clone());
@@ -34,7 +34,8 @@ fn node(name: &str, taints: Value) -> Node {
         .unwrap()
 }
 
-/// The node, the version, and one letter for how it is: ready, waiting, failed or going.
+/// Builds a daemon pod on a node with a revision hash. `state` is `r` (ready), `w` (pending), `f` (failed) or
+/// `g` (terminating).
 fn pod_on(node: &str, version: &str, state: char) -> Arc<Pod> {
     let name = format!("log-{node}-{version}");
     let (phase, ready) = match state {
@@ -53,12 +54,12 @@ fn pod_on(node: &str, version: &str, state: char) -> Arc<Pod> {
     Arc::new(serde_json::from_value(pod).unwrap())
 }
 
-fn owned<K>(owned: Vec<Arc<K>>) -> Claim<K> {
-    Claim { owned, adopt: Vec::new(), release: Vec::new() }
+fn owned<K>(owned: Vec<Arc<K>>) -> ClaimedObjects<K> {
+    ClaimedObjects { owned, adopt: Vec::new(), release: Vec::new() }
 }
 
 fn view(strategy: Value, pods: Vec<Arc<Pod>>) -> View {
-    let set = set(json!({"updateStrategy": strategy}), json!({}));
+    let set = daemon_set(json!({"updateStrategy": strategy}), json!({}));
     let template = serde_json::to_value(&set.spec.given().unwrap().template).unwrap();
     let revision: ControllerRevision = serde_json::from_value(json!({
         "metadata": {"name": "log-new", "labels": {"controller-revision-hash": "new"}},
@@ -70,33 +71,36 @@ fn view(strategy: Value, pods: Vec<Arc<Pod>>) -> View {
         set: Arc::new(set),
         pods: owned(pods),
         revisions: owned(vec![Arc::new(revision)]),
-        namesake: None,
+        same_name_revision: None,
         nodes,
-        patience: HashMap::new(),
+        remaining_backoff: HashMap::new(),
     }
 }
 
-/// What a plan does to pods, as `+node` and `-name`.
-fn moves(actions: &[Action]) -> Vec<String> {
+/// Summarizes the pod actions of a plan: `+node` for a create, `-name` for a delete.
+fn pod_changes(actions: &[Action]) -> Vec<String> {
     actions
         .iter()
         .flat_map(|action| match action {
-            Action::Create(Object::Pod(made), _) => {
-                vec![format!("+{}", pod::node(&serde_json::from_value(json!(made)).unwrap()).unwrap())]
+            Action::Create(Object::Pod(created), _) => {
+                vec![format!(
+                    "+{}",
+                    pod::target_node(&serde_json::from_value(json!(created)).unwrap()).unwrap()
+                )]
             }
             Action::Delete(delete) => vec![format!("-{}", delete.target.key.name)],
-            Action::Together(actions) | Action::SlowStart(actions) => moves(actions),
+            Action::Together(actions) | Action::SlowStart(actions) => pod_changes(actions),
             _ => Vec::new(),
         })
         .collect()
 }
 
 #[test]
-fn every_node_has_one_pod_of_the_newest_version_in_the_end() {
+fn daemonset_converges_to_one_updated_pod_per_node() {
     let check = |strategy: Value, pods: &[(&str, &str, char)], expected: &[&str]| {
         let made = pods.iter().map(|(node, version, state)| pod_on(node, version, *state)).collect();
         assert_eq!(
-            moves(&plan::plan(&view(strategy.clone(), made), now()).actions),
+            pod_changes(&plan::plan(&view(strategy.clone(), made), now()).actions),
             expected,
             "{strategy} {pods:?}"
         );
@@ -123,65 +127,70 @@ fn every_node_has_one_pod_of_the_newest_version_in_the_end() {
 }
 
 #[test]
-fn a_pod_that_keeps_failing_stays_longer_and_longer() {
-    let failures = super::backoff::Failures::default();
+fn daemonset_failed_pod_backoff_grows_and_resets() {
+    let failures = super::backoff::FailedPodBackoff::default();
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
     runtime.block_on(async {
-        assert_eq!(failures.left("set", "node", "1"), Duration::ZERO);
-        assert_eq!(failures.left("set", "node", "2"), Duration::from_secs(1));
-        assert_eq!(failures.left("set", "other", "3"), Duration::ZERO);
+        assert_eq!(failures.remaining("set", "node", "1"), Duration::ZERO);
+        assert_eq!(failures.remaining("set", "node", "2"), Duration::from_secs(1));
+        assert_eq!(failures.remaining("set", "other", "3"), Duration::ZERO);
         tokio::time::sleep(Duration::from_secs(1)).await;
-        assert_eq!(failures.left("set", "node", "2"), Duration::ZERO);
-        assert_eq!(failures.left("set", "node", "4"), Duration::from_secs(2));
+        assert_eq!(failures.remaining("set", "node", "2"), Duration::ZERO);
+        assert_eq!(failures.remaining("set", "node", "4"), Duration::from_secs(2));
         tokio::time::sleep(Duration::from_secs(3600)).await;
-        assert_eq!(failures.left("set", "node", "5"), Duration::ZERO);
+        assert_eq!(failures.remaining("set", "node", "5"), Duration::ZERO);
     });
     let mut view =
         view(json!({}), vec![pod_on("a", "new", 'f'), pod_on("b", "new", 'r'), pod_on("c", "new", 'r')]);
-    view.patience.insert("log-a-new".into(), Duration::from_secs(4));
+    view.remaining_backoff.insert("log-a-new".into(), Duration::from_secs(4));
     let plan = plan::plan(&view, now());
-    assert_eq!((moves(&plan.actions), plan.requeue), (vec![], Some(Duration::from_secs(4))));
+    assert_eq!((pod_changes(&plan.actions), plan.requeue), (vec![], Some(Duration::from_secs(4))));
 }
 
 #[test]
-fn nodes_are_chosen_by_name_labels_and_taints() {
-    let check = |pod: Value, taints: Value, expected: Place| {
-        let place = Fit::of(&set(json!({}), pod.clone())).on(&node("a", taints.clone()));
-        assert_eq!(place, expected, "{pod} {taints}");
+fn daemonset_node_eligibility_follows_name_labels_and_taints() {
+    let check = |pod: Value, taints: Value, expected: NodeEligibility| {
+        let eligibility = NodeRequirements::new(&daemon_set(json!({}), pod.clone()))
+            .eligibility(&node("a", taints.clone()));
+        assert_eq!(eligibility, expected, "{pod} {taints}");
     };
     let taint = |key: &str, effect: &str| json!([{"key": key, "effect": effect}]);
     let affinity = |terms: Value| json!({"affinity": {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": terms}}}});
-    let asks = |key: &str, operator: &str, values: Value| {
+    let with_requirement = |key: &str, operator: &str, values: Value| {
         affinity(json!([{"matchExpressions": [{"key": key, "operator": operator, "values": values}]}]))
     };
-    check(json!({}), json!([]), Place::Wanted);
-    check(json!({"nodeName": "b"}), json!([]), Place::Unfit);
-    check(json!({"nodeSelector": {"disk": "ssd"}}), json!([]), Place::Wanted);
-    check(json!({"nodeSelector": {"disk": "hdd"}}), json!([]), Place::Unfit);
-    check(asks("disk", "In", json!(["ssd"])), json!([]), Place::Wanted);
-    check(asks("disk", "NotIn", json!(["ssd"])), json!([]), Place::Unfit);
-    check(asks("cores", "Gt", json!(["4"])), json!([]), Place::Wanted);
-    check(asks("cores", "Lt", json!(["4"])), json!([]), Place::Unfit);
-    check(affinity(json!([{}])), json!([]), Place::Unfit);
+    check(json!({}), json!([]), NodeEligibility::ShouldRun);
+    check(json!({"nodeName": "b"}), json!([]), NodeEligibility::Ineligible);
+    check(json!({"nodeSelector": {"disk": "ssd"}}), json!([]), NodeEligibility::ShouldRun);
+    check(json!({"nodeSelector": {"disk": "hdd"}}), json!([]), NodeEligibility::Ineligible);
+    check(with_requirement("disk", "In", json!(["ssd"])), json!([]), NodeEligibility::ShouldRun);
+    check(with_requirement("disk", "NotIn", json!(["ssd"])), json!([]), NodeEligibility::Ineligible);
+    check(with_requirement("cores", "Gt", json!(["4"])), json!([]), NodeEligibility::ShouldRun);
+    check(with_requirement("cores", "Lt", json!(["4"])), json!([]), NodeEligibility::Ineligible);
+    check(affinity(json!([{}])), json!([]), NodeEligibility::Ineligible);
     check(
         affinity(json!([{"matchFields": [{"key": "metadata.name", "operator": "In", "values": ["a"]}]}])),
         json!([]),
-        Place::Wanted,
+        NodeEligibility::ShouldRun,
     );
-    check(json!({}), taint("mine", "NoSchedule"), Place::Kept);
-    check(json!({}), taint("mine", "NoExecute"), Place::Unfit);
-    check(json!({}), taint("node.kubernetes.io/unschedulable", "NoSchedule"), Place::Wanted);
-    check(json!({}), taint("node.kubernetes.io/network-unavailable", "NoSchedule"), Place::Kept);
+    check(json!({}), taint("mine", "NoSchedule"), NodeEligibility::KeepRunning);
+    check(json!({}), taint("mine", "NoExecute"), NodeEligibility::Ineligible);
+    check(json!({}), taint("node.kubernetes.io/unschedulable", "NoSchedule"), NodeEligibility::ShouldRun);
+    check(
+        json!({}),
+        taint("node.kubernetes.io/network-unavailable", "NoSchedule"),
+        NodeEligibility::KeepRunning,
+    );
     check(
         json!({"hostNetwork": true}),
         taint("node.kubernetes.io/network-unavailable", "NoSchedule"),
-        Place::Wanted,
+        NodeEligibility::ShouldRun,
     );
 }
 
 #[test]
-fn the_status_counts_nodes() {
+fn daemonset_status_counts_scheduled_ready_and_misscheduled() {
     let mut view = view(json!({}), vec![pod_on("a", "new", 'r'), pod_on("b", "old", 'w')]);
     view.nodes.push(Arc::new(node("d", json!([{"key": "mine", "effect": "NoSchedule"}]))));
     view.pods.owned.push(pod_on("d", "new", 'r'));

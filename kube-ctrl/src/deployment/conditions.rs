@@ -1,4 +1,4 @@
-//! The conditions of a deployment's status.
+//! Helpers for the conditions in a Deployment's status.
 
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::{DeploymentCondition, DeploymentStatus};
@@ -10,9 +10,9 @@ pub(super) const AVAILABLE: &str = "Available";
 pub(super) const REPLICA_FAILURE: &str = "ReplicaFailure";
 
 pub(super) const TIMED_OUT: &str = "ProgressDeadlineExceeded";
-pub(super) const NEW_SET_AVAILABLE: &str = "NewReplicaSetAvailable";
+pub(super) const NEW_REPLICA_SET_AVAILABLE: &str = "NewReplicaSetAvailable";
 
-/// A condition that begins now.
+/// Creates a condition whose update and transition times are `now`.
 pub(super) fn new(
     type_: &str,
     status: &str,
@@ -30,29 +30,30 @@ pub(super) fn new(
     }
 }
 
-/// The condition of a type.
+/// Returns the Deployment condition of the given type.
 pub(super) fn get<'a>(status: &'a DeploymentStatus, type_: &str) -> Option<&'a DeploymentCondition> {
     status.conditions.iter().flatten().find(|condition| condition.type_.is(type_))
 }
 
-/// Sets a condition, unless it says what the known one says; a status that stays keeps its transition time.
+/// Sets a condition, unless the existing one has the same status and reason. `lastTransitionTime` is kept if
+/// the status is unchanged.
 pub(super) fn set(status: &mut DeploymentStatus, mut condition: DeploymentCondition) {
     let type_ = condition.type_.clone().value();
-    if let Some(known) = get(status, &type_) {
-        if known.status == condition.status && known.reason == condition.reason {
+    if let Some(existing) = get(status, &type_) {
+        if existing.status == condition.status && existing.reason == condition.reason {
             return;
         }
-        if known.status == condition.status {
-            condition.last_transition_time = known.last_transition_time.clone();
+        if existing.status == condition.status {
+            condition.last_transition_time = existing.last_transition_time.clone();
         }
     }
     remove(status, &type_);
     status.conditions.get_or_insert_default().push(condition);
 }
 
-/// Removes the condition of a type.
+/// Removes the Deployment condition of the given type.
 pub(super) fn remove(status: &mut DeploymentStatus, type_: &str) {
-    let left: Vec<_> =
-        status.conditions.take().into_iter().flatten().filter(|known| !known.type_.is(type_)).collect();
-    status.conditions = Some(left).filter(|left| !left.is_empty());
+    let remaining: Vec<_> =
+        status.conditions.take().into_iter().flatten().filter(|existing| !existing.type_.is(type_)).collect();
+    status.conditions = Some(remaining).filter(|remaining| !remaining.is_empty());
 }

@@ -1,84 +1,92 @@
-//! Revisions: the annotations on a deployment and its sets.
+//! The revision and replica annotations on a Deployment and its ReplicaSets.
 
-use super::strategy::Bounds;
+use super::strategy::RolloutBounds;
 use k8s_openapi::api::apps::v1::{Deployment, ReplicaSet};
 use std::collections::BTreeMap;
 
-/// The revision of a deployment or of a set.
+/// The annotation that holds the revision of a Deployment or ReplicaSet.
 pub(super) const REVISION: &str = "deployment.kubernetes.io/revision";
-const HISTORY: &str = "deployment.kubernetes.io/revision-history";
-const DESIRED: &str = "deployment.kubernetes.io/desired-replicas";
-const MAXIMUM: &str = "deployment.kubernetes.io/max-replicas";
+const REVISION_HISTORY: &str = "deployment.kubernetes.io/revision-history";
+const DESIRED_REPLICAS: &str = "deployment.kubernetes.io/desired-replicas";
+const MAX_REPLICAS: &str = "deployment.kubernetes.io/max-replicas";
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 pub(super) const ROLLBACK_TO: &str = "deprecated.deployment.rollback.to";
-pub(super) const NOT_COPIED: [&str; 6] = [LAST_APPLIED, REVISION, HISTORY, DESIRED, MAXIMUM, ROLLBACK_TO];
-/// The revision history of a set is at most this long, in bytes.
-const MAX_HISTORY: usize = 2000;
+pub(super) const ANNOTATIONS_TO_SKIP: [&str; 6] =
+    [LAST_APPLIED, REVISION, REVISION_HISTORY, DESIRED_REPLICAS, MAX_REPLICAS, ROLLBACK_TO];
+/// The maximum length of a ReplicaSet's `revision-history` annotation, in bytes.
+const MAX_HISTORY_BYTES: usize = 2000;
 
-/// The revision of a set, 0 if it has none.
+/// Returns a ReplicaSet's revision, or 0 if it has none.
 pub(super) fn revision(set: &ReplicaSet) -> i64 {
-    annotation(set, REVISION).unwrap_or(0)
+    int_annotation(set, REVISION).unwrap_or(0)
 }
 
-fn annotation(set: &ReplicaSet, name: &str) -> Option<i64> {
+fn int_annotation(set: &ReplicaSet, name: &str) -> Option<i64> {
     set.metadata.annotations.as_ref()?.get(name)?.parse().ok()
 }
 
-/// How many replicas the deployment wanted when it last scaled this set.
-pub(super) fn desired(set: &ReplicaSet) -> Option<i64> {
-    annotation(set, DESIRED).filter(|desired| *desired >= 0)
+/// Returns the `desired-replicas` annotation: the Deployment's replicas when it last scaled this ReplicaSet.
+pub(super) fn desired_replicas(set: &ReplicaSet) -> Option<i64> {
+    int_annotation(set, DESIRED_REPLICAS).filter(|desired| *desired >= 0)
 }
 
-/// The most replicas the deployment could have when it last scaled this set.
-pub(super) fn maximum(set: &ReplicaSet) -> Option<i64> {
-    annotation(set, MAXIMUM).filter(|maximum| *maximum >= 0)
+/// Returns the `max-replicas` annotation: the Deployment's replicas plus `maxSurge` when it last scaled this
+/// ReplicaSet.
+pub(super) fn max_replicas(set: &ReplicaSet) -> Option<i64> {
+    int_annotation(set, MAX_REPLICAS).filter(|maximum| *maximum >= 0)
 }
 
-/// Notes the deployment's size on a set; whether that changed anything.
-pub(super) fn note_size(set: &mut ReplicaSet, bounds: Bounds) -> bool {
+/// Sets the `desired-replicas` and `max-replicas` annotations of a ReplicaSet. Returns whether either changed.
+pub(super) fn set_replicas_annotations(set: &mut ReplicaSet, bounds: RolloutBounds) -> bool {
     let annotations = set.metadata.annotations.get_or_insert_default();
-    let sizes = [(DESIRED, bounds.replicas.to_string()), (MAXIMUM, bounds.max_total().to_string())];
-    sizes.into_iter().fold(false, |changed, (name, size)| changed | put(annotations, name, &size))
+    let sizes =
+        [(DESIRED_REPLICAS, bounds.replicas.to_string()), (MAX_REPLICAS, bounds.max_total().to_string())];
+    sizes.into_iter().fold(false, |changed, (name, size)| changed | set_annotation(annotations, name, &size))
 }
 
-fn put(annotations: &mut BTreeMap<String, String>, name: &str, value: &str) -> bool {
+fn set_annotation(annotations: &mut BTreeMap<String, String>, name: &str, value: &str) -> bool {
     annotations.insert(name.to_owned(), value.to_owned()).as_deref() != Some(value)
 }
 
-/// Brings the annotations of the newest set up to date with its deployment; whether that changed anything.
-pub(super) fn note_revision(set: &mut ReplicaSet, deployment: &Deployment, newest: i64) -> bool {
+/// Copies the Deployment's annotations to its new ReplicaSet, and raises the ReplicaSet's revision to
+/// `new_revision`. Returns whether anything changed.
+pub(super) fn set_new_replica_set_annotations(
+    set: &mut ReplicaSet,
+    deployment: &Deployment,
+    new_revision: i64,
+) -> bool {
     let annotations = set.metadata.annotations.get_or_insert_default();
     let mut changed = false;
     for (name, value) in deployment.metadata.annotations.iter().flatten() {
-        if !NOT_COPIED.contains(&name.as_str()) {
-            changed |= put(annotations, name, value);
+        if !ANNOTATIONS_TO_SKIP.contains(&name.as_str()) {
+            changed |= set_annotation(annotations, name, value);
         }
     }
     let old = annotations.get(REVISION).cloned();
     let before = match old.as_deref().map(str::parse::<i64>) {
         None => 0,
         Some(Ok(revision)) => revision,
-        // Somebody has written nonsense into it; leave it alone.
+        // The revision annotation is not a number, so leave it unchanged.
         Some(Err(_)) => return false,
     };
-    if before >= newest {
+    if before >= new_revision {
         return changed;
     }
-    annotations.insert(REVISION.into(), newest.to_string());
+    annotations.insert(REVISION.into(), new_revision.to_string());
     if let Some(old) = old {
-        remember(annotations, &old);
+        append_revision_history(annotations, &old);
     }
     true
 }
 
-/// A set rolled back to keeps the revisions it has served as.
-fn remember(annotations: &mut BTreeMap<String, String>, old: &str) {
-    let history = annotations.get(HISTORY).filter(|history| !history.is_empty());
+/// Appends a ReplicaSet's previous revision to its `revision-history` annotation after a rollback.
+fn append_revision_history(annotations: &mut BTreeMap<String, String>, old: &str) {
+    let history = annotations.get(REVISION_HISTORY).filter(|history| !history.is_empty());
     let mut revisions: Vec<&str> = history.map(|history| history.split(',').collect()).unwrap_or_default();
     revisions.push(old);
     let mut joined = revisions.join(",");
-    while joined.len() > MAX_HISTORY {
+    while joined.len() > MAX_HISTORY_BYTES {
         joined = joined.split_once(',').map(|(_, rest)| rest.to_owned()).unwrap_or_default();
     }
-    annotations.insert(HISTORY.into(), joined);
+    annotations.insert(REVISION_HISTORY.into(), joined);
 }

@@ -3,17 +3,17 @@
 mod conditions;
 mod history;
 mod plan;
+mod replica_sets;
 mod rollback;
 mod rollout;
 mod scale;
-mod sets;
 mod status;
 mod strategy;
 mod template;
 #[cfg(test)]
 mod tests;
 
-use crate::claim::{self, BY_CONTROLLER, Claim};
+use crate::claim::{self, BY_CONTROLLER, ClaimedObjects};
 use crate::pods::{self, Pod};
 use crate::runner::{Change, Informer, Informers, Key, Plan, Reconcile, Wiring, controller_of};
 use crate::{Error, Result};
@@ -22,14 +22,14 @@ use k8s_openapi::api::apps::v1::{Deployment, ReplicaSet};
 use kube_ctrl_informer::Field;
 use std::sync::Arc;
 
-pub(crate) use template::{hash as template_hash, is_same};
+pub(crate) use template::{hash as template_hash, is_same_template};
 
-/// The controller `deployment-controller`.
+/// The `deployment-controller`, which rolls out Deployments by scaling their ReplicaSets.
 #[derive(Debug)]
 pub struct DeploymentController {
     informers: Arc<Informers>,
     deployments: Informer<Deployment>,
-    sets: Informer<ReplicaSet>,
+    replica_sets: Informer<ReplicaSet>,
     pods: Informer<Pod>,
 }
 
@@ -37,27 +37,29 @@ pub struct DeploymentController {
 #[derive(Debug)]
 pub struct View {
     deployment: Arc<Deployment>,
-    claim: Claim<ReplicaSet>,
-    /// The set that already has the name of the one that is missing.
-    namesake: Option<Arc<ReplicaSet>>,
-    /// The uids of sets that still have pods which have not ended.
-    busy: Vec<String>,
+    claim: ClaimedObjects<ReplicaSet>,
+    /// The existing ReplicaSet with the name that the new ReplicaSet would get, used to detect hash collisions.
+    same_name_replica_set: Option<Arc<ReplicaSet>>,
+    /// The UIDs of ReplicaSets that still have non-terminal pods.
+    sets_with_running_pods: Vec<String>,
 }
 
 impl DeploymentController {
     /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {
         let (sets, pods): (Informer<ReplicaSet>, Informer<Pod>) = (informers.get(), informers.get());
-        sets.index(BY_CONTROLLER, claim::controller_words);
-        pods.index(BY_CONTROLLER, claim::controller_words);
-        // Pods take longest to list, and only `Recreate` looks at them.
-        informers.begin_without::<Pod>();
-        Self { informers: informers.clone(), deployments: informers.get(), sets, pods }
+        sets.index(BY_CONTROLLER, claim::controller_index_keys);
+        pods.index(BY_CONTROLLER, claim::controller_index_keys);
+        // Start without waiting for the pod cache: pods take longest to list, and only the `Recreate`
+        // strategy needs them.
+        informers.skip_sync_wait::<Pod>();
+        Self { informers: informers.clone(), deployments: informers.get(), replica_sets: sets, pods }
     }
 
-    async fn busy(&self, claim: &Claim<ReplicaSet>) -> Result<Vec<String>> {
+    async fn find_sets_with_running_pods(&self, claim: &ClaimedObjects<ReplicaSet>) -> Result<Vec<String>> {
         if !self.pods.is_synced() {
-            // Back-off alone might come as late again. What was observed before the wait is old after it.
+            // Wait for the cache sync, since retry backoff alone could double the delay. Then fail and retry,
+            // because the state read before the wait is stale.
             self.pods.synced().await;
             return Err(Error::Pending("pods were not synced".to_owned()));
         }
@@ -68,11 +70,12 @@ impl DeploymentController {
     }
 }
 
-/// A vanished pod lets a `Recreate` deployment go on; its set says which deployment that is.
-fn waiting_for(sets: &Informer<ReplicaSet>, change: &Change<Pod>) -> Option<Key> {
+/// Returns the Deployment of a pod that was deleted or terminated, found through its ReplicaSet, so that a
+/// `Recreate` rollout can continue.
+fn deployment_of_terminated_pod(sets: &Informer<ReplicaSet>, change: &Change<Pod>) -> Option<Key> {
     let pod = change.latest()?;
-    let ended = change.new.as_ref().is_none_or(|pod| pods::is_terminal(pod));
-    let owner = controller_of(pod.as_ref()).filter(|owner| ended && owner.kind == "ReplicaSet")?;
+    let is_terminated = change.new.as_ref().is_none_or(|pod| pods::is_terminal(pod));
+    let owner = controller_of(pod.as_ref()).filter(|owner| is_terminated && owner.kind == "ReplicaSet")?;
     let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
     let set = sets.get(&Key::new(namespace, &owner.name))?;
     let owner = controller_of(set.as_ref())?;
@@ -89,21 +92,31 @@ impl Reconcile for DeploymentController {
     fn wire(&self, wiring: &Wiring) {
         wiring.primary::<Deployment>();
         let deployments = self.deployments.clone();
-        wiring.watch::<ReplicaSet>(move |change| claim::owners_of(&deployments, change));
-        let sets = self.sets.clone();
-        wiring.watch::<Pod>(move |change| waiting_for(&sets, change).into_iter().collect());
+        wiring.watch::<ReplicaSet>(move |change| claim::affected_owners(&deployments, change));
+        let sets = self.replica_sets.clone();
+        wiring.watch::<Pod>(move |change| deployment_of_terminated_pod(&sets, change).into_iter().collect());
     }
 
     async fn observe(&self, key: &Key) -> Result<Option<View>> {
         let Some(deployment) = self.deployments.get(key) else { return Ok(None) };
         let Some(spec) = deployment.spec.given() else { return Ok(None) };
-        let claim = Claim::of(&self.informers, deployment.as_ref(), &self.sets, |_| true).await?;
-        let is_there = claim.members().iter().any(|set| template::is_made_from(set, &spec.template));
-        let name = || Key::new(&key.namespace, template::set_name(&deployment));
-        let namesake = if is_there { None } else { self.sets.get(&name()) };
-        // Nobody else waits for the last old pod.
-        let busy = if strategy::is_rolling(spec) { Vec::new() } else { self.busy(&claim).await? };
-        Ok(Some(View { claim, namesake, busy, deployment: deployment.clone() }))
+        let claim =
+            ClaimedObjects::new(&self.informers, deployment.as_ref(), &self.replica_sets, |_| true).await?;
+        let has_new_set = claim.members().iter().any(|set| template::has_template(set, &spec.template));
+        let name = || Key::new(&key.namespace, template::new_replica_set_name(&deployment));
+        let same_name_replica_set = if has_new_set { None } else { self.replica_sets.get(&name()) };
+        // Only the `Recreate` strategy waits for old pods to terminate.
+        let sets_with_running_pods = if strategy::is_rolling(spec) {
+            Vec::new()
+        } else {
+            self.find_sets_with_running_pods(&claim).await?
+        };
+        Ok(Some(View {
+            claim,
+            same_name_replica_set,
+            sets_with_running_pods,
+            deployment: deployment.clone(),
+        }))
     }
 
     fn plan(&self, view: &View, now: Timestamp) -> Plan {

@@ -1,10 +1,10 @@
-//! What to do for one deployment.
+//! Plans the actions for one Deployment.
 
 use super::conditions::{self, PROGRESSING, TIMED_OUT};
-use super::sets::{self, Sets};
+use super::replica_sets::{self, PlannedReplicaSets};
 use super::strategy::{is_rolling, progress_deadline};
 use super::{View, history, rollback, rollout, scale, status, template};
-use crate::runner::{Action, Delete, Note, Patch, Plan, Target, controller_reference};
+use crate::runner::{Action, Delete, Patch, Plan, PlannedEvent, Target, controller_reference};
 use crate::{Error, Result, claim};
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::{
@@ -14,88 +14,96 @@ use kube::api::ObjectMeta;
 use kube_ctrl_informer::Field;
 use serde_json::json;
 
-/// The next steps. Each plan does what can be decided from what is there; the changes it makes bring the next one.
+/// Plans one reconcile of a Deployment. Each plan makes the decisions that the observed state allows, and its
+/// writes trigger the next reconcile.
 pub(super) fn plan(view: &View, now: Timestamp) -> Plan {
     let deployment = view.deployment.as_ref();
     let Some(spec) = deployment.spec.given() else { return Plan::nothing() };
-    if !claim::says_something(&spec.selector) {
+    if !claim::has_requirements(&spec.selector) {
         let message = "This deployment is selecting all pods. A non-empty selector is required.";
-        return Plan::of(vec![Note::warning(deployment, "SelectingAll", message).into()]);
+        return Plan::of(vec![PlannedEvent::warning(deployment, "SelectingAll", message).into()]);
     }
-    let mut sets = Sets::of(view, spec);
+    let mut sets = PlannedReplicaSets::new(view, spec);
     let mut actions = view.claim.actions(deployment);
     if deployment.metadata.deletion_timestamp.is_some() {
-        let status = status::counts(&sets, now);
-        return finish(deployment, actions, status, now);
+        let status = status::calculate_status(&sets, now);
+        return finish_with_status(deployment, actions, status, now);
     }
     if let Some(status) = pause_status(deployment, spec, now) {
         actions.push(update_status(deployment, status));
         return Plan::of(actions);
     }
     let paused = spec.paused == Some(true);
-    let back = || rollback::steps(deployment, &view.claim.owned).filter(|_| !paused);
-    if let Some(first) = first_steps(view, &mut sets, now).or_else(back) {
+    let rollback_actions = || rollback::plan_rollback(deployment, &view.claim.owned).filter(|_| !paused);
+    if let Some(first) = sync_revision(view, &mut sets, now).or_else(rollback_actions) {
         actions.extend(first);
         return Plan::of(actions);
     }
-    if paused || scale::is_due(&sets) {
+    if paused || scale::is_scaling_event(&sets) {
         scale::scale(&mut sets);
-        actions.extend(sets.writes());
+        actions.extend(sets.update_actions());
         if paused {
             actions.extend(cleanup(&sets));
         }
-        let status = status::counts(&sets, now);
-        return finish(deployment, actions, status, now);
+        let status = status::calculate_status(&sets, now);
+        return finish_with_status(deployment, actions, status, now);
     }
-    roll(view, &mut sets, actions, now)
+    plan_rollout(view, &mut sets, actions, now)
 }
 
-fn roll(view: &View, sets: &mut Sets<'_>, mut actions: Vec<Action>, now: Timestamp) -> Plan {
+fn plan_rollout(
+    view: &View,
+    sets: &mut PlannedReplicaSets<'_>,
+    mut actions: Vec<Action>,
+    now: Timestamp,
+) -> Plan {
     let deployment = sets.deployment;
-    let moved = if is_rolling(sets.spec) {
-        rollout::grow_newest(sets) || rollout::shrink_old(sets)
+    let has_scaled = if is_rolling(sets.spec) {
+        rollout::reconcile_new_replica_set(sets) || rollout::reconcile_old_replica_sets(sets)
     } else {
-        rollout::stop_old(sets)
+        rollout::scale_old_to_zero(sets)
     };
-    if !moved && !is_rolling(sets.spec) && !old_pods_run(view, sets) {
+    if !has_scaled && !is_rolling(sets.spec) && !has_running_old_pods(view, sets) {
         if sets.newest().is_none() {
-            actions.extend(create_newest(view, sets, now));
+            actions.extend(create_new_replica_set(view, sets, now));
             return Plan::of(actions);
         }
-        rollout::grow_newest(sets);
+        rollout::reconcile_new_replica_set(sets);
     }
-    actions.extend(sets.writes());
-    if !moved && deployment.status.as_ref().is_some_and(|status| status::is_complete(deployment, status)) {
+    actions.extend(sets.update_actions());
+    if !has_scaled && deployment.status.as_ref().is_some_and(|status| status::is_complete(deployment, status))
+    {
         actions.extend(cleanup(sets));
     }
-    let status = status::rollout(sets, now);
-    finish(deployment, actions, status, now)
+    let status = status::rollout_status(sets, now);
+    finish_with_status(deployment, actions, status, now)
 }
 
-/// What must be right before anything is scaled: the newest set exists, carries its revision, and the deployment
-/// carries the same.
-fn first_steps(view: &View, sets: &mut Sets<'_>, now: Timestamp) -> Option<Vec<Action>> {
+/// Plans the writes that must precede any scaling: creates the new ReplicaSet, and syncs the revision
+/// annotation on that ReplicaSet and on the Deployment.
+fn sync_revision(view: &View, sets: &mut PlannedReplicaSets<'_>, now: Timestamp) -> Option<Vec<Action>> {
     let (deployment, spec) = (sets.deployment, sets.spec);
     let paused = spec.paused == Some(true);
     let Some(newest) = sets.newest() else {
-        // A paused deployment, one being scaled, or one that stops its old pods first gets its set later.
-        let later = paused || !is_rolling(spec) || scale::is_due(sets);
-        return (!later).then(|| create_newest(view, sets, now));
+        // The new ReplicaSet is created later if the Deployment is paused, is being scaled, or uses the
+        // `Recreate` strategy.
+        let is_deferred = paused || !is_rolling(spec) || scale::is_scaling_event(sets);
+        return (!is_deferred).then(|| create_new_replica_set(view, sets, now));
     };
     let (name, revision) = (newest.metadata.name.clone().unwrap_or_default(), sets.next_revision());
-    sets.change(&name, |set| {
-        history::note_revision(set, deployment, revision);
+    sets.modify(&name, |set| {
+        history::set_new_replica_set_annotations(set, deployment, revision);
         let set_spec = set.spec.given_mut();
         if set_spec.min_ready_seconds.unwrap_or(0) != spec.min_ready_seconds.unwrap_or(0) {
             set_spec.min_ready_seconds = spec.min_ready_seconds;
         }
     });
-    let mut actions = sets.writes();
+    let mut actions = sets.update_actions();
     let revision = sets.newest().map(history::revision).unwrap_or_default().to_string();
-    actions.extend(note_revision(deployment, &revision));
-    let unknown =
+    actions.extend(set_deployment_revision(deployment, &revision));
+    let lacks_condition =
         deployment.status.as_ref().is_none_or(|status| conditions::get(status, PROGRESSING).is_none());
-    if unknown && progress_deadline(deployment).is_some() {
+    if lacks_condition && progress_deadline(deployment).is_some() {
         let message = format!("Found new replica set {name:?}");
         let found = conditions::new(PROGRESSING, "True", "FoundNewReplicaSet", message, now);
         actions.push(patch_condition(deployment, found, None));
@@ -103,17 +111,18 @@ fn first_steps(view: &View, sets: &mut Sets<'_>, now: Timestamp) -> Option<Vec<A
     (!actions.is_empty()).then_some(actions)
 }
 
-fn create_newest(view: &View, sets: &Sets<'_>, now: Timestamp) -> Vec<Action> {
+fn create_new_replica_set(view: &View, sets: &PlannedReplicaSets<'_>, now: Timestamp) -> Vec<Action> {
     let deployment = sets.deployment;
-    let (set, size) = new_set(sets);
+    let (set, size) = build_replica_set(sets);
     let name = set.metadata.name.clone().unwrap_or_default();
     let revision = history::revision(&set).to_string();
-    // Somebody made it already, but the set is not ours or differs: creating it fails and the report counts up.
+    // If a foreign or different ReplicaSet has this name, the create fails and `report` increments
+    // `collisionCount`.
     let mut actions = vec![Action::Create(set.into(), None)];
     if size > 0 {
-        actions.push(sets::scaled(deployment, &name, 0, size));
+        actions.push(replica_sets::scaling_event(deployment, &name, 0, size));
     }
-    actions.extend(note_revision(deployment, &revision));
+    actions.extend(set_deployment_revision(deployment, &revision));
     if progress_deadline(deployment).is_some() {
         let message = format!("Created new replica set {name:?}");
         let created = conditions::new(PROGRESSING, "True", "NewReplicaSetCreated", message, now);
@@ -122,13 +131,13 @@ fn create_newest(view: &View, sets: &Sets<'_>, now: Timestamp) -> Vec<Action> {
     actions
 }
 
-fn new_set(sets: &Sets<'_>) -> (ReplicaSet, i32) {
+fn build_replica_set(sets: &PlannedReplicaSets<'_>) -> (ReplicaSet, i32) {
     let (deployment, spec) = (sets.deployment, sets.spec);
     let hash = template::current_hash(deployment);
-    let template = template::labelled(&spec.template, &hash);
-    let size = rollout::allowed(sets, 0);
+    let template = template::with_hash_label(&spec.template, &hash);
+    let size = rollout::new_replica_set_replicas(sets, 0);
     let metadata = ObjectMeta {
-        name: Some(template::set_name(deployment)),
+        name: Some(template::new_replica_set_name(deployment)),
         namespace: deployment.metadata.namespace.clone(),
         labels: template.metadata.as_ref().and_then(|meta| meta.labels.clone()),
         owner_references: Some(vec![controller_reference(deployment)]),
@@ -137,24 +146,24 @@ fn new_set(sets: &Sets<'_>) -> (ReplicaSet, i32) {
     let set_spec = ReplicaSetSpec {
         replicas: Some(size),
         min_ready_seconds: spec.min_ready_seconds,
-        selector: template::labelled_selector(&spec.selector, &hash),
+        selector: template::selector_with_hash(&spec.selector, &hash),
         template: Some(template),
     };
     let mut set = ReplicaSet { metadata, spec: Field::of(set_spec), status: None };
-    history::note_revision(&mut set, deployment, sets.next_revision());
-    history::note_size(&mut set, sets.bounds);
+    history::set_new_replica_set_annotations(&mut set, deployment, sets.next_revision());
+    history::set_replicas_annotations(&mut set, sets.bounds);
     (set, size)
 }
 
-/// Whether anything of an old template still runs.
-fn old_pods_run(view: &View, sets: &Sets<'_>) -> bool {
+/// Whether any old ReplicaSet still has running pods.
+fn has_running_old_pods(view: &View, sets: &PlannedReplicaSets<'_>) -> bool {
     let newest = sets.newest().and_then(|set| set.metadata.uid.clone());
     sets.old().any(|set| set.status.as_ref().is_some_and(|status| status.replicas > 0))
-        || view.busy.iter().any(|uid| Some(uid) != newest.as_ref())
+        || view.sets_with_running_pods.iter().any(|uid| Some(uid) != newest.as_ref())
 }
 
-/// Deletes the oldest empty sets beyond the history limit.
-fn cleanup(sets: &Sets<'_>) -> Vec<Action> {
+/// Deletes the oldest empty ReplicaSets beyond `revisionHistoryLimit`.
+fn cleanup(sets: &PlannedReplicaSets<'_>) -> Vec<Action> {
     let Some(limit) = sets.spec.revision_history_limit.filter(|limit| *limit != i32::MAX) else {
         return Vec::new();
     };
@@ -165,19 +174,19 @@ fn cleanup(sets: &Sets<'_>) -> Vec<Action> {
     let is_empty = |set: &&&ReplicaSet| {
         let status = set.status.clone().unwrap_or_default();
         let observed = status.observed_generation.unwrap_or(0) >= set.metadata.generation.unwrap_or(0);
-        status.replicas == 0 && sets::size(set) == 0 && observed
+        status.replicas == 0 && replica_sets::spec_replicas(set) == 0 && observed
     };
-    let doomed = old.iter().take(surplus).filter(is_empty);
-    doomed.map(|set| Action::from(Delete::of(Target::of(*set)))).collect()
+    let to_delete = old.iter().take(surplus).filter(is_empty);
+    to_delete.map(|set| Action::from(Delete::of(Target::of(*set)))).collect()
 }
 
-fn finish(
+fn finish_with_status(
     deployment: &Deployment,
     mut actions: Vec<Action>,
     status: DeploymentStatus,
     now: Timestamp,
 ) -> Plan {
-    let check = status::next_check(deployment, &status, now);
+    let check = status::progress_check_delay(deployment, &status, now);
     if deployment.status.as_ref() != Some(&status) {
         actions.push(update_status(deployment, status));
     }
@@ -192,11 +201,12 @@ fn update_status(deployment: &Deployment, status: DeploymentStatus) -> Action {
     Action::UpdateStatus(Deployment { status: Some(status), ..deployment.clone() }.into())
 }
 
-/// The status that says that a deployment is paused or resumed, if it does not say so yet.
+/// Returns a status with the `DeploymentPaused` or `DeploymentResumed` reason, if the `Progressing` condition
+/// needs that update.
 fn pause_status(deployment: &Deployment, spec: &DeploymentSpec, now: Timestamp) -> Option<DeploymentStatus> {
     progress_deadline(deployment)?;
     let mut status = deployment.status.clone().unwrap_or_default();
-    let reason = conditions::get(&status, PROGRESSING).and_then(|known| known.reason.clone());
+    let reason = conditions::get(&status, PROGRESSING).and_then(|current| current.reason.clone());
     if reason.as_deref() == Some(TIMED_OUT) {
         return None;
     }
@@ -209,16 +219,18 @@ fn pause_status(deployment: &Deployment, spec: &DeploymentSpec, now: Timestamp) 
     Some(status)
 }
 
-/// Copies the newest set's revision to the deployment: through the status, where an annotation does not raise the generation.
-fn note_revision(deployment: &Deployment, revision: &str) -> Option<Action> {
-    let known =
+/// Copies the new ReplicaSet's revision to the Deployment. Patches through the `status` subresource, where an
+/// annotation change does not bump the generation.
+fn set_deployment_revision(deployment: &Deployment, revision: &str) -> Option<Action> {
+    let current =
         deployment.metadata.annotations.as_ref().and_then(|annotations| annotations.get(history::REVISION));
     let body = json!({"metadata": {"annotations": {history::REVISION: revision}}});
     let patch = Patch { target: Target::of(deployment), subresource: Some("status"), body };
-    (known.map(String::as_str) != Some(revision)).then_some(patch.amend())
+    (current.map(String::as_str) != Some(revision)).then_some(patch.amend())
 }
 
-/// A patch, as the deployment has just been changed by the same plan and its resourceVersion is not known.
+/// Sets a condition with a patch, because the same plan has just changed the Deployment and its new
+/// resourceVersion is unknown.
 fn patch_condition(
     deployment: &Deployment,
     condition: DeploymentCondition,
@@ -233,36 +245,37 @@ fn patch_condition(
     Patch { target: Target::of(deployment), subresource: Some("status"), body }.amend()
 }
 
-/// What to tell when the newest set could not be created.
+/// Reports a failure to create the new ReplicaSet, with an Event and a condition or by bumping `collisionCount`.
 pub(super) fn report(view: &View, outcome: &Result<()>, now: Timestamp) -> Plan {
     let deployment = view.deployment.as_ref();
     match outcome {
         Ok(()) | Err(Error::Conflict(_) | Error::Terminating(_) | Error::NotFound(_)) => Plan::nothing(),
-        Err(Error::AlreadyExists(_)) => collision(view),
+        Err(Error::AlreadyExists(_)) => handle_collision(view),
         Err(error) => {
-            let name = template::set_name(deployment);
+            let name = template::new_replica_set_name(deployment);
             let message = format!("Failed to create new replica set {name:?}: {error}");
             let exists = view.claim.members().iter().any(|set| set.metadata.name.as_deref() == Some(&name));
             if exists {
                 return Plan::nothing();
             }
-            let note = Note::warning(deployment, "ReplicaSetCreateError", message.clone());
+            let event = PlannedEvent::warning(deployment, "ReplicaSetCreateError", message.clone());
             let failed = conditions::new(PROGRESSING, "False", "ReplicaSetCreateError", message, now);
             let patch = progress_deadline(deployment).map(|_| patch_condition(deployment, failed, None));
-            Plan::of(patch.into_iter().chain([note.into()]).collect())
+            Plan::of(patch.into_iter().chain([event.into()]).collect())
         }
     }
 }
 
-/// Another set has the name the newest one should get: the next hash takes one more collision into account.
-fn collision(view: &View) -> Plan {
-    let (deployment, Some(namesake)) = (view.deployment.as_ref(), &view.namesake) else {
+/// Increments `collisionCount` if another ReplicaSet has the name meant for the new ReplicaSet, so that the
+/// next hash differs.
+fn handle_collision(view: &View) -> Plan {
+    let (deployment, Some(existing)) = (view.deployment.as_ref(), &view.same_name_replica_set) else {
         return Plan::nothing();
     };
-    let ours = view.claim.members().iter().any(|set| set.metadata.uid == namesake.metadata.uid);
-    let wanted = deployment.spec.given().map(|spec| &spec.template);
-    let same = wanted.is_some_and(|wanted| template::is_made_from(namesake, wanted));
-    if ours && same {
+    let is_owned = view.claim.members().iter().any(|set| set.metadata.uid == existing.metadata.uid);
+    let desired = deployment.spec.given().map(|spec| &spec.template);
+    let same = desired.is_some_and(|desired| template::has_template(existing, desired));
+    if is_owned && same {
         return Plan::nothing();
     }
     let count = deployment.status.as_ref().and_then(|status| status.collision_count).unwrap_or(0);

@@ -1,48 +1,60 @@
-//! Going back to an earlier revision by an annotation, as clients from before `kubectl rollout undo` ask for it.
+//! Rolls a Deployment back to an earlier revision on the deprecated `rollback.to` annotation, which clients
+//! older than `kubectl rollout undo` set.
 
-use super::history::{NOT_COPIED, ROLLBACK_TO, revision};
-use super::template::{HASH_LABEL, is_made_from};
-use crate::runner::{Action, Note};
+use super::history::{ANNOTATIONS_TO_SKIP, ROLLBACK_TO, revision};
+use super::template::{HASH_LABEL, has_template};
+use crate::runner::{Action, PlannedEvent};
 use k8s_openapi::api::apps::v1::{Deployment, ReplicaSet};
 use kube_ctrl_informer::Field;
 use std::sync::Arc;
 
-const NOT_FOUND: &str = "DeploymentRollbackRevisionNotFound";
+const REVISION_NOT_FOUND: &str = "DeploymentRollbackRevisionNotFound";
 
-/// The steps if the deployment asks for a revision; 0 is the one before the newest. It asks once, whatever comes of it.
-pub(super) fn steps(deployment: &Deployment, sets: &[Arc<ReplicaSet>]) -> Option<Vec<Action>> {
-    let asked: i64 = deployment.metadata.annotations.as_ref()?.get(ROLLBACK_TO)?.parse().ok()?;
+/// Plans the rollback that the annotation requests, if any. Revision 0 means the previous revision. The
+/// annotation is removed whatever the outcome.
+pub(super) fn plan_rollback(deployment: &Deployment, sets: &[Arc<ReplicaSet>]) -> Option<Vec<Action>> {
+    let to_revision: i64 = deployment.metadata.annotations.as_ref()?.get(ROLLBACK_TO)?.parse().ok()?;
     let template = &deployment.spec.given()?.template;
-    let (name, mut after) = (deployment.metadata.name.as_deref().unwrap_or_default(), deployment.clone());
-    let earlier = || sets.iter().filter(|set| !is_made_from(set, template)).max_by_key(|set| revision(set));
-    let note = match if asked == 0 { earlier() } else { sets.iter().find(|set| revision(set) == asked) } {
-        None if asked == 0 => Note::warning(deployment, NOT_FOUND, "Unable to find last revision."),
-        None => Note::warning(deployment, NOT_FOUND, "Unable to find the revision to rollback to."),
-        Some(set) if is_made_from(set, template) => {
+    let (name, mut updated) = (deployment.metadata.name.as_deref().unwrap_or_default(), deployment.clone());
+    let previous = || sets.iter().filter(|set| !has_template(set, template)).max_by_key(|set| revision(set));
+    let event = match if to_revision == 0 {
+        previous()
+    } else {
+        sets.iter().find(|set| revision(set) == to_revision)
+    } {
+        None if to_revision == 0 => {
+            PlannedEvent::warning(deployment, REVISION_NOT_FOUND, "Unable to find last revision.")
+        }
+        None => PlannedEvent::warning(
+            deployment,
+            REVISION_NOT_FOUND,
+            "Unable to find the revision to rollback to.",
+        ),
+        Some(set) if has_template(set, template) => {
             let message =
                 format!("The rollback revision contains the same template as current deployment {name:?}");
-            Note::warning(deployment, "DeploymentRollbackTemplateUnchanged", message)
+            PlannedEvent::warning(deployment, "DeploymentRollbackTemplateUnchanged", message)
         }
         Some(set) => {
-            restore(&mut after, set);
+            restore(&mut updated, set);
             let message = format!("Rolled back deployment {name:?} to revision {}", revision(set));
-            Note::normal(deployment, "DeploymentRollback", message)
+            PlannedEvent::normal(deployment, "DeploymentRollback", message)
         }
     };
-    after.metadata.annotations.as_mut()?.remove(ROLLBACK_TO);
-    Some(vec![Action::Update(after.into()), note.into()])
+    updated.metadata.annotations.as_mut()?.remove(ROLLBACK_TO);
+    Some(vec![Action::Update(updated.into()), event.into()])
 }
 
-/// Gives a deployment the template and the annotations that a set was made from.
+/// Restores a Deployment's pod template and annotations from a ReplicaSet.
 fn restore(deployment: &mut Deployment, set: &ReplicaSet) {
     let mut template = set.spec.given().and_then(|spec| spec.template.clone()).unwrap_or_default();
     if let Some(labels) = template.metadata.as_mut().and_then(|metadata| metadata.labels.as_mut()) {
         labels.remove(HASH_LABEL);
     }
     deployment.spec.given_mut().template = template;
-    let is_own = |name: &String| NOT_COPIED.contains(&name.as_str());
+    let is_skipped = |name: &String| ANNOTATIONS_TO_SKIP.contains(&name.as_str());
     let annotations = deployment.metadata.annotations.get_or_insert_default();
-    annotations.retain(|name, _| is_own(name));
+    annotations.retain(|name, _| is_skipped(name));
     annotations
-        .extend(set.metadata.annotations.clone().into_iter().flatten().filter(|(name, _)| !is_own(name)));
+        .extend(set.metadata.annotations.clone().into_iter().flatten().filter(|(name, _)| !is_skipped(name)));
 }

@@ -1,26 +1,27 @@
-//! One step of a rollout.
+//! Scales the new and old ReplicaSets for one step of a Deployment rollout.
 
-use super::sets::{Sets, available, size};
+use super::replica_sets::{PlannedReplicaSets, available_replicas, spec_replicas};
 use k8s_openapi::api::apps::v1::ReplicaSet;
 
-fn named(set: &ReplicaSet) -> (String, i32) {
-    (set.metadata.name.clone().unwrap_or_default(), size(set))
+fn name_and_replicas(set: &ReplicaSet) -> (String, i32) {
+    (set.metadata.name.clone().unwrap_or_default(), spec_replicas(set))
 }
 
-/// The size a new or growing newest set may have now, `current` being what it has.
-pub(super) fn allowed(sets: &Sets<'_>, current: i32) -> i32 {
+/// Returns the replica count that the new ReplicaSet may have within `maxSurge`, given its `current` replicas.
+pub(super) fn new_replica_set_replicas(sets: &PlannedReplicaSets<'_>, current: i32) -> i32 {
     if !super::strategy::is_rolling(sets.spec) {
         return sets.bounds.replicas;
     }
-    let room = sets.bounds.max_total() - sets.total();
-    current + room.min(sets.bounds.replicas - current).max(0)
+    let surge_budget = sets.bounds.max_total() - sets.total_replicas();
+    current + surge_budget.min(sets.bounds.replicas - current).max(0)
 }
 
-/// Grows the newest set as far as the surge allows, or shrinks it to its size; whether there was anything to do.
-pub(super) fn grow_newest(sets: &mut Sets<'_>) -> bool {
-    let Some((name, current)) = sets.newest().map(named) else { return false };
-    let wanted = sets.bounds.replicas;
-    let next = if current > wanted { wanted } else { allowed(sets, current) };
+/// Scales the new ReplicaSet up within `maxSurge`, or down to the Deployment's replicas. Returns whether it
+/// was scaled.
+pub(super) fn reconcile_new_replica_set(sets: &mut PlannedReplicaSets<'_>) -> bool {
+    let Some((name, current)) = sets.newest().map(name_and_replicas) else { return false };
+    let desired = sets.bounds.replicas;
+    let next = if current > desired { desired } else { new_replica_set_replicas(sets, current) };
     if next == current {
         return false;
     }
@@ -28,57 +29,58 @@ pub(super) fn grow_newest(sets: &mut Sets<'_>) -> bool {
     true
 }
 
-/// Shrinks old sets as far as availability allows; whether there was anything to do.
-pub(super) fn shrink_old(sets: &mut Sets<'_>) -> bool {
-    if sets.old().map(size).sum::<i32>() == 0 {
+/// Scales old ReplicaSets down within `maxUnavailable`. Returns whether any was scaled.
+pub(super) fn reconcile_old_replica_sets(sets: &mut PlannedReplicaSets<'_>) -> bool {
+    if sets.old().map(spec_replicas).sum::<i32>() == 0 {
         return false;
     }
-    let newest_unavailable = sets.newest().map_or(0, |set| size(set) - available(set));
-    let most = sets.total() - sets.bounds.min_available() - newest_unavailable;
-    if most <= 0 {
+    let newest_unavailable = sets.newest().map_or(0, |set| spec_replicas(set) - available_replicas(set));
+    let max_count = sets.total_replicas() - sets.bounds.min_available() - newest_unavailable;
+    if max_count <= 0 {
         return false;
     }
-    let unhealthy = drop_unhealthy(sets, most);
-    let healthy = drop_healthy(sets);
+    let unhealthy = cleanup_unhealthy_replicas(sets, max_count);
+    let healthy = scale_down_healthy_replicas(sets);
     unhealthy + healthy > 0
 }
 
-/// Pods of old sets that are not available can go without anybody missing them.
-fn drop_unhealthy(sets: &mut Sets<'_>, most: i32) -> i32 {
+/// Removes up to `max_count` unavailable replicas from old ReplicaSets, which does not reduce availability.
+/// Returns the number removed.
+fn cleanup_unhealthy_replicas(sets: &mut PlannedReplicaSets<'_>, max_count: i32) -> i32 {
     let old: Vec<(String, i32, i32)> = sets
         .old()
-        .map(|set| (named(set), available(set)))
+        .map(|set| (name_and_replicas(set), available_replicas(set)))
         .map(|((name, size), up)| (name, size, up))
         .collect();
-    let mut dropped = 0;
+    let mut removed = 0;
     for (name, size, available) in old {
-        let drop = (size - available).min(most - dropped);
-        if drop > 0 {
-            sets.scale(&name, size - drop);
-            dropped += drop;
+        let count = (size - available).min(max_count - removed);
+        if count > 0 {
+            sets.scale(&name, size - count);
+            removed += count;
         }
     }
-    dropped
+    removed
 }
 
-fn drop_healthy(sets: &mut Sets<'_>) -> i32 {
+fn scale_down_healthy_replicas(sets: &mut PlannedReplicaSets<'_>) -> i32 {
     let spare = sets.total_available() - sets.bounds.min_available();
-    let old: Vec<(String, i32)> = sets.old().map(named).collect();
-    let mut dropped = 0;
+    let old: Vec<(String, i32)> = sets.old().map(name_and_replicas).collect();
+    let mut removed = 0;
     for (name, size) in old {
-        let drop = size.min(spare - dropped);
-        if drop > 0 {
-            sets.scale(&name, size - drop);
-            dropped += drop;
+        let count = size.min(spare - removed);
+        if count > 0 {
+            sets.scale(&name, size - count);
+            removed += count;
         }
     }
-    dropped
+    removed
 }
 
-/// Shrinks every old set to nothing; whether there was anything to do.
-pub(super) fn stop_old(sets: &mut Sets<'_>) -> bool {
+/// Scales all old ReplicaSets to zero. Returns whether any was scaled.
+pub(super) fn scale_old_to_zero(sets: &mut PlannedReplicaSets<'_>) -> bool {
     let old: Vec<String> =
-        sets.old().map(named).filter(|(_, size)| *size > 0).map(|(name, _)| name).collect();
+        sets.old().map(name_and_replicas).filter(|(_, size)| *size > 0).map(|(name, _)| name).collect();
     old.iter().for_each(|name| sets.scale(name, 0));
     !old.is_empty()
 }

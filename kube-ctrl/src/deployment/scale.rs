@@ -1,37 +1,39 @@
-//! Scaling a deployment itself, during a rollout or while paused: every set keeps its share.
+//! Proportional scaling of ReplicaSets, for a Deployment that is scaled during a rollout or while paused.
 
 use super::history;
-use super::sets::{Sets, available, size};
+use super::replica_sets::{PlannedReplicaSets, available_replicas, spec_replicas};
 use k8s_openapi::api::apps::v1::ReplicaSet;
 
-fn name(set: &ReplicaSet) -> String {
+fn replica_set_name(set: &ReplicaSet) -> String {
     set.metadata.name.clone().unwrap_or_default()
 }
 
-/// Whether the deployment's size has changed since its sets were last scaled.
-pub(super) fn is_due(sets: &Sets<'_>) -> bool {
-    let wanted = i64::from(sets.bounds.replicas);
-    sets.active().any(|set| history::desired(set).is_some_and(|desired| desired != wanted))
+/// Whether the Deployment's replica count has changed since its ReplicaSets were last scaled.
+pub(super) fn is_scaling_event(sets: &PlannedReplicaSets<'_>) -> bool {
+    let replicas = i64::from(sets.bounds.replicas);
+    sets.active().any(|set| history::desired_replicas(set).is_some_and(|desired| desired != replicas))
 }
 
-/// Plans the sizes.
-pub(super) fn scale(sets: &mut Sets<'_>) {
-    let wanted = sets.bounds.replicas;
-    if let Some(set) = only_active_or_latest(sets) {
-        let name = name(set);
-        sets.scale(&name, wanted);
+/// Distributes the Deployment's replicas over its ReplicaSets.
+pub(super) fn scale(sets: &mut PlannedReplicaSets<'_>) {
+    let desired = sets.bounds.replicas;
+    if let Some(set) = find_active_or_latest(sets) {
+        let name = replica_set_name(set);
+        sets.scale(&name, desired);
     } else if is_saturated(sets) {
-        let old: Vec<String> = sets.old().filter(|set| size(set) > 0).map(name).collect();
+        let old: Vec<String> =
+            sets.old().filter(|set| spec_replicas(set) > 0).map(replica_set_name).collect();
         old.iter().for_each(|name| sets.scale(name, 0));
     } else if super::strategy::is_rolling(sets.spec) {
-        for (name, size) in shares(sets) {
+        for (name, size) in proportional_replicas(sets) {
             sets.scale(&name, size);
         }
     }
 }
 
-/// The one set with pods; if none has any, the newest. None if several have.
-fn only_active_or_latest<'a>(sets: &'a Sets<'_>) -> Option<&'a ReplicaSet> {
+/// Returns the only ReplicaSet with replicas, or the latest if none has any. Returns `None` if several
+/// have replicas.
+fn find_active_or_latest<'a>(sets: &'a PlannedReplicaSets<'_>) -> Option<&'a ReplicaSet> {
     let mut active = sets.active();
     match (active.next(), active.next()) {
         (None, _) => sets.newest().or_else(|| sets.old().next_back()),
@@ -40,56 +42,59 @@ fn only_active_or_latest<'a>(sets: &'a Sets<'_>) -> Option<&'a ReplicaSet> {
     }
 }
 
-fn is_saturated(sets: &Sets<'_>) -> bool {
-    let wanted = sets.bounds.replicas;
+fn is_saturated(sets: &PlannedReplicaSets<'_>) -> bool {
+    let desired = sets.bounds.replicas;
     sets.newest().is_some_and(|set| {
-        history::desired(set) == Some(wanted.into()) && size(set) == wanted && available(set) == wanted
+        history::desired_replicas(set) == Some(desired.into())
+            && spec_replicas(set) == desired
+            && available_replicas(set) == desired
     })
 }
 
-/// What each active set gets of the pods to add or remove, in proportion to its size; the largest gets what
-/// rounding leaves over.
-fn shares(sets: &Sets<'_>) -> Vec<(String, i32)> {
+/// Returns the new replica count of each active ReplicaSet, spreading the change in proportion to their
+/// sizes. The largest gets the rounding remainder.
+fn proportional_replicas(sets: &PlannedReplicaSets<'_>) -> Vec<(String, i32)> {
     let allowed = if sets.bounds.replicas > 0 { sets.bounds.max_total() } else { 0 };
     let mut active: Vec<&ReplicaSet> = sets.active().collect();
-    let change = allowed - active.iter().map(|set| size(set)).sum::<i32>();
+    let change = allowed - active.iter().map(|set| spec_replicas(set)).sum::<i32>();
     if change > 0 {
         active.reverse();
     }
-    // Among equals, newer sets grow first and older ones shrink first; the sort is stable.
-    active.sort_by_key(|set| std::cmp::Reverse(size(set)));
-    let mut given = 0;
+    // Among ReplicaSets of equal size, newer ones grow first and older ones shrink first, since the sort is stable.
+    active.sort_by_key(|set| std::cmp::Reverse(spec_replicas(set)));
+    let mut distributed = 0;
     let mut shares: Vec<(String, i32)> = Vec::with_capacity(active.len());
     for set in active {
-        let share = share(sets, set, change, given);
-        given += share;
-        shares.push((name(set), size(set) + share));
+        let share = proportion(sets, set, change, distributed);
+        distributed += share;
+        shares.push((replica_set_name(set), spec_replicas(set) + share));
     }
     if let Some((_, largest)) = shares.first_mut() {
-        *largest = (*largest + change - given).max(0);
+        *largest = (*largest + change - distributed).max(0);
     }
     shares
 }
 
-fn share(sets: &Sets<'_>, set: &ReplicaSet, change: i32, given: i32) -> i32 {
-    let left = change - given;
-    if left == 0 {
+fn proportion(sets: &PlannedReplicaSets<'_>, set: &ReplicaSet, change: i32, distributed: i32) -> i32 {
+    let remaining = change - distributed;
+    if remaining == 0 {
         return 0;
     }
     let fraction = fraction(sets, set);
-    if change > 0 { fraction.min(left) } else { fraction.max(left) }
+    if change > 0 { fraction.min(remaining) } else { fraction.max(remaining) }
 }
 
-fn fraction(sets: &Sets<'_>, set: &ReplicaSet) -> i32 {
+fn fraction(sets: &PlannedReplicaSets<'_>, set: &ReplicaSet) -> i32 {
     if sets.bounds.replicas == 0 {
-        return -size(set);
+        return -spec_replicas(set);
     }
     let reported = sets.deployment.status.as_ref().and_then(|status| status.replicas).unwrap_or(0);
-    let before = history::maximum(set).filter(|maximum| *maximum > 0).unwrap_or(i64::from(reported));
+    let before = history::max_replicas(set).filter(|maximum| *maximum > 0).unwrap_or(i64::from(reported));
     if before == 0 {
         return 0;
     }
-    // Half away from zero; all numbers are positive here.
-    let scaled = (2 * i64::from(size(set)) * i64::from(sets.bounds.max_total()) + before) / (2 * before);
-    i32::try_from(scaled).unwrap_or(i32::MAX) - size(set)
+    // Round half away from zero; all operands are positive.
+    let scaled =
+        (2 * i64::from(spec_replicas(set)) * i64::from(sets.bounds.max_total()) + before) / (2 * before);
+    i32::try_from(scaled).unwrap_or(i32::MAX) - spec_replicas(set)
 }

@@ -1,8 +1,8 @@
 use super::plan::{plan, report};
-use super::strategy::Bounds;
-use super::{View, history, rollout, scale, sets::Sets, template};
+use super::strategy::RolloutBounds;
+use super::{View, history, replica_sets::PlannedReplicaSets, rollout, scale, template};
 use crate::Error;
-use crate::claim::Claim;
+use crate::claim::ClaimedObjects;
 use crate::runner::{Action, Object};
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::{Deployment, DeploymentSpec, ReplicaSet};
@@ -34,8 +34,9 @@ fn deployment(spec: DeploymentSpec) -> Deployment {
     deployment
 }
 
-/// A set of some age, made from the deployment's template if `image` is its.
-fn set(name: &str, image: &str, size: i32, available: i32, max: i32) -> ReplicaSet {
+/// Builds a ReplicaSet whose age and revision follow from the length of its name. It matches the Deployment's
+/// template if `image` is `demo:2`.
+fn replica_set(name: &str, image: &str, size: i32, available: i32, max: i32) -> ReplicaSet {
     serde_json::from_value(json!({
         "metadata": {
             "name": name, "namespace": "ns", "uid": name, "creationTimestamp": format!("2026-01-01T00:0{}:00Z", name.len()),
@@ -55,14 +56,19 @@ fn set(name: &str, image: &str, size: i32, available: i32, max: i32) -> ReplicaS
 
 fn view(deployment: Deployment, sets: Vec<ReplicaSet>) -> View {
     let owned = sets.into_iter().map(Arc::new).collect();
-    let claim = Claim { owned, adopt: Vec::new(), release: Vec::new() };
-    View { deployment: Arc::new(deployment), claim, namesake: None, busy: Vec::new() }
+    let claim = ClaimedObjects { owned, adopt: Vec::new(), release: Vec::new() };
+    View {
+        deployment: Arc::new(deployment),
+        claim,
+        same_name_replica_set: None,
+        sets_with_running_pods: Vec::new(),
+    }
 }
 
 #[test]
-fn surge_rounds_up_and_unavailable_rounds_down() {
+fn max_surge_rounds_up_and_max_unavailable_rounds_down() {
     let check = |replicas, surge: Value, unavailable: Value, expected: (i32, i32)| {
-        let bounds = Bounds::of(&spec(replicas, surge.clone(), unavailable.clone()));
+        let bounds = RolloutBounds::from_spec(&spec(replicas, surge.clone(), unavailable.clone()));
         assert_eq!((bounds.max_surge, bounds.max_unavailable), expected, "{replicas} {surge} {unavailable}");
     };
     check(10, json!("25%"), json!("25%"), (3, 2));
@@ -75,7 +81,7 @@ fn surge_rounds_up_and_unavailable_rounds_down() {
 }
 
 #[test]
-fn equal_templates_hash_alike_and_collisions_differ() {
+fn template_hash_is_stable_and_changes_with_collision_count() {
     let template = spec(1, json!(1), json!(1)).template;
     let hash = template::hash(&template, None);
     assert_eq!(hash, template::hash(&template.clone(), None));
@@ -85,7 +91,7 @@ fn equal_templates_hash_alike_and_collisions_differ() {
 }
 
 #[test]
-fn a_new_deployment_gets_its_set() {
+fn new_deployment_creates_replicaset() {
     let view = view(deployment(spec(3, json!("25%"), json!("25%"))), vec![]);
     let plan = plan(&view, now());
     let Some(Action::Create(Object::ReplicaSet(set), _)) = plan.actions.first() else { panic!("{plan:?}") };
@@ -100,30 +106,33 @@ fn a_new_deployment_gets_its_set() {
 }
 
 #[test]
-fn a_namesake_of_somebody_else_counts_as_a_collision() {
+fn replicaset_name_conflict_increments_collision_count() {
     let mut view = view(deployment(spec(3, json!(1), json!(0))), vec![]);
     let exists = || Err(Error::AlreadyExists(Box::default()));
     assert_eq!(report(&view, &exists(), now()).actions, [], "nobody we know of: look again");
-    view.namesake = Some(Arc::new(set("x", "other", 1, 1, 1)));
-    let told = report(&view, &exists(), now());
-    let [Action::Amend(patch)] = told.actions.as_slice() else { panic!("{told:?}") };
+    view.same_name_replica_set = Some(Arc::new(replica_set("x", "other", 1, 1, 1)));
+    let reported = report(&view, &exists(), now());
+    let [Action::Amend(patch)] = reported.actions.as_slice() else { panic!("{reported:?}") };
     assert_eq!(patch.body, json!({"status": {"collisionCount": 1}}));
 }
 
-fn sizes(sets: &Sets<'_>) -> Vec<i32> {
-    sets.all().map(super::sets::size).collect()
+fn sizes(sets: &PlannedReplicaSets<'_>) -> Vec<i32> {
+    sets.all().map(super::replica_sets::spec_replicas).collect()
 }
 
 #[test]
-fn scaling_during_a_rollout_keeps_the_proportions() {
-    // old (aa) and newest (bbb) sizes before, replicas before and after, sizes after
+fn deployment_scaling_during_rollout_is_proportional() {
+    // The arguments are the sizes of the old (`aa`) and new (`bbb`) ReplicaSets, the Deployment's replicas
+    // before and after, and the expected sizes.
     let check = |before: [i32; 2], from: i32, to: i32, expected: [i32; 2]| {
         let spec = spec(to, json!(0), json!(1));
-        let sets =
-            vec![set("aa", "demo:1", before[0], before[0], from), set("bbb", "demo:2", before[1], 0, from)];
+        let sets = vec![
+            replica_set("aa", "demo:1", before[0], before[0], from),
+            replica_set("bbb", "demo:2", before[1], 0, from),
+        ];
         let view = view(deployment(spec.clone()), sets);
-        let mut sets = Sets::of(&view, &spec);
-        assert!(scale::is_due(&sets));
+        let mut sets = PlannedReplicaSets::new(&view, &spec);
+        assert!(scale::is_scaling_event(&sets));
         scale::scale(&mut sets);
         assert_eq!(sizes(&sets), expected, "{before:?} {from} {to}");
     };
@@ -135,13 +144,13 @@ fn scaling_during_a_rollout_keeps_the_proportions() {
 }
 
 #[test]
-fn history_keeps_the_newest_revisions() {
+fn revision_history_limit_deletes_oldest_replicasets() {
     let mut spec = spec(1, json!(1), json!(0));
     spec.revision_history_limit = Some(1);
     let mut old: Vec<ReplicaSet> =
-        ["a", "aa", "aaa"].iter().map(|name| set(name, "demo:1", 0, 0, 1)).collect();
-    let mut newest = set("bbbb", "demo:2", 1, 1, 1);
-    history::note_size(&mut newest, Bounds::of(&spec));
+        ["a", "aa", "aaa"].iter().map(|name| replica_set(name, "demo:1", 0, 0, 1)).collect();
+    let mut newest = replica_set("bbbb", "demo:2", 1, 1, 1);
+    history::set_replicas_annotations(&mut newest, RolloutBounds::from_spec(&spec));
     old.push(newest);
     let mut deployment = deployment(spec);
     deployment.metadata.annotations = Some([("deployment.kubernetes.io/revision".into(), "4".into())].into());
@@ -161,61 +170,61 @@ fn history_keeps_the_newest_revisions() {
     assert_eq!(deleted, ["a", "aa"]);
 }
 
-/// The pods of a simulated set: how many exist, and how many of them are available.
+/// The total and available replicas of a simulated ReplicaSet.
 #[derive(Clone, Debug)]
-struct Simulated {
+struct SimulatedReplicaSet {
     size: i32,
     available: i32,
 }
 
 proptest! {
-    /// Whatever the order in which pods become available or fail between steps, a rollout never wants more pods
-    /// than the surge allows and never takes an available pod below the minimum.
+    /// However pods become available or fail between steps, a rollout never exceeds `maxSurge` and never
+    /// scales available pods below the minimum.
     #[test]
-    fn rollouts_stay_within_their_bounds(
+    fn rollout_respects_max_surge_and_max_unavailable(
         replicas in 1i32..12,
         surge in 0i32..5,
         unavailable in 0i32..5,
         chances in proptest::collection::vec((0usize..2, -2i32..4), 1..60),
     ) {
         let spec = spec(replicas, json!(surge), json!(unavailable));
-        let bounds = Bounds::of(&spec);
-        let mut old = Simulated { size: replicas, available: replicas };
-        let mut new = Simulated { size: 0, available: 0 };
+        let bounds = RolloutBounds::from_spec(&spec);
+        let mut old = SimulatedReplicaSet { size: replicas, available: replicas };
+        let mut new = SimulatedReplicaSet { size: 0, available: 0 };
         for (which, change) in chances {
             let sets = vec![
-                set("aa", "demo:1", old.size, old.available, replicas),
-                set("bbb", "demo:2", new.size, new.available, replicas),
+                replica_set("aa", "demo:1", old.size, old.available, replicas),
+                replica_set("bbb", "demo:2", new.size, new.available, replicas),
             ];
             let view = view(deployment(spec.clone()), sets);
-            let mut sets = Sets::of(&view, &spec);
+            let mut sets = PlannedReplicaSets::new(&view, &spec);
             let before = sets.total_available();
-            if !rollout::grow_newest(&mut sets) {
-                rollout::shrink_old(&mut sets);
+            if !rollout::reconcile_new_replica_set(&mut sets) {
+                rollout::reconcile_old_replica_sets(&mut sets);
             }
             let planned = sizes(&sets);
             prop_assert!(planned.iter().sum::<i32>() <= bounds.max_total().max(old.size + new.size));
-            // Unavailable pods are the first to go.
-            let left = |known: &Simulated, size: i32| known.available.min(size);
+            // Unavailable pods are deleted first.
+            let left = |known: &SimulatedReplicaSet, size: i32| known.available.min(size);
             let after = left(&old, planned[0]) + left(&new, planned[1]);
             prop_assert!(after >= bounds.min_available().min(before), "{before} -> {after}: {old:?} {new:?} {planned:?}");
-            old = Simulated { available: left(&old, planned[0]), size: planned[0] };
-            new = Simulated { available: left(&new, planned[1]), size: planned[1] };
+            old = SimulatedReplicaSet { available: left(&old, planned[0]), size: planned[0] };
+            new = SimulatedReplicaSet { available: left(&new, planned[1]), size: planned[1] };
             let lucky = if which == 0 { &mut old } else { &mut new };
             lucky.available = (lucky.available + change).clamp(0, lucky.size);
         }
     }
 
-    /// If pods become available, every rollout ends.
+    /// Every rollout completes if its pods become available.
     #[test]
-    fn rollouts_finish(replicas in 1i32..30, surge in 0i32..9, unavailable in 0i32..9) {
+    fn rollout_completes_when_pods_become_available(replicas in 1i32..30, surge in 0i32..9, unavailable in 0i32..9) {
         let spec = spec(replicas, json!(surge), json!(unavailable));
         let (mut old, mut new) = (replicas, 0);
         for _ in 0..100 {
-            let sets = vec![set("aa", "demo:1", old, old, replicas), set("bbb", "demo:2", new, new, replicas)];
+            let sets = vec![replica_set("aa", "demo:1", old, old, replicas), replica_set("bbb", "demo:2", new, new, replicas)];
             let view = view(deployment(spec.clone()), sets);
-            let mut sets = Sets::of(&view, &spec);
-            if !rollout::grow_newest(&mut sets) && !rollout::shrink_old(&mut sets) {
+            let mut sets = PlannedReplicaSets::new(&view, &spec);
+            if !rollout::reconcile_new_replica_set(&mut sets) && !rollout::reconcile_old_replica_sets(&mut sets) {
                 break;
             }
             let planned = sizes(&sets);
@@ -226,23 +235,24 @@ proptest! {
 }
 
 #[test]
-fn an_annotation_asks_once_for_an_earlier_revision() {
-    for (asked, image, reason) in [
+fn rollback_annotation_restores_revision_and_is_removed() {
+    for (to_revision, image, reason) in [
         ("0", "demo:1", "DeploymentRollback"),
         ("1", "demo:0", "DeploymentRollback"),
         ("3", "demo:2", "DeploymentRollbackTemplateUnchanged"),
         ("9", "demo:2", "DeploymentRollbackRevisionNotFound"),
     ] {
-        let mut asking = deployment(spec(1, json!(1), json!(0)));
-        asking.metadata.annotations = Some([(history::ROLLBACK_TO.to_owned(), asked.to_owned())].into());
+        let mut annotated = deployment(spec(1, json!(1), json!(0)));
+        annotated.metadata.annotations =
+            Some([(history::ROLLBACK_TO.to_owned(), to_revision.to_owned())].into());
         let sets = [("a", "demo:0"), ("bb", "demo:1"), ("ccc", "demo:2")];
-        let sets = sets.map(|(name, image)| Arc::new(set(name, image, 0, 0, 1)));
-        let steps = super::rollback::steps(&asking, &sets).unwrap();
+        let sets = sets.map(|(name, image)| Arc::new(replica_set(name, image, 0, 0, 1)));
+        let steps = super::rollback::plan_rollback(&annotated, &sets).unwrap();
         let [Action::Update(Object::Deployment(after)), Action::Event(note)] = steps.as_slice() else {
             panic!("{steps:?}")
         };
         let template = json!({"metadata": {"labels": {"app": "web"}}, "spec": {"containers": [{"name": "c", "image": image}]}});
         assert_eq!((json!(after.spec.given().unwrap().template), note.reason), (template, reason));
-        assert_eq!(super::rollback::steps(after, &sets), None);
+        assert_eq!(super::rollback::plan_rollback(after, &sets), None);
     }
 }

@@ -1,5 +1,6 @@
-//! Evicts pods whose devices have a `NoExecute` taint that their ResourceClaim does not tolerate, or no longer. Taints come from
-//! ResourceSlices and from DeviceTaintRules, whose status says whether pods are still to be evicted.
+//! Evicts pods whose devices have a `NoExecute` taint that their ResourceClaim does not tolerate, or whose
+//! toleration has expired. Taints come from ResourceSlices and from DeviceTaintRules, whose status reports
+//! pending evictions.
 
 mod plan;
 #[cfg(test)]
@@ -7,21 +8,21 @@ mod tests;
 
 use crate::Result;
 use crate::pods::{self, Pod};
-use crate::recent::DeviceTaintRule;
+use crate::recent_kinds::DeviceTaintRule;
 use crate::resourceclaim::claim_keys;
 use crate::runner::{Informer, Informers, Key, Plan, Reconcile, Wiring};
 use jiff::Timestamp;
 use k8s_openapi::api::resource::v1::{ResourceClaim, ResourceSlice};
-use plan::{Eviction, results};
+use plan::{DeviceEviction, allocated_devices};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The index of claims and slices by `driver/pool`.
+/// The name of the index of ResourceClaims and ResourceSlices by `driver/pool`.
 const BY_POOL: &str = "pool";
-/// How often a rule's status follows the pods that are still to be evicted.
-const RECOUNT: Duration = Duration::from_secs(10);
+/// The interval at which a DeviceTaintRule's count of pending evictions is refreshed.
+const STATUS_REFRESH_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The controller `device-taint-eviction-controller`, whose keys are claims.
+/// The `device-taint-eviction-controller`, which reconciles ResourceClaims.
 #[derive(Clone, Debug)]
 pub(crate) struct DeviceTaintEvictionController {
     pods: Informer<Pod>,
@@ -30,17 +31,17 @@ pub(crate) struct DeviceTaintEvictionController {
     rules: Informer<DeviceTaintRule>,
 }
 
-/// Its other half, whose keys are rules.
+/// The part of the device taint eviction controller that updates the status of DeviceTaintRules.
 #[derive(Debug)]
 pub(crate) struct TaintRuleStatusController(DeviceTaintEvictionController);
 
-fn pool_of(slice: &ResourceSlice) -> String {
+fn slice_pool_key(slice: &ResourceSlice) -> String {
     format!("{}/{}", slice.spec.driver, slice.spec.pool.name)
 }
 
-fn pools_of(claim: &ResourceClaim) -> Vec<String> {
+fn claim_pool_keys(claim: &ResourceClaim) -> Vec<String> {
     let mut pools: Vec<_> =
-        results(claim).map(|result| format!("{}/{}", result.driver, result.pool)).collect();
+        allocated_devices(claim).map(|result| format!("{}/{}", result.driver, result.pool)).collect();
     pools.sort_unstable();
     pools.dedup();
     pools
@@ -48,20 +49,20 @@ fn pools_of(claim: &ResourceClaim) -> Vec<String> {
 
 impl DeviceTaintEvictionController {
     pub(crate) fn new(informers: &Arc<Informers>) -> Self {
-        // Servers before Kubernetes 1.37 have taints in slices alone.
-        informers.begin_without::<DeviceTaintRule>();
-        Self::over(informers)
+        // Start without waiting for DeviceTaintRules: before Kubernetes 1.37, taints exist only in ResourceSlices.
+        informers.skip_sync_wait::<DeviceTaintRule>();
+        Self::from_informers(informers)
     }
 
-    fn over(informers: &Informers) -> Self {
+    fn from_informers(informers: &Informers) -> Self {
         let (claims, slices) = (informers.get(), informers.get());
-        Informer::index(&claims, BY_POOL, pools_of);
-        Informer::index(&slices, BY_POOL, |slice| vec![pool_of(slice)]);
+        Informer::index(&claims, BY_POOL, claim_pool_keys);
+        Informer::index(&slices, BY_POOL, |slice| vec![slice_pool_key(slice)]);
         Self { pods: informers.get(), claims, slices, rules: informers.get() }
     }
 
-    /// The pods that run, or are about to, with a claim's devices.
-    fn users(&self, claim: &ResourceClaim) -> Vec<Arc<Pod>> {
+    /// Returns the active, scheduled pods that a ResourceClaim is reserved for.
+    fn consuming_pods(&self, claim: &ResourceClaim) -> Vec<Arc<Pod>> {
         let namespace = claim.metadata.namespace.as_deref().unwrap_or_default();
         let reserved = claim.status.iter().flat_map(|status| status.reserved_for.iter().flatten());
         let found = reserved.filter_map(|user| {
@@ -69,12 +70,12 @@ impl DeviceTaintEvictionController {
                 .get(&Key::new(namespace, &user.name))
                 .filter(|pod| pod.metadata.uid.as_ref() == Some(&user.uid))
         });
-        found.filter(|pod| pods::is_active(pod) && !pods::node(pod).is_empty()).collect()
+        found.filter(|pod| pods::is_active(pod) && !pods::node_name(pod).is_empty()).collect()
     }
 }
 
 impl Reconcile for DeviceTaintEvictionController {
-    type View = Eviction;
+    type View = DeviceEviction;
 
     fn name(&self) -> &'static str {
         "device-taint-eviction-controller"
@@ -87,7 +88,12 @@ impl Reconcile for DeviceTaintEvictionController {
         wiring.watch::<Pod>(|change| change.new.as_deref().map(claim_keys).unwrap_or_default());
         let claims = self.claims.clone();
         wiring.watch::<ResourceSlice>(move |change| {
-            keys(change.latest().map(|slice| claims.by_index(BY_POOL, &pool_of(slice))).unwrap_or_default())
+            keys(
+                change
+                    .latest()
+                    .map(|slice| claims.by_index(BY_POOL, &slice_pool_key(slice)))
+                    .unwrap_or_default(),
+            )
         });
         let claims = self.claims.clone();
         wiring.watch::<DeviceTaintRule>(move |change| match (&change.old, &change.new) {
@@ -96,27 +102,27 @@ impl Reconcile for DeviceTaintEvictionController {
         });
     }
 
-    async fn observe(&self, key: &Key) -> Result<Option<Eviction>> {
+    async fn observe(&self, key: &Key) -> Result<Option<DeviceEviction>> {
         let Some(claim) = self.claims.get(key) else { return Ok(None) };
         let slices: Vec<_> =
-            pools_of(&claim).iter().flat_map(|pool| self.slices.by_index(BY_POOL, pool)).collect();
-        Ok(plan::due(&claim, &slices, &self.rules.list())
-            .map(|due| Eviction { due, pods: self.users(&claim) }))
+            claim_pool_keys(&claim).iter().flat_map(|pool| self.slices.by_index(BY_POOL, pool)).collect();
+        Ok(plan::eviction_time(&claim, &slices, &self.rules.list())
+            .map(|due| DeviceEviction { due, pods: self.consuming_pods(&claim) }))
     }
 
-    fn plan(&self, eviction: &Eviction, now: Timestamp) -> Plan {
+    fn plan(&self, eviction: &DeviceEviction, now: Timestamp) -> Plan {
         plan::evict(eviction, now)
     }
 }
 
 impl TaintRuleStatusController {
     pub(crate) fn new(informers: &Arc<Informers>) -> Self {
-        Self(DeviceTaintEvictionController::over(informers))
+        Self(DeviceTaintEvictionController::from_informers(informers))
     }
 }
 
 impl Reconcile for TaintRuleStatusController {
-    /// A rule, and how many pods it evicts, or would with the effect `NoExecute`.
+    /// A DeviceTaintRule and the number of pods that it evicts, or would evict with the effect `NoExecute`.
     type View = (Arc<DeviceTaintRule>, usize);
 
     fn name(&self) -> &'static str {
@@ -130,8 +136,8 @@ impl Reconcile for TaintRuleStatusController {
     fn wire(&self, wiring: &Wiring) {
         wiring.primary::<DeviceTaintRule>();
         let rules = self.0.rules.clone();
-        wiring.watch_later::<ResourceClaim>(move |_| {
-            (RECOUNT, rules.list().iter().map(|rule| Key::of(rule.as_ref())).collect())
+        wiring.watch_with_delay::<ResourceClaim>(move |_| {
+            (STATUS_REFRESH_INTERVAL, rules.list().iter().map(|rule| Key::of(rule.as_ref())).collect())
         });
     }
 
@@ -140,14 +146,18 @@ impl Reconcile for TaintRuleStatusController {
         let mut evicting = DeviceTaintRule::clone(&rule);
         plan::NO_EXECUTE.clone_into(&mut evicting.spec.taint.effect);
         let (evicting, mut claims) = ([Arc::new(evicting)], self.0.claims.list());
-        claims.retain(|claim| plan::due(claim, &[], &evicting).is_some());
-        let users = claims.iter().flat_map(|claim| self.0.users(claim));
+        claims.retain(|claim| plan::eviction_time(claim, &[], &evicting).is_some());
+        let users = claims.iter().flat_map(|claim| self.0.consuming_pods(claim));
         let users: std::collections::HashSet<_> = users.map(|pod| Key::of(pod.as_ref())).collect();
         Ok(Some((rule, users.len())))
     }
 
     fn plan(&self, (rule, pods): &Self::View, now: Timestamp) -> Plan {
-        let plan = Plan::of(plan::status(rule, *pods, now).into_iter().collect());
-        if *pods > 0 && rule.spec.taint.effect == plan::NO_EXECUTE { plan.again_after(RECOUNT) } else { plan }
+        let plan = Plan::of(plan::rule_status_patch(rule, *pods, now).into_iter().collect());
+        if *pods > 0 && rule.spec.taint.effect == plan::NO_EXECUTE {
+            plan.again_after(STATUS_REFRESH_INTERVAL)
+        } else {
+            plan
+        }
     }
 }

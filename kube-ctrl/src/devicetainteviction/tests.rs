@@ -1,4 +1,4 @@
-use super::plan::due;
+use super::plan::eviction_time;
 use jiff::Timestamp;
 use serde_json::{Value, from_value, json};
 use std::sync::Arc;
@@ -7,7 +7,8 @@ fn taint(effect: &str) -> Value {
     json!({"key": "broken", "effect": effect, "timeAdded": Timestamp::constant(100, 0)})
 }
 
-/// When a claim of the device `d/p/a` is due, where the pool's generations have these taints.
+/// Returns the eviction time of a claim for the device `d/p/a`, given the device's taints in each pool
+/// generation and a rule's selector.
 fn check(tolerations: Value, generations: &[Value], rule: Value) -> Option<Timestamp> {
     let result =
         json!({"driver": "d", "pool": "p", "device": "a", "request": "r", "tolerations": tolerations});
@@ -21,11 +22,11 @@ fn check(tolerations: Value, generations: &[Value], rule: Value) -> Option<Times
     };
     let slices: Vec<_> = generations.iter().enumerate().map(slice).collect();
     let rule = json!({"spec": {"deviceSelector": rule, "taint": taint("NoExecute")}});
-    due(&claim, &slices, &[Arc::new(from_value(rule).unwrap())])
+    eviction_time(&claim, &slices, &[Arc::new(from_value(rule).unwrap())])
 }
 
 #[test]
-fn taints_of_the_newest_slices_evict_unless_they_are_tolerated() {
+fn device_taint_in_newest_slice_evicts_unless_tolerated() {
     let (none, tainted) = (json!([]), json!([taint("NoExecute")]));
     let tolerating = |key: &str, seconds: Option<i32>| json!([{"key": key, "operator": "Exists", "tolerationSeconds": seconds}]);
     for (tolerations, generations, expected) in [
@@ -45,7 +46,7 @@ fn taints_of_the_newest_slices_evict_unless_they_are_tolerated() {
 }
 
 #[test]
-fn a_rule_taints_the_devices_that_it_selects() {
+fn device_taint_rule_applies_to_selected_devices() {
     for (selector, evicts) in [
         (Value::Null, false),
         (json!({}), true),

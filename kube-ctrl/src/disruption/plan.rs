@@ -1,9 +1,9 @@
-//! What the status of a budget says.
+//! Computes the status of a PodDisruptionBudget.
 
-use super::scale::Scale;
+use super::scale::ExpectedScale;
+use crate::int_or_percent::scaled_value;
 use crate::pods::{self, Pod};
-use crate::portion::portion;
-use crate::runner::{Action, Note, Plan};
+use crate::runner::{Action, Plan, PlannedEvent};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
@@ -12,11 +12,12 @@ use kube_ctrl_informer::Field;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// How long an eviction may take until the pod counts as one that stays.
-const PATIENCE: SignedDuration = SignedDuration::from_mins(2);
+/// How long a pod stays in `disruptedPods` without being deleted before it counts as healthy again.
+const DELETION_TIMEOUT: SignedDuration = SignedDuration::from_mins(2);
 
-/// Whether the numbers depend on how many pods the owners want.
-pub(super) fn asks_owners(budget: &PodDisruptionBudget) -> bool {
+/// Whether a PDB needs the scale of its pods' controllers: true for `maxUnavailable` and for a percentage
+/// `minAvailable`.
+pub(super) fn needs_controller_scale(budget: &PodDisruptionBudget) -> bool {
     budget.spec.as_ref().is_some_and(|spec| {
         spec.max_unavailable.is_some() || matches!(spec.min_available, Some(IntOrString::String(_)))
     })
@@ -25,104 +26,113 @@ pub(super) fn asks_owners(budget: &PodDisruptionBudget) -> bool {
 pub(super) fn plan(
     budget: &PodDisruptionBudget,
     pods: &[Arc<Pod>],
-    scale: &Result<Scale, String>,
+    scale: &Result<ExpectedScale, String>,
     now: Timestamp,
 ) -> Plan {
     let mut actions = Vec::new();
     if pods.is_empty() {
-        actions.push(Note::normal(budget, "NoPods", "No matching pods found").into());
+        actions.push(PlannedEvent::normal(budget, "NoPods", "No matching pods found").into());
     }
-    let (status, again) = match scale {
+    let (status, requeue_at) = match scale {
         Ok(scale) => {
-            actions.extend(scale.unmanaged.then(|| unmanaged(budget)));
-            let evicted = Evicted::of(budget, pods, now);
-            actions.extend(evicted.staying.iter().map(|pod| not_deleted(budget, pod)));
-            let again = evicted.until.values().min().and_then(|time| time.0.checked_add(PATIENCE).ok());
-            (status(budget, pods, *scale, evicted.until, now), again)
+            actions.extend(scale.has_unmanaged.then(|| unmanaged_pods_event(budget)));
+            let evicted = DisruptedPods::new(budget, pods, now);
+            actions.extend(evicted.timed_out.iter().map(|pod| not_deleted_event(budget, pod)));
+            let requeue_at =
+                evicted.pending.values().min().and_then(|time| time.0.checked_add(DELETION_TIMEOUT).ok());
+            (compute_status(budget, pods, *scale, evicted.pending, now), requeue_at)
         }
-        Err(why) => {
-            let message = format!("Failed to calculate the number of expected pods: {why}");
-            actions.push(Note::warning(budget, "CalculateExpectedPodCountFailed", message).into());
-            (unknown(budget, why, now), None)
+        Err(error) => {
+            let message = format!("Failed to calculate the number of expected pods: {error}");
+            actions.push(PlannedEvent::warning(budget, "CalculateExpectedPodCountFailed", message).into());
+            (fail_safe_status(budget, error, now), None)
         }
     };
     if budget.status.as_ref() != Some(&status) {
         let updated = PodDisruptionBudget { status: Some(status), ..budget.clone() };
         actions.push(Action::UpdateStatus(updated.into()));
     }
-    Plan::of(actions).again_at(again, now)
+    Plan::of(actions).again_at(requeue_at, now)
 }
 
-/// The pods that an eviction was granted for and that are still there.
-struct Evicted {
-    /// When it was granted, by name.
-    until: BTreeMap<String, Time>,
-    /// Those that should be gone by now.
-    staying: Vec<Arc<Pod>>,
+/// The pods in a PDB's `disruptedPods` that are not terminating yet.
+struct DisruptedPods {
+    /// The eviction time of each pod that is still within `DELETION_TIMEOUT`, by pod name.
+    pending: BTreeMap<String, Time>,
+    /// The pods that were not deleted within `DELETION_TIMEOUT`.
+    timed_out: Vec<Arc<Pod>>,
 }
 
-impl Evicted {
-    fn of(budget: &PodDisruptionBudget, pods: &[Arc<Pod>], now: Timestamp) -> Self {
+impl DisruptedPods {
+    fn new(budget: &PodDisruptionBudget, pods: &[Arc<Pod>], now: Timestamp) -> Self {
         let granted = budget.status.as_ref().and_then(|status| status.disrupted_pods.as_ref());
-        let mut evicted = Self { until: BTreeMap::new(), staying: Vec::new() };
+        let mut evicted = Self { pending: BTreeMap::new(), timed_out: Vec::new() };
         for pod in pods.iter().filter(|pod| !pods::is_terminating(pod)) {
             let name = pod.metadata.name.clone().unwrap_or_default();
             let Some(at) = granted.and_then(|granted| granted.get(&name)) else { continue };
-            if at.0.checked_add(PATIENCE).is_ok_and(|until| until > now) {
-                evicted.until.insert(name, at.clone());
+            if at.0.checked_add(DELETION_TIMEOUT).is_ok_and(|until| until > now) {
+                evicted.pending.insert(name, at.clone());
             } else {
-                evicted.staying.push(pod.clone());
+                evicted.timed_out.push(pod.clone());
             }
         }
         evicted
     }
 }
 
-fn not_deleted(budget: &PodDisruptionBudget, pod: &Arc<Pod>) -> Action {
+fn not_deleted_event(budget: &PodDisruptionBudget, pod: &Arc<Pod>) -> Action {
     let name =
         [&budget.metadata.namespace, &budget.metadata.name].map(|part| part.as_deref().unwrap_or_default());
     let message = format!("Pod was expected by PDB {} to be deleted but it wasn't", name.join("/"));
-    Note::warning(pod.as_ref(), "NotDeleted", message).into()
+    PlannedEvent::warning(pod.as_ref(), "NotDeleted", message).into()
 }
 
-fn unmanaged(budget: &PodDisruptionBudget) -> Action {
+fn unmanaged_pods_event(budget: &PodDisruptionBudget) -> Action {
     let selector = budget.spec.as_ref().and_then(|spec| spec.selector.as_ref());
     let selector = serde_json::to_string(&selector).unwrap_or_default();
     let message = format!(
         "Pods selected by this PodDisruptionBudget (selector: {selector}) were found to be unmanaged. As a result, the status of the PDB cannot be calculated correctly, which may result in undefined behavior. To account for these pods please set \".spec.minAvailable\" field of the PDB to an integer value."
     );
-    Note::warning(budget, "UnmanagedPods", message).into()
+    PlannedEvent::warning(budget, "UnmanagedPods", message).into()
 }
 
-/// The pods that there should be, and how many of them healthy.
-fn wanted(budget: &PodDisruptionBudget, pods: usize, scale: Scale) -> (i32, i32) {
+/// Returns a PDB's `expectedPods` and `desiredHealthy`.
+fn expected_and_desired_healthy(
+    budget: &PodDisruptionBudget,
+    pods: usize,
+    scale: ExpectedScale,
+) -> (i32, i32) {
     let spec = budget.spec.clone().unwrap_or_default();
     match (spec.max_unavailable, spec.min_available) {
-        (Some(most), _) => (scale.pods, (scale.pods - portion(&most, scale.pods, true)).max(0)),
-        (None, Some(IntOrString::Int(least))) => (i32::try_from(pods).unwrap_or(i32::MAX), least),
-        (None, Some(least)) => (scale.pods, portion(&least, scale.pods, true)),
+        (Some(max_unavailable), _) => {
+            (scale.replicas, (scale.replicas - scaled_value(&max_unavailable, scale.replicas, true)).max(0))
+        }
+        (None, Some(IntOrString::Int(min_available))) => {
+            (i32::try_from(pods).unwrap_or(i32::MAX), min_available)
+        }
+        (None, Some(min_available)) => (scale.replicas, scaled_value(&min_available, scale.replicas, true)),
         (None, None) => (0, 0),
     }
 }
 
-fn status(
+fn compute_status(
     budget: &PodDisruptionBudget,
     pods: &[Arc<Pod>],
-    scale: Scale,
+    scale: ExpectedScale,
     evicted: BTreeMap<String, Time>,
     now: Timestamp,
 ) -> PodDisruptionBudgetStatus {
-    let (expected, healthy) = wanted(budget, pods.len(), scale);
-    let counts = |pod: &&Arc<Pod>| {
+    let (expected, healthy) = expected_and_desired_healthy(budget, pods.len(), scale);
+    let is_healthy = |pod: &&Arc<Pod>| {
         let name = pod.metadata.name.as_deref().unwrap_or_default();
         !pods::is_terminating(pod) && pods::is_ready(pod) && !evicted.contains_key(name)
     };
-    let current = i32::try_from(pods.iter().filter(counts).count()).unwrap_or(i32::MAX);
+    let current = i32::try_from(pods.iter().filter(is_healthy).count()).unwrap_or(i32::MAX);
     let allowed = if expected > 0 { (current - healthy).max(0) } else { 0 };
     let (state, reason) =
         if allowed > 0 { ("True", "SufficientPods") } else { ("False", "InsufficientPods") };
     PodDisruptionBudgetStatus {
-        conditions: conditions(budget, budget.metadata.generation, (state, reason, ""), now),
+        conditions: with_disruption_allowed(budget, budget.metadata.generation, (state, reason, ""), now),
         current_healthy: Field::of(current),
         desired_healthy: Field::of(healthy),
         disrupted_pods: Some(evicted).filter(|evicted| !evicted.is_empty()),
@@ -132,30 +142,31 @@ fn status(
     }
 }
 
-/// Where the numbers are not known, nothing may be taken away.
-fn unknown(budget: &PodDisruptionBudget, why: &str, now: Timestamp) -> PodDisruptionBudgetStatus {
+/// Returns the fail-safe status, which allows no disruptions, for when the expected pod count is unknown.
+fn fail_safe_status(budget: &PodDisruptionBudget, error: &str, now: Timestamp) -> PodDisruptionBudgetStatus {
     let old = budget.status.clone().unwrap_or_default();
-    let conditions = conditions(budget, old.observed_generation, ("False", "SyncFailed", why), now);
+    let conditions =
+        with_disruption_allowed(budget, old.observed_generation, ("False", "SyncFailed", error), now);
     PodDisruptionBudgetStatus { disruptions_allowed: Field::of(0), conditions, ..old }
 }
 
-fn conditions(
+fn with_disruption_allowed(
     budget: &PodDisruptionBudget,
     generation: Option<i64>,
     (status, reason, message): (&str, &str, &str),
     now: Timestamp,
 ) -> Option<Vec<Condition>> {
-    let known = budget.status.as_ref().and_then(|status| status.conditions.clone()).unwrap_or_default();
+    let existing = budget.status.as_ref().and_then(|status| status.conditions.clone()).unwrap_or_default();
     let (old, mut all): (Vec<_>, Vec<_>) =
-        known.into_iter().partition(|known| known.type_ == "DisruptionAllowed");
-    let same = old.into_iter().find(|known| known.status == status);
+        existing.into_iter().partition(|existing| existing.type_ == "DisruptionAllowed");
+    let same = old.into_iter().find(|existing| existing.status == status);
     all.push(Condition {
         type_: "DisruptionAllowed".into(),
         status: status.into(),
         reason: reason.into(),
         message: message.into(),
         observed_generation: generation,
-        last_transition_time: same.map_or(Time(now), |known| known.last_transition_time),
+        last_transition_time: same.map_or(Time(now), |existing| existing.last_transition_time),
     });
     Some(all)
 }

@@ -1,8 +1,8 @@
-//! How many pods the owners of some pods want.
+//! Looks up the desired replicas of the controllers that own a PDB's pods.
 
 use crate::pods::Pod;
 use crate::runner::{Informer, Informers, Key, Kind, controller_of};
-use crate::scales::{NoScale, Scales};
+use crate::scales::{ScaleClient, ScaleError};
 use k8s_openapi::api::apps::v1::{Deployment, ReplicaSet, StatefulSet};
 use k8s_openapi::api::core::v1::ReplicationController;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
@@ -10,110 +10,119 @@ use kube_ctrl_informer::Field;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// What owners want.
+/// The combined scale of the controllers of a set of pods.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Scale {
-    /// The pods that they want together.
-    pub(super) pods: i32,
-    /// Whether some pods have no owner that could say so.
-    pub(super) unmanaged: bool,
+pub(super) struct ExpectedScale {
+    /// The sum of the controllers' desired replicas.
+    pub(super) replicas: i32,
+    /// Whether any pod has no controller.
+    pub(super) has_unmanaged: bool,
 }
 
-/// Where owners are looked up.
+/// Finds pod controllers in the informer caches, or through the `scale` subresource.
 #[derive(Debug)]
-pub(super) struct Owners {
-    controllers: Informer<ReplicationController>,
-    sets: Informer<ReplicaSet>,
+pub(super) struct ControllerFinder {
+    replication_controllers: Informer<ReplicationController>,
+    replica_sets: Informer<ReplicaSet>,
     deployments: Informer<Deployment>,
-    stateful: Informer<StatefulSet>,
-    others: Scales,
+    stateful_sets: Informer<StatefulSet>,
+    scales: ScaleClient,
 }
 
-/// An owner's uid and the pods that it wants.
-type Owned = (String, i32);
+/// A controller's UID and desired replicas.
+type ControllerScale = (String, i32);
 
-fn found<K: Kind>(
+fn cached_scale<K: Kind>(
     informer: &Informer<K>,
     namespace: &str,
     owner: &OwnerReference,
     replicas: impl Fn(&K) -> Option<i32>,
-) -> Option<Owned> {
-    let known = informer.get(&Key::new(namespace, &owner.name))?;
-    let same = known.meta().uid.as_ref() == Some(&owner.uid);
-    same.then(|| (owner.uid.clone(), replicas(&known).unwrap_or(1)))
+) -> Option<ControllerScale> {
+    let cached = informer.get(&Key::new(namespace, &owner.name))?;
+    let same = cached.meta().uid.as_ref() == Some(&owner.uid);
+    same.then(|| (owner.uid.clone(), replicas(&cached).unwrap_or(1)))
 }
 
-impl Owners {
+impl ControllerFinder {
     pub(super) fn new(informers: &Arc<Informers>) -> Self {
         Self {
-            controllers: informers.get(),
-            sets: informers.get(),
+            replication_controllers: informers.get(),
+            replica_sets: informers.get(),
             deployments: informers.get(),
-            stateful: informers.get(),
-            others: Scales::new(informers),
+            stateful_sets: informers.get(),
+            scales: ScaleClient::new(informers),
         }
     }
 
-    /// The pods that the owners of these want; the error says of whom nobody can tell.
-    pub(super) async fn scale(&self, pods: &[Arc<Pod>]) -> Result<Scale, String> {
-        let (mut owners, mut scale) = (BTreeMap::new(), Scale::default());
+    /// Sums the desired replicas of these pods' controllers. Fails if a controller cannot be found or its
+    /// scale cannot be read.
+    pub(super) async fn expected_scale(&self, pods: &[Arc<Pod>]) -> Result<ExpectedScale, String> {
+        let (mut owners, mut scale) = (BTreeMap::new(), ExpectedScale::default());
         let mut seen = BTreeMap::new();
         for pod in pods {
             let Some(owner) = controller_of(pod.as_ref()) else {
-                scale.unmanaged = true;
+                scale.has_unmanaged = true;
                 continue;
             };
             if seen.insert(owner.uid.clone(), ()).is_none() {
                 let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
-                let none = || {
+                let not_found = || {
                     format!(
                         "found no controllers for pod {:?}",
                         pod.metadata.name.as_deref().unwrap_or_default()
                     )
                 };
-                let (uid, replicas) = self.find(namespace, owner).await?.ok_or_else(none)?;
+                let (uid, replicas) = self.find(namespace, owner).await?.ok_or_else(not_found)?;
                 owners.insert(uid, replicas);
             }
         }
-        scale.pods = owners.values().sum();
+        scale.replicas = owners.values().sum();
         Ok(scale)
     }
 
-    async fn find(&self, namespace: &str, owner: &OwnerReference) -> Result<Option<Owned>, String> {
+    async fn find(&self, namespace: &str, owner: &OwnerReference) -> Result<Option<ControllerScale>, String> {
         let group = owner.api_version.split_once('/').map_or("", |(group, _)| group);
         match (group, owner.kind.as_str()) {
             ("", "ReplicationController") => {
-                Ok(found(&self.controllers, namespace, owner, |known| known.spec.as_ref()?.replicas))
+                Ok(cached_scale(&self.replication_controllers, namespace, owner, |cached| {
+                    cached.spec.as_ref()?.replicas
+                }))
             }
-            ("apps", "StatefulSet") => {
-                Ok(found(&self.stateful, namespace, owner, |known| known.spec.given()?.replicas))
-            }
-            ("apps", "ReplicaSet") => Ok(self.set(namespace, owner)),
-            _ => self.ask(namespace, owner).await,
+            ("apps", "StatefulSet") => Ok(cached_scale(&self.stateful_sets, namespace, owner, |cached| {
+                cached.spec.given()?.replicas
+            })),
+            ("apps", "ReplicaSet") => Ok(self.replica_set_scale(namespace, owner)),
+            _ => self.subresource_scale(namespace, owner).await,
         }
     }
 
-    /// A set of a deployment has the size of the deployment, which it shares with its siblings.
-    fn set(&self, namespace: &str, owner: &OwnerReference) -> Option<Owned> {
-        let set = found(&self.sets, namespace, owner, |known| known.spec.given()?.replicas)?;
-        let known = self.sets.get(&Key::new(namespace, &owner.name))?;
-        match controller_of(known.as_ref()).filter(|owner| owner.kind == "Deployment") {
-            Some(owner) => found(&self.deployments, namespace, owner, |known| known.spec.given()?.replicas),
+    /// Returns a ReplicaSet's scale, or the scale of its Deployment, so that sibling ReplicaSets are counted once.
+    fn replica_set_scale(&self, namespace: &str, owner: &OwnerReference) -> Option<ControllerScale> {
+        let set = cached_scale(&self.replica_sets, namespace, owner, |cached| cached.spec.given()?.replicas)?;
+        let cached = self.replica_sets.get(&Key::new(namespace, &owner.name))?;
+        match controller_of(cached.as_ref()).filter(|owner| owner.kind == "Deployment") {
+            Some(owner) => {
+                cached_scale(&self.deployments, namespace, owner, |cached| cached.spec.given()?.replicas)
+            }
             None => Some(set),
         }
     }
 
-    /// Owners of other kinds tell it through their subresource `scale`, if they have one.
-    async fn ask(&self, namespace: &str, owner: &OwnerReference) -> Result<Option<Owned>, String> {
-        match self.others.get(namespace, (&owner.api_version, &owner.kind), &owner.name).await {
+    /// Reads the scale of a controller of any other kind from its `scale` subresource.
+    async fn subresource_scale(
+        &self,
+        namespace: &str,
+        owner: &OwnerReference,
+    ) -> Result<Option<ControllerScale>, String> {
+        match self.scales.get(namespace, (&owner.api_version, &owner.kind), &owner.name).await {
             Ok((_, scale)) if scale.metadata.uid.as_ref() != Some(&owner.uid) => Ok(None),
             Ok((_, scale)) => {
                 Ok(Some((owner.uid.clone(), scale.spec.and_then(|spec| spec.replicas).unwrap_or(0))))
             }
-            Err(NoScale::Missing(resource, _)) => {
+            Err(ScaleError::NotFound(resource, _)) => {
                 Err(format!("{resource} does not implement the scale subresource"))
             }
-            Err(NoScale::Failed(why)) => Err(why),
+            Err(ScaleError::Failed(why)) => Err(why),
         }
     }
 }

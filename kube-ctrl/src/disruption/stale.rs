@@ -1,4 +1,4 @@
-//! Marks of pods that were to be taken away, and still are there.
+//! Resets the stale `DisruptionTarget` condition of pods that were never deleted.
 
 use crate::pods::{self, Pod};
 use crate::runner::Plan;
@@ -6,18 +6,22 @@ use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::PodCondition;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
-/// How long a pod may be marked before nobody believes it any more.
-const PATIENCE: SignedDuration = SignedDuration::from_mins(2);
+/// How long a `DisruptionTarget` condition may stay true on an undeleted pod before it counts as stale.
+const STALE_DISRUPTION_TIMEOUT: SignedDuration = SignedDuration::from_mins(2);
 
-/// Since when a pod is marked that nobody has begun to delete.
-pub(super) fn mark(pod: &Pod) -> Option<Timestamp> {
-    let mark = pods::condition(pod, "DisruptionTarget").filter(|mark| mark.status == "True")?;
-    let real = pods::is_active(pod) && mark.reason.as_deref() != Some("TerminationByKubelet");
-    mark.last_transition_time.as_ref().filter(|_| real).map(|time| time.0)
+/// Returns when an active pod's `DisruptionTarget` condition became true. Conditions set by the kubelet are
+/// ignored.
+pub(super) fn disruption_target_since(pod: &Pod) -> Option<Timestamp> {
+    let condition =
+        pods::condition(pod, "DisruptionTarget").filter(|condition| condition.status == "True")?;
+    let can_be_stale = pods::is_active(pod) && condition.reason.as_deref() != Some("TerminationByKubelet");
+    condition.last_transition_time.as_ref().filter(|_| can_be_stale).map(|time| time.0)
 }
 
 pub(super) fn plan(pod: &Pod, now: Timestamp) -> Plan {
-    let Some(due) = mark(pod).and_then(|since| since.checked_add(PATIENCE).ok()) else {
+    let Some(due) =
+        disruption_target_since(pod).and_then(|since| since.checked_add(STALE_DISRUPTION_TIMEOUT).ok())
+    else {
         return Plan::nothing();
     };
     if due > now {
@@ -29,5 +33,5 @@ pub(super) fn plan(pod: &Pod, now: Timestamp) -> Plan {
         last_transition_time: Some(Time(now)),
         ..PodCondition::default()
     };
-    Plan::of(vec![pods::tell(pod, Some(condition), None)])
+    Plan::of(vec![pods::patch_status(pod, Some(condition), None)])
 }

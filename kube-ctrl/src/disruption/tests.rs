@@ -1,4 +1,4 @@
-use super::scale::Scale;
+use super::scale::ExpectedScale;
 use super::{plan, selects, stale};
 use crate::pods::Pod;
 use crate::runner::Action;
@@ -24,10 +24,10 @@ fn pod(name: &str, ready: bool) -> Arc<Pod> {
     Arc::new(serde_json::from_value(pod).unwrap())
 }
 
-fn told(
+fn planned_status(
     budget: &PodDisruptionBudget,
     pods: &[Arc<Pod>],
-    scale: Result<Scale, String>,
+    scale: Result<ExpectedScale, String>,
 ) -> PodDisruptionBudgetStatus {
     let plan = plan::plan(budget, pods, &scale, now());
     let Some(Action::UpdateStatus(object)) = plan.actions.last() else { panic!("{plan:?}") };
@@ -35,18 +35,18 @@ fn told(
 }
 
 #[test]
-fn the_budget_is_what_is_healthy_beyond_what_is_needed() {
+fn pdb_disruptions_allowed_is_healthy_minus_desired() {
     let pods = [pod("a", true), pod("b", true), pod("c", true), pod("d", false)];
-    let check = |spec: Value, wanted: i32, expected: [i32; 4]| {
-        let scale = Scale { pods: wanted, ..Scale::default() };
-        let status = told(&budget(spec.clone(), json!({})), &pods, Ok(scale));
-        let told = [
+    let check = |spec: Value, replicas: i32, expected: [i32; 4]| {
+        let scale = ExpectedScale { replicas, ..ExpectedScale::default() };
+        let status = planned_status(&budget(spec.clone(), json!({})), &pods, Ok(scale));
+        let counts = [
             status.expected_pods,
             status.desired_healthy,
             status.current_healthy,
             status.disruptions_allowed,
         ];
-        assert_eq!(told.map(Field::value), expected, "{spec}");
+        assert_eq!(counts.map(Field::value), expected, "{spec}");
         let reason = if expected[3] > 0 { "SufficientPods" } else { "InsufficientPods" };
         assert_eq!(status.conditions.unwrap()[0].reason, reason);
     };
@@ -59,29 +59,29 @@ fn the_budget_is_what_is_healthy_beyond_what_is_needed() {
 }
 
 #[test]
-fn an_eviction_counts_until_the_pod_is_gone_or_two_minutes_have_passed() {
+fn pdb_disrupted_pods_expire_on_deletion_or_timeout() {
     let granted = json!({"disruptedPods": {"a": "2026-01-01T00:59:00Z", "b": "2026-01-01T00:57:00Z", "gone": "2026-01-01T00:59:00Z"}});
     let budget = budget(json!({"minAvailable": 1}), granted);
     let pods = [pod("a", true), pod("b", true)];
-    let plan = plan::plan(&budget, &pods, &Ok(Scale::default()), now());
+    let plan = plan::plan(&budget, &pods, &Ok(ExpectedScale::default()), now());
     assert_eq!(plan.requeue, Some(Duration::from_secs(60)));
     let Action::Event(note) = &plan.actions[0] else { panic!("{plan:?}") };
     assert_eq!((note.reason, note.about.name.as_deref()), ("NotDeleted", Some("b")));
-    let status = told(&budget, &pods, Ok(Scale::default()));
+    let status = planned_status(&budget, &pods, Ok(ExpectedScale::default()));
     assert_eq!((status.current_healthy.value(), status.disruptions_allowed.value()), (1, 0));
     assert_eq!(status.disrupted_pods.unwrap().into_keys().collect::<Vec<_>>(), ["a"]);
 }
 
 #[test]
-fn where_nobody_knows_nothing_may_go() {
+fn pdb_allows_no_disruptions_when_scale_lookup_fails() {
     let budget = budget(json!({"maxUnavailable": 1}), json!({"disruptionsAllowed": 2}));
-    let status = told(&budget, &[pod("a", true)], Err("no".into()));
+    let status = planned_status(&budget, &[pod("a", true)], Err("no".into()));
     assert_eq!(status.disruptions_allowed.value(), 0);
     assert_eq!(status.conditions.unwrap()[0].reason, "SyncFailed");
 }
 
 #[test]
-fn no_selector_selects_nothing_and_an_empty_one_everything() {
+fn pdb_nil_selector_matches_none_and_empty_matches_all() {
     let check = |selector: Value, expected: bool| {
         let labels = json!({"a": "b"});
         assert_eq!(
@@ -100,13 +100,17 @@ fn no_selector_selects_nothing_and_an_empty_one_everything() {
 }
 
 #[test]
-fn a_mark_that_nothing_comes_of_is_taken_back() {
-    let check = |since: &str, changes: usize, again: Option<u64>| {
+fn stale_disruption_target_condition_is_reset() {
+    let check = |since: &str, changes: usize, requeue_seconds: Option<u64>| {
         let mut pod = pod("a", true).as_ref().clone();
-        let mark = json!({"type": "DisruptionTarget", "status": "True", "lastTransitionTime": since});
-        pod.status.as_mut().unwrap().conditions = serde_json::from_value(json!([mark])).unwrap();
+        let condition = json!({"type": "DisruptionTarget", "status": "True", "lastTransitionTime": since});
+        pod.status.as_mut().unwrap().conditions = serde_json::from_value(json!([condition])).unwrap();
         let plan = stale::plan(&pod, now());
-        assert_eq!((plan.actions.len(), plan.requeue), (changes, again.map(Duration::from_secs)), "{since}");
+        assert_eq!(
+            (plan.actions.len(), plan.requeue),
+            (changes, requeue_seconds.map(Duration::from_secs)),
+            "{since}"
+        );
     };
     check("2026-01-01T00:59:00Z", 0, Some(60));
     check("2026-01-01T00:58:00Z", 1, None);

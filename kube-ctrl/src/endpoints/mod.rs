@@ -1,11 +1,11 @@
 //! Syncs the Endpoints object of each Service that has a selector with the pods it selects.
 
+mod full_pods;
 mod plan;
 #[cfg(test)]
 mod tests;
-mod whole;
 
-pub use whole::{EndpointsController, View};
+pub use full_pods::{EndpointsController, View};
 
 use crate::pods::Pod;
 use crate::runner::{Informer, Informers, Key, Plan, Reconcile, Wiring};
@@ -14,33 +14,33 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Endpoints, Service};
 use std::sync::Arc;
 
-/// The controller `endpoint-controller`.
+/// The `endpoint-controller` as the controller manager runs it, on the trimmed pod cache.
 #[derive(Debug)]
-pub(crate) struct Keeper {
+pub(crate) struct EndpointsReconciler {
     services: Informer<Service>,
     pods: Informer<Pod>,
     endpoints: Informer<Endpoints>,
 }
 
-/// A service, or the endpoints left of one.
+/// The observed state of a Service, or the leftover Endpoints of a deleted Service.
 #[derive(Debug)]
-pub(crate) enum Seen {
-    /// The service is gone.
-    Left(Arc<Endpoints>),
-    /// The service, its pods and its endpoints.
+pub(crate) enum EndpointsView {
+    /// The Endpoints of a deleted Service.
+    Orphaned(Arc<Endpoints>),
+    /// A Service, its selected pods and its current Endpoints.
     Service(Arc<Service>, Vec<Arc<Pod>>, Option<Arc<Endpoints>>),
 }
 
-impl Keeper {
-    /// A controller over shared informers.
+impl EndpointsReconciler {
+    /// Creates the controller from shared informers.
     pub(crate) fn new(informers: &Arc<Informers>) -> Self {
-        backends::index(&informers.get(), &informers.get());
+        backends::add_indexes(&informers.get(), &informers.get());
         Self { services: informers.get(), pods: informers.get(), endpoints: informers.get() }
     }
 }
 
-impl Reconcile for Keeper {
-    type View = Seen;
+impl Reconcile for EndpointsReconciler {
+    type View = EndpointsView;
 
     fn name(&self) -> &'static str {
         "endpoint-controller"
@@ -49,27 +49,27 @@ impl Reconcile for Keeper {
     fn wire(&self, wiring: &Wiring) {
         wiring.primary::<Service>();
         let services = self.services.clone();
-        wiring.watch::<Pod>(move |change| backends::services_of(&services, change));
+        wiring.watch::<Pod>(move |change| backends::affected_services(&services, change));
         wiring.watch::<Endpoints>(|change| {
-            let lost = change.old.as_ref().filter(|_| change.new.is_none());
-            // The service may have gone while no controller ran.
-            let found =
-                change.new.as_ref().filter(|endpoints| change.old.is_none() && plan::is_ours(endpoints));
-            lost.or(found).map(|endpoints| Key::of(endpoints.as_ref())).into_iter().collect()
+            let deleted = change.old.as_ref().filter(|_| change.new.is_none());
+            // The Service may have been deleted while no controller was running.
+            let added =
+                change.new.as_ref().filter(|endpoints| change.old.is_none() && plan::is_managed(endpoints));
+            deleted.or(added).map(|endpoints| Key::of(endpoints.as_ref())).into_iter().collect()
         });
     }
 
-    async fn observe(&self, key: &Key) -> Result<Option<Seen>> {
+    async fn observe(&self, key: &Key) -> Result<Option<EndpointsView>> {
         let endpoints = self.endpoints.get(key);
-        let Some(service) = self.services.get(key) else { return Ok(endpoints.map(Seen::Left)) };
+        let Some(service) = self.services.get(key) else { return Ok(endpoints.map(EndpointsView::Orphaned)) };
         if backends::selector(&service).is_none() {
             return Ok(None);
         }
-        let pods = backends::pods_of(&self.pods, &service);
-        Ok(Some(Seen::Service(service, pods, endpoints)))
+        let pods = backends::selected_pods(&self.pods, &service);
+        Ok(Some(EndpointsView::Service(service, pods, endpoints)))
     }
 
-    fn plan(&self, view: &Seen, _: Timestamp) -> Plan {
+    fn plan(&self, view: &EndpointsView, _: Timestamp) -> Plan {
         plan::plan(view)
     }
 }

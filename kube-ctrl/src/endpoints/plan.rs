@@ -1,9 +1,9 @@
-//! The Endpoints object a service should have.
+//! Computes the desired Endpoints object of a Service.
 
-use super::Seen;
+use super::EndpointsView;
 use crate::backends;
 use crate::pods::{self, Pod};
-use crate::runner::{Action, Announce, Delete, Key, Plan, Target, reference};
+use crate::runner::{Action, Delete, Key, OutcomeEvents, Plan, Target, reference};
 use k8s_openapi::api::core::v1::{
     EndpointAddress, EndpointPort, EndpointSubset, Endpoints, ObjectReference, Service,
 };
@@ -15,21 +15,21 @@ use std::sync::Arc;
 const MANAGED_BY: &str = "endpoints.kubernetes.io/managed-by";
 const MANAGER: &str = "endpoint-controller";
 const OVER_CAPACITY: &str = "endpoints.kubernetes.io/over-capacity";
-/// The most addresses one object may have.
-const CAPACITY: usize = 1000;
+/// The maximum number of addresses in an Endpoints object.
+const MAX_ADDRESSES: usize = 1000;
 
-pub(super) fn plan(view: &Seen) -> Plan {
-    let (service, pods, known) = match view {
-        Seen::Left(endpoints) => {
+pub(super) fn plan(view: &EndpointsView) -> Plan {
+    let (service, pods, current) = match view {
+        EndpointsView::Orphaned(endpoints) => {
             return Plan::of(vec![Action::from(Delete::of(Target::of(endpoints.as_ref())))]);
         }
-        Seen::Service(service, pods, known) => (service, pods, known),
+        EndpointsView::Service(service, pods, current) => (service, pods, current),
     };
     let mut subsets = subsets(service, pods);
     let truncated = truncate(&mut subsets);
-    let mut endpoints = match known {
-        Some(known) => known.as_ref().clone(),
-        None => Endpoints { metadata: named(service), subsets: None },
+    let mut endpoints = match current {
+        Some(current) => current.as_ref().clone(),
+        None => Endpoints { metadata: new_metadata(service), subsets: None },
     };
     endpoints.metadata.labels = Some(labels(service));
     let mut annotations = endpoints.metadata.annotations.take().unwrap_or_default();
@@ -39,21 +39,21 @@ pub(super) fn plan(view: &Seen) -> Plan {
     }
     endpoints.metadata.annotations = Some(annotations).filter(|annotations| !annotations.is_empty());
     endpoints.subsets = Some(subsets).filter(|subsets| !subsets.is_empty());
-    let (write, reason, what) = match known {
+    let (write, reason, operation) = match current {
         None => {
             (Action::Create(endpoints.into(), None), "FailedToCreateEndpoint", "create endpoint for service")
         }
-        Some(known) if is_same(known, &endpoints) => return Plan::nothing(),
+        Some(current) if is_up_to_date(current, &endpoints) => return Plan::nothing(),
         Some(_) => (Action::Update(endpoints.into()), "FailedToUpdateEndpoint", "update endpoint"),
     };
-    let failed = (reason, format!("Failed to {what} {}: ", Key::of(service.as_ref())).into());
+    let failed = (reason, format!("Failed to {operation} {}: ", Key::of(service.as_ref())).into());
     Plan::of(vec![Action::Announced(
         write.into(),
-        Announce { about: reference(service.as_ref()), done: None, failed }.into(),
+        OutcomeEvents { about: reference(service.as_ref()), done: None, failed }.into(),
     )])
 }
 
-pub(super) fn is_ours(endpoints: &Endpoints) -> bool {
+pub(super) fn is_managed(endpoints: &Endpoints) -> bool {
     endpoints
         .metadata
         .labels
@@ -62,15 +62,15 @@ pub(super) fn is_ours(endpoints: &Endpoints) -> bool {
         .is_some_and(|by| by == MANAGER)
 }
 
-fn is_same(known: &Endpoints, wanted: &Endpoints) -> bool {
+fn is_up_to_date(current: &Endpoints, desired: &Endpoints) -> bool {
     let subsets = |endpoints: &Endpoints| endpoints.subsets.clone().unwrap_or_default();
     let annotations = |endpoints: &Endpoints| endpoints.metadata.annotations.clone().unwrap_or_default();
-    subsets(known) == subsets(wanted)
-        && known.metadata.labels == wanted.metadata.labels
-        && annotations(known) == annotations(wanted)
+    subsets(current) == subsets(desired)
+        && current.metadata.labels == desired.metadata.labels
+        && annotations(current) == annotations(desired)
 }
 
-fn named(service: &Service) -> ObjectMeta {
+fn new_metadata(service: &Service) -> ObjectMeta {
     ObjectMeta {
         name: service.metadata.name.clone(),
         namespace: service.metadata.namespace.clone(),
@@ -80,19 +80,19 @@ fn named(service: &Service) -> ObjectMeta {
 
 fn labels(service: &Service) -> BTreeMap<String, String> {
     let mut labels = service.metadata.labels.clone().unwrap_or_default();
-    labels.remove(backends::HEADLESS);
+    labels.remove(backends::HEADLESS_LABEL);
     if backends::is_headless(service) {
-        labels.insert(backends::HEADLESS.into(), String::new());
+        labels.insert(backends::HEADLESS_LABEL.into(), String::new());
     }
     labels.insert(MANAGED_BY.into(), MANAGER.into());
     labels
 }
 
-/// One subset for each set of ports, in a stable order.
-fn subsets(service: &Service, found: &[Arc<Pod>]) -> Vec<EndpointSubset> {
+/// Groups the pods into one `EndpointSubset` per distinct set of ports, in a deterministic order.
+fn subsets(service: &Service, selected: &[Arc<Pod>]) -> Vec<EndpointSubset> {
     let mut subsets: BTreeMap<String, EndpointSubset> = BTreeMap::new();
     let publish = backends::publishes_not_ready(service);
-    for pod in found.iter().filter(|pod| publish || !pods::is_terminating(pod)) {
+    for pod in selected.iter().filter(|pod| publish || !pods::is_terminating(pod)) {
         let ports = ports(service, pod);
         let without_ports = backends::ports(service).is_empty() && backends::is_headless(service);
         let Some(address) = address(service, pod).filter(|_| without_ports || !ports.is_empty()) else {
@@ -122,12 +122,12 @@ fn sort(addresses: &mut [EndpointAddress]) {
 
 fn address(service: &Service, pod: &Pod) -> Option<EndpointAddress> {
     let families = service.spec.as_ref().and_then(|spec| spec.ip_families.as_ref());
-    let six = families.and_then(|families| families.first()).is_some_and(|family| family == "IPv6");
-    let ip = backends::addresses(pod).into_iter().find(|ip| ip.is_ipv6() == six)?;
+    let is_ipv6 = families.and_then(|families| families.first()).is_some_and(|family| family == "IPv6");
+    let ip = backends::pod_ips(pod).into_iter().find(|ip| ip.is_ipv6() == is_ipv6)?;
     Some(EndpointAddress {
         ip: ip.to_string(),
         hostname: backends::hostname(service, pod),
-        node_name: Some(pods::node(pod).to_owned()).filter(|node| !node.is_empty()),
+        node_name: Some(pods::node_name(pod).to_owned()).filter(|node| !node.is_empty()),
         target_ref: Some(ObjectReference {
             kind: Some("Pod".into()),
             namespace: pod.metadata.namespace.clone(),
@@ -142,7 +142,7 @@ fn ports(service: &Service, pod: &Pod) -> Vec<EndpointPort> {
     let found = backends::ports(service).iter().filter_map(|port| {
         Some(EndpointPort {
             name: port.name.clone().filter(|name| !name.is_empty()),
-            port: backends::port_on(pod, port)?,
+            port: backends::resolve_target_port(pod, port)?,
             protocol: Some(port.protocol.clone().unwrap_or_else(|| "TCP".into())),
             app_protocol: port.app_protocol.clone(),
         })
@@ -150,19 +150,20 @@ fn ports(service: &Service, pod: &Pod) -> Vec<EndpointPort> {
     found.collect()
 }
 
-/// Cuts the addresses down to the capacity, those not ready first; whether anything was cut.
+/// Truncates the addresses to `MAX_ADDRESSES`, dropping not-ready addresses first. Returns whether any were
+/// dropped.
 fn truncate(subsets: &mut [EndpointSubset]) -> bool {
-    let mut room = CAPACITY;
-    let mut cut = false;
+    let mut remaining = MAX_ADDRESSES;
+    let mut truncated = false;
     for ready in [true, false] {
         for subset in subsets.iter_mut() {
             let list = if ready { &mut subset.addresses } else { &mut subset.not_ready_addresses };
             if let Some(list) = list {
-                cut |= list.len() > room;
-                list.truncate(room);
-                room -= list.len();
+                truncated |= list.len() > remaining;
+                list.truncate(remaining);
+                remaining -= list.len();
             }
         }
     }
-    cut
+    truncated
 }

@@ -5,10 +5,10 @@ mod plan;
 #[cfg(test)]
 mod tests;
 
-use crate::metrics::Tally;
-use crate::nodelifecycle::ZONE;
+use crate::metrics::MetricSample;
+use crate::nodelifecycle::ZONE_LABEL;
 use crate::pods::Pod;
-use crate::runner::{Informer, Informers, Key, Look, Plan, Reconcile, Wiring};
+use crate::runner::{Informer, Informers, Key, Plan, Reconcile, ReconcileSummary, Wiring};
 use crate::{Config, Result, backends};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, Service};
@@ -16,27 +16,27 @@ use k8s_openapi::api::discovery::v1::EndpointSlice;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// On a slice: its service.
+/// The label that names an EndpointSlice's Service.
 pub(crate) const SERVICE_NAME: &str = "kubernetes.io/service-name";
-/// On a slice: who keeps it.
+/// The label that names the controller managing an EndpointSlice.
 pub(crate) const MANAGED_BY: &str = "endpointslice.kubernetes.io/managed-by";
 
-/// The most endpoints in a slice, unless the configuration says otherwise.
-pub(crate) const CAPACITY: usize = 100;
+/// The default maximum number of endpoints per EndpointSlice.
+pub(crate) const DEFAULT_MAX_ENDPOINTS_PER_SLICE: usize = 100;
 
 const BY_SERVICE: &str = "service";
 
-/// The controller `endpointslice-controller`.
+/// The `endpointslice-controller`, which manages the EndpointSlices of Services with a selector.
 #[derive(Debug)]
 pub struct EndpointSliceController {
     services: Informer<Service>,
     pods: Informer<Pod>,
     nodes: Informer<Node>,
     slices: Informer<EndpointSlice>,
-    capacity: usize,
+    max_endpoints_per_slice: usize,
 }
 
-/// A service, its pods and the slices it has.
+/// A Service with its selected pods and its existing EndpointSlices.
 #[derive(Debug)]
 pub struct View {
     service: Arc<Service>,
@@ -44,9 +44,9 @@ pub struct View {
     slices: Vec<Arc<EndpointSlice>>,
     /// The zones of the pods' nodes, by node name.
     zones: BTreeMap<String, String>,
-    /// All nodes, if the endpoints are to be divided by what zones have.
+    /// All nodes if the Service's topology mode is `Auto`, and otherwise empty.
     nodes: Vec<Arc<Node>>,
-    capacity: usize,
+    max_endpoints_per_slice: usize,
 }
 
 impl EndpointSliceController {
@@ -56,34 +56,34 @@ impl EndpointSliceController {
         slices.index(BY_SERVICE, |slice| {
             service_of(slice, plan::MANAGER).map(|key| key.to_string()).into_iter().collect()
         });
-        backends::index(&informers.get(), &informers.get());
+        backends::add_indexes(&informers.get(), &informers.get());
         Self {
             services: informers.get(),
             pods: informers.get(),
             nodes: informers.get(),
             slices,
-            capacity: CAPACITY,
+            max_endpoints_per_slice: DEFAULT_MAX_ENDPOINTS_PER_SLICE,
         }
     }
 
     pub(crate) fn configured(informers: &Arc<Informers>, config: &Config) -> Self {
-        Self { capacity: config.max_endpoints_per_slice, ..Self::new(informers) }
+        Self { max_endpoints_per_slice: config.max_endpoints_per_slice, ..Self::new(informers) }
     }
 
     fn zones(&self, pods: &[Arc<Pod>]) -> BTreeMap<String, String> {
-        let nodes = pods.iter().filter_map(|pod| self.nodes.get(&Key::cluster(crate::pods::node(pod))));
+        let nodes = pods.iter().filter_map(|pod| self.nodes.get(&Key::cluster(crate::pods::node_name(pod))));
         let zone = |node: Arc<Node>| {
-            let zone = node.metadata.labels.as_ref()?.get(ZONE)?.clone();
+            let zone = node.metadata.labels.as_ref()?.get(ZONE_LABEL)?.clone();
             Some((node.metadata.name.clone()?, zone))
         };
         nodes.filter_map(zone).collect()
     }
 }
 
-/// The service that a slice belongs to, if it is this manager's.
+/// Returns the key of an EndpointSlice's Service, if the slice's `managed-by` label equals `manager`.
 pub(crate) fn service_of(slice: &EndpointSlice, manager: &str) -> Option<Key> {
     let labels = slice.metadata.labels.as_ref()?;
-    labels.get(MANAGED_BY).filter(|known| *known == manager)?;
+    labels.get(MANAGED_BY).filter(|value| *value == manager)?;
     Some(Key::new(slice.metadata.namespace.clone()?, labels.get(SERVICE_NAME)?))
 }
 
@@ -97,13 +97,14 @@ impl Reconcile for EndpointSliceController {
     fn wire(&self, wiring: &Wiring) {
         wiring.primary::<Service>();
         let services = self.services.clone();
-        wiring.watch::<Pod>(move |change| backends::services_of(&services, change));
+        wiring.watch::<Pod>(move |change| backends::affected_services(&services, change));
         let services = self.services.clone();
         wiring.watch::<Node>(move |change| {
-            let [old, new] = [&change.old, &change.new].map(|node| node.as_ref().and_then(hints::processors));
-            let concerned = if old == new { Vec::new() } else { services.list() };
-            let concerned = concerned.iter().filter(|service| hints::by_part(service));
-            concerned.map(|service| Key::of(service.as_ref())).collect()
+            let [old, new] =
+                [&change.old, &change.new].map(|node| node.as_ref().and_then(hints::zone_and_cpu));
+            let affected = if old == new { Vec::new() } else { services.list() };
+            let affected = affected.iter().filter(|service| hints::is_topology_mode_auto(service));
+            affected.map(|service| Key::of(service.as_ref())).collect()
         });
         wiring.watch::<EndpointSlice>(|change| {
             change.versions().filter_map(|slice| service_of(slice, plan::MANAGER)).collect()
@@ -111,26 +112,33 @@ impl Reconcile for EndpointSliceController {
     }
 
     async fn observe(&self, key: &Key) -> Result<Option<View>> {
-        let ours = |service: &Arc<Service>| {
+        let is_managed = |service: &Arc<Service>| {
             backends::selector(service).is_some() && service.metadata.deletion_timestamp.is_none()
         };
-        let Some(service) = self.services.get(key).filter(ours) else { return Ok(None) };
-        let pods = backends::pods_of(&self.pods, &service);
+        let Some(service) = self.services.get(key).filter(is_managed) else { return Ok(None) };
+        let pods = backends::selected_pods(&self.pods, &service);
         let mut slices = self.slices.by_index(BY_SERVICE, &key.to_string());
         slices.retain(|slice| slice.metadata.deletion_timestamp.is_none());
         let zones = self.zones(&pods);
-        let nodes = if hints::by_part(&service) { self.nodes.list() } else { Vec::new() };
-        Ok(Some(View { service, pods, slices, zones, nodes, capacity: self.capacity }))
+        let nodes = if hints::is_topology_mode_auto(&service) { self.nodes.list() } else { Vec::new() };
+        Ok(Some(View {
+            service,
+            pods,
+            slices,
+            zones,
+            nodes,
+            max_endpoints_per_slice: self.max_endpoints_per_slice,
+        }))
     }
 
     fn plan(&self, view: &View, _: Timestamp) -> Plan {
         plan::plan(view)
     }
 
-    fn count(&self, _: &View, look: &Look<'_>) -> Vec<Tally> {
-        let result = if look.outcome.is_ok() { "success" } else { "error" };
-        let mut tallies = look.changes("endpoint_slice_controller_changes");
-        tallies.push(Tally::one("endpoint_slice_controller_syncs", [("result", result)]));
+    fn count(&self, _: &View, reconciliation: &ReconcileSummary<'_>) -> Vec<MetricSample> {
+        let result = if reconciliation.outcome.is_ok() { "success" } else { "error" };
+        let mut tallies = reconciliation.operation_samples("endpoint_slice_controller_changes");
+        tallies.push(MetricSample::one("endpoint_slice_controller_syncs", [("result", result)]));
         tallies
     }
 }

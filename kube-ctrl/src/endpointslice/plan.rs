@@ -1,9 +1,9 @@
-//! The fewest writes that make a service's slices right.
+//! Reconciles a Service's EndpointSlices with as few writes as possible.
 
 use super::{MANAGED_BY, SERVICE_NAME, View, hints};
 use crate::backends;
 use crate::pods::{self, Pod};
-use crate::runner::{Action, Announce, Delete, Object, Plan, Target, controller_reference, reference};
+use crate::runner::{Action, Delete, Object, OutcomeEvents, Plan, Target, controller_reference, reference};
 use k8s_openapi::api::core::v1::{ObjectReference, Service};
 use k8s_openapi::api::discovery::v1::{Endpoint, EndpointConditions, EndpointPort, EndpointSlice};
 use kube::api::ObjectMeta;
@@ -13,75 +13,75 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 pub(super) const MANAGER: &str = "endpointslice-controller.k8s.io";
-const RESERVED: [&str; 3] = [SERVICE_NAME, MANAGED_BY, backends::HEADLESS];
+const RESERVED_LABELS: [&str; 3] = [SERVICE_NAME, MANAGED_BY, backends::HEADLESS_LABEL];
 
-/// What tells endpoints apart: the pod, or without one the addresses.
-type Identity = (Option<String>, Vec<String>);
+/// An endpoint's identity: its pod's UID, or its addresses if it has no pod.
+type EndpointKey = (Option<String>, Vec<String>);
 
-/// All endpoints of one address type that share their ports.
+/// The endpoints of one address type that have the same ports.
 #[derive(Debug)]
-struct Group {
+struct PortGroup {
     ports: Vec<EndpointPort>,
-    endpoints: BTreeMap<Identity, Endpoint>,
+    endpoints: BTreeMap<EndpointKey, Endpoint>,
 }
 
-/// The writes for all address types of the service.
+/// Plans the EndpointSlice writes for all address types of a Service.
 pub(super) fn plan(view: &View) -> Plan {
     let types = address_types(&view.service);
-    let (known, foreign): (Vec<_>, Vec<_>) =
+    let (supported, unsupported): (Vec<_>, Vec<_>) =
         view.slices.iter().partition(|slice| types.contains(&slice.address_type.as_str()));
-    let mut actions: Vec<Action> = foreign.iter().copied().map(delete).collect();
+    let mut actions: Vec<Action> = unsupported.iter().copied().map(delete).collect();
     for address_type in types {
         let slices =
-            known.iter().filter(|slice| slice.address_type == address_type).map(|slice| (*slice).clone());
+            supported.iter().filter(|slice| slice.address_type == address_type).map(|slice| (*slice).clone());
         let slices: Vec<Arc<EndpointSlice>> = slices.collect();
-        let had =
+        let had_hints =
             slices.iter().flat_map(|slice| slice.endpoints.items()).any(|endpoint| endpoint.hints.is_some());
-        let mut groups = groups(view, address_type);
+        let mut groups = group_by_ports(view, address_type);
         let endpoints = groups.iter_mut().flat_map(|group| group.endpoints.values_mut()).collect();
-        let news = hints::give(view, address_type, had, endpoints);
-        let writes = for_type(view, address_type, groups, slices);
-        // What changes nothing is no news.
-        actions.extend(news.filter(|_| !writes.is_empty()).map(Action::from));
+        let event = hints::add_hints(view, address_type, had_hints, endpoints);
+        let writes = plan_address_type(view, address_type, groups, slices);
+        // Record the topology Event only if a slice changes.
+        actions.extend(event.filter(|_| !writes.is_empty()).map(Action::from));
         actions.extend(writes);
     }
     if actions.is_empty() {
         return Plan::nothing();
     }
-    Plan::of(vec![Action::Announced(Action::Together(actions).into(), failures(&view.service).into())])
+    Plan::of(vec![Action::Announced(Action::Together(actions).into(), failure_event(&view.service).into())])
 }
 
 fn address_types(service: &Service) -> Vec<&'static str> {
     let families = service.spec.as_ref().and_then(|spec| spec.ip_families.as_ref());
-    let known = |family: &String| match family.as_str() {
+    let to_address_type = |family: &String| match family.as_str() {
         "IPv4" => Some("IPv4"),
         "IPv6" => Some("IPv6"),
         _ => None,
     };
-    let types: Vec<_> = families.into_iter().flatten().filter_map(known).collect();
+    let types: Vec<_> = families.into_iter().flatten().filter_map(to_address_type).collect();
     if types.is_empty() { vec!["IPv4"] } else { types }
 }
 
-fn for_type(
+fn plan_address_type(
     view: &View,
     address_type: &'static str,
-    groups: Vec<Group>,
+    groups: Vec<PortGroup>,
     slices: Vec<Arc<EndpointSlice>>,
 ) -> Vec<Action> {
     let mut actions = Vec::new();
     let mut rest = slices;
     let mut kept = 0;
     for group in groups {
-        let (mine, others): (Vec<_>, Vec<_>) =
+        let (matching, others): (Vec<_>, Vec<_>) =
             rest.into_iter().partition(|slice| has_ports(slice, &group.ports));
         rest = others;
-        kept += fill(view, address_type, group, &mine, &mut actions);
+        kept += plan_port_group(view, address_type, group, &matching, &mut actions);
     }
     if kept > 0 {
-        rest.iter().for_each(|slice| replace(slice, &mut actions));
+        rest.iter().for_each(|slice| recycle_or_delete(slice, &mut actions));
         return actions;
     }
-    // A service without endpoints keeps one empty slice, so that its consumers know that there are none.
+    // A Service without endpoints keeps one empty placeholder slice, so that consumers know there are none.
     let mut rest = rest.into_iter();
     match rest.next() {
         Some(first) => actions.extend(update(view, &first, Vec::new(), Vec::new())),
@@ -91,8 +91,8 @@ fn for_type(
     actions
 }
 
-/// Lets a slice that nothing is left for take the place of a new one, if there is to be one: that is one write less.
-fn replace(slice: &Arc<EndpointSlice>, actions: &mut Vec<Action>) {
+/// Reuses an obsolete slice for a planned create, which saves one write, or else deletes the slice.
+fn recycle_or_delete(slice: &Arc<EndpointSlice>, actions: &mut Vec<Action>) {
     let new = actions.iter().position(|action| matches!(action, Action::Create(..)));
     let action = match new.map(|at| actions.remove(at)) {
         Some(Action::Create(Object::EndpointSlice(new), _)) => {
@@ -108,30 +108,34 @@ fn has_ports(slice: &EndpointSlice, ports: &[EndpointPort]) -> bool {
     slice.ports.as_deref().unwrap_or_default() == ports
 }
 
-/// Distributes a group's endpoints over its slices, moving none that is in place; returns how many slices there are.
-fn fill(
+/// Distributes a group's endpoints over its slices, without moving any between slices. Returns the resulting
+/// number of slices.
+fn plan_port_group(
     view: &View,
     address_type: &'static str,
-    mut group: Group,
+    mut group: PortGroup,
     slices: &[Arc<EndpointSlice>],
     actions: &mut Vec<Action>,
 ) -> usize {
     let mut filled: Vec<(Arc<EndpointSlice>, Vec<Endpoint>)> = Vec::new();
     for slice in slices {
-        let stay =
-            slice.endpoints.items().iter().filter_map(|endpoint| group.endpoints.remove(&identity(endpoint)));
-        filled.push((slice.clone(), stay.collect()));
+        let retained = slice
+            .endpoints
+            .items()
+            .iter()
+            .filter_map(|endpoint| group.endpoints.remove(&endpoint_key(endpoint)));
+        filled.push((slice.clone(), retained.collect()));
     }
-    let mut fresh: Vec<Endpoint> = group.endpoints.into_values().collect();
-    // Slices that must be written anyway take the new endpoints first.
+    let mut unplaced: Vec<Endpoint> = group.endpoints.into_values().collect();
+    // New endpoints go first to slices that must be updated anyway.
     filled.sort_by_key(|(slice, endpoints)| slice.endpoints.items() == *endpoints);
     for (slice, endpoints) in &mut filled {
-        let written = slice.endpoints.items() != *endpoints;
-        let room = view.capacity.saturating_sub(endpoints.len());
-        // One that is right already is only touched if it can take all that is left.
-        if !fresh.is_empty() && (written || fresh.len() <= room) {
-            let taken = fresh.len().min(room);
-            endpoints.extend(fresh.drain(..taken));
+        let is_changed = slice.endpoints.items() != *endpoints;
+        let free = view.max_endpoints_per_slice.saturating_sub(endpoints.len());
+        // An up-to-date slice is modified only if all remaining endpoints fit into it.
+        if !unplaced.is_empty() && (is_changed || unplaced.len() <= free) {
+            let taken = unplaced.len().min(free);
+            endpoints.extend(unplaced.drain(..taken));
         }
     }
     let mut count = 0;
@@ -143,30 +147,30 @@ fn fill(
             actions.extend(update(view, &slice, endpoints, group.ports.clone()));
         }
     }
-    for endpoints in fresh.chunks(view.capacity) {
+    for endpoints in unplaced.chunks(view.max_endpoints_per_slice) {
         count += 1;
         actions.push(create(view, address_type, endpoints.to_vec(), group.ports.clone()));
     }
     count
 }
 
-fn groups(view: &View, address_type: &str) -> Vec<Group> {
-    let mut groups: Vec<Group> = Vec::new();
+fn group_by_ports(view: &View, address_type: &str) -> Vec<PortGroup> {
+    let mut groups: Vec<PortGroup> = Vec::new();
     for pod in &view.pods {
         let Some(endpoint) = endpoint(view, pod, address_type) else { continue };
         let ports = ports(&view.service, pod);
         let at = groups.iter().position(|group| group.ports == ports).unwrap_or_else(|| {
-            groups.push(Group { ports, endpoints: BTreeMap::new() });
+            groups.push(PortGroup { ports, endpoints: BTreeMap::new() });
             groups.len() - 1
         });
         if let Some(group) = groups.get_mut(at) {
-            group.endpoints.insert(identity(&endpoint), endpoint);
+            group.endpoints.insert(endpoint_key(&endpoint), endpoint);
         }
     }
     groups
 }
 
-fn identity(endpoint: &Endpoint) -> Identity {
+fn endpoint_key(endpoint: &Endpoint) -> EndpointKey {
     match endpoint.target_ref.as_ref().and_then(|target| target.uid.clone()) {
         Some(uid) => (Some(uid), Vec::new()),
         None => (None, endpoint.addresses.clone()),
@@ -174,12 +178,12 @@ fn identity(endpoint: &Endpoint) -> Identity {
 }
 
 fn endpoint(view: &View, pod: &Pod, address_type: &str) -> Option<Endpoint> {
-    let fits = |ip: &IpAddr| ip.is_ipv4() == (address_type == "IPv4");
+    let has_family = |ip: &IpAddr| ip.is_ipv4() == (address_type == "IPv4");
     let addresses: Vec<String> =
-        backends::addresses(pod).into_iter().filter(fits).map(|ip| ip.to_string()).collect();
+        backends::pod_ips(pod).into_iter().filter(has_family).map(|ip| ip.to_string()).collect();
     let (serving, terminating) = (pods::is_ready(pod), pods::is_terminating(pod));
     let ready = backends::publishes_not_ready(&view.service) || (serving && !terminating);
-    let node = Some(pods::node(pod).to_owned()).filter(|node| !node.is_empty());
+    let node = Some(pods::node_name(pod).to_owned()).filter(|node| !node.is_empty());
     (!addresses.is_empty()).then(|| Endpoint {
         addresses,
         conditions: Some(EndpointConditions {
@@ -195,7 +199,7 @@ fn endpoint(view: &View, pod: &Pod, address_type: &str) -> Option<Endpoint> {
     })
 }
 
-/// How endpoints name their pod.
+/// Builds the `targetRef` of a pod's endpoint.
 pub(super) fn pod_reference(pod: &Pod) -> ObjectReference {
     ObjectReference {
         kind: Some("Pod".into()),
@@ -210,7 +214,7 @@ fn ports(service: &Service, pod: &Pod) -> Vec<EndpointPort> {
     let found = backends::ports(service).iter().filter_map(|port| {
         Some(EndpointPort {
             name: Some(port.name.clone().unwrap_or_default()),
-            port: Some(backends::port_on(pod, port)?),
+            port: Some(backends::resolve_target_port(pod, port)?),
             protocol: Some(port.protocol.clone().unwrap_or_else(|| "TCP".into())),
             app_protocol: port.app_protocol.clone(),
         })
@@ -221,9 +225,9 @@ fn ports(service: &Service, pod: &Pod) -> Vec<EndpointPort> {
 fn labels(service: &Service) -> BTreeMap<String, String> {
     let own = service.metadata.labels.clone().unwrap_or_default();
     let mut labels: BTreeMap<String, String> =
-        own.into_iter().filter(|(name, _)| !RESERVED.contains(&name.as_str())).collect();
+        own.into_iter().filter(|(name, _)| !RESERVED_LABELS.contains(&name.as_str())).collect();
     if backends::is_headless(service) {
-        labels.insert(backends::HEADLESS.into(), String::new());
+        labels.insert(backends::HEADLESS_LABEL.into(), String::new());
     }
     labels.insert(SERVICE_NAME.into(), service.metadata.name.clone().unwrap_or_default());
     labels.insert(MANAGED_BY.into(), MANAGER.into());
@@ -248,13 +252,13 @@ fn create(view: &View, address_type: &str, endpoints: Vec<Endpoint>, ports: Vec<
     Action::Create(slice.into(), None)
 }
 
-/// Creating and changing slices is daily business; only failures are told.
-fn failures(service: &Service) -> Announce {
+/// Configures Events for failed slice writes only, since successful writes are routine.
+fn failure_event(service: &Service) -> OutcomeEvents {
     let failed = ("FailedToUpdateEndpointSlices", "Error updating Endpoint Slices for Service: ".into());
-    Announce { about: reference(service), done: None, failed }
+    OutcomeEvents { about: reference(service), done: None, failed }
 }
 
-/// The write that makes a slice right, if it is not.
+/// Returns the update that gives a slice these endpoints and ports, or `None` if it is up to date.
 fn update(
     view: &View,
     slice: &EndpointSlice,
@@ -262,11 +266,11 @@ fn update(
     ports: Vec<EndpointPort>,
 ) -> Option<Action> {
     let labels = Some(labels(&view.service));
-    let right =
+    let is_up_to_date =
         slice.endpoints.items() == endpoints && has_ports(slice, &ports) && slice.metadata.labels == labels;
     let mut updated = EndpointSlice { endpoints: Field::of(endpoints), ports: Some(ports), ..slice.clone() };
     updated.metadata.labels = labels;
-    (!right).then(|| Action::Update(updated.into()))
+    (!is_up_to_date).then(|| Action::Update(updated.into()))
 }
 
 fn delete(slice: &Arc<EndpointSlice>) -> Action {

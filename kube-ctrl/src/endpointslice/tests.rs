@@ -42,7 +42,7 @@ fn view(service: Arc<Service>, pods: Vec<Arc<Pod>>, slices: Vec<Arc<EndpointSlic
         slices,
         zones: BTreeMap::from([("n1".into(), "z1".into())]),
         nodes: Vec::new(),
-        capacity: 100,
+        max_endpoints_per_slice: 100,
     }
 }
 
@@ -62,7 +62,7 @@ fn created(actions: &[Action]) -> Vec<EndpointSlice> {
     actions.iter().filter_map(slice).collect()
 }
 
-/// As the server would store them.
+/// Gives slices a name and UID, as the API server would on create.
 fn stored(slices: Vec<EndpointSlice>) -> Vec<Arc<EndpointSlice>> {
     let name = |(at, mut slice): (usize, EndpointSlice)| {
         slice.metadata.name = Some(format!("web-{at}"));
@@ -73,7 +73,7 @@ fn stored(slices: Vec<EndpointSlice>) -> Vec<Arc<EndpointSlice>> {
 }
 
 #[test]
-fn conditions_tell_ready_serving_and_terminating() {
+fn endpointslice_conditions_reflect_ready_serving_and_terminating() {
     let check = |ready, deleting, publish: bool, expected: [bool; 3]| {
         let service = service(json!({"publishNotReadyAddresses": publish}));
         let slice = created(&writes(&view(service, vec![pod(1, 8080, ready, deleting)], vec![]))).remove(0);
@@ -89,7 +89,7 @@ fn conditions_tell_ready_serving_and_terminating() {
 }
 
 #[test]
-fn a_slice_says_where_its_endpoints_are() {
+fn endpointslice_has_labels_node_zone_and_target_ref() {
     let slice =
         created(&writes(&view(service(json!({})), vec![pod(1, 8080, true, false)], vec![]))).remove(0);
     let labels = slice.metadata.labels.unwrap();
@@ -104,7 +104,7 @@ fn a_slice_says_where_its_endpoints_are() {
 }
 
 #[test]
-fn slices_hold_at_most_a_hundred_and_change_as_little_as_possible() {
+fn endpointslice_caps_at_100_endpoints_and_minimizes_writes() {
     let pods: Vec<Arc<Pod>> = (0..250).map(|number| pod(number, 8080, true, false)).collect();
     let first = created(&writes(&view(service(json!({})), pods.clone(), vec![])));
     let mut sizes: Vec<usize> = first.iter().map(|slice| slice.endpoints.items().len()).collect();
@@ -127,7 +127,7 @@ fn slices_hold_at_most_a_hundred_and_change_as_little_as_possible() {
 }
 
 #[test]
-fn pods_with_other_port_numbers_get_slices_of_their_own() {
+fn endpointslice_splits_pods_by_target_port() {
     let pods = vec![pod(1, 8080, true, false), pod(2, 9090, true, false), pod(3, 8080, true, false)];
     let mut found: Vec<(i32, usize)> = created(&writes(&view(service(json!({})), pods, vec![])))
         .iter()
@@ -138,7 +138,7 @@ fn pods_with_other_port_numbers_get_slices_of_their_own() {
 }
 
 #[test]
-fn the_last_endpoint_leaves_an_empty_slice() {
+fn endpointslice_keeps_placeholder_without_endpoints() {
     let slices = stored(created(&writes(&view(service(json!({})), vec![pod(1, 8080, true, false)], vec![]))));
     let left = writes(&view(service(json!({})), vec![], slices));
     let [Action::Update(Object::EndpointSlice(slice))] = left.as_slice() else { panic!("{left:?}") };
@@ -155,22 +155,22 @@ fn hints(slices: &[EndpointSlice]) -> Vec<Value> {
 }
 
 #[test]
-fn traffic_stays_near_if_the_service_says_so() {
+fn traffic_distribution_sets_zone_and_node_hints() {
     let zone = json!([{"name": "z1"}]);
-    for (wanted, expected) in [
+    for (distribution, expected) in [
         (json!(null), json!(null)),
         (json!("PreferClose"), json!({"forZones": zone})),
         (json!("PreferSameZone"), json!({"forZones": zone})),
         (json!("PreferSameNode"), json!({"forZones": zone, "forNodes": [{"name": "n1"}]})),
     ] {
         let pods = vec![pod(1, 8080, true, false), pod(2, 8080, false, false)];
-        let view = view(service(json!({"trafficDistribution": wanted})), pods, vec![]);
-        assert_eq!(hints(&created(&writes(&view))), [expected, json!(null)], "{wanted}");
+        let view = view(service(json!({"trafficDistribution": distribution})), pods, vec![]);
+        assert_eq!(hints(&created(&writes(&view))), [expected, json!(null)], "{distribution}");
     }
 }
 
 #[test]
-fn each_zone_gets_its_part_of_the_endpoints() {
+fn topology_mode_auto_allocates_endpoints_by_zone_cpu() {
     let mut service = service(json!({})).as_ref().clone();
     let mode = ("service.kubernetes.io/topology-mode".to_owned(), "Auto".to_owned());
     service.metadata.annotations = Some(BTreeMap::from([mode]));
@@ -182,32 +182,34 @@ fn each_zone_gets_its_part_of_the_endpoints() {
     };
     let nodes = vec![node("z1", "3"), node("z2", "1500m"), node("z2", "1500m")];
     let service = Arc::new(service);
-    let of = |pods: usize, slices| {
+    let view_with = |pods: usize, slices| {
         let pods = (0..pods).map(|number| pod(number, 8080, true, false)).collect();
         View { nodes: nodes.clone(), ..view(service.clone(), pods, slices) }
     };
-    let told = |actions: &[Action]| match actions.first() {
+    let event_message = |actions: &[Action]| match actions.first() {
         Some(Action::Event(note)) => note.message.clone(),
         other => panic!("{other:?}"),
     };
-    let first = writes(&of(4, vec![]));
-    assert_eq!(told(&first), "Topology Aware Hints has been enabled, addressType: IPv4");
+    let first = writes(&view_with(4, vec![]));
+    assert_eq!(event_message(&first), "Topology Aware Hints has been enabled, addressType: IPv4");
     let mut found = hints(&created(&first));
     found.sort_by_key(Value::to_string);
     let [one, two] = ["z1", "z2"].map(|zone| json!({"forZones": [{"name": zone}]}));
     assert_eq!(found, [one.clone(), one, two.clone(), two]);
-    assert_eq!(writes(&of(4, stored(created(&first)))), [], "nothing to do");
+    assert_eq!(writes(&view_with(4, stored(created(&first)))), [], "nothing to do");
     let few = "Insufficient number of endpoints (1 endpoints, 2 zones), addressType: IPv4";
-    assert_eq!(told(&writes(&of(1, vec![]))), few);
+    assert_eq!(event_message(&writes(&view_with(1, vec![]))), few);
 }
 
 #[test]
-fn each_family_has_slices_of_its_own_up_to_their_capacity() {
+fn endpointslice_splits_by_ip_family_and_capacity() {
     let mut pods: Vec<_> = (1..=3).map(|number| pod(number, 80, true, false)).collect();
     let addresses = Arc::make_mut(&mut pods[0]).status.as_mut().unwrap().pod_ips.as_mut().unwrap();
     *addresses = serde_json::from_value(json!([addresses[0], {"ip": "fd00::1"}])).unwrap();
-    let both =
-        View { capacity: 2, ..view(service(json!({"ipFamilies": ["IPv6", "IPv4"]})), pods.clone(), vec![]) };
+    let both = View {
+        max_endpoints_per_slice: 2,
+        ..view(service(json!({"ipFamilies": ["IPv6", "IPv4"]})), pods.clone(), vec![])
+    };
     let slices = created(&writes(&both));
     let sizes: Vec<_> =
         slices.iter().map(|slice| (slice.address_type.as_str(), slice.endpoints.items().len())).collect();

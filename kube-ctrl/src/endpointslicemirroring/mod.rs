@@ -5,20 +5,20 @@ mod plan;
 mod tests;
 
 use crate::endpointslice::service_of;
-use crate::metrics::Tally;
-use crate::runner::{Informer, Informers, Key, Look, Plan, Reconcile, Wiring};
+use crate::metrics::MetricSample;
+use crate::runner::{Informer, Informers, Key, Plan, Reconcile, ReconcileSummary, Wiring};
 use crate::{Config, Result, backends};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Endpoints, Service};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use std::sync::Arc;
 
-/// The most addresses of a subset that are mirrored, by default.
-pub(crate) const CAPACITY: usize = 1000;
+/// The default maximum number of addresses mirrored per Endpoints subset.
+pub(crate) const DEFAULT_MAX_ENDPOINTS_PER_SUBSET: usize = 1000;
 const BY_SERVICE: &str = "mirrored service";
-const SKIP: &str = "endpointslice.kubernetes.io/skip-mirror";
-/// Endpoints that are somebody's lock and lead nowhere.
-const LEADER: &str = "control-plane.alpha.kubernetes.io/leader";
+const SKIP_MIRROR_LABEL: &str = "endpointslice.kubernetes.io/skip-mirror";
+/// The annotation of an Endpoints object that is a leader election lock, which is not mirrored.
+const LEADER_ANNOTATION: &str = "control-plane.alpha.kubernetes.io/leader";
 
 /// The controller `endpointslice-mirroring-controller`. It skips Services with a selector, whose slices the
 /// EndpointSlice controller manages.
@@ -27,10 +27,10 @@ pub struct EndpointSliceMirroringController {
     services: Informer<Service>,
     endpoints: Informer<Endpoints>,
     slices: Informer<EndpointSlice>,
-    capacity: usize,
+    max_endpoints_per_subset: usize,
 }
 
-/// Endpoints to mirror, if there are any, and their slices.
+/// The Endpoints to mirror, if any, and the existing mirrored EndpointSlices.
 #[derive(Debug)]
 pub struct View {
     endpoints: Option<Arc<Endpoints>>,
@@ -44,21 +44,29 @@ impl EndpointSliceMirroringController {
         slices.index(BY_SERVICE, |slice| {
             service_of(slice, plan::MANAGER).map(|key| key.to_string()).into_iter().collect()
         });
-        Self { services: informers.get(), endpoints: informers.get(), slices, capacity: CAPACITY }
+        Self {
+            services: informers.get(),
+            endpoints: informers.get(),
+            slices,
+            max_endpoints_per_subset: DEFAULT_MAX_ENDPOINTS_PER_SUBSET,
+        }
     }
 
     /// Creates the mirroring controller with the endpoint limit of `config`.
     pub fn configured(informers: &Arc<Informers>, config: &Config) -> Self {
-        Self { capacity: config.max_mirrored_endpoints, ..Self::new(informers) }
+        Self { max_endpoints_per_subset: config.max_mirrored_endpoints, ..Self::new(informers) }
     }
 }
 
-fn is_hand_written(endpoints: &Endpoints) -> bool {
+fn should_mirror(endpoints: &Endpoints) -> bool {
     let meta = &endpoints.metadata;
-    let skips =
-        meta.labels.as_ref().is_some_and(|labels| labels.get(SKIP).is_some_and(|skip| skip == "true"));
-    let leads = meta.annotations.as_ref().is_some_and(|annotations| annotations.contains_key(LEADER));
-    !skips && !leads && meta.deletion_timestamp.is_none()
+    let is_skipped = meta
+        .labels
+        .as_ref()
+        .is_some_and(|labels| labels.get(SKIP_MIRROR_LABEL).is_some_and(|skip| skip == "true"));
+    let is_leader_lock =
+        meta.annotations.as_ref().is_some_and(|annotations| annotations.contains_key(LEADER_ANNOTATION));
+    !is_skipped && !is_leader_lock && meta.deletion_timestamp.is_none()
 }
 
 impl Reconcile for EndpointSliceMirroringController {
@@ -78,19 +86,24 @@ impl Reconcile for EndpointSliceMirroringController {
 
     async fn observe(&self, key: &Key) -> Result<Option<View>> {
         let slices = self.slices.by_index(BY_SERVICE, &key.to_string());
-        let plain = self.services.get(key).filter(|service| backends::selector(service).is_none());
-        let endpoints = plain.and_then(|_| self.endpoints.get(key)).filter(|found| is_hand_written(found));
+        let selectorless = self.services.get(key).filter(|service| backends::selector(service).is_none());
+        let endpoints =
+            selectorless.and_then(|_| self.endpoints.get(key)).filter(|found| should_mirror(found));
         Ok((endpoints.is_some() || !slices.is_empty()).then_some(View { endpoints, slices }))
     }
 
     fn plan(&self, view: &View, _: Timestamp) -> Plan {
-        plan::plan(view, self.capacity)
+        plan::plan(view, self.max_endpoints_per_subset)
     }
 
-    fn count(&self, _: &View, look: &Look<'_>) -> Vec<Tally> {
-        let mut tallies = look.changes("endpoint_slice_mirroring_controller_changes");
-        let took = look.took.as_secs_f64();
-        tallies.push(Tally::of("endpoint_slice_mirroring_controller_endpoints_sync_duration", [], took));
+    fn count(&self, _: &View, reconciliation: &ReconcileSummary<'_>) -> Vec<MetricSample> {
+        let mut tallies = reconciliation.operation_samples("endpoint_slice_mirroring_controller_changes");
+        let seconds = reconciliation.took.as_secs_f64();
+        tallies.push(MetricSample::of(
+            "endpoint_slice_mirroring_controller_endpoints_sync_duration",
+            [],
+            seconds,
+        ));
         tallies
     }
 }

@@ -1,8 +1,8 @@
-//! One slice for each set of ports and kind of address.
+//! Plans one mirrored EndpointSlice per set of ports and address type.
 
 use super::View;
 use crate::endpointslice::{MANAGED_BY, SERVICE_NAME};
-use crate::runner::{Action, Delete, Note, Plan, Severity, Target, controller_reference, reference};
+use crate::runner::{Action, Delete, Plan, PlannedEvent, Severity, Target, controller_reference, reference};
 use k8s_openapi::api::core::v1::{EndpointAddress, EndpointSubset, Endpoints};
 use k8s_openapi::api::discovery::v1::{Endpoint, EndpointConditions, EndpointPort, EndpointSlice};
 use kube::api::ObjectMeta;
@@ -12,68 +12,78 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 pub(super) const MANAGER: &str = "endpointslicemirroring-controller.k8s.io";
-/// Annotations that are about the Endpoints object alone.
-const OWN: [&str; 2] =
+/// Annotations of an Endpoints object that are not copied to its EndpointSlices.
+const UNMIRRORED_ANNOTATIONS: [&str; 2] =
     ["endpoints.kubernetes.io/last-change-trigger-time", "kubectl.kubernetes.io/last-applied-configuration"];
 
-/// What one slice shall hold.
+/// The desired content of one mirrored EndpointSlice.
 #[derive(Debug)]
-struct Wanted {
+struct DesiredSlice {
     address_type: &'static str,
     ports: Vec<EndpointPort>,
     endpoints: Vec<Endpoint>,
 }
 
-/// What could not be mirrored.
+/// Counts of the addresses that were not mirrored.
 #[derive(Debug, Default)]
-struct Skipped {
+struct SkippedAddresses {
     invalid: usize,
     too_many: usize,
 }
 
 pub(super) fn plan(view: &View, capacity: usize) -> Plan {
-    let mut skipped = Skipped::default();
-    let wanted = view.endpoints.as_ref().map_or_else(Vec::new, |found| wanted(found, capacity, &mut skipped));
+    let mut skipped = SkippedAddresses::default();
+    let desired =
+        view.endpoints.as_ref().map_or_else(Vec::new, |found| desired_slices(found, capacity, &mut skipped));
     let mut rest = view.slices.clone();
-    let (mut actions, mut homeless) = (Vec::new(), Vec::new());
-    // First whose slice is there, and then whoever can take over one that is left.
-    for wanted in wanted {
-        match take(&mut rest, |slice| fits(slice, &wanted) && slice.ports.as_deref() == Some(&wanted.ports)) {
-            Some(slice) => actions.extend(write(view, wanted, Some(&slice))),
-            None => homeless.push(wanted),
+    let (mut actions, mut unmatched) = (Vec::new(), Vec::new());
+    // First match existing slices by ports and address type, then reuse the leftover slices for the rest.
+    for desired in desired {
+        match take_matching(&mut rest, |slice| {
+            has_address_type(slice, &desired) && slice.ports.as_deref() == Some(&desired.ports)
+        }) {
+            Some(slice) => actions.extend(create_or_update(view, desired, Some(&slice))),
+            None => unmatched.push(desired),
         }
     }
-    for wanted in homeless {
-        let slice = take(&mut rest, |slice| fits(slice, &wanted));
-        actions.extend(write(view, wanted, slice.as_deref()));
+    for desired in unmatched {
+        let slice = take_matching(&mut rest, |slice| has_address_type(slice, &desired));
+        actions.extend(create_or_update(view, desired, slice.as_deref()));
     }
     actions.extend(rest.iter().map(|slice| Action::from(Delete::of(Target::of(slice.as_ref())))));
     let mut steps = if actions.is_empty() { actions } else { vec![Action::Together(actions)] };
-    steps.extend(view.endpoints.iter().flat_map(|endpoints| complaints(endpoints, capacity, &skipped)));
+    steps.extend(view.endpoints.iter().flat_map(|endpoints| warning_events(endpoints, capacity, &skipped)));
     Plan::of(steps)
 }
 
-fn fits(slice: &EndpointSlice, wanted: &Wanted) -> bool {
-    slice.address_type == wanted.address_type
+fn has_address_type(slice: &EndpointSlice, desired: &DesiredSlice) -> bool {
+    slice.address_type == desired.address_type
 }
 
-fn take(
+fn take_matching(
     slices: &mut Vec<Arc<EndpointSlice>>,
-    fits: impl Fn(&EndpointSlice) -> bool,
+    predicate: impl Fn(&EndpointSlice) -> bool,
 ) -> Option<Arc<EndpointSlice>> {
-    slices.iter().position(|slice| fits(slice)).map(|at| slices.remove(at))
+    slices.iter().position(|slice| predicate(slice)).map(|at| slices.remove(at))
 }
 
-fn wanted(endpoints: &Endpoints, capacity: usize, skipped: &mut Skipped) -> Vec<Wanted> {
-    let mut all: Vec<Wanted> = Vec::new();
+fn desired_slices(
+    endpoints: &Endpoints,
+    capacity: usize,
+    skipped: &mut SkippedAddresses,
+) -> Vec<DesiredSlice> {
+    let mut all: Vec<DesiredSlice> = Vec::new();
     for subset in endpoints.subsets.iter().flatten() {
         let ports = ports(subset);
-        for (address_type, endpoint) in addresses(subset, skipped) {
-            let same = |wanted: &&mut Wanted| wanted.address_type == address_type && wanted.ports == ports;
+        for (address_type, endpoint) in subset_endpoints(subset, skipped) {
+            let same =
+                |desired: &&mut DesiredSlice| desired.address_type == address_type && desired.ports == ports;
             match all.iter_mut().find(same) {
-                Some(wanted) if wanted.endpoints.len() >= capacity => skipped.too_many += 1,
-                Some(wanted) => wanted.endpoints.push(endpoint),
-                None => all.push(Wanted { address_type, ports: ports.clone(), endpoints: vec![endpoint] }),
+                Some(desired) if desired.endpoints.len() >= capacity => skipped.too_many += 1,
+                Some(desired) => desired.endpoints.push(endpoint),
+                None => {
+                    all.push(DesiredSlice { address_type, ports: ports.clone(), endpoints: vec![endpoint] })
+                }
             }
         }
     }
@@ -90,8 +100,11 @@ fn ports(subset: &EndpointSubset) -> Vec<EndpointPort> {
     subset.ports.iter().flatten().map(port).collect()
 }
 
-/// The endpoints of a subset, those that are ready first.
-fn addresses(subset: &EndpointSubset, skipped: &mut Skipped) -> Vec<(&'static str, Endpoint)> {
+/// Converts a subset's addresses to endpoints, ready addresses first.
+fn subset_endpoints(
+    subset: &EndpointSubset,
+    skipped: &mut SkippedAddresses,
+) -> Vec<(&'static str, Endpoint)> {
     let ready = subset.addresses.iter().flatten().map(|address| (address, true));
     let all = ready.chain(subset.not_ready_addresses.iter().flatten().map(|address| (address, false)));
     let found = all.filter_map(|(address, ready)| {
@@ -115,22 +128,22 @@ fn endpoint(address: &EndpointAddress, ready: bool) -> Option<(&'static str, End
     Some((if ip.is_ipv4() { "IPv4" } else { "IPv6" }, endpoint))
 }
 
-/// The write that makes a slice of what is wanted, a new one if there is none to take over.
-fn write(view: &View, wanted: Wanted, slice: Option<&EndpointSlice>) -> Option<Action> {
+/// Returns the update of an existing slice to the desired content, or a create if there is no slice to reuse.
+fn create_or_update(view: &View, desired: DesiredSlice, slice: Option<&EndpointSlice>) -> Option<Action> {
     let endpoints = view.endpoints.as_ref()?;
     let mut labels = endpoints.metadata.labels.clone().unwrap_or_default();
     labels.insert(SERVICE_NAME.to_owned(), endpoints.metadata.name.clone().unwrap_or_default());
     labels.insert(MANAGED_BY.to_owned(), MANAGER.to_owned());
     let mut annotations = endpoints.metadata.annotations.clone().unwrap_or_default();
-    annotations.retain(|name, _| !OWN.contains(&name.as_str()));
-    let named = slice.map_or_else(|| fresh(endpoints), |slice| slice.metadata.clone());
+    annotations.retain(|name, _| !UNMIRRORED_ANNOTATIONS.contains(&name.as_str()));
+    let base = slice.map_or_else(|| new_metadata(endpoints), |slice| slice.metadata.clone());
     let metadata = ObjectMeta {
         labels: Some(labels),
         annotations: Some(annotations).filter(|annotations: &BTreeMap<_, _>| !annotations.is_empty()),
         owner_references: Some(vec![controller_reference(endpoints.as_ref())]),
-        ..named
+        ..base
     };
-    let Wanted { address_type, ports, endpoints } = wanted;
+    let DesiredSlice { address_type, ports, endpoints } = desired;
     let new = EndpointSlice {
         metadata,
         address_type: address_type.to_owned(),
@@ -144,7 +157,7 @@ fn write(view: &View, wanted: Wanted, slice: Option<&EndpointSlice>) -> Option<A
     }
 }
 
-fn fresh(endpoints: &Endpoints) -> ObjectMeta {
+fn new_metadata(endpoints: &Endpoints) -> ObjectMeta {
     ObjectMeta {
         generate_name: Some(format!("{}-", endpoints.metadata.name.as_deref().unwrap_or_default())),
         namespace: endpoints.metadata.namespace.clone(),
@@ -152,22 +165,22 @@ fn fresh(endpoints: &Endpoints) -> ObjectMeta {
     }
 }
 
-fn complaints(endpoints: &Endpoints, capacity: usize, skipped: &Skipped) -> Vec<Action> {
-    let note = |reason, message| -> Action {
-        Note { about: reference(endpoints), severity: Severity::Warning, reason, message }.into()
+fn warning_events(endpoints: &Endpoints, capacity: usize, skipped: &SkippedAddresses) -> Vec<Action> {
+    let warning = |reason, message| -> Action {
+        PlannedEvent { about: reference(endpoints), severity: Severity::Warning, reason, message }.into()
     };
-    let mut notes = Vec::new();
+    let mut events = Vec::new();
     if skipped.invalid > 0 {
         let message =
             format!("Skipped {} invalid IP addresses when mirroring to EndpointSlices", skipped.invalid);
-        notes.push(note("InvalidIPAddress", message));
+        events.push(warning("InvalidIPAddress", message));
     }
     if skipped.too_many > 0 {
         let all = skipped.too_many + skipped.invalid;
         let message = format!(
             "A max of {capacity} addresses can be mirrored to EndpointSlices per Endpoints subset. {all} addresses were skipped"
         );
-        notes.push(note("TooManyAddressesToMirror", message));
+        events.push(warning("TooManyAddressesToMirror", message));
     }
-    notes
+    events
 }

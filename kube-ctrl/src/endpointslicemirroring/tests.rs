@@ -10,9 +10,9 @@ fn endpoints(subsets: Value) -> Option<Arc<Endpoints>> {
     Some(Arc::new(serde_json::from_value(json!({"metadata": metadata, "subsets": subsets})).unwrap()))
 }
 
-/// What is done, in the order of the steps: created and updated slices, and a word for everything else.
+/// Returns the slices that the plan creates or updates, and a description of each other action, in order.
 fn writes(view: &View) -> (Vec<Arc<EndpointSlice>>, Vec<String>) {
-    let (mut slices, mut words) = (Vec::new(), Vec::new());
+    let (mut slices, mut messages) = (Vec::new(), Vec::new());
     for action in plan(view, 2).actions {
         let inner = if let Action::Together(inner) = action { inner } else { vec![action] };
         for action in inner {
@@ -21,22 +21,22 @@ fn writes(view: &View) -> (Vec<Arc<EndpointSlice>>, Vec<String>) {
                 | Action::Update(Object::EndpointSlice(slice)) => {
                     slices.push(Arc::from(slice));
                 }
-                Action::Delete(delete) => words.push(format!("delete {}", delete.target.key.name)),
-                Action::Event(note) => words.push(note.message.clone()),
+                Action::Delete(delete) => messages.push(format!("delete {}", delete.target.key.name)),
+                Action::Event(note) => messages.push(note.message.clone()),
                 other => panic!("{other:?}"),
             }
         }
     }
-    (slices, words)
+    (slices, messages)
 }
 
 #[test]
-fn each_kind_of_address_gets_a_slice_once() {
+fn mirroring_creates_one_slice_per_address_type() {
     let addresses = json!([{"ip": "10.0.0.1"}, {"ip": "fd00::1"}]);
     let subsets = json!([{"addresses": addresses, "notReadyAddresses": [{"ip": "10.0.0.2"}, {"ip": "10.0.0.x"}], "ports": [{"port": 80}]}]);
     let mut view = View { endpoints: endpoints(subsets), slices: Vec::new() };
-    let (slices, words) = writes(&view);
-    assert_eq!(words, ["Skipped 1 invalid IP addresses when mirroring to EndpointSlices"]);
+    let (slices, messages) = writes(&view);
+    assert_eq!(messages, ["Skipped 1 invalid IP addresses when mirroring to EndpointSlices"]);
     let shown = slices.iter().map(|slice| {
         let ready = |e: &k8s_openapi::api::discovery::v1::Endpoint| {
             (e.addresses[0].clone(), e.conditions.as_ref().unwrap().ready.unwrap())
@@ -66,33 +66,33 @@ fn each_kind_of_address_gets_a_slice_once() {
 }
 
 #[test]
-fn a_slice_is_taken_over_when_ports_change() {
+fn mirroring_reuses_slice_when_ports_change() {
     let of = |port: u16| endpoints(json!([{"addresses": [{"ip": "10.0.0.1"}], "ports": [{"port": port}]}]));
     let mut view = View { endpoints: of(80), slices: Vec::new() };
     let mut first = writes(&view).0.remove(0).as_ref().clone();
     first.metadata.name = Some("db-1".into());
     view = View { endpoints: of(81), slices: vec![Arc::new(first)] };
-    let (slices, words) = writes(&view);
-    assert_eq!((slices.len(), words.len()), (1, 0));
+    let (slices, messages) = writes(&view);
+    assert_eq!((slices.len(), messages.len()), (1, 0));
     assert_eq!(slices[0].metadata.name.as_deref(), Some("db-1"));
 }
 
 #[test]
-fn locks_and_what_says_so_are_not_mirrored() {
+fn mirroring_skips_leader_locks_and_skip_mirror_label() {
     let with = |field: &str, name: &str, value: &str| -> Endpoints {
         serde_json::from_value(json!({"metadata": {"name": "e", field: {name: value}}})).unwrap()
     };
-    assert!(is_hand_written(&Endpoints::default()));
-    assert!(!is_hand_written(&with("labels", SKIP, "true")));
-    assert!(is_hand_written(&with("labels", SKIP, "false")));
-    assert!(!is_hand_written(&with("annotations", LEADER, "{}")));
+    assert!(should_mirror(&Endpoints::default()));
+    assert!(!should_mirror(&with("labels", SKIP_MIRROR_LABEL, "true")));
+    assert!(should_mirror(&with("labels", SKIP_MIRROR_LABEL, "false")));
+    assert!(!should_mirror(&with("annotations", LEADER_ANNOTATION, "{}")));
 }
 
 #[test]
-fn addresses_beyond_the_capacity_are_left_out_and_counted() {
+fn mirroring_skips_and_reports_addresses_over_limit() {
     let addresses: Vec<_> = (1..=5).map(|n| json!({"ip": format!("10.0.0.{n}")})).collect();
-    let (slices, words) =
+    let (slices, messages) =
         writes(&View { endpoints: endpoints(json!([{"addresses": addresses}])), slices: Vec::new() });
-    let said = "A max of 2 addresses can be mirrored to EndpointSlices per Endpoints subset. 3 addresses were skipped";
-    assert_eq!((slices[0].endpoints.items().len(), words), (2, vec![said.to_owned()]));
+    let expected = "A max of 2 addresses can be mirrored to EndpointSlices per Endpoints subset. 3 addresses were skipped";
+    assert_eq!((slices[0].endpoints.items().len(), messages), (2, vec![expected.to_owned()]));
 }

@@ -4,11 +4,11 @@
 mod tests;
 
 use crate::Result;
-use crate::metrics::Tally;
+use crate::metrics::MetricSample;
 use crate::pods::Pod;
 use crate::runner::{
-    Action, Announce, Informer, Informers, Key, Look, Note, Plan, Reconcile, Severity, Wiring, controller_of,
-    controller_reference, reference,
+    Action, Informer, Informers, Key, OutcomeEvents, Plan, PlannedEvent, Reconcile, ReconcileSummary,
+    Severity, Wiring, controller_of, controller_reference, reference,
 };
 use crate::storage::{self, BY_CLAIM};
 use jiff::Timestamp;
@@ -34,7 +34,7 @@ impl EphemeralVolumeController {
     /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {
         let pods = informers.get();
-        pods.index(BY_CLAIM, storage::claim_words);
+        pods.index(BY_CLAIM, storage::claim_index_values);
         Self { pods, claims: informers.get() }
     }
 }
@@ -47,17 +47,17 @@ impl Reconcile for EphemeralVolumeController {
     }
 
     fn wire(&self, wiring: &Wiring) {
-        let owns = |pod: &Pod| storage::claims_of(pod).any(|(_, own)| own);
+        let has_ephemeral_volume = |pod: &Pod| storage::claims_of(pod).any(|(_, ephemeral)| ephemeral);
         wiring.watch::<Pod>(move |change| {
-            // A pod's volumes never change.
-            let fresh = change.new.as_ref().filter(|pod| change.old.is_none() && owns(pod));
-            fresh.map(|pod| Key::of(pod.as_ref())).into_iter().collect()
+            // Only new pods matter, because a pod's volumes are immutable.
+            let added = change.new.as_ref().filter(|pod| change.old.is_none() && has_ephemeral_volume(pod));
+            added.map(|pod| Key::of(pod.as_ref())).into_iter().collect()
         });
         let pods = self.pods.clone();
         wiring.watch::<PersistentVolumeClaim>(move |change| {
-            let lost = change.old.as_ref().filter(|_| change.new.is_none());
-            let lost = lost.map(|claim| Key::of(claim.as_ref()).to_string());
-            let users = lost.iter().flat_map(|claim| pods.by_index(BY_CLAIM, claim));
+            let deleted = change.old.as_ref().filter(|_| change.new.is_none());
+            let deleted = deleted.map(|claim| Key::of(claim.as_ref()).to_string());
+            let users = deleted.iter().flat_map(|claim| pods.by_index(BY_CLAIM, claim));
             users.map(|pod| Key::of(pod.as_ref())).collect()
         });
     }
@@ -66,8 +66,8 @@ impl Reconcile for EphemeralVolumeController {
         let alive = |pod: &Arc<Pod>| pod.metadata.deletion_timestamp.is_none();
         let Some(pod) = self.pods.get(key).filter(alive) else { return Ok(None) };
         let volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
-        let own = volumes.filter(|volume| volume.ephemeral.is_some());
-        let claims = own.map(|volume| {
+        let ephemeral = volumes.filter(|volume| volume.ephemeral.is_some());
+        let claims = ephemeral.map(|volume| {
             let name = claim_name(&pod, volume);
             (volume.clone(), self.claims.get(&Key::new(&key.namespace, name)))
         });
@@ -76,14 +76,17 @@ impl Reconcile for EphemeralVolumeController {
     }
 
     fn plan(&self, view: &View, _: Timestamp) -> Plan {
-        Plan::of(view.claims.iter().filter_map(|(volume, claim)| step(&view.pod, volume, claim)).collect())
+        Plan::of(
+            view.claims.iter().filter_map(|(volume, claim)| plan_volume(&view.pod, volume, claim)).collect(),
+        )
     }
 
-    fn count(&self, _: &View, look: &Look<'_>) -> Vec<Tally> {
-        let made = Tally::of("ephemeral_volume_controller_create", [], look.steps.created as f64);
-        let failed = Tally::one("ephemeral_volume_controller_create_failures", []);
-        let tallies = [Some(made), look.outcome.is_err().then_some(failed)];
-        tallies.into_iter().flatten().filter(|_| look.steps.created > 0).collect()
+    fn count(&self, _: &View, reconciliation: &ReconcileSummary<'_>) -> Vec<MetricSample> {
+        let created =
+            MetricSample::of("ephemeral_volume_controller_create", [], reconciliation.steps.created as f64);
+        let failed = MetricSample::one("ephemeral_volume_controller_create_failures", []);
+        let tallies = [Some(created), reconciliation.outcome.is_err().then_some(failed)];
+        tallies.into_iter().flatten().filter(|_| reconciliation.steps.created > 0).collect()
     }
 }
 
@@ -91,31 +94,35 @@ fn claim_name(pod: &Pod, volume: &Volume) -> String {
     format!("{}-{}", pod.metadata.name.as_deref().unwrap_or_default(), volume.name)
 }
 
-/// Makes a claim that is missing, or says that somebody else has its name.
-fn step(pod: &Pod, volume: &Volume, claim: &Option<Arc<PersistentVolumeClaim>>) -> Option<Action> {
+/// Creates a volume's missing PVC, or records a warning Event if the existing PVC is not owned by the pod.
+fn plan_volume(pod: &Pod, volume: &Volume, claim: &Option<Arc<PersistentVolumeClaim>>) -> Option<Action> {
     let (name, prefix) = (claim_name(pod, volume), format!("ephemeral volume {}: ", volume.name));
     if let Some(claim) = claim {
-        let ours =
+        let is_owned =
             controller_of(claim.as_ref()).is_some_and(|owner| Some(&owner.uid) == pod.metadata.uid.as_ref());
         let key = Key::of(pod);
         let message =
             format!("{prefix}PVC {}/{name} was not created for pod {key} (pod is not owner)", key.namespace);
-        let note =
-            Note { about: reference(pod), severity: Severity::Warning, reason: "FailedBinding", message };
-        return (!ours).then(|| note.into());
+        let event = PlannedEvent {
+            about: reference(pod),
+            severity: Severity::Warning,
+            reason: "FailedBinding",
+            message,
+        };
+        return (!is_owned).then(|| event.into());
     }
     let template = volume.ephemeral.as_ref()?.volume_claim_template.clone()?;
-    let given = template.metadata.unwrap_or_default();
+    let template_meta = template.metadata.unwrap_or_default();
     let metadata = ObjectMeta {
         namespace: pod.metadata.namespace.clone(),
-        annotations: given.annotations,
-        labels: given.labels,
+        annotations: template_meta.annotations,
+        labels: template_meta.labels,
         owner_references: Some(vec![controller_reference(pod)]),
         name: Some(name.clone()),
         ..ObjectMeta::default()
     };
     let failed = ("FailedBinding", format!("{prefix}create PVC {name}: ").into());
-    let announce = Announce { about: reference(pod), done: None, failed };
+    let announce = OutcomeEvents { about: reference(pod), done: None, failed };
     let claim = PersistentVolumeClaim { metadata, spec: Some(template.spec), status: None };
     Some(Action::Create(claim.into(), Some(Box::new(announce))))
 }

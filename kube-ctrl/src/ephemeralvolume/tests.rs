@@ -19,22 +19,25 @@ fn view(owner: Option<&str>) -> View {
     View { pod: Arc::new(pod), claims: vec![(volume, claim)] }
 }
 
-fn steps(view: &View) -> Vec<Action> {
-    view.claims.iter().filter_map(|(volume, claim)| step(&view.pod, volume, claim)).collect()
+fn actions(view: &View) -> Vec<Action> {
+    view.claims.iter().filter_map(|(volume, claim)| plan_volume(&view.pod, volume, claim)).collect()
 }
 
 #[test]
-fn a_pods_own_claim_is_made_once_and_is_the_pods() {
-    let [Action::Create(Object::PersistentVolumeClaim(claim), _)] = &steps(&view(None))[..] else { panic!() };
+fn ephemeral_volume_pvc_is_created_once_and_owned_by_pod() {
+    let [Action::Create(Object::PersistentVolumeClaim(claim), _)] = &actions(&view(None))[..] else {
+        panic!()
+    };
     assert_eq!(claim.metadata.name.as_deref(), Some("p-scratch"));
     assert_eq!(claim.metadata.labels.as_ref().unwrap()["a"], "b");
     assert_eq!(controller_of(claim.as_ref()).unwrap().uid, "u");
-    assert_eq!(steps(&view(Some("u"))), []);
+    assert_eq!(actions(&view(Some("u"))), []);
 }
 
 #[test]
-fn a_name_that_is_taken_is_told() {
-    let [Action::Event(note)] = &steps(&view(Some("other")))[..] else { panic!() };
-    let told = "ephemeral volume scratch: PVC ns/p-scratch was not created for pod ns/p (pod is not owner)";
-    assert_eq!((note.reason, note.message.as_str()), ("FailedBinding", told));
+fn ephemeral_volume_foreign_pvc_emits_failed_binding() {
+    let [Action::Event(note)] = &actions(&view(Some("other")))[..] else { panic!() };
+    let expected =
+        "ephemeral volume scratch: PVC ns/p-scratch was not created for pod ns/p (pod is not owner)";
+    assert_eq!((note.reason, note.message.as_str()), ("FailedBinding", expected));
 }

@@ -1,9 +1,10 @@
-//! One cache per resource, searched by uid and by owner: the one that other controllers have too, or one of metadata alone.
+//! The ownership graph: one cache per resource, indexed by UID and by owner. It uses the shared informer if
+//! there is one, and a metadata-only informer otherwise.
 
-use super::node::{Node, owners};
-use super::notice::{concerned, notice};
-use crate::discovery::{Discovered, Discovery};
-use crate::runner::{Anything, Informer, Informers, Keys, Queue};
+use super::enqueue::{enqueue_change, key_to_process};
+use super::node::{GraphNode, owners};
+use crate::discovery::{DiscoveredResource, Discovery};
+use crate::runner::{Informer, Informers, Keys, MetadataCache, Queue};
 use crate::{Error, Result};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use kube::api::PartialObjectMeta;
@@ -17,111 +18,116 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// A resource that cannot be listed for this long is gone on without.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// How long to wait for a resource's cache to sync before continuing without it.
+const SYNC_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Every object there is.
+/// The garbage collector's view of all objects and their ownerReferences.
 #[derive(Default)]
-pub(super) struct Graph {
-    watched: RwLock<Vec<Watched>>,
-    /// Resources whose shared caches tell of changes: they do so for good.
-    heard: Mutex<HashMap<String, Arc<AtomicBool>>>,
-    /// What the server had when it was last asked.
-    seen: Mutex<Option<Arc<Discovery>>>,
+pub(super) struct DependencyGraph {
+    monitors: RwLock<Vec<ResourceMonitor>>,
+    /// The `has_owners` flag of each shared cache with a registered change handler. Handlers cannot be
+    /// removed, so each is registered once.
+    shared_handlers: Mutex<HashMap<String, Arc<AtomicBool>>>,
+    /// The last discovery result.
+    last_discovery: Mutex<Option<Arc<Discovery>>>,
 }
 
-struct Watched {
-    resource: Arc<Discovered>,
-    objects: Arc<dyn Anything>,
-    /// Whether any of them has ever had an owner. Of most resources none has.
-    owned: Arc<AtomicBool>,
-    since: Instant,
+struct ResourceMonitor {
+    resource: Arc<DiscoveredResource>,
+    objects: Arc<dyn MetadataCache>,
+    /// Whether any object of this resource has ever had an owner. For most resources, none has.
+    has_owners: Arc<AtomicBool>,
+    started_at: Instant,
     stop: CancellationToken,
 }
 
-impl Watched {
+impl ResourceMonitor {
     #[inline]
-    fn owned_by(&self, uid: &str) -> Vec<Node> {
-        if !self.owned.load(Ordering::SeqCst) {
+    fn owned_by(&self, uid: &str) -> Vec<GraphNode> {
+        if !self.has_owners.load(Ordering::SeqCst) {
             return Vec::new();
         }
         self.objects
             .owned_by(uid)
             .into_iter()
-            .map(|object| Node { resource: self.resource.clone(), object })
+            .map(|object| GraphNode { resource: self.resource.clone(), object })
             .collect()
     }
 }
 
-impl fmt::Debug for Graph {
+impl fmt::Debug for DependencyGraph {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Graph").field("resources", &self.watched.read().len()).finish_non_exhaustive()
+        f.debug_struct("DependencyGraph")
+            .field("resources", &self.monitors.read().len())
+            .finish_non_exhaustive()
     }
 }
 
-impl Graph {
-    /// The object of a uid.
-    pub(super) fn find(&self, uid: &str) -> Option<Node> {
-        let node = |watched: &Watched| {
-            let object = watched.objects.of_uid(uid).into_iter().next()?;
-            Some(Node { resource: watched.resource.clone(), object })
+impl DependencyGraph {
+    /// Returns the object with this UID.
+    pub(super) fn find(&self, uid: &str) -> Option<GraphNode> {
+        let node = |monitor: &ResourceMonitor| {
+            let object = monitor.objects.by_uid(uid).into_iter().next()?;
+            Some(GraphNode { resource: monitor.resource.clone(), object })
         };
-        self.watched.read().iter().find_map(node)
+        self.monitors.read().iter().find_map(node)
     }
 
-    /// Every object that names this uid as an owner.
-    pub(super) fn dependents(&self, uid: &str) -> Vec<Node> {
-        self.watched.read().iter().flat_map(|watched| watched.owned_by(uid)).collect()
+    /// Returns all objects that have an ownerReference to this UID.
+    pub(super) fn dependents(&self, uid: &str) -> Vec<GraphNode> {
+        self.monitors.read().iter().flat_map(|monitor| monitor.owned_by(uid)).collect()
     }
 
-    /// Whether anything may name this uid as an owner. Watches ask this, which must not wait while resources are added.
-    pub(super) fn may_own(&self, uid: &str) -> bool {
-        self.watched.try_read().is_none_or(|all| all.iter().any(|watched| !watched.owned_by(uid).is_empty()))
+    /// Whether any object may have an ownerReference to this UID. Called from watch handlers, so it returns
+    /// `true` rather than block while resources are being added.
+    pub(super) fn may_have_dependents(&self, uid: &str) -> bool {
+        self.monitors.try_read().is_none_or(|all| all.iter().any(|monitor| !monitor.owned_by(uid).is_empty()))
     }
 
-    /// Whether an object's owner is known to be there and to stay. Does not wait either.
-    pub(super) fn surely_lives(&self, owner: &OwnerReference, of: &ObjectMeta) -> bool {
-        let Some(all) = self.watched.try_read() else { return false };
-        let caches = all.iter().filter(|watched| watched.resource.resource.kind == owner.kind);
-        caches.flat_map(|watched| watched.objects.of_uid(&owner.uid)).any(|found| {
+    /// Whether an object's owner is cached and not being deleted. Returns `false` rather than block.
+    pub(super) fn is_owner_known_alive(&self, owner: &OwnerReference, dependent: &ObjectMeta) -> bool {
+        let Some(all) = self.monitors.try_read() else { return false };
+        let caches = all.iter().filter(|monitor| monitor.resource.resource.kind == owner.kind);
+        caches.flat_map(|monitor| monitor.objects.by_uid(&owner.uid)).any(|found| {
             let ObjectMeta { namespace, deletion_timestamp, .. } = found.metadata();
-            deletion_timestamp.is_none() && (namespace.is_none() || *namespace == of.namespace)
+            deletion_timestamp.is_none() && (namespace.is_none() || *namespace == dependent.namespace)
         })
     }
 
-    /// The keys of all objects that there may be something to do about.
-    pub(super) fn unsettled(&self) -> Keys {
-        let caches: Vec<_> = self.watched.read().iter().map(|watched| watched.objects.clone()).collect();
+    /// Returns the keys of all objects that may need garbage collection or finalization.
+    pub(super) fn candidate_keys(&self) -> Keys {
+        let caches: Vec<_> = self.monitors.read().iter().map(|monitor| monitor.objects.clone()).collect();
         let objects = caches.into_iter().flat_map(|objects| objects.all());
-        Box::new(objects.filter_map(|object| concerned(None, object.metadata())))
+        Box::new(objects.filter_map(|object| key_to_process(None, object.metadata())))
     }
 
-    /// The resource of a kind.
-    pub(super) fn resource(&self, api_version: &str, kind: &str) -> Option<Arc<Discovered>> {
+    /// Returns the monitored resource for an API version and kind.
+    pub(super) fn resource(&self, api_version: &str, kind: &str) -> Option<Arc<DiscoveredResource>> {
         let group = api_version.split_once('/').map_or("", |(group, _)| group);
-        let watched = self.watched.read();
-        let same = |watched: &&Watched| {
-            watched.resource.resource.kind == kind && watched.resource.resource.group == group
+        let monitored = self.monitors.read();
+        let same = |monitored: &&ResourceMonitor| {
+            monitored.resource.resource.kind == kind && monitored.resource.resource.group == group
         };
-        watched.iter().find(same).map(|watched| watched.resource.clone())
+        monitored.iter().find(same).map(|monitored| monitored.resource.clone())
     }
 
-    /// Whether enough is known to decide anything.
+    /// Fails while a resource's cache is unsynced and still within `SYNC_TIMEOUT`.
     pub(super) fn check_synced(&self) -> Result<()> {
-        let watched = self.watched.read();
-        // Nothing is missing of a kind that went before it was listed.
-        let missing = watched.iter().find(|w| !w.objects.is_known() && w.since.elapsed() < PATIENCE);
+        let monitored = self.monitors.read();
+        // A resource that was removed before its first list counts as synced.
+        let missing =
+            monitored.iter().find(|w| !w.objects.is_settled() && w.started_at.elapsed() < SYNC_TIMEOUT);
         match missing {
-            Some(watched) => Err(Error::Pending(format!(
+            Some(monitored) => Err(Error::Pending(format!(
                 "informer cache for {} is not synced",
-                watched.resource.group_resource()
+                monitored.resource.group_resource()
             ))),
             None => Ok(()),
         }
     }
 
-    /// Starts watching new resources and stops watching those that are gone.
-    pub(super) async fn rediscover(
+    /// Runs discovery, starts monitors for new resources, and stops those of removed resources.
+    pub(super) async fn sync_monitors(
         self: &Arc<Self>,
         informers: &Informers,
         queue: &Arc<Queue>,
@@ -129,56 +135,70 @@ impl Graph {
         shutdown: &CancellationToken,
     ) -> Result<()> {
         let found = informers.resources().await?;
-        if self.seen.lock().replace(found.clone()).is_some_and(|seen| Arc::ptr_eq(&seen, &found)) {
+        if self
+            .last_discovery
+            .lock()
+            .replace(found.clone())
+            .is_some_and(|previous| Arc::ptr_eq(&previous, &found))
+        {
             return Ok(());
         }
         let complete = found.failures.is_empty();
-        let collectable = |resource: &Discovered| {
+        let collectable = |resource: &DiscoveredResource| {
             resource.supports(&["delete", "list", "watch"]) && resource.resource.plural != "events"
         };
-        let wanted: Vec<&Discovered> = found.resources.iter().filter(|found| collectable(found)).collect();
-        let mut watched = self.watched.write();
-        // A group that could not be read may still be there.
-        watched.retain(|known| {
-            let keep = !complete || wanted.iter().any(|resource| resource.is_same(&known.resource));
+        let desired: Vec<&DiscoveredResource> =
+            found.resources.iter().filter(|found| collectable(found)).collect();
+        let mut monitors = self.monitors.write();
+        // Keep all monitors after a partial discovery failure, since the failed group may still exist.
+        monitors.retain(|monitor| {
+            let keep = !complete || desired.iter().any(|resource| resource.is_same(&monitor.resource));
             if !keep {
-                known.stop.cancel();
+                monitor.stop.cancel();
             }
             keep
         });
-        for resource in wanted {
-            if !watched.iter().any(|known| known.resource.is_same(resource)) {
-                watched.push(self.watch(resource.clone(), informers, queue, (tasks, shutdown)));
+        for resource in desired {
+            if !monitors.iter().any(|monitor| monitor.resource.is_same(resource)) {
+                monitors.push(self.start_monitor(resource.clone(), informers, queue, (tasks, shutdown)));
             }
         }
         Ok(())
     }
 
-    fn watch(
+    fn start_monitor(
         self: &Arc<Self>,
-        resource: Discovered,
+        resource: DiscoveredResource,
         informers: &Informers,
         queue: &Arc<Queue>,
         (tasks, shutdown): (&TaskTracker, &CancellationToken),
-    ) -> Watched {
+    ) -> ResourceMonitor {
         let (stop, queue) = (shutdown.child_token(), queue.clone());
-        let shared = informers.anything(&resource.resource);
-        let fresh = Arc::<AtomicBool>::default();
-        let heard = |_| self.heard.lock().entry(resource.group_resource()).or_insert(fresh.clone()).clone();
-        let owned = shared.as_ref().map_or(fresh.clone(), heard);
+        let shared = informers.metadata_cache(&resource.resource);
+        let new_flag = Arc::<AtomicBool>::default();
+        let register = |_| {
+            self.shared_handlers.lock().entry(resource.group_resource()).or_insert(new_flag.clone()).clone()
+        };
+        let has_owners = shared.as_ref().map_or(new_flag.clone(), register);
         let objects = shared.unwrap_or_else(|| {
             let informer = Informer::<PartialObjectMeta>::default();
             informers.watch_owners(&resource.resource, &informer, tasks, &stop);
             Arc::new(informer)
         });
         objects.index_owners();
-        if Arc::ptr_eq(&owned, &fresh) {
+        if Arc::ptr_eq(&has_owners, &new_flag) {
             let graph = Arc::downgrade(self);
-            objects.notify(Arc::new(move |old, new| {
-                fresh.fetch_or(new.is_some_and(|new| !owners(new).is_empty()), Ordering::SeqCst);
-                graph.upgrade().inspect(|graph| notice(graph, old, new, &queue));
+            objects.add_metadata_handler(Arc::new(move |old, new| {
+                new_flag.fetch_or(new.is_some_and(|new| !owners(new).is_empty()), Ordering::SeqCst);
+                graph.upgrade().inspect(|graph| enqueue_change(graph, old, new, &queue));
             }));
         }
-        Watched { resource: Arc::new(resource), objects, owned, since: Instant::now(), stop }
+        ResourceMonitor {
+            resource: Arc::new(resource),
+            objects,
+            has_owners,
+            started_at: Instant::now(),
+            stop,
+        }
     }
 }

@@ -3,16 +3,16 @@
 //! The ownership graph is not a separate structure: it is two indexes on each resource's cache, by UID and by owner.
 //! Keys are UIDs. An owner that is in no cache is looked up on the API server before its dependents are touched.
 
+mod enqueue;
 mod graph;
 mod node;
-mod notice;
 mod plan;
 mod view;
 
 use crate::Result;
-use crate::metrics::{Metrics, Tally};
+use crate::metrics::{MetricSample, Metrics};
 use crate::runner::{Informers, Key, Plan, Queue, Reconcile, Wiring};
-use graph::Graph;
+use graph::DependencyGraph;
 use jiff::Timestamp;
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -21,16 +21,16 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 pub use view::View;
 
-/// How often resources are discovered anew.
-const REDISCOVER: Duration = Duration::from_secs(30);
-/// How often discovery is tried until it has succeeded once.
-const FIRST_TRY: Duration = Duration::from_millis(100);
+/// The interval between API discovery runs.
+const DISCOVERY_INTERVAL: Duration = Duration::from_secs(30);
+/// The retry interval of API discovery until its first success.
+const INITIAL_DISCOVERY_RETRY: Duration = Duration::from_millis(100);
 
-/// The controller `garbage-collector-controller`.
+/// The `garbage-collector-controller`, which deletes objects whose owners no longer exist.
 #[derive(Clone, Debug)]
 pub struct GarbageCollector {
     informers: Arc<Informers>,
-    graph: Arc<Graph>,
+    graph: Arc<DependencyGraph>,
     queue: Arc<Mutex<Option<Arc<Queue>>>>,
     metrics: Metrics,
 }
@@ -42,29 +42,32 @@ impl GarbageCollector {
         Self { informers: informers.clone(), graph, queue, metrics }
     }
 
-    /// Counts what goes wrong.
+    /// Sets the metrics in which discovery errors are counted.
     #[must_use]
-    pub(crate) fn counting(self, metrics: Metrics) -> Self {
+    pub(crate) fn with_metrics(self, metrics: Metrics) -> Self {
         Self { metrics, ..self }
     }
 
     /// Syncs the set of watched resources with API discovery, until `shutdown`.
     pub async fn watch_resources(self, tasks: TaskTracker, shutdown: CancellationToken) {
-        let mut pause = FIRST_TRY;
+        let mut interval = INITIAL_DISCOVERY_RETRY;
         loop {
             let queue = self.queue.lock().clone();
             if let Some(queue) = queue {
-                match self.graph.rediscover(&self.informers, &queue, &tasks, &shutdown).await {
-                    Ok(()) => pause = REDISCOVER,
+                match self.graph.sync_monitors(&self.informers, &queue, &tasks, &shutdown).await {
+                    Ok(()) => interval = DISCOVERY_INTERVAL,
                     Err(error) => {
-                        self.metrics.add(Tally::one("garbagecollector_controller_resources_sync_error", []));
+                        self.metrics.record(MetricSample::one(
+                            "garbagecollector_controller_resources_sync_error",
+                            [],
+                        ));
                         tracing::debug!(%error, "garbage collector API discovery failed");
                     }
                 }
             }
             tokio::select! {
                 () = shutdown.cancelled() => return,
-                () = tokio::time::sleep(pause) => {}
+                () = tokio::time::sleep(interval) => {}
             }
         }
     }
@@ -84,8 +87,9 @@ impl Reconcile for GarbageCollector {
     fn wire(&self, wiring: &Wiring) {
         *self.queue.lock() = Some(wiring.queue());
         let graph = self.graph.clone();
-        // What has lost an owner is looked at itself then.
-        wiring.found(move || graph.unsettled());
+        // After a queue overflow, enqueue every candidate object, which also covers the dependents of deleted
+        // owners.
+        wiring.add_key_source(move || graph.candidate_keys());
     }
 
     async fn observe(&self, key: &Key) -> Result<Option<View>> {

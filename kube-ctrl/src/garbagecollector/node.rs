@@ -1,33 +1,33 @@
-//! One object in the graph.
+//! A node in the garbage collector's dependency graph.
 
-use crate::discovery::Discovered;
-use crate::runner::Described;
+use crate::discovery::DiscoveredResource;
+use crate::runner::AnyObject;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use std::fmt;
 use std::sync::Arc;
 
-/// The finalizer of an object that waits for its dependents to be deleted.
-pub(super) const FOREGROUND: &str = "foregroundDeletion";
-/// The finalizer of an object that waits for its dependents to be let go.
-pub(super) const ORPHAN: &str = "orphan";
+/// The finalizer that blocks an object's deletion until its dependents are deleted.
+pub(super) const FOREGROUND_FINALIZER: &str = "foregroundDeletion";
+/// The finalizer that blocks an object's deletion until its dependents are orphaned.
+pub(super) const ORPHAN_FINALIZER: &str = "orphan";
 
-/// An object and the resource it belongs to.
+/// An object in the dependency graph, with its API resource.
 #[derive(Clone)]
-pub(super) struct Node {
-    pub(super) resource: Arc<Discovered>,
-    pub(super) object: Arc<dyn Described>,
+pub(super) struct GraphNode {
+    pub(super) resource: Arc<DiscoveredResource>,
+    pub(super) object: Arc<dyn AnyObject>,
 }
 
-impl fmt::Debug for Node {
+impl fmt::Debug for GraphNode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Node")
+        f.debug_struct("GraphNode")
             .field("resource", &self.resource)
             .field("uid", &self.uid())
             .finish_non_exhaustive()
     }
 }
 
-impl Node {
+impl GraphNode {
     pub(super) fn metadata(&self) -> &ObjectMeta {
         self.object.metadata()
     }
@@ -52,9 +52,9 @@ impl Node {
         self.metadata().deletion_timestamp.is_some()
     }
 
-    /// Whether it waits for its dependents to be deleted.
-    pub(super) fn waits_for_dependents(&self) -> bool {
-        self.is_deleting() && self.has_finalizer(FOREGROUND)
+    /// Whether the object is in foreground deletion, waiting for its dependents to be deleted.
+    pub(super) fn is_deleting_dependents(&self) -> bool {
+        self.is_deleting() && self.has_finalizer(FOREGROUND_FINALIZER)
     }
 }
 

@@ -1,162 +1,186 @@
-//! What the collector looks at for one uid.
+//! Classifies the object or dependents behind one garbage collector queue key.
 
-use super::graph::Graph;
-use super::node::{FOREGROUND, Node, ORPHAN};
+use super::graph::DependencyGraph;
+use super::node::{FOREGROUND_FINALIZER, GraphNode, ORPHAN_FINALIZER};
 use crate::runner::{Informers, metadata};
 use crate::{Error, Result};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use std::collections::HashMap;
 
-/// A key with this prefix stands for all dependents of the uid behind it, which is gone.
+/// The prefix of a queue key that stands for all dependents of a deleted owner, followed by the owner's UID.
 pub(super) const DEPENDENTS_OF: &str = "dependents of ";
 
 /// The state of one object, or of the dependents of a deleted one.
 #[derive(Clone, Debug)]
-pub struct View(pub(super) Vec<Case>);
+pub struct View(pub(super) Vec<GcItem>);
 
-// Its objects are only read.
+// A view only reads its objects, so it is unwind safe.
 impl std::panic::UnwindSafe for View {}
 impl std::panic::RefUnwindSafe for View {}
 
-/// The situation of one object.
+/// The garbage collector's classification of one object.
 #[derive(Clone, Debug)]
-pub(super) enum Case {
-    /// It is being deleted and first lets its dependents go.
-    Orphaning { object: Node, dependents: Vec<Node> },
-    /// It is being deleted and nothing blocks that any more.
-    Unblocked(Node),
-    /// It lives and at least one of its owners is gone or going.
-    Deserted { object: Node, dependents: Vec<Node>, owners: Vec<(OwnerReference, Owner)> },
-    /// It names an owner in a namespace that is not its own.
-    Misplaced(Node, OwnerReference),
-    /// Nobody can tell yet how one of its owners is.
-    Unclear,
+pub(super) enum GcItem {
+    /// The object is being deleted with the `orphan` finalizer, so its dependents must be orphaned first.
+    Orphaning { object: GraphNode, dependents: Vec<GraphNode> },
+    /// The object is in foreground deletion and has no blocking dependents left.
+    Unblocked(GraphNode),
+    /// The object is not being deleted, and at least one of its owners is absent or in foreground deletion.
+    OwnerGone { object: GraphNode, dependents: Vec<GraphNode>, owners: Vec<(OwnerReference, OwnerState)> },
+    /// The object has an ownerReference to an owner in another namespace.
+    InvalidOwnerNamespace(GraphNode, OwnerReference),
+    /// The state of one of the object's owners cannot be determined yet.
+    Unresolved,
 }
 
-/// How an owner is.
+/// The state of the owner that an ownerReference points to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Owner {
-    /// It exists.
+pub(super) enum OwnerState {
+    /// The owner exists.
     Solid,
-    /// It does not exist.
+    /// The owner does not exist.
     Dangling,
-    /// It is being deleted and waits for its dependents.
-    Waiting,
-    /// It is in another namespace, which is as if it did not exist.
-    Elsewhere,
-    /// It is of a kind with namespaces and its dependent is not: nobody can say where to look, so the dependent stays.
-    Nowhere,
+    /// The owner is in foreground deletion, waiting for its dependents.
+    WaitingForDependents,
+    /// The owner is in another namespace, which counts as absent.
+    OtherNamespace,
+    /// The owner's kind is namespaced but the dependent is cluster-scoped. The reference cannot be resolved,
+    /// so the dependent is kept.
+    Unresolvable,
 }
 
-/// The answers about owners within one look: many dependents share one.
-type Asked = HashMap<(String, String), Owner>;
+/// Caches owner states by namespace and UID within one reconcile, since many dependents share an owner.
+type OwnerStateCache = HashMap<(String, String), OwnerState>;
 
-pub(super) async fn observe(graph: &Graph, informers: &Informers, key: &str) -> Result<Option<View>> {
+pub(super) async fn observe(
+    graph: &DependencyGraph,
+    informers: &Informers,
+    key: &str,
+) -> Result<Option<View>> {
     graph.check_synced()?;
-    let cases = match key.strip_prefix(DEPENDENTS_OF) {
-        Some(uid) => all_deserted(graph, informers, graph.dependents(uid)).await?,
+    let items = match key.strip_prefix(DEPENDENTS_OF) {
+        Some(uid) => classify_dependents(graph, informers, graph.dependents(uid)).await?,
         None => match graph.find(key) {
-            Some(object) => cases_of(graph, informers, object).await?,
+            Some(object) => classify_object(graph, informers, object).await?,
             None => Vec::new(),
         },
     };
-    Ok(Some(View(cases)).filter(|view| !view.0.is_empty()))
+    Ok(Some(View(items)).filter(|view| !view.0.is_empty()))
 }
 
-async fn cases_of(graph: &Graph, informers: &Informers, object: Node) -> Result<Vec<Case>> {
-    if object.is_deleting() && object.has_finalizer(ORPHAN) {
-        return Ok(vec![Case::Orphaning { dependents: graph.dependents(object.uid()), object }]);
+async fn classify_object(
+    graph: &DependencyGraph,
+    informers: &Informers,
+    object: GraphNode,
+) -> Result<Vec<GcItem>> {
+    if object.is_deleting() && object.has_finalizer(ORPHAN_FINALIZER) {
+        return Ok(vec![GcItem::Orphaning { dependents: graph.dependents(object.uid()), object }]);
     }
-    if !object.waits_for_dependents() {
-        return all_deserted(graph, informers, vec![object]).await;
+    if !object.is_deleting_dependents() {
+        return classify_dependents(graph, informers, vec![object]).await;
     }
     let dependents = graph.dependents(object.uid());
-    match dependents.iter().any(|dependent| blocks(dependent, object.uid())) {
-        true => all_deserted(graph, informers, dependents).await,
-        false => Ok(vec![Case::Unblocked(object)]),
+    match dependents.iter().any(|dependent| blocks_owner_deletion(dependent, object.uid())) {
+        true => classify_dependents(graph, informers, dependents).await,
+        false => Ok(vec![GcItem::Unblocked(object)]),
     }
 }
 
-/// One object whose owner is of an unknown kind must not keep the others.
-async fn all_deserted(graph: &Graph, informers: &Informers, objects: Vec<Node>) -> Result<Vec<Case>> {
-    let (mut asked, mut cases) = (Asked::new(), Vec::new());
+/// Classifies objects by the state of their owners. An object with an owner of unknown kind does not block
+/// the others.
+async fn classify_dependents(
+    graph: &DependencyGraph,
+    informers: &Informers,
+    objects: Vec<GraphNode>,
+) -> Result<Vec<GcItem>> {
+    let (mut owner_states, mut items) = (OwnerStateCache::new(), Vec::new());
     for object in objects.into_iter().filter(|object| !object.is_deleting()) {
-        match deserted(graph, informers, object, &mut asked).await {
-            Err(Error::Pending(_)) => cases.push(Case::Unclear),
-            found => cases.extend(found?),
+        match classify_references(graph, informers, object, &mut owner_states).await {
+            Err(Error::Pending(_)) => items.push(GcItem::Unresolved),
+            found => items.extend(found?),
         }
     }
-    Ok(cases)
+    Ok(items)
 }
 
-/// Whether a dependent keeps an owner from being deleted in foreground.
-fn blocks(dependent: &Node, uid: &str) -> bool {
+/// Whether a dependent blocks an owner's foreground deletion through `blockOwnerDeletion`.
+fn blocks_owner_deletion(dependent: &GraphNode, uid: &str) -> bool {
     dependent.owners().iter().any(|owner| owner.uid == uid && owner.block_owner_deletion == Some(true))
 }
 
-async fn deserted(
-    graph: &Graph,
+async fn classify_references(
+    graph: &DependencyGraph,
     informers: &Informers,
-    object: Node,
-    asked: &mut Asked,
-) -> Result<Vec<Case>> {
+    object: GraphNode,
+    owner_states: &mut OwnerStateCache,
+) -> Result<Vec<GcItem>> {
     let mut owners = Vec::new();
     for owner in object.owners() {
-        owners.push((owner.clone(), state_of(graph, informers, &object, owner, asked).await?));
+        owners.push((owner.clone(), owner_state(graph, informers, &object, owner, owner_states).await?));
     }
-    let misplaced = owners.iter().filter(|(_, state)| matches!(state, Owner::Elsewhere | Owner::Nowhere));
-    let mut cases: Vec<_> =
-        misplaced.map(|(owner, _)| Case::Misplaced(object.clone(), owner.clone())).collect();
+    let invalid = owners
+        .iter()
+        .filter(|(_, state)| matches!(state, OwnerState::OtherNamespace | OwnerState::Unresolvable));
+    let mut items: Vec<_> =
+        invalid.map(|(owner, _)| GcItem::InvalidOwnerNamespace(object.clone(), owner.clone())).collect();
     let states = || owners.iter().map(|(_, state)| *state);
-    if states().any(|state| state != Owner::Solid) && states().all(|state| state != Owner::Nowhere) {
-        cases.push(Case::Deserted { dependents: graph.dependents(object.uid()), object, owners });
+    if states().any(|state| state != OwnerState::Solid)
+        && states().all(|state| state != OwnerState::Unresolvable)
+    {
+        items.push(GcItem::OwnerGone { dependents: graph.dependents(object.uid()), object, owners });
     }
-    Ok(cases)
+    Ok(items)
 }
 
-async fn state_of(
-    graph: &Graph,
+async fn owner_state(
+    graph: &DependencyGraph,
     informers: &Informers,
-    object: &Node,
+    object: &GraphNode,
     owner: &OwnerReference,
-    asked: &mut Asked,
-) -> Result<Owner> {
-    let reachable = |node: &Node| node.namespace().is_empty() || node.namespace() == object.namespace();
-    let place = (object.namespace().to_owned(), owner.uid.clone());
-    if let Some(known) = asked.get(&place) {
-        return Ok(*known);
+    owner_states: &mut OwnerStateCache,
+) -> Result<OwnerState> {
+    let reachable = |node: &GraphNode| node.namespace().is_empty() || node.namespace() == object.namespace();
+    let cache_key = (object.namespace().to_owned(), owner.uid.clone());
+    if let Some(cached) = owner_states.get(&cache_key) {
+        return Ok(*cached);
     }
     let state = match graph.find(&owner.uid) {
-        Some(node) if reachable(&node) && node.waits_for_dependents() => Owner::Waiting,
-        Some(node) if reachable(&node) => Owner::Solid,
-        known => match ask(graph, informers, object, owner).await? {
-            Owner::Dangling if known.is_some() => Owner::Elsewhere,
+        Some(node) if reachable(&node) && node.is_deleting_dependents() => OwnerState::WaitingForDependents,
+        Some(node) if reachable(&node) => OwnerState::Solid,
+        cached => match fetch_owner_state(graph, informers, object, owner).await? {
+            OwnerState::Dangling if cached.is_some() => OwnerState::OtherNamespace,
             state => state,
         },
     };
-    asked.insert(place, state);
+    owner_states.insert(cache_key, state);
     Ok(state)
 }
 
-/// Asks the server about an owner that no cache knows.
-async fn ask(graph: &Graph, informers: &Informers, object: &Node, owner: &OwnerReference) -> Result<Owner> {
+/// Looks up on the API server an owner that was not found in the caches.
+async fn fetch_owner_state(
+    graph: &DependencyGraph,
+    informers: &Informers,
+    object: &GraphNode,
+    owner: &OwnerReference,
+) -> Result<OwnerState> {
     let Some(resource) = graph.resource(&owner.api_version, &owner.kind) else {
         return Err(Error::Pending(format!("no resource for {} {}", owner.api_version, owner.kind)));
     };
     let namespace = match (resource.namespaced, object.namespace()) {
-        (true, "") => return Ok(Owner::Nowhere),
+        (true, "") => return Ok(OwnerState::Unresolvable),
         (true, namespace) => Some(namespace),
         (false, _) => None,
     };
     Ok(match metadata::get(&informers.client(), &resource.resource, namespace, &owner.name).await? {
         Some(found) if found.metadata.uid.as_deref() == Some(owner.uid.as_str()) => {
-            let foreground = found.metadata.finalizers.iter().flatten().any(|name| name == FOREGROUND);
+            let foreground =
+                found.metadata.finalizers.iter().flatten().any(|name| name == FOREGROUND_FINALIZER);
             if found.metadata.deletion_timestamp.is_some() && foreground {
-                Owner::Waiting
+                OwnerState::WaitingForDependents
             } else {
-                Owner::Solid
+                OwnerState::Solid
             }
         }
-        _ => Owner::Dangling,
+        _ => OwnerState::Dangling,
     })
 }

@@ -1,4 +1,4 @@
-//! What holds for all autoscalers.
+//! Settings shared by all HorizontalPodAutoscalers.
 
 use crate::{Error, Result};
 use std::time::Duration;
@@ -39,10 +39,13 @@ impl AutoscalingConfig {
             (!self.sync_period.is_zero(), "the sync period of autoscalers is zero"),
             (self.tolerance >= 0.0, "the tolerance of autoscalers must not be negative"),
             (
-                self.downscale_stabilization <= super::limits::LONGEST.unsigned_abs(),
+                self.downscale_stabilization <= super::limits::MAX_WINDOW.unsigned_abs(),
                 "the downscale stabilization of autoscalers must be an hour at most",
             ),
         ];
-        checks.iter().find(|(holds, _)| !holds).map_or(Ok(()), |(_, why)| Err(Error::Config(why)))
+        checks
+            .iter()
+            .find(|(is_valid, _)| !is_valid)
+            .map_or(Ok(()), |(_, message)| Err(Error::Config(message)))
     }
 }

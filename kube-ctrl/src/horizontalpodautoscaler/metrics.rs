@@ -1,8 +1,8 @@
-//! Metrics as the aggregated groups serve them.
+//! A client for the resource, custom and external metrics APIs.
 
-use super::Target;
-use super::missing::Unread;
-use super::quantity::milli;
+use super::ScaleTarget;
+use super::fetch_error::FetchError;
+use super::quantity::parse_milli;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::autoscaling::v2::{CrossVersionObjectReference, MetricIdentifier, MetricSpec};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
@@ -13,56 +13,56 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 
-/// The time that a measurement covers, where it does not say so.
-const WINDOW: SignedDuration = SignedDuration::from_mins(1);
+/// The sampling window assumed for a metric value that reports none.
+const DEFAULT_WINDOW: SignedDuration = SignedDuration::from_mins(1);
 
-/// What a pod was measured to use, in thousandths.
+/// One pod's metric value in milli-units, with its timestamp and sampling window.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Sample {
+pub(super) struct PodSample {
     pub(super) value: i64,
     pub(super) at: Timestamp,
     pub(super) window: SignedDuration,
 }
 
-/// What was measured.
+/// The values fetched for one metric.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum Reading {
-    /// Each pod for itself.
-    Pods(BTreeMap<String, Sample>),
-    /// One value for all, in thousandths.
+pub(super) enum MetricReading {
+    /// One sample per pod, by pod name.
+    Pods(BTreeMap<String, PodSample>),
+    /// A single value for the whole target, in milli-units.
     Total(i64),
 }
 
-/// Where an autoscaler's metrics come from.
-pub(super) struct Source<'a> {
+/// Fetches the metrics for one HPA's scale target.
+pub(super) struct MetricsClient<'a> {
     pub(super) client: Client,
     pub(super) namespace: &'a str,
-    pub(super) target: &'a Target,
+    pub(super) target: &'a ScaleTarget,
 }
 
 #[derive(Deserialize)]
-struct List<T> {
+struct MetricList<T> {
     #[serde(default = "Vec::new")]
     items: Vec<T>,
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Usage {
-    metadata: Named,
+struct PodMetrics {
+    metadata: NamedObject,
     timestamp: Timestamp,
     window: Option<String>,
     #[serde(default)]
-    containers: Vec<ContainerUsage>,
+    containers: Vec<ContainerMetrics>,
 }
 
 #[derive(Deserialize)]
-struct Named {
+struct NamedObject {
     name: String,
 }
 
 #[derive(Deserialize)]
-struct ContainerUsage {
+struct ContainerMetrics {
     name: String,
     #[serde(default)]
     usage: BTreeMap<String, Quantity>,
@@ -70,109 +70,120 @@ struct ContainerUsage {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Value {
-    described_object: Option<Named>,
+struct MetricValue {
+    described_object: Option<NamedObject>,
     timestamp: Timestamp,
     #[serde(alias = "window")]
     window_seconds: Option<i64>,
     value: Quantity,
 }
 
-impl Usage {
-    /// What one container uses of a resource, or all of them together; none if that is not known of each.
-    fn of(&self, resource: &str, container: Option<&str>) -> Option<i64> {
-        let mut wanted =
+impl PodMetrics {
+    /// Returns the resource usage of one container, or the sum over all containers. Returns `None` if any
+    /// of them has no value.
+    fn resource_usage(&self, resource: &str, container: Option<&str>) -> Option<i64> {
+        let mut containers =
             self.containers.iter().filter(|usage| container.is_none_or(|name| name == usage.name));
         let values: Option<Vec<i64>> =
-            wanted.by_ref().map(|usage| milli(usage.usage.get(resource)?)).collect();
+            containers.by_ref().map(|usage| parse_milli(usage.usage.get(resource)?)).collect();
         values.filter(|values| !values.is_empty()).map(|values| values.iter().sum())
     }
 }
 
-/// A word as it may stand in a query.
-fn escaped(text: &str) -> String {
-    let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte);
+/// Percent-encodes a value for a URL query.
+fn percent_encode(text: &str) -> String {
+    let is_unreserved = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte);
     text.bytes()
-        .map(|byte| if plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") })
+        .map(|byte| if is_unreserved(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") })
         .collect()
 }
 
-/// The objects' labels, and those of the metric.
-fn query(objects: Option<&str>, metric: &MetricIdentifier) -> String {
+/// Builds the query string with `labelSelector` for the objects and `metricLabelSelector` for the metric.
+fn selector_query(objects: Option<&str>, metric: &MetricIdentifier) -> String {
     let labels = metric.selector.clone().and_then(|selector| Selector::try_from(selector).ok());
     let labels = labels.map(|labels| labels.to_string()).filter(|labels| !labels.is_empty());
     let pairs = [("labelSelector", objects.map(str::to_owned)), ("metricLabelSelector", labels)];
-    let pairs = pairs.into_iter().filter_map(|(name, value)| Some(format!("{name}={}", escaped(&value?))));
+    let pairs =
+        pairs.into_iter().filter_map(|(name, value)| Some(format!("{name}={}", percent_encode(&value?))));
     pairs.collect::<Vec<_>>().join("&")
 }
 
-impl Source<'_> {
-    async fn list<T: DeserializeOwned>(&self, request: http::Request<Vec<u8>>) -> kube::Result<List<T>> {
+impl MetricsClient<'_> {
+    async fn list<T: DeserializeOwned>(
+        &self,
+        request: http::Request<Vec<u8>>,
+    ) -> kube::Result<MetricList<T>> {
         let text = self.client.request_text(request).await?;
         kube_api_compat::json::from_slice(text.as_bytes()).map_err(kube::Error::SerdeError)
     }
 
-    /// Reads what a metric says now.
-    pub(super) async fn read(&self, metric: &MetricSpec) -> Result<Reading, String> {
+    /// Fetches the current values of a metric from the API for its source type.
+    pub(super) async fn read(&self, metric: &MetricSpec) -> Result<MetricReading, String> {
         if let Some(resource) = &metric.resource {
-            return self.usage(&resource.name, None).await;
+            return self.resource_metric(&resource.name, None).await;
         }
         if let Some(resource) = &metric.container_resource {
-            return self.usage(&resource.name, Some(&resource.container)).await;
+            return self.resource_metric(&resource.name, Some(&resource.container)).await;
         }
         if let Some(pods) = &metric.pods {
-            return self.of_pods(&pods.metric).await;
+            return self.pods_metric(&pods.metric).await;
         }
         if let Some(object) = &metric.object {
-            return self.of_object(&object.described_object, &object.metric).await;
+            return self.object_metric(&object.described_object, &object.metric).await;
         }
         match &metric.external {
-            Some(external) => self.external(&external.metric).await,
+            Some(external) => self.external_metric(&external.metric).await,
             None => Err(format!("unknown metric source type {:?}", metric.type_)),
         }
     }
 
-    async fn usage(&self, resource: &str, container: Option<&str>) -> Result<Reading, String> {
+    async fn resource_metric(
+        &self,
+        resource: &str,
+        container: Option<&str>,
+    ) -> Result<MetricReading, String> {
         let path = format!("/apis/metrics.k8s.io/v1beta1/namespaces/{}/pods", self.namespace);
         let params = ListParams::default().labels(&self.target.selector);
         let request = Request::new(path).list(&params).map_err(|error| error.to_string())?;
         let failed = |why: &str| format!("unable to get metrics for resource {resource}: {why}");
-        let list = self.list::<Usage>(request).await;
+        let list = self.list::<PodMetrics>(request).await;
         let list = list.map_err(|error| {
-            let why = Unread::of(error).of_resource("pods.metrics.k8s.io");
+            let why = FetchError::from_kube_error(error).into_message("pods.metrics.k8s.io");
             failed(&format!("unable to fetch metrics from resource metrics API: {why}"))
         })?;
         if list.items.is_empty() {
             return Err(failed("no metrics returned from resource metrics API"));
         }
-        let sample = |usage: &Usage| {
-            let window = usage.window.as_ref().and_then(|window| window.parse().ok()).unwrap_or(WINDOW);
+        let sample = |usage: &PodMetrics| {
+            let window =
+                usage.window.as_ref().and_then(|window| window.parse().ok()).unwrap_or(DEFAULT_WINDOW);
             Some((
                 usage.metadata.name.clone(),
-                Sample { value: usage.of(resource, container)?, at: usage.timestamp, window },
+                PodSample { value: usage.resource_usage(resource, container)?, at: usage.timestamp, window },
             ))
         };
-        Ok(Reading::Pods(list.items.iter().filter_map(sample).collect()))
+        Ok(MetricReading::Pods(list.items.iter().filter_map(sample).collect()))
     }
 
-    async fn values(&self, path: &str, query: &str) -> Result<Vec<Value>, Unread> {
+    async fn list_values(&self, path: &str, query: &str) -> Result<Vec<MetricValue>, FetchError> {
         let uri = if query.is_empty() { path.to_owned() } else { format!("{path}?{query}") };
         let request =
-            http::Request::get(uri).body(Vec::new()).map_err(|error| Unread::Said(error.to_string()))?;
-        Ok(self.list::<Value>(request).await.map_err(Unread::of)?.items)
+            http::Request::get(uri).body(Vec::new()).map_err(|error| FetchError::Other(error.to_string()))?;
+        Ok(self.list::<MetricValue>(request).await.map_err(FetchError::from_kube_error)?.items)
     }
 
-    /// Values of the group for metrics of one's own, in the newest version that is served.
-    async fn custom(&self, place: &str, query: &str) -> Result<Vec<Value>, String> {
+    /// Fetches values from `custom.metrics.k8s.io`, using the newest version that is served.
+    async fn custom_metric_values(&self, subpath: &str, query: &str) -> Result<Vec<MetricValue>, String> {
         for version in ["v1beta2", "v1beta1"] {
-            let path = format!("/apis/custom.metrics.k8s.io/{version}/namespaces/{}/{place}", self.namespace);
-            let why = match self.values(&path, query).await {
+            let path =
+                format!("/apis/custom.metrics.k8s.io/{version}/namespaces/{}/{subpath}", self.namespace);
+            let why = match self.list_values(&path, query).await {
                 Ok(values) if values.is_empty() => {
                     return Err("no metrics returned from custom metrics API".into());
                 }
                 Ok(values) => return Ok(values),
-                Err(Unread::Unknown) => continue,
-                Err(why) => why.of_resource("pods.custom.metrics.k8s.io"),
+                Err(FetchError::NotServed) => continue,
+                Err(why) => why.into_message("pods.custom.metrics.k8s.io"),
             };
             return Err(format!("unable to fetch metrics from custom metrics API: {why}"));
         }
@@ -180,56 +191,59 @@ impl Source<'_> {
         Err(format!("unable to fetch metrics from custom metrics API: {why}"))
     }
 
-    async fn of_pods(&self, metric: &MetricIdentifier) -> Result<Reading, String> {
-        let (place, query) = (format!("pods/*/{}", metric.name), query(Some(&self.target.selector), metric));
+    async fn pods_metric(&self, metric: &MetricIdentifier) -> Result<MetricReading, String> {
+        let (subpath, query) =
+            (format!("pods/*/{}", metric.name), selector_query(Some(&self.target.selector), metric));
         let values = self
-            .custom(&place, &query)
+            .custom_metric_values(&subpath, &query)
             .await
             .map_err(|why| format!("unable to get metric {}: {why}", metric.name))?;
-        let sample = |value: &Value| {
-            let window = value.window_seconds.map_or(WINDOW, SignedDuration::from_secs);
-            let sample = Sample { value: milli(&value.value)?, at: value.timestamp, window };
+        let sample = |value: &MetricValue| {
+            let window = value.window_seconds.map_or(DEFAULT_WINDOW, SignedDuration::from_secs);
+            let sample = PodSample { value: parse_milli(&value.value)?, at: value.timestamp, window };
             Some((value.described_object.as_ref()?.name.clone(), sample))
         };
-        Ok(Reading::Pods(values.iter().filter_map(sample).collect()))
+        Ok(MetricReading::Pods(values.iter().filter_map(sample).collect()))
     }
 
-    async fn of_object(
+    async fn object_metric(
         &self,
-        of: &CrossVersionObjectReference,
+        object: &CrossVersionObjectReference,
         metric: &MetricIdentifier,
-    ) -> Result<Reading, String> {
+    ) -> Result<MetricReading, String> {
         let group =
-            of.api_version.as_deref().and_then(|version| version.split_once('/')).map(|(group, _)| group);
-        // What metrics are served under is the plural, which this guesses as servers of metrics do.
+            object.api_version.as_deref().and_then(|version| version.split_once('/')).map(|(group, _)| group);
+        // Metrics are served under the resource's plural name. Guess it from the kind, as metrics adapters do.
         let plural =
-            kube::core::ApiResource::from_gvk(&kube::core::GroupVersionKind::gvk("", "", &of.kind)).plural;
+            kube::core::ApiResource::from_gvk(&kube::core::GroupVersionKind::gvk("", "", &object.kind))
+                .plural;
         let resource = group.map_or_else(|| plural.clone(), |group| format!("{plural}.{group}"));
-        let place = format!("{resource}/{}/{}", of.name, metric.name);
-        let values = self.custom(&place, &query(None, metric)).await.map_err(|why| {
-            format!(
-                "unable to get metric {}: {} on {} {}/{why}",
-                metric.name, of.kind, self.namespace, of.name
-            )
-        })?;
-        Ok(Reading::Total(values.iter().filter_map(|value| milli(&value.value)).sum()))
+        let subpath = format!("{resource}/{}/{}", object.name, metric.name);
+        let values =
+            self.custom_metric_values(&subpath, &selector_query(None, metric)).await.map_err(|why| {
+                format!(
+                    "unable to get metric {}: {} on {} {}/{why}",
+                    metric.name, object.kind, self.namespace, object.name
+                )
+            })?;
+        Ok(MetricReading::Total(values.iter().filter_map(|value| parse_milli(&value.value)).sum()))
     }
 
-    async fn external(&self, metric: &MetricIdentifier) -> Result<Reading, String> {
+    async fn external_metric(&self, metric: &MetricIdentifier) -> Result<MetricReading, String> {
         let path =
             format!("/apis/external.metrics.k8s.io/v1beta1/namespaces/{}/{}", self.namespace, metric.name);
-        // Here the metric's labels are the only ones, and go by the other name.
-        let labels = query(None, metric).replace("metricLabelSelector", "labelSelector");
+        // The external metrics API takes the metric's selector as `labelSelector`.
+        let labels = selector_query(None, metric).replace("metricLabelSelector", "labelSelector");
         let failed =
             |why: &str| format!("unable to get external metric {}/{}: {why}", self.namespace, metric.name);
-        let values = self.values(&path, &labels).await.map_err(|why| {
-            let why = why.of_resource(&format!("{}.external.metrics.k8s.io", metric.name));
+        let values = self.list_values(&path, &labels).await.map_err(|why| {
+            let why = why.into_message(&format!("{}.external.metrics.k8s.io", metric.name));
             failed(&format!("unable to fetch metrics from external metrics API: {why}"))
         })?;
         if values.is_empty() {
             return Err(failed("no metrics returned from external metrics API"));
         }
-        let sum = values.iter().filter_map(|value| milli(&value.value)).fold(0, i64::saturating_add);
-        Ok(Reading::Total(sum))
+        let sum = values.iter().filter_map(|value| parse_milli(&value.value)).fold(0, i64::saturating_add);
+        Ok(MetricReading::Total(sum))
     }
 }

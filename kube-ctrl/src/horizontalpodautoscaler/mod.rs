@@ -4,102 +4,102 @@
 //! 15 seconds. Recent recommendations are kept in memory, as upstream does, so a restarted controller does not scale
 //! down for five minutes. [`AutoscalingConfig`] sets these periods.
 //!
-//! With `minReplicas: 0` a target is scaled to zero and back, and the condition `ScaledToZero` says so meanwhile. A target that
-//! somebody else has scaled to zero stays there.
+//! With `minReplicas: 0` a target can be scaled to zero and back up, and the `ScaledToZero` condition is true
+//! while it is at zero. A target that was scaled to zero manually stays at zero.
 
 mod config;
-mod count;
+mod fetch_error;
 mod limits;
 mod metrics;
-mod missing;
 mod plan;
 mod proposal;
 mod quantity;
 mod replicas;
 mod selector;
+mod telemetry;
 #[cfg(test)]
 mod tests;
 
 pub use config::AutoscalingConfig;
 
-use crate::metrics::Tally;
+use crate::metrics::MetricSample;
 use crate::pods::Pod;
-use crate::runner::{Change, Informer, Informers, Key, Look, Plan, Reconcile, Wiring};
-use crate::scales::{NoScale, Scales};
+use crate::runner::{Change, Informer, Informers, Key, Plan, Reconcile, ReconcileSummary, Wiring};
+use crate::scales::{ScaleClient, ScaleError};
 use crate::{Clock, Config, Error, Result};
 use jiff::Timestamp;
 use k8s_openapi::api::autoscaling::v2::{HorizontalPodAutoscaler, HorizontalPodAutoscalerSpec};
 use kube::api::ApiResource;
 use kube::core::{Selector, SelectorExt};
 use kube_ctrl_informer::Field;
-use limits::Memory;
+use limits::ScalingHistory;
 use parking_lot::Mutex;
-use proposal::{Proposed, Refusal};
+use proposal::{MetricFailure, ProposalResult};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The controller `horizontal-pod-autoscaler-controller`.
+/// The `horizontal-pod-autoscaler-controller`, which scales workloads on their metrics.
 #[doc(alias = "HPA")]
 #[derive(Debug)]
 pub struct HorizontalPodAutoscalerController {
     informers: Arc<Informers>,
-    scalers: Informer<HorizontalPodAutoscaler>,
+    hpas: Informer<HorizontalPodAutoscaler>,
     pods: Informer<Pod>,
-    scales: Scales,
+    scales: ScaleClient,
     clock: Clock,
     config: AutoscalingConfig,
-    /// What is remembered of each autoscaler that there is.
-    known: Mutex<HashMap<Key, Known>>,
+    /// The in-memory state of each existing HPA.
+    states: Mutex<HashMap<Key, HpaState>>,
 }
 
 #[derive(Debug, Default)]
-struct Known {
-    memory: Memory,
+struct HpaState {
+    history: ScalingHistory,
     selector: Option<Selector>,
 }
 
-/// The observed state of one autoscaler.
+/// The observed state of one HorizontalPodAutoscaler.
 #[derive(Debug)]
 pub struct View {
-    scaler: Arc<HorizontalPodAutoscaler>,
-    /// What is scaled, or why nobody can tell.
-    target: Result<Target, String>,
-    /// What each metric asks for; none if none had to be asked.
-    proposals: Vec<Proposed>,
-    /// How long each metric took.
-    took: Vec<Duration>,
-    memory: Memory,
+    hpa: Arc<HorizontalPodAutoscaler>,
+    /// The scale target, or the error from reading its `scale` subresource.
+    target: Result<ScaleTarget, String>,
+    /// The replica proposal of each metric. Empty if no metrics had to be fetched.
+    proposals: Vec<ProposalResult>,
+    /// The time taken to compute each metric's proposal.
+    computation_times: Vec<Duration>,
+    history: ScalingHistory,
     config: AutoscalingConfig,
 }
 
-/// What an autoscaler scales.
+/// An HPA's scale target, as read from its `scale` subresource.
 #[derive(Clone, Debug)]
-struct Target {
+struct ScaleTarget {
     resource: ApiResource,
     uid: String,
-    /// The pods that it wants, and those that it has.
-    wanted: i32,
-    actual: i32,
+    /// The target's `spec.replicas`.
+    spec_replicas: i32,
+    status_replicas: i32,
     selector: String,
 }
 
-/// The least and the greatest size.
-fn range(spec: &HorizontalPodAutoscalerSpec) -> (i32, i32) {
+/// Returns an HPA's `minReplicas` and `maxReplicas`.
+fn replica_bounds(spec: &HorizontalPodAutoscalerSpec) -> (i32, i32) {
     (spec.min_replicas.unwrap_or(1), spec.max_replicas)
 }
 
-/// Whether somebody else has scaled the target to zero.
-fn is_paused(scaler: &HorizontalPodAutoscaler, target: &Target) -> bool {
-    let Some(status) = &scaler.status else { return target.wanted == 0 };
-    let of = |type_: &str| {
+/// Whether the target was scaled to zero by something other than the HPA, which disables autoscaling.
+fn is_paused(hpa: &HorizontalPodAutoscaler, target: &ScaleTarget) -> bool {
+    let Some(status) = &hpa.status else { return target.spec_replicas == 0 };
+    let condition_status = |type_: &str| {
         status.conditions.iter().flatten().find(|c| c.type_ == type_).map(|c| c.status == "True")
     };
-    // Controllers before Kubernetes 1.36 scale to zero without that condition.
-    let is_own =
-        of(plan::SCALED_TO_ZERO).unwrap_or(status.desired_replicas == 0 && of("ScalingActive") == Some(true));
-    target.wanted == 0 && !is_own
+    // Controllers before Kubernetes 1.36 scale to zero without setting the `ScaledToZero` condition.
+    let scaled_by_hpa = condition_status(plan::SCALED_TO_ZERO)
+        .unwrap_or(status.desired_replicas == 0 && condition_status("ScalingActive") == Some(true));
+    target.spec_replicas == 0 && !scaled_by_hpa
 }
 
 impl HorizontalPodAutoscalerController {
@@ -107,147 +107,165 @@ impl HorizontalPodAutoscalerController {
     pub fn new(informers: &Arc<Informers>, config: &Config) -> Self {
         Self {
             informers: informers.clone(),
-            scalers: informers.get(),
+            hpas: informers.get(),
             pods: informers.get(),
-            scales: Scales::new(informers),
+            scales: ScaleClient::new(informers),
             clock: config.clock,
             config: config.autoscaling,
-            known: Mutex::default(),
+            states: Mutex::default(),
         }
     }
 
-    async fn target(&self, namespace: &str, spec: &HorizontalPodAutoscalerSpec) -> Result<Target, String> {
-        let wanted = &spec.scale_target_ref;
-        let kind = (wanted.api_version.as_deref().unwrap_or_default(), wanted.kind.as_str());
-        let (kind, scale) = self.scales.get(namespace, kind, &wanted.name).await.map_err(NoScale::message)?;
+    async fn scale_target(
+        &self,
+        namespace: &str,
+        spec: &HorizontalPodAutoscalerSpec,
+    ) -> Result<ScaleTarget, String> {
+        let target_ref = &spec.scale_target_ref;
+        let kind = (target_ref.api_version.as_deref().unwrap_or_default(), target_ref.kind.as_str());
+        let (kind, scale) =
+            self.scales.get(namespace, kind, &target_ref.name).await.map_err(ScaleError::message)?;
         let status = scale.status.unwrap_or_default();
-        Ok(Target {
+        Ok(ScaleTarget {
             resource: kind.resource,
             uid: scale.metadata.uid.unwrap_or_default(),
-            wanted: scale.spec.and_then(|spec| spec.replicas).unwrap_or(0),
-            actual: status.replicas,
+            spec_replicas: scale.spec.and_then(|spec| spec.replicas).unwrap_or(0),
+            status_replicas: status.replicas,
             selector: status.selector.unwrap_or_default(),
         })
     }
 
-    /// The pods of a target, unless another autoscaler has them too.
-    fn members(&self, key: &Key, target: &Target) -> Result<Vec<Arc<Pod>>, Refusal> {
+    /// Returns the target's pods. Fails if the selector is missing or invalid, or if another HPA selects the
+    /// same pods.
+    fn target_pods(&self, key: &Key, target: &ScaleTarget) -> Result<Vec<Arc<Pod>>, MetricFailure> {
         if target.selector.is_empty() {
             let message = "the HPA target's scale is missing a selector";
-            let refusal = Refusal::of("InvalidSelector", message.into(), "selector is required".into());
-            return Err(Refusal { event: "SelectorRequired", ..refusal });
+            let failure =
+                MetricFailure::new("InvalidSelector", message.into(), "selector is required".into());
+            return Err(MetricFailure { event_reason: "SelectorRequired", ..failure });
         }
         let selector = selector::parse(&target.selector).map_err(|why| {
             let why =
                 format!("couldn't convert selector into a corresponding internal selector object: {why}");
-            Refusal::of("InvalidSelector", why.clone(), why)
+            MetricFailure::new("InvalidSelector", why.clone(), why)
         })?;
         let none = BTreeMap::new();
         let selects = |by: &Selector, pod: &Pod| by.matches(pod.metadata.labels.as_ref().unwrap_or(&none));
         let mut pods = self.pods.in_namespace(&key.namespace);
         pods.retain(|pod| selects(&selector, pod));
-        let mut known = self.known.lock();
-        known.entry(key.clone()).or_default().selector = Some(selector);
-        let same =
-            |other: &Known| other.selector.as_ref().is_some_and(|by| pods.iter().any(|pod| selects(by, pod)));
-        let rivals = known.iter().filter(|(other, known)| other.namespace == key.namespace && same(known));
-        let mut rivals: Vec<String> = rivals.map(|(other, _)| other.to_string()).collect();
-        if rivals.len() < 2 {
+        let mut states = self.states.lock();
+        states.entry(key.clone()).or_default().selector = Some(selector);
+        let overlaps = |other: &HpaState| {
+            other.selector.as_ref().is_some_and(|by| pods.iter().any(|pod| selects(by, pod)))
+        };
+        let overlapping =
+            states.iter().filter(|(other, states)| other.namespace == key.namespace && overlaps(states));
+        let mut overlapping: Vec<String> = overlapping.map(|(other, _)| other.to_string()).collect();
+        if overlapping.len() < 2 {
             return Ok(pods);
         }
-        rivals.sort();
-        let why = format!("pods by selector {} are controlled by multiple HPAs: {rivals:?}", target.selector);
-        Err(Refusal::of("AmbiguousSelector", why.clone(), why))
+        overlapping.sort();
+        let why =
+            format!("pods by selector {} are controlled by multiple HPAs: {overlapping:?}", target.selector);
+        Err(MetricFailure::new("AmbiguousSelector", why.clone(), why))
     }
 
-    /// What each metric asks for, and how long it took to know.
-    async fn propose(
+    /// Computes the replica proposal of each metric, and measures how long each takes.
+    async fn compute_proposals(
         &self,
         key: &Key,
         spec: &HorizontalPodAutoscalerSpec,
-        target: &Target,
-    ) -> (Vec<Proposed>, Vec<Duration>) {
-        let (least, most) = range(spec);
-        // Where the size is off limits, no metric matters.
-        if target.wanted > most || target.wanted < least {
+        target: &ScaleTarget,
+    ) -> (Vec<ProposalResult>, Vec<Duration>) {
+        let (min_replicas, max_replicas) = replica_bounds(spec);
+        // Metrics are irrelevant while the replicas are outside `minReplicas` and `maxReplicas`.
+        if target.spec_replicas > max_replicas || target.spec_replicas < min_replicas {
             return (Vec::new(), Vec::new());
         }
-        let pods = match self.members(key, target) {
+        let pods = match self.target_pods(key, target) {
             Ok(pods) => pods,
-            Err(refusal) => return (vec![Err(refusal)], Vec::new()),
+            Err(failure) => return (vec![Err(failure)], Vec::new()),
         };
-        let (mut proposals, mut took) = (Vec::new(), Vec::new());
+        let (mut proposals, mut computation_times) = (Vec::new(), Vec::new());
         for metric in spec.metrics.iter().flatten() {
-            let began = Instant::now();
+            let started = Instant::now();
             let source =
-                metrics::Source { client: self.informers.client(), namespace: &key.namespace, target };
+                metrics::MetricsClient { client: self.informers.client(), namespace: &key.namespace, target };
             let reading = source.read(metric).await;
             let now = self.clock.now();
             proposals.push(proposal::propose(spec, metric, reading, target, &pods, (&self.config, now)));
-            took.push(began.elapsed());
+            computation_times.push(started.elapsed());
         }
-        (proposals, took)
+        (proposals, computation_times)
     }
 
-    /// Remembers what the metrics ask for, and how the target was last scaled.
-    fn remember(
+    /// Records the current recommendation and the last scale event, and returns the HPA's history.
+    fn update_history(
         &self,
         key: &Key,
-        scaler: &HorizontalPodAutoscaler,
-        target: &Target,
-        proposals: &[Proposed],
-    ) -> Memory {
-        let (now, mut known) = (self.clock.now(), self.known.lock());
-        let memory = &mut known.entry(key.clone()).or_default().memory;
-        memory.follow(self.clock.step());
-        memory.begin(now, target.wanted);
-        if let Some(status) = &scaler.status
+        hpa: &HorizontalPodAutoscaler,
+        target: &ScaleTarget,
+        proposals: &[ProposalResult],
+    ) -> ScalingHistory {
+        let (now, mut states) = (self.clock.now(), self.states.lock());
+        let history = &mut states.entry(key.clone()).or_default().history;
+        history.adjust_for_clock_jump(self.clock.step());
+        history.prune_and_seed(now, target.spec_replicas);
+        if let Some(status) = &hpa.status
             && let Some(at) = &status.last_scale_time
         {
-            memory.scaled(at.0, status.desired_replicas - status.current_replicas.unwrap_or(0));
+            history.record_scale_event(at.0, status.desired_replicas - status.current_replicas.unwrap_or(0));
         }
-        if let Ok((replicas, _)) = proposal::highest(proposals, target.wanted) {
-            memory.asked(now, replicas);
+        if let Ok((replicas, _)) = proposal::highest_proposal(proposals, target.spec_replicas) {
+            history.record_recommendation(now, replicas);
         }
-        memory.clone()
+        history.clone()
     }
 }
 
-/// An autoscaler whose status alone has changed is looked at when its time comes.
-fn is_news(change: &Change<HorizontalPodAutoscaler>) -> bool {
+/// Whether a change should enqueue the HPA. A status-only update waits for the next sync period.
+fn is_spec_change(change: &Change<HorizontalPodAutoscaler>) -> bool {
     change.old.as_ref().zip(change.new.as_ref()).is_none_or(|(old, new)| old.spec != new.spec)
 }
 
 impl Reconcile for HorizontalPodAutoscalerController {
     type View = View;
 
-    /// The name that events carry.
+    /// Returns the source component of the controller's Events.
     fn name(&self) -> &'static str {
         "horizontal-pod-autoscaler"
     }
 
     fn wire(&self, wiring: &Wiring) {
         wiring.watch::<HorizontalPodAutoscaler>(|change| {
-            let scaler = change.latest().filter(|_| is_news(change));
-            scaler.map(|scaler| Key::of(scaler.as_ref())).into_iter().collect()
+            let hpa = change.latest().filter(|_| is_spec_change(change));
+            hpa.map(|hpa| Key::of(hpa.as_ref())).into_iter().collect()
         });
     }
 
     async fn observe(&self, key: &Key) -> Result<Option<View>> {
-        let Some(scaler) = self.scalers.get(key) else {
-            self.known.lock().remove(key);
+        let Some(hpa) = self.hpas.get(key) else {
+            self.states.lock().remove(key);
             return Ok(None);
         };
-        let Some(spec) = scaler.spec.given() else { return Ok(None) };
-        let target = self.target(&key.namespace, spec).await;
-        let (mut proposals, mut took, mut memory) = (Vec::new(), Vec::new(), Memory::default());
+        let Some(spec) = hpa.spec.given() else { return Ok(None) };
+        let target = self.scale_target(&key.namespace, spec).await;
+        let (mut proposals, mut computation_times, mut history) =
+            (Vec::new(), Vec::new(), ScalingHistory::default());
         if let Ok(target) = &target {
-            if !is_paused(&scaler, target) {
-                (proposals, took) = self.propose(key, spec, target).await;
+            if !is_paused(&hpa, target) {
+                (proposals, computation_times) = self.compute_proposals(key, spec, target).await;
             }
-            memory = self.remember(key, &scaler, target, &proposals);
+            history = self.update_history(key, &hpa, target, &proposals);
         }
-        Ok(Some(View { target, proposals, took, memory, scaler: scaler.clone(), config: self.config }))
+        Ok(Some(View {
+            target,
+            proposals,
+            computation_times,
+            history,
+            hpa: hpa.clone(),
+            config: self.config,
+        }))
     }
 
     fn plan(&self, view: &View, now: Timestamp) -> Plan {
@@ -257,11 +275,11 @@ impl Reconcile for HorizontalPodAutoscalerController {
     fn report(&self, view: &View, outcome: &Result<()>, now: Timestamp) -> Plan {
         match outcome {
             Ok(()) | Err(Error::Conflict(_)) => Plan::nothing(),
-            Err(error) => plan::failed(view, error, now),
+            Err(error) => plan::report_failure(view, error, now),
         }
     }
 
-    fn count(&self, view: &View, look: &Look<'_>) -> Vec<Tally> {
-        count::count(view, look)
+    fn count(&self, view: &View, reconciliation: &ReconcileSummary<'_>) -> Vec<MetricSample> {
+        telemetry::reconcile_metrics(view, reconciliation)
     }
 }

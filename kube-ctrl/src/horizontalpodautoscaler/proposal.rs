@@ -1,9 +1,9 @@
-//! What one metric asks for, and what they ask for together.
+//! Computes the replica count that each HPA metric proposes, and combines the proposals.
 
-use super::metrics::Reading;
-use super::quantity::{milli, of_milli};
-use super::replicas::{self, Goal, Tolerance, Usage};
-use super::{AutoscalingConfig, Target};
+use super::metrics::MetricReading;
+use super::quantity::{format_milli, parse_milli};
+use super::replicas::{self, PodTarget, PodUsage, Tolerance};
+use super::{AutoscalingConfig, ScaleTarget};
 use crate::pods::Pod;
 use jiff::Timestamp;
 use k8s_openapi::api::autoscaling::v2::{
@@ -13,81 +13,85 @@ use k8s_openapi::api::autoscaling::v2::{
 };
 use std::sync::Arc;
 
-/// What a metric asks for.
+/// The replica count proposed by one metric, with that metric's status.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Proposal {
+pub(super) struct ReplicaProposal {
     pub(super) replicas: i32,
-    /// The metric in the words of events.
+    /// A description of the metric for Events and conditions.
     pub(super) metric: String,
     pub(super) status: MetricStatus,
 }
 
-/// Why a metric asks for nothing.
+/// A failure to compute a replica count from a metric.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Refusal {
+pub(super) struct MetricFailure {
     pub(super) reason: &'static str,
-    /// What the condition says.
+    /// The message of the `ScalingActive` condition.
     pub(super) message: String,
-    /// The reason of the event, and what it says.
-    pub(super) event: &'static str,
+    /// The reason of the warning Event, whose message is `cause`.
+    pub(super) event_reason: &'static str,
     pub(super) cause: String,
-    /// What a summary of all metrics says before that.
-    pub(super) about: String,
+    /// The text that precedes `cause` in the `FailedComputeMetricsReplicas` Event.
+    pub(super) summary_prefix: String,
 }
 
-pub(super) type Proposed = Result<Proposal, Refusal>;
+pub(super) type ProposalResult = Result<ReplicaProposal, MetricFailure>;
 
-impl Refusal {
-    pub(super) fn of(reason: &'static str, message: String, cause: String) -> Self {
-        Self { reason, message, event: reason, cause, about: String::new() }
+impl MetricFailure {
+    pub(super) fn new(reason: &'static str, message: String, cause: String) -> Self {
+        Self { reason, message, event_reason: reason, cause, summary_prefix: String::new() }
     }
 }
 
-fn tolerance(spec: &HorizontalPodAutoscalerSpec, usual: f64) -> Tolerance {
+fn tolerance(spec: &HorizontalPodAutoscalerSpec, default: f64) -> Tolerance {
     let behavior = spec.behavior.as_ref();
-    let given = |rules: Option<&HPAScalingRules>| {
-        let given = rules.and_then(|rules| rules.tolerance.as_ref()).and_then(milli);
-        given.map_or(usual, |given| given as f64 / 1000.0)
+    let configured = |rules: Option<&HPAScalingRules>| {
+        let configured = rules.and_then(|rules| rules.tolerance.as_ref()).and_then(parse_milli);
+        configured.map_or(default, |configured| configured as f64 / 1000.0)
     };
     Tolerance {
-        up: given(behavior.and_then(|behavior| behavior.scale_up.as_ref())),
-        down: given(behavior.and_then(|behavior| behavior.scale_down.as_ref())),
+        up: configured(behavior.and_then(|behavior| behavior.scale_up.as_ref())),
+        down: configured(behavior.and_then(|behavior| behavior.scale_down.as_ref())),
     }
 }
 
-/// The replicas, the metric in words, and its value.
-type Found = (i32, String, MetricValueStatus);
+/// The proposed replicas, a description of the metric, and its current value.
+type Calculation = (i32, String, MetricValueStatus);
 
-/// A metric with what there is to reckon with.
-struct Reckoning<'a> {
-    target: &'a Target,
+/// Computes replica counts from metrics, given the target's pods and the tolerance.
+struct ReplicaCalculator<'a> {
+    target: &'a ScaleTarget,
     pods: &'a [Arc<Pod>],
     tolerance: Tolerance,
     config: &'a AutoscalingConfig,
     now: Timestamp,
 }
 
-/// What a metric asks for, given what was measured.
+/// Computes one metric's replica proposal from its fetched values.
 pub(super) fn propose(
     spec: &HorizontalPodAutoscalerSpec,
     metric: &MetricSpec,
-    reading: Result<Reading, String>,
-    target: &Target,
+    reading: Result<MetricReading, String>,
+    target: &ScaleTarget,
     pods: &[Arc<Pod>],
     (config, now): (&AutoscalingConfig, Timestamp),
-) -> Proposed {
-    let reckoning = Reckoning { target, pods, tolerance: tolerance(spec, config.tolerance), config, now };
-    let found = reading.and_then(|reading| reckoning.replicas(metric, &reading));
+) -> ProposalResult {
+    let calculator =
+        ReplicaCalculator { target, pods, tolerance: tolerance(spec, config.tolerance), config, now };
+    let found = reading.and_then(|reading| calculator.calculate(metric, &reading));
     let (replicas, name, current) = found.map_err(|why| {
-        let why = format!("{}{why}", failed(metric));
+        let why = format!("{}{why}", resource_error_prefix(metric));
         let message = format!("the HPA was unable to compute the replica count: {why}");
-        Refusal { about: about(metric), ..Refusal::of(reason(metric), message, why) }
+        MetricFailure {
+            summary_prefix: summary_prefix(metric),
+            ..MetricFailure::new(failure_reason(metric), message, why)
+        }
     })?;
-    Ok(Proposal { replicas, metric: name, status: status(metric, current) })
+    Ok(ReplicaProposal { replicas, metric: name, status: metric_status(metric, current) })
 }
 
-/// What could not be had of a resource, as the first words of the reason.
-fn failed(metric: &MetricSpec) -> String {
+/// Returns the error prefix for a resource metric, such as `failed to get cpu utilization: `.
+fn resource_error_prefix(metric: &MetricSpec) -> String {
     let (resource, container) = (metric.resource.as_ref(), metric.container_resource.as_ref());
     let of_pod = resource.map(|resource| (&resource.name, &resource.target));
     let (name, target) = match of_pod.or(container.map(|resource| (&resource.name, &resource.target))) {
@@ -101,7 +105,7 @@ fn failed(metric: &MetricSpec) -> String {
     }
 }
 
-fn about(metric: &MetricSpec) -> String {
+fn summary_prefix(metric: &MetricSpec) -> String {
     let of_resource = metric.resource.as_ref().map(|resource| format!("{} resource", resource.name));
     let of_container = || Some(format!("{} container", metric.container_resource.as_ref()?.container));
     let external = || Some(format!("{} external", metric.external.as_ref()?.metric.name));
@@ -109,7 +113,7 @@ fn about(metric: &MetricSpec) -> String {
     format!("failed to get {} metric value: ", what.unwrap_or_else(|| metric.type_.to_lowercase()))
 }
 
-fn reason(metric: &MetricSpec) -> &'static str {
+fn failure_reason(metric: &MetricSpec) -> &'static str {
     match metric.type_.as_str() {
         "Object" => "FailedGetObjectMetric",
         "Pods" => "FailedGetPodsMetric",
@@ -120,7 +124,7 @@ fn reason(metric: &MetricSpec) -> &'static str {
     }
 }
 
-fn status(metric: &MetricSpec, current: MetricValueStatus) -> MetricStatus {
+fn metric_status(metric: &MetricSpec, current: MetricValueStatus) -> MetricStatus {
     let one = || current.clone();
     MetricStatus {
         type_: metric.type_.clone(),
@@ -146,92 +150,134 @@ fn status(metric: &MetricSpec, current: MetricValueStatus) -> MetricStatus {
     }
 }
 
-impl Reckoning<'_> {
-    fn replicas(&self, metric: &MetricSpec, reading: &Reading) -> Result<Found, String> {
+impl ReplicaCalculator<'_> {
+    fn calculate(&self, metric: &MetricSpec, reading: &MetricReading) -> Result<Calculation, String> {
         if let Some(resource) = &metric.resource {
-            return self.resource(&resource.target, &resource.name, None, reading);
+            return self.replicas_for_resource(&resource.target, &resource.name, None, reading);
         }
         if let Some(resource) = &metric.container_resource {
-            return self.resource(&resource.target, &resource.name, Some(&resource.container), reading);
+            return self.replicas_for_resource(
+                &resource.target,
+                &resource.name,
+                Some(&resource.container),
+                reading,
+            );
         }
         if let Some(pods) = &metric.pods {
-            let goal = Goal::Average(average(&pods.target)?);
-            let (replicas, usage) = self.of_pods(&goal, false, reading)?;
-            return Ok((replicas, format!("pods metric {}", pods.metric.name), self.value(usage, false)));
+            let goal = PodTarget::Average(target_average_value(&pods.target)?);
+            let (replicas, usage) = self.replicas_for_pods(&goal, false, reading)?;
+            return Ok((
+                replicas,
+                format!("pods metric {}", pods.metric.name),
+                self.value_status(usage, false),
+            ));
         }
         if let Some(object) = &metric.object {
             let name = format!("{} metric {}", object.described_object.kind, object.metric.name);
-            return self.total(&object.target, name, reading);
+            return self.replicas_for_total(&object.target, name, reading);
         }
         match &metric.external {
-            Some(external) => {
-                self.total(&external.target, format!("external metric {}", external.metric.name), reading)
-            }
+            Some(external) => self.replicas_for_total(
+                &external.target,
+                format!("external metric {}", external.metric.name),
+                reading,
+            ),
             None => Err(format!("unknown metric source type {:?}", metric.type_)),
         }
     }
 
-    fn of_pods(&self, goal: &Goal, of_cpu: bool, reading: &Reading) -> Result<(i32, Usage), String> {
-        let Reading::Pods(samples) = reading else { return Err("no pod metrics".into()) };
-        let of_cpu = of_cpu.then_some(self.config);
-        replicas::of_pods(self.pods, samples, (goal, of_cpu), (self.target.wanted, self.tolerance), self.now)
+    fn replicas_for_pods(
+        &self,
+        goal: &PodTarget,
+        cpu_config: bool,
+        reading: &MetricReading,
+    ) -> Result<(i32, PodUsage), String> {
+        let MetricReading::Pods(samples) = reading else { return Err("no pod metrics".into()) };
+        let cpu_config = cpu_config.then_some(self.config);
+        replicas::for_pod_samples(
+            self.pods,
+            samples,
+            (goal, cpu_config),
+            (self.target.spec_replicas, self.tolerance),
+            self.now,
+        )
     }
 
-    fn value(&self, usage: Usage, binary: bool) -> MetricValueStatus {
-        let average = Some(of_milli(usage.average, binary));
+    fn value_status(&self, usage: PodUsage, binary: bool) -> MetricValueStatus {
+        let average = Some(format_milli(usage.average, binary));
         MetricValueStatus { average_value: average, average_utilization: usage.utilization, value: None }
     }
 
-    fn resource(
+    fn replicas_for_resource(
         &self,
         target: &MetricTarget,
         name: &str,
         container: Option<&str>,
-        reading: &Reading,
-    ) -> Result<Found, String> {
-        let (goal, words) = match (&target.average_value, target.average_utilization) {
-            (Some(_), _) => (Goal::Average(average(target)?), format!("{name} resource")),
+        reading: &MetricReading,
+    ) -> Result<Calculation, String> {
+        let (goal, description) = match (&target.average_value, target.average_utilization) {
+            (Some(_), _) => (PodTarget::Average(target_average_value(target)?), format!("{name} resource")),
             (None, Some(percent)) => {
                 let what = if container.is_some() { "container resource" } else { "resource" };
-                let words = format!("{name} {what} utilization (percentage of request)");
-                (Goal::Utilization(percent, replicas::requests(self.pods, name, container)?), words)
+                let description = format!("{name} {what} utilization (percentage of request)");
+                (
+                    PodTarget::Utilization(percent, replicas::requests(self.pods, name, container)?),
+                    description,
+                )
             }
             (None, None) => {
                 return Err("invalid resource metric source: neither an average utilization target nor an average value (usage) target was set".into());
             }
         };
-        let (replicas, usage) = self.of_pods(&goal, name == "cpu", reading)?;
-        Ok((replicas, words, self.value(usage, name == "memory")))
+        let (replicas, usage) = self.replicas_for_pods(&goal, name == "cpu", reading)?;
+        Ok((replicas, description, self.value_status(usage, name == "memory")))
     }
 
-    fn total(&self, target: &MetricTarget, name: String, reading: &Reading) -> Result<Found, String> {
-        let Reading::Total(value) = reading else { return Err("the metric is not a single value".into()) };
-        if let Some(goal) = target.value.as_ref().and_then(milli).filter(|goal| *goal > 0) {
-            let replicas = replicas::of_total(self.pods, *value, goal, self.target.wanted, self.tolerance);
-            let value = Some(of_milli(*value, false));
+    fn replicas_for_total(
+        &self,
+        target: &MetricTarget,
+        name: String,
+        reading: &MetricReading,
+    ) -> Result<Calculation, String> {
+        let MetricReading::Total(value) = reading else {
+            return Err("the metric is not a single value".into());
+        };
+        if let Some(goal) = target.value.as_ref().and_then(parse_milli).filter(|goal| *goal > 0) {
+            let replicas = replicas::for_value_target(
+                self.pods,
+                *value,
+                goal,
+                self.target.spec_replicas,
+                self.tolerance,
+            );
+            let value = Some(format_milli(*value, false));
             return Ok((replicas, name, MetricValueStatus { value, ..MetricValueStatus::default() }));
         }
-        let (goal, actual) = (average(target)?, self.target.actual);
-        let replicas = replicas::of_share(*value, goal, actual, self.tolerance);
-        let share = i64::from(actual.max(1));
-        let average_value = Some(of_milli(value.saturating_add(share - 1) / share, false));
+        let (goal, actual) = (target_average_value(target)?, self.target.status_replicas);
+        let replicas = replicas::for_average_value_target(*value, goal, actual, self.tolerance);
+        let pod_count = i64::from(actual.max(1));
+        let average_value = Some(format_milli(value.saturating_add(pod_count - 1) / pod_count, false));
         Ok((replicas, name, MetricValueStatus { average_value, ..MetricValueStatus::default() }))
     }
 }
 
-fn average(target: &MetricTarget) -> Result<i64, String> {
-    let goal = target.average_value.as_ref().and_then(milli).filter(|goal| *goal > 0);
+fn target_average_value(target: &MetricTarget) -> Result<i64, String> {
+    let goal = target.average_value.as_ref().and_then(parse_milli).filter(|goal| *goal > 0);
     goal.ok_or_else(|| "neither a value target nor an average value target was set".into())
 }
 
-/// The most that any metric asks for, with its name. Where some say nothing, the others can only ask for more than there is.
-pub(super) fn highest(proposals: &[Proposed], current: i32) -> Result<(i32, &str), (&Refusal, usize)> {
+/// Returns the highest proposed replica count and its metric. If some metrics failed, the others may not
+/// scale down, and the first failure is returned with the failure count.
+pub(super) fn highest_proposal(
+    proposals: &[ProposalResult],
+    current: i32,
+) -> Result<(i32, &str), (&MetricFailure, usize)> {
     let highest = proposals.iter().flatten().max_by_key(|proposal| proposal.replicas);
-    let mut refusals = proposals.iter().filter_map(|proposal| proposal.as_ref().err()).peekable();
-    match (highest, refusals.peek().copied()) {
+    let mut failures = proposals.iter().filter_map(|proposal| proposal.as_ref().err()).peekable();
+    match (highest, failures.peek().copied()) {
         (Some(highest), None) => Ok((highest.replicas, &highest.metric)),
         (Some(highest), Some(_)) if highest.replicas >= current => Ok((highest.replicas, &highest.metric)),
-        (_, Some(refusal)) => Err((refusal, refusals.count())),
+        (_, Some(failure)) => Err((failure, failures.count())),
         (None, None) => Ok((current, "")),
     }
 }

@@ -1,21 +1,21 @@
-//! Label selectors as text, as the subresource `scale` has them.
+//! Parses label selectors in the string form used by the `scale` subresource.
 
 use kube::core::{Expression, Selector};
 use std::collections::BTreeSet;
 
-/// Reads `app=web,tier in (a,b),!old`.
+/// Parses a selector such as `app=web,tier in (a,b),!old`.
 pub(super) fn parse(text: &str) -> Result<Selector, String> {
     let mut depth = 0;
     let parts = text.split(|c: char| {
         depth += i32::from(c == '(') - i32::from(c == ')');
         c == ',' && depth == 0
     });
-    parts.map(str::trim).filter(|part| !part.is_empty()).map(expression).collect()
+    parts.map(str::trim).filter(|part| !part.is_empty()).map(parse_expression).collect()
 }
 
-fn expression(text: &str) -> Result<Expression, String> {
-    let words: Vec<&str> = text.splitn(3, ' ').collect();
-    if let [key, operator @ ("in" | "notin"), values] = words.as_slice() {
+fn parse_expression(text: &str) -> Result<Expression, String> {
+    let tokens: Vec<&str> = text.splitn(3, ' ').collect();
+    if let [key, operator @ ("in" | "notin"), values] = tokens.as_slice() {
         let inner = values.trim().strip_prefix('(').and_then(|values| values.strip_suffix(')'));
         let inner = inner.ok_or_else(|| format!("found {values:?}, expected: '('"))?;
         let values: BTreeSet<String> = inner.split(',').map(|value| value.trim().to_owned()).collect();

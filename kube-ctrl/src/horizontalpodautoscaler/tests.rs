@@ -1,11 +1,11 @@
 use super::AutoscalingConfig;
-use super::limits::{Limits, Memory};
-use super::metrics::{Reading, Sample};
-use super::proposal::{Proposed, highest, propose};
-use super::quantity::{milli, of_milli};
-use super::{Target, View, count, plan, selector};
+use super::limits::{ScalingHistory, ScalingLimits};
+use super::metrics::{MetricReading, PodSample};
+use super::proposal::{ProposalResult, highest_proposal, propose};
+use super::quantity::{format_milli, parse_milli};
+use super::{ScaleTarget, View, plan, selector, telemetry};
 use crate::pods::Pod;
-use crate::runner::{Action, Look, Plan, Steps};
+use crate::runner::{Action, ActionCounts, Plan, ReconcileSummary};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::autoscaling::v2::{HorizontalPodAutoscaler, HorizontalPodAutoscalerSpec};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
@@ -21,7 +21,7 @@ fn now() -> Timestamp {
 }
 
 #[test]
-fn quantities_are_read_and_written_without_loss() {
+fn hpa_quantities_parse_and_format_as_milli_units() {
     for (text, value) in [
         ("1", 1000),
         ("250m", 250),
@@ -31,9 +31,9 @@ fn quantities_are_read_and_written_without_loss() {
         ("1e3", 1_000_000),
         ("1n", 1),
     ] {
-        assert_eq!(milli(&Quantity(text.into())), Some(value), "{text}");
+        assert_eq!(parse_milli(&Quantity(text.into())), Some(value), "{text}");
     }
-    assert_eq!(milli(&Quantity("much".into())), None);
+    assert_eq!(parse_milli(&Quantity("much".into())), None);
     for (value, binary, text) in [
         (250, false, "250m"),
         (2_000_000, false, "2k"),
@@ -41,12 +41,12 @@ fn quantities_are_read_and_written_without_loss() {
         (5000, true, "5"),
         (0, false, "0"),
     ] {
-        assert_eq!(of_milli(value, binary).0, text);
+        assert_eq!(format_milli(value, binary).0, text);
     }
 }
 
 #[test]
-fn selectors_are_read_as_text() {
+fn hpa_parses_scale_selector_strings() {
     let labels = [("app".to_owned(), "web".to_owned()), ("tier".to_owned(), "b".to_owned())].into();
     for (text, matches) in [
         ("app=web", true),
@@ -82,28 +82,34 @@ fn spec(more: Value) -> HorizontalPodAutoscalerSpec {
     serde_json::from_value(spec).unwrap()
 }
 
-fn target(wanted: i32) -> Target {
+fn target(replicas: i32) -> ScaleTarget {
     let resource = ApiResource::erase::<k8s_openapi::api::apps::v1::Deployment>(&());
-    Target { resource, uid: "d".into(), wanted, actual: wanted, selector: "app=web".into() }
+    ScaleTarget {
+        resource,
+        uid: "d".into(),
+        spec_replicas: replicas,
+        status_replicas: replicas,
+        selector: "app=web".into(),
+    }
 }
 
-fn cpu(values: &[(&str, i64)]) -> Reading {
-    let sample = |value| Sample { value, at: now(), window: SignedDuration::from_secs(30) };
-    Reading::Pods(values.iter().map(|(name, value)| ((*name).to_owned(), sample(*value))).collect())
+fn cpu(values: &[(&str, i64)]) -> MetricReading {
+    let sample = |value| PodSample { value, at: now(), window: SignedDuration::from_secs(30) };
+    MetricReading::Pods(values.iter().map(|(name, value)| ((*name).to_owned(), sample(*value))).collect())
 }
 
-fn proposal(metrics: Value, reading: Reading, pods: &[Arc<Pod>], wanted: i32) -> Proposed {
+fn proposal(metrics: Value, reading: MetricReading, pods: &[Arc<Pod>], replicas: i32) -> ProposalResult {
     let spec = spec(json!({"metrics": [metrics]}));
     let metric = &spec.metrics.as_ref().unwrap()[0];
-    propose(&spec, metric, Ok(reading), &target(wanted), pods, (&AutoscalingConfig::default(), now()))
+    propose(&spec, metric, Ok(reading), &target(replicas), pods, (&AutoscalingConfig::default(), now()))
 }
 
 #[test]
-fn replicas_follow_usage() {
+fn hpa_replicas_follow_usage_ratio() {
     let pods = [pod("a", true), pod("b", true)];
     let percent = json!({"type": "Resource", "resource": {"name": "cpu", "target": {"type": "Utilization", "averageUtilization": 50}}});
     let average = json!({"type": "Resource", "resource": {"name": "cpu", "target": {"type": "AverageValue", "averageValue": "50m"}}});
-    let check = |metric: &Value, reading: Reading, expected: i32| {
+    let check = |metric: &Value, reading: MetricReading, expected: i32| {
         let proposal = proposal(metric.clone(), reading.clone(), &pods, 2).unwrap();
         assert_eq!(proposal.replicas, expected, "{metric} {reading:?}");
     };
@@ -112,12 +118,12 @@ fn replicas_follow_usage() {
     check(&percent, cpu(&[("a", 100), ("b", 100)]), 4);
     check(&percent, cpu(&[("a", 10), ("b", 30)]), 1);
     check(&average, cpu(&[("a", 100), ("b", 100)]), 4);
-    // One that nobody has measured neither adds nor takes away more than it could.
+    // A pod without metrics is treated conservatively in both scaling directions.
     check(&percent, cpu(&[("a", 10)]), 2);
     check(&percent, cpu(&[("a", 200)]), 4);
     let external = |target: Value| json!({"type": "External", "external": {"metric": {"name": "queue"}, "target": target}});
-    check(&external(json!({"type": "Value", "value": "10"})), Reading::Total(30_000), 6);
-    check(&external(json!({"type": "AverageValue", "averageValue": "10"})), Reading::Total(35_000), 4);
+    check(&external(json!({"type": "Value", "value": "10"})), MetricReading::Total(30_000), 6);
+    check(&external(json!({"type": "AverageValue", "averageValue": "10"})), MetricReading::Total(35_000), 4);
     let status = proposal(percent, cpu(&[("a", 100), ("b", 50)]), &pods, 2).unwrap().status.resource.unwrap();
     assert_eq!(
         (status.current.average_utilization, status.current.average_value.unwrap().0),
@@ -126,35 +132,35 @@ fn replicas_follow_usage() {
 }
 
 #[test]
-fn metrics_that_say_nothing_can_only_be_outvoted_upwards() {
+fn hpa_with_failed_metric_only_scales_up() {
     let percent = || json!({"type": "Resource", "resource": {"name": "cpu", "target": {"type": "Utilization", "averageUtilization": 50}}});
     let pods = [pod("a", true)];
     let good = |value| proposal(percent(), cpu(&[("a", value)]), &pods, 1);
-    let bad = || proposal(percent(), Reading::Total(1), &pods, 1);
-    assert_eq!(highest(&[good(200), bad()], 1).unwrap().0, 4);
-    assert!(highest(&[good(200), bad()], 5).is_err());
-    assert_eq!(highest(&[bad(), bad()], 1).unwrap_err().1, 2);
+    let bad = || proposal(percent(), MetricReading::Total(1), &pods, 1);
+    assert_eq!(highest_proposal(&[good(200), bad()], 1).unwrap().0, 4);
+    assert!(highest_proposal(&[good(200), bad()], 5).is_err());
+    assert_eq!(highest_proposal(&[bad(), bad()], 1).unwrap_err().1, 2);
 }
 
 #[test]
-fn sizes_change_no_faster_than_the_rules_say() {
+fn hpa_applies_stabilization_and_scaling_policies() {
     let ago = |seconds: i64| now().checked_sub(SignedDuration::from_secs(seconds)).unwrap();
-    let mut memory = Memory::default();
-    memory.begin(ago(400), 9);
-    memory.asked(ago(200), 6);
-    memory.scaled(ago(10), 2);
-    let check = |behavior: Value, current: i32, wanted: i32, expected: (i32, &str, i32, &str)| {
+    let mut history = ScalingHistory::default();
+    history.prune_and_seed(ago(400), 9);
+    history.record_recommendation(ago(200), 6);
+    history.record_scale_event(ago(10), 2);
+    let check = |behavior: Value, current: i32, replicas: i32, expected: (i32, &str, i32, &str)| {
         let spec = spec(json!({"behavior": behavior}));
-        let limits = Limits {
+        let limits = ScalingLimits {
             spec: &spec,
             config: &AutoscalingConfig::default(),
-            memory: &memory,
+            history: &history,
             current,
             now: now(),
         };
-        let (stable, why, _) = limits.stabilize(wanted);
+        let (stable, why, _) = limits.stabilize(replicas);
         let (size, limit, _) = limits.limit(stable);
-        assert_eq!((stable, why, size, limit), expected, "{behavior} {current} {wanted}");
+        assert_eq!((stable, why, size, limit), expected, "{behavior} {current} {replicas}");
     };
     let none = json!(null);
     check(none.clone(), 8, 2, (6, "ScaleDownStabilized", 6, "DesiredWithinRange"));
@@ -168,7 +174,7 @@ fn sizes_change_no_faster_than_the_rules_say() {
         2,
         (2, "ReadyForNewScale", 2, "DesiredWithinRange"),
     );
-    // It has grown by two within the minute, from six.
+    // The target grew from six to eight replicas within the policy's period.
     check(
         down(json!({"stabilizationWindowSeconds": 0, "policies": pods(1)})),
         8,
@@ -191,19 +197,19 @@ fn sizes_change_no_faster_than_the_rules_say() {
 }
 
 #[test]
-fn the_status_tells_what_was_done() {
-    let scaler = |status: Value| {
-        let scaler = json!({"metadata": {"name": "web", "namespace": "ns"}, "spec": spec(json!({})), "status": status});
-        Arc::new(serde_json::from_value::<HorizontalPodAutoscaler>(scaler).unwrap())
+fn hpa_rescale_updates_status_events_and_metrics() {
+    let hpa = |status: Value| {
+        let hpa = json!({"metadata": {"name": "web", "namespace": "ns"}, "spec": spec(json!({})), "status": status});
+        Arc::new(serde_json::from_value::<HorizontalPodAutoscaler>(hpa).unwrap())
     };
     let percent = json!({"type": "Resource", "resource": {"name": "cpu", "target": {"type": "Utilization", "averageUtilization": 50}}});
     let proposals = vec![proposal(percent, cpu(&[("a", 150)]), &[pod("a", true)], 1)];
     let view = View {
-        scaler: scaler(json!({})),
+        hpa: hpa(json!({})),
         target: Ok(target(1)),
         proposals,
-        took: vec![Duration::from_millis(3)],
-        memory: Memory::default(),
+        computation_times: vec![Duration::from_millis(3)],
+        history: ScalingHistory::default(),
         config: AutoscalingConfig::default(),
     };
     let done = plan::plan(&view, now());
@@ -222,12 +228,18 @@ fn the_status_tells_what_was_done() {
         (Some(1), 3, true)
     );
     let (outcome, report, took) = (Ok(()), Plan::nothing(), Duration::from_secs(1));
-    let look = Look { steps: Steps::default(), outcome: &outcome, report: &report, took, now: now() };
+    let reconciliation = ReconcileSummary {
+        steps: ActionCounts::default(),
+        outcome: &outcome,
+        report: &report,
+        took,
+        now: now(),
+    };
     let labels = |view: &View| -> Vec<String> {
         let words = |labels: &[(&str, String)]| {
             labels.iter().map(|(_, word)| word.as_str()).collect::<Vec<_>>().join(" ")
         };
-        count::count(view, &look)
+        telemetry::reconcile_metrics(view, &reconciliation)
             .iter()
             .map(|tally| format!("{} {}", words(&tally.labels), tally.amount))
             .collect()
@@ -236,8 +248,8 @@ fn the_status_tells_what_was_done() {
     assert_eq!(labels(&view), [["scale_up none 1"; 2], resource].concat());
     let lost = View { target: Err("gone".into()), proposals: Vec::new(), ..view };
     assert_eq!(labels(&lost), ["none internal 1"; 2]);
-    let told = plan::plan(&lost, now());
-    let Some(Action::UpdateStatus(object)) = told.actions.last() else { panic!("{told:?}") };
+    let result = plan::plan(&lost, now());
+    let Some(Action::UpdateStatus(object)) = result.actions.last() else { panic!("{result:?}") };
     let conditions =
         object.get::<HorizontalPodAutoscaler>().unwrap().status.clone().unwrap().conditions.unwrap();
     assert_eq!(
@@ -247,21 +259,23 @@ fn the_status_tells_what_was_done() {
 }
 
 #[test]
-fn a_size_that_is_refused_is_told() {
-    let scaler = Arc::new(HorizontalPodAutoscaler {
+fn hpa_failed_rescale_sets_condition_and_emits_event() {
+    let hpa = Arc::new(HorizontalPodAutoscaler {
         spec: Field::of(spec(json!({"minReplicas": 2}))),
         ..Default::default()
     });
     let view = View {
-        scaler,
+        hpa,
         target: Ok(target(1)),
         proposals: Vec::new(),
-        took: Vec::new(),
-        memory: Memory::default(),
+        computation_times: Vec::new(),
+        history: ScalingHistory::default(),
         config: AutoscalingConfig::default(),
     };
-    let told = plan::failed(&view, &crate::Error::Pending("no".into()), now());
-    let [Action::Event(note), Action::UpdateStatus(status)] = &told.actions[..] else { panic!("{told:?}") };
+    let result = plan::report_failure(&view, &crate::Error::Pending("no".into()), now());
+    let [Action::Event(note), Action::UpdateStatus(status)] = &result.actions[..] else {
+        panic!("{result:?}")
+    };
     assert_eq!(
         note.message,
         "New size: 2; reason: Current number of replicas below Spec.MinReplicas; error: no"
@@ -270,19 +284,19 @@ fn a_size_that_is_refused_is_told() {
 }
 
 #[test]
-fn only_a_target_that_it_has_scaled_to_zero_comes_back() {
+fn hpa_scales_from_zero_only_with_scaled_to_zero_condition() {
     let metric = json!({"type": "External", "external": {"metric": {"name": "queue"}, "target": {"type": "AverageValue", "averageValue": "1"}}});
-    let mut scaler =
+    let mut hpa =
         HorizontalPodAutoscaler { spec: Field::of(spec(json!({"minReplicas": 0}))), ..Default::default() };
     let mut step = |current: i32, queue: i64| {
-        let proposals = vec![proposal(metric.clone(), Reading::Total(queue * 1000), &[], current)];
-        let (took, memory, config) = Default::default();
+        let proposals = vec![proposal(metric.clone(), MetricReading::Total(queue * 1000), &[], current)];
+        let (took, history, config) = Default::default();
         let view = View {
-            scaler: Arc::new(scaler.clone()),
+            hpa: Arc::new(hpa.clone()),
             target: Ok(target(current)),
             proposals,
-            took,
-            memory,
+            computation_times: took,
+            history,
             config,
         };
         let mut size = None;
@@ -290,7 +304,7 @@ fn only_a_target_that_it_has_scaled_to_zero_comes_back() {
             match action {
                 Action::Amend(patch) => size = patch.body["spec"]["replicas"].as_i64(),
                 Action::UpdateStatus(object) => {
-                    scaler = object.get::<HorizontalPodAutoscaler>().unwrap().clone()
+                    hpa = object.get::<HorizontalPodAutoscaler>().unwrap().clone()
                 }
                 _ => {}
             }

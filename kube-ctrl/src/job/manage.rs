@@ -1,136 +1,145 @@
-//! How many pods a job needs now, and which can go.
+//! Decides how many pods a Job needs, and which to create or delete.
 
-use super::facts::{Facts, ended_at, tries_before};
+use super::sync_context::{JobSyncContext, finish_time, index_total_failure_count};
 use crate::pods::Pod;
-use crate::replicaset::least_wanted;
+use crate::replicaset::select_pods_to_delete;
 use jiff::{SignedDuration, Timestamp};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-/// At most so many pods are made, and so many deleted, in one plan.
-const BURST: usize = 500;
-/// The pause after a pod has failed; it doubles with each further one.
-const FIRST_PAUSE: SignedDuration = SignedDuration::from_secs(10);
-const LONGEST_PAUSE: SignedDuration = SignedDuration::from_secs(600);
+/// The maximum number of pod creations, and of pod deletions, in one reconcile.
+const MAX_POD_CHANGES_PER_SYNC: usize = 500;
+/// The backoff after the first pod failure. It doubles with each further failure.
+const INITIAL_BACKOFF: SignedDuration = SignedDuration::from_secs(10);
+const MAX_BACKOFF: SignedDuration = SignedDuration::from_secs(600);
 
-/// What is to be done about a job's pods.
+/// The pods to create and delete for a Job.
 #[derive(Debug, Default)]
-pub(super) struct Moves {
-    /// The pods to make, by their indexes if they have any.
-    pub(super) make: Vec<Option<i32>>,
+pub(super) struct PodChanges {
+    /// One entry per pod to create, with its completion index in an Indexed Job.
+    pub(super) create: Vec<Option<i32>>,
     pub(super) delete: Vec<Arc<Pod>>,
-    /// When more can be made.
-    pub(super) again: Option<Timestamp>,
+    /// The time at which the failure backoff allows more pods to be created.
+    pub(super) requeue_at: Option<Timestamp>,
 }
 
-fn size(count: usize) -> i32 {
+fn to_i32(count: usize) -> i32 {
     i32::try_from(count).unwrap_or(i32::MAX)
 }
 
-/// When the next pod may be made after so many failures in a row.
-fn pause_ends(failures: i32, last: Option<Timestamp>) -> Option<Timestamp> {
+/// Returns when the backoff ends after this many consecutive failures.
+fn backoff_end(failures: i32, last: Option<Timestamp>) -> Option<Timestamp> {
     let doublings = u32::try_from(failures.checked_sub(1).filter(|more| *more >= 0)?).unwrap_or(0);
-    let pause = FIRST_PAUSE.saturating_mul(1 << doublings.min(10)).min(LONGEST_PAUSE);
-    last?.checked_add(pause).ok()
+    let backoff = INITIAL_BACKOFF.saturating_mul(1 << doublings.min(10)).min(MAX_BACKOFF);
+    last?.checked_add(backoff).ok()
 }
 
-impl Facts<'_> {
-    /// The pods to make and to delete while the job goes on.
-    pub(super) fn manage(&self) -> Moves {
-        let (active, wanted) = (size(self.active.len()), self.wanted());
-        let delete = self.surplus(usize::try_from(active - wanted).unwrap_or(0));
-        let going = if self.replaces_late() { self.terminating + size(delete.len()) } else { 0 };
-        let missing = wanted - going - (active - size(delete.len()));
-        let mut moves = Moves { delete, ..Moves::default() };
+impl JobSyncContext<'_> {
+    /// Plans the pod creations and deletions of an unfinished Job.
+    pub(super) fn manage_pods(&self) -> PodChanges {
+        let (active, desired) = (to_i32(self.active.len()), self.desired_active());
+        let delete = self.pods_to_delete(usize::try_from(active - desired).unwrap_or(0));
+        let terminating =
+            if self.replaces_only_terminal_pods() { self.terminating + to_i32(delete.len()) } else { 0 };
+        let missing = desired - terminating - (active - to_i32(delete.len()));
+        let mut changes = PodChanges { delete, ..PodChanges::default() };
         if missing > 0 {
-            self.fill(usize::try_from(missing).unwrap_or(0).min(BURST), &mut moves);
+            self.plan_creations(
+                usize::try_from(missing).unwrap_or(0).min(MAX_POD_CHANGES_PER_SYNC),
+                &mut changes,
+            );
         }
-        moves
+        changes
     }
 
-    /// How many pods should be active.
-    fn wanted(&self) -> i32 {
+    /// Returns the desired number of active pods.
+    fn desired_active(&self) -> i32 {
         let parallelism = self.spec.parallelism.unwrap_or(1);
         match self.spec.completions {
             _ if self.is_suspended() => 0,
             Some(completions) => (completions - self.succeeded).min(parallelism).max(0),
-            // Once one has succeeded, no new ones begin.
-            None if self.succeeded > 0 => size(self.active.len()),
+            // A Job without `completions` starts no new pods once any pod has succeeded.
+            None if self.succeeded > 0 => to_i32(self.active.len()),
             None => parallelism,
         }
     }
 
-    fn fill(&self, missing: usize, moves: &mut Moves) {
+    fn plan_creations(&self, missing: usize, changes: &mut PodChanges) {
         let per_index = self.spec.backoff_limit_per_index.is_some();
-        let pause = self.pause().filter(|at| !per_index && *at > self.now);
-        if pause.is_some() {
-            moves.again = pause;
+        let backoff = self.job_backoff_end().filter(|at| !per_index && *at > self.now);
+        if backoff.is_some() {
+            changes.requeue_at = backoff;
             return;
         }
         if !self.is_indexed() {
-            moves.make = vec![None; missing];
+            changes.create = vec![None; missing];
             return;
         }
-        for index in self.pending().missing(self.completions()).take(missing) {
-            let last = self.waiting.get(&index);
-            let due = last.and_then(|pod| pause_ends(tries_before(pod).saturating_add(1), ended_at(pod)));
+        for index in self.occupied_indexes().missing(self.completions()).take(missing) {
+            let last = self.last_failed_pods.get(&index);
+            let due = last.and_then(|pod| {
+                backoff_end(index_total_failure_count(pod).saturating_add(1), finish_time(pod))
+            });
             match due.filter(|at| *at > self.now) {
-                None => moves.make.push(Some(index)),
-                Some(at) => moves.again = Some(moves.again.map_or(at, |known| known.min(at))),
+                None => changes.create.push(Some(index)),
+                Some(at) => {
+                    changes.requeue_at = Some(changes.requeue_at.map_or(at, |earliest| earliest.min(at)))
+                }
             }
         }
     }
 
-    /// Every index that needs no new pod now.
-    fn pending(&self) -> super::indexes::Indexes {
-        let held = |pod: &&Arc<Pod>| {
+    /// Returns the indexes that need no new pod: completed, failed, or still occupied by a pod.
+    fn occupied_indexes(&self) -> super::indexes::CompletionIndexes {
+        let occupied = |pod: &&Arc<Pod>| {
             crate::pods::is_active(pod)
-                || (self.replaces_late()
+                || (self.replaces_only_terminal_pods()
                     && crate::pods::is_terminating(pod)
                     && !crate::pods::is_terminal(pod))
         };
-        let held = self.pods.iter().filter(held).filter_map(|pod| self.index(pod));
-        let taken = self.completed.with(held);
-        self.failed_indexes.as_ref().map_or_else(|| taken.clone(), |failed| taken.and(failed))
+        let occupied = self.pods.iter().filter(occupied).filter_map(|pod| self.completion_index(pod));
+        let taken = self.completed_indexes.with(occupied);
+        self.failed_indexes.as_ref().map_or_else(|| taken.clone(), |failed| taken.union(failed))
     }
 
-    /// Whether a pod has failed by itself, and was not taken away by the job.
-    fn slows_down(&self, pod: &Pod) -> bool {
+    /// Whether a pod's failure adds to the backoff. Pods that the controller itself deleted do not.
+    fn counts_for_backoff(&self, pod: &Pod) -> bool {
         crate::pods::phase(pod) == "Failed" || (super::is_tracked(pod) && self.has_failed(pod))
     }
 
-    /// When the pause ends that failures since the last success ask for.
-    fn pause(&self) -> Option<Timestamp> {
+    /// Returns when the backoff ends for the failures since the last successful pod.
+    fn job_backoff_end(&self) -> Option<Timestamp> {
         let succeeded = self.pods.iter().filter(|pod| crate::pods::phase(pod) == "Succeeded");
-        let success = succeeded.filter_map(|pod| ended_at(pod)).max();
-        let failures = self.pods.iter().filter(|pod| self.slows_down(pod)).filter_map(|pod| ended_at(pod));
+        let success = succeeded.filter_map(|pod| finish_time(pod)).max();
+        let failures =
+            self.pods.iter().filter(|pod| self.counts_for_backoff(pod)).filter_map(|pod| finish_time(pod));
         let later: Vec<Timestamp> =
             failures.filter(|at| success.is_none_or(|success| *at > success)).collect();
-        pause_ends(size(later.len()), later.into_iter().max())
+        backoff_end(to_i32(later.len()), later.into_iter().max())
     }
 
-    /// At least so many active pods to delete, with all those whose index another has too, or that have none.
-    fn surplus(&self, least: usize) -> Vec<Arc<Pod>> {
-        let (mut surplus, mut left) = (Vec::new(), self.active.clone());
-        let crowd = HashMap::new();
+    /// Selects at least `min_count` active pods to delete, including all with a duplicate or invalid index.
+    fn pods_to_delete(&self, min_count: usize) -> Vec<Arc<Pod>> {
+        let (mut surplus, mut remaining) = (Vec::new(), self.active.clone());
+        let pods_per_node = HashMap::new();
         if self.is_indexed() {
             let mut by_index: BTreeMap<Option<i32>, Vec<Arc<Pod>>> = BTreeMap::new();
-            for pod in left.drain(..) {
-                by_index.entry(self.index(&pod)).or_default().push(pod);
+            for pod in remaining.drain(..) {
+                by_index.entry(self.completion_index(&pod)).or_default().push(pod);
             }
             for (index, pods) in by_index {
                 let kept = usize::from(index.is_some());
                 let count = pods.len().saturating_sub(kept);
-                let doomed = least_wanted(pods.clone(), &crowd, count, self.now);
-                left.extend(
-                    pods.into_iter().filter(|pod| !doomed.iter().any(|other| Arc::ptr_eq(pod, other))),
+                let duplicates = select_pods_to_delete(pods.clone(), &pods_per_node, count, self.now);
+                remaining.extend(
+                    pods.into_iter().filter(|pod| !duplicates.iter().any(|other| Arc::ptr_eq(pod, other))),
                 );
-                surplus.extend(doomed);
+                surplus.extend(duplicates);
             }
         }
-        let more = least.saturating_sub(surplus.len());
-        surplus.extend(least_wanted(left, &crowd, more, self.now));
-        surplus.truncate(BURST);
+        let more = min_count.saturating_sub(surplus.len());
+        surplus.extend(select_pods_to_delete(remaining, &pods_per_node, more, self.now));
+        surplus.truncate(MAX_POD_CHANGES_PER_SYNC);
         surplus
     }
 }

@@ -5,40 +5,42 @@
 //! are updated. A pod whose Job is deleted or finished loses the finalizer immediately. Updates of running pods are
 //! batched once a second.
 
-mod count;
-mod facts;
 mod indexes;
-mod make;
 mod manage;
+mod metrics;
+mod new_pod;
+mod outcome;
 mod plan;
 mod policy;
 mod status;
+mod sync_context;
 #[cfg(test)]
 mod tests;
-mod verdict;
 
 use crate::Result;
-use crate::claim::{self, BY_CONTROLLER, Claim};
-use crate::metrics::Tally;
+use crate::claim::{self, BY_CONTROLLER, ClaimedObjects};
+use crate::metrics::MetricSample;
 use crate::pods::Pod;
-use crate::runner::{Change, Informer, Informers, Key, Look, Plan, Reconcile, Wiring, controller_of};
+use crate::runner::{
+    Change, Informer, Informers, Key, Plan, Reconcile, ReconcileSummary, Wiring, controller_of,
+};
 use jiff::Timestamp;
 use k8s_openapi::api::batch::v1::Job;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub(crate) use verdict::{finished, is_finished};
+pub(crate) use outcome::{finished_condition, is_finished};
 
-/// What a pod carries until it is counted.
-const TRACKING: &str = "batch.kubernetes.io/job-tracking";
-/// The name of the index of pods that carry it, by the name of their job.
+/// The finalizer that keeps a pod until the Job's status has counted it.
+const TRACKING_FINALIZER: &str = "batch.kubernetes.io/job-tracking";
+/// The name of the index of pods with the tracking finalizer, by the name of their Job.
 const BY_JOB: &str = "tracked by job";
-/// Changes of running pods are gathered for so long.
-const BATCH: Duration = Duration::from_secs(1);
-/// Who manages a job whose `managedBy` says nothing.
-const MANAGER: &str = "kubernetes.io/job-controller";
+/// The period over which updates of running pods are batched into one reconcile.
+const SYNC_BATCH_PERIOD: Duration = Duration::from_secs(1);
+/// The default of `spec.managedBy`, which denotes this controller.
+const CONTROLLER_NAME: &str = "kubernetes.io/job-controller";
 
-/// The controller `job-controller`.
+/// The `job-controller`, which runs the pods of Jobs to completion.
 #[derive(Debug)]
 pub struct JobController {
     informers: Arc<Informers>,
@@ -49,18 +51,19 @@ pub struct JobController {
 /// The observed state of one Job.
 #[derive(Debug)]
 pub struct View {
-    /// A job that is not over, with its pods.
-    running: Option<(Arc<Job>, Claim<Pod>)>,
-    /// Pods that nobody will count any more.
-    strays: Vec<Arc<Pod>>,
+    /// The Job and its pods, unless the Job is finished or deleted.
+    running: Option<(Arc<Job>, ClaimedObjects<Pod>)>,
+    /// Pods with the tracking finalizer that no Job will count.
+    orphan_pods: Vec<Arc<Pod>>,
 }
 
 fn is_tracked(pod: &Pod) -> bool {
-    pod.metadata.finalizers.iter().flatten().any(|finalizer| finalizer == TRACKING)
+    pod.metadata.finalizers.iter().flatten().any(|finalizer| finalizer == TRACKING_FINALIZER)
 }
 
-/// The name of the job that tracks a pod, empty if it has none any more.
-fn tracker(pod: &Pod) -> Option<String> {
+/// Returns the name of the Job that tracks a pod, which is empty if the pod has the tracking finalizer but no
+/// controller.
+fn tracking_job_name(pod: &Pod) -> Option<String> {
     let owner = controller_of(pod);
     let name = match owner {
         None => String::new(),
@@ -70,43 +73,46 @@ fn tracker(pod: &Pod) -> Option<String> {
     is_tracked(pod).then_some(name)
 }
 
-fn tracked_words(pod: &Pod) -> Vec<String> {
+fn tracking_index_keys(pod: &Pod) -> Vec<String> {
     let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
-    tracker(pod).map(|job| format!("{namespace}/{job}")).into_iter().collect()
+    tracking_job_name(pod).map(|job| format!("{namespace}/{job}")).into_iter().collect()
 }
 
 impl JobController {
     /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {
         let pods: Informer<Pod> = informers.get();
-        pods.index(BY_CONTROLLER, claim::controller_words);
-        pods.index(BY_JOB, tracked_words);
+        pods.index(BY_CONTROLLER, claim::controller_index_keys);
+        pods.index(BY_JOB, tracking_index_keys);
         Self { informers: informers.clone(), jobs: informers.get(), pods }
     }
 
-    /// Pods that carry the finalizer for a job of that name, though this one does not count them.
-    fn strays(&self, key: &Key, running: Option<&Job>) -> Vec<Arc<Pod>> {
+    /// Returns the pods that have the tracking finalizer for this Job name, but do not belong to an
+    /// unfinished Job with that name.
+    fn find_orphan_pods(&self, key: &Key, running: Option<&Job>) -> Vec<Arc<Pod>> {
         let mut pods = self.pods.by_index(BY_JOB, &key.to_string());
         let uid = running.and_then(|job| job.metadata.uid.as_ref());
         pods.retain(|pod| {
-            controller_of(pod.as_ref()).map(|owner| &owner.uid).is_none_or(|of| Some(of) != uid)
+            controller_of(pod.as_ref()).map(|owner| &owner.uid).is_none_or(|owner_uid| Some(owner_uid) != uid)
         });
         pods
     }
 }
 
-/// Whether a change is what a node agent makes while a pod runs, which can wait for the next.
-fn can_wait(change: &Change<Pod>) -> bool {
+/// Whether a pod update may be batched, like the kubelet's status updates: it changes neither the tracking
+/// finalizer nor the controller.
+fn can_batch(change: &Change<Pod>) -> bool {
     change.old.as_ref().zip(change.new.as_ref()).is_some_and(|(old, new)| {
         is_tracked(old) == is_tracked(new) && controller_of(old.as_ref()) == controller_of(new.as_ref())
     })
 }
 
-/// The jobs that a changed pod concerns; that of a pod which is tracked for none has no name.
-fn jobs_of(jobs: &Informer<Job>, change: &Change<Pod>) -> Vec<Key> {
-    let mut keys = claim::owners_of(jobs, change);
-    let abandoned = change.new.as_ref().filter(|pod| tracker(pod).is_some_and(|job| job.is_empty()));
-    keys.extend(abandoned.map(|pod| Key::new(pod.metadata.namespace.clone().unwrap_or_default(), "")));
+/// Returns the keys of the Jobs affected by a pod change. An orphan with the tracking finalizer maps to a key
+/// with an empty name.
+fn affected_jobs(jobs: &Informer<Job>, change: &Change<Pod>) -> Vec<Key> {
+    let mut keys = claim::affected_owners(jobs, change);
+    let orphan = change.new.as_ref().filter(|pod| tracking_job_name(pod).is_some_and(|job| job.is_empty()));
+    keys.extend(orphan.map(|pod| Key::new(pod.metadata.namespace.clone().unwrap_or_default(), "")));
     keys
 }
 
@@ -120,27 +126,27 @@ impl Reconcile for JobController {
     fn wire(&self, wiring: &Wiring) {
         wiring.primary::<Job>();
         let jobs = self.jobs.clone();
-        wiring.watch_later::<Pod>(move |change| {
-            (if can_wait(change) { BATCH } else { Duration::ZERO }, jobs_of(&jobs, change))
+        wiring.watch_with_delay::<Pod>(move |change| {
+            (if can_batch(change) { SYNC_BATCH_PERIOD } else { Duration::ZERO }, affected_jobs(&jobs, change))
         });
     }
 
     async fn observe(&self, key: &Key) -> Result<Option<View>> {
         let job = self.jobs.get(key);
         let manager = job.as_ref().and_then(|job| job.spec.as_ref()?.managed_by.as_deref());
-        if manager.is_some_and(|manager| manager != MANAGER) {
+        if manager.is_some_and(|manager| manager != CONTROLLER_NAME) {
             return Ok(None);
         }
         let job = job.filter(|job| job.spec.is_some() && !is_finished(job));
-        let strays = self.strays(key, job.as_deref());
+        let orphan_pods = self.find_orphan_pods(key, job.as_deref());
         let running = match job {
             None => None,
             Some(job) => {
-                let claim = Claim::of(&self.informers, job.as_ref(), &self.pods, |_| true).await?;
+                let claim = ClaimedObjects::new(&self.informers, job.as_ref(), &self.pods, |_| true).await?;
                 Some((job, claim))
             }
         };
-        Ok(Some(View { running, strays }))
+        Ok(Some(View { running, orphan_pods }))
     }
 
     fn plan(&self, view: &View, now: Timestamp) -> Plan {
@@ -151,7 +157,7 @@ impl Reconcile for JobController {
         status::report(view, outcome, now)
     }
 
-    fn count(&self, view: &View, look: &Look<'_>) -> Vec<Tally> {
-        view.running.as_ref().map(|(job, _)| count::count(job, look)).unwrap_or_default()
+    fn count(&self, view: &View, reconciliation: &ReconcileSummary<'_>) -> Vec<MetricSample> {
+        view.running.as_ref().map(|(job, _)| metrics::sync_metrics(job, reconciliation)).unwrap_or_default()
     }
 }

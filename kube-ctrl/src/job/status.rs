@@ -1,204 +1,227 @@
-//! What the status of a Job says.
+//! Computes the status of a Job.
 
-use super::facts::Facts;
-use super::policy::{Meaning, meaning};
-use super::verdict::{Verdict, condition};
+use super::outcome::{JobOutcome, condition};
+use super::policy::{PodFailureAction, match_pod_failure_policy};
+use super::sync_context::JobSyncContext;
 use super::{View, is_tracked};
 use crate::Result;
 use crate::pods::{self, Pod};
-use crate::runner::{Action, Note, Plan};
+use crate::runner::{Action, Plan, PlannedEvent};
 use jiff::Timestamp;
 use k8s_openapi::api::batch::v1::{Job, JobStatus, UncountedTerminatedPods};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use std::collections::HashSet;
 
-/// At most so many pods are named in a status.
-const MOST: usize = 500;
+/// The maximum number of pod UIDs in `uncountedTerminatedPods`.
+const MAX_UNCOUNTED_PODS: usize = 500;
 
-/// The status update that is due, and the events that go with it.
+/// Plans the Job's status update, if the status changed, and the accompanying Events.
 pub(super) fn report(view: &View, outcome: &Result<()>, now: Timestamp) -> Plan {
-    let Some(facts) = Facts::of(view, now) else { return Plan::nothing() };
-    let mut notes = Vec::new();
-    let status = facts.next_status(outcome.is_ok(), &mut notes);
-    if Some(&status) == facts.job.status.as_ref() {
+    let Some(context) = JobSyncContext::new(view, now) else { return Plan::nothing() };
+    let mut events = Vec::new();
+    let status = context.next_status(outcome.is_ok(), &mut events);
+    if Some(&status) == context.job.status.as_ref() {
         return Plan::nothing();
     }
-    let updated = Job { status: Some(status), ..facts.job.clone() };
+    let updated = Job { status: Some(status), ..context.job.clone() };
     let update = Action::UpdateStatus(updated.into());
-    Plan::of([update].into_iter().chain(notes.into_iter().map(Action::from)).collect())
+    Plan::of([update].into_iter().chain(events.into_iter().map(Action::from)).collect())
 }
 
-impl Facts<'_> {
-    /// Whether a pod has ended as far as the job is concerned, and nothing needs to remember it.
-    pub(super) fn may_go(&self, pod: &Pod) -> bool {
+impl JobSyncContext<'_> {
+    /// Whether the Job treats a pod as finished, and does not need it to carry an index's failure count.
+    pub(super) fn can_remove_finalizer(&self, pod: &Pod) -> bool {
         let kept = || {
-            let waiting = self.index(pod).and_then(|index| self.waiting.get(&index));
+            let waiting = self.completion_index(pod).and_then(|index| self.last_failed_pods.get(&index));
             waiting.is_some_and(|waiting| waiting.metadata.uid == pod.metadata.uid)
         };
         self.job.metadata.deletion_timestamp.is_some()
             || pods::phase(pod) == "Succeeded"
-            || self.end.is_some()
+            || self.finish_condition.is_some()
             || (self.has_failed(pod) && !kept())
     }
 
-    /// Whether a pod that goes adds to the failures.
+    /// Whether a finished pod increments `status.failed`.
     pub(super) fn counts_as_failure(&self, pod: &Pod) -> bool {
-        let cut_off = self.end.as_ref().is_some_and(|end| !end.success);
-        (self.has_failed(pod) || cut_off)
-            && (!self.is_indexed() || self.index(pod).is_some())
-            && meaning(self.spec, pod) != Meaning::Ignored
+        let job_failed = self.finish_condition.as_ref().is_some_and(|end| !end.success);
+        (self.has_failed(pod) || job_failed)
+            && (!self.is_indexed() || self.completion_index(pod).is_some())
+            && match_pod_failure_policy(self.spec, pod) != PodFailureAction::Ignore
     }
 
-    fn next_status(&self, done: bool, notes: &mut Vec<Note>) -> JobStatus {
+    fn next_status(&self, plan_succeeded: bool, events: &mut Vec<PlannedEvent>) -> JobStatus {
         let mut status = self.status.clone();
-        self.tally(&mut status);
+        self.update_counters(&mut status);
         if status.start_time.is_none() && !self.is_suspended() {
             status.start_time = Some(Time(self.now));
         }
-        let (active, ready, terminating) = self.after(done);
+        let (active, ready, terminating) = self.pod_counts_after_plan(plan_succeeded);
         status.active = Some(active).filter(|active| *active > 0);
         status.ready = Some(ready);
         status.terminating = Some(terminating);
         let deleting = self.job.metadata.deletion_timestamp.is_some();
         let active = usize::try_from(active).unwrap_or(0);
-        match self.end.clone().or_else(|| self.completion(active)).filter(|_| done) {
-            Some(verdict) => {
-                // The API refuses an end without a start, and the pods of a suspended Job may still end it.
+        match self
+            .finish_condition
+            .clone()
+            .or_else(|| self.completion_outcome(active))
+            .filter(|_| plan_succeeded)
+        {
+            Some(outcome) => {
+                // The API server rejects a finished Job without `startTime`, and the pods of a suspended Job
+                // may still finish it.
                 status.start_time.get_or_insert(Time(self.now));
-                self.end(&verdict, &mut status, notes);
+                self.finish_job(&outcome, &mut status, events);
             }
-            None if done && !deleting => self.note_suspension(&mut status, notes),
+            None if plan_succeeded && !deleting => self.update_suspended_condition(&mut status, events),
             None => {}
         }
         status
     }
 
-    /// The active, ready and terminating pods once the plan has been carried out.
-    fn after(&self, done: bool) -> (i32, i32, i32) {
+    /// Returns the numbers of active, ready and terminating pods after the plan has been executed.
+    fn pod_counts_after_plan(&self, plan_succeeded: bool) -> (i32, i32, i32) {
         let size = |count: usize| i32::try_from(count).unwrap_or(i32::MAX);
         let ready =
             |pods: &[std::sync::Arc<Pod>]| size(pods.iter().filter(|pod| pods::is_ready(pod)).count());
         let (active, is_ready) = (size(self.active.len()), ready(&self.active));
-        if !done || (self.job.metadata.deletion_timestamp.is_some() && self.end.is_none()) {
+        if !plan_succeeded
+            || (self.job.metadata.deletion_timestamp.is_some() && self.finish_condition.is_none())
+        {
             return (active, is_ready, self.terminating);
         }
-        if self.end.is_some() {
+        if self.finish_condition.is_some() {
             return (0, 0, self.terminating + active);
         }
-        let moves = self.manage();
-        let gone = size(moves.delete.len());
-        (active - gone + size(moves.make.len()), is_ready - ready(&moves.delete), self.terminating + gone)
+        let changes = self.manage_pods();
+        let gone = size(changes.delete.len());
+        (
+            active - gone + size(changes.create.len()),
+            is_ready - ready(&changes.delete),
+            self.terminating + gone,
+        )
     }
 
-    /// Names the pods that have ended, and counts those named before whose finalizers are gone.
-    fn tally(&self, status: &mut JobStatus) {
+    /// Moves pods whose finalizer is gone from `uncountedTerminatedPods` into the counters, and lists newly
+    /// finished pods there.
+    fn update_counters(&self, status: &mut JobStatus) {
         let tracked: HashSet<&str> = self
             .pods
             .iter()
             .filter(|pod| is_tracked(pod))
             .filter_map(|pod| pod.metadata.uid.as_deref())
             .collect();
-        let mut named = status.uncounted_terminated_pods.take().unwrap_or_default();
-        let count = |named: &mut Option<Vec<String>>, counter: &mut Option<i32>| {
-            let all = named.take().unwrap_or_default();
-            let (left, gone): (Vec<_>, Vec<_>) =
+        let mut uncounted = status.uncounted_terminated_pods.take().unwrap_or_default();
+        let count = |uncounted: &mut Option<Vec<String>>, counter: &mut Option<i32>| {
+            let all = uncounted.take().unwrap_or_default();
+            let (remaining, gone): (Vec<_>, Vec<_>) =
                 all.into_iter().partition(|uid| tracked.contains(uid.as_str()));
-            *named = Some(left).filter(|left| !left.is_empty());
+            *uncounted = Some(remaining).filter(|remaining| !remaining.is_empty());
             let sum = counter.unwrap_or(0) + i32::try_from(gone.len()).unwrap_or(i32::MAX);
             *counter = Some(sum).filter(|sum| *sum > 0);
         };
-        count(&mut named.succeeded, &mut status.succeeded);
-        count(&mut named.failed, &mut status.failed);
-        self.name_ended(&mut named);
-        status.uncounted_terminated_pods = Some(named);
+        count(&mut uncounted.succeeded, &mut status.succeeded);
+        count(&mut uncounted.failed, &mut status.failed);
+        self.add_uncounted_pods(&mut uncounted);
+        status.uncounted_terminated_pods = Some(uncounted);
         if self.is_indexed() {
-            status.succeeded = Some(self.completed.len()).filter(|count| *count > 0);
-            status.completed_indexes = Some(self.completed.to_string()).filter(|text| !text.is_empty());
+            status.succeeded = Some(self.completed_indexes.len()).filter(|count| *count > 0);
+            status.completed_indexes =
+                Some(self.completed_indexes.to_string()).filter(|text| !text.is_empty());
             status.failed_indexes = self.failed_indexes.as_ref().map(ToString::to_string);
         }
     }
 
-    fn name_ended(&self, named: &mut UncountedTerminatedPods) {
-        let known: HashSet<String> = named.succeeded.iter().chain(&named.failed).flatten().cloned().collect();
-        let room = MOST.saturating_sub(known.len());
+    fn add_uncounted_pods(&self, uncounted: &mut UncountedTerminatedPods) {
+        let existing: HashSet<String> =
+            uncounted.succeeded.iter().chain(&uncounted.failed).flatten().cloned().collect();
+        let room = MAX_UNCOUNTED_PODS.saturating_sub(existing.len());
         let new = self.pods.iter().filter(|pod| {
             is_tracked(pod)
-                && self.may_go(pod)
-                && pod.metadata.uid.as_ref().is_some_and(|uid| !known.contains(uid))
+                && self.can_remove_finalizer(pod)
+                && pod.metadata.uid.as_ref().is_some_and(|uid| !existing.contains(uid))
         });
         let ended = new.filter(|pod| match pods::phase(pod) {
             "Succeeded" => !self.is_indexed(),
             _ => self.counts_as_failure(pod),
         });
         for pod in ended.take(room) {
-            let list = if pods::phase(pod) == "Succeeded" { &mut named.succeeded } else { &mut named.failed };
+            let list = if pods::phase(pod) == "Succeeded" {
+                &mut uncounted.succeeded
+            } else {
+                &mut uncounted.failed
+            };
             list.get_or_insert_default().extend(pod.metadata.uid.clone());
         }
     }
 
-    /// Announces the end, and tells of it once every pod is counted and gone.
-    fn end(&self, verdict: &Verdict, status: &mut JobStatus, notes: &mut Vec<Note>) {
-        let [announced, over] = verdict.conditions();
-        let named = status.uncounted_terminated_pods.as_ref();
-        let open = named.is_some_and(|named| named.succeeded.is_some() || named.failed.is_some());
+    /// Adds the interim condition (`SuccessCriteriaMet` or `FailureTarget`), and the terminal condition once
+    /// all pods are terminated and counted.
+    fn finish_job(&self, outcome: &JobOutcome, status: &mut JobStatus, events: &mut Vec<PlannedEvent>) {
+        let [interim, terminal] = outcome.condition_types();
+        let uncounted = status.uncounted_terminated_pods.as_ref();
+        let has_uncounted =
+            uncounted.is_some_and(|uncounted| uncounted.succeeded.is_some() || uncounted.failed.is_some());
         let conditions = status.conditions.get_or_insert_default();
-        if !conditions.iter().any(|known| known.type_ == announced && known.status == "True") {
-            conditions.push(verdict.condition(announced, self.now));
+        if !conditions.iter().any(|existing| existing.type_ == interim && existing.status == "True") {
+            conditions.push(outcome.condition(interim, self.now));
         }
-        // Who has not been counted yet still carries the finalizer.
-        if open
+        // Pods that are not counted yet still have the tracking finalizer.
+        if has_uncounted
             || status.terminating != Some(0)
-            || self.pods.iter().any(|pod| is_tracked(pod) && !self.is_told(pod))
+            || self.pods.iter().any(|pod| is_tracked(pod) && !self.is_recorded_by_index(pod))
         {
             return;
         }
-        conditions.push(verdict.condition(over, self.now));
-        if !verdict.success {
-            let reason = reason(&verdict.reason);
-            notes.push(Note::warning(self.job, reason, verdict.message.clone()));
+        conditions.push(outcome.condition(terminal, self.now));
+        if !outcome.success {
+            let reason = event_reason(&outcome.reason);
+            events.push(PlannedEvent::warning(self.job, reason, outcome.message.clone()));
             return;
         }
         status.completion_time = Some(Time(self.now));
-        if self.spec.completions.is_some_and(|wanted| status.succeeded.unwrap_or(0) > wanted) {
+        if self.spec.completions.is_some_and(|completions| status.succeeded.unwrap_or(0) > completions) {
             let message = "Too many succeeded pods running after completion count reached";
-            notes.push(Note::warning(self.job, "TooManySucceededPods", message));
+            events.push(PlannedEvent::warning(self.job, "TooManySucceededPods", message));
         }
-        notes.push(Note::normal(self.job, "Completed", "Job completed"));
+        events.push(PlannedEvent::normal(self.job, "Completed", "Job completed"));
     }
 
-    /// Whether nothing is lost if a pod's finalizer goes after the job is over.
-    fn is_told(&self, pod: &Pod) -> bool {
+    /// Whether a pod's result is kept in `completedIndexes`, so that its finalizer can be removed after the
+    /// Job finishes.
+    fn is_recorded_by_index(&self, pod: &Pod) -> bool {
         pods::phase(pod) == "Succeeded" && self.is_indexed()
     }
 
-    fn note_suspension(&self, status: &mut JobStatus, notes: &mut Vec<Note>) {
+    fn update_suspended_condition(&self, status: &mut JobStatus, events: &mut Vec<PlannedEvent>) {
         let conditions = status.conditions.get_or_insert_default();
-        let known = conditions.iter().position(|known| known.type_ == "Suspended");
-        let was = known.and_then(|at| conditions.get(at)).is_some_and(|known| known.status == "True");
-        if was != self.is_suspended() {
+        let existing = conditions.iter().position(|existing| existing.type_ == "Suspended");
+        let was_suspended =
+            existing.and_then(|at| conditions.get(at)).is_some_and(|existing| existing.status == "True");
+        if was_suspended != self.is_suspended() {
             let (state, reason, message, event) = if self.is_suspended() {
                 ("True", "JobSuspended", "Job suspended", "Suspended")
             } else {
                 ("False", "JobResumed", "Job resumed", "Resumed")
             };
-            known.into_iter().for_each(|at| drop(conditions.remove(at)));
+            existing.into_iter().for_each(|at| drop(conditions.remove(at)));
             conditions.push(condition("Suspended", state, reason, message, self.now));
-            notes.push(Note::normal(self.job, event, message));
-            // A suspended Job has not started, so that its resources and scheduling directives may be changed.
-            status.start_time = was.then_some(Time(self.now));
+            events.push(PlannedEvent::normal(self.job, event, message));
+            // Suspending clears `startTime`, so that the Job's resources and scheduling directives can be changed.
+            status.start_time = was_suspended.then_some(Time(self.now));
         }
         status.conditions = status.conditions.take().filter(|conditions| !conditions.is_empty());
     }
 }
 
-/// The reason of a failure as events carry it.
-fn reason(reason: &str) -> &'static str {
-    let known = [
+/// Maps a failure reason to the static reason of its Event.
+fn event_reason(reason: &str) -> &'static str {
+    let existing = [
         "PodFailurePolicy",
         "BackoffLimitExceeded",
         "DeadlineExceeded",
         "MaxFailedIndexesExceeded",
         "FailedIndexes",
     ];
-    known.into_iter().find(|known| *known == reason).unwrap_or("Failed")
+    existing.into_iter().find(|existing| *existing == reason).unwrap_or("Failed")
 }

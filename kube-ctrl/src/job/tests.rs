@@ -1,7 +1,7 @@
-use super::facts::Facts;
-use super::policy::{Meaning, meaning};
+use super::policy::{PodFailureAction, match_pod_failure_policy};
+use super::sync_context::JobSyncContext;
 use super::{View, plan, status};
-use crate::claim::Claim;
+use crate::claim::ClaimedObjects;
 use crate::pods::Pod;
 use crate::runner::{Action, Object};
 use jiff::Timestamp;
@@ -26,7 +26,8 @@ fn job(spec: Value, status: Value) -> Arc<Job> {
     Arc::new(serde_json::from_value(job).unwrap())
 }
 
-/// A pod of an index (or of none, below zero), with one letter for how it is: running, succeeded, failed, going, or counted and failed.
+/// Builds a Job pod, without a completion index if `index` is negative. `state` is `r` (running), `s`
+/// (succeeded), `f` (failed), `g` (terminating) or `c` (failed and counted).
 fn pod(name: &str, index: i32, state: char) -> Arc<Pod> {
     let phase = match state {
         's' => "Succeeded",
@@ -54,12 +55,13 @@ fn pod(name: &str, index: i32, state: char) -> Arc<Pod> {
 }
 
 fn view(job: Arc<Job>, pods: Vec<Arc<Pod>>) -> View {
-    let claim = Claim { owned: pods, adopt: Vec::new(), release: Vec::new() };
-    View { running: Some((job, claim)), strays: Vec::new() }
+    let claim = ClaimedObjects { owned: pods, adopt: Vec::new(), release: Vec::new() };
+    View { running: Some((job, claim)), orphan_pods: Vec::new() }
 }
 
-/// What a plan does to pods: `+` and the index of new ones, `-name` of deleted ones, `~name` of those that lose their finalizer.
-fn moves(actions: &[Action]) -> Vec<String> {
+/// Summarizes the pod actions of a plan: `+index` for a create, `-name` for a delete, `~name` for a finalizer
+/// removal.
+fn pod_changes(actions: &[Action]) -> Vec<String> {
     actions
         .iter()
         .flat_map(|action| match action {
@@ -68,13 +70,13 @@ fn moves(actions: &[Action]) -> Vec<String> {
                     .metadata
                     .annotations
                     .as_ref()
-                    .and_then(|known| known.get(super::facts::INDEX).cloned());
+                    .and_then(|known| known.get(super::sync_context::COMPLETION_INDEX_KEY).cloned());
                 vec![format!("+{}", index.unwrap_or_default())]
             }
             Action::Delete(delete) => vec![format!("-{}", delete.target.key.name)],
             Action::Patch(patch) => vec![format!("~{}", patch.target.key.name)],
             Action::InOrder(actions) | Action::SlowStart(actions) | Action::Together(actions) => {
-                moves(actions)
+                pod_changes(actions)
             }
             _ => Vec::new(),
         })
@@ -82,11 +84,11 @@ fn moves(actions: &[Action]) -> Vec<String> {
 }
 
 #[test]
-fn as_many_pods_run_as_are_needed() {
+fn job_active_pods_follow_parallelism_and_completions() {
     let check = |spec: Value, status: Value, pods: &[(&str, i32, char)], expected: &[&str]| {
         let made = pods.iter().map(|(name, index, state)| pod(name, *index, *state)).collect();
         let plan = plan::plan(&view(job(spec.clone(), status.clone()), made), now());
-        assert_eq!(moves(&plan.actions), expected, "{spec} {status} {pods:?}");
+        assert_eq!(pod_changes(&plan.actions), expected, "{spec} {status} {pods:?}");
     };
     let none = json!({});
     let indexed = json!({"completionMode": "Indexed"});
@@ -106,17 +108,17 @@ fn as_many_pods_run_as_are_needed() {
         &[("a", -1, 's')],
         &["~a", "+", "+"],
     );
-    // Work queues: nothing new begins once one has succeeded.
+    // A work queue Job starts no new pods once any pod has succeeded.
     check(json!({"completions": null}), json!({"succeeded": 1}), &[("a", -1, 'r')], &[]);
 }
 
 #[test]
-fn failures_slow_a_job_down_and_end_it() {
+fn job_backs_off_on_failure_and_finishes_at_limits() {
     let plan = plan::plan(&view(job(json!({}), json!({})), vec![pod("a", -1, 'c')]), now());
-    assert_eq!((moves(&plan.actions), plan.requeue), (vec![], Some(Duration::from_secs(5))));
+    assert_eq!((pod_changes(&plan.actions), plan.requeue), (vec![], Some(Duration::from_secs(5))));
     let check = |spec: Value, status: Value, pods: Vec<Arc<Pod>>, expected: Option<&str>| {
         let view = view(job(spec.clone(), status), pods);
-        let end = Facts::of(&view, now()).unwrap().end;
+        let end = JobSyncContext::new(&view, now()).unwrap().finish_condition;
         assert_eq!(end.map(|end| end.reason).as_deref(), expected, "{spec}");
     };
     let failed = |count: i32| (0..count).map(|index| pod(&index.to_string(), index, 'f')).collect::<Vec<_>>();
@@ -143,81 +145,85 @@ fn failures_slow_a_job_down_and_end_it() {
 }
 
 #[test]
-fn a_policy_says_what_a_failure_means() {
-    let check = |rules: Value, expected: Meaning| {
+fn job_pod_failure_policy_applies_first_matching_rule() {
+    let check = |rules: Value, expected: PodFailureAction| {
         let job = job(json!({"podFailurePolicy": {"rules": rules}}), json!({}));
-        assert_eq!(meaning(job.spec.as_ref().unwrap(), &pod("a", -1, 'f')), expected, "{rules}");
+        assert_eq!(
+            match_pod_failure_policy(job.spec.as_ref().unwrap(), &pod("a", -1, 'f')),
+            expected,
+            "{rules}"
+        );
     };
     let exit = |action: &str, operator: &str, values: Value| json!({"action": action, "onExitCodes": {"operator": operator, "values": values}});
     let message = "Container c for pod ns/a failed with exit code 42 matching FailJob rule at index 1";
-    check(json!([]), Meaning::Counts);
-    check(json!([exit("Ignore", "In", json!([42]))]), Meaning::Ignored);
+    check(json!([]), PodFailureAction::Count);
+    check(json!([exit("Ignore", "In", json!([42]))]), PodFailureAction::Ignore);
     check(
         json!([exit("Ignore", "NotIn", json!([42])), exit("FailJob", "In", json!([1, 42]))]),
-        Meaning::FailsJob(message.into()),
+        PodFailureAction::FailJob(message.into()),
     );
-    check(json!([exit("FailIndex", "NotIn", json!([1]))]), Meaning::FailsIndex);
+    check(json!([exit("FailIndex", "NotIn", json!([1]))]), PodFailureAction::FailIndex);
     check(
         json!([{"action": "Ignore", "onPodConditions": [{"type": "DisruptionTarget", "status": "True"}]}]),
-        Meaning::Counts,
+        PodFailureAction::Count,
     );
 }
 
-fn told(spec: Value, status: Value, pods: Vec<Arc<Pod>>) -> (JobStatus, usize) {
+fn reported_status(spec: Value, status: Value, pods: Vec<Arc<Pod>>) -> (JobStatus, usize) {
     let report = status::report(&view(job(spec, status), pods), &Ok(()), now());
     let Some(Action::UpdateStatus(object)) = report.actions.first() else { panic!("{report:?}") };
     (object.get::<Job>().unwrap().status.clone().unwrap(), report.actions.len() - 1)
 }
 
 #[test]
-fn ended_pods_are_named_before_they_are_counted() {
-    let (status, _) = told(json!({}), json!({}), vec![pod("a", -1, 's'), pod("b", -1, 'f')]);
-    let named = status.uncounted_terminated_pods.unwrap();
-    assert_eq!((named.succeeded, named.failed), (Some(vec!["a".into()]), Some(vec!["b".into()])));
+fn job_lists_uncounted_terminated_pods_before_counting() {
+    let (status, _) = reported_status(json!({}), json!({}), vec![pod("a", -1, 's'), pod("b", -1, 'f')]);
+    let uncounted = status.uncounted_terminated_pods.unwrap();
+    assert_eq!((uncounted.succeeded, uncounted.failed), (Some(vec!["a".into()]), Some(vec!["b".into()])));
     assert_eq!((status.succeeded, status.failed, status.active), (None, None, Some(2)));
 
-    let named = json!({"uncountedTerminatedPods": {"succeeded": ["a"], "failed": ["b"]}});
-    let (status, _) = told(json!({}), named.clone(), vec![pod("b", -1, 'f')]);
+    let uncounted = json!({"uncountedTerminatedPods": {"succeeded": ["a"], "failed": ["b"]}});
+    let (status, _) = reported_status(json!({}), uncounted.clone(), vec![pod("b", -1, 'f')]);
     let left = status.uncounted_terminated_pods.unwrap();
     assert_eq!((status.succeeded, left.succeeded, left.failed), (Some(1), None, Some(vec!["b".into()])));
 }
 
 #[test]
-fn a_job_is_over_once_everything_is_counted_and_gone() {
+fn job_finishes_after_all_pods_are_counted() {
     let conditions = |status: &JobStatus| {
         let all = status.conditions.iter().flatten();
         all.map(|condition| condition.type_.clone()).collect::<Vec<_>>()
     };
-    let (status, events) = told(json!({"completions": 1}), json!({}), vec![pod("a", -1, 's')]);
+    let (status, events) = reported_status(json!({"completions": 1}), json!({}), vec![pod("a", -1, 's')]);
     assert_eq!((conditions(&status), events), (vec!["SuccessCriteriaMet".to_owned()], 0));
     let status = serde_json::to_value(status).unwrap();
-    let (status, events) = told(json!({"completions": 1}), status, vec![]);
+    let (status, events) = reported_status(json!({"completions": 1}), status, vec![]);
     assert_eq!(conditions(&status), ["SuccessCriteriaMet", "Complete"]);
     assert_eq!((status.succeeded, status.completion_time.is_some(), events), (Some(1), true, 1));
 
     let failing = || vec![pod("a", -1, 'f'), pod("b", -1, 'r')];
-    let (status, _) = told(json!({"backoffLimit": 0}), json!({}), failing());
+    let (status, _) = reported_status(json!({"backoffLimit": 0}), json!({}), failing());
     assert_eq!((conditions(&status), status.terminating), (vec!["FailureTarget".to_owned()], Some(1)));
     let plan = plan::plan(&view(job(json!({"backoffLimit": 0}), json!({})), failing()), now());
-    assert_eq!(moves(&plan.actions), ["-b"]);
+    assert_eq!(pod_changes(&plan.actions), ["-b"]);
 }
 
 #[test]
-fn suspending_and_resuming_are_told() {
-    let (status, events) = told(json!({"suspend": true}), json!({"startTime": now()}), vec![]);
+fn job_suspend_and_resume_update_condition_and_start_time() {
+    let (status, events) = reported_status(json!({"suspend": true}), json!({"startTime": now()}), vec![]);
     let condition = &status.conditions.as_ref().unwrap()[0];
     assert_eq!((condition.type_.as_str(), condition.status.as_str(), events), ("Suspended", "True", 1));
     assert_eq!(status.start_time, None);
-    let (status, _) = told(json!({}), serde_json::to_value(status).unwrap(), vec![]);
+    let (status, _) = reported_status(json!({}), serde_json::to_value(status).unwrap(), vec![]);
     let condition = &status.conditions.as_ref().unwrap()[0];
     assert_eq!((condition.status.as_str(), condition.reason.as_deref()), ("False", Some("JobResumed")));
     assert_eq!(status.start_time.map(|time| time.0), Some(now()));
 }
 
 #[test]
-fn a_new_pod_knows_its_index() {
+fn indexed_job_pod_gets_index_in_hostname_and_env() {
     let view = view(job(json!({"completionMode": "Indexed"}), json!({})), vec![]);
-    let pod = Facts::of(&view, now()).unwrap().make(Some(1));
+    let pod = JobSyncContext::new(&view, now()).unwrap().build_pod(Some(1));
     assert_eq!(pod.metadata.generate_name.as_deref(), Some("sum-1-"));
     assert_eq!(pod.metadata.finalizers.unwrap(), ["batch.kubernetes.io/job-tracking"]);
     let spec = pod.spec.unwrap();
@@ -226,34 +232,35 @@ fn a_new_pod_knows_its_index() {
 }
 
 #[test]
-fn what_has_ended_is_counted_once_it_is_told() {
-    use crate::metrics::Tally;
-    use crate::runner::{Action, Look, Plan, Steps};
+fn job_finished_metrics_follow_status_update() {
+    use crate::metrics::MetricSample;
+    use crate::runner::{Action, ActionCounts, Plan, ReconcileSummary};
     let job = |status: serde_json::Value| -> Job {
         serde_json::from_value(
             serde_json::json!({"metadata": {"name": "j"}, "spec": {"template": {}}, "status": status}),
         )
         .unwrap()
     };
-    let over = serde_json::json!([{"type": "Complete", "status": "True", "reason": "CompletionsReached"}]);
-    let new = job(serde_json::json!({"succeeded": 3, "conditions": over}));
+    let conditions =
+        serde_json::json!([{"type": "Complete", "status": "True", "reason": "CompletionsReached"}]);
+    let new = job(serde_json::json!({"succeeded": 3, "conditions": conditions}));
     let report = Plan::of(vec![Action::UpdateStatus(new.into())]);
-    let look = Look {
-        steps: Steps::default(),
+    let reconciliation = ReconcileSummary {
+        steps: ActionCounts::default(),
         outcome: &Ok(()),
         report: &report,
         took: std::time::Duration::from_secs(1),
         now: jiff::Timestamp::UNIX_EPOCH,
     };
-    let counted = super::count::count(&job(serde_json::json!({"succeeded": 1})), &look);
+    let counted = super::metrics::sync_metrics(&job(serde_json::json!({"succeeded": 1})), &reconciliation);
     let (mode, result) = (("completion_mode", "NonIndexed"), ("result", "succeeded"));
     assert!(
-        counted.contains(&Tally::of("job_controller_job_pods_finished", [mode, result], 2.0)),
+        counted.contains(&MetricSample::of("job_controller_job_pods_finished", [mode, result], 2.0)),
         "{counted:?}"
     );
     let reason = ("reason", "CompletionsReached");
     assert!(
-        counted.contains(&Tally::one("job_controller_jobs_finished", [mode, result, reason])),
+        counted.contains(&MetricSample::one("job_controller_jobs_finished", [mode, result, reason])),
         "{counted:?}"
     );
 }

@@ -20,12 +20,12 @@
 //! `sized: "true"` gets volumes of the CSI driver [`DRIVER`] instead, which enforce their size and can be raw block volumes; `fsType`
 //! chooses their file system. Other parameters, and PVCs with a data source or a selector, are refused.
 
-mod folders;
+mod directories;
 mod plan;
 #[cfg(test)]
 mod tests;
 
-pub use folders::{Folders, MemoryFolders, Provision};
+pub use directories::{Folders, MemoryFolders, Provision};
 
 use crate::runner::{Change, Informer, Informers, Key, Plan, Reconcile, Wiring};
 use crate::storage::{self, PROVISIONED_BY, PROVISIONER as ASKED, SELECTED_NODE, annotation, claim_of};
@@ -52,22 +52,22 @@ pub struct LocalPathProvisioner {
     classes: Informer<StorageClass>,
     nodes: Informer<Node>,
     served: BTreeSet<String>,
-    /// Nodes with this label are served too.
+    /// A label whose nodes are served in addition to those named in `served`.
     label: Option<String>,
-    folders: Arc<dyn Folders>,
+    directories: Arc<dyn Folders>,
 }
 
-/// What there is to do.
+/// The observed state of a PVC or PV that the local-path provisioner must act on.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum View {
     /// A PVC needs a volume; its directory has been created, or creating it failed.
     Wanted {
-        /// The claim.
+        /// The PVC to provision a volume for.
         claim: Arc<PersistentVolumeClaim>,
-        /// Its StorageClass.
+        /// The PVC's StorageClass.
         class: Arc<StorageClass>,
-        /// The host name of its node.
+        /// The hostname of the selected node.
         host: String,
         /// The directory's path, or the error.
         folder: std::result::Result<String, String>,
@@ -76,16 +76,16 @@ pub enum View {
     Grown(Arc<PersistentVolumeClaim>, Arc<PersistentVolume>),
     /// A volume was released; its directory has been removed, or removing it failed.
     Released(Arc<PersistentVolume>, std::result::Result<(), String>),
-    /// A volume was deleted whose directory is retained.
+    /// A PV was deleted, and its directory is retained.
     Parted(Arc<PersistentVolume>),
 }
 
 impl LocalPathProvisioner {
-    /// Creates a provisioner for the named nodes, which creates volumes in `folders`.
+    /// Creates a provisioner for the named nodes, which creates volumes in `directories`.
     pub fn new(
         informers: &Arc<Informers>,
         nodes: impl IntoIterator<Item = String>,
-        folders: Arc<dyn Folders>,
+        directories: Arc<dyn Folders>,
     ) -> Self {
         Self {
             informers: informers.clone(),
@@ -95,7 +95,7 @@ impl LocalPathProvisioner {
             nodes: informers.get(),
             served: nodes.into_iter().collect(),
             label: None,
-            folders,
+            directories,
         }
     }
 
@@ -106,23 +106,25 @@ impl LocalPathProvisioner {
     }
 
     fn serves(&self, node: &str) -> bool {
-        let has = |label: &String| {
-            let known = self.nodes.get(&Key::cluster(node));
-            known.is_none_or(|node| node.metadata.labels.as_ref().is_some_and(|all| all.contains_key(label)))
+        let has_label = |label: &String| {
+            let cached = self.nodes.get(&Key::cluster(node));
+            cached.is_none_or(|node| node.metadata.labels.as_ref().is_some_and(|all| all.contains_key(label)))
         };
-        self.served.contains(node) || self.label.as_ref().is_some_and(has)
+        self.served.contains(node) || self.label.as_ref().is_some_and(has_label)
     }
 
-    async fn claim(&self, claim: Arc<PersistentVolumeClaim>) -> Result<Option<View>> {
-        let named = claim.spec.as_ref().and_then(|spec| spec.volume_name.as_ref());
-        if let Some(volume) = named.filter(|name| !name.is_empty()) {
-            let volume = self.volumes.get(&Key::cluster(volume)).filter(|volume| self.made(volume));
+    async fn observe_claim(&self, claim: Arc<PersistentVolumeClaim>) -> Result<Option<View>> {
+        let volume_name = claim.spec.as_ref().and_then(|spec| spec.volume_name.as_ref());
+        if let Some(volume) = volume_name.filter(|name| !name.is_empty()) {
+            let volume =
+                self.volumes.get(&Key::cluster(volume)).filter(|volume| self.is_provisioned_here(volume));
             return Ok(volume
-                .filter(|volume| plan::has_grown(&claim, volume))
+                .filter(|volume| plan::needs_expansion(&claim, volume))
                 .map(|v| View::Grown(claim, v)));
         }
-        let asked = ASKED.iter().any(|key| annotation(&claim.metadata, key) == Some(PROVISIONER));
-        let node = annotation(&claim.metadata, SELECTED_NODE).filter(|node| asked && self.serves(node));
+        let is_requested = ASKED.iter().any(|key| annotation(&claim.metadata, key) == Some(PROVISIONER));
+        let node =
+            annotation(&claim.metadata, SELECTED_NODE).filter(|node| is_requested && self.serves(node));
         let Some(node) = node.filter(|_| claim.metadata.deletion_timestamp.is_none()) else {
             return Ok(None);
         };
@@ -135,49 +137,53 @@ impl LocalPathProvisioner {
         };
         let host = self.nodes.get(&Key::cluster(node)).ok_or_else(|| missing("node", node))?;
         let labels = host.metadata.labels.as_ref();
-        let host =
-            labels.and_then(|labels| labels.get(plan::HOST)).cloned().unwrap_or_else(|| node.to_owned());
-        let class = storage::claimed_class(&claim).unwrap_or_default();
+        let host = labels
+            .and_then(|labels| labels.get(plan::HOSTNAME_LABEL))
+            .cloned()
+            .unwrap_or_else(|| node.to_owned());
+        let class = storage::requested_class(&claim).unwrap_or_default();
         let class = self.classes.get(&Key::cluster(class)).ok_or_else(|| missing("class", class))?;
-        let folder = match plan::provision(&claim, &class, node) {
-            Ok(request) => self.folders.provision(&request).await,
+        let folder = match plan::provision_request(&claim, &class, node) {
+            Ok(request) => self.directories.provision(&request).await,
             Err(why) => Err(why),
         };
         Ok(Some(View::Wanted { claim, class, host, folder }))
     }
 
-    /// Removes the folder of a released volume. It will not come back, so that the API has the last word: the volume may have been saved since, and
-    /// a claim from a backup may name it again.
-    async fn release(&self, name: &str) -> Result<Option<View>> {
+    /// Removes a released volume's directory. This is irreversible, so the PV and PVC are first read from the
+    /// API server: the PV may have been retained meanwhile, or a restored PVC may reference it again.
+    async fn remove_released_volume(&self, name: &str) -> Result<Option<View>> {
         let client = self.informers.client();
         let volume = Api::<PersistentVolume>::all(client.clone()).get_opt(name).await?;
-        let Some(volume) = volume.filter(|volume| self.made(volume) && plan::is_released(volume)) else {
+        let Some(volume) =
+            volume.filter(|volume| self.is_provisioned_here(volume) && plan::is_released(volume))
+        else {
             return Ok(None);
         };
-        let Some(place) = claim_of(&volume).map(storage::key_of) else { return Ok(None) };
-        let claims: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), &place.namespace);
-        let named = claims.get_opt(&place.name).await?.and_then(|claim| claim.spec?.volume_name);
-        let node = annotation(&volume.metadata, plan::NODE).unwrap_or_default();
-        let removed = if named.as_deref() == Some(name) {
-            Err(format!("PVC {place} still references the volume"))
+        let Some(claim_key) = claim_of(&volume).map(storage::key_of) else { return Ok(None) };
+        let claims: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), &claim_key.namespace);
+        let volume_name = claims.get_opt(&claim_key.name).await?.and_then(|claim| claim.spec?.volume_name);
+        let node = annotation(&volume.metadata, plan::NODE_ANNOTATION).unwrap_or_default();
+        let removed = if volume_name.as_deref() == Some(name) {
+            Err(format!("PVC {claim_key} still references the volume"))
         } else if !self.served.contains(node) && Api::<Node>::all(client).get_opt(node).await?.is_none() {
             Ok(())
         } else {
-            self.folders.remove_from(node, name).await
+            self.directories.remove_from(node, name).await
         };
         Ok(Some(View::Released(Arc::new(volume), removed)))
     }
 
-    /// Whether a volume was made here, for one of the nodes.
-    fn made(&self, volume: &PersistentVolume) -> bool {
-        let node = annotation(&volume.metadata, plan::NODE);
+    /// Whether this provisioner created a PV, on a node that it serves.
+    fn is_provisioned_here(&self, volume: &PersistentVolume) -> bool {
+        let node = annotation(&volume.metadata, plan::NODE_ANNOTATION);
         annotation(&volume.metadata, PROVISIONED_BY) == Some(PROVISIONER)
             && node.is_some_and(|node| self.serves(node))
     }
 }
 
-/// A volume matters to the provisioner itself, and to its claim.
-fn keys(change: &Change<PersistentVolume>) -> Vec<Key> {
+/// Returns the keys to enqueue for a PV change: the PV and its PVC.
+fn volume_and_claim_keys(change: &Change<PersistentVolume>) -> Vec<Key> {
     let volume = change.latest();
     let claim = volume.and_then(|volume| claim_of(volume)).map(storage::key_of);
     volume.map(|volume| Key::of(volume.as_ref())).into_iter().chain(claim).collect()
@@ -192,20 +198,21 @@ impl Reconcile for LocalPathProvisioner {
 
     fn wire(&self, wiring: &Wiring) {
         wiring.primary::<PersistentVolumeClaim>();
-        wiring.watch::<PersistentVolume>(keys);
+        wiring.watch::<PersistentVolume>(volume_and_claim_keys);
     }
 
-    /// Makes and removes folders, too, which can be done again. The volume's object comes after its folder, and goes after it.
+    /// Also creates and removes directories, which is idempotent. A PV is created after its directory exists,
+    /// and deleted after its directory is removed.
     async fn observe(&self, key: &Key) -> Result<Option<View>> {
         if !key.namespace.is_empty() {
             return match self.claims.get(key) {
-                Some(claim) => self.claim(claim).await,
+                Some(claim) => self.observe_claim(claim).await,
                 None => Ok(None),
             };
         }
-        match self.volumes.get(key).filter(|volume| self.made(volume)) {
-            Some(volume) if plan::is_released(&volume) => self.release(&key.name).await,
-            Some(volume) if plan::is_parted(&volume) => Ok(Some(View::Parted(volume))),
+        match self.volumes.get(key).filter(|volume| self.is_provisioned_here(volume)) {
+            Some(volume) if plan::is_released(&volume) => self.remove_released_volume(&key.name).await,
+            Some(volume) if plan::is_deleted_with_retained_data(&volume) => Ok(Some(View::Parted(volume))),
             _ => Ok(None),
         }
     }

@@ -1,21 +1,23 @@
-//! What is written about a folder.
+//! Plans the PV and PVC writes of the local-path provisioner.
 
 use super::{DRIVER, PROVISIONER, Provision, View};
-use crate::runner::{Action, Delete, Kind, Note, Patch, Plan, Severity, Target, reference};
-use crate::storage::{PROVISIONED_BY, SELECTED_NODE, annotation, claim_of, claimed_class, size, wanted_size};
+use crate::runner::{Action, Delete, Kind, Patch, Plan, PlannedEvent, Severity, Target, reference};
+use crate::storage::{
+    PROVISIONED_BY, SELECTED_NODE, annotation, claim_of, requested_class, requested_size, size,
+};
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
 use k8s_openapi::api::storage::v1::StorageClass;
 use serde_json::json;
 use std::time::Duration;
 
-/// On a volume: the node that has its folder.
-pub(super) const NODE: &str = "kube-node/local-path-node";
-/// The label of nodes that volumes name them by.
-pub(super) const HOST: &str = "kubernetes.io/hostname";
-/// Keeps a volume's object until its folder is gone; the name that provisioners share.
+/// The PV annotation that names the node holding the volume's directory.
+pub(super) const NODE_ANNOTATION: &str = "kube-node/local-path-node";
+/// The node label that a PV's node affinity matches.
+pub(super) const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
+/// The standard external provisioner finalizer, which keeps a PV until its directory is removed.
 const FINALIZER: &str = "external-provisioner.volume.kubernetes.io/finalizer";
 
-/// The same for every attempt.
+/// Derives the PV name from the PVC's UID, so that retries use the same name.
 pub(super) fn volume_name(claim: &PersistentVolumeClaim) -> String {
     format!("pvc-{}", claim.metadata.uid.as_deref().unwrap_or_default())
 }
@@ -28,8 +30,8 @@ fn is_sized(class: &StorageClass) -> bool {
     parameter(class, "sized").is_some_and(|sized| sized == "true")
 }
 
-/// The volume that a claim asks for, or why there can be none.
-pub(super) fn provision(
+/// Builds the provisioning request for a PVC, or returns why the PVC is unsupported.
+pub(super) fn provision_request(
     claim: &PersistentVolumeClaim,
     class: &StorageClass,
     node: &str,
@@ -43,15 +45,15 @@ pub(super) fn provision(
     if let Some((key, value)) = class.parameters.iter().flatten().find(|parameter| !is_known(parameter)) {
         return Err(format!("local-path does not support the parameter {key}: {value:?}"));
     }
-    let refusals = [
+    let unsupported = [
         (block && !is_sized(class), "block volumes, except in a StorageClass with the parameter sized"),
         (spec.data_source.is_some() || spec.data_source_ref.is_some(), "data sources"),
         (spec.selector.is_some(), "selectors"),
     ];
-    if let Some((_, what)) = refusals.iter().find(|(is_refused, _)| *is_refused) {
+    if let Some((_, what)) = unsupported.iter().find(|(is_used, _)| *is_used) {
         return Err(format!("local-path does not support {what}"));
     }
-    let bytes = is_sized(class).then(|| u64::try_from(wanted_size(claim).value()).unwrap_or(u64::MAX));
+    let bytes = is_sized(class).then(|| u64::try_from(requested_size(claim).value()).unwrap_or(u64::MAX));
     let fs_type = parameter(class, "fsType").filter(|_| !block).cloned().unwrap_or_default();
     Ok(Provision { volume: volume_name(claim), node: node.to_owned(), bytes, block, fs_type })
 }
@@ -60,8 +62,8 @@ fn phase(volume: &PersistentVolume) -> Option<&str> {
     volume.status.as_ref()?.phase.as_deref()
 }
 
-/// Whether the volume is to go: its claim is gone, and its class or its user wanted it to go with it. Who takes the claim's uid out of the volume
-/// wants it for another one.
+/// Whether a PV should be reclaimed: it is released and has the `Delete` policy. A PV whose `claimRef` UID
+/// was cleared is reserved for a new PVC, and is kept.
 pub(super) fn is_released(volume: &PersistentVolume) -> bool {
     let policy = volume.spec.as_ref().and_then(|spec| spec.persistent_volume_reclaim_policy.as_deref());
     let owner = claim_of(volume).and_then(|claim| claim.uid.as_deref());
@@ -70,78 +72,84 @@ pub(super) fn is_released(volume: &PersistentVolume) -> bool {
         && owner.is_some_and(|uid| !uid.is_empty())
 }
 
-/// Whether only the volume's object is to go: somebody has deleted it, and its folder is not to go with it.
-pub(super) fn is_parted(volume: &PersistentVolume) -> bool {
-    let is_held = volume.metadata.finalizers.iter().flatten().any(|name| name == FINALIZER);
-    let is_leaving = volume.metadata.deletion_timestamp.is_some();
-    is_held && is_leaving && phase(volume) != Some("Bound") && !is_released(volume)
+/// Whether a deleted PV only needs its finalizer removed, because its directory is retained.
+pub(super) fn is_deleted_with_retained_data(volume: &PersistentVolume) -> bool {
+    let has_finalizer = volume.metadata.finalizers.iter().flatten().any(|name| name == FINALIZER);
+    let is_deleting = volume.metadata.deletion_timestamp.is_some();
+    has_finalizer && is_deleting && phase(volume) != Some("Bound") && !is_released(volume)
 }
 
-fn is_driven(volume: &PersistentVolume) -> bool {
+fn is_csi_volume(volume: &PersistentVolume) -> bool {
     volume.spec.as_ref().is_some_and(|spec| spec.csi.is_some())
 }
 
-pub(super) fn has_grown(claim: &PersistentVolumeClaim, volume: &PersistentVolume) -> bool {
-    let wanted = wanted_size(claim);
-    let noted = size(volume.spec.as_ref().and_then(|spec| spec.capacity.as_ref()));
-    let told = size(claim.status.as_ref().and_then(|status| status.capacity.as_ref()));
+pub(super) fn needs_expansion(claim: &PersistentVolumeClaim, volume: &PersistentVolume) -> bool {
+    let requested = requested_size(claim);
+    let volume_capacity = size(volume.spec.as_ref().and_then(|spec| spec.capacity.as_ref()));
+    let claim_capacity = size(claim.status.as_ref().and_then(|status| status.capacity.as_ref()));
     let bound = claim.status.as_ref().is_some_and(|status| status.phase.as_deref() == Some("Bound"));
-    // The PVC of a sized volume stays behind until its node has expanded it.
-    let told = told.filter(|_| !is_driven(volume));
-    bound && [noted, told].into_iter().any(|size| size.is_some_and(|size| size < wanted))
+    // The PVC capacity of a sized volume lags until the kubelet has expanded the volume.
+    let claim_capacity = claim_capacity.filter(|_| !is_csi_volume(volume));
+    bound
+        && [volume_capacity, claim_capacity].into_iter().any(|size| size.is_some_and(|size| size < requested))
 }
 
-fn note<K: Kind>(about: &K, severity: Severity, reason: &'static str, message: String) -> Action {
-    Note { about: reference(about), severity, reason, message }.into()
+fn event<K: Kind>(about: &K, severity: Severity, reason: &'static str, message: String) -> Action {
+    PlannedEvent { about: reference(about), severity, reason, message }.into()
 }
 
-/// When a folder that could not be removed is tried again.
-const RETRY: Duration = Duration::from_secs(30);
+/// The retry interval after a failure to remove a directory.
+const REMOVE_RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
 pub(super) fn plan(view: &View) -> Plan {
-    let plan = Plan::of(steps(view));
-    if matches!(view, View::Released(_, Err(_))) { plan.again_after(RETRY) } else { plan }
+    let plan = Plan::of(plan_actions(view));
+    if matches!(view, View::Released(_, Err(_))) { plan.again_after(REMOVE_RETRY_INTERVAL) } else { plan }
 }
 
-fn steps(view: &View) -> Vec<Action> {
+fn plan_actions(view: &View) -> Vec<Action> {
     match view {
         View::Wanted { claim, class, host, folder: Ok(path) } => {
-            let made = format!("Successfully provisioned volume {}", volume_name(claim));
+            let message = format!("Successfully provisioned volume {}", volume_name(claim));
             vec![
-                Action::Ensure(volume(claim, class, host, path).into()),
-                note(claim.as_ref(), Severity::Normal, "ProvisioningSucceeded", made),
+                Action::Ensure(build_volume(claim, class, host, path).into()),
+                event(claim.as_ref(), Severity::Normal, "ProvisioningSucceeded", message),
             ]
         }
         View::Wanted { claim, class, folder: Err(why), .. } => {
             let class = class.metadata.name.as_deref().unwrap_or_default();
             let message = format!("failed to provision volume with StorageClass {class:?}: {why}");
-            // The scheduler may find another node.
+            // Clear the selected node, so that the scheduler can pick another.
             let body = json!({"metadata": {"uid": claim.metadata.uid, "annotations": {SELECTED_NODE: null}}});
             let reschedule = Patch { target: Target::of(claim.as_ref()), subresource: None, body };
-            vec![note(claim.as_ref(), Severity::Warning, "ProvisioningFailed", message), reschedule.into()]
+            vec![event(claim.as_ref(), Severity::Warning, "ProvisioningFailed", message), reschedule.into()]
         }
-        View::Grown(claim, volume) => grow(claim, volume),
-        // One that is deleted already goes with its last finalizer.
+        View::Grown(claim, volume) => expand(claim, volume),
+        // A PV that is already terminating disappears when its last finalizer is removed.
         View::Released(volume, Ok(())) => {
-            vec![let_go(volume), Delete::of(Target::of(volume.as_ref())).into()]
+            vec![remove_finalizer(volume), Delete::of(Target::of(volume.as_ref())).into()]
         }
-        View::Parted(volume) => vec![let_go(volume)],
+        View::Parted(volume) => vec![remove_finalizer(volume)],
         View::Released(volume, Err(why)) => {
-            vec![note(volume.as_ref(), Severity::Warning, "VolumeFailedDelete", why.clone())]
+            vec![event(volume.as_ref(), Severity::Warning, "VolumeFailedDelete", why.clone())]
         }
     }
 }
 
-/// A volume that only its node can reach, reserved for the claim.
-fn volume(claim: &PersistentVolumeClaim, class: &StorageClass, host: &str, path: &str) -> PersistentVolume {
+/// Builds a PV that is pre-bound to the PVC, with node affinity to its node.
+fn build_volume(
+    claim: &PersistentVolumeClaim,
+    class: &StorageClass,
+    host: &str,
+    path: &str,
+) -> PersistentVolume {
     let spec = claim.spec.clone().unwrap_or_default();
-    let on_host = json!({"matchExpressions": [{"key": HOST, "operator": "In", "values": [host]}]});
+    let on_host = json!({"matchExpressions": [{"key": HOSTNAME_LABEL, "operator": "In", "values": [host]}]});
     let capacity = spec.resources.and_then(|resources| resources.requests).unwrap_or_default();
     let node = annotation(&claim.metadata, SELECTED_NODE);
     let mut volume = json!({
         "metadata": {
             "name": volume_name(claim),
-            "annotations": {PROVISIONED_BY: PROVISIONER, NODE: node},
+            "annotations": {PROVISIONED_BY: PROVISIONER, NODE_ANNOTATION: node},
             "finalizers": [FINALIZER],
         },
         "spec": {
@@ -149,7 +157,7 @@ fn volume(claim: &PersistentVolumeClaim, class: &StorageClass, host: &str, path:
             "accessModes": spec.access_modes,
             "volumeMode": spec.volume_mode.as_deref().unwrap_or("Filesystem"),
             "mountOptions": class.mount_options,
-            "storageClassName": claimed_class(claim),
+            "storageClassName": requested_class(claim),
             "persistentVolumeReclaimPolicy": class.reclaim_policy.as_deref().unwrap_or("Delete"),
             "claimRef": reference(claim),
             "nodeAffinity": {"required": {"nodeSelectorTerms": [on_host]}},
@@ -164,29 +172,30 @@ fn volume(claim: &PersistentVolumeClaim, class: &StorageClass, host: &str, path:
     serde_json::from_value(volume).unwrap_or_default()
 }
 
-/// A directory has room for whatever is asked: PV and PVC only have to say so. A sized volume is left to its node.
-fn grow(claim: &PersistentVolumeClaim, volume: &PersistentVolume) -> Vec<Action> {
-    let size = json!({"storage": wanted_size(claim).to_string()});
+/// Expands a volume. A directory has no size limit, so only the PV and PVC capacities change. A sized volume
+/// is marked for expansion by the kubelet.
+fn expand(claim: &PersistentVolumeClaim, volume: &PersistentVolume) -> Vec<Action> {
+    let size = json!({"storage": requested_size(claim).to_string()});
     let waiting = json!({"type": "FileSystemResizePending", "status": "True", "message": "Waiting for a pod on the node to finish the file system resize."});
-    let status = match is_driven(volume) {
+    let status = match is_csi_volume(volume) {
         true => {
             json!({"allocatedResources": size, "allocatedResourceStatuses": {"storage": "NodeResizePending"}, "conditions": [waiting]})
         }
         false => json!({"capacity": size}),
     };
-    // The PVC first: once the PV has grown, nothing is tried again.
-    let of_claim =
+    // For a sized volume, patch the PVC first, because nothing is retried once the PV has grown.
+    let claim_patch =
         Patch { target: Target::of(claim), subresource: Some("status"), body: json!({"status": status}) };
-    let of_volume =
+    let volume_patch =
         Patch { target: Target::of(volume), subresource: None, body: json!({"spec": {"capacity": size}}) };
-    if is_driven(volume) {
-        vec![of_claim.into(), of_volume.into()]
+    if is_csi_volume(volume) {
+        vec![claim_patch.into(), volume_patch.into()]
     } else {
-        vec![of_volume.into(), of_claim.into()]
+        vec![volume_patch.into(), claim_patch.into()]
     }
 }
 
-fn let_go(volume: &PersistentVolume) -> Action {
+fn remove_finalizer(volume: &PersistentVolume) -> Action {
     let mut finalizers = volume.metadata.finalizers.clone().unwrap_or_default();
     finalizers.retain(|name| name != FINALIZER);
     let meta = json!({"resourceVersion": volume.metadata.resource_version, "finalizers": finalizers});

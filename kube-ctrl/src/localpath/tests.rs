@@ -1,4 +1,4 @@
-use super::plan::{has_grown, is_parted, is_released, plan, provision};
+use super::plan::{is_deleted_with_retained_data, is_released, needs_expansion, plan, provision_request};
 use super::*;
 use crate::runner::{Action, Object};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -10,23 +10,23 @@ fn claim(size: &str, status: Value) -> Arc<PersistentVolumeClaim> {
     Arc::new(serde_json::from_value(json!({"metadata": meta, "spec": spec, "status": status})).unwrap())
 }
 
-fn wanted(folder: std::result::Result<String, String>) -> View {
+fn provisioning_view(directory: std::result::Result<String, String>) -> View {
     let class =
         json!({"metadata": {"name": "local-path"}, "provisioner": PROVISIONER, "reclaimPolicy": "Retain"});
     let class = Arc::new(serde_json::from_value(class).unwrap());
-    View::Wanted { claim: claim("1Gi", json!({})), class, host: "host-1".into(), folder }
+    View::Wanted { claim: claim("1Gi", json!({})), class, host: "host-1".into(), folder: directory }
 }
 
-fn made() -> PersistentVolume {
-    match plan(&wanted(Ok("/v/pvc-u".into()))).actions.remove(0) {
+fn provisioned_volume() -> PersistentVolume {
+    match plan(&provisioning_view(Ok("/v/pvc-u".into()))).actions.remove(0) {
         Action::Ensure(Object::PersistentVolume(volume)) => *volume,
         other => panic!("{other:?}"),
     }
 }
 
 #[test]
-fn a_volume_is_its_claims_and_its_nodes() {
-    let volume = made();
+fn local_path_pv_has_claim_ref_and_node_affinity() {
+    let volume = provisioned_volume();
     let spec = volume.spec.clone().unwrap();
     assert_eq!(volume.metadata.name.as_deref(), Some("pvc-u"));
     assert_eq!(spec.claim_ref.unwrap().uid.as_deref(), Some("u"));
@@ -37,29 +37,29 @@ fn a_volume_is_its_claims_and_its_nodes() {
 }
 
 #[test]
-fn a_failure_sends_the_claim_back_to_the_scheduler() {
-    let failed = plan(&wanted(Err("the disk is full".into())));
+fn local_path_provisioning_failure_clears_selected_node() {
+    let failed = plan(&provisioning_view(Err("the disk is full".into())));
     let [Action::Event(note), Action::Patch(patch)] = &failed.actions[..] else { panic!("{failed:?}") };
     assert_eq!(note.message, "failed to provision volume with StorageClass \"local-path\": the disk is full");
     assert_eq!(patch.body["metadata"]["annotations"], json!({SELECTED_NODE: null}));
 }
 
 #[test]
-fn nobody_gets_an_empty_folder_who_asked_for_data() {
-    let asks = |field: &str, value: Value| {
+fn local_path_rejects_block_mode_and_data_source() {
+    let is_supported = |field: &str, value: Value| {
         let mut claim = serde_json::to_value(&*claim("1Gi", json!({}))).unwrap();
         claim["spec"][field] = value;
-        provision(&serde_json::from_value(claim).unwrap(), &StorageClass::default(), "n1").is_ok()
+        provision_request(&serde_json::from_value(claim).unwrap(), &StorageClass::default(), "n1").is_ok()
     };
-    assert!(asks("volumeMode", json!("Filesystem")));
-    assert!(!asks("volumeMode", json!("Block")));
-    assert!(!asks("dataSource", json!({"kind": "PersistentVolumeClaim", "name": "full"})));
+    assert!(is_supported("volumeMode", json!("Filesystem")));
+    assert!(!is_supported("volumeMode", json!("Block")));
+    assert!(!is_supported("dataSource", json!({"kind": "PersistentVolumeClaim", "name": "full"})));
 }
 
 #[test]
-fn a_volume_goes_after_its_folder() {
+fn local_path_deletes_released_pv_after_its_directory() {
     let in_phase = |phase: &str, policy: &str| {
-        let mut volume = made();
+        let mut volume = provisioned_volume();
         volume.spec.as_mut().unwrap().persistent_volume_reclaim_policy = Some(policy.into());
         volume.status = serde_json::from_value(json!({"phase": phase})).unwrap();
         volume
@@ -77,30 +77,36 @@ fn a_volume_goes_after_its_folder() {
 }
 
 #[test]
-fn a_volume_that_is_deleted_goes_without_its_folder() {
+fn local_path_deleted_pv_with_retained_data_loses_finalizer() {
     let deleted = |phase: &str, policy: &str| {
-        let mut volume = made();
+        let mut volume = provisioned_volume();
         volume.metadata.deletion_timestamp = Some(Time(Timestamp::UNIX_EPOCH));
         volume.spec.as_mut().unwrap().persistent_volume_reclaim_policy = Some(policy.into());
         volume.status = serde_json::from_value(json!({"phase": phase})).unwrap();
         volume
     };
-    assert!(!is_parted(&made()), "nobody has deleted it");
-    assert!(!is_parted(&deleted("Bound", "Retain")) && !is_parted(&deleted("Released", "Delete")));
-    let parted = deleted("Released", "Retain");
-    assert!(is_parted(&parted) && is_parted(&deleted("Available", "Delete")));
-    let plan = plan(&View::Parted(Arc::new(parted)));
+    assert!(!is_deleted_with_retained_data(&provisioned_volume()), "nobody has deleted it");
+    assert!(
+        !is_deleted_with_retained_data(&deleted("Bound", "Retain"))
+            && !is_deleted_with_retained_data(&deleted("Released", "Delete"))
+    );
+    let retained = deleted("Released", "Retain");
+    assert!(
+        is_deleted_with_retained_data(&retained)
+            && is_deleted_with_retained_data(&deleted("Available", "Delete"))
+    );
+    let plan = plan(&View::Parted(Arc::new(retained)));
     let [Action::Patch(patch)] = &plan.actions[..] else { panic!("{plan:?}") };
     assert_eq!(patch.body["metadata"]["finalizers"], json!([]));
 }
 
 #[test]
-fn a_claim_may_grow() {
+fn local_path_expansion_updates_pv_and_pvc_capacity() {
     let bound = json!({"phase": "Bound", "capacity": {"storage": "1Gi"}});
-    assert!(!has_grown(&claim("1Gi", bound.clone()), &made()));
+    assert!(!needs_expansion(&claim("1Gi", bound.clone()), &provisioned_volume()));
     let large = claim("2Gi", bound);
-    assert!(has_grown(&large, &made()));
-    let grown = plan(&View::Grown(large, Arc::new(made())));
+    assert!(needs_expansion(&large, &provisioned_volume()));
+    let grown = plan(&View::Grown(large, Arc::new(provisioned_volume())));
     let sizes = grown.actions.iter().map(|action| match action {
         Action::Patch(patch) => patch.body.to_string(),
         other => panic!("{other:?}"),
@@ -113,11 +119,11 @@ fn a_claim_may_grow() {
 }
 
 #[tokio::test]
-async fn a_size_is_enforced_or_refused() {
+async fn local_path_sized_volume_requires_backend_support() {
     #[derive(Debug)]
-    struct Plain;
+    struct UnsizedBackend;
     #[async_trait::async_trait]
-    impl Folders for Plain {
+    impl Folders for UnsizedBackend {
         async fn make(&self, volume: &str) -> std::result::Result<String, String> {
             Ok(volume.to_owned())
         }
@@ -125,13 +131,16 @@ async fn a_size_is_enforced_or_refused() {
             Ok(())
         }
     }
-    let asked = |parameters: Value| {
+    let request_for = |parameters: Value| {
         let class = json!({"metadata": {}, "provisioner": PROVISIONER, "parameters": parameters});
-        provision(&claim("1Ki", json!({})), &serde_json::from_value(class).unwrap(), "n1")
+        provision_request(&claim("1Ki", json!({})), &serde_json::from_value(class).unwrap(), "n1")
     };
-    let sized = asked(json!({"sized": "true", "fsType": "xfs"})).unwrap();
+    let sized = request_for(json!({"sized": "true", "fsType": "xfs"})).unwrap();
     assert_eq!((sized.bytes, sized.fs_type.as_str()), (Some(1024), "xfs"));
-    assert_eq!(Plain.provision(&sized).await.unwrap_err(), "this node does not support sized volumes");
-    assert_eq!(Plain.provision(&asked(json!({})).unwrap()).await.unwrap(), "pvc-u");
-    assert!(asked(json!({"sized": "yes"})).is_err() && asked(json!({"fsType": "xfs"})).is_err());
+    assert_eq!(
+        UnsizedBackend.provision(&sized).await.unwrap_err(),
+        "this node does not support sized volumes"
+    );
+    assert_eq!(UnsizedBackend.provision(&request_for(json!({})).unwrap()).await.unwrap(), "pvc-u");
+    assert!(request_for(json!({"sized": "yes"})).is_err() && request_for(json!({"fsType": "xfs"})).is_err());
 }

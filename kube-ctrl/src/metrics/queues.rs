@@ -1,6 +1,6 @@
-//! Queues, counted.
+//! The `workqueue_*` metrics.
 
-use super::{gauge, value};
+use super::{encode_value, gauge_encoder};
 use crate::runner::Queue;
 use parking_lot::Mutex;
 use prometheus_client::encoding::DescriptorEncoder;
@@ -14,93 +14,93 @@ use std::fmt;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-const UNFINISHED: &str = "workqueue_unfinished_work_seconds";
-const LONGEST: &str = "workqueue_longest_running_processor_seconds";
+const UNFINISHED_WORK_METRIC: &str = "workqueue_unfinished_work_seconds";
+const LONGEST_RUNNING_METRIC: &str = "workqueue_longest_running_processor_seconds";
 
-type Name = [(&'static str, &'static str); 1];
+type NameLabel = [(&'static str, &'static str); 1];
 
-/// The counters of one queue.
+/// The metrics of one work queue.
 #[derive(Clone, Debug)]
-pub(crate) struct Counted {
+pub(crate) struct QueueMetrics {
     pub(crate) adds: Counter,
     pub(crate) retries: Counter,
     pub(crate) depth: Gauge,
-    pub(crate) waited: Histogram,
-    pub(crate) worked: Histogram,
+    pub(crate) queue_duration: Histogram,
+    pub(crate) work_duration: Histogram,
 }
 
-impl Default for Counted {
+impl Default for QueueMetrics {
     fn default() -> Self {
         Self {
             adds: Counter::default(),
             retries: Counter::default(),
             depth: Gauge::default(),
-            waited: durations(),
-            worked: durations(),
+            queue_duration: duration_histogram(),
+            work_duration: duration_histogram(),
         }
     }
 }
 
 #[derive(Debug)]
-pub(super) struct Queues {
-    adds: Family<Name, Counter>,
-    retries: Family<Name, Counter>,
-    depth: Family<Name, Gauge>,
-    waited: Family<Name, Histogram>,
-    worked: Family<Name, Histogram>,
-    watched: Mutex<Vec<(&'static str, Weak<Queue>)>>,
+pub(super) struct QueueMetricFamilies {
+    adds: Family<NameLabel, Counter>,
+    retries: Family<NameLabel, Counter>,
+    depth: Family<NameLabel, Gauge>,
+    queue_duration: Family<NameLabel, Histogram>,
+    work_duration: Family<NameLabel, Histogram>,
+    queues: Mutex<Vec<(&'static str, Weak<Queue>)>>,
 }
 
-impl Default for Queues {
+impl Default for QueueMetricFamilies {
     fn default() -> Self {
         Self {
             adds: Family::default(),
             retries: Family::default(),
             depth: Family::default(),
-            waited: Family::new_with_constructor(durations),
-            worked: Family::new_with_constructor(durations),
-            watched: Mutex::default(),
+            queue_duration: Family::new_with_constructor(duration_histogram),
+            work_duration: Family::new_with_constructor(duration_histogram),
+            queues: Mutex::default(),
         }
     }
 }
 
-/// From ten nanoseconds to ten seconds.
-fn durations() -> Histogram {
+/// Creates a histogram with buckets from ten nanoseconds to ten seconds.
+fn duration_histogram() -> Histogram {
     Histogram::new(exponential_buckets(1e-8, 10.0, 10))
 }
 
-impl Queues {
+impl QueueMetricFamilies {
     pub(super) fn register(&self, registry: &mut Registry) {
         let registry = registry.sub_registry_with_prefix("workqueue");
         registry.register("adds", "Total number of adds handled by workqueue", self.adds.clone());
         registry.register("retries", "Total number of retries handled by workqueue", self.retries.clone());
         registry.register("depth", "Current depth of workqueue", self.depth.clone());
         let help = "How long in seconds an item stays in workqueue before being requested";
-        registry.register("queue_duration_seconds", help, self.waited.clone());
+        registry.register("queue_duration_seconds", help, self.queue_duration.clone());
         let help = "How long in seconds processing an item from workqueue takes";
-        registry.register("work_duration_seconds", help, self.worked.clone());
+        registry.register("work_duration_seconds", help, self.work_duration.clone());
     }
 
-    pub(super) fn add(&self, name: &'static str) -> Counted {
+    pub(super) fn add(&self, name: &'static str) -> QueueMetrics {
         let labels = [("name", name)];
-        Counted {
+        QueueMetrics {
             adds: self.adds.get_or_create(&labels).clone(),
             retries: self.retries.get_or_create(&labels).clone(),
             depth: self.depth.get_or_create(&labels).clone(),
-            waited: self.waited.get_or_create(&labels).clone(),
-            worked: self.worked.get_or_create(&labels).clone(),
+            queue_duration: self.queue_duration.get_or_create(&labels).clone(),
+            work_duration: self.work_duration.get_or_create(&labels).clone(),
         }
     }
 
-    pub(super) fn watch(&self, name: &'static str, queue: &Arc<Queue>) {
-        self.watched.lock().push((name, Arc::downgrade(queue)));
+    pub(super) fn register_queue(&self, name: &'static str, queue: &Arc<Queue>) {
+        self.queues.lock().push((name, Arc::downgrade(queue)));
     }
 
-    /// The seconds that keys of each name have been worked on by now, together and at most.
-    fn under_way(&self) -> BTreeMap<&'static str, (f64, f64)> {
+    /// Returns the total and the longest duration of the reconciles in progress, in seconds, by queue name.
+    fn in_progress_seconds(&self) -> BTreeMap<&'static str, (f64, f64)> {
         let mut found = BTreeMap::<_, (f64, f64)>::new();
-        for (name, queue) in &*self.watched.lock() {
-            let times = queue.upgrade().map(|queue| queue.under_way()).unwrap_or_default();
+        for (name, queue) in &*self.queues.lock() {
+            let times = queue.upgrade().map(|queue| queue.in_flight_durations()).unwrap_or_default();
             let (all, longest) = found.entry(*name).or_default();
             *all += times.iter().sum::<Duration>().as_secs_f64();
             *longest = times.iter().map(Duration::as_secs_f64).fold(*longest, f64::max);
@@ -109,11 +109,12 @@ impl Queues {
     }
 
     pub(super) fn encode(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
-        let found = self.under_way();
-        let mut all = gauge(encoder, UNFINISHED, "How many seconds of work is in progress")?;
-        found.iter().try_for_each(|(name, (sum, _))| value(&mut all, [("name", name)], *sum))?;
+        let found = self.in_progress_seconds();
+        let mut all =
+            gauge_encoder(encoder, UNFINISHED_WORK_METRIC, "How many seconds of work is in progress")?;
+        found.iter().try_for_each(|(name, (sum, _))| encode_value(&mut all, [("name", name)], *sum))?;
         let help = "How many seconds has the longest running processor for workqueue been running";
-        let mut longest = gauge(encoder, LONGEST, help)?;
-        found.iter().try_for_each(|(name, (_, most))| value(&mut longest, [("name", name)], *most))
+        let mut longest = gauge_encoder(encoder, LONGEST_RUNNING_METRIC, help)?;
+        found.iter().try_for_each(|(name, (_, max))| encode_value(&mut longest, [("name", name)], *max))
     }
 }

@@ -1,4 +1,4 @@
-use super::{Measured, Metrics, Tally};
+use super::{GaugeSource, MetricSample, Metrics};
 use crate::runner::{Key, Queue};
 use prometheus_client::encoding::text::encode;
 use prometheus_client::registry::Registry;
@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 #[tokio::test(start_paused = true)]
-async fn a_queue_is_counted_under_upstreams_names() {
+async fn workqueue_metrics_use_upstream_names() {
     let (metrics, mut registry) = (Metrics::default(), Registry::default());
     metrics.register(&mut registry);
-    let queue = Arc::new(Queue::counted(9, metrics.queue("deployment")));
-    metrics.watch("deployment", &queue);
+    let queue = Arc::new(Queue::with_metrics(9, metrics.queue_metrics("deployment")));
+    metrics.register_queue("deployment", &queue);
     ["a", "b", "b"].iter().for_each(|name| queue.add(Key::new("ns", *name)));
     tokio::time::sleep(Duration::from_secs(2)).await;
     let first = queue.next().await.unwrap();
@@ -31,14 +31,14 @@ async fn a_queue_is_counted_under_upstreams_names() {
 }
 
 #[test]
-fn controllers_count_under_upstreams_names() {
+fn controller_metrics_use_upstream_names() {
     let (metrics, mut registry) = (Metrics::default(), Registry::default());
     metrics.register(&mut registry);
     let code = [("code", "200")];
-    metrics.add(Tally::one("root_ca_cert_publisher_sync", code));
-    metrics.add(Tally::of("root_ca_cert_publisher_sync_duration_seconds", code, 0.003));
-    metrics.add(Tally::of("endpoint_slice_controller_changes", [("operation", "create")], 2.0));
-    metrics.add(Tally::one("unheard_of", []));
+    metrics.record(MetricSample::one("root_ca_cert_publisher_sync", code));
+    metrics.record(MetricSample::of("root_ca_cert_publisher_sync_duration_seconds", code, 0.003));
+    metrics.record(MetricSample::of("endpoint_slice_controller_changes", [("operation", "create")], 2.0));
+    metrics.record(MetricSample::one("unheard_of", []));
     let mut text = String::new();
     encode(&mut text, &registry).unwrap();
     for line in [
@@ -50,21 +50,22 @@ fn controllers_count_under_upstreams_names() {
     }
 }
 
-struct Still;
+struct ConstantGaugeSource;
 
-impl Measured for Still {
-    fn measure(&self) -> Vec<Tally> {
+impl GaugeSource for ConstantGaugeSource {
+    fn measure(&self) -> Vec<MetricSample> {
         let networks =
-            |cidr| Tally::of("node_ipam_controller_cirdset_max_cidrs", [("clusterCIDR", cidr)], 256.0);
+            |cidr| MetricSample::of("node_ipam_controller_cirdset_max_cidrs", [("clusterCIDR", cidr)], 256.0);
         vec![networks("10.0.0.0/16"), networks("10.1.0.0/16")]
     }
 }
 
 #[test]
-fn controllers_say_how_things_stand_as_long_as_they_are_there() {
-    let (metrics, mut registry, still) = (Metrics::default(), Registry::default(), Arc::new(Still));
+fn gauge_source_is_scraped_until_dropped() {
+    let (metrics, mut registry, source) =
+        (Metrics::default(), Registry::default(), Arc::new(ConstantGaugeSource));
     metrics.register(&mut registry);
-    metrics.ask(Arc::<Still>::downgrade(&still));
+    metrics.register_gauge_source(Arc::<ConstantGaugeSource>::downgrade(&source));
     let read = || {
         let mut text = String::new();
         encode(&mut text, &registry).unwrap();
@@ -77,6 +78,6 @@ fn controllers_say_how_things_stand_as_long_as_they_are_there() {
         "node_ipam_controller_cirdset_max_cidrs{clusterCIDR=\"10.1.0.0/16\"} 256.0",
     ];
     assert_eq!(read(), expected);
-    drop(still);
+    drop(source);
     assert_eq!(read(), [""; 0]);
 }

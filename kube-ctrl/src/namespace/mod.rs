@@ -5,7 +5,7 @@ mod plan;
 mod tests;
 
 use crate::Result;
-use crate::discovery::Discovered;
+use crate::discovery::DiscoveredResource;
 use crate::pods::Pod;
 use crate::runner::{Informer, Informers, Key, Plan, Reconcile, Wiring, metadata};
 use futures::future::join_all;
@@ -14,37 +14,38 @@ use k8s_openapi::api::core::v1::Namespace;
 use kube::api::ListParams;
 use std::sync::Arc;
 
-/// How many objects of a resource are looked at to see whether its deletion has begun.
-const GLANCE: u32 = 16;
+/// The size of the first list page, which is used to check whether deletion of a resource's objects has begun.
+const FIRST_PAGE_SIZE: u32 = 16;
 
-/// The controller `namespace-controller`: deletes all content of a terminating namespace, pods before everything
-/// else, and then lets the namespace go by removing the finalizer `kubernetes`.
+/// The `namespace-controller`, which deletes all content of a terminating namespace, pods first, and then
+/// removes the `kubernetes` finalizer.
 #[derive(Debug)]
 pub struct NamespaceController {
     informers: Arc<Informers>,
     namespaces: Informer<Namespace>,
 }
 
-/// A terminating namespace and what is left in it.
+/// A terminating namespace and its remaining content.
 #[derive(Debug)]
 pub struct View {
     namespace: Arc<Namespace>,
-    contents: Vec<Content>,
+    contents: Vec<RemainingResource>,
     discovery_failures: Vec<String>,
     list_failures: Vec<String>,
 }
 
-/// What is left of one resource.
+/// The remaining objects of one resource in a terminating namespace.
 #[derive(Debug)]
-struct Content {
-    resource: Discovered,
-    items: Vec<Item>,
-    /// How many more there are, as far as the server says: all go with one call, so that nobody needs their names.
+struct RemainingResource {
+    resource: DiscoveredResource,
+    items: Vec<RemainingObject>,
+    /// The list's `remainingItemCount`. These objects are not listed, because one `deletecollection` request
+    /// deletes them all.
     unlisted: usize,
 }
 
 #[derive(Clone, Debug)]
-struct Item {
+struct RemainingObject {
     key: Key,
     uid: String,
     finalizers: Vec<String>,
@@ -57,18 +58,22 @@ impl NamespaceController {
         Self { informers: informers.clone(), namespaces: informers.get() }
     }
 
-    async fn content(&self, namespace: &str, resource: Discovered) -> Result<Content> {
+    async fn list_remaining(
+        &self,
+        namespace: &str,
+        resource: DiscoveredResource,
+    ) -> Result<RemainingResource> {
         let client = self.informers.client();
         let (mut items, mut unlisted) = (Vec::new(), 0);
-        let mut params = ListParams::default().limit(GLANCE);
+        let mut params = ListParams::default().limit(FIRST_PAGE_SIZE);
         loop {
             let page = match metadata::list(&client, &resource.resource, Some(namespace), &params).await {
                 Ok(page) => page,
-                // The resource itself went away, for example with its definition.
+                // The resource no longer exists, for example because its CRD was deleted.
                 Err(error) if error.is_not_found() => break,
                 Err(error) => return Err(error),
             };
-            items.extend(page.items.iter().map(|object| Item {
+            items.extend(page.items.iter().map(|object| RemainingObject {
                 key: Key::of(object),
                 uid: object.metadata.uid.clone().unwrap_or_default(),
                 finalizers: object.metadata.finalizers.clone().unwrap_or_default(),
@@ -87,7 +92,7 @@ impl NamespaceController {
                 None => break,
             }
         }
-        Ok(Content { resource, items, unlisted })
+        Ok(RemainingResource { resource, items, unlisted })
     }
 }
 
@@ -110,30 +115,31 @@ impl Reconcile for NamespaceController {
     fn wire(&self, wiring: &Wiring) {
         wiring.primary::<Namespace>();
         let (namespaces, pods) = (self.namespaces.clone(), self.informers.get::<Pod>());
-        // The last pod to go lets the deletion of the rest begin. Those before it are no reason to look at everything again.
+        // Enqueue a terminating namespace only when its last pod is gone, since the remaining content is
+        // deleted after the pods.
         wiring.watch::<Pod>(move |change| {
             let gone = change.old.as_ref().filter(|_| change.new.is_none());
             let namespace = gone.and_then(|pod| pod.metadata.namespace.clone()).map(Key::cluster);
-            let ends = |key: &Key| {
+            let is_drained = |key: &Key| {
                 pods.is_empty_in(&key.name)
                     && namespaces
                         .get(key)
                         .is_some_and(|namespace| namespace.metadata.deletion_timestamp.is_some())
             };
-            namespace.filter(ends).into_iter().collect()
+            namespace.filter(is_drained).into_iter().collect()
         });
     }
 
     async fn observe(&self, key: &Key) -> Result<Option<View>> {
-        let ends = |namespace: &Arc<Namespace>| {
+        let is_terminating = |namespace: &Arc<Namespace>| {
             namespace.metadata.deletion_timestamp.is_some() && !is_finalized(namespace)
         };
-        let Some(namespace) = self.namespaces.get(key).filter(ends) else { return Ok(None) };
+        let Some(namespace) = self.namespaces.get(key).filter(is_terminating) else { return Ok(None) };
         let discovery = self.informers.resources().await?;
         let deletable =
-            |resource: &&Discovered| resource.namespaced && resource.supports(&["delete", "list"]);
+            |resource: &&DiscoveredResource| resource.namespaced && resource.supports(&["delete", "list"]);
         let resources = discovery.resources.iter().filter(deletable).cloned();
-        let lists = join_all(resources.map(|resource| self.content(&key.name, resource))).await;
+        let lists = join_all(resources.map(|resource| self.list_remaining(&key.name, resource))).await;
         let mut view = View {
             namespace,
             contents: Vec::new(),
@@ -159,14 +165,14 @@ impl Reconcile for NamespaceController {
     }
 }
 
-impl Item {
-    fn is_stuck(&self) -> bool {
+impl RemainingObject {
+    fn is_blocked_by_finalizers(&self) -> bool {
         self.deleting && !self.finalizers.is_empty()
     }
 }
 
-impl Content {
-    fn is(&self, group: &str, plural: &str) -> bool {
+impl RemainingResource {
+    fn is_resource(&self, group: &str, plural: &str) -> bool {
         self.resource.resource.group == group && self.resource.resource.plural == plural
     }
 }

@@ -1,6 +1,6 @@
-//! What to delete next, and what the namespace's conditions say about it.
+//! Plans the deletions in a terminating namespace, and computes the namespace's conditions.
 
-use super::{Content, Item, View};
+use super::{RemainingObject, RemainingResource, View};
 use crate::runner::{Action, Delete, Plan, Target};
 use crate::{Error, Result};
 use jiff::Timestamp;
@@ -10,33 +10,36 @@ use kube::api::PropagationPolicy;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// What this controller holds a namespace by.
+/// The entry in a namespace's `spec.finalizers` that this controller removes.
 pub(super) const FINALIZER: &str = "kubernetes";
-/// When to look again after deletions that should be done at once.
-const SOON: Duration = Duration::from_millis(20);
-/// When to look again at objects that others have to finish.
-const LATER: Duration = Duration::from_secs(2);
+/// The requeue delay after deletions that should complete immediately.
+const FAST_REQUEUE: Duration = Duration::from_millis(20);
+/// The requeue delay while objects wait for finalizers or graceful termination, or after a failure.
+const SLOW_REQUEUE: Duration = Duration::from_secs(2);
 
-/// The next deletions: pods first, as others may need what they use; then all the rest; then the namespace.
+/// Plans the next deletions: pods first, since they may still use other objects, then all other content, and
+/// finally the namespace's finalizer.
 pub(super) fn plan(view: &View, now: Timestamp) -> Plan {
-    let pods: Vec<&Content> = view.contents.iter().filter(|content| content.is("", "pods")).collect();
-    let mut next: Vec<&Content> = if pods.is_empty() { view.contents.iter().collect() } else { pods };
-    // Two groups show the same events, of which there are several for each pod.
-    if next.iter().any(|content| content.is("", "events")) {
-        next.retain(|content| !content.is("events.k8s.io", "events"));
+    let pods: Vec<&RemainingResource> =
+        view.contents.iter().filter(|content| content.is_resource("", "pods")).collect();
+    let mut next: Vec<&RemainingResource> =
+        if pods.is_empty() { view.contents.iter().collect() } else { pods };
+    // The core and `events.k8s.io` groups serve the same, often numerous, Events. Delete them only once.
+    if next.iter().any(|content| content.is_resource("", "events")) {
+        next.retain(|content| !content.is_resource("events.k8s.io", "events"));
     }
     if next.is_empty() && view.list_failures.is_empty() && view.discovery_failures.is_empty() {
         return finalize(&view.namespace, now);
     }
-    let fresh = next.iter().any(|content| content.items.iter().any(|item| !item.deleting));
+    let has_undeleted = next.iter().any(|content| content.items.iter().any(|item| !item.deleting));
     let plan =
         Plan::of(vec![Action::Together(next.iter().flat_map(|content| deletions(view, content)).collect())]);
-    plan.again_after(if fresh { SOON } else { LATER })
+    plan.again_after(if has_undeleted { FAST_REQUEUE } else { SLOW_REQUEUE })
 }
 
-/// One deletion for the collection, or one for each object where the resource offers no better.
-fn deletions(view: &View, content: &Content) -> Vec<Action> {
-    let alive: Vec<&Item> = content.items.iter().filter(|item| !item.deleting).collect();
+/// Deletes a resource's objects with one `deletecollection` request, or individually if that verb is unsupported.
+fn deletions(view: &View, content: &RemainingResource) -> Vec<Action> {
+    let alive: Vec<&RemainingObject> = content.items.iter().filter(|item| !item.deleting).collect();
     if alive.is_empty() {
         return Vec::new();
     }
@@ -46,7 +49,7 @@ fn deletions(view: &View, content: &Content) -> Vec<Action> {
         let key = crate::runner::Key::new(namespace, "");
         return vec![Action::DeleteCollection(Box::new(Target::new(resource.clone(), key, "")))];
     }
-    let delete = |item: &&Item| {
+    let delete = |item: &&RemainingObject| {
         let target = Target::new(resource.clone(), item.key.clone(), item.uid.clone());
         Action::from(Delete { propagation: Some(PropagationPolicy::Background), ..Delete::of(target) })
     };
@@ -54,22 +57,22 @@ fn deletions(view: &View, content: &Content) -> Vec<Action> {
 }
 
 fn finalize(namespace: &Namespace, now: Timestamp) -> Plan {
-    let mut left = namespace.clone();
-    let spec = left.spec.get_or_insert_default();
+    let mut finalized = namespace.clone();
+    let spec = finalized.spec.get_or_insert_default();
     spec.finalizers =
         spec.finalizers.take().map(|names| names.into_iter().filter(|n| n != FINALIZER).collect());
     let others = spec.finalizers.as_ref().is_some_and(|finalizers| !finalizers.is_empty());
-    let mut actions = vec![Action::Finalize(left.into())];
-    if others && let Some(status) = status(namespace, Vec::new(), now) {
-        // Somebody else keeps the namespace: say that nothing is left to do here. This comes first, as finalizing
-        // changes the resourceVersion.
+    let mut actions = vec![Action::Finalize(finalized.into())];
+    if others && let Some(status) = status_update(namespace, Vec::new(), now) {
+        // Other finalizers keep the namespace, so report that its content is gone. Do this before finalizing,
+        // which changes the resourceVersion.
         actions.insert(0, status);
         actions.truncate(1);
     }
     Plan::of(actions)
 }
 
-/// The conditions, once a deletion has been tried.
+/// Updates the namespace's conditions after a deletion attempt.
 pub(super) fn report(view: &View, outcome: &Result<()>, now: Timestamp) -> Plan {
     let deletion_began = view.contents.iter().any(|content| content.items.iter().any(|item| item.deleting));
     let failed = outcome.is_err() || !view.list_failures.is_empty() || !view.discovery_failures.is_empty();
@@ -79,26 +82,26 @@ pub(super) fn report(view: &View, outcome: &Result<()>, now: Timestamp) -> Plan 
     let mut found = Vec::new();
     found.extend(discovery_failure(view));
     found.extend(content_failure(view, outcome));
-    found.extend(remaining(view));
-    found.extend(held(view));
-    let retry = Plan::of(status(&view.namespace, found, now).into_iter().collect());
-    if failed { retry.again_after(LATER) } else { retry }
+    found.extend(content_remaining(view));
+    found.extend(finalizers_remaining(view));
+    let retry = Plan::of(status_update(&view.namespace, found, now).into_iter().collect());
+    if failed { retry.again_after(SLOW_REQUEUE) } else { retry }
 }
 
-/// A condition that is true: type, reason, message.
-type Found = (&'static str, &'static str, String);
+/// The type, reason and message of a namespace condition whose status is `True`.
+type TrueCondition = (&'static str, &'static str, String);
 
-fn discovery_failure(view: &View) -> Option<Found> {
+fn discovery_failure(view: &View) -> Option<TrueCondition> {
     let failures = &view.discovery_failures;
     let list = failures.join(", ");
     let message = format!(
         "Discovery failed for some groups, {} failing: unable to retrieve the complete list of server APIs: {list}",
         failures.len()
     );
-    (!failures.is_empty()).then_some((DISCOVERY, "DiscoveryFailed", message))
+    (!failures.is_empty()).then_some((DISCOVERY_FAILURE, "DiscoveryFailed", message))
 }
 
-fn content_failure(view: &View, outcome: &Result<()>) -> Option<Found> {
+fn content_failure(view: &View, outcome: &Result<()>) -> Option<TrueCondition> {
     let mut failures = view.list_failures.clone();
     if let Err(error) = outcome
         && !matches!(error, Error::Conflict(_))
@@ -108,11 +111,11 @@ fn content_failure(view: &View, outcome: &Result<()>) -> Option<Found> {
     failures.sort();
     let count = failures.len();
     let message = format!("Failed to delete all resource types, {count} remaining: {}", failures.join(", "));
-    (count > 0).then_some((CONTENT, "ContentDeletionFailed", message))
+    (count > 0).then_some((CONTENT_FAILURE, "ContentDeletionFailed", message))
 }
 
-fn remaining(view: &View) -> Option<Found> {
-    let count = |content: &Content| {
+fn content_remaining(view: &View) -> Option<TrueCondition> {
+    let count = |content: &RemainingResource| {
         format!(
             "{} has {} resource instances",
             content.resource.group_resource(),
@@ -122,62 +125,65 @@ fn remaining(view: &View) -> Option<Found> {
     let mut counts: Vec<String> = view.contents.iter().map(count).collect();
     counts.sort();
     let message = format!("Some resources are remaining: {}", counts.join(", "));
-    (!counts.is_empty()).then_some((REMAINING, "SomeResourcesRemain", message))
+    (!counts.is_empty()).then_some((CONTENT_REMAINING, "SomeResourcesRemain", message))
 }
 
-fn held(view: &View) -> Option<Found> {
-    let mut held: BTreeMap<&str, usize> = BTreeMap::new();
-    for item in view.contents.iter().flat_map(|content| &content.items).filter(|item| item.is_stuck()) {
-        item.finalizers.iter().for_each(|name| *held.entry(name).or_default() += 1);
+fn finalizers_remaining(view: &View) -> Option<TrueCondition> {
+    let mut by_finalizer: BTreeMap<&str, usize> = BTreeMap::new();
+    for item in
+        view.contents.iter().flat_map(|content| &content.items).filter(|item| item.is_blocked_by_finalizers())
+    {
+        item.finalizers.iter().for_each(|name| *by_finalizer.entry(name).or_default() += 1);
     }
     let counts: Vec<String> =
-        held.iter().map(|(name, count)| format!("{name} in {count} resource instances")).collect();
+        by_finalizer.iter().map(|(name, count)| format!("{name} in {count} resource instances")).collect();
     let message = format!("Some content in the namespace has finalizers remaining: {}", counts.join(", "));
-    (!counts.is_empty()).then_some((FINALIZERS, "SomeFinalizersRemain", message))
+    (!counts.is_empty()).then_some((FINALIZERS_REMAINING, "SomeFinalizersRemain", message))
 }
 
-const DISCOVERY: &str = "NamespaceDeletionDiscoveryFailure";
-const CONTENT: &str = "NamespaceDeletionContentFailure";
-const REMAINING: &str = "NamespaceContentRemaining";
-const FINALIZERS: &str = "NamespaceFinalizersRemaining";
+const DISCOVERY_FAILURE: &str = "NamespaceDeletionDiscoveryFailure";
+const CONTENT_FAILURE: &str = "NamespaceDeletionContentFailure";
+const CONTENT_REMAINING: &str = "NamespaceContentRemaining";
+const FINALIZERS_REMAINING: &str = "NamespaceFinalizersRemaining";
 
-/// What each condition says when all is well.
-const WELL: [(&str, &str, &str); 5] = [
-    (DISCOVERY, "ResourcesDiscovered", "All resources successfully discovered"),
+/// The type, reason and message of each namespace condition when its status is `False`.
+const OK_CONDITIONS: [(&str, &str, &str); 5] = [
+    (DISCOVERY_FAILURE, "ResourcesDiscovered", "All resources successfully discovered"),
     (
         "NamespaceDeletionGroupVersionParsingFailure",
         "ParsedGroupVersions",
         "All legacy kube types successfully parsed",
     ),
-    (CONTENT, "ContentDeleted", "All content successfully deleted, may be waiting on finalization"),
-    (REMAINING, "ContentRemoved", "All content successfully removed"),
-    (FINALIZERS, "ContentHasNoFinalizers", "All content-preserving finalizers finished"),
+    (CONTENT_FAILURE, "ContentDeleted", "All content successfully deleted, may be waiting on finalization"),
+    (CONTENT_REMAINING, "ContentRemoved", "All content successfully removed"),
+    (FINALIZERS_REMAINING, "ContentHasNoFinalizers", "All content-preserving finalizers finished"),
 ];
 
-/// The status update, if the conditions say anything new.
-fn status(namespace: &Namespace, found: Vec<Found>, now: Timestamp) -> Option<Action> {
+/// Returns the namespace's status update, or `None` if the status is unchanged.
+fn status_update(namespace: &Namespace, found: Vec<TrueCondition>, now: Timestamp) -> Option<Action> {
     let old = namespace.status.clone().unwrap_or_default();
-    let known = old.conditions.clone().unwrap_or_default();
-    let condition = |(type_, well, message): &(&str, &str, &str)| {
-        let trouble = found.iter().find(|(found, ..)| found == type_);
-        let (status, reason, message) = match trouble {
+    let existing = old.conditions.clone().unwrap_or_default();
+    let condition = |(type_, ok_reason, message): &(&str, &str, &str)| {
+        let failure = found.iter().find(|(found, ..)| found == type_);
+        let (status, reason, message) = match failure {
             Some((_, reason, message)) => ("True", *reason, message.as_str()),
-            None => ("False", *well, *message),
+            None => ("False", *ok_reason, *message),
         };
-        let before = known.iter().find(|known| known.type_ == *type_ && known.status == status);
+        let before = existing.iter().find(|existing| existing.type_ == *type_ && existing.status == status);
         NamespaceCondition {
             type_: (*type_).into(),
             status: status.into(),
             reason: Some(reason.into()),
             message: Some(message.into()),
             last_transition_time: before
-                .and_then(|known| known.last_transition_time.clone())
+                .and_then(|existing| existing.last_transition_time.clone())
                 .or(Some(Time(now))),
         }
     };
-    let ours = |known: &NamespaceCondition| WELL.iter().any(|(type_, ..)| *type_ == known.type_);
-    let others = known.iter().filter(|known| !ours(known)).cloned();
-    let conditions: Vec<_> = others.chain(WELL.iter().map(condition)).collect();
+    let is_managed =
+        |existing: &NamespaceCondition| OK_CONDITIONS.iter().any(|(type_, ..)| *type_ == existing.type_);
+    let others = existing.iter().filter(|existing| !is_managed(existing)).cloned();
+    let conditions: Vec<_> = others.chain(OK_CONDITIONS.iter().map(condition)).collect();
     let status = NamespaceStatus { conditions: Some(conditions), phase: Some("Terminating".into()) };
     let updated = Namespace { status: Some(status), ..namespace.clone() };
     (updated.status.as_ref() != Some(&old)).then(|| Action::UpdateStatus(updated.into()))

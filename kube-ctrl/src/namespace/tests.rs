@@ -1,7 +1,7 @@
 use super::plan::{plan, report};
-use super::{Content, Item, View};
+use super::{RemainingObject, RemainingResource, View};
 use crate::Error;
-use crate::discovery::Discovered;
+use crate::discovery::DiscoveredResource;
 use crate::runner::{Action, Key, Object};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Namespace;
@@ -13,8 +13,8 @@ fn now() -> Timestamp {
     "2026-01-01T00:10:00Z".parse().unwrap()
 }
 
-fn content(kind: &str, plural: &str, collection: bool, items: &[(&str, bool, &[&str])]) -> Content {
-    let item = |(name, deleting, finalizers): &(&str, bool, &[&str])| Item {
+fn content(kind: &str, plural: &str, collection: bool, items: &[(&str, bool, &[&str])]) -> RemainingResource {
+    let item = |(name, deleting, finalizers): &(&str, bool, &[&str])| RemainingObject {
         key: Key::new("ns", *name),
         uid: (*name).into(),
         finalizers: finalizers.iter().map(|name| (*name).to_owned()).collect(),
@@ -29,11 +29,11 @@ fn content(kind: &str, plural: &str, collection: bool, items: &[(&str, bool, &[&
     };
     let verbs =
         if collection { vec!["delete".into(), "deletecollection".into()] } else { vec!["delete".into()] };
-    let resource = Discovered { resource, namespaced: true, verbs };
-    Content { resource, items: items.iter().map(item).collect(), unlisted: 0 }
+    let resource = DiscoveredResource { resource, namespaced: true, verbs };
+    RemainingResource { resource, items: items.iter().map(item).collect(), unlisted: 0 }
 }
 
-fn view(finalizers: Value, contents: Vec<Content>) -> View {
+fn view(finalizers: Value, contents: Vec<RemainingResource>) -> View {
     let namespace: Namespace = serde_json::from_value(json!({
         "metadata": {"name": "ns", "deletionTimestamp": "2026-01-01T00:00:00Z"},
         "spec": {"finalizers": finalizers},
@@ -60,7 +60,7 @@ fn deleted(view: &View) -> Vec<String> {
 }
 
 #[test]
-fn events_are_deleted_once() {
+fn namespace_deletion_deletes_events_through_one_group() {
     let events = |group: &str| {
         let mut events = content("Event", "events", true, &[("e", false, &[])]);
         events.resource.resource.group = group.into();
@@ -73,7 +73,7 @@ fn events_are_deleted_once() {
 }
 
 #[test]
-fn pods_go_first_then_collections_and_single_objects() {
+fn namespace_deletion_deletes_pods_before_other_content() {
     let pods = || content("Pod", "pods", true, &[("p", false, &[])]);
     let maps = || content("ConfigMap", "configmaps", true, &[("m", false, &[])]);
     let singles = || content("Single", "singles", false, &[("a", false, &[]), ("b", true, &["x"])]);
@@ -85,7 +85,7 @@ fn pods_go_first_then_collections_and_single_objects() {
 }
 
 #[test]
-fn an_empty_namespace_is_let_go() {
+fn empty_namespace_is_finalized_unless_discovery_failed() {
     let finalized = plan(&view(json!(["kubernetes"]), vec![]), now());
     let [Action::Finalize(Object::Namespace(namespace))] = finalized.actions.as_slice() else {
         panic!("{finalized:?}")
@@ -97,9 +97,9 @@ fn an_empty_namespace_is_let_go() {
 }
 
 fn conditions(view: &View, outcome: crate::Result<()>) -> Vec<(String, String, String)> {
-    let told = report(view, &outcome, now());
-    let [Action::UpdateStatus(Object::Namespace(namespace))] = told.actions.as_slice() else {
-        panic!("{told:?}")
+    let triple = report(view, &outcome, now());
+    let [Action::UpdateStatus(Object::Namespace(namespace))] = triple.actions.as_slice() else {
+        panic!("{triple:?}")
     };
     let conditions = namespace.status.clone().unwrap().conditions.unwrap();
     let bad = conditions.into_iter().filter(|condition| condition.status == "True");
@@ -107,31 +107,31 @@ fn conditions(view: &View, outcome: crate::Result<()>) -> Vec<(String, String, S
 }
 
 #[test]
-fn conditions_tell_what_is_left_and_why() {
+fn namespace_conditions_report_remaining_content_and_failures() {
     let view = view(
         json!(["kubernetes"]),
         vec![content("Widget", "widgets", true, &[("a", true, &["x/y"]), ("b", true, &["x/y"])])],
     );
-    let told = |condition: &str, reason: &str, message: &str| {
+    let triple = |condition: &str, reason: &str, message: &str| {
         (condition.to_owned(), reason.to_owned(), message.to_owned())
     };
-    let left = told(
+    let remaining = triple(
         "NamespaceContentRemaining",
         "SomeResourcesRemain",
         "Some resources are remaining: widgets. has 2 resource instances",
     );
-    let held = told(
+    let finalizers_remaining = triple(
         "NamespaceFinalizersRemaining",
         "SomeFinalizersRemain",
         "Some content in the namespace has finalizers remaining: x/y in 2 resource instances",
     );
-    assert_eq!(conditions(&view, Ok(())), [left.clone(), held.clone()]);
+    assert_eq!(conditions(&view, Ok(())), [remaining.clone(), finalizers_remaining.clone()]);
     let refused =
         Err(Error::Rejected(Box::new(kube::core::Status { message: "no".into(), ..Default::default() })));
-    let failed = told(
+    let failed = triple(
         "NamespaceDeletionContentFailure",
         "ContentDeletionFailed",
         "Failed to delete all resource types, 1 remaining: no",
     );
-    assert_eq!(conditions(&view, refused), [failed, left, held]);
+    assert_eq!(conditions(&view, refused), [failed, remaining, finalizers_remaining]);
 }

@@ -6,10 +6,10 @@ mod tests;
 
 pub use pool::Pool;
 
-use crate::metrics::{Metrics, Tally};
+use crate::metrics::{MetricSample, Metrics};
 use crate::runner::{
-    Action, Change, Informer, Informers, Key, Look, Note, Patch, Plan, Reconcile, Severity, Target, Wiring,
-    reference,
+    Action, Change, Informer, Informers, Key, Patch, Plan, PlannedEvent, Reconcile, ReconcileSummary,
+    Severity, Target, Wiring, reference,
 };
 use crate::{Config, Result};
 use ipnet::IpNet;
@@ -20,8 +20,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How often a node that found no network left asks again.
-const RETRY: Duration = Duration::from_secs(30);
+/// The retry interval for a node when no pod CIDR is available.
+const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The controller `cidrAllocator`: sets `spec.podCIDR` and `spec.podCIDRs` on nodes that have none.
 ///
@@ -31,7 +31,7 @@ const RETRY: Duration = Duration::from_secs(30);
 pub struct NodeIpamController {
     nodes: Informer<Node>,
     pools: Vec<Pool>,
-    /// What no node gets a part of.
+    /// The Service CIDRs, which no pod CIDR may overlap.
     reserved: Vec<IpNet>,
     metrics: Metrics,
 }
@@ -40,7 +40,7 @@ pub struct NodeIpamController {
 #[derive(Debug)]
 pub struct View {
     node: Arc<Node>,
-    taken: BTreeSet<IpNet>,
+    allocated: BTreeSet<IpNet>,
 }
 
 impl NodeIpamController {
@@ -49,35 +49,41 @@ impl NodeIpamController {
         Self { nodes: informers.get(), pools: vec![pool], reserved: Vec::new(), metrics: Metrics::default() }
     }
 
-    /// One for a pool of each family that spares the ranges of services, and counts the networks that nodes get and leave.
-    pub(crate) fn over(informers: &Informers, pools: Vec<Pool>, config: &Config, metrics: Metrics) -> Self {
+    /// Creates a controller with one pool per IP family that excludes the Service CIDRs, and records
+    /// allocations and releases in `metrics`.
+    pub(crate) fn with_pools(
+        informers: &Informers,
+        pools: Vec<Pool>,
+        config: &Config,
+        metrics: Metrics,
+    ) -> Self {
         Self { nodes: informers.get(), pools, reserved: config.service_cidrs.clone(), metrics }
     }
 
-    /// All networks that nodes and services have.
-    fn taken(&self) -> BTreeSet<IpNet> {
-        let known = self.nodes.list();
-        let known = known.iter().flat_map(|node| networks(node.spec.as_ref()));
-        // A node that makes no sense elsewhere keeps its network.
-        let odd = self.nodes.unreadable();
-        let odd = odd.iter().flat_map(|node| networks(Some(&node.part("spec"))));
-        known.chain(odd).chain(self.reserved.clone()).collect()
+    /// Returns the pod CIDRs of all nodes, and the Service CIDRs.
+    fn allocated_cidrs(&self) -> BTreeSet<IpNet> {
+        let decoded = self.nodes.list();
+        let decoded = decoded.iter().flat_map(|node| pod_cidrs(node.spec.as_ref()));
+        // A Node that fails to decode still holds its pod CIDRs.
+        let undecodable = self.nodes.unreadable();
+        let undecodable = undecodable.iter().flat_map(|node| pod_cidrs(Some(&node.part("spec"))));
+        decoded.chain(undecodable).chain(self.reserved.clone()).collect()
     }
 }
 
-fn tally(pool: &Pool, metric: &'static str, amount: f64) -> Tally {
-    Tally::of(metric, [("clusterCIDR", &pool.to_string())], amount)
+fn pool_sample(pool: &Pool, metric: &'static str, amount: f64) -> MetricSample {
+    MetricSample::of(metric, [("clusterCIDR", &pool.to_string())], amount)
 }
 
-/// What a node has got, and what it leaves.
-fn moves(change: &Change<Node>) -> [BTreeSet<IpNet>; 2] {
+/// Returns the pod CIDRs that a node change allocates, and those that it releases.
+fn cidr_changes(change: &Change<Node>) -> [BTreeSet<IpNet>; 2] {
     let [old, new] = [&change.old, &change.new].map(|node| -> BTreeSet<IpNet> {
-        node.iter().flat_map(|node| networks(node.spec.as_ref())).collect()
+        node.iter().flat_map(|node| pod_cidrs(node.spec.as_ref())).collect()
     });
     [&new - &old, &old - &new]
 }
 
-fn networks(spec: Option<&NodeSpec>) -> Vec<IpNet> {
+fn pod_cidrs(spec: Option<&NodeSpec>) -> Vec<IpNet> {
     let Some(spec) = spec else { return Vec::new() };
     spec.pod_cidr.iter().chain(spec.pod_cidrs.iter().flatten()).filter_map(|cidr| cidr.parse().ok()).collect()
 }
@@ -100,26 +106,26 @@ impl Reconcile for NodeIpamController {
                 "node_ipam_controller_cidrset_cidrs_allocations",
                 "node_ipam_controller_cidrset_cidrs_releases",
             ];
-            for (metric, moved) in names.into_iter().zip(moves(change)) {
-                pools
-                    .iter()
-                    .for_each(|pool| metrics.add(tally(pool, metric, pool.used(&moved).len() as f64)));
+            for (metric, cidrs) in names.into_iter().zip(cidr_changes(change)) {
+                pools.iter().for_each(|pool| {
+                    metrics.record(pool_sample(pool, metric, pool.overlapping_subnets(&cidrs).len() as f64))
+                });
             }
         });
     }
 
     async fn observe(&self, key: &Key) -> Result<Option<View>> {
-        let wants = |node: &Arc<Node>| {
-            networks(node.spec.as_ref()).is_empty() && node.metadata.deletion_timestamp.is_none()
+        let needs_cidr = |node: &Arc<Node>| {
+            pod_cidrs(node.spec.as_ref()).is_empty() && node.metadata.deletion_timestamp.is_none()
         };
-        let Some(node) = self.nodes.get(key).filter(wants) else { return Ok(None) };
-        Ok(Some(View { node, taken: self.taken() }))
+        let Some(node) = self.nodes.get(key).filter(needs_cidr) else { return Ok(None) };
+        Ok(Some(View { node, allocated: self.allocated_cidrs() }))
     }
 
     fn plan(&self, view: &View, _: Timestamp) -> Plan {
         let node = view.node.as_ref();
-        let free = self.pools.iter().map(|pool| Some(pool.first_free(&view.taken)?.1.to_string()));
-        // Both or none: they cannot be changed later.
+        let free = self.pools.iter().map(|pool| Some(pool.first_free(&view.allocated)?.1.to_string()));
+        // Allocate CIDRs for all IP families or for none, because `podCIDRs` is immutable.
         match free.collect::<Option<Vec<_>>>() {
             Some(cidrs) => {
                 let body = json!({"spec": {"podCIDR": cidrs.first(), "podCIDRs": cidrs}});
@@ -127,34 +133,34 @@ impl Reconcile for NodeIpamController {
             }
             None => {
                 let name = node.metadata.name.as_deref().unwrap_or_default();
-                let note = Note {
+                let event = PlannedEvent {
                     about: reference(node),
                     severity: Severity::Normal,
                     reason: "CIDRNotAvailable",
                     message: format!("Node {name} status is now: CIDRNotAvailable"),
                 };
-                Plan::of(vec![note.into()]).again_after(RETRY)
+                Plan::of(vec![event.into()]).again_after(RETRY_INTERVAL)
             }
         }
     }
 
-    fn count(&self, view: &View, look: &Look<'_>) -> Vec<Tally> {
+    fn count(&self, view: &View, reconciliation: &ReconcileSummary<'_>) -> Vec<MetricSample> {
         let tries = |pool: &Pool| {
-            let (tries, _) = pool.first_free(&view.taken).filter(|_| look.outcome.is_ok())?;
-            Some(tally(pool, "node_ipam_controller_cidrset_allocation_tries_per_request", tries.into()))
+            let (tries, _) = pool.first_free(&view.allocated).filter(|_| reconciliation.outcome.is_ok())?;
+            Some(pool_sample(pool, "node_ipam_controller_cidrset_allocation_tries_per_request", tries.into()))
         };
         self.pools.iter().filter_map(tries).collect()
     }
 
-    fn measure(&self) -> Vec<Tally> {
-        let taken = self.taken();
-        let levels = |pool: &Pool| {
-            let (used, size) = (pool.used(&taken).len() as f64, f64::from(pool.size()));
+    fn measure(&self) -> Vec<MetricSample> {
+        let allocated = self.allocated_cidrs();
+        let gauges = |pool: &Pool| {
+            let (used, size) = (pool.overlapping_subnets(&allocated).len() as f64, f64::from(pool.size()));
             [
-                tally(pool, "node_ipam_controller_cirdset_max_cidrs", size),
-                tally(pool, "node_ipam_controller_cidrset_usage_cidrs", used / size),
+                pool_sample(pool, "node_ipam_controller_cirdset_max_cidrs", size),
+                pool_sample(pool, "node_ipam_controller_cidrset_usage_cidrs", used / size),
             ]
         };
-        self.pools.iter().flat_map(levels).collect()
+        self.pools.iter().flat_map(gauges).collect()
     }
 }

@@ -1,4 +1,4 @@
-//! The networks there are to hand out.
+//! The pool of pod CIDRs within a cluster CIDR.
 
 use crate::{Config, Error, Result};
 use ipnet::IpNet;
@@ -9,62 +9,73 @@ use std::fmt;
 #[doc(alias = "CidrSet")]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pool {
-    whole: IpNet,
-    part: u8,
+    cluster_cidr: IpNet,
+    node_prefix_len: u8,
 }
 
-/// As it is written: `address/length`.
+/// Formats the cluster CIDR as `address/length`.
 impl fmt::Display for Pool {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.whole.fmt(f)
+        self.cluster_cidr.fmt(f)
     }
 }
 
 impl Pool {
-    /// Creates a pool of the subnets with prefix length `part` within `cidr` (`address/length`).
+    /// Creates a pool of the subnets with prefix length `node_prefix_len` within `cidr` (`address/length`).
     ///
     /// # Errors
     /// [`Error::Config`] if `cidr` is invalid or cannot be divided that way.
-    pub fn parse(cidr: &str, part: u8) -> Result<Self> {
-        let whole: IpNet = cidr.parse().map_err(|_| Error::Config("the cluster CIDR cannot be parsed"))?;
-        if !(whole.prefix_len()..=whole.max_prefix_len().min(whole.prefix_len() + 16)).contains(&part) {
+    pub fn parse(cidr: &str, node_prefix_len: u8) -> Result<Self> {
+        let cluster_cidr: IpNet =
+            cidr.parse().map_err(|_| Error::Config("the cluster CIDR cannot be parsed"))?;
+        if !(cluster_cidr.prefix_len()..=cluster_cidr.max_prefix_len().min(cluster_cidr.prefix_len() + 16))
+            .contains(&node_prefix_len)
+        {
             return Err(Error::Config(
                 "the node CIDR mask must be 0 to 16 bits longer than the cluster CIDR mask",
             ));
         }
-        Ok(Self { whole: whole.trunc(), part })
+        Ok(Self { cluster_cidr: cluster_cidr.trunc(), node_prefix_len })
     }
 
-    /// Those of a configuration: one, or one of each family.
-    pub(crate) fn all(config: &Config) -> Result<Vec<Self>> {
-        let part =
+    /// Returns the pools of a configuration: one, or one per IP family for dual-stack.
+    pub(crate) fn from_config(config: &Config) -> Result<Vec<Self>> {
+        let prefix_len_for =
             |cidr: &str| if cidr.contains(':') { config.node_cidr_mask_ipv6 } else { config.node_cidr_mask };
-        let pools = config.cluster_cidr.split(',').map(|cidr| Self::parse(cidr.trim(), part(cidr)));
+        let pools = config.cluster_cidr.split(',').map(|cidr| Self::parse(cidr.trim(), prefix_len_for(cidr)));
         let pools: Vec<Self> = pools.collect::<Result<_>>()?;
-        let families: BTreeSet<_> = pools.iter().map(|pool| pool.whole.addr().is_ipv6()).collect();
+        let families: BTreeSet<_> = pools.iter().map(|pool| pool.cluster_cidr.addr().is_ipv6()).collect();
         (families.len() == pools.len())
             .then_some(pools)
             .ok_or(Error::Config("two cluster CIDRs have the same IP family"))
     }
 
-    /// The lowest network that has no address of those taken, whatever their sizes are, and how many are before it.
-    pub(super) fn first_free(&self, taken: &BTreeSet<IpNet>) -> Option<(u32, IpNet)> {
-        let used = self.used(taken);
-        (0..).zip(self.whole.subnets(self.part).ok()?).find(|(_, network)| !used.contains(network))
+    /// Returns the index and CIDR of the lowest subnet that overlaps no allocated CIDR of any size.
+    pub(super) fn first_free(&self, allocated: &BTreeSet<IpNet>) -> Option<(u32, IpNet)> {
+        let used = self.overlapping_subnets(allocated);
+        (0..)
+            .zip(self.cluster_cidr.subnets(self.node_prefix_len).ok()?)
+            .find(|(_, network)| !used.contains(network))
     }
 
-    /// How many networks there are.
+    /// Returns the number of subnets in the pool.
     pub(super) fn size(&self) -> u32 {
-        1 << (self.part - self.whole.prefix_len())
+        1 << (self.node_prefix_len - self.cluster_cidr.prefix_len())
     }
 
-    /// Its networks that have an address of these.
-    pub(super) fn used<'a>(&self, taken: impl IntoIterator<Item = &'a IpNet>) -> BTreeSet<IpNet> {
-        let within =
-            taken.into_iter().map(|other| if other.contains(&self.whole) { &self.whole } else { other });
-        let parts = |other: &IpNet| {
-            IpNet::new(other.addr(), other.prefix_len().min(self.part))?.trunc().subnets(self.part)
+    /// Returns the pool's subnets that overlap any of these CIDRs.
+    pub(super) fn overlapping_subnets<'a>(
+        &self,
+        allocated: impl IntoIterator<Item = &'a IpNet>,
+    ) -> BTreeSet<IpNet> {
+        let within = allocated
+            .into_iter()
+            .map(|other| if other.contains(&self.cluster_cidr) { &self.cluster_cidr } else { other });
+        let subnets_of = |other: &IpNet| {
+            IpNet::new(other.addr(), other.prefix_len().min(self.node_prefix_len))?
+                .trunc()
+                .subnets(self.node_prefix_len)
         };
-        within.filter(|other| self.whole.contains(*other)).flat_map(parts).flatten().collect()
+        within.filter(|other| self.cluster_cidr.contains(*other)).flat_map(subnets_of).flatten().collect()
     }
 }

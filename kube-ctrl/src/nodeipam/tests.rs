@@ -3,19 +3,19 @@ use crate::runner::{Action, Informers, Reconcile};
 use crate::{Config, Metrics};
 use serde_json::json;
 
-/// What a node gets where others have some networks, and services 10.96.0.0/23.
+/// Asserts the pod CIDRs allocated to a node, given the CIDRs of other nodes and the Service CIDR `10.96.0.0/23`.
 #[track_caller]
 fn check(cidr: &str, others: &[&str], expected: &[&str]) {
     let service_cidrs = vec!["10.96.0.0/23".parse().unwrap()];
     let config = Config { cluster_cidr: cidr.into(), service_cidrs, ..Config::default() };
-    let ipam = NodeIpamController::over(
-        &Informers::silent(),
-        Pool::all(&config).unwrap(),
+    let ipam = NodeIpamController::with_pools(
+        &Informers::unresponsive(),
+        Pool::from_config(&config).unwrap(),
         &config,
         Metrics::default(),
     );
     ipam.nodes.apply(serde_json::from_value(json!({"spec": {"podCIDRs": others}})).unwrap());
-    let view = View { node: Default::default(), taken: ipam.taken() };
+    let view = View { node: Default::default(), allocated: ipam.allocated_cidrs() };
     match &ipam.plan(&view, jiff::Timestamp::MIN).actions[..] {
         [Action::Patch(patch)] => {
             assert_eq!(patch.body["spec"], json!({"podCIDR": expected[0], "podCIDRs": expected}))
@@ -26,7 +26,7 @@ fn check(cidr: &str, others: &[&str], expected: &[&str]) {
 }
 
 #[tokio::test]
-async fn the_lowest_networks_that_overlap_nothing_are_handed_out() {
+async fn node_ipam_allocates_lowest_non_overlapping_cidrs() {
     check("10.244.7.9/16", &[], &["10.244.0.0/24"]);
     check("10.244.0.0/16", &["10.244.0.0/24", "10.244.2.0/24", "fd00::/64"], &["10.244.1.0/24"]);
     check("10.244.0.0/16", &["10.244.0.0/23", "10.244.2.128/25"], &["10.244.3.0/24"]);
@@ -37,7 +37,7 @@ async fn the_lowest_networks_that_overlap_nothing_are_handed_out() {
 }
 
 #[test]
-fn broken_networks_are_refused() {
+fn node_ipam_rejects_invalid_cluster_cidrs() {
     for cidr in
         ["", "10.0.0.0", "10.0.0.0/33", "10.0.0.0/25", "10.0.0.0/7", "fd00::/32", "10.0.0.0/16,10.1.0.0/16"]
     {

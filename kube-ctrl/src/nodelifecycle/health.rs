@@ -1,58 +1,75 @@
-//! Signs of life.
+//! Tracks node heartbeats: Lease renewals and status updates.
 
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::{Node, NodeCondition};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{MicroTime, Time};
 use std::time::Duration;
 
-/// The conditions nobody vouches for when a node is silent.
-const CONDITIONS: [&str; 4] = ["Ready", "MemoryPressure", "DiskPressure", "PIDPressure"];
+/// The node conditions that are set to `Unknown` when heartbeats stop.
+const MONITORED_CONDITIONS: [&str; 4] = ["Ready", "MemoryPressure", "DiskPressure", "PIDPressure"];
 
-/// How long a node may be silent.
+/// How long a node may go without a heartbeat before it is marked unreachable.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Grace {
-    pub(super) usual: Duration,
-    /// One that has never reported, from its creation.
+pub(super) struct GracePeriods {
+    pub(super) monitor: Duration,
+    /// The grace period from creation for a node that has never reported its status.
     pub(super) startup: Duration,
 }
 
-/// The last heartbeats seen, and when they were seen on our own clock.
+/// A node's last heartbeats, and the time at which they were observed on the controller's clock.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Probe {
-    lease: Option<MicroTime>,
-    status: Option<Time>,
-    pub(super) at: Timestamp,
+pub(super) struct ObservedHeartbeat {
+    lease_renew_time: Option<MicroTime>,
+    status_heartbeat_time: Option<Time>,
+    pub(super) observed_at: Timestamp,
 }
 
-impl Probe {
-    /// The same on a clock that is ahead by `step`.
+impl ObservedHeartbeat {
+    /// Returns a copy whose observation time is shifted by `step`.
     pub(super) fn shifted(&self, step: SignedDuration) -> Self {
-        Self { at: self.at.saturating_add(step).unwrap_or(self.at), ..self.clone() }
+        Self {
+            observed_at: self.observed_at.saturating_add(step).unwrap_or(self.observed_at),
+            ..self.clone()
+        }
     }
 }
 
-/// The condition of a type.
+/// Returns the node condition of the given type.
 pub(super) fn condition<'a>(node: &'a Node, type_: &str) -> Option<&'a NodeCondition> {
     node.status.as_ref()?.conditions.as_ref()?.iter().find(|condition| condition.type_ == type_)
 }
 
-/// The status of a condition, none if the node has never reported it.
-pub(super) fn status<'a>(node: &'a Node, type_: &str) -> Option<&'a str> {
+/// Returns the status of a node condition, or `None` if the node has never reported it.
+pub(super) fn condition_status<'a>(node: &'a Node, type_: &str) -> Option<&'a str> {
     condition(node, type_).map(|condition| condition.status.as_str())
 }
 
-/// Whether the node is ready.
+/// Whether the node's `Ready` condition is `True`.
 pub(crate) fn is_ready(node: &Node) -> bool {
-    status(node, "Ready") == Some("True")
+    condition_status(node, "Ready") == Some("True")
 }
 
-/// Notes new heartbeats: a renewed lease or a reported status.
-pub(super) fn probe(known: Option<&Probe>, node: &Node, renewed: Option<MicroTime>, now: Timestamp) -> Probe {
-    // What we wrote ourselves when the node fell silent carries no newer heartbeat.
+/// Updates the observation time if the node's Lease was renewed or its status has a new heartbeat.
+pub(super) fn observe_heartbeat(
+    previous: Option<&ObservedHeartbeat>,
+    node: &Node,
+    renewed: Option<MicroTime>,
+    now: Timestamp,
+) -> ObservedHeartbeat {
+    // The controller's own update to `Unknown` leaves `lastHeartbeatTime` unchanged, so it does not count
+    // as a heartbeat.
     let reported = condition(node, "Ready").and_then(|ready| ready.last_heartbeat_time.clone());
-    let fresh = |at| Probe { lease: renewed.clone(), status: reported.clone(), at };
-    match known {
-        Some(known) if known.lease == renewed && known.status == reported => known.clone(),
+    let fresh = |at| ObservedHeartbeat {
+        lease_renew_time: renewed.clone(),
+        status_heartbeat_time: reported.clone(),
+        observed_at: at,
+    };
+    match previous {
+        Some(previous)
+            if previous.lease_renew_time == renewed && previous.status_heartbeat_time == reported =>
+        {
+            previous.clone()
+        }
         None if reported.is_none() && renewed.is_none() => {
             fresh(node.metadata.creation_timestamp.as_ref().map_or(now, |time| time.0))
         }
@@ -60,25 +77,30 @@ pub(super) fn probe(known: Option<&Probe>, node: &Node, renewed: Option<MicroTim
     }
 }
 
-/// Whether a node has been silent for too long.
-pub(super) fn is_silent(node: &Node, probe: &Probe, grace: Grace, now: Timestamp) -> bool {
-    let grace = if condition(node, "Ready").is_none() { grace.startup } else { grace.usual };
+/// Whether a node has sent no heartbeat within its grace period.
+pub(super) fn is_heartbeat_expired(
+    node: &Node,
+    heartbeat: &ObservedHeartbeat,
+    grace: GracePeriods,
+    now: Timestamp,
+) -> bool {
+    let grace = if condition(node, "Ready").is_none() { grace.startup } else { grace.monitor };
     let limit = SignedDuration::try_from(grace).unwrap_or(SignedDuration::MAX);
-    now.duration_since(probe.at) > limit
+    now.duration_since(heartbeat.observed_at) > limit
 }
 
-/// The node with its conditions set to unknown; none if they are already.
-pub(super) fn silenced(node: &Node, now: Timestamp) -> Option<Node> {
-    let mut silent = node.clone();
-    let conditions = silent.status.get_or_insert_default().conditions.get_or_insert_default();
-    for type_ in CONDITIONS {
-        match conditions.iter_mut().find(|known| known.type_ == type_) {
-            Some(known) if known.status == "Unknown" => {}
-            Some(known) => {
-                known.status = "Unknown".into();
-                known.reason = Some("NodeStatusUnknown".into());
-                known.message = Some("Kubelet stopped posting node status.".into());
-                known.last_transition_time = Some(Time(now));
+/// Returns the node with its conditions set to `Unknown`, or `None` if they already are.
+pub(super) fn with_unknown_conditions(node: &Node, now: Timestamp) -> Option<Node> {
+    let mut updated = node.clone();
+    let conditions = updated.status.get_or_insert_default().conditions.get_or_insert_default();
+    for type_ in MONITORED_CONDITIONS {
+        match conditions.iter_mut().find(|existing| existing.type_ == type_) {
+            Some(existing) if existing.status == "Unknown" => {}
+            Some(existing) => {
+                existing.status = "Unknown".into();
+                existing.reason = Some("NodeStatusUnknown".into());
+                existing.message = Some("Kubelet stopped posting node status.".into());
+                existing.last_transition_time = Some(Time(now));
             }
             None => conditions.push(NodeCondition {
                 type_: type_.into(),
@@ -90,5 +112,5 @@ pub(super) fn silenced(node: &Node, now: Timestamp) -> Option<Node> {
             }),
         }
     }
-    (silent != *node).then_some(silent)
+    (updated != *node).then_some(updated)
 }

@@ -1,4 +1,4 @@
-//! The taints that a node's conditions call for.
+//! Derives a node's taints from its conditions.
 
 use super::health;
 use jiff::Timestamp;
@@ -8,8 +8,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 const NOT_READY: &str = "node.kubernetes.io/not-ready";
 const UNREACHABLE: &str = "node.kubernetes.io/unreachable";
 
-/// Condition, its bad status, and the taint that keeps new pods away.
-const BY_CONDITION: [(&str, &str, &str); 6] = [
+/// Maps a node condition type and status to the key of a `NoSchedule` taint.
+const CONDITION_TAINTS: [(&str, &str, &str); 6] = [
     ("Ready", "False", NOT_READY),
     ("Ready", "Unknown", UNREACHABLE),
     ("MemoryPressure", "True", "node.kubernetes.io/memory-pressure"),
@@ -19,51 +19,55 @@ const BY_CONDITION: [(&str, &str, &str); 6] = [
 ];
 const UNSCHEDULABLE: &str = "node.kubernetes.io/unschedulable";
 
-/// The taint that drives pods away.
-pub(super) fn evicting(node: &Node) -> Option<&'static str> {
-    match health::status(node, "Ready") {
+/// Returns the key of the `NoExecute` taint that a node's `Ready` condition requires, if any.
+pub(super) fn no_execute_taint_key(node: &Node) -> Option<&'static str> {
+    match health::condition_status(node, "Ready") {
         Some("False") => Some(NOT_READY),
         Some("Unknown") => Some(UNREACHABLE),
         _ => None,
     }
 }
 
-/// Whether the node already drives its pods away if it should. The one taint takes the place of the other without waiting for its turn.
-pub(super) fn is_evicting(node: &Node) -> bool {
-    evicting(node).is_none() || taints(node).iter().any(|taint| taint.effect == "NoExecute" && is_ours(taint))
+/// Whether a node needs no `NoExecute` taint or already has one. Swapping `not-ready` and `unreachable` is
+/// not rate limited.
+pub(super) fn has_required_no_execute_taint(node: &Node) -> bool {
+    no_execute_taint_key(node).is_none()
+        || taints(node).iter().any(|taint| taint.effect == "NoExecute" && is_managed(taint))
 }
 
 pub(crate) fn taints(node: &Node) -> &[Taint] {
     node.spec.as_ref().and_then(|spec| spec.taints.as_deref()).unwrap_or_default()
 }
 
-/// What to do about the taints that drive pods away.
+/// How to update a node's `not-ready` and `unreachable` `NoExecute` taints.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Drive {
-    /// Add the one called for, drop the other.
-    Follow,
-    /// Keep what is there, but drop what is not called for.
-    Hold,
-    /// Drop both.
-    Release,
+pub(super) enum NoExecuteMode {
+    /// Add the required taint and remove the other.
+    Apply,
+    /// Add no taint, but remove any that is no longer required.
+    KeepExisting,
+    /// Remove both taints.
+    Remove,
 }
 
-/// The taints the node should have; none if it has them. Taints of others stay as they are, in their order.
-pub(super) fn wanted(node: &Node, drive: Drive, now: Timestamp) -> Option<Vec<Taint>> {
+/// Returns a node's desired taints, or `None` if they are up to date. Taints that this controller does not
+/// manage are kept in order.
+pub(super) fn desired_taints(node: &Node, mode: NoExecuteMode, now: Timestamp) -> Option<Vec<Taint>> {
     let unschedulable = node.spec.as_ref().and_then(|spec| spec.unschedulable) == Some(true);
-    let bad = BY_CONDITION.iter().filter(|(type_, bad, _)| health::status(node, type_) == Some(bad));
+    let bad =
+        CONDITION_TAINTS.iter().filter(|(type_, bad, _)| health::condition_status(node, type_) == Some(bad));
     let mut keys: Vec<&str> = bad.map(|(.., key)| *key).collect();
     keys.extend(unschedulable.then_some(UNSCHEDULABLE));
-    let mut wanted: Vec<(&str, &str)> = keys.into_iter().map(|key| (key, "NoSchedule")).collect();
-    if drive != Drive::Release {
-        wanted.extend(evicting(node).map(|key| (key, "NoExecute")));
+    let mut desired: Vec<(&str, &str)> = keys.into_iter().map(|key| (key, "NoSchedule")).collect();
+    if mode != NoExecuteMode::Remove {
+        desired.extend(no_execute_taint_key(node).map(|key| (key, "NoExecute")));
     }
     let same = |taint: &Taint, (key, effect): &(&str, &str)| taint.key == *key && taint.effect == *effect;
     let mut result: Vec<Taint> = taints(node).to_vec();
-    result.retain(|taint| !is_ours(taint) || wanted.iter().any(|wanted| same(taint, wanted)));
-    for next in wanted {
-        let held = next.1 == "NoExecute" && drive == Drive::Hold;
-        if !held && !result.iter().any(|taint| same(taint, &next)) {
+    result.retain(|taint| !is_managed(taint) || desired.iter().any(|desired| same(taint, desired)));
+    for next in desired {
+        let is_deferred = next.1 == "NoExecute" && mode == NoExecuteMode::KeepExisting;
+        if !is_deferred && !result.iter().any(|taint| same(taint, &next)) {
             result.push(Taint {
                 key: next.0.into(),
                 effect: next.1.into(),
@@ -75,10 +79,12 @@ pub(super) fn wanted(node: &Node, drive: Drive, now: Timestamp) -> Option<Vec<Ta
     (result != taints(node)).then_some(result)
 }
 
-fn is_ours(taint: &Taint) -> bool {
+fn is_managed(taint: &Taint) -> bool {
     let key = taint.key.as_str();
     match taint.effect.as_str() {
-        "NoSchedule" => key == UNSCHEDULABLE || BY_CONDITION.iter().any(|(.., known)| *known == key),
+        "NoSchedule" => {
+            key == UNSCHEDULABLE || CONDITION_TAINTS.iter().any(|(.., managed_key)| *managed_key == key)
+        }
         "NoExecute" => key == NOT_READY || key == UNREACHABLE,
         _ => false,
     }

@@ -1,39 +1,48 @@
-//! The writes that make a claim and a volume each other's.
+//! The writes that bind a PVC and a PV to each other.
 //!
-//! The volume is written first. Whoever dies in between leaves a volume that is reserved for the claim, which is where the next look goes on.
+//! The PV is written first. A crash between the writes leaves a PV whose `claimRef` names the PVC, and the
+//! next reconcile continues from there.
 
-use super::find::{is_for, phase};
+use super::find::{is_bound_to_claim, phase};
 use crate::runner::{Action, Kind, Patch, Target, reference};
 use crate::storage::{BIND_COMPLETED, BOUND_BY_CONTROLLER, annotation, claim_of};
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
 use serde_json::{Value, json};
 
-/// Changes an object's status whatever its version is, as an action before may have changed that.
+/// Patches an object's status without a resourceVersion precondition, because an earlier action may have
+/// changed the object.
 pub(super) fn set_status<K: Kind>(object: &K, status: Value) -> Action {
     let body = json!({"metadata": {"uid": object.meta().uid}, "status": status});
     Patch { target: Target::of(object), subresource: Some("status"), body }.amend()
 }
 
-/// What is left to do until both are bound.
+/// Returns the writes still needed to bind a PV and a PVC.
 pub(super) fn bind(volume: &PersistentVolume, claim: &PersistentVolumeClaim) -> Vec<Action> {
-    let mut actions: Vec<Action> =
-        reserved(volume, claim).map(|volume| Action::Update(volume.into())).into_iter().collect();
+    let mut actions: Vec<Action> = volume_with_claim_ref(volume, claim)
+        .map(|volume| Action::Update(volume.into()))
+        .into_iter()
+        .collect();
     if phase(volume) != "Bound" {
         actions.push(set_status(volume, json!({"phase": "Bound", "message": null})));
     }
-    actions.extend(completed(claim, volume).map(|claim| Action::Update(claim.into())));
+    actions.extend(claim_with_volume_name(claim, volume).map(|claim| Action::Update(claim.into())));
     actions.extend(claim_status(claim, volume).map(|status| set_status(claim, status)));
     actions
 }
 
-/// The volume with the claim's name in it, if it has to be written.
-fn reserved(volume: &PersistentVolume, claim: &PersistentVolumeClaim) -> Option<PersistentVolume> {
-    let known = claim_of(volume);
-    if is_for(volume, claim) && known.is_some_and(|known| known.uid == claim.metadata.uid) {
+/// Returns the PV with its `claimRef` set to the PVC, or `None` if no update is needed.
+fn volume_with_claim_ref(
+    volume: &PersistentVolume,
+    claim: &PersistentVolumeClaim,
+) -> Option<PersistentVolume> {
+    let claim_ref = claim_of(volume);
+    if is_bound_to_claim(volume, claim)
+        && claim_ref.is_some_and(|claim_ref| claim_ref.uid == claim.metadata.uid)
+    {
         return None;
     }
     let mut reserved = volume.clone();
-    if !is_for(volume, claim) {
+    if !is_bound_to_claim(volume, claim) {
         let annotations = reserved.metadata.annotations.get_or_insert_default();
         annotations.insert(BOUND_BY_CONTROLLER.to_owned(), "yes".to_owned());
     }
@@ -41,8 +50,11 @@ fn reserved(volume: &PersistentVolume, claim: &PersistentVolumeClaim) -> Option<
     Some(reserved)
 }
 
-/// The claim with the volume's name in it, if it has to be written.
-fn completed(claim: &PersistentVolumeClaim, volume: &PersistentVolume) -> Option<PersistentVolumeClaim> {
+/// Returns the PVC with its `volumeName` and bind annotations set, or `None` if no update is needed.
+fn claim_with_volume_name(
+    claim: &PersistentVolumeClaim,
+    volume: &PersistentVolume,
+) -> Option<PersistentVolumeClaim> {
     let mut bound = claim.clone();
     let annotations = bound.metadata.annotations.get_or_insert_default();
     annotations.entry(BIND_COMPLETED.to_owned()).or_insert_with(|| "yes".to_owned());
@@ -54,7 +66,8 @@ fn completed(claim: &PersistentVolumeClaim, volume: &PersistentVolume) -> Option
     (bound != *claim).then_some(bound)
 }
 
-/// What the claim's status has to say of its volume. The size is the claim's own once it is bound: a file system grows after its disk.
+/// Returns the status patch for a bound PVC. Capacity is copied from the PV only when binding, because on
+/// expansion the file system grows later than the disk.
 fn claim_status(claim: &PersistentVolumeClaim, volume: &PersistentVolume) -> Option<Value> {
     let (status, spec) = (claim.status.clone().unwrap_or_default(), volume.spec.clone().unwrap_or_default());
     let becomes_bound = status.phase.as_deref() != Some("Bound");
@@ -69,7 +82,7 @@ fn claim_status(claim: &PersistentVolumeClaim, volume: &PersistentVolume) -> Opt
     Some(new)
 }
 
-/// Takes back that a volume was reserved for a claim that has found another. Who reserved it himself keeps that.
+/// Unbinds a PV whose PVC is bound to another PV. A pre-binding made by a user is kept, without its UID.
 pub(super) fn unbind(volume: &PersistentVolume) -> Vec<Action> {
     let mut free = volume.clone();
     let spec = free.spec.get_or_insert_default();

@@ -1,10 +1,10 @@
-//! What a claim lacks.
+//! Plans the binding or provisioning of one PVC.
 
 use super::bind::{bind, set_status};
-use super::find::{best, is_for, mismatch};
+use super::find::{find_best_match, is_bound_to_claim, mismatch};
 use super::{ClaimView, is_bound};
-use crate::runner::{Action, Note, Plan, Severity, reference};
-use crate::storage::{PROVISIONER, SELECTED_NODE, annotation, claim_of, claimed_class};
+use crate::runner::{Action, Plan, PlannedEvent, Severity, reference};
+use crate::storage::{PROVISIONER, SELECTED_NODE, annotation, claim_of, requested_class};
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::api::storage::v1::StorageClass;
 use serde_json::{Value, json};
@@ -14,32 +14,34 @@ pub(super) fn plan(view: &ClaimView) -> Plan {
     let named =
         claim.spec.as_ref().and_then(|spec| spec.volume_name.as_ref()).filter(|name| !name.is_empty());
     Plan::of(match (is_bound(claim), named) {
-        (true, named) => keep(view, named.is_some()),
-        (false, Some(_)) => take(view),
-        (false, None) => seek(view),
+        (true, named) => sync_bound_claim(view, named.is_some()),
+        (false, Some(_)) => sync_prebound_claim(view),
+        (false, None) => sync_unbound_claim(view),
     })
 }
 
-fn note(claim: &PersistentVolumeClaim, severity: Severity, reason: &'static str, message: String) -> Action {
-    Note { about: reference(claim), severity, reason, message }.into()
+fn event(claim: &PersistentVolumeClaim, severity: Severity, reason: &'static str, message: String) -> Action {
+    PlannedEvent { about: reference(claim), severity, reason, message }.into()
 }
 
-/// Sets a phase in which the claim has no volume to speak of, unless its status says so already.
-fn without_volume(claim: &PersistentVolumeClaim, phase: &str) -> Option<Action> {
+/// Sets a PVC's phase and clears the volume details from its status. Returns `None` if the status is up to date.
+fn set_unbound_phase(claim: &PersistentVolumeClaim, phase: &str) -> Option<Action> {
     let status = claim.status.clone().unwrap_or_default();
-    let says = status.phase.as_deref() == Some(phase)
+    let is_up_to_date = status.phase.as_deref() == Some(phase)
         && status.access_modes.is_none()
         && status.capacity.is_none_or(|capacity| capacity.is_empty());
     let none = Value::Null;
     let new = json!({"phase": phase, "accessModes": none, "capacity": none, "currentVolumeAttributesClassName": none});
-    (!says).then(|| set_status(claim, new))
+    (!is_up_to_date).then(|| set_status(claim, new))
 }
 
-/// A claim that was bound stays so, or is lost for ever.
-fn keep(view: &ClaimView, named: bool) -> Vec<Action> {
+/// Syncs a bound PVC: it stays bound to its PV, or becomes `Lost` and is never bound to another.
+fn sync_bound_claim(view: &ClaimView, named: bool) -> Vec<Action> {
     let claim = view.claim.as_ref();
     let lost = match view.volumes.first() {
-        Some(volume) if claim_of(volume).is_none() || is_for(volume, claim) => return bind(volume, claim),
+        Some(volume) if claim_of(volume).is_none() || is_bound_to_claim(volume, claim) => {
+            return bind(volume, claim);
+        }
         Some(_) => {
             ("ClaimMisbound", "Two claims are bound to the same volume, this one is bound incorrectly")
         }
@@ -53,86 +55,87 @@ fn keep(view: &ClaimView, named: bool) -> Vec<Action> {
     if claim.status.as_ref().is_some_and(|status| status.phase.as_deref() == Some("Lost")) {
         return Vec::new();
     }
-    let told = note(claim, Severity::Warning, lost.0, lost.1.to_owned());
-    without_volume(claim, "Lost").into_iter().chain([told]).collect()
+    let warning = event(claim, Severity::Warning, lost.0, lost.1.to_owned());
+    set_unbound_phase(claim, "Lost").into_iter().chain([warning]).collect()
 }
 
-/// A claim that names its volume gets that one or none.
-fn take(view: &ClaimView) -> Vec<Action> {
+/// Syncs an unbound PVC that sets `volumeName`, which can bind only to that PV.
+fn sync_prebound_claim(view: &ClaimView) -> Vec<Action> {
     let claim = view.claim.as_ref();
     let Some(volume) = view.volumes.first() else {
-        return without_volume(claim, "Pending").into_iter().collect();
+        return set_unbound_phase(claim, "Pending").into_iter().collect();
     };
     let name = volume.metadata.name.as_deref().unwrap_or_default();
     let (reason, message) = match claim_of(volume) {
-        Some(_) if is_for(volume, claim) => return bind(volume, claim),
+        Some(_) if is_bound_to_claim(volume, claim) => return bind(volume, claim),
         Some(_) => ("FailedBinding", format!("volume {name:?} already bound to a different claim.")),
         None => match mismatch(volume, claim) {
             None => return bind(volume, claim),
             Some(why) => ("VolumeMismatch", format!("Cannot bind to requested volume {name:?}: {why}")),
         },
     };
-    let told = note(claim, Severity::Warning, reason, message);
-    [told].into_iter().chain(without_volume(claim, "Pending")).collect()
+    let warning = event(claim, Severity::Warning, reason, message);
+    [warning].into_iter().chain(set_unbound_phase(claim, "Pending")).collect()
 }
 
-/// Any other claim gets the volume that suits best, or one that is made for it.
-fn seek(view: &ClaimView) -> Vec<Action> {
+/// Syncs an unbound PVC without `volumeName`: binds the best matching PV, or requests dynamic provisioning.
+fn sync_unbound_claim(view: &ClaimView) -> Vec<Action> {
     let claim = view.claim.as_ref();
     let mode = view.class.as_ref().and_then(|class| class.volume_binding_mode.as_deref());
-    let waits = mode == Some("WaitForFirstConsumer");
-    if let Some(volume) = best(claim, &view.volumes, waits) {
+    let delays_binding = mode == Some("WaitForFirstConsumer");
+    if let Some(volume) = find_best_match(claim, &view.volumes, delays_binding) {
         return bind(volume, claim);
     }
-    if let Some(class) = view.default.as_ref().filter(|_| claimed_class(claim).is_none()) {
+    if let Some(class) = view.default_class.as_ref().filter(|_| requested_class(claim).is_none()) {
         let mut claim = claim.clone();
         claim.spec.get_or_insert_default().storage_class_name = Some(class.clone());
         return vec![Action::Update(claim.into())];
     }
-    let mut actions = match claimed_class(claim).filter(|class| !class.is_empty()) {
-        _ if waits && annotation(&claim.metadata, SELECTED_NODE).is_none() => {
-            vec![patience(claim, &view.waiting)]
+    let mut actions = match requested_class(claim).filter(|class| !class.is_empty()) {
+        _ if delays_binding && annotation(&claim.metadata, SELECTED_NODE).is_none() => {
+            vec![wait_for_consumer_event(claim, &view.unscheduled_pods)]
         }
         Some(name) => provision(claim, name, view.class.as_deref()),
         None => {
             let message = "no persistent volumes available for this claim and no storage class is set";
-            vec![note(claim, Severity::Normal, "FailedBinding", message.to_owned())]
+            vec![event(claim, Severity::Normal, "FailedBinding", message.to_owned())]
         }
     };
-    actions.extend(without_volume(claim, "Pending"));
+    actions.extend(set_unbound_phase(claim, "Pending"));
     actions
 }
 
-fn patience(claim: &PersistentVolumeClaim, pods: &[String]) -> Action {
+fn wait_for_consumer_event(claim: &PersistentVolumeClaim, pods: &[String]) -> Action {
     let (reason, message) = match pods {
         [] => ("WaitForFirstConsumer", "waiting for first consumer to be created before binding".to_owned()),
         [pod] => ("WaitForPodScheduled", format!("waiting for pod {pod} to be scheduled")),
         pods => ("WaitForPodScheduled", format!("waiting for pods {} to be scheduled", pods.join(","))),
     };
-    note(claim, Severity::Normal, reason, message)
+    event(claim, Severity::Normal, reason, message)
 }
 
-/// Asks the provisioner of the class for a volume, by name. It answers with a volume that is reserved for the claim.
+/// Annotates a PVC with its StorageClass's provisioner, which responds by creating a PV that is pre-bound to
+/// the PVC.
 fn provision(claim: &PersistentVolumeClaim, name: &str, class: Option<&StorageClass>) -> Vec<Action> {
-    let failed = |message: String| vec![note(claim, Severity::Warning, "ProvisioningFailed", message)];
+    let failed = |message: String| vec![event(claim, Severity::Warning, "ProvisioningFailed", message)];
     let Some(class) = class else {
         return failed(format!("storageclass.storage.k8s.io {name:?} not found"));
     };
     let provisioner = class.provisioner.as_str();
     if provisioner.starts_with("kubernetes.io/") {
-        // Those that were once a part of Kubernetes are no more, and one never makes any.
+        // In-tree provisioners are not implemented, and `kubernetes.io/no-provisioner` never provisions.
         return failed(format!("no volume plugin matched name: {provisioner}"));
     }
     let mut actions = Vec::new();
-    let mut asked = claim.clone();
-    let annotations = asked.metadata.annotations.get_or_insert_default();
+    let mut annotated = claim.clone();
+    let annotations = annotated.metadata.annotations.get_or_insert_default();
     PROVISIONER.iter().for_each(|key| _ = annotations.insert((*key).to_owned(), provisioner.to_owned()));
-    if asked != *claim {
-        actions.push(Action::Update(asked.into()));
+    if annotated != *claim {
+        actions.push(Action::Update(annotated.into()));
     }
     let message = format!(
         "Waiting for a volume to be created either by the external provisioner '{provisioner}' or manually by the system administrator. If volume creation is delayed, please verify that the provisioner is running and correctly registered."
     );
-    actions.push(note(claim, Severity::Normal, "ExternalProvisioning", message));
+    actions.push(event(claim, Severity::Normal, "ExternalProvisioning", message));
     actions
 }

@@ -20,15 +20,16 @@ pub use recycle::{RecycleView, Recycler, RecyclerTemplates};
 use crate::Result;
 use crate::pods::{self, Pod};
 use crate::runner::{Change, Informer, Informers, Key, Plan, Reconcile, Wiring};
-use crate::storage::{self, BIND_COMPLETED, BY_CLAIM, annotation, claim_of, claimed_class};
+use crate::storage::{self, BIND_COMPLETED, BY_CLAIM, annotation, claim_of, requested_class};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
 use k8s_openapi::api::storage::v1::StorageClass;
 use kube::api::Api;
 use std::sync::Arc;
 
-/// The index of volumes by what they are for, and of claims by what they wait for.
-const BY_PURPOSE: &str = "purpose";
+/// The name of the index of PVs by `claimRef` and of PVCs by `volumeName`. Objects without that field are
+/// indexed by StorageClass.
+const BY_BINDING: &str = "purpose";
 
 /// Binds PVCs to PVs.
 #[derive(Debug)]
@@ -44,12 +45,12 @@ pub struct ClaimBinder {
 pub struct ClaimView {
     claim: Arc<PersistentVolumeClaim>,
     class: Option<Arc<StorageClass>>,
-    /// The class that a claim gets that says nothing about classes.
-    default: Option<String>,
-    /// The volume that it names, or those that might suit.
+    /// The name of the default StorageClass, for a PVC that sets none.
+    default_class: Option<String>,
+    /// The PV that the PVC names, or else the candidate PVs.
     volumes: Vec<Arc<PersistentVolume>>,
-    /// Names of the pods that use it and have no node yet.
-    waiting: Vec<String>,
+    /// The names of the unscheduled pods that use the PVC.
+    unscheduled_pods: Vec<String>,
 }
 
 /// Syncs each PV's phase with its PVC.
@@ -60,41 +61,42 @@ pub struct VolumeBinder {
     volumes: Informer<PersistentVolume>,
 }
 
-/// A PV and its claim.
+/// A PV and the state of the PVC that it references.
 #[derive(Debug)]
 pub struct VolumeView {
     volume: Arc<PersistentVolume>,
-    claim: Claimant,
+    claim: ClaimRefState,
 }
 
-/// Whose a volume is.
+/// The state of the PVC that a PV's `claimRef` points to.
 #[derive(Clone, Debug)]
-enum Claimant {
-    /// Nobody's yet.
-    None,
-    /// Somebody's who is gone.
-    Gone,
-    Here(Arc<PersistentVolumeClaim>),
+enum ClaimRefState {
+    /// The PV has no `claimRef`, or a `claimRef` without a UID.
+    Unbound,
+    /// The referenced PVC has been deleted.
+    Deleted,
+    Exists(Arc<PersistentVolumeClaim>),
 }
 
-fn of_class(class: &str) -> String {
+fn class_index_key(class: &str) -> String {
     format!("of class {class}")
 }
 
-/// Index words of a volume: its claim, or the class of a free one.
-fn volume_words(volume: &PersistentVolume) -> Vec<String> {
+/// Returns a PV's index key: its PVC, or its StorageClass if it has no `claimRef`.
+fn volume_index_keys(volume: &PersistentVolume) -> Vec<String> {
     let claim = claim_of(volume).map(|claim| storage::key_of(claim).to_string());
-    vec![claim.unwrap_or_else(|| of_class(storage::class_of(volume)))]
+    vec![claim.unwrap_or_else(|| class_index_key(storage::class_of(volume)))]
 }
 
-/// Index words of a claim: the volume it names, or the class of one that has none.
-fn awaited_words(claim: &PersistentVolumeClaim) -> Vec<String> {
+/// Returns a PVC's index key: its `volumeName`, or its StorageClass if it names no PV.
+fn claim_index_keys(claim: &PersistentVolumeClaim) -> Vec<String> {
     let named = claim.spec.as_ref().and_then(|spec| spec.volume_name.clone());
     let named = named.filter(|name| !name.is_empty());
-    vec![named.unwrap_or_else(|| of_class(claimed_class(claim).unwrap_or_default()))]
+    vec![named.unwrap_or_else(|| class_index_key(requested_class(claim).unwrap_or_default()))]
 }
 
-/// Whether a claim is bound for good. One that only its status calls so was bound by hand, and may be in use.
+/// Whether a PVC's binding is complete. A PVC in phase `Bound` without the `bind-completed` annotation was
+/// bound manually, and may be in use.
 fn is_bound(claim: &PersistentVolumeClaim) -> bool {
     let phase = claim.status.as_ref().and_then(|status| status.phase.as_deref());
     annotation(&claim.metadata, BIND_COMPLETED).is_some() || phase == Some("Bound")
@@ -104,38 +106,39 @@ impl ClaimBinder {
     /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {
         let (claims, volumes, pods) = (informers.get(), informers.get(), informers.get());
-        claims.index(BY_PURPOSE, awaited_words);
-        volumes.index(BY_PURPOSE, volume_words);
-        pods.index(BY_CLAIM, storage::claim_words);
+        claims.index(BY_BINDING, claim_index_keys);
+        volumes.index(BY_BINDING, volume_index_keys);
+        pods.index(BY_CLAIM, storage::claim_index_values);
         Self { claims, volumes, classes: informers.get(), pods }
     }
 
-    fn volumes_for(&self, claim: &PersistentVolumeClaim, key: &Key) -> Vec<Arc<PersistentVolume>> {
+    fn candidate_volumes(&self, claim: &PersistentVolumeClaim, key: &Key) -> Vec<Arc<PersistentVolume>> {
         let named = claim.spec.as_ref().and_then(|spec| spec.volume_name.as_deref()).unwrap_or_default();
         if is_bound(claim) || !named.is_empty() {
             return self.volumes.get(&Key::cluster(named)).into_iter().collect();
         }
-        let class = of_class(claimed_class(claim).unwrap_or_default());
-        let reserved = self.volumes.by_index(BY_PURPOSE, &key.to_string()).into_iter();
-        // A volume that was bound by hand need not say so itself.
+        let class = class_index_key(requested_class(claim).unwrap_or_default());
+        let reserved = self.volumes.by_index(BY_BINDING, &key.to_string()).into_iter();
+        // A manually bound PV may lack a `claimRef`, so check that no bound PVC names it.
         let is_free = |volume: &Arc<PersistentVolume>| {
             let name = volume.metadata.name.as_deref().unwrap_or_default();
-            !self.claims.by_index(BY_PURPOSE, name).iter().any(|claim| is_bound(claim))
+            !self.claims.by_index(BY_BINDING, name).iter().any(|claim| is_bound(claim))
         };
-        reserved.chain(self.volumes.by_index(BY_PURPOSE, &class).into_iter().filter(is_free)).collect()
+        reserved.chain(self.volumes.by_index(BY_BINDING, &class).into_iter().filter(is_free)).collect()
     }
 }
 
-/// The claims that a changed volume may matter to: its own, those that name it, and when it is free those that wait for one.
-fn claims_for(claims: &Informer<PersistentVolumeClaim>, change: &Change<PersistentVolume>) -> Vec<Key> {
+/// Returns the PVCs affected by a PV change: its `claimRef`, PVCs that name it, and, if it is unclaimed,
+/// pending PVCs of its class.
+fn affected_claims(claims: &Informer<PersistentVolumeClaim>, change: &Change<PersistentVolume>) -> Vec<Key> {
     let mut keys = Vec::new();
     for volume in change.versions() {
-        let mut words = vec![volume.metadata.name.clone().unwrap_or_default()];
+        let mut index_keys = vec![volume.metadata.name.clone().unwrap_or_default()];
         match claim_of(volume) {
             Some(claim) => keys.push(storage::key_of(claim)),
-            None => words.push(of_class(storage::class_of(volume))),
+            None => index_keys.push(class_index_key(storage::class_of(volume))),
         }
-        let waiting = words.iter().flat_map(|word| claims.by_index(BY_PURPOSE, word));
+        let waiting = index_keys.iter().flat_map(|index_key| claims.by_index(BY_BINDING, index_key));
         keys.extend(waiting.map(|claim| Key::of(claim.as_ref())));
     }
     keys
@@ -148,7 +151,7 @@ impl Reconcile for ClaimBinder {
         "persistentvolume-controller"
     }
 
-    /// One, or else two claims could be given the same volume.
+    /// Uses a single worker, so that two PVCs are never bound to the same PV.
     fn workers(&self) -> usize {
         1
     }
@@ -156,28 +159,28 @@ impl Reconcile for ClaimBinder {
     fn wire(&self, wiring: &Wiring) {
         wiring.primary::<PersistentVolumeClaim>();
         let claims = self.claims.clone();
-        wiring.watch::<PersistentVolume>(move |change| claims_for(&claims, change));
+        wiring.watch::<PersistentVolume>(move |change| affected_claims(&claims, change));
         let claims = self.claims.clone();
-        // Also those without a class, which may get this one.
+        // Also enqueue PVCs without a class, since this StorageClass may be the default.
         wiring.watch::<StorageClass>(move |change| {
             let name = change.latest().and_then(|class| class.metadata.name.clone()).unwrap_or_default();
-            let waiting = [name.as_str(), ""].map(|name| claims.by_index(BY_PURPOSE, &of_class(name)));
+            let waiting = [name.as_str(), ""].map(|name| claims.by_index(BY_BINDING, &class_index_key(name)));
             waiting.iter().flatten().map(|claim| Key::of(claim.as_ref())).collect()
         });
     }
 
     async fn observe(&self, key: &Key) -> Result<Option<ClaimView>> {
         let Some(claim) = self.claims.get(key) else { return Ok(None) };
-        let class = claimed_class(&claim).filter(|class| !class.is_empty());
+        let class = requested_class(&claim).filter(|class| !class.is_empty());
         let class = class.and_then(|class| self.classes.get(&Key::cluster(class)));
         let classes = self.classes.list();
-        let default = storage::default_class(classes.iter().map(AsRef::as_ref));
-        let default = default.and_then(|class| class.metadata.name.clone());
-        let volumes = self.volumes_for(&claim, key);
+        let default_class = storage::default_class(classes.iter().map(AsRef::as_ref));
+        let default_class = default_class.and_then(|class| class.metadata.name.clone());
+        let volumes = self.candidate_volumes(&claim, key);
         let users = self.pods.by_index(BY_CLAIM, &key.to_string()).into_iter();
-        let waiting = users.filter(|pod| pods::node(pod).is_empty());
-        let waiting = waiting.filter_map(|pod| pod.metadata.name.clone()).collect();
-        Ok(Some(ClaimView { claim, class, default, volumes, waiting }))
+        let unscheduled_pods = users.filter(|pod| pods::node_name(pod).is_empty());
+        let unscheduled_pods = unscheduled_pods.filter_map(|pod| pod.metadata.name.clone()).collect();
+        Ok(Some(ClaimView { claim, class, default_class, volumes, unscheduled_pods }))
     }
 
     fn plan(&self, view: &ClaimView, _: Timestamp) -> Plan {
@@ -191,21 +194,22 @@ impl VolumeBinder {
         Self { informers: informers.clone(), claims: informers.get(), volumes: informers.get() }
     }
 
-    /// Whose a volume is. The cache may be behind, so the API has the last word that a claim is gone.
-    async fn claimant(&self, volume: &PersistentVolume) -> Result<Claimant> {
-        let Some(reference) = claim_of(volume) else { return Ok(Claimant::None) };
+    /// Looks up the PVC that a PV references. A cache miss is confirmed with the API server, since the cache
+    /// may be stale.
+    async fn resolve_claim_ref(&self, volume: &PersistentVolume) -> Result<ClaimRefState> {
+        let Some(reference) = claim_of(volume) else { return Ok(ClaimRefState::Unbound) };
         let Some(uid) = reference.uid.as_ref().filter(|uid| !uid.is_empty()) else {
-            return Ok(Claimant::None);
+            return Ok(ClaimRefState::Unbound);
         };
         let (key, same) = (storage::key_of(reference), |claim: &PersistentVolumeClaim| {
             claim.metadata.uid.as_ref() == Some(uid)
         });
         if let Some(claim) = self.claims.get(&key).filter(|claim| same(claim)) {
-            return Ok(Claimant::Here(claim));
+            return Ok(ClaimRefState::Exists(claim));
         }
         let claims: Api<PersistentVolumeClaim> = Api::namespaced(self.informers.client(), &key.namespace);
         let found = claims.get_opt(&key.name).await?.filter(same);
-        Ok(found.map_or(Claimant::Gone, |claim| Claimant::Here(Arc::new(claim))))
+        Ok(found.map_or(ClaimRefState::Deleted, |claim| ClaimRefState::Exists(Arc::new(claim))))
     }
 }
 
@@ -221,14 +225,14 @@ impl Reconcile for VolumeBinder {
         let volumes = self.volumes.clone();
         wiring.watch::<PersistentVolumeClaim>(move |change| {
             let claim = change.latest().map(|claim| Key::of(claim.as_ref()).to_string());
-            let reserved = claim.iter().flat_map(|claim| volumes.by_index(BY_PURPOSE, claim));
+            let reserved = claim.iter().flat_map(|claim| volumes.by_index(BY_BINDING, claim));
             reserved.map(|volume| Key::of(volume.as_ref())).collect()
         });
     }
 
     async fn observe(&self, key: &Key) -> Result<Option<VolumeView>> {
         let Some(volume) = self.volumes.get(key) else { return Ok(None) };
-        let claim = self.claimant(&volume).await?;
+        let claim = self.resolve_claim_ref(&volume).await?;
         Ok(Some(VolumeView { volume, claim }))
     }
 

@@ -2,8 +2,8 @@ use super::*;
 use crate::runner::{Action, Object};
 use serde_json::{Value, json};
 
-/// Sets fields by their paths.
-fn with(mut object: Value, fields: &[(&str, Value)]) -> Value {
+/// Sets fields of a JSON object by their slash-separated paths.
+fn with_fields(mut object: Value, fields: &[(&str, Value)]) -> Value {
     for (path, value) in fields {
         let (mut at, mut rest) = (&mut object, *path);
         while let Some((head, tail)) = rest.split_once('/') {
@@ -18,7 +18,7 @@ fn claim(fields: &[(&str, Value)]) -> Arc<PersistentVolumeClaim> {
     let spec = json!({"accessModes": ["ReadWriteOnce"], "storageClassName": "slow", "resources": {"requests": {"storage": "2Gi"}}});
     let meta = json!({"name": "data", "namespace": "ns", "uid": "c"});
     let claim = json!({"metadata": meta, "spec": spec, "status": {"phase": "Pending"}});
-    Arc::new(serde_json::from_value(with(claim, fields)).unwrap())
+    Arc::new(serde_json::from_value(with_fields(claim, fields)).unwrap())
 }
 
 fn volume(name: &str, fields: &[(&str, Value)]) -> Arc<PersistentVolume> {
@@ -26,7 +26,7 @@ fn volume(name: &str, fields: &[(&str, Value)]) -> Arc<PersistentVolume> {
         json!({"accessModes": ["ReadWriteOnce"], "storageClassName": "slow", "capacity": {"storage": "2Gi"}});
     let volume =
         json!({"metadata": {"name": name, "uid": name}, "spec": spec, "status": {"phase": "Available"}});
-    Arc::new(serde_json::from_value(with(volume, fields)).unwrap())
+    Arc::new(serde_json::from_value(with_fields(volume, fields)).unwrap())
 }
 
 fn class(provisioner: &str, mode: &str) -> Option<Arc<StorageClass>> {
@@ -35,12 +35,18 @@ fn class(provisioner: &str, mode: &str) -> Option<Arc<StorageClass>> {
 }
 
 fn view(claim: Arc<PersistentVolumeClaim>, volumes: Vec<Arc<PersistentVolume>>) -> ClaimView {
-    ClaimView { claim, class: class("x.y/z", "Immediate"), default: None, volumes, waiting: Vec::new() }
+    ClaimView {
+        claim,
+        class: class("x.y/z", "Immediate"),
+        default_class: None,
+        volumes,
+        unscheduled_pods: Vec::new(),
+    }
 }
 
-/// Every step in a few words.
-fn steps(plan: Plan) -> Vec<String> {
-    let word = |action: &Action| match action {
+/// Summarizes each action of a plan as a short string.
+fn summarize(plan: Plan) -> Vec<String> {
+    let describe = |action: &Action| match action {
         Action::Update(Object::PersistentVolume(volume)) => {
             let claim = claim_of(volume).and_then(|claim| claim.uid.clone());
             format!("{} for {}", volume.metadata.name.as_deref().unwrap(), claim.as_deref().unwrap_or("-"))
@@ -55,15 +61,15 @@ fn steps(plan: Plan) -> Vec<String> {
         Action::Event(note) => format!("{}: {}", note.reason, note.message),
         other => panic!("{other:?}"),
     };
-    plan.actions.iter().map(word).collect()
+    plan.actions.iter().map(describe).collect()
 }
 
-fn reserved(name: &str, uid: Value) -> (&'static str, Value) {
+fn claim_ref_field(name: &str, uid: Value) -> (&'static str, Value) {
     ("spec/claimRef", json!({"namespace": "ns", "name": name, "uid": uid}))
 }
 
 #[test]
-fn a_claim_gets_the_volume_that_offers_the_least_beyond_what_it_asks_for() {
+fn pvc_binds_to_smallest_matching_pv() {
     let size = |size: &str| ("spec/capacity/storage", json!(size));
     let volumes = vec![
         volume("large", &[size("9Gi")]),
@@ -73,32 +79,36 @@ fn a_claim_gets_the_volume_that_offers_the_least_beyond_what_it_asks_for() {
         volume("block", &[("spec/volumeMode", json!("Block"))]),
         volume("released", &[("status/phase", json!("Released"))]),
         volume("leaving", &[("metadata/deletionTimestamp", json!("2026-01-01T00:00:00Z"))]),
-        volume("taken", &[reserved("other", Value::Null)]),
+        volume("taken", &[claim_ref_field("other", Value::Null)]),
         volume("fit", &[size("3Gi"), ("metadata/labels", json!({"disk": "ssd"}))]),
     ];
     let bound = ["fit for c", "fit Bound", "claim on fit", "data Bound"];
-    assert_eq!(steps(claim::plan(&view(claim(&[]), volumes.clone()))), bound);
-    let picky = claim(&[("spec/selector", json!({"matchLabels": {"disk": "ssd"}}))]);
-    assert_eq!(steps(claim::plan(&view(picky, volumes.clone()))), bound);
-    let mut waits = view(claim(&[]), volumes);
-    waits.class = class("x.y/z", "WaitForFirstConsumer");
-    let patient = "WaitForFirstConsumer: waiting for first consumer to be created before binding";
-    assert_eq!(steps(claim::plan(&waits)), [patient]);
-    waits.waiting = vec!["a".into(), "b".into()];
-    assert_eq!(steps(claim::plan(&waits)), ["WaitForPodScheduled: waiting for pods a,b to be scheduled"]);
-    // The scheduler has reserved one, of whatever class.
-    waits
-        .volumes
-        .push(volume("chosen", &[reserved("data", json!("c")), ("spec/storageClassName", json!("x"))]));
-    assert_eq!(steps(claim::plan(&waits)), ["chosen Bound", "claim on chosen", "data Bound"]);
+    assert_eq!(summarize(claim::plan(&view(claim(&[]), volumes.clone()))), bound);
+    let with_selector = claim(&[("spec/selector", json!({"matchLabels": {"disk": "ssd"}}))]);
+    assert_eq!(summarize(claim::plan(&view(with_selector, volumes.clone()))), bound);
+    let mut delayed = view(claim(&[]), volumes);
+    delayed.class = class("x.y/z", "WaitForFirstConsumer");
+    let wait_message = "WaitForFirstConsumer: waiting for first consumer to be created before binding";
+    assert_eq!(summarize(claim::plan(&delayed)), [wait_message]);
+    delayed.unscheduled_pods = vec!["a".into(), "b".into()];
+    assert_eq!(
+        summarize(claim::plan(&delayed)),
+        ["WaitForPodScheduled: waiting for pods a,b to be scheduled"]
+    );
+    // A PV that the scheduler has pre-bound is used regardless of its StorageClass.
+    delayed.volumes.push(volume(
+        "chosen",
+        &[claim_ref_field("data", json!("c")), ("spec/storageClassName", json!("x"))],
+    ));
+    assert_eq!(summarize(claim::plan(&delayed)), ["chosen Bound", "claim on chosen", "data Bound"]);
 }
 
 #[test]
-fn without_a_volume_somebody_is_asked_or_named() {
-    let mut alone = view(claim(&[]), Vec::new());
-    let asked = steps(claim::plan(&alone));
-    assert_eq!(asked[0], "claim on -");
-    assert!(asked[1].starts_with("ExternalProvisioning: Waiting for a volume to be created either by the external provisioner 'x.y/z'"), "{asked:?}");
+fn unmatched_pvc_requests_provisioning_or_emits_event() {
+    let mut unmatched = view(claim(&[]), Vec::new());
+    let actions = summarize(claim::plan(&unmatched));
+    assert_eq!(actions[0], "claim on -");
+    assert!(actions[1].starts_with("ExternalProvisioning: Waiting for a volume to be created either by the external provisioner 'x.y/z'"), "{actions:?}");
     for (class, message) in [
         (
             class("kubernetes.io/no-provisioner", "Immediate"),
@@ -106,36 +116,37 @@ fn without_a_volume_somebody_is_asked_or_named() {
         ),
         (None, "storageclass.storage.k8s.io \"slow\" not found"),
     ] {
-        alone.class = class;
-        assert_eq!(steps(claim::plan(&alone)), [format!("ProvisioningFailed: {message}")]);
+        unmatched.class = class;
+        assert_eq!(summarize(claim::plan(&unmatched)), [format!("ProvisioningFailed: {message}")]);
     }
-    let mut silent = view(claim(&[("spec/storageClassName", Value::Null)]), Vec::new());
-    let nobody = "FailedBinding: no persistent volumes available for this claim and no storage class is set";
-    assert_eq!(steps(claim::plan(&silent)), [nobody]);
-    silent.default = Some("slow".into());
-    assert_eq!(steps(claim::plan(&silent)), ["claim on -"], "it gets the class first");
+    let mut classless = view(claim(&[("spec/storageClassName", Value::Null)]), Vec::new());
+    let no_class_message =
+        "FailedBinding: no persistent volumes available for this claim and no storage class is set";
+    assert_eq!(summarize(claim::plan(&classless)), [no_class_message]);
+    classless.default_class = Some("slow".into());
+    assert_eq!(summarize(claim::plan(&classless)), ["claim on -"], "it gets the class first");
 }
 
 #[test]
-fn a_claim_that_names_its_volume_gets_that_one_or_none() {
+fn pvc_with_volume_name_binds_only_to_that_pv() {
     let named = || claim(&[("spec/volumeName", json!("v"))]);
     let check = |volume: Vec<Arc<PersistentVolume>>, expected: &[&str]| {
-        assert_eq!(steps(claim::plan(&view(named(), volume))), expected);
+        assert_eq!(summarize(claim::plan(&view(named(), volume))), expected);
     };
     check(vec![], &[]);
     check(vec![volume("v", &[])], &["v for c", "v Bound", "claim on v", "data Bound"]);
     check(
-        vec![volume("v", &[reserved("data", Value::Null)])],
+        vec![volume("v", &[claim_ref_field("data", Value::Null)])],
         &["v for c", "v Bound", "claim on v", "data Bound"],
     );
-    let other = volume("v", &[reserved("other", json!("o"))]);
+    let other = volume("v", &[claim_ref_field("other", json!("o"))]);
     check(vec![other], &["FailedBinding: volume \"v\" already bound to a different claim."]);
     let small = volume("v", &[("spec/capacity/storage", json!("1Gi"))]);
     check(vec![small], &["VolumeMismatch: Cannot bind to requested volume \"v\": requested PV is too small"]);
 }
 
 #[test]
-fn a_bound_claim_stays_bound_or_is_lost() {
+fn bound_pvc_stays_bound_or_becomes_lost() {
     let bound = |volume: Value| {
         let annotations = json!({BIND_COMPLETED: "yes"});
         let status =
@@ -143,9 +154,9 @@ fn a_bound_claim_stays_bound_or_is_lost() {
         claim(&[("metadata/annotations", annotations), ("spec/volumeName", volume), ("status", status)])
     };
     let check = |name: Value, volume: Vec<Arc<PersistentVolume>>, expected: &[&str]| {
-        assert_eq!(steps(claim::plan(&view(bound(name), volume))), expected);
+        assert_eq!(summarize(claim::plan(&view(bound(name), volume))), expected);
     };
-    let ours = [reserved("data", json!("c")), ("status/phase", json!("Bound"))];
+    let ours = [claim_ref_field("data", json!("c")), ("status/phase", json!("Bound"))];
     check(json!("v"), vec![volume("v", &ours)], &[]);
     check(json!("v"), vec![volume("v", &[])], &["v for c", "v Bound"]);
     check(
@@ -161,7 +172,7 @@ fn a_bound_claim_stays_bound_or_is_lost() {
             "ClaimLost: Bound claim has lost reference to PersistentVolume. Data on the volume is lost!",
         ],
     );
-    let stolen = volume("v", &[reserved("data", json!("other"))]);
+    let stolen = volume("v", &[claim_ref_field("data", json!("other"))]);
     check(
         json!("v"),
         vec![stolen],
@@ -173,7 +184,7 @@ fn a_bound_claim_stays_bound_or_is_lost() {
 }
 
 #[tokio::test]
-async fn what_was_bound_by_hand_stays_bound() {
+async fn manually_bound_pvc_keeps_its_pv() {
     let (version, status) = (
         ("metadata/resourceVersion", json!("1")),
         json!({"phase": "Bound", "accessModes": ["ReadWriteOnce"]}),
@@ -185,10 +196,10 @@ async fn what_was_bound_by_hand_stays_bound() {
         ("status", status),
     ];
     let of_another_class = volume("v", &[("spec/storageClassName", json!("fast"))]);
-    let kept = steps(claim::plan(&view(claim(&old), vec![of_another_class])));
+    let kept = summarize(claim::plan(&view(claim(&old), vec![of_another_class])));
     assert_eq!(kept, ["v for c", "v Bound", "claim on v"]);
 
-    let informers = Informers::silent();
+    let informers = Informers::unresponsive();
     let binder = ClaimBinder::new(&informers);
     let claims = [claim(&old), claim(std::slice::from_ref(&version))].map(Arc::unwrap_or_clone);
     binder.claims.replace(claims.to_vec(), 1);
@@ -202,31 +213,36 @@ async fn what_was_bound_by_hand_stays_bound() {
 }
 
 #[test]
-fn a_volume_follows_its_claim() {
-    let made = ("metadata/annotations", json!({"pv.kubernetes.io/provisioned-by": "x.y/z"}));
-    let by_us = ("metadata/annotations", json!({"pv.kubernetes.io/bound-by-controller": "yes"}));
+fn pv_phase_follows_pvc_and_reclaim_policy() {
+    let provisioned = ("metadata/annotations", json!({"pv.kubernetes.io/provisioned-by": "x.y/z"}));
+    let bound_by_controller =
+        ("metadata/annotations", json!({"pv.kubernetes.io/bound-by-controller": "yes"}));
     let policy = |policy: &str| ("spec/persistentVolumeReclaimPolicy", json!(policy));
-    let (ours, bound) = (reserved("data", json!("c")), ("status/phase", json!("Bound")));
-    let on = |volume: &str| Claimant::Here(claim(&[("spec/volumeName", json!(volume))]));
+    let (ours, bound) = (claim_ref_field("data", json!("c")), ("status/phase", json!("Bound")));
+    let on = |volume: &str| ClaimRefState::Exists(claim(&[("spec/volumeName", json!(volume))]));
     let failed = "VolumeFailedDelete: error getting deleter volume plugin for volume \"v\": no deletable volume plugin matched";
-    type Case<'a> = (&'a [(&'static str, Value)], Claimant, &'a [&'a str]);
+    type Case<'a> = (&'a [(&'static str, Value)], ClaimRefState, &'a [&'a str]);
     let cases: [Case<'_>; 9] = [
-        (&[("status", Value::Null)], Claimant::None, &["v Available"]),
+        (&[("status", Value::Null)], ClaimRefState::Unbound, &["v Available"]),
         (std::slice::from_ref(&ours), on("v"), &["v Bound"]),
         (&[ours.clone(), bound.clone()], on("v"), &[]),
-        (&[ours.clone(), bound.clone(), policy("Retain")], Claimant::Gone, &["v Released"]),
-        (&[ours.clone(), bound.clone(), policy("Delete"), made.clone()], Claimant::Gone, &["v Released"]),
+        (&[ours.clone(), bound.clone(), policy("Retain")], ClaimRefState::Deleted, &["v Released"]),
+        (
+            &[ours.clone(), bound.clone(), policy("Delete"), provisioned.clone()],
+            ClaimRefState::Deleted,
+            &["v Released"],
+        ),
         (
             &[ours.clone(), bound.clone(), policy("Delete")],
-            Claimant::Gone,
+            ClaimRefState::Deleted,
             &["v Released", "v Failed", failed],
         ),
-        (&[ours.clone(), bound.clone(), policy("Delete"), made], on("other"), &["v Released"]),
-        (&[ours.clone(), bound.clone(), by_us], on("other"), &["v for -", "v Available"]),
-        (&[ours.clone(), bound], Claimant::Here(claim(&[])), &[]),
+        (&[ours.clone(), bound.clone(), policy("Delete"), provisioned], on("other"), &["v Released"]),
+        (&[ours.clone(), bound.clone(), bound_by_controller], on("other"), &["v for -", "v Available"]),
+        (&[ours.clone(), bound], ClaimRefState::Exists(claim(&[])), &[]),
     ];
     for (fields, claim, expected) in cases {
         let view = VolumeView { volume: volume("v", fields), claim };
-        assert_eq!(steps(volume::plan(&view)), expected, "{fields:?}");
+        assert_eq!(summarize(volume::plan(&view)), expected, "{fields:?}");
     }
 }

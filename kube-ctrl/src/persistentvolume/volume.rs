@@ -1,9 +1,9 @@
-//! The phase of a volume, and what becomes of one whose claim is gone.
+//! Syncs a PV's phase, and releases a PV whose PVC was deleted.
 
 use super::bind::{set_status, unbind};
-use super::find::{has_mode, phase};
-use super::{Claimant, VolumeView};
-use crate::runner::{Action, Kind, Note, Plan, Severity, reference};
+use super::find::{has_same_volume_mode, phase};
+use super::{ClaimRefState, VolumeView};
+use crate::runner::{Action, Kind, Plan, PlannedEvent, Severity, reference};
 use crate::storage::{PROVISIONED_BY, annotation};
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
 use serde_json::{Value, json};
@@ -11,53 +11,58 @@ use serde_json::{Value, json};
 pub(super) fn plan(view: &VolumeView) -> Plan {
     let volume = view.volume.as_ref();
     Plan::of(match &view.claim {
-        Claimant::None => enter(volume, "Available").into_iter().collect(),
-        Claimant::Gone => release(volume),
-        Claimant::Here(claim) => match claim.spec.as_ref().and_then(|spec| spec.volume_name.as_ref()) {
-            Some(name) if Some(name) == volume.metadata.name.as_ref() => {
-                enter(volume, "Bound").into_iter().collect()
+        ClaimRefState::Unbound => set_phase(volume, "Available").into_iter().collect(),
+        ClaimRefState::Deleted => release(volume),
+        ClaimRefState::Exists(claim) => {
+            match claim.spec.as_ref().and_then(|spec| spec.volume_name.as_ref()) {
+                Some(name) if Some(name) == volume.metadata.name.as_ref() => {
+                    set_phase(volume, "Bound").into_iter().collect()
+                }
+                Some(name) if !name.is_empty() => bound_elsewhere(volume),
+                // The PVC's reconcile completes the binding.
+                _ if has_same_volume_mode(volume, claim) => Vec::new(),
+                _ => volume_mode_mismatch_events(volume, claim),
             }
-            Some(name) if !name.is_empty() => bound_elsewhere(volume),
-            // The claim's own look binds both.
-            _ if has_mode(volume, claim) => Vec::new(),
-            _ => complain(volume, claim),
-        },
+        }
     })
 }
 
-pub(super) fn policy(volume: &PersistentVolume) -> &str {
+pub(super) fn reclaim_policy(volume: &PersistentVolume) -> &str {
     let policy = volume.spec.as_ref().and_then(|spec| spec.persistent_volume_reclaim_policy.as_deref());
     policy.unwrap_or("Retain")
 }
 
-fn enter(volume: &PersistentVolume, next: &str) -> Option<Action> {
+fn set_phase(volume: &PersistentVolume, next: &str) -> Option<Action> {
     (phase(volume) != next).then(|| set_status(volume, json!({"phase": next, "message": Value::Null})))
 }
 
-/// A volume that was made for a claim which has found another goes; any other is free again.
+/// Handles a PV whose PVC is bound to another PV: releases it if it was dynamically provisioned with the
+/// `Delete` policy, and otherwise unbinds it.
 fn bound_elsewhere(volume: &PersistentVolume) -> Vec<Action> {
-    let was_made = annotation(&volume.metadata, PROVISIONED_BY).is_some();
-    if was_made && policy(volume) == "Delete" { release(volume) } else { unbind(volume) }
+    let was_provisioned = annotation(&volume.metadata, PROVISIONED_BY).is_some();
+    if was_provisioned && reclaim_policy(volume) == "Delete" { release(volume) } else { unbind(volume) }
 }
 
-/// The volume is released, and waits for an administrator or for its provisioner to take it away. A failure stays visible.
+/// Marks a PV `Released`, for an administrator or its provisioner to reclaim, or `Failed` if nothing can
+/// reclaim it. A `Failed` phase is kept.
 fn release(volume: &PersistentVolume) -> Vec<Action> {
-    let released = !matches!(phase(volume), "Released" | "Failed");
-    let mut actions: Vec<Action> = enter(volume, "Released").filter(|_| released).into_iter().collect();
-    actions.extend(trouble(volume).filter(|_| phase(volume) != "Failed").into_iter().flat_map(
+    let needs_release = !matches!(phase(volume), "Released" | "Failed");
+    let mut actions: Vec<Action> =
+        set_phase(volume, "Released").filter(|_| needs_release).into_iter().collect();
+    actions.extend(reclaim_failure(volume).filter(|_| phase(volume) != "Failed").into_iter().flat_map(
         |(reason, message)| {
             let failed = set_status(volume, json!({"phase": "Failed", "message": message}));
-            [failed, note(volume, reason, message)]
+            [failed, warning_event(volume, reason, message)]
         },
     ));
     actions
 }
 
-/// Why nobody will do what the reclaim policy says.
-fn trouble(volume: &PersistentVolume) -> Option<(&'static str, String)> {
+/// Returns the Event reason and message if no component can carry out the PV's reclaim policy.
+fn reclaim_failure(volume: &PersistentVolume) -> Option<(&'static str, String)> {
     let provisioner = annotation(&volume.metadata, PROVISIONED_BY).filter(|name| !name.is_empty());
     let has_driver = volume.spec.as_ref().is_some_and(|spec| spec.csi.is_some());
-    match (policy(volume), provisioner) {
+    match (reclaim_policy(volume), provisioner) {
         ("Retain", _) => None,
         ("Delete", Some(name)) if name.starts_with("kubernetes.io/") => {
             Some(("VolumeFailedDelete", format!("no volume plugin matched name: {name}")))
@@ -71,7 +76,7 @@ fn trouble(volume: &PersistentVolume) -> Option<(&'static str, String)> {
             );
             Some(("VolumeFailedDelete", message))
         }
-        ("Recycle", _) if super::recycle::source(volume).is_some() => None,
+        ("Recycle", _) if super::recycle::recyclable_source(volume).is_some() => None,
         ("Recycle", _) => {
             Some(("VolumeFailedRecycle", "No recycler plugin found for the volume!".to_owned()))
         }
@@ -82,19 +87,19 @@ fn trouble(volume: &PersistentVolume) -> Option<(&'static str, String)> {
     }
 }
 
-fn note<K: Kind>(about: &K, reason: &'static str, message: String) -> Action {
-    Note { about: reference(about), severity: Severity::Warning, reason, message }.into()
+fn warning_event<K: Kind>(about: &K, reason: &'static str, message: String) -> Action {
+    PlannedEvent { about: reference(about), severity: Severity::Warning, reason, message }.into()
 }
 
-/// A volume that is reserved for a claim of the other mode is never bound.
-fn complain(volume: &PersistentVolume, claim: &PersistentVolumeClaim) -> Vec<Action> {
+/// Records `VolumeMismatch` Events for a pre-bound PV and PVC whose `volumeMode` differs, which can never be bound.
+fn volume_mode_mismatch_events(volume: &PersistentVolume, claim: &PersistentVolumeClaim) -> Vec<Action> {
     let name = |name: Option<&String>| name.cloned().unwrap_or_default();
-    let (of_volume, of_claim) = (name(volume.metadata.name.as_ref()), name(claim.metadata.name.as_ref()));
+    let (volume_name, claim_name) = (name(volume.metadata.name.as_ref()), name(claim.metadata.name.as_ref()));
     let to_volume = format!(
-        "Cannot bind PersistentVolume to requested PersistentVolumeClaim {of_claim:?} due to incompatible volumeMode."
+        "Cannot bind PersistentVolume to requested PersistentVolumeClaim {claim_name:?} due to incompatible volumeMode."
     );
     let to_claim = format!(
-        "Cannot bind PersistentVolume {of_volume:?} to requested PersistentVolumeClaim due to incompatible volumeMode."
+        "Cannot bind PersistentVolume {volume_name:?} to requested PersistentVolumeClaim due to incompatible volumeMode."
     );
-    vec![note(volume, "VolumeMismatch", to_volume), note(claim, "VolumeMismatch", to_claim)]
+    vec![warning_event(volume, "VolumeMismatch", to_volume), warning_event(claim, "VolumeMismatch", to_claim)]
 }

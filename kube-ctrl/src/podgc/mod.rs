@@ -2,9 +2,9 @@
 
 mod plan;
 
-use crate::metrics::Tally;
+use crate::metrics::MetricSample;
 use crate::pods::{self, Pod};
-use crate::runner::{Informer, Informers, Key, Look, Plan, Reconcile, Wiring};
+use crate::runner::{Informer, Informers, Key, Plan, Reconcile, ReconcileSummary, Wiring};
 use crate::{Clock, Config, Result};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Node;
@@ -14,12 +14,12 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How often the pods are looked at.
-const PERIOD: Duration = Duration::from_secs(20);
-/// How long a node must be missing before its pods go: caches may be late.
+/// The interval between pod garbage collection runs.
+const GC_PERIOD: Duration = Duration::from_secs(20);
+/// How long a node must be missing before its pods are deleted, which allows for a lagging cache.
 const QUARANTINE: SignedDuration = SignedDuration::from_secs(40);
 
-/// The controller `pod-garbage-collector`.
+/// The `pod-garbage-collector`, which force-deletes terminated, orphaned and unscheduled terminating pods.
 #[derive(Debug)]
 pub struct PodGcController {
     informers: Arc<Informers>,
@@ -27,17 +27,17 @@ pub struct PodGcController {
     nodes: Informer<Node>,
     clock: Clock,
     threshold: usize,
-    missing: Mutex<HashMap<String, Timestamp>>,
+    missing_since: Mutex<HashMap<String, Timestamp>>,
 }
 
-/// All pods, and the nodes that matter to them.
+/// All pods, and the names of deleted and out-of-service nodes.
 #[derive(Debug)]
 pub struct View {
     pods: Vec<Arc<Pod>>,
     threshold: usize,
-    /// Nodes that pods are bound to and that surely do not exist.
-    gone: BTreeSet<String>,
-    /// Nodes that are marked as out of service and are not ready.
+    /// The nodes that pods are bound to and that the API server confirms do not exist.
+    deleted_nodes: BTreeSet<String>,
+    /// The nodes that have the `out-of-service` taint and are not ready.
     out_of_service: BTreeSet<String>,
 }
 
@@ -50,19 +50,19 @@ impl PodGcController {
             nodes: informers.get(),
             clock: config.clock,
             threshold: config.terminated_pod_threshold,
-            missing: Mutex::default(),
+            missing_since: Mutex::default(),
         }
     }
 
-    /// The nodes of pods that have been missing for the whole quarantine.
-    fn suspects(&self, pods: &[Arc<Pod>]) -> Vec<String> {
+    /// Returns the nodes of bound pods that have been absent from the cache for the whole quarantine period.
+    fn nodes_past_quarantine(&self, pods: &[Arc<Pod>]) -> Vec<String> {
         let now = self.clock.steady();
         let bound: BTreeSet<&str> =
-            pods.iter().map(|pod| pods::node(pod)).filter(|node| !node.is_empty()).collect();
-        let odd: BTreeSet<Key> = self.nodes.unreadable().iter().map(|node| node.key()).collect();
-        let is_absent = |key: Key| self.nodes.get(&key).is_none() && !odd.contains(&key);
+            pods.iter().map(|pod| pods::node_name(pod)).filter(|node| !node.is_empty()).collect();
+        let undecodable: BTreeSet<Key> = self.nodes.unreadable().iter().map(|node| node.key()).collect();
+        let is_absent = |key: Key| self.nodes.get(&key).is_none() && !undecodable.contains(&key);
         let absent = bound.into_iter().filter(|node| is_absent(Key::cluster(*node)));
-        let mut missing = self.missing.lock();
+        let mut missing = self.missing_since.lock();
         let before = std::mem::take(&mut *missing);
         for node in absent {
             missing.insert(node.to_owned(), before.get(node).copied().unwrap_or(now));
@@ -71,15 +71,15 @@ impl PodGcController {
         overdue.map(|(node, _)| node.clone()).collect()
     }
 
-    async fn gone(&self, pods: &[Arc<Pod>]) -> Result<BTreeSet<String>> {
+    async fn find_deleted_nodes(&self, pods: &[Arc<Pod>]) -> Result<BTreeSet<String>> {
         let nodes: Api<Node> = Api::all(self.informers.client());
-        let mut gone = BTreeSet::new();
-        for suspect in self.suspects(pods) {
-            if nodes.get_metadata_opt(&suspect).await?.is_none() {
-                gone.insert(suspect);
+        let mut deleted_nodes = BTreeSet::new();
+        for name in self.nodes_past_quarantine(pods) {
+            if nodes.get_metadata_opt(&name).await?.is_none() {
+                deleted_nodes.insert(name);
             }
         }
-        Ok(gone)
+        Ok(deleted_nodes)
     }
 }
 
@@ -100,26 +100,26 @@ impl Reconcile for PodGcController {
 
     async fn observe(&self, _: &Key) -> Result<Option<View>> {
         let pods = self.pods.list();
-        let gone = self.gone(&pods).await?;
+        let deleted_nodes = self.find_deleted_nodes(&pods).await?;
         let out =
             |node: &Arc<Node>| plan::is_out_of_service(node).then(|| node.metadata.name.clone()).flatten();
         let out_of_service = self.nodes.list().iter().filter_map(out).collect();
-        Ok(Some(View { pods, threshold: self.threshold, gone, out_of_service }))
+        Ok(Some(View { pods, threshold: self.threshold, deleted_nodes, out_of_service }))
     }
 
     fn plan(&self, view: &View, now: Timestamp) -> Plan {
-        plan::plan(view, now).again_after(PERIOD)
+        plan::plan(view, now).again_after(GC_PERIOD)
     }
 
-    fn count(&self, view: &View, look: &Look<'_>) -> Vec<Tally> {
-        let doomed = if look.steps.deleted > 0 { plan::doomed(view) } else { Vec::new() };
-        let gone = |(pod, why): &(Arc<Pod>, plan::Why)| {
+    fn count(&self, view: &View, reconciliation: &ReconcileSummary<'_>) -> Vec<MetricSample> {
+        let deleted = if reconciliation.steps.deleted > 0 { plan::pods_to_delete(view) } else { Vec::new() };
+        let to_sample = |(pod, reason): &(Arc<Pod>, plan::PodGcReason)| {
             let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
-            Tally::one(
+            MetricSample::one(
                 "pod_gc_collector_force_delete_pods",
-                [("namespace", namespace), ("reason", why.word())],
+                [("namespace", namespace), ("reason", reason.metric_label())],
             )
         };
-        doomed.iter().map(gone).collect()
+        deleted.iter().map(to_sample).collect()
     }
 }

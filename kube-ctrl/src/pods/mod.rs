@@ -1,8 +1,8 @@
-//! Facts about pods that several controllers agree on.
+//! Pod helpers shared by the controllers.
 
-mod held;
+mod trimmed;
 
-pub(crate) use held::{Container, Pod};
+pub(crate) use trimmed::{Container, Pod};
 
 use crate::runner::{Action, Patch, Target};
 use jiff::{SignedDuration, Timestamp};
@@ -11,43 +11,43 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::json;
 use std::sync::Arc;
 
-/// The phase, empty if unknown.
+/// Returns a pod's phase, or an empty string if it is unset.
 pub(crate) fn phase(pod: &Pod) -> &str {
     pod.status.as_ref().and_then(|status| status.phase.as_deref()).unwrap_or_default()
 }
 
-/// Whether the pod has run to its end.
+/// Whether a pod's phase is `Succeeded` or `Failed`.
 pub(crate) fn is_terminal(pod: &Pod) -> bool {
     matches!(phase(pod), "Succeeded" | "Failed")
 }
 
-/// Whether deletion has begun.
+/// Whether a pod has a `deletionTimestamp`.
 pub(crate) fn is_terminating(pod: &Pod) -> bool {
     pod.metadata.deletion_timestamp.is_some()
 }
 
-/// Whether the pod runs or will run: neither ended nor being deleted.
+/// Whether a pod is neither terminal nor terminating.
 pub(crate) fn is_active(pod: &Pod) -> bool {
     !is_terminal(pod) && !is_terminating(pod)
 }
 
-/// The condition of a type.
+/// Returns the pod condition of the given type.
 pub(crate) fn condition<'a>(pod: &'a Pod, type_: &str) -> Option<&'a PodCondition> {
     pod.status.as_ref()?.conditions.as_ref()?.iter().find(|condition| condition.type_ == type_)
 }
 
-/// Whether the pod is ready.
+/// Whether a pod's `Ready` condition is `True`.
 pub(crate) fn is_ready(pod: &Pod) -> bool {
     condition(pod, "Ready").is_some_and(|condition| condition.status == "True")
 }
 
-/// Since when the pod is ready.
+/// Returns when a ready pod became ready.
 pub(crate) fn ready_since(pod: &Pod) -> Option<Timestamp> {
     let ready = condition(pod, "Ready").filter(|condition| condition.status == "True")?;
     ready.last_transition_time.as_ref().map(|time| time.0)
 }
 
-/// When the pod, ready now, counts as available; none if it is not ready.
+/// Returns when a ready pod becomes available under `minReadySeconds`, or `None` if it is not ready.
 pub(crate) fn available_at(pod: &Pod, min_ready_seconds: i32) -> Option<Timestamp> {
     if min_ready_seconds <= 0 {
         return is_ready(pod).then_some(Timestamp::MIN);
@@ -60,31 +60,33 @@ pub(crate) fn is_available(pod: &Pod, min_ready_seconds: i32, now: Timestamp) ->
     available_at(pod, min_ready_seconds).is_some_and(|at| at <= now)
 }
 
-/// When the next of several pods becomes available by time alone.
+/// Returns the next time at which one of the ready pods passes `minReadySeconds`.
 pub(crate) fn next_available(pods: &[Arc<Pod>], min_ready_seconds: i32, now: Timestamp) -> Option<Timestamp> {
     pods.iter().filter_map(|pod| available_at(pod, min_ready_seconds)).filter(|at| *at > now).min()
 }
 
-/// The node the pod is bound to, empty if none.
-pub(crate) fn node(pod: &Pod) -> &str {
+/// Returns the name of the node that a pod is bound to, or an empty string.
+pub(crate) fn node_name(pod: &Pod) -> &str {
     pod.spec.as_ref().and_then(|spec| spec.node_name.as_deref()).unwrap_or_default()
 }
 
-/// The name of the index by node.
+/// The name of the index of pods by node.
 pub(crate) const BY_NODE: &str = "node";
 
-/// Index words: the node the pod is bound to.
-pub(crate) fn node_words(pod: &Pod) -> Vec<String> {
-    Some(node(pod).to_owned()).filter(|node| !node.is_empty()).into_iter().collect()
+/// Returns a pod's keys in the `BY_NODE` index: its node name, if it is bound.
+pub(crate) fn node_index_keys(pod: &Pod) -> Vec<String> {
+    Some(node_name(pod).to_owned()).filter(|node| !node.is_empty()).into_iter().collect()
 }
 
-/// Writes a condition of a pod, and its phase if one is given, unless the pod has changed since. A status that stays keeps its time.
-pub(crate) fn tell(pod: &Pod, told: Option<PodCondition>, phase: Option<&str>) -> Action {
+/// Patches a pod's status with a condition and a phase, each optional, under a resourceVersion precondition.
+/// `lastTransitionTime` is kept if the condition's status is unchanged.
+pub(crate) fn patch_status(pod: &Pod, new_condition: Option<PodCondition>, phase: Option<&str>) -> Action {
     let mut status = json!({});
-    if let Some(told) = &told {
-        let same = condition(pod, &told.type_).filter(|known| known.status == told.status);
-        status["conditions"] = json!([{"type": told.type_, "status": told.status, "reason": told.reason,
-            "message": told.message, "lastTransitionTime": same.unwrap_or(told).last_transition_time}]);
+    if let Some(new_condition) = &new_condition {
+        let same =
+            condition(pod, &new_condition.type_).filter(|existing| existing.status == new_condition.status);
+        status["conditions"] = json!([{"type": new_condition.type_, "status": new_condition.status, "reason": new_condition.reason,
+            "message": new_condition.message, "lastTransitionTime": same.unwrap_or(new_condition).last_transition_time}]);
     }
     if let Some(phase) = phase {
         status["phase"] = phase.into();
@@ -95,8 +97,9 @@ pub(crate) fn tell(pod: &Pod, told: Option<PodCondition>, phase: Option<&str>) -
     Action::StrategicPatch(Box::new(Patch { target: Target::of(pod), subresource: Some("status"), body }))
 }
 
-/// The condition that says that somebody other than its owner ends a pod.
-pub(crate) fn disruption(reason: &str, message: &str, now: Timestamp) -> PodCondition {
+/// Builds a `DisruptionTarget` condition, which marks a pod as being deleted by a disruption rather than by
+/// its owner.
+pub(crate) fn disruption_target_condition(reason: &str, message: &str, now: Timestamp) -> PodCondition {
     PodCondition {
         type_: "DisruptionTarget".into(),
         status: "True".into(),

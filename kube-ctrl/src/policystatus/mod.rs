@@ -20,10 +20,11 @@ use serde_json::json;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// More kinds than these are not looked at.
-const MOST_KINDS: usize = 10;
+/// The maximum number of kinds that a policy is type-checked against.
+const MAX_KINDS_TO_CHECK: usize = 10;
 
-/// The controller `validatingadmissionpolicy-status`.
+/// The `validatingadmissionpolicy-status` controller, which reports CEL type-checking warnings in a policy's
+/// status.
 #[derive(Debug)]
 pub struct PolicyStatusController {
     informers: Arc<Informers>,
@@ -37,12 +38,12 @@ pub struct View {
     warnings: Vec<ExpressionWarning>,
 }
 
-/// A kind that a policy is about.
+/// A kind that a policy matches, with its CEL type.
 #[derive(Debug)]
-struct Subject {
-    /// As warnings name it.
+struct MatchedKind {
+    /// The group, version and kind as printed in warnings.
     name: String,
-    of: Type,
+    object_type: Type,
 }
 
 impl PolicyStatusController {
@@ -51,56 +52,65 @@ impl PolicyStatusController {
         Self { informers: informers.clone(), policies: informers.get() }
     }
 
-    /// The kinds that a policy is about, as far as the server knows them.
-    async fn subjects(&self, spec: &ValidatingAdmissionPolicySpec) -> Result<Vec<Subject>> {
-        let named = resources(spec);
+    /// Returns the kinds that a policy matches and for which the API server publishes a schema.
+    async fn matched_kinds(&self, spec: &ValidatingAdmissionPolicySpec) -> Result<Vec<MatchedKind>> {
+        let named = matched_resources(spec);
         if named.is_empty() {
             return Ok(Vec::new());
         }
-        let known = self.informers.resources().await?;
+        let discovery = self.informers.resources().await?;
         let mut kinds: Vec<ApiResource> = Vec::new();
         for (group, version, plural) in named {
-            let is_meant = |found: &&ApiResource| found.group == group && found.plural == plural;
-            let found = known.resources.iter().map(|found| &found.resource).find(is_meant);
+            let is_match = |found: &&ApiResource| found.group == group && found.plural == plural;
+            let found = discovery.resources.iter().map(|found| &found.resource).find(is_match);
             kinds.extend(found.map(|found| ApiResource { version, ..found.clone() }));
         }
         kinds.sort_by(|a, b| (&a.group, &a.version, &a.kind).cmp(&(&b.group, &b.version, &b.kind)));
-        let mut subjects = Vec::new();
-        for kind in kinds.iter().take(MOST_KINDS) {
-            let of = schema::find(&self.informers.client(), &kind.group, &kind.version, &kind.kind).await?;
-            let place = if kind.group.is_empty() {
+        let mut matched = Vec::new();
+        for kind in kinds.iter().take(MAX_KINDS_TO_CHECK) {
+            let object_type =
+                schema::fetch_type(&self.informers.client(), &kind.group, &kind.version, &kind.kind).await?;
+            let group_version = if kind.group.is_empty() {
                 kind.version.clone()
             } else {
                 format!("{}/{}", kind.group, kind.version)
             };
-            subjects.extend(of.map(|of| Subject { name: format!("{place}, Kind={}", kind.kind), of }));
+            matched.extend(object_type.map(|object_type| MatchedKind {
+                name: format!("{group_version}, Kind={}", kind.kind),
+                object_type,
+            }));
         }
-        Ok(subjects)
+        Ok(matched)
     }
 
-    /// The type of a policy's parameters, if it has any that are known.
-    async fn params(&self, spec: &ValidatingAdmissionPolicySpec) -> Result<Option<Type>> {
+    /// Returns the CEL type of a policy's `paramKind`, if it has one with a published schema.
+    async fn params_type(&self, spec: &ValidatingAdmissionPolicySpec) -> Result<Option<Type>> {
         let Some(params) = &spec.param_kind else { return Ok(None) };
-        let place = params.api_version.as_deref().unwrap_or_default();
-        let (group, version) = place.split_once('/').unwrap_or(("", place));
-        schema::find(&self.informers.client(), group, version, params.kind.as_deref().unwrap_or_default())
-            .await
+        let api_version = params.api_version.as_deref().unwrap_or_default();
+        let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
+        schema::fetch_type(
+            &self.informers.client(),
+            group,
+            version,
+            params.kind.as_deref().unwrap_or_default(),
+        )
+        .await
     }
 }
 
-/// Group, version and plural of every resource that a policy names; none where it names them by a `*`.
-fn resources(spec: &ValidatingAdmissionPolicySpec) -> BTreeSet<(String, String, String)> {
+/// Returns the group, version and plural of each resource in a policy's rules, skipping wildcards and subresources.
+fn matched_resources(spec: &ValidatingAdmissionPolicySpec) -> BTreeSet<(String, String, String)> {
     let rules = spec.match_constraints.iter().flat_map(|matches| matches.resource_rules.iter().flatten());
     let all = |list: &Option<Vec<String>>| {
         let list = list.clone().unwrap_or_default();
-        if list.iter().any(|word| word.contains('*')) { Vec::new() } else { list }
+        if list.iter().any(|name| name.contains('*')) { Vec::new() } else { list }
     };
     let mut found = BTreeSet::new();
     for rule in rules {
-        let plain = |word: &&String| !word.contains(['*', '/']);
+        let is_concrete = |name: &&String| !name.contains(['*', '/']);
         for group in all(&rule.api_groups) {
             for version in all(&rule.api_versions) {
-                let plurals = rule.resources.iter().flatten().filter(plain);
+                let plurals = rule.resources.iter().flatten().filter(is_concrete);
                 found.extend(plurals.map(|plural| (group.clone(), version.clone(), plural.clone())));
             }
         }
@@ -108,10 +118,14 @@ fn resources(spec: &ValidatingAdmissionPolicySpec) -> BTreeSet<(String, String, 
     found
 }
 
-fn environment(spec: &ValidatingAdmissionPolicySpec, of: &Type, params: Option<&Type>) -> Environment {
+fn cel_environment(
+    spec: &ValidatingAdmissionPolicySpec,
+    object_type: &Type,
+    params: Option<&Type>,
+) -> Environment {
     let mut environment = Environment::new()
-        .with("object", of.clone())
-        .with("oldObject", of.clone())
+        .with("object", object_type.clone())
+        .with("oldObject", object_type.clone())
         .with("request", Type::dynamic())
         .with("namespaceObject", Type::dynamic())
         .with("authorizer", Type::authorizer())
@@ -120,35 +134,38 @@ fn environment(spec: &ValidatingAdmissionPolicySpec, of: &Type, params: Option<&
         environment = environment.with("params", params.cloned().unwrap_or_else(Type::dynamic));
     }
     for variable in spec.variables.iter().flatten() {
-        // One that is wrong has any type, and is the API server's to refuse.
+        // An invalid variable gets the dynamic type. Rejecting it is left to the API server.
         let _ = environment.define(&variable.name, &variable.expression);
     }
     environment
 }
 
-/// What is wrong with the expressions of a policy.
-fn check(
+/// Type-checks a policy's expressions against each matched kind, and returns the warnings.
+fn type_check(
     spec: &ValidatingAdmissionPolicySpec,
-    subjects: &[Subject],
+    matched: &[MatchedKind],
     params: Option<&Type>,
 ) -> Vec<ExpressionWarning> {
-    let environments: Vec<(&str, Environment)> = subjects
+    let environments: Vec<(&str, Environment)> = matched
         .iter()
-        .map(|subject| (subject.name.as_str(), environment(spec, &subject.of, params)))
+        .map(|matched_kind| {
+            (matched_kind.name.as_str(), cel_environment(spec, &matched_kind.object_type, params))
+        })
         .collect();
-    let complain = |field_ref: String, expression: &str| {
-        let wrong = environments.iter().filter_map(|(name, environment)| {
+    let warning_for = |field_ref: String, expression: &str| {
+        let errors = environments.iter().filter_map(|(name, environment)| {
             environment.compile(expression).err().map(|error| format!("{name}: {error}\n"))
         });
-        let wrong: Vec<String> = wrong.collect();
-        (!wrong.is_empty()).then(|| ExpressionWarning { field_ref, warning: wrong.join("\n") })
+        let errors: Vec<String> = errors.collect();
+        (!errors.is_empty()).then(|| ExpressionWarning { field_ref, warning: errors.join("\n") })
     };
     let mut warnings = Vec::new();
     for (index, validation) in spec.validations.iter().flatten().enumerate() {
-        let place = format!("spec.validations[{index}]");
-        warnings.extend(complain(format!("{place}.expression"), &validation.expression));
+        let field_path = format!("spec.validations[{index}]");
+        warnings.extend(warning_for(format!("{field_path}.expression"), &validation.expression));
         let message = validation.message_expression.as_deref().filter(|text| !text.is_empty());
-        warnings.extend(message.and_then(|text| complain(format!("{place}.messageExpression"), text)));
+        warnings
+            .extend(message.and_then(|text| warning_for(format!("{field_path}.messageExpression"), text)));
     }
     warnings
 }
@@ -165,14 +182,14 @@ impl Reconcile for PolicyStatusController {
     }
 
     async fn observe(&self, key: &Key) -> Result<Option<View>> {
-        let seen = |policy: &Arc<ValidatingAdmissionPolicy>| {
-            let seen = policy.status.as_ref().and_then(|status| status.observed_generation);
-            seen.unwrap_or(0) >= policy.metadata.generation.unwrap_or(0)
+        let observed = |policy: &Arc<ValidatingAdmissionPolicy>| {
+            let observed = policy.status.as_ref().and_then(|status| status.observed_generation);
+            observed.unwrap_or(0) >= policy.metadata.generation.unwrap_or(0)
         };
-        let Some(policy) = self.policies.get(key).filter(|policy| !seen(policy)) else { return Ok(None) };
+        let Some(policy) = self.policies.get(key).filter(|policy| !observed(policy)) else { return Ok(None) };
         let Some(spec) = &policy.spec else { return Ok(None) };
-        let (subjects, params) = (self.subjects(spec).await?, self.params(spec).await?);
-        let warnings = check(spec, &subjects, params.as_ref());
+        let (matched, params) = (self.matched_kinds(spec).await?, self.params_type(spec).await?);
+        let warnings = type_check(spec, &matched, params.as_ref());
         Ok(Some(View { policy, warnings }))
     }
 

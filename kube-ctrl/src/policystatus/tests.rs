@@ -1,5 +1,5 @@
-use super::schema::type_in;
-use super::{Subject, check, resources};
+use super::schema::type_from_document;
+use super::{MatchedKind, matched_resources, type_check};
 use k8s_openapi::api::admissionregistration::v1::ValidatingAdmissionPolicySpec;
 use serde_json::{Value, json};
 
@@ -13,7 +13,7 @@ fn spec(validations: Value) -> ValidatingAdmissionPolicySpec {
     serde_json::from_value(spec).unwrap()
 }
 
-/// A document as servers publish it.
+/// Returns an OpenAPI v3 document like those that the API server publishes.
 fn document() -> Value {
     let kind = json!([{"group": "apps", "version": "v1", "kind": "Deployment"}]);
     let spec = json!({"type": "object", "properties": {
@@ -27,18 +27,18 @@ fn document() -> Value {
 }
 
 #[test]
-fn expressions_are_held_against_the_schema() {
-    let of = type_in(&document(), ["apps", "v1", "Deployment"]).unwrap();
-    let subjects = [Subject { name: "apps/v1, Kind=Deployment".into(), of }];
+fn policy_expressions_are_type_checked_against_schema() {
+    let object_type = type_from_document(&document(), ["apps", "v1", "Deployment"]).unwrap();
+    let subjects = [MatchedKind { name: "apps/v1, Kind=Deployment".into(), object_type }];
     let check = |expression: &str, message: Option<&str>| {
         let spec = spec(json!([{"expression": expression, "messageExpression": message}]));
-        let warnings = check(&spec, &subjects, None);
+        let warnings = type_check(&spec, &subjects, None);
         warnings.into_iter().map(|warning| (warning.field_ref, warning.warning)).collect::<Vec<_>>()
     };
     assert_eq!(check("object.spec.again.again.replicas > 1 && object.spec.port == 'a'", None), []);
     assert_eq!(check("variables.size > 1 && object.metadata.name != '' && request.any", None), []);
-    let wrong = check("object.spec.replicas > '1'", Some("'wants ' + object.spec.replicas"));
-    let [(first, why), (second, other)] = wrong.as_slice() else { panic!("{wrong:?}") };
+    let warnings = check("object.spec.replicas > '1'", Some("'wants ' + object.spec.replicas"));
+    let [(first, why), (second, other)] = warnings.as_slice() else { panic!("{warnings:?}") };
     assert_eq!(
         (first.as_str(), second.as_str()),
         ("spec.validations[0].expression", "spec.validations[0].messageExpression")
@@ -49,10 +49,10 @@ fn expressions_are_held_against_the_schema() {
 }
 
 #[test]
-fn a_policy_for_everything_names_no_kind() {
+fn policy_type_checking_skips_wildcards_and_subresources() {
     let mut spec = spec(json!([]));
-    assert_eq!(resources(&spec).len(), 1, "no subresource");
+    assert_eq!(matched_resources(&spec).len(), 1, "no subresource");
     let rules = spec.match_constraints.as_mut().unwrap().resource_rules.as_mut().unwrap();
     rules[0].api_groups = Some(vec!["*".into()]);
-    assert!(resources(&spec).is_empty());
+    assert!(matched_resources(&spec).is_empty());
 }

@@ -1,70 +1,74 @@
-//! What is gathered for a set.
+//! Reads the state of a ReplicaSet or ReplicationController from the informer caches.
 
 use super::View;
-use super::replicating::Replicating;
+use super::replicating::ReplicaSetLike;
 use crate::Result;
-use crate::claim::{self, BY_CONTROLLER, Claim};
+use crate::claim::{self, BY_CONTROLLER, ClaimedObjects};
 use crate::pods::{self, Pod};
 use crate::runner::{Informer, Informers, Key, Wiring, controller_of};
 use std::collections::HashMap;
 use std::sync::Arc;
 
-/// The caches that a controller of sets of a kind reads.
+/// The informer caches of the ReplicaSet or ReplicationController controller.
 #[derive(Debug)]
-pub(crate) struct Caches<S> {
+pub(crate) struct ReplicaCaches<S> {
     informers: Arc<Informers>,
     sets: Informer<S>,
     pods: Informer<Pod>,
 }
 
-impl<S: Replicating> Caches<S> {
+impl<S: ReplicaSetLike> ReplicaCaches<S> {
     pub(crate) fn new(informers: &Arc<Informers>) -> Self {
         let (sets, pods): (Informer<S>, Informer<Pod>) = (informers.get(), informers.get());
-        pods.index(BY_CONTROLLER, claim::controller_words);
-        sets.index(BY_CONTROLLER, claim::controller_words);
+        pods.index(BY_CONTROLLER, claim::controller_index_keys);
+        sets.index(BY_CONTROLLER, claim::controller_index_keys);
         Self { informers: informers.clone(), sets, pods }
     }
 
     pub(crate) fn wire(&self, wiring: &Wiring) {
         wiring.primary::<S>();
         let sets = self.sets.clone();
-        wiring.watch::<Pod>(move |change| claim::owners_of(&sets, change));
+        wiring.watch::<Pod>(move |change| claim::affected_owners(&sets, change));
     }
 
     pub(crate) async fn observe(&self, key: &Key) -> Result<Option<View<S>>> {
-        let Some(set) = self.sets.get(key).filter(|set| set.wanted().is_some()) else { return Ok(None) };
+        let Some(set) = self.sets.get(key).filter(|set| set.replica_spec().is_some()) else {
+            return Ok(None);
+        };
         let claim =
-            Claim::of(&self.informers, set.as_ref(), &self.pods, |pod| !pods::is_terminal(pod)).await?;
-        // Nobody else has to choose among pods.
-        let has_too_many =
-            set.wanted().is_some_and(|wanted| claim.owned.len() + claim.adopt.len() > wanted.replicas);
-        let crowd = if has_too_many { self.crowd(&set) } else { HashMap::new() };
-        let unreadable = self.unreadable(set.meta().uid.as_deref().unwrap_or_default());
-        Ok(Some(View { set, claim, unreadable, crowd }))
+            ClaimedObjects::new(&self.informers, set.as_ref(), &self.pods, |pod| !pods::is_terminal(pod))
+                .await?;
+        // Pods per node are needed only to rank pods for a scale-down.
+        let has_too_many = set
+            .replica_spec()
+            .is_some_and(|desired| claim.owned.len() + claim.adopt.len() > desired.replicas);
+        let pods_per_node = if has_too_many { self.related_pods_per_node(&set) } else { HashMap::new() };
+        let unreadable = self.count_undecodable_pods(set.meta().uid.as_deref().unwrap_or_default());
+        Ok(Some(View { set, claim, unreadable, pods_per_node }))
     }
 
-    fn unreadable(&self, uid: &str) -> usize {
+    fn count_undecodable_pods(&self, uid: &str) -> usize {
         let all = self.pods.unreadable();
         let unknown = all.iter().filter(|pod| self.pods.get(&pod.key()).is_none());
         let owners = unknown.map(|pod| pod.metadata.owner_references.iter().flatten());
         owners.filter_map(|mut owners| owners.find(|owner| owner.uid == uid)).count()
     }
 
-    fn crowd(&self, set: &S) -> HashMap<String, usize> {
+    fn related_pods_per_node(&self, set: &S) -> HashMap<String, usize> {
         let uid = set.meta().uid.clone().unwrap_or_default();
-        let family: Vec<String> = match controller_of(set) {
+        let related_uids: Vec<String> = match controller_of(set) {
             None => vec![uid],
             Some(owner) => {
                 let siblings = self.sets.by_index(BY_CONTROLLER, &owner.uid);
                 siblings.iter().filter_map(|sibling| sibling.meta().uid.clone()).collect()
             }
         };
-        let mut crowd = HashMap::new();
-        for pod in family.iter().flat_map(|uid| self.pods.by_index(BY_CONTROLLER, uid)) {
+        let mut pods_per_node = HashMap::new();
+        for pod in related_uids.iter().flat_map(|uid| self.pods.by_index(BY_CONTROLLER, uid)) {
             if pods::is_active(&pod) {
-                *crowd.entry(pods::node(&pod).to_owned()).or_default() += 1;
+                *pods_per_node.entry(pods::node_name(&pod).to_owned()).or_default() += 1;
             }
         }
-        crowd
+        pods_per_node
     }
 }

@@ -9,7 +9,7 @@ mod status;
 mod tests;
 
 use crate::Result;
-use crate::claim::Claim;
+use crate::claim::ClaimedObjects;
 use crate::pods::Pod;
 use crate::runner::{Informers, Key, Plan, Reconcile, Wiring};
 use jiff::Timestamp;
@@ -17,32 +17,32 @@ use k8s_openapi::api::apps::v1::ReplicaSet;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-pub(crate) use caches::Caches;
-pub(crate) use plan::{announce, delete, plan, pod_from_template};
-pub(crate) use rank::least_wanted;
+pub(crate) use caches::ReplicaCaches;
+pub(crate) use plan::{delete_pod, plan, pod_create_events, pod_from_template};
+pub(crate) use rank::select_pods_to_delete;
 pub(crate) use status::report;
 
-/// The controller `replicaset-controller`.
+/// The `replicaset-controller`, which creates and deletes pods to match `spec.replicas`.
 #[derive(Debug)]
 pub struct ReplicaSetController {
-    caches: Caches<ReplicaSet>,
+    caches: ReplicaCaches<ReplicaSet>,
 }
 
-/// The observed state of one set.
+/// The observed state of one ReplicaSet or ReplicationController.
 #[derive(Debug)]
 pub struct View<S = ReplicaSet> {
     set: Arc<S>,
-    claim: Claim<Pod>,
-    /// Pods of this set that nobody has ever been able to read.
+    claim: ClaimedObjects<Pod>,
+    /// The number of owned pods that have never been decoded successfully.
     unreadable: usize,
-    /// Per node, the active pods of this set and of its siblings under the same owner.
-    crowd: HashMap<String, usize>,
+    /// The number of active pods per node, over this ReplicaSet and the others with the same owner.
+    pods_per_node: HashMap<String, usize>,
 }
 
 impl ReplicaSetController {
     /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {
-        Self { caches: Caches::new(informers) }
+        Self { caches: ReplicaCaches::new(informers) }
     }
 }
 

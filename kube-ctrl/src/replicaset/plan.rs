@@ -1,62 +1,63 @@
-//! How many pods to create, or which to delete.
+//! Plans the pod creations and deletions of a ReplicaSet.
 
-use super::replicating::{Replicating, Wanted};
+use super::replicating::{ReplicaSetLike, ReplicaSpec};
 use super::{View, rank};
 use crate::pods::Pod;
-use crate::runner::{Action, Announce, Delete, Kind, Plan, Target, controller_reference, reference};
+use crate::runner::{Action, Delete, Kind, OutcomeEvents, Plan, Target, controller_reference, reference};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{self as core, PodTemplateSpec};
 use kube::api::ObjectMeta;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// At most so many pods are created or deleted in one plan.
-const BURST: usize = 500;
-/// When a set looks again that has its share of pods that nobody can read: nothing tells when one goes.
-const LATER: Duration = Duration::from_secs(60);
+/// The maximum number of pods created or deleted in one reconcile.
+const BURST_REPLICAS: usize = 500;
+/// The requeue delay when undecodable pods block further creations, since their deletion triggers no event.
+const UNDECODABLE_RECHECK_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The pods to create or delete.
-pub(crate) fn plan<S: Replicating>(view: &View<S>, now: Timestamp) -> Plan {
+/// Plans the pod creations or deletions that bring a ReplicaSet to its desired replicas.
+pub(crate) fn plan<S: ReplicaSetLike>(view: &View<S>, now: Timestamp) -> Plan {
     let set = view.set.as_ref();
     let mut actions = view.claim.actions(set);
-    let Some(Wanted { replicas: wanted, template, .. }) =
-        set.wanted().filter(|_| set.meta().deletion_timestamp.is_none())
+    let Some(ReplicaSpec { replicas: desired, template, .. }) =
+        set.replica_spec().filter(|_| set.meta().deletion_timestamp.is_none())
     else {
         return Plan::of(actions);
     };
-    let active = super::status::active(view);
-    if active.len() < wanted {
-        // What nobody can read is replaced, but only once each: should nobody be able to read what this template makes, there would be no end.
-        let spared = view.unreadable.saturating_sub(wanted);
-        let missing = (wanted - active.len()).saturating_sub(spared).min(BURST);
+    let active = super::status::active_pods(view);
+    if active.len() < desired {
+        // Replace at most `replicas` undecodable pods. Otherwise a template that yields undecodable pods
+        // would create pods forever.
+        let not_replaced = view.unreadable.saturating_sub(desired);
+        let missing = (desired - active.len()).saturating_sub(not_replaced).min(BURST_REPLICAS);
         if missing == 0 {
-            return Plan::of(actions).again_after(LATER);
+            return Plan::of(actions).again_after(UNDECODABLE_RECHECK_INTERVAL);
         }
         let pod = pod_from_template(set, template);
-        let create = Action::Create(pod.into(), Some(Box::new(announce(set))));
+        let create = Action::Create(pod.into(), Some(Box::new(pod_create_events(set))));
         actions.push(Action::SlowStart(vec![create; missing]));
-    } else if active.len() > wanted {
-        let surplus = (active.len() - wanted).min(BURST);
-        let doomed = rank::least_wanted(active, &view.crowd, surplus, now);
-        actions.push(Action::Together(doomed.iter().map(|pod| delete(set, pod)).collect()));
+    } else if active.len() > desired {
+        let surplus = (active.len() - desired).min(BURST_REPLICAS);
+        let to_delete = rank::select_pods_to_delete(active, &view.pods_per_node, surplus, now);
+        actions.push(Action::Together(to_delete.iter().map(|pod| delete_pod(set, pod)).collect()));
     }
     Plan::of(actions)
 }
 
-/// Events about pods created and deleted for an owner.
-pub(crate) fn announce<O: Kind>(owner: &O) -> Announce {
+/// Configures the `SuccessfulCreate` and `FailedCreate` Events for an owner's pod creation.
+pub(crate) fn pod_create_events<O: Kind>(owner: &O) -> OutcomeEvents {
     let (done, failed) = (("SuccessfulCreate", "Created pod: "), ("FailedCreate", "Error creating: ".into()));
-    Announce { about: reference(owner), done: Some(done), failed }
+    OutcomeEvents { about: reference(owner), done: Some(done), failed }
 }
 
-/// Deletes a pod of an owner.
-pub(crate) fn delete<O: Kind>(owner: &O, pod: &Arc<Pod>) -> Action {
+/// Returns the action that deletes a pod and records an Event on its owner.
+pub(crate) fn delete_pod<O: Kind>(owner: &O, pod: &Arc<Pod>) -> Action {
     let (done, failed) = (("SuccessfulDelete", "Deleted pod: "), ("FailedDelete", "Error deleting: ".into()));
-    let announce = Announce { about: reference(owner), done: Some(done), failed };
+    let announce = OutcomeEvents { about: reference(owner), done: Some(done), failed };
     Action::from(Delete { announce: Some(announce), ..Delete::of(Target::of(pod.as_ref())) })
 }
 
-/// A pod as its owner's template describes it; the server completes the name.
+/// Builds a pod from its owner's template, with `generateName` and a controller ownerReference.
 pub(crate) fn pod_from_template<O: Kind>(owner: &O, template: Option<&PodTemplateSpec>) -> core::Pod {
     let meta = template.and_then(|template| template.metadata.clone()).unwrap_or_default();
     let metadata = ObjectMeta {

@@ -1,4 +1,4 @@
-//! Which pods a set parts with first.
+//! Ranks pods for deletion when a ReplicaSet scales down.
 
 use crate::pods::{self, Pod};
 use jiff::Timestamp;
@@ -8,39 +8,39 @@ use std::sync::Arc;
 
 const DELETION_COST: &str = "controller.kubernetes.io/pod-deletion-cost";
 
-/// Everything pods are compared by; the smallest goes first.
+/// The sort key for pod deletion. The pod with the smallest key is deleted first.
 ///
-/// Ages are compared by order of magnitude (base 2) and then by uid, so that a scale-down does not always hit the
-/// newest pods, which may all be in one zone.
+/// Ages are compared on a base-2 logarithmic scale and then by UID, so that a scale-down does not always
+/// delete the newest pods, which may all be in one zone.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Rank {
+struct DeletionRank {
     bound: bool,
     phase: u8,
     ready: bool,
-    cost: i64,
-    crowd: Reverse<usize>,
-    ready_age: Option<Age>,
+    deletion_cost: i64,
+    colocated_pods: Reverse<usize>,
+    ready_age: Option<Log2Age>,
     restarts: Reverse<i32>,
-    age: Option<Age>,
+    age: Option<Log2Age>,
     uid: String,
 }
 
-/// An age in powers of two nanoseconds, younger first.
-type Age = u32;
+/// The base-2 logarithm of an age in nanoseconds, so younger pods sort first.
+type Log2Age = u32;
 
-fn magnitude(since: Option<Timestamp>, now: Timestamp) -> Option<Age> {
+fn log2_age(since: Option<Timestamp>, now: Timestamp) -> Option<Log2Age> {
     let nanoseconds = now.duration_since(since?).as_nanos();
     Some(u128::try_from(nanoseconds).ok().and_then(u128::checked_ilog2).unwrap_or(0))
 }
 
-fn rank(pod: &Pod, crowd: &HashMap<String, usize>, now: Timestamp) -> Rank {
-    let node = pods::node(pod);
+fn deletion_rank(pod: &Pod, pods_per_node: &HashMap<String, usize>, now: Timestamp) -> DeletionRank {
+    let node = pods::node_name(pod);
     let annotations = pod.metadata.annotations.as_ref();
     let cost = annotations.and_then(|annotations| annotations.get(DELETION_COST)?.parse::<i32>().ok());
     let statuses = pod.status.iter().flat_map(|status| {
         status.container_statuses.iter().flatten().chain(status.init_container_statuses.iter().flatten())
     });
-    Rank {
+    DeletionRank {
         bound: !node.is_empty(),
         phase: match pods::phase(pod) {
             "Running" => 2,
@@ -48,24 +48,28 @@ fn rank(pod: &Pod, crowd: &HashMap<String, usize>, now: Timestamp) -> Rank {
             _ => 0,
         },
         ready: pods::is_ready(pod),
-        cost: cost.unwrap_or(0).into(),
-        crowd: Reverse(if node.is_empty() { 0 } else { crowd.get(node).copied().unwrap_or(0) }),
-        ready_age: magnitude(pods::ready_since(pod), now),
+        deletion_cost: cost.unwrap_or(0).into(),
+        colocated_pods: Reverse(if node.is_empty() {
+            0
+        } else {
+            pods_per_node.get(node).copied().unwrap_or(0)
+        }),
+        ready_age: log2_age(pods::ready_since(pod), now),
         restarts: Reverse(statuses.map(|status| status.restart_count).max().unwrap_or(0)),
-        age: magnitude(pod.metadata.creation_timestamp.as_ref().map(|time| time.0), now),
+        age: log2_age(pod.metadata.creation_timestamp.as_ref().map(|time| time.0), now),
         uid: pod.metadata.uid.clone().unwrap_or_default(),
     }
 }
 
-/// The `count` pods that are least worth keeping.
-pub(crate) fn least_wanted(
+/// Returns the `count` pods to delete first.
+pub(crate) fn select_pods_to_delete(
     pods: Vec<Arc<Pod>>,
-    crowd: &HashMap<String, usize>,
+    pods_per_node: &HashMap<String, usize>,
     count: usize,
     now: Timestamp,
 ) -> Vec<Arc<Pod>> {
-    let mut ranked: Vec<(Rank, Arc<Pod>)> =
-        pods.into_iter().map(|pod| (rank(&pod, crowd, now), pod)).collect();
+    let mut ranked: Vec<(DeletionRank, Arc<Pod>)> =
+        pods.into_iter().map(|pod| (deletion_rank(&pod, pods_per_node, now), pod)).collect();
     ranked.sort_by(|(a, _), (b, _)| -> Ordering { a.cmp(b) });
     ranked.into_iter().take(count).map(|(_, pod)| pod).collect()
 }

@@ -1,37 +1,41 @@
-//! The kinds that want a number of pods of one template.
+//! The common interface of ReplicaSets and ReplicationControllers.
 
-use crate::claim::Owner;
+use crate::claim::SelectorOwner;
 use k8s_openapi::api::apps::v1::{ReplicaSet, ReplicaSetCondition, ReplicaSetStatus};
 use k8s_openapi::api::core::v1::{
     PodTemplateSpec, ReplicationController, ReplicationControllerCondition, ReplicationControllerStatus,
 };
 use kube_ctrl_informer::Field;
 
-/// What a set wants.
+/// The spec fields shared by a ReplicaSet and a ReplicationController.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Wanted<'a> {
+pub(crate) struct ReplicaSpec<'a> {
     pub(crate) replicas: usize,
     pub(crate) min_ready_seconds: i32,
     pub(crate) template: Option<&'a PodTemplateSpec>,
 }
 
-/// A set of pods that are all alike, and its status in the words of a ReplicaSet.
-pub(crate) trait Replicating: Owner {
-    fn wanted(&self) -> Option<Wanted<'_>>;
+/// A ReplicaSet or ReplicationController, with its status converted to the ReplicaSet types.
+pub(crate) trait ReplicaSetLike: SelectorOwner {
+    fn replica_spec(&self) -> Option<ReplicaSpec<'_>>;
     fn conditions(&self) -> Vec<ReplicaSetCondition>;
     #[must_use]
     fn with_status(&self, status: ReplicaSetStatus) -> Self;
 }
 
-fn wanted(replicas: Option<i32>, ready: Option<i32>, template: Option<&PodTemplateSpec>) -> Wanted<'_> {
+fn replica_spec(
+    replicas: Option<i32>,
+    min_ready_seconds: Option<i32>,
+    template: Option<&PodTemplateSpec>,
+) -> ReplicaSpec<'_> {
     let replicas = usize::try_from(replicas.unwrap_or(1)).unwrap_or(0);
-    Wanted { replicas, min_ready_seconds: ready.unwrap_or(0), template }
+    ReplicaSpec { replicas, min_ready_seconds: min_ready_seconds.unwrap_or(0), template }
 }
 
-impl Replicating for ReplicaSet {
-    fn wanted(&self) -> Option<Wanted<'_>> {
+impl ReplicaSetLike for ReplicaSet {
+    fn replica_spec(&self) -> Option<ReplicaSpec<'_>> {
         let spec = self.spec.given()?;
-        Some(wanted(spec.replicas, spec.min_ready_seconds, spec.template.as_ref()))
+        Some(replica_spec(spec.replicas, spec.min_ready_seconds, spec.template.as_ref()))
     }
 
     fn conditions(&self) -> Vec<ReplicaSetCondition> {
@@ -43,31 +47,31 @@ impl Replicating for ReplicaSet {
     }
 }
 
-impl Replicating for ReplicationController {
-    fn wanted(&self) -> Option<Wanted<'_>> {
+impl ReplicaSetLike for ReplicationController {
+    fn replica_spec(&self) -> Option<ReplicaSpec<'_>> {
         let spec = self.spec.as_ref()?;
-        Some(wanted(spec.replicas, spec.min_ready_seconds, spec.template.as_ref()))
+        Some(replica_spec(spec.replicas, spec.min_ready_seconds, spec.template.as_ref()))
     }
 
     fn conditions(&self) -> Vec<ReplicaSetCondition> {
-        let known = self.status.iter().flat_map(|status| status.conditions.iter().flatten().cloned());
-        let same = |known: ReplicationControllerCondition| ReplicaSetCondition {
-            type_: Field::of(known.type_),
-            status: Field::of(known.status),
-            reason: known.reason,
-            message: known.message,
-            last_transition_time: known.last_transition_time,
+        let condition = self.status.iter().flat_map(|status| status.conditions.iter().flatten().cloned());
+        let convert = |condition: ReplicationControllerCondition| ReplicaSetCondition {
+            type_: Field::of(condition.type_),
+            status: Field::of(condition.status),
+            reason: condition.reason,
+            message: condition.message,
+            last_transition_time: condition.last_transition_time,
         };
-        known.map(same).collect()
+        condition.map(convert).collect()
     }
 
     fn with_status(&self, status: ReplicaSetStatus) -> Self {
-        let same = |known: ReplicaSetCondition| ReplicationControllerCondition {
-            type_: known.type_.value(),
-            status: known.status.value(),
-            reason: known.reason,
-            message: known.message,
-            last_transition_time: known.last_transition_time,
+        let convert = |condition: ReplicaSetCondition| ReplicationControllerCondition {
+            type_: condition.type_.value(),
+            status: condition.status.value(),
+            reason: condition.reason,
+            message: condition.message,
+            last_transition_time: condition.last_transition_time,
         };
         let status = ReplicationControllerStatus {
             replicas: status.replicas,
@@ -75,7 +79,7 @@ impl Replicating for ReplicationController {
             ready_replicas: status.ready_replicas,
             available_replicas: status.available_replicas,
             observed_generation: status.observed_generation,
-            conditions: status.conditions.map(|all| all.into_iter().map(same).collect()),
+            conditions: status.conditions.map(|all| all.into_iter().map(convert).collect()),
         };
         Self { status: Some(status), ..self.clone() }
     }

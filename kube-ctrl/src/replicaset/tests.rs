@@ -1,5 +1,5 @@
 use super::{View, plan, rank, status};
-use crate::claim::Claim;
+use crate::claim::ClaimedObjects;
 use crate::pods::Pod;
 use crate::runner::{Action, Object};
 use crate::{Error, Result};
@@ -24,7 +24,7 @@ fn merged(mut base: Value, patch: Value) -> Value {
     base
 }
 
-/// A bound, running, ready pod, changed by a patch.
+/// Builds a bound, running and ready pod, with a JSON merge patch applied.
 fn pod(name: &str, patch: Value) -> Arc<Pod> {
     let base = json!({
         "metadata": {"name": name, "namespace": "ns", "uid": name, "labels": {"app": "web"}, "creationTimestamp": "2026-01-01T00:00:00Z"},
@@ -42,15 +42,15 @@ fn view(replicas: i32, min_ready: i32, pods: Vec<Arc<Pod>>) -> View {
                  "template": {"metadata": {"labels": {"app": "web"}}, "spec": {"containers": []}}},
     }))
     .unwrap();
-    let claim = Claim { owned: pods, adopt: Vec::new(), release: Vec::new() };
-    let crowd = HashMap::from([("n1".into(), 3), ("n2".into(), 1)]);
-    View { set: Arc::new(set), claim, unreadable: 0, crowd }
+    let claim = ClaimedObjects { owned: pods, adopt: Vec::new(), release: Vec::new() };
+    let pods_per_node = HashMap::from([("n1".into(), 3), ("n2".into(), 1)]);
+    View { set: Arc::new(set), claim, unreadable: 0, pods_per_node }
 }
 
 #[test]
-fn missing_pods_are_created_and_those_that_go_do_not_count() {
-    let going = pod("going", json!({"metadata": {"deletionTimestamp": "2026-01-01T00:30:00Z"}}));
-    let plan = plan::plan(&view(3, 0, vec![pod("a", json!({})), going]), now());
+fn replicaset_creates_missing_pods_and_ignores_terminating() {
+    let terminating_pod = pod("going", json!({"metadata": {"deletionTimestamp": "2026-01-01T00:30:00Z"}}));
+    let plan = plan::plan(&view(3, 0, vec![pod("a", json!({})), terminating_pod]), now());
     let [Action::SlowStart(creates)] = plan.actions.as_slice() else { panic!("{plan:?}") };
     assert_eq!(creates.len(), 2);
     let Action::Create(Object::Pod(pod), Some(announce)) = &creates[0] else { panic!("{creates:?}") };
@@ -64,7 +64,7 @@ fn missing_pods_are_created_and_those_that_go_do_not_count() {
 }
 
 #[test]
-fn pods_that_nobody_can_read_are_replaced_and_not_without_end() {
+fn replicaset_replacement_of_undecodable_pods_is_bounded() {
     for (unreadable, created) in [(0, 3), (1, 3), (3, 3), (4, 2), (6, 0), (100, 0)] {
         let plan = plan::plan(&View { unreadable, ..view(3, 0, vec![]) }, now());
         let creates = match plan.actions.as_slice() {
@@ -77,7 +77,7 @@ fn pods_that_nobody_can_read_are_replaced_and_not_without_end() {
 }
 
 #[test]
-fn a_set_that_is_being_deleted_creates_nothing() {
+fn deleted_replicaset_creates_no_pods() {
     let mut view = view(3, 0, vec![]);
     let mut set = view.set.as_ref().clone();
     set.metadata.deletion_timestamp = serde_json::from_value(json!("2026-01-01T00:30:00Z")).unwrap();
@@ -86,12 +86,12 @@ fn a_set_that_is_being_deleted_creates_nothing() {
 }
 
 #[test]
-fn the_least_wanted_pod_goes_first() {
+fn replicaset_scale_down_follows_pod_deletion_ranking() {
     let check = |worse: Value, better: Value| {
         let pods = vec![pod("b", better.clone()), pod("a", worse.clone())];
-        let crowd = HashMap::from([("n1".into(), 3), ("n2".into(), 1)]);
-        let doomed = rank::least_wanted(pods, &crowd, 1, now());
-        assert_eq!(doomed[0].metadata.name.as_deref(), Some("a"), "{worse} should go before {better}");
+        let pods_per_node = HashMap::from([("n1".into(), 3), ("n2".into(), 1)]);
+        let to_delete = rank::select_pods_to_delete(pods, &pods_per_node, 1, now());
+        assert_eq!(to_delete[0].metadata.name.as_deref(), Some("a"), "{worse} should go before {better}");
     };
     let cost = |cost: &str| json!({"metadata": {"annotations": {"controller.kubernetes.io/pod-deletion-cost": cost}}});
     let ready = |since: &str| json!({"status": {"conditions": [{"type": "Ready", "status": "True", "lastTransitionTime": since}]}});
@@ -106,7 +106,7 @@ fn the_least_wanted_pod_goes_first() {
     check(json!({"metadata": {"creationTimestamp": "2026-01-01T00:59:59Z"}}), json!({}));
 }
 
-fn told(view: &View, outcome: Result<()>) -> (ReplicaSet, Option<std::time::Duration>) {
+fn reported_status(view: &View, outcome: Result<()>) -> (ReplicaSet, Option<std::time::Duration>) {
     let report = status::report(view, &outcome, now());
     match report.actions.into_iter().next() {
         Some(Action::UpdateStatus(Object::ReplicaSet(set))) => (*set, report.requeue),
@@ -115,14 +115,15 @@ fn told(view: &View, outcome: Result<()>) -> (ReplicaSet, Option<std::time::Dura
 }
 
 #[test]
-fn the_status_counts() {
+fn replicaset_status_counts_ready_available_and_terminating() {
     let fresh = pod(
         "c",
         json!({"status": {"conditions": [{"type": "Ready", "status": "True", "lastTransitionTime": "2026-01-01T00:59:50Z"}]}}),
     );
-    let going = pod("d", json!({"metadata": {"deletionTimestamp": "2026-01-01T00:30:00Z"}}));
-    let pods = vec![pod("a", json!({})), pod("b", json!({"status": {"conditions": []}})), fresh, going];
-    let (set, requeue) = told(&view(3, 30, pods), Ok(()));
+    let terminating_pod = pod("d", json!({"metadata": {"deletionTimestamp": "2026-01-01T00:30:00Z"}}));
+    let pods =
+        vec![pod("a", json!({})), pod("b", json!({"status": {"conditions": []}})), fresh, terminating_pod];
+    let (set, requeue) = reported_status(&view(3, 30, pods), Ok(()));
     let status = set.status.unwrap();
     let counts = [
         Some(status.replicas),
@@ -136,10 +137,10 @@ fn the_status_counts() {
 }
 
 #[test]
-fn a_failure_is_told_in_a_condition() {
+fn replicaset_create_failure_sets_replica_failure_condition() {
     let error =
         Error::Rejected(Box::new(kube::core::Status { message: "quota".into(), ..Default::default() }));
-    let (set, _) = told(&view(3, 0, vec![]), Err(error));
+    let (set, _) = reported_status(&view(3, 0, vec![]), Err(error));
     let condition = set.status.unwrap().conditions.unwrap().remove(0);
     assert_eq!(
         (condition.type_.given().unwrap().as_str(), condition.reason.as_deref()),

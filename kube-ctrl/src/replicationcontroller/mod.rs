@@ -1,22 +1,23 @@
 //! Keeps the number of pods of each ReplicationController at `spec.replicas`, as if it were a ReplicaSet.
 
 use crate::Result;
-use crate::replicaset::{self, Caches, View};
+use crate::replicaset::{self, ReplicaCaches, View};
 use crate::runner::{Informers, Key, Plan, Reconcile, Wiring};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::ReplicationController;
 use std::sync::Arc;
 
-/// The controller `replicationcontroller-controller`.
+/// The `replicationcontroller-controller`, which reuses the ReplicaSet controller's logic for
+/// ReplicationControllers.
 #[derive(Debug)]
 pub struct ReplicationControllerController {
-    caches: Caches<ReplicationController>,
+    caches: ReplicaCaches<ReplicationController>,
 }
 
 impl ReplicationControllerController {
     /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {
-        Self { caches: Caches::new(informers) }
+        Self { caches: ReplicaCaches::new(informers) }
     }
 }
 

@@ -3,16 +3,16 @@
 //!
 //! Two controllers share the work, as pods and claims have different keys; one name enables both.
 
-mod facts;
-mod make;
+mod create;
+mod references;
 mod release;
 #[cfg(test)]
 mod tests;
 
 use crate::Result;
-use crate::metrics::Tally;
+use crate::metrics::MetricSample;
 use crate::pods::{self, Pod};
-use crate::runner::{Change, Informer, Informers, Key, Look, Plan, Reconcile, Wiring};
+use crate::runner::{Change, Informer, Informers, Key, Plan, Reconcile, ReconcileSummary, Wiring};
 use jiff::Timestamp;
 use k8s_openapi::api::resource::v1::{ResourceClaim, ResourceClaimConsumerReference, ResourceClaimTemplate};
 use kube::api::Api;
@@ -20,11 +20,11 @@ use kube_ctrl_informer::Field;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-pub(crate) use facts::claim_keys;
+pub(crate) use references::claim_keys;
 
-/// The index of pods by the claims and templates they name.
-const BY_NAMED: &str = "claims";
-/// The index of claims by the pod that owns them.
+/// The name of the index of pods by the ResourceClaims and ResourceClaimTemplates that they reference.
+const BY_REFERENCE: &str = "claims";
+/// The name of the index of ResourceClaims by the UID of their owning pod.
 const BY_OWNER: &str = "owner";
 
 /// Creates ResourceClaims from the ResourceClaimTemplates that pods reference.
@@ -39,9 +39,9 @@ pub struct PodClaimsController {
 #[derive(Debug)]
 pub struct PodView {
     pod: Arc<Pod>,
-    /// Claims of the pod's namespace by name, as far as the pod names or owns them.
+    /// The ResourceClaims that the pod references or owns, by name.
     claims: HashMap<String, Arc<ResourceClaim>>,
-    /// The templates that the pod names and that exist.
+    /// The existing ResourceClaimTemplates that the pod references, by name.
     templates: HashMap<String, Arc<ResourceClaimTemplate>>,
 }
 
@@ -57,9 +57,9 @@ pub struct ClaimReleaseController {
 #[derive(Debug)]
 pub struct ClaimView {
     claim: Arc<ResourceClaim>,
-    /// The reservations of pods that run or will.
-    users: Vec<ResourceClaimConsumerReference>,
-    /// Whether the pod that it was made for is done.
+    /// The `reservedFor` entries to keep: pods that run or will run, and consumers that are not pods.
+    consumers: Vec<ResourceClaimConsumerReference>,
+    /// Whether the pod that the claim was generated for is done or has been replaced.
     orphaned: bool,
 }
 
@@ -67,8 +67,8 @@ impl PodClaimsController {
     /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {
         let (pods, claims) = (informers.get(), informers.get());
-        pods.index(BY_NAMED, facts::named_words);
-        claims.index(BY_OWNER, facts::owner_words);
+        pods.index(BY_REFERENCE, references::reference_index_keys);
+        claims.index(BY_OWNER, references::owner_index_keys);
         Self { pods, claims, templates: informers.get() }
     }
 }
@@ -79,34 +79,42 @@ impl ClaimReleaseController {
         Self { informers: informers.clone(), pods: informers.get(), claims: informers.get() }
     }
 
-    /// Whether the pod of a reservation runs or will. The cache may be behind, so the API has the last word on a pod that is not
-    /// there.
-    async fn is_used(&self, namespace: &str, user: &ResourceClaimConsumerReference) -> Result<bool> {
-        let same = |pod: &Pod| pod.metadata.uid.as_deref() == Some(user.uid.as_str());
-        if let Some(pod) = self.pods.get(&Key::new(namespace, &user.name)).filter(|pod| same(pod)) {
-            return Ok(!facts::is_done(&pod));
+    /// Whether the pod of a `reservedFor` entry runs or will run. A cache miss is confirmed with the API
+    /// server, since the cache may be stale.
+    async fn is_consumer_active(
+        &self,
+        namespace: &str,
+        consumer: &ResourceClaimConsumerReference,
+    ) -> Result<bool> {
+        let same = |pod: &Pod| pod.metadata.uid.as_deref() == Some(consumer.uid.as_str());
+        if let Some(pod) = self.pods.get(&Key::new(namespace, &consumer.name)).filter(|pod| same(pod)) {
+            return Ok(!references::is_pod_done(&pod));
         }
         let pods: Api<Pod> = Api::namespaced(self.informers.client(), namespace);
-        Ok(pods.get_opt(&user.name).await?.is_some_and(|pod| same(&pod) && !facts::is_done(&pod)))
+        Ok(pods
+            .get_opt(&consumer.name)
+            .await?
+            .is_some_and(|pod| same(&pod) && !references::is_pod_done(&pod)))
     }
 
-    /// Whether the claim was made for a pod that is done or has a successor. A pod that is gone takes its claims along.
+    /// Whether a ResourceClaim's owning pod is done, or was replaced by a pod with the same name. The claims
+    /// of a deleted pod are left to the garbage collector.
     fn is_orphaned(&self, claim: &ResourceClaim) -> bool {
-        let Some(owner) = facts::owner(claim) else { return false };
+        let Some(owner) = references::owning_pod(claim) else { return false };
         let namespace = claim.metadata.namespace.as_deref().unwrap_or_default();
         let pod = self.pods.get(&Key::new(namespace, &owner.name));
-        pod.is_some_and(|pod| pod.metadata.uid.as_ref() != Some(&owner.uid) || facts::is_done(&pod))
+        pod.is_some_and(|pod| pod.metadata.uid.as_ref() != Some(&owner.uid) || references::is_pod_done(&pod))
     }
 }
 
-/// The pods that a changed claim concerns: its owner and those that name it.
-fn pods_of(pods: &Informer<Pod>, change: &Change<ResourceClaim>) -> Vec<Key> {
+/// Returns the pods affected by a ResourceClaim change: its owner and the pods that reference it.
+fn affected_pods(pods: &Informer<Pod>, change: &Change<ResourceClaim>) -> Vec<Key> {
     let mut keys = Vec::new();
     for claim in change.versions() {
         let namespace = claim.metadata.namespace.as_deref().unwrap_or_default();
-        let owner = facts::owner(claim);
+        let owner = references::owning_pod(claim);
         keys.extend(owner.map(|owner| Key::new(namespace, &owner.name)));
-        let named = pods.by_index(BY_NAMED, &facts::claim_word(&Key::of(claim.as_ref())));
+        let named = pods.by_index(BY_REFERENCE, &references::claim_index_key(&Key::of(claim.as_ref())));
         keys.extend(named.iter().map(|pod| Key::of(pod.as_ref())));
     }
     keys
@@ -121,47 +129,51 @@ impl Reconcile for PodClaimsController {
 
     fn wire(&self, wiring: &Wiring) {
         wiring.watch::<Pod>(|change| {
-            let pod = change.new.as_ref().filter(|pod| facts::entries(pod).next().is_some());
+            let pod = change.new.as_ref().filter(|pod| references::pod_claim_entries(pod).next().is_some());
             pod.map(|pod| Key::of(pod.as_ref())).into_iter().collect()
         });
         let pods = self.pods.clone();
-        wiring.watch::<ResourceClaim>(move |change| pods_of(&pods, change));
+        wiring.watch::<ResourceClaim>(move |change| affected_pods(&pods, change));
         let pods = self.pods.clone();
         wiring.watch::<ResourceClaimTemplate>(move |change| {
-            let words = change.latest().map(|template| facts::template_word(&Key::of(template.as_ref())));
-            let waiting = words.iter().flat_map(|word| pods.by_index(BY_NAMED, word));
+            let index_keys =
+                change.latest().map(|template| references::template_index_key(&Key::of(template.as_ref())));
+            let waiting = index_keys.iter().flat_map(|index_key| pods.by_index(BY_REFERENCE, index_key));
             waiting.map(|pod| Key::of(pod.as_ref())).collect()
         });
     }
 
     async fn observe(&self, key: &Key) -> Result<Option<PodView>> {
         let Some(pod) = self.pods.get(key).filter(|pod| pods::is_active(pod)) else { return Ok(None) };
-        let named = facts::entries(&pod).filter_map(|entry| facts::claim_of(&pod, entry));
+        let named =
+            references::pod_claim_entries(&pod).filter_map(|entry| references::resolve_claim(&pod, entry));
         let named = named.filter_map(|claim| self.claims.get(&Key::new(&key.namespace, claim.name)));
         let owned = self.claims.by_index(BY_OWNER, pod.metadata.uid.as_deref().unwrap_or_default());
         let by_name = |claim: Arc<ResourceClaim>| (claim.metadata.name.clone().unwrap_or_default(), claim);
         let claims = named.chain(owned).map(by_name).collect();
         let template =
             |name: &String| Some((name.clone(), self.templates.get(&Key::new(&key.namespace, name))?));
-        let named = facts::entries(&pod).filter_map(|entry| entry.resource_claim_template_name.as_ref());
+        let named = references::pod_claim_entries(&pod)
+            .filter_map(|entry| entry.resource_claim_template_name.as_ref());
         let templates = named.filter_map(template).collect();
         Ok(Some(PodView { pod, claims, templates }))
     }
 
     fn plan(&self, view: &PodView, _: Timestamp) -> Plan {
-        make::plan(view)
+        create::plan(view)
     }
 
-    fn count(&self, view: &PodView, look: &Look<'_>) -> Vec<Tally> {
-        let status = if look.outcome.is_ok() { "success" } else { "failure" };
+    fn count(&self, view: &PodView, reconciliation: &ReconcileSummary<'_>) -> Vec<MetricSample> {
+        let status = if reconciliation.outcome.is_ok() { "success" } else { "failure" };
         let is_admin = view
             .templates
             .values()
             .filter_map(|template| template.spec.given()?.spec.given())
-            .any(facts::has_admin_access);
+            .any(references::has_admin_access);
         let labels = [("status", status), ("admin_access", if is_admin { "true" } else { "false" })];
-        let made = Tally::of("resourceclaim_controller_creates", labels, look.steps.created as f64);
-        if look.steps.created > 0 { vec![made] } else { Vec::new() }
+        let creates =
+            MetricSample::of("resourceclaim_controller_creates", labels, reconciliation.steps.created as f64);
+        if reconciliation.steps.created > 0 { vec![creates] } else { Vec::new() }
     }
 }
 
@@ -175,25 +187,27 @@ impl Reconcile for ClaimReleaseController {
     fn wire(&self, wiring: &Wiring) {
         wiring.primary::<ResourceClaim>();
         wiring.watch::<Pod>(|change| match (&change.old, &change.new) {
-            (_, Some(pod)) if facts::is_done(pod) => facts::claim_keys(pod),
-            (Some(pod), None) => facts::claim_keys(pod),
-            // One pod went and another took its name while nobody looked.
-            (Some(old), Some(new)) if old.metadata.uid != new.metadata.uid => facts::claim_keys(old),
+            (_, Some(pod)) if references::is_pod_done(pod) => references::claim_keys(pod),
+            (Some(pod), None) => references::claim_keys(pod),
+            // The pod was deleted and recreated under the same name during a watch gap.
+            (Some(old), Some(new)) if old.metadata.uid != new.metadata.uid => references::claim_keys(old),
             _ => Vec::new(),
         });
     }
 
     async fn observe(&self, key: &Key) -> Result<Option<ClaimView>> {
         let Some(claim) = self.claims.get(key) else { return Ok(None) };
-        let mut users = Vec::new();
-        for user in facts::users(&claim) {
-            // Whoever has reserved it for something else than a pod has to say when that is done.
-            if !facts::is_pod(user) || self.is_used(&key.namespace, user).await? {
-                users.push(user.clone());
+        let mut consumers = Vec::new();
+        for consumer in references::reserved_for(&claim) {
+            // Reservations for consumers other than pods must be removed by the component that added them.
+            if !references::is_pod_consumer(consumer)
+                || self.is_consumer_active(&key.namespace, consumer).await?
+            {
+                consumers.push(consumer.clone());
             }
         }
         let orphaned = self.is_orphaned(&claim);
-        Ok(Some(ClaimView { claim, users, orphaned }))
+        Ok(Some(ClaimView { claim, consumers, orphaned }))
     }
 
     fn plan(&self, view: &ClaimView, _: Timestamp) -> Plan {

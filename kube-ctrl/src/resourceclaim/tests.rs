@@ -1,4 +1,4 @@
-use super::{ClaimView, PodView, facts, make, release};
+use super::{ClaimView, PodView, create, references, release};
 use crate::pods::Pod;
 use crate::runner::{Action, Object};
 use k8s_openapi::api::resource::v1::{ResourceClaim, ResourceClaimTemplate};
@@ -7,7 +7,8 @@ use serde_json::{Value, from_value, json};
 use std::collections::HashMap;
 use std::sync::Arc;
 
-/// A pod with the entries `gpu`, made from the template `t`, and `shared`, which names a claim.
+/// Builds a pod with two `resourceClaims` entries: `gpu`, generated from the template `t`, and `shared`,
+/// which references an existing claim.
 fn pod(node: &str, statuses: Value) -> Pod {
     let claims = json!([{"name": "gpu", "resourceClaimTemplateName": "t"}, {"name": "shared", "resourceClaimName": "common"}]);
     from_value(json!({
@@ -27,7 +28,8 @@ fn template() -> ResourceClaimTemplate {
     .unwrap()
 }
 
-/// A claim made for the entry `gpu` of the pod with this uid; for nobody if it is empty.
+/// Builds a ResourceClaim for the `gpu` entry of the pod whose UID is `owner`. An empty `owner` gives a claim
+/// without ownerReferences.
 fn claim(name: &str, owner: &str, status: Value) -> ResourceClaim {
     let owners: Vec<_> = Some(owner)
         .filter(|owner| !owner.is_empty())
@@ -46,31 +48,31 @@ fn view(pod: Pod, claims: Vec<ResourceClaim>, templates: Vec<ResourceClaimTempla
     PodView { pod: Arc::new(pod), claims: claims.collect(), templates }
 }
 
-fn named(claim: &str) -> Value {
+fn claim_statuses(claim: &str) -> Value {
     json!([{"name": "gpu", "resourceClaimName": claim}])
 }
 
 #[test]
-fn a_claim_is_made_from_its_template() {
-    let plan = make::plan(&view(pod("", json!([])), vec![], vec![template()]));
-    let [Action::Create(Object::ResourceClaim(made), Some(announce))] = plan.actions.as_slice() else {
+fn resource_claim_is_created_from_template() {
+    let plan = create::plan(&view(pod("", json!([])), vec![], vec![template()]));
+    let [Action::Create(Object::ResourceClaim(created), Some(announce))] = plan.actions.as_slice() else {
         panic!("{plan:?}")
     };
     assert_eq!(announce.failed.1, "PodResourceClaim gpu: create ResourceClaim : ");
-    let metadata = &made.metadata;
+    let metadata = &created.metadata;
     assert_eq!(metadata.generate_name.as_deref(), Some("p-gpu-"));
     let annotations = json!({"c": "d", "resource.kubernetes.io/pod-claim-name": "gpu"});
     assert_eq!(json!(metadata.annotations), annotations);
     assert_eq!(json!(metadata.labels), json!({"a": "b"}));
     let owner = json!([{"apiVersion": "v1", "kind": "Pod", "name": "p", "uid": "u", "controller": true, "blockOwnerDeletion": true}]);
     assert_eq!(json!(metadata.owner_references), owner);
-    assert_eq!(made.spec, template().spec.value().spec);
+    assert_eq!(created.spec, template().spec.value().spec);
 }
 
 #[test]
-fn the_pods_status_names_the_claim_that_was_made() {
+fn pod_status_records_generated_resource_claim() {
     let patch = |statuses: Value, claims: Vec<ResourceClaim>| -> Value {
-        let plan = make::plan(&view(pod("", statuses), claims, vec![template()]));
+        let plan = create::plan(&view(pod("", statuses), claims, vec![template()]));
         match plan.actions.as_slice() {
             [] => Value::Null,
             [Action::Patch(patch)] => {
@@ -82,21 +84,21 @@ fn the_pods_status_names_the_claim_that_was_made() {
         }
     };
     let own = |name: &str| claim(name, "u", json!({}));
-    assert_eq!(patch(json!([]), vec![own("p-gpu-2"), own("p-gpu-1")]), named("p-gpu-1"));
-    assert_eq!(patch(named("p-gpu-1"), vec![own("p-gpu-1")]), Value::Null, "all is said");
+    assert_eq!(patch(json!([]), vec![own("p-gpu-2"), own("p-gpu-1")]), claim_statuses("p-gpu-1"));
+    assert_eq!(patch(claim_statuses("p-gpu-1"), vec![own("p-gpu-1")]), Value::Null, "all is said");
     let other = json!([{"name": "other", "resourceClaimName": "x"}]);
     let both =
         json!([{"name": "other", "resourceClaimName": "x"}, {"name": "gpu", "resourceClaimName": "p-gpu-1"}]);
     assert_eq!(patch(other, vec![own("p-gpu-1")]), both, "what others say stays");
-    // Somebody else's claim took the name.
+    // The recorded name belongs to a claim that another pod owns.
     let foreign = claim("p-gpu-1", "other", json!({}));
-    assert_eq!(patch(named("p-gpu-1"), vec![foreign, own("p-gpu-2")]), named("p-gpu-2"));
+    assert_eq!(patch(claim_statuses("p-gpu-1"), vec![foreign, own("p-gpu-2")]), claim_statuses("p-gpu-2"));
     assert_eq!(patch(json!([{"name": "gpu"}]), vec![]), Value::Null, "no claim is needed");
 }
 
 #[test]
-fn a_missing_template_is_told() {
-    let plan = make::plan(&view(pod("", json!([])), vec![], vec![]));
+fn missing_claim_template_emits_warning_event() {
+    let plan = create::plan(&view(pod("", json!([])), vec![], vec![]));
     let [Action::Event(note)] = plan.actions.as_slice() else { panic!("{plan:?}") };
     assert_eq!(note.reason, "FailedResourceClaimCreation");
     let expected = "PodResourceClaim gpu: resource claim template \"t\": resourceclaimtemplate.resource.k8s.io \"t\" not found";
@@ -104,17 +106,17 @@ fn a_missing_template_is_told() {
 }
 
 #[test]
-fn long_names_are_cut_evenly() {
+fn long_claim_name_prefix_is_truncated_proportionally() {
     let long = "x".repeat(200);
-    let made = |pod: &str, entry: &str| {
+    let created = |pod: &str, entry: &str| {
         let mut pod_object = pod_named(pod);
         pod_object.spec.as_mut().unwrap().resource_claims.as_mut().unwrap()[0].name = entry.to_owned();
-        let plan = make::plan(&view(pod_object, vec![], vec![template()]));
+        let plan = create::plan(&view(pod_object, vec![], vec![template()]));
         let [Action::Create(Object::ResourceClaim(claim), _), ..] = plan.actions.as_slice() else { panic!() };
         claim.metadata.generate_name.clone().unwrap()
     };
-    assert_eq!(made("short", "gpu"), "short-gpu-");
-    let cut = made(&long, "a-name-of-some-length");
+    assert_eq!(created("short", "gpu"), "short-gpu-");
+    let cut = created(&long, "a-name-of-some-length");
     assert!(cut.len() <= 57 && cut.starts_with("xxx") && cut.ends_with("-a-nam"), "{cut}");
 }
 
@@ -125,13 +127,13 @@ fn pod_named(name: &str) -> Pod {
 }
 
 #[test]
-fn claims_of_a_bound_pod_are_reserved() {
+fn resource_claims_are_reserved_for_bound_pod() {
     let allocated = |users: Value| json!({"allocation": {}, "reservedFor": users});
     let reserved = |node: &str, claims: Vec<ResourceClaim>| {
-        let plan = make::plan(&view(pod(node, named("p-gpu-1")), claims, vec![]));
+        let plan = create::plan(&view(pod(node, claim_statuses("p-gpu-1")), claims, vec![]));
         let status = |action: &Action| match action {
             Action::UpdateStatus(Object::ResourceClaim(claim)) => {
-                Some((claim.metadata.name.clone()?, facts::users(claim).len()))
+                Some((claim.metadata.name.clone()?, references::reserved_for(claim).len()))
             }
             _ => None,
         };
@@ -150,21 +152,25 @@ fn claims_of_a_bound_pod_are_reserved() {
 }
 
 #[test]
-fn who_is_done_lets_go() {
+fn resource_claim_is_released_when_consumers_finish() {
     let user = |uid: &str| json!({"resource": "pods", "name": "x", "uid": uid});
     let status = json!({"allocation": {}, "reservedFor": [user("u"), user("v")]});
-    let check = |finalizers: &[&str], leaving: bool, left: usize, orphaned: bool| {
+    let check = |finalizers: &[&str], terminating: bool, left: usize, orphaned: bool| {
         let mut claim = claim("c", "u", status.clone());
         claim.metadata.finalizers = Some(finalizers.iter().map(|&name| name.to_owned()).collect());
-        if leaving {
+        if terminating {
             claim.metadata.deletion_timestamp = Some(from_value(json!("2026-01-01T00:00:00Z")).unwrap());
         }
-        let users = facts::users(&claim)[..left].to_vec();
-        let plan = release::plan(&ClaimView { claim: Arc::new(claim), users, orphaned });
-        let told = plan.actions.iter().map(|action| match action {
+        let users = references::reserved_for(&claim)[..left].to_vec();
+        let plan = release::plan(&ClaimView { claim: Arc::new(claim), consumers: users, orphaned });
+        let descriptions = plan.actions.iter().map(|action| match action {
             Action::UpdateStatus(Object::ResourceClaim(claim)) => {
                 let status = claim.status.as_ref().unwrap();
-                format!("{} users, allocated: {}", facts::users(claim).len(), status.allocation.is_some())
+                format!(
+                    "{} users, allocated: {}",
+                    references::reserved_for(claim).len(),
+                    status.allocation.is_some()
+                )
             }
             Action::Update(Object::ResourceClaim(claim)) => {
                 format!("finalizers: {:?}", claim.metadata.finalizers.as_ref().unwrap())
@@ -172,7 +178,7 @@ fn who_is_done_lets_go() {
             Action::Delete(_) => "deleted".to_owned(),
             other => panic!("{other:?}"),
         });
-        told.collect::<Vec<_>>().join("; ")
+        descriptions.collect::<Vec<_>>().join("; ")
     };
     let ours = "resource.kubernetes.io/delete-protection";
     assert_eq!(check(&[ours], false, 2, false), "");
@@ -187,24 +193,24 @@ fn who_is_done_lets_go() {
     assert_eq!(check(&[ours], false, 1, true), "1 users, allocated: true", "another pod uses it");
     assert_eq!(check(&["x", ours], true, 0, true), "0 users, allocated: false", "somebody keeps it");
     assert_eq!(check(&[ours], true, 2, true), "", "it is protected while it is used");
-    let mut leaving = claim("c", "u", json!({}));
-    leaving.metadata.finalizers = Some(vec!["x".to_owned(), ours.to_owned()]);
-    leaving.metadata.deletion_timestamp = Some(from_value(json!("2026-01-01T00:00:00Z")).unwrap());
-    let view = ClaimView { claim: Arc::new(leaving), users: vec![], orphaned: true };
+    let mut terminating = claim("c", "u", json!({}));
+    terminating.metadata.finalizers = Some(vec!["x".to_owned(), ours.to_owned()]);
+    terminating.metadata.deletion_timestamp = Some(from_value(json!("2026-01-01T00:00:00Z")).unwrap());
+    let view = ClaimView { claim: Arc::new(terminating), consumers: vec![], orphaned: true };
     let plan = release::plan(&view);
     let [Action::Update(Object::ResourceClaim(claim))] = plan.actions.as_slice() else { panic!("{plan:?}") };
     assert_eq!(claim.metadata.finalizers.as_deref(), Some(&["x".to_owned()][..]));
 }
 
 #[test]
-fn a_pod_is_done_when_it_will_not_run_again() {
-    let done = |node: &str, phase: &str, leaving: bool| {
+fn pod_is_done_when_terminal_or_deleted_unscheduled() {
+    let done = |node: &str, phase: &str, terminating: bool| {
         let mut pod = pod(node, json!([]));
         pod.status.as_mut().unwrap().phase = Some(phase.to_owned());
-        if leaving {
+        if terminating {
             pod.metadata.deletion_timestamp = Some(from_value(json!("2026-01-01T00:00:00Z")).unwrap());
         }
-        facts::is_done(&pod)
+        references::is_pod_done(&pod)
     };
     assert!(done("n", "Succeeded", false) && done("n", "Failed", true) && done("", "Pending", true));
     assert!(!done("n", "Running", true) && !done("", "Pending", false));

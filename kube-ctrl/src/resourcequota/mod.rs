@@ -3,13 +3,14 @@
 //! Quota admission charges new objects as they are created. This controller recalculates usage: immediately when
 //! something is freed, a few seconds after something is created, and every five minutes regardless.
 
-mod others;
+mod dynamic_informers;
 #[cfg(test)]
 mod tests;
 
 use crate::Result;
 use crate::pods::Pod;
 use crate::runner::{Action, Change, Informer, Informers, Key, Plan, Queue, Reconcile, Wiring};
+use dynamic_informers::DynamicInformers;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, ResourceQuota, ResourceQuotaStatus, Service};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
@@ -17,7 +18,6 @@ use kube::Resource;
 use kube_api_values::quantity::Quantity as Amount;
 use kube_api_values::quota::{count, is_about, kind_of, usage};
 use kube_api_values::totals::{Amounts, add};
-use others::Others;
 use parking_lot::Mutex;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -27,12 +27,12 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// How often a quota is counted again though nothing has changed.
-const AUDIT: Duration = Duration::from_secs(300);
-/// How long the admission has for itself after something was let in.
-const LATER: Duration = Duration::from_secs(5);
-/// How many objects' usages are remembered.
-const REMEMBERED: usize = 100_000;
+/// The interval at which a quota's usage is recalculated even if nothing has changed.
+const RESYNC_PERIOD: Duration = Duration::from_secs(300);
+/// The delay before usage is recalculated after quota admission has charged a new object.
+const ADMISSION_DELAY: Duration = Duration::from_secs(5);
+/// The maximum number of entries in the per-object usage cache.
+const USAGE_CACHE_CAPACITY: usize = 100_000;
 
 /// The controller `resourcequota-controller`.
 #[derive(Debug)]
@@ -41,17 +41,17 @@ pub struct ResourceQuotaController {
     pods: Informer<Pod>,
     services: Informer<Service>,
     claims: Informer<PersistentVolumeClaim>,
-    others: Others,
+    dynamic_informers: DynamicInformers,
     clock: crate::Clock,
-    /// What each object takes, by uid, as of a version.
-    memory: Mutex<HashMap<String, (String, Arc<Amounts>)>>,
+    /// The quota usage of each object, keyed by UID, with the resourceVersion it was computed from.
+    usage_cache: Mutex<HashMap<String, (String, Arc<Amounts>)>>,
 }
 
 /// A ResourceQuota and its usage.
 #[derive(Debug)]
 pub struct View {
     quota: Arc<ResourceQuota>,
-    /// By the names of its limits, but for those of kinds that the server does not have.
+    /// Usage by resource name in `spec.hard`, except for resources that the API server does not serve.
     used: Amounts,
 }
 
@@ -69,30 +69,31 @@ impl ResourceQuotaController {
             pods: informers.get(),
             services: informers.get(),
             claims: informers.get(),
-            others: Others::new(informers.clone(), tasks, shutdown),
+            dynamic_informers: DynamicInformers::new(informers.clone(), tasks, shutdown),
             clock,
-            memory: Mutex::default(),
+            usage_cache: Mutex::default(),
         }
     }
 
-    /// What one object takes.
+    /// Returns the quota usage of one object, cached per resourceVersion.
     fn usage<K: Resource + Serialize>(&self, (group, plural): (&str, &str), object: &K) -> Arc<Amounts> {
         let meta = object.meta();
         let (uid, version) =
             (meta.uid.clone().unwrap_or_default(), meta.resource_version.clone().unwrap_or_default());
-        if let Some((_, known)) = self.memory.lock().get(&uid).filter(|(known, _)| *known == version) {
-            return known.clone();
+        if let Some((_, cached)) = self.usage_cache.lock().get(&uid).filter(|(cached, _)| *cached == version)
+        {
+            return cached.clone();
         }
-        let taken = Arc::new(usage(group, plural, &to_json(object)));
-        let mut memory = self.memory.lock();
-        if memory.len() >= REMEMBERED {
-            memory.clear();
+        let amounts = Arc::new(usage(group, plural, &to_json(object)));
+        let mut cache = self.usage_cache.lock();
+        if cache.len() >= USAGE_CACHE_CAPACITY {
+            cache.clear();
         }
-        memory.insert(uid, (version, taken.clone()));
-        taken
+        cache.insert(uid, (version, amounts.clone()));
+        amounts
     }
 
-    /// What all objects take that a quota is about.
+    /// Sums the usage of the objects that match the quota's scopes.
     fn sum<K: Resource + Serialize>(&self, kind: (&str, &str), objects: &[Arc<K>], spec: &Value) -> Amounts {
         let has_scopes = !spec["scopes"].is_null() || !spec["scopeSelector"].is_null();
         let mut sum = Amounts::new();
@@ -104,13 +105,17 @@ impl ResourceQuotaController {
         sum
     }
 
-    /// The same of a kind in a namespace; `None` if the server does not have the kind.
+    /// Returns the total usage of a resource in a namespace, or `None` if the API server does not serve
+    /// the resource.
     async fn total(&self, kind: (&str, &str), namespace: &str, spec: &Value) -> Result<Option<Amounts>> {
         Ok(Some(match kind {
             ("", "pods") => {
                 let now = self.clock.now();
-                let (over, live): (Vec<_>, Vec<_>) =
-                    self.pods.in_namespace(namespace).into_iter().partition(|pod| is_over(pod, now));
+                let (over, live): (Vec<_>, Vec<_>) = self
+                    .pods
+                    .in_namespace(namespace)
+                    .into_iter()
+                    .partition(|pod| is_past_grace_period(pod, now));
                 let mut sum = self.sum(kind, &live, spec);
                 let over = i64::try_from(over.len()).unwrap_or(i64::MAX);
                 add(&mut sum, &Amounts::from([(count("", "pods"), Amount::from(over))]));
@@ -118,7 +123,7 @@ impl ResourceQuotaController {
             }
             ("", "services") => self.sum(kind, &self.services.in_namespace(namespace), spec),
             ("", "persistentvolumeclaims") => self.sum(kind, &self.claims.in_namespace(namespace), spec),
-            _ => match self.others.get(kind, &self.quotas).await? {
+            _ => match self.dynamic_informers.get(kind, &self.quotas).await? {
                 Some(objects) => self.sum(kind, &objects.in_namespace(namespace), spec),
                 None => return Ok(None),
             },
@@ -130,15 +135,16 @@ fn to_json<K: Serialize>(object: &K) -> Value {
     serde_json::to_value(object).unwrap_or_default()
 }
 
-/// Whether a pod should have been gone for long: its node may never say so.
-fn is_over(pod: &Pod, now: Timestamp) -> bool {
+/// Whether a terminating pod has outlived its deletion grace period. Its kubelet may never confirm the deletion.
+fn is_past_grace_period(pod: &Pod, now: Timestamp) -> bool {
     let grace = pod.metadata.deletion_grace_period_seconds.map(SignedDuration::from_secs);
     let deleted = pod.metadata.deletion_timestamp.as_ref().zip(grace);
     deleted.is_some_and(|(at, grace)| at.0.checked_add(grace).is_ok_and(|end| now > end))
 }
 
-/// The quotas that have to be counted again since an object takes something else than before.
-fn quotas_of<K: Resource + Serialize>(
+/// Returns the quotas to recalculate because an object's usage has changed. For a new object, enqueues them
+/// with a delay instead.
+fn affected_quotas<K: Resource + Serialize>(
     quotas: &Informer<ResourceQuota>,
     queue: &Queue,
     (group, plural): (&str, &str),
@@ -155,7 +161,7 @@ fn quotas_of<K: Resource + Serialize>(
     if old.is_some() {
         return keys.collect();
     }
-    keys.for_each(|key| queue.add_after(key, LATER));
+    keys.for_each(|key| queue.add_after(key, ADMISSION_DELAY));
     Vec::new()
 }
 
@@ -167,21 +173,22 @@ impl Reconcile for ResourceQuotaController {
     }
 
     fn wire(&self, wiring: &Wiring) {
-        wiring.watch_later::<ResourceQuota>(|change| {
-            // What the admission has counted may not be known here yet, and a count without it would give its room away again.
+        wiring.watch_with_delay::<ResourceQuota>(|change| {
+            // The caches may still lack objects that quota admission has charged. Recalculating without them
+            // would free their quota again.
             let is_status =
                 change.old.as_ref().zip(change.new.as_ref()).is_some_and(|(old, new)| old.spec == new.spec);
             let keys = change.latest().map(|quota| Key::of(quota.as_ref())).into_iter().collect();
-            (if is_status { LATER } else { Duration::ZERO }, keys)
+            (if is_status { ADMISSION_DELAY } else { Duration::ZERO }, keys)
         });
-        self.others.wire(wiring.queue());
+        self.dynamic_informers.wire(wiring.queue());
         let (quotas, queue) = (self.quotas.clone(), wiring.queue());
-        wiring.watch::<Pod>(move |change| quotas_of(&quotas, &queue, ("", "pods"), change));
+        wiring.watch::<Pod>(move |change| affected_quotas(&quotas, &queue, ("", "pods"), change));
         let (quotas, queue) = (self.quotas.clone(), wiring.queue());
-        wiring.watch::<Service>(move |change| quotas_of(&quotas, &queue, ("", "services"), change));
+        wiring.watch::<Service>(move |change| affected_quotas(&quotas, &queue, ("", "services"), change));
         let (quotas, queue) = (self.quotas.clone(), wiring.queue());
         wiring.watch::<PersistentVolumeClaim>(move |change| {
-            quotas_of(&quotas, &queue, ("", "persistentvolumeclaims"), change)
+            affected_quotas(&quotas, &queue, ("", "persistentvolumeclaims"), change)
         });
     }
 
@@ -202,7 +209,7 @@ impl Reconcile for ResourceQuotaController {
     }
 
     fn plan(&self, view: &View, _: Timestamp) -> Plan {
-        plan(view).again_after(AUDIT)
+        plan(view).again_after(RESYNC_PERIOD)
     }
 }
 
@@ -210,22 +217,25 @@ fn hard(quota: &ResourceQuota) -> BTreeMap<String, Quantity> {
     quota.spec.as_ref().and_then(|spec| spec.hard.clone()).unwrap_or_default()
 }
 
-/// Amounts that say the same may be written differently.
-fn is_same(known: Option<&BTreeMap<String, Quantity>>, wanted: &BTreeMap<String, Quantity>) -> bool {
+/// Compares resource lists by value, since equal quantities may be formatted differently.
+fn resource_lists_equal(
+    current: Option<&BTreeMap<String, Quantity>>,
+    desired: &BTreeMap<String, Quantity>,
+) -> bool {
     let read = |list: &BTreeMap<String, Quantity>| -> Vec<(String, Option<Amount>)> {
         list.iter().map(|(name, amount)| (name.clone(), amount.0.parse().ok())).collect()
     };
-    known.is_some_and(|known| read(known) == read(wanted))
+    current.is_some_and(|current| read(current) == read(desired))
 }
 
 fn plan(view: &View) -> Plan {
     let (quota, hard) = (view.quota.as_ref(), hard(&view.quota));
     let known = quota.status.clone().unwrap_or_default();
-    // What cannot be counted now stays as it was.
+    // Resources that cannot be counted at the moment keep their previous usage.
     let mut used = known.used.clone().unwrap_or_default();
     used.extend(view.used.iter().map(|(name, amount)| (name.clone(), Quantity(amount.to_string()))));
     used.retain(|name, _| hard.contains_key(name));
-    if is_same(known.hard.as_ref(), &hard) && is_same(known.used.as_ref(), &used) {
+    if resource_lists_equal(known.hard.as_ref(), &hard) && resource_lists_equal(known.used.as_ref(), &used) {
         return Plan::nothing();
     }
     let status = ResourceQuotaStatus { hard: Some(hard), used: Some(used) };

@@ -7,7 +7,7 @@ fn quota(hard: Value, status: Value) -> Arc<ResourceQuota> {
 }
 
 #[test]
-fn the_status_is_written_when_it_says_something_else() {
+fn quota_status_is_updated_only_when_values_differ() {
     let check = |status: Value, used: &[(&str, &str)], expected: Option<Value>| {
         let hard = json!({"pods": "5", "requests.memory": "1Gi", "count/gone.x.y": "1"});
         let used = used.iter().map(|(name, amount)| ((*name).to_owned(), amount.parse().unwrap())).collect();
@@ -33,14 +33,18 @@ fn the_status_is_written_when_it_says_something_else() {
 }
 
 #[test]
-fn a_pod_that_nobody_ends_is_over_after_its_grace() {
+fn quota_detects_pod_past_deletion_grace_period() {
     let pod: Pod = serde_json::from_value(json!({
         "metadata": {"deletionTimestamp": "2026-01-01T00:00:00Z", "deletionGracePeriodSeconds": 30},
     }))
     .unwrap();
     let at = |second: u32| format!("2026-01-01T00:00:{second:02}Z").parse::<Timestamp>().unwrap();
     assert_eq!(
-        [is_over(&pod, at(30)), is_over(&pod, at(31)), is_over(&Pod::default(), at(31))],
+        [
+            is_past_grace_period(&pod, at(30)),
+            is_past_grace_period(&pod, at(31)),
+            is_past_grace_period(&Pod::default(), at(31))
+        ],
         [false, true, false]
     );
 }

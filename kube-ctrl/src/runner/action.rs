@@ -1,4 +1,4 @@
-//! What a plan wants done.
+//! The API actions that a reconciler can plan.
 
 use super::{Key, Kind, Object, Severity, Target, reference};
 use jiff::Timestamp;
@@ -12,8 +12,8 @@ use std::time::Duration;
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub enum Action {
-    /// Creates an object; with an [`Announce`], events report the outcome.
-    Create(Object, Option<Box<Announce>>),
+    /// Creates an object. With [`OutcomeEvents`], records an event for the outcome.
+    Create(Object, Option<Box<OutcomeEvents>>),
     /// Creates an object unless one of that name exists already.
     Ensure(Object),
     /// Replaces an object; its resourceVersion must still be current.
@@ -25,22 +25,22 @@ pub enum Action {
     /// Applies a patch as an update, for controllers whose RBAC role does not allow `patch`: the latest known version
     /// is modified and sent in full.
     Amend(Box<Patch>),
-    /// Deletes an object. One that is gone already counts as deleted.
+    /// Deletes an object. A `NotFound` response counts as success.
     Delete(Box<Delete>),
     /// Deletes every object of a resource in a namespace.
     DeleteCollection(Box<Target>),
     /// Replaces a namespace's finalizers through its `finalize` subresource.
     Finalize(Object),
     /// Records an event.
-    Event(Box<Note>),
+    Event(Box<PlannedEvent>),
     /// Runs all steps in slow-start batches of one, two, four and so on, and stops after a batch with a failure.
     SlowStart(Vec<Action>),
-    /// Runs all steps one after the other up to the first failure, as one step of another list.
+    /// Runs the steps sequentially and stops at the first failure. Groups them into one step of an enclosing list.
     InOrder(Vec<Action>),
     /// Runs all steps concurrently; the first failure is reported after all have finished.
     Together(Vec<Action>),
     /// Runs a step and records an event if it fails. Conflicts get no event: the next plan sees the newer object.
-    Announced(Box<Action>, Box<Announce>),
+    Announced(Box<Action>, Box<OutcomeEvents>),
     /// Applies a strategic merge patch to an object of a built-in kind: list items that the patch omits, such as other
     /// conditions, are kept.
     StrategicPatch(Box<Patch>),
@@ -49,27 +49,27 @@ pub enum Action {
 /// A JSON merge patch.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Patch {
-    /// What to patch.
+    /// The object to patch.
     pub target: Target,
-    /// The subresource, none for the object itself.
+    /// The subresource to patch, or `None` for the main resource.
     pub subresource: Option<&'static str>,
     /// The patch document.
     pub body: Value,
 }
 
-/// A deletion.
+/// A delete request for one object.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Delete {
-    /// What to delete; a uid in it is a precondition.
+    /// The object to delete. A non-empty UID is sent as a precondition.
     pub target: Target,
     /// A resourceVersion precondition.
     pub resource_version: Option<String>,
-    /// The grace period in seconds, none for the object's own.
+    /// The grace period in seconds, or `None` for the object's default.
     pub grace: Option<u32>,
     /// The propagation policy for dependents; `None` for the kind's default.
     pub propagation: Option<PropagationPolicy>,
-    /// Events that report the outcome.
-    pub announce: Option<Announce>,
+    /// The events to record for the deletion's outcome.
+    pub announce: Option<OutcomeEvents>,
 }
 
 impl Patch {
@@ -80,7 +80,7 @@ impl Patch {
 }
 
 impl Delete {
-    /// A deletion with the object's own grace period and the kind's default propagation.
+    /// Creates a delete request with the default grace period and propagation policy.
     pub fn of(target: Target) -> Self {
         Self { target, resource_version: None, grace: None, propagation: None, announce: None }
     }
@@ -98,19 +98,19 @@ impl From<Delete> for Action {
     }
 }
 
-impl From<Note> for Action {
-    fn from(note: Note) -> Self {
+impl From<PlannedEvent> for Action {
+    fn from(note: PlannedEvent) -> Self {
         Self::Event(Box::new(note))
     }
 }
 
-/// An event to record.
+/// A Kubernetes Event to record.
 #[doc(alias = "Event")]
 #[derive(Clone, Debug, PartialEq)]
-pub struct Note {
+pub struct PlannedEvent {
     /// The object the event is about.
     pub about: ObjectReference,
-    /// Whether it is a warning.
+    /// The event type: `Normal` or `Warning`.
     pub severity: Severity,
     /// The machine-readable reason, in CamelCase.
     pub reason: &'static str,
@@ -118,13 +118,13 @@ pub struct Note {
     pub message: String,
 }
 
-impl Note {
-    /// An event of type `Normal` about an object.
+impl PlannedEvent {
+    /// Creates an event of type `Normal` about an object.
     pub fn normal<K: Kind>(about: &K, reason: &'static str, message: impl Into<String>) -> Self {
         Self { about: reference(about), severity: Severity::Normal, reason, message: message.into() }
     }
 
-    /// An event of type `Warning` about an object.
+    /// Creates an event of type `Warning` about an object.
     pub fn warning<K: Kind>(about: &K, reason: &'static str, message: impl Into<String>) -> Self {
         Self { severity: Severity::Warning, ..Self::normal(about, reason, message) }
     }
@@ -132,31 +132,31 @@ impl Note {
 
 /// Events that report an action's outcome: the message prefix is followed by the object's name or by the error.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Announce {
+pub struct OutcomeEvents {
     /// The object the events are about.
     pub about: ObjectReference,
-    /// Reason and beginning of the message on success; none if success is not worth an event.
+    /// The reason and message prefix on success, or `None` to record no event on success.
     pub done: Option<(&'static str, &'static str)>,
-    /// Reason and beginning of the message on failure.
+    /// The reason and message prefix on failure.
     pub failed: (&'static str, Cow<'static, str>),
 }
 
-/// What a controller wants done for one key.
+/// The actions and the requeue delay that a controller has planned for one key.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Plan {
-    /// The steps, in order.
+    /// The actions, in execution order.
     pub actions: Vec<Action>,
     /// The delay after which the key is requeued even if nothing changes.
     pub requeue: Option<Duration>,
 }
 
 impl Plan {
-    /// A plan that does nothing.
+    /// Creates a plan without actions.
     pub fn nothing() -> Self {
         Self::default()
     }
 
-    /// A plan of these steps.
+    /// Creates a plan that runs `actions` in order.
     pub fn of(actions: Vec<Action>) -> Self {
         Self { actions, requeue: None }
     }
@@ -165,7 +165,7 @@ impl Plan {
     #[doc(alias("requeue", "requeue_after"))]
     #[must_use]
     pub fn again_after(mut self, delay: Duration) -> Self {
-        self.requeue = Some(self.requeue.map_or(delay, |known| known.min(delay)));
+        self.requeue = Some(self.requeue.map_or(delay, |current| current.min(delay)));
         self
     }
 
@@ -180,7 +180,7 @@ impl Plan {
 }
 
 impl Target {
-    /// A target of any resource.
+    /// Creates a target for an object of any resource.
     pub fn new(resource: kube::api::ApiResource, key: Key, uid: impl Into<String>) -> Self {
         Self { resource, key, uid: uid.into() }
     }

@@ -1,32 +1,33 @@
-//! Controllers as trait objects, so that the runner is compiled once and not for each of them.
+//! Controllers as trait objects, so that the runner is compiled once instead of once per controller.
 
 use futures::future::BoxFuture;
 use jiff::Timestamp;
 
-use super::{Key, Look, Plan, Reconcile, Wiring};
+use super::{Key, Plan, Reconcile, ReconcileSummary, Wiring};
 use crate::Result;
-use crate::metrics::Tally;
+use crate::metrics::MetricSample;
 
-/// [`Reconcile`] without the type of its view.
-pub(crate) trait Controller: Send + Sync {
+/// An object-safe form of [`Reconcile`], with the `View` type erased.
+pub(crate) trait DynController: Send + Sync {
     fn name(&self) -> &'static str;
     fn workers(&self) -> usize;
     fn wire(&self, wiring: &Wiring);
-    fn observe<'a>(&'a self, key: &'a Key) -> BoxFuture<'a, Result<Option<Box<dyn Observed + 'a>>>>;
-    fn measure(&self) -> Vec<Tally>;
+    fn observe<'a>(&'a self, key: &'a Key) -> BoxFuture<'a, Result<Option<Box<dyn ObservedState + 'a>>>>;
+    fn measure(&self) -> Vec<MetricSample>;
 }
 
-/// A controller with a view.
-pub(crate) trait Observed: Send + Sync {
+/// A controller paired with the state that it observed for one key.
+pub(crate) trait ObservedState: Send + Sync {
     fn plan(&self, now: Timestamp) -> Plan;
     fn report(&self, outcome: &Result<()>, now: Timestamp) -> Plan;
-    fn count(&self, look: &Look<'_>) -> Vec<Tally>;
+    fn count(&self, summary: &ReconcileSummary<'_>) -> Vec<MetricSample>;
 }
 
-/// Makes a controller of anything that reconciles. A blanket implementation would make `name` and the others ambiguous.
-pub(crate) struct Erased<R>(pub(crate) std::sync::Arc<R>);
+/// Adapts a [`Reconcile`] implementation to [`DynController`]. A blanket implementation would make `name` and
+/// the other methods ambiguous.
+pub(crate) struct ControllerAdapter<R>(pub(crate) std::sync::Arc<R>);
 
-impl<R: Reconcile> Controller for Erased<R> {
+impl<R: Reconcile> DynController for ControllerAdapter<R> {
     fn name(&self) -> &'static str {
         self.0.name()
     }
@@ -39,16 +40,16 @@ impl<R: Reconcile> Controller for Erased<R> {
         self.0.wire(wiring);
     }
 
-    fn observe<'a>(&'a self, key: &'a Key) -> BoxFuture<'a, Result<Option<Box<dyn Observed + 'a>>>> {
+    fn observe<'a>(&'a self, key: &'a Key) -> BoxFuture<'a, Result<Option<Box<dyn ObservedState + 'a>>>> {
         Box::pin(async move { Ok(self.0.observe(key).await?.map(|view| Box::new((&*self.0, view)) as _)) })
     }
 
-    fn measure(&self) -> Vec<Tally> {
+    fn measure(&self) -> Vec<MetricSample> {
         self.0.measure()
     }
 }
 
-impl<R: Reconcile> Observed for (&R, R::View) {
+impl<R: Reconcile> ObservedState for (&R, R::View) {
     fn plan(&self, now: Timestamp) -> Plan {
         self.0.plan(&self.1, now)
     }
@@ -57,7 +58,7 @@ impl<R: Reconcile> Observed for (&R, R::View) {
         self.0.report(&self.1, outcome, now)
     }
 
-    fn count(&self, look: &Look<'_>) -> Vec<Tally> {
-        self.0.count(&self.1, look)
+    fn count(&self, summary: &ReconcileSummary<'_>) -> Vec<MetricSample> {
+        self.0.count(&self.1, summary)
     }
 }

@@ -1,7 +1,8 @@
-//! Carries out actions through the API, and shows the answers to the informers at once.
+//! Executes actions against the API server and writes the responses through to the informer caches.
 
 use super::{
-    Action, Announce, Delete, Informers, Key, Note, Object, Patch, Recorder, Severity, Target, lean,
+    Action, Delete, Informers, Key, Object, OutcomeEvents, Patch, PlannedEvent, Recorder, Severity, Target,
+    lean,
 };
 use crate::{Error, Result};
 use futures::future::{BoxFuture, FutureExt};
@@ -17,14 +18,15 @@ use kube_ctrl_informer::Head;
 use serde_json::Value;
 use std::sync::Arc;
 
-/// The subresource that is not like its object.
+/// The one subresource whose body has a different kind than its parent object.
 const SCALE: &str = "scale";
-/// How many of the actions that go together are under way at once. Over HTTP/1.1 each has a connection of its own, which costs more than a call.
-const CALLS: usize = 32;
+/// The maximum number of concurrent actions in a batch. Over HTTP/1.1 each needs its own connection, which
+/// costs more than the request.
+const MAX_CONCURRENT_ACTIONS: usize = 32;
 
-/// How an object is written.
+/// The kind of request that writes a whole object.
 #[derive(Clone, Copy, Debug)]
-enum Write {
+enum WriteVerb {
     Create,
     Replace,
     Subresource(&'static str),
@@ -39,20 +41,20 @@ pub struct Executor {
 }
 
 impl Executor {
-    /// An executor that acts in the name of a controller.
+    /// Creates an executor that records events as `controller`.
     pub fn new(informers: Arc<Informers>, recorder: Recorder, controller: &'static str) -> Self {
         Self { informers, recorder, controller }
     }
 
-    /// Runs the actions in order up to the first failure.
+    /// Runs the actions in order and stops at the first failure.
     pub async fn run(&self, actions: Vec<Action>) -> Result<()> {
         for action in actions {
-            self.act(action).await?;
+            self.execute(action).await?;
         }
         Ok(())
     }
 
-    fn act(&self, action: Action) -> BoxFuture<'_, Result<()>> {
+    fn execute(&self, action: Action) -> BoxFuture<'_, Result<()>> {
         async move {
             match action {
                 Action::Create(object, announce) => {
@@ -62,9 +64,9 @@ impl Executor {
                     Err(Error::AlreadyExists(_)) => Ok(()),
                     outcome => outcome,
                 },
-                Action::Update(object) => self.write(&object, Write::Replace).await.map(|_| ()),
+                Action::Update(object) => self.write(&object, WriteVerb::Replace).await.map(|_| ()),
                 Action::UpdateStatus(object) => {
-                    self.write(&object, Write::Subresource("status")).await.map(|_| ())
+                    self.write(&object, WriteVerb::Subresource("status")).await.map(|_| ())
                 }
                 Action::Patch(patch) => self.patch(&patch, Content::Merge(&patch.body)).await,
                 Action::StrategicPatch(patch) => self.patch(&patch, Content::Strategic(&patch.body)).await,
@@ -78,10 +80,10 @@ impl Executor {
                 }
                 Action::InOrder(actions) => self.run(actions).await,
                 Action::SlowStart(actions) => self.slow_start(actions).await,
-                Action::Together(actions) => self.together(actions).await,
-                Action::Announced(step, announce) => self.act(*step).await.inspect_err(|error| {
+                Action::Together(actions) => self.run_concurrently(actions).await,
+                Action::Announced(step, announce) => self.execute(*step).await.inspect_err(|error| {
                     if !matches!(error, Error::Conflict(_) | Error::Terminating(_)) {
-                        self.announce(Some(*announce), Err(error));
+                        self.record_outcome(Some(*announce), Err(error));
                     }
                 }),
             }
@@ -89,8 +91,8 @@ impl Executor {
         .boxed()
     }
 
-    async fn together(&self, actions: Vec<Action>) -> Result<()> {
-        let calls = stream::iter(actions).map(|action| self.act(action)).buffered(CALLS);
+    async fn run_concurrently(&self, actions: Vec<Action>) -> Result<()> {
+        let calls = stream::iter(actions).map(|action| self.execute(action)).buffered(MAX_CONCURRENT_ACTIONS);
         calls.fold(Ok(()), |first, next| std::future::ready(first.and(next))).await
     }
 
@@ -98,40 +100,40 @@ impl Executor {
         let mut batch = 1;
         while !actions.is_empty() {
             let rest = actions.split_off(batch.min(actions.len()));
-            self.together(actions).await?;
+            self.run_concurrently(actions).await?;
             (actions, batch) = (rest, batch * 2);
         }
         Ok(())
     }
 
-    async fn create(&self, object: Object, announce: Option<Announce>) -> Result<()> {
-        let outcome = self.write(&object, Write::Create).await;
+    async fn create(&self, object: Object, announce: Option<OutcomeEvents>) -> Result<()> {
+        let outcome = self.write(&object, WriteVerb::Create).await;
         match &outcome {
-            // Nothing can be created in a namespace that goes away; telling so would only be noise.
+            // Creation always fails in a terminating namespace, so an event would only be noise.
             Err(Error::Terminating(_)) => {}
-            Err(error) => self.announce(announce, Err(error)),
-            Ok(created) => self.announce(announce, Ok(Head::of(created).name.into())),
+            Err(error) => self.record_outcome(announce, Err(error)),
+            Ok(created) => self.record_outcome(announce, Ok(Head::of(created).name.into())),
         }
         outcome.map(|_| ())
     }
 
-    /// Sends an object and shows the server's answer to those who watch the kind.
-    async fn write(&self, object: &Object, how: Write) -> Result<String> {
+    /// Writes an object and stores the response in the informers of its kind.
+    async fn write(&self, object: &Object, verb: WriteVerb) -> Result<String> {
         let (target, body, params) = (object.target(), object.json()?, PostParams::default());
         let (path, name) = (path(&target), &target.key.name);
-        let request = match how {
-            Write::Create => path.create(&params, body),
-            Write::Replace => path.replace(name, &params, body),
-            Write::Subresource(part) => path.replace_subresource(part, name, &params, body),
+        let request = match verb {
+            WriteVerb::Create => path.create(&params, body),
+            WriteVerb::Replace => path.replace(name, &params, body),
+            WriteVerb::Subresource(subresource) => path.replace_subresource(subresource, name, &params, body),
         };
         let request = request.map_err(kube::Error::BuildRequest)?;
-        let answer = self.informers.client().request_text(request).await?;
-        self.informers.absorb(&target, &answer);
-        Ok(answer)
+        let response = self.informers.client().request_text(request).await?;
+        self.informers.absorb(&target, &response);
+        Ok(response)
     }
 
     async fn finalize(&self, object: &Object) -> Result<()> {
-        match self.write(object, Write::Subresource("finalize")).await {
+        match self.write(object, WriteVerb::Subresource("finalize")).await {
             Err(error) if !error.is_not_found() => Err(error),
             _ => Ok(()),
         }
@@ -143,7 +145,7 @@ impl Executor {
             None => path.patch(name, &params, &body),
             Some(subresource) => path.patch_subresource(subresource, name, &params, &body),
         };
-        self.change(patch, request.map_err(kube::Error::BuildRequest)?).await
+        self.send_patch(patch, request.map_err(kube::Error::BuildRequest)?).await
     }
 
     async fn amend(&self, patch: Patch) -> Result<()> {
@@ -155,15 +157,15 @@ impl Executor {
             None => path.replace(name, &params, body),
             Some(subresource) => path.replace_subresource(subresource, name, &params, body),
         };
-        self.change(&patch, request.map_err(kube::Error::BuildRequest)?).await
+        self.send_patch(&patch, request.map_err(kube::Error::BuildRequest)?).await
     }
 
-    /// What a patch is about, as it is now: from the cache, or from the server where that does not have it.
+    /// Returns the current state of a patch's target from the cache, falling back to a GET request.
     async fn current(&self, Patch { target, subresource, .. }: &Patch) -> Result<Option<Value>> {
         let request = match subresource {
             Some(SCALE) => path(target).get_subresource(SCALE, &target.key.name),
-            _ => match self.informers.known(target) {
-                Some(known) => return Ok(Some(known)),
+            _ => match self.informers.cached_json(target) {
+                Some(cached) => return Ok(Some(cached)),
                 None => path(target).get(&target.key.name, &GetParams::default()),
             },
         };
@@ -175,12 +177,12 @@ impl Executor {
         }
     }
 
-    async fn change(&self, patch: &Patch, request: http::Request<Vec<u8>>) -> Result<()> {
+    async fn send_patch(&self, patch: &Patch, request: http::Request<Vec<u8>>) -> Result<()> {
         match self.informers.client().request_text(request).await.map_err(Error::from) {
-            // What comes back of a size is the size alone.
+            // The response is a `Scale` object, which cannot be cached as its parent.
             Ok(_) if patch.subresource == Some(SCALE) => {}
             Ok(changed) => self.informers.absorb(&patch.target, &changed),
-            // There is nothing left to change, and the informer will say so.
+            // The object was deleted, and the informer will observe that.
             Err(error) if error.is_not_found() => {}
             Err(error) => return Err(error),
         }
@@ -189,7 +191,7 @@ impl Executor {
 
     async fn delete(&self, delete: Delete) -> Result<()> {
         let outcome = self.delete_one(&delete).await;
-        self.announce(delete.announce, outcome.as_ref().map(|()| delete.target.key.name));
+        self.record_outcome(delete.announce, outcome.as_ref().map(|()| delete.target.key.name));
         outcome
     }
 
@@ -205,7 +207,9 @@ impl Executor {
         };
         let request = path(target).delete(&target.key.name, &params).map_err(kube::Error::BuildRequest)?;
         match self.informers.client().request_text(request).await.map_err(Error::from) {
-            Ok(answer) => self.informers.absorb_delete(target, lingers(&answer).then_some(&answer)),
+            Ok(response) => {
+                self.informers.absorb_delete(target, is_still_terminating(&response).then_some(&response))
+            }
             Err(error) if error.is_not_found() => self.informers.absorb_delete(target, None),
             Err(error) => return Err(error),
         }
@@ -215,20 +219,20 @@ impl Executor {
     async fn delete_collection(&self, target: &Target) -> Result<()> {
         let request = path(target).delete_collection(&DeleteParams::background(), &ListParams::default());
         let request = request.map_err(kube::Error::BuildRequest)?;
-        let answer = self.informers.client().send(request.map(Into::into)).await?;
-        // What follows then is a list of all that was deleted.
-        if answer.status().is_success() {
+        let response = self.informers.client().send(request.map(Into::into)).await?;
+        // On success the body only lists the deleted objects, so it is not read.
+        if response.status().is_success() {
             return Ok(());
         }
-        let (code, text) = (answer.status().as_u16(), answer.into_body().collect_bytes().await?);
+        let (code, text) = (response.status().as_u16(), response.into_body().collect_bytes().await?);
         let plain = |_| Status::failure(String::from_utf8_lossy(&text).trim(), "").with_code(code);
         Err(kube::Error::Api(serde_json::from_slice(&text).unwrap_or_else(plain).boxed()).into())
     }
 
-    fn announce(&self, announce: Option<Announce>, outcome: Result<String, &Error>) {
-        let Some(Announce { about, done, failed }) = announce else { return };
+    fn record_outcome(&self, announce: Option<OutcomeEvents>, outcome: Result<String, &Error>) {
+        let Some(OutcomeEvents { about, done, failed }) = announce else { return };
         let note = |about: ObjectReference, severity, (reason, text): (&'static str, &str), rest: String| {
-            Note { about, severity, reason, message: format!("{text}{rest}") }
+            PlannedEvent { about, severity, reason, message: format!("{text}{rest}") }
         };
         let note = match outcome {
             Ok(name) => match done {
@@ -241,16 +245,16 @@ impl Executor {
     }
 }
 
-/// Where a target's resource is in the API.
+/// Returns the request builder for a target's resource and namespace.
 fn path(target: &Target) -> Request {
     let Target { resource, key: Key { namespace, .. }, .. } = target;
     let namespace = Some(namespace.as_str()).filter(|namespace| !namespace.is_empty());
     Request::new(DynamicObject::url_path(resource, namespace))
 }
 
-/// Whether a deleted object stays for a while: for its grace period or until its finalizers are done.
-fn lingers(answer: &str) -> bool {
-    let marked = answer.contains("deletionTimestamp").then(|| lean::ownership(answer));
+/// Whether a delete response shows that the object is still terminating, because of a grace period or finalizers.
+fn is_still_terminating(response: &str) -> bool {
+    let marked = response.contains("deletionTimestamp").then(|| lean::ownership(response));
     let Some(Ok(PartialObjectMeta { metadata: meta, .. })) = marked else { return false };
     let graceful = meta.deletion_grace_period_seconds.is_some_and(|seconds| seconds > 0);
     let finalizers = meta.finalizers.as_ref().is_some_and(|finalizers| !finalizers.is_empty());

@@ -1,11 +1,11 @@
 //! One informer per kind, shared by all controllers.
 
-use super::{Anything, Informer, Kind, Object, Target, lean};
+use super::{Informer, Kind, MetadataCache, Object, Target, lean};
 use crate::Result;
-use crate::directory::Directory;
 use crate::discovery::Discovery;
-use crate::level::Level;
+use crate::discovery_cache::DiscoveryCache;
 use crate::pods::Pod;
+use crate::server_version::ServerVersionCache;
 use futures::future::{BoxFuture, FutureExt};
 use kube::api::{ApiResource, DynamicObject, PartialObjectMeta};
 use kube::{Client, Resource};
@@ -25,53 +25,54 @@ use tokio_util::task::TaskTracker;
 #[doc(alias = "SharedInformerFactory")]
 pub struct Informers {
     client: Client,
-    shared: Arc<Mutex<State>>,
-    /// The kinds that were asked for here: all that this one's owner waits for.
-    used: Mutex<HashMap<TypeId, Arc<dyn Erased>>>,
-    /// Those of them without which the owner begins.
-    late: Mutex<HashSet<TypeId>>,
-    /// Whoever asks here gets whole objects.
-    whole: bool,
+    shared: Arc<Mutex<FactoryState>>,
+    /// The informers requested through this handle. Its controller waits only for these to sync.
+    requested: Mutex<HashMap<TypeId, Arc<dyn DynInformer>>>,
+    /// The requested kinds that the controller does not wait for before starting.
+    optional: Mutex<HashSet<TypeId>>,
+    /// Whether kinds requested through this handle are cached as full objects, without stripping fields.
+    full_objects: bool,
 }
 
 #[derive(Default)]
-struct State {
+struct FactoryState {
     typed: HashMap<TypeId, Box<dyn Any + Send + Sync>>,
-    /// By `(apiVersion, kind)`, for answers to actions that name a kind only by its words. Pods have two types.
-    erased: HashMap<(String, String), Vec<Arc<dyn Erased>>>,
+    /// Informers by `(apiVersion, kind)`, for write responses whose Rust type is unknown. Pods are cached as
+    /// two types.
+    erased: HashMap<(String, String), Vec<Arc<dyn DynInformer>>>,
     /// Informers waiting for [`Informers::start`].
-    idle: Vec<Arc<dyn Erased>>,
+    unstarted: Vec<Arc<dyn DynInformer>>,
     seed: u64,
     decoders: Option<Handle>,
-    directory: Arc<Directory>,
-    level: Arc<Level>,
-    /// The kinds whose objects are held whole; all if there is no list.
-    whole: Option<HashSet<TypeId>>,
+    directory: Arc<DiscoveryCache>,
+    level: Arc<ServerVersionCache>,
+    /// The kinds that are cached as full objects; `None` means all kinds.
+    full_kinds: Option<HashSet<TypeId>>,
 }
 
-/// How objects are read.
-fn reader<K: Kind>(whole: bool) -> fn(&str) -> Result<K, ReadError> {
-    if whole { lean::whole } else { lean::read }
+/// Returns the decoder for full objects or for stripped objects.
+fn decoder<K: Kind>(full_objects: bool) -> fn(&str) -> Result<K, ReadError> {
+    if full_objects { lean::read_full } else { lean::read }
 }
 
-/// An informer without its type.
-trait Erased: Send + Sync {
+/// A type-erased informer.
+trait DynInformer: Send + Sync {
     fn kind(&self) -> ApiResource;
     fn kind_id(&self) -> TypeId;
     fn path(&self) -> String;
-    fn follow(self: Arc<Self>, source: Source, whole: bool) -> BoxFuture<'static, ()>;
-    fn absorb(&self, object: &str, whole: bool);
+    fn follow(self: Arc<Self>, source: Source, full_objects: bool) -> BoxFuture<'static, ()>;
+    fn absorb(&self, object: &str, full_objects: bool);
     fn absorb_deleted(&self, target: &Target);
     fn is_synced(&self) -> bool;
     fn is_absent(&self) -> bool;
     fn settled(&self) -> BoxFuture<'_, ()>;
     fn synced(&self) -> BoxFuture<'_, ()>;
     fn resync(&self);
-    fn known(&self, target: &Target) -> Option<Value>;
-    fn anything(&self) -> Arc<dyn Anything>;
+    fn cached_json(&self, target: &Target) -> Option<Value>;
+    fn as_metadata_cache(&self) -> Arc<dyn MetadataCache>;
 }
 
-impl<K: Kind> Erased for Informer<K> {
+impl<K: Kind> DynInformer for Informer<K> {
     fn kind(&self) -> ApiResource {
         ApiResource::erase::<K>(&())
     }
@@ -84,12 +85,12 @@ impl<K: Kind> Erased for Informer<K> {
         K::url_path(&(), None)
     }
 
-    fn follow(self: Arc<Self>, source: Source, whole: bool) -> BoxFuture<'static, ()> {
-        async move { self.follow_text(source, reader(whole)).await }.boxed()
+    fn follow(self: Arc<Self>, source: Source, full_objects: bool) -> BoxFuture<'static, ()> {
+        async move { self.follow_text(source, decoder(full_objects)).await }.boxed()
     }
 
-    fn absorb(&self, object: &str, whole: bool) {
-        self.absorb_text(object, reader(whole));
+    fn absorb(&self, object: &str, full_objects: bool) {
+        self.absorb_text(object, decoder(full_objects));
     }
 
     fn absorb_deleted(&self, target: &Target) {
@@ -116,34 +117,37 @@ impl<K: Kind> Erased for Informer<K> {
         Informer::resync(self);
     }
 
-    fn known(&self, target: &Target) -> Option<Value> {
+    fn cached_json(&self, target: &Target) -> Option<Value> {
         let object = self.get(&target.key)?;
-        let is_meant = target.uid.is_empty() || object.meta().uid.as_deref() == Some(&target.uid);
-        // By way of its text, since a writer of values for each kind is much to compile.
-        is_meant.then(|| serde_json::from_slice(&Object::from(K::clone(&object)).json().ok()?).ok()).flatten()
+        let uid_matches = target.uid.is_empty() || object.meta().uid.as_deref() == Some(&target.uid);
+        // Converts through JSON text, since instantiating a `Value` serializer for every kind is
+        // expensive to compile.
+        uid_matches
+            .then(|| serde_json::from_slice(&Object::from(K::clone(&object)).json().ok()?).ok())
+            .flatten()
     }
 
-    fn anything(&self) -> Arc<dyn Anything> {
+    fn as_metadata_cache(&self) -> Arc<dyn MetadataCache> {
         Arc::new(self.clone())
     }
 }
 
-impl State {
-    fn holds_whole(&self, kind: TypeId) -> bool {
-        self.whole.as_ref().is_none_or(|whole| whole.contains(&kind))
+impl FactoryState {
+    fn caches_full_objects(&self, kind: TypeId) -> bool {
+        self.full_kinds.as_ref().is_none_or(|full_objects| full_objects.contains(&kind))
     }
 
-    fn known<K: Kind>(&self) -> Option<Informer<K>> {
+    fn typed_informer<K: Kind>(&self) -> Option<Informer<K>> {
         self.typed.get(&TypeId::of::<K>())?.downcast_ref::<Informer<K>>().cloned()
     }
 
     fn add<K: Kind>(&mut self) -> Informer<K> {
         let informer = Informer::<K>::default();
-        let erased: Arc<dyn Erased> = Arc::new(informer.clone());
+        let erased: Arc<dyn DynInformer> = Arc::new(informer.clone());
         let name = (K::api_version(&()).into_owned(), K::kind(&()).into_owned());
         self.typed.insert(TypeId::of::<K>(), Box::new(informer.clone()));
         self.erased.entry(name).or_default().push(erased.clone());
-        self.idle.push(erased);
+        self.unstarted.push(erased);
         informer
     }
 }
@@ -155,21 +159,30 @@ impl fmt::Debug for Informers {
 }
 
 impl Informers {
-    /// Informers over a client; `seed` decides the jitter of their retries.
+    /// Creates the shared informers for a client. `seed` seeds their retry jitter.
     pub fn new(client: Client, seed: u64) -> Self {
-        let shared = Arc::new(Mutex::new(State { seed, ..State::default() }));
-        Self { client, shared, used: Mutex::default(), late: Mutex::default(), whole: true }
+        let shared = Arc::new(Mutex::new(FactoryState { seed, ..FactoryState::default() }));
+        Self { client, shared, requested: Mutex::default(), optional: Mutex::default(), full_objects: true }
     }
 
-    /// Informers that hold only what the controllers of this crate read, but for the kinds that others ask for.
+    /// Creates informers that cache only the fields that the built-in controllers read, except for kinds that
+    /// other controllers request.
     pub(crate) fn lean(client: Client, seed: u64, decoders: Option<Handle>) -> Self {
-        let state = State { seed, decoders, whole: Some(HashSet::new()), ..State::default() };
-        Self { shared: Arc::new(Mutex::new(state)), whole: false, ..Self::new(client, seed) }
+        let state =
+            FactoryState { seed, decoders, full_kinds: Some(HashSet::new()), ..FactoryState::default() };
+        Self { shared: Arc::new(Mutex::new(state)), full_objects: false, ..Self::new(client, seed) }
     }
 
-    /// The same informers for one more user, who waits only for those that it asks for itself, and does all else with this client.
-    pub(crate) fn share(&self, client: Client, whole: bool) -> Self {
-        Self { client, shared: self.shared.clone(), used: Mutex::default(), late: Mutex::default(), whole }
+    /// Returns a handle to the same caches for another controller. It waits only for the kinds that it
+    /// requests, and sends all other requests with `client`.
+    pub(crate) fn share(&self, client: Client, full_objects: bool) -> Self {
+        Self {
+            client,
+            shared: self.shared.clone(),
+            requested: Mutex::default(),
+            optional: Mutex::default(),
+            full_objects,
+        }
     }
 
     /// The client of the controller that this handle was made for. The caches are filled through the original handle's
@@ -178,41 +191,42 @@ impl Informers {
         self.client.clone()
     }
 
-    /// Every resource that the server has; the very same value as long as nothing has changed.
+    /// Returns the API discovery result. The `Arc` stays the same while the served resources do not change.
     pub(crate) async fn resources(&self) -> Result<Arc<Discovery>> {
         let directory = self.shared.lock().directory.clone();
         directory.read(&self.client).await
     }
 
-    /// Whether the server acts as Kubernetes 1.`minor` or later.
+    /// Whether the API server behaves as Kubernetes 1.`minor` or later.
     pub(crate) async fn is_at_least(&self, minor: u32) -> Result<bool> {
         let level = self.shared.lock().level.clone();
         Ok(level.minor(&self.client).await? >= minor)
     }
 
-    /// The informer of a kind.
+    /// Returns the shared informer for a kind, creating it on first use.
     pub fn get<K: Kind>(&self) -> Informer<K> {
         let mut state = self.shared.lock();
-        let informer = state.known().unwrap_or_else(|| state.add());
-        if let Some(kinds) = state.whole.as_mut().filter(|_| self.whole) {
+        let informer = state.typed_informer().unwrap_or_else(|| state.add());
+        if let Some(kinds) = state.full_kinds.as_mut().filter(|_| self.full_objects) {
             kinds.insert(TypeId::of::<K>());
         }
-        let erased: Arc<dyn Erased> = Arc::new(informer.clone());
-        self.used.lock().insert(TypeId::of::<K>(), erased);
+        let erased: Arc<dyn DynInformer> = Arc::new(informer.clone());
+        self.requested.lock().insert(TypeId::of::<K>(), erased);
         informer
     }
 
-    /// Lets a manager start this user's workers before a kind has been listed. They have to ask its informer whether it has.
-    pub(crate) fn begin_without<K: Kind>(&self) {
-        self.late.lock().insert(TypeId::of::<K>());
+    /// Lets the manager start this controller's workers before the informer for `K` has synced. The workers
+    /// must check for the sync themselves.
+    pub(crate) fn skip_sync_wait<K: Kind>(&self) {
+        self.optional.lock().insert(TypeId::of::<K>());
     }
 
-    /// The informer of a kind, if somebody has asked for it.
+    /// Returns the informer for a kind if it has already been requested.
     pub(crate) fn find<K: Kind>(&self) -> Option<Informer<K>> {
-        self.shared.lock().known()
+        self.shared.lock().typed_informer()
     }
 
-    /// Watches the metadata of every object of a resource, without sharing: for controllers of all kinds at once.
+    /// Starts an unshared metadata-only watch of a resource, for controllers that handle all kinds.
     pub fn watch_metadata(
         &self,
         resource: &ApiResource,
@@ -223,7 +237,8 @@ impl Informers {
         self.follow_metadata(resource, informer, lean::metadata, (tasks, shutdown));
     }
 
-    /// The same of metadata that says no more than who an object is, who owns it and what holds it.
+    /// Like [`Informers::watch_metadata`], but keeps only each object's identity, ownerReferences and
+    /// deletion state, including finalizers.
     pub(crate) fn watch_owners(
         &self,
         resource: &ApiResource,
@@ -248,19 +263,19 @@ impl Informers {
         });
     }
 
-    /// The cache of a resource that some controller has asked for, by the metadata in it.
-    pub(crate) fn anything(&self, resource: &ApiResource) -> Option<Arc<dyn Anything>> {
+    /// Returns a metadata view of the shared informer for a resource, if a controller has requested one.
+    pub(crate) fn metadata_cache(&self, resource: &ApiResource) -> Option<Arc<dyn MetadataCache>> {
         let name = (resource.api_version.clone(), resource.kind.clone());
-        self.shared.lock().erased.get(&name)?.first().map(|informer| informer.anything())
+        self.shared.lock().erased.get(&name)?.first().map(|informer| informer.as_metadata_cache())
     }
 
-    /// Starts every informer that does not run yet; its tasks end with `shutdown`.
+    /// Starts every informer that is not running yet. The tasks stop on `shutdown`.
     pub fn start(&self, tracker: &TaskTracker, shutdown: &CancellationToken) {
-        let idle = std::mem::take(&mut self.shared.lock().idle);
+        let idle = std::mem::take(&mut self.shared.lock().unstarted);
         for informer in idle {
-            let (source, whole) =
-                (self.source(informer.path()), self.shared.lock().holds_whole(informer.kind_id()));
-            let (following, shutdown) = (informer.follow(source, whole), shutdown.clone());
+            let (source, full_objects) =
+                (self.source(informer.path()), self.shared.lock().caches_full_objects(informer.kind_id()));
+            let (following, shutdown) = (informer.follow(source, full_objects), shutdown.clone());
             tracker.spawn(async move {
                 shutdown.run_until_cancelled(following).await;
             });
@@ -270,19 +285,20 @@ impl Informers {
     /// Whether every informer requested through this handle has synced its initial list.
     #[doc(alias = "has_synced")]
     pub fn are_synced(&self) -> bool {
-        self.used.lock().values().all(|informer| informer.is_synced())
+        self.requested.lock().values().all(|informer| informer.is_synced())
     }
 
-    /// Waits until every kind that is needed here has been listed.
+    /// Waits until every required informer has synced.
     pub(crate) async fn synced(&self) {
-        for informer in self.needed() {
+        for informer in self.required() {
             informer.synced().await;
         }
     }
 
-    /// Waits until every kind that is needed here has been listed or is known to be missing; names those that are missing.
-    pub(crate) async fn missing(&self) -> Vec<ApiResource> {
-        let needed = self.needed();
+    /// Waits until every required kind has synced or is known not to be served, and returns the kinds that
+    /// are not served.
+    pub(crate) async fn unserved_kinds(&self) -> Vec<ApiResource> {
+        let needed = self.required();
         for informer in &needed {
             informer.settled().await;
         }
@@ -291,9 +307,14 @@ impl Informers {
         missing
     }
 
-    fn needed(&self) -> Vec<Arc<dyn Erased>> {
-        let late = self.late.lock();
-        self.used.lock().values().filter(|informer| !late.contains(&informer.kind_id())).cloned().collect()
+    fn required(&self) -> Vec<Arc<dyn DynInformer>> {
+        let late = self.optional.lock();
+        self.requested
+            .lock()
+            .values()
+            .filter(|informer| !late.contains(&informer.kind_id()))
+            .cloned()
+            .collect()
     }
 
     /// Resyncs every informer: redelivers every cached object to every handler.
@@ -302,37 +323,38 @@ impl Informers {
         informers.iter().for_each(|informer| informer.resync());
     }
 
-    /// Shows the server's answer to a write of ours to the informer of its kind, if there is one.
+    /// Stores the response to a write in the informers of its kind, if any.
     pub(crate) fn absorb(&self, target: &Target, object: &str) {
         for informer in self.erased(target) {
-            let whole = self.shared.lock().holds_whole(informer.kind_id());
-            informer.absorb(object, whole);
+            let full_objects = self.shared.lock().caches_full_objects(informer.kind_id());
+            informer.absorb(object, full_objects);
         }
     }
 
-    /// Shows a deletion of ours to the informer of its kind; `left` is the object if it lingers.
-    pub(crate) fn absorb_delete(&self, target: &Target, left: Option<&str>) {
-        match left {
+    /// Applies a successful delete to the informers of its kind. `terminating` is the object if it still exists.
+    pub(crate) fn absorb_delete(&self, target: &Target, terminating: Option<&str>) {
+        match terminating {
             Some(object) => self.absorb(target, object),
             None => self.erased(target).iter().for_each(|informer| informer.absorb_deleted(target)),
         }
     }
 
-    /// An object as the cache of its kind has it, unless it lacks there what this user would miss.
-    pub(crate) fn known(&self, target: &Target) -> Option<Value> {
-        let is_enough = |cache: &&Arc<dyn Erased>| {
+    /// Returns the cached object, unless the cache strips fields that this handle's controller needs.
+    pub(crate) fn cached_json(&self, target: &Target) -> Option<Value> {
+        let is_enough = |cache: &&Arc<dyn DynInformer>| {
             let kind = cache.kind_id();
-            kind != TypeId::of::<Pod>() && (!self.whole || self.shared.lock().holds_whole(kind))
+            kind != TypeId::of::<Pod>()
+                && (!self.full_objects || self.shared.lock().caches_full_objects(kind))
         };
-        self.erased(target).iter().find(is_enough)?.known(target)
+        self.erased(target).iter().find(is_enough)?.cached_json(target)
     }
 
-    fn erased(&self, target: &Target) -> Vec<Arc<dyn Erased>> {
+    fn erased(&self, target: &Target) -> Vec<Arc<dyn DynInformer>> {
         let name = (target.resource.api_version.clone(), target.resource.kind.clone());
         self.shared.lock().erased.get(&name).cloned().unwrap_or_default()
     }
 
-    /// Each has a seed of its own.
+    /// Creates a list-watch source with its own jitter seed.
     fn source(&self, path: String) -> Source {
         let mut state = self.shared.lock();
         state.seed = state.seed.wrapping_add(1);
@@ -346,8 +368,8 @@ impl Informers {
 
 #[cfg(test)]
 impl Informers {
-    /// Those of a server that never answers.
-    pub(crate) fn silent() -> Arc<Self> {
+    /// Creates informers whose API server never responds.
+    pub(crate) fn unresponsive() -> Arc<Self> {
         use kube::client::Body;
         let silent = tower::service_fn(|_: http::Request<Body>| {
             std::future::pending::<Result<http::Response<Body>, std::convert::Infallible>>()
@@ -361,11 +383,11 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_kind_that_is_asked_for_again_is_held_once() {
-        let informers = Informers::silent();
+    async fn repeated_informer_requests_share_one_informer() {
+        let informers = Informers::unresponsive();
         for _ in 0..3 {
             informers.get::<Pod>();
         }
-        assert_eq!(informers.needed().len(), 1);
+        assert_eq!(informers.required().len(), 1);
     }
 }

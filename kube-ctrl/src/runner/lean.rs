@@ -1,43 +1,46 @@
-//! Objects without what no controller of this crate reads.
+//! Decodes objects without the fields that no built-in controller reads.
 //!
-//! Most of what a manager holds are pods, and most of a pod is what only its node needs.
+//! Pods make up most of the controller manager's cache, and most of a pod is needed only by its kubelet.
 
-use super::{Kind, unknown};
+use super::{Kind, unknown_fields};
 use crate::pods::Pod;
 use k8s_openapi::api::core::v1::Toleration;
 use kube::core::{PartialObjectMeta, PartialObjectMetaExt};
-use kube_ctrl_informer::Sieve::{self, Mentioning, Nothing, Within};
+use kube_ctrl_informer::JsonProjection::{self, Mentioning, Nothing, Within};
 use kube_ctrl_informer::{ReadError, decode, decode_metadata};
 use memchr::memmem;
 use std::any::{Any, TypeId};
 use std::borrow::Cow;
 use std::sync::LazyLock;
 
-/// A sieve that leaves out the fields before the semicolon, and has other sieves for those after it.
+/// Builds a projection that drops the fields before the semicolon and applies nested projections to the
+/// fields after it.
 macro_rules! without {
     ($($lost:literal)* ; $($name:literal: $sieve:expr),*) => { Within(&[$(($lost, Nothing),)* $(($name, $sieve),)*]) };
 }
 
-/// The record of who wrote which field is often larger than all the rest. A server keeps it where an update says nothing about it.
-const METADATA: Sieve = without!("managedFields";);
-const ANY: Sieve = without!(; "metadata": METADATA);
-const OWNERSHIP: Sieve = without!("apiVersion" "kind";
+/// `managedFields` is often larger than the rest of the object. The API server preserves it when an update
+/// omits it.
+const METADATA: JsonProjection = without!("managedFields";);
+const ANY: JsonProjection = without!(; "metadata": METADATA);
+const OWNERSHIP: JsonProjection = without!("apiVersion" "kind";
     "metadata": without!("annotations" "creationTimestamp" "generateName" "labels" "managedFields";));
-const POD: Sieve = without!(; "metadata": METADATA, "spec": SPEC, "status": STATUS);
-const QUIET_POD: Sieve = without!(; "metadata": METADATA, "spec": SPEC, "status": without!("containerStatuses";
+const POD: JsonProjection = without!(; "metadata": METADATA, "spec": SPEC, "status": STATUS);
+const STEADY_POD: JsonProjection = without!(; "metadata": METADATA, "spec": SPEC, "status": without!("containerStatuses";
     "conditions": Mentioning(&["\"Ready\"", "DisruptionTarget", "PodResizePending"]), "initContainerStatuses": CONTAINER_STATUS));
-/// Claims and secrets are kept as long as a pod names them, and volumes of drivers are counted.
-const SPEC: Sieve = without!(;
+/// Keeps the volumes that controllers read: referenced PVCs and Secrets must not be deleted, and CSI volumes
+/// are counted.
+const SPEC: JsonProjection = without!(;
     "containers": CONTAINER, "initContainers": CONTAINER, "volumes": Mentioning(&["secret", "Secret", "Claim", "csi"]));
-const CONTAINER: Sieve =
+const CONTAINER: JsonProjection =
     without!(; "env": Mentioning(&["secretKeyRef"]), "envFrom": Mentioning(&["secretRef"]));
-const STATUS: Sieve =
+const STATUS: JsonProjection =
     without!(; "containerStatuses": CONTAINER_STATUS, "initContainerStatuses": CONTAINER_STATUS);
-const CONTAINER_STATUS: Sieve =
+const CONTAINER_STATUS: JsonProjection =
     without!("allocatedResources" "containerID" "image" "imageID" "user" "volumeMounts";);
 
-/// The tolerations that a server gives to nearly every pod, which all of those share.
-static USUAL: LazyLock<[Toleration; 2]> = LazyLock::new(|| {
+/// The default tolerations that admission adds to nearly every pod. Cached pods share this one copy.
+static DEFAULT_TOLERATIONS: LazyLock<[Toleration; 2]> = LazyLock::new(|| {
     ["not-ready", "unreachable"].map(|trouble| Toleration {
         key: Some(format!("node.kubernetes.io/{trouble}")),
         operator: Some("Exists".into()),
@@ -47,60 +50,62 @@ static USUAL: LazyLock<[Toleration; 2]> = LazyLock::new(|| {
     })
 });
 
-/// Reads all of an object.
-pub(super) fn whole<K: Kind>(text: &str) -> Result<K, ReadError> {
+/// Decodes an object with all its fields.
+pub(super) fn read_full<K: Kind>(text: &str) -> Result<K, ReadError> {
     let mut object: K = serde_json::from_str(text).or_else(|_| decode(serde_json::from_str(text)?))?;
-    unknown::keep(&mut object, text);
+    unknown_fields::preserve(&mut object, text);
     Ok(object)
 }
 
-/// Reads an object without the record of who wrote which field, and a pod without what only its node needs.
+/// Decodes an object without `managedFields`, and a pod without the fields that only the kubelet needs.
 pub(super) fn read<K: Kind>(text: &str) -> Result<K, ReadError> {
-    let sieve = match TypeId::of::<K>() == TypeId::of::<Pod>() {
-        true if is_quiet(text) => QUIET_POD,
+    let projection = match TypeId::of::<K>() == TypeId::of::<Pod>() {
+        true if is_steady(text) => STEADY_POD,
         true => POD,
         false => ANY,
     };
-    let mut object: K = sieve.decode(text)?;
-    unknown::keep(&mut object, text);
+    let mut object: K = projection.decode(text)?;
+    unknown_fields::preserve(&mut object, text);
     let meta = object.meta_mut();
-    fit(&mut meta.owner_references);
-    fit(&mut meta.finalizers);
+    shrink(&mut meta.owner_references);
+    shrink(&mut meta.finalizers);
     let any: &mut dyn Any = &mut object;
     if let Some(spec) = any.downcast_mut::<Pod>().and_then(|pod| pod.spec.as_mut())
-        && spec.tolerations.as_deref() == Some(&USUAL[..])
+        && spec.tolerations.as_deref() == Some(&DEFAULT_TOLERATIONS[..])
     {
-        spec.tolerations = Some(Cow::Borrowed(&USUAL[..]));
+        spec.tolerations = Some(Cow::Borrowed(&DEFAULT_TOLERATIONS[..]));
     }
     Ok(object)
 }
 
-/// Reads the metadata of any object.
+/// Decodes the metadata of an object of any kind.
 pub(super) fn metadata(text: &str) -> Result<PartialObjectMeta, ReadError> {
     decode_metadata(serde_json::from_str(text)?)
 }
 
-/// Reads who an object is, who owns it and what holds it.
+/// Decodes only an object's identity, ownerReferences and deletion state, including finalizers.
 pub(super) fn ownership(text: &str) -> Result<PartialObjectMeta, ReadError> {
-    let mut known = metadata(OWNERSHIP.sift(text).as_deref().unwrap_or(text))?.metadata;
-    fit(&mut known.owner_references);
-    Ok(PartialObjectMeta { types: None, ..known.into_response_partial() })
+    let mut meta = metadata(OWNERSHIP.sift(text).as_deref().unwrap_or(text))?.metadata;
+    shrink(&mut meta.owner_references);
+    Ok(PartialObjectMeta { types: None, ..meta.into_response_partial() })
 }
 
-fn fit<T>(list: &mut Option<Vec<T>>) {
+fn shrink<T>(list: &mut Option<Vec<T>>) {
     if let Some(list) = list {
         list.shrink_to_fit();
     }
 }
 
-/// Whether a pod stays, and its containers run as they were started: nobody asks about them then, or about most of its conditions. In doubt it is not so.
-fn is_quiet(pod: &str) -> bool {
-    let after = |word: &'static str| {
-        memmem::find_iter(pod.as_bytes(), word).map(move |at| pod.get(at + word.len()..).unwrap_or_default())
+/// Whether a pod is not terminating and no container has waited, exited or restarted, so that controllers
+/// need neither its container statuses nor most conditions. Returns false when in doubt.
+fn is_steady(pod: &str) -> bool {
+    let after = |needle: &'static str| {
+        memmem::find_iter(pod.as_bytes(), needle)
+            .map(move |at| pod.get(at + needle.len()..).unwrap_or_default())
     };
-    ["deletionTimestamp", "terminated", "waiting", "Failed"].iter().all(|word| after(word).next().is_none())
+    ["deletionTimestamp", "terminated", "waiting", "Failed"].iter().all(|needle| after(needle).next().is_none())
         && after("restartCount\":").all(|count| count.starts_with('0'))
-        // Quotas count what the containers of a resized pod still hold.
+        // Quota counts the resources that the containers of a resized pod still hold.
         && after("\"generation\":").next().is_none_or(|number| number.starts_with("1,"))
 }
 
@@ -110,7 +115,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_pod_keeps_what_controllers_read() {
+    fn stripped_pod_keeps_fields_that_controllers_read() {
         let container = json!({"name": "c", "command": ["sh"], "ports": [{"containerPort": 80}],
             "resources": {"requests": {"cpu": "1"}}, "livenessProbe": {"periodSeconds": 3}});
         let volumes = json!([{"name": "token", "projected": {}}, {"name": "data", "persistentVolumeClaim": {"claimName": "d"}}]);
@@ -127,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn containers_are_told_of_unless_they_just_run() {
+    fn container_statuses_are_dropped_for_steadily_running_pod() {
         for (state, restarts, is_kept) in
             [("running", 0, false), ("running", 10, true), ("terminated", 0, true), ("waiting", 0, true)]
         {
@@ -142,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn all_conditions_are_kept_of_a_pod_that_has_failed() {
+    fn failed_pod_keeps_all_conditions() {
         let conditions = ["Initialized", "Ready", "DisruptionTarget", "own"]
             .map(|type_| json!({"type": type_, "status": "True"}));
         for (phase, kept) in [("Running", 2), ("Failed", 4)] {
@@ -152,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn owners_are_read_even_where_the_rest_makes_no_sense() {
+    fn owner_references_decode_from_malformed_object() {
         let owner = json!({"apiVersion": "v1", "kind": "Node", "name": "n", "uid": "o"});
         for labels in [json!({"a": "b"}), json!(7)] {
             let metadata = json!({"name": "p", "uid": "u", "labels": labels, "ownerReferences": [owner]});

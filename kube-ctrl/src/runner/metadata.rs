@@ -11,7 +11,7 @@ use kube::core::Resource;
 use serde::de::Error as _;
 use serde_json::value::RawValue;
 
-/// One object's metadata; `None` if it does not exist.
+/// Gets an object's metadata, or `None` if the object does not exist.
 pub(crate) async fn get(
     client: &Client,
     resource: &ApiResource,
@@ -27,7 +27,7 @@ pub(crate) async fn get(
     }
 }
 
-/// One page of a namespace, or of the whole cluster.
+/// Lists one page of object metadata, in a namespace or cluster-wide.
 pub(crate) async fn list(
     client: &Client,
     resource: &ApiResource,

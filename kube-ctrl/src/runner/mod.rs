@@ -5,51 +5,63 @@
 //! empty. To do without the manager, combine [`Informers`] and a [`Queue`] in a [`Wiring`], and run its
 //! [`refill`](Wiring::refill) and [`Queue::follow`] alongside a [`Worker`] with an [`Executor`].
 //!
-//! | module | what it is |
+//! | module | purpose |
 //! |---|---|
 //! | `reconcile` | the trait a controller implements, and its watches |
-//! | `action` | what a plan can ask for |
+//! | `action` | the API actions that a plan can contain |
 //! | `informers` | caches, one per kind, with read-your-writes consistency; each is an [`Informer`] of the crate `kube-ctrl-informer` |
-//! | `queue`, `load`, `refill`, `worker` | the work queue, its limits, backoff and the reconcile loop |
-//! | `executor`, `recorder` | actions and events through the API |
-//! | `unknown` | fields of pod templates that the compiled types lack, kept in an annotation that actions turn back into them |
+//! | `queue`, `occupancy`, `refill`, `worker` | the work queue, its limits, backoff and the reconcile loop |
+//! | `executor`, `recorder` | execution of actions and recording of events |
+//! | `unknown_fields` | pod template fields that the compiled types lack, carried in an annotation and restored on write |
 
 mod action;
-mod anything;
 mod erased;
 mod executor;
 mod informers;
 mod lean;
-mod load;
-mod look;
 pub(crate) mod metadata;
+mod metadata_cache;
 mod object;
+mod occupancy;
 mod queue;
 mod reconcile;
 mod recorder;
 mod refill;
-mod unknown;
+mod summary;
+mod unknown_fields;
 mod worker;
 
 #[cfg(test)]
 mod tests;
 
-pub(crate) use anything::{Anything, Described};
+pub(crate) use metadata_cache::{AnyObject, MetadataCache};
 
-pub use action::{Action, Announce, Delete, Note, Patch, Plan};
+#[doc(hidden)]
+#[deprecated(note = "renamed to `ActionCounts`")]
+pub use self::ActionCounts as Steps;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `OutcomeEvents`")]
+pub use self::OutcomeEvents as Announce;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `PlannedEvent`")]
+pub use self::PlannedEvent as Note;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `ReconcileSummary`")]
+pub use self::ReconcileSummary as Look;
+pub use action::{Action, Delete, OutcomeEvents, Patch, Plan, PlannedEvent};
 pub use executor::Executor;
 pub use informers::Informers;
 pub use kube_ctrl_informer::events::{EventWriter, Severity};
 pub use kube_ctrl_informer::{Cached, Change, IndexFn, Informer, Key, revision_of};
-pub use look::{Look, Steps};
 pub use object::{Kind, Object, Other, Target, controller_of, controller_reference, reference};
 pub use queue::Queue;
 pub use reconcile::{Reconcile, Wiring};
 pub use recorder::Recorder;
 pub use refill::Keys;
+pub use summary::{ActionCounts, ReconcileSummary};
 pub use worker::Worker;
 
-pub(crate) use erased::{Controller, Erased};
+pub(crate) use erased::{ControllerAdapter, DynController};
 pub(crate) use object::scoped;
-pub(crate) use unknown::keep_of_template;
-pub(crate) use worker::Driver;
+pub(crate) use unknown_fields::preserve_in_template;
+pub(crate) use worker::DynWorker;

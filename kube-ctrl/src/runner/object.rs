@@ -1,6 +1,6 @@
-//! The kinds that plans create and update, and how a plan carries an object of any of them.
+//! The [`Kind`] trait, and the containers in which plans carry objects of any kind.
 
-use super::{Key, unknown};
+use super::{Key, unknown_fields};
 use k8s_openapi::api::core::v1::ObjectReference;
 use k8s_openapi::api::{
     admissionregistration::v1 as admission, apps::v1 as apps, autoscaling::v2 as autoscaling,
@@ -53,10 +53,10 @@ use std::sync::Arc;
 pub trait Kind:
     Resource<DynamicType = ()> + Clone + Debug + PartialEq + Serialize + DeserializeOwned + Send + Sync + 'static
 {
-    /// The API of this kind in a namespace; the namespace is ignored by cluster-scoped kinds.
+    /// Returns the `Api` for this kind in a namespace. Cluster-scoped kinds ignore the namespace.
     fn api(client: Client, namespace: &str) -> Api<Self>;
 
-    /// The object as a plan carries it.
+    /// Wraps the object for use in an action.
     fn into_object(self) -> Object {
         Object::Other(Other(Arc::new(self)))
     }
@@ -68,16 +68,16 @@ impl<K: Kind> From<K> for Object {
     }
 }
 
-/// An object without its type.
-trait Erased: Debug + Send + Sync {
-    fn any(&self) -> &dyn Any;
+/// A type-erased API object.
+trait DynObject: Debug + Send + Sync {
+    fn as_any(&self) -> &dyn Any;
     fn equals(&self, other: &dyn Any) -> bool;
     fn target(&self) -> Target;
     fn json(&self) -> serde_json::Result<Vec<u8>>;
 }
 
-impl<K: Kind> Erased for K {
-    fn any(&self) -> &dyn Any {
+impl<K: Kind> DynObject for K {
+    fn as_any(&self) -> &dyn Any {
         self
     }
 
@@ -90,15 +90,15 @@ impl<K: Kind> Erased for K {
     }
 
     fn json(&self) -> serde_json::Result<Vec<u8>> {
-        unknown::restored(&K::group(&()), serde_json::to_vec(self)?)
+        unknown_fields::restore_in_json(&K::group(&()), serde_json::to_vec(self)?)
     }
 }
 
-/// An object of a kind that has no variant of its own in [`Object`]; [`Object::get`] has it typed.
+/// An object of a kind without its own variant in [`Object`]. [`Object::get`] downcasts it.
 #[derive(Clone)]
-pub struct Other(Arc<dyn Erased>);
+pub struct Other(Arc<dyn DynObject>);
 
-// The object is only read.
+// The wrapped object is immutable, so a panic cannot leave it inconsistent.
 impl std::panic::UnwindSafe for Other {}
 impl std::panic::RefUnwindSafe for Other {}
 
@@ -110,28 +110,28 @@ impl Debug for Other {
 
 impl PartialEq for Other {
     fn eq(&self, other: &Self) -> bool {
-        self.0.equals(other.0.any())
+        self.0.equals(other.0.as_any())
     }
 }
 
 impl Object {
-    /// The object, if it is of this kind.
+    /// Downcasts to kind `K`, or returns `None` if the object has another kind.
     pub fn get<K: Kind>(&self) -> Option<&K> {
-        self.erased().any().downcast_ref()
+        self.erased().as_any().downcast_ref()
     }
 
-    /// Which object it is.
+    /// Returns the resource, key and UID that identify the object.
     pub(crate) fn target(&self) -> Target {
         self.erased().target()
     }
 
-    /// The object as it is sent.
+    /// Serializes the object as a request body.
     pub(crate) fn json(&self) -> serde_json::Result<Vec<u8>> {
         self.erased().json()
     }
 }
 
-/// Chooses the API by the scope in the kind's type.
+/// Creates a namespaced or cluster-wide `Api`, depending on the kind's scope.
 pub(crate) fn scoped<K, S: ScopedApi<K>>(client: Client, namespace: &str) -> Api<K> {
     S::api(client, namespace)
 }
@@ -154,7 +154,7 @@ impl<K: Resource<DynamicType = ()>> ScopedApi<K> for ClusterResourceScope {
 
 macro_rules! kinds {
     ($($module:ident :: $kind:ident),* ; $($other_module:ident :: $other:ident),* $(,)?) => {
-        /// One object of any kind that plans create or update.
+        /// An API object of any kind, as carried by create and update actions.
         #[derive(Clone, Debug, PartialEq)]
         #[non_exhaustive]
         pub enum Object {
@@ -164,7 +164,7 @@ macro_rules! kinds {
         }
 
         impl Object {
-            fn erased(&self) -> &dyn Erased {
+            fn erased(&self) -> &dyn DynObject {
                 match self {
                     $(Self::$kind(object) => object.as_ref(),)*
                     Self::Other(object) => object.0.as_ref(),
@@ -273,26 +273,26 @@ k8s_openapi::k8s_if_ge_1_37! {
     );
 }
 
-/// Names one object of any kind, for deletes and patches.
+/// Identifies an object of any kind, for deletes and patches.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Target {
-    /// The resource it belongs to.
+    /// The object's API resource.
     pub resource: ApiResource,
-    /// Its namespace (empty if cluster-scoped) and name.
+    /// The object's namespace (empty if cluster-scoped) and name.
     pub key: Key,
-    /// Its uid; empty if any object of that name is meant.
+    /// The object's UID, or empty to match any object with that name.
     pub uid: String,
 }
 
 impl Target {
-    /// The target that names this very object.
+    /// Returns the target for this object, including its UID.
     pub fn of<K: Kind>(object: &K) -> Self {
         let uid = object.meta().uid.clone().unwrap_or_default();
         Self { resource: ApiResource::erase::<K>(&()), key: Key::of(object), uid }
     }
 }
 
-/// A reference to an object as events carry it.
+/// Builds the `ObjectReference` by which an event refers to an object.
 pub fn reference<K: Kind>(object: &K) -> ObjectReference {
     let meta = object.meta();
     ObjectReference {
@@ -306,7 +306,7 @@ pub fn reference<K: Kind>(object: &K) -> ObjectReference {
     }
 }
 
-/// The owner reference of a controlling owner, which blocks the owner's foreground deletion.
+/// Builds a controller ownerReference to `owner`, with `blockOwnerDeletion` set.
 pub fn controller_reference<K: Kind>(owner: &K) -> OwnerReference {
     let meta = owner.meta();
     OwnerReference {
@@ -319,7 +319,7 @@ pub fn controller_reference<K: Kind>(owner: &K) -> OwnerReference {
     }
 }
 
-/// The owner that controls an object.
+/// Returns the object's controller ownerReference, if any.
 pub fn controller_of<K: Resource>(object: &K) -> Option<&OwnerReference> {
     object.meta().owner_references.as_ref()?.iter().find(|owner| owner.controller == Some(true))
 }

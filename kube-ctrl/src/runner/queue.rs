@@ -1,18 +1,18 @@
-//! A deduplicating queue of keys with delays and exponential back-off per key.
+//! A deduplicating work queue with delayed adds and per-key exponential backoff.
 
 use super::Key;
-use super::load::Load;
+use super::occupancy::QueueOccupancy;
 use crate::Clock;
-use crate::metrics::Counted;
+use crate::metrics::QueueMetrics;
 use parking_lot::Mutex;
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-/// The first retry comes after this time, each further one after twice the previous.
+/// The backoff before the first retry. It doubles with each further retry.
 const BASE_DELAY: Duration = Duration::from_millis(5);
-/// No retry waits longer.
+/// The upper bound of the retry backoff.
 const MAX_DELAY: Duration = Duration::from_secs(1000);
 
 /// A deduplicating work queue. A key is handed to one worker at a time; a key added while it is being processed is
@@ -24,51 +24,51 @@ const MAX_DELAY: Duration = Duration::from_secs(1000);
 #[doc(alias = "workqueue")]
 #[derive(Debug)]
 pub struct Queue {
-    state: Mutex<State>,
+    state: Mutex<QueueState>,
     wake: Notify,
     full: Notify,
     capacity: usize,
-    counted: Counted,
+    metrics: QueueMetrics,
 }
 
-// All that it shares with others are counts.
+// The queue shares only metric counters with other code, so a panic cannot leave shared state inconsistent.
 impl std::panic::UnwindSafe for Queue {}
 
 #[derive(Debug, Default)]
-struct State {
+struct QueueState {
     ready: VecDeque<Key>,
-    /// Since when each key waits.
+    /// The time at which each queued key was added.
     waiting: HashMap<Key, Instant>,
-    load: Load,
-    /// Since when each key is worked on; none for one that rests.
-    working: HashMap<Key, Option<Instant>>,
-    /// When the rest of each key is over.
-    resting: BTreeSet<(Instant, Key)>,
+    occupancy: QueueOccupancy,
+    /// The time at which processing of each key started, or `None` for a key in its cooldown.
+    processing: HashMap<Key, Option<Instant>>,
+    /// The keys in cooldown, ordered by the time at which the cooldown ends.
+    cooling_down: BTreeSet<(Instant, Key)>,
     delayed: BTreeSet<(Instant, Key)>,
-    delayed_load: Load,
-    /// When each delayed key is due.
-    dues: HashMap<Key, Instant>,
+    delayed_occupancy: QueueOccupancy,
+    /// The time at which each delayed key becomes ready.
+    ready_at: HashMap<Key, Instant>,
     failures: HashMap<Key, u32>,
     overflowed: bool,
     closed: bool,
 }
 
 impl Queue {
-    /// An empty queue for at most `capacity` waiting keys.
+    /// Creates an empty queue that holds at most `capacity` keys.
     pub fn new(capacity: usize) -> Self {
-        Self::counted(capacity, Counted::default())
+        Self::with_metrics(capacity, QueueMetrics::default())
     }
 
-    /// The same, counted by somebody.
-    pub(crate) fn counted(capacity: usize, counted: Counted) -> Self {
-        Self { state: Mutex::default(), wake: Notify::new(), full: Notify::new(), capacity, counted }
+    /// Creates an empty queue that records workqueue metrics.
+    pub(crate) fn with_metrics(capacity: usize, metrics: QueueMetrics) -> Self {
+        Self { state: Mutex::default(), wake: Notify::new(), full: Notify::new(), capacity, metrics }
     }
 
-    /// Adds a key to be worked on as soon as possible.
+    /// Adds a key for immediate processing.
     pub fn add(&self, key: Key) {
         let mut state = self.state.lock();
         self.push(&mut state, key);
-        // A key that is worked on is nothing to wake anybody for.
+        // A key that is being processed is not ready, so there is no need to wake a worker for it.
         if !state.ready.is_empty() {
             self.wake.notify_one();
         }
@@ -76,7 +76,7 @@ impl Queue {
 
     /// Adds a key after a delay. If it is already waiting for a later time, the earlier one wins.
     pub fn add_after(&self, key: Key, delay: Duration) {
-        self.counted.retries.inc();
+        self.metrics.retries.inc();
         if delay.is_zero() {
             return self.add(key);
         }
@@ -102,13 +102,13 @@ impl Queue {
     /// Makes every delayed key due whenever `clock` is stepped, since most delays end at a wall-clock time. Never
     /// returns.
     pub async fn follow(&self, clock: Clock) {
-        let mut known = clock.step();
+        let mut last_step = clock.step();
         loop {
-            clock.stepped_since(known).await;
-            known = clock.step();
+            clock.stepped_since(last_step).await;
+            last_step = clock.step();
             let mut state = self.state.lock();
             let last = state.delayed.last().map_or_else(Instant::now, |(at, _)| *at);
-            while let Some(key) = state.due(last) {
+            while let Some(key) = state.pop_due(last) {
                 self.push(&mut state, key);
             }
             self.wake.notify_one();
@@ -120,7 +120,7 @@ impl Queue {
         self.state.lock().failures.remove(key);
     }
 
-    /// The next key; `None` once the queue is closed. Cancel safe.
+    /// Waits for the next key, or returns `None` once the queue is closed. Cancel safe.
     pub async fn next(&self) -> Option<Key> {
         loop {
             let wait = {
@@ -129,21 +129,21 @@ impl Queue {
                     return None;
                 }
                 let now = Instant::now();
-                while let Some(key) = state.rested(now) {
+                while let Some(key) = state.pop_cooled_down(now) {
                     state.release(&key);
                 }
-                while let Some(key) = state.due(now) {
+                while let Some(key) = state.pop_due(now) {
                     self.push(&mut state, key);
                 }
                 if let Some((key, waited)) = state.pop() {
-                    self.counted.depth.dec();
-                    self.counted.waited.observe(waited.as_secs_f64());
+                    self.metrics.depth.dec();
+                    self.metrics.queue_duration.observe(waited.as_secs_f64());
                     if !state.ready.is_empty() {
                         self.wake.notify_one();
                     }
                     return Some(key);
                 }
-                let next = [state.delayed.first(), state.resting.first()];
+                let next = [state.delayed.first(), state.cooling_down.first()];
                 next.into_iter().flatten().map(|(at, _)| *at).min()
             };
             match wait {
@@ -157,25 +157,25 @@ impl Queue {
 
     /// Marks a key as processed.
     pub fn done(&self, key: &Key) {
-        self.done_for(key, Duration::ZERO);
+        self.done_with_cooldown(key, Duration::ZERO);
     }
 
-    /// The same, and hands the key to nobody for a while.
-    pub(crate) fn done_for(&self, key: &Key, rest: Duration) {
+    /// Marks a key as processed, and withholds it from the workers for `cooldown`.
+    pub(crate) fn done_with_cooldown(&self, key: &Key, cooldown: Duration) {
         let mut state = self.state.lock();
-        if let Some(since) = state.working.get_mut(key).and_then(Option::take) {
-            self.counted.worked.observe(since.elapsed().as_secs_f64());
+        if let Some(since) = state.processing.get_mut(key).and_then(Option::take) {
+            self.metrics.work_duration.observe(since.elapsed().as_secs_f64());
         }
-        if rest.is_zero() {
+        if cooldown.is_zero() {
             state.release(key);
         } else {
-            state.resting.insert((Instant::now() + rest, key.clone()));
+            state.cooling_down.insert((Instant::now() + cooldown, key.clone()));
         }
         drop(state);
         self.wake.notify_one();
     }
 
-    /// Ends every pending and future [`Queue::next`].
+    /// Closes the queue. Every pending and future [`Queue::virtual_start`] returns `None`.
     pub fn close(&self) {
         self.state.lock().closed = true;
         self.wake.notify_waiters();
@@ -187,106 +187,106 @@ impl Queue {
         std::mem::take(&mut self.state.lock().overflowed)
     }
 
-    /// Waits until keys have been dropped.
-    pub(super) async fn dropped(&self) {
+    /// Waits until the queue has overflowed and dropped keys.
+    pub(super) async fn wait_for_overflow(&self) {
         while !self.overflowed() {
             self.full.notified().await;
         }
     }
 
-    /// Whether it can take more than what happens anyway.
+    /// Whether the queue is at most half full, which leaves headroom for regular watch events.
     pub(super) fn has_room(&self) -> bool {
-        self.state.lock().load.is_light(self.capacity)
+        self.state.lock().occupancy.is_at_most_half_full(self.capacity)
     }
 
-    /// The number of keys waiting to be worked on, without those delayed.
+    /// Returns the number of queued keys, excluding delayed keys.
     pub fn len(&self) -> usize {
         self.state.lock().waiting.len()
     }
 
-    /// Whether no key waits.
+    /// Whether no keys are queued.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// For how long each key has been worked on that is not done.
-    pub(crate) fn under_way(&self) -> Vec<Duration> {
-        self.state.lock().working.values().flatten().map(Instant::elapsed).collect()
+    /// Returns the elapsed processing time of each in-flight key.
+    pub(crate) fn in_flight_durations(&self) -> Vec<Duration> {
+        self.state.lock().processing.values().flatten().map(Instant::elapsed).collect()
     }
 
-    fn push(&self, state: &mut State, key: Key) {
+    fn push(&self, state: &mut QueueState, key: Key) {
         if state.push(key, self.capacity) {
-            self.counted.adds.inc();
-            self.counted.depth.inc();
+            self.metrics.adds.inc();
+            self.metrics.depth.inc();
         } else if state.overflowed {
             self.full.notify_one();
         }
     }
 }
 
-impl State {
-    /// Adds a key, unless it waits already or there is no room.
+impl QueueState {
+    /// Adds a key. Returns false if the key is already queued or the queue is full.
     fn push(&mut self, key: Key, capacity: usize) -> bool {
         if self.waiting.contains_key(&key) {
             return false;
         }
-        if !self.load.takes(&key, capacity) {
+        if !self.occupancy.try_reserve(&key, capacity) {
             self.overflowed = true;
             return false;
         }
         self.waiting.insert(key.clone(), Instant::now());
-        if !self.working.contains_key(&key) {
+        if !self.processing.contains_key(&key) {
             self.ready.push_back(key);
         }
         true
     }
 
-    /// The next key, and how long it has waited.
+    /// Removes the next ready key and returns it with its time in the queue.
     fn pop(&mut self) -> Option<(Key, Duration)> {
         let key = self.ready.pop_front()?;
-        self.load.frees(&key);
+        self.occupancy.release(&key);
         let waited = self.waiting.remove(&key).map(|since| since.elapsed()).unwrap_or_default();
-        self.working.insert(key.clone(), Some(Instant::now()));
+        self.processing.insert(key.clone(), Some(Instant::now()));
         Some((key, waited))
     }
 
-    /// Lets a key be worked on again.
+    /// Ends a key's processing, and makes the key ready if it was added again meanwhile.
     fn release(&mut self, key: &Key) {
-        self.working.remove(key);
+        self.processing.remove(key);
         if self.waiting.contains_key(key) {
             self.ready.push_back(key.clone());
         }
     }
 
-    /// A key whose rest is over.
-    fn rested(&mut self, now: Instant) -> Option<Key> {
-        self.resting.first().filter(|(at, _)| *at <= now)?;
-        self.resting.pop_first().map(|(_, key)| key)
+    /// Removes and returns a key whose cooldown has ended.
+    fn pop_cooled_down(&mut self, now: Instant) -> Option<Key> {
+        self.cooling_down.first().filter(|(at, _)| *at <= now)?;
+        self.cooling_down.pop_first().map(|(_, key)| key)
     }
 
-    /// Adds a key later, unless there is no room.
+    /// Schedules a key to be added at `at`. Returns false if too many keys are delayed.
     fn delay(&mut self, key: Key, at: Instant, capacity: usize) -> bool {
-        match self.dues.get(&key).copied() {
+        match self.ready_at.get(&key).copied() {
             Some(earlier) if earlier <= at => return true,
             Some(later) => _ = self.delayed.remove(&(later, key.clone())),
-            None if self.delayed_load.takes(&key, capacity) => {}
+            None if self.delayed_occupancy.try_reserve(&key, capacity) => {}
             None => {
                 self.overflowed = true;
                 self.failures.remove(&key);
                 return false;
             }
         }
-        self.dues.insert(key.clone(), at);
+        self.ready_at.insert(key.clone(), at);
         self.delayed.insert((at, key));
         true
     }
 
-    /// A key whose delay is over.
-    fn due(&mut self, now: Instant) -> Option<Key> {
+    /// Removes and returns a key whose delay has elapsed.
+    fn pop_due(&mut self, now: Instant) -> Option<Key> {
         self.delayed.first().filter(|(at, _)| *at <= now)?;
         let (_, key) = self.delayed.pop_first()?;
-        self.dues.remove(&key);
-        self.delayed_load.frees(&key);
+        self.ready_at.remove(&key);
+        self.delayed_occupancy.release(&key);
         Some(key)
     }
 }

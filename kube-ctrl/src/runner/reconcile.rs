@@ -1,9 +1,9 @@
-//! The one trait every controller implements.
+//! The [`Reconcile`] trait that every controller implements, and the setup of its watches.
 
-use super::refill::{Walk, refill};
-use super::{Change, Informer, Informers, Key, Keys, Kind, Look, Plan, Queue};
+use super::refill::{KeySource, refill};
+use super::{Change, Informer, Informers, Key, Keys, Kind, Plan, Queue, ReconcileSummary};
 use crate::Result;
-use crate::metrics::Tally;
+use crate::metrics::MetricSample;
 use jiff::Timestamp;
 use parking_lot::Mutex;
 use std::fmt;
@@ -13,9 +13,10 @@ use std::time::Duration;
 
 /// A controller's reconciler: for a key, observe the current state, plan the actions, and report the outcome.
 ///
-/// The runner calls the three in this order, never concurrently for one key. `observe` reads the informer caches, and
-/// the API server only where no cache can answer; `plan` and `report` are pure. A failed action or observation requeues
-/// the key with backoff; a change to a watched object enqueues it immediately.
+/// The runner calls `observe`, `plan` and `report` in this order, never concurrently for one key. `observe`
+/// reads the informer caches, and the API server only for data that is not cached; `plan` and `report` are
+/// pure. A failed action or observation requeues the key with backoff; a change to a watched object enqueues
+/// it immediately.
 #[doc(alias("Controller", "Reconciler"))]
 pub trait Reconcile: Send + Sync + 'static {
     /// The observed state that the plan is computed from.
@@ -24,7 +25,7 @@ pub trait Reconcile: Send + Sync + 'static {
     /// Upstream's name of the controller, for example `deployment-controller`. Events carry it as their source.
     fn name(&self) -> &'static str;
 
-    /// How many keys are reconciled concurrently.
+    /// Returns the number of keys that are reconciled concurrently.
     fn workers(&self) -> usize {
         5
     }
@@ -32,25 +33,25 @@ pub trait Reconcile: Send + Sync + 'static {
     /// Sets up the watches: which changes enqueue which keys.
     fn wire(&self, wiring: &Wiring);
 
-    /// Gathers what the plan needs; none if there is nothing to do for the key.
+    /// Reads the state that `plan` needs. Returns `None` if there is nothing to do for the key.
     fn observe(&self, key: &Key) -> impl Future<Output = Result<Option<Self::View>>> + Send;
 
-    /// Decides what to do.
+    /// Computes the actions that move the observed state towards the desired state.
     fn plan(&self, view: &Self::View, now: Timestamp) -> Plan;
 
-    /// Decides what to report, once the plan has been executed.
+    /// Computes follow-up actions, such as status updates and events, after the plan has been executed.
     fn report(&self, _view: &Self::View, _outcome: &Result<()>, _now: Timestamp) -> Plan {
         Plan::nothing()
     }
 
     /// Returns the samples to record for one reconciliation, under the names in [`metrics`](crate::metrics). They are
     /// recorded once the actions of `report` are done.
-    fn count(&self, _view: &Self::View, _look: &Look<'_>) -> Vec<Tally> {
+    fn count(&self, _view: &Self::View, _look: &ReconcileSummary<'_>) -> Vec<MetricSample> {
         Vec::new()
     }
 
     /// Returns the current gauge values, under the names in [`metrics`](crate::metrics). Called on every scrape.
-    fn measure(&self) -> Vec<Tally> {
+    fn measure(&self) -> Vec<MetricSample> {
         Vec::new()
     }
 }
@@ -59,11 +60,11 @@ pub trait Reconcile: Send + Sync + 'static {
 pub struct Wiring {
     informers: Arc<Informers>,
     queue: Arc<Queue>,
-    walks: Mutex<Vec<Walk>>,
+    key_sources: Mutex<Vec<KeySource>>,
 }
 
-/// The keys that a change enqueues, and after which delay.
-type KeysOf<K> = Arc<dyn Fn(&Change<K>) -> (Duration, Vec<Key>) + Send + Sync>;
+/// Maps a watch event to a delay and the keys to enqueue after that delay.
+type KeyMapper<K> = Arc<dyn Fn(&Change<K>) -> (Duration, Vec<Key>) + Send + Sync>;
 
 impl fmt::Debug for Wiring {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -72,18 +73,19 @@ impl fmt::Debug for Wiring {
 }
 
 impl Wiring {
-    /// Connects to one controller's queue.
+    /// Creates the wiring for one controller's work queue.
     pub fn new(informers: Arc<Informers>, queue: Arc<Queue>) -> Self {
-        Self { informers, queue, walks: Mutex::default() }
+        Self { informers, queue, key_sources: Mutex::default() }
     }
 
     /// Requeues the keys of everything that the controller watches whenever the work queue has overflowed. Never
     /// returns.
     pub fn refill(self) -> impl Future<Output = ()> + Send + 'static {
-        refill(self.queue, self.walks.into_inner())
+        refill(self.queue, self.key_sources.into_inner())
     }
 
-    /// The controller's work queue, for adding keys from other sources; declare those with [`Wiring::found`].
+    /// Returns the controller's work queue, for adding keys from other sources. Register those sources with
+    /// [`Wiring::add_key_source`].
     pub fn queue(&self) -> Arc<Queue> {
         self.queue.clone()
     }
@@ -93,25 +95,25 @@ impl Wiring {
         &self,
         keys: impl Fn(&Change<K>) -> Vec<Key> + Send + Sync + 'static,
     ) -> Informer<K> {
-        self.watch_later(move |change| (Duration::ZERO, keys(change)))
+        self.watch_with_delay(move |change| (Duration::ZERO, keys(change)))
     }
 
-    /// The same, each time after some time.
-    pub(crate) fn watch_later<K: Kind>(
+    /// Like [`Wiring::watch`], but `keys` also returns a delay after which the keys are enqueued.
+    pub(crate) fn watch_with_delay<K: Kind>(
         &self,
         keys: impl Fn(&Change<K>) -> (Duration, Vec<Key>) + Send + Sync + 'static,
     ) -> Informer<K> {
-        self.follow(Arc::new(keys))
+        self.add_watch(Arc::new(keys))
     }
 
-    /// Takes a trait object, so that it is compiled once a kind and not once a caller.
-    fn follow<K: Kind>(&self, keys: KeysOf<K>) -> Informer<K> {
+    /// Takes a trait object, so that it is monomorphized once per kind instead of once per caller.
+    fn add_watch<K: Kind>(&self, keys: KeyMapper<K>) -> Informer<K> {
         let (informer, queue) = (self.informers.get::<K>(), self.queue.clone());
-        let (objects, of) = (informer.clone(), keys.clone());
-        self.found(move || {
-            let of = of.clone();
-            // As after a restart, when every object is new.
-            let keys = move |object| of(&Change { old: None, new: Some(object) }).1;
+        let (objects, mapper) = (informer.clone(), keys.clone());
+        self.add_key_source(move || {
+            let mapper = mapper.clone();
+            // Treat every cached object as newly added, as after a restart.
+            let keys = move |object| mapper(&Change { old: None, new: Some(object) }).1;
             let batches: Box<dyn Iterator<Item = Vec<Key>> + Send> =
                 Box::new(objects.list().into_iter().map(keys));
             Box::new(batches.flatten())
@@ -124,8 +126,14 @@ impl Wiring {
     }
 
     /// Registers a function that lists all keys from other sources. It is called after the work queue has overflowed.
+    pub fn add_key_source(&self, keys: impl Fn() -> Keys + Send + Sync + 'static) {
+        self.key_sources.lock().push(Box::new(keys));
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `add_key_source`")]
     pub fn found(&self, keys: impl Fn() -> Keys + Send + Sync + 'static) {
-        self.walks.lock().push(Box::new(keys));
+        self.add_key_source(keys)
     }
 
     /// Watches the primary kind: every change to an object enqueues its own key.
@@ -136,6 +144,6 @@ impl Wiring {
     /// Enqueues a key once, at startup.
     pub fn once(&self, key: Key) {
         self.queue.add(key.clone());
-        self.found(move || Box::new(std::iter::once(key.clone())));
+        self.add_key_source(move || Box::new(std::iter::once(key.clone())));
     }
 }

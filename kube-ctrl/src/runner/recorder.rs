@@ -1,9 +1,9 @@
-//! Records what controllers tell.
+//! Records Kubernetes Events on behalf of controllers.
 
-use super::Note;
+use super::PlannedEvent;
 use crate::Clock;
 use kube::Client;
-use kube_ctrl_informer::events::{self, EventWriter, Happening};
+use kube_ctrl_informer::events::{self, EventRecord, EventWriter};
 
 /// An event recorder. Recording never blocks. Cheap to clone.
 #[doc(alias = "EventRecorder")]
@@ -11,15 +11,15 @@ use kube_ctrl_informer::events::{self, EventWriter, Happening};
 pub struct Recorder(events::Recorder);
 
 impl Recorder {
-    /// A recorder and the writer that must run for its events to be written.
+    /// Creates a recorder and the writer that must run to send its events to the API server.
     pub fn new(client: Client, clock: Clock) -> (Self, EventWriter) {
         let (recorder, writer) = events::Recorder::new(client, clock);
         (Self(recorder), writer)
     }
 
-    /// Records an event of a component.
-    pub fn record(&self, component: &'static str, note: Note) {
-        let Note { about, severity, reason, message } = note;
-        self.0.record(Happening::new(component, about, severity, reason, message));
+    /// Records an event with `component` as its source.
+    pub fn record(&self, component: &'static str, event: PlannedEvent) {
+        let PlannedEvent { about, severity, reason, message } = event;
+        self.0.record(EventRecord::new(component, about, severity, reason, message));
     }
 }

@@ -1,36 +1,36 @@
-//! Brings back the keys that a full queue has dropped.
+//! Requeues the keys that an overflowing work queue has dropped.
 
 use super::{Key, Queue};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Between two walks over all that is known.
-const PAUSE: Duration = Duration::from_secs(1);
-/// How often a walk looks whether there is room again.
-const WAIT: Duration = Duration::from_millis(50);
+/// The minimum time between two passes over all keys.
+const MIN_REFILL_INTERVAL: Duration = Duration::from_secs(1);
+/// The interval at which a pass checks whether the queue has room again.
+const ROOM_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A lazy iterator of keys.
 pub type Keys = Box<dyn Iterator<Item = Key> + Send>;
 
-/// Finds the keys of all that a controller may have to look at.
-pub(super) type Walk = Box<dyn Fn() -> Keys + Send + Sync>;
+/// Lists all keys that one of a controller's sources can produce.
+pub(super) type KeySource = Box<dyn Fn() -> Keys + Send + Sync>;
 
-/// Whenever keys have been dropped, adds all that there may be to look at, no faster than the queue has room. Does not return.
+/// Requeues every key after each overflow, waiting for room in the queue as needed. Never returns.
 ///
-/// Which keys were dropped nobody knows, as that would need the room that there was not.
-pub(super) async fn refill(queue: Arc<Queue>, walks: Vec<Walk>) {
+/// The dropped keys are not recorded, since that would take the memory that the queue's bound saves.
+pub(super) async fn refill(queue: Arc<Queue>, key_sources: Vec<KeySource>) {
     loop {
-        queue.dropped().await;
+        queue.wait_for_overflow().await;
         tracing::debug!("work queue overflowed, requeueing all keys");
-        for walk in &walks {
-            for key in walk() {
+        for key_source in &key_sources {
+            for key in key_source() {
                 while !queue.has_room() {
-                    tokio::time::sleep(WAIT).await;
+                    tokio::time::sleep(ROOM_POLL_INTERVAL).await;
                 }
                 queue.add(key);
                 tokio::task::coop::consume_budget().await;
             }
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(MIN_REFILL_INTERVAL).await;
     }
 }

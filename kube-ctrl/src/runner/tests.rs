@@ -9,7 +9,7 @@ fn key(name: &str) -> Key {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_key_waits_once_and_comes_again_if_added_while_worked_on() {
+async fn queue_deduplicates_and_requeues_key_added_in_flight() {
     let queue = Queue::new(10);
     queue.add(key("a"));
     queue.add(key("a"));
@@ -24,7 +24,7 @@ async fn a_key_waits_once_and_comes_again_if_added_while_worked_on() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn back_off_doubles_from_5_ms_to_1000_s_and_is_forgotten() {
+async fn queue_backoff_doubles_to_cap_and_resets_on_forget() {
     let queue = Queue::new(10);
     let mut delays = Vec::new();
     for _ in 0..20 {
@@ -44,7 +44,7 @@ async fn back_off_doubles_from_5_ms_to_1000_s_and_is_forgotten() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn of_two_delays_the_earlier_wins() {
+async fn queue_add_after_keeps_earliest_delay() {
     let queue = Queue::new(10);
     let start = Instant::now();
     queue.add_after(key("a"), Duration::from_secs(60));
@@ -57,7 +57,7 @@ async fn of_two_delays_the_earlier_wins() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_full_queue_drops_keys_and_says_so() {
+async fn full_queue_drops_keys_and_reports_overflow() {
     let queue = Queue::new(2);
     ["a", "b", "c"].iter().for_each(|name| queue.add(key(name)));
     assert_eq!(queue.len(), 2);
@@ -68,19 +68,19 @@ async fn a_full_queue_drops_keys_and_says_so() {
 }
 
 #[test]
-fn long_keys_fill_a_queue_sooner() {
+fn queue_capacity_limits_total_key_bytes() {
     let queue = Queue::new(1000);
     (0..9).for_each(|number| queue.add(key(&format!("{number}{}", "x".repeat(100_000)))));
     assert_eq!((queue.len(), queue.overflowed()), (3, true));
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_a_full_queue_has_dropped_comes_again() {
+async fn refill_requeues_keys_dropped_on_overflow() {
     let queue = Arc::new(Queue::new(3));
-    let (wiring, all) = (Wiring::new(Informers::silent(), queue.clone()), 0..50);
+    let (wiring, all) = (Wiring::new(Informers::unresponsive(), queue.clone()), 0..50);
     let keys = all.clone().map(|number| key(&number.to_string()));
     let found = keys.clone();
-    wiring.found(move || Box::new(found.clone()));
+    wiring.add_key_source(move || Box::new(found.clone()));
     tokio::spawn(wiring.refill());
     keys.for_each(|key| queue.add(key));
     let mut seen = BTreeSet::new();

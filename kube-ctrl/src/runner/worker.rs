@@ -1,8 +1,8 @@
-//! The loop that takes keys from a controller's queue.
+//! The worker loop that reconciles keys from a controller's work queue.
 
-use super::erased::{Controller, Erased};
-use super::{Executor, Key, Look, Queue, Reconcile, Steps};
-use crate::metrics::{Measured, Tally};
+use super::erased::{ControllerAdapter, DynController};
+use super::{ActionCounts, Executor, Key, Queue, Reconcile, ReconcileSummary};
+use crate::metrics::{GaugeSource, MetricSample};
 use crate::{Clock, Error, Metrics, Result};
 use std::fmt;
 use std::future::{Future, poll_fn};
@@ -13,101 +13,110 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// A key rests so many times as long as it has kept a thread, so that one with thousands of objects that all change takes up only a
-/// small part of a processor. The time that its actions have taken counts as rest.
-const REST: u32 = 20;
-/// It rests no longer than this.
-const LONGEST_REST: Duration = Duration::from_millis(500);
-/// Less than this is no reason to rest.
-const SHORT: Duration = Duration::from_micros(200);
-/// How long one observation and its actions may take before the key is given up for now.
-const PATIENCE: Duration = Duration::from_secs(120);
+/// A key's cooldown as a multiple of the time its reconciliation occupied a thread. This limits the CPU share
+/// of a key with thousands of changing objects. Time spent waiting for actions counts towards the cooldown.
+const COOLDOWN_FACTOR: u32 = 20;
+/// The upper bound of a key's cooldown.
+const MAX_COOLDOWN: Duration = Duration::from_millis(500);
+/// Reconciliations that occupy a thread for less than this get no cooldown.
+const COOLDOWN_THRESHOLD: Duration = Duration::from_micros(200);
+/// The timeout for one reconciliation, including its actions. After it, the key is requeued with backoff.
+const RECONCILE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A controller with its work queue and executor.
 ///
-/// Several tasks may run the same worker: only one of them processes a given key at a time.
+/// Several tasks may run the same worker: only one task processes a given key at a time.
 pub struct Worker<R> {
-    driver: Arc<Driver>,
+    inner: Arc<DynWorker>,
     controller: PhantomData<R>,
 }
 
 impl<R> fmt::Debug for Worker<R> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Worker").field("queue", &self.driver.queue).finish_non_exhaustive()
+        f.debug_struct("Worker").field("queue", &self.inner.queue).finish_non_exhaustive()
     }
 }
 
 impl<R: Reconcile> Worker<R> {
-    /// A worker for a controller that has been wired to the queue.
+    /// Creates a worker for a controller whose watches feed `queue`.
     pub fn new(controller: Arc<R>, queue: Arc<Queue>, executor: Executor, clock: Clock) -> Self {
-        let controller = Arc::new(Erased(controller));
-        let driver = Driver { controller, queue, executor, clock, metrics: Metrics::default() };
-        Self { driver: Arc::new(driver), controller: PhantomData }
+        let controller = Arc::new(ControllerAdapter(controller));
+        let driver = DynWorker { controller, queue, executor, clock, metrics: Metrics::default() };
+        Self { inner: Arc::new(driver), controller: PhantomData }
     }
 
     /// Reconciles keys until the queue closes or until `shutdown`, which interrupts the current key.
     pub async fn run(self: Arc<Self>, shutdown: CancellationToken) {
-        self.driver.clone().run(shutdown).await;
+        self.inner.clone().run(shutdown).await;
     }
 }
 
-/// A [`Worker`] without the controller's type.
-pub(crate) struct Driver {
-    pub(crate) controller: Arc<dyn Controller>,
+/// A type-erased [`Worker`].
+pub(crate) struct DynWorker {
+    pub(crate) controller: Arc<dyn DynController>,
     pub(crate) queue: Arc<Queue>,
     pub(crate) executor: Executor,
     pub(crate) clock: Clock,
     pub(crate) metrics: Metrics,
 }
 
-impl Measured for Driver {
-    fn measure(&self) -> Vec<Tally> {
+impl GaugeSource for DynWorker {
+    fn measure(&self) -> Vec<MetricSample> {
         self.controller.measure()
     }
 }
 
-impl Driver {
-    /// Works on keys until the queue closes, or until `shutdown` in the middle of one.
+impl DynWorker {
+    /// Reconciles keys until the queue closes or until `shutdown`, which interrupts the current key.
     pub(crate) async fn run(self: Arc<Self>, shutdown: CancellationToken) {
         while let Some(key) = self.queue.next().await {
-            let (began, mut busy) = (Instant::now(), Duration::ZERO);
-            let worked = tokio::select! {
+            let (started, mut busy) = (Instant::now(), Duration::ZERO);
+            let result = tokio::select! {
                 () = shutdown.cancelled() => return,
-                worked = tokio::time::timeout(PATIENCE, self.reconcile(&key, &mut busy)) => worked,
+                result = tokio::time::timeout(RECONCILE_TIMEOUT, self.reconcile(&key, &mut busy)) => result,
             };
-            match worked {
-                Ok(outcome) => self.settle(&key, outcome),
+            match result {
+                Ok(outcome) => self.handle_result(&key, outcome),
                 Err(_) => self.queue.add_rate_limited(key.clone()),
             }
-            let rest = if busy < SHORT { Duration::ZERO } else { (busy * REST).min(LONGEST_REST) };
-            self.queue.done_for(&key, rest.saturating_sub(began.elapsed()));
+            let cooldown = if busy < COOLDOWN_THRESHOLD {
+                Duration::ZERO
+            } else {
+                (busy * COOLDOWN_FACTOR).min(MAX_COOLDOWN)
+            };
+            self.queue.done_with_cooldown(&key, cooldown.saturating_sub(started.elapsed()));
         }
     }
 
-    /// Works on a key once; `busy` grows by the time for which looking and deciding have kept the thread.
+    /// Reconciles a key once, and adds to `busy` the time for which observing and planning occupied the thread.
     async fn reconcile(&self, key: &Key, busy: &mut Duration) -> Result<Option<Duration>> {
-        let (began, step) = (Instant::now(), self.clock.step());
+        let (started, step) = (Instant::now(), self.clock.step());
         let Some(view) = timed(self.controller.observe(key), busy).await? else { return Ok(None) };
         let plan = timed(async { view.plan(self.clock.now()) }, busy).await;
         if self.clock.has_stepped_since(step) {
-            // The view's times and the plan's are of two different clocks.
+            // The wall clock was stepped, so the observed timestamps and the plan's are not comparable.
             return Ok(Some(Duration::ZERO));
         }
-        let steps = Steps::of(&plan.actions);
+        let steps = ActionCounts::from_actions(&plan.actions);
         let outcome = self.executor.run(plan.actions).await;
         let report = timed(async { view.report(&outcome, self.clock.now()) }, busy).await;
-        let look =
-            Look { steps, outcome: &outcome, report: &report, took: began.elapsed(), now: self.clock.now() };
-        let tallies = view.count(&look);
-        let told = self.executor.run(report.actions).await;
-        if told.is_ok() {
-            tallies.into_iter().for_each(|tally| self.metrics.add(tally));
+        let summary = ReconcileSummary {
+            steps,
+            outcome: &outcome,
+            report: &report,
+            took: started.elapsed(),
+            now: self.clock.now(),
+        };
+        let samples = view.count(&summary);
+        let reported = self.executor.run(report.actions).await;
+        if reported.is_ok() {
+            samples.into_iter().for_each(|sample| self.metrics.record(sample));
         }
-        outcome.and(told)?;
+        outcome.and(reported)?;
         Ok([plan.requeue, report.requeue].into_iter().flatten().min())
     }
 
-    fn settle(&self, key: &Key, outcome: Result<Option<Duration>>) {
+    fn handle_result(&self, key: &Key, outcome: Result<Option<Duration>>) {
         match outcome {
             Ok(requeue) => {
                 self.queue.forget(key);
@@ -124,13 +133,13 @@ impl Driver {
     }
 }
 
-/// Does some work, and adds the time for which that keeps the thread.
+/// Awaits a future and adds the time spent polling it to `busy`.
 async fn timed<F: Future>(work: F, busy: &mut Duration) -> F::Output {
     let mut work = pin!(work);
     poll_fn(|context| {
-        let began = Instant::now();
+        let started = Instant::now();
         let polled = work.as_mut().poll(context);
-        *busy += began.elapsed();
+        *busy += started.elapsed();
         polled
     })
     .await

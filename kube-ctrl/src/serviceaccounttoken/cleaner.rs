@@ -1,6 +1,6 @@
-//! Tokens that nobody has used for a year.
+//! Invalidates and deletes legacy service account tokens that have been unused for a year.
 
-use super::{ACCOUNT, BY_OTHER, TYPE, account_of, secrets_of};
+use super::{ACCOUNT_NAME_ANNOTATION, TOKEN_INDEX, TOKEN_SECRET_TYPE, account_of, secrets_of};
 use crate::pods::Pod;
 use crate::runner::{Action, Delete, Informer, Informers, Key, Patch, Plan, Reconcile, Target, Wiring};
 use crate::{Config, Result};
@@ -13,45 +13,45 @@ use std::time::Duration;
 
 const LAST_USED: &str = "kubernetes.io/legacy-token-last-used";
 const INVALID_SINCE: &str = "kubernetes.io/legacy-token-invalid-since";
-/// Where API servers say since when they take note of who uses such tokens.
-const TRACKING: (&str, &str) = ("kube-system", "kube-apiserver-legacy-service-account-token-tracking");
+/// The namespace and name of the ConfigMap in which API servers record when they started tracking legacy token use.
+const TRACKING_CONFIG_MAP: (&str, &str) =
+    ("kube-system", "kube-apiserver-legacy-service-account-token-tracking");
 const DAY: Duration = Duration::from_hours(24);
-/// The period, by default.
-pub(crate) const YEAR: Duration = Duration::from_hours(24 * 365);
+/// The default clean-up period.
+pub(crate) const DEFAULT_CLEAN_UP_PERIOD: Duration = Duration::from_hours(24 * 365);
 
 /// The controller `legacy-serviceaccount-token-cleaner-controller`.
 ///
-/// It handles the legacy token Secrets that Kubernetes used to generate for every ServiceAccount: those that their
-/// ServiceAccount references. One that has been unused for a year and that no pod references is marked invalid, and
-/// deleted after another year.
+/// It handles the legacy auto-generated token Secrets, which their ServiceAccount references. A Secret that
+/// has been unused for a year and that no pod references is marked invalid, and deleted after another year.
 #[derive(Debug)]
 pub struct LegacyTokenCleaner {
     secrets: Informer<Secret>,
     accounts: Informer<ServiceAccount>,
     pods: Informer<Pod>,
-    maps: Informer<ConfigMap>,
+    config_maps: Informer<ConfigMap>,
     period: Duration,
 }
 
 /// An auto-generated token Secret that no pod references.
 #[derive(Debug)]
-pub struct Unused {
+pub struct UnreferencedToken {
     pub(super) secret: Arc<Secret>,
-    /// Since when uses are noted.
-    pub(super) tracked: Date,
+    /// The date on which API servers started tracking legacy token use.
+    pub(super) tracked_since: Date,
 }
 
 impl LegacyTokenCleaner {
     /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {
         let accounts: Informer<ServiceAccount> = informers.get();
-        accounts.index(BY_OTHER, |account| secrets_of(account).iter().map(ToString::to_string).collect());
+        accounts.index(TOKEN_INDEX, |account| secrets_of(account).iter().map(ToString::to_string).collect());
         Self {
             secrets: informers.get(),
             accounts,
             pods: informers.get(),
-            maps: informers.get(),
-            period: YEAR,
+            config_maps: informers.get(),
+            period: DEFAULT_CLEAN_UP_PERIOD,
         }
     }
 
@@ -60,13 +60,13 @@ impl LegacyTokenCleaner {
         Self { period: config.legacy_token_period, ..Self::new(informers) }
     }
 
-    fn tracked(&self) -> Option<Date> {
-        let map = self.maps.get(&Key::new(TRACKING.0, TRACKING.1))?;
+    fn tracked_since(&self) -> Option<Date> {
+        let map = self.config_maps.get(&Key::new(TRACKING_CONFIG_MAP.0, TRACKING_CONFIG_MAP.1))?;
         map.data.as_ref()?.get("since")?.parse().ok()
     }
 
-    /// Whether a pod names the secret, wherever that is.
-    fn is_named(&self, key: &Key) -> bool {
+    /// Whether any pod in the Secret's namespace mentions its name anywhere in the pod spec.
+    fn is_referenced_by_pod(&self, key: &Key) -> bool {
         let name = format!("{:?}", key.name);
         let names = |pod: &Arc<Pod>| serde_json::to_string(&pod.spec).is_ok_and(|spec| spec.contains(&name));
         self.pods.in_namespace(&key.namespace).iter().any(names)
@@ -74,7 +74,7 @@ impl LegacyTokenCleaner {
 }
 
 impl Reconcile for LegacyTokenCleaner {
-    type View = Unused;
+    type View = UnreferencedToken;
 
     fn name(&self) -> &'static str {
         "legacy-serviceaccount-token-cleaner"
@@ -86,48 +86,53 @@ impl Reconcile for LegacyTokenCleaner {
 
     fn wire(&self, wiring: &Wiring) {
         wiring.watch::<Secret>(|change| {
-            let token = change.new.as_ref().filter(|secret| secret.type_.as_deref() == Some(TYPE));
+            let token =
+                change.new.as_ref().filter(|secret| secret.type_.as_deref() == Some(TOKEN_SECRET_TYPE));
             token.map(|secret| Key::of(secret.as_ref())).into_iter().collect()
         });
     }
 
-    async fn observe(&self, key: &Key) -> Result<Option<Unused>> {
-        let named = self.accounts.by_index(BY_OTHER, &key.to_string());
-        let made = |secret: &Arc<Secret>| {
+    async fn observe(&self, key: &Key) -> Result<Option<UnreferencedToken>> {
+        let named = self.accounts.by_index(TOKEN_INDEX, &key.to_string());
+        let is_auto_generated = |secret: &Arc<Secret>| {
             let account = account_of(secret);
             secret.metadata.deletion_timestamp.is_none()
                 && named.iter().any(|named| Some(Key::of(named.as_ref())) == account)
         };
-        let (Some(secret), Some(tracked)) = (self.secrets.get(key).filter(made), self.tracked()) else {
+        let (Some(secret), Some(tracked)) =
+            (self.secrets.get(key).filter(is_auto_generated), self.tracked_since())
+        else {
             return Ok(None);
         };
-        Ok((!self.is_named(key)).then_some(Unused { secret, tracked }))
+        Ok((!self.is_referenced_by_pod(key)).then_some(UnreferencedToken { secret, tracked_since: tracked }))
     }
 
-    fn plan(&self, view: &Unused, now: Timestamp) -> Plan {
-        let step = step(view, self.period, now);
+    fn plan(&self, view: &UnreferencedToken, now: Timestamp) -> Plan {
+        let step = next_action(view, self.period, now);
         Plan::of(step.into_iter().collect()).again_after(DAY)
     }
 }
 
-pub(super) fn step(view: &Unused, period: Duration, now: Timestamp) -> Option<Action> {
+pub(super) fn next_action(view: &UnreferencedToken, period: Duration, now: Timestamp) -> Option<Action> {
     let secret = view.secret.as_ref();
     let before = |ago: Duration| now.checked_sub(ago).unwrap_or(Timestamp::MIN);
     let date = |time: Timestamp| time.strftime("%Y-%m-%d").to_string();
     let label = |name: &str| secret.metadata.labels.as_ref()?.get(name)?.parse::<Date>().ok();
-    let (long_ago, is_labelled) = (date(before(period)), |name: &str| {
+    let (cutoff, is_labelled) = (date(before(period)), |name: &str| {
         secret.metadata.labels.as_ref().is_some_and(|labels| labels.contains_key(name))
     });
-    let made = secret.metadata.creation_timestamp.as_ref().map_or(now, |time| time.0);
-    // Uses on the first day may have been missed.
-    let too_early =
-        view.tracked.to_string() > date(before(period.saturating_add(DAY))) || made >= before(period);
+    let created = secret.metadata.creation_timestamp.as_ref().map_or(now, |time| time.0);
+    // Uses on the first day of tracking may have been missed.
+    let too_early = view.tracked_since.to_string() > date(before(period.saturating_add(DAY)))
+        || created >= before(period);
     let used = match label(LAST_USED) {
-        Some(date) => date.to_string() >= long_ago,
-        // A date that makes no sense tells nothing.
+        Some(date) => date.to_string() >= cutoff,
+        // If the date cannot be parsed, assume that the token is in use.
         None => is_labelled(LAST_USED),
     };
-    if too_early || used || secret.metadata.annotations.as_ref().is_none_or(|all| !all.contains_key(ACCOUNT))
+    if too_early
+        || used
+        || secret.metadata.annotations.as_ref().is_none_or(|all| !all.contains_key(ACCOUNT_NAME_ANNOTATION))
     {
         return None;
     }
@@ -138,5 +143,5 @@ pub(super) fn step(view: &Unused, period: Duration, now: Timestamp) -> Option<Ac
     };
     let resource_version = secret.metadata.resource_version.clone();
     let delete = Delete { resource_version, ..Delete::of(Target::of(secret)) };
-    (invalid.to_string() < long_ago).then(|| delete.into())
+    (invalid.to_string() < cutoff).then(|| delete.into())
 }

@@ -7,8 +7,8 @@ mod cleaner;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use cleaner::DEFAULT_CLEAN_UP_PERIOD;
 pub use cleaner::LegacyTokenCleaner;
-pub(crate) use cleaner::YEAR;
 
 use crate::runner::{Action, Delete, Informer, Informers, Key, Plan, Reconcile, Target, Wiring};
 use crate::storage::annotation;
@@ -20,13 +20,13 @@ use kube::api::{Api, PostParams};
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-const TYPE: &str = "kubernetes.io/service-account-token";
-const ACCOUNT: &str = "kubernetes.io/service-account.name";
-const ACCOUNT_UID: &str = "kubernetes.io/service-account.uid";
-/// The index of token Secrets by account, and of accounts by the Secrets they name.
-const BY_OTHER: &str = "tokens";
-/// Seconds: the most that can be asked for.
-const FOR_EVER: i64 = 1 << 32;
+const TOKEN_SECRET_TYPE: &str = "kubernetes.io/service-account-token";
+const ACCOUNT_NAME_ANNOTATION: &str = "kubernetes.io/service-account.name";
+const ACCOUNT_UID_ANNOTATION: &str = "kubernetes.io/service-account.uid";
+/// The name of two indexes: token Secrets by ServiceAccount, and ServiceAccounts by the Secrets they reference.
+const TOKEN_INDEX: &str = "tokens";
+/// The largest `expirationSeconds` that a TokenRequest accepts.
+const MAX_EXPIRATION_SECONDS: i64 = 1 << 32;
 
 /// The controller `serviceaccount-token-controller`.
 #[derive(Debug)]
@@ -37,79 +37,85 @@ pub struct TokenController {
     root_ca: String,
 }
 
-/// The work for a token Secret, or for the ServiceAccounts that reference a deleted one.
+/// The observed state of a token Secret, or of the ServiceAccounts that reference a deleted Secret.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum View {
-    /// Its account does not exist.
+    /// The Secret's ServiceAccount does not exist.
     Orphan(Arc<Secret>),
-    /// It lacks something.
+    /// The Secret's ServiceAccount exists, and the Secret's data may need populating.
     Incomplete {
-        /// The Secret.
+        /// The token Secret.
         secret: Arc<Secret>,
-        /// Its account.
+        /// The Secret's ServiceAccount.
         account: Arc<ServiceAccount>,
-        /// A new token, if it has none.
+        /// A newly issued token, if the Secret has none.
         token: Option<String>,
     },
-    /// It is gone, and these accounts still name it.
+    /// The Secret was deleted, but these ServiceAccounts still reference it.
     Gone(String, Vec<Arc<ServiceAccount>>),
 }
 
 fn is_token(secret: &Secret) -> bool {
-    secret.type_.as_deref() == Some(TYPE)
+    secret.type_.as_deref() == Some(TOKEN_SECRET_TYPE)
 }
 
-/// The account that a Secret is for.
+/// Returns the key of the ServiceAccount that a token Secret belongs to.
 fn account_of(secret: &Secret) -> Option<Key> {
-    let name = annotation(&secret.metadata, ACCOUNT).filter(|name| is_token(secret) && !name.is_empty())?;
+    let name = annotation(&secret.metadata, ACCOUNT_NAME_ANNOTATION)
+        .filter(|name| is_token(secret) && !name.is_empty())?;
     Some(Key::new(secret.metadata.namespace.as_deref().unwrap_or_default(), name))
 }
 
-/// The Secrets that an account names.
+/// Returns the keys of the Secrets that a ServiceAccount references.
 fn secrets_of(account: &ServiceAccount) -> Vec<Key> {
     let namespace = account.metadata.namespace.as_deref().unwrap_or_default();
     let named = account.secrets.iter().flatten().filter_map(|secret| secret.name.as_ref());
     named.map(|name| Key::new(namespace, name)).collect()
 }
 
-fn is_of(account: &ServiceAccount, secret: &Secret) -> bool {
-    let uid = annotation(&secret.metadata, ACCOUNT_UID).filter(|uid| !uid.is_empty());
+fn matches_account_uid(account: &ServiceAccount, secret: &Secret) -> bool {
+    let uid = annotation(&secret.metadata, ACCOUNT_UID_ANNOTATION).filter(|uid| !uid.is_empty());
     uid.is_none_or(|uid| account.metadata.uid.as_deref() == Some(uid))
 }
 
-fn has(secret: &Secret, key: &str) -> bool {
+fn has_data(secret: &Secret, key: &str) -> bool {
     secret.data.as_ref().and_then(|data| data.get(key)).is_some_and(|value| !value.0.is_empty())
 }
 
 impl TokenController {
-    /// A controller that puts this PEM bundle beside each token; none if it is empty.
+    /// Creates a controller that stores the PEM bundle `root_ca` as `ca.crt` in each token Secret, unless the
+    /// bundle is empty.
     pub fn new(informers: &Arc<Informers>, root_ca: &str) -> Self {
         let (secrets, accounts): (Informer<Secret>, Informer<ServiceAccount>) =
             (informers.get(), informers.get());
-        secrets.index(BY_OTHER, |secret| account_of(secret).iter().map(ToString::to_string).collect());
-        accounts.index(BY_OTHER, |account| secrets_of(account).iter().map(ToString::to_string).collect());
+        secrets.index(TOKEN_INDEX, |secret| account_of(secret).iter().map(ToString::to_string).collect());
+        accounts.index(TOKEN_INDEX, |account| secrets_of(account).iter().map(ToString::to_string).collect());
         Self { informers: informers.clone(), secrets, accounts, root_ca: root_ca.to_owned() }
     }
 
-    /// The account of a Secret. The cache may be behind, so the API has the last word that there is none.
+    /// Gets a Secret's ServiceAccount. The cache may be stale, so a miss is confirmed with the API server.
     async fn account(&self, key: &Key, secret: &Secret) -> Result<Option<Arc<ServiceAccount>>> {
-        if let Some(account) = self.accounts.get(key).filter(|account| is_of(account, secret)) {
+        if let Some(account) = self.accounts.get(key).filter(|account| matches_account_uid(account, secret)) {
             return Ok(Some(account));
         }
         let accounts: Api<ServiceAccount> = Api::namespaced(self.informers.client(), &key.namespace);
-        Ok(accounts.get_opt(&key.name).await?.filter(|account| is_of(account, secret)).map(Arc::new))
+        Ok(accounts
+            .get_opt(&key.name)
+            .await?
+            .filter(|account| matches_account_uid(account, secret))
+            .map(Arc::new))
     }
 
-    async fn token(&self, account: &Key, secret: &Secret) -> Result<String> {
+    async fn request_token(&self, account: &Key, secret: &Secret) -> Result<String> {
         let accounts: Api<ServiceAccount> = Api::namespaced(self.informers.client(), &account.namespace);
         let (name, uid) = (&secret.metadata.name, &secret.metadata.uid);
         let bound = json!({"apiVersion": "v1", "kind": "Secret", "name": name, "uid": uid});
         let request = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest",
-            "spec": {"audiences": [], "expirationSeconds": FOR_EVER, "boundObjectRef": bound}});
-        let answer: Value =
+            "spec": {"audiences": [], "expirationSeconds": MAX_EXPIRATION_SECONDS, "boundObjectRef": bound}});
+        let response: Value =
             accounts.create_subresource("token", &account.name, &PostParams::default(), &request).await?;
-        let token = answer["status"]["token"].as_str().map(str::to_owned);
+        let token = response["status"]["token"].as_str().map(str::to_owned);
         token.ok_or_else(|| Error::Pending(format!("no token for the service account {account}")))
     }
 }
@@ -128,25 +134,30 @@ impl Reconcile for TokenController {
         });
         let secrets = self.secrets.clone();
         wiring.watch::<ServiceAccount>(move |change| {
-            // One that appears may have been waited for; one that is gone leaves its tokens.
+            // Existing Secrets may be waiting for a new ServiceAccount, and a deleted ServiceAccount leaves
+            // its Secrets orphaned.
             let account = change.latest().filter(|_| change.old.is_none() || change.new.is_none());
             let account = account.map(|account| Key::of(account.as_ref()).to_string());
-            let tokens = account.iter().flat_map(|account| secrets.by_index(BY_OTHER, account));
+            let tokens = account.iter().flat_map(|account| secrets.by_index(TOKEN_INDEX, account));
             tokens.map(|secret| Key::of(secret.as_ref())).collect()
         });
     }
 
     async fn observe(&self, key: &Key) -> Result<Option<View>> {
         let Some(secret) = self.secrets.get(key) else {
-            let named = self.accounts.by_index(BY_OTHER, &key.to_string());
-            return Ok((!named.is_empty()).then(|| View::Gone(key.name.clone(), named)));
+            let referencing = self.accounts.by_index(TOKEN_INDEX, &key.to_string());
+            return Ok((!referencing.is_empty()).then(|| View::Gone(key.name.clone(), referencing)));
         };
-        let leaves = secret.metadata.deletion_timestamp.is_some();
-        let Some(place) = account_of(&secret).filter(|_| !leaves) else { return Ok(None) };
-        let Some(account) = self.account(&place, &secret).await? else {
+        let terminating = secret.metadata.deletion_timestamp.is_some();
+        let Some(account_key) = account_of(&secret).filter(|_| !terminating) else { return Ok(None) };
+        let Some(account) = self.account(&account_key, &secret).await? else {
             return Ok(Some(View::Orphan(secret)));
         };
-        let token = if has(&secret, "token") { None } else { Some(self.token(&place, &secret).await?) };
+        let token = if has_data(&secret, "token") {
+            None
+        } else {
+            Some(self.request_token(&account_key, &secret).await?)
+        };
         Ok(Some(View::Incomplete { secret, account, token }))
     }
 
@@ -158,22 +169,24 @@ impl Reconcile for TokenController {
 fn plan(view: &View, root_ca: &str) -> Plan {
     Plan::of(match view {
         View::Orphan(secret) => vec![Delete::of(Target::of(secret.as_ref())).into()],
-        View::Gone(name, accounts) => accounts.iter().map(|account| forget(account, name)).collect(),
+        View::Gone(name, accounts) => {
+            accounts.iter().map(|account| remove_secret_reference(account, name)).collect()
+        }
         View::Incomplete { secret, account, token } => {
-            let filled = fill(secret, account, token.as_deref(), root_ca);
+            let filled = populate(secret, account, token.as_deref(), root_ca);
             filled.map(|secret| Action::Update(secret.into())).into_iter().collect()
         }
     })
 }
 
-fn forget(account: &ServiceAccount, name: &str) -> Action {
+fn remove_secret_reference(account: &ServiceAccount, name: &str) -> Action {
     let mut account = account.clone();
     account.secrets.iter_mut().for_each(|all| all.retain(|secret| secret.name.as_deref() != Some(name)));
     Action::Update(account.into())
 }
 
-/// The Secret with everything in it, if it lacks something.
-fn fill(secret: &Secret, account: &ServiceAccount, token: Option<&str>, root_ca: &str) -> Option<Secret> {
+/// Returns the Secret with its token, namespace and CA bundle populated, or `None` if nothing changes.
+fn populate(secret: &Secret, account: &ServiceAccount, token: Option<&str>, root_ca: &str) -> Option<Secret> {
     let mut filled = secret.clone();
     let data = filled.data.get_or_insert_default();
     let mut put =
@@ -181,7 +194,7 @@ fn fill(secret: &Secret, account: &ServiceAccount, token: Option<&str>, root_ca:
     if !root_ca.is_empty() {
         put("ca.crt", root_ca);
     }
-    if !has(secret, "namespace") {
+    if !has_data(secret, "namespace") {
         put("namespace", secret.metadata.namespace.as_deref().unwrap_or_default());
     }
     token.into_iter().for_each(|token| put("token", token));
@@ -189,6 +202,6 @@ fn fill(secret: &Secret, account: &ServiceAccount, token: Option<&str>, root_ca:
         return None;
     }
     let uid = account.metadata.uid.clone().unwrap_or_default();
-    filled.metadata.annotations.get_or_insert_default().insert(ACCOUNT_UID.to_owned(), uid);
+    filled.metadata.annotations.get_or_insert_default().insert(ACCOUNT_UID_ANNOTATION.to_owned(), uid);
     Some(filled)
 }

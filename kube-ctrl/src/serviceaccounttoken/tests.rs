@@ -1,12 +1,15 @@
-use super::cleaner::{Unused, step};
+use super::cleaner::{UnreferencedToken, next_action};
 use super::*;
 use crate::runner::Object;
 
 fn secret(data: Value, labels: Value) -> Arc<Secret> {
-    let annotations = json!({ACCOUNT: "bot"});
+    let annotations = json!({ACCOUNT_NAME_ANNOTATION: "bot"});
     let metadata = json!({"name": "tok", "namespace": "ns", "uid": "s", "annotations": annotations, "labels": labels,
         "creationTimestamp": "2020-01-01T00:00:00Z"});
-    Arc::new(serde_json::from_value(json!({"metadata": metadata, "type": TYPE, "data": data})).unwrap())
+    Arc::new(
+        serde_json::from_value(json!({"metadata": metadata, "type": TOKEN_SECRET_TYPE, "data": data}))
+            .unwrap(),
+    )
 }
 
 fn account() -> Arc<ServiceAccount> {
@@ -16,7 +19,7 @@ fn account() -> Arc<ServiceAccount> {
 }
 
 #[test]
-fn a_secret_is_filled_in_once() {
+fn token_secret_is_populated_once() {
     let incomplete = |secret: Arc<Secret>, token: Option<&str>| View::Incomplete {
         secret,
         account: account(),
@@ -28,12 +31,12 @@ fn a_secret_is_filled_in_once() {
     let data = filled.data.clone().unwrap();
     let text = |key: &str| String::from_utf8(data[key].0.clone()).unwrap();
     assert_eq!(["ca.crt", "namespace", "token", "mine"].map(text), ["CA", "ns", "T", "x"]);
-    assert_eq!(annotation(&filled.metadata, ACCOUNT_UID), Some("a"));
+    assert_eq!(annotation(&filled.metadata, ACCOUNT_UID_ANNOTATION), Some("a"));
     assert_eq!(plan(&incomplete(Arc::new(filled.clone()), None), "CA"), Plan::nothing());
 }
 
 #[test]
-fn a_secret_goes_with_its_account_and_is_forgotten_by_it() {
+fn orphaned_token_secret_is_deleted_and_reference_removed() {
     let orphan = plan(&View::Orphan(secret(json!({}), json!({}))), "");
     assert!(
         matches!(&orphan.actions[..], [Action::Delete(delete)] if delete.target.uid == "s"),
@@ -45,10 +48,14 @@ fn a_secret_goes_with_its_account_and_is_forgotten_by_it() {
 }
 
 #[test]
-fn a_token_is_used_marked_and_deleted_a_year_apart() {
+fn unused_legacy_token_is_invalidated_then_deleted() {
     let check = |tracked: &str, labels: Value, expected: &str| {
-        let view = Unused { secret: secret(json!({}), labels.clone()), tracked: tracked.parse().unwrap() };
-        let found = match step(&view, YEAR, "2026-06-01T12:00:00Z".parse().unwrap()) {
+        let view = UnreferencedToken {
+            secret: secret(json!({}), labels.clone()),
+            tracked_since: tracked.parse().unwrap(),
+        };
+        let found = match next_action(&view, DEFAULT_CLEAN_UP_PERIOD, "2026-06-01T12:00:00Z".parse().unwrap())
+        {
             None => "kept".to_owned(),
             Some(Action::Patch(patch)) => patch.body["metadata"]["labels"].to_string(),
             Some(Action::Delete(_)) => "deleted".to_owned(),

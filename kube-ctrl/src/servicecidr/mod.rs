@@ -17,8 +17,8 @@ use std::time::Duration;
 const FINALIZER: &str = "networking.k8s.io/service-cidr-finalizer";
 const MANAGED_BY: &str = "ipaddress.kubernetes.io/managed-by";
 const ALLOCATOR: &str = "ipallocator.k8s.io";
-/// API servers may still give out addresses of a range for so long after it was deleted.
-const GRACE: SignedDuration = SignedDuration::from_secs(10);
+/// The time for which API servers may still allocate IPs from a ServiceCIDR after its deletion.
+const DELETION_GRACE_PERIOD: SignedDuration = SignedDuration::from_secs(10);
 
 /// The controller `service-cidr-controller`.
 #[derive(Debug)]
@@ -46,7 +46,8 @@ fn networks(range: &ServiceCIDR) -> impl Iterator<Item = IpNet> {
     cidrs.filter_map(|cidr| cidr.parse().ok())
 }
 
-/// Whether an address is in this range and in no other. A range that goes, too, is one all the same.
+/// Whether a Service IP is covered by this ServiceCIDR and no other. Other ServiceCIDRs count even if they
+/// are terminating.
 fn is_needed(range: &ServiceCIDR, all: &[Arc<ServiceCIDR>], addresses: &[Arc<IPAddress>]) -> bool {
     let others = || all.iter().filter(|other| other.metadata.name != range.metadata.name);
     let has_parent =
@@ -74,11 +75,11 @@ impl Reconcile for ServiceCidrController {
     fn wire(&self, wiring: &Wiring) {
         let ranges = self.ranges.clone();
         let all = move || ranges.list().iter().map(|range| Key::of(range.as_ref())).collect::<Vec<_>>();
-        let leaving = self.ranges.clone();
-        // There are few, and each may be what another waits for.
+        let service_cidrs = self.ranges.clone();
+        // Enqueue all ServiceCIDRs: there are few, and a change to one may unblock the deletion of another.
         wiring.watch::<ServiceCIDR>(move |_| all());
         wiring.watch::<IPAddress>(move |change| {
-            let ranges = if change.new.is_none() { leaving.list() } else { Vec::new() };
+            let ranges = if change.new.is_none() { service_cidrs.list() } else { Vec::new() };
             let waiting = ranges.iter().filter(|range| range.metadata.deletion_timestamp.is_some());
             waiting.map(|range| Key::of(range.as_ref())).collect()
         });
@@ -99,24 +100,28 @@ impl Reconcile for ServiceCidrController {
 fn plan(view: &View, now: Timestamp) -> Plan {
     let range = view.range.as_ref();
     let finalizers = range.metadata.finalizers.clone().unwrap_or_default();
-    let has = finalizers.iter().any(|name| name == FINALIZER);
+    let has_finalizer = finalizers.iter().any(|name| name == FINALIZER);
     let set = |finalizers: Vec<String>| {
         let meta = json!({"resourceVersion": range.metadata.resource_version, "finalizers": finalizers});
         patch(range, None, json!({"metadata": meta}))
     };
     let Some(deleted) = &range.metadata.deletion_timestamp else {
-        let ready = condition(range, "True", "", "Kubernetes Service CIDR is ready", now);
-        let protect = (!has).then(|| set([finalizers, vec![FINALIZER.to_owned()]].concat()));
+        let ready = set_ready_condition(range, "True", "", "Kubernetes Service CIDR is ready", now);
+        let protect = (!has_finalizer).then(|| set([finalizers, vec![FINALIZER.to_owned()]].concat()));
         return Plan::of(protect.into_iter().chain(ready).collect());
     };
     if view.needed {
         let message = "There are still IPAddresses referencing the ServiceCIDR, please remove them or create a new ServiceCIDR";
-        return Plan::of(condition(range, "False", "Terminating", message, now).into_iter().collect());
+        return Plan::of(
+            set_ready_condition(range, "False", "Terminating", message, now).into_iter().collect(),
+        );
     }
-    let left = GRACE - now.duration_since(deleted.0);
-    match Duration::try_from(left) {
-        Ok(left) if has && !left.is_zero() => Plan::nothing().again_after(left),
-        _ if has => Plan::of(vec![set(finalizers.into_iter().filter(|name| name != FINALIZER).collect())]),
+    let remaining = DELETION_GRACE_PERIOD - now.duration_since(deleted.0);
+    match Duration::try_from(remaining) {
+        Ok(remaining) if has_finalizer && !remaining.is_zero() => Plan::nothing().again_after(remaining),
+        _ if has_finalizer => {
+            Plan::of(vec![set(finalizers.into_iter().filter(|name| name != FINALIZER).collect())])
+        }
         _ => Plan::nothing(),
     }
 }
@@ -125,16 +130,16 @@ fn patch(range: &ServiceCIDR, subresource: Option<&'static str>, body: Value) ->
     Patch { target: Target::of(range), subresource, body }.into()
 }
 
-/// The write that makes the range say whether it is ready, if it does not.
-fn condition(
+/// Returns the status patch that sets the `Ready` condition, or `None` if the condition is up to date.
+fn set_ready_condition(
     range: &ServiceCIDR,
     status: &str,
     reason: &str,
     message: &str,
     now: Timestamp,
 ) -> Option<Action> {
-    let known = range.status.as_ref().and_then(|status| status.conditions.clone()).unwrap_or_default();
-    let old = known.iter().find(|condition| condition.type_ == "Ready");
+    let current = range.status.as_ref().and_then(|status| status.conditions.clone()).unwrap_or_default();
+    let old = current.iter().find(|condition| condition.type_ == "Ready");
     if old.is_some_and(|old| old.status == status && old.reason == reason && old.message == message) {
         return None;
     }
@@ -148,7 +153,7 @@ fn condition(
         last_transition_time: since,
         observed_generation: None,
     };
-    let mut conditions = known;
+    let mut conditions = current;
     conditions.retain(|condition| condition.type_ != "Ready");
     conditions.push(new);
     Some(patch(range, Some("status"), json!({"status": {"conditions": conditions}})))

@@ -1,6 +1,6 @@
 use super::*;
 
-fn range(name: &str, cidrs: &[&str], meta: Value) -> Arc<ServiceCIDR> {
+fn service_cidr(name: &str, cidrs: &[&str], meta: Value) -> Arc<ServiceCIDR> {
     let mut metadata = json!({"name": name});
     meta.as_object().unwrap().iter().for_each(|(field, value)| metadata[field] = value.clone());
     Arc::new(serde_json::from_value(json!({"metadata": metadata, "spec": {"cidrs": cidrs}})).unwrap())
@@ -12,10 +12,10 @@ fn address(name: &str, manager: &str) -> Arc<IPAddress> {
 }
 
 #[test]
-fn a_range_is_needed_while_an_address_has_no_other() {
+fn service_cidr_is_needed_while_solely_covering_service_ip() {
     let check = |others: &[&str], addresses: &[Arc<IPAddress>], expected: bool| {
-        let own = range("own", &["10.0.0.0/24"], json!({}));
-        let mut all: Vec<_> = others.iter().map(|cidr| range(cidr, &[cidr], json!({}))).collect();
+        let own = service_cidr("own", &["10.0.0.0/24"], json!({}));
+        let mut all: Vec<_> = others.iter().map(|cidr| service_cidr(cidr, &[cidr], json!({}))).collect();
         all.push(own.clone());
         assert_eq!(is_needed(&own, &all, addresses), expected, "{others:?}");
     };
@@ -28,23 +28,23 @@ fn a_range_is_needed_while_an_address_has_no_other() {
 }
 
 #[test]
-fn a_range_is_protected_and_goes_after_the_grace() {
+fn service_cidr_finalizer_is_removed_after_grace_period() {
     let steps = |view: &View, now: &str| {
         let plan = plan(view, format!("2026-01-01T00:00:{now}Z").parse().unwrap());
-        let word = |action: &Action| match action {
+        let describe = |action: &Action| match action {
             Action::Patch(patch) if patch.subresource.is_some() => {
                 patch.body["status"]["conditions"][0]["status"].to_string()
             }
             Action::Patch(patch) => patch.body["metadata"]["finalizers"].to_string(),
             other => panic!("{other:?}"),
         };
-        (plan.actions.iter().map(word).collect::<Vec<_>>(), plan.requeue.map(|delay| delay.as_secs()))
+        (plan.actions.iter().map(describe).collect::<Vec<_>>(), plan.requeue.map(|delay| delay.as_secs()))
     };
-    let view = |meta: Value, needed: bool| View { range: range("r", &["10.0.0.0/24"], meta), needed };
+    let view = |meta: Value, needed: bool| View { range: service_cidr("r", &["10.0.0.0/24"], meta), needed };
     let ours = format!("[\"{FINALIZER}\"]");
     assert_eq!(steps(&view(json!({}), false), "00"), (vec![ours, "\"True\"".to_owned()], None));
-    let leaving = json!({"finalizers": ["x/y", FINALIZER], "deletionTimestamp": "2026-01-01T00:00:00Z"});
-    assert_eq!(steps(&view(leaving.clone(), true), "00"), (vec!["\"False\"".to_owned()], None));
-    assert_eq!(steps(&view(leaving.clone(), false), "04"), (vec![], Some(6)));
-    assert_eq!(steps(&view(leaving, false), "11"), (vec!["[\"x/y\"]".to_owned()], None));
+    let terminating = json!({"finalizers": ["x/y", FINALIZER], "deletionTimestamp": "2026-01-01T00:00:00Z"});
+    assert_eq!(steps(&view(terminating.clone(), true), "00"), (vec!["\"False\"".to_owned()], None));
+    assert_eq!(steps(&view(terminating.clone(), false), "04"), (vec![], Some(6)));
+    assert_eq!(steps(&view(terminating, false), "11"), (vec!["[\"x/y\"]".to_owned()], None));
 }

@@ -1,47 +1,51 @@
-//! What is told about the pods and claims of a set.
+//! The events that the StatefulSet controller records about pods and PVCs.
 
-use crate::runner::{Action, Announce, Note, reference};
+use crate::runner::{Action, OutcomeEvents, PlannedEvent, reference};
 use k8s_openapi::api::apps::v1::StatefulSet;
 
-/// What is done to a pod, and what is told when it is done and when it fails.
+/// An operation on a pod, with its event reasons for success and failure.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Verb {
-    word: &'static str,
-    done: &'static str,
-    failed: &'static str,
+pub(super) struct PodOperation {
+    verb: &'static str,
+    success_reason: &'static str,
+    failure_reason: &'static str,
 }
 
-pub(super) const CREATE: Verb = Verb { word: "Create", done: "SuccessfulCreate", failed: "FailedCreate" };
-pub(super) const UPDATE: Verb = Verb { word: "Update", done: "SuccessfulUpdate", failed: "FailedUpdate" };
-pub(super) const DELETE: Verb = Verb { word: "Delete", done: "SuccessfulDelete", failed: "FailedDelete" };
+pub(super) const CREATE: PodOperation =
+    PodOperation { verb: "Create", success_reason: "SuccessfulCreate", failure_reason: "FailedCreate" };
+pub(super) const UPDATE: PodOperation =
+    PodOperation { verb: "Update", success_reason: "SuccessfulUpdate", failure_reason: "FailedUpdate" };
+pub(super) const DELETE: PodOperation =
+    PodOperation { verb: "Delete", success_reason: "SuccessfulDelete", failure_reason: "FailedDelete" };
 
 fn set_name(set: &StatefulSet) -> &str {
     set.metadata.name.as_deref().unwrap_or_default()
 }
 
-/// The event for the time that an action on a pod fails.
-pub(super) fn failure(set: &StatefulSet, verb: Verb, pod: &str) -> Announce {
-    let text = format!("{} Pod {pod} in StatefulSet {} failed error: ", verb.word, set_name(set));
-    Announce { about: reference(set), done: None, failed: (verb.failed, text.into()) }
+/// Builds the event to record if an operation on a pod fails.
+pub(super) fn failure(set: &StatefulSet, verb: PodOperation, pod: &str) -> OutcomeEvents {
+    let text = format!("{} Pod {pod} in StatefulSet {} failed error: ", verb.verb, set_name(set));
+    OutcomeEvents { about: reference(set), done: None, failed: (verb.failure_reason, text.into()) }
 }
 
-/// The event that an action on a pod has succeeded.
-pub(super) fn success(set: &StatefulSet, verb: Verb, pod: &str) -> Action {
-    let message = format!("{} Pod {pod} in StatefulSet {} successful", verb.word, set_name(set));
-    Note::normal(set, verb.done, message).into()
+/// Builds the event for a successful operation on a pod.
+pub(super) fn success(set: &StatefulSet, verb: PodOperation, pod: &str) -> Action {
+    let message = format!("{} Pod {pod} in StatefulSet {} successful", verb.verb, set_name(set));
+    PlannedEvent::normal(set, verb.success_reason, message).into()
 }
 
-/// The event that a pod cannot be made because of its claim.
-pub(super) fn refused(set: &StatefulSet, pod: &str, why: &str) -> Action {
-    let Announce { failed: (reason, text), .. } = failure(set, CREATE, pod);
-    Note::warning(set, reason, format!("{text}{why}")).into()
+/// Builds the warning event for a pod whose creation is blocked by its PVC.
+pub(super) fn creation_blocked(set: &StatefulSet, pod: &str, cause: &str) -> Action {
+    let OutcomeEvents { failed: (reason, text), .. } = failure(set, CREATE, pod);
+    PlannedEvent::warning(set, reason, format!("{text}{cause}")).into()
 }
 
-/// The events about a claim that is made for a pod.
-pub(super) fn claim(set: &StatefulSet, claim: &str, pod: &str) -> (Announce, Action) {
+/// Builds the failure and success events for creating a pod's PVC.
+pub(super) fn claim(set: &StatefulSet, claim: &str, pod: &str) -> (OutcomeEvents, Action) {
     let name = set_name(set);
     let failed = format!("Create Claim {claim} for Pod {pod} in StatefulSet {name} failed error: ");
     let done = format!("Create Claim {claim} Pod {pod} in StatefulSet {name} success");
-    let announce = Announce { about: reference(set), done: None, failed: (CREATE.failed, failed.into()) };
-    (announce, Note::normal(set, CREATE.done, done).into())
+    let announce =
+        OutcomeEvents { about: reference(set), done: None, failed: (CREATE.failure_reason, failed.into()) };
+    (announce, PlannedEvent::normal(set, CREATE.success_reason, done).into())
 }

@@ -1,64 +1,70 @@
-//! A set's pods: their ordinals, and what a new one is like.
+//! The ordinals and identity of StatefulSet pods, and the construction of new pods.
 
 use super::claims;
 use crate::pods::Pod;
 use crate::replicaset::pod_from_template;
-use crate::revisions::VERSION;
+use crate::revisions::REVISION_HASH_LABEL;
 use k8s_openapi::api::apps::v1::{StatefulSet, StatefulSetSpec};
 use k8s_openapi::api::core::v1::{self as core, PodTemplateSpec};
 use kube_ctrl_informer::Field;
 use std::ops::Range;
 
-/// At most so many pods are made in one plan.
-const BURST: usize = 500;
-const NAME: &str = "statefulset.kubernetes.io/pod-name";
-const INDEX: &str = "apps.kubernetes.io/pod-index";
+/// The maximum number of pods created in one reconciliation.
+const BURST_REPLICAS: usize = 500;
+const POD_NAME_LABEL: &str = "statefulset.kubernetes.io/pod-name";
+const POD_INDEX_LABEL: &str = "apps.kubernetes.io/pod-index";
 
-/// The ordinals that a set wants pods for.
-pub(super) fn range(spec: &StatefulSetSpec) -> Range<i32> {
+/// Returns the range of ordinals for which the StatefulSet should have pods.
+pub(super) fn ordinal_range(spec: &StatefulSetSpec) -> Range<i32> {
     let start = spec.ordinals.as_ref().and_then(|ordinals| ordinals.start).unwrap_or(0);
     start..start.saturating_add(spec.replicas.unwrap_or(1).max(0))
 }
 
-/// The ordinals that a plan looks at: no more than so many beyond the pods that there are, however many the set wants.
-pub(super) fn places(spec: &StatefulSetSpec, pods: usize) -> impl Iterator<Item = i32> + use<> {
-    range(spec).take(pods.saturating_add(BURST))
+/// Returns the ordinals that one reconciliation considers: at most [`BURST_REPLICAS`] more than there are
+/// pods, however large `replicas` is.
+pub(super) fn ordinals_to_sync(spec: &StatefulSetSpec, pods: usize) -> impl Iterator<Item = i32> + use<> {
+    ordinal_range(spec).take(pods.saturating_add(BURST_REPLICAS))
 }
 
-/// The name of the pod of an ordinal.
+/// Returns the pod name for an ordinal.
 pub(super) fn name(set: &StatefulSet, ordinal: i32) -> String {
     format!("{}-{ordinal}", set.metadata.name.as_deref().unwrap_or_default())
 }
 
-/// The ordinal in a pod's name; none if the name is not one that the set gives.
+/// Parses the ordinal from a pod's name. Returns `None` if the name does not have the form `<set>-<ordinal>`.
 pub(super) fn ordinal(set: &StatefulSet, pod: &Pod) -> Option<i32> {
     let rest = pod.metadata.name.as_deref()?.strip_prefix(set.metadata.name.as_deref()?)?;
     rest.strip_prefix('-')?.parse().ok().filter(|ordinal| *ordinal >= 0)
 }
 
-/// The name of the revision that a pod was made from.
-pub(super) fn version(pod: &Pod) -> Option<&str> {
-    pod.metadata.labels.as_ref()?.get(VERSION).map(String::as_str)
+/// Returns the name of the ControllerRevision that a pod was created from.
+pub(super) fn revision_name(pod: &Pod) -> Option<&str> {
+    pod.metadata.labels.as_ref()?.get(REVISION_HASH_LABEL).map(String::as_str)
 }
 
-/// The labels by which a pod can be found alone.
-pub(super) fn identity(set: &StatefulSet, ordinal: i32) -> [(&'static str, String); 2] {
-    [(NAME, name(set, ordinal)), (INDEX, ordinal.to_string())]
+/// Returns the pod-name and pod-index labels, which let a selector match a single pod.
+pub(super) fn identity_labels(set: &StatefulSet, ordinal: i32) -> [(&'static str, String); 2] {
+    [(POD_NAME_LABEL, name(set, ordinal)), (POD_INDEX_LABEL, ordinal.to_string())]
 }
 
-/// Whether a pod has the label with its name.
+/// Whether a pod's pod-name label matches its name.
 pub(super) fn has_identity(pod: &Pod) -> bool {
-    let label = pod.metadata.labels.as_ref().and_then(|labels| labels.get(NAME));
+    let label = pod.metadata.labels.as_ref().and_then(|labels| labels.get(POD_NAME_LABEL));
     label.is_some() && label == pod.metadata.name.as_ref()
 }
 
-/// The pod of an ordinal, made from a template.
-pub(super) fn make(set: &StatefulSet, template: &PodTemplateSpec, version: &str, ordinal: i32) -> core::Pod {
+/// Builds the pod for an ordinal from a template.
+pub(super) fn new_pod(
+    set: &StatefulSet,
+    template: &PodTemplateSpec,
+    revision: &str,
+    ordinal: i32,
+) -> core::Pod {
     let mut pod = pod_from_template(set, Some(template));
     let name = name(set, ordinal);
     let labels = pod.metadata.labels.get_or_insert_default();
-    labels.extend(identity(set, ordinal).map(|(label, value)| (label.to_owned(), value)));
-    labels.insert(VERSION.into(), version.into());
+    labels.extend(identity_labels(set, ordinal).map(|(label, value)| (label.to_owned(), value)));
+    labels.insert(REVISION_HASH_LABEL.into(), revision.into());
     let spec = pod.spec.get_or_insert_default();
     spec.hostname = Some(name.clone());
     spec.subdomain = set.spec.given().and_then(|spec| spec.service_name.clone());

@@ -7,7 +7,7 @@
 
 mod claims;
 mod events;
-mod levels;
+mod gauges;
 mod member;
 mod plan;
 mod rollout;
@@ -15,8 +15,8 @@ mod status;
 #[cfg(test)]
 mod tests;
 
-use crate::claim::{self, BY_CONTROLLER, Claim};
-use crate::metrics::Tally;
+use crate::claim::{self, BY_CONTROLLER, ClaimedObjects};
+use crate::metrics::MetricSample;
 use crate::pods::Pod;
 use crate::runner::{Change, Informer, Informers, Key, Plan, Reconcile, Wiring, controller_of};
 use crate::{Result, revisions};
@@ -41,11 +41,11 @@ pub struct StatefulSetController {
 #[derive(Debug)]
 pub struct View {
     set: Arc<StatefulSet>,
-    pods: Claim<Pod>,
-    revisions: Claim<ControllerRevision>,
-    /// The revision that already has the name that the next one would get.
-    namesake: Option<Arc<ControllerRevision>>,
-    /// The volume claims of its pods, by name.
+    pods: ClaimedObjects<Pod>,
+    revisions: ClaimedObjects<ControllerRevision>,
+    /// The existing ControllerRevision, if any, whose name collides with that of the next revision.
+    conflicting_revision: Option<Arc<ControllerRevision>>,
+    /// The PVCs of the StatefulSet's pods, by name.
     claims: HashMap<String, Arc<PersistentVolumeClaim>>,
 }
 
@@ -54,23 +54,23 @@ impl StatefulSetController {
     pub fn new(informers: &Arc<Informers>) -> Self {
         let (pods, revisions): (Informer<Pod>, Informer<ControllerRevision>) =
             (informers.get(), informers.get());
-        pods.index(BY_CONTROLLER, claim::controller_words);
-        revisions.index(BY_CONTROLLER, claim::controller_words);
+        pods.index(BY_CONTROLLER, claim::controller_index_keys);
+        revisions.index(BY_CONTROLLER, claim::controller_index_keys);
         let informers = informers.clone();
         Self { sets: informers.get(), claims: informers.get(), pods, revisions, informers }
     }
 
-    /// The claims of every pod that there is or should be.
+    /// Returns the cached PVCs of every existing or desired pod.
     fn claims(
         &self,
         set: &StatefulSet,
         spec: &StatefulSetSpec,
-        pods: &Claim<Pod>,
+        pods: &ClaimedObjects<Pod>,
     ) -> HashMap<String, Arc<PersistentVolumeClaim>> {
         let members = pods.members();
-        let there = members.iter().filter_map(|pod| member::ordinal(set, pod));
+        let existing = members.iter().filter_map(|pod| member::ordinal(set, pod));
         let ordinals: std::collections::BTreeSet<i32> =
-            member::places(spec, members.len()).chain(there).collect();
+            member::ordinals_to_sync(spec, members.len()).chain(existing).collect();
         let namespace = set.metadata.namespace.as_deref().unwrap_or_default();
         let templates = spec.volume_claim_templates.iter().flatten();
         let names = templates
@@ -79,14 +79,15 @@ impl StatefulSetController {
     }
 }
 
-/// The owners that a changed revision concerns. A new one that has its controller tells it nothing: the controller has made it itself.
-pub(crate) fn owners_of_revision<O: claim::Owner>(
+/// Returns the owners to enqueue for a changed ControllerRevision. A new revision with a controller
+/// ownerReference is ignored, since the controller created it.
+pub(crate) fn owners_of_revision<O: claim::SelectorOwner>(
     owners: &Informer<O>,
     change: &Change<ControllerRevision>,
 ) -> Vec<Key> {
     let new = change.old.is_none()
         && change.new.as_ref().is_some_and(|revision| controller_of(revision.as_ref()).is_some());
-    if new { Vec::new() } else { claim::owners_of(owners, change) }
+    if new { Vec::new() } else { claim::affected_owners(owners, change) }
 }
 
 impl Reconcile for StatefulSetController {
@@ -99,7 +100,7 @@ impl Reconcile for StatefulSetController {
     fn wire(&self, wiring: &Wiring) {
         wiring.primary::<StatefulSet>();
         let sets = self.sets.clone();
-        wiring.watch::<Pod>(move |change| claim::owners_of(&sets, change));
+        wiring.watch::<Pod>(move |change| claim::affected_owners(&sets, change));
         let sets = self.sets.clone();
         wiring.watch::<ControllerRevision>(move |change| owners_of_revision(&sets, change));
     }
@@ -108,13 +109,13 @@ impl Reconcile for StatefulSetController {
         let Some(set) = self.sets.get(key) else { return Ok(None) };
         let Some(spec) = set.spec.given() else { return Ok(None) };
         let member = |pod: &Pod| member::ordinal(&set, pod).is_some();
-        let pods = Claim::of(&self.informers, set.as_ref(), &self.pods, member).await?;
-        let revisions = Claim::of(&self.informers, set.as_ref(), &self.revisions, |_| true).await?;
+        let pods = ClaimedObjects::new(&self.informers, set.as_ref(), &self.pods, member).await?;
+        let revisions = ClaimedObjects::new(&self.informers, set.as_ref(), &self.revisions, |_| true).await?;
         let collisions = set.status.as_ref().and_then(|status| status.collision_count);
         let (name, _) = revisions::name(set.as_ref(), &spec.template, collisions);
-        let namesake = self.revisions.get(&Key::new(&key.namespace, name));
+        let conflicting_revision = self.revisions.get(&Key::new(&key.namespace, name));
         let claims = self.claims(&set, spec, &pods);
-        Ok(Some(View { claims, pods, revisions, namesake, set: set.clone() }))
+        Ok(Some(View { claims, pods, revisions, conflicting_revision, set: set.clone() }))
     }
 
     fn plan(&self, view: &View, now: Timestamp) -> Plan {
@@ -125,7 +126,7 @@ impl Reconcile for StatefulSetController {
         status::report(view, outcome, now)
     }
 
-    fn measure(&self) -> Vec<Tally> {
-        self.sets.list().iter().flat_map(|set| levels::levels(set)).collect()
+    fn measure(&self) -> Vec<MetricSample> {
+        self.sets.list().iter().flat_map(|set| gauges::availability_gauges(set)).collect()
     }
 }

@@ -1,7 +1,7 @@
-//! What to do for one StatefulSet.
+//! Plans the actions for one StatefulSet.
 
 use super::events::{self, CREATE, DELETE, UPDATE};
-use super::rollout::Versions;
+use super::rollout::RolloutState;
 use super::{View, claims, member};
 use crate::pods::{self, Pod};
 use crate::runner::{Action, Delete, Patch, Plan, Target};
@@ -13,30 +13,30 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// When a set looks again whose pod has to wait for a claim to be gone.
-const LATER: Duration = Duration::from_secs(5);
+/// The requeue delay while a pod waits for its old PVC to be deleted.
+const CLAIM_RETRY_DELAY: Duration = Duration::from_secs(5);
 
-/// A set while its plan is being made.
+/// The working state while the actions for a StatefulSet are planned.
 #[derive(Debug)]
-pub(super) struct Steps<'a> {
+pub(super) struct StatefulSetPlanner<'a> {
     pub(super) view: &'a View,
-    pub(super) versions: Versions<'a>,
-    /// The ordinals that the set wants pods for, with those that there are.
-    pub(super) places: Vec<(i32, Option<Arc<Pod>>)>,
-    /// The pods that it has no place for, the highest ordinals first.
+    pub(super) rollout: RolloutState<'a>,
+    /// The desired ordinals, each with its pod if the pod exists.
+    pub(super) replicas: Vec<(i32, Option<Arc<Pod>>)>,
+    /// The pods outside the desired ordinal range, highest ordinal first.
     condemned: Vec<(i32, Arc<Pod>)>,
     spec: &'a StatefulSetSpec,
     now: Timestamp,
     ordered: bool,
 }
 
-/// What is to be done for one pod, and whether those after it have to wait.
-struct Step {
+/// The actions for one pod, and whether later pods must wait for it.
+struct PodStep {
     actions: Vec<Action>,
     wait: bool,
 }
 
-/// The next steps.
+/// Plans the next actions for a StatefulSet.
 pub(super) fn plan(view: &View, now: Timestamp) -> Plan {
     let set = view.set.as_ref();
     let mut actions = view.pods.actions(set);
@@ -44,48 +44,54 @@ pub(super) fn plan(view: &View, now: Timestamp) -> Plan {
     let Some(spec) = set.spec.given().filter(|_| set.metadata.deletion_timestamp.is_none()) else {
         return Plan::of(actions);
     };
-    let steps = Steps::of(view, spec, now);
-    actions.extend(steps.versions.revisions.write.clone());
-    actions.extend(steps.take());
-    actions.extend(steps.versions.truncate(view, spec));
+    let planner = StatefulSetPlanner::new(view, spec, now);
+    actions.extend(planner.rollout.revisions.write.clone());
+    actions.extend(planner.pod_actions());
+    actions.extend(planner.rollout.truncate(view, spec));
     let plan = Plan::of(actions);
-    if steps.waits_for_claims() { plan.again_after(LATER) } else { plan }
+    if planner.waits_for_claims() { plan.again_after(CLAIM_RETRY_DELAY) } else { plan }
 }
 
-impl<'a> Steps<'a> {
-    fn of(view: &'a View, spec: &'a StatefulSetSpec, now: Timestamp) -> Self {
+impl<'a> StatefulSetPlanner<'a> {
+    fn new(view: &'a View, spec: &'a StatefulSetSpec, now: Timestamp) -> Self {
         let members = view.pods.members().into_iter();
         let mut pods: BTreeMap<i32, Arc<Pod>> =
             members.filter_map(|pod| Some((member::ordinal(&view.set, &pod)?, pod))).collect();
-        let places =
-            member::places(spec, pods.len()).map(|ordinal| (ordinal, pods.remove(&ordinal))).collect();
-        let wanted = member::range(spec);
-        let condemned = pods.into_iter().rev().filter(|(ordinal, _)| !wanted.contains(ordinal)).collect();
+        let replicas = member::ordinals_to_sync(spec, pods.len())
+            .map(|ordinal| (ordinal, pods.remove(&ordinal)))
+            .collect();
+        let desired = member::ordinal_range(spec);
+        let condemned = pods.into_iter().rev().filter(|(ordinal, _)| !desired.contains(ordinal)).collect();
         let ordered = spec.pod_management_policy.as_deref() != Some("Parallel");
-        Self { view, versions: Versions::of(view, spec), places, condemned, spec, now, ordered }
+        Self { view, rollout: RolloutState::new(view, spec), replicas, condemned, spec, now, ordered }
     }
 
-    fn take(&self) -> Vec<Action> {
-        let steps = self.places.iter().map(|(ordinal, pod)| self.place(*ordinal, pod.as_deref()));
-        let (mut actions, waits) = self.gather(steps);
+    fn pod_actions(&self) -> Vec<Action> {
+        let steps = self.replicas.iter().map(|(ordinal, pod)| self.process_replica(*ordinal, pod.as_deref()));
+        let (mut actions, waits) = self.combine(steps);
         if waits {
             return actions;
         }
-        actions
-            .extend(self.condemned.iter().flat_map(|(ordinal, pod)| claims::tie(self.view, pod, *ordinal)));
-        // The lowest of those that are not available may go though it is not.
+        actions.extend(
+            self.condemned
+                .iter()
+                .flat_map(|(ordinal, pod)| claims::update_owner_refs(self.view, pod, *ordinal)),
+        );
+        // The unavailable condemned pod with the lowest ordinal may be deleted despite being unavailable.
         let first = self.condemned.iter().rev().find(|(_, pod)| !self.is_available(pod)).map(|(at, _)| *at);
-        let steps = self.condemned.iter().map(|(ordinal, pod)| self.part(pod, first == Some(*ordinal)));
-        let (parted, waits) = self.gather(steps);
-        actions.extend(parted);
+        let steps =
+            self.condemned.iter().map(|(ordinal, pod)| self.process_condemned(pod, first == Some(*ordinal)));
+        let (deletions, waits) = self.combine(steps);
+        actions.extend(deletions);
         if !waits {
-            actions.extend(self.roll());
+            actions.extend(self.rolling_update());
         }
         actions
     }
 
-    /// In order up to the first that the others have to wait for, or all at once.
-    fn gather(&self, steps: impl Iterator<Item = Step>) -> (Vec<Action>, bool) {
+    /// Combines per-pod steps: in order up to the first blocking step for `OrderedReady`, or all of them in
+    /// slow-start batches for `Parallel`.
+    fn combine(&self, steps: impl Iterator<Item = PodStep>) -> (Vec<Action>, bool) {
         if !self.ordered {
             let all = steps.map(|step| step.actions).filter(|actions| !actions.is_empty());
             let all: Vec<Action> = all.map(Action::InOrder).collect();
@@ -101,7 +107,7 @@ impl<'a> Steps<'a> {
         (actions, false)
     }
 
-    /// Whether a pod is available and stays.
+    /// Whether a pod is running, available and not terminating.
     pub(super) fn is_available(&self, pod: &Pod) -> bool {
         let ready = self.spec.min_ready_seconds.unwrap_or(0);
         pods::phase(pod) == "Running"
@@ -109,28 +115,28 @@ impl<'a> Steps<'a> {
             && !pods::is_terminating(pod)
     }
 
-    fn place(&self, ordinal: i32, pod: Option<&Pod>) -> Step {
-        let Some(pod) = pod else { return Step { actions: self.create(ordinal), wait: true } };
+    fn process_replica(&self, ordinal: i32, pod: Option<&Pod>) -> PodStep {
+        let Some(pod) = pod else { return PodStep { actions: self.create(ordinal), wait: true } };
         if pods::is_terminal(pod) {
             let actions = if pods::is_terminating(pod) { Vec::new() } else { self.delete(pod) };
-            return Step { actions, wait: true };
+            return PodStep { actions, wait: true };
         }
         let mut actions = match pods::phase(pod) {
-            "Pending" => claims::missing(self.view, ordinal).unwrap_or_default(),
+            "Pending" => claims::create_missing(self.view, ordinal).unwrap_or_default(),
             _ => Vec::new(),
         };
         if self.ordered && !self.is_available(pod) {
-            return Step { actions, wait: true };
+            return PodStep { actions, wait: true };
         }
-        actions.extend(self.identify(ordinal, pod));
-        actions.extend(claims::tie(self.view, pod, ordinal));
-        Step { actions, wait: false }
+        actions.extend(self.update_identity(ordinal, pod));
+        actions.extend(claims::update_owner_refs(self.view, pod, ordinal));
+        PodStep { actions, wait: false }
     }
 
     fn waits_for_claims(&self) -> bool {
-        let mut missing = self.places.iter().filter(|(_, pod)| pod.is_none()).map(|(ordinal, _)| *ordinal);
+        let mut missing = self.replicas.iter().filter(|(_, pod)| pod.is_none()).map(|(ordinal, _)| *ordinal);
         missing.any(|ordinal| {
-            claims::is_stale(self.view, ordinal) || claims::missing(self.view, ordinal).is_err()
+            claims::is_stale(self.view, ordinal) || claims::create_missing(self.view, ordinal).is_err()
         })
     }
 
@@ -139,18 +145,18 @@ impl<'a> Steps<'a> {
         if claims::is_stale(self.view, ordinal) {
             return Vec::new();
         }
-        let mut actions = match claims::missing(self.view, ordinal) {
+        let mut actions = match claims::create_missing(self.view, ordinal) {
             Ok(actions) => actions,
-            Err(why) => return vec![events::refused(set, &name, &why)],
+            Err(cause) => return vec![events::creation_blocked(set, &name, &cause)],
         };
-        let (version, template) = self.versions.for_new(self.view, self.spec, ordinal);
-        let pod = member::make(set, &template, &version, ordinal);
+        let (revision, template) = self.rollout.revision_for_new_pod(self.view, self.spec, ordinal);
+        let pod = member::new_pod(set, &template, &revision, ordinal);
         let announce = Box::new(events::failure(set, CREATE, &name));
         actions.extend([Action::Create(pod.into(), Some(announce)), events::success(set, CREATE, &name)]);
         actions
     }
 
-    /// Deletes a pod.
+    /// Returns the actions that delete a pod and record the event.
     pub(super) fn delete(&self, pod: &Pod) -> Vec<Action> {
         let (set, name) = (self.view.set.as_ref(), pod.metadata.name.as_deref().unwrap_or_default());
         let announce = Some(events::failure(set, DELETE, name));
@@ -158,12 +164,12 @@ impl<'a> Steps<'a> {
         vec![delete.into(), events::success(set, DELETE, name)]
     }
 
-    /// Gives a pod, such as one taken over, the labels by which it can be found alone.
-    fn identify(&self, ordinal: i32, pod: &Pod) -> Vec<Action> {
+    /// Adds the identity labels to a pod that lacks them, such as an adopted pod.
+    fn update_identity(&self, ordinal: i32, pod: &Pod) -> Vec<Action> {
         if member::has_identity(pod) {
             return Vec::new();
         }
-        let labels: serde_json::Map<_, _> = member::identity(&self.view.set, ordinal)
+        let labels: serde_json::Map<_, _> = member::identity_labels(&self.view.set, ordinal)
             .map(|(label, value)| (label.to_owned(), value.into()))
             .into_iter()
             .collect();
@@ -173,10 +179,10 @@ impl<'a> Steps<'a> {
         vec![patch.into(), events::success(&self.view.set, UPDATE, name)]
     }
 
-    fn part(&self, pod: &Pod, first_unavailable: bool) -> Step {
+    fn process_condemned(&self, pod: &Pod, first_unavailable: bool) -> PodStep {
         if pods::is_terminating(pod) || (self.ordered && !first_unavailable && !self.is_available(pod)) {
-            return Step { actions: Vec::new(), wait: true };
+            return PodStep { actions: Vec::new(), wait: true };
         }
-        Step { actions: self.delete(pod), wait: true }
+        PodStep { actions: self.delete(pod), wait: true }
     }
 }

@@ -1,44 +1,51 @@
-//! Which version a pod is to be of, and which pod is replaced next.
+//! StatefulSet rolling updates: selects each pod's revision and the pods to replace next.
 
-use super::plan::Steps;
+use super::plan::StatefulSetPlanner;
 use super::{View, member, status};
+use crate::int_or_percent::scaled_value;
 use crate::pods::{self, Pod};
-use crate::portion::portion;
 use crate::revisions::{Revisions, template_of};
 use crate::runner::Action;
 use k8s_openapi::api::apps::v1::{RollingUpdateStatefulSetStrategy, StatefulSetSpec};
 use k8s_openapi::api::core::v1::PodTemplateSpec;
 
-const HASH: &str = "controller.kubernetes.io/hash";
+const CONTROLLER_HASH_LABEL: &str = "controller.kubernetes.io/hash";
 
-/// The versions of a set's template.
+/// A StatefulSet's current and update revisions, and its update strategy.
 #[derive(Debug)]
-pub(super) struct Versions<'a> {
+pub(super) struct RolloutState<'a> {
     pub(super) revisions: Revisions,
-    /// The name of the one that pods are replaced from.
+    /// The name of the revision that the rollout moves away from (`currentRevision`).
     pub(super) current: String,
-    /// The name of the one that they are replaced with.
+    /// The name of the revision that the rollout moves to (`updateRevision`).
     pub(super) update: String,
     strategy: Option<&'a RollingUpdateStatefulSetStrategy>,
     is_rolling: bool,
 }
 
-/// How many of so many pods may be missing.
+/// Resolves `maxUnavailable` against the replica count. The result is at least 1.
 pub(super) fn max_unavailable(strategy: Option<&RollingUpdateStatefulSetStrategy>, replicas: usize) -> usize {
-    let wanted = strategy.and_then(|strategy| strategy.max_unavailable.as_ref());
-    let most = wanted.map_or(1, |wanted| portion(wanted, status::size(replicas), false));
-    usize::try_from(most).unwrap_or(1).max(1)
+    let configured = strategy.and_then(|strategy| strategy.max_unavailable.as_ref());
+    let limit =
+        configured.map_or(1, |configured| scaled_value(configured, status::saturating_i32(replicas), false));
+    usize::try_from(limit).unwrap_or(1).max(1)
 }
 
-impl<'a> Versions<'a> {
-    pub(super) fn of(view: &View, spec: &'a StatefulSetSpec) -> Self {
-        let known = view.set.status.as_ref();
-        let collisions = known.and_then(|status| status.collision_count);
-        let revisions = Revisions::of(view.set.as_ref(), &view.revisions, &spec.template, collisions, HASH);
+impl<'a> RolloutState<'a> {
+    pub(super) fn new(view: &View, spec: &'a StatefulSetSpec) -> Self {
+        let set_status = view.set.status.as_ref();
+        let collisions = set_status.and_then(|status| status.collision_count);
+        let revisions = Revisions::new(
+            view.set.as_ref(),
+            &view.revisions,
+            &spec.template,
+            collisions,
+            CONTROLLER_HASH_LABEL,
+        );
         let update = revisions.newest().metadata.name.clone().unwrap_or_default();
-        let current = known.and_then(|status| status.current_revision.clone());
+        let current = set_status.and_then(|status| status.current_revision.clone());
         let current =
-            current.filter(|name| revisions.named(name).is_some()).unwrap_or_else(|| update.clone());
+            current.filter(|name| revisions.by_name(name).is_some()).unwrap_or_else(|| update.clone());
         let strategy = spec.update_strategy.as_ref();
         let is_rolling = strategy.and_then(|strategy| strategy.type_.as_deref()) != Some("OnDelete");
         let strategy = strategy.and_then(|strategy| strategy.rolling_update.as_ref());
@@ -49,8 +56,9 @@ impl<'a> Versions<'a> {
         self.strategy.and_then(|strategy| strategy.partition).unwrap_or(0)
     }
 
-    /// The version and the template of a pod that is missing: below the partition the current one.
-    pub(super) fn for_new(
+    /// Returns the revision name and template for a new pod: the current revision below the partition,
+    /// otherwise the update revision.
+    pub(super) fn revision_for_new_pod(
         &self,
         view: &View,
         spec: &StatefulSetSpec,
@@ -62,52 +70,53 @@ impl<'a> Versions<'a> {
             None if self.is_rolling => status.and_then(|status| status.current_replicas).unwrap_or(0),
             None => 0,
         };
-        let current = self.revisions.named(&self.current).and_then(|revision| template_of(revision));
+        let current = self.revisions.by_name(&self.current).and_then(|revision| template_of(revision));
         match current {
-            Some(template) if ordinal < member::range(spec).start.saturating_add(kept) => {
+            Some(template) if ordinal < member::ordinal_range(spec).start.saturating_add(kept) => {
                 (self.current.clone(), template)
             }
             _ => (self.update.clone(), spec.template.clone()),
         }
     }
 
-    /// Deletes old versions that no pod is of.
+    /// Deletes unused ControllerRevisions beyond `revisionHistoryLimit`.
     pub(super) fn truncate(&self, view: &View, spec: &StatefulSetSpec) -> Vec<Action> {
         let members = view.pods.members();
         self.revisions.truncate(spec.revision_history_limit, |revision| {
             let name = revision.metadata.name.as_deref();
-            name == Some(&self.current) || members.iter().any(|pod| member::version(pod) == name)
+            name == Some(&self.current) || members.iter().any(|pod| member::revision_name(pod) == name)
         })
     }
 }
 
-impl Steps<'_> {
-    /// Replaces pods of other versions, the highest ordinals first.
-    pub(super) fn roll(&self) -> Vec<Action> {
-        if !self.versions.is_rolling {
+impl StatefulSetPlanner<'_> {
+    /// Deletes pods that are not at the update revision, highest ordinal first.
+    pub(super) fn rolling_update(&self) -> Vec<Action> {
+        if !self.rollout.is_rolling {
             return Vec::new();
         }
-        let outdated = |pod: &Pod| member::version(pod) != Some(&self.versions.update);
-        let is_missing = |pod: Option<&Pod>| pod.is_none_or(|pod| !self.is_available(pod));
-        let is_moving = |pod: Option<&Pod>| {
-            is_missing(pod) && pod.is_none_or(|pod| pods::is_terminating(pod) || !outdated(pod))
+        let outdated = |pod: &Pod| member::revision_name(pod) != Some(&self.rollout.update);
+        let is_unavailable = |pod: Option<&Pod>| pod.is_none_or(|pod| !self.is_available(pod));
+        let is_being_replaced = |pod: Option<&Pod>| {
+            is_unavailable(pod) && pod.is_none_or(|pod| pods::is_terminating(pod) || !outdated(pod))
         };
-        let count = |which: &dyn Fn(Option<&Pod>) -> bool| {
-            self.places.iter().filter(|(_, pod)| which(pod.as_deref())).count()
+        let count = |predicate: &dyn Fn(Option<&Pod>) -> bool| {
+            self.replicas.iter().filter(|(_, pod)| predicate(pod.as_deref())).count()
         };
-        let most = max_unavailable(self.versions.strategy, self.places.len());
-        let (mut missing, mut budget) = (count(&is_missing), most.saturating_sub(count(&is_moving)));
+        let limit = max_unavailable(self.rollout.strategy, self.replicas.len());
+        let (mut unavailable, mut budget) =
+            (count(&is_unavailable), limit.saturating_sub(count(&is_being_replaced)));
         let mut actions = Vec::new();
-        let partition = usize::try_from(self.versions.partition()).unwrap_or(0);
-        let candidates = self.places.iter().skip(partition).rev().filter_map(|(_, pod)| pod.as_deref());
+        let partition = usize::try_from(self.rollout.partition()).unwrap_or(0);
+        let candidates = self.replicas.iter().skip(partition).rev().filter_map(|(_, pod)| pod.as_deref());
         for pod in candidates.filter(|pod| outdated(pod) && !pods::is_terminating(pod)) {
             let available = self.is_available(pod);
-            if budget == 0 || (available && missing >= most) {
+            if budget == 0 || (available && unavailable >= limit) {
                 continue;
             }
             actions.extend(self.delete(pod));
             budget -= 1;
-            missing += usize::from(available);
+            unavailable += usize::from(available);
         }
         actions
     }

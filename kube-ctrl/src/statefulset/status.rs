@@ -1,6 +1,6 @@
-//! What the status of a StatefulSet says.
+//! Computes the status of a StatefulSet.
 
-use super::rollout::Versions;
+use super::rollout::RolloutState;
 use super::{View, member};
 use crate::pods::{self, Pod};
 use crate::runner::{Action, Plan};
@@ -9,18 +9,23 @@ use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::{StatefulSet, StatefulSetSpec, StatefulSetStatus};
 use kube_ctrl_informer::Field;
 
-/// A count as statuses carry it.
-pub(super) fn size(count: usize) -> i32 {
+/// Converts a count to the `i32` of a status field, saturating.
+pub(super) fn saturating_i32(count: usize) -> i32 {
     i32::try_from(count).unwrap_or(i32::MAX)
 }
 
-/// The status update that is due, and when to look again for pods that become available with time.
+/// Plans the status update, if any, and a requeue for when the next pod passes `minReadySeconds`.
 pub(super) fn report(view: &View, outcome: &Result<()>, now: Timestamp) -> Plan {
     let set = view.set.as_ref();
     let Some(spec) = set.spec.given() else { return Plan::nothing() };
     if let Err(Error::AlreadyExists(_)) = outcome {
         let collisions = set.status.as_ref().and_then(|status| status.collision_count);
-        let collision = revisions::collision(set, view.namesake.as_ref(), &spec.template, collisions);
+        let collision = revisions::bump_collision_count(
+            set,
+            view.conflicting_revision.as_ref(),
+            &spec.template,
+            collisions,
+        );
         return Plan::of(collision.into_iter().collect());
     }
     let status = status(view, spec, now);
@@ -34,38 +39,40 @@ pub(super) fn report(view: &View, outcome: &Result<()>, now: Timestamp) -> Plan 
 }
 
 fn status(view: &View, spec: &StatefulSetSpec, now: Timestamp) -> StatefulSetStatus {
-    let versions = Versions::of(view, spec);
+    let versions = RolloutState::new(view, spec);
     let members = view.pods.members();
-    let count = |fits: &dyn Fn(&Pod) -> bool| size(members.iter().filter(|pod| fits(pod)).count());
+    let count = |predicate: &dyn Fn(&Pod) -> bool| {
+        saturating_i32(members.iter().filter(|pod| predicate(pod)).count())
+    };
     let is_ready = |pod: &Pod| pods::phase(pod) == "Running" && pods::is_ready(pod);
     let ready = spec.min_ready_seconds.unwrap_or(0);
-    let of = |version: &str| {
-        count(&|pod: &Pod| !pods::is_terminating(pod) && member::version(pod) == Some(version))
+    let count_at_revision = |version: &str| {
+        count(&|pod: &Pod| !pods::is_terminating(pod) && member::revision_name(pod) == Some(version))
     };
     let old = view.set.status.clone().unwrap_or_default();
-    let some = |count: i32| Some(count).filter(|count| *count > 0);
+    let nonzero = |count: i32| Some(count).filter(|count| *count > 0);
     let mut status = StatefulSetStatus {
         observed_generation: view.set.metadata.generation,
-        replicas: size(members.len()),
-        ready_replicas: some(count(&is_ready)),
+        replicas: saturating_i32(members.len()),
+        ready_replicas: nonzero(count(&is_ready)),
         available_replicas: Some(count(&|pod| is_ready(pod) && pods::is_available(pod, ready, now))),
-        current_replicas: some(of(&versions.current)),
-        updated_replicas: some(of(&versions.update)),
+        current_replicas: nonzero(count_at_revision(&versions.current)),
+        updated_replicas: nonzero(count_at_revision(&versions.update)),
         collision_count: Some(old.collision_count.unwrap_or(0)),
         conditions: old.conditions,
         current_revision: Some(versions.current),
         update_revision: Some(versions.update),
     };
-    complete(spec, &mut status);
+    complete_rolling_update(spec, &mut status);
     status
 }
 
-/// Once every pod is of the new version and ready, that one is the current one.
-fn complete(spec: &StatefulSetSpec, status: &mut StatefulSetStatus) {
+/// Promotes the update revision to the current revision once every pod is updated and ready.
+fn complete_rolling_update(spec: &StatefulSetSpec, status: &mut StatefulSetStatus) {
     let on_delete = spec.update_strategy.as_ref().and_then(|strategy| strategy.type_.as_deref());
-    let wanted = spec.replicas.unwrap_or(1);
+    let replicas = spec.replicas.unwrap_or(1);
     let counts = [status.updated_replicas.unwrap_or(0), status.ready_replicas.unwrap_or(0), status.replicas];
-    if on_delete != Some("OnDelete") && counts == [wanted; 3] {
+    if on_delete != Some("OnDelete") && counts == [replicas; 3] {
         status.current_replicas = status.updated_replicas;
         status.current_revision.clone_from(&status.update_revision);
     }

@@ -1,5 +1,5 @@
-use super::{View, levels, plan, status};
-use crate::claim::Claim;
+use super::{View, gauges, plan, status};
+use crate::claim::ClaimedObjects;
 use crate::pods::Pod;
 use crate::runner::{Action, Object};
 use jiff::Timestamp;
@@ -36,7 +36,7 @@ fn revision(name: &str, number: i64) -> Arc<ControllerRevision> {
     Arc::new(serde_json::from_value(revision).unwrap())
 }
 
-/// `ordinal`, the version, and one letter for how it is: ready, waiting, failed or going.
+/// Builds a pod from its ordinal, revision and state: `r` is ready, `w` pending, `f` failed and `g` terminating.
 fn pod(ordinal: i32, version: &str, state: char) -> Arc<Pod> {
     let name = format!("db-{ordinal}");
     let phase = match state {
@@ -57,35 +57,41 @@ fn pod(ordinal: i32, version: &str, state: char) -> Arc<Pod> {
     Arc::new(serde_json::from_value(pod).unwrap())
 }
 
-fn owned<K>(owned: Vec<Arc<K>>) -> Claim<K> {
-    Claim { owned, adopt: Vec::new(), release: Vec::new() }
+fn owned<K>(owned: Vec<Arc<K>>) -> ClaimedObjects<K> {
+    ClaimedObjects { owned, adopt: Vec::new(), release: Vec::new() }
 }
 
 fn view(spec: Value, pods: Vec<Arc<Pod>>) -> View {
     let revisions = owned(vec![revision("old", 1), revision("new", 2)]);
-    View { set: Arc::new(set(spec)), pods: owned(pods), revisions, namesake: None, claims: HashMap::new() }
+    View {
+        set: Arc::new(set(spec)),
+        pods: owned(pods),
+        revisions,
+        conflicting_revision: None,
+        claims: HashMap::new(),
+    }
 }
 
-/// What a plan does to pods, as `+name` and `-name`.
-fn moves(actions: &[Action]) -> Vec<String> {
+/// Summarizes pod creations and deletions as `+name` and `-name`.
+fn pod_changes(actions: &[Action]) -> Vec<String> {
     actions
         .iter()
         .flat_map(|action| match action {
             Action::Create(Object::Pod(pod), _) => vec![format!("+{}", pod.metadata.name.as_ref().unwrap())],
             Action::Delete(delete) => vec![format!("-{}", delete.target.key.name)],
-            Action::InOrder(actions) | Action::SlowStart(actions) => moves(actions),
+            Action::InOrder(actions) | Action::SlowStart(actions) => pod_changes(actions),
             _ => Vec::new(),
         })
         .collect()
 }
 
 #[test]
-fn pods_come_go_and_are_replaced_in_order() {
+fn statefulset_creates_deletes_and_updates_pods_in_order() {
     let check = |spec: Value, pods: &[(i32, &str, char)], expected: &[&str]| {
         let pods: Vec<_> =
             pods.iter().map(|(ordinal, version, state)| pod(*ordinal, version, *state)).collect();
-        let told = format!("{spec} {:?}", pods.iter().map(|pod| &pod.metadata.name).collect::<Vec<_>>());
-        assert_eq!(moves(&plan::plan(&view(spec, pods), now()).actions), expected, "{told}");
+        let summary = format!("{spec} {:?}", pods.iter().map(|pod| &pod.metadata.name).collect::<Vec<_>>());
+        assert_eq!(pod_changes(&plan::plan(&view(spec, pods), now()).actions), expected, "{summary}");
     };
     let all = |version: &'static str| [(0, version, 'r'), (1, version, 'r'), (2, version, 'r')];
     let parallel = json!({"podManagementPolicy": "Parallel"});
@@ -113,27 +119,27 @@ fn pods_come_go_and_are_replaced_in_order() {
 }
 
 #[test]
-fn a_set_that_wants_far_too_much_gets_it_in_steps() {
-    let made = |policy: &str| {
+fn statefulset_with_huge_replicas_creates_pods_in_bursts() {
+    let created = |policy: &str| {
         let view =
             view(json!({"replicas": i32::MAX, "podManagementPolicy": policy}), vec![pod(7, "new", 'r')]);
-        moves(&plan::plan(&view, now()).actions)
+        pod_changes(&plan::plan(&view, now()).actions)
     };
-    assert_eq!(made("OrderedReady"), ["+db-0"]);
-    assert_eq!(made("Parallel").len(), 500);
-    assert!(!made("Parallel").contains(&"-db-7".to_owned()));
+    assert_eq!(created("OrderedReady"), ["+db-0"]);
+    assert_eq!(created("Parallel").len(), 500);
+    assert!(!created("Parallel").contains(&"-db-7".to_owned()));
 }
 
 #[test]
-fn a_pod_below_the_partition_comes_back_as_it_was() {
+fn pod_below_partition_is_recreated_at_current_revision() {
     let strategy = json!({"type": "RollingUpdate", "rollingUpdate": {"partition": 1}});
     let image = |pods: Vec<Arc<Pod>>| {
         let plan = plan::plan(&view(json!({"updateStrategy": strategy, "serviceName": "dbs"}), pods), now());
-        let made = plan.actions.iter().find_map(|action| match action {
+        let created = plan.actions.iter().find_map(|action| match action {
             Action::Create(Object::Pod(pod), _) => Some(pod.clone()),
             _ => None,
         });
-        let pod = made.unwrap();
+        let pod = created.unwrap();
         let spec = pod.spec.unwrap();
         assert_eq!((spec.hostname, spec.subdomain), (pod.metadata.name, Some("dbs".into())));
         let version = pod.metadata.labels.unwrap()["controller-revision-hash"].clone();
@@ -144,7 +150,7 @@ fn a_pod_below_the_partition_comes_back_as_it_was() {
 }
 
 #[test]
-fn claims_are_made_with_their_pod_and_go_with_what_the_policy_says() {
+fn pvcs_are_created_and_owned_per_retention_policy() {
     let template = json!([{"metadata": {"name": "data"}, "spec": {"accessModes": ["ReadWriteOnce"]}}]);
     let spec = |policy: [&str; 2]| {
         json!({"replicas": 1, "volumeClaimTemplates": template,
@@ -159,7 +165,7 @@ fn claims_are_made_with_their_pod_and_go_with_what_the_policy_says() {
     assert_eq!(claim.metadata.name.as_deref(), Some("data-db-0"));
     assert_eq!(claim.metadata.owner_references.unwrap()[0].kind, "StatefulSet");
 
-    // The claim of an ordinal that is scaled down, by policy.
+    // Returns the owner kind that the retention policy gives the PVC of a scaled-down ordinal.
     let owner = |policy: [&str; 2]| {
         let mut view = view(spec(policy), vec![pod(0, "new", 'r'), pod(1, "new", 'r')]);
         let claim = json!({"metadata": {"name": "data-db-1", "namespace": "ns", "uid": "c"}});
@@ -180,24 +186,24 @@ fn claims_are_made_with_their_pod_and_go_with_what_the_policy_says() {
 }
 
 #[test]
-fn a_new_template_gets_a_revision_and_an_old_one_its_own_again() {
+fn new_template_creates_revision_and_rollback_reuses_one() {
     let mut view = view(json!({"template": template("newer")}), vec![]);
     let plan = plan::plan(&view, now());
-    let made = plan.actions[0..1].iter().find_map(|action| match action {
+    let created = plan.actions[0..1].iter().find_map(|action| match action {
         Action::Create(object, None) => object.get::<ControllerRevision>(),
         _ => None,
     });
-    let made = made.unwrap();
-    assert_eq!(made.revision.value(), 3);
-    assert_eq!(made.data.given().unwrap().0["spec"]["template"]["$patch"], "replace");
+    let created = created.unwrap();
+    assert_eq!(created.revision.value(), 3);
+    assert_eq!(created.data.given().unwrap().0["spec"]["template"]["$patch"], "replace");
     view.set = Arc::new(set(json!({"template": template("old")})));
     let Action::Patch(patch) = &plan::plan(&view, now()).actions[0] else { panic!("{view:?}") };
     assert_eq!((patch.target.key.name.as_str(), &patch.body), ("old", &json!({"revision": 3})));
 }
 
 #[test]
-fn the_status_names_the_current_version_once_all_pods_are_of_it() {
-    let told = |pods: Vec<Arc<Pod>>| {
+fn current_revision_advances_once_all_pods_are_updated() {
+    let summary = |pods: Vec<Arc<Pod>>| {
         let report = status::report(&view(json!({}), pods), &Ok(()), now());
         let Some(Action::UpdateStatus(object)) = report.actions.first() else { panic!("{report:?}") };
         let status = object.get::<StatefulSet>().unwrap().status.clone().unwrap();
@@ -209,15 +215,15 @@ fn the_status_names_the_current_version_once_all_pods_are_of_it() {
         )
     };
     let mixed = vec![pod(0, "old", 'r'), pod(1, "old", 'r'), pod(2, "new", 'w')];
-    assert_eq!(told(mixed), ("old".into(), Some(2), Some(1), Some(2)));
+    assert_eq!(summary(mixed), ("old".into(), Some(2), Some(1), Some(2)));
     let all = (0..3).map(|ordinal| pod(ordinal, "new", 'r')).collect();
-    assert_eq!(told(all), ("new".into(), Some(3), Some(3), Some(3)));
+    assert_eq!(summary(all), ("new".into(), Some(3), Some(3), Some(3)));
 }
 
 #[test]
-fn it_is_measured_how_many_pods_are_and_may_be_missing() {
+fn statefulset_metrics_report_unavailable_and_max_unavailable() {
     let rolling = json!({"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": "60%"}});
-    let found = levels::levels(&set(json!({"replicas": 4, "updateStrategy": rolling})));
+    let found = gauges::availability_gauges(&set(json!({"replicas": 4, "updateStrategy": rolling})));
     assert_eq!(found.iter().map(|tally| tally.amount).collect::<Vec<_>>(), [2.0, 4.0]);
     let labels = ["ns", "db", "OrderedReady"];
     assert!(found.iter().all(|tally| tally.labels.iter().map(|(_, word)| word).eq(labels)), "{found:?}");

@@ -1,6 +1,6 @@
-//! The next step of a migration.
+//! Plans the next step of a StorageVersionMigration.
 
-use super::{Found, Migration, Page, VERBS, View};
+use super::{MetadataPage, Migration, MigrationTarget, REQUIRED_VERBS, View};
 use crate::runner::{Action, Key, Patch, Plan, Target, revision_of};
 use crate::{Error, Result};
 use jiff::{SignedDuration, Timestamp};
@@ -10,60 +10,68 @@ use serde_json::json;
 use std::time::Duration;
 
 /// A condition's type and reason.
-type Stage = (&'static str, &'static str);
+type MigrationPhase = (&'static str, &'static str);
 
-const RUNNING: Stage = ("Running", "StorageVersionMigrationInProgress");
-pub(super) const SUCCEEDED: Stage = ("Succeeded", "StorageVersionMigrationSucceeded");
-pub(super) const FAILED: Stage = ("Failed", "StorageVersionMigrationFailed");
-/// How long a resource is waited for: its definition may have been made together with the migration.
-const PATIENCE: SignedDuration = SignedDuration::from_mins(1);
-const RETRY: Duration = Duration::from_secs(5);
+const RUNNING: MigrationPhase = ("Running", "StorageVersionMigrationInProgress");
+pub(super) const SUCCEEDED: MigrationPhase = ("Succeeded", "StorageVersionMigrationSucceeded");
+pub(super) const FAILED: MigrationPhase = ("Failed", "StorageVersionMigrationFailed");
+/// How long to wait for the resource to appear in discovery, since its CRD may have been created together
+/// with the migration.
+const DISCOVERY_TIMEOUT: SignedDuration = SignedDuration::from_mins(1);
+const DISCOVERY_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
-pub(super) fn plan(View { migration, found, .. }: &View, now: Timestamp) -> Plan {
-    let is_young =
-        migration.metadata.creation_timestamp.as_ref().is_some_and(|at| now.duration_since(at.0) < PATIENCE);
+pub(super) fn plan(View { migration, target: found, .. }: &View, now: Timestamp) -> Plan {
+    let is_recent = migration
+        .metadata
+        .creation_timestamp
+        .as_ref()
+        .is_some_and(|at| now.duration_since(at.0) < DISCOVERY_TIMEOUT);
     match found {
-        Found::Nothing if is_young => Plan::nothing().again_after(RETRY),
-        Found::Nothing => enter(migration, FAILED, "resource does not exist in discovery", now),
-        Found::ReadOnly(ApiResource { group, version, plural, .. }) => {
-            let (name, verbs) = (format!("{group}/{version}, Resource={plural}"), VERBS.join(" "));
-            enter(
+        MigrationTarget::NotServed if is_recent => Plan::nothing().again_after(DISCOVERY_RETRY_INTERVAL),
+        MigrationTarget::NotServed => {
+            transition_to(migration, FAILED, "resource does not exist in discovery", now)
+        }
+        MigrationTarget::ReadOnly(ApiResource { group, version, plural, .. }) => {
+            let (name, verbs) = (format!("{group}/{version}, Resource={plural}"), REQUIRED_VERBS.join(" "));
+            transition_to(
                 migration,
                 FAILED,
                 &format!("resource {name:?} does not support discovery operations: [{verbs}]"),
                 now,
             )
         }
-        Found::Objects(resource, page) if migration.is(RUNNING.0) => rewrite(migration, resource, page),
-        Found::Objects(_, page) => {
+        MigrationTarget::Objects(resource, page) if migration.has_condition(RUNNING.0) => {
+            rewrite(migration, resource, page)
+        }
+        MigrationTarget::Objects(_, page) => {
             let mut begun = Migration::clone(migration);
             if begun.status.resource_version.is_empty() {
                 begun.status.resource_version = page.metadata.resource_version.clone().unwrap_or_default();
             }
-            enter(&begun, RUNNING, "", now)
+            transition_to(&begun, RUNNING, "", now)
         }
     }
 }
 
-/// The page whose objects the plan writes.
-pub(super) fn under_way(view: &View) -> Option<&Page> {
-    match &view.found {
-        Found::Objects(_, page) if view.migration.is(RUNNING.0) => Some(page),
+/// Returns the page of objects that is being rewritten, if the migration is running.
+pub(super) fn current_page(view: &View) -> Option<&MetadataPage> {
+    match &view.target {
+        MigrationTarget::Objects(_, page) if view.migration.has_condition(RUNNING.0) => Some(page),
         _ => None,
     }
 }
 
 pub(super) fn report(view: &View, outcome: &Result<()>, now: Timestamp) -> Plan {
-    let Some(page) = under_way(view) else { return Plan::nothing() };
+    let Some(page) = current_page(view) else { return Plan::nothing() };
     match outcome {
         Ok(()) if page.metadata.continue_.as_ref().is_none_or(String::is_empty) => {
-            let mut end = enter(&view.migration, SUCCEEDED, "", now);
-            end.actions.splice(..0, trim(view));
+            let mut end = transition_to(&view.migration, SUCCEEDED, "", now);
+            end.actions.splice(..0, trim_stored_versions(view));
             end
         }
         Ok(()) => Plan::nothing().again_after(Duration::ZERO),
-        // Who is not let in comes again with a new token.
-        Err(Error::Rejected(status)) if status.code != 401 => enter(
+        // A 401 is not fatal: the retry may carry a fresh token.
+        Err(Error::Rejected(status)) if status.code != 401 => transition_to(
             &view.migration,
             FAILED,
             &format!("migration encountered unhandled error: {}", status.message),
@@ -73,17 +81,18 @@ pub(super) fn report(view: &View, outcome: &Result<()>, now: Timestamp) -> Plan 
     }
 }
 
-/// Takes the old versions out of a CRD's `storedVersions`, unless it has changed during the migration: its storage version may have, too.
-fn trim(View { migration, definition, .. }: &View) -> Option<Action> {
+/// Removes old versions from a CRD's `storedVersions`, unless the CRD changed during the migration and may
+/// have a new storage version.
+fn trim_stored_versions(View { migration, crd: definition, .. }: &View) -> Option<Action> {
     let begin: u64 = migration.status.resource_version.parse().ok()?;
     let crd = definition.as_deref().filter(|crd| revision_of(*crd) <= begin)?;
     let stored = [crd.spec.versions.iter().find(|version| version.storage)?.name.clone()];
     let body = json!({"metadata": {"resourceVersion": crd.metadata.resource_version}, "status": {"storedVersions": stored}});
-    let known = crd.status.as_ref()?.stored_versions.as_ref()?;
-    (*known != stored).then(|| Patch { target: Target::of(crd), subresource: Some("status"), body }.into())
+    let current = crd.status.as_ref()?.stored_versions.as_ref()?;
+    (*current != stored).then(|| Patch { target: Target::of(crd), subresource: Some("status"), body }.into())
 }
 
-fn rewrite(migration: &Migration, resource: &ApiResource, page: &Page) -> Plan {
+fn rewrite(migration: &Migration, resource: &ApiResource, page: &MetadataPage) -> Plan {
     let begin = migration.status.resource_version.parse().unwrap_or(u64::MAX);
     let old = page.iter().filter(|object| revision_of(*object) <= begin);
     let targets = old.map(|object| Target::new(resource.clone(), Key::of(object), ""));
@@ -91,11 +100,16 @@ fn rewrite(migration: &Migration, resource: &ApiResource, page: &Page) -> Plan {
     Plan::of(vec![Action::SlowStart(patches.collect())])
 }
 
-fn enter(migration: &Migration, (type_, reason): Stage, message: &str, now: Timestamp) -> Plan {
+fn transition_to(
+    migration: &Migration,
+    (type_, reason): MigrationPhase,
+    message: &str,
+    now: Timestamp,
+) -> Plan {
     let mut next = migration.clone();
     let conditions = &mut next.status.conditions;
-    conditions.retain(|known| known.type_ != type_);
-    for running in conditions.iter_mut().filter(|known| known.type_ == RUNNING.0) {
+    conditions.retain(|existing| existing.type_ != type_);
+    for running in conditions.iter_mut().filter(|existing| existing.type_ == RUNNING.0) {
         (running.status, running.last_transition_time) = ("False".into(), Time(now));
     }
     let [type_, status, reason, message] = [type_, "True", reason, message].map(str::to_owned);

@@ -1,5 +1,5 @@
 use super::plan::{plan, report};
-use super::{Found, Migration, View};
+use super::{Migration, MigrationTarget, View};
 use crate::runner::{Action, Plan};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Secret;
@@ -10,24 +10,24 @@ use std::sync::Arc;
 
 const BEGIN: Timestamp = Timestamp::UNIX_EPOCH;
 
-fn view(is_running: bool, found: Found) -> View {
+fn view(is_running: bool, found: MigrationTarget) -> View {
     let running = json!({"type": "Running", "status": "True", "lastTransitionTime": BEGIN});
     let status =
         if is_running { json!({"resourceVersion": "5", "conditions": [running]}) } else { json!({}) };
     let migration = json!({"metadata": {"creationTimestamp": BEGIN}, "status": status});
-    View { migration: Arc::new(from_value(migration).unwrap()), found, definition: None }
+    View { migration: Arc::new(from_value(migration).unwrap()), target: found, crd: None }
 }
 
-fn page(token: &str) -> Found {
+fn page(token: &str) -> MigrationTarget {
     let items = [("old", "5"), ("new", "6")]
         .map(|(name, at)| json!({"metadata": {"name": name, "resourceVersion": at}}));
     let page = json!({"metadata": {"resourceVersion": "7", "continue": token}, "items": items});
-    Found::Objects(ApiResource::erase::<Secret>(&()), from_value(page).unwrap())
+    MigrationTarget::Objects(ApiResource::erase::<Secret>(&()), from_value(page).unwrap())
 }
 
-fn words(actions: &[Action]) -> String {
-    let word = |action: &Action| match action {
-        Action::SlowStart(all) => words(all),
+fn summarize(actions: &[Action]) -> String {
+    let describe = |action: &Action| match action {
+        Action::SlowStart(all) => summarize(all),
         Action::Patch(patch) => patch.target.key.name.clone(),
         Action::UpdateStatus(object) => {
             let status = &object.get::<Migration>().unwrap().status;
@@ -36,19 +36,19 @@ fn words(actions: &[Action]) -> String {
         }
         other => panic!("{other:?}"),
     };
-    actions.iter().map(word).collect()
+    actions.iter().map(describe).collect()
 }
 
 #[track_caller]
 fn check(plan: Plan, expected: &str) {
-    assert_eq!(words(&plan.actions) + plan.requeue.map_or("", |_| "again"), expected);
+    assert_eq!(summarize(&plan.actions) + plan.requeue.map_or("", |_| "again"), expected);
 }
 
 #[test]
-fn a_migration_takes_its_steps() {
-    check(plan(&view(false, Found::Nothing), BEGIN), "again");
-    check(plan(&view(false, Found::Nothing), Timestamp::constant(60, 0)), " Failed");
-    check(plan(&view(false, Found::ReadOnly(ApiResource::erase::<Secret>(&()))), BEGIN), " Failed");
+fn storage_migration_advances_through_its_conditions() {
+    check(plan(&view(false, MigrationTarget::NotServed), BEGIN), "again");
+    check(plan(&view(false, MigrationTarget::NotServed), Timestamp::constant(60, 0)), " Failed");
+    check(plan(&view(false, MigrationTarget::ReadOnly(ApiResource::erase::<Secret>(&()))), BEGIN), " Failed");
     check(plan(&view(false, page("")), BEGIN), "7 Running");
     check(report(&view(false, page("")), &Ok(()), BEGIN), "");
     check(plan(&view(true, page("")), BEGIN), "old");
@@ -57,7 +57,7 @@ fn a_migration_takes_its_steps() {
 }
 
 #[test]
-fn only_a_refusal_ends_it() {
+fn storage_migration_fails_only_on_non_retryable_error() {
     for (code, expected) in [(422, "5 Failed"), (401, ""), (409, ""), (429, ""), (503, "")] {
         let error = kube::Error::Api(Status::failure("no", "").with_code(code).boxed());
         check(report(&view(true, page("")), &Err(error.into()), BEGIN), expected);

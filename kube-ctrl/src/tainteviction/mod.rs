@@ -4,10 +4,10 @@ mod plan;
 #[cfg(test)]
 mod tests;
 
-use crate::metrics::Tally;
+use crate::metrics::MetricSample;
 use crate::pods::Pod;
 use crate::pods::{self, BY_NODE};
-use crate::runner::{Informer, Informers, Key, Look, Plan, Reconcile, Wiring};
+use crate::runner::{Informer, Informers, Key, Plan, Reconcile, ReconcileSummary, Wiring};
 use crate::{Clock, Config, Result};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, Taint};
@@ -23,29 +23,30 @@ pub struct TaintEvictionController {
     nodes: Informer<Node>,
     pods: Informer<Pod>,
     clock: Clock,
-    /// Since when a pod has been running out of toleration, in [steady](Clock::steady) time: taints set by hand carry no time.
-    since: Arc<Mutex<HashMap<Key, (String, Timestamp)>>>,
+    /// The UID of each pod on a tainted node and the [steady](Clock::steady) time at which its toleration
+    /// period began. Manually added taints have no `timeAdded`.
+    tainted_since: Arc<Mutex<HashMap<Key, (String, Timestamp)>>>,
 }
 
-/// A pod on a tainted node.
+/// A pod on a node with `NoExecute` taints.
 #[derive(Debug)]
 pub struct View {
     pod: Arc<Pod>,
     taints: Vec<Taint>,
-    since: Timestamp,
+    tainted_since: Timestamp,
 }
 
 impl TaintEvictionController {
     /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>, config: &Config) -> Self {
         let pods: Informer<Pod> = informers.get();
-        pods.index(BY_NODE, pods::node_words);
-        Self { nodes: informers.get(), pods, clock: config.clock, since: Arc::default() }
+        pods.index(BY_NODE, pods::node_index_keys);
+        Self { nodes: informers.get(), pods, clock: config.clock, tainted_since: Arc::default() }
     }
 
-    fn since(&self, key: &Key, pod: &Pod) -> Timestamp {
+    fn tainted_since(&self, key: &Key, pod: &Pod) -> Timestamp {
         let uid = pod.metadata.uid.clone().unwrap_or_default();
-        let mut since = self.since.lock();
+        let mut since = self.tainted_since.lock();
         match since.get(key) {
             Some((known, at)) if *known == uid => *at,
             _ => {
@@ -57,7 +58,7 @@ impl TaintEvictionController {
     }
 }
 
-fn evicting(node: &Node) -> Vec<Taint> {
+fn no_execute_taints(node: &Node) -> Vec<Taint> {
     let taints = node.spec.iter().flat_map(|spec| spec.taints.iter().flatten());
     taints.filter(|taint| taint.effect == "NoExecute").cloned().collect()
 }
@@ -70,38 +71,41 @@ impl Reconcile for TaintEvictionController {
     }
 
     fn wire(&self, wiring: &Wiring) {
-        let (nodes, since) = (self.nodes.clone(), self.since.clone());
+        let (nodes, since) = (self.nodes.clone(), self.tainted_since.clone());
         wiring.watch::<Pod>(move |change| {
             let Some(pod) = change.latest() else { return Vec::new() };
-            let node = nodes.get(&Key::cluster(pods::node(pod)));
-            let is_at_risk = node.is_some_and(|node| !evicting(&node).is_empty())
+            let node = nodes.get(&Key::cluster(pods::node_name(pod)));
+            let is_at_risk = node.is_some_and(|node| !no_execute_taints(&node).is_empty())
                 || since.lock().contains_key(&Key::of(pod.as_ref()));
             let is_same = |(old, new): (&Arc<Pod>, &Arc<Pod>)| {
                 old.metadata.uid == new.metadata.uid && old.spec == new.spec
             };
-            let is_news = is_at_risk && !change.old.as_ref().zip(change.new.as_ref()).is_some_and(is_same);
-            is_news.then(|| Key::of(pod.as_ref())).into_iter().collect()
+            let should_enqueue =
+                is_at_risk && !change.old.as_ref().zip(change.new.as_ref()).is_some_and(is_same);
+            should_enqueue.then(|| Key::of(pod.as_ref())).into_iter().collect()
         });
         let pods = self.pods.clone();
         wiring.watch::<Node>(move |change| {
-            let before = change.old.as_ref().map(|node| evicting(node)).unwrap_or_default();
-            let after = change.new.as_ref().map(|node| evicting(node)).unwrap_or_default();
+            let before = change.old.as_ref().map(|node| no_execute_taints(node)).unwrap_or_default();
+            let after = change.new.as_ref().map(|node| no_execute_taints(node)).unwrap_or_default();
             let name =
                 change.latest().and_then(|node| node.metadata.name.clone()).filter(|_| before != after);
-            let concerned = name.map(|name| pods.by_index(BY_NODE, &name)).unwrap_or_default();
-            concerned.iter().map(|pod| Key::of(pod.as_ref())).collect()
+            let affected = name.map(|name| pods.by_index(BY_NODE, &name)).unwrap_or_default();
+            affected.iter().map(|pod| Key::of(pod.as_ref())).collect()
         });
     }
 
     async fn observe(&self, key: &Key) -> Result<Option<View>> {
-        let concerned = |pod: &Arc<Pod>| !pods::is_terminating(pod) && !pods::is_terminal(pod);
-        let pod = self.pods.get(key).filter(concerned);
-        let node = pod.as_ref().and_then(|pod| self.nodes.get(&Key::cluster(pods::node(pod))));
-        let taints = node.map(|node| evicting(&node)).unwrap_or_default();
+        let is_active = |pod: &Arc<Pod>| !pods::is_terminating(pod) && !pods::is_terminal(pod);
+        let pod = self.pods.get(key).filter(is_active);
+        let node = pod.as_ref().and_then(|pod| self.nodes.get(&Key::cluster(pods::node_name(pod))));
+        let taints = node.map(|node| no_execute_taints(&node)).unwrap_or_default();
         match pod.filter(|_| !taints.is_empty()) {
-            Some(pod) => Ok(Some(View { since: self.clock.wall(self.since(key, &pod)), pod, taints })),
+            Some(pod) => {
+                Ok(Some(View { tainted_since: self.clock.wall(self.tainted_since(key, &pod)), pod, taints }))
+            }
             None => {
-                self.since.lock().remove(key);
+                self.tainted_since.lock().remove(key);
                 Ok(None)
             }
         }
@@ -111,13 +115,20 @@ impl Reconcile for TaintEvictionController {
         plan::plan(view, now)
     }
 
-    fn count(&self, view: &View, look: &Look<'_>) -> Vec<Tally> {
-        if look.steps.deleted == 0 || look.outcome.is_err() {
+    fn count(&self, view: &View, summary: &ReconcileSummary<'_>) -> Vec<MetricSample> {
+        if summary.steps.deleted == 0 || summary.outcome.is_err() {
             return Vec::new();
         }
-        let late = plan::due(view).map(|at| {
-            Tally::of("taint_eviction_controller_pod_deletion_duration_seconds", [], look.since(at))
+        let latency = plan::eviction_time(view).map(|at| {
+            MetricSample::of(
+                "taint_eviction_controller_pod_deletion_duration_seconds",
+                [],
+                summary.seconds_since(at),
+            )
         });
-        [Tally::one("taint_eviction_controller_pod_deletions", [])].into_iter().chain(late).collect()
+        [MetricSample::one("taint_eviction_controller_pod_deletions", [])]
+            .into_iter()
+            .chain(latency)
+            .collect()
     }
 }

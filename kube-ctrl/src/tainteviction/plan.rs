@@ -1,61 +1,61 @@
-//! How long a pod may stay.
+//! Decides when a pod must be evicted from a tainted node.
 
 use super::View;
 use crate::pods::{self, Pod};
-use crate::runner::{Action, Delete, Note, Plan, Severity, Target, reference};
+use crate::runner::{Action, Delete, Plan, PlannedEvent, Severity, Target, reference};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::{Taint, Toleration};
 use std::time::Duration;
 
-/// How long a pod endures its node's taints.
+/// The time for which a pod tolerates its node's `NoExecute` taints.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Endurance {
+pub(super) enum TolerationTime {
     Forever,
     For(SignedDuration),
 }
 
 pub(super) fn plan(view: &View, now: Timestamp) -> Plan {
-    let limit = match endurance(&view.pod, &view.taints) {
-        Endurance::Forever => return Plan::nothing(),
-        Endurance::For(limit) => limit,
+    let limit = match min_toleration_time(&view.pod, &view.taints) {
+        TolerationTime::Forever => return Plan::nothing(),
+        TolerationTime::For(limit) => limit,
     };
-    let left = limit - now.duration_since(view.since);
-    if left > SignedDuration::ZERO {
-        return Plan::nothing().again_after(Duration::try_from(left).unwrap_or_default());
+    let remaining = limit - now.duration_since(view.tainted_since);
+    if remaining > SignedDuration::ZERO {
+        return Plan::nothing().again_after(Duration::try_from(remaining).unwrap_or_default());
     }
     Plan::of(evict(&view.pod, now))
 }
 
-/// When a pod has to go.
-pub(super) fn due(view: &View) -> Option<Timestamp> {
-    match endurance(&view.pod, &view.taints) {
-        Endurance::Forever => None,
-        Endurance::For(limit) => view.since.checked_add(limit).ok(),
+/// Returns the time at which the pod must be evicted, or `None` if it tolerates the taints forever.
+pub(super) fn eviction_time(view: &View) -> Option<Timestamp> {
+    match min_toleration_time(&view.pod, &view.taints) {
+        TolerationTime::Forever => None,
+        TolerationTime::For(limit) => view.tainted_since.checked_add(limit).ok(),
     }
 }
 
-/// The shortest time any taint is tolerated.
-pub(super) fn endurance(pod: &Pod, taints: &[Taint]) -> Endurance {
+/// Returns the shortest time for which the pod tolerates any of the taints.
+pub(super) fn min_toleration_time(pod: &Pod, taints: &[Taint]) -> TolerationTime {
     let tolerations = pod.spec.as_ref().and_then(|spec| spec.tolerations.as_deref()).unwrap_or_default();
-    let mut shortest = Endurance::Forever;
+    let mut shortest = TolerationTime::Forever;
     for taint in taints {
-        let fitting: Vec<&Toleration> =
+        let matching: Vec<&Toleration> =
             tolerations.iter().filter(|toleration| tolerates(toleration, taint)).collect();
-        if fitting.is_empty() {
-            return Endurance::For(SignedDuration::ZERO);
+        if matching.is_empty() {
+            return TolerationTime::For(SignedDuration::ZERO);
         }
-        let seconds = fitting.iter().filter_map(|toleration| toleration.toleration_seconds).min();
+        let seconds = matching.iter().filter_map(|toleration| toleration.toleration_seconds).min();
         let limit = seconds.map(|seconds| SignedDuration::from_secs(seconds.max(0)));
         shortest = match (shortest, limit) {
             (shortest, None) => shortest,
-            (Endurance::Forever, Some(limit)) => Endurance::For(limit),
-            (Endurance::For(shortest), Some(limit)) => Endurance::For(shortest.min(limit)),
+            (TolerationTime::Forever, Some(limit)) => TolerationTime::For(limit),
+            (TolerationTime::For(shortest), Some(limit)) => TolerationTime::For(shortest.min(limit)),
         };
     }
     shortest
 }
 
-/// Whether a toleration is for a taint.
+/// Whether a toleration matches a taint.
 pub(crate) fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
     let own = [&toleration.key, &toleration.value, &toleration.effect].map(Option::as_deref);
     let taint = [Some(&*taint.key), taint.value.as_deref(), Some(&taint.effect)];
@@ -64,7 +64,7 @@ pub(crate) fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
 
 fn evict(pod: &Pod, now: Timestamp) -> Vec<Action> {
     let (namespace, name) = (pod.metadata.namespace.as_deref(), pod.metadata.name.as_deref());
-    let note = Note {
+    let event = PlannedEvent {
         about: reference(pod),
         severity: Severity::Normal,
         reason: "TaintManagerEviction",
@@ -75,6 +75,6 @@ fn evict(pod: &Pod, now: Timestamp) -> Vec<Action> {
         ),
     };
     let message = "Taint manager: deleting due to NoExecute taint";
-    let mark = pods::disruption("DeletionByTaintManager", message, now);
-    vec![note.into(), pods::tell(pod, Some(mark), None), Delete::of(Target::of(pod)).into()]
+    let condition = pods::disruption_target_condition("DeletionByTaintManager", message, now);
+    vec![event.into(), pods::patch_status(pod, Some(condition), None), Delete::of(Target::of(pod)).into()]
 }

@@ -1,11 +1,11 @@
-use super::plan::{Endurance, endurance};
+use super::plan::{TolerationTime, min_toleration_time};
 use crate::pods::Pod;
 use jiff::SignedDuration;
 use k8s_openapi::api::core::v1::Taint;
 use serde_json::{Value, json};
 
 #[test]
-fn the_shortest_tolerated_time_counts() {
+fn taint_eviction_uses_shortest_toleration_time() {
     let check = |tolerations: Value, taints: &[(&str, &str)], expected: Option<i64>| {
         let pod: Pod =
             serde_json::from_value(json!({"spec": {"containers": [], "tolerations": tolerations}})).unwrap();
@@ -16,8 +16,9 @@ fn the_shortest_tolerated_time_counts() {
             ..Taint::default()
         };
         let taints: Vec<Taint> = taints.iter().map(taint).collect();
-        let expected = expected.map_or(Endurance::Forever, |s| Endurance::For(SignedDuration::from_secs(s)));
-        assert_eq!(endurance(&pod, &taints), expected, "{tolerations} {taints:?}");
+        let expected =
+            expected.map_or(TolerationTime::Forever, |s| TolerationTime::For(SignedDuration::from_secs(s)));
+        assert_eq!(min_toleration_time(&pod, &taints), expected, "{tolerations} {taints:?}");
     };
     check(json!([]), &[("a", "")], Some(0));
     check(json!([{"operator": "Exists"}]), &[("a", ""), ("b", "x")], None);

@@ -1,9 +1,11 @@
 //! Deletes finished Jobs once their `ttlSecondsAfterFinished` has expired.
 
 use crate::Result;
-use crate::job::finished;
-use crate::metrics::Tally;
-use crate::runner::{Action, Delete, Informer, Informers, Key, Look, Plan, Reconcile, Target, Wiring};
+use crate::job::finished_condition;
+use crate::metrics::MetricSample;
+use crate::runner::{
+    Action, Delete, Informer, Informers, Key, Plan, Reconcile, ReconcileSummary, Target, Wiring,
+};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::batch::v1::Job;
 use kube::api::PropagationPolicy;
@@ -22,11 +24,11 @@ impl TtlAfterFinishedController {
     }
 }
 
-/// When a job is to go; none if it is not over, or may stay.
-fn expires(job: &Job) -> Option<Timestamp> {
+/// Returns the time at which a Job's TTL expires, or `None` if the Job is unfinished or has no TTL.
+fn expiration_time(job: &Job) -> Option<Timestamp> {
     let seconds = job.spec.as_ref()?.ttl_seconds_after_finished?;
-    let over = finished(job)?.last_transition_time.as_ref()?.0;
-    over.checked_add(SignedDuration::from_secs(seconds.into())).ok()
+    let finished_at = finished_condition(job)?.last_transition_time.as_ref()?.0;
+    finished_at.checked_add(SignedDuration::from_secs(seconds.into())).ok()
 }
 
 impl Reconcile for TtlAfterFinishedController {
@@ -45,9 +47,9 @@ impl Reconcile for TtlAfterFinishedController {
     }
 
     fn plan(&self, job: &Arc<Job>, now: Timestamp) -> Plan {
-        match expires(job) {
+        match expiration_time(job) {
             Some(at) if at <= now => {
-                // The job may have been changed to stay longer since it was seen.
+                // The precondition guards against a TTL that was extended after the Job was cached.
                 let resource_version = job.metadata.resource_version.clone();
                 let propagation = Some(PropagationPolicy::Foreground);
                 let target = Target::of(job.as_ref());
@@ -57,11 +59,16 @@ impl Reconcile for TtlAfterFinishedController {
         }
     }
 
-    fn count(&self, job: &Arc<Job>, look: &Look<'_>) -> Vec<Tally> {
-        let due = expires(job).filter(|_| look.steps.deleted > 0 && look.outcome.is_ok());
-        let late =
-            |at| Tally::of("ttl_after_finished_controller_job_deletion_duration_seconds", [], look.since(at));
-        due.map(late).into_iter().collect()
+    fn count(&self, job: &Arc<Job>, summary: &ReconcileSummary<'_>) -> Vec<MetricSample> {
+        let due = expiration_time(job).filter(|_| summary.steps.deleted > 0 && summary.outcome.is_ok());
+        let latency = |at| {
+            MetricSample::of(
+                "ttl_after_finished_controller_job_deletion_duration_seconds",
+                [],
+                summary.seconds_since(at),
+            )
+        };
+        due.map(latency).into_iter().collect()
     }
 }
 
@@ -72,7 +79,7 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn a_job_goes_when_it_has_been_over_for_long_enough() {
+    fn finished_job_is_deleted_after_ttl() {
         let controller = TtlAfterFinishedController { jobs: Informer::default() };
         let now: Timestamp = "2026-01-01T00:01:00Z".parse().unwrap();
         let check = |ttl: Option<i32>, state: &str, deletes: bool, again: Option<u64>| {

@@ -1,7 +1,8 @@
 //! Storage object in use protection: a deleted PV, PVC or VolumeAttributesClass remains until it is unused.
 //!
-//! The API server adds a finalizer to each new PV and PVC, and these controllers remove it. They also add it to older
-//! PVs and PVCs, and to VolumeAttributesClasses. From Kubernetes 1.37 on, a PVC's condition `Unused` says since when no pod references it.
+//! The API server adds a finalizer to each new PV and PVC, and these controllers remove it. They also add it
+//! to older PVs and PVCs, and to VolumeAttributesClasses. From Kubernetes 1.37 on, a PVC's
+//! `Unused` condition records when the last pod stopped referencing it.
 
 #[cfg(test)]
 mod tests;
@@ -21,12 +22,12 @@ use kube_ctrl_informer::{Event, Source, Unreadable, decode, seed_for};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-const CLAIM: &str = "kubernetes.io/pvc-protection";
-const VOLUME: &str = "kubernetes.io/pv-protection";
-const CLASS: &str = "kubernetes.io/vac-protection";
-/// The index of volumes and claims by the classes they use or are to use.
+const PVC_FINALIZER: &str = "kubernetes.io/pvc-protection";
+const PV_FINALIZER: &str = "kubernetes.io/pv-protection";
+const VAC_FINALIZER: &str = "kubernetes.io/vac-protection";
+/// The name of the index of PVs and PVCs by their current or target VolumeAttributesClass.
 const BY_CLASS: &str = "attributes class";
-/// The index of pods by the claims they use.
+/// The name of the index of pods by the PVCs they use.
 const BY_CLAIM: &str = "volume claims";
 
 /// Removes the protection finalizer from deleted PVCs that no pod uses.
@@ -51,7 +52,7 @@ pub struct ClassProtectionController {
     claims: Informer<PersistentVolumeClaim>,
 }
 
-/// An object whose finalizer must be added, or removed once it is unused.
+/// An object whose protection finalizer must be added, or removed once the object is unused.
 #[derive(Debug)]
 pub struct Protected<K> {
     object: Arc<K>,
@@ -66,7 +67,7 @@ impl ClaimProtectionController {
         Self { informers: informers.clone(), claims: informers.get(), pods }
     }
 
-    /// Whether a pod uses the claim. The cache may be behind, so the API has the last word that none does.
+    /// Whether any pod uses the PVC. The cache may be stale, so a miss is confirmed with a live list.
     async fn is_used(&self, key: &Key) -> Result<bool> {
         if !self.pods.by_index(BY_CLAIM, &key.to_string()).is_empty() {
             return Ok(true);
@@ -77,15 +78,15 @@ impl ClaimProtectionController {
         while let Some(event) = pods.next().await {
             match event {
                 Event::Applied(pod) if claims_of(&pod).contains(key) => return Ok(true),
-                // Nothing would tell when it goes.
-                Event::Unreadable(pod) if claims_of(&legible(&pod)).contains(key) => {
+                // No watch event would signal this undecodable pod's deletion, so fail and retry with backoff.
+                Event::Unreadable(pod) if claims_of(&partial_pod(&pod)).contains(key) => {
                     return Err(Error::Pending(format!("PVC is in use by pod {}", pod.key())));
                 }
                 Event::Listed(_) => return Ok(false),
                 _ => {}
             }
         }
-        // There is no end before the list is complete; what may be used stays.
+        // The stream never ends before the list is complete. If it does, assume that the PVC is in use.
         Ok(true)
     }
 }
@@ -112,7 +113,7 @@ fn classes_of_volume(volume: &PersistentVolume) -> Vec<String> {
     class.filter(|class| !class.is_empty()).into_iter().collect()
 }
 
-/// What a claim asks for, has, and is being changed to.
+/// Returns the VolumeAttributesClasses that a PVC requests, currently has, or is being modified to.
 fn classes_of_claim(claim: &PersistentVolumeClaim) -> Vec<String> {
     let (spec, status) = (claim.spec.as_ref(), claim.status.as_ref());
     let changing = status.and_then(|status| status.modify_volume_status.as_ref());
@@ -125,34 +126,36 @@ fn classes_of_claim(claim: &PersistentVolumeClaim) -> Vec<String> {
     named.into_iter().collect()
 }
 
-/// What makes sense of a pod.
-fn legible(pod: &Unreadable) -> Pod {
+/// Rebuilds a pod from the parts of an undecodable object that still decode.
+fn partial_pod(pod: &Unreadable) -> Pod {
     Pod { metadata: pod.metadata.clone(), spec: Some(pod.part("spec")), status: None }
 }
 
-/// Whether the node is done with the pod, which only waits for others. What was made for it may be one of them.
+/// Whether the kubelet has shut the pod down, so that it only waits for finalizers. These may in turn wait
+/// for its ephemeral PVCs.
 fn is_shut_down(pod: &Pod) -> bool {
     pods::is_terminating(pod) && pod.metadata.deletion_grace_period_seconds == Some(0)
 }
 
-/// The claims that a pod on a node uses. One that is on none yet will not start with a claim that is being deleted.
+/// Returns the PVCs that a scheduled pod uses. Unscheduled pods do not count, since they cannot start with a
+/// terminating PVC.
 fn claims_of(pod: &Pod) -> Vec<Key> {
-    if pods::node(pod).is_empty() {
+    if pods::node_name(pod).is_empty() {
         return Vec::new();
     }
-    let used = |(claim, own): (Key, bool)| (!own || !is_shut_down(pod)).then_some(claim);
+    let used = |(claim, is_ephemeral): (Key, bool)| (!is_ephemeral || !is_shut_down(pod)).then_some(claim);
     storage::claims_of(pod).filter_map(used).collect()
 }
 
-fn is_leaving<K: Kind>(object: &K) -> bool {
+fn is_terminating<K: Kind>(object: &K) -> bool {
     object.meta().deletion_timestamp.is_some()
 }
 
-/// The object, if it is deleted and has this finalizer, or is not and lacks it.
-fn concerned<K: Kind>(object: Option<Arc<K>>, finalizer: &str) -> Option<Arc<K>> {
+/// Returns the object if it is terminating and has `finalizer`, or is not terminating and lacks it.
+fn filter_needing_finalizer_change<K: Kind>(object: Option<Arc<K>>, finalizer: &str) -> Option<Arc<K>> {
     object.filter(|object| {
-        let has = object.meta().finalizers.iter().flatten().any(|known| known == finalizer);
-        has == is_leaving(object.as_ref())
+        let has_finalizer = object.meta().finalizers.iter().flatten().any(|existing| existing == finalizer);
+        has_finalizer == is_terminating(object.as_ref())
     })
 }
 
@@ -164,10 +167,10 @@ where
         return Plan::nothing();
     }
     let mut object = view.object.as_ref().clone();
-    let leaving = is_leaving(&object);
+    let terminating = is_terminating(&object);
     let finalizers = object.meta_mut().finalizers.get_or_insert_default();
-    if leaving {
-        finalizers.retain(|known| known != finalizer);
+    if terminating {
+        finalizers.retain(|existing| existing != finalizer);
     } else {
         finalizers.push(finalizer.to_owned());
     }
@@ -193,13 +196,15 @@ impl Reconcile for ClaimProtectionController {
     }
 
     async fn observe(&self, key: &Key) -> Result<Option<Self::View>> {
-        let Some(object) = concerned(self.claims.get(key), CLAIM) else { return Ok(None) };
-        let used = is_leaving(object.as_ref()) && self.is_used(key).await?;
+        let Some(object) = filter_needing_finalizer_change(self.claims.get(key), PVC_FINALIZER) else {
+            return Ok(None);
+        };
+        let used = is_terminating(object.as_ref()) && self.is_used(key).await?;
         Ok(Some(Protected { object, used }))
     }
 
     fn plan(&self, view: &Self::View, _: Timestamp) -> Plan {
-        plan(view, CLAIM)
+        plan(view, PVC_FINALIZER)
     }
 }
 
@@ -215,14 +220,16 @@ impl Reconcile for VolumeProtectionController {
     }
 
     async fn observe(&self, key: &Key) -> Result<Option<Self::View>> {
-        let Some(object) = concerned(self.volumes.get(key), VOLUME) else { return Ok(None) };
+        let Some(object) = filter_needing_finalizer_change(self.volumes.get(key), PV_FINALIZER) else {
+            return Ok(None);
+        };
         let phase = object.status.as_ref().and_then(|status| status.phase.as_deref());
-        let used = is_leaving(object.as_ref()) && phase == Some("Bound");
+        let used = is_terminating(object.as_ref()) && phase == Some("Bound");
         Ok(Some(Protected { object, used }))
     }
 
     fn plan(&self, view: &Self::View, _: Timestamp) -> Plan {
-        plan(view, VOLUME)
+        plan(view, PV_FINALIZER)
     }
 }
 
@@ -245,16 +252,18 @@ impl Reconcile for ClassProtectionController {
     }
 
     async fn observe(&self, key: &Key) -> Result<Option<Self::View>> {
-        let Some(object) = concerned(self.classes.get(key), CLASS) else { return Ok(None) };
+        let Some(object) = filter_needing_finalizer_change(self.classes.get(key), VAC_FINALIZER) else {
+            return Ok(None);
+        };
         let is_used = || {
             !self.volumes.by_index(BY_CLASS, &key.name).is_empty()
                 || !self.claims.by_index(BY_CLASS, &key.name).is_empty()
         };
-        let used = is_leaving(object.as_ref()) && is_used();
+        let used = is_terminating(object.as_ref()) && is_used();
         Ok(Some(Protected { object, used }))
     }
 
     fn plan(&self, view: &Self::View, _: Timestamp) -> Plan {
-        plan(view, CLASS)
+        plan(view, VAC_FINALIZER)
     }
 }

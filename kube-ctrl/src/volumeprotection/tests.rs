@@ -12,37 +12,44 @@ fn pod(node: &str) -> Pod {
 }
 
 #[test]
-fn only_pods_on_nodes_use_claims() {
+fn pvc_protection_counts_only_scheduled_pods() {
     assert_eq!(claims_of(&pod("node")), [Key::new("n", "data"), Key::new("n", "p-b")]);
     assert_eq!(claims_of(&pod("")), []);
-    let mut over = pod("node");
-    over.metadata.deletion_timestamp = serde_json::from_value(json!("2026-01-01T00:00:00Z")).unwrap();
-    over.metadata.deletion_grace_period_seconds = Some(0);
-    assert_eq!(claims_of(&over), [Key::new("n", "data")], "its own claim may be what it waits for");
+    let mut shut_down = pod("node");
+    shut_down.metadata.deletion_timestamp = serde_json::from_value(json!("2026-01-01T00:00:00Z")).unwrap();
+    shut_down.metadata.deletion_grace_period_seconds = Some(0);
+    assert_eq!(claims_of(&shut_down), [Key::new("n", "data")], "its own claim may be what it waits for");
 }
 
 #[test]
-fn what_is_used_stays() {
-    let metadata =
-        json!({"name": "c", "deletionTimestamp": "2026-01-01T00:00:00Z", "finalizers": ["x/y", CLAIM]});
+fn pvc_finalizer_is_removed_only_when_unused() {
+    let metadata = json!({"name": "c", "deletionTimestamp": "2026-01-01T00:00:00Z", "finalizers": ["x/y", PVC_FINALIZER]});
     let claim: PersistentVolumeClaim = serde_json::from_value(json!({"metadata": metadata})).unwrap();
-    let object = concerned(Some(Arc::new(claim.clone())), CLAIM).unwrap();
-    assert_eq!(plan(&Protected { object: object.clone(), used: true }, CLAIM), Plan::nothing());
+    let object = filter_needing_finalizer_change(Some(Arc::new(claim.clone())), PVC_FINALIZER).unwrap();
+    assert_eq!(plan(&Protected { object: object.clone(), used: true }, PVC_FINALIZER), Plan::nothing());
     let mut free = claim.clone();
     free.metadata.finalizers = Some(vec!["x/y".to_owned()]);
     let expected = Plan::of(vec![Action::Update(free.clone().into())]);
-    assert_eq!(plan(&Protected { object, used: false }, CLAIM), expected);
-    assert!(concerned(Some(Arc::new(free)), CLAIM).is_none(), "nothing to take away");
+    assert_eq!(plan(&Protected { object, used: false }, PVC_FINALIZER), expected);
+    assert!(
+        filter_needing_finalizer_change(Some(Arc::new(free)), PVC_FINALIZER).is_none(),
+        "nothing to take away"
+    );
 }
 
 #[test]
-fn what_was_there_before_is_protected_too() {
-    let object = concerned(Some(Arc::new(PersistentVolumeClaim::default())), CLAIM).unwrap();
+fn pvc_finalizer_is_added_when_missing() {
+    let object =
+        filter_needing_finalizer_change(Some(Arc::new(PersistentVolumeClaim::default())), PVC_FINALIZER)
+            .unwrap();
     let mut claim = PersistentVolumeClaim::default();
-    claim.metadata.finalizers = Some(vec![CLAIM.to_owned()]);
+    claim.metadata.finalizers = Some(vec![PVC_FINALIZER.to_owned()]);
     assert_eq!(
-        plan(&Protected { object, used: false }, CLAIM),
+        plan(&Protected { object, used: false }, PVC_FINALIZER),
         Plan::of(vec![Action::Update(claim.clone().into())])
     );
-    assert!(concerned(Some(Arc::new(claim)), CLAIM).is_none(), "it is protected");
+    assert!(
+        filter_needing_finalizer_change(Some(Arc::new(claim)), PVC_FINALIZER).is_none(),
+        "it is protected"
+    );
 }

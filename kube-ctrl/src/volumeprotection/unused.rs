@@ -1,4 +1,4 @@
-//! The condition `Unused` of PVCs, from Kubernetes 1.37 on.
+//! Maintains the `Unused` condition of PVCs, from Kubernetes 1.37 on.
 
 use crate::pods::Pod;
 use crate::runner::{Action, Informer, Informers, Key, Plan, Reconcile, Wiring};
@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 const UNUSED: &str = "Unused";
 
-/// Tells since when no pod that runs, or will, references a PVC.
+/// Sets a PVC's `Unused` condition according to whether any non-terminal pod references the PVC.
 #[derive(Debug)]
 pub(crate) struct UnusedClaimController {
     informers: Arc<Informers>,
@@ -21,13 +21,13 @@ pub(crate) struct UnusedClaimController {
 impl UnusedClaimController {
     pub(crate) fn new(informers: &Arc<Informers>) -> Self {
         let pods: Informer<Pod> = informers.get();
-        pods.index(storage::BY_CLAIM, storage::claim_words);
+        pods.index(storage::BY_CLAIM, storage::claim_index_values);
         Self { informers: informers.clone(), claims: informers.get(), pods }
     }
 }
 
 impl Reconcile for UnusedClaimController {
-    /// A claim, and the status that its condition should have and has not.
+    /// A PVC whose `Unused` condition is out of date, and the condition's desired status.
     type View = (Arc<PersistentVolumeClaim>, &'static str);
 
     fn name(&self) -> &'static str {
@@ -37,7 +37,8 @@ impl Reconcile for UnusedClaimController {
     fn wire(&self, wiring: &Wiring) {
         wiring.primary::<PersistentVolumeClaim>();
         wiring.watch::<Pod>(|change| {
-            let [old, new] = [&change.old, &change.new].map(|pod| pod.as_deref().map(storage::claim_words));
+            let [old, new] =
+                [&change.old, &change.new].map(|pod| pod.as_deref().map(storage::claim_index_values));
             let pods = change.versions().filter(|_| old != new);
             pods.flat_map(|pod| storage::claims_of(pod)).map(|(claim, _)| claim).collect()
         });
@@ -46,11 +47,11 @@ impl Reconcile for UnusedClaimController {
     async fn observe(&self, key: &Key) -> Result<Option<Self::View>> {
         let claim = self.claims.get(key).filter(|claim| claim.metadata.deletion_timestamp.is_none());
         let Some(claim) = claim else { return Ok(None) };
-        let wanted =
+        let desired =
             if self.pods.by_index(storage::BY_CLAIM, &key.to_string()).is_empty() { "True" } else { "False" };
         let mut conditions = claim.status.iter().flat_map(|status| status.conditions.iter().flatten());
-        let is_told = conditions.any(|known| known.type_ == UNUSED && known.status == wanted);
-        Ok((!is_told && self.informers.is_at_least(37).await?).then_some((claim, wanted)))
+        let is_up_to_date = conditions.any(|existing| existing.type_ == UNUSED && existing.status == desired);
+        Ok((!is_up_to_date && self.informers.is_at_least(37).await?).then_some((claim, desired)))
     }
 
     fn plan(&self, (claim, status): &Self::View, now: Timestamp) -> Plan {
@@ -60,7 +61,7 @@ impl Reconcile for UnusedClaimController {
         };
         let mut claim = PersistentVolumeClaim::clone(claim);
         let conditions = claim.status.get_or_insert_default().conditions.get_or_insert_default();
-        conditions.retain(|known| known.type_ != UNUSED);
+        conditions.retain(|existing| existing.type_ != UNUSED);
         conditions.push(PersistentVolumeClaimCondition {
             type_: UNUSED.to_owned(),
             status: (*status).to_owned(),

@@ -1,4 +1,4 @@
-//! Controllers that act as the accounts that upstream's have, with the rights of these.
+//! Runs controllers under upstream's service accounts, with their RBAC permissions.
 
 use http_body_util::BodyExt;
 use kube::client::Body;
@@ -6,54 +6,55 @@ use kube_api::{ApiServer, User};
 use parking_lot::Mutex;
 use std::sync::Arc;
 
-/// The clients of the controllers of one cluster.
+/// Creates per-controller clients for one cluster and records the requests that RBAC denies.
 #[derive(Clone)]
-pub(crate) struct Accounts {
+pub(crate) struct ControllerClients {
     server: ApiServer,
-    refused: Arc<Mutex<Vec<String>>>,
+    denied: Arc<Mutex<Vec<String>>>,
 }
 
-impl Accounts {
+impl ControllerClients {
     pub(crate) fn new(server: ApiServer) -> Self {
-        Self { server, refused: Arc::default() }
+        Self { server, denied: Arc::default() }
     }
 
-    /// The client that fills the caches.
+    /// Returns the `system:kube-controller-manager` client, which the informers use.
     pub(crate) fn manager(&self) -> kube::Client {
-        self.noting(User::new("system:kube-controller-manager", [""; 0]))
+        self.recording_client(User::new("system:kube-controller-manager", [""; 0]))
     }
 
-    /// The client of an account in `kube-system`.
+    /// Returns a client for a service account in `kube-system`.
     pub(crate) fn client(&self, name: &str) -> kube::Client {
         let groups = ["system:serviceaccounts", "system:serviceaccounts:kube-system"];
-        self.noting(User::new(format!("system:serviceaccount:kube-system:{name}"), groups))
+        self.recording_client(User::new(format!("system:serviceaccount:kube-system:{name}"), groups))
     }
 
-    /// What they have not been allowed to do, but for the events that upstream's roles do not allow either.
-    pub(crate) fn refused(&self) -> Vec<String> {
-        self.refused.lock().clone()
+    /// Returns the requests that RBAC denied, except for events, which upstream's roles do not always allow either.
+    pub(crate) fn denied(&self) -> Vec<String> {
+        self.denied.lock().clone()
     }
 
-    fn noting(&self, user: User) -> kube::Client {
-        let (name, refused) = (user.name.clone(), self.refused.clone());
+    fn recording_client(&self, user: User) -> kube::Client {
+        let (name, denied) = (user.name.clone(), self.denied.clone());
         let client = kube::Client::new(self.server.as_user(user), "default");
-        let noting = tower::service_fn(move |request: http::Request<Body>| {
-            let asked = format!("{name} {} {}", request.method(), request.uri());
-            let (client, refused) = (client.clone(), refused.clone());
+        let service = tower::service_fn(move |request: http::Request<Body>| {
+            let description = format!("{name} {} {}", request.method(), request.uri());
+            let (client, denied) = (client.clone(), denied.clone());
             async move {
-                let answer = client.send(request).await?;
-                if answer.status() != http::StatusCode::FORBIDDEN || asked.contains("/events") {
-                    return Ok(answer);
+                let response = client.send(request).await?;
+                if response.status() != http::StatusCode::FORBIDDEN || description.contains("/events") {
+                    return Ok(response);
                 }
-                let (parts, body) = answer.into_parts();
+                let (parts, body) = response.into_parts();
                 let text = body.collect().await?.to_bytes();
-                // A namespace that goes away takes nothing new, whoever asks. Kinds of alpha versions are in no role.
-                if String::from_utf8_lossy(&text).contains(" cannot ") && !asked.contains("alpha") {
-                    refused.lock().push(asked);
+                // Ignore two expected 403s: creating objects in a terminating namespace, and alpha APIs,
+                // which no role covers.
+                if String::from_utf8_lossy(&text).contains(" cannot ") && !description.contains("alpha") {
+                    denied.lock().push(description);
                 }
                 Ok::<_, kube::Error>(http::Response::from_parts(parts, Body::from(text)))
             }
         });
-        kube::Client::new(noting, "default")
+        kube::Client::new(service, "default")
     }
 }

@@ -1,6 +1,7 @@
-//! Volumes of CSI drivers at nodes, over the real API.
+//! Tests CSI volume attachment, VolumeAttributesClass protection and admission policy status against the real
+//! API server.
 
-use super::cluster::{Cluster, Server, from};
+use super::cluster::{Cluster, ServerKind, from};
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim, Pod};
 use k8s_openapi::api::storage::v1::{CSIDriver, VolumeAttachment, VolumeAttributesClass};
 use kube::api::{Api, DeleteParams, ListParams, Patch, PatchParams, PostParams};
@@ -18,7 +19,7 @@ async fn attachments(cluster: &Cluster) -> Vec<VolumeAttachment> {
     Api::all(cluster.client.clone()).list(&ListParams::default()).await.unwrap().items
 }
 
-/// Makes a node whose agent leaves attaching to others, and a pod on it with a claim on a volume of this driver.
+/// Creates a PV of a CSI driver, a PVC bound to it, and a pod on `node-1` that uses the PVC.
 async fn pod_with_volume(cluster: &Cluster, name: &str, driver: &str) {
     let volumes: Api<PersistentVolume> = Api::all(cluster.client.clone());
     let spec = json!({"accessModes": ["ReadWriteOnce"], "storageClassName": "", "capacity": {"storage": "1Gi"},
@@ -39,8 +40,8 @@ async fn attached_to(cluster: &Cluster) -> Value {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_volume_is_at_the_node_of_its_pod_and_then_no_more() {
-    let cluster = Cluster::start(Server::Real, &CONTROLLERS).await;
+async fn csi_volume_attaches_for_pod_and_detaches_after_deletion() {
+    let cluster = Cluster::start(ServerKind::Real, &CONTROLLERS).await;
     cluster.create_node("node-1").await;
     let nodes: Api<Node> = Api::all(cluster.client.clone());
     let managed = json!({"metadata": {"annotations": {"volumes.kubernetes.io/controller-managed-attach-detach": "true"}}});
@@ -50,7 +51,7 @@ async fn a_volume_is_at_the_node_of_its_pod_and_then_no_more() {
     drivers.create(&PostParams::default(), &plain).await.unwrap();
     pod_with_volume(&cluster, "share", "plain").await;
     pod_with_volume(&cluster, "disk", "disk.example.com").await;
-    cluster.until("an attachment", || async { !attachments(&cluster).await.is_empty() }).await;
+    cluster.wait_until("an attachment", || async { !attachments(&cluster).await.is_empty() }).await;
     let attachment = attachments(&cluster).await.remove(0);
     assert_eq!(attachment.spec.attacher, "disk.example.com");
     assert_eq!(attachment.spec.source.persistent_volume_name.as_deref(), Some("disk"));
@@ -60,20 +61,21 @@ async fn a_volume_is_at_the_node_of_its_pod_and_then_no_more() {
     let done = json!({"status": {"attached": true}});
     all.patch_status(name, &PatchParams::default(), &Patch::Merge(done)).await.unwrap();
     let expected = json!([{"devicePath": "", "name": "kubernetes.io/csi/disk.example.com^disk"}]);
-    cluster.until("the node knows", || async { attached_to(&cluster).await == expected }).await;
-    let told = "SuccessfulAttachVolume AttachVolume.Attach succeeded for volume \"disk\" ".to_owned();
-    cluster.until("an event", || async { cluster.events().await.contains(&told) }).await;
+    cluster.wait_until("the node knows", || async { attached_to(&cluster).await == expected }).await;
+    let expected_event =
+        "SuccessfulAttachVolume AttachVolume.Attach succeeded for volume \"disk\" ".to_owned();
+    cluster.wait_until("an event", || async { cluster.events().await.contains(&expected_event) }).await;
     assert_eq!(attachments(&cluster).await.len(), 1, "the other driver needs none");
 
     let now = DeleteParams::default().grace_period(0);
     cluster.api::<Pod>().delete("disk", &now).await.unwrap();
-    cluster.until("detached", || async { attachments(&cluster).await.is_empty() }).await;
+    cluster.wait_until("detached", || async { attachments(&cluster).await.is_empty() }).await;
     assert!(matches!(attached_to(&cluster).await, Value::Null | Value::Array(_)));
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_class_of_attributes_stays_while_a_claim_has_it() {
-    let cluster = Cluster::start(Server::Real, &CONTROLLERS).await;
+async fn volume_attributes_class_is_protected_while_pvc_uses_it() {
+    let cluster = Cluster::start(ServerKind::Real, &CONTROLLERS).await;
     let classes: Api<VolumeAttributesClass> = Api::all(cluster.client.clone());
     let class =
         json!({"metadata": {"name": "fast"}, "driverName": "disk.example.com", "parameters": {"iops": "9"}});
@@ -87,7 +89,7 @@ async fn a_class_of_attributes_stays_while_a_claim_has_it() {
             .finalizers
             .is_some_and(|finalizers| !finalizers.is_empty())
     };
-    cluster.until("protected", is_protected).await;
+    cluster.wait_until("protected", is_protected).await;
     let spec = json!({"accessModes": ["ReadWriteOnce"], "storageClassName": "none", "volumeAttributesClassName": "fast",
         "resources": {"requests": {"storage": "1Gi"}}});
     cluster.create::<PersistentVolumeClaim>(json!({"metadata": {"name": "c"}, "spec": spec})).await;
@@ -95,13 +97,13 @@ async fn a_class_of_attributes_stays_while_a_claim_has_it() {
     tokio::time::sleep(std::time::Duration::from_secs(60)).await;
     assert!(classes.get_opt("fast").await.unwrap().is_some());
     cluster.api::<PersistentVolumeClaim>().delete("c", &DeleteParams::default()).await.unwrap();
-    cluster.until("gone", || async { classes.get_opt("fast").await.unwrap().is_none() }).await;
+    cluster.wait_until("gone", || async { classes.get_opt("fast").await.unwrap().is_none() }).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_status_of_a_policy_says_whether_it_makes_sense() {
+async fn admission_policy_status_reports_type_check_warnings() {
     use k8s_openapi::api::admissionregistration::v1::ValidatingAdmissionPolicy;
-    let cluster = Cluster::start(Server::Real, &CONTROLLERS).await;
+    let cluster = Cluster::start(ServerKind::Real, &CONTROLLERS).await;
     let policies: Api<ValidatingAdmissionPolicy> = Api::all(cluster.client.clone());
     let rule = json!({"apiGroups": ["apps"], "apiVersions": ["v1"], "operations": ["*"], "resources": ["deployments"]});
     let checked = async |name: &str, expression: &str| {
@@ -110,7 +112,7 @@ async fn the_status_of_a_policy_says_whether_it_makes_sense() {
         policies.create(&PostParams::default(), &policy).await.unwrap();
         let status =
             async || policies.get(name).await.unwrap().status.and_then(|status| status.type_checking);
-        cluster.until("checked", || async { status().await.is_some() }).await;
+        cluster.wait_until("checked", || async { status().await.is_some() }).await;
         status().await.unwrap().expression_warnings.unwrap_or_default()
     };
     assert_eq!(checked("right", "object.spec.replicas > 1").await, []);

@@ -1,10 +1,10 @@
-//! A cluster with running controllers, and pods that start and stop as a node agent would make them.
+//! A test cluster with running controllers and a fake kubelet that starts and stops pods.
 
-use super::accounts::Accounts;
-use super::fake::Fake;
+use super::accounts::ControllerClients;
+use super::external::{EXTERNAL_CONTROLLERS, ExternalSystems};
+use super::fake::FakeApiServer;
 use super::identity;
-use super::outside::{OUTSIDE, Outside};
-use super::recent::{PUBLISHER, ROOT_CA};
+use super::recent::{ROOT_CA, TRUST_BUNDLE_PUBLISHER};
 use k8s_openapi::api::apps::v1::{Deployment, ReplicaSet};
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{Event, Namespace, Node, Pod, ServiceAccount};
@@ -22,25 +22,25 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
-/// Which API server a scenario runs over.
+/// The API server implementation that a test runs against.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Server {
+pub(crate) enum ServerKind {
     Fake,
     Real,
-    /// The real one as Kubernetes 1.37.
+    /// The real API server, behaving as Kubernetes 1.37.
     Recent,
 }
 
-/// An object that a store holds before its server starts, whatever a server would say to it.
-pub(crate) struct Stored {
-    /// `core` for the one without a name.
+/// An object written directly to the store before the API server starts, bypassing validation.
+pub(crate) struct SeededObject {
+    /// The API group, or `core` for the core group.
     pub(crate) group: &'static str,
     pub(crate) plural: &'static str,
     pub(crate) object: Value,
 }
 
-impl Stored {
-    /// Where kube-api keeps it.
+impl SeededObject {
+    /// Returns the storage key under which kube-api keeps the object.
     fn key(&self) -> String {
         let (name, namespace) = (&self.object["metadata"]["name"], &self.object["metadata"]["namespace"]);
         let namespace = namespace.as_str().map(|namespace| format!("{namespace}/")).unwrap_or_default();
@@ -48,18 +48,22 @@ impl Stored {
     }
 }
 
-impl Server {
-    /// An administrator's client of a new one.
+impl ServerKind {
+    /// Starts a new API server and returns an admin client.
     pub(crate) async fn admin(self, clock: Clock) -> kube::Client {
         self.client(clock, Vec::new()).await.0
     }
 
-    /// An administrator's client, and those of the controllers where the server has accounts.
-    async fn client(self, clock: Clock, stored: Vec<Stored>) -> (kube::Client, Option<Accounts>) {
+    /// Starts a new API server and returns an admin client, plus the controllers' clients if the server has RBAC.
+    async fn client(
+        self,
+        clock: Clock,
+        stored: Vec<SeededObject>,
+    ) -> (kube::Client, Option<ControllerClients>) {
         match self {
             Self::Fake => {
-                let fake = Fake::new(clock);
-                stored.into_iter().for_each(|stored| fake.hold(stored.plural, stored.object));
+                let fake = FakeApiServer::new(clock);
+                stored.into_iter().for_each(|stored| fake.seed(stored.plural, stored.object));
                 (fake.client(), None)
             }
             Self::Real | Self::Recent => {
@@ -80,26 +84,26 @@ impl Server {
                 let builder = kube_api::ApiServer::builder(store).config(config).level(level);
                 let server = builder.authorization([AuthorizationMode::Rbac]).build().await.unwrap();
                 let admin = kube::Client::new(server.as_user(kube_api::User::admin()), "default");
-                (admin, Some(Accounts::new(server)))
+                (admin, Some(ControllerClients::new(server)))
             }
         }
     }
 }
 
-/// Makes two tests of every scenario: over the fake API and over the real one.
+/// Generates two tests per scenario: one against the fake API server and one against the real one.
 macro_rules! on_both {
     ($($scenario:ident),* $(,)?) => {$(
         mod $scenario {
-            use crate::cluster::Server;
+            use crate::cluster::ServerKind;
 
             #[tokio::test(start_paused = true)]
             async fn fake() {
-                super::$scenario(Server::Fake).await;
+                super::$scenario(ServerKind::Fake).await;
             }
 
             #[tokio::test(start_paused = true)]
             async fn real() {
-                super::$scenario(Server::Real).await;
+                super::$scenario(ServerKind::Real).await;
             }
         }
     )*};
@@ -109,11 +113,11 @@ pub(crate) use on_both;
 pub(crate) struct Cluster {
     pub(crate) client: kube::Client,
     pub(crate) clock: Clock,
-    /// How many keys may wait in one controller's queue.
+    /// The capacity of each controller's work queue.
     pub(crate) queue_capacity: usize,
-    /// What the controllers work on that are named [`OUTSIDE`].
-    pub(crate) outside: Outside,
-    accounts: Option<Accounts>,
+    /// The fake external systems used by the controllers that [`EXTERNAL_CONTROLLERS`] selects.
+    pub(crate) outside: ExternalSystems,
+    accounts: Option<ControllerClients>,
     shutdown: CancellationToken,
 }
 
@@ -121,66 +125,71 @@ impl Drop for Cluster {
     fn drop(&mut self) {
         self.shutdown.cancel();
         if let Some(accounts) = self.accounts.as_ref().filter(|_| !std::thread::panicking()) {
-            assert_eq!(accounts.refused(), Vec::<String>::new(), "every controller may do its work");
+            assert_eq!(accounts.denied(), Vec::<String>::new(), "every controller may do its work");
         }
     }
 }
 
 impl Cluster {
-    /// A cluster with these controllers.
-    pub(crate) async fn start(server: Server, controllers: &[&str]) -> Self {
-        Self::start_over(server, Vec::new(), controllers).await
+    /// Starts a cluster with the named controllers.
+    pub(crate) async fn start(server: ServerKind, controllers: &[&str]) -> Self {
+        Self::start_seeded(server, Vec::new(), controllers).await
     }
 
-    /// The same, of a server whose store holds something already.
-    pub(crate) async fn start_over(server: Server, stored: Vec<Stored>, controllers: &[&str]) -> Self {
+    /// Starts a cluster whose store is pre-populated with `stored`.
+    pub(crate) async fn start_seeded(
+        server: ServerKind,
+        stored: Vec<SeededObject>,
+        controllers: &[&str],
+    ) -> Self {
         let clock = Clock::anchored("2026-01-01T00:00:00Z".parse().unwrap());
         let (client, accounts) = server.client(clock, stored).await;
         Self::with_client(client, accounts, clock, controllers).await
     }
 
-    /// A cluster with all controllers, whose server lacks these groups until it reveals them.
-    pub(crate) async fn start_without(groups: &[&'static str]) -> (Self, Fake) {
+    /// Starts a cluster with all controllers on a fake API server that hides `groups` until the test reveals them.
+    pub(crate) async fn start_without(groups: &[&'static str]) -> (Self, FakeApiServer) {
         let clock = Clock::anchored("2026-01-01T00:00:00Z".parse().unwrap());
-        let fake = Fake::new(clock);
+        let fake = FakeApiServer::new(clock);
         fake.hide(groups);
         (Self::with_client(fake.client(), None, clock, &["*"]).await, fake)
     }
 
     pub(crate) async fn with_client(
         client: kube::Client,
-        accounts: Option<Accounts>,
+        accounts: Option<ControllerClients>,
         clock: Clock,
         controllers: &[&str],
     ) -> Self {
         let mut cluster = Self::idle(client, clock);
         cluster.accounts = accounts;
-        let manager = cluster.accounts.as_ref().map_or_else(|| cluster.client.clone(), Accounts::manager);
+        let manager =
+            cluster.accounts.as_ref().map_or_else(|| cluster.client.clone(), ControllerClients::manager);
         cluster.run_controllers(manager, controllers, cluster.shutdown.clone()).await;
-        cluster.furnish(controllers).await;
+        cluster.create_defaults(controllers).await;
         cluster
     }
 
-    /// A cluster in which no controller runs yet.
+    /// Creates a cluster in which no controller is running yet.
     pub(crate) fn idle(client: kube::Client, clock: Clock) -> Self {
         let queue_capacity = Config::default().queue_capacity;
         Self {
             client,
             clock,
             queue_capacity,
-            outside: Outside::default(),
+            outside: ExternalSystems::default(),
             accounts: None,
             shutdown: CancellationToken::new(),
         }
     }
 
-    /// A server without controllers.
-    pub(crate) async fn bare(server: Server) -> Self {
+    /// Starts an API server without controllers.
+    pub(crate) async fn bare(server: ServerKind) -> Self {
         let clock = Clock::anchored("2026-01-01T00:00:00Z".parse().unwrap());
         Self::idle(server.client(clock, Vec::new()).await.0, clock)
     }
 
-    /// Runs controllers through a client of their own, until `shutdown`; returns when they work, or when that has come.
+    /// Runs controllers with `client` until `shutdown`. Returns once they are ready or `shutdown` is cancelled.
     pub(crate) async fn run_controllers(
         &self,
         client: kube::Client,
@@ -190,10 +199,14 @@ impl Cluster {
         let config = Config {
             controllers: controllers
                 .iter()
-                .filter(|name| **name != OUTSIDE)
+                .filter(|name| **name != EXTERNAL_CONTROLLERS)
                 .map(|name| (*name).to_owned())
                 .collect(),
-            root_ca: if controllers.contains(&PUBLISHER) { ROOT_CA.clone() } else { "PEM".into() },
+            root_ca: if controllers.contains(&TRUST_BUNDLE_PUBLISHER) {
+                ROOT_CA.clone()
+            } else {
+                "PEM".into()
+            },
             clock: self.clock,
             queue_capacity: self.queue_capacity,
             ..Config::default()
@@ -205,7 +218,7 @@ impl Cluster {
         if controllers.contains(&"certificatesigningrequest-signing-controller") {
             manager = manager.signing(identity::authority());
         }
-        if controllers.contains(&OUTSIDE) {
+        if controllers.contains(&EXTERNAL_CONTROLLERS) {
             manager = self.outside.attach(manager);
         }
         let mut ready = manager.ready();
@@ -213,39 +226,40 @@ impl Cluster {
         shutdown.run_until_cancelled(ready.wait_for(|ready| *ready)).await;
     }
 
-    /// Makes what every cluster has, as far as no controller does.
-    pub(crate) async fn furnish(&self, controllers: &[&str]) {
+    /// Creates the `default` namespace, and its `default` ServiceAccount unless a controller does.
+    pub(crate) async fn create_defaults(&self, controllers: &[&str]) {
         self.namespace("default").await;
         if !controllers.iter().any(|name| matches!(*name, "*" | "serviceaccount-controller")) {
             self.create::<ServiceAccount>(json!({"metadata": {"name": "default"}})).await;
         } else {
             let accounts = self.api::<ServiceAccount>();
-            self.until("an account", || async { accounts.get_opt("default").await.unwrap().is_some() }).await;
+            self.wait_until("an account", || async { accounts.get_opt("default").await.unwrap().is_some() })
+                .await;
         }
     }
 
-    /// Also runs every pod: scheduled and ready after a second, gone a second after its deletion began. One whose annotation `ends` says
-    /// `well` or `badly` ends so a second later, and one that says `evenly` ends badly if its index is odd. One that is annotated as `stuck`
-    /// never starts.
+    /// Spawns a fake scheduler and kubelet, which advance every pod by one step per second: bound, ready, and
+    /// removed once terminating. The annotation `ends` makes a running pod succeed (`well`), fail (`badly`),
+    /// or fail only for an odd completion index (`evenly`). A pod annotated `stuck` never starts.
     pub(crate) fn run_pods(&self) -> tokio::task::AbortHandle {
         let (client, shutdown) = (self.client.clone(), self.shutdown.clone());
-        let agent = tokio::spawn(async move {
+        let kubelet = tokio::spawn(async move {
             while !shutdown.is_cancelled() {
                 tokio::time::sleep(Duration::from_secs(1)).await;
                 let pods: Api<Pod> = Api::all(client.clone());
                 for pod in pods.list_metadata(&ListParams::default()).await.unwrap() {
-                    step(&client, &Key::of(&pod)).await;
+                    advance_pod(&client, &Key::of(&pod)).await;
                 }
             }
         });
-        agent.abort_handle()
+        kubelet.abort_handle()
     }
 
     pub(crate) async fn namespace(&self, name: &str) {
         let namespaces: Api<Namespace> = Api::all(self.client.clone());
         let namespace: Namespace =
             from(json!({"metadata": {"name": name}, "spec": {"finalizers": ["kubernetes"]}}));
-        // The real server has some of its own.
+        // The real API server creates some namespaces itself, so this one may already exist.
         let _ = namespaces.create(&PostParams::default(), &namespace).await;
     }
 
@@ -263,8 +277,8 @@ impl Cluster {
         Api::namespaced(self.client.clone(), "kube-node-lease")
     }
 
-    /// Renews a node's lease every ten seconds.
-    pub(crate) fn keep_alive(&self, name: &'static str) {
+    /// Renews a node's Lease every ten seconds.
+    pub(crate) fn keep_node_alive(&self, name: &'static str) {
         let (leases, clock, shutdown) = (self.leases(), self.clock, self.shutdown.clone());
         tokio::spawn(async move {
             while !shutdown.is_cancelled() {
@@ -307,7 +321,7 @@ impl Cluster {
         self.patch("web", patch).await;
     }
 
-    /// Patches a deployment.
+    /// Merge-patches a Deployment.
     pub(crate) async fn patch(&self, name: &str, patch: Value) {
         self.api::<Deployment>().patch(name, &PatchParams::default(), &Patch::Merge(patch)).await.unwrap();
     }
@@ -316,8 +330,8 @@ impl Cluster {
         self.api().get("web").await.unwrap()
     }
 
-    /// The sizes of the deployment's sets, by revision.
-    pub(crate) async fn sizes(&self) -> Vec<(String, i32)> {
+    /// Returns the revision and replica count of each ReplicaSet, sorted by revision.
+    pub(crate) async fn replica_set_sizes(&self) -> Vec<(String, i32)> {
         let sets: Vec<ReplicaSet> = self.list().await;
         let mut sizes: Vec<(String, i32)> = sets
             .iter()
@@ -333,21 +347,25 @@ impl Cluster {
 
     pub(crate) async fn events(&self) -> Vec<String> {
         let events: Vec<Event> = self.list().await;
-        let told = |event: &Event| {
+        let describe = |event: &Event| {
             format!("{} {}", event.reason.as_deref().unwrap_or(""), event.message.as_deref().unwrap_or(""))
         };
-        events.iter().map(told).collect()
+        events.iter().map(describe).collect()
     }
 
-    /// Waits, in paused time, until a condition holds; panics after ten minutes of it.
-    pub(crate) async fn until<F: Future<Output = bool>>(&self, what: &str, mut holds: impl FnMut() -> F) {
+    /// Polls a condition in paused tokio time, and panics if it does not hold within ten minutes.
+    pub(crate) async fn wait_until<F: Future<Output = bool>>(
+        &self,
+        description: &str,
+        mut condition: impl FnMut() -> F,
+    ) {
         for _ in 0..6000 {
-            if holds().await {
+            if condition().await {
                 return;
             }
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
-        panic!("never happened: {what}");
+        panic!("never happened: {description}");
     }
 }
 
@@ -355,16 +373,16 @@ pub(crate) fn from<K: DeserializeOwned>(value: Value) -> K {
     serde_json::from_value(value).unwrap()
 }
 
-/// The node that a pod is made for, or the only one.
-fn node(pod: &Pod) -> String {
+/// Returns the node that a pod's node affinity requires, or `node-1`.
+fn target_node(pod: &Pod) -> String {
     let spec = serde_json::to_value(&pod.spec).unwrap();
     let terms = &spec["affinity"]["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"];
     let name = &terms["nodeSelectorTerms"][0]["matchFields"][0]["values"][0];
     name.as_str().unwrap_or("node-1").to_owned()
 }
 
-/// How a pod ends that runs, if it does.
-fn end(pod: &Pod) -> Option<&'static str> {
+/// Returns the terminal phase that a pod's `ends` annotation asks for, if any.
+fn terminal_phase(pod: &Pod) -> Option<&'static str> {
     let annotations = pod.metadata.annotations.as_ref()?;
     let index = || annotations.get("batch.kubernetes.io/job-completion-index")?.parse::<u32>().ok();
     match annotations.get("ends")?.as_str() {
@@ -374,13 +392,13 @@ fn end(pod: &Pod) -> Option<&'static str> {
     }
 }
 
-/// Does what a node agent would do next for a pod.
-pub(crate) async fn step(client: &kube::Client, Key { namespace, name }: &Key) {
+/// Advances a pod by one step, as the scheduler or the kubelet would.
+pub(crate) async fn advance_pod(client: &kube::Client, Key { namespace, name }: &Key) {
     let pods: Api<Pod> = Api::namespaced(client.clone(), namespace);
-    // One that is gone, or that nobody can read, does not run.
+    // Skip pods that were deleted or cannot be decoded.
     let Ok(pod) = pods.get(name).await else { return };
     let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref()).unwrap_or("Pending");
-    let tell = async |status: Value| {
+    let patch_status = async |status: Value| {
         let _ =
             pods.patch_status(name, &PatchParams::default(), &Patch::Merge(json!({"status": status}))).await;
     };
@@ -389,24 +407,25 @@ pub(crate) async fn step(client: &kube::Client, Key { namespace, name }: &Key) {
     }
     if pod.metadata.deletion_timestamp.is_some() {
         if phase == "Running" && pod.metadata.finalizers.is_some() {
-            tell(json!({"phase": "Failed"})).await;
+            patch_status(json!({"phase": "Failed"})).await;
         }
         let _ = pods.delete(name, &DeleteParams::default().grace_period(0)).await;
     } else if pod.spec.as_ref().is_none_or(|spec| spec.node_name.is_none()) {
-        let node = json!({"apiVersion": "v1", "kind": "Node", "name": node(&pod)});
+        let node = json!({"apiVersion": "v1", "kind": "Node", "name": target_node(&pod)});
         let binding =
             json!({"apiVersion": "v1", "kind": "Binding", "metadata": {"name": name}, "target": node});
         let _ = pods.create_subresource::<_, Value>("binding", name, &PostParams::default(), &binding).await;
-    } else if pod.metadata.annotations.as_ref().is_some_and(|known| known.contains_key("stuck")) {
-        // Its image is nowhere to be found.
+    } else if pod.metadata.annotations.as_ref().is_some_and(|annotations| annotations.contains_key("stuck")) {
+        // Simulates an image that cannot be pulled.
     } else if phase != "Running" {
         let serial: u32 =
             pod.metadata.uid.as_deref().unwrap_or("").trim_start_matches("uid-").parse().unwrap_or(1);
         let ip = format!("10.0.{}.{}", serial / 250, serial % 250 + 1);
         let ready = json!({"type": "Ready", "status": "True", "lastTransitionTime": "2026-01-01T00:00:00Z"});
-        tell(json!({"phase": "Running", "podIP": ip, "podIPs": [{"ip": ip}], "conditions": [ready]})).await;
-    } else if let Some(end) = end(&pod) {
+        patch_status(json!({"phase": "Running", "podIP": ip, "podIPs": [{"ip": ip}], "conditions": [ready]}))
+            .await;
+    } else if let Some(end) = terminal_phase(&pod) {
         let ready = json!({"type": "Ready", "status": "False", "lastTransitionTime": pod.metadata.creation_timestamp});
-        tell(json!({"phase": end, "conditions": [ready]})).await;
+        patch_status(json!({"phase": end, "conditions": [ready]})).await;
     }
 }

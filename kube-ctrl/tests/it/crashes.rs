@@ -1,9 +1,9 @@
-//! Workloads whose controllers are in trouble.
+//! Tests that workloads converge despite controller crashes and API failures.
 
-use super::cluster::{Cluster, Server};
-use super::trouble::{rest, survive};
-use super::workloads::{is_rolled_out, web};
-use super::{daemons, jobs, stateful};
+use super::cluster::{Cluster, ServerKind};
+use super::faults::{assert_converges_under_faults, settle};
+use super::workloads::{is_rolled_out, web_deployment};
+use super::{daemonsets, jobs, stateful};
 use futures::future::FutureExt;
 use k8s_openapi::api::apps::v1::{ControllerRevision, DaemonSet, Deployment, StatefulSet};
 use k8s_openapi::api::batch::v1::{CronJob, Job};
@@ -21,19 +21,19 @@ async fn revisions(cluster: &Cluster) -> Vec<i64> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stateful_set_survives() {
-    survive(Server::Fake, &["statefulset-controller", "disruption-controller"], |cluster| {
+async fn statefulset_converges_under_fault_injection() {
+    assert_converges_under_faults(ServerKind::Fake, &["statefulset-controller", "disruption-controller"], |cluster| {
         async move {
             let claim = json!([{"metadata": {"name": "data"}, "spec": {"accessModes": ["ReadWriteOnce"]}}]);
             let budget = json!({"metadata": {"name": "b"}, "spec": {"maxUnavailable": 1, "selector": {"matchLabels": {"app": "db"}}}});
             cluster.create::<PodDisruptionBudget>(budget).await;
-            cluster.create::<StatefulSet>(stateful::db(json!({"replicas": 2, "volumeClaimTemplates": claim}))).await;
-            cluster.until("two pods", || stateful::is_settled(&cluster, 2)).await;
-            stateful::patch(&cluster, stateful::image("demo:2")).await;
-            cluster.until("updated", || stateful::is_settled(&cluster, 2)).await;
+            cluster.create::<StatefulSet>(stateful::stateful_set(json!({"replicas": 2, "volumeClaimTemplates": claim}))).await;
+            cluster.wait_until("two pods", || stateful::is_settled(&cluster, 2)).await;
+            stateful::patch(&cluster, stateful::image_patch("demo:2")).await;
+            cluster.wait_until("updated", || stateful::is_settled(&cluster, 2)).await;
             stateful::patch(&cluster, json!({"spec": {"replicas": 1}})).await;
-            cluster.until("one pod", || stateful::is_settled(&cluster, 1)).await;
-            rest().await;
+            cluster.wait_until("one pod", || stateful::is_settled(&cluster, 1)).await;
+            settle().await;
             let budget = cluster.list::<PodDisruptionBudget>().await.remove(0).status.unwrap_or_default();
             format!("{:?} {:?} {}", stateful::images(&cluster).await, revisions(&cluster).await, budget.current_healthy.value())
         }
@@ -43,28 +43,28 @@ async fn a_stateful_set_survives() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_daemon_set_survives() {
-    survive(Server::Fake, &["daemonset-controller"], |cluster| {
+async fn daemonset_converges_under_fault_injection() {
+    assert_converges_under_faults(ServerKind::Fake, &["daemonset-controller"], |cluster| {
         async move {
             cluster.create_node("a").await;
             cluster.create_node("b").await;
-            cluster.create::<DaemonSet>(daemons::agent(json!({}), json!({}))).await;
-            cluster.until("two pods", || daemons::is_settled(&cluster, 2)).await;
-            let patch = kube::api::Patch::Merge(stateful::image("demo:2"));
+            cluster.create::<DaemonSet>(daemonsets::daemon_set(json!({}), json!({}))).await;
+            cluster.wait_until("two pods", || daemonsets::is_settled(&cluster, 2)).await;
+            let patch = kube::api::Patch::Merge(stateful::image_patch("demo:2"));
             cluster.api::<DaemonSet>().patch("log", &Default::default(), &patch).await.unwrap();
-            cluster.until("updated", || daemons::is_settled(&cluster, 2)).await;
-            rest().await;
-            format!("{:?} {:?}", daemons::places(&cluster).await, revisions(&cluster).await)
+            cluster.wait_until("updated", || daemonsets::is_settled(&cluster, 2)).await;
+            settle().await;
+            format!("{:?} {:?}", daemonsets::pod_placements(&cluster).await, revisions(&cluster).await)
         }
         .boxed()
     })
     .await;
 }
 
-async fn ended_job(cluster: &Cluster) -> String {
-    cluster.until("it is over", || async { jobs::end(cluster).await.is_some() }).await;
-    rest().await;
-    let (end, status) = (jobs::end(cluster).await, jobs::status(cluster).await);
+async fn finished_job_summary(cluster: &Cluster) -> String {
+    cluster.wait_until("it is over", || async { jobs::terminal_condition(cluster).await.is_some() }).await;
+    settle().await;
+    let (end, status) = (jobs::terminal_condition(cluster).await, jobs::status(cluster).await);
     let pods: Vec<Pod> = cluster.list().await;
     let held =
         pods.iter().filter(|pod| pod.metadata.finalizers.as_ref().is_some_and(|known| !known.is_empty()));
@@ -73,11 +73,11 @@ async fn ended_job(cluster: &Cluster) -> String {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_job_survives() {
-    survive(Server::Fake, &["job-controller"], |cluster| {
+async fn job_converges_under_fault_injection() {
+    assert_converges_under_faults(ServerKind::Fake, &["job-controller"], |cluster| {
         async move {
-            cluster.create::<Job>(jobs::sum(json!({"backoffLimit": 9}), "well")).await;
-            ended_job(&cluster).await
+            cluster.create::<Job>(jobs::job_manifest(json!({"backoffLimit": 9}), "well")).await;
+            finished_job_summary(&cluster).await
         }
         .boxed()
     })
@@ -85,12 +85,12 @@ async fn a_job_survives() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_job_with_indexes_survives() {
-    survive(Server::Fake, &["job-controller"], |cluster| {
+async fn indexed_job_converges_under_fault_injection() {
+    assert_converges_under_faults(ServerKind::Fake, &["job-controller"], |cluster| {
         async move {
             let spec = json!({"completionMode": "Indexed", "completions": 2, "backoffLimitPerIndex": 1, "backoffLimit": 99});
-            cluster.create::<Job>(jobs::sum(spec, "evenly")).await;
-            ended_job(&cluster).await
+            cluster.create::<Job>(jobs::job_manifest(spec, "evenly")).await;
+            finished_job_summary(&cluster).await
         }
         .boxed()
     })
@@ -98,10 +98,10 @@ async fn a_job_with_indexes_survives() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_cron_job_survives() {
-    survive(Server::Fake, &["cronjob-controller"], |cluster| {
+async fn cronjob_converges_under_fault_injection() {
+    assert_converges_under_faults(ServerKind::Fake, &["cronjob-controller"], |cluster| {
         async move {
-            cluster.create::<CronJob>(jobs::tick(json!({"concurrencyPolicy": "Replace"}))).await;
+            cluster.create::<CronJob>(jobs::cron_job_manifest(json!({"concurrencyPolicy": "Replace"}))).await;
             tokio::time::sleep(Duration::from_secs(150)).await;
             let names: Vec<_> =
                 cluster.list::<Job>().await.into_iter().map(|job| job.metadata.name).collect();
@@ -115,17 +115,21 @@ async fn a_cron_job_survives() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_deployment_survives() {
-    survive(Server::Fake, &["deployment-controller", "replicaset-controller"], |cluster| {
-        async move {
-            cluster.create::<Deployment>(web(1)).await;
-            cluster.until("rolled out", || is_rolled_out(&cluster, 1)).await;
-            cluster.patch_deployment(stateful::image("demo:2")).await;
-            cluster.until("updated", || is_rolled_out(&cluster, 1)).await;
-            rest().await;
-            format!("{:?} {} pods", cluster.sizes().await, cluster.list::<Pod>().await.len())
-        }
-        .boxed()
-    })
+async fn deployment_converges_under_fault_injection() {
+    assert_converges_under_faults(
+        ServerKind::Fake,
+        &["deployment-controller", "replicaset-controller"],
+        |cluster| {
+            async move {
+                cluster.create::<Deployment>(web_deployment(1)).await;
+                cluster.wait_until("rolled out", || is_rolled_out(&cluster, 1)).await;
+                cluster.patch_deployment(stateful::image_patch("demo:2")).await;
+                cluster.wait_until("updated", || is_rolled_out(&cluster, 1)).await;
+                settle().await;
+                format!("{:?} {} pods", cluster.replica_set_sizes().await, cluster.list::<Pod>().await.len())
+            }
+            .boxed()
+        },
+    )
     .await;
 }

@@ -1,6 +1,6 @@
-//! Leader election over the fake API.
+//! Leader election tests against the fake API server.
 
-use super::fake::Fake;
+use super::fake::FakeApiServer;
 use k8s_openapi::api::coordination::v1::Lease;
 use kube::api::Api;
 use kube_ctrl::Clock;
@@ -10,20 +10,20 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
-struct Candidates {
+struct ElectionFixture {
     client: kube::Client,
     clock: Clock,
-    leading: Arc<Mutex<Vec<&'static str>>>,
+    leaders: Arc<Mutex<Vec<&'static str>>>,
 }
 
-impl Candidates {
+impl ElectionFixture {
     fn new() -> Self {
         let clock = Clock::anchored("2026-01-01T00:00:00Z".parse().unwrap());
-        Self { client: Fake::new(clock).client(), clock, leading: Arc::default() }
+        Self { client: FakeApiServer::new(clock).client(), clock, leaders: Arc::default() }
     }
 
     fn add(&self, identity: &'static str) -> (CancellationToken, tokio::task::JoinHandle<Ended>) {
-        let (shutdown, leading) = (CancellationToken::new(), self.leading.clone());
+        let (shutdown, leading) = (CancellationToken::new(), self.leaders.clone());
         let config = LeaderConfig { identity: identity.into(), clock: self.clock, ..LeaderConfig::default() };
         let (client, token) = (self.client.clone(), shutdown.clone());
         let task = tokio::spawn(async move {
@@ -43,32 +43,32 @@ impl Candidates {
         (spec.holder_identity.unwrap(), spec.lease_transitions.unwrap())
     }
 
-    fn leading(&self) -> Vec<&'static str> {
-        self.leading.lock().clone()
+    fn leaders(&self) -> Vec<&'static str> {
+        self.leaders.lock().clone()
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_leads_and_hands_over_at_once_when_it_stops() {
-    let candidates = Candidates::new();
+async fn leader_election_hands_over_immediately_on_shutdown() {
+    let candidates = ElectionFixture::new();
     let (stop, first) = candidates.add("first");
     tokio::time::sleep(Duration::from_secs(1)).await;
     let _second = candidates.add("second");
     tokio::time::sleep(Duration::from_secs(600)).await;
-    assert_eq!(candidates.leading(), ["first"]);
+    assert_eq!(candidates.leaders(), ["first"]);
     assert_eq!(candidates.lease().await, ("first".into(), 0));
 
     stop.cancel();
     assert_eq!(first.await.unwrap(), Ended::Shutdown);
     assert_eq!(candidates.lease().await.0, "");
     tokio::time::sleep(Duration::from_secs(3)).await;
-    assert_eq!(candidates.leading(), ["second"]);
+    assert_eq!(candidates.leaders(), ["second"]);
     assert_eq!(candidates.lease().await, ("second".into(), 1));
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_crashed_leader_is_succeeded_after_the_lease_duration() {
-    let candidates = Candidates::new();
+async fn leader_election_replaces_crashed_leader_after_lease_duration() {
+    let candidates = ElectionFixture::new();
     let (_, first) = candidates.add("first");
     tokio::time::sleep(Duration::from_secs(1)).await;
     let _second = candidates.add("second");

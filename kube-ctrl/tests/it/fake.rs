@@ -1,4 +1,4 @@
-//! A small in-memory API server: enough of the generic object path for controllers to work against.
+//! A minimal in-memory API server with enough generic CRUD and watch support for the controllers.
 
 use bytes::Bytes;
 use futures::stream::{self, BoxStream, StreamExt};
@@ -12,7 +12,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use tokio::sync::watch;
 
-/// Group version, plural, kind, whether namespaced.
+/// The served resources, as (group version, plural, kind, namespaced).
 const KINDS: [(&str, &str, &str, bool); 25] = [
     ("v1", "pods", "Pod", true),
     ("v1", "services", "Service", true),
@@ -41,27 +41,27 @@ const KINDS: [(&str, &str, &str, bool); 25] = [
     ("example.com/v1", "widgets", "Widget", true),
 ];
 
-type Id = (String, String, String);
-type Answer = Result<Value, (u16, &'static str, String)>;
+type ObjectId = (String, String, String);
+type ApiResult = Result<Value, (u16, &'static str, String)>;
 
-/// The server. Cheap to clone.
+/// An in-memory fake API server. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Fake {
-    state: Arc<Mutex<State>>,
-    grown: watch::Sender<usize>,
+pub(crate) struct FakeApiServer {
+    state: Arc<Mutex<FakeStore>>,
+    log_len: watch::Sender<usize>,
     clock: Clock,
 }
 
 #[derive(Default)]
-struct State {
-    objects: BTreeMap<Id, Value>,
-    log: Vec<(u64, &'static str, Id, Value)>,
+struct FakeStore {
+    objects: BTreeMap<ObjectId, Value>,
+    log: Vec<(u64, &'static str, ObjectId, Value)>,
     revision: u64,
-    /// Group versions that the server does not have.
+    /// The group versions that are currently not served.
     hidden: Vec<&'static str>,
 }
 
-struct Path {
+struct RequestPath {
     group_version: String,
     plural: String,
     namespace: String,
@@ -69,24 +69,24 @@ struct Path {
     subresource: String,
 }
 
-impl Fake {
+impl FakeApiServer {
     pub(crate) fn new(clock: Clock) -> Self {
-        Self { state: Arc::default(), grown: watch::channel(0).0, clock }
+        Self { state: Arc::default(), log_len: watch::channel(0).0, clock }
     }
 
-    /// Has an object from the start, as it is.
-    pub(crate) fn hold(&self, plural: &str, object: Value) {
-        let word = |field: &str| object["metadata"][field].as_str().unwrap_or_default().to_owned();
-        let id = (plural.to_owned(), word("namespace"), word("name"));
+    /// Stores an object as is, without defaulting or validation.
+    pub(crate) fn seed(&self, plural: &str, object: Value) {
+        let meta_field = |field: &str| object["metadata"][field].as_str().unwrap_or_default().to_owned();
+        let id = (plural.to_owned(), meta_field("namespace"), meta_field("name"));
         self.state.lock().write("ADDED", id, object);
     }
 
-    /// Does not have these group versions any more.
+    /// Stops serving these group versions.
     pub(crate) fn hide(&self, groups: &[&'static str]) {
         self.state.lock().hidden = groups.to_vec();
     }
 
-    /// Has every group version.
+    /// Serves all group versions again.
     pub(crate) fn reveal(&self) {
         self.hide(&[]);
     }
@@ -96,7 +96,7 @@ impl Fake {
         kube::Client::new(tower::service_fn(move |request| fake.clone().serve(request)), "default")
     }
 
-    async fn serve(self, request: Request<kube::client::Body>) -> Result<Response<Stream>, Infallible> {
+    async fn serve(self, request: Request<kube::client::Body>) -> Result<Response<ResponseBody>, Infallible> {
         let (parts, body) = request.into_parts();
         let bytes = body.collect().await.map(|body| body.to_bytes()).unwrap_or_default();
         let body: Value = serde_json::from_slice(&bytes).unwrap_or(Value::Null);
@@ -107,44 +107,44 @@ impl Fake {
             .split('&')
             .filter_map(|pair| pair.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned())))
             .collect();
-        // Others get a turn in the middle of every request, as over a network.
+        // Yield in the middle of every request, as a network round trip would.
         tokio::task::yield_now().await;
         let hidden = self.state.lock().hidden.clone();
-        if let Some(answer) = discovery(parts.uri.path(), &hidden) {
-            return Ok(respond(Ok(answer)));
+        if let Some(result) = discovery(parts.uri.path(), &hidden) {
+            return Ok(respond(Ok(result)));
         }
-        let served = |path: &Path| !hidden.contains(&path.group_version.as_str());
-        let Some(path) = Path::parse(parts.uri.path()).filter(served) else {
+        let served = |path: &RequestPath| !hidden.contains(&path.group_version.as_str());
+        let Some(path) = RequestPath::parse(parts.uri.path()).filter(served) else {
             return Ok(respond(Err((404, "NotFound", parts.uri.path().to_owned()))));
         };
         if query.contains_key("watch") {
             let from = query.get("resourceVersion").and_then(|version| version.parse().ok()).unwrap_or(0);
             return Ok(self.watch(path, from));
         }
-        let answer = self.handle(&parts.method, &path, body);
-        self.grown.send_replace(self.state.lock().log.len());
-        Ok(respond(answer))
+        let result = self.handle(&parts.method, &path, body);
+        self.log_len.send_replace(self.state.lock().log.len());
+        Ok(respond(result))
     }
 
-    fn watch(&self, path: Path, from: u64) -> Response<Stream> {
-        let (state, grown) = (self.state.clone(), self.grown.subscribe());
+    fn watch(&self, path: RequestPath, from: u64) -> Response<ResponseBody> {
+        let (state, log_len) = (self.state.clone(), self.log_len.subscribe());
         let begin = state.lock().log.partition_point(|(revision, ..)| *revision <= from);
-        let frames = stream::unfold((begin, grown), move |(at, mut grown)| {
+        let frames = stream::unfold((begin, log_len), move |(at, mut log_len)| {
             let (state, plural) = (state.clone(), path.plural.clone());
             async move {
                 loop {
-                    let (lines, next) = lines(&state.lock(), &plural, from, at);
+                    let (lines, next) = watch_events_since(&state.lock(), &plural, from, at);
                     if !lines.is_empty() {
-                        return Some((Ok(http_body::Frame::data(Bytes::from(lines))), (next, grown)));
+                        return Some((Ok(http_body::Frame::data(Bytes::from(lines))), (next, log_len)));
                     }
-                    grown.changed().await.ok()?;
+                    log_len.changed().await.ok()?;
                 }
             }
         });
         Response::new(StreamBody::new(frames.boxed()))
     }
 
-    fn handle(&self, method: &Method, path: &Path, body: Value) -> Answer {
+    fn handle(&self, method: &Method, path: &RequestPath, body: Value) -> ApiResult {
         let mut state = self.state.lock();
         let now = self.clock.now().strftime("%Y-%m-%dT%H:%M:%SZ").to_string();
         match (method.as_str(), path.name.is_empty()) {
@@ -170,7 +170,7 @@ impl Fake {
             ("DELETE", false) => state.delete(path, &body, &now),
             ("DELETE", true) => {
                 for (_, namespace, name) in state.ids(path) {
-                    let one = Path { namespace, name, ..path.clone() };
+                    let one = RequestPath { namespace, name, ..path.clone() };
                     state.delete(&one, &body, &now)?;
                 }
                 Ok(state.list(path))
@@ -180,7 +180,7 @@ impl Fake {
     }
 }
 
-impl Clone for Path {
+impl Clone for RequestPath {
     fn clone(&self) -> Self {
         let Self { group_version, plural, namespace, name, subresource } = self;
         let (group_version, plural, namespace) = (group_version.clone(), plural.clone(), namespace.clone());
@@ -188,7 +188,7 @@ impl Clone for Path {
     }
 }
 
-impl Path {
+impl RequestPath {
     fn parse(path: &str) -> Option<Self> {
         let parts: Vec<&str> = path.trim_matches('/').split('/').collect();
         let (group_version, rest) = match parts.as_slice() {
@@ -212,31 +212,32 @@ impl Path {
         })
     }
 
-    fn id(&self) -> Id {
+    fn id(&self) -> ObjectId {
         (self.plural.clone(), self.namespace.clone(), self.name.clone())
     }
 }
 
-impl State {
-    fn ids(&self, path: &Path) -> Vec<Id> {
-        let here = |id: &&Id| id.0 == path.plural && (path.namespace.is_empty() || id.1 == path.namespace);
+impl FakeStore {
+    fn ids(&self, path: &RequestPath) -> Vec<ObjectId> {
+        let here =
+            |id: &&ObjectId| id.0 == path.plural && (path.namespace.is_empty() || id.1 == path.namespace);
         self.objects.keys().filter(here).cloned().collect()
     }
 
-    fn list(&self, path: &Path) -> Value {
+    fn list(&self, path: &RequestPath) -> Value {
         let items: Vec<&Value> = self.ids(path).iter().filter_map(|id| self.objects.get(id)).collect();
         let kind = KINDS.iter().find(|kind| kind.1 == path.plural).map_or("", |kind| kind.2);
         json!({"apiVersion": path.group_version, "kind": format!("{kind}List"), "items": items,
                "metadata": {"resourceVersion": self.revision.to_string()}})
     }
 
-    fn get(&self, path: &Path) -> Result<&Value, (u16, &'static str, String)> {
+    fn get(&self, path: &RequestPath) -> Result<&Value, (u16, &'static str, String)> {
         self.objects
             .get(&path.id())
             .ok_or_else(|| (404, "NotFound", format!("{} {:?} not found", path.plural, path.name)))
     }
 
-    fn write(&mut self, event: &'static str, id: Id, mut object: Value) -> Value {
+    fn write(&mut self, event: &'static str, id: ObjectId, mut object: Value) -> Value {
         self.revision += 1;
         object["metadata"]["resourceVersion"] = self.revision.to_string().into();
         match event {
@@ -247,13 +248,13 @@ impl State {
         object
     }
 
-    fn create(&mut self, path: &Path, mut object: Value, now: &str) -> Answer {
+    fn create(&mut self, path: &RequestPath, mut object: Value, now: &str) -> ApiResult {
         let serial = self.revision + 1;
         let meta = &mut object["metadata"];
         if meta["name"].is_null() {
             meta["name"] = format!("{}{serial:05}", meta["generateName"].as_str().unwrap_or_default()).into();
         }
-        let path = Path { name: meta["name"].as_str().unwrap_or_default().into(), ..path.clone() };
+        let path = RequestPath { name: meta["name"].as_str().unwrap_or_default().into(), ..path.clone() };
         if self.objects.contains_key(&path.id()) {
             return Err((409, "AlreadyExists", format!("{} {:?} already exists", path.plural, path.name)));
         }
@@ -269,26 +270,26 @@ impl State {
         Ok(self.write("ADDED", path.id(), object))
     }
 
-    /// Deletes a pod, unless a budget forbids it.
-    fn evict(&mut self, path: &Path, now: &str) -> Answer {
+    /// Deletes a pod, unless a PodDisruptionBudget forbids the eviction.
+    fn evict(&mut self, path: &RequestPath, now: &str) -> ApiResult {
         let labels = self.get(path)?["metadata"]["labels"].clone();
-        for id in self.ids(&Path { plural: "poddisruptionbudgets".into(), ..path.clone() }) {
+        for id in self.ids(&RequestPath { plural: "poddisruptionbudgets".into(), ..path.clone() }) {
             let mut budget = self.objects[&id].clone();
-            let wanted = budget["spec"]["selector"]["matchLabels"].as_object().cloned().unwrap_or_default();
-            if !wanted.iter().all(|(name, value)| labels[name] == *value) {
+            let selector = budget["spec"]["selector"]["matchLabels"].as_object().cloned().unwrap_or_default();
+            if !selector.iter().all(|(name, value)| labels[name] == *value) {
                 continue;
             }
-            let left = budget["status"]["disruptionsAllowed"].as_i64().unwrap_or(0);
-            if left <= 0 {
+            let allowed = budget["status"]["disruptionsAllowed"].as_i64().unwrap_or(0);
+            if allowed <= 0 {
                 return Err((429, "TooManyRequests", "it would violate the pod's disruption budget".into()));
             }
-            budget["status"]["disruptionsAllowed"] = (left - 1).into();
+            budget["status"]["disruptionsAllowed"] = (allowed - 1).into();
             self.write("MODIFIED", id, budget);
         }
         self.delete(path, &Value::Null, now)
     }
 
-    fn update(&mut self, path: &Path, mut object: Value) -> Answer {
+    fn update(&mut self, path: &RequestPath, mut object: Value) -> ApiResult {
         let old = self.get(path)?.clone();
         let expected = &object["metadata"]["resourceVersion"];
         if !expected.is_null() && *expected != old["metadata"]["resourceVersion"] {
@@ -296,12 +297,13 @@ impl State {
         }
         match path.subresource.as_str() {
             "status" => {
-                // As in a real server, annotations may change with the status.
-                let metadata = with(&old["metadata"], "annotations", &object["metadata"]["annotations"]);
-                object = with(&with(&old, "metadata", &metadata), "status", &object["status"]);
+                // As in a real API server, a status update may also change annotations.
+                let metadata =
+                    with_field(&old["metadata"], "annotations", &object["metadata"]["annotations"]);
+                object = with_field(&with_field(&old, "metadata", &metadata), "status", &object["status"]);
             }
-            "finalize" => object = with(&old, "spec", &object["spec"]),
-            _ => object = with(&object, "status", &old["status"]),
+            "finalize" => object = with_field(&old, "spec", &object["spec"]),
+            _ => object = with_field(&object, "status", &old["status"]),
         }
         if object["spec"] != old["spec"] {
             object["metadata"]["generation"] =
@@ -310,11 +312,11 @@ impl State {
         if object == old {
             return Ok(old);
         }
-        let event = if is_done(&object, &path.plural) { "DELETED" } else { "MODIFIED" };
+        let event = if is_removable(&object, &path.plural) { "DELETED" } else { "MODIFIED" };
         Ok(self.write(event, path.id(), object))
     }
 
-    fn delete(&mut self, path: &Path, options: &Value, now: &str) -> Answer {
+    fn delete(&mut self, path: &RequestPath, options: &Value, now: &str) -> ApiResult {
         let mut object = self.get(path)?.clone();
         let uid = &options["preconditions"]["uid"];
         if !uid.is_null() && *uid != object["metadata"]["uid"] {
@@ -325,37 +327,37 @@ impl State {
             "pods" if scheduled => options["gracePeriodSeconds"].as_u64().unwrap_or(30),
             _ => 0,
         };
-        let held = match options["propagationPolicy"].as_str() {
+        let finalizer = match options["propagationPolicy"].as_str() {
             Some("Foreground") => Some("foregroundDeletion"),
             Some("Orphan") => Some("orphan"),
             _ => None,
         };
         let meta = &mut object["metadata"];
-        if let Some(held) = held {
+        if let Some(finalizer) = finalizer {
             let mut finalizers = meta["finalizers"].as_array().cloned().unwrap_or_default();
-            finalizers.push(held.into());
+            finalizers.push(finalizer.into());
             meta["finalizers"] = finalizers.into();
         }
         if meta["deletionTimestamp"].is_null() {
             meta["deletionTimestamp"] = now.into();
         }
         meta["deletionGracePeriodSeconds"] = grace.into();
-        let event = if is_done(&object, &path.plural) { "DELETED" } else { "MODIFIED" };
+        let event = if is_removable(&object, &path.plural) { "DELETED" } else { "MODIFIED" };
         Ok(self.write(event, path.id(), object))
     }
 }
 
-/// Whether nothing keeps an object that is being deleted.
-fn is_done(object: &Value, plural: &str) -> bool {
+/// Whether a terminating object can be removed: it has no finalizers and no grace period.
+fn is_removable(object: &Value, plural: &str) -> bool {
     let meta = &object["metadata"];
     let finalizers = if plural == "namespaces" { &object["spec"]["finalizers"] } else { &meta["finalizers"] };
-    let held = finalizers.as_array().is_some_and(|finalizers| !finalizers.is_empty());
+    let has_finalizers = finalizers.as_array().is_some_and(|finalizers| !finalizers.is_empty());
     meta["deletionTimestamp"].is_string()
-        && !held
+        && !has_finalizers
         && meta["deletionGracePeriodSeconds"].as_u64().unwrap_or(0) == 0
 }
 
-fn with(object: &Value, field: &str, value: &Value) -> Value {
+fn with_field(object: &Value, field: &str, value: &Value) -> Value {
     let mut object = object.clone();
     if let Some(map) = object.as_object_mut() {
         map.remove(field);
@@ -380,7 +382,7 @@ fn merge(target: &mut Value, patch: &Value) {
     }
 }
 
-fn lines(state: &State, plural: &str, from: u64, at: usize) -> (String, usize) {
+fn watch_events_since(state: &FakeStore, plural: &str, from: u64, at: usize) -> (String, usize) {
     let mut lines = String::new();
     for (revision, event, id, object) in &state.log[at..] {
         if *revision > from && id.0 == plural {
@@ -427,10 +429,10 @@ fn discovery(path: &str, hidden: &[&str]) -> Option<Value> {
     Some(json!({"kind": "APIResourceList", "groupVersion": version, "resources": resources}))
 }
 
-type Stream = StreamBody<BoxStream<'static, Result<http_body::Frame<Bytes>, Infallible>>>;
+type ResponseBody = StreamBody<BoxStream<'static, Result<http_body::Frame<Bytes>, Infallible>>>;
 
-fn respond(answer: Answer) -> Response<Stream> {
-    let (code, body) = match answer {
+fn respond(result: ApiResult) -> Response<ResponseBody> {
+    let (code, body) = match result {
         Ok(body) => (200, body),
         Err((code, reason, message)) => (
             code,

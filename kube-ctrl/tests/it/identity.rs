@@ -1,6 +1,6 @@
-//! Tokens and certificates over the real API.
+//! Service account token and CSR tests against the real API server.
 
-use super::cluster::{Cluster, Server, Stored};
+use super::cluster::{Cluster, SeededObject, ServerKind};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::certificates::v1::CertificateSigningRequest;
 use k8s_openapi::api::core::v1::{Secret, ServiceAccount};
@@ -12,15 +12,15 @@ use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
 #[tokio::test(start_paused = true)]
-async fn a_secret_gets_its_token_and_goes_with_its_account() {
-    let cluster = Cluster::start(Server::Real, &["serviceaccount-token-controller"]).await;
+async fn token_secret_is_populated_and_deleted_with_service_account() {
+    let cluster = Cluster::start(ServerKind::Real, &["serviceaccount-token-controller"]).await;
     cluster.create::<ServiceAccount>(json!({"metadata": {"name": "bot"}})).await;
     let annotations = json!({"kubernetes.io/service-account.name": "bot"});
     let secret = json!({"metadata": {"name": "tok", "annotations": annotations}, "type": "kubernetes.io/service-account-token"});
     cluster.create::<Secret>(secret).await;
     let secrets = cluster.api::<Secret>();
     let data = || async { secrets.get("tok").await.unwrap().data.unwrap_or_default() };
-    cluster.until("a token", || async { data().await.contains_key("token") }).await;
+    cluster.wait_until("a token", || async { data().await.contains_key("token") }).await;
     let text = |value: &ByteString| String::from_utf8(value.0.clone()).unwrap();
     let data = data().await;
     assert_eq!((text(&data["ca.crt"]), text(&data["namespace"])), ("PEM".to_owned(), "default".to_owned()));
@@ -30,11 +30,11 @@ async fn a_secret_gets_its_token_and_goes_with_its_account() {
         .header("content-type", "application/json")
         .body(review.to_string().into_bytes())
         .unwrap();
-    let answer: Value = cluster.client.request(request).await.unwrap();
-    assert_eq!(answer["status"]["user"]["username"], "system:serviceaccount:default:bot", "{answer}");
+    let response: Value = cluster.client.request(request).await.unwrap();
+    assert_eq!(response["status"]["user"]["username"], "system:serviceaccount:default:bot", "{response}");
 
     cluster.api::<ServiceAccount>().delete("bot", &DeleteParams::default()).await.unwrap();
-    cluster.until("gone", || async { secrets.get_opt("tok").await.unwrap().is_none() }).await;
+    cluster.wait_until("gone", || async { secrets.get_opt("tok").await.unwrap().is_none() }).await;
 }
 
 pub(crate) fn authority() -> Authority {
@@ -44,8 +44,8 @@ pub(crate) fn authority() -> Authority {
     Authority::new(&params.self_signed(&key).unwrap().pem(), &key.serialize_pem()).unwrap()
 }
 
-/// What a node asks for a client certificate with.
-pub(crate) fn request() -> ByteString {
+/// Returns a PEM-encoded certificate request for a kubelet client certificate.
+pub(crate) fn node_csr_pem() -> ByteString {
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::OrganizationName, "system:nodes");
@@ -58,20 +58,20 @@ pub(crate) fn request() -> ByteString {
     ByteString(request.into_bytes())
 }
 
-/// A node's request for a client certificate that somebody has approved.
-fn approved() -> Stored {
-    let spec = json!({"request": request(), "usages": ["digital signature", "client auth"],
+/// Returns an approved CertificateSigningRequest for a kubelet client certificate.
+fn approved_csr() -> SeededObject {
+    let spec = json!({"request": node_csr_pem(), "usages": ["digital signature", "client auth"],
         "signerName": "kubernetes.io/kube-apiserver-client-kubelet"});
-    let decided = json!({"type": "Approved", "status": "True", "lastUpdateTime": "2026-01-01T00:00:00Z"});
+    let condition = json!({"type": "Approved", "status": "True", "lastUpdateTime": "2026-01-01T00:00:00Z"});
     let metadata = json!({"name": "r", "uid": "1", "creationTimestamp": "2026-01-01T00:00:00Z"});
     let object = json!({"apiVersion": "certificates.k8s.io/v1", "kind": "CertificateSigningRequest", "metadata": metadata,
-        "spec": spec, "status": {"conditions": [decided]}});
-    Stored { group: "certificates.k8s.io", plural: "certificatesigningrequests", object }
+        "spec": spec, "status": {"conditions": [condition]}});
+    SeededObject { group: "certificates.k8s.io", plural: "certificatesigningrequests", object }
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_approved_request_is_signed_and_forgotten() {
-    let cluster = Cluster::start_over(Server::Real, vec![approved()], &[]).await;
+async fn approved_csr_is_signed_then_cleaned_up() {
+    let cluster = Cluster::start_seeded(ServerKind::Real, vec![approved_csr()], &[]).await;
     let config = Config {
         controllers: ["signing", "cleaner"]
             .map(|name| format!("certificatesigningrequest-{name}-controller"))
@@ -90,7 +90,7 @@ async fn an_approved_request_is_signed_and_forgotten() {
         let status = requests.get("r").await.unwrap().status.unwrap_or_default();
         status.certificate.is_some_and(|pem| pem.0.starts_with(b"-----BEGIN CERTIFICATE-----"))
     };
-    cluster.until("a certificate", signed).await;
+    cluster.wait_until("a certificate", signed).await;
     tokio::time::sleep(std::time::Duration::from_secs(3700)).await;
     assert!(requests.get_opt("r").await.unwrap().is_none(), "it is forgotten after an hour");
 }

@@ -1,33 +1,33 @@
-//! Controllers against an API in process, in paused time.
+//! Integration tests that run the controllers against an in-process API server, in paused tokio time.
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 mod accounts;
 mod attachments;
-mod balancers;
+mod autoscaling;
 mod cluster;
-mod collection;
 mod crashes;
-mod daemons;
+mod custom_controller;
+mod daemonsets;
 mod day;
-mod days;
 mod election;
+mod external;
 mod fake;
+mod faults;
+mod garbage_collection;
 mod identity;
 mod idle;
 mod jobs;
+mod load_balancers;
 mod migration;
 mod namespaces;
 mod nesting;
 mod nodes;
-mod outside;
 mod quota;
 mod recent;
-mod scaling;
+mod scenarios;
+mod simulation;
 mod stateful;
 mod storage;
 mod stored;
-mod stories;
-mod stranger;
 mod survivors;
-mod trouble;
 mod workloads;

@@ -1,6 +1,7 @@
-//! Objects that an earlier release stored, whose `managedFields` are nested deeper than `serde_json` reads.
+//! Tests with stored objects whose `managedFields` exceed the recursion limit of `serde_json`, as an earlier
+//! release could write them.
 
-use super::cluster::{Cluster, Server, Stored, from};
+use super::cluster::{Cluster, SeededObject, ServerKind, from};
 use k8s_openapi::api::core::v1::{ConfigMap, Namespace, ResourceQuota};
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::api::{Api, DeleteParams, PostParams};
@@ -8,17 +9,17 @@ use serde_json::{Value, json};
 
 const NAMESPACE: &str = "deep";
 
-fn tree(name: &str, owners: Value) -> Stored {
+fn tree(name: &str, owners: Value) -> SeededObject {
     let nested = |key: &str, leaf| (0..126).fold(leaf, |inner, _| Value::from_iter([(key, inner)]));
     let fields = json!({"f:spec": nested("f:a", json!({}))});
     let entry = json!({"apiVersion": "example.com/v1", "fieldsType": "FieldsV1", "fieldsV1": fields, "manager": "m", "operation": "Update"});
     let metadata = json!({"name": name, "namespace": NAMESPACE, "uid": name, "generation": 1, "ownerReferences": owners, "managedFields": [entry]});
     let object = json!({"apiVersion": "example.com/v1", "kind": "Tree", "metadata": metadata, "spec": nested("a", json!(1))});
-    Stored { group: "example.com", plural: "trees", object }
+    SeededObject { group: "example.com", plural: "trees", object }
 }
 
-async fn start(stored: Vec<Stored>) -> Cluster {
-    let cluster = Cluster::start_over(Server::Real, stored, &["*"]).await;
+async fn start(stored: Vec<SeededObject>) -> Cluster {
+    let cluster = Cluster::start_seeded(ServerKind::Real, stored, &["*"]).await;
     cluster.namespace(NAMESPACE).await;
     let schema = json!({"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}});
     let versions = json!([{"name": "v1", "served": true, "storage": true, "schema": schema}]);
@@ -31,8 +32,8 @@ async fn start(stored: Vec<Stored>) -> Cluster {
 
 async fn is_gone(cluster: &Cluster, name: &str) -> bool {
     let request = http::Request::get(format!("/apis/example.com/v1/namespaces/{NAMESPACE}/trees/{name}"));
-    let answer = cluster.client.request_text(request.body(Vec::new()).unwrap()).await;
-    matches!(answer, Err(kube::Error::Api(status)) if status.code == 404)
+    let response = cluster.client.request_text(request.body(Vec::new()).unwrap()).await;
+    matches!(response, Err(kube::Error::Api(status)) if status.code == 404)
 }
 
 #[tokio::test(start_paused = true)]
@@ -41,7 +42,9 @@ async fn namespace_with_deep_object_terminates() {
     let namespaces = Api::<Namespace>::all(cluster.client.clone());
     namespaces.delete(NAMESPACE, &DeleteParams::default()).await.unwrap();
     cluster
-        .until("the namespace is gone", || async { namespaces.get_opt(NAMESPACE).await.unwrap().is_none() })
+        .wait_until("the namespace is gone", || async {
+            namespaces.get_opt(NAMESPACE).await.unwrap().is_none()
+        })
         .await;
     assert!(is_gone(&cluster, "old").await);
 }
@@ -53,9 +56,11 @@ async fn garbage_collector_handles_deep_owners_and_dependents() {
     let maps = Api::<ConfigMap>::namespaced(cluster.client.clone(), NAMESPACE);
     let map = from(json!({"metadata": {"name": "dependent", "ownerReferences": owned_by("successor")}}));
     maps.create(&PostParams::default(), &map).await.unwrap();
-    cluster.until("the Tree is collected", || is_gone(&cluster, "dependent")).await;
+    cluster.wait_until("the Tree is collected", || is_gone(&cluster, "dependent")).await;
     cluster
-        .until("the ConfigMap is collected", || async { maps.get_opt("dependent").await.unwrap().is_none() })
+        .wait_until("the ConfigMap is collected", || async {
+            maps.get_opt("dependent").await.unwrap().is_none()
+        })
         .await;
     assert!(!is_gone(&cluster, "successor").await);
 }
@@ -68,5 +73,5 @@ async fn quota_counts_deep_objects() {
     let quota = from(json!({"metadata": {"name": "q"}, "spec": {"hard": {COUNT: "5"}}}));
     quotas.create(&PostParams::default(), &quota).await.unwrap();
     let is_counted = || async { json!(quotas.get("q").await.unwrap())["status"]["used"][COUNT] == "1" };
-    cluster.until("the Tree is counted", is_counted).await;
+    cluster.wait_until("the Tree is counted", is_counted).await;
 }

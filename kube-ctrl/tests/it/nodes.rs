@@ -1,6 +1,6 @@
-//! Nodes that fail, over the fake API.
+//! Node lifecycle, taint eviction, node IPAM and pod garbage collection tests.
 
-use super::cluster::{Cluster, Server, on_both};
+use super::cluster::{Cluster, ServerKind, on_both};
 use jiff::SignedDuration;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::api::{Api, DeleteParams, Patch, PatchParams};
@@ -13,10 +13,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 on_both!(
-    pods_of_a_silent_node_are_marked_and_evicted_and_the_node_may_return,
-    if_all_nodes_fail_nothing_is_evicted,
-    every_node_gets_its_own_network,
-    pods_whose_node_is_gone_are_deleted_after_the_quarantine,
+    unreachable_node_is_tainted_evicts_pods_and_recovers,
+    full_node_disruption_evicts_no_pods,
+    node_ipam_allocates_distinct_pod_cidrs,
+    pod_gc_deletes_orphaned_pods_after_quarantine,
 );
 
 fn pod(name: &str, node: &str, seconds: u32) -> Value {
@@ -28,14 +28,14 @@ fn pod(name: &str, node: &str, seconds: u32) -> Value {
     })
 }
 
-async fn run(cluster: &Cluster, name: &str, node: &str, seconds: u32) {
+async fn create_running_pod(cluster: &Cluster, name: &str, node: &str, seconds: u32) {
     cluster.create::<Pod>(pod(name, node, seconds)).await;
     let conditions = ["Ready", "Initialized"].map(|type_| json!({"type": type_, "status": "True"}));
     let status = json!({"status": {"phase": "Running", "conditions": conditions}});
     cluster.api::<Pod>().patch_status(name, &PatchParams::default(), &Patch::Merge(status)).await.unwrap();
 }
 
-async fn ready(nodes: &Api<Node>, name: &str) -> (String, String) {
+async fn ready_condition(nodes: &Api<Node>, name: &str) -> (String, String) {
     let conditions = nodes.get(name).await.unwrap().status.unwrap().conditions.unwrap();
     let ready = conditions.into_iter().find(|condition| condition.type_ == "Ready").unwrap();
     (ready.status, ready.reason.unwrap_or_default())
@@ -46,28 +46,28 @@ fn taints(node: &Node) -> Vec<(String, String)> {
     taints.map(|taint| (taint.key.clone(), taint.effect.clone())).collect()
 }
 
-async fn pods_of_a_silent_node_are_marked_and_evicted_and_the_node_may_return(server: Server) {
+async fn unreachable_node_is_tainted_evicts_pods_and_recovers(server: ServerKind) {
     let cluster = Cluster::start(server, &["node-lifecycle-controller", "taint-eviction-controller"]).await;
     let nodes: Api<Node> = Api::all(cluster.client.clone());
     cluster.create_node("alive").await;
     cluster.create_node("dead").await;
-    cluster.keep_alive("alive");
-    run(&cluster, "safe", "alive", 300).await;
-    run(&cluster, "lost", "dead", 300).await;
+    cluster.keep_node_alive("alive");
+    create_running_pod(&cluster, "safe", "alive", 300).await;
+    create_running_pod(&cluster, "lost", "dead", 300).await;
 
     tokio::time::sleep(Duration::from_secs(35)).await;
-    assert_eq!(ready(&nodes, "dead").await.0, "True");
+    assert_eq!(ready_condition(&nodes, "dead").await.0, "True");
     tokio::time::sleep(Duration::from_secs(20)).await;
-    assert_eq!(ready(&nodes, "dead").await, ("Unknown".into(), "NodeStatusUnknown".into()));
-    assert_eq!(ready(&nodes, "alive").await.0, "True");
+    assert_eq!(ready_condition(&nodes, "dead").await, ("Unknown".into(), "NodeStatusUnknown".into()));
+    assert_eq!(ready_condition(&nodes, "alive").await.0, "True");
     let unreachable = "node.kubernetes.io/unreachable".to_owned();
     let expected = [(unreachable.clone(), "NoSchedule".to_owned()), (unreachable, "NoExecute".to_owned())];
     assert_eq!(taints(&nodes.get("dead").await.unwrap()), expected);
     let lost = cluster.api::<Pod>().get("lost").await.unwrap();
     let conditions = lost.status.unwrap().conditions.unwrap();
     let has = |type_: &str, status: &str| conditions.iter().any(|c| c.type_ == type_ && c.status == status);
-    // The fake server replaces lists.
-    assert!(has("Ready", "False") && (has("Initialized", "True") || matches!(server, Server::Fake)));
+    // The fake API server replaces lists instead of merging them, which drops the other conditions.
+    assert!(has("Ready", "False") && (has("Initialized", "True") || matches!(server, ServerKind::Fake)));
 
     tokio::time::sleep(Duration::from_secs(280)).await;
     assert!(cluster.api::<Pod>().get("lost").await.unwrap().metadata.deletion_timestamp.is_none());
@@ -84,7 +84,7 @@ async fn pods_of_a_silent_node_are_marked_and_evicted_and_the_node_may_return(se
     );
     assert!(cluster.api::<Pod>().get("safe").await.unwrap().metadata.deletion_timestamp.is_none());
 
-    cluster.keep_alive("dead");
+    cluster.keep_node_alive("dead");
     let body = json!({"status": {"conditions": [{"type": "Ready", "status": "True", "lastHeartbeatTime": "2026-01-01T01:00:00Z"}]}});
     nodes.patch_status("dead", &PatchParams::default(), &Patch::Merge(body)).await.unwrap();
     tokio::time::sleep(Duration::from_secs(10)).await;
@@ -92,9 +92,9 @@ async fn pods_of_a_silent_node_are_marked_and_evicted_and_the_node_may_return(se
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lagging_lease_cache_makes_no_node_not_ready() {
-    let cluster = Cluster::start(Server::Recent, &["node-ipam-controller"]).await;
-    // Nothing feeds these informers.
+async fn stale_lease_cache_does_not_mark_node_not_ready() {
+    let cluster = Cluster::start(ServerKind::Recent, &["node-ipam-controller"]).await;
+    // These informers are never started, so their Lease cache stays stale.
     let informers = Arc::new(Informers::new(cluster.client.clone(), 1));
     let controller =
         NodeLifecycleController::new(&informers, &Config { clock: cluster.clock, ..Config::default() });
@@ -108,16 +108,16 @@ async fn a_lagging_lease_cache_makes_no_node_not_ready() {
         informers.get::<Node>().apply(Api::all(cluster.client.clone()).get(name).await.unwrap());
         assert!(!is_marked(name).await);
     }
-    cluster.keep_alive("alive");
+    cluster.keep_node_alive("alive");
     tokio::time::sleep(Duration::from_secs(60)).await;
     assert_eq!([is_marked("alive").await, is_marked("dead").await], [false, true]);
 }
 
-async fn if_all_nodes_fail_nothing_is_evicted(server: Server) {
+async fn full_node_disruption_evicts_no_pods(server: ServerKind) {
     let cluster = Cluster::start(server, &["node-lifecycle-controller", "taint-eviction-controller"]).await;
     cluster.create_node("a").await;
     cluster.create_node("b").await;
-    run(&cluster, "p", "a", 1).await;
+    create_running_pod(&cluster, "p", "a", 1).await;
     tokio::time::sleep(Duration::from_secs(3600)).await;
     let nodes: Api<Node> = Api::all(cluster.client.clone());
     for name in ["a", "b"] {
@@ -128,7 +128,7 @@ async fn if_all_nodes_fail_nothing_is_evicted(server: Server) {
     assert!(cluster.api::<Pod>().get("p").await.unwrap().metadata.deletion_timestamp.is_none());
 }
 
-async fn every_node_gets_its_own_network(server: Server) {
+async fn node_ipam_allocates_distinct_pod_cidrs(server: ServerKind) {
     let cluster = Cluster::start(server, &["node-ipam-controller"]).await;
     for name in ["a", "b", "c"] {
         cluster.create_node(name).await;
@@ -141,40 +141,42 @@ async fn every_node_gets_its_own_network(server: Server) {
         networks.sort();
         networks
     };
-    cluster.until("three networks", || async { networks().await.len() == 3 }).await;
+    cluster.wait_until("three networks", || async { networks().await.len() == 3 }).await;
     assert_eq!(networks().await, ["10.244.0.0/24", "10.244.1.0/24", "10.244.2.0/24"]);
 }
 
-async fn pods_whose_node_is_gone_are_deleted_after_the_quarantine(server: Server) {
+async fn pod_gc_deletes_orphaned_pods_after_quarantine(server: ServerKind) {
     let cluster = Cluster::start(server, &["pod-garbage-collector-controller"]).await;
     cluster.create_node("here").await;
-    run(&cluster, "kept", "here", 300).await;
-    run(&cluster, "orphan", "gone", 300).await;
+    create_running_pod(&cluster, "kept", "here", 300).await;
+    create_running_pod(&cluster, "orphan", "gone", 300).await;
     tokio::time::sleep(Duration::from_secs(35)).await;
     assert!(cluster.api::<Pod>().get_opt("orphan").await.unwrap().is_some());
     cluster
-        .until("the orphan is gone", || async {
+        .wait_until("the orphan is gone", || async {
             cluster.api::<Pod>().get_opt("orphan").await.unwrap().is_none()
         })
         .await;
     assert!(cluster.api::<Pod>().get_opt("kept").await.unwrap().is_some());
     Api::<Node>::all(cluster.client.clone()).delete("here", &DeleteParams::default()).await.unwrap();
     cluster
-        .until("so is the other", || async { cluster.api::<Pod>().get_opt("kept").await.unwrap().is_none() })
+        .wait_until("so is the other", || async {
+            cluster.api::<Pod>().get_opt("kept").await.unwrap().is_none()
+        })
         .await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_step_of_the_clock_neither_silences_a_node_nor_ends_a_toleration() {
+async fn clock_step_affects_neither_node_readiness_nor_toleration_time() {
     thread_local!(static HOURS: Cell<i64> = const { Cell::new(0) });
     let clock = Clock::anchored("2026-01-01T00:00:00Z".parse().unwrap());
     let clock = clock.with_steps(|| SignedDuration::from_hours(HOURS.get()));
     let controllers = ["node-lifecycle-controller", "taint-eviction-controller"];
-    let cluster = Cluster::with_client(Server::Fake.admin(clock).await, None, clock, &controllers).await;
+    let cluster = Cluster::with_client(ServerKind::Fake.admin(clock).await, None, clock, &controllers).await;
     cluster.create_node("alive").await;
     cluster.create_node("dead").await;
-    cluster.keep_alive("alive");
-    run(&cluster, "lost", "dead", 300).await;
+    cluster.keep_node_alive("alive");
+    create_running_pod(&cluster, "lost", "dead", 300).await;
     let is_evicted =
         async || cluster.api::<Pod>().get("lost").await.unwrap().metadata.deletion_timestamp.is_some();
     for hours in [3, -3, 24, 48, -24] {

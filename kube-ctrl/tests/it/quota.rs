@@ -1,6 +1,6 @@
-//! Quotas over the real API.
+//! ResourceQuota tests against the real API server.
 
-use super::cluster::{Cluster, Server};
+use super::cluster::{Cluster, ServerKind};
 use k8s_openapi::api::core::v1::{ConfigMap, Pod, ResourceQuota, Service};
 use kube::api::{Api, DeleteParams, Patch, PatchParams};
 use serde_json::{Value, json};
@@ -11,10 +11,10 @@ async fn used(cluster: &Cluster, quota: &str) -> Value {
     json!(quota.status.and_then(|status| status.used))
 }
 
-async fn until_used(cluster: &Cluster, quota: &str, expected: Value) {
-    let is = || async { used(cluster, quota).await == expected };
+async fn wait_for_usage(cluster: &Cluster, quota: &str, expected: Value) {
+    let matches_expected = || async { used(cluster, quota).await == expected };
     for _ in 0..600 {
-        if is().await {
+        if matches_expected().await {
             return;
         }
         tokio::time::sleep(Duration::from_millis(100)).await;
@@ -23,15 +23,15 @@ async fn until_used(cluster: &Cluster, quota: &str, expected: Value) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_used_is_counted_and_given_back() {
-    let cluster = Cluster::start(Server::Real, &["resourcequota-controller"]).await;
+async fn quota_usage_follows_object_creation_and_deletion() {
+    let cluster = Cluster::start(ServerKind::Real, &["resourcequota-controller"]).await;
     let quota = |name: &str, spec: Value| json!({"metadata": {"name": name}, "spec": spec});
     let hard = json!({"pods": "9", "requests.cpu": "9", "services.nodeports": "9", "count/configmaps": "9"});
     cluster.create::<ResourceQuota>(quota("all", json!({"hard": hard}))).await;
     let best = json!({"hard": {"pods": "9"}, "scopes": ["BestEffort"]});
     cluster.create::<ResourceQuota>(quota("best", best)).await;
     let none = json!({"pods": "0", "requests.cpu": "0", "services.nodeports": "0", "count/configmaps": "0"});
-    until_used(&cluster, "all", none.clone()).await;
+    wait_for_usage(&cluster, "all", none.clone()).await;
 
     for (name, cpu) in [("a", "250m"), ("b", "500m")] {
         let resources = json!({"requests": {"cpu": cpu}, "limits": {"cpu": "1"}});
@@ -45,11 +45,11 @@ async fn what_is_used_is_counted_and_given_back() {
     cluster.create::<ConfigMap>(json!({"metadata": {"name": "m"}})).await;
     let some =
         json!({"pods": "3", "requests.cpu": "750m", "services.nodeports": "1", "count/configmaps": "1"});
-    until_used(&cluster, "all", some).await;
-    until_used(&cluster, "best", json!({"pods": "1"})).await;
+    wait_for_usage(&cluster, "all", some).await;
+    wait_for_usage(&cluster, "best", json!({"pods": "1"})).await;
 
-    let over = json!({"status": {"phase": "Succeeded"}});
-    cluster.api::<Pod>().patch_status("a", &PatchParams::default(), &Patch::Merge(over)).await.unwrap();
+    let succeeded = json!({"status": {"phase": "Succeeded"}});
+    cluster.api::<Pod>().patch_status("a", &PatchParams::default(), &Patch::Merge(succeeded)).await.unwrap();
     let now = DeleteParams::default().grace_period(0);
     for name in ["b", "c"] {
         cluster.api::<Pod>().delete(name, &now).await.unwrap();
@@ -57,13 +57,13 @@ async fn what_is_used_is_counted_and_given_back() {
     cluster.api::<Service>().delete("s", &now).await.unwrap();
     let maps: Api<ConfigMap> = cluster.api();
     maps.delete("m", &now).await.unwrap();
-    until_used(&cluster, "all", none).await;
-    until_used(&cluster, "best", json!({"pods": "0"})).await;
+    wait_for_usage(&cluster, "all", none).await;
+    wait_for_usage(&cluster, "best", json!({"pods": "0"})).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_the_admission_has_counted_stays_until_its_pod_can_be_known() {
-    let cluster = Cluster::start(Server::Real, &["resourcequota-controller"]).await;
+async fn quota_keeps_admission_charge_until_cache_catches_up() {
+    let cluster = Cluster::start(ServerKind::Real, &["resourcequota-controller"]).await;
     cluster
         .create::<ResourceQuota>(json!({"metadata": {"name": "q"}, "spec": {"hard": {"pods": "1"}}}))
         .await;
@@ -72,5 +72,5 @@ async fn what_the_admission_has_counted_stays_until_its_pod_can_be_known() {
     cluster.api::<ResourceQuota>().patch_status("q", &PatchParams::default(), &charged).await.unwrap();
     tokio::time::sleep(Duration::from_secs(1)).await;
     assert_eq!(used(&cluster, "q").await, json!({"pods": "1"}));
-    until_used(&cluster, "q", json!({"pods": "0"})).await;
+    wait_for_usage(&cluster, "q", json!({"pods": "0"})).await;
 }

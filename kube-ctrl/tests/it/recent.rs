@@ -1,8 +1,8 @@
-//! What came after Kubernetes 1.35.
+//! Tests for features added after Kubernetes 1.35.
 
-use super::cluster::{Cluster, Server};
-use super::migration::{call, items};
-use super::trouble::{rest, survive};
+use super::cluster::{Cluster, ServerKind};
+use super::faults::{assert_converges_under_faults, settle};
+use super::migration::{list_items, send_json};
 use super::{survivors, workloads};
 use futures::FutureExt;
 use http::Method;
@@ -12,10 +12,12 @@ use serde_json::{Value, json};
 use std::sync::LazyLock;
 use std::time::Duration;
 
-pub(crate) const PUBLISHER: &str = "kube-apiserver-serving-clustertrustbundle-publisher-controller";
-pub(crate) const TRUST: &[&str] = &[PUBLISHER, "podcertificaterequest-cleaner-controller"];
-pub(crate) const DEVICES: &[&str] = &["device-taint-eviction-controller"];
-pub(crate) static ROOT_CA: LazyLock<String> = LazyLock::new(authority);
+pub(crate) const TRUST_BUNDLE_PUBLISHER: &str =
+    "kube-apiserver-serving-clustertrustbundle-publisher-controller";
+pub(crate) const TRUST_CONTROLLERS: &[&str] =
+    &[TRUST_BUNDLE_PUBLISHER, "podcertificaterequest-cleaner-controller"];
+pub(crate) const DEVICE_CONTROLLERS: &[&str] = &["device-taint-eviction-controller"];
+pub(crate) static ROOT_CA: LazyLock<String> = LazyLock::new(self_signed_ca_pem);
 
 const BUNDLES: &str = "/apis/certificates.k8s.io/v1/clustertrustbundles";
 const REQUESTS: &str = "/apis/certificates.k8s.io/v1/namespaces/default/podcertificaterequests";
@@ -24,25 +26,27 @@ const CLAIMS: &str = "/apis/resource.k8s.io/v1/namespaces/default/resourceclaims
 const VOLUME_CLAIMS: &str = "/api/v1/namespaces/default/persistentvolumeclaims";
 const PODS: &str = "/api/v1/namespaces/default/pods";
 
-fn authority() -> String {
+fn self_signed_ca_pem() -> String {
     let mut params = CertificateParams::default();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.self_signed(&KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap()).unwrap().pem()
 }
 
 async fn post(cluster: &Cluster, path: &str, name: &str, spec: Value) -> Value {
-    call(cluster, Method::POST, path, json!({"metadata": {"name": name}, "spec": spec})).await.unwrap()
+    send_json(cluster, Method::POST, path, json!({"metadata": {"name": name}, "spec": spec})).await.unwrap()
 }
 
-/// One field of each object.
-async fn column(cluster: &Cluster, path: &str, pointer: &str) -> Vec<Value> {
-    let all = items(cluster, path).await.unwrap();
+/// Lists the objects at `path` and returns each object's value at a JSON pointer.
+async fn field_values(cluster: &Cluster, path: &str, pointer: &str) -> Vec<Value> {
+    let all = list_items(cluster, path).await.unwrap();
     all.iter().map(|one| one.pointer(pointer).cloned().unwrap_or_default()).collect()
 }
 
-async fn becomes(cluster: &Cluster, path: &str, pointer: &str, wanted: Value) {
-    let what = format!("{path} {pointer} {wanted}");
-    cluster.until(&what, || async { json!(column(cluster, path, pointer).await) == wanted }).await;
+async fn wait_for_values(cluster: &Cluster, path: &str, pointer: &str, expected: Value) {
+    let description = format!("{path} {pointer} {expected}");
+    cluster
+        .wait_until(&description, || async { json!(field_values(cluster, path, pointer).await) == expected })
+        .await;
 }
 
 fn pod(more: &Value) -> Value {
@@ -51,10 +55,11 @@ fn pod(more: &Value) -> Value {
     spec
 }
 
-async fn keep_trust(cluster: &Cluster) -> String {
-    let spec = json!({"signerName": "kubernetes.io/kube-apiserver-serving", "trustBundle": authority()});
+async fn trust_bundle_scenario(cluster: &Cluster) -> String {
+    let spec =
+        json!({"signerName": "kubernetes.io/kube-apiserver-serving", "trustBundle": self_signed_ca_pem()});
     post(cluster, BUNDLES, "kubernetes.io:kube-apiserver-serving:old", spec).await;
-    becomes(cluster, BUNDLES, "/spec/trustBundle", json!([*ROOT_CA])).await;
+    wait_for_values(cluster, BUNDLES, "/spec/trustBundle", json!([*ROOT_CA])).await;
 
     let stub = CertificateParams::default()
         .serialize_request(&KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap())
@@ -63,13 +68,13 @@ async fn keep_trust(cluster: &Cluster) -> String {
         "podName": "p", "podUID": "1", "nodeName": "n", "nodeUID": "2", "serviceAccountName": "s", "serviceAccountUID": "3"});
     post(cluster, REQUESTS, "r", spec).await;
     tokio::time::sleep(Duration::from_secs(14 * 60)).await;
-    assert_eq!(column(cluster, REQUESTS, "/metadata/name").await, ["r"]);
-    becomes(cluster, REQUESTS, "", json!([])).await;
-    format!("{:?}", column(cluster, BUNDLES, "/metadata/name").await)
+    assert_eq!(field_values(cluster, REQUESTS, "/metadata/name").await, ["r"]);
+    wait_for_values(cluster, REQUESTS, "", json!([])).await;
+    format!("{:?}", field_values(cluster, BUNDLES, "/metadata/name").await)
 }
 
-/// Two pods have a device each, and a rule taints one of these.
-async fn evict(cluster: &Cluster) -> String {
+/// Allocates a device to each of two pods, taints one device with a DeviceTaintRule, and waits for the eviction.
+async fn device_eviction_scenario(cluster: &Cluster) -> String {
     for name in ["a", "b"] {
         let requests = json!([{"name": "r", "exactly": {"deviceClassName": "gpu"}}]);
         post(cluster, CLAIMS, name, json!({"devices": {"requests": requests}})).await;
@@ -79,70 +84,81 @@ async fn evict(cluster: &Cluster) -> String {
         let users = json!([{"resource": "pods", "name": name, "uid": uid}]);
         let status =
             json!({"status": {"allocation": {"devices": {"results": results}}, "reservedFor": users}});
-        call(cluster, Method::PATCH, &format!("{CLAIMS}/{name}/status"), status).await.unwrap();
+        send_json(cluster, Method::PATCH, &format!("{CLAIMS}/{name}/status"), status).await.unwrap();
     }
     let spec = json!({"deviceSelector": {"device": "a"}, "taint": {"key": "broken", "effect": "None"}});
     post(cluster, RULES, "r", spec).await;
-    becomes(cluster, RULES, "/status/conditions/0/reason", json!(["NoEffect"])).await;
-    assert_eq!(column(cluster, PODS, "/metadata/deletionTimestamp").await, [Value::Null, Value::Null]);
+    wait_for_values(cluster, RULES, "/status/conditions/0/reason", json!(["NoEffect"])).await;
+    assert_eq!(field_values(cluster, PODS, "/metadata/deletionTimestamp").await, [Value::Null, Value::Null]);
     let evicting = json!({"spec": {"taint": {"effect": "NoExecute"}}});
-    call(cluster, Method::PATCH, &format!("{RULES}/r"), evicting).await.unwrap();
-    becomes(cluster, RULES, "/status/conditions/0/reason", json!(["Completed"])).await;
-    becomes(cluster, PODS, "/metadata/name", json!(["b"])).await;
-    rest().await;
-    format!("{:?}", column(cluster, PODS, "/metadata/name").await)
+    send_json(cluster, Method::PATCH, &format!("{RULES}/r"), evicting).await.unwrap();
+    wait_for_values(cluster, RULES, "/status/conditions/0/reason", json!(["Completed"])).await;
+    wait_for_values(cluster, PODS, "/metadata/name", json!(["b"])).await;
+    settle().await;
+    format!("{:?}", field_values(cluster, PODS, "/metadata/name").await)
 }
 
 #[tokio::test(start_paused = true)]
-async fn trust_survives() {
-    survive(Server::Recent, TRUST, |cluster| async move { keep_trust(&cluster).await }.boxed()).await;
+async fn trust_bundle_controllers_converge_under_fault_injection() {
+    assert_converges_under_faults(ServerKind::Recent, TRUST_CONTROLLERS, |cluster| {
+        async move { trust_bundle_scenario(&cluster).await }.boxed()
+    })
+    .await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn evictions_from_devices_survive() {
-    survive(Server::Recent, DEVICES, |cluster| async move { evict(&cluster).await }.boxed()).await;
+async fn device_taint_eviction_converges_under_fault_injection() {
+    assert_converges_under_faults(ServerKind::Recent, DEVICE_CONTROLLERS, |cluster| {
+        async move { device_eviction_scenario(&cluster).await }.boxed()
+    })
+    .await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_default_roles_suffice() {
-    let cluster = Cluster::start(Server::Recent, &[TRUST, DEVICES].concat()).await;
-    keep_trust(&cluster).await;
+async fn default_rbac_roles_cover_controllers_of_1_37() {
+    let cluster = Cluster::start(ServerKind::Recent, &[TRUST_CONTROLLERS, DEVICE_CONTROLLERS].concat()).await;
+    trust_bundle_scenario(&cluster).await;
     cluster.run_pods();
-    evict(&cluster).await;
+    device_eviction_scenario(&cluster).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_claim_says_whether_it_is_unused_from_1_37_on() {
+async fn pvc_unused_condition_is_set_only_from_1_37() {
     for (server, [idle, busy]) in
-        [(Server::Real, [None, None]), (Server::Recent, [Some("True"), Some("False")])]
+        [(ServerKind::Real, [None, None]), (ServerKind::Recent, [Some("True"), Some("False")])]
     {
         let cluster = Cluster::start(server, &["persistentvolumeclaim-protection-controller"]).await;
-        let says = async |status: Option<&str>| {
-            rest().await;
-            assert_eq!(column(&cluster, VOLUME_CLAIMS, "/status/conditions/0/status").await, [json!(status)]);
+        let assert_condition = async |status: Option<&str>| {
+            settle().await;
+            assert_eq!(
+                field_values(&cluster, VOLUME_CLAIMS, "/status/conditions/0/status").await,
+                [json!(status)]
+            );
         };
-        call(&cluster, Method::POST, VOLUME_CLAIMS, survivors::claim("data", "disk", "1Gi")).await.unwrap();
-        says(idle).await;
+        send_json(&cluster, Method::POST, VOLUME_CLAIMS, survivors::claim("data", "disk", "1Gi"))
+            .await
+            .unwrap();
+        assert_condition(idle).await;
         let volumes = json!({"volumes": [{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}]});
         post(&cluster, PODS, "p", pod(&volumes)).await;
-        says(busy).await;
-        let over = json!({"status": {"phase": "Succeeded"}});
-        call(&cluster, Method::PATCH, &format!("{PODS}/p/status"), over).await.unwrap();
-        says(idle).await;
+        assert_condition(busy).await;
+        let succeeded = json!({"status": {"phase": "Succeeded"}});
+        send_json(&cluster, Method::PATCH, &format!("{PODS}/p/status"), succeeded).await.unwrap();
+        assert_condition(idle).await;
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn pods_get_the_fields_that_the_compiled_types_lack() {
-    let cluster = Cluster::start(Server::Fake, &["*"]).await;
-    let mut web = workloads::web(1);
+async fn deployment_propagates_unknown_template_fields_to_pods() {
+    let cluster = Cluster::start(ServerKind::Fake, &["*"]).await;
+    let mut web = workloads::web_deployment(1);
     web["spec"]["template"]["spec"]["novelty"] = json!({"name": "w"});
     web["spec"]["template"]["spec"]["containers"][0]["novelty"] = json!(1);
-    call(&cluster, Method::POST, "/apis/apps/v1/namespaces/default/deployments", web).await.unwrap();
-    rest().await;
-    assert_eq!(column(&cluster, PODS, "/spec/novelty/name").await, ["w"]);
-    assert_eq!(column(&cluster, PODS, "/spec/containers/0/novelty").await, [1]);
-    assert_eq!(column(&cluster, PODS, "/metadata/annotations").await, [Value::Null]);
+    send_json(&cluster, Method::POST, "/apis/apps/v1/namespaces/default/deployments", web).await.unwrap();
+    settle().await;
+    assert_eq!(field_values(&cluster, PODS, "/spec/novelty/name").await, ["w"]);
+    assert_eq!(field_values(&cluster, PODS, "/spec/containers/0/novelty").await, [1]);
+    assert_eq!(field_values(&cluster, PODS, "/metadata/annotations").await, [Value::Null]);
     let sets = "/apis/apps/v1/namespaces/default/replicasets";
-    assert_eq!(column(&cluster, sets, "/spec/template/spec/novelty/name").await, ["w"]);
+    assert_eq!(field_values(&cluster, sets, "/spec/template/spec/novelty/name").await, ["w"]);
 }

@@ -1,7 +1,7 @@
-//! Claims and volumes over the real API.
+//! PVC and PV tests against the real API server.
 
-use super::cluster::{Cluster, Server, from};
-use super::trouble::{rest, survive};
+use super::cluster::{Cluster, ServerKind, from};
+use super::faults::{assert_converges_under_faults, settle};
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim, Pod};
 use k8s_openapi::api::storage::v1::StorageClass;
 use kube::api::{Api, DeleteParams, Patch, PatchParams, PostParams};
@@ -35,8 +35,8 @@ async fn volume_phase(cluster: &Cluster, name: &str) -> String {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_claim_is_bound_and_its_volume_kept_when_it_goes() {
-    let cluster = Cluster::start(Server::Real, &STORAGE).await;
+async fn pvc_binds_smallest_fitting_pv_which_is_retained() {
+    let cluster = Cluster::start(ServerKind::Real, &STORAGE).await;
     let volumes: Api<PersistentVolume> = Api::all(cluster.client.clone());
     for (name, size) in [("large", "9Gi"), ("fit", "2Gi"), ("small", "1Mi")] {
         let spec = json!({"accessModes": ["ReadWriteOnce"], "storageClassName": "by-hand", "capacity": {"storage": size},
@@ -44,54 +44,56 @@ async fn a_claim_is_bound_and_its_volume_kept_when_it_goes() {
         let volume = from(json!({"metadata": {"name": name}, "spec": spec}));
         volumes.create(&PostParams::default(), &volume).await.unwrap();
     }
-    cluster.until("available", || async { volume_phase(&cluster, "fit").await == "Available" }).await;
+    cluster.wait_until("available", || async { volume_phase(&cluster, "fit").await == "Available" }).await;
     cluster.create::<PersistentVolumeClaim>(claim("data", "by-hand")).await;
-    cluster.until("bound", || async { phase(&cluster, "data").await == "Bound" }).await;
+    cluster.wait_until("bound", || async { phase(&cluster, "data").await == "Bound" }).await;
     let claims = cluster.api::<PersistentVolumeClaim>();
     let bound = claims.get("data").await.unwrap();
     assert_eq!(bound.spec.unwrap().volume_name.as_deref(), Some("fit"));
     assert_eq!(bound.status.unwrap().capacity.unwrap()["storage"].0, "2Gi");
     assert_eq!(volume_phase(&cluster, "fit").await, "Bound");
     claims.delete("data", &DeleteParams::default()).await.unwrap();
-    cluster.until("released", || async { volume_phase(&cluster, "fit").await == "Released" }).await;
+    cluster.wait_until("released", || async { volume_phase(&cluster, "fit").await == "Released" }).await;
     cluster.create::<PersistentVolumeClaim>(claim("data", "by-hand")).await;
-    cluster.until("bound again", || async { phase(&cluster, "data").await == "Bound" }).await;
+    cluster.wait_until("bound again", || async { phase(&cluster, "data").await == "Bound" }).await;
     assert_eq!(volume_phase(&cluster, "large").await, "Bound", "what is released is nobody's");
 }
 
-async fn provisioner(cluster: &Cluster) -> (Arc<MemoryFolders>, CancellationToken) {
+async fn start_provisioner(cluster: &Cluster) -> (Arc<MemoryFolders>, CancellationToken) {
     let classes: Api<StorageClass> = Api::all(cluster.client.clone());
     let class = json!({"metadata": {"name": "local-path"}, "provisioner": PROVISIONER, "reclaimPolicy": "Delete",
         "volumeBindingMode": "WaitForFirstConsumer", "allowVolumeExpansion": true});
     classes.create(&PostParams::default(), &from(class)).await.unwrap();
-    let (folders, shutdown) = (Arc::new(MemoryFolders::default()), CancellationToken::new());
-    let known = folders.clone();
+    let (volume_dirs, shutdown) = (Arc::new(MemoryFolders::default()), CancellationToken::new());
+    let provisioner_dirs = volume_dirs.clone();
     let config = Config { controllers: Vec::new(), clock: cluster.clock, ..Config::default() };
     let manager = ControllerManager::new(cluster.client.clone(), config)
-        .with(move |informers| LocalPathProvisioner::new(informers, ["node-1".to_owned()], known));
+        .with(move |informers| LocalPathProvisioner::new(informers, ["node-1".to_owned()], provisioner_dirs));
     tokio::spawn(manager.run(shutdown.clone()));
     cluster.create_node("node-1").await;
-    (folders, shutdown)
+    (volume_dirs, shutdown)
 }
 
-async fn choose_node(cluster: &Cluster, claim: &str) {
+async fn select_node(cluster: &Cluster, claim: &str) {
     let chosen = json!({"metadata": {"annotations": {"volume.kubernetes.io/selected-node": "node-1"}}});
     let claims = cluster.api::<PersistentVolumeClaim>();
     claims.patch(claim, &PatchParams::default(), &Patch::Merge(chosen)).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_folder_is_made_for_the_first_pod_and_goes_with_the_claim() {
-    let cluster = Cluster::start(Server::Real, &STORAGE).await;
-    let (folders, _stop) = provisioner(&cluster).await;
+async fn local_path_volume_is_provisioned_expanded_and_deleted() {
+    let cluster = Cluster::start(ServerKind::Real, &STORAGE).await;
+    let (volume_dirs, _stop) = start_provisioner(&cluster).await;
     cluster.create::<PersistentVolumeClaim>(claim("data", "local-path")).await;
-    let waits = "WaitForFirstConsumer waiting for first consumer to be created before binding";
-    cluster.until("an event", || async { cluster.events().await.contains(&waits.to_owned()) }).await;
-    assert_eq!((phase(&cluster, "data").await.as_str(), folders.volumes().len()), ("Pending", 0));
+    let expected_event = "WaitForFirstConsumer waiting for first consumer to be created before binding";
+    cluster
+        .wait_until("an event", || async { cluster.events().await.contains(&expected_event.to_owned()) })
+        .await;
+    assert_eq!((phase(&cluster, "data").await.as_str(), volume_dirs.volumes().len()), ("Pending", 0));
 
-    choose_node(&cluster, "data").await;
-    cluster.until("bound", || async { phase(&cluster, "data").await == "Bound" }).await;
-    let name = folders.volumes().remove(0);
+    select_node(&cluster, "data").await;
+    cluster.wait_until("bound", || async { phase(&cluster, "data").await == "Bound" }).await;
+    let name = volume_dirs.volumes().remove(0);
     let volume = Api::<PersistentVolume>::all(cluster.client.clone()).get(&name).await.unwrap();
     assert_eq!(volume.spec.unwrap().local.unwrap().path, format!("/simulated/{name}"));
 
@@ -99,20 +101,20 @@ async fn a_folder_is_made_for_the_first_pod_and_goes_with_the_claim() {
     let larger = json!({"spec": {"resources": {"requests": {"storage": "3Gi"}}}});
     claims.patch("data", &PatchParams::default(), &Patch::Merge(larger)).await.unwrap();
     cluster
-        .until("grown", || async {
+        .wait_until("grown", || async {
             claims.get("data").await.unwrap().status.unwrap().capacity.unwrap()["storage"].0 == "3Gi"
         })
         .await;
     claims.delete("data", &DeleteParams::default()).await.unwrap();
-    cluster.until("gone", || async { volume_phase(&cluster, &name).await == "gone" }).await;
-    assert_eq!(folders.volumes(), [""; 0]);
+    cluster.wait_until("gone", || async { volume_phase(&cluster, &name).await == "gone" }).await;
+    assert_eq!(volume_dirs.volumes(), [""; 0]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_folder_stays_while_a_claim_from_a_backup_names_its_volume() {
-    let cluster = Cluster::start(Server::Real, &STORAGE).await;
-    let (folders, _stop) = provisioner(&cluster).await;
-    folders.make("old").await.unwrap();
+async fn local_path_directory_is_kept_for_restored_pvc() {
+    let cluster = Cluster::start(ServerKind::Real, &STORAGE).await;
+    let (volume_dirs, _stop) = start_provisioner(&cluster).await;
+    volume_dirs.make("old").await.unwrap();
     let mut restored = claim("data", "local-path");
     restored["spec"]["volumeName"] = json!("old");
     cluster.create::<PersistentVolumeClaim>(restored).await;
@@ -124,32 +126,32 @@ async fn a_folder_stays_while_a_claim_from_a_backup_names_its_volume() {
     let volume = from(json!({"metadata": {"name": "old", "annotations": annotations}, "spec": spec}));
     let volumes: Api<PersistentVolume> = Api::all(cluster.client.clone());
     volumes.create(&PostParams::default(), &volume).await.unwrap();
-    cluster.until("released", || async { volume_phase(&cluster, "old").await == "Released" }).await;
+    cluster.wait_until("released", || async { volume_phase(&cluster, "old").await == "Released" }).await;
     tokio::time::sleep(Duration::from_secs(60)).await;
-    assert_eq!(folders.volumes(), ["old"]);
+    assert_eq!(volume_dirs.volumes(), ["old"]);
     cluster.api::<PersistentVolumeClaim>().delete("data", &DeleteParams::default()).await.unwrap();
-    cluster.until("gone", || async { volume_phase(&cluster, "old").await == "gone" }).await;
-    assert_eq!(folders.volumes(), [""; 0]);
+    cluster.wait_until("gone", || async { volume_phase(&cluster, "old").await == "gone" }).await;
+    assert_eq!(volume_dirs.volumes(), [""; 0]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_pods_own_claim_is_made_for_it() {
-    let cluster = Cluster::start(Server::Real, &STORAGE).await;
-    let (_folders, _stop) = provisioner(&cluster).await;
+async fn ephemeral_volume_pvc_is_created_and_bound() {
+    let cluster = Cluster::start(ServerKind::Real, &STORAGE).await;
+    let (_volume_dirs, _stop) = start_provisioner(&cluster).await;
     let template = json!({"spec": claim("", "local-path")["spec"]});
     let volumes = json!([{"name": "scratch", "ephemeral": {"volumeClaimTemplate": template}}]);
     let spec = json!({"containers": [{"name": "c", "image": "i"}], "volumes": volumes});
     cluster.create::<Pod>(json!({"metadata": {"name": "p"}, "spec": spec})).await;
     let claims = cluster.api::<PersistentVolumeClaim>();
-    cluster.until("a claim", || async { claims.get_opt("p-scratch").await.unwrap().is_some() }).await;
-    let waits = "WaitForPodScheduled waiting for pod p to be scheduled".to_owned();
-    cluster.until("an event", || async { cluster.events().await.contains(&waits) }).await;
-    choose_node(&cluster, "p-scratch").await;
-    cluster.until("bound", || async { phase(&cluster, "p-scratch").await == "Bound" }).await;
+    cluster.wait_until("a claim", || async { claims.get_opt("p-scratch").await.unwrap().is_some() }).await;
+    let expected_event = "WaitForPodScheduled waiting for pod p to be scheduled".to_owned();
+    cluster.wait_until("an event", || async { cluster.events().await.contains(&expected_event) }).await;
+    select_node(&cluster, "p-scratch").await;
+    cluster.wait_until("bound", || async { phase(&cluster, "p-scratch").await == "Bound" }).await;
 }
 
-/// A volume to be recycled that the claim `first` has left, and the claim `second` waits for.
-async fn leave_for_recycling(cluster: &Cluster) {
+/// Creates a PV with the `Recycle` policy that the PVC `first` has released and the PVC `second` is waiting for.
+async fn release_recyclable_volume(cluster: &Cluster) {
     let spec = json!({"accessModes": ["ReadWriteOnce"], "storageClassName": "by-hand", "capacity": {"storage": "1Gi"},
         "persistentVolumeReclaimPolicy": "Recycle", "hostPath": {"path": "/srv"}});
     let volume = from(json!({"metadata": {"name": "v"}, "spec": spec}));
@@ -158,25 +160,25 @@ async fn leave_for_recycling(cluster: &Cluster) {
         .await
         .unwrap();
     cluster.create::<PersistentVolumeClaim>(claim("first", "by-hand")).await;
-    cluster.until("bound", || async { phase(cluster, "first").await == "Bound" }).await;
+    cluster.wait_until("bound", || async { phase(cluster, "first").await == "Bound" }).await;
     cluster.create::<PersistentVolumeClaim>(claim("second", "by-hand")).await;
     cluster.api::<PersistentVolumeClaim>().delete("first", &DeleteParams::default()).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
-async fn recycling_survives() {
-    survive(Server::Real, &STORAGE, |cluster| {
+async fn pv_recycling_converges_under_fault_injection() {
+    assert_converges_under_faults(ServerKind::Real, &STORAGE, |cluster| {
         Box::pin(async move {
-            leave_for_recycling(&cluster).await;
+            release_recyclable_volume(&cluster).await;
             let pods: Api<Pod> = Api::namespaced(cluster.client.clone(), "default");
             let has_recycler = || async { pods.get_opt("recycler-for-v").await.unwrap().is_some() };
-            cluster.until("a recycler", has_recycler).await;
-            rest().await;
+            cluster.wait_until("a recycler", has_recycler).await;
+            settle().await;
             assert_eq!(phase(&cluster, "second").await, "Pending", "it has not been emptied");
             let patch = Patch::Merge(json!({"status": {"phase": "Succeeded"}}));
             pods.patch_status("recycler-for-v", &PatchParams::default(), &patch).await.unwrap();
-            cluster.until("bound again", || async { phase(&cluster, "second").await == "Bound" }).await;
-            rest().await;
+            cluster.wait_until("bound again", || async { phase(&cluster, "second").await == "Bound" }).await;
+            settle().await;
             assert!(!has_recycler().await, "nobody empties what the second claim has");
             volume_phase(&cluster, "v").await
         })
@@ -185,22 +187,22 @@ async fn recycling_survives() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_recycled_volume_is_the_next_claim_s_once_it_has_been_emptied() {
-    let cluster = Cluster::start(Server::Real, &STORAGE).await;
-    leave_for_recycling(&cluster).await;
+async fn recycled_pv_binds_next_pvc_after_recycler_succeeds() {
+    let cluster = Cluster::start(ServerKind::Real, &STORAGE).await;
+    release_recyclable_volume(&cluster).await;
     let pods: Api<Pod> = Api::namespaced(cluster.client.clone(), "default");
     let recycler = || async { pods.get_opt("recycler-for-v").await.unwrap() };
-    cluster.until("a recycler", || async { recycler().await.is_some() }).await;
+    cluster.wait_until("a recycler", || async { recycler().await.is_some() }).await;
     let end = async |phase: &str| {
         let patch = Patch::Merge(json!({"status": {"phase": phase}}));
         pods.patch_status("recycler-for-v", &PatchParams::default(), &patch).await.unwrap();
     };
     end("Failed").await;
-    cluster.until("failed", || async { volume_phase(&cluster, "v").await == "Failed" }).await;
+    cluster.wait_until("failed", || async { volume_phase(&cluster, "v").await == "Failed" }).await;
     pods.delete("recycler-for-v", &DeleteParams::default()).await.unwrap();
-    cluster.until("another attempt", || async { recycler().await.is_some() }).await;
+    cluster.wait_until("another attempt", || async { recycler().await.is_some() }).await;
     assert_eq!(phase(&cluster, "second").await, "Pending");
     end("Succeeded").await;
-    cluster.until("bound again", || async { phase(&cluster, "second").await == "Bound" }).await;
-    cluster.until("no recycler", || async { recycler().await.is_none() }).await;
+    cluster.wait_until("bound again", || async { phase(&cluster, "second").await == "Bound" }).await;
+    cluster.wait_until("no recycler", || async { recycler().await.is_none() }).await;
 }

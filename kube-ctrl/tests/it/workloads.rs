@@ -1,6 +1,6 @@
-//! Deployments, sets and services over the fake API.
+//! Deployment, ReplicaSet and Service tests against the fake and the real API server.
 
-use super::cluster::{Cluster, Server, on_both};
+use super::cluster::{Cluster, ServerKind, on_both};
 use k8s_openapi::api::apps::v1::{Deployment, ReplicaSet};
 use k8s_openapi::api::core::v1::{Endpoints, Pod, Service};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
@@ -11,16 +11,16 @@ use std::collections::BTreeSet;
 use tokio_util::sync::CancellationToken;
 
 on_both!(
-    a_deployment_comes_up_and_says_so,
-    an_update_rolls_and_undo_takes_the_old_set_again,
-    scaling_replacing_and_recreating,
-    a_stuck_rollout_times_out,
-    scaling_a_stuck_rollout_keeps_its_proportions,
-    changes_during_a_rollout_start_a_new_one,
-    a_service_follows_its_pods,
+    deployment_rolls_out_and_reports_conditions_and_events,
+    deployment_rollback_reuses_old_replicaset,
+    deployment_scales_replaces_pods_and_recreates,
+    stuck_rollout_exceeds_progress_deadline,
+    stuck_rollout_scales_proportionally,
+    template_change_during_rollout_starts_new_rollout,
+    service_endpoints_track_pods,
 );
 
-pub(crate) fn web(replicas: i32) -> Value {
+pub(crate) fn web_deployment(replicas: i32) -> Value {
     json!({
         "metadata": {"name": "web", "labels": {"app": "web"}},
         "spec": {
@@ -37,7 +37,7 @@ pub(crate) fn web(replicas: i32) -> Value {
     })
 }
 
-fn image(tag: &str) -> Value {
+fn image_patch(tag: &str) -> Value {
     json!({"spec": {"template": {"spec": {"containers": [{"name": "c", "image": tag}]}}}})
 }
 
@@ -57,23 +57,23 @@ async fn slices(cluster: &Cluster) -> Vec<EndpointSlice> {
 const WORKLOADS: [&str; 4] =
     ["deployment-controller", "replicaset-controller", "endpointslice-controller", "endpoints-controller"];
 
-async fn a_deployment_comes_up_and_says_so(server: Server) {
+async fn deployment_rolls_out_and_reports_conditions_and_events(server: ServerKind) {
     let cluster = Cluster::start(server, &WORKLOADS).await;
     cluster.run_pods();
-    cluster.create::<Deployment>(web(3)).await;
-    cluster.until("rolled out", || is_rolled_out(&cluster, 3)).await;
+    cluster.create::<Deployment>(web_deployment(3)).await;
+    cluster.wait_until("rolled out", || is_rolled_out(&cluster, 3)).await;
 
     let deployment = cluster.deployment().await;
     assert_eq!(deployment.metadata.annotations.unwrap()["deployment.kubernetes.io/revision"], "1");
     let set = cluster.list::<ReplicaSet>().await.remove(0).metadata.name.unwrap();
     cluster
-        .until("complete", || async {
+        .wait_until("complete", || async {
             let conditions = cluster.deployment().await.status.unwrap().conditions.unwrap();
             conditions.iter().any(|c| c.reason.as_deref() == Some("NewReplicaSetAvailable"))
         })
         .await;
     let conditions = cluster.deployment().await.status.unwrap().conditions.unwrap();
-    let said: BTreeSet<_> = conditions
+    let actual: BTreeSet<_> = conditions
         .iter()
         .map(|c| (c.type_.clone().value(), c.status.clone().value(), c.message.clone().unwrap()))
         .collect();
@@ -85,7 +85,7 @@ async fn a_deployment_comes_up_and_says_so(server: Server) {
             format!("ReplicaSet \"{set}\" has successfully progressed."),
         ),
     ];
-    assert_eq!(said, BTreeSet::from(expected));
+    assert_eq!(actual, BTreeSet::from(expected));
 
     let pods: Vec<Pod> = cluster.list().await;
     assert_eq!(pods.len(), 3);
@@ -101,22 +101,22 @@ async fn a_deployment_comes_up_and_says_so(server: Server) {
     );
 }
 
-async fn an_update_rolls_and_undo_takes_the_old_set_again(server: Server) {
+async fn deployment_rollback_reuses_old_replicaset(server: ServerKind) {
     let cluster = Cluster::start(server, &WORKLOADS).await;
     cluster.run_pods();
-    cluster.create::<Deployment>(web(4)).await;
-    cluster.until("rolled out", || is_rolled_out(&cluster, 4)).await;
+    cluster.create::<Deployment>(web_deployment(4)).await;
+    cluster.wait_until("rolled out", || is_rolled_out(&cluster, 4)).await;
 
-    cluster.patch_deployment(image("demo:2")).await;
-    cluster.until("updated", || is_rolled_out(&cluster, 4)).await;
-    assert_eq!(cluster.sizes().await, [("1".into(), 0), ("2".into(), 4)]);
+    cluster.patch_deployment(image_patch("demo:2")).await;
+    cluster.wait_until("updated", || is_rolled_out(&cluster, 4)).await;
+    assert_eq!(cluster.replica_set_sizes().await, [("1".into(), 0), ("2".into(), 4)]);
 
-    cluster.patch_deployment(image("demo:1")).await;
-    cluster.until("updated again", || is_rolled_out(&cluster, 4)).await;
-    assert_eq!(cluster.sizes().await.last(), Some(&("3".into(), 4)));
+    cluster.patch_deployment(image_patch("demo:1")).await;
+    cluster.wait_until("updated again", || is_rolled_out(&cluster, 4)).await;
+    assert_eq!(cluster.replica_set_sizes().await.last(), Some(&("3".into(), 4)));
 
-    cluster.patch_deployment(image("demo:2")).await;
-    cluster.until("undone", || is_rolled_out(&cluster, 4)).await;
+    cluster.patch_deployment(image_patch("demo:2")).await;
+    cluster.wait_until("undone", || is_rolled_out(&cluster, 4)).await;
     let sets: Vec<ReplicaSet> = cluster.list().await;
     let current = sets.iter().find(|set| set.spec.given().unwrap().replicas == Some(4)).unwrap();
     let annotations = current.metadata.annotations.as_ref().unwrap();
@@ -124,18 +124,18 @@ async fn an_update_rolls_and_undo_takes_the_old_set_again(server: Server) {
     assert_eq!(annotations["deployment.kubernetes.io/revision-history"], "2");
 }
 
-async fn scaling_replacing_and_recreating(server: Server) {
+async fn deployment_scales_replaces_pods_and_recreates(server: ServerKind) {
     let cluster = Cluster::start(server, &WORKLOADS).await;
     cluster.run_pods();
-    cluster.create::<Deployment>(web(2)).await;
-    cluster.until("rolled out", || is_rolled_out(&cluster, 2)).await;
+    cluster.create::<Deployment>(web_deployment(2)).await;
+    cluster.wait_until("rolled out", || is_rolled_out(&cluster, 2)).await;
 
     cluster.patch_deployment(json!({"spec": {"replicas": 5}})).await;
-    cluster.until("scaled up", || is_rolled_out(&cluster, 5)).await;
+    cluster.wait_until("scaled up", || is_rolled_out(&cluster, 5)).await;
     let victim = cluster.list::<Pod>().await.remove(0).metadata.name.unwrap();
     cluster.api::<Pod>().delete(&victim, &DeleteParams::default()).await.unwrap();
     cluster
-        .until("replaced", || async {
+        .wait_until("replaced", || async {
             let pods: Vec<Pod> = cluster.list().await;
             pods.len() == 5 && pods.iter().all(|pod| pod.metadata.name.as_ref() != Some(&victim))
         })
@@ -144,16 +144,16 @@ async fn scaling_replacing_and_recreating(server: Server) {
     cluster
         .patch_deployment(json!({"spec": {"strategy": {"type": "Recreate", "rollingUpdate": null}}}))
         .await;
-    cluster.patch_deployment(image("demo:2")).await;
-    cluster.until("recreated", || is_rolled_out(&cluster, 5)).await;
-    assert_eq!(cluster.sizes().await, [("1".into(), 0), ("2".into(), 5)]);
+    cluster.patch_deployment(image_patch("demo:2")).await;
+    cluster.wait_until("recreated", || is_rolled_out(&cluster, 5)).await;
+    assert_eq!(cluster.replica_set_sizes().await, [("1".into(), 0), ("2".into(), 5)]);
     cluster.patch_deployment(json!({"spec": {"replicas": 1}})).await;
-    cluster.until("scaled down", || is_rolled_out(&cluster, 1)).await;
+    cluster.wait_until("scaled down", || is_rolled_out(&cluster, 1)).await;
 }
 
-async fn a_stuck_rollout_times_out(server: Server) {
+async fn stuck_rollout_exceeds_progress_deadline(server: ServerKind) {
     let cluster = Cluster::start(server, &WORKLOADS).await;
-    cluster.create::<Deployment>(web(1)).await;
+    cluster.create::<Deployment>(web_deployment(1)).await;
     let mut deployment = cluster.deployment().await;
     for _ in 0..700 {
         tokio::time::sleep(std::time::Duration::from_secs(1)).await;
@@ -165,32 +165,32 @@ async fn a_stuck_rollout_times_out(server: Server) {
     assert_eq!(progressing.status.clone().value(), "False");
 }
 
-async fn scaling_a_stuck_rollout_keeps_its_proportions(server: Server) {
+async fn stuck_rollout_scales_proportionally(server: ServerKind) {
     let cluster = Cluster::start(server, &WORKLOADS).await;
     cluster.run_pods();
-    let mut deployment = web(10);
+    let mut deployment = web_deployment(10);
     deployment["spec"]["strategy"]["rollingUpdate"] = json!({"maxSurge": 3, "maxUnavailable": 2});
     cluster.create::<Deployment>(deployment).await;
-    cluster.until("rolled out", || is_rolled_out(&cluster, 10)).await;
-    let mut broken = image("demo:404");
+    cluster.wait_until("rolled out", || is_rolled_out(&cluster, 10)).await;
+    let mut broken = image_patch("demo:404");
     broken["spec"]["template"]["metadata"] = json!({"annotations": {"stuck": "yes"}});
     cluster.patch_deployment(broken).await;
     let sizes = |old, new| [("1".to_owned(), old), ("2".to_owned(), new)];
-    cluster.until("it is stuck", || async { cluster.sizes().await == sizes(8, 5) }).await;
+    cluster.wait_until("it is stuck", || async { cluster.replica_set_sizes().await == sizes(8, 5) }).await;
     cluster.patch_deployment(json!({"spec": {"replicas": 30}})).await;
-    cluster.until("both grow", || async { cluster.sizes().await == sizes(20, 13) }).await;
+    cluster.wait_until("both grow", || async { cluster.replica_set_sizes().await == sizes(20, 13) }).await;
 }
 
-async fn changes_during_a_rollout_start_a_new_one(server: Server) {
+async fn template_change_during_rollout_starts_new_rollout(server: ServerKind) {
     let cluster = Cluster::start(server, &WORKLOADS).await;
     cluster.run_pods();
-    cluster.create::<Deployment>(web(4)).await;
+    cluster.create::<Deployment>(web_deployment(4)).await;
     for tag in ["demo:2", "demo:3", "demo:4"] {
         tokio::time::sleep(std::time::Duration::from_secs(2)).await;
-        cluster.patch_deployment(image(tag)).await;
+        cluster.patch_deployment(image_patch(tag)).await;
     }
-    cluster.until("only the last is left", || is_rolled_out(&cluster, 4)).await;
-    let sizes = cluster.sizes().await;
+    cluster.wait_until("only the last is left", || is_rolled_out(&cluster, 4)).await;
+    let sizes = cluster.replica_set_sizes().await;
     assert_eq!(
         sizes.iter().filter(|(_, size)| *size > 0).collect::<Vec<_>>(),
         [&("4".to_owned(), 4)],
@@ -198,7 +198,7 @@ async fn changes_during_a_rollout_start_a_new_one(server: Server) {
     );
 }
 
-async fn a_service_follows_its_pods(server: Server) {
+async fn service_endpoints_track_pods(server: ServerKind) {
     let cluster = Cluster::start(server, &WORKLOADS).await;
     let service = json!({
         "metadata": {"name": "web"},
@@ -206,11 +206,11 @@ async fn a_service_follows_its_pods(server: Server) {
                  "ports": [{"name": "", "port": 80, "targetPort": "http", "protocol": "TCP"}]},
     });
     cluster.create::<Service>(service).await;
-    cluster.until("an empty slice", || async { slices(&cluster).await.len() == 1 }).await;
+    cluster.wait_until("an empty slice", || async { slices(&cluster).await.len() == 1 }).await;
     cluster.run_pods();
-    cluster.create::<Deployment>(web(3)).await;
+    cluster.create::<Deployment>(web_deployment(3)).await;
     cluster
-        .until("three endpoints", || async {
+        .wait_until("three endpoints", || async {
             let slices = slices(&cluster).await;
             let ready = slices.iter().flat_map(|slice| slice.endpoints.items()).filter(|endpoint| {
                 endpoint.conditions.as_ref().and_then(|conditions| conditions.ready) == Some(true)
@@ -223,7 +223,7 @@ async fn a_service_follows_its_pods(server: Server) {
     assert_eq!(slice.metadata.labels.unwrap()["kubernetes.io/service-name"], "web");
 
     cluster
-        .until("endpoints agree", || async {
+        .wait_until("endpoints agree", || async {
             let endpoints = cluster.api::<Endpoints>().get_opt("web").await.unwrap();
             let subsets = endpoints.and_then(|endpoints| endpoints.subsets).unwrap_or_default();
             subsets.len() == 1 && subsets[0].addresses.as_ref().is_some_and(|addresses| addresses.len() == 3)
@@ -231,7 +231,7 @@ async fn a_service_follows_its_pods(server: Server) {
         .await;
     cluster.patch_deployment(json!({"spec": {"replicas": 0}})).await;
     cluster
-        .until("all gone", || async {
+        .wait_until("all gone", || async {
             let slices = slices(&cluster).await;
             slices.len() == 1 && slices[0].endpoints.items().is_empty()
         })
@@ -239,13 +239,13 @@ async fn a_service_follows_its_pods(server: Server) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_a_deployment_that_recreates_waits_for_the_list_of_pods() {
-    let cluster = Cluster::bare(Server::Real).await;
-    cluster.furnish(&[]).await;
-    let mut recreating = web(1);
+async fn only_recreate_deployment_waits_for_pod_cache_sync() {
+    let cluster = Cluster::bare(ServerKind::Real).await;
+    cluster.create_defaults(&[]).await;
+    let mut recreating = web_deployment(1);
     (recreating["metadata"]["name"], recreating["spec"]["strategy"]) =
         ("anew".into(), json!({"type": "Recreate"}));
-    cluster.create::<Deployment>(web(1)).await;
+    cluster.create::<Deployment>(web_deployment(1)).await;
     cluster.create::<Deployment>(recreating).await;
     let (client, listing) = (cluster.client.clone(), CancellationToken::new());
     let listed = listing.clone();
@@ -269,5 +269,5 @@ async fn only_a_deployment_that_recreates_waits_for_the_list_of_pods() {
     let sets = cluster.list::<ReplicaSet>().await;
     assert!(sets.len() == 1 && sets[0].metadata.name.as_ref().unwrap().starts_with("web-"), "{sets:?}");
     listing.cancel();
-    cluster.until("both have a set", || async { cluster.list::<ReplicaSet>().await.len() == 2 }).await;
+    cluster.wait_until("both have a set", || async { cluster.list::<ReplicaSet>().await.len() == 2 }).await;
 }

@@ -20,34 +20,36 @@ pub struct Backend {
     pub endpoints: Vec<SocketAddr>,
     /// Whether the endpoints use HTTP/2 with prior knowledge (h2c).
     pub http2: bool,
-    /// Whether the Service exists, and has the port.
+    /// Whether the Service exists and has the requested port.
     pub(crate) has_port: bool,
     /// The server name, possibly empty, if the endpoints use TLS.
     pub(crate) tls: Option<Arc<str>>,
-    /// Instead of the proxy's.
+    /// Overrides the proxy's default connect timeout.
     pub(crate) connect_timeout: Option<Duration>,
-    turn: AtomicUsize,
+    next_index: AtomicUsize,
 }
 
 impl Backend {
-    /// What an Ingress's backend stands for; without endpoints where the Service or its port is missing.
-    pub(crate) fn of(
+    /// Resolves an Ingress's Service backend. The result has no endpoints if the Service or its port is missing.
+    pub(crate) fn from_service(
         namespace: &str,
-        wanted: &IngressServiceBackend,
+        reference: &IngressServiceBackend,
         service: Option<&Service>,
         slices: &[Arc<EndpointSlice>],
     ) -> Self {
         let (number, label) =
-            wanted.port.as_ref().map_or((None, None), |port| (port.number, port.name.as_ref()));
-        let shown = label.cloned().or_else(|| number.map(|number| number.to_string())).unwrap_or_default();
-        let mut backend = Self { name: format!("{namespace}/{}:{shown}", wanted.name), ..Self::default() };
+            reference.port.as_ref().map_or((None, None), |port| (port.number, port.name.as_ref()));
+        let port_label =
+            label.cloned().or_else(|| number.map(|number| number.to_string())).unwrap_or_default();
+        let mut backend =
+            Self { name: format!("{namespace}/{}:{port_label}", reference.name), ..Self::default() };
         let mut ports =
             service.and_then(|service| service.spec.as_ref()?.ports.as_ref()).into_iter().flatten();
-        let is_wanted = |port: &&ServicePort| match label {
+        let is_referenced = |port: &&ServicePort| match label {
             Some(label) => port.name.as_ref() == Some(label),
             None => Some(port.port) == number,
         };
-        let Some(port) = ports.find(|port| is_wanted(port) && is_tcp(port)) else { return backend };
+        let Some(port) = ports.find(|port| is_referenced(port) && is_tcp(port)) else { return backend };
         backend.has_port = true;
         backend.http2 = matches!(port.app_protocol.as_deref(), Some("kubernetes.io/h2c" | "grpc"));
         let all = |usable: fn(&Endpoint) -> bool| {
@@ -58,20 +60,20 @@ impl Backend {
         };
         backend.endpoints = all(is_ready);
         if backend.endpoints.is_empty() {
-            backend.endpoints = all(is_draining);
+            backend.endpoints = all(is_serving_terminating);
         }
         backend
     }
 
-    /// Servers outside of the cluster.
-    pub(crate) fn at(endpoints: Vec<SocketAddr>, tls: Option<Arc<str>>) -> Self {
+    /// Creates a backend with fixed addresses, for servers outside the cluster.
+    pub(crate) fn from_addresses(endpoints: Vec<SocketAddr>, tls: Option<Arc<str>>) -> Self {
         Self { endpoints, tls, ..Self::default() }
     }
 
-    /// The endpoints, beginning with that of this index, or else with another one each time.
-    pub(crate) fn beginning_with(&self, first: Option<usize>) -> impl Iterator<Item = SocketAddr> {
-        let first =
-            first.unwrap_or_else(|| self.turn.fetch_add(1, Ordering::Relaxed)) % self.endpoints.len().max(1);
+    /// Iterates over all endpoints, starting at index `first`, or in round-robin order if it is `None`.
+    pub(crate) fn endpoints_from(&self, first: Option<usize>) -> impl Iterator<Item = SocketAddr> {
+        let first = first.unwrap_or_else(|| self.next_index.fetch_add(1, Ordering::Relaxed))
+            % self.endpoints.len().max(1);
         let (before, from) = self.endpoints.split_at(first);
         from.iter().chain(before).copied()
     }
@@ -85,7 +87,7 @@ fn is_ready(endpoint: &Endpoint) -> bool {
     endpoint.conditions.as_ref().and_then(|conditions| conditions.ready).unwrap_or(true)
 }
 
-fn is_draining(endpoint: &Endpoint) -> bool {
+fn is_serving_terminating(endpoint: &Endpoint) -> bool {
     let conditions = endpoint.conditions.as_ref();
     conditions.is_some_and(|c| c.terminating == Some(true) && c.serving.unwrap_or(true))
 }
@@ -101,7 +103,8 @@ fn addresses<'a>(
     let numbers: Vec<u16> = same.filter_map(|port| u16::try_from(port.port?).ok()).collect();
     let ips = slice.endpoints.items().iter().filter(move |endpoint| usable(endpoint));
     let ips = ips.filter_map(|endpoint| endpoint.addresses.first()?.parse::<IpAddr>().ok());
-    // The API server refuses loopback and link-local endpoints, but not in the guise of a name or of a mapped address.
+    // The API server rejects loopback and link-local endpoints, but not when they are written as an FQDN or
+    // an IPv4-mapped address.
     let ips = ips.filter(|ip| slice.address_type != "FQDN" && *ip == ip.to_canonical());
     ips.flat_map(move |ip| numbers.clone().into_iter().map(move |number| SocketAddr::new(ip, number)))
 }

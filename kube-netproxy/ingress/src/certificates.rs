@@ -1,4 +1,4 @@
-//! Certificates by host, from Secrets.
+//! Selects the TLS certificate for a connection by SNI host name.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -13,16 +13,16 @@ use rustls::sign::CertifiedKey;
 use tokio_rustls::TlsAcceptor;
 
 use crate::Error;
-use crate::gateway::names;
-use crate::ownership::Owners;
-use crate::routes::host_name;
+use crate::gateway::matching_host_keys;
+use crate::ownership::HostOwners;
+use crate::routes::normalize_host;
 
 /// A TLS certificate chain and its private key, in PEM.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Identity {
     /// The leaf certificate, followed by its issuers.
     pub cert_pem: String,
-    /// Its private key.
+    /// The private key of the leaf certificate.
     pub key_pem: String,
 }
 
@@ -32,53 +32,54 @@ impl fmt::Debug for Identity {
     }
 }
 
-/// Reads a certificate and its key, which have to belong together.
+/// Parses a PEM certificate chain and its private key, which must match.
 ///
 /// # Errors
-/// [`Error::Certificate`] if they cannot be used.
-pub(crate) fn certified(cert: &[u8], key: &[u8]) -> Result<Arc<CertifiedKey>, Error> {
-    let wrong = |error: &dyn fmt::Display| Error::Certificate(error.to_string());
+/// Returns [`Error::Certificate`] if the certificate or key is invalid, or they do not match.
+pub(crate) fn parse_certified_key(cert: &[u8], key: &[u8]) -> Result<Arc<CertifiedKey>, Error> {
+    let invalid = |error: &dyn fmt::Display| Error::Certificate(error.to_string());
     let chain: Vec<_> =
-        CertificateDer::pem_slice_iter(cert).collect::<Result<_, _>>().map_err(|error| wrong(&error))?;
+        CertificateDer::pem_slice_iter(cert).collect::<Result<_, _>>().map_err(|error| invalid(&error))?;
     if chain.is_empty() {
         return Err(Error::Certificate("no certificate found".into()));
     }
-    let key = PrivateKeyDer::from_pem_slice(key).map_err(|error| wrong(&error))?;
-    let certified = CertifiedKey::from_der(chain, key, &default_provider());
-    certified.map(Arc::new).map_err(|error| wrong(&error))
+    let key = PrivateKeyDer::from_pem_slice(key).map_err(|error| invalid(&error))?;
+    let parse_certified_key = CertifiedKey::from_der(chain, key, &default_provider());
+    parse_certified_key.map(Arc::new).map_err(|error| invalid(&error))
 }
 
-/// Certificates by host.
-pub(crate) type Hosts = HashMap<String, Arc<CertifiedKey>>;
+/// TLS certificates, keyed by host name.
+pub(crate) type HostCertificates = HashMap<String, Arc<CertifiedKey>>;
 
-/// The certificates of one socket.
+/// The source of the certificates for one listener.
 #[derive(Debug)]
-pub(crate) enum Selection {
-    /// The socket that all share, where each host has its owner's certificate.
-    Shared(Arc<Owners>),
-    /// A socket of one Gateway, with the certificates of its listeners.
-    Gateway(Hosts),
+pub(crate) enum CertificateSource {
+    /// The shared HTTPS listener, where each host gets the certificate of the namespace that owns it.
+    Shared(Arc<HostOwners>),
+    /// A Gateway's dedicated socket, with the certificates of its listeners.
+    Gateway(HostCertificates),
 }
 
-/// Which certificate a name gets. Replaced as a whole while connections are made.
+/// Resolves an SNI name to a certificate. The certificate set can be replaced atomically while connections
+/// are accepted.
 #[derive(Debug, Default)]
-pub(crate) struct Certificates {
-    selection: RwLock<Option<Selection>>,
+pub(crate) struct CertificateResolver {
+    source: RwLock<Option<CertificateSource>>,
     fallback: Option<Arc<CertifiedKey>>,
-    /// Asked in the place of `fallback`.
+    /// A resolver for the default certificate, which takes precedence over `fallback`.
     pub(crate) default: RwLock<Option<Arc<dyn ResolvesServerCert>>>,
 }
 
-impl Certificates {
+impl CertificateResolver {
     pub(crate) fn new(fallback: Option<Arc<CertifiedKey>>) -> Self {
         Self { fallback, ..Self::default() }
     }
 
-    pub(crate) fn replace(&self, selection: Selection) {
-        *self.selection.write() = Some(selection);
+    pub(crate) fn replace(&self, source: CertificateSource) {
+        *self.source.write() = Some(source);
     }
 
-    /// Ends TLS with these.
+    /// Creates a TLS acceptor that terminates TLS with these certificates.
     pub(crate) fn acceptor(self: &Arc<Self>) -> TlsAcceptor {
         let builder = rustls::ServerConfig::builder_with_provider(Arc::new(default_provider()));
         let builder =
@@ -89,16 +90,16 @@ impl Certificates {
     }
 
     fn find(&self, name: Option<&str>) -> Option<Arc<CertifiedKey>> {
-        let (name, selection) = (host_name(name.unwrap_or_default()), self.selection.read());
-        let named = selection.as_ref().and_then(|selection| match selection {
-            Selection::Shared(owners) => owners.certificate(&name),
-            Selection::Gateway(hosts) => names(&name).find_map(|name| hosts.get(name)),
+        let (name, source) = (normalize_host(name.unwrap_or_default()), self.source.read());
+        let named = source.as_ref().and_then(|source| match source {
+            CertificateSource::Shared(owners) => owners.certificate(&name),
+            CertificateSource::Gateway(hosts) => matching_host_keys(&name).find_map(|name| hosts.get(name)),
         });
         named.cloned().or_else(|| self.fallback.clone().filter(|_| self.default.read().is_none()))
     }
 }
 
-impl ResolvesServerCert for Certificates {
+impl ResolvesServerCert for CertificateResolver {
     fn resolve(&self, client_hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         self.find(client_hello.server_name()).or_else(|| self.default.read().as_ref()?.resolve(client_hello))
     }

@@ -1,4 +1,4 @@
-//! Settings, and what can be wrong with them.
+//! The ingress proxy's configuration and error type.
 
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
@@ -21,13 +21,13 @@ pub struct Config {
     pub gateways: bool,
     /// A local address that Services can use as an endpoint. If set, each Gateway gets its own address and may listen
     /// on any port. The client then also needs permission to create, patch and delete Services and EndpointSlices, and
-    /// no other proxy may use the same controller name, unless they are [peers](crate::IngressProxy::among). Default: none.
+    /// no other proxy may use the same controller name, unless they are [peers](crate::IngressProxy::with_peers). Default: none.
     pub gateway_endpoint: Option<IpAddr>,
-    /// The ports of the sockets at [`Config::gateway_endpoint`]. Peers need a range that is free on all their nodes.
-    /// Default: none, the kernel chooses.
+    /// The port range for the Gateway sockets on [`Config::gateway_endpoint`]. Peers need a range that is
+    /// free on all their nodes. Default: none, the kernel chooses.
     pub gateway_ports: Option<RangeInclusive<u16>>,
-    /// Whether each TLS Secret in use has a watch of its own, for a client that may read only
-    /// [those](crate::IngressProxy::secrets). Default: false, all TLS Secrets are watched.
+    /// Whether each TLS Secret in use is watched individually, for a client that may read only [the Secrets
+    /// in use](crate::IngressProxy::secrets). Default: false, all TLS Secrets are watched.
     pub secrets_by_name: bool,
     /// Whether the proxy's sockets at [`Config::gateway_endpoint`] are published in the EndpointSlice
     /// `kube-system/cluster-ingress`, so that `kube-netproxy` treats them as a pod in network policies. Default: false.
@@ -37,8 +37,8 @@ pub struct Config {
     /// policies do not restrict. The client then also needs permission to read NetworkPolicies and namespaces. Default:
     /// false.
     pub network_policies: bool,
-    /// The pod and Service CIDRs. In these `auth-url` reaches only Services with a selector, and their pods. Default:
-    /// none.
+    /// The pod and Service CIDRs. Within these CIDRs, `auth-url` may reach only Services with a selector, and
+    /// their pods. Default: none.
     pub cluster_networks: Vec<IpNet>,
     /// The proxy's external addresses, published in the status of each Ingress and Gateway. Default: none, nothing is
     /// published.

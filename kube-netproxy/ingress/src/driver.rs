@@ -1,4 +1,5 @@
-//! Keeps routes and certificates in step with a cluster, and serves by them.
+//! The ingress controller's entry point: keeps routes and certificates in sync with the cluster, and serves
+//! traffic.
 
 mod rebuild;
 
@@ -16,11 +17,11 @@ use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
-use crate::certificates::{Certificates, certified};
-use crate::gateway::{Door, Ports};
-use crate::listen::Server;
-use crate::problems::Reporter;
-use crate::world::World;
+use crate::certificates::{CertificateResolver, parse_certified_key};
+use crate::cluster_state::ClusterState;
+use crate::gateway::{ListenerKey, SharedPorts};
+use crate::listen::ProxyServer;
+use crate::problems::ProblemReporter;
 use crate::{Config, Error, Metrics, Peers};
 
 /// An ingress controller and reverse proxy for a cluster's Ingresses and, optionally, its Gateways.
@@ -28,7 +29,7 @@ use crate::{Config, Error, Metrics, Peers};
 pub struct IngressProxy {
     client: Client,
     config: Config,
-    certificates: Arc<Certificates>,
+    certificates: Arc<CertificateResolver>,
     ready: watch::Sender<bool>,
     metrics: Metrics,
     runtimes: Vec<Handle>,
@@ -48,12 +49,13 @@ impl IngressProxy {
     /// annotations), and to write Events and Ingress status.
     ///
     /// # Errors
-    /// [`Error::Certificate`] if [`Config::fallback`] is invalid.
+    /// Returns [`Error::Certificate`] if [`Config::fallback`] is invalid.
     pub fn new(client: Client, config: Config) -> Result<Self, Error> {
         let fallback = config.fallback.as_ref();
-        let fallback =
-            fallback.map(|one| certified(one.cert_pem.as_bytes(), one.key_pem.as_bytes())).transpose()?;
-        let certificates = Arc::new(Certificates::new(fallback));
+        let fallback = fallback
+            .map(|identity| parse_certified_key(identity.cert_pem.as_bytes(), identity.key_pem.as_bytes()))
+            .transpose()?;
+        let certificates = Arc::new(CertificateResolver::new(fallback));
         Ok(Self {
             client,
             config,
@@ -70,17 +72,29 @@ impl IngressProxy {
     /// upstream connection pool. One single-threaded runtime per CPU works best: a request then never waits for another
     /// thread. The runtimes must outlive the proxy. Default: all connections use the runtime that runs the proxy.
     #[must_use]
-    pub fn on(mut self, runtimes: Vec<Handle>) -> Self {
+    pub fn with_runtimes(mut self, runtimes: Vec<Handle>) -> Self {
         self.runtimes = runtimes;
         self
     }
 
-    /// Makes this proxy one of several that serve the cluster alike, one on each node. Only the one that leads writes to the API,
-    /// and it publishes the addresses of all instead of [`Config::addresses`].
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `with_runtimes`")]
+    pub fn on(self, runtimes: Vec<Handle>) -> Self {
+        self.with_runtimes(runtimes)
+    }
+
+    /// Runs this proxy as one of several replicas, one per node. Only the leader writes to the API server,
+    /// and it publishes the addresses of all replicas instead of [`Config::addresses`].
     #[must_use]
-    pub fn among(mut self, peers: watch::Receiver<Peers>) -> Self {
+    pub fn with_peers(mut self, peers: watch::Receiver<Peers>) -> Self {
         self.peers = Some(peers);
         self
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `with_peers`")]
+    pub fn among(self, peers: watch::Receiver<Peers>) -> Self {
+        self.with_peers(peers)
     }
 
     /// Takes the default certificate from `resolver` instead of [`Config::fallback`], so that it can be renewed while the proxy runs.
@@ -90,19 +104,19 @@ impl IngressProxy {
         self
     }
 
-    /// The Secrets that the proxy serves with now: certificates, and the users of basic authentication.
+    /// Returns a receiver for the Secrets currently in use: TLS certificates and basic auth users.
     #[must_use]
     pub fn secrets(&self) -> watch::Receiver<BTreeSet<Key>> {
         self.secrets.subscribe()
     }
 
-    /// The proxy's metrics.
+    /// Returns the proxy's metrics.
     #[must_use]
     pub fn metrics(&self) -> Metrics {
         self.metrics.clone()
     }
 
-    /// Becomes true once all existing Ingresses can be served.
+    /// Returns a receiver that becomes true once all existing Ingresses can be served.
     #[must_use]
     pub fn ready(&self) -> watch::Receiver<bool> {
         self.ready.subscribe()
@@ -116,32 +130,35 @@ impl IngressProxy {
         https: Option<TcpListener>,
         shutdown: CancellationToken,
     ) -> BoxFuture<'static, ()> {
-        // An async function's code belongs to whoever polls it: boxed here, it is compiled in this crate, once.
+        // Boxing the future compiles it once, in this crate, instead of in every crate that polls it.
         Box::pin(self.serve(http, https, shutdown))
     }
 
     async fn serve(self, http: Option<TcpListener>, https: Option<TcpListener>, shutdown: CancellationToken) {
-        let server = Arc::new(Server::new(&self.config, self.metrics.clone(), &self.runtimes));
-        // The sockets close also where this future is dropped.
-        let end = shutdown.child_token();
-        let _end = end.clone().drop_guard();
+        let server = Arc::new(ProxyServer::new(&self.config, self.metrics.clone(), &self.runtimes));
+        // The drop guard also closes the listeners if this future is dropped.
+        let stop = shutdown.child_token();
+        let _stop_guard = stop.clone().drop_guard();
         let open = |listener: TcpListener, is_encrypted| {
             let port = listener.local_addr().map_or(0, |address| address.port());
-            server.open(
+            server.spawn_listener(
                 listener,
-                Door { gateway: None, port, is_encrypted },
+                ListenerKey { gateway: None, port, is_encrypted },
                 &self.certificates,
-                end.clone(),
+                stop.clone(),
             );
             port
         };
-        let ports = Ports { http: http.map(|one| open(one, false)), https: https.map(|one| open(one, true)) };
-        let (world, changed) = (World::default(), Arc::new(Notify::new()));
-        let followed = world.follow(&self.client, &self.config, &changed);
+        let ports = SharedPorts {
+            http: http.map(|socket| open(socket, false)),
+            https: https.map(|socket| open(socket, true)),
+        };
+        let (state, changed) = (ClusterState::default(), Arc::new(Notify::new()));
+        let watches = state.run_informers(&self.client, &self.config, &changed);
         ports.https.inspect(|port| server.forwarder.https_port.store(*port, Ordering::Relaxed));
         let (recorder, events) = Recorder::new(self.client.clone(), Clock::system());
-        let rebuilt = self.rebuild(&world, &changed, &server, ports, Reporter::new(recorder));
-        let work = futures::future::join4(followed, rebuilt, server.sweep(), events.run(end.clone()));
+        let rebuilds = self.rebuild(&state, &changed, &server, ports, ProblemReporter::new(recorder));
+        let work = futures::future::join4(watches, rebuilds, server.sweep_pools(), events.run(stop.clone()));
         shutdown.run_until_cancelled(work).await;
         server.tasks.close();
         let _ = tokio::time::timeout(self.config.drain, server.tasks.wait()).await;

@@ -4,7 +4,7 @@
 //! keep the routes up to date, serves HTTP/1.1, HTTP/2 and TLS on listeners that the caller opened, and publishes its
 //! addresses in each Ingress's status. With [`Config::gateways`] it also implements the Gateway API.
 //!
-//! It does no rate limiting. Several proxies serve one cluster as [`Peers`].
+//! Rate limiting is not supported. Several proxies can serve one cluster as [`Peers`].
 //!
 //! ```no_run
 //! # async fn example(client: kube::Client) -> Result<(), Box<dyn std::error::Error>> {
@@ -26,8 +26,8 @@
 //! - An exact host takes precedence over a wildcard (`*.example.com`, matching one label), and a wildcard over a rule
 //!   without a host. Then the longest path wins, and `Exact` wins over `Prefix`. `ImplementationSpecific` is treated as
 //!   `Prefix`. If two Ingresses have the same rule, the older one wins.
-//! - A default backend receives the requests for its Ingress's hosts that match no path; that of an Ingress without
-//!   hosts receives all remaining requests, except for the hosts of other namespaces.
+//! - A default backend receives the requests for its Ingress's hosts that match no path. The default backend
+//!   of an Ingress without hosts receives all remaining requests, except for the hosts of other namespaces.
 //! - A host belongs to the namespace of the oldest Ingress or Gateway that names it. The owner's rules come first, and a
 //!   newer object gets only the requests that they do not match. Other namespaces' wildcards, rules without a host,
 //!   annotations and certificates do not apply to it. The loser gets a `HostConflict` event. The owner's annotation
@@ -40,15 +40,16 @@
 //! - If a Secret becomes invalid, the previous certificate stays in use. Established connections keep theirs.
 //! - 404: no rule matches. 503: the Service has no endpoints. 502: no endpoint is reachable. 504: the response timed
 //!   out.
-//! - A connection stays on one thread if [`IngressProxy::on`] is given single-threaded runtimes. A request then takes
+//! - A connection stays on one thread if [`IngressProxy::with_runtimes`] is given single-threaded runtimes. A request then takes
 //!   less system CPU time than on a work-stealing runtime.
 //!
 //! # Annotations
 //! - Supported: ingress-nginx's `auth-type: basic` with `auth-secret`, `auth-secret-type` and `auth-realm`;
 //!   `allowlist-source-range`, `whitelist-source-range`, `denylist-source-range` and `satisfy`; `auth-url` with `auth-signin`,
 //!   `auth-method` and `auth-response-headers`; and `ssl-redirect` and `force-ssl-redirect` of any controller.
-//! - Also ingress-nginx's annotations for regular expressions, rewrites, redirects, body size, timeouts, the backend's
-//!   protocol, CORS and cookie affinity. One with an invalid value is reported and has no effect.
+//! - Also supported: ingress-nginx's annotations for regular expressions, rewrites, redirects, body size,
+//!   timeouts, the backend protocol, CORS and cookie affinity. An annotation with an invalid value is
+//!   reported and has no effect.
 //! - An Ingress with any other access-control annotation of a known controller (client certificates,
 //!   middlewares, plugins, snippets), or with an invalid one, fails closed: its rules still match and
 //!   return 503.
@@ -56,9 +57,9 @@
 //!   path's access control too.
 //! - The access control of an `ImplementationSpecific` path covers every path that begins with it: `/admin.php` for
 //!   `/admin`.
-//! - `auth-url` reaches no loopback or link-local address, and of a node only the proxy's own ports. See also
-//!   [`Config::network_policies`] and [`Config::cluster_networks`].
-//! - Events report these annotations, ignored annotations, and missing Services and Secrets.
+//! - `auth-url` cannot reach loopback or link-local addresses, and on a node can reach only the proxy's own
+//!   ports. See also [`Config::network_policies`] and [`Config::cluster_networks`].
+//! - Events report unsupported, invalid and ignored annotations, and missing Services and Secrets.
 //!
 //! # Gateways
 //! - Supported kinds: GatewayClass, Gateway, HTTPRoute, GRPCRoute (v1) and ReferenceGrant (v1beta1).
@@ -80,34 +81,35 @@
 //! - Retries, session persistence, policies, backend TLS and TLS passthrough are not supported. An HTTPRoute and a
 //!   GRPCRoute that share a hostname do not conflict: their rules are merged.
 //!
-//! | module | what it is |
+//! | module | purpose |
 //! |---|---|
-//! | `routes`, `backend` | which endpoints a request goes to |
-//! | `ownership` | which namespace a host belongs to |
-//! | `destinations` | which addresses a namespace may send the proxy to |
+//! | `routes`, `backend` | routing of Ingress requests to endpoints |
+//! | `ownership` | ownership of hosts by namespaces |
+//! | `destinations` | restrictions on the addresses that a namespace can make the proxy connect to |
 //! | `access`, `problems` | access control, and the Events of an Ingress |
-//! | `tuning` | the annotations that are not about access |
-//! | `peers` | several proxies of one cluster |
+//! | `tuning` | ingress-nginx annotations other than access control |
+//! | `peers` | running several proxy replicas in one cluster |
 //! | `secrets`, `certificates` | TLS Secrets, and certificates by host |
-//! | `forward`, `errand`, `head` | proxying one request |
-//! | `listen`, `doors`, `conversation`, `visitor` | listeners and client connections |
+//! | `forward`, `upstream_request`, `headers` | proxying one request |
+//! | `listen`, `gateway_listeners`, `connection`, `client_info` | listeners and client connections |
 //! | `upstream` | connections to endpoints |
-//! | `gateway` | the Gateway API: from objects to rules, and what a rule does |
+//! | `gateway` | the Gateway API: compiling objects to rules, and executing the rules |
 //! | `metrics` | Prometheus metrics |
-//! | `world`, `driver`, `writer` | cached cluster state, the watch loop, and API writes |
+//! | `cluster_state`, `driver`, `writer` | cached cluster state, the watch loop, and API writes |
 
 mod access;
 mod backend;
 mod certificates;
+mod client_info;
+mod cluster_state;
 mod config;
-mod conversation;
+mod connection;
 mod destinations;
-mod doors;
 mod driver;
-mod errand;
 mod forward;
 mod gateway;
-mod head;
+mod gateway_listeners;
+mod headers;
 mod listen;
 mod metrics;
 mod ownership;
@@ -119,10 +121,12 @@ mod secrets;
 mod tests;
 mod tuning;
 mod upstream;
-mod visitor;
-mod world;
+mod upstream_request;
 mod writer;
 
+#[doc(hidden)]
+#[deprecated(note = "renamed to `ServiceWithSlices`")]
+pub use self::ServiceWithSlices as Found;
 pub use backend::Backend;
 pub use certificates::Identity;
 pub use config::{Config, Error};
@@ -130,7 +134,7 @@ pub use driver::IngressProxy;
 pub use gateway::{definitions as gateway_definitions, gateway_class};
 pub use metrics::Metrics;
 pub use peers::{Peer, Peers};
-pub use routes::{Found, Routes};
+pub use routes::{Routes, ServiceWithSlices};
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

@@ -1,4 +1,4 @@
-//! Accepts connections, and gives each to a runtime.
+//! Accepts client connections and distributes them over the runtimes.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -12,55 +12,58 @@ use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::certificates::Certificates;
-use crate::conversation::Conversation;
+use crate::certificates::CertificateResolver;
+use crate::client_info::ClientInfo;
+use crate::connection::ClientConnection;
 use crate::forward::Forwarder;
-use crate::gateway::Door;
-use crate::upstream::Pool;
-use crate::visitor::Visitor;
+use crate::gateway::ListenerKey;
+use crate::upstream::ConnectionPool;
 use crate::{Config, Metrics};
 
-/// What all connections share.
-pub(crate) struct Server {
+/// The state shared by all listeners and client connections.
+pub(crate) struct ProxyServer {
     pub(crate) forwarder: Arc<Forwarder>,
     pub(crate) tasks: TaskTracker,
     metrics: Metrics,
-    slots: Arc<Semaphore>,
-    /// Where connections live, those of clients and those to endpoints. At least one.
-    lanes: Vec<(Handle, Arc<Pool>)>,
-    /// How many connections there have been.
-    turn: AtomicUsize,
+    connection_permits: Arc<Semaphore>,
+    /// The runtimes that serve connections, each with its own upstream connection pool. Never empty.
+    workers: Vec<(Handle, Arc<ConnectionPool>)>,
+    /// Number of accepted connections, used to pick the next runtime round-robin.
+    accepted: AtomicUsize,
 }
 
-impl Server {
-    /// Without any runtimes connections live on the caller's.
+impl ProxyServer {
+    /// Creates a server. If `runtimes` is empty, connections run on the caller's runtime.
     pub(crate) fn new(config: &Config, metrics: Metrics, runtimes: &[Handle]) -> Self {
         let runtimes = runtimes.iter().cloned().chain(runtimes.is_empty().then(Handle::current));
         Self {
             forwarder: Arc::new(Forwarder::new(config.clone())),
             tasks: TaskTracker::new(),
             metrics,
-            slots: Arc::new(Semaphore::new(config.connections.clamp(1, Semaphore::MAX_PERMITS))),
-            lanes: runtimes.map(|runtime| (runtime, Arc::new(Pool::new(config.connect_timeout)))).collect(),
-            turn: AtomicUsize::new(0),
+            connection_permits: Arc::new(Semaphore::new(config.connections.clamp(1, Semaphore::MAX_PERMITS))),
+            workers: runtimes
+                .map(|runtime| (runtime, Arc::new(ConnectionPool::new(config.connect_timeout))))
+                .collect(),
+            accepted: AtomicUsize::new(0),
         }
     }
 
-    /// Serves a socket until `end`, after which its connections take no further requests.
-    pub(crate) fn open(
+    /// Accepts connections on `listener` until `shutdown`, after which its connections take no further requests.
+    pub(crate) fn spawn_listener(
         self: &Arc<Self>,
         listener: TcpListener,
-        door: Door,
-        certificates: &Arc<Certificates>,
-        end: CancellationToken,
+        listener_key: ListenerKey,
+        certificates: &Arc<CertificateResolver>,
+        shutdown: CancellationToken,
     ) {
-        let (server, tls) = (self.clone(), door.is_encrypted.then(|| certificates.acceptor()));
+        let (server, tls) = (self.clone(), listener_key.is_encrypted.then(|| certificates.acceptor()));
         self.tasks.spawn(async move {
-            while let Some(accepted) =
-                end.run_until_cancelled(server.accept(&listener, &door, tls.clone(), &end)).await
+            while let Some(accepted) = shutdown
+                .run_until_cancelled(server.accept(&listener, &listener_key, tls.clone(), &shutdown))
+                .await
             {
                 if let Err(error) = accepted {
-                    // Usually too many open files: give others time to end.
+                    // Usually the file descriptor limit: back off so that other connections can close.
                     tracing::debug!(%error, "failed to accept connection");
                     sleep(Duration::from_millis(50)).await;
                 }
@@ -68,33 +71,39 @@ impl Server {
         });
     }
 
-    /// Gives the next connection to the runtime whose turn it is.
+    /// Accepts one connection and spawns it on the next runtime, round-robin.
     async fn accept(
         &self,
         listener: &TcpListener,
-        door: &Door,
+        listener_key: &ListenerKey,
         tls: Option<TlsAcceptor>,
-        end: &CancellationToken,
+        shutdown: &CancellationToken,
     ) -> std::io::Result<()> {
         let (stream, peer) = listener.accept().await?;
-        // Further ones wait in the kernel's queue. Taken before, a slot would be lost to each socket to which nobody comes.
-        let slot = self.slots.clone().acquire_owned().await.map_err(std::io::Error::other)?;
-        let (runtime, pool) = &self.lanes[self.turn.fetch_add(1, Ordering::Relaxed) % self.lanes.len()];
-        let visitor = Arc::new(Visitor::new(peer, door.clone(), pool.clone(), &self.metrics, slot));
-        // A token is locked whenever it is looked at, so each connection has its own.
-        let conversation =
-            Conversation { forwarder: self.forwarder.clone(), visitor, end: end.child_token() };
-        // The kernel tells the runtime of a socket in which it has been registered.
-        let _there = runtime.enter();
-        self.tasks.spawn(conversation.hold(TcpStream::from_std(stream.into_std()?)?, tls));
+        // Further connections wait in the listen backlog. The permit is acquired after accepting, since
+        // otherwise every idle listener would hold one.
+        let permit = self.connection_permits.clone().acquire_owned().await.map_err(std::io::Error::other)?;
+        let (runtime, pool) =
+            &self.workers[self.accepted.fetch_add(1, Ordering::Relaxed) % self.workers.len()];
+        let client_info =
+            Arc::new(ClientInfo::new(peer, listener_key.clone(), pool.clone(), &self.metrics, permit));
+        // Polling a cancellation token takes a lock, so each connection gets its own child token.
+        let connection = ClientConnection {
+            forwarder: self.forwarder.clone(),
+            client_info,
+            shutdown: shutdown.child_token(),
+        };
+        // Enter the target runtime, so that the socket is registered with its I/O driver.
+        let _runtime_guard = runtime.enter();
+        self.tasks.spawn(connection.serve(TcpStream::from_std(stream.into_std()?)?, tls));
         Ok(())
     }
 
-    /// Closes connections to endpoints that are of no use any more. Has no end.
-    pub(crate) async fn sweep(&self) {
+    /// Periodically closes idle upstream connections. Never returns.
+    pub(crate) async fn sweep_pools(&self) {
         loop {
-            sleep(Pool::PERIOD).await;
-            self.lanes.iter().for_each(|(_, pool)| pool.sweep());
+            sleep(ConnectionPool::SWEEP_INTERVAL).await;
+            self.workers.iter().for_each(|(_, pool)| pool.sweep());
         }
     }
 }

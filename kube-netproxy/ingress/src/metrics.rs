@@ -1,4 +1,4 @@
-//! What the proxy counts.
+//! The ingress proxy's Prometheus metrics.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,24 +12,24 @@ use prometheus_client::registry::Registry;
 
 /// The proxy's Prometheus metrics. Clones share their values; [`register`](Metrics::register) exposes them.
 #[derive(Debug, Clone, Default)]
-pub struct Metrics(Arc<Families>);
+pub struct Metrics(Arc<IngressMetrics>);
 
-type OfScheme = [(&'static str, &'static str); 1];
+type SchemeLabels = [(&'static str, &'static str); 1];
 
 #[derive(Debug)]
-struct Families {
-    requests: Family<OfAnswer, Counter>,
-    durations: Family<OfScheme, Histogram>,
-    connections: Family<OfScheme, Gauge>,
+struct IngressMetrics {
+    requests: Family<ResponseLabels, Counter>,
+    durations: Family<SchemeLabels, Histogram>,
+    connections: Family<SchemeLabels, Gauge>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct OfAnswer {
+struct ResponseLabels {
     scheme: &'static str,
     code: u16,
 }
 
-impl Default for Families {
+impl Default for IngressMetrics {
     fn default() -> Self {
         let durations = || Histogram::new(exponential_buckets(0.001, 2.0, 16));
         Self {
@@ -50,34 +50,34 @@ impl Metrics {
         registry.register("connections", "Connections of clients", all.connections.clone());
     }
 
-    /// Counts a connection until the value is dropped.
-    pub(crate) fn connected(&self, scheme: &'static str) -> Connected {
+    /// Counts a client connection as open until the returned value is dropped.
+    pub(crate) fn track_connection(&self, scheme: &'static str) -> ConnectionMetrics {
         self.0.connections.get_or_create(&[("scheme", scheme)]).inc();
-        let fine = self.0.requests.get_or_create(&OfAnswer { scheme, code: 200 }).clone();
+        let ok_responses = self.0.requests.get_or_create(&ResponseLabels { scheme, code: 200 }).clone();
         let durations = self.0.durations.get_or_create(&[("scheme", scheme)]).clone();
-        Connected { all: self.0.clone(), scheme, fine, durations }
+        ConnectionMetrics { all: self.0.clone(), scheme, ok_responses, durations }
     }
 }
 
-/// A connection that counts, with what most of its requests need already looked up.
-pub(crate) struct Connected {
-    all: Arc<Families>,
+/// The metrics of one open connection, with the most used series already looked up.
+pub(crate) struct ConnectionMetrics {
+    all: Arc<IngressMetrics>,
     scheme: &'static str,
-    fine: Counter,
+    ok_responses: Counter,
     durations: Histogram,
 }
 
-impl Connected {
-    pub(crate) fn answered(&self, code: u16, took: Duration) {
+impl ConnectionMetrics {
+    pub(crate) fn record_response(&self, code: u16, duration: Duration) {
         match code {
-            200 => self.fine.inc(),
-            _ => self.all.requests.get_or_create(&OfAnswer { scheme: self.scheme, code }).inc(),
+            200 => self.ok_responses.inc(),
+            _ => self.all.requests.get_or_create(&ResponseLabels { scheme: self.scheme, code }).inc(),
         };
-        self.durations.observe(took.as_secs_f64());
+        self.durations.observe(duration.as_secs_f64());
     }
 }
 
-impl Drop for Connected {
+impl Drop for ConnectionMetrics {
     fn drop(&mut self) {
         self.all.connections.get_or_create(&[("scheme", self.scheme)]).dec();
     }

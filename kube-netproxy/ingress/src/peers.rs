@@ -1,49 +1,51 @@
-//! Several proxies that serve one cluster.
+//! Support for several proxy replicas that serve one cluster.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use serde_json::{Value, json};
 
-/// The most addresses that a Gateway's status may have, less its own.
-const MOST_ADDRESSES: usize = 15;
-/// The most endpoints that an EndpointSlice may have.
-const MOST_ENDPOINTS: usize = 1000;
+/// The maximum number of addresses in a Gateway's status, minus one for its dedicated address.
+const MAX_ADDRESSES: usize = 15;
+/// The maximum number of endpoints in an EndpointSlice.
+const MAX_ENDPOINTS: usize = 1000;
 
-/// What a proxy knows of those that serve the same cluster; see [`IngressProxy::among`](crate::IngressProxy::among).
+/// The replicas that serve the same cluster, and whether this proxy is their leader; see
+/// [`IngressProxy::with_peers`](crate::IngressProxy::with_peers).
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Peers {
-    /// Whether this proxy is the one that writes statuses, Events, Services and EndpointSlices.
+    /// Whether this proxy is the leader, which writes statuses, Events, Services and EndpointSlices.
     pub leads: bool,
-    /// All proxies by the names of their nodes, this one too. Only the one that leads needs them.
+    /// All proxies, including this one, keyed by node name. Only the leader needs them.
     pub nodes: BTreeMap<String, Peer>,
 }
 
-/// The proxy of one node.
+/// The proxy replica on one node.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Peer {
-    /// Where it answers.
+    /// The addresses on which the replica serves traffic.
     pub addresses: Vec<IpAddr>,
-    /// Whether clients are sent there.
+    /// Whether the replica is ready to receive traffic.
     pub ready: bool,
 }
 
 impl Peers {
-    /// What statuses name.
+    /// Returns the addresses of the ready replicas, for Ingress and Gateway statuses.
     pub(crate) fn addresses(&self) -> Vec<IpAddr> {
         let ready = self.nodes.values().filter(|peer| peer.ready);
-        ready.flat_map(|peer| peer.addresses.iter().copied()).take(MOST_ADDRESSES).collect()
+        ready.flat_map(|peer| peer.addresses.iter().copied()).take(MAX_ADDRESSES).collect()
     }
 
-    /// Endpoints in the IP family of `like`. By their hints each node delivers to its own proxy, so that no port has to be open to others.
-    pub(crate) fn endpoints(&self, like: IpAddr) -> Value {
+    /// Returns the replicas as EndpointSlice endpoints in the IP family of `family_of`. Node hints make each
+    /// node use its own proxy, so the ports need not be open to other nodes.
+    pub(crate) fn endpoints(&self, family_of: IpAddr) -> Value {
         let endpoint = |(node, peer): (&String, &Peer)| {
-            let address = peer.addresses.iter().find(|address| address.is_ipv4() == like.is_ipv4())?;
+            let address = peer.addresses.iter().find(|address| address.is_ipv4() == family_of.is_ipv4())?;
             Some(json!({"addresses": [address], "conditions": {"ready": peer.ready}, "nodeName": node,
                 "hints": {"forNodes": [{"name": node}]}}))
         };
-        self.nodes.iter().filter_map(endpoint).take(MOST_ENDPOINTS).collect()
+        self.nodes.iter().filter_map(endpoint).take(MAX_ENDPOINTS).collect()
     }
 }

@@ -1,4 +1,4 @@
-//! What is wrong with Ingresses, Gateways and routes, told as events.
+//! Reports problems with Ingresses, Gateways and routes as Events.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -6,13 +6,13 @@ use std::time::Duration;
 use k8s_openapi::api::core::v1::ObjectReference;
 use k8s_openapi::api::networking::v1::Ingress;
 use kube_ctrl_informer::Key;
-use kube_ctrl_informer::events::{Happening, Recorder, Severity};
+use kube_ctrl_informer::events::{EventRecord, Recorder, Severity};
 use tokio::time::Instant;
 
-/// Events expire after an hour, so what is still wrong is told again.
-pub(crate) const AGAIN: Duration = Duration::from_secs(1800);
+/// Interval for reporting persistent problems again, since Events expire after an hour.
+pub(crate) const REPORT_INTERVAL: Duration = Duration::from_secs(1800);
 
-/// One thing that is wrong with an object.
+/// A problem with an object, as the reason and message of a warning Event.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Problem {
     pub(crate) reason: &'static str,
@@ -25,7 +25,7 @@ impl Problem {
     }
 }
 
-/// The Secrets of `spec.tls` that are not there.
+/// Returns a problem for each Secret in `spec.tls` that does not exist.
 pub(crate) fn missing_certificates(ingress: &Ingress, exists: impl Fn(&Key) -> bool) -> Vec<Problem> {
     let entries = ingress.spec.iter().flat_map(|spec| spec.tls.iter().flatten());
     let namespace = ingress.metadata.namespace.as_deref().unwrap_or_default();
@@ -35,31 +35,31 @@ pub(crate) fn missing_certificates(ingress: &Ingress, exists: impl Fn(&Key) -> b
     keys.filter(|key| !exists(key)).map(missing).collect()
 }
 
-/// Tells each problem once, however often routes are rebuilt.
-pub(crate) struct Reporter {
+/// Records each problem as an Event once per report interval, however often routes are rebuilt.
+pub(crate) struct ProblemReporter {
     recorder: Recorder,
-    told: HashSet<(Option<String>, Problem)>,
+    reported: HashSet<(Option<String>, Problem)>,
     since: Instant,
 }
 
-impl Reporter {
+impl ProblemReporter {
     pub(crate) fn new(recorder: Recorder) -> Self {
-        Self { recorder, told: HashSet::new(), since: Instant::now() }
+        Self { recorder, reported: HashSet::new(), since: Instant::now() }
     }
 
-    /// Takes all problems that there are now.
+    /// Takes the complete list of current problems, and records those not yet reported.
     pub(crate) fn report(&mut self, problems: Vec<(ObjectReference, Problem)>) {
-        let mut before = std::mem::take(&mut self.told);
-        if self.since.elapsed() >= AGAIN {
-            (before, self.since) = (HashSet::new(), Instant::now());
+        let mut previous = std::mem::take(&mut self.reported);
+        if self.since.elapsed() >= REPORT_INTERVAL {
+            (previous, self.since) = (HashSet::new(), Instant::now());
         }
-        for (about, problem) in problems {
-            let told = (about.uid.clone(), problem.clone());
-            if !before.contains(&told) && !self.told.contains(&told) {
+        for (object, problem) in problems {
+            let key = (object.uid.clone(), problem.clone());
+            if !previous.contains(&key) && !self.reported.contains(&key) {
                 let Problem { reason, message } = problem;
-                self.recorder.record(Happening::new("ingress", about, Severity::Warning, reason, message));
+                self.recorder.record(EventRecord::new("ingress", object, Severity::Warning, reason, message));
             }
-            self.told.insert(told);
+            self.reported.insert(key);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Which backend a request goes to.
+//! Routes Ingress requests to backends by host and path.
 
 mod build;
 
@@ -10,105 +10,106 @@ use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::networking::v1::{Ingress, IngressClass};
 
-use crate::access::{Guard, readings};
-use crate::ownership::{Candidate, Namespaces, Owners};
-use crate::tuning::{PathPattern, Tuning};
+use crate::access::{AccessGuard, path_interpretations};
+use crate::ownership::{HostOwners, NamespaceScope, RuleGroup};
+use crate::tuning::{NginxOptions, PathRegex};
 use crate::{Backend, Config};
 
-/// The old way to name a class.
+/// The deprecated annotation for an Ingress's class.
 const CLASS_ANNOTATION: &str = "kubernetes.io/ingress.class";
 
 /// The result of looking up a Service: the Service, if it exists, and its EndpointSlices.
-pub type Found = (Option<Arc<Service>>, Vec<Arc<EndpointSlice>>);
+pub type ServiceWithSlices = (Option<Arc<Service>>, Vec<Arc<EndpointSlice>>);
 
-/// The routes of all Ingresses that are served here.
+/// The routes of all Ingresses that this proxy serves.
 #[derive(Debug, Default)]
 pub struct Routes {
-    /// By host; a wildcard without its star, and nothing for rules without a host.
-    hosts: HashMap<String, Host>,
-    owners: Arc<Owners>,
+    /// Routes by host. A wildcard is keyed without its `*`, and rules without a host by the empty string.
+    hosts: HashMap<String, HostRoutes>,
+    owners: Arc<HostOwners>,
     has_guards: bool,
-    /// A backend without endpoints.
-    nowhere: Arc<Backend>,
+    /// A backend without endpoints, returned for paths with access restrictions.
+    empty_backend: Arc<Backend>,
 }
 
-// The locks inside guard caches of verified passwords, which a panic leaves valid.
+// The inner locks only guard caches of verified passwords, which remain valid after a panic.
 impl std::panic::UnwindSafe for Routes {}
 impl std::panic::RefUnwindSafe for Routes {}
 
 #[derive(Debug, Default)]
-struct Host {
-    /// The ones that count more come first.
-    paths: Vec<Route>,
-    /// The oldest first.
-    defaults: Vec<Target>,
-    guards: Vec<WideGuard>,
+struct HostRoutes {
+    /// The path rules, highest precedence first.
+    paths: Vec<PathRoute>,
+    /// The default backends, oldest Ingress first.
+    defaults: Vec<IngressTarget>,
+    guards: Vec<PrefixGuard>,
 }
 
-/// The guard of all paths with a prefix.
+/// An access guard that applies to all paths with a given string prefix.
 #[derive(Debug)]
-struct WideGuard {
+struct PrefixGuard {
     namespace: Arc<str>,
     prefix: String,
-    /// The length of the longest rule that it holds for.
-    rank: usize,
-    guard: Arc<Guard>,
+    /// The guard applies only if the matching rule's path is at most this long.
+    max_rule_len: usize,
+    guard: Arc<AccessGuard>,
 }
 
 #[derive(Debug, Clone)]
-pub(crate) struct Target {
+pub(crate) struct IngressTarget {
     namespace: Arc<str>,
     pub(crate) backend: Arc<Backend>,
-    guard: Option<Arc<Guard>>,
-    pub(crate) tuning: Option<Arc<Tuning>>,
-    /// The rule's path, if it is a regular expression.
-    pub(crate) pattern: Option<PathPattern>,
+    guard: Option<Arc<AccessGuard>>,
+    pub(crate) tuning: Option<Arc<NginxOptions>>,
+    /// The rule's compiled path, if it is a regular expression.
+    pub(crate) pattern: Option<PathRegex>,
 }
 
 #[derive(Debug)]
-struct Route {
+struct PathRoute {
     path: String,
     exact: bool,
-    target: Target,
+    target: IngressTarget,
 }
 
-impl Route {
-    fn takes(&self, path: &str) -> bool {
+impl PathRoute {
+    fn matches(&self, path: &str) -> bool {
         if self.exact {
             return path == self.path;
         }
         if let Some(pattern) = &self.target.pattern {
             return pattern.is_match(path.as_bytes());
         }
-        // By whole elements: `/a` takes `/a` and `/a/b`, but not `/ab`; a slash at the end says nothing.
+        // Match by whole segments: `/a` matches `/a` and `/a/b`, but not `/ab`. A trailing slash is ignored.
         let prefix = self.path.trim_end_matches('/');
         path.strip_prefix(prefix).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
     }
 }
 
-/// The class that an Ingress names.
-pub(crate) fn class_of(ingress: &Ingress) -> Option<&str> {
+/// Returns an Ingress's class, from `spec.ingressClassName` or the deprecated annotation.
+pub(crate) fn ingress_class(ingress: &Ingress) -> Option<&str> {
     let named = ingress.spec.as_ref().and_then(|spec| spec.ingress_class_name.as_ref());
     named.or_else(|| ingress.metadata.annotations.as_ref()?.get(CLASS_ANNOTATION)).map(String::as_str)
 }
 
-/// The names of the classes that this proxy serves.
-fn classes<'a>(all: &'a [Arc<IngressClass>], config: &Config) -> BTreeSet<&'a str> {
+/// Returns the names of the IngressClasses that this proxy serves.
+fn served_classes<'a>(all: &'a [Arc<IngressClass>], config: &Config) -> BTreeSet<&'a str> {
     let ours = all.iter().filter(|class| {
         class.spec.as_ref().and_then(|spec| spec.controller.as_ref()) == Some(&config.controller)
     });
     ours.filter_map(|class| class.metadata.name.as_deref()).collect()
 }
 
-/// The Ingresses that this proxy serves, the oldest first.
-pub(crate) fn served(
+/// Returns the Ingresses that this proxy serves, oldest first.
+pub(crate) fn served_ingresses(
     ingresses: &[Arc<Ingress>],
     all_classes: &[Arc<IngressClass>],
     config: &Config,
 ) -> Vec<Arc<Ingress>> {
-    let classes = classes(all_classes, config);
-    let is_ours =
-        |ingress: &&Arc<Ingress>| class_of(ingress).map_or(config.classless, |name| classes.contains(name));
+    let classes = served_classes(all_classes, config);
+    let is_ours = |ingress: &&Arc<Ingress>| {
+        ingress_class(ingress).map_or(config.classless, |name| classes.contains(name))
+    };
     let mut ours: Vec<_> = ingresses.iter().filter(is_ours).cloned().collect();
     ours.sort_by_key(|ingress| {
         let metadata = &ingress.metadata;
@@ -124,42 +125,44 @@ impl Routes {
         ingresses: &[Arc<Ingress>],
         classes: &[Arc<IngressClass>],
         config: &Config,
-        find: &dyn Fn(&str, &str) -> Found,
+        find: &dyn Fn(&str, &str) -> ServiceWithSlices,
     ) -> Self {
-        Self::build(&served(ingresses, classes, config), find, &|_, _| None).0
+        Self::build(&served_ingresses(ingresses, classes, config), find, &|_, _| None).0
     }
 
     /// Returns the backend for a host (with or without a port) and a path. If the Ingress's annotations restrict
     /// access, the backend has no endpoints: only [`IngressProxy`](crate::IngressProxy) can authorize the client.
     #[must_use]
     pub fn find(&self, host: &str, path: &str) -> Option<&Arc<Backend>> {
-        let host = host_name(host);
-        let is_restricted = self.guards(&host, path).iter().any(|guard| guard.restricts());
-        let target = self.tiers(&host).find_map(|namespaces| self.target(namespaces, &host, path))?;
-        Some(if is_restricted { &self.nowhere } else { &target.backend })
+        let host = normalize_host(host);
+        let is_restricted = self.guards(&host, path).iter().any(|guard| guard.is_restricted());
+        let target =
+            self.ingress_groups(&host).find_map(|namespaces| self.target(namespaces, &host, path))?;
+        Some(if is_restricted { &self.empty_backend } else { &target.backend })
     }
 
-    /// Sets who owns which host, as decided among all Ingresses and Gateways.
-    pub(crate) fn owned_by(self, owners: Arc<Owners>) -> Self {
+    /// Sets the host ownership, which is resolved across all Ingresses and Gateways.
+    pub(crate) fn with_owners(self, owners: Arc<HostOwners>) -> Self {
         Self { owners, ..self }
     }
 
-    /// The Ingresses and Gateways that may take the requests for a host, in order.
-    pub(crate) fn candidates<'r>(&'r self, host: &'r str) -> impl Iterator<Item = Candidate<'r>> {
+    /// Returns the groups of Ingresses and Gateways that may handle requests for a host, in order.
+    pub(crate) fn candidates<'r>(&'r self, host: &'r str) -> impl Iterator<Item = RuleGroup<'r>> {
         self.owners.candidates(host)
     }
 
-    /// The guards that a request has to pass: those of the Ingresses that take it and of the ones before them, but of no later ones.
-    pub(crate) fn guards(&self, host: &str, path: &str) -> Vec<Arc<Guard>> {
-        let mut guards: Vec<Arc<Guard>> = Vec::new();
+    /// Returns the access guards that a request must pass: those of the Ingress group that matches it and of
+    /// all earlier groups, but not of later groups.
+    pub(crate) fn guards(&self, host: &str, path: &str) -> Vec<Arc<AccessGuard>> {
+        let mut guards: Vec<Arc<AccessGuard>> = Vec::new();
         if !self.has_guards {
             return guards;
         }
-        let readings = readings(path);
-        for namespaces in self.tiers(host) {
-            let paths = readings.iter().map(String::as_str).chain([path]);
+        let interpretations = path_interpretations(path);
+        for namespaces in self.ingress_groups(host) {
+            let paths = interpretations.iter().map(String::as_str).chain([path]);
             for guard in paths.flat_map(|path| self.path_guards(namespaces, host, path)) {
-                if !guards.iter().any(|known| Arc::ptr_eq(known, guard)) {
+                if !guards.iter().any(|existing| Arc::ptr_eq(existing, guard)) {
                     guards.push(guard.clone());
                 }
             }
@@ -170,18 +173,23 @@ impl Routes {
         guards
     }
 
-    /// The guard of a path's rule, and those that hold whichever rule takes it, unless that rule is of a more specific host, or longer
-    /// than theirs.
-    fn path_guards(&self, namespaces: Namespaces<'_>, name: &str, path: &str) -> Vec<&Arc<Guard>> {
-        let begins =
+    /// Returns the guard of the rule that matches a path, plus the prefix guards that cover it. A prefix
+    /// guard does not apply if the matching rule has a more specific host or a longer path.
+    fn path_guards(&self, namespaces: NamespaceScope<'_>, name: &str, path: &str) -> Vec<&Arc<AccessGuard>> {
+        let has_prefix =
             |prefix: &str| path.get(..prefix.len()).is_some_and(|start| start.eq_ignore_ascii_case(prefix));
         let mut guards = Vec::new();
         for host in self.hosts(name) {
-            let taken = host.route(namespaces, path).map(|route| route.path.len());
-            let holding = host.guards.iter().filter(|wide| begins(&wide.prefix) && taken <= Some(wide.rank));
-            guards
-                .extend(holding.filter(|wide| namespaces.contains(&wide.namespace)).map(|wide| &wide.guard));
-            if taken.is_some() {
+            let matched_len = host.route(namespaces, path).map(|route| route.path.len());
+            let applicable = host.guards.iter().filter(|prefix_guard| {
+                has_prefix(&prefix_guard.prefix) && matched_len <= Some(prefix_guard.max_rule_len)
+            });
+            guards.extend(
+                applicable
+                    .filter(|prefix_guard| namespaces.contains(&prefix_guard.namespace))
+                    .map(|prefix_guard| &prefix_guard.guard),
+            );
+            if matched_len.is_some() {
                 break;
             }
         }
@@ -189,20 +197,25 @@ impl Routes {
         guards
     }
 
-    fn tiers<'r>(&'r self, host: &'r str) -> impl Iterator<Item = Namespaces<'r>> {
+    fn ingress_groups<'r>(&'r self, host: &'r str) -> impl Iterator<Item = NamespaceScope<'r>> {
         self.candidates(host).filter_map(|candidate| match candidate {
-            Candidate::Ingresses(namespaces) => Some(namespaces),
-            Candidate::Gateways(_) => None,
+            RuleGroup::Ingresses(namespaces) => Some(namespaces),
+            RuleGroup::Gateways(_) => None,
         })
     }
 
-    fn hosts<'r>(&'r self, host: &str) -> impl Iterator<Item = &'r Host> {
+    fn hosts<'r>(&'r self, host: &str) -> impl Iterator<Item = &'r HostRoutes> {
         let wildcard = host.find('.').and_then(|dot| host.get(dot..));
         [Some(host), wildcard, Some("")].into_iter().filter_map(|name| self.hosts.get(name?))
     }
 
-    /// The rule or default backend that takes a request, among the Ingresses of these namespaces.
-    pub(crate) fn target(&self, namespaces: Namespaces<'_>, host: &str, path: &str) -> Option<&Target> {
+    /// Returns the rule or default backend that matches a request, among the Ingresses of `namespaces`.
+    pub(crate) fn target(
+        &self,
+        namespaces: NamespaceScope<'_>,
+        host: &str,
+        path: &str,
+    ) -> Option<&IngressTarget> {
         let route = self.hosts(host).find_map(|host| host.route(namespaces, path));
         let mut defaults = self.hosts(host).flat_map(|host| &host.defaults);
         route
@@ -211,14 +224,14 @@ impl Routes {
     }
 }
 
-impl Host {
-    fn route(&self, namespaces: Namespaces<'_>, path: &str) -> Option<&Route> {
-        self.paths.iter().find(|route| route.takes(path) && namespaces.contains(&route.target.namespace))
+impl HostRoutes {
+    fn route(&self, namespaces: NamespaceScope<'_>, path: &str) -> Option<&PathRoute> {
+        self.paths.iter().find(|route| route.matches(path) && namespaces.contains(&route.target.namespace))
     }
 }
 
-/// A host as rules write it: in lower case, without port and final dot.
-pub(crate) fn host_name(host: &str) -> Cow<'_, str> {
+/// Normalizes a host for rule matching: lower case, without port or trailing dot.
+pub(crate) fn normalize_host(host: &str) -> Cow<'_, str> {
     let name = match host.strip_prefix('[') {
         Some(rest) => rest.split_once(']').map_or(host, |(address, _)| address),
         None => host.split_once(':').map_or(host, |(name, _)| name),

@@ -1,4 +1,4 @@
-//! Reads the certificates of Secrets.
+//! Parses and caches the certificates of TLS Secrets.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -8,80 +8,81 @@ use k8s_openapi::api::networking::v1::Ingress;
 use kube_ctrl_informer::Key;
 use rustls::sign::CertifiedKey;
 
-use crate::certificates::certified;
-use crate::ownership::{Api, Certificate, Claim, Claimant};
+use crate::certificates::parse_certified_key;
+use crate::ownership::{ClaimApi, Claimant, ClaimedCertificate, HostClaim};
 
-/// Secrets that have been read, so that each version is read once, and one that makes no sense changes nothing.
+/// Caches parsed TLS Secrets by resourceVersion, so that each version is parsed once and an invalid version
+/// keeps the previous certificate.
 #[derive(Debug, Default)]
-pub(crate) struct Read(HashMap<Key, (String, Option<Arc<CertifiedKey>>)>);
+pub(crate) struct CertificateCache(HashMap<Key, (String, Option<Arc<CertifiedKey>>)>);
 
-impl Read {
-    /// What a Secret holds, for a Gateway.
-    pub(crate) fn one(&mut self, key: &Key, secret: &Secret) -> Option<Arc<CertifiedKey>> {
-        let mut read = HashMap::new();
-        let certificate = self.read(key, secret, &mut read);
-        self.0.extend(read);
+impl CertificateCache {
+    /// Returns the certificate of a single Secret, for a Gateway listener.
+    pub(crate) fn get(&mut self, key: &Key, secret: &Secret) -> Option<Arc<CertifiedKey>> {
+        let mut loaded = HashMap::new();
+        let certificate = self.load(key, secret, &mut loaded);
+        self.0.extend(loaded);
         certificate
     }
 
-    /// Forgets Secrets that are gone.
+    /// Evicts the Secrets that no longer exist.
     pub(crate) fn retain(&mut self, exists: impl Fn(&Key) -> bool) {
         self.0.retain(|key, _| exists(key));
     }
 
-    /// The certificates of Ingresses.
-    pub(crate) fn hosts(
+    /// Returns the certificates of the given Ingresses, one per host.
+    pub(crate) fn for_ingresses(
         &mut self,
         ingresses: &[Arc<Ingress>],
         find: &dyn Fn(&Key) -> Option<Arc<Secret>>,
-    ) -> Vec<Certificate> {
-        let (mut hosts, mut wanted) = (Vec::new(), HashMap::new());
+    ) -> Vec<ClaimedCertificate> {
+        let (mut hosts, mut in_use) = (Vec::new(), HashMap::new());
         for ingress in ingresses {
             let Some(spec) = &ingress.spec else { continue };
             for tls in spec.tls.iter().flatten() {
                 let Some(name) = &tls.secret_name else { continue };
                 let key = Key::new(ingress.metadata.namespace.clone().unwrap_or_default(), name);
                 let Some(secret) = find(&key) else { continue };
-                let certificate = self.read(&key, &secret, &mut wanted);
+                let certificate = self.load(&key, &secret, &mut in_use);
                 let Some(certificate) = certificate else { continue };
-                // Without names it is for all hosts of the rules.
-                let named: Vec<_> = tls.hosts.iter().flatten().collect();
-                let ruled = spec.rules.iter().flatten().filter_map(|rule| rule.host.as_ref());
-                let names = if named.is_empty() { ruled.collect() } else { named };
-                let claimant = Arc::new(Claimant::new(Api::Ingress, &**ingress));
+                // A TLS entry without hosts applies to all hosts in the Ingress's rules.
+                let tls_hosts: Vec<_> = tls.hosts.iter().flatten().collect();
+                let rule_hosts = spec.rules.iter().flatten().filter_map(|rule| rule.host.as_ref());
+                let names = if tls_hosts.is_empty() { rule_hosts.collect() } else { tls_hosts };
+                let claimant = Arc::new(Claimant::new(ClaimApi::Ingress, &**ingress));
                 let claims =
-                    names.iter().filter(|host| !host.is_empty()).map(|host| Claim::new(host, &claimant));
-                hosts.extend(claims.map(|claim| Certificate { claim, key: certificate.clone() }));
+                    names.iter().filter(|host| !host.is_empty()).map(|host| HostClaim::new(host, &claimant));
+                hosts.extend(claims.map(|claim| ClaimedCertificate { claim, key: certificate.clone() }));
             }
         }
-        self.0 = wanted;
+        self.0 = in_use;
         hosts
     }
 
-    fn read(
+    fn load(
         &self,
         key: &Key,
         secret: &Secret,
-        wanted: &mut HashMap<Key, (String, Option<Arc<CertifiedKey>>)>,
+        in_use: &mut HashMap<Key, (String, Option<Arc<CertifiedKey>>)>,
     ) -> Option<Arc<CertifiedKey>> {
         let version = secret.metadata.resource_version.clone().unwrap_or_default();
-        let known = wanted.get(key).or_else(|| self.0.get(key)).cloned();
-        let entry = match known {
-            Some(known) if known.0 == version => known,
-            known => {
+        let cached = in_use.get(key).or_else(|| self.0.get(key)).cloned();
+        let entry = match cached {
+            Some(cached) if cached.0 == version => cached,
+            cached => {
                 let data = |name: &str| {
                     secret.data.as_ref().and_then(|data| data.get(name)).map_or(&[][..], |bytes| &bytes.0)
                 };
-                let read = certified(data("tls.crt"), data("tls.key"));
-                let before = known.and_then(|(_, certificate)| certificate);
-                let read = read.map(Some).unwrap_or_else(|error| {
+                let parsed = parse_certified_key(data("tls.crt"), data("tls.key"));
+                let previous = cached.and_then(|(_, certificate)| certificate);
+                let parsed = parsed.map(Some).unwrap_or_else(|error| {
                     tracing::warn!(secret = %key, %error, "invalid TLS Secret, keeping the previous certificate");
-                    before
+                    previous
                 });
-                (version, read)
+                (version, parsed)
             }
         };
-        wanted.insert(key.clone(), entry.clone());
+        in_use.insert(key.clone(), entry.clone());
         entry.1
     }
 }

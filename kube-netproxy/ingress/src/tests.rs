@@ -3,49 +3,49 @@ use std::sync::Arc;
 use k8s_openapi::api::networking::v1::{Ingress, IngressClass};
 use serde_json::{Value, json};
 
-use crate::{Config, Found, Routes};
+use crate::{Config, Routes, ServiceWithSlices};
 
-fn read<T: serde::de::DeserializeOwned>(value: Value) -> Arc<T> {
+fn from_json<T: serde::de::DeserializeOwned>(value: Value) -> Arc<T> {
     Arc::new(serde_json::from_value(value).unwrap())
 }
 
 fn ingress(name: &str, created: u8, spec: Value) -> Arc<Ingress> {
     let created = format!("2026-01-0{created}T00:00:00Z");
     let metadata = json!({"name": name, "namespace": "shop", "creationTimestamp": created});
-    read(json!({"metadata": metadata, "spec": spec}))
+    from_json(json!({"metadata": metadata, "spec": spec}))
 }
 
-fn to(service: &str) -> Value {
+fn service_backend(service: &str) -> Value {
     json!({"service": {"name": service, "port": {"number": 80}}})
 }
 
 fn rule(host: &str, paths: &[(&str, &str, &str)]) -> Value {
-    let path = |(kind, path, service): &(&str, &str, &str)| json!({"pathType": kind, "path": path, "backend": to(service)});
+    let path = |(kind, path, service): &(&str, &str, &str)| json!({"pathType": kind, "path": path, "backend": service_backend(service)});
     json!({"host": host, "http": {"paths": paths.iter().map(path).collect::<Vec<_>>()}})
 }
 
-/// Every Service has a port `http`, 80, and an endpoint.
-fn find(namespace: &str, name: &str) -> Found {
+/// A Service lookup in which every Service has the port `http` (80) and one ready endpoint.
+fn find_service(namespace: &str, name: &str) -> ServiceWithSlices {
     let service = json!({"metadata": {"name": name, "namespace": namespace}, "spec": {"ports": [{"name": "udp", "port": 80, "protocol": "UDP"}, {"name": "http", "port": 80}]}});
     let slice = json!({"metadata": {"name": name}, "addressType": "IPv4", "ports": [{"name": "http", "port": 8080}, {"name": "x", "port": 1}],
         "endpoints": [{"addresses": ["10.0.0.1"]}, {"addresses": ["10.0.0.2"], "conditions": {"ready": false}}]});
-    (Some(read(service)), vec![read(slice)])
+    (Some(from_json(service)), vec![from_json(slice)])
 }
 
 fn routes(ingresses: &[Arc<Ingress>]) -> Routes {
-    Routes::new(ingresses, &[], &Config { classless: true, ..Config::default() }, &find)
+    Routes::new(ingresses, &[], &Config { classless: true, ..Config::default() }, &find_service)
 }
 
 #[track_caller]
-fn check(routes: &Routes, host: &str, path: &str, expected: &str) {
+fn assert_routes_to(routes: &Routes, host: &str, path: &str, expected: &str) {
     let found = routes.find(host, path).map_or("", |backend| backend.name.as_str());
     assert_eq!(found.trim_start_matches("shop/").trim_end_matches(":80"), expected, "{host}{path}");
 }
 
-/// The table in the API's documentation.
+/// The cases come from the table in the Ingress API documentation.
 #[test]
-fn paths_match_by_whole_elements() {
-    for (kind, path, asked, matches) in [
+fn ingress_path_types_match_documented_examples() {
+    for (kind, path, request_path, matches) in [
         ("Prefix", "/", "/any/path", true),
         ("Exact", "/foo", "/foo", true),
         ("Exact", "/foo", "/bar", false),
@@ -64,45 +64,48 @@ fn paths_match_by_whole_elements() {
         ("ImplementationSpecific", "", "/any", true),
     ] {
         let routes = routes(&[ingress("i", 1, json!({"rules": [rule("a.test", &[(kind, path, "s")])]}))]);
-        check(&routes, "a.test", asked, if matches { "s" } else { "" });
+        assert_routes_to(&routes, "a.test", request_path, if matches { "s" } else { "" });
     }
 }
 
 #[test]
-fn the_more_special_rule_counts() {
+fn ingress_most_specific_rule_wins() {
     let one = json!({"rules": [
         rule("a.test", &[("Prefix", "/", "root"), ("Prefix", "/a/b", "long"), ("Prefix", "/a", "short"), ("Exact", "/a", "exact")]),
         rule("*.a.test", &[("Prefix", "/", "wild")]), rule("", &[("Prefix", "/only", "anyhost")])]});
-    let two = json!({"defaultBackend": to("rest"), "rules": [rule("a.test", &[("Prefix", "/a", "late")]), rule("b.test", &[])]});
+    let two = json!({"defaultBackend": service_backend("rest"), "rules": [rule("a.test", &[("Prefix", "/a", "late")]), rule("b.test", &[])]});
     let routes = routes(&[
         ingress("two", 2, two),
         ingress("one", 1, one),
-        ingress("all", 3, json!({"defaultBackend": to("last")})),
+        ingress("all", 3, json!({"defaultBackend": service_backend("last")})),
     ]);
-    check(&routes, "A.test:8080", "/", "root");
-    check(&routes, "a.test.", "/a/b/c", "long");
-    check(&routes, "a.test", "/a/c", "short");
-    check(&routes, "a.test", "/a", "exact");
-    check(&routes, "x.a.test", "/only", "wild");
-    check(&routes, "x.y.a.test", "/", "last");
-    check(&routes, "x.y.a.test", "/only", "anyhost");
-    check(&routes, "b.test", "/", "rest");
-    check(&routes, "[::1]:80", "/", "last");
+    assert_routes_to(&routes, "A.test:8080", "/", "root");
+    assert_routes_to(&routes, "a.test.", "/a/b/c", "long");
+    assert_routes_to(&routes, "a.test", "/a/c", "short");
+    assert_routes_to(&routes, "a.test", "/a", "exact");
+    assert_routes_to(&routes, "x.a.test", "/only", "wild");
+    assert_routes_to(&routes, "x.y.a.test", "/", "last");
+    assert_routes_to(&routes, "x.y.a.test", "/only", "anyhost");
+    assert_routes_to(&routes, "b.test", "/", "rest");
+    assert_routes_to(&routes, "[::1]:80", "/", "last");
 }
 
 #[test]
-fn classes_decide_who_serves() {
+fn ingress_class_selects_served_ingresses() {
     let class = |name: &str, controller: &str| -> Arc<IngressClass> {
-        read(json!({"metadata": {"name": name}, "spec": {"controller": controller}}))
+        from_json(json!({"metadata": {"name": name}, "spec": {"controller": controller}}))
     };
     let classes = [class("ours", "cluster.local/ingress"), class("theirs", "example.com/ingress")];
     let served = |class: Option<&str>, old: Option<&str>, classless| {
-        let mut one =
-            Ingress::clone(&ingress("i", 1, json!({"ingressClassName": class, "defaultBackend": to("s")})));
+        let mut one = Ingress::clone(&ingress(
+            "i",
+            1,
+            json!({"ingressClassName": class, "defaultBackend": service_backend("s")}),
+        ));
         let old = old.map(|old| [("kubernetes.io/ingress.class".to_owned(), old.to_owned())].into());
         one.metadata.annotations = old;
         let config = Config { classless, ..Config::default() };
-        Routes::new(&[Arc::new(one)], &classes, &config, &find).find("a", "/").is_some()
+        Routes::new(&[Arc::new(one)], &classes, &config, &find_service).find("a", "/").is_some()
     };
     assert!(
         served(Some("ours"), None, false) && served(None, Some("ours"), false) && served(None, None, true)
@@ -116,7 +119,7 @@ fn classes_decide_who_serves() {
 }
 
 #[test]
-fn backends_have_the_endpoints_of_their_port() {
+fn ingress_backend_resolves_port_by_number_or_name() {
     let port = |port: Value| {
         let backend = json!({"service": {"name": "s", "port": port}});
         let routes = routes(&[ingress("i", 1, json!({"defaultBackend": backend}))]);

@@ -1,4 +1,4 @@
-//! What the proxy writes into the cluster.
+//! The proxy's API writes: statuses, and the Services and EndpointSlices of Gateways.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -9,12 +9,12 @@ use kube::{Api, Client, Resource};
 use kube_ctrl_informer::Key;
 use serde_json::{Value, json};
 
-use crate::gateway::{MANAGER, Write};
+use crate::gateway::{FIELD_MANAGER, StatusUpdate};
 
-pub(crate) struct Writer(pub(crate) Client);
+pub(crate) struct ApiWriter(pub(crate) Client);
 
-impl Writer {
-    fn beside<K: Resource<DynamicType = ()>>(&self, key: &Key) -> Api<DynamicObject> {
+impl ApiWriter {
+    fn api_for<K: Resource<DynamicType = ()>>(&self, key: &Key) -> Api<DynamicObject> {
         Api::namespaced_with(self.0.clone(), &key.namespace, &ApiResource::erase::<K>(&()))
     }
 
@@ -23,20 +23,20 @@ impl Writer {
         key: &Key,
         object: Value,
     ) -> kube::Result<()> {
-        self.beside::<K>(key)
-            .patch(&key.name, &PatchParams::apply(MANAGER).force(), &Patch::Apply(object))
+        self.api_for::<K>(key)
+            .patch(&key.name, &PatchParams::apply(FIELD_MANAGER).force(), &Patch::Apply(object))
             .await
             .map(drop)
     }
 
     pub(crate) async fn delete<K: Resource<DynamicType = ()>>(&self, key: &Key) -> kube::Result<()> {
-        self.beside::<K>(key).delete(&key.name, &DeleteParams::default()).await.map(drop)
+        self.api_for::<K>(key).delete(&key.name, &DeleteParams::default()).await.map(drop)
     }
 
-    /// Writes what is said about Gateways and their routes; says whether that worked.
-    pub(crate) async fn write(&self, statuses: &[Write]) -> bool {
-        let mut worked = true;
-        for Write { resource, key, version, status } in statuses {
+    /// Patches the statuses of GatewayClasses, Gateways and routes. Returns whether all patches succeeded.
+    pub(crate) async fn update_gateway_statuses(&self, statuses: &[StatusUpdate]) -> bool {
+        let mut succeeded = true;
+        for StatusUpdate { resource, key, resource_version: version, status } in statuses {
             let api: Api<DynamicObject> = match key.namespace.as_str() {
                 "" => Api::all_with(self.0.clone(), resource),
                 namespace => Api::namespaced_with(self.0.clone(), namespace, resource),
@@ -44,31 +44,36 @@ impl Writer {
             let patch = Patch::Merge(json!({"metadata": {"resourceVersion": version}, "status": status}));
             if let Err(error) = api.patch_status(&key.name, &PatchParams::default(), &patch).await {
                 tracing::debug!(kind = resource.kind, object = %key, %error, "failed to update status");
-                worked = false;
+                succeeded = false;
             }
         }
-        worked
+        succeeded
     }
 
-    /// Writes into each status where the Ingress answers, if it is not there; says whether that worked.
-    pub(crate) async fn tell(&self, ingresses: &[Arc<Ingress>], addresses: &[IpAddr]) -> bool {
+    /// Publishes `addresses` in each Ingress's `status.loadBalancer` where it differs. Returns whether all
+    /// patches succeeded.
+    pub(crate) async fn update_ingress_statuses(
+        &self,
+        ingresses: &[Arc<Ingress>],
+        addresses: &[IpAddr],
+    ) -> bool {
         let addresses: Vec<_> = addresses.iter().map(ToString::to_string).collect();
-        let mut worked = true;
+        let mut succeeded = true;
         for ingress in ingresses.iter().filter(|_| !addresses.is_empty()) {
             let status =
                 ingress.status.as_ref().and_then(|status| status.load_balancer.as_ref()?.ingress.as_ref());
-            if status.into_iter().flatten().filter_map(|point| point.ip.as_ref()).eq(&addresses) {
+            if status.into_iter().flatten().filter_map(|entry| entry.ip.as_ref()).eq(&addresses) {
                 continue;
             }
-            let points: Vec<_> = addresses.iter().map(|ip| json!({"ip": ip})).collect();
-            let patch = Patch::Merge(json!({"status": {"loadBalancer": {"ingress": points}}}));
+            let entries: Vec<_> = addresses.iter().map(|ip| json!({"ip": ip})).collect();
+            let patch = Patch::Merge(json!({"status": {"loadBalancer": {"ingress": entries}}}));
             let Key { namespace, name } = Key::of(ingress.as_ref());
             let api = Api::<Ingress>::namespaced(self.0.clone(), &namespace);
             if let Err(error) = api.patch_status(&name, &PatchParams::default(), &patch).await {
                 tracing::debug!(namespace, name, %error, "failed to update Ingress status");
-                worked = false;
+                succeeded = false;
             }
         }
-        worked
+        succeeded
     }
 }

@@ -1,4 +1,4 @@
-//! Which machine holds an address. Pure.
+//! The state machine that elects the holder of a virtual IP. It performs no I/O.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -7,54 +7,55 @@ use tokio::time::Instant;
 
 use super::frame::{Mac, octets};
 
-/// How long nobody has claimed an address before the machine of the highest rank takes it.
-const SILENCE: Duration = Duration::from_millis(1750);
-/// How much longer that of the lowest rank waits.
-const SPREAD: Duration = Duration::from_secs(1);
-/// For how long a new holder tells its neighbors: until the address of a killed one has expired.
-const ADVERTISE: Duration = Duration::from_secs(5);
+/// The time without a claim after which the highest-ranked machine takes over an address.
+const TAKEOVER_TIMEOUT: Duration = Duration::from_millis(1750);
+/// The additional time that the lowest-ranked machine waits before taking over.
+const TAKEOVER_SPREAD: Duration = Duration::from_secs(1);
+/// The time for which a new holder advertises an address. It outlasts the address's lifetime on a killed holder.
+const ADVERTISE_PERIOD: Duration = Duration::from_secs(5);
 
-/// This machine's part in the election for one address.
+/// This machine's state in the election for one virtual IP.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum State {
-    /// Since the last claim of another machine.
+pub(super) enum ElectionState {
+    /// Not holding the address. Carries the time of the last claim from another machine.
     Standby(Instant),
-    /// Since it took the address, or last contested it.
+    /// Holding the address. Carries the time at which it was acquired or last contested.
     Holding(Instant),
 }
 
-/// Differs by address, so that addresses spread over the machines. FNV-1a, which every version must compute alike.
+/// Returns a machine's rank for an address. It varies by address, to spread addresses over machines. The hash
+/// is FNV-1a, and must be the same in every release.
 fn rank(machine: Mac, address: IpAddr) -> (u8, Mac) {
     let bytes = machine.into_iter().chain(octets(address));
     let hash = bytes.fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
     (hash.to_le_bytes().into_iter().fold(0, |all, byte| all ^ byte), machine)
 }
 
-impl State {
-    /// After another machine has claimed the address.
-    pub(super) fn heard(self, own: Mac, other: Mac, address: IpAddr, now: Instant) -> Self {
+impl ElectionState {
+    /// Returns the state after another machine has claimed the address.
+    pub(super) fn on_claim(self, own: Mac, other: Mac, address: IpAddr, now: Instant) -> Self {
         match self {
             Self::Holding(_) if rank(own, address) > rank(other, address) => Self::Holding(now),
             _ => Self::Standby(now),
         }
     }
 
-    /// After time has passed.
-    pub(super) fn at(self, own: Mac, address: IpAddr, now: Instant) -> Self {
-        let patience = SILENCE + SPREAD * u32::from(u8::MAX - rank(own, address).0) / 255;
+    /// Returns the state at `now`, taking over the address if the takeover timeout has passed.
+    pub(super) fn on_tick(self, own: Mac, address: IpAddr, now: Instant) -> Self {
+        let timeout = TAKEOVER_TIMEOUT + TAKEOVER_SPREAD * u32::from(u8::MAX - rank(own, address).0) / 255;
         match self {
-            Self::Standby(since) if now >= since + patience => Self::Holding(now),
+            Self::Standby(since) if now >= since + timeout => Self::Holding(now),
             same => same,
         }
     }
 
-    pub(super) fn holds(self) -> bool {
+    pub(super) fn is_holding(self) -> bool {
         matches!(self, Self::Holding(_))
     }
 
-    /// Whether neighbors may still know another holder.
-    pub(super) fn advertises(self, now: Instant) -> bool {
-        matches!(self, Self::Holding(since) if now < since + ADVERTISE)
+    /// Whether the address must still be advertised, because neighbors may have cached another holder.
+    pub(super) fn should_advertise(self, now: Instant) -> bool {
+        matches!(self, Self::Holding(since) if now < since + ADVERTISE_PERIOD)
     }
 }
 
@@ -65,16 +66,21 @@ mod tests {
     const MACHINES: [Mac; 2] = [[2, 0, 0, 0, 0, 1], [2, 0, 0, 0, 0, 2]];
 
     #[test]
-    fn silence_is_taken_over_and_of_two_holders_one_stays() {
+    fn unclaimed_vip_is_taken_over_and_conflict_has_one_winner() {
         let (start, [one, two]) = (Instant::now(), MACHINES);
         let mut winners = Vec::new();
         for address in (0..32).map(|n| IpAddr::from([192, 0, 2, n])) {
-            let after =
-                |millis| State::Standby(start).at(one, address, start + Duration::from_millis(millis));
-            assert_eq!([1500, 2750].map(|millis| after(millis).holds()), [false, true]);
-            let stays = |own, other| State::Holding(start).heard(own, other, address, start).holds();
+            let after = |millis| {
+                ElectionState::Standby(start).on_tick(one, address, start + Duration::from_millis(millis))
+            };
+            assert_eq!([1500, 2750].map(|millis| after(millis).is_holding()), [false, true]);
+            let stays =
+                |own, other| ElectionState::Holding(start).on_claim(own, other, address, start).is_holding();
             assert_ne!(stays(one, two), stays(two, one));
-            assert!(!State::Standby(start).heard(one, two, address, start).holds(), "nobody is preempted");
+            assert!(
+                !ElectionState::Standby(start).on_claim(one, two, address, start).is_holding(),
+                "nobody is preempted"
+            );
             winners.push(stays(one, two));
         }
         assert!(winners.contains(&true) && winners.contains(&false));

@@ -1,20 +1,21 @@
-//! Ethernet frames: claims, gratuitous ARP (RFC 5227) and unsolicited neighbor advertisements (RFC 4861). Pure.
+//! Encodes Ethernet frames: virtual IP claims, gratuitous ARP (RFC 5227) and unsolicited neighbor
+//! advertisements (RFC 4861). It performs no I/O.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 pub(super) type Mac = [u8; 6];
 
-/// The EtherType of claims, which IEEE 802 sets aside for local use.
-pub(super) const CLAIMS: u16 = 0x88b5;
-/// Tells claims from other uses of that type.
+/// The EtherType of claim frames, which IEEE 802 reserves for local use.
+pub(super) const CLAIM_ETHER_TYPE: u16 = 0x88b5;
+/// The payload prefix that distinguishes claims from other uses of the EtherType.
 const MAGIC: &[u8] = b"kubevip1";
-/// As many addresses as fit the smallest MTU of IPv6.
-pub(super) const PER_CLAIM: usize = 72;
+/// The maximum number of addresses in a claim frame, so that it fits the minimum IPv6 MTU.
+pub(super) const MAX_ADDRESSES_PER_CLAIM: usize = 72;
 const BROADCAST: Mac = [0xff; 6];
 const ALL_NODES: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1);
 const ICMPV6: u8 = 58;
 
-/// IPv4 addresses are mapped.
+/// Returns an address as 16 bytes, with IPv4 in its IPv4-mapped IPv6 form.
 pub(super) fn octets(address: IpAddr) -> [u8; 16] {
     match address {
         IpAddr::V4(address) => address.to_ipv6_mapped().octets(),
@@ -26,19 +27,20 @@ fn frame(to: Mac, from: Mac, kind: u16, payload: &[&[u8]]) -> Vec<u8> {
     [&to[..], &from, &kind.to_be_bytes(), &payload.concat()].concat()
 }
 
-/// Says that `from` holds these addresses, at most [`PER_CLAIM`].
+/// Builds a frame in which `from` claims these addresses, at most [`MAX_ADDRESSES_PER_CLAIM`].
 pub(super) fn claim(from: Mac, addresses: &[IpAddr]) -> Vec<u8> {
     let listed: Vec<u8> = addresses.iter().copied().flat_map(octets).collect();
-    frame(BROADCAST, from, CLAIMS, &[MAGIC, &listed])
+    frame(BROADCAST, from, CLAIM_ETHER_TYPE, &[MAGIC, &listed])
 }
 
-/// Who claims which addresses. Padding reads as the unspecified address, which nobody holds.
-pub(super) fn read_claim(frame: &[u8]) -> Option<(Mac, impl Iterator<Item = IpAddr>)> {
+/// Parses a claim frame into its sender and addresses. Padding parses as the unspecified address, which no
+/// machine holds.
+pub(super) fn parse_claim(frame: &[u8]) -> Option<(Mac, impl Iterator<Item = IpAddr>)> {
     let (from, listed) = (frame.get(6..12)?.try_into().ok()?, frame.get(14..)?.strip_prefix(MAGIC)?);
     Some((from, listed.as_chunks::<16>().0.iter().map(|octets| IpAddr::from(*octets).to_canonical())))
 }
 
-/// Tells all neighbors that `address` is at `from`.
+/// Builds a gratuitous ARP request or a neighbor advertisement that maps `address` to the MAC address `from`.
 pub(super) fn advertisement(from: Mac, address: IpAddr) -> Vec<u8> {
     match address {
         IpAddr::V4(address) => gratuitous_arp(from, address),
@@ -74,18 +76,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_claim_is_read_back_and_other_frames_are_not() {
+    fn claim_frame_round_trips_and_other_frames_are_ignored() {
         let (from, addresses) = ([2; 6], ["192.0.2.7", "2001:db8::7"].map(|text| text.parse().unwrap()));
         let frame = claim(from, &addresses);
-        let (sender, read) = read_claim(&frame).unwrap();
+        let (sender, read) = parse_claim(&frame).unwrap();
         assert_eq!((sender, read.collect::<Vec<_>>()), (from, addresses.to_vec()));
         for other in [&frame[..20], &advertisement(from, addresses[0]), &[]] {
-            assert!(read_claim(other).is_none());
+            assert!(parse_claim(other).is_none());
         }
     }
 
     #[test]
-    fn an_advertisement_sums_to_zero() {
+    fn neighbor_advertisement_has_valid_checksum() {
         let frame = advertisement([2; 6], "2001:db8::7".parse().unwrap());
         assert_eq!(checksum(&[&frame[22..], &[0, 32, 0, ICMPV6]].concat()), [0, 0]);
         assert_eq!(frame.len(), 14 + 40 + 32);

@@ -1,4 +1,4 @@
-//! The machine's Ethernet interfaces: their addresses, and frames on them.
+//! Lists the machine's Ethernet interfaces, manages virtual IPs on them, and sends and receives raw frames.
 
 use std::io;
 use std::net::IpAddr;
@@ -10,15 +10,15 @@ use nix::ifaddrs::{InterfaceAddress, getifaddrs};
 use nix::sys::socket::{LinkAddr, MsgFlags, SockaddrStorage, sendto};
 use rustix::net::{self, AddressFamily, Protocol, RecvFlags, SendFlags, SocketFlags, SocketType};
 
-use super::frame::{CLAIMS, Mac};
+use super::frame::{CLAIM_ETHER_TYPE, Mac};
 
 const ETHERNET: u16 = 1;
-/// For how many seconds an address stays without being added again.
-const LIFETIME: u32 = 3;
+/// The valid lifetime of a virtual IP, in seconds. The kernel removes the address unless it is renewed in time.
+const ADDRESS_LIFETIME_SECONDS: u32 = 3;
 const NEW_ADDRESS: u16 = 20;
 const DELETE_ADDRESS: u16 = 21;
 
-/// An interface with one of its networks.
+/// An Ethernet interface and one of its subnets.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Link {
     pub(super) network: IpNet,
@@ -26,7 +26,8 @@ pub(super) struct Link {
     address: LinkAddr,
 }
 
-/// All that there are now. Addresses without a network around them, as virtual ones are, do not count.
+/// Lists the subnets of all Ethernet interfaces. Addresses with a full-length prefix, such as virtual IPs,
+/// are skipped.
 pub(super) fn links() -> io::Result<Vec<Link>> {
     let all: Vec<_> = getifaddrs()?.collect();
     let link = |one: &InterfaceAddress| {
@@ -44,20 +45,20 @@ fn ip(address: SockaddrStorage) -> Option<IpAddr> {
     v4.or_else(|| address.as_sockaddr_in6().map(|address| address.ip().into()))
 }
 
-/// A packet socket and a routing socket. Neither blocks.
+/// A packet socket and an rtnetlink socket, both non-blocking.
 #[derive(Debug)]
 pub(super) struct Sockets {
     packets: OwnedFd,
-    routing: OwnedFd,
+    netlink: OwnedFd,
 }
 
 impl Sockets {
     pub(super) fn open() -> io::Result<Self> {
         let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
-        let claims = NonZeroU32::new(CLAIMS.to_be().into()).map(Protocol::from_raw);
+        let claims = NonZeroU32::new(CLAIM_ETHER_TYPE.to_be().into()).map(Protocol::from_raw);
         Ok(Self {
             packets: net::socket_with(AddressFamily::PACKET, SocketType::RAW, flags, claims)?,
-            routing: net::socket_with(AddressFamily::NETLINK, SocketType::RAW, flags, None)?,
+            netlink: net::socket_with(AddressFamily::NETLINK, SocketType::RAW, flags, None)?,
         })
     }
 
@@ -65,36 +66,38 @@ impl Sockets {
         Ok(sendto(self.packets.as_raw_fd(), frame, &link.address, MsgFlags::empty()).map(drop)?)
     }
 
-    /// The next frame of the claims' type that has arrived.
+    /// Returns the next received frame with the claim EtherType, if any.
     pub(super) fn receive<'b>(&self, buffer: &'b mut [u8]) -> Option<&'b [u8]> {
         let (length, _) = net::recv(&self.packets, &mut *buffer, RecvFlags::empty()).ok()?;
         buffer.get(..length)
     }
 
-    /// Adds an address or renews its lifetime. It is never preferred, so that IPv6 does not choose it as a source.
+    /// Adds an address or renews its lifetime. Its preferred lifetime is zero, so that IPv6 does not select
+    /// it as a source address.
     pub(super) fn add(&self, link: &Link, address: IpAddr) -> io::Result<()> {
         const CREATE_OR_REPLACE: u16 = 0x500;
-        self.request(&message(NEW_ADDRESS, CREATE_OR_REPLACE, link, address))
+        self.request(&address_message(NEW_ADDRESS, CREATE_OR_REPLACE, link, address))
     }
 
     pub(super) fn remove(&self, link: &Link, address: IpAddr) -> io::Result<()> {
-        self.request(&message(DELETE_ADDRESS, 0, link, address))
+        self.request(&address_message(DELETE_ADDRESS, 0, link, address))
     }
 
-    /// The kernel has answered when `send` returns.
+    /// Sends an rtnetlink request and reads its acknowledgement, which the kernel has queued by the time
+    /// `send` returns.
     fn request(&self, message: &[u8]) -> io::Result<()> {
-        let mut answer = [0; 256];
-        net::send(&self.routing, message, SendFlags::empty())?;
-        net::recv(&self.routing, &mut answer, RecvFlags::empty())?;
-        match i32::from_ne_bytes([answer[16], answer[17], answer[18], answer[19]]) {
+        let mut ack = [0; 256];
+        net::send(&self.netlink, message, SendFlags::empty())?;
+        net::recv(&self.netlink, &mut ack, RecvFlags::empty())?;
+        match i32::from_ne_bytes([ack[16], ack[17], ack[18], ack[19]]) {
             0 => Ok(()),
             code => Err(io::Error::from_raw_os_error(-code)),
         }
     }
 }
 
-/// An `ifaddrmsg` of rtnetlink with its attributes.
-fn message(kind: u16, flags: u16, link: &Link, address: IpAddr) -> Vec<u8> {
+/// Encodes an rtnetlink `ifaddrmsg` with its attributes.
+fn address_message(kind: u16, flags: u16, link: &Link, address: IpAddr) -> Vec<u8> {
     const REQUEST_AND_ACK: u16 = 5;
     const NO_DAD: u8 = 2;
     let (family, prefix, octets) = match address {
@@ -104,7 +107,7 @@ fn message(kind: u16, flags: u16, link: &Link, address: IpAddr) -> Vec<u8> {
     let attribute = |kind: u16, value: &[u8]| {
         [&(value.len() as u16 + 4).to_ne_bytes()[..], &kind.to_ne_bytes(), value].concat()
     };
-    let lifetimes = [0, LIFETIME, 0, 0].map(u32::to_ne_bytes).concat();
+    let lifetimes = [0, ADDRESS_LIFETIME_SECONDS, 0, 0].map(u32::to_ne_bytes).concat();
     let (index, flags) = (link.address.ifindex() as u32, flags | REQUEST_AND_ACK);
     let (local, peer, cache_info) = (attribute(2, &octets), attribute(1, &octets), attribute(6, &lifetimes));
     let body = [&[family, prefix, NO_DAD, 0][..], &index.to_ne_bytes(), &local, &peer, &cache_info].concat();

@@ -1,4 +1,4 @@
-//! Keeps a ruleset up to date, one object at a time.
+//! Incrementally compiles Services and EndpointSlices into a ruleset.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -6,15 +6,15 @@ use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
-use super::health::{HealthCheck, Unserved};
-use super::service::{Compiled, compile_all};
+use super::health::{HealthCheck, NoLocalEndpoints};
+use super::service::{CompiledService, compile_all};
 use crate::{Config, Ruleset};
 
-/// Label of a slice that names its service.
+/// The EndpointSlice label that names its Service.
 const SERVICE_NAME_LABEL: &str = "kubernetes.io/service-name";
-/// Label of objects that another proxy handles.
+/// The label on Services and EndpointSlices that another proxy handles.
 const PROXY_NAME_LABEL: &str = "service.kubernetes.io/service-proxy-name";
-/// Label of objects of headless services.
+/// The label on objects that belong to a headless Service.
 const HEADLESS_LABEL: &str = "service.kubernetes.io/headless";
 
 /// Compiles Services and EndpointSlices into a ruleset in one go; their order does not matter.
@@ -34,7 +34,7 @@ pub fn compile<'a>(
     compiler.ruleset
 }
 
-/// Keeps a ruleset up to date, one object at a time.
+/// An incremental compiler that keeps a ruleset in sync with Service and EndpointSlice changes.
 ///
 /// `set_*` and `remove_*` only mark Services as dirty, and [`Compiler::refresh`] compiles those. A Service with a
 /// hundred changed EndpointSlices is therefore compiled once.
@@ -43,14 +43,14 @@ pub struct Compiler {
     config: Config,
     services: HashMap<String, Service>,
     slices: HashMap<String, BTreeMap<String, EndpointSlice>>,
-    /// Which service a slice belonged to, by the slice's `namespace/name`.
-    owners: HashMap<String, String>,
-    changed: BTreeSet<String>,
+    /// The Service that each EndpointSlice belongs to, keyed by the slice's `namespace/name`.
+    slice_owners: HashMap<String, String>,
+    dirty: BTreeSet<String>,
     ruleset: Ruleset,
     health_checks: BTreeMap<String, HealthCheck>,
-    /// What each service that has any adds to the sum.
-    unserved: HashMap<String, Unserved>,
-    unserved_sum: Unserved,
+    /// Each Service's non-zero contribution to the total of ports without local endpoints.
+    unserved: HashMap<String, NoLocalEndpoints>,
+    unserved_sum: NoLocalEndpoints,
 }
 
 impl Compiler {
@@ -61,28 +61,28 @@ impl Compiler {
             config,
             services: HashMap::new(),
             slices: HashMap::new(),
-            owners: HashMap::new(),
-            changed: BTreeSet::new(),
+            slice_owners: HashMap::new(),
+            dirty: BTreeSet::new(),
             ruleset: Ruleset::default(),
             health_checks: BTreeMap::new(),
             unserved: HashMap::new(),
-            unserved_sum: Unserved::default(),
+            unserved_sum: NoLocalEndpoints::default(),
         }
     }
 
-    /// Sets the node's zone; if it changed, everything is recompiled.
+    /// Sets the node's zone. A change marks all Services for recompilation.
     pub fn set_zone(&mut self, zone: &str) {
         if self.config.zone != zone {
             zone.clone_into(&mut self.config.zone);
-            self.changed.extend(self.services.keys().cloned());
+            self.dirty.extend(self.services.keys().cloned());
         }
     }
 
     /// Adds or updates a Service.
     pub fn set_service(&mut self, service: Service) {
         let name = key(&service.metadata);
-        if handled(&service.metadata) {
-            self.changed.insert(name.clone());
+        if is_handled(&service.metadata) {
+            self.dirty.insert(name.clone());
             self.services.insert(name, service);
         } else {
             self.remove_service(&name);
@@ -92,27 +92,27 @@ impl Compiler {
     /// Removes a Service, by `namespace/name`.
     pub fn remove_service(&mut self, name: &str) {
         if self.services.remove(name).is_some() {
-            self.changed.insert(name.to_owned());
+            self.dirty.insert(name.to_owned());
         }
     }
 
     /// Adds or updates an EndpointSlice.
     pub fn set_slice(&mut self, slice: EndpointSlice) {
         let name = key(&slice.metadata);
-        let owner = owner(&slice.metadata).filter(|_| handled(&slice.metadata));
-        if self.owners.get(&name) != owner.as_ref() {
+        let owner = owning_service(&slice.metadata).filter(|_| is_handled(&slice.metadata));
+        if self.slice_owners.get(&name) != owner.as_ref() {
             self.remove_slice(&name);
         }
         if let Some(owner) = owner {
-            self.changed.insert(owner.clone());
-            self.owners.insert(name.clone(), owner.clone());
+            self.dirty.insert(owner.clone());
+            self.slice_owners.insert(name.clone(), owner.clone());
             self.slices.entry(owner).or_default().insert(name, slice);
         }
     }
 
     /// Removes an EndpointSlice, by `namespace/name`.
     pub fn remove_slice(&mut self, name: &str) {
-        let Some(owner) = self.owners.remove(name) else {
+        let Some(owner) = self.slice_owners.remove(name) else {
             return;
         };
         if let Some(slices) = self.slices.get_mut(&owner) {
@@ -121,33 +121,33 @@ impl Compiler {
                 self.slices.remove(&owner);
             }
         }
-        self.changed.insert(owner);
+        self.dirty.insert(owner);
     }
 
     /// Removes every Service that is not in `names`.
     pub fn retain_services(&mut self, names: &BTreeSet<String>) {
-        let gone: Vec<_> = self.services.keys().filter(|name| !names.contains(*name)).cloned().collect();
-        gone.iter().for_each(|name| self.remove_service(name));
+        let stale: Vec<_> = self.services.keys().filter(|name| !names.contains(*name)).cloned().collect();
+        stale.iter().for_each(|name| self.remove_service(name));
     }
 
     /// Removes every EndpointSlice that is not in `names`.
     pub fn retain_slices(&mut self, names: &BTreeSet<String>) {
-        let gone: Vec<_> = self.owners.keys().filter(|name| !names.contains(*name)).cloned().collect();
-        gone.iter().for_each(|name| self.remove_slice(name));
+        let stale: Vec<_> = self.slice_owners.keys().filter(|name| !names.contains(*name)).cloned().collect();
+        stale.iter().for_each(|name| self.remove_slice(name));
     }
 
     /// Recompiles the changed Services and returns the current ruleset.
     pub fn refresh(&mut self) -> &Ruleset {
-        for name in std::mem::take(&mut self.changed) {
+        for name in std::mem::take(&mut self.dirty) {
             let slices: Vec<_> = self.slices.get(&name).into_iter().flat_map(BTreeMap::values).collect();
             let service = self.services.get(&name);
             let compiled = service.and_then(|service| compile_all(service, &slices, &self.config));
-            self.take(&name, compiled);
+            self.store_compiled(&name, compiled);
         }
         &self.ruleset
     }
 
-    fn take(&mut self, name: &str, compiled: Option<Compiled>) {
+    fn store_compiled(&mut self, name: &str, compiled: Option<CompiledService>) {
         let (rules, rest) = match compiled {
             Some(compiled) => (Some(compiled.rules), (compiled.guarded, compiled.health, compiled.unserved)),
             None => (None, Default::default()),
@@ -159,44 +159,45 @@ impl Compiler {
             Some(health) => self.health_checks.insert(name.to_owned(), health),
             None => self.health_checks.remove(name),
         };
-        let old = match unserved == Unserved::default() {
+        let old = match unserved == NoLocalEndpoints::default() {
             true => self.unserved.remove(name),
             false => self.unserved.insert(name.to_owned(), unserved),
         };
         self.unserved_sum.replace(old.unwrap_or_default(), unserved);
     }
 
-    /// The load balancer health checks by the Service's `namespace/name`, as of the last [`Compiler::refresh`].
+    /// Returns the load balancer health checks by the Service's `namespace/name`, as of the last
+    /// [`Compiler::refresh`].
     #[must_use]
     pub fn health_checks(&self) -> &BTreeMap<String, HealthCheck> {
         &self.health_checks
     }
 
-    /// Ports whose traffic has to stay on this node, where no endpoint is.
-    pub(crate) fn unserved(&self) -> Unserved {
+    /// Counts the Service ports with a `Local` traffic policy whose endpoints are all on other nodes.
+    pub(crate) fn unserved(&self) -> NoLocalEndpoints {
         self.unserved_sum
     }
 
-    /// The rules as of the last [`Compiler::refresh`].
+    /// Returns the ruleset as of the last [`Compiler::refresh`].
     #[must_use]
     pub fn ruleset(&self) -> &Ruleset {
         &self.ruleset
     }
 }
 
-/// `namespace/name` of an object.
+/// Returns an object's `namespace/name`.
 pub(crate) fn key(metadata: &ObjectMeta) -> String {
     let namespace = metadata.namespace.as_deref().unwrap_or_default();
     let name = metadata.name.as_deref().unwrap_or_default();
     format!("{namespace}/{name}")
 }
 
-fn owner(metadata: &ObjectMeta) -> Option<String> {
+fn owning_service(metadata: &ObjectMeta) -> Option<String> {
     let service = metadata.labels.as_ref()?.get(SERVICE_NAME_LABEL)?;
     Some(format!("{}/{service}", metadata.namespace.as_deref().unwrap_or_default()))
 }
 
-fn handled(metadata: &ObjectMeta) -> bool {
+fn is_handled(metadata: &ObjectMeta) -> bool {
     let has = |label| metadata.labels.as_ref().is_some_and(|labels| labels.contains_key(label));
     !has(PROXY_NAME_LABEL) && !has(HEADLESS_LABEL)
 }

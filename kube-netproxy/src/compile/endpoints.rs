@@ -1,7 +1,8 @@
-//! Which endpoints of a service are usable from this node.
+//! Selects the endpoints of a Service that this node may use.
 //!
-//! The rules are those of kube-proxy: ready endpoints; if there are none, those that terminate but still serve; decided
-//! separately for all endpoints and for those on this node. Hints keep traffic near if all ready endpoints have one and some are for here.
+//! The rules are kube-proxy's: use ready endpoints, or if there are none, terminating endpoints that are
+//! still serving. This is decided separately for cluster-wide and node-local endpoints. Topology hints apply
+//! if all ready endpoints have one and at least one names this node or its zone.
 
 use kube_ctrl_informer::Field;
 use std::collections::BTreeMap;
@@ -13,42 +14,47 @@ use k8s_openapi::api::discovery::v1::{Endpoint, EndpointSlice};
 
 use crate::{Backend, Config, Family, Protocol, Target};
 
-/// What is known of one endpoint.
+/// The conditions, locality and topology hints of one endpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct State {
+struct EndpointState {
     ready: bool,
     draining: bool,
     local: bool,
-    node: Hint,
-    zone: Hint,
+    node: TopologyHint,
+    zone: TopologyHint,
 }
 
-/// Whom an endpoint is meant for.
+/// An endpoint's topology hint, relative to this node or zone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Hint {
-    Everybody,
-    Others,
-    Us,
+enum TopologyHint {
+    Unset,
+    Elsewhere,
+    Here,
 }
 
-impl Hint {
-    fn of<'a>(names: Option<impl Iterator<Item = &'a str>>, ours: &str) -> Self {
+impl TopologyHint {
+    fn from_names<'a>(names: Option<impl Iterator<Item = &'a str>>, ours: &str) -> Self {
         let names: Vec<_> = names.into_iter().flatten().collect();
         match names.as_slice() {
-            [] => Self::Everybody,
-            names if !ours.is_empty() && names.contains(&ours) => Self::Us,
-            _ => Self::Others,
+            [] => Self::Unset,
+            names if !ours.is_empty() && names.contains(&ours) => Self::Here,
+            _ => Self::Elsewhere,
         }
     }
 }
 
-/// The endpoints of one port of one service, in one family.
+/// The endpoints of one Service port in one IP family.
 #[derive(Debug, Default)]
-pub(super) struct Endpoints(BTreeMap<Backend, State>);
+pub(super) struct PortEndpoints(BTreeMap<Backend, EndpointState>);
 
-impl Endpoints {
-    /// Gathers the endpoints that serve `port`, by the port's name and protocol.
-    pub(super) fn of(port: &ServicePort, family: Family, slices: &[&EndpointSlice], config: &Config) -> Self {
+impl PortEndpoints {
+    /// Collects the endpoints that serve `port`, matching by port name and protocol.
+    pub(super) fn from_slices(
+        port: &ServicePort,
+        family: Family,
+        slices: &[&EndpointSlice],
+        config: &Config,
+    ) -> Self {
         let mut all = Self::default();
         for slice in slices.iter().filter(|slice| family_of(slice) == Some(family)) {
             for number in port_numbers(slice, port) {
@@ -62,41 +68,43 @@ impl Endpoints {
 
     fn add(&mut self, endpoint: &Endpoint, family: Family, port: u16, config: &Config) {
         let state = state_of(endpoint, config);
-        // All addresses of one endpoint stand for the same thing; the first one is used, as everywhere in Kubernetes.
+        // An endpoint's addresses are interchangeable. Use the first, as everywhere in Kubernetes.
         let Some(address) = endpoint.addresses.first().and_then(|a| a.parse::<IpAddr>().ok()) else {
             return;
         };
         if Family::of(address) != family || address.is_unspecified() {
             return;
         }
-        // During a move between slices an endpoint can be in two of them: the better word counts.
-        let known = self.0.entry(Backend { address, port }).or_insert(state);
-        known.ready |= state.ready;
-        known.draining |= state.draining;
-        known.local |= state.local;
-        known.node = known.node.max(state.node);
-        known.zone = known.zone.max(state.zone);
+        // An endpoint that is moving between EndpointSlices can be in both, so merge the states optimistically.
+        let merged = self.0.entry(Backend { address, port }).or_insert(state);
+        merged.ready |= state.ready;
+        merged.draining |= state.draining;
+        merged.local |= state.local;
+        merged.node = merged.node.max(state.node);
+        merged.zone = merged.zone.max(state.zone);
     }
 
-    /// What connections get that may go anywhere in the cluster.
-    pub(super) fn cluster(&self) -> Target {
-        let near =
-            self.preference().and_then(|hint| self.pick(|state| state.ready && hint(state) == Hint::Us));
+    /// Returns the target for the `Cluster` traffic policy, honoring topology hints.
+    pub(super) fn cluster_target(&self) -> Target {
+        let near = self
+            .applicable_hint()
+            .and_then(|hint| self.pick(|state| state.ready && hint(state) == TopologyHint::Here));
         near.or_else(|| self.usable(|_| true)).map_or(Target::Reject, Target::Balance)
     }
 
-    /// The hint that counts: the nearest that every ready endpoint has and that names us at least once.
-    fn preference(&self) -> Option<fn(&State) -> Hint> {
-        let hints: [fn(&State) -> Hint; 2] = [|state| state.node, |state| state.zone];
+    /// Selects the hint to apply, node before zone: every ready endpoint must have it, and at least one must
+    /// name this node or zone.
+    fn applicable_hint(&self) -> Option<fn(&EndpointState) -> TopologyHint> {
+        let hints: [fn(&EndpointState) -> TopologyHint; 2] = [|state| state.node, |state| state.zone];
         hints.into_iter().find(|hint| {
             let mut ready = self.0.values().filter(|state| state.ready).map(hint);
-            let named = |us, hint| (hint != Hint::Everybody).then_some(us || hint == Hint::Us);
+            let named = |us, hint| (hint != TopologyHint::Unset).then_some(us || hint == TopologyHint::Here);
             ready.try_fold(false, named) == Some(true)
         })
     }
 
-    /// What connections get that have to stay on this node.
-    pub(super) fn local(&self) -> Target {
+    /// Returns the target for the `Local` traffic policy.
+    pub(super) fn local_target(&self) -> Target {
         match self.usable(|state| state.local) {
             Some(backends) => Target::Balance(backends),
             None if self.usable(|_| true).is_some() => Target::Drop,
@@ -104,23 +112,23 @@ impl Endpoints {
         }
     }
 
-    fn usable(&self, reachable: impl Fn(&State) -> bool) -> Option<Arc<[Backend]>> {
+    fn usable(&self, reachable: impl Fn(&EndpointState) -> bool) -> Option<Arc<[Backend]>> {
         self.pick(|state| state.ready && reachable(state))
             .or_else(|| self.pick(|state| state.draining && reachable(state)))
     }
 
-    fn pick(&self, wanted: impl Fn(&State) -> bool) -> Option<Arc<[Backend]>> {
+    fn pick(&self, predicate: impl Fn(&EndpointState) -> bool) -> Option<Arc<[Backend]>> {
         let picked: Arc<[Backend]> =
-            self.0.iter().filter(|(_, state)| wanted(state)).map(|(backend, _)| *backend).collect();
+            self.0.iter().filter(|(_, state)| predicate(state)).map(|(backend, _)| *backend).collect();
         (!picked.is_empty()).then_some(picked)
     }
 
-    /// Addresses of the ready endpoints on this node.
+    /// Returns the addresses of the ready endpoints on this node.
     pub(super) fn local_ready(&self) -> impl Iterator<Item = IpAddr> {
         self.0.iter().filter(|(_, state)| state.local && state.ready).map(|(backend, _)| backend.address)
     }
 
-    /// Addresses of the endpoints on this node.
+    /// Returns the addresses of all endpoints on this node.
     pub(super) fn local_addresses(&self) -> impl Iterator<Item = IpAddr> {
         self.0.iter().filter(|(_, state)| state.local).map(|(backend, _)| backend.address)
     }
@@ -134,26 +142,29 @@ fn family_of(slice: &EndpointSlice) -> Option<Family> {
     }
 }
 
-/// Unset conditions mean "ready" and "serving", but not "terminating".
-fn state_of(endpoint: &Endpoint, config: &Config) -> State {
+/// Reads an endpoint's state. Unset `ready` and `serving` conditions default to true, and `terminating` to false.
+fn state_of(endpoint: &Endpoint, config: &Config) -> EndpointState {
     let (conditions, hints) = (endpoint.conditions.as_ref(), endpoint.hints.as_ref());
     let node = &config.node_name;
     let nodes = hints.and_then(|hints| hints.for_nodes.as_ref());
     let zones = hints.and_then(|hints| hints.for_zones.as_ref());
     let serving = conditions.and_then(|c| c.serving).unwrap_or(true);
     let terminating = conditions.and_then(|c| c.terminating).unwrap_or(false);
-    State {
+    EndpointState {
         ready: conditions.and_then(|c| c.ready).unwrap_or(true),
         draining: serving && terminating,
         local: !node.is_empty() && endpoint.node_name.as_ref() == Some(node),
-        node: Hint::of(nodes.map(|nodes| nodes.iter().map(|node| node.name.as_str())), node),
-        zone: Hint::of(zones.map(|zones| zones.iter().map(|zone| zone.name.as_str())), &config.zone),
+        node: TopologyHint::from_names(nodes.map(|nodes| nodes.iter().map(|node| node.name.as_str())), node),
+        zone: TopologyHint::from_names(
+            zones.map(|zones| zones.iter().map(|zone| zone.name.as_str())),
+            &config.zone,
+        ),
     }
 }
 
-fn port_numbers(slice: &EndpointSlice, wanted: &ServicePort) -> impl Iterator<Item = u16> {
-    let name = wanted.name.as_deref().unwrap_or_default();
-    let protocol = Protocol::parse(wanted.protocol.as_deref());
+fn port_numbers(slice: &EndpointSlice, service_port: &ServicePort) -> impl Iterator<Item = u16> {
+    let name = service_port.name.as_deref().unwrap_or_default();
+    let protocol = Protocol::parse(service_port.protocol.as_deref());
     slice
         .ports
         .iter()

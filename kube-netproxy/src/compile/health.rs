@@ -1,4 +1,4 @@
-//! What load balancers and people ask about a service on this node.
+//! Load balancer health checks, and counts of Service ports without local endpoints.
 
 use k8s_openapi::api::core::v1::ServiceSpec;
 
@@ -11,33 +11,34 @@ use crate::Family;
 pub struct HealthCheck {
     /// The `healthCheckNodePort`, served over HTTP.
     pub port: u16,
-    /// Ready endpoints on this node.
+    /// The number of ready endpoints on this node.
     pub local_endpoints: usize,
 }
 
 impl HealthCheck {
-    /// Only balancers whose traffic must not be sent on by a node ask.
-    pub(super) fn of(spec: &ServiceSpec, local_endpoints: usize) -> Option<Self> {
-        let asked = spec.type_.as_deref() == Some("LoadBalancer")
+    /// Returns the health check of a LoadBalancer Service with `externalTrafficPolicy: Local`, or `None` for
+    /// any other Service.
+    pub(super) fn from_spec(spec: &ServiceSpec, local_endpoints: usize) -> Option<Self> {
+        let is_needed = spec.type_.as_deref() == Some("LoadBalancer")
             && spec.external_traffic_policy.as_deref() == Some("Local");
-        let port = spec.health_check_node_port.filter(|_| asked)?;
+        let port = spec.health_check_node_port.filter(|_| is_needed)?;
         let port = u16::try_from(port).ok().filter(|port| *port > 0)?;
         Some(Self { port, local_endpoints })
     }
 }
 
-/// Ports of services by family.
+/// A count of Service ports per IP family.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Count {
+pub(crate) struct PortsByFamily {
     pub(crate) v4: usize,
     pub(crate) v6: usize,
 }
 
-impl Count {
-    pub(super) fn count(&mut self, family: Family, counts: bool) {
+impl PortsByFamily {
+    pub(super) fn increment_if(&mut self, family: Family, condition: bool) {
         match family {
-            Family::V4 => self.v4 += usize::from(counts),
-            Family::V6 => self.v6 += usize::from(counts),
+            Family::V4 => self.v4 += usize::from(condition),
+            Family::V6 => self.v6 += usize::from(condition),
         }
     }
 
@@ -47,14 +48,14 @@ impl Count {
     }
 }
 
-/// Ports whose traffic has to stay on this node, where no endpoint is.
+/// Counts of Service ports with a `Local` traffic policy whose endpoints are all on other nodes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Unserved {
-    pub(crate) internal: Count,
-    pub(crate) external: Count,
+pub(crate) struct NoLocalEndpoints {
+    pub(crate) internal: PortsByFamily,
+    pub(crate) external: PortsByFamily,
 }
 
-impl Unserved {
+impl NoLocalEndpoints {
     pub(super) fn replace(&mut self, old: Self, new: Self) {
         self.internal.replace(old.internal, new.internal);
         self.external.replace(old.external, new.external);

@@ -1,4 +1,5 @@
-//! Services and EndpointSlices in, rules out: pure functions, no clock, no client, no root.
+//! Compiles Services and EndpointSlices into rules. The code is pure: it needs no clock, API client or root
+//! privileges.
 
 mod compiler;
 mod endpoints;
@@ -8,10 +9,10 @@ mod service;
 pub(crate) use compiler::key;
 pub use compiler::{Compiler, compile};
 pub use health::HealthCheck;
-pub(crate) use health::{Count, Unserved};
+pub(crate) use health::{NoLocalEndpoints, PortsByFamily};
 pub use service::compile_service;
 
 #[cfg(test)]
-mod reach;
+mod reachability;
 #[cfg(test)]
 mod tests;

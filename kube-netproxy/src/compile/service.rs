@@ -1,4 +1,4 @@
-//! One service into its rules.
+//! Compiles one Service into its rules.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -8,22 +8,22 @@ use ipnet::IpNet;
 use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 
-use super::endpoints::Endpoints;
-use super::health::{HealthCheck, Unserved};
+use super::endpoints::PortEndpoints;
+use super::health::{HealthCheck, NoLocalEndpoints};
 use crate::{
     Config, Destination, Family, Frontend, FrontendKey, Guarded, Masquerade, Protocol, ServiceRules, Target,
 };
 
-/// Seconds a client keeps its endpoint when the service does not say (three hours, the API's default).
+/// The session affinity timeout, in seconds, if the Service sets none: three hours, the API's default.
 const DEFAULT_AFFINITY_SECONDS: u32 = 10_800;
 
-/// Everything that follows from one service.
+/// The full result of compiling one Service.
 #[derive(Debug, Default)]
-pub(super) struct Compiled {
+pub(super) struct CompiledService {
     pub(super) rules: ServiceRules,
     pub(super) guarded: BTreeMap<FrontendKey, Guarded>,
     pub(super) health: Option<HealthCheck>,
-    pub(super) unserved: Unserved,
+    pub(super) unserved: NoLocalEndpoints,
 }
 
 /// Compiles one Service with its EndpointSlices; `None` if this proxy has nothing to do for it.
@@ -39,33 +39,38 @@ pub fn compile_service(
     compile_all(service, slices, config).map(|compiled| compiled.rules)
 }
 
-/// As [`compile_service`], with what does not fit into its answer.
-pub(super) fn compile_all(service: &Service, slices: &[&EndpointSlice], config: &Config) -> Option<Compiled> {
+/// Like [`compile_service`], but also returns the source ranges, the health check and the counts of ports
+/// without local endpoints.
+pub(super) fn compile_all(
+    service: &Service,
+    slices: &[&EndpointSlice],
+    config: &Config,
+) -> Option<CompiledService> {
     let spec = service.spec.as_ref()?;
     let addresses = cluster_ips(spec);
     if addresses.is_empty() || spec.type_.as_deref() == Some("ExternalName") {
         return None;
     }
-    let mut out = Compiled::default();
+    let mut out = CompiledService::default();
     let (mut local, mut ready) = (BTreeSet::new(), BTreeSet::new());
     for port in spec.ports.iter().flatten() {
         let Some(protocol) = Protocol::parse(port.protocol.as_deref()) else {
             continue;
         };
         for (family, cluster_ip) in &addresses {
-            let endpoints = Endpoints::of(port, *family, slices, config);
+            let endpoints = PortEndpoints::from_slices(port, *family, slices, config);
             local.extend(endpoints.local_addresses());
             ready.extend(endpoints.local_ready());
-            let port = Port::new(service, spec, port, protocol, *family, config);
+            let port = PortCompiler::new(service, spec, port, protocol, *family, config);
             port.compile(*cluster_ip, &endpoints, &mut out);
         }
     }
     out.rules.local_endpoints = local.into_iter().collect();
-    out.health = HealthCheck::of(spec, ready.len());
+    out.health = HealthCheck::from_spec(spec, ready.len());
     Some(out)
 }
 
-/// The cluster addresses, at most one per family; none for headless services.
+/// Returns a Service's cluster IPs, at most one per IP family. A headless Service has none.
 fn cluster_ips(spec: &ServiceSpec) -> BTreeMap<Family, IpAddr> {
     let list = spec.cluster_ips.iter().flatten().chain(&spec.cluster_ip);
     let parsed = list.filter_map(|address| address.parse::<IpAddr>().ok());
@@ -76,8 +81,8 @@ fn cluster_ips(spec: &ServiceSpec) -> BTreeMap<Family, IpAddr> {
     addresses
 }
 
-/// One port of a service in one family.
-struct Port<'a> {
+/// One Service port in one IP family.
+struct PortCompiler<'a> {
     spec: &'a ServiceSpec,
     port: &'a ServicePort,
     protocol: Protocol,
@@ -86,11 +91,11 @@ struct Port<'a> {
     affinity: Option<u32>,
     masquerade: Masquerade,
     ingress: Vec<IpAddr>,
-    /// Who may use the load balancer's addresses; empty for everybody.
-    sources: Vec<IpNet>,
+    /// The source ranges allowed to use the load balancer IPs; empty allows all sources.
+    source_ranges: Vec<IpNet>,
 }
 
-impl<'a> Port<'a> {
+impl<'a> PortCompiler<'a> {
     fn new(
         service: &'a Service,
         spec: &'a ServiceSpec,
@@ -115,21 +120,21 @@ impl<'a> Port<'a> {
             name: name.into(),
             affinity: affinity(spec),
             masquerade: if config.masquerade_all { Masquerade::Always } else { Masquerade::Outside },
-            sources: sources(spec, &ingress, family, config),
+            source_ranges: allowed_source_ranges(spec, &ingress, family, config),
             ingress,
         }
     }
 
-    fn compile(&self, cluster_ip: IpAddr, endpoints: &Endpoints, out: &mut Compiled) {
+    fn compile(&self, cluster_ip: IpAddr, endpoints: &PortEndpoints, out: &mut CompiledService) {
         let internal_local = self.spec.internal_traffic_policy.as_deref() == Some("Local");
-        let internal = if internal_local { endpoints.local() } else { endpoints.cluster() };
-        out.unserved.internal.count(self.family, internal == Target::Drop);
+        let internal = if internal_local { endpoints.local_target() } else { endpoints.cluster_target() };
+        out.unserved.internal.increment_if(self.family, internal == Target::Drop);
         let inside = self.frontend(internal, None, self.masquerade);
         self.add(Destination::Address(cluster_ip), self.port.port, inside, out);
 
-        let outside = self.outside(endpoints);
+        let outside = self.external_frontend(endpoints);
         for address in &self.ingress {
-            self.add_balanced(*address, &outside, out);
+            self.add_load_balancer_ip(*address, &outside, out);
         }
         let external = self.spec.external_ips.iter().flatten().filter_map(|address| address.parse().ok());
         let external: Vec<_> = external.filter(|address| Family::of(*address) == self.family).collect();
@@ -138,17 +143,17 @@ impl<'a> Port<'a> {
         }
         let node_port = self.port.node_port.filter(|port| *port > 0);
         let accessible = node_port.is_some() || !self.ingress.is_empty() || !external.is_empty();
-        out.unserved.external.count(self.family, accessible && outside.local == Some(Target::Drop));
+        out.unserved.external.increment_if(self.family, accessible && outside.local == Some(Target::Drop));
         if let Some(node_port) = node_port {
             self.add(Destination::NodePort(self.family), node_port, outside, out);
         }
     }
 
-    fn outside(&self, endpoints: &Endpoints) -> Arc<Frontend> {
+    fn external_frontend(&self, endpoints: &PortEndpoints) -> Arc<Frontend> {
         if self.spec.external_traffic_policy.as_deref() == Some("Local") {
-            self.frontend(endpoints.cluster(), Some(endpoints.local()), self.masquerade)
+            self.frontend(endpoints.cluster_target(), Some(endpoints.local_target()), self.masquerade)
         } else {
-            self.frontend(endpoints.cluster(), None, Masquerade::Always)
+            self.frontend(endpoints.cluster_target(), None, Masquerade::Always)
         }
     }
 
@@ -156,20 +161,20 @@ impl<'a> Port<'a> {
         Arc::new(Frontend { service: self.name.clone(), target, local, affinity: self.affinity, masquerade })
     }
 
-    /// An address of the load balancer, which may be for some sources only.
-    fn add_balanced(&self, address: IpAddr, frontend: &Arc<Frontend>, out: &mut Compiled) {
+    /// Adds the frontend for a load balancer IP, restricted to `loadBalancerSourceRanges` if any are set.
+    fn add_load_balancer_ip(&self, address: IpAddr, frontend: &Arc<Frontend>, out: &mut CompiledService) {
         let destination = Destination::Address(address);
-        if self.sources.is_empty() {
+        if self.source_ranges.is_empty() {
             return self.add(destination, self.port.port, frontend.clone(), out);
         }
         let closed = self.frontend(Target::Drop, None, self.masquerade);
         self.add(destination, self.port.port, closed, out);
         if let Some(key) = self.key(destination, self.port.port) {
-            out.guarded.entry(key).or_insert_with(|| Guarded::new(frontend.clone(), &self.sources));
+            out.guarded.entry(key).or_insert_with(|| Guarded::new(frontend.clone(), &self.source_ranges));
         }
     }
 
-    fn add(&self, destination: Destination, port: i32, frontend: Arc<Frontend>, out: &mut Compiled) {
+    fn add(&self, destination: Destination, port: i32, frontend: Arc<Frontend>, out: &mut CompiledService) {
         if let Some(key) = self.key(destination, port) {
             out.rules.frontends.entry(key).or_insert(frontend);
         }
@@ -190,7 +195,8 @@ fn affinity(spec: &ServiceSpec) -> Option<u32> {
     Some(configured.and_then(|seconds| u32::try_from(seconds).ok()).unwrap_or(DEFAULT_AFFINITY_SECONDS))
 }
 
-/// Addresses of the load balancer that deliver packets with the address still on them.
+/// Returns the load balancer IPs that packets still carry as their destination on arrival, which excludes
+/// `ipMode: Proxy`.
 fn ingress_ips(service: &Service, family: Family) -> Vec<IpAddr> {
     let status = service.status.as_ref().and_then(|status| status.load_balancer.as_ref());
     let ingress = status.into_iter().flat_map(|balancer| balancer.ingress.iter().flatten());
@@ -201,8 +207,13 @@ fn ingress_ips(service: &Service, family: Family) -> Vec<IpAddr> {
         .collect()
 }
 
-/// Who may use the load balancer's addresses; empty for everybody.
-fn sources(spec: &ServiceSpec, ingress: &[IpAddr], family: Family, config: &Config) -> Vec<IpNet> {
+/// Returns the source ranges allowed to use the load balancer IPs; empty allows all sources.
+fn allowed_source_ranges(
+    spec: &ServiceSpec,
+    ingress: &[IpAddr],
+    family: Family,
+    config: &Config,
+) -> Vec<IpNet> {
     let listed = spec.load_balancer_source_ranges.iter().flatten();
     let mut ranges: Vec<IpNet> = listed
         .filter_map(|range| range.trim().parse().ok())
@@ -211,7 +222,8 @@ fn sources(spec: &ServiceSpec, ingress: &[IpAddr], family: Family, config: &Conf
     if ranges.iter().any(|range| range.prefix_len() == 0) {
         return Vec::new();
     }
-    // A node that has the balancer's address itself sends to it from there.
+    // A node that has the load balancer IP on an interface uses that IP as its source address when connecting
+    // to it.
     if config.node_ips.iter().any(|ip| ranges.iter().any(|range| range.contains(ip))) {
         ranges.extend(ingress.iter().copied().map(IpNet::from));
     }

@@ -53,7 +53,7 @@ fn show_frontend(key: &FrontendKey, frontend: &Frontend) -> String {
     line
 }
 
-/// Compiles one service, `web`, with one slice and shows what comes out, a frontend a line.
+/// Compiles the Service `web` with one EndpointSlice and compares the result, one frontend per line.
 #[track_caller]
 fn check(spec: Value, endpoints: Value, expected: &[&str]) {
     let ruleset = compile([&service("web", spec)], [&slice("web-1", "web", endpoints)], &config());
@@ -61,8 +61,8 @@ fn check(spec: Value, endpoints: Value, expected: &[&str]) {
     assert_eq!(shown, expected);
 }
 
-/// Two endpoints, the second on this node.
-fn two() -> Value {
+/// Returns two endpoints, of which the second is on this node.
+fn two_endpoints() -> Value {
     json!([{"addresses": ["10.0.0.1"]}, {"addresses": ["10.0.0.2"], "nodeName": "here"}])
 }
 
@@ -75,7 +75,7 @@ fn http(more: Value) -> Value {
 }
 
 #[test]
-fn ports_are_matched_by_name_and_protocol() {
+fn service_ports_match_by_name_and_protocol() {
     let ports = json!([{"name": "http", "port": 80}, {"name": "dns", "port": 53, "protocol": "UDP"},
         {"name": "dns", "port": 54}, {"name": "other", "port": 55}, {"name": "x", "port": 56, "protocol": "SMTP"}]);
     check(
@@ -91,14 +91,18 @@ fn ports_are_matched_by_name_and_protocol() {
 }
 
 #[test]
-fn services_without_addresses_are_skipped() {
-    check(http(json!({"clusterIP": "None"})), two(), &[]);
-    check(json!({"type": "ExternalName", "externalName": "a.b", "ports": [{"port": 80}]}), two(), &[]);
-    check(http(json!({"ports": null})), two(), &[]);
+fn services_without_cluster_ip_or_ports_are_skipped() {
+    check(http(json!({"clusterIP": "None"})), two_endpoints(), &[]);
+    check(
+        json!({"type": "ExternalName", "externalName": "a.b", "ports": [{"port": 80}]}),
+        two_endpoints(),
+        &[],
+    );
+    check(http(json!({"ports": null})), two_endpoints(), &[]);
 }
 
 #[test]
-fn only_usable_endpoints_are_used() {
+fn ready_endpoints_are_preferred_over_serving_terminating() {
     let endpoint = |n: u8, ready, serving, terminating| {
         json!({"addresses": [format!("10.0.0.{n}")],
             "conditions": {"ready": ready, "serving": serving, "terminating": terminating}})
@@ -122,11 +126,11 @@ fn only_usable_endpoints_are_used() {
 }
 
 #[test]
-fn outside_addresses_are_masqueraded() {
+fn external_ip_and_node_port_traffic_is_masqueraded() {
     check(
         http(json!({"type": "NodePort", "externalIPs": ["192.0.2.1"],
             "ports": [{"name": "http", "port": 80, "nodePort": 30080}]})),
-        two(),
+        two_endpoints(),
         &[
             "10.96.0.1 Tcp 80 10.0.0.1:8080,10.0.0.2:8080",
             "192.0.2.1 Tcp 80 10.0.0.1:8080,10.0.0.2:8080 masquerade",
@@ -136,25 +140,25 @@ fn outside_addresses_are_masqueraded() {
 }
 
 #[test]
-fn local_policies_keep_traffic_on_the_node() {
+fn local_traffic_policy_uses_only_local_endpoints() {
     let node_port = json!([{"name": "http", "port": 80, "nodePort": 30080}]);
     let external = http(json!({"externalTrafficPolicy": "Local", "ports": node_port}));
     let both = "10.0.0.1:8080,10.0.0.2:8080";
     let expected = [format!("10.96.0.1 Tcp 80 {both}"), format!("node Tcp 30080 {both} local 10.0.0.2:8080")];
-    check(external.clone(), two(), &expected.each_ref().map(String::as_str));
+    check(external.clone(), two_endpoints(), &expected.each_ref().map(String::as_str));
     let elsewhere = json!([{"addresses": ["10.0.0.1"], "nodeName": "there"}]);
     let one = ["10.96.0.1 Tcp 80 10.0.0.1:8080", "node Tcp 30080 10.0.0.1:8080 local drop"];
     check(external.clone(), elsewhere.clone(), &one);
     check(external, json!([]), &["10.96.0.1 Tcp 80 reject", "node Tcp 30080 reject local reject"]);
 
     let internal = http(json!({"internalTrafficPolicy": "Local"}));
-    check(internal.clone(), two(), &["10.96.0.1 Tcp 80 10.0.0.2:8080"]);
+    check(internal.clone(), two_endpoints(), &["10.96.0.1 Tcp 80 10.0.0.2:8080"]);
     check(internal.clone(), elsewhere, &["10.96.0.1 Tcp 80 drop"]);
     check(internal, json!([]), &["10.96.0.1 Tcp 80 reject"]);
 }
 
 #[test]
-fn affinity_has_a_time() {
+fn session_affinity_uses_default_or_configured_timeout() {
     let affinity = http(json!({"sessionAffinity": "ClientIP"}));
     check(affinity, json!([]), &["10.96.0.1 Tcp 80 reject affinity 10800"]);
     let timed = http(
@@ -164,7 +168,7 @@ fn affinity_has_a_time() {
 }
 
 #[test]
-fn load_balancer_addresses_count_unless_they_are_proxies() {
+fn load_balancer_ips_are_programmed_unless_proxy_mode() {
     let mut balanced = service("web", http(json!({"type": "LoadBalancer"})));
     let status = json!({"loadBalancer": {"ingress": [{"ip": "192.0.2.1"}, {"ip": "192.0.2.2", "ipMode": "Proxy"},
         {"ip": "192.0.2.3", "ipMode": "VIP"}, {"hostname": "lb.example"}]}});
@@ -176,7 +180,7 @@ fn load_balancer_addresses_count_unless_they_are_proxies() {
 }
 
 #[test]
-fn source_ranges_close_the_load_balancer_to_others() {
+fn source_ranges_restrict_load_balancer_ip() {
     let ranges = json!([" 10.1.0.0/16", "10.1.2.0/24", "192.168.0.0/24", "fd00::/8"]);
     let mut balanced =
         service("web", http(json!({"type": "LoadBalancer", "loadBalancerSourceRanges": ranges})));
@@ -184,7 +188,7 @@ fn source_ranges_close_the_load_balancer_to_others() {
         serde_json::from_value(json!({"loadBalancer": {"ingress": [{"ip": "192.0.2.1"}]}})).unwrap();
     let here = Config { node_ips: vec!["192.168.0.9".parse().unwrap()], ..config() };
     let sources = |config: &Config| {
-        let ruleset = compile([&balanced], [&slice("web-1", "web", two())], config);
+        let ruleset = compile([&balanced], [&slice("web-1", "web", two_endpoints())], config);
         let (key, closed) = ruleset.frontends().nth(1).unwrap();
         assert_eq!(closed.target, Target::Drop, "for those who do not know of sources");
         let guarded = ruleset.guarded(key).unwrap();
@@ -199,7 +203,7 @@ fn source_ranges_close_the_load_balancer_to_others() {
 }
 
 #[test]
-fn hints_keep_traffic_near_if_all_endpoints_have_them() {
+fn topology_hints_apply_only_if_all_endpoints_have_them() {
     let hinted = |n: u8, nodes: &[&str], zones: &[&str]| {
         let names = |names: &[&str]| names.iter().map(|name| json!({"name": name})).collect::<Vec<_>>();
         json!({"addresses": [format!("10.0.0.{n}")], "hints": {"forNodes": names(nodes), "forZones": names(zones)}})
@@ -221,7 +225,7 @@ fn hints_keep_traffic_near_if_all_endpoints_have_them() {
 }
 
 #[test]
-fn another_zone_compiles_everything_again() {
+fn zone_change_recompiles_all_services() {
     let endpoints = json!([{"addresses": ["10.0.0.1"], "hints": {"forZones": [{"name": "a"}]}},
         {"addresses": ["10.0.0.2"], "hints": {"forZones": [{"name": "b"}]}}]);
     let mut compiler = Compiler::new(config());
@@ -236,14 +240,14 @@ fn another_zone_compiles_everything_again() {
 }
 
 #[test]
-fn balancers_that_must_not_be_sent_on_ask_for_endpoints() {
+fn health_check_exists_only_for_local_load_balancer() {
     let spec = |kind: &str, policy: &str| {
         http(json!({"type": kind, "externalTrafficPolicy": policy, "healthCheckNodePort": 31000}))
     };
     let check = |spec: Value| {
         let mut compiler = Compiler::new(config());
         compiler.set_service(service("web", spec));
-        compiler.set_slice(slice("web-1", "web", two()));
+        compiler.set_slice(slice("web-1", "web", two_endpoints()));
         compiler.refresh();
         compiler.health_checks().get("default/web").map(|check| (check.port, check.local_endpoints))
     };
@@ -253,7 +257,7 @@ fn balancers_that_must_not_be_sent_on_ask_for_endpoints() {
 }
 
 #[test]
-fn each_family_has_its_own_endpoints() {
+fn dual_stack_service_has_endpoints_per_family() {
     let dual = service("web", http(json!({"clusterIPs": ["10.96.0.1", "fd00::1"]})));
     let mut six = slice("web-6", "web", json!([{"addresses": ["fd01::1"], "nodeName": "here"}]));
     six.address_type = "IPv6".into();
@@ -265,7 +269,7 @@ fn each_family_has_its_own_endpoints() {
 }
 
 #[test]
-fn other_proxies_objects_are_left_alone() {
+fn service_proxy_name_and_headless_labels_exclude_service() {
     for label in ["service.kubernetes.io/service-proxy-name", "service.kubernetes.io/headless"] {
         let mut web = service("web", http(json!({})));
         let mut compiler = Compiler::new(config());
@@ -278,7 +282,7 @@ fn other_proxies_objects_are_left_alone() {
 }
 
 #[test]
-fn the_first_name_has_a_disputed_address() {
+fn conflicting_cluster_ip_goes_to_first_service_by_name() {
     let claim = |name| service(name, http(json!({"clusterIP": "10.96.0.9"})));
     let key = FrontendKey {
         destination: Destination::Address("10.96.0.9".parse().unwrap()),
@@ -296,23 +300,23 @@ fn the_first_name_has_a_disputed_address() {
     assert_eq!(owner(compiler.refresh()).as_deref(), Some("default/b:http"));
 }
 
-/// One step of a random history.
+/// One random Service or EndpointSlice change.
 #[derive(Debug, Clone)]
-enum Step {
-    Service(u8, u8, bool),
-    NoService(u8),
-    Slice(u8, u8, Vec<u8>),
-    NoSlice(u8),
+enum ObjectChange {
+    SetService(u8, u8, bool),
+    RemoveService(u8),
+    SetSlice(u8, u8, Vec<u8>),
+    RemoveSlice(u8),
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn step() -> impl Strategy<Value = ObjectChange> {
     prop_oneof![
         (0..4_u8, 0..3_u8, any::<bool>())
-            .prop_map(|(name, address, local)| Step::Service(name, address, local)),
-        (0..4_u8).prop_map(Step::NoService),
+            .prop_map(|(name, address, local)| ObjectChange::SetService(name, address, local)),
+        (0..4_u8).prop_map(ObjectChange::RemoveService),
         (0..6_u8, 0..4_u8, proptest::collection::vec(0..8_u8, 0..5))
-            .prop_map(|(n, owner, hosts)| Step::Slice(n, owner, hosts)),
-        (0..6_u8).prop_map(Step::NoSlice),
+            .prop_map(|(n, owner, hosts)| ObjectChange::SetSlice(n, owner, hosts)),
+        (0..6_u8).prop_map(ObjectChange::RemoveSlice),
     ]
 }
 
@@ -332,8 +336,8 @@ fn make_slice(name: u8, owner: u8, hosts: &[u8]) -> EndpointSlice {
     slice(&name.to_string(), &owner.to_string(), json!(hosts.iter().map(endpoint).collect::<Vec<_>>()))
 }
 
-/// What a ruleset means, whatever way it came about.
-fn meaning(ruleset: &Ruleset) -> (Vec<String>, Vec<std::net::IpAddr>) {
+/// Returns a ruleset's frontends and local endpoints, independent of its change history.
+fn snapshot(ruleset: &Ruleset) -> (Vec<String>, Vec<std::net::IpAddr>) {
     let frontends = ruleset
         .frontends()
         .map(|(key, frontend)| format!("{} {}", frontend.service, show_frontend(key, frontend)));
@@ -343,52 +347,53 @@ fn meaning(ruleset: &Ruleset) -> (Vec<String>, Vec<std::net::IpAddr>) {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
-    /// A history ends where its last state, compiled at once and in any order, ends; and a dataplane that follows the journal
-    /// holds the same as one that starts at the end.
+    /// Incremental compilation gives the same ruleset as compiling the final objects at once, in any order. A
+    /// dataplane that follows the change journal ends up with the same rules as one that starts from the
+    /// final ruleset.
     #[test]
-    fn history_does_not_matter(steps in proptest::collection::vec(step(), 1..40), stride in 1..5_usize) {
+    fn incremental_compilation_matches_full_compilation(steps in proptest::collection::vec(step(), 1..40), stride in 1..5_usize) {
         let mut compiler = Compiler::new(config());
         let (mut services, mut slices) = (std::collections::BTreeMap::new(), std::collections::BTreeMap::new());
         let mut mirror = std::collections::BTreeMap::new();
         let mut base = None;
         for (at, step) in steps.iter().enumerate() {
             match step {
-                Step::Service(name, address, local) => {
+                ObjectChange::SetService(name, address, local) => {
                     let service = make_service(*name, *address, *local);
                     services.insert(*name, service.clone());
                     compiler.set_service(service);
                 }
-                Step::NoService(name) => {
+                ObjectChange::RemoveService(name) => {
                     services.remove(name);
                     compiler.remove_service(&format!("default/{name}"));
                 }
-                Step::Slice(name, owner, hosts) => {
+                ObjectChange::SetSlice(name, owner, hosts) => {
                     let slice = make_slice(*name, *owner, hosts);
                     slices.insert(*name, slice.clone());
                     compiler.set_slice(slice);
                 }
-                Step::NoSlice(name) => {
+                ObjectChange::RemoveSlice(name) => {
                     slices.remove(name);
                     compiler.remove_slice(&format!("default/{name}"));
                 }
             }
             if at % stride == 0 || at + 1 == steps.len() {
                 let ruleset = compiler.refresh();
-                follow(&mut mirror, ruleset, base);
+                apply_changes(&mut mirror, ruleset, base);
                 base = Some(ruleset.version());
             }
         }
         let forward = compile(services.values(), slices.values(), &config());
         let backward = compile(services.values().rev(), slices.values().rev(), &config());
-        prop_assert_eq!(meaning(&forward), meaning(&backward));
-        prop_assert_eq!(meaning(&forward), meaning(compiler.ruleset()));
+        prop_assert_eq!(snapshot(&forward), snapshot(&backward));
+        prop_assert_eq!(snapshot(&forward), snapshot(compiler.ruleset()));
         prop_assert_eq!(&forward, compiler.ruleset());
         let expected: std::collections::BTreeMap<_, _> = forward.frontends().map(|(key, frontend)| (*key, frontend.clone())).collect();
         prop_assert_eq!(mirror, expected);
     }
 }
 
-fn follow(
+fn apply_changes(
     mirror: &mut std::collections::BTreeMap<FrontendKey, Arc<Frontend>>,
     ruleset: &Ruleset,
     base: Option<crate::Version>,

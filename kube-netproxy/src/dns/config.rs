@@ -1,4 +1,4 @@
-//! Settings of cluster DNS.
+//! The cluster DNS configuration.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -10,7 +10,7 @@ use ipnet::IpNet;
 use super::Shortcuts;
 use crate::{Error, Result};
 
-/// Settings of cluster DNS.
+/// The configuration of the cluster DNS server.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Config {
     /// The cluster's domain. Default: `cluster.local`.
@@ -64,10 +64,10 @@ impl Default for Config {
 }
 
 impl Config {
-    /// The cluster's domain as a name, ending in a dot.
+    /// Parses the cluster domain as a lowercase, fully qualified DNS name.
     ///
     /// # Errors
-    /// [`Error::Invalid`] when it is none.
+    /// Returns [`Error::Invalid`] if the domain is empty or not a valid DNS name.
     pub(crate) fn domain(&self) -> Result<Name> {
         let invalid = |reason: String| Error::Invalid { field: "cluster_domain", reason };
         let mut name = Name::from_ascii(&self.cluster_domain).map_err(|error| invalid(error.to_string()))?;
@@ -78,11 +78,11 @@ impl Config {
         Ok(name.to_lowercase())
     }
 
-    /// Stub domains as names with their servers, the longest names first.
+    /// Parses the stub domains and returns them with their nameservers, most specific domain first.
     ///
     /// # Errors
-    /// [`Error::Invalid`] when one is no name or has no server.
-    pub(super) fn stubs(&self) -> Result<Vec<(Name, Vec<SocketAddr>)>> {
+    /// Returns [`Error::Invalid`] if a stub domain is not a valid DNS name or has no nameservers.
+    pub(super) fn parse_stub_domains(&self) -> Result<Vec<(Name, Vec<SocketAddr>)>> {
         let mut stubs = Vec::new();
         for (domain, servers) in &self.stub_domains {
             let invalid = |reason: String| Error::Invalid { field: "stub_domains", reason };
@@ -98,8 +98,9 @@ impl Config {
         Ok(stubs)
     }
 
-    /// The search list as names, and the root; empty where nobody follows it.
-    pub(super) fn search(&self) -> Result<Vec<Name>> {
+    /// Parses the node's search domains and appends the root. Empty unless the whole search path is resolved
+    /// server-side.
+    pub(super) fn parse_search_domains(&self) -> Result<Vec<Name>> {
         let domains = self
             .search_domains
             .iter()
@@ -113,11 +114,11 @@ impl Config {
     /// Validates the configuration.
     ///
     /// # Errors
-    /// [`Error::Invalid`] names the field.
+    /// Returns [`Error::Invalid`] with the name of the invalid field.
     pub fn validate(&self) -> Result<()> {
         self.domain()?;
-        self.stubs()?;
-        self.search()?;
+        self.parse_stub_domains()?;
+        self.parse_search_domains()?;
         for (field, value) in [("in_flight", self.in_flight), ("connections", self.connections)] {
             if value == 0 {
                 return Err(Error::Invalid { field, reason: "must be greater than zero".into() });

@@ -1,4 +1,4 @@
-//! Keeps records in step with a cluster and answers with them.
+//! The DNS server's main loop: keeps the records in sync with the cluster and serves queries from them.
 
 use futures::future::BoxFuture;
 use std::fmt;
@@ -14,11 +14,11 @@ use tokio::net::{TcpListener, UdpSocket};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::follow::{self, Shared};
 use super::forward::Forwarder;
 use super::resolver::Resolver;
+use super::watches::{self, LockedRecords};
 use super::{Config, Records, Upstreams, listen};
-use crate::feed::{Feed, Selection};
+use crate::service_watcher::{ServiceWatcher, WatchScope};
 use crate::{Error, Result};
 
 /// The cluster DNS server.
@@ -29,7 +29,7 @@ pub struct Dns {
     resolver: Arc<Resolver>,
     ready: watch::Sender<bool>,
     pods: Option<Source>,
-    settings: Option<Source>,
+    config_map: Option<Source>,
     upstreams: Option<watch::Receiver<Upstreams>>,
 }
 
@@ -44,7 +44,7 @@ impl Dns {
     /// number generator.
     ///
     /// # Errors
-    /// [`Error::Invalid`] for the configuration.
+    /// Returns [`Error::Invalid`] if the configuration is invalid.
     pub fn new(client: Client, config: Config) -> Result<Self> {
         Self::with_random(client, config, fastrand::Rng::new())
     }
@@ -52,16 +52,16 @@ impl Dns {
     /// Creates a server with the given random number generator, for reproducible tests; see [`Dns::new`].
     ///
     /// # Errors
-    /// [`Error::Invalid`] for the configuration.
+    /// Returns [`Error::Invalid`] if the configuration is invalid.
     pub fn with_random(client: Client, config: Config, mut random: fastrand::Rng) -> Result<Self> {
         config.validate()?;
         let resolver = Resolver {
             records: RwLock::new(Records::new(&config)?),
-            complete: AtomicBool::new(false),
+            synced: AtomicBool::new(false),
             random: Mutex::new(random.fork()),
             clients: config.clients.clone(),
-            more: None,
-            searchers: RwLock::default(),
+            extra_clients: None,
+            pod_namespaces: RwLock::default(),
             forwarder: RwLock::new(Arc::new(Forwarder::new(&config, random)?)),
         };
         Ok(Self {
@@ -70,18 +70,18 @@ impl Dns {
             resolver: Arc::new(resolver),
             ready: watch::Sender::default(),
             pods: None,
-            settings: None,
+            config_map: None,
             upstreams: None,
         })
     }
 
-    /// Also allows this changing set of clients, in addition to [`Config::clients`]: for example the other nodes, whose
-    /// pods' queries arrive with the node's address.
+    /// Allows queries from a changing set of addresses, in addition to [`Config::clients`]: for example the
+    /// other nodes, whose pods' queries arrive with the node's address.
     #[must_use]
     pub fn with_clients(mut self, clients: watch::Receiver<Vec<IpAddr>>) -> Self {
-        // Nobody else has it before it runs.
+        // The resolver is not shared until the server runs, so `get_mut` succeeds.
         if let Some(resolver) = Arc::get_mut(&mut self.resolver) {
-            resolver.more = Some(clients);
+            resolver.extra_clients = Some(clients);
         }
         self
     }
@@ -94,7 +94,7 @@ impl Dns {
         self
     }
 
-    /// Also watches the pods of `node`, enabling [`Config::shortcuts`] for them.
+    /// Watches the pods of `node`, which enables [`Config::shortcuts`] for them.
     #[must_use]
     pub fn with_pods_of(mut self, node: &str) -> Self {
         self.pods = Some(
@@ -103,7 +103,8 @@ impl Dns {
         self
     }
 
-    /// Also watches a ConfigMap, which need not exist. An invalid one leaves the settings unchanged.
+    /// Watches a ConfigMap with DNS settings, which need not exist. An invalid ConfigMap leaves the settings
+    /// unchanged.
     ///
     /// | key | example | effect |
     /// |---|---|---|
@@ -114,49 +115,51 @@ impl Dns {
     pub fn with_config_map(mut self, namespace: &str, name: &str) -> Self {
         let (path, seed) =
             (format!("/api/v1/namespaces/{namespace}/configmaps"), self.resolver.random.lock().u64(..));
-        self.settings =
+        self.config_map =
             Some(Source::new(self.client.clone(), path, seed).fields(format!("metadata.name={name}")));
         self
     }
 
-    /// Becomes true once the initial sync is complete. Until then queries for cluster names get `SERVFAIL`.
+    /// Returns a receiver that becomes true once the initial sync is complete. Until then queries for cluster
+    /// names get `SERVFAIL`.
     #[must_use]
     pub fn ready(&self) -> watch::Receiver<bool> {
         self.ready.subscribe()
     }
 
-    /// Serves on these sockets until `shutdown`.
+    /// Serves DNS on the given sockets until `shutdown` is cancelled.
     ///
     /// # Errors
-    /// [`Error::Stopped`] if the watch streams end, which a client never causes by itself.
+    /// Returns [`Error::Stopped`] if the watch streams end, which the API client never causes by itself.
     pub fn run(
         self,
         udp: UdpSocket,
         tcp: TcpListener,
         shutdown: CancellationToken,
     ) -> BoxFuture<'static, Result<()>> {
-        // An async function's code belongs to whoever polls it: boxed here, it is compiled in this crate, once.
+        // Boxing the future compiles it once, in this crate, instead of in every crate that polls it.
         Box::pin(self.serve(udp, tcp, shutdown))
     }
 
     async fn serve(mut self, udp: UdpSocket, tcp: TcpListener, shutdown: CancellationToken) -> Result<()> {
         let limits = (self.config.connections, self.config.idle_timeout);
-        let feed = Feed::new(&self.client, Selection::Everything, self.resolver.random.lock().get_seed());
-        let (pods, settings, upstreams) = (self.pods.take(), self.settings.take(), self.upstreams.take());
+        let feed =
+            ServiceWatcher::new(&self.client, WatchScope::Everything, self.resolver.random.lock().get_seed());
+        let (pods, settings, upstreams) = (self.pods.take(), self.config_map.take(), self.upstreams.take());
         tokio::select! {
             biased;
             () = shutdown.cancelled() => Ok(()),
-            result = self.follow(feed) => result,
-            () = follow::pods(pods, &self.resolver) => Err(Error::Stopped),
-            () = follow::settings(settings, upstreams, &self.config, &self.resolver) => Err(Error::Stopped),
-            () = listen::udp(udp, self.resolver.clone()) => Err(Error::Stopped),
-            () = listen::tcp(tcp, self.resolver.clone(), limits.0, limits.1) => Err(Error::Stopped),
+            result = self.sync_records(feed) => result,
+            () = watches::watch_pods(pods, &self.resolver) => Err(Error::Stopped),
+            () = watches::watch_settings(settings, upstreams, &self.config, &self.resolver) => Err(Error::Stopped),
+            () = listen::serve_udp(udp, self.resolver.clone()) => Err(Error::Stopped),
+            () = listen::serve_tcp(tcp, self.resolver.clone(), limits.0, limits.1) => Err(Error::Stopped),
         }
     }
 
-    async fn follow(&self, mut feed: Feed) -> Result<()> {
-        while feed.next(&mut Shared(&self.resolver.records)).await {
-            if feed.is_complete() && !self.resolver.complete.swap(true, Ordering::Relaxed) {
+    async fn sync_records(&self, mut feed: ServiceWatcher) -> Result<()> {
+        while feed.next(&mut LockedRecords(&self.resolver.records)).await {
+            if feed.has_synced() && !self.resolver.synced.swap(true, Ordering::Relaxed) {
                 self.ready.send_replace(true);
             }
         }

@@ -1,4 +1,4 @@
-//! What DNS needs to know of one service.
+//! The per-Service data from which DNS records are built.
 
 use kube_ctrl_informer::Field;
 use std::collections::BTreeMap;
@@ -7,40 +7,40 @@ use std::net::IpAddr;
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::discovery::v1::{Endpoint, EndpointSlice};
 
-/// One service.
+/// The DNS view of one Service: its type, endpoint hostnames and ports.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Entry {
-    pub(super) kind: Kind,
-    /// Endpoints that may be named, by their names below the service's.
+pub(super) struct ServiceEntry {
+    pub(super) kind: ServiceKind,
+    /// Addresses of ready endpoints, keyed by their hostname label under the Service's name.
     pub(super) hosts: BTreeMap<String, Vec<IpAddr>>,
-    /// Ports by which the service can be found; of endpoints for headless services.
-    pub(super) ports: Vec<Port>,
+    /// Ports for SRV records. For a headless Service these are the endpoints' ports.
+    pub(super) ports: Vec<SrvPort>,
 }
 
-/// What a service's name stands for.
+/// The target that a Service's DNS name resolves to.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Kind {
-    /// Its virtual addresses.
-    Addresses(Vec<IpAddr>),
-    /// Its endpoints.
+pub(super) enum ServiceKind {
+    /// Resolves to the Service's cluster IPs.
+    ClusterIps(Vec<IpAddr>),
+    /// A headless Service, which resolves to its endpoint addresses.
     Headless,
-    /// Another name.
-    External(String),
+    /// An `ExternalName` Service, which resolves to a CNAME.
+    ExternalName(String),
 }
 
-/// A named port.
+/// A Service or endpoint port, published as an SRV record.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Port {
-    /// Lower case.
+pub(super) struct SrvPort {
+    /// The port name, in lower case.
     pub(super) name: String,
-    /// Lower case: `tcp`, `udp`, `sctp`.
+    /// The protocol, in lower case: `tcp`, `udp` or `sctp`.
     pub(super) protocol: String,
     pub(super) number: u16,
-    /// The endpoint's name for headless services; none for the service itself.
+    /// The endpoint's hostname for a headless Service; `None` if the SRV target is the Service itself.
     pub(super) host: Option<String>,
 }
 
-impl Entry {
+impl ServiceEntry {
     pub(super) fn new<'a>(
         service: &Service,
         slices: impl Iterator<Item = &'a EndpointSlice>,
@@ -48,7 +48,11 @@ impl Entry {
         let spec = service.spec.as_ref()?;
         if spec.type_.as_deref() == Some("ExternalName") {
             let target = spec.external_name.clone().filter(|name| !name.is_empty())?;
-            return Some(Self { kind: Kind::External(target), hosts: BTreeMap::new(), ports: vec![] });
+            return Some(Self {
+                kind: ServiceKind::ExternalName(target),
+                hosts: BTreeMap::new(),
+                ports: vec![],
+            });
         }
         let listed = spec.cluster_ips.iter().flatten().chain(&spec.cluster_ip);
         let mut addresses: Vec<IpAddr> = listed.filter_map(|address| address.parse().ok()).collect();
@@ -59,23 +63,24 @@ impl Entry {
             return None;
         }
         let mut entry = Self {
-            kind: if headless { Kind::Headless } else { Kind::Addresses(addresses) },
+            kind: if headless { ServiceKind::Headless } else { ServiceKind::ClusterIps(addresses) },
             hosts: BTreeMap::new(),
             ports: vec![],
         };
-        slices.for_each(|slice| entry.add(slice, headless));
+        slices.for_each(|slice| entry.add_slice(slice, headless));
         if !headless {
-            let own = spec.ports.iter().flatten();
-            entry.ports =
-                own.filter_map(|p| port(p.name.as_ref(), p.protocol.as_ref(), p.port, None)).collect();
+            let service_ports = spec.ports.iter().flatten();
+            entry.ports = service_ports
+                .filter_map(|p| srv_port(p.name.as_ref(), p.protocol.as_ref(), p.port, None))
+                .collect();
         }
         entry.ports.sort();
         entry.ports.dedup();
         Some(entry)
     }
 
-    fn add(&mut self, slice: &EndpointSlice, headless: bool) {
-        for endpoint in slice.endpoints.items().iter().filter(|endpoint| ready(endpoint)) {
+    fn add_slice(&mut self, slice: &EndpointSlice, headless: bool) {
+        for endpoint in slice.endpoints.items().iter().filter(|endpoint| is_ready(endpoint)) {
             for address in endpoint.addresses.iter().filter_map(|address| address.parse::<IpAddr>().ok()) {
                 let host = host_name(endpoint, address);
                 let addresses = self.hosts.entry(host.clone()).or_default();
@@ -85,28 +90,28 @@ impl Entry {
                 if headless {
                     let ports = slice.ports.iter().flatten();
                     self.ports.extend(ports.filter_map(|p| {
-                        port(p.name.as_ref(), p.protocol.as_ref(), p.port?, Some(host.clone()))
+                        srv_port(p.name.as_ref(), p.protocol.as_ref(), p.port?, Some(host.clone()))
                     }));
                 }
             }
         }
     }
 
-    /// The addresses that the service's own name stands for.
+    /// Returns the addresses that the Service's own name resolves to.
     pub(super) fn addresses(&self) -> Vec<IpAddr> {
         match &self.kind {
-            Kind::Addresses(addresses) => addresses.clone(),
-            Kind::Headless => self.hosts.values().flatten().copied().collect(),
-            Kind::External(_) => vec![],
+            ServiceKind::ClusterIps(addresses) => addresses.clone(),
+            ServiceKind::Headless => self.hosts.values().flatten().copied().collect(),
+            ServiceKind::ExternalName(_) => vec![],
         }
     }
 }
 
-fn ready(endpoint: &Endpoint) -> bool {
+fn is_ready(endpoint: &Endpoint) -> bool {
     endpoint.conditions.as_ref().and_then(|conditions| conditions.ready).unwrap_or(true)
 }
 
-/// The endpoint's host name, or its address with dashes.
+/// Returns the endpoint's hostname or, if it has none, its IP address written with dashes.
 fn host_name(endpoint: &Endpoint, address: IpAddr) -> String {
     match endpoint.hostname.as_deref() {
         Some(name) if !name.is_empty() => name.to_lowercase(),
@@ -114,8 +119,13 @@ fn host_name(endpoint: &Endpoint, address: IpAddr) -> String {
     }
 }
 
-fn port(name: Option<&String>, protocol: Option<&String>, number: i32, host: Option<String>) -> Option<Port> {
-    Some(Port {
+fn srv_port(
+    name: Option<&String>,
+    protocol: Option<&String>,
+    number: i32,
+    host: Option<String>,
+) -> Option<SrvPort> {
+    Some(SrvPort {
         name: name.map(|name| name.to_lowercase()).unwrap_or_default(),
         protocol: protocol.map_or_else(|| "tcp".into(), |protocol| protocol.to_lowercase()),
         number: u16::try_from(number).ok()?,

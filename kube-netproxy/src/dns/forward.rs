@@ -1,4 +1,4 @@
-//! Asks other servers.
+//! Forwards DNS queries to upstream nameservers.
 
 use std::collections::HashMap;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -12,179 +12,184 @@ use tokio::net::{TcpStream, UdpSocket};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 
-use super::cache::Cache;
-use super::reply::UDP_LIMIT;
+use super::cache::ResponseCache;
+use super::message::UDP_LIMIT;
 use super::{Config, Shortcuts};
 use crate::Result as Settled;
 
-/// How often the list of servers is gone through.
-const ROUNDS: usize = 2;
+/// Number of passes over the list of upstream servers before a query fails.
+const ATTEMPTS_PER_UPSTREAM: usize = 2;
 
-/// How long a server that did not answer is asked after the others.
-const SUSPICION: Duration = Duration::from_secs(10);
+/// How long an upstream server that did not respond is tried last.
+const UNRESPONSIVE_PENALTY: Duration = Duration::from_secs(10);
 
-/// The most that is read of a datagram, in bytes.
+/// Size of the UDP receive buffer, in bytes.
 const MAX_DATAGRAM: usize = 4096;
 
-/// Asks other servers, within bounds.
+/// Forwards queries to upstream servers, with a response cache, a timeout and a concurrency limit.
 #[derive(Debug)]
 pub(super) struct Forwarder {
     pub(super) shortcuts: Shortcuts,
-    /// What pods append to a name after the cluster's domains; the root is last.
-    pub(super) search: Vec<Name>,
+    /// Search domains that pods try after the cluster's domains, ending with the root.
+    pub(super) search_domains: Vec<Name>,
     upstreams: Vec<SocketAddr>,
-    /// The longest names first.
+    /// Stub domains and their nameservers, longest domain first.
     stubs: Vec<(Name, Vec<SocketAddr>)>,
-    /// Servers that did not answer, and when that was.
-    silent: Mutex<HashMap<SocketAddr, Instant>>,
-    patience: Duration,
-    slots: Semaphore,
-    cache: Mutex<Cache>,
+    /// Upstream servers that did not respond, with the time of the failure.
+    unresponsive: Mutex<HashMap<SocketAddr, Instant>>,
+    upstream_timeout: Duration,
+    in_flight: Semaphore,
+    cache: Mutex<ResponseCache>,
     random: Mutex<fastrand::Rng>,
 }
 
 impl Forwarder {
     /// # Errors
-    /// [`crate::Error::Invalid`] for the stub domains.
+    /// Returns [`crate::Error::Invalid`] if a stub domain is invalid.
     pub(super) fn new(config: &Config, random: fastrand::Rng) -> Settled<Self> {
         Ok(Self {
             shortcuts: config.shortcuts,
-            search: config.search()?,
+            search_domains: config.parse_search_domains()?,
             upstreams: config.upstreams.clone(),
-            stubs: config.stubs()?,
-            silent: Mutex::default(),
-            patience: config.upstream_timeout,
-            slots: Semaphore::new(config.in_flight.min(Semaphore::MAX_PERMITS)),
-            cache: Mutex::new(Cache::new(config.cache_entries, config.cache_ttl)),
+            stubs: config.parse_stub_domains()?,
+            unresponsive: Mutex::default(),
+            upstream_timeout: config.upstream_timeout,
+            in_flight: Semaphore::new(config.in_flight.min(Semaphore::MAX_PERMITS)),
+            cache: Mutex::new(ResponseCache::new(config.cache_entries, config.cache_ttl)),
             random: Mutex::new(random),
         })
     }
 
-    /// Whom to ask for a name, those last that were silent lately.
+    /// Returns the upstream servers for `name`, with recently unresponsive servers last.
     fn servers(&self, name: &Name) -> Vec<SocketAddr> {
         let stub = self.stubs.iter().find(|(domain, _)| domain.zone_of(name));
         let mut servers = stub.map_or(&self.upstreams, |(_, servers)| servers).clone();
-        let mut silent = self.silent.lock();
-        silent.retain(|_, since| since.elapsed() < SUSPICION);
-        servers.sort_by_key(|server| silent.contains_key(server));
+        let mut unresponsive = self.unresponsive.lock();
+        unresponsive.retain(|_, since| since.elapsed() < UNRESPONSIVE_PENALTY);
+        servers.sort_by_key(|server| unresponsive.contains_key(server));
         servers
     }
 
-    /// An answer that is at hand.
-    pub(super) fn cached(&self, query: &Query, signed: bool) -> Option<Message> {
-        self.cache.lock().get(query, signed, Instant::now())
+    /// Returns the cached response to `query`, if any.
+    pub(super) fn cached(&self, query: &Query, dnssec_ok: bool) -> Option<Message> {
+        self.cache.lock().get(query, dnssec_ok, Instant::now())
     }
 
-    /// The answer of the first server that gives one.
+    /// Returns the cached response, or the first usable response from an upstream server.
     ///
     /// # Errors
-    /// What to tell the client instead.
-    pub(super) async fn ask(&self, query: &Query, signed: bool) -> Result<Message, ResponseCode> {
+    /// Returns the response code to send to the client if no upstream responded.
+    pub(super) async fn resolve(&self, query: &Query, dnssec_ok: bool) -> Result<Message, ResponseCode> {
         let servers = self.servers(&query.name);
         if servers.is_empty() {
             return Err(ResponseCode::Refused);
         }
-        if let Some(response) = self.cached(query, signed) {
+        if let Some(response) = self.cached(query, dnssec_ok) {
             return Ok(response);
         }
-        let _slot = self.slots.try_acquire().map_err(|_| ResponseCode::ServFail)?;
-        let mut best = None;
-        for upstream in servers.iter().cycle().take(servers.len() * ROUNDS) {
-            let answer = self.ask_one(*upstream, query, signed).await;
-            self.note(*upstream, answer.is_some());
+        let _permit = self.in_flight.try_acquire().map_err(|_| ResponseCode::ServFail)?;
+        let mut fallback = None;
+        for upstream in servers.iter().cycle().take(servers.len() * ATTEMPTS_PER_UPSTREAM) {
+            let answer = self.query_upstream(*upstream, query, dnssec_ok).await;
+            self.record_health(*upstream, answer.is_some());
             match answer {
-                Some(response) if usable(&response) => {
-                    self.cache.lock().put(query.clone(), signed, &response, Instant::now());
+                Some(response) if is_usable(&response) => {
+                    self.cache.lock().put(query.clone(), dnssec_ok, &response, Instant::now());
                     return Ok(response);
                 }
-                // Another one may do better, but if none does, this is the answer.
-                Some(response) => best = best.or(Some(response)),
+                // Try the next server, but keep this error response as the fallback.
+                Some(response) => fallback = fallback.or(Some(response)),
                 None => tracing::debug!(%upstream, name = %query.name, "no response from DNS upstream"),
             }
         }
-        best.ok_or(ResponseCode::ServFail)
+        fallback.ok_or(ResponseCode::ServFail)
     }
 
-    fn note(&self, server: SocketAddr, answers: bool) {
-        let mut silent = self.silent.lock();
-        match answers {
-            true => _ = silent.remove(&server),
-            false => _ = silent.insert(server, Instant::now()),
+    fn record_health(&self, server: SocketAddr, responded: bool) {
+        let mut unresponsive = self.unresponsive.lock();
+        match responded {
+            true => _ = unresponsive.remove(&server),
+            false => _ = unresponsive.insert(server, Instant::now()),
         }
     }
 
-    async fn ask_one(&self, upstream: SocketAddr, query: &Query, signed: bool) -> Option<Message> {
+    async fn query_upstream(&self, upstream: SocketAddr, query: &Query, dnssec_ok: bool) -> Option<Message> {
         let mut request = Message::new(self.random.lock().u16(..), MessageType::Query, OpCode::Query);
         request.metadata.recursion_desired = true;
         request.add_query(query.clone());
         let mut edns = Edns::new();
         edns.set_max_payload(UDP_LIMIT);
-        edns.set_dnssec_ok(signed);
+        edns.set_dnssec_ok(dnssec_ok);
         request.set_edns(edns);
         let bytes = request.to_vec().ok()?;
-        match timeout(self.patience, over_udp(upstream, &bytes, &request)).await.ok()?? {
-            Datagram::Whole(response) => Some(response),
-            Datagram::Truncated(part) => {
-                timeout(self.patience, over_tcp(upstream, &bytes, &request)).await.ok().flatten().or(part)
+        match timeout(self.upstream_timeout, exchange_udp(upstream, &bytes, &request)).await.ok()?? {
+            UdpResponse::Complete(response) => Some(response),
+            UdpResponse::Truncated(part) => {
+                timeout(self.upstream_timeout, exchange_tcp(upstream, &bytes, &request))
+                    .await
+                    .ok()
+                    .flatten()
+                    .or(part)
             }
         }
     }
 }
 
-fn usable(response: &Message) -> bool {
+fn is_usable(response: &Message) -> bool {
     matches!(response.metadata.response_code, ResponseCode::NoError | ResponseCode::NXDomain)
 }
 
-/// Whether a message answers the request: anybody can send anything to a port.
-fn answers(response: &Message, request: &Message) -> bool {
+/// Whether `response` matches the ID and question of `request`. Any host can send datagrams to the port.
+fn is_response_to(response: &Message, request: &Message) -> bool {
     response.metadata.id == request.metadata.id
         && response.metadata.message_type == MessageType::Response
         && response.queries == request.queries
 }
 
-/// A response over UDP.
-enum Datagram {
-    Whole(Message),
-    /// With what there is of it, if that can be read: some servers cut in the middle of a record, or leave out the question.
+/// A DNS response received over UDP.
+enum UdpResponse {
+    Complete(Message),
+    /// A truncated response, with the partial message if it parses: some servers cut in the middle of a
+    /// record, or omit the question.
     Truncated(Option<Message>),
 }
 
-impl Datagram {
-    /// `None` if it is no response to the request.
-    fn read(bytes: &[u8], request: &Message) -> Option<Self> {
+impl UdpResponse {
+    /// Parses a datagram. Returns `None` if it is not a response to `request`.
+    fn parse(bytes: &[u8], request: &Message) -> Option<Self> {
         const RESPONSE: u8 = 0x80;
         const TRUNCATED: u8 = 0x02;
         let flags = bytes.strip_prefix(&request.metadata.id.to_be_bytes())?.first()?;
-        let response = Message::from_vec(bytes).ok().filter(|response| answers(response, request));
-        // Others ignore the size that the request allows, and the kernel cuts their response.
-        let is_cut = flags & TRUNCATED != 0 || bytes.len() == MAX_DATAGRAM;
-        if flags & RESPONSE != 0 && is_cut {
+        let response = Message::from_vec(bytes).ok().filter(|response| is_response_to(response, request));
+        // Some servers ignore the advertised EDNS payload size, and the kernel then truncates the datagram.
+        let is_truncated = flags & TRUNCATED != 0 || bytes.len() == MAX_DATAGRAM;
+        if flags & RESPONSE != 0 && is_truncated {
             Some(Self::Truncated(response))
         } else {
-            response.map(Self::Whole)
+            response.map(Self::Complete)
         }
     }
 }
 
-async fn over_udp(upstream: SocketAddr, bytes: &[u8], request: &Message) -> Option<Datagram> {
+async fn exchange_udp(upstream: SocketAddr, bytes: &[u8], request: &Message) -> Option<UdpResponse> {
     let any: SocketAddr = match upstream {
         SocketAddr::V4(_) => (Ipv4Addr::UNSPECIFIED, 0).into(),
         SocketAddr::V6(_) => (Ipv6Addr::UNSPECIFIED, 0).into(),
     };
-    // A socket per question gives each a port of its own, which strangers have to guess.
+    // A new socket per query gives each a different source port, which a spoofer has to guess.
     let socket = UdpSocket::bind(any).await.ok()?;
     socket.connect(upstream).await.ok()?;
     socket.send(bytes).await.ok()?;
     let mut buffer = [0; MAX_DATAGRAM];
     loop {
         let length = socket.recv(&mut buffer).await.ok()?;
-        if let Some(response) = Datagram::read(buffer.get(..length)?, request) {
+        if let Some(response) = UdpResponse::parse(buffer.get(..length)?, request) {
             return Some(response);
         }
     }
 }
 
-async fn over_tcp(upstream: SocketAddr, bytes: &[u8], request: &Message) -> Option<Message> {
+async fn exchange_tcp(upstream: SocketAddr, bytes: &[u8], request: &Message) -> Option<Message> {
     let mut stream = TcpStream::connect(upstream).await.ok()?;
     let mut framed = u16::try_from(bytes.len()).ok()?.to_be_bytes().to_vec();
     framed.extend_from_slice(bytes);
@@ -192,7 +197,7 @@ async fn over_tcp(upstream: SocketAddr, bytes: &[u8], request: &Message) -> Opti
     let length = stream.read_u16().await.ok()?;
     let mut answer = vec![0; length.into()];
     stream.read_exact(&mut answer).await.ok()?;
-    Message::from_vec(&answer).ok().filter(|response| answers(response, request))
+    Message::from_vec(&answer).ok().filter(|response| is_response_to(response, request))
 }
 
 #[cfg(test)]
@@ -202,16 +207,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_truncated_response_need_not_be_readable() {
+    fn truncated_dns_response_is_detected_even_if_unparsable() {
         let mut request = Message::new(7, MessageType::Query, OpCode::Query);
         request.add_query(Query::query(Name::from_ascii("a.example.").unwrap(), RecordType::A));
         let read = |id: u8, flags: u8, length: usize| {
             let mut bytes = request.to_vec().unwrap();
             (bytes[1], bytes[2]) = (id, flags);
-            // It announces an answer, which is not there or is nothing but ones.
+            // The header announces one answer record, which is missing or consists of `0xff` bytes.
             bytes[7] = 1;
             bytes.resize(length, 0xff);
-            Datagram::read(&bytes, &request).map(|found| matches!(found, Datagram::Truncated(None)))
+            UdpResponse::parse(&bytes, &request).map(|found| matches!(found, UdpResponse::Truncated(None)))
         };
         assert_eq!([read(7, 0x82, 12), read(7, 0x82, 30), read(7, 0x80, MAX_DATAGRAM)], [Some(true); 3]);
         assert_eq!([read(8, 0x82, 30), read(7, 0x02, 30), read(7, 0x80, 30)], [None; 3]);

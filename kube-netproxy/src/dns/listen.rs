@@ -1,4 +1,4 @@
-//! DNS over UDP and TCP.
+//! The DNS server's UDP and TCP listeners.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -10,27 +10,27 @@ use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use super::reply::{self, Request};
-use super::resolver::{Outcome, Resolver};
+use super::message::{self, ParsedRequest};
+use super::resolver::{Resolution, Resolver};
 
-/// Serves UDP for as long as the future lives.
-pub(super) async fn udp(socket: UdpSocket, resolver: Arc<Resolver>) {
+/// Serves DNS over UDP until the future is dropped.
+pub(super) async fn serve_udp(socket: UdpSocket, resolver: Arc<Resolver>) {
     let socket = Arc::new(socket);
     let mut buffer = [0; 4096];
     loop {
-        // Errors are those of answers that could not be delivered; they belong to nobody here.
+        // Receive errors report earlier responses that could not be delivered, so they are ignored.
         let Ok((length, client)) = socket.recv_from(&mut buffer).await else { continue };
-        match reply::read(buffer.get(..length).unwrap_or_default()) {
-            Request::Ignore => {}
-            Request::Done(response) => send(&socket, client, response, u16::MAX).await,
-            Request::Question(request, query) => {
-                let limit = reply::udp_limit(&request);
-                match resolver.answer(client.ip(), request, query) {
-                    Outcome::Now(response) => send(&socket, client, response, limit).await,
-                    Outcome::Later(later) => {
+        match message::parse_request(buffer.get(..length).unwrap_or_default()) {
+            ParsedRequest::Ignore => {}
+            ParsedRequest::Rejected(response) => send(&socket, client, response, u16::MAX).await,
+            ParsedRequest::Valid(request, query) => {
+                let limit = message::udp_limit(&request);
+                match resolver.resolve(client.ip(), request, query) {
+                    Resolution::Ready(response) => send(&socket, client, response, limit).await,
+                    Resolution::Pending(pending) => {
                         let socket = socket.clone();
                         tokio::spawn(async move {
-                            let response = later.await;
+                            let response = pending.await;
                             send(&socket, client, response, limit).await;
                         });
                     }
@@ -41,27 +41,32 @@ pub(super) async fn udp(socket: UdpSocket, resolver: Arc<Resolver>) {
 }
 
 async fn send(socket: &UdpSocket, client: SocketAddr, response: Message, limit: u16) {
-    if let Some(bytes) = reply::write(response, limit)
+    if let Some(bytes) = message::encode_response(response, limit)
         && let Err(error) = socket.send_to(&bytes, client).await
     {
         tracing::debug!(%client, %error, "failed to send DNS response");
     }
 }
 
-/// Serves TCP for as long as the future lives.
-pub(super) async fn tcp(listener: TcpListener, resolver: Arc<Resolver>, connections: usize, idle: Duration) {
-    let slots = Arc::new(Semaphore::new(connections.min(Semaphore::MAX_PERMITS)));
+/// Serves DNS over TCP until the future is dropped.
+pub(super) async fn serve_tcp(
+    listener: TcpListener,
+    resolver: Arc<Resolver>,
+    max_connections: usize,
+    idle_timeout: Duration,
+) {
+    let permits = Arc::new(Semaphore::new(max_connections.min(Semaphore::MAX_PERMITS)));
     loop {
-        let Ok(slot) = slots.clone().acquire_owned().await else { return };
+        let Ok(permit) = permits.clone().acquire_owned().await else { return };
         match listener.accept().await {
             Ok((stream, client)) => {
                 let resolver = resolver.clone();
                 tokio::spawn(async move {
-                    converse(stream, client.ip(), &resolver, idle).await;
-                    drop(slot);
+                    serve_connection(stream, client.ip(), &resolver, idle_timeout).await;
+                    drop(permit);
                 });
             }
-            // Usually too many open files: give others time to end.
+            // Usually the file descriptor limit: back off so that other connections can close.
             Err(error) => {
                 tracing::debug!(%error, "failed to accept DNS connection");
                 tokio::time::sleep(Duration::from_millis(50)).await;
@@ -70,27 +75,32 @@ pub(super) async fn tcp(listener: TcpListener, resolver: Arc<Resolver>, connecti
     }
 }
 
-/// Answers one question after the other until the client is silent, leaves, or does not speak DNS.
-async fn converse(mut stream: TcpStream, client: IpAddr, resolver: &Resolver, idle: Duration) -> Option<()> {
+/// Serves queries one at a time until the client is idle, disconnects, or sends something that is not a DNS query.
+async fn serve_connection(
+    mut stream: TcpStream,
+    client: IpAddr,
+    resolver: &Resolver,
+    idle_timeout: Duration,
+) -> Option<()> {
     let _ = stream.set_nodelay(true);
     loop {
-        let question = timeout(idle, receive(&mut stream)).await.ok()??;
-        let response = match reply::read(&question) {
-            Request::Ignore => return None,
-            Request::Done(response) => response,
-            Request::Question(request, query) => match resolver.answer(client, request, query) {
-                Outcome::Now(response) => response,
-                Outcome::Later(later) => later.await,
+        let question = timeout(idle_timeout, read_frame(&mut stream)).await.ok()??;
+        let response = match message::parse_request(&question) {
+            ParsedRequest::Ignore => return None,
+            ParsedRequest::Rejected(response) => response,
+            ParsedRequest::Valid(request, query) => match resolver.resolve(client, request, query) {
+                Resolution::Ready(response) => response,
+                Resolution::Pending(pending) => pending.await,
             },
         };
-        let bytes = reply::write(response, u16::MAX)?;
+        let bytes = message::encode_response(response, u16::MAX)?;
         let mut framed = u16::try_from(bytes.len()).ok()?.to_be_bytes().to_vec();
         framed.extend_from_slice(&bytes);
-        timeout(idle, stream.write_all(&framed)).await.ok()?.ok()?;
+        timeout(idle_timeout, stream.write_all(&framed)).await.ok()?.ok()?;
     }
 }
 
-async fn receive(stream: &mut TcpStream) -> Option<Vec<u8>> {
+async fn read_frame(stream: &mut TcpStream) -> Option<Vec<u8>> {
     let length = stream.read_u16().await.ok()?;
     let mut message = vec![0; length.into()];
     stream.read_exact(&mut message).await.ok()?;

@@ -1,8 +1,8 @@
 //! Cluster DNS: records for Services and pods, following version 1.1.0 of the Kubernetes DNS specification.
 //!
-//! Usable without the rest of the crate. [`Records`] only answers queries from the objects it holds; [`Dns`] watches a
-//! cluster to keep it up to date, serves DNS on sockets that the caller opened, and forwards all other queries
-//! upstream.
+//! This module is usable without the rest of the crate. [`Records`] only answers queries from the objects it
+//! holds; [`Dns`] watches a cluster to keep the records up to date, serves DNS on sockets that the caller
+//! opened, and forwards all other queries upstream.
 //!
 //! Upstream responses are cached for their TTL, including `NXDOMAIN`. An upstream that does not respond is tried last
 //! for a while. Stub domains have their own nameservers. A [ConfigMap](Dns::with_config_map) can configure all these
@@ -24,22 +24,22 @@
 //! # }
 //! ```
 
-mod amend;
+mod autopath;
 mod cache;
 mod config;
+mod config_map;
 mod driver;
 mod entry;
-mod follow;
 mod forward;
 mod listen;
+mod message;
 mod records;
-mod reply;
 mod resolver;
-mod search;
 mod upstreams;
+mod watches;
 
+pub use autopath::Shortcuts;
 pub use config::Config;
 pub use driver::Dns;
 pub use records::{Answer, Records};
-pub use search::Shortcuts;
 pub use upstreams::Upstreams;

@@ -1,4 +1,4 @@
-//! What is known about the cluster, and the answers that follow from it.
+//! The cluster's DNS records, and lookups in them.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::IpAddr;
@@ -9,15 +9,15 @@ use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 
 use super::Config;
-use super::entry::{Entry, Kind, Port};
+use super::entry::{ServiceEntry, ServiceKind, SrvPort};
 use crate::Result;
 use crate::compile::key;
-use crate::feed::Sink;
+use crate::service_watcher::ServiceSink;
 
-/// The version of the specification, told to those who ask for `dns-version`.
-const VERSION: &str = "1.1.0";
-/// Longest chain of services that name each other.
-const MAX_ALIASES: usize = 8;
+/// Version of the Kubernetes DNS specification, served as the `dns-version` TXT record.
+const SPEC_VERSION: &str = "1.1.0";
+/// Maximum length of a CNAME chain of `ExternalName` Services.
+const MAX_CNAME_CHAIN: usize = 8;
 
 /// The result of looking up a name in the cluster's records.
 #[derive(Debug, Clone, PartialEq)]
@@ -52,8 +52,8 @@ pub struct Records {
     serial: u32,
     services: HashMap<String, Service>,
     slices: HashMap<String, BTreeMap<String, EndpointSlice>>,
-    owners: HashMap<String, String>,
-    entries: HashMap<String, Entry>,
+    slice_owners: HashMap<String, String>,
+    entries: HashMap<String, ServiceEntry>,
     namespaces: HashMap<String, usize>,
     reverse: HashMap<IpAddr, BTreeSet<String>>,
 }
@@ -62,7 +62,7 @@ impl Records {
     /// Creates an empty record set for the cluster domain.
     ///
     /// # Errors
-    /// [`crate::Error::Invalid`] for the configuration.
+    /// Returns [`crate::Error::Invalid`] if the cluster domain is invalid.
     pub fn new(config: &Config) -> Result<Self> {
         Ok(Self {
             domain: config.domain()?,
@@ -70,7 +70,7 @@ impl Records {
             serial: 1,
             services: HashMap::new(),
             slices: HashMap::new(),
-            owners: HashMap::new(),
+            slice_owners: HashMap::new(),
             entries: HashMap::new(),
             namespaces: HashMap::new(),
             reverse: HashMap::new(),
@@ -97,11 +97,11 @@ impl Records {
             slice.metadata.labels.as_ref().and_then(|labels| labels.get("kubernetes.io/service-name"));
         let owner =
             owner.map(|owner| format!("{}/{owner}", slice.metadata.namespace.as_deref().unwrap_or_default()));
-        if self.owners.get(&name) != owner.as_ref() {
+        if self.slice_owners.get(&name) != owner.as_ref() {
             self.remove_slice(&name);
         }
         if let Some(owner) = owner {
-            self.owners.insert(name.clone(), owner.clone());
+            self.slice_owners.insert(name.clone(), owner.clone());
             self.slices.entry(owner.clone()).or_default().insert(name, slice);
             self.refresh(&owner);
         }
@@ -109,7 +109,7 @@ impl Records {
 
     /// Removes an EndpointSlice, by `namespace/name`.
     pub fn remove_slice(&mut self, name: &str) {
-        let Some(owner) = self.owners.remove(name) else { return };
+        let Some(owner) = self.slice_owners.remove(name) else { return };
         if let Some(slices) = self.slices.get_mut(&owner) {
             slices.remove(name);
             if slices.is_empty() {
@@ -119,10 +119,10 @@ impl Records {
         self.refresh(&owner);
     }
 
-    /// Brings what is derived from a service up to date.
+    /// Rebuilds a Service's entry and PTR records, and bumps the SOA serial if they changed.
     fn refresh(&mut self, name: &str) {
         let slices = self.slices.get(name).into_iter().flat_map(BTreeMap::values);
-        let entry = self.services.get(name).and_then(|service| Entry::new(service, slices));
+        let entry = self.services.get(name).and_then(|service| ServiceEntry::new(service, slices));
         let old = match &entry {
             Some(entry) => self.entries.insert(name.to_owned(), entry.clone()),
             None => self.entries.remove(name),
@@ -132,7 +132,7 @@ impl Records {
         }
         self.serial = self.serial.wrapping_add(1);
         let (namespace, service) = name.split_once('/').unwrap_or_default();
-        for (address, name) in old.iter().flat_map(|old| pointers(old, namespace, service)) {
+        for (address, name) in old.iter().flat_map(|old| ptr_entries(old, namespace, service)) {
             if let Some(names) = self.reverse.get_mut(&address) {
                 names.remove(&name);
                 if names.is_empty() {
@@ -140,7 +140,7 @@ impl Records {
                 }
             }
         }
-        for (address, name) in entry.iter().flat_map(|entry| pointers(entry, namespace, service)) {
+        for (address, name) in entry.iter().flat_map(|entry| ptr_entries(entry, namespace, service)) {
             self.reverse.entry(address).or_default().insert(name);
         }
         let count = self.namespaces.entry(namespace.to_owned()).or_default();
@@ -154,12 +154,12 @@ impl Records {
         self.entries.contains_key(&format!("{namespace}/{name}"))
     }
 
-    /// Answers a query.
+    /// Looks up the records of type `kind` for `name`, following CNAMEs within the cluster.
     #[must_use]
     pub fn lookup(&self, name: &Name, kind: RecordType) -> Answer {
         let mut answers = Vec::new();
         let mut name = name.clone();
-        for _ in 0..MAX_ALIASES {
+        for _ in 0..MAX_CNAME_CHAIN {
             match self.lookup_once(&name, kind) {
                 Answer::Alias { answers: alias, target } => {
                     answers.extend(alias);
@@ -169,7 +169,7 @@ impl Records {
                     answers.extend(more);
                     return Answer::Records { answers, additionals };
                 }
-                // The alias exists even when its target does not.
+                // Return this result only if no CNAME was followed: a CNAME exists even when its target does not.
                 other if answers.is_empty() => return other,
                 Answer::Foreign => return Answer::Alias { answers, target: name },
                 Answer::NoName => break,
@@ -187,17 +187,17 @@ impl Records {
             name.iter().take(depth).map(|label| String::from_utf8_lossy(label).to_lowercase()).collect();
         let labels: Vec<&str> = labels.iter().map(String::as_str).collect();
         match labels.as_slice() {
-            [] => self.apex(name, kind),
-            ["svc" | "pod"] | [_, "pod"] => nothing(),
+            [] => self.lookup_apex(name, kind),
+            ["svc" | "pod"] | [_, "pod"] => no_data(),
             ["dns-version"] if kind == RecordType::TXT => {
-                answers(vec![self.record(name, RData::TXT(TXT::new(vec![VERSION.into()])))])
+                answer_with(vec![self.record(name, RData::TXT(TXT::new(vec![SPEC_VERSION.into()])))])
             }
-            ["dns-version"] => nothing(),
-            [namespace, "svc"] if self.namespaces.contains_key(*namespace) => nothing(),
-            [pod, _, "pod"] => self.pod(name, pod, kind),
+            ["dns-version"] => no_data(),
+            [namespace, "svc"] if self.namespaces.contains_key(*namespace) => no_data(),
+            [pod, _, "pod"] => self.lookup_pod(name, pod, kind),
             [below @ .., service, namespace, "svc"] => {
                 match self.entries.get(&format!("{namespace}/{service}")) {
-                    Some(entry) => self.service(name, below, entry, kind),
+                    Some(entry) => self.lookup_service(name, below, entry, kind),
                     None => Answer::NoName,
                 }
             }
@@ -205,36 +205,42 @@ impl Records {
         }
     }
 
-    fn apex(&self, name: &Name, kind: RecordType) -> Answer {
+    fn lookup_apex(&self, name: &Name, kind: RecordType) -> Answer {
         match kind {
-            RecordType::SOA => answers(vec![self.soa()]),
+            RecordType::SOA => answer_with(vec![self.soa()]),
             RecordType::NS => {
                 match Name::from_ascii("ns.dns").and_then(|ns| ns.append_domain(&self.domain)) {
-                    Ok(ns) => answers(vec![self.record(name, RData::NS(NS(ns)))]),
-                    Err(_) => nothing(),
+                    Ok(ns) => answer_with(vec![self.record(name, RData::NS(NS(ns)))]),
+                    Err(_) => no_data(),
                 }
             }
-            _ => nothing(),
+            _ => no_data(),
         }
     }
 
-    fn service(&self, name: &Name, below: &[&str], entry: &Entry, kind: RecordType) -> Answer {
-        if let Kind::External(target) = &entry.kind {
-            return self.external(name, below, target);
+    fn lookup_service(
+        &self,
+        name: &Name,
+        subdomain: &[&str],
+        entry: &ServiceEntry,
+        kind: RecordType,
+    ) -> Answer {
+        if let ServiceKind::ExternalName(target) = &entry.kind {
+            return self.lookup_external_name(name, subdomain, target);
         }
-        match below {
-            _ if entry.kind == Kind::Headless && entry.hosts.is_empty() => Answer::NoName,
-            [] if kind == RecordType::SRV => self.srv(name, name, entry, &|_| true),
-            [] => self.addresses(name, &entry.addresses(), kind),
+        match subdomain {
+            _ if entry.kind == ServiceKind::Headless && entry.hosts.is_empty() => Answer::NoName,
+            [] if kind == RecordType::SRV => self.srv_records(name, name, entry, &|_| true),
+            [] => self.address_records(name, &entry.addresses(), kind),
             [port, protocol] => match (port.strip_prefix('_'), protocol.strip_prefix('_')) {
-                (Some(port), Some(protocol)) => self.named_port(name, port, protocol, entry, kind),
+                (Some(port), Some(protocol)) => self.lookup_named_port(name, port, protocol, entry, kind),
                 _ => Answer::NoName,
             },
             [label] => match (entry.hosts.get(*label), label.strip_prefix('_')) {
-                (Some(addresses), _) => self.addresses(name, addresses, kind),
-                // Nothing is here, but something is below.
+                (Some(addresses), _) => self.address_records(name, addresses, kind),
+                // `_protocol` is an empty non-terminal: it has no records, but names exist below it.
                 (None, Some(protocol)) if entry.ports.iter().any(|port| port.protocol == protocol) => {
-                    nothing()
+                    no_data()
                 }
                 _ => Answer::NoName,
             },
@@ -242,8 +248,8 @@ impl Records {
         }
     }
 
-    fn external(&self, name: &Name, below: &[&str], target: &str) -> Answer {
-        let target = Name::from_ascii(target).ok().filter(|_| below.is_empty());
+    fn lookup_external_name(&self, name: &Name, subdomain: &[&str], target: &str) -> Answer {
+        let target = Name::from_ascii(target).ok().filter(|_| subdomain.is_empty());
         match target {
             Some(mut target) => {
                 target.set_fqdn(true);
@@ -254,21 +260,35 @@ impl Records {
         }
     }
 
-    fn named_port(&self, name: &Name, port: &str, protocol: &str, entry: &Entry, kind: RecordType) -> Answer {
-        let wanted = |candidate: &Port| candidate.name == port && candidate.protocol == protocol;
-        if !entry.ports.iter().any(wanted) {
+    fn lookup_named_port(
+        &self,
+        name: &Name,
+        port: &str,
+        protocol: &str,
+        entry: &ServiceEntry,
+        kind: RecordType,
+    ) -> Answer {
+        let is_match = |candidate: &SrvPort| candidate.name == port && candidate.protocol == protocol;
+        if !entry.ports.iter().any(is_match) {
             return Answer::NoName;
         }
         if kind != RecordType::SRV {
-            return nothing();
+            return no_data();
         }
-        self.srv(name, &name.base_name().base_name(), entry, &wanted)
+        self.srv_records(name, &name.base_name().base_name(), entry, &is_match)
     }
 
-    /// One record per port and, for headless services, endpoint, with the addresses of what they name.
-    fn srv(&self, name: &Name, service: &Name, entry: &Entry, wanted: &dyn Fn(&Port) -> bool) -> Answer {
+    /// Builds one SRV record per port (and per endpoint, for a headless Service), with the targets' addresses
+    /// as additional records.
+    fn srv_records(
+        &self,
+        name: &Name,
+        service: &Name,
+        entry: &ServiceEntry,
+        is_match: &dyn Fn(&SrvPort) -> bool,
+    ) -> Answer {
         let (mut answers, mut additionals) = (Vec::new(), Vec::new());
-        for port in entry.ports.iter().filter(|port| wanted(port)) {
+        for port in entry.ports.iter().filter(|port| is_match(port)) {
             let (target, addresses) = match &port.host {
                 None => (Ok(service.clone()), entry.addresses()),
                 Some(host) => (
@@ -278,7 +298,7 @@ impl Records {
             };
             let Ok(target) = target else { continue };
             for address in addresses {
-                let record = self.record(&target, data(address));
+                let record = self.record(&target, address_rdata(address));
                 if !additionals.contains(&record) {
                     additionals.push(record);
                 }
@@ -288,23 +308,29 @@ impl Records {
         Answer::Records { answers, additionals }
     }
 
-    fn pod(&self, name: &Name, dashed: &str, kind: RecordType) -> Answer {
+    fn lookup_pod(&self, name: &Name, dashed: &str, kind: RecordType) -> Answer {
         let v4 = dashed.replace('-', ".").parse::<std::net::Ipv4Addr>().map(IpAddr::V4);
         let address = v4.or_else(|_| dashed.replace('-', ":").parse::<std::net::Ipv6Addr>().map(IpAddr::V6));
         match address {
-            Ok(address) => self.addresses(name, &[address], kind),
+            Ok(address) => self.address_records(name, &[address], kind),
             Err(_) => Answer::NoName,
         }
     }
 
-    fn addresses(&self, name: &Name, addresses: &[IpAddr], kind: RecordType) -> Answer {
-        let wanted = |address: &&IpAddr| match kind {
+    fn address_records(&self, name: &Name, addresses: &[IpAddr], kind: RecordType) -> Answer {
+        let is_match = |address: &&IpAddr| match kind {
             RecordType::A => address.is_ipv4(),
             RecordType::AAAA => address.is_ipv6(),
             RecordType::ANY => true,
             _ => false,
         };
-        answers(addresses.iter().filter(wanted).map(|address| self.record(name, data(*address))).collect())
+        answer_with(
+            addresses
+                .iter()
+                .filter(is_match)
+                .map(|address| self.record(name, address_rdata(*address)))
+                .collect(),
+        )
     }
 
     fn lookup_reverse(&self, name: &Name, kind: RecordType) -> Answer {
@@ -313,14 +339,14 @@ impl Records {
             return Answer::Foreign;
         };
         if kind != RecordType::PTR {
-            return nothing();
+            return no_data();
         }
         let full =
             names.iter().filter_map(|name| Name::from_ascii(name).ok()?.append_domain(&self.domain).ok());
-        answers(full.map(|target| self.record(name, RData::PTR(PTR(target)))).collect())
+        answer_with(full.map(|target| self.record(name, RData::PTR(PTR(target)))).collect())
     }
 
-    /// The SOA record sent with negative responses, which sets how long they may be cached.
+    /// Returns the SOA record sent with negative responses, which sets how long they may be cached.
     #[must_use]
     pub fn soa(&self) -> Record {
         let below = |label: &str| self.domain.prepend_label(label).unwrap_or_else(|_| self.domain.clone());
@@ -335,28 +361,28 @@ impl Records {
     }
 }
 
-fn answers(answers: Vec<Record>) -> Answer {
+fn answer_with(answers: Vec<Record>) -> Answer {
     Answer::Records { answers, additionals: vec![] }
 }
 
-fn nothing() -> Answer {
-    answers(vec![])
+fn no_data() -> Answer {
+    answer_with(vec![])
 }
 
-fn data(address: IpAddr) -> RData {
+fn address_rdata(address: IpAddr) -> RData {
     match address {
         IpAddr::V4(address) => RData::A(A(address)),
         IpAddr::V6(address) => RData::AAAA(AAAA(address)),
     }
 }
 
-/// Addresses that lead back to names, which are given without the domain.
-fn pointers(entry: &Entry, namespace: &str, service: &str) -> Vec<(IpAddr, String)> {
+/// Returns a Service's PTR entries: each address with its name, relative to the cluster domain.
+fn ptr_entries(entry: &ServiceEntry, namespace: &str, service: &str) -> Vec<(IpAddr, String)> {
     match &entry.kind {
-        Kind::Addresses(addresses) => {
+        ServiceKind::ClusterIps(addresses) => {
             addresses.iter().map(|address| (*address, format!("{service}.{namespace}.svc"))).collect()
         }
-        Kind::Headless => {
+        ServiceKind::Headless => {
             let hosts = entry.hosts.iter();
             hosts
                 .flat_map(|(host, addresses)| {
@@ -365,11 +391,11 @@ fn pointers(entry: &Entry, namespace: &str, service: &str) -> Vec<(IpAddr, Strin
                 })
                 .collect()
         }
-        Kind::External(_) => vec![],
+        ServiceKind::ExternalName(_) => vec![],
     }
 }
 
-impl Sink for Records {
+impl ServiceSink for Records {
     fn set_service(&mut self, service: Service) {
         Self::set_service(self, service);
     }
@@ -379,8 +405,8 @@ impl Sink for Records {
     }
 
     fn retain_services(&mut self, names: &BTreeSet<String>) {
-        let gone: Vec<_> = self.services.keys().filter(|name| !names.contains(*name)).cloned().collect();
-        gone.iter().for_each(|name| self.remove_service(name));
+        let stale: Vec<_> = self.services.keys().filter(|name| !names.contains(*name)).cloned().collect();
+        stale.iter().for_each(|name| self.remove_service(name));
     }
 
     fn set_slice(&mut self, slice: EndpointSlice) {
@@ -392,8 +418,8 @@ impl Sink for Records {
     }
 
     fn retain_slices(&mut self, names: &BTreeSet<String>) {
-        let gone: Vec<_> = self.owners.keys().filter(|name| !names.contains(*name)).cloned().collect();
-        gone.iter().for_each(|name| self.remove_slice(name));
+        let stale: Vec<_> = self.slice_owners.keys().filter(|name| !names.contains(*name)).cloned().collect();
+        stale.iter().for_each(|name| self.remove_slice(name));
     }
 }
 

@@ -1,4 +1,4 @@
-//! From a question to its answer.
+//! Resolves DNS queries from the cluster's records or through the forwarder.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -13,126 +13,138 @@ use ipnet::IpNet;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 
+use super::autopath::{self, SearchResult};
 use super::forward::Forwarder;
-use super::reply::{authoritative, respond};
-use super::search::{self, Search};
+use super::message::{authoritative_response, empty_response};
 use super::{Answer, Records, Shortcuts};
 
-/// Answers questions.
+/// The query resolver, shared by the UDP and TCP listeners.
 #[derive(Debug)]
 pub(super) struct Resolver {
     pub(super) records: RwLock<Records>,
-    pub(super) complete: AtomicBool,
+    pub(super) synced: AtomicBool,
     pub(super) random: Mutex<fastrand::Rng>,
     pub(super) clients: Vec<IpNet>,
-    pub(super) more: Option<watch::Receiver<Vec<IpAddr>>>,
-    /// The namespaces of pods whose search list is known.
-    pub(super) searchers: RwLock<HashMap<IpAddr, String>>,
-    /// Replaced with the settings, so that no answer of former servers stays.
+    pub(super) extra_clients: Option<watch::Receiver<Vec<IpAddr>>>,
+    /// Maps a pod IP to its namespace, for pods that use the default search path.
+    pub(super) pod_namespaces: RwLock<HashMap<IpAddr, String>>,
+    /// Replaced when the settings change, which also drops the responses cached from the previous upstreams.
     pub(super) forwarder: RwLock<Arc<Forwarder>>,
 }
 
-/// How far an answer got without waiting.
-pub(super) enum Outcome {
-    Now(Message),
-    /// Others have to be asked.
-    Later(BoxFuture<'static, Message>),
+/// A DNS response that is either available immediately or still pending.
+pub(super) enum Resolution {
+    Ready(Message),
+    /// The response requires an upstream query.
+    Pending(BoxFuture<'static, Message>),
 }
 
 impl Resolver {
-    /// Whether this client's questions are answered.
-    fn serves(&self, client: IpAddr) -> bool {
+    /// Whether the client is allowed to query this server.
+    fn is_allowed(&self, client: IpAddr) -> bool {
         let client = client.to_canonical();
-        let among_more = || self.more.as_ref().is_some_and(|more| more.borrow().contains(&client));
-        self.clients.is_empty() || self.clients.iter().any(|net| net.contains(&client)) || among_more()
+        let is_extra_client =
+            || self.extra_clients.as_ref().is_some_and(|more| more.borrow().contains(&client));
+        self.clients.is_empty() || self.clients.iter().any(|net| net.contains(&client)) || is_extra_client()
     }
 
-    /// Answers from what is known.
-    pub(super) fn answer(&self, client: IpAddr, request: Message, query: Query) -> Outcome {
-        if !self.serves(client) {
-            return Outcome::Now(respond(&request, ResponseCode::Refused));
+    /// Resolves a query from the cluster's records, forwarding names outside the cluster.
+    pub(super) fn resolve(&self, client: IpAddr, request: Message, query: Query) -> Resolution {
+        if !self.is_allowed(client) {
+            return Resolution::Ready(empty_response(&request, ResponseCode::Refused));
         }
         let records = self.records.read();
         let (answers, additionals) = match records.lookup(&query.name, query.query_type) {
             Answer::Foreign => return self.forward(request, vec![], query),
-            _ if !self.complete.load(Ordering::Relaxed) => {
-                return Outcome::Now(respond(&request, ResponseCode::ServFail));
+            _ if !self.synced.load(Ordering::Relaxed) => {
+                return Resolution::Ready(empty_response(&request, ResponseCode::ServFail));
             }
-            Answer::NoName => return self.missing(&records, client, request, query),
+            Answer::NoName => return self.resolve_missing_name(&records, client, request, query),
             Answer::Records { answers, additionals } => (self.shuffled(answers), additionals),
             Answer::Alias { answers, .. } if query.query_type == RecordType::CNAME => (answers, vec![]),
             Answer::Alias { answers, target } => {
                 return self.forward(request, answers, Query::query(target, query.query_type));
             }
         };
-        let mut response = authoritative(&request, ResponseCode::NoError, answers, || records.soa());
+        let mut response = authoritative_response(&request, ResponseCode::NoError, answers, || records.soa());
         response.insert_additionals(additionals);
-        Outcome::Now(response)
+        Resolution::Ready(response)
     }
 
-    /// There is no such name, unless a pod's search begins with it.
-    fn missing(&self, records: &Records, client: IpAddr, request: Message, query: Query) -> Outcome {
-        let denial = authoritative(&request, ResponseCode::NXDomain, vec![], || records.soa());
-        let (others, searchers, kind) =
-            (self.forwarder.read().clone(), self.searchers.read(), query.query_type);
-        let namespace = searchers
+    /// Responds with `NXDOMAIN`, unless the name is the first step of a pod's search path and autopath finds
+    /// the target.
+    fn resolve_missing_name(
+        &self,
+        records: &Records,
+        client: IpAddr,
+        request: Message,
+        query: Query,
+    ) -> Resolution {
+        let nxdomain = authoritative_response(&request, ResponseCode::NXDomain, vec![], || records.soa());
+        let (forwarder, pod_namespaces, kind) =
+            (self.forwarder.read().clone(), self.pod_namespaces.read(), query.query_type);
+        let namespace = pod_namespaces
             .get(&client.to_canonical())
-            .filter(|_| kind.is_ip_addr() && others.shortcuts != Shortcuts::None);
-        match namespace.and_then(|namespace| search::inside(records, namespace, &query.name)) {
-            Some(Search::Inside(name)) => {
+            .filter(|_| kind.is_ip_addr() && forwarder.shortcuts != Shortcuts::None);
+        match namespace.and_then(|namespace| autopath::search_cluster(records, namespace, &query.name)) {
+            Some(SearchResult::Cluster(name)) => {
                 let Answer::Records { answers, .. } = records.lookup(&name, kind) else {
-                    return Outcome::Now(denial);
+                    return Resolution::Ready(nxdomain);
                 };
-                let answers = [shortcut(query.name, name), self.shuffled(answers)].concat();
-                Outcome::Now(authoritative(&request, ResponseCode::NoError, answers, || records.soa()))
-            }
-            Some(Search::Outside(wanted)) if others.shortcuts == Shortcuts::All => {
-                Outcome::Later(Box::pin(async move {
-                    let found = search::outside(&others, &wanted, kind).await;
-                    found.map_or(denial, |(name, found)| relay(&request, shortcut(query.name, name), found))
+                let answers = [autopath_cname(query.name, name), self.shuffled(answers)].concat();
+                Resolution::Ready(authoritative_response(&request, ResponseCode::NoError, answers, || {
+                    records.soa()
                 }))
             }
-            _ => Outcome::Now(denial),
+            Some(SearchResult::External(relative_name)) if forwarder.shortcuts == Shortcuts::All => {
+                Resolution::Pending(Box::pin(async move {
+                    let found = autopath::search_upstream(&forwarder, &relative_name, kind).await;
+                    found.map_or(nxdomain, |(name, found)| {
+                        relay(&request, autopath_cname(query.name, name), found)
+                    })
+                }))
+            }
+            _ => Resolution::Ready(nxdomain),
         }
     }
 
-    /// The answer of others, behind some records of ours.
-    fn forward(&self, request: Message, prefix: Vec<Record>, query: Query) -> Outcome {
-        let others = self.forwarder.read().clone();
-        let signed = request.edns.as_ref().is_some_and(|edns| edns.flags().dnssec_ok);
-        if let Some(response) = others.cached(&query, signed) {
-            return Outcome::Now(relay(&request, prefix, response));
+    /// Forwards a query upstream, and puts the `prefix` records before the upstream's answers.
+    fn forward(&self, request: Message, prefix: Vec<Record>, query: Query) -> Resolution {
+        let forwarder = self.forwarder.read().clone();
+        let dnssec_ok = request.edns.as_ref().is_some_and(|edns| edns.flags().dnssec_ok);
+        if let Some(response) = forwarder.cached(&query, dnssec_ok) {
+            return Resolution::Ready(relay(&request, prefix, response));
         }
-        Outcome::Later(Box::pin(async move {
-            // What is known is better than nothing.
+        Resolution::Pending(Box::pin(async move {
+            // If the upstream query fails, still return the local CNAME records, if there are any.
             let failed =
-                |code| respond(&request, if prefix.is_empty() { code } else { ResponseCode::NoError });
-            let response = others.ask(&query, signed).await.unwrap_or_else(failed);
+                |code| empty_response(&request, if prefix.is_empty() { code } else { ResponseCode::NoError });
+            let response = forwarder.resolve(&query, dnssec_ok).await.unwrap_or_else(failed);
             relay(&request, prefix, response)
         }))
     }
 
-    /// Clients take the first address; so each endpoint comes first equally often.
+    /// Shuffles address records to spread the load, since clients use the first address.
     fn shuffled(&self, mut answers: Vec<Record>) -> Vec<Record> {
-        if answers.len() > 1 && answers.iter().all(|one| one.record_type().is_ip_addr()) {
+        if answers.len() > 1 && answers.iter().all(|record| record.record_type().is_ip_addr()) {
             self.random.lock().shuffle(&mut answers);
         }
         answers
     }
 }
 
-/// It is kept for few seconds, as a name that comes earlier in the search may appear.
-fn shortcut(asked: Name, found: Name) -> Vec<Record> {
-    vec![Record::from_rdata(asked, 5, RData::CNAME(CNAME(found)))]
+/// Builds the autopath CNAME. Its TTL is short because a name earlier in the search path may be created.
+fn autopath_cname(queried: Name, target: Name) -> Vec<Record> {
+    vec![Record::from_rdata(queried, 5, RData::CNAME(CNAME(target)))]
 }
 
-/// Somebody else's response, as one to this request.
+/// Turns an upstream's response into a response to `request`.
 fn relay(request: &Message, prefix: Vec<Record>, response: Message) -> Message {
-    let mut own = respond(request, response.metadata.response_code);
-    own.metadata.recursion_available = true;
-    own.metadata.truncation = response.metadata.truncation;
-    own.insert_answers(prefix.into_iter().chain(response.answers).collect());
-    own.insert_authorities(response.authorities);
-    own.insert_additionals(response.additionals);
-    own
+    let mut relayed = empty_response(request, response.metadata.response_code);
+    relayed.metadata.recursion_available = true;
+    relayed.metadata.truncation = response.metadata.truncation;
+    relayed.insert_answers(prefix.into_iter().chain(response.answers).collect());
+    relayed.insert_authorities(response.authorities);
+    relayed.insert_additionals(response.additionals);
+    relayed
 }

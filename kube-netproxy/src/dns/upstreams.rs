@@ -1,4 +1,4 @@
-//! The DNS servers of the machine.
+//! The host's DNS configuration, as read from `resolv.conf`.
 
 use std::net::SocketAddr;
 
@@ -16,21 +16,21 @@ impl Upstreams {
     /// Parses a `resolv.conf`. Invalid lines are skipped, as in the C library.
     #[must_use]
     pub fn from_resolv_conf(text: &str) -> Self {
-        let mut found = Self::default();
+        let mut upstreams = Self::default();
         for mut words in text.trim_start_matches('\u{feff}').lines().map(str::split_whitespace) {
             match words.next() {
                 Some("nameserver") => {
-                    found
+                    upstreams
                         .servers
                         .extend(words.next().and_then(|ip| Some(SocketAddr::new(ip.parse().ok()?, 53))));
                 }
                 Some("search" | "domain") => {
-                    found.search_domains = words.filter(|name| *name != ".").map(Into::into).collect();
+                    upstreams.search_domains = words.filter(|name| *name != ".").map(Into::into).collect();
                 }
                 _ => {}
             }
         }
-        found
+        upstreams
     }
 }
 
@@ -39,9 +39,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn comments_and_line_ends_do_not_matter() {
+    fn resolv_conf_parser_handles_comments_and_crlf() {
         let text = "# nameserver 192.0.2.9\r\nnameserver 192.0.2.1 # office\r\nnameserver x\nsearch a\nsearch b . c\r\n";
-        let found = Upstreams::from_resolv_conf(text);
-        assert_eq!(format!("{:?} {:?}", found.servers, found.search_domains), r#"[192.0.2.1:53] ["b", "c"]"#);
+        let upstreams = Upstreams::from_resolv_conf(text);
+        assert_eq!(
+            format!("{:?} {:?}", upstreams.servers, upstreams.search_domains),
+            r#"[192.0.2.1:53] ["b", "c"]"#
+        );
     }
 }

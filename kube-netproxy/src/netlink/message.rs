@@ -1,6 +1,6 @@
-//! Messages: a fixed header and attributes, which are type-length-value triples that may nest.
+//! Netlink message encoding: a fixed header followed by type-length-value attributes, which may nest.
 
-/// Flags of a message header (`NLM_F_*`).
+/// Netlink message header flags (`NLM_F_*`).
 pub(crate) mod flags {
     pub(crate) const REQUEST: u16 = 0x01;
     pub(crate) const ACK: u16 = 0x04;
@@ -10,28 +10,28 @@ pub(crate) mod flags {
     pub(crate) const APPEND: u16 = 0x800;
 }
 
-/// `nlmsghdr` and `nfgenmsg`.
-const HEADER: usize = 20;
+/// Combined length of `nlmsghdr` and `nfgenmsg`, in bytes.
+const HEADER_LEN: usize = 20;
 const NESTED: u16 = 1 << 15;
 const BATCH_BEGIN: u16 = 0x10;
 const BATCH_END: u16 = 0x11;
 
-/// What a message is about.
+/// The type, flags and address family of a netfilter netlink message.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Header {
-    /// Subsystem in the high byte, operation in the low byte.
+pub(crate) struct MessageHeader {
+    /// The message type: subsystem in the high byte, operation in the low byte.
     pub(crate) kind: u16,
-    /// From [`flags`]; `REQUEST` is always set.
+    /// A combination of [`flags`]; `REQUEST` is always added.
     pub(crate) flags: u16,
-    /// `NFPROTO_*`.
+    /// The address family (`NFPROTO_*`).
     pub(crate) family: u8,
 }
 
-/// Writes attributes at the end of a message.
+/// Appends netlink attributes to a message.
 #[derive(Debug)]
-pub(crate) struct Attributes<'a>(&'a mut Vec<u8>);
+pub(crate) struct AttributeWriter<'a>(&'a mut Vec<u8>);
 
-impl<'a> Attributes<'a> {
+impl<'a> AttributeWriter<'a> {
     pub(crate) fn new(buffer: &'a mut Vec<u8>) -> Self {
         Self(buffer)
     }
@@ -42,7 +42,7 @@ impl<'a> Attributes<'a> {
         self.close(start);
     }
 
-    /// A string with its terminating zero.
+    /// Appends a NUL-terminated string attribute.
     pub(crate) fn string(&mut self, kind: u16, value: &str) {
         let start = self.open(kind);
         self.0.extend_from_slice(value.as_bytes());
@@ -50,22 +50,22 @@ impl<'a> Attributes<'a> {
         self.close(start);
     }
 
-    /// Netfilter's numbers are in network byte order.
-    pub(crate) fn number(&mut self, kind: u16, value: u32) {
+    /// Appends a `u32` attribute in network byte order, as netfilter expects.
+    pub(crate) fn put_u32(&mut self, kind: u16, value: u32) {
         self.bytes(kind, &value.to_be_bytes());
     }
 
-    pub(crate) fn long(&mut self, kind: u16, value: u64) {
+    pub(crate) fn put_u64(&mut self, kind: u16, value: u64) {
         self.bytes(kind, &value.to_be_bytes());
     }
 
-    pub(crate) fn nested(&mut self, kind: u16, fill: impl FnOnce(&mut Attributes<'_>)) {
+    pub(crate) fn nested(&mut self, kind: u16, fill: impl FnOnce(&mut AttributeWriter<'_>)) {
         let start = self.open(kind | NESTED);
-        fill(&mut Attributes(self.0));
+        fill(&mut AttributeWriter(self.0));
         self.close(start);
     }
 
-    /// Attributes that are encoded already.
+    /// Appends attributes that are already encoded.
     pub(crate) fn raw(&mut self, encoded: &[u8]) {
         self.0.extend_from_slice(encoded);
     }
@@ -77,7 +77,8 @@ impl<'a> Attributes<'a> {
         start
     }
 
-    /// Lengths do not count the padding to four bytes. Callers keep an attribute under 64 KiB.
+    /// Writes the attribute's length, which excludes the padding to four bytes. Callers keep an attribute
+    /// under 64 KiB.
     fn close(&mut self, start: usize) {
         let length = u16::try_from(self.0.len() - start).unwrap_or(u16::MAX);
         self.0[start..start + 2].copy_from_slice(&length.to_ne_bytes());
@@ -85,7 +86,7 @@ impl<'a> Attributes<'a> {
     }
 }
 
-/// Messages that are sent together; between [`Batch::transaction`] and [`Batch::finish`] they take effect together.
+/// Netlink messages that are sent together. A batch started with [`Batch::transaction`] is applied atomically.
 #[derive(Debug)]
 pub(crate) struct Batch {
     buffer: Vec<u8>,
@@ -95,53 +96,53 @@ pub(crate) struct Batch {
 }
 
 impl Batch {
-    /// One or more messages of their own.
-    pub(crate) fn plain() -> Self {
+    /// Creates a batch of independent messages, without a transaction.
+    pub(crate) fn non_atomic() -> Self {
         Self { buffer: Vec::new(), count: 0, last: 0, subsystem: None }
     }
 
-    /// All or nothing, within one netfilter subsystem.
+    /// Creates an atomic transaction within one netfilter subsystem.
     pub(crate) fn transaction(subsystem: u16) -> Self {
-        let mut batch = Self::plain();
+        let mut batch = Self::non_atomic();
         batch.subsystem = Some(subsystem);
-        batch.mark(BATCH_BEGIN, subsystem);
+        batch.push_marker(BATCH_BEGIN, subsystem);
         batch
     }
 
-    /// Adds a message.
-    pub(crate) fn message(&mut self, header: Header, fill: impl FnOnce(&mut Attributes<'_>)) {
+    /// Appends a message to the batch.
+    pub(crate) fn message(&mut self, header: MessageHeader, fill: impl FnOnce(&mut AttributeWriter<'_>)) {
         let start = self.open(header, 0);
-        fill(&mut Attributes(&mut self.buffer));
+        fill(&mut AttributeWriter(&mut self.buffer));
         self.close(start);
     }
 
-    /// The number of messages so far, markers included.
+    /// Returns the number of messages so far, including the batch begin marker.
     pub(crate) fn count(&self) -> u32 {
         self.count
     }
 
-    /// The bytes to send and the number of the message that is acknowledged last.
+    /// Returns the bytes to send and the sequence number of the last message, which requests an ACK.
     pub(crate) fn finish(mut self) -> (Vec<u8>, u32) {
         let last = self.last;
-        let number = self.count.saturating_sub(1);
+        let sequence = self.count.saturating_sub(1);
         if let Some(field) = self.buffer.get_mut(last + 6..last + 8) {
             field.copy_from_slice(
                 &(flags::REQUEST | flags::ACK | u16::from_ne_bytes([field[0], field[1]])).to_ne_bytes(),
             );
         }
         if let Some(subsystem) = self.subsystem {
-            self.mark(BATCH_END, subsystem);
+            self.push_marker(BATCH_END, subsystem);
         }
-        (self.buffer, number)
+        (self.buffer, sequence)
     }
 
-    fn mark(&mut self, kind: u16, subsystem: u16) {
-        let header = Header { kind, flags: 0, family: 0 };
+    fn push_marker(&mut self, kind: u16, subsystem: u16) {
+        let header = MessageHeader { kind, flags: 0, family: 0 };
         let start = self.open(header, subsystem);
         self.close(start);
     }
 
-    fn open(&mut self, header: Header, resource: u16) -> usize {
+    fn open(&mut self, header: MessageHeader, resource: u16) -> usize {
         let start = self.buffer.len();
         self.buffer.extend_from_slice(&[0; 4]);
         self.buffer.extend_from_slice(&header.kind.to_ne_bytes());
@@ -156,7 +157,7 @@ impl Batch {
     }
 
     fn close(&mut self, start: usize) {
-        debug_assert!(self.buffer.len() >= start + HEADER);
+        debug_assert!(self.buffer.len() >= start + HEADER_LEN);
         let length = u32::try_from(self.buffer.len() - start).unwrap_or(u32::MAX);
         self.buffer[start..start + 4].copy_from_slice(&length.to_ne_bytes());
     }

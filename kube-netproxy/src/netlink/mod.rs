@@ -1,12 +1,12 @@
-//! The kernel's netlink protocol, as much of it as netfilter needs.
+//! A minimal netlink client that covers what netfilter needs.
 //!
-//! A general netlink crate was tried first and rejected: it allocates several times per set element and cannot stream one
-//! transaction of a hundred thousand of them; the encoding itself is small.
+//! A general netlink crate is not used because it allocates several times per set element and cannot stream a
+//! transaction of 100,000 elements. The encoding itself is small.
 
 mod message;
 mod monitor;
 mod socket;
 
-pub(crate) use message::{Attributes, Batch, Header, flags};
-pub(crate) use monitor::Monitor;
-pub(crate) use socket::Socket;
+pub(crate) use message::{AttributeWriter, Batch, MessageHeader, flags};
+pub(crate) use monitor::NftablesMonitor;
+pub(crate) use socket::NetlinkSocket;

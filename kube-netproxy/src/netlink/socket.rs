@@ -1,4 +1,4 @@
-//! A netfilter socket of the network namespace in which it was opened.
+//! A netlink socket for netfilter requests, and parsing of its responses.
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -11,18 +11,19 @@ use crate::{Error, Result};
 
 const ERROR: u16 = 2;
 const DONE: u16 = 3;
-/// Length of `nlmsghdr`.
-const HEADER: usize = 16;
+/// Length of `nlmsghdr`, in bytes.
+const HEADER_LEN: usize = 16;
 
-/// A netfilter socket of the network namespace in which it was opened.
+/// A netfilter netlink socket, bound to the network namespace in which it was opened.
 #[derive(Debug)]
-pub(crate) struct Socket {
+pub(crate) struct NetlinkSocket {
     fd: OwnedFd,
     send_buffer: usize,
 }
 
-impl Socket {
-    /// Opens a socket in the calling thread's network namespace; it stays there, whatever thread uses it.
+impl NetlinkSocket {
+    /// Opens a socket in the calling thread's network namespace. The socket stays in that namespace,
+    /// whichever thread uses it.
     pub(crate) fn open() -> Result<Self> {
         let flags = SocketFlags::CLOEXEC;
         let opened =
@@ -33,55 +34,61 @@ impl Socket {
         })?;
         net::bind(&fd, &netlink::SocketAddrNetlink::new(0, 0))
             .map_err(|e| Error::io("bind a netfilter socket")(e.into()))?;
-        // Not being allowed to exceed the system's limit is no reason to fail: errors would only be reported less exactly.
+        // Best effort: without permission to exceed the system's buffer limit, errors are only reported less
+        // precisely.
         let _ = sockopt::set_socket_recv_buffer_size_force(&fd, 1 << 20);
         Ok(Self { fd, send_buffer: 0 })
     }
 
-    /// The number by which the kernel names this socket to those who listen.
-    pub(crate) fn number(&self) -> Result<u32> {
-        number_of(&self.fd)
+    /// Returns the socket's netlink port ID, which identifies it as the sender in nftables events.
+    pub(crate) fn port_id(&self) -> Result<u32> {
+        socket_port_id(&self.fd)
     }
 
-    /// Sends a batch and waits for its end. The kernel works while `send` runs, so no reply is ever waited for.
+    /// Sends a batch and checks the acknowledgements. The kernel processes the batch during `send`, so
+    /// reading the replies never blocks.
     ///
     /// # Errors
-    /// [`Error::Refused`] with the first message that was refused.
+    /// Returns [`Error::Rejected`] for the first message that the kernel rejected.
     pub(crate) fn execute(&mut self, batch: Batch) -> Result<()> {
         let (bytes, last) = batch.finish();
         self.send(&bytes)?;
         let mut buffer = vec![0; 128 * 1024];
         let mut acknowledged = false;
-        let mut refused: Option<Error> = None;
+        let mut rejected: Option<Error> = None;
         while let Some(length) = self.receive(&mut buffer)? {
-            for Message { kind, number, payload, .. } in Messages(buffer.get(..length).unwrap_or_default()) {
+            for NetlinkMessage { kind, sequence: number, payload, .. } in
+                MessageIter(buffer.get(..length).unwrap_or_default())
+            {
                 if kind != ERROR {
                     continue;
                 }
                 match error_code(payload)? {
                     None => acknowledged |= number == last,
-                    Some(source) => refused = refused.or(Some(refusal(number, source))),
+                    Some(source) => rejected = rejected.or(Some(rejection_error(number, source))),
                 }
             }
         }
-        match refused {
+        match rejected {
             Some(error) => Err(error),
             None if acknowledged => Ok(()),
             None => Err(Error::Malformed { what: "netlink response: missing acknowledgement" }),
         }
     }
 
-    /// Sends a dump request and gives every answer, without its headers, to `each`.
+    /// Sends a dump request and passes each response message, without its headers, to `each`.
     pub(crate) fn dump(&mut self, batch: Batch, mut each: impl FnMut(&[u8])) -> Result<()> {
         let (bytes, _) = batch.finish();
         self.send(&bytes)?;
         let mut buffer = vec![0; 128 * 1024];
         while let Some(length) = self.receive(&mut buffer)? {
-            for Message { kind, number, payload, .. } in Messages(buffer.get(..length).unwrap_or_default()) {
+            for NetlinkMessage { kind, sequence: number, payload, .. } in
+                MessageIter(buffer.get(..length).unwrap_or_default())
+            {
                 match kind {
                     DONE => return Ok(()),
                     ERROR => match error_code(payload)? {
-                        Some(source) => return Err(refusal(number, source)),
+                        Some(source) => return Err(rejection_error(number, source)),
                         None => continue,
                     },
                     _ => each(payload.get(4..).unwrap_or_default()),
@@ -95,24 +102,25 @@ impl Socket {
         let mut leftover = [0; 4096];
         while self.receive(&mut leftover)?.is_some() {}
         if bytes.len() > self.send_buffer {
-            let wanted = bytes.len().max(256 * 1024);
-            sockopt::set_socket_send_buffer_size_force(&self.fd, wanted)
-                .or_else(|_| sockopt::set_socket_send_buffer_size(&self.fd, wanted))
+            let size = bytes.len().max(256 * 1024);
+            sockopt::set_socket_send_buffer_size_force(&self.fd, size)
+                .or_else(|_| sockopt::set_socket_send_buffer_size(&self.fd, size))
                 .map_err(|e| Error::io("enlarge a netlink buffer")(e.into()))?;
-            self.send_buffer = wanted;
+            self.send_buffer = size;
         }
         net::send(&self.fd, bytes, SendFlags::empty())
             .map_err(|e| Error::io("send a netlink message")(e.into()))?;
         Ok(())
     }
 
-    /// The next datagram, if there is one.
+    /// Receives the next datagram without blocking, and returns its length.
     fn receive(&self, buffer: &mut [u8]) -> Result<Option<usize>> {
         loop {
             match net::recv(&self.fd, &mut *buffer, RecvFlags::DONTWAIT) {
                 Ok((length, _)) => return Ok(Some(length)),
                 Err(Errno::AGAIN) => return Ok(None),
-                // The queue overflowed: answers were lost, those that are there still count.
+                // `ENOBUFS` means the queue overflowed: some replies were lost, but the queued ones are still
+                // valid.
                 Err(Errno::INTR | Errno::NOBUFS) => {}
                 Err(errno) => return Err(Error::io("receive a netlink message")(errno.into())),
             }
@@ -120,14 +128,14 @@ impl Socket {
     }
 }
 
-fn refusal(message: u32, source: io::Error) -> Error {
+fn rejection_error(message: u32, source: io::Error) -> Error {
     match source.kind() {
         io::ErrorKind::PermissionDenied => Error::Denied { action: "modify netfilter rules" },
         _ => Error::Refused { message, source },
     }
 }
 
-/// The error of an acknowledgement, none for success.
+/// Parses the error code of an acknowledgement. Returns `None` for success.
 fn error_code(payload: &[u8]) -> Result<Option<io::Error>> {
     let code = payload.first_chunk().map(|bytes| i32::from_ne_bytes(*bytes));
     match code {
@@ -137,29 +145,29 @@ fn error_code(payload: &[u8]) -> Result<Option<io::Error>> {
     }
 }
 
-/// The number by which the kernel knows a socket, and names it to others.
-pub(super) fn number_of(fd: &OwnedFd) -> Result<u32> {
+/// Returns the netlink port ID that the kernel assigned to a socket.
+pub(super) fn socket_port_id(fd: &OwnedFd) -> Result<u32> {
     let named = net::getsockname(fd).and_then(netlink::SocketAddrNetlink::try_from);
     Ok(named.map_err(|e| Error::io("get the address of a netfilter socket")(e.into()))?.pid())
 }
 
-/// One message of a datagram.
-pub(super) struct Message<'a> {
+/// One netlink message of a received datagram.
+pub(super) struct NetlinkMessage<'a> {
     pub(super) kind: u16,
-    pub(super) number: u32,
-    /// The socket that caused it.
+    pub(super) sequence: u32,
+    /// The port ID of the socket that caused the message.
     pub(super) sender: u32,
     pub(super) payload: &'a [u8],
 }
 
-/// Splits a datagram into messages.
-pub(super) struct Messages<'a>(pub(super) &'a [u8]);
+/// An iterator over the netlink messages in a datagram.
+pub(super) struct MessageIter<'a>(pub(super) &'a [u8]);
 
-impl<'a> Iterator for Messages<'a> {
-    type Item = Message<'a>;
+impl<'a> Iterator for MessageIter<'a> {
+    type Item = NetlinkMessage<'a>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        let header = self.0.first_chunk::<HEADER>()?;
+        let header = self.0.first_chunk::<HEADER_LEN>()?;
         let word = |at: usize| {
             header
                 .get(at..)
@@ -169,9 +177,9 @@ impl<'a> Iterator for Messages<'a> {
         let length = word(0) as usize;
         let kind = u16::from_ne_bytes([header[4], header[5]]);
         let (number, sender) = (word(8), word(12));
-        // A message cut off at the end of the buffer still has a readable head.
-        let payload = self.0.get(HEADER..length.min(self.0.len()))?;
+        // A message truncated at the end of the buffer still has a readable header.
+        let payload = self.0.get(HEADER_LEN..length.min(self.0.len()))?;
         self.0 = self.0.get(length.next_multiple_of(4)..).unwrap_or_default();
-        Some(Message { kind, number, sender, payload })
+        Some(NetlinkMessage { kind, sequence: number, sender, payload })
     }
 }

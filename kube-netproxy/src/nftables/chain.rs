@@ -1,47 +1,48 @@
-//! The chains that service addresses lead to, one per class of services.
+//! The nftables chains that Service addresses dispatch to, one per class of Services.
 
 use std::fmt::{self, Display, Formatter};
 
-use super::expr::{Dynamic, Expr, Side, look_up_number};
-use super::layout::{Layout, map};
+use super::expr::{AddressField, Dynamic, Expr, lookup_number};
+use super::layout::{TableLayout, map};
 
-/// Slots of endpoints for outside traffic start here, those for inside traffic at zero.
+/// First slot index of the node-local endpoints, used for external traffic. Slots for in-cluster traffic
+/// start at zero.
 pub(super) const LOCAL_SLOTS: u32 = 1 << 16;
 
-/// Whose source address is hidden.
+/// Selects the clients whose source address is masqueraded (SNAT).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Hide {
-    Nobody,
-    Outsiders,
-    Everybody,
+pub(super) enum SnatScope {
+    Never,
+    External,
+    All,
 }
 
-/// What services share that lead to one chain.
+/// The properties shared by all Services that use the same load-balancing chain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Class {
+pub(super) struct ServiceClass {
     /// The number of endpoints.
     pub(super) endpoints: u32,
-    /// Whether the endpoints are those for outside traffic only.
+    /// Whether the chain picks from the node-local endpoints, for external traffic.
     pub(super) local: bool,
-    /// Whether the address is any of the node's.
+    /// Whether the chain serves a node port, which matches any address of the node.
     pub(super) node_port: bool,
-    pub(super) hide: Hide,
-    /// Seconds.
+    pub(super) snat: SnatScope,
+    /// The session affinity timeout, in seconds.
     pub(super) affinity: Option<u32>,
 }
 
-/// A chain that an element of a map leads to.
+/// A chain that a verdict map element points to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Chain {
-    /// Refuses.
+pub(super) enum ServiceChain {
+    /// Rejects the connection.
     Reject,
-    /// Decides whether the source is inside or outside of the cluster.
+    /// Determines whether the source is inside or outside the cluster.
     Origin { node_port: bool },
-    /// Picks an endpoint.
-    Balance(Class),
+    /// Picks an endpoint and DNATs to it.
+    Balance(ServiceClass),
 }
 
-impl Display for Chain {
+impl Display for ServiceChain {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match self {
             Self::Reject => f.write_str("refuse"),
@@ -52,7 +53,7 @@ impl Display for Chain {
     }
 }
 
-impl Display for Class {
+impl Display for ServiceClass {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         write!(f, "b{}", self.endpoints)?;
         if self.local {
@@ -61,10 +62,10 @@ impl Display for Class {
         if self.node_port {
             f.write_str("-node")?;
         }
-        match self.hide {
-            Hide::Nobody => f.write_str("-keep")?,
-            Hide::Outsiders => {}
-            Hide::Everybody => f.write_str("-masq")?,
+        match self.snat {
+            SnatScope::Never => f.write_str("-keep")?,
+            SnatScope::External => {}
+            SnatScope::All => f.write_str("-masq")?,
         }
         if let Some(seconds) = self.affinity {
             write!(f, "-affinity{seconds}")?;
@@ -73,72 +74,74 @@ impl Display for Class {
     }
 }
 
-impl Class {
-    /// The rules of the class's chain.
-    pub(super) fn rules(&self, layout: &Layout) -> Vec<Vec<Expr>> {
-        let mut rules = match self.hide {
-            Hide::Nobody => vec![],
-            Hide::Outsiders => layout.mark_outsiders(),
-            Hide::Everybody => vec![layout.mark()],
+impl ServiceClass {
+    /// Builds the rules of this class's load-balancing chain.
+    pub(super) fn rules(&self, layout: &TableLayout) -> Vec<Vec<Expr>> {
+        let mut rules = match self.snat {
+            SnatScope::Never => vec![],
+            SnatScope::External => layout.mark_external_rules(),
+            SnatScope::All => vec![layout.mark()],
         };
         if let Some(seconds) = self.affinity {
             rules.extend([
-                self.known_client(layout, seconds),
-                self.forget_client(layout),
-                self.pick(layout, Some(seconds)),
+                self.affinity_lookup_rule(layout, seconds),
+                self.affinity_delete_rule(layout),
+                self.random_endpoint_rule(layout, Some(seconds)),
             ]);
         }
-        rules.push(self.pick(layout, None));
+        rules.push(self.random_endpoint_rule(layout, None));
         rules
     }
 
-    /// Client and service into the registers, in the order of the maps' keys.
-    fn load(&self, layout: &Layout, client: bool) -> Vec<Expr> {
+    /// Loads the Service key, preceded by the client address if `client` is set, into the registers in map
+    /// key order.
+    fn load_key(&self, layout: &TableLayout, client: bool) -> Vec<Expr> {
         let registers = layout.registers();
         let mut load = layout.service_key(self.node_port);
         if client {
-            load.insert(0, Expr::Address(registers.client, layout.family, Side::Source));
+            load.insert(0, Expr::Address(registers.client, layout.family, AddressField::Source));
         }
         load
     }
 
-    /// A client that was seen goes where it went, if that endpoint still serves.
-    fn known_client(&self, layout: &Layout, seconds: u32) -> Vec<Expr> {
+    /// Builds the affinity rule that sends a known client to its previous endpoint, if that endpoint still exists.
+    fn affinity_lookup_rule(&self, layout: &TableLayout, seconds: u32) -> Vec<Expr> {
         let registers = layout.registers();
-        let mut rule = self.load(layout, true);
-        rule.extend(look_up_number(registers.client, map::AFFINITY, registers.slot));
-        rule.extend(self.send(layout, Some(seconds)));
+        let mut rule = self.load_key(layout, true);
+        rule.extend(lookup_number(registers.client, map::AFFINITY, registers.slot));
+        rule.extend(self.dnat_to_endpoint(layout, Some(seconds)));
         rule
     }
 
-    /// Reached when the endpoint does not serve any more: an update would keep the old endpoint.
-    fn forget_client(&self, layout: &Layout) -> Vec<Expr> {
+    /// Builds the rule that deletes a client's affinity entry when its endpoint is gone. An update alone
+    /// would keep the old endpoint.
+    fn affinity_delete_rule(&self, layout: &TableLayout) -> Vec<Expr> {
         let registers = layout.registers();
-        let mut rule = self.load(layout, true);
+        let mut rule = self.load_key(layout, true);
         let delete = Dynamic::Delete { data: registers.protocol };
         rule.push(Expr::Dynamic(registers.client, map::AFFINITY, delete));
         rule
     }
 
-    /// A random endpoint, which is remembered for so many seconds. When the map of clients is full that rule does nothing, and the next one
-    /// balances without affinity.
-    fn pick(&self, layout: &Layout, remember: Option<u32>) -> Vec<Expr> {
+    /// Builds the rule that picks a random endpoint and remembers it for `remember` seconds. If the affinity
+    /// map is full that rule does not match, and the next rule balances without affinity.
+    fn random_endpoint_rule(&self, layout: &TableLayout, remember: Option<u32>) -> Vec<Expr> {
         let registers = layout.registers();
-        let mut rule = self.load(layout, remember.is_some());
+        let mut rule = self.load_key(layout, remember.is_some());
         rule.push(Expr::Random {
             to: registers.slot,
             modulus: self.endpoints,
             offset: if self.local { LOCAL_SLOTS } else { 0 },
         });
         if self.affinity.is_some() {
-            rule.extend(look_up_number(registers.address, map::MEMBERS, registers.slot));
+            rule.extend(lookup_number(registers.address, map::MEMBERS, registers.slot));
         }
-        rule.extend(self.send(layout, remember));
+        rule.extend(self.dnat_to_endpoint(layout, remember));
         rule
     }
 
-    /// On to the endpoint whose slot or number is in its register.
-    fn send(&self, layout: &Layout, remember: Option<u32>) -> Vec<Expr> {
+    /// Builds the DNAT to the endpoint whose slot or ID is in the slot register.
+    fn dnat_to_endpoint(&self, layout: &TableLayout, remember: Option<u32>) -> Vec<Expr> {
         let registers = layout.registers();
         let (address, port) = (registers.slot + 1, registers.slot + 1 + registers.width);
         let mut rule = vec![Expr::Lookup(registers.address, map::ENDPOINTS, address)];

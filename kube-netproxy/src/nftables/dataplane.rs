@@ -1,4 +1,4 @@
-//! The dataplane over the kernel's packet filter.
+//! The `Dataplane` implementation for nftables.
 
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -8,11 +8,11 @@ use async_trait::async_trait;
 use ipnet::IpNet;
 use parking_lot::Mutex;
 
-use super::conntrack::{Stale, Sweeper, forget};
-use super::diff::{Cost, Table, Wanted, Wish};
+use super::conntrack::{ConntrackSweeper, StaleEntries, delete_with_filters};
+use super::diff::{ChangeCount, DesiredChange, DesiredFrontend, ServiceTable};
 use super::object::{POLICY_TABLE, SUBSYSTEM, TABLE};
 use super::policy::PolicyTable;
-use crate::netlink::{Batch, Monitor, Socket};
+use crate::netlink::{Batch, NetlinkSocket, NftablesMonitor};
 use crate::policy::PolicyRules;
 use crate::{
     Applied, Change, Changes, Config, Dataplane, Error, Family, FrontendKey, Result, Ruleset, Version,
@@ -30,92 +30,92 @@ use crate::{
 #[derive(Debug)]
 pub struct Nftables {
     inner: Arc<Mutex<Inner>>,
-    monitor: Arc<Monitor>,
-    /// By which the kernel names our changes.
-    number: u32,
-    services: Held,
-    policies: Held,
-    sweeper: Sweeper,
-    /// Keeps applications in the order in which they were asked for.
-    turn: tokio::sync::Mutex<()>,
+    monitor: Arc<NftablesMonitor>,
+    /// The netlink port ID that identifies this dataplane's own changes in nftables events.
+    port_id: u32,
+    services: TableOwnership,
+    policies: TableOwnership,
+    sweeper: ConntrackSweeper,
+    /// Serializes syncs in the order in which they were requested.
+    sync_lock: tokio::sync::Mutex<()>,
 }
 
-/// Whether this value looks after some tables; others may do so with the others'.
+/// Tracks whether this instance manages the Service or policy tables. Another instance may manage the other kind.
 #[derive(Debug, Default)]
-struct Held {
-    ours: AtomicBool,
-    /// Somebody else changed them.
-    disturbed: AtomicBool,
+struct TableOwnership {
+    managed: AtomicBool,
+    /// Whether another process modified the tables.
+    modified: AtomicBool,
 }
 
-impl Held {
-    /// Takes the tables over; whether they have been disturbed.
-    fn take(&self) -> bool {
-        self.ours.store(true, Ordering::Relaxed);
-        self.disturbed.swap(false, Ordering::Relaxed)
+impl TableOwnership {
+    /// Marks the tables as managed, and returns and clears the flag for external modification.
+    fn claim(&self) -> bool {
+        self.managed.store(true, Ordering::Relaxed);
+        self.modified.swap(false, Ordering::Relaxed)
     }
 }
 
 #[derive(Debug)]
 struct Inner {
-    socket: Socket,
-    monitor: Arc<Monitor>,
+    socket: NetlinkSocket,
+    monitor: Arc<NftablesMonitor>,
     config: Config,
-    state: State,
-    /// For IPv4 and IPv6.
+    state: KernelState,
+    /// The network policy tables for IPv4 and IPv6.
     policies: [PolicyTable; 2],
 }
 
-/// What the kernel holds, as far as is known.
+/// The last known state of the Service tables in the kernel.
 #[derive(Debug)]
-struct State {
+struct KernelState {
     version: Option<Version>,
-    /// For IPv4 and IPv6.
-    tables: [Table; 2],
+    /// The Service tables for IPv4 and IPv6.
+    tables: [ServiceTable; 2],
 }
 
 const FAMILIES: [Family; 2] = [Family::V4, Family::V6];
 
-impl State {
+impl KernelState {
     fn new(config: &Config) -> Self {
-        Self { version: None, tables: FAMILIES.map(|family| Table::new(family, config)) }
+        Self { version: None, tables: FAMILIES.map(|family| ServiceTable::new(family, config)) }
     }
 }
 
-/// A part of a ruleset, taken out of it so that another thread can work on it.
+/// Changes copied out of a ruleset, so that a blocking thread can apply them.
 #[derive(Debug)]
-struct Job {
+struct SyncJob {
     version: Version,
-    changes: Vec<Wanted>,
-    /// The changes are the whole ruleset.
-    complete: bool,
+    changes: Vec<DesiredChange>,
+    /// Whether the changes describe the whole ruleset (a full sync).
+    is_full: bool,
 }
 
 impl Nftables {
     /// Connects to nftables in the calling thread's network namespace, without changing any rules.
     ///
     /// # Errors
-    /// [`Error::Invalid`] for the configuration, [`Error::Denied`] without permission, [`Error::Unsupported`] without
-    /// kernel support.
+    /// Returns [`Error::Invalid`] for an invalid configuration, [`Error::Denied`] without permission, and
+    /// [`Error::Unsupported`] without kernel support.
     pub fn new(config: Config) -> Result<Self> {
         config.validate()?;
-        let (socket, monitor) = (Socket::open()?, Arc::new(Monitor::open()?));
-        let number = socket.number()?;
+        let (socket, monitor) = (NetlinkSocket::open()?, Arc::new(NftablesMonitor::open()?));
+        let port_id = socket.port_id()?;
         let inner = Inner {
             socket,
             monitor: monitor.clone(),
-            state: State::new(&config),
+            state: KernelState::new(&config),
             config,
             policies: Default::default(),
         };
         Ok(Self {
             inner: Arc::new(Mutex::new(inner)),
             monitor,
-            number,
-            services: Held::default(),
-            policies: Held::default(),
-            sweeper: Sweeper::open()?,
-            turn: tokio::sync::Mutex::new(()),
+            port_id,
+            services: TableOwnership::default(),
+            policies: TableOwnership::default(),
+            sweeper: ConntrackSweeper::open()?,
+            sync_lock: tokio::sync::Mutex::new(()),
         })
     }
 
@@ -124,46 +124,47 @@ impl Nftables {
         work: impl FnOnce(&mut Inner) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         let inner = self.inner.clone();
-        let done = tokio::task::spawn_blocking(move || work(&mut inner.lock())).await;
-        done.map_err(|_| Error::Stopped)?
+        let result = tokio::task::spawn_blocking(move || work(&mut inner.lock())).await;
+        result.map_err(|_| Error::Stopped)?
     }
 }
 
 #[async_trait]
 impl Dataplane for Nftables {
     async fn prepare(&self) -> Result<()> {
-        let _turn = self.turn.lock().await;
+        let _sync_guard = self.sync_lock.lock().await;
         self.blocking(Inner::prepare).await
     }
 
     async fn guard(&self, ranges: &[IpNet]) -> Result<()> {
-        let _turn = self.turn.lock().await;
+        let _sync_guard = self.sync_lock.lock().await;
         let mut inner = self.inner.lock();
         if inner.config.service_cidrs != ranges {
             inner.config.service_cidrs = ranges.to_vec();
-            inner.forget();
+            inner.invalidate();
         }
         Ok(())
     }
 
     async fn apply(&self, ruleset: &Ruleset) -> Result<Applied> {
-        let _turn = self.turn.lock().await;
-        if self.services.take() {
-            self.inner.lock().forget();
+        let _sync_guard = self.sync_lock.lock().await;
+        if self.services.claim() {
+            self.inner.lock().invalidate();
         }
         let base = self.inner.lock().state.version;
-        let job = Job::new(ruleset, base);
-        let done = match self.blocking(move |inner| inner.run(job)).await {
-            // Somebody else changed our table, say by flushing all tables, or it is full. Build it anew, at once.
+        let job = SyncJob::new(ruleset, base);
+        let result = match self.blocking(move |inner| inner.run(job)).await {
+            // The table is full or was modified externally, for example by `nft flush ruleset`. Rebuild it
+            // immediately.
             Err(Error::Refused { message, source }) if base.is_some() => {
                 tracing::warn!(message, %source, "nftables tables are full or were modified externally, rebuilding them");
-                let job = Job::new(ruleset, None);
+                let job = SyncJob::new(ruleset, None);
                 self.blocking(move |inner| inner.run(job)).await
             }
-            done => done,
+            result => result,
         };
-        let (applied, stale) = done?;
-        self.sweeper.take(stale);
+        let (applied, stale) = result?;
+        self.sweeper.schedule(stale);
         Ok(applied)
     }
 
@@ -176,179 +177,191 @@ impl Dataplane for Nftables {
     }
 
     async fn apply_policies(&self, rules: &PolicyRules) -> Result<Applied> {
-        let _turn = self.turn.lock().await;
-        let disturbed = self.policies.take();
+        let _sync_guard = self.sync_lock.lock().await;
+        let disturbed = self.policies.claim();
         let rules = rules.clone();
         self.blocking(move |inner| {
             if disturbed {
                 inner.policies = Default::default();
             }
             match inner.apply_policies(&rules) {
-                // Somebody else changed our tables, and the word of it is not here yet.
+                // The tables were modified externally, and the event has not arrived yet.
                 Err(Error::Refused { .. }) if !disturbed => inner.apply_policies(&rules),
-                done => done,
+                result => result,
             }
         })
         .await
     }
 
     async fn disturbed(&self) {
-        let held = [(&self.services, TABLE), (&self.policies, POLICY_TABLE)];
-        let ours: Vec<_> = held.iter().filter(|(held, _)| held.ours.load(Ordering::Relaxed)).collect();
-        let names: Vec<_> = ours.iter().map(|(_, name)| *name).collect();
-        // Where nothing can be heard the next change finds out.
-        if self.monitor.changed(self.number, &names).await.is_err() {
+        let ownership = [(&self.services, TABLE), (&self.policies, POLICY_TABLE)];
+        let managed: Vec<_> =
+            ownership.iter().filter(|(ownership, _)| ownership.managed.load(Ordering::Relaxed)).collect();
+        let names: Vec<_> = managed.iter().map(|(_, name)| *name).collect();
+        // If events are unavailable, the next sync detects the external change instead.
+        if self.monitor.changed(self.port_id, &names).await.is_err() {
             std::future::pending::<()>().await;
         }
-        ours.iter().for_each(|(held, _)| held.disturbed.store(true, Ordering::Relaxed));
+        managed.iter().for_each(|(ownership, _)| ownership.modified.store(true, Ordering::Relaxed));
     }
 
     async fn cleanup(&self) -> Result<()> {
-        let _turn = self.turn.lock().await;
+        let _sync_guard = self.sync_lock.lock().await;
         self.blocking(Inner::cleanup).await
     }
 }
 
-impl Job {
+impl SyncJob {
     fn new(ruleset: &Ruleset, base: Option<Version>) -> Self {
         let version = ruleset.version();
         let (changes, complete) = match ruleset.changes_since(base) {
             Changes::These(these) => {
-                (these.into_iter().map(|change| wanted(ruleset, change)).collect(), false)
+                (these.into_iter().map(|change| desired_change(ruleset, change)).collect(), false)
             }
             Changes::All => {
-                let frontends = ruleset.frontends().map(|(key, _)| wanted(ruleset, Change::Frontend(*key)));
+                let frontends =
+                    ruleset.frontends().map(|(key, _)| desired_change(ruleset, Change::Frontend(*key)));
                 let endpoints =
-                    ruleset.local_endpoints().map(|address| Wanted::LocalEndpoint(*address, true));
+                    ruleset.local_endpoints().map(|address| DesiredChange::LocalEndpoint(*address, true));
                 (frontends.chain(endpoints).collect(), true)
             }
         };
-        Self { version, changes, complete }
+        Self { version, changes, is_full: complete }
     }
 }
 
-fn wanted(ruleset: &Ruleset, change: Change) -> Wanted {
+fn desired_change(ruleset: &Ruleset, change: Change) -> DesiredChange {
     match change {
-        Change::Frontend(key) => Wanted::Frontend(key, wish(ruleset, &key)),
-        Change::LocalEndpoint(address) => Wanted::LocalEndpoint(address, ruleset.is_local_endpoint(&address)),
+        Change::Frontend(key) => DesiredChange::Frontend(key, desired_frontend(ruleset, &key)),
+        Change::LocalEndpoint(address) => {
+            DesiredChange::LocalEndpoint(address, ruleset.is_local_endpoint(&address))
+        }
     }
 }
 
-fn wish(ruleset: &Ruleset, key: &FrontendKey) -> Option<Wish> {
-    let open = || ruleset.frontend(key).map(|frontend| Wish { frontend: frontend.clone(), sources: None });
+fn desired_frontend(ruleset: &Ruleset, key: &FrontendKey) -> Option<DesiredFrontend> {
+    let open = || {
+        ruleset.frontend(key).map(|frontend| DesiredFrontend { frontend: frontend.clone(), sources: None })
+    };
     let guarded = ruleset.guarded(key).cloned();
-    guarded.map(|guarded| Wish { frontend: guarded.frontend, sources: Some(guarded.sources) }).or_else(open)
+    guarded
+        .map(|guarded| DesiredFrontend { frontend: guarded.frontend, sources: Some(guarded.sources) })
+        .or_else(open)
 }
 
-/// Changes from which on nobody should be told of each.
-const MANY: usize = 256;
+/// Number of changes from which a transaction is applied with the event monitor unsubscribed.
+const MONITOR_PAUSE_THRESHOLD: usize = 256;
 
 impl Inner {
-    /// Nothing is known of the kernel's tables any more.
-    fn forget(&mut self) {
-        self.state = State::new(&self.config);
+    /// Discards the cached state of the Service tables, which forces a rebuild.
+    fn invalidate(&mut self) {
+        self.state = KernelState::new(&self.config);
     }
 
-    fn run(&mut self, job: Job) -> Result<(Applied, Stale)> {
-        self.monitor.listen(!job.complete && job.changes.len() < MANY);
-        let done = self.change(job);
-        self.monitor.listen(true);
-        done
+    fn run(&mut self, job: SyncJob) -> Result<(Applied, StaleEntries)> {
+        self.monitor.set_subscribed(!job.is_full && job.changes.len() < MONITOR_PAUSE_THRESHOLD);
+        let result = self.apply_changes(job);
+        self.monitor.set_subscribed(true);
+        result
     }
 
-    /// What it cost, and connections that still have to be looked for.
-    fn change(&mut self, mut job: Job) -> Result<(Applied, Stale)> {
+    /// Applies a job in one transaction. Returns the sync statistics and the stale conntrack entries left for
+    /// the sweeper.
+    fn apply_changes(&mut self, mut job: SyncJob) -> Result<(Applied, StaleEntries)> {
         let rebuilt = self.state.version.is_none();
         let mut batch = Batch::transaction(SUBSYSTEM);
         let empty = batch.count();
-        // Another family's table is touched only when it is needed: a kernel may lack IPv6.
-        let (mut cost, mut stale) = (Cost::default(), Stale::default());
+        // An IP family's table is touched only when needed, because the kernel may lack IPv6.
+        let (mut cost, mut stale) = (ChangeCount::default(), StaleEntries::default());
         for (family, table) in FAMILIES.into_iter().zip(&mut self.state.tables) {
             let mut changes: Vec<_> =
                 job.changes.extract_if(.., |change| change.family() == family).collect();
-            if job.complete {
-                let surplus = table.surplus(&changes);
+            if job.is_full {
+                let surplus = table.stale_entries(&changes);
                 changes.extend(surplus);
             }
-            stale.note(&changes, Some(&*table).filter(|_| !rebuilt));
-            let more = table.change(&changes, &mut batch);
+            stale.record(&changes, Some(&*table).filter(|_| !rebuilt));
+            let more = table.write_changes(&changes, &mut batch);
             cost.added += more.added;
             cost.removed += more.removed;
         }
-        // Until the kernel says yes nothing is known; a panic or an error in between leads to a rebuild.
+        // The state is unknown until the kernel commits, so a panic or an error in between causes a rebuild.
         let version = job.version;
         self.state.version = None;
         if batch.count() > empty
             && let Err(error) = self.socket.execute(batch)
         {
-            self.forget();
+            self.invalidate();
             return Err(error);
         }
         if rebuilt {
             self.remove_leftovers()?;
         }
         self.state.version = Some(version);
-        forget(&mut self.socket, &mut stale);
+        delete_with_filters(&mut self.socket, &mut stale);
         Ok((Applied { rebuilt, added: cost.added, removed: cost.removed }, stale))
     }
 
     fn apply_policies(&mut self, rules: &PolicyRules) -> Result<Applied> {
         let mut batch = Batch::transaction(SUBSYSTEM);
         let (empty, mut applied) = (batch.count(), Applied::default());
-        // Until the kernel says yes nothing is known; a panic or an error in between leads to new tables.
+        // The state is unknown until the kernel commits, so after a panic or an error in between the tables
+        // are recreated.
         let mut tables = std::mem::take(&mut self.policies);
         for (family, table) in FAMILIES.into_iter().zip(&mut tables) {
             applied.rebuilt |= !table.is_known();
-            let cost = table.change(rules, family, &mut batch);
+            let cost = table.write_changes(rules, family, &mut batch);
             applied.added += cost.added;
             applied.removed += cost.removed;
         }
         if batch.count() > empty {
-            self.monitor.listen(applied.added + applied.removed < MANY);
-            let done = self.socket.execute(batch);
-            self.monitor.listen(true);
-            done?;
+            self.monitor.set_subscribed(applied.added + applied.removed < MONITOR_PAUSE_THRESHOLD);
+            let result = self.socket.execute(batch);
+            self.monitor.set_subscribed(true);
+            result?;
         }
         self.policies = tables;
         Ok(applied)
     }
 
-    /// Makes the tables that hold back stray traffic. One that is there already serves, and stays as it is.
+    /// Creates the tables that block traffic to cluster IPs before the first sync. An existing table is still
+    /// serving and is left unchanged.
     fn prepare(&mut self) -> Result<()> {
         if self.state.version.is_some() {
             return Ok(());
         }
-        for (family, place) in FAMILIES.into_iter().zip(&mut self.state.tables) {
-            let (mut table, mut batch) = (Table::new(family, &self.config), Batch::transaction(SUBSYSTEM));
-            if !table.begin(&mut batch) {
+        for (family, cached) in FAMILIES.into_iter().zip(&mut self.state.tables) {
+            let (mut table, mut batch) =
+                (ServiceTable::new(family, &self.config), Batch::transaction(SUBSYSTEM));
+            if !table.create_empty(&mut batch) {
                 continue;
             }
             match self.socket.execute(batch) {
                 Err(Error::Refused { source, .. }) if source.kind() == ErrorKind::AlreadyExists => {}
-                done => {
-                    done?;
-                    *place = table;
+                result => {
+                    result?;
+                    *cached = table;
                 }
             }
         }
         Ok(())
     }
 
-    /// A table that is not needed may still be there from an earlier process.
+    /// Deletes unneeded tables that an earlier process may have left behind.
     fn remove_leftovers(&mut self) -> Result<()> {
         for (at, family) in FAMILIES.into_iter().enumerate() {
             if self.state.tables.get(at).is_some_and(|table| !table.exists()) {
-                self.destroy(family, Table::destroy)?;
+                self.destroy(family, ServiceTable::destroy)?;
             }
         }
         Ok(())
     }
 
     fn cleanup(&mut self) -> Result<()> {
-        self.forget();
+        self.invalidate();
         self.policies = Default::default();
         FAMILIES.into_iter().try_for_each(|family| {
-            self.destroy(family, Table::destroy)?;
+            self.destroy(family, ServiceTable::destroy)?;
             self.destroy(family, PolicyTable::destroy)
         })
     }
@@ -357,9 +370,9 @@ impl Inner {
         let mut batch = Batch::transaction(SUBSYSTEM);
         write(family, &mut batch);
         match self.socket.execute(batch) {
-            // Without IPv6 in the kernel there cannot be anything to remove.
+            // A kernel without IPv6 has no IPv6 table to delete.
             Err(Error::Refused { .. }) if family == Family::V6 => Ok(()),
-            done => done,
+            result => result,
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What the kernel holds, as we know it, and the least change to what it should hold.
+//! Tracks the contents of the kernel's Service table, and computes the minimal change to the desired state.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::IpAddr;
@@ -6,33 +6,35 @@ use std::sync::Arc;
 
 use ipnet::IpNet;
 
-use super::chain::{Chain, Class, Hide, LOCAL_SLOTS};
-use super::element::{Elements, Entry, Step, encode_address, encode_chain, encode_hairpin};
+use super::capacity::MapCapacity;
+use super::chain::{LOCAL_SLOTS, ServiceChain, ServiceClass, SnatScope};
+use super::element::{
+    DispatchTarget, EncodedElements, MapElement, encode_address, encode_chain, encode_hairpin,
+};
 use super::expr::Verdict;
-use super::layout::{Layout, map};
-use super::object::{Operation, TABLE, Writer};
-use super::room::Room;
+use super::layout::{TableLayout, map};
+use super::object::{Operation, TABLE, TableWriter};
 use crate::netlink::Batch;
 use crate::{Backend, Config, Destination, Family, Frontend, FrontendKey, Masquerade, Target};
 
-/// A frontend and the slots its endpoints are in.
+/// A frontend as installed in the kernel, with its endpoints in slot order.
 #[derive(Debug, Clone)]
-struct Placed {
+struct InstalledFrontend {
     frontend: Arc<Frontend>,
     sources: Option<Arc<[IpNet]>>,
     cluster: Vec<Backend>,
     local: Vec<Backend>,
-    /// Where clients stick to endpoints.
-    numbers: Numbers,
+    /// The endpoint IDs; empty without session affinity.
+    endpoint_ids: EndpointIds,
 }
 
-/// Numbers by which endpoints are remembered, and the next one.
+/// Stable endpoint IDs for session affinity, and the next ID to assign.
 #[derive(Debug, Clone, Default)]
-struct Numbers(BTreeMap<Backend, u32>, u32);
+struct EndpointIds(BTreeMap<Backend, u32>, u32);
 
-impl Numbers {
-    /// Endpoints that stay keep theirs.
-    fn of<'a>(old: &Self, backends: impl Iterator<Item = &'a Backend>) -> Self {
+impl EndpointIds {
+    /// Assigns IDs to `backends`. Endpoints that are in `old` keep their IDs.
+    fn assign<'a>(old: &Self, backends: impl Iterator<Item = &'a Backend>) -> Self {
         let (mut numbers, mut next) = (BTreeMap::new(), old.1);
         for backend in backends {
             numbers.entry(*backend).or_insert_with(|| {
@@ -45,30 +47,32 @@ impl Numbers {
         Self(numbers, next)
     }
 
-    /// The elements of an endpoint in a slot.
-    fn place(&self, slot: u32, backend: Backend) -> [Option<Entry>; 2] {
+    /// Returns the map elements for an endpoint in a slot.
+    fn assign_slots(&self, slot: u32, backend: Backend) -> [Option<MapElement>; 2] {
         match self.0.get(&backend) {
-            Some(number) => [Some(Entry::Member(slot, *number)), Some(Entry::Endpoint(*number, backend))],
-            None => [Some(Entry::Endpoint(slot, backend)), None],
+            Some(number) => {
+                [Some(MapElement::Member(slot, *number)), Some(MapElement::Endpoint(*number, backend))]
+            }
+            None => [Some(MapElement::Endpoint(slot, backend)), None],
         }
     }
 }
 
-/// A frontend and who may use it, if not everybody.
+/// A desired frontend and its allowed source ranges (`None` allows all sources).
 #[derive(Debug, Clone)]
-pub(super) struct Wish {
+pub(super) struct DesiredFrontend {
     pub(super) frontend: Arc<Frontend>,
     pub(super) sources: Option<Arc<[IpNet]>>,
 }
 
-/// One wanted change.
+/// A desired change to a frontend or to a local endpoint.
 #[derive(Debug, Clone)]
-pub(super) enum Wanted {
-    Frontend(FrontendKey, Option<Wish>),
+pub(super) enum DesiredChange {
+    Frontend(FrontendKey, Option<DesiredFrontend>),
     LocalEndpoint(IpAddr, bool),
 }
 
-impl Wanted {
+impl DesiredChange {
     pub(super) fn family(&self) -> Family {
         match self {
             Self::Frontend(key, _) => key.destination.family(),
@@ -77,122 +81,128 @@ impl Wanted {
     }
 }
 
-/// Our table of one family, as the kernel holds it.
+/// The cached contents of the Service table of one IP family.
 #[derive(Debug)]
-pub(super) struct Table {
-    layout: Layout,
-    /// The table is in the kernel.
+pub(super) struct ServiceTable {
+    layout: TableLayout,
+    /// Whether the table exists in the kernel.
     exists: bool,
-    frontends: HashMap<FrontendKey, Placed>,
+    frontends: HashMap<FrontendKey, InstalledFrontend>,
     hairpin: BTreeSet<IpAddr>,
-    /// Cluster IPs, each with the number of its frontends.
+    /// Cluster IPs, each with its number of frontends.
     addresses: HashMap<IpAddr, usize>,
-    chains: BTreeMap<Step, Way>,
-    /// The number of the next chain.
-    next: u32,
-    /// Chains that nothing leads to any more.
-    idle: usize,
-    classes: BTreeSet<Class>,
+    chains: BTreeMap<DispatchTarget, ChainRef>,
+    /// The ID for the next chain.
+    next_chain_id: u32,
+    /// Number of chains that no element refers to.
+    idle_chains: usize,
+    classes: BTreeSet<ServiceClass>,
 }
 
-/// A chain's number, and how many elements lead to it.
+/// A chain's ID and the number of elements that refer to it.
 #[derive(Debug, Clone, Copy)]
-struct Way {
-    number: u32,
-    users: usize,
+struct ChainRef {
+    id: u32,
+    ref_count: usize,
 }
 
-/// Chains that may stay although nothing leads to them: the next change may need them again, and a new one lets the kernel check the whole
-/// table for loops.
-const IDLE: usize = 64;
+/// Maximum number of unreferenced chains to keep. The next change may reuse them, and adding a chain makes
+/// the kernel check the whole table for loops.
+const MAX_IDLE_CHAINS: usize = 64;
 
-/// How many elements a change adds and removes.
+/// The number of elements that a change adds and removes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Cost {
+pub(super) struct ChangeCount {
     pub(super) added: usize,
     pub(super) removed: usize,
 }
 
-/// A change under way; it becomes the state when the kernel took it.
+/// The chains and elements that one transaction adds and removes.
 #[derive(Debug, Default)]
-struct Plan {
-    classes: Vec<Class>,
-    chains: Vec<(Step, u32)>,
-    /// Classes whose chains go.
-    given_up: BTreeSet<Class>,
-    removed: BTreeMap<&'static str, Elements>,
-    added: BTreeMap<&'static str, Elements>,
+struct TransactionPlan {
+    classes: Vec<ServiceClass>,
+    chains: Vec<(DispatchTarget, u32)>,
+    /// Service classes whose chains are deleted.
+    unused_classes: BTreeSet<ServiceClass>,
+    removed: BTreeMap<&'static str, EncodedElements>,
+    added: BTreeMap<&'static str, EncodedElements>,
 }
 
-impl Table {
+impl ServiceTable {
     pub(super) fn new(family: Family, config: &Config) -> Self {
         Self {
-            layout: Layout::new(family, config),
+            layout: TableLayout::new(family, config),
             exists: false,
             frontends: HashMap::new(),
             hairpin: BTreeSet::new(),
             addresses: HashMap::new(),
             chains: BTreeMap::new(),
-            next: 0,
-            idle: 0,
+            next_chain_id: 0,
+            idle_chains: 0,
             classes: BTreeSet::new(),
         }
     }
 
-    /// Whether the kernel holds the table.
+    /// Whether the table exists in the kernel.
     pub(super) fn exists(&self) -> bool {
         self.exists
     }
 
-    /// What the kernel does with an address.
-    pub(super) fn served(&self, key: &FrontendKey) -> Option<&Frontend> {
-        self.frontends.get(key).map(|placed| &*placed.frontend)
+    /// Returns the frontend that is installed for `key`.
+    pub(super) fn installed_frontend(&self, key: &FrontendKey) -> Option<&Frontend> {
+        self.frontends.get(key).map(|installed| &*installed.frontend)
     }
 
-    /// Writes the change into the batch and takes it for done; after a failure the table has to be thrown away.
-    pub(super) fn change(&mut self, wanted: &[Wanted], batch: &mut Batch) -> Cost {
-        let mut writer = Writer { batch, family: self.layout.family, table: TABLE };
-        // A table that has only held traffic back so far loses nothing by being made anew.
+    /// Writes the changes into `batch` and updates the cached state as if they had succeeded. If the batch
+    /// fails, this value must be discarded.
+    pub(super) fn write_changes(&mut self, desired: &[DesiredChange], batch: &mut Batch) -> ChangeCount {
+        let mut writer = TableWriter { batch, family: self.layout.family, table: TABLE };
+        // A table that has only blocked traffic so far can be recreated without losing state.
         let is_unused = self.chains.is_empty() && self.hairpin.is_empty();
-        let room = is_unused.then(|| Room::for_all(wanted)).flatten();
-        if !self.exists || room.is_some() {
-            if wanted.is_empty() && !self.layout.guards() {
-                return Cost::default();
+        let capacity = is_unused.then(|| MapCapacity::for_changes(desired)).flatten();
+        if !self.exists || capacity.is_some() {
+            if desired.is_empty() && !self.layout.has_service_cidrs() {
+                return ChangeCount::default();
             }
-            // What an earlier process left goes in the same transaction.
+            // Delete any table left by an earlier process in the same transaction.
             writer.new_table();
             writer.delete_table();
             writer.new_table();
-            self.fill(room, &mut writer);
+            self.write_static_rules(capacity, &mut writer);
         }
-        let mut plan = Plan::default();
-        for change in wanted {
+        let mut plan = TransactionPlan::default();
+        for change in desired {
             match change {
-                Wanted::Frontend(key, frontend) => self.frontend(*key, frontend.clone(), &mut plan),
-                Wanted::LocalEndpoint(address, present) => self.local_endpoint(*address, *present, &mut plan),
+                DesiredChange::Frontend(key, frontend) => {
+                    self.update_frontend(*key, frontend.clone(), &mut plan)
+                }
+                DesiredChange::LocalEndpoint(address, present) => {
+                    self.update_local_endpoint(*address, *present, &mut plan)
+                }
             }
         }
-        if self.idle > IDLE {
-            self.give_up_chains(&mut plan);
+        if self.idle_chains > MAX_IDLE_CHAINS {
+            self.delete_idle_chains(&mut plan);
         }
         plan.write(&self.layout, &mut writer)
     }
 
-    /// Makes the table as it is without services, unless there is one; whether that is worth the attempt.
-    pub(super) fn begin(&mut self, batch: &mut Batch) -> bool {
-        if !self.layout.guards() {
+    /// Writes the creation of the table without Services, which fails if it already exists. Returns false,
+    /// writing nothing, if there are no Service CIDRs to block.
+    pub(super) fn create_empty(&mut self, batch: &mut Batch) -> bool {
+        if !self.layout.has_service_cidrs() {
             return false;
         }
-        let mut writer = Writer { batch, family: self.layout.family, table: TABLE };
-        writer.first_table();
-        self.fill(None, &mut writer);
+        let mut writer = TableWriter { batch, family: self.layout.family, table: TABLE };
+        writer.new_table_exclusive();
+        self.write_static_rules(None, &mut writer);
         true
     }
 
-    /// Makes what is always there.
-    fn fill(&mut self, room: Option<Room>, writer: &mut Writer<'_>) {
+    /// Writes the table's static maps, chains and rules.
+    fn write_static_rules(&mut self, capacity: Option<MapCapacity>, writer: &mut TableWriter<'_>) {
         for (id, shape) in (1..).zip(self.layout.maps()) {
-            writer.map(&shape.within(room), id);
+            writer.map(&shape.with_capacity(capacity), id);
         }
         let chains = self.layout.chains();
         for chain in &chains {
@@ -206,28 +216,33 @@ impl Table {
 
     /// Deletes the table, whether it exists or not.
     pub(super) fn destroy(family: Family, batch: &mut Batch) {
-        let mut writer = Writer { batch, family, table: TABLE };
+        let mut writer = TableWriter { batch, family, table: TABLE };
         writer.new_table();
         writer.delete_table();
     }
 
-    fn frontend(&mut self, key: FrontendKey, wanted: Option<Wish>, plan: &mut Plan) {
+    fn update_frontend(
+        &mut self,
+        key: FrontendKey,
+        desired: Option<DesiredFrontend>,
+        plan: &mut TransactionPlan,
+    ) {
         let old = self.frontends.remove(&key);
         if let Destination::Address(address) = key.destination
-            && old.is_some() != wanted.is_some()
+            && old.is_some() != desired.is_some()
             && self.layout.is_cluster_ip(address)
         {
-            self.count(address, wanted.is_some(), plan);
+            self.update_cluster_ip(address, desired.is_some(), plan);
         }
-        let new = wanted.map(|wish| Placed::new(wish, old.as_ref()));
-        let before = old.map(|placed| placed.entries(&key)).unwrap_or_default();
-        let after = new.as_ref().map(|placed| placed.entries(&key)).unwrap_or_default();
+        let new = desired.map(|spec| InstalledFrontend::new(spec, old.as_ref()));
+        let before = old.map(|installed| installed.entries(&key)).unwrap_or_default();
+        let after = new.as_ref().map(|installed| installed.entries(&key)).unwrap_or_default();
         for entry in before.iter().filter(|entry| after.binary_search(entry).is_err()) {
-            entry.chain().into_iter().for_each(|chain| self.leave(chain));
+            entry.chain().into_iter().for_each(|chain| self.release_chain(chain));
             plan.removed(entry.map()).push(|out| entry.encode(&key, 0, false, out));
         }
         for entry in after.iter().filter(|entry| before.binary_search(entry).is_err()) {
-            let chain = entry.chain().map_or(0, |chain| self.chain(chain, plan));
+            let chain = entry.chain().map_or(0, |chain| self.acquire_chain(chain, plan));
             plan.added(entry.map()).push(|out| entry.encode(&key, chain, true, out));
         }
         if let Some(new) = new {
@@ -235,21 +250,21 @@ impl Table {
         }
     }
 
-    /// Counts a frontend of a cluster IP more, or one less.
-    fn count(&mut self, address: IpAddr, more: bool, plan: &mut Plan) {
+    /// Increments or decrements a cluster IP's frontend count, adding the IP to the set or removing it as needed.
+    fn update_cluster_ip(&mut self, address: IpAddr, increment: bool, plan: &mut TransactionPlan) {
         let frontends = self.addresses.entry(address).or_default();
-        match (more, *frontends) {
+        match (increment, *frontends) {
             (true, 0) => plan.added(map::ADDRESSES).push(|out| encode_address(address, out)),
             (false, 1) => plan.removed(map::ADDRESSES).push(|out| encode_address(address, out)),
             _ => {}
         }
-        *frontends = if more { *frontends + 1 } else { frontends.saturating_sub(1) };
+        *frontends = if increment { *frontends + 1 } else { frontends.saturating_sub(1) };
         if *frontends == 0 {
             self.addresses.remove(&address);
         }
     }
 
-    fn local_endpoint(&mut self, address: IpAddr, present: bool, plan: &mut Plan) {
+    fn update_local_endpoint(&mut self, address: IpAddr, present: bool, plan: &mut TransactionPlan) {
         if present && self.hairpin.insert(address) {
             plan.added(map::HAIRPIN).push(|out| encode_hairpin(address, out));
         } else if !present && self.hairpin.remove(&address) {
@@ -257,159 +272,161 @@ impl Table {
         }
     }
 
-    /// The number of a chain that one more element leads to. It is made when it is first needed.
-    fn chain(&mut self, chain: Step, plan: &mut Plan) -> u32 {
-        if let (_, Verdict::Goto(Chain::Balance(class))) = chain
+    /// Adds a reference to a chain, creating it on first use, and returns its ID.
+    fn acquire_chain(&mut self, chain: DispatchTarget, plan: &mut TransactionPlan) -> u32 {
+        if let (_, Verdict::Goto(ServiceChain::Balance(class))) = chain
             && self.classes.insert(class)
         {
             plan.classes.push(class);
         }
-        let way = self.chains.entry(chain).or_insert_with(|| {
-            plan.chains.push((chain, self.next));
-            self.idle += 1;
-            self.next = self.next.wrapping_add(1);
-            Way { number: self.next.wrapping_sub(1), users: 0 }
+        let chain_ref = self.chains.entry(chain).or_insert_with(|| {
+            plan.chains.push((chain, self.next_chain_id));
+            self.idle_chains += 1;
+            self.next_chain_id = self.next_chain_id.wrapping_add(1);
+            ChainRef { id: self.next_chain_id.wrapping_sub(1), ref_count: 0 }
         });
-        self.idle -= usize::from(way.users == 0);
-        way.users += 1;
-        way.number
+        self.idle_chains -= usize::from(chain_ref.ref_count == 0);
+        chain_ref.ref_count += 1;
+        chain_ref.id
     }
 
-    /// One element less leads to a chain.
-    fn leave(&mut self, chain: Step) {
-        if let Some(way) = self.chains.get_mut(&chain) {
-            way.users = way.users.saturating_sub(1);
-            self.idle += usize::from(way.users == 0);
+    /// Drops one reference to a chain.
+    fn release_chain(&mut self, chain: DispatchTarget) {
+        if let Some(chain_ref) = self.chains.get_mut(&chain) {
+            chain_ref.ref_count = chain_ref.ref_count.saturating_sub(1);
+            self.idle_chains += usize::from(chain_ref.ref_count == 0);
         }
     }
 
-    /// Removes every chain that nothing leads to.
-    fn give_up_chains(&mut self, plan: &mut Plan) {
-        for ((map, _), way) in self.chains.extract_if(.., |_, way| way.users == 0) {
-            plan.removed(map).push(|out| encode_chain(way.number, None, out));
+    /// Deletes all unreferenced chains.
+    fn delete_idle_chains(&mut self, plan: &mut TransactionPlan) {
+        for ((map, _), chain_ref) in self.chains.extract_if(.., |_, chain_ref| chain_ref.ref_count == 0) {
+            plan.removed(map).push(|out| encode_chain(chain_ref.id, None, out));
         }
-        let used = |class: &Class| {
-            let target = Verdict::Goto(Chain::Balance(*class));
+        let used = |class: &ServiceClass| {
+            let target = Verdict::Goto(ServiceChain::Balance(*class));
             [map::CHAINS, map::TARGETS].into_iter().any(|map| self.chains.contains_key(&(map, target)))
         };
-        let (kept, given_up) = std::mem::take(&mut self.classes).into_iter().partition(used);
-        (self.classes, plan.given_up, self.idle) = (kept, given_up, 0);
+        let (kept, unused_classes) = std::mem::take(&mut self.classes).into_iter().partition(used);
+        (self.classes, plan.unused_classes, self.idle_chains) = (kept, unused_classes, 0);
     }
 
-    /// Everything the kernel holds for which there is no wish in `wanted`.
-    pub(super) fn surplus(&self, wanted: &[Wanted]) -> Vec<Wanted> {
+    /// Returns deletions for everything in the table that `desired` does not mention.
+    pub(super) fn stale_entries(&self, desired: &[DesiredChange]) -> Vec<DesiredChange> {
         let mut keys = BTreeSet::new();
         let mut addresses = BTreeSet::new();
-        for change in wanted {
+        for change in desired {
             match change {
-                Wanted::Frontend(key, _) => drop(keys.insert(*key)),
-                Wanted::LocalEndpoint(address, _) => drop(addresses.insert(*address)),
+                DesiredChange::Frontend(key, _) => drop(keys.insert(*key)),
+                DesiredChange::LocalEndpoint(address, _) => drop(addresses.insert(*address)),
             }
         }
         let frontends = self.frontends.keys().filter(|key| !keys.contains(*key));
         let hairpins = self.hairpin.iter().filter(|address| !addresses.contains(*address));
         frontends
-            .map(|key| Wanted::Frontend(*key, None))
-            .chain(hairpins.map(|address| Wanted::LocalEndpoint(*address, false)))
+            .map(|key| DesiredChange::Frontend(*key, None))
+            .chain(hairpins.map(|address| DesiredChange::LocalEndpoint(*address, false)))
             .collect()
     }
 }
 
-impl Placed {
-    fn new(wish: Wish, old: Option<&Self>) -> Self {
-        let Wish { frontend, sources } = wish;
+impl InstalledFrontend {
+    fn new(spec: DesiredFrontend, old: Option<&Self>) -> Self {
+        let DesiredFrontend { frontend, sources } = spec;
         let local = frontend.local.as_ref().map(Target::backends).unwrap_or_default();
-        let cluster = place(old.map_or(&[], |old| &old.cluster), frontend.target.backends());
-        let local = place(old.map_or(&[], |old| &old.local), local);
-        let before = old.map(|old| &old.numbers).cloned().unwrap_or_default();
+        let cluster = assign_slots(old.map_or(&[], |old| &old.cluster), frontend.target.backends());
+        let local = assign_slots(old.map_or(&[], |old| &old.local), local);
+        let before = old.map(|old| &old.endpoint_ids).cloned().unwrap_or_default();
         let sticky = cluster.iter().chain(&local).filter(|_| frontend.affinity.is_some());
-        Self { numbers: Numbers::of(&before, sticky), cluster, local, frontend, sources }
+        Self { endpoint_ids: EndpointIds::assign(&before, sticky), cluster, local, frontend, sources }
     }
 
-    /// The elements, sorted.
-    fn entries(&self, key: &FrontendKey) -> Vec<Entry> {
+    /// Returns this frontend's map elements, sorted.
+    fn entries(&self, key: &FrontendKey) -> Vec<MapElement> {
         let node_port = matches!(key.destination, Destination::NodePort(_));
         let inside = self.verdict(node_port);
         let mut entries = match &self.frontend.local {
-            None => vec![Entry::Service(inside)],
+            None => vec![MapElement::Service(inside)],
             Some(local) => vec![
-                Entry::Service(Verdict::Goto(Chain::Origin { node_port })),
-                Entry::Inside(inside),
-                Entry::Outside(self.outside(local, node_port)),
+                MapElement::Service(Verdict::Goto(ServiceChain::Origin { node_port })),
+                MapElement::Internal(inside),
+                MapElement::External(self.external_verdict(local, node_port)),
             ],
         };
         let slots = (0..).zip(&self.cluster).chain((LOCAL_SLOTS..).zip(&self.local));
-        entries.extend(slots.flat_map(|(slot, backend)| self.numbers.place(slot, *backend)).flatten());
+        entries.extend(
+            slots.flat_map(|(slot, backend)| self.endpoint_ids.assign_slots(slot, *backend)).flatten(),
+        );
         if let Some(sources) = &self.sources {
-            entries.push(Entry::Guarded);
-            entries.extend(sources.iter().copied().map(Entry::Source));
+            entries.push(MapElement::Restricted);
+            entries.extend(sources.iter().copied().map(MapElement::Source));
         }
         entries.sort_unstable();
-        // An endpoint may be in two slots.
+        // An endpoint may occupy both a cluster slot and a local slot.
         entries.dedup();
         entries
     }
 
-    fn verdict(&self, node_port: bool) -> Verdict<Chain> {
-        let hide = match self.frontend.masquerade {
-            Masquerade::Outside => Hide::Outsiders,
-            Masquerade::Always => Hide::Everybody,
+    fn verdict(&self, node_port: bool) -> Verdict<ServiceChain> {
+        let snat = match self.frontend.masquerade {
+            Masquerade::Outside => SnatScope::External,
+            Masquerade::Always => SnatScope::All,
         };
-        self.balance(&self.frontend.target, self.cluster.len(), false, node_port, hide)
+        self.target_verdict(&self.frontend.target, self.cluster.len(), false, node_port, snat)
     }
 
-    fn outside(&self, target: &Target, node_port: bool) -> Verdict<Chain> {
-        self.balance(target, self.local.len(), true, node_port, Hide::Nobody)
+    fn external_verdict(&self, target: &Target, node_port: bool) -> Verdict<ServiceChain> {
+        self.target_verdict(target, self.local.len(), true, node_port, SnatScope::Never)
     }
 
-    fn balance(
+    fn target_verdict(
         &self,
         target: &Target,
         endpoints: usize,
         local: bool,
         node_port: bool,
-        hide: Hide,
-    ) -> Verdict<Chain> {
+        snat: SnatScope,
+    ) -> Verdict<ServiceChain> {
         match target {
-            Target::Reject => Verdict::Goto(Chain::Reject),
+            Target::Reject => Verdict::Goto(ServiceChain::Reject),
             Target::Drop => Verdict::Drop,
-            Target::Balance(_) => Verdict::Goto(Chain::Balance(Class {
+            Target::Balance(_) => Verdict::Goto(ServiceChain::Balance(ServiceClass {
                 endpoints: u32::try_from(endpoints).unwrap_or(LOCAL_SLOTS),
                 local,
                 node_port,
-                hide,
+                snat,
                 affinity: self.frontend.affinity,
             })),
         }
     }
 }
 
-/// Gives every endpoint a slot, moving as few as possible. More endpoints than there are slots are left out.
-fn place(old: &[Backend], wanted: &[Backend]) -> Vec<Backend> {
-    let wanted = wanted.get(..LOCAL_SLOTS as usize).unwrap_or(wanted);
-    let mut slots: Vec<Option<Backend>> = vec![None; wanted.len()];
-    let mut placed = BTreeSet::new();
+/// Assigns a slot to every endpoint, moving as few as possible. Endpoints beyond the number of slots are dropped.
+fn assign_slots(old: &[Backend], desired: &[Backend]) -> Vec<Backend> {
+    let desired = desired.get(..LOCAL_SLOTS as usize).unwrap_or(desired);
+    let mut slots: Vec<Option<Backend>> = vec![None; desired.len()];
+    let mut installed = BTreeSet::new();
     for (slot, backend) in slots.iter_mut().zip(old) {
-        if wanted.binary_search(backend).is_ok() {
-            placed.insert(*backend);
+        if desired.binary_search(backend).is_ok() {
+            installed.insert(*backend);
             *slot = Some(*backend);
         }
     }
-    let mut rest = wanted.iter().filter(|backend| !placed.contains(*backend)).copied();
+    let mut rest = desired.iter().filter(|backend| !installed.contains(*backend)).copied();
     slots.into_iter().filter_map(|slot| slot.or_else(|| rest.next())).collect()
 }
 
-impl Plan {
-    fn removed(&mut self, map: &'static str) -> &mut Elements {
+impl TransactionPlan {
+    fn removed(&mut self, map: &'static str) -> &mut EncodedElements {
         self.removed.entry(map).or_default()
     }
 
-    fn added(&mut self, map: &'static str) -> &mut Elements {
+    fn added(&mut self, map: &'static str) -> &mut EncodedElements {
         self.added.entry(map).or_default()
     }
 
-    /// Removals come first, as a key that gets other data is removed and added.
-    fn write(mut self, layout: &Layout, writer: &mut Writer<'_>) -> Cost {
+    /// Writes the plan. Removals come first, because changing a key's value is a removal followed by an addition.
+    fn write(mut self, layout: &TableLayout, writer: &mut TableWriter<'_>) -> ChangeCount {
         self.write_chains(layout, writer);
         for (map, elements) in &self.removed {
             elements.write(Operation::DeleteElements, map, writer);
@@ -417,14 +434,14 @@ impl Plan {
         for (map, elements) in &self.added {
             elements.write(Operation::NewElements, map, writer);
         }
-        self.given_up.iter().for_each(|class| writer.delete_chain(&class.to_string()));
-        Cost {
+        self.unused_classes.iter().for_each(|class| writer.delete_chain(&class.to_string()));
+        ChangeCount {
             added: self.added.values().map(|elements| elements.count).sum(),
             removed: self.removed.values().map(|elements| elements.count).sum(),
         }
     }
 
-    fn write_chains(&mut self, layout: &Layout, writer: &mut Writer<'_>) {
+    fn write_chains(&mut self, layout: &TableLayout, writer: &mut TableWriter<'_>) {
         for class in &self.classes {
             let name = class.to_string();
             writer.chain(&name, None);

@@ -1,152 +1,153 @@
-//! Elements of maps, as values that can be compared, and their encoding.
+//! Comparable representations of nftables map elements, and their netlink encoding.
 
 use ipnet::IpNet;
 
-use super::chain::Chain;
-use super::expr::{Verdict, data, verdict};
+use super::chain::ServiceChain;
+use super::expr::{Verdict, encode_data, encode_verdict};
 use super::layout::{address_bytes, map};
-use super::object::{Operation, Writer};
-use crate::netlink::Attributes;
+use super::object::{Operation, TableWriter};
+use crate::netlink::AttributeWriter;
 use crate::{Backend, FrontendKey};
 
-/// A map of chains and a target in it.
-pub(super) type Step = (&'static str, Verdict<Chain>);
+/// The name of a verdict map and a verdict stored in it.
+pub(super) type DispatchTarget = (&'static str, Verdict<ServiceChain>);
 
-/// One element that a frontend has in some map. Its key is the frontend's, plus what the variant says.
+/// A map element that belongs to a frontend. Its key is the frontend's key plus any slot, ID or range in the
+/// variant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Entry {
-    /// Where all traffic goes first.
-    Service(Verdict<Chain>),
-    /// Where traffic from inside goes.
-    Inside(Verdict<Chain>),
-    /// Where traffic from outside goes.
-    Outside(Verdict<Chain>),
-    /// The endpoint of a slot, or the one with a number.
+pub(super) enum MapElement {
+    /// The first dispatch target for all traffic to the frontend.
+    Service(Verdict<ServiceChain>),
+    /// The dispatch target for traffic from inside the cluster.
+    Internal(Verdict<ServiceChain>),
+    /// The dispatch target for traffic from outside the cluster.
+    External(Verdict<ServiceChain>),
+    /// Maps a slot, or an endpoint ID with session affinity, to its endpoint.
     Endpoint(u32, Backend),
-    /// The number of the endpoint in a slot.
+    /// Maps a slot to the ID of its endpoint, for session affinity.
     Member(u32, u32),
-    /// Not everybody may use it.
-    Guarded,
-    /// Who may.
+    /// Marks the frontend as restricted by `loadBalancerSourceRanges`.
+    Restricted,
+    /// An allowed source range of a restricted frontend.
     Source(IpNet),
 }
 
-impl Entry {
+impl MapElement {
     pub(super) fn map(&self) -> &'static str {
         match self {
             Self::Service(_) => map::SERVICES,
-            Self::Inside(_) => map::INSIDE,
-            Self::Outside(_) => map::OUTSIDE,
+            Self::Internal(_) => map::INSIDE,
+            Self::External(_) => map::OUTSIDE,
             Self::Endpoint(..) => map::ENDPOINTS,
             Self::Member(..) => map::MEMBERS,
-            Self::Guarded => map::GUARDED,
+            Self::Restricted => map::GUARDED,
             Self::Source(_) => map::SOURCES,
         }
     }
 
-    /// Where this element leads, if it leads to a chain, and the map that says so.
-    pub(super) fn chain(&self) -> Option<Step> {
+    /// Returns the verdict map and verdict that this element dispatches to, if any.
+    pub(super) fn chain(&self) -> Option<DispatchTarget> {
         match self {
             Self::Service(chain) => Some((map::CHAINS, *chain)),
-            Self::Inside(chain) | Self::Outside(chain) => Some((map::TARGETS, *chain)),
-            Self::Endpoint(..) | Self::Member(..) | Self::Guarded | Self::Source(_) => None,
+            Self::Internal(chain) | Self::External(chain) => Some((map::TARGETS, *chain)),
+            Self::Endpoint(..) | Self::Member(..) | Self::Restricted | Self::Source(_) => None,
         }
     }
 
-    /// Writes key and, unless it is about to be deleted, data.
+    /// Encodes the element's key, and its value if `with_data` is set. Deletions need only the key.
     pub(super) fn encode(
         &self,
         frontend: &FrontendKey,
         chain: u32,
         with_data: bool,
-        out: &mut Attributes<'_>,
+        out: &mut AttributeWriter<'_>,
     ) {
         let key = |last: &[u8]| {
-            let mut bytes = Bytes::default();
+            let mut bytes = RegisterBytes::default();
             bytes.service(frontend);
             bytes.push(last);
             bytes
         };
         out.nested(1, |element| match self {
-            Self::Service(_) | Self::Inside(_) | Self::Outside(_) => {
-                data(element, 1, key(&[]).as_slice());
+            Self::Service(_) | Self::Internal(_) | Self::External(_) => {
+                encode_data(element, 1, key(&[]).as_slice());
                 if with_data {
-                    data(element, 2, &chain.to_ne_bytes());
+                    encode_data(element, 2, &chain.to_ne_bytes());
                 }
             }
             Self::Endpoint(slot, backend) => {
-                data(element, 1, key(&slot.to_ne_bytes()).as_slice());
+                encode_data(element, 1, key(&slot.to_ne_bytes()).as_slice());
                 if with_data {
-                    let mut value = Bytes::default();
+                    let mut value = RegisterBytes::default();
                     value.backend(backend);
-                    data(element, 2, value.as_slice());
+                    encode_data(element, 2, value.as_slice());
                 }
             }
             Self::Member(slot, number) => {
-                data(element, 1, key(&slot.to_ne_bytes()).as_slice());
+                encode_data(element, 1, key(&slot.to_ne_bytes()).as_slice());
                 if with_data {
-                    data(element, 2, &number.to_ne_bytes());
+                    encode_data(element, 2, &number.to_ne_bytes());
                 }
             }
-            Self::Guarded => data(element, 1, key(&[]).as_slice()),
+            Self::Restricted => encode_data(element, 1, key(&[]).as_slice()),
             Self::Source(range) => {
-                data(element, 1, key(&address_bytes(range.network())).as_slice());
-                data(element, RANGE_END, key(&address_bytes(range.broadcast())).as_slice());
+                encode_data(element, 1, key(&address_bytes(range.network())).as_slice());
+                encode_data(element, RANGE_END, key(&address_bytes(range.broadcast())).as_slice());
             }
         });
     }
 }
 
-/// `NFTA_SET_ELEM_KEY_END`.
+/// The attribute for the end of a key range (`NFTA_SET_ELEM_KEY_END`).
 const RANGE_END: u16 = 10;
 
-/// Writes an element of the map of chains; without its target if it is about to be deleted.
-pub(super) fn encode_chain(number: u32, target: Option<&Verdict<String>>, out: &mut Attributes<'_>) {
+/// Encodes an element that maps a chain ID to its verdict. `target` is `None` for a deletion.
+pub(super) fn encode_chain(number: u32, target: Option<&Verdict<String>>, out: &mut AttributeWriter<'_>) {
     out.nested(1, |element| {
-        data(element, 1, &number.to_ne_bytes());
+        encode_data(element, 1, &number.to_ne_bytes());
         if let Some(target) = target {
-            verdict(element, 2, target);
+            encode_verdict(element, 2, target);
         }
     });
 }
 
-/// Writes an element of the set of cluster IPs.
-pub(super) fn encode_address(address: std::net::IpAddr, out: &mut Attributes<'_>) {
-    out.nested(1, |element| data(element, 1, &address_bytes(address)));
+/// Encodes an element of the set of cluster IPs.
+pub(super) fn encode_address(address: std::net::IpAddr, out: &mut AttributeWriter<'_>) {
+    out.nested(1, |element| encode_data(element, 1, &address_bytes(address)));
 }
 
-/// Writes an element of a map from addresses to chains.
-pub(super) fn encode_way(address: std::net::IpAddr, chain: &str, out: &mut Attributes<'_>) {
+/// Encodes a verdict map element that sends an address to a chain.
+pub(super) fn encode_address_verdict(address: std::net::IpAddr, chain: &str, out: &mut AttributeWriter<'_>) {
     out.nested(1, |element| {
-        data(element, 1, &address_bytes(address));
-        verdict(element, 2, &Verdict::Goto(chain));
+        encode_data(element, 1, &address_bytes(address));
+        encode_verdict(element, 2, &Verdict::Goto(chain));
     });
 }
 
-/// Writes a pair of an address and itself, as in the hairpin set.
-pub(super) fn encode_hairpin(address: std::net::IpAddr, out: &mut Attributes<'_>) {
-    let mut bytes = Bytes::default();
+/// Encodes a hairpin set element: an address paired with itself.
+pub(super) fn encode_hairpin(address: std::net::IpAddr, out: &mut AttributeWriter<'_>) {
+    let mut bytes = RegisterBytes::default();
     bytes.push(&address_bytes(address));
     bytes.push(&address_bytes(address));
-    out.nested(1, |element| data(element, 1, bytes.as_slice()));
+    out.nested(1, |element| encode_data(element, 1, bytes.as_slice()));
 }
 
-/// A key or a value as it lies in registers: fields padded to four bytes.
-struct Bytes {
+/// A map key or value in register layout, with each field padded to four bytes.
+struct RegisterBytes {
     bytes: [u8; 64],
     length: usize,
 }
 
-impl Default for Bytes {
+impl Default for RegisterBytes {
     fn default() -> Self {
         Self { bytes: [0; 64], length: 0 }
     }
 }
 
-impl Bytes {
+impl RegisterBytes {
     fn push(&mut self, field: &[u8]) {
-        if let Some(place) = self.bytes.get_mut(self.length..self.length + field.len()) {
-            place.copy_from_slice(field);
+        if let Some(destination) = self.bytes.get_mut(self.length..self.length + field.len()) {
+            destination.copy_from_slice(field);
             self.length = (self.length + field.len()).next_multiple_of(4);
         }
     }
@@ -167,30 +168,30 @@ impl Bytes {
     }
 }
 
-/// Encoded elements of one map, in pieces that each fit into one message.
+/// The encoded elements of one map, split into chunks that each fit into one netlink message.
 #[derive(Debug, Default)]
-pub(super) struct Elements {
-    pieces: Vec<Vec<u8>>,
+pub(super) struct EncodedElements {
+    chunks: Vec<Vec<u8>>,
     pub(super) count: usize,
 }
 
-/// Attributes are shorter than 64 KiB; one element is shorter than 1 KiB.
-const PIECE: usize = 60 * 1024;
+/// Size at which a new chunk starts, in bytes. An attribute must stay under 64 KiB, and one element is under 1 KiB.
+const CHUNK_SIZE: usize = 60 * 1024;
 
-impl Elements {
-    pub(super) fn push(&mut self, encode: impl FnOnce(&mut Attributes<'_>)) {
-        if self.pieces.last().is_none_or(|piece| piece.len() > PIECE) {
-            self.pieces.push(Vec::new());
+impl EncodedElements {
+    pub(super) fn push(&mut self, encode: impl FnOnce(&mut AttributeWriter<'_>)) {
+        if self.chunks.last().is_none_or(|chunk| chunk.len() > CHUNK_SIZE) {
+            self.chunks.push(Vec::new());
         }
-        if let Some(piece) = self.pieces.last_mut() {
-            encode(&mut Attributes::new(piece));
+        if let Some(chunk) = self.chunks.last_mut() {
+            encode(&mut AttributeWriter::new(chunk));
             self.count += 1;
         }
     }
 
-    pub(super) fn write(&self, operation: Operation, map: &str, writer: &mut Writer<'_>) {
-        for piece in &self.pieces {
-            writer.elements(operation, map, piece);
+    pub(super) fn write(&self, operation: Operation, map: &str, writer: &mut TableWriter<'_>) {
+        for chunk in &self.chunks {
+            writer.elements(operation, map, chunk);
         }
     }
 }

@@ -1,21 +1,21 @@
-//! Expressions, the instructions of the kernel's packet filter.
+//! nftables expressions, the instructions that rules consist of.
 //!
-//! They work on sixteen registers of four bytes; values of several registers lie side by side.
+//! Expressions operate on sixteen 4-byte registers. A wider value occupies consecutive registers.
 
 use crate::Family;
-use crate::netlink::Attributes;
+use crate::netlink::AttributeWriter;
 
-/// A register, 0 to 15.
+/// An nftables register index, 0 to 15.
 pub(super) type Register = u32;
 
-/// Which of the two addresses of a packet.
+/// Selects a packet's source or destination address.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Side {
+pub(super) enum AddressField {
     Source,
     Destination,
 }
 
-/// What a packet's evaluation ends with.
+/// An nftables verdict, which ends the evaluation of a rule.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Verdict<C> {
     Accept,
@@ -24,97 +24,97 @@ pub(super) enum Verdict<C> {
     Jump(C),
 }
 
-/// What to do with an element of a set that packets fill.
+/// An operation on a dynamic set, which is updated from the packet path.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Dynamic {
-    /// Add it or renew its time, in seconds, with data from this register.
+    /// Adds the element, with the value in register `data`, or refreshes its timeout of `seconds`.
     Update { data: Register, seconds: u32 },
-    /// Delete it. The kernel wants a register with data even so; any that is filled will do. The `nft` program (1.0.6) dies of a constant that
-    /// is longer than the map's data.
+    /// Deletes the element. The kernel still requires a data register; any initialized register works. `nft`
+    /// 1.0.6 crashes on a constant that is longer than the map's value.
     Delete { data: Register },
 }
 
-/// One instruction.
+/// An nftables expression.
 #[derive(Debug, Clone)]
 pub(super) enum Expr {
-    /// Load a constant.
+    /// Loads a constant into a register.
     Immediate(Register, Vec<u8>),
-    /// End the evaluation.
+    /// Ends the rule with a verdict.
     Verdict(Verdict<String>),
-    /// Load an address from the network header.
-    Address(Register, Family, Side),
-    /// Load the destination port.
+    /// Loads an address from the network header.
+    Address(Register, Family, AddressField),
+    /// Loads the destination port.
     Port(Register),
-    /// Load the transport protocol.
+    /// Loads the transport protocol.
     Protocol(Register),
-    /// Load the name of the interface by which it came; sixteen bytes.
+    /// Loads the input interface name (16 bytes).
     Interface(Register),
-    /// Load the packet's mark.
+    /// Loads the packet mark.
     Mark(Register),
-    /// Store the packet's mark.
+    /// Sets the packet mark from a register.
     SetMark(Register),
-    /// Load what kind of packet of its connection it is.
-    State(Register),
-    /// Load the status of the connection.
-    Status(Register),
-    /// Load the kind of an address: 2 is "local".
-    AddressKind(Register, Side),
-    /// `register = register & mask ^ flip`.
-    Bits(Register, Vec<u8>, Vec<u8>),
-    /// Go on if equal.
+    /// Loads the conntrack state (`ct state`).
+    CtState(Register),
+    /// Loads the conntrack status (`ct status`).
+    CtStatus(Register),
+    /// Loads the FIB type of an address; 2 is `RTN_LOCAL`.
+    AddressType(Register, AddressField),
+    /// Computes `register = register & mask ^ xor`.
+    Bitwise(Register, Vec<u8>, Vec<u8>),
+    /// Matches if the register equals the value.
     Equal(Register, Vec<u8>),
-    /// Go on if not equal.
-    Unequal(Register, Vec<u8>),
-    /// Go on if not less.
+    /// Matches if the register differs from the value.
+    NotEqual(Register, Vec<u8>),
+    /// Matches if the register is greater than or equal to the value.
     AtLeast(Register, Vec<u8>),
-    /// Go on if not more.
+    /// Matches if the register is less than or equal to the value.
     AtMost(Register, Vec<u8>),
-    /// Go on if the set, which has a name of its own, holds the key.
-    Among(Register, String),
-    /// Go on if the set holds the key.
-    Contains(Register, &'static str),
-    /// Go on if the set does not hold the key.
-    Lacks(Register, &'static str),
-    /// Load what the map holds for the key, or go on with the next rule.
+    /// Matches if the key is in a set whose name is computed at run time.
+    InNamedSet(Register, String),
+    /// Matches if the key is in the set.
+    InSet(Register, &'static str),
+    /// Matches if the key is not in the set.
+    NotInSet(Register, &'static str),
+    /// Loads the map's value for the key, or skips to the next rule if there is none.
     Lookup(Register, &'static str, Register),
-    /// End the evaluation with what the map holds for the key, if anything.
-    Dispatch(Register, &'static str),
-    /// Load a random number below the modulus, plus the offset.
+    /// Applies the verdict map's verdict for the key, if there is one.
+    VerdictMap(Register, &'static str),
+    /// Loads a random number below `modulus`, plus `offset`.
     Random { to: Register, modulus: u32, offset: u32 },
-    /// Change a set from the packet path.
+    /// Updates a dynamic set from the packet path.
     Dynamic(Register, &'static str, Dynamic),
-    /// Rewrite the destination from registers with address and port.
+    /// DNATs to the address and port in the given registers.
     Dnat(Family, Register, Register),
-    /// Rewrite the source to the outgoing interface's address.
+    /// SNATs to the outgoing interface's address.
     Masquerade,
-    /// Answer with a TCP reset.
+    /// Rejects with a TCP reset.
     Reset,
-    /// Answer with "port unreachable".
+    /// Rejects with ICMP "port unreachable".
     Unreachable(Family),
 }
 
 const VERDICT_REGISTER: u32 = 0;
 
-/// Loads the number that a map holds for the key, or goes on with the next rule. Uses the register after it.
+/// Loads a map's numeric value for the key into `to`, or skips to the next rule. Also overwrites register `to + 1`.
 ///
-/// The number takes a way through the packet's mark, which is as before afterwards: the `nft` program (1.0.6) does not know the size of what
-/// comes out of a map, and dies listing a rule that looks up something by it.
-pub(super) fn look_up_number(key: Register, map: &'static str, to: Register) -> [Expr; 5] {
+/// The value is copied through the packet mark, which is restored afterwards: `nft` 1.0.6 does not know the
+/// size of a map's value, and crashes when listing a rule that uses one as a lookup key.
+pub(super) fn lookup_number(key: Register, map: &'static str, to: Register) -> [Expr; 5] {
     let mark = to + 1;
     [Expr::Lookup(key, map, to), Expr::Mark(mark), Expr::SetMark(to), Expr::Mark(to), Expr::SetMark(mark)]
 }
 
-fn wire(register: Register) -> u32 {
+fn wire_register(register: Register) -> u32 {
     register + 8
 }
 
-/// A value inside an attribute of kind `kind`.
-pub(super) fn data(out: &mut Attributes<'_>, kind: u16, value: &[u8]) {
+/// Encodes a data value nested in an attribute of type `kind`.
+pub(super) fn encode_data(out: &mut AttributeWriter<'_>, kind: u16, value: &[u8]) {
     out.nested(kind, |data| data.bytes(1, value));
 }
 
-/// A verdict inside an attribute of kind `kind`.
-pub(super) fn verdict(out: &mut Attributes<'_>, kind: u16, verdict: &Verdict<impl AsRef<str>>) {
+/// Encodes a verdict nested in an attribute of type `kind`.
+pub(super) fn encode_verdict(out: &mut AttributeWriter<'_>, kind: u16, verdict: &Verdict<impl AsRef<str>>) {
     let (code, chain) = match verdict {
         Verdict::Accept => (1, None),
         Verdict::Drop => (0, None),
@@ -123,7 +123,7 @@ pub(super) fn verdict(out: &mut Attributes<'_>, kind: u16, verdict: &Verdict<imp
     };
     out.nested(kind, |data| {
         data.nested(2, |verdict| {
-            verdict.number(1, code.cast_unsigned());
+            verdict.put_u32(1, code.cast_unsigned());
             if let Some(chain) = chain {
                 verdict.string(2, chain.as_ref());
             }
@@ -132,10 +132,10 @@ pub(super) fn verdict(out: &mut Attributes<'_>, kind: u16, verdict: &Verdict<imp
 }
 
 impl Expr {
-    pub(super) fn encode(&self, out: &mut Attributes<'_>) {
+    pub(super) fn encode(&self, out: &mut AttributeWriter<'_>) {
         out.nested(1, |element| {
             element.string(1, self.name());
-            element.nested(2, |body| self.body(body));
+            element.nested(2, |body| self.encode_attributes(body));
         });
     }
 
@@ -144,15 +144,15 @@ impl Expr {
             Self::Immediate(..) | Self::Verdict(_) => "immediate",
             Self::Address(..) | Self::Port(_) => "payload",
             Self::Protocol(_) | Self::Interface(_) | Self::Mark(_) | Self::SetMark(_) => "meta",
-            Self::State(_) | Self::Status(_) => "ct",
-            Self::AddressKind(..) => "fib",
-            Self::Bits(..) => "bitwise",
-            Self::Equal(..) | Self::Unequal(..) | Self::AtLeast(..) | Self::AtMost(..) => "cmp",
-            Self::Among(..)
-            | Self::Contains(..)
-            | Self::Lacks(..)
+            Self::CtState(_) | Self::CtStatus(_) => "ct",
+            Self::AddressType(..) => "fib",
+            Self::Bitwise(..) => "bitwise",
+            Self::Equal(..) | Self::NotEqual(..) | Self::AtLeast(..) | Self::AtMost(..) => "cmp",
+            Self::InNamedSet(..)
+            | Self::InSet(..)
+            | Self::NotInSet(..)
             | Self::Lookup(..)
-            | Self::Dispatch(..) => "lookup",
+            | Self::VerdictMap(..) => "lookup",
             Self::Random { .. } => "numgen",
             Self::Dynamic(..) => "dynset",
             Self::Dnat(..) => "nat",
@@ -161,75 +161,78 @@ impl Expr {
         }
     }
 
-    /// The attribute numbers are those of `linux/netfilter/nf_tables.h`.
-    fn body(&self, out: &mut Attributes<'_>) {
+    /// Encodes the expression's attributes, numbered as in `linux/netfilter/nf_tables.h`.
+    fn encode_attributes(&self, out: &mut AttributeWriter<'_>) {
         match self {
             Self::Immediate(to, value) => {
-                out.number(1, wire(*to));
-                data(out, 2, value);
+                out.put_u32(1, wire_register(*to));
+                encode_data(out, 2, value);
             }
             Self::Verdict(end) => {
-                out.number(1, VERDICT_REGISTER);
-                verdict(out, 2, end);
+                out.put_u32(1, VERDICT_REGISTER);
+                encode_verdict(out, 2, end);
             }
             Self::Address(to, family, side) => {
-                let (offset, length) = position(*family, *side);
-                numbers(out, &[(1, wire(*to)), (2, 1), (3, offset), (4, length)]);
+                let (offset, length) = address_position(*family, *side);
+                encode_u32s(out, &[(1, wire_register(*to)), (2, 1), (3, offset), (4, length)]);
             }
-            Self::Port(to) => numbers(out, &[(1, wire(*to)), (2, 2), (3, 2), (4, 2)]),
-            Self::Protocol(to) => numbers(out, &[(2, 16), (1, wire(*to))]),
-            Self::Interface(to) => numbers(out, &[(2, 6), (1, wire(*to))]),
-            Self::Mark(to) => numbers(out, &[(2, 3), (1, wire(*to))]),
-            Self::SetMark(from) => numbers(out, &[(2, 3), (3, wire(*from))]),
-            Self::State(to) => numbers(out, &[(2, 0), (1, wire(*to))]),
-            Self::Status(to) => numbers(out, &[(2, 2), (1, wire(*to))]),
-            Self::AddressKind(to, side) => {
+            Self::Port(to) => encode_u32s(out, &[(1, wire_register(*to)), (2, 2), (3, 2), (4, 2)]),
+            Self::Protocol(to) => encode_u32s(out, &[(2, 16), (1, wire_register(*to))]),
+            Self::Interface(to) => encode_u32s(out, &[(2, 6), (1, wire_register(*to))]),
+            Self::Mark(to) => encode_u32s(out, &[(2, 3), (1, wire_register(*to))]),
+            Self::SetMark(from) => encode_u32s(out, &[(2, 3), (3, wire_register(*from))]),
+            Self::CtState(to) => encode_u32s(out, &[(2, 0), (1, wire_register(*to))]),
+            Self::CtStatus(to) => encode_u32s(out, &[(2, 2), (1, wire_register(*to))]),
+            Self::AddressType(to, side) => {
                 let flags = match side {
-                    Side::Source => 1,
-                    Side::Destination => 2,
+                    AddressField::Source => 1,
+                    AddressField::Destination => 2,
                 };
-                numbers(out, &[(1, wire(*to)), (2, 3), (3, flags)]);
+                encode_u32s(out, &[(1, wire_register(*to)), (2, 3), (3, flags)]);
             }
-            Self::Bits(register, mask, flip) => bits(out, *register, mask, flip),
-            Self::Equal(from, value) => compare(out, *from, 0, value),
-            Self::Unequal(from, value) => compare(out, *from, 1, value),
-            Self::AtLeast(from, value) => compare(out, *from, 5, value),
-            Self::AtMost(from, value) => compare(out, *from, 3, value),
-            Self::Among(key, set) => lookup(out, *key, set, None),
-            Self::Contains(key, set) => lookup(out, *key, set, None),
-            Self::Lacks(key, set) => {
-                lookup(out, *key, set, None);
-                out.number(5, 1);
+            Self::Bitwise(register, mask, xor) => encode_bitwise(out, *register, mask, xor),
+            Self::Equal(from, value) => encode_cmp(out, *from, 0, value),
+            Self::NotEqual(from, value) => encode_cmp(out, *from, 1, value),
+            Self::AtLeast(from, value) => encode_cmp(out, *from, 5, value),
+            Self::AtMost(from, value) => encode_cmp(out, *from, 3, value),
+            Self::InNamedSet(key, set) => encode_lookup(out, *key, set, None),
+            Self::InSet(key, set) => encode_lookup(out, *key, set, None),
+            Self::NotInSet(key, set) => {
+                encode_lookup(out, *key, set, None);
+                out.put_u32(5, 1);
             }
-            Self::Lookup(key, set, to) => lookup(out, *key, set, Some(wire(*to))),
-            Self::Dispatch(key, set) => lookup(out, *key, set, Some(VERDICT_REGISTER)),
+            Self::Lookup(key, set, to) => encode_lookup(out, *key, set, Some(wire_register(*to))),
+            Self::VerdictMap(key, set) => encode_lookup(out, *key, set, Some(VERDICT_REGISTER)),
             Self::Random { to, modulus, offset } => {
-                numbers(out, &[(1, wire(*to)), (2, *modulus), (3, 1), (4, *offset)])
+                encode_u32s(out, &[(1, wire_register(*to)), (2, *modulus), (3, 1), (4, *offset)])
             }
-            Self::Dynamic(key, set, change) => dynamic(out, *key, set, *change),
+            Self::Dynamic(key, set, change) => encode_dynset(out, *key, set, *change),
             Self::Dnat(family, address, port) => {
-                numbers(out, &[(1, 1), (2, number(*family)), (3, wire(*address)), (5, wire(*port))]);
+                encode_u32s(
+                    out,
+                    &[(1, 1), (2, nfproto(*family)), (3, wire_register(*address)), (5, wire_register(*port))],
+                );
             }
-            // Fully random source ports avoid lost insertions when many connections start at once.
-            Self::Masquerade => out.number(1, 1 << 4),
-            Self::Reset => out.number(1, 1),
+            // Fully random source ports avoid conntrack insertion failures when many connections start at once.
+            Self::Masquerade => out.put_u32(1, 1 << 4),
+            Self::Reset => out.put_u32(1, 1),
             Self::Unreachable(family) => {
-                out.number(1, 0);
+                out.put_u32(1, 0);
                 out.bytes(2, &[port_unreachable(*family)]);
             }
         }
     }
 }
 
-/// `NFPROTO_*`.
-pub(super) fn number(family: Family) -> u32 {
+/// Returns the `NFPROTO_*` value of an IP family.
+pub(super) fn nfproto(family: Family) -> u32 {
     match family {
         Family::V4 => 2,
         Family::V6 => 10,
     }
 }
 
-/// The code within "destination unreachable", of ICMP and ICMPv6.
+/// Returns the "port unreachable" code of an ICMP or ICMPv6 "destination unreachable" message.
 fn port_unreachable(family: Family) -> u8 {
     match family {
         Family::V4 => 3,
@@ -237,49 +240,51 @@ fn port_unreachable(family: Family) -> u8 {
     }
 }
 
-/// Offset and length of an address in the network header.
-fn position(family: Family, side: Side) -> (u32, u32) {
+/// Returns the offset and length of an address in the network header.
+fn address_position(family: Family, side: AddressField) -> (u32, u32) {
     match (family, side) {
-        (Family::V4, Side::Source) => (12, 4),
-        (Family::V4, Side::Destination) => (16, 4),
-        (Family::V6, Side::Source) => (8, 16),
-        (Family::V6, Side::Destination) => (24, 16),
+        (Family::V4, AddressField::Source) => (12, 4),
+        (Family::V4, AddressField::Destination) => (16, 4),
+        (Family::V6, AddressField::Source) => (8, 16),
+        (Family::V6, AddressField::Destination) => (24, 16),
     }
 }
 
-fn numbers(out: &mut Attributes<'_>, attributes: &[(u16, u32)]) {
+fn encode_u32s(out: &mut AttributeWriter<'_>, attributes: &[(u16, u32)]) {
     for (kind, value) in attributes {
-        out.number(*kind, *value);
+        out.put_u32(*kind, *value);
     }
 }
 
-fn bits(out: &mut Attributes<'_>, register: Register, mask: &[u8], flip: &[u8]) {
+fn encode_bitwise(out: &mut AttributeWriter<'_>, register: Register, mask: &[u8], xor: &[u8]) {
     let length = u32::try_from(mask.len()).unwrap_or_default();
-    numbers(out, &[(1, wire(register)), (2, wire(register)), (3, length)]);
-    data(out, 4, mask);
-    data(out, 5, flip);
+    encode_u32s(out, &[(1, wire_register(register)), (2, wire_register(register)), (3, length)]);
+    encode_data(out, 4, mask);
+    encode_data(out, 5, xor);
 }
 
-fn compare(out: &mut Attributes<'_>, from: Register, operator: u32, value: &[u8]) {
-    numbers(out, &[(1, wire(from)), (2, operator)]);
-    data(out, 3, value);
+fn encode_cmp(out: &mut AttributeWriter<'_>, from: Register, operator: u32, value: &[u8]) {
+    encode_u32s(out, &[(1, wire_register(from)), (2, operator)]);
+    encode_data(out, 3, value);
 }
 
-fn lookup(out: &mut Attributes<'_>, key: Register, set: &str, to: Option<u32>) {
+fn encode_lookup(out: &mut AttributeWriter<'_>, key: Register, set: &str, to: Option<u32>) {
     out.string(1, set);
-    out.number(2, wire(key));
+    out.put_u32(2, wire_register(key));
     if let Some(to) = to {
-        out.number(3, to);
+        out.put_u32(3, to);
     }
 }
 
-fn dynamic(out: &mut Attributes<'_>, key: Register, set: &str, change: Dynamic) {
+fn encode_dynset(out: &mut AttributeWriter<'_>, key: Register, set: &str, change: Dynamic) {
     out.string(1, set);
     match change {
         Dynamic::Update { data, seconds } => {
-            numbers(out, &[(3, 1), (4, wire(key)), (5, wire(data))]);
-            out.long(6, u64::from(seconds) * 1000);
+            encode_u32s(out, &[(3, 1), (4, wire_register(key)), (5, wire_register(data))]);
+            out.put_u64(6, u64::from(seconds) * 1000);
         }
-        Dynamic::Delete { data } => numbers(out, &[(3, 2), (4, wire(key)), (5, wire(data))]),
+        Dynamic::Delete { data } => {
+            encode_u32s(out, &[(3, 2), (4, wire_register(key)), (5, wire_register(data))])
+        }
     }
 }

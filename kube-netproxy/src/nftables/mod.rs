@@ -1,29 +1,37 @@
-//! The kernel's packet filter as a dataplane, over netlink; no `nft` program is involved.
+//! The nftables dataplane. It talks to the kernel over netlink, without the `nft` binary.
 //!
 //! # Layout
-//! One table per IP family, named `kube-netproxy`, whose size in chains and rules does not depend on the number of services:
+//! There is one table per IP family, named `kube-netproxy`. Its number of chains and rules does not depend on
+//! the number of Services:
 //!
-//! - `services` (map): address, protocol and port → number of the chain for that many endpoints, or for a refusal. Node ports
-//!   are in it under the unspecified address. `steps` (map): number → chain.
-//! - `endpoints` (map): address, protocol, port and slot → endpoint. A chain `b3` holds one rule, "dnat to the endpoint of a
-//!   random slot of three", for all services with three endpoints.
-//! - `inside`, `outside` (maps): for `externalTrafficPolicy: Local`, the two ways on from `services`, and
-//!   `targets` (map), which is for them what `steps` is for `services` (one map for both would make a loop).
-//! - With `sessionAffinity: ClientIP` each endpoint has a number that it keeps, and no later one gets: `members` (map): address, protocol,
-//!   port and slot → number, by which `endpoints` has it then. `affinity` (map filled by packets): client and service → number.
-//! - `hairpin` (set): endpoints on this node, which are masqueraded when they reach themselves.
+//! - `services` (map): address, protocol and port → ID of the chain for that number of endpoints, or of the
+//!   reject chain. Node ports are keyed by the unspecified address. `steps` (map): chain ID → chain.
+//! - `endpoints` (map): address, protocol, port and slot → endpoint. For example, chain `b3` serves all
+//!   Services with three endpoints, with one rule: DNAT to the endpoint in a random slot out of three.
+//! - `inside`, `outside` (maps): for `externalTrafficPolicy: Local`, the chain IDs for internal and external
+//!   traffic. `targets` (map) resolves these IDs as `steps` does for `services`; a single map for both would
+//!   form a loop.
+//! - With `sessionAffinity: ClientIP` each endpoint has a stable ID that is never reused, and `endpoints` is
+//!   keyed by that ID. `members` (map): address, protocol, port and slot → endpoint ID. `affinity` (dynamic
+//!   map): client and Service → endpoint ID.
+//! - `hairpin` (set): endpoints on this node, whose traffic is masqueraded when they connect to themselves
+//!   through a Service.
 //!
-//! - `guarded` (set): addresses that only some sources may use; `sources` (set of ranges): which.
-//! - `addresses` (set): cluster IPs. What is still on its way to one of them, or to the range that they are from, after all that
-//!   is refused or dropped in the chain `stray`.
+//! - `guarded` (set): addresses restricted by `loadBalancerSourceRanges`; `sources` (interval set): their
+//!   allowed ranges.
+//! - `addresses` (set): cluster IPs. The chain `stray` rejects packets to these IPs that were not DNATed, and
+//!   drops packets to the rest of the Service CIDRs.
 //!
-//! A chain that nothing leads to any more stays until there are 64 of them. Otherwise the tables depend on the ruleset alone, not on what was
-//! before, but for the order of endpoints and the sizes of large maps (see `room`).
+//! Unreferenced chains are kept until there are more than 64. Apart from those, the order of endpoints and
+//! the sizes of large maps (see `capacity`), the tables depend only on the current ruleset, not on its
+//! history.
 //!
-//! Network policies have tables of their own, `kube-netpolicy`; see `policy`.
+//! Network policies use separate tables, named `kube-netpolicy`; see `policy`.
 //!
-//! So the change of one endpoint costs one element, and a new connection costs three hash lookups, whatever the number of services.
+//! With this layout, changing one endpoint updates one element, and a new connection costs three hash
+//! lookups, regardless of the number of Services.
 
+mod capacity;
 mod chain;
 mod conntrack;
 mod dataplane;
@@ -33,6 +41,5 @@ mod expr;
 mod layout;
 mod object;
 mod policy;
-mod room;
 
 pub use dataplane::Nftables;

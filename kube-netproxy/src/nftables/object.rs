@@ -1,19 +1,19 @@
-//! Messages that make tables, chains, rules and maps.
+//! Netlink messages that create and delete nftables tables, chains, rules and maps.
 
-use super::expr::{Expr, number};
+use super::capacity::MapCapacity;
+use super::expr::{Expr, nfproto};
 use super::layout::map;
-use super::room::Room;
 use crate::Family;
-use crate::netlink::{Attributes, Batch, Header, flags};
+use crate::netlink::{AttributeWriter, Batch, MessageHeader, flags};
 
-/// Name of our table.
+/// Name of the Service table.
 pub(super) const TABLE: &str = "kube-netproxy";
-/// Name of the table of network policies.
+/// Name of the network policy table.
 pub(super) const POLICY_TABLE: &str = "kube-netpolicy";
-/// `NFNL_SUBSYS_NFTABLES`.
+/// The nftables netlink subsystem (`NFNL_SUBSYS_NFTABLES`).
 pub(super) const SUBSYSTEM: u16 = 10;
 
-/// Operations (`NFT_MSG_*`).
+/// nftables message types (`NFT_MSG_*`).
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Operation {
     NewTable = 0,
@@ -26,7 +26,7 @@ pub(super) enum Operation {
     DeleteElements = 14,
 }
 
-/// A place in a packet's way.
+/// The netfilter hook of a base chain, with its chain type and priority.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Hook {
     kind: &'static str,
@@ -38,53 +38,53 @@ impl Hook {
     pub(super) const PREROUTING: Self = Self { kind: "nat", number: 0, priority: -100 };
     pub(super) const OUTPUT: Self = Self { kind: "nat", number: 3, priority: -100 };
     pub(super) const POSTROUTING: Self = Self { kind: "nat", number: 4, priority: 100 };
-    /// Both come after destinations are rewritten, and see every packet, not only a connection's first.
+    /// The forward and output filter hooks run after DNAT, and see every packet, not only a connection's first.
     pub(super) const FORWARD: Self = Self { kind: "filter", number: 2, priority: 0 };
-    pub(super) const SENT: Self = Self { kind: "filter", number: 3, priority: 0 };
-    /// What pods may send, and then what they may receive; both after services have refused.
+    pub(super) const OUTPUT_FILTER: Self = Self { kind: "filter", number: 3, priority: 0 };
+    /// Hooks for pods' egress policy and then ingress policy. Both run after the Service table's reject rules.
     pub(super) const EGRESS: Self = Self { kind: "filter", number: 2, priority: 10 };
     pub(super) const INGRESS: Self = Self { kind: "filter", number: 2, priority: 11 };
-    /// What pods may send to their node.
+    /// Hook for the egress policy on traffic from pods to their own node.
     pub(super) const INPUT: Self = Self { kind: "filter", number: 1, priority: 10 };
 }
 
-/// What a map's data is.
+/// The value type of a map; `None` for a set.
 #[derive(Debug, Clone, Copy)]
-enum Data {
+enum ValueType {
     None,
     Verdict,
     Number,
     Endpoint,
 }
 
-/// The form of a map or set.
+/// The definition of an nftables map or set.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct MapShape<'a> {
+pub(super) struct MapSpec<'a> {
     name: &'a str,
     family: Family,
-    key: &'static [Field],
-    data: Data,
-    /// For maps that packets fill: the most elements.
+    key: &'static [KeyField],
+    data: ValueType,
+    /// Maximum number of elements of a dynamic map, which is filled from the packet path.
     limit: Option<u32>,
-    /// The same for others, if they are not to grow.
+    /// Fixed capacity of a non-dynamic map; `None` lets the map grow.
     size: Option<u32>,
-    /// Elements are ranges in every part of the key.
-    ranges: bool,
+    /// Whether this is an interval set, with a range in every key field.
+    is_interval: bool,
 }
 
-/// A part of a key.
+/// One field of a concatenated key.
 #[derive(Debug, Clone, Copy)]
-enum Field {
+enum KeyField {
     Address,
     Protocol,
     Port,
-    /// A number in the machine's byte order.
+    /// A 32-bit number in host byte order.
     Slot,
 }
 
-impl Field {
-    /// Bytes in registers, and the type by which the `nft` program shows it.
-    fn shape(self, family: Family) -> (u32, u32) {
+impl KeyField {
+    /// Returns the field's size in registers, in bytes, and the data type that `nft` displays it as.
+    fn size_and_type(self, family: Family) -> (u32, u32) {
         match (self, family) {
             (Self::Address, Family::V4) => (4, 7),
             (Self::Address, Family::V6) => (16, 8),
@@ -94,82 +94,86 @@ impl Field {
         }
     }
 
-    /// Bytes that say something.
+    /// Returns the field's length without padding, in bytes.
     fn length(self, family: Family) -> u32 {
         match self {
             Self::Protocol => 1,
             Self::Port => 2,
-            Self::Address | Self::Slot => self.shape(family).0,
+            Self::Address | Self::Slot => self.size_and_type(family).0,
         }
     }
 }
 
-fn shape(fields: &[Field], family: Family) -> (u32, u32) {
+fn shape(fields: &[KeyField], family: Family) -> (u32, u32) {
     fields.iter().fold((0, 0), |(length, kind), field| {
-        let (more, name) = field.shape(family);
+        let (more, name) = field.size_and_type(family);
         (length + more, kind << 6 | name)
     })
 }
 
-fn described(out: &mut Attributes<'_>, fields: &[Field], family: Family) {
+fn encode_value_type(out: &mut AttributeWriter<'_>, fields: &[KeyField], family: Family) {
     let (length, kind) = shape(fields, family);
-    out.number(6, kind);
-    out.number(7, length);
+    out.put_u32(6, kind);
+    out.put_u32(7, length);
 }
 
-impl<'a> MapShape<'a> {
-    /// A set of addresses.
+impl<'a> MapSpec<'a> {
+    /// Defines a set of addresses.
     pub(super) fn addresses(name: &'a str, family: Family) -> Self {
         Self {
             name,
             family,
-            key: &[Field::Address],
-            data: Data::None,
+            key: &[KeyField::Address],
+            data: ValueType::None,
             limit: None,
             size: None,
-            ranges: false,
+            is_interval: false,
         }
     }
 
-    /// A set of pairs of addresses.
+    /// Defines a set of address pairs.
     pub(super) fn pairs(name: &'a str, family: Family) -> Self {
-        Self { key: &[Field::Address, Field::Address], ..Self::addresses(name, family) }
+        Self { key: &[KeyField::Address, KeyField::Address], ..Self::addresses(name, family) }
     }
 
-    /// A map from addresses to chains.
-    pub(super) fn ways(name: &'a str, family: Family) -> Self {
-        Self { data: Data::Verdict, ..Self::addresses(name, family) }
+    /// Defines a verdict map from addresses to chains.
+    pub(super) fn verdict_map(name: &'a str, family: Family) -> Self {
+        Self { data: ValueType::Verdict, ..Self::addresses(name, family) }
     }
 
-    /// Every map of a table.
+    /// Defines all maps and sets of the Service table.
     pub(super) fn all(family: Family, limit: u32) -> Vec<Self> {
-        use Field::{Address, Port, Protocol, Slot};
-        let service: &[Field] = &[Address, Protocol, Port];
-        let map = |name, key, data| Self { name, family, key, data, limit: None, size: None, ranges: false };
+        use KeyField::{Address, Port, Protocol, Slot};
+        let service: &[KeyField] = &[Address, Protocol, Port];
+        let map =
+            |name, key, data| Self { name, family, key, data, limit: None, size: None, is_interval: false };
         vec![
-            map(map::CHAINS, &[Slot], Data::Verdict),
-            map(map::TARGETS, &[Slot], Data::Verdict),
-            map(map::SERVICES, service, Data::Number),
-            map(map::INSIDE, service, Data::Number),
-            map(map::OUTSIDE, service, Data::Number),
-            map(map::ENDPOINTS, &[Address, Protocol, Port, Slot], Data::Endpoint),
-            map(map::MEMBERS, &[Address, Protocol, Port, Slot], Data::Number),
-            map(map::HAIRPIN, &[Address, Address], Data::None),
-            map(map::ADDRESSES, &[Address], Data::None),
-            map(map::GUARDED, service, Data::None),
-            Self { ranges: true, ..map(map::SOURCES, &[Address, Protocol, Port, Address], Data::None) },
+            map(map::CHAINS, &[Slot], ValueType::Verdict),
+            map(map::TARGETS, &[Slot], ValueType::Verdict),
+            map(map::SERVICES, service, ValueType::Number),
+            map(map::INSIDE, service, ValueType::Number),
+            map(map::OUTSIDE, service, ValueType::Number),
+            map(map::ENDPOINTS, &[Address, Protocol, Port, Slot], ValueType::Endpoint),
+            map(map::MEMBERS, &[Address, Protocol, Port, Slot], ValueType::Number),
+            map(map::HAIRPIN, &[Address, Address], ValueType::None),
+            map(map::ADDRESSES, &[Address], ValueType::None),
+            map(map::GUARDED, service, ValueType::None),
+            Self {
+                is_interval: true,
+                ..map(map::SOURCES, &[Address, Protocol, Port, Address], ValueType::None)
+            },
             Self {
                 limit: Some(limit),
-                ..map(map::AFFINITY, &[Address, Address, Protocol, Port], Data::Number)
+                ..map(map::AFFINITY, &[Address, Address, Protocol, Port], ValueType::Number)
             },
         ]
     }
 
-    pub(super) fn within(self, room: Option<Room>) -> Self {
-        Self { size: room.and_then(|room| room.of(self.name)), ..self }
+    pub(super) fn with_capacity(self, capacity: Option<MapCapacity>) -> Self {
+        Self { size: capacity.and_then(|capacity| capacity.size_of_map(self.name)), ..self }
     }
 
-    fn encode(&self, table: &str, id: u32, out: &mut Attributes<'_>) {
+    fn encode(&self, table: &str, id: u32, out: &mut AttributeWriter<'_>) {
         const RANGES: u32 = 0x4;
         const MAP: u32 = 0x8;
         const TIMEOUT: u32 = 0x10;
@@ -177,85 +181,94 @@ impl<'a> MapShape<'a> {
         const CONCATENATED: u32 = 0x80;
         let (length, kind) = shape(self.key, self.family);
         let mut set_flags = match self.data {
-            Data::None => 0,
-            Data::Verdict | Data::Number | Data::Endpoint => MAP,
+            ValueType::None => 0,
+            ValueType::Verdict | ValueType::Number | ValueType::Endpoint => MAP,
         };
         if self.limit.is_some() {
             set_flags |= TIMEOUT | EVALUATED;
         }
-        if self.ranges {
+        if self.is_interval {
             set_flags |= RANGES | CONCATENATED;
         }
         out.string(1, table);
         out.string(2, self.name);
-        out.number(3, set_flags);
-        out.number(4, kind);
-        out.number(5, length);
+        out.put_u32(3, set_flags);
+        out.put_u32(4, kind);
+        out.put_u32(5, length);
         match self.data {
-            Data::None => {}
-            Data::Verdict => out.number(6, 0xffff_ff00),
-            Data::Number => described(out, &[Field::Slot], self.family),
-            Data::Endpoint => described(out, &[Field::Address, Field::Port], self.family),
+            ValueType::None => {}
+            ValueType::Verdict => out.put_u32(6, 0xffff_ff00),
+            ValueType::Number => encode_value_type(out, &[KeyField::Slot], self.family),
+            ValueType::Endpoint => encode_value_type(out, &[KeyField::Address, KeyField::Port], self.family),
         }
         if let Some(limit) = self.limit.or(self.size) {
-            out.nested(9, |desc| desc.number(1, limit));
+            out.nested(9, |desc| desc.put_u32(1, limit));
         }
-        if self.ranges {
-            out.nested(9, |desc| desc.nested(2, |parts| self.parts(parts)));
+        if self.is_interval {
+            out.nested(9, |desc| desc.nested(2, |parts| self.encode_field_lengths(parts)));
         }
-        out.number(10, id);
+        out.put_u32(10, id);
     }
 }
 
-impl MapShape<'_> {
-    fn parts(&self, out: &mut Attributes<'_>) {
+impl MapSpec<'_> {
+    fn encode_field_lengths(&self, out: &mut AttributeWriter<'_>) {
         for field in self.key {
-            out.nested(1, |part| part.number(1, field.length(self.family)));
+            out.nested(1, |part| part.put_u32(1, field.length(self.family)));
         }
     }
 }
 
-fn header(operation: Operation, family: Family, extra: u16) -> Header {
-    Header { kind: SUBSYSTEM << 8 | operation as u16, flags: extra, family: number(family) as u8 }
+fn header(operation: Operation, family: Family, extra_flags: u16) -> MessageHeader {
+    MessageHeader {
+        kind: SUBSYSTEM << 8 | operation as u16,
+        flags: extra_flags,
+        family: nfproto(family) as u8,
+    }
 }
 
-/// Writes messages of one table.
-pub(super) struct Writer<'a> {
+/// Writes the netlink messages for one nftables table into a batch.
+pub(super) struct TableWriter<'a> {
     pub(super) batch: &'a mut Batch,
     pub(super) family: Family,
     pub(super) table: &'static str,
 }
 
-impl Writer<'_> {
-    fn message(&mut self, operation: Operation, extra: u16, fill: impl FnOnce(&mut Attributes<'_>)) {
-        self.batch.message(header(operation, self.family, extra), fill);
+impl TableWriter<'_> {
+    fn message(
+        &mut self,
+        operation: Operation,
+        extra_flags: u16,
+        fill: impl FnOnce(&mut AttributeWriter<'_>),
+    ) {
+        self.batch.message(header(operation, self.family, extra_flags), fill);
     }
 
-    /// Makes the table if it does not exist.
+    /// Creates the table if it does not exist.
     pub(super) fn new_table(&mut self) {
         let table = self.table;
         self.message(Operation::NewTable, flags::CREATE, |out| {
             out.string(1, table);
-            out.number(2, 0);
+            out.put_u32(2, 0);
         });
     }
 
-    /// Makes the table, which must not exist.
-    pub(super) fn first_table(&mut self) {
+    /// Creates the table, failing if it already exists.
+    pub(super) fn new_table_exclusive(&mut self) {
         let table = self.table;
         self.message(Operation::NewTable, flags::CREATE | flags::EXCLUSIVE, |out| {
             out.string(1, table);
-            out.number(2, 0);
+            out.put_u32(2, 0);
         });
     }
 
-    /// Deletes the table, which must exist, with everything in it.
+    /// Deletes the table and its contents. The table must exist.
     pub(super) fn delete_table(&mut self) {
         let table = self.table;
         self.message(Operation::DeleteTable, 0, |out| out.string(1, table));
     }
 
-    pub(super) fn map(&mut self, map: &MapShape<'_>, id: u32) {
+    pub(super) fn map(&mut self, map: &MapSpec<'_>, id: u32) {
         let table = self.table;
         self.message(Operation::NewSet, flags::CREATE, |out| map.encode(table, id, out));
     }
@@ -267,15 +280,15 @@ impl Writer<'_> {
             out.string(3, name);
             if let Some(hook) = hook {
                 out.nested(4, |out| {
-                    out.number(1, hook.number);
-                    out.number(2, hook.priority.cast_unsigned());
+                    out.put_u32(1, hook.number);
+                    out.put_u32(2, hook.priority.cast_unsigned());
                 });
                 out.string(7, hook.kind);
             }
         });
     }
 
-    /// Deletes a chain with its rules; nothing may lead to it.
+    /// Deletes a chain and its rules. The chain must be unreferenced.
     pub(super) fn delete_chain(&mut self, name: &str) {
         let table = self.table;
         self.message(Operation::DeleteChain, 0, |out| {
@@ -285,33 +298,34 @@ impl Writer<'_> {
     }
 
     pub(super) fn rule(&mut self, chain: &str, expressions: &[Expr]) {
-        self.explained(chain, expressions, "");
+        self.rule_with_comment(chain, expressions, "");
     }
 
-    /// A rule with a word about it, which the `nft` program shows: of at most 127 bytes, and nothing that program would read as its own language.
-    pub(super) fn explained(&mut self, chain: &str, expressions: &[Expr], why: &str) {
+    /// Appends a rule with a comment that `nft` displays. The comment is truncated to 126 bytes, and omitted
+    /// if it has characters that `nft` could parse as syntax.
+    pub(super) fn rule_with_comment(&mut self, chain: &str, expressions: &[Expr], comment: &str) {
         let table = self.table;
         self.message(Operation::NewRule, flags::CREATE | flags::APPEND, |out| {
             out.string(1, table);
             out.string(2, chain);
             out.nested(4, |out| expressions.iter().for_each(|expr| expr.encode(out)));
-            let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-./".contains(&byte);
-            if !why.is_empty() && why.bytes().all(plain) {
-                let why = why.get(..why.len().min(126)).unwrap_or_default();
-                let length = u8::try_from(why.len() + 1).unwrap_or_default();
-                out.bytes(7, &[&[0, length], why.as_bytes(), &[0]].concat());
+            let is_safe = |byte: u8| byte.is_ascii_alphanumeric() || b"-./".contains(&byte);
+            if !comment.is_empty() && comment.bytes().all(is_safe) {
+                let comment = comment.get(..comment.len().min(126)).unwrap_or_default();
+                let length = u8::try_from(comment.len() + 1).unwrap_or_default();
+                out.bytes(7, &[&[0, length], comment.as_bytes(), &[0]].concat());
             }
         });
     }
 
-    /// Elements (encoded, under 64 KiB) of one map.
+    /// Adds or deletes elements of one map. `encoded` must be under 64 KiB.
     pub(super) fn elements(&mut self, operation: Operation, map: &str, encoded: &[u8]) {
-        let extra = match operation {
+        let extra_flags = match operation {
             Operation::NewElements => flags::CREATE,
             _ => 0,
         };
         let table = self.table;
-        self.message(operation, extra, |out| {
+        self.message(operation, extra_flags, |out| {
             out.string(1, table);
             out.string(2, map);
             out.nested(3, |out| out.raw(encoded));

@@ -1,4 +1,5 @@
-//! Cluster DNS and the ingress proxy where they are processes of the nodes: to egress policies they are pods in `kube-system`.
+//! The built-in cluster DNS and ingress proxy. They run as node processes, but egress policies treat them as
+//! pods in `kube-system`.
 
 use kube_ctrl_informer::Field;
 use std::collections::BTreeSet;
@@ -6,15 +7,15 @@ use std::net::IpAddr;
 
 use k8s_openapi::api::discovery::v1::{EndpointPort, EndpointSlice};
 
-use super::member::Member;
+use super::pod_info::PodInfo;
 use crate::Protocol;
 
 pub(super) const NAMESPACE: &str = "kube-system";
-/// The label of the EndpointSlices that say where they answer.
+/// The label of the EndpointSlices that publish the built-in components' addresses and ports.
 pub(super) const MANAGED_BY: (&str, &str) = ("endpointslice.kubernetes.io/managed-by", "cluster");
 
-/// The labels of the pods that each Service usually has.
-const LABELS: [(&str, &[(&str, &str)]); 2] = [
+/// For each built-in Service, the labels that its pods conventionally have.
+const POD_LABELS: [(&str, &[(&str, &str)]); 2] = [
     ("kube-dns", &[("k8s-app", "kube-dns")]),
     (
         "cluster-ingress",
@@ -25,60 +26,62 @@ const LABELS: [(&str, &[(&str, &str)]); 2] = [
         ],
     ),
 ];
-/// The ports of these pods by name; `port-N-…` is N.
-const PORTS: [(&str, u16); 4] = [("dns", 53), ("dns-tcp", 53), ("http", 80), ("https", 443)];
+/// Pod port numbers by port name. A port named `port-N-…` has the number N.
+const NAMED_PORTS: [(&str, u16); 4] = [("dns", 53), ("dns-tcp", 53), ("http", 80), ("https", 443)];
 
-/// One of them.
+/// A built-in component: cluster DNS or the ingress proxy.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Builtin {
-    /// The pod that it stands for, without addresses.
-    pub(super) pod: Member,
+pub(super) struct BuiltinComponent {
+    /// The pod that policies see in place of the component. It has no IPs.
+    pub(super) pod: PodInfo,
     pub(super) addresses: BTreeSet<IpAddr>,
-    pub(super) sockets: Vec<Socket>,
+    pub(super) port_mappings: Vec<PortMapping>,
 }
 
-/// A port of the nodes, and what policies call it.
+/// Maps a port on the nodes to the pod port that policies refer to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Socket {
+pub(super) struct PortMapping {
     pub(super) protocol: Protocol,
     pub(super) node_port: u16,
     pub(super) pod_port: u16,
 }
 
-impl Builtin {
-    /// None for any other slice. Only those of `kube-system` count, or a tenant could open any port of a node.
-    pub(super) fn of(slice: &EndpointSlice) -> Option<Self> {
+impl BuiltinComponent {
+    /// Returns `None` unless the slice belongs to a built-in component. Only slices in `kube-system` count,
+    /// since otherwise a tenant could open any port of a node.
+    pub(super) fn from_slice(slice: &EndpointSlice) -> Option<Self> {
         let label = |key: &str| slice.metadata.labels.as_ref()?.get(key).map(String::as_str);
-        let is_ours = slice.metadata.namespace.as_deref() == Some(NAMESPACE)
+        let is_builtin = slice.metadata.namespace.as_deref() == Some(NAMESPACE)
             && label(MANAGED_BY.0) == Some(MANAGED_BY.1);
-        let (_, labels) = LABELS
+        let (_, labels) = POD_LABELS
             .iter()
-            .find(|(service, _)| is_ours && label("kubernetes.io/service-name") == Some(service))?;
-        let named: Vec<(String, Socket)> = slice.ports.iter().flatten().filter_map(Socket::of).collect();
-        let pod = Member {
+            .find(|(service, _)| is_builtin && label("kubernetes.io/service-name") == Some(service))?;
+        let named: Vec<(String, PortMapping)> =
+            slice.ports.iter().flatten().filter_map(PortMapping::from_endpoint_port).collect();
+        let pod = PodInfo {
             namespace: NAMESPACE.to_owned(),
             labels: labels.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect(),
             ports: named
                 .iter()
                 .map(|(name, socket)| ((name.clone(), socket.protocol), socket.pod_port))
                 .collect(),
-            ..Member::default()
+            ..PodInfo::default()
         };
         let addresses =
             slice.endpoints.items().iter().filter_map(|endpoint| endpoint.addresses.first()?.parse().ok());
         Some(Self {
             pod,
             addresses: addresses.collect(),
-            sockets: named.into_iter().map(|(_, socket)| socket).collect(),
+            port_mappings: named.into_iter().map(|(_, socket)| socket).collect(),
         })
     }
 }
 
-impl Socket {
-    fn of(port: &EndpointPort) -> Option<(String, Self)> {
+impl PortMapping {
+    fn from_endpoint_port(port: &EndpointPort) -> Option<(String, Self)> {
         let name = port.name.clone()?;
-        let usual = PORTS.iter().find(|(known, _)| *known == name).map(|(_, number)| *number);
-        let pod_port = usual.or_else(|| name.strip_prefix("port-")?.split('-').next()?.parse().ok())?;
+        let well_known = NAMED_PORTS.iter().find(|(known, _)| *known == name).map(|(_, number)| *number);
+        let pod_port = well_known.or_else(|| name.strip_prefix("port-")?.split('-').next()?.parse().ok())?;
         let protocol = Protocol::parse(port.protocol.as_deref())?;
         Some((name, Self { protocol, node_port: port.port?.try_into().ok()?, pod_port }))
     }

@@ -1,17 +1,17 @@
-//! Policies into the rules of one node.
+//! Compiles NetworkPolicies into the rules for one node.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use super::builtin::{Builtin, NAMESPACE};
-use super::member::Member;
-use super::rule::{Peer, PodPeer, Port, Rule};
+use super::builtin::{BuiltinComponent, NAMESPACE};
+use super::pod_info::PodInfo;
+use super::policies::{Direction, Policies};
+use super::rule::{ParsedRule, PodPeer, RulePeer, RulePort};
 use super::rules::{Allowance, Peers, PolicyRules, PortRange};
-use super::world::{Direction, Policies};
 use crate::Protocol;
 
-type Group = (Arc<str>, BTreeSet<IpAddr>);
+type PeerGroup = (Arc<str>, BTreeSet<IpAddr>);
 
 impl Policies {
     /// Compiles the policies into the rules for the pods of `node`.
@@ -35,18 +35,18 @@ impl Policies {
         rules
     }
 
-    /// None if the pod is open in this direction.
+    /// Returns a pod's allow rules for one direction, or `None` if the pod is non-isolated in that direction.
     fn allowances(
         &self,
-        pod: &Member,
+        pod: &PodInfo,
         direction: Direction,
         groups: &mut BTreeMap<Arc<str>, BTreeSet<IpAddr>>,
     ) -> Option<Arc<[Allowance]>> {
-        let selecting = self.selecting(pod, direction);
+        let selecting = self.selecting_policies(pod, direction);
         let mut allowances = BTreeSet::new();
         for (policy, rules) in &selecting {
             for rule in *rules {
-                for (peers, ports) in self.expand(rule, pod, direction, groups) {
+                for (peers, ports) in self.expand_rule(rule, pod, direction, groups) {
                     allowances.insert(Allowance { policy: policy.name.clone(), peers, ports });
                 }
             }
@@ -54,43 +54,46 @@ impl Policies {
         (!selecting.is_empty()).then(|| allowances.into_iter().collect())
     }
 
-    /// Every pair of peers and ports that a rule of the pod allows.
-    fn expand(
+    /// Expands a policy rule of `pod` into every pair of peers and ports that it allows.
+    fn expand_rule(
         &self,
-        rule: &Rule,
-        pod: &Member,
+        rule: &ParsedRule,
+        pod: &PodInfo,
         direction: Direction,
         groups: &mut BTreeMap<Arc<str>, BTreeSet<IpAddr>>,
     ) -> Vec<(Peers, Option<PortRange>)> {
-        let peers: Vec<Option<&Peer>> = match &rule.peers {
+        let peers: Vec<Option<&RulePeer>> = match &rule.peers {
             None => vec![None],
             Some(peers) => peers.iter().map(Some).collect(),
         };
         let mut pairs = Vec::new();
         for peer in peers {
             for builtin in self.builtins.iter().filter(|_| direction == Direction::Egress) {
-                pairs.extend(self.to_builtin(rule, peer, builtin, groups));
+                pairs.extend(self.expand_builtin(rule, peer, builtin, groups));
             }
             let Some(ports) = &rule.ports else {
-                pairs.push((self.peers(peer, groups), None));
+                pairs.push((self.compile_peer(peer, groups), None));
                 continue;
             };
             for port in ports {
                 match (port, direction) {
-                    (Port::Range(protocol, first, last), _) => {
+                    (RulePort::Range(protocol, first, last), _) => {
                         let range = PortRange { protocol: *protocol, first: *first, last: *last };
-                        pairs.push((self.peers(peer, groups), Some(range)));
+                        pairs.push((self.compile_peer(peer, groups), Some(range)));
                     }
-                    (Port::Named(protocol, name), Direction::Ingress) => {
+                    (RulePort::Named(protocol, name), Direction::Ingress) => {
                         if let Some(number) = pod.ports.get(&(name.clone(), *protocol)) {
-                            pairs.push((self.peers(peer, groups), Some(single(*protocol, *number))));
+                            pairs.push((
+                                self.compile_peer(peer, groups),
+                                Some(single_port(*protocol, *number)),
+                            ));
                         }
                     }
-                    // The name means what each receiver says.
-                    (Port::Named(protocol, name), Direction::Egress) => {
-                        for (number, (group, members)) in self.by_port(peer, *protocol, name) {
+                    // A named port resolves separately for each destination pod.
+                    (RulePort::Named(protocol, name), Direction::Egress) => {
+                        for (number, (group, members)) in self.group_by_named_port(peer, *protocol, name) {
                             groups.insert(group.clone(), members);
-                            pairs.push((Peers::Group(group), Some(single(*protocol, number))));
+                            pairs.push((Peers::Group(group), Some(single_port(*protocol, number))));
                         }
                     }
                 }
@@ -99,74 +102,94 @@ impl Policies {
         pairs
     }
 
-    /// What a peer of an egress rule allows of built-in DNS or ingress: their own ports of the nodes, and no others.
-    fn to_builtin(
+    /// Expands an egress peer for the built-in DNS or ingress proxy. Only the component's own ports on the
+    /// nodes are allowed.
+    fn expand_builtin(
         &self,
-        rule: &Rule,
-        peer: Option<&Peer>,
-        (name, builtin): (&String, &Builtin),
+        rule: &ParsedRule,
+        peer: Option<&RulePeer>,
+        (name, builtin): (&String, &BuiltinComponent),
         groups: &mut BTreeMap<Arc<str>, BTreeSet<IpAddr>>,
     ) -> Vec<(Peers, Option<PortRange>)> {
         let pod = (&builtin.pod, self.labels_of(NAMESPACE));
         let group: Arc<str> = match peer {
-            Some(Peer::Pods(pods)) if !pods.matches(pod.0, pod.1) => return Vec::new(),
-            None | Some(Peer::Pods(_)) => format!("built-in {name}").into(),
-            Some(Peer::Range { range, except }) => {
+            Some(RulePeer::Pods(pods)) if !pods.matches(pod.0, pod.1) => return Vec::new(),
+            None | Some(RulePeer::Pods(_)) => format!("built-in {name}").into(),
+            Some(RulePeer::IpBlock { range, except }) => {
                 format!("built-in {name} in {range} but {except:?}").into()
             }
         };
-        let sockets =
-            builtin.sockets.iter().filter(|at| rule.allows_port(Some(pod.0), at.protocol, at.pod_port));
+        let sockets = builtin
+            .port_mappings
+            .iter()
+            .filter(|mapping| rule.allows_port(Some(pod.0), mapping.protocol, mapping.pod_port));
         let pairs: Vec<_> = sockets
-            .map(|at| (Peers::Group(group.clone()), Some(single(at.protocol, at.node_port))))
+            .map(|mapping| {
+                (Peers::Group(group.clone()), Some(single_port(mapping.protocol, mapping.node_port)))
+            })
             .collect();
         if !pairs.is_empty() {
-            let is_meant = |address: &IpAddr| peer.is_none_or(|peer| peer.is(*address, Some(pod)));
+            let is_selected = |address: &IpAddr| peer.is_none_or(|peer| peer.matches(*address, Some(pod)));
             groups
                 .entry(group)
-                .or_insert_with(|| builtin.addresses.iter().copied().filter(is_meant).collect());
+                .or_insert_with(|| builtin.addresses.iter().copied().filter(is_selected).collect());
         }
         pairs
     }
 
-    fn peers(&self, peer: Option<&Peer>, groups: &mut BTreeMap<Arc<str>, BTreeSet<IpAddr>>) -> Peers {
+    fn compile_peer(
+        &self,
+        peer: Option<&RulePeer>,
+        groups: &mut BTreeMap<Arc<str>, BTreeSet<IpAddr>>,
+    ) -> Peers {
         match peer {
             None => Peers::Anybody,
-            Some(Peer::Range { range, except }) => Peers::Range { range: *range, except: except.clone() },
-            Some(Peer::Pods(pods)) => {
-                let members =
-                    || self.members(pods).flat_map(|(name, pod)| self.addresses_of(name, pod)).collect();
+            Some(RulePeer::IpBlock { range, except }) => {
+                Peers::Range { range: *range, except: except.clone() }
+            }
+            Some(RulePeer::Pods(pods)) => {
+                let members = || {
+                    self.selected_pods(pods).flat_map(|(name, pod)| self.addresses_of(name, pod)).collect()
+                };
                 groups.entry(pods.key.clone()).or_insert_with(members);
                 Peers::Group(pods.key.clone())
             }
         }
     }
 
-    fn members<'a>(&'a self, peer: &'a PodPeer) -> Box<dyn Iterator<Item = (&'a String, &'a Member)> + 'a> {
-        let matches = |(_, pod): &(&String, &Member)| peer.matches(pod, self.labels_of(&pod.namespace));
+    fn selected_pods<'a>(
+        &'a self,
+        peer: &'a PodPeer,
+    ) -> Box<dyn Iterator<Item = (&'a String, &'a PodInfo)> + 'a> {
+        let matches = |(_, pod): &(&String, &PodInfo)| peer.matches(pod, self.labels_of(&pod.namespace));
         match &peer.namespaces {
-            None => Box::new(self.in_namespace(&peer.namespace).filter(matches)),
+            None => Box::new(self.pods_in_namespace(&peer.namespace).filter(matches)),
             Some(_) => Box::new(self.pods.iter().filter(matches)),
         }
     }
 
-    /// The pods among the peers that have a port of this name, by its number.
-    fn by_port(&self, peer: Option<&Peer>, protocol: Protocol, port: &str) -> BTreeMap<u16, Group> {
-        let place = match peer {
+    /// Groups the peer pods that have the named port by that port's number.
+    fn group_by_named_port(
+        &self,
+        peer: Option<&RulePeer>,
+        protocol: Protocol,
+        port: &str,
+    ) -> BTreeMap<u16, PeerGroup> {
+        let scope = match peer {
             None => "anywhere".into(),
-            Some(Peer::Pods(pods)) => pods.key.to_string(),
-            Some(Peer::Range { range, except }) => format!("{range} but {except:?}"),
+            Some(RulePeer::Pods(pods)) => pods.key.to_string(),
+            Some(RulePeer::IpBlock { range, except }) => format!("{range} but {except:?}"),
         };
-        let pods: Box<dyn Iterator<Item = (&String, &Member)>> = match peer {
-            Some(Peer::Pods(pods)) => self.members(pods),
-            None | Some(Peer::Range { .. }) => Box::new(self.pods.iter()),
+        let pods: Box<dyn Iterator<Item = (&String, &PodInfo)>> = match peer {
+            Some(RulePeer::Pods(pods)) => self.selected_pods(pods),
+            None | Some(RulePeer::IpBlock { .. }) => Box::new(self.pods.iter()),
         };
-        let mut groups: BTreeMap<u16, Group> = BTreeMap::new();
+        let mut groups: BTreeMap<u16, PeerGroup> = BTreeMap::new();
         for (name, pod) in pods {
             let Some(number) = pod.ports.get(&(port.to_owned(), protocol)) else { continue };
-            let key = || (format!("{place}, port {port} ({protocol:?} {number})").into(), BTreeSet::new());
+            let key = || (format!("{scope}, port {port} ({protocol:?} {number})").into(), BTreeSet::new());
             let inside = |ip: &IpAddr| match peer {
-                Some(Peer::Range { range, except }) => {
+                Some(RulePeer::IpBlock { range, except }) => {
                     range.contains(ip) && !except.iter().any(|part| part.contains(ip))
                 }
                 _ => true,
@@ -177,6 +200,6 @@ impl Policies {
     }
 }
 
-fn single(protocol: Protocol, number: u16) -> PortRange {
+fn single_port(protocol: Protocol, number: u16) -> PortRange {
     PortRange { protocol, first: number, last: number }
 }

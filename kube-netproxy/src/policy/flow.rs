@@ -1,4 +1,4 @@
-//! A question and its answer.
+//! A connection to evaluate against NetworkPolicies, and the resulting verdict.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -38,22 +38,22 @@ impl Flow {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Decision {
-    /// There is no pod on this side.
+    /// The address on this side of the flow belongs to no known pod.
     NoPod,
     /// No policy selects the pod for this direction: it is non-isolated.
     Open,
-    /// Both sides are the same pod, or a pod and its node where that is exempt.
+    /// Traffic from a pod to itself, or between a pod and its node where that is exempt from policies.
     Near,
-    /// A rule allows it.
+    /// A policy rule allows the flow.
     Allowed {
-        /// The policy, `namespace/name`.
+        /// The policy that allows the flow, as `namespace/name`.
         policy: Arc<str>,
         /// Zero-based index of the rule in the policy.
         rule: usize,
     },
-    /// Policies select the pod, and none of their rules allows it.
+    /// Policies select the pod, and none of their rules allows the flow.
     Denied {
-        /// These policies, `namespace/name`.
+        /// The policies that select the pod, as `namespace/name`.
         policies: Vec<Arc<str>>,
     },
 }
@@ -62,18 +62,18 @@ pub enum Decision {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Verdict {
-    /// The pod that sends, `namespace/name`.
+    /// The source pod, as `namespace/name`.
     pub sender: Option<String>,
-    /// What the sender's egress policies say.
+    /// The decision of the source pod's egress policies.
     pub egress: Decision,
-    /// The pod that receives, `namespace/name`.
+    /// The destination pod, as `namespace/name`.
     pub receiver: Option<String>,
-    /// What the receiver's ingress policies say.
+    /// The decision of the destination pod's ingress policies.
     pub ingress: Decision,
 }
 
 impl Verdict {
-    /// Whether both sides allow it.
+    /// Whether both the egress and the ingress side allow the connection.
     #[must_use]
     pub fn is_allowed(&self) -> bool {
         ![&self.egress, &self.ingress].iter().any(|side| matches!(side, Decision::Denied { .. }))
@@ -85,8 +85,8 @@ impl fmt::Display for Verdict {
         f.write_str(if self.is_allowed() { "allowed" } else { "denied" })?;
         let sides = [(&self.sender, &self.egress, "send"), (&self.receiver, &self.ingress, "receive")];
         let known = sides.into_iter().filter_map(|(pod, side, verb)| Some((pod.as_ref()?, side, verb)));
-        for (at, (pod, side, verb)) in known.enumerate() {
-            f.write_str(if at == 0 { ": " } else { "; " })?;
+        for (index, (pod, side, verb)) in known.enumerate() {
+            f.write_str(if index == 0 { ": " } else { "; " })?;
             match side {
                 Decision::Allowed { policy, rule } => {
                     write!(f, "{pod} may {verb} it by rule {rule} of {policy}")?;

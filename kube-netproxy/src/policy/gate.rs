@@ -1,4 +1,4 @@
-//! Holds a new pod's network back until its policies are in force.
+//! Delays a new pod's startup until its network policies are enforced.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -9,43 +9,45 @@ use tokio::time::timeout;
 
 use crate::{Error, Result};
 
-/// A pod on this node whose network is set up but in which nothing runs yet.
+/// A pod on this node whose network is set up but whose containers have not started.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct NewPod {
-    /// Its namespace.
+    /// The pod's namespace.
     pub namespace: String,
-    /// Its name.
+    /// The pod's name.
     pub name: String,
-    /// Its labels.
+    /// The pod's labels.
     pub labels: BTreeMap<String, String>,
-    /// Its addresses.
+    /// The pod's IP addresses.
     pub ips: Vec<IpAddr>,
 }
 
-/// A pod, and whom to tell that its policies are in force.
-pub(super) type Admission = (NewPod, oneshot::Sender<()>);
+/// A new pod, and the channel to notify once its policies are enforced.
+pub(super) type AdmissionRequest = (NewPod, oneshot::Sender<()>);
 
 /// Blocks a new pod's startup until its network policies are enforced. Clones refer to the same
 /// [`Enforcer`](super::Enforcer).
 #[derive(Debug, Clone)]
 pub struct Gate {
-    pub(super) admissions: mpsc::Sender<Admission>,
-    pub(super) patience: Duration,
+    pub(super) admissions: mpsc::Sender<AdmissionRequest>,
+    pub(super) admission_timeout: Duration,
 }
 
 impl Gate {
-    /// Waits until the policies that apply to the pod are enforced. Call it after setting up the pod's network and
-    /// before starting its first process.
+    /// Waits until the policies that apply to the pod are enforced. Call this after setting up the pod's
+    /// network and before starting its first process.
     ///
     /// # Errors
-    /// [`Error::Unready`] after the enforcer's configured timeout, [`Error::Stopped`] if the enforcer has stopped. The
-    /// pod must not start then; a retry may succeed.
+    /// Returns [`Error::Unready`] after the enforcer's configured timeout, and [`Error::Stopped`] if the
+    /// enforcer has stopped. The pod must not start then; a retry may succeed.
     pub async fn admit(&self, pod: NewPod) -> Result<()> {
-        let (done, in_force) = oneshot::channel();
+        let (done, enforced) = oneshot::channel();
         let wait = async {
             self.admissions.send((pod, done)).await.map_err(|_| Error::Stopped)?;
-            in_force.await.map_err(|_| Error::Stopped)
+            enforced.await.map_err(|_| Error::Stopped)
         };
-        timeout(self.patience, wait).await.map_err(|_| Error::Unready { what: "network policies" })?
+        timeout(self.admission_timeout, wait)
+            .await
+            .map_err(|_| Error::Unready { what: "network policies" })?
     }
 }

@@ -3,7 +3,7 @@
 //! [`Policies`] holds pods, namespaces and policies, and [`Policies::decide`], a pure function, evaluates a connection
 //! against them. [`Policies::rules_for`] compiles them into the [`PolicyRules`] of one node, which a
 //! [`Dataplane`](crate::Dataplane) enforces. [`Enforcer`] watches a cluster and does this continuously, and its
-//! [`Gate`] blocks a new pod until its policies are enforced.
+//! [`DelegatedAuth`] blocks a new pod until its policies are enforced.
 //!
 //! ```
 //! use kube_netproxy::policy::{Flow, Policies};
@@ -27,34 +27,35 @@
 //! ```
 //!
 //! # Rules
-//! - A pod that no policy selects for a direction is non-isolated in that direction. For an isolated pod, traffic is
-//!   allowed if any rule of any policy allows it.
+//! - A pod that no policy selects for a direction is non-isolated in that direction. For an isolated pod,
+//!   traffic is allowed if any rule of any policy that selects the pod allows it.
 //! - Policies apply after Service translation (DNAT): traffic to a Service counts as traffic to its endpoint.
 //! - A pod always reaches itself, and its node always reaches it, so that probes work.
-//! - With [`Policies::restrict_egress_to_node`], which an [`Enforcer`] sets where its dataplane can, a pod's own node is an address like
-//!   any other, to be allowed by an `ipBlock`. Otherwise every pod reaches its node.
+//! - With [`Policies::restrict_egress_to_node`], which an [`Enforcer`] sets if its dataplane supports it,
+//!   egress to a pod's own node must be allowed by an `ipBlock`, like any other address. Otherwise every pod
+//!   can reach its node.
 //! - Where cluster DNS and the ingress proxy run as node processes, egress rules treat them as pods in `kube-system`:
 //!   see [`Policies::set_endpoint_slice`].
 //! - `hostNetwork` pods count as their node: policies do not select them, and no pod selector matches them.
 //! - Established connections survive policy changes if conntrack is active, as it is wherever Services are proxied.
-//! - A policy that is deleted with its namespace stays until the last pod there is gone.
+//! - A policy that is deleted with its namespace stays enforced until the namespace's last pod is gone.
 //! - An invalid selector selects every pod in the policy's namespace; as a peer it matches nothing.
-//! - An address that a node reuses belongs to the pod that got it last.
+//! - A reused pod IP belongs to the pod that was assigned it most recently.
 
 mod builtin;
 mod compile;
-mod driver;
+mod enforcer;
 mod flow;
 mod gate;
-mod member;
+mod pod_info;
+mod policies;
 mod rule;
 mod rules;
 #[cfg(test)]
 mod tests;
-mod world;
 
-pub use driver::{Enforcer, EnforcerConfig};
+pub use enforcer::{Enforcer, EnforcerConfig};
 pub use flow::{Decision, Flow, Verdict};
 pub use gate::{Gate, NewPod};
+pub use policies::Policies;
 pub use rules::{Allowance, Peers, PolicyRules, PortRange};
-pub use world::Policies;

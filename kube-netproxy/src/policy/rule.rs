@@ -1,4 +1,4 @@
-//! A NetworkPolicy as a value that can be asked.
+//! NetworkPolicies, parsed for evaluation.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -12,162 +12,168 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::core::{Selector, SelectorExt};
 
-use super::member::Member;
+use super::pod_info::PodInfo;
 use crate::Protocol;
 
 pub(super) type Labels = BTreeMap<String, String>;
 
-/// One policy.
+/// A parsed NetworkPolicy.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) struct Policy {
-    /// `namespace/name`.
+pub(super) struct ParsedPolicy {
+    /// The policy's `namespace/name`.
     pub(super) name: Arc<str>,
     pub(super) namespace: String,
-    /// None selects every pod: the selector makes no sense, and nothing may be open by mistake.
+    /// The `podSelector`. `None` means that it is invalid, and selects every pod so that the policy fails closed.
     selector: Option<Selector>,
-    /// None where the policy is not about that direction.
-    pub(super) ingress: Option<Vec<Rule>>,
-    pub(super) egress: Option<Vec<Rule>>,
+    /// The ingress rules, or `None` if `policyTypes` excludes that direction. Likewise for `egress`.
+    pub(super) ingress: Option<Vec<ParsedRule>>,
+    pub(super) egress: Option<Vec<ParsedRule>>,
 }
 
-/// Allows what comes from (or goes to) one of the peers and has one of the ports; none of either means any.
+/// An ingress or egress rule: allows traffic that matches one of the peers and one of the ports. `None`
+/// matches anything.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) struct Rule {
-    pub(super) peers: Option<Vec<Peer>>,
-    pub(super) ports: Option<Vec<Port>>,
+pub(super) struct ParsedRule {
+    pub(super) peers: Option<Vec<RulePeer>>,
+    pub(super) ports: Option<Vec<RulePort>>,
 }
 
-/// Somebody on the other side.
+/// A `NetworkPolicyPeer`: selected pods or an `ipBlock`.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) enum Peer {
+pub(super) enum RulePeer {
     Pods(PodPeer),
-    Range { range: IpNet, except: Arc<[IpNet]> },
+    IpBlock { range: IpNet, except: Arc<[IpNet]> },
 }
 
-/// Pods by labels.
+/// A peer that selects pods by pod and namespace labels.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct PodPeer {
-    /// The same for the same pods.
+    /// A canonical key, equal for peers with the same selectors and scope.
     pub(super) key: Arc<str>,
-    /// The policy's namespace, which counts where there is no selector of namespaces.
+    /// The policy's namespace, used when there is no `namespaceSelector`.
     pub(super) namespace: String,
     pub(super) namespaces: Option<Selector>,
     pub(super) pods: Selector,
 }
 
-/// Ports of one protocol.
+/// A `NetworkPolicyPort`: a port range or a named port of one protocol.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Port {
+pub(super) enum RulePort {
     Range(Protocol, u16, u16),
-    /// As the receiving pod calls it.
+    /// A named port, resolved on the destination pod.
     Named(Protocol, String),
 }
 
-impl Policy {
-    pub(super) fn of(policy: &NetworkPolicy) -> Self {
+impl ParsedPolicy {
+    pub(super) fn from_network_policy(policy: &NetworkPolicy) -> Self {
         let namespace = policy.metadata.namespace.clone().unwrap_or_default();
         let name = format!("{namespace}/{}", policy.metadata.name.as_deref().unwrap_or_default());
         let spec = policy.spec.clone().unwrap_or_default();
-        let (about_ingress, about_egress) = directions(&spec);
+        let (has_ingress, has_egress) = policy_types(&spec);
         let ingress =
-            spec.ingress.into_iter().flatten().map(|rule| Rule::of(rule.from, rule.ports, &namespace));
-        let egress = spec.egress.into_iter().flatten().map(|rule| Rule::of(rule.to, rule.ports, &namespace));
+            spec.ingress.into_iter().flatten().map(|rule| ParsedRule::new(rule.from, rule.ports, &namespace));
+        let egress =
+            spec.egress.into_iter().flatten().map(|rule| ParsedRule::new(rule.to, rule.ports, &namespace));
         Self {
             name: name.into(),
-            selector: selector(spec.pod_selector.unwrap_or_default()),
-            ingress: about_ingress.then(|| ingress.collect()),
-            egress: about_egress.then(|| egress.collect()),
+            selector: parse_selector(spec.pod_selector.unwrap_or_default()),
+            ingress: has_ingress.then(|| ingress.collect()),
+            egress: has_egress.then(|| egress.collect()),
             namespace,
         }
     }
 
-    pub(super) fn selects(&self, pod: &Member) -> bool {
+    pub(super) fn selects(&self, pod: &PodInfo) -> bool {
         let matches = |selector: &Selector| selector.matches(&pod.labels);
         pod.namespace == self.namespace && self.selector.as_ref().is_none_or(matches)
     }
 }
 
-/// Whether a policy is about ingress and about egress. The API server writes it out; without that the rules tell.
-fn directions(spec: &NetworkPolicySpec) -> (bool, bool) {
+/// Returns whether a policy applies to ingress and to egress. The API server defaults `policyTypes`; if it is
+/// missing, it is derived from the rules.
+fn policy_types(spec: &NetworkPolicySpec) -> (bool, bool) {
     match spec.policy_types.as_deref() {
         None | Some([]) => (true, spec.egress.as_ref().is_some_and(|rules| !rules.is_empty())),
         Some(types) => {
-            let has = |wanted: &str| types.iter().any(|name| name == wanted);
+            let has = |policy_type: &str| types.iter().any(|name| name == policy_type);
             (has("Ingress"), has("Egress"))
         }
     }
 }
 
-fn selector(labels: LabelSelector) -> Option<Selector> {
+fn parse_selector(labels: LabelSelector) -> Option<Selector> {
     Selector::try_from(labels).ok()
 }
 
-impl Rule {
-    fn of(
+impl ParsedRule {
+    fn new(
         peers: Option<Vec<NetworkPolicyPeer>>,
         ports: Option<Vec<NetworkPolicyPort>>,
         namespace: &str,
     ) -> Self {
-        // What makes no sense is left out, but does not make an empty list of it, which would mean everything.
+        // Check for empty lists, which match everything, before dropping invalid entries, so that an
+        // all-invalid list matches nothing.
         let peers = peers.filter(|peers| !peers.is_empty());
         let ports = ports.filter(|ports| !ports.is_empty());
         Self {
             peers: peers
-                .map(|peers| peers.into_iter().filter_map(|peer| Peer::of(peer, namespace)).collect()),
-            ports: ports.map(|ports| ports.into_iter().filter_map(Port::of).collect()),
+                .map(|peers| peers.into_iter().filter_map(|peer| RulePeer::parse(peer, namespace)).collect()),
+            ports: ports.map(|ports| ports.into_iter().filter_map(RulePort::parse).collect()),
         }
     }
 
-    /// Whether it allows a peer with this address, which may be that of a pod, and this port of the receiver.
+    /// Whether the rule allows `peer` (an address and its pod, if any) and the given port of the destination pod.
     pub(super) fn allows(
         &self,
-        peer: (IpAddr, Option<(&Member, &Labels)>),
-        receiver: Option<&Member>,
+        peer: (IpAddr, Option<(&PodInfo, &Labels)>),
+        receiver: Option<&PodInfo>,
         protocol: Protocol,
         port: u16,
     ) -> bool {
-        self.peers.as_ref().is_none_or(|peers| peers.iter().any(|wanted| wanted.is(peer.0, peer.1)))
+        self.peers.as_ref().is_none_or(|peers| peers.iter().any(|allowed| allowed.matches(peer.0, peer.1)))
             && self.allows_port(receiver, protocol, port)
     }
 
-    pub(super) fn allows_port(&self, receiver: Option<&Member>, protocol: Protocol, port: u16) -> bool {
-        self.ports.as_ref().is_none_or(|ports| ports.iter().any(|wanted| wanted.is(receiver, protocol, port)))
+    pub(super) fn allows_port(&self, receiver: Option<&PodInfo>, protocol: Protocol, port: u16) -> bool {
+        self.ports
+            .as_ref()
+            .is_none_or(|ports| ports.iter().any(|allowed| allowed.matches(receiver, protocol, port)))
     }
 }
 
-impl Peer {
-    fn of(peer: NetworkPolicyPeer, namespace: &str) -> Option<Self> {
+impl RulePeer {
+    fn parse(peer: NetworkPolicyPeer, namespace: &str) -> Option<Self> {
         if let Some(block) = peer.ip_block {
-            return Self::range(&block);
+            return Self::from_ip_block(&block);
         }
         let namespaces = match peer.namespace_selector {
-            Some(labels) => Some(selector(labels)?),
+            Some(labels) => Some(parse_selector(labels)?),
             None => None,
         };
         if namespaces.is_none() && peer.pod_selector.is_none() {
             return None;
         }
-        let pods = selector(peer.pod_selector.unwrap_or_default())?;
-        let place = match &namespaces {
+        let pods = parse_selector(peer.pod_selector.unwrap_or_default())?;
+        let scope = match &namespaces {
             Some(selector) => format!("namespaces ({selector})"),
             None => format!("namespace {namespace}"),
         };
-        let key = format!("{place}, pods ({pods})").into();
+        let key = format!("{scope}, pods ({pods})").into();
         Some(Self::Pods(PodPeer { key, namespace: namespace.to_owned(), namespaces, pods }))
     }
 
-    fn range(block: &IPBlock) -> Option<Self> {
+    fn from_ip_block(block: &IPBlock) -> Option<Self> {
         let range: IpNet = block.cidr.trim().parse().ok()?;
         let except = block.except.iter().flatten();
-        // An exception that cannot be read could be any part of the range.
+        // An invalid `except` entry could mean any part of the CIDR, so the whole block is dropped.
         let except = except.map(|part| part.trim().parse::<IpNet>()).collect::<Result<Vec<_>, _>>().ok()?;
-        Some(Self::Range { range: range.trunc(), except: except.iter().map(IpNet::trunc).collect() })
+        Some(Self::IpBlock { range: range.trunc(), except: except.iter().map(IpNet::trunc).collect() })
     }
 
-    pub(super) fn is(&self, address: IpAddr, pod: Option<(&Member, &Labels)>) -> bool {
+    pub(super) fn matches(&self, address: IpAddr, pod: Option<(&PodInfo, &Labels)>) -> bool {
         match self {
             Self::Pods(peer) => pod.is_some_and(|(pod, namespace)| peer.matches(pod, namespace)),
-            Self::Range { range, except } => {
+            Self::IpBlock { range, except } => {
                 range.contains(&address) && !except.iter().any(|part| part.contains(&address))
             }
         }
@@ -175,18 +181,18 @@ impl Peer {
 }
 
 impl PodPeer {
-    /// Whether a pod is meant, whose namespace has these labels.
-    pub(super) fn matches(&self, pod: &Member, namespace: &Labels) -> bool {
-        let there = match &self.namespaces {
+    /// Whether this peer selects `pod`, given the labels of the pod's namespace.
+    pub(super) fn matches(&self, pod: &PodInfo, namespace: &Labels) -> bool {
+        let namespace_matches = match &self.namespaces {
             Some(selector) => selector.matches(namespace),
             None => pod.namespace == self.namespace,
         };
-        there && self.pods.matches(&pod.labels)
+        namespace_matches && self.pods.matches(&pod.labels)
     }
 }
 
-impl Port {
-    fn of(port: NetworkPolicyPort) -> Option<Self> {
+impl RulePort {
+    fn parse(port: NetworkPolicyPort) -> Option<Self> {
         let protocol = Protocol::parse(port.protocol.as_deref())?;
         let number = |number: i32| u16::try_from(number).ok().filter(|number| *number > 0);
         match port.port {
@@ -199,12 +205,15 @@ impl Port {
         }
     }
 
-    fn is(&self, receiver: Option<&Member>, wanted: Protocol, port: u16) -> bool {
+    fn matches(&self, receiver: Option<&PodInfo>, flow_protocol: Protocol, port: u16) -> bool {
         match self {
-            Self::Range(protocol, first, last) => *protocol == wanted && (*first..=*last).contains(&port),
+            Self::Range(protocol, first, last) => {
+                *protocol == flow_protocol && (*first..=*last).contains(&port)
+            }
             Self::Named(protocol, name) => {
                 let numbers = receiver.map(|pod| &pod.ports);
-                *protocol == wanted && numbers.and_then(|all| all.get(&(name.clone(), wanted))) == Some(&port)
+                *protocol == flow_protocol
+                    && numbers.and_then(|all| all.get(&(name.clone(), flow_protocol))) == Some(&port)
             }
         }
     }

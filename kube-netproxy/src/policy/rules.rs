@@ -1,4 +1,4 @@
-//! The compiled form of policies: a value that a [`crate::Dataplane`] makes real.
+//! Compiled NetworkPolicy rules, which a [`crate::Dataplane`] enforces.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -20,7 +20,7 @@ pub struct PolicyRules {
     pub ingress: BTreeMap<IpAddr, Arc<[Allowance]>>,
     /// The allowed egress traffic, by pod IP.
     pub egress: BTreeMap<IpAddr, Arc<[Allowance]>>,
-    /// Whether `egress` also holds for what a pod sends to its own node; see
+    /// Whether `egress` also applies to traffic from a pod to its own node; see
     /// [`Dataplane::honours_egress_to_node`](crate::Dataplane::honours_egress_to_node).
     pub egress_to_node: bool,
     /// The addresses of each [`Peers::Group`].
@@ -31,7 +31,7 @@ pub struct PolicyRules {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub struct Allowance {
-    /// The policy that it comes from, `namespace/name`.
+    /// The policy that this rule comes from, as `namespace/name`.
     pub policy: Arc<str>,
     /// The allowed peers.
     pub peers: Peers,
@@ -46,7 +46,7 @@ pub struct Allowance {
 pub enum Peers {
     /// Any address.
     Anybody,
-    /// The pods of a group, by its name.
+    /// A group of pods, by its key in [`PolicyRules::groups`].
     Group(Arc<str>),
     /// An `ipBlock`.
     #[doc(alias = "ipBlock")]
@@ -58,7 +58,7 @@ pub enum Peers {
     },
 }
 
-/// Ports of one protocol, both ends included.
+/// An inclusive range of ports of one protocol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub struct PortRange {
@@ -77,12 +77,12 @@ impl PolicyRules {
         self.ingress.is_empty() && self.egress.is_empty()
     }
 
-    /// Whether a dataplane allows a new connection, as far as the pods of this node are concerned.
+    /// Whether these rules allow a new connection. Only the policies of pods on this node are considered.
     #[must_use]
     pub fn allows(&self, flow: &Flow) -> bool {
         let side = |pods: &BTreeMap<IpAddr, Arc<[Allowance]>>, pod, other| {
             let allows = |allowance: &Allowance| {
-                self.is_among(&allowance.peers, other)
+                self.peers_contain(&allowance.peers, other)
                     && allowance.ports.is_none_or(|ports| {
                         ports.protocol == flow.protocol && (ports.first..=ports.last).contains(&flow.port)
                     })
@@ -93,7 +93,7 @@ impl PolicyRules {
             || (side(&self.egress, flow.from, flow.to) && side(&self.ingress, flow.to, flow.from))
     }
 
-    fn is_among(&self, peers: &Peers, address: IpAddr) -> bool {
+    fn peers_contain(&self, peers: &Peers, address: IpAddr) -> bool {
         match peers {
             Peers::Anybody => true,
             Peers::Group(name) => self.groups.get(name).is_some_and(|group| group.contains(&address)),

@@ -1,4 +1,5 @@
-//! A bounded journal, so that applying one change costs one change, not a walk over everything.
+//! A bounded journal of ruleset changes, so that a dataplane can sync incrementally instead of comparing
+//! everything.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::net::IpAddr;
@@ -6,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::FrontendKey;
 
-/// A state of one [`super::Ruleset`]. Versions of different rulesets, also of clones, never match.
+/// Identifies one state of a [`super::Ruleset`]. Versions of different rulesets, including clones, never match.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Version {
     origin: u64,
@@ -16,33 +17,33 @@ pub struct Version {
 /// One difference between two versions of a ruleset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Change {
-    /// A frontend appeared, changed or vanished.
+    /// A frontend was added, changed or removed.
     Frontend(FrontendKey),
-    /// An address of an endpoint on this node appeared or vanished.
+    /// The address of a node-local endpoint was added or removed.
     LocalEndpoint(IpAddr),
 }
 
-/// What differs from an earlier version.
+/// The differences between a ruleset and an earlier version of it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Changes {
-    /// Too much or unknown: compare everything.
+    /// The earlier version is unknown or too old, so a full sync is needed.
     All,
-    /// At most these.
+    /// Only these entries may have changed.
     These(BTreeSet<Change>),
 }
 
-/// The last changes of a ruleset.
+/// The most recent changes of a ruleset.
 #[derive(Debug)]
-pub(super) struct Journal {
+pub(super) struct ChangeJournal {
     origin: u64,
     number: u64,
     entries: VecDeque<Change>,
 }
 
-/// Entries kept; older versions get [`Changes::All`].
+/// Number of journal entries kept. Older versions get [`Changes::All`].
 const CAPACITY: usize = 8192;
 
-impl Journal {
+impl ChangeJournal {
     pub(super) fn push(&mut self, change: Change) {
         self.number += 1;
         self.entries.push_back(change);
@@ -59,10 +60,10 @@ impl Journal {
         let Some(base) = base.filter(|base| base.origin == self.origin) else {
             return Changes::All;
         };
-        let wanted = self.number.saturating_sub(base.number);
-        match usize::try_from(wanted) {
-            Ok(wanted) if wanted <= self.entries.len() => {
-                let skipped = self.entries.len() - wanted;
+        let behind = self.number.saturating_sub(base.number);
+        match usize::try_from(behind) {
+            Ok(behind) if behind <= self.entries.len() => {
+                let skipped = self.entries.len() - behind;
                 Changes::These(self.entries.iter().skip(skipped).copied().collect())
             }
             _ => Changes::All,
@@ -70,15 +71,15 @@ impl Journal {
     }
 }
 
-impl Default for Journal {
+impl Default for ChangeJournal {
     fn default() -> Self {
         static ORIGIN: AtomicU64 = AtomicU64::new(0);
         Self { origin: ORIGIN.fetch_add(1, Ordering::Relaxed), number: 0, entries: VecDeque::new() }
     }
 }
 
-/// A clone goes its own way, so it starts a journal of its own.
-impl Clone for Journal {
+/// A cloned ruleset diverges from the original, so it starts a new journal.
+impl Clone for ChangeJournal {
     fn clone(&self) -> Self {
         Self::default()
     }

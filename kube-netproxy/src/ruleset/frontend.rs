@@ -1,10 +1,10 @@
-//! What one service address does with its traffic.
+//! Frontends: the forwarding rules for one Service address and port.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
-/// A transport protocol that services balance.
+/// A transport protocol that Services support.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Protocol {
     /// TCP, IP protocol 6.
@@ -27,7 +27,7 @@ impl Protocol {
         }
     }
 
-    /// The protocol number of the IP header.
+    /// Returns the protocol number used in the IP header.
     #[must_use]
     pub fn number(self) -> u8 {
         match self {
@@ -48,13 +48,13 @@ pub enum Family {
 }
 
 impl Family {
-    /// The family of an address.
+    /// Returns the IP family of an address.
     #[must_use]
     pub fn of(address: IpAddr) -> Self {
         if address.is_ipv4() { Self::V4 } else { Self::V6 }
     }
 
-    /// The family's all-zero address.
+    /// Returns the family's unspecified (all-zero) address.
     #[must_use]
     pub fn unspecified(self) -> IpAddr {
         match self {
@@ -67,7 +67,7 @@ impl Family {
 /// The original destination of Service traffic, before DNAT.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Destination {
-    /// One virtual address: a cluster IP, an external IP or a load balancer's.
+    /// A virtual IP: a cluster IP, an external IP or a load balancer IP.
     Address(IpAddr),
     /// Any of the node's own addresses (of one family) on which node ports are served.
     NodePort(Family),
@@ -83,7 +83,7 @@ impl Destination {
         }
     }
 
-    /// The virtual address; the unspecified address stands for node ports.
+    /// Returns the virtual IP, or the unspecified address for a node port.
     #[must_use]
     pub fn address(self) -> IpAddr {
         match self {
@@ -93,7 +93,7 @@ impl Destination {
     }
 }
 
-/// What identifies a frontend: destination, protocol and port.
+/// The key of a frontend: destination, protocol and port.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct FrontendKey {
     /// The original destination, before DNAT.
@@ -104,7 +104,7 @@ pub struct FrontendKey {
     pub port: u16,
 }
 
-/// One endpoint: the address and port traffic is sent on to.
+/// A Service endpoint: the address and port that traffic is forwarded to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Backend {
     /// Address of the endpoint, of the same family as the frontend's.
@@ -119,7 +119,7 @@ impl fmt::Display for Backend {
     }
 }
 
-/// Which sources are masqueraded (SNAT), so that the endpoint sees the node's address instead of theirs.
+/// Selects the clients that are masqueraded (SNAT), so that the endpoint sees the node's address as the source.
 #[doc(alias = "SNAT")]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Masquerade {
@@ -129,19 +129,20 @@ pub enum Masquerade {
     Always,
 }
 
-/// What happens to a new connection.
+/// The action taken for a new connection to a frontend.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Target {
-    /// It goes to one of these endpoints, each equally likely. Sorted, without duplicates, never empty.
+    /// Forwards to one of these endpoints, chosen uniformly at random. The list is sorted, deduplicated and
+    /// never empty.
     Balance(Arc<[Backend]>),
-    /// It is refused at once: the service has no endpoint anywhere.
+    /// Rejects the connection: the Service has no endpoints at all.
     Reject,
-    /// It is dropped: endpoints exist, but none on this node, and the traffic policy is `Local`.
+    /// Drops the connection: endpoints exist, but none on this node, and the traffic policy is `Local`.
     Drop,
 }
 
 impl Target {
-    /// The endpoints, none when connections are refused.
+    /// Returns the endpoints; empty if connections are rejected or dropped.
     #[must_use]
     pub fn backends(&self) -> &[Backend] {
         match self {
@@ -154,14 +155,15 @@ impl Target {
 /// The rules for one Service address and port.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Frontend {
-    /// The owner as `namespace/service:port`, for display.
+    /// The owning Service port as `namespace/service:port`, for display.
     pub service: Arc<str>,
-    /// What happens to connections; with `local` present, to those that come from inside the cluster.
+    /// The action for new connections. If `local` is set, it applies only to connections from inside the cluster.
     pub target: Target,
-    /// With `externalTrafficPolicy: Local`, what happens to connections from outside the cluster. They keep their source address.
+    /// With `externalTrafficPolicy: Local`, the action for connections from outside the cluster, which keep
+    /// their source address.
     pub local: Option<Target>,
     /// The session affinity timeout (`sessionAffinity: ClientIP`), in seconds since the client's last connection.
     pub affinity: Option<u32>,
-    /// Which sources are masqueraded.
+    /// The clients whose traffic is masqueraded.
     pub masquerade: Masquerade,
 }

@@ -1,4 +1,4 @@
-//! Frontends that only some sources may use.
+//! Frontends restricted by `loadBalancerSourceRanges`.
 
 use std::sync::Arc;
 
@@ -6,21 +6,22 @@ use ipnet::IpNet;
 
 use super::Frontend;
 
-/// A frontend that only some sources may use (`loadBalancerSourceRanges`).
+/// A frontend restricted to certain source CIDRs (`loadBalancerSourceRanges`).
 ///
-/// This fails closed: a dataplane that ignores these finds a frontend at the same address that drops everything.
+/// This fails closed: a dataplane without support for source ranges sees an ordinary frontend at the same
+/// address that drops all traffic.
 #[doc(alias = "loadBalancerSourceRanges")]
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Guarded {
-    /// What happens to connections of those sources.
+    /// The frontend for connections from the allowed sources.
     pub frontend: Arc<Frontend>,
     /// The allowed source CIDRs: sorted, non-overlapping, of the frontend's IP family.
     pub sources: Arc<[IpNet]>,
 }
 
 impl Guarded {
-    /// A frontend for these sources, which may overlap.
+    /// Restricts `frontend` to the given source CIDRs, which may overlap.
     #[must_use]
     pub fn new(frontend: Arc<Frontend>, sources: &[IpNet]) -> Self {
         let mut sources = IpNet::aggregate(&sources.to_vec());

@@ -1,4 +1,4 @@
-//! The compiled form of services: a value that a [`crate::Dataplane`] makes real.
+//! Compiled Service rules, which a [`crate::Dataplane`] applies.
 
 mod changes;
 mod frontend;

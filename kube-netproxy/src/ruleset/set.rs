@@ -1,37 +1,37 @@
-//! All rules of a node.
+//! The complete set of Service rules for a node.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use super::changes::Journal;
+use super::changes::ChangeJournal;
 use super::{Change, Changes, Frontend, FrontendKey, Guarded, Version};
 
 /// The rules of one Service.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ServiceRules {
-    /// Its frontends.
+    /// The Service's frontends.
     pub frontends: BTreeMap<FrontendKey, Arc<Frontend>>,
-    /// Addresses of its local endpoints, sorted and deduplicated: they may reach themselves through the Service
-    /// (hairpin traffic).
+    /// Addresses of the Service's local endpoints, sorted and deduplicated: they may reach themselves through
+    /// the Service (hairpin traffic).
     pub local_endpoints: Vec<IpAddr>,
 }
 
-/// A service's name and what it would do with an address.
-type Claim = (Arc<str>, Arc<Frontend>);
+/// A Service's `namespace/name` and the frontend that it requests for an address and port.
+type FrontendClaim = (Arc<str>, Arc<Frontend>);
 
-/// All rules of a node, kept up to date service by service.
+/// All Service rules of a node, updated one Service at a time.
 ///
 /// If two Services claim the same address and port, the one whose `namespace/name` sorts first wins, regardless of
 /// arrival order; the other takes over as soon as the first releases it.
 #[derive(Debug, Clone, Default)]
 pub struct Ruleset {
     services: BTreeMap<Arc<str>, Arc<ServiceRules>>,
-    claims: BTreeMap<FrontendKey, Vec<Claim>>,
-    /// By the service's name.
+    claims: BTreeMap<FrontendKey, Vec<FrontendClaim>>,
+    /// Source-restricted frontends, keyed by the Service's `namespace/name`.
     guarded: BTreeMap<Arc<str>, BTreeMap<FrontendKey, Guarded>>,
     local_endpoints: BTreeMap<IpAddr, usize>,
-    journal: Journal,
+    journal: ChangeJournal,
 }
 
 impl PartialEq for Ruleset {
@@ -49,8 +49,8 @@ impl Ruleset {
             Some(new) => self.services.insert(name.clone(), new.clone()),
             None => self.services.remove(&name),
         };
-        let none = Arc::new(ServiceRules::default());
-        let (old, new) = (old.unwrap_or_else(|| none.clone()), new.unwrap_or(none));
+        let empty = Arc::new(ServiceRules::default());
+        let (old, new) = (old.unwrap_or_else(|| empty.clone()), new.unwrap_or(empty));
         if old == new {
             return;
         }
@@ -82,8 +82,8 @@ impl Ruleset {
     fn claim(&mut self, key: FrontendKey, name: &Arc<str>, frontend: Arc<Frontend>) {
         let claims = self.claims.entry(key).or_default();
         match claims.binary_search_by(|(other, _)| other.cmp(name)) {
-            Ok(at) => claims[at].1 = frontend,
-            Err(at) => claims.insert(at, (name.clone(), frontend)),
+            Ok(index) => claims[index].1 = frontend,
+            Err(index) => claims.insert(index, (name.clone(), frontend)),
         }
         self.journal.push(Change::Frontend(key));
     }
@@ -119,13 +119,13 @@ impl Ruleset {
         }
     }
 
-    /// The rules of a Service.
+    /// Returns the rules of a Service, by `namespace/name`.
     #[must_use]
     pub fn service(&self, service: &str) -> Option<&ServiceRules> {
         self.services.get(service).map(Arc::as_ref)
     }
 
-    /// The number of services with rules.
+    /// Returns the number of Services with rules.
     #[must_use]
     pub fn len(&self) -> usize {
         self.services.len()
@@ -137,13 +137,14 @@ impl Ruleset {
         self.services.is_empty()
     }
 
-    /// The frontend in force for an address and port.
+    /// Returns the effective frontend for an address and port.
     #[must_use]
     pub fn frontend(&self, key: &FrontendKey) -> Option<&Arc<Frontend>> {
         self.claims.get(key)?.first().map(|(_, frontend)| frontend)
     }
 
-    /// The source-restricted frontend at an address and port whose ordinary frontend drops everything.
+    /// Returns the source-restricted frontend for an address and port, if any. The ordinary frontend at that
+    /// key drops all traffic.
     #[must_use]
     pub fn guarded(&self, key: &FrontendKey) -> Option<&Guarded> {
         if self.guarded.is_empty() {
@@ -158,29 +159,29 @@ impl Ruleset {
         self.guarded.keys().map(AsRef::as_ref)
     }
 
-    /// All frontends in force, in order of their keys.
+    /// Returns all effective frontends, sorted by key.
     pub fn frontends(&self) -> impl Iterator<Item = (&FrontendKey, &Arc<Frontend>)> {
         self.claims.iter().filter_map(|(key, claims)| Some((key, &claims.first()?.1)))
     }
 
-    /// Whether an endpoint of any service with this address is on this node.
+    /// Whether the address belongs to a Service endpoint on this node.
     #[must_use]
     pub fn is_local_endpoint(&self, address: &IpAddr) -> bool {
         self.local_endpoints.contains_key(address)
     }
 
-    /// Addresses of all endpoints on this node, in order.
+    /// Returns the addresses of all endpoints on this node, sorted.
     pub fn local_endpoints(&self) -> impl Iterator<Item = &IpAddr> {
         self.local_endpoints.keys()
     }
 
-    /// The present state, for a later [`Ruleset::changes_since`].
+    /// Returns the current version, for a later call to [`Ruleset::changes_since`].
     #[must_use]
     pub fn version(&self) -> Version {
         self.journal.version()
     }
 
-    /// What may differ between an earlier version and now.
+    /// Returns the entries that may have changed since version `base`.
     #[must_use]
     pub fn changes_since(&self, base: Option<Version>) -> Changes {
         self.journal.since(base)

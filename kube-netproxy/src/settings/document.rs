@@ -1,44 +1,45 @@
-//! The shape of a `KubeProxyConfiguration`, as in `kubeproxy.config.k8s.io/v1alpha1`.
+//! The serialized form of a `KubeProxyConfiguration` (`kubeproxy.config.k8s.io/v1alpha1`).
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-/// The version that is read.
+/// The supported `apiVersion`.
 pub(super) const API_VERSION: &str = "kubeproxy.config.k8s.io/v1alpha1";
-/// The kind that is read.
+/// The supported `kind`.
 pub(super) const KIND: &str = "KubeProxyConfiguration";
 
-/// Durations are in Go's notation; one that is absent or zero is the default.
+/// A `KubeProxyConfiguration` file. Durations use Go's notation; an absent or zero duration means the default.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub(super) struct Document {
+pub(super) struct KubeProxyConfiguration {
     pub(super) api_version: String,
     pub(super) bind_address: String,
     pub(super) bind_address_hard_fail: bool,
-    pub(super) client_connection: Connection,
+    pub(super) client_connection: ClientConnection,
     #[serde(rename = "clusterCIDR")]
     pub(super) cluster_cidr: String,
     pub(super) config_sync_period: String,
-    pub(super) detect_local: Detection,
+    pub(super) detect_local: DetectLocal,
     pub(super) detect_local_mode: String,
     pub(super) healthz_bind_address: String,
     pub(super) hostname_override: String,
-    pub(super) iptables: Rules,
+    pub(super) iptables: BackendConfig,
     pub(super) kind: String,
     pub(super) metrics_bind_address: String,
     pub(super) mode: String,
-    pub(super) nftables: Rules,
+    pub(super) nftables: BackendConfig,
     pub(super) node_port_addresses: Vec<String>,
-    /// Limits of connection tracking, and what has no effect here: other modes, logs, profiling, feature gates.
+    /// The remaining fields: conntrack limits, and settings that have no effect here (other modes, logging,
+    /// profiling, feature gates).
     #[serde(flatten)]
     pub(super) rest: BTreeMap<String, Value>,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub(super) struct Connection {
+pub(super) struct ClientConnection {
     pub(super) kubeconfig: String,
     #[serde(flatten)]
     rest: BTreeMap<String, Value>,
@@ -46,14 +47,14 @@ pub(super) struct Connection {
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub(super) struct Detection {
+pub(super) struct DetectLocal {
     pub(super) bridge_interface: String,
     pub(super) interface_name_prefix: String,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub(super) struct Rules {
+pub(super) struct BackendConfig {
     pub(super) masquerade_all: bool,
     pub(super) masquerade_bit: Option<i32>,
     pub(super) min_sync_period: String,
@@ -62,32 +63,32 @@ pub(super) struct Rules {
     rest: BTreeMap<String, Value>,
 }
 
-impl Default for Document {
+impl Default for KubeProxyConfiguration {
     fn default() -> Self {
         Self {
             api_version: API_VERSION.into(),
             bind_address: String::new(),
             bind_address_hard_fail: false,
-            client_connection: Connection::default(),
+            client_connection: ClientConnection::default(),
             cluster_cidr: String::new(),
             config_sync_period: String::new(),
-            detect_local: Detection::default(),
+            detect_local: DetectLocal::default(),
             detect_local_mode: String::new(),
             healthz_bind_address: String::new(),
             hostname_override: String::new(),
-            iptables: Rules::default(),
+            iptables: BackendConfig::default(),
             kind: KIND.into(),
             metrics_bind_address: String::new(),
             mode: String::new(),
-            nftables: Rules::default(),
+            nftables: BackendConfig::default(),
             node_port_addresses: Vec::new(),
             rest: BTreeMap::new(),
         }
     }
 }
 
-impl Document {
-    /// Fills in what is absent, where being empty or zero counts as that.
+impl KubeProxyConfiguration {
+    /// Applies defaults to fields that are absent, empty or zero.
     pub(super) fn set_defaults(&mut self) {
         let fill = |field: &mut String, value: &str| {
             if matches!(field.as_str(), "" | "0" | "0s") {
@@ -95,16 +96,17 @@ impl Document {
             }
         };
         fill(&mut self.bind_address, "0.0.0.0");
-        let six = self.bind_address.contains(':');
-        let (anywhere, here) = if six { ("[::]", "[::1]") } else { ("0.0.0.0", "127.0.0.1") };
-        fill(&mut self.healthz_bind_address, anywhere);
-        fill(&mut self.metrics_bind_address, here);
+        let is_ipv6 = self.bind_address.contains(':');
+        let (unspecified, loopback) = if is_ipv6 { ("[::]", "[::1]") } else { ("0.0.0.0", "127.0.0.1") };
+        fill(&mut self.healthz_bind_address, unspecified);
+        fill(&mut self.metrics_bind_address, loopback);
         for (address, port) in
             [(&mut self.healthz_bind_address, 10256), (&mut self.metrics_bind_address, 10249)]
         {
             if address.parse::<std::net::SocketAddr>().is_err() && !address.ends_with(&format!(":{port}")) {
-                let bare = address.parse::<std::net::Ipv6Addr>().is_ok();
-                *address = if bare { format!("[{address}]:{port}") } else { format!("{address}:{port}") };
+                let is_bare_ipv6 = address.parse::<std::net::Ipv6Addr>().is_ok();
+                *address =
+                    if is_bare_ipv6 { format!("[{address}]:{port}") } else { format!("{address}:{port}") };
             }
         }
         fill(&mut self.config_sync_period, "15m0s");

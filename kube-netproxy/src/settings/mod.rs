@@ -1,9 +1,9 @@
-//! A process's settings, read from a `KubeProxyConfiguration`.
+//! Parses and validates a `KubeProxyConfiguration`.
 
+mod conntrack;
 mod document;
 #[cfg(test)]
 mod tests;
-mod tracking;
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
@@ -16,8 +16,8 @@ use kube_api_compat::yaml;
 use serde_json::Value;
 
 use crate::{Config, Error, Result};
-use document::{API_VERSION, Document, KIND, Rules};
-pub use tracking::Tracking;
+pub use conntrack::Tracking;
+use document::{API_VERSION, BackendConfig, KIND, KubeProxyConfiguration};
 
 /// The settings of a proxy and its process, from a `KubeProxyConfiguration` (`kubeproxy.config.k8s.io/v1alpha1`).
 ///
@@ -33,7 +33,7 @@ pub struct Settings {
     pub proxy: Config,
     /// The proxy mode.
     pub mode: Mode,
-    /// The kubeconfig to reach the API server with.
+    /// The path of the kubeconfig for connecting to the API server.
     pub kubeconfig: Option<PathBuf>,
     /// The node name, if it differs from the hostname.
     pub hostname_override: Option<String>,
@@ -43,17 +43,17 @@ pub struct Settings {
     pub healthz_address: SocketAddr,
     /// The bind address of the metrics server.
     pub metrics_address: SocketAddr,
-    /// Whether the process exits if it cannot bind these addresses.
+    /// Whether the process exits if it cannot bind the health check or metrics address.
     pub bind_hard_fail: bool,
-    /// How cluster-internal traffic is detected.
+    /// The method for detecting cluster-internal traffic.
     pub local_traffic: LocalTraffic,
-    /// Where node ports are served.
+    /// The node addresses on which node ports are served.
     pub node_ports: NodePorts,
-    /// A proxy that has not applied a change for twice this period is unhealthy.
+    /// The sync period. The proxy is unhealthy if a change stays unsynced for twice this long.
     pub sync_period: Duration,
     /// The conntrack sysctls that the process should set.
     pub tracking: Tracking,
-    document: Document,
+    config_file: KubeProxyConfiguration,
 }
 
 /// The proxy mode.
@@ -67,27 +67,27 @@ pub enum Mode {
     Userspace,
 }
 
-/// How cluster-internal traffic is detected (`detectLocalMode`).
+/// The method for detecting cluster-internal traffic (`detectLocalMode`).
 #[doc(alias = "detectLocalMode")]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum LocalTraffic {
-    /// By a source address in [`Config::cluster_cidrs`].
+    /// Traffic is internal if its source address is in [`Config::cluster_cidrs`].
     ClusterCidr,
-    /// By a source address in the Node's pod CIDRs.
+    /// Traffic is internal if its source address is in the Node's pod CIDRs.
     NodeCidr,
-    /// By arrival on one of [`Config::cluster_interfaces`].
+    /// Traffic is internal if it arrives on one of [`Config::cluster_interfaces`].
     Interfaces,
 }
 
-/// Where node ports are served.
+/// The node addresses on which node ports are served (`nodePortAddresses`).
 #[doc(alias = "nodePortAddresses")]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum NodePorts {
-    /// On the addresses in [`Config::node_port_addresses`].
+    /// Serves node ports on the addresses in [`Config::node_port_addresses`].
     Listed,
-    /// On the Node's addresses.
+    /// Serves node ports on the Node's primary addresses.
     Primary,
 }
 
@@ -95,7 +95,7 @@ impl Settings {
     /// Parses a `KubeProxyConfiguration` in YAML or JSON.
     ///
     /// # Errors
-    /// [`Error::Settings`] with all validation errors, worded as upstream's.
+    /// Returns [`Error::Settings`] with all validation errors, worded as in upstream kube-proxy.
     ///
     /// ```
     /// let settings = kube_netproxy::Settings::from_yaml("
@@ -112,9 +112,9 @@ impl Settings {
     pub fn from_yaml(text: &str) -> Result<Self> {
         let mut document = decode(text)?;
         document.set_defaults();
-        let mut complaints = Complaints::default();
-        let settings = read(document, &mut complaints);
-        match complaints.0.as_slice() {
+        let mut errors = ValidationErrors::default();
+        let settings = build_settings(document, &mut errors);
+        match errors.0.as_slice() {
             [] => Ok(settings),
             [single] => Err(Error::Settings { reason: single.clone() }),
             several => Err(Error::Settings { reason: format!("[{}]", several.join(", ")) }),
@@ -124,42 +124,44 @@ impl Settings {
     /// Serializes the configuration as YAML, with defaults filled in.
     ///
     /// # Errors
-    /// [`Error::Settings`] if a value cannot be serialized, which cannot happen for a parsed configuration.
+    /// Returns [`Error::Settings`] if a value cannot be serialized, which cannot happen for a parsed configuration.
     pub fn to_yaml(&self) -> Result<String> {
-        // By way of a value, whose fields are sorted as upstream's are.
-        let value = serde_json::to_value(&self.document).map_err(unreadable)?;
-        serde_saphyr::to_string(&value).map_err(unreadable)
+        // Go through a JSON value, so that the fields are sorted as in upstream's output.
+        let value = serde_json::to_value(&self.config_file).map_err(settings_error)?;
+        serde_saphyr::to_string(&value).map_err(settings_error)
     }
 
     /// Serializes the configuration as JSON, with defaults filled in, as upstream serves it at `/configz`.
     #[must_use]
     pub fn to_configz(&self) -> String {
-        serde_json::json!({"kubeproxy.config.k8s.io": self.document}).to_string()
+        serde_json::json!({"kubeproxy.config.k8s.io": self.config_file}).to_string()
     }
 }
 
-fn unreadable(error: impl std::fmt::Display) -> Error {
+fn settings_error(error: impl std::fmt::Display) -> Error {
     Error::Settings { reason: error.to_string() }
 }
 
-fn decode(text: &str) -> Result<Document> {
-    let file = yaml::Document::parse(text).and_then(yaml::Document::strict).map_err(unreadable)?.without(&[]);
-    let value: Value = file.decode().map_err(unreadable)?;
+fn decode(text: &str) -> Result<KubeProxyConfiguration> {
+    let file =
+        yaml::Document::parse(text).and_then(yaml::Document::strict).map_err(settings_error)?.without(&[]);
+    let value: Value = file.decode().map_err(settings_error)?;
     let field = |name| value.get(name).and_then(Value::as_str).unwrap_or_default();
     match (field("kind"), field("apiVersion")) {
-        (KIND, API_VERSION) => file.decode().map_err(unreadable),
-        ("", _) => Err(unreadable("Object 'Kind' is missing")),
-        (_, "") => Err(unreadable("Object 'apiVersion' is missing")),
-        (kind, version) => Err(unreadable(format!("no kind {kind:?} is registered for version {version:?}"))),
+        (KIND, API_VERSION) => file.decode().map_err(settings_error),
+        ("", _) => Err(settings_error("Object 'Kind' is missing")),
+        (_, "") => Err(settings_error("Object 'apiVersion' is missing")),
+        (kind, version) => {
+            Err(settings_error(format!("no kind {kind:?} is registered for version {version:?}")))
+        }
     }
 }
 
-/// A field that is null is one that is absent.
-/// What is wrong, in upstream's words: people search for them.
+/// Validation errors, worded as in upstream kube-proxy because users search for these messages.
 #[derive(Default)]
-struct Complaints(Vec<String>);
+struct ValidationErrors(Vec<String>);
 
-impl Complaints {
+impl ValidationErrors {
     fn invalid(&mut self, field: &str, value: &str, reason: &str) {
         self.0.push(format!("KubeProxyConfiguration.{field}: Invalid value: {value:?}: {reason}"));
     }
@@ -172,7 +174,7 @@ impl Complaints {
         parsed
     }
 
-    fn duration(&mut self, field: &str, value: &str) -> Duration {
+    fn parse_duration(&mut self, field: &str, value: &str) -> Duration {
         let parsed = self.parse(field, value, "invalid duration").unwrap_or(SignedDuration::ZERO);
         if parsed.is_negative() {
             self.invalid(field, value, "must be greater than or equal to 0");
@@ -180,73 +182,77 @@ impl Complaints {
         Duration::try_from(parsed).unwrap_or_default()
     }
 
-    fn ranges<'a>(&mut self, field: &str, list: impl Iterator<Item = &'a str>) -> Vec<IpNet> {
+    fn parse_cidrs<'a>(&mut self, field: &str, list: impl Iterator<Item = &'a str>) -> Vec<IpNet> {
         list.filter_map(|range| self.parse(field, range.trim(), "must be a valid CIDR")).collect()
     }
 }
 
-fn read(document: Document, complaints: &mut Complaints) -> Settings {
+fn build_settings(document: KubeProxyConfiguration, errors: &mut ValidationErrors) -> Settings {
     const ADDRESS: &str = "must be IP:port";
     let unspecified = SocketAddr::from(([0, 0, 0, 0], 0));
-    let (mode, rules) = mode(&document, complaints);
+    let (mode, rules) = parse_mode(&document, errors);
     let node_ports = match document.node_port_addresses.as_slice() {
         [primary] if primary == "primary" => NodePorts::Primary,
         _ => NodePorts::Listed,
     };
     let listed = document.node_port_addresses.iter().filter(|_| node_ports == NodePorts::Listed);
-    let (local_traffic, cluster_interfaces) = local_traffic(&document, complaints);
-    complaints.duration("ConfigSyncPeriod", &document.config_sync_period);
-    let node_ip: Option<IpAddr> = complaints.parse(
+    let (local_traffic, cluster_interfaces) = parse_detect_local(&document, errors);
+    errors.parse_duration("ConfigSyncPeriod", &document.config_sync_period);
+    let node_ip: Option<IpAddr> = errors.parse(
         "BindAddress",
         &document.bind_address,
         "not a valid textual representation of an IP address",
     );
-    // Where interfaces tell who is inside, addresses do not.
+    // `clusterCIDR` is ignored when local traffic is detected by interface.
     let ranges = document.cluster_cidr.split(',').filter(|range| !range.is_empty());
     let ranges = ranges.filter(|_| local_traffic != LocalTraffic::Interfaces);
     let bit = rules.masquerade_bit.unwrap_or(14);
     if !(0..=31).contains(&bit) {
-        complaints.invalid("MasqueradeBit", &bit.to_string(), "must be within the range [0, 31]");
+        errors.invalid("MasqueradeBit", &bit.to_string(), "must be within the range [0, 31]");
     }
     let proxy = Config {
-        cluster_cidrs: complaints.ranges("ClusterCIDR", ranges),
+        cluster_cidrs: errors.parse_cidrs("ClusterCIDR", ranges),
         cluster_interfaces,
         masquerade_all: rules.masquerade_all,
         masquerade_bit: u8::try_from(bit).unwrap_or_default(),
-        node_port_addresses: complaints.ranges("NodePortAddresses", listed.map(String::as_str)),
-        min_sync_period: complaints.duration("MinSyncPeriod", &rules.min_sync_period),
+        node_port_addresses: errors.parse_cidrs("NodePortAddresses", listed.map(String::as_str)),
+        min_sync_period: errors.parse_duration("MinSyncPeriod", &rules.min_sync_period),
         ..Config::default()
     };
-    let full = |text: &String| Some(text.clone()).filter(|text| !text.is_empty());
+    let non_empty = |text: &String| Some(text.clone()).filter(|text| !text.is_empty());
     let (healthz, metrics) = (&document.healthz_bind_address, &document.metrics_bind_address);
     Settings {
         proxy,
         mode,
-        kubeconfig: full(&document.client_connection.kubeconfig).map(PathBuf::from),
-        hostname_override: full(&document.hostname_override).map(|name| name.trim().to_lowercase()),
+        kubeconfig: non_empty(&document.client_connection.kubeconfig).map(PathBuf::from),
+        hostname_override: non_empty(&document.hostname_override).map(|name| name.trim().to_lowercase()),
         node_ip: node_ip.filter(|ip| !ip.is_unspecified()),
-        healthz_address: complaints.parse("HealthzBindAddress", healthz, ADDRESS).unwrap_or(unspecified),
-        metrics_address: complaints.parse("MetricsBindAddress", metrics, ADDRESS).unwrap_or(unspecified),
+        healthz_address: errors.parse("HealthzBindAddress", healthz, ADDRESS).unwrap_or(unspecified),
+        metrics_address: errors.parse("MetricsBindAddress", metrics, ADDRESS).unwrap_or(unspecified),
         bind_hard_fail: document.bind_address_hard_fail,
         local_traffic,
         node_ports,
-        sync_period: complaints.duration("SyncPeriod", &rules.sync_period),
-        tracking: Tracking::read(document.rest.get("conntrack").unwrap_or(&Value::Null), complaints),
-        document,
+        sync_period: errors.parse_duration("SyncPeriod", &rules.sync_period),
+        tracking: Tracking::read(document.rest.get("conntrack").unwrap_or(&Value::Null), errors),
+        config_file: document,
     }
 }
 
-/// How traffic from inside the cluster is told, and the interfaces by which, if it is by them.
-fn local_traffic(document: &Document, complaints: &mut Complaints) -> (LocalTraffic, Vec<String>) {
+/// Parses `detectLocalMode`. Returns the detection method and, for the interface-based modes, the interface
+/// name or prefix.
+fn parse_detect_local(
+    document: &KubeProxyConfiguration,
+    errors: &mut ValidationErrors,
+) -> (LocalTraffic, Vec<String>) {
     const MODES: &str =
         "supported values: \"ClusterCIDR\", \"NodeCIDR\", \"BridgeInterface\", \"InterfaceNamePrefix\"";
-    let (field, name, rest) = match document.detect_local_mode.as_str() {
+    let (field, name, suffix) = match document.detect_local_mode.as_str() {
         "" | "ClusterCIDR" => return (LocalTraffic::ClusterCidr, Vec::new()),
         "NodeCIDR" => return (LocalTraffic::NodeCidr, Vec::new()),
         "BridgeInterface" => ("InterfaceName", &document.detect_local.bridge_interface, ""),
         "InterfaceNamePrefix" => ("InterfacePrefix", &document.detect_local.interface_name_prefix, "*"),
         other => {
-            complaints.0.push(format!(
+            errors.0.push(format!(
                 "KubeProxyConfiguration.DetectLocalMode: Unsupported value: {other:?}: {MODES}"
             ));
             return (LocalTraffic::ClusterCidr, Vec::new());
@@ -254,23 +260,23 @@ fn local_traffic(document: &Document, complaints: &mut Complaints) -> (LocalTraf
     };
     let field = format!("DetectLocalConfiguration.{field}");
     match name.len() {
-        0 => complaints.invalid(&field, name, "must not be empty"),
+        0 => errors.invalid(&field, name, "must not be empty"),
         1..=15 => {}
-        _ => complaints.invalid(&field, name, "must be no more than 15 bytes"),
+        _ => errors.invalid(&field, name, "must be no more than 15 bytes"),
     }
-    (LocalTraffic::Interfaces, vec![format!("{name}{rest}")])
+    (LocalTraffic::Interfaces, vec![format!("{name}{suffix}")])
 }
 
-/// The mode, and the section that belongs to it.
-fn mode(document: &Document, complaints: &mut Complaints) -> (Mode, Rules) {
+/// Parses `mode`. Returns the proxy mode and the configuration section that applies to it.
+fn parse_mode(document: &KubeProxyConfiguration, errors: &mut ValidationErrors) -> (Mode, BackendConfig) {
     match document.mode.as_str() {
         "nftables" => (Mode::Nftables, document.nftables.clone()),
         "" | "iptables" | "ipvs" => (Mode::Nftables, document.iptables.clone()),
         "userspace" => (Mode::Userspace, document.iptables.clone()),
         other => {
             let reason = "must be iptables, ipvs, nftables or blank (blank means the best-available proxy [currently nftables])";
-            complaints.invalid("ProxyMode", other, reason);
-            (Mode::Nftables, Rules::default())
+            errors.invalid("ProxyMode", other, reason);
+            (Mode::Nftables, BackendConfig::default())
         }
     }
 }

@@ -1,15 +1,15 @@
 use super::*;
 
-const HEAD: &str = "apiVersion: kubeproxy.config.k8s.io/v1alpha1\nkind: KubeProxyConfiguration\n";
+const TYPE_META: &str = "apiVersion: kubeproxy.config.k8s.io/v1alpha1\nkind: KubeProxyConfiguration\n";
 
-fn read(more: &str) -> Result<Settings> {
-    Settings::from_yaml(&format!("{HEAD}{more}"))
+fn parse_config(fields: &str) -> Result<Settings> {
+    Settings::from_yaml(&format!("{TYPE_META}{fields}"))
 }
 
-/// As `kubeadm` writes it.
+/// The input is a configuration as `kubeadm` writes it.
 #[test]
-fn what_is_null_empty_or_zero_is_the_default() {
-    let settings = read(
+fn proxy_config_defaults_null_empty_and_zero_fields() {
+    let settings = parse_config(
         "bindAddress: 0.0.0.0\nbindAddressHardFail: false\nclientConnection:\n  acceptContentTypes: ''\n  burst: 0\n  \
          kubeconfig: /var/lib/kube-proxy/kubeconfig.conf\n  qps: 0\nclusterCIDR: 10.244.0.0/16,fd00::/56\nconfigSyncPeriod: 0s\n\
          conntrack:\n  maxPerCore: null\n  tcpCloseWaitTimeout: null\ndetectLocalMode: ''\nhealthzBindAddress: ''\niptables:\n  \
@@ -29,8 +29,8 @@ fn what_is_null_empty_or_zero_is_the_default() {
 }
 
 #[test]
-fn each_mode_has_its_section() {
-    let settings = read(
+fn proxy_config_reads_section_of_selected_mode() {
+    let settings = parse_config(
         "mode: nftables\nbindAddress: 'fd00::7'\nhealthzBindAddress: '::'\nmetricsBindAddress: 10.0.0.1\nnodePortAddresses: [primary]\n\
          nftables: {masqueradeBit: 3, minSyncPeriod: 1m30s}\niptables: {masqueradeAll: true}\n",
     )
@@ -43,23 +43,24 @@ fn each_mode_has_its_section() {
 }
 
 #[test]
-fn pods_can_be_told_by_their_interfaces() {
-    let prefixed = read("detectLocalMode: InterfaceNamePrefix\ndetectLocal: {interfaceNamePrefix: veth}\nclusterCIDR: 10.0.0.0/8").unwrap();
+fn detect_local_mode_supports_interface_name_and_prefix() {
+    let prefixed = parse_config("detectLocalMode: InterfaceNamePrefix\ndetectLocal: {interfaceNamePrefix: veth}\nclusterCIDR: 10.0.0.0/8").unwrap();
     assert_eq!(prefixed.local_traffic, LocalTraffic::Interfaces);
     assert_eq!(
         (prefixed.proxy.cluster_interfaces, prefixed.proxy.cluster_cidrs),
         (vec!["veth*".into()], vec![])
     );
-    let bridged = read("detectLocalMode: BridgeInterface\ndetectLocal: {bridgeInterface: cbr0}").unwrap();
+    let bridged =
+        parse_config("detectLocalMode: BridgeInterface\ndetectLocal: {bridgeInterface: cbr0}").unwrap();
     assert_eq!(bridged.proxy.cluster_interfaces, ["cbr0"]);
-    let nameless = read("detectLocalMode: BridgeInterface").unwrap_err().to_string();
+    let nameless = parse_config("detectLocalMode: BridgeInterface").unwrap_err().to_string();
     assert!(nameless.ends_with("InterfaceName: Invalid value: \"\": must not be empty"), "{nameless}");
-    assert!(read("detectLocalMode: x").unwrap_err().to_string().contains("Unsupported value: \"x\""));
+    assert!(parse_config("detectLocalMode: x").unwrap_err().to_string().contains("Unsupported value: \"x\""));
 }
 
 #[test]
-fn what_is_wrong_is_named_as_upstream_does() {
-    let reason = |more: &str| read(more).unwrap_err().to_string();
+fn proxy_config_validation_errors_match_upstream() {
+    let reason = |fields: &str| parse_config(fields).unwrap_err().to_string();
     let bit = "KubeProxyConfiguration.MasqueradeBit: Invalid value: \"32\": must be within the range [0, 31]";
     assert_eq!(reason("iptables: {masqueradeBit: 32}"), bit);
     let both = reason("nodePortAddresses: [primary, 10.0.0.0/8]\nhealthzBindAddress: nowhere\n");

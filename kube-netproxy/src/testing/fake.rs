@@ -1,4 +1,4 @@
-//! A dataplane that only remembers.
+//! An in-memory dataplane for tests.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -12,11 +12,11 @@ use crate::{Applied, Change, Changes, Dataplane, Error, Frontend, FrontendKey, R
 /// An in-memory dataplane that records the rules, updating them incrementally like a real one.
 #[derive(Debug, Default)]
 pub struct FakeDataplane {
-    state: Mutex<State>,
+    state: Mutex<FakeState>,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct FakeState {
     version: Option<Version>,
     entries: BTreeMap<Change, Option<Arc<Frontend>>>,
     history: Vec<Applied>,
@@ -24,7 +24,7 @@ struct State {
 }
 
 impl FakeDataplane {
-    /// The frontends in force.
+    /// Returns the currently applied frontends.
     #[must_use]
     pub fn frontends(&self) -> BTreeMap<FrontendKey, Arc<Frontend>> {
         let state = self.state.lock();
@@ -35,7 +35,7 @@ impl FakeDataplane {
         state.entries.iter().filter_map(frontend).collect()
     }
 
-    /// The addresses of endpoints on this node.
+    /// Returns the addresses of endpoints on this node.
     #[must_use]
     pub fn local_endpoints(&self) -> Vec<IpAddr> {
         let address = |change: &Change| match change {
@@ -45,7 +45,7 @@ impl FakeDataplane {
         self.state.lock().entries.keys().filter_map(address).collect()
     }
 
-    /// The statistics of every sync so far.
+    /// Returns the statistics of every sync so far.
     #[must_use]
     pub fn history(&self) -> Vec<Applied> {
         self.state.lock().history.clone()
@@ -64,12 +64,12 @@ impl Dataplane for FakeDataplane {
     }
 
     async fn cleanup(&self) -> Result<()> {
-        *self.state.lock() = State::default();
+        *self.state.lock() = FakeState::default();
         Ok(())
     }
 }
 
-impl State {
+impl FakeState {
     fn apply(&mut self, ruleset: &Ruleset) -> Result<Applied> {
         if self.failures > 0 {
             self.failures -= 1;
@@ -87,26 +87,26 @@ impl State {
             }
         };
         for change in changes {
-            self.change(change, ruleset, &mut applied);
+            self.apply_change(change, ruleset, &mut applied);
         }
         self.version = Some(ruleset.version());
         self.history.push(applied);
         Ok(applied)
     }
 
-    fn change(&mut self, change: Change, ruleset: &Ruleset, applied: &mut Applied) {
-        let wanted = match change {
+    fn apply_change(&mut self, change: Change, ruleset: &Ruleset, applied: &mut Applied) {
+        let desired = match change {
             Change::Frontend(key) => ruleset.frontend(&key).map(|frontend| Some(frontend.clone())),
             Change::LocalEndpoint(address) => ruleset.is_local_endpoint(&address).then_some(None),
         };
-        let known = self.entries.get(&change);
-        if known == wanted.as_ref() {
+        let current = self.entries.get(&change);
+        if current == desired.as_ref() {
             return;
         }
-        applied.removed += usize::from(known.is_some());
-        applied.added += usize::from(wanted.is_some());
-        match wanted {
-            Some(wanted) => self.entries.insert(change, wanted),
+        applied.removed += usize::from(current.is_some());
+        applied.added += usize::from(desired.is_some());
+        match desired {
+            Some(desired) => self.entries.insert(change, desired),
             None => self.entries.remove(&change),
         };
     }

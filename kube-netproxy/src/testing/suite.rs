@@ -1,4 +1,4 @@
-//! What every dataplane has to pass.
+//! The conformance suite that every dataplane must pass.
 #![expect(clippy::unwrap_used, reason = "a suite reports by panicking")]
 
 use std::collections::BTreeMap;
@@ -22,20 +22,20 @@ use crate::{
 /// ```
 ///
 /// # Panics
-/// When the dataplane breaks its contract; the message says where.
+/// Panics if the dataplane violates the `Dataplane` contract; the message names the failed check.
 pub async fn dataplane_suite(dataplane: &dyn Dataplane) {
     dataplane_checks().run(dataplane).await;
 }
 
-/// The checks of [`dataplane_suite`], to select from.
+/// Returns the individual checks of [`dataplane_suite`], so that a subset can be run.
 pub fn dataplane_checks<'a>() -> Suite<dyn Dataplane + 'a> {
     suite![starts_from_nothing, applies_differences, takes_another_ruleset, starts_again_after_cleanup]
 }
 
-const NOTHING: Applied = Applied { rebuilt: false, added: 0, removed: 0 };
+const NO_CHANGES: Applied = Applied { rebuilt: false, added: 0, removed: 0 };
 
-/// Applies an empty ruleset, and then one with two Services, which it returns.
-async fn two_services(dataplane: &dyn Dataplane) -> Ruleset {
+/// Applies an empty ruleset and then a ruleset with two Services, and returns the latter.
+async fn apply_two_services(dataplane: &dyn Dataplane) -> Ruleset {
     let mut ruleset = Ruleset::default();
     dataplane.apply(&ruleset).await.unwrap();
     ruleset.set("default/a", Some(service(1, &[1, 2])));
@@ -49,26 +49,26 @@ async fn starts_from_nothing(dataplane: &dyn Dataplane) {
     dataplane.cleanup().await.expect("cleanup succeeds with nothing there");
     let ruleset = Ruleset::default();
     assert!(dataplane.apply(&ruleset).await.unwrap().rebuilt, "the first application rebuilds");
-    assert_eq!(dataplane.apply(&ruleset).await.unwrap(), NOTHING, "the same ruleset changes nothing");
+    assert_eq!(dataplane.apply(&ruleset).await.unwrap(), NO_CHANGES, "the same ruleset changes nothing");
     dataplane.cleanup().await.unwrap();
 }
 
 async fn applies_differences(dataplane: &dyn Dataplane) {
-    let mut ruleset = two_services(dataplane).await;
-    assert_eq!(dataplane.apply(&ruleset).await.unwrap(), NOTHING, "the same ruleset changes nothing");
+    let mut ruleset = apply_two_services(dataplane).await;
+    assert_eq!(dataplane.apply(&ruleset).await.unwrap(), NO_CHANGES, "the same ruleset changes nothing");
     ruleset.set("default/a", Some(service(1, &[2, 3])));
     let applied = dataplane.apply(&ruleset).await.unwrap();
     assert!(!applied.rebuilt && applied.added > 0, "another endpoint: {applied:?}");
     ruleset.set("default/a", None);
     let applied = dataplane.apply(&ruleset).await.unwrap();
     assert!(!applied.rebuilt && applied.removed > 0, "a service less: {applied:?}");
-    assert_eq!(dataplane.apply(&ruleset).await.unwrap(), NOTHING, "the same ruleset changes nothing");
+    assert_eq!(dataplane.apply(&ruleset).await.unwrap(), NO_CHANGES, "the same ruleset changes nothing");
     dataplane.cleanup().await.unwrap();
 }
 
-/// A clone is equal, but its history is unknown; the dataplane has to compare.
+/// A cloned ruleset has no shared journal, so the dataplane has to do a full comparison.
 async fn takes_another_ruleset(dataplane: &dyn Dataplane) {
-    let mut other = two_services(dataplane).await.clone();
+    let mut other = apply_two_services(dataplane).await.clone();
     other.set("default/c", Some(service(3, &[4])));
     other.set("default/b", None);
     let applied = dataplane.apply(&other).await.unwrap();
@@ -77,14 +77,14 @@ async fn takes_another_ruleset(dataplane: &dyn Dataplane) {
 }
 
 async fn starts_again_after_cleanup(dataplane: &dyn Dataplane) {
-    let ruleset = two_services(dataplane).await;
+    let ruleset = apply_two_services(dataplane).await;
     dataplane.cleanup().await.unwrap();
     let applied = dataplane.apply(&ruleset).await.unwrap();
     assert!(applied.rebuilt && applied.added > 0, "after cleanup: {applied:?}");
     dataplane.cleanup().await.unwrap();
 }
 
-/// A service on loopback addresses, so that any dataplane may bind or program it.
+/// Builds the rules of a Service on loopback addresses, which any dataplane can bind or program.
 fn service(number: u8, endpoints: &[u8]) -> ServiceRules {
     let backend = |number: &u8| Backend { address: IpAddr::from([127, 127, 1, *number]), port: 8080 };
     let backends: Arc<[Backend]> = endpoints.iter().map(backend).collect();

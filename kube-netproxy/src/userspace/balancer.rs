@@ -1,4 +1,4 @@
-//! Which endpoint a connection goes to: round robin, with memory for session affinity.
+//! Round-robin endpoint selection, with session affinity.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -9,10 +9,10 @@ use tokio::time::Instant;
 
 use crate::{Backend, Frontend};
 
-/// Clients remembered at most, per frontend.
-const CLIENTS: usize = 16 * 1024;
+/// Maximum number of session affinity entries per frontend.
+const MAX_AFFINITY_ENTRIES: usize = 16 * 1024;
 
-/// The state of one frontend.
+/// The load-balancing state of one frontend.
 #[derive(Debug)]
 pub(super) struct Balancer {
     frontend: Arc<Frontend>,
@@ -29,34 +29,34 @@ impl Balancer {
         self.frontend = frontend;
     }
 
-    /// Whether connections may still go there.
-    pub(super) fn serves(&self, backend: &Backend) -> bool {
+    /// Whether `backend` is still an endpoint of the frontend.
+    pub(super) fn has_backend(&self, backend: &Backend) -> bool {
         self.frontend.target.backends().binary_search(backend).is_ok()
     }
 
-    /// The number of endpoints.
+    /// Returns the number of endpoints.
     pub(super) fn len(&self) -> usize {
         self.frontend.target.backends().len()
     }
 
-    /// Where a new connection goes. A client with affinity that `retry`s leaves the endpoint it had.
+    /// Picks the endpoint for a new connection. With `retry`, a client with session affinity moves to the
+    /// next endpoint.
     pub(super) fn pick(&mut self, client: IpAddr, now: Instant, retry: bool) -> Option<Backend> {
         let Some(seconds) = self.frontend.affinity else {
             return self.next();
         };
-        let lifetime = Duration::from_secs(seconds.into());
-        let known = self
-            .clients
-            .get(&client)
-            .filter(|(backend, seen)| !retry && now.duration_since(*seen) < lifetime && self.serves(backend));
-        let backend = match known {
+        let affinity_timeout = Duration::from_secs(seconds.into());
+        let affinity = self.clients.get(&client).filter(|(backend, last_used)| {
+            !retry && now.duration_since(*last_used) < affinity_timeout && self.has_backend(backend)
+        });
+        let backend = match affinity {
             Some((backend, _)) => *backend,
             None => self.next()?,
         };
-        if self.clients.len() >= CLIENTS && !self.clients.contains_key(&client) {
-            self.clients.retain(|_, (_, seen)| now.duration_since(*seen) < lifetime);
+        if self.clients.len() >= MAX_AFFINITY_ENTRIES && !self.clients.contains_key(&client) {
+            self.clients.retain(|_, (_, last_used)| now.duration_since(*last_used) < affinity_timeout);
         }
-        if self.clients.len() < CLIENTS || self.clients.contains_key(&client) {
+        if self.clients.len() < MAX_AFFINITY_ENTRIES || self.clients.contains_key(&client) {
             self.clients.insert(client, (backend, now));
         }
         Some(backend)
@@ -64,9 +64,9 @@ impl Balancer {
 
     fn next(&mut self) -> Option<Backend> {
         let backends = self.frontend.target.backends();
-        let at = self.next.checked_rem(backends.len())?;
-        self.next = at + 1;
-        backends.get(at).copied()
+        let index = self.next.checked_rem(backends.len())?;
+        self.next = index + 1;
+        backends.get(index).copied()
     }
 }
 
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn takes_turns() {
+    async fn balancer_picks_endpoints_round_robin() {
         let mut balancer = Balancer::new(frontend(&[1, 2, 3], None));
         let client = IpAddr::from([1, 1, 1, 1]);
         let mut picked: Vec<_> = (0..6).map_while(|_| balancer.pick(client, Instant::now(), false)).collect();
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn affinity_lasts_until_time_or_endpoint_are_gone() {
+    async fn session_affinity_ends_on_timeout_or_endpoint_removal() {
         let mut balancer = Balancer::new(frontend(&[1, 2], Some(10)));
         let client = IpAddr::from([1, 1, 1, 1]);
         let pick = |balancer: &mut Balancer, retry| balancer.pick(client, Instant::now(), retry).unwrap();

@@ -1,4 +1,4 @@
-//! Listeners that follow a ruleset.
+//! The userspace dataplane: opens and closes listeners to match a ruleset.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -43,54 +43,55 @@ impl Default for UserspaceConfig {
     }
 }
 
-/// A dataplane of listeners on the loopback interface. Dropping it closes them.
+/// A dataplane that proxies Services through listeners on the loopback interface. Dropping it closes the listeners.
 ///
-/// SCTP is not supported: there is no socket type for it here.
+/// SCTP is not supported, because no SCTP socket type is available here.
 #[derive(Debug)]
 pub struct Userspace {
     config: UserspaceConfig,
-    slots: Arc<Semaphore>,
+    connection_permits: Arc<Semaphore>,
     state: tokio::sync::Mutex<Option<Version>>,
-    listeners: Mutex<BTreeMap<FrontendKey, Listener>>,
+    listeners: Mutex<BTreeMap<FrontendKey, FrontendListener>>,
 }
 
 #[derive(Debug)]
-struct Listener {
+struct FrontendListener {
     service: Arc<str>,
     address: SocketAddr,
     balancer: Arc<Mutex<Balancer>>,
-    _end: DropGuard,
+    _shutdown: DropGuard,
 }
 
 impl Userspace {
-    /// A dataplane without listeners. Applying rules needs a tokio runtime.
+    /// Creates a dataplane without listeners. Applying rules requires a tokio runtime.
     #[must_use]
     pub fn new(config: UserspaceConfig) -> Self {
         Self {
-            slots: Arc::new(Semaphore::new(config.connections.clamp(1, Semaphore::MAX_PERMITS))),
+            connection_permits: Arc::new(Semaphore::new(config.connections.clamp(1, Semaphore::MAX_PERMITS))),
             config,
             state: tokio::sync::Mutex::new(None),
             listeners: Mutex::default(),
         }
     }
 
-    /// Where the service `namespace/name` is served, by its port, preferring the stand-in for its cluster IP.
+    /// Returns the listener address for a port of the Service `namespace/name`, preferring the listener for
+    /// its cluster IP.
     #[must_use]
     pub fn address_of(&self, service: &str, port: u16) -> Option<SocketAddr> {
         let listeners = self.listeners.lock();
-        let matches = |key: &FrontendKey, listener: &Listener| {
+        let matches = |key: &FrontendKey, listener: &FrontendListener| {
             key.port == port && listener.service.rsplit_once(':').is_some_and(|(name, _)| name == service)
         };
         listeners.iter().find(|(key, listener)| matches(key, listener)).map(|(_, listener)| listener.address)
     }
 
-    /// Where a frontend is served.
+    /// Returns the listener address of a frontend.
     #[must_use]
     pub fn address(&self, key: &FrontendKey) -> Option<SocketAddr> {
         self.listeners.lock().get(key).map(|listener| listener.address)
     }
 
-    async fn change(&self, key: FrontendKey, ruleset: &Ruleset, applied: &mut Applied) -> Result<()> {
+    async fn sync_frontend(&self, key: FrontendKey, ruleset: &Ruleset, applied: &mut Applied) -> Result<()> {
         let Some(frontend) = ruleset.frontend(&key) else {
             applied.removed += usize::from(self.listeners.lock().remove(&key).is_some());
             return Ok(());
@@ -102,7 +103,7 @@ impl Userspace {
             return Ok(());
         }
         let balancer = Arc::new(Mutex::new(Balancer::new(frontend.clone())));
-        let end = CancellationToken::new();
+        let shutdown = CancellationToken::new();
         let address = match key.protocol {
             Protocol::Tcp => {
                 let listener = bind(&key, TcpListener::bind).await?;
@@ -110,9 +111,9 @@ impl Userspace {
                 let serve = tcp::serve(
                     listener,
                     balancer.clone(),
-                    self.slots.clone(),
+                    self.connection_permits.clone(),
                     self.config.clone(),
-                    end.clone(),
+                    shutdown.clone(),
                 );
                 tokio::spawn(serve);
                 address
@@ -120,21 +121,26 @@ impl Userspace {
             Protocol::Udp => {
                 let socket = bind(&key, UdpSocket::bind).await?;
                 let address = socket.local_addr();
-                tokio::spawn(udp::serve(socket, balancer.clone(), self.config.clone(), end.clone()));
+                tokio::spawn(udp::serve(socket, balancer.clone(), self.config.clone(), shutdown.clone()));
                 address
             }
             Protocol::Sctp => return Ok(()),
         };
         let address = address.map_err(Error::io("get the local address of a listener"))?;
-        let listener =
-            Listener { service: frontend.service.clone(), address, balancer, _end: end.drop_guard() };
+        let listener = FrontendListener {
+            service: frontend.service.clone(),
+            address,
+            balancer,
+            _shutdown: shutdown.drop_guard(),
+        };
         self.listeners.lock().insert(key, listener);
         applied.added += 1;
         Ok(())
     }
 }
 
-/// Binds the wanted address where that is possible without privileges, else any port.
+/// Binds the frontend's own address and port if that is possible without privileges, and otherwise an
+/// ephemeral loopback port.
 async fn bind<T, F: Future<Output = std::io::Result<T>>>(
     key: &FrontendKey,
     open: impl Fn(SocketAddr) -> F,
@@ -143,11 +149,11 @@ async fn bind<T, F: Future<Output = std::io::Result<T>>>(
         Family::V4 => Ipv4Addr::LOCALHOST.into(),
         Family::V6 => Ipv6Addr::LOCALHOST.into(),
     };
-    let wanted = match key.destination {
+    let preferred = match key.destination {
         Destination::NodePort(_) => Some(loopback),
         Destination::Address(address) => Some(address).filter(IpAddr::is_loopback),
     };
-    if let Some(address) = wanted {
+    if let Some(address) = preferred {
         match open((address, key.port).into()).await {
             Ok(bound) => return Ok(bound),
             Err(error) => {
@@ -160,12 +166,12 @@ async fn bind<T, F: Future<Output = std::io::Result<T>>>(
 
 #[async_trait]
 impl Dataplane for Userspace {
-    /// Not atomic over several services: each listener changes on its own.
+    /// Applies the ruleset one listener at a time, so the update is not atomic across Services.
     async fn apply(&self, ruleset: &Ruleset) -> Result<Applied> {
         let mut state = self.state.lock().await;
         let mut applied = Applied { rebuilt: state.is_none(), ..Applied::default() };
         let keys: Vec<FrontendKey> = match ruleset.changes_since(state.take()) {
-            Changes::These(these) => these.into_iter().filter_map(frontend_of).collect(),
+            Changes::These(these) => these.into_iter().filter_map(frontend_key).collect(),
             Changes::All => {
                 let mut keys: Vec<_> = self.listeners.lock().keys().copied().collect();
                 keys.extend(ruleset.frontends().map(|(key, _)| *key));
@@ -175,7 +181,7 @@ impl Dataplane for Userspace {
             }
         };
         for key in keys {
-            self.change(key, ruleset, &mut applied).await?;
+            self.sync_frontend(key, ruleset, &mut applied).await?;
         }
         *state = Some(ruleset.version());
         Ok(applied)
@@ -188,7 +194,7 @@ impl Dataplane for Userspace {
     }
 }
 
-fn frontend_of(change: Change) -> Option<FrontendKey> {
+fn frontend_key(change: Change) -> Option<FrontendKey> {
     match change {
         Change::Frontend(key) => Some(key),
         Change::LocalEndpoint(_) => None,

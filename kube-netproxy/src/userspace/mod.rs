@@ -1,8 +1,9 @@
-//! A dataplane of sockets, for processes without privileges.
+//! A userspace socket proxy, for processes without privileges.
 //!
-//! A virtual address can be reached only if the kernel rewrites packets, which takes privileges. So every service port gets a
-//! listener on the loopback interface instead, and [`Userspace::address_of`] says where. Addresses within 127.0.0.0/8 need no
-//! configuration on Linux: a cluster whose service range lies there has working cluster IPs even so.
+//! A virtual IP is reachable only if the kernel rewrites packets, which requires privileges. Every Service
+//! port therefore gets a listener on the loopback interface, and [`Userspace::address_of`] returns its
+//! address. Addresses in 127.0.0.0/8 need no configuration on Linux, so cluster IPs still work if the Service
+//! CIDR is in that range.
 
 mod balancer;
 mod dataplane;

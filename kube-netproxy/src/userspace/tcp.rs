@@ -1,4 +1,4 @@
-//! Carries TCP connections to endpoints.
+//! Proxies TCP connections to endpoints.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -13,19 +13,19 @@ use tokio_util::sync::CancellationToken;
 use super::UserspaceConfig;
 use super::balancer::Balancer;
 
-/// Accepts until `shutdown`; connections that are under way live on.
+/// Accepts connections until `shutdown`. Established connections stay open.
 pub(super) async fn serve(
     listener: TcpListener,
     balancer: Arc<Mutex<Balancer>>,
-    slots: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     config: UserspaceConfig,
     shutdown: CancellationToken,
 ) {
     loop {
-        // The slot is taken first, so that more connections than allowed wait in the kernel's queue.
+        // Acquire the permit before accepting, so that excess connections wait in the listen backlog.
         let accepted = async {
-            let slot = slots.clone().acquire_owned().await.ok()?;
-            Some((slot, listener.accept().await))
+            let permit = permits.clone().acquire_owned().await.ok()?;
+            Some((permit, listener.accept().await))
         };
         let accepted = tokio::select! {
             biased;
@@ -34,15 +34,15 @@ pub(super) async fn serve(
         };
         match accepted {
             None => return,
-            Some((slot, Ok((stream, client)))) => {
+            Some((permit, Ok((stream, client)))) => {
                 let balancer = balancer.clone();
                 let config = config.clone();
                 tokio::spawn(async move {
-                    carry(stream, client, &balancer, &config).await;
-                    drop(slot);
+                    proxy_connection(stream, client, &balancer, &config).await;
+                    drop(permit);
                 });
             }
-            // Usually too many open files: give the others time to end.
+            // Usually the file descriptor limit: back off so that other connections can close.
             Some((_, Err(error))) => {
                 tracing::debug!(%error, "failed to accept connection");
                 tokio::time::sleep(config.connect_timeout / 100).await;
@@ -51,7 +51,7 @@ pub(super) async fn serve(
     }
 }
 
-async fn carry(
+async fn proxy_connection(
     mut client: TcpStream,
     peer: SocketAddr,
     balancer: &Mutex<Balancer>,
@@ -61,15 +61,15 @@ async fn carry(
         Some(mut endpoint) => {
             let _ = client.set_nodelay(true);
             let _ = endpoint.set_nodelay(true);
-            // Either side may end as it likes; there is nobody to tell.
+            // Either side may close or reset the connection, so errors are not worth reporting.
             let _ = copy_bidirectional(&mut client, &mut endpoint).await;
         }
-        // Ending with a reset is the closest thing to refusing.
+        // Closing with a TCP reset is the closest equivalent to refusing the connection.
         None => drop(client.set_zero_linger()),
     }
 }
 
-/// Tries each endpoint at most once.
+/// Connects to an endpoint, trying each at most once.
 async fn connect(
     peer: SocketAddr,
     balancer: &Mutex<Balancer>,

@@ -1,4 +1,4 @@
-//! Carries UDP packets to endpoints: every client address gets a socket of its own towards its endpoint.
+//! Proxies UDP datagrams to endpoints, with a separate endpoint socket for each client address.
 
 use std::collections::HashMap;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -13,16 +13,16 @@ use super::UserspaceConfig;
 use super::balancer::Balancer;
 use crate::Backend;
 
-const LARGEST: usize = 64 * 1024;
+const MAX_DATAGRAM: usize = 64 * 1024;
 
-struct Session {
+struct UdpSession {
     backend: Backend,
     socket: Arc<UdpSocket>,
-    seen: Arc<Mutex<Instant>>,
+    last_active: Arc<Mutex<Instant>>,
     _reader: DropGuard,
 }
 
-/// Serves until `shutdown`.
+/// Proxies datagrams until `shutdown`.
 pub(super) async fn serve(
     listener: UdpSocket,
     balancer: Arc<Mutex<Balancer>>,
@@ -30,25 +30,26 @@ pub(super) async fn serve(
     shutdown: CancellationToken,
 ) {
     let listener = Arc::new(listener);
-    let mut sessions: HashMap<SocketAddr, Session> = HashMap::new();
-    let mut buffer = vec![0; LARGEST];
+    let mut sessions: HashMap<SocketAddr, UdpSession> = HashMap::new();
+    let mut buffer = vec![0; MAX_DATAGRAM];
     loop {
         let received = tokio::select! {
             biased;
             () = shutdown.cancelled() => return,
             received = listener.recv_from(&mut buffer) => received,
         };
-        // A client that is gone shows as an error of this socket; it means nothing for the others.
+        // A client that has gone away causes a receive error, which does not affect other clients.
         let Ok((length, client)) = received else { continue };
-        let usable = sessions.get(&client).is_some_and(|session| balancer.lock().serves(&session.backend));
+        let usable =
+            sessions.get(&client).is_some_and(|session| balancer.lock().has_backend(&session.backend));
         if !usable {
             sessions.remove(&client);
-            make_room(&mut sessions, &config);
-            let Some(session) = open(&listener, client, &balancer, &config).await else { continue };
+            evict_sessions(&mut sessions, &config);
+            let Some(session) = open_session(&listener, client, &balancer, &config).await else { continue };
             sessions.insert(client, session);
         }
         if let (Some(session), Some(packet)) = (sessions.get(&client), buffer.get(..length)) {
-            *session.seen.lock() = Instant::now();
+            *session.last_active.lock() = Instant::now();
             if let Err(error) = session.socket.send(packet).await {
                 tracing::debug!(backend = %session.backend, %error, "failed to send datagram to endpoint");
             }
@@ -56,26 +57,26 @@ pub(super) async fn serve(
     }
 }
 
-/// Forgets clients that are silent, and when that is not enough, the one that is silent the longest.
-fn make_room(sessions: &mut HashMap<SocketAddr, Session>, config: &UserspaceConfig) {
+/// When the session table is full, evicts timed-out sessions and, if that is not enough, the longest idle session.
+fn evict_sessions(sessions: &mut HashMap<SocketAddr, UdpSession>, config: &UserspaceConfig) {
     if sessions.len() < config.udp_sessions {
         return;
     }
     let now = Instant::now();
-    sessions.retain(|_, session| now.duration_since(*session.seen.lock()) < config.udp_timeout);
+    sessions.retain(|_, session| now.duration_since(*session.last_active.lock()) < config.udp_timeout);
     if sessions.len() >= config.udp_sessions {
         let oldest =
-            sessions.iter().min_by_key(|(_, session)| *session.seen.lock()).map(|(client, _)| *client);
+            sessions.iter().min_by_key(|(_, session)| *session.last_active.lock()).map(|(client, _)| *client);
         oldest.and_then(|client| sessions.remove(&client));
     }
 }
 
-async fn open(
+async fn open_session(
     listener: &Arc<UdpSocket>,
     client: SocketAddr,
     balancer: &Mutex<Balancer>,
     config: &UserspaceConfig,
-) -> Option<Session> {
+) -> Option<UdpSession> {
     let now = Instant::now();
     let backend = balancer.lock().pick(client.ip(), now, false)?;
     let any: SocketAddr = match backend.address.is_ipv4() {
@@ -84,30 +85,31 @@ async fn open(
     };
     let socket = Arc::new(UdpSocket::bind(any).await.ok()?);
     socket.connect((backend.address, backend.port)).await.ok()?;
-    let (seen, end) = (Arc::new(Mutex::new(now)), CancellationToken::new());
-    let back = answer(listener.clone(), client, socket.clone(), seen.clone(), config.udp_timeout);
-    tokio::spawn(end.clone().run_until_cancelled_owned(back));
-    Some(Session { backend, socket, seen, _reader: end.drop_guard() })
+    let (last_active, shutdown) = (Arc::new(Mutex::new(now)), CancellationToken::new());
+    let relay =
+        relay_replies(listener.clone(), client, socket.clone(), last_active.clone(), config.udp_timeout);
+    tokio::spawn(shutdown.clone().run_until_cancelled_owned(relay));
+    Some(UdpSession { backend, socket, last_active, _reader: shutdown.drop_guard() })
 }
 
-/// Carries answers back until the client was silent for long enough.
-async fn answer(
+/// Relays the endpoint's replies to the client until the session has been idle for `idle_timeout`.
+async fn relay_replies(
     listener: Arc<UdpSocket>,
     client: SocketAddr,
     socket: Arc<UdpSocket>,
-    seen: Arc<Mutex<Instant>>,
-    idle: std::time::Duration,
+    last_active: Arc<Mutex<Instant>>,
+    idle_timeout: std::time::Duration,
 ) {
-    let mut buffer = vec![0; LARGEST];
+    let mut buffer = vec![0; MAX_DATAGRAM];
     loop {
-        match timeout(idle, socket.recv(&mut buffer)).await {
+        match timeout(idle_timeout, socket.recv(&mut buffer)).await {
             Ok(Ok(length)) => {
-                *seen.lock() = Instant::now();
+                *last_active.lock() = Instant::now();
                 let _ = listener.send_to(buffer.get(..length).unwrap_or_default(), client).await;
             }
-            // Nobody listens at the endpoint; the client learns of it by silence, as with any lost packet.
+            // The endpoint's port is closed. The client just gets no reply, as with any lost packet.
             Ok(Err(_)) => {}
-            Err(_) if seen.lock().elapsed() >= idle => return,
+            Err(_) if last_active.lock().elapsed() >= idle_timeout => return,
             Err(_) => {}
         }
     }

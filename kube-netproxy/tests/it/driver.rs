@@ -1,4 +1,4 @@
-//! The driver between a cluster and a dataplane.
+//! Tests of the proxy's sync loop, with a fake API server and a fake dataplane.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,11 +11,11 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::cluster::{Cluster, shown};
-use crate::objects::{config, named, service, slice};
+use crate::fake_apiserver::{FakeApiServer, with_resource_version};
+use crate::objects::{config, named_service, service, slice};
 
-struct Running {
-    cluster: Cluster,
+struct ProxyFixture {
+    cluster: FakeApiServer,
     dataplane: Arc<FakeDataplane>,
     status: watch::Receiver<Status>,
     metrics: Metrics,
@@ -23,52 +23,57 @@ struct Running {
     task: tokio::task::JoinHandle<kube_netproxy::Result<()>>,
 }
 
-fn start(dataplane: Arc<FakeDataplane>) -> Running {
-    start_beside(dataplane, &[])
+fn start(dataplane: Arc<FakeDataplane>) -> ProxyFixture {
+    start_with_objects(dataplane, &[])
 }
 
-/// Starts over a cluster that has these services and slices too.
-fn start_beside(dataplane: Arc<FakeDataplane>, others: &[Value]) -> Running {
+/// Starts a proxy on a cluster that also lists `others` among its Services and EndpointSlices.
+fn start_with_objects(dataplane: Arc<FakeDataplane>, others: &[Value]) -> ProxyFixture {
     let web = service(json!({"clusterIP": "10.96.0.10", "ports": [{"port": 80}]}));
     let both = slice("TCP", 8080, &["10.0.1.2", "10.0.2.2"]);
     let with = |object| others.iter().cloned().chain([object]).collect();
-    let cluster = Cluster::new(with(shown(&web, 1)), with(shown(&both, 1)));
+    let cluster =
+        FakeApiServer::new(with(with_resource_version(&web, 1)), with(with_resource_version(&both, 1)));
     let proxy = Proxy::new(cluster.client(), dataplane.clone(), config());
     let (status, metrics, shutdown) = (proxy.status(), proxy.metrics(), CancellationToken::new());
     let task = tokio::spawn(proxy.run(shutdown.clone()));
-    Running { cluster, dataplane, status, metrics, shutdown, task }
+    ProxyFixture { cluster, dataplane, status, metrics, shutdown, task }
 }
 
-impl Running {
-    async fn synced(&mut self, times: u64) {
+impl ProxyFixture {
+    async fn wait_for_syncs(&mut self, times: u64) {
         let wait = self.status.wait_for(|status| status.syncs >= times);
         tokio::time::timeout(Duration::from_secs(60), wait).await.expect("in time").expect("running");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn applies_what_is_there_and_what_changes() {
+async fn proxy_syncs_initial_state_and_later_changes() {
     let mut running = start(Arc::default());
-    running.synced(1).await;
+    running.wait_for_syncs(1).await;
     assert!(running.status.borrow().ready);
     let history = running.dataplane.history();
     assert_eq!((history.len(), history[0].rebuilt), (1, true), "nothing is applied before all is known");
-    let backends = |running: &Running| {
+    let backends = |running: &ProxyFixture| {
         let frontends = running.dataplane.frontends();
         frontends.values().map(|frontend| frontend.target.backends().len()).collect::<Vec<_>>()
     };
     assert_eq!(backends(&running), [2]);
 
-    running.cluster.send("MODIFIED", shown(&slice("TCP", 8080, &["10.0.1.2"]), 2));
-    running.synced(2).await;
+    running.cluster.send("MODIFIED", with_resource_version(&slice("TCP", 8080, &["10.0.1.2"]), 2));
+    running.wait_for_syncs(2).await;
     assert_eq!(backends(&running), [1]);
-    running
-        .cluster
-        .send("ADDED", shown(&named("two", json!({"clusterIP": "10.96.0.11", "ports": [{"port": 80}]})), 3));
-    running.synced(3).await;
+    running.cluster.send(
+        "ADDED",
+        with_resource_version(
+            &named_service("two", json!({"clusterIP": "10.96.0.11", "ports": [{"port": 80}]})),
+            3,
+        ),
+    );
+    running.wait_for_syncs(3).await;
     assert_eq!(backends(&running), [1, 0]);
-    running.cluster.send("DELETED", shown(&service(json!({})), 4));
-    running.synced(4).await;
+    running.cluster.send("DELETED", with_resource_version(&service(json!({})), 4));
+    running.wait_for_syncs(4).await;
     assert_eq!(backends(&running), [0]);
 
     running.shutdown.cancel();
@@ -76,18 +81,18 @@ async fn applies_what_is_there_and_what_changes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_makes_no_sense_stops_nobody_and_keeps_its_rules() {
-    let odd = |name: &str| json!({"metadata": {"namespace": "default", "name": name, "resourceVersion": "2"}, "spec": "x", "ports": "x"});
-    let mut running = start_beside(Arc::default(), &[odd("odd")]);
-    running.synced(1).await;
-    let sizes = |running: &Running| {
+async fn proxy_keeps_rules_of_undecodable_objects() {
+    let undecodable = |name: &str| json!({"metadata": {"namespace": "default", "name": name, "resourceVersion": "2"}, "spec": "x", "ports": "x"});
+    let mut running = start_with_objects(Arc::default(), &[undecodable("odd")]);
+    running.wait_for_syncs(1).await;
+    let sizes = |running: &ProxyFixture| {
         let frontends = running.dataplane.frontends();
         frontends.values().map(|frontend| frontend.target.backends().len()).collect::<Vec<_>>()
     };
     assert_eq!(sizes(&running), [2]);
-    running.cluster.send("MODIFIED", odd("web"));
-    let two = named("two", json!({"clusterIP": "10.96.0.11", "ports": [{"port": 80}]}));
-    running.cluster.send("ADDED", shown(&two, 3));
+    running.cluster.send("MODIFIED", undecodable("web"));
+    let two = named_service("two", json!({"clusterIP": "10.96.0.11", "ports": [{"port": 80}]}));
+    running.cluster.send("ADDED", with_resource_version(&two, 3));
     let wait = running.status.wait_for(|status| status.services == 2);
     tokio::time::timeout(Duration::from_secs(60), wait).await.expect("in time").expect("running");
     assert_eq!(sizes(&running), [2, 0]);
@@ -96,37 +101,37 @@ async fn what_makes_no_sense_stops_nobody_and_keeps_its_rules() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn tries_again_after_failures() {
+async fn proxy_retries_failed_syncs() {
     let dataplane = Arc::<FakeDataplane>::default();
     dataplane.fail(3);
     let mut running = start(dataplane);
-    running.synced(1).await;
+    running.wait_for_syncs(1).await;
     assert_eq!(running.dataplane.frontends().len(), 1);
     assert_eq!(running.status.borrow().failures, 0);
     running.shutdown.cancel();
     running.task.await.expect("no panic").expect("no error");
 }
 
-/// What a load balancer is told.
+/// Checks the responses that a load balancer gets from `healthCheckNodePort`.
 #[tokio::test]
-async fn health_checks_tell_of_endpoints_here() {
-    // A port that was free a moment ago.
+async fn health_check_node_port_reports_local_endpoints() {
+    // Pick a free port by binding and releasing it.
     let free =
         tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port").local_addr().expect("an address");
-    let balanced = |policy: &str| {
-        named(
+    let load_balancer = |policy: &str| {
+        named_service(
             "lb",
             json!({"type": "LoadBalancer", "clusterIP": "10.96.0.12", "externalTrafficPolicy": policy,
             "healthCheckNodePort": free.port(), "ports": [{"port": 80}]}),
         )
     };
-    let cluster = Cluster::new(vec![shown(&balanced("Local"), 1)], vec![]);
+    let cluster = FakeApiServer::new(vec![with_resource_version(&load_balancer("Local"), 1)], vec![]);
     let ports = HealthPorts::new(vec![free.ip()], Duration::from_secs(60));
     let proxy =
         Proxy::new(cluster.client(), Arc::<FakeDataplane>::default(), config()).with_health_checks(ports);
     let (mut status, shutdown) = (proxy.status(), CancellationToken::new());
     tokio::spawn(proxy.run(shutdown.clone()));
-    let ask = async || {
+    let probe = async || {
         let mut stream = tokio::net::TcpStream::connect(free).await.ok()?;
         stream.write_all(b"GET / HTTP/1.1\r\nhost: x\r\n\r\n").await.ok()?;
         let mut text = String::new();
@@ -138,28 +143,31 @@ async fn health_checks_tell_of_endpoints_here() {
         drop(tokio::time::timeout(Duration::from_secs(20), wait).await.expect("in time").expect("running"));
     };
     synced(1).await;
-    let none = until(&ask, "503").await;
+    let none = wait_for_status(&probe, "503").await;
     assert!(
         none.contains("x-load-balancing-endpoint-weight: 0") && none.contains("\"localEndpoints\": 0"),
         "{none}"
     );
     let endpoints = json!([{"addresses": ["10.0.1.2"], "nodeName": "here"}, {"addresses": ["10.0.1.3"], "nodeName": "there"}]);
-    cluster.send("ADDED", shown(&crate::objects::slice_of("lb", "TCP", 80, endpoints), 2));
-    let one = until(&ask, "200").await;
+    cluster.send(
+        "ADDED",
+        with_resource_version(&crate::objects::slice_for_service("lb", "TCP", 80, endpoints), 2),
+    );
+    let one = wait_for_status(&probe, "200").await;
     assert!(one.contains("\"localEndpoints\": 1,\n\t\"serviceProxyHealthy\": true"), "{one}");
-    cluster.send("MODIFIED", shown(&balanced("Cluster"), 3));
+    cluster.send("MODIFIED", with_resource_version(&load_balancer("Cluster"), 3));
     synced(3).await;
-    tokio::time::timeout(Duration::from_secs(20), async { while ask().await.is_some() {} })
+    tokio::time::timeout(Duration::from_secs(20), async { while probe().await.is_some() {} })
         .await
         .expect("closed");
     shutdown.cancel();
 }
 
-/// Asks until the status is the wanted one.
-async fn until(ask: &impl AsyncFn() -> Option<String>, status: &str) -> String {
+/// Repeats the request until the response has the given HTTP status.
+async fn wait_for_status(probe: &impl AsyncFn() -> Option<String>, status: &str) -> String {
     let answer = async {
         loop {
-            if let Some(text) = ask().await.filter(|text| text.starts_with(&format!("HTTP/1.1 {status}"))) {
+            if let Some(text) = probe().await.filter(|text| text.starts_with(&format!("HTTP/1.1 {status}"))) {
                 return text;
             }
         }
@@ -168,11 +176,11 @@ async fn until(ask: &impl AsyncFn() -> Option<String>, status: &str) -> String {
 }
 
 #[tokio::test(start_paused = true)]
-async fn counts_under_upstreams_names() {
+async fn proxy_metrics_use_upstream_names() {
     let mut running = start(Arc::default());
     let mut registry = prometheus_client::registry::Registry::default();
     running.metrics.register(&mut registry);
-    running.synced(1).await;
+    running.wait_for_syncs(1).await;
     let mut text = String::new();
     prometheus_client::encoding::text::encode(&mut text, &registry).expect("metrics");
     for line in [
@@ -187,12 +195,12 @@ async fn counts_under_upstreams_names() {
     running.shutdown.cancel();
 }
 
-/// Takes rules, but nothing before them.
+/// A dataplane whose `prepare` fails and whose `apply` succeeds.
 #[derive(Debug)]
-struct Unprepared;
+struct FailingPrepareDataplane;
 
 #[async_trait]
-impl Dataplane for Unprepared {
+impl Dataplane for FailingPrepareDataplane {
     async fn prepare(&self) -> Result<()> {
         Err(Error::Io { action: "prepare", source: std::io::ErrorKind::Interrupted.into() })
     }
@@ -207,9 +215,9 @@ impl Dataplane for Unprepared {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_failure_before_the_rules_are_known_is_no_end() {
-    let cluster = Cluster::new(vec![], vec![]);
-    let proxy = Proxy::new(cluster.client(), Arc::new(Unprepared), config());
+async fn proxy_continues_after_prepare_fails() {
+    let cluster = FakeApiServer::new(vec![], vec![]);
+    let proxy = Proxy::new(cluster.client(), Arc::new(FailingPrepareDataplane), config());
     let (mut status, shutdown) = (proxy.status(), CancellationToken::new());
     let task = tokio::spawn(proxy.run(shutdown.clone()));
     let wait = status.wait_for(|status| status.ready);
@@ -219,6 +227,6 @@ async fn a_failure_before_the_rules_are_known_is_no_end() {
 }
 
 #[tokio::test]
-async fn the_fake_passes_the_suite() {
+async fn fake_dataplane_passes_conformance_suite() {
     dataplane_suite(&FakeDataplane::default()).await;
 }

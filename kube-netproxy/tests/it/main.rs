@@ -1,20 +1,20 @@
-//! Tests of the crate against real parts. Those named `root_*` make network namespaces of their own and never touch the one
-//! they are started in.
+//! Integration tests. Tests named `root_*` create their own network namespaces and never touch the namespace
+//! they start in.
 
 #![expect(clippy::unwrap_used, reason = "a failed test panics")]
 
-mod cluster;
+mod capacity;
+mod connections;
+mod convergence;
 mod dns;
 mod driver;
-mod families;
-mod history;
-mod lasting;
+mod dual_stack;
+mod fake_apiserver;
 mod network;
 mod nftables;
 mod objects;
 mod policies;
-mod room;
-mod safety;
 mod sctp;
+mod security;
 mod tables;
 mod userspace;

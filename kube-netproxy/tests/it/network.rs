@@ -1,4 +1,4 @@
-//! A small network: a node, pods behind it, and a client outside, each in a network namespace of its own.
+//! A test network: a node, its pods and an external client, each in its own network namespace.
 
 use std::io::{Read, Write};
 use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream, UdpSocket};
@@ -9,17 +9,17 @@ use std::time::Duration;
 use rustix::thread::{UnshareFlags, gettid};
 use test_support::{require_programs, require_root};
 
-type Work = Box<dyn FnOnce() + Send>;
+type NetNsTask = Box<dyn FnOnce() + Send>;
 
-/// A network namespace and the thread that lives in it.
+/// A network namespace, with a thread that runs closures in it.
 pub(crate) struct NetNs {
-    work: mpsc::Sender<Work>,
+    work: mpsc::Sender<NetNsTask>,
     id: String,
 }
 
 impl NetNs {
     pub(crate) fn new() -> Self {
-        let (work, queue) = mpsc::channel::<Work>();
+        let (work, queue) = mpsc::channel::<NetNsTask>();
         let (ready, id) = mpsc::channel();
         std::thread::spawn(move || {
             #[expect(deprecated, reason = "safe: the namespace of file descriptors is not unshared")]
@@ -32,14 +32,14 @@ impl NetNs {
         namespace
     }
 
-    /// Runs something inside.
+    /// Runs a closure in the namespace.
     pub(crate) fn run<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
         let (done, result) = mpsc::channel();
         self.work.send(Box::new(move || drop(done.send(work())))).expect("the thread lives");
         result.recv().expect("the work did not panic")
     }
 
-    /// Runs a shell command inside and gives what it prints.
+    /// Runs a shell command in the namespace and returns its standard output.
     pub(crate) fn sh(&self, command: &str) -> String {
         let command = command.to_owned();
         self.run(move || {
@@ -51,15 +51,16 @@ impl NetNs {
     }
 }
 
-/// The node at 10.0.N.1 and 192.168.9.1, pods at 10.0.N.2 (and fd00:10:N::2), a client outside at 192.168.9.2.
-pub(crate) struct Network {
+/// The test network: the node at 10.0.N.1 and 192.168.9.1, pods at 10.0.N.2 (and fd00:10:N::2), and an
+/// external client at 192.168.9.2.
+pub(crate) struct TestNetwork {
     pub(crate) node: NetNs,
     pub(crate) pods: Vec<NetNs>,
     pub(crate) client: NetNs,
 }
 
-impl Network {
-    /// None, with a word about it, where namespaces cannot be made.
+impl TestNetwork {
+    /// Creates the network. Returns `None` and reports the skip if namespaces cannot be created.
     pub(crate) fn new(pods: usize) -> Option<Self> {
         if !require_root() || !require_programs(&["ip"]) {
             return None;
@@ -72,8 +73,8 @@ impl Network {
         network
             .node
             .sh("echo 1 > /proc/sys/net/ipv4/ip_forward; echo 1 > /proc/sys/net/ipv6/conf/all/forwarding");
-        for (at, pod) in network.pods.iter().enumerate() {
-            let n = at + 1;
+        for (index, pod) in network.pods.iter().enumerate() {
+            let n = index + 1;
             network.connect(
                 pod,
                 &format!("pod{n}"),
@@ -81,7 +82,7 @@ impl Network {
             );
         }
         network.connect(&network.client, "outside", &[("192.168.9".into(), 24), ("fd00:9:0:".into(), 64)]);
-        // Local processes reach virtual addresses only if some route covers them.
+        // Processes on the node can reach virtual IPs only if a route covers them.
         network.node.sh("ip route add default via 192.168.9.2; ip -6 route add default via fd00:9:0::2");
         Some(network)
     }
@@ -101,15 +102,15 @@ impl Network {
         }
     }
 
-    /// Starts servers in all pods that answer with the pod's number and the source address they see.
+    /// Starts a server in every pod that replies with the pod's number and the client's source address.
     pub(crate) fn serve(&self, port: u16) {
-        for (at, pod) in self.pods.iter().enumerate() {
-            pod.run(move || serve(at + 1, port));
+        for (index, pod) in self.pods.iter().enumerate() {
+            pod.run(move || serve(index + 1, port));
         }
     }
 }
 
-/// Answers in this thread's namespace with a number and the source address it sees.
+/// Starts TCP and UDP servers in this thread's namespace that reply with `name` and the client's source address.
 pub(crate) fn serve(name: usize, port: u16) {
     let listener = TcpListener::bind(("::", port)).expect("a port");
     std::thread::spawn(move || {
@@ -128,54 +129,57 @@ pub(crate) fn serve(name: usize, port: u16) {
     });
 }
 
-/// Which pod answered, and which source address it saw.
-pub(crate) type Answer = std::io::Result<(usize, IpAddr)>;
+/// The number of the pod that replied, and the source address that it saw.
+pub(crate) type ProbeResult = std::io::Result<(usize, IpAddr)>;
 
-const PATIENCE: Duration = Duration::from_secs(2);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
-fn parse(text: &str) -> (usize, IpAddr) {
+fn parse_reply(text: &str) -> (usize, IpAddr) {
     let (name, peer) = text.split_once(' ').expect("two words");
     (name.parse().expect("a number"), peer.parse().expect("an address"))
 }
 
-/// Asks over TCP.
-pub(crate) fn ask(from: &NetNs, target: &str) -> Answer {
+/// Connects to `target` over TCP and returns the server's reply.
+pub(crate) fn probe_tcp(from: &NetNs, target: &str) -> ProbeResult {
     let target: SocketAddr = target.parse().expect("an address");
     from.run(move || {
-        let mut stream = TcpStream::connect_timeout(&target, PATIENCE)?;
-        stream.set_read_timeout(Some(PATIENCE))?;
+        let mut stream = TcpStream::connect_timeout(&target, PROBE_TIMEOUT)?;
+        stream.set_read_timeout(Some(PROBE_TIMEOUT))?;
         let mut text = String::new();
         stream.read_to_string(&mut text)?;
-        Ok(parse(&text))
+        Ok(parse_reply(&text))
     })
 }
 
-/// A UDP client that keeps its port.
-pub(crate) fn udp(from: &NetNs, target: &str) -> UdpSocket {
+/// Opens a connected UDP socket, which keeps its source port.
+pub(crate) fn udp_client(from: &NetNs, target: &str) -> UdpSocket {
     let target: SocketAddr = target.parse().expect("an address");
     from.run(move || {
         let any = if target.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" };
         let socket = UdpSocket::bind(any).expect("a port");
         socket.connect(target).expect("a route");
-        socket.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+        socket.set_read_timeout(Some(PROBE_TIMEOUT)).expect("a timeout");
         socket
     })
 }
 
-/// Asks over UDP.
-pub(crate) fn ask_udp(socket: &UdpSocket) -> Answer {
+/// Sends a UDP datagram and returns the server's reply.
+pub(crate) fn probe_udp(socket: &UdpSocket) -> ProbeResult {
     socket.send(b"?")?;
     let mut buffer = [0; 64];
     let length = socket.recv(&mut buffer)?;
-    Ok(parse(&String::from_utf8_lossy(&buffer[..length])))
+    Ok(parse_reply(&String::from_utf8_lossy(&buffer[..length])))
 }
 
-/// Waits until something holds. Connections to endpoints that are gone may be forgotten a moment after the rules have changed.
-pub(crate) async fn until(what: &str, mut holds: impl FnMut() -> bool) {
+/// Polls until `condition` is true. Conntrack entries of removed endpoints may be deleted shortly after the
+/// rules change.
+pub(crate) async fn wait_until(description: &str, mut condition: impl FnMut() -> bool) {
     let waiting = async {
-        while !holds() {
+        while !condition() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(20), waiting).await.unwrap_or_else(|_| panic!("never: {what}"));
+    tokio::time::timeout(Duration::from_secs(20), waiting)
+        .await
+        .unwrap_or_else(|_| panic!("never: {description}"));
 }

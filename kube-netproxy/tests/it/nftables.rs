@@ -1,4 +1,4 @@
-//! The nftables dataplane, with real traffic.
+//! Tests of the nftables dataplane with real traffic.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -8,9 +8,9 @@ use kube_netproxy::testing::dataplane_suite;
 use kube_netproxy::{Compiler, Config, Dataplane, Nftables, Ruleset};
 use serde_json::json;
 
-use crate::network::{NetNs, Network, ask, ask_udp, udp, until};
-use crate::objects::{config, named_slice, rules, service, slice, slice_of};
-use crate::tables::can_list;
+use crate::network::{NetNs, TestNetwork, probe_tcp, probe_udp, udp_client, wait_until};
+use crate::objects::{config, named_slice, rules, service, slice, slice_for_service};
+use crate::tables::has_nft;
 
 const VIP: &str = "10.96.0.10:80";
 const PODS: [&str; 3] = ["10.0.1.2", "10.0.2.2", "10.0.3.2"];
@@ -19,8 +19,8 @@ fn dataplane(node: &NetNs) -> Nftables {
     node.run(|| Nftables::new(config()).expect("netlink"))
 }
 
-/// One that knows the range of cluster IPs.
-fn guarding(node: &NetNs) -> Nftables {
+/// Creates a dataplane that is configured with the Service CIDR.
+fn dataplane_with_service_cidr(node: &NetNs) -> Nftables {
     let service_cidrs = vec!["10.96.0.0/12".parse().expect("a range")];
     node.run(|| Nftables::new(Config { service_cidrs, ..config() }).expect("netlink"))
 }
@@ -29,76 +29,79 @@ fn web_service() -> Service {
     service(json!({"clusterIP": "10.96.0.10", "ports": [{"port": 80}]}))
 }
 
-fn web() -> Ruleset {
+fn web_ruleset() -> Ruleset {
     rules(&web_service(), Some(&slice("TCP", 8080, &PODS)))
 }
 
-fn spread(from: &NetNs, target: &str, times: usize) -> BTreeMap<usize, usize> {
+fn count_by_endpoint(from: &NetNs, target: &str, times: usize) -> BTreeMap<usize, usize> {
     let mut counts = BTreeMap::new();
     for _ in 0..times {
-        *counts.entry(ask(from, target).expect("an answer").0).or_default() += 1;
+        *counts.entry(probe_tcp(from, target).expect("an answer").0).or_default() += 1;
     }
     counts
 }
 
 #[tokio::test]
-async fn root_cluster_ip_spreads_over_endpoints() {
-    let Some(network) = Network::new(3) else { return };
+async fn root_cluster_ip_balances_across_endpoints() {
+    let Some(network) = TestNetwork::new(3) else { return };
     network.serve(8080);
     let dataplane = dataplane(&network.node);
-    dataplane.apply(&web()).await.expect("applied");
+    dataplane.apply(&web_ruleset()).await.expect("applied");
 
-    let counts = spread(&network.pods[0], VIP, 90);
+    let counts = count_by_endpoint(&network.pods[0], VIP, 90);
     assert_eq!(counts.len(), 3, "{counts:?}");
-    // Each count is binomial with mean 30 and deviation 4.5.
+    // Each count is binomially distributed, with mean 30 and standard deviation 4.5.
     assert!(counts.values().all(|count| *count > 5), "{counts:?}");
-    assert_eq!(spread(&network.node, VIP, 90).len(), 3);
+    assert_eq!(count_by_endpoint(&network.node, VIP, 90).len(), 3);
 }
 
 #[tokio::test]
-async fn root_endpoint_reaches_itself_through_the_service() {
-    let Some(network) = Network::new(1) else { return };
+async fn root_hairpin_traffic_is_masqueraded() {
+    let Some(network) = TestNetwork::new(1) else { return };
     network.serve(8080);
     let web = service(json!({"clusterIP": "10.96.0.10", "ports": [{"port": 80}]}));
     let dataplane = dataplane(&network.node);
     dataplane.apply(&rules(&web, Some(&slice("TCP", 8080, &PODS[..1])))).await.expect("applied");
-    // The pod sees the node's address, or the answer would not come back through the node.
-    assert_eq!(ask(&network.pods[0], VIP).expect("an answer"), (1, "10.0.1.1".parse().expect("an address")));
+    // The pod must see the node's address, or its reply would bypass the node's NAT.
+    assert_eq!(
+        probe_tcp(&network.pods[0], VIP).expect("an answer"),
+        (1, "10.0.1.1".parse().expect("an address"))
+    );
 }
 
 #[tokio::test]
-async fn root_sources_outside_of_the_cluster_are_masqueraded() {
-    let Some(network) = Network::new(2) else { return };
+async fn root_external_sources_are_masqueraded() {
+    let Some(network) = TestNetwork::new(2) else { return };
     network.serve(8080);
     let web = service(json!({"clusterIP": "10.96.0.10", "ports": [{"port": 80}]}));
     let dataplane = dataplane(&network.node);
     dataplane.apply(&rules(&web, Some(&slice("TCP", 8080, &PODS[1..2])))).await.expect("applied");
-    let source = |from| ask(from, VIP).expect("an answer").1.to_string();
+    let source = |from| probe_tcp(from, VIP).expect("an answer").1.to_string();
     assert_eq!(source(&network.client), "10.0.2.1");
     assert_eq!(source(&network.pods[0]), "10.0.1.2");
 }
 
 #[tokio::test]
-async fn root_node_port_answers_outside_but_not_on_loopback() {
-    let Some(network) = Network::new(2) else { return };
+async fn root_node_port_is_reachable_except_on_loopback() {
+    let Some(network) = TestNetwork::new(2) else { return };
     network.serve(8080);
     let web = service(json!({"type": "NodePort", "clusterIP": "10.96.0.10", "externalIPs": ["192.168.77.7"],
         "ports": [{"port": 80, "nodePort": 30080}]}));
     let dataplane = dataplane(&network.node);
     dataplane.apply(&rules(&web, Some(&slice("TCP", 8080, &PODS[1..2])))).await.expect("applied");
 
-    let (pod, source) = ask(&network.client, "192.168.9.1:30080").expect("an answer");
+    let (pod, source) = probe_tcp(&network.client, "192.168.9.1:30080").expect("an answer");
     assert_eq!((pod, source.to_string()), (2, "10.0.2.1".to_owned()));
-    assert_eq!(ask(&network.pods[0], "10.0.1.1:30080").expect("an answer").0, 2);
-    assert_eq!(ask(&network.node, "192.168.9.1:30080").expect("an answer").0, 2);
-    assert_eq!(ask(&network.client, "192.168.77.7:80").expect("an answer").0, 2);
-    let refused = ask(&network.node, "127.0.0.1:30080").expect_err("loopback is not served");
+    assert_eq!(probe_tcp(&network.pods[0], "10.0.1.1:30080").expect("an answer").0, 2);
+    assert_eq!(probe_tcp(&network.node, "192.168.9.1:30080").expect("an answer").0, 2);
+    assert_eq!(probe_tcp(&network.client, "192.168.77.7:80").expect("an answer").0, 2);
+    let refused = probe_tcp(&network.node, "127.0.0.1:30080").expect_err("loopback is not served");
     assert_eq!(refused.kind(), ErrorKind::ConnectionRefused);
 }
 
 #[tokio::test]
-async fn root_external_policy_local_keeps_the_source_and_stays_on_the_node() {
-    let Some(network) = Network::new(3) else { return };
+async fn root_external_traffic_policy_local_preserves_source_ip() {
+    let Some(network) = TestNetwork::new(3) else { return };
     network.serve(8080);
     let web =
         service(json!({"type": "NodePort", "clusterIP": "10.96.0.10", "externalTrafficPolicy": "Local",
@@ -108,25 +111,31 @@ async fn root_external_policy_local_keeps_the_source_and_stays_on_the_node() {
         {"addresses": ["10.0.2.2"], "nodeName": "here"},
     ]);
     let dataplane = dataplane(&network.node);
-    dataplane.apply(&rules(&web, Some(&slice_of("web", "TCP", 8080, endpoints)))).await.expect("applied");
+    dataplane
+        .apply(&rules(&web, Some(&slice_for_service("web", "TCP", 8080, endpoints))))
+        .await
+        .expect("applied");
 
     for _ in 0..10 {
-        let (pod, source) = ask(&network.client, "192.168.9.1:30080").expect("an answer");
+        let (pod, source) = probe_tcp(&network.client, "192.168.9.1:30080").expect("an answer");
         assert_eq!((pod, source.to_string()), (2, "192.168.9.2".to_owned()));
     }
-    assert_eq!(spread(&network.pods[2], "10.0.3.1:30080", 40).len(), 2);
-    assert_eq!(spread(&network.node, "192.168.9.1:30080", 40).len(), 2);
+    assert_eq!(count_by_endpoint(&network.pods[2], "10.0.3.1:30080", 40).len(), 2);
+    assert_eq!(count_by_endpoint(&network.node, "192.168.9.1:30080", 40).len(), 2);
 
     let endpoints = json!([{"addresses": ["10.0.1.2"], "nodeName": "elsewhere"}]);
-    dataplane.apply(&rules(&web, Some(&slice_of("web", "TCP", 8080, endpoints)))).await.expect("applied");
-    let dropped = ask(&network.client, "192.168.9.1:30080").expect_err("no endpoint here");
+    dataplane
+        .apply(&rules(&web, Some(&slice_for_service("web", "TCP", 8080, endpoints))))
+        .await
+        .expect("applied");
+    let dropped = probe_tcp(&network.client, "192.168.9.1:30080").expect_err("no endpoint here");
     assert_eq!(dropped.kind(), ErrorKind::TimedOut);
-    assert_eq!(ask(&network.pods[1], "10.0.2.1:30080").expect("an answer").0, 1);
+    assert_eq!(probe_tcp(&network.pods[1], "10.0.2.1:30080").expect("an answer").0, 1);
 }
 
 #[tokio::test]
-async fn root_source_ranges_close_the_load_balancer_to_others() {
-    let Some(network) = Network::new(2) else { return };
+async fn root_load_balancer_source_ranges_block_other_clients() {
+    let Some(network) = TestNetwork::new(2) else { return };
     network.serve(8080);
     let mut web = service(json!({"type": "LoadBalancer", "clusterIP": "10.96.0.10", "ports": [{"port": 80}],
         "loadBalancerSourceRanges": ["192.168.0.0/16", "10.0.2.2/32"]}));
@@ -151,40 +160,41 @@ async fn root_source_ranges_close_the_load_balancer_to_others() {
         ruleset.set_guarded("default/web", [(key, guarded)].into());
         dataplane.apply(&ruleset).await.expect("applied");
         let clients = [&network.client, &network.pods[0], &network.pods[1]];
-        assert_eq!(clients.map(|client| ask(client, "192.168.77.7:80").is_ok()), allowed, "{ranges:?}");
-        assert!(ask(&network.pods[0], VIP).is_ok(), "the cluster IP is for everybody");
+        assert_eq!(clients.map(|client| probe_tcp(client, "192.168.77.7:80").is_ok()), allowed, "{ranges:?}");
+        assert!(probe_tcp(&network.pods[0], VIP).is_ok(), "the cluster IP is for everybody");
     }
-    if can_list() {
+    if has_nft() {
         let listed = network.node.sh("nft list ruleset");
         assert!(listed.contains("192.168.77.7 . tcp . 80 . 10.0.1.0/24"), "{listed}");
     }
 }
 
 #[tokio::test]
-async fn root_without_endpoints_connections_are_refused() {
-    let Some(network) = Network::new(1) else { return };
+async fn root_service_without_endpoints_rejects_connections() {
+    let Some(network) = TestNetwork::new(1) else { return };
     let web = service(json!({"type": "NodePort", "clusterIP": "10.96.0.10",
         "ports": [{"name": "", "port": 80, "nodePort": 30080}, {"name": "u", "port": 80, "protocol": "UDP"}]}));
     let dataplane = dataplane(&network.node);
     dataplane.apply(&rules(&web, None)).await.expect("applied");
     for from in [&network.node, &network.pods[0], &network.client] {
-        let refused = ask(from, VIP).expect_err("nobody there");
+        let refused = probe_tcp(from, VIP).expect_err("nobody there");
         assert_eq!(refused.kind(), ErrorKind::ConnectionRefused);
     }
-    let refused = ask(&network.client, "192.168.9.1:30080").expect_err("nobody there");
+    let refused = probe_tcp(&network.client, "192.168.9.1:30080").expect_err("nobody there");
     assert_eq!(refused.kind(), ErrorKind::ConnectionRefused);
-    let refused = ask_udp(&udp(&network.pods[0], VIP)).expect_err("nobody there");
+    let refused = probe_udp(&udp_client(&network.pods[0], VIP)).expect_err("nobody there");
     assert_eq!(refused.kind(), ErrorKind::ConnectionRefused);
 }
 
 #[tokio::test]
-async fn root_traffic_to_services_never_leaves_the_node() {
-    let Some(network) = Network::new(1) else { return };
-    // A gateway that answers for everybody.
+async fn root_unmatched_service_cidr_traffic_never_leaves_node() {
+    let Some(network) = TestNetwork::new(1) else { return };
+    // The default gateway accepts connections to every address in the Service CIDR.
     network.client.sh("ip route add local 10.96.0.0/12 dev lo");
     network.client.run(|| crate::network::serve(9, 80));
-    let dataplane = guarding(&network.node);
-    let ask_both = |target: &'static str| [&network.node, &network.pods[0]].map(|from| ask(from, target));
+    let dataplane = dataplane_with_service_cidr(&network.node);
+    let ask_both =
+        |target: &'static str| [&network.node, &network.pods[0]].map(|from| probe_tcp(from, target));
     assert!(ask_both(VIP).iter().all(Result::is_ok), "the gateway answers");
 
     dataplane.prepare().await.expect("prepared");
@@ -200,8 +210,8 @@ async fn root_traffic_to_services_never_leaves_the_node() {
     for answer in ask_both("10.96.0.11:80") {
         assert_eq!(answer.expect_err("no such service").kind(), ErrorKind::TimedOut);
     }
-    // A proxy that starts again leaves what is in force.
-    guarding(&network.node).prepare().await.expect("prepared");
+    // A restarted proxy leaves the installed rules in place.
+    dataplane_with_service_cidr(&network.node).prepare().await.expect("prepared");
     assert!(ask_both(VIP).iter().all(Result::is_ok));
     dataplane.apply(&Ruleset::default()).await.expect("applied");
     for answer in ask_both("10.96.0.10:81") {
@@ -209,66 +219,69 @@ async fn root_traffic_to_services_never_leaves_the_node() {
     }
 }
 
-/// As a DNS cache on each node has the address of the cluster's DNS.
+/// A node-local DNS cache binds the cluster DNS IP on each node.
 #[tokio::test]
-async fn root_a_service_address_that_the_node_has_itself_can_be_reached() {
-    let Some(network) = Network::new(1) else { return };
+async fn root_cluster_ip_bound_on_node_is_reachable() {
+    let Some(network) = TestNetwork::new(1) else { return };
     network.node.sh("ip address add 10.96.0.53/32 dev lo");
     network.node.run(|| crate::network::serve(9, 80));
-    guarding(&network.node).prepare().await.expect("prepared");
+    dataplane_with_service_cidr(&network.node).prepare().await.expect("prepared");
     for from in [&network.node, &network.pods[0]] {
-        ask(from, "10.96.0.53:80").expect("an answer");
+        probe_tcp(from, "10.96.0.53:80").expect("an answer");
     }
 }
 
-/// What administrators look at when something is wrong.
+/// Administrators rely on `nft list ruleset` for debugging.
 #[tokio::test]
-async fn root_the_nft_program_lists_the_rules() {
-    let Some(network) = Network::new(1) else { return };
-    if !can_list() {
+async fn root_nft_cli_can_list_rules() {
+    let Some(network) = TestNetwork::new(1) else { return };
+    if !has_nft() {
         return;
     }
     let service = service(
         json!({"type": "NodePort", "clusterIP": "10.96.0.10", "externalTrafficPolicy": "Local",
         "clusterIPs": ["10.96.0.10", "fd00:96::10"], "sessionAffinity": "ClientIP", "ports": [{"port": 80, "nodePort": 30080}]}),
     );
-    let dataplane = guarding(&network.node);
+    let dataplane = dataplane_with_service_cidr(&network.node);
     dataplane.apply(&rules(&service, Some(&slice("TCP", 8080, &PODS[..1])))).await.expect("applied");
     network.serve(8080);
-    ask(&network.client, "192.168.9.1:30080").expect("an answer");
+    probe_tcp(&network.client, "192.168.9.1:30080").expect("an answer");
     let listed = network.node.sh("nft list ruleset");
-    for wanted in ["10.96.0.10 . tcp . 80", "10.0.1.2 . 8080", "dnat"] {
-        assert!(listed.contains(wanted), "{wanted}: {listed}");
+    for expected in ["10.96.0.10 . tcp . 80", "10.0.1.2 . 8080", "dnat"] {
+        assert!(listed.contains(expected), "{expected}: {listed}");
     }
     dataplane.cleanup().await.expect("cleaned up");
     assert_eq!(network.node.sh("nft list ruleset"), "");
 }
 
 #[tokio::test]
-async fn root_a_client_keeps_its_endpoint_as_long_as_it_serves() {
-    let Some(network) = Network::new(3) else { return };
+async fn root_session_affinity_holds_until_endpoint_is_removed() {
+    let Some(network) = TestNetwork::new(3) else { return };
     network.serve(8080);
     let web =
         service(json!({"clusterIP": "10.96.0.10", "sessionAffinity": "ClientIP", "ports": [{"port": 80}]}));
     let dataplane = dataplane(&network.node);
     dataplane.apply(&rules(&web, Some(&slice("TCP", 8080, &PODS)))).await.expect("applied");
-    let counts = spread(&network.client, VIP, 20);
+    let counts = count_by_endpoint(&network.client, VIP, 20);
     assert_eq!(counts.len(), 1, "{counts:?}");
 
     let chosen = *counts.keys().next().expect("one endpoint");
-    let left: Vec<_> = PODS.into_iter().filter(|pod| *pod != PODS[chosen - 1]).collect();
-    dataplane.apply(&rules(&web, Some(&slice("TCP", 8080, &left)))).await.expect("applied");
-    let after = spread(&network.client, VIP, 20);
+    let remaining: Vec<_> = PODS.into_iter().filter(|pod| *pod != PODS[chosen - 1]).collect();
+    dataplane.apply(&rules(&web, Some(&slice("TCP", 8080, &remaining)))).await.expect("applied");
+    let after = count_by_endpoint(&network.client, VIP, 20);
     assert!(after.len() == 1 && !after.contains_key(&chosen), "{after:?}");
 
-    // It does not go back when its first endpoint does, and others are not bound to its choice.
+    // The client keeps its new endpoint when the original endpoint comes back.
     dataplane.apply(&rules(&web, Some(&slice("TCP", 8080, &PODS)))).await.expect("applied");
-    assert_eq!(spread(&network.client, VIP, 20).keys().collect::<Vec<_>>(), after.keys().collect::<Vec<_>>());
+    assert_eq!(
+        count_by_endpoint(&network.client, VIP, 20).keys().collect::<Vec<_>>(),
+        after.keys().collect::<Vec<_>>()
+    );
 }
 
 #[tokio::test]
-async fn root_affinity_ends_after_its_time() {
-    let Some(network) = Network::new(3) else { return };
+async fn root_session_affinity_expires_after_timeout() {
+    let Some(network) = TestNetwork::new(3) else { return };
     network.serve(8080);
     let web =
         service(json!({"clusterIP": "10.96.0.10", "sessionAffinity": "ClientIP", "ports": [{"port": 80}],
@@ -277,7 +290,7 @@ async fn root_affinity_ends_after_its_time() {
     dataplane.apply(&rules(&web, Some(&slice("TCP", 8080, &PODS)))).await.expect("applied");
     let mut seen = BTreeMap::new();
     for _ in 0..20 {
-        seen.insert(ask(&network.client, VIP).expect("an answer").0, ());
+        seen.insert(probe_tcp(&network.client, VIP).expect("an answer").0, ());
         if seen.len() > 1 {
             return;
         }
@@ -287,42 +300,46 @@ async fn root_affinity_ends_after_its_time() {
 }
 
 #[tokio::test]
-async fn root_udp_clients_leave_an_endpoint_that_is_gone() {
-    let Some(network) = Network::new(2) else { return };
+async fn root_udp_conntrack_is_cleared_for_removed_endpoint() {
+    let Some(network) = TestNetwork::new(2) else { return };
     network.serve(5353);
     let dns = service(json!({"type": "NodePort", "clusterIP": "10.96.0.10",
         "ports": [{"port": 53, "protocol": "UDP", "nodePort": 30053}]}));
     let mut ruleset = rules(&dns, Some(&slice("UDP", 5353, &PODS[..2])));
     let dataplane = dataplane(&network.node);
     dataplane.apply(&ruleset).await.expect("applied");
-    let sockets = [udp(&network.client, "10.96.0.10:53"), udp(&network.client, "192.168.9.1:30053")];
+    let sockets =
+        [udp_client(&network.client, "10.96.0.10:53"), udp_client(&network.client, "192.168.9.1:30053")];
     for socket in &sockets {
-        let (pod, _) = ask_udp(socket).expect("an answer");
+        let (pod, _) = probe_udp(socket).expect("an answer");
         for _ in 0..5 {
-            assert_eq!(ask_udp(socket).expect("an answer").0, pod, "a connection stays where it is");
+            assert_eq!(probe_udp(socket).expect("an answer").0, pod, "a connection stays where it is");
         }
-        let left = PODS[2 - pod];
-        let fewer = rules(&dns, Some(&slice("UDP", 5353, &[left])));
+        let remaining = PODS[2 - pod];
+        let fewer = rules(&dns, Some(&slice("UDP", 5353, &[remaining])));
         ruleset.set("default/web", fewer.service("default/web").cloned());
         dataplane.apply(&ruleset).await.expect("applied");
-        until("the other endpoint answers", || ask_udp(socket).is_ok_and(|(other, _)| other == 3 - pod))
-            .await;
+        wait_until("the other endpoint answers", || {
+            probe_udp(socket).is_ok_and(|(other, _)| other == 3 - pod)
+        })
+        .await;
         let both = rules(&dns, Some(&slice("UDP", 5353, &PODS[..2])));
         ruleset.set("default/web", both.service("default/web").cloned());
         dataplane.apply(&ruleset).await.expect("applied");
     }
 }
 
-/// One that keeps its port would otherwise never hear of a service that was not there when it began.
+/// Without conntrack cleanup, a UDP client that reuses its source port would never reach a Service created
+/// after its first packet.
 #[tokio::test]
-async fn root_udp_clients_find_a_service_that_comes_later() {
-    let Some(network) = Network::new(1) else { return };
+async fn root_udp_conntrack_is_cleared_for_new_service() {
+    let Some(network) = TestNetwork::new(1) else { return };
     network.serve(5353);
     let sockets =
-        ["10.96.0.10:53", "192.168.9.1:30053", "[fd00:96::10]:53"].map(|to| udp(&network.client, to));
+        ["10.96.0.10:53", "192.168.9.1:30053", "[fd00:96::10]:53"].map(|to| udp_client(&network.client, to));
     for socket in &sockets {
         socket.set_read_timeout(Some(std::time::Duration::from_millis(100))).expect("a timeout");
-        assert!(ask_udp(socket).is_err(), "nobody is there");
+        assert!(probe_udp(socket).is_err(), "nobody is there");
     }
     let dns = service(json!({"type": "NodePort", "clusterIPs": ["10.96.0.10", "fd00:96::10"],
         "ports": [{"port": 53, "protocol": "UDP", "nodePort": 30053}]}));
@@ -335,93 +352,96 @@ async fn root_udp_clients_find_a_service_that_comes_later() {
     compiler.set_slice(named_slice("six", six));
     dataplane.apply(compiler.refresh()).await.expect("applied");
     for socket in &sockets {
-        until("the service answers", || ask_udp(socket).is_ok()).await;
+        wait_until("the service answers", || probe_udp(socket).is_ok()).await;
     }
 }
 
 #[tokio::test]
-async fn root_ipv6_services_work_the_same() {
-    let Some(network) = Network::new(2) else { return };
+async fn root_ipv6_service_supports_affinity_node_port_and_hairpin() {
+    let Some(network) = TestNetwork::new(2) else { return };
     network.serve(8080);
     let web = service(json!({"type": "NodePort", "clusterIP": "fd00:96::10", "sessionAffinity": "ClientIP",
         "ports": [{"port": 80, "nodePort": 30080}]}));
     let both = slice("TCP", 8080, &["fd00:10:1::2", "fd00:10:2::2"]);
     let dataplane = dataplane(&network.node);
     dataplane.apply(&rules(&web, Some(&both))).await.expect("applied");
-    let counts = spread(&network.client, "[fd00:96::10]:80", 10);
+    let counts = count_by_endpoint(&network.client, "[fd00:96::10]:80", 10);
     assert_eq!(counts.len(), 1, "{counts:?}");
-    assert!(ask(&network.client, "[fd00:9:0::1]:30080").is_ok());
+    assert!(probe_tcp(&network.client, "[fd00:9:0::1]:30080").is_ok());
     let itself = slice("TCP", 8080, &["fd00:10:1::2"]);
     dataplane.apply(&rules(&web, Some(&itself))).await.expect("applied");
-    assert_eq!(ask(&network.pods[0], "[fd00:96::10]:80").expect("an answer").1.to_string(), "fd00:10:1::1");
+    assert_eq!(
+        probe_tcp(&network.pods[0], "[fd00:96::10]:80").expect("an answer").1.to_string(),
+        "fd00:10:1::1"
+    );
     dataplane.apply(&rules(&web, None)).await.expect("applied");
     assert_eq!(
-        ask(&network.client, "[fd00:96::10]:80").expect_err("nobody").kind(),
+        probe_tcp(&network.client, "[fd00:96::10]:80").expect_err("nobody").kind(),
         ErrorKind::ConnectionRefused
     );
 }
 
 #[tokio::test]
-async fn root_changes_cost_what_they_change() {
-    let Some(network) = Network::new(3) else { return };
+async fn root_incremental_sync_touches_only_changed_elements() {
+    let Some(network) = TestNetwork::new(3) else { return };
     network.serve(8080);
     let web = service(json!({"clusterIP": "10.96.0.10", "ports": [{"port": 80}]}));
-    let of = |addresses: &[&str]| {
+    let service_rules = |addresses: &[&str]| {
         rules(&web, Some(&slice("TCP", 8080, addresses))).service("default/web").cloned()
     };
     let mut ruleset = Ruleset::default();
     let dataplane = dataplane(&network.node);
     let mut cost = async |pods: &[&str]| {
-        ruleset.set("default/web", of(pods));
+        ruleset.set("default/web", service_rules(pods));
         let applied = dataplane.apply(&ruleset).await.expect("applied");
-        let answered: Vec<_> = spread(&network.client, VIP, 40).into_keys().collect();
+        let answered: Vec<_> = count_by_endpoint(&network.client, VIP, 40).into_keys().collect();
         (applied.rebuilt, applied.removed, applied.added, answered)
     };
-    // Chain, service, two endpoints and two hairpins.
+    // Six elements: one chain, one Service, two endpoints and two hairpin entries.
     assert_eq!(cost(&PODS[..2]).await, (true, 0, 6, vec![1, 2]));
     assert_eq!(cost(&PODS[..2]).await, (false, 0, 0, vec![1, 2]));
-    // One endpoint for another: its slot and its hairpin.
+    // Replacing an endpoint changes its slot and its hairpin entry.
     assert_eq!(cost(&PODS[1..]).await, (false, 2, 2, vec![2, 3]));
-    // One more: its slot and hairpin, and the service goes to a chain that is new.
+    // Adding an endpoint adds its slot and hairpin entry, and moves the Service to a new chain.
     assert_eq!(cost(&PODS).await, (false, 1, 4, vec![1, 2, 3]));
     assert_eq!(cost(&PODS[1..]).await, (false, 3, 1, vec![2, 3]));
 }
 
 #[tokio::test]
-async fn root_tables_survive_the_value_but_not_cleanup_nor_others() {
-    let Some(network) = Network::new(3) else { return };
+async fn root_tables_outlive_dataplane_and_rebuild_after_deletion() {
+    let Some(network) = TestNetwork::new(3) else { return };
     network.serve(8080);
     let first = dataplane(&network.node);
-    first.apply(&web()).await.expect("applied");
+    first.apply(&web_ruleset()).await.expect("applied");
     drop(first);
-    assert!(ask(&network.client, VIP).is_ok());
+    assert!(probe_tcp(&network.client, VIP).is_ok());
 
-    // A new process starts from nothing, in one step.
+    // A new process rebuilds the table in one transaction.
     let second = dataplane(&network.node);
-    let mut ruleset = web();
+    let mut ruleset = web_ruleset();
     assert!(second.apply(&ruleset).await.expect("applied").rebuilt);
-    assert!(ask(&network.client, VIP).is_ok());
+    assert!(probe_tcp(&network.client, VIP).is_ok());
 
-    // Somebody else removes our table: the next change heals it.
+    // Another process deletes the table, and the next sync restores it.
     dataplane(&network.node).cleanup().await.expect("cleaned");
-    assert!(ask(&network.client, VIP).is_err());
+    assert!(probe_tcp(&network.client, VIP).is_err());
     let other = rules(&service(json!({"clusterIP": "10.96.0.11", "ports": [{"port": 80}]})), None);
     ruleset.set("default/other", other.service("default/web").cloned());
     assert!(second.apply(&ruleset).await.expect("applied").rebuilt);
-    assert!(ask(&network.client, VIP).is_ok());
+    assert!(probe_tcp(&network.client, VIP).is_ok());
 
     second.cleanup().await.expect("cleaned");
     second.cleanup().await.expect("cleaning twice is no error");
-    assert!(ask(&network.client, VIP).is_err());
-    if can_list() {
+    assert!(probe_tcp(&network.client, VIP).is_err());
+    if has_nft() {
         assert_eq!(network.node.sh("nft list ruleset"), "");
     }
 }
 
 #[tokio::test]
-async fn root_flushed_and_edited_tables_are_noticed_and_restored() {
-    let Some(network) = Network::new(1) else { return };
-    if !can_list() {
+async fn root_external_table_changes_are_detected_and_restored() {
+    let Some(network) = TestNetwork::new(1) else { return };
+    if !has_nft() {
         return;
     }
     network.serve(8080);
@@ -442,15 +462,15 @@ async fn root_flushed_and_edited_tables_are_noticed_and_restored() {
     ];
     for edit in edits {
         network.node.sh(edit);
-        assert!(ask(&network.client, VIP).is_err(), "{edit}");
+        assert!(probe_tcp(&network.client, VIP).is_err(), "{edit}");
         assert!(noticed().await, "{edit}");
         assert!(dataplane.apply(&ruleset).await.expect("applied").rebuilt, "{edit}");
-        assert!(ask(&network.client, VIP).is_ok(), "{edit}");
+        assert!(probe_tcp(&network.client, VIP).is_ok(), "{edit}");
     }
 }
 
 #[tokio::test]
-async fn root_passes_the_suite() {
-    let Some(network) = Network::new(0) else { return };
+async fn root_nftables_passes_conformance_suite() {
+    let Some(network) = TestNetwork::new(0) else { return };
     dataplane_suite(&dataplane(&network.node)).await;
 }

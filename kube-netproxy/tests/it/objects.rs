@@ -1,28 +1,28 @@
-//! Services and slices in the notation of their manifests.
+//! Builders for Service and EndpointSlice test objects.
 
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube_netproxy::{Config, Ruleset, compile};
 use serde_json::{Value, json};
 
-/// A service `default/web` with the given spec.
+/// Builds the Service `default/web` with the given spec.
 pub(crate) fn service(spec: Value) -> Service {
-    named("web", spec)
+    named_service("web", spec)
 }
 
-pub(crate) fn named(name: &str, spec: Value) -> Service {
+pub(crate) fn named_service(name: &str, spec: Value) -> Service {
     let object = json!({"metadata": {"name": name, "namespace": "default"}, "spec": spec});
     serde_json::from_value(object).expect("a service")
 }
 
-/// A slice of `default/web` with ready endpoints on the node `here`, all at one port.
+/// Builds an EndpointSlice of `default/web` with ready endpoints on the node `here`, all on one port.
 pub(crate) fn slice(protocol: &str, port: u16, addresses: &[&str]) -> EndpointSlice {
     let endpoints: Vec<_> =
         addresses.iter().map(|address| json!({"addresses": [address], "nodeName": "here"})).collect();
-    slice_of("web", protocol, port, json!(endpoints))
+    slice_for_service("web", protocol, port, json!(endpoints))
 }
 
-pub(crate) fn slice_of(service: &str, protocol: &str, port: u16, endpoints: Value) -> EndpointSlice {
+pub(crate) fn slice_for_service(service: &str, protocol: &str, port: u16, endpoints: Value) -> EndpointSlice {
     let first = endpoints[0]["addresses"][0].as_str().unwrap_or_default();
     let object = json!({
         "metadata": {
@@ -36,7 +36,7 @@ pub(crate) fn slice_of(service: &str, protocol: &str, port: u16, endpoints: Valu
     serde_json::from_value(object).expect("a slice")
 }
 
-/// The same slice under another name.
+/// Returns `slice` with a different name.
 pub(crate) fn named_slice(name: &str, mut slice: EndpointSlice) -> EndpointSlice {
     slice.metadata.name = Some(name.to_owned());
     slice
@@ -53,7 +53,7 @@ pub(crate) fn config() -> Config {
     }
 }
 
-/// The rules for one service.
+/// Compiles the ruleset for a single Service.
 pub(crate) fn rules(service: &Service, slice: Option<&EndpointSlice>) -> Ruleset {
     compile([service], slice, &config())
 }

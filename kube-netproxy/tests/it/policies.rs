@@ -1,4 +1,4 @@
-//! Network policies, with real packets between network namespaces.
+//! Tests of NetworkPolicy enforcement, with real packets between network namespaces.
 
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::sync::Arc;
@@ -11,9 +11,9 @@ use kube_netproxy::{Applied, Config, Dataplane, Error, Nftables, Protocol, Resul
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
-use crate::network::{NetNs, Network, ask, serve};
+use crate::network::{NetNs, TestNetwork, probe_tcp, serve};
 use crate::objects::service;
-use crate::tables::can_list;
+use crate::tables::has_nft;
 
 const PORTS: [u16; 3] = [7001, 7002, 7003];
 const CASES: u32 = 1500;
@@ -22,17 +22,17 @@ fn dataplane(node: &NetNs) -> Nftables {
     node.run(|| Nftables::new(Config::default()).expect("netlink"))
 }
 
-/// A pod of the test network.
-fn pod(random: &mut Rng, at: usize, six: bool) -> Value {
-    let ip = if six { format!("fd00:10:{}::2", at + 1) } else { format!("10.0.{}.2", at + 1) };
-    json!({"metadata": {"name": format!("p{at}"), "namespace": (*random.choice(&["a", "b"]).expect("one")),
+/// Builds a pod of the test network with a random namespace, labels and named port.
+fn random_pod(random: &mut Rng, index: usize, is_ipv6: bool) -> Value {
+    let ip = if is_ipv6 { format!("fd00:10:{}::2", index + 1) } else { format!("10.0.{}.2", index + 1) };
+    json!({"metadata": {"name": format!("p{index}"), "namespace": (*random.choice(&["a", "b"]).expect("one")),
             "labels": {"x": random.u8(0..3).to_string(), "y": random.u8(0..2).to_string()}},
         "spec": {"nodeName": "here", "containers": [{"name": "c", "ports": [{"name": "named", "protocol": "UDP",
             "containerPort": random.choice(PORTS).expect("one")}]}]},
         "status": {"podIPs": [{"ip": ip}]}})
 }
 
-fn labels(random: &mut Rng) -> Value {
+fn random_selector(random: &mut Rng) -> Value {
     match random.u8(0..4) {
         0 => json!({}),
         1 => json!({"matchLabels": {"x": random.u8(0..3).to_string()}}),
@@ -44,9 +44,9 @@ fn labels(random: &mut Rng) -> Value {
     }
 }
 
-fn peer(random: &mut Rng, six: bool) -> Value {
+fn random_peer(random: &mut Rng, is_ipv6: bool) -> Value {
     let team = json!({"matchLabels": {"team": random.choice(["a", "b"]).expect("one")}});
-    let block = match (six, random.u8(0..4)) {
+    let block = match (is_ipv6, random.u8(0..4)) {
         (false, 0) => json!({"cidr": "10.0.0.0/16", "except": ["10.0.2.0/24"]}),
         (false, 1) => json!({"cidr": "0.0.0.0/0"}),
         (false, _) => json!({"cidr": format!("10.0.{}.2/32", random.u8(1..4))}),
@@ -55,14 +55,14 @@ fn peer(random: &mut Rng, six: bool) -> Value {
         (true, _) => json!({"cidr": format!("fd00:10:{}::/64", random.u8(1..4))}),
     };
     match random.u8(0..4) {
-        0 => json!({"podSelector": labels(random)}),
+        0 => json!({"podSelector": random_selector(random)}),
         1 => json!({"namespaceSelector": team}),
-        2 => json!({"namespaceSelector": team, "podSelector": labels(random)}),
+        2 => json!({"namespaceSelector": team, "podSelector": random_selector(random)}),
         _ => json!({"ipBlock": block}),
     }
 }
 
-fn port(random: &mut Rng) -> Value {
+fn random_port(random: &mut Rng) -> Value {
     match random.u8(0..5) {
         0 => json!({"protocol": "UDP"}),
         1 => json!({"protocol": "TCP", "port": 7001}),
@@ -72,56 +72,56 @@ fn port(random: &mut Rng) -> Value {
     }
 }
 
-fn rules(random: &mut Rng, side: &str, six: bool) -> Value {
+fn random_rules(random: &mut Rng, side: &str, is_ipv6: bool) -> Value {
     let count = random.usize(0..3);
     let rules = (0..count).map(|_| {
         let mut rule = json!({});
         if random.u8(0..4) > 0 {
-            rule[side] = (0..random.usize(1..3)).map(|_| peer(random, six)).collect();
+            rule[side] = (0..random.usize(1..3)).map(|_| random_peer(random, is_ipv6)).collect();
         }
         if random.bool() {
-            rule["ports"] = (0..random.usize(1..3)).map(|_| port(random)).collect();
+            rule["ports"] = (0..random.usize(1..3)).map(|_| random_port(random)).collect();
         }
         rule
     });
     rules.collect()
 }
 
-fn policy(random: &mut Rng, at: usize, six: bool) -> Value {
+fn random_policy(random: &mut Rng, index: usize, is_ipv6: bool) -> Value {
     let types = random.choice([vec!["Ingress"], vec!["Egress"], vec!["Ingress", "Egress"]]).expect("one");
-    json!({"metadata": {"name": format!("n{at}"), "namespace": random.choice(["a", "b"]).expect("one")},
-        "spec": {"podSelector": labels(random), "policyTypes": types, "ingress": rules(random, "from", six),
-            "egress": rules(random, "to", six)}})
+    json!({"metadata": {"name": format!("n{index}"), "namespace": random.choice(["a", "b"]).expect("one")},
+        "spec": {"podSelector": random_selector(random), "policyTypes": types, "ingress": random_rules(random, "from", is_ipv6),
+            "egress": random_rules(random, "to", is_ipv6)}})
 }
 
-fn world(random: &mut Rng, six: bool) -> (Policies, Value) {
+fn random_cluster(random: &mut Rng, is_ipv6: bool) -> (Policies, Value) {
     let (pods, policies): (Vec<_>, Vec<_>) = (
-        (0..3).map(|at| pod(random, at, six)).collect(),
-        (0..random.usize(0..5)).map(|at| policy(random, at, six)).collect(),
+        (0..3).map(|index| random_pod(random, index, is_ipv6)).collect(),
+        (0..random.usize(0..5)).map(|index| random_policy(random, index, is_ipv6)).collect(),
     );
-    let mut world = Policies::default();
+    let mut state = Policies::default();
     for namespace in ["a", "b"] {
         let object = json!({"metadata": {"name": namespace, "labels": {"team": namespace}}});
-        world.set_namespace(&serde_json::from_value(object).expect("a namespace"));
+        state.set_namespace(&serde_json::from_value(object).expect("a namespace"));
     }
-    pods.iter().for_each(|pod| world.set_pod(&serde_json::from_value(pod.clone()).expect("a pod")));
+    pods.iter().for_each(|pod| state.set_pod(&serde_json::from_value(pod.clone()).expect("a pod")));
     policies
         .iter()
-        .for_each(|policy| world.set_policy(&serde_json::from_value(policy.clone()).expect("a policy")));
-    (world, json!({"pods": pods, "policies": policies}))
+        .for_each(|policy| state.set_policy(&serde_json::from_value(policy.clone()).expect("a policy")));
+    (state, json!({"pods": pods, "policies": policies}))
 }
 
-/// Somebody in the network: an address, a socket to send from and one for each port.
-struct Party {
+/// A host in the test network: its address, a sending socket, and a receiving socket per port.
+struct TestHost {
     address: IpAddr,
     sender: UdpSocket,
     receivers: Vec<UdpSocket>,
 }
 
-impl Party {
-    fn new(place: &NetNs, address: &str) -> Self {
+impl TestHost {
+    fn new(netns: &NetNs, address: &str) -> Self {
         let address: IpAddr = address.parse().expect("an address");
-        let (sender, receivers) = place.run(move || {
+        let (sender, receivers) = netns.run(move || {
             let open = |port: u16| {
                 let socket = UdpSocket::bind((address, port)).expect("a port");
                 socket.set_nonblocking(true).expect("a socket");
@@ -133,60 +133,67 @@ impl Party {
     }
 }
 
-/// Sends a packet from everybody to everybody at every port, and compares what arrives with what may.
-fn compare(parties: &[Party], world: &Policies, case: u32, shown: &Value) {
-    let flows = parties.iter().enumerate().flat_map(|(from, _)| {
-        (0..parties.len()).flat_map(move |to| (0..PORTS.len()).map(move |port| (from, to, port)))
+/// Sends a packet between every pair of hosts on every port, and asserts that exactly the allowed packets arrive.
+fn assert_delivery(hosts: &[TestHost], state: &Policies, case: u32, manifests: &Value) {
+    let flows = hosts.iter().enumerate().flat_map(|(from, _)| {
+        (0..hosts.len()).flat_map(move |to| (0..PORTS.len()).map(move |port| (from, to, port)))
     });
     let decided = flows.map(|(from, to, port)| {
-        let flow = Flow::new(parties[from].address, parties[to].address, Protocol::Udp, PORTS[port]);
-        ((from, to, port), world.decide(&flow).is_allowed())
+        let flow = Flow::new(hosts[from].address, hosts[to].address, Protocol::Udp, PORTS[port]);
+        ((from, to, port), state.decide(&flow).is_allowed())
     });
     let (allowed, denied): (Vec<_>, Vec<_>) = decided.partition(|(_, allowed)| *allowed);
-    // What must not arrive goes first: when all else is there it has had its time.
+    // Send the denied packets first, so that they have had time to arrive once all allowed packets have.
     for ((from, to, port), _) in denied.iter().chain(&allowed) {
         let text = [&case.to_be_bytes()[..], &[*from as u8]].concat();
-        let target = SocketAddr::new(parties[*to].address, PORTS[*port]);
-        parties[*from].sender.send_to(&text, target).expect("sent");
+        let target = SocketAddr::new(hosts[*to].address, PORTS[*port]);
+        hosts[*from].sender.send_to(&text, target).expect("sent");
     }
     let mut missing: Vec<_> = allowed.iter().map(|(flow, _)| *flow).collect();
     let deadline = tokio::time::Instant::now() + Duration::from_secs(5);
     loop {
-        for (to, party) in parties.iter().enumerate() {
-            for (port, receiver) in party.receivers.iter().enumerate() {
+        for (to, host) in hosts.iter().enumerate() {
+            for (port, receiver) in host.receivers.iter().enumerate() {
                 let mut text = [0; 8];
                 while let Ok((5, _)) = receiver.recv_from(&mut text) {
                     let flow = (usize::from(text[4]), to, port);
                     let new = text[..4] == case.to_be_bytes();
-                    let place = missing.iter().position(|wanted| *wanted == flow);
-                    assert!(!new || place.is_some(), "case {case}: {flow:?} must not arrive: {shown:#}");
-                    place.filter(|_| new).map(|place| missing.swap_remove(place));
+                    let position = missing.iter().position(|expected| *expected == flow);
+                    assert!(
+                        !new || position.is_some(),
+                        "case {case}: {flow:?} must not arrive: {manifests:#}"
+                    );
+                    position.filter(|_| new).map(|position| missing.swap_remove(position));
                 }
             }
         }
         if missing.is_empty() {
             return;
         }
-        assert!(tokio::time::Instant::now() < deadline, "case {case}: {missing:?} do not arrive: {shown:#}");
+        assert!(
+            tokio::time::Instant::now() < deadline,
+            "case {case}: {missing:?} do not arrive: {manifests:#}"
+        );
     }
 }
 
-async fn packets_follow_the_solver(six: bool) {
-    let Some(network) = Network::new(3) else { return };
-    let address = |at: usize| if six { format!("fd00:10:{at}::2") } else { format!("10.0.{at}.2") };
-    let mut parties: Vec<_> =
-        network.pods.iter().enumerate().map(|(at, pod)| Party::new(pod, &address(at + 1))).collect();
-    parties.push(Party::new(&network.client, if six { "fd00:9:0::2" } else { "192.168.9.2" }));
+async fn check_random_policies(is_ipv6: bool) {
+    let Some(network) = TestNetwork::new(3) else { return };
+    let address =
+        |index: usize| if is_ipv6 { format!("fd00:10:{index}::2") } else { format!("10.0.{index}.2") };
+    let mut hosts: Vec<_> =
+        network.pods.iter().enumerate().map(|(index, pod)| TestHost::new(pod, &address(index + 1))).collect();
+    hosts.push(TestHost::new(&network.client, if is_ipv6 { "fd00:9:0::2" } else { "192.168.9.2" }));
     let dataplane = dataplane(&network.node);
     let mut random = Rng::with_seed(7);
     let mut denials = 0;
     for case in 0..CASES {
-        let (world, shown) = world(&mut random, six);
-        let rules = world.rules_for("here");
+        let (state, manifests) = random_cluster(&mut random, is_ipv6);
+        let rules = state.rules_for("here");
         denials += u32::from(!rules.is_empty());
         dataplane.apply_policies(&rules).await.expect("applied");
-        compare(&parties, &world, case, &shown);
-        if case == 100 && can_list() {
+        assert_delivery(&hosts, &state, case, &manifests);
+        if case == 100 && has_nft() {
             let listed = network.node.sh("nft list ruleset");
             assert!(
                 rules.is_empty() || listed.contains("vmap @senders") || listed.contains("vmap @receivers"),
@@ -199,79 +206,82 @@ async fn packets_follow_the_solver(six: bool) {
 }
 
 #[tokio::test]
-async fn root_packets_follow_the_solver() {
-    packets_follow_the_solver(false).await;
+async fn root_network_policy_enforcement_matches_evaluation() {
+    check_random_policies(false).await;
 }
 
 #[tokio::test]
-async fn root_packets_follow_the_solver_over_ipv6() {
-    packets_follow_the_solver(true).await;
+async fn root_network_policy_enforcement_matches_evaluation_ipv6() {
+    check_random_policies(true).await;
 }
 
-fn quiet(types: Value) -> Policies {
-    let mut world = Policies::default();
-    for at in 1..3 {
-        let pod = json!({"metadata": {"name": format!("p{at}"), "namespace": "a"}, "spec": {"nodeName": "here", "containers": []},
-            "status": {"podIPs": [{"ip": format!("10.0.{at}.2")}]}});
-        world.set_pod(&serde_json::from_value(pod).expect("a pod"));
+fn deny_all(types: Value) -> Policies {
+    let mut state = Policies::default();
+    for index in 1..3 {
+        let pod = json!({"metadata": {"name": format!("p{index}"), "namespace": "a"}, "spec": {"nodeName": "here", "containers": []},
+            "status": {"podIPs": [{"ip": format!("10.0.{index}.2")}]}});
+        state.set_pod(&serde_json::from_value(pod).expect("a pod"));
     }
     let policy = json!({"metadata": {"name": "quiet", "namespace": "a"}, "spec": {"podSelector": {}, "policyTypes": types}});
-    world.set_policy(&serde_json::from_value(policy).expect("a policy"));
-    world
+    state.set_policy(&serde_json::from_value(policy).expect("a policy"));
+    state
 }
 
 #[tokio::test]
-async fn root_the_node_and_connections_that_exist_are_never_held_back() {
-    let Some(network) = Network::new(2) else { return };
+async fn root_network_policy_allows_node_and_established_connections() {
+    let Some(network) = TestNetwork::new(2) else { return };
     network.serve(8080);
     network.node.run(|| serve(9, 8081));
     let dataplane = dataplane(&network.node);
-    // Where Services are served the kernel tracks connections.
+    // The Service rules activate conntrack.
     let web = service(json!({"clusterIP": "10.96.0.10", "ports": [{"port": 80}]}));
     dataplane.apply(&crate::objects::rules(&web, None)).await.expect("applied");
-    let socket = crate::network::udp(&network.pods[0], "10.0.2.2:8080");
-    crate::network::ask_udp(&socket).expect("an answer");
-    dataplane.apply_policies(&quiet(json!(["Ingress", "Egress"])).rules_for("here")).await.expect("applied");
-    assert!(ask(&network.pods[0], "10.0.2.2:8080").is_err(), "a new connection");
-    crate::network::ask_udp(&socket).expect("an answer over the connection that exists");
-    assert!(ask(&network.node, "10.0.1.2:8080").is_ok(), "a probe");
-    assert!(ask(&network.pods[0], "192.168.9.1:8081").is_ok(), "the pod's node");
-    if can_list() {
+    let socket = crate::network::udp_client(&network.pods[0], "10.0.2.2:8080");
+    crate::network::probe_udp(&socket).expect("an answer");
+    dataplane
+        .apply_policies(&deny_all(json!(["Ingress", "Egress"])).rules_for("here"))
+        .await
+        .expect("applied");
+    assert!(probe_tcp(&network.pods[0], "10.0.2.2:8080").is_err(), "a new connection");
+    crate::network::probe_udp(&socket).expect("an answer over the connection that exists");
+    assert!(probe_tcp(&network.node, "10.0.1.2:8080").is_ok(), "a probe");
+    assert!(probe_tcp(&network.pods[0], "192.168.9.1:8081").is_ok(), "the pod's node");
+    if has_nft() {
         network.node.sh("nft flush ruleset");
-        assert!(ask(&network.pods[0], "10.0.2.2:8080").is_ok(), "nothing holds it back");
+        assert!(probe_tcp(&network.pods[0], "10.0.2.2:8080").is_ok(), "nothing holds it back");
         tokio::time::timeout(Duration::from_secs(60), dataplane.disturbed()).await.expect("noticed");
-        dataplane.apply_policies(&quiet(json!(["Ingress"])).rules_for("here")).await.expect("applied");
-        assert!(ask(&network.pods[0], "10.0.2.2:8080").is_err());
+        dataplane.apply_policies(&deny_all(json!(["Ingress"])).rules_for("here")).await.expect("applied");
+        assert!(probe_tcp(&network.pods[0], "10.0.2.2:8080").is_err());
     }
 }
 
 #[tokio::test]
-async fn root_egress_policies_hold_for_the_node_when_they_are_told_to() {
-    let Some(network) = Network::new(2) else { return };
+async fn root_egress_policy_applies_to_node_when_enabled() {
+    let Some(network) = TestNetwork::new(2) else { return };
     network.serve(8080);
     network.node.run(|| [8081, 8082].map(|port| serve(9, port)));
-    let (dataplane, mut world) = (dataplane(&network.node), quiet(json!(["Ingress", "Egress"])));
-    dataplane.apply_policies(&world.rules_for("here")).await.expect("applied");
-    world.restrict_egress_to_node();
+    let (dataplane, mut state) = (dataplane(&network.node), deny_all(json!(["Ingress", "Egress"])));
+    dataplane.apply_policies(&state.rules_for("here")).await.expect("applied");
+    state.restrict_egress_to_node();
     let rule = json!({"to": [{"ipBlock": {"cidr": "192.168.9.1/32"}}], "ports": [{"port": 8081}]});
     let policy = json!({"metadata": {"name": "node", "namespace": "a"}, "spec": {"policyTypes": ["Egress"], "egress": [rule]}});
-    world.set_policy(&serde_json::from_value(policy).expect("a policy"));
-    dataplane.apply_policies(&world.rules_for("here")).await.expect("applied");
-    assert!(ask(&network.pods[0], "192.168.9.1:8081").is_ok(), "what is allowed");
-    assert!(ask(&network.pods[0], "192.168.9.1:8082").is_err(), "another port of the node");
-    assert!(ask(&network.node, "10.0.1.2:8080").is_ok(), "a probe");
-    assert!(ask(&network.client, "192.168.9.1:8082").is_ok(), "who is no pod");
+    state.set_policy(&serde_json::from_value(policy).expect("a policy"));
+    dataplane.apply_policies(&state.rules_for("here")).await.expect("applied");
+    assert!(probe_tcp(&network.pods[0], "192.168.9.1:8081").is_ok(), "what is allowed");
+    assert!(probe_tcp(&network.pods[0], "192.168.9.1:8082").is_err(), "another port of the node");
+    assert!(probe_tcp(&network.node, "10.0.1.2:8080").is_ok(), "a probe");
+    assert!(probe_tcp(&network.client, "192.168.9.1:8082").is_ok(), "who is no pod");
 }
 
-/// Remembers the policies, and can be slow.
+/// A dataplane that records the applied policy rules, and can be made to fail.
 #[derive(Debug, Default)]
-struct Notes {
+struct RecordingDataplane {
     applied: parking_lot::Mutex<Vec<PolicyRules>>,
     fails: std::sync::atomic::AtomicBool,
 }
 
 #[async_trait]
-impl Dataplane for Notes {
+impl Dataplane for RecordingDataplane {
     async fn apply(&self, _: &Ruleset) -> Result<Applied> {
         Ok(Applied::default())
     }
@@ -289,8 +299,9 @@ impl Dataplane for Notes {
     }
 }
 
-/// An API server with one policy, whose namespace is leaving, and no pods.
-fn leaving() -> (kube::Client, tokio::sync::mpsc::UnboundedSender<Value>) {
+/// Returns a client for a fake API server with one policy in a terminating namespace and no pods, and a
+/// sender for policy watch events.
+fn terminating_namespace_client() -> (kube::Client, tokio::sync::mpsc::UnboundedSender<Value>) {
     let (sender, events) = tokio::sync::mpsc::unbounded_channel::<Value>();
     let events = Arc::new(tokio::sync::Mutex::new(events));
     let service = tower::service_fn(move |request: http::Request<kube::client::Body>| {
@@ -322,11 +333,11 @@ fn leaving() -> (kube::Client, tokio::sync::mpsc::UnboundedSender<Value>) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn security_28_a_new_pod_waits_for_its_policies_and_keeps_them_until_it_is_gone() {
-    let (client, events) = leaving();
-    let notes = Arc::<Notes>::default();
+async fn security_policies_cover_pod_from_startup_to_deletion() {
+    let (client, events) = terminating_namespace_client();
+    let recorder = Arc::<RecordingDataplane>::default();
     let config = EnforcerConfig { node_name: "here".into(), ..EnforcerConfig::default() };
-    let enforcer = Enforcer::new(client, notes.clone(), config);
+    let enforcer = Enforcer::new(client, recorder.clone(), config);
     let (gate, shutdown) = (enforcer.gate(), CancellationToken::new());
     let task = tokio::spawn(enforcer.run(shutdown.clone()));
     let pod = |name: &str, host: u8| NewPod {
@@ -335,15 +346,16 @@ async fn security_28_a_new_pod_waits_for_its_policies_and_keeps_them_until_it_is
         ips: vec![[10, 0, 0, host].into()],
         ..NewPod::default()
     };
-    let held = |notes: &Notes| notes.applied.lock().last().map(|rules| rules.ingress.len());
+    let isolated_count =
+        |recorder: &RecordingDataplane| recorder.applied.lock().last().map(|rules| rules.ingress.len());
     gate.admit(pod("one", 1)).await.expect("admitted");
-    assert_eq!(held(&notes), Some(1), "in force before the pod starts");
+    assert_eq!(isolated_count(&recorder), Some(1), "in force before the pod starts");
     events.send(json!({"type": "DELETED", "object": {"metadata": {"name": "quiet", "namespace": "a", "resourceVersion": "2"}}}))
         .expect("the watch is there");
     tokio::time::sleep(Duration::from_secs(5)).await;
-    assert_eq!(held(&notes), Some(1), "the pod is still there");
+    assert_eq!(isolated_count(&recorder), Some(1), "the pod is still there");
 
-    notes.fails.store(true, std::sync::atomic::Ordering::Relaxed);
+    recorder.fails.store(true, std::sync::atomic::Ordering::Relaxed);
     let late = gate.admit(pod("two", 2)).await.expect_err("the rules cannot be applied");
     assert_eq!(late.to_string(), "timed out waiting for network policies to be applied");
     shutdown.cancel();

@@ -1,27 +1,27 @@
-//! What the kernel's tables hold, as the `nft` program lists them, said in a way that does not depend on how they came about.
+//! Parses the output of `nft list` into a normalized form that does not depend on the history of changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::network::NetNs;
 
-/// From here on slots are those of endpoints for outside traffic.
+/// First slot index of the node-local endpoints, used for external traffic.
 const LOCAL_SLOTS: u32 = 1 << 16;
 
-/// Whether there is a program to list them with.
-pub(crate) fn can_list() -> bool {
+/// Whether the `nft` binary is available.
+pub(crate) fn has_nft() -> bool {
     test_support::require_programs(&["nft"])
 }
 
-/// A table: the elements of each map and set, and the text of each chain.
+/// A parsed nftables table: the elements of each map and set, and the text of each chain.
 #[derive(Debug, Default)]
-struct Listed {
+struct ParsedTable {
     elements: BTreeMap<String, BTreeMap<String, String>>,
     chains: BTreeMap<String, String>,
 }
 
-impl Listed {
+impl ParsedTable {
     fn new(text: &str) -> Self {
-        let (mut listed, mut block) = (Self::default(), None::<(&str, &str, String)>);
+        let (mut table_dump, mut block) = (Self::default(), None::<(&str, &str, String)>);
         for line in text.lines() {
             let words: Vec<_> = line.split_whitespace().collect();
             match (&mut block, words.as_slice()) {
@@ -29,17 +29,17 @@ impl Listed {
                     block = Some((kind, name, String::new()))
                 }
                 (Some((kind, name, body)), ["}"]) => {
-                    listed.take(kind, name, body);
+                    table_dump.add_block(kind, name, body);
                     block = None;
                 }
                 (Some((_, _, body)), _) => *body += &(line.trim().to_owned() + "\n"),
                 (None, _) => {}
             }
         }
-        listed
+        table_dump
     }
 
-    fn take(&mut self, kind: &str, name: &str, body: &str) {
+    fn add_block(&mut self, kind: &str, name: &str, body: &str) {
         if kind == "chain" {
             self.chains.insert(name.into(), body.into());
             return;
@@ -52,24 +52,26 @@ impl Listed {
         self.elements.insert(name.into(), pairs);
     }
 
-    fn of(&self, map: &str) -> impl Iterator<Item = (&str, &str)> {
+    fn elements_of(&self, map: &str) -> impl Iterator<Item = (&str, &str)> {
         let elements = self.elements.get(map).into_iter().flatten();
         elements.map(|(key, value)| (key.as_str(), value.as_str()))
     }
 
-    /// Where each address leads: the numbers of chains are replaced by their names.
-    fn ways(&self, map: &str, chains: &str) -> Vec<(String, String)> {
+    /// Returns each key of `map` with its verdict, resolving chain IDs through the map `chains`.
+    fn resolved_verdicts(&self, map: &str, chains: &str) -> Vec<(String, String)> {
         let chain = |number: &str| self.elements[chains].get(number).expect("a number of a chain");
-        self.of(map).map(|(key, number)| (format!("{map} {key}"), chain(number).clone())).collect()
+        self.elements_of(map).map(|(key, number)| (format!("{map} {key}"), chain(number).clone())).collect()
     }
 
-    /// The endpoints of each address, without their order, with the slots that they are in.
+    /// Returns the slots and endpoints of each Service key, as unordered sets.
     fn endpoints(&self) -> BTreeMap<(String, bool), (BTreeSet<u32>, BTreeSet<String>)> {
         let mut endpoints = BTreeMap::<_, (BTreeSet<_>, BTreeSet<_>)>::new();
-        let sticky: BTreeSet<_> = self.of("members").map(|(key, _)| service_and_slot(key).0).collect();
-        let plain = self.of("endpoints").filter(|(key, _)| !sticky.contains(service_and_slot(key).0));
-        let numbered = self.of("members").map(|(key, number)| {
-            let (service, number) = (service_and_slot(key).0, slot_of(number).swap_bytes());
+        let sticky: BTreeSet<_> =
+            self.elements_of("members").map(|(key, _)| service_and_slot(key).0).collect();
+        let plain =
+            self.elements_of("endpoints").filter(|(key, _)| !sticky.contains(service_and_slot(key).0));
+        let numbered = self.elements_of("members").map(|(key, number)| {
+            let (service, number) = (service_and_slot(key).0, parse_hex(number).swap_bytes());
             (key, self.elements["endpoints"][&format!("{service} . 0x{number:08x}")].as_str())
         });
         for (key, endpoint) in plain.chain(numbered) {
@@ -81,46 +83,54 @@ impl Listed {
     }
 }
 
-/// The last part of a key is a slot.
+/// Splits a map key into the Service key and the trailing slot.
 fn service_and_slot(key: &str) -> (&str, u32) {
     let (service, slot) = key.rsplit_once(" . ").expect("a key with a slot");
-    (service, slot_of(slot))
+    (service, parse_hex(slot))
 }
 
-/// A number as the program shows it: within a key as it is, alone with its bytes in the other order.
-fn slot_of(text: &str) -> u32 {
+/// Parses a hexadecimal number as `nft` prints it: in normal byte order within a key, but byte-swapped on its own.
+fn parse_hex(text: &str) -> u32 {
     u32::from_str_radix(text.trim_start_matches("0x"), 16).expect("a number in hexadecimal digits")
 }
 
-/// Everything that decides about packets, in lines that are the same for two tables that do the same.
-pub(crate) fn meaning(node: &NetNs) -> Vec<String> {
-    ["ip", "ip6"].into_iter().flat_map(|family| meaning_of(node, family)).collect()
+/// Returns the node's Service rules as normalized lines, which are equal for tables that behave the same.
+pub(crate) fn normalized_rules(node: &NetNs) -> Vec<String> {
+    ["ip", "ip6"].into_iter().flat_map(|family| normalized_family_rules(node, family)).collect()
 }
 
-fn meaning_of(node: &NetNs, family: &str) -> Vec<String> {
-    // A program that dies on the way must not pass for a table that is not there.
+fn normalized_family_rules(node: &NetNs, family: &str) -> Vec<String> {
+    // A crash of `nft` must not be mistaken for a missing table.
     let table = format!("table {family} kube-netproxy");
     let text = node.sh(&format!("nft list tables | grep -qx '{table}' || exit 0; nft list {table}"));
-    let listed = Listed::new(&text);
-    if listed.chains.is_empty() {
+    let table_dump = ParsedTable::new(&text);
+    if table_dump.chains.is_empty() {
         return vec![format!("{family}: no table")];
     }
-    let mut ways = listed.ways("services", "steps");
-    ways.extend(["inside", "outside"].into_iter().flat_map(|map| listed.ways(map, "targets")));
-    let used: BTreeSet<_> = ways.iter().map(|(_, way)| way.trim_start_matches("goto ").to_owned()).collect();
-    let balances = |name: &str| name.starts_with('b') && name[1..].starts_with(|c: char| c.is_ascii_digit());
-    // Chains that nothing leads to may stay for a while.
-    let chains = listed.chains.iter().filter(|(name, _)| !balances(name) || used.contains(*name));
+    let mut verdicts = table_dump.resolved_verdicts("services", "steps");
+    verdicts.extend(
+        ["inside", "outside"].into_iter().flat_map(|map| table_dump.resolved_verdicts(map, "targets")),
+    );
+    let used: BTreeSet<_> =
+        verdicts.iter().map(|(_, verdict)| verdict.trim_start_matches("goto ").to_owned()).collect();
+    let is_balancing_chain =
+        |name: &str| name.starts_with('b') && name[1..].starts_with(|c: char| c.is_ascii_digit());
+    // Ignore unreferenced chains, which are deleted lazily.
+    let chains =
+        table_dump.chains.iter().filter(|(name, _)| !is_balancing_chain(name) || used.contains(*name));
     let sets = ["hairpin", "addresses", "guarded", "sources"];
-    let members = sets.iter().flat_map(|set| listed.of(set).map(move |(key, _)| format!("{set} {key}")));
+    let members =
+        sets.iter().flat_map(|set| table_dump.elements_of(set).map(move |(key, _)| format!("{set} {key}")));
     let mut lines: Vec<_> = members.collect();
-    lines.extend(ways.iter().map(|(from, to)| format!("{from} -> {to}")));
+    lines.extend(verdicts.iter().map(|(from, to)| format!("{from} -> {to}")));
     lines.extend(chains.map(|(name, body)| format!("{name}: {body}")));
-    lines.extend(listed.endpoints().iter().map(|(service, endpoints)| format!("{service:?} {endpoints:?}")));
+    lines.extend(
+        table_dump.endpoints().iter().map(|(service, endpoints)| format!("{service:?} {endpoints:?}")),
+    );
     lines.iter().map(|line| format!("{family} {line}")).collect()
 }
 
-/// Chains that are there.
-pub(crate) fn chains(node: &NetNs) -> usize {
-    Listed::new(&node.sh("nft list table ip kube-netproxy")).chains.len()
+/// Returns the number of chains in the IPv4 Service table.
+pub(crate) fn chain_count(node: &NetNs) -> usize {
+    ParsedTable::new(&node.sh("nft list table ip kube-netproxy")).chains.len()
 }

@@ -1,4 +1,4 @@
-//! The userspace dataplane, with real sockets on the loopback interface.
+//! Tests of the userspace dataplane, with real sockets on the loopback interface.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -11,7 +11,7 @@ use tokio::net::{TcpListener, TcpStream, UdpSocket};
 
 use crate::objects::{rules, service, slice};
 
-/// A server that answers every connection with its own address.
+/// Starts a TCP server that replies to every connection with its own IP address.
 async fn tcp_server(host: u8) -> SocketAddr {
     let listener = TcpListener::bind((IpAddr::from([127, 1, 1, host]), 18081)).await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -25,7 +25,7 @@ async fn tcp_server(host: u8) -> SocketAddr {
     address
 }
 
-async fn ask(address: SocketAddr) -> std::io::Result<String> {
+async fn read_reply(address: SocketAddr) -> std::io::Result<String> {
     let mut stream = TcpStream::connect(address).await?;
     let mut text = String::new();
     stream.read_to_string(&mut text).await?;
@@ -33,25 +33,25 @@ async fn ask(address: SocketAddr) -> std::io::Result<String> {
 }
 
 #[tokio::test]
-async fn passes_the_suite() {
+async fn userspace_passes_conformance_suite() {
     dataplane_suite(&Userspace::new(UserspaceConfig::default())).await;
 }
 
 #[tokio::test]
-async fn tcp_takes_turns_and_follows_the_rules() {
+async fn userspace_tcp_balances_and_follows_rule_changes() {
     for host in [1, 2] {
         tcp_server(host).await;
     }
     let web = service(json!({"clusterIP": "10.96.0.10", "ports": [{"port": 80}]}));
     let dataplane = Userspace::new(UserspaceConfig::default());
-    // The third endpoint is dead: nobody notices.
+    // The third endpoint is down, which clients must not notice.
     let all = ["127.1.1.1", "127.1.1.2", "127.1.1.3"];
     let mut ruleset = rules(&web, Some(&slice("TCP", 18081, &all)));
     dataplane.apply(&ruleset).await.unwrap();
     let address = dataplane.address_of("default/web", 80).unwrap();
     let mut answers = Vec::new();
     for _ in 0..6 {
-        answers.push(ask(address).await.unwrap());
+        answers.push(read_reply(address).await.unwrap());
     }
     assert!(
         answers.contains(&"127.1.1.1".to_owned()) && answers.contains(&"127.1.1.2".to_owned()),
@@ -61,7 +61,7 @@ async fn tcp_takes_turns_and_follows_the_rules() {
     ruleset.set("default/web", rules(&web, None).service("default/web").cloned());
     dataplane.apply(&ruleset).await.unwrap();
     assert_eq!(dataplane.address_of("default/web", 80), Some(address), "the listener stays");
-    assert!(ask(address).await.is_err(), "no endpoint, no answer");
+    assert!(read_reply(address).await.is_err(), "no endpoint, no answer");
 
     ruleset.set("default/web", None);
     dataplane.apply(&ruleset).await.unwrap();
@@ -69,16 +69,16 @@ async fn tcp_takes_turns_and_follows_the_rules() {
 }
 
 #[tokio::test]
-async fn cluster_ips_in_the_loopback_range_are_served_as_they_are() {
+async fn userspace_binds_loopback_cluster_ip_directly() {
     tcp_server(5).await;
     let web = service(json!({"clusterIP": "127.96.0.10", "ports": [{"port": 18080}]}));
     let dataplane = Userspace::new(UserspaceConfig::default());
     dataplane.apply(&rules(&web, Some(&slice("TCP", 18081, &["127.1.1.5"])))).await.unwrap();
-    assert_eq!(ask("127.96.0.10:18080".parse().unwrap()).await.unwrap(), "127.1.1.5");
+    assert_eq!(read_reply("127.96.0.10:18080".parse().unwrap()).await.unwrap(), "127.1.1.5");
 }
 
 #[tokio::test]
-async fn udp_clients_get_answers_and_move_on_when_their_endpoint_goes() {
+async fn userspace_udp_session_moves_when_endpoint_is_removed() {
     for host in [1_u8, 2] {
         let socket = UdpSocket::bind((IpAddr::from([127, 1, 2, host]), 18082)).await.unwrap();
         tokio::spawn(async move {
@@ -101,7 +101,7 @@ async fn udp_clients_get_answers_and_move_on_when_their_endpoint_goes() {
     };
     let first = ask().await;
     assert_eq!(ask().await, first);
-    let left = if first == 1 { "127.1.2.2" } else { "127.1.2.1" };
-    dataplane.apply(&rules(&dns, Some(&slice("UDP", 18082, &[left])))).await.unwrap();
+    let remaining = if first == 1 { "127.1.2.2" } else { "127.1.2.1" };
+    dataplane.apply(&rules(&dns, Some(&slice("UDP", 18082, &[remaining])))).await.unwrap();
     assert_eq!(ask().await, 3 - first);
 }

@@ -11,20 +11,20 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use crate::private::replace;
 
-/// Writes a file whole or not at all, for its owner's eyes only: beside its place first, synced, then renamed into it, and the folder synced.
-/// Two writers of one file must take turns.
+/// Writes a file atomically with mode 0600: writes and fsyncs a temporary file next to it, renames that into
+/// place, and fsyncs the directory. Callers must serialize writes to the same file.
 pub fn write(path: &Path, content: &[u8]) -> io::Result<()> {
     replace(path, content)?;
     sync_parent(path)
 }
 
-/// [`write`] for a JSON document.
+/// Writes a JSON document atomically with [`write`].
 pub fn write_json(path: &Path, document: &impl Serialize) -> io::Result<()> {
     write(path, &serde_json::to_vec(document)?)
 }
 
-/// Reads a JSON document; `None` when there is none. A damaged one is put aside and counts as none, so that its reader can make it
-/// again.
+/// Reads a JSON document, or returns `None` if the file is missing. A corrupt file is moved aside and treated
+/// as missing, so that the caller can recreate it.
 pub fn read_json<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
     let text = match fs::read(path) {
         Ok(text) => text,
@@ -33,32 +33,33 @@ pub fn read_json<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
     };
     match serde_json::from_slice(&text) {
         Ok(document) => Ok(Some(document)),
-        Err(error) => put_aside(path, &error).map(|()| None),
+        Err(error) => quarantine(path, &error).map(|()| None),
     }
 }
 
-/// Renames what is damaged to `NAME.damaged`, or `NAME.damaged-2` and so on, and names it in the log: a person may still get something out of it.
-pub(crate) fn put_aside(path: &Path, why: &dyn std::fmt::Display) -> io::Result<()> {
-    let (mut aside, mut number) = (beside(path, ".damaged"), 1);
+/// Renames a corrupt file to `NAME.damaged` (or `NAME.damaged-2` and so on) and logs the new path, so that an
+/// operator can still recover data from it.
+pub(crate) fn quarantine(path: &Path, why: &dyn std::fmt::Display) -> io::Result<()> {
+    let (mut aside, mut number) = (with_suffix(path, ".damaged"), 1);
     while aside.exists() {
         number += 1;
-        aside = beside(path, &format!(".damaged-{number}"));
+        aside = with_suffix(path, &format!(".damaged-{number}"));
     }
     fs::rename(path, &aside)?;
     tracing::warn!(path = %path.display(), kept_as = %aside.display(), %why, "moved a corrupt file aside");
     sync_parent(path)
 }
 
-/// Makes sure that a name in a folder, made or renamed, outlasts a power cut.
+/// Fsyncs the parent directory, so that a created or renamed entry survives a power loss.
 pub fn sync_parent(path: &Path) -> io::Result<()> {
     match File::open(path.parent().unwrap_or(path))?.sync_all() {
-        // Some file systems of networks and virtual machines cannot sync folders.
+        // Some network and VM file systems cannot fsync directories.
         Err(error) if error.kind() == io::ErrorKind::InvalidInput => Ok(()),
         done => done,
     }
 }
 
-fn beside(path: &Path, suffix: &str) -> PathBuf {
+fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     let mut name = OsString::from(path);
     name.push(suffix);
     name.into()
@@ -70,45 +71,45 @@ mod tests {
 
     use super::*;
 
-    fn names(folder: &Path) -> BTreeSet<String> {
-        let entries = fs::read_dir(folder).unwrap();
+    fn names(dir: &Path) -> BTreeSet<String> {
+        let entries = fs::read_dir(dir).unwrap();
         entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect()
     }
 
     #[test]
-    fn a_file_is_replaced_whole_and_is_its_owners() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("a.b");
+    fn write_replaces_file_atomically_with_mode_0600() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("a.b");
         assert_eq!(read_json::<u32>(&path).unwrap(), None);
-        // What an earlier attempt left.
-        fs::write(folder.path().join("a.b.new"), "a longer text than the next one").unwrap();
+        // A temporary file left over from an earlier write.
+        fs::write(dir.path().join("a.b.new"), "a longer text than the next one").unwrap();
         for number in [1, 2] {
             write_json(&path, &number).unwrap();
             assert_eq!(read_json(&path).unwrap(), Some(number));
         }
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
-        assert_eq!(names(folder.path()), ["a.b".to_owned()].into());
+        assert_eq!(names(dir.path()), ["a.b".to_owned()].into());
     }
 
     #[test]
-    fn a_write_that_fails_leaves_the_old_content_and_nothing_else() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("taken");
+    fn failed_write_keeps_target_and_leaves_no_temp_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("taken");
         fs::create_dir(&path).unwrap();
         assert!(write(&path, b"x").is_err(), "a folder is in the way");
-        assert_eq!(names(folder.path()), ["taken".to_owned()].into());
+        assert_eq!(names(dir.path()), ["taken".to_owned()].into());
     }
 
     #[test]
-    fn damaged_files_are_kept_under_names_that_say_so() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("list.json");
+    fn corrupt_files_are_renamed_with_damaged_suffix() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("list.json");
         for text in ["", "{\"half\":", "\0\0\0"] {
             fs::write(&path, text).unwrap();
             assert_eq!(read_json::<serde_json::Value>(&path).unwrap(), None, "{text:?}");
         }
         let kept = ["list.json.damaged", "list.json.damaged-2", "list.json.damaged-3"];
-        assert_eq!(names(folder.path()), kept.map(str::to_owned).into());
-        assert_eq!(fs::read_to_string(folder.path().join(kept[1])).unwrap(), "{\"half\":");
+        assert_eq!(names(dir.path()), kept.map(str::to_owned).into());
+        assert_eq!(fs::read_to_string(dir.path().join(kept[1])).unwrap(), "{\"half\":");
     }
 }

@@ -2,21 +2,21 @@
 
 use std::str::FromStr;
 
-/// The first two numbers of a kernel's version.
+/// A kernel's major and minor version.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Version(pub u32, pub u32);
+pub struct KernelVersion(pub u32, pub u32);
 
-impl Version {
-    /// This machine's; 0.0, older than all, when its kernel gives no number.
+impl KernelVersion {
+    /// Returns the running kernel's version, or 0.0 (older than any other) if it cannot be parsed.
     pub fn running() -> Self {
         rustix::system::uname().release().to_str().ok().and_then(|text| text.parse().ok()).unwrap_or_default()
     }
 }
 
-impl FromStr for Version {
+impl FromStr for KernelVersion {
     type Err = String;
 
-    /// Reads `5.10`, `5.10.0-30-amd64` and the like.
+    /// Parses versions such as `5.10` and `5.10.0-30-amd64`.
     fn from_str(text: &str) -> Result<Self, String> {
         let mut numbers = text.split(|c: char| !c.is_ascii_digit()).map(str::parse);
         match (numbers.next(), numbers.next()) {
@@ -26,18 +26,18 @@ impl FromStr for Version {
     }
 }
 
-/// Whether AppArmor is there and switched on.
+/// Returns whether AppArmor is available and enabled.
 pub fn has_apparmor() -> bool {
     std::fs::read_to_string("/sys/module/apparmor/parameters/enabled").is_ok_and(|text| text.starts_with('Y'))
 }
 
-/// Whether there are user namespaces, and idmapped mounts as layers of overlayfs.
+/// Returns whether the kernel supports user namespaces and idmapped mounts as overlayfs layers.
 pub fn has_user_namespaces() -> bool {
-    let most = std::fs::read_to_string("/proc/sys/user/max_user_namespaces");
-    Version::running() >= Version(5, 19) && most.is_ok_and(|most| most.trim() != "0")
+    let max = std::fs::read_to_string("/proc/sys/user/max_user_namespaces");
+    KernelVersion::running() >= KernelVersion(5, 19) && max.is_ok_and(|max| max.trim() != "0")
 }
 
-/// Whether SELinux is there and switched on.
+/// Returns whether SELinux is available and enabled.
 pub fn has_selinux() -> bool {
     std::path::Path::new("/sys/fs/selinux/enforce").exists()
 }
@@ -47,17 +47,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn versions_are_read_and_compared_as_numbers() {
+    fn kernel_versions_parse_and_compare_numerically() {
         for (text, expected) in [
-            ("5.10.0-30-amd64", Some(Version(5, 10))),
-            ("4.8", Some(Version(4, 8))),
-            ("6.18.44", Some(Version(6, 18))),
+            ("5.10.0-30-amd64", Some(KernelVersion(5, 10))),
+            ("4.8", Some(KernelVersion(4, 8))),
+            ("6.18.44", Some(KernelVersion(6, 18))),
             ("5", None),
             ("x.1", None),
             ("", None),
         ] {
-            assert_eq!(text.parse::<Version>().ok(), expected, "{text}");
+            assert_eq!(text.parse::<KernelVersion>().ok(), expected, "{text}");
         }
-        assert!(Version(5, 10) > Version(5, 9) && Version::running() > Version(4, 0));
+        assert!(KernelVersion(5, 10) > KernelVersion(5, 9) && KernelVersion::running() > KernelVersion(4, 0));
     }
 }

@@ -1,6 +1,7 @@
-//! What the kubelet and the embedded runtime both need of a Linux host: cgroups, durable files, the kernel's features, `resolv.conf`.
+//! Linux host utilities shared by the kubelet and the embedded runtime: cgroups, durable files, kernel
+//! feature detection and `resolv.conf`.
 //!
-//! Its only public module is [`oci`], the OCI runtime configuration, which `kube-node` re-exports as `shim::oci`.
+//! The only public module is [`oci`], the OCI runtime configuration, which `kube-node` re-exports as `shim::oci`.
 
 pub mod oci;
 
@@ -10,13 +11,13 @@ pub mod cgroup;
 #[doc(hidden)]
 pub mod files;
 #[doc(hidden)]
-pub mod folder;
-#[doc(hidden)]
 pub mod kernel;
 #[doc(hidden)]
 pub mod private;
 #[doc(hidden)]
 pub mod resolv;
+#[doc(hidden)]
+pub mod safe_dir;
 #[doc(hidden)]
 pub mod sys;
 #[doc(hidden)]

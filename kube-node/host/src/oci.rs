@@ -1,9 +1,10 @@
-//! The part of the OCI runtime specification (version 1.0.2) that a supervisor reads, under the specification's own names: a bundle's
-//! `config.json` stays one that any OCI runtime takes.
+//! The subset of the OCI runtime spec (version 1.0.2) that the shim reads. Fields keep the spec's names, so a
+//! bundle's `config.json` is valid for any OCI runtime.
 //!
-//! What is not here is not supported, so a specification that a supervisor runs never asks for something it silently leaves out. Three things
-//! have no field, and a supervisor reads them too: `linux.seccomp`, `process.apparmorProfile`, and of `hooks` those of `createContainer` and
-//! `startContainer`. Mounts of the type `image` and the option `copyup` are no part of the specification, and a user namespace is the supervisor's.
+//! Features without a field here are unsupported, so the shim never silently ignores part of a spec. The shim
+//! also reads three settings that have no field: `linux.seccomp`, `process.apparmorProfile`, and the
+//! `createContainer` and `startContainer` entries of `hooks`. The mount type `image` and the mount option
+//! `copyup` are extensions, and the user namespace belongs to the shim.
 
 mod apparmor;
 mod hooks;
@@ -21,279 +22,282 @@ pub use hooks::{Hook, Hooks};
 #[doc(hidden)]
 pub use seccomp::{Action, Arg, Operator, Seccomp, Syscall};
 
-/// The type of a mount of image layers: they are named by its option `lowerdir`, and its source is a path in them.
+/// The mount type for image layers. The `lowerdir` option lists the layers, and the source is a path inside them.
 #[doc(hidden)]
-pub const IMAGE: &str = "image";
-/// The option of a bind mount whose source is first made as a copy of what the root file system has at its destination.
+pub const IMAGE_MOUNT_TYPE: &str = "image";
+/// A bind mount option: the source is first created as a copy of the root file system's content at the destination.
 #[doc(hidden)]
 pub const COPY_UP: &str = "copyup";
-/// The option of a bind mount that is idmapped by the pod's user namespace.
+/// A bind mount option: the mount is idmapped with the pod's user namespace.
 #[doc(hidden)]
 pub const ID_MAP: &str = "idmap";
 
-/// A container.
+/// A container's OCI runtime configuration (`config.json`).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Spec {
-    /// The specification's version.
+    /// The version of the OCI runtime spec.
     pub oci_version: String,
-    /// Its first process.
+    /// The container's init process.
     pub process: Process,
-    /// Its root file system.
+    /// The container's root file system.
     pub root: Root,
-    /// What is mounted below the root, in this order.
+    /// The mounts on top of the root file system, in mount order.
     pub mounts: Vec<Mount>,
-    /// The Linux part.
+    /// The Linux-specific configuration.
     pub linux: Linux,
 }
 
-/// A process.
+/// The configuration of a process in a container.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Process {
-    /// Whether it has a terminal.
+    /// Whether the process has a terminal attached.
     pub terminal: bool,
-    /// Who it is.
+    /// The user and groups that the process runs as.
     pub user: User,
-    /// The program, searched in the `PATH` of `env`, and its arguments.
+    /// The executable, looked up in the `PATH` of `env`, and its arguments.
     pub args: Vec<String>,
-    /// The environment as `NAME=value`.
+    /// Environment variables as `NAME=value`.
     pub env: Vec<String>,
-    /// The working directory, made when it is missing.
+    /// The working directory, which is created if missing.
     pub cwd: PathBuf,
-    /// What it may do.
+    /// The process's Linux capabilities.
     pub capabilities: Capabilities,
-    /// Whether programs it executes cannot give it more than that.
+    /// Whether to set `no_new_privs`, so that the process cannot gain privileges through `execve`.
     pub no_new_privileges: bool,
-    /// The kernel's out-of-memory preference, -1000 to 1000; one the system refuses is replaced by the nearest it takes.
+    /// The OOM score adjustment, from -1000 to 1000. A value that the kernel rejects is replaced by the
+    /// nearest accepted value.
     pub oom_score_adj: i32,
 }
 
-/// Numeric identities.
+/// The numeric user and group IDs of a process.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct User {
-    /// The user.
+    /// The user ID.
     pub uid: u32,
-    /// The primary group.
+    /// The primary group ID.
     pub gid: u32,
-    /// The other groups.
+    /// The supplementary group IDs.
     pub additional_gids: Vec<u32>,
 }
 
-/// Capability sets, as `CAP_…` names.
+/// Linux capability sets, as `CAP_…` names.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Capabilities {
-    /// What can ever be had.
+    /// The bounding set: the limit on the capabilities that the process can ever gain.
     pub bounding: Vec<String>,
-    /// What is in force.
+    /// The effective set, which the kernel uses for permission checks.
     pub effective: Vec<String>,
-    /// What can be put in force.
+    /// The permitted set: the capabilities that the process may make effective.
     pub permitted: Vec<String>,
-    /// What a program with inheritable file capabilities keeps.
+    /// The inheritable set, kept across `execve` of a binary with matching inheritable file capabilities.
     pub inheritable: Vec<String>,
-    /// What every program keeps.
+    /// The ambient set, kept across `execve` of ordinary binaries.
     pub ambient: Vec<String>,
 }
 
-/// The root file system.
+/// A container's root file system.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Root {
-    /// The folder in the bundle; a supervisor mounts the image's layers there.
+    /// The rootfs directory in the bundle, where the shim mounts the image's layers.
     pub path: PathBuf,
-    /// Whether it is read-only (mounts below it are not affected).
+    /// Whether the root file system is read-only. Mounts on top of it are not affected.
     pub readonly: bool,
 }
 
-/// A mount.
+/// A mount in a container.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Mount {
-    /// Where, in the container.
+    /// The mount point inside the container.
     pub destination: PathBuf,
-    /// The file system's type; `bind` for a file or folder of the host, `cgroup` for what the container may see of its groups.
+    /// The file system type: `bind` for a host file or directory, `cgroup` for the container's view of its cgroups.
     #[serde(rename = "type")]
     pub kind: String,
-    /// For `bind`, the path on the host; otherwise what `/proc/mounts` shows.
+    /// The host path for a `bind` mount; otherwise the source shown in `/proc/mounts`.
     pub source: PathBuf,
-    /// Mount options; those that are not the kernel's general ones go to the file system.
+    /// Mount options. Options other than the generic mount flags are passed to the file system.
     pub options: Vec<String>,
 }
 
-/// The Linux part.
+/// The Linux-specific part of a container's configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Linux {
-    /// The container's cgroup, relative to each hierarchy's root.
+    /// The container's cgroup path, relative to each hierarchy's root.
     pub cgroups_path: String,
-    /// Namespaces of its own, or others' to join; those not named are the supervisor's.
+    /// The namespaces to create or join. Namespaces that are not listed are inherited from the shim.
     pub namespaces: Vec<Namespace>,
-    /// Files and folders whose content is hidden.
+    /// Files and directories whose content is hidden from the container.
     pub masked_paths: Vec<PathBuf>,
-    /// Files and folders that are read-only.
+    /// Files and directories that are read-only in the container.
     pub readonly_paths: Vec<PathBuf>,
-    /// Limits and device rules.
+    /// Cgroup limits and device rules.
     pub resources: Resources,
-    /// Device nodes besides those that every container has.
+    /// Device nodes to create in addition to the default devices.
     pub devices: Vec<Device>,
-    /// How mounts travel between the root and mount namespaces made inside; private when unset.
+    /// The mount propagation between the root file system and mount namespaces created inside the container.
+    /// Defaults to private.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rootfs_propagation: Option<Propagation>,
 }
 
-/// How mounts travel.
+/// A mount propagation mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Propagation {
-    /// Not at all.
+    /// Mounts do not propagate.
     Private,
-    /// Inwards.
+    /// Mounts propagate inwards only.
     Slave,
-    /// Both ways.
+    /// Mounts propagate in both directions.
     Shared,
 }
 
-/// A namespace.
+/// A Linux namespace to create or join.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Namespace {
-    /// Which kind.
+    /// The namespace type.
     #[serde(rename = "type")]
     pub kind: NamespaceKind,
-    /// The namespace to join; a new one when unset.
+    /// The path of the namespace to join. If unset, a new namespace is created.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub path: Option<PathBuf>,
 }
 
-/// The kinds of namespace that are a container's own; the others are its pod's, and so its supervisor's.
+/// The per-container namespace types. All other namespaces belong to the pod and are inherited from the shim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum NamespaceKind {
-    /// Mounts; always new.
+    /// The mount namespace, which is always newly created.
     Mount,
-    /// Process ids.
+    /// The PID namespace.
     Pid,
-    /// The view of cgroups; always new.
+    /// The cgroup namespace, which is always newly created.
     Cgroup,
 }
 
-/// A device node.
+/// A device node to create in a container.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Device {
-    /// Where, in the container.
+    /// The device's path inside the container.
     pub path: PathBuf,
-    /// Block or character.
+    /// The device type: block or character.
     #[serde(rename = "type")]
     pub kind: DeviceKind,
-    /// The driver.
+    /// The major device number.
     pub major: u32,
-    /// The driver's device.
+    /// The minor device number.
     pub minor: u32,
-    /// Permissions.
+    /// The permission bits of the device node.
     pub file_mode: u32,
-    /// The owner.
+    /// The UID of the device node's owner.
     pub uid: u32,
-    /// The group.
+    /// The GID of the device node's group.
     pub gid: u32,
 }
 
-/// What a device is.
+/// The type of a device node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DeviceKind {
-    /// Block.
+    /// A block device.
     #[serde(rename = "b")]
     Block,
-    /// Character.
+    /// A character device.
     #[serde(rename = "c")]
     Character,
 }
 
-/// A rule about devices; a later one wins over an earlier one.
+/// A device cgroup rule. Later rules override earlier ones.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeviceRule {
-    /// Whether it allows or denies.
+    /// Whether the rule allows or denies access.
     pub allow: bool,
-    /// Which devices; unset for all.
+    /// The device type to match; `None` matches all.
     #[serde(rename = "type", default, skip_serializing_if = "Option::is_none")]
     pub kind: Option<DeviceKind>,
-    /// Of which driver; unset for all.
+    /// The major number to match; `None` matches all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub major: Option<u32>,
-    /// Which of the driver's; unset for all.
+    /// The minor number to match; `None` matches all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub minor: Option<u32>,
-    /// Reading `r`, writing `w`, making nodes `m`.
+    /// The access to match: any of `r` (read), `w` (write) and `m` (mknod).
     pub access: String,
 }
 
-/// cgroup limits; what is unset stays as it is.
+/// Cgroup resource limits. Unset limits are left unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Resources {
-    /// Device rules.
+    /// Device cgroup rules.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub devices: Vec<DeviceRule>,
-    /// Memory.
+    /// Memory and swap limits.
     pub memory: Memory,
-    /// CPUs.
+    /// CPU limits and cpuset.
     pub cpu: Cpu,
-    /// Processes.
+    /// The PID limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pids: Option<Pids>,
-    /// Huge pages.
+    /// Hugepage limits, one per page size.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub hugepage_limits: Vec<HugepageLimit>,
-    /// Further files of cgroup version 2 and their content.
+    /// Additional cgroup v2 files and the values to write to them.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub unified: BTreeMap<String, String>,
 }
 
-/// Memory limits.
+/// Cgroup memory limits.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Memory {
-    /// In bytes; negative for none.
+    /// The memory limit in bytes; negative for unlimited.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub limit: Option<i64>,
-    /// Of memory and swap together, in bytes; as much as `limit` for no swap, negative for none.
+    /// The memory plus swap limit in bytes. A value equal to `limit` disables swap, and a negative value is
+    /// unlimited.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub swap: Option<i64>,
 }
 
-/// CPU limits.
+/// Cgroup CPU limits.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Cpu {
-    /// Relative weight, version 1's scale (2 to 262144).
+    /// The relative CPU weight as cgroup v1 shares (2 to 262144).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub shares: Option<u64>,
-    /// CPU time per period in microseconds; negative for no limit.
+    /// The CFS quota in microseconds per period; negative for unlimited.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub quota: Option<i64>,
-    /// The period in microseconds (100000 when unset).
+    /// The CFS period in microseconds. Defaults to 100000.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub period: Option<u64>,
-    /// The CPUs, e.g. `0-3,7`; empty when unset.
+    /// The cpuset's CPUs, such as `0-3,7`; empty if unset.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub cpus: String,
-    /// The memory nodes; empty when unset.
+    /// The cpuset's NUMA memory nodes; empty if unset.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub mems: String,
 }
 
-/// The limit of processes and threads.
+/// The cgroup limit on the number of processes and threads.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pids {
-    /// How many; 0 and less for no limit.
+    /// The maximum number of processes and threads; zero or negative for unlimited.
     pub limit: i64,
 }
 
-/// The limit of huge pages of one size.
+/// The hugepage limit for one page size.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct HugepageLimit {
-    /// The size as the kernel writes it, e.g. `2MB`.
+    /// The page size in the kernel's notation, such as `2MB`.
     pub page_size: String,
-    /// In bytes.
+    /// The hugepage limit in bytes.
     pub limit: u64,
 }

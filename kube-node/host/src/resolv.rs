@@ -1,45 +1,50 @@
-//! The machine's `resolv.conf`, read anew whenever it is needed: DHCP clients and VPNs rewrite it.
+//! The host's `resolv.conf`. It is reread on every use, because DHCP clients and VPNs rewrite it.
 
 use std::net::IpAddr;
 use std::path::Path;
 
 use kube_node_seam::DnsConfig;
 
-const DEFAULT: &str = "/etc/resolv.conf";
-/// Where systemd-resolved and NetworkManager list the servers behind their stub on the loopback.
-const BEHIND_STUBS: [&str; 2] =
+const DEFAULT_RESOLV_CONF: &str = "/etc/resolv.conf";
+/// The files in which systemd-resolved and NetworkManager list the upstream nameservers of their loopback
+/// stub resolvers.
+const STUB_UPSTREAM_FILES: [&str; 2] =
     ["/run/systemd/resolve/resolv.conf", "/run/NetworkManager/no-stub-resolv.conf"];
 
-/// What a file says; nothing if it is missing.
+/// Reads a `resolv.conf` file. Returns an empty configuration if the file is missing.
 pub fn read(file: &Path) -> DnsConfig {
     parse_resolv_conf(&String::from_utf8_lossy(&std::fs::read(file).unwrap_or_default()))
 }
 
-/// What a pod with a network namespace of its own can use of `file`. A stub on the machine's loopback is out of its reach: it gets the servers
-/// behind the stub or, where these are unknown, `cluster_dns`, which asks the stub for it.
+/// Returns the DNS configuration from `file` for a pod with its own network namespace. Such a pod cannot
+/// reach a stub resolver on the host's loopback, so it gets the stub's upstream nameservers or, if those are
+/// unknown, `cluster_dns`, which forwards to the stub.
 pub fn for_pods(file: &Path, cluster_dns: &[IpAddr]) -> DnsConfig {
-    let behind = BEHIND_STUBS.iter().filter(|_| file == Path::new(DEFAULT));
-    without_stub(read(file), behind.map(|file| read(Path::new(file))), cluster_dns)
+    let upstreams = STUB_UPSTREAM_FILES.iter().filter(|_| file == Path::new(DEFAULT_RESOLV_CONF));
+    without_stub(read(file), upstreams.map(|file| read(Path::new(file))), cluster_dns)
 }
 
 fn without_stub(
-    own: DnsConfig,
-    behind: impl Iterator<Item = DnsConfig>,
+    host: DnsConfig,
+    upstreams: impl Iterator<Item = DnsConfig>,
     cluster_dns: &[IpAddr],
 ) -> DnsConfig {
-    if !own.servers.iter().any(|server| is_loopback(server)) {
-        return own;
+    if !host.servers.iter().any(|server| is_loopback(server)) {
+        return host;
     }
     let remote = |dns: DnsConfig| dns.servers.into_iter().filter(|server| !is_loopback(server)).collect();
-    let mut choices = [own.clone()].into_iter().chain(behind).map(remote);
+    let mut choices = [host.clone()].into_iter().chain(upstreams).map(remote);
     let servers = choices.find(|servers: &Vec<String>| !servers.is_empty());
     let servers = servers.or_else(|| Some(cluster_dns.iter().map(IpAddr::to_string).collect()));
-    DnsConfig { servers: servers.filter(|servers| !servers.is_empty()).unwrap_or(own.servers), ..own }
+    DnsConfig { servers: servers.filter(|servers| !servers.is_empty()).unwrap_or(host.servers), ..host }
 }
 
-/// Every DNS server beyond this machine that it asks.
+/// Returns all non-loopback nameservers that the host uses.
 pub fn remote_servers() -> Vec<IpAddr> {
-    let servers = [DEFAULT].iter().chain(&BEHIND_STUBS).flat_map(|file| read(Path::new(file)).servers);
+    let servers = [DEFAULT_RESOLV_CONF]
+        .iter()
+        .chain(&STUB_UPSTREAM_FILES)
+        .flat_map(|file| read(Path::new(file)).servers);
     servers.filter_map(|server| server.parse().ok()).filter(|server: &IpAddr| !server.is_loopback()).collect()
 }
 
@@ -47,7 +52,7 @@ fn is_loopback(server: &str) -> bool {
     server.parse().is_ok_and(|server: IpAddr| server.is_loopback())
 }
 
-/// What a resolv.conf says.
+/// Parses the content of a `resolv.conf` file.
 pub(crate) fn parse_resolv_conf(text: &str) -> DnsConfig {
     let mut dns = DnsConfig::default();
     for line in text.lines() {
@@ -69,9 +74,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pod_never_gets_the_stub_if_there_is_anything_else() {
+    fn pod_dns_uses_loopback_stub_only_as_last_resort() {
         let stub = "nameserver 127.0.0.53\nsearch lan";
-        for (own, behind, cluster_dns, expected) in [
+        for (own, upstreams, cluster_dns, expected) in [
             ("nameserver 192.0.2.1\nsearch lan", "nameserver 192.0.2.9", "10.96.0.10", "192.0.2.1"),
             (stub, "nameserver 192.0.2.9", "10.96.0.10", "192.0.2.9"),
             (stub, "", "10.96.0.10", "10.96.0.10"),
@@ -79,8 +84,11 @@ mod tests {
             ("nameserver ::1\nnameserver 192.0.2.1\nsearch lan", "nameserver 192.0.2.9", "", "192.0.2.1"),
         ] {
             let cluster_dns: Vec<IpAddr> = cluster_dns.parse().into_iter().collect();
-            let dns =
-                without_stub(parse_resolv_conf(own), [parse_resolv_conf(behind)].into_iter(), &cluster_dns);
+            let dns = without_stub(
+                parse_resolv_conf(own),
+                [parse_resolv_conf(upstreams)].into_iter(),
+                &cluster_dns,
+            );
             assert_eq!(
                 (dns.servers.join(" "), dns.searches.join(" ")),
                 (expected.into(), "lan".into()),

@@ -6,22 +6,23 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{AtFlags, FileType, fstat, statat};
 use rustix::io::Errno;
 
-use crate::folder::{Folder, is};
+use crate::safe_dir::{SafeDir, has_file_type};
 
-/// Files of a folder that are counted at most: whoever makes more without end does not keep the kubelet busy for ever.
-const MOST_FILES: u64 = 2_000_000;
-/// Bytes of the names of folders that are still to be looked into.
-const MOST_NAMES: usize = 16 << 20;
+/// The maximum number of files counted per directory tree, so that a container creating files endlessly
+/// cannot keep the kubelet busy forever.
+const MAX_FILES: u64 = 2_000_000;
+/// The maximum total size in bytes of the directory paths waiting to be visited.
+const MAX_PENDING_PATH_BYTES: usize = 16 << 20;
 
-/// What a folder holds, itself included.
+/// The disk usage of a directory tree, including the directory itself.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Content {
-    /// Bytes on disk. A file with several names counts for its share.
+pub struct DirUsage {
+    /// Bytes on disk. A hard-linked file's size is divided evenly among its links.
     pub bytes: u64,
     pub files: u64,
 }
 
-impl std::ops::Add for Content {
+impl std::ops::Add for DirUsage {
     type Output = Self;
 
     fn add(self, other: Self) -> Self {
@@ -29,44 +30,46 @@ impl std::ops::Add for Content {
     }
 }
 
-/// Counts what is in a folder that containers may write to, without following a link or leaving the file system. This blocks.
+/// Measures the disk usage of a directory that containers may write to, without following symlinks or
+/// crossing file systems. Blocks.
 ///
-/// Counting stops at two million files. The result is then a lower bound, which still ranks the folder's pod first for eviction.
-pub fn content(path: &Path) -> io::Result<Content> {
-    let root = Folder::open(path)?;
+/// Counting stops at two million files. The result is then a lower bound, which still ranks the directory's
+/// pod first for eviction.
+pub fn measure_dir(path: &Path) -> io::Result<DirUsage> {
+    let root = SafeDir::open(path)?;
     let top = fstat(&root)?;
-    let mut found = Content { bytes: blocks(&top), files: 1 };
-    let (mut waiting, mut names) = (vec![PathBuf::new()], 0);
-    while let Some(place) = waiting.pop() {
-        names -= place.as_os_str().len();
-        // Somebody may have taken it away meanwhile, or made something else of it.
-        let Ok(folder) = root.folder(&place) else { continue };
-        for name in folder.names()? {
+    let mut total = DirUsage { bytes: allocated_bytes(&top), files: 1 };
+    let (mut pending, mut names) = (vec![PathBuf::new()], 0);
+    while let Some(dir_path) = pending.pop() {
+        names -= dir_path.as_os_str().len();
+        // The directory may have been removed or replaced concurrently.
+        let Ok(dir) = root.open_dir(&dir_path) else { continue };
+        for name in dir.entry_names()? {
             let name = name?;
-            let stat = match statat(&folder, &name, AtFlags::SYMLINK_NOFOLLOW) {
+            let stat = match statat(&dir, &name, AtFlags::SYMLINK_NOFOLLOW) {
                 Err(Errno::NOENT) => continue,
                 stat => stat?,
             };
             if stat.st_dev != top.st_dev {
                 continue;
             }
-            let is_folder = is(&stat, FileType::Directory);
-            let shares = if is_folder { 1 } else { u64::from(stat.st_nlink as u32).max(1) };
-            found = found + Content { bytes: blocks(&stat) / shares, files: 1 };
-            if is_folder {
-                let inner = place.join(name);
+            let is_dir = has_file_type(&stat, FileType::Directory);
+            let links = if is_dir { 1 } else { u64::from(stat.st_nlink as u32).max(1) };
+            total = total + DirUsage { bytes: allocated_bytes(&stat) / links, files: 1 };
+            if is_dir {
+                let inner = dir_path.join(name);
                 names += inner.as_os_str().len();
-                waiting.push(inner);
+                pending.push(inner);
             }
-            if found.files > MOST_FILES || names > MOST_NAMES {
-                return Ok(found);
+            if total.files > MAX_FILES || names > MAX_PENDING_PATH_BYTES {
+                return Ok(total);
             }
         }
     }
-    Ok(found)
+    Ok(total)
 }
 
-fn blocks(stat: &rustix::fs::Stat) -> u64 {
+fn allocated_bytes(stat: &rustix::fs::Stat) -> u64 {
     u64::try_from(stat.st_blocks).unwrap_or(0) * 512
 }
 
@@ -77,21 +80,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_is_in_a_folder_counts() {
+    fn dir_usage_skips_symlink_targets_and_counts_hard_links_once() {
         let root = tempfile::tempdir().unwrap();
         let (volume, outside) = (root.path().join("volume"), root.path().join("outside"));
         fs::create_dir_all(volume.join("a/b")).unwrap();
         fs::create_dir(&outside).unwrap();
-        let empty = content(&volume).unwrap();
+        let empty = measure_dir(&volume).unwrap();
         assert_eq!(empty.files, 3);
         fs::write(outside.join("large"), vec![1; 1 << 20]).unwrap();
         symlink(&outside, volume.join("a/link")).unwrap();
         fs::write(volume.join("a/b/file"), vec![1; 64 << 10]).unwrap();
         fs::hard_link(volume.join("a/b/file"), volume.join("a/twin")).unwrap();
-        let full = content(&volume).unwrap();
+        let full = measure_dir(&volume).unwrap();
         assert_eq!(full.files, 6);
         let grown = full.bytes - empty.bytes;
         assert!((64 << 10..128 << 10).contains(&grown), "{grown}: once, and nothing from outside");
-        assert!(content(&root.path().join("none")).is_err());
+        assert!(measure_dir(&root.path().join("none")).is_err());
     }
 }

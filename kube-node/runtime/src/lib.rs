@@ -1,12 +1,13 @@
-//! A container runtime as a library: no daemon, no runc, no CNI binaries. Linux only.
+//! A Linux container runtime as a library, which needs no daemon, runc or CNI binaries.
 //!
-//! It implements the traits of `kube-node-seam` and knows no Kubernetes API. `kube-node` re-exports it (feature `embedded`).
+//! This crate implements the traits of `kube-node-seam` and does not depend on the Kubernetes API.
+//! `kube-node` re-exports it under the `embedded` feature.
 //!
-//! - [`embedded`] is the [`Runtime`](kube_node_seam::Runtime).
-//! - [`shim`] is the supervisor of one pod, which starts its containers and outlives the kubelet.
-//! - [`image`] pulls, imports and stores images.
-//! - [`network`] is a routed pod network, with the overlay between machines.
-//! - `cdi` reads the specs of the Container Device Interface.
+//! - [`embedded`] implements the [`Runtime`](kube_node_seam::Runtime) trait.
+//! - [`shim`] is the per-pod supervisor process, which starts the pod's containers and survives kubelet restarts.
+//! - [`image`] pulls, imports and stores container images.
+//! - [`network`] is a routed pod network, including the overlay between nodes.
+//! - `cdi` reads Container Device Interface (CDI) specs.
 
 mod cdi;
 pub mod embedded;

@@ -5,18 +5,19 @@ use std::str::FromStr;
 
 use crate::Error;
 
-/// Who makes the cgroups of containers; kubelet and runtime have to agree on it.
+/// The driver that manages container cgroups. The kubelet and the runtime must use the same driver.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum CgroupDriver {
-    /// The runtime itself, as folders.
+    /// The runtime creates cgroups directly, as cgroupfs directories.
     Cgroupfs,
-    /// systemd, as slices and scopes.
+    /// Cgroups are created by systemd, as slices and scopes.
     Systemd,
 }
 
 impl CgroupDriver {
-    /// The pod's cgroup, given as `/kubepods/burstable/pod<uid>`, in this driver's form: each slice of systemd repeats the names of those above it.
+    /// Converts a pod cgroup path such as `/kubepods/burstable/pod<uid>` to this driver's format. A systemd
+    /// slice name repeats the names of its ancestors.
     #[doc(hidden)]
     pub fn parent(self, path: &str) -> String {
         let parts = path.split('/').filter(|part| !part.is_empty());
@@ -25,7 +26,7 @@ impl CgroupDriver {
             Self::Systemd => {
                 let (mut name, mut slices) = (String::new(), String::new());
                 for part in parts {
-                    // A hyphen would begin another slice.
+                    // In a slice name, a hyphen separates hierarchy levels.
                     name.push_str(if name.is_empty() { "" } else { "-" });
                     name.push_str(&part.replace('-', "_"));
                     slices.push_str(&format!("/{name}.slice"));
@@ -48,8 +49,8 @@ impl fmt::Display for CgroupDriver {
 impl FromStr for CgroupDriver {
     type Err = Error;
 
-    fn from_str(word: &str) -> Result<Self, Error> {
-        let known = [Self::Cgroupfs, Self::Systemd].into_iter().find(|driver| driver.to_string() == word);
-        known.ok_or_else(|| Error::Invalid(format!("{word:?} is not a cgroup driver: cgroupfs, systemd")))
+    fn from_str(name: &str) -> Result<Self, Error> {
+        let found = [Self::Cgroupfs, Self::Systemd].into_iter().find(|driver| driver.to_string() == name);
+        found.ok_or_else(|| Error::Invalid(format!("{name:?} is not a cgroup driver: cgroupfs, systemd")))
     }
 }

@@ -1,4 +1,4 @@
-//! Values that describe a container and its state.
+//! Container configuration and status types.
 
 use std::{collections::BTreeMap, path::PathBuf};
 
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{NamespaceMode, Namespaces, SandboxId, SeLinuxLabel, SecurityProfile};
 
-/// The runtime's name for a container: opaque, unique on the node for as long as the container exists.
+/// An opaque container ID assigned by the runtime, unique on the node while the container exists.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 pub struct ContainerId(pub String);
 
@@ -17,256 +17,267 @@ impl std::fmt::Display for ContainerId {
     }
 }
 
-/// What [`ImageService::pull`](super::ImageService::pull) and [`ImageService::status`](super::ImageService::status) call an image: a digest or an id.
+/// An image digest or ID, as returned by [`ImageService::pull`](super::ImageService::pull) and
+/// [`ImageService::status`](super::ImageService::status).
 pub type ImageRef = String;
 
-/// Everything a runtime needs to make a container (CRI `ContainerConfig`).
+/// The configuration for creating a container (CRI `ContainerConfig`).
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct ContainerConfig {
     /// The container's name in the pod.
     pub name: String,
-    /// How many containers of this name the pod had before, starting at 0.
+    /// The number of earlier containers with this name in the pod, starting at 0.
     pub attempt: u32,
     /// The image reference that `pull` or `status` returned.
     pub image: ImageRef,
-    /// The image as the user wrote it, kept for status.
+    /// The image name from the pod spec, kept for the container status.
     pub user_image: String,
-    /// Replaces the image's entry point when not empty.
+    /// Overrides the image's entrypoint if not empty.
     pub command: Vec<String>,
-    /// Replaces the image's command when not empty. With `command` given and `args` empty the image's own command is not used either.
+    /// Overrides the image's command if not empty. If `command` is set and `args` is empty, the image's
+    /// command is ignored too.
     pub args: Vec<String>,
-    /// Working directory; empty means the image's.
+    /// The working directory; if empty, the image's default is used.
     pub working_dir: String,
-    /// Environment in order, added to the image's; a later entry wins over an earlier one and over the image.
+    /// Environment variables, added in order to the image's. A later entry overrides earlier entries and the image.
     pub envs: Vec<(String, String)>,
-    /// Mounts, in order.
+    /// Volume mounts, applied in order.
     pub mounts: Vec<Mount>,
-    /// Devices of the host.
+    /// Host devices to expose in the container.
     pub devices: Vec<Device>,
-    /// Devices by their names in the Container Device Interface, e.g. `example.com/gpu=0`. Runtimes that give them to containers say so in
-    /// [`Runtime::knows_cdi`](super::Runtime::knows_cdi).
+    /// Container Device Interface (CDI) device names, e.g. `example.com/gpu=0`. Runtimes report support
+    /// through [`Runtime::knows_cdi`](super::Runtime::knows_cdi).
     #[serde(default)]
     pub cdi_devices: Vec<String>,
-    /// Log file relative to the sandbox's `log_dir`, e.g. `web/0.log`; the runtime makes its parent directory. One line per line of output in the CRI log format:
-    /// `2006-01-02T15:04:05.999999999Z stdout F text` (`P` for a part of a line). Empty: output is dropped.
+    /// The log file path relative to the sandbox's `log_dir`, e.g. `web/0.log`; the runtime creates its
+    /// parent directory. Each output line is written in the CRI log format:
+    /// `2006-01-02T15:04:05.999999999Z stdout F text` (`P` for a partial line). If the path is empty, output
+    /// is discarded.
     pub log_path: PathBuf,
     /// Whether standard input stays open for `attach`.
     pub stdin: bool,
     /// Whether standard input closes after the first attached session.
     pub stdin_once: bool,
-    /// Whether the process gets a terminal.
+    /// Whether to allocate a TTY for the process.
     pub tty: bool,
     /// Labels, returned unchanged by [`Runtime::containers`](super::Runtime::containers).
     pub labels: BTreeMap<String, String>,
-    /// Annotations, returned unchanged.
+    /// Annotations, returned unchanged in the container status.
     pub annotations: BTreeMap<String, String>,
-    /// Linux specifics.
+    /// Linux-specific configuration.
     pub linux: ContainerLinux,
 }
 
-/// A directory or file of the host inside a container.
+/// A host directory or file mounted into a container.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Mount {
-    /// Source. The kubelet has resolved symbolic links and made it where that is wanted.
+    /// The mount source. The kubelet has already resolved symlinks and, if requested, created the path.
     pub host_path: PathBuf,
-    /// Target; the runtime makes the mount point, file or directory like the source.
+    /// The mount target. The runtime creates the mount point as a file or directory, matching the source.
     pub container_path: PathBuf,
-    /// Whether it is read-only.
+    /// Whether the mount is read-only.
     pub read_only: bool,
-    /// Whether read-only applies to the mounts below it too.
+    /// Whether submounts are read-only too.
     pub recursive_read_only: bool,
-    /// Whether mounts travel between host and container.
+    /// The mount propagation mode between host and container.
     pub propagation: MountPropagation,
     /// Whether to relabel for SELinux.
     pub selinux_relabel: bool,
-    /// In a pod with a user namespace: whether the files belong to the host's IDs for the pod's users already, so that the mount is not idmapped.
+    /// Whether the files are already owned by the host IDs of the pod's user namespace, so that the mount is
+    /// not idmapped. Only relevant for pods with a user namespace.
     #[serde(default)]
     pub host_ids: bool,
-    /// An image to mount read-only instead of `host_path`. Runtimes that do so say it in [`Isolation`](super::Isolation).
+    /// An image to mount read-only instead of `host_path`. Runtimes report support in
+    /// [`Isolation`](super::Isolation).
     #[serde(default)]
     pub image: Option<ImageMount>,
 }
 
-/// An image as a volume.
+/// An image volume.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct ImageMount {
     /// The image reference that `pull` or `status` returned.
     pub image: ImageRef,
-    /// The image as the user wrote it.
+    /// The image name from the pod spec.
     pub user_image: String,
-    /// The part of it to mount, which has to exist; empty for all.
+    /// The path within the image to mount, which must exist; empty for the whole image.
     pub sub_path: PathBuf,
 }
 
 /// Mount propagation as in `pod.spec.containers[].volumeMounts[].mountPropagation`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub enum MountPropagation {
-    /// None (`rprivate`).
+    /// No propagation (`rprivate`).
     #[default]
     Private,
-    /// Host to container (`rslave`).
+    /// Mounts propagate from the host to the container (`rslave`).
     HostToContainer,
-    /// Both ways (`rshared`).
+    /// Mounts propagate in both directions (`rshared`).
     Bidirectional,
 }
 
-/// A device node.
+/// A host device node exposed in a container.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Device {
-    /// On the host.
+    /// The device path on the host.
     pub host_path: PathBuf,
-    /// In the container.
+    /// The device path in the container.
     pub container_path: PathBuf,
-    /// cgroup permissions out of `r`, `w`, `m`.
+    /// Device cgroup permissions: any combination of `r`, `w` and `m`.
     pub permissions: String,
 }
 
-/// Linux part of a [`ContainerConfig`].
+/// The Linux-specific part of a [`ContainerConfig`].
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct ContainerLinux {
-    /// cgroup limits.
+    /// The container's cgroup limits.
     pub resources: Resources,
-    /// Who the process is and what it may do.
+    /// The container's security context.
     pub security: ContainerSecurity,
 }
 
-/// cgroup limits; `None` and empty mean: leave it alone.
+/// Cgroup resource limits. A `None` or empty field leaves that setting unchanged.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Resources {
-    /// Relative weight, cgroup v1 scale (2 to 262144); v2 runtimes convert.
+    /// The relative CPU weight on the cgroup v1 scale (2 to 262144); runtimes convert it for cgroup v2.
     pub cpu_shares: Option<u64>,
-    /// CPU time per period in microseconds; -1 is without limit.
+    /// The CFS quota per period in microseconds; -1 means unlimited.
     pub cpu_quota: Option<i64>,
-    /// Period in microseconds (100000 when unset).
+    /// The CFS period in microseconds (100000 when unset).
     pub cpu_period: Option<u64>,
-    /// Memory limit in bytes. It holds for memory and swap together: what does not fit is not swapped out.
+    /// The memory limit in bytes. It covers memory plus swap, so usage above the limit is not swapped out.
     pub memory_limit: Option<i64>,
-    /// -1000 to 1000.
+    /// The OOM score adjustment, from -1000 to 1000.
     pub oom_score_adj: Option<i32>,
-    /// CPU list, e.g. `0-3,7`.
+    /// The CPUs of the cpuset, e.g. `0-3,7`.
     pub cpuset_cpus: String,
-    /// Memory node list.
+    /// The NUMA memory nodes of the cpuset.
     pub cpuset_mems: String,
-    /// Page size (`2Mi`) to limit in bytes.
+    /// Hugepage limits in bytes, by page size (e.g. `2Mi`).
     pub hugepage_limits: BTreeMap<String, u64>,
-    /// How many processes.
+    /// The maximum number of PIDs.
     pub pids_limit: Option<i64>,
-    /// Further cgroup v2 files, e.g. `memory.oom.group`.
+    /// Additional cgroup v2 settings by file name, e.g. `memory.oom.group`.
     pub unified: BTreeMap<String, String>,
 }
 
 impl Resources {
-    /// These with what others say, as far as they say something.
+    /// Returns these resources, overridden by the fields that are set in `new`.
     #[doc(hidden)]
-    pub fn changed_by(&self, new: &Self) -> Self {
-        let text = |new: &String, old: &String| if new.is_empty() { old.clone() } else { new.clone() };
-        let mut changed = Self {
+    pub fn merged_with(&self, new: &Self) -> Self {
+        let non_empty_or =
+            |new: &String, old: &String| if new.is_empty() { old.clone() } else { new.clone() };
+        let mut merged = Self {
             cpu_shares: new.cpu_shares.or(self.cpu_shares),
             cpu_quota: new.cpu_quota.or(self.cpu_quota),
             cpu_period: new.cpu_period.or(self.cpu_period),
             memory_limit: new.memory_limit.or(self.memory_limit),
             oom_score_adj: new.oom_score_adj.or(self.oom_score_adj),
-            cpuset_cpus: text(&new.cpuset_cpus, &self.cpuset_cpus),
-            cpuset_mems: text(&new.cpuset_mems, &self.cpuset_mems),
+            cpuset_cpus: non_empty_or(&new.cpuset_cpus, &self.cpuset_cpus),
+            cpuset_mems: non_empty_or(&new.cpuset_mems, &self.cpuset_mems),
             pids_limit: new.pids_limit.or(self.pids_limit),
             ..self.clone()
         };
-        changed.hugepage_limits.extend(new.hugepage_limits.clone());
-        changed.unified.extend(new.unified.clone());
-        changed
+        merged.hugepage_limits.extend(new.hugepage_limits.clone());
+        merged.unified.extend(new.unified.clone());
+        merged
     }
 }
 
-/// Capabilities relative to the runtime's default set; `ALL` is understood; names without `CAP_`.
+/// Linux capabilities relative to the runtime's default set. Names omit the `CAP_` prefix, and `ALL` is accepted.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Capabilities {
-    /// To add.
+    /// Capabilities to add.
     pub add: Vec<String>,
-    /// To drop.
+    /// Capabilities to drop.
     pub drop: Vec<String>,
 }
 
-/// Who a container's process is and what it may do.
+/// A container's security context: the identity and privileges of its process.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct ContainerSecurity {
-    /// Capabilities.
+    /// Linux capabilities to add or drop.
     pub capabilities: Capabilities,
-    /// Everything is allowed, all devices are there.
+    /// Whether the container is privileged: unrestricted, with access to all host devices.
     pub privileged: bool,
-    /// Numeric user; wins over `run_as_username`; neither: the image's.
+    /// The UID. Takes precedence over `run_as_username`; if neither is set, the image's user applies.
     pub run_as_user: Option<i64>,
-    /// Numeric group; `None`: the user's primary group in the image, else 0.
+    /// The GID. Defaults to the user's primary group in the image, or else 0.
     pub run_as_group: Option<i64>,
-    /// User by name, looked up in the image.
+    /// The user name, resolved in the image.
     pub run_as_username: Option<String>,
-    /// Added to the groups that the image gives the user.
+    /// Supplemental GIDs, added to the user's groups from the image.
     pub supplemental_groups: Vec<i64>,
-    /// Whether the user gets none of the groups that the image gives it (`supplementalGroupsPolicy: Strict`). Runtimes that apply it say so in
-    /// [`Isolation`](super::Isolation).
+    /// Whether to ignore the user's groups from the image (`supplementalGroupsPolicy: Strict`). Runtimes
+    /// report support in [`Isolation`](super::Isolation).
     #[serde(default)]
     pub strict_groups: bool,
     /// Whether the root file system is read-only.
     pub readonly_rootfs: bool,
-    /// `no_new_privs`.
+    /// Whether to set the `no_new_privs` flag on the process.
     pub no_new_privs: bool,
-    /// Seccomp; ignored when privileged. Runtimes that apply it say so in [`Isolation`](super::Isolation).
+    /// The seccomp profile; ignored for privileged containers. Runtimes report support in
+    /// [`Isolation`](super::Isolation).
     pub seccomp: SecurityProfile,
-    /// AppArmor; ignored where the kernel has none. `RuntimeDefault` also when the pod says nothing.
+    /// The AppArmor profile; ignored if the kernel lacks AppArmor. It is `RuntimeDefault` if the pod
+    /// specifies no profile.
     pub apparmor: SecurityProfile,
-    /// Whether the pod has not asked for `apparmor`, so that the container may run without where it cannot be applied.
+    /// Whether the pod did not explicitly request `apparmor`, so the container may run unconfined if the
+    /// profile cannot be applied.
     #[serde(default)]
     pub apparmor_optional: bool,
-    /// The SELinux label; ignored where the kernel has none. Runtimes that apply it say so in [`Isolation`](super::Isolation).
+    /// The SELinux label; ignored if the kernel lacks SELinux. Runtimes report support in
+    /// [`Isolation`](super::Isolation).
     #[serde(default)]
     pub selinux: Option<SeLinuxLabel>,
-    /// Hidden paths.
+    /// Paths to mask in the container.
     pub masked_paths: Vec<String>,
-    /// Read-only paths.
+    /// Paths to make read-only in the container.
     pub readonly_paths: Vec<String>,
-    /// Namespaces; network and IPC equal the sandbox's.
+    /// The Linux namespace modes; the network and IPC modes equal the sandbox's.
     pub namespaces: Namespaces,
 }
 
 impl ContainerSecurity {
-    /// Whether the process shares the pod's process namespace.
+    /// Returns whether the container shares the pod's PID namespace.
     pub fn shares_pid(&self) -> bool {
         self.namespaces.pid == NamespaceMode::Pod
     }
 }
 
-/// Where in its life a container is.
+/// The lifecycle state of a container.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub enum ContainerState {
-    /// Made, not started.
+    /// The container was created but not started.
     Created,
-    /// Its process runs.
+    /// The container's process is running.
     Running,
-    /// Its process has ended; the exit code is known.
+    /// The container's process has exited, and the exit code is known.
     Exited,
-    /// The runtime lost track of it.
+    /// The runtime cannot determine the container's state.
     #[default]
     Unknown,
 }
 
-/// Why a container is not running; the words are those of `containerStatuses[].state.terminated.reason`.
+/// The reason why a container terminated, as in `containerStatuses[].state.terminated.reason`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub enum ContainerReason {
-    /// It is created or running.
+    /// The container has not terminated: it is created or running.
     #[default]
     None,
-    /// Exit code 0.
+    /// The container exited with code 0.
     Completed,
-    /// Another exit code, or a signal (128 + number).
+    /// The container exited with a non-zero code or was killed by a signal (128 + signal number).
     Error,
-    /// The kernel killed it for memory; the exit code is 137.
+    /// The container was OOM-killed; the exit code is 137.
     OomKilled,
-    /// Its process could not be started; `message` says why; the exit code is 128.
+    /// The container's process failed to start. `message` has the cause, and the exit code is 128.
     StartError,
 }
 
 impl ContainerReason {
-    /// The word in the API; empty for [`ContainerReason::None`].
+    /// Returns the reason string used in the API; empty for [`ContainerReason::None`].
     pub fn as_str(self) -> &'static str {
         match self {
             Self::None => "",
@@ -278,63 +289,63 @@ impl ContainerReason {
     }
 }
 
-/// What a runtime knows about a container.
+/// The status of a container, as reported by the runtime.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct ContainerStatus {
-    /// Its id.
+    /// The container ID.
     pub id: ContainerId,
-    /// Its sandbox.
+    /// The ID of the container's sandbox.
     pub sandbox: SandboxId,
-    /// As given when it was made.
+    /// The name from the container's configuration.
     pub name: String,
-    /// As given when it was made.
+    /// The attempt number from the container's configuration.
     pub attempt: u32,
-    /// Where in its life it is.
+    /// The container's lifecycle state.
     pub state: ContainerState,
-    /// When it was made.
+    /// The time when the container was created.
     pub created_at: Timestamp,
-    /// When its process was started.
+    /// The time when the container's process started.
     pub started_at: Option<Timestamp>,
-    /// When its process ended.
+    /// The time when the container's process exited.
     pub finished_at: Option<Timestamp>,
-    /// Exit code; meaningful when exited.
+    /// The exit code; only meaningful once the container has exited.
     pub exit_code: i32,
-    /// Why it is not running.
+    /// The termination reason.
     pub reason: ContainerReason,
-    /// For people.
+    /// A human-readable message about the container's state.
     pub message: String,
-    /// The image as the user wrote it.
+    /// The image name from the pod spec.
     pub image: String,
-    /// The image's digest or id.
+    /// The image's digest or ID.
     pub image_ref: ImageRef,
-    /// Labels as given.
+    /// The labels from the container's configuration.
     pub labels: BTreeMap<String, String>,
-    /// Annotations as given.
+    /// The annotations from the container's configuration.
     pub annotations: BTreeMap<String, String>,
-    /// Absolute path of the log file; empty when there is none.
+    /// The absolute path of the log file; empty if the container has no log file.
     pub log_path: PathBuf,
 }
 
-/// Which containers to list; `Default` is all of them. Set fields are all required to match.
+/// A filter for listing containers. All set fields must match; the default matches every container.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct ContainerFilter {
-    /// Only this one.
+    /// Matches only the container with this ID.
     pub id: Option<ContainerId>,
-    /// Only those of this sandbox.
+    /// Matches only containers in this sandbox.
     pub sandbox: Option<SandboxId>,
-    /// Only those in this state.
+    /// Matches only containers in this state.
     pub state: Option<ContainerState>,
-    /// Only those with all of these labels.
+    /// Matches only containers that have all of these labels.
     pub labels: BTreeMap<String, String>,
 }
 
 impl ContainerFilter {
-    /// Only the container with this id.
+    /// Creates a filter that matches the container with this ID.
     pub fn by_id(id: ContainerId) -> Self {
         Self { id: Some(id), ..Self::default() }
     }
 
-    /// Whether `status` is one of those asked for; implementations call this instead of writing it again.
+    /// Returns whether `status` matches the filter. Runtimes should call this instead of reimplementing it.
     pub fn matches(&self, status: &ContainerStatus) -> bool {
         self.id.as_ref().is_none_or(|id| *id == status.id)
             && self.sandbox.as_ref().is_none_or(|id| *id == status.sandbox)
@@ -343,20 +354,20 @@ impl ContainerFilter {
     }
 }
 
-/// What a container uses at a moment.
+/// A sample of a container's resource usage.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct ContainerStats {
-    /// Which container.
+    /// The container ID.
     pub id: ContainerId,
-    /// When it was measured.
+    /// The time of the sample.
     pub at: Timestamp,
-    /// CPU time used since it started, in nanoseconds.
+    /// Cumulative CPU time since the container started, in nanoseconds.
     pub cpu_nanos: u64,
-    /// Memory in use without inactive page cache, in bytes.
+    /// The working set (memory usage minus inactive page cache), in bytes.
     pub memory_working_set: u64,
     /// Anonymous memory in bytes.
     pub memory_rss: u64,
-    /// Bytes in its writable layer.
+    /// Bytes used by the container's writable layer.
     pub fs_used: u64,
     /// Number of processes and threads.
     pub pids: u64,

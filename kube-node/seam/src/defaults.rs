@@ -1,4 +1,4 @@
-//! What the provided methods of [`Runtime`](crate::Runtime) are made of.
+//! Helpers for the default methods of [`Runtime`](crate::Runtime).
 
 use std::time::Duration;
 
@@ -12,38 +12,39 @@ use crate::{
 };
 
 /// The relist period of upstream's PLEG.
-const RELIST: Duration = Duration::from_secs(1);
+const RELIST_PERIOD: Duration = Duration::from_secs(1);
 
-pub(crate) fn relists() -> BoxStream<'static, RuntimeEvent> {
+pub(crate) fn relist_events() -> BoxStream<'static, RuntimeEvent> {
     let lagged = |()| async {
-        tokio::time::sleep(RELIST).await;
+        tokio::time::sleep(RELIST_PERIOD).await;
         RuntimeEvent { pod_uid: String::new(), kind: RuntimeEventKind::Lagged }
     };
     stream::repeat(()).then(lagged).boxed()
 }
 
-pub(crate) async fn output(session: ExecSession) -> Result<ExecOutput> {
+pub(crate) async fn collect_output(session: ExecSession) -> Result<ExecOutput> {
     let (stdout, stderr, exit_code) =
-        tokio::try_join!(head(session.stdout), head(session.stderr), session.exit)?;
+        tokio::try_join!(read_truncated(session.stdout), read_truncated(session.stderr), session.exit)?;
     Ok(ExecOutput { stdout, stderr, exit_code })
 }
 
-/// The beginning of a stream. The rest is read too, or the process would block on a full pipe.
-async fn head(stream: Option<OutputStream>) -> Result<Vec<u8>> {
-    let (Some(mut stream), mut kept) = (stream, Vec::new()) else { return Ok(Vec::new()) };
+/// Reads a stream up to the exec output limit. The rest is drained, so that the process does not block on a
+/// full pipe.
+async fn read_truncated(stream: Option<OutputStream>) -> Result<Vec<u8>> {
+    let (Some(mut stream), mut buffer) = (stream, Vec::new()) else { return Ok(Vec::new()) };
     let read = async {
-        (&mut stream).take(ExecOutput::LIMIT as u64).read_to_end(&mut kept).await?;
+        (&mut stream).take(ExecOutput::LIMIT as u64).read_to_end(&mut buffer).await?;
         tokio::io::copy(&mut stream, &mut tokio::io::sink()).await
     };
     read.await.map_err(Error::io("read the output of exec"))?;
-    Ok(kept)
+    Ok(buffer)
 }
 
-/// The images of a runtime that has none to manage.
-pub(crate) struct AllPresent;
+/// The default image service, which reports every image as present.
+pub(crate) struct NoopImageService;
 
 #[async_trait]
-impl ImageService for AllPresent {
+impl ImageService for NoopImageService {
     async fn list(&self) -> Result<Vec<ImageStatus>> {
         Ok(Vec::new())
     }

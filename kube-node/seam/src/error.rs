@@ -1,70 +1,72 @@
-//! Errors, grouped by what the caller can do about them.
+//! Errors, classified by how the caller should handle them.
 
 /// The result of every fallible operation of this crate.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// Why an operation of the node did not succeed. A variant tells the caller how to react; the text is for people.
+/// The error of a node operation. The variant tells the caller how to react; the message is human-readable.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The thing does not exist (any more). For stopping and removing this counts as success.
+    /// The object does not exist, or no longer exists. For stop and remove operations this counts as success.
     #[error("{kind} {name:?} not found")]
     NotFound {
-        /// What kind of thing: `container`, `sandbox`, `image`, `secret`, ...
+        /// The kind of object: `container`, `sandbox`, `image`, `secret`, ...
         kind: &'static str,
-        /// Its id or name.
+        /// The object's ID or name.
         name: String,
     },
-    /// The thing exists in a state that does not allow the operation, e.g. starting an exited container. Look again, then decide.
+    /// The object's state does not allow the operation, e.g. starting an exited container. Re-read the state
+    /// before deciding what to do.
     #[error("{0}")]
     Conflict(String),
-    /// The request can never succeed as it stands; only a changed spec helps.
+    /// The request is invalid and cannot succeed until the spec changes.
     #[error("{0}")]
     Invalid(String),
-    /// This implementation cannot do that at all; trying again is pointless.
+    /// The implementation does not support the operation. Do not retry.
     #[error("{0} is not supported")]
     Unsupported(&'static str),
-    /// The attempt was made and failed for a reason of the workload (command not found, image unpullable, device missing). Try again with back-off.
+    /// The operation failed because of the workload (command not found, image pull failure, missing device).
+    /// Retry with backoff.
     #[error("{0}")]
     Failed(String),
-    /// The other side cannot be reached or is not ready yet. Try again soon; nothing has happened.
+    /// The backend is unreachable or not ready yet. The operation had no effect; retry soon.
     #[error("{what} is unavailable: {reason}")]
     Unavailable {
-        /// Who cannot be reached.
+        /// The name of the unavailable component.
         what: &'static str,
-        /// Why, as far as is known.
+        /// The cause, if known.
         reason: String,
     },
-    /// The time that was allowed has passed. The operation may still complete.
+    /// The operation timed out, but may still complete.
     #[error("{0}: deadline exceeded")]
     Deadline(String),
-    /// The Kubernetes API refused or could not be reached.
+    /// The API server rejected a request or was unreachable.
     #[error("{0}")]
     Api(#[source] Box<kube::Error>),
-    /// The operating system refused.
+    /// An I/O error from the operating system.
     #[error("{doing}: {source}")]
     Io {
-        /// What was being done, with the path.
+        /// The operation that failed, including the path.
         doing: String,
-        /// The system's answer.
+        /// The underlying I/O error.
         #[source]
         source: std::io::Error,
     },
 }
 
 impl Error {
-    /// A [`Error::NotFound`] for `kind` called `name`.
+    /// Creates an [`Error::NotFound`] for the given kind and name.
     pub fn not_found(kind: &'static str, name: impl Into<String>) -> Self {
         Self::NotFound { kind, name: name.into() }
     }
 
-    /// Wraps an I/O error with what was being done, for `map_err`.
-    pub fn io(doing: impl Into<String>) -> impl FnOnce(std::io::Error) -> Self {
-        let doing = doing.into();
-        move |source| Self::Io { doing, source }
+    /// Returns a `map_err` closure that wraps an I/O error with a description of the operation.
+    pub fn io(operation: impl Into<String>) -> impl FnOnce(std::io::Error) -> Self {
+        let operation = operation.into();
+        move |source| Self::Io { doing: operation, source }
     }
 
-    /// Whether the thing asked for is not there.
+    /// Returns whether this is a not-found error, including a 404 from the API server.
     pub fn is_not_found(&self) -> bool {
         match self {
             Self::NotFound { .. } => true,

@@ -2,12 +2,12 @@
 
 use super::{ContainerId, SandboxId};
 
-/// Something happened in the runtime. The event is a hint to look again, so a lost or repeated one is harmless.
+/// A container runtime event. It is only a hint to re-read the state, so lost or duplicate events are harmless.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RuntimeEvent {
-    /// The pod it is about; empty for [`RuntimeEventKind::Lagged`].
+    /// The UID of the affected pod; empty for [`RuntimeEventKind::Lagged`].
     pub pod_uid: String,
-    /// What happened.
+    /// The kind of event.
     pub kind: RuntimeEventKind,
 }
 
@@ -15,16 +15,16 @@ pub struct RuntimeEvent {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum RuntimeEventKind {
-    /// A container was made.
+    /// A container was created.
     ContainerCreated(ContainerId),
     /// A container's process was started.
     ContainerStarted(ContainerId),
-    /// A container's process ended, by itself or by being stopped.
+    /// A container's process exited on its own or was stopped.
     ContainerExited(ContainerId),
     /// A container was removed.
     ContainerRemoved(ContainerId),
     /// A sandbox became ready, stopped or was removed.
     SandboxChanged(SandboxId),
-    /// Events were lost, because this subscriber was slow or the connection broke: list everything again.
+    /// Events were lost because the subscriber was slow or the connection broke. The subscriber must relist.
     Lagged,
 }

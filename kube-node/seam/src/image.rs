@@ -1,4 +1,4 @@
-//! Images on the node.
+//! The image service interface and its types.
 
 use std::path::PathBuf;
 
@@ -8,57 +8,61 @@ use serde::{Deserialize, Serialize};
 use super::ImageRef;
 use crate::Result;
 
-/// Finds, fetches and removes images (CRI `ImageService`).
+/// Lists, pulls and removes images (CRI `ImageService`).
 #[async_trait]
 pub trait ImageService: Send + Sync {
-    /// All images that are completely there.
+    /// Lists all images that are fully present on the node.
     async fn list(&self) -> Result<Vec<ImageStatus>>;
 
-    /// The image that `image` (a name with optional tag or digest, or an id) means, or `None` when it is not there. A name without registry means
-    /// `docker.io/library/…`, one without tag means `:latest`, as everywhere.
+    /// Returns the status of `image` (a name with optional tag or digest, or an ID), or `None` if it is not
+    /// present. As usual, a name without a registry means `docker.io/library/…`, and a name without a tag
+    /// means `:latest`.
     async fn status(&self, image: &str) -> Result<Option<ImageStatus>>;
 
-    /// Fetches `image` and returns the reference to put into [`ContainerConfig::image`](super::ContainerConfig::image). Pulls of one image that overlap may share the work. An image
-    /// that is already there is looked up again in its registry. Fails with `Failed` (registry's answer as the text) or `Unavailable` (no answer).
+    /// Pulls `image` and returns the reference for [`ContainerConfig::image`](super::ContainerConfig::image).
+    /// Concurrent pulls of the same image may be coalesced. An image that is already present is resolved
+    /// again in its registry. Fails with `Failed` (containing the registry's error) or `Unavailable` (no
+    /// response).
     async fn pull(&self, image: &str, auth: Option<&RegistryAuth>) -> Result<ImageRef>;
 
-    /// Removes the image and all its names. Containers made from it keep running.
+    /// Removes the image and all its names. Containers created from the image keep running.
     async fn remove(&self, image: &str) -> Result<()>;
 
-    /// How much room the images take.
+    /// Returns the disk usage of all images.
     async fn usage(&self) -> Result<FsUsage>;
 
-    /// A directory on the file system that holds images and writable layers (`imagefs`). With `None`, the default, that is the file system of
-    /// the kubelet's own directory.
+    /// Returns a directory on the file system that holds images and writable layers (`imagefs`). The default,
+    /// `None`, means the file system of the kubelet's root directory.
     async fn filesystem(&self) -> Result<Option<PathBuf>> {
         Ok(None)
     }
 
-    /// Frees data that no image or container needs, such as the layers of a failed pull. Called when the disk is short. The default does nothing.
+    /// Frees data that no image or container needs, such as the layers of a failed pull. Called when disk
+    /// space is low. The default does nothing.
     async fn prune(&self) -> Result<()> {
         Ok(())
     }
 }
 
-/// An image on the node.
+/// The status of an image on the node.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct ImageStatus {
-    /// Digest of its configuration, `sha256:…`.
+    /// The digest of the image configuration, `sha256:…`.
     pub id: ImageRef,
-    /// Names with tag.
+    /// The image's references by tag.
     pub repo_tags: Vec<String>,
-    /// Names with digest.
+    /// The image's references by digest.
     pub repo_digests: Vec<String>,
-    /// Bytes on disk.
+    /// The size on disk, in bytes.
     pub size: u64,
-    /// The configured user as the image gives it (`0`, `1000:1000`, `nobody`); empty means root.
+    /// The user from the image configuration, such as `0`, `1000:1000` or a user name; empty means root.
     pub user: String,
-    /// Whether garbage collection leaves it alone.
+    /// Whether the image is exempt from garbage collection.
     pub pinned: bool,
 }
 
 impl ImageStatus {
-    /// The numeric user id, where the image gives one; an unset user is 0.
+    /// Returns the image's UID if its user is numeric; an unset user is 0.
     pub fn uid(&self) -> Option<i64> {
         match self.user.split(':').next() {
             None | Some("") => Some(0),
@@ -74,9 +78,9 @@ pub struct RegistryAuth {
     pub username: String,
     /// Password or token.
     pub password: String,
-    /// OAuth2 identity token, instead of the two above.
+    /// An OAuth2 identity token, used instead of the user name and password.
     pub identity_token: String,
-    /// Bearer token for the registry, instead of all the above.
+    /// A bearer token for the registry, used instead of all other credentials.
     pub registry_token: String,
 }
 
@@ -86,7 +90,7 @@ impl std::fmt::Debug for RegistryAuth {
     }
 }
 
-/// Space on a file system.
+/// File system usage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct FsUsage {
     /// Bytes used.

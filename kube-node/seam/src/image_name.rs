@@ -1,7 +1,8 @@
-//! Image names.
+//! Normalization of image references.
 
-/// The full form of an image name: registry and repository as Docker's clients complete them, tag `latest` when there is neither tag nor
-/// digest. Names of registry `localhost` stay there.
+/// Returns the fully qualified form of an image name. The registry and repository are defaulted as in Docker
+/// clients, and the tag `latest` is added if there is neither a tag nor a digest. The registry `localhost` is
+/// preserved.
 ///
 /// ```
 /// use kube_node_seam::image_name::normalize;
@@ -16,14 +17,14 @@ pub fn normalize(name: &str) -> String {
         Some((repository, tag)) if !tag.contains('/') => (repository, Some(tag)),
         _ => (rest, None),
     };
-    let repository = complete(repository);
+    let repository = qualify_repository(repository);
     match (digest, tag) {
         (Some(digest), _) => format!("{repository}@{digest}"),
         (None, tag) => format!("{repository}:{}", tag.unwrap_or("latest")),
     }
 }
 
-/// The name without tag and digest.
+/// Returns a normalized image name without its tag and digest.
 pub fn repository(normalized: &str) -> &str {
     let rest = normalized.split_once('@').map_or(normalized, |(rest, _)| rest);
     match rest.rsplit_once(':') {
@@ -32,12 +33,12 @@ pub fn repository(normalized: &str) -> &str {
     }
 }
 
-/// The name of an image that was pulled as `name` and has this manifest digest.
+/// Returns the `repository@digest` reference of an image that was pulled as `name` and has this manifest digest.
 pub fn digest_name(name: &str, digest: &str) -> String {
     format!("{}@{digest}", repository(name))
 }
 
-fn complete(repository: &str) -> String {
+fn qualify_repository(repository: &str) -> String {
     match repository.split_once('/') {
         Some(("docker.io" | "index.docker.io", path)) if path.contains('/') => format!("docker.io/{path}"),
         Some(("docker.io" | "index.docker.io", path)) => format!("docker.io/library/{path}"),
@@ -52,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_completed() {
+    fn normalize_adds_default_registry_and_tag() {
         let digest = format!("sha256:{}", "a".repeat(64));
         for (name, expected) in [
             ("nginx", "docker.io/library/nginx:latest".to_owned()),

@@ -4,16 +4,19 @@ use serde::{Deserialize, Serialize};
 
 use super::CgroupDriver;
 
-/// Isolation and related features that a runtime gives to pods that ask for them. Start from the default, which is none, and set what holds.
+/// The isolation and related features that a runtime supports. Start from the default, which supports
+/// nothing, and enable the supported features.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub struct Isolation {
-    /// [`ContainerSecurity::seccomp`](super::ContainerSecurity::seccomp) is applied; a profile that cannot be fails the container.
+    /// [`ContainerSecurity::seccomp`](super::ContainerSecurity::seccomp) is supported; the container fails if
+    /// its profile cannot be applied.
     pub seccomp: bool,
-    /// [`ContainerSecurity::apparmor`](super::ContainerSecurity::apparmor) is applied; a profile that cannot be fails the container.
+    /// [`ContainerSecurity::apparmor`](super::ContainerSecurity::apparmor) is supported; the container fails
+    /// if its profile cannot be applied.
     pub apparmor: bool,
-    /// [`SandboxConfig::runtime_handler`](super::SandboxConfig::runtime_handler) decides what runs the pod; an unknown one is
-    /// [`Error::Invalid`](crate::Error::Invalid).
+    /// [`SandboxConfig::runtime_handler`](super::SandboxConfig::runtime_handler) selects the handler that
+    /// runs the pod; an unknown handler is [`Error::Invalid`](crate::Error::Invalid).
     pub handlers: bool,
     /// [`SandboxLinux::user_namespace`](super::SandboxLinux::user_namespace) is applied, with idmapped mounts.
     pub user_namespaces: bool,
@@ -21,42 +24,45 @@ pub struct Isolation {
     pub strict_groups: bool,
     /// [`ContainerSecurity::selinux`](super::ContainerSecurity::selinux) is applied.
     pub selinux: bool,
-    /// [`Mount::recursive_read_only`](super::Mount::recursive_read_only) can be had, so that mounts that want it if possible get it.
+    /// [`Mount::recursive_read_only`](super::Mount::recursive_read_only) is supported, so mounts with
+    /// `recursiveReadOnly: IfPossible` use it.
     pub recursive_read_only: bool,
-    /// [`Mount::image`](super::Mount::image) is mounted.
+    /// Image volumes ([`Mount::image`](super::Mount::image)) are supported.
     pub image_volumes: bool,
-    /// Pods run in cgroups of the kubelet's machine, which this driver makes, and the runtime applies
-    /// [`SandboxLinux::resources`](super::SandboxLinux::resources). The kubelet then manages the node's and the QoS cgroups above them.
+    /// The cgroup driver, if pods run in cgroups on the kubelet's host and the runtime applies
+    /// [`SandboxLinux::resources`](super::SandboxLinux::resources). The kubelet then manages the node-level
+    /// and QoS cgroups above the pod cgroups.
     pub cgroups: Option<CgroupDriver>,
-    /// The runtime may list sandboxes of other kubelets. The kubelet then removes only those that it has made.
+    /// The runtime may list sandboxes of other kubelets. The kubelet then removes only the sandboxes that it
+    /// created.
     pub shared: bool,
 }
 
-/// The host's user and group IDs that stand for those from 0 on in a user namespace.
+/// The range of host UIDs and GIDs that a user namespace's IDs, starting at 0, are mapped to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct IdRange {
-    /// The host's ID for the namespace's root.
+    /// The host ID of the namespace's root user.
     pub host_id: u32,
-    /// How many IDs there are.
+    /// The number of IDs in the range.
     pub length: u32,
 }
 
 impl IdRange {
-    /// `length` IDs from `host_id` on.
+    /// Creates a range of `length` IDs starting at `host_id`.
     #[must_use]
     pub const fn new(host_id: u32, length: u32) -> Self {
         Self { host_id, length }
     }
 
-    /// The host's ID for one of the namespace, if that is in the range.
+    /// Maps an ID in the namespace to its host ID; returns `None` if it is out of range.
     #[doc(hidden)]
-    pub fn on_host(self, id: u32) -> Option<u32> {
+    pub fn map_to_host(self, id: u32) -> Option<u32> {
         self.host_id.checked_add(id).filter(|_| id < self.length)
     }
 }
 
-/// Who a container's first process is, with what its image adds.
+/// The user and groups of a container's initial process, including groups added by the image.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub struct ContainerUser {
@@ -64,19 +70,19 @@ pub struct ContainerUser {
     pub uid: u32,
     /// The primary group ID.
     pub gid: u32,
-    /// All its groups.
+    /// All groups of the process.
     pub supplemental_groups: Vec<u32>,
 }
 
-/// An SELinux label; what is empty is the runtime's to choose.
+/// An SELinux label. The runtime chooses the values of empty fields.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct SeLinuxLabel {
     /// The SELinux user.
     pub user: String,
-    /// The role.
+    /// The SELinux role.
     pub role: String,
-    /// The type.
+    /// The SELinux type.
     pub kind: String,
     /// The MLS or MCS level, e.g. `s0:c1,c2`.
     pub level: String,

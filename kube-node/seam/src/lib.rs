@@ -1,16 +1,17 @@
-//! The three seams of a node: [`Runtime`] with [`ImageService`] for containers, [`NetworkPlugin`] for the pod network, [`StoragePlugin`] for
-//! volumes. Beside them [`ShutdownSource`] tells that the node is shutting down. All are object-safe and speak the plain values of this module;
-//! adapters map them to CRI, CNI and CSI.
+//! The three plugin interfaces of a node: [`Runtime`] with [`ImageService`] for containers, [`NetworkPlugin`]
+//! for the pod network, and [`StoragePlugin`] for volumes. In addition, [`ShutdownSource`] reports node
+//! shutdowns. All traits are object-safe and use the plain data types of this crate; adapters map them to
+//! CRI, CNI and CSI.
 //!
-//! Rules that hold for every method of every seam:
-//! - **Cancel safety.** Dropping a returned future may leave the operation done or not done, never half done in a way that a later `stop` or
-//!   `remove` of the same id cannot clean up.
-//! - **Idempotency.** Everything that stops, removes or tears down succeeds when there is nothing left to do; it never answers
-//!   [`Error::NotFound`].
-//! - **Concurrency.** Methods may be called at the same time from many tasks; calls about one container are made one after the other by the kubelet,
-//!   except streams, queries and `stop`, which may overlap anything.
-//! - **Errors.** See [`Error`]: `Failed` is shown to the user and retried with back-off, `Unavailable` is retried soon, `Invalid` and
-//!   `Unsupported` wait for a changed spec.
+//! These rules apply to every method of every interface:
+//! - **Cancel safety.** Dropping a returned future may or may not complete the operation, but never leaves
+//!   partial state that a later `stop` or `remove` of the same ID cannot clean up.
+//! - **Idempotency.** Every stop, remove or teardown operation succeeds when there is nothing left to do; it
+//!   never returns [`Error::NotFound`].
+//! - **Concurrency.** Methods may be called concurrently from many tasks. The kubelet serializes calls for
+//!   the same container, except streams, queries and `stop`, which may overlap with any call.
+//! - **Errors.** See [`Error`]: `Failed` is shown to the user and retried with backoff, `Unavailable` is
+//!   retried soon, and `Invalid` and `Unsupported` are not retried until the spec changes.
 
 mod cgroup;
 mod container;
@@ -38,6 +39,9 @@ pub mod image_name;
 pub mod progress;
 mod sysctl;
 
+#[doc(hidden)]
+#[deprecated(note = "renamed to `ShutdownEvent`")]
+pub use self::ShutdownEvent as ShutdownNews;
 pub use cgroup::CgroupDriver;
 pub use container::{
     Capabilities, ContainerConfig, ContainerFilter, ContainerId, ContainerLinux, ContainerReason,
@@ -55,7 +59,7 @@ pub use sandbox::{
     DnsConfig, NamespaceMode, Namespaces, PodRef, PortMapping, Protocol, SandboxConfig, SandboxFilter,
     SandboxId, SandboxLinux, SandboxState, SandboxStatus, SecurityProfile,
 };
-pub use shutdown::{ShutdownHold, ShutdownNews, ShutdownSource};
+pub use shutdown::{ShutdownEvent, ShutdownHold, ShutdownSource};
 pub use stats::NodeStats;
 pub use storage::{PublishVolume, StageVolume, StoragePlugin, VolumeRef, VolumeStats};
 pub use stream::{

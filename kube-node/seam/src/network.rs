@@ -1,4 +1,4 @@
-//! The pod network seam. Called by a runtime, not by the kubelet.
+//! The pod network plugin interface. It is called by the container runtime, not by the kubelet.
 
 use std::{collections::BTreeMap, net::IpAddr, path::PathBuf};
 
@@ -9,46 +9,47 @@ use serde::{Deserialize, Serialize};
 use super::{PodRef, PortMapping, SandboxId};
 use crate::Result;
 
-/// Connects a sandbox's network namespace, with the semantics of CNI's ADD, DEL, CHECK, STATUS and GC. The general rules are in [the module's
-/// documentation](super).
+/// Sets up networking in a sandbox's network namespace, with the semantics of CNI's ADD, DEL, CHECK, STATUS
+/// and GC. The general rules are in [the module's documentation](super).
 #[async_trait]
 pub trait NetworkPlugin: Send + Sync {
-    /// Tells the node's pod address ranges, at start and whenever they change; addresses in use stay in use.
+    /// Sets the node's pod CIDRs, at startup and whenever they change. Allocated addresses stay allocated.
     async fn configure(&self, pod_cidrs: &[IpNet]) -> Result<()>;
 
-    /// Gives the namespace its interface, addresses and routes. On an error the caller calls `remove`. Adding twice for one sandbox returns what
-    /// the first call returned.
+    /// Configures the interface, addresses and routes of the network namespace. On error, the caller calls
+    /// `remove`. A second call for the same sandbox returns the result of the first.
     async fn add(&self, pod: &PodNetwork) -> Result<NetworkStatus>;
 
-    /// Takes everything back, even when the namespace is already gone or `add` failed half-way. Idempotent.
+    /// Releases all network resources of the sandbox, even if the namespace is already gone or `add` failed
+    /// partway. Idempotent.
     async fn remove(&self, pod: &PodNetwork) -> Result<()>;
 
-    /// Whether what `add` made is still in place; `Failed` says what is not.
+    /// Checks that the configuration from `add` is still in place; a `Failed` error describes the mismatch.
     async fn check(&self, pod: &PodNetwork) -> Result<()>;
 
-    /// Whether `add` can work now. Cheap.
+    /// Returns whether the plugin is ready to handle `add`. Must be cheap.
     async fn ready(&self) -> Result<NetworkReady>;
 
-    /// Takes back what is held for sandboxes other than `valid`, whose `remove` will never come. No `add` runs meanwhile. By default
-    /// nothing is done.
+    /// Releases the resources of sandboxes that are not in `valid`, for which `remove` will never be called.
+    /// Never runs concurrently with `add`. The default does nothing.
     async fn gc(&self, valid: &[SandboxId]) -> Result<()> {
         let _ = valid;
         Ok(())
     }
 }
 
-/// A sandbox that wants a network.
+/// The parameters for setting up a sandbox's network.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct PodNetwork {
-    /// The pod.
+    /// The pod that owns the sandbox.
     pub pod: PodRef,
-    /// The sandbox; the key of everything the plugin keeps.
+    /// The sandbox ID, which keys all state of the plugin.
     pub sandbox: SandboxId,
-    /// The namespace as a path: `/proc/<pid>/ns/net` or a bind mount below `/run/netns`.
+    /// The path of the network namespace: `/proc/<pid>/ns/net` or a bind mount under `/run/netns`.
     pub netns: PathBuf,
-    /// Name of the interface inside, `eth0`.
+    /// The interface name inside the namespace, such as `eth0`.
     pub interface: String,
-    /// Host ports.
+    /// The pod's host port mappings.
     pub port_mappings: Vec<PortMapping>,
     /// Bandwidth limits.
     pub bandwidth: Bandwidth,
@@ -58,35 +59,35 @@ pub struct PodNetwork {
     pub annotations: BTreeMap<String, String>,
 }
 
-/// Bandwidth limits in bits per second; `None` is without limit.
+/// Bandwidth limits in bits per second; `None` means unlimited.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Bandwidth {
-    /// Into the pod.
+    /// The limit for traffic into the pod.
     pub ingress: Option<u64>,
-    /// Out of the pod.
+    /// The limit for traffic out of the pod.
     pub egress: Option<u64>,
 }
 
-/// What a sandbox got.
+/// The result of setting up a sandbox's network.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct NetworkStatus {
-    /// Addresses with prefix length, the primary one first.
+    /// The pod's IP addresses with prefix length, primary address first.
     pub ips: Vec<IpNet>,
-    /// Default gateway of the primary family.
+    /// The default gateway of the primary IP family.
     pub gateway: Option<IpAddr>,
-    /// Hardware address inside, `aa:bb:…`; empty when unknown.
+    /// The MAC address of the pod's interface, `aa:bb:…`; empty if unknown.
     pub mac: String,
-    /// Interface of the host side; empty when there is none.
+    /// The name of the host-side interface; empty if there is none.
     pub host_interface: String,
 }
 
-/// Whether a network plugin is ready.
+/// The readiness of a network plugin.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct NetworkReady {
-    /// Whether it is.
+    /// Whether the plugin is ready.
     pub ready: bool,
-    /// One word when it is not.
+    /// A one-word reason, if the plugin is not ready.
     pub reason: String,
-    /// One sentence when it is not.
+    /// A human-readable message, if the plugin is not ready.
     pub message: String,
 }

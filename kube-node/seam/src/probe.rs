@@ -1,26 +1,26 @@
-//! Network probes, for runtimes whose containers have no network to dial.
+//! Network probes, for runtimes whose containers the kubelet cannot reach over the network.
 
 /// An HTTP, TCP or gRPC probe, or an HTTP lifecycle hook, with its named port resolved.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Probe {
-    /// `httpGet`.
+    /// An `httpGet` action.
     Http {
         /// The container's port.
         port: u16,
-        /// The path, with its leading slash.
+        /// The URL path, including the leading slash.
         path: String,
     },
-    /// `tcpSocket`.
+    /// A `tcpSocket` action.
     Tcp {
         /// The container's port.
         port: u16,
     },
-    /// `grpc`.
+    /// A `grpc` health check.
     Grpc {
         /// The container's port.
         port: u16,
-        /// The service that is asked about; empty for the server.
+        /// The gRPC service to check; empty for the server's overall health.
         service: String,
     },
 }

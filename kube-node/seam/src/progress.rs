@@ -7,20 +7,22 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::Mutex;
 
 tokio::task_local! {
-    /// Not a parameter of the seam's `pull`, since every decorator of an `ImageService` would have to hand that on.
+    /// A task-local instead of a parameter of `pull`, which every decorator of an `ImageService` would have
+    /// to forward.
     static OBSERVER: Observer;
 }
 
-/// How far the layers of a pull or an import are. Clones see the same.
+/// The per-layer progress of an image pull or import. Clones share the same state.
 #[derive(Clone, Debug, Default)]
 pub struct Progress(Arc<Mutex<Vec<(Meter, u64)>>>);
 
 impl Progress {
-    /// Bytes that are done, and bytes in all, of the layers that were missing; zeros until these are known.
+    /// Returns the completed and total bytes of the layers that were missing; both are zero until the layers
+    /// are known.
     #[must_use]
     pub fn bytes(&self) -> (u64, u64) {
-        let add = |(done, all): (u64, u64), (meter, size): &(Meter, u64)| {
-            (done.saturating_add(meter.0.load(Ordering::Relaxed).min(*size)), all.saturating_add(*size))
+        let add = |(done, total): (u64, u64), (meter, size): &(Meter, u64)| {
+            (done.saturating_add(meter.0.load(Ordering::Relaxed).min(*size)), total.saturating_add(*size))
         };
         self.0.lock().iter().fold((0, 0), add)
     }
@@ -33,13 +35,19 @@ impl Progress {
         self.0.lock().clear();
     }
 
-    /// Shows this to the [`Observer`] of the current task, if it has one.
-    pub fn announce(&self) {
+    /// Registers this progress with the current task's [`Observer`], if there is one.
+    pub fn register(&self) {
         let _unobserved = OBSERVER.try_with(|observer| *observer.0.lock() = self.clone());
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `register`")]
+    pub fn announce(&self) {
+        self.register()
     }
 }
 
-/// Follows the pulls that a future makes from an `ImageStore`.
+/// Observes the progress of the `ImageStore` pulls that a future performs.
 #[derive(Clone, Debug, Default)]
 pub struct Observer(Arc<Mutex<Progress>>);
 
@@ -48,13 +56,13 @@ impl Observer {
         OBSERVER.scope(self.clone(), pull)
     }
 
-    /// As [`Progress::bytes`], of the latest pull.
+    /// Returns [`Progress::bytes`] of the latest pull.
     pub fn bytes(&self) -> (u64, u64) {
         self.0.lock().bytes()
     }
 }
 
-/// The bytes of one layer that are done.
+/// A counter of the completed bytes of one layer.
 #[derive(Clone, Debug, Default)]
 pub struct Meter(Arc<AtomicU64>);
 
@@ -64,7 +72,7 @@ impl Meter {
     }
 }
 
-/// Counts what is read through it.
+/// A reader that counts the bytes read.
 #[expect(missing_debug_implementations, reason = "not a public API")]
 pub struct Metered<R>(pub R, pub Meter);
 
@@ -74,9 +82,9 @@ impl<R: Read> Read for Metered<R> {
     }
 }
 
-/// A progress of so many bytes, shown to the current task's observer.
-pub fn pretend(done: u64, all: u64) {
+/// Reports a simulated progress of `done` out of `total` bytes to the current task's observer.
+pub fn report_simulated(done: u64, total: u64) {
     let progress = Progress::default();
-    progress.add(Meter(Arc::new(done.into())), all);
-    progress.announce();
+    progress.add(Meter(Arc::new(done.into())), total);
+    progress.register();
 }

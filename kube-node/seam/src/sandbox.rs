@@ -1,4 +1,4 @@
-//! Values that describe a pod sandbox: the namespaces, cgroup and network that a pod's containers share.
+//! Types that describe a pod sandbox: the namespaces, cgroup and network that a pod's containers share.
 
 use std::{collections::BTreeMap, net::IpAddr, path::PathBuf};
 
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{IdRange, Resources, SeLinuxLabel};
 
-/// The runtime's name for a sandbox: opaque, unique on the node for as long as the sandbox exists.
+/// An opaque sandbox ID assigned by the runtime, unique on the node while the sandbox exists.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 pub struct SandboxId(pub String);
 
@@ -17,75 +17,79 @@ impl std::fmt::Display for SandboxId {
     }
 }
 
-/// Which pod something belongs to.
+/// A reference to a pod by namespace, name and UID.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 pub struct PodRef {
-    /// `metadata.namespace`.
+    /// The pod's `metadata.namespace`.
     pub namespace: String,
-    /// `metadata.name`.
+    /// The pod's `metadata.name`.
     pub name: String,
-    /// `metadata.uid`.
+    /// The pod's `metadata.uid`.
     pub uid: String,
 }
 
 impl std::fmt::Display for PodRef {
-    /// `namespace/name`, as upstream writes it in log lines.
+    /// Formats the pod as `namespace/name`, like upstream's log lines.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{}/{}", self.namespace, self.name)
     }
 }
 
-/// Everything a runtime needs to make a sandbox (CRI `PodSandboxConfig`).
+/// The configuration for creating a sandbox (CRI `PodSandboxConfig`).
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct SandboxConfig {
-    /// The pod.
+    /// The pod that owns the sandbox.
     pub pod: PodRef,
-    /// How many sandboxes this pod had before, starting at 0.
+    /// The number of earlier sandboxes of this pod, starting at 0.
     pub attempt: u32,
-    /// Host name inside the pod; empty with the host's network.
+    /// The pod's hostname; empty for `hostNetwork` pods.
     pub hostname: String,
-    /// Directory for the containers' log files; the runtime makes it when it is missing.
+    /// The directory for container log files; the runtime creates it if it is missing.
     pub log_dir: PathBuf,
-    /// What `/etc/resolv.conf` says.
+    /// The contents of the pod's `/etc/resolv.conf`.
     pub dns: DnsConfig,
-    /// Host ports.
+    /// The pod's host port mappings.
     pub port_mappings: Vec<PortMapping>,
     /// Labels, returned unchanged by [`Runtime::sandboxes`](super::Runtime::sandboxes).
     pub labels: BTreeMap<String, String>,
-    /// Annotations, returned unchanged.
+    /// Annotations, returned unchanged in the sandbox status.
     pub annotations: BTreeMap<String, String>,
-    /// Linux specifics.
+    /// Linux-specific configuration.
     pub linux: SandboxLinux,
-    /// The handler of the pod's RuntimeClass; empty means the default. An unknown one is [`Error::Invalid`](crate::Error::Invalid).
+    /// The handler of the pod's RuntimeClass; empty means the default. An unknown handler is
+    /// [`Error::Invalid`](crate::Error::Invalid).
     pub runtime_handler: String,
 }
 
-/// Linux part of a [`SandboxConfig`].
+/// The Linux-specific part of a [`SandboxConfig`].
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct SandboxLinux {
-    /// The pod's cgroup relative to the cgroup root, e.g. `/kubepods/burstable/pod<uid>`; the runtime makes it when it is missing and puts the pod's
-    /// containers below it. Empty: the runtime chooses.
+    /// The pod cgroup relative to the cgroup root, e.g. `/kubepods/burstable/pod<uid>`. The runtime creates
+    /// it if it is missing and places the pod's containers under it. If empty, the runtime chooses.
     pub cgroup_parent: String,
-    /// Sysctls in dotted form, each of a namespace that the pod has of its own; any other is [`Error::Invalid`](crate::Error::Invalid). A slash stands for a
-    /// dot within a part of the name (`net.ipv4.conf.eth0/100.rp_filter`).
+    /// Sysctls in dotted form. Each must belong to a namespace that the pod does not share with the host, or
+    /// the result is [`Error::Invalid`](crate::Error::Invalid). A slash stands for a dot within a name
+    /// segment (`net.ipv4.conf.eth0/100.rp_filter`).
     pub sysctls: BTreeMap<String, String>,
-    /// Which namespaces the pod has of its own.
+    /// The pod's Linux namespace modes.
     pub namespaces: Namespaces,
-    /// Seccomp profile of the sandbox's own process, if it has one.
+    /// The seccomp profile of the sandbox process, if there is one.
     pub seccomp: SecurityProfile,
-    /// User of the sandbox's own process, if it has one.
+    /// The UID of the sandbox process, if there is one.
     pub run_as_user: Option<i64>,
-    /// Group of the sandbox's own process.
+    /// The GID of the sandbox process.
     pub run_as_group: Option<i64>,
-    /// Supplemental groups, among them the pod's fsGroup.
+    /// Supplemental groups, including the pod's `fsGroup`.
     pub supplemental_groups: Vec<i64>,
     /// Whether any container of the pod is privileged.
     pub privileged: bool,
-    /// Weight and limits of the pod's cgroup: sum over its containers plus overhead, where every container has a limit.
+    /// The weight and limits of the pod cgroup: the sum over all containers plus the overhead. A limit is set
+    /// only if every container has one.
     pub resources: Resources,
-    /// What the sandbox itself costs (RuntimeClass overhead).
+    /// The pod overhead from the RuntimeClass.
     pub overhead: Resources,
-    /// The IDs of the pod's own user namespace; `None` for the host's. Runtimes that apply it say so in [`Isolation`](super::Isolation).
+    /// The ID mapping of the pod's user namespace; `None` to use the host's user namespace. Runtimes report
+    /// support in [`Isolation`](super::Isolation).
     #[serde(default)]
     pub user_namespace: Option<IdRange>,
     /// The pod's SELinux label.
@@ -93,44 +97,44 @@ pub struct SandboxLinux {
     pub selinux: Option<SeLinuxLabel>,
 }
 
-/// Which namespace a pod or container lives in.
+/// The sharing mode of a Linux namespace (CRI `NamespaceMode`).
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub enum NamespaceMode {
-    /// Shared by the containers of the pod.
+    /// The namespace is shared by the pod's containers.
     #[default]
     Pod,
-    /// Each container its own.
+    /// Each container has its own namespace.
     Container,
-    /// The host's.
+    /// The host's namespace is used.
     Node,
-    /// That of another container of the pod (ephemeral containers), by id.
+    /// The namespace of the pod's container with this ID is used (for ephemeral containers).
     Target(String),
 }
 
-/// The namespaces that pods may share or not.
+/// The modes of the network, PID and IPC namespaces.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Namespaces {
-    /// Network: `Pod` or `Node`.
+    /// The network namespace mode: `Pod` or `Node`.
     pub network: NamespaceMode,
-    /// Processes: `Container` unless the pod shares them or uses the host's.
+    /// The PID namespace mode: `Container`, unless the pod sets `shareProcessNamespace` or `hostPID`.
     pub pid: NamespaceMode,
-    /// System V IPC and POSIX queues: `Pod` or `Node`.
+    /// The IPC namespace mode (System V IPC and POSIX message queues): `Pod` or `Node`.
     pub ipc: NamespaceMode,
 }
 
 /// A seccomp or AppArmor profile.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub enum SecurityProfile {
-    /// None at all.
+    /// No profile is applied.
     #[default]
     Unconfined,
-    /// The runtime's own default.
+    /// The runtime's default profile.
     RuntimeDefault,
     /// A profile on the node: an absolute path (seccomp) or a loaded profile's name (AppArmor).
     Localhost(String),
 }
 
-/// Content of `/etc/resolv.conf`. With all three empty the runtime uses the host's file.
+/// The contents of `/etc/resolv.conf`. If all three fields are empty, the runtime uses the host's file.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct DnsConfig {
     /// `nameserver` lines.
@@ -153,68 +157,68 @@ pub enum Protocol {
     Sctp,
 }
 
-/// A port of the host that leads into the pod.
+/// A host port that is forwarded to a container port.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct PortMapping {
     /// Transport protocol.
     pub protocol: Protocol,
-    /// Port inside the pod.
+    /// The port inside the pod.
     pub container_port: u16,
     /// Port on the host; never 0.
     pub host_port: u16,
-    /// Address on the host; `None` means all.
+    /// The host IP to bind to; `None` means all addresses.
     pub host_ip: Option<IpAddr>,
 }
 
-/// Whether a sandbox can take containers.
+/// The readiness of a sandbox to run containers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub enum SandboxState {
-    /// Its namespaces and network are up.
+    /// The sandbox's namespaces and network are set up.
     Ready,
-    /// Stopped, or broken: only stop and remove make sense.
+    /// The sandbox is stopped or broken, and can only be stopped or removed.
     #[default]
     NotReady,
 }
 
-/// What a runtime knows about a sandbox.
+/// The status of a sandbox, as reported by the runtime.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct SandboxStatus {
-    /// Its id.
+    /// The sandbox ID.
     pub id: SandboxId,
-    /// Its pod, as given when it was made.
+    /// The pod from the sandbox's configuration.
     pub pod: PodRef,
-    /// As given when it was made.
+    /// The attempt number from the sandbox's configuration.
     pub attempt: u32,
-    /// Whether it is usable.
+    /// Whether the sandbox is ready.
     pub state: SandboxState,
-    /// When it was made.
+    /// The time when the sandbox was created.
     pub created_at: Timestamp,
-    /// Addresses, the primary one first; empty with the host's network.
+    /// The pod IPs, primary address first; empty for `hostNetwork` pods.
     pub ips: Vec<IpAddr>,
-    /// Labels as given.
+    /// The labels from the sandbox's configuration.
     pub labels: BTreeMap<String, String>,
-    /// Annotations as given.
+    /// The annotations from the sandbox's configuration.
     pub annotations: BTreeMap<String, String>,
 }
 
-/// Which sandboxes to list; `Default` is all of them. Set fields are all required to match.
+/// A filter for listing sandboxes. All set fields must match; the default matches every sandbox.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct SandboxFilter {
-    /// Only this one.
+    /// Matches only the sandbox with this ID.
     pub id: Option<SandboxId>,
-    /// Only those of the pod with this uid.
+    /// Matches only sandboxes of the pod with this UID.
     pub pod_uid: Option<String>,
-    /// Only those in this state.
+    /// Matches only sandboxes in this state.
     pub state: Option<SandboxState>,
 }
 
 impl SandboxFilter {
-    /// The sandboxes of one pod.
+    /// Creates a filter that matches the sandboxes of the pod with this UID.
     pub fn of_pod(uid: impl Into<String>) -> Self {
         Self { pod_uid: Some(uid.into()), ..Self::default() }
     }
 
-    /// Whether `status` is one of those asked for; implementations call this instead of writing it again.
+    /// Returns whether `status` matches the filter. Runtimes should call this instead of reimplementing it.
     pub fn matches(&self, status: &SandboxStatus) -> bool {
         self.id.as_ref().is_none_or(|id| *id == status.id)
             && self.pod_uid.as_ref().is_none_or(|uid| *uid == status.pod.uid)

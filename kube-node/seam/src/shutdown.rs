@@ -10,32 +10,33 @@ use crate::Result;
 /// Reports a node shutdown, and delays it while pods terminate.
 #[async_trait]
 pub trait ShutdownSource: Send + Sync {
-    /// Follows what becomes of the machine from now on. It should wait for a [`ShutdownHold`] for up to `needed`; one that will not wait so long is
-    /// followed all the same.
+    /// Subscribes to node shutdown events. The host should wait up to `needed` for a [`ShutdownHold`]; events
+    /// are still reported if the host allows a shorter delay.
     ///
-    /// The stream ends when the source has lost sight of the machine, and is asked for again a second later, as it is after an error. A hold that
-    /// was handed out before stays good.
-    async fn follow(&self, needed: Duration) -> Result<BoxStream<'static, ShutdownNews>>;
+    /// The stream ends when the source loses its connection to the host. The kubelet resubscribes one second
+    /// later, as it does after an error. A hold that was returned earlier stays valid.
+    async fn follow(&self, needed: Duration) -> Result<BoxStream<'static, ShutdownEvent>>;
 }
 
-/// What becomes of the machine.
+/// A node shutdown event.
 #[derive(Debug)]
 #[non_exhaustive]
-pub enum ShutdownNews {
-    /// It goes as soon as this is dropped.
+pub enum ShutdownEvent {
+    /// The node is shutting down, and proceeds as soon as the hold is dropped.
     Begins(ShutdownHold),
-    /// It stays after all.
+    /// The shutdown was cancelled.
     CalledOff,
 }
 
-/// Keeps the machine from going until it is dropped.
+/// An inhibitor lock that delays the node's shutdown until dropped.
 #[derive(Default)]
 pub struct ShutdownHold {
     _guard: Option<Box<dyn Any + Send + Sync>>,
 }
 
 impl ShutdownHold {
-    /// A hold that ends when `guard` is dropped; [`ShutdownHold::default`] holds nothing back.
+    /// Creates a hold that is released when `guard` is dropped. [`ShutdownHold::default`] does not delay the
+    /// shutdown.
     pub fn new(guard: impl Send + Sync + 'static) -> Self {
         Self { _guard: Some(Box::new(guard)) }
     }

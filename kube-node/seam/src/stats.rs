@@ -3,14 +3,14 @@
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-/// What a whole node uses at a moment. Start from the default and set what is known.
+/// A sample of a node's resource usage. Start from the default and set the available fields.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct NodeStats {
-    /// When it was measured.
+    /// The time of the sample.
     pub at: Timestamp,
-    /// CPU time used since the node started, in nanoseconds; it never falls.
+    /// Cumulative CPU time since the node started, in nanoseconds; it never decreases.
     pub cpu_nanos: u64,
-    /// Memory in use without inactive page cache, in bytes.
+    /// The working set (memory usage minus inactive page cache), in bytes.
     pub memory_working_set: u64,
 }

@@ -1,4 +1,4 @@
-//! Interactive streams into containers.
+//! Streaming types for exec, attach and port forwarding.
 
 use futures::future::BoxFuture;
 use tokio::{
@@ -8,13 +8,14 @@ use tokio::{
 
 use crate::Result;
 
-/// Bytes to a process; shutting it down closes the process's standard input, where the runtime's protocol can say that.
+/// A writer to a process's standard input. Shutting it down closes standard input, if the runtime's protocol
+/// supports that.
 pub type InputStream = Box<dyn AsyncWrite + Send + Unpin>;
-/// Bytes from a process; ends when the process has closed its side.
+/// A reader of a process's output, which reaches EOF when the process closes its end.
 pub type OutputStream = Box<dyn AsyncRead + Send + Unpin>;
 
-/// A byte stream in both directions (port forwarding); shutting it down ends one of them. Of a port where nothing listens some runtimes learn only after the
-/// stream was opened: then reading it fails.
+/// A bidirectional byte stream for port forwarding; shutting it down closes only the write direction. Some
+/// runtimes detect a port without a listener only after the stream is opened, in which case reads fail.
 pub trait DuplexStream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> DuplexStream for T {}
 
@@ -24,41 +25,43 @@ impl std::fmt::Debug for dyn DuplexStream {
     }
 }
 
-/// What to run, and which streams are wanted. For `attach` the command is empty.
+/// The command and streams of an exec or attach request. For `attach`, the command is empty.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ExecRequest {
-    /// Program and arguments, no shell.
+    /// The executable and its arguments, run without a shell.
     pub command: Vec<String>,
-    /// With a terminal; then there is no separate standard error.
+    /// Whether to allocate a TTY, in which case there is no separate standard error.
     pub tty: bool,
-    /// Whether standard input is wanted.
+    /// Whether to stream standard input.
     pub stdin: bool,
-    /// Whether standard output is wanted.
+    /// Whether to stream standard output.
     pub stdout: bool,
-    /// Whether standard error is wanted.
+    /// Whether to stream standard error.
     pub stderr: bool,
 }
 
 /// Size of a terminal in character cells.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct TerminalSize {
-    /// Columns.
+    /// The number of columns.
     pub width: u16,
-    /// Rows.
+    /// The number of rows.
     pub height: u16,
 }
 
-/// A running exec or attach session. Dropping it detaches: an exec's process is killed, an attached container runs on.
+/// A running exec or attach session. Dropping the session detaches: an exec process is killed, while an
+/// attached container keeps running.
 pub struct ExecSession {
-    /// Present when standard input was asked for.
+    /// Standard input, if requested.
     pub stdin: Option<InputStream>,
-    /// Present when standard output was asked for; carries both outputs with a terminal.
+    /// Standard output, if requested. With a TTY, it also carries standard error.
     pub stdout: Option<OutputStream>,
-    /// Present when standard error was asked for and there is no terminal.
+    /// Standard error, if requested and there is no TTY.
     pub stderr: Option<OutputStream>,
-    /// Present with a terminal; the newest size wins.
+    /// The channel for terminal resizes, present with a TTY. The latest size wins.
     pub resize: Option<mpsc::Sender<TerminalSize>>,
-    /// Resolves to the exit code (128 + signal when killed). Outputs are complete when both it has resolved and they have ended.
+    /// Resolves to the exit code (128 + signal number if killed). The output is complete once this future has
+    /// resolved and the output streams have reached EOF.
     pub exit: BoxFuture<'static, Result<i32>>,
 }
 
@@ -73,18 +76,18 @@ impl std::fmt::Debug for ExecSession {
     }
 }
 
-/// The outcome of a short command.
+/// The output and exit code of a synchronous exec.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ExecOutput {
     /// Standard output, at most 16 KiB (the rest is dropped).
     pub stdout: Vec<u8>,
     /// Standard error, at most 16 KiB.
     pub stderr: Vec<u8>,
-    /// Exit code, 128 + signal when killed.
+    /// The exit code, or 128 + signal number if killed.
     pub exit_code: i32,
 }
 
 impl ExecOutput {
-    /// How much of each output is kept, in bytes.
+    /// The maximum number of bytes kept from each output stream.
     pub const LIMIT: usize = 16 * 1024;
 }

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-/// The namespace that a kernel parameter belongs to.
+/// The Linux namespace that a sysctl belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SysctlScope {
     /// The network namespace.
@@ -12,7 +12,7 @@ pub enum SysctlScope {
 }
 
 impl SysctlScope {
-    /// As in messages to users.
+    /// Returns the namespace name used in user-facing messages.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Network => "Net",
@@ -20,8 +20,8 @@ impl SysctlScope {
         }
     }
 
-    /// The namespace of a normalized name; `None` for a parameter of the whole machine.
-    pub fn of(name: &str) -> Option<Self> {
+    /// Returns the namespace of a normalized sysctl name, or `None` for a node-level sysctl.
+    pub fn from_name(name: &str) -> Option<Self> {
         const IPC: [&str; 10] = [
             "kernel.sem",
             "kernel.shmall",
@@ -31,7 +31,7 @@ impl SysctlScope {
             "kernel.msgmax",
             "kernel.msgmnb",
             "kernel.msgmni",
-            // What is left of `kernel.shm*` and `kernel.msg*`, as an operator may allow them.
+            // The prefixes of the patterns `kernel.shm*` and `kernel.msg*`, which an operator may allow.
             "kernel.shm",
             "kernel.msg",
         ];
@@ -42,29 +42,31 @@ impl SysctlScope {
     }
 }
 
-/// A name with dots between its parts. Whichever of dot and slash comes first separates them, and the other one stands for a dot in a part:
-/// `net/ipv4/conf/eth0.100/rp_filter` is `net.ipv4.conf.eth0/100.rp_filter`.
+/// Converts a sysctl name to dotted form. The first dot or slash determines the separator, and the other
+/// character stands for a dot within a segment: `net/ipv4/conf/eth0.100/rp_filter` becomes
+/// `net.ipv4.conf.eth0/100.rp_filter`.
 pub fn normalize_sysctl(name: &str) -> String {
     match name.chars().find(|c| matches!(c, '.' | '/')) {
-        Some('/') => swap(name),
+        Some('/') => swap_separators(name),
         _ => name.to_owned(),
     }
 }
 
-/// The file of a normalized name below `/proc/sys`; `None` for a name that would lead anywhere else.
+/// Returns the path under `/proc/sys` of a normalized sysctl name, or `None` if the name would resolve to any
+/// other path.
 pub fn sysctl_file(name: &str) -> Option<PathBuf> {
-    let path = swap(name);
-    let leads_on = |part: &str| !matches!(part, "" | "." | "..") && !part.contains('\0');
-    path.split('/').all(leads_on).then(|| PathBuf::from("/proc/sys").join(path))
+    let path = swap_separators(name);
+    let is_valid_segment = |part: &str| !matches!(part, "" | "." | "..") && !part.contains('\0');
+    path.split('/').all(is_valid_segment).then(|| PathBuf::from("/proc/sys").join(path))
 }
 
-fn swap(name: &str) -> String {
-    let other = |c| match c {
+fn swap_separators(name: &str) -> String {
+    let swap_char = |c| match c {
         '.' => '/',
         '/' => '.',
         c => c,
     };
-    name.chars().map(other).collect()
+    name.chars().map(swap_char).collect()
 }
 
 #[cfg(test)]
@@ -72,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_has_one_normal_form_and_one_file() {
+    fn sysctl_names_normalize_and_reject_path_traversal() {
         for (name, normal, file) in [
             ("net.core.somaxconn", "net.core.somaxconn", Some("net/core/somaxconn")),
             ("net/core/somaxconn", "net.core.somaxconn", Some("net/core/somaxconn")),
@@ -90,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn parameters_of_the_machine_have_no_namespace() {
+    fn sysctl_scope_is_none_for_node_level_sysctls() {
         for (name, expected) in [
             ("net.ipv4.tcp_syncookies", Some(SysctlScope::Network)),
             ("kernel.shm_rmid_forced", Some(SysctlScope::Ipc)),
@@ -100,7 +102,7 @@ mod tests {
             ("vm.swappiness", None),
             ("netx.y", None),
         ] {
-            assert_eq!(SysctlScope::of(name), expected, "{name}");
+            assert_eq!(SysctlScope::from_name(name), expected, "{name}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Values of the storage seam beyond staging and publishing, and the seam of provisioning.
+//! The volume provisioner interface, and types for volume options, expansion and node information.
 
 use std::{collections::BTreeMap, fmt, path::PathBuf};
 
@@ -10,35 +10,38 @@ use crate::{Result, VolumeRef};
 /// volume's name is its ID. All methods are idempotent.
 #[async_trait]
 pub trait VolumeProvisioner: Send + Sync {
-    /// Creates a volume unless it exists, and returns its capacity as [`capacity`](Self::capacity) does.
-    /// [`Error::Conflict`](crate::Error::Conflict): one of that name exists and does not meet the request.
+    /// Creates a volume if it does not exist, and returns its capacity like [`capacity`](Self::capacity).
+    /// Fails with [`Error::Conflict`](crate::Error::Conflict) if a volume with that name exists but does not
+    /// satisfy the request.
     async fn create(&self, volume: &NewVolume) -> Result<u64>;
 
-    /// Deletes a volume with its data; that there is none is success. [`Error::Conflict`](crate::Error::Conflict): it is in use.
+    /// Deletes a volume and its data; succeeds if the volume does not exist. Fails with
+    /// [`Error::Conflict`](crate::Error::Conflict) if the volume is in use.
     async fn delete(&self, name: &str) -> Result<()>;
 
-    /// A volume's size in bytes, 0 if it has no limit. [`Error::NotFound`](crate::Error::NotFound): there is no such volume.
+    /// Returns a volume's size in bytes, or 0 if it is unlimited. Fails with
+    /// [`Error::NotFound`](crate::Error::NotFound) if the volume does not exist.
     async fn capacity(&self, name: &str) -> Result<u64>;
 }
 
-/// See [`VolumeProvisioner::create`].
+/// The request for [`VolumeProvisioner::create`].
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub struct NewVolume {
-    /// Its name, the same for every attempt.
+    /// The volume name, which stays the same across retries.
     pub name: String,
-    /// The least size; 0 asks for none.
+    /// The minimum size in bytes; 0 means no minimum.
     pub bytes: u64,
-    /// Whether it is a raw block device.
+    /// Whether the volume is a raw block device.
     pub block: bool,
-    /// File system; empty lets the provisioner choose.
+    /// The file system type; if empty, the provisioner chooses.
     pub fs_type: String,
-    /// The `parameters` of its StorageClass.
+    /// The `parameters` of the volume's StorageClass.
     pub parameters: BTreeMap<String, String>,
 }
 
 impl NewVolume {
-    /// A file system volume of at least this size.
+    /// Creates a request for a file system volume of at least `bytes` bytes.
     pub fn new(name: impl Into<String>, bytes: u64) -> Self {
         Self { name: name.into(), bytes, ..Self::default() }
     }
@@ -48,28 +51,29 @@ impl NewVolume {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub enum AccessMode {
-    /// Pods of one node.
+    /// Read-write access for pods on a single node.
     #[default]
     ReadWriteOnce,
-    /// One pod; the kubelet enforces that.
+    /// Read-write access for a single pod, enforced by the kubelet.
     ReadWriteOncePod,
-    /// Readers on any node.
+    /// Read-only access from many nodes.
     ReadOnlyMany,
-    /// Writers on any node.
+    /// Read-write access from many nodes.
     ReadWriteMany,
 }
 
-/// What staging, publishing and expanding a volume have in common.
+/// Options shared by stage, publish and expand requests.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub struct VolumeOptions {
     /// The first of the volume's access modes.
     pub access_mode: AccessMode,
-    /// `volumeMode: Block`: the target path becomes a block device, not a directory.
+    /// Whether the volume has `volumeMode: Block`, which makes the target path a block device instead of a
+    /// directory.
     pub block: bool,
-    /// What the attacher has returned: `status.attachmentMetadata` of the VolumeAttachment.
+    /// The publish context from the attacher: the VolumeAttachment's `status.attachmentMetadata`.
     pub publish_context: BTreeMap<String, String>,
-    /// The data of the Secret that the volume names for this call.
+    /// The data of the Secret that the volume references for this operation.
     pub secrets: Secrets,
 }
 
@@ -83,32 +87,32 @@ impl fmt::Debug for Secrets {
     }
 }
 
-/// See [`StoragePlugin::expand`](crate::StoragePlugin::expand).
+/// The request for [`StoragePlugin::expand`](crate::StoragePlugin::expand).
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub struct ExpandVolume {
-    /// Which volume.
+    /// The volume to expand.
     pub volume: VolumeRef,
-    /// Where it is published.
+    /// The path where the volume is published.
     pub path: PathBuf,
-    /// Where it is staged.
+    /// The path where the volume is staged.
     pub staging_path: PathBuf,
-    /// The least size.
+    /// The minimum new size in bytes.
     pub bytes: u64,
-    /// Its file system, if the volume names one.
+    /// The file system type, if the volume specifies one.
     pub fs_type: String,
     /// Access mode, volume mode and the secrets of `nodeExpandSecretRef`.
     pub options: VolumeOptions,
 }
 
-/// A node as a driver sees it.
+/// A storage driver's information about a node, as published in the CSINode.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub struct NodeInfo {
-    /// The driver's ID of the node; empty for the node's name.
+    /// The driver's ID for the node; if empty, the node name is used.
     pub id: String,
-    /// How many of its volumes the node can have.
+    /// The maximum number of this driver's volumes on the node.
     pub max_volumes: Option<u32>,
-    /// Labels for the Node that say where it is.
+    /// Topology labels to set on the Node.
     pub topology: BTreeMap<String, String>,
 }

@@ -1,4 +1,5 @@
-//! The pod network seam over [CNI](https://github.com/containernetworking/cni/blob/main/SPEC.md) 1.1, in both directions.
+//! Adapters between the pod network interface and
+//! [CNI](https://github.com/containernetworking/cni/blob/main/SPEC.md) 1.1, in both directions.
 //!
 //! [`CniNetwork`] is a [`NetworkPlugin`](crate::seam::NetworkPlugin) that runs the plugins of a CNI configuration, as containerd
 //! would. [`CniServer`] and [`run_plugin`] turn any `NetworkPlugin` into a CNI plugin for containerd or CRI-O.
@@ -16,21 +17,23 @@
 //! ```
 //!
 //! # Rules of [`CniNetwork`]
-//! - The first file of the configuration directory counts, and is read anew for every pod. The network is not ready while there is
-//!   none, it is invalid, a plugin is missing or `STATUS` fails.
+//! - The first file in the configuration directory is used, and is read again for every pod. The network is
+//!   not ready while there is no such file, the file is invalid, a plugin is missing or `STATUS` fails.
 //! - Plugins get the capabilities `portMappings`, `bandwidth`, `ipRanges` (the node's pod CIDRs) and
 //!   `io.kubernetes.cri.pod-annotations`, and the `K8S_POD_*` arguments.
-//! - `DEL` and `CHECK` use the configuration of the `ADD`, also after a restart.
-//! - A failed `ADD` is rolled back on every plugin. If that fails too, the sandbox may go, and garbage collection retries the `DEL`.
+//! - `DEL` and `CHECK` use the configuration that the `ADD` used, even after a restart.
+//! - A failed `ADD` is rolled back on every plugin. If the rollback fails too, the sandbox can still be
+//!   removed, and garbage collection retries the `DEL`.
 //! - Garbage collection runs periodically: `DEL` for attachments whose network namespace is gone, then `GC`. No other runtime may
 //!   use a network of the same name on the node, unless the configuration has `disableGC`.
-//! - At its start every attachment gets a `CHECK`. A failure is logged, and stops no pod.
+//! - When garbage collection starts, it runs `CHECK` on every attachment. A failure is logged, and does not
+//!   stop the pod.
 //!
-//! | module | what |
+//! | module | purpose |
 //! |---|---|
 //! | `config`, `network`, `gc` | [`CniConfig`], [`CniNetwork`] and its garbage collection |
-//! | `convert` | between the seam's values and CNI's: pure |
-//! | `server`, `plugin`, `wire` | [`CniServer`], the binary's side, and what they exchange |
+//! | `convert` | pure conversions between the pod network types and CNI's |
+//! | `server`, `plugin`, `wire` | [`CniServer`], the plugin binary, and the protocol between them |
 //! | `runtime_dirs` | [`RuntimeDirs`]: where containerd looks for plugins |
 
 mod config;

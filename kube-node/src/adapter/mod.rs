@@ -1,4 +1,4 @@
-//! The [seams](crate::seam) over somebody else's protocol.
+//! Implementations of the [pluggable interfaces](crate::seam) over external protocols: CRI, CNI and logind.
 
 pub mod cni;
 pub mod cri;

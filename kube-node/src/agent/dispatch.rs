@@ -1,6 +1,6 @@
 //! Dispatches pods to pod workers.
 
-mod audit;
+mod orphans;
 mod resizing;
 mod unreadable;
 mod waiting;
@@ -19,56 +19,57 @@ use tokio::{
 use super::{
     PodTable,
     allocations::Allocations,
-    manifest::Statics,
-    mirrors::{Mirrors, name_of},
+    manifest::StaticPods,
+    mirrors::{MirrorPodManager, name_of},
 };
 use crate::{
-    ledger::Uids,
+    ownership::PodUids,
     pod::{
-        kept::Kept,
-        mirror::{is_mirror, is_static, static_uid, with_status_of, without_source},
-        observed::Ending,
-        phase::is_over,
+        mirror::{is_mirror, is_static, static_uid, with_mirror_status, without_source},
+        observed::PodTermination,
+        phase::is_pod_terminal,
+        stored::StoredPod,
     },
     seam::{RuntimeEvent, RuntimeEventKind},
-    worker::{Admission, Context, Latest, News, Stage, serve},
+    worker::{Admission, PodState, PodUpdate, TerminationStage, WorkerContext, supervise},
 };
 
-struct Handle {
-    news: watch::Sender<News>,
-    poke: Arc<Notify>,
-    /// Of a static pod, namespace and name.
+struct WorkerHandle {
+    updates: watch::Sender<PodUpdate>,
+    wakeup: Arc<Notify>,
+    /// The namespace and name of the pod, if it is a static pod.
     static_name: Option<(String, String)>,
 }
 
-impl Handle {
-    /// Tells the worker what there is of its pod. One that has ended does not listen.
-    fn tell(&self, latest: Latest) {
-        self.news.send_modify(|news| news.latest = latest);
+impl WorkerHandle {
+    /// Sends the pod's latest state to its worker. A worker that has exited ignores it.
+    fn send_update(&self, latest: PodState) {
+        self.updates.send_modify(|news| news.state = latest);
     }
 }
 
-/// Keeps one worker per pod.
+/// Runs one pod worker per pod.
 pub(super) struct Dispatcher {
-    context: Arc<Context>,
+    context: Arc<WorkerContext>,
     table: PodTable,
-    workers: HashMap<String, Handle>,
+    workers: HashMap<String, WorkerHandle>,
     tasks: JoinSet<String>,
-    /// Pods of a listing that is not complete yet.
+    /// The UIDs of the pods seen so far in a list that is in progress.
     listing: Option<BTreeSet<String>>,
-    /// Pods that exist and have no worker because nobody can read them.
+    /// The UIDs of pods that have no worker because they cannot be deserialized.
     unreadable: BTreeSet<String>,
-    /// Pods that the API server does not have any more and of which something runs.
-    gone: BTreeMap<String, Kept>,
-    /// Pods without a worker until there is room.
+    /// Pods that were deleted from the API server but still have running containers.
+    deleted: BTreeMap<String, StoredPod>,
+    /// The UIDs of pods that get no worker until terminating pods release their resources.
     waiting: BTreeSet<String>,
-    statics: Statics,
-    mirrors: Mirrors,
+    static_pods: StaticPods,
+    mirrors: MirrorPodManager,
     allocations: Allocations,
-    /// Until the first audit, [`Survey::unclaimed`](crate::ledger::Survey::unclaimed).
-    unclaimed: Option<Uids>,
-    /// Static pods that mirrors have shown to be this node's, until the first audit.
-    mirrored: Uids,
+    /// The UIDs of preexisting pods that no kubelet has recorded as its own, kept until the first orphan cleanup.
+    unclaimed: Option<PodUids>,
+    /// The UIDs of static pods whose mirror pods show that they belong to this node, kept until the first
+    /// orphan cleanup.
+    mirrored: PodUids,
 }
 
 fn uid_of(pod: &Pod) -> String {
@@ -76,8 +77,13 @@ fn uid_of(pod: &Pod) -> String {
 }
 
 impl Dispatcher {
-    pub(super) fn new(context: Arc<Context>, table: PodTable, mirrors: Mirrors, unclaimed: Uids) -> Self {
-        let (workers, tasks, statics) = (HashMap::new(), JoinSet::new(), Statics::new());
+    pub(super) fn new(
+        context: Arc<WorkerContext>,
+        table: PodTable,
+        mirrors: MirrorPodManager,
+        unclaimed: PodUids,
+    ) -> Self {
+        let (workers, tasks, statics) = (HashMap::new(), JoinSet::new(), StaticPods::new());
         let (unreadable, allocations) = (BTreeSet::new(), Allocations::default());
         Self {
             context,
@@ -86,49 +92,50 @@ impl Dispatcher {
             tasks,
             listing: None,
             unreadable,
-            gone: BTreeMap::new(),
+            deleted: BTreeMap::new(),
             waiting: BTreeSet::new(),
-            statics,
+            static_pods: statics,
             mirrors,
             allocations,
             unclaimed: Some(unclaimed),
-            mirrored: Uids::new(),
+            mirrored: PodUids::new(),
         }
     }
 
-    /// These are the static pods from now on.
-    pub(super) fn statics(&mut self, pods: Statics) {
-        self.mirrors.want(pods.clone());
-        self.statics = pods;
-        let wanted: BTreeSet<String> = self.statics.values().map(|pod| uid_of(pod)).collect();
-        let gone = self.workers.iter().filter(|(uid, h)| h.static_name.is_some() && !wanted.contains(*uid));
+    /// Replaces the set of static pods, stopping removed pods and starting new ones.
+    pub(super) fn set_static_pods(&mut self, pods: StaticPods) {
+        self.mirrors.set_static_pods(pods.clone());
+        self.static_pods = pods;
+        let desired: BTreeSet<String> = self.static_pods.values().map(|pod| uid_of(pod)).collect();
+        let gone = self.workers.iter().filter(|(uid, h)| h.static_name.is_some() && !desired.contains(*uid));
         let gone: Vec<String> = gone.map(|(uid, _)| uid.clone()).collect();
-        gone.iter().for_each(|uid| self.vanish(uid));
-        self.start_statics();
+        gone.iter().for_each(|uid| self.remove_pod(uid));
+        self.start_static_pods();
     }
 
-    /// Starts the static pods that do not run. One whose manifest has changed waits for its predecessor to end: the two may want the same port.
-    fn start_statics(&mut self) {
+    /// Starts the static pods that have no worker. A pod whose manifest has changed waits for the old pod to
+    /// terminate, because both may use the same host port.
+    fn start_static_pods(&mut self) {
         let busy: BTreeSet<_> = self.workers.values().filter_map(|h| h.static_name.clone()).collect();
-        let waiting = self.statics.iter().filter(|(name, _)| !busy.contains(*name));
+        let waiting = self.static_pods.iter().filter(|(name, _)| !busy.contains(*name));
         for pod in waiting.map(|(_, pod)| Arc::clone(pod)).collect::<Vec<_>>() {
             let uid = uid_of(&pod);
-            let pod = Arc::new(with_status_of(&pod, self.mirrors.of(&pod).as_deref()));
+            let pod = Arc::new(with_mirror_status(&pod, self.mirrors.mirror_of(&pod).as_deref()));
             self.table.insert(&uid, Arc::clone(&pod));
-            self.spawn(&uid, &pod, Latest::Pod(self.granted(&pod)));
+            self.spawn(&uid, &pod, PodState::Pod(self.allocated_pod(&pod)));
         }
     }
 
-    /// The mirror of a static pod has changed, or has gone.
-    fn mirrored(&self, mirror: &Pod) {
-        let Some(pod) = self.statics.get(&name_of(mirror)) else { return };
-        let pod = Arc::new(with_status_of(pod, self.mirrors.of(pod).as_deref()));
+    /// Handles an update or deletion of a static pod's mirror pod.
+    fn handle_mirror_update(&self, mirror: &Pod) {
+        let Some(pod) = self.static_pods.get(&name_of(mirror)) else { return };
+        let pod = Arc::new(with_mirror_status(pod, self.mirrors.mirror_of(pod).as_deref()));
         if let Some(handle) = self.workers.get(&uid_of(&pod)) {
-            handle.tell(Latest::Pod(Kept::new(pod)));
+            handle.send_update(PodState::Pod(StoredPod::new(pod)));
         }
     }
 
-    /// A listing begins: pods that it does not name are gone.
+    /// Starts a list. Pods that are missing from the completed list are treated as deleted.
     pub(super) fn begin_list(&mut self) {
         self.listing = Some(BTreeSet::new());
         self.unreadable.clear();
@@ -139,14 +146,14 @@ impl Dispatcher {
         let gone = self.workers.iter().filter(|(uid, h)| h.static_name.is_none() && !listed.contains(*uid));
         let waiting = self.waiting.iter().filter(|uid| !listed.contains(*uid));
         let gone: Vec<String> = gone.map(|(uid, _)| uid).chain(waiting).cloned().collect();
-        gone.iter().for_each(|uid| self.vanish(uid));
+        gone.iter().for_each(|uid| self.remove_pod(uid));
         for mirror in self.mirrors.all().iter().filter(|pod| !listed.contains(&uid_of(pod))) {
             self.delete(mirror);
         }
-        self.resize_waiting();
+        self.retry_pending_resizes();
     }
 
-    /// A pod is there or has changed.
+    /// Handles an added or updated pod.
     pub(super) fn apply(&mut self, pod: Pod) {
         let uid = uid_of(&pod);
         if let Some(listing) = &mut self.listing {
@@ -154,118 +161,121 @@ impl Dispatcher {
         }
         if is_mirror(&pod) {
             self.mirrored.extend(static_uid(&pod).filter(|_| self.unclaimed.is_some()).map(str::to_owned));
-            self.mirrors.show(pod.clone());
-            return self.mirrored(&pod);
+            self.mirrors.insert(pod.clone());
+            return self.handle_mirror_update(&pod);
         }
         let pod = Arc::new(without_source(pod));
         self.table.insert(&uid, Arc::clone(&pod));
-        self.resize(&pod);
-        self.serve(&pod);
+        self.handle_resize(&pod);
+        self.dispatch_pod(&pod);
     }
 
     pub(super) fn delete(&mut self, pod: &Pod) {
         if is_mirror(pod) {
-            self.mirrors.hide(pod);
-            return self.mirrored(pod);
+            self.mirrors.remove(pod);
+            return self.handle_mirror_update(pod);
         }
-        self.vanish(&uid_of(pod));
+        self.remove_pod(&uid_of(pod));
     }
 
-    fn vanish(&mut self, uid: &str) {
+    fn remove_pod(&mut self, uid: &str) {
         self.unreadable.remove(uid);
         let pod = self.table.remove(uid);
-        self.allocations.leave(uid);
+        self.allocations.remove(uid);
         if let Some(handle) = self.workers.get(uid) {
-            handle.tell(Latest::Gone(self.context.clock.now()));
+            handle.send_update(PodState::Deleted(self.context.clock.now()));
         }
-        self.bury(uid, pod);
-        self.resize_waiting();
+        self.track_deleted(uid, pod);
+        self.retry_pending_resizes();
     }
 
-    /// The node ends a pod for good.
-    pub(super) fn end(&self, uid: &str, ending: Ending) {
+    /// Tells a pod's worker to terminate the pod permanently, as for an eviction.
+    pub(super) fn terminate_pod(&self, uid: &str, ending: PodTermination) {
         if let Some(handle) = self.workers.get(uid) {
-            handle.news.send_modify(|news| news.ending = Some(ending));
+            handle.updates.send_modify(|news| news.termination = Some(ending));
         }
     }
 
-    /// Whether the node takes a pod. What no pod may have is checked of every pod; whether there is room, only of one that has not run here before.
+    /// Runs pod admission. Forbidden settings are checked for every pod, but resource fit only for a pod that
+    /// has not run on this node before.
     fn admit(&self, pod: &Pod) -> Admission {
-        if pod.spec.is_none() || pod.metadata.deletion_timestamp.is_some() || is_over(pod) {
+        if pod.spec.is_none() || pod.metadata.deletion_timestamp.is_some() || is_pod_terminal(pod) {
             return Admission::Admitted;
         }
-        if let Some((reason, message)) = self.context.forbidden(pod) {
-            return Admission::Refused(reason, message);
+        if let Some((reason, message)) = self.context.check_node_features(pod) {
+            return Admission::Rejected(reason, message);
         }
-        let is_known = pod.status.as_ref().is_some_and(|s| s.start_time.is_some());
-        if *self.context.closing.borrow() && !is_known {
+        let has_started = pod.status.as_ref().is_some_and(|s| s.start_time.is_some());
+        if *self.context.shutting_down.borrow() && !has_started {
             let message = "Pod was rejected as the node is shutting down.";
-            return Admission::Refused("NodeShutdown", message.to_owned());
+            return Admission::Rejected("NodeShutdown", message.to_owned());
         }
-        if is_static(pod) || is_known {
+        if is_static(pod) || has_started {
             return Admission::Admitted;
         }
-        match self.context.refusal(pod, &self.others(pod)) {
+        match self.context.check_fit(pod, &self.other_active_pods(pod)) {
             None => Admission::Fits,
-            Some((reason, message)) => Admission::Refused(reason, message),
+            Some((reason, message)) => Admission::Rejected(reason, message),
         }
     }
 
-    fn spawn(&mut self, uid: &str, pod: &Arc<Pod>, first: Latest) {
+    fn spawn(&mut self, uid: &str, pod: &Arc<Pod>, first: PodState) {
         let admission = self.admit(pod);
-        let refusal = self.refusal(pod);
-        let (news, mut receiver) = watch::channel(News { refusal, ..News::from(first) });
-        if matches!(&receiver.borrow().latest, Latest::Gone(_)) {
+        let refusal = self.pending_resize_reason(pod);
+        let (news, mut receiver) =
+            watch::channel(PodUpdate { resize_refusal: refusal, ..PodUpdate::from(first) });
+        if matches!(&receiver.borrow().state, PodState::Deleted(_)) {
             receiver.mark_changed();
         }
-        let poke = Arc::new(Notify::new());
-        self.context.stages.set(uid, Stage::Runs);
+        let wakeup = Arc::new(Notify::new());
+        self.context.stages.set(uid, TerminationStage::Running);
         let (uid, ended) = (uid.to_owned(), uid.to_owned());
         let (context, pod_now) = (Arc::clone(&self.context), Arc::clone(pod));
-        let run = serve(context, pod_now, admission, receiver, Arc::clone(&poke));
+        let run = supervise(context, pod_now, admission, receiver, Arc::clone(&wakeup));
         self.tasks.spawn(futures::FutureExt::map(run, |()| ended));
         let static_name = is_static(pod).then(|| name_of(pod));
-        self.workers.insert(uid, Handle { news, poke, static_name });
+        self.workers.insert(uid, WorkerHandle { updates: news, wakeup, static_name });
     }
 
-    /// Something happened in the runtime.
-    pub(super) fn runtime_event(&self, event: &RuntimeEvent) {
+    /// Wakes the worker of the pod that a runtime event concerns, or all workers if events were lost.
+    pub(super) fn handle_runtime_event(&self, event: &RuntimeEvent) {
         if event.kind == RuntimeEventKind::Lagged {
-            self.poke_all();
+            self.wake_all();
         } else if let Some(handle) = self.workers.get(&event.pod_uid) {
-            handle.poke.notify_one();
+            handle.wakeup.notify_one();
         }
     }
 
-    /// Has every worker look at its pod.
-    pub(super) fn poke_all(&self) {
-        self.workers.values().for_each(|h| h.poke.notify_one());
+    /// Wakes every worker to sync its pod.
+    pub(super) fn wake_all(&self) {
+        self.workers.values().for_each(|h| h.wakeup.notify_one());
     }
 
-    /// Follows the devices of device plugins, whose health is in the status of pods.
-    pub(super) fn devices(&self) -> watch::Receiver<()> {
+    /// Subscribes to device plugin updates, because device health is part of the pod status.
+    pub(super) fn device_changes(&self) -> watch::Receiver<()> {
         self.context.devices.changes()
     }
 
-    /// Resolves when a worker has ended; never when there is none.
+    /// Waits for a worker to exit and releases its state. Stays pending if there are no workers.
     pub(super) async fn reap(&mut self) {
         match self.tasks.join_next().await {
             Some(Ok(uid)) => {
                 self.workers.remove(&uid);
                 self.context.stages.remove(&uid);
-                self.gone.remove(&uid);
-                self.context.devices.take_back(&uid);
-                self.context.claims.retain(|known| known != uid);
-                self.start_statics();
-                self.serve_waiting();
+                self.deleted.remove(&uid);
+                self.context.devices.release(&uid);
+                self.context.claims.retain(|other| other != uid);
+                self.start_static_pods();
+                self.retry_waiting_pods();
             }
             Some(Err(error)) => tracing::error!(%error, "a pod worker failed"),
             None => std::future::pending().await,
         }
     }
 
-    /// Ends all workers. They leave their containers to the next kubelet, with all that they have.
-    pub(super) async fn finish(mut self) {
+    /// Aborts all workers. Their containers keep running with all their resources, for the next kubelet
+    /// process to adopt.
+    pub(super) async fn shutdown(mut self) {
         self.tasks.shutdown().await;
     }
 }

@@ -14,129 +14,132 @@ use kube::{
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::manifest::Statics;
+use super::manifest::StaticPods;
 use crate::{
     Error, Result,
     events::{Level, Recorder},
-    pod::mirror::{Step, mirror, static_uid, step},
+    pod::mirror::{MirrorAction, build_mirror_pod, next_mirror_action, static_uid},
 };
 
-/// How long a failed attempt is left alone.
-const RETRY: Duration = Duration::from_secs(2);
+/// The delay before retrying a failed sync.
+const RETRY_DELAY: Duration = Duration::from_secs(2);
 
-/// How long there is none after somebody has deleted a mirror: `kubectl delete` waits until it is gone, and takes the next one for it.
-const GAP: Duration = Duration::from_secs(1);
+/// The delay before recreating a mirror pod that a user deleted. `kubectl delete` waits for the pod to
+/// disappear and would mistake an immediate replacement for it.
+const RECREATE_DELAY: Duration = Duration::from_secs(1);
 
-/// Namespace and name.
-type Name = (String, String);
+/// A pod's namespace and name.
+type NamespacedName = (String, String);
 
 #[derive(Default)]
-struct State {
-    wanted: Statics,
-    mirrors: BTreeMap<Name, Arc<Pod>>,
-    /// Why the API server refuses to show some, as it was told.
-    refused: BTreeMap<Name, String>,
+struct MirrorState {
+    static_pods: StaticPods,
+    mirrors: BTreeMap<NamespacedName, Arc<Pod>>,
+    /// The last reported error for each mirror pod that the API server rejects.
+    rejections: BTreeMap<NamespacedName, String>,
 }
 
-/// Static pods and their mirrors. Clones share what they know.
+/// Tracks static pods and their mirror pods. Clones share the same state.
 #[derive(Clone, Default)]
-pub(super) struct Mirrors {
-    state: Arc<Mutex<State>>,
+pub(super) struct MirrorPodManager {
+    state: Arc<Mutex<MirrorState>>,
     changed: Arc<Notify>,
 }
 
-pub(super) fn name_of(pod: &Pod) -> Name {
+pub(super) fn name_of(pod: &Pod) -> NamespacedName {
     (pod.metadata.namespace.clone().unwrap_or_default(), pod.metadata.name.clone().unwrap_or_default())
 }
 
-impl Mirrors {
-    /// These are the static pods from now on.
-    pub(super) fn want(&self, pods: Statics) {
+impl MirrorPodManager {
+    /// Replaces the set of static pods that need mirror pods.
+    pub(super) fn set_static_pods(&self, pods: StaticPods) {
         let mut state = self.state.lock();
-        state.refused.retain(|name, _| pods.contains_key(name));
-        state.wanted = pods;
+        state.rejections.retain(|name, _| pods.contains_key(name));
+        state.static_pods = pods;
         self.changed.notify_one();
     }
 
-    /// The API server has this mirror.
-    pub(super) fn show(&self, pod: Pod) {
+    /// Records a mirror pod that exists in the API server.
+    pub(super) fn insert(&self, pod: Pod) {
         self.state.lock().mirrors.insert(name_of(&pod), Arc::new(pod));
         self.changed.notify_one();
     }
 
-    /// The API server does not have this mirror any more.
-    pub(super) fn hide(&self, pod: &Pod) {
+    /// Forgets a mirror pod that was deleted from the API server.
+    pub(super) fn remove(&self, pod: &Pod) {
         let (mut state, name) = (self.state.lock(), name_of(pod));
-        if state.mirrors.get(&name).is_some_and(|known| known.metadata.uid == pod.metadata.uid) {
+        if state.mirrors.get(&name).is_some_and(|cached| cached.metadata.uid == pod.metadata.uid) {
             state.mirrors.remove(&name);
         }
         self.changed.notify_one();
     }
 
-    /// The mirror of a static pod. That of its predecessor has the same name and another pod's status.
-    pub(super) fn of(&self, pod: &Pod) -> Option<Arc<Pod>> {
+    /// Returns a static pod's mirror pod. A mirror of an earlier version of the pod has the same name but a
+    /// stale status, and is ignored.
+    pub(super) fn mirror_of(&self, pod: &Pod) -> Option<Arc<Pod>> {
         let mirror = self.state.lock().mirrors.get(&name_of(pod)).cloned();
         mirror.filter(|mirror| static_uid(mirror) == pod.metadata.uid.as_deref())
     }
 
-    /// All mirrors.
+    /// Returns all mirror pods.
     pub(super) fn all(&self) -> Vec<Arc<Pod>> {
         self.state.lock().mirrors.values().cloned().collect()
     }
 
-    /// Creates and deletes mirrors until they are what they should be, again whenever something changes. Does not return.
-    pub(super) async fn keep(&self, client: &Client, node: &str, events: &Recorder) {
+    /// Creates and deletes mirror pods to match the static pods, whenever either changes. Never returns.
+    pub(super) async fn run(&self, client: &Client, node: &str, events: &Recorder) {
         loop {
-            let well = self.round(client, node, events).await;
+            let succeeded = self.reconcile(client, node, events).await;
             tokio::select! {
                 () = self.changed.notified() => {}
-                () = tokio::time::sleep(RETRY), if !well => {}
+                () = tokio::time::sleep(RETRY_DELAY), if !succeeded => {}
             }
         }
     }
 
-    /// One look at every name; false when something has to be tried again.
-    async fn round(&self, client: &Client, node: &str, events: &Recorder) -> bool {
-        let names: BTreeSet<Name> = {
+    /// Reconciles every mirror pod once. Returns `false` if a retry is needed.
+    async fn reconcile(&self, client: &Client, node: &str, events: &Recorder) -> bool {
+        let names: BTreeSet<NamespacedName> = {
             let state = self.state.lock();
-            state.wanted.keys().chain(state.mirrors.keys()).cloned().collect()
+            state.static_pods.keys().chain(state.mirrors.keys()).cloned().collect()
         };
-        let mut well = true;
+        let mut succeeded = true;
         for name in names {
-            let (wanted, mirror) = {
+            let (static_pod, mirror) = {
                 let state = self.state.lock();
-                (state.wanted.get(&name).cloned(), state.mirrors.get(&name).cloned())
+                (state.static_pods.get(&name).cloned(), state.mirrors.get(&name).cloned())
             };
-            let done = match (step(wanted.as_deref(), mirror.as_deref()), wanted, mirror) {
-                (Step::Create, Some(pod), _) => self.create(client, node, &pod).await,
-                (Step::Delete, _, Some(mirror)) => self.delete(client, &mirror).await,
-                _ => continue,
-            };
-            if let Err(error) = done {
+            let result =
+                match (next_mirror_action(static_pod.as_deref(), mirror.as_deref()), static_pod, mirror) {
+                    (MirrorAction::Create, Some(pod), _) => self.create(client, node, &pod).await,
+                    (MirrorAction::Delete, _, Some(mirror)) => self.delete(client, &mirror).await,
+                    _ => continue,
+                };
+            if let Err(error) = result {
                 tracing::debug!(?name, %error, "mirror pod");
-                self.complain(name, &error, node, events);
-                well = false;
+                self.report_rejection(name, &error, node, events);
+                succeeded = false;
             }
         }
-        well
+        succeeded
     }
 
-    /// Tells once that a pod runs and can't be shown. What passes by itself is not worth an event.
-    fn complain(&self, name: Name, error: &Error, node: &str, events: &Recorder) {
+    /// Emits one event when the API server rejects a mirror pod. Transient errors get no event.
+    fn report_rejection(&self, name: NamespacedName, error: &Error, node: &str, events: &Recorder) {
         let Error::Api(source) = error else { return };
         let kube::Error::Api(status) = &**source else { return };
         let text = format!(
             "failed to create the mirror pod of static pod {}/{}: {}",
             name.0, name.1, status.message
         );
-        // The node itself is not found until it has registered.
+        // A 404 for the node itself is transient: it lasts only until the node has registered.
         let no_namespace = status.code == 404 && status.message.starts_with("namespaces ");
         if !(no_namespace || matches!(status.code, 400 | 403 | 422))
-            || self.state.lock().refused.get(&name) == Some(&text)
+            || self.state.lock().rejections.get(&name) == Some(&text)
         {
             return;
         }
-        self.state.lock().refused.insert(name, text.clone());
+        self.state.lock().rejections.insert(name, text.clone());
         events.node(node, Level::Warning, "FailedMirrorPod", text);
     }
 
@@ -144,7 +147,7 @@ impl Mirrors {
         let metadata = Api::<Node>::all(client.clone()).get_metadata(node).await?.metadata;
         let node = Node { metadata, ..Node::default() };
         let pods: Api<Pod> = Api::namespaced(client.clone(), &name_of(pod).0);
-        self.show(pods.create(&PostParams::default(), &mirror(pod, &node)).await?);
+        self.insert(pods.create(&PostParams::default(), &build_mirror_pod(pod, &node)).await?);
         Ok(())
     }
 
@@ -158,13 +161,13 @@ impl Mirrors {
         };
         match pods.delete(&name, &params).await {
             Ok(_) => {}
-            // Another one has taken its place, or none has: the watch tells.
+            // The mirror pod is already deleted or replaced; the watch delivers the current state.
             Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => {}
             Err(error) => return Err(error.into()),
         }
-        self.hide(mirror);
+        self.remove(mirror);
         if mirror.metadata.deletion_timestamp.is_some() {
-            tokio::time::sleep(GAP).await;
+            tokio::time::sleep(RECREATE_DELAY).await;
         }
         Ok(())
     }

@@ -1,19 +1,19 @@
-//! The kubelet: a node's pods from the API server, each to its worker.
+//! The kubelet's main loop, which watches the node's pods in the API server and dispatches each to its pod worker.
 
 mod allocations;
 mod dispatch;
 mod eviction;
+mod graceful_shutdown;
 mod images;
 mod logs;
-mod machine_end;
 mod manifest;
 mod mirrors;
+mod pod_table;
 mod run;
 mod sockets;
 #[cfg(test)]
 pub(crate) mod tests;
-mod view;
 
-pub use machine_end::{ShutdownGrace, ShutdownSwitch};
+pub use graceful_shutdown::{ShutdownGrace, ShutdownSwitch};
+pub(crate) use pod_table::PodTable;
 pub use run::Agent;
-pub(crate) use view::PodTable;

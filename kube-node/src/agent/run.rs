@@ -1,4 +1,4 @@
-//! The kubelet itself.
+//! The kubelet's top-level type and main loop.
 
 use futures::future::BoxFuture;
 use std::{collections::BTreeMap, sync::Arc};
@@ -14,70 +14,71 @@ use tokio_util::sync::CancellationToken;
 use super::{
     PodTable,
     dispatch::Dispatcher,
-    eviction::{self, Evictor},
-    images::{Collector, Reclaim},
+    eviction::{self, EvictionManager},
+    graceful_shutdown::ShutdownManager,
+    images::{ImageGcManager, ImageReclaimer},
     logs,
-    machine_end::MachineEnd,
-    manifest::{self, Manifests, Statics},
-    mirrors::Mirrors,
+    manifest::{self, StaticPodSource, StaticPods},
+    mirrors::MirrorPodManager,
     sockets,
 };
 use crate::{
     Clock, Result, cgroups,
-    claims::Claims,
+    claims::DraManager,
     config::{Config, Files},
-    devices::Devices,
+    devices::DeviceManager,
     events::Recorder,
-    image::Pulls,
-    ledger::Ledger,
+    image::ImagePullManager,
     metrics::Metrics,
-    node::{Heartbeat, Machine, report_features},
-    objects::Objects,
-    packed::Model,
-    plugins::{Handler, Registry},
-    pod::status::NodeFacts,
+    node::{Heartbeat, MachineInfo, report_features},
+    objects::ReferencedObjects,
+    ownership::OwnershipRecords,
+    packed::CompressionDictionary,
+    plugins::{PluginHandler, PluginWatcher},
+    pod::status::PodStatusContext,
     podresources,
     seam::{Runtime, ShutdownSource, StoragePlugin},
     server::{Allowed, KubeletServer},
-    volumes::{Attached, LocalVolumes, Plugins, VolumeManager},
-    worker::{Context, Stages},
+    volumes::{AttachedVolumes, LocalVolumes, StoragePlugins, VolumeManager},
+    worker::{TerminationStages, WorkerContext},
 };
 
-/// Runs parts to their ends. Only the one that was woken is polled: `join!` would ask them all, for each of a pod's events.
+/// Runs futures concurrently to completion. Only the woken future is polled, whereas `join!` would poll all
+/// of them for every pod event.
 macro_rules! together {
     ($($part:expr),+) => { FuturesUnordered::from_iter([$($part.map(drop).boxed()),+]).count().await };
 }
 
-/// Runs the pods that the API server gives to one node.
+/// A kubelet, which runs the pods that are bound to one node.
 ///
-/// It registers the Node, keeps its status and Lease, and drives one worker per pod. Dropping or shutting it down leaves containers running; the next kubelet
-/// over the same runtime adopts them.
+/// The kubelet registers the Node, maintains its status and Lease, and runs one worker per pod. Dropping it
+/// or shutting it down leaves containers running, and the next kubelet on the same runtime adopts them.
 #[doc(alias = "kubelet")]
 pub struct Agent {
     client: Client,
     runtime: Arc<dyn Runtime>,
-    plugins: Plugins,
+    plugins: StoragePlugins,
     local: Option<LocalVolumes>,
     config: Arc<Config>,
     clock: Clock,
     pub(super) table: PodTable,
     ready: watch::Sender<bool>,
-    returned: watch::Sender<()>,
-    attached: Attached,
-    /// Static pods of the program around this kubelet.
-    given: Vec<Arc<Pod>>,
-    /// The source of shutdown notifications.
-    machine: Option<Arc<dyn ShutdownSource>>,
-    claims: Arc<Claims>,
+    reconnected: watch::Sender<()>,
+    attached: AttachedVolumes,
+    /// The static pods supplied by the embedding application.
+    static_pods: Vec<Arc<Pod>>,
+    /// The source of node shutdown notifications.
+    shutdown_source: Option<Arc<dyn ShutdownSource>>,
+    claims: Arc<DraManager>,
     metrics: Metrics,
 }
 
-/// What the parts of a kubelet tell each other.
-struct Shared {
+/// State shared between the kubelet's components.
+struct SharedState {
     pressures: watch::Receiver<[bool; 3]>,
-    devices: Arc<Devices>,
+    devices: Arc<DeviceManager>,
     closing: watch::Receiver<bool>,
-    ledger: Ledger,
+    ledger: OwnershipRecords,
 }
 
 impl std::fmt::Debug for Agent {
@@ -87,8 +88,8 @@ impl std::fmt::Debug for Agent {
 }
 
 impl Agent {
-    /// A kubelet that is not running yet. Fails with `Invalid` when the configuration cannot work, or when an earlier kubelet has left claims of devices that
-    /// cannot be read.
+    /// Creates a kubelet without starting it. Fails with `Invalid` if the configuration is invalid, or if the
+    /// DRA claim checkpoint of an earlier kubelet cannot be read.
     pub fn new(
         client: Client,
         runtime: Arc<dyn Runtime>,
@@ -98,62 +99,64 @@ impl Agent {
     ) -> Result<Self> {
         config.validate()?;
         let root = (config.files == Files::Write).then_some(config.root_dir.as_path());
-        let claims = Arc::new(Claims::open(client.clone(), root)?);
+        let claims = Arc::new(DraManager::open(client.clone(), root)?);
         let (ready, _) = watch::channel(false);
         Ok(Self {
             client,
             runtime,
-            plugins: Plugins::new(plugins),
+            plugins: StoragePlugins::new(plugins),
             local: None,
             config: Arc::new(config),
             clock,
             table: PodTable::default(),
             ready,
-            returned: watch::Sender::default(),
-            attached: Attached::default(),
-            given: Vec::new(),
-            machine: None,
+            reconnected: watch::Sender::default(),
+            attached: AttachedVolumes::default(),
+            static_pods: Vec::new(),
+            shutdown_source: None,
             claims,
             metrics: Metrics::default(),
         })
     }
 
-    /// Runs these pods too, whatever the API server says, which shows them as it does those of [`Config::static_pod_path`]. They win over a
-    /// file's pod of the same name, and run until another kubelet is told of others.
+    /// Adds static pods, which run independently of the API server and get mirror pods like those in
+    /// [`Config::static_pod_path`]. They take precedence over a manifest's pod of the same name, and run
+    /// until a later kubelet is started without them.
     ///
-    /// Fails with `Invalid` for a pod that cannot run.
+    /// Fails with `Invalid` if a pod fails static pod validation.
     pub fn with_static_pods(mut self, pods: impl IntoIterator<Item = Pod>) -> Result<Self> {
         for pod in pods {
-            self.given.push(Arc::new(manifest::given(pod, &self.config.node_name)?));
+            self.static_pods.push(Arc::new(manifest::embedded_static_pod(pod, &self.config.node_name)?));
         }
         Ok(self)
     }
 
-    /// Hears from `source` when the node is shutting down. The node takes no more pods then and is not ready, and its pods end in order, within
-    /// [`Config::shutdown_grace`]; without that nobody is asked.
+    /// Enables graceful node shutdown with notifications from `source`. During a shutdown the node reports
+    /// NotReady, rejects new pods, and terminates its pods in priority order within
+    /// [`Config::shutdown_grace`]. `source` is not used if no grace period is configured.
     #[must_use]
     pub fn with_shutdown_source(self, source: Arc<dyn ShutdownSource>) -> Self {
-        Self { machine: Some(source), ..self }
+        Self { shutdown_source: Some(source), ..self }
     }
 
-    /// Adds these volumes as a storage plugin, and lets a provisioner create and delete them through [`server`](Self::server), with `PUT`
-    /// and `DELETE` of `/volumes/NAME`.
+    /// Adds local volumes as a storage plugin. A provisioner can create and delete them through
+    /// [`server`](Self::server), with `PUT` and `DELETE` on `/volumes/NAME`.
     #[must_use]
     pub fn with_local_volumes(self, volumes: LocalVolumes) -> Self {
         self.plugins.add(Arc::new(volumes.clone()));
         Self { local: Some(volumes), ..self }
     }
 
-    /// Whether the node is registered and reports Ready; follows changes.
+    /// Returns a watch channel that reports whether the node is registered and Ready.
     pub fn ready(&self) -> watch::Receiver<bool> {
         self.ready.subscribe()
     }
 
-    /// The node's HTTP interface for those who are `allowed`, which knows its pods.
+    /// Returns the kubelet's HTTP server for this node's pods, which serves the clients in `allowed`.
     pub fn server(&self, allowed: Allowed) -> KubeletServer {
         let server = KubeletServer::new(Arc::clone(&self.runtime), self.clock, allowed);
         let storage = (self.plugins.clone(), self.local.clone());
-        server.with_agent(
+        server.with_kubelet(
             self.table.clone(),
             Arc::clone(&self.config),
             self.metrics.clone(),
@@ -162,21 +165,22 @@ impl Agent {
         )
     }
 
-    /// Runs until shutdown; containers stay.
+    /// Runs the kubelet until `shutdown` is cancelled. Containers keep running afterwards.
     pub fn run(self, shutdown: CancellationToken) -> BoxFuture<'static, ()> {
-        // An async function's code belongs to whoever polls it: boxed here, it is compiled in this crate, once.
-        Box::pin(self.live(shutdown))
+        // An async function is compiled in the crate that polls it. Boxing the future here compiles it once,
+        // in this crate.
+        Box::pin(self.run_components(shutdown))
     }
 
-    async fn live(self, shutdown: CancellationToken) {
+    async fn run_components(self, shutdown: CancellationToken) {
         shutdown.run_until_cancelled(crate::volumes::keep_private(&self.config)).await;
         let (events, write_events) =
             Recorder::new(self.client.clone(), self.clock, self.config.node_name.clone(), shutdown.clone());
         let root = self.config.root_dir.clone();
-        let machine = tokio::task::spawn_blocking(move || Machine::read(&root)).await.unwrap_or_default();
-        let (pressures, pressed) = watch::channel([false; 3]);
-        let devices = Arc::new(Devices::open(&self.config.root_dir));
-        let (closes, closing) = watch::channel(false);
+        let machine = tokio::task::spawn_blocking(move || MachineInfo::read(&root)).await.unwrap_or_default();
+        let (pressures, pressures_rx) = watch::channel([false; 3]);
+        let devices = Arc::new(DeviceManager::open(&self.config.root_dir));
+        let (shutting_down_tx, closing) = watch::channel(false);
         let heartbeat = Heartbeat {
             client: self.client.clone(),
             runtime: Arc::clone(&self.runtime),
@@ -184,40 +188,34 @@ impl Agent {
             machine: machine.clone(),
             clock: self.clock,
             events: events.clone(),
-            pressures: pressed.clone(),
+            pressures: pressures_rx.clone(),
             devices: Arc::clone(&devices),
-            closing: closing.clone(),
+            shutting_down: closing.clone(),
             attached: self.attached.clone(),
             ready: self.ready.clone(),
-            returned: self.returned.clone(),
+            reconnected: self.reconnected.clone(),
         };
         let pods = async {
-            let Some(name) = shutdown.run_until_cancelled(self.runtime_name()).await else { return };
-            let (ledger, unclaimed) = Ledger::open(&self.config, &name).await;
-            let shared = Shared { pressures: pressed, devices: Arc::clone(&devices), closing, ledger };
-            let context = Arc::new(self.context(&machine, events, name, shared, &shutdown).await);
-            let collector = self.collector(&context);
-            let (table, mirrors) = (self.table.clone(), Mirrors::default());
+            let Some(name) = shutdown.run_until_cancelled(self.wait_for_runtime()).await else { return };
+            let (ledger, unclaimed) = OwnershipRecords::open(&self.config, &name).await;
+            let shared =
+                SharedState { pressures: pressures_rx, devices: Arc::clone(&devices), closing, ledger };
+            let context = Arc::new(self.worker_context(&machine, events, name, shared, &shutdown).await);
+            let collector = self.image_gc_manager(&context);
+            let (table, mirrors) = (self.table.clone(), MirrorPodManager::default());
             let dispatcher = Dispatcher::new(Arc::clone(&context), table, mirrors.clone(), unclaimed);
-            let unstaging = context.volumes.unstage_unused(self.config.relist, shutdown.clone());
-            let node = &self.config.node_name;
-            let mirroring = mirrors.keep(&self.client, node, &context.events);
-            let mirroring = shutdown.run_until_cancelled(mirroring);
-            let rotating = logs::rotate(&*self.runtime, self.clock, &self.config);
-            let rotating = futures::future::join(rotating, logs::keep_links(&*self.runtime, &self.config));
-            let rotating = shutdown.run_until_cancelled(rotating);
-            let (images, requests) = Reclaim::new();
-            let collecting = shutdown.run_until_cancelled(collector.run(requests));
-            let (orders, ordered) = mpsc::channel(eviction::BACKLOG);
-            let ending = self.machine_end(&context, orders.clone(), closes);
-            let ending = shutdown.run_until_cancelled(ending.run());
-            let evicting = self.evictor(&context, images, orders, pressures);
+            let housekeeping = self.run_housekeeping(&context, mirrors, &machine, &shutdown);
+            let (images, requests) = ImageReclaimer::new();
+            let image_gc = shutdown.run_until_cancelled(collector.run(requests));
+            let (evictions_tx, evictions_rx) = mpsc::channel(eviction::QUEUE_CAPACITY);
+            let node_shutdown = self.shutdown_manager(&context, evictions_tx.clone(), shutting_down_tx);
+            let node_shutdown = shutdown.run_until_cancelled(node_shutdown.run());
+            let evicting = self.eviction_manager(&context, images, evictions_tx, pressures);
             let evicting = shutdown.run_until_cancelled(evicting.run());
-            let pods = self.pods(dispatcher, ordered, context.events.clone(), shutdown.clone());
-            let serving = shutdown.run_until_cancelled(self.serve_devices(&devices));
-            let limiting =
-                shutdown.run_until_cancelled(cgroups::keep(&context, &self.table, machine.capacity));
-            together!(pods, limiting, unstaging, mirroring, rotating, collecting, ending, evicting, serving);
+            let pods =
+                self.run_pod_workers(dispatcher, evictions_rx, context.events.clone(), shutdown.clone());
+            let serving = shutdown.run_until_cancelled(self.serve_plugins(&devices));
+            together!(pods, housekeeping, image_gc, node_shutdown, evicting, serving);
         };
         let features = report_features(&self.client, &*self.runtime, &self.config, self.ready());
         together!(
@@ -228,53 +226,78 @@ impl Agent {
         );
     }
 
-    /// Lets device plugins, DRA drivers and CSI drivers register, where containers are real, and serves pod resources. Does not return.
-    async fn serve_devices(&self, devices: &Arc<Devices>) {
-        if self.config.files == Files::Skip || sockets::are_taken(&self.config.root_dir).await {
+    /// Runs the loops that keep QoS cgroups, staged volumes, mirror pods and container logs in order.
+    async fn run_housekeeping(
+        &self,
+        context: &Arc<WorkerContext>,
+        mirrors: MirrorPodManager,
+        machine: &MachineInfo,
+        shutdown: &CancellationToken,
+    ) {
+        let cgroup_sync =
+            shutdown.run_until_cancelled(cgroups::run_reconciler(context, &self.table, machine.capacity));
+        let unstaging = context.volumes.unstage_unused(self.config.relist, shutdown.clone());
+        let node = &self.config.node_name;
+        let mirroring = mirrors.run(&self.client, node, &context.events);
+        let mirroring = shutdown.run_until_cancelled(mirroring);
+        let rotating = logs::rotate(&*self.runtime, self.clock, &self.config);
+        let rotating = futures::future::join(rotating, logs::keep_links(&*self.runtime, &self.config));
+        let rotating = shutdown.run_until_cancelled(rotating);
+        together!(cgroup_sync, unstaging, mirroring, rotating);
+    }
+
+    /// Serves plugin registration for device plugins, DRA drivers and CSI drivers, and the PodResources API.
+    /// Disabled on a simulated node. Never returns.
+    async fn serve_plugins(&self, devices: &Arc<DeviceManager>) {
+        if self.config.files == Files::Skip || sockets::are_in_use(&self.config.root_dir).await {
             std::future::pending::<()>().await;
         }
         let root = &self.config.root_dir;
-        let plugins: Arc<dyn Handler> = Arc::new(Arc::clone(devices));
+        let plugins: Arc<dyn PluginHandler> = Arc::new(Arc::clone(devices));
         let (csi, csi_node) =
-            self.plugins.registrar(self.client.clone(), &self.config.node_name, root.clone());
-        let registry = Registry::new(
+            self.plugins.registration_handler(self.client.clone(), &self.config.node_name, root.clone());
+        let registry = PluginWatcher::new(
             root,
-            [("DevicePlugin", plugins), ("DRAPlugin", self.claims.handler()), ("CSIPlugin", csi)],
+            [("DevicePlugin", plugins), ("DRAPlugin", self.claims.plugin_handler()), ("CSIPlugin", csi)],
         );
         let (pods, claims) = (self.table.clone(), Arc::clone(&self.claims));
-        let resources = podresources::Sources { pods, devices: Arc::clone(devices), claims };
+        let resources = podresources::PodResourcesSources { pods, devices: Arc::clone(devices), claims };
         tokio::join!(
             devices.serve(),
-            registry.follow(),
+            registry.run(),
             csi_node,
-            self.claims.keep_slices(&self.config.node_name),
+            self.claims.run_slice_cleanup(&self.config.node_name),
             podresources::serve(root, resources),
         );
     }
 
-    fn collector(&self, context: &Context) -> Collector {
-        Collector {
+    fn image_gc_manager(&self, context: &WorkerContext) -> ImageGcManager {
+        ImageGcManager {
             runtime: Arc::clone(&self.runtime),
             clock: self.clock,
             config: Arc::clone(&self.config),
             events: context.events.clone(),
             pulls: context.pulls.clone(),
-            seen: BTreeMap::new(),
+            records: BTreeMap::new(),
         }
     }
 
-    fn evictor(
+    fn eviction_manager(
         &self,
-        context: &Context,
-        images: Reclaim,
-        orders: mpsc::Sender<eviction::Order>,
+        context: &WorkerContext,
+        images: ImageReclaimer,
+        evictions_tx: mpsc::Sender<eviction::EvictionRequest>,
         pressures: watch::Sender<[bool; 3]>,
-    ) -> Evictor {
+    ) -> EvictionManager {
         let (config, table) = (Arc::clone(&self.config), self.table.clone());
-        let readings =
-            eviction::Machine::new(Arc::clone(&self.runtime), self.clock, Arc::clone(&config), table.clone());
+        let readings = eviction::HostStatsProvider::new(
+            Arc::clone(&self.runtime),
+            self.clock,
+            Arc::clone(&config),
+            table.clone(),
+        );
         let events = context.events.clone();
-        Evictor {
+        EvictionManager {
             readings: Box::new(readings),
             runtime: Arc::clone(&self.runtime),
             stages: context.stages.clone(),
@@ -284,31 +307,31 @@ impl Agent {
             events,
             table,
             images,
-            orders,
+            requests: evictions_tx,
             pressures,
         }
     }
 
-    fn machine_end(
+    fn shutdown_manager(
         &self,
-        context: &Context,
-        orders: mpsc::Sender<eviction::Order>,
+        context: &WorkerContext,
+        evictions_tx: mpsc::Sender<eviction::EvictionRequest>,
         closing: watch::Sender<bool>,
-    ) -> MachineEnd {
-        MachineEnd {
-            source: self.machine.clone(),
+    ) -> ShutdownManager {
+        ShutdownManager {
+            source: self.shutdown_source.clone(),
             config: Arc::clone(&self.config),
             clock: self.clock,
             events: context.events.clone(),
             table: self.table.clone(),
             stages: context.stages.clone(),
-            orders,
-            closing,
+            requests: evictions_tx,
+            shutting_down: closing,
         }
     }
 
-    /// The runtime's name, once it answers; until then the node is not Ready and runs no pod.
-    async fn runtime_name(&self) -> String {
+    /// Waits for the runtime to respond and returns its name. Until then the node is NotReady and runs no pods.
+    async fn wait_for_runtime(&self) -> String {
         loop {
             match self.runtime.info().await {
                 Ok(info) => return info.name,
@@ -318,16 +341,16 @@ impl Agent {
         }
     }
 
-    async fn context(
+    async fn worker_context(
         &self,
-        machine: &Machine,
+        machine: &MachineInfo,
         events: Recorder,
         name: String,
-        Shared { pressures, devices, closing, ledger }: Shared,
+        SharedState { pressures, devices, closing, ledger }: SharedState,
         shutdown: &CancellationToken,
-    ) -> Context {
-        let objects = Objects::new(self.client.clone(), &self.config.node_name, shutdown.clone());
-        Context {
+    ) -> WorkerContext {
+        let objects = ReferencedObjects::new(self.client.clone(), &self.config.node_name, shutdown.clone());
+        WorkerContext {
             client: self.client.clone(),
             runtime: Arc::clone(&self.runtime),
             clock: self.clock,
@@ -338,91 +361,97 @@ impl Agent {
                 objects.clone(),
                 self.plugins.clone(),
             )
-            .waiting_for(self.attached.clone()),
+            .with_attached_volumes(self.attached.clone()),
             events,
             objects,
-            pulls: Pulls::open(&self.config, &name).await,
-            facts: NodeFacts { node_ips: self.config.node_ips.clone(), runtime: name },
+            pulls: ImagePullManager::open(&self.config, &name).await,
+            facts: PodStatusContext { node_ips: self.config.node_ips.clone(), runtime_name: name },
             capacity: self.config.capacity.unwrap_or(machine.capacity),
             random: Mutex::new(fastrand::Rng::with_seed(self.config.seed)),
             pressures,
             devices,
-            closing,
-            stages: Stages::default(),
+            shutting_down: closing,
+            stages: TerminationStages::default(),
             metrics: self.metrics.clone(),
-            model: Model::default(),
+            model: CompressionDictionary::default(),
             claims: Arc::clone(&self.claims),
             ledger,
-            resizing: Default::default(),
+            cgroup_lock: Default::default(),
             config: Arc::clone(&self.config),
         }
     }
 
-    /// Feeds pods and runtime events to workers.
-    async fn pods(
+    /// Dispatches pod updates and runtime events to the pod workers until shutdown.
+    async fn run_pod_workers(
         &self,
         mut dispatcher: Dispatcher,
-        ordered: mpsc::Receiver<eviction::Order>,
+        evictions_rx: mpsc::Receiver<eviction::EvictionRequest>,
         events: Recorder,
         shutdown: CancellationToken,
     ) {
-        let (config, clock, given) = (Arc::clone(&self.config), self.clock, self.given.clone());
-        let mut source = Manifests { config, clock, events, given, known: Default::default() };
-        let (statics, mut manifests) = watch::channel(source.look().await);
-        // Before the API server is asked: a static pod may be what brings it up, and a mirror without its pod would be deleted.
+        let (config, clock, given) = (Arc::clone(&self.config), self.clock, self.static_pods.clone());
+        let mut source =
+            StaticPodSource { config, clock, events, embedded: given, cache: Default::default() };
+        let (statics, mut manifests) = watch::channel(source.load().await);
+        // Start static pods before contacting the API server: one of them may be the API server, and a mirror
+        // pod without its static pod would be deleted.
         let first = manifests.borrow_and_update().clone();
-        if let Some(Err(error)) = shutdown.run_until_cancelled(dispatcher.stop_predecessors(&first)).await {
+        if let Some(Err(error)) =
+            shutdown.run_until_cancelled(dispatcher.stop_replaced_static_pods(&first)).await
+        {
             tracing::warn!(%error, "failed to look for earlier versions of static pods");
         }
-        dispatcher.statics(first);
-        let serving =
-            async { together!(self.dispatch(&mut dispatcher, manifests, ordered), source.follow(statics)) };
+        dispatcher.set_static_pods(first);
+        let serving = async {
+            together!(self.sync_loop(&mut dispatcher, manifests, evictions_rx), source.watch(statics))
+        };
         shutdown.run_until_cancelled(serving).await;
-        dispatcher.finish().await;
+        dispatcher.shutdown().await;
     }
 
-    /// Does not return.
-    async fn dispatch(
+    /// The kubelet's main event loop, like upstream's `syncLoop`. Never returns.
+    async fn sync_loop(
         &self,
         dispatcher: &mut Dispatcher,
-        mut manifests: watch::Receiver<Statics>,
-        mut ordered: mpsc::Receiver<eviction::Order>,
+        mut manifests: watch::Receiver<StaticPods>,
+        mut evictions_rx: mpsc::Receiver<eviction::EvictionRequest>,
     ) {
         let source = Source::all::<Pod>(self.client.clone(), seed_for(&self.config.node_name));
         let source = source.fields(format!("spec.nodeName={}", self.config.node_name));
-        let follow = || source.clone().events_from_text(crate::pod::read::read);
-        let (mut pods, mut returned, mut devices) =
-            (follow(), self.returned.subscribe(), dispatcher.devices());
-        let mut happenings = self.runtime.events();
-        let mut stages = dispatcher.stages();
-        let mut audits = tokio::time::interval(self.config.relist);
-        audits.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        // What is not in a complete listing is a stray; before the first one, nothing is.
+        let watch_pods = || source.clone().events_from_text(crate::pod::read::decode_pod);
+        let (mut pods, mut reconnected, mut devices) =
+            (watch_pods(), self.reconnected.subscribe(), dispatcher.device_changes());
+        let mut runtime_events = self.runtime.events();
+        let mut stages = dispatcher.stage_changes();
+        let mut cleanup_ticks = tokio::time::interval(self.config.relist);
+        cleanup_ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        // Orphans are pods missing from a complete list, so orphan cleanup waits for the first list.
         let mut listed = false;
         loop {
             tokio::select! {
                 Some(event) = pods.next() => match event {
                     Event::Begun => dispatcher.begin_list(),
                     Event::Applied(pod) => dispatcher.apply(pod),
-                    Event::Unreadable(pod) => dispatcher.unreadable(&pod),
+                    Event::Unreadable(pod) => dispatcher.handle_unreadable(&pod),
                     Event::Deleted(metadata) => dispatcher.delete(&Pod { metadata: *metadata, ..Pod::default() }),
                     Event::Listed(_) => {
                         dispatcher.end_list();
                         listed = true;
-                        audits.reset_immediately();
+                        cleanup_ticks.reset_immediately();
                     }
                     _ => {}
                 },
-                // Its pods may have been marked as not ready, and a dead watch would not tell for minutes.
-                Ok(()) = returned.changed() => pods = follow(),
-                Ok(()) = devices.changed() => dispatcher.poke_all(),
-                Ok(()) = manifests.changed() => dispatcher.statics(manifests.borrow_and_update().clone()),
-                Some((uid, ending)) = ordered.recv() => dispatcher.end(&uid, ending),
-                Some(event) = happenings.next() => dispatcher.runtime_event(&event),
+                // Restart the watch after a reconnect: the pods may have been marked not ready, and a dead
+                // watch would go unnoticed for minutes.
+                Ok(()) = reconnected.changed() => pods = watch_pods(),
+                Ok(()) = devices.changed() => dispatcher.wake_all(),
+                Ok(()) = manifests.changed() => dispatcher.set_static_pods(manifests.borrow_and_update().clone()),
+                Some((uid, ending)) = evictions_rx.recv() => dispatcher.terminate_pod(&uid, ending),
+                Some(event) = runtime_events.next() => dispatcher.handle_runtime_event(&event),
                 () = dispatcher.reap() => {}
-                Ok(()) = stages.changed() => dispatcher.make_room(),
-                _ = audits.tick(), if listed => {
-                    if let Err(error) = dispatcher.audit().await {
+                Ok(()) = stages.changed() => dispatcher.release_terminated(),
+                _ = cleanup_ticks.tick(), if listed => {
+                    if let Err(error) = dispatcher.clean_up_orphans().await {
                         tracing::warn!(%error, "orphaned pod cleanup failed");
                     }
                 }

@@ -1,4 +1,4 @@
-//! The sockets in the kubelet's directory, which another kubelet may be serving.
+//! Detects whether another kubelet serves the sockets in the kubelet's root directory.
 
 use std::path::Path;
 
@@ -6,8 +6,9 @@ use tokio::net::UnixStream;
 
 const SOCKETS: [&str; 2] = ["device-plugins/kubelet.sock", "pod-resources/kubelet.sock"];
 
-/// Whether somebody listens on them. Serving them would remove them, and take that kubelet's device plugins away.
-pub(super) async fn are_taken(root: &Path) -> bool {
+/// Returns whether another process listens on one of the sockets. Binding them would unlink them and
+/// disconnect that kubelet's device plugins.
+pub(super) async fn are_in_use(root: &Path) -> bool {
     for socket in SOCKETS.map(|socket| root.join(socket)) {
         if UnixStream::connect(&socket).await.is_ok() {
             tracing::warn!(socket = %socket.display(), "another kubelet serves this socket; this node gets no device plugins or DRA drivers");

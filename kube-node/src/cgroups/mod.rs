@@ -1,20 +1,20 @@
-//! The cgroups above those of containers, as a kubelet has them:
+//! Manages the cgroups above the container level, in the same hierarchy as the upstream kubelet:
 //!
 //! | cgroup | CPU weight | limits | written by |
 //! |---|---|---|---|
-//! | `/kubepods` | the CPUs that are not reserved | the memory and process IDs that are not reserved | `keeper` |
-//! | `/kubepods/burstable` | the requests of its pods | | `keeper` |
-//! | `/kubepods/besteffort` | the least | | `keeper` |
-//! | `…/pod<uid>` | its requests | its limits | the runtime or its adapter; `keeper` reconciles them |
+//! | `/kubepods` | the unreserved CPUs | the unreserved memory and PIDs | `reconciler` |
+//! | `/kubepods/burstable` | the CPU requests of all Burstable pods | | `reconciler` |
+//! | `/kubepods/besteffort` | the minimum | | `reconciler` |
+//! | `…/pod<uid>` | the pod's CPU requests | the pod's limits | the runtime or its adapter; `reconciler` corrects drift |
 //!
-//! `plan` says what each should have, and `tree` writes it by either driver.
+//! `plan` computes each cgroup's resources, and `tree` applies them with the cgroupfs or systemd driver.
 
-mod keeper;
 mod plan;
+mod reconciler;
 #[cfg(feature = "logind")]
 mod systemd;
 mod tree;
 
-pub(crate) use keeper::keep;
-pub(crate) use plan::ALL_PODS;
-pub(crate) use tree::{Tree, find, memory_left};
+pub(crate) use plan::KUBEPODS;
+pub(crate) use reconciler::run_reconciler;
+pub(crate) use tree::{CgroupTree, find_cgroup, pods_memory_available};

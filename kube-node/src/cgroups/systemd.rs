@@ -1,25 +1,25 @@
-//! Slices, over systemd's bus.
+//! Manages systemd slices over D-Bus.
 
 use std::time::Duration;
 
-use kube_node_host::cgroup::weight;
+use kube_node_host::cgroup::shares_to_weight;
 use zbus::{Connection, Proxy, Variant};
 
 use crate::seam::Resources;
 use crate::{Error, Result};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const DBUS_TIMEOUT: Duration = Duration::from_secs(30);
 
 type Properties = Vec<(&'static str, Variant<'static>)>;
 
-/// Makes the slice at this path, or gives the one that is there these resources, until the machine stops.
+/// Creates a transient slice at this path, or updates an existing one. The settings last until reboot.
 pub(super) async fn configure(path: &str, resources: &Resources, unified: bool) -> Result<()> {
-    let (unit, numbers) = (unit(path), numbers(resources, unified));
-    let properties: Properties = numbers.into_iter().map(|(name, number)| (name, number.into())).collect();
-    in_time(unit, async {
+    let (unit, values) = (unit_name(path), unit_properties(resources, unified));
+    let properties: Properties = values.into_iter().map(|(name, number)| (name, number.into())).collect();
+    with_timeout(unit, async {
         let (systemd, others) = (manager().await?, Vec::<(&str, Properties)>::new());
         match systemd.call_method("StartTransientUnit", &(unit, "replace", &properties, others)).await {
-            Err(error) if is(&error, "UnitExists") => {
+            Err(error) if is_dbus_error(&error, "UnitExists") => {
                 systemd.call_method("SetUnitProperties", &(unit, true, &properties)).await.map(drop)
             }
             started => started.map(drop),
@@ -28,51 +28,53 @@ pub(super) async fn configure(path: &str, resources: &Resources, unified: bool) 
     .await
 }
 
-/// Ends the slice at this path, if there is one.
+/// Stops the slice at this path, if it exists.
 pub(super) async fn stop(path: &str) -> Result<()> {
-    let unit = unit(path);
-    in_time(unit, async {
+    let unit = unit_name(path);
+    with_timeout(unit, async {
         match manager().await?.call_method("StopUnit", &(unit, "replace")).await {
-            Err(error) if is(&error, "NoSuchUnit") => Ok(()),
+            Err(error) if is_dbus_error(&error, "NoSuchUnit") => Ok(()),
             stopped => stopped.map(drop),
         }
     })
     .await
 }
 
-/// A connection of its own each time: slices change seldom, and the bus may have been restarted.
+/// Connects to the systemd manager. Each call opens a new connection, because slices rarely change and the
+/// bus may have restarted.
 async fn manager() -> zbus::Result<Proxy<'static>> {
     let (service, object) = ("org.freedesktop.systemd1", "/org/freedesktop/systemd1");
     Proxy::new_owned(Connection::system().await?, service, object, "org.freedesktop.systemd1.Manager").await
 }
 
-async fn in_time(unit: &str, call: impl Future<Output = zbus::Result<()>>) -> Result<()> {
-    let answer = tokio::time::timeout(PATIENCE, call)
+async fn with_timeout(unit: &str, call: impl Future<Output = zbus::Result<()>>) -> Result<()> {
+    let result = tokio::time::timeout(DBUS_TIMEOUT, call)
         .await
         .map_err(|_| Error::Deadline(format!("systemd: {unit}")))?;
-    answer.map_err(|error| Error::Failed(format!("systemd: {unit}: {error}")))
+    result.map_err(|error| Error::Failed(format!("systemd: {unit}: {error}")))
 }
 
-fn is(error: &zbus::Error, which: &str) -> bool {
-    matches!(error, zbus::Error::MethodError(name, ..) if name.ends_with(which))
+fn is_dbus_error(error: &zbus::Error, suffix: &str) -> bool {
+    matches!(error, zbus::Error::MethodError(name, ..) if name.ends_with(suffix))
 }
 
-fn unit(path: &str) -> &str {
+fn unit_name(path: &str) -> &str {
     path.rsplit('/').next().unwrap_or(path)
 }
 
-/// systemd's names and numbers for what is set.
-fn numbers(resources: &Resources, unified: bool) -> Vec<(&'static str, u64)> {
+/// Converts the resources that are set to systemd unit properties.
+fn unit_properties(resources: &Resources, unified: bool) -> Vec<(&'static str, u64)> {
     let limit = |limit: i64| u64::try_from(limit).unwrap_or(u64::MAX);
     let (shares, memory) = (resources.cpu_shares, resources.memory_limit.map(limit));
-    // It keeps whole percents of a CPU, and must not round down below the quotas of the containers.
+    // systemd stores the quota in whole percents of a CPU. Round up, so that it is not below the containers'
+    // quotas.
     let per_second = |quota: i64| match u64::try_from(quota) {
         Ok(quota) => (quota.saturating_mul(1_000_000) / resources.cpu_period.unwrap_or(100_000).max(1))
             .next_multiple_of(10_000),
         Err(_) => u64::MAX,
     };
     let all = [
-        if unified { ("CPUWeight", shares.map(weight)) } else { ("CPUShares", shares) },
+        if unified { ("CPUWeight", shares.map(shares_to_weight)) } else { ("CPUShares", shares) },
         ("CPUQuotaPerSecUSec", resources.cpu_quota.map(per_second)),
         (if unified { "MemoryMax" } else { "MemoryLimit" }, memory),
         ("MemorySwapMax", memory.filter(|_| unified).map(|_| 0)),
@@ -86,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn resources_have_systemds_names() {
+    fn resources_convert_to_systemd_properties() {
         let resources = Resources {
             cpu_shares: Some(1024),
             cpu_quota: Some(12_500),
@@ -96,10 +98,13 @@ mod tests {
         };
         let (quota, tasks) = (("CPUQuotaPerSecUSec", 130_000), ("TasksMax", 7));
         assert_eq!(
-            numbers(&resources, true),
+            unit_properties(&resources, true),
             [("CPUWeight", 39), quota, ("MemoryMax", 4096), ("MemorySwapMax", 0), tasks]
         );
-        assert_eq!(numbers(&resources, false), [("CPUShares", 1024), quota, ("MemoryLimit", 4096), tasks]);
-        assert_eq!(numbers(&Resources::default(), true), []);
+        assert_eq!(
+            unit_properties(&resources, false),
+            [("CPUShares", 1024), quota, ("MemoryLimit", 4096), tasks]
+        );
+        assert_eq!(unit_properties(&Resources::default(), true), []);
     }
 }

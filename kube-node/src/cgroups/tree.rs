@@ -1,98 +1,107 @@
-//! The cgroups of this machine under the names of a driver.
+//! Accesses the host's cgroups through the cgroupfs or systemd driver.
 
 use std::{io, path::Path, sync::Arc};
 
-use kube_node_host::cgroup::Hierarchies;
+use kube_node_host::cgroup::CgroupHierarchies;
 use kube_node_host::cgroup::resources::limits;
 
-use super::ALL_PODS;
+use super::KUBEPODS;
 use crate::seam::{CgroupDriver, Resources};
 use crate::volumes::blocking;
 use crate::{Config, Error, Result};
 
-/// Makes, limits and removes cgroups, which it is told as `/kubepods/burstable/pod<uid>` whatever the driver.
+/// Creates, updates and removes cgroups. Names are given in cgroupfs form, such as
+/// `/kubepods/burstable/pod<uid>`, for both drivers.
 #[derive(Debug, Clone)]
-pub(crate) struct Tree {
-    hierarchies: Arc<Hierarchies>,
+pub(crate) struct CgroupTree {
+    hierarchies: Arc<CgroupHierarchies>,
     driver: CgroupDriver,
 }
 
-impl Tree {
-    /// `None` where this process has no say: without root, and for the driver `systemd` on a machine that runs none.
+impl CgroupTree {
+    /// Returns `None` if this process cannot manage cgroups: it is not root, or the driver is `systemd` and
+    /// the host does not run systemd.
     pub(crate) fn open(driver: CgroupDriver) -> Option<Self> {
         let has_driver = driver == CgroupDriver::Cgroupfs || Path::new("/run/systemd/system").is_dir();
         let hierarchies =
-            (has_driver && rustix::process::geteuid().is_root()).then(Hierarchies::detect)?.ok()?;
+            (has_driver && rustix::process::geteuid().is_root()).then(CgroupHierarchies::detect)?.ok()?;
         Some(Self { hierarchies: Arc::new(hierarchies), driver })
     }
 
-    /// Makes a group if it is missing, and gives it these resources unless it has them.
+    /// Creates a cgroup if it is missing, and applies these resources unless they are already set.
     pub(crate) async fn ensure(&self, group: &str, resources: &Resources) -> Result<()> {
-        let (wanted, again) = (limits(resources), limits(resources));
-        if self.with(group, move |all, name| Ok(all.has(name) && all.holds(name, &wanted))).await? {
+        let (desired, to_apply) = (limits(resources), limits(resources));
+        if self
+            .with_cgroup(group, move |all, name| Ok(all.exists(name) && all.has_limits(name, &desired)))
+            .await?
+        {
             return Ok(());
         }
-        // systemd writes a slice's settings again whenever it reloads, so it has to know them. It does that later, and they have to hold now.
+        // systemd rewrites a slice's settings on every reload, so it must be told about them. It applies them
+        // asynchronously, so they are also written directly.
         #[cfg(feature = "logind")]
         if self.driver == CgroupDriver::Systemd {
             super::systemd::configure(&self.driver.parent(group), resources, self.hierarchies.is_unified())
                 .await?;
         }
-        self.with(group, move |all, name| all.create(name).and_then(|()| all.limit(name, &again))).await
+        self.with_cgroup(group, move |all, name| {
+            all.create(name).and_then(|()| all.apply_limits(name, &to_apply))
+        })
+        .await
     }
 
-    /// Whether there is such a group.
-    pub(crate) async fn has(&self, group: &str) -> bool {
-        self.with(group, |all, name| Ok(all.has(name))).await.unwrap_or_default()
+    /// Returns whether the cgroup exists.
+    pub(crate) async fn exists(&self, group: &str) -> bool {
+        self.with_cgroup(group, |all, name| Ok(all.exists(name))).await.unwrap_or_default()
     }
 
-    /// Removes a group, which the kernel refuses while a process is in it.
+    /// Removes a cgroup. The kernel refuses while the cgroup has processes.
     pub(crate) async fn remove(&self, group: &str) -> Result<()> {
         #[cfg(feature = "logind")]
         if self.driver == CgroupDriver::Systemd {
             super::systemd::stop(&self.driver.parent(group)).await?;
         }
-        self.with(group, |all, name| all.remove(name)).await
+        self.with_cgroup(group, |all, name| all.remove(name)).await
     }
 
-    /// Keeps containers in a group from swapping where its limits do not.
+    /// Keeps the containers in a cgroup from swapping if its limits do not already do so.
     pub(super) async fn avoid_swap(&self, group: &str) -> Result<()> {
-        self.with(group, |all, name| all.avoid_swap(name)).await
+        self.with_cgroup(group, |all, name| all.disable_swappiness(name)).await
     }
 
-    /// The shares of the groups in `group` that have processes and are not among `own`.
+    /// Sums the CPU shares of the child cgroups of `group` that have processes and are not in `own`.
     pub(super) async fn foreign_shares(&self, group: &str, own: &[String]) -> Result<u64> {
         let own: Vec<String> = own.iter().map(|group| self.driver.parent(group)).collect();
-        self.with(group, move |all, name| {
-            let inner = all.inner(name).into_iter().map(|inner| format!("{name}/{inner}"));
+        self.with_cgroup(group, move |all, name| {
+            let inner = all.children(name).into_iter().map(|inner| format!("{name}/{inner}"));
             let foreign = inner.filter(|inner| !own.contains(inner) && !all.procs(inner).is_empty());
             Ok(foreign.filter_map(|inner| all.shares(&inner)).sum())
         })
         .await
     }
 
-    async fn with<T: Send + 'static>(
+    async fn with_cgroup<T: Send + 'static>(
         &self,
         group: &str,
-        work: impl FnOnce(&Hierarchies, &str) -> io::Result<T> + Send + 'static,
+        work: impl FnOnce(&CgroupHierarchies, &str) -> io::Result<T> + Send + 'static,
     ) -> Result<T> {
         let (hierarchies, name) = (Arc::clone(&self.hierarchies), self.driver.parent(group));
         blocking(move || work(&hierarchies, &name).map_err(Error::io(format!("cgroup {name}")))).await
     }
 }
 
-/// A group as it is called here, by whichever driver. None if it is not there.
-pub(crate) fn find(hierarchies: &Hierarchies, group: &str) -> Option<String> {
+/// Returns the name under which a cgroup exists on this host, for either driver, or `None` if it does not exist.
+pub(crate) fn find_cgroup(hierarchies: &CgroupHierarchies, group: &str) -> Option<String> {
     let names = [CgroupDriver::Cgroupfs, CgroupDriver::Systemd].map(|driver| driver.parent(group));
-    let mut there = names.into_iter().filter(|name| hierarchies.has(name));
-    let (first, second) = (there.next()?, there.next());
-    // The other driver's may be left from before.
+    let mut existing = names.into_iter().filter(|name| hierarchies.exists(name));
+    let (first, second) = (existing.next()?, existing.next());
+    // The other driver's cgroup may be a leftover, so prefer the one that has processes.
     second.filter(|_| hierarchies.procs(&first).is_empty()).or(Some(first))
 }
 
-/// How many more bytes all pods together may use, where memory is reserved for others. Blocks.
-pub(crate) fn memory_left(config: &Config) -> Option<u64> {
-    let hierarchies = (config.reserved.memory_bytes > 0).then(Hierarchies::detect)?.ok()?;
-    let usage = hierarchies.usage(&find(&hierarchies, &config.cgroup(ALL_PODS))?);
+/// Returns how many more bytes of memory all pods together may use, if memory is reserved. Does blocking I/O.
+pub(crate) fn pods_memory_available(config: &Config) -> Option<u64> {
+    let hierarchies = (config.reserved.memory_bytes > 0).then(CgroupHierarchies::detect)?.ok()?;
+    let usage = hierarchies.usage(&find_cgroup(&hierarchies, &config.cgroup_path(KUBEPODS))?);
     Some(usage.limit?.saturating_sub(usage.working_set))
 }

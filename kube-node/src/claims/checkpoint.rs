@@ -1,4 +1,4 @@
-//! The DRA checkpoint, in the format of upstream's kubelet.
+//! The DRA checkpoint file, in the upstream kubelet's format.
 
 use std::{
     collections::BTreeMap,
@@ -12,60 +12,61 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::{Error, Result};
 
-/// The longest file, in bytes.
-const LONGEST: usize = 16 << 20;
+/// The maximum size of the checkpoint file in bytes.
+const MAX_CHECKPOINT_BYTES: usize = 16 << 20;
 const KIND: &str = "DRACheckpoint";
-/// The versions that can be read; the first one is written.
+/// The checkpoint versions that can be read. The first is the one that is written.
 const VERSIONS: [&str; 2] = ["checkpoint.dra.kubelet.k8s.io/v1", "checkpoint.dra.kubelet.k8s.io/v0"];
 
-/// A claim that was prepared here, or was to be.
+/// A ResourceClaim that is prepared or about to be prepared on this node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct Entry {
+pub(super) struct ClaimInfo {
     #[serde(rename = "ClaimUID")]
     pub(super) uid: String,
     #[serde(rename = "ClaimName")]
     pub(super) name: String,
     pub(super) namespace: String,
-    /// The uids of the pods that use it.
-    #[serde(rename = "PodUIDs", default, deserialize_with = "or_empty")]
-    pub(super) pods: BTreeMap<String, Nothing>,
-    /// The drivers of its devices, and what they have prepared.
-    #[serde(rename = "DriverState", default, deserialize_with = "or_empty")]
-    pub(super) drivers: BTreeMap<String, Driver>,
-    /// Whether this kubelet has seen all drivers prepare it. One that starts anew does not know whether it is still so.
+    /// The UIDs of the pods that use the claim.
+    #[serde(rename = "PodUIDs", default, deserialize_with = "null_as_default")]
+    pub(super) pods: BTreeMap<String, SetMember>,
+    /// The prepared devices, by driver name.
+    #[serde(rename = "DriverState", default, deserialize_with = "null_as_default")]
+    pub(super) drivers: BTreeMap<String, DriverState>,
+    /// Whether all drivers have prepared the claim since this kubelet started. It is not persisted, because
+    /// it may no longer hold after a restart.
     #[serde(skip)]
     pub(super) is_prepared: bool,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Nothing {}
+pub(super) struct SetMember {}
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct Driver {
-    #[serde(default, deserialize_with = "or_empty")]
-    pub(super) devices: Vec<Device>,
+pub(super) struct DriverState {
+    #[serde(default, deserialize_with = "null_as_default")]
+    pub(super) devices: Vec<PreparedDevice>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub(crate) struct Device {
+pub(crate) struct PreparedDevice {
     pub(crate) pool_name: String,
     pub(crate) device_name: String,
-    /// The requests of the claim that it is for; all when empty.
-    #[serde(default, deserialize_with = "or_empty")]
+    /// The claim's requests that this device satisfies. Empty means all requests.
+    #[serde(default, deserialize_with = "null_as_default")]
     pub(super) request_names: Vec<String>,
-    #[serde(rename = "CDIDeviceIDs", default, deserialize_with = "or_empty")]
+    #[serde(rename = "CDIDeviceIDs", default, deserialize_with = "null_as_default")]
     pub(crate) cdi_devices: Vec<String>,
 }
 
-/// An empty list or map may be written as `null`.
-fn or_empty<'de, D: Deserializer<'de>, T: Default + Deserialize<'de>>(from: D) -> Result<T, D::Error> {
+/// Deserializes `null` as an empty list or map.
+fn null_as_default<'de, D: Deserializer<'de>, T: Default + Deserialize<'de>>(from: D) -> Result<T, D::Error> {
     Ok(Option::deserialize(from)?.unwrap_or_default())
 }
 
-/// The file: the content as a text of its own, and that text's checksum.
+/// The checkpoint file: the content as a nested JSON string, and that string's checksum.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Checkpoint {
@@ -74,12 +75,12 @@ struct Checkpoint {
 }
 
 #[derive(Serialize, Deserialize)]
-struct Content {
+struct CheckpointData {
     kind: String,
     #[serde(rename = "apiVersion")]
     version: String,
-    #[serde(rename = "ClaimInfoStateList", default, deserialize_with = "or_empty")]
-    claims: Vec<Entry>,
+    #[serde(rename = "ClaimInfoStateList", default, deserialize_with = "null_as_default")]
+    claims: Vec<ClaimInfo>,
 }
 
 fn checksum(text: &str) -> u32 {
@@ -88,62 +89,65 @@ fn checksum(text: &str) -> u32 {
     sum.sum()
 }
 
-/// What a file says; nothing when there is none. What is prepared cannot be guessed, so a file that makes no sense is an error, and a person has to see
-/// to it.
-pub(super) fn read(path: &Path) -> Result<Vec<Entry>> {
-    let failed = || Error::io(format!("read {}", path.display()));
+/// Reads the checkpoint, returning no claims if the file is missing. A corrupt file is an error for an
+/// operator to resolve, because the prepared claims cannot be reconstructed.
+pub(super) fn read(path: &Path) -> Result<Vec<ClaimInfo>> {
+    let io_error = || Error::io(format!("read {}", path.display()));
     let file = match File::open(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
-        file => file.map_err(failed())?,
+        file => file.map_err(io_error())?,
     };
     let mut text = Vec::new();
-    file.take(LONGEST as u64 + 1).read_to_end(&mut text).map_err(failed())?;
-    decode(&text).map_err(|why| {
+    file.take(MAX_CHECKPOINT_BYTES as u64 + 1).read_to_end(&mut text).map_err(io_error())?;
+    decode(&text).map_err(|reason| {
         let path = path.display();
-        Error::Invalid(format!("{path}: {why}; drain the node and remove this file"))
+        Error::Invalid(format!("{path}: {reason}; drain the node and remove this file"))
     })
 }
 
-fn decode(text: &[u8]) -> Result<Vec<Entry>, String> {
-    if text.len() > LONGEST {
-        return Err(format!("larger than {LONGEST} bytes"));
+fn decode(text: &[u8]) -> Result<Vec<ClaimInfo>, String> {
+    if text.len() > MAX_CHECKPOINT_BYTES {
+        return Err(format!("larger than {MAX_CHECKPOINT_BYTES} bytes"));
     }
     let Checkpoint { data, checksum: expected } =
         serde_json::from_slice(text).map_err(|error| error.to_string())?;
     if checksum(&data) != expected {
         return Err("checkpoint is corrupted".to_owned());
     }
-    let content: Content = serde_json::from_str(&data).map_err(|error| error.to_string())?;
+    let content: CheckpointData = serde_json::from_str(&data).map_err(|error| error.to_string())?;
     match VERSIONS.contains(&content.version.as_str()) && content.kind == KIND {
         true => Ok(content.claims),
         false => Err(format!("{} {:?} is not known", content.version, content.kind)),
     }
 }
 
-/// Replaces the file as a whole.
-pub(super) fn write<'a>(path: &Path, claims: impl Iterator<Item = &'a Entry>) -> Result<()> {
-    let failed = || Error::io(format!("write {}", path.display()));
-    files::write(path, &encode(claims).map_err(failed())?).map_err(failed())
+/// Atomically replaces the checkpoint file.
+pub(super) fn write<'a>(path: &Path, claims: impl Iterator<Item = &'a ClaimInfo>) -> Result<()> {
+    let io_error = || Error::io(format!("write {}", path.display()));
+    files::write(path, &encode(claims).map_err(io_error())?).map_err(io_error())
 }
 
-fn encode<'a>(claims: impl Iterator<Item = &'a Entry>) -> std::io::Result<Vec<u8>> {
-    let content =
-        Content { kind: KIND.to_owned(), version: VERSIONS[0].to_owned(), claims: claims.cloned().collect() };
+fn encode<'a>(claims: impl Iterator<Item = &'a ClaimInfo>) -> std::io::Result<Vec<u8>> {
+    let content = CheckpointData {
+        kind: KIND.to_owned(),
+        version: VERSIONS[0].to_owned(),
+        claims: claims.cloned().collect(),
+    };
     let data = serde_json::to_string(&content)?;
     let text = serde_json::to_vec(&Checkpoint { checksum: checksum(&data), data })?;
-    // The next agent would not read it.
-    if text.len() > LONGEST { Err(ErrorKind::FileTooLarge.into()) } else { Ok(text) }
+    // The next kubelet would refuse to read a larger file.
+    if text.len() > MAX_CHECKPOINT_BYTES { Err(ErrorKind::FileTooLarge.into()) } else { Ok(text) }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// As a kubelet of version 1.35 has it.
+    /// A checkpoint in the format of kubelet 1.35.
     const SAMPLE: &str = r#"{"Data":"{\"kind\":\"DRACheckpoint\",\"apiVersion\":\"checkpoint.dra.kubelet.k8s.io/v1\",\"ClaimInfoStateList\":[{\"ClaimUID\":\"u1\",\"ClaimName\":\"gpu\",\"Namespace\":\"default\",\"PodUIDs\":{\"p1\":{}},\"DriverState\":{\"gpu.example.com\":{\"Devices\":[{\"PoolName\":\"n1\",\"DeviceName\":\"gpu-0\",\"RequestNames\":null,\"CDIDeviceIDs\":[\"example.com/gpu=0\"]}]}}}]}","Checksum":CHECKSUM}"#;
 
     #[test]
-    fn a_file_of_upstream_s_is_read_and_written_as_it_is() {
+    fn upstream_dra_checkpoint_round_trips() {
         let text = SAMPLE.replace("CHECKSUM", "758213798");
         let claims = decode(text.as_bytes()).unwrap();
         assert_eq!(claims[0].drivers["gpu.example.com"].devices[0].cdi_devices, ["example.com/gpu=0"]);
@@ -154,9 +158,9 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_makes_no_sense_is_for_a_person_to_see_to() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("state");
+    fn corrupt_dra_checkpoint_is_an_error_and_left_untouched() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("state");
         assert_eq!(read(&path).unwrap(), []);
         let newer = r#"{"kind":"DRACheckpoint","apiVersion":"checkpoint.dra.kubelet.k8s.io/v2"}"#;
         let newer = serde_json::to_vec(&Checkpoint { checksum: checksum(newer), data: newer.to_owned() });

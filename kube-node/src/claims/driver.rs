@@ -1,104 +1,107 @@
-//! Calls to a DRA driver.
+//! A gRPC client for a DRA driver.
 
 use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
 use tokio::sync::watch;
 
 use super::{
-    checkpoint::{Device, Entry},
-    messages::{Claim, Prepared, Request, Unprepared},
+    checkpoint::{ClaimInfo, PreparedDevice},
+    messages::{Claim, NodePrepareResourcesResponse, NodeResourcesRequest, NodeUnprepareResourcesResponse},
 };
-use crate::{Error, Result, rpc::Peer};
+use crate::{Error, Result, rpc::ReconnectingClient};
 
-/// How long a driver may take to answer.
-const PATIENCE: Duration = Duration::from_secs(45);
+/// The timeout for calls to a DRA driver.
+const CALL_TIMEOUT: Duration = Duration::from_secs(45);
 
-/// A version of the protocol.
+/// A version of the DRA plugin gRPC API.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Version {
+pub(super) enum DraApiVersion {
     V1,
     V1beta1,
 }
 
-impl Version {
-    /// As drivers call them.
+impl DraApiVersion {
+    /// The supported versions, with the service names that drivers advertise.
     const ALL: [(&'static str, Self); 2] = [("v1.DRAPlugin", Self::V1), ("v1beta1.DRAPlugin", Self::V1beta1)];
 
-    /// The first that a driver offers of those that are spoken here.
-    pub(super) fn choose(offered: &[String]) -> Result<Self> {
-        let known = |offer: &String| Self::ALL.iter().find(|(name, _)| name == offer);
-        offered.iter().find_map(known).map(|(_, version)| *version).ok_or_else(|| {
-            let ours = Self::ALL.map(|(name, _)| name);
+    /// Picks the first of the driver's advertised versions that the kubelet supports.
+    pub(super) fn negotiate(offered: &[String]) -> Result<Self> {
+        let find_supported = |offer: &String| Self::ALL.iter().find(|(name, _)| name == offer);
+        offered.iter().find_map(find_supported).map(|(_, version)| *version).ok_or_else(|| {
+            let supported = Self::ALL.map(|(name, _)| name);
             Error::Invalid(format!(
-                "none of services supported by the plugin ({offered:?}) are supported by the kubelet ({ours:?})"
+                "none of services supported by the plugin ({offered:?}) are supported by the kubelet ({supported:?})"
             ))
         })
     }
 }
 
-/// An instance of a driver that has registered.
+/// A registered instance of a DRA driver.
 #[derive(Debug)]
-pub(super) struct Driver {
-    pub(super) peer: Peer,
-    version: Version,
+pub(super) struct DraDriver {
+    pub(super) peer: ReconnectingClient,
+    version: DraApiVersion,
 }
 
-/// The devices of each claim, by its uid.
-pub(super) type Answer = BTreeMap<String, Vec<Device>>;
+/// The prepared devices of each claim, by claim UID.
+pub(super) type DevicesByClaim = BTreeMap<String, Vec<PreparedDevice>>;
 
-impl Driver {
-    pub(super) fn new(endpoint: PathBuf, version: Version, changed: watch::Sender<()>) -> Self {
-        Self { peer: Peer::new(endpoint, changed), version }
+impl DraDriver {
+    pub(super) fn new(endpoint: PathBuf, version: DraApiVersion, changed: watch::Sender<()>) -> Self {
+        Self { peer: ReconnectingClient::new(endpoint, changed), version }
     }
 
-    /// Makes the devices of claims ready. What was made ready before stays so.
-    pub(super) async fn prepare(&self, claims: &[Entry]) -> Result<Answer> {
+    /// Calls `NodePrepareResources` for these claims. The call is idempotent.
+    pub(super) async fn prepare(&self, claims: &[ClaimInfo]) -> Result<DevicesByClaim> {
         let method = match self.version {
-            Version::V1 => "/k8s.io.kubelet.pkg.apis.dra.v1.DRAPlugin/NodePrepareResources",
-            Version::V1beta1 => "/k8s.io.kubelet.pkg.apis.dra.v1beta1.DRAPlugin/NodePrepareResources",
+            DraApiVersion::V1 => "/k8s.io.kubelet.pkg.apis.dra.v1.DRAPlugin/NodePrepareResources",
+            DraApiVersion::V1beta1 => "/k8s.io.kubelet.pkg.apis.dra.v1beta1.DRAPlugin/NodePrepareResources",
         };
-        let answer: Prepared = self.peer.link().await?.ask(method, request(claims), PATIENCE).await?;
-        let answers = answer.claims.into_iter().map(|(uid, answer)| {
-            let devices = answer.devices.into_iter().map(|device| Device {
+        let response: NodePrepareResourcesResponse =
+            self.peer.connection().await?.call_with_timeout(method, request(claims), CALL_TIMEOUT).await?;
+        let results = response.claims.into_iter().map(|(uid, response)| {
+            let devices = response.devices.into_iter().map(|device| PreparedDevice {
                 pool_name: device.pool_name,
                 device_name: device.device_name,
                 request_names: device.request_names,
                 cdi_devices: device.cdi_device_ids,
             });
-            (uid, answer.error, devices.collect())
+            (uid, response.error, devices.collect())
         });
-        check("NodePrepareResources", claims, answers)
+        check_results("NodePrepareResources", claims, results)
     }
 
-    /// Takes them back.
-    pub(super) async fn unprepare(&self, claims: &[Entry]) -> Result<()> {
+    /// Calls `NodeUnprepareResources` for these claims.
+    pub(super) async fn unprepare(&self, claims: &[ClaimInfo]) -> Result<()> {
         let method = match self.version {
-            Version::V1 => "/k8s.io.kubelet.pkg.apis.dra.v1.DRAPlugin/NodeUnprepareResources",
-            Version::V1beta1 => "/k8s.io.kubelet.pkg.apis.dra.v1beta1.DRAPlugin/NodeUnprepareResources",
+            DraApiVersion::V1 => "/k8s.io.kubelet.pkg.apis.dra.v1.DRAPlugin/NodeUnprepareResources",
+            DraApiVersion::V1beta1 => "/k8s.io.kubelet.pkg.apis.dra.v1beta1.DRAPlugin/NodeUnprepareResources",
         };
-        let answer: Unprepared = self.peer.link().await?.ask(method, request(claims), PATIENCE).await?;
-        let answers = answer.claims.into_iter().map(|(uid, answer)| (uid, answer.error, Vec::new()));
-        check("NodeUnprepareResources", claims, answers).map(|_| ())
+        let response: NodeUnprepareResourcesResponse =
+            self.peer.connection().await?.call_with_timeout(method, request(claims), CALL_TIMEOUT).await?;
+        let results = response.claims.into_iter().map(|(uid, response)| (uid, response.error, Vec::new()));
+        check_results("NodeUnprepareResources", claims, results).map(|_| ())
     }
 }
 
-fn request(claims: &[Entry]) -> Request {
-    let claim = |entry: &Entry| Claim {
+fn request(claims: &[ClaimInfo]) -> NodeResourcesRequest {
+    let claim = |entry: &ClaimInfo| Claim {
         namespace: entry.namespace.clone(),
         uid: entry.uid.clone(),
         name: entry.name.clone(),
     };
-    Request { claims: claims.iter().map(claim).collect() }
+    NodeResourcesRequest { claims: claims.iter().map(claim).collect() }
 }
 
-/// The answers, if there is a good one for each of the claims and for no other.
-fn check(
+/// Checks that the response has a successful result for every requested claim and for no other, and returns
+/// the devices.
+fn check_results(
     call: &str,
-    claims: &[Entry],
-    answers: impl Iterator<Item = (String, String, Vec<Device>)>,
-) -> Result<Answer> {
-    let mut checked = Answer::new();
-    for (uid, error, devices) in answers {
+    claims: &[ClaimInfo],
+    results: impl Iterator<Item = (String, String, Vec<PreparedDevice>)>,
+) -> Result<DevicesByClaim> {
+    let mut checked = DevicesByClaim::new();
+    for (uid, error, devices) in results {
         let Some(claim) = claims.iter().find(|claim| claim.uid == uid) else {
             return Err(Error::Failed(format!("{call} returned result for unknown claim UID {uid}")));
         };
@@ -118,26 +121,29 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_claim_has_to_be_answered_and_no_other() {
-        let claim = |uid: &str| Entry { uid: uid.into(), name: format!("claim-{uid}"), ..Entry::default() };
+    fn dra_response_must_cover_exactly_requested_claims() {
+        let claim =
+            |uid: &str| ClaimInfo { uid: uid.into(), name: format!("claim-{uid}"), ..ClaimInfo::default() };
         let claims = [claim("a"), claim("b")];
-        let ask = |answers: &[(&str, &str)]| {
-            let answers = answers.iter().map(|(uid, error)| ((*uid).into(), (*error).into(), Vec::new()));
-            check("Call", &claims, answers).map(|answer| answer.len()).map_err(|error| error.to_string())
+        let validate = |results: &[(&str, &str)]| {
+            let results = results.iter().map(|(uid, error)| ((*uid).into(), (*error).into(), Vec::new()));
+            check_results("Call", &claims, results)
+                .map(|response| response.len())
+                .map_err(|error| error.to_string())
         };
-        assert_eq!(ask(&[("b", ""), ("a", "")]), Ok(2));
-        assert_eq!(ask(&[("a", "")]), Err("Call skipped 1 ResourceClaims".into()));
-        assert_eq!(ask(&[("c", "")]), Err("Call returned result for unknown claim UID c".into()));
-        assert_eq!(ask(&[("a", "no")]), Err("Call failed for ResourceClaim claim-a: no".into()));
+        assert_eq!(validate(&[("b", ""), ("a", "")]), Ok(2));
+        assert_eq!(validate(&[("a", "")]), Err("Call skipped 1 ResourceClaims".into()));
+        assert_eq!(validate(&[("c", "")]), Err("Call returned result for unknown claim UID c".into()));
+        assert_eq!(validate(&[("a", "no")]), Err("Call failed for ResourceClaim claim-a: no".into()));
     }
 
     #[test]
-    fn the_first_version_that_both_speak_is_spoken() {
+    fn dra_version_negotiation_picks_first_supported() {
         let choose = |offered: &[&str]| {
-            Version::choose(&offered.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>()).ok()
+            DraApiVersion::negotiate(&offered.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>()).ok()
         };
-        assert_eq!(choose(&["v1beta1.DRAPlugin", "v1.DRAPlugin"]), Some(Version::V1beta1));
-        assert_eq!(choose(&["v2.DRAPlugin", "v1.DRAPlugin"]), Some(Version::V1));
+        assert_eq!(choose(&["v1beta1.DRAPlugin", "v1.DRAPlugin"]), Some(DraApiVersion::V1beta1));
+        assert_eq!(choose(&["v2.DRAPlugin", "v1.DRAPlugin"]), Some(DraApiVersion::V1));
         assert_eq!(choose(&["v1alpha4.Node"]), None);
         assert_eq!(choose(&[]), None);
     }

@@ -1,10 +1,10 @@
-//! The messages of the protocol, the same in `v1` and `v1beta1`.
+//! The protobuf messages of the DRA plugin API, which are identical in `v1` and `v1beta1`.
 
 use std::collections::HashMap;
 
-/// Claims to prepare, or to take back.
+/// The request of `NodePrepareResources` and `NodeUnprepareResources`.
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct Request {
+pub(super) struct NodeResourcesRequest {
     #[prost(message, repeated, tag = "1")]
     pub(super) claims: Vec<Claim>,
 }
@@ -19,25 +19,25 @@ pub(super) struct Claim {
     pub(super) name: String,
 }
 
-/// What has become of each claim, by its uid.
+/// The response of `NodePrepareResources`: a result for each claim, by claim UID.
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct Prepared {
+pub(super) struct NodePrepareResourcesResponse {
     #[prost(map = "string, message", tag = "1")]
-    pub(super) claims: HashMap<String, Devices>,
+    pub(super) claims: HashMap<String, NodePrepareResourceResponse>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct Devices {
+pub(super) struct NodePrepareResourceResponse {
     #[prost(message, repeated, tag = "1")]
     pub(super) devices: Vec<Device>,
-    /// Why there are none; empty if nothing went wrong.
+    /// The reason why preparing the claim failed, or empty on success.
     #[prost(string, tag = "2")]
     pub(super) error: String,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Device {
-    /// The requests of the claim that it is for; all when empty.
+    /// The claim's requests that this device satisfies. Empty means all requests.
     #[prost(string, repeated, tag = "1")]
     pub(super) request_names: Vec<String>,
     #[prost(string, tag = "2")]
@@ -48,15 +48,15 @@ pub(super) struct Device {
     pub(super) cdi_device_ids: Vec<String>,
 }
 
-/// The same for claims that were taken back.
+/// The response of `NodeUnprepareResources`: a result for each claim, by claim UID.
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct Unprepared {
+pub(super) struct NodeUnprepareResourcesResponse {
     #[prost(map = "string, message", tag = "1")]
-    pub(super) claims: HashMap<String, Outcome>,
+    pub(super) claims: HashMap<String, NodeUnprepareResourceResponse>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct Outcome {
+pub(super) struct NodeUnprepareResourceResponse {
     #[prost(string, tag = "1")]
     pub(super) error: String,
 }

@@ -1,23 +1,25 @@
-//! Devices that pods claim (dynamic resource allocation), prepared by the drivers of the node.
+//! Dynamic resource allocation (DRA): has the node's DRA drivers prepare the devices that pods claim.
 //!
-//! Before a pod's sandbox is made, each of its claims has to be allocated and reserved for the pod, and the drivers prepare it. Its containers get
-//! the devices that the drivers have answered, by names of the Container Device Interface. When the last pod of the node that uses a claim has
-//! ended, the drivers take the devices back, and only then is the pod told to be over: others may get them at once.
+//! Before a pod's sandbox is created, each of its ResourceClaims must be allocated, reserved for the pod and
+//! prepared by its drivers. The containers get the prepared devices as CDI (Container Device Interface)
+//! names. When the last pod on the node that uses a claim has terminated, the drivers unprepare the claim.
+//! Only then is the pod reported as terminal, because other pods may get the devices immediately.
 //!
-//! What is prepared is written down before a driver is asked, in the place and the words of upstream's kubelet (`dra_manager_state`), so that either goes on where the
-//! other has stopped. A kubelet that cannot read that does not start.
+//! Claims are checkpointed before a driver is called, in the same file and format as upstream
+//! (`dra_manager_state`), so either kubelet can take over from the other. The kubelet does not start if the
+//! checkpoint is unreadable.
 //!
-//! | module | what |
+//! | module | purpose |
 //! |---|---|
-//! | `prepare` | [`Claims`]: what happens when a pod begins and ends |
-//! | `reference` | which claims a pod has, and whether it may use them |
-//! | `book` | what is prepared, and the file with it |
-//! | `checkpoint` | that file's words |
-//! | `drivers` | the drivers that have registered |
-//! | `driver`, `messages` | what one is asked |
-//! | `slices` | takes back what drivers offer that are gone |
+//! | `prepare` | [`DraManager`]: prepares and unprepares claims as pods start and stop |
+//! | `reference` | resolves a pod's claims and checks that it may use them |
+//! | `cache` | the prepared claims, backed by the checkpoint |
+//! | `checkpoint` | the checkpoint file format |
+//! | `drivers` | the registered DRA drivers |
+//! | `driver`, `messages` | the gRPC client for one driver |
+//! | `slices` | deletes the ResourceSlices of drivers that are gone |
 
-mod book;
+mod cache;
 mod checkpoint;
 mod driver;
 mod drivers;
@@ -28,5 +30,5 @@ mod slices;
 #[cfg(test)]
 pub(crate) mod tests;
 
-pub(crate) use prepare::Claims;
-pub(crate) use reference::Device;
+pub(crate) use prepare::DraManager;
+pub(crate) use reference::DriverDevice;

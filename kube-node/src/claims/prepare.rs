@@ -16,53 +16,54 @@ use parking_lot::Mutex;
 use tokio::sync::OwnedMutexGuard;
 
 use super::{
-    book::{Book, Key},
-    checkpoint::{Entry, Nothing},
-    drivers::Drivers,
-    reference::{self, Device, Reference, references},
+    cache::{ClaimInfoCache, ClaimKey},
+    checkpoint::{ClaimInfo, SetMember},
+    drivers::DraDriverRegistry,
+    reference::{self, ClaimReference, DriverDevice, claim_references},
     slices,
 };
-use crate::{Error, Result, plugins::Handler, pod::spec::pod_ref, volumes::Locks};
+use crate::{Error, Result, plugins::PluginHandler, pod::spec::pod_ref, volumes::KeyedLocks};
 
-/// The longest pause after a failure, in seconds; the first one is 2, and they double.
-const LONGEST: i64 = 60;
+/// The maximum backoff after a failure, in seconds. The backoff starts at 2 s and doubles.
+const MAX_BACKOFF_SECONDS: i64 = 60;
 
-/// What the pods of a node claim.
-pub(crate) struct Claims {
+/// Manages the ResourceClaims of the node's pods, like upstream's DRA manager.
+pub(crate) struct DraManager {
     client: Client,
-    /// None where no pod is real.
-    book: Option<Book>,
-    drivers: Arc<Drivers>,
-    /// Taken while drivers are asked about a claim.
-    turns: Locks<Key>,
-    /// How often pods have failed, by uid.
+    /// The prepared claims. `None` on a simulated node.
+    cache: Option<ClaimInfoCache>,
+    drivers: Arc<DraDriverRegistry>,
+    /// Per-claim locks, held while drivers are called for a claim.
+    claim_locks: KeyedLocks<ClaimKey>,
+    /// The number of consecutive prepare failures, by pod UID.
     failures: Mutex<BTreeMap<String, u32>>,
 }
 
-impl Claims {
-    /// Those in the kubelet's folder; without one, nothing is ever prepared. Fails with `Invalid` when nobody can say what was prepared before.
+impl DraManager {
+    /// Loads the checkpoint from the kubelet's `root` directory. Without a directory, no claim is ever
+    /// prepared. Fails with `Invalid` if the checkpoint is corrupt.
     pub(crate) fn open(client: Client, root: Option<&Path>) -> Result<Self> {
-        let book = root.map(Book::open).transpose()?;
-        let (drivers, turns, failures) = Default::default();
-        Ok(Self { client, book, drivers, turns, failures })
+        let cache = root.map(ClaimInfoCache::open).transpose()?;
+        let (drivers, locks, failures) = Default::default();
+        Ok(Self { client, cache, drivers, claim_locks: locks, failures })
     }
 
-    /// Who takes drivers.
-    pub(crate) fn handler(&self) -> Arc<dyn Handler> {
-        Arc::<Drivers>::clone(&self.drivers)
+    /// Returns the plugin registration handler for DRA drivers.
+    pub(crate) fn plugin_handler(&self) -> Arc<dyn PluginHandler> {
+        Arc::<DraDriverRegistry>::clone(&self.drivers)
     }
 
-    /// Takes back what drivers have offered that are gone. Does not return.
-    pub(crate) async fn keep_slices(&self, node: &str) {
-        slices::keep(&self.client, node, &self.drivers).await;
+    /// Deletes the ResourceSlices of drivers that are gone. Never returns.
+    pub(crate) async fn run_slice_cleanup(&self, node: &str) {
+        slices::run_cleanup(&self.client, node, &self.drivers).await;
     }
 
-    /// Makes ready what a pod claims. What is ready stays so.
+    /// Prepares a pod's ResourceClaims, skipping those that are already prepared.
     pub(crate) async fn prepare(&self, pod: &Pod) -> Result<()> {
-        let Some(book) = &self.book else { return Ok(()) };
-        let prepared = match references(pod) {
+        let Some(cache) = &self.cache else { return Ok(()) };
+        let prepared = match claim_references(pod) {
             Ok(claims) if claims.is_empty() => return Ok(()),
-            Ok(claims) => self.prepare_all(book, pod, &claims).await,
+            Ok(claims) => self.prepare_all(cache, pod, &claims).await,
             Err(error) => Err(error),
         };
         let (uid, mut failures) = (pod_ref(pod).uid, self.failures.lock());
@@ -75,155 +76,167 @@ impl Claims {
         prepared
     }
 
-    /// How long a pod waits after it has failed; `None` if it has not.
-    pub(crate) fn pause(&self, pod_uid: &str) -> Option<SignedDuration> {
+    /// Returns a pod's backoff after a failed prepare, or `None` if it has not failed.
+    pub(crate) fn backoff(&self, pod_uid: &str) -> Option<SignedDuration> {
         let failures = self.failures.lock().get(pod_uid).copied()?;
-        Some(SignedDuration::from_secs(2_i64.saturating_pow(failures).min(LONGEST)))
+        Some(SignedDuration::from_secs(2_i64.saturating_pow(failures).min(MAX_BACKOFF_SECONDS)))
     }
 
-    async fn prepare_all(&self, book: &Book, pod: &Pod, claims: &[Reference]) -> Result<()> {
-        let _turns = self.turns(claims.iter().map(|claim| claim.key.clone())).await;
-        // All of them are looked at before anything is noted: a pod that fails here can go without a driver that may never come.
-        let mut wanted = BTreeMap::new();
+    async fn prepare_all(&self, cache: &ClaimInfoCache, pod: &Pod, claims: &[ClaimReference]) -> Result<()> {
+        let _guards = self.lock_claims(claims.iter().map(|claim| claim.key.clone())).await;
+        // Validate all claims before checkpointing any, so that a pod that fails here can be deleted without
+        // a driver that may never register.
+        let mut desired = BTreeMap::new();
         for claim in claims {
-            wanted.insert(claim.key.clone(), self.check(pod, claim).await?);
+            desired.insert(claim.key.clone(), self.fetch_and_validate(pod, claim).await?);
         }
-        let open = enter(book, &pod_ref(pod).uid, wanted).await?;
-        let mut answers = BTreeMap::new();
-        for (driver, claims) in by_driver(&open) {
-            let answer = self.drivers.get(driver)?.prepare(&claims).await?;
-            answers.insert(driver, answer);
+        let unprepared = add_pod_to_claims(cache, &pod_ref(pod).uid, desired).await?;
+        let mut responses = BTreeMap::new();
+        for (driver, claims) in group_by_driver(&unprepared) {
+            let response = self.drivers.get(driver)?.prepare(&claims).await?;
+            responses.insert(driver, response);
         }
-        let keys: Vec<Key> = open.iter().map(Entry::key).collect();
-        let note = |entry: &mut Entry| {
+        let keys: Vec<ClaimKey> = unprepared.iter().map(ClaimInfo::key).collect();
+        let mark_prepared = |entry: &mut ClaimInfo| {
             for (name, driver) in &mut entry.drivers {
-                let answer = answers.get(name.as_str()).and_then(|answer| answer.get(&entry.uid));
-                driver.devices = answer.cloned().unwrap_or_default();
+                let response = responses.get(name.as_str()).and_then(|response| response.get(&entry.uid));
+                driver.devices = response.cloned().unwrap_or_default();
             }
             entry.is_prepared = true;
         };
-        book.change(|entries| {
-            entries.iter_mut().filter(|(key, _)| keys.contains(key)).for_each(|(_, entry)| note(entry));
-            Ok(())
-        })
-        .await
+        cache
+            .update(|entries| {
+                entries
+                    .iter_mut()
+                    .filter(|(key, _)| keys.contains(key))
+                    .for_each(|(_, entry)| mark_prepared(entry));
+                Ok(())
+            })
+            .await
     }
 
-    /// What there is to prepare of a claim, if that can be done.
-    async fn check(&self, pod: &Pod, claim: &Reference) -> Result<Entry> {
+    /// Fetches a ResourceClaim, and checks that the pod may use it and that its drivers are registered.
+    async fn fetch_and_validate(&self, pod: &Pod, claim: &ClaimReference) -> Result<ClaimInfo> {
         let (namespace, name) = &claim.key;
         let api: Api<ResourceClaim> = Api::namespaced(self.client.clone(), namespace);
         let object = api.get(name).await.map_err(|error| {
-            let why = match error {
+            let reason = match error {
                 kube::Error::Api(status) => status.message,
                 error => error.to_string(),
             };
-            Error::Failed(format!("fetch ResourceClaim {name}: {why}"))
+            Error::Failed(format!("fetch ResourceClaim {name}: {reason}"))
         })?;
-        let entry = reference::entry(pod, claim, &object)?;
+        let entry = reference::validate_claim(pod, claim, &object)?;
         entry.drivers.keys().try_for_each(|driver| self.drivers.get(driver).map(|_| ()))?;
         Ok(entry)
     }
 
-    /// Waits until nobody else is busy with these claims. Everybody takes them in the same order.
-    async fn turns(&self, claims: impl Iterator<Item = Key>) -> Vec<OwnedMutexGuard<()>> {
-        let mut turns = Vec::new();
-        for key in claims.collect::<BTreeSet<Key>>() {
-            turns.push(self.turns.lock(&key).await);
+    /// Locks these claims. The locks are taken in sorted order to avoid deadlocks.
+    async fn lock_claims(&self, claims: impl Iterator<Item = ClaimKey>) -> Vec<OwnedMutexGuard<()>> {
+        let mut locks = Vec::new();
+        for key in claims.collect::<BTreeSet<ClaimKey>>() {
+            locks.push(self.claim_locks.lock(&key).await);
         }
-        turns
+        locks
     }
 
-    /// Takes back what a pod had, as far as no other pod uses it. All of the pod's containers have ended.
-    pub(crate) async fn release(&self, pod_uid: &str) -> Result<()> {
+    /// Unprepares a pod's claims unless another pod still uses them. All of the pod's containers must have exited.
+    pub(crate) async fn unprepare(&self, pod_uid: &str) -> Result<()> {
         self.failures.lock().remove(pod_uid);
-        let Some(book) = &self.book else { return Ok(()) };
-        let is_used = |entry: &&Entry| entry.pods.contains_key(pod_uid);
-        let used: Vec<Key> = book.look(|entries| entries.values().filter(is_used).map(Entry::key).collect());
+        let Some(cache) = &self.cache else { return Ok(()) };
+        let is_used = |entry: &&ClaimInfo| entry.pods.contains_key(pod_uid);
+        let used: Vec<ClaimKey> =
+            cache.read(|entries| entries.values().filter(is_used).map(ClaimInfo::key).collect());
         if used.is_empty() {
             return Ok(());
         }
-        let _turns = self.turns(used.into_iter()).await;
-        let is_last = |entry: &&Entry| is_used(entry) && entry.pods.len() == 1;
-        let last: Vec<Entry> = book.look(|entries| entries.values().filter(is_last).cloned().collect());
-        for (driver, claims) in by_driver(&last) {
+        let _guards = self.lock_claims(used.into_iter()).await;
+        let is_last = |entry: &&ClaimInfo| is_used(entry) && entry.pods.len() == 1;
+        let last: Vec<ClaimInfo> = cache.read(|entries| entries.values().filter(is_last).cloned().collect());
+        for (driver, claims) in group_by_driver(&last) {
             self.drivers.get(driver)?.unprepare(&claims).await?;
         }
-        book.change(|entries| {
-            entries.retain(|_, entry| entry.pods.remove(pod_uid).is_none() || !entry.pods.is_empty());
-            Ok(())
-        })
-        .await
+        cache
+            .update(|entries| {
+                entries.retain(|_, entry| entry.pods.remove(pod_uid).is_none() || !entry.pods.is_empty());
+                Ok(())
+            })
+            .await
     }
 
-    /// Takes back what pods had that do not exist any more.
+    /// Unprepares, in the background, the claims of pods that no longer exist.
     pub(crate) fn retain(self: &Arc<Self>, exists: impl Fn(&str) -> bool) {
         self.failures.lock().retain(|uid, _| exists(uid));
-        let Some(book) = &self.book else { return };
-        let users = |entries: &super::book::Entries| -> BTreeSet<String> {
+        let Some(cache) = &self.cache else { return };
+        let users = |entries: &super::cache::ClaimInfoMap| -> BTreeSet<String> {
             entries.values().flat_map(|entry| entry.pods.keys().cloned()).collect()
         };
-        for uid in book.look(users).into_iter().filter(|uid| !exists(uid)) {
-            let me = Arc::clone(self);
+        for uid in cache.read(users).into_iter().filter(|uid| !exists(uid)) {
+            let this = Arc::clone(self);
             tokio::spawn(async move {
-                if let Err(error) = me.release(&uid).await {
+                if let Err(error) = this.unprepare(&uid).await {
                     tracing::warn!(pod = uid, %error, "failed to unprepare the ResourceClaims of a deleted pod");
                 }
             });
         }
     }
 
-    /// What a container has of each of its claims, for others to see.
-    pub(crate) fn look<T>(
+    /// Maps each prepared claim of a container through `view`, which receives the claim's namespace, name and
+    /// devices.
+    pub(crate) fn map_container_claims<T>(
         &self,
         pod: &Pod,
         container: &Container,
-        view: impl Fn(&str, &str, Vec<Device<'_>>) -> T,
+        view: impl Fn(&str, &str, Vec<DriverDevice<'_>>) -> T,
     ) -> Vec<T> {
-        let Some(book) = &self.book else { return Vec::new() };
-        book.look(|entries| {
-            let claims = reference::of_container(pod, container, entries).unwrap_or_default();
+        let Some(cache) = &self.cache else { return Vec::new() };
+        cache.read(|entries| {
+            let claims = reference::container_claims(pod, container, entries).unwrap_or_default();
             claims.into_iter().map(|(entry, devices)| view(&entry.namespace, &entry.name, devices)).collect()
         })
     }
 
-    /// The CDI devices of a container. `NotFound` if one of its claims was never prepared.
-    pub(crate) fn devices(&self, pod: &Pod, container: &Container) -> Result<Vec<String>> {
-        let Some(book) = &self.book else { return Ok(Vec::new()) };
-        book.look(|entries| {
-            let claims = reference::of_container(pod, container, entries)?;
+    /// Returns a container's CDI device names. Fails with `NotFound` if one of its claims was never prepared.
+    pub(crate) fn cdi_devices(&self, pod: &Pod, container: &Container) -> Result<Vec<String>> {
+        let Some(cache) = &self.cache else { return Ok(Vec::new()) };
+        cache.read(|entries| {
+            let claims = reference::container_claims(pod, container, entries)?;
             let devices = claims.into_iter().flat_map(|(_, devices)| devices);
             Ok(devices.flat_map(|(_, device)| device.cdi_devices.iter().cloned()).collect())
         })
     }
 }
 
-/// Notes that a pod uses claims; those that are not ready yet.
-async fn enter(book: &Book, pod_uid: &str, wanted: BTreeMap<Key, Entry>) -> Result<Vec<Entry>> {
-    book.change(|entries| {
-        let mut open = Vec::new();
-        for (key, entry) in wanted {
+/// Records that a pod uses these claims, and returns those that are not prepared yet.
+async fn add_pod_to_claims(
+    cache: &ClaimInfoCache,
+    pod_uid: &str,
+    desired: BTreeMap<ClaimKey, ClaimInfo>,
+) -> Result<Vec<ClaimInfo>> {
+    cache.update(|entries| {
+        let mut unprepared = Vec::new();
+        for (key, entry) in desired {
             let uid = entry.uid.clone();
-            let known = entries.entry(key).or_insert(entry);
-            if known.uid != uid {
+            let cached = entries.entry(key).or_insert(entry);
+            if cached.uid != uid {
                 return Err(Error::Conflict(format!(
                     "old ResourceClaim with same name {} and different UID {} still exists (previous pod force-deleted?!)",
-                    known.name, known.uid
+                    cached.name, cached.uid
                 )));
             }
-            known.pods.insert(pod_uid.to_owned(), Nothing {});
-            if !known.is_prepared {
-                open.push(known.clone());
+            cached.pods.insert(pod_uid.to_owned(), SetMember {});
+            if !cached.is_prepared {
+                unprepared.push(cached.clone());
             }
         }
-        Ok(open)
+        Ok(unprepared)
     })
     .await
 }
 
-/// The claims that each driver has to do with.
-fn by_driver(claims: &[Entry]) -> BTreeMap<&str, Vec<Entry>> {
-    let mut drivers = BTreeMap::<&str, Vec<Entry>>::new();
+/// Groups claims by the drivers that must prepare or unprepare them.
+fn group_by_driver(claims: &[ClaimInfo]) -> BTreeMap<&str, Vec<ClaimInfo>> {
+    let mut drivers = BTreeMap::<&str, Vec<ClaimInfo>>::new();
     for claim in claims {
         for driver in claim.drivers.keys() {
             drivers.entry(driver).or_default().push(claim.clone());

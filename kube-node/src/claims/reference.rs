@@ -1,4 +1,4 @@
-//! Which ResourceClaims a pod references, and whether it may use them. Pure.
+//! Resolves the ResourceClaims that a pod references, and checks that it may use them. Does no I/O.
 
 use k8s_openapi::api::{
     core::v1::{Container, Pod, PodResourceClaim},
@@ -6,50 +6,51 @@ use k8s_openapi::api::{
 };
 
 use super::{
-    book::{Entries, Key},
-    checkpoint::{self, Driver, Entry},
+    cache::{ClaimInfoMap, ClaimKey},
+    checkpoint::{self, ClaimInfo, DriverState},
 };
 use crate::{
     Error, Result,
     pod::spec::{extended_requests, pod_ref},
 };
 
-/// A device, after the name of its driver.
-pub(crate) type Device<'a> = (&'a str, &'a checkpoint::Device);
+/// A driver name and one of that driver's prepared devices.
+pub(crate) type DriverDevice<'a> = (&'a str, &'a checkpoint::PreparedDevice);
 
-/// The object behind a claim in a pod's specification.
+/// A pod's reference to a ResourceClaim object.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Reference {
-    /// What the pod calls it; nothing for the claim of its extended resources.
+pub(super) struct ClaimReference {
+    /// The claim's name in the pod spec, or `None` for the claim that backs extended resources.
     pub(super) claim: Option<String>,
-    pub(super) key: Key,
-    /// Whether it was made for this pod.
-    pub(super) is_own: bool,
+    pub(super) key: ClaimKey,
+    /// Whether the ResourceClaim was generated for this pod, which must then own it.
+    pub(super) is_generated: bool,
 }
 
-/// The objects of all claims of a pod. One that turned out not to be needed has none.
-pub(super) fn references(pod: &Pod) -> Result<Vec<Reference>> {
+/// Resolves all of a pod's claims to ResourceClaim objects. A claim that did not need an object is omitted.
+pub(super) fn claim_references(pod: &Pod) -> Result<Vec<ClaimReference>> {
     let claims = pod.spec.iter().flat_map(|spec| spec.resource_claims.iter().flatten());
-    let extended = pod.status.iter().flat_map(|status| &status.extended_resource_claim_status).map(|made| {
-        Ok(Reference {
-            claim: None,
-            key: (pod_ref(pod).namespace, made.resource_claim_name.clone()),
-            is_own: true,
-        })
-    });
-    claims.filter_map(|claim| reference(pod, claim).transpose()).chain(extended).collect()
+    let extended =
+        pod.status.iter().flat_map(|status| &status.extended_resource_claim_status).map(|generated| {
+            Ok(ClaimReference {
+                claim: None,
+                key: (pod_ref(pod).namespace, generated.resource_claim_name.clone()),
+                is_generated: true,
+            })
+        });
+    claims.filter_map(|claim| resolve_reference(pod, claim).transpose()).chain(extended).collect()
 }
 
-fn reference(pod: &Pod, claim: &PodResourceClaim) -> Result<Option<Reference>> {
-    let whose = pod_ref(pod);
+fn resolve_reference(pod: &Pod, claim: &PodResourceClaim) -> Result<Option<ClaimReference>> {
+    let pod_id = pod_ref(pod);
     let failed =
-        |text: String| Err(Error::Failed(format!("pod \"{}/{}\"{text}", whose.namespace, whose.name)));
-    let (name, is_own) = match (&claim.resource_claim_name, &claim.resource_claim_template_name) {
+        |text: String| Err(Error::Failed(format!("pod \"{}/{}\"{text}", pod_id.namespace, pod_id.name)));
+    let (name, is_generated) = match (&claim.resource_claim_name, &claim.resource_claim_template_name) {
         (Some(name), _) => (Some(name), false),
         (None, Some(_)) => {
-            let mut made = pod.status.iter().flat_map(|s| s.resource_claim_statuses.iter().flatten());
-            match made.find(|made| made.name == claim.name) {
-                Some(made) => (made.resource_claim_name.as_ref(), true),
+            let mut generated = pod.status.iter().flat_map(|s| s.resource_claim_statuses.iter().flatten());
+            match generated.find(|generated| generated.name == claim.name) {
+                Some(generated) => (generated.resource_claim_name.as_ref(), true),
                 None => return failed(": ResourceClaim not created yet".to_owned()),
             }
         }
@@ -60,55 +61,61 @@ fn reference(pod: &Pod, claim: &PodResourceClaim) -> Result<Option<Reference>> {
             ));
         }
     };
-    let key = |name: &String| (whose.namespace.clone(), name.clone());
-    Ok(name.map(|name| Reference { claim: Some(claim.name.clone()), key: key(name), is_own }))
+    let key = |name: &String| (pod_id.namespace.clone(), name.clone());
+    Ok(name.map(|name| ClaimReference { claim: Some(claim.name.clone()), key: key(name), is_generated }))
 }
 
-/// What there is to prepare of a claim, if the pod may use it.
-pub(super) fn entry(pod: &Pod, reference: &Reference, claim: &ResourceClaim) -> Result<Entry> {
-    let (whose, (namespace, name)) = (pod_ref(pod), reference.key.clone());
+/// Checks that the pod may use a ResourceClaim, and returns the claim's initial cache entry.
+pub(super) fn validate_claim(
+    pod: &Pod,
+    reference: &ClaimReference,
+    claim: &ResourceClaim,
+) -> Result<ClaimInfo> {
+    let (pod_id, (namespace, name)) = (pod_ref(pod), reference.key.clone());
     let uid = claim.metadata.uid.clone().unwrap_or_default();
     let mut owners = claim.metadata.owner_references.iter().flatten();
-    if reference.is_own && !owners.any(|owner| owner.controller == Some(true) && owner.uid == whose.uid) {
+    if reference.is_generated
+        && !owners.any(|owner| owner.controller == Some(true) && owner.uid == pod_id.uid)
+    {
         return Err(Error::Failed(format!(
             "ResourceClaim {namespace}/{name} was not created for pod {}/{} (pod is not owner)",
-            whose.namespace, whose.name
+            pod_id.namespace, pod_id.name
         )));
     }
     let status = claim.status.as_ref();
     let mut users = status.iter().flat_map(|status| status.reserved_for.iter().flatten());
-    if !users.any(|user| user.uid == whose.uid) {
+    if !users.any(|user| user.uid == pod_id.uid) {
         return Err(Error::Failed(format!(
             "pod {} ({}) is not allowed to use ResourceClaim {name} ({uid})",
-            whose.name, whose.uid
+            pod_id.name, pod_id.uid
         )));
     }
     let Some(allocation) = status.and_then(|status| status.allocation.as_ref()) else {
         return Err(Error::Failed(format!("ResourceClaim {name}: not allocated")));
     };
     let results = allocation.devices.iter().flat_map(|devices| devices.results.iter().flatten());
-    let drivers = results.map(|result| (result.driver.clone(), Driver::default())).collect();
-    Ok(Entry { uid, name, namespace, drivers, ..Entry::default() })
+    let drivers = results.map(|result| (result.driver.clone(), DriverState::default())).collect();
+    Ok(ClaimInfo { uid, name, namespace, drivers, ..ClaimInfo::default() })
 }
 
-/// What a container has of prepared claims: each with the devices that are for it.
-pub(super) fn of_container<'a>(
+/// Returns the prepared claims that a container uses, each with the devices for that container.
+pub(super) fn container_claims<'a>(
     pod: &Pod,
     container: &Container,
-    entries: &'a Entries,
-) -> Result<Vec<(&'a Entry, Vec<Device<'a>>)>> {
+    entries: &'a ClaimInfoMap,
+) -> Result<Vec<(&'a ClaimInfo, Vec<DriverDevice<'a>>)>> {
     let mut found = Vec::new();
-    for reference in references(pod)? {
-        let wanted = container.resources.iter().flat_map(|resources| resources.claims.iter().flatten());
-        let named = wanted.filter(|wanted| Some(&wanted.name) == reference.claim.as_ref());
+    for reference in claim_references(pod)? {
+        let requested = container.resources.iter().flat_map(|resources| resources.claims.iter().flatten());
+        let named = requested.filter(|requested| Some(&requested.name) == reference.claim.as_ref());
         let extended = extended_requests(pod, container).filter(|_| reference.claim.is_none());
         for request in
-            named.map(|one| one.request.as_deref()).chain(extended.map(|one| Some(&*one.request_name)))
+            named.map(|item| item.request.as_deref()).chain(extended.map(|item| Some(&*item.request_name)))
         {
             let missing = || Error::not_found("prepared ResourceClaim", &reference.key.1);
             let entry = entries.get(&reference.key).ok_or_else(missing)?;
             let request = request.filter(|request| !request.is_empty());
-            let is_for = |device: &checkpoint::Device| {
+            let matches_request = |device: &checkpoint::PreparedDevice| {
                 request.is_none_or(|request| {
                     device.request_names.is_empty() || device.request_names.iter().any(|name| name == request)
                 })
@@ -116,7 +123,7 @@ pub(super) fn of_container<'a>(
             let all = entry.drivers.iter().flat_map(|(driver, state)| {
                 state.devices.iter().map(move |device| (driver.as_str(), device))
             });
-            found.push((entry, all.filter(|(_, device)| is_for(device)).collect()));
+            found.push((entry, all.filter(|(_, device)| matches_request(device)).collect()));
         }
     }
     Ok(found)
@@ -130,26 +137,27 @@ mod tests {
 
     fn pod() -> Pod {
         let claims = json!([{"name": "direct", "resourceClaimName": "c"}, {"name": "made", "resourceClaimTemplateName": "t"}, {"name": "none", "resourceClaimTemplateName": "t"}]);
-        let made = json!([{"name": "made", "resourceClaimName": "p-made-x"}, {"name": "none"}]);
+        let generated = json!([{"name": "made", "resourceClaimName": "p-made-x"}, {"name": "none"}]);
         let pod = json!({
             "metadata": {"name": "p", "namespace": "n", "uid": "u"},
             "spec": {"containers": [], "resourceClaims": claims},
-            "status": {"resourceClaimStatuses": made},
+            "status": {"resourceClaimStatuses": generated},
         });
         from_value(pod).unwrap()
     }
 
     #[test]
-    fn a_claim_is_an_object_by_name_or_made_for_the_pod_or_not_needed() {
-        let found: Vec<_> = references(&pod()).unwrap().into_iter().map(|r| (r.key.1, r.is_own)).collect();
+    fn claim_references_resolve_by_name_or_generated_status() {
+        let found: Vec<_> =
+            claim_references(&pod()).unwrap().into_iter().map(|r| (r.key.1, r.is_generated)).collect();
         assert_eq!(found, [("c".to_owned(), false), ("p-made-x".to_owned(), true)]);
     }
 
     #[test]
-    fn a_pod_uses_only_what_is_made_or_reserved_for_it_and_allocated() {
+    fn claim_must_be_owned_reserved_and_allocated() {
         let check = |reference: usize, claim: Value, expected: &str| {
             let (pod, claim) = (pod(), from_value(claim).unwrap());
-            let found = entry(&pod, &references(&pod).unwrap()[reference], &claim);
+            let found = validate_claim(&pod, &claim_references(&pod).unwrap()[reference], &claim);
             let found =
                 found.map_or_else(|error| error.to_string(), |entry| format!("{:?}", entry.drivers.keys()));
             assert!(found.contains(expected), "{found}");
@@ -164,35 +172,41 @@ mod tests {
     }
 
     #[test]
-    fn a_container_gets_the_devices_of_its_extended_resources() {
+    fn container_gets_devices_of_extended_resource_claim() {
         let mapping = json!({"containerName": "c", "resourceName": "example.com/gpu", "requestName": "x"});
-        let made = json!({"resourceClaimName": "made", "requestMappings": [mapping]});
-        let pod = json!({"metadata": {"namespace": "n"}, "status": {"extendedResourceClaimStatus": made}});
+        let generated = json!({"resourceClaimName": "made", "requestMappings": [mapping]});
+        let pod =
+            json!({"metadata": {"namespace": "n"}, "status": {"extendedResourceClaimStatus": generated}});
         let pod = from_value(pod).unwrap();
-        let device =
-            |name: &str| checkpoint::Device { request_names: vec![name.to_owned()], ..Default::default() };
-        let drivers = [("d".to_owned(), Driver { devices: vec![device("x"), device("y")] })].into();
-        let entries = [(("n".to_owned(), "made".to_owned()), Entry { drivers, ..Entry::default() })].into();
+        let device = |name: &str| checkpoint::PreparedDevice {
+            request_names: vec![name.to_owned()],
+            ..Default::default()
+        };
+        let drivers = [("d".to_owned(), DriverState { devices: vec![device("x"), device("y")] })].into();
+        let entries =
+            [(("n".to_owned(), "made".to_owned()), ClaimInfo { drivers, ..ClaimInfo::default() })].into();
         let count = |name: &str| {
-            let found = of_container(&pod, &from_value(json!({"name": name})).unwrap(), &entries).unwrap();
+            let found =
+                container_claims(&pod, &from_value(json!({"name": name})).unwrap(), &entries).unwrap();
             found.iter().flat_map(|(_, devices)| devices).count()
         };
         assert_eq!((count("c"), count("other")), (1, 0));
     }
 
     #[test]
-    fn a_container_that_names_a_request_gets_the_devices_of_that() {
-        let device = |name: &str, requests: &[&str]| checkpoint::Device {
+    fn container_naming_request_gets_only_its_devices() {
+        let device = |name: &str, requests: &[&str]| checkpoint::PreparedDevice {
             device_name: name.to_owned(),
             request_names: requests.iter().map(|request| (*request).to_owned()).collect(),
-            ..checkpoint::Device::default()
+            ..checkpoint::PreparedDevice::default()
         };
         let devices = vec![device("a", &["x"]), device("b", &["y", "z"]), device("all", &[])];
-        let drivers = [("d".to_owned(), Driver { devices })].into();
-        let entries = [(("n".to_owned(), "c".to_owned()), Entry { drivers, ..Entry::default() })].into();
+        let drivers = [("d".to_owned(), DriverState { devices })].into();
+        let entries =
+            [(("n".to_owned(), "c".to_owned()), ClaimInfo { drivers, ..ClaimInfo::default() })].into();
         let check = |claims: Value, expected: &[&str]| {
             let container = from_value(json!({"name": "c", "resources": {"claims": claims}})).unwrap();
-            let found = of_container(&pod(), &container, &entries).unwrap();
+            let found = container_claims(&pod(), &container, &entries).unwrap();
             let found = found.iter().flat_map(|(_, devices)| devices).map(|(_, device)| &device.device_name);
             assert_eq!(found.collect::<Vec<_>>(), expected, "{claims}");
         };
@@ -200,6 +214,6 @@ mod tests {
         check(json!([{"name": "direct"}]), &["a", "b", "all"]);
         check(json!([{"name": "direct", "request": "z"}]), &["b", "all"]);
         let other = from_value(json!({"name": "c", "resources": {"claims": [{"name": "made"}]}})).unwrap();
-        assert!(of_container(&pod(), &other, &entries).unwrap_err().is_not_found());
+        assert!(container_claims(&pod(), &other, &entries).unwrap_err().is_not_found());
     }
 }

@@ -1,7 +1,8 @@
-//! Devices that nobody can prepare any more.
+//! Deletes the ResourceSlices of DRA drivers that are gone.
 //!
-//! A driver says in ResourceSlices what the node has. Without the driver, pods that got such a device would wait here for ever. So the kubelet deletes the node's
-//! slices when it starts, and those of a driver that was away for a while; a driver that is there makes its own again.
+//! A driver publishes the node's devices in ResourceSlices. Without the driver, pods that are allocated such
+//! a device would wait on this node forever. The kubelet therefore deletes the node's slices at startup, and
+//! a driver's slices after it has been disconnected for a while. A running driver recreates its own slices.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -12,24 +13,29 @@ use kube::{
 };
 use tokio::time::Instant;
 
-use super::drivers::Drivers;
+use super::drivers::DraDriverRegistry;
 
-/// How long a driver may be away: long enough for another one in its place.
-const PATIENCE: Duration = Duration::from_secs(30);
-/// The first pause after a failure, which doubles, and the longest.
-const FIRST: Duration = Duration::from_secs(1);
-const LONGEST: Duration = Duration::from_secs(300);
+/// How long a driver may be disconnected before its slices are deleted. Long enough for a replacement
+/// instance to start.
+const WIPING_DELAY: Duration = Duration::from_secs(30);
+/// The initial retry backoff, which doubles up to `MAX_BACKOFF`.
+const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
+const MAX_BACKOFF: Duration = Duration::from_secs(300);
 
-/// When the slices of drivers are deleted that are away; `None` once that is done.
+/// The time at which each disconnected driver's slices are to be deleted, or `None` once they have been.
 #[derive(Debug, Default)]
-struct Absences(BTreeMap<String, Option<Instant>>);
+struct PendingWipes(BTreeMap<String, Option<Instant>>);
 
-impl Absences {
-    /// The drivers that have been away for too long, and when to look again.
-    fn due(&mut self, usable: &BTreeMap<String, bool>, now: Instant) -> (Vec<String>, Option<Instant>) {
-        self.0.retain(|name, _| usable.get(name) == Some(&false));
-        for (name, _) in usable.iter().filter(|(_, is_there)| !**is_there) {
-            self.0.entry(name.clone()).or_insert(Some(now + PATIENCE));
+impl PendingWipes {
+    /// Returns the drivers whose slices are due for deletion, and the next deadline.
+    fn take_due(
+        &mut self,
+        connected: &BTreeMap<String, bool>,
+        now: Instant,
+    ) -> (Vec<String>, Option<Instant>) {
+        self.0.retain(|name, _| connected.get(name) == Some(&false));
+        for (name, _) in connected.iter().filter(|(_, is_connected)| !**is_connected) {
+            self.0.entry(name.clone()).or_insert(Some(now + WIPING_DELAY));
         }
         let due: Vec<_> = self.0.iter().filter(|(_, at)| at.is_some_and(|at| at <= now)).collect();
         let due: Vec<String> = due.into_iter().map(|(name, _)| name.clone()).collect();
@@ -40,16 +46,16 @@ impl Absences {
     }
 }
 
-/// Deletes the slices of a node's drivers that are away. Does not return.
-pub(super) async fn keep(client: &Client, node: &str, drivers: &Drivers) {
-    let (mut changes, mut absences) = (drivers.changes(), Absences::default());
-    delete(client, &format!("spec.nodeName={node}"), || true).await;
+/// Deletes the node's ResourceSlices at startup, then those of each driver that stays disconnected. Never returns.
+pub(super) async fn run_cleanup(client: &Client, node: &str, drivers: &DraDriverRegistry) {
+    let (mut changes, mut wipes) = (drivers.changes(), PendingWipes::default());
+    delete_slices(client, &format!("spec.nodeName={node}"), || true).await;
     loop {
-        let (due, next) = absences.due(&drivers.usable(), Instant::now());
+        let (due, next) = wipes.take_due(&drivers.connection_states(), Instant::now());
         for name in due {
-            let is_away = || drivers.usable().get(&name) != Some(&true);
-            delete(client, &format!("spec.nodeName={node},spec.driver={name}"), is_away).await;
-            drivers.forget(&name);
+            let is_disconnected = || drivers.connection_states().get(&name) != Some(&true);
+            delete_slices(client, &format!("spec.nodeName={node},spec.driver={name}"), is_disconnected).await;
+            drivers.remove_if_empty(&name);
         }
         let next = async {
             match next {
@@ -64,19 +70,20 @@ pub(super) async fn keep(client: &Client, node: &str, drivers: &Drivers) {
     }
 }
 
-/// Deletes slices; tries until it has worked, or is not wanted any more.
-async fn delete(client: &Client, fields: &str, is_wanted: impl Fn() -> bool) {
-    let (slices, which) = (Api::<ResourceSlice>::all(client.clone()), ListParams::default().fields(fields));
-    let mut pause = FIRST;
-    while is_wanted() {
-        match slices.delete_collection(&DeleteParams::default(), &which).await {
+/// Deletes the ResourceSlices that match a field selector, retrying until it succeeds or `should_delete`
+/// returns false.
+async fn delete_slices(client: &Client, fields: &str, should_delete: impl Fn() -> bool) {
+    let (slices, params) = (Api::<ResourceSlice>::all(client.clone()), ListParams::default().fields(fields));
+    let mut backoff = INITIAL_BACKOFF;
+    while should_delete() {
+        match slices.delete_collection(&DeleteParams::default(), &params).await {
             Ok(_) => return,
-            // An API server that does not know them has none.
+            // An API server that does not serve ResourceSlices has none to delete.
             Err(kube::Error::Api(status)) if status.code == 404 => return,
             Err(error) => tracing::debug!(fields, %error, "failed to delete ResourceSlices"),
         }
-        tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(LONGEST);
+        tokio::time::sleep(backoff).await;
+        backoff = (backoff * 2).min(MAX_BACKOFF);
     }
 }
 
@@ -85,13 +92,13 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_driver_may_be_away_for_a_moment_and_its_slices_are_deleted_once() {
-        let (mut absences, start) = (Absences::default(), Instant::now());
-        let mut check = |seconds, is_there, due: &[&str], next: Option<u64>| {
-            let usable = [("a".to_owned(), true), ("b".to_owned(), is_there)].into();
+    async fn resource_slices_are_deleted_once_after_wiping_delay() {
+        let (mut wipes, start) = (PendingWipes::default(), Instant::now());
+        let mut check = |seconds, is_connected, due: &[&str], next: Option<u64>| {
+            let connected = [("a".to_owned(), true), ("b".to_owned(), is_connected)].into();
             let at = |seconds| start + Duration::from_secs(seconds);
             let due = due.iter().map(|name| (*name).to_owned()).collect();
-            assert_eq!(absences.due(&usable, at(seconds)), (due, next.map(at)), "at {seconds}");
+            assert_eq!(wipes.take_due(&connected, at(seconds)), (due, next.map(at)), "at {seconds}");
         };
         check(0, true, &[], None);
         check(1, false, &[], Some(31));

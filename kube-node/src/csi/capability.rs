@@ -1,17 +1,17 @@
-//! Between the seam's values and CSI's: volume capabilities, and errors.
+//! Converts volume capabilities and errors between the `StoragePlugin` types and CSI.
 
 use std::collections::BTreeMap;
 
 use tonic::{Code, Status};
 
-use super::messages::{Empty, MountVolume, Number, VolumeCapability};
+use super::messages::{Empty, EnumValue, MountVolume, VolumeCapability};
 use crate::Error;
 use crate::seam::{AccessMode, Secrets, VolumeOptions};
 
-/// `SINGLE_NODE_WRITER`, for drivers that do not tell one pod from several.
+/// The CSI access mode for drivers that do not distinguish one pod from several on a node.
 const SINGLE_NODE_WRITER: i32 = 1;
-/// CSI's access modes; the first of each kind is the one that is sent.
-const MODES: [(AccessMode, i32); 7] = [
+/// Maps Kubernetes access modes to CSI's. The first entry for each Kubernetes mode is the one that is sent.
+const ACCESS_MODES: [(AccessMode, i32); 7] = [
     (AccessMode::ReadWriteOnce, 7),
     (AccessMode::ReadWriteOncePod, 6),
     (AccessMode::ReadOnlyMany, 3),
@@ -21,16 +21,17 @@ const MODES: [(AccessMode, i32); 7] = [
     (AccessMode::ReadWriteOnce, SINGLE_NODE_WRITER),
 ];
 
-/// `multi_writer`: whether the driver has the capability `SINGLE_NODE_MULTI_WRITER`.
+/// Builds a CSI volume capability. `multi_writer` is whether the driver has the `SINGLE_NODE_MULTI_WRITER`
+/// capability.
 pub(super) fn encode(options: &VolumeOptions, mount: MountVolume, multi_writer: bool) -> VolumeCapability {
-    let value = match MODES.iter().find(|(mode, _)| *mode == options.access_mode) {
+    let value = match ACCESS_MODES.iter().find(|(mode, _)| *mode == options.access_mode) {
         Some((_, value)) if multi_writer || *value < 6 => *value,
         _ => SINGLE_NODE_WRITER,
     };
     VolumeCapability {
         block: options.block.then_some(Empty {}),
         mount: (!options.block).then_some(mount),
-        access_mode: Some(Number { value }),
+        access_mode: Some(EnumValue { value }),
     }
 }
 
@@ -41,7 +42,7 @@ pub(super) fn decode(
 ) -> Result<(VolumeOptions, MountVolume), Status> {
     let capability = capability.ok_or_else(|| Status::invalid_argument("volume_capability is required"))?;
     let value = capability.access_mode.unwrap_or_default().value;
-    let mode = MODES.iter().find(|(_, known)| *known == value);
+    let mode = ACCESS_MODES.iter().find(|(_, csi_mode)| *csi_mode == value);
     let mut options = VolumeOptions::default();
     options.access_mode = mode.ok_or_else(|| Status::invalid_argument("access_mode is required"))?.0;
     options.block = capability.block.is_some();
@@ -49,10 +50,11 @@ pub(super) fn decode(
     Ok((options, capability.mount.unwrap_or_default()))
 }
 
-/// A driver's error. After `Unavailable` the operation may still be under way; the others are final.
-pub(super) fn error(status: &Status) -> Error {
+/// Converts a CSI driver's gRPC status to an error. After `Unavailable` the operation may still be in
+/// progress; all other errors are final.
+pub(super) fn error_from_status(status: &Status) -> Error {
     let text = format!("rpc error: code = {:?} desc = {}", status.code(), status.message());
-    // A status with a source was made here, from a connection that broke.
+    // A status with a source error was created locally, from a broken connection.
     let is_transport = std::error::Error::source(status).is_some();
     match status.code() {
         _ if is_transport => Error::Unavailable { what: "CSI driver", reason: text },
@@ -67,7 +69,7 @@ pub(super) fn error(status: &Status) -> Error {
     }
 }
 
-pub(super) fn status(error: Error) -> Status {
+pub(super) fn status_from_error(error: Error) -> Status {
     let code = match error {
         Error::NotFound { .. } => Code::NotFound,
         Error::Invalid(_) => Code::InvalidArgument,
@@ -80,7 +82,7 @@ pub(super) fn status(error: Error) -> Status {
     Status::new(code, error.to_string())
 }
 
-/// The value of a field that may not be empty.
+/// Returns the value of a required field, or `InvalidArgument` if it is empty.
 pub(super) fn required(field: &str, value: String) -> Result<String, Status> {
     Some(value)
         .filter(|value| !value.is_empty())

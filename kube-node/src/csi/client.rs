@@ -1,4 +1,4 @@
-//! A CSI driver as a storage plugin.
+//! Adapts a CSI driver to the `StoragePlugin` trait.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -10,69 +10,72 @@ use tonic::{Code, Status};
 
 use super::capability;
 use super::messages::{self as m, Empty, MountVolume, VolumeCapability};
-use crate::rpc::Link;
+use crate::rpc::PluginConnection;
 use crate::seam::{
     ExpandVolume, NodeInfo, PublishVolume, StageVolume, StoragePlugin, VolumeOptions, VolumeRef, VolumeStats,
 };
 use crate::volumes::blocking;
 use crate::{Error, Result};
 
-/// How long a call may take; upstream's.
+/// The timeout for each CSI call, the same as upstream.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// The `Node` service of a CSI v1 driver. Each call has its own connection, so the driver may restart at any time.
+/// A client for the `Node` service of a CSI v1 driver. Each call opens its own connection, so the driver may
+/// restart at any time.
 #[derive(Debug, Clone)]
 pub struct CsiPlugin {
     socket: PathBuf,
     name: String,
     capabilities: Vec<i32>,
-    /// The kubelet's root directory, and the driver's name for it.
-    alias: Option<(PathBuf, PathBuf)>,
+    /// The kubelet's root directory, and the path under which the driver sees it.
+    root_alias: Option<(PathBuf, PathBuf)>,
 }
 
 impl CsiPlugin {
-    /// Asks the driver on a socket for its name and capabilities.
+    /// Connects to the CSI driver at `socket`, and queries its name and capabilities.
     ///
     /// # Errors
-    /// [`Error::Unavailable`] if nobody answers; otherwise the driver's own.
+    /// Returns [`Error::Unavailable`] if the driver is unreachable, and otherwise the driver's own error.
     pub async fn connect(socket: impl Into<PathBuf>) -> Result<Self> {
-        let mut plugin = Self::named(String::new(), socket.into()).await?;
-        let info: m::PluginInfo = plugin.ask("/csi.v1.Identity/GetPluginInfo", Empty {}).await?;
+        let mut plugin = Self::connect_registered(String::new(), socket.into()).await?;
+        let info: m::PluginInfo = plugin.rpc("/csi.v1.Identity/GetPluginInfo", Empty {}).await?;
         plugin.name = info.name;
         Ok(plugin)
     }
 
-    /// A driver that has registered under this name.
-    pub(crate) async fn named(name: String, socket: PathBuf) -> Result<Self> {
-        let plugin = Self { socket, name, capabilities: Vec::new(), alias: None };
-        let all: m::Capabilities = plugin.ask("/csi.v1.Node/NodeGetCapabilities", Empty {}).await?;
-        let capabilities = all.capabilities.into_iter().filter_map(|one| Some(one.kind?.value)).collect();
+    /// Connects to a driver that has registered under `name`, and queries its capabilities.
+    pub(crate) async fn connect_registered(name: String, socket: PathBuf) -> Result<Self> {
+        let plugin = Self { socket, name, capabilities: Vec::new(), root_alias: None };
+        let all: m::CapabilitiesResponse = plugin.rpc("/csi.v1.Node/NodeGetCapabilities", Empty {}).await?;
+        let capabilities =
+            all.capabilities.into_iter().filter_map(|capability| Some(capability.kind?.value)).collect();
         Ok(Self { capabilities, ..plugin })
     }
 
-    /// A driver in a pod knows the kubelet's root directory by the name that its manifest gives, which may be a bind mount of
-    /// `root`: the path of its socket tells which.
-    pub(crate) fn below(self, root: &Path) -> Self {
-        let alias =
-            self.socket.ancestors().find(|folder| is_same(folder, root)).filter(|folder| *folder != root);
-        Self { alias: alias.map(|alias| (root.to_owned(), alias.to_owned())), ..self }
+    /// Detects the path under which the driver sees the kubelet's `root` directory. A driver in a pod uses
+    /// the path from its manifest, which may be a bind mount of `root`; its socket path reveals that alias.
+    pub(crate) fn with_root_alias(self, root: &Path) -> Self {
+        let alias = self.socket.ancestors().find(|dir| is_same_file(dir, root)).filter(|dir| *dir != root);
+        Self { root_alias: alias.map(|alias| (root.to_owned(), alias.to_owned())), ..self }
     }
 
-    fn path(&self, path: &Path) -> String {
-        let aliased =
-            self.alias.as_ref().and_then(|(root, alias)| Some(alias.join(path.strip_prefix(root).ok()?)));
+    fn driver_path(&self, path: &Path) -> String {
+        let aliased = self
+            .root_alias
+            .as_ref()
+            .and_then(|(root, alias)| Some(alias.join(path.strip_prefix(root).ok()?)));
         aliased.as_deref().unwrap_or(path).to_string_lossy().into_owned()
     }
 
     fn staging_path(&self, path: &Path) -> String {
-        if self.has(m::STAGE_UNSTAGE_VOLUME) { self.path(path) } else { String::new() }
+        if self.has_capability(m::STAGE_UNSTAGE_VOLUME) { self.driver_path(path) } else { String::new() }
     }
 
-    fn has(&self, capability: i32) -> bool {
+    fn has_capability(&self, capability: i32) -> bool {
         self.capabilities.contains(&capability)
     }
 
-    fn capability(
+    fn volume_capability(
         &self,
         options: &VolumeOptions,
         fs_type: &str,
@@ -83,37 +86,42 @@ impl CsiPlugin {
             group.filter(|_| self.applies_group()).map(|id| id.to_string()).unwrap_or_default();
         let mount =
             MountVolume { fs_type: fs_type.to_owned(), mount_flags: flags.to_vec(), volume_mount_group };
-        Some(capability::encode(options, mount, self.has(m::SINGLE_NODE_MULTI_WRITER)))
+        Some(capability::encode(options, mount, self.has_capability(m::SINGLE_NODE_MULTI_WRITER)))
     }
 
-    async fn call<A: Message + Default + 'static>(
+    async fn call_raw<A: Message + Default + 'static>(
         &self,
         method: &'static str,
         request: impl Message + 'static,
     ) -> Result<A, Status> {
         let call = async {
-            let (link, _connection) = Link::open(&self.socket).await.map_err(capability::status)?;
+            let (link, _connection) =
+                PluginConnection::connect(&self.socket).await.map_err(capability::status_from_error)?;
             link.call(method, request).await
         };
-        let answer = tokio::time::timeout(TIMEOUT, call).await;
-        answer.map_err(|_| Status::deadline_exceeded("context deadline exceeded"))?
+        let response = tokio::time::timeout(TIMEOUT, call).await;
+        response.map_err(|_| Status::deadline_exceeded("context deadline exceeded"))?
     }
 
-    async fn ask<A: Message + Default + 'static>(
+    async fn rpc<A: Message + Default + 'static>(
         &self,
         method: &'static str,
         request: impl Message + 'static,
     ) -> Result<A> {
-        self.call(method, request).await.map_err(|status| capability::error(&status))
+        self.call_raw(method, request).await.map_err(|status| capability::error_from_status(&status))
     }
 
-    /// A volume that the driver does not know has nothing to undo. The kubelet still removes no directory with a mount in it.
-    async fn undo(&self, method: &'static str, volume: &VolumeRef, path: &Path) -> Result<()> {
+    /// Calls `NodeUnstageVolume` or `NodeUnpublishVolume`, treating `NotFound` as success. That is safe
+    /// because the kubelet never removes a directory that contains a mount.
+    async fn tear_down(&self, method: &'static str, volume: &VolumeRef, path: &Path) -> Result<()> {
         match self
-            .call::<Empty>(method, m::VolumeAt { volume_id: volume.id.clone(), path: self.path(path) })
+            .call_raw::<Empty>(
+                method,
+                m::VolumePathRequest { volume_id: volume.id.clone(), path: self.driver_path(path) },
+            )
             .await
         {
-            Err(status) if status.code() != Code::NotFound => Err(capability::error(&status)),
+            Err(status) if status.code() != Code::NotFound => Err(capability::error_from_status(&status)),
             _ => Ok(()),
         }
     }
@@ -126,59 +134,71 @@ impl StoragePlugin for CsiPlugin {
     }
 
     async fn stage(&self, request: &StageVolume) -> Result<()> {
-        if !self.has(m::STAGE_UNSTAGE_VOLUME) {
+        if !self.has_capability(m::STAGE_UNSTAGE_VOLUME) {
             return Ok(());
         }
         let StageVolume { volume, options, .. } = request;
-        let stage = m::Stage {
+        let stage = m::NodeStageVolumeRequest {
             volume_id: volume.id.clone(),
             publish_context: options.publish_context.clone(),
-            staging_target_path: self.path(&request.staging_path),
-            capability: self.capability(options, &request.fs_type, &request.mount_flags, request.fs_group),
+            staging_target_path: self.driver_path(&request.staging_path),
+            capability: self.volume_capability(
+                options,
+                &request.fs_type,
+                &request.mount_flags,
+                request.fs_group,
+            ),
             secrets: options.secrets.0.clone(),
             volume_context: volume.attributes.clone(),
         };
-        self.ask::<Empty>("/csi.v1.Node/NodeStageVolume", stage).await.map(drop)
+        self.rpc::<Empty>("/csi.v1.Node/NodeStageVolume", stage).await.map(drop)
     }
 
     async fn unstage(&self, volume: &VolumeRef, staging_path: &Path) -> Result<()> {
-        if !self.has(m::STAGE_UNSTAGE_VOLUME) {
+        if !self.has_capability(m::STAGE_UNSTAGE_VOLUME) {
             return Ok(());
         }
-        self.undo("/csi.v1.Node/NodeUnstageVolume", volume, staging_path).await
+        self.tear_down("/csi.v1.Node/NodeUnstageVolume", volume, staging_path).await
     }
 
     async fn publish(&self, request: &PublishVolume) -> Result<()> {
         let PublishVolume { volume, options, .. } = request;
-        let (ours, theirs) = (request.target_path.clone(), self.path(&request.target_path));
-        let publish = m::Publish {
+        let (kubelet_side, driver_side) =
+            (request.target_path.clone(), self.driver_path(&request.target_path));
+        let publish = m::NodePublishVolumeRequest {
             volume_id: volume.id.clone(),
             publish_context: options.publish_context.clone(),
             staging_target_path: self.staging_path(&request.staging_path),
-            target_path: theirs.clone(),
-            capability: self.capability(options, &request.fs_type, &request.mount_flags, request.fs_group),
+            target_path: driver_side.clone(),
+            capability: self.volume_capability(
+                options,
+                &request.fs_type,
+                &request.mount_flags,
+                request.fs_group,
+            ),
             readonly: request.read_only,
             secrets: options.secrets.0.clone(),
             volume_context: volume.attributes.clone(),
         };
-        self.ask::<Empty>("/csi.v1.Node/NodePublishVolume", publish).await?;
-        blocking(move || propagated(theirs.as_ref(), &ours)).await
+        self.rpc::<Empty>("/csi.v1.Node/NodePublishVolume", publish).await?;
+        blocking(move || check_mount_propagated(driver_side.as_ref(), &kubelet_side)).await
     }
 
     fn applies_group(&self) -> bool {
-        self.has(m::VOLUME_MOUNT_GROUP)
+        self.has_capability(m::VOLUME_MOUNT_GROUP)
     }
 
     async fn unpublish(&self, volume: &VolumeRef, target_path: &Path) -> Result<()> {
-        self.undo("/csi.v1.Node/NodeUnpublishVolume", volume, target_path).await
+        self.tear_down("/csi.v1.Node/NodeUnpublishVolume", volume, target_path).await
     }
 
     async fn stats(&self, volume: &VolumeRef, path: &Path) -> Result<VolumeStats> {
-        if !self.has(m::GET_VOLUME_STATS) {
+        if !self.has_capability(m::GET_VOLUME_STATS) {
             return Err(Error::Unsupported("NodeGetVolumeStats"));
         }
-        let request = m::VolumeAt { volume_id: volume.id.clone(), path: self.path(path) };
-        let stats: m::Stats = self.ask("/csi.v1.Node/NodeGetVolumeStats", request).await?;
+        let request = m::VolumePathRequest { volume_id: volume.id.clone(), path: self.driver_path(path) };
+        let stats: m::NodeGetVolumeStatsResponse =
+            self.rpc("/csi.v1.Node/NodeGetVolumeStats", request).await?;
         let [[capacity_bytes, used_bytes], [inodes, inodes_used]] = [m::BYTES, m::INODES].map(|unit| {
             let usage = stats.usage.iter().find(|usage| usage.unit == unit).cloned().unwrap_or_default();
             [usage.total, usage.used].map(|amount| amount.try_into().unwrap_or(0))
@@ -191,44 +211,46 @@ impl StoragePlugin for CsiPlugin {
     }
 
     fn supports_expansion(&self) -> bool {
-        self.has(m::EXPAND_VOLUME)
+        self.has_capability(m::EXPAND_VOLUME)
     }
 
     async fn expand(&self, request: &ExpandVolume) -> Result<()> {
         let required_bytes = request.bytes.try_into().unwrap_or(i64::MAX);
-        let expand = m::Expand {
+        let expand = m::NodeExpandVolumeRequest {
             volume_id: request.volume.id.clone(),
-            volume_path: self.path(&request.path),
+            volume_path: self.driver_path(&request.path),
             capacity_range: Some(m::CapacityRange { required_bytes, limit_bytes: 0 }),
             staging_target_path: self.staging_path(&request.staging_path),
-            capability: self.capability(&request.options, &request.fs_type, &[], None),
+            capability: self.volume_capability(&request.options, &request.fs_type, &[], None),
             secrets: request.options.secrets.0.clone(),
         };
-        self.ask::<Empty>("/csi.v1.Node/NodeExpandVolume", expand).await.map(drop)
+        self.rpc::<Empty>("/csi.v1.Node/NodeExpandVolume", expand).await.map(drop)
     }
 
     async fn node_info(&self) -> Result<NodeInfo> {
-        let told: m::NodeInfo = self.ask("/csi.v1.Node/NodeGetInfo", Empty {}).await?;
+        let response: m::NodeGetInfoResponse = self.rpc("/csi.v1.Node/NodeGetInfo", Empty {}).await?;
         let mut info = NodeInfo::default();
-        (info.id, info.topology) = (told.node_id, told.accessible_topology.unwrap_or_default().segments);
-        let most = told.max_volumes_per_node.clamp(0, i32::MAX.into());
-        info.max_volumes = u32::try_from(most).ok().filter(|most| *most > 0);
+        (info.id, info.topology) =
+            (response.node_id, response.accessible_topology.unwrap_or_default().segments);
+        let max_volumes = response.max_volumes_per_node.clamp(0, i32::MAX.into());
+        info.max_volumes = u32::try_from(max_volumes).ok().filter(|max_volumes| *max_volumes > 0);
         Ok(info)
     }
 }
 
-fn is_same(one: &Path, other: &Path) -> bool {
+fn is_same_file(path_a: &Path, path_b: &Path) -> bool {
     let identity = |path: &Path| std::fs::metadata(path).ok().map(|file| (file.dev(), file.ino()));
-    identity(one).is_some_and(|one| Some(one) == identity(other))
+    identity(path_a).is_some_and(|path_a| Some(path_a) == identity(path_b))
 }
 
-/// A pod must not get the empty directory under a mount that only the driver's path shows.
-fn propagated(theirs: &Path, ours: &Path) -> Result<()> {
-    if theirs == ours || !theirs.exists() || is_same(theirs, ours) {
+/// Checks that a mount made at the driver's path is visible at the kubelet's path. Otherwise the pod would
+/// get the empty directory under the mount.
+fn check_mount_propagated(driver_side: &Path, kubelet_side: &Path) -> Result<()> {
+    if driver_side == kubelet_side || !driver_side.exists() || is_same_file(driver_side, kubelet_side) {
         return Ok(());
     }
-    let (theirs, ours) = (theirs.display(), ours.display());
+    let (driver_side, kubelet_side) = (driver_side.display(), kubelet_side.display());
     Err(Error::Failed(format!(
-        "the mount at {theirs} does not propagate to {ours}: both must be on a shared mount"
+        "the mount at {driver_side} does not propagate to {kubelet_side}: both must be on a shared mount"
     )))
 }

@@ -1,4 +1,4 @@
-//! `SINGLE_NODE_SINGLE_WRITER`: such a volume is published at one path at a time.
+//! Enforces `SINGLE_NODE_SINGLE_WRITER`: such a volume is published at only one path at a time.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -8,36 +8,45 @@ use tonic::Status;
 
 use super::messages::{self as m, Empty};
 use super::node;
-use super::server::Answer;
+use super::server::RpcResult;
 use crate::seam::StoragePlugin;
 
 const SINGLE_NODE_SINGLE_WRITER: i32 = 6;
 
-/// The target paths of such volumes, by ID. A restart forgets them; the kubelet enforces `ReadWriteOncePod` from its disk.
+/// The target path of each published single-writer volume, by volume ID. The map is lost on restart; the
+/// kubelet enforces `ReadWriteOncePod` from its on-disk state.
 #[derive(Clone, Default)]
-pub(super) struct Exclusive(Arc<Mutex<HashMap<String, String>>>);
+pub(super) struct SingleWriterVolumes(Arc<Mutex<HashMap<String, String>>>);
 
-impl Exclusive {
-    pub(super) async fn publish(&self, plugin: &dyn StoragePlugin, asked: m::Publish) -> Answer<Empty> {
-        let mode = asked.capability.as_ref().and_then(|capability| capability.access_mode.as_ref());
+impl SingleWriterVolumes {
+    pub(super) async fn publish(
+        &self,
+        plugin: &dyn StoragePlugin,
+        request: m::NodePublishVolumeRequest,
+    ) -> RpcResult<Empty> {
+        let mode = request.capability.as_ref().and_then(|capability| capability.access_mode.as_ref());
         if mode.is_none_or(|mode| mode.value != SINGLE_NODE_SINGLE_WRITER) {
-            return node::publish(plugin, asked).await;
+            return node::publish(plugin, request).await;
         }
-        let (id, target) = (asked.volume_id.clone(), asked.target_path.clone());
-        let is_first = self.take(&id, &target)?;
-        let published = node::publish(plugin, asked).await;
+        let (id, target) = (request.volume_id.clone(), request.target_path.clone());
+        let is_first = self.acquire(&id, &target)?;
+        let published = node::publish(plugin, request).await;
         if published.is_err() && is_first {
             self.release(&id, &target);
         }
         published
     }
 
-    pub(super) async fn unpublish(&self, plugin: &dyn StoragePlugin, asked: m::VolumeAt) -> Answer<Empty> {
-        let (id, target) = (asked.volume_id.clone(), asked.path.clone());
-        node::unpublish(plugin, asked).await.inspect(|_| self.release(&id, &target))
+    pub(super) async fn unpublish(
+        &self,
+        plugin: &dyn StoragePlugin,
+        request: m::VolumePathRequest,
+    ) -> RpcResult<Empty> {
+        let (id, target) = (request.volume_id.clone(), request.path.clone());
+        node::unpublish(plugin, request).await.inspect(|_| self.release(&id, &target))
     }
 
-    fn take(&self, id: &str, target: &str) -> Answer<bool> {
+    fn acquire(&self, id: &str, target: &str) -> RpcResult<bool> {
         let mut all = self.0.lock();
         match all.get(id) {
             Some(other) if other != target => {
@@ -48,6 +57,6 @@ impl Exclusive {
     }
 
     fn release(&self, id: &str, target: &str) {
-        self.0.lock().retain(|known, path| known != id || path != target);
+        self.0.lock().retain(|volume_id, path| volume_id != id || path != target);
     }
 }

@@ -1,6 +1,8 @@
-//! CSI v1, in both directions: a driver's socket as a [`StoragePlugin`](crate::seam::StoragePlugin), and any `StoragePlugin` as a driver.
+//! A CSI v1 client and server: use a driver's socket as a [`StoragePlugin`](crate::seam::StoragePlugin), or
+//! serve any `StoragePlugin` as a CSI driver.
 //!
-//! A kubelet needs neither to use drivers: it finds those that register in `plugins_registry/` of its root directory.
+//! A kubelet needs neither to use CSI drivers: it discovers the drivers that register in `plugins_registry/`
+//! under its root directory.
 //!
 //! ```no_run
 //! use std::sync::Arc;
@@ -17,10 +19,10 @@
 //! ```
 //!
 //! # Limits
-//! - A call to a driver may take two minutes. Its capabilities are read when it registers.
+//! - Calls to a driver time out after two minutes. A driver's capabilities are read once, when it registers.
 //! - Volume health (`VOLUME_CONDITION`) is not reported, SELinux mount options are not passed, and
 //!   `nodeAllocatableUpdatePeriodSeconds` has no effect.
-//! - The server has no snapshots, clones, attachments or capacity tracking.
+//! - The server does not support snapshots, clones, attachments or capacity tracking.
 
 mod capability;
 mod client;

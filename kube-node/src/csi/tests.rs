@@ -1,4 +1,4 @@
-//! Our client against our server, over a real socket.
+//! Tests of the CSI client against the CSI server over a real socket.
 
 use std::sync::Arc;
 
@@ -10,32 +10,32 @@ use super::{CsiPlugin, CsiServer, capability};
 use crate::Error;
 use crate::seam::{AccessMode, PublishVolume, StageVolume, StoragePlugin, VolumeOptions, VolumeRef};
 
-async fn served(dir: &std::path::Path) -> (CsiPlugin, AbortOnDropHandle<()>) {
+async fn start_driver(dir: &std::path::Path) -> (CsiPlugin, AbortOnDropHandle<()>) {
     let server = CsiServer::new(Arc::new(FakeStorage::new("fake.example", dir.join("volumes"))));
     let server = AbortOnDropHandle::new(tokio::spawn(server.listen(&dir.join("csi.sock")).unwrap()));
     (CsiPlugin::connect(dir.join("csi.sock")).await.unwrap(), server)
 }
 
 #[tokio::test]
-async fn a_served_plugin_keeps_the_contract() {
+async fn csi_round_trip_passes_storage_contract_suite() {
     let dir = tempfile::tempdir().unwrap();
-    let (plugin, _server) = served(dir.path()).await;
+    let (plugin, _server) = start_driver(dir.path()).await;
     assert_eq!((plugin.name(), plugin.supports_expansion()), ("fake.example", false));
     storage_suite(&StorageHarness::new(Arc::new(plugin), "data", dir.path().join("node"))).await;
 }
 
 #[tokio::test]
-async fn errors_say_whether_they_are_final() {
+async fn csi_errors_distinguish_final_from_transient() {
     let dir = tempfile::tempdir().unwrap();
-    let (plugin, server) = served(dir.path()).await;
+    let (plugin, server) = start_driver(dir.path()).await;
     let volume = VolumeRef { id: "v".into(), ..VolumeRef::default() };
     let mut request =
         PublishVolume { volume, target_path: dir.path().join("mount"), ..PublishVolume::default() };
     request.options.block = true;
-    let refused = plugin.publish(&request).await.unwrap_err();
-    assert!(matches!(refused, Error::Invalid(_)), "{refused:?}");
+    let rejected = plugin.publish(&request).await.unwrap_err();
+    assert!(matches!(rejected, Error::Invalid(_)), "{rejected:?}");
     assert_eq!(
-        refused.to_string(),
+        rejected.to_string(),
         "rpc error: code = InvalidArgument desc = raw block volumes are not supported"
     );
     server.abort();
@@ -45,9 +45,9 @@ async fn errors_say_whether_they_are_final() {
 }
 
 #[tokio::test]
-async fn a_read_write_once_pod_volume_is_published_at_one_path() {
+async fn read_write_once_pod_volume_publishes_at_one_path() {
     let dir = tempfile::tempdir().unwrap();
-    let (plugin, _server) = served(dir.path()).await;
+    let (plugin, _server) = start_driver(dir.path()).await;
     let volume = VolumeRef { id: "v".into(), ..VolumeRef::default() };
     let staging_path = dir.path().join("staged");
     std::fs::create_dir(&staging_path).unwrap();
@@ -65,7 +65,7 @@ async fn a_read_write_once_pod_volume_is_published_at_one_path() {
 }
 
 #[test]
-fn access_modes_follow_the_drivers_capability() {
+fn csi_access_mode_depends_on_multi_writer_capability() {
     use AccessMode::{ReadOnlyMany, ReadWriteMany, ReadWriteOnce, ReadWriteOncePod};
     for (mode, expected) in
         [(ReadWriteOnce, [1, 7]), (ReadWriteOncePod, [1, 6]), (ReadOnlyMany, [3, 3]), (ReadWriteMany, [5, 5])]

@@ -1,4 +1,4 @@
-//! The device manager: tracks device allocations.
+//! The device manager, which tracks device plugins and device allocations.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,11 +16,14 @@ use tokio::{net::UnixListener, sync::watch};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{
-    choice::{Device, choose},
-    messages::{Allocation, DeviceList, HEALTHY, Options, Register, VERSION},
-    name::is_extended,
-    plugin::Plugin,
+    messages::{
+        ContainerAllocateResponse, DevicePluginOptions, HEALTHY, ListAndWatchResponse, RegisterRequest,
+        VERSION,
+    },
+    name::is_extended_resource_name,
+    plugin::DevicePluginClient,
     registration,
+    selection::{DeviceInfo, select_devices},
 };
 use crate::pod::quantity;
 use crate::pod::spec::{extended_requests, pod_ref};
@@ -28,14 +31,14 @@ use crate::seam::ContainerConfig;
 use crate::volumes::blocking;
 use crate::{Error, Result, seam};
 
-/// Where it is written down who has what, so that another kubelet knows.
-const FILE: &str = "devices.json";
-/// Between two attempts to listen for plugins.
-const RETRY: Duration = Duration::from_secs(10);
+/// The checkpoint file that persists device allocations across kubelet restarts.
+const CHECKPOINT_FILE: &str = "devices.json";
+/// The delay before retrying to listen for plugin registrations.
+const RETRY_DELAY: Duration = Duration::from_secs(10);
 
-/// What a container got from one plugin.
+/// The devices that one plugin allocated to a container, with the settings needed to use them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Grant {
+pub(crate) struct DeviceAllocation {
     pub(super) resource: String,
     pub(super) ids: Vec<String>,
     envs: Vec<(String, String)>,
@@ -44,20 +47,25 @@ pub(crate) struct Grant {
     #[serde(default)]
     cdi_devices: Vec<String>,
     annotations: BTreeMap<String, String>,
-    /// Whether its plugin has to hear of every start.
+    /// Whether the plugin requires a `PreStartContainer` call before every container start.
     #[serde(default)]
     pre_start: bool,
 }
 
-impl Grant {
-    fn new(resource: &str, ids: Vec<String>, from: Allocation, options: Options) -> Self {
+impl DeviceAllocation {
+    fn new(
+        resource: &str,
+        ids: Vec<String>,
+        from: ContainerAllocateResponse,
+        options: DevicePluginOptions,
+    ) -> Self {
         let mount = |mount: super::messages::Mount| seam::Mount {
             host_path: mount.host_path.into(),
             container_path: mount.container_path.into(),
             read_only: mount.read_only,
             ..seam::Mount::default()
         };
-        let device = |device: super::messages::DeviceNode| seam::Device {
+        let device = |device: super::messages::DeviceSpec| seam::Device {
             host_path: device.host_path.into(),
             container_path: device.container_path.into(),
             permissions: device.permissions,
@@ -76,9 +84,11 @@ impl Grant {
         }
     }
 
-    /// Adds what was got to a container. What the container says itself counts more, and so do the kubelet's own notes.
+    /// Adds the allocation to a container's configuration. Existing environment variables and annotations
+    /// take precedence.
     pub(crate) fn apply(&self, config: &mut ContainerConfig) {
-        let is_new = |(name, _): &&(String, String)| !config.envs.iter().any(|(known, _)| known == name);
+        let is_new =
+            |(name, _): &&(String, String)| !config.envs.iter().any(|(existing, _)| existing == name);
         let envs: Vec<_> = self.envs.iter().filter(is_new).cloned().collect();
         config.envs.extend(envs);
         config.mounts.extend(self.mounts.clone());
@@ -90,176 +100,182 @@ impl Grant {
     }
 }
 
-/// A resource that a plugin has, or had.
+/// The state of a resource that a device plugin provides or once provided.
 #[derive(Debug, Default)]
-pub(super) struct Known {
-    pub(super) devices: BTreeMap<String, Device>,
-    plugin: Option<(Plugin, Options)>,
-    /// Which registration this is of: an older one says nothing any more.
-    registration: u64,
-    /// The task that follows the plugin's list.
-    _following: Option<AbortOnDropHandle<()>>,
+pub(super) struct PluginResource {
+    pub(super) devices: BTreeMap<String, DeviceInfo>,
+    plugin: Option<(DevicePluginClient, DevicePluginOptions)>,
+    /// The generation of the current registration. Updates from older registrations are ignored.
+    generation: u64,
+    /// The task that consumes the plugin's `ListAndWatch` stream.
+    _watch_task: Option<AbortOnDropHandle<()>>,
 }
 
-/// What containers have, by pod and container.
-pub(super) type Grants = BTreeMap<String, BTreeMap<String, Vec<Grant>>>;
+/// Device allocations by pod UID and container name.
+pub(super) type PodDevices = BTreeMap<String, BTreeMap<String, Vec<DeviceAllocation>>>;
 
-/// What is written down.
+/// The contents of the device checkpoint file.
 #[derive(Debug, Default, Serialize, Deserialize)]
-struct Saved {
+struct DeviceCheckpoint {
     resources: Vec<String>,
-    grants: Grants,
+    grants: PodDevices,
 }
 
 #[derive(Debug, Default)]
-pub(super) struct State {
-    pub(super) resources: BTreeMap<String, Known>,
-    pub(super) grants: Grants,
+pub(super) struct DeviceManagerState {
+    pub(super) resources: BTreeMap<String, PluginResource>,
+    pub(super) allocations: PodDevices,
 }
 
-/// The devices of a node.
+/// Manages a node's device plugins and their allocations to containers.
 #[derive(Debug)]
-pub(crate) struct Devices {
-    folder: PathBuf,
-    pub(super) state: Mutex<State>,
-    /// Taken while a pod gets devices, so that nobody else gets the same, and while the file is written.
-    turn: tokio::sync::Mutex<()>,
+pub(crate) struct DeviceManager {
+    dir: PathBuf,
+    pub(super) state: Mutex<DeviceManagerState>,
+    /// Held while allocating devices to a pod, so that no device is allocated twice, and while writing the
+    /// checkpoint.
+    allocation_lock: tokio::sync::Mutex<()>,
     changed: watch::Sender<()>,
 }
 
-impl Devices {
-    /// Those in the kubelet's folder `root`, with what is known from before.
+impl DeviceManager {
+    /// Creates the device manager for the kubelet's `root` directory, restoring allocations from the checkpoint.
     pub(crate) fn open(root: &Path) -> Self {
-        let folder = root.join("device-plugins");
-        let saved = read_json::<Saved>(&folder.join(FILE)).unwrap_or_else(|error| {
+        let dir = root.join("device-plugins");
+        let saved = read_json::<DeviceCheckpoint>(&dir.join(CHECKPOINT_FILE)).unwrap_or_else(|error| {
             tracing::error!(%error, "failed to read the device checkpoint");
             None
         });
         let saved = saved.unwrap_or_default();
-        let resources = saved.resources.into_iter().map(|name| (name, Known::default())).collect();
-        let state = Mutex::new(State { resources, grants: saved.grants });
-        Self { folder, state, turn: tokio::sync::Mutex::default(), changed: watch::Sender::new(()) }
+        let resources = saved.resources.into_iter().map(|name| (name, PluginResource::default())).collect();
+        let state = Mutex::new(DeviceManagerState { resources, allocations: saved.grants });
+        Self { dir, state, allocation_lock: tokio::sync::Mutex::default(), changed: watch::Sender::new(()) }
     }
 
-    /// Lets plugins register. Does not return.
+    /// Serves device plugin registrations. Never returns.
     pub(crate) async fn serve(self: &Arc<Self>) {
         loop {
             match self.listen().await {
                 Ok(listener) => registration::serve(self, listener).await,
                 Err(error) => tracing::warn!(%error, "failed to listen for device plugin registrations"),
             }
-            // The disk may have been full.
-            tokio::time::sleep(RETRY).await;
+            // Retry, because the failure may be temporary, such as a full disk.
+            tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 
     async fn listen(&self) -> Result<UnixListener> {
-        let folder = self.folder.clone();
-        let make = move || {
-            std::fs::create_dir_all(&folder).map_err(Error::io(format!("create {}", folder.display())))
-        };
+        let dir = self.dir.clone();
+        let make =
+            move || std::fs::create_dir_all(&dir).map_err(Error::io(format!("create {}", dir.display())));
         blocking(make).await?;
-        registration::listen(&self.folder)
+        registration::listen(&self.dir)
     }
 
-    /// Changes whenever there are more or fewer devices.
+    /// Subscribes to changes of the devices or their health.
     pub(crate) fn changes(&self) -> watch::Receiver<()> {
         self.changed.subscribe()
     }
 
-    /// How many devices of each resource there are, and how many of them can be used.
-    pub(crate) fn amounts(&self) -> BTreeMap<String, [usize; 2]> {
-        let count = |known: &Known| {
-            let healthy = known.devices.values().filter(|device| device.is_healthy).count();
-            [known.devices.len(), healthy]
+    /// Returns the total and healthy device counts of each resource.
+    pub(crate) fn device_counts(&self) -> BTreeMap<String, [usize; 2]> {
+        let count = |entry: &PluginResource| {
+            let healthy = entry.devices.values().filter(|device| device.is_healthy).count();
+            [entry.devices.len(), healthy]
         };
-        self.state.lock().resources.iter().map(|(name, known)| (name.clone(), count(known))).collect()
+        self.state.lock().resources.iter().map(|(name, entry)| (name.clone(), count(entry))).collect()
     }
 
-    /// Takes a plugin, and follows its devices from now on.
-    pub(super) async fn register(self: &Arc<Self>, request: Register) -> Result<()> {
-        let Register { version, endpoint, resource, options } = request;
+    /// Handles a plugin's `Register` request, and starts watching its devices.
+    pub(super) async fn register(self: &Arc<Self>, request: RegisterRequest) -> Result<()> {
+        let RegisterRequest { version, endpoint, resource, options } = request;
         if version != VERSION {
             return Err(Error::Invalid(format!(
                 "requested API version {version:?} is not supported by kubelet. Supported version is {VERSION:?}"
             )));
         }
-        if !is_extended(&resource) {
+        if !is_extended_resource_name(&resource) {
             return Err(Error::Invalid(format!("the ResourceName {resource:?} is invalid")));
         }
-        // A plugin has its socket beside the agent's, and nowhere else.
+        // A plugin's socket must be in the same directory as the kubelet's.
         if endpoint.is_empty() || endpoint.contains('/') || endpoint == registration::SOCKET {
             return Err(Error::Invalid(format!("the endpoint {endpoint:?} is not the name of a socket")));
         }
-        let plugin = Plugin::connect(&self.folder.join(&endpoint)).await?;
-        self.take(resource, &plugin, options.unwrap_or_default());
+        let plugin = DevicePluginClient::connect(&self.dir.join(&endpoint)).await?;
+        self.add_plugin(resource, &plugin, options.unwrap_or_default());
         Ok(())
     }
 
-    pub(super) fn take(self: &Arc<Self>, resource: String, plugin: &Plugin, options: Options) {
+    pub(super) fn add_plugin(
+        self: &Arc<Self>,
+        resource: String,
+        plugin: &DevicePluginClient,
+        options: DevicePluginOptions,
+    ) {
         tracing::info!(resource, "device plugin registered");
         {
             let mut state = self.state.lock();
-            let known = state.resources.entry(resource.clone()).or_default();
-            known.plugin = Some((plugin.clone(), options));
-            known.registration += 1;
-            let following = follow(Arc::downgrade(self), resource, known.registration, plugin.clone());
-            known._following = Some(AbortOnDropHandle::new(tokio::spawn(following)));
+            let entry = state.resources.entry(resource.clone()).or_default();
+            entry.plugin = Some((plugin.clone(), options));
+            entry.generation += 1;
+            let watch_task = watch_devices(Arc::downgrade(self), resource, entry.generation, plugin.clone());
+            entry._watch_task = Some(AbortOnDropHandle::new(tokio::spawn(watch_task)));
         }
-        // The plugin does not wait until others have answered.
-        self.note();
+        // Write the checkpoint in the background, so that registration does not wait for allocations in progress.
+        self.save_in_background();
     }
 
-    /// Takes a plugin's list; `None` when the plugin has ended, whose devices can't be used then.
-    fn update(&self, resource: &str, registration: u64, list: Option<DeviceList>) {
+    /// Applies a plugin's device list. `None` means that the plugin has disconnected, which marks its devices
+    /// unhealthy.
+    fn update(&self, resource: &str, registration: u64, list: Option<ListAndWatchResponse>) {
         let mut state = self.state.lock();
-        let known = state.resources.get_mut(resource).filter(|known| known.registration == registration);
-        let Some(known) = known else { return };
-        let before = known.devices.clone();
+        let entry = state.resources.get_mut(resource).filter(|entry| entry.generation == registration);
+        let Some(entry) = entry else { return };
+        let before = entry.devices.clone();
         match list {
-            Some(list) => known.devices = devices(list),
+            Some(list) => entry.devices = devices_from_list(list),
             None => {
-                known.plugin = None;
-                known.devices.values_mut().for_each(|device| device.is_healthy = false);
+                entry.plugin = None;
+                entry.devices.values_mut().for_each(|device| device.is_healthy = false);
             }
         }
-        if known.devices != before {
+        if entry.devices != before {
             self.changed.send_replace(());
         }
     }
 
-    /// Gives a new pod the devices that it asks for. An error is why the node does not take it.
+    /// Allocates the devices that a new pod requests. An error is the reason for rejecting the pod.
     pub(crate) async fn admit(&self, pod: &Pod) -> Result<()> {
-        let wanted = self.wanted(pod);
-        if wanted.is_empty() {
+        let requests = self.device_requests(pod);
+        if requests.is_empty() {
             return Ok(());
         }
-        let _turn = self.turn.lock().await;
+        let _guard = self.allocation_lock.lock().await;
         let uid = pod_ref(pod).uid;
-        // It may have got some from an agent that ended before it could say so.
-        self.state.lock().grants.remove(&uid);
-        let mut grants = BTreeMap::<String, Vec<Grant>>::new();
+        // Discard any allocation from a previous kubelet that exited before it could report the pod's status.
+        self.state.lock().allocations.remove(&uid);
+        let mut grants = BTreeMap::<String, Vec<DeviceAllocation>>::new();
         let mut reusable = BTreeMap::<String, BTreeSet<String>>::new();
-        for (container, is_done_first, resource, size) in wanted {
+        for (container, is_regular_init, resource, size) in requests {
             let reusable = reusable.entry(resource.clone()).or_default();
             let grant = self.allocate(&resource, size, reusable, &grants).await?;
-            match is_done_first {
+            match is_regular_init {
                 true => reusable.extend(grant.ids.iter().cloned()),
                 false => reusable.retain(|id| !grant.ids.contains(id)),
             }
             grants.entry(container).or_default().push(grant);
         }
-        self.state.lock().grants.insert(uid.clone(), grants);
+        self.state.lock().allocations.insert(uid.clone(), grants);
         let saved = self.save().await;
         if saved.is_err() {
-            // The next agent would give them to others.
-            self.state.lock().grants.remove(&uid);
+            // Without a checkpoint, the next kubelet would allocate the same devices to other pods.
+            self.state.lock().allocations.remove(&uid);
         }
         saved
     }
 
-    /// Container, whether it ends before others start, resource and amount of everything that plugins have.
-    fn wanted(&self, pod: &Pod) -> Vec<(String, bool, String, usize)> {
+    /// Lists a pod's device plugin requests as `(container, is_regular_init_container, resource, count)`.
+    fn device_requests(&self, pod: &Pod) -> Vec<(String, bool, String, usize)> {
         let state = self.state.lock();
         let spec = pod.spec.iter();
         let containers = spec.flat_map(|spec| {
@@ -267,18 +283,19 @@ impl Devices {
             let init = init.map(|c| (c, c.restart_policy.as_deref() != Some("Always")));
             init.chain(spec.containers.iter().map(|c| (c, false)))
         });
-        let of = |(container, is_done_first): (&Container, bool)| {
+        let requests_of = |(container, is_regular_init): (&Container, bool)| {
             let limits = container.resources.iter().flat_map(|r| r.limits.iter().flatten());
             let is_claimed =
-                |name: &str| extended_requests(pod, container).any(|one| one.resource_name == name);
-            let known = limits.filter(|(name, _)| state.resources.contains_key(*name) && !is_claimed(name));
-            let wanted = known.filter_map(|(name, amount)| {
+                |name: &str| extended_requests(pod, container).any(|mapping| mapping.resource_name == name);
+            let plugin_limits =
+                limits.filter(|(name, _)| state.resources.contains_key(*name) && !is_claimed(name));
+            let requests = plugin_limits.filter_map(|(name, amount)| {
                 let size = usize::try_from(quantity::value(amount)).ok().filter(|size| *size > 0)?;
-                Some((container.name.clone(), is_done_first, name.clone(), size))
+                Some((container.name.clone(), is_regular_init, name.clone(), size))
             });
-            wanted.collect::<Vec<_>>()
+            requests.collect::<Vec<_>>()
         };
-        containers.flat_map(of).collect()
+        containers.flat_map(requests_of).collect()
     }
 
     async fn allocate(
@@ -286,105 +303,117 @@ impl Devices {
         resource: &str,
         size: usize,
         reusable: &BTreeSet<String>,
-        own: &BTreeMap<String, Vec<Grant>>,
-    ) -> Result<Grant> {
-        let (free, plugin) = self.free(resource, reusable, own);
-        let none = || {
+        own: &BTreeMap<String, Vec<DeviceAllocation>>,
+    ) -> Result<DeviceAllocation> {
+        let (free, plugin) = self.available_devices(resource, reusable, own);
+        let unavailable = || {
             let free = free.len();
             Error::Failed(format!(
                 "Allocate failed due to requested number of devices unavailable for {resource}. Requested: {size}, Available: {free}, which is unexpected"
             ))
         };
-        let (plugin, options) = plugin.ok_or_else(none)?;
-        let mut ids = choose(&free, reusable, size).ok_or_else(none)?;
-        if options.prefers && reusable.is_empty() {
-            let preferred = plugin.prefer(free.keys().cloned().collect(), size).await?;
+        let (plugin, options) = plugin.ok_or_else(unavailable)?;
+        let mut ids = select_devices(&free, reusable, size).ok_or_else(unavailable)?;
+        if options.get_preferred_allocation_available && reusable.is_empty() {
+            let preferred = plugin.preferred_allocation(free.keys().cloned().collect(), size).await?;
             let are_free = preferred.iter().collect::<BTreeSet<_>>().len() == size
                 && preferred.iter().all(|id| free.contains_key(id));
             ids = if are_free { preferred } else { ids };
         }
         let allocation = plugin.allocate(ids.clone()).await;
-        let refused =
+        let allocate_failed =
             |error: Error| Error::Failed(format!("Allocate failed due to {error}, which is unexpected"));
-        Ok(Grant::new(resource, ids, allocation.map_err(refused)?, options))
+        Ok(DeviceAllocation::new(resource, ids, allocation.map_err(allocate_failed)?, options))
     }
 
-    /// The healthy devices that nobody has, or only an init container of the same pod.
-    fn free(
+    /// Returns the healthy devices that are unallocated or reusable from the same pod's init containers, and
+    /// the resource's plugin.
+    fn available_devices(
         &self,
         resource: &str,
         reusable: &BTreeSet<String>,
-        own: &BTreeMap<String, Vec<Grant>>,
-    ) -> (BTreeMap<String, Device>, Option<(Plugin, Options)>) {
+        own: &BTreeMap<String, Vec<DeviceAllocation>>,
+    ) -> (BTreeMap<String, DeviceInfo>, Option<(DevicePluginClient, DevicePluginOptions)>) {
         let state = self.state.lock();
-        let Some(known) = state.resources.get(resource) else { return Default::default() };
-        let all = state.grants.values().chain([own]).flat_map(BTreeMap::values).flatten();
+        let Some(entry) = state.resources.get(resource) else { return Default::default() };
+        let all = state.allocations.values().chain([own]).flat_map(BTreeMap::values).flatten();
         let taken: BTreeSet<&String> =
             all.filter(|grant| grant.resource == resource).flat_map(|grant| &grant.ids).collect();
-        let is_free = |(id, device): &(&String, &Device)| {
+        let is_free = |(id, device): &(&String, &DeviceInfo)| {
             device.is_healthy && (!taken.contains(id) || reusable.contains(*id))
         };
-        let free = known.devices.iter().filter(is_free).map(|(id, device)| (id.clone(), device.clone()));
-        (free.collect(), known.plugin.clone())
+        let free = entry.devices.iter().filter(is_free).map(|(id, device)| (id.clone(), device.clone()));
+        (free.collect(), entry.plugin.clone())
     }
 
-    /// Whether a pod has to wait for devices of pods that are no more: `lives` says which are.
-    pub(crate) fn are_held(&self, pod: &Pod, lives: impl Fn(&str) -> bool) -> bool {
-        // What is needed before the pod's containers run, and while they do: they get what an init container had.
+    /// Returns whether a pod must wait for devices held by deleted or terminal pods. `is_active` reports
+    /// whether a pod is still active.
+    pub(crate) fn is_blocked_by_terminating_pods(&self, pod: &Pod, is_active: impl Fn(&str) -> bool) -> bool {
+        // Count the devices needed by init containers and by app containers separately, because app
+        // containers reuse those of init containers.
         let mut amounts = BTreeMap::<String, [usize; 2]>::new();
-        for (_, is_done_first, resource, size) in self.wanted(pod) {
+        for (_, is_regular_init, resource, size) in self.device_requests(pod) {
             let [before, while_running] = amounts.entry(resource).or_default();
-            match is_done_first {
+            match is_regular_init {
                 true => *before = size.max(*before),
                 false => *while_running += size,
             }
         }
         let is_held = |resource: &str| {
             let state = self.state.lock();
-            let has_some = |grants: &BTreeMap<String, Vec<Grant>>| {
+            let has_some = |grants: &BTreeMap<String, Vec<DeviceAllocation>>| {
                 grants.values().flatten().any(|grant| grant.resource == resource)
             };
-            state.grants.iter().any(|(uid, grants)| has_some(grants) && !lives(uid))
+            state.allocations.iter().any(|(uid, grants)| has_some(grants) && !is_active(uid))
         };
         amounts.into_iter().any(|(resource, [before, while_running])| {
-            let (free, _) = self.free(&resource, &BTreeSet::new(), &BTreeMap::new());
+            let (free, _) = self.available_devices(&resource, &BTreeSet::new(), &BTreeMap::new());
             free.len() < before.max(while_running) && is_held(&resource)
         })
     }
 
-    /// Takes back what a pod had that is over.
-    pub(crate) fn take_back(self: &Arc<Self>, pod_uid: &str) {
-        let taken = self.state.lock().grants.remove(pod_uid);
+    /// Releases the devices of a terminated pod.
+    pub(crate) fn release(self: &Arc<Self>, pod_uid: &str) {
+        let taken = self.state.lock().allocations.remove(pod_uid);
         if taken.is_some() {
-            self.note();
+            self.save_in_background();
         }
     }
 
-    /// Takes back what pods had that do not exist any more.
+    /// Releases the devices of pods that no longer exist.
     pub(crate) fn retain(self: &Arc<Self>, exists: impl Fn(&str) -> bool) {
         let mut state = self.state.lock();
-        let before = state.grants.len();
-        state.grants.retain(|uid, _| exists(uid));
-        if state.grants.len() != before {
-            self.note();
+        let before = state.allocations.len();
+        state.allocations.retain(|uid, _| exists(uid));
+        if state.allocations.len() != before {
+            self.save_in_background();
         }
     }
 
-    /// What a container got. Plugins that want to know of every start hear of this one.
-    pub(crate) async fn granted(&self, pod_uid: &str, container: &str) -> Result<Vec<Grant>> {
-        let (grants, asking) = {
+    /// Returns a container's device allocations, after calling `PreStartContainer` on the plugins that require it.
+    pub(crate) async fn prepare_container_start(
+        &self,
+        pod_uid: &str,
+        container: &str,
+    ) -> Result<Vec<DeviceAllocation>> {
+        let (grants, pre_start_calls) = {
             let state = self.state.lock();
-            let grants =
-                state.grants.get(pod_uid).and_then(|pod| pod.get(container)).cloned().unwrap_or_default();
-            let asks = |grant: &Grant| {
-                let plugin = state.resources.get(&grant.resource).and_then(|known| known.plugin.clone());
-                let asks = plugin.as_ref().map_or(grant.pre_start, |(_, options)| options.pre_start_required);
-                asks.then(|| (grant.resource.clone(), plugin, grant.ids.clone()))
+            let grants = state
+                .allocations
+                .get(pod_uid)
+                .and_then(|pod| pod.get(container))
+                .cloned()
+                .unwrap_or_default();
+            let needs_pre_start = |grant: &DeviceAllocation| {
+                let plugin = state.resources.get(&grant.resource).and_then(|entry| entry.plugin.clone());
+                let needs_pre_start =
+                    plugin.as_ref().map_or(grant.pre_start, |(_, options)| options.pre_start_required);
+                needs_pre_start.then(|| (grant.resource.clone(), plugin, grant.ids.clone()))
             };
-            let asking: Vec<_> = grants.iter().filter_map(asks).collect();
-            (grants, asking)
+            let pre_start_calls: Vec<_> = grants.iter().filter_map(needs_pre_start).collect();
+            (grants, pre_start_calls)
         };
-        for (resource, plugin, ids) in asking {
+        for (resource, plugin, ids) in pre_start_calls {
             let gone = || Error::Unavailable { what: "device plugin", reason: format!("of {resource}") };
             let (plugin, _) = plugin.ok_or_else(gone)?;
             plugin.pre_start(ids).await?;
@@ -392,12 +421,12 @@ impl Devices {
         Ok(grants)
     }
 
-    /// Writes down who has what as soon as nobody gets anything.
-    fn note(self: &Arc<Self>) {
-        let me = Arc::clone(self);
+    /// Writes the checkpoint in the background, once no allocation is in progress.
+    fn save_in_background(self: &Arc<Self>) {
+        let this = Arc::clone(self);
         tokio::spawn(async move {
-            let _turn = me.turn.lock().await;
-            if let Err(error) = me.save().await {
+            let _guard = this.allocation_lock.lock().await;
+            if let Err(error) = this.save().await {
                 tracing::warn!(%error, "failed to write the device checkpoint: allocations will be lost on restart");
             }
         });
@@ -406,22 +435,30 @@ impl Devices {
     async fn save(&self) -> Result<()> {
         let saved = {
             let state = self.state.lock();
-            Saved { resources: state.resources.keys().cloned().collect(), grants: state.grants.clone() }
+            DeviceCheckpoint {
+                resources: state.resources.keys().cloned().collect(),
+                grants: state.allocations.clone(),
+            }
         };
-        let path = self.folder.join(FILE);
+        let path = self.dir.join(CHECKPOINT_FILE);
         let write = move || write_json(&path, &saved).map_err(Error::io(format!("write {}", path.display())));
         blocking(write).await
     }
 }
 
-/// Follows a plugin's list until the plugin ends, another one takes its place, or nobody asks any more.
-async fn follow(owner: Weak<Devices>, resource: String, registration: u64, plugin: Plugin) {
+/// Consumes a plugin's `ListAndWatch` stream until the plugin disconnects, is replaced, or the manager is dropped.
+async fn watch_devices(
+    owner: Weak<DeviceManager>,
+    resource: String,
+    registration: u64,
+    plugin: DevicePluginClient,
+) {
     let update = |list| {
         if let Some(owner) = owner.upgrade() {
             owner.update(&resource, registration, list);
         }
     };
-    match plugin.list().await {
+    match plugin.list_and_watch().await {
         Ok(mut lists) => {
             while let Some(Ok(list)) = lists.next().await {
                 update(Some(list));
@@ -433,11 +470,11 @@ async fn follow(owner: Weak<Devices>, resource: String, registration: u64, plugi
     update(None);
 }
 
-fn devices(list: DeviceList) -> BTreeMap<String, Device> {
+fn devices_from_list(list: ListAndWatchResponse) -> BTreeMap<String, DeviceInfo> {
     let device = |device: super::messages::Device| {
         let nodes =
             device.topology.into_iter().flat_map(|topology| topology.nodes).map(|node| node.id).collect();
-        (device.id, Device { is_healthy: device.health == HEALTHY, nodes })
+        (device.id, DeviceInfo { is_healthy: device.health == HEALTHY, numa_nodes: nodes })
     };
     list.devices.into_iter().map(device).collect()
 }

@@ -1,38 +1,38 @@
-//! The messages of the protocol, as far as they are used here.
+//! The subset of the device plugin API's protobuf messages that the kubelet uses.
 
 use std::collections::HashMap;
 
-/// The version that this kubelet speaks.
+/// The device plugin API version that the kubelet supports.
 pub(super) const VERSION: &str = "v1beta1";
-/// What a device is that can be used.
+/// The `health` value of a usable device.
 pub(super) const HEALTHY: &str = "Healthy";
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Empty {}
 
 #[derive(Clone, Copy, PartialEq, prost::Message)]
-pub(super) struct Options {
+pub(super) struct DevicePluginOptions {
     #[prost(bool, tag = "1")]
     pub(super) pre_start_required: bool,
     #[prost(bool, tag = "2")]
-    pub(super) prefers: bool,
+    pub(super) get_preferred_allocation_available: bool,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct Register {
+pub(super) struct RegisterRequest {
     #[prost(string, tag = "1")]
     pub(super) version: String,
-    /// The name of the plugin's socket beside the kubelet's.
+    /// The name of the plugin's socket, in the same directory as the kubelet's.
     #[prost(string, tag = "2")]
     pub(super) endpoint: String,
     #[prost(string, tag = "3")]
     pub(super) resource: String,
     #[prost(message, optional, tag = "4")]
-    pub(super) options: Option<Options>,
+    pub(super) options: Option<DevicePluginOptions>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct DeviceList {
+pub(super) struct ListAndWatchResponse {
     #[prost(message, repeated, tag = "1")]
     pub(super) devices: Vec<Device>,
 }
@@ -44,11 +44,11 @@ pub(super) struct Device {
     #[prost(string, tag = "2")]
     pub(super) health: String,
     #[prost(message, optional, tag = "3")]
-    pub(super) topology: Option<Topology>,
+    pub(super) topology: Option<TopologyInfo>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct Topology {
+pub(super) struct TopologyInfo {
     #[prost(message, repeated, tag = "1")]
     pub(super) nodes: Vec<NumaNode>,
 }
@@ -59,27 +59,27 @@ pub(super) struct NumaNode {
     pub(super) id: i64,
 }
 
-/// Device ids, one list for each container.
+/// One list of device IDs per container. Serves as both `AllocateRequest` and `PreferredAllocationResponse`.
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct Ids {
+pub(super) struct ContainerDeviceIds {
     #[prost(message, repeated, tag = "1")]
-    pub(super) containers: Vec<IdList>,
+    pub(super) containers: Vec<DeviceIds>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct IdList {
+pub(super) struct DeviceIds {
     #[prost(string, repeated, tag = "1")]
     pub(super) ids: Vec<String>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct Preferences {
+pub(super) struct PreferredAllocationRequest {
     #[prost(message, repeated, tag = "1")]
-    pub(super) containers: Vec<Preference>,
+    pub(super) containers: Vec<ContainerPreferredAllocationRequest>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct Preference {
+pub(super) struct ContainerPreferredAllocationRequest {
     #[prost(string, repeated, tag = "1")]
     pub(super) available: Vec<String>,
     #[prost(string, repeated, tag = "2")]
@@ -89,22 +89,22 @@ pub(super) struct Preference {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct Allocated {
+pub(super) struct AllocateResponse {
     #[prost(message, repeated, tag = "1")]
-    pub(super) containers: Vec<Allocation>,
+    pub(super) containers: Vec<ContainerAllocateResponse>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct Allocation {
+pub(super) struct ContainerAllocateResponse {
     #[prost(map = "string, string", tag = "1")]
     pub(super) envs: HashMap<String, String>,
     #[prost(message, repeated, tag = "2")]
     pub(super) mounts: Vec<Mount>,
     #[prost(message, repeated, tag = "3")]
-    pub(super) devices: Vec<DeviceNode>,
+    pub(super) devices: Vec<DeviceSpec>,
     #[prost(map = "string, string", tag = "4")]
     pub(super) annotations: HashMap<String, String>,
-    /// Names of the Container Device Interface.
+    /// CDI (Container Device Interface) device names.
     #[prost(message, repeated, tag = "5")]
     pub(super) cdi_devices: Vec<CdiDevice>,
 }
@@ -120,7 +120,7 @@ pub(super) struct Mount {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct DeviceNode {
+pub(super) struct DeviceSpec {
     #[prost(string, tag = "1")]
     pub(super) container_path: String,
     #[prost(string, tag = "2")]

@@ -1,20 +1,23 @@
-//! Devices that plugins of the node give to containers, by upstream's protocol `v1beta1`.
+//! Allocates devices to containers through the device plugin API `v1beta1`.
 //!
-//! A plugin registers on a socket in the kubelet's folder, or is found in the folder of [`plugins`](crate::plugins), and lists its devices from then on; the node tells how many there are. A new pod gets those
-//! that it asks for when the node takes it, from one NUMA node where that has enough, and keeps them over restarts of containers and of the kubelet.
+//! A plugin registers on a socket in the kubelet's root directory, or is discovered by the
+//! [`plugins`](crate::plugins) watcher. It then streams its device list, and the node reports the counts as
+//! extended resources. A new pod is allocated its devices at admission, from a single NUMA node if one has
+//! enough, and keeps them across container and kubelet restarts.
 //!
-//! `messages` are the protocol's, `name` says what resources may be called, `plugin` speaks to a plugin, `registration` listens; `choice` picks
-//! devices, `manager` remembers whose they are, and `view` tells others.
+//! `messages` holds the protobuf types, `name` validates resource names, `plugin` is the gRPC client, and
+//! `registration` is the registration server. `selection` picks devices, `manager` tracks allocations, and
+//! `view` exposes them to other components.
 
-mod choice;
 mod manager;
 mod messages;
 mod name;
 mod plugin;
 mod registration;
+mod selection;
 #[cfg(test)]
 mod tests;
 mod view;
 
-pub(crate) use manager::Devices;
-pub(crate) use view::View;
+pub(crate) use manager::DeviceManager;
+pub(crate) use view::DeviceView;

@@ -1,4 +1,4 @@
-//! A registered device plugin.
+//! A gRPC client for a registered device plugin.
 
 use std::{path::Path, time::Duration};
 
@@ -13,87 +13,99 @@ use tonic::{
 use tonic_prost::ProstCodec;
 
 use super::messages::{
-    Allocated, Allocation, DeviceList, Empty, IdList, Ids, Options, Preference, Preferences,
+    AllocateResponse, ContainerAllocateResponse, ContainerDeviceIds, ContainerPreferredAllocationRequest,
+    DeviceIds, DevicePluginOptions, Empty, ListAndWatchResponse, PreferredAllocationRequest,
 };
 use crate::{Error, Result};
 
-/// How long a plugin may take to answer.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// The timeout for connecting to a device plugin and for each unary call.
+const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Clone)]
-pub(super) struct Plugin(Grpc<Channel>);
+pub(super) struct DevicePluginClient(Grpc<Channel>);
 
-fn failed(status: &Status) -> Error {
+fn status_to_error(status: &Status) -> Error {
     Error::Failed(format!("device plugin: {}", status.message()))
 }
 
-impl Plugin {
-    /// Connects to the socket that a plugin listens on.
+impl DevicePluginClient {
+    /// Connects to a device plugin's socket.
     pub(super) async fn connect(socket: &Path) -> Result<Self> {
         let path = socket.to_owned();
         let connector = tower::service_fn(move |_: Uri| {
             let path = path.clone();
             async move { UnixStream::connect(path).await.map(TokioIo::new) }
         });
-        let endpoint = Endpoint::from_static("http://localhost").connect_timeout(PATIENCE);
+        let endpoint = Endpoint::from_static("http://localhost").connect_timeout(CALL_TIMEOUT);
         let channel = endpoint.connect_with_connector(connector).await.map_err(|error| {
             Error::Unavailable { what: "device plugin", reason: format!("{}: {error}", socket.display()) }
         })?;
         Ok(Self(Grpc::new(channel)))
     }
 
-    async fn ask<Q, A>(&self, method: &'static str, question: Q) -> Result<A>
+    async fn call<Q, A>(&self, method: &'static str, request: Q) -> Result<A>
     where
         Q: prost::Message + Send + Sync + 'static,
         A: prost::Message + Default + Send + Sync + 'static,
     {
         let mut grpc = self.0.clone();
-        let answer = async {
+        let response = async {
             grpc.ready().await.map_err(|error| Error::Failed(format!("device plugin: {error}")))?;
             let (path, codec) = (PathAndQuery::from_static(method), ProstCodec::<Q, A>::default());
-            grpc.unary(Request::new(question), path, codec).await.map_err(|status| failed(&status))
+            grpc.unary(Request::new(request), path, codec).await.map_err(|status| status_to_error(&status))
         };
-        let answer = tokio::time::timeout(PATIENCE, answer).await;
-        Ok(answer.map_err(|_| Error::Deadline(format!("device plugin {method}")))??.into_inner())
+        let response = tokio::time::timeout(CALL_TIMEOUT, response).await;
+        Ok(response.map_err(|_| Error::Deadline(format!("device plugin {method}")))??.into_inner())
     }
 
-    /// The plugin's devices, again whenever something about them changes.
-    pub(super) async fn list(&self) -> Result<Streaming<DeviceList>> {
+    /// Calls `ListAndWatch`, which streams the plugin's device list whenever it changes.
+    pub(super) async fn list_and_watch(&self) -> Result<Streaming<ListAndWatchResponse>> {
         let mut grpc = self.0.clone();
         grpc.ready().await.map_err(|error| Error::Failed(format!("device plugin: {error}")))?;
         let path = PathAndQuery::from_static("/v1beta1.DevicePlugin/ListAndWatch");
-        let codec = ProstCodec::<Empty, DeviceList>::default();
+        let codec = ProstCodec::<Empty, ListAndWatchResponse>::default();
         let stream = grpc.server_streaming(Request::new(Empty {}), path, codec).await;
-        Ok(stream.map_err(|status| failed(&status))?.into_inner())
+        Ok(stream.map_err(|status| status_to_error(&status))?.into_inner())
     }
 
-    /// What it wants to be asked.
-    pub(super) async fn options(&self) -> Result<Options> {
-        self.ask("/v1beta1.DevicePlugin/GetDevicePluginOptions", Empty {}).await
+    /// Calls `GetDevicePluginOptions`, which reports the optional calls that the plugin wants.
+    pub(super) async fn options(&self) -> Result<DevicePluginOptions> {
+        self.call("/v1beta1.DevicePlugin/GetDevicePluginOptions", Empty {}).await
     }
 
-    /// Which of the available devices the plugin would take.
-    pub(super) async fn prefer(&self, available: Vec<String>, size: usize) -> Result<Vec<String>> {
+    /// Calls `GetPreferredAllocation`, which returns the plugin's preferred choice among the available devices.
+    pub(super) async fn preferred_allocation(
+        &self,
+        available: Vec<String>,
+        size: usize,
+    ) -> Result<Vec<String>> {
         let size = i32::try_from(size).unwrap_or(i32::MAX);
-        let question =
-            Preferences { containers: vec![Preference { available, must_include: Vec::new(), size }] };
-        let answer: Ids = self.ask("/v1beta1.DevicePlugin/GetPreferredAllocation", question).await?;
-        Ok(answer.containers.into_iter().flat_map(|list| list.ids).collect())
+        let request = PreferredAllocationRequest {
+            containers: vec![ContainerPreferredAllocationRequest {
+                available,
+                must_include: Vec::new(),
+                size,
+            }],
+        };
+        let response: ContainerDeviceIds =
+            self.call("/v1beta1.DevicePlugin/GetPreferredAllocation", request).await?;
+        Ok(response.containers.into_iter().flat_map(|list| list.ids).collect())
     }
 
-    /// Takes devices for a container, and says what that needs besides.
-    pub(super) async fn allocate(&self, ids: Vec<String>) -> Result<Allocation> {
-        let question = Ids { containers: vec![IdList { ids }] };
-        let answer: Allocated = self.ask("/v1beta1.DevicePlugin/Allocate", question).await?;
-        answer
+    /// Calls `Allocate`, which returns the environment, mounts and device nodes that a container needs for
+    /// these devices.
+    pub(super) async fn allocate(&self, ids: Vec<String>) -> Result<ContainerAllocateResponse> {
+        let request = ContainerDeviceIds { containers: vec![DeviceIds { ids }] };
+        let response: AllocateResponse = self.call("/v1beta1.DevicePlugin/Allocate", request).await?;
+        response
             .containers
             .into_iter()
             .next()
             .ok_or_else(|| Error::Failed("device plugin: no allocation".to_owned()))
     }
 
-    /// A container with these devices is about to start.
+    /// Calls `PreStartContainer` before a container with these devices starts.
     pub(super) async fn pre_start(&self, ids: Vec<String>) -> Result<()> {
-        self.ask("/v1beta1.DevicePlugin/PreStartContainer", IdList { ids }).await.map(|_: Empty| ())
+        self.call("/v1beta1.DevicePlugin/PreStartContainer", DeviceIds { ids }).await.map(|_: Empty| ())
     }
 }

@@ -1,4 +1,4 @@
-//! The socket that plugins register on.
+//! The gRPC server on which device plugins register.
 
 use std::{os::unix::fs::FileTypeExt, path::Path, sync::Arc};
 
@@ -8,44 +8,44 @@ use tokio::net::UnixListener;
 use tonic::{Status, body::Body};
 
 use super::{
-    manager::Devices,
-    messages::{Empty, Register, VERSION},
-    name::is_extended,
-    plugin::Plugin,
+    manager::DeviceManager,
+    messages::{Empty, RegisterRequest, VERSION},
+    name::is_extended_resource_name,
+    plugin::DevicePluginClient,
 };
 use crate::{
     Error, Result,
-    plugins::{Announced, Handler},
+    plugins::{DiscoveredPlugin, PluginHandler},
     rpc,
 };
 
-/// The socket's name, which plugins know.
+/// The well-known name of the kubelet's registration socket.
 pub(super) const SOCKET: &str = "kubelet.sock";
-const METHOD: &str = "/v1beta1.Registration/Register";
+const REGISTER_METHOD: &str = "/v1beta1.Registration/Register";
 
-/// Listens in `folder`, where plugins have their sockets too. These are removed: plugins watch either their own socket or ours, and register again
-/// when it goes.
-pub(super) fn listen(folder: &Path) -> Result<UnixListener> {
-    let entries = folder.read_dir().into_iter().flatten().flatten();
+/// Binds the registration socket in `dir`, after removing all sockets there, including the plugins'. Plugins
+/// watch either their own socket or the kubelet's, and register again when it is removed.
+pub(super) fn listen(dir: &Path) -> Result<UnixListener> {
+    let entries = dir.read_dir().into_iter().flatten().flatten();
     for socket in entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_socket())) {
         if let Err(error) = std::fs::remove_file(socket.path()) {
             tracing::warn!(socket = %socket.path().display(), %error, "failed to remove a device plugin's socket");
         }
     }
-    rpc::listen(&folder.join(SOCKET))
+    rpc::listen(&dir.join(SOCKET))
 }
 
-/// Answers plugins. Does not return.
-pub(super) async fn serve(devices: &Arc<Devices>, listener: UnixListener) {
+/// Serves registration requests. Never returns.
+pub(super) async fn serve(devices: &Arc<DeviceManager>, listener: UnixListener) {
     let devices = Arc::clone(devices);
-    rpc::serve(listener, move |request| answer(Arc::clone(&devices), request)).await;
+    rpc::serve(listener, move |request| handle(Arc::clone(&devices), request)).await;
 }
 
-async fn answer(devices: Arc<Devices>, request: http::Request<Incoming>) -> http::Response<Body> {
-    if request.uri().path() != METHOD {
+async fn handle(devices: Arc<DeviceManager>, request: http::Request<Incoming>) -> http::Response<Body> {
+    if request.uri().path() != REGISTER_METHOD {
         return Status::unimplemented("only Register is implemented").into_http();
     }
-    let register = move |register: Register| {
+    let register = move |register: RegisterRequest| {
         let devices = Arc::clone(&devices);
         async move {
             let registered = devices.register(register).await;
@@ -55,25 +55,25 @@ async fn answer(devices: Arc<Devices>, request: http::Request<Incoming>) -> http
     rpc::unary(request, register).await
 }
 
-/// Plugins that do not come to the socket and announce themselves as others do.
+/// Registers device plugins that are discovered by the plugin watcher instead of calling `Register`.
 #[async_trait]
-impl Handler for Arc<Devices> {
-    async fn register(&self, plugin: &Announced) -> Result<()> {
-        let Announced { name, endpoint, versions } = plugin;
+impl PluginHandler for Arc<DeviceManager> {
+    async fn register(&self, plugin: &DiscoveredPlugin) -> Result<()> {
+        let DiscoveredPlugin { name, endpoint, versions } = plugin;
         if !versions.iter().any(|version| version == VERSION) {
             let text =
                 format!("manager version, {VERSION}, is not among plugin supported versions {versions:?}");
             return Err(Error::Invalid(text));
         }
-        if !is_extended(name) {
+        if !is_extended_resource_name(name) {
             return Err(Error::Invalid(format!("the ResourceName {name:?} is invalid")));
         }
-        let plugin = Plugin::connect(endpoint).await?;
+        let plugin = DevicePluginClient::connect(endpoint).await?;
         let options = plugin.options().await?;
-        self.take(name.clone(), &plugin, options);
+        self.add_plugin(name.clone(), &plugin, options);
         Ok(())
     }
 
-    /// The end of its list has said that already.
-    fn remove(&self, _plugin: &Announced) {}
+    /// Does nothing, because the end of the `ListAndWatch` stream has already reported the disconnect.
+    fn deregister(&self, _plugin: &DiscoveredPlugin) {}
 }

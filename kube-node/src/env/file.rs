@@ -1,21 +1,22 @@
-//! Environment variables from files in a pod's volumes (`fileKeyRef`), whose lines are `NAME='value'`.
+//! Reads environment variables from files in a pod's volumes (`fileKeyRef`). Each entry has the form
+//! `NAME='value'`.
 
 use std::{collections::BTreeMap, io, path::Path};
 
 use k8s_openapi::api::core::v1::{Container, FileKeySelector};
-use kube_node_host::folder::Folder;
+use kube_node_host::safe_dir::SafeDir;
 
-use crate::{Error, Result, volumes::Mounted};
+use crate::{Error, Result, volumes::MountedVolumes};
 
-/// The longest file, in bytes. A container has written it.
-const LIMIT: usize = 1 << 20;
+/// The maximum size of an env file in bytes. The file is untrusted, because a container wrote it.
+const MAX_FILE_BYTES: usize = 1 << 20;
 
-/// The content of the files that exist, by volume and path.
-pub(crate) type Files = BTreeMap<(String, String), String>;
+/// The contents of the env files that exist, by volume name and path.
+pub(crate) type EnvFiles = BTreeMap<(String, String), String>;
 
-/// Reads the files that a container's variables name. Blocks.
-pub(crate) fn read_all(container: &Container, mounted: &Mounted) -> Result<Files> {
-    let mut files = Files::new();
+/// Reads the env files that a container's variables reference. Does blocking I/O.
+pub(crate) fn read_all(container: &Container, mounted: &MountedVolumes) -> Result<EnvFiles> {
+    let mut files = EnvFiles::new();
     let sources = container.env.iter().flatten().filter_map(|variable| variable.value_from.as_ref());
     for FileKeySelector { volume_name, path, .. } in sources.filter_map(|source| source.file_key_ref.as_ref())
     {
@@ -31,19 +32,21 @@ pub(crate) fn read_all(container: &Container, mounted: &Mounted) -> Result<Files
 }
 
 fn read(volume: &Path, path: &Path) -> io::Result<String> {
-    let volume = Folder::open(volume)?;
-    let size = usize::try_from(rustix::fs::fstat(volume.find(path)?)?.st_size).unwrap_or(usize::MAX);
-    let data = if size <= LIMIT { volume.read(path, size)? } else { None };
+    let volume = SafeDir::open(volume)?;
+    let size = usize::try_from(rustix::fs::fstat(volume.open_path(path)?)?.st_size).unwrap_or(usize::MAX);
+    let data = if size <= MAX_FILE_BYTES { volume.read(path, size)? } else { None };
     let data = data.ok_or_else(|| io::Error::other("not a regular file of at most 1 MiB"))?;
     Ok(String::from_utf8_lossy(&data).into_owned())
 }
 
-/// The value that a selector names; `None` for an optional one that is not there.
-pub(super) fn value(files: &Files, selector: &FileKeySelector) -> Result<Option<String>> {
+/// Returns the value that a `fileKeyRef` selects, or `None` if an optional key is missing.
+pub(super) fn value(files: &EnvFiles, selector: &FileKeySelector) -> Result<Option<String>> {
     let FileKeySelector { volume_name, path, key, optional } = selector;
     let text = files.get(&(volume_name.clone(), path.clone())).map_or("", String::as_str);
-    // No error quotes the file: it may hold secrets.
-    match find(text, key).map_err(|why| Error::Invalid(format!("cannot parse env file {path:?}: {why}")))? {
+    // Errors never quote the file's content, which may contain secrets.
+    match find_value(text, key)
+        .map_err(|reason| Error::Invalid(format!("cannot parse env file {path:?}: {reason}")))?
+    {
         None if *optional != Some(true) => {
             Err(Error::Invalid(format!("environment variable key {key:?} not found in file {path:?}")))
         }
@@ -51,8 +54,8 @@ pub(super) fn value(files: &Files, selector: &FileKeySelector) -> Result<Option<
     }
 }
 
-/// The first value of a key.
-fn find<'a>(mut text: &'a str, key: &str) -> Result<Option<&'a str>, &'static str> {
+/// Parses an env file up to the first entry for `key`, and returns its value.
+fn find_value<'a>(mut text: &'a str, key: &str) -> Result<Option<&'a str>, &'static str> {
     let first_line = |text: &'a str| text.split_once('\n').unwrap_or((text, ""));
     loop {
         text = text.trim_start();
@@ -83,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_are_literal_and_in_single_quotes() {
+    fn env_file_values_are_literal_and_single_quoted() {
         for (text, expected) in [
             ("# A='no'\n\n  A = 'x # $y' # why\n", Ok(Some("x # $y"))),
             ("B='1\nA=2'\nA='3\n4'", Ok(Some("3\n4"))),
@@ -95,15 +98,15 @@ mod tests {
             ("A='1", Err(())),
             ("A\n", Err(())),
         ] {
-            assert_eq!(find(text, "A").map_err(drop), expected, "{text}");
+            assert_eq!(find_value(text, "A").map_err(drop), expected, "{text}");
         }
     }
 
     #[test]
-    fn only_a_small_regular_file_in_the_volume_is_read() {
+    fn env_file_must_be_small_regular_file_inside_volume() {
         let (volume, other) = (tempfile::tempdir().unwrap(), tempfile::NamedTempFile::new().unwrap());
         std::fs::write(volume.path().join("env"), "A='1'").unwrap();
-        std::fs::write(volume.path().join("large"), vec![b'#'; LIMIT + 1]).unwrap();
+        std::fs::write(volume.path().join("large"), vec![b'#'; MAX_FILE_BYTES + 1]).unwrap();
         std::os::unix::fs::symlink(other.path(), volume.path().join("link")).unwrap();
         let read = |name: &str| read(volume.path(), Path::new(name)).ok();
         assert_eq!(["env", "large", "link", "none"].map(read), [Some("A='1'".to_owned()), None, None, None]);

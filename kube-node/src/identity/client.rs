@@ -6,14 +6,14 @@ use kube::client::Body;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::keeper::Keeper;
-use super::request::Purpose;
+use super::manager::CertificateManager;
+use super::request::CertificateKind;
 use super::{IdentityConfig, NodeCertificate};
 use crate::Result;
 
-/// Who a node is to the API server.
+/// The client certificate with which a node authenticates to the API server, rotated automatically.
 pub struct ClientIdentity {
-    keeper: Keeper<Client>,
+    manager: CertificateManager<Client>,
 }
 
 impl fmt::Debug for ClientIdentity {
@@ -23,52 +23,68 @@ impl fmt::Debug for ClientIdentity {
 }
 
 impl ClientIdentity {
-    /// The identity that the node has got before; none if there is none, or if it has ended. `connect` makes a client that shows a certificate.
+    /// Loads the node's stored client certificate. Returns `None` if there is none or it has expired.
+    /// `connect` builds a client that authenticates with a given certificate.
     ///
     /// # Errors
-    /// If the folder cannot be read, or no client can be made.
+    /// Fails if the certificate directory cannot be read or `connect` fails.
+    pub fn load(
+        config: &IdentityConfig,
+        connect: impl Fn(&NodeCertificate) -> kube::Result<Client> + Send + Sync + 'static,
+    ) -> Result<Option<Self>> {
+        let manager =
+            CertificateManager::open(CertificateKind::Client, config, move |new| Ok(connect(new)?))?;
+        Ok(manager.has_certificate().then_some(Self { manager }))
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `load`")]
     pub fn kept(
         config: &IdentityConfig,
         connect: impl Fn(&NodeCertificate) -> kube::Result<Client> + Send + Sync + 'static,
     ) -> Result<Option<Self>> {
-        let keeper = Keeper::open(Purpose::Client, config, move |new| Ok(connect(new)?))?;
-        Ok(keeper.has_one().then_some(Self { keeper }))
+        Self::load(config, connect)
     }
 
-    /// A new identity, asked for as `newcomer`: somebody with a bootstrap token, or the node itself. Waits until the request is answered.
+    /// Requests a new client certificate and waits until it is issued. `bootstrap_client` authenticates with
+    /// a bootstrap token or as the node itself.
     ///
     /// # Errors
-    /// [`Error::Api`](crate::Error::Api) if the cluster takes no request from this client, [`Error::Failed`](crate::Error::Failed) if somebody has
-    /// denied it, [`Error::Deadline`](crate::Error::Deadline) if nobody answers; else as [`ClientIdentity::kept`].
+    /// Returns [`Error::Api`](crate::Error::Api) if the API server rejects the CSR from this client,
+    /// [`Error::Failed`](crate::Error::Failed) if the CSR is denied, and
+    /// [`Error::Deadline`](crate::Error::Deadline) if no certificate is issued in time. Other errors are
+    /// those of [`ClientIdentity::load`].
     pub async fn request(
         config: &IdentityConfig,
-        newcomer: &Client,
+        bootstrap_client: &Client,
         connect: impl Fn(&NodeCertificate) -> kube::Result<Client> + Send + Sync + 'static,
     ) -> Result<Self> {
-        let mut keeper = Keeper::open(Purpose::Client, config, move |new| Ok(connect(new)?))?;
-        keeper.renew(newcomer).await?;
-        Ok(Self { keeper })
+        let mut manager =
+            CertificateManager::open(CertificateKind::Client, config, move |new| Ok(connect(new)?))?;
+        manager.renew(bootstrap_client).await?;
+        Ok(Self { manager })
     }
 
-    /// A client that shows the newest certificate with each new request. Requests that last, as watches do, end as who they began.
+    /// Returns a client that uses the latest certificate for each new request. Long-running requests such as
+    /// watches keep the certificate they started with.
     pub fn client(&self) -> Client {
-        let newest = self.keeper.used();
-        let service = tower::service_fn(move |request| send(newest.clone(), request));
+        let current = self.manager.current();
+        let service = tower::service_fn(move |request| send(current.clone(), request));
         Client::new(service, "default")
     }
 
-    /// Renews the certificate in time, until `shutdown`.
+    /// Rotates the certificate before it expires, until `shutdown` is cancelled.
     pub async fn run(self, shutdown: CancellationToken) {
         let client = self.client();
-        let _ = shutdown.run_until_cancelled(self.keeper.run(client)).await;
+        let _ = shutdown.run_until_cancelled(self.manager.run(client)).await;
     }
 }
 
 async fn send(
-    newest: watch::Receiver<Option<Client>>,
+    current: watch::Receiver<Option<Client>>,
     request: Request<Body>,
 ) -> kube::Result<http::Response<Body>> {
-    let client = newest.borrow().clone();
+    let client = current.borrow().clone();
     let client = client.ok_or_else(|| kube::Error::Service("the node has no certificate yet".into()))?;
     client.send(request).await
 }

@@ -1,4 +1,5 @@
-//! Token discovery: verifies the cluster-info ConfigMap by its bootstrap token signature and the hash of the CA's key.
+//! Token-based cluster discovery: verifies the cluster-info ConfigMap with its bootstrap token signature and
+//! the CA's public key hash.
 
 use std::collections::BTreeMap;
 
@@ -10,74 +11,75 @@ use serde_json::{Value, json};
 
 use super::{BootstrapToken, KeyHash};
 
-/// Where it is in the ConfigMap `kube-public/cluster-info`, and its signature by each token.
-const KUBECONFIG: &str = "kubeconfig";
-const SIGNATURE: &str = "jws-kubeconfig-";
+/// The key of the kubeconfig in the ConfigMap `kube-public/cluster-info`. Its signatures are stored under
+/// `SIGNATURE_KEY_PREFIX` plus the token ID.
+const KUBECONFIG_KEY: &str = "kubeconfig";
+const SIGNATURE_KEY_PREFIX: &str = "jws-kubeconfig-";
 
-/// Why token discovery failed to verify the cluster.
+/// The reason why token-based discovery failed to verify the cluster.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum DiscoveryError {
-    /// The cluster does not know the token, or no longer.
+    /// The ConfigMap has no signature for the token, which is unknown or has expired.
     #[error("bootstrap token {id:?} not found: it has expired, was deleted, or belongs to another cluster")]
     #[non_exhaustive]
     UnknownToken {
-        /// The token's id.
+        /// The bootstrap token's ID.
         id: String,
     },
-    /// Somebody else has signed, or the secret is mistyped.
+    /// The signature does not match: it was made with a different secret, or the token's secret is mistyped.
     #[error("bootstrap token {id:?} has a different secret in this cluster")]
     #[non_exhaustive]
     WrongSecret {
-        /// The token's id.
+        /// The bootstrap token's ID.
         id: String,
     },
-    /// The CA is not the one that was named.
+    /// The cluster's CA does not match the expected public key hash.
     #[error("the cluster's CA has the hash {found}, not {expected}")]
     #[non_exhaustive]
     WrongAuthority {
-        /// The hash that was given.
+        /// The expected public key hash.
         expected: KeyHash,
-        /// The hash of the CA's key.
+        /// The actual hash of the CA's public key.
         found: KeyHash,
     },
-    /// The cluster-info ConfigMap lacks something that a joining node needs.
+    /// The cluster-info ConfigMap lacks a field that a joining node needs.
     #[error("the cluster-info ConfigMap has no {0}")]
     Incomplete(&'static str),
 }
 
-/// The content of the cluster-info ConfigMap, for joining nodes.
+/// The content of the cluster-info ConfigMap, which joining nodes use to discover the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ClusterInfo {
-    /// The API server, as `https://HOST:PORT`.
+    /// The API server's URL, as `https://HOST:PORT`.
     pub server: String,
-    /// Its CA, PEM.
+    /// The API server's CA certificate in PEM format.
     pub ca_pem: String,
 }
 
 impl ClusterInfo {
-    /// What there is to publish.
+    /// Creates the cluster info from the API server's URL and CA certificate.
     pub fn new(server: impl Into<String>, ca_pem: impl Into<String>) -> Self {
         Self { server: server.into(), ca_pem: ca_pem.into() }
     }
 
-    /// The data of the ConfigMap, which a controller has to sign.
+    /// Returns the ConfigMap's data, which the bootstrap signer controller still has to sign.
     pub fn to_data(&self) -> Value {
         let cluster =
             json!({"certificate-authority-data": STANDARD.encode(&self.ca_pem), "server": self.server});
         let kubeconfig = json!({"apiVersion": "v1", "kind": "Config", "clusters": [{"name": "", "cluster": cluster}],
             "contexts": [], "current-context": "", "preferences": {}, "users": []});
-        json!({KUBECONFIG: kubeconfig.to_string()})
+        json!({KUBECONFIG_KEY: kubeconfig.to_string()})
     }
 
-    /// Reads the ConfigMap's data, whoever has sent it.
+    /// Parses the ConfigMap's data without verifying it.
     ///
     /// # Errors
-    /// [`DiscoveryError::Incomplete`].
+    /// Returns [`DiscoveryError::Incomplete`] if a required field is missing or invalid.
     pub fn read(data: &BTreeMap<String, String>) -> Result<Self, DiscoveryError> {
         let missing = DiscoveryError::Incomplete;
-        let text = data.get(KUBECONFIG).ok_or(missing("kubeconfig"))?;
+        let text = data.get(KUBECONFIG_KEY).ok_or(missing("kubeconfig"))?;
         let kubeconfig = Kubeconfig::from_yaml(text).map_err(|_| missing("valid kubeconfig"))?;
         let cluster = kubeconfig.clusters.into_iter().find_map(|cluster| cluster.cluster);
         let cluster = cluster.ok_or(missing("cluster"))?;
@@ -86,41 +88,42 @@ impl ClusterInfo {
         Ok(Self { server: cluster.server.ok_or(missing("address"))?, ca_pem })
     }
 
-    /// Reads the ConfigMap's data and believes it only if the token has signed it and the CA's key has the hash.
+    /// Parses the ConfigMap's data, and verifies that it is signed with `token` and that the CA's public key
+    /// has the `expected` hash.
     ///
     /// # Errors
-    /// [`DiscoveryError`] says what is wrong.
+    /// Returns a [`DiscoveryError`] that names the failed check.
     pub fn verified(
         data: &BTreeMap<String, String>,
         token: &BootstrapToken,
         expected: &KeyHash,
     ) -> Result<Self, DiscoveryError> {
         let id = token.id().to_owned();
-        let text = data.get(KUBECONFIG).ok_or(DiscoveryError::Incomplete("kubeconfig"))?;
-        let Some(signature) = data.get(&format!("{SIGNATURE}{id}")) else {
+        let text = data.get(KUBECONFIG_KEY).ok_or(DiscoveryError::Incomplete("kubeconfig"))?;
+        let Some(signature) = data.get(&format!("{SIGNATURE_KEY_PREFIX}{id}")) else {
             return Err(DiscoveryError::UnknownToken { id });
         };
-        if !is_signed(text, signature, token) {
+        if !has_valid_signature(text, signature, token) {
             return Err(DiscoveryError::WrongSecret { id });
         }
         let info = Self::read(data)?;
-        // Only the first certificate is believed: a hash says nothing of others.
+        // Only the first certificate is trusted, because the hash does not cover any others.
         let found =
             KeyHash::of_certificate(&info.ca_pem).map_err(|_| DiscoveryError::Incomplete("authority"))?;
         if found != *expected {
             return Err(DiscoveryError::WrongAuthority { expected: *expected, found });
         }
-        Ok(Self { ca_pem: first(&info.ca_pem).to_owned(), ..info })
+        Ok(Self { ca_pem: first_certificate(&info.ca_pem).to_owned(), ..info })
     }
 }
 
-fn first(pem: &str) -> &str {
+fn first_certificate(pem: &str) -> &str {
     const END: &str = "-----END CERTIFICATE-----";
     pem.find(END).and_then(|at| pem.get(..at + END.len())).unwrap_or(pem)
 }
 
-/// Checks a JSON Web Signature that leaves out what it signs (RFC 7515, appendix F).
-fn is_signed(content: &str, signature: &str, token: &BootstrapToken) -> bool {
+/// Verifies a JSON Web Signature with detached content (RFC 7515, appendix F).
+fn has_valid_signature(content: &str, signature: &str, token: &BootstrapToken) -> bool {
     let Some((header, tag)) = signature.split_once("..") else { return false };
     let decoded = URL_SAFE_NO_PAD.decode(header).ok();
     let decoded =

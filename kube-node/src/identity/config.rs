@@ -2,29 +2,29 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::request::Purpose;
+use super::request::CertificateKind;
 use crate::Clock;
 
-/// Whose certificates are kept, and where.
+/// Configures which node's certificates are managed, and where they are stored.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct IdentityConfig {
-    /// Name of the Node object.
+    /// The name of the Node object.
     pub node_name: String,
-    /// The folder of the certificates, which is made when it is needed and closed to other users of the machine.
+    /// The certificate directory. It is created on demand and is inaccessible to other users.
     pub dir: PathBuf,
-    /// Addresses that the serving certificate is for, beside the node's name; default none.
+    /// The IP addresses to include in the serving certificate, in addition to the node name. Default: none.
     pub ips: Vec<IpAddr>,
-    /// How long somebody may take to approve a request before another one is made; default 15 min.
+    /// How long to wait for a CSR to be approved before submitting a new one. Default: 15 min.
     pub patience: Duration,
-    /// The time by which certificates end; default the machine's.
+    /// The clock used for certificate expiry and rotation. Default: the system clock.
     pub clock: Clock,
-    /// Decides when within its time a certificate is renewed; default 0.
+    /// The seed for the jitter of the rotation deadline. Default: 0.
     pub seed: u64,
 }
 
 impl IdentityConfig {
-    /// Certificates of this node in this folder.
+    /// Creates a default configuration for this node and certificate directory.
     pub fn new(node_name: impl Into<String>, dir: impl Into<PathBuf>) -> Self {
         Self {
             node_name: node_name.into(),
@@ -36,8 +36,8 @@ impl IdentityConfig {
         }
     }
 
-    /// The file with the client certificate and its key, for kubeconfigs of other programs.
+    /// Returns the path of the file with the client certificate and key, for use in other components' kubeconfigs.
     pub fn client_file(&self) -> PathBuf {
-        self.dir.join(Purpose::Client.file())
+        self.dir.join(CertificateKind::Client.file_name())
     }
 }

@@ -6,22 +6,22 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 
 use crate::{Error, Result};
 
-/// The hash of a CA's public key, written `sha256:HEX`: a joining node verifies the cluster with it.
+/// The hash of a CA's public key, written as `sha256:HEX`. A joining node uses it to verify the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct KeyHash([u8; 32]);
 
 impl KeyHash {
-    /// The hash of the key in a certificate, PEM.
+    /// Computes the hash of the public key in a PEM certificate.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if it is none.
+    /// Returns [`Error::Invalid`] if `pem` is not a valid certificate.
     pub fn of_certificate(pem: &str) -> Result<Self> {
         let parsed = x509_parser::pem::parse_x509_pem(pem.as_bytes()).ok();
-        let hash = parsed.and_then(|(_, pem)| Self::of_der(&pem.contents));
+        let hash = parsed.and_then(|(_, pem)| Self::from_der(&pem.contents));
         hash.ok_or_else(|| Error::Invalid("not a PEM certificate".to_owned()))
     }
 
-    pub(super) fn of_der(der: &[u8]) -> Option<Self> {
+    pub(super) fn from_der(der: &[u8]) -> Option<Self> {
         let (_, certificate) = X509Certificate::from_der(der).ok()?;
         digest(&SHA256, certificate.public_key().raw).as_ref().try_into().ok().map(Self)
     }

@@ -1,18 +1,20 @@
-//! A node's own certificates: how a machine that is given a token gets them, and how they are renewed while it works.
+//! A node's certificates: TLS bootstrapping with a bootstrap token, and certificate rotation.
 //!
-//! It is Kubernetes' TLS bootstrap, so that either side may be a stock one. The machine makes its keys, which never leave it, and asks for
-//! certificates through the API (`CertificateSigningRequest`): as `system:node:NAME` of `system:nodes` for
-//! `kubernetes.io/kube-apiserver-client-kubelet`, and once it is that for `kubernetes.io/kubelet-serving`. Who approves is the cluster's
-//! business; until somebody has, the request waits.
+//! This is the standard kubelet TLS bootstrap, so either side may be upstream Kubernetes. The node generates
+//! its keys, which never leave it, and submits a `CertificateSigningRequest` for `system:node:NAME` in the
+//! group `system:nodes` to the signer `kubernetes.io/kube-apiserver-client-kubelet`. With that identity it
+//! then requests a certificate from `kubernetes.io/kubelet-serving`. Approval is up to the cluster, and the
+//! node waits for it.
 //!
-//! | type | what it keeps |
+//! | type | purpose |
 //! |---|---|
-//! | [`ClientIdentity`] | who the node is to the API server: a [`kube::Client`] that always shows the newest certificate |
-//! | [`ServingIdentity`] | what the kubelet serves logs and commands with, as something that TLS asks at each handshake |
+//! | [`ClientIdentity`] | the node's client certificate, as a [`kube::Client`] that always uses the latest one |
+//! | [`ServingIdentity`] | the kubelet's serving certificate, as a resolver that is consulted at each TLS handshake |
 //! | [`ClusterInfo`] | the cluster-info ConfigMap, verified with [`BootstrapToken`] and [`KeyHash`] |
 //!
-//! Both identities are kept in a folder under upstream's names (`kubelet-client-current.pem`, `kubelet-server-current.pem`) and renewed after 70 to
-//! 90 % of their life, without a restart. One that has ended can renew nothing: the machine needs a token again.
+//! Both certificates are stored under upstream's file names (`kubelet-client-current.pem`,
+//! `kubelet-server-current.pem`) and are rotated at 70 to 90 % of their lifetime, without a restart. An
+//! expired client certificate cannot be renewed; the node then needs a bootstrap token again.
 //!
 //! ```no_run
 //! # async fn example(shutdown: tokio_util::sync::CancellationToken) -> Result<(), Box<dyn std::error::Error>> {
@@ -41,13 +43,13 @@
 //! # }
 //! ```
 
-mod ask;
 mod certificate;
 mod client;
 mod cluster_info;
 mod config;
+mod csr;
 mod hash;
-mod keeper;
+mod manager;
 mod request;
 mod serving;
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The node's certificate requests.
+//! Builds the node's CertificateSigningRequests.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -10,18 +10,18 @@ use serde_json::{Value, json};
 use super::{IdentityConfig, NodeCertificate};
 use crate::{Error, Result};
 
-/// What a certificate is for.
+/// Whether a node certificate is a client or a serving certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Purpose {
-    /// To be the node to the API server.
+pub(super) enum CertificateKind {
+    /// Authenticates the node to the API server.
     Client,
-    /// To serve the API server.
+    /// Serves the kubelet's HTTPS API.
     Serving,
 }
 
-impl Purpose {
-    /// Upstream's name of the file.
-    pub(super) fn file(self) -> &'static str {
+impl CertificateKind {
+    /// Returns the certificate's file name, which matches upstream.
+    pub(super) fn file_name(self) -> &'static str {
         match self {
             Self::Client => "kubelet-client-current.pem",
             Self::Serving => "kubelet-server-current.pem",
@@ -46,24 +46,25 @@ impl Purpose {
         if self == Self::Serving { &config.ips } else { &[] }
     }
 
-    fn names(self, config: &IdentityConfig) -> Option<&str> {
+    fn dns_name(self, config: &IdentityConfig) -> Option<&str> {
         (self == Self::Serving).then_some(config.node_name.as_str())
     }
 
-    /// Whether a certificate says what would be asked for now.
-    pub(super) fn fits(self, certificate: &NodeCertificate, config: &IdentityConfig) -> bool {
+    /// Returns whether a certificate has the common name and subject alternative names that a new CSR would
+    /// request.
+    pub(super) fn matches_config(self, certificate: &NodeCertificate, config: &IdentityConfig) -> bool {
         let ips = self.ips(config).iter().map(IpAddr::to_string);
-        let wanted: BTreeSet<_> = self.names(config).map(str::to_owned).into_iter().chain(ips).collect();
-        certificate.common_name() == user(config) && *certificate.alternatives() == wanted
+        let expected: BTreeSet<_> = self.dns_name(config).map(str::to_owned).into_iter().chain(ips).collect();
+        certificate.common_name() == node_user_name(config) && *certificate.subject_alt_names() == expected
     }
 }
 
-fn user(config: &IdentityConfig) -> String {
+fn node_user_name(config: &IdentityConfig) -> String {
     format!("system:node:{}", config.node_name)
 }
 
-/// A new private key, PEM, and the object that asks for its certificate.
-pub(super) fn request(purpose: Purpose, config: &IdentityConfig) -> Result<(String, Value)> {
+/// Generates a PEM private key and the CertificateSigningRequest object for it.
+pub(super) fn build_csr(purpose: CertificateKind, config: &IdentityConfig) -> Result<(String, Value)> {
     let invalid = |error: rcgen::Error| {
         Error::Invalid(format!("failed to create a certificate request for {:?}: {error}", config.node_name))
     };
@@ -71,8 +72,8 @@ pub(super) fn request(purpose: Purpose, config: &IdentityConfig) -> Result<(Stri
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::OrganizationName, "system:nodes");
-    params.distinguished_name.push(DnType::CommonName, user(config));
-    if let Some(name) = purpose.names(config) {
+    params.distinguished_name.push(DnType::CommonName, node_user_name(config));
+    if let Some(name) = purpose.dns_name(config) {
         params.subject_alt_names.push(SanType::DnsName(name.try_into().map_err(invalid)?));
     }
     params.subject_alt_names.extend(purpose.ips(config).iter().copied().map(SanType::IpAddress));

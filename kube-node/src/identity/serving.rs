@@ -10,14 +10,14 @@ use rustls::sign::CertifiedKey;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::keeper::Keeper;
-use super::request::Purpose;
+use super::manager::CertificateManager;
+use super::request::CertificateKind;
 use super::{IdentityConfig, NodeCertificate};
 use crate::{Error, Result};
 
-/// What a kubelet serves with.
+/// The kubelet's TLS serving certificate, rotated automatically.
 pub struct ServingIdentity {
-    keeper: Keeper<Arc<CertifiedKey>>,
+    manager: CertificateManager<Arc<CertifiedKey>>,
 }
 
 impl fmt::Debug for ServingIdentity {
@@ -27,35 +27,38 @@ impl fmt::Debug for ServingIdentity {
 }
 
 impl ServingIdentity {
-    /// The identity in the folder, if there is one for these names; [`ServingIdentity::run`] gets it otherwise.
+    /// Loads the stored serving certificate if it matches the node's name and addresses. Otherwise
+    /// [`ServingIdentity::run`] requests one.
     ///
     /// # Errors
-    /// If the folder cannot be read.
+    /// Fails if the certificate directory cannot be read.
     pub fn open(config: &IdentityConfig) -> Result<Self> {
-        Ok(Self { keeper: Keeper::open(Purpose::Serving, config, certified)? })
+        Ok(Self { manager: CertificateManager::open(CertificateKind::Serving, config, to_certified_key)? })
     }
 
-    /// Answers each handshake with the newest certificate. Before there is one, handshakes fail.
+    /// Returns a resolver that uses the latest certificate for each TLS handshake. Handshakes fail until
+    /// there is a certificate.
     pub fn resolver(&self) -> Arc<dyn ResolvesServerCert> {
-        Arc::new(Newest(self.keeper.used()))
+        Arc::new(RotatingCertResolver(self.manager.current()))
     }
 
-    /// Gets the first certificate and renews it in time, as `client`, which has to be the node's, until `shutdown`.
+    /// Obtains the first certificate and rotates it before it expires, until `shutdown` is cancelled.
+    /// `client` must authenticate as the node.
     pub async fn run(self, client: Client, shutdown: CancellationToken) {
-        let _ = shutdown.run_until_cancelled(self.keeper.run(client)).await;
+        let _ = shutdown.run_until_cancelled(self.manager.run(client)).await;
     }
 }
 
 #[derive(Debug)]
-struct Newest(watch::Receiver<Option<Arc<CertifiedKey>>>);
+struct RotatingCertResolver(watch::Receiver<Option<Arc<CertifiedKey>>>);
 
-impl ResolvesServerCert for Newest {
+impl ResolvesServerCert for RotatingCertResolver {
     fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         self.0.borrow().clone()
     }
 }
 
-fn certified(new: &NodeCertificate) -> Result<Arc<CertifiedKey>> {
+fn to_certified_key(new: &NodeCertificate) -> Result<Arc<CertifiedKey>> {
     let invalid = |_| Error::Invalid("not a PEM certificate with its private key".to_owned());
     let chain = CertificateDer::pem_slice_iter(new.cert_pem().as_bytes()).collect::<Result<Vec<_>, _>>();
     let key = PrivateKeyDer::from_pem_slice(new.key_pem().as_bytes()).map_err(invalid)?;

@@ -16,11 +16,11 @@ use ring::hmac;
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
-use super::keeper::due;
+use super::manager::rotation_deadline;
 use super::*;
 use crate::{Clock, Error};
 
-fn authority() -> (String, Issuer<'static, KeyPair>) {
+fn generate_ca() -> (String, Issuer<'static, KeyPair>) {
     let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let mut params = CertificateParams::default();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -28,7 +28,7 @@ fn authority() -> (String, Issuer<'static, KeyPair>) {
 }
 
 #[test]
-fn tokens_are_read_as_they_are_written() {
+fn bootstrap_token_round_trips_and_hides_secret() {
     let token = BootstrapToken::generate().unwrap();
     assert_eq!(format!("{}.{}", token.id(), token.secret()).parse::<BootstrapToken>().unwrap(), token);
     assert_ne!(BootstrapToken::generate().unwrap(), token);
@@ -42,24 +42,24 @@ fn tokens_are_read_as_they_are_written() {
 }
 
 #[test]
-fn hashes_are_of_the_public_key() {
+fn ca_hash_depends_only_on_public_key() {
     let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
-    let of = |name: &str| {
+    let hash_of = |name: &str| {
         let params = CertificateParams::new(vec![name.to_owned()]).unwrap();
         KeyHash::of_certificate(&params.self_signed(&key).unwrap().pem()).unwrap()
     };
-    // An authority whose certificate is renewed is the same one.
-    assert_eq!(of("a"), of("b"));
-    let text = of("a").to_string();
-    assert_eq!((text.len(), text.parse::<KeyHash>().unwrap()), (71, of("a")));
+    // A CA keeps its hash when its certificate is renewed with the same key.
+    assert_eq!(hash_of("a"), hash_of("b"));
+    let text = hash_of("a").to_string();
+    assert_eq!((text.len(), text.parse::<KeyHash>().unwrap()), (71, hash_of("a")));
     for wrong in ["", "sha256:", &text[7..], &text[..70], &text.replace("sha256", "sha512")[..], "sha256:+1"]
     {
         assert!(wrong.parse::<KeyHash>().is_err(), "{wrong}");
     }
 }
 
-/// What a cluster publishes, signed with a token as its controller does.
-fn published(info: &ClusterInfo, token: &str) -> BTreeMap<String, String> {
+/// Builds the cluster-info data, signed with `token` as the bootstrap signer controller would.
+fn signed_cluster_info(info: &ClusterInfo, token: &str) -> BTreeMap<String, String> {
     let mut data: BTreeMap<String, String> = serde_json::from_value(info.to_data()).unwrap();
     let (id, secret) = token.split_once('.').unwrap();
     let header = URL_SAFE_NO_PAD.encode(json!({"alg": "HS256", "kid": id}).to_string());
@@ -70,14 +70,14 @@ fn published(info: &ClusterInfo, token: &str) -> BTreeMap<String, String> {
 }
 
 #[test]
-fn security_32_a_cluster_is_believed_by_token_and_hash() {
+fn security_discovery_verifies_token_signature_and_ca_hash() {
     const TOKEN: &str = "abcdef.0123456789abcdef";
-    let (ca, other) = (authority().0, authority().0);
+    let (ca, other) = (generate_ca().0, generate_ca().0);
     let info = ClusterInfo::new("https://192.0.2.1:6443", &ca);
     let verify = |data: &BTreeMap<String, String>, token: &str, ca: &str| {
         ClusterInfo::verified(data, &token.parse().unwrap(), &KeyHash::of_certificate(ca).unwrap())
     };
-    let data = published(&info, TOKEN);
+    let data = signed_cluster_info(&info, TOKEN);
     assert_eq!(verify(&data, TOKEN, &ca).unwrap().server, info.server);
     let check = |data: &BTreeMap<String, String>, token: &str, ca: &str, expected: &str| {
         let error = verify(data, token, ca).unwrap_err().to_string();
@@ -90,39 +90,41 @@ fn security_32_a_cluster_is_believed_by_token_and_hash() {
     changed.insert("kubeconfig".into(), data["kubeconfig"].replace("192.0.2.1", "192.0.2.9"));
     check(&changed, TOKEN, &ca, "different secret");
     check(&BTreeMap::new(), TOKEN, &ca, "no kubeconfig");
-    // A second authority comes through with the first one, and is not believed.
-    let both = published(&ClusterInfo::new("https://192.0.2.1:6443", format!("{ca}{other}")), TOKEN);
+    // A second CA certificate after the pinned one is dropped instead of being trusted.
+    let both =
+        signed_cluster_info(&ClusterInfo::new("https://192.0.2.1:6443", format!("{ca}{other}")), TOKEN);
     assert_eq!(verify(&both, TOKEN, &ca).unwrap().ca_pem.trim(), ca.trim());
 }
 
 #[test]
-fn certificates_are_renewed_within_the_last_third_of_their_life() {
-    let begins: Timestamp = "2026-01-01T00:00:00Z".parse().unwrap();
-    let ends = begins + SignedDuration::from_hours(100);
-    for (chance, hours) in [(0.0, 70), (0.5, 80), (1.0, 90)] {
-        assert_eq!(due(begins, ends, chance).duration_since(begins).as_hours(), hours);
+fn certificate_rotates_at_70_to_90_percent_of_lifetime() {
+    let not_before: Timestamp = "2026-01-01T00:00:00Z".parse().unwrap();
+    let ends = not_before + SignedDuration::from_hours(100);
+    for (jitter, hours) in [(0.0, 70), (0.5, 80), (1.0, 90)] {
+        assert_eq!(rotation_deadline(not_before, ends, jitter).duration_since(not_before).as_hours(), hours);
     }
 }
 
-/// Answers requests as a cluster's controllers do, with certificates for a day.
-async fn sign(client: Client, issuer: Issuer<'static, KeyPair>, clock: Clock) {
+/// Approves and signs CSRs as the cluster's controllers would, issuing certificates valid for one day.
+async fn run_signer(client: Client, issuer: Issuer<'static, KeyPair>, clock: Clock) {
     let requests: Api<CertificateSigningRequest> = Api::all(client);
     let params = PatchParams::default();
     let date = |time: Timestamp| time::OffsetDateTime::from_unix_timestamp(time.as_second()).unwrap();
     loop {
-        // Days pass in the test that asks.
+        // Poll slowly, because the test simulates several days.
         tokio::time::sleep(Duration::from_secs(60)).await;
-        let open = requests.list(&ListParams::default()).await.unwrap().items;
-        for request in
-            open.into_iter().filter(|request| request.status.as_ref().is_none_or(|s| s.certificate.is_none()))
+        let pending = requests.list(&ListParams::default()).await.unwrap().items;
+        for request in pending
+            .into_iter()
+            .filter(|request| request.status.as_ref().is_none_or(|s| s.certificate.is_none()))
         {
             let pem = String::from_utf8(request.spec.request.0.clone()).unwrap();
-            let mut asked = CertificateSigningRequestParams::from_pem(&pem).unwrap();
-            asked.params.not_before = date(clock.now());
-            asked.params.not_after = date(clock.now() + SignedDuration::from_hours(24));
-            let certificate = ByteString(asked.signed_by(&issuer).unwrap().pem().into_bytes());
-            let yes = json!({"type": "Approved", "status": "True", "reason": "Test", "message": "yes"});
-            let approval = Patch::Merge(json!({"status": {"conditions": [yes]}}));
+            let mut csr = CertificateSigningRequestParams::from_pem(&pem).unwrap();
+            csr.params.not_before = date(clock.now());
+            csr.params.not_after = date(clock.now() + SignedDuration::from_hours(24));
+            let certificate = ByteString(csr.signed_by(&issuer).unwrap().pem().into_bytes());
+            let approved = json!({"type": "Approved", "status": "True", "reason": "Test", "message": "yes"});
+            let approval = Patch::Merge(json!({"status": {"conditions": [approved]}}));
             let name = request.name_any();
             requests.patch_subresource("approval", &name, &params, &approval).await.unwrap();
             let status = Patch::Merge(json!({"status": {"certificate": certificate}}));
@@ -132,59 +134,59 @@ async fn sign(client: Client, issuer: Issuer<'static, KeyPair>, clock: Clock) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_identity_is_kept_and_renewed_without_a_restart() {
+async fn certificates_are_stored_and_rotated_without_restart() {
     let server = ApiServer::builder(Arc::new(kube_store::MemoryStore::new())).build().await.unwrap();
     let admin = Client::new(server.as_user(User::admin()), "default");
     let (dir, clock) = (tempfile::tempdir().unwrap(), Clock::system());
-    let signer = tokio::spawn(sign(admin.clone(), authority().1, clock));
+    let signer = tokio::spawn(run_signer(admin.clone(), generate_ca().1, clock));
     let mut config = IdentityConfig::new("n1", dir.path().join("pki"));
     (config.clock, config.ips) = (clock, vec!["192.0.2.7".parse().unwrap()]);
-    let (made, client) = (Arc::new(AtomicUsize::new(0)), admin.clone());
-    let count = made.clone();
+    let (connects, client) = (Arc::new(AtomicUsize::new(0)), admin.clone());
+    let count = connects.clone();
     let connect = move |certificate: &NodeCertificate| {
         assert_eq!(certificate.common_name(), "system:node:n1");
         count.fetch_add(1, Ordering::Relaxed);
         Ok(client.clone())
     };
-    assert!(ClientIdentity::kept(&config, connect.clone()).unwrap().is_none());
+    assert!(ClientIdentity::load(&config, connect.clone()).unwrap().is_none());
     ClientIdentity::request(&config, &admin, connect.clone()).await.unwrap();
-    let identity = ClientIdentity::kept(&config, connect.clone()).unwrap().expect("it was kept");
+    let identity = ClientIdentity::load(&config, connect.clone()).unwrap().expect("it was kept");
     let (client, serving) = (identity.client(), ServingIdentity::open(&config).unwrap());
-    assert_eq!(made.load(Ordering::Relaxed), 2);
+    assert_eq!(connects.load(Ordering::Relaxed), 2);
 
     let stop = CancellationToken::new();
     let running =
         [tokio::spawn(identity.run(stop.clone())), tokio::spawn(serving.run(client.clone(), stop.clone()))];
-    // Two days: each is renewed after 17 to 22 hours.
+    // Wait two days; each certificate is rotated after 17 to 22 hours.
     tokio::time::sleep(Duration::from_secs(48 * 3600)).await;
-    assert_eq!(made.load(Ordering::Relaxed), 4);
+    assert_eq!(connects.load(Ordering::Relaxed), 4);
     client.apiserver_version().await.expect("the newest client works");
     let file = std::fs::read_to_string(config.dir.join("kubelet-server-current.pem")).unwrap();
     let served = NodeCertificate::new(file, "").unwrap();
-    let names: Vec<_> = served.alternatives().iter().map(String::as_str).collect();
+    let names: Vec<_> = served.subject_alt_names().iter().map(String::as_str).collect();
     assert_eq!(names, ["192.0.2.7", "n1"]);
-    assert!(served.ends() > clock.now());
+    assert!(served.not_after() > clock.now());
     stop.cancel();
     for task in running {
         task.await.unwrap();
     }
-    // Another node's certificates, and those that have ended, are none.
+    // Expired certificates and those of another node are ignored.
     let other = IdentityConfig { node_name: "n2".into(), ..config.clone() };
-    assert!(ClientIdentity::kept(&other, |_| unreachable!("nothing is shown")).unwrap().is_none());
+    assert!(ClientIdentity::load(&other, |_| unreachable!("nothing is shown")).unwrap().is_none());
     tokio::time::sleep(Duration::from_secs(48 * 3600)).await;
-    assert!(ClientIdentity::kept(&config, connect).unwrap().is_none());
+    assert!(ClientIdentity::load(&config, connect).unwrap().is_none());
     signer.abort();
 }
 
 #[test]
-fn a_refusal_says_why() {
-    let answered = |status: Value| {
+fn denied_csr_error_includes_reason() {
+    let outcome_of = |status: Value| {
         let request = json!({"metadata": {"name": "csr-1"}, "spec": {"request": "", "signerName": "x"}, "status": status});
-        ask::verdict(&serde_json::from_value(request).unwrap())
+        csr::csr_outcome(&serde_json::from_value(request).unwrap())
     };
-    assert!(answered(json!({})).is_none());
+    assert!(outcome_of(json!({})).is_none());
     let denied =
         json!({"conditions": [{"type": "Denied", "status": "True", "reason": "No", "message": "not here"}]});
-    let Some(Err(Error::Failed(text))) = answered(denied) else { panic!("it was denied") };
+    let Some(Err(Error::Failed(text))) = outcome_of(denied) else { panic!("it was denied") };
     assert!(text.contains("csr-1") && text.ends_with("not here"), "{text}");
 }

@@ -5,11 +5,11 @@ use ring::rand::{SecureRandom, SystemRandom};
 
 use crate::{Error, Result};
 
-const ID: usize = 6;
-const SECRET: usize = 16;
-const LETTERS: &[u8; 36] = b"0123456789abcdefghijklmnopqrstuvwxyz";
+const ID_LEN: usize = 6;
+const SECRET_LEN: usize = 16;
+const ALPHABET: &[u8; 36] = b"0123456789abcdefghijklmnopqrstuvwxyz";
 
-/// A bootstrap token, written `ID.SECRET`: whoever has it may ask for a node's certificate. The id is no secret.
+/// A bootstrap token, written as `ID.SECRET`. Its holder may request a node certificate. The ID is public.
 #[derive(Clone, PartialEq, Eq)]
 pub struct BootstrapToken {
     id: String,
@@ -23,31 +23,31 @@ impl fmt::Debug for BootstrapToken {
 }
 
 impl BootstrapToken {
-    /// A token that nobody can guess.
+    /// Generates a cryptographically random token.
     ///
     /// # Errors
-    /// [`Error::Unavailable`] if the system has no random numbers.
+    /// Returns [`Error::Unavailable`] if the system's random number generator fails.
     pub fn generate() -> Result<Self> {
         let (random, mut text) = (SystemRandom::new(), String::new());
-        while text.len() < ID + SECRET {
+        while text.len() < ID_LEN + SECRET_LEN {
             let mut bytes = [0; 32];
             let reason = "the system gives none".to_owned();
             random.fill(&mut bytes).map_err(|_| Error::Unavailable { what: "randomness", reason })?;
-            // Seven times the letters: the rest would make the first of them likelier.
+            // Discard bytes from 252 (7 * 36) upwards to avoid modulo bias.
             let letters = bytes.iter().filter(|byte| **byte < 252).map(|byte| usize::from(*byte) % 36);
-            text.extend(letters.filter_map(|at| LETTERS.get(at)).map(|letter| char::from(*letter)));
+            text.extend(letters.filter_map(|at| ALPHABET.get(at)).map(|letter| char::from(*letter)));
         }
-        text.truncate(ID + SECRET);
-        let secret = text.split_off(ID);
+        text.truncate(ID_LEN + SECRET_LEN);
+        let secret = text.split_off(ID_LEN);
         Ok(Self { id: text, secret })
     }
 
-    /// The part that names the token.
+    /// Returns the token's public ID.
     pub fn id(&self) -> &str {
         &self.id
     }
 
-    /// The part that only its owner knows.
+    /// Returns the token's secret part.
     pub fn secret(&self) -> &str {
         &self.secret
     }
@@ -57,13 +57,15 @@ impl FromStr for BootstrapToken {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self> {
-        let is_word = |word: &str, length| {
-            word.len() == length
-                && word.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit())
+        let is_valid_part = |part: &str, length| {
+            part.len() == length
+                && part.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit())
         };
-        let parts = text.split_once('.').filter(|(id, secret)| is_word(id, ID) && is_word(secret, SECRET));
+        let parts = text
+            .split_once('.')
+            .filter(|(id, secret)| is_valid_part(id, ID_LEN) && is_valid_part(secret, SECRET_LEN));
         let (id, secret) = parts.ok_or_else(|| {
-            // What was typed may be nearly a token.
+            // The error does not quote the input, which may be a slightly mistyped real token.
             Error::Invalid("a bootstrap token is 6 lowercase letters or digits, a dot and 16 more".to_owned())
         })?;
         Ok(Self { id: id.to_owned(), secret: secret.to_owned() })

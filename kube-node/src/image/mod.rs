@@ -1,4 +1,5 @@
-//! Image names, credential providers and the verification of pull credentials, and with the feature `embedded` the image store of the embedded runtime.
+//! Image names, credential providers and image pull credential verification. With the `embedded` feature,
+//! also the embedded runtime's image store.
 
 pub(crate) mod provider;
 mod pulls;
@@ -12,6 +13,6 @@ pub use kube_node_runtime::image::{
 pub use kube_node_seam::image_name::normalize;
 pub use kube_node_seam::progress::Progress;
 pub use provider::CredentialProviders;
-pub(crate) use pulls::Pulls;
+pub(crate) use pulls::ImagePullManager;
 pub(crate) use records::Fingerprint;
 pub use verification::VerificationPolicy;

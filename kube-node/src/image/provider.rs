@@ -1,4 +1,4 @@
-//! The kubelet's credential provider plugins: programs that are asked for a registry's credentials before a pull.
+//! Kubelet credential provider plugins: executables that supply registry credentials before an image pull.
 
 mod config;
 mod plugin;
@@ -7,30 +7,32 @@ use std::path::Path;
 use std::sync::Arc;
 
 pub(crate) use self::config::TokenAttributes;
-pub(crate) use self::plugin::{Account, Plugin};
+pub(crate) use self::plugin::{CredentialProviderPlugin, ServiceAccountInfo};
 use crate::{Error, Result};
 
-/// The plugins of a `CredentialProviderConfig` (`kubelet.config.k8s.io/v1`). They serve every runtime, CRI too.
+/// The plugins of a `CredentialProviderConfig` (`kubelet.config.k8s.io/v1`). They work with every runtime,
+/// including CRI runtimes.
 #[derive(Debug, Clone, Default)]
-pub struct CredentialProviders(Arc<Vec<Plugin>>);
+pub struct CredentialProviders(Arc<Vec<CredentialProviderPlugin>>);
 
-// The locks inside guard caches of credentials, which a panic leaves valid.
+// The inner locks guard credential caches, which remain valid after a panic.
 impl std::panic::UnwindSafe for CredentialProviders {}
 impl std::panic::RefUnwindSafe for CredentialProviders {}
 
 impl CredentialProviders {
-    /// Reads what `--image-credential-provider-config` names, a file or a folder of `.json`, `.yaml` and `.yml` files, for the programs in
-    /// `bin_dir`. Blocks.
+    /// Loads the configuration named by `--image-credential-provider-config`: a file, or a directory of
+    /// `.json`, `.yaml` and `.yml` files. The plugin binaries are in `bin_dir`. Does blocking I/O.
     ///
     /// # Errors
-    /// [`Error::Invalid`] with the file and the cause, also for a program that is missing.
+    /// Returns [`Error::Invalid`] with the file and the cause if the configuration is invalid or a plugin
+    /// binary is missing.
     pub fn load(config: &Path, bin_dir: &Path) -> Result<Self> {
         let providers = config::read(config).map_err(Error::Invalid)?;
-        let plugins = providers.into_iter().map(|provider| Plugin::new(provider, bin_dir));
+        let plugins = providers.into_iter().map(|provider| CredentialProviderPlugin::new(provider, bin_dir));
         plugins.collect::<Result<_>>().map(Arc::new).map(Self)
     }
 
-    pub(crate) fn plugins(&self) -> &[Plugin] {
+    pub(crate) fn plugins(&self) -> &[CredentialProviderPlugin] {
         &self.0
     }
 }

@@ -1,7 +1,8 @@
-//! Keeps the node's pull records on disk, in `<root>/image-pulls/<runtime>.json`.
+//! Persists the node's image pull records in `<root>/image-pulls/<runtime>.json`.
 //!
-//! An intent is written before a pull with a pod's credentials. So an image is never taken for preloaded while its pull is under way, nor
-//! after that was cancelled or the kubelet was killed.
+//! A pull intent is written before any pull that uses a pod's credentials. An image is therefore never
+//! mistaken for a preloaded one while its pull is in progress, or after the pull was cancelled or the kubelet
+//! was killed.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,7 +15,7 @@ use kube_node_host::files;
 use kube_node_seam::image_name::{normalize, repository};
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
-use super::records::{Fingerprint, Record, Records};
+use super::records::{Fingerprint, PullRecord, PullRecords};
 use crate::{
     Error, Result,
     config::{Config, Files},
@@ -22,28 +23,31 @@ use crate::{
     volumes::{blocking, make_private},
 };
 
-/// The pull records of one runtime. Clones share them; the default keeps them in memory only.
+/// The image pull records of one runtime. Clones share the same records, and the default value keeps them
+/// only in memory.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Pulls(Arc<Mutex<State>>);
+pub(crate) struct ImagePullManager(Arc<Mutex<PullState>>);
 
-/// Locked while images are listed, so that no record is pruned for an image newer than the list.
+/// The pull records and intents. Locked while images are listed, so that the record of an image newer than
+/// the list is not pruned.
 #[derive(Debug, Default)]
-struct State {
+struct PullState {
     path: Option<PathBuf>,
-    records: Records,
-    saved: Records,
-    /// The intents of pulls that are under way.
+    records: PullRecords,
+    saved: PullRecords,
+    /// The intents of pulls in progress, by repository.
     active: BTreeMap<String, Weak<String>>,
-    /// Intents that had no pull at the last pruning.
+    /// Intents that had no pull in progress at the last prune.
     abandoned: BTreeSet<String>,
 }
 
-/// A pull under way, holding its repository.
+/// A guard for a pull in progress, which keeps its repository's intent alive.
 #[derive(Debug)]
-pub(crate) struct Intent(Arc<String>);
+pub(crate) struct PullIntent(Arc<String>);
 
-impl Pulls {
-    /// Records are per runtime, since the images of one are missing from the list of another.
+impl ImagePullManager {
+    /// Loads the pull records of `runtime`. Each runtime has its own records, because one runtime does not
+    /// list another's images.
     pub(crate) async fn open(config: &Config, runtime: &str) -> Self {
         if config.files == Files::Skip {
             return Self::default();
@@ -54,22 +58,22 @@ impl Pulls {
             blocking(move || read(&file).map_err(Error::io(format!("read {}", file.display())))).await;
         let records = loaded.unwrap_or_else(|error| {
             tracing::error!(%error, "lost the image pull records, so every image will be verified again");
-            Records::lost()
+            PullRecords::lost()
         });
-        Self(Arc::new(Mutex::new(State {
+        Self(Arc::new(Mutex::new(PullState {
             path: Some(path),
             saved: records.clone(),
             records,
-            ..State::default()
+            ..PullState::default()
         })))
     }
 
-    pub(crate) async fn record_of(&self, image: &ImageStatus) -> Record {
+    pub(crate) async fn record_of(&self, image: &ImageStatus) -> PullRecord {
         self.0.lock().await.records.get(image)
     }
 
-    /// Announces a pull with a pod's credentials, which must not begin if this fails.
-    pub(crate) async fn begin(&self, images: &dyn ImageService, image: &str) -> Result<Intent> {
+    /// Persists the intent to pull with a pod's credentials. The pull must not start if this fails.
+    pub(crate) async fn begin_pull(&self, images: &dyn ImageService, image: &str) -> Result<PullIntent> {
         let mut state = self.lock().await;
         state.records.sync(&images.list().await?);
         let repository = repository(&normalize(image)).to_owned();
@@ -78,20 +82,21 @@ impl Pulls {
         state.active.insert(repository.clone(), Arc::downgrade(&intent));
         state.abandoned.remove(&repository);
         state.records.intents.insert(repository);
-        save(state).await.map(|()| Intent(intent))
+        save(state).await.map(|()| PullIntent(intent))
     }
 
     /// Records a successful pull.
-    pub(crate) async fn pulled(&self, id: &str, fingerprints: &[Fingerprint]) {
+    pub(crate) async fn record_pulled(&self, id: &str, fingerprints: &[Fingerprint]) {
         let mut state = self.lock().await;
-        state.records.pulled(id, fingerprints);
+        state.records.record_pulled(id, fingerprints);
         save_or_warn(state).await;
     }
 
-    /// Ends a pull, successful or not.
-    pub(crate) async fn end(&self, images: &dyn ImageService, intent: Intent) {
+    /// Finishes a pull, whether it succeeded or not, and clears its intent.
+    pub(crate) async fn end_pull(&self, images: &dyn ImageService, intent: PullIntent) {
         let mut state = self.lock().await;
-        // A pull that reported an error may have left its image. If that cannot be told, the intent stays for `prune`.
+        // A failed pull may still have stored its image. If the images cannot be listed, leave the intent for
+        // `prune`.
         let Ok(listed) = images.list().await else { return };
         state.records.sync(&listed);
         if let Some(repository) = Arc::into_inner(intent.0) {
@@ -101,11 +106,12 @@ impl Pulls {
         save_or_warn(state).await;
     }
 
-    /// Removes the records of images that are gone, and intents that had no pull twice in a row: a cancelled pull may still finish.
+    /// Removes the records of deleted images, and intents that had no pull in two consecutive prunes. The
+    /// delay allows for a cancelled pull that still completes.
     pub(crate) async fn prune(&self, images: &dyn ImageService) {
         let mut state = self.lock().await;
         let Ok(listed) = images.list().await else { return };
-        let State { records, active, abandoned, .. } = &mut *state;
+        let PullState { records, active, abandoned, .. } = &mut *state;
         records.sync(&listed);
         active.retain(|_, intent| intent.strong_count() > 0);
         records.intents.retain(|intent| !abandoned.contains(intent));
@@ -113,21 +119,23 @@ impl Pulls {
         save_or_warn(state).await;
     }
 
-    async fn lock(&self) -> OwnedMutexGuard<State> {
+    async fn lock(&self) -> OwnedMutexGuard<PullState> {
         Arc::clone(&self.0).lock_owned().await
     }
 }
 
-/// Unlike [`files::read_json`], it does not take a damaged file for a missing one.
-fn read(path: &Path) -> io::Result<Records> {
+/// Reads the pull records. Unlike [`files::read_json`], this treats a corrupt file as an error instead of as
+/// missing.
+fn read(path: &Path) -> io::Result<PullRecords> {
     match std::fs::read(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Records::default()),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(PullRecords::default()),
         text => Ok(serde_json::from_slice(&text?)?),
     }
 }
 
-/// The writing thread holds the lock, so that a cancelled caller lets no second writer in.
-async fn save(mut state: OwnedMutexGuard<State>) -> Result<()> {
+/// Writes the records if they have changed. The blocking task owns the lock, so that cancelling the caller
+/// cannot let a second writer in.
+async fn save(mut state: OwnedMutexGuard<PullState>) -> Result<()> {
     let Some(path) = state.path.clone().filter(|_| state.records != state.saved) else { return Ok(()) };
     blocking(move || {
         let written = path
@@ -141,8 +149,8 @@ async fn save(mut state: OwnedMutexGuard<State>) -> Result<()> {
     .await
 }
 
-/// The intent on disk protects the image until a later write succeeds.
-async fn save_or_warn(state: OwnedMutexGuard<State>) {
+/// Saves the records and only logs a failure. The intent on disk protects the image until a later write succeeds.
+async fn save_or_warn(state: OwnedMutexGuard<PullState>) {
     if let Err(error) = save(state).await {
         tracing::warn!(%error, "failed to save the image pull records");
     }

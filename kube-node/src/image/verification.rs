@@ -1,4 +1,4 @@
-//! Which images a pod may use without proving that it could pull them (KEP-2535).
+//! Decides which images a pod may use without proving that it is allowed to pull them (KEP-2535).
 
 use kube_node_seam::image_name::{normalize, repository};
 
@@ -6,25 +6,27 @@ use crate::{Error, Result};
 
 /// The kubelet's `imagePullCredentialsVerificationPolicy`.
 ///
-/// A pod may use an image that is present if the policy exempts it, if it was pulled without any pod's credentials, or if the pod has
-/// credentials that it was pulled with. Otherwise the image counts as absent: it is pulled again, or with `imagePullPolicy: Never` refused.
-/// An image is preloaded if it came onto the node other than by a pull that this kubelet recorded.
+/// A pod may use an image on the node if the policy exempts the image, if the image was pulled without pod
+/// credentials, or if the pod has credentials that the image was pulled with. Otherwise the image is treated
+/// as absent: it is pulled again, or rejected with `imagePullPolicy: Never`. An image counts as preloaded if
+/// it reached the node other than through a pull recorded by this kubelet.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum VerificationPolicy {
-    /// Exempts every image.
+    /// Exempts every image from credential verification.
     NeverVerify,
-    /// Exempts preloaded images.
+    /// Exempts preloaded images from credential verification.
     #[default]
     NeverVerifyPreloadedImages,
-    /// Exempts preloaded images of these repositories, each a full name (`docker.io/library/nginx`) or a prefix (`example.com/team/*`).
+    /// Exempts preloaded images from these repositories, each given as a full name
+    /// (`docker.io/library/nginx`) or a prefix (`example.com/team/*`).
     NeverVerifyAllowlistedImages(Vec<String>),
-    /// Exempts no image of a registry.
+    /// Verifies credentials for every image that comes from a registry.
     AlwaysVerify,
 }
 
 impl VerificationPolicy {
-    /// The policy's name in a `KubeletConfiguration`.
+    /// Returns the policy's name in a `KubeletConfiguration`.
     pub(crate) fn name(&self) -> &'static str {
         match self {
             Self::NeverVerify => "NeverVerify",
@@ -40,7 +42,7 @@ impl VerificationPolicy {
         all.into_iter().find(|policy| policy.name() == name)
     }
 
-    /// Whether every pod may use a preloaded image of this normalized name.
+    /// Returns whether any pod may use a preloaded image with this normalized name.
     pub(crate) fn exempts_preloaded(&self, name: &str) -> bool {
         let repository = repository(name);
         let covers = |pattern: &String| match pattern.strip_suffix('*') {
@@ -49,7 +51,7 @@ impl VerificationPolicy {
         };
         match self {
             Self::NeverVerify | Self::NeverVerifyPreloadedImages => true,
-            // No registry could verify an image that was built on the node.
+            // An image built on the node has no registry that could verify credentials.
             _ if repository.starts_with("localhost/") => true,
             Self::NeverVerifyAllowlistedImages(allowlist) => allowlist.iter().any(covers),
             Self::AlwaysVerify => false,
@@ -58,14 +60,14 @@ impl VerificationPolicy {
 
     pub(crate) fn validate(&self) -> Result<()> {
         let Self::NeverVerifyAllowlistedImages(allowlist) = self else { return Ok(()) };
-        allowlist.iter().find(|pattern| !is_valid(pattern)).map_or(Ok(()), |pattern| {
+        allowlist.iter().find(|pattern| !is_valid_pattern(pattern)).map_or(Ok(()), |pattern| {
             let expected = "expected a full image name without tag or digest, or a prefix that ends in /*";
             Err(Error::Invalid(format!("preloadedImagesVerificationAllowlist: {pattern:?}: {expected}")))
         })
     }
 }
 
-fn is_valid(pattern: &str) -> bool {
+fn is_valid_pattern(pattern: &str) -> bool {
     let is_plain = |text: &str| !text.is_empty() && !text.contains(|c: char| c == '*' || c.is_whitespace());
     match pattern.strip_suffix("/*") {
         Some(prefix) => is_plain(prefix),
@@ -82,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn the_allowlist_matches_repositories_and_prefixes() {
+    fn verification_allowlist_matches_repositories_and_prefixes() {
         for (pattern, image, expected) in [
             ("example.com/app", "example.com/app:1", true),
             ("example.com/app", "example.com/app@sha256:1", true),
@@ -96,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_allowlist_patterns_are_refused() {
+    fn invalid_verification_allowlist_patterns_are_rejected() {
         for pattern in ["", "*", "/*", "nginx", "example.com/app:1", "example.com/a*", " example.com/*"] {
             assert!(allowlist(pattern).validate().is_err(), "{pattern:?}");
         }

@@ -1,18 +1,18 @@
 use jiff::Timestamp;
 
-/// One entry of a log file: a line or a part of one.
+/// One entry of a CRI log file: a full or partial line.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Entry<'a> {
-    /// When it was written, as the file has it.
-    pub(super) stamp: &'a [u8],
+pub(super) struct LogEntry<'a> {
+    /// The entry's timestamp, exactly as written in the file.
+    pub(super) raw_timestamp: &'a [u8],
     pub(super) time: Timestamp,
-    /// The line goes on with the next entry.
+    /// Whether the line continues in the next entry.
     pub(super) is_partial: bool,
     pub(super) text: &'a [u8],
 }
 
-impl<'a> Entry<'a> {
-    /// Parses an entry, with or without its line feed; `None` when it is not in the format.
+impl<'a> LogEntry<'a> {
+    /// Parses a CRI log entry, with or without its trailing newline. Returns `None` if it is malformed.
     pub(super) fn parse(line: &'a [u8]) -> Option<Self> {
         let line = line.strip_suffix(b"\n").unwrap_or(line);
         let mut parts = line.splitn(4, |byte| *byte == b' ');
@@ -21,7 +21,12 @@ impl<'a> Entry<'a> {
             return None;
         }
         let time = std::str::from_utf8(stamp).ok()?.parse().ok()?;
-        Some(Self { stamp, time, is_partial: tags.split(|b| *b == b':').next() == Some(b"P"), text })
+        Some(Self {
+            raw_timestamp: stamp,
+            time,
+            is_partial: tags.split(|b| *b == b':').next() == Some(b"P"),
+            text,
+        })
     }
 }
 
@@ -30,10 +35,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_format_is_read() {
-        let parse = |line: &'static str| Entry::parse(line.as_bytes());
+    fn log_entry_parser_accepts_only_cri_format() {
+        let parse = |line: &'static str| LogEntry::parse(line.as_bytes());
         let read = parse("2026-01-01T00:00:00.5Z stderr P:x a  b\n").unwrap();
-        assert_eq!(read.stamp, b"2026-01-01T00:00:00.5Z");
+        assert_eq!(read.raw_timestamp, b"2026-01-01T00:00:00.5Z");
         assert_eq!(
             (read.time.as_millisecond() % 1000, read.is_partial, read.text),
             (500, true, &b"a  b"[..])

@@ -1,20 +1,20 @@
-//! Reading the log files that runtimes write, in the CRI log format: `TIME STREAM TAG TEXT`, where `TAG` is `F` for the end of a line and
-//! `P` for a part of one.
+//! Reads container log files in the CRI log format `TIME STREAM TAG TEXT`, where `TAG` is `F` for the end of
+//! a line and `P` for a partial line.
 //!
-//! [`send`] reads a file once or follows it, across rotations, until its container has ended; [`Query`] says which lines are wanted
-//! and how they look. Lines without end are passed on in pieces, so memory stays bounded. `last_words` is what a container's status keeps
-//! of it.
+//! [`send`] reads a log once, or follows it across rotations until its container exits. [`Query`] selects the
+//! lines and their format. Very long lines are passed on in chunks, so memory use stays bounded.
+//! `read_termination_message` reads the message for a container's status.
 
-mod changes;
 mod entry;
+mod formatter;
 mod query;
 mod send;
-mod shaper;
 mod tail;
-mod words;
+mod termination_message;
+mod watcher;
 
-pub(crate) use changes::Changes;
 pub use query::Query;
 pub use send::send;
 pub(crate) use send::send_lines;
-pub(crate) use words::last_words;
+pub(crate) use termination_message::read_termination_message;
+pub(crate) use watcher::DirWatcher;

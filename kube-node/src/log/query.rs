@@ -2,36 +2,36 @@ use jiff::{SignedDuration, Timestamp};
 
 use crate::{Error, Result};
 
-/// Which lines of a log are wanted: `PodLogOptions` of the Kubernetes API.
+/// Options for reading a container log, like `PodLogOptions` in the Kubernetes API.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Query {
-    /// Go on as lines are written.
+    /// Keep streaming new lines as they are written.
     pub follow: bool,
-    /// The log of the container's previous instance.
+    /// Read the log of the container's previous instance.
     pub previous: bool,
-    /// Only lines written at or after this time.
+    /// Return only lines written at or after this time.
     pub since: Option<Timestamp>,
-    /// Only so many lines from the end, before `since` is looked at.
+    /// Return only this many lines from the end of the log. Applied before `since`.
     pub tail_lines: Option<u64>,
-    /// At most so many bytes; at least 1.
+    /// Return at most this many bytes. Must be at least 1.
     pub limit_bytes: Option<u64>,
-    /// Begin each line with the time it was written.
+    /// Prefix each line with its timestamp.
     pub timestamps: bool,
 }
 
 impl Query {
-    /// Reads the parameters of a URL; `now` is what `sinceSeconds` counts back from.
+    /// Parses URL query parameters. `sinceSeconds` is relative to `now`.
     ///
     /// # Errors
-    /// [`Error::Invalid`] naming the parameter.
+    /// Returns [`Error::Invalid`] with the name of the invalid parameter.
     pub fn from_parameters(parameters: &[(String, String)], now: Timestamp) -> Result<Self> {
         let mut query = Self::default();
         for (name, value) in parameters {
             let invalid = || Error::Invalid(format!("invalid value {value:?} for parameter {name}"));
             match name.as_str() {
-                "follow" => query.follow = flag(value).ok_or_else(invalid)?,
-                "previous" => query.previous = flag(value).ok_or_else(invalid)?,
-                "timestamps" => query.timestamps = flag(value).ok_or_else(invalid)?,
+                "follow" => query.follow = parse_bool(value).ok_or_else(invalid)?,
+                "previous" => query.previous = parse_bool(value).ok_or_else(invalid)?,
+                "timestamps" => query.timestamps = parse_bool(value).ok_or_else(invalid)?,
                 "tailLines" => query.tail_lines = Some(value.parse().map_err(|_| invalid())?),
                 "limitBytes" => {
                     query.limit_bytes = Some(value.parse().ok().filter(|n| *n > 0).ok_or_else(invalid)?)
@@ -48,7 +48,7 @@ impl Query {
     }
 }
 
-fn flag(value: &str) -> Option<bool> {
+fn parse_bool(value: &str) -> Option<bool> {
     match value {
         "" | "1" | "true" => Some(true),
         "0" | "false" => Some(false),
@@ -66,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn parameters_are_read() {
+    fn log_query_parses_url_parameters() {
         let query =
             parse(&[("follow", "true"), ("sinceSeconds", "60"), ("tailLines", "0"), ("other", "x")]).unwrap();
         let since = "2026-01-01T00:00:00Z".parse().ok();
@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_parameters_are_named() {
+    fn log_query_error_names_invalid_parameter() {
         for (name, value) in [
             ("follow", "maybe"),
             ("tailLines", "-1"),

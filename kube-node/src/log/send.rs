@@ -1,4 +1,4 @@
-//! Sending a log to one client.
+//! Streams a container log to one client.
 
 use std::io::SeekFrom;
 use std::os::unix::fs::MetadataExt;
@@ -10,49 +10,50 @@ use tokio::io::{AsyncReadExt, AsyncSeekExt};
 use tokio::sync::mpsc;
 
 use super::Query;
-use super::changes::Changes;
-use super::shaper::{Flow, Shaper};
+use super::formatter::{Flow, LogFormatter};
 use super::tail;
+use super::watcher::DirWatcher;
 use crate::{Error, Result};
 
-/// Bytes read at once; a longer line is passed on in pieces.
-const CHUNK: usize = 32 << 10;
+/// The number of bytes read at a time. A longer line is passed on in chunks.
+const CHUNK_BYTES: usize = 32 << 10;
 
-/// Sends the lines of the log at `path` that `query` asks for, in pieces of a few ten kilobytes, waiting for the receiver. With
-/// `follow` it goes on until `ended` resolves, which says that nothing will be written any more, or the receiver has gone.
+/// Sends the lines of the log at `path` that `query` selects, in chunks of some tens of kilobytes and with
+/// backpressure. With `follow`, continues until the receiver is dropped or `ended` resolves, which signals
+/// that nothing more will be written.
 ///
 /// # Errors
-/// [`Error::NotFound`] if there is no such file; [`Error::Io`].
+/// Returns [`Error::NotFound`] if the file does not exist, and [`Error::Io`] if it cannot be read.
 pub async fn send(
     path: &Path,
     query: &Query,
     ended: impl Future<Output = ()>,
     to: mpsc::Sender<Bytes>,
 ) -> Result<()> {
-    // Watching begins before reading, so that nothing falls between.
-    let mut changes = if query.follow { Some(Changes::of(path)?) } else { None };
-    let mut reader = Reader::open(path, query).await?;
-    let (mut is_over, mut ended) = (!query.follow, std::pin::pin!(ended));
+    // Start watching before reading, so that no write is missed.
+    let mut watcher = if query.follow { Some(DirWatcher::for_file(path)?) } else { None };
+    let mut reader = LogReader::open(path, query).await?;
+    let (mut is_complete, mut ended) = (!query.follow, std::pin::pin!(ended));
     loop {
         match reader.read().await? {
-            Read::Lines(lines) if lines.is_empty() => {}
-            Read::Lines(lines) => {
+            ReadOutcome::Lines(lines) if lines.is_empty() => {}
+            ReadOutcome::Lines(lines) => {
                 if to.send(lines).await.is_err() {
                     return Ok(());
                 }
             }
-            Read::Done => return Ok(()),
-            Read::End if is_over => return Ok(()),
-            Read::End => {
+            ReadOutcome::LimitReached => return Ok(()),
+            ReadOutcome::Eof if is_complete => return Ok(()),
+            ReadOutcome::Eof => {
                 let changed = async {
-                    match &mut changes {
-                        Some(changes) => changes.next().await,
+                    match &mut watcher {
+                        Some(watcher) => watcher.changed().await,
                         None => Ok(()),
                     }
                 };
                 tokio::select! {
                     changed = changed => changed?,
-                    () = &mut ended => is_over = true,
+                    () = &mut ended => is_complete = true,
                     () = to.closed() => return Ok(()),
                 }
             }
@@ -60,7 +61,7 @@ pub async fn send(
     }
 }
 
-/// [`send`] for a log that a runtime holds in memory, and that does not grow.
+/// Like [`send`], for a fixed log that a runtime holds in memory.
 pub(crate) async fn send_lines(
     log: Vec<String>,
     query: Query,
@@ -68,9 +69,10 @@ pub(crate) async fn send_lines(
     to: mpsc::Sender<Bytes>,
 ) {
     let tail = query.tail_lines.and_then(|lines| usize::try_from(lines).ok()).unwrap_or(usize::MAX);
-    let (mut shaper, mut lines) = (Shaper::new(&query), BytesMut::new());
-    let mut wanted = log.iter().skip(log.len().saturating_sub(tail));
-    let is_done = wanted.any(|line| shaper.line(format!("{line}\n").as_bytes(), &mut lines) == Flow::Done);
+    let (mut formatter, mut lines) = (LogFormatter::new(&query), BytesMut::new());
+    let mut selected = log.iter().skip(log.len().saturating_sub(tail));
+    let is_done =
+        selected.any(|line| formatter.format_entry(format!("{line}\n").as_bytes(), &mut lines) == Flow::Done);
     if to.send(lines.freeze()).await.is_ok() && query.follow && !is_done {
         tokio::select! {
             () = ended => {}
@@ -79,75 +81,80 @@ pub(crate) async fn send_lines(
     }
 }
 
-enum Read {
-    /// Some of the file was read; these lines of it are wanted.
+enum ReadOutcome {
+    /// Part of the file was read, and these lines of it match the query.
     Lines(Bytes),
-    /// There is no more for now.
-    End,
-    /// As much as was asked for has been read.
-    Done,
+    /// The end of the file was reached, but more may be written.
+    Eof,
+    /// The query's byte limit was reached.
+    LimitReached,
 }
 
-struct Reader {
+struct LogReader {
     path: PathBuf,
     file: File,
-    /// The file that has taken this one's place, to be read when this one is at its end for good.
+    /// The new file after a rotation, to be read once the current file is exhausted.
     next: Option<File>,
-    shaper: Shaper,
-    /// What has been read but not yet shaped: less than a line.
-    rest: BytesMut,
-    /// Bytes that are still wanted: who does not follow gets what was there when it was asked for, or a `tail` would grow.
-    left: u64,
+    formatter: LogFormatter,
+    /// An incomplete line that has been read but not yet formatted.
+    pending: BytesMut,
+    /// The bytes left to read. Without `follow`, reading stops at the file's size when it was opened, or the
+    /// result would exceed `tailLines`.
+    remaining: u64,
 }
 
-impl Reader {
+impl LogReader {
     async fn open(path: &Path, query: &Query) -> Result<Self> {
         let mut file = open(path).await?;
-        let (mut start, end) = (0, file.metadata().await.map_err(reading(path))?.len());
+        let (mut start, end) = (0, file.metadata().await.map_err(read_error(path))?.len());
         if let Some(lines) = query.tail_lines {
-            start = tail::offset(&mut file, end, lines).await.map_err(reading(path))?;
-            file.seek(SeekFrom::Start(start)).await.map_err(reading(path))?;
+            start = tail::offset(&mut file, end, lines).await.map_err(read_error(path))?;
+            file.seek(SeekFrom::Start(start)).await.map_err(read_error(path))?;
         }
-        let left = if query.follow { u64::MAX } else { end - start };
-        let (path, shaper) = (path.into(), Shaper::new(query));
-        Ok(Self { path, file, next: None, shaper, rest: BytesMut::new(), left })
+        let remaining = if query.follow { u64::MAX } else { end - start };
+        let (path, formatter) = (path.into(), LogFormatter::new(query));
+        Ok(Self { path, file, next: None, formatter, pending: BytesMut::new(), remaining })
     }
 
-    async fn read(&mut self) -> Result<Read> {
-        if self.shaper.is_finished() {
-            return Ok(Read::Done);
+    async fn read(&mut self) -> Result<ReadOutcome> {
+        if self.formatter.is_finished() {
+            return Ok(ReadOutcome::LimitReached);
         }
-        self.rest.reserve(CHUNK);
-        let mut wanted = (&mut self.file).take(self.left);
-        let read = wanted.read_buf(&mut self.rest).await.map_err(reading(&self.path))?;
-        self.left -= read as u64;
+        self.pending.reserve(CHUNK_BYTES);
+        let mut selected = (&mut self.file).take(self.remaining);
+        let read = selected.read_buf(&mut self.pending).await.map_err(read_error(&self.path))?;
+        self.remaining -= read as u64;
         if read == 0 {
-            return Ok(if self.rotate().await? { Read::Lines(Bytes::new()) } else { Read::End });
+            return Ok(if self.follow_rotation().await? {
+                ReadOutcome::Lines(Bytes::new())
+            } else {
+                ReadOutcome::Eof
+            });
         }
         let mut lines = BytesMut::new();
-        while let Some(end) = self.rest.iter().position(|byte| *byte == b'\n') {
-            let line = self.rest.split_to(end + 1);
-            if self.shaper.line(&line, &mut lines) == Flow::Done {
-                return Ok(Read::Lines(lines.freeze()));
+        while let Some(end) = self.pending.iter().position(|byte| *byte == b'\n') {
+            let line = self.pending.split_to(end + 1);
+            if self.formatter.format_entry(&line, &mut lines) == Flow::Done {
+                return Ok(ReadOutcome::Lines(lines.freeze()));
             }
         }
-        if self.rest.len() > 2 * CHUNK {
-            // Not the format: no runtime writes such a line. What can't be read is left out rather than kept.
-            self.rest.clear();
+        if self.pending.len() > 2 * CHUNK_BYTES {
+            // No runtime writes such a long entry, so drop the malformed data instead of buffering it.
+            self.pending.clear();
         }
-        Ok(Read::Lines(lines.freeze()))
+        Ok(ReadOutcome::Lines(lines.freeze()))
     }
 
-    /// Goes on with the new file if the path has one by now; the old one is looked at once more before, since it may have been
-    /// written to until it was replaced.
-    async fn rotate(&mut self) -> Result<bool> {
+    /// Switches to the new file if the log was rotated. The old file is read once more first, because it may
+    /// have been written to until it was replaced.
+    async fn follow_rotation(&mut self) -> Result<bool> {
         if let Some(next) = self.next.take() {
             self.file = next;
             return Ok(true);
         }
-        let Ok(named) = tokio::fs::metadata(&self.path).await else { return Ok(false) };
-        let open_now = self.file.metadata().await.map_err(reading(&self.path))?;
-        if (named.dev(), named.ino()) == (open_now.dev(), open_now.ino()) {
+        let Ok(at_path) = tokio::fs::metadata(&self.path).await else { return Ok(false) };
+        let open_now = self.file.metadata().await.map_err(read_error(&self.path))?;
+        if (at_path.dev(), at_path.ino()) == (open_now.dev(), open_now.ino()) {
             return Ok(false);
         }
         self.next = Some(open(&self.path).await?);
@@ -158,11 +165,11 @@ impl Reader {
 async fn open(path: &Path) -> Result<File> {
     File::open(path).await.map_err(|error| match error.kind() {
         std::io::ErrorKind::NotFound => Error::not_found("log", path.display().to_string()),
-        _ => reading(path)(error),
+        _ => read_error(path)(error),
     })
 }
 
-fn reading(path: &Path) -> impl FnOnce(std::io::Error) -> Error {
+fn read_error(path: &Path) -> impl FnOnce(std::io::Error) -> Error {
     Error::io(format!("read log {}", path.display()))
 }
 

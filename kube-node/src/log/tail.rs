@@ -3,18 +3,19 @@ use std::io::SeekFrom;
 use tokio::fs::File;
 use tokio::io::{AsyncReadExt, AsyncSeekExt};
 
-/// Bytes looked at at once, from the end.
-const BLOCK: u64 = 64 << 10;
+/// The block size for scanning a log backwards.
+const BLOCK_BYTES: u64 = 64 << 10;
 
-/// Where the last `lines` lines before `end` begin. Reads no more of the file than they are long.
+/// Returns the offset at which the last `lines` lines before `end` start. Reads only the blocks that contain
+/// those lines.
 pub(super) async fn offset(file: &mut File, mut end: u64, lines: u64) -> std::io::Result<u64> {
     if lines == 0 {
         return Ok(end);
     }
-    // The line feed at the very end closes the last line and begins none.
+    // The final newline terminates the last line and does not start a new one.
     let (mut found, mut is_last) = (0, true);
     while end > 0 {
-        let start = end.saturating_sub(BLOCK);
+        let start = end.saturating_sub(BLOCK_BYTES);
         file.seek(SeekFrom::Start(start)).await?;
         let mut block = Vec::new();
         (&mut *file).take(end - start).read_to_end(&mut block).await?;

@@ -1,47 +1,47 @@
-//! The results of probes, for as long as their pod exists.
+//! Metrics of probe results, kept for as long as their pod exists.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::histogram::{DEFAULT_BUCKETS, Histogram};
-use crate::stats::text::{Kind, Text};
+use crate::stats::text::{MetricType, PrometheusText};
 
-/// One probe of one container.
+/// Identifies one probe of one container.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Probed {
+pub(crate) struct ProbeLabels {
     pub(crate) namespace: String,
     pub(crate) pod: String,
     pub(crate) uid: String,
     pub(crate) container: String,
-    /// `Liveness`, `Readiness` or `Startup`.
+    /// The probe type: `Liveness`, `Readiness` or `Startup`.
     pub(crate) kind: &'static str,
 }
 
 #[derive(Debug)]
-struct Results {
+struct ProbeCounters {
     successful: u64,
     failed: u64,
     durations: Histogram,
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Probes(BTreeMap<Probed, Results>);
+pub(super) struct ProbeMetrics(BTreeMap<ProbeLabels, ProbeCounters>);
 
-impl Probes {
-    pub(super) fn record(&mut self, probe: &Probed, success: bool, took: Duration) {
-        let new = || Results { successful: 0, failed: 0, durations: Histogram::new(DEFAULT_BUCKETS) };
+impl ProbeMetrics {
+    pub(super) fn record(&mut self, probe: &ProbeLabels, success: bool, duration: Duration) {
+        let new = || ProbeCounters { successful: 0, failed: 0, durations: Histogram::new(DEFAULT_BUCKETS) };
         let results = self.0.entry(probe.clone()).or_insert_with(new);
         *if success { &mut results.successful } else { &mut results.failed } += 1;
-        results.durations.observe(took);
+        results.durations.observe(duration);
     }
 
     pub(super) fn retain(&mut self, exists: impl Fn(&str) -> bool) {
         self.0.retain(|probe, _| exists(&probe.uid));
     }
 
-    pub(super) fn page(&self) -> String {
-        let mut text = Text::default();
-        text.metric("prober_probe_total", Kind::Counter, "[BETA] Probes of a container by result");
+    pub(super) fn render(&self) -> String {
+        let mut text = PrometheusText::default();
+        text.metric("prober_probe_total", MetricType::Counter, "[BETA] Probes of a container by result");
         for (probe, results) in &self.0 {
             for (result, count) in [("successful", results.successful), ("failed", results.failed)] {
                 let labels = [&probe.labels()[..], &[("pod_uid", &probe.uid), ("result", result)]].concat();
@@ -50,7 +50,7 @@ impl Probes {
         }
         text.metric(
             "prober_probe_duration_seconds",
-            Kind::Histogram,
+            MetricType::Histogram,
             "[ALPHA] Time until a probe is answered",
         );
         for (probe, results) in &self.0 {
@@ -60,7 +60,7 @@ impl Probes {
     }
 }
 
-impl Probed {
+impl ProbeLabels {
     fn labels(&self) -> [(&str, &str); 4] {
         [
             ("container", &self.container),

@@ -1,4 +1,4 @@
-//! What the node's status says that its runtime can do: `runtimeHandlers` and `features`.
+//! Reports the runtime's capabilities in the Node status fields `runtimeHandlers` and `features`.
 
 use k8s_openapi::api::core::v1::Node;
 use kube::{
@@ -10,23 +10,24 @@ use tokio::{sync::watch, time::Instant};
 
 use crate::{Config, Files, Result, seam::Runtime};
 
-/// Reports them once the node is ready, whenever they change, and as often as an unchanged status. Returns only for a simulated node.
+/// Reports the runtime's features once the node is ready, then whenever they change or the status report
+/// interval elapses. Returns only on a simulated node.
 pub(crate) async fn report_features(
     client: &Client,
     runtime: &dyn Runtime,
     config: &Config,
     mut ready: watch::Receiver<bool>,
 ) {
-    let (nodes, mut told) = (Api::<Node>::all(client.clone()), None::<(Value, Instant)>);
+    let (nodes, mut last_reported) = (Api::<Node>::all(client.clone()), None::<(Value, Instant)>);
     while config.files == Files::Write && ready.wait_for(|ready| *ready).await.is_ok() {
         let report = async {
-            let patch = features(runtime).await?;
-            if !told
+            let patch = features_patch(runtime).await?;
+            if !last_reported
                 .as_ref()
                 .is_some_and(|(before, at)| *before == patch && at.elapsed() < config.status_report)
             {
                 nodes.patch_status(&config.node_name, &PatchParams::default(), &Patch::Merge(&patch)).await?;
-                told = Some((patch, Instant::now()));
+                last_reported = Some((patch, Instant::now()));
             }
             Result::<()>::Ok(())
         };
@@ -37,11 +38,11 @@ pub(crate) async fn report_features(
     }
 }
 
-async fn features(runtime: &dyn Runtime) -> Result<Value> {
+async fn features_patch(runtime: &dyn Runtime) -> Result<Value> {
     let mut handlers = Vec::new();
     for name in runtime.handlers().await? {
-        let given = runtime.isolation(&name).await?;
-        let features = json!({"recursiveReadOnlyMounts": given.recursive_read_only, "userNamespaces": given.user_namespaces});
+        let isolation = runtime.isolation(&name).await?;
+        let features = json!({"recursiveReadOnlyMounts": isolation.recursive_read_only, "userNamespaces": isolation.user_namespaces});
         handlers.push(json!({"name": name, "features": features}));
     }
     let features = json!({"supplementalGroupsPolicy": runtime.isolation("").await?.strict_groups});

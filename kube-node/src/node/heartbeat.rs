@@ -1,4 +1,4 @@
-//! Registers the node and keeps its status and Lease fresh.
+//! Registers the node and keeps its status and Lease up to date.
 
 use std::{sync::Arc, time::Duration};
 
@@ -19,52 +19,54 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     addresses,
-    lease::timed_out,
-    machine::Machine,
-    object::{self, Conditions, Measured},
+    lease::timeout_error,
+    machine::MachineInfo,
+    object::{self, ConditionStatuses, NodeStatusInputs},
     pod_cidrs,
 };
 use crate::{
     Clock, Result,
     config::{Config, Files},
-    devices::Devices,
+    devices::DeviceManager,
     events::{Level, Recorder},
     seam::{Runtime, RuntimeInfo},
-    volumes::{Attached, blocking, in_use},
+    volumes::{AttachedVolumes, blocking, in_use},
 };
 
-/// How long the watch may lag behind a report before the difference counts. It also paces a fight with another writer.
-const ECHO: Duration = Duration::from_secs(1);
+/// How long the Node watch may lag behind a status update before a difference counts as an overwrite. Also
+/// rate-limits conflicts with another writer.
+const WATCH_LAG_TOLERANCE: Duration = Duration::from_secs(1);
 
-/// Speaks for the node as a whole.
+/// Maintains the Node object: registration, status updates and Lease renewal.
 pub(crate) struct Heartbeat {
     pub(crate) client: Client,
     pub(crate) runtime: Arc<dyn Runtime>,
     pub(crate) config: Arc<Config>,
-    pub(crate) machine: Machine,
+    pub(crate) machine: MachineInfo,
     pub(crate) clock: Clock,
     pub(crate) events: Recorder,
-    /// Whether the node is short of memory, disk or processes.
+    /// The current memory, disk and PID pressure conditions.
     pub(crate) pressures: watch::Receiver<[bool; 3]>,
-    pub(crate) devices: Arc<Devices>,
+    pub(crate) devices: Arc<DeviceManager>,
     /// Whether the node is shutting down.
-    pub(crate) closing: watch::Receiver<bool>,
-    pub(crate) attached: Attached,
+    pub(crate) shutting_down: watch::Receiver<bool>,
+    pub(crate) attached: AttachedVolumes,
     /// Becomes true once the node is registered and Ready.
     pub(crate) ready: watch::Sender<bool>,
-    /// Is told when the node is heard again after a gap, or the cluster has lost it.
-    pub(crate) returned: watch::Sender<()>,
+    /// Signaled when the node reaches the API server again after an outage, or when its Node object has
+    /// disappeared.
+    pub(crate) reconnected: watch::Sender<()>,
 }
 
-/// The Node, as its watch last showed it.
+/// Parts of the Node object, as last seen by its watch.
 #[derive(Default)]
-struct Watched {
+struct ObservedNode {
     uid: watch::Sender<Option<String>>,
-    conditions: watch::Sender<Conditions>,
+    conditions: watch::Sender<ConditionStatuses>,
     pod_cidrs: watch::Sender<Vec<IpNet>>,
 }
 
-fn publish<T: PartialEq>(sender: &watch::Sender<T>, value: T) {
+fn send_if_changed<T: PartialEq>(sender: &watch::Sender<T>, value: T) {
     if *sender.borrow() != value {
         sender.send_replace(value);
     }
@@ -75,22 +77,22 @@ impl Heartbeat {
         Api::all(self.client.clone())
     }
 
-    /// Runs until shutdown.
+    /// Maintains the Node and its Lease until `shutdown` is cancelled.
     pub(crate) async fn run(self, shutdown: CancellationToken) {
-        let watched = Watched::default();
-        let status = self.keep_status(self.returned.subscribe(), watched.conditions.subscribe());
-        let lease = self.keep_lease(watched.uid.subscribe());
-        let cidrs = self.sync_pod_cidrs(watched.pod_cidrs.subscribe());
-        let all = async { tokio::join!(status, lease, self.follow(&watched), cidrs) };
+        let observed = ObservedNode::default();
+        let status = self.run_status_loop(self.reconnected.subscribe(), observed.conditions.subscribe());
+        let lease = self.run_lease_loop(observed.uid.subscribe());
+        let cidrs = self.sync_pod_cidrs(observed.pod_cidrs.subscribe());
+        let all = async { tokio::join!(status, lease, self.watch_node(&observed), cidrs) };
         let _ = shutdown.run_until_cancelled(all).await;
     }
 
-    /// Makes the Node object, or brings an existing one's labels up to date.
+    /// Creates the Node object, or updates the labels of an existing one.
     async fn register(&self) -> Result<Node> {
         let (nodes, name, labels) = (self.nodes(), &self.config.node_name, object::labels(&self.config));
-        // Read first: admission sees a write that changes nothing too, and its webhook may need this node.
+        // Read first: even a no-op write goes through admission, and an admission webhook may depend on this node.
         let Some(node) = nodes.get_opt(name).await? else {
-            return Ok(nodes.create(&PostParams::default(), &object::fresh(&self.config)).await?);
+            return Ok(nodes.create(&PostParams::default(), &object::initial_node(&self.config)).await?);
         };
         let stored = node.metadata.labels.as_ref();
         if labels.iter().all(|(key, value)| stored.and_then(|stored| stored.get(key)) == Some(value)) {
@@ -100,121 +102,133 @@ impl Heartbeat {
         Ok(nodes.patch(name, &PatchParams::default(), &Patch::Merge(&patch)).await?)
     }
 
-    async fn keep_status(&self, mut returned: watch::Receiver<()>, mut live: watch::Receiver<Conditions>) {
+    async fn run_status_loop(
+        &self,
+        mut reconnected: watch::Receiver<()>,
+        mut live: watch::Receiver<ConditionStatuses>,
+    ) {
         let name = self.config.node_name.clone();
         self.events.node(&name, Level::Normal, "Starting", "Starting kubelet.".to_owned());
-        let mut told: Option<NodeStatus> = None;
+        let mut reported: Option<NodeStatus> = None;
         let (mut pressures, mut devices) = (self.pressures.clone(), self.devices.changes());
-        let mut closing = self.closing.clone();
-        let mut volumes = self.attached.begun();
-        let (mut last, mut devices_told) = (Instant::now(), None::<Instant>);
-        let mut trouble = String::new();
+        let mut shutting_down = self.shutting_down.clone();
+        let mut volumes = self.attached.subscribe_in_use();
+        let (mut last_report, mut devices_reported_at) = (Instant::now(), None::<Instant>);
+        let mut last_error = String::new();
         let mut wait = self.config.status_check.min(Duration::from_millis(200));
         loop {
-            let result = self.one_status(&mut told, &mut last).await;
+            let result = self.sync_node_status(&mut reported, &mut last_report).await;
             match result {
                 Ok(ready) => {
-                    trouble.clear();
+                    last_error.clear();
                     self.ready.send_replace(ready);
-                    // Until it is ready the node looks more often.
+                    // Keep the short check interval until the node is ready.
                     wait = if ready { self.config.status_check } else { wait };
                 }
                 Err(error) => {
-                    // Said once: a node may wait for an API server that it runs itself.
-                    if trouble != error.to_string() {
-                        trouble = error.to_string();
+                    // Log each distinct error only once, because the node may be waiting for an API server
+                    // that it runs itself.
+                    if last_error != error.to_string() {
+                        last_error = error.to_string();
                         tracing::warn!(node = name, %error, "failed to update the node status");
                     }
-                    told = None;
+                    reported = None;
                     wait = wait.min(self.config.status_check / 10);
                 }
             }
             tokio::select! {
                 () = sleep(wait) => {}
-                // What was sent last is no longer what the Node says, so it is read again.
-                Ok(()) = returned.changed() => told = None,
-                () = overwritten(&mut live, told.as_ref().map(object::own_conditions)) => told = None,
-                // A shortage keeps pods away as soon as it is told.
+                // The last reported status may no longer match the Node, so read the Node again.
+                Ok(()) = reconnected.changed() => reported = None,
+                () = wait_until_overwritten(&mut live, reported.as_ref().map(object::kubelet_conditions)) => reported = None,
+                // Report pressure immediately, so that no more pods are scheduled here.
                 Ok(()) = pressures.changed() => {}
-                Ok(()) = closing.changed() => {}
-                // A pod waits until it is told that its volume is in use.
+                Ok(()) = shutting_down.changed() => {}
+                // A pod cannot start until its volume is reported as in use.
                 Ok(()) = volumes.changed() => {}
-                // Devices that come and go all the time are told as often as everything else.
-                Ok(()) = devices.changed(), if devices_told.is_none_or(|at| at.elapsed() >= self.config.status_check) => {
-                    devices_told = Some(Instant::now());
+                // Rate-limit updates for flapping devices to the status check interval.
+                Ok(()) = devices.changed(), if devices_reported_at.is_none_or(|at| at.elapsed() >= self.config.status_check) => {
+                    devices_reported_at = Some(Instant::now());
                 }
             }
         }
     }
 
-    /// Reports the status when it changed or the last report is old; whether the node is ready.
-    async fn one_status(&self, told: &mut Option<NodeStatus>, last: &mut Instant) -> Result<bool> {
-        let is_due = told.is_none() || last.elapsed() >= self.config.status_report;
-        let old = match told.take() {
+    /// Updates the Node status if it has changed or the last report is too old. Returns whether the node is ready.
+    async fn sync_node_status(
+        &self,
+        reported: &mut Option<NodeStatus>,
+        last_report: &mut Instant,
+    ) -> Result<bool> {
+        let is_due = reported.is_none() || last_report.elapsed() >= self.config.status_report;
+        let old = match reported.take() {
             Some(old) => old,
             None => {
-                let node = self.in_time(self.register()).await?;
+                let node = self.with_timeout(self.register()).await?;
                 self.prepare_network(node.spec.unwrap_or_default()).await;
                 node.status.unwrap_or_default()
             }
         };
-        let begun = *self.attached.begun().borrow();
-        let measured = self.measure().await;
+        let begun = *self.attached.subscribe_in_use().borrow();
+        let measured = self.collect_status_inputs().await;
         let begun = measured.volumes_in_use.as_ref().map_or(0, |_| begun);
         let mut status = object::status(&self.config, &self.machine, &measured, &old, self.clock.now());
         if let Some(info) = status.node_info.as_mut().filter(|_| self.config.reports_server_version) {
             info.kubelet_version = match old.node_info.as_ref().filter(|_| !is_due) {
-                Some(known) => known.kubelet_version.clone(),
-                None => self.in_time(self.client.apiserver_version()).await?.git_version,
+                Some(previous) => previous.kubelet_version.clone(),
+                None => self.with_timeout(self.client.apiserver_version()).await?.git_version,
             };
         }
         let same = object::without_heartbeats(&old) == object::without_heartbeats(&status);
-        if same && last.elapsed() < self.config.status_report {
-            *told = Some(old);
-            self.attached.tell(begun);
+        if same && last_report.elapsed() < self.config.status_report {
+            *reported = Some(old);
+            self.attached.mark_reported(begun);
             return Ok(measured.is_ready());
         }
         let mut patch = json!({"status": status});
-        // The copies of others' conditions may be old.
+        // Send only the kubelet's own conditions, because its copies of the others may be stale.
         if let Some(conditions) = patch["status"]["conditions"].as_array_mut() {
-            conditions.retain(|condition| object::CONDITIONS.iter().any(|own| condition["type"] == *own));
+            conditions
+                .retain(|condition| object::KUBELET_CONDITIONS.iter().any(|own| condition["type"] == *own));
         }
         if addresses::is_dual_stack(&status) || addresses::is_dual_stack(&old) {
             let live =
-                self.in_time(self.nodes().get(&self.config.node_name)).await?.status.unwrap_or_default();
-            patch["status"]["addresses"] = addresses::replacing(&status, &live);
+                self.with_timeout(self.nodes().get(&self.config.node_name)).await?.status.unwrap_or_default();
+            patch["status"]["addresses"] = addresses::replacement_patch(&status, &live);
         }
         let (nodes, params, patch) = (self.nodes(), PatchParams::default(), Patch::Strategic(&patch));
-        self.attached.hear(&self.in_time(nodes.patch_status(&self.config.node_name, &params, &patch)).await?);
-        self.attached.tell(begun);
-        *last = Instant::now();
-        self.say_changes(&old, &status);
-        *told = Some(status);
+        self.attached.observe_node(
+            &self.with_timeout(nodes.patch_status(&self.config.node_name, &params, &patch)).await?,
+        );
+        self.attached.mark_reported(begun);
+        *last_report = Instant::now();
+        self.record_readiness_events(&old, &status);
+        *reported = Some(status);
         Ok(measured.is_ready())
     }
 
-    async fn in_time<T, E: Into<crate::Error>>(
+    async fn with_timeout<T, E: Into<crate::Error>>(
         &self,
         call: impl Future<Output = std::result::Result<T, E>>,
     ) -> Result<T> {
-        timeout(self.config.lease_renew, call).await.map_err(|_| timed_out())?.map_err(Into::into)
+        timeout(self.config.lease_renew, call).await.map_err(|_| timeout_error())?.map_err(Into::into)
     }
 
-    fn say_changes(&self, old: &NodeStatus, new: &NodeStatus) {
-        let is =
+    fn record_readiness_events(&self, old: &NodeStatus, new: &NodeStatus) {
+        let is_ready =
             |s: &NodeStatus| s.conditions.iter().flatten().any(|c| c.type_ == "Ready" && c.status == "True");
         let name = &self.config.node_name;
-        let say = |what: &'static str| {
-            self.events.node(name, Level::Normal, what, format!("Node {name} status is now: {what}"));
+        let emit = |reason: &'static str| {
+            self.events.node(name, Level::Normal, reason, format!("Node {name} status is now: {reason}"));
         };
-        match (is(old), is(new)) {
-            (false, true) => say("NodeReady"),
-            (true, false) => say("NodeNotReady"),
+        match (is_ready(old), is_ready(new)) {
+            (false, true) => emit("NodeReady"),
+            (true, false) => emit("NodeNotReady"),
             _ => {}
         }
     }
 
-    async fn measure(&self) -> Measured {
+    async fn collect_status_inputs(&self) -> NodeStatusInputs {
         let runtime = self.runtime.info().await.unwrap_or_else(|error| RuntimeInfo {
             reason: "ContainerRuntimeUnavailable".to_owned(),
             message: error.to_string(),
@@ -223,15 +237,15 @@ impl Heartbeat {
         let images = self.runtime.images().list().await.unwrap_or_default();
         let [memory_pressure, disk_pressure, pid_pressure] = *self.pressures.borrow();
         let volumes_in_use = self.volumes_in_use().await;
-        Measured {
+        NodeStatusInputs {
             runtime,
             images,
             memory_pressure,
             disk_pressure,
             pid_pressure,
             volumes_in_use,
-            devices: self.devices.amounts(),
-            closing: *self.closing.borrow(),
+            devices: self.devices.device_counts(),
+            shutting_down: *self.shutting_down.borrow(),
         }
     }
 
@@ -244,8 +258,9 @@ impl Heartbeat {
         found.inspect_err(|error| tracing::warn!(%error, "failed to list the volumes in use")).ok()
     }
 
-    /// Follows what others say of the node: its pod CIDRs, and what it has that only they know of.
-    async fn follow(&self, watched: &Watched) {
+    /// Watches the Node object for changes by other components, such as pod CIDRs, attached volumes and
+    /// extended resources.
+    async fn watch_node(&self, observed: &ObservedNode) {
         let source = Source::all::<Node>(self.client.clone(), seed_for(&self.config.node_name));
         let mut events =
             source.fields(format!("metadata.name={}", self.config.node_name)).events(decode::<Node>);
@@ -253,38 +268,41 @@ impl Heartbeat {
         while let Some(event) = events.next().await {
             let (spec, status) = match event {
                 Event::Applied(node) => {
-                    self.attached.hear(&node);
-                    publish(&watched.uid, node.metadata.uid);
-                    watched
-                        .conditions
-                        .send_replace(node.status.as_ref().map(object::own_conditions).unwrap_or_default());
+                    self.attached.observe_node(&node);
+                    send_if_changed(&observed.uid, node.metadata.uid);
+                    observed.conditions.send_replace(
+                        node.status.as_ref().map(object::kubelet_conditions).unwrap_or_default(),
+                    );
                     (node.spec.unwrap_or_default(), node.status)
                 }
-                // One that makes no sense elsewhere has its ranges all the same.
+                // A Node that cannot be deserialized as a whole may still have valid pod CIDRs.
                 Event::Unreadable(node) => (node.part("spec"), None),
                 Event::Begun => {
-                    is_missing = watched.uid.borrow().is_some();
+                    is_missing = observed.uid.borrow().is_some();
                     continue;
                 }
-                // The store was restored from before the node joined. Until it registers again, its pod CIDRs are free for others.
+                // etcd was restored from a backup taken before the node joined. Until the node registers
+                // again, its pod CIDRs may be assigned to other nodes.
                 Event::Listed(_) if is_missing => {
-                    self.returned.send_replace(());
+                    self.reconnected.send_replace(());
                     continue;
                 }
                 _ => continue,
             };
             is_missing = false;
-            let cidrs = pod_cidrs::of(spec);
+            let cidrs = pod_cidrs::from_spec(spec);
             if !cidrs.is_empty() {
-                publish(&watched.pod_cidrs, cidrs);
+                send_if_changed(&observed.pod_cidrs, cidrs);
             }
-            self.advertise(status).await;
+            self.sync_extended_resources(status).await;
         }
     }
 
-    /// Makes the extended resources that others have given the node allocatable.
-    async fn advertise(&self, status: Option<NodeStatus>) {
-        let Some(patch) = status.and_then(|status| object::advertised(&status, &self.devices.amounts()))
+    /// Updates `allocatable` to match the extended resources that other components have added to the node's
+    /// capacity.
+    async fn sync_extended_resources(&self, status: Option<NodeStatus>) {
+        let Some(patch) = status
+            .and_then(|status| object::extended_resources_patch(&status, &self.devices.device_counts()))
         else {
             return;
         };
@@ -295,17 +313,21 @@ impl Heartbeat {
     }
 }
 
-/// Waits until the watch shows other conditions than those that were `told`, as when the node controller has marked them unknown.
-async fn overwritten(live: &mut watch::Receiver<Conditions>, told: Option<Conditions>) {
-    let Some(told) = told else { return std::future::pending().await };
+/// Waits until the watched conditions differ from the `reported` ones, for example because the node lifecycle
+/// controller has set them to `Unknown`.
+async fn wait_until_overwritten(
+    live: &mut watch::Receiver<ConditionStatuses>,
+    reported: Option<ConditionStatuses>,
+) {
+    let Some(reported) = reported else { return std::future::pending().await };
     loop {
-        if live.borrow().is_empty() || *live.borrow() == told {
-            // The sender lives as long as this.
+        if live.borrow().is_empty() || *live.borrow() == reported {
+            // This cannot fail, because the sender outlives this future.
             let _ = live.changed().await;
             continue;
         }
-        sleep(ECHO).await;
-        if *live.borrow() != told {
+        sleep(WATCH_LAG_TOLERANCE).await;
+        if *live.borrow() != reported {
             return;
         }
     }

@@ -1,4 +1,4 @@
-//! The node's Lease, whose renewals also show when the API server is back.
+//! Renews the node's Lease. Successful renewals also reveal when the API server is reachable again.
 
 use k8s_openapi::{
     api::coordination::v1::{Lease, LeaseSpec},
@@ -15,34 +15,37 @@ use tokio::time::{Instant, sleep, timeout};
 use super::Heartbeat;
 use crate::{Error, Result};
 
-const NAMESPACE: &str = "kube-node-lease";
+const LEASE_NAMESPACE: &str = "kube-node-lease";
 
 impl Heartbeat {
-    /// Renews the Lease for ever. After a gap the node may have been marked unreachable, and its watch may be dead: `returned` is told.
-    pub(super) async fn keep_lease(&self, node_uid: watch::Receiver<Option<String>>) {
+    /// Renews the Lease forever. After an outage it signals `reconnected`, because the node may have been
+    /// marked unreachable and its watches may be dead.
+    pub(super) async fn run_lease_loop(&self, node_uid: watch::Receiver<Option<String>>) {
         let (period, mut owner, mut renewed) = (self.config.lease_renew, None, None::<Instant>);
         loop {
-            // The garbage collector deletes a Lease that names an earlier Node of this name.
+            // Refresh a stale ownerReference, because the garbage collector deletes a Lease owned by an
+            // earlier Node of the same name.
             owner.take_if(|owner: &mut OwnerReference| {
                 node_uid.borrow().as_ref().is_some_and(|uid| *uid != owner.uid)
             });
-            // TCP would retransmit a lost request only after as long again as the outage has lasted.
-            let result = timeout(period / 2, self.renew(&mut owner)).await;
-            if let Err(error) = result.unwrap_or_else(|_| Err(timed_out())) {
+            // Use a timeout, because TCP's backoff would delay retransmitting a lost request by as long as
+            // the outage has already lasted.
+            let result = timeout(period / 2, self.renew_lease(&mut owner)).await;
+            if let Err(error) = result.unwrap_or_else(|_| Err(timeout_error())) {
                 tracing::debug!(node = self.config.node_name, %error, "failed to renew the node lease");
                 sleep(period / 10).await;
                 continue;
             }
             if renewed.replace(Instant::now()).is_some_and(|before| before.elapsed() > period * 2) {
-                self.returned.send_replace(());
+                self.reconnected.send_replace(());
             }
             sleep(period).await;
         }
     }
 
-    async fn renew(&self, owner: &mut Option<OwnerReference>) -> Result<()> {
+    async fn renew_lease(&self, owner: &mut Option<OwnerReference>) -> Result<()> {
         let (name, now) = (&self.config.node_name, MicroTime(self.clock.now()));
-        let leases: Api<Lease> = Api::namespaced(self.client.clone(), NAMESPACE);
+        let leases: Api<Lease> = Api::namespaced(self.client.clone(), LEASE_NAMESPACE);
         if owner.is_none() {
             *owner = self.nodes().get_opt(name).await?.map(|node| OwnerReference {
                 api_version: "v1".to_owned(),
@@ -53,7 +56,7 @@ impl Heartbeat {
             });
         }
         let mut patch = json!({"spec": {"renewTime": now, "holderIdentity": name}});
-        // The Lease may have been created before the Node.
+        // Always patch the ownerReference, because the Lease may have been created before the Node.
         if let Some(owner) = owner {
             patch["metadata"] = json!({"ownerReferences": [owner]});
         }
@@ -64,7 +67,7 @@ impl Heartbeat {
         let lease = Lease {
             metadata: ObjectMeta {
                 name: Some(name.clone()),
-                namespace: Some(NAMESPACE.to_owned()),
+                namespace: Some(LEASE_NAMESPACE.to_owned()),
                 owner_references: owner.clone().map(|o| vec![o]),
                 ..ObjectMeta::default()
             },
@@ -80,6 +83,6 @@ impl Heartbeat {
     }
 }
 
-pub(super) fn timed_out() -> Error {
+pub(super) fn timeout_error() -> Error {
     Error::Failed("the API server did not answer in time".to_owned())
 }

@@ -1,4 +1,4 @@
-//! The Node object: registration, status, Lease.
+//! Maintains the Node object: its registration, status and Lease.
 
 mod addresses;
 mod features;
@@ -13,8 +13,11 @@ mod tests;
 
 pub(crate) use features::report_features;
 pub(crate) use heartbeat::Heartbeat;
-pub(crate) use machine::{Left, Machine, disk_left, image_fs_left, pids_left, signals};
+pub(crate) use machine::{
+    Availability, MachineInfo, disk_availability, image_fs_availability, pid_availability,
+    read_eviction_signals,
+};
 pub(crate) use object::{allocatable, allocatable_amounts, labels};
 pub(crate) use pressure::SIGNALS;
-pub(crate) use pressure::{Crossed, Signals};
 pub use pressure::{EvictionHard, EvictionSoft};
+pub(crate) use pressure::{MetThreshold, SignalObservations};

@@ -1,4 +1,4 @@
-//! The Node object as a value.
+//! Builds the Node object and its status. Does no I/O.
 
 use std::{collections::BTreeMap, net::IpAddr};
 
@@ -13,24 +13,24 @@ use k8s_openapi::{
 use kube::api::ObjectMeta;
 use serde_json::{Map, Value, json};
 
-use super::machine::Machine;
+use super::machine::MachineInfo;
 use crate::{
     config::{Capacity, Config, Files},
-    pod::status::time,
+    pod::status::api_time,
     seam::{ImageStatus, RuntimeInfo},
 };
 
-/// How many images are told at most.
-const IMAGES: usize = 50;
+/// The maximum number of images listed in the Node status.
+const MAX_IMAGES: usize = 50;
 
-/// What the scheduler and the API server may ask of this kubelet, sorted.
+/// The features that this kubelet declares to the scheduler and the API server, sorted.
 const DECLARED_FEATURES: [&str; 3] = [
     "InPlacePodLevelResourcesVerticalScaling",
     "InPlacePodVerticalScalingInitContainers",
     "RestartAllContainersOnContainerExits",
 ];
 
-/// Names of architectures as Go and Kubernetes have them.
+/// Returns the host architecture under its Go and Kubernetes name.
 fn arch() -> &'static str {
     match std::env::consts::ARCH {
         "x86_64" => "amd64",
@@ -40,7 +40,7 @@ fn arch() -> &'static str {
     }
 }
 
-/// The labels of the node.
+/// Returns the node's labels: the configured ones plus the well-known defaults.
 pub(crate) fn labels(config: &Config) -> BTreeMap<String, String> {
     let mut labels = config.labels.clone();
     let own = [
@@ -56,7 +56,7 @@ pub(crate) fn labels(config: &Config) -> BTreeMap<String, String> {
     labels
 }
 
-fn amounts(config: &Config, c: Capacity) -> BTreeMap<String, Quantity> {
+fn resource_list(config: &Config, c: Capacity) -> BTreeMap<String, Quantity> {
     let cpu = if c.cpu_millis % 1000 == 0 {
         (c.cpu_millis / 1000).to_string()
     } else {
@@ -72,23 +72,28 @@ fn amounts(config: &Config, c: Capacity) -> BTreeMap<String, Quantity> {
     list.into_iter().map(|(k, v)| (k.to_owned(), Quantity(v))).collect()
 }
 
-/// What pods may use: neither what is reserved, nor so much that they would be evicted. Simulated pods use nothing of this machine.
+/// Returns the node's allocatable resources: capacity minus reserved resources and hard eviction thresholds.
+/// The thresholds do not apply on a simulated node, whose pods use no host resources.
 pub(crate) fn allocatable_amounts(config: &Config, capacity: Capacity) -> Capacity {
-    let unreserved = capacity.without(config.reserved);
+    let unreserved = capacity.saturating_sub(config.reserved);
     match config.files {
-        Files::Write => unreserved.without(config.eviction_hard.kept_back(capacity)),
+        Files::Write => unreserved.saturating_sub(config.eviction_hard.reserved_capacity(capacity)),
         Files::Skip => unreserved,
     }
 }
 
-/// What pods may use, as the API has it.
+/// Returns the node's allocatable resources as an API resource list.
 pub(crate) fn allocatable(config: &Config, c: Capacity) -> BTreeMap<String, Quantity> {
-    amounts(config, allocatable_amounts(config, c))
+    resource_list(config, allocatable_amounts(config, c))
 }
 
-/// What of a node has to change so that pods may use all that others have said the node has: the extended resources of its capacity
-/// that are not allocatable, and those that are no capacity any more. `None` if nothing has to. Device plugins speak for what is `theirs`.
-pub(crate) fn advertised(status: &NodeStatus, theirs: &Amounts) -> Option<Value> {
+/// Builds a patch that makes the extended resources in `allocatable` match those in `capacity`, or returns
+/// `None` if they already match. Resources in `device_resources` are skipped, because device plugins manage
+/// them.
+pub(crate) fn extended_resources_patch(
+    status: &NodeStatus,
+    device_resources: &DeviceCounts,
+) -> Option<Value> {
     let (none, also_none) = (BTreeMap::new(), BTreeMap::new());
     let capacity = status.capacity.as_ref().unwrap_or(&none);
     let allocatable = status.allocatable.as_ref().unwrap_or(&also_none);
@@ -96,45 +101,45 @@ pub(crate) fn advertised(status: &NodeStatus, theirs: &Amounts) -> Option<Value>
     let gone = allocatable.keys().filter(|name| !capacity.contains_key(*name));
     let changes = new.map(|(name, amount)| (name, json!(amount))).chain(gone.map(|name| (name, Value::Null)));
     let changes: Map<_, _> = changes
-        .filter(|(name, _)| is_extended(name) && !theirs.contains_key(*name))
+        .filter(|(name, _)| is_extended(name) && !device_resources.contains_key(*name))
         .map(|(name, amount)| (name.clone(), amount))
         .collect();
     (!changes.is_empty()).then(|| json!({"status": {"allocatable": changes}}))
 }
 
-/// Whether a resource is somebody else's: of a domain that is not Kubernetes' own.
+/// Returns whether a resource is an extended resource, which has a domain outside `kubernetes.io`.
 fn is_extended(resource: &str) -> bool {
     resource
         .split_once('/')
         .is_some_and(|(domain, _)| domain != "kubernetes.io" && !domain.ends_with(".kubernetes.io"))
 }
 
-/// How much there is of the resources of device plugins, and how much of that can be used.
-pub(crate) type Amounts = BTreeMap<String, [usize; 2]>;
+/// The total and healthy device counts of each device plugin resource.
+pub(crate) type DeviceCounts = BTreeMap<String, [usize; 2]>;
 
-/// What is measured anew for every status.
+/// The inputs that are collected anew for each Node status update.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Measured {
+pub(crate) struct NodeStatusInputs {
     pub(crate) runtime: RuntimeInfo,
     pub(crate) images: Vec<ImageStatus>,
     pub(crate) memory_pressure: bool,
     pub(crate) disk_pressure: bool,
     pub(crate) pid_pressure: bool,
-    /// The volumes that have to stay attached; `None` if that cannot be seen now.
+    /// The volumes that must stay attached, or `None` if they cannot be listed at the moment.
     pub(crate) volumes_in_use: Option<Vec<String>>,
-    pub(crate) devices: Amounts,
+    pub(crate) devices: DeviceCounts,
     /// Whether the node is shutting down.
-    pub(crate) closing: bool,
+    pub(crate) shutting_down: bool,
 }
 
-impl Measured {
+impl NodeStatusInputs {
     pub(crate) fn is_ready(&self) -> bool {
-        self.runtime.ready && self.runtime.network_ready && !self.closing
+        self.runtime.ready && self.runtime.network_ready && !self.shutting_down
     }
 }
 
-/// The Node to register.
-pub(crate) fn fresh(config: &Config) -> Node {
+/// Builds the initial Node object for registration.
+pub(crate) fn initial_node(config: &Config) -> Node {
     Node {
         metadata: ObjectMeta {
             name: Some(config.node_name.clone()),
@@ -154,27 +159,27 @@ pub(crate) fn fresh(config: &Config) -> Node {
     }
 }
 
-/// The status of the node; transition times come from `old` where nothing changed.
+/// Builds the Node status. Unchanged conditions keep their transition times from `old`.
 pub(crate) fn status(
     config: &Config,
-    machine: &Machine,
-    measured: &Measured,
+    machine: &MachineInfo,
+    inputs: &NodeStatusInputs,
     old: &NodeStatus,
     now: Timestamp,
 ) -> NodeStatus {
     let capacity = config.capacity.unwrap_or(machine.capacity);
-    let runtime = &measured.runtime;
+    let runtime = &inputs.runtime;
     NodeStatus {
         addresses: Some(addresses(config)),
-        capacity: Some(with_devices(amounts(config, capacity), measured, 0)),
-        allocatable: Some(with_devices(allocatable(config, capacity), measured, 1)),
-        conditions: Some(conditions(measured, old, now)),
+        capacity: Some(with_devices(resource_list(config, capacity), inputs, 0)),
+        allocatable: Some(with_devices(allocatable(config, capacity), inputs, 1)),
+        conditions: Some(conditions(inputs, old, now)),
         daemon_endpoints: Some(NodeDaemonEndpoints {
             kubelet_endpoint: (config.kubelet_port != 0)
                 .then(|| DaemonEndpoint { port: i32::from(config.kubelet_port) }),
         }),
         declared_features: Some(DECLARED_FEATURES.map(str::to_owned).into()),
-        images: Some(images(&measured.images)),
+        images: Some(images(&inputs.images)),
         node_info: Some(NodeSystemInfo {
             architecture: arch().to_owned(),
             boot_id: machine.boot_id.clone(),
@@ -188,24 +193,25 @@ pub(crate) fn status(
             system_uuid: machine.system_uuid.clone(),
             ..NodeSystemInfo::default()
         }),
-        volumes_in_use: volumes_in_use(measured, old),
+        volumes_in_use: volumes_in_use(inputs, old),
         ..NodeStatus::default()
     }
 }
 
 fn with_devices(
     mut amounts: BTreeMap<String, Quantity>,
-    measured: &Measured,
-    which: usize,
+    inputs: &NodeStatusInputs,
+    index: usize,
 ) -> BTreeMap<String, Quantity> {
-    let devices = measured.devices.iter();
-    amounts.extend(devices.map(|(name, amounts)| (name.clone(), Quantity(amounts[which].to_string()))));
+    let devices = inputs.devices.iter();
+    amounts.extend(devices.map(|(name, amounts)| (name.clone(), Quantity(amounts[index].to_string()))));
     amounts
 }
 
-/// What cannot be seen now stays as it was told last. That there are none is told only after there were some.
-fn volumes_in_use(measured: &Measured, old: &NodeStatus) -> Option<Vec<String>> {
-    let Some(found) = &measured.volumes_in_use else { return old.volumes_in_use.clone() };
+/// Returns `volumesInUse`, keeping the old value if the volumes cannot be listed. An empty list is reported
+/// only if the field was set before.
+fn volumes_in_use(inputs: &NodeStatusInputs, old: &NodeStatus) -> Option<Vec<String>> {
+    let Some(found) = &inputs.volumes_in_use else { return old.volumes_in_use.clone() };
     (!found.is_empty() || old.volumes_in_use.is_some()).then(|| found.clone())
 }
 
@@ -222,53 +228,56 @@ fn images(list: &[ImageStatus]) -> Vec<ContainerImage> {
     let mut list: Vec<&ImageStatus> = list.iter().collect();
     list.sort_by(|a, b| b.size.cmp(&a.size).then_with(|| a.id.cmp(&b.id)));
     let names = |i: &ImageStatus| i.repo_digests.iter().chain(&i.repo_tags).take(5).cloned().collect();
-    let told = list.into_iter().take(IMAGES);
-    told.map(|i| ContainerImage { names: Some(names(i)), size_bytes: i64::try_from(i.size).ok() }).collect()
+    let largest = list.into_iter().take(MAX_IMAGES);
+    largest
+        .map(|i| ContainerImage { names: Some(names(i)), size_bytes: i64::try_from(i.size).ok() })
+        .collect()
 }
 
-/// The types of the conditions that the kubelet reports.
-pub(crate) const CONDITIONS: [&str; 4] = ["MemoryPressure", "DiskPressure", "PIDPressure", "Ready"];
+/// The Node condition types that the kubelet owns.
+pub(crate) const KUBELET_CONDITIONS: [&str; 4] = ["MemoryPressure", "DiskPressure", "PIDPressure", "Ready"];
 
-/// The status of each of those.
-pub(crate) type Conditions = BTreeMap<String, String>;
+/// The status of each kubelet-owned Node condition, by type.
+pub(crate) type ConditionStatuses = BTreeMap<String, String>;
 
-pub(crate) fn own_conditions(status: &NodeStatus) -> Conditions {
-    let own = status.conditions.iter().flatten().filter(|one| CONDITIONS.contains(&one.type_.as_str()));
-    own.map(|one| (one.type_.clone(), one.status.clone())).collect()
+pub(crate) fn kubelet_conditions(status: &NodeStatus) -> ConditionStatuses {
+    let own =
+        status.conditions.iter().flatten().filter(|item| KUBELET_CONDITIONS.contains(&item.type_.as_str()));
+    own.map(|item| (item.type_.clone(), item.status.clone())).collect()
 }
 
-/// Type, whether it is so, and reason and message either way.
-type Pressure = (&'static str, bool, [&'static str; 2], [&'static str; 2]);
+/// A pressure condition's type, whether it is active, and its reason and message when inactive and when active.
+type PressureCondition = (&'static str, bool, [&'static str; 2], [&'static str; 2]);
 
-fn conditions(measured: &Measured, old: &NodeStatus, now: Timestamp) -> Vec<NodeCondition> {
-    let pressures: [Pressure; 3] = [
+fn conditions(inputs: &NodeStatusInputs, old: &NodeStatus, now: Timestamp) -> Vec<NodeCondition> {
+    let pressures: [PressureCondition; 3] = [
         (
             "MemoryPressure",
-            measured.memory_pressure,
+            inputs.memory_pressure,
             ["KubeletHasSufficientMemory", "kubelet has sufficient memory available"],
             ["KubeletHasInsufficientMemory", "kubelet has insufficient memory available"],
         ),
         (
             "DiskPressure",
-            measured.disk_pressure,
+            inputs.disk_pressure,
             ["KubeletHasNoDiskPressure", "kubelet has no disk pressure"],
             ["KubeletHasDiskPressure", "kubelet has disk pressure"],
         ),
         (
             "PIDPressure",
-            measured.pid_pressure,
+            inputs.pid_pressure,
             ["KubeletHasSufficientPID", "kubelet has sufficient PID available"],
             ["KubeletHasInsufficientPID", "kubelet has insufficient PID available"],
         ),
     ];
     let mut conditions: Vec<NodeCondition> = pressures
         .into_iter()
-        .map(|(kind, on, no, yes)| {
-            let [reason, message] = if on { yes } else { no };
-            condition(kind, on, reason, message.to_owned(), old, now)
+        .map(|(kind, is_active, no, yes)| {
+            let [reason, message] = if is_active { yes } else { no };
+            condition(kind, is_active, reason, message.to_owned(), old, now)
         })
         .collect();
-    let (ready, reason, message) = readiness(measured);
+    let (ready, reason, message) = readiness(inputs);
     conditions.push(condition("Ready", ready, reason, message, old, now));
     let others =
         old.conditions.iter().flatten().filter(|c| !conditions.iter().any(|n| n.type_ == c.type_)).cloned();
@@ -277,18 +286,18 @@ fn conditions(measured: &Measured, old: &NodeStatus, now: Timestamp) -> Vec<Node
     conditions
 }
 
-fn readiness(measured: &Measured) -> (bool, &'static str, String) {
-    let runtime = &measured.runtime;
+fn readiness(inputs: &NodeStatusInputs) -> (bool, &'static str, String) {
+    let runtime = &inputs.runtime;
     let detail = format!("reason:{} message:{}", runtime.reason, runtime.message);
-    let trouble = match (runtime.ready, runtime.network_ready) {
+    let runtime_error = match (runtime.ready, runtime.network_ready) {
         (true, true) => None,
         (true, false) => Some(format!("container runtime network not ready: NetworkReady=false {detail}")),
         (false, _) => Some(format!("container runtime not ready: RuntimeReady=false {detail}")),
     };
-    let closing = measured.closing.then(|| "node is shutting down".to_owned());
-    let message = match (trouble, closing) {
+    let shutdown_error = inputs.shutting_down.then(|| "node is shutting down".to_owned());
+    let message = match (runtime_error, shutdown_error) {
         (None, None) => return (true, "KubeletReady", "kubelet is posting ready status".to_owned()),
-        (Some(trouble), Some(closing)) => format!("[{trouble}, {closing}]"),
+        (Some(runtime_error), Some(shutdown_error)) => format!("[{runtime_error}, {shutdown_error}]"),
         (one, other) => one.or(other).unwrap_or_default(),
     };
     (false, "KubeletNotReady", message)
@@ -296,25 +305,27 @@ fn readiness(measured: &Measured) -> (bool, &'static str, String) {
 
 fn condition(
     kind: &str,
-    on: bool,
+    is_active: bool,
     reason: &str,
     message: String,
     old: &NodeStatus,
     now: Timestamp,
 ) -> NodeCondition {
-    let status = if on { "True" } else { "False" };
+    let status = if is_active { "True" } else { "False" };
     let before = old.conditions.iter().flatten().find(|c| c.type_ == kind && c.status == status);
     NodeCondition {
         type_: kind.to_owned(),
         status: status.to_owned(),
         reason: Some(reason.to_owned()),
         message: Some(message),
-        last_heartbeat_time: Some(time(now)),
-        last_transition_time: before.and_then(|c| c.last_transition_time.clone()).or_else(|| Some(time(now))),
+        last_heartbeat_time: Some(api_time(now)),
+        last_transition_time: before
+            .and_then(|c| c.last_transition_time.clone())
+            .or_else(|| Some(api_time(now))),
     }
 }
 
-/// A status without heartbeat times, to compare.
+/// Returns the status without heartbeat times, for comparison.
 pub(crate) fn without_heartbeats(status: &NodeStatus) -> NodeStatus {
     let mut status = status.clone();
     status.conditions.iter_mut().flatten().for_each(|c| c.last_heartbeat_time = None);

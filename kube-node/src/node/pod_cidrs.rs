@@ -1,7 +1,8 @@
-//! Passes the node's pod CIDRs on to the runtime, and stops sandboxes whose addresses are from former ones.
+//! Passes the node's pod CIDRs to the runtime, and stops sandboxes whose IPs are from previous CIDRs.
 //!
-//! A Node that is registered again, as after a restore from an earlier backup, may get other CIDRs, and another node the former ones.
-//! "Outside the present CIDRs" would not do as the test: a CNI plugin with its own IPAM ignores them.
+//! A Node that registers again, for example after an etcd restore, may get different CIDRs while another node
+//! gets its previous ones. Checking for IPs outside the current CIDRs would be wrong, because a CNI plugin
+//! with its own IPAM ignores them.
 
 use std::path::PathBuf;
 
@@ -19,16 +20,16 @@ use crate::{
     volumes::blocking,
 };
 
-/// The CIDRs that the sandboxes' addresses are from, in the root directory.
-const FILE: &str = "pod-cidrs.json";
+/// The file in the root directory that records the CIDRs from which the sandboxes got their IPs.
+const CIDRS_FILE: &str = "pod-cidrs.json";
 
-pub(super) fn of(spec: NodeSpec) -> Vec<IpNet> {
+pub(super) fn from_spec(spec: NodeSpec) -> Vec<IpNet> {
     let texts = spec.pod_cidrs.unwrap_or_else(|| spec.pod_cidr.into_iter().collect());
     texts.iter().filter_map(|text| text.parse().ok()).collect()
 }
 
 impl Heartbeat {
-    /// Applies each change of `assigned`, for as long as that has a sender.
+    /// Applies each change of the `assigned` pod CIDRs, until the channel closes.
     pub(super) async fn sync_pod_cidrs(&self, mut assigned: watch::Receiver<Vec<IpNet>>) {
         let mut current = self.recorded_cidrs().await;
         while assigned.changed().await.is_ok() {
@@ -44,11 +45,12 @@ impl Heartbeat {
         }
     }
 
-    /// A runtime that has restarted lacks the pod CIDRs. Without them the first status would turn a Ready node NotReady.
+    /// Gives the pod CIDRs to a runtime that has lost them in a restart. Otherwise the first status update
+    /// would turn a Ready node NotReady.
     pub(super) async fn prepare_network(&self, spec: NodeSpec) {
-        let cidrs = of(spec);
+        let cidrs = from_spec(spec);
         if !cidrs.is_empty() && self.runtime.info().await.is_ok_and(|info| !info.network_ready) {
-            // `sync_pod_cidrs` reports a failure, and retries.
+            // Ignore a failure here; `sync_pod_cidrs` logs it and retries.
             let _ = self.runtime.set_pod_cidrs(&cidrs).await;
         }
     }
@@ -60,7 +62,7 @@ impl Heartbeat {
         }
         if !former.is_empty() {
             self.stop_stale_sandboxes(former, cidrs).await?;
-            // One that was being created has its address, but was not listed yet.
+            // Check again, because a sandbox that was being created had its IP but was not listed yet.
             sleep(self.config.status_check).await;
             self.stop_stale_sandboxes(former, cidrs).await?;
         }
@@ -68,7 +70,8 @@ impl Heartbeat {
         Ok(())
     }
 
-    /// Their workers create new ones, as the pods' restart policies allow.
+    /// Stops the sandboxes whose IPs are from previous CIDRs. Their pod workers create new ones if the
+    /// restart policy allows.
     async fn stop_stale_sandboxes(&self, former: &[IpNet], cidrs: &[IpNet]) -> Result<()> {
         let filter = SandboxFilter { state: Some(SandboxState::Ready), ..SandboxFilter::default() };
         for sandbox in self.runtime.sandboxes(&filter).await? {
@@ -85,12 +88,13 @@ impl Heartbeat {
     }
 
     fn cidrs_file(&self) -> Option<PathBuf> {
-        (self.config.files == Files::Write).then(|| self.config.root_dir.join(FILE))
+        (self.config.files == Files::Write).then(|| self.config.root_dir.join(CIDRS_FILE))
     }
 
     async fn recorded_cidrs(&self) -> Vec<IpNet> {
         let Some(file) = self.cidrs_file() else { return Vec::new() };
-        let read = blocking(move || files::read_json(&file).map_err(Error::io(format!("read {FILE}")))).await;
+        let read =
+            blocking(move || files::read_json(&file).map_err(Error::io(format!("read {CIDRS_FILE}")))).await;
         read.inspect_err(|error| tracing::warn!(%error, "failed to read the former pod CIDRs"))
             .ok()
             .flatten()
@@ -99,7 +103,8 @@ impl Heartbeat {
 
     async fn record_cidrs(&self, cidrs: Vec<IpNet>) {
         let Some(file) = self.cidrs_file() else { return };
-        let write = move || files::write_json(&file, &cidrs).map_err(Error::io(format!("write {FILE}")));
+        let write =
+            move || files::write_json(&file, &cidrs).map_err(Error::io(format!("write {CIDRS_FILE}")));
         if let Err(error) = blocking(write).await {
             tracing::warn!(%error, "failed to record the pod CIDRs");
         }

@@ -1,35 +1,36 @@
-//! Memory, disk and PID pressure: the hard thresholds of upstream's eviction manager.
+//! The hard and soft eviction thresholds for memory, disk and PID pressure.
 
 use std::{str::FromStr, time::Duration};
 
 use jiff::SignedDuration;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 
-use super::machine::Left;
+use super::machine::Availability;
 use crate::{Capacity, Error, Result, pod::quantity};
 
-/// What has to be left of a resource, or the node reports pressure; a share of the whole or an amount.
+/// The minimum that must be available of a resource, as a fraction of capacity or an absolute amount. Below
+/// it the node reports pressure.
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Threshold {
-    /// Of 1.
+    /// A fraction of capacity, from 0 to 1.
     Share(f64),
-    /// Bytes, inodes or processes.
+    /// An absolute number of bytes, inodes or PIDs.
     Amount(i64),
 }
 
 impl Threshold {
-    fn of(self, all: f64) -> f64 {
+    fn amount_of(self, all: f64) -> f64 {
         match self {
             Self::Share(share) => all * share,
             Self::Amount(amount) => amount as f64,
         }
     }
 
-    /// How much there should be at least, if there is less.
-    fn missed(self, left: Left) -> Option<u64> {
-        let least = self.of(left.all as f64);
-        // A file system that counts no inodes says that it has none at all.
-        (left.all > 0 && (left.free as f64) < least).then_some(least as u64)
+    /// Returns the threshold as an absolute amount if less than that is available.
+    fn violated_minimum(self, observed: Availability) -> Option<u64> {
+        let minimum = self.amount_of(observed.capacity as f64);
+        // A filesystem without inode accounting reports a capacity of 0, which is not pressure.
+        (observed.capacity > 0 && (observed.available as f64) < minimum).then_some(minimum as u64)
     }
 }
 
@@ -46,19 +47,19 @@ impl FromStr for Threshold {
     }
 }
 
-/// What is left of everything that a node can run short of, in the order of [`SIGNALS`].
-pub(crate) type Signals = [Left; 6];
+/// The observed value of each eviction signal, in the order of [`SIGNALS`].
+pub(crate) type SignalObservations = [Availability; 6];
 
-/// A threshold that is crossed.
+/// An eviction threshold that is met.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Crossed {
-    /// The place of its signal in [`SIGNALS`].
+pub(crate) struct MetThreshold {
+    /// The index of the threshold's signal in [`SIGNALS`].
     pub(crate) signal: usize,
-    pub(crate) least: u64,
+    pub(crate) minimum: u64,
     pub(crate) available: u64,
 }
 
-/// The signals' names, in the order of [`EvictionHard::thresholds`].
+/// The names of the eviction signals, in the order of [`EvictionHard::thresholds`].
 pub(crate) const SIGNALS: [&str; 6] = [
     "memory.available",
     "nodefs.available",
@@ -68,10 +69,10 @@ pub(crate) const SIGNALS: [&str; 6] = [
     "pid.available",
 ];
 
-/// Thresholds below which the node reports `MemoryPressure`, `DiskPressure` or `PIDPressure`, which keep new pods away from it, and evicts pods
-/// until there is more.
+/// Hard eviction thresholds. Below them the node reports `MemoryPressure`, `DiskPressure` or `PIDPressure`,
+/// which keeps new pods away, and evicts pods until enough is available again.
 ///
-/// Read from the kubelet's own notation, a signal that is not named having no threshold:
+/// Parsed from the kubelet's `--eviction-hard` syntax. A signal that is not listed has no threshold:
 ///
 /// ```
 /// let thresholds: kube_node::EvictionHard = "memory.available<100Mi,nodefs.available<5%".parse()?;
@@ -79,8 +80,9 @@ pub(crate) const SIGNALS: [&str; 6] = [
 /// # Ok::<(), kube_node::Error>(())
 /// ```
 ///
-/// The default is upstream's: `memory.available<100Mi,nodefs.available<10%,nodefs.inodesFree<5%,imagefs.available<15%,imagefs.inodesFree<5%`.
-/// `nodefs` is the file system of [`Config::root_dir`](crate::Config::root_dir), `imagefs` that of
+/// The default matches upstream:
+/// `memory.available<100Mi,nodefs.available<10%,nodefs.inodesFree<5%,imagefs.available<15%,imagefs.inodesFree<5%`.
+/// `nodefs` is the filesystem of [`Config::root_dir`](crate::Config::root_dir), and `imagefs` that of
 /// [`ImageService::filesystem`](crate::seam::ImageService::filesystem).
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct EvictionHard {
@@ -98,7 +100,7 @@ impl Default for EvictionHard {
 impl EvictionHard {
     const NONE: Self = Self { thresholds: [None; 6] };
 
-    /// The thresholds as `evictionHard` of a `KubeletConfiguration` has them.
+    /// Returns the thresholds in the form of a `KubeletConfiguration`'s `evictionHard` map.
     #[must_use]
     pub fn by_signal(&self) -> std::collections::BTreeMap<&'static str, String> {
         let text = |threshold| match threshold {
@@ -111,41 +113,52 @@ impl EvictionHard {
         SIGNALS
             .into_iter()
             .zip(self.thresholds)
-            .filter_map(|(signal, least)| Some((signal, text(least?))))
+            .filter_map(|(signal, minimum)| Some((signal, text(minimum?))))
             .collect()
     }
 
-    /// How many bytes would have to be free on a file system of this size, with pods and images, if `free` are too few.
+    /// Returns the free bytes that the thresholds require on a filesystem of this `size` that holds pods and
+    /// images, or `None` if `free` is enough.
     #[must_use]
     pub fn disk_shortage(&self, free: u64, size: u64) -> Option<u64> {
         let of_disks =
             SIGNALS.iter().zip(self.thresholds).filter(|(signal, _)| signal.ends_with("fs.available"));
-        of_disks.filter_map(|(_, threshold)| threshold?.missed(Left { free, all: size })).max()
+        of_disks
+            .filter_map(|(_, threshold)| {
+                threshold?.violated_minimum(Availability { available: free, capacity: size })
+            })
+            .max()
     }
 
-    /// How much of a machine has to stay free.
-    pub(crate) fn kept_back(&self, capacity: Capacity) -> Capacity {
+    /// Returns the memory and disk space that the thresholds require to stay free.
+    pub(crate) fn reserved_capacity(&self, capacity: Capacity) -> Capacity {
         let [memory, disk, ..] = self.thresholds;
-        let of =
-            |threshold: Option<Threshold>, all: i64| threshold.map_or(0, |least| least.of(all as f64) as i64);
+        let reserved = |threshold: Option<Threshold>, all: i64| {
+            threshold.map_or(0, |minimum| minimum.amount_of(all as f64) as i64)
+        };
         Capacity {
             cpu_millis: 0,
-            memory_bytes: of(memory, capacity.memory_bytes),
-            disk_bytes: of(disk, capacity.disk_bytes),
+            memory_bytes: reserved(memory, capacity.memory_bytes),
+            disk_bytes: reserved(disk, capacity.disk_bytes),
         }
     }
 
-    /// The thresholds that are crossed.
-    pub(crate) fn crossed(&self, left: &Signals) -> Vec<Crossed> {
-        let all = self.thresholds.iter().zip(left).enumerate();
-        let crossed = all.filter_map(|(signal, (threshold, left))| {
-            Some(Crossed { signal, least: (*threshold)?.missed(*left)?, available: left.free })
+    /// Returns the thresholds that are met.
+    pub(crate) fn thresholds_met(&self, observed: &SignalObservations) -> Vec<MetThreshold> {
+        let all = self.thresholds.iter().zip(observed).enumerate();
+        let crossed = all.filter_map(|(signal, (threshold, observed))| {
+            Some(MetThreshold {
+                signal,
+                minimum: (*threshold)?.violated_minimum(*observed)?,
+                available: observed.available,
+            })
         });
         crossed.collect()
     }
 }
 
-/// Thresholds that have to be crossed for a while until a pod is evicted, which then has time to end. By default there are none.
+/// Soft eviction thresholds, which must be met for a grace period before a pod is evicted gracefully. There
+/// are none by default.
 ///
 /// ```
 /// let thresholds = kube_node::EvictionSoft::new("memory.available<500Mi", "memory.available=1m30s")?;
@@ -155,23 +168,24 @@ impl EvictionHard {
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct EvictionSoft {
     thresholds: EvictionHard,
-    patience: [Duration; 6],
+    grace_periods: [Duration; 6],
 }
 
 impl Default for EvictionSoft {
     fn default() -> Self {
-        Self { thresholds: EvictionHard::NONE, patience: [Duration::ZERO; 6] }
+        Self { thresholds: EvictionHard::NONE, grace_periods: [Duration::ZERO; 6] }
     }
 }
 
 impl EvictionSoft {
-    /// Thresholds in the notation of [`EvictionHard`], and for each signal how long its threshold has to be crossed, in the kubelet's notation.
+    /// Parses thresholds in the syntax of [`EvictionHard`], and each signal's grace period in the kubelet's
+    /// `--eviction-soft-grace-period` syntax.
     ///
     /// # Errors
-    /// `Invalid` names the part that cannot be read, or the threshold without a time.
+    /// Returns `Invalid` naming the part that cannot be parsed, or the threshold that has no grace period.
     pub fn new(thresholds: &str, grace_periods: &str) -> Result<Self> {
         let thresholds: EvictionHard = thresholds.parse()?;
-        let mut patience = [None; 6];
+        let mut periods = [None; 6];
         for part in grace_periods.split(',').filter(|part| !part.is_empty()) {
             let read = part.split_once('=').and_then(|(signal, time)| {
                 let signal = SIGNALS.iter().position(|known| *known == signal)?;
@@ -180,21 +194,25 @@ impl EvictionSoft {
             let invalid =
                 || Error::Invalid(format!("eviction grace period {part:?}: needs the form SIGNAL=TIME"));
             let (signal, time) = read.ok_or_else(invalid)?;
-            patience[signal] = Some(time);
+            periods[signal] = Some(time);
         }
         let has_none =
-            |signal: &usize| thresholds.thresholds[*signal].is_some() && patience[*signal].is_none();
+            |signal: &usize| thresholds.thresholds[*signal].is_some() && periods[*signal].is_none();
         if let Some(signal) = (0..6).find(has_none) {
             let text =
                 format!("grace period must be specified for the soft eviction threshold {}", SIGNALS[signal]);
             return Err(Error::Invalid(text));
         }
-        Ok(Self { thresholds, patience: patience.map(Option::unwrap_or_default) })
+        Ok(Self { thresholds, grace_periods: periods.map(Option::unwrap_or_default) })
     }
 
-    /// The thresholds that are crossed, each with how long it has to be.
-    pub(crate) fn crossed(&self, left: &Signals) -> Vec<(Crossed, Duration)> {
-        self.thresholds.crossed(left).into_iter().map(|one| (one, self.patience[one.signal])).collect()
+    /// Returns the thresholds that are met, each with its grace period.
+    pub(crate) fn thresholds_met(&self, observed: &SignalObservations) -> Vec<(MetThreshold, Duration)> {
+        self.thresholds
+            .thresholds_met(observed)
+            .into_iter()
+            .map(|met| (met, self.grace_periods[met.signal]))
+            .collect()
     }
 }
 
@@ -204,7 +222,7 @@ impl FromStr for EvictionHard {
     fn from_str(text: &str) -> Result<Self> {
         let mut thresholds = [None; 6];
         for part in text.split(',').filter(|part| !part.is_empty()) {
-            let invalid = |why: &str| Error::Invalid(format!("eviction threshold {part:?}: {why}"));
+            let invalid = |reason: &str| Error::Invalid(format!("eviction threshold {part:?}: {reason}"));
             let (signal, value) =
                 part.split_once('<').ok_or_else(|| invalid("needs the form SIGNAL<VALUE"))?;
             let known = SIGNALS.iter().position(|known| *known == signal);
@@ -221,42 +239,53 @@ impl FromStr for EvictionHard {
 mod tests {
     use super::*;
 
-    const PLENTY: Left = Left { free: 1 << 40, all: 1 << 40 };
+    const FULLY_AVAILABLE: Availability = Availability { available: 1 << 40, capacity: 1 << 40 };
 
     #[test]
-    fn the_default_is_what_upstream_documents() {
+    fn default_eviction_thresholds_match_upstream() {
         let text = "memory.available<100Mi,nodefs.available<10%,nodefs.inodesFree<5%,imagefs.available<15%,imagefs.inodesFree<5%";
         assert_eq!(text.parse::<EvictionHard>().expect("valid"), EvictionHard::default());
     }
 
     #[test]
-    fn a_threshold_is_crossed_below_it() {
+    fn eviction_threshold_is_met_only_below_its_value() {
         let rules: EvictionHard =
             "memory.available<1Ki,nodefs.available<50%,pid.available<10".parse().expect("valid");
-        let left = |memory, disk, pids| {
+        let observed = |memory, disk, pids| {
             let free = [memory, disk, 0, disk, 0, pids];
-            free.map(|free| Left { free, all: 2000 })
+            free.map(|free| Availability { available: free, capacity: 2000 })
         };
-        assert_eq!(rules.crossed(&left(1024, 1000, 10)), []);
-        let crossed = |signal, least| Crossed { signal, least, available: least - 1 };
+        assert_eq!(rules.thresholds_met(&observed(1024, 1000, 10)), []);
+        let crossed = |signal, minimum| MetThreshold { signal, minimum, available: minimum - 1 };
         let expected = [crossed(0, 1024), crossed(1, 1000), crossed(5, 10)];
-        assert_eq!(rules.crossed(&left(1023, 999, 9)), expected);
+        assert_eq!(rules.thresholds_met(&observed(1023, 999, 9)), expected);
     }
 
     #[test]
-    fn a_file_system_without_inodes_is_not_short_of_them() {
-        let none = Left { free: 0, all: 0 };
-        assert_eq!(EvictionHard::default().crossed(&[PLENTY, PLENTY, none, PLENTY, none, PLENTY]), []);
+    fn filesystem_without_inodes_has_no_inode_pressure() {
+        let none = Availability { available: 0, capacity: 0 };
+        assert_eq!(
+            EvictionHard::default().thresholds_met(&[
+                FULLY_AVAILABLE,
+                FULLY_AVAILABLE,
+                none,
+                FULLY_AVAILABLE,
+                none,
+                FULLY_AVAILABLE
+            ]),
+            []
+        );
     }
 
     #[test]
-    fn soft_thresholds_have_a_time_each() {
+    fn soft_eviction_thresholds_require_grace_periods() {
         let soft = EvictionSoft::new(
             "pid.available<10,memory.available<1Ki",
             "memory.available=1m30s,pid.available=5s",
         );
-        let crossed = soft.expect("valid").crossed(&[Left { free: 1, all: 2000 }; 6]);
-        let found: Vec<_> = crossed.iter().map(|(one, patience)| (one.signal, patience.as_secs())).collect();
+        let crossed =
+            soft.expect("valid").thresholds_met(&[Availability { available: 1, capacity: 2000 }; 6]);
+        let found: Vec<_> = crossed.iter().map(|(met, periods)| (met.signal, periods.as_secs())).collect();
         assert_eq!(found, [(0, 90), (5, 5)]);
         for (thresholds, times) in
             [("pid.available<10", ""), ("", "pid=5s"), ("", "pid.available=x"), ("x", "")]
@@ -266,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_a_threshold_is_refused_by_name() {
+    fn invalid_eviction_threshold_is_named_in_error() {
         let bad = [
             "memory.available",
             "nodefs<10%",

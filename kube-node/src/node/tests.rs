@@ -3,24 +3,27 @@ use k8s_openapi::api::core::v1::NodeStatus;
 use serde_json::{Value, json};
 
 use super::{
-    Machine,
-    object::{Measured, advertised, status},
+    MachineInfo,
+    object::{NodeStatusInputs, extended_resources_patch, status},
 };
 use crate::{Config, seam::RuntimeInfo};
 
 #[test]
-fn conditions_keep_their_transition_time_while_nothing_changes() {
+fn node_condition_keeps_transition_time_while_unchanged() {
     let at = |s| jiff::Timestamp::from_second(s).expect("in range");
-    let (config, machine) = (Config::default(), Machine::default());
+    let (config, machine) = (Config::default(), MachineInfo::default());
     let ready = RuntimeInfo { ready: true, network_ready: true, ..RuntimeInfo::default() };
-    let good = Measured { runtime: ready.clone(), ..Measured::default() };
+    let ready_inputs = NodeStatusInputs { runtime: ready.clone(), ..NodeStatusInputs::default() };
     let find =
         |s: &NodeStatus| s.conditions.iter().flatten().find(|c| c.type_ == "Ready").cloned().expect("Ready");
-    let first = status(&config, &machine, &good, &NodeStatus::default(), at(1));
-    let second = status(&config, &machine, &good, &first, at(2));
+    let first = status(&config, &machine, &ready_inputs, &NodeStatus::default(), at(1));
+    let second = status(&config, &machine, &ready_inputs, &first, at(2));
     assert_eq!(find(&second).last_transition_time, find(&first).last_transition_time);
-    let bad = Measured { runtime: RuntimeInfo { network_ready: false, ..ready }, ..Measured::default() };
-    let third = status(&config, &machine, &bad, &second, at(3));
+    let unready_inputs = NodeStatusInputs {
+        runtime: RuntimeInfo { network_ready: false, ..ready },
+        ..NodeStatusInputs::default()
+    };
+    let third = status(&config, &machine, &unready_inputs, &second, at(3));
     assert_eq!(
         (find(&third).status.as_str(), find(&third).reason.as_deref()),
         ("False", Some("KubeletNotReady"))
@@ -29,11 +32,12 @@ fn conditions_keep_their_transition_time_while_nothing_changes() {
 }
 
 #[test]
-fn what_others_give_a_node_is_for_its_pods() {
-    let theirs = [("example.com/gpu".to_owned(), [2, 1])].into();
+fn extended_resources_in_capacity_become_allocatable() {
+    let device_resources = [("example.com/gpu".to_owned(), [2, 1])].into();
     let patch = |capacity: Value, allocatable: Value| {
         let status = serde_json::from_value(json!({"capacity": capacity, "allocatable": allocatable}));
-        advertised(&status.expect("a status"), &theirs).map(|patch| patch["status"]["allocatable"].clone())
+        extended_resources_patch(&status.expect("a status"), &device_resources)
+            .map(|patch| patch["status"]["allocatable"].clone())
     };
     let own = json!({"cpu": "2", "hugepages-2Mi": "0"});
     assert_eq!(patch(own.clone(), json!({"cpu": "1"})), None, "its own are not others'");
@@ -50,8 +54,8 @@ fn what_others_give_a_node_is_for_its_pods() {
 }
 
 #[test]
-fn volumes_in_use_are_told_until_they_are_seen_to_be_none() {
-    let (config, machine, mut old) = (Config::default(), Machine::default(), NodeStatus::default());
+fn volumes_in_use_are_kept_until_observed_empty() {
+    let (config, machine, mut old) = (Config::default(), MachineInfo::default(), NodeStatus::default());
     let list = |names: &[&str]| Some(names.iter().map(ToString::to_string).collect::<Vec<_>>());
     let steps = [
         (list(&[]), None),
@@ -61,7 +65,7 @@ fn volumes_in_use_are_told_until_they_are_seen_to_be_none() {
         (list(&[]), list(&[])),
     ];
     for (volumes_in_use, expected) in steps {
-        let measured = Measured { volumes_in_use, ..Measured::default() };
+        let measured = NodeStatusInputs { volumes_in_use, ..NodeStatusInputs::default() };
         old = status(&config, &machine, &measured, &old, jiff::Timestamp::UNIX_EPOCH);
         assert_eq!(old.volumes_in_use, expected);
     }

@@ -1,12 +1,15 @@
-//! Plugins that are found by their sockets in the kubelet's folder `plugins_registry`, by upstream's protocol `pluginregistration`.
+//! The plugin watcher: discovers plugins by their sockets in the kubelet's `plugins_registry` directory,
+//! using upstream's `pluginregistration` API.
 //!
-//! Whoever listens there is asked who it is, goes to the handler of its type, and hears how that went. It stays until its socket is gone, or another one of the same name is there.
-//! A plugin that is refused, or does not answer, is asked again after a while that gets longer.
+//! The kubelet calls `GetInfo` on each socket, passes the plugin to the handler for its type, and notifies
+//! the plugin of the result. A plugin stays registered until its socket is removed or replaced. Registration
+//! is retried with exponential backoff if the plugin is rejected or does not respond.
 //!
-//! `messages` are the protocol's, `sockets` looks into the folder, `registry` keeps up with it, and `greeting` speaks with one plugin.
+//! `messages` holds the protobuf types, `sockets` scans the directory, `registry` watches it, and
+//! `registration` performs the handshake with one plugin.
 
-mod greeting;
 mod messages;
+mod registration;
 mod registry;
 mod sockets;
 #[cfg(test)]
@@ -20,24 +23,24 @@ use crate::Result;
 
 #[cfg(test)]
 pub(crate) use messages::Empty;
-pub(crate) use messages::{Info, Status};
-pub(crate) use registry::Registry;
+pub(crate) use messages::{GetInfoResponse, RegistrationStatus};
+pub(crate) use registry::PluginWatcher;
 
-/// What a plugin has said of itself.
+/// The name, endpoint and API versions that a plugin reported at registration.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Announced {
+pub(crate) struct DiscoveredPlugin {
     pub(crate) name: String,
-    /// The socket that it does its work on.
+    /// The socket of the plugin's own service.
     pub(crate) endpoint: PathBuf,
     pub(crate) versions: Vec<String>,
 }
 
-/// Takes the plugins of one type.
+/// Handles the registration of plugins of one type.
 #[async_trait]
-pub(crate) trait Handler: Send + Sync {
-    /// Takes a plugin. What an error says the plugin is told.
-    async fn register(&self, plugin: &Announced) -> Result<()>;
+pub(crate) trait PluginHandler: Send + Sync {
+    /// Registers a plugin. An error's message is sent back to the plugin.
+    async fn register(&self, plugin: &DiscoveredPlugin) -> Result<()>;
 
-    /// A plugin that was taken has gone.
-    fn remove(&self, plugin: &Announced);
+    /// Deregisters a plugin whose socket has been removed.
+    fn deregister(&self, plugin: &DiscoveredPlugin);
 }

@@ -7,102 +7,106 @@ use std::{
     time::Duration,
 };
 
-use kube_node_host::sys::Events;
+use kube_node_host::sys::InotifyEvents;
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use super::{
-    Handler,
-    greeting::{Handlers, attend},
-    sockets::{Stamp, sockets},
+    PluginHandler,
+    registration::{PluginHandlers, run_plugin_registration},
+    sockets::{SocketIdentity, scan_sockets},
 };
-use crate::{Error, Result, log::Changes, volumes::blocking};
+use crate::{Error, Result, log::DirWatcher, volumes::blocking};
 
-/// The folder's name in the kubelet's.
-const FOLDER: &str = "plugins_registry";
-/// Between two looks into the folder, beside those after the kernel has told of a change.
-const LOOK: Duration = Duration::from_secs(10);
+/// The name of the plugin registration directory under the kubelet's root directory.
+const REGISTRATION_DIR: &str = "plugins_registry";
+/// The interval for rescanning the directory, in addition to scans on inotify events.
+const RESCAN_INTERVAL: Duration = Duration::from_secs(10);
 
-/// After which changes of the folder it is looked at.
-const CHANGES: Events = Events::Names;
+/// The inotify events that trigger a rescan of the directory.
+const WATCHED_EVENTS: InotifyEvents = InotifyEvents::Names;
 
-/// A socket that is there, and who speaks with its plugin.
-struct Attended {
-    stamp: Stamp,
-    gone: CancellationToken,
-    attending: AbortOnDropHandle<()>,
+/// A discovered plugin socket, with the task that manages its registration.
+struct WatchedSocket {
+    identity: SocketIdentity,
+    removed: CancellationToken,
+    task: AbortOnDropHandle<()>,
 }
 
-/// Finds plugins, and hands them to their handlers.
-pub(crate) struct Registry {
-    folder: PathBuf,
-    handlers: Arc<Handlers>,
-    plugins: BTreeMap<PathBuf, Attended>,
+/// Discovers kubelet plugins and passes them to their handlers.
+pub(crate) struct PluginWatcher {
+    dir: PathBuf,
+    handlers: Arc<PluginHandlers>,
+    plugins: BTreeMap<PathBuf, WatchedSocket>,
 }
 
-impl Registry {
-    /// Of a kubelet's folder `root`, with a handler for each type of plugin.
+impl PluginWatcher {
+    /// Creates a watcher for the kubelet's `root` directory, with a handler for each plugin type.
     pub(crate) fn new(
         root: &Path,
-        handlers: impl IntoIterator<Item = (&'static str, Arc<dyn Handler>)>,
+        handlers: impl IntoIterator<Item = (&'static str, Arc<dyn PluginHandler>)>,
     ) -> Self {
         let handlers = Arc::new(handlers.into_iter().collect());
-        Self { folder: root.join(FOLDER), handlers, plugins: BTreeMap::new() }
+        Self { dir: root.join(REGISTRATION_DIR), handlers, plugins: BTreeMap::new() }
     }
 
-    /// Follows the folder. Does not return.
-    pub(crate) async fn follow(mut self) {
+    /// Watches the plugin registration directory. Never returns.
+    pub(crate) async fn run(mut self) {
         loop {
-            // Watched before it is read, so that no change falls between.
+            // Start watching before scanning, so that no change is missed.
             let changes = self.watch().await;
-            let folder = self.folder.clone();
-            let doing = format!("read {}", folder.display());
-            match blocking(move || sockets(&folder).map_err(Error::io(doing))).await {
-                Ok(found) => self.take(found).await,
+            let dir = self.dir.clone();
+            let action = format!("read {}", dir.display());
+            match blocking(move || scan_sockets(&dir).map_err(Error::io(action))).await {
+                Ok(found) => self.reconcile(found).await,
                 Err(error) => tracing::warn!(%error, "failed to scan the plugin registration directory"),
             }
             let changed = async {
-                let told = match changes {
-                    Ok(mut changes) => changes.next().await,
+                let result = match changes {
+                    Ok(mut changes) => changes.changed().await,
                     Err(error) => Err(error),
                 };
-                if told.is_err() {
+                if result.is_err() {
                     std::future::pending::<()>().await;
                 }
             };
-            let _unchanged = tokio::time::timeout(LOOK, changed).await;
+            let _unchanged = tokio::time::timeout(RESCAN_INTERVAL, changed).await;
         }
     }
 
-    async fn watch(&self) -> Result<Changes> {
-        let folder = self.folder.clone();
-        let make = move || {
-            std::fs::create_dir_all(&folder).map_err(Error::io(format!("create {}", folder.display())))
-        };
+    async fn watch(&self) -> Result<DirWatcher> {
+        let dir = self.dir.clone();
+        let make =
+            move || std::fs::create_dir_all(&dir).map_err(Error::io(format!("create {}", dir.display())));
         blocking(make).await?;
-        Changes::in_folder(&self.folder, CHANGES)
+        DirWatcher::for_dir(&self.dir, WATCHED_EVENTS)
     }
 
-    /// These are the sockets from now on.
-    async fn take(&mut self, found: BTreeMap<PathBuf, Stamp>) {
-        let is_gone = |path: &PathBuf, plugin: &mut Attended| found.get(path) != Some(&plugin.stamp);
-        let gone: Vec<Attended> = self.plugins.extract_if(.., is_gone).map(|(_, plugin)| plugin).collect();
-        for plugin in gone {
-            plugin.gone.cancel();
-            // Its successor may have the same name.
-            let _ended = plugin.attending.await;
+    /// Deregisters the plugins whose sockets were removed or replaced, and registers the new ones.
+    async fn reconcile(&mut self, found: BTreeMap<PathBuf, SocketIdentity>) {
+        let is_gone = |path: &PathBuf, plugin: &mut WatchedSocket| found.get(path) != Some(&plugin.identity);
+        let removed: Vec<WatchedSocket> =
+            self.plugins.extract_if(.., is_gone).map(|(_, plugin)| plugin).collect();
+        for plugin in removed {
+            plugin.removed.cancel();
+            // Wait for the deregistration, because a replacement plugin may have the same name.
+            let _ended = plugin.task.await;
         }
-        for (path, stamp) in found {
-            if let Entry::Vacant(place) = self.plugins.entry(path) {
-                let plugin = attended(place.key().clone(), stamp, Arc::clone(&self.handlers));
-                place.insert(plugin);
+        for (path, identity) in found {
+            if let Entry::Vacant(slot) = self.plugins.entry(path) {
+                let plugin = spawn_registration(slot.key().clone(), identity, Arc::clone(&self.handlers));
+                slot.insert(plugin);
             }
         }
     }
 }
 
-fn attended(socket: PathBuf, stamp: Stamp, handlers: Arc<Handlers>) -> Attended {
-    let gone = CancellationToken::new();
-    let told = gone.clone();
-    let attending = tokio::spawn(async move { attend(&socket, &handlers, &told).await });
-    Attended { stamp, gone, attending: AbortOnDropHandle::new(attending) }
+fn spawn_registration(
+    socket: PathBuf,
+    identity: SocketIdentity,
+    handlers: Arc<PluginHandlers>,
+) -> WatchedSocket {
+    let removed = CancellationToken::new();
+    let token = removed.clone();
+    let task = tokio::spawn(async move { run_plugin_registration(&socket, &handlers, &token).await });
+    WatchedSocket { identity, removed, task: AbortOnDropHandle::new(task) }
 }

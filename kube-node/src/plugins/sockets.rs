@@ -1,4 +1,4 @@
-//! The sockets in a folder.
+//! Scans a directory for plugin sockets.
 
 use std::{
     collections::BTreeMap,
@@ -7,32 +7,33 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// How many sockets are looked at, and how deep folders go.
-const MOST: usize = 256;
-const DEPTH: usize = 4;
+/// The maximum number of plugin sockets that a scan returns.
+const MAX_SOCKETS: usize = 256;
+const MAX_DEPTH: usize = 4;
 
-/// Which socket of a name it is: device, number and time of its making.
-pub(super) type Stamp = (u64, u64, i64, i64);
+/// Identifies a socket file, to detect its replacement: device, inode, and modification time in seconds and
+/// nanoseconds.
+pub(super) type SocketIdentity = (u64, u64, i64, i64);
 
-/// The sockets in a folder and those below. Hidden ones are none.
-pub(super) fn sockets(folder: &Path) -> io::Result<BTreeMap<PathBuf, Stamp>> {
+/// Lists the sockets in a directory and its subdirectories, skipping hidden entries.
+pub(super) fn scan_sockets(dir: &Path) -> io::Result<BTreeMap<PathBuf, SocketIdentity>> {
     let mut found = BTreeMap::new();
-    add(folder, DEPTH, &mut found)?;
+    scan_dir(dir, MAX_DEPTH, &mut found)?;
     Ok(found)
 }
 
-fn add(folder: &Path, depth: usize, found: &mut BTreeMap<PathBuf, Stamp>) -> io::Result<()> {
-    for entry in fs::read_dir(folder)? {
+fn scan_dir(dir: &Path, depth: usize, found: &mut BTreeMap<PathBuf, SocketIdentity>) -> io::Result<()> {
+    for entry in fs::read_dir(dir)? {
         let entry = entry?;
-        // What goes away meanwhile is not there.
+        // Skip an entry that is removed during the scan.
         let Ok(meta) = entry.metadata() else { continue };
         if entry.file_name().as_encoded_bytes().starts_with(b".") {
             continue;
         }
         if meta.is_dir() && depth > 0 {
-            // One that cannot be read hides no others.
-            let _unreadable = add(&entry.path(), depth - 1, found);
-        } else if meta.file_type().is_socket() && found.len() < MOST {
+            // An unreadable subdirectory must not hide the other sockets.
+            let _unreadable = scan_dir(&entry.path(), depth - 1, found);
+        } else if meta.file_type().is_socket() && found.len() < MAX_SOCKETS {
             found.insert(entry.path(), (meta.dev(), meta.ino(), meta.mtime(), meta.mtime_nsec()));
         }
     }

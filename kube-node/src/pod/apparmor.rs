@@ -1,19 +1,21 @@
-//! AppArmor profiles: which one a container asks for, and whether the machine can apply it.
+//! Determines a container's AppArmor profile, and whether the host can enforce it.
 
 use k8s_openapi::api::core::v1::{AppArmorProfile, Container, Pod};
 
-use super::{security::pod_context, spec::containers};
+use super::{security::pod_security_context, spec::containers};
 
-/// Upstream's word for a pod whose profile cannot be applied.
-pub(crate) const REASON: &str = "AppArmor";
+/// Upstream's rejection reason for a pod whose AppArmor profile cannot be enforced.
+pub(crate) const REJECTION_REASON: &str = "AppArmor";
 
-/// The profile that a container asks for: its own, that of an annotation (static pods may have it there), or the pod's.
+/// Returns a container's AppArmor profile: its own, otherwise the one in the deprecated annotation (which
+/// static pods may use), otherwise the pod's.
 pub(crate) fn profile(pod: &Pod, container: &Container) -> Option<AppArmorProfile> {
     let own = container.security_context.as_ref().and_then(|context| context.app_armor_profile.clone());
-    own.or_else(|| annotated(pod, &container.name)).or_else(|| pod_context(pod).app_armor_profile)
+    own.or_else(|| profile_from_annotation(pod, &container.name))
+        .or_else(|| pod_security_context(pod).app_armor_profile)
 }
 
-fn annotated(pod: &Pod, container: &str) -> Option<AppArmorProfile> {
+fn profile_from_annotation(pod: &Pod, container: &str) -> Option<AppArmorProfile> {
     let key = format!("container.apparmor.security.beta.kubernetes.io/{container}");
     let value = pod.metadata.annotations.as_ref()?.get(&key)?;
     let profile = |kind: &str, name: Option<&str>| AppArmorProfile {
@@ -27,23 +29,24 @@ fn annotated(pod: &Pod, container: &str) -> Option<AppArmorProfile> {
     }
 }
 
-/// Whether a container asks for confinement, whichever it is.
-pub(crate) fn is_asked_for(pod: &Pod, container: &Container) -> bool {
+/// Returns whether a container requests an AppArmor profile other than `Unconfined`.
+pub(crate) fn is_requested(pod: &Pod, container: &Container) -> bool {
     profile(pod, container).is_some_and(|profile| profile.type_ != "Unconfined")
 }
 
-/// Why a pod cannot get its profiles on this machine, if so; `enabled` is whether the kernel applies any.
-pub(crate) fn refusal(pod: &Pod, enabled: bool) -> Option<String> {
+/// Returns why the host cannot enforce a pod's AppArmor profiles, if it cannot. `enabled` is whether the
+/// kernel has AppArmor enabled.
+pub(crate) fn rejection_message(pod: &Pod, enabled: bool) -> Option<String> {
     let containers = containers(pod);
-    let mut asking = containers.iter().filter(|container| is_asked_for(pod, &container.spec)).peekable();
-    asking.peek()?;
+    let mut confined = containers.iter().filter(|container| is_requested(pod, &container.spec)).peekable();
+    confined.peek()?;
     if !enabled {
         return Some("Cannot enforce AppArmor: AppArmor is not enabled on the host".to_owned());
     }
     let is_nameless = |profile: AppArmorProfile| {
         profile.type_ == "Localhost" && profile.localhost_profile.is_none_or(|name| name.trim().is_empty())
     };
-    let nameless = asking.any(|container| profile(pod, &container.spec).is_some_and(is_nameless));
+    let nameless = confined.any(|container| profile(pod, &container.spec).is_some_and(is_nameless));
     nameless.then(|| "Cannot enforce AppArmor: invalid empty AppArmor profile name".to_owned())
 }
 
@@ -53,17 +56,16 @@ mod tests {
 
     use super::*;
 
-    fn check(annotations: Value, outer: Value, own: Value, enabled: bool, expected: Option<&str>) {
-        let of = |profile: Value| json!({"appArmorProfile": profile});
-        let spec =
-            json!({"securityContext": of(outer), "containers": [{"name": "c", "securityContext": of(own)}]});
+    fn check(annotations: Value, pod_profile: Value, own: Value, enabled: bool, expected: Option<&str>) {
+        let security_context = |profile: Value| json!({"appArmorProfile": profile});
+        let spec = json!({"securityContext": security_context(pod_profile), "containers": [{"name": "c", "securityContext": security_context(own)}]});
         let pod = json!({"metadata": {"annotations": annotations}, "spec": spec});
-        let found = refusal(&serde_json::from_value(pod.clone()).unwrap(), enabled);
+        let found = rejection_message(&serde_json::from_value(pod.clone()).unwrap(), enabled);
         assert_eq!(found, expected.map(|text| format!("Cannot enforce AppArmor: {text}")), "{pod}");
     }
 
     #[test]
-    fn security_48_a_profile_that_the_machine_cannot_apply_is_refused() {
+    fn security_unenforceable_apparmor_profile_is_rejected() {
         let absent = Some("AppArmor is not enabled on the host");
         let (default, unconfined) = (json!({"type": "RuntimeDefault"}), json!({"type": "Unconfined"}));
         let annotation = json!({"container.apparmor.security.beta.kubernetes.io/c": "localhost/x"});

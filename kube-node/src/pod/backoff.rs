@@ -1,13 +1,13 @@
-//! Back-off between attempts: 10 s, doubling to 300 s, forgotten after twice that.
+//! Exponential backoff for restarts and pulls: 10 s, doubling up to 300 s, and reset after 600 s without a failure.
 
 use jiff::{SignedDuration, Timestamp};
 
-const FIRST: SignedDuration = SignedDuration::from_secs(10);
-const LONGEST: SignedDuration = SignedDuration::from_secs(300);
-/// An entry that was not used for this long is forgotten.
-const FORGET: SignedDuration = SignedDuration::from_secs(600);
+const INITIAL_DELAY: SignedDuration = SignedDuration::from_secs(10);
+const MAX_DELAY: SignedDuration = SignedDuration::from_secs(300);
+/// A backoff that was not updated for this long is reset.
+const RESET_AFTER: SignedDuration = SignedDuration::from_secs(600);
 
-/// The back-off of one thing that keeps failing.
+/// The backoff state of one repeatedly failing operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Backoff {
     pub(crate) delay: SignedDuration,
@@ -15,26 +15,26 @@ pub(crate) struct Backoff {
 }
 
 impl Backoff {
-    /// Until when to wait after a failure at `failed`, or `None` when a new attempt may be made at once.
-    pub(crate) fn until(entry: Option<&Self>, failed: Timestamp, now: Timestamp) -> Option<Timestamp> {
-        let entry = entry.filter(|e| failed.duration_since(e.updated) <= FORGET)?;
+    /// Returns the end of the backoff after a failure at `failed`, or `None` if a retry may start immediately.
+    pub(crate) fn retry_at(entry: Option<&Self>, failed: Timestamp, now: Timestamp) -> Option<Timestamp> {
+        let entry = entry.filter(|e| failed.duration_since(e.updated) <= RESET_AFTER)?;
         let until = failed + entry.delay;
-        // A failure that lies well ahead was before the clock was set back.
-        (failed - FIRST..until).contains(&now).then_some(until)
+        // A failure time well in the future means that the clock was set back, so do not wait.
+        (failed - INITIAL_DELAY..until).contains(&now).then_some(until)
     }
 
-    /// The entry after another attempt at `now`.
+    /// Returns the backoff state after another attempt at `now`.
     pub(crate) fn next(entry: Option<&Self>, now: Timestamp) -> Self {
-        let delay = match entry.filter(|e| now.duration_since(e.updated) <= FORGET) {
-            None => FIRST,
-            Some(entry) => (entry.delay * 2).min(LONGEST),
+        let delay = match entry.filter(|e| now.duration_since(e.updated) <= RESET_AFTER) {
+            None => INITIAL_DELAY,
+            Some(entry) => (entry.delay * 2).min(MAX_DELAY),
         };
         Self { delay, updated: now }
     }
 }
 
-/// How a delay reads in messages: `10s`, `1m20s`, `5m0s`.
-pub(crate) fn in_words(delay: SignedDuration) -> String {
+/// Formats a delay like a Go duration: `10s`, `1m20s`, `5m0s`.
+pub(crate) fn format_delay(delay: SignedDuration) -> String {
     let seconds = delay.as_secs();
     match seconds / 60 {
         0 => format!("{seconds}s"),

@@ -1,4 +1,4 @@
-//! Pods as the runtime's configurations.
+//! Converts pods to the runtime's sandbox and container configurations.
 
 use std::{
     collections::BTreeMap,
@@ -11,7 +11,7 @@ use super::{
     expand::expand,
     names,
     resources::{cgroup_parent, container_resources, overhead_resources, pod_resources},
-    security::{SeccompRules, container_security, namespaces, pod_context, selinux_label},
+    security::{SeccompSettings, container_security, namespaces, pod_security_context, selinux_label},
     spec::{PodContainer, host_network, pod_ref, spec_of},
 };
 use crate::{
@@ -22,10 +22,10 @@ use crate::{
     },
 };
 
-/// Longest host name that Linux takes.
-const HOSTNAME_LIMIT: usize = 63;
+/// The maximum length of a pod's hostname.
+const MAX_HOSTNAME_LEN: usize = 63;
 
-/// Labels that say whose a sandbox or container is.
+/// Returns the labels that identify the pod of a sandbox or container.
 pub(crate) fn pod_labels(pod: &PodRef) -> BTreeMap<String, String> {
     BTreeMap::from([
         (names::POD_NAME.to_owned(), pod.name.clone()),
@@ -34,7 +34,7 @@ pub(crate) fn pod_labels(pod: &PodRef) -> BTreeMap<String, String> {
     ])
 }
 
-/// Where the logs of a pod are: `<logs>/<namespace>_<name>_<uid>`.
+/// Returns a pod's log directory, `<logs>/<namespace>_<name>_<uid>`.
 pub(crate) fn log_dir(logs: &Path, pod: &PodRef) -> PathBuf {
     if logs.as_os_str().is_empty() {
         return PathBuf::new();
@@ -42,14 +42,15 @@ pub(crate) fn log_dir(logs: &Path, pod: &PodRef) -> PathBuf {
     logs.join(format!("{}_{}_{}", pod.namespace, pod.name, pod.uid))
 }
 
-/// `spec.hostname` or the pod's name, cut to what Linux takes, with the domain when the pod wants that.
+/// Returns a pod's hostname: `spec.hostname` or the pod's name, truncated to 63 characters, with the domain
+/// appended if `setHostnameAsFQDN` is set. `hostnameOverride` takes precedence.
 pub(crate) fn hostname(pod: &Pod, cluster_domain: &str) -> String {
     let spec = spec_of(pod);
     let mut name = spec.hostname.clone().or(pod.metadata.name.clone()).unwrap_or_default();
-    if let Some(own) = spec.hostname_override.clone() {
-        return own;
+    if let Some(overridden) = spec.hostname_override.clone() {
+        return overridden;
     }
-    name.truncate(HOSTNAME_LIMIT);
+    name.truncate(MAX_HOSTNAME_LEN);
     let name = name.trim_end_matches(['-', '.']).to_owned();
     match domain(pod, cluster_domain) {
         Some(domain) if spec.set_hostname_as_fqdn == Some(true) => format!("{name}.{domain}"),
@@ -57,14 +58,14 @@ pub(crate) fn hostname(pod: &Pod, cluster_domain: &str) -> String {
     }
 }
 
-/// `<subdomain>.<namespace>.svc.<cluster domain>` of a pod with a subdomain.
+/// Returns `<subdomain>.<namespace>.svc.<cluster domain>` for a pod that has a subdomain.
 pub(crate) fn domain(pod: &Pod, cluster_domain: &str) -> Option<String> {
     let subdomain = pod.spec.as_ref().and_then(|s| s.subdomain.clone()).filter(|s| !s.is_empty())?;
     let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
     Some(format!("{subdomain}.{namespace}.svc.{cluster_domain}"))
 }
 
-/// The sandbox of a pod, without the handler of its RuntimeClass and the IDs of its user namespace.
+/// Builds a pod's sandbox configuration, except for its RuntimeClass handler and user namespace ID mappings.
 pub(crate) fn sandbox_config(
     pod: &Pod,
     attempt: u32,
@@ -72,18 +73,18 @@ pub(crate) fn sandbox_config(
     dns: DnsConfig,
     cluster_domain: &str,
 ) -> SandboxConfig {
-    let (spec, whose, outer) = (spec_of(pod), pod_ref(pod), pod_context(pod));
+    let (spec, pod_id, pod_security) = (spec_of(pod), pod_ref(pod), pod_security_context(pod));
     let mut labels = pod.metadata.labels.clone().unwrap_or_default();
-    labels.extend(pod_labels(&whose));
+    labels.extend(pod_labels(&pod_id));
     let privileged =
         |c: &PodContainer| c.spec.security_context.as_ref().and_then(|s| s.privileged).unwrap_or_default();
-    let mut supplemental_groups = outer.supplemental_groups.clone().unwrap_or_default();
-    supplemental_groups.extend(outer.fs_group);
-    let sysctls = outer.sysctls.iter().flatten().map(|s| (normalize_sysctl(&s.name), s.value.clone()));
+    let mut supplemental_groups = pod_security.supplemental_groups.clone().unwrap_or_default();
+    supplemental_groups.extend(pod_security.fs_group);
+    let sysctls = pod_security.sysctls.iter().flatten().map(|s| (normalize_sysctl(&s.name), s.value.clone()));
     SandboxConfig {
         attempt,
         hostname: if host_network(pod) { String::new() } else { hostname(pod, cluster_domain) },
-        log_dir: log_dir(logs, &whose),
+        log_dir: log_dir(logs, &pod_id),
         dns,
         port_mappings: if host_network(pod) { Vec::new() } else { port_mappings(&spec) },
         labels,
@@ -92,19 +93,20 @@ pub(crate) fn sandbox_config(
             cgroup_parent: cgroup_parent(pod),
             sysctls: sysctls.collect(),
             namespaces: namespaces(pod),
-            // Not the pod's: a profile made for its program would not let a runtime's own process live.
+            // Do not use the pod's seccomp profile: one written for the application could break the runtime's
+            // pause process.
             seccomp: SecurityProfile::RuntimeDefault,
-            run_as_user: outer.run_as_user,
-            run_as_group: outer.run_as_group,
+            run_as_user: pod_security.run_as_user,
+            run_as_group: pod_security.run_as_group,
             supplemental_groups,
             privileged: super::spec::containers(pod).iter().any(privileged),
             resources: pod_resources(pod),
             overhead: overhead_resources(pod),
             user_namespace: None,
-            selinux: outer.se_linux_options.clone().map(selinux_label),
+            selinux: pod_security.se_linux_options.clone().map(selinux_label),
         },
         runtime_handler: String::new(),
-        pod: whose,
+        pod: pod_id,
     }
 }
 
@@ -131,21 +133,21 @@ fn port_mappings(spec: &PodSpec) -> Vec<PortMapping> {
     mapped.collect()
 }
 
-/// What a container's configuration is made from besides the pod.
+/// The inputs to a container's configuration other than the pod.
 #[derive(Debug)]
 pub(crate) struct ContainerInputs {
     pub(crate) attempt: u32,
     pub(crate) image: ImageStatus,
     pub(crate) envs: Vec<(String, String)>,
     pub(crate) mounts: Vec<Mount>,
-    /// Id of the container that an ephemeral one targets.
+    /// The ID of the container that an ephemeral container targets.
     pub(crate) target: Option<String>,
-    /// The machine's memory in bytes.
+    /// The node's memory capacity in bytes.
     pub(crate) memory_capacity: i64,
-    pub(crate) seccomp: SeccompRules,
+    pub(crate) seccomp: SeccompSettings,
 }
 
-/// A container of a pod.
+/// Builds the runtime configuration for one of a pod's containers.
 pub(crate) fn container_config(
     pod: &Pod,
     container: &PodContainer,
@@ -179,7 +181,7 @@ pub(crate) fn container_config(
     })
 }
 
-/// Where a container writes its termination message unless it says otherwise.
+/// The default `terminationMessagePath`.
 pub(crate) const TERMINATION_LOG: &str = "/dev/termination-log";
 
 fn annotations(pod: &Pod, container: &PodContainer, attempt: u32) -> BTreeMap<String, String> {

@@ -1,6 +1,6 @@
-//! `$(NAME)` references in commands, arguments and environment values.
+//! Expands `$(NAME)` references in commands, arguments and environment values.
 
-/// Replaces `$(NAME)` where `lookup` knows the name; others stay, `$$` is a plain `$`.
+/// Replaces each `$(NAME)` that `lookup` resolves. Unresolved references are kept, and `$$` becomes a literal `$`.
 pub(crate) fn expand(text: &str, lookup: impl Fn(&str) -> Option<String>) -> String {
     let mut out = String::with_capacity(text.len());
     let mut rest = text;

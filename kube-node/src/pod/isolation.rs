@@ -1,11 +1,11 @@
-//! Isolation that a pod asks for and its runtime has to give. What the runtime does not say that it gives stops the pod: nothing runs with less than
-//! was asked for.
+//! Checks that the runtime supports the isolation that a pod requests. A feature that the runtime does not
+//! report blocks the pod, so nothing runs with weaker isolation than requested.
 
 use k8s_openapi::api::core::v1::Pod;
 
 use super::{
     apparmor,
-    security::{has_own_users, has_strict_groups},
+    security::{has_strict_groups, has_user_namespace},
     spec::PodContainer,
 };
 use crate::{
@@ -13,69 +13,72 @@ use crate::{
     seam::{ContainerSecurity, Isolation, SeLinuxLabel, SecurityProfile},
 };
 
-/// Why a pod is for another operating system, if so: upstream's reason and message.
-pub(crate) fn os_refusal(pod: &Pod) -> Option<(&'static str, String)> {
+/// Returns upstream's rejection reason and message if the pod is for another operating system.
+pub(crate) fn os_rejection(pod: &Pod) -> Option<(&'static str, String)> {
     let label = pod.metadata.labels.as_ref().and_then(|labels| labels.get("kubernetes.io/os"));
     let field = pod.spec.as_ref().and_then(|spec| spec.os.as_ref());
-    let (reason, why) = match (label, field) {
+    let (reason, detail) = match (label, field) {
         (Some(os), _) if os != "linux" => {
             ("PodOSSelectorNodeLabelDoesNotMatch", "the `kubernetes.io/os` label doesn't match node label")
         }
         (_, Some(os)) if os.name != "linux" => ("PodOSNotSupported", "the OS field doesn't match node OS"),
         _ => return None,
     };
-    Some((reason, format!("Failed to admit pod as {why}")))
+    Some((reason, format!("Failed to admit pod as {detail}")))
 }
 
-/// Why a pod cannot have its `supplementalGroupsPolicy`, if so: upstream's reason and message.
-pub(crate) fn groups_refusal(pod: &Pod, given: Isolation) -> Option<(&'static str, String)> {
+/// Returns upstream's rejection reason and message if the runtime does not support the pod's
+/// `supplementalGroupsPolicy`.
+pub(crate) fn groups_policy_rejection(pod: &Pod, supported: Isolation) -> Option<(&'static str, String)> {
     let message = "SupplementalGroupsPolicy=Strict is not supported in this node";
-    (has_strict_groups(pod) && !given.strict_groups)
+    (has_strict_groups(pod) && !supported.strict_groups)
         .then(|| ("SupplementalGroupsPolicyNotSupported", message.to_owned()))
 }
 
-/// Checks what concerns the whole pod; `handler` is that of its RuntimeClass.
-pub(crate) fn check_pod(pod: &Pod, handler: &str, given: Isolation) -> Result<()> {
-    if !handler.is_empty() && !given.handlers {
+/// Checks the pod-level isolation features. `handler` is the handler of the pod's RuntimeClass.
+pub(crate) fn check_pod(pod: &Pod, handler: &str, supported: Isolation) -> Result<()> {
+    if !handler.is_empty() && !supported.handlers {
         return Err(Error::Invalid(format!("RuntimeHandler {handler:?} not supported")));
     }
-    if has_own_users(pod) && !given.user_namespaces {
-        let who = match handler {
+    if has_user_namespace(pod) && !supported.user_namespaces {
+        let subject = match handler {
             "" => "runtime".to_owned(),
             handler => format!("RuntimeClass handler {handler:?}"),
         };
         return Err(Error::Invalid(format!(
-            "can't set `spec.hostUsers: false`, {who} does not support user namespaces"
+            "can't set `spec.hostUsers: false`, {subject} does not support user namespaces"
         )));
     }
     Ok(())
 }
 
-/// Checks what concerns one container.
+/// Checks a container's seccomp profile, AppArmor profile and supplemental groups policy against the
+/// runtime's features.
 pub(crate) fn check_container(
     pod: &Pod,
     container: &PodContainer,
     security: &ContainerSecurity,
-    given: Isolation,
+    supported: Isolation,
 ) -> Result<()> {
-    let lacks = |what: &str| Err(Error::Invalid(format!("the runtime does not support {what} profiles")));
-    if security.seccomp != SecurityProfile::Unconfined && !security.privileged && !given.seccomp {
-        return lacks("seccomp");
+    let unsupported =
+        |feature: &str| Err(Error::Invalid(format!("the runtime does not support {feature} profiles")));
+    if security.seccomp != SecurityProfile::Unconfined && !security.privileged && !supported.seccomp {
+        return unsupported("seccomp");
     }
-    if apparmor::is_asked_for(pod, &container.spec) && !given.apparmor {
-        return lacks("AppArmor");
+    if apparmor::is_requested(pod, &container.spec) && !supported.apparmor {
+        return unsupported("AppArmor");
     }
-    groups_refusal(pod, given).map_or(Ok(()), |(_, message)| Err(Error::Invalid(message)))
+    groups_policy_rejection(pod, supported).map_or(Ok(()), |(_, message)| Err(Error::Invalid(message)))
 }
 
-/// Checks a container's SELinux label, which means nothing where the machine has no SELinux.
+/// Checks that the runtime can apply a container's SELinux label. The label is ignored on a host without SELinux.
 pub(crate) fn check_selinux(
     security: &ContainerSecurity,
-    given: Isolation,
+    supported: Isolation,
     enabled: impl FnOnce() -> bool,
 ) -> Result<()> {
-    let is_asked_for = security.selinux.as_ref().is_some_and(|label| *label != SeLinuxLabel::default());
-    match is_asked_for && !given.selinux && enabled() {
+    let is_requested = security.selinux.as_ref().is_some_and(|label| *label != SeLinuxLabel::default());
+    match is_requested && !supported.selinux && enabled() {
         true => Err(Error::Invalid("the runtime does not support SELinux labels".to_owned())),
         false => Ok(()),
     }
@@ -88,7 +91,7 @@ mod tests {
     use super::*;
     use crate::pod::spec::containers;
 
-    fn all() -> Isolation {
+    fn full_isolation() -> Isolation {
         let mut isolation = Isolation::default();
         isolation.seccomp = true;
         isolation.apparmor = true;
@@ -101,49 +104,50 @@ mod tests {
     }
 
     #[test]
-    fn security_48_a_pod_does_not_run_with_less_than_it_asks_for() {
+    fn security_pod_is_rejected_without_requested_isolation() {
         let none = Isolation::default();
-        for (host_users, handler, given, expected) in [
+        for (host_users, handler, supported, expected) in [
             (None, "", none, ""),
             (Some(true), "", none, ""),
-            (None, "gvisor", all(), ""),
+            (None, "gvisor", full_isolation(), ""),
             (None, "gvisor", none, "RuntimeHandler \"gvisor\" not supported"),
             (
                 Some(false),
                 "",
-                all(),
+                full_isolation(),
                 "can't set `spec.hostUsers: false`, runtime does not support user namespaces",
             ),
         ] {
-            let found = check_pod(&pod(&json!({"containers": [], "hostUsers": host_users})), handler, given);
+            let found =
+                check_pod(&pod(&json!({"containers": [], "hostUsers": host_users})), handler, supported);
             assert_eq!(found.err().map(|e| e.to_string()).unwrap_or_default(), expected);
         }
     }
 
     #[test]
-    fn a_label_is_refused_where_it_would_count_and_is_not_applied() {
+    fn selinux_label_is_rejected_if_enabled_but_unsupported() {
         let mut label = SeLinuxLabel::default();
         label.level = "s0:c1".into();
         let selinux = Some(label);
         let (security, applies) = (ContainerSecurity { selinux, ..ContainerSecurity::default() }, {
-            let mut isolation = all();
+            let mut isolation = full_isolation();
             isolation.selinux = true;
             isolation
         });
-        let cases = [(all(), true), (all(), false), (applies, true)];
+        let cases = [(full_isolation(), true), (full_isolation(), false), (applies, true)];
         assert_eq!(
-            cases.map(|(given, enabled)| check_selinux(&security, given, || enabled).is_ok()),
+            cases.map(|(supported, enabled)| check_selinux(&security, supported, || enabled).is_ok()),
             [false, true, true]
         );
     }
 
     #[test]
-    fn security_48_a_container_does_not_run_with_less_than_it_asks_for() {
-        for (apparmor, seccomp, privileged, given, expected) in [
+    fn security_container_is_rejected_without_requested_isolation() {
+        for (apparmor, seccomp, privileged, supported, expected) in [
             (Value::Null, SecurityProfile::Unconfined, false, Isolation::default(), ""),
             (Value::Null, SecurityProfile::RuntimeDefault, true, Isolation::default(), ""),
             (Value::Null, SecurityProfile::RuntimeDefault, false, Isolation::default(), "seccomp"),
-            (json!({"type": "RuntimeDefault"}), SecurityProfile::RuntimeDefault, false, all(), ""),
+            (json!({"type": "RuntimeDefault"}), SecurityProfile::RuntimeDefault, false, full_isolation(), ""),
             (
                 json!({"type": "RuntimeDefault"}),
                 SecurityProfile::Unconfined,
@@ -155,7 +159,7 @@ mod tests {
             let context = json!({"appArmorProfile": apparmor});
             let pod = pod(&json!({"containers": [{"name": "c", "securityContext": context}]}));
             let security = ContainerSecurity { seccomp, privileged, ..ContainerSecurity::default() };
-            let found = check_container(&pod, &containers(&pod)[0], &security, given);
+            let found = check_container(&pod, &containers(&pod)[0], &security, supported);
             let text = found.err().map(|e| e.to_string()).unwrap_or_default();
             assert!(text.contains(expected) && text.is_empty() == expected.is_empty(), "{text}");
         }

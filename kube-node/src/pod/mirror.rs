@@ -1,26 +1,26 @@
-//! Mirror pods: what the API server shows of static pods. Pure.
+//! Mirror pods, which represent static pods in the API server. Does no I/O.
 
 use k8s_openapi::{
     api::core::v1::{Node, Pod},
     apimachinery::pkg::apis::meta::v1::OwnerReference,
 };
 
-/// The annotation that says where a pod comes from.
-pub(crate) const SOURCE: &str = "kubernetes.io/config.source";
-/// The annotation that identifies the content of a static pod.
-pub(crate) const HASH: &str = "kubernetes.io/config.hash";
-/// The annotation that makes a pod of the API a mirror, of the static pod with this hash.
-pub(crate) const MIRROR: &str = "kubernetes.io/config.mirror";
-/// The annotation that says since when this kubelet knows a static pod.
-pub(crate) const SEEN: &str = "kubernetes.io/config.seen";
-/// The source of static pods from files.
-pub(crate) const FILE: &str = "file";
-/// The source of static pods that the program around the kubelet describes.
-pub(crate) const PROCESS: &str = "process";
+/// The annotation that records a pod's config source.
+pub(crate) const SOURCE_ANNOTATION: &str = "kubernetes.io/config.source";
+/// The annotation that holds the hash of a static pod's content.
+pub(crate) const HASH_ANNOTATION: &str = "kubernetes.io/config.hash";
+/// The annotation that marks an API pod as the mirror of the static pod with this hash.
+pub(crate) const MIRROR_ANNOTATION: &str = "kubernetes.io/config.mirror";
+/// The annotation that records when this kubelet first saw a static pod.
+pub(crate) const SEEN_ANNOTATION: &str = "kubernetes.io/config.seen";
+/// The config source of static pods from manifest files.
+pub(crate) const FILE_SOURCE: &str = "file";
+/// The config source of static pods supplied by the embedding application.
+pub(crate) const PROCESS_SOURCE: &str = "process";
 
-/// What to do about one name.
+/// The action needed to reconcile one mirror pod.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Step {
+pub(crate) enum MirrorAction {
     Nothing,
     Create,
     Delete,
@@ -30,54 +30,56 @@ fn annotation<'a>(pod: &'a Pod, key: &str) -> Option<&'a str> {
     pod.metadata.annotations.as_ref()?.get(key).map(String::as_str)
 }
 
-/// Whether a pod runs whatever the API server says. Pods from the API server lose this annotation before anybody asks.
+/// Returns whether a pod is a static pod. The config source annotation is stripped from API server pods on
+/// arrival, so they cannot pose as static.
 pub(crate) fn is_static(pod: &Pod) -> bool {
-    matches!(annotation(pod, SOURCE), Some(FILE | PROCESS))
+    matches!(annotation(pod, SOURCE_ANNOTATION), Some(FILE_SOURCE | PROCESS_SOURCE))
 }
 
-/// Whether a pod of the API server only shows a static pod.
+/// Returns whether an API server pod is a mirror pod.
 pub(crate) fn is_mirror(pod: &Pod) -> bool {
-    annotation(pod, MIRROR).is_some()
+    annotation(pod, MIRROR_ANNOTATION).is_some()
 }
 
-/// The uid of the static pod that a mirror shows.
+/// Returns the UID of the static pod that a mirror pod represents.
 pub(crate) fn static_uid(mirror: &Pod) -> Option<&str> {
-    annotation(mirror, MIRROR)
+    annotation(mirror, MIRROR_ANNOTATION)
 }
 
-/// A pod as the API server has it, without what would make it look like a static one.
+/// Removes a config source annotation that would make an API server pod look like a static pod.
 pub(crate) fn without_source(mut pod: Pod) -> Pod {
     if is_static(&pod)
         && let Some(annotations) = &mut pod.metadata.annotations
     {
-        annotations.remove(SOURCE);
+        annotations.remove(SOURCE_ANNOTATION);
     }
     pod
 }
 
-/// Brings the API server closer to showing the static pod, and nothing where there is none.
-pub(crate) fn step(wanted: Option<&Pod>, mirror: Option<&Pod>) -> Step {
-    match (wanted, mirror) {
-        (None, None) => Step::Nothing,
-        (Some(_), None) => Step::Create,
-        (None, Some(_)) => Step::Delete,
-        (Some(wanted), Some(mirror)) => {
-            let same = annotation(wanted, HASH) == annotation(mirror, MIRROR);
-            // Who deletes a mirror deletes no pod; another mirror takes its place.
+/// Returns the next action that makes the mirror pod match the static pod, or removes it if there is no static pod.
+pub(crate) fn next_mirror_action(static_pod: Option<&Pod>, mirror: Option<&Pod>) -> MirrorAction {
+    match (static_pod, mirror) {
+        (None, None) => MirrorAction::Nothing,
+        (Some(_), None) => MirrorAction::Create,
+        (None, Some(_)) => MirrorAction::Delete,
+        (Some(static_pod), Some(mirror)) => {
+            let same = annotation(static_pod, HASH_ANNOTATION) == annotation(mirror, MIRROR_ANNOTATION);
+            // Deleting a mirror pod does not delete the static pod, so finish the deletion and let a new
+            // mirror replace it.
             match same && mirror.metadata.deletion_timestamp.is_none() {
-                true => Step::Nothing,
-                false => Step::Delete,
+                true => MirrorAction::Nothing,
+                false => MirrorAction::Delete,
             }
         }
     }
 }
 
-/// The mirror of a static pod, owned by its node.
-pub(crate) fn mirror(pod: &Pod, node: &Node) -> Pod {
+/// Builds the mirror pod of a static pod, with the Node as its owner.
+pub(crate) fn build_mirror_pod(pod: &Pod, node: &Node) -> Pod {
     let mut mirror = pod.clone();
-    let hash = annotation(pod, HASH).unwrap_or_default().to_owned();
+    let hash = annotation(pod, HASH_ANNOTATION).unwrap_or_default().to_owned();
     let meta = &mut mirror.metadata;
-    meta.annotations.get_or_insert_default().insert(MIRROR.to_owned(), hash);
+    meta.annotations.get_or_insert_default().insert(MIRROR_ANNOTATION.to_owned(), hash);
     meta.uid = None;
     meta.deletion_grace_period_seconds = None;
     meta.owner_references = Some(vec![OwnerReference {
@@ -92,8 +94,8 @@ pub(crate) fn mirror(pod: &Pod, node: &Node) -> Pod {
     mirror
 }
 
-/// The static pod with what the API server says about its mirror: the status, and how new that is.
-pub(crate) fn with_status_of(pod: &Pod, mirror: Option<&Pod>) -> Pod {
+/// Returns the static pod with the status and resourceVersion of its mirror pod.
+pub(crate) fn with_mirror_status(pod: &Pod, mirror: Option<&Pod>) -> Pod {
     let mut pod = pod.clone();
     pod.status = mirror.and_then(|mirror| mirror.status.clone());
     pod.metadata.resource_version = mirror.and_then(|mirror| mirror.metadata.resource_version.clone());
@@ -107,28 +109,29 @@ mod tests {
     use super::*;
 
     #[test]
-    fn mirrors_follow_static_pods() {
+    fn mirror_pod_is_created_and_deleted_with_static_pod() {
         let pod = |hash: &str| -> Pod {
-            let annotations = json!({SOURCE: FILE, HASH: hash});
+            let annotations = json!({SOURCE_ANNOTATION: FILE_SOURCE, HASH_ANNOTATION: hash});
             let meta = json!({"name": "a", "uid": "u", "annotations": annotations});
             serde_json::from_value(json!({"metadata": meta})).unwrap()
         };
         let node: Node = serde_json::from_value(json!({"metadata": {"name": "n", "uid": "nu"}})).unwrap();
-        let shown = mirror(&pod("1"), &node);
-        assert_eq!(shown.metadata.uid, None);
-        assert_eq!(shown.metadata.owner_references.as_ref().unwrap()[0].uid, "nu");
-        assert!(is_mirror(&shown) && !is_mirror(&pod("1")) && is_static(&pod("1")));
-        let mut doomed = shown.clone();
-        doomed.metadata.deletion_timestamp = serde_json::from_value(json!("2026-01-01T00:00:00Z")).unwrap();
-        for (wanted, mirror, expected) in [
-            (None, None, Step::Nothing),
-            (Some(pod("1")), None, Step::Create),
-            (Some(pod("1")), Some(shown.clone()), Step::Nothing),
-            (Some(pod("2")), Some(shown.clone()), Step::Delete),
-            (Some(pod("1")), Some(doomed), Step::Delete),
-            (None, Some(shown), Step::Delete),
+        let mirror_pod = build_mirror_pod(&pod("1"), &node);
+        assert_eq!(mirror_pod.metadata.uid, None);
+        assert_eq!(mirror_pod.metadata.owner_references.as_ref().unwrap()[0].uid, "nu");
+        assert!(is_mirror(&mirror_pod) && !is_mirror(&pod("1")) && is_static(&pod("1")));
+        let mut terminating = mirror_pod.clone();
+        terminating.metadata.deletion_timestamp =
+            serde_json::from_value(json!("2026-01-01T00:00:00Z")).unwrap();
+        for (static_pod, mirror, expected) in [
+            (None, None, MirrorAction::Nothing),
+            (Some(pod("1")), None, MirrorAction::Create),
+            (Some(pod("1")), Some(mirror_pod.clone()), MirrorAction::Nothing),
+            (Some(pod("2")), Some(mirror_pod.clone()), MirrorAction::Delete),
+            (Some(pod("1")), Some(terminating), MirrorAction::Delete),
+            (None, Some(mirror_pod), MirrorAction::Delete),
         ] {
-            assert_eq!(step(wanted.as_ref(), mirror.as_ref()), expected);
+            assert_eq!(next_mirror_action(static_pod.as_ref(), mirror.as_ref()), expected);
         }
     }
 }

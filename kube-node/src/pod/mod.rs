@@ -1,20 +1,20 @@
-//! What a pod worker decides, as functions from values to values: no I/O, no clock, no client.
+//! The pod worker's decision logic as pure functions, without I/O, clock or API client.
 //!
-//! [`plan`](plan::plan) says what to do next for one pod, [`status`](status::compute) what to tell the API server.
+//! [`plan`](plan::plan) computes the next actions for a pod, and [`status`](status::compute) computes the
+//! status to report to the API server.
 
 pub(crate) mod apparmor;
 pub(crate) mod backoff;
 pub(crate) mod conditions;
 pub(crate) mod config;
+pub(crate) mod downward_api;
 pub(crate) mod expand;
-pub(crate) mod fields;
 pub(crate) mod isolation;
-pub(crate) mod kept;
 pub(crate) mod mirror;
 pub(crate) mod names;
+pub(crate) mod node_affinity;
 pub(crate) mod observed;
 pub(crate) mod phase;
-pub(crate) mod place;
 pub(crate) mod plan;
 pub(crate) mod ports;
 pub(crate) mod pressure;
@@ -27,6 +27,7 @@ pub(crate) mod security;
 pub(crate) mod spec;
 pub(crate) mod status;
 mod stop;
+pub(crate) mod stored;
 pub(crate) mod sysctl;
 #[cfg(test)]
 mod tests;

@@ -1,5 +1,5 @@
-//! Labels and annotations on sandboxes and containers; they are upstream's, so that `crictl` and other tools understand them, and they are all that a kubelet needs to
-//! adopt what an earlier one started.
+//! The labels and annotations on sandboxes and containers. They use upstream's keys, so that `crictl` and
+//! other tools understand them, and they are all that a restarted kubelet needs to adopt running pods.
 
 pub(crate) const POD_NAME: &str = "io.kubernetes.pod.name";
 pub(crate) const POD_NAMESPACE: &str = "io.kubernetes.pod.namespace";
@@ -9,10 +9,12 @@ pub(crate) const CONTAINER_HASH: &str = "io.kubernetes.container.hash";
 pub(crate) const RESTART_COUNT: &str = "io.kubernetes.container.restartCount";
 pub(crate) const TERMINATION_MESSAGE_PATH: &str = "io.kubernetes.container.terminationMessagePath";
 pub(crate) const TERMINATION_MESSAGE_POLICY: &str = "io.kubernetes.container.terminationMessagePolicy";
-/// The handler that a sandbox was made by. Not upstream's: there the runtime keeps it to itself.
+/// The annotation with the runtime handler that created a sandbox. Upstream has no such annotation, because
+/// there only the runtime tracks the handler.
 pub(crate) const RUNTIME_HANDLER: &str = "io.kubernetes.pod.runtimeHandler";
 pub(crate) const GRACE_PERIOD: &str = "io.kubernetes.pod.terminationGracePeriod";
-/// The annotation of a sandbox that names the root directory of the kubelet that made it.
-pub(crate) const AGENT_ROOT: &str = "cluster.local/kubelet-root-dir";
-/// The annotation of a container that says how often all containers of its pod had been restarted when it was made; absent for never.
-pub(crate) const ROUND: &str = "cluster.local/restart-all-containers-round";
+/// The sandbox annotation with the root directory of the kubelet that created the sandbox.
+pub(crate) const KUBELET_ROOT_DIR: &str = "cluster.local/kubelet-root-dir";
+/// The container annotation with the number of `RestartAllContainers` rounds that the pod had been through
+/// when the container was created. Absent for zero.
+pub(crate) const RESTART_ALL_ROUND: &str = "cluster.local/restart-all-containers-round";

@@ -1,4 +1,4 @@
-//! What the runtime has for one pod, and what its worker remembers about it.
+//! The runtime's observed state of one pod, and the state that its pod worker keeps.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,23 +6,24 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{ResourceRequirements, ResourceStatus};
 use vecmap::VecMap;
 
-use super::{backoff::Backoff, names, resize::Refusal};
+use super::{backoff::Backoff, names, resize::PendingResize};
 use crate::seam::{ContainerId, ContainerState, ContainerStatus, ContainerUser, SandboxState, SandboxStatus};
 
-/// Sandboxes and containers of a pod, newest first.
+/// A pod's sandboxes and containers in the runtime, newest first.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub(crate) struct Observed {
+pub(crate) struct ObservedPod {
     sandboxes: Vec<SandboxStatus>,
     containers: Vec<ContainerStatus>,
-    /// Of each container, [`names::CONTAINER_HASH`] and [`names::ROUND`].
-    notes: Vec<(Option<String>, u32)>,
+    /// The [`names::CONTAINER_HASH`] and [`names::RESTART_ALL_ROUND`] annotations of each container.
+    annotations: Vec<(Option<String>, u32)>,
 }
 
-impl Observed {
+impl ObservedPod {
     pub(crate) fn new(mut sandboxes: Vec<SandboxStatus>, mut containers: Vec<ContainerStatus>) -> Self {
         sandboxes.sort_by_key(|s| std::cmp::Reverse((s.attempt, s.created_at)));
         containers.sort_by_key(|c| std::cmp::Reverse((c.attempt, c.created_at)));
-        // This is kept for as long as the pod runs, and the smallest map takes more room than all the rest.
+        // Drop the labels and annotations: this value lives as long as the pod, and even the smallest map
+        // outweighs all other fields.
         for sandbox in &mut sandboxes {
             sandbox.labels.clear();
             sandbox.annotations =
@@ -31,29 +32,29 @@ impl Observed {
         containers.iter_mut().for_each(|container| container.labels.clear());
         let note = |c: &mut ContainerStatus| {
             let mut all = std::mem::take(&mut c.annotations);
-            let round = all.get(names::ROUND).and_then(|round| round.parse().ok());
+            let round = all.get(names::RESTART_ALL_ROUND).and_then(|round| round.parse().ok());
             (all.remove(names::CONTAINER_HASH), round.unwrap_or(0))
         };
         let notes = containers.iter_mut().map(note).collect();
         sandboxes.shrink_to_fit();
         containers.shrink_to_fit();
-        Self { sandboxes, containers, notes }
+        Self { sandboxes, containers, annotations: notes }
     }
 
-    /// What a container was made of, see [`super::spec::PodContainer::hash`].
+    /// Returns the hash of the spec that a container was created from. See [`super::spec::PodContainer::hash`].
     pub(crate) fn hash(&self, id: &ContainerId) -> Option<&str> {
-        self.note(id)?.0.as_deref()
+        self.annotations_of(id)?.0.as_deref()
     }
 
-    /// The round that a container was made in, see [`super::restart_all`].
+    /// Returns the `RestartAllContainers` round in which a container was created. See [`super::restart_all`].
     pub(crate) fn round(&self, id: &ContainerId) -> u32 {
-        self.note(id).map_or(0, |(_, round)| *round)
+        self.annotations_of(id).map_or(0, |(_, round)| *round)
     }
 
-    fn note(&self, id: &ContainerId) -> Option<&(Option<String>, u32)> {
+    fn annotations_of(&self, id: &ContainerId) -> Option<&(Option<String>, u32)> {
         self.containers
             .iter()
-            .zip(&self.notes)
+            .zip(&self.annotations)
             .find(|(container, _)| container.id == *id)
             .map(|(_, note)| note)
     }
@@ -66,27 +67,27 @@ impl Observed {
         &self.containers
     }
 
-    /// The newest sandbox.
+    /// Returns the pod's newest sandbox.
     pub(crate) fn sandbox(&self) -> Option<&SandboxStatus> {
         self.sandboxes.first()
     }
 
-    /// The newest sandbox when it is usable.
+    /// Returns the pod's newest sandbox if it is ready.
     pub(crate) fn ready_sandbox(&self) -> Option<&SandboxStatus> {
         self.sandbox().filter(|s| s.state == SandboxState::Ready)
     }
 
-    /// All instances of a container, newest first.
+    /// Returns all instances of a container, newest first.
     pub(crate) fn instances<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a ContainerStatus> + 'a {
         self.containers.iter().filter(move |c| c.name == name)
     }
 
-    /// The newest instance.
+    /// Returns the newest instance of a container.
     pub(crate) fn latest(&self, name: &str) -> Option<&ContainerStatus> {
         self.containers.iter().find(|c| c.name == name)
     }
 
-    /// The newest ended instance before the newest one.
+    /// Returns the newest exited instance of a container, other than its latest instance.
     pub(crate) fn previous(&self, name: &str) -> Option<&ContainerStatus> {
         self.containers.iter().filter(|c| c.name == name).skip(1).find(|c| c.state == ContainerState::Exited)
     }
@@ -96,178 +97,189 @@ impl Observed {
     }
 }
 
-/// Whether a process may be there. A container the runtime lost track of counts, so that it is stopped before another is started.
+/// Returns whether a container may have a running process. The `Unknown` state counts, so that such a
+/// container is stopped before another is started.
 pub(crate) fn is_alive(c: &ContainerStatus) -> bool {
     matches!(c.state, ContainerState::Running | ContainerState::Unknown)
 }
 
-/// Something under way for a pod; two operations with one key never run at the same time.
+/// The key of an in-flight operation on a pod. Two operations with the same key never run concurrently.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Busy {
+pub(crate) enum OperationKey {
     /// Volumes are being mounted or unmounted.
-    Volumes,
-    /// A sandbox is being made, stopped or removed.
+    VolumeMountState,
+    /// A sandbox is being created, stopped or removed.
     Sandbox,
-    /// A container of this name is being started.
+    /// The container with this name is being started.
     Start(String),
-    /// The preStop hook of a container runs that is not being stopped yet.
+    /// The preStop hook is running for a container that is not being stopped yet.
     PreStop(ContainerId),
     /// A container is being stopped.
     Stop(ContainerId),
-    /// Running containers get other resources.
+    /// Running containers are being resized in place.
     Resize,
     /// A container is being removed.
     Remove(ContainerId),
-    /// The pod is being deleted from the API.
+    /// The pod is being deleted from the API server.
     Delete,
 }
 
-/// Whether the pod's volumes are there.
+/// Whether the pod's volumes are mounted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) enum Volumes {
+pub(crate) enum VolumeMountState {
     #[default]
     Unknown,
     Mounted,
     Unmounted,
 }
 
-/// Why a container that should run does not, and when it is tried again.
+/// Why a container failed to start, and when to retry.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Problem {
-    /// `ErrImagePull`, `CreateContainerConfigError`, ...
+pub(crate) struct StartFailure {
+    /// The waiting reason, such as `ErrImagePull` or `CreateContainerConfigError`.
     pub(crate) reason: &'static str,
     pub(crate) message: String,
-    /// When to try again.
-    pub(crate) until: Timestamp,
-    /// What it is called once the first moment has passed (`ImagePullBackOff`), with its message and from when.
-    pub(crate) later: Option<(Timestamp, &'static str, String)>,
+    /// The time of the next start attempt.
+    pub(crate) retry_at: Timestamp,
+    /// The backoff reason (such as `ImagePullBackOff`) and message that replace the initial ones from the
+    /// given time on.
+    pub(crate) backoff_reason: Option<(Timestamp, &'static str, String)>,
 }
 
-impl Problem {
-    /// Reason and message at `now`.
-    pub(crate) fn shown(&self, now: Timestamp) -> (&'static str, &str) {
-        match &self.later {
+impl StartFailure {
+    /// Returns the waiting reason and message to report at `now`.
+    pub(crate) fn reason_at(&self, now: Timestamp) -> (&'static str, &str) {
+        match &self.backoff_reason {
             Some((from, reason, message)) if now >= *from => (reason, message),
             _ => (self.reason, &self.message),
         }
     }
 }
 
-/// What the probes of a running container found.
+/// The probe results of a running container.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Health {
-    /// The start-up probe has succeeded (or there is none) and the postStart hook is done.
+pub(crate) struct ContainerHealth {
+    /// Whether the postStart hook has finished and the startup probe, if any, has succeeded.
     pub(crate) started: bool,
-    /// The readiness probe succeeds (or there is none).
+    /// Whether the readiness probe succeeds, or there is none.
     pub(crate) ready: bool,
-    /// The readiness probe has given a verdict.
+    /// Whether the readiness probe has produced a result.
     pub(crate) probed: bool,
-    /// The liveness or start-up probe failed: why the container must be restarted, with the grace period for that.
+    /// Set if the liveness or startup probe failed: the reason for restarting the container, and the grace
+    /// period to use.
     pub(crate) restart: Option<(String, Option<i64>)>,
 }
 
-/// The reason of a pod that was evicted, or rejected under node pressure.
+/// The status reason of a pod that was evicted, or rejected under node pressure.
 pub(crate) const EVICTED: &str = "Evicted";
 
-/// Why the node ends a pod for good.
+/// Why and how the kubelet terminates a pod permanently, as for an eviction or a node shutdown.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Ending {
+pub(crate) struct PodTermination {
     pub(crate) reason: &'static str,
     pub(crate) message: String,
-    /// Seconds that it has, if not its own grace period.
+    /// The grace period in seconds, if it overrides the pod's own.
     pub(crate) grace: Option<i64>,
-    /// Whether the pod did nothing wrong: then it has the condition `DisruptionTarget`.
-    pub(crate) disrupts: bool,
+    /// Whether the termination is a disruption rather than the pod's fault. If so, the pod gets the
+    /// `DisruptionTarget` condition.
+    pub(crate) is_disruption: bool,
 }
 
-/// What a worker remembers between two looks at the runtime.
+/// The state that a pod worker keeps between syncs.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Memory {
-    /// When the worker began.
-    pub(crate) since: Option<Timestamp>,
-    pub(crate) busy: BTreeSet<Busy>,
-    pub(crate) volumes: Volumes,
-    /// Crash back-off per container.
-    pub(crate) crashes: BTreeMap<String, Backoff>,
-    /// Start problems per container.
-    pub(crate) problems: BTreeMap<String, Problem>,
-    /// Image back-off per container.
-    pub(crate) images: BTreeMap<String, Backoff>,
-    pub(crate) health: VecMap<ContainerId, Health>,
-    /// Until when each container that is being stopped may run.
+pub(crate) struct PodWorkerState {
+    /// When the pod worker started.
+    pub(crate) started_at: Option<Timestamp>,
+    pub(crate) in_flight: BTreeSet<OperationKey>,
+    pub(crate) volumes: VolumeMountState,
+    /// The crash loop backoff of each container.
+    pub(crate) crash_backoffs: BTreeMap<String, Backoff>,
+    /// The last start failure of each container.
+    pub(crate) start_failures: BTreeMap<String, StartFailure>,
+    /// The image pull backoff of each container.
+    pub(crate) pull_backoffs: BTreeMap<String, Backoff>,
+    pub(crate) health: VecMap<ContainerId, ContainerHealth>,
+    /// The grace period deadline of each container that is being stopped.
     pub(crate) stopping: BTreeMap<ContainerId, Timestamp>,
-    /// Restart counts that the API server knows, for containers that the runtime has forgotten.
-    pub(crate) restarts: BTreeMap<String, u32>,
-    /// No mount before this time.
+    /// The restart counts from the API server's status, for containers that the runtime no longer has.
+    pub(crate) reported_restarts: BTreeMap<String, u32>,
+    /// The earliest time for the next volume mount attempt.
     pub(crate) mount_retry: Option<Timestamp>,
-    /// Back-off of sandboxes that had to be made again.
-    pub(crate) sandboxes: Option<Backoff>,
-    /// No sandbox before this time.
+    /// The backoff for recreating the pod's sandbox.
+    pub(crate) sandbox_backoff: Option<Backoff>,
+    /// The earliest time for the next attempt to create a sandbox.
     pub(crate) sandbox_retry: Option<Timestamp>,
-    /// Containers whose preStop hook was run before they were told to stop, and until when it may go on.
-    pub(crate) hooked: BTreeMap<ContainerId, Timestamp>,
-    /// Containers that were told to stop so that another instance takes their place, whatever the restart policy.
+    /// Containers whose preStop hook was started ahead of stopping them, each with the hook's deadline.
+    pub(crate) pre_stop_deadlines: BTreeMap<ContainerId, Timestamp>,
+    /// Containers that were stopped in order to be replaced by a new instance, regardless of the restart policy.
     pub(crate) replaced: BTreeSet<ContainerId>,
-    /// The resources that running containers have.
-    pub(crate) given: VecMap<ContainerId, ResourceRequirements>,
-    /// Who containers run as, if the runtime says.
+    /// The resources currently applied to each running container.
+    pub(crate) applied_resources: VecMap<ContainerId, ResourceRequirements>,
+    /// The user that each container runs as, if the runtime reports it.
     pub(crate) users: VecMap<ContainerId, Option<ContainerUser>>,
-    /// Whether the runtime has recursive read-only mounts; asked only for a pod that wants them if possible.
-    pub(crate) is_recursive: Option<bool>,
-    /// Why running containers could not get others.
+    /// Whether the runtime supports recursive read-only mounts. Queried only for a pod that uses `IfPossible`.
+    pub(crate) supports_recursive_read_only: Option<bool>,
+    /// The error from the last failed attempt to resize running containers.
     pub(crate) resize_error: Option<String>,
-    /// Why a resize that the API server knows of has to wait.
-    pub(crate) refusal: Option<Refusal>,
-    /// Why the node ends this pod for good.
-    pub(crate) ended: Option<Ending>,
-    /// The pod is being stopped, so that no exit restarts all containers.
-    pub(crate) is_over: bool,
-    /// The pod-level resources that the pod's cgroup has.
-    pub(crate) whole: Option<Box<ResourceRequirements>>,
+    /// Why a requested in-place resize is pending.
+    pub(crate) pending_resize: Option<PendingResize>,
+    /// Set if the kubelet is terminating this pod permanently.
+    pub(crate) termination: Option<PodTermination>,
+    /// Whether the pod is being stopped, in which case container exits do not trigger `RestartAllContainers`.
+    pub(crate) is_stopping: bool,
+    /// The pod-level resources currently applied to the pod's cgroup.
+    pub(crate) pod_level_resources: Option<Box<ResourceRequirements>>,
     /// The health of each container's devices.
-    pub(crate) devices: Vec<(String, Vec<ResourceStatus>)>,
-    /// The API server drops the status fields of Kubernetes 1.36, which would be sent for ever.
-    pub(crate) is_dropped: bool,
-    /// Addresses of the last ready sandbox, kept while the pod stops.
-    pub(crate) addresses: Vec<std::net::IpAddr>,
+    pub(crate) device_health: Vec<(String, Vec<ResourceStatus>)>,
+    /// Whether the API server drops the status fields of Kubernetes 1.36, which would otherwise be resent forever.
+    pub(crate) api_drops_new_fields: bool,
+    /// The IPs of the last ready sandbox, kept while the pod terminates.
+    pub(crate) pod_ips: Vec<std::net::IpAddr>,
 }
 
-impl Memory {
-    pub(crate) fn starting(&self, name: &str) -> bool {
-        self.busy.contains(&Busy::Start(name.to_owned()))
+impl PodWorkerState {
+    pub(crate) fn is_starting(&self, name: &str) -> bool {
+        self.in_flight.contains(&OperationKey::Start(name.to_owned()))
     }
 
-    pub(crate) fn touching(&self, c: &ContainerStatus) -> bool {
-        let keys = [Busy::PreStop(c.id.clone()), Busy::Stop(c.id.clone()), Busy::Remove(c.id.clone())];
-        self.starting(&c.name) || keys.iter().any(|key| self.busy.contains(key))
+    pub(crate) fn has_operation_on(&self, c: &ContainerStatus) -> bool {
+        let keys = [
+            OperationKey::PreStop(c.id.clone()),
+            OperationKey::Stop(c.id.clone()),
+            OperationKey::Remove(c.id.clone()),
+        ];
+        self.is_starting(&c.name) || keys.iter().any(|key| self.in_flight.contains(key))
     }
 
-    /// Forgets the containers that no longer exist.
+    /// Drops the state of containers that no longer exist.
     pub(crate) fn retain_containers(&mut self, exists: impl Fn(&ContainerId) -> bool) {
         self.stopping.retain(|id, _| exists(id));
-        self.hooked.retain(|id, _| exists(id));
+        self.pre_stop_deadlines.retain(|id, _| exists(id));
         self.replaced.retain(&exists);
-        self.given.retain(|id, _| exists(id));
+        self.applied_resources.retain(|id, _| exists(id));
         self.users.retain(|id, _| exists(id));
     }
 
-    /// Whether containers come or go. A hook or a resize that hangs keeps nothing of a pod whose containers have ended.
-    pub(crate) fn any_container_op(&self) -> bool {
-        self.busy.iter().any(|b| matches!(b, Busy::Start(_) | Busy::Stop(_) | Busy::Remove(_)))
+    /// Returns whether a container is being started, stopped or removed. Hooks and resizes do not count, so
+    /// that a hung one cannot block the cleanup of a pod whose containers have exited.
+    pub(crate) fn has_container_operation(&self) -> bool {
+        self.in_flight
+            .iter()
+            .any(|b| matches!(b, OperationKey::Start(_) | OperationKey::Stop(_) | OperationKey::Remove(_)))
     }
 
     pub(crate) fn is_started(&self, id: &ContainerId) -> bool {
         self.health.get(id).is_some_and(|h| h.started)
     }
 
-    pub(crate) fn sandbox_busy(&self) -> bool {
-        self.busy.contains(&Busy::Sandbox)
+    pub(crate) fn is_sandbox_busy(&self) -> bool {
+        self.in_flight.contains(&OperationKey::Sandbox)
     }
 
-    /// Number of the next attempt for a container.
-    pub(crate) fn next_attempt(&self, observed: &Observed, name: &str) -> u32 {
-        let seen = observed.latest(name).map(|c| c.attempt + 1);
-        let told = self.restarts.get(name).map(|n| n + 1);
-        seen.max(told).unwrap_or(0)
+    /// Returns the attempt number for a container's next instance.
+    pub(crate) fn next_attempt(&self, observed: &ObservedPod, name: &str) -> u32 {
+        let from_runtime = observed.latest(name).map(|c| c.attempt + 1);
+        let from_status = self.reported_restarts.get(name).map(|n| n + 1);
+        from_runtime.max(from_status).unwrap_or(0)
     }
 }

@@ -1,25 +1,25 @@
-//! A pod's phase out of its containers.
+//! Derives a pod's phase from the states of its containers.
 
 use k8s_openapi::api::core::v1::{Pod, PodStatus};
 
 use super::{
     mirror::is_static,
-    observed::{Busy, is_alive},
-    plan::{Input, restarts},
-    spec::{Kind, PodContainer, RestartPolicy, pod_policy},
+    observed::{OperationKey, is_alive},
+    plan::{SyncInput, should_restart},
+    spec::{ContainerKind, PodContainer, RestartPolicy, pod_restart_policy},
 };
 use crate::seam::ContainerState;
 
-/// `status.phase`.
+/// A pod's `status.phase`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Phase {
+pub(crate) enum PodPhase {
     Pending,
     Running,
     Succeeded,
     Failed,
 }
 
-impl Phase {
+impl PodPhase {
     pub(crate) fn as_str(self) -> &'static str {
         match self {
             Self::Pending => "Pending",
@@ -30,130 +30,134 @@ impl Phase {
     }
 }
 
-/// Whether a pod in this phase never runs again.
-pub(crate) fn is_final(phase: Phase) -> bool {
-    matches!(phase, Phase::Succeeded | Phase::Failed)
+/// Returns whether a phase is terminal, so that the pod never runs again.
+pub(crate) fn is_terminal_phase(phase: PodPhase) -> bool {
+    matches!(phase, PodPhase::Succeeded | PodPhase::Failed)
 }
 
-/// Whether a status says so.
-pub(crate) fn says_over(status: &PodStatus) -> bool {
+/// Returns whether a pod status has a terminal phase.
+pub(crate) fn has_terminal_phase(status: &PodStatus) -> bool {
     matches!(status.phase.as_deref(), Some("Succeeded" | "Failed"))
 }
 
-/// Whether nothing of a pod will run any more.
-pub(crate) fn is_over(pod: &Pod) -> bool {
-    pod.status.as_ref().is_some_and(says_over)
+/// Returns whether a pod is in a terminal phase.
+pub(crate) fn is_pod_terminal(pod: &Pod) -> bool {
+    pod.status.as_ref().is_some_and(has_terminal_phase)
 }
 
-/// Whether the API server already has a final phase for the pod.
-pub(crate) fn told_final(input: &Input<'_>) -> Option<Phase> {
+/// Returns the terminal phase that the API server already has for the pod, if any.
+pub(crate) fn reported_terminal_phase(input: &SyncInput<'_>) -> Option<PodPhase> {
     match input.pod.status.as_ref().and_then(|s| s.phase.as_deref()) {
-        Some("Succeeded") => Some(Phase::Succeeded),
-        Some("Failed") => Some(Phase::Failed),
+        Some("Succeeded") => Some(PodPhase::Succeeded),
+        Some("Failed") => Some(PodPhase::Failed),
         _ => None,
     }
 }
 
 #[derive(Default)]
-struct Counts {
+struct ContainerCounts {
     waiting: usize,
     running: usize,
     stopped: usize,
     succeeded: usize,
 }
 
-/// The phase that a pod is on its way to, as long as it should run: a final one as soon as no container will run again but sidecars, which are
-/// stopped then. A final phase is never left.
-pub(crate) fn phase(input: &Input<'_>) -> Phase {
-    if input.memory.ended.is_some() {
-        return Phase::Failed;
+/// Returns the phase that a pod is heading for while it should be running. The phase is terminal as soon as
+/// only sidecars would keep running, and those are then stopped. A terminal phase never changes.
+pub(crate) fn target_phase(input: &SyncInput<'_>) -> PodPhase {
+    if input.memory.termination.is_some() {
+        return PodPhase::Failed;
     }
-    if let Some(phase) = told_final(input) {
+    if let Some(phase) = reported_terminal_phase(input) {
         return phase;
     }
     if let Some(early) = init_phase(input) {
         return early;
     }
-    let counts = count(input);
+    let counts = count_app_containers(input);
     if counts.waiting > 0 {
-        return Phase::Pending;
+        return PodPhase::Pending;
     }
     if counts.running > 0 {
-        return Phase::Running;
+        return PodPhase::Running;
     }
-    let restarts = input.containers.iter().filter(|c| c.kind == Kind::App).any(|c| will_restart(input, c));
+    let restarts =
+        input.containers.iter().filter(|c| c.kind == ContainerKind::App).any(|c| will_restart(input, c));
     match counts.stopped {
-        0 => Phase::Pending,
-        _ if restarts => Phase::Running,
-        stopped if stopped == counts.succeeded => Phase::Succeeded,
-        _ => Phase::Failed,
+        0 => PodPhase::Pending,
+        _ if restarts => PodPhase::Running,
+        stopped if stopped == counts.succeeded => PodPhase::Succeeded,
+        _ => PodPhase::Failed,
     }
 }
 
-/// The phase to tell of a pod on its way to `aim`. It is final only once nothing of the pod runs: others then take its place, its Job is done,
-/// and its devices are somebody else's.
-pub(crate) fn shown(input: &Input<'_>, aim: Phase) -> Phase {
-    let starts = input.memory.busy.iter().any(|busy| matches!(busy, Busy::Start(_)));
+/// Returns the phase to report for a pod heading for `target`. A terminal phase is reported only once no
+/// container runs, because it frees the pod's resources and devices for other pods and completes its Job.
+pub(crate) fn phase_to_report(input: &SyncInput<'_>, target: PodPhase) -> PodPhase {
+    let starts = input.memory.in_flight.iter().any(|busy| matches!(busy, OperationKey::Start(_)));
     let runs = starts || input.observed.containers().iter().any(is_alive);
-    if !is_final(aim) || !runs || told_final(input).is_some() {
-        return aim;
+    if !is_terminal_phase(target) || !runs || reported_terminal_phase(input).is_some() {
+        return target;
     }
-    let apps = input.containers.iter().filter(|c| c.kind == Kind::App);
-    let mut begun = apps.filter_map(|c| input.observed.latest(c.name()));
+    let apps = input.containers.iter().filter(|c| c.kind == ContainerKind::App);
+    let mut instances = apps.filter_map(|c| input.observed.latest(c.name()));
     match input.pod.status.as_ref().and_then(|s| s.phase.as_deref()) {
-        Some("Running") => Phase::Running,
-        _ if begun.any(|c| c.started_at.is_some()) => Phase::Running,
-        _ => Phase::Pending,
+        Some("Running") => PodPhase::Running,
+        _ if instances.any(|c| c.started_at.is_some()) => PodPhase::Running,
+        _ => PodPhase::Pending,
     }
 }
 
-/// The phase of a pod that was told to stop and has stopped.
-pub(crate) fn stopped_phase(input: &Input<'_>) -> Phase {
-    if let Some(phase) = told_final(input) {
+/// Returns the phase of a pod that was told to stop and has stopped.
+pub(crate) fn stopped_phase(input: &SyncInput<'_>) -> PodPhase {
+    if let Some(phase) = reported_terminal_phase(input) {
         return phase;
     }
-    let counts = count(input);
+    let counts = count_app_containers(input);
     match counts.stopped {
-        // Whatever it waited for, it does not any more.
-        0 if input.memory.ended.is_some() || !is_static(input.pod) => Phase::Failed,
-        0 => Phase::Pending,
-        stopped if stopped == counts.succeeded && counts.waiting == 0 && input.memory.ended.is_none() => {
-            Phase::Succeeded
+        // The pod was stopped before any container ran, and will not start any more.
+        0 if input.memory.termination.is_some() || !is_static(input.pod) => PodPhase::Failed,
+        0 => PodPhase::Pending,
+        stopped
+            if stopped == counts.succeeded && counts.waiting == 0 && input.memory.termination.is_none() =>
+        {
+            PodPhase::Succeeded
         }
-        _ => Phase::Failed,
+        _ => PodPhase::Failed,
     }
 }
 
-/// `Pending` while init containers are under way, `Failed` when one failed for good, `None` when they are done.
-fn init_phase(input: &Input<'_>) -> Option<Phase> {
-    let mut apps = input.containers.iter().filter(|c| c.kind == Kind::App);
-    if apps.clone().any(|c| input.current(c.name()).is_some()) {
+/// Returns `Pending` while init containers run, `Failed` if one has failed permanently, and `None` once they
+/// are done.
+fn init_phase(input: &SyncInput<'_>) -> Option<PodPhase> {
+    let mut apps = input.containers.iter().filter(|c| c.kind == ContainerKind::App);
+    if apps.clone().any(|c| input.current_instance(c.name()).is_some()) {
         return None;
     }
-    // A pod that restarts all its containers does not go back.
+    // A pod that is restarting all its containers does not go back to `Pending`.
     let has_run = apps.any(|c| input.observed.latest(c.name()).is_some());
-    for container in input.containers.iter().filter(|c| c.kind == Kind::Init) {
-        match input.current(container.name()) {
+    for container in input.containers.iter().filter(|c| c.kind == ContainerKind::Init) {
+        match input.current_instance(container.name()) {
             Some(c) if c.state == ContainerState::Exited && c.exit_code == 0 => {}
             Some(c) if c.state == ContainerState::Exited && !container.restarts_after(c.exit_code) => {
-                return Some(Phase::Failed);
+                return Some(PodPhase::Failed);
             }
-            _ => return Some(if has_run { Phase::Running } else { Phase::Pending }),
+            _ => return Some(if has_run { PodPhase::Running } else { PodPhase::Pending }),
         }
     }
     None
 }
 
-fn count(input: &Input<'_>) -> Counts {
-    let mut counts = Counts::default();
-    for container in input.containers.iter().filter(|c| c.kind == Kind::App) {
-        match input.observed.latest(container.name()).filter(|c| !input.starts(c)) {
+fn count_app_containers(input: &SyncInput<'_>) -> ContainerCounts {
+    let mut counts = ContainerCounts::default();
+    for container in input.containers.iter().filter(|c| c.kind == ContainerKind::App) {
+        match input.observed.latest(container.name()).filter(|c| !input.is_starting(c)) {
             Some(c) if is_alive(c) => counts.running += 1,
             Some(c) if c.state == ContainerState::Exited => {
                 counts.stopped += 1;
                 counts.succeeded += usize::from(c.exit_code == 0);
             }
-            // A container that ran before and is being made again counts as stopped.
+            // A container that ran before and is being recreated counts as stopped.
             _ if input.observed.previous(container.name()).is_some() => counts.stopped += 1,
             _ => counts.waiting += 1,
         }
@@ -161,10 +165,10 @@ fn count(input: &Input<'_>) -> Counts {
     counts
 }
 
-fn will_restart(input: &Input<'_>, container: &PodContainer) -> bool {
+fn will_restart(input: &SyncInput<'_>, container: &PodContainer) -> bool {
     match input.observed.latest(container.name()) {
-        Some(c) if c.state == ContainerState::Exited => restarts(input, container, c),
+        Some(c) if c.state == ContainerState::Exited => should_restart(input, container, c),
         Some(_) => true,
-        None => pod_policy(input.pod) != RestartPolicy::Never,
+        None => pod_restart_policy(input.pod) != RestartPolicy::Never,
     }
 }

@@ -1,4 +1,4 @@
-//! What to do next for a pod.
+//! Computes the next actions for a pod, like upstream's `computePodActions`.
 
 use std::time::Duration;
 
@@ -7,318 +7,333 @@ use k8s_openapi::api::core::v1::Pod;
 
 use super::{
     backoff::Backoff,
-    observed::{Busy, EVICTED, Memory, Observed, Volumes, is_alive},
-    phase::{is_final, phase, says_over},
+    observed::{EVICTED, ObservedPod, OperationKey, PodWorkerState, VolumeMountState, is_alive},
+    phase::{has_terminal_phase, is_terminal_phase, target_phase},
     resize, restart_all,
-    security::has_own_users,
-    spec::{Kind, PodContainer, RestartPolicy, pod_policy},
-    stop::{Order, forget, remove_evicted, stop, stop_one},
+    security::has_user_namespace,
+    spec::{ContainerKind, PodContainer, RestartPolicy, pod_restart_policy},
+    stop::{StopRequest, remove_deleted_pod, remove_evicted, stop_container, stop_pod},
 };
 use crate::seam::{ContainerId, ContainerState, ContainerStatus, SandboxId, SandboxState};
 
-/// Grace for a pod that vanished from the API without telling one.
-const LEAST_GRACE: i64 = 1;
-/// Ten years: the API takes periods that no calendar has.
-const LONGEST_GRACE: i64 = 315_360_000;
+/// The minimum grace period in seconds. Also used for a pod that disappeared from the API server without one.
+const MIN_GRACE_SECONDS: i64 = 1;
+/// The maximum grace period in seconds (ten years), because the API accepts values that would overflow a timestamp.
+const MAX_GRACE_SECONDS: i64 = 315_360_000;
 
-fn seconds(grace: i64) -> SignedDuration {
-    SignedDuration::from_secs(grace.clamp(LEAST_GRACE, LONGEST_GRACE))
+fn grace_duration(grace: i64) -> SignedDuration {
+    SignedDuration::from_secs(grace.clamp(MIN_GRACE_SECONDS, MAX_GRACE_SECONDS))
 }
 
-/// What the API server wants of a pod.
+/// The desired state of a pod: running, terminating or deleted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Wish {
-    /// It should run.
+pub(crate) enum DesiredPodState {
+    /// The pod should run.
     Run,
-    /// It should end: until `deadline` politely.
+    /// The pod should terminate, gracefully until `deadline`.
     Stop { deadline: Timestamp },
-    /// It does not exist any more; as `Stop`, and nothing of it may stay.
+    /// The pod was deleted from the API server. It is terminated as for `Stop`, and then removed completely.
     Gone { deadline: Timestamp },
 }
 
-/// One thing to do. The driver runs each as its own task.
+/// One operation on a pod. The pod worker runs each in its own task.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Action {
+pub(crate) enum PodAction {
     Mount,
     RunSandbox {
         attempt: u32,
     },
-    /// Pull, create, start, postStart.
+    /// Pull the image, create and start the container, and run its postStart hook.
     Start {
         name: String,
         attempt: u32,
     },
-    /// preStop of a container that has to go on until others have ended.
+    /// Run the preStop hook of a container that must keep running until other containers have exited.
     PreStop {
         id: ContainerId,
         name: String,
         grace: Duration,
         message: String,
     },
-    /// preStop, stop.
+    /// Run a container's preStop hook, then stop the container.
     Stop {
         id: ContainerId,
         name: String,
         grace: Duration,
         message: String,
         hooks: bool,
-        /// Whether another instance takes its place, whatever the restart policy.
+        /// Whether a new instance replaces the container, regardless of the restart policy.
         replaced: bool,
     },
-    /// Other resources for running containers.
-    Resize(Vec<resize::Change>),
+    /// Resize running containers in place.
+    Resize(Vec<resize::ContainerResize>),
     RemoveContainer(ContainerId),
     StopSandbox(SandboxId),
     RemoveSandbox(SandboxId),
     Unmount,
-    /// Delete the pod from the API with grace 0.
+    /// Delete the pod from the API server with a grace period of 0.
     DeletePod,
-    /// Nothing is left: the worker ends.
+    /// The pod is fully cleaned up, so its worker exits.
     Forget,
 }
 
-/// What to do now, and when to look again at the latest.
+/// The actions to run for a pod, and the latest time for its next sync.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Plan {
-    pub(crate) actions: Vec<Action>,
+pub(crate) struct SyncPlan {
+    pub(crate) actions: Vec<PodAction>,
     pub(crate) wake: Option<Timestamp>,
 }
 
-impl Plan {
+impl SyncPlan {
     pub(super) fn wake_at(&mut self, at: Timestamp) {
         self.wake = Some(self.wake.map_or(at, |w| w.min(at)));
     }
 }
 
-/// What plans are made from.
+/// The inputs for computing a pod's actions and status.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Input<'a> {
+pub(crate) struct SyncInput<'a> {
     pub(crate) pod: &'a Pod,
     pub(crate) containers: &'a [PodContainer],
-    pub(crate) observed: &'a Observed,
-    pub(crate) memory: &'a Memory,
+    pub(crate) observed: &'a ObservedPod,
+    pub(crate) memory: &'a PodWorkerState,
     pub(crate) now: Timestamp,
 }
 
-impl Input<'_> {
-    /// Whether a container has a process but has not started yet: its `postStart` hook may still run.
-    pub(crate) fn starts(&self, c: &ContainerStatus) -> bool {
-        c.state == ContainerState::Running && self.memory.starting(&c.name)
+impl SyncInput<'_> {
+    /// Returns whether a container is running but not fully started, because its `postStart` hook may still
+    /// be running.
+    pub(crate) fn is_starting(&self, c: &ContainerStatus) -> bool {
+        c.state == ContainerState::Running && self.memory.is_starting(&c.name)
     }
 
-    /// Whether this kubelet or an earlier one has evicted the pod.
+    /// Returns whether this kubelet or an earlier one has evicted the pod.
     pub(crate) fn is_evicted(&self) -> bool {
-        let reported = self.pod.status.as_ref().filter(|status| says_over(status));
-        self.memory.ended.as_ref().is_some_and(|ending| ending.reason == EVICTED)
+        let reported = self.pod.status.as_ref().filter(|status| has_terminal_phase(status));
+        self.memory.termination.as_ref().is_some_and(|ending| ending.reason == EVICTED)
             || reported.is_some_and(|status| status.reason.as_deref() == Some(EVICTED))
     }
 }
 
-/// Seconds that a pod has to end if nobody says otherwise.
-pub(crate) fn own_grace(pod: &Pod) -> i64 {
+/// Returns the pod's `terminationGracePeriodSeconds`, which defaults to 30.
+pub(crate) fn termination_grace_seconds(pod: &Pod) -> i64 {
     pod.spec.as_ref().and_then(|spec| spec.termination_grace_period_seconds).unwrap_or(30)
 }
 
-/// What the API server wants: `vanished` is when the pod was seen to be gone.
-pub(crate) fn wish(input: &Input<'_>, vanished: Option<Timestamp>, ended_at: Option<Timestamp>) -> Wish {
+/// Returns a pod's desired state. `deleted_at` is when the pod disappeared from the API server, and
+/// `terminated_at` is when the kubelet decided to terminate it.
+pub(crate) fn desired_state(
+    input: &SyncInput<'_>,
+    deleted_at: Option<Timestamp>,
+    terminated_at: Option<Timestamp>,
+) -> DesiredPodState {
     let meta = &input.pod.metadata;
-    let told = meta.deletion_grace_period_seconds;
-    let own = own_grace(input.pod);
-    let ending = input.memory.ended.as_ref().and_then(|ending| ending.grace);
-    if let Some(since) = vanished {
-        let grace = told.unwrap_or(LEAST_GRACE).clamp(LEAST_GRACE, own.max(LEAST_GRACE));
-        return Wish::Gone { deadline: since + seconds(grace) };
+    let deletion_grace = meta.deletion_grace_period_seconds;
+    let pod_grace = termination_grace_seconds(input.pod);
+    let override_grace = input.memory.termination.as_ref().and_then(|override_grace| override_grace.grace);
+    if let Some(since) = deleted_at {
+        let grace = deletion_grace
+            .unwrap_or(MIN_GRACE_SECONDS)
+            .clamp(MIN_GRACE_SECONDS, pod_grace.max(MIN_GRACE_SECONDS));
+        return DesiredPodState::Gone { deadline: since + grace_duration(grace) };
     }
     if let Some(at) = &meta.deletion_timestamp {
-        // The deletion timestamp is the time of the request plus the grace period.
-        let late = input.now + seconds(told.unwrap_or(own));
-        let deadline = at.0.max(input.now + SignedDuration::from_secs(LEAST_GRACE)).min(late);
-        // The node may have less time than who deleted the pod.
-        let sooner = ended_at.zip(ending).map(|(at, grace)| at + seconds(grace));
-        return Wish::Stop { deadline: sooner.map_or(deadline, |sooner| sooner.min(deadline)) };
+        // The `deletionTimestamp` is the time of the delete request plus the grace period.
+        let latest = input.now + grace_duration(deletion_grace.unwrap_or(pod_grace));
+        let deadline = at.0.max(input.now + SignedDuration::from_secs(MIN_GRACE_SECONDS)).min(latest);
+        // The kubelet's own deadline, as for an eviction or node shutdown, may be earlier than the deletion's.
+        let sooner = terminated_at.zip(override_grace).map(|(at, grace)| at + grace_duration(grace));
+        return DesiredPodState::Stop { deadline: sooner.map_or(deadline, |sooner| sooner.min(deadline)) };
     }
-    let Some(at) = ended_at else { return Wish::Run };
-    Wish::Stop { deadline: at + seconds(ending.unwrap_or(own)) }
+    let Some(at) = terminated_at else { return DesiredPodState::Run };
+    DesiredPodState::Stop { deadline: at + grace_duration(override_grace.unwrap_or(pod_grace)) }
 }
 
-/// Decides what to do next.
-pub(crate) fn plan(input: &Input<'_>, wish: Wish) -> Plan {
-    let mut plan = Plan::default();
-    match wish {
-        Wish::Run if is_final(phase(input)) => {
-            stop(input, &mut plan, input.now + SignedDuration::from_secs(30));
+/// Computes the actions that move a pod towards its desired state.
+pub(crate) fn plan(input: &SyncInput<'_>, desired: DesiredPodState) -> SyncPlan {
+    let mut plan = SyncPlan::default();
+    match desired {
+        DesiredPodState::Run if is_terminal_phase(target_phase(input)) => {
+            stop_pod(input, &mut plan, input.now + SignedDuration::from_secs(30));
             remove_evicted(input, &mut plan);
         }
-        Wish::Run => run(input, &mut plan),
-        Wish::Stop { deadline } => {
-            if stop(input, &mut plan, deadline) && input.pod.metadata.deletion_timestamp.is_some() {
-                push_unless_busy(input, &mut plan, Busy::Delete, Action::DeletePod);
+        DesiredPodState::Run => plan_running(input, &mut plan),
+        DesiredPodState::Stop { deadline } => {
+            if stop_pod(input, &mut plan, deadline) && input.pod.metadata.deletion_timestamp.is_some() {
+                push_unless_busy(input, &mut plan, OperationKey::Delete, PodAction::DeletePod);
             }
             remove_evicted(input, &mut plan);
         }
-        Wish::Gone { deadline } => {
-            if stop(input, &mut plan, deadline) {
-                forget(input, &mut plan);
+        DesiredPodState::Gone { deadline } => {
+            if stop_pod(input, &mut plan, deadline) {
+                remove_deleted_pod(input, &mut plan);
             }
         }
     }
     plan
 }
 
-fn push_unless_busy(input: &Input<'_>, plan: &mut Plan, key: Busy, action: Action) {
-    if !input.memory.busy.contains(&key) {
+fn push_unless_busy(input: &SyncInput<'_>, plan: &mut SyncPlan, key: OperationKey, action: PodAction) {
+    if !input.memory.in_flight.contains(&key) {
         plan.actions.push(action);
     }
 }
 
-/// Brings the pod closer to running.
-fn run(input: &Input<'_>, plan: &mut Plan) {
-    remove_old(input, plan);
-    mount(input, plan);
-    if !restart_all::clear(input, plan) {
+/// Plans the actions for a pod that should be running.
+fn plan_running(input: &SyncInput<'_>, plan: &mut SyncPlan) {
+    remove_old_instances(input, plan);
+    mount_volumes(input, plan);
+    if !restart_all::kill_superseded(input, plan) {
         return;
     }
-    // The IDs of a user namespace come with the pod's directory.
-    if has_own_users(input.pod) && input.memory.volumes != Volumes::Mounted {
+    // A user namespace's ID mappings are allocated together with the pod's directory, so wait for the volumes.
+    if has_user_namespace(input.pod) && input.memory.volumes != VolumeMountState::Mounted {
         return;
     }
     let Some(sandbox) = input.observed.ready_sandbox() else {
-        return new_sandbox(input, plan);
+        return create_sandbox(input, plan);
     };
-    if input.memory.volumes != Volumes::Mounted {
+    if input.memory.volumes != VolumeMountState::Mounted {
         return;
     }
     let sandbox = sandbox.id.clone();
-    let kept = input.observed.containers().iter().filter_map(|ended| kept_until(input, ended));
-    kept.for_each(|until| plan.wake_at(until));
+    let held = input.observed.containers().iter().filter_map(|exited| status_held_until(input, exited));
+    held.for_each(|until| plan.wake_at(until));
     restart_unhealthy(input, plan);
-    resize(input, plan);
+    plan_resize(input, plan);
     if start_init(input, plan, &sandbox) {
         start_apps(input, plan, &sandbox);
     }
     start_ephemeral(input, plan, &sandbox);
 }
 
-/// Of each container the newest instance and the newest ended one before it are kept, for its logs and its last state.
-fn remove_old(input: &Input<'_>, plan: &mut Plan) {
+/// Removes old container instances and sandboxes. Each container keeps its latest instance and the exited one
+/// before it, for logs and `lastState`.
+fn remove_old_instances(input: &SyncInput<'_>, plan: &mut SyncPlan) {
     for container in input.containers {
-        let ended = input.observed.instances(container.name()).skip(1).filter(|c| !is_alive(c));
-        for old in ended.skip(1).filter(|c| !input.memory.touching(c)) {
-            plan.actions.push(Action::RemoveContainer(old.id.clone()));
+        let exited = input.observed.instances(container.name()).skip(1).filter(|c| !is_alive(c));
+        for old in exited.skip(1).filter(|c| !input.memory.has_operation_on(c)) {
+            plan.actions.push(PodAction::RemoveContainer(old.id.clone()));
         }
     }
-    if input.memory.sandbox_busy() || input.memory.any_container_op() {
+    if input.memory.is_sandbox_busy() || input.memory.has_container_operation() {
         return;
     }
     let current = input.observed.ready_sandbox().map(|s| &s.id);
     let outdated = input.observed.sandboxes().iter().skip(1).find(|s| {
-        // Without a ready one the newest may still become ready; those that are dead pile up where none lives long.
+        // Without a ready sandbox, the newest may still become ready. Dead sandboxes are removed anyway, or
+        // they would pile up in a crash loop.
         (current.is_some() || s.state == SandboxState::NotReady)
             && !input.observed.containers().iter().any(|c| c.sandbox == s.id)
     });
-    plan.actions.extend(outdated.map(|s| Action::RemoveSandbox(s.id.clone())));
+    plan.actions.extend(outdated.map(|s| PodAction::RemoveSandbox(s.id.clone())));
 }
 
-fn mount(input: &Input<'_>, plan: &mut Plan) {
-    let memory = input.memory;
-    if memory.volumes == Volumes::Mounted || memory.busy.contains(&Busy::Volumes) {
+fn mount_volumes(input: &SyncInput<'_>, plan: &mut SyncPlan) {
+    let state = input.memory;
+    if state.volumes == VolumeMountState::Mounted || state.in_flight.contains(&OperationKey::VolumeMountState)
+    {
         return;
     }
-    match memory.mount_retry.filter(|at| *at > input.now) {
+    match state.mount_retry.filter(|at| *at > input.now) {
         Some(at) => plan.wake_at(at),
-        None => plan.actions.push(Action::Mount),
+        None => plan.actions.push(PodAction::Mount),
     }
 }
 
-/// Makes a sandbox where there is none, after everything in broken ones has been stopped.
-fn new_sandbox(input: &Input<'_>, plan: &mut Plan) {
-    let (observed, memory) = (input.observed, input.memory);
-    let mut alive = memory.any_container_op() || memory.sandbox_busy();
+/// Creates a sandbox for a pod that has no ready one, after stopping the containers in broken sandboxes.
+fn create_sandbox(input: &SyncInput<'_>, plan: &mut SyncPlan) {
+    let (observed, state) = (input.observed, input.memory);
+    let mut alive = state.has_container_operation() || state.is_sandbox_busy();
     for status in observed.containers().iter().filter(|c| is_alive(c)) {
         alive = true;
         let message = "Pod sandbox changed, it will be killed and re-created.".to_owned();
         let deadline = input.now + SignedDuration::from_secs(30);
-        stop_one(input, plan, status, Order { deadline, message, replaced: false });
+        stop_container(input, plan, status, StopRequest { deadline, message, replaced: false });
     }
-    let removing = plan.actions.iter().any(|action| matches!(action, Action::RemoveSandbox(_)));
+    let removing = plan.actions.iter().any(|action| matches!(action, PodAction::RemoveSandbox(_)));
     if alive || removing {
         return;
     }
-    if let Some(at) = memory.sandbox_retry.filter(|at| *at > input.now) {
+    if let Some(at) = state.sandbox_retry.filter(|at| *at > input.now) {
         return plan.wake_at(at);
     }
     let attempt = observed.sandbox().map_or(0, |s| s.attempt + 1);
-    plan.actions.push(Action::RunSandbox { attempt });
+    plan.actions.push(PodAction::RunSandbox { attempt });
 }
 
-/// Stops containers that a probe found unhealthy, whose image changed, or that get other resources only so; their end then leads to a new start.
-fn restart_unhealthy(input: &Input<'_>, plan: &mut Plan) {
+/// Stops containers that failed a probe, whose image changed, or whose resize requires a restart. Their exit
+/// then triggers a new start.
+fn restart_unhealthy(input: &SyncInput<'_>, plan: &mut SyncPlan) {
     let grace = input.pod.spec.as_ref().and_then(|s| s.termination_grace_period_seconds).unwrap_or(30);
     for container in input.containers {
         let Some(status) = input.observed.latest(container.name()).filter(|c| is_alive(c)) else { continue };
-        if input.memory.touching(status) {
+        if input.memory.has_operation_on(status) {
             continue;
         }
         let health = input.memory.health.get(&status.id);
         let name = container.name();
         let (message, grace, replaced) = match health.and_then(|h| h.restart.as_ref()) {
-            _ if changed(input, container, status) => {
+            _ if has_spec_changed(input, container, status) => {
                 (format!("Container {name} definition changed, will be restarted"), grace, true)
             }
             Some((message, own)) => (message.clone(), own.unwrap_or(grace), false),
-            None if resize::restarts(input, container, status) => {
+            None if resize::requires_restart(input, container, status) => {
                 (format!("Container {name} resize requires restart"), grace, true)
             }
             None => continue,
         };
-        let deadline = input.now + seconds(grace);
-        stop_one(input, plan, status, Order { deadline, message, replaced });
+        let deadline = input.now + grace_duration(grace);
+        stop_container(input, plan, status, StopRequest { deadline, message, replaced });
     }
 }
 
-/// Gives running containers the resources that they may use now.
-fn resize(input: &Input<'_>, plan: &mut Plan) {
-    let changes = resize::changes(input);
-    if !changes.is_empty() || resize::whole_differs(input) {
-        push_unless_busy(input, plan, Busy::Resize, Action::Resize(changes));
+/// Resizes running containers in place to their allocated resources.
+fn plan_resize(input: &SyncInput<'_>, plan: &mut SyncPlan) {
+    let changes = resize::in_place_resizes(input);
+    if !changes.is_empty() || resize::pod_level_differs(input) {
+        push_unless_busy(input, plan, OperationKey::Resize, PodAction::Resize(changes));
     }
 }
 
-/// How long the status shows an ended container as it was while another instance is about to take its place. Upstream's kubelet tells nothing of a
-/// pod while it restarts a container by itself, and so clients that change an image find the pod as ready as before.
-const KEPT: SignedDuration = SignedDuration::from_secs(1);
+/// How long the status keeps showing a stopped container as running while its replacement starts. The
+/// upstream kubelet reports nothing while it restarts a container itself, so clients that change an image
+/// expect the pod to stay ready.
+const STATUS_HOLD_PERIOD: SignedDuration = SignedDuration::from_secs(1);
 
-/// Until when an ended container is shown as it was.
-pub(super) fn kept_until(input: &Input<'_>, ended: &ContainerStatus) -> Option<Timestamp> {
-    let is_replaced = ended.state == ContainerState::Exited && input.memory.replaced.contains(&ended.id);
-    let until = ended.finished_at.unwrap_or(ended.created_at) + KEPT;
+/// Returns until when a replaced container's previous status is still reported.
+pub(super) fn status_held_until(input: &SyncInput<'_>, exited: &ContainerStatus) -> Option<Timestamp> {
+    let is_replaced = exited.state == ContainerState::Exited && input.memory.replaced.contains(&exited.id);
+    let until = exited.finished_at.unwrap_or(exited.created_at) + STATUS_HOLD_PERIOD;
     (is_replaced && until > input.now).then_some(until)
 }
 
-fn changed(input: &Input<'_>, container: &PodContainer, status: &ContainerStatus) -> bool {
-    let stated = input.observed.hash(&status.id);
-    // An init container does its work once, with the image that it began with.
-    matches!(container.kind, Kind::App | Kind::Sidecar)
-        && stated.is_some_and(|hash| *hash != container.hash())
+fn has_spec_changed(input: &SyncInput<'_>, container: &PodContainer, status: &ContainerStatus) -> bool {
+    let recorded_hash = input.observed.hash(&status.id);
+    // An init container runs only once, with its original image, so it is not restarted.
+    matches!(container.kind, ContainerKind::App | ContainerKind::Sidecar)
+        && recorded_hash.is_some_and(|hash| *hash != container.hash())
 }
 
-/// Starts init containers one after the other; true when they let the app containers start.
-fn start_init(input: &Input<'_>, plan: &mut Plan, sandbox: &SandboxId) -> bool {
+/// Starts init containers one at a time. Returns whether the app containers may start.
+fn start_init(input: &SyncInput<'_>, plan: &mut SyncPlan, sandbox: &SandboxId) -> bool {
     let in_sandbox = |c: &&ContainerStatus| c.sandbox == *sandbox;
-    let apps = input.containers.iter().filter(|c| c.kind == Kind::App);
-    let initialised = apps.clone().any(|c| input.current(c.name()).filter(in_sandbox).is_some());
-    for container in input.containers.iter().filter(|c| matches!(c.kind, Kind::Init | Kind::Sidecar)) {
-        if container.kind == Kind::Init && initialised {
+    let apps = input.containers.iter().filter(|c| c.kind == ContainerKind::App);
+    let initialised = apps.clone().any(|c| input.current_instance(c.name()).filter(in_sandbox).is_some());
+    for container in
+        input.containers.iter().filter(|c| matches!(c.kind, ContainerKind::Init | ContainerKind::Sidecar))
+    {
+        if container.kind == ContainerKind::Init && initialised {
             continue;
         }
-        let latest = input.current(container.name()).filter(in_sandbox);
+        let latest = input.current_instance(container.name()).filter(in_sandbox);
         let done = match (container.kind, latest) {
-            (Kind::Init, Some(c)) => c.state == ContainerState::Exited && c.exit_code == 0,
+            (ContainerKind::Init, Some(c)) => c.state == ContainerState::Exited && c.exit_code == 0,
             (_, Some(c)) => c.state == ContainerState::Running && input.memory.is_started(&c.id),
             (_, None) => false,
         };
         if !done {
-            start(input, plan, container, sandbox);
+            start_container(input, plan, container, sandbox);
             if !initialised {
                 return false;
             }
@@ -327,72 +342,83 @@ fn start_init(input: &Input<'_>, plan: &mut Plan, sandbox: &SandboxId) -> bool {
     true
 }
 
-/// Starts app containers in order; one that is being started holds up those after it, one that cannot start does not.
-fn start_apps(input: &Input<'_>, plan: &mut Plan, sandbox: &SandboxId) {
-    for container in input.containers.iter().filter(|c| c.kind == Kind::App) {
-        start(input, plan, container, sandbox);
-        let begun =
-            matches!(plan.actions.last(), Some(Action::Start { name, .. }) if name == container.name());
-        if begun || input.memory.starting(container.name()) {
+/// Starts app containers in order. A container that is starting blocks the later ones, while one that cannot
+/// start does not.
+fn start_apps(input: &SyncInput<'_>, plan: &mut SyncPlan, sandbox: &SandboxId) {
+    for container in input.containers.iter().filter(|c| c.kind == ContainerKind::App) {
+        start_container(input, plan, container, sandbox);
+        let is_planned =
+            matches!(plan.actions.last(), Some(PodAction::Start { name, .. }) if name == container.name());
+        if is_planned || input.memory.is_starting(container.name()) {
             return;
         }
     }
 }
 
-fn start_ephemeral(input: &Input<'_>, plan: &mut Plan, sandbox: &SandboxId) {
-    for container in input.containers.iter().filter(|c| c.kind == Kind::Ephemeral) {
+fn start_ephemeral(input: &SyncInput<'_>, plan: &mut SyncPlan, sandbox: &SandboxId) {
+    for container in input.containers.iter().filter(|c| c.kind == ContainerKind::Ephemeral) {
         if input.observed.latest(container.name()).is_none() {
-            start(input, plan, container, sandbox);
+            start_container(input, plan, container, sandbox);
         }
     }
 }
 
-/// Starts a container when it should run, does not, and need not wait.
-fn start(input: &Input<'_>, plan: &mut Plan, container: &PodContainer, sandbox: &SandboxId) {
-    let (name, memory) = (container.name(), input.memory);
-    if memory.starting(name) || input.observed.is_running(name) {
+/// Starts a container if it should run, is not running and is not in backoff.
+fn start_container(
+    input: &SyncInput<'_>,
+    plan: &mut SyncPlan,
+    container: &PodContainer,
+    sandbox: &SandboxId,
+) {
+    let (name, state) = (container.name(), input.memory);
+    if state.is_starting(name) || input.observed.is_running(name) {
         return;
     }
-    if input.observed.instances(name).any(|c| memory.touching(c)) {
+    if input.observed.instances(name).any(|c| state.has_operation_on(c)) {
         return;
     }
     let latest = input.observed.latest(name);
-    if let Some(ended) = latest.filter(|c| c.state == ContainerState::Exited) {
-        let moved = ended.sandbox != *sandbox && pod_policy(input.pod) != RestartPolicy::Never;
-        let again = restarts(input, container, ended) || (moved && container.kind != Kind::App);
-        if !again {
+    if let Some(exited) = latest.filter(|c| c.state == ContainerState::Exited) {
+        let moved = exited.sandbox != *sandbox && pod_restart_policy(input.pod) != RestartPolicy::Never;
+        let needs_restart =
+            should_restart(input, container, exited) || (moved && container.kind != ContainerKind::App);
+        if !needs_restart {
             return;
         }
-        if let Some(until) = crash_wait(input, ended) {
+        if let Some(until) = crash_backoff_until(input, exited) {
             return plan.wake_at(until);
         }
     }
-    if let Some(problem) = memory.problems.get(name).filter(|p| p.until > input.now) {
-        if let Some((at, ..)) = problem.later.as_ref().filter(|(at, ..)| *at > input.now) {
+    if let Some(problem) = state.start_failures.get(name).filter(|p| p.retry_at > input.now) {
+        if let Some((at, ..)) = problem.backoff_reason.as_ref().filter(|(at, ..)| *at > input.now) {
             plan.wake_at(*at);
         }
-        return plan.wake_at(problem.until);
+        return plan.wake_at(problem.retry_at);
     }
     if let Some(created) = latest.filter(|c| c.state == ContainerState::Created) {
-        // Left behind by an agent that ended between creating and starting.
-        return plan.actions.push(Action::RemoveContainer(created.id.clone()));
+        // A previous kubelet exited between creating and starting this container.
+        return plan.actions.push(PodAction::RemoveContainer(created.id.clone()));
     }
     plan.actions
-        .push(Action::Start { name: name.to_owned(), attempt: memory.next_attempt(input.observed, name) });
+        .push(PodAction::Start { name: name.to_owned(), attempt: state.next_attempt(input.observed, name) });
 }
 
-/// Whether another instance follows an ended one.
-pub(super) fn restarts(input: &Input<'_>, container: &PodContainer, ended: &ContainerStatus) -> bool {
-    input.memory.replaced.contains(&ended.id)
-        || container.restarts_after(ended.exit_code)
-        || (container.kind != Kind::Ephemeral && input.is_superseded(ended))
+/// Returns whether an exited container should be restarted.
+pub(super) fn should_restart(
+    input: &SyncInput<'_>,
+    container: &PodContainer,
+    exited: &ContainerStatus,
+) -> bool {
+    input.memory.replaced.contains(&exited.id)
+        || container.restarts_after(exited.exit_code)
+        || (container.kind != ContainerKind::Ephemeral && input.is_superseded(exited))
 }
 
-/// Until when an ended container waits because it keeps ending.
-pub(crate) fn crash_wait(input: &Input<'_>, ended: &ContainerStatus) -> Option<Timestamp> {
-    if input.memory.replaced.contains(&ended.id) {
+/// Returns the end of an exited container's crash loop backoff, if it is in backoff.
+pub(crate) fn crash_backoff_until(input: &SyncInput<'_>, exited: &ContainerStatus) -> Option<Timestamp> {
+    if input.memory.replaced.contains(&exited.id) {
         return None;
     }
-    let failed = ended.finished_at.unwrap_or(ended.created_at);
-    Backoff::until(input.memory.crashes.get(&ended.name), failed, input.now)
+    let failed = exited.finished_at.unwrap_or(exited.created_at);
+    Backoff::retry_at(input.memory.crash_backoffs.get(&exited.name), failed, input.now)
 }

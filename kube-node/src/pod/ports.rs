@@ -1,32 +1,32 @@
-//! Host ports of pods.
+//! Detects conflicts between the host ports of pods.
 
 use k8s_openapi::api::core::v1::Pod;
 
-const EVERYWHERE: &str = "0.0.0.0";
+const WILDCARD_IP: &str = "0.0.0.0";
 
-/// Protocol, port and address.
-pub(crate) type Port = (String, i32, String);
+/// A host port as its protocol, port number and host IP.
+pub(crate) type HostPort = (String, i32, String);
 
-pub(super) fn of(pod: &Pod) -> Vec<Port> {
+pub(super) fn host_ports(pod: &Pod) -> Vec<HostPort> {
     let spec = pod.spec.iter();
     let containers =
         spec.flat_map(|spec| spec.containers.iter().chain(spec.init_containers.iter().flatten()));
     let ports = containers.flat_map(|container| container.ports.iter().flatten());
     let ports = ports.filter_map(|port| {
         let number = port.host_port.filter(|port| *port > 0)?;
-        let address = port.host_ip.as_deref().filter(|address| !address.is_empty()).unwrap_or(EVERYWHERE);
+        let address = port.host_ip.as_deref().filter(|address| !address.is_empty()).unwrap_or(WILDCARD_IP);
         Some((port.protocol.as_deref().unwrap_or("TCP").to_owned(), number, address.to_owned()))
     });
     ports.collect()
 }
 
-/// Whether one pod wants a port that another has.
-pub(crate) fn clash(wanted: &[Port], taken: &[Port]) -> bool {
-    let is_same = |one: &Port, other: &Port| {
-        let everywhere = one.2 == EVERYWHERE || other.2 == EVERYWHERE;
-        (&one.0, one.1) == (&other.0, other.1) && (everywhere || one.2 == other.2)
+/// Returns whether any requested host port conflicts with one that is in use.
+pub(crate) fn has_conflict(requested: &[HostPort], in_use: &[HostPort]) -> bool {
+    let is_same = |one: &HostPort, other: &HostPort| {
+        let is_wildcard = one.2 == WILDCARD_IP || other.2 == WILDCARD_IP;
+        (&one.0, one.1) == (&other.0, other.1) && (is_wildcard || one.2 == other.2)
     };
-    wanted.iter().any(|wanted| taken.iter().any(|taken| is_same(wanted, taken)))
+    requested.iter().any(|requested| in_use.iter().any(|in_use| is_same(requested, in_use)))
 }
 
 #[cfg(test)]
@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_port_is_one_protocol_s_at_one_address() {
+    fn host_ports_conflict_by_protocol_and_host_ip() {
         let pod = |port: Value| -> Pod {
             let container = json!({"name": "c", "image": "i", "ports": [port]});
             from_value(json!({"spec": {"containers": [container]}})).unwrap()
@@ -44,8 +44,8 @@ mod tests {
         let port = |number: i32, protocol: &str, address: &str| {
             pod(json!({"containerPort": 1, "hostPort": number, "protocol": protocol, "hostIP": address}))
         };
-        let others = [port(80, "TCP", "10.0.0.1"), port(53, "UDP", "")].map(|pod| of(&pod)).concat();
-        for (wanted, expected) in [
+        let others = [port(80, "TCP", "10.0.0.1"), port(53, "UDP", "")].map(|pod| host_ports(&pod)).concat();
+        for (requested, expected) in [
             (port(80, "TCP", "10.0.0.1"), true),
             (port(80, "TCP", ""), true),
             (port(80, "TCP", "10.0.0.2"), false),
@@ -53,7 +53,7 @@ mod tests {
             (port(53, "UDP", "127.0.0.1"), true),
             (pod(json!({"containerPort": 80})), false),
         ] {
-            assert_eq!(clash(&of(&wanted), &others), expected, "{wanted:?}");
+            assert_eq!(has_conflict(&host_ports(&requested), &others), expected, "{requested:?}");
         }
     }
 }

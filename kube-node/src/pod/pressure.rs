@@ -1,25 +1,26 @@
-//! Which pods are admitted under node pressure, and which are never evicted.
+//! Decides which pods are admitted under node pressure, and which are never evicted.
 
 use k8s_openapi::api::core::v1::{Pod, Toleration};
 
 use super::{
     mirror::{is_mirror, is_static},
-    resources::{Qos, qos_class},
+    resources::{QosClass, qos_class},
 };
 
-/// From this priority on pods belong to the system.
-const CRITICAL: i32 = 2_000_000_000;
-/// The conditions of a node that is short of something.
-const CONDITIONS: [&str; 3] = ["MemoryPressure", "DiskPressure", "PIDPressure"];
+/// The lowest priority of system-critical pods.
+const SYSTEM_CRITICAL_PRIORITY: i32 = 2_000_000_000;
+/// The node pressure condition types.
+const PRESSURE_CONDITIONS: [&str; 3] = ["MemoryPressure", "DiskPressure", "PIDPressure"];
 
-/// Whether the node cannot do without a pod.
+/// Returns whether a pod is critical: a static pod, a mirror pod, or one with system-critical priority.
 pub(crate) fn is_critical(pod: &Pod) -> bool {
     let priority = pod.spec.as_ref().and_then(|spec| spec.priority);
-    is_static(pod) || is_mirror(pod) || priority.is_some_and(|priority| priority >= CRITICAL)
+    is_static(pod) || is_mirror(pod) || priority.is_some_and(|priority| priority >= SYSTEM_CRITICAL_PRIORITY)
 }
 
-/// Why a node that is short of memory, disk or processes does not take a pod, if so. Short of memory alone, it takes those that ask for some.
-pub(crate) fn refusal(pod: &Pod, pressures: [bool; 3]) -> Option<String> {
+/// Returns the rejection message if node pressure prevents admitting a pod. Under memory pressure alone, only
+/// BestEffort pods without a matching toleration are rejected.
+pub(crate) fn rejection_message(pod: &Pod, pressures: [bool; 3]) -> Option<String> {
     if pressures == [false; 3] || is_critical(pod) {
         return None;
     }
@@ -35,11 +36,11 @@ pub(crate) fn refusal(pod: &Pod, pressures: [bool; 3]) -> Option<String> {
     };
     let mut tolerations = pod.spec.iter().flat_map(|spec| spec.tolerations.iter().flatten());
     let only_memory = pressures == [true, false, false];
-    if only_memory && (qos_class(pod) != Qos::BestEffort || tolerations.any(tolerates)) {
+    if only_memory && (qos_class(pod) != QosClass::BestEffort || tolerations.any(tolerates)) {
         return None;
     }
     let names: Vec<&str> =
-        CONDITIONS.into_iter().zip(pressures).filter(|(_, on)| *on).map(|(name, _)| name).collect();
+        PRESSURE_CONDITIONS.into_iter().zip(pressures).filter(|(_, on)| *on).map(|(name, _)| name).collect();
     Some(format!("The node had condition: [{}]. ", names.join(" ")))
 }
 
@@ -50,28 +51,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_short_of_memory_takes_pods_that_ask_for_some() {
+    fn memory_pressure_rejects_only_best_effort_pods() {
         let check = |spec: Value, pressures: [bool; 3], expected: Option<&str>| {
             let mut spec = spec;
             let resources = spec["resources"].take();
             spec["containers"] = json!([{"name": "c", "resources": resources}]);
             let spec = from_value(spec.clone()).expect("a specification");
-            let found = refusal(&Pod { spec: Some(spec), ..Pod::default() }, pressures);
+            let found = rejection_message(&Pod { spec: Some(spec), ..Pod::default() }, pressures);
             assert_eq!(found.as_deref(), expected, "{pressures:?}");
         };
         let (memory, both) = ([true, false, false], [true, true, false]);
         let tolerations = json!([{"key": "node.kubernetes.io/memory-pressure", "operator": "Exists"}]);
-        let asking = json!({"resources": {"requests": {"memory": "1Mi"}}});
+        let burstable = json!({"resources": {"requests": {"memory": "1Mi"}}});
         check(json!({}), [false; 3], None);
         check(json!({}), memory, Some("The node had condition: [MemoryPressure]. "));
-        check(asking.clone(), memory, None);
+        check(burstable.clone(), memory, None);
         check(json!({"tolerations": tolerations}), memory, None);
-        check(asking, both, Some("The node had condition: [MemoryPressure DiskPressure]. "));
+        check(burstable, both, Some("The node had condition: [MemoryPressure DiskPressure]. "));
         check(
             json!({"tolerations": tolerations}),
             both,
             Some("The node had condition: [MemoryPressure DiskPressure]. "),
         );
-        check(json!({"priority": CRITICAL}), both, None);
+        check(json!({"priority": SYSTEM_CRITICAL_PRIORITY}), both, None);
     }
 }

@@ -1,11 +1,12 @@
-//! Resource quantities as numbers.
+//! Converts resource quantities to and from numbers.
 
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 
 const NANO: i128 = 1_000_000_000;
 
-/// The value times 10⁹, or `None` when it is not a quantity. Digits below a nano are cut off.
-fn nanos(text: &str) -> Option<i128> {
+/// Parses a quantity into nano-units (10⁻⁹), truncating finer digits. Returns `None` if the text is not a
+/// valid quantity.
+fn parse_nanos(text: &str) -> Option<i128> {
     let text = text.trim();
     let split =
         text.find(|c: char| !(c.is_ascii_digit() || matches!(c, '.' | '+' | '-'))).unwrap_or(text.len());
@@ -46,41 +47,41 @@ fn scale(value: i128, suffix: &str) -> Option<i128> {
     if exponent < 0 { Some(value / factor) } else { value.checked_mul(factor) }
 }
 
-fn rounded_up(value: i128, unit: i128) -> i64 {
+fn div_round_up(value: i128, unit: i128) -> i64 {
     let up = value.div_euclid(unit) + i128::from(value.rem_euclid(unit) != 0);
     i64::try_from(up).unwrap_or(if up < 0 { i64::MIN } else { i64::MAX })
 }
 
-/// Whole units, rounded up, or `None` when it is not a quantity.
+/// Parses a quantity into whole units, rounded up. Returns `None` if it is invalid.
 pub(crate) fn parse(quantity: &Quantity) -> Option<i64> {
-    nanos(&quantity.0).map(|v| rounded_up(v, NANO))
+    parse_nanos(&quantity.0).map(|v| div_round_up(v, NANO))
 }
 
-/// Whole units, rounded up; 0 for what is not a quantity.
+/// Returns a quantity in whole units, rounded up, or 0 if it is invalid.
 pub(crate) fn value(quantity: &Quantity) -> i64 {
     parse(quantity).unwrap_or(0)
 }
 
-/// Thousandths, rounded up; 0 for what is not a quantity.
+/// Returns a quantity in milli-units, rounded up, or 0 if it is invalid.
 pub(crate) fn millis(quantity: &Quantity) -> i64 {
-    nanos(&quantity.0).map_or(0, |v| rounded_up(v, NANO / 1000))
+    parse_nanos(&quantity.0).map_or(0, |v| div_round_up(v, NANO / 1000))
 }
 
-/// The value in units of `divisor`, rounded up, as downward API fields have it.
+/// Returns a quantity in units of `divisor`, rounded up, as the downward API reports it.
 pub(crate) fn divided(quantity: &Quantity, divisor: &Quantity) -> String {
-    let unit = nanos(&divisor.0).filter(|d| *d > 0).unwrap_or(NANO);
-    rounded_up(nanos(&quantity.0).unwrap_or(0), unit).to_string()
+    let unit = parse_nanos(&divisor.0).filter(|d| *d > 0).unwrap_or(NANO);
+    div_round_up(parse_nanos(&quantity.0).unwrap_or(0), unit).to_string()
 }
 
-/// Bytes as a quantity, in the largest unit that leaves no fraction.
-pub(crate) fn of_bytes(bytes: i64) -> Quantity {
+/// Formats bytes as a quantity, using the largest binary suffix that leaves no fraction.
+pub(crate) fn from_bytes(bytes: i64) -> Quantity {
     let units = ["Ei", "Pi", "Ti", "Gi", "Mi", "Ki"];
     let sizes = (1..=6).rev().map(|power| 1_i64 << (10 * power));
     let fits = units.into_iter().zip(sizes).find(|(_, size)| bytes != 0 && bytes % size == 0);
     Quantity(fits.map_or_else(|| bytes.to_string(), |(unit, size)| format!("{}{unit}", bytes / size)))
 }
 
-/// Thousandths as a quantity.
-pub(crate) fn of_millis(millis: i64) -> Quantity {
+/// Formats milli-units as a quantity.
+pub(crate) fn from_millis(millis: i64) -> Quantity {
     Quantity(if millis % 1000 == 0 { (millis / 1000).to_string() } else { format!("{millis}m") })
 }

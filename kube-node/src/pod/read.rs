@@ -1,13 +1,13 @@
-//! Pods as the API server sends them.
+//! Deserializes pods received from the API server.
 
 use k8s_openapi::api::core::v1::Pod;
+use kube_ctrl_informer::JsonProjection::{self, Nothing, Within};
 use kube_ctrl_informer::ReadError;
-use kube_ctrl_informer::Sieve::{self, Nothing, Within};
 
-/// Decoded, the record of who wrote which field takes more room than all the rest.
-const UNOWNED: Sieve = Within(&[("metadata", Within(&[("managedFields", Nothing)]))]);
+/// A projection that drops `managedFields`, which takes more memory when decoded than the rest of the pod.
+const WITHOUT_MANAGED_FIELDS: JsonProjection = Within(&[("metadata", Within(&[("managedFields", Nothing)]))]);
 
-/// Reads a pod without that record.
-pub(crate) fn read(text: &str) -> Result<Pod, ReadError> {
-    UNOWNED.decode(text)
+/// Deserializes a pod without its `managedFields`.
+pub(crate) fn decode_pod(text: &str) -> Result<Pod, ReadError> {
+    WITHOUT_MANAGED_FIELDS.decode(text)
 }

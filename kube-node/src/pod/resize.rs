@@ -1,4 +1,4 @@
-//! In-place pod resize: allocated and actual resources, and how to reconcile them.
+//! In-place pod resize: compares desired, allocated and actual resources, and reconciles them.
 
 use std::collections::BTreeMap;
 
@@ -8,98 +8,108 @@ use k8s_openapi::{
 };
 
 use super::{
-    conditions::RESIZING,
-    plan::Input,
+    conditions::RESIZE_CONDITIONS,
+    plan::SyncInput,
     quantity,
-    resources::shares,
-    spec::{Kind, PodContainer},
+    resources::millicpu_to_shares,
+    spec::{ContainerKind, PodContainer},
 };
 use crate::seam::{ContainerId, ContainerState, ContainerStatus, Resources};
 
-/// The pod-level resources, which few pods have.
-pub(crate) type Whole = Option<Box<ResourceRequirements>>;
+/// A pod's pod-level resources, boxed because few pods have them.
+pub(crate) type PodLevelResources = Option<Box<ResourceRequirements>>;
 
-/// What a pod may use.
+/// The resources that the kubelet has allocated to a pod.
 #[derive(Debug, Default)]
-pub(crate) struct Allocation {
-    /// By name. A map would have room for eleven.
+pub(crate) struct ResourceAllocation {
+    /// The resources by container name. A slice, because even the smallest `BTreeMap` allocates room for
+    /// eleven entries.
     containers: Box<[(String, ResourceRequirements)]>,
-    whole: Whole,
+    pod_level: PodLevelResources,
 }
 
-impl Allocation {
+impl ResourceAllocation {
     fn get(&self, name: &str) -> Option<&ResourceRequirements> {
-        self.containers.iter().find(|(known, _)| known == name).map(|(_, resources)| resources)
+        self.containers
+            .iter()
+            .find(|(container_name, _)| container_name == name)
+            .map(|(_, resources)| resources)
     }
 }
 
-/// Why a resize has to wait, in the words of the condition `PodResizePending`.
+/// Why a resize is pending, as reported in the `PodResizePending` condition.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Refusal {
-    /// `Deferred` or `Infeasible`.
+pub(crate) struct PendingResize {
+    /// The condition's reason: `Deferred` or `Infeasible`.
     pub(crate) reason: &'static str,
     pub(crate) message: String,
 }
 
-/// Request and limit: thousandths of a CPU, and bytes of memory; 0 for none.
+/// CPU in millicores and memory in bytes, each as `[request, limit]`. 0 means unset.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Share {
+pub(crate) struct ComputeResources {
     pub(crate) cpu: [i64; 2],
     pub(crate) memory: [i64; 2],
 }
 
-impl Share {
-    pub(crate) fn of(resources: Option<&ResourceRequirements>) -> Self {
+impl ComputeResources {
+    pub(crate) fn from_requirements(resources: Option<&ResourceRequirements>) -> Self {
         let amount = |name: &str, read: fn(&Quantity) -> i64| {
             let of =
                 |list: Option<&BTreeMap<String, Quantity>>| list.and_then(|list| list.get(name)).map(read);
             let limit = of(resources.and_then(|r| r.limits.as_ref()));
-            // Who says only how much it may have gets as much, also where no API server has filled that in.
+            // A missing request defaults to the limit, even if no API server has applied that default.
             let request = of(resources.and_then(|r| r.requests.as_ref())).or(limit);
             [request, limit].map(Option::unwrap_or_default)
         };
         Self { cpu: amount("cpu", quantity::millis), memory: amount("memory", quantity::value) }
     }
 
-    /// What a container's cgroup gets in a pod with this share: the pod's limits, where it has none of its own.
-    fn within(self, pod: Self) -> Self {
-        let limited =
-            |[request, own]: [i64; 2], [_, whole]: [i64; 2]| [request, if own > 0 { own } else { whole }];
+    /// Returns the values for a container's cgroup, using the pod-level limits where the container has none.
+    fn with_pod_limits(self, pod: Self) -> Self {
+        let limited = |[request, own]: [i64; 2], [_, pod_level]: [i64; 2]| {
+            [request, if own > 0 { own } else { pod_level }]
+        };
         Self { cpu: limited(self.cpu, pod.cpu), memory: limited(self.memory, pod.memory) }
     }
 }
 
-/// The containers of a pod whose resources may change.
+/// Returns the pod's containers whose resources can be resized.
 fn resizable(pod: &Pod) -> impl Iterator<Item = &Container> {
     pod.spec.iter().flat_map(|spec| spec.containers.iter().chain(spec.init_containers.iter().flatten()))
 }
 
-fn own(pod: &Pod) -> Option<&ResourceRequirements> {
+fn spec_pod_resources(pod: &Pod) -> Option<&ResourceRequirements> {
     pod.spec.as_ref()?.resources.as_ref()
 }
 
-/// The pod-level resources in a pod's spec.
-pub(crate) fn whole(pod: &Pod) -> Whole {
-    own(pod).cloned().map(Box::new)
+/// Returns the pod-level resources in a pod's spec.
+pub(crate) fn pod_level_resources(pod: &Pod) -> PodLevelResources {
+    spec_pod_resources(pod).cloned().map(Box::new)
 }
 
-/// Those that a pod has which comes to this kubelet: what was told of it, if it has run here before.
-pub(crate) fn adopted_whole(pod: &Pod) -> Whole {
-    let told = pod.status.as_ref().and_then(|status| status.resources.as_ref());
-    own(pod).map(|own| Box::new(told.unwrap_or(own).clone()))
+/// Returns the initial pod-level resources of a pod that this kubelet takes on: those in its status if it has
+/// run here before, otherwise those in its spec.
+pub(crate) fn initial_pod_level_resources(pod: &Pod) -> PodLevelResources {
+    let reported = pod.status.as_ref().and_then(|status| status.resources.as_ref());
+    spec_pod_resources(pod).map(|own| Box::new(reported.unwrap_or(own).clone()))
 }
 
-fn told(pod: &Pod, is: impl Fn(&Told) -> bool) -> Option<&Told> {
+fn find_container_status(pod: &Pod, predicate: impl Fn(&Told) -> bool) -> Option<&Told> {
     let status = pod.status.as_ref()?;
     let all = status.container_statuses.iter().chain(&status.init_container_statuses).flatten();
-    all.into_iter().find(|told| is(told))
+    all.into_iter().find(|reported| predicate(reported))
 }
 
-/// What a pod may use that comes to this kubelet. Of one that has run here before, its status says it: a resize may have waited.
-pub(crate) fn allocated(pod: &Pod) -> Allocation {
+/// Returns the initial allocation of a pod that this kubelet takes on. For a pod that has run here before it
+/// comes from the status, because a resize may have been pending.
+pub(crate) fn initial_allocation(pod: &Pod) -> ResourceAllocation {
     let of = |container: &Container| {
-        let told = told(pod, |told| told.name == container.name && told.container_id.is_some());
-        let before = told.and_then(|told| Some((told.resources.clone()?, told.allocated_resources.clone())));
+        let reported = find_container_status(pod, |reported| {
+            reported.name == container.name && reported.container_id.is_some()
+        });
+        let before = reported
+            .and_then(|reported| Some((reported.resources.clone()?, reported.allocated_resources.clone())));
         match before {
             Some((resources, requests)) => {
                 ResourceRequirements { requests: requests.or(resources.requests), ..resources }
@@ -107,40 +117,55 @@ pub(crate) fn allocated(pod: &Pod) -> Allocation {
             None => container.resources.clone().unwrap_or_default(),
         }
     };
-    let mut whole = adopted_whole(pod);
+    let mut pod_level = initial_pod_level_resources(pod);
     let status = pod.status.as_ref().filter(|status| status.resources.is_some());
-    if let Some((whole, requests)) = whole.as_mut().zip(status.and_then(|s| s.allocated_resources.clone())) {
-        whole.requests = Some(requests);
+    if let Some((pod_level, requests)) =
+        pod_level.as_mut().zip(status.and_then(|s| s.allocated_resources.clone()))
+    {
+        pod_level.requests = Some(requests);
     }
-    Allocation { containers: resizable(pod).map(|c| (c.name.clone(), of(c))).collect(), whole }
+    ResourceAllocation { containers: resizable(pod).map(|c| (c.name.clone(), of(c))).collect(), pod_level }
 }
 
-/// Whether a pod wants other resources than it may use.
-pub(crate) fn differs(pod: &Pod, allocation: &Allocation) -> bool {
-    let wants = |c: &Container| Share::of(c.resources.as_ref()) != Share::of(allocation.get(&c.name));
-    resizable(pod).any(wants) || Share::of(own(pod)) != Share::of(allocation.whole.as_deref())
+/// Returns whether a pod's desired resources differ from its allocation.
+pub(crate) fn differs_from_allocation(pod: &Pod, allocation: &ResourceAllocation) -> bool {
+    let is_changed = |c: &Container| {
+        ComputeResources::from_requirements(c.resources.as_ref())
+            != ComputeResources::from_requirements(allocation.get(&c.name))
+    };
+    resizable(pod).any(is_changed)
+        || ComputeResources::from_requirements(spec_pod_resources(pod))
+            != ComputeResources::from_requirements(allocation.pod_level.as_deref())
 }
 
-/// Whether, by its status, a pod has the resources that it wants.
-pub(crate) fn is_settled(pod: &Pod) -> bool {
+/// Returns whether a pod's status shows that no resize is pending or in progress.
+pub(crate) fn is_resize_settled(pod: &Pod) -> bool {
     let mut conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
-    !differs(pod, &allocated(pod))
-        && !conditions.any(|condition| RESIZING.contains(&condition.type_.as_str()))
+    !differs_from_allocation(pod, &initial_allocation(pod))
+        && !conditions.any(|condition| RESIZE_CONDITIONS.contains(&condition.type_.as_str()))
 }
 
-/// The pod with what its running containers have, where that is not yet what they may use.
-pub(crate) fn as_running(input: &Input<'_>) -> Option<Pod> {
-    let given = |(_, change): (_, Change)| Some((change.name, input.memory.given.get(&change.id)?.clone()));
-    let containers: Box<[_]> = differing(input).filter_map(given).collect();
-    let differs = !containers.is_empty() || whole_differs(input);
-    differs.then(|| with_allocation(input.pod, &Allocation { containers, whole: input.memory.whole.clone() }))
+/// Returns the pod with the actual resources of its running containers, or `None` if those already match its
+/// allocation.
+pub(crate) fn with_actual_resources(input: &SyncInput<'_>) -> Option<Pod> {
+    let actual = |(_, change): (_, ContainerResize)| {
+        Some((change.name, input.memory.applied_resources.get(&change.id)?.clone()))
+    };
+    let containers: Box<[_]> = outdated_containers(input).filter_map(actual).collect();
+    let differs = !containers.is_empty() || pod_level_differs(input);
+    differs.then(|| {
+        with_allocation(
+            input.pod,
+            &ResourceAllocation { containers, pod_level: input.memory.pod_level_resources.clone() },
+        )
+    })
 }
 
-/// The pod with what it may use instead of what it wants.
-pub(crate) fn with_allocation(pod: &Pod, allocation: &Allocation) -> Pod {
+/// Returns the pod with its desired resources replaced by `allocation`.
+pub(crate) fn with_allocation(pod: &Pod, allocation: &ResourceAllocation) -> Pod {
     let mut pod = pod.clone();
     if let Some(spec) = &mut pod.spec {
-        spec.resources = allocation.whole.as_deref().cloned();
+        spec.resources = allocation.pod_level.as_deref().cloned();
         let all = spec.containers.iter_mut().chain(spec.init_containers.iter_mut().flatten());
         for container in all {
             if let Some(resources) = allocation.get(&container.name) {
@@ -151,47 +176,54 @@ pub(crate) fn with_allocation(pod: &Pod, allocation: &Allocation) -> Pod {
     pod
 }
 
-/// Other resources for a running container.
+/// An in-place resize of one running container.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Change {
+pub(crate) struct ContainerResize {
     pub(crate) id: ContainerId,
     pub(crate) name: String,
-    pub(crate) from: Share,
-    pub(crate) to: Share,
+    pub(crate) from: ComputeResources,
+    pub(crate) to: ComputeResources,
 }
 
-impl Change {
-    /// Whether memory that the container has now may be more than it may have then.
-    pub(crate) fn takes_memory(&self) -> bool {
+impl ContainerResize {
+    /// Returns whether the resize lowers or adds a memory limit, which the container's current usage may exceed.
+    pub(crate) fn lowers_memory_limit(&self) -> bool {
         let [from, to] = [self.from.memory[1], self.to.memory[1]];
         to > 0 && (from == 0 || to < from)
     }
 }
 
-/// The running containers, with what they have and what they may use.
-fn running<'a>(input: &'a Input<'_>) -> impl Iterator<Item = (&'a PodContainer, Change)> {
-    let containers = input.containers.iter().filter(|c| c.kind != Kind::Ephemeral);
+/// Returns the running containers, each with its actual and allocated resources.
+fn running_containers<'a>(
+    input: &'a SyncInput<'_>,
+) -> impl Iterator<Item = (&'a PodContainer, ContainerResize)> {
+    let containers = input.containers.iter().filter(|c| c.kind != ContainerKind::Ephemeral);
     containers.filter_map(|container| {
         let status = input.observed.latest(container.name())?;
-        let is_up = status.state == ContainerState::Running && !input.starts(status);
-        let from = Share::of(Some(input.memory.given.get(&status.id).filter(|_| is_up)?));
-        let to = Share::of(container.spec.resources.as_ref());
-        Some((container, Change { id: status.id.clone(), name: status.name.clone(), from, to }))
+        let is_up = status.state == ContainerState::Running && !input.is_starting(status);
+        let from = ComputeResources::from_requirements(Some(
+            input.memory.applied_resources.get(&status.id).filter(|_| is_up)?,
+        ));
+        let to = ComputeResources::from_requirements(container.spec.resources.as_ref());
+        Some((container, ContainerResize { id: status.id.clone(), name: status.name.clone(), from, to }))
     })
 }
 
-/// The running containers that have other resources than they may use.
-fn differing<'a>(input: &'a Input<'_>) -> impl Iterator<Item = (&'a PodContainer, Change)> {
-    running(input).filter(|(_, change)| change.from != change.to)
+/// Returns the running containers whose actual resources differ from their allocation.
+fn outdated_containers<'a>(
+    input: &'a SyncInput<'_>,
+) -> impl Iterator<Item = (&'a PodContainer, ContainerResize)> {
+    running_containers(input).filter(|(_, change)| change.from != change.to)
 }
 
-/// Whether the pod's cgroup has other pod-level resources than it may use.
-pub(super) fn whole_differs(input: &Input<'_>) -> bool {
-    Share::of(input.memory.whole.as_deref()) != Share::of(own(input.pod))
+/// Returns whether the pod cgroup's actual pod-level resources differ from the allocated ones.
+pub(super) fn pod_level_differs(input: &SyncInput<'_>) -> bool {
+    ComputeResources::from_requirements(input.memory.pod_level_resources.as_deref())
+        != ComputeResources::from_requirements(spec_pod_resources(input.pod))
 }
 
-/// Whether a container has to start anew for such a change.
-fn needs_restart(container: &PodContainer, change: &Change) -> bool {
+/// Returns whether the container's `resizePolicy` requires a restart for this resize.
+fn needs_restart(container: &PodContainer, change: &ContainerResize) -> bool {
     let policies = container.spec.resize_policy.iter().flatten();
     let mut restarting = policies.filter(|policy| policy.restart_policy == "RestartContainer");
     restarting.any(|policy| match policy.resource_name.as_str() {
@@ -201,93 +233,119 @@ fn needs_restart(container: &PodContainer, change: &Change) -> bool {
     })
 }
 
-/// Whether a running container gets its resources only by another start.
-pub(super) fn restarts(input: &Input<'_>, container: &PodContainer, status: &ContainerStatus) -> bool {
-    differing(input).any(|(one, change)| {
-        one.name() == container.name() && change.id == status.id && needs_restart(container, &change)
+/// Returns whether a running container must be restarted to get its allocated resources.
+pub(super) fn requires_restart(
+    input: &SyncInput<'_>,
+    container: &PodContainer,
+    status: &ContainerStatus,
+) -> bool {
+    outdated_containers(input).any(|(candidate, change)| {
+        candidate.name() == container.name() && change.id == status.id && needs_restart(container, &change)
     })
 }
 
-/// What has to change in containers that go on, also for the pod's limits; those that lose memory come first.
-pub(super) fn changes(input: &Input<'_>) -> Vec<Change> {
-    let [had, has] = [input.memory.whole.as_deref(), own(input.pod)].map(Share::of);
-    let in_place = running(input).filter(|(container, change)| !needs_restart(container, change));
-    let limited =
-        |change: Change| Change { from: change.from.within(had), to: change.to.within(has), ..change };
-    let differs =
-        |change: &Change| change.from != change.to || change.from.within(had) != change.to.within(has);
-    let is_left_alone = |change: &Change| !input.memory.stopping.contains_key(&change.id);
-    let mut changes: Vec<Change> =
-        in_place.map(|(_, change)| change).filter(differs).map(limited).filter(is_left_alone).collect();
+/// Returns the in-place resizes to apply, including those caused by changed pod-level limits. Memory
+/// decreases come first.
+pub(super) fn in_place_resizes(input: &SyncInput<'_>) -> Vec<ContainerResize> {
+    let [old_pod_level, new_pod_level] =
+        [input.memory.pod_level_resources.as_deref(), spec_pod_resources(input.pod)]
+            .map(ComputeResources::from_requirements);
+    let in_place = running_containers(input).filter(|(container, change)| !needs_restart(container, change));
+    let limited = |change: ContainerResize| ContainerResize {
+        from: change.from.with_pod_limits(old_pod_level),
+        to: change.to.with_pod_limits(new_pod_level),
+        ..change
+    };
+    let differs = |change: &ContainerResize| {
+        change.from != change.to
+            || change.from.with_pod_limits(old_pod_level) != change.to.with_pod_limits(new_pod_level)
+    };
+    let is_not_stopping = |change: &ContainerResize| !input.memory.stopping.contains_key(&change.id);
+    let mut changes: Vec<ContainerResize> =
+        in_place.map(|(_, change)| change).filter(differs).map(limited).filter(is_not_stopping).collect();
     changes.sort_by_key(|change| change.to.memory[1].saturating_sub(change.from.memory[1]));
     changes
 }
 
-/// Whether a container has not got yet what it may use.
-pub(crate) fn is_under_way(input: &Input<'_>) -> bool {
-    differing(input).next().is_some() || whole_differs(input)
+/// Returns whether a resize is in progress: the pod or a container does not have its allocated resources yet.
+pub(crate) fn is_resize_in_progress(input: &SyncInput<'_>) -> bool {
+    outdated_containers(input).next().is_some() || pod_level_differs(input)
 }
 
-/// The pod-level resources to tell: those that the pod has, and the requests that it was granted.
-pub(super) fn shown_whole(
-    input: &Input<'_>,
+/// Returns the pod-level status fields: the pod's actual resources and its allocated requests.
+pub(super) fn pod_level_status(
+    input: &SyncInput<'_>,
 ) -> Option<(ResourceRequirements, Option<BTreeMap<String, Quantity>>)> {
-    let allowed = own(input.pod)
-        .filter(|_| !input.memory.is_dropped && Share::of(own(input.pod)) != Share::default())?;
-    let given = input.memory.whole.as_deref().filter(|_| whole_differs(input));
-    Some((given.unwrap_or(allowed).clone(), allowed.requests.clone()))
+    let allocated = spec_pod_resources(input.pod).filter(|_| {
+        !input.memory.api_drops_new_fields
+            && ComputeResources::from_requirements(spec_pod_resources(input.pod))
+                != ComputeResources::default()
+    })?;
+    let actual = input.memory.pod_level_resources.as_deref().filter(|_| pod_level_differs(input));
+    Some((actual.unwrap_or(allocated).clone(), allocated.requests.clone()))
 }
 
-/// The resources to tell of a container: those that it has while it runs.
-pub(super) fn shown(
-    input: &Input<'_>,
+/// Returns the resources to report in a container's status, which are its actual ones while it runs.
+pub(super) fn status_resources(
+    input: &SyncInput<'_>,
     container: &PodContainer,
     status: &ContainerStatus,
 ) -> ResourceRequirements {
-    let allowed = container.spec.resources.clone().unwrap_or_default();
-    let given = input.memory.given.get(&status.id).filter(|_| status.state == ContainerState::Running);
-    given.filter(|given| Share::of(Some(given)) != Share::of(Some(&allowed))).cloned().unwrap_or(allowed)
+    let allocated = container.spec.resources.clone().unwrap_or_default();
+    let actual =
+        input.memory.applied_resources.get(&status.id).filter(|_| status.state == ContainerState::Running);
+    actual
+        .filter(|actual| {
+            ComputeResources::from_requirements(Some(actual))
+                != ComputeResources::from_requirements(Some(&allocated))
+        })
+        .cloned()
+        .unwrap_or(allocated)
 }
 
-/// What a container has that ran before this kubelet: what was told of it, as far as the runtime does not say otherwise.
-pub(crate) fn adopted(
+/// Returns the actual resources of a container started by an earlier kubelet: those in its status, corrected
+/// by what the runtime reports.
+pub(crate) fn adopted_resources(
     pod: &Pod,
     status: &ContainerStatus,
     found: Option<&Resources>,
 ) -> ResourceRequirements {
-    let same = |told: &Told| {
-        told.container_id.as_deref().is_some_and(|id| id.ends_with(&format!("//{}", status.id)))
+    let same = |reported: &Told| {
+        reported.container_id.as_deref().is_some_and(|id| id.ends_with(&format!("//{}", status.id)))
     };
-    let of_spec = || resizable(pod).find(|c| c.name == status.name)?.resources.clone();
-    let told = told(pod, same).and_then(|told| told.resources.clone()).or_else(of_spec).unwrap_or_default();
+    let from_spec = || resizable(pod).find(|c| c.name == status.name)?.resources.clone();
+    let reported = find_container_status(pod, same)
+        .and_then(|reported| reported.resources.clone())
+        .or_else(from_spec)
+        .unwrap_or_default();
     match found {
-        Some(found) => as_found(told, found),
-        None => told,
+        Some(found) => merge_runtime_resources(reported, found),
+        None => reported,
     }
 }
 
-/// The smallest limit that a cgroup takes, in thousandths of a CPU.
-const LEAST_CPU: i64 = 10;
+/// The smallest CPU limit that a cgroup accepts, in millicores.
+const MIN_CPU_LIMIT_MILLIS: i64 = 10;
 
-fn as_found(mut told: ResourceRequirements, found: &Resources) -> ResourceRequirements {
-    let share = Share::of(Some(&told));
+fn merge_runtime_resources(mut reported: ResourceRequirements, found: &Resources) -> ResourceRequirements {
+    let share = ComputeResources::from_requirements(Some(&reported));
     let mut set = |limit: bool, name: &str, amount: Quantity| {
-        let list = if limit { &mut told.limits } else { &mut told.requests };
+        let list = if limit { &mut reported.limits } else { &mut reported.requests };
         list.get_or_insert_default().insert(name.to_owned(), amount);
     };
     if let Some(bytes) = found.memory_limit.filter(|bytes| *bytes > 0 && *bytes != share.memory[1]) {
-        set(true, "memory", quantity::of_bytes(bytes));
+        set(true, "memory", quantity::from_bytes(bytes));
     }
     let period = i64::try_from(found.cpu_period.unwrap_or(100_000)).unwrap_or(i64::MAX).max(1);
     let millis = found.cpu_quota.filter(|quota| *quota > 0).map(|quota| quota.saturating_mul(1000) / period);
-    if let Some(millis) = millis.filter(|millis| *millis != share.cpu[1].max(LEAST_CPU)) {
-        set(true, "cpu", quantity::of_millis(millis));
+    if let Some(millis) = millis.filter(|millis| *millis != share.cpu[1].max(MIN_CPU_LIMIT_MILLIS)) {
+        set(true, "cpu", quantity::from_millis(millis));
     }
-    if let Some(found) = found.cpu_shares.filter(|found| *found != shares(share.cpu[0])) {
+    if let Some(found) = found.cpu_shares.filter(|found| *found != millicpu_to_shares(share.cpu[0])) {
         let millis = i64::try_from((found * 1000).div_ceil(1024)).unwrap_or(i64::MAX);
-        set(false, "cpu", quantity::of_millis(millis));
+        set(false, "cpu", quantity::from_millis(millis));
     }
-    told
+    reported
 }
 
 #[cfg(test)]
@@ -306,38 +364,45 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_has_what_it_was_told_to_have_until_more_is_granted() {
+    fn allocation_comes_from_status_until_resize_is_admitted() {
         let large =
             json!({"requests": {"cpu": "25m", "memory": "20Mi"}, "limits": {"cpu": "35m", "memory": "30Mi"}});
-        let told = json!({"name": "c", "image": "i", "imageID": "", "ready": true, "restartCount": 0, "containerID": "x://1",
+        let reported = json!({"name": "c", "image": "i", "imageID": "", "ready": true, "restartCount": 0, "containerID": "x://1",
             "resources": small(), "allocatedResources": small()["requests"]});
-        let pod = pod(large.clone(), told.clone());
-        let allocation = allocated(&pod);
-        assert!(differs(&pod, &allocation));
+        let pod = pod(large.clone(), reported.clone());
+        let allocation = initial_allocation(&pod);
+        assert!(differs_from_allocation(&pod, &allocation));
         let granted = with_allocation(&pod, &allocation);
-        assert!(!differs(&granted, &allocation));
+        assert!(!differs_from_allocation(&granted, &allocation));
         let new = self::pod(
             large,
             json!({"name": "c", "image": "i", "imageID": "", "ready": false, "restartCount": 0}),
         );
-        assert!(!differs(&new, &allocated(&new)), "a new pod may use what it was admitted with");
+        assert!(
+            !differs_from_allocation(&new, &initial_allocation(&new)),
+            "a new pod may use what it was admitted with"
+        );
     }
 
     #[test]
-    fn a_runtime_that_says_otherwise_is_right() {
+    fn runtime_resources_override_reported_status() {
         let found = |memory_limit, cpu_quota, cpu_shares| Resources {
             memory_limit: Some(memory_limit),
             cpu_quota: Some(cpu_quota),
             cpu_shares: Some(cpu_shares),
             ..Resources::default()
         };
-        let told: ResourceRequirements = from_value(small()).expect("resources");
+        let reported: ResourceRequirements = from_value(small()).expect("resources");
         let same = found(30 << 20, 3000, 20);
-        assert_eq!(as_found(told.clone(), &same), told);
-        assert_eq!(as_found(told.clone(), &Resources::default()), told);
-        let only_limits = ResourceRequirements { requests: None, ..told.clone() };
-        assert_eq!(as_found(only_limits.clone(), &found(30 << 20, 3000, 30)), only_limits, "of a static pod");
-        let other = as_found(told, &found(35 << 20, 3500, 25));
+        assert_eq!(merge_runtime_resources(reported.clone(), &same), reported);
+        assert_eq!(merge_runtime_resources(reported.clone(), &Resources::default()), reported);
+        let only_limits = ResourceRequirements { requests: None, ..reported.clone() };
+        assert_eq!(
+            merge_runtime_resources(only_limits.clone(), &found(30 << 20, 3000, 30)),
+            only_limits,
+            "of a static pod"
+        );
+        let other = merge_runtime_resources(reported, &found(35 << 20, 3500, 25));
         let expected =
             json!({"requests": {"cpu": "25m", "memory": "20Mi"}, "limits": {"cpu": "35m", "memory": "35Mi"}});
         assert_eq!(other, from_value(expected).expect("resources"));

@@ -1,30 +1,32 @@
-//! The restart rule action `RestartAllContainers`: the pod begins again with its init containers, in the same sandbox and volumes.
+//! Implements the restart rule action `RestartAllContainers`, which restarts a pod from its init containers
+//! while keeping its sandbox and volumes.
 //!
-//! Each container is made with the number of the pod's round, and an exit that matches such a rule ends its round. So the runtime alone says
-//! where a pod is, and a kubelet that starts in the middle goes on from there.
+//! Each container is annotated with the pod's restart round, and an exit that matches such a rule ends that
+//! round. The runtime's state alone thus determines the pod's progress, so a restarted kubelet can resume in
+//! the middle.
 
 use std::time::Duration;
 
 use super::{
     observed::is_alive,
-    plan::{Action, Input, Plan},
+    plan::{PodAction, SyncInput, SyncPlan},
 };
 use crate::seam::{ContainerState, ContainerStatus};
 
-/// The pod condition that is true from the exit until the first container of the next round is made.
-pub(crate) const CONDITION: &str = "AllContainersRestarting";
-/// Why a container waits meanwhile.
-pub(super) const WAITING: (&str, &str) =
+/// The pod condition that is true from the triggering exit until the next round's first container is created.
+pub(crate) const RESTARTING_CONDITION: &str = "AllContainersRestarting";
+/// The waiting reason and message of a container during a `RestartAllContainers` restart.
+pub(super) const RESTARTING_REASON: (&str, &str) =
     ("RestartingAllContainers", "The container is restarted with all containers of the pod");
 
-impl<'a> Input<'a> {
-    /// Whether a container has such a rule.
+impl<'a> SyncInput<'a> {
+    /// Returns whether any container has a `RestartAllContainers` rule.
     pub(super) fn may_restart_all(&self) -> bool {
         self.containers.iter().any(|container| container.may_restart_all())
     }
 
-    /// The round that new containers belong to.
-    pub(crate) fn round(&self) -> u32 {
+    /// Returns the restart round that new containers belong to.
+    pub(crate) fn restart_round(&self) -> u32 {
         if !self.may_restart_all() {
             return 0;
         }
@@ -35,30 +37,31 @@ impl<'a> Input<'a> {
     fn ends_round(&self, status: &ContainerStatus) -> bool {
         let container = self.containers.iter().find(|c| c.name() == status.name);
         status.state == ContainerState::Exited
-            && !self.memory.is_over
+            && !self.memory.is_stopping
             && container.is_some_and(|c| c.restarts_all_after(status.exit_code))
     }
 
-    /// Whether an instance is of an earlier round: whatever it has done is to be done again.
+    /// Returns whether a container instance is from an earlier restart round, and so has to run again.
     pub(super) fn is_superseded(&self, status: &ContainerStatus) -> bool {
-        self.observed.round(&status.id) < self.round()
+        self.observed.round(&status.id) < self.restart_round()
     }
 
-    /// The newest instance of a container in this round.
-    pub(super) fn current(&self, name: &str) -> Option<&'a ContainerStatus> {
+    /// Returns a container's newest instance in the current restart round.
+    pub(super) fn current_instance(&self, name: &str) -> Option<&'a ContainerStatus> {
         self.observed.latest(name).filter(|status| !self.is_superseded(status))
     }
 
-    /// Whether a round has ended, and the next has no container yet.
+    /// Returns whether a restart round has ended and the next one has no container yet.
     pub(super) fn is_between_rounds(&self) -> bool {
-        self.round() > 0 && self.observed.containers().iter().all(|status| self.is_superseded(status))
+        self.restart_round() > 0 && self.observed.containers().iter().all(|status| self.is_superseded(status))
     }
 }
 
-/// Kills what runs of earlier rounds, without preStop hooks or a grace period; true when the next round may begin.
-pub(super) fn clear(input: &Input<'_>, plan: &mut Plan) -> bool {
+/// Kills the containers of earlier restart rounds, without preStop hooks or a grace period. Returns whether
+/// the next round may start.
+pub(super) fn kill_superseded(input: &SyncInput<'_>, plan: &mut SyncPlan) -> bool {
     let alive = input.observed.containers().iter().filter(|c| is_alive(c) && input.is_superseded(c));
-    let kill = |status: &ContainerStatus| Action::Stop {
+    let kill = |status: &ContainerStatus| PodAction::Stop {
         id: status.id.clone(),
         name: status.name.clone(),
         grace: Duration::ZERO,
@@ -66,7 +69,7 @@ pub(super) fn clear(input: &Input<'_>, plan: &mut Plan) -> bool {
         hooks: false,
         replaced: false,
     };
-    plan.actions.extend(alive.clone().filter(|c| !input.memory.touching(c)).map(kill));
-    // A start that is under way may still be of the round before.
-    alive.count() == 0 && !(input.is_between_rounds() && input.memory.any_container_op())
+    plan.actions.extend(alive.clone().filter(|c| !input.memory.has_operation_on(c)).map(kill));
+    // A container start that is in flight may still belong to the previous round.
+    alive.count() == 0 && !(input.is_between_rounds() && input.memory.has_container_operation())
 }

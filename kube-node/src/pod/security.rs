@@ -1,4 +1,4 @@
-//! Security contexts of pods and containers as the runtime's values.
+//! Converts pod and container security contexts to the runtime's types.
 
 use std::path::{Component, Path, PathBuf};
 
@@ -15,7 +15,7 @@ use crate::{
     },
 };
 
-const MASKED: [&str; 11] = [
+const DEFAULT_MASKED_PATHS: [&str; 11] = [
     "/proc/asound",
     "/proc/acpi",
     "/proc/kcore",
@@ -28,34 +28,35 @@ const MASKED: [&str; 11] = [
     "/sys/firmware",
     "/sys/devices/virtual/powercap",
 ];
-const READ_ONLY: [&str; 5] = ["/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"];
+const DEFAULT_READONLY_PATHS: [&str; 5] =
+    ["/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"];
 
-/// What the node says about seccomp.
+/// The node's seccomp settings.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct SeccompRules {
-    /// Where the profiles are that pods name.
-    pub(crate) folder: PathBuf,
-    /// Whether a container that names none gets the runtime's default.
-    pub(crate) by_default: bool,
+pub(crate) struct SeccompSettings {
+    /// The directory that holds `Localhost` seccomp profiles.
+    pub(crate) profile_dir: PathBuf,
+    /// Whether a container without a seccomp profile gets `RuntimeDefault`.
+    pub(crate) use_runtime_default: bool,
 }
 
-/// The pod-level context.
-pub(crate) fn pod_context(pod: &Pod) -> PodSecurityContext {
+/// Returns the pod's security context, or an empty one.
+pub(crate) fn pod_security_context(pod: &Pod) -> PodSecurityContext {
     pod.spec.as_ref().and_then(|s| s.security_context.clone()).unwrap_or_default()
 }
 
-/// `supplementalGroupsPolicy: Strict`.
+/// Returns whether the pod has `supplementalGroupsPolicy: Strict`.
 pub(crate) fn has_strict_groups(pod: &Pod) -> bool {
     let context = pod.spec.as_ref().and_then(|spec| spec.security_context.as_ref());
     context.is_some_and(|context| context.supplemental_groups_policy.as_deref() == Some("Strict"))
 }
 
-/// `hostUsers: false`.
-pub(crate) fn has_own_users(pod: &Pod) -> bool {
+/// Returns whether the pod has its own user namespace (`hostUsers: false`).
+pub(crate) fn has_user_namespace(pod: &Pod) -> bool {
     pod.spec.as_ref().and_then(|spec| spec.host_users) == Some(false)
 }
 
-/// `seLinuxOptions` as the runtime's value.
+/// Converts `seLinuxOptions` to the runtime's SELinux label.
 pub(crate) fn selinux_label(options: SELinuxOptions) -> SeLinuxLabel {
     let [user, role, kind, level] =
         [options.user, options.role, options.type_, options.level].map(Option::unwrap_or_default);
@@ -64,7 +65,7 @@ pub(crate) fn selinux_label(options: SELinuxOptions) -> SeLinuxLabel {
     label
 }
 
-/// Which namespaces the pod shares with the host and its containers with each other.
+/// Returns the pod's network, PID and IPC namespace modes.
 pub(crate) fn namespaces(pod: &Pod) -> Namespaces {
     let spec = super::spec::spec_of(pod);
     let host =
@@ -77,68 +78,75 @@ pub(crate) fn namespaces(pod: &Pod) -> Namespaces {
     Namespaces { network: host(spec.host_network), pid, ipc: host(spec.host_ipc) }
 }
 
-/// The container's context over the pod's; `target` is the id of the container whose processes it wants to see.
+/// Merges a container's security context over the pod's. `target` is the ID of the container whose PID
+/// namespace an ephemeral container joins.
 pub(crate) fn container_security(
     pod: &Pod,
     container: &PodContainer,
     image: &ImageStatus,
     target: Option<String>,
-    rules: &SeccompRules,
+    settings: &SeccompSettings,
 ) -> Result<ContainerSecurity> {
-    let outer = pod_context(pod);
-    let own = container.spec.security_context.clone().unwrap_or_default();
-    let run_as_user = own.run_as_user.or(outer.run_as_user);
-    verify_non_root(pod, container, &own, &outer, image)?;
-    let privileged = own.privileged.unwrap_or_default();
+    let pod_security = pod_security_context(pod);
+    let container_context = container.spec.security_context.clone().unwrap_or_default();
+    let run_as_user = container_context.run_as_user.or(pod_security.run_as_user);
+    verify_non_root(pod, container, &container_context, &pod_security, image)?;
+    let privileged = container_context.privileged.unwrap_or_default();
     let mut namespaces = namespaces(pod);
     if let Some(id) = target {
         namespaces.pid = NamespaceMode::Target(id);
     }
-    let unmasked = privileged || own.proc_mount.as_deref() == Some("Unmasked");
+    let unmasked = privileged || container_context.proc_mount.as_deref() == Some("Unmasked");
     let paths =
         |list: &[&str]| if unmasked { Vec::new() } else { list.iter().map(|p| (*p).to_owned()).collect() };
-    let mut supplemental_groups = outer.supplemental_groups.clone().unwrap_or_default();
-    supplemental_groups.extend(outer.fs_group);
+    let mut supplemental_groups = pod_security.supplemental_groups.clone().unwrap_or_default();
+    supplemental_groups.extend(pod_security.fs_group);
     Ok(ContainerSecurity {
         capabilities: Capabilities {
-            add: own.capabilities.as_ref().and_then(|c| c.add.clone()).unwrap_or_default(),
-            drop: own.capabilities.as_ref().and_then(|c| c.drop.clone()).unwrap_or_default(),
+            add: container_context.capabilities.as_ref().and_then(|c| c.add.clone()).unwrap_or_default(),
+            drop: container_context.capabilities.as_ref().and_then(|c| c.drop.clone()).unwrap_or_default(),
         },
         privileged,
         run_as_user,
-        run_as_group: own.run_as_group.or(outer.run_as_group),
+        run_as_group: container_context.run_as_group.or(pod_security.run_as_group),
         run_as_username: None,
         supplemental_groups,
         strict_groups: has_strict_groups(pod),
-        apparmor_optional: !apparmor::is_asked_for(pod, &container.spec),
-        selinux: own.se_linux_options.or(outer.se_linux_options.clone()).map(selinux_label),
-        readonly_rootfs: own.read_only_root_filesystem.unwrap_or_default(),
-        no_new_privs: own.allow_privilege_escalation == Some(false),
-        seccomp: seccomp(own.seccomp_profile.as_ref().or(outer.seccomp_profile.as_ref()), rules)?,
+        apparmor_optional: !apparmor::is_requested(pod, &container.spec),
+        selinux: container_context
+            .se_linux_options
+            .or(pod_security.se_linux_options.clone())
+            .map(selinux_label),
+        readonly_rootfs: container_context.read_only_root_filesystem.unwrap_or_default(),
+        no_new_privs: container_context.allow_privilege_escalation == Some(false),
+        seccomp: seccomp(
+            container_context.seccomp_profile.as_ref().or(pod_security.seccomp_profile.as_ref()),
+            settings,
+        )?,
         apparmor: apparmor_profile(apparmor::profile(pod, &container.spec)),
-        masked_paths: paths(&MASKED),
-        readonly_paths: paths(&READ_ONLY),
+        masked_paths: paths(&DEFAULT_MASKED_PATHS),
+        readonly_paths: paths(&DEFAULT_READONLY_PATHS),
         namespaces,
     })
 }
 
-/// `runAsNonRoot`, in upstream's words.
+/// Enforces `runAsNonRoot`, with upstream's error messages.
 fn verify_non_root(
     pod: &Pod,
     container: &PodContainer,
-    own: &SecurityContext,
-    outer: &PodSecurityContext,
+    container_context: &SecurityContext,
+    pod_security: &PodSecurityContext,
     image: &ImageStatus,
 ) -> Result<()> {
-    if !own.run_as_non_root.or(outer.run_as_non_root).unwrap_or_default() {
+    if !container_context.run_as_non_root.or(pod_security.run_as_non_root).unwrap_or_default() {
         return Ok(());
     }
-    let place = format!(
+    let location = format!(
         "(pod: {:?}, container: {})",
         super::spec::full_name(&super::spec::pod_ref(pod)),
         container.name()
     );
-    let problem = match (own.run_as_user.or(outer.run_as_user), image.uid()) {
+    let problem = match (container_context.run_as_user.or(pod_security.run_as_user), image.uid()) {
         (Some(0), _) => "container's runAsUser breaks non-root policy".to_owned(),
         (Some(_), _) => return Ok(()),
         (None, Some(0)) => "container has runAsNonRoot and image will run as root".to_owned(),
@@ -148,13 +156,13 @@ fn verify_non_root(
             image.user
         ),
     };
-    Err(Error::Invalid(format!("{problem} {place}")))
+    Err(Error::Invalid(format!("{problem} {location}")))
 }
 
-fn seccomp(profile: Option<&SeccompProfile>, rules: &SeccompRules) -> Result<SecurityProfile> {
+fn seccomp(profile: Option<&SeccompProfile>, settings: &SeccompSettings) -> Result<SecurityProfile> {
     let Some(profile) = profile else {
         let default = SecurityProfile::RuntimeDefault;
-        return Ok(if rules.by_default { default } else { SecurityProfile::Unconfined });
+        return Ok(if settings.use_runtime_default { default } else { SecurityProfile::Unconfined });
     };
     match (profile.type_.as_str(), profile.localhost_profile.as_deref().unwrap_or_default()) {
         ("Unconfined", _) => Ok(SecurityProfile::Unconfined),
@@ -163,10 +171,13 @@ fn seccomp(profile: Option<&SeccompProfile>, rules: &SeccompRules) -> Result<Sec
             "localhostProfile must be set if seccompProfile type is Localhost.".to_owned(),
         )),
         ("Localhost", name) => {
-            let stays = Path::new(name).components().all(|part| matches!(part, Component::Normal(_)));
-            let path = rules.folder.join(name).display().to_string();
-            stays.then_some(SecurityProfile::Localhost(path)).ok_or_else(|| {
-                Error::Invalid(format!("seccomp profile {name:?} is not in {}", rules.folder.display()))
+            let is_inside_dir = Path::new(name).components().all(|part| matches!(part, Component::Normal(_)));
+            let path = settings.profile_dir.join(name).display().to_string();
+            is_inside_dir.then_some(SecurityProfile::Localhost(path)).ok_or_else(|| {
+                Error::Invalid(format!(
+                    "seccomp profile {name:?} is not in {}",
+                    settings.profile_dir.display()
+                ))
             })
         }
         (other, _) => Err(Error::Invalid(format!("unknown seccomp profile type {other:?}"))),
@@ -186,12 +197,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn seccomp_profiles_lie_in_the_nodes_folder() {
+    fn localhost_seccomp_profile_must_stay_in_profile_dir() {
         let check = |kind: &str, name: Option<&str>, by_default: bool, expected: Option<SecurityProfile>| {
             let profile = SeccompProfile { type_: kind.into(), localhost_profile: name.map(Into::into) };
             let profile = (!kind.is_empty()).then_some(profile);
-            let rules = SeccompRules { folder: "/k/seccomp".into(), by_default };
-            assert_eq!(seccomp(profile.as_ref(), &rules).ok(), expected, "{kind} {name:?}");
+            let settings =
+                SeccompSettings { profile_dir: "/k/seccomp".into(), use_runtime_default: by_default };
+            assert_eq!(seccomp(profile.as_ref(), &settings).ok(), expected, "{kind} {name:?}");
         };
         check("", None, false, Some(SecurityProfile::Unconfined));
         check("", None, true, Some(SecurityProfile::RuntimeDefault));

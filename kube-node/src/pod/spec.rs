@@ -1,4 +1,4 @@
-//! One list of all containers of a pod, whatever field they come from.
+//! A uniform view of a pod's init, sidecar, app and ephemeral containers.
 
 use k8s_openapi::api::core::v1::{
     Container, ContainerExtendedResourceRequest, EphemeralContainer, Pod, PodSpec,
@@ -9,20 +9,20 @@ use crate::seam::PodRef;
 
 const RESTART_ALL: &str = "RestartAllContainers";
 
-/// Which role a container plays in its pod.
+/// The role of a container in its pod.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kind {
-    /// Runs to its end before the next one.
+pub(crate) enum ContainerKind {
+    /// An init container, which runs to completion before the next container starts.
     Init,
-    /// An init container with `restartPolicy: Always`: runs as long as the pod.
+    /// An init container with `restartPolicy: Always`, which runs for the pod's lifetime.
     Sidecar,
-    /// One of `spec.containers`.
+    /// A regular container from `spec.containers`.
     App,
-    /// Added later for debugging; never restarted.
+    /// An ephemeral container, which is added later for debugging and never restarted.
     Ephemeral,
 }
 
-/// When an ended container is started again.
+/// The policy for restarting a container after it exits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RestartPolicy {
     Always,
@@ -30,12 +30,12 @@ pub(crate) enum RestartPolicy {
     Never,
 }
 
-/// A container with its role.
+/// A container's spec with its role in the pod and its effective restart policy.
 #[derive(Debug, Clone)]
 pub(crate) struct PodContainer {
-    pub(crate) kind: Kind,
+    pub(crate) kind: ContainerKind,
     pub(crate) spec: Container,
-    /// The container whose processes an ephemeral one wants to see.
+    /// The name of the container that an ephemeral container targets.
     pub(crate) target: Option<String>,
     pub(crate) policy: RestartPolicy,
 }
@@ -45,7 +45,7 @@ impl PodContainer {
         &self.spec.name
     }
 
-    /// Whether an end with `exit_code` is followed by another start.
+    /// Returns whether the container is restarted after exiting with `exit_code`.
     pub(crate) fn restarts_after(&self, exit_code: i32) -> bool {
         if let Some(action) = self.action_after(exit_code) {
             return action.starts_with("Restart");
@@ -57,12 +57,12 @@ impl PodContainer {
         }
     }
 
-    /// Whether an end with `exit_code` restarts all containers of the pod.
+    /// Returns whether exiting with `exit_code` restarts all of the pod's containers.
     pub(super) fn restarts_all_after(&self, exit_code: i32) -> bool {
         self.action_after(exit_code) == Some(RESTART_ALL)
     }
 
-    /// Whether some end does.
+    /// Returns whether the container has a `RestartAllContainers` rule.
     pub(super) fn may_restart_all(&self) -> bool {
         self.spec.restart_policy_rules.iter().flatten().any(|rule| rule.action == RESTART_ALL)
     }
@@ -78,7 +78,7 @@ impl PodContainer {
         Some(&matching.action)
     }
 
-    /// Identifies the part of the spec whose change restarts a running container: name and image.
+    /// Hashes the spec fields whose change restarts a running container: the name and the image.
     pub(crate) fn hash(&self) -> String {
         let text = format!("{}\0{}", self.spec.name, self.spec.image.as_deref().unwrap_or_default());
         Sha256::digest(text.as_bytes()).iter().take(4).map(|b| format!("{b:02x}")).collect()
@@ -94,19 +94,20 @@ fn parse_policy(text: Option<&str>) -> Option<RestartPolicy> {
     }
 }
 
-/// `spec.restartPolicy`.
-pub(crate) fn pod_policy(pod: &Pod) -> RestartPolicy {
+/// Returns the pod's `spec.restartPolicy`, which defaults to `Always`.
+pub(crate) fn pod_restart_policy(pod: &Pod) -> RestartPolicy {
     let text = pod.spec.as_ref().and_then(|s| s.restart_policy.as_deref());
     parse_policy(text).unwrap_or(RestartPolicy::Always)
 }
 
-/// All containers: init and sidecar containers in order, then app, then ephemeral ones.
+/// Returns all of a pod's containers: init containers and sidecars in order, then app containers, then
+/// ephemeral containers.
 pub(crate) fn containers(pod: &Pod) -> Vec<PodContainer> {
     let Some(spec) = &pod.spec else { return Vec::new() };
-    let policy = pod_policy(pod);
+    let policy = pod_restart_policy(pod);
     let init = spec.init_containers.iter().flatten().map(|c| init_container(c, policy));
     let app = spec.containers.iter().map(|c| PodContainer {
-        kind: Kind::App,
+        kind: ContainerKind::App,
         spec: c.clone(),
         target: None,
         policy: parse_policy(c.restart_policy.as_deref()).unwrap_or(policy),
@@ -118,11 +119,11 @@ pub(crate) fn containers(pod: &Pod) -> Vec<PodContainer> {
 fn init_container(spec: &Container, pod_policy: RestartPolicy) -> PodContainer {
     let own = parse_policy(spec.restart_policy.as_deref());
     let (kind, policy) = match own {
-        Some(RestartPolicy::Always) => (Kind::Sidecar, RestartPolicy::Always),
-        Some(other) => (Kind::Init, other),
-        // A regular init container that succeeded is done, whatever the pod says.
-        None if pod_policy == RestartPolicy::Never => (Kind::Init, RestartPolicy::Never),
-        None => (Kind::Init, RestartPolicy::OnFailure),
+        Some(RestartPolicy::Always) => (ContainerKind::Sidecar, RestartPolicy::Always),
+        Some(other) => (ContainerKind::Init, other),
+        // A regular init container is never restarted after it succeeds, regardless of the pod's restart policy.
+        None if pod_policy == RestartPolicy::Never => (ContainerKind::Init, RestartPolicy::Never),
+        None => (ContainerKind::Init, RestartPolicy::OnFailure),
     };
     PodContainer { kind, spec: spec.clone(), target: None, policy }
 }
@@ -149,14 +150,14 @@ fn ephemeral_container(c: &EphemeralContainer) -> PodContainer {
         ..Container::default()
     };
     PodContainer {
-        kind: Kind::Ephemeral,
+        kind: ContainerKind::Ephemeral,
         spec,
         target: c.target_container_name,
         policy: RestartPolicy::Never,
     }
 }
 
-/// The pod's spec, or an empty one.
+/// Returns the pod's spec, or an empty one.
 pub(crate) fn spec_of(pod: &Pod) -> std::borrow::Cow<'_, PodSpec> {
     match &pod.spec {
         Some(spec) => std::borrow::Cow::Borrowed(spec),
@@ -164,7 +165,7 @@ pub(crate) fn spec_of(pod: &Pod) -> std::borrow::Cow<'_, PodSpec> {
     }
 }
 
-/// Namespace, name and uid.
+/// Returns the pod's namespace, name and UID.
 pub(crate) fn pod_ref(pod: &Pod) -> PodRef {
     let meta = &pod.metadata;
     PodRef {
@@ -174,17 +175,17 @@ pub(crate) fn pod_ref(pod: &Pod) -> PodRef {
     }
 }
 
-/// How a pod is named in kubelet messages: `name_namespace(uid)`.
+/// Formats a pod as in kubelet messages: `name_namespace(uid)`.
 pub(crate) fn full_name(pod: &PodRef) -> String {
     format!("{}_{}({})", pod.name, pod.namespace, pod.uid)
 }
 
-/// `spec.hostNetwork`.
+/// Returns whether the pod has `spec.hostNetwork` set.
 pub(crate) fn host_network(pod: &Pod) -> bool {
     pod.spec.as_ref().and_then(|s| s.host_network).unwrap_or_default()
 }
 
-/// The extended resources of a container for which the scheduler has allocated devices of DRA drivers.
+/// Returns a container's extended resource requests that the scheduler has satisfied with DRA devices.
 pub(crate) fn extended_requests<'a>(
     pod: &'a Pod,
     container: &'a Container,

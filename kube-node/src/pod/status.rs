@@ -15,50 +15,56 @@ use k8s_openapi::{
 
 use super::{
     backoff, conditions,
-    phase::{Phase, is_final, phase, says_over, shown, stopped_phase},
-    plan::{Input, Wish, crash_wait, kept_until, restarts},
+    phase::{PodPhase, has_terminal_phase, is_terminal_phase, phase_to_report, stopped_phase, target_phase},
+    plan::{DesiredPodState, SyncInput, crash_backoff_until, should_restart, status_held_until},
     resize,
     resources::qos_class,
     restart_all,
-    spec::{Kind, PodContainer, full_name, host_network, pod_ref},
+    spec::{ContainerKind, PodContainer, full_name, host_network, pod_ref},
 };
 use crate::seam::{ContainerState, ContainerStatus};
 
-/// What the node knows that every status needs.
+/// The node information that every pod status needs.
 #[derive(Debug, Clone)]
-pub(crate) struct NodeFacts {
+pub(crate) struct PodStatusContext {
     pub(crate) node_ips: Vec<IpAddr>,
-    /// Name of the runtime, the scheme of container ids.
-    pub(crate) runtime: String,
+    /// The runtime's name, which is the scheme of container IDs.
+    pub(crate) runtime_name: String,
 }
 
-/// Whole seconds, as the API has them.
-pub(crate) fn time(at: Timestamp) -> Time {
+/// Converts a timestamp to an API time, truncated to whole seconds.
+pub(crate) fn api_time(at: Timestamp) -> Time {
     Time(Timestamp::from_second(at.as_second()).unwrap_or(at))
 }
 
-/// The pod's status. `stopped` means that every container has been stopped for good.
-pub(crate) fn compute(input: &Input<'_>, wish: Wish, stopped: bool, facts: &NodeFacts) -> PodStatus {
+/// Computes the pod's status. `stopped` means that all containers have been stopped permanently.
+pub(crate) fn compute(
+    input: &SyncInput<'_>,
+    desired: DesiredPodState,
+    stopped: bool,
+    node: &PodStatusContext,
+) -> PodStatus {
     let old = input.pod.status.clone().unwrap_or_default();
-    let aim = if stopped && wish != Wish::Run { stopped_phase(input) } else { phase(input) };
-    let phase = shown(input, aim);
-    let of = |kinds: &[Kind]| -> Vec<ApiContainerStatus> {
+    let target =
+        if stopped && desired != DesiredPodState::Run { stopped_phase(input) } else { target_phase(input) };
+    let phase = phase_to_report(input, target);
+    let statuses_of = |kinds: &[ContainerKind]| -> Vec<ApiContainerStatus> {
         let chosen = input.containers.iter().filter(|c| kinds.contains(&c.kind));
-        chosen.map(|c| container_status(input, c, stopped, facts)).collect()
+        chosen.map(|c| container_status(input, c, stopped, node)).collect()
     };
-    // A pod that the node did not take has none, so that clients show why.
-    let untouched = phase == Phase::Failed && input.observed.containers().is_empty();
+    // A pod rejected at admission gets no container statuses, so that clients show the rejection reason.
+    let untouched = phase == PodPhase::Failed && input.observed.containers().is_empty();
     let is_deleted = input.pod.metadata.deletion_timestamp.is_some();
-    let was_refused = !is_deleted || input.memory.ended.is_some() || says_over(&old);
-    let rejected = untouched && old.container_statuses.is_none() && was_refused;
-    let shown = |list: Vec<ApiContainerStatus>| (!rejected && !list.is_empty()).then_some(list);
-    let init = of(&[Kind::Init, Kind::Sidecar]);
-    let apps = of(&[Kind::App]);
-    let ips = pod_ips(input, facts);
-    let ended = input.memory.ended.as_ref().filter(|_| is_final(phase));
+    let was_rejected = !is_deleted || input.memory.termination.is_some() || has_terminal_phase(&old);
+    let rejected = untouched && old.container_statuses.is_none() && was_rejected;
+    let unless_rejected = |list: Vec<ApiContainerStatus>| (!rejected && !list.is_empty()).then_some(list);
+    let init = statuses_of(&[ContainerKind::Init, ContainerKind::Sidecar]);
+    let apps = statuses_of(&[ContainerKind::App]);
+    let ips = pod_ips(input, node);
+    let ended = input.memory.termination.as_ref().filter(|_| is_terminal_phase(phase));
     let conditions =
         conditions::compute(input, phase, &init, &apps, old.conditions.as_deref().unwrap_or_default());
-    let (resources, allocated_resources) = resize::shown_whole(input).unzip();
+    let (resources, allocated_resources) = resize::pod_level_status(input).unzip();
     PodStatus {
         resources,
         allocated_resources: allocated_resources.flatten(),
@@ -67,17 +73,17 @@ pub(crate) fn compute(input: &Input<'_>, wish: Wish, stopped: bool, facts: &Node
         reason: ended.map(|ending| ending.reason.to_owned()).or(old.reason),
         message: ended.map(|ending| ending.message.clone()).or(old.message),
         conditions: Some(conditions),
-        init_container_statuses: shown(init),
-        container_statuses: shown(apps),
-        ephemeral_container_statuses: shown(of(&[Kind::Ephemeral])),
-        host_ip: facts.node_ips.first().map(IpAddr::to_string),
-        host_ips: Some(facts.node_ips.iter().map(|ip| HostIP { ip: ip.to_string() }).collect()),
+        init_container_statuses: unless_rejected(init),
+        container_statuses: unless_rejected(apps),
+        ephemeral_container_statuses: unless_rejected(statuses_of(&[ContainerKind::Ephemeral])),
+        host_ip: node.node_ips.first().map(IpAddr::to_string),
+        host_ips: Some(node.node_ips.iter().map(|ip| HostIP { ip: ip.to_string() }).collect()),
         pod_ip: ips.first().map(IpAddr::to_string).or(old.pod_ip),
         pod_ips: match ips.is_empty() {
             true => old.pod_ips,
             false => Some(ips.iter().map(|ip| PodIP { ip: ip.to_string() }).collect()),
         },
-        start_time: old.start_time.or_else(|| Some(time(input.memory.since.unwrap_or(input.now)))),
+        start_time: old.start_time.or_else(|| Some(api_time(input.memory.started_at.unwrap_or(input.now)))),
         qos_class: Some(qos_class(input.pod).as_str().to_owned()),
         observed_generation: input.pod.metadata.generation,
         resource_claim_statuses: old.resource_claim_statuses,
@@ -85,135 +91,157 @@ pub(crate) fn compute(input: &Input<'_>, wish: Wish, stopped: bool, facts: &Node
     }
 }
 
-fn pod_ips(input: &Input<'_>, facts: &NodeFacts) -> Vec<IpAddr> {
+fn pod_ips(input: &SyncInput<'_>, node: &PodStatusContext) -> Vec<IpAddr> {
     match input.observed.sandbox() {
-        Some(_) if host_network(input.pod) => facts.node_ips.clone(),
+        Some(_) if host_network(input.pod) => node.node_ips.clone(),
         Some(sandbox) if !sandbox.ips.is_empty() => sandbox.ips.clone(),
-        _ => input.memory.addresses.clone(),
+        _ => input.memory.pod_ips.clone(),
     }
 }
 
 fn container_status(
-    input: &Input<'_>,
+    input: &SyncInput<'_>,
     container: &PodContainer,
     stopped: bool,
-    facts: &NodeFacts,
+    node: &PodStatusContext,
 ) -> ApiContainerStatus {
     let name = container.name();
     let latest = input.observed.latest(name);
-    if let Some(kept) = kept(input, name).or_else(|| forgotten(input, name)) {
-        return kept;
+    if let Some(previous) = held_status(input, name).or_else(|| last_known_status(input, name)) {
+        return previous;
     }
-    let (mut state, waits) = state_of(input, container, latest, facts);
+    let (mut state, is_waiting) = container_state(input, container, latest, node);
     let mut last = input.observed.previous(name);
-    if waits {
+    if is_waiting {
         last = latest.filter(|c| c.state == ContainerState::Exited).or(last);
     }
-    let last =
-        last.map(|c| terminated(facts, c)).or_else(|| reported_last(input, &container_id(facts, latest?)));
+    let last = last
+        .map(|c| terminated(node, c))
+        .or_else(|| reported_last_state(input, &container_id(node, latest?)));
     let is_gone = stopped && input.pod.metadata.deletion_timestamp.is_some();
-    if is_gone && state.waiting.is_some() && had_turn(input, container) {
-        state = lost_state();
+    if is_gone && state.waiting.is_some() && could_have_started(input, container) {
+        state = unknown_terminated_state();
     }
-    let restarts = latest.map(|c| c.attempt).or(input.memory.restarts.get(name).copied()).unwrap_or(0);
+    let restarts =
+        latest.map(|c| c.attempt).or(input.memory.reported_restarts.get(name).copied()).unwrap_or(0);
     let running = latest.filter(|c| c.state == ContainerState::Running);
     let health = running.and_then(|c| input.memory.health.get(&c.id));
-    let completed = container.kind == Kind::Init
-        && input.current(name).is_some_and(|c| c.state == ContainerState::Exited && c.exit_code == 0);
-    let shown = latest.filter(|c| c.state != ContainerState::Created || !waits);
+    let completed = container.kind == ContainerKind::Init
+        && input
+            .current_instance(name)
+            .is_some_and(|c| c.state == ContainerState::Exited && c.exit_code == 0);
+    let instance = latest.filter(|c| c.state != ContainerState::Created || !is_waiting);
     ApiContainerStatus {
         name: name.to_owned(),
-        image: shown
+        image: instance
             .map(|c| c.image.clone())
             .filter(|image| !image.is_empty())
             .or_else(|| container.spec.image.clone())
             .unwrap_or_default(),
-        image_id: shown.map(|c| image_id(container, c)).unwrap_or_default(),
-        container_id: shown.map(|c| container_id(facts, c)),
+        image_id: instance.map(|c| image_id(container, c)).unwrap_or_default(),
+        container_id: instance.map(|c| container_id(node, c)),
         ready: completed || health.is_some_and(|h| h.started && h.ready),
-        started: (container.kind != Kind::Ephemeral).then(|| health.is_some_and(|h| h.started)),
+        started: (container.kind != ContainerKind::Ephemeral).then(|| health.is_some_and(|h| h.started)),
         restart_count: i32::try_from(restarts).unwrap_or(i32::MAX),
         state: Some(state),
         last_state: Some(ApiState { terminated: last, ..Default::default() }),
-        resources: shown.map(|c| resize::shown(input, container, c)),
-        allocated_resources: shown.and_then(|_| container.spec.resources.as_ref()?.requests.clone()),
-        allocated_resources_status: devices(input, name),
-        user: shown.and_then(|c| input.memory.users.get(&c.id)?.as_ref()).map(details::user),
-        volume_mounts: details::mounts(&container.spec, input.memory.is_recursive == Some(true)),
+        resources: instance.map(|c| resize::status_resources(input, container, c)),
+        allocated_resources: instance.and_then(|_| container.spec.resources.as_ref()?.requests.clone()),
+        allocated_resources_status: device_health(input, name),
+        user: instance.and_then(|c| input.memory.users.get(&c.id)?.as_ref()).map(details::user),
+        volume_mounts: details::mounts(
+            &container.spec,
+            input.memory.supports_recursive_read_only == Some(true),
+        ),
         ..ApiContainerStatus::default()
     }
 }
 
-/// The reported end of the instance before the one with this ID, which may have been garbage collected since.
-fn reported_last(input: &Input<'_>, id: &str) -> Option<ContainerStateTerminated> {
-    let last = reported(input.pod, id)?.last_state.as_ref()?.terminated.as_ref()?;
+/// Returns the already reported `lastState` of the container with this ID, whose previous instance may have
+/// been garbage collected since.
+fn reported_last_state(input: &SyncInput<'_>, id: &str) -> Option<ContainerStateTerminated> {
+    let last = reported_container_status(input.pod, id)?.last_state.as_ref()?.terminated.as_ref()?;
     (last.container_id.as_deref() != Some(id)).then(|| last.clone())
 }
 
-/// The entry of a pod's status for the container with this ID, given with or without its runtime's scheme.
-pub(crate) fn reported<'a>(pod: &'a Pod, id: &str) -> Option<&'a ApiContainerStatus> {
+/// Finds the container status with this ID, given with or without its runtime's scheme, in the pod's status.
+pub(crate) fn reported_container_status<'a>(pod: &'a Pod, id: &str) -> Option<&'a ApiContainerStatus> {
     let status = pod.status.as_ref()?;
     let mut all = status.container_statuses.iter().chain(&status.init_container_statuses).flatten();
     all.find(|c| c.container_id.as_deref().is_some_and(|reported| reported.ends_with(id)))
 }
 
-fn devices(input: &Input<'_>, container: &str) -> Option<Vec<ResourceStatus>> {
-    let found = input.memory.devices.iter().find(|(name, _)| name == container);
-    found.filter(|_| !input.memory.is_dropped).map(|(_, devices)| devices.clone())
+fn device_health(input: &SyncInput<'_>, container: &str) -> Option<Vec<ResourceStatus>> {
+    let found = input.memory.device_health.iter().find(|(name, _)| name == container);
+    found.filter(|_| !input.memory.api_drops_new_fields).map(|(_, devices)| devices.clone())
 }
 
-/// Whether a status has fields that API servers before Kubernetes 1.36 drop.
+/// Returns whether a status has fields that API servers before Kubernetes 1.36 drop.
 pub(crate) fn has_newer_fields(status: &PodStatus) -> bool {
     let mut containers = status.container_statuses.iter().chain(&status.init_container_statuses).flatten();
     status.resources.is_some() || containers.any(|c| c.allocated_resources_status.is_some())
 }
 
-/// Whether a container might have been started. One that is still behind an init container stays waiting, even when the pod is gone.
-fn had_turn(input: &Input<'_>, container: &PodContainer) -> bool {
-    let is_init = |c: &&PodContainer| matches!(c.kind, Kind::Init | Kind::Sidecar);
+/// Returns whether a container could have been started. A container still blocked by an init container stays
+/// `waiting`, even after the pod is deleted.
+fn could_have_started(input: &SyncInput<'_>, container: &PodContainer) -> bool {
+    let is_init = |c: &&PodContainer| matches!(c.kind, ContainerKind::Init | ContainerKind::Sidecar);
     let latest = |c: &PodContainer| input.observed.latest(c.name());
     let before = input.containers.iter().filter(is_init).take_while(|c| c.name() != container.name());
-    let is_through = |c: &PodContainer| {
+    let has_completed = |c: &PodContainer| {
         latest(c).is_some_and(|found| match c.kind {
-            Kind::Init => found.state == ContainerState::Exited && found.exit_code == 0,
+            ContainerKind::Init => found.state == ContainerState::Exited && found.exit_code == 0,
             _ => found.started_at.is_some(),
         })
     };
-    let has_apps = input.containers.iter().any(|c| c.kind == Kind::App && latest(c).is_some());
-    has_apps || latest(container).is_some() || before.last().is_none_or(is_through)
+    let has_apps = input.containers.iter().any(|c| c.kind == ContainerKind::App && latest(c).is_some());
+    has_apps || latest(container).is_some() || before.last().is_none_or(has_completed)
 }
 
-/// What was told last of a container whose successor is just being started.
-fn kept(input: &Input<'_>, name: &str) -> Option<ApiContainerStatus> {
-    let is_over = input.pod.metadata.deletion_timestamp.is_some() || input.memory.ended.is_some();
-    if is_over || input.memory.problems.contains_key(name) {
+/// Returns the last reported status of a container whose replacement is starting.
+fn held_status(input: &SyncInput<'_>, name: &str) -> Option<ApiContainerStatus> {
+    let is_terminating =
+        input.pod.metadata.deletion_timestamp.is_some() || input.memory.termination.is_some();
+    if is_terminating || input.memory.start_failures.contains_key(name) {
         return None;
     }
-    let ended = input.observed.instances(name).find(|c| kept_until(input, c).is_some())?;
+    let ended = input.observed.instances(name).find(|c| status_held_until(input, c).is_some())?;
     let latest = input.observed.latest(name)?;
-    let is_followed =
-        latest.id != ended.id && latest.state != ContainerState::Created && !input.starts(latest);
-    let status = input.pod.status.as_ref().filter(|_| !is_followed)?;
-    let mut told = status.container_statuses.iter().chain(&status.init_container_statuses).flatten();
-    let of_ended = |told: &&ApiContainerStatus| {
-        let id = told.container_id.as_deref().unwrap_or_default();
-        told.state.as_ref().is_some_and(|state| state.running.is_some()) && id.ends_with(&ended.id.0)
+    let has_successor =
+        latest.id != ended.id && latest.state != ContainerState::Created && !input.is_starting(latest);
+    let status = input.pod.status.as_ref().filter(|_| !has_successor)?;
+    let mut reported_status =
+        status.container_statuses.iter().chain(&status.init_container_statuses).flatten();
+    let of_ended = |reported_status: &&ApiContainerStatus| {
+        let id = reported_status.container_id.as_deref().unwrap_or_default();
+        reported_status.state.as_ref().is_some_and(|state| state.running.is_some())
+            && id.ends_with(&ended.id.0)
     };
-    told.find(of_ended).cloned()
+    reported_status.find(of_ended).cloned()
 }
 
-/// How a container of a pod that is over has ended, if the runtime has lost it since: by a reboot, or by garbage collection.
-fn forgotten(input: &Input<'_>, name: &str) -> Option<ApiContainerStatus> {
-    let status =
-        input.pod.status.as_ref().filter(|old| says_over(old) && input.observed.latest(name).is_none())?;
+/// Returns a terminal pod's last reported container status if the runtime has lost the container, through a
+/// reboot or garbage collection.
+fn last_known_status(input: &SyncInput<'_>, name: &str) -> Option<ApiContainerStatus> {
+    let status = input
+        .pod
+        .status
+        .as_ref()
+        .filter(|old| has_terminal_phase(old) && input.observed.latest(name).is_none())?;
     let all =
         [&status.init_container_statuses, &status.container_statuses, &status.ephemeral_container_statuses];
-    let has_ended =
-        |told: &&ApiContainerStatus| told.state.as_ref().is_some_and(|state| state.terminated.is_some());
-    all.into_iter().flatten().flatten().find(|told| told.name == name).filter(has_ended).cloned()
+    let has_ended = |reported_status: &&ApiContainerStatus| {
+        reported_status.state.as_ref().is_some_and(|state| state.terminated.is_some())
+    };
+    all.into_iter()
+        .flatten()
+        .flatten()
+        .find(|reported_status| reported_status.name == name)
+        .filter(has_ended)
+        .cloned()
 }
 
-/// Digest references read `repository@sha256:…`; plain ids stay.
+/// Returns a container's `imageID`: the runtime's image reference, or the spec's image if there is none.
 fn image_id(container: &PodContainer, c: &ContainerStatus) -> String {
     let image = container.spec.image.as_deref().unwrap_or_default();
     match c.image_ref.is_empty() {
@@ -222,62 +250,68 @@ fn image_id(container: &PodContainer, c: &ContainerStatus) -> String {
     }
 }
 
-fn container_id(facts: &NodeFacts, c: &ContainerStatus) -> String {
-    format!("{}://{}", facts.runtime, c.id)
+fn container_id(node: &PodStatusContext, c: &ContainerStatus) -> String {
+    format!("{}://{}", node.runtime_name, c.id)
 }
 
-/// The state, and whether the container waits to be started (again).
-fn state_of(
-    input: &Input<'_>,
+/// Returns a container's state, and whether it is waiting to be started or restarted.
+fn container_state(
+    input: &SyncInput<'_>,
     container: &PodContainer,
     latest: Option<&ContainerStatus>,
-    facts: &NodeFacts,
+    node: &PodStatusContext,
 ) -> (ApiState, bool) {
     match latest {
-        Some(c) if input.starts(c) => (waiting_to_start(input, container), true),
+        Some(c) if input.is_starting(c) => (waiting_to_start(input, container), true),
         Some(c) if c.state == ContainerState::Running => {
-            let started_at = c.started_at.map(time);
+            let started_at = c.started_at.map(api_time);
             (ApiState { running: Some(ContainerStateRunning { started_at }), ..ApiState::default() }, false)
         }
-        Some(c) if c.state == ContainerState::Exited => match wait_after_end(input, container, c) {
+        Some(c) if c.state == ContainerState::Exited => match restart_wait_reason(input, container, c) {
             Some((reason, message)) => (waiting(reason, Some(message)), true),
-            None => (ApiState { terminated: Some(terminated(facts, c)), ..ApiState::default() }, false),
+            None => (ApiState { terminated: Some(terminated(node, c)), ..ApiState::default() }, false),
         },
         _ => (waiting_to_start(input, container), true),
     }
 }
 
-/// Why an ended container that will be started again is not started yet.
-fn wait_after_end(
-    input: &Input<'_>,
+/// Returns the waiting reason and message of an exited container that is due to restart but has not yet.
+fn restart_wait_reason(
+    input: &SyncInput<'_>,
     container: &PodContainer,
     ended: &ContainerStatus,
 ) -> Option<(&'static str, String)> {
-    let stopping = input.pod.metadata.deletion_timestamp.is_some() || input.memory.ended.is_some();
-    let is_left = input.memory.is_over && input.is_superseded(ended);
-    if stopping || is_left || !restarts(input, container, ended) {
+    let stopping = input.pod.metadata.deletion_timestamp.is_some() || input.memory.termination.is_some();
+    let is_abandoned = input.memory.is_stopping && input.is_superseded(ended);
+    if stopping || is_abandoned || !should_restart(input, container, ended) {
         return None;
     }
-    if crash_wait(input, ended).is_some() {
-        let delay = input.memory.crashes.get(&ended.name).map(|b| b.delay).unwrap_or_default();
-        return Some(("CrashLoopBackOff", crash_message(input, &ended.name, delay)));
+    if crash_backoff_until(input, ended).is_some() {
+        let delay = input.memory.crash_backoffs.get(&ended.name).map(|b| b.delay).unwrap_or_default();
+        return Some(("CrashLoopBackOff", crash_backoff_message(input, &ended.name, delay)));
     }
-    let problem = input.memory.problems.get(&ended.name).map(|problem| problem.shown(input.now));
-    let (reason, message) = problem.or(input.is_superseded(ended).then_some(restart_all::WAITING))?;
+    let problem = input.memory.start_failures.get(&ended.name).map(|problem| problem.reason_at(input.now));
+    let (reason, message) =
+        problem.or(input.is_superseded(ended).then_some(restart_all::RESTARTING_REASON))?;
     Some((reason, message.to_owned()))
 }
 
-pub(crate) fn crash_message(input: &Input<'_>, name: &str, delay: jiff::SignedDuration) -> String {
+pub(crate) fn crash_backoff_message(
+    input: &SyncInput<'_>,
+    name: &str,
+    delay: jiff::SignedDuration,
+) -> String {
     let pod = full_name(&pod_ref(input.pod));
-    format!("back-off {} restarting failed container={name} pod={pod}", backoff::in_words(delay))
+    format!("back-off {} restarting failed container={name} pod={pod}", backoff::format_delay(delay))
 }
 
-fn waiting_to_start(input: &Input<'_>, container: &PodContainer) -> ApiState {
-    if let Some(problem) = input.memory.problems.get(container.name()) {
-        let (reason, message) = problem.shown(input.now);
+fn waiting_to_start(input: &SyncInput<'_>, container: &PodContainer) -> ApiState {
+    if let Some(problem) = input.memory.start_failures.get(container.name()) {
+        let (reason, message) = problem.reason_at(input.now);
         return waiting(reason, Some(message.to_owned()));
     }
-    let has_init = input.containers.iter().any(|c| matches!(c.kind, Kind::Init | Kind::Sidecar));
+    let has_init =
+        input.containers.iter().any(|c| matches!(c.kind, ContainerKind::Init | ContainerKind::Sidecar));
     waiting(if has_init { "PodInitializing" } else { "ContainerCreating" }, None)
 }
 
@@ -286,20 +320,20 @@ fn waiting(reason: &str, message: Option<String>) -> ApiState {
     ApiState { waiting: Some(waiting), ..ApiState::default() }
 }
 
-fn terminated(facts: &NodeFacts, c: &ContainerStatus) -> ContainerStateTerminated {
+fn terminated(node: &PodStatusContext, c: &ContainerStatus) -> ContainerStateTerminated {
     ContainerStateTerminated {
-        container_id: Some(container_id(facts, c)),
+        container_id: Some(container_id(node, c)),
         exit_code: c.exit_code,
         reason: Some(c.reason.as_str().to_owned()).filter(|r| !r.is_empty()),
         message: Some(c.message.clone()).filter(|m| !m.is_empty()),
-        started_at: c.started_at.map(time),
-        finished_at: c.finished_at.map(time),
+        started_at: c.started_at.map(api_time),
+        finished_at: c.finished_at.map(api_time),
         signal: None,
     }
 }
 
-/// A container that never ran, in a pod that is gone.
-fn lost_state() -> ApiState {
+/// Returns the `ContainerStatusUnknown` state for a container of a deleted pod that never ran.
+fn unknown_terminated_state() -> ApiState {
     let terminated = ContainerStateTerminated {
         exit_code: 137,
         reason: Some("ContainerStatusUnknown".to_owned()),

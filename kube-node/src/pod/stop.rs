@@ -1,163 +1,179 @@
-//! Ending a pod: its containers in order, then its sandbox and its volumes.
+//! Plans a pod's termination: its containers in order, then its sandbox and its volumes.
 
 use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 
 use super::{
-    observed::{Busy, Volumes, is_alive},
-    plan::{Action, Input, Plan},
-    spec::{Kind, PodContainer},
+    observed::{OperationKey, VolumeMountState, is_alive},
+    plan::{PodAction, SyncInput, SyncPlan},
+    spec::{ContainerKind, PodContainer},
 };
 use crate::seam::{ContainerStatus, SandboxState};
 
-/// What a container has at least between its stop signal and its end, when others have used up the pod's time; upstream's.
-const LAST_MOMENT: SignedDuration = SignedDuration::from_secs(2);
+/// The minimum time between a container's stop signal and its kill, even if the pod's grace period is used
+/// up. Matches upstream.
+const MIN_GRACE_PERIOD: SignedDuration = SignedDuration::from_secs(2);
 
-/// Why a container is stopped, and until when it may go on.
+/// The reason and deadline for stopping a container.
 #[derive(Debug, Clone)]
-pub(super) struct Order {
+pub(super) struct StopRequest {
     pub(super) deadline: Timestamp,
     pub(super) message: String,
-    /// Whether another instance takes its place, whatever the restart policy.
+    /// Whether a new instance replaces the container, regardless of the restart policy.
     pub(super) replaced: bool,
 }
 
-impl Order {
-    fn end(status: &ContainerStatus, deadline: Timestamp) -> Self {
+impl StopRequest {
+    fn for_termination(status: &ContainerStatus, deadline: Timestamp) -> Self {
         Self { deadline, message: format!("Stopping container {}", status.name), replaced: false }
     }
 }
 
-/// Stops everything; true when nothing is left to stop.
-pub(super) fn stop(input: &Input<'_>, plan: &mut Plan, deadline: Timestamp) -> bool {
-    let (observed, memory) = (input.observed, input.memory);
-    if stop_containers(input, plan, deadline) || memory.any_container_op() || memory.sandbox_busy() {
+/// Stops the pod's containers and sandbox, then unmounts its volumes. Returns whether all of that is done.
+pub(super) fn stop_pod(input: &SyncInput<'_>, plan: &mut SyncPlan, deadline: Timestamp) -> bool {
+    let (observed, state) = (input.observed, input.memory);
+    if stop_containers(input, plan, deadline) || state.has_container_operation() || state.is_sandbox_busy() {
         return false;
     }
     let ready = observed.sandboxes().iter().find(|s| s.state == SandboxState::Ready);
     if let Some(sandbox) = ready {
-        plan.actions.push(Action::StopSandbox(sandbox.id.clone()));
+        plan.actions.push(PodAction::StopSandbox(sandbox.id.clone()));
         return false;
     }
-    if memory.busy.contains(&Busy::Volumes) {
+    if state.in_flight.contains(&OperationKey::VolumeMountState) {
         return false;
     }
-    if memory.volumes != Volumes::Unmounted {
-        match memory.mount_retry.filter(|at| *at > input.now) {
+    if state.volumes != VolumeMountState::Unmounted {
+        match state.mount_retry.filter(|at| *at > input.now) {
             Some(at) => plan.wake_at(at),
-            None => plan.actions.push(Action::Unmount),
+            None => plan.actions.push(PodAction::Unmount),
         }
         return false;
     }
     true
 }
 
-/// Whether there are containers left. Sidecars go after everything that may need them, the last one first; their preStop hooks run with all others.
-fn stop_containers(input: &Input<'_>, plan: &mut Plan, deadline: Timestamp) -> bool {
+/// Stops the pod's containers, and returns whether any are still running. Sidecars stop last, in reverse
+/// order, but their preStop hooks run at the same time as all others.
+fn stop_containers(input: &SyncInput<'_>, plan: &mut SyncPlan, deadline: Timestamp) -> bool {
     let observed = input.observed;
     let mut alive = false;
-    let mut needed = input.memory.busy.iter().any(|b| matches!(b, Busy::Start(_)));
+    let mut needed = input.memory.in_flight.iter().any(|b| matches!(b, OperationKey::Start(_)));
     for container in input.containers.iter().rev() {
         for status in observed.instances(container.name()).filter(|c| is_alive(c)) {
             alive = true;
-            match container.kind == Kind::Sidecar && needed {
-                true => run_hook(input, plan, container, status, deadline),
-                false => stop_one(input, plan, status, Order::end(status, deadline)),
+            match container.kind == ContainerKind::Sidecar && needed {
+                true => run_pre_stop_hook(input, plan, container, status, deadline),
+                false => stop_container(input, plan, status, StopRequest::for_termination(status, deadline)),
             }
         }
-        needed |=
-            matches!(container.kind, Kind::App | Kind::Sidecar) && observed.is_running(container.name());
+        needed |= matches!(container.kind, ContainerKind::App | ContainerKind::Sidecar)
+            && observed.is_running(container.name());
     }
-    for stray in observed.containers().iter().filter(|c| is_alive(c) && !is_known(input, c)) {
+    for unknown in observed.containers().iter().filter(|c| is_alive(c) && !is_in_spec(input, c)) {
         alive = true;
-        stop_one(input, plan, stray, Order::end(stray, deadline));
+        stop_container(input, plan, unknown, StopRequest::for_termination(unknown, deadline));
     }
     alive
 }
 
-fn is_known(input: &Input<'_>, status: &ContainerStatus) -> bool {
+fn is_in_spec(input: &SyncInput<'_>, status: &ContainerStatus) -> bool {
     input.containers.iter().any(|c| c.name() == status.name)
 }
 
-fn left(input: &Input<'_>, deadline: Timestamp) -> SignedDuration {
+fn time_left(input: &SyncInput<'_>, deadline: Timestamp) -> SignedDuration {
     deadline.duration_since(input.now).max(SignedDuration::ZERO)
 }
 
-/// Runs the preStop hook of a container whose turn to stop has not come.
-fn run_hook(
-    input: &Input<'_>,
-    plan: &mut Plan,
+/// Runs the preStop hook of a sidecar that cannot be stopped yet.
+fn run_pre_stop_hook(
+    input: &SyncInput<'_>,
+    plan: &mut SyncPlan,
     container: &PodContainer,
     status: &ContainerStatus,
     deadline: Timestamp,
 ) {
-    let memory = input.memory;
+    let state = input.memory;
     let has_hook = container.spec.lifecycle.as_ref().is_some_and(|lifecycle| lifecycle.pre_stop.is_some());
-    let is_told = memory.hooked.contains_key(&status.id) || memory.stopping.contains_key(&status.id);
-    if has_hook && !is_told && !memory.touching(status) {
-        plan.actions.push(Action::PreStop {
+    let is_requested =
+        state.pre_stop_deadlines.contains_key(&status.id) || state.stopping.contains_key(&status.id);
+    if has_hook && !is_requested && !state.has_operation_on(status) {
+        plan.actions.push(PodAction::PreStop {
             id: status.id.clone(),
             name: status.name.clone(),
-            grace: Duration::try_from(left(input, deadline)).unwrap_or_default(),
+            grace: Duration::try_from(time_left(input, deadline)).unwrap_or_default(),
             message: format!("Stopping container {}", status.name),
         });
     }
 }
 
-/// Stops one container, or shortens the time that it has left.
-pub(super) fn stop_one(input: &Input<'_>, plan: &mut Plan, status: &ContainerStatus, order: Order) {
-    let memory = input.memory;
-    let (told, hooked) = (memory.stopping.get(&status.id), memory.hooked.get(&status.id));
-    // Nobody's last moment is shortened.
-    let is_late = |told: &Timestamp| {
-        order.deadline + SignedDuration::from_secs(1) < *told && input.now + LAST_MOMENT < *told
+/// Stops one container, or shortens its remaining grace period.
+pub(super) fn stop_container(
+    input: &SyncInput<'_>,
+    plan: &mut SyncPlan,
+    status: &ContainerStatus,
+    request: StopRequest,
+) {
+    let state = input.memory;
+    let (stop_deadline, hook_deadline) =
+        (state.stopping.get(&status.id), state.pre_stop_deadlines.get(&status.id));
+    // Never shorten the deadline of a container that is within its minimum grace period.
+    let can_shorten = |stop_deadline: &Timestamp| {
+        request.deadline + SignedDuration::from_secs(1) < *stop_deadline
+            && input.now + MIN_GRACE_PERIOD < *stop_deadline
     };
-    let goes_on =
-        |busy: Busy, until: Option<&Timestamp>| memory.busy.contains(&busy) && !until.is_some_and(is_late);
-    if memory.busy.contains(&Busy::Remove(status.id.clone()))
-        || goes_on(Busy::PreStop(status.id.clone()), hooked)
-        || goes_on(Busy::Stop(status.id.clone()), told)
+    let keeps_running = |busy: OperationKey, until: Option<&Timestamp>| {
+        state.in_flight.contains(&busy) && !until.is_some_and(can_shorten)
+    };
+    if state.in_flight.contains(&OperationKey::Remove(status.id.clone()))
+        || keeps_running(OperationKey::PreStop(status.id.clone()), hook_deadline)
+        || keeps_running(OperationKey::Stop(status.id.clone()), stop_deadline)
     {
         return;
     }
-    let left = left(input, order.deadline);
-    let left = if told.is_none() { left.max(LAST_MOMENT) } else { left };
-    plan.actions.push(Action::Stop {
+    let remaining = time_left(input, request.deadline);
+    let remaining = if stop_deadline.is_none() { remaining.max(MIN_GRACE_PERIOD) } else { remaining };
+    plan.actions.push(PodAction::Stop {
         id: status.id.clone(),
         name: status.name.clone(),
-        grace: Duration::try_from(left).unwrap_or_default(),
-        message: order.message,
-        hooks: told.is_none() && hooked.is_none(),
-        replaced: order.replaced,
+        grace: Duration::try_from(remaining).unwrap_or_default(),
+        message: request.message,
+        hooks: stop_deadline.is_none() && hook_deadline.is_none(),
+        replaced: request.replaced,
     });
 }
 
-/// Removes the stopped containers and sandboxes of an evicted pod. It waits neither for volumes nor for the API server, which may be stuck on
-/// the same full disk. Containers go first, since removing a sandbox can need free space.
-pub(super) fn remove_evicted(input: &Input<'_>, plan: &mut Plan) {
+/// Removes the stopped containers and sandboxes of an evicted pod, without waiting for volumes or the API
+/// server, which may be stuck on the same full disk. Containers are removed first, because removing a sandbox
+/// can need free space.
+pub(super) fn remove_evicted(input: &SyncInput<'_>, plan: &mut SyncPlan) {
     let (containers, sandboxes) = (input.observed.containers(), input.observed.sandboxes());
     let is_running =
         containers.iter().any(is_alive) || sandboxes.iter().any(|s| s.state == SandboxState::Ready);
-    if !input.is_evicted() || is_running || input.memory.sandbox_busy() || input.memory.any_container_op() {
+    if !input.is_evicted()
+        || is_running
+        || input.memory.is_sandbox_busy()
+        || input.memory.has_container_operation()
+    {
         return;
     }
-    plan.actions.extend(containers.iter().map(|c| Action::RemoveContainer(c.id.clone())));
+    plan.actions.extend(containers.iter().map(|c| PodAction::RemoveContainer(c.id.clone())));
     let sandbox = sandboxes.first().filter(|_| containers.is_empty());
-    plan.actions.extend(sandbox.map(|s| Action::RemoveSandbox(s.id.clone())));
+    plan.actions.extend(sandbox.map(|s| PodAction::RemoveSandbox(s.id.clone())));
 }
 
-/// Removes what is left of a pod that does not exist any more.
-pub(super) fn forget(input: &Input<'_>, plan: &mut Plan) {
-    if input.memory.sandbox_busy() || input.memory.any_container_op() {
+/// Removes the remaining containers and sandboxes of a deleted pod.
+pub(super) fn remove_deleted_pod(input: &SyncInput<'_>, plan: &mut SyncPlan) {
+    if input.memory.is_sandbox_busy() || input.memory.has_container_operation() {
         return;
     }
     let orphans = input.observed.containers().iter();
-    let homeless = orphans.filter(|c| !input.observed.sandboxes().iter().any(|s| s.id == c.sandbox));
-    plan.actions.extend(homeless.map(|c| Action::RemoveContainer(c.id.clone())));
+    let without_sandbox = orphans.filter(|c| !input.observed.sandboxes().iter().any(|s| s.id == c.sandbox));
+    plan.actions.extend(without_sandbox.map(|c| PodAction::RemoveContainer(c.id.clone())));
     if let Some(sandbox) = input.observed.sandbox() {
-        plan.actions.push(Action::RemoveSandbox(sandbox.id.clone()));
+        plan.actions.push(PodAction::RemoveSandbox(sandbox.id.clone()));
     } else if plan.actions.is_empty() {
-        plan.actions.push(Action::Forget);
+        plan.actions.push(PodAction::Forget);
     }
 }

@@ -4,13 +4,13 @@ use proptest::prelude::*;
 use serde_json::json;
 
 use super::{
-    backoff::{Backoff, in_words},
+    backoff::{Backoff, format_delay},
     expand::expand,
-    observed::{Busy, Memory, Observed, Volumes},
-    phase::{Phase, phase, shown},
-    plan::{Action, Input, Wish, plan},
+    observed::{ObservedPod, OperationKey, PodWorkerState, VolumeMountState},
+    phase::{PodPhase, phase_to_report, target_phase},
+    plan::{DesiredPodState, PodAction, SyncInput, plan},
     quantity,
-    resources::{Qos, container_resources, pod_resources, qos_class, request, shares},
+    resources::{QosClass, container_resources, millicpu_to_shares, pod_request, pod_resources, qos_class},
     spec::{PodContainer, containers},
 };
 use crate::seam::{ContainerId, ContainerState, ContainerStatus, SandboxId, SandboxState, SandboxStatus};
@@ -25,7 +25,7 @@ fn pod(spec: serde_json::Value) -> Pod {
 }
 
 #[test]
-fn quantities_are_read_exactly_and_rounded_up() {
+fn quantities_parse_exactly_and_round_up() {
     let check = |text: &str, value: i64, millis: i64| {
         let quantity = Quantity(text.to_owned());
         assert_eq!((quantity::value(&quantity), quantity::millis(&quantity)), (value, millis), "{text}");
@@ -42,7 +42,7 @@ fn quantities_are_read_exactly_and_rounded_up() {
 }
 
 #[test]
-fn references_are_expanded() {
+fn env_var_references_are_expanded() {
     let check = |text: &str, expected: &str| {
         let found = expand(text, |name| (name == "A").then(|| "x".to_owned()));
         assert_eq!(found, expected, "{text}");
@@ -53,69 +53,78 @@ fn references_are_expanded() {
 }
 
 #[test]
-fn back_off_doubles_to_five_minutes_and_is_forgotten() {
+fn restart_backoff_doubles_to_five_minutes_then_resets() {
     let mut entry = Backoff::next(None, at(0));
-    assert_eq!(Backoff::until(None, at(0), at(0)), None, "the first restart comes at once");
+    assert_eq!(Backoff::retry_at(None, at(0), at(0)), None, "the first restart comes at once");
     let delays = [10, 20, 40, 80, 160, 300, 300];
     for delay in delays {
         assert_eq!(entry.delay, SignedDuration::from_secs(delay));
         entry = Backoff::next(Some(&entry), at(0));
     }
-    assert_eq!(Backoff::until(Some(&entry), at(5), at(6)), Some(at(305)));
-    assert_eq!(Backoff::until(Some(&entry), at(601), at(602)), None, "forgotten after ten minutes");
-    assert_eq!(in_words(SignedDuration::from_secs(80)), "1m20s");
+    assert_eq!(Backoff::retry_at(Some(&entry), at(5), at(6)), Some(at(305)));
+    assert_eq!(Backoff::retry_at(Some(&entry), at(601), at(602)), None, "forgotten after ten minutes");
+    assert_eq!(format_delay(SignedDuration::from_secs(80)), "1m20s");
 }
 
 #[test]
-fn quality_of_service_follows_requests_and_limits() {
-    let check = |resources: serde_json::Value, expected: Qos| {
+fn qos_class_follows_requests_and_limits() {
+    let check = |resources: serde_json::Value, expected: QosClass| {
         let pod = pod(json!({"containers": [{"name": "c", "resources": resources}]}));
         assert_eq!(qos_class(&pod), expected, "{pod:?}");
     };
-    check(json!({}), Qos::BestEffort);
-    check(json!({"requests": {"cpu": "1"}}), Qos::Burstable);
-    check(json!({"limits": {"cpu": "1", "memory": "1Gi"}}), Qos::Guaranteed);
-    check(json!({"limits": {"cpu": "1", "memory": "1Gi"}, "requests": {"cpu": "500m"}}), Qos::Burstable);
-    assert_eq!((shares(0), shares(1000), shares(10_000_000)), (2, 1024, 262_144));
+    check(json!({}), QosClass::BestEffort);
+    check(json!({"requests": {"cpu": "1"}}), QosClass::Burstable);
+    check(json!({"limits": {"cpu": "1", "memory": "1Gi"}}), QosClass::Guaranteed);
+    check(json!({"limits": {"cpu": "1", "memory": "1Gi"}, "requests": {"cpu": "500m"}}), QosClass::Burstable);
+    assert_eq!(
+        (millicpu_to_shares(0), millicpu_to_shares(1000), millicpu_to_shares(10_000_000)),
+        (2, 1024, 262_144)
+    );
 }
 
-/// A pod as a whole counts more than its containers, and its group has room for all that run at a time.
+/// Pod-level resources take precedence over container resources, and the pod cgroup's limit covers all
+/// containers that run concurrently.
 #[test]
-fn a_pod_has_what_it_says_or_what_its_containers_need_together() {
-    let of = |memory: &str| json!({"limits": {"cpu": "1", "memory": memory}});
-    let check = |spec: serde_json::Value, class: Qos, requested: i64, limit: Option<i64>| {
+fn pod_resources_use_pod_level_values_or_container_sum() {
+    let limits = |memory: &str| json!({"limits": {"cpu": "1", "memory": memory}});
+    let check = |spec: serde_json::Value, class: QosClass, requested: i64, limit: Option<i64>| {
         let pod = pod(spec);
         let memory = (
-            request(&pod, "memory", quantity::value) >> 20,
+            pod_request(&pod, "memory", quantity::value) >> 20,
             pod_resources(&pod).memory_limit.map(|l| l >> 20),
         );
         assert_eq!((qos_class(&pod), memory), (class, (requested, limit)), "{pod:?}");
     };
-    let app = json!([{"name": "c", "resources": of("10Mi")}]);
-    let side = json!({"name": "s", "restartPolicy": "Always", "resources": of("5Mi")});
-    check(json!({"containers": app}), Qos::Guaranteed, 10, Some(10));
-    check(json!({"containers": app, "initContainers": [side]}), Qos::Guaranteed, 15, Some(15));
-    let setup = json!({"name": "i", "resources": of("100Mi")});
-    check(json!({"containers": app, "initContainers": [side, setup]}), Qos::Guaranteed, 105, Some(105));
-    check(json!({"containers": app, "initContainers": [{"name": "i"}]}), Qos::Burstable, 10, None);
-    let whole = json!({"requests": {"cpu": "1", "memory": "50Mi"}, "limits": {"cpu": "1", "memory": "50Mi"}});
-    check(json!({"containers": [{"name": "c"}], "resources": whole}), Qos::Guaranteed, 50, Some(50));
+    let app = json!([{"name": "c", "resources": limits("10Mi")}]);
+    let sidecar = json!({"name": "s", "restartPolicy": "Always", "resources": limits("5Mi")});
+    check(json!({"containers": app}), QosClass::Guaranteed, 10, Some(10));
+    check(json!({"containers": app, "initContainers": [sidecar]}), QosClass::Guaranteed, 15, Some(15));
+    let setup = json!({"name": "i", "resources": limits("100Mi")});
+    check(
+        json!({"containers": app, "initContainers": [sidecar, setup]}),
+        QosClass::Guaranteed,
+        105,
+        Some(105),
+    );
+    check(json!({"containers": app, "initContainers": [{"name": "i"}]}), QosClass::Burstable, 10, None);
+    let pod_level =
+        json!({"requests": {"cpu": "1", "memory": "50Mi"}, "limits": {"cpu": "1", "memory": "50Mi"}});
+    check(json!({"containers": [{"name": "c"}], "resources": pod_level}), QosClass::Guaranteed, 50, Some(50));
     check(
         json!({"containers": app, "resources": {"limits": {"memory": "50Mi"}}}),
-        Qos::Burstable,
+        QosClass::Burstable,
         50,
         Some(50),
     );
 }
 
 #[test]
-fn the_kernel_takes_first_who_asked_for_little() {
-    let asking =
+fn oom_score_adj_is_higher_for_smaller_memory_requests() {
+    let requesting =
         |name: &str, memory: &str| json!({"name": name, "resources": {"requests": {"memory": memory}}});
-    let mut side = asking("s", "1Mi");
-    side["restartPolicy"] = json!("Always");
-    let mut spec =
-        json!({"containers": [asking("a", "100Mi"), asking("b", "300Mi")], "initContainers": [side]});
+    let mut sidecar = requesting("s", "1Mi");
+    sidecar["restartPolicy"] = json!("Always");
+    let mut spec = json!({"containers": [requesting("a", "100Mi"), requesting("b", "300Mi")], "initContainers": [sidecar]});
     let scores = |spec: &serde_json::Value| {
         let pod = pod(spec.clone());
         let score =
@@ -145,24 +154,37 @@ fn container(name: &str, attempt: u32, state: ContainerState, exit_code: i32) ->
     }
 }
 
-fn planned(pod: &Pod, observed: &Observed, memory: &Memory, wish: Wish) -> Vec<Action> {
+fn planned_actions(
+    pod: &Pod,
+    observed: &ObservedPod,
+    memory: &PodWorkerState,
+    desired: DesiredPodState,
+) -> Vec<PodAction> {
     let containers = containers(pod);
-    plan(&Input { pod, containers: &containers, observed, memory, now: at(100) }, wish).actions
+    plan(&SyncInput { pod, containers: &containers, observed, memory, now: at(100) }, desired).actions
 }
 
 #[test]
-fn plans_for_one_container() {
-    let mounted = Memory { volumes: Volumes::Mounted, ..Memory::default() };
-    let start = |attempt| vec![Action::Start { name: "c".to_owned(), attempt }];
-    let check =
-        |policy: &str, sandboxes: Vec<SandboxStatus>, list: Vec<ContainerStatus>, expected: Vec<Action>| {
-            let pod = pod(json!({"restartPolicy": policy, "containers": [{"name": "c", "image": "i"}]}));
-            let found = planned(&pod, &Observed::new(sandboxes, list.clone()), &mounted, Wish::Run);
-            assert_eq!(found, expected, "{policy} {list:?}");
-        };
+fn plan_for_single_container_follows_restart_policy() {
+    let mounted = PodWorkerState { volumes: VolumeMountState::Mounted, ..PodWorkerState::default() };
+    let start = |attempt| vec![PodAction::Start { name: "c".to_owned(), attempt }];
+    let check = |policy: &str,
+                 sandboxes: Vec<SandboxStatus>,
+                 list: Vec<ContainerStatus>,
+                 expected: Vec<PodAction>| {
+        let pod = pod(json!({"restartPolicy": policy, "containers": [{"name": "c", "image": "i"}]}));
+        let found =
+            planned_actions(&pod, &ObservedPod::new(sandboxes, list.clone()), &mounted, DesiredPodState::Run);
+        assert_eq!(found, expected, "{policy} {list:?}");
+    };
     let ready = || vec![sandbox(SandboxState::Ready)];
-    check("Always", vec![], vec![], vec![Action::RunSandbox { attempt: 0 }]);
-    check("Always", vec![sandbox(SandboxState::NotReady)], vec![], vec![Action::RunSandbox { attempt: 1 }]);
+    check("Always", vec![], vec![], vec![PodAction::RunSandbox { attempt: 0 }]);
+    check(
+        "Always",
+        vec![sandbox(SandboxState::NotReady)],
+        vec![],
+        vec![PodAction::RunSandbox { attempt: 1 }],
+    );
     check("Always", ready(), vec![], start(0));
     check("Always", ready(), vec![container("c", 0, ContainerState::Running, 0)], vec![]);
     check("Always", ready(), vec![container("c", 4, ContainerState::Exited, 0)], start(5));
@@ -171,110 +193,121 @@ fn plans_for_one_container() {
         "Always",
         ready(),
         vec![container("c", 0, ContainerState::Created, 0)],
-        vec![Action::RemoveContainer(ContainerId("c-0".to_owned()))],
+        vec![PodAction::RemoveContainer(ContainerId("c-0".to_owned()))],
     );
-    let over = vec![Action::StopSandbox(SandboxId("s".to_owned()))];
-    check("OnFailure", ready(), vec![container("c", 0, ContainerState::Exited, 0)], over.clone());
-    check("Never", ready(), vec![container("c", 0, ContainerState::Exited, 1)], over);
+    let stop_sandbox = vec![PodAction::StopSandbox(SandboxId("s".to_owned()))];
+    check("OnFailure", ready(), vec![container("c", 0, ContainerState::Exited, 0)], stop_sandbox.clone());
+    check("Never", ready(), vec![container("c", 0, ContainerState::Exited, 1)], stop_sandbox);
 }
 
 fn running(name: &str) -> ContainerStatus {
     container(name, 0, ContainerState::Running, 0)
 }
 
-fn ended(name: &str, exit_code: i32) -> ContainerStatus {
+fn exited(name: &str, exit_code: i32) -> ContainerStatus {
     container(name, 0, ContainerState::Exited, exit_code)
 }
 
-/// Sidecars go last and in reverse, their hooks at once; a debugger keeps nobody.
+/// Sidecars stop last and in reverse order, but their preStop hooks start immediately. An ephemeral container
+/// delays no other container.
 #[test]
-fn containers_stop_in_order() {
+fn sidecars_stop_last_in_reverse_order() {
     let hook = json!({"preStop": {"sleep": {"seconds": 1}}});
-    let side = |name: &str| json!({"name": name, "restartPolicy": "Always", "lifecycle": hook});
+    let sidecar = |name: &str| json!({"name": name, "restartPolicy": "Always", "lifecycle": hook});
     let pod = pod(json!({
-        "initContainers": [side("s1"), side("s2")],
+        "initContainers": [sidecar("s1"), sidecar("s2")],
         "containers": [{"name": "c"}],
         "ephemeralContainers": [{"name": "e"}],
     }));
-    let steps = |alive: &[&str], memory: &Memory| -> Vec<String> {
+    let steps = |alive: &[&str], memory: &PodWorkerState| -> Vec<String> {
         let all = alive.iter().map(|name| running(name)).collect();
-        let observed = Observed::new(vec![sandbox(SandboxState::Ready)], all);
-        let actions = planned(&pod, &observed, memory, Wish::Stop { deadline: at(110) });
-        let step = |action: Action| match action {
-            Action::PreStop { name, grace, .. } => format!("hook of {name} for {}", grace.as_secs()),
-            Action::Stop { name, hooks, .. } => {
+        let observed = ObservedPod::new(vec![sandbox(SandboxState::Ready)], all);
+        let actions = planned_actions(&pod, &observed, memory, DesiredPodState::Stop { deadline: at(110) });
+        let step = |action: PodAction| match action {
+            PodAction::PreStop { name, grace, .. } => format!("hook of {name} for {}", grace.as_secs()),
+            PodAction::Stop { name, hooks, .. } => {
                 format!("stop {name}{}", if hooks { " with its hook" } else { "" })
             }
             other => format!("{other:?}"),
         };
         actions.into_iter().map(step).collect()
     };
-    let fresh = Memory::default();
+    let fresh = PodWorkerState::default();
     let first = ["stop e with its hook", "stop c with its hook", "hook of s2 for 10", "hook of s1 for 10"];
     assert_eq!(steps(&["s1", "s2", "c", "e"], &fresh), first);
-    let hooked = Memory {
-        hooked: ["s1-0", "s2-0"].map(|id| (ContainerId(id.to_owned()), at(130))).into(),
-        ..Memory::default()
+    let hooked = PodWorkerState {
+        pre_stop_deadlines: ["s1-0", "s2-0"].map(|id| (ContainerId(id.to_owned()), at(130))).into(),
+        ..PodWorkerState::default()
     };
     assert_eq!(steps(&["s1", "s2"], &hooked), ["stop s2"]);
     assert_eq!(steps(&["s1"], &hooked), ["stop s1"]);
-    let busy = Memory { busy: [Busy::PreStop(ContainerId("s1-0".to_owned()))].into(), ..hooked };
+    let busy = PodWorkerState {
+        in_flight: [OperationKey::PreStop(ContainerId("s1-0".to_owned()))].into(),
+        ..hooked
+    };
     assert_eq!(steps(&["s1"], &busy), ["stop s1"], "there is less time than its hook was told");
-    let busy = Memory { hooked: [(ContainerId("s1-0".to_owned()), at(110))].into(), ..busy };
+    let busy =
+        PodWorkerState { pre_stop_deadlines: [(ContainerId("s1-0".to_owned()), at(110))].into(), ..busy };
     assert!(steps(&["s1"], &busy).is_empty(), "its hook still runs");
     assert_eq!(steps(&["s1"], &fresh), ["stop s1 with its hook"]);
 }
 
-/// Whatever others have left of the pod's time, a container has a moment between its stop signal and its end.
+/// A container gets a minimum grace period between its stop signal and SIGKILL, even if the pod's grace
+/// period is used up.
 #[test]
-fn a_last_moment_is_given_once_and_whole() {
+fn minimum_grace_period_is_granted_once_in_full() {
     let pod = pod(json!({"containers": [{"name": "c"}]}));
-    let observed = Observed::new(vec![sandbox(SandboxState::Ready)], vec![running("c")]);
-    let late = Wish::Stop { deadline: at(90) };
-    let found = planned(&pod, &observed, &Memory::default(), late);
-    assert!(matches!(found[..], [Action::Stop { grace, .. }] if grace.as_secs() == 2), "{found:?}");
+    let observed = ObservedPod::new(vec![sandbox(SandboxState::Ready)], vec![running("c")]);
+    let late = DesiredPodState::Stop { deadline: at(90) };
+    let found = planned_actions(&pod, &observed, &PodWorkerState::default(), late);
+    assert!(matches!(found[..], [PodAction::Stop { grace, .. }] if grace.as_secs() == 2), "{found:?}");
     let id = ContainerId("c-0".to_owned());
-    let told = |until| Memory {
-        busy: [Busy::Stop(id.clone())].into(),
+    let stopping_until = |until| PodWorkerState {
+        in_flight: [OperationKey::Stop(id.clone())].into(),
         stopping: [(id.clone(), at(until))].into(),
-        ..Memory::default()
+        ..PodWorkerState::default()
     };
-    assert_eq!(planned(&pod, &observed, &told(102), late), []);
-    let found = planned(&pod, &observed, &told(130), late);
-    assert!(matches!(found[..], [Action::Stop { hooks: false, .. }]), "there is less time now: {found:?}");
+    assert_eq!(planned_actions(&pod, &observed, &stopping_until(102), late), []);
+    let found = planned_actions(&pod, &observed, &stopping_until(130), late);
+    assert!(matches!(found[..], [PodAction::Stop { hooks: false, .. }]), "there is less time now: {found:?}");
 }
 
 #[test]
-fn a_phase_is_final_when_nothing_runs() {
-    let check = |policy: &str, list: Vec<ContainerStatus>, aim: Phase, told: Phase| {
+fn terminal_phase_is_reported_only_after_all_containers_exit() {
+    let check = |policy: &str, list: Vec<ContainerStatus>, computed: PodPhase, reported: PodPhase| {
         let pod = pod(json!({
             "restartPolicy": policy,
             "initContainers": [{"name": "i"}, {"name": "s", "restartPolicy": "Always"}],
             "containers": [{"name": "c"}],
         }));
         let (observed, memory) =
-            (Observed::new(vec![sandbox(SandboxState::Ready)], list.clone()), Memory::default());
+            (ObservedPod::new(vec![sandbox(SandboxState::Ready)], list.clone()), PodWorkerState::default());
         let containers = containers(&pod);
-        let input =
-            Input { pod: &pod, containers: &containers, observed: &observed, memory: &memory, now: at(100) };
-        let found = phase(&input);
-        assert_eq!((found, shown(&input, found)), (aim, told), "{policy} {list:?}");
+        let input = SyncInput {
+            pod: &pod,
+            containers: &containers,
+            observed: &observed,
+            memory: &memory,
+            now: at(100),
+        };
+        let found = target_phase(&input);
+        assert_eq!((found, phase_to_report(&input, found)), (computed, reported), "{policy} {list:?}");
     };
-    use Phase::{Failed, Pending, Running, Succeeded};
-    let begun = |mut c: ContainerStatus| {
+    use PodPhase::{Failed, Pending, Running, Succeeded};
+    let with_start_time = |mut c: ContainerStatus| {
         c.started_at = Some(at(0));
         c
     };
     check("Never", vec![running("i")], Pending, Pending);
-    check("Never", vec![ended("i", 1)], Failed, Failed);
-    check("Always", vec![ended("i", 1)], Pending, Pending);
-    check("Never", vec![ended("i", 0), running("s")], Pending, Pending);
-    check("Never", vec![ended("i", 0), running("s"), running("c")], Running, Running);
-    check("Never", vec![ended("i", 0), running("s"), begun(ended("c", 0))], Succeeded, Running);
-    check("Never", vec![ended("i", 0), ended("s", 137), ended("c", 0)], Succeeded, Succeeded);
-    check("OnFailure", vec![ended("i", 0), running("s"), ended("c", 1)], Running, Running);
-    check("Never", vec![ended("i", 0), running("s"), begun(ended("c", 1))], Failed, Running);
-    check("Always", vec![ended("i", 0), running("s"), ended("c", 0)], Running, Running);
+    check("Never", vec![exited("i", 1)], Failed, Failed);
+    check("Always", vec![exited("i", 1)], Pending, Pending);
+    check("Never", vec![exited("i", 0), running("s")], Pending, Pending);
+    check("Never", vec![exited("i", 0), running("s"), running("c")], Running, Running);
+    check("Never", vec![exited("i", 0), running("s"), with_start_time(exited("c", 0))], Succeeded, Running);
+    check("Never", vec![exited("i", 0), exited("s", 137), exited("c", 0)], Succeeded, Succeeded);
+    check("OnFailure", vec![exited("i", 0), running("s"), exited("c", 1)], Running, Running);
+    check("Never", vec![exited("i", 0), running("s"), with_start_time(exited("c", 1))], Failed, Running);
+    check("Always", vec![exited("i", 0), running("s"), exited("c", 0)], Running, Running);
 }
 
 fn any_state() -> impl Strategy<Value = ContainerState> {
@@ -291,9 +324,10 @@ fn any_policy() -> impl Strategy<Value = &'static str> {
 }
 
 proptest! {
-    /// Whatever is there, a plan starts no container that may be running, none twice, and none of a pod that ends.
+    /// For any observed state, a plan never starts a container that may be running, starts none twice, and
+    /// starts none in a terminating pod.
     #[test]
-    fn no_plan_runs_two_instances(
+    fn plan_never_starts_second_instance_of_container(
         list in prop::collection::vec((0..3usize, 0..4u32, any_state(), 0..2i32), 0..8),
         policy in any_policy(),
         busy in prop::collection::vec(0..3usize, 0..3),
@@ -310,20 +344,20 @@ proptest! {
         all.sort_by(|a, b| a.id.cmp(&b.id));
         all.dedup_by(|a, b| a.id == b.id);
         let state = if ready { SandboxState::Ready } else { SandboxState::NotReady };
-        let observed = Observed::new(vec![sandbox(state)], all.clone());
-        let busy = busy.iter().map(|n| Busy::Start(names[*n].to_owned())).collect();
-        let memory = Memory { volumes: Volumes::Mounted, busy, ..Memory::default() };
-        let wish = match ends {
-            0 => Wish::Run,
-            1 => Wish::Stop { deadline: at(110) },
-            _ => Wish::Gone { deadline: at(110) },
+        let observed = ObservedPod::new(vec![sandbox(state)], all.clone());
+        let busy = busy.iter().map(|n| OperationKey::Start(names[*n].to_owned())).collect();
+        let memory = PodWorkerState { volumes: VolumeMountState::Mounted, in_flight: busy, ..PodWorkerState::default() };
+        let desired = match ends {
+            0 => DesiredPodState::Run,
+            1 => DesiredPodState::Stop { deadline: at(110) },
+            _ => DesiredPodState::Gone { deadline: at(110) },
         };
         let mut started = std::collections::BTreeSet::new();
-        for action in planned(&pod, &observed, &memory, wish) {
-            if let Action::Start { name, attempt } = action {
-                prop_assert_eq!(wish, Wish::Run);
+        for action in planned_actions(&pod, &observed, &memory, desired) {
+            if let PodAction::Start { name, attempt } = action {
+                prop_assert_eq!(desired, DesiredPodState::Run);
                 prop_assert!(!observed.is_running(&name), "{} runs already", name);
-                prop_assert!(!memory.starting(&name), "{} is being started", name);
+                prop_assert!(!memory.is_starting(&name), "{} is being started", name);
                 prop_assert!(all.iter().all(|c| c.name != name || c.attempt < attempt), "attempt {} was used", attempt);
                 prop_assert!(started.insert(name));
             }
@@ -332,7 +366,7 @@ proptest! {
 }
 
 #[test]
-fn a_node_critical_pod_is_killed_last_and_containers_inherit_the_pods_limits() {
+fn node_critical_oom_score_and_inherited_pod_limits() {
     let resources = |spec: serde_json::Value| {
         let mut spec = spec;
         spec["containers"] = serde_json::json!([{"name": "c"}]);
@@ -348,7 +382,7 @@ fn a_node_critical_pod_is_killed_last_and_containers_inherit_the_pods_limits() {
 }
 
 #[test]
-fn memory_is_throttled_between_request_and_limit() {
+fn memory_high_lies_between_request_and_limit() {
     let high = |resources: serde_json::Value| {
         let pod = pod(json!({"containers": [{"name": "c", "resources": resources}]}));
         super::resources::memory_high(&pod, &containers(&pod)[0].spec, 1000 << 20, 0.5)

@@ -1,37 +1,37 @@
-//! The messages of the protocol, as far as they are used here.
+//! The subset of the PodResources protobuf messages that the kubelet uses.
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Empty {}
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct Pods {
+pub(crate) struct ListPodResourcesResponse {
     #[prost(message, repeated, tag = "1")]
-    pub(crate) pods: Vec<Pod>,
+    pub(crate) pods: Vec<PodResources>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct Pod {
+pub(crate) struct PodResources {
     #[prost(string, tag = "1")]
     pub(crate) name: String,
     #[prost(string, tag = "2")]
     pub(crate) namespace: String,
     #[prost(message, repeated, tag = "3")]
-    pub(crate) containers: Vec<Container>,
+    pub(crate) containers: Vec<ContainerResources>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct Container {
+pub(crate) struct ContainerResources {
     #[prost(string, tag = "1")]
     pub(crate) name: String,
     #[prost(message, repeated, tag = "2")]
-    pub(crate) devices: Vec<Devices>,
+    pub(crate) devices: Vec<ContainerDevices>,
     #[prost(message, repeated, tag = "5")]
-    pub(crate) claims: Vec<Claim>,
+    pub(crate) claims: Vec<DynamicResource>,
 }
 
-/// Devices of plugins.
+/// Devices of one resource, provided by a device plugin.
 #[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct Devices {
+pub(crate) struct ContainerDevices {
     #[prost(string, tag = "1")]
     pub(crate) resource: String,
     #[prost(string, repeated, tag = "2")]
@@ -52,19 +52,19 @@ pub(crate) struct NumaNode {
     pub(crate) id: i64,
 }
 
-/// Devices of a ResourceClaim.
+/// The devices allocated to a ResourceClaim.
 #[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct Claim {
+pub(crate) struct DynamicResource {
     #[prost(string, tag = "2")]
     pub(crate) name: String,
     #[prost(string, tag = "3")]
     pub(crate) namespace: String,
     #[prost(message, repeated, tag = "4")]
-    pub(crate) devices: Vec<ClaimedDevice>,
+    pub(crate) devices: Vec<ClaimResource>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct ClaimedDevice {
+pub(crate) struct ClaimResource {
     #[prost(message, repeated, tag = "1")]
     pub(crate) cdi_devices: Vec<CdiDevice>,
     #[prost(string, tag = "2")]
@@ -81,15 +81,15 @@ pub(crate) struct CdiDevice {
     pub(crate) name: String,
 }
 
-/// All devices that can be used.
+/// The response of `GetAllocatableResources`: all usable devices of the node.
 #[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct Allocatable {
+pub(crate) struct AllocatableResourcesResponse {
     #[prost(message, repeated, tag = "1")]
-    pub(crate) devices: Vec<Devices>,
+    pub(crate) devices: Vec<ContainerDevices>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct GetRequest {
+pub(crate) struct GetPodResourcesRequest {
     #[prost(string, tag = "1")]
     pub(crate) name: String,
     #[prost(string, tag = "2")]
@@ -97,7 +97,7 @@ pub(crate) struct GetRequest {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct GetAnswer {
+pub(crate) struct GetPodResourcesResponse {
     #[prost(message, optional, tag = "1")]
-    pub(crate) pod: Option<Pod>,
+    pub(crate) pod: Option<PodResources>,
 }

@@ -1,14 +1,15 @@
-//! Which container has which devices, for monitors of the node: upstream's PodResources API `v1` on `pod-resources/kubelet.sock` in the kubelet's folder.
+//! Upstream's PodResources API `v1`, which tells monitoring agents which devices each container has. It is
+//! served on `pod-resources/kubelet.sock` in the kubelet's root directory.
 //!
-//! No container has CPUs or memory of its own, so nothing is told of these.
+//! Containers get no exclusive CPUs or memory, so neither is reported.
 //!
-//! `messages` are the protocol's, `answers` makes them, and `server` listens.
+//! `messages` defines the protobuf messages, `responses` builds them, and `server` serves them.
 
-mod answers;
 mod messages;
+mod responses;
 mod server;
 
-pub(crate) use answers::Sources;
 #[cfg(test)]
-pub(crate) use messages::{Empty, GetAnswer, GetRequest, Pods};
+pub(crate) use messages::{Empty, GetPodResourcesRequest, GetPodResourcesResponse, ListPodResourcesResponse};
+pub(crate) use responses::PodResourcesSources;
 pub(crate) use server::serve;

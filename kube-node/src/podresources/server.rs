@@ -6,39 +6,44 @@ use hyper::body::Incoming;
 use tonic::{Status, body::Body};
 
 use super::{
-    answers::Sources,
-    messages::{Empty, GetRequest},
+    messages::{Empty, GetPodResourcesRequest},
+    responses::PodResourcesSources,
 };
 use crate::{Error, Result, rpc, volumes::blocking};
 
-/// Between two attempts to listen.
-const RETRY: Duration = Duration::from_secs(10);
+/// The delay between attempts to bind the socket.
+const LISTEN_RETRY_DELAY: Duration = Duration::from_secs(10);
 
-/// Answers on the socket in the kubelet's folder `root`. Does not return.
-pub(crate) async fn serve(root: &Path, sources: Sources) {
+/// Serves the PodResources API on its socket under the kubelet's `root` directory. Never returns.
+pub(crate) async fn serve(root: &Path, sources: PodResourcesSources) {
     loop {
         match listen(root).await {
             Ok(listener) => {
                 let sources = sources.clone();
-                rpc::serve(listener, move |request| answer(sources.clone(), request)).await;
+                rpc::serve(listener, move |request| handle_request(sources.clone(), request)).await;
             }
             Err(error) => tracing::warn!(%error, "failed to serve the PodResources API"),
         }
-        // The disk may have been full.
-        tokio::time::sleep(RETRY).await;
+        // Retry, because the failure may be temporary, such as a full disk.
+        tokio::time::sleep(LISTEN_RETRY_DELAY).await;
     }
 }
 
 async fn listen(root: &Path) -> Result<tokio::net::UnixListener> {
-    let folder = root.join("pod-resources");
-    let made = folder.clone();
-    let make =
-        move || std::fs::create_dir_all(&made).map_err(Error::io(format!("create {}", made.display())));
-    blocking(make).await?;
-    rpc::listen(&folder.join("kubelet.sock"))
+    let dir = root.join("pod-resources");
+    let dir_to_create = dir.clone();
+    let create_dir = move || {
+        std::fs::create_dir_all(&dir_to_create)
+            .map_err(Error::io(format!("create {}", dir_to_create.display())))
+    };
+    blocking(create_dir).await?;
+    rpc::listen(&dir.join("kubelet.sock"))
 }
 
-async fn answer(sources: Sources, request: http::Request<Incoming>) -> http::Response<Body> {
+async fn handle_request(
+    sources: PodResourcesSources,
+    request: http::Request<Incoming>,
+) -> http::Response<Body> {
     match request.uri().path() {
         "/v1.PodResourcesLister/List" => {
             rpc::unary(request, |_: Empty| std::future::ready(Ok(sources.list()))).await
@@ -47,8 +52,8 @@ async fn answer(sources: Sources, request: http::Request<Incoming>) -> http::Res
             rpc::unary(request, |_: Empty| std::future::ready(Ok(sources.allocatable()))).await
         }
         "/v1.PodResourcesLister/Get" => {
-            let get = |question: GetRequest| {
-                let found = sources.get(&question);
+            let get = |get_request: GetPodResourcesRequest| {
+                let found = sources.get(&get_request);
                 std::future::ready(found.map_err(|error| Status::unknown(error.to_string())))
             };
             rpc::unary(request, get).await

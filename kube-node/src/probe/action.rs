@@ -1,4 +1,4 @@
-//! One attempt of a probe or a lifecycle handler.
+//! Runs a single probe attempt or lifecycle handler.
 
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
@@ -8,29 +8,29 @@ use k8s_openapi::{
 };
 use tokio::net::TcpStream;
 
-use super::url::Url;
+use super::url::ProbeUrl;
 use crate::seam::{self, ContainerId, Runtime};
 use crate::{Error, Result};
 
-/// What is said about a probe that has succeeded all the same.
+/// The warning message of a probe that succeeded with a warning.
 pub(crate) type Warning = String;
 
-/// Where a container is reached.
+/// The container that a probe or lifecycle handler runs against.
 #[derive(Clone)]
-pub(crate) struct Target {
+pub(crate) struct ProbeTarget {
     pub(crate) runtime: Arc<dyn Runtime>,
     pub(crate) id: ContainerId,
     pub(crate) container: Arc<Container>,
     pub(crate) ip: Option<IpAddr>,
 }
 
-impl Target {
-    /// Carries out a probe once; the error's text is the failure as upstream puts it.
+impl ProbeTarget {
+    /// Runs a probe once. On failure, the error text matches upstream's message.
     pub(crate) async fn probe(&self, probe: &Probe) -> Result<Option<Warning>> {
-        let limit =
+        let timeout =
             Duration::from_secs(u64::try_from(probe.timeout_seconds.unwrap_or(1)).unwrap_or(1).max(1));
         if let Some(exec) = &probe.exec {
-            return self.exec(exec.command.as_deref().unwrap_or_default(), limit).await.map(|()| None);
+            return self.exec(exec.command.as_deref().unwrap_or_default(), timeout).await.map(|()| None);
         }
         let attempt = async {
             if let Some(get) = &probe.http_get {
@@ -46,16 +46,16 @@ impl Target {
             }
             Err(Error::Invalid("missing probe handler".to_owned()))
         };
-        match tokio::time::timeout(limit, attempt).await {
+        match tokio::time::timeout(timeout, attempt).await {
             Ok(result) => result,
             Err(_) => Err(Error::Deadline("context".to_owned())),
         }
     }
 
-    /// Carries out a lifecycle handler within `limit`.
-    pub(crate) async fn handle(&self, handler: &LifecycleHandler, limit: Duration) -> Result<()> {
+    /// Runs a lifecycle handler, and fails if it exceeds `timeout`.
+    pub(crate) async fn run_handler(&self, handler: &LifecycleHandler, timeout: Duration) -> Result<()> {
         if let Some(exec) = &handler.exec {
-            return self.exec(exec.command.as_deref().unwrap_or_default(), limit).await;
+            return self.exec(exec.command.as_deref().unwrap_or_default(), timeout).await;
         }
         let attempt = async {
             if let Some(get) = &handler.http_get {
@@ -68,17 +68,17 @@ impl Target {
             }
             Err(Error::Invalid("invalid handler".to_owned()))
         };
-        match tokio::time::timeout(limit, attempt).await {
+        match tokio::time::timeout(timeout, attempt).await {
             Ok(result) => result,
             Err(_) => Err(Error::Deadline("lifecycle handler".to_owned())),
         }
     }
 
-    async fn exec(&self, command: &[String], limit: Duration) -> Result<()> {
-        let output = match self.runtime.exec_sync(&self.id, command, limit).await {
+    async fn exec(&self, command: &[String], timeout: Duration) -> Result<()> {
+        let output = match self.runtime.exec_sync(&self.id, command, timeout).await {
             Err(Error::Deadline(_)) => {
                 return Err(Error::Failed(format!(
-                    "command timed out: \"{}\" timed out after {limit:?}",
+                    "command timed out: \"{}\" timed out after {timeout:?}",
                     command.join(" ")
                 )));
             }
@@ -117,29 +117,29 @@ impl Target {
 
     async fn tcp(&self, host: Option<&str>, port: u16) -> Result<()> {
         match self.runtime.probe(&self.id, &seam::Probe::Tcp { port }).await {
-            Some(answer) => answer,
+            Some(result) => result,
             None => connect(&self.address(host)?, port).await.map(drop),
         }
     }
 
     async fn grpc(&self, port: u16, service: &str) -> Result<()> {
         match self.runtime.probe(&self.id, &seam::Probe::Grpc { port, service: service.to_owned() }).await {
-            Some(answer) => answer,
+            Some(result) => result,
             None => super::grpc::check(self.address(None)?, port, service).await,
         }
     }
 
-    async fn http(&self, get: &HTTPGetAction, agent: &str) -> Result<Option<Warning>> {
+    async fn http(&self, get: &HTTPGetAction, user_agent: &str) -> Result<Option<Warning>> {
         let (host, port) = (self.address(get.host.as_deref())?, self.port(&get.port)?);
         let path = get.path.clone().unwrap_or_default();
         let path = if path.starts_with('/') { path } else { format!("/{path}") };
-        if let Some(answer) =
+        if let Some(result) =
             self.runtime.probe(&self.id, &seam::Probe::Http { port, path: path.clone() }).await
         {
-            return answer.map(|()| None);
+            return result.map(|()| None);
         }
-        let url = Url { tls: get.scheme.as_deref() == Some("HTTPS"), host, port, path };
-        super::get::get(url, get.http_headers.as_deref().unwrap_or_default(), agent).await
+        let url = ProbeUrl { tls: get.scheme.as_deref() == Some("HTTPS"), host, port, path };
+        super::http_get::get(url, get.http_headers.as_deref().unwrap_or_default(), user_agent).await
     }
 }
 

@@ -1,4 +1,5 @@
-//! `grpc.health.v1.Health/Check`, written by hand: one string in, one enum out.
+//! A minimal client for `grpc.health.v1.Health/Check`. The request (one string) and the response (one enum)
+//! are encoded by hand.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use http::{Request, header};
@@ -11,7 +12,7 @@ use crate::{Error, Result};
 /// `HealthCheckResponse.SERVING`.
 const SERVING: u8 = 1;
 
-/// Asks the service; anything but `SERVING` is a failure.
+/// Runs a gRPC health check. Any status other than `SERVING` is a failure.
 pub(super) async fn check(host: String, port: u16, service: &str) -> Result<()> {
     let failed = |e: &dyn std::fmt::Display| Error::Failed(format!("service unhealthy: {e}"));
     let bare = host.trim_matches(['[', ']']).to_owned();
@@ -39,7 +40,7 @@ pub(super) async fn check(host: String, port: u16, service: &str) -> Result<()> 
     }
 }
 
-/// A length-prefixed message whose field 1 is the service's name.
+/// Encodes a length-prefixed `HealthCheckRequest`, whose field 1 is the service name.
 fn encode(service: &str) -> Bytes {
     let name = service.as_bytes().get(..service.len().min(127)).unwrap_or_default();
     let length = if name.is_empty() { 0 } else { name.len() + 2 };

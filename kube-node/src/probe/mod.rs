@@ -2,14 +2,14 @@
 
 mod action;
 mod counter;
-mod get;
 mod grpc;
+mod http_get;
 mod task;
 #[cfg(test)]
 mod tests;
 mod tls;
 mod url;
 
-pub(crate) use action::Target;
-pub(crate) use counter::Counter;
-pub(crate) use task::{Prober, Probing, Verdict, VerdictKind};
+pub(crate) use action::ProbeTarget;
+pub(crate) use counter::ThresholdCounter;
+pub(crate) use task::{ProbeResult, ProbeTasks, ProbeType, Prober};

@@ -5,22 +5,22 @@ use std::time::Duration;
 use k8s_openapi::api::core::v1::{ObjectReference, Probe};
 use tokio::{sync::mpsc, task::JoinSet};
 
-use super::{Counter, Target};
+use super::{ProbeTarget, ThresholdCounter};
 use crate::{
     events::{Level, Recorder},
-    metrics::{Metrics, Probed},
+    metrics::{Metrics, ProbeLabels},
     seam::ContainerId,
 };
 
-/// Which probe spoke.
+/// The type of a probe: startup, liveness or readiness.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum VerdictKind {
+pub(crate) enum ProbeType {
     Startup,
     Liveness,
     Readiness,
 }
 
-impl VerdictKind {
+impl ProbeType {
     fn as_str(self) -> &'static str {
         match self {
             Self::Startup => "Startup",
@@ -30,59 +30,61 @@ impl VerdictKind {
     }
 }
 
-/// A probe's thresholds were reached.
+/// The result of a probe that has reached its success or failure threshold.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Verdict {
+pub(crate) struct ProbeResult {
     pub(crate) id: ContainerId,
-    pub(crate) kind: VerdictKind,
+    pub(crate) kind: ProbeType,
     pub(crate) success: bool,
 }
 
-/// The running probes of one container; dropping it ends them.
+/// The probe tasks of one container. Dropping this value aborts them.
 #[derive(Debug)]
-pub(crate) struct Probing {
-    /// The probes that may end the container.
-    deciding: JoinSet<()>,
+pub(crate) struct ProbeTasks {
+    /// The startup or liveness probe, whose failure kills the container.
+    startup_or_liveness: JoinSet<()>,
     _readiness: JoinSet<()>,
 }
 
-/// What all probes of a container need.
+/// The state shared by all probes of a container.
 #[derive(Clone)]
 pub(crate) struct Prober {
-    pub(crate) target: Target,
-    /// The container as events name it.
-    pub(crate) about: ObjectReference,
+    pub(crate) target: ProbeTarget,
+    /// The container's object reference, for events.
+    pub(crate) object_ref: ObjectReference,
     pub(crate) events: Recorder,
     pub(crate) metrics: Metrics,
-    pub(crate) verdicts: mpsc::Sender<Verdict>,
+    pub(crate) results: mpsc::Sender<ProbeResult>,
 }
 
-impl Probing {
-    /// Probes whether the container has started up.
-    pub(crate) fn startup(prober: Prober, spread: f64) -> Self {
-        let mut deciding = JoinSet::new();
+impl ProbeTasks {
+    /// Starts the container's startup probe, if it has one.
+    pub(crate) fn startup(prober: Prober, jitter: f64) -> Self {
+        let mut startup_or_liveness = JoinSet::new();
         if let Some(probe) = prober.target.container.startup_probe.clone() {
-            deciding.spawn(prober.run(probe, VerdictKind::Startup, spread));
+            startup_or_liveness.spawn(prober.run(probe, ProbeType::Startup, jitter));
         }
-        Self { deciding, _readiness: JoinSet::new() }
+        Self { startup_or_liveness, _readiness: JoinSet::new() }
     }
 
-    /// Probes a container that has started up. `spread` in 0..1 shifts the first attempt, so that probes of a restarted kubelet do not come all at once.
-    pub(crate) fn steady(prober: Prober, spread: f64) -> Self {
-        let (mut deciding, mut readiness) = (JoinSet::new(), JoinSet::new());
+    /// Starts the liveness and readiness probes of a container that has started. `jitter`, in 0..1, delays
+    /// the first attempt by that share of the period, so that probes do not all run at once after a kubelet
+    /// restart.
+    pub(crate) fn liveness_and_readiness(prober: Prober, jitter: f64) -> Self {
+        let (mut startup_or_liveness, mut readiness) = (JoinSet::new(), JoinSet::new());
         let container = prober.target.container.clone();
         if let Some(probe) = container.liveness_probe.clone() {
-            deciding.spawn(prober.clone().run(probe, VerdictKind::Liveness, spread));
+            startup_or_liveness.spawn(prober.clone().run(probe, ProbeType::Liveness, jitter));
         }
         if let Some(probe) = container.readiness_probe.clone() {
-            readiness.spawn(prober.run(probe, VerdictKind::Readiness, spread));
+            readiness.spawn(prober.run(probe, ProbeType::Readiness, jitter));
         }
-        Self { deciding, _readiness: readiness }
+        Self { startup_or_liveness, _readiness: readiness }
     }
 
-    /// Ends all probes but the one that says whether the container serves.
-    pub(crate) fn only_readiness(&mut self) {
-        self.deciding.abort_all();
+    /// Aborts all probes except the readiness probe.
+    pub(crate) fn stop_all_but_readiness(&mut self) {
+        self.startup_or_liveness.abort_all();
     }
 }
 
@@ -91,28 +93,35 @@ fn seconds(n: Option<i32>, default: i32) -> Duration {
 }
 
 impl Prober {
-    fn probed(&self, kind: VerdictKind) -> Probed {
-        let ObjectReference { namespace, name, uid, .. } = self.about.clone();
+    fn metric_labels(&self, kind: ProbeType) -> ProbeLabels {
+        let ObjectReference { namespace, name, uid, .. } = self.object_ref.clone();
         let [namespace, pod, uid] = [namespace, name, uid].map(Option::unwrap_or_default);
-        Probed { namespace, pod, uid, container: self.target.container.name.clone(), kind: kind.as_str() }
+        ProbeLabels {
+            namespace,
+            pod,
+            uid,
+            container: self.target.container.name.clone(),
+            kind: kind.as_str(),
+        }
     }
 
-    async fn run(self, probe: Probe, kind: VerdictKind, spread: f64) {
+    async fn run(self, probe: Probe, kind: ProbeType, jitter: f64) {
         let period = seconds(probe.period_seconds, 10).max(Duration::from_secs(1));
-        tokio::time::sleep(seconds(probe.initial_delay_seconds, 0) + period.mul_f64(spread.clamp(0.0, 1.0)))
+        tokio::time::sleep(seconds(probe.initial_delay_seconds, 0) + period.mul_f64(jitter.clamp(0.0, 1.0)))
             .await;
         let mut ticks = tokio::time::interval(period);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut counter =
-            Counter::new(probe.success_threshold.unwrap_or(1), probe.failure_threshold.unwrap_or(3));
-        let mut may_be_early = kind == VerdictKind::Readiness;
-        let probed = self.probed(kind);
+            ThresholdCounter::new(probe.success_threshold.unwrap_or(1), probe.failure_threshold.unwrap_or(3));
+        let mut may_be_early = kind == ProbeType::Readiness;
+        let labels = self.metric_labels(kind);
         loop {
             ticks.tick().await;
-            let began = tokio::time::Instant::now();
+            let start = tokio::time::Instant::now();
             let result = self.target.probe(&probe).await;
-            self.metrics.probed(&probed, result.is_ok(), began.elapsed());
-            // The first attempt usually comes before the program listens, which should not cost it a whole period.
+            self.metrics.record_probe(&labels, result.is_ok(), start.elapsed());
+            // The first readiness attempt usually runs before the process listens, so retry early instead of
+            // waiting a whole period.
             if std::mem::take(&mut may_be_early) && result.is_err() {
                 ticks.reset_after(Duration::from_secs(1));
             }
@@ -122,19 +131,19 @@ impl Prober {
                 }
                 Err(error) => Some(("Unhealthy", format!("failed: {error}"))),
             };
-            if let Some((reason, what)) = event {
+            if let Some((reason, detail)) = event {
                 self.events.send(
-                    self.about.clone(),
+                    self.object_ref.clone(),
                     Level::Warning,
                     reason,
-                    format!("{} probe {what}", kind.as_str()),
+                    format!("{} probe {detail}", kind.as_str()),
                 );
             }
             let Some(success) = counter.record(result.is_ok()) else { continue };
-            let verdict = Verdict { id: self.target.id.clone(), kind, success };
-            // Of these no other verdict is of use: the container is stopped, or has started.
-            let is_last = kind == VerdictKind::Startup || (kind == VerdictKind::Liveness && !success);
-            if self.verdicts.send(verdict).await.is_err() || is_last {
+            let probe_result = ProbeResult { id: self.target.id.clone(), kind, success };
+            // A startup result or a liveness failure is final: the container has either started or will be killed.
+            let is_last = kind == ProbeType::Startup || (kind == ProbeType::Liveness && !success);
+            if self.results.send(probe_result).await.is_err() || is_last {
                 return;
             }
         }

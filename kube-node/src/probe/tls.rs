@@ -1,4 +1,5 @@
-//! TLS to a container without checking its certificate: a probe asks whether something answers, not who it is.
+//! TLS for HTTPS probes, without certificate verification: a probe checks that the server responds, not its
+//! identity.
 
 use std::sync::Arc;
 

@@ -1,35 +1,36 @@
-//! Where an HTTP probe asks, and where a redirect leads.
+//! The URL of an HTTP probe, and the resolution of redirect locations.
 
 use std::fmt;
 
 use http::Uri;
 
-/// An address with everything spelled out.
+/// An absolute URL with an explicit scheme, host and port.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Url {
+pub(super) struct ProbeUrl {
     pub(super) tls: bool,
     pub(super) host: String,
     pub(super) port: u16,
-    /// With the query.
+    /// The path, including the query string.
     pub(super) path: String,
 }
 
-impl fmt::Display for Url {
+impl fmt::Display for ProbeUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}://{}:{}{}", self.scheme(), self.host, self.port, self.path)
     }
 }
 
-impl Url {
+impl ProbeUrl {
     fn scheme(&self) -> &'static str {
         if self.tls { "https" } else { "http" }
     }
 
-    pub(super) fn is_on(&self, other: &Self) -> bool {
+    pub(super) fn has_same_host(&self, other: &Self) -> bool {
         self.host.trim_matches(['[', ']']) == other.host.trim_matches(['[', ']'])
     }
 
-    /// What a header `Location` stands for (RFC 3986, section 5); none if it is no HTTP address.
+    /// Resolves a `Location` header against this URL (RFC 3986, section 5). Returns `None` if the result is
+    /// not an HTTP or HTTPS URL.
     pub(super) fn join(&self, location: &str) -> Option<Self> {
         let location = location.split('#').next().unwrap_or_default().replace(' ', "%20");
         if location.starts_with("//") {
@@ -38,14 +39,14 @@ impl Url {
         if is_absolute(&location) {
             return Self::parse(&location);
         }
-        let own = self.path.split('?').next().unwrap_or_default();
+        let base_path = self.path.split('?').next().unwrap_or_default();
         let path = match location.chars().next() {
             None => self.path.clone(),
             Some('/') => location,
-            Some('?') => format!("{own}{location}"),
-            Some(_) => format!("{}/{location}", own.rsplit_once('/').unwrap_or_default().0),
+            Some('?') => format!("{base_path}{location}"),
+            Some(_) => format!("{}/{location}", base_path.rsplit_once('/').unwrap_or_default().0),
         };
-        Some(Self { path: without_dots(&path), ..self.clone() })
+        Some(Self { path: remove_dot_segments(&path), ..self.clone() })
     }
 
     fn parse(text: &str) -> Option<Self> {
@@ -57,16 +58,16 @@ impl Url {
         };
         let port = uri.port_u16().unwrap_or(if tls { 443 } else { 80 });
         let query = uri.query().map(|query| format!("?{query}")).unwrap_or_default();
-        Some(Self { tls, host: uri.host()?.to_owned(), port, path: without_dots(uri.path()) + &query })
+        Some(Self { tls, host: uri.host()?.to_owned(), port, path: remove_dot_segments(uri.path()) + &query })
     }
 }
 
-/// Whether a reference begins with a scheme.
+/// Returns whether a URL reference starts with a scheme.
 pub(super) fn is_absolute(location: &str) -> bool {
     location.split(['/', '?']).next().is_some_and(|first| first.contains(':'))
 }
 
-fn without_dots(target: &str) -> String {
+fn remove_dot_segments(target: &str) -> String {
     let (path, query) = target.split_at(target.find('?').unwrap_or(target.len()));
     let mut kept = Vec::new();
     for segment in path.split('/').skip(1) {
@@ -85,8 +86,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn locations_are_resolved() {
-        let base = Url::parse("http://10.0.0.1:8080/a/b?c").unwrap();
+    fn redirect_location_resolves_against_base_url() {
+        let base = ProbeUrl::parse("http://10.0.0.1:8080/a/b?c").unwrap();
         for (location, expected) in [
             ("/x?y=http://z/../#f", "http://10.0.0.1:8080/x?y=http://z/../"),
             ("x", "http://10.0.0.1:8080/a/x"),

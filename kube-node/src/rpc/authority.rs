@@ -1,7 +1,8 @@
-//! Takes `:authority` out of the requests on a connection.
+//! Strips the `:authority` pseudo-header from the requests on an HTTP/2 connection.
 //!
-//! Go's gRPC clients send the socket's path there, plain or escaped. That is no authority by RFC 3986, and h2 resets such a stream before any service
-//! sees it. HPACK has state, so the header blocks are decoded here and passed on as literals; all other frames pass as they are.
+//! Go's gRPC clients send the socket path as the authority, plain or escaped. That is invalid under RFC 3986,
+//! so h2 resets the stream before any service sees it. HPACK is stateful, so header blocks are decoded here
+//! and forwarded as literals. All other frames are forwarded unchanged.
 
 use std::io::{self, ErrorKind};
 
@@ -9,16 +10,17 @@ use loona_hpack::Decoder;
 use loona_hpack::encoder::encode_integer;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-const PREFACE: usize = 24;
+const PREFACE_LEN: usize = 24;
 const HEADERS: u8 = 1;
 const CONTINUATION: u8 = 9;
 const END_STREAM: u8 = 0x01;
 const END_HEADERS: u8 = 0x04;
 const PADDED: u8 = 0x08;
 const PRIORITY: u8 = 0x20;
-/// HTTP/2's default limits, which the server does not raise: of a frame, and so here of a header block, and of HPACK's table.
-const LARGEST_FRAME: usize = 16_384;
-const LARGEST_TABLE: usize = 4096;
+/// HTTP/2's default limits, which the server does not raise: the frame size (which here also bounds a header
+/// block) and the HPACK table size.
+const MAX_FRAME_SIZE: usize = 16_384;
+const MAX_HEADER_TABLE_SIZE: usize = 4096;
 
 struct Frame {
     kind: u8,
@@ -27,13 +29,14 @@ struct Frame {
     payload: Vec<u8>,
 }
 
-/// Copies what a client sends until it ends or breaks the protocol.
+/// Forwards a client's frames, without `:authority`, until the client closes the connection or violates the
+/// protocol.
 pub(super) async fn strip(
     mut from: impl AsyncRead + Unpin,
     mut to: impl AsyncWrite + Unpin,
 ) -> io::Result<()> {
-    let (mut preface, mut decoder) = ([0; PREFACE], Decoder::new());
-    decoder.set_max_allowed_table_size(LARGEST_TABLE);
+    let (mut preface, mut decoder) = ([0; PREFACE_LEN], Decoder::new());
+    decoder.set_max_allowed_table_size(MAX_HEADER_TABLE_SIZE);
     from.read_exact(&mut preface).await?;
     to.write_all(&preface).await?;
     loop {
@@ -52,7 +55,7 @@ impl Frame {
         let mut head = [0; 9];
         from.read_exact(&mut head).await?;
         let [a, b, c, kind, flags, stream @ ..] = head;
-        let mut payload = vec![0; bounded(u32::from_be_bytes([0, a, b, c]) as usize)?];
+        let mut payload = vec![0; check_frame_size(u32::from_be_bytes([0, a, b, c]) as usize)?];
         from.read_exact(&mut payload).await?;
         Ok(Self { kind, flags, stream, payload })
     }
@@ -63,11 +66,11 @@ impl Frame {
     }
 }
 
-fn bounded(length: usize) -> io::Result<usize> {
-    if length <= LARGEST_FRAME { Ok(length) } else { Err(ErrorKind::InvalidData.into()) }
+fn check_frame_size(length: usize) -> io::Result<usize> {
+    if length <= MAX_FRAME_SIZE { Ok(length) } else { Err(ErrorKind::InvalidData.into()) }
 }
 
-/// The block that a HEADERS frame begins, without padding and priority.
+/// Reads the whole header block that starts in a HEADERS frame, without its padding and priority fields.
 async fn header_block(first: &Frame, from: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
     let has = |flag| usize::from(first.flags & flag != 0);
     let padding = has(PADDED) * usize::from(first.payload.first().copied().unwrap_or_default());
@@ -80,7 +83,7 @@ async fn header_block(first: &Frame, from: &mut (impl AsyncRead + Unpin)) -> io:
             return Err(ErrorKind::InvalidData.into());
         }
         block.extend(next.payload);
-        bounded(block.len())?;
+        check_frame_size(block.len())?;
         flags = next.flags;
     }
     Ok(block)
@@ -90,7 +93,7 @@ fn without_authority(decoder: &mut Decoder<'_>, block: &[u8]) -> io::Result<Vec<
     const LITERAL_WITHOUT_INDEXING: u8 = 0;
     let mut plain = Vec::new();
     let decoded = decoder.decode_with_cb(block, |name, value| {
-        if *name != *b":authority" && plain.len() <= LARGEST_FRAME {
+        if *name != *b":authority" && plain.len() <= MAX_FRAME_SIZE {
             plain.push(LITERAL_WITHOUT_INDEXING);
             for text in [name, value] {
                 plain.extend(encode_integer(text.len(), 7).iter().chain(&*text));
@@ -98,7 +101,7 @@ fn without_authority(decoder: &mut Decoder<'_>, block: &[u8]) -> io::Result<Vec<
         }
     });
     decoded.map_err(|error| io::Error::new(ErrorKind::InvalidData, error.to_string()))?;
-    bounded(plain.len()).map(|_| plain)
+    check_frame_size(plain.len()).map(|_| plain)
 }
 
 #[cfg(test)]
@@ -106,17 +109,17 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn requests_lose_their_authority_and_nothing_else() {
+    async fn strip_removes_only_authority_header() {
         let headers: [(&[u8], &[u8]); 3] =
             [(b":path", b"/a/B"), (b":authority", b"/var/lib/kubelet/kubelet.sock"), (b"x-mine", b"1")];
         let mut encoder = loona_hpack::Encoder::new();
-        // The second block refers to the table that the first has filled.
+        // The second block refers to dynamic table entries that the first block added.
         let (first, second) = (encoder.encode(headers), encoder.encode(headers));
         let frame = |kind, flags, payload: &[u8]| {
             Frame { kind, flags, stream: [0, 0, 0, 1], payload: payload.into() }.bytes()
         };
         let sent = [
-            vec![b'P'; PREFACE],
+            vec![b'P'; PREFACE_LEN],
             frame(HEADERS, PADDED | PRIORITY, &[&[2, 0, 0, 0, 0, 9], &first[..4], &[0, 0]].concat()),
             frame(CONTINUATION, END_HEADERS, &first[4..]),
             frame(0, END_STREAM, b"data"),

@@ -1,10 +1,10 @@
-//! gRPC over sockets of this machine: with plugins, and with those who ask the kubelet.
+//! gRPC over Unix sockets, both to plugins and from local clients of the kubelet.
 //!
-//! `link` asks on a socket, `server` answers on one.
+//! `client` makes calls on a socket, and `server` serves them.
 
 mod authority;
-mod link;
+mod client;
 mod server;
 
-pub(crate) use link::{Link, Peer};
+pub(crate) use client::{PluginConnection, ReconnectingClient};
 pub(crate) use server::{listen, serve, unary};

@@ -1,4 +1,4 @@
-//! Servers on sockets.
+//! gRPC servers on Unix sockets.
 
 use std::{convert::Infallible, io::ErrorKind, path::Path, time::Duration};
 
@@ -10,40 +10,40 @@ use tonic_prost::ProstCodec;
 
 use crate::{Error, Result};
 
-/// How many connections a server has at a time; others wait.
-const CONNECTIONS: usize = 256;
-/// Bytes of a connection that wait for the server.
-const BUFFER: usize = 32 << 10;
+/// The maximum number of concurrent connections per server. Further clients wait.
+const MAX_CONNECTIONS: usize = 256;
+/// The number of received bytes buffered for each connection.
+const BUFFER_SIZE: usize = 32 << 10;
 
-/// Listens on a socket, in the place of what an earlier kubelet left there.
+/// Binds a Unix socket, replacing any stale socket file from an earlier kubelet.
 pub(crate) fn listen(socket: &Path) -> Result<UnixListener> {
-    let doing = || format!("listen on {}", socket.display());
+    let context = || format!("listen on {}", socket.display());
     match std::fs::remove_file(socket) {
-        Err(error) if error.kind() != ErrorKind::NotFound => return Err(Error::io(doing())(error)),
+        Err(error) if error.kind() != ErrorKind::NotFound => return Err(Error::io(context())(error)),
         _ => {}
     }
-    UnixListener::bind(socket).map_err(Error::io(doing()))
+    UnixListener::bind(socket).map_err(Error::io(context()))
 }
 
-/// Answers all who connect. Does not return.
+/// Accepts connections and passes their requests to `handler`. Never returns.
 pub(crate) async fn serve<F>(
     listener: UnixListener,
-    answer: impl Fn(http::Request<Incoming>) -> F + Clone + Send + 'static,
+    handler: impl Fn(http::Request<Incoming>) -> F + Clone + Send + 'static,
 ) where
     F: Future<Output = http::Response<Body>> + Send + 'static,
 {
     let mut connections = JoinSet::new();
     loop {
         tokio::select! {
-            accepted = listener.accept(), if connections.len() < CONNECTIONS => match accepted {
+            accepted = listener.accept(), if connections.len() < MAX_CONNECTIONS => match accepted {
                 Ok((stream, _)) => {
-                    let answer = answer.clone();
+                    let handler = handler.clone();
                     let service = service_fn(move |request| {
-                        let answer = answer(request);
-                        async move { Ok::<_, Infallible>(answer.await) }
+                        let handler = handler(request);
+                        async move { Ok::<_, Infallible>(handler.await) }
                     });
                     connections.spawn(async move {
-                        let ((from, to), (stripped, passed)) = (stream.into_split(), tokio::io::simplex(BUFFER));
+                        let ((from, to), (stripped, passed)) = (stream.into_split(), tokio::io::simplex(BUFFER_SIZE));
                         let io = TokioIo::new(tokio::io::join(stripped, to));
                         let connection = http2::Builder::new(TokioExecutor::new()).serve_connection(io, service);
                         tokio::select! {
@@ -62,19 +62,19 @@ pub(crate) async fn serve<F>(
     }
 }
 
-/// Answers one question.
+/// Handles one unary gRPC request.
 pub(crate) async fn unary<Q, A, F>(
     request: http::Request<Incoming>,
-    mut answer: impl FnMut(Q) -> F + Send,
+    mut handler: impl FnMut(Q) -> F + Send,
 ) -> http::Response<Body>
 where
     Q: prost::Message + Default + Send + 'static,
     A: prost::Message + Send + 'static,
     F: Future<Output = Result<A, Status>> + Send,
 {
-    let service = tower::service_fn(move |question: Request<Q>| {
-        let answer = answer(question.into_inner());
-        async move { answer.await.map(Response::new) }
+    let service = tower::service_fn(move |grpc_request: Request<Q>| {
+        let handler = handler(grpc_request.into_inner());
+        async move { handler.await.map(Response::new) }
     });
     tonic::server::Grpc::new(ProstCodec::<A, Q>::default()).unary(service, request).await
 }

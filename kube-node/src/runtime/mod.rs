@@ -1,4 +1,4 @@
-//! Implementations of the [`Runtime`](crate::seam::Runtime) seam.
+//! Implementations of the [`Runtime`](crate::seam::Runtime) trait.
 
 pub mod fake;
 

@@ -7,61 +7,66 @@ use futures::FutureExt;
 use k8s_openapi::api::core::v1::Pod;
 use tokio::sync::mpsc;
 
-use super::channel::{STDOUT, output};
-use super::route::Place;
+use super::channel::{STDOUT, channel_message};
+use super::route::ContainerPath;
 use crate::log::{self, Query};
 use crate::pod::spec::containers;
 use crate::seam::{ContainerState, ContainerStatus, ExecRequest, ExecSession, Runtime};
 use crate::{Error, Result};
 
-/// The log of a container that reads its input once, as `kubectl run -i` makes them. Whoever attaches has just started it and wants what it
-/// prints, but may come when that is over.
-pub(super) fn log_of_once(pod: &Pod, at: &Place, container: &ContainerStatus) -> Option<PathBuf> {
+/// Returns the log path of a container with `stdinOnce`, as created by `kubectl run -i`. The attaching client
+/// has just started the container and wants all its output, but may attach after it was printed.
+pub(super) fn stdin_once_log_path(
+    pod: &Pod,
+    target: &ContainerPath,
+    container: &ContainerStatus,
+) -> Option<PathBuf> {
     let containers = containers(pod);
-    let spec = containers.iter().find(|container| container.name() == at.container).map(|found| &found.spec);
+    let spec =
+        containers.iter().find(|container| container.name() == target.container).map(|found| &found.spec);
     spec.filter(|spec| spec.stdin_once == Some(true)).map(|_| container.log_path.clone())
 }
 
-/// Joins the container's streams. The session ends well however the container does: its exit code is in the pod's status, and clients take
-/// any other end for a session that could not be had, and print the log instead. With `may_be_over` a container that has ended is
-/// joined too, and says nothing.
-pub(super) async fn join(
+/// Attaches to the container's streams. The session succeeds whatever the exit code, which is in the pod
+/// status: clients treat any other outcome as a failed attach and print the log instead. With `allow_exited`,
+/// attaching to an exited container yields an empty session.
+pub(super) async fn open_session(
     runtime: &dyn Runtime,
     container: &ContainerStatus,
     request: ExecRequest,
-    may_be_over: bool,
+    allow_exited: bool,
 ) -> Result<ExecSession> {
     let exit = std::future::ready(Ok(0)).boxed();
-    let over = ExecSession { stdin: None, stdout: None, stderr: None, resize: None, exit };
-    if may_be_over && container.state == ContainerState::Exited {
-        return Ok(over);
+    let empty_session = ExecSession { stdin: None, stdout: None, stderr: None, resize: None, exit };
+    if allow_exited && container.state == ContainerState::Exited {
+        return Ok(empty_session);
     }
     match runtime.attach(&container.id, request).await {
-        Ok(session) => Ok(ends_well(session)),
-        // It has ended since it was looked at.
-        Err(Error::NotFound { .. } | Error::Conflict(_)) if may_be_over => Ok(over),
+        Ok(session) => Ok(ignore_exit_code(session)),
+        // The container exited after its status was read.
+        Err(Error::NotFound { .. } | Error::Conflict(_)) if allow_exited => Ok(empty_session),
         Err(error) => Err(error),
     }
 }
 
-/// An attached session without the container's exit code.
-pub(super) fn ends_well(session: ExecSession) -> ExecSession {
+/// Makes an attach session report success instead of the container's exit code.
+pub(super) fn ignore_exit_code(session: ExecSession) -> ExecSession {
     let exit = session.exit.map(|ended| ended.map(|_code| 0));
     ExecSession { exit: exit.boxed(), ..session }
 }
 
-/// Sends what a container has printed before anybody could see it.
-pub(super) async fn tell(log: &Path, to: &mpsc::Sender<Bytes>) {
+/// Sends the output that a container printed before the client attached.
+pub(super) async fn replay_log(log: &Path, to: &mpsc::Sender<Bytes>) {
     let (lines, mut read) = mpsc::channel::<Bytes>(1);
-    let pass_on = async {
+    let forward = async {
         while let Some(lines) = read.recv().await {
-            // A client that has gone is noticed elsewhere.
-            let _gone = to.send(output(STDOUT, &lines)).await;
+            // A client disconnect is detected elsewhere.
+            let _gone = to.send(channel_message(STDOUT, &lines)).await;
         }
     };
     let query = Query::default();
     let (sent, ()) =
-        futures::future::join(log::send(log, &query, std::future::ready(()), lines), pass_on).await;
+        futures::future::join(log::send(log, &query, std::future::ready(()), lines), forward).await;
     if let Err(error) = sent {
         tracing::debug!(%error, "failed to send a container log to an attached client");
     }

@@ -1,5 +1,5 @@
-//! Kubernetes' channel subprotocols: each message begins with the number of a channel. Those that say `base64` speak in text, with a digit
-//! for the number, for clients that have no bytes.
+//! The `channel.k8s.io` subprotocols, in which each message starts with a channel number. The `base64`
+//! variants use text messages with the channel as an ASCII digit, for clients without binary support.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -8,7 +8,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio_tungstenite::tungstenite::Message;
 
-use super::upgrade::{Spoken, Transport};
+use super::upgrade::{Subprotocol, Transport};
 use crate::Error;
 use crate::seam::TerminalSize;
 
@@ -19,29 +19,30 @@ pub(super) const STATUS: u8 = 3;
 pub(super) const RESIZE: u8 = 4;
 const CLOSE: u8 = 255;
 
-/// The subprotocol a session speaks.
+/// The channel subprotocol of an exec or attach session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Protocol {
+pub(super) struct ChannelProtocol {
     name: &'static str,
-    /// Before 4 a command's failure is told in plain words, its success not at all; from 5 on channel 255 closes the channel named in its
-    /// message, without which a command never sees the end of its input.
+    /// The protocol version. Before v4, a failure is reported as plain text and success is not reported. From
+    /// v5, a message on channel 255 closes the channel it names, without which a command never sees EOF on
+    /// stdin.
     version: u8,
     is_text: bool,
 }
 
-impl Protocol {
+impl ChannelProtocol {
     const ALL: [Self; 6] = [
         Self::new("v5.channel.k8s.io", 5, false),
         Self::new("v4.channel.k8s.io", 4, false),
         Self::new("v4.base64.channel.k8s.io", 4, true),
         Self::new("channel.k8s.io", 1, false),
         Self::new("base64.channel.k8s.io", 1, true),
-        // Who names none.
+        // For clients that request no subprotocol.
         Self::new("", 1, false),
     ];
 
-    /// What sessions are carried over: all of them over a WebSocket, and one over SPDY.
-    pub(super) const SPOKEN: [Spoken; 7] = {
+    /// The supported subprotocols: all of them over WebSocket, and `v4.channel.k8s.io` over SPDY.
+    pub(super) const SUPPORTED: [Subprotocol; 7] = {
         let mut spoken = [(Transport::Spdy, "v4.channel.k8s.io"); 7];
         let mut at = 0;
         while at < Self::ALL.len() {
@@ -55,12 +56,12 @@ impl Protocol {
         Self { name, version, is_text }
     }
 
-    pub(super) fn named(name: &str) -> Option<Self> {
+    pub(super) fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|protocol| protocol.name == name)
     }
 
-    /// A message for the client, of a channel's number and what is said on it.
-    pub(super) fn message(self, message: Bytes) -> Message {
+    /// Encodes a channel number and its payload as a WebSocket message for the client.
+    pub(super) fn encode(self, message: Bytes) -> Message {
         match message.split_first() {
             Some((channel, data)) if self.is_text => {
                 Message::text(format!("{channel}{}", BASE64_STANDARD.encode(data)))
@@ -69,8 +70,9 @@ impl Protocol {
         }
     }
 
-    /// What a client sent, as the number of a channel and bytes; nothing if it is not of that form.
-    fn bytes(self, message: Bytes) -> Bytes {
+    /// Decodes a client message into a channel number followed by the payload. Returns empty bytes if the
+    /// message is malformed.
+    fn decode(self, message: Bytes) -> Bytes {
         let plain = || {
             let (channel, data) = message.split_first()?;
             let mut plain = vec![channel.checked_sub(b'0')?];
@@ -81,32 +83,32 @@ impl Protocol {
     }
 }
 
-/// What a client says.
+/// A message from an exec or attach client.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Input {
+pub(super) enum ClientMessage {
     Stdin(Bytes),
-    EndOfStdin,
+    StdinEof,
     Resize(TerminalSize),
-    /// Nothing this side acts on.
+    /// A message that the server ignores.
     Ignored,
 }
 
-impl Input {
-    pub(super) fn parse(protocol: Protocol, message: Bytes) -> Self {
-        let mut message = protocol.bytes(message);
+impl ClientMessage {
+    pub(super) fn parse(protocol: ChannelProtocol, message: Bytes) -> Self {
+        let mut message = protocol.decode(message);
         if message.is_empty() {
             return Self::Ignored;
         }
         match message.split_to(1).first() {
             Some(&STDIN) => Self::Stdin(message),
-            Some(&RESIZE) => size(&message).map_or(Self::Ignored, Self::Resize),
-            Some(&CLOSE) if protocol.version >= 5 && message.first() == Some(&STDIN) => Self::EndOfStdin,
+            Some(&RESIZE) => parse_terminal_size(&message).map_or(Self::Ignored, Self::Resize),
+            Some(&CLOSE) if protocol.version >= 5 && message.first() == Some(&STDIN) => Self::StdinEof,
             _ => Self::Ignored,
         }
     }
 }
 
-pub(super) fn size(json: &[u8]) -> Option<TerminalSize> {
+pub(super) fn parse_terminal_size(json: &[u8]) -> Option<TerminalSize> {
     #[derive(Deserialize)]
     #[serde(rename_all = "PascalCase")]
     struct Size {
@@ -117,26 +119,26 @@ pub(super) fn size(json: &[u8]) -> Option<TerminalSize> {
     Some(TerminalSize { width: size.width, height: size.height })
 }
 
-/// A piece of output.
-pub(super) fn output(channel: u8, data: &[u8]) -> Bytes {
+/// Builds an output message: the channel number followed by `data`.
+pub(super) fn channel_message(channel: u8, data: &[u8]) -> Bytes {
     let mut message = BytesMut::with_capacity(data.len() + 1);
     message.put_u8(channel);
     message.put_slice(data);
     message.freeze()
 }
 
-/// How a session ended: the last message, if there is one.
-pub(super) fn status(protocol: Protocol, ended: &Result<i32, Error>) -> Option<Bytes> {
-    let status = verdict(ended);
+/// Builds the final status message of a session, if the protocol version sends one for this result.
+pub(super) fn status_message(protocol: ChannelProtocol, result: &Result<i32, Error>) -> Option<Bytes> {
+    let status = exit_status_json(result);
     let message = match status["message"].as_str() {
         _ if protocol.version >= 4 => status.to_string(),
         message => message?.to_owned(),
     };
-    Some(output(STATUS, message.as_bytes()))
+    Some(channel_message(STATUS, message.as_bytes()))
 }
 
-fn verdict(ended: &Result<i32, Error>) -> Value {
-    match ended {
+fn exit_status_json(result: &Result<i32, Error>) -> Value {
+    match result {
         Ok(0) => json!({"metadata": {}, "status": "Success"}),
         Ok(code) => json!({
             "metadata": {}, "status": "Failure", "reason": "NonZeroExitCode",
@@ -152,14 +154,15 @@ fn verdict(ended: &Result<i32, Error>) -> Value {
 mod tests {
     use super::*;
 
-    fn named(name: &str) -> Protocol {
-        Protocol::named(name).unwrap()
+    fn named(name: &str) -> ChannelProtocol {
+        ChannelProtocol::from_name(name).unwrap()
     }
 
     #[test]
-    fn messages_are_read_by_their_channel() {
-        let parse = |name, message: &'static [u8]| Input::parse(named(name), Bytes::from_static(message));
-        let input = || Input::Stdin(Bytes::from_static(b"input"));
+    fn channel_messages_parse_by_channel_number() {
+        let parse =
+            |name, message: &'static [u8]| ClientMessage::parse(named(name), Bytes::from_static(message));
+        let input = || ClientMessage::Stdin(Bytes::from_static(b"input"));
         for (name, message) in [
             ("v4.channel.k8s.io", &b"\0input"[..]),
             ("", b"\0input"),
@@ -168,21 +171,21 @@ mod tests {
         ] {
             assert_eq!(parse(name, message), input(), "{name}");
         }
-        assert_eq!(parse("v5.channel.k8s.io", b"\xff\0"), Input::EndOfStdin);
-        assert_eq!(parse("v4.channel.k8s.io", b"\xff\0"), Input::Ignored);
+        assert_eq!(parse("v5.channel.k8s.io", b"\xff\0"), ClientMessage::StdinEof);
+        assert_eq!(parse("v4.channel.k8s.io", b"\xff\0"), ClientMessage::Ignored);
         let size = TerminalSize { width: 80, height: 24 };
-        assert_eq!(parse("channel.k8s.io", b"\x04{\"Width\":80,\"Height\":24}"), Input::Resize(size));
-        for odd in [&b""[..], b"\x04{}", b"\x04x", b"\x09", b"\xff", b"\x01x"] {
-            assert_eq!(parse("v5.channel.k8s.io", odd), Input::Ignored, "{odd:?}");
-            assert_eq!(parse("base64.channel.k8s.io", odd), Input::Ignored, "{odd:?}");
+        assert_eq!(parse("channel.k8s.io", b"\x04{\"Width\":80,\"Height\":24}"), ClientMessage::Resize(size));
+        for malformed in [&b""[..], b"\x04{}", b"\x04x", b"\x09", b"\xff", b"\x01x"] {
+            assert_eq!(parse("v5.channel.k8s.io", malformed), ClientMessage::Ignored, "{malformed:?}");
+            assert_eq!(parse("base64.channel.k8s.io", malformed), ClientMessage::Ignored, "{malformed:?}");
         }
     }
 
     #[test]
-    fn an_end_is_told_as_the_subprotocol_tells_it() {
-        let text = |name, ended| {
-            let message = status(named(name), &ended)?;
-            Some(named(name).message(message).into_text().unwrap().to_string())
+    fn exit_status_is_encoded_per_subprotocol_version() {
+        let text = |name, result| {
+            let message = status_message(named(name), &result)?;
+            Some(named(name).encode(message).into_text().unwrap().to_string())
         };
         let failed = text("v4.channel.k8s.io", Ok(3)).unwrap();
         assert!(

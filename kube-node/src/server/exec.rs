@@ -1,8 +1,8 @@
-//! Exec and attach.
+//! Handlers for the exec and attach endpoints.
 
 mod process;
-mod socket;
-mod streams;
+mod spdy;
+mod websocket;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -15,67 +15,75 @@ use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 use k8s_openapi::api::core::v1::Pod;
 
-use super::channel::Protocol;
-use super::route::Place;
+use super::channel::ChannelProtocol;
+use super::route::ContainerPath;
 use super::upgrade::{self, Transport};
 use super::{Body, attach, find};
 use crate::seam::{ContainerState, ExecRequest, ExecSession, Runtime};
 use crate::{Error, Result};
-use process::Process;
+use process::SessionRelay;
 
-/// Answers with the upgrade. What cannot be run is told over the session, as a process's end is: of a refused upgrade clients show no reason.
-pub(super) async fn answer(
+/// Handles an exec or attach request with an upgrade response. A failure to start is reported over the
+/// session like a process exit, because clients do not show the reason for a refused upgrade.
+pub(super) async fn handle(
     runtime: &dyn Runtime,
-    at: &Place,
+    target: &ContainerPath,
     pod: Option<Arc<Pod>>,
     request: ExecRequest,
     parts: Parts,
 ) -> Result<Response<Body>> {
-    let container = find::newest(runtime, at).await?;
-    let attaches = request.command.is_empty();
-    let unseen = pod.filter(|_| attaches).and_then(|pod| attach::log_of_once(&pod, at, &container));
+    let container = find::newest(runtime, target).await?;
+    let is_attach = request.command.is_empty();
+    let replay_log =
+        pod.filter(|_| is_attach).and_then(|pod| attach::stdin_once_log_path(&pod, target, &container));
     if container.state != ContainerState::Running
-        && (unseen.is_none() || container.state != ContainerState::Exited)
+        && (replay_log.is_none() || container.state != ContainerState::Exited)
     {
-        return Err(Error::Conflict(format!("container {:?} is not running", at.container)));
+        return Err(Error::Conflict(format!("container {:?} is not running", target.container)));
     }
     let (session, response) = accept(parts, &request)?;
-    let opened = match attaches {
-        true => attach::join(runtime, &container, request, unseen.is_some()).await,
+    let opened = match is_attach {
+        true => attach::open_session(runtime, &container, request, replay_log.is_some()).await,
         false => runtime.exec(&container.id, request).await,
     };
-    session.start(opened, unseen);
+    session.start(opened, replay_log);
     Ok(response)
 }
 
-/// An upgrade that is agreed on, and waits for its process.
-pub(super) struct Accepted {
+/// A negotiated upgrade that is waiting for its exec or attach session.
+pub(super) struct PendingUpgrade {
     upgrade: OnUpgrade,
-    protocol: Protocol,
-    /// `None` over a WebSocket.
-    streams: Option<streams::Expected>,
+    protocol: ChannelProtocol,
+    /// The SPDY streams that the client must open. `None` over WebSocket.
+    streams: Option<spdy::ExpectedStreams>,
 }
 
-pub(super) fn accept(mut parts: Parts, request: &ExecRequest) -> Result<(Accepted, Response<Body>)> {
-    let ((transport, name), upgrade, response) = upgrade::accept(&mut parts, &Protocol::SPOKEN)?;
-    let protocol = Protocol::named(name).ok_or(Error::Unsupported("this subprotocol"))?;
-    let streams = (transport == Transport::Spdy).then(|| streams::expected(request));
-    Ok((Accepted { upgrade, protocol, streams }, response))
+pub(super) fn accept(mut parts: Parts, request: &ExecRequest) -> Result<(PendingUpgrade, Response<Body>)> {
+    let ((transport, name), upgrade, response) = upgrade::accept(&mut parts, &ChannelProtocol::SUPPORTED)?;
+    let protocol = ChannelProtocol::from_name(name).ok_or(Error::Unsupported("this subprotocol"))?;
+    let streams = (transport == Transport::Spdy).then(|| spdy::expected_streams(request));
+    Ok((PendingUpgrade { upgrade, protocol, streams }, response))
 }
 
-impl Accepted {
-    /// Serves the session in a task of its own.
-    pub(super) fn start(self, session: Result<ExecSession>, unseen: Option<PathBuf>) {
-        let process = Process { protocol: self.protocol, session: session.unwrap_or_else(failed), unseen };
+impl PendingUpgrade {
+    /// Spawns a task that serves the session.
+    pub(super) fn start(self, session: Result<ExecSession>, replay_log: Option<PathBuf>) {
+        let process = SessionRelay {
+            protocol: self.protocol,
+            session: session.unwrap_or_else(failed_session),
+            replay_log,
+        };
         tokio::spawn(serve(self.upgrade, self.streams, process));
     }
 }
 
-async fn serve(upgrade: OnUpgrade, streams: Option<streams::Expected>, process: Process) {
+async fn serve(upgrade: OnUpgrade, streams: Option<spdy::ExpectedStreams>, process: SessionRelay) {
     let served = match streams {
-        None => upgrade::socket(upgrade).await.map(|socket| socket::serve(socket, process).boxed()),
+        None => {
+            upgrade::into_websocket(upgrade).await.map(|socket| websocket::serve(socket, process).boxed())
+        }
         Some(expected) => upgrade.await.map(|connection| {
-            streams::serve(Session::server(TokioIo::new(connection)), expected, process).boxed()
+            spdy::serve(Session::server(TokioIo::new(connection)), expected, process).boxed()
         }),
     };
     match served {
@@ -84,8 +92,8 @@ async fn serve(upgrade: OnUpgrade, streams: Option<streams::Expected>, process: 
     }
 }
 
-/// A session that only says why there is none.
-fn failed(error: Error) -> ExecSession {
+/// Returns a session without streams that only reports `error`.
+fn failed_session(error: Error) -> ExecSession {
     let exit = std::future::ready(Err(error)).boxed();
     ExecSession { stdin: None, stdout: None, stderr: None, resize: None, exit }
 }

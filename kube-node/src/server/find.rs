@@ -1,25 +1,26 @@
-use super::route::Place;
+use super::route::ContainerPath;
 use crate::seam::{ContainerFilter, ContainerStatus, Runtime};
 use crate::{Error, Result};
 
-/// The labels that every kubelet puts on a pod's containers.
+/// The labels that every kubelet sets on a pod's containers.
 const LABELS: [&str; 3] =
     ["io.kubernetes.pod.namespace", "io.kubernetes.pod.name", "io.kubernetes.container.name"];
 
-/// The instances of a container, newest first: of pods of that name, the youngest one's.
-pub(super) async fn instances(runtime: &dyn Runtime, at: &Place) -> Result<Vec<ContainerStatus>> {
-    let names = [&at.namespace, &at.pod, &at.container];
+/// Returns a container's instances, newest first. If several pods had the same name, the youngest pod's
+/// instances come first.
+pub(super) async fn instances(runtime: &dyn Runtime, target: &ContainerPath) -> Result<Vec<ContainerStatus>> {
+    let names = [&target.namespace, &target.pod, &target.container];
     let labels = LABELS.iter().zip(names).map(|(label, name)| ((*label).to_owned(), name.clone())).collect();
     let mut found = runtime.containers(&ContainerFilter { labels, ..ContainerFilter::default() }).await?;
     found.sort_by_key(|container| std::cmp::Reverse((container.created_at, container.attempt)));
     Ok(found)
 }
 
-/// The newest instance.
-pub(super) async fn newest(runtime: &dyn Runtime, at: &Place) -> Result<ContainerStatus> {
-    instances(runtime, at).await?.into_iter().next().ok_or_else(|| missing(at))
+/// Returns a container's newest instance.
+pub(super) async fn newest(runtime: &dyn Runtime, target: &ContainerPath) -> Result<ContainerStatus> {
+    instances(runtime, target).await?.into_iter().next().ok_or_else(|| container_not_found(target))
 }
 
-pub(super) fn missing(at: &Place) -> Error {
-    Error::not_found("container", format!("{}/{}/{}", at.namespace, at.pod, at.container))
+pub(super) fn container_not_found(target: &ContainerPath) -> Error {
+    Error::not_found("container", format!("{}/{}/{}", target.namespace, target.pod, target.container))
 }

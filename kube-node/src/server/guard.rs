@@ -3,28 +3,33 @@
 use http::request::Parts;
 use http::{Response, StatusCode};
 
-use super::route::Access;
+use super::route::RequiredAccess;
 use super::{Body, KubeletServer, Peer, text};
 
 impl KubeletServer {
-    /// Whether a request has a token that the API server can be asked about.
-    pub(super) fn reviews(&self, request: &Parts) -> bool {
+    /// Returns whether the request has an `Authorization` header and webhook authentication is enabled.
+    pub(super) fn needs_token_review(&self, request: &Parts) -> bool {
         request.headers.contains_key(http::header::AUTHORIZATION)
-            && self.agent.as_ref().is_some_and(|agent| agent.reviewer.is_some())
+            && self.kubelet.as_ref().is_some_and(|kubelet| kubelet.reviewer.is_some())
     }
 
-    /// The refusal of a request that may not pass.
-    pub(super) async fn refusal(&self, request: &Parts, access: Access) -> Option<Response<Body>> {
+    /// Authenticates and authorizes a request. Returns the error response if it is denied.
+    pub(super) async fn check_access(
+        &self,
+        request: &Parts,
+        access: RequiredAccess,
+    ) -> Option<Response<Body>> {
         let peer = request.extensions.get::<Peer>();
         if peer.is_some_and(|peer| self.allowed.allows(peer)) {
             return None;
         }
         let unauthorized = || Some(text(StatusCode::UNAUTHORIZED, "Unauthorized"));
-        let forbidden = |whom: String| Some(text(StatusCode::FORBIDDEN, &format!("Forbidden (user={whom})")));
-        let Some(reviewer) = self.agent.as_ref().and_then(|agent| agent.reviewer.as_ref()) else {
+        let forbidden =
+            |subject: String| Some(text(StatusCode::FORBIDDEN, &format!("Forbidden (user={subject})")));
+        let Some(reviewer) = self.kubelet.as_ref().and_then(|kubelet| kubelet.reviewer.as_ref()) else {
             return peer.map_or_else(unauthorized, |peer| forbidden(peer.user.clone()));
         };
-        let failed = |what: String| Some(text(StatusCode::INTERNAL_SERVER_ERROR, &what));
+        let failed = |message: String| Some(text(StatusCode::INTERNAL_SERVER_ERROR, &message));
         let user = match reviewer.authenticate(request).await {
             Ok(Some(user)) => user,
             Ok(None) => return unauthorized(),
@@ -33,13 +38,14 @@ impl KubeletServer {
                 return unauthorized();
             }
         };
-        let (name, Access { verb, subresources }) = (user.username.as_deref().unwrap_or_default(), access);
-        let asked =
+        let (name, RequiredAccess { verb, subresources }) =
+            (user.username.as_deref().unwrap_or_default(), access);
+        let attributes =
             format!("{name}, verb={verb}, resource=nodes, subresource(s)=[{}]", subresources.join(" "));
         match reviewer.authorize(&user, access).await {
             Ok(true) => None,
-            Ok(false) => forbidden(asked),
-            Err(error) => failed(format!("Authorization error (user={asked}): {error}")),
+            Ok(false) => forbidden(attributes),
+            Err(error) => failed(format!("Authorization error (user={attributes}): {error}")),
         }
     }
 }

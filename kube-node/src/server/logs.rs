@@ -14,67 +14,69 @@ use k8s_openapi::api::core::v1::Pod;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-use super::route::Place;
-use super::{Body, choice, find};
+use super::route::ContainerPath;
+use super::{Body, find, log_instance};
 use crate::log::{self, Query};
 use crate::seam::{ContainerId, ContainerState, Runtime, RuntimeEvent, RuntimeEventKind};
 use crate::{Error, Result};
 
-/// Pieces of a log that wait for a slow client.
-const QUEUE: usize = 4;
+/// The number of log chunks buffered for a slow client.
+const QUEUE_CAPACITY: usize = 4;
 
-/// Answers with a log. `pod` is what the kubelet knows of the pod; `None` if it knows no pods at all.
-pub(super) async fn answer(
+/// Streams a container's log. `pod` is the result of looking up the pod in the kubelet, or `None` if the
+/// server has no pod table.
+pub(super) async fn handle(
     runtime: &dyn Runtime,
-    at: &Place,
+    target: &ContainerPath,
     pod: Option<Option<Arc<Pod>>>,
     parameters: &[(String, String)],
     now: Timestamp,
 ) -> Result<Response<Body>> {
     let query = Query::from_parameters(parameters, now)?;
-    // Subscribed before the container is looked at, so that its end is not missed in between.
+    // Subscribe before reading the container's state, so that an exit in between is not missed.
     let events = runtime.events();
-    let instances = find::instances(runtime, at).await?;
+    let instances = find::instances(runtime, target).await?;
     let container = match pod {
         Some(pod) => {
-            let pod = pod.ok_or_else(|| Error::not_found("pod", &at.pod))?;
-            choice::of_pod(instances, at, &pod, query.previous)?
+            let pod = pod.ok_or_else(|| Error::not_found("pod", &target.pod))?;
+            log_instance::select_by_pod_status(instances, target, &pod, query.previous)?
         }
-        None => choice::newest(instances, at, query.previous)?,
+        None => log_instance::select_by_runtime_state(instances, target, query.previous)?,
     };
-    let ended = end_of(events, container.id.clone(), container.state != ContainerState::Running);
-    let (to, lines) = mpsc::channel::<Bytes>(QUEUE);
+    let exited = wait_for_exit(events, container.id.clone(), container.state != ContainerState::Running);
+    let (sender, lines) = mpsc::channel::<Bytes>(QUEUE_CAPACITY);
     let path: PathBuf = container.log_path;
     if path.as_os_str().is_empty() {
-        tokio::spawn(log::send_lines(runtime.logs(&container.id).await?, query, ended, to));
+        tokio::spawn(log::send_lines(runtime.logs(&container.id).await?, query, exited, sender));
     } else {
         tokio::fs::metadata(&path).await.map_err(|_| Error::not_found("log", path.display().to_string()))?;
         tokio::spawn(async move {
-            if let Err(error) = log::send(&path, &query, ended, to).await {
+            if let Err(error) = log::send(&path, &query, exited, sender).await {
                 tracing::debug!(%error, "failed to send a container log");
             }
         });
     }
     let body =
-        StreamBody::new(ReceiverStream::new(lines).map(|piece| Ok::<_, Infallible>(Frame::data(piece))));
+        StreamBody::new(ReceiverStream::new(lines).map(|chunk| Ok::<_, Infallible>(Frame::data(chunk))));
     let mut response = Response::new(body.boxed_unsync());
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
     Ok(response)
 }
 
-/// Resolves when the container has ended.
-async fn end_of(mut events: BoxStream<'static, RuntimeEvent>, id: ContainerId, has_ended: bool) {
-    if has_ended {
+/// Waits until the container has exited or been removed.
+async fn wait_for_exit(mut events: BoxStream<'static, RuntimeEvent>, id: ContainerId, has_exited: bool) {
+    if has_exited {
         return;
     }
     while let Some(event) = events.next().await {
         match event.kind {
-            RuntimeEventKind::ContainerExited(ended) | RuntimeEventKind::ContainerRemoved(ended)
-                if ended == id =>
+            RuntimeEventKind::ContainerExited(exited) | RuntimeEventKind::ContainerRemoved(exited)
+                if exited == id =>
             {
                 return;
             }
-            // Its end may be among what was lost. Ending early lets the client ask again; never ending would not.
+            // The exit may be among the missed events. Ending early lets the client retry, whereas waiting
+            // could hang forever.
             RuntimeEventKind::Lagged => return,
             _ => {}
         }

@@ -1,23 +1,25 @@
-//! The kubelet's HTTP interface, which the API server uses for logs, exec and port forwarding: a tower service over a [`Runtime`].
+//! The kubelet's HTTP API, which the API server uses for logs, exec and port forwarding. It is a tower
+//! service on top of a [`Runtime`].
 //!
-//! | path | what it does |
+//! | path | description |
 //! |---|---|
-//! | `/healthz` | says `ok`; needs no credentials, but a bearer token is checked for `healthz` or `proxy` |
-//! | `/containerLogs/NAMESPACE/POD/CONTAINER` | streams a log ([`crate::log::Query`]) |
+//! | `/healthz` | returns `ok`; needs no credentials, but a bearer token, if sent, must be authorized for `healthz` or `proxy` |
+//! | `/containerLogs/NAMESPACE/POD/CONTAINER` | streams a container's log ([`crate::log::Query`]) |
 //! | `/exec/NAMESPACE/POD/CONTAINER` | runs a command, over SPDY or a WebSocket |
-//! | `/attach/NAMESPACE/POD/CONTAINER` | joins the main process's streams, over SPDY or a WebSocket |
-//! | `/portForward/NAMESPACE/POD` | connects to ports of the pod's loopback, over SPDY or a WebSocket |
-//! | `/stats/summary` | what the node, its pods, their containers and volumes use; with `only_cpu_and_memory=true` no more than that |
-//! | `/metrics/resource` | CPU and memory of the same as metrics, which autoscaling goes by |
-//! | `/metrics/cadvisor`, `/metrics`, `/metrics/probes` | more of containers, of the kubelet and of probes, for monitoring |
-//! | `/pods`, `/runningpods`, `/configz` | the node's pods and the runtime's as a `PodList`, and its settings as a `KubeletConfiguration` |
-//! | `/logs/` | the files of [`Config::system_log_dir`]; links that lead out of it are not followed |
+//! | `/attach/NAMESPACE/POD/CONTAINER` | attaches to the main process's streams, over SPDY or a WebSocket |
+//! | `/portForward/NAMESPACE/POD` | forwards ports on the pod's loopback interface, over SPDY or a WebSocket |
+//! | `/stats/summary` | resource usage of the node, pods, containers and volumes; only CPU and memory with `only_cpu_and_memory=true` |
+//! | `/metrics/resource` | CPU and memory usage of the node, pods and containers as Prometheus metrics, used for autoscaling |
+//! | `/metrics/cadvisor`, `/metrics`, `/metrics/probes` | container, kubelet and probe metrics for monitoring |
+//! | `/pods`, `/runningpods`, `/configz` | the kubelet's and the runtime's pods as a `PodList`, and the configuration as a `KubeletConfiguration` |
+//! | `/logs/` | the files in [`Config::system_log_dir`]; symlinks that lead outside it are not followed |
 //!
 //! # Authentication and authorization
-//! The caller terminates TLS and puts a [`Peer`] among a request's extensions for a client whose certificate it has verified. Those that are
-//! [`Allowed`] may do everything. With [`Config::webhook_auth`] the API server decides about the others, and about bearer tokens: a TokenReview, kept
-//! for 2 min, and a SubjectAccessReview, kept for 5 min (refusals for 30 s). Everybody else gets 401 or 403. There is no anonymous access and no
-//! unencrypted read-only port.
+//! The caller terminates TLS and inserts a [`Peer`] request extension for each client whose certificate it
+//! has verified. [`Allowed`] users and groups have full access. With [`Config::webhook_auth`], other clients
+//! and bearer tokens are checked by the API server with a TokenReview (cached for 2 min) and a
+//! SubjectAccessReview (cached for 5 min); denials are cached for 30 s. All remaining requests get 401
+//! or 403. There is no anonymous access and no unencrypted read-only port.
 //!
 //! | path | verb | subresource of `nodes` |
 //! |---|---|---|
@@ -27,30 +29,36 @@
 //! | `/exec/…`, `/attach/…`, `/portForward/…` | `create`, also for a WebSocket's GET | `proxy` |
 //!
 //! # Metrics
-//! CPU time and memory are those of the moment; `usageNanoCores` is a mean of 10 s or more. Files of volumes and logs are counted once a minute
-//! at most. Page faults, network and memory with all page cache are told of pods whose cgroups are on this machine; any other
-//! pod uses what its containers do.
+//! CPU time and memory are sampled on request, and `usageNanoCores` is averaged over at least 10 s. Disk
+//! usage of volumes and logs is measured at most once a minute. Page faults, network counters and memory
+//! usage including page cache are reported only for pods whose cgroups are on this machine. The usage of any
+//! other pod is the sum of its containers.
 //!
 //! # Upgrades
-//! Whoever passes a request on, as the API server does, must be able to tell whether the connection behind it still speaks HTTP, or
-//! somebody's next request would be taken for another's. So an upgrade happens only when all of this holds:
-//! - the client may use the interface, and what it wants exists: permissions and names come first;
-//! - `Connection` names `upgrade`, and `Upgrade` one protocol: `websocket`, by GET, of version 13 and with a key, or `SPDY/3.1`;
+//! A proxy such as the API server must be able to tell whether its backend connection still speaks HTTP, or
+//! one client's next request could be mistaken for another's. A connection is therefore upgraded only if all
+//! of these hold:
+//! - the client is authorized and the target pod or container exists, which is checked first;
+//! - `Connection` contains `upgrade`, and `Upgrade` names exactly one protocol: `websocket` (with GET,
+//!   version 13 and a key) or `SPDY/3.1`;
 //! - the request has no body;
-//! - the client offers a subprotocol that is spoken at that path: one of Kubernetes' channels over a WebSocket, or `v4.channel.k8s.io` over SPDY, for commands;
-//!   `portforward.k8s.io` over SPDY, or `v4.channel.k8s.io` over a WebSocket with `port` parameters, for ports. The first one offered wins.
+//! - the client offers a subprotocol that the endpoint supports. For exec and attach, that is any Kubernetes
+//!   channel protocol over a WebSocket, or `v4.channel.k8s.io` over SPDY. For port forwarding, it is
+//!   `portforward.k8s.io` over SPDY, or `v4.channel.k8s.io` over a WebSocket with `port` parameters. The
+//!   first supported offer wins.
 //!
-//! Any other answer to a request that asked for an upgrade closes the connection: what follows on it is never looked at.
+//! Any other response to an upgrade request closes the connection, so data that follows the request is never
+//! parsed.
 
-mod about;
 mod attach;
 mod auth;
 mod channel;
-mod choice;
 mod exec;
 mod find;
 mod forward;
 mod guard;
+mod introspection;
+mod log_instance;
 mod logs;
 mod route;
 mod stats;
@@ -76,30 +84,30 @@ use crate::agent::PodTable;
 use crate::config::Config;
 use crate::metrics::Metrics;
 use crate::seam::Runtime;
-use crate::stats::Collector;
-use crate::volumes::{LocalVolumes, Plugins};
+use crate::stats::StatsCollector;
+use crate::volumes::{LocalVolumes, StoragePlugins};
 use crate::{Clock, Error};
 use route::Route;
-pub(crate) use streaming::{Prepared, StreamingServer};
+pub(crate) use streaming::{PreparedSession, StreamingServer};
 
-/// The body of an answer.
+/// The body of a kubelet API response.
 pub type Body = UnsyncBoxBody<Bytes, Infallible>;
 
-/// Who a client is, by its verified certificate: a request extension.
+/// A request extension with the identity from a client's verified certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Peer {
-    /// The user: the certificate's common name.
+    /// The user name, from the certificate's common name.
     pub user: String,
-    /// The groups: the certificate's organizations.
+    /// The groups, from the certificate's organizations.
     pub groups: Vec<String>,
 }
 
-/// Who may use the interface.
+/// The users and groups that have full access to the kubelet API.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Allowed {
-    /// Users. Default: `kube-apiserver-kubelet-client`.
+    /// The allowed users. Default: `kube-apiserver-kubelet-client`.
     pub users: Vec<String>,
-    /// Groups. Default: `system:masters`.
+    /// The allowed groups. Default: `system:masters`.
     pub groups: Vec<String>,
 }
 
@@ -115,22 +123,22 @@ impl Allowed {
     }
 }
 
-/// The kubelet's HTTP interface. Clones share everything.
+/// The kubelet's HTTP API as a tower service. Clones share their state.
 #[derive(Clone)]
 pub struct KubeletServer {
     runtime: Arc<dyn Runtime>,
     clock: Clock,
     allowed: Arc<Allowed>,
-    agent: Option<Arc<OfAgent>>,
-    stats: Arc<Collector>,
+    kubelet: Option<Arc<KubeletState>>,
+    stats: Arc<StatsCollector>,
 }
 
-/// What only the server of a kubelet has.
-struct OfAgent {
+/// The state that the server has only when it belongs to a running kubelet.
+struct KubeletState {
     pods: PodTable,
     config: Arc<Config>,
     metrics: Metrics,
-    reviewer: Option<auth::Reviewer>,
+    reviewer: Option<auth::DelegatingAuth>,
     local: Option<LocalVolumes>,
 }
 
@@ -141,79 +149,95 @@ impl std::fmt::Debug for KubeletServer {
 }
 
 impl KubeletServer {
-    /// An interface to the containers of `runtime` for those who are `allowed`. It knows nothing of containers that have not been made;
-    /// that of [`Agent::server`](crate::Agent::server) says why they wait.
+    /// Creates a server for the containers of `runtime`, accessible to the `allowed` clients. It has no
+    /// information about containers that have not been created yet, whereas
+    /// [`Agent::server`](crate::Agent::server) reports why they are waiting.
     pub fn new(runtime: Arc<dyn Runtime>, clock: Clock, allowed: Allowed) -> Self {
-        let stats = Arc::new(Collector::new(Arc::clone(&runtime), clock, None));
-        Self { runtime, clock, allowed: Arc::new(allowed), agent: None, stats }
+        let stats = Arc::new(StatsCollector::new(Arc::clone(&runtime), clock, None));
+        Self { runtime, clock, allowed: Arc::new(allowed), kubelet: None, stats }
     }
 
-    /// Knows the kubelet's pods and settings too.
-    pub(crate) fn with_agent(
+    /// Gives the server access to the kubelet's pods, configuration and metrics.
+    pub(crate) fn with_kubelet(
         self,
         pods: PodTable,
         config: Arc<Config>,
         metrics: Metrics,
         client: &kube::Client,
-        (plugins, local): (Plugins, Option<LocalVolumes>),
+        (plugins, local): (StoragePlugins, Option<LocalVolumes>),
     ) -> Self {
         let measured = Some((Arc::clone(&config), pods.clone()));
-        let stats = Arc::new(Collector::new(Arc::clone(&self.runtime), self.clock, measured).asking(plugins));
+        let stats = Arc::new(
+            StatsCollector::new(Arc::clone(&self.runtime), self.clock, measured).with_plugins(plugins),
+        );
         let reviewer =
-            config.webhook_auth.then(|| auth::Reviewer::new(client.clone(), config.node_name.clone()));
-        Self { agent: Some(Arc::new(OfAgent { pods, config, metrics, reviewer, local })), stats, ..self }
+            config.webhook_auth.then(|| auth::DelegatingAuth::new(client.clone(), config.node_name.clone()));
+        Self {
+            kubelet: Some(Arc::new(KubeletState { pods, config, metrics, reviewer, local })),
+            stats,
+            ..self
+        }
     }
 
-    /// The code of an async function belongs to whoever polls it: boxed in a function without parameters it is compiled here, once.
-    fn answered(self, parts: Parts) -> BoxFuture<'static, Result<Response<Body>, Infallible>> {
+    /// Boxes the request future in a non-generic function, so that it is compiled once here instead of in
+    /// every crate that polls it.
+    fn handle_boxed(self, parts: Parts) -> BoxFuture<'static, Result<Response<Body>, Infallible>> {
         Box::pin(async move {
-            let asked = upgrade::is_asked(&parts.headers);
-            let mut response = self.answer(parts).await;
-            if asked && response.status() != StatusCode::SWITCHING_PROTOCOLS {
+            let wants_upgrade = upgrade::is_requested(&parts.headers);
+            let mut response = self.handle(parts).await;
+            if wants_upgrade && response.status() != StatusCode::SWITCHING_PROTOCOLS {
                 response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
             }
             Ok(response)
         })
     }
 
-    async fn answer(self, parts: Parts) -> Response<Body> {
+    async fn handle(self, parts: Parts) -> Response<Body> {
         let route = match Route::parse(&parts.method, &parts.uri) {
-            Ok(Route::Health) if !self.reviews(&parts) => return text(StatusCode::OK, "ok"),
+            Ok(Route::Health) if !self.needs_token_review(&parts) => return text(StatusCode::OK, "ok"),
             Ok(route) => route,
             Err(status) => return text(status, status.canonical_reason().unwrap_or_default()),
         };
-        if let Some(refusal) = self.refusal(&parts, route.access()).await {
-            return refusal;
+        if let Some(denial) = self.check_access(&parts, route.access()).await {
+            return denial;
         }
-        let (agent, not_found) = (self.agent.as_deref(), || Ok(text(StatusCode::NOT_FOUND, "Not Found")));
-        let answered = match route {
+        let (kubelet, not_found) = (self.kubelet.as_deref(), || Ok(text(StatusCode::NOT_FOUND, "Not Found")));
+        let result = match route {
             Route::Health => return text(StatusCode::OK, "ok"),
-            Route::Logs(at, parameters) => {
-                let pod = agent.map(|agent| agent.pods.find(&at.namespace, &at.pod));
-                logs::answer(&*self.runtime, &at, pod, &parameters, self.clock.now()).await
+            Route::Logs(target, parameters) => {
+                let pod = kubelet.map(|kubelet| kubelet.pods.find(&target.namespace, &target.pod));
+                logs::handle(&*self.runtime, &target, pod, &parameters, self.clock.now()).await
             }
-            Route::Exec(at, request) => {
-                let pod = agent.and_then(|agent| agent.pods.find(&at.namespace, &at.pod));
-                exec::answer(&*self.runtime, &at, pod, request, parts).await
+            Route::Exec(target, request) => {
+                let pod = kubelet.and_then(|kubelet| kubelet.pods.find(&target.namespace, &target.pod));
+                exec::handle(&*self.runtime, &target, pod, request, parts).await
             }
             Route::Stats(page) => {
-                let metrics = agent.map(|agent| agent.metrics.clone()).unwrap_or_default();
-                stats::answer(page, &self.stats, &*self.runtime, &metrics).await
+                let metrics = kubelet.map(|kubelet| kubelet.metrics.clone()).unwrap_or_default();
+                stats::handle(page, &self.stats, &*self.runtime, &metrics).await
             }
-            Route::Pods => agent.map_or_else(not_found, |agent| Ok(json(&about::pods(&agent.pods)))),
-            Route::RunningPods => about::running_pods(&*self.runtime).await.map(|pods| json(&pods)),
-            Route::Configz => agent.map_or_else(not_found, |agent| Ok(json(&about::configz(&agent.config)))),
-            Route::SystemLogs(path) => match agent.and_then(|agent| agent.config.system_log_dir.as_ref()) {
-                Some(folder) => system_logs::answer(folder, &path).await,
+            Route::Pods => {
+                kubelet.map_or_else(not_found, |kubelet| Ok(json(&introspection::pods(&kubelet.pods))))
+            }
+            Route::RunningPods => introspection::running_pods(&*self.runtime).await.map(|pods| json(&pods)),
+            Route::Configz => {
+                kubelet.map_or_else(not_found, |kubelet| Ok(json(&introspection::configz(&kubelet.config))))
+            }
+            Route::SystemLogs(path) => {
+                match kubelet.and_then(|kubelet| kubelet.config.system_log_dir.as_ref()) {
+                    Some(dir) => system_logs::handle(dir, &path).await,
+                    None => not_found(),
+                }
+            }
+            Route::Volume(name, create) => match kubelet.and_then(|kubelet| kubelet.local.as_ref()) {
+                Some(local) => volumes::handle(local, name, create).await,
                 None => not_found(),
             },
-            Route::Volume(name, create) => match agent.and_then(|agent| agent.local.as_ref()) {
-                Some(local) => volumes::answer(local, name, create).await,
-                None => not_found(),
-            },
-            Route::Forward(at, parameters) => forward::answer(self.runtime, &at, &parameters, parts).await,
+            Route::PortForward(target, parameters) => {
+                forward::handle(self.runtime, &target, &parameters, parts).await
+            }
         };
-        answered.unwrap_or_else(|error| text(status_of(&error), &error.to_string()))
+        result.unwrap_or_else(|error| text(error_status_code(&error), &error.to_string()))
     }
 }
 
@@ -227,11 +251,11 @@ impl<B: Send + 'static> Service<Request<B>> for KubeletServer {
     }
 
     fn call(&mut self, request: Request<B>) -> Self::Future {
-        self.clone().answered(request.into_parts().0)
+        self.clone().handle_boxed(request.into_parts().0)
     }
 }
 
-fn status_of(error: &Error) -> StatusCode {
+fn error_status_code(error: &Error) -> StatusCode {
     match error {
         Error::NotFound { .. } => StatusCode::NOT_FOUND,
         Error::Invalid(_) => StatusCode::BAD_REQUEST,

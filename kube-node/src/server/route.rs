@@ -1,56 +1,56 @@
 use http::{Method, StatusCode, Uri};
 
-use super::stats::Page;
+use super::stats::StatsEndpoint;
 use crate::seam::ExecRequest;
 
-/// Where a request goes.
+/// The kubelet API endpoint that a request addresses, with its parsed arguments.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Route {
     Health,
-    Logs(Place, Vec<(String, String)>),
-    /// An empty command attaches.
-    Exec(Place, ExecRequest),
-    Forward(PodPlace, Vec<(String, String)>),
-    Stats(Page),
+    Logs(ContainerPath, Vec<(String, String)>),
+    /// Exec, or attach if the command is empty.
+    Exec(ContainerPath, ExecRequest),
+    PortForward(PodPath, Vec<(String, String)>),
+    Stats(StatsEndpoint),
     Pods,
     RunningPods,
     Configz,
-    /// A path below the machine's log folder.
+    /// A path under the node's system log directory.
     SystemLogs(String),
-    /// A local volume to create, with these parameters, or else to delete.
+    /// Creates a local volume with the given parameters, or deletes it if there are none.
     Volume(String, Option<Vec<(String, String)>>),
 }
 
-/// What a client has to be allowed: this verb on one of these subresources of the Node.
+/// The permission that a request needs: `verb` on any one of these Node subresources.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Access {
+pub(super) struct RequiredAccess {
     pub(super) verb: &'static str,
     pub(super) subresources: &'static [&'static str],
 }
 
-/// A pod.
+/// The namespace and name of a pod, from the request path.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct PodPlace {
+pub(super) struct PodPath {
     pub(super) namespace: String,
     pub(super) pod: String,
 }
 
-/// A container of a pod.
+/// The namespace, pod and name of a container, from the request path.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct ContainerPath {
     pub(super) namespace: String,
     pub(super) pod: String,
     pub(super) container: String,
 }
 
 impl Route {
-    pub(super) fn access(&self) -> Access {
+    pub(super) fn access(&self) -> RequiredAccess {
         let (verb, subresources): (_, &[_]) = match self {
-            // Whoever may only read must not get a shell by asking for a WebSocket.
-            Self::Exec(..) | Self::Forward(..) => ("create", &["proxy"]),
+            // Require `create` even for a WebSocket GET, so that read-only access never grants a shell.
+            Self::Exec(..) | Self::PortForward(..) => ("create", &["proxy"]),
             Self::Logs(..) => ("get", &["proxy"]),
             Self::Health => ("get", &["healthz", "proxy"]),
-            Self::Stats(Page::Summary(_)) => ("get", &["stats"]),
+            Self::Stats(StatsEndpoint::Summary(_)) => ("get", &["stats"]),
             Self::Stats(_) => ("get", &["metrics"]),
             Self::Pods | Self::RunningPods => ("get", &["pods", "proxy"]),
             Self::Configz => ("get", &["configz", "proxy"]),
@@ -58,44 +58,45 @@ impl Route {
             Self::Volume(_, Some(_)) => ("update", &["proxy"]),
             Self::Volume(_, None) => ("delete", &["proxy"]),
         };
-        Access { verb, subresources }
+        RequiredAccess { verb, subresources }
     }
 
     pub(super) fn parse(method: &Method, uri: &Uri) -> Result<Self, StatusCode> {
         let parts: Vec<&str> = uri.path().trim_start_matches('/').split('/').collect();
-        let parameters = parameters(uri.query().unwrap_or_default());
+        let parameters = parse_query(uri.query().unwrap_or_default());
         match (parts.as_slice(), method) {
             (["healthz"], &Method::GET) => Ok(Self::Health),
             (["pods"] | ["pods", ""], &Method::GET) => Ok(Self::Pods),
             (["runningpods"] | ["runningpods", ""], &Method::GET) => Ok(Self::RunningPods),
             (["configz"], &Method::GET) => Ok(Self::Configz),
-            (["logs", path @ ..], &Method::GET) => decoded(&path.join("/").replace('+', "%2B"))
+            (["logs", path @ ..], &Method::GET) => percent_decode(&path.join("/").replace('+', "%2B"))
                 .map(Self::SystemLogs)
                 .ok_or(StatusCode::NOT_FOUND),
-            (["volumes", name @ ..], &Method::PUT | &Method::DELETE) => {
-                names(name).map(|[name]| Self::Volume(name, (method == Method::PUT).then_some(parameters)))
+            (["volumes", name @ ..], &Method::PUT | &Method::DELETE) => parse_names(name)
+                .map(|[name]| Self::Volume(name, (method == Method::PUT).then_some(parameters))),
+            (["containerLogs", target @ ..], &Method::GET) => {
+                Ok(Self::Logs(ContainerPath::parse(target)?, parameters))
             }
-            (["containerLogs", place @ ..], &Method::GET) => Ok(Self::Logs(Place::parse(place)?, parameters)),
-            (["exec", place @ ..], &Method::GET | &Method::POST) => {
-                let place = Place::parse(place)?;
-                let request = streams(&parameters);
+            (["exec", target @ ..], &Method::GET | &Method::POST) => {
+                let target = ContainerPath::parse(target)?;
+                let request = parse_exec_request(&parameters);
                 if request.command.is_empty() {
                     Err(StatusCode::BAD_REQUEST)
                 } else {
-                    Ok(Self::Exec(place, request))
+                    Ok(Self::Exec(target, request))
                 }
             }
-            (["attach", place @ ..], &Method::GET | &Method::POST) => {
-                let request = ExecRequest { command: Vec::new(), ..streams(&parameters) };
-                Ok(Self::Exec(Place::parse(place)?, request))
+            (["attach", target @ ..], &Method::GET | &Method::POST) => {
+                let request = ExecRequest { command: Vec::new(), ..parse_exec_request(&parameters) };
+                Ok(Self::Exec(ContainerPath::parse(target)?, request))
             }
-            (["portForward", place @ ..], &Method::GET | &Method::POST) => {
-                Ok(Self::Forward(PodPlace::parse(place)?, parameters))
+            (["portForward", target @ ..], &Method::GET | &Method::POST) => {
+                Ok(Self::PortForward(PodPath::parse(target)?, parameters))
             }
             (["healthz" | "containerLogs" | "exec" | "attach" | "portForward", ..], _) => {
                 Err(StatusCode::METHOD_NOT_ALLOWED)
             }
-            (path, method) => match Page::parse(path, &parameters) {
+            (path, method) => match StatsEndpoint::parse(path, &parameters) {
                 Some(page) if matches!(*method, Method::GET | Method::POST) => Ok(Self::Stats(page)),
                 Some(_) => Err(StatusCode::METHOD_NOT_ALLOWED),
                 None => Err(StatusCode::NOT_FOUND),
@@ -104,28 +105,30 @@ impl Route {
     }
 }
 
-/// Names are compared with labels, never made part of a path; what could not be a name is refused all the same.
-fn names<const N: usize>(parts: &[&str]) -> Result<[String; N], StatusCode> {
+/// Validates path segments as object names. They are only compared with labels and never used in a file path,
+/// but invalid names are rejected anyway.
+fn parse_names<const N: usize>(parts: &[&str]) -> Result<[String; N], StatusCode> {
     let allowed = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-' || b == b'.';
     let is_name = |part: &&str| !part.is_empty() && part.bytes().all(allowed);
     let parts = <[&str; N]>::try_from(parts).ok().filter(|parts| parts.iter().all(is_name));
     parts.map(|parts| parts.map(str::to_owned)).ok_or(StatusCode::NOT_FOUND)
 }
 
-impl Place {
+impl ContainerPath {
     fn parse(parts: &[&str]) -> Result<Self, StatusCode> {
-        names(parts).map(|[namespace, pod, container]| Self { namespace, pod, container })
+        parse_names(parts).map(|[namespace, pod, container]| Self { namespace, pod, container })
     }
 }
 
-impl PodPlace {
+impl PodPath {
     fn parse(parts: &[&str]) -> Result<Self, StatusCode> {
-        names(parts).map(|[namespace, pod]| Self { namespace, pod })
+        parse_names(parts).map(|[namespace, pod]| Self { namespace, pod })
     }
 }
 
-/// Both the kubelet's names of the streams (`input`) and the API server's (`stdin`) are understood.
-fn streams(parameters: &[(String, String)]) -> ExecRequest {
+/// Parses the exec query parameters. Accepts both the kubelet's stream names (`input`) and the API server's
+/// (`stdin`).
+fn parse_exec_request(parameters: &[(String, String)]) -> ExecRequest {
     let has = |names: [&str; 2]| {
         parameters
             .iter()
@@ -141,22 +144,22 @@ fn streams(parameters: &[(String, String)]) -> ExecRequest {
         tty,
         stdin: has(["input", "stdin"]),
         stdout: has(["output", "stdout"]),
-        // A terminal has one output.
+        // A TTY merges stderr into stdout.
         stderr: has(["error", "stderr"]) && !tty,
     }
 }
 
-fn parameters(query: &str) -> Vec<(String, String)> {
-    query.split('&').filter(|pair| !pair.is_empty()).filter_map(parameter).collect()
+fn parse_query(query: &str) -> Vec<(String, String)> {
+    query.split('&').filter(|pair| !pair.is_empty()).filter_map(parse_query_pair).collect()
 }
 
-fn parameter(pair: &str) -> Option<(String, String)> {
+fn parse_query_pair(pair: &str) -> Option<(String, String)> {
     let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-    Some((decoded(name)?, decoded(value)?))
+    Some((percent_decode(name)?, percent_decode(value)?))
 }
 
-/// Undoes percent-encoding; `None` if the result is not text.
-fn decoded(text: &str) -> Option<String> {
+/// Percent-decodes `text`. Returns `None` if the encoding is malformed or the result is not UTF-8.
+fn percent_decode(text: &str) -> Option<String> {
     let (mut bytes, mut rest) = (Vec::with_capacity(text.len()), text.as_bytes());
     while let Some((&first, after)) = rest.split_first() {
         rest = after;
@@ -182,10 +185,10 @@ mod tests {
     }
 
     #[test]
-    fn commands_and_streams_are_read() {
+    fn exec_route_parses_command_and_streams() {
         let uri = "/exec/default/web/app?command=sh&command=-c&command=echo+a%20%26%26%20b&input=1&output=1&error=1&tty=1";
-        let Ok(Route::Exec(place, request)) = parse("POST", uri) else { panic!("not an exec") };
-        assert_eq!((place.pod.as_str(), place.container.as_str()), ("web", "app"));
+        let Ok(Route::Exec(target, request)) = parse("POST", uri) else { panic!("not an exec") };
+        assert_eq!((target.pod.as_str(), target.container.as_str()), ("web", "app"));
         assert_eq!(request.command, ["sh", "-c", "echo a && b"]);
         assert!(request.tty && request.stdin && request.stdout && !request.stderr);
         let Ok(Route::Exec(_, request)) =
@@ -197,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn reading_never_allows_a_command() {
+    fn exec_and_port_forward_routes_require_create_verb() {
         for (uri, expected) in [
             ("/metrics/probes", "get metrics"),
             ("/stats/summary", "get stats"),
@@ -208,13 +211,13 @@ mod tests {
             ("/exec/a/b/c?command=x", "create proxy"),
             ("/portForward/a/b", "create proxy"),
         ] {
-            let Access { verb, subresources } = parse("GET", uri).unwrap().access();
+            let RequiredAccess { verb, subresources } = parse("GET", uri).unwrap().access();
             assert_eq!(format!("{verb} {}", subresources.join(" ")), expected, "{uri}");
         }
     }
 
     #[test]
-    fn what_is_not_there_is_refused() {
+    fn routes_reject_unknown_paths_and_methods() {
         let cases = [
             ("GET", "/", StatusCode::NOT_FOUND),
             ("GET", "/run/a/b/c?cmd=x", StatusCode::NOT_FOUND),

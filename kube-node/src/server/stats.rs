@@ -4,67 +4,70 @@ use http::{Response, StatusCode};
 use super::{Body, text};
 use crate::metrics::Metrics;
 use crate::seam::{ContainerFilter, Runtime};
-use crate::stats::{CONTENT_TYPE as METRICS, Collector, Detail, cadvisor, kubelet, resource};
+use crate::stats::{
+    CONTENT_TYPE as METRICS, StatsCollector, StatsScope, cadvisor_metrics, kubelet_metrics, resource_metrics,
+};
 use crate::{Error, Result};
 
-/// What is told of the node and its pods.
+/// The stats and metrics endpoints of the kubelet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Page {
-    /// `/metrics`
-    Agent,
-    /// `/metrics/cadvisor`
+pub(super) enum StatsEndpoint {
+    /// The kubelet's own metrics, at `/metrics`.
+    Kubelet,
+    /// Container metrics, at `/metrics/cadvisor`.
     Cadvisor,
-    /// `/metrics/probes`
+    /// Probe metrics, at `/metrics/probes`.
     Probes,
-    /// `/metrics/resource`
+    /// CPU and memory metrics, at `/metrics/resource`.
     Resource,
-    /// `/stats/summary`
-    Summary(Detail),
+    /// The Summary API, at `/stats/summary`.
+    Summary(StatsScope),
 }
 
-impl Page {
+impl StatsEndpoint {
     pub(super) fn parse(path: &[&str], parameters: &[(String, String)]) -> Option<Self> {
-        let is_short =
+        let only_cpu_and_memory =
             parameters.iter().any(|(name, value)| name == "only_cpu_and_memory" && value == "true");
         Some(match path {
-            ["metrics"] => Self::Agent,
+            ["metrics"] => Self::Kubelet,
             ["metrics", "cadvisor"] => Self::Cadvisor,
             ["metrics", "probes"] => Self::Probes,
             ["metrics", "resource"] => Self::Resource,
-            ["stats", "summary"] if is_short => Self::Summary(Detail::CpuAndMemory),
-            ["stats", "summary"] => Self::Summary(Detail::All),
+            ["stats", "summary"] if only_cpu_and_memory => Self::Summary(StatsScope::CpuAndMemory),
+            ["stats", "summary"] => Self::Summary(StatsScope::All),
             _ => return None,
         })
     }
 }
 
-pub(super) async fn answer(
-    page: Page,
-    stats: &Collector,
+pub(super) async fn handle(
+    page: StatsEndpoint,
+    stats: &StatsCollector,
     runtime: &dyn Runtime,
     metrics: &Metrics,
 ) -> Result<Response<Body>> {
-    let (kind, page) = match page {
-        Page::Agent => {
-            let summary = stats.summary(Detail::All).await?;
+    let (content_type, page) = match page {
+        StatsEndpoint::Kubelet => {
+            let summary = stats.summary(StatsScope::All).await?;
             (
                 METRICS,
-                kubelet(&summary, &runtime.containers(&ContainerFilter::default()).await?) + &metrics.page(),
+                kubelet_metrics(&summary, &runtime.containers(&ContainerFilter::default()).await?)
+                    + &metrics.render(),
             )
         }
-        Page::Probes => (METRICS, metrics.probes_page()),
-        Page::Cadvisor => (METRICS, cadvisor(&stats.summary(Detail::All).await?)),
-        Page::Resource => {
-            let summary = stats.summary(Detail::CpuAndMemory).await;
+        StatsEndpoint::Probes => (METRICS, metrics.render_probes()),
+        StatsEndpoint::Cadvisor => (METRICS, cadvisor_metrics(&stats.summary(StatsScope::All).await?)),
+        StatsEndpoint::Resource => {
+            let summary = stats.summary(StatsScope::CpuAndMemory).await;
             let summary = summary.inspect_err(|error| tracing::warn!(%error, "failed to collect node stats"));
-            (METRICS, resource(summary.as_ref().ok()))
+            (METRICS, resource_metrics(summary.as_ref().ok()))
         }
-        Page::Summary(detail) => {
+        StatsEndpoint::Summary(detail) => {
             let summary = serde_json::to_string_pretty(&stats.summary(detail).await?);
             ("application/json", summary.map_err(|error| Error::Failed(error.to_string()))?)
         }
     };
     let mut response = text(StatusCode::OK, &page);
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(kind));
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
     Ok(response)
 }

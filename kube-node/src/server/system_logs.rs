@@ -1,4 +1,4 @@
-//! `/logs/`: the machine's log folder, to read.
+//! The `/logs/` endpoint, which serves the node's system log directory read-only.
 
 use std::fmt::Write;
 use std::fs::File;
@@ -18,51 +18,55 @@ use super::{Body, text};
 use crate::volumes::blocking;
 use crate::{Error, Result};
 
-/// Names in one listing.
-const MOST: usize = 10_000;
+/// The maximum number of entries in a directory listing.
+const MAX_LISTING_ENTRIES: usize = 10_000;
 
-enum Found {
+enum LogDirEntry {
     File(File),
-    Folder(String),
+    Listing(String),
 }
 
-pub(super) async fn answer(root: &Path, path: &str) -> Result<Response<Body>> {
+pub(super) async fn handle(root: &Path, path: &str) -> Result<Response<Body>> {
     let (root, path) = (root.to_owned(), path.to_owned());
-    let find = move || find(&root, &path).map_err(|_| Error::not_found("log", path));
-    let (kind, mut response) = match blocking(find).await? {
-        Found::Folder(page) => ("text/html; charset=utf-8", text(StatusCode::OK, &page)),
-        Found::File(file) => {
+    let find = move || open_beneath(&root, &path).map_err(|_| Error::not_found("log", path));
+    let (content_type, mut response) = match blocking(find).await? {
+        LogDirEntry::Listing(page) => ("text/html; charset=utf-8", text(StatusCode::OK, &page)),
+        LogDirEntry::File(file) => {
             let chunks = ReaderStream::new(tokio::fs::File::from_std(file));
             let chunks =
                 chunks.scan((), |(), chunk| std::future::ready(chunk.ok().map(|data| Ok(Frame::data(data)))));
             ("text/plain; charset=utf-8", Response::new(StreamBody::new(chunks).boxed_unsync()))
         }
     };
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(kind));
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
     response.headers_mut().insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     Ok(response)
 }
 
-/// Pods that mount the folder can plant links in it, so what counts is where the opened file really is.
-fn find(root: &Path, path: &str) -> io::Result<Found> {
-    let named = root.join(path.trim_start_matches('/'));
-    let handle =
-        File::from(rustix::fs::open(&named, kube_node_host::sys::O_PATH | OFlags::CLOEXEC, Mode::empty())?);
+/// Opens `path` under `root`. Pods that mount the directory can plant symlinks in it, so the check uses the
+/// real location of the opened file.
+fn open_beneath(root: &Path, path: &str) -> io::Result<LogDirEntry> {
+    let requested = root.join(path.trim_start_matches('/'));
+    let handle = File::from(rustix::fs::open(
+        &requested,
+        kube_node_host::sys::O_PATH | OFlags::CLOEXEC,
+        Mode::empty(),
+    )?);
     let opened = PathBuf::from(format!("/proc/self/fd/{}", handle.as_raw_fd()));
-    let (is_inside, kind) = (opened.read_link()?.starts_with(root.canonicalize()?), handle.metadata()?);
+    let (is_inside, metadata) = (opened.read_link()?.starts_with(root.canonicalize()?), handle.metadata()?);
     match is_inside {
-        true if kind.is_file() => File::open(opened).map(Found::File),
-        true if kind.is_dir() => listing(&opened).map(Found::Folder),
+        true if metadata.is_file() => File::open(opened).map(LogDirEntry::File),
+        true if metadata.is_dir() => listing(&opened).map(LogDirEntry::Listing),
         _ => Err(ErrorKind::NotFound.into()),
     }
 }
 
-fn listing(folder: &Path) -> io::Result<String> {
+fn listing(dir: &Path) -> io::Result<String> {
     let name = |entry: std::fs::DirEntry| {
         let slash = if entry.file_type().is_ok_and(|kind| kind.is_dir()) { "/" } else { "" };
         format!("{}{slash}", entry.file_name().display())
     };
-    let mut names: Vec<_> = folder.read_dir()?.flatten().take(MOST).map(name).collect();
+    let mut names: Vec<_> = dir.read_dir()?.flatten().take(MAX_LISTING_ENTRIES).map(name).collect();
     names.sort();
     let mut page = "<!doctype html>\n<pre>\n".to_owned();
     for name in names {
@@ -84,9 +88,9 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn nothing_outside_of_the_folder_is_served() {
-        let folder = tempfile::tempdir().unwrap();
-        let (logs, secret) = (folder.path().join("log"), folder.path().join("secret"));
+    async fn system_logs_serve_nothing_outside_log_dir() {
+        let dir = tempfile::tempdir().unwrap();
+        let (logs, secret) = (dir.path().join("log"), dir.path().join("secret"));
         std::fs::create_dir_all(logs.join("pods")).unwrap();
         std::fs::write(logs.join("pods/<a>.log"), "said").unwrap();
         std::fs::write(&secret, "secret").unwrap();
@@ -94,7 +98,7 @@ mod tests {
         symlink(&secret, logs.join("outside")).unwrap();
         rustix::fs::mkfifoat(rustix::fs::CWD, logs.join("fifo"), Mode::RWXU).unwrap();
         let get = async |path: &str| {
-            let body = answer(&logs, path).await.ok()?.into_body().collect().await.unwrap().to_bytes();
+            let body = handle(&logs, path).await.ok()?.into_body().collect().await.unwrap().to_bytes();
             String::from_utf8(body.to_vec()).ok()
         };
         assert_eq!(get("inside").await.as_deref(), Some("said"));

@@ -23,125 +23,136 @@ use super::Body;
 use crate::{Error, Result};
 
 /// The largest message a client may send, in bytes.
-const MAX_MESSAGE: usize = 1 << 20;
+const MAX_MESSAGE_SIZE: usize = 1 << 20;
 
-/// How long a client may take to read the rest and hang up; a person may be paging through it.
+/// How long a client may take to read the remaining output and close the connection. It is long because a
+/// user may be reading in a pager.
 pub(super) const LINGER: Duration = Duration::from_secs(3600);
 
-/// The protocols of streams that a client of SPDY offers, and the one that was chosen.
+/// The header in which a SPDY client offers stream protocols, and the server returns the chosen one.
 const STREAM_PROTOCOL: HeaderName = HeaderName::from_static("x-stream-protocol-version");
 
-/// A connection that has become a WebSocket.
-pub(super) type Socket = WebSocketStream<TokioIo<hyper::upgrade::Upgraded>>;
+/// An upgraded WebSocket connection.
+pub(super) type UpgradedWebSocket = WebSocketStream<TokioIo<hyper::upgrade::Upgraded>>;
 
-/// What a connection can become.
+/// The protocol that a connection can be upgraded to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Transport {
     WebSocket,
     Spdy,
 }
 
-/// A way to speak that is offered at a path: over what, and its name there.
-pub(super) type Spoken = (Transport, &'static str);
+/// A subprotocol that an endpoint supports: its transport and its name.
+pub(super) type Subprotocol = (Transport, &'static str);
 
-/// Whether the client wants its connection to become something else.
-pub(super) fn is_asked(headers: &HeaderMap) -> bool {
+/// Returns whether the request asks for a connection upgrade.
+pub(super) fn is_requested(headers: &HeaderMap) -> bool {
     headers.contains_key(UPGRADE)
-        || words(headers, &CONNECTION).any(|word| word.eq_ignore_ascii_case("upgrade"))
+        || header_tokens(headers, &CONNECTION).any(|token| token.eq_ignore_ascii_case("upgrade"))
 }
 
-fn words<'a>(headers: &'a HeaderMap, name: &HeaderName) -> impl Iterator<Item = &'a str> {
+fn header_tokens<'a>(headers: &'a HeaderMap, name: &HeaderName) -> impl Iterator<Item = &'a str> {
     let values = headers.get_all(name).into_iter().filter_map(|value| value.to_str().ok());
-    values.flat_map(|value| value.split(',')).map(str::trim).filter(|word| !word.is_empty())
+    values.flat_map(|value| value.split(',')).map(str::trim).filter(|token| !token.is_empty())
 }
 
-/// The first protocol that the client names and that is `spoken` here.
+/// Validates an upgrade request, and returns the first offered subprotocol that is `supported`.
 ///
 /// # Errors
-/// [`Error::Invalid`] if the request breaks one of the module's rules.
-fn judge(method: &Method, headers: &HeaderMap, spoken: &[Spoken]) -> Result<Spoken> {
-    let refused = |why: String| Err(Error::Invalid(format!("unable to upgrade: {why}")));
-    let is = |name: &HeaderName, value: &str| headers.get(name).is_some_and(|given| given == value);
-    if !words(headers, &CONNECTION).any(|word| word.eq_ignore_ascii_case("upgrade")) {
+/// [`Error::Invalid`] if the request is not a valid upgrade request or offers no supported subprotocol.
+fn negotiate(method: &Method, headers: &HeaderMap, supported: &[Subprotocol]) -> Result<Subprotocol> {
+    let refused = |reason: String| Err(Error::Invalid(format!("unable to upgrade: {reason}")));
+    let header_is = |name: &HeaderName, value: &str| headers.get(name).is_some_and(|given| given == value);
+    if !header_tokens(headers, &CONNECTION).any(|token| token.eq_ignore_ascii_case("upgrade")) {
         return refused("the connection is not to be upgraded".into());
     }
     if headers.contains_key(TRANSFER_ENCODING)
-        || (headers.contains_key(CONTENT_LENGTH) && !is(&CONTENT_LENGTH, "0"))
+        || (headers.contains_key(CONTENT_LENGTH) && !header_is(&CONTENT_LENGTH, "0"))
     {
         return refused("the request has a body".into());
     }
-    let asked: Vec<String> = words(headers, &UPGRADE).map(str::to_ascii_lowercase).collect();
-    let (transport, names) = match (asked.iter().map(String::as_str).collect::<Vec<_>>().as_slice(), method) {
-        (["websocket"], &Method::GET)
-            if headers.contains_key(SEC_WEBSOCKET_KEY) && is(&SEC_WEBSOCKET_VERSION, "13") =>
-        {
-            (Transport::WebSocket, &SEC_WEBSOCKET_PROTOCOL)
-        }
-        (["spdy/3.1"], _) if spoken.iter().any(|(over, _)| *over == Transport::Spdy) => {
-            (Transport::Spdy, &STREAM_PROTOCOL)
-        }
-        _ => return refused("expected a WebSocket of version 13".into()),
-    };
-    let here = || spoken.iter().filter(|(over, _)| *over == transport);
-    let mut offered = words(headers, names).peekable();
-    // Who names none may mean a certain one.
-    let nameless = here().find(|(_, known)| known.is_empty()).filter(|_| offered.peek().is_none());
-    let chosen = offered.find_map(|name| here().find(|(_, known)| *known == name)).or(nameless);
+    let requested: Vec<String> = header_tokens(headers, &UPGRADE).map(str::to_ascii_lowercase).collect();
+    let (transport, names) =
+        match (requested.iter().map(String::as_str).collect::<Vec<_>>().as_slice(), method) {
+            (["websocket"], &Method::GET)
+                if headers.contains_key(SEC_WEBSOCKET_KEY) && header_is(&SEC_WEBSOCKET_VERSION, "13") =>
+            {
+                (Transport::WebSocket, &SEC_WEBSOCKET_PROTOCOL)
+            }
+            (["spdy/3.1"], _)
+                if supported
+                    .iter()
+                    .any(|(candidate_transport, _)| *candidate_transport == Transport::Spdy) =>
+            {
+                (Transport::Spdy, &STREAM_PROTOCOL)
+            }
+            _ => return refused("expected a WebSocket of version 13".into()),
+        };
+    let candidates = || supported.iter().filter(|(candidate_transport, _)| *candidate_transport == transport);
+    let mut offered = header_tokens(headers, names).peekable();
+    // A client that offers no subprotocol gets the unnamed default, if the endpoint has one.
+    let fallback = candidates().find(|(_, known)| known.is_empty()).filter(|_| offered.peek().is_none());
+    let chosen = offered.find_map(|name| candidates().find(|(_, known)| *known == name)).or(fallback);
     match chosen {
         Some(chosen) => Ok(*chosen),
         None => {
-            let known: Vec<&str> = here().map(|(_, name)| *name).filter(|name| !name.is_empty()).collect();
+            let known: Vec<&str> =
+                candidates().map(|(_, name)| *name).filter(|name| !name.is_empty()).collect();
             refused(format!("expected one of the subprotocols {}", known.join(", ")))
         }
     }
 }
 
-/// Agrees on one of the protocols that are `spoken` and makes the answer that turns the connection over to it.
+/// Negotiates one of the `supported` subprotocols and builds the 101 Switching Protocols response.
 ///
 /// # Errors
-/// [`Error::Invalid`] if the request breaks one of the module's rules.
-pub(super) fn accept(parts: &mut Parts, spoken: &[Spoken]) -> Result<(Spoken, OnUpgrade, Response<Body>)> {
-    let (transport, name) = judge(&parts.method, &parts.headers, spoken)?;
+/// [`Error::Invalid`] if negotiation fails or the connection cannot be upgraded.
+pub(super) fn accept(
+    parts: &mut Parts,
+    supported: &[Subprotocol],
+) -> Result<(Subprotocol, OnUpgrade, Response<Body>)> {
+    let (transport, name) = negotiate(&parts.method, &parts.headers, supported)?;
     let upgrade = parts.extensions.remove::<OnUpgrade>();
     let upgrade = upgrade.ok_or_else(|| Error::Invalid("this connection can't be upgraded".into()))?;
     let mut response = Response::new(Empty::new().boxed_unsync());
     *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
-    let answer = response.headers_mut();
-    answer.insert(CONNECTION, HeaderValue::from_static("Upgrade"));
+    let headers = response.headers_mut();
+    headers.insert(CONNECTION, HeaderValue::from_static("Upgrade"));
     match transport {
         Transport::WebSocket => {
             let key = parts.headers.get(SEC_WEBSOCKET_KEY).map(HeaderValue::as_bytes).unwrap_or_default();
             let accept = HeaderValue::from_str(&derive_accept_key(key));
-            answer.insert(UPGRADE, HeaderValue::from_static("websocket"));
-            answer.insert(SEC_WEBSOCKET_ACCEPT, accept.map_err(|e| Error::Invalid(e.to_string()))?);
+            headers.insert(UPGRADE, HeaderValue::from_static("websocket"));
+            headers.insert(SEC_WEBSOCKET_ACCEPT, accept.map_err(|e| Error::Invalid(e.to_string()))?);
             if !name.is_empty() {
-                answer.insert(SEC_WEBSOCKET_PROTOCOL, HeaderValue::from_static(name));
+                headers.insert(SEC_WEBSOCKET_PROTOCOL, HeaderValue::from_static(name));
             }
         }
         Transport::Spdy => {
-            answer.insert(UPGRADE, HeaderValue::from_static("SPDY/3.1"));
-            answer.insert(STREAM_PROTOCOL, HeaderValue::from_static(name));
+            headers.insert(UPGRADE, HeaderValue::from_static("SPDY/3.1"));
+            headers.insert(STREAM_PROTOCOL, HeaderValue::from_static(name));
         }
     }
     Ok(((transport, name), upgrade, response))
 }
 
-/// The WebSocket, once the client has taken the answer.
-pub(super) async fn socket(upgrade: OnUpgrade) -> Result<Socket, hyper::Error> {
-    let config =
-        WebSocketConfig::default().max_message_size(Some(MAX_MESSAGE)).max_frame_size(Some(MAX_MESSAGE));
+/// Waits for the upgrade to complete and returns the WebSocket.
+pub(super) async fn into_websocket(upgrade: OnUpgrade) -> Result<UpgradedWebSocket, hyper::Error> {
+    let config = WebSocketConfig::default()
+        .max_message_size(Some(MAX_MESSAGE_SIZE))
+        .max_frame_size(Some(MAX_MESSAGE_SIZE));
     Ok(WebSocketStream::from_raw_socket(TokioIo::new(upgrade.await?), Role::Server, Some(config)).await)
 }
 
-/// Ends a session as it should end: clients take any other code, or none, for a broken one.
+/// Closes a WebSocket with the normal close code. Clients treat any other code, or none, as a broken session.
 ///
-/// The connection stays until the client hangs up. A socket that is closed answers the next ping with a reset, which drops all that the
-/// client has not read yet.
-pub(super) async fn close(mut socket: Socket) {
-    let normally = CloseFrame { code: CloseCode::Normal, reason: Utf8Bytes::default() };
+/// The connection stays open until the client closes it. A closed socket would answer the next ping with a
+/// TCP reset, which discards everything the client has not read yet.
+pub(super) async fn close(mut socket: UpgradedWebSocket) {
+    let normal_close = CloseFrame { code: CloseCode::Normal, reason: Utf8Bytes::default() };
     let _gone = tokio::time::timeout(LINGER, async {
-        // It fails where the client has closed first, and then the answer to that is flushed.
-        let _ = socket.send(Message::Close(Some(normally))).await;
+        // Sending fails if the client closed first. The flush then sends the reply to its close frame.
+        let _ = socket.send(Message::Close(Some(normal_close))).await;
         let _ = socket.flush().await;
         let connection = socket.get_mut();
         connection.shutdown().await?;
@@ -154,23 +165,23 @@ pub(super) async fn close(mut socket: Socket) {
 mod tests {
     use super::*;
 
-    const SPOKEN: [Spoken; 3] =
+    const SUPPORTED: [Subprotocol; 3] =
         [(Transport::WebSocket, "v5"), (Transport::WebSocket, "v4"), (Transport::Spdy, "ports")];
 
-    fn check(request: &str, expected: Result<Spoken, &str>) {
+    fn check(request: &str, expected: Result<Subprotocol, &str>) {
         let mut lines = request.lines();
         let method = lines.next().unwrap().parse().unwrap();
         let mut headers = HeaderMap::new();
         for (name, value) in lines.map(|line| line.split_once(": ").unwrap()) {
             headers.append(name.parse::<HeaderName>().unwrap(), value.parse().unwrap());
         }
-        let judged = judge(&method, &headers, &SPOKEN).map_err(|error| error.to_string());
-        let expected = expected.map_err(|why| format!("unable to upgrade: {why}"));
-        assert_eq!(judged, expected, "{request}");
+        let negotiated = negotiate(&method, &headers, &SUPPORTED).map_err(|error| error.to_string());
+        let expected = expected.map_err(|reason| format!("unable to upgrade: {reason}"));
+        assert_eq!(negotiated, expected, "{request}");
     }
 
     #[test]
-    fn an_upgrade_is_judged_by_all_of_its_headers() {
+    fn upgrade_negotiation_validates_all_headers() {
         let socket = "GET\nconnection: keep-alive, Upgrade\nupgrade: WebSocket\nsec-websocket-key: x\nsec-websocket-version: 13";
         let spdy = "POST\nconnection: Upgrade\nupgrade: SPDY/3.1\ncontent-length: 0";
         check(&format!("{socket}\nsec-websocket-protocol: v9, v4, v5"), Ok((Transport::WebSocket, "v4")));

@@ -1,5 +1,5 @@
-//! `/volumes/NAME`: how a provisioner in the control plane creates and deletes a node's local volumes. A node's own credentials cannot
-//! write PersistentVolumes, and should not.
+//! The `/volumes/NAME` endpoint, through which a provisioner in the control plane creates and deletes a
+//! node's local volumes. A node's own credentials cannot, and should not, write PersistentVolumes.
 
 use http::{Response, StatusCode};
 
@@ -7,8 +7,9 @@ use super::{Body, text};
 use crate::seam::{NewVolume, VolumeProvisioner};
 use crate::{Error, LocalVolumes, Result};
 
-/// With parameters (`bytes`, `block`, `fsType`) it creates the volume and answers its path; without, it deletes it.
-pub(super) async fn answer(
+/// With parameters (`bytes`, `block`, `fsType`), creates the volume and responds with its path. Without them,
+/// deletes the volume.
+pub(super) async fn handle(
     local: &LocalVolumes,
     name: String,
     create: Option<Vec<(String, String)>>,

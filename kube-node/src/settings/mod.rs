@@ -1,11 +1,11 @@
-//! A process's settings, read from a `KubeletConfiguration`.
+//! The kubelet process's settings, read from a `KubeletConfiguration`.
 
-mod amounts;
 mod document;
+mod quantities;
 mod read;
-mod rest;
 #[cfg(test)]
 mod tests;
+mod unsupported;
 
 use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr},
@@ -15,38 +15,40 @@ use std::{
 use kube_api_compat::yaml;
 use serde_json::Value;
 
-use self::document::{API_VERSION, Document, KIND};
+use self::document::{API_VERSION, KIND, KubeletConfiguration};
 use crate::{Config, Error, Result, adapter::cri::CgroupDriver};
 
-/// What a `KubeletConfiguration` of `kubelet.config.k8s.io/v1beta1` says about a kubelet and the process around it.
+/// The settings of a kubelet and its process, from a `KubeletConfiguration` of `kubelet.config.k8s.io/v1beta1`.
 ///
-/// Fields without an effect are [named with their reasons](Settings::ignored): anonymous access, `AlwaysAllow` and the times for
-/// which reviews are kept, feature gates, logs, profiling and tracing, rates of clients and of pulls, health ports, system cgroups, and
-/// the options of managers that are not here.
+/// Ignored fields are [listed with their reasons](Settings::ignored). They include anonymous access,
+/// `AlwaysAllow`, the review cache TTLs, feature gates, logging, profiling, tracing, client and image pull
+/// rate limits, health ports, system cgroups, and the options of resource managers that are not implemented.
 ///
-/// Refused is what would have to keep something from happening that this kubelet does not keep from it, or what it would have to do and does not:
-/// exclusive CPUs and memory (`cpuManagerPolicy`, `memoryManagerPolicy`, `topologyManagerPolicy`, `reservedSystemCPUs`),
-/// `podsPerCore`, swap for containers, `staticPodURL`, and interfaces or registration that are turned off, among others.
+/// A setting is rejected if it demands a restriction or a feature that this kubelet does not implement.
+/// Examples are exclusive CPUs and memory (`cpuManagerPolicy`, `memoryManagerPolicy`,
+/// `topologyManagerPolicy`, `reservedSystemCPUs`), `podsPerCore`, swap for containers, `staticPodURL`, and
+/// disabling the debugging handlers or node registration.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Settings {
-    /// For [`Agent::new`](crate::Agent::new); the node's name and addresses and the kubelet's directory are for the process to find out.
+    /// The configuration for [`Agent::new`](crate::Agent::new). The caller must fill in the node's name and
+    /// addresses and the kubelet's root directory.
     pub agent: Config,
-    /// Where to serve the kubelet's HTTP interface; `None` for nowhere.
+    /// The listen address of the kubelet's HTTP API, or `None` if the server is disabled.
     pub address: Option<SocketAddr>,
-    /// The serving certificate, PEM.
+    /// The PEM file with the serving certificate.
     pub tls_cert_file: Option<PathBuf>,
-    /// Its private key, PEM.
+    /// The PEM file with the serving certificate's private key.
     pub tls_private_key_file: Option<PathBuf>,
-    /// The CA of clients, PEM.
+    /// The PEM file with the CA that verifies client certificates.
     pub client_ca_file: Option<PathBuf>,
-    /// Whether the client certificate is renewed through the API.
+    /// Whether the client certificate is rotated through the certificates API.
     pub rotate_certificates: bool,
-    /// Whether the serving certificate is asked for and renewed through the API.
+    /// Whether the serving certificate is requested and rotated through the certificates API.
     pub rotate_server_certificates: bool,
-    /// The CRI runtime to use, as `unix:///PATH`.
+    /// The CRI runtime endpoint, as `unix:///PATH`.
     pub runtime_endpoint: Option<String>,
-    /// Who makes cgroups, if the runtime can't be asked.
+    /// The cgroup driver to use if the runtime does not report one.
     pub cgroup_driver: CgroupDriver,
     ignored: Vec<(String, &'static str)>,
 }
@@ -69,10 +71,10 @@ impl Default for Settings {
 }
 
 impl Settings {
-    /// Reads a document in YAML or JSON.
+    /// Parses a `KubeletConfiguration` in YAML or JSON.
     ///
     /// # Errors
-    /// `Invalid` for what cannot be read or kept to, naming the field.
+    /// `Invalid`, with the field's name, if a value is malformed or unsupported.
     ///
     /// ```
     /// let settings = kube_node::Settings::from_yaml("
@@ -88,11 +90,11 @@ impl Settings {
     /// ```
     pub fn from_yaml(text: &str) -> Result<Self> {
         let document = decode(text)?;
-        let mut settings = Self { ignored: look_through(&document)?, ..Self::default() };
+        let mut settings = Self { ignored: check_unsupported_fields(&document)?, ..Self::default() };
         settings.read_process(&document)?;
         settings.read_node(&document)?;
         settings.read_cgroups(&document)?;
-        settings.read_times(&document)?;
+        settings.read_intervals(&document)?;
         settings.read_files(&document)?;
         settings.read_image_verification(&document)?;
         settings.read_evictions(&document)?;
@@ -101,7 +103,7 @@ impl Settings {
         Ok(settings)
     }
 
-    /// The fields of the document that have no effect, each with the reason.
+    /// Returns the fields of the configuration that have no effect, each with the reason.
     pub fn ignored(&self) -> &[(String, &'static str)] {
         &self.ignored
     }
@@ -111,7 +113,7 @@ fn invalid(text: impl std::fmt::Display) -> Error {
     Error::Invalid(text.to_string())
 }
 
-fn decode(text: &str) -> Result<Document> {
+fn decode(text: &str) -> Result<KubeletConfiguration> {
     let file = yaml::Document::parse(text).and_then(yaml::Document::strict).map_err(invalid)?;
     let value: Value = file.decode().map_err(invalid)?;
     let field = |name| value.get(name).and_then(Value::as_str).unwrap_or_default();
@@ -126,23 +128,28 @@ fn decode(text: &str) -> Result<Document> {
     file.without(&["kind", "apiVersion"]).decode().map_err(invalid)
 }
 
-/// Refuses what the kubelet cannot keep to, and returns what has no effect.
-fn look_through(document: &Document) -> Result<Vec<(String, &'static str)>> {
+/// Rejects unsupported values, and returns the ignored fields with their reasons.
+fn check_unsupported_fields(document: &KubeletConfiguration) -> Result<Vec<(String, &'static str)>> {
     let mut ignored = Vec::new();
     let (authentication, authorization) = (&document.authentication, &document.authorization);
-    if !authentication.rest.values().chain(authentication.webhook.rest.values()).all(rest::is_nothing) {
-        ignored.push(("authentication".to_owned(), rest::AUTHENTICATION));
+    if !authentication
+        .rest
+        .values()
+        .chain(authentication.webhook.rest.values())
+        .all(unsupported::is_zero_value)
+    {
+        ignored.push(("authentication".to_owned(), unsupported::AUTHENTICATION));
     }
     let is_webhook = authorization.mode.as_deref().is_none_or(|mode| mode == "Webhook");
-    if !is_webhook || !authorization.rest.values().all(rest::is_nothing) {
-        ignored.push(("authorization".to_owned(), rest::AUTHORIZATION));
+    if !is_webhook || !authorization.rest.values().all(unsupported::is_zero_value) {
+        ignored.push(("authorization".to_owned(), unsupported::AUTHORIZATION));
     }
     for (name, value) in &document.rest {
-        match (rest::reason(name), rest::refusal(name, value)) {
+        match (unsupported::ignore_reason(name), unsupported::unsupported_value_error(name, value)) {
             (_, Some(refusal)) => return Err(invalid(refusal)),
-            (Some(_), _) if rest::is_nothing(value) => {}
+            (Some(_), _) if unsupported::is_zero_value(value) => {}
             (Some(reason), _) => ignored.push((name.clone(), reason)),
-            (None, None) if rest::is_kept(name) => {}
+            (None, None) if unsupported::is_restricted(name) => {}
             (None, None) => ignored.push((name.clone(), "there is no such field")),
         }
     }

@@ -3,11 +3,11 @@ use std::time::Duration;
 use super::*;
 use crate::{EvictionHard, ShutdownGrace};
 
-fn read(more: &str) -> Result<Settings> {
-    Settings::from_yaml(&format!("apiVersion: {API_VERSION}\nkind: {KIND}\n{more}"))
+fn read(fields: &str) -> Result<Settings> {
+    Settings::from_yaml(&format!("apiVersion: {API_VERSION}\nkind: {KIND}\n{fields}"))
 }
 
-/// As kubeadm leaves it on a machine.
+/// A `KubeletConfiguration` as kubeadm writes it on a node.
 const KUBEADM: &str = "\
 authentication:
   anonymous: {enabled: false}
@@ -45,24 +45,24 @@ volumeStatsAggPeriod: 0s
 ";
 
 #[test]
-fn what_kubeadm_writes_is_read() {
+fn kubelet_config_from_kubeadm_is_accepted() {
     let settings = read(KUBEADM).unwrap();
     let ignored: Vec<&str> = settings.ignored().iter().map(|(name, _)| name.as_str()).collect();
     assert_eq!(ignored, ["healthzBindAddress", "healthzPort"]);
     assert_eq!(settings.client_ca_file, Some("/etc/kubernetes/pki/ca.crt".into()));
     assert_eq!(settings.cgroup_driver, CgroupDriver::Systemd);
     assert_eq!(settings.runtime_endpoint.as_deref(), Some("unix:///var/run/containerd/containerd.sock"));
-    let agent = settings.agent;
-    assert!(agent.webhook_auth && agent.container_log_links.is_some());
-    assert!(settings.rotate_certificates && agent.shutdown_grace.is_none());
-    assert_eq!(agent.static_pod_path, Some("/etc/kubernetes/manifests".into()));
-    assert_eq!(agent.cluster_dns, ["10.96.0.10".parse::<IpAddr>().unwrap()]);
-    let (default, times) = (Config::default(), [agent.status_check, agent.relist, agent.file_check]);
+    let config = settings.agent;
+    assert!(config.webhook_auth && config.container_log_links.is_some());
+    assert!(settings.rotate_certificates && config.shutdown_grace.is_none());
+    assert_eq!(config.static_pod_path, Some("/etc/kubernetes/manifests".into()));
+    assert_eq!(config.cluster_dns, ["10.96.0.10".parse::<IpAddr>().unwrap()]);
+    let (default, times) = (Config::default(), [config.status_check, config.relist, config.file_check]);
     assert_eq!(times, [default.status_check, default.relist, default.file_check]);
 }
 
 #[test]
-fn fields_become_the_agents_settings() {
+fn kubelet_config_fields_map_to_settings() {
     let settings = read(
         "address: '::'\nport: 10260\nmaxPods: 20\nnodeStatusUpdateFrequency: 1m30s\nnodeLeaseDurationSeconds: 80\n\
          kubeReserved: {cpu: 100m, memory: 1Gi, pid: '100'}\nsystemReserved: {cpu: '1', ephemeral-storage: 1Gi}\n\
@@ -72,19 +72,19 @@ fn fields_become_the_agents_settings() {
          shutdownGracePeriodByPodPriority:\n- {priority: 100, shutdownGracePeriodSeconds: 20}\n- {priority: 0, shutdownGracePeriodSeconds: 10}\n",
     );
     let settings = settings.unwrap();
-    let agent = &settings.agent;
+    let config = &settings.agent;
     assert_eq!(settings.address, Some("[::]:10260".parse().unwrap()));
-    assert_eq!((agent.kubelet_port, agent.max_pods), (10260, 20));
-    let seconds = [agent.status_check, agent.status_report, agent.lease_renew].map(|time| time.as_secs());
+    assert_eq!((config.kubelet_port, config.max_pods), (10260, 20));
+    let seconds = [config.status_check, config.status_report, config.lease_renew].map(|time| time.as_secs());
     assert_eq!(seconds, [90, 90, 20]);
-    let reserved = [agent.reserved.cpu_millis, agent.reserved.memory_bytes, agent.reserved.disk_bytes];
+    let reserved = [config.reserved.cpu_millis, config.reserved.memory_bytes, config.reserved.disk_bytes];
     assert_eq!(reserved, [1100, 1 << 30, 1 << 30]);
-    assert_eq!((agent.container_log_max_size, agent.image_gc_high_percent), (50 << 20, 90));
-    assert_eq!(agent.eviction_hard, "memory.available<200Mi".parse().unwrap());
-    assert_eq!((agent.taints.len(), settings.rotate_server_certificates), (1, true));
+    assert_eq!((config.container_log_max_size, config.image_gc_high_percent), (50 << 20, 90));
+    assert_eq!(config.eviction_hard, "memory.available<200Mi".parse().unwrap());
+    assert_eq!((config.taints.len(), settings.rotate_server_certificates), (1, true));
     let seconds = Duration::from_secs;
     let grace = ShutdownGrace::by_priority([(0, seconds(10)), (100, seconds(20))]);
-    assert_eq!(agent.shutdown_grace, grace);
+    assert_eq!(config.shutdown_grace, grace);
     assert_eq!(read("enableServer: false").unwrap().address, None);
     assert!(
         read("mergeDefaultEvictionSettings: true").unwrap().agent.eviction_hard == EvictionHard::default()
@@ -94,17 +94,20 @@ fn fields_become_the_agents_settings() {
 }
 
 #[test]
-fn cgroups_are_configured() {
+fn kubelet_config_sets_cgroup_options() {
     let text = "podPidsLimit: 100\ncgroupRoot: /a/\nsingleProcessOOMKill: true\noomScoreAdj: 0\nenforceNodeAllocatable: []\n\
         kubeReserved: {pid: '7'}\nsystemReserved: {pid: 1k}";
-    let agent = read(text).unwrap().agent;
-    assert_eq!((agent.pod_pids_limit, agent.reserved_pids, agent.oom_score_adj), (Some(100), 1007, Some(0)));
-    assert_eq!((agent.single_process_oom_kill, agent.enforce_allocatable), (true, false));
-    assert_eq!(agent.cgroup("/kubepods"), "/a/kubepods");
+    let config = read(text).unwrap().agent;
+    assert_eq!(
+        (config.pod_pids_limit, config.reserved_pids, config.oom_score_adj),
+        (Some(100), 1007, Some(0))
+    );
+    assert_eq!((config.single_process_oom_kill, config.enforce_allocatable), (true, false));
+    assert_eq!(config.cgroup_path("/kubepods"), "/a/kubepods");
 }
 
 #[test]
-fn what_cannot_be_kept_to_is_refused_by_name() {
+fn kubelet_config_rejects_unsupported_values_by_field_name() {
     for (text, expected) in [
         (
             "cpuManagerPolicy: static",

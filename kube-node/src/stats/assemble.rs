@@ -7,157 +7,163 @@ use std::{
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1 as api;
-use kube_node_host::cgroup::Usage;
-use kube_node_host::usage::Content;
+use kube_node_host::cgroup::CgroupUsage;
+use kube_node_host::usage::DirUsage;
 
-use super::disks::{Counted, OnDisk};
-use super::groups::Found;
-use super::machine::Files;
-use super::roster::Member;
+use super::cgroups::PodCgroupStats;
+use super::container_cache::ContainerIdentity;
+use super::disk_usage::{PodDiskUsage, VolumeDiskUsage};
+use super::procfs::ProcFiles;
 use super::summary::{
-    Claim, Container, Cpu, Disk, Memory, Network, Node, Pod, ProcessCount, RuntimeDisks, Summary, Used,
-    Volume,
+    ContainerSummary, CpuMemoryStats, CpuStats, FsStats, MemoryStats, NetworkStats, NodeSummary, PodSummary,
+    ProcessStats, PvcReference, RuntimeStats, Summary, VolumeSummary,
 };
-use crate::node::Left;
-use crate::pod::kept::Kept;
+use crate::node::Availability;
+use crate::pod::stored::StoredPod;
 use crate::seam::{ContainerStats, FsUsage, NodeStats};
 use crate::volumes::claim_name;
 
-/// Everything that was measured at a moment.
+/// All raw measurements from which one summary is built.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Inputs {
+pub(super) struct SummaryInputs {
     pub(super) at: Timestamp,
-    /// Since when the node is looked at.
+    /// The time when stats collection for the node started.
     pub(super) since: Timestamp,
     pub(super) node: String,
-    /// The node, where it is not this machine.
-    pub(super) elsewhere: Option<NodeStats>,
-    pub(super) machine: Files,
-    pub(super) members: Vec<(Member, ContainerStats)>,
-    /// The kubelet's pods by uid.
-    pub(super) pods: HashMap<String, Kept>,
-    /// What their cgroups say, and that of all of them.
-    pub(super) groups: HashMap<String, Found>,
-    pub(super) all_pods: Option<Usage>,
-    /// What takes longer to find out; none where only CPU and memory are asked for.
-    pub(super) details: Option<Details>,
+    /// The node's stats as reported by the runtime, if the node is not this machine.
+    pub(super) runtime_node_stats: Option<NodeStats>,
+    pub(super) proc_files: ProcFiles,
+    pub(super) containers: Vec<(ContainerIdentity, ContainerStats)>,
+    /// The kubelet's pods, by UID.
+    pub(super) pods: HashMap<String, StoredPod>,
+    /// The cgroup stats of each pod, and the usage of the cgroup that contains all pods.
+    pub(super) pod_cgroups: HashMap<String, PodCgroupStats>,
+    pub(super) all_pods: Option<CgroupUsage>,
+    /// The disk stats, which are slower to collect. `None` if only CPU and memory were requested.
+    pub(super) disk_stats: Option<DiskStats>,
 }
 
 #[derive(Debug, Clone, Default)]
-pub(super) struct Details {
-    /// Bytes and inodes of the node's file system.
-    pub(super) disk: [Left; 2],
-    /// The image file system, if it was measured separately.
-    pub(super) image_disk: Option<[Left; 2]>,
+pub(super) struct DiskStats {
+    /// The capacity and free space of the node's filesystem, in bytes and inodes.
+    pub(super) disk: [Availability; 2],
+    /// The image filesystem, if it was measured separately.
+    pub(super) image_disk: Option<[Availability; 2]>,
     pub(super) images: FsUsage,
-    pub(super) pods: HashMap<String, Arc<OnDisk>>,
+    pub(super) pods: HashMap<String, Arc<PodDiskUsage>>,
 }
 
-impl Inputs {
+impl SummaryInputs {
     pub(super) fn summary(&self) -> Summary {
         let mut pods = BTreeMap::new();
-        for (member, stats) in &self.members {
-            let containers: &mut Vec<_> = pods.entry(&member.pod).or_default();
-            containers.push((member, stats));
+        for (info, stats) in &self.containers {
+            let containers: &mut Vec<_> = pods.entry(&info.pod).or_default();
+            containers.push((info, stats));
         }
         Summary { node: self.node(), pods: pods.into_values().filter_map(|one| self.pod(&one)).collect() }
     }
 
-    fn node(&self) -> Node {
-        let used = match &self.elsewhere {
-            Some(node) => used(node.at, node.cpu_nanos, node.memory_working_set),
-            None => self.machine.used(self.at),
+    fn node(&self) -> NodeSummary {
+        let used = match &self.runtime_node_stats {
+            Some(node) => cpu_and_memory(node.at, node.cpu_nanos, node.memory_working_set),
+            None => self.proc_files.cpu_and_memory(self.at),
         };
-        let start_time = if self.elsewhere.is_some() { self.since } else { self.machine.start() };
-        let all_pods = self.all_pods.map(|usage| Container {
+        let start_time =
+            if self.runtime_node_stats.is_some() { self.since } else { self.proc_files.boot_time() };
+        let all_pods = self.all_pods.map(|usage| ContainerSummary {
             name: "pods".to_owned(),
             start_time,
-            used: of_group(self.at, &usage),
-            ..Container::default()
+            used: cgroup_cpu_and_memory(self.at, &usage),
+            ..ContainerSummary::default()
         });
-        let mut node = Node {
+        let mut node = NodeSummary {
             node_name: self.node.clone(),
             system_containers: all_pods.into_iter().collect(),
             start_time,
             used,
-            ..Node::default()
+            ..NodeSummary::default()
         };
-        if let Some(details) = &self.details {
-            let whole = self.disk(&details.disk, None);
-            let images = Content { bytes: details.images.used_bytes, files: details.images.inodes_used };
-            node.network = self.machine.network(self.at);
-            node.fs = Some(whole);
-            let image_fs = self.disk(&details.image_disk.unwrap_or(details.disk), Some(images));
-            node.runtime = Some(RuntimeDisks { image_fs, container_fs: whole });
-            node.rlimit = self.machine.processes(self.at);
+        if let Some(details) = &self.disk_stats {
+            let node_fs = self.fs_stats(&details.disk, None);
+            let images = DirUsage { bytes: details.images.used_bytes, files: details.images.inodes_used };
+            node.network = self.proc_files.network(self.at);
+            node.fs = Some(node_fs);
+            let image_fs = self.fs_stats(&details.image_disk.unwrap_or(details.disk), Some(images));
+            node.runtime = Some(RuntimeStats { image_fs, container_fs: node_fs });
+            node.rlimit = self.proc_files.rlimit(self.at);
         }
         node
     }
 
-    /// A file system with what something uses of it; of all that is used without.
-    fn disk(&self, [bytes, inodes]: &[Left; 2], content: Option<Content>) -> Disk {
-        let used = |left: &Left| left.all.saturating_sub(left.free);
-        let content = content.unwrap_or(Content { bytes: used(bytes), files: used(inodes) });
-        Disk {
+    /// Builds the stats of a filesystem. The used bytes and inodes come from `content`, or from the whole
+    /// filesystem if it is `None`.
+    fn fs_stats(&self, [bytes, inodes]: &[Availability; 2], content: Option<DirUsage>) -> FsStats {
+        let used = |left: &Availability| left.capacity.saturating_sub(left.available);
+        let content = content.unwrap_or(DirUsage { bytes: used(bytes), files: used(inodes) });
+        FsStats {
             time: self.at,
-            available_bytes: bytes.free,
-            capacity_bytes: bytes.all,
+            available_bytes: bytes.available,
+            capacity_bytes: bytes.capacity,
             used_bytes: content.bytes,
-            inodes_free: inodes.free,
-            inodes: inodes.all,
+            inodes_free: inodes.available,
+            inodes: inodes.capacity,
             inodes_used: (content.files > 0).then_some(content.files),
         }
     }
 
-    fn pod(&self, members: &[(&Member, &ContainerStats)]) -> Option<Pod> {
+    fn pod(&self, members: &[(&ContainerIdentity, &ContainerStats)]) -> Option<PodSummary> {
         let (first, _) = members.first()?;
         let uid = &first.pod.uid;
-        let (group, known) = (self.groups.get(uid), self.pods.get(uid));
-        let started = known.and_then(|pod| pod.outline().started);
-        let first_start = members.iter().map(|(member, _)| member.start).min().unwrap_or_default();
+        let (cgroup, api_pod) = (self.pod_cgroups.get(uid), self.pods.get(uid));
+        let started = api_pod.and_then(|pod| pod.summary().start_time);
+        let first_start = members.iter().map(|(info, _)| info.start).min().unwrap_or_default();
         let processes: u64 = members.iter().map(|(_, stats)| stats.pids).sum();
-        let mut pod = Pod {
+        let mut pod = PodSummary {
             pod_ref: first.pod.clone(),
-            // What the API server knows of the start may come later than the start.
+            // The pod's `startTime` in the API may be later than its first container's start.
             start_time: started.map_or(first_start, |started| started.min(first_start)),
-            containers: members.iter().map(|(member, stats)| self.container(member, stats)).collect(),
-            ..Pod::default()
+            containers: members.iter().map(|(info, stats)| self.container(info, stats)).collect(),
+            ..PodSummary::default()
         };
-        pod.used = match group.filter(|group| group.pod.cpu_nanos > 0) {
-            Some(group) => of_group(self.at, &group.pod),
+        pod.used = match cgroup.filter(|cgroup| cgroup.pod.cpu_nanos > 0) {
+            Some(cgroup) => cgroup_cpu_and_memory(self.at, &cgroup.pod),
             None => {
                 let sum = |of: fn(&ContainerStats) -> u64| members.iter().map(|(_, stats)| of(stats)).sum();
-                used(self.at, sum(|stats| stats.cpu_nanos), sum(|stats| stats.memory_working_set))
+                cpu_and_memory(self.at, sum(|stats| stats.cpu_nanos), sum(|stats| stats.memory_working_set))
             }
         };
-        if let Some(details) = &self.details {
-            let processes = group.map_or(processes, |group| group.pod.pids);
-            pod.processes = (processes > 0).then_some(ProcessCount { process_count: processes });
-            pod.network = group.and_then(|group| {
-                let main = group.interfaces.first()?.clone();
-                Some(Network { time: self.at, main, interfaces: group.interfaces.clone() })
+        if let Some(details) = &self.disk_stats {
+            let processes = cgroup.map_or(processes, |cgroup| cgroup.pod.pids);
+            pod.processes = (processes > 0).then_some(ProcessStats { process_count: processes });
+            pod.network = cgroup.and_then(|cgroup| {
+                let main = cgroup.interfaces.first()?.clone();
+                Some(NetworkStats { time: self.at, main, interfaces: cgroup.interfaces.clone() })
             });
-            self.add_disks(&mut pod, known.map(Kept::get).as_deref(), details);
+            self.add_storage_stats(&mut pod, api_pod.map(StoredPod::get).as_deref(), details);
         }
         Some(pod)
     }
 
-    fn container(&self, member: &Member, stats: &ContainerStats) -> Container {
-        let mut container = Container {
-            name: member.name.clone(),
-            start_time: member.start,
-            used: used(stats.at, stats.cpu_nanos, stats.memory_working_set),
+    fn container(&self, info: &ContainerIdentity, stats: &ContainerStats) -> ContainerSummary {
+        let mut container = ContainerSummary {
+            name: info.name.clone(),
+            start_time: info.start,
+            used: cpu_and_memory(stats.at, stats.cpu_nanos, stats.memory_working_set),
             id: stats.id.0.clone(),
-            image: member.image.clone(),
-            cgroup: self.groups.get(&member.pod.uid).and_then(|group| group.cgroups.get(&stats.id)).cloned(),
-            ..Container::default()
+            image: info.image.clone(),
+            cgroup: self
+                .pod_cgroups
+                .get(&info.pod.uid)
+                .and_then(|cgroup| cgroup.cgroups.get(&stats.id))
+                .cloned(),
+            ..ContainerSummary::default()
         };
-        let group = self.groups.get(&member.pod.uid).and_then(|group| group.containers.get(&stats.id));
+        let cgroup = self.pod_cgroups.get(&info.pod.uid).and_then(|cgroup| cgroup.containers.get(&stats.id));
         if let Some(memory) = &mut container.used.memory {
             memory.rss_bytes = Some(stats.memory_rss);
-            if let Some(group) = group {
-                let more = memory_of(self.at, group);
-                *memory = Memory {
+            if let Some(cgroup) = cgroup {
+                let more = cgroup_memory_stats(self.at, cgroup);
+                *memory = MemoryStats {
                     working_set_bytes: memory.working_set_bytes,
                     rss_bytes: memory.rss_bytes,
                     time: memory.time,
@@ -165,65 +171,73 @@ impl Inputs {
                 };
             }
         }
-        if let Some(details) = &self.details {
-            let logs = details.pods.get(&member.pod.uid).and_then(|pod| pod.logs.get(&member.name));
-            let written = Content { bytes: stats.fs_used, files: 0 };
-            container.rootfs = Some(self.disk(&details.disk, Some(written)));
-            container.logs = Some(self.disk(&details.disk, Some(logs.copied().unwrap_or_default())));
+        if let Some(details) = &self.disk_stats {
+            let logs = details.pods.get(&info.pod.uid).and_then(|pod| pod.logs.get(&info.name));
+            let written = DirUsage { bytes: stats.fs_used, files: 0 };
+            container.rootfs = Some(self.fs_stats(&details.disk, Some(written)));
+            container.logs = Some(self.fs_stats(&details.disk, Some(logs.copied().unwrap_or_default())));
         }
         container
     }
 
-    fn add_disks(&self, pod: &mut Pod, known: Option<&api::Pod>, details: &Details) {
-        let counted = details.pods.get(&pod.pod_ref.uid).map_or(&[][..], |on_disk| &on_disk.volumes);
+    fn add_storage_stats(&self, pod: &mut PodSummary, api_pod: Option<&api::Pod>, details: &DiskStats) {
+        let volume_usage = details.pods.get(&pod.pod_ref.uid).map_or(&[][..], |on_disk| &on_disk.volumes);
         let spec = |name: &str| {
-            let volumes = known?.spec.as_ref()?.volumes.as_ref()?;
+            let volumes = api_pod?.spec.as_ref()?.volumes.as_ref()?;
             volumes.iter().find(|volume| volume.name == name)
         };
-        let mut own = Content::default();
-        for Counted { name, content, left } in counted {
+        let mut ephemeral = DirUsage::default();
+        for VolumeDiskUsage { name, content, left } in volume_usage {
             let volume = spec(name);
-            let claim = known.zip(volume).and_then(|(known, volume)| claim_name(known, volume));
-            let claim = claim.map(|(name, _)| Claim { name, namespace: pod.pod_ref.namespace.clone() });
-            pod.volume.push(Volume { disk: self.disk(left, Some(*content)), name: name.clone(), claim });
-            if volume.is_some_and(is_on_the_nodes_disk) {
-                own = own + *content;
+            let claim = api_pod.zip(volume).and_then(|(api_pod, volume)| claim_name(api_pod, volume));
+            let claim =
+                claim.map(|(name, _)| PvcReference { name, namespace: pod.pod_ref.namespace.clone() });
+            pod.volume.push(VolumeSummary {
+                disk: self.fs_stats(left, Some(*content)),
+                name: name.clone(),
+                claim,
+            });
+            if volume.is_some_and(is_ephemeral_storage) {
+                ephemeral = ephemeral + *content;
             }
         }
         let disks = pod.containers.iter().flat_map(|one| [one.rootfs, one.logs]).flatten();
-        own = disks.fold(own, |sum, disk| {
-            sum + Content { bytes: disk.used_bytes, files: disk.inodes_used.unwrap_or(0) }
+        ephemeral = disks.fold(ephemeral, |sum, disk| {
+            sum + DirUsage { bytes: disk.used_bytes, files: disk.inodes_used.unwrap_or(0) }
         });
-        pod.ephemeral_storage = Some(self.disk(&details.disk, Some(own)));
+        pod.ephemeral_storage = Some(self.fs_stats(&details.disk, Some(ephemeral)));
     }
 }
 
-/// Whether a volume counts as the pod's own use of the node's disk.
-fn is_on_the_nodes_disk(volume: &api::Volume) -> bool {
+/// Returns whether a volume counts towards the pod's ephemeral storage usage.
+fn is_ephemeral_storage(volume: &api::Volume) -> bool {
     let empty = volume.empty_dir.as_ref();
     volume.config_map.is_some()
         || empty.is_some_and(|dir| dir.medium.as_deref().unwrap_or_default().is_empty())
 }
 
-fn used(time: Timestamp, cpu: u64, memory: u64) -> Used {
-    Used {
-        cpu: Some(Cpu { time, usage_nano_cores: None, usage_core_nano_seconds: cpu }),
-        memory: Some(Memory { time, working_set_bytes: memory, ..Memory::default() }),
+fn cpu_and_memory(time: Timestamp, cpu: u64, memory: u64) -> CpuMemoryStats {
+    CpuMemoryStats {
+        cpu: Some(CpuStats { time, usage_nano_cores: None, usage_core_nano_seconds: cpu }),
+        memory: Some(MemoryStats { time, working_set_bytes: memory, ..MemoryStats::default() }),
     }
 }
 
-fn memory_of(time: Timestamp, group: &Usage) -> Memory {
-    Memory {
+fn cgroup_memory_stats(time: Timestamp, cgroup: &CgroupUsage) -> MemoryStats {
+    MemoryStats {
         time,
-        available_bytes: group.limit.map(|limit| limit.saturating_sub(group.working_set)),
-        usage_bytes: Some(group.memory),
-        working_set_bytes: group.working_set,
-        rss_bytes: Some(group.rss),
-        page_faults: Some(group.faults[0]),
-        major_page_faults: Some(group.faults[1]),
+        available_bytes: cgroup.limit.map(|limit| limit.saturating_sub(cgroup.working_set)),
+        usage_bytes: Some(cgroup.memory),
+        working_set_bytes: cgroup.working_set,
+        rss_bytes: Some(cgroup.rss),
+        page_faults: Some(cgroup.faults[0]),
+        major_page_faults: Some(cgroup.faults[1]),
     }
 }
 
-fn of_group(time: Timestamp, group: &Usage) -> Used {
-    Used { memory: Some(memory_of(time, group)), ..used(time, group.cpu_nanos, 0) }
+fn cgroup_cpu_and_memory(time: Timestamp, cgroup: &CgroupUsage) -> CpuMemoryStats {
+    CpuMemoryStats {
+        memory: Some(cgroup_memory_stats(time, cgroup)),
+        ..cpu_and_memory(time, cgroup.cpu_nanos, 0)
+    }
 }

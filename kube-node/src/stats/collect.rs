@@ -3,159 +3,174 @@
 use std::{collections::HashMap, sync::Arc};
 
 use jiff::Timestamp;
-use kube_node_host::cgroup::{Hierarchies, Usage};
+use kube_node_host::cgroup::{CgroupHierarchies, CgroupUsage};
 use tokio::sync::Mutex;
 
-use super::assemble::{Details, Inputs};
-use super::disks::{self, Disks, OnDisk};
-use super::groups::{self, Found, Wanted};
-use super::machine;
-use super::rates::Rates;
-use super::roster::{Member, Roster};
+use super::assemble::{DiskStats, SummaryInputs};
+use super::cgroups::{self, PodCgroupQuery, PodCgroupStats};
+use super::container_cache::{ContainerIdentity, ContainerIdentityCache};
+use super::disk_usage::{self, DiskUsageCache, PodDiskUsage};
+use super::procfs;
+use super::rates::CpuRates;
 use super::summary::Summary;
 use crate::agent::PodTable;
-use crate::cgroups::ALL_PODS;
+use crate::cgroups::KUBEPODS;
 use crate::config::{Config, Files};
-use crate::node::image_fs_left;
+use crate::node::image_fs_availability;
 use crate::pod::{resources::cgroup_parent, spec::host_network};
 use crate::seam::{ContainerFilter, ContainerStats, Runtime};
 use crate::{Clock, Error, Result};
 
-/// How much is asked for.
+/// The scope of a stats request: only CPU and memory, or everything.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Detail {
+pub(crate) enum StatsScope {
     CpuAndMemory,
     All,
 }
 
-/// Measures a node. Whoever asks while another one is answered waits, but nobody who only asks for CPU and memory waits for files to be counted.
-pub(crate) struct Collector {
+/// Collects the stats of a node. Concurrent requests wait for each other, but a request for only CPU and
+/// memory never waits for disk usage to be measured.
+pub(crate) struct StatsCollector {
     runtime: Arc<dyn Runtime>,
     clock: Clock,
     since: Timestamp,
-    /// The kubelet's settings and pods, where there is a kubelet.
-    agent: Option<(Arc<Config>, PodTable)>,
-    memory: Mutex<(Roster, Rates)>,
-    disks: Mutex<Disks>,
+    /// The kubelet's configuration and pods, if the collector belongs to a kubelet.
+    kubelet: Option<(Arc<Config>, PodTable)>,
+    caches: Mutex<(ContainerIdentityCache, CpuRates)>,
+    disks: Mutex<DiskUsageCache>,
 }
 
-/// What was seen on this machine.
+/// The stats read from this machine's `/proc` and cgroups.
 #[derive(Default)]
-struct Seen {
-    machine: machine::Files,
-    groups: HashMap<String, Found>,
-    all_pods: Option<Usage>,
+struct HostStats {
+    proc_files: procfs::ProcFiles,
+    pod_cgroups: HashMap<String, PodCgroupStats>,
+    all_pods: Option<CgroupUsage>,
 }
 
-impl Collector {
+impl StatsCollector {
     pub(crate) fn new(
         runtime: Arc<dyn Runtime>,
         clock: Clock,
-        agent: Option<(Arc<Config>, PodTable)>,
+        kubelet: Option<(Arc<Config>, PodTable)>,
     ) -> Self {
         let since = clock.now();
-        Self { runtime, clock, since, agent, memory: Mutex::default(), disks: Mutex::default() }
+        Self { runtime, clock, since, kubelet, caches: Mutex::default(), disks: Mutex::default() }
     }
 
-    /// Asks these plugins about their volumes.
-    pub(crate) fn asking(mut self, plugins: crate::volumes::Plugins) -> Self {
+    /// Sets the storage plugins that are queried for volume stats.
+    pub(crate) fn with_plugins(mut self, plugins: crate::volumes::StoragePlugins) -> Self {
         self.disks.get_mut().plugins = plugins;
         self
     }
 
-    /// Makes the next summary count logs and volumes again, instead of using counts that are up to a minute old.
+    /// Makes the next summary measure logs and volumes again, instead of using cached values that are up to a
+    /// minute old.
     pub(crate) async fn expire_disk_usage(&self) {
         self.disks.lock().await.expire();
     }
 
-    pub(crate) async fn summary(&self, detail: Detail) -> Result<Summary> {
-        let details = match detail {
-            Detail::All => Some(self.details().await?),
-            Detail::CpuAndMemory => None,
+    pub(crate) async fn summary(&self, scope: StatsScope) -> Result<Summary> {
+        let details = match scope {
+            StatsScope::All => Some(self.disk_stats().await?),
+            StatsScope::CpuAndMemory => None,
         };
-        let everyone = ContainerFilter::default();
-        let stats = match detail {
-            Detail::All => {
-                let _alone = self.disks.lock().await;
-                self.runtime.stats(&everyone).await?
+        let all_containers = ContainerFilter::default();
+        let stats = match scope {
+            StatsScope::All => {
+                let _guard = self.disks.lock().await;
+                self.runtime.stats(&all_containers).await?
             }
-            Detail::CpuAndMemory => self.runtime.cpu_and_memory(&everyone).await?,
+            StatsScope::CpuAndMemory => self.runtime.cpu_and_memory(&all_containers).await?,
         };
-        let mut memory = self.memory.lock().await;
-        let members = memory.0.assign(&*self.runtime, stats).await?;
-        let elsewhere = self.runtime.node_stats().await?;
-        let seen = match elsewhere {
-            None => self.look(&members, detail).await?,
-            Some(_) => Seen::default(),
+        let mut caches = self.caches.lock().await;
+        let members = caches.0.identify(&*self.runtime, stats).await?;
+        let runtime_node_stats = self.runtime.node_stats().await?;
+        let host = match runtime_node_stats {
+            None => self.read_host_stats(&members, scope).await?,
+            Some(_) => HostStats::default(),
         };
-        let pods = self.agent.as_ref().map(|(_, table)| table.those(|_| true)).unwrap_or_default();
-        let inputs = Inputs {
+        let pods = self.kubelet.as_ref().map(|(_, table)| table.matching(|_| true)).unwrap_or_default();
+        let inputs = SummaryInputs {
             at: self.clock.now(),
             since: self.since,
-            node: self.agent.as_ref().map(|(config, _)| config.node_name.clone()).unwrap_or_default(),
-            elsewhere,
-            machine: seen.machine,
-            members,
-            pods: pods.into_iter().map(|pod| (pod.outline().whose.uid.clone(), pod)).collect(),
-            groups: seen.groups,
-            all_pods: seen.all_pods,
-            details,
+            node: self.kubelet.as_ref().map(|(config, _)| config.node_name.clone()).unwrap_or_default(),
+            runtime_node_stats,
+            proc_files: host.proc_files,
+            containers: members,
+            pods: pods.into_iter().map(|pod| (pod.summary().pod_ref.uid.clone(), pod)).collect(),
+            pod_cgroups: host.pod_cgroups,
+            all_pods: host.all_pods,
+            disk_stats: details,
         };
         let mut summary = inputs.summary();
-        memory.1.fill(&mut summary);
+        caches.1.fill(&mut summary);
         Ok(summary)
     }
 
-    async fn details(&self) -> Result<Details> {
+    async fn disk_stats(&self) -> Result<DiskStats> {
         let images = self.runtime.images().usage().await?;
-        let Some((config, table)) = &self.agent else { return Ok(Details { images, ..Details::default() }) };
-        let disk = disks::own(config).await?;
+        let Some((config, table)) = &self.kubelet else {
+            return Ok(DiskStats { images, ..DiskStats::default() });
+        };
+        let disk = disk_usage::root_dir_fs(config).await?;
         let pods = match config.files {
-            Files::Write => self.on_disk(config, table).await,
+            Files::Write => self.pod_disk_usage(config, table).await,
             Files::Skip => HashMap::new(),
         };
-        let image_disk = Some(image_fs_left(&*self.runtime.images(), &config.root_dir).await);
-        Ok(Details { disk, image_disk, images, pods })
+        let image_disk = Some(image_fs_availability(&*self.runtime.images(), &config.root_dir).await);
+        Ok(DiskStats { disk, image_disk, images, pods })
     }
 
-    async fn on_disk(&self, config: &Arc<Config>, table: &PodTable) -> HashMap<String, Arc<OnDisk>> {
-        let pods = table.those(|_| true).iter().map(|pod| pod.outline().whose.clone()).collect();
-        self.disks.lock().await.look(config, pods, self.clock.now()).await
+    async fn pod_disk_usage(
+        &self,
+        config: &Arc<Config>,
+        table: &PodTable,
+    ) -> HashMap<String, Arc<PodDiskUsage>> {
+        let pods = table.matching(|_| true).iter().map(|pod| pod.summary().pod_ref.clone()).collect();
+        self.disks.lock().await.usage(config, pods, self.clock.now()).await
     }
 
-    /// Looks at the machine, and at the cgroups of the pods that these containers are in.
-    async fn look(&self, members: &[(Member, ContainerStats)], detail: Detail) -> Result<Seen> {
+    /// Reads the host's stats, and the cgroup stats of the pods that own the given containers.
+    async fn read_host_stats(
+        &self,
+        members: &[(ContainerIdentity, ContainerStats)],
+        scope: StatsScope,
+    ) -> Result<HostStats> {
         let below_root = |group: &str| {
-            self.agent.as_ref().map_or_else(|| group.to_owned(), |(config, _)| config.cgroup(group))
+            self.kubelet.as_ref().map_or_else(|| group.to_owned(), |(config, _)| config.cgroup_path(group))
         };
-        let all_pods = below_root(ALL_PODS);
-        let mut wanted: HashMap<&str, Wanted> = HashMap::new();
-        for (member, stats) in members {
-            let Some(pod) = self.agent.as_ref().and_then(|(_, table)| table.get(&member.pod.uid)) else {
+        let all_pods = below_root(KUBEPODS);
+        let mut queries: HashMap<&str, PodCgroupQuery> = HashMap::new();
+        for (info, stats) in members {
+            let Some(pod) = self.kubelet.as_ref().and_then(|(_, table)| table.get(&info.pod.uid)) else {
                 continue;
             };
-            let of_pod = wanted.entry(&member.pod.uid).or_insert_with(|| Wanted {
-                uid: member.pod.uid.clone(),
-                group: below_root(&cgroup_parent(&pod)),
+            let query = queries.entry(&info.pod.uid).or_insert_with(|| PodCgroupQuery {
+                uid: info.pod.uid.clone(),
+                cgroup: below_root(&cgroup_parent(&pod)),
                 containers: Vec::new(),
                 own_network: !host_network(&pod),
-                counted: None,
+                default_device: None,
             });
-            of_pod.containers.push(stats.id.clone());
+            query.containers.push(stats.id.clone());
         }
-        let mut wanted: Vec<Wanted> = wanted.into_values().collect();
-        let root =
-            self.agent.as_ref().filter(|_| detail == Detail::All).map(|(config, _)| config.root_dir.clone());
-        let look = move || {
-            let disk = root.as_deref().map(groups::device_of);
-            wanted.iter_mut().for_each(|pod| pod.counted.clone_from(&disk));
-            let hierarchies = Hierarchies::detect().unwrap_or_default();
-            Seen {
-                machine: machine::Files::read(),
-                groups: groups::look(&hierarchies, wanted),
-                all_pods: groups::all(&hierarchies, &all_pods),
+        let mut queries: Vec<PodCgroupQuery> = queries.into_values().collect();
+        let root = self
+            .kubelet
+            .as_ref()
+            .filter(|_| scope == StatsScope::All)
+            .map(|(config, _)| config.root_dir.clone());
+        let read = move || {
+            let disk = root.as_deref().map(cgroups::device_of);
+            queries.iter_mut().for_each(|pod| pod.default_device.clone_from(&disk));
+            let hierarchies = CgroupHierarchies::detect().unwrap_or_default();
+            HostStats {
+                proc_files: procfs::ProcFiles::read(),
+                pod_cgroups: cgroups::read_pods(&hierarchies, queries),
+                all_pods: cgroups::all_pods_usage(&hierarchies, &all_pods),
             }
         };
-        tokio::task::spawn_blocking(look).await.map_err(|error| Error::Failed(error.to_string()))
+        tokio::task::spawn_blocking(read).await.map_err(|error| Error::Failed(error.to_string()))
     }
 }

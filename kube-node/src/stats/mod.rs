@@ -1,30 +1,31 @@
-//! What the node, its pods and their containers use, as the kubelet tells it: upstream's Summary API, and metrics as text.
+//! Resource usage of the node, its pods and their containers, served as upstream's Summary API and as
+//! Prometheus metrics.
 //!
-//! | what | where it is from |
+//! | stats | source |
 //! |---|---|
-//! | containers | the [runtime](crate::seam::Runtime), which every one can say |
-//! | pods, their network, page faults, throttling, block I/O, page cache, swap | cgroups of this machine, where the pod has one under upstream's name; else the containers' sum |
-//! | the node | `/proc`, unless the [runtime knows better](crate::seam::Runtime::node_stats) |
-//! | volumes and logs | their files, counted once a minute at most |
+//! | containers | the [runtime](crate::seam::Runtime); every implementation provides them |
+//! | pods, pod network, page faults, throttling, block I/O, page cache, swap | this machine's cgroups, if the pod has one under upstream's name; otherwise the sum of its containers |
+//! | the node | `/proc`, unless the [runtime reports node stats](crate::seam::Runtime::node_stats) |
+//! | volumes and logs | their files, measured at most once a minute |
 //!
-//! `collect` asks and looks, `summary` is what comes of it, and everything between is a function from values to values: `assemble`
-//! puts it together, `rates` knows how fast CPU time grows, `pages` and `cadvisor` write it down.
+//! `collect` does the I/O, and `summary` defines the result. The rest is pure: `assemble` builds the summary,
+//! `rates` computes CPU usage rates, and `prometheus` and `cadvisor` render it as metrics.
 
 mod assemble;
 mod cadvisor;
+mod cgroups;
 mod collect;
-mod disks;
-mod groups;
-mod machine;
-mod pages;
+mod container_cache;
+mod disk_usage;
+mod procfs;
+mod prometheus;
 mod rates;
-mod roster;
 pub(crate) mod summary;
 #[cfg(test)]
 mod tests;
 pub(crate) mod text;
 
-pub(crate) use cadvisor::cadvisor;
-pub(crate) use collect::{Collector, Detail};
-pub(crate) use pages::{kubelet, resource};
+pub(crate) use cadvisor::cadvisor_metrics;
+pub(crate) use collect::{StatsCollector, StatsScope};
+pub(crate) use prometheus::{kubelet_metrics, resource_metrics};
 pub(crate) use text::CONTENT_TYPE;

@@ -1,37 +1,38 @@
-//! CPU usage rates.
+//! Computes CPU usage rates from cumulative CPU time.
 
 use std::collections::HashMap;
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::summary::{Cpu, Summary, Used};
+use super::summary::{CpuMemoryStats, CpuStats, Summary};
 
-/// What a rate is worked out over at least, once there has been so much time; upstream's.
+/// The minimum window for a CPU rate once that much time has elapsed, as upstream.
 const WINDOW: SignedDuration = SignedDuration::from_secs(10);
-/// Over less, the first rate would be chance.
-const SHORTEST: SignedDuration = SignedDuration::from_secs(1);
+/// The minimum window for the first rate. A shorter one would yield only noise.
+const MIN_WINDOW: SignedDuration = SignedDuration::from_secs(1);
 
-/// The CPU time of something at an earlier moment, and how fast it has grown since or before.
+/// An earlier sample of cumulative CPU time, and the most recently computed rate.
 #[derive(Debug, Clone, Copy, PartialEq)]
-struct Known {
+struct CpuSample {
     at: Timestamp,
     nanos: u64,
     rate: Option<u64>,
 }
 
-/// What is remembered from one look to the next: of everything that was there in the last one.
+/// The CPU samples kept between collections, for each node, pod and container in the last summary.
 #[derive(Debug, Default)]
-pub(super) struct Rates(HashMap<String, Known>);
+pub(super) struct CpuRates(HashMap<String, CpuSample>);
 
-impl Rates {
-    /// Sets the rates in a summary. Containers and pods used nothing before they started, so that their first rate is that since then.
+impl CpuRates {
+    /// Fills in `usageNanoCores` in a summary. Pods and containers start with zero CPU time, so their first
+    /// rate is the average since they started.
     pub(super) fn fill(&mut self, summary: &mut Summary) {
-        let mut before = std::mem::take(&mut self.0);
-        let mut fill = |key: &str, start: Option<Timestamp>, used: &mut Used| {
+        let mut previous = std::mem::take(&mut self.0);
+        let mut fill = |key: &str, start: Option<Timestamp>, used: &mut CpuMemoryStats| {
             let Some(cpu) = &mut used.cpu else { return };
-            let known = Known::next(before.remove(key), start, cpu);
-            cpu.usage_nano_cores = known.rate;
-            self.0.insert(key.to_owned(), known);
+            let sample = CpuSample::advance(previous.remove(key), start, cpu);
+            cpu.usage_nano_cores = sample.rate;
+            self.0.insert(key.to_owned(), sample);
         };
         fill("", None, &mut summary.node.used);
         for system in &mut summary.node.system_containers {
@@ -46,26 +47,27 @@ impl Rates {
     }
 }
 
-impl Known {
-    fn next(before: Option<Self>, start: Option<Timestamp>, cpu: &Cpu) -> Self {
+impl CpuSample {
+    fn advance(previous: Option<Self>, start: Option<Timestamp>, cpu: &CpuStats) -> Self {
         let (at, nanos) = (cpu.time, cpu.usage_core_nano_seconds);
         let first = || match start {
             Some(start) if start < at => Self { at: start, nanos: 0, rate: None },
             _ => Self { at, nanos, rate: None },
         };
-        // Somebody who has looked later was faster.
-        if let Some(newer) = before.filter(|known| known.at > at && known.nanos >= nanos) {
+        // A concurrent collection already stored a newer sample.
+        if let Some(newer) = previous.filter(|sample| sample.at > at && sample.nanos >= nanos) {
             return newer;
         }
-        // Time that has become less is that of something else.
-        let known = before.filter(|known| known.nanos <= nanos && known.at <= at).unwrap_or_else(first);
-        let passed = at.duration_since(known.at);
-        if passed < SHORTEST || (passed < WINDOW && known.rate.is_some()) {
-            return known;
+        // A counter that went backwards has been reset, so start over.
+        let sample = previous.filter(|sample| sample.nanos <= nanos && sample.at <= at).unwrap_or_else(first);
+        let elapsed = at.duration_since(sample.at);
+        if elapsed < MIN_WINDOW || (elapsed < WINDOW && sample.rate.is_some()) {
+            return sample;
         }
-        let rate = u128::from(nanos - known.nanos) * 1_000_000_000 / passed.as_nanos().unsigned_abs().max(1);
+        let rate =
+            u128::from(nanos - sample.nanos) * 1_000_000_000 / elapsed.as_nanos().unsigned_abs().max(1);
         let rate = Some(u64::try_from(rate).unwrap_or(u64::MAX));
-        if passed < WINDOW { Self { rate, ..known } } else { Self { at, nanos, rate } }
+        if elapsed < WINDOW { Self { rate, ..sample } } else { Self { at, nanos, rate } }
     }
 }
 
@@ -75,33 +77,36 @@ mod tests {
 
     const SECOND: u64 = 1_000_000_000;
 
-    /// The rates in thousandths of a core after looks at these seconds with this much CPU time in milliseconds.
-    fn rates(start: Option<i64>, looks: &[(i64, u64)]) -> Vec<Option<u64>> {
+    /// Returns the rate in millicores after each sample, given as (time in seconds, CPU time in milliseconds).
+    fn rates(start: Option<i64>, samples: &[(i64, u64)]) -> Vec<Option<u64>> {
         let at = |second| Timestamp::from_second(1000 + second).unwrap();
-        let (mut known, mut rates) = (None, Vec::new());
-        for (second, millis) in looks {
-            let cpu =
-                Cpu { time: at(*second), usage_core_nano_seconds: millis * SECOND / 1000, ..Cpu::default() };
-            let next = Known::next(known, start.map(at), &cpu);
+        let (mut sample, mut rates) = (None, Vec::new());
+        for (second, millis) in samples {
+            let cpu = CpuStats {
+                time: at(*second),
+                usage_core_nano_seconds: millis * SECOND / 1000,
+                ..CpuStats::default()
+            };
+            let next = CpuSample::advance(sample, start.map(at), &cpu);
             rates.push(next.rate.map(|rate| rate / 1_000_000));
-            known = Some(next);
+            sample = Some(next);
         }
         rates
     }
 
     #[test]
-    fn a_rate_is_that_of_the_last_whole_window() {
-        let looks = [(0, 1000), (5, 2000), (8, 9000), (10, 3000), (15, 9000), (20, 8000), (25, 1000)];
-        // The third and fifth come too early to tell anything new; time that falls is a new beginning.
+    fn cpu_rate_covers_last_full_window() {
+        let samples = [(0, 1000), (5, 2000), (8, 9000), (10, 3000), (15, 9000), (20, 8000), (25, 1000)];
+        // The third and fifth samples come too early to change the rate, and the decreasing counter resets it.
         let expected = [None, Some(200), Some(200), Some(200), Some(200), Some(500), None];
-        assert_eq!(rates(None, &looks), expected);
+        assert_eq!(rates(None, &samples), expected);
         assert_eq!(rates(None, &[(0, 0), (10, 1000), (30, 5000)]), [None, Some(100), Some(200)]);
         let late = [(0, 0), (20, 2000), (10, 500), (30, 4000)];
         assert_eq!(rates(None, &late), [None, Some(100), Some(100), Some(200)]);
     }
 
     #[test]
-    fn what_has_just_started_has_used_all_of_it_since() {
+    fn first_cpu_rate_is_average_since_start() {
         assert_eq!(rates(Some(0), &[(4, 2000), (6, 9000), (10, 4000)]), [Some(500), Some(500), Some(400)]);
         assert_eq!(rates(Some(0), &[(0, 10)]), [None]);
     }

@@ -1,102 +1,102 @@
-//! The Summary API's answer (`stats.v1alpha1`).
+//! The response types of the Summary API (`stats.v1alpha1`).
 
 use jiff::Timestamp;
-use kube_node_host::cgroup::Counters;
+use kube_node_host::cgroup::CgroupCounters;
 use serde::{Serialize, Serializer};
 
 use crate::seam::PodRef;
 
-/// Kubernetes' times have whole seconds.
+/// Serializes a timestamp with whole seconds, like a Kubernetes `Time`.
 fn seconds<S: Serializer>(at: &Timestamp, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.collect_str(&format_args!("{at:.0}"))
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 pub(crate) struct Summary {
-    pub(crate) node: Node,
-    pub(crate) pods: Vec<Pod>,
+    pub(crate) node: NodeSummary,
+    pub(crate) pods: Vec<PodSummary>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Node {
+pub(crate) struct NodeSummary {
     pub(crate) node_name: String,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) system_containers: Vec<Container>,
+    pub(crate) system_containers: Vec<ContainerSummary>,
     #[serde(serialize_with = "seconds")]
     pub(crate) start_time: Timestamp,
     #[serde(flatten)]
-    pub(crate) used: Used,
+    pub(crate) used: CpuMemoryStats,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) network: Option<Network>,
+    pub(crate) network: Option<NetworkStats>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) fs: Option<Disk>,
+    pub(crate) fs: Option<FsStats>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) runtime: Option<RuntimeDisks>,
+    pub(crate) runtime: Option<RuntimeStats>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) rlimit: Option<Processes>,
+    pub(crate) rlimit: Option<RlimitStats>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Pod {
+pub(crate) struct PodSummary {
     pub(crate) pod_ref: PodRef,
     #[serde(serialize_with = "seconds")]
     pub(crate) start_time: Timestamp,
-    pub(crate) containers: Vec<Container>,
+    pub(crate) containers: Vec<ContainerSummary>,
     #[serde(flatten)]
-    pub(crate) used: Used,
+    pub(crate) used: CpuMemoryStats,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) network: Option<Network>,
+    pub(crate) network: Option<NetworkStats>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) volume: Vec<Volume>,
+    pub(crate) volume: Vec<VolumeSummary>,
     #[serde(rename = "ephemeral-storage", skip_serializing_if = "Option::is_none")]
-    pub(crate) ephemeral_storage: Option<Disk>,
+    pub(crate) ephemeral_storage: Option<FsStats>,
     #[serde(rename = "process_stats", skip_serializing_if = "Option::is_none")]
-    pub(crate) processes: Option<ProcessCount>,
+    pub(crate) processes: Option<ProcessStats>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Container {
+pub(crate) struct ContainerSummary {
     pub(crate) name: String,
     #[serde(serialize_with = "seconds")]
     pub(crate) start_time: Timestamp,
     #[serde(flatten)]
-    pub(crate) used: Used,
+    pub(crate) used: CpuMemoryStats,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) rootfs: Option<Disk>,
+    pub(crate) rootfs: Option<FsStats>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) logs: Option<Disk>,
-    /// The runtime's name for it.
+    pub(crate) logs: Option<FsStats>,
+    /// The container ID in the runtime.
     #[serde(skip)]
     pub(crate) id: String,
     #[serde(skip)]
     pub(crate) image: String,
     #[serde(skip)]
-    pub(crate) cgroup: Option<Cgroup>,
+    pub(crate) cgroup: Option<ContainerCgroupStats>,
 }
 
-/// What only a container's cgroup tells; its block devices are named as in `/dev`.
+/// The stats that only a container's cgroup provides. Block devices are keyed by their `/dev` path.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub(crate) struct Cgroup {
+pub(crate) struct ContainerCgroupStats {
     pub(crate) path: String,
     pub(crate) memory_limit: Option<u64>,
-    pub(crate) counters: Counters,
+    pub(crate) counters: CgroupCounters,
 }
 
-/// What there is of everything that runs.
+/// The CPU and memory stats of a node, pod or container.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
-pub(crate) struct Used {
+pub(crate) struct CpuMemoryStats {
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) cpu: Option<Cpu>,
+    pub(crate) cpu: Option<CpuStats>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) memory: Option<Memory>,
+    pub(crate) memory: Option<MemoryStats>,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Cpu {
+pub(crate) struct CpuStats {
     #[serde(serialize_with = "seconds")]
     pub(crate) time: Timestamp,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -106,7 +106,7 @@ pub(crate) struct Cpu {
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Memory {
+pub(crate) struct MemoryStats {
     #[serde(serialize_with = "seconds")]
     pub(crate) time: Timestamp,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -122,10 +122,10 @@ pub(crate) struct Memory {
     pub(crate) major_page_faults: Option<u64>,
 }
 
-/// A file system, and what something uses of it.
+/// A filesystem's capacity, and how much of it a node, pod, container or volume uses.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Disk {
+pub(crate) struct FsStats {
     #[serde(serialize_with = "seconds")]
     pub(crate) time: Timestamp,
     pub(crate) available_bytes: u64,
@@ -139,54 +139,54 @@ pub(crate) struct Disk {
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct RuntimeDisks {
-    pub(crate) image_fs: Disk,
-    pub(crate) container_fs: Disk,
+pub(crate) struct RuntimeStats {
+    pub(crate) image_fs: FsStats,
+    pub(crate) container_fs: FsStats,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
-pub(crate) struct Volume {
+pub(crate) struct VolumeSummary {
     #[serde(flatten)]
-    pub(crate) disk: Disk,
+    pub(crate) disk: FsStats,
     pub(crate) name: String,
     #[serde(rename = "pvcRef", skip_serializing_if = "Option::is_none")]
-    pub(crate) claim: Option<Claim>,
+    pub(crate) claim: Option<PvcReference>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
-pub(crate) struct Claim {
+pub(crate) struct PvcReference {
     pub(crate) name: String,
     pub(crate) namespace: String,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
-pub(crate) struct Network {
+pub(crate) struct NetworkStats {
     #[serde(serialize_with = "seconds")]
     pub(crate) time: Timestamp,
-    /// The one that leads out.
+    /// The default interface.
     #[serde(flatten)]
-    pub(crate) main: Interface,
-    pub(crate) interfaces: Vec<Interface>,
+    pub(crate) main: InterfaceStats,
+    pub(crate) interfaces: Vec<InterfaceStats>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Interface {
+pub(crate) struct InterfaceStats {
     pub(crate) name: String,
     pub(crate) rx_bytes: u64,
     pub(crate) rx_errors: u64,
     pub(crate) tx_bytes: u64,
     pub(crate) tx_errors: u64,
-    /// Received and sent.
+    /// The numbers of packets received and transmitted.
     #[serde(skip)]
     pub(crate) packets: [u64; 2],
     #[serde(skip)]
     pub(crate) dropped: [u64; 2],
 }
 
-/// How many processes there may be, and are.
+/// The node's PID limit and current number of processes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize)]
-pub(crate) struct Processes {
+pub(crate) struct RlimitStats {
     #[serde(serialize_with = "seconds")]
     pub(crate) time: Timestamp,
     pub(crate) maxpid: u64,
@@ -194,6 +194,6 @@ pub(crate) struct Processes {
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize)]
-pub(crate) struct ProcessCount {
+pub(crate) struct ProcessStats {
     pub(crate) process_count: u64,
 }

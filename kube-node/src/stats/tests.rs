@@ -1,21 +1,21 @@
-//! What is told of a node, from what was measured.
+//! Tests of the summary and metrics that are built from raw measurements.
 
 use std::{collections::HashMap, sync::Arc};
 
 use jiff::Timestamp;
-use kube_node_host::cgroup::{BlockIo, Counters, Usage};
-use kube_node_host::usage::Content;
+use kube_node_host::cgroup::{BlockIo, CgroupCounters, CgroupUsage};
+use kube_node_host::usage::DirUsage;
 use serde_json::json;
 
-use super::assemble::{Details, Inputs};
-use super::cadvisor;
-use super::disks::{Counted, OnDisk};
-use super::groups::Found;
-use super::pages::{kubelet, resource};
-use super::roster::Member;
-use super::summary::{Cgroup, Interface};
-use crate::node::Left;
-use crate::pod::kept::Kept;
+use super::assemble::{DiskStats, SummaryInputs};
+use super::cadvisor_metrics;
+use super::cgroups::PodCgroupStats;
+use super::container_cache::ContainerIdentity;
+use super::disk_usage::{PodDiskUsage, VolumeDiskUsage};
+use super::prometheus::{kubelet_metrics, resource_metrics};
+use super::summary::{ContainerCgroupStats, InterfaceStats};
+use crate::node::Availability;
+use crate::pod::stored::StoredPod;
 use crate::seam::{ContainerId, ContainerState, ContainerStats, ContainerStatus, FsUsage, PodRef};
 
 const AT: &str = "2026-01-01T00:10:00Z";
@@ -24,10 +24,10 @@ fn time(text: &str) -> Timestamp {
     text.parse().expect("a time")
 }
 
-fn container(name: &str, cpu_nanos: u64) -> (Member, ContainerStats) {
+fn container(name: &str, cpu_nanos: u64) -> (ContainerIdentity, ContainerStats) {
     let pod = PodRef { namespace: "shop".into(), name: "web".into(), uid: "u1".into() };
     let start = time("2026-01-01T00:00:00Z");
-    let member = Member { pod, name: name.into(), image: "demo".into(), start };
+    let member = ContainerIdentity { pod, name: name.into(), image: "demo".into(), start };
     let stats = ContainerStats {
         id: ContainerId(format!("id-{name}")),
         at: time(AT),
@@ -40,23 +40,30 @@ fn container(name: &str, cpu_nanos: u64) -> (Member, ContainerStats) {
     (member, stats)
 }
 
-fn inputs() -> Inputs {
-    let machine = super::machine::Files {
+fn inputs() -> SummaryInputs {
+    let machine = super::procfs::ProcFiles {
         stat: "cpu 100 0 0 0 0 0 0 0\nbtime 1767225600\n".into(),
         meminfo: "MemTotal: 100 kB\nMemFree: 40 kB\n".into(),
         ..Default::default()
     };
     let members = vec![container("a", 2_000_000_000), container("b", 500_000_000)];
-    Inputs { at: time(AT), node: "n1".into(), machine, members, ..Inputs::default() }
+    SummaryInputs {
+        at: time(AT),
+        node: "n1".into(),
+        proc_files: machine,
+        containers: members,
+        ..SummaryInputs::default()
+    }
 }
 
-fn details(name: &str, volume: Content) -> Details {
-    let left = [Left { free: 700, all: 1000 }, Left { free: 80, all: 100 }];
-    let volumes = vec![Counted { name: name.into(), content: volume, left }];
-    let logs = HashMap::from([("a".to_owned(), Content { bytes: 7, files: 1 })]);
-    let on_disk = OnDisk { at: time(AT), logs, volumes };
+fn details(name: &str, volume: DirUsage) -> DiskStats {
+    let left =
+        [Availability { available: 700, capacity: 1000 }, Availability { available: 80, capacity: 100 }];
+    let volumes = vec![VolumeDiskUsage { name: name.into(), content: volume, left }];
+    let logs = HashMap::from([("a".to_owned(), DirUsage { bytes: 7, files: 1 })]);
+    let on_disk = PodDiskUsage { at: time(AT), logs, volumes };
     let images = FsUsage { used_bytes: 200, inodes_used: 0 };
-    Details {
+    DiskStats {
         disk: left,
         image_disk: None,
         images,
@@ -64,19 +71,19 @@ fn details(name: &str, volume: Content) -> Details {
     }
 }
 
-fn pod(volume: serde_json::Value) -> HashMap<String, Kept> {
+fn pod(volume: serde_json::Value) -> HashMap<String, StoredPod> {
     let pod = json!({"metadata": {"name": "web", "namespace": "shop", "uid": "u1"}, "spec": {"containers": [], "volumes": [volume]}});
     HashMap::from([(
         "u1".to_owned(),
-        Kept::new(serde_json::from_value::<k8s_openapi::api::core::v1::Pod>(pod).expect("a pod").into()),
+        StoredPod::new(serde_json::from_value::<k8s_openapi::api::core::v1::Pod>(pod).expect("a pod").into()),
     )])
 }
 
 #[test]
-fn metrics_have_upstream_s_names_and_times() {
+fn resource_metrics_use_upstream_names_and_timestamps() {
     let mut summary = inputs().summary();
     summary.pods[0].containers.truncate(1);
-    let text = resource(Some(&summary));
+    let text = resource_metrics(Some(&summary));
     let values: Vec<&str> = text.lines().filter(|line| !line.starts_with('#')).collect();
     let expected = [
         "node_cpu_usage_seconds_total 1.000000000 1767226200000",
@@ -91,15 +98,15 @@ fn metrics_have_upstream_s_names_and_times() {
     ];
     assert_eq!(values, expected);
     assert!(text.contains("# TYPE container_cpu_usage_seconds_total counter\n"), "{text}");
-    let failed = resource(None);
+    let failed = resource_metrics(None);
     let values: Vec<&str> = failed.lines().filter(|line| !line.starts_with('#')).collect();
     assert_eq!(values, ["resource_scrape_error 1", "scrape_error 1"]);
 }
 
 #[test]
-fn a_pod_uses_what_its_group_does() {
+fn summary_takes_pod_usage_from_pod_cgroup() {
     let mut inputs = inputs();
-    let usage = Usage {
+    let usage = CgroupUsage {
         cpu_nanos: 3_000_000_000,
         memory: 5000,
         working_set: 4000,
@@ -108,12 +115,14 @@ fn a_pod_uses_what_its_group_does() {
         faults: [9, 1],
         pids: 6,
     };
-    let eth0 = Interface { name: "eth0".into(), rx_bytes: 10, tx_bytes: 20, ..Interface::default() };
+    let eth0 =
+        InterfaceStats { name: "eth0".into(), rx_bytes: 10, tx_bytes: 20, ..InterfaceStats::default() };
     let containers = HashMap::from([(ContainerId("id-a".into()), usage)]);
-    inputs
-        .groups
-        .insert("u1".into(), Found { pod: usage, containers, interfaces: vec![eth0], ..Found::default() });
-    inputs.details = Some(Details::default());
+    inputs.pod_cgroups.insert(
+        "u1".into(),
+        PodCgroupStats { pod: usage, containers, interfaces: vec![eth0], ..PodCgroupStats::default() },
+    );
+    inputs.disk_stats = Some(DiskStats::default());
     let summary = serde_json::to_value(inputs.summary()).expect("JSON");
     let pod = &summary["pods"][0];
     assert_eq!(pod["podRef"], json!({"name": "web", "namespace": "shop", "uid": "u1"}));
@@ -132,19 +141,20 @@ fn a_pod_uses_what_its_group_does() {
 }
 
 #[test]
-fn a_pod_s_disks_are_its_own_and_its_claims() {
-    let content = Content { bytes: 300, files: 3 };
+fn summary_separates_ephemeral_storage_from_pvc_usage() {
+    let content = DirUsage { bytes: 300, files: 3 };
     let sum = |volume: serde_json::Value| {
         let (details, pods) = (Some(details("data", content)), pod(volume));
-        let summary = Inputs { details, pods, ..inputs() }.summary();
-        (serde_json::to_value(&summary).expect("JSON"), kubelet(&summary, &[]))
+        let summary = SummaryInputs { disk_stats: details, pods, ..inputs() }.summary();
+        (serde_json::to_value(&summary).expect("JSON"), kubelet_metrics(&summary, &[]))
     };
     let (scratch, _) = sum(json!({"name": "data", "emptyDir": {}}));
     let (memory, _) = sum(json!({"name": "data", "emptyDir": {"medium": "Memory"}}));
     let (claim, metrics) = sum(json!({"name": "data", "persistentVolumeClaim": {"claimName": "c1"}}));
-    let own = |summary: &serde_json::Value| summary["pods"][0]["ephemeral-storage"]["usedBytes"].clone();
+    let ephemeral =
+        |summary: &serde_json::Value| summary["pods"][0]["ephemeral-storage"]["usedBytes"].clone();
     assert_eq!(
-        [own(&scratch), own(&memory), own(&claim)],
+        [ephemeral(&scratch), ephemeral(&memory), ephemeral(&claim)],
         [407, 107, 107],
         "files, logs and volumes on disk"
     );
@@ -158,37 +168,53 @@ fn a_pod_s_disks_are_its_own_and_its_claims() {
 }
 
 #[test]
-fn monitoring_finds_containers_by_image_and_the_agent_by_name() {
+fn metrics_label_containers_by_image_and_kubelet_by_node() {
     let summary = inputs().summary();
-    let of_containers = cadvisor(&summary);
+    let container_text = cadvisor_metrics(&summary);
     let labels = "container=\"b\",pod=\"web\",namespace=\"shop\",name=\"id-b\",image=\"demo\"";
-    assert!(of_containers.contains(&format!("container_memory_rss{{{labels}}} 600 ")), "{of_containers}");
+    assert!(container_text.contains(&format!("container_memory_rss{{{labels}}} 600 ")), "{container_text}");
     let exited = ContainerStatus { state: ContainerState::Exited, ..ContainerStatus::default() };
-    let of_agent = kubelet(&summary, &[exited]);
+    let kubelet_text = kubelet_metrics(&summary, &[exited]);
     for line in [
         "kubelet_node_name{node=\"n1\"} 1\n",
         "kubelet_running_containers{container_state=\"exited\"} 1\n",
         "kubelet_running_pods 1\n",
     ] {
-        assert!(of_agent.contains(line), "{line} in {of_agent}");
+        assert!(kubelet_text.contains(line), "{line} in {kubelet_text}");
     }
 }
 
 #[test]
-fn dashboards_find_throttling_block_io_and_packets() {
+fn cadvisor_metrics_include_throttling_block_io_and_packets() {
     let io =
         [("/dev/sda".to_owned(), BlockIo { reads: 1, read_bytes: 2, writes: 3, written_bytes: 4 })].into();
-    let counters =
-        Counters { periods: 5, throttled_periods: 6, cache: 7, swap: 8, io, ..Counters::default() };
-    let cgroups =
-        [(ContainerId("id-a".into()), Cgroup { path: "/g".into(), memory_limit: None, counters })].into();
-    let interfaces =
-        vec![Interface { name: "eth0".into(), packets: [9, 10], dropped: [11, 12], ..Interface::default() }];
-    let groups = [("u1".to_owned(), Found { cgroups, interfaces, ..Found::default() })].into();
-    let text = cadvisor(&Inputs { groups, details: Some(Details::default()), ..inputs() }.summary());
-    let own = r#"container="a",pod="web",namespace="shop",name="id-a",image="demo",id="/g""#;
+    let counters = CgroupCounters {
+        periods: 5,
+        throttled_periods: 6,
+        cache: 7,
+        swap: 8,
+        io,
+        ..CgroupCounters::default()
+    };
+    let cgroups = [(
+        ContainerId("id-a".into()),
+        ContainerCgroupStats { path: "/g".into(), memory_limit: None, counters },
+    )]
+    .into();
+    let interfaces = vec![InterfaceStats {
+        name: "eth0".into(),
+        packets: [9, 10],
+        dropped: [11, 12],
+        ..InterfaceStats::default()
+    }];
+    let groups =
+        [("u1".to_owned(), PodCgroupStats { cgroups, interfaces, ..PodCgroupStats::default() })].into();
+    let text = cadvisor_metrics(
+        &SummaryInputs { pod_cgroups: groups, disk_stats: Some(DiskStats::default()), ..inputs() }.summary(),
+    );
+    let container_labels = r#"container="a",pod="web",namespace="shop",name="id-a",image="demo",id="/g""#;
     let (disk, link) = (
-        format!(r#"{own},device="/dev/sda""#),
+        format!(r#"{container_labels},device="/dev/sda""#),
         r#"pod="web",namespace="shop",interface="eth0",name="u1",image="pause""#,
     );
     let series = [
@@ -196,7 +222,10 @@ fn dashboards_find_throttling_block_io_and_packets() {
             ["fs_reads_total", "fs_reads_bytes_total", "fs_writes_total", "fs_writes_bytes_total"],
             disk.as_str(),
         ),
-        (["cpu_cfs_periods_total", "cpu_cfs_throttled_periods_total", "memory_cache", "memory_swap"], own),
+        (
+            ["cpu_cfs_periods_total", "cpu_cfs_throttled_periods_total", "memory_cache", "memory_swap"],
+            container_labels,
+        ),
         (
             [
                 "network_receive_packets_total",

@@ -4,32 +4,32 @@ use std::fmt::{Display, Write};
 
 use jiff::Timestamp;
 
-/// The type of this text.
+/// The `Content-Type` of the Prometheus text format.
 pub(crate) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum MetricType {
     Counter,
     Gauge,
     Histogram,
 }
 
-/// A text that grows. Writing to one does not fail.
+/// An infallible writer for the Prometheus text format.
 #[derive(Debug, Default)]
-pub(crate) struct Text(String);
+pub(crate) struct PrometheusText(String);
 
-impl Text {
-    /// Begins a metric. What is said about it starts with its stability, as upstream's does.
-    pub(crate) fn metric(&mut self, name: &str, kind: Kind, help: &str) {
+impl PrometheusText {
+    /// Writes a metric's `HELP` and `TYPE` lines. As upstream, the help text starts with the stability level.
+    pub(crate) fn metric(&mut self, name: &str, kind: MetricType, help: &str) {
         let kind = match kind {
-            Kind::Counter => "counter",
-            Kind::Gauge => "gauge",
-            Kind::Histogram => "histogram",
+            MetricType::Counter => "counter",
+            MetricType::Gauge => "gauge",
+            MetricType::Histogram => "histogram",
         };
         let _ = writeln!(self.0, "# HELP {name} {help}\n# TYPE {name} {kind}");
     }
 
-    /// A value of a metric, with the time of its measurement where it has one.
+    /// Writes one sample, with its timestamp if it has one.
     pub(crate) fn value(
         &mut self,
         name: &str,
@@ -57,7 +57,7 @@ fn escaped(text: &str) -> String {
     text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
 }
 
-/// Nanoseconds as seconds, to the last digit.
+/// Formats nanoseconds as seconds without losing precision.
 pub(crate) fn seconds(nanos: u64) -> String {
     format!("{}.{:09}", nanos / 1_000_000_000, nanos % 1_000_000_000)
 }
@@ -67,9 +67,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_have_labels_and_a_time() {
-        let mut text = Text::default();
-        text.metric("a_total", Kind::Counter, "[STABLE] So many");
+    fn prometheus_text_writes_escaped_labels_and_timestamps() {
+        let mut text = PrometheusText::default();
+        text.metric("a_total", MetricType::Counter, "[STABLE] So many");
         text.value("a_total", &[], 7, None);
         let at = Some(Timestamp::from_millisecond(1500).unwrap());
         text.value("a_total", &[("b", "c"), ("d", "\\\"\n")], seconds(1_020_000_000), at);

@@ -1,7 +1,8 @@
-//! Waits until a volume is attached to this node, and will stay so.
+//! Waits until a volume is attached to this node and cannot be detached any more.
 //!
-//! Who detaches volumes takes the name out of `volumesAttached` first, and only where `volumesInUse` does not have it. So one that both name in
-//! one version of the Node, told after the node began to use the volume, is nobody else's to take.
+//! The attach/detach controller first removes a volume from `volumesAttached`, and only if it is not in
+//! `volumesInUse`. So a volume is safe to mount once one version of the Node lists it in both, provided that
+//! status was reported after the node started using the volume.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -11,66 +12,68 @@ use tokio::{sync::watch, time::timeout};
 
 use crate::{Error, Result};
 
-/// How long a pod waits at a time; the next attempt is its worker's.
-const PATIENCE: Duration = Duration::from_secs(20);
+/// How long one mount attempt waits for the attachment. The pod worker retries.
+const ATTACH_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// What is known of the volumes that are attached here.
+/// Tracks which volumes are attached to this node.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Attached {
-    /// How often somebody has begun to use a volume.
-    begun: watch::Sender<u64>,
-    known: watch::Sender<Known>,
+pub(crate) struct AttachedVolumes {
+    /// A generation counter that increases whenever the set of volumes in use changes.
+    subscribe_in_use: watch::Sender<u64>,
+    state: watch::Sender<AttachState>,
 }
 
 #[derive(Debug, Default)]
-struct Known {
-    /// How many of those beginnings the node's status takes into account.
-    told: u64,
+struct AttachState {
+    /// The latest generation that the reported node status reflects.
+    reported_generation: u64,
     version: u64,
     volumes: BTreeSet<String>,
 }
 
-impl Attached {
-    /// Those who want to know at once that somebody begins to use a volume; the number is for [`tell`](Self::tell).
-    pub(crate) fn begun(&self) -> watch::Receiver<u64> {
-        self.begun.subscribe()
+impl AttachedVolumes {
+    /// Subscribes to changes of the volumes in use. Pass the received generation to
+    /// [`mark_reported`](Self::mark_reported).
+    pub(crate) fn subscribe_in_use(&self) -> watch::Receiver<u64> {
+        self.subscribe_in_use.subscribe()
     }
 
-    /// The node's status says what was in use at the time of that number.
-    pub(crate) fn tell(&self, begun: u64) {
-        self.known.send_if_modified(|known| {
-            let before = known.told;
-            known.told = begun.max(before);
-            begun > before
+    /// Records that the node status reports the volumes that were in use at `generation`.
+    pub(crate) fn mark_reported(&self, generation: u64) {
+        self.state.send_if_modified(|state| {
+            let before = state.reported_generation;
+            state.reported_generation = generation.max(before);
+            generation > before
         });
     }
 
-    /// Takes in a version of the Node.
-    pub(crate) fn hear(&self, node: &Node) {
+    /// Updates the attached volumes from a Node, unless its resourceVersion is not newer.
+    pub(crate) fn observe_node(&self, node: &Node) {
         let (version, status) = (revision_of(node), node.status.as_ref());
-        self.known.send_if_modified(|known| {
-            let is_new = version > known.version;
+        self.state.send_if_modified(|state| {
+            let is_new = version > state.version;
             if is_new {
                 let volumes = status.into_iter().flat_map(|status| status.volumes_attached.iter().flatten());
-                known.volumes = volumes.map(|volume| volume.name.clone()).collect();
-                known.version = version;
+                state.volumes = volumes.map(|volume| volume.name.clone()).collect();
+                state.version = version;
             }
             is_new
         });
     }
 
-    /// Has the node's status say at once which volumes are in use.
-    pub(super) fn changed(&self) {
-        self.begun.send_modify(|begun| *begun += 1);
+    /// Triggers an immediate node status update with the volumes in use.
+    pub(super) fn notify_in_use_changed(&self) {
+        self.subscribe_in_use.send_modify(|generation| *generation += 1);
     }
 
-    /// Waits until a volume that is in use from now on is attached.
+    /// Waits until a volume that has just been marked as in use is attached.
     pub(super) async fn wait(&self, volume: &str) -> Result<()> {
-        let mut known = self.known.subscribe();
-        self.changed();
-        let begun = *self.begun.borrow();
-        let is_there = known.wait_for(|known| known.told >= begun && known.volumes.contains(volume));
-        match timeout(PATIENCE, is_there).await {
+        let mut state = self.state.subscribe();
+        self.notify_in_use_changed();
+        let generation = *self.subscribe_in_use.borrow();
+        let attached =
+            state.wait_for(|state| state.reported_generation >= generation && state.volumes.contains(volume));
+        match timeout(ATTACH_TIMEOUT, attached).await {
             Ok(Ok(_)) => Ok(()),
             _ => Err(Error::Failed("volume not attached according to node status".to_owned())),
         }

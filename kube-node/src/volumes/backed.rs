@@ -1,4 +1,4 @@
-//! Volumes whose data is not the pod's own: PersistentVolumes of every source, NFS exports, and inline CSI volumes.
+//! Volumes backed by storage outside the pod: PersistentVolumes of any source, NFS exports, and inline CSI volumes.
 
 use std::{
     os::unix::fs::FileTypeExt,
@@ -7,131 +7,177 @@ use std::{
 
 use k8s_openapi::api::core::v1::{LocalVolumeSource, NFSVolumeSource, Pod, Volume};
 
-use super::claim::{Bound, bound, claim_name};
-use super::filesystem::{self, with};
-use super::manager::{Made, VolumeManager, Writer};
-use super::{PodDirs, blocking, host, ownership::Group};
+use super::claim::{BoundClaim, claim_name, get_bound_claim};
+use super::filesystem::{self, with_option};
+use super::manager::{VolumeManager, VolumeSetup, VolumeWriter};
+use super::{PodDirs, blocking, fs_group::FsGroup, host};
 use crate::{Error, Result};
 
-/// A pod's use of a volume.
-pub(super) struct Use<'a> {
+/// One pod's use of one volume.
+pub(super) struct PodVolumeUse<'a> {
     pub(super) pod: &'a Pod,
-    /// The volume's name in the pod.
+    /// The volume's name in the pod spec.
     pub(super) name: &'a str,
     pub(super) dirs: &'a PodDirs,
     pub(super) read_only: bool,
-    /// The pod's `fsGroup`, as long as no container has been started: what one has changed since is its own.
-    group: Option<Group>,
+    /// The pod's `fsGroup`, but only until the first container starts, so that ownership changes made by
+    /// containers are preserved.
+    group: Option<FsGroup>,
 }
 
-impl Use<'_> {
-    /// The group that the files are given to.
-    pub(super) fn group(&self) -> Option<Group> {
+impl PodVolumeUse<'_> {
+    /// Returns the `fsGroup` to apply to the volume's files, or `None` if the volume is read-only.
+    pub(super) fn group(&self) -> Option<FsGroup> {
         self.group.filter(|_| !self.read_only)
     }
 
-    pub(super) fn made(&self, path: PathBuf) -> Made {
-        Made::at(path, if self.read_only { Writer::Nobody } else { Writer::Containers })
+    pub(super) fn setup_at(&self, path: PathBuf) -> VolumeSetup {
+        VolumeSetup::new(path, if self.read_only { VolumeWriter::ReadOnly } else { VolumeWriter::Containers })
     }
 
-    /// Read-only also if the volume's source says so.
-    pub(super) fn limited(self, read_only: Option<bool>) -> Self {
+    /// Makes the volume read-only if its source specifies `readOnly`.
+    pub(super) fn with_read_only(self, read_only: Option<bool>) -> Self {
         Self { read_only: self.read_only || read_only == Some(true), ..self }
     }
 }
 
 impl VolumeManager {
-    pub(super) async fn backed(&self, pod: &Pod, volume: &Volume, dirs: &PodDirs) -> Result<Made> {
-        let started = dirs.containers();
-        let is_new = blocking(move || Ok(!started.exists())).await?;
-        let using =
-            Use { pod, name: &volume.name, dirs, read_only: false, group: Group::of(pod).filter(|_| is_new) };
+    pub(super) async fn set_up_backed(
+        &self,
+        pod: &Pod,
+        volume: &Volume,
+        dirs: &PodDirs,
+    ) -> Result<VolumeSetup> {
+        let containers_dir = dirs.containers();
+        let is_new = blocking(move || Ok(!containers_dir.exists())).await?;
+        let pod_volume = PodVolumeUse {
+            pod,
+            name: &volume.name,
+            dirs,
+            read_only: false,
+            group: FsGroup::from_pod(pod).filter(|_| is_new),
+        };
         match (claim_name(pod, volume), &volume.csi, &volume.nfs) {
             (Some((claim, read_only)), ..) => {
-                let bound = bound(&self.client, pod, &claim, volume.ephemeral.is_some()).await?;
+                let bound = get_bound_claim(&self.client, pod, &claim, volume.ephemeral.is_some()).await?;
                 bound.check_mode(pod, &volume.name)?;
                 self.reserve_exclusive(pod, &bound, dirs).await?;
-                let made = self.persistent(using.limited(Some(read_only)), &bound).await?;
-                Ok(Made { is_block: bound.is_block(), ..made })
+                let setup =
+                    self.set_up_persistent(pod_volume.with_read_only(Some(read_only)), &bound).await?;
+                Ok(VolumeSetup { is_block: bound.is_block(), ..setup })
             }
-            (_, Some(source), _) => self.inline(using.limited(source.read_only), source).await,
-            (_, _, Some(source)) => nfs(using.limited(source.read_only), source, &[]).await,
+            (_, Some(source), _) => {
+                self.set_up_inline_csi(pod_volume.with_read_only(source.read_only), source).await
+            }
+            (_, _, Some(source)) => mount_nfs(pod_volume.with_read_only(source.read_only), source, &[]).await,
             _ => Err(Error::Unsupported("this kind of volume")),
         }
     }
 
-    async fn persistent(&self, using: Use<'_>, bound: &Bound) -> Result<Made> {
+    async fn set_up_persistent(
+        &self,
+        pod_volume: PodVolumeUse<'_>,
+        bound: &BoundClaim,
+    ) -> Result<VolumeSetup> {
         let spec = &bound.spec;
         if let Some(source) = &spec.csi {
-            return self.csi(using.limited(source.read_only), source, Some(bound)).await;
+            return self.set_up_csi(pod_volume.with_read_only(source.read_only), source, Some(bound)).await;
         }
         match (&spec.local, spec.host_path.clone(), &spec.nfs) {
-            (Some(source), ..) => self.local(using, source, bound).await,
+            (Some(source), ..) => self.set_up_local(pod_volume, source, bound).await,
             _ if bound.is_block() => {
                 Err(Error::Unsupported("volumeMode Block of this kind of persistent volume"))
             }
-            (_, Some(source), _) => Ok(using.made(blocking(move || host::host_path(&source)).await?)),
-            (_, _, Some(source)) => nfs(using.limited(source.read_only), source, bound.mount_options()).await,
+            (_, Some(source), _) => {
+                Ok(pod_volume.setup_at(blocking(move || host::host_path(&source)).await?))
+            }
+            (_, _, Some(source)) => {
+                mount_nfs(pod_volume.with_read_only(source.read_only), source, bound.mount_options()).await
+            }
             _ => Err(Error::Unsupported("this kind of persistent volume")),
         }
     }
 
-    /// A directory of the node, or one of its block devices.
-    async fn local(&self, using: Use<'_>, source: &LocalVolumeSource, bound: &Bound) -> Result<Made> {
+    /// Sets up a `local` PersistentVolume, which is a directory or a block device on the node.
+    async fn set_up_local(
+        &self,
+        pod_volume: PodVolumeUse<'_>,
+        source: &LocalVolumeSource,
+        bound: &BoundClaim,
+    ) -> Result<VolumeSetup> {
         let path = PathBuf::from(&source.path);
         let is_device =
             tokio::fs::metadata(&path).await.is_ok_and(|found| found.file_type().is_block_device());
         match (is_device, bound.is_block()) {
-            (true, true) => return Ok(using.made(path)),
+            (true, true) => return Ok(pod_volume.setup_at(path)),
             (false, true) => {
                 return Err(Error::Failed(format!("path {:?} is not a block device", source.path)));
             }
             (true, false) => {
-                return self.device(using, &path, source.fs_type.as_deref().unwrap_or_default(), bound).await;
+                return self
+                    .mount_device(pod_volume, &path, source.fs_type.as_deref().unwrap_or_default(), bound)
+                    .await;
             }
             (false, false) => {}
         }
-        let (dirs, name, group) = (using.dirs.clone(), using.name.to_owned(), using.group());
-        let path = blocking(move || host::local(&path, &name, &dirs, group)).await?;
+        let (dirs, name, group) = (pod_volume.dirs.clone(), pod_volume.name.to_owned(), pod_volume.group());
+        let path = blocking(move || host::set_up_local_dir(&path, &name, &dirs, group)).await?;
         if bound.mount_options().is_empty() {
-            return Ok(using.made(path));
+            return Ok(pod_volume.setup_at(path));
         }
-        let target = using.dirs.root().join("volume-mounts").join(using.name);
-        filesystem::mount(path.as_os_str(), &target, "none", &with(bound.mount_options(), "bind", true))
-            .await?;
-        Ok(using.made(target))
+        let target = pod_volume.dirs.root().join("volume-mounts").join(pod_volume.name);
+        filesystem::mount(
+            path.as_os_str(),
+            &target,
+            "none",
+            &with_option(bound.mount_options(), "bind", true),
+        )
+        .await?;
+        Ok(pod_volume.setup_at(target))
     }
 
-    /// Mounts a device's file system, which is created if the device is blank. Each pod has its own mount, and the kernel shares the rest.
-    async fn device(&self, using: Use<'_>, device: &Path, kind: &str, bound: &Bound) -> Result<Made> {
-        let target = using.dirs.volume(host::LOCAL, using.name);
-        let _alone = self.devices.lock(&device.to_owned()).await;
-        if !filesystem::is_mounted(&target).await? && filesystem::content(device).await?.is_none() {
-            if using.read_only {
+    /// Mounts a block device's filesystem, and formats the device first if it is blank. Each pod gets its own
+    /// mount of the same filesystem.
+    async fn mount_device(
+        &self,
+        pod_volume: PodVolumeUse<'_>,
+        device: &Path,
+        fs_type: &str,
+        bound: &BoundClaim,
+    ) -> Result<VolumeSetup> {
+        let target = pod_volume.dirs.volume(host::LOCAL_PLUGIN, pod_volume.name);
+        let _guard = self.device_locks.lock(&device.to_owned()).await;
+        if !filesystem::is_mounted(&target).await? && filesystem::disk_format(device).await?.is_none() {
+            if pod_volume.read_only {
                 return Err(Error::Failed(format!(
                     "cannot mount unformatted disk {} read-only",
                     device.display()
                 )));
             }
-            filesystem::format(device, kind).await?;
+            filesystem::format(device, fs_type).await?;
         }
-        filesystem::mount(device.as_os_str(), &target, kind, bound.mount_options()).await?;
-        if let Some(group) = using.group() {
+        filesystem::mount(device.as_os_str(), &target, fs_type, bound.mount_options()).await?;
+        if let Some(group) = pod_volume.group() {
             let target = target.clone();
-            blocking(move || group.give(&target)).await?;
+            blocking(move || group.apply(&target)).await?;
         }
-        Ok(using.made(target))
+        Ok(pod_volume.setup_at(target))
     }
 }
 
-/// As upstream, `fsGroup` does not apply to an export.
-async fn nfs(using: Use<'_>, source: &NFSVolumeSource, options: &[String]) -> Result<Made> {
+/// Mounts an NFS export. As upstream, `fsGroup` is not applied.
+async fn mount_nfs(
+    pod_volume: PodVolumeUse<'_>,
+    source: &NFSVolumeSource,
+    options: &[String],
+) -> Result<VolumeSetup> {
     let NFSVolumeSource { server, path, .. } = source;
     let export = match server.parse::<std::net::Ipv6Addr>() {
         Ok(_) => format!("[{server}]:{path}"),
         Err(_) => format!("{server}:{path}"),
     };
-    let target = using.dirs.volume("nfs", using.name);
-    filesystem::mount(export.as_ref(), &target, "nfs", &with(options, "ro", using.read_only)).await?;
-    Ok(using.made(target))
+    let target = pod_volume.dirs.volume("nfs", pod_volume.name);
+    filesystem::mount(export.as_ref(), &target, "nfs", &with_option(options, "ro", pod_volume.read_only))
+        .await?;
+    Ok(pod_volume.setup_at(target))
 }

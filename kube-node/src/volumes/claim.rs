@@ -1,4 +1,4 @@
-//! Resolves a PVC to its volume.
+//! Resolves a PVC to its PersistentVolume.
 
 use k8s_openapi::api::core::v1::{
     PersistentVolume, PersistentVolumeClaim, PersistentVolumeSpec, Pod, Volume,
@@ -13,13 +13,13 @@ use crate::{
 
 /// A PVC and the PV that it is bound to.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Bound {
+pub(super) struct BoundClaim {
     pub(super) claim: PersistentVolumeClaim,
     pub(super) name: String,
     pub(super) spec: PersistentVolumeSpec,
 }
 
-impl Bound {
+impl BoundClaim {
     pub(super) fn is_block(&self) -> bool {
         self.spec.volume_mode.as_deref() == Some("Block")
     }
@@ -28,7 +28,7 @@ impl Bound {
         self.spec.mount_options.as_deref().unwrap_or_default()
     }
 
-    /// Fails if a container mounts a raw block volume, or wants a file system as a device.
+    /// Fails if a container lists a raw block volume in `volumeMounts`, or a filesystem volume in `volumeDevices`.
     pub(super) fn check_mode(&self, pod: &Pod, volume: &str) -> Result<()> {
         let spec = spec_of(pod);
         let mut containers = spec.containers.iter().chain(spec.init_containers.iter().flatten());
@@ -53,7 +53,7 @@ impl Bound {
     }
 }
 
-/// The claim behind a volume, if there is one, and whether the pod only reads it.
+/// Returns the name of the PVC behind a volume, if any, and whether the pod uses it read-only.
 pub(crate) fn claim_name(pod: &Pod, volume: &Volume) -> Option<(String, bool)> {
     match (&volume.persistent_volume_claim, &volume.ephemeral) {
         (Some(claim), _) => Some((claim.claim_name.clone(), claim.read_only.unwrap_or_default())),
@@ -62,13 +62,13 @@ pub(crate) fn claim_name(pod: &Pod, volume: &Volume) -> Option<(String, bool)> {
     }
 }
 
-/// Whether a volume is a PVC that no container of the pod mounts or maps. Such a one is not set up.
+/// Returns whether a volume is a PVC that no container of the pod mounts or maps. Such a volume is not set up.
 pub(super) fn is_unused(pod: &Pod, volume: &Volume) -> bool {
     let spec = spec_of(pod);
-    let lasting = spec.containers.iter().chain(spec.init_containers.iter().flatten());
+    let regular = spec.containers.iter().chain(spec.init_containers.iter().flatten());
     let ephemeral =
         spec.ephemeral_containers.iter().flatten().map(|it| (&it.volume_mounts, &it.volume_devices));
-    let mut all = lasting.map(|it| (&it.volume_mounts, &it.volume_devices)).chain(ephemeral);
+    let mut all = regular.map(|it| (&it.volume_mounts, &it.volume_devices)).chain(ephemeral);
     claim_name(pod, volume).is_some()
         && !all.any(|(mounts, devices)| {
             mounts.iter().flatten().any(|it| it.name == volume.name)
@@ -76,13 +76,18 @@ pub(super) fn is_unused(pod: &Pod, volume: &Volume) -> bool {
         })
 }
 
-/// What a claim in the pod's namespace is bound to. One that is `own` was made for the pod, and another of that name is somebody else's.
-pub(super) async fn bound(client: &Client, pod: &Pod, name: &str, own: bool) -> Result<Bound> {
+/// Fetches a PVC in the pod's namespace and its bound PV. If `is_ephemeral`, the PVC must be controlled by the pod.
+pub(super) async fn get_bound_claim(
+    client: &Client,
+    pod: &Pod,
+    name: &str,
+    is_ephemeral: bool,
+) -> Result<BoundClaim> {
     let PodRef { namespace, name: pod, uid } = pod_ref(pod);
     let claims: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), &namespace);
     let claim = claims.get(name).await?;
     let mut owners = claim.metadata.owner_references.iter().flatten();
-    if own && !owners.any(|owner| owner.controller == Some(true) && owner.uid == uid) {
+    if is_ephemeral && !owners.any(|owner| owner.controller == Some(true) && owner.uid == uid) {
         let text =
             format!("PVC {namespace}/{name} was not created for pod {namespace}/{pod} (pod is not owner)");
         return Err(Error::Failed(text));
@@ -91,5 +96,5 @@ pub(super) async fn bound(client: &Client, pod: &Pod, name: &str, own: bool) -> 
     let bound = claim.spec.as_ref().and_then(|spec| spec.volume_name.clone()).filter(|_| is_bound);
     let name = bound.ok_or_else(|| Error::Failed(format!("PVC {namespace}/{name} is not bound")))?;
     let volume: PersistentVolume = Api::all(client.clone()).get(&name).await?;
-    Ok(Bound { claim, name, spec: volume.spec.unwrap_or_default() })
+    Ok(BoundClaim { claim, name, spec: volume.spec.unwrap_or_default() })
 }

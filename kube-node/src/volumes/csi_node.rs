@@ -1,4 +1,4 @@
-//! Tells the cluster which drivers a node has: its CSINode, and the Node's topology labels and node ID annotation.
+//! Publishes a node's CSI drivers: its CSINode object, and the Node's topology labels and node ID annotation.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -13,32 +13,32 @@ use tokio::sync::Notify;
 use crate::seam::{NodeInfo, StoragePlugin};
 use crate::{Error, Result};
 
-const NODE_IDS: &str = "csi.volume.kubernetes.io/nodeid";
-/// Between two checks that nobody has deleted the CSINode or the labels, and before another attempt.
-const AUDIT: Duration = Duration::from_secs(300);
-const RETRY: Duration = Duration::from_secs(2);
+const NODE_ID_ANNOTATION: &str = "csi.volume.kubernetes.io/nodeid";
+/// The resync interval, which restores a deleted CSINode or labels, and the retry delay after an error.
+const RESYNC_INTERVAL: Duration = Duration::from_secs(300);
+const RETRY_DELAY: Duration = Duration::from_secs(2);
 
-/// Drivers by name; `None` for one that has gone. Drivers that this kubelet has not heard of yet keep their entries: after a restart they are
-/// about to register again.
-type Drivers = BTreeMap<String, Option<NodeInfo>>;
+/// CSI drivers by name, with `None` for a driver that has deregistered. Drivers unknown to this kubelet keep
+/// their CSINode entries, because after a restart they are about to register again.
+type NodeInfoByDriver = BTreeMap<String, Option<NodeInfo>>;
 
-pub(super) struct CsiNode {
+pub(super) struct CsiNodeInfoManager {
     client: Client,
     node: String,
-    drivers: Mutex<Drivers>,
+    drivers: Mutex<NodeInfoByDriver>,
     changed: Notify,
-    writing: tokio::sync::Mutex<()>,
+    write_lock: tokio::sync::Mutex<()>,
 }
 
-impl CsiNode {
+impl CsiNodeInfoManager {
     pub(super) fn new(client: Client, node: &str) -> Self {
-        let (drivers, changed, writing) = Default::default();
-        Self { client, node: node.to_owned(), drivers, changed, writing }
+        let (drivers, changed, write_lock) = Default::default();
+        Self { client, node: node.to_owned(), drivers, changed, write_lock }
     }
 
-    /// Publishes a driver, or fails its registration.
+    /// Publishes a driver. An error fails the driver's registration.
     pub(super) async fn add(&self, name: &str, info: NodeInfo) -> Result<()> {
-        let _alone = self.writing.lock().await;
+        let _guard = self.write_lock.lock().await;
         self.insert(name, info);
         self.write().await.inspect_err(|_| self.remove(name))
     }
@@ -55,23 +55,23 @@ impl CsiNode {
         self.changed.notify_one();
     }
 
-    /// Publishes the built-in plugins, and then keeps everything as it should be. Does not return.
-    pub(super) async fn keep(&self, built_in: &[Arc<dyn StoragePlugin>]) {
-        let (mut waiting, mut trouble) = (built_in.to_vec(), String::new());
+    /// Publishes the built-in plugins, and then keeps the CSINode and the Node in sync. Never returns.
+    pub(super) async fn run(&self, built_in: &[Arc<dyn StoragePlugin>]) {
+        let (mut waiting, mut last_error) = (built_in.to_vec(), String::new());
         loop {
             let synced = self.sync(&mut waiting).await;
-            let pause = if synced.is_ok() { AUDIT } else { RETRY };
-            // Until the node is registered there is nothing to tell.
-            let now = synced
+            let delay = if synced.is_ok() { RESYNC_INTERVAL } else { RETRY_DELAY };
+            // NotFound is expected until the Node is registered, so it is not logged.
+            let message = synced
                 .err()
                 .filter(|error| !error.is_not_found())
                 .map(|error| error.to_string())
                 .unwrap_or_default();
-            if !now.is_empty() && now != trouble {
-                tracing::warn!(error = now, "failed to update CSINode");
+            if !message.is_empty() && message != last_error {
+                tracing::warn!(error = message, "failed to update CSINode");
             }
-            trouble = now;
-            let _audit = tokio::time::timeout(pause, self.changed.notified()).await;
+            last_error = message;
+            let _timed_out = tokio::time::timeout(delay, self.changed.notified()).await;
         }
     }
 
@@ -80,7 +80,7 @@ impl CsiNode {
             self.insert(plugin.name(), plugin.node_info().await?);
             waiting.pop();
         }
-        let _alone = self.writing.lock().await;
+        let _guard = self.write_lock.lock().await;
         self.write().await
     }
 
@@ -91,22 +91,22 @@ impl CsiNode {
             nodes.patch_status(&self.node, &PatchParams::default(), &Patch::Merge(patch)).await?;
         }
         let (api, post) = (Api::<CSINode>::all(self.client.clone()), PostParams::default());
-        let (wanted, owners) = (entries(&drivers), node.owner_ref(&()).map(|owner| vec![owner]));
+        let (desired, owners) = (driver_entries(&drivers), node.owner_ref(&()).map(|owner| vec![owner]));
         let Some(mut stored) = api.get_opt(&self.node).await? else {
             let mut new = CSINode::default();
             (new.metadata.name, new.metadata.owner_references) = (Some(self.node.clone()), owners);
-            new.spec.drivers = wanted;
+            new.spec.drivers = desired;
             return Ok(api.create(&post, &new).await.map(drop)?);
         };
-        // An entry is immutable: one that has changed is removed first.
+        // CSINode driver entries are immutable, so a changed entry is removed first and then added again.
         let before = stored.spec.drivers.len();
-        stored.spec.drivers.retain(|entry| wanted.contains(entry) || !drivers.contains_key(&entry.name));
+        stored.spec.drivers.retain(|entry| desired.contains(entry) || !drivers.contains_key(&entry.name));
         if stored.spec.drivers.len() < before || stored.metadata.owner_references != owners {
             stored.metadata.owner_references = owners;
             stored = api.replace(&self.node, &post, &stored).await?;
         }
         let missing: Vec<_> =
-            wanted.into_iter().filter(|entry| !stored.spec.drivers.contains(entry)).collect();
+            desired.into_iter().filter(|entry| !stored.spec.drivers.contains(entry)).collect();
         if !missing.is_empty() {
             stored.spec.drivers.extend(missing);
             api.replace(&self.node, &post, &stored).await?;
@@ -115,23 +115,27 @@ impl CsiNode {
     }
 }
 
-fn entries(drivers: &Drivers) -> Vec<CSINodeDriver> {
+fn driver_entries(drivers: &NodeInfoByDriver) -> Vec<CSINodeDriver> {
     let entry = |(name, info): (&String, &Option<NodeInfo>)| {
         let info = info.as_ref()?;
         Some(CSINodeDriver {
             name: name.clone(),
             node_id: info.id.clone(),
-            allocatable: info.max_volumes.map(|most| VolumeNodeResources { count: most.try_into().ok() }),
+            allocatable: info.max_volumes.map(|max| VolumeNodeResources { count: max.try_into().ok() }),
             topology_keys: (!info.topology.is_empty()).then(|| info.topology.keys().cloned().collect()),
         })
     };
     drivers.iter().filter_map(entry).collect()
 }
 
-/// What the Node lacks, if anything. Labels stay when their driver goes: volumes and pods select by them.
-fn node_patch(node: &Node, drivers: &Drivers) -> Result<Option<Value>> {
-    let annotated =
-        node.metadata.annotations.as_ref().and_then(|all| serde_json::from_str(all.get(NODE_IDS)?).ok());
+/// Returns the patch for the Node's topology labels and node ID annotation, if one is needed. Labels stay
+/// after their driver deregisters, because volumes and pods select on them.
+fn node_patch(node: &Node, drivers: &NodeInfoByDriver) -> Result<Option<Value>> {
+    let annotated = node
+        .metadata
+        .annotations
+        .as_ref()
+        .and_then(|all| serde_json::from_str(all.get(NODE_ID_ANNOTATION)?).ok());
     let before: BTreeMap<String, String> = annotated.unwrap_or_default();
     let (mut ids, mut labels) = (before.clone(), BTreeMap::new());
     ids.retain(|name, _| !drivers.contains_key(name));
@@ -139,9 +143,9 @@ fn node_patch(node: &Node, drivers: &Drivers) -> Result<Option<Value>> {
         ids.insert(name.clone(), info.id.clone());
         for (key, value) in &info.topology {
             match node.metadata.labels.as_ref().and_then(|all| all.get(key)) {
-                Some(has) if has != value => {
+                Some(existing) if existing != value => {
                     return Err(Error::Conflict(format!(
-                        "detected topology value collision: driver reported \"{key}\":{value:?} but existing label is \"{key}\":{has:?}"
+                        "detected topology value collision: driver reported \"{key}\":{value:?} but existing label is \"{key}\":{existing:?}"
                     )));
                 }
                 Some(_) => {}
@@ -150,6 +154,6 @@ fn node_patch(node: &Node, drivers: &Drivers) -> Result<Option<Value>> {
         }
     }
     let annotation = (!ids.is_empty()).then(|| json!(ids).to_string());
-    let patch = json!({"metadata": {"labels": labels, "annotations": {NODE_IDS: annotation}}});
+    let patch = json!({"metadata": {"labels": labels, "annotations": {NODE_ID_ANNOTATION: annotation}}});
     Ok((ids != before || !labels.is_empty()).then_some(patch))
 }

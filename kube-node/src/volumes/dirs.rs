@@ -1,4 +1,4 @@
-//! Where the files of a pod are, and that nobody else on the machine sees them.
+//! The layout of a pod's directory, and the permissions that hide it from other users of the host.
 
 use std::{
     ffi::OsStr,
@@ -14,7 +14,7 @@ use crate::{
     config::{Config, Files},
 };
 
-/// The directory of one pod.
+/// The paths in one pod's directory, `<root>/pods/<uid>`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct PodDirs {
     root: PathBuf,
@@ -29,12 +29,12 @@ impl PodDirs {
         &self.root
     }
 
-    /// That of another pod of the node.
+    /// Returns the directory of another pod on this node.
     pub(super) fn sibling(&self, uid: &OsStr) -> Self {
         Self { root: self.root.with_file_name(uid) }
     }
 
-    /// Those of the node's other pods.
+    /// Returns the directories of all other pods on this node.
     pub(super) fn others(&self) -> impl Iterator<Item = Self> {
         let pods = self.root.parent().and_then(|pods| std::fs::read_dir(pods).ok());
         let all = pods.into_iter().flatten().flatten().map(|entry| Self { root: entry.path() });
@@ -49,7 +49,7 @@ impl PodDirs {
         self.volumes().join(format!("kubernetes.io~{plugin}")).join(name)
     }
 
-    /// Where parts of volumes are mounted for containers.
+    /// Returns the directory where `subPath` bind mounts are created.
     pub(crate) fn subpaths(&self) -> PathBuf {
         self.root.join("volume-subpaths")
     }
@@ -58,45 +58,47 @@ impl PodDirs {
         self.root.join("etc-hosts")
     }
 
-    /// What the containers have of their own; there from the first start of one.
+    /// Returns the directory for per-container files. It exists once the pod's first container has been started.
     pub(crate) fn containers(&self) -> PathBuf {
         self.root.join("containers")
     }
 
-    /// The file for the termination message of an instance of a container.
+    /// Returns the termination message file of a container instance.
     pub(crate) fn termination_log(&self, container: &str, attempt: u32) -> PathBuf {
         self.containers().join(container).join(attempt.to_string())
     }
 }
 
-/// Makes a directory of the kubelet's own, with those above it. Others do not get in.
+/// Creates a kubelet-owned directory and its parents, with no access for other users.
 pub(crate) fn make(path: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o750).create(path)
 }
 
-/// Closes the kubelet's directory when the kubelet starts, before anything else is known to work.
+/// Restricts access to the kubelet's root directory at startup, before anything else can fail.
 pub(crate) async fn keep_private(config: &Config) {
     let root = config.root_dir.clone();
     if config.files == Files::Write
-        && let Err(error) = blocking(move || close(&root)).await
+        && let Err(error) = blocking(move || restrict_root_dir(&root)).await
     {
-        // Pods with volumes are told the same, and wait.
+        // Pods with volumes get the same error, and wait.
         tracing::error!(%error, "the kubelet's directory is visible to other users of this host");
     }
 }
 
-/// Makes the kubelet's directory and closes it to everybody else, also where it has been open before: below it are tokens of service accounts,
-/// environments and volumes that anybody may write to. A place that is everybody's (`/`, `/tmp`) stays so; then what the kubelet has there is closed.
-pub(super) fn close(root: &Path) -> Result<()> {
+/// Creates the kubelet's root directory and restricts it to its owner, even if it already exists, because it
+/// holds ServiceAccount tokens, environments and world-writable volumes. A shared directory such as `/` or
+/// `/tmp` keeps its mode, and only the kubelet's subdirectories are restricted.
+pub(super) fn restrict_root_dir(root: &Path) -> Result<()> {
     std::fs::create_dir_all(root).map_err(during("create", root))?;
-    let top = std::fs::metadata("/").map_err(during("look at", Path::new("/")))?;
+    let fs_root = std::fs::metadata("/").map_err(during("look at", Path::new("/")))?;
     for path in [root.to_owned(), root.join("pods"), root.join("plugins")] {
         let meta = match std::fs::metadata(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
             meta => meta.map_err(during("look at", &path))?,
         };
-        let is_everybodys = meta.mode() & 0o1000 != 0 || (meta.dev(), meta.ino()) == (top.dev(), top.ino());
-        if !is_everybodys && meta.mode() & 0o077 != 0 {
+        let is_shared =
+            meta.mode() & 0o1000 != 0 || (meta.dev(), meta.ino()) == (fs_root.dev(), fs_root.ino());
+        if !is_shared && meta.mode() & 0o077 != 0 {
             std::fs::set_permissions(&path, Permissions::from_mode(0o700)).map_err(during("close", &path))?;
         }
     }

@@ -1,8 +1,9 @@
-//! Volumes of drivers: staged once per node, published once per pod.
+//! The lifecycle of CSI volumes, which are staged once per node and published once per pod.
 //!
-//! Who uses what is on disk only, in upstream's places: `vol_data.json` in a pod's volume directory says that the pod uses a volume,
-//! `vol_data.json` in a staging directory says that the volume is staged. A note is made before the driver is asked and removed after it has
-//! answered, so a kubelet that was killed in between finds everything that may have to be undone.
+//! Usage is recorded only on disk, in upstream's locations. A `vol_data.json` in a pod's volume directory
+//! means that the pod uses the volume, and one in a staging directory means that the volume is staged. The
+//! file is written before the CSI call and removed only after the reverse call succeeds, so a kubelet that
+//! was killed in between finds everything it may have to undo.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -15,144 +16,166 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::{
-    Attached, PodDirs, blocking, dirs, exclusive,
+    AttachedVolumes, PodDirs, blocking, dirs,
     manager::io,
-    notes::{self, Note, Staged},
-    plugins::{Driver, Plugins},
+    plugins::{StorageDriver, StoragePlugins},
+    read_write_once_pod,
+    vol_data::{self, StagedVolume, VolData},
 };
 use crate::{
     Error, Result,
     seam::{ExpandVolume, PublishVolume, StageVolume, VolumeRef},
-    volumes::locks::Locks,
+    volumes::locks::KeyedLocks,
 };
 
-/// The drivers of a node, and what they have been asked for.
-pub(super) struct Drivers {
-    pub(super) plugins: Plugins,
+/// Stages, publishes and expands a node's CSI volumes, and tracks their state.
+pub(super) struct CsiVolumes {
+    pub(super) plugins: StoragePlugins,
     root: PathBuf,
-    /// A volume is not unstaged while somebody begins to use it.
-    locks: Locks<Note>,
-    gone: Notify,
-    /// What this kubelet has published, by target path, without secrets; and the size that it has there.
+    /// Per-volume locks, so that a volume is not unstaged while a pod starts using it.
+    locks: KeyedLocks<VolData>,
+    pod_removed: Notify,
+    /// The publish requests of this kubelet process, without secrets, by target path, each with the volume's
+    /// size at that path.
     published: Mutex<HashMap<PathBuf, (PublishVolume, Option<u64>)>>,
 }
 
-impl Drivers {
-    pub(super) fn new(plugins: Plugins, root: PathBuf) -> Self {
-        Self { plugins, root, locks: Locks::default(), gone: Notify::new(), published: Mutex::default() }
+impl CsiVolumes {
+    pub(super) fn new(plugins: StoragePlugins, root: PathBuf) -> Self {
+        Self {
+            plugins,
+            root,
+            locks: KeyedLocks::default(),
+            pod_removed: Notify::new(),
+            published: Mutex::default(),
+        }
     }
 
     pub(super) fn published(&self, target: &Path) -> Option<PublishVolume> {
         self.published.lock().get(target).map(|(request, _)| request.clone())
     }
 
-    pub(super) fn remember(&self, request: PublishVolume) {
+    pub(super) fn record_published(&self, request: PublishVolume) {
         self.published.lock().insert(request.target_path.clone(), (request, None));
     }
 
-    /// The size that a published volume was last expanded to, or else had at the first of these calls.
-    pub(super) fn size(&self, target: &Path, now: u64) -> u64 {
-        self.published.lock().get_mut(target).map_or(now, |(_, size)| *size.get_or_insert(now))
+    /// Returns the size that a published volume was last expanded to, or else the size that was passed in the
+    /// first call.
+    pub(super) fn size(&self, target: &Path, current: u64) -> u64 {
+        self.published.lock().get_mut(target).map_or(current, |(_, size)| *size.get_or_insert(current))
     }
 
-    /// Notes that a pod uses a volume: from then on the node says so, and nobody unstages it.
-    pub(super) async fn reserve(&self, note: &Note, target: &Path, is_exclusive: bool) -> Result<()> {
-        let _alone = self.locks.lock(note).await;
-        let (note, root, own) =
-            (note.clone(), self.root.clone(), target.parent().unwrap_or(target).to_owned());
+    /// Records that a pod uses a volume. From then on the volume is in the Node's `volumesInUse` and is not
+    /// unstaged.
+    pub(super) async fn reserve(&self, vol_data: &VolData, target: &Path, is_exclusive: bool) -> Result<()> {
+        let _guard = self.locks.lock(vol_data).await;
+        let (vol_data, root, volume_dir) =
+            (vol_data.clone(), self.root.clone(), target.parent().unwrap_or(target).to_owned());
         blocking(move || {
-            let is_other = |(dir, used): &(PathBuf, Note)| *used == note && dir.parent() != own.parent();
-            if is_exclusive && notes::in_pods(&root)?.iter().any(is_other) {
-                return Err(exclusive::in_use());
+            let is_other =
+                |(dir, used): &(PathBuf, VolData)| *used == vol_data && dir.parent() != volume_dir.parent();
+            if is_exclusive && vol_data::in_pods(&root)?.iter().any(is_other) {
+                return Err(read_write_once_pod::in_use_error());
             }
-            note.write(&own)
+            vol_data.write(&volume_dir)
         })
         .await
     }
 
-    pub(super) async fn stage(&self, driver: &Driver, note: &Note, request: &StageVolume) -> Result<()> {
-        let _alone = self.locks.lock(note).await;
-        let staged = Staged {
-            note: note.clone(),
+    pub(super) async fn stage(
+        &self,
+        driver: &StorageDriver,
+        vol_data: &VolData,
+        request: &StageVolume,
+    ) -> Result<()> {
+        let _guard = self.locks.lock(vol_data).await;
+        let staged = StagedVolume {
+            vol_data: vol_data.clone(),
             dir: request.staging_path.parent().unwrap_or(&self.root).to_owned(),
         };
         let new = staged.clone();
         let is_first = blocking(move || {
             let is_first = !new.path().exists();
-            new.note.write(&new.dir)?;
+            new.vol_data.write(&new.dir)?;
             dirs::make(&new.path()).map_err(io("create", &new.path())).map(|()| is_first)
         });
         let (is_first, result) = (is_first.await?, driver.plugin.stage(request).await);
-        // In CSI a final error means that nothing was staged.
+        // In CSI, a final error means that nothing was staged.
         let is_final = matches!(result, Err(Error::Failed(_) | Error::Invalid(_) | Error::Conflict(_)));
         if is_final && is_first && driver.socket.is_some() {
-            let _unless_mounted = blocking(move || forget(&staged)).await;
+            let _unless_mounted = blocking(move || remove_staging_dir(&staged)).await;
         }
         result
     }
 
-    pub(super) async fn expand(&self, driver: &Driver, note: &Note, request: &ExpandVolume) -> Result<()> {
-        let _alone = self.locks.lock(note).await;
+    pub(super) async fn expand(
+        &self,
+        driver: &StorageDriver,
+        vol_data: &VolData,
+        request: &ExpandVolume,
+    ) -> Result<()> {
+        let _guard = self.locks.lock(vol_data).await;
         driver.plugin.expand(request).await?;
         self.published.lock().entry(request.path.clone()).and_modify(|(_, size)| *size = Some(request.bytes));
         Ok(())
     }
 
-    /// Takes all volumes of drivers away from a pod. One that fails keeps no other.
+    /// Unpublishes all CSI volumes of a pod. A failure of one volume does not block the others.
     pub(super) async fn unpublish_all(&self, dirs: &PodDirs) -> Result<()> {
         let volumes = dirs.volumes();
-        let noted = blocking(move || notes::in_pod(&volumes)).await?;
-        futures::future::join_all(noted.into_iter().map(|(dir, note)| self.unpublish(dir, note)))
+        let recorded = blocking(move || vol_data::in_pod(&volumes)).await?;
+        futures::future::join_all(recorded.into_iter().map(|(dir, vol_data)| self.unpublish(dir, vol_data)))
             .await
             .into_iter()
             .collect()
     }
 
-    async fn unpublish(&self, dir: PathBuf, note: Note) -> Result<()> {
-        let target = dir.join(notes::TARGET);
+    async fn unpublish(&self, dir: PathBuf, vol_data: VolData) -> Result<()> {
+        let target = dir.join(vol_data::TARGET_DIR);
         self.published.lock().remove(&target);
-        let volume = VolumeRef { id: note.volume_handle, ..VolumeRef::default() };
-        self.plugins.get(&note.driver_name)?.plugin.unpublish(&volume, &target).await
+        let volume = VolumeRef { id: vol_data.volume_handle, ..VolumeRef::default() };
+        self.plugins.get(&vol_data.driver_name)?.plugin.unpublish(&volume, &target).await
     }
 
-    /// A pod has gone: perhaps it was the last one to use a volume.
-    pub(super) fn look_for_unused(&self) {
-        self.gone.notify_one();
+    /// Triggers a check for unused volumes, because a removed pod may have been the last user of one.
+    pub(super) fn trigger_unstage(&self) {
+        self.pod_removed.notify_one();
     }
 
-    /// Unstages what no pod uses: now, whenever a pod has gone or a driver has come, and at the latest after `every`. A driver that hangs
-    /// holds up no other volume. Does not return.
-    pub(super) async fn unstage_unused(&self, every: Duration, attached: &Attached) {
+    /// Unstages volumes that no pod uses: at startup, whenever a pod is removed or a driver registers, and at
+    /// least once per `interval`. A hung driver does not block other volumes. Never returns.
+    pub(super) async fn unstage_unused(&self, interval: Duration, attached: &AttachedVolumes) {
         let (mut busy, mut calls, mut plugins) =
             (BTreeSet::new(), FuturesUnordered::new(), self.plugins.changes());
         loop {
-            let unused = self.unused().await.into_iter().filter(|staged| busy.insert(staged.note.clone()));
+            let unused =
+                self.unused().await.into_iter().filter(|staged| busy.insert(staged.vol_data.clone()));
             calls.extend(unused.map(|staged| self.try_unstage(staged)));
-            let mut audit = std::pin::pin!(tokio::time::timeout(every, self.gone.notified()));
+            let mut resync = std::pin::pin!(tokio::time::timeout(interval, self.pod_removed.notified()));
             loop {
                 tokio::select! {
-                    Some(note) = calls.next() => {
-                        busy.remove(&note);
-                        attached.changed();
+                    Some(vol_data) = calls.next() => {
+                        busy.remove(&vol_data);
+                        attached.notify_in_use_changed();
                     }
                     Ok(()) = plugins.changed() => break,
-                    _ = &mut audit => break,
+                    _ = &mut resync => break,
                 }
             }
         }
     }
 
-    /// One round of [`unstage_unused`](Self::unstage_unused).
+    /// Runs one round of [`unstage_unused`](Self::unstage_unused).
     #[cfg(test)]
     pub(super) async fn unstage_unused_now(&self) {
         futures::future::join_all(self.unused().await.into_iter().map(|staged| self.try_unstage(staged)))
             .await;
     }
 
-    async fn unused(&self) -> Vec<Staged> {
+    async fn unused(&self) -> Vec<StagedVolume> {
         match (self.staged().await, self.used().await) {
             (Ok(staged), Ok(used)) => {
-                staged.into_iter().filter(|staged| !used.contains(&staged.note)).collect()
+                staged.into_iter().filter(|staged| !used.contains(&staged.vol_data)).collect()
             }
             (Err(error), _) | (_, Err(error)) => {
                 tracing::warn!(%error, "failed to list the volumes in use, skipping unstage");
@@ -161,45 +184,45 @@ impl Drivers {
         }
     }
 
-    async fn try_unstage(&self, staged: Staged) -> Note {
+    async fn try_unstage(&self, staged: StagedVolume) -> VolData {
         if let Err(error) = self.unstage(&staged).await {
-            let Note { driver_name, volume_handle, .. } = &staged.note;
+            let VolData { driver_name, volume_handle, .. } = &staged.vol_data;
             tracing::warn!(driver_name, volume_handle, %error, "NodeUnstageVolume failed");
         }
-        staged.note
+        staged.vol_data
     }
 
-    async fn staged(&self) -> Result<Vec<Staged>> {
+    async fn staged(&self) -> Result<Vec<StagedVolume>> {
         let root = self.root.clone();
-        blocking(move || notes::staged(&root)).await
+        blocking(move || vol_data::staged(&root)).await
     }
 
-    async fn used(&self) -> Result<BTreeSet<Note>> {
+    async fn used(&self) -> Result<BTreeSet<VolData>> {
         let root = self.root.clone();
-        blocking(move || notes::used(&root)).await
+        blocking(move || vol_data::used(&root)).await
     }
 
-    async fn unstage(&self, staged: &Staged) -> Result<()> {
-        let _alone = self.locks.lock(&staged.note).await;
-        if self.used().await?.contains(&staged.note) {
+    async fn unstage(&self, staged: &StagedVolume) -> Result<()> {
+        let _guard = self.locks.lock(&staged.vol_data).await;
+        if self.used().await?.contains(&staged.vol_data) {
             return Ok(());
         }
-        let volume = VolumeRef { id: staged.note.volume_handle.clone(), ..VolumeRef::default() };
-        self.plugins.get(&staged.note.driver_name)?.plugin.unstage(&volume, &staged.path()).await?;
+        let volume = VolumeRef { id: staged.vol_data.volume_handle.clone(), ..VolumeRef::default() };
+        self.plugins.get(&staged.vol_data.driver_name)?.plugin.unstage(&volume, &staged.path()).await?;
         let staged = staged.clone();
-        blocking(move || forget(&staged)).await
+        blocking(move || remove_staging_dir(&staged)).await
     }
 }
 
-/// Removes the traces of a staged volume; its note stays while something is mounted there.
-fn forget(staged: &Staged) -> Result<()> {
-    remove(&staged.path())?;
-    Note::remove(&staged.dir)?;
-    remove(&staged.dir)
+/// Removes a volume's staging directory and `vol_data.json`. The file stays while something is still mounted there.
+fn remove_staging_dir(staged: &StagedVolume) -> Result<()> {
+    remove_empty_dir(&staged.path())?;
+    VolData::remove(&staged.dir)?;
+    remove_empty_dir(&staged.dir)
 }
 
-/// Removes an empty directory; one that is not empty is left, with what somebody still has there.
-fn remove(path: &Path) -> Result<()> {
+/// Removes an empty directory. A non-empty directory is left intact and is an error.
+fn remove_empty_dir(path: &Path) -> Result<()> {
     match std::fs::remove_dir(path) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(io("remove", path)(error)),
         _ => Ok(()),

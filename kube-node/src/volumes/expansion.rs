@@ -1,35 +1,40 @@
-//! The node's part of expanding a volume, after its resizer has grown the PV.
+//! Node-side volume expansion (`NodeExpandVolume`), after the external resizer has grown the PV.
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::api::{Patch, PatchParams};
 use kube::{Api, ResourceExt};
 use serde_json::{Value, json};
 
-use super::claim::Bound;
-use super::manager::{Notice, VolumeManager};
-use super::publishing::Wanted;
+use super::claim::BoundClaim;
+use super::manager::{VolumeEvent, VolumeManager};
+use super::publishing::CsiPodVolume;
 use crate::events::Level;
 use crate::pod::quantity;
 use crate::seam::{AccessMode, ExpandVolume, PublishVolume};
 use crate::{Error, Result};
 
-/// The conditions of a PVC that an expansion has set.
-const CONDITIONS: [&str; 4] =
+/// The PVC conditions that a volume expansion sets.
+const RESIZE_CONDITIONS: [&str; 4] =
     ["Resizing", "FileSystemResizePending", "NodeResizeError", "ControllerResizeError"];
 
 impl VolumeManager {
-    /// Expands the volume if that is due. A failure is an event: the pod runs with the size that there is.
-    pub(super) async fn expand(&self, wanted: &Wanted<'_>, published: &PublishVolume) -> Option<Notice> {
-        let bound = wanted.bound?;
+    /// Expands the volume if needed. A failure only produces an event, and the pod runs with the current size.
+    pub(super) async fn expand(
+        &self,
+        csi_volume: &CsiPodVolume<'_>,
+        published: &PublishVolume,
+    ) -> Option<VolumeEvent> {
+        let bound = csi_volume.bound?;
         let bytes = u64::try_from(quantity::value(bound.spec.capacity.as_ref()?.get("storage")?)).ok()?;
-        // The first node that has expanded a shared volume completes its PVC; the others still have to follow.
+        // The first node to expand a shared volume marks the PVC as resized, but the other nodes must still
+        // expand it.
         let is_shared = published.options.access_mode == AccessMode::ReadWriteMany;
         let is_behind = self.drivers.size(&published.target_path, bytes) < bytes && is_shared;
-        if !is_pending(bound) && !is_behind {
+        if !is_node_resize_pending(bound) && !is_behind {
             return None;
         }
-        let (label, node) = (wanted.label(), &self.config.node_name);
-        Some(match self.grow(wanted, bound, published, bytes).await {
+        let (label, node) = (csi_volume.display_name(), &self.config.node_name);
+        Some(match self.node_expand(csi_volume, bound, published, bytes).await {
             Ok(()) => (
                 Level::Normal,
                 "FileSystemResizeSuccessful",
@@ -43,10 +48,10 @@ impl VolumeManager {
         })
     }
 
-    async fn grow(
+    async fn node_expand(
         &self,
-        wanted: &Wanted<'_>,
-        bound: &Bound,
+        csi_volume: &CsiPodVolume<'_>,
+        bound: &BoundClaim,
         published: &PublishVolume,
         bytes: u64,
     ) -> Result<()> {
@@ -59,55 +64,60 @@ impl VolumeManager {
             options: request.options,
             ..
         } = published.clone();
-        request.options.secrets = self.secrets(wanted.source.node_expand_secret_ref.as_ref()).await?;
+        request.options.secrets = self.secrets(csi_volume.source.node_expand_secret_ref.as_ref()).await?;
         request.bytes = bytes;
-        let grown = self.drivers.expand(&wanted.driver, &wanted.note, &request).await;
-        if is_pending(bound) {
+        let result = self.drivers.expand(&csi_volume.driver, &csi_volume.vol_data, &request).await;
+        if is_node_resize_pending(bound) {
             let claims =
                 Api::<PersistentVolumeClaim>::namespaced(self.client.clone(), &published.pod.namespace);
-            let patch = Patch::Merge(outcome(bound, &grown, &self.clock.now().to_string()));
+            let patch = Patch::Merge(claim_status_patch(bound, &result, &self.clock.now().to_string()));
             match claims.patch_status(&bound.claim.name_any(), &PatchParams::default(), &patch).await {
-                // The next look has the newer PVC.
+                // On a conflict, the next sync retries with the newer PVC.
                 Err(kube::Error::Api(status)) if status.code == 409 => {}
                 patched => drop(patched?),
             }
         }
-        grown
+        result
     }
 }
 
-/// Whether the PVC waits for a node. Older resizers only set the condition.
-fn is_pending(bound: &Bound) -> bool {
+/// Returns whether the PVC is waiting for node expansion. Older resizers set only the condition.
+fn is_node_resize_pending(bound: &BoundClaim) -> bool {
     let Some(status) = &bound.claim.status else { return false };
-    let size = |of: &Option<std::collections::BTreeMap<String, _>>| {
-        of.as_ref().and_then(|all| all.get("storage")).map(quantity::value)
+    let size = |resources: &Option<std::collections::BTreeMap<String, _>>| {
+        resources.as_ref().and_then(|all| all.get("storage")).map(quantity::value)
     };
-    // The PV may be older than the PVC.
+    // The PV that was read may be older than the PVC.
     if size(&bound.spec.capacity) < size(&status.allocated_resources) {
         return false;
     }
     match status.allocated_resource_statuses.as_ref().and_then(|all| all.get("storage")) {
         Some(state) => state == "NodeResizePending" || state == "NodeResizeInProgress",
-        None => status.conditions.iter().flatten().any(|one| one.type_ == "FileSystemResizePending"),
+        None => {
+            status.conditions.iter().flatten().any(|condition| condition.type_ == "FileSystemResizePending")
+        }
     }
 }
 
-/// Whether to give this size up: the driver calls it impossible, or has failed for good and the user now asks for less.
-fn is_infeasible(bound: &Bound, error: &Error) -> bool {
+/// Returns whether the resize is infeasible: the driver rejects the size, or it failed with a final error and
+/// the user has since requested less.
+fn is_infeasible(bound: &BoundClaim, error: &Error) -> bool {
     let requests = bound.claim.spec.as_ref().and_then(|spec| spec.resources.as_ref()?.requests.as_ref());
-    let [asked, tried] =
+    let [requested, attempted] =
         [requests, bound.spec.capacity.as_ref()].map(|all| all?.get("storage").map(quantity::value));
     matches!(error, Error::Invalid(_))
-        || (matches!(error, Error::Failed(_) | Error::Conflict(_)) && asked < tried)
+        || (matches!(error, Error::Failed(_) | Error::Conflict(_)) && requested < attempted)
 }
 
-/// The patch of the PVC after an attempt.
-fn outcome(bound: &Bound, grown: &Result<()>, now: &str) -> Value {
+/// Builds the PVC status patch for the result of an expansion attempt.
+fn claim_status_patch(bound: &BoundClaim, result: &Result<()>, now: &str) -> Value {
     let conditions = bound.claim.status.iter().flat_map(|status| status.conditions.iter().flatten());
-    let ended = if grown.is_ok() { &CONDITIONS[..] } else { &CONDITIONS[2..3] };
-    let mut conditions: Vec<_> =
-        conditions.filter(|one| !ended.contains(&one.type_.as_str())).map(|one| json!(one)).collect();
-    let status = match grown {
+    let cleared = if result.is_ok() { &RESIZE_CONDITIONS[..] } else { &RESIZE_CONDITIONS[2..3] };
+    let mut conditions: Vec<_> = conditions
+        .filter(|condition| !cleared.contains(&condition.type_.as_str()))
+        .map(|condition| json!(condition))
+        .collect();
+    let status = match result {
         Ok(()) => {
             json!({"capacity": bound.spec.capacity, "allocatedResourceStatuses": null, "conditions": conditions})
         }

@@ -1,4 +1,4 @@
-//! Files that a container has mounted one by one: `/etc/hosts` and the one for its termination message.
+//! Single files that are bind-mounted into containers: `/etc/hosts` and the termination message file.
 
 use std::{
     fs::{File, OpenOptions, Permissions},
@@ -11,7 +11,8 @@ use rustix::fs::OFlags;
 
 use super::dirs;
 
-/// Opens such a file, which must be a regular one. A container that holds a lease on it is not waited for.
+/// Opens a file that is shared with containers, which must be a regular file. Does not block if a container
+/// holds a file lease on it.
 pub(crate) fn open_shared(path: &Path, options: &mut OpenOptions) -> io::Result<File> {
     let flags = OFlags::NOFOLLOW | OFlags::NONBLOCK;
     let file = options.custom_flags(flags.bits().cast_signed()).open(path)?;
@@ -21,10 +22,10 @@ pub(crate) fn open_shared(path: &Path, options: &mut OpenOptions) -> io::Result<
     }
 }
 
-/// Gives such a file its content, whatever a container left in it, and makes it where it is missing.
+/// Overwrites a file that is shared with containers, whatever they left in it, and creates it if it is missing.
 pub(super) fn write(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
     path.parent().map_or(Ok(()), dirs::make)?;
-    // Not another file by that name: containers that run see this one.
+    // Write in place instead of replacing the file, because running containers have this inode mounted.
     let mut file = open_shared(path, OpenOptions::new().write(true).create(true).truncate(false))?;
     file.set_len(0)?;
     file.write_all(content)?;
@@ -38,9 +39,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_regular_file_is_opened() {
-        let folder = tempfile::tempdir().unwrap();
-        let at = |name: &str| folder.path().join(name);
+    fn open_shared_accepts_only_regular_files() {
+        let dir = tempfile::tempdir().unwrap();
+        let at = |name: &str| dir.path().join(name);
         write(&at("in/hosts"), b"long content", 0o644).unwrap();
         write(&at("in/hosts"), b"short", 0o600).unwrap();
         assert_eq!(std::fs::read_to_string(at("in/hosts")).unwrap(), "short");

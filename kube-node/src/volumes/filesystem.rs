@@ -1,18 +1,19 @@
-//! Mounting and formatting, with the host's util-linux and `mkfs` programs, as upstream does.
+//! Mounts and formats filesystems with the host's util-linux and `mkfs` binaries, as upstream does.
 
 use std::{ffi::OsStr, io::ErrorKind, path::Path, process::Output, time::Duration};
 
-use kube_node_host::folder::{Folder, Presence};
+use kube_node_host::safe_dir::{DirEntryState, SafeDir};
 use tokio::process::Command;
 
 use super::{blocking, dirs, manager::io};
 use crate::{Error, Result};
 
-/// How long a program may take: an NFS server may be away.
-const TIMEOUT: Duration = Duration::from_secs(120);
-/// The file system of a volume that names none.
-pub(super) const DEFAULT: &str = "ext4";
-/// The file systems that are created, and what makes `mkfs` take a file or a whole disk and leave its blocks allocated.
+/// The timeout for an external command, because an NFS server may be unreachable.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(120);
+/// The filesystem type of a volume that specifies no `fsType`.
+pub(super) const DEFAULT_FS_TYPE: &str = "ext4";
+/// The filesystems that can be created, with the `mkfs` flags that accept a file or a whole disk and keep its
+/// blocks allocated.
 const MKFS: [(&str, &[&str]); 3] =
     [("ext4", &["-qF", "-m0", "-Enodiscard"]), ("ext3", &["-qF", "-m0", "-Enodiscard"]), ("xfs", &["-qK"])];
 
@@ -21,7 +22,7 @@ async fn output(program: &str, args: &[&str], paths: &[&OsStr]) -> Result<Output
     path.push(":/usr/sbin:/sbin");
     let mut command = Command::new(program);
     command.args(args).args(paths).env("PATH", path).stdin(std::process::Stdio::null()).kill_on_drop(true);
-    match tokio::time::timeout(TIMEOUT, command.output())
+    match tokio::time::timeout(COMMAND_TIMEOUT, command.output())
         .await
         .map_err(|_| Error::Deadline(program.to_owned()))?
     {
@@ -32,12 +33,12 @@ async fn output(program: &str, args: &[&str], paths: &[&OsStr]) -> Result<Output
     }
 }
 
-/// Runs a program with these arguments and then these paths; what it prints.
+/// Runs a command with `args` followed by `paths`, and returns its stdout.
 pub(super) async fn run(program: &str, args: &[&str], paths: &[&OsStr]) -> Result<String> {
-    printed(program, &output(program, args, paths).await?)
+    checked_stdout(program, &output(program, args, paths).await?)
 }
 
-fn printed(program: &str, output: &Output) -> Result<String> {
+fn checked_stdout(program: &str, output: &Output) -> Result<String> {
     let [out, err] =
         [&output.stdout, &output.stderr].map(|text| String::from_utf8_lossy(text).trim().to_owned());
     if output.status.success() {
@@ -47,33 +48,41 @@ fn printed(program: &str, output: &Output) -> Result<String> {
     }
 }
 
-/// Whether something is mounted there. It does not touch what is mounted, which may hang.
+/// Returns whether `path` is a mount point, without accessing the mounted filesystem, which may hang.
 pub(super) async fn is_mounted(path: &Path) -> Result<bool> {
     let path = path.to_owned();
     blocking(move || {
         let Some((parent, name)) = path.parent().zip(path.file_name()) else { return Ok(false) };
-        match Folder::open(parent).and_then(|parent| parent.presence(name)) {
+        match SafeDir::open(parent).and_then(|parent| parent.entry_state(name)) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
-            presence => Ok(presence.map_err(io("look at", &path))? == Presence::Mounted),
+            presence => Ok(presence.map_err(io("look at", &path))? == DirEntryState::Mounted),
         }
     })
     .await
 }
 
-/// Mounts `source` on a directory, which is made, unless something is mounted there. An empty `kind` is detected.
-pub(super) async fn mount(source: &OsStr, target: &Path, kind: &str, options: &[String]) -> Result<()> {
+/// Mounts `source` on `target`, creating the directory, unless something is already mounted there. An empty
+/// `fs_type` is auto-detected.
+pub(super) async fn mount(source: &OsStr, target: &Path, fs_type: &str, options: &[String]) -> Result<()> {
     if is_mounted(target).await? {
         return Ok(());
     }
-    let place = target.to_owned();
-    blocking(move || if place.exists() { Ok(()) } else { dirs::make(&place).map_err(io("create", &place)) })
-        .await?;
+    let mount_point = target.to_owned();
+    blocking(move || {
+        if mount_point.exists() {
+            Ok(())
+        } else {
+            dirs::make(&mount_point).map_err(io("create", &mount_point))
+        }
+    })
+    .await?;
     let options = if options.is_empty() { "defaults".to_owned() } else { options.join(",") };
-    let kind = if kind.is_empty() { "auto" } else { kind };
-    run("mount", &["-t", kind, "-o", &options, "--"], &[source, target.as_os_str()]).await.map(drop)
+    let fs_type = if fs_type.is_empty() { "auto" } else { fs_type };
+    run("mount", &["-t", fs_type, "-o", &options, "--"], &[source, target.as_os_str()]).await.map(drop)
 }
 
-/// Unmounts what is mounted there, if anything is. A busy mount is an error: its data may not be on the disk yet.
+/// Unmounts everything mounted at `target`. A busy mount is an error, because its data may not have been
+/// flushed yet.
 pub(super) async fn unmount(target: &Path) -> Result<()> {
     while is_mounted(target).await? {
         run("umount", &["--"], &[target.as_os_str()]).await?;
@@ -81,26 +90,26 @@ pub(super) async fn unmount(target: &Path) -> Result<()> {
     Ok(())
 }
 
-/// The file system or partition table on a device or in a file; `None` if it is blank.
-pub(super) async fn content(device: &Path) -> Result<Option<String>> {
+/// Returns the type of filesystem or partition table on a device or in a file, or `None` if it is blank.
+pub(super) async fn disk_format(device: &Path) -> Result<Option<String>> {
     let found =
         output("blkid", &["-p", "-sTYPE", "-sPTTYPE", "-ovalue", "--"], &[device.as_os_str()]).await?;
-    // blkid also exits with 2 when it cannot read the device, but then it says so.
+    // blkid also exits with 2 when it cannot read the device, but then it prints an error.
     if found.status.code() == Some(2) && found.stderr.is_empty() {
         return Ok(None);
     }
-    printed("blkid", &found).map(Some)
+    checked_stdout("blkid", &found).map(Some)
 }
 
-pub(super) async fn format(device: &Path, kind: &str) -> Result<()> {
-    let kind = if kind.is_empty() { DEFAULT } else { kind };
-    let (_, args) = MKFS.iter().find(|(known, _)| *known == kind).ok_or_else(|| {
-        Error::Invalid(format!("cannot create a file system of fsType {kind:?}, only ext4, ext3 or xfs"))
+pub(super) async fn format(device: &Path, fs_type: &str) -> Result<()> {
+    let fs_type = if fs_type.is_empty() { DEFAULT_FS_TYPE } else { fs_type };
+    let (_, args) = MKFS.iter().find(|(name, _)| *name == fs_type).ok_or_else(|| {
+        Error::Invalid(format!("cannot create a file system of fsType {fs_type:?}, only ext4, ext3 or xfs"))
     })?;
-    run(&format!("mkfs.{kind}"), args, &[device.as_os_str()]).await.map(drop)
+    run(&format!("mkfs.{fs_type}"), args, &[device.as_os_str()]).await.map(drop)
 }
 
-/// These mount options, and one more if it is wanted.
-pub(super) fn with(options: &[String], more: &str, is_wanted: bool) -> Vec<String> {
-    options.iter().cloned().chain(is_wanted.then(|| more.to_owned())).collect()
+/// Returns the mount options, with `extra` appended if `enabled`.
+pub(super) fn with_option(options: &[String], extra: &str, enabled: bool) -> Vec<String> {
+    options.iter().cloned().chain(enabled.then(|| extra.to_owned())).collect()
 }

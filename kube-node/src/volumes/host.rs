@@ -1,4 +1,4 @@
-//! `hostPath` and local volumes. All of this blocks.
+//! `hostPath` and `local` volumes. All functions do blocking I/O.
 
 use std::{
     fs::{self, FileType},
@@ -9,17 +9,18 @@ use std::{
 
 use k8s_openapi::api::core::v1::HostPathVolumeSource;
 
-use super::{PodDirs, dirs, manager::io, ownership::Group};
+use super::{PodDirs, dirs, fs_group::FsGroup, manager::io};
 use crate::{Error, Result};
 
-/// A `hostPath` type: what is to be there in upstream's words, how to see that, and how to make it where that is wanted.
-type Rule = (&'static str, fn(&FileType) -> bool, Option<fn(&Path) -> std::io::Result<()>>);
+/// The rule for a `hostPath` type: upstream's description of the expected file, a check of the file type, and
+/// for `…OrCreate` types a function that creates it.
+type HostPathRule = (&'static str, fn(&FileType) -> bool, Option<fn(&Path) -> std::io::Result<()>>);
 
-fn rule(kind: &str) -> Option<Rule> {
+fn host_path_rule(kind: &str) -> Option<HostPathRule> {
     Some(match kind {
-        "DirectoryOrCreate" => ("a directory", FileType::is_dir, Some(make_folder)),
+        "DirectoryOrCreate" => ("a directory", FileType::is_dir, Some(create_dir)),
         "Directory" => ("a directory", FileType::is_dir, None),
-        "FileOrCreate" => ("a file", FileType::is_file, Some(make_file)),
+        "FileOrCreate" => ("a file", FileType::is_file, Some(create_file)),
         "File" => ("a file", FileType::is_file, None),
         "Socket" => ("a socket file", FileType::is_socket, None),
         "CharDevice" => ("a character device", FileType::is_char_device, None),
@@ -28,18 +29,19 @@ fn rule(kind: &str) -> Option<Rule> {
     })
 }
 
-fn make_folder(path: &Path) -> std::io::Result<()> {
+fn create_dir(path: &Path) -> std::io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(0o755).create(path)
 }
 
-fn make_file(path: &Path) -> std::io::Result<()> {
+fn create_file(path: &Path) -> std::io::Result<()> {
     match fs::File::create_new(path) {
         Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(error),
         _ => Ok(()),
     }
 }
 
-/// Checks a host path, or makes it, by its type. Without one a folder is made when there is nothing, as runtimes do that are told of such a path.
+/// Checks or creates a host path according to its type. Without a type, a missing path is created as a
+/// directory, as container runtimes do.
 pub(super) fn host_path(source: &HostPathVolumeSource) -> Result<PathBuf> {
     let path = PathBuf::from(&source.path);
     if path.components().any(|part| part == Component::ParentDir) {
@@ -48,24 +50,34 @@ pub(super) fn host_path(source: &HostPathVolumeSource) -> Result<PathBuf> {
     let kind = source.type_.as_deref().unwrap_or_default();
     if kind.is_empty() {
         if !path.exists() {
-            make_folder(&path).map_err(io("create", &path))?;
+            create_dir(&path).map_err(io("create", &path))?;
         }
         return Ok(path);
     }
-    let Some((what, is, make)) = rule(kind) else {
+    let Some((description, has_type, create)) = host_path_rule(kind) else {
         return Err(Error::Invalid(format!("{kind} is an invalid volume type")));
     };
-    match (fs::metadata(&path), make) {
-        (Err(_), Some(make)) => make(&path).map_err(io("create", &path))?,
-        (Ok(meta), _) if is(&meta.file_type()) => {}
-        _ => return Err(Error::Failed(format!("hostPath type check failed: {} is not {what}", source.path))),
+    match (fs::metadata(&path), create) {
+        (Err(_), Some(create)) => create(&path).map_err(io("create", &path))?,
+        (Ok(meta), _) if has_type(&meta.file_type()) => {}
+        _ => {
+            return Err(Error::Failed(format!(
+                "hostPath type check failed: {} is not {description}",
+                source.path
+            )));
+        }
     }
     Ok(path)
 }
 
-/// A persistent volume that is a folder of this machine. The pod's directory says that it uses it, by a link; `group` gets the volume when nobody else
-/// does.
-pub(super) fn local(path: &Path, name: &str, dirs: &PodDirs, group: Option<Group>) -> Result<PathBuf> {
+/// Sets up a `local` PersistentVolume that is a directory on this host. A symlink in the pod's
+/// directory records the use. `group` is applied only if no other pod uses the volume.
+pub(super) fn set_up_local_dir(
+    path: &Path,
+    name: &str,
+    dirs: &PodDirs,
+    group: Option<FsGroup>,
+) -> Result<PathBuf> {
     match fs::metadata(path) {
         Ok(meta) if meta.is_dir() => {}
         Ok(_) => {
@@ -79,20 +91,20 @@ pub(super) fn local(path: &Path, name: &str, dirs: &PodDirs, group: Option<Group
     if let Some(group) = group
         && !is_used_by_others(path, dirs)
     {
-        group.give(path)?;
+        group.apply(path)?;
     }
-    let place = dirs.volume(LOCAL, name);
-    place.parent().map_or(Ok(()), dirs::make).map_err(io("create", &place))?;
-    match symlink(path, &place) {
-        Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(io("create", &place)(error)),
+    let link_path = dirs.volume(LOCAL_PLUGIN, name);
+    link_path.parent().map_or(Ok(()), dirs::make).map_err(io("create", &link_path))?;
+    match symlink(path, &link_path) {
+        Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(io("create", &link_path)(error)),
         _ => Ok(path.to_owned()),
     }
 }
 
-pub(super) const LOCAL: &str = "local-volume";
+pub(super) const LOCAL_PLUGIN: &str = "local-volume";
 
-/// Whether another pod's directory names this volume.
+/// Returns whether another pod's directory links to this volume.
 fn is_used_by_others(path: &Path, dirs: &PodDirs) -> bool {
-    let links = dirs.others().flat_map(|pod| fs::read_dir(pod.volume(LOCAL, ""))).flatten().flatten();
+    let links = dirs.others().flat_map(|pod| fs::read_dir(pod.volume(LOCAL_PLUGIN, ""))).flatten().flatten();
     links.filter_map(|link| fs::read_link(link.path()).ok()).any(|used| used == path)
 }

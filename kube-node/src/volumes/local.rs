@@ -1,30 +1,31 @@
-//! Volumes that the node makes itself. All of this blocks.
+//! Volumes that the kubelet creates itself: emptyDir, configMap, secret, downwardAPI and projected. All
+//! functions do blocking I/O.
 
 use std::path::{Path, PathBuf};
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{EmptyDirVolumeSource, Pod, Volume};
-use kube_node_host::folder::{Access, Folder, Presence};
+use kube_node_host::safe_dir::{DirEntryState, FileAccess, SafeDir};
 
 use super::manager::io as during;
-use super::memory::Medium;
-use super::{atomic, dirs};
+use super::memory::EmptyDirMedium;
+use super::{atomic_writer, dirs};
 use crate::{
     Error, Result,
-    pod::{fields::FieldContext, quantity, resources::pod_resources},
+    pod::{downward_api::DownwardApiContext, quantity, resources::pod_resources},
 };
 
-/// The kinds of volumes whose files come from the API server.
+/// The volume types whose files come from the API server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum ApiVolumeKind {
     ConfigMap,
     Secret,
     DownwardApi,
     Projected,
 }
 
-impl Kind {
-    pub(super) fn of(volume: &Volume) -> Self {
+impl ApiVolumeKind {
+    pub(super) fn from_volume(volume: &Volume) -> Self {
         match (&volume.config_map, &volume.secret, &volume.downward_api) {
             (Some(_), ..) => Self::ConfigMap,
             (_, Some(_), _) => Self::Secret,
@@ -33,8 +34,8 @@ impl Kind {
         }
     }
 
-    /// As in the names of directories.
-    pub(super) fn name(self) -> &'static str {
+    /// Returns the plugin name used in the volume's directory path.
+    pub(super) fn plugin_name(self) -> &'static str {
         match self {
             Self::ConfigMap => "configmap",
             Self::Secret => "secret",
@@ -43,69 +44,69 @@ impl Kind {
         }
     }
 
-    /// Whether the files may be secrets, which belong on no disk.
+    /// Returns whether the files may contain secrets, which must not be written to disk.
     pub(super) fn is_secret(self) -> bool {
         matches!(self, Self::Secret | Self::Projected)
     }
 }
 
-/// Writes the files of a volume; every new one belongs to the group.
-pub(super) fn files(
+/// Writes the files of a volume. New files belong to `group`.
+pub(super) fn write_files(
     target: &Path,
-    kind: Kind,
-    files: &atomic::Payload,
+    kind: ApiVolumeKind,
+    files: &atomic_writer::Payload,
     group: Option<u32>,
     now: Timestamp,
 ) -> Result<()> {
-    make(target, group)?;
+    create_volume_dir(target, group)?;
     if kind.is_secret() {
-        Medium::Memory(None).mount(target, group)?;
+        EmptyDirMedium::Memory(None).mount(target, group)?;
     }
-    atomic::write(target, files, group, now).map(|_| ())
+    atomic_writer::write(target, files, group, now).map(|_| ())
 }
 
-/// Makes an empty directory that is kept for as long as the pod.
-pub(super) fn empty_dir(path: &Path, medium: Option<&Medium>, group: Option<u32>) -> Result<()> {
-    make(path, group)?;
+/// Creates an emptyDir volume, which lasts as long as the pod.
+pub(super) fn empty_dir(path: &Path, medium: Option<&EmptyDirMedium>, group: Option<u32>) -> Result<()> {
+    create_volume_dir(path, group)?;
     medium.map_or(Ok(()), |medium| medium.mount(path, group))
 }
 
-/// What an empty directory is made of when that is not the disk. In memory it holds at most what the least of its own limit, the pod's and
-/// the node's allows.
-pub(super) fn medium(
+/// Returns the medium of an emptyDir, or `None` for the node's disk. The size of a memory-backed one is the
+/// smallest of its `sizeLimit`, the pod's memory limit and the node's allocatable memory.
+pub(super) fn empty_dir_medium(
     source: &EmptyDirVolumeSource,
     pod: &Pod,
-    fields: &FieldContext,
-) -> Result<Option<Medium>> {
+    fields: &DownwardApiContext,
+) -> Result<Option<EmptyDirMedium>> {
     match source.medium.as_deref().unwrap_or_default() {
         "" => Ok(None),
         "Memory" => {
-            let own = source.size_limit.as_ref().map(quantity::value);
+            let size_limit = source.size_limit.as_ref().map(quantity::value);
             let node = fields.allocatable.get("memory").map(quantity::value);
-            let limits = [own, pod_resources(pod).memory_limit, node].into_iter().flatten();
-            Ok(Some(Medium::Memory(limits.filter(|size| *size > 0).min())))
+            let limits = [size_limit, pod_resources(pod).memory_limit, node].into_iter().flatten();
+            Ok(Some(EmptyDirMedium::Memory(limits.filter(|size| *size > 0).min())))
         }
-        huge if huge.starts_with("HugePages") => Medium::huge_pages(huge, pod).map(Some),
+        huge if huge.starts_with("HugePages") => EmptyDirMedium::huge_pages(huge, pod).map(Some),
         other => Err(Error::Failed(format!("unknown storage medium {other:?}"))),
     }
 }
 
-/// Makes a directory that any user of the pod may write to. It appears with its mode and its group: one that is there has both, and what a
-/// container has changed since then is the container's.
-pub(super) fn make(path: &Path, group: Option<u32>) -> Result<()> {
+/// Creates a directory that any user in the pod can write to. It appears atomically with its mode and group,
+/// so an existing directory is left as containers have changed it.
+pub(super) fn create_volume_dir(path: &Path, group: Option<u32>) -> Result<()> {
     let Some((parent, name)) = path.parent().zip(path.file_name()) else { return Ok(()) };
-    let appear = || -> std::io::Result<()> {
+    let create_atomically = || -> std::io::Result<()> {
         dirs::make(parent)?;
-        let parent = Folder::open(parent)?;
-        if parent.presence(name)? != Presence::Absent {
+        let parent = SafeDir::open(parent)?;
+        if parent.entry_state(name)? != DirEntryState::Absent {
             return Ok(());
         }
-        // No volume is called so.
-        let fresh = PathBuf::from(format!(".{}", name.display()));
-        parent.remove(fresh.as_os_str())?;
+        // A volume name cannot start with a dot.
+        let temp_name = PathBuf::from(format!(".{}", name.display()));
+        parent.remove(temp_name.as_os_str())?;
         let mode = if group.is_some() { 0o2777 } else { 0o777 };
-        parent.make(&fresh, Access { mode, owner: None, group })?;
-        Ok(rustix::fs::renameat(&parent, &fresh, &parent, name)?)
+        parent.create_dir(&temp_name, FileAccess { mode, owner: None, group })?;
+        Ok(rustix::fs::renameat(&parent, &temp_name, &parent, name)?)
     };
-    appear().map_err(during("create", path))
+    create_atomically().map_err(during("create", path))
 }

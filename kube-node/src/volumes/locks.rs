@@ -1,26 +1,26 @@
-//! One lock per thing, for as long as somebody holds it or waits for it.
+//! Per-key async locks, each of which is kept only while it is held or awaited.
 
 use std::{collections::HashMap, hash::Hash, sync::Arc};
 
 use parking_lot::Mutex;
 use tokio::sync::OwnedMutexGuard;
 
-/// Locks by key.
+/// A map of async mutexes by key.
 #[derive(Debug)]
-pub(crate) struct Locks<K>(Mutex<HashMap<K, Arc<tokio::sync::Mutex<()>>>>);
+pub(crate) struct KeyedLocks<K>(Mutex<HashMap<K, Arc<tokio::sync::Mutex<()>>>>);
 
-impl<K> Default for Locks<K> {
+impl<K> Default for KeyedLocks<K> {
     fn default() -> Self {
         Self(Mutex::default())
     }
 }
 
-impl<K: Clone + Eq + Hash> Locks<K> {
-    /// Waits until nobody else has this key.
+impl<K: Clone + Eq + Hash> KeyedLocks<K> {
+    /// Waits for exclusive access to `key`.
     pub(crate) async fn lock(&self, key: &K) -> OwnedMutexGuard<()> {
         let lock = {
             let mut locks = self.0.lock();
-            // Those that are held or waited for are known to somebody else too.
+            // Drop unused locks. A lock that is held or awaited has another strong reference.
             locks.retain(|_, lock| Arc::strong_count(lock) > 1);
             Arc::clone(locks.entry(key.clone()).or_default())
         };
@@ -33,8 +33,8 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn one_key_has_one_holder_and_none_is_kept_for_nobody() {
-        let locks = Locks::default();
+    async fn keyed_lock_is_exclusive_and_drops_unused_entries() {
+        let locks = KeyedLocks::default();
         let first = locks.lock(&1).await;
         let second = locks.lock(&2).await;
         let mut waiting = Box::pin(locks.lock(&1));

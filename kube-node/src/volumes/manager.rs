@@ -14,106 +14,105 @@ use tokio::sync::OnceCell;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Attached, Locks, Plugins, PodDirs, blocking,
-    collect::{Inputs, payload},
-    dirs,
-    drivers::Drivers,
+    AttachedVolumes, KeyedLocks, PodDirs, StoragePlugins, blocking, dirs,
+    drivers::CsiVolumes,
+    fs_group::FsGroup,
     host,
-    local::{self, Kind},
-    ownership::Group,
-    sources::Sources,
+    local::{self, ApiVolumeKind},
+    payload::{PayloadInputs, payload},
+    sources::VolumeSources,
     teardown::{remove_pod_dir, remove_tree, unmount_below},
-    users,
+    userns,
 };
 use crate::{
     Clock, Error, Result,
     config::{Config, Files},
     events::Level,
-    objects::Objects,
+    objects::ReferencedObjects,
     pod::{
-        fields::FieldContext,
-        security::has_own_users,
+        downward_api::DownwardApiContext,
+        security::has_user_namespace,
         spec::{pod_ref, spec_of},
     },
     seam::IdRange,
 };
 
-/// A mounted volume.
+/// A volume that is set up on the host.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct HostVolume {
     pub(crate) path: PathBuf,
-    pub(crate) writer: Writer,
+    pub(crate) writer: VolumeWriter,
 }
 
-/// Who may write to a volume.
+/// The party that may write to a volume.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Writer {
-    /// Containers, unless their mounts say otherwise.
+pub(crate) enum VolumeWriter {
+    /// Containers may write, unless their volume mount is read-only.
     Containers,
-    /// The kubelet, which replaces the files when their sources change.
-    Agent,
-    /// Nobody on this node.
-    Nobody,
+    /// Only the kubelet writes, to replace the files when their sources change.
+    Kubelet,
+    /// The volume is read-only on this node.
+    ReadOnly,
 }
 
-/// The volumes of a pod by name.
+/// The mounted volumes of a pod, by name.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Mounted {
+pub(crate) struct MountedVolumes {
     pub(crate) volumes: BTreeMap<String, HostVolume>,
     /// The raw block volumes.
     pub(crate) devices: BTreeMap<String, HostVolume>,
-    /// Events for the pod.
-    pub(crate) notices: Vec<Notice>,
-    /// When some content should be renewed (tokens), or a CSI volume looked at again.
-    pub(crate) renew: Option<Timestamp>,
-    /// The IDs of the pod's user namespace, if it has one.
+    /// The events to record for the pod.
+    pub(crate) events: Vec<VolumeEvent>,
+    /// When to sync the volumes again, to renew a token or to recheck a CSI volume.
+    pub(crate) resync_at: Option<Timestamp>,
+    /// The host ID range of the pod's user namespace, if it has one.
     pub(crate) users: Option<IdRange>,
 }
 
-/// An event: its type, reason and message.
-pub(crate) type Notice = (Level, &'static str, String);
+/// A pod event: its type, reason and message.
+pub(crate) type VolumeEvent = (Level, &'static str, String);
 
-/// One volume, as it adds to [`Mounted`].
-pub(super) struct Made {
+/// The result of setting up one volume, which is merged into [`MountedVolumes`].
+pub(super) struct VolumeSetup {
     pub(super) volume: HostVolume,
     pub(super) is_block: bool,
-    pub(super) renew: Option<Timestamp>,
-    pub(super) notices: Vec<Notice>,
+    pub(super) resync_at: Option<Timestamp>,
+    pub(super) events: Vec<VolumeEvent>,
 }
 
-impl Made {
-    pub(super) fn at(path: PathBuf, writer: Writer) -> Self {
-        Self { volume: HostVolume { path, writer }, is_block: false, renew: None, notices: Vec::new() }
+impl VolumeSetup {
+    pub(super) fn new(path: PathBuf, writer: VolumeWriter) -> Self {
+        Self { volume: HostVolume { path, writer }, is_block: false, resync_at: None, events: Vec::new() }
     }
 }
 
-impl Mounted {
-    fn add(&mut self, name: &str, made: Made) {
-        let kind = if made.is_block { &mut self.devices } else { &mut self.volumes };
-        kind.insert(name.to_owned(), made.volume);
-        self.renew = self.renew.into_iter().chain(made.renew).min();
-        self.notices.extend(made.notices);
+impl MountedVolumes {
+    fn add(&mut self, name: &str, setup: VolumeSetup) {
+        let kind = if setup.is_block { &mut self.devices } else { &mut self.volumes };
+        kind.insert(name.to_owned(), setup.volume);
+        self.resync_at = self.resync_at.into_iter().chain(setup.resync_at).min();
+        self.events.extend(setup.events);
     }
 }
 
-/// Makes volumes. All methods are idempotent, so mounting again brings content up to date.
+/// Sets up and tears down pod volumes. All methods are idempotent, so mounting again updates the contents.
 pub(crate) struct VolumeManager {
     pub(super) client: Client,
     pub(super) config: Arc<Config>,
     pub(super) clock: Clock,
-    pub(super) sources: Sources,
-    pub(super) drivers: Drivers,
-    pub(super) attached: Attached,
-    /// A device is formatted once.
-    pub(super) devices: Locks<PathBuf>,
-    /// Serializes the reservations of a `ReadWriteOncePod` volume, by its name.
-    pub(super) exclusive: Locks<String>,
-    /// Whether the kubelet's directory is closed to other users of the machine.
-    closed: OnceCell<()>,
+    pub(super) sources: VolumeSources,
+    pub(super) drivers: CsiVolumes,
+    pub(super) attached: AttachedVolumes,
+    /// Per-device locks, so that a device is formatted only once.
+    pub(super) device_locks: KeyedLocks<PathBuf>,
+    /// Serializes the reservations of each `ReadWriteOncePod` volume, by PV name.
+    pub(super) reservation_locks: KeyedLocks<String>,
+    /// Set once the kubelet's root directory has been restricted to its owner.
+    root_restricted: OnceCell<()>,
 }
 
-pub(super) fn io(doing: &str, path: &Path) -> impl FnOnce(std::io::Error) -> Error {
-    Error::io(format!("{doing} {}", path.display()))
+pub(super) fn io(action: &str, path: &Path) -> impl FnOnce(std::io::Error) -> Error {
+    Error::io(format!("{action} {}", path.display()))
 }
 
 impl VolumeManager {
@@ -121,12 +120,12 @@ impl VolumeManager {
         client: Client,
         config: Arc<Config>,
         clock: Clock,
-        objects: Objects,
-        plugins: Plugins,
+        objects: ReferencedObjects,
+        plugins: StoragePlugins,
     ) -> Self {
-        let sources = Sources::new(client.clone(), clock, objects);
-        let drivers = Drivers::new(plugins, config.root_dir.clone());
-        let attached = Attached::default();
+        let sources = VolumeSources::new(client.clone(), clock, objects);
+        let drivers = CsiVolumes::new(plugins, config.root_dir.clone());
+        let attached = AttachedVolumes::default();
         Self {
             client,
             config,
@@ -134,14 +133,14 @@ impl VolumeManager {
             sources,
             drivers,
             attached,
-            devices: Locks::default(),
-            exclusive: Locks::default(),
-            closed: OnceCell::new(),
+            device_locks: KeyedLocks::default(),
+            reservation_locks: KeyedLocks::default(),
+            root_restricted: OnceCell::new(),
         }
     }
 
-    /// Waits for volumes that have to be attached until these are.
-    pub(crate) fn waiting_for(self, attached: Attached) -> Self {
+    /// Sets the tracker on which mounts wait until their volumes are attached.
+    pub(crate) fn with_attached_volumes(self, attached: AttachedVolumes) -> Self {
         Self { attached, ..self }
     }
 
@@ -149,42 +148,45 @@ impl VolumeManager {
         PodDirs::new(&self.config.root_dir, uid)
     }
 
-    /// Closes the kubelet's directory to other users, once.
-    async fn close(&self) -> Result<()> {
+    /// Restricts the kubelet's root directory to its owner, once.
+    async fn restrict_root_dir(&self) -> Result<()> {
         let root = self.config.root_dir.clone();
-        self.closed.get_or_try_init(|| blocking(move || dirs::close(&root))).await.copied()
+        self.root_restricted
+            .get_or_try_init(|| blocking(move || dirs::restrict_root_dir(&root)))
+            .await
+            .copied()
     }
 
-    /// Mounts all volumes, or brings them up to date. The error names the volume, as upstream's event does.
-    pub(crate) async fn mount(&self, pod: &Pod, fields: FieldContext) -> Result<Mounted> {
+    /// Mounts all volumes of a pod, or updates them. The error names the volume, as upstream's event does.
+    pub(crate) async fn mount(&self, pod: &Pod, fields: DownwardApiContext) -> Result<MountedVolumes> {
         if self.config.files == Files::Skip {
             self.sources.check(pod, fields).await?;
-            return Ok(Mounted {
-                users: has_own_users(pod).then_some(users::SIMULATED),
-                ..Mounted::default()
+            return Ok(MountedVolumes {
+                users: has_user_namespace(pod).then_some(userns::SIMULATED_RANGE),
+                ..MountedVolumes::default()
             });
         }
         let dirs = self.dirs(&pod_ref(pod).uid);
-        self.close().await?;
-        let (own, has_users) = (dirs.clone(), has_own_users(pod));
+        self.restrict_root_dir().await?;
+        let (pod_dirs, has_users) = (dirs.clone(), has_user_namespace(pod));
         let users = blocking(move || {
-            dirs::make(own.root()).map_err(io("create", own.root()))?;
-            has_users.then(|| users::allocate(&own)).transpose()
+            dirs::make(pod_dirs.root()).map_err(io("create", pod_dirs.root()))?;
+            has_users.then(|| userns::allocate(&pod_dirs)).transpose()
         });
         let users = users.await?;
         let spec = spec_of(pod);
         let volumes = spec.volumes.as_deref().unwrap_or_default();
-        let (inputs, renew) = self.sources.inputs(pod, volumes, fields).await?;
-        let mut mounted = Mounted { renew, users, ..Mounted::default() };
-        // The runtime mounts images.
+        let (inputs, resync_at) = self.sources.fetch_inputs(pod, volumes, fields).await?;
+        let mut mounted = MountedVolumes { resync_at, users, ..MountedVolumes::default() };
+        // Image volumes are mounted by the container runtime.
         let volumes: Vec<_> = volumes
             .iter()
             .filter(|volume| volume.image.is_none() && !super::claim::is_unused(pod, volume))
             .collect();
-        // Side by side, so that a driver that hangs or fails keeps no token from being renewed.
+        // Mount concurrently, so that a hung or failing driver does not block token renewal.
         let all = volumes.iter().map(|volume| self.mount_one(pod, volume, &dirs, &inputs, users));
-        for (made, volume) in futures::future::join_all(all).await.into_iter().zip(volumes) {
-            mounted.add(&volume.name, made.map_err(|error| super::sources::setup_failed(volume, &error))?);
+        for (setup, volume) in futures::future::join_all(all).await.into_iter().zip(volumes) {
+            mounted.add(&volume.name, setup.map_err(|error| super::sources::setup_failed(volume, &error))?);
         }
         Ok(mounted)
     }
@@ -194,63 +196,64 @@ impl VolumeManager {
         pod: &Pod,
         volume: &Volume,
         dirs: &PodDirs,
-        inputs: &Inputs,
+        inputs: &PayloadInputs,
         users: Option<IdRange>,
-    ) -> Result<Made> {
-        let group = Group::of(pod).map(|group| group.id);
-        let shift = users::shift_in_memory(users);
-        let shifted = |id: Option<u32>| shift.map_or(id, |range| range.on_host(id?));
+    ) -> Result<VolumeSetup> {
+        let group = FsGroup::from_pod(pod).map(|group| group.id);
+        let shift = userns::shift_in_memory(users);
+        let shifted = |id: Option<u32>| shift.map_or(id, |range| range.map_to_host(id?));
         if let Some(mut files) = payload(pod, volume, inputs)? {
-            let kind = Kind::of(volume);
+            let kind = ApiVolumeKind::from_volume(volume);
             let group = if kind.is_secret() { shifted(group) } else { group };
             if kind.is_secret() && shift.is_some() {
                 files.values_mut().for_each(|file| file.owner = shifted(file.owner.or(Some(0))));
             }
-            let (path, now) = (dirs.volume(kind.name(), &volume.name), self.clock.now());
+            let (path, now) = (dirs.volume(kind.plugin_name(), &volume.name), self.clock.now());
             let target = path.clone();
-            blocking(move || local::files(&target, kind, &files, group, now)).await?;
-            return Ok(Made::at(path, Writer::Agent));
+            blocking(move || local::write_files(&target, kind, &files, group, now)).await?;
+            return Ok(VolumeSetup::new(path, VolumeWriter::Kubelet));
         }
         if let Some(source) = &volume.empty_dir {
             let path = dirs.volume("empty-dir", &volume.name);
-            let (target, medium) = (path.clone(), local::medium(source, pod, &inputs.fields)?);
+            let (target, medium) = (path.clone(), local::empty_dir_medium(source, pod, &inputs.fields)?);
             let group = if medium.is_some() { shifted(group) } else { group };
             blocking(move || local::empty_dir(&target, medium.as_ref(), group)).await?;
-            return Ok(Made::at(path, Writer::Containers));
+            return Ok(VolumeSetup::new(path, VolumeWriter::Containers));
         }
         if let Some(source) = volume.host_path.clone() {
             let path = blocking(move || host::host_path(&source)).await?;
-            return Ok(Made::at(path, Writer::Containers));
+            return Ok(VolumeSetup::new(path, VolumeWriter::Containers));
         }
-        Box::pin(self.backed(pod, volume, dirs)).await
+        Box::pin(self.set_up_backed(pod, volume, dirs)).await
     }
 
-    /// Takes all volumes of a pod away, and its directory with them.
+    /// Unmounts all volumes of a pod and removes its directory.
     pub(crate) async fn unmount(&self, uid: &str) -> Result<()> {
         self.sources.forget(uid);
         if self.config.files == Files::Skip || uid.is_empty() {
             return Ok(());
         }
         let dirs = self.dirs(uid);
-        // A part of a volume that is mounted elsewhere would keep a driver from letting go of it.
-        let parts = dirs.subpaths();
-        blocking(move || unmount_below(&parts)).await?;
-        // Side by side, so that a driver that hangs does not keep an evicted pod's emptyDirs on the disk.
+        // Unmount subPaths first, because their bind mounts would keep a driver from unpublishing the volume.
+        let subpaths = dirs.subpaths();
+        blocking(move || unmount_below(&subpaths)).await?;
+        // Run concurrently, so that a hung driver does not keep an evicted pod's emptyDirs on disk.
         let empty_dirs = dirs.volume("empty-dir", "");
         let (removed, unpublished) =
             tokio::join!(blocking(move || remove_tree(&empty_dirs)), self.drivers.unpublish_all(&dirs));
         unpublished.and(removed)?;
         blocking(move || remove_pod_dir(&dirs)).await?;
-        self.drivers.look_for_unused();
+        self.drivers.trigger_unstage();
         Ok(())
     }
 
-    /// Takes volumes off the node that none of its pods uses any more, now and then and whenever a pod has gone. It also finds what an earlier
-    /// kubelet left. Pods do not wait for it: a driver that cannot let go of a volume is no reason to keep a pod.
-    pub(crate) async fn unstage_unused(&self, every: Duration, shutdown: CancellationToken) {
+    /// Unstages volumes that no pod on the node uses, periodically and whenever a pod is removed, including
+    /// those left by an earlier kubelet. Pod deletion does not wait for this, so a driver that cannot unstage
+    /// a volume does not block it.
+    pub(crate) async fn unstage_unused(&self, interval: Duration, shutdown: CancellationToken) {
         if self.config.files == Files::Skip {
             return;
         }
-        shutdown.run_until_cancelled(self.drivers.unstage_unused(every, &self.attached)).await;
+        shutdown.run_until_cancelled(self.drivers.unstage_unused(interval, &self.attached)).await;
     }
 }

@@ -1,24 +1,25 @@
-//! File systems that live in memory.
+//! Memory-backed filesystems: tmpfs and hugetlbfs.
 
 use std::{ffi::CString, io, path::Path};
 
 use k8s_openapi::api::core::v1::Pod;
-use kube_node_host::folder::{Folder, Presence};
+use kube_node_host::safe_dir::{DirEntryState, SafeDir};
 use kube_node_host::sys;
 
 use crate::{Error, Result, pod::spec};
 
-/// What an `emptyDir` with a medium is made of.
+/// The storage medium of an `emptyDir` that is not on disk.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Medium {
-    /// `Memory`, with its size in bytes; without one it may take half of the machine's memory.
+pub(super) enum EmptyDirMedium {
+    /// The `Memory` medium, with its size in bytes. Without a size, tmpfs may use half of the machine's memory.
     Memory(Option<i64>),
-    /// `HugePages` of this size.
+    /// The `HugePages` medium, with its page size.
     HugePages(String),
 }
 
-impl Medium {
-    /// `HugePages-2Mi`, or `HugePages` of the one size that the pod's containers ask for.
+impl EmptyDirMedium {
+    /// Parses a medium such as `HugePages-2Mi`. Plain `HugePages` means the single page size that the pod's
+    /// containers request.
     pub(super) fn huge_pages(medium: &str, pod: &Pod) -> Result<Self> {
         let all = spec::containers(pod);
         let requests =
@@ -29,8 +30,8 @@ impl Medium {
             .collect();
         sizes.sort_unstable();
         sizes.dedup();
-        let wanted = medium.strip_prefix("HugePages-");
-        sizes.retain(|size| wanted.is_none_or(|wanted| wanted == *size));
+        let requested = medium.strip_prefix("HugePages-");
+        sizes.retain(|size| requested.is_none_or(|requested| requested == *size));
         match sizes.as_slice() {
             [size] => Ok(Self::HugePages((*size).to_owned())),
             [] => Err(Error::Failed(format!(
@@ -50,34 +51,34 @@ impl Medium {
     }
 
     fn options(&self, group: Option<u32>) -> String {
-        let own = match self {
+        let size_option = match self {
             Self::Memory(size) => size.map(|size| format!("size={size}")),
             Self::HugePages(size) => Some(format!("pagesize={size}")),
         };
         let group = group.map(|group| format!("mode=3777,gid={group}"));
-        own.into_iter().chain(group).collect::<Vec<_>>().join(",")
+        size_option.into_iter().chain(group).collect::<Vec<_>>().join(",")
     }
 
-    /// Mounts it on a directory, with its mode and its group from the first moment. What is mounted there already stays as it is; without root the
-    /// directory does.
+    /// Mounts the filesystem on a directory, with its mode and group set as mount options. Does nothing if
+    /// something is already mounted there or the kubelet is not root.
     pub(super) fn mount(&self, path: &Path, group: Option<u32>) -> Result<()> {
-        let kind = self.file_system();
-        let done = || -> io::Result<()> {
+        let fs_type = self.file_system();
+        let try_mount = || -> io::Result<()> {
             let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else { return Ok(()) };
-            let is_there = Folder::open(parent)?.presence(name)? == Presence::Mounted;
-            if is_there || !rustix::process::geteuid().is_root() {
+            let is_mounted = SafeDir::open(parent)?.entry_state(name)? == DirEntryState::Mounted;
+            if is_mounted || !rustix::process::geteuid().is_root() {
                 return Ok(());
             }
             let options = self.options(group);
             let mount = |options: &str| {
-                Ok::<_, io::Error>(sys::mount(kind, path, CString::new(options)?.as_c_str())?)
+                Ok::<_, io::Error>(sys::mount(fs_type, path, CString::new(options)?.as_c_str())?)
             };
             match self {
-                // What is secret stays out of the swap, where the kernel (6.4) can promise that.
+                // Keep secrets out of swap where the kernel supports `noswap` (since 6.4).
                 Self::Memory(_) => mount(&format!("noswap,{options}")).or_else(|_| mount(&options)),
                 Self::HugePages(_) => mount(&options),
             }
         };
-        done().map_err(Error::io(format!("mount {kind} on {}", path.display())))
+        try_mount().map_err(Error::io(format!("mount {fs_type} on {}", path.display())))
     }
 }

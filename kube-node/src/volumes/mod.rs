@@ -1,66 +1,68 @@
-//! Volumes of pods, and the files that every pod has.
+//! Pod volumes, and the files that the kubelet mounts into every container.
 //!
-//! A volume's directory is `<root>/pods/<uid>/volumes/kubernetes.io~<plugin>/<name>`, as upstream, so that tools that look there find it.
+//! As upstream, a volume's directory is `<root>/pods/<uid>/volumes/kubernetes.io~<plugin>/<name>`, so that
+//! existing tools find it.
 //!
 //! # What is trusted
-//! The directories down to a volume are the kubelet's, and closed to other users of the machine. What is in a volume is somebody else's, also where
-//! containers cannot write today: no name, link or file type found there is believed. `folder` has the only ways to it: the kernel keeps
-//! every look inside, only regular files are read, and no more of them than is expected.
+//! The directories above a volume belong to the kubelet and are closed to other users of the host. A volume's
+//! contents are untrusted, even if containers cannot currently write to it: no name, symlink or file type
+//! found there is relied on. All access goes through `Folder`, which makes the kernel confine path
+//! resolution to the volume, reads only regular files, and reads no more than the expected size.
 //!
 //! # What is applied once
-//! A directory appears with its mode and its group (`fsGroup`), and volumes that have files already are given to the group as long as no container of
-//! the pod has been started. What containers change later stays.
+//! A new directory appears atomically with its mode and `fsGroup`. For volumes with existing files, `fsGroup`
+//! is applied only until the pod's first container starts. Later changes by containers are preserved.
 
-mod atomic;
+mod atomic_writer;
 mod attached;
 mod backed;
+mod blocking_io;
 mod certificate;
 mod claim;
-mod collect;
-mod context;
+mod csi_context;
 mod csi_node;
 mod dirs;
 mod drivers;
-mod exclusive;
 mod expansion;
 mod files;
 mod filesystem;
+mod fs_group;
 mod host;
 mod local;
 mod locks;
 mod manager;
 mod memory;
+mod mount_points;
 mod mounts;
-mod notes;
-mod ownership;
+mod payload;
 mod persistent;
-mod places;
 mod plugins;
 mod policy;
 mod provisioned;
 mod publishing;
+mod read_write_once_pod;
 mod sources;
 mod subpath;
 mod teardown;
 #[cfg(test)]
 mod tests;
 mod token;
-mod trust;
+mod trust_bundle;
 mod usage;
-mod users;
-mod work;
+mod userns;
+mod vol_data;
 
-pub(crate) use attached::Attached;
+pub(crate) use attached::AttachedVolumes;
+pub(crate) use blocking_io::blocking;
 pub(crate) use claim::claim_name;
-pub(crate) use collect::{references, shows_pod};
 pub(crate) use dirs::{PodDirs, keep_private, make as make_private};
 pub(crate) use files::open_shared;
-pub(crate) use locks::Locks;
-pub(crate) use manager::{Mounted, VolumeManager};
+pub(crate) use locks::KeyedLocks;
+pub(crate) use manager::{MountedVolumes, VolumeManager};
 pub(crate) use mounts::{container_devices, container_mounts, image_source};
-pub(crate) use notes::in_use;
+pub(crate) use payload::{references, uses_downward_api};
 pub use persistent::VolumeFolders;
-pub(crate) use plugins::Plugins;
+pub(crate) use plugins::StoragePlugins;
 pub use provisioned::LocalVolumes;
-pub(crate) use usage::{of_drivers, places};
-pub(crate) use work::blocking;
+pub(crate) use usage::{csi_volume_stats, measured_volume_paths};
+pub(crate) use vol_data::in_use;

@@ -1,4 +1,4 @@
-//! A container's mounts out of its pod's mounted volumes.
+//! Builds a container's mounts from its pod's mounted volumes.
 
 use std::{
     collections::BTreeSet,
@@ -8,10 +8,10 @@ use std::{
 };
 
 use k8s_openapi::api::core::v1::{Container, ImageVolumeSource, Pod, Volume, VolumeMount};
-use kube_node_host::folder::Folder;
+use kube_node_host::safe_dir::SafeDir;
 
-use super::manager::{HostVolume, Writer};
-use super::{Mounted, PodDirs, files, places, subpath, users};
+use super::manager::{HostVolume, VolumeWriter};
+use super::{MountedVolumes, PodDirs, files, mount_points, subpath, userns};
 use crate::{
     Error, Result, dns,
     pod::{
@@ -22,37 +22,39 @@ use crate::{
     seam::{Device, ImageMount, Mount, MountPropagation},
 };
 
-/// All mounts of an instance of a container, with `/etc/hosts` and the file for its termination message; makes those files. Blocking.
+/// Returns all mounts of a container instance, including `/etc/hosts` and the termination message file, both
+/// of which it creates. Does blocking I/O.
 ///
-/// `net` is the pod's addresses and the cluster's domain.
+/// `net` holds the pod's IPs and the cluster domain.
 pub(crate) fn container_mounts(
     pod: &Pod,
     container: &Container,
     attempt: u32,
-    mounted: &Mounted,
+    mounted: &MountedVolumes,
     dirs: &PodDirs,
     net: (&[IpAddr], &str),
     envs: &[(String, String)],
 ) -> Result<Vec<Mount>> {
     let (ips, cluster_domain) = net;
-    // From now on the volumes are the containers'.
+    // This directory marks that containers have started, after which `fsGroup` is no longer applied.
     super::dirs::make(&dirs.containers()).map_err(Error::io("create a directory for containers"))?;
     let mut mounts = Vec::new();
-    for (index, wanted) in container.volume_mounts.iter().flatten().enumerate() {
-        if let Some(source) = image_source(pod, &wanted.name) {
-            mounts.push(image_mount(wanted, source, envs)?);
+    for (index, requested) in container.volume_mounts.iter().flatten().enumerate() {
+        if let Some(source) = image_source(pod, &requested.name) {
+            mounts.push(image_mount(requested, source, envs)?);
             continue;
         }
-        let volume = mounted.volumes.get(&wanted.name);
+        let volume = mounted.volumes.get(&requested.name);
         let volume = volume.ok_or_else(|| {
             Error::Invalid(format!(
                 "cannot find volume {:?} to mount into container {:?}",
-                wanted.name, container.name
+                requested.name, container.name
             ))
         })?;
-        let place = dirs.subpaths().join(&wanted.name).join(&container.name).join(index.to_string());
-        let mount = Wanted { mount: wanted, container: &container.name, place }.resolve(volume, envs)?;
-        let host_ids = users::shift_in_memory(mounted.users).is_some() && is_in_memory(pod, &wanted.name);
+        let bind_target = dirs.subpaths().join(&requested.name).join(&container.name).join(index.to_string());
+        let mount = ContainerVolumeMount { mount: requested, container: &container.name, bind_target }
+            .resolve(volume, envs)?;
+        let host_ids = userns::shift_in_memory(mounted.users).is_some() && is_in_memory(pod, &requested.name);
         mounts.push(Mount { host_ids, ..mount });
     }
     let taken = |path: &str, mounts: &[Mount]| mounts.iter().any(|m| m.container_path == Path::new(path));
@@ -65,41 +67,41 @@ pub(crate) fn container_mounts(
         write(&host_path, b"", 0o666)?;
         mounts.push(Mount { host_path, container_path: PathBuf::from(log), ..Mount::default() });
     }
-    places::make_all(mounted.volumes.values(), &mounts);
+    mount_points::create_all(mounted.volumes.values(), &mounts);
     Ok(mounts)
 }
 
-/// The raw block volumes of a container.
-pub(crate) fn container_devices(container: &Container, mounted: &Mounted) -> Result<Vec<Device>> {
-    let device = |wanted: &k8s_openapi::api::core::v1::VolumeDevice| {
-        let volume = mounted.devices.get(&wanted.name).ok_or_else(|| {
+/// Returns the devices for a container's raw block volumes.
+pub(crate) fn container_devices(container: &Container, mounted: &MountedVolumes) -> Result<Vec<Device>> {
+    let device = |requested: &k8s_openapi::api::core::v1::VolumeDevice| {
+        let volume = mounted.devices.get(&requested.name).ok_or_else(|| {
             Error::Invalid(format!(
                 "cannot find volume {:?} to pass into container {:?}",
-                wanted.name, container.name
+                requested.name, container.name
             ))
         })?;
-        let permissions = if volume.writer == Writer::Containers { "mrw" } else { "r" }.to_owned();
+        let permissions = if volume.writer == VolumeWriter::Containers { "mrw" } else { "r" }.to_owned();
         Ok(Device {
             host_path: volume.path.clone(),
-            container_path: wanted.device_path.clone().into(),
+            container_path: requested.device_path.clone().into(),
             permissions,
         })
     };
     container.volume_devices.iter().flatten().map(device).collect()
 }
 
-/// The image that a volume of the pod is, if it is one.
+/// Returns the source of the pod's volume with this name, if it is an image volume.
 pub(crate) fn image_source<'a>(pod: &'a Pod, volume: &str) -> Option<&'a ImageVolumeSource> {
-    volume_of(pod, volume)?.image.as_ref()
+    find_volume(pod, volume)?.image.as_ref()
 }
 
-fn volume_of<'a>(pod: &'a Pod, name: &str) -> Option<&'a Volume> {
+fn find_volume<'a>(pod: &'a Pod, name: &str) -> Option<&'a Volume> {
     pod.spec.as_ref()?.volumes.as_ref()?.iter().find(|volume| volume.name == name)
 }
 
-/// Whether the kubelet has made a volume of memory.
+/// Returns whether the kubelet backs the volume with memory.
 fn is_in_memory(pod: &Pod, volume: &str) -> bool {
-    volume_of(pod, volume).is_some_and(|volume| {
+    find_volume(pod, volume).is_some_and(|volume| {
         let medium = volume.empty_dir.as_ref().and_then(|source| source.medium.as_deref());
         volume.secret.is_some()
             || volume.projected.is_some()
@@ -107,76 +109,81 @@ fn is_in_memory(pod: &Pod, volume: &str) -> bool {
     })
 }
 
-/// A mount of an image, which is known by the user's name for it until it has been pulled.
-fn image_mount(wanted: &VolumeMount, source: &ImageVolumeSource, envs: &[(String, String)]) -> Result<Mount> {
+/// Builds the mount of an image volume. Until the image is pulled, it is identified by the reference in the
+/// pod spec.
+fn image_mount(
+    requested: &VolumeMount,
+    source: &ImageVolumeSource,
+    envs: &[(String, String)],
+) -> Result<Mount> {
     let (user_image, sub_path) =
-        (source.reference.clone().unwrap_or_default(), sub_path(wanted, envs)?.unwrap_or_default().into());
+        (source.reference.clone().unwrap_or_default(), sub_path(requested, envs)?.unwrap_or_default().into());
     let mut image = ImageMount::default();
     (image.user_image, image.sub_path) = (user_image, sub_path);
     let image = Some(image);
     Ok(Mount {
-        container_path: Path::new("/").join(&wanted.mount_path),
+        container_path: Path::new("/").join(&requested.mount_path),
         read_only: true,
         image,
         ..Mount::default()
     })
 }
 
-/// A mount that a container asks for.
-struct Wanted<'a> {
+/// One entry of a container's `volumeMounts`.
+struct ContainerVolumeMount<'a> {
     mount: &'a VolumeMount,
     container: &'a str,
-    /// Where a part of the volume can be mounted for it.
-    place: PathBuf,
+    /// The host path at which the `subPath` can be bind-mounted.
+    bind_target: PathBuf,
 }
 
-impl Wanted<'_> {
+impl ContainerVolumeMount<'_> {
     fn resolve(self, volume: &HostVolume, envs: &[(String, String)]) -> Result<Mount> {
-        let wanted = self.mount;
-        let propagation = match wanted.mount_propagation.as_deref() {
+        let requested = self.mount;
+        let propagation = match requested.mount_propagation.as_deref() {
             Some("HostToContainer") => MountPropagation::HostToContainer,
             Some("Bidirectional") => MountPropagation::Bidirectional,
             _ => MountPropagation::Private,
         };
-        let host_path = match sub_path(wanted, envs)? {
-            Some(sub) => self.part(&volume.path, &sub, propagation)?,
+        let host_path = match sub_path(requested, envs)? {
+            Some(sub) => self.prepare_sub_path(&volume.path, &sub, propagation)?,
             None => volume.path.clone(),
         };
         Ok(Mount {
             host_path,
-            container_path: Path::new("/").join(&wanted.mount_path),
-            read_only: volume.writer != Writer::Containers || wanted.read_only.unwrap_or_default(),
-            recursive_read_only: wanted.recursive_read_only.as_deref() == Some("Enabled"),
+            container_path: Path::new("/").join(&requested.mount_path),
+            read_only: volume.writer != VolumeWriter::Containers || requested.read_only.unwrap_or_default(),
+            recursive_read_only: requested.recursive_read_only.as_deref() == Some("Enabled"),
             propagation,
             ..Mount::default()
         })
     }
 
-    /// Where the runtime finds a part of the volume, which is made when there is none. The user is not told what is wrong with the path: that would
-    /// describe the host.
-    fn part(&self, volume: &Path, sub: &str, propagation: MountPropagation) -> Result<PathBuf> {
-        let failed = |doing: &str, error: std::io::Error| {
+    /// Prepares a `subPath`, creating it if it is missing, and returns the host path for the runtime. The
+    /// returned error omits the cause, which could reveal details of the host.
+    fn prepare_sub_path(&self, volume: &Path, sub: &str, propagation: MountPropagation) -> Result<PathBuf> {
+        let failed = |action: &str, error: std::io::Error| {
             let (name, container) = (&self.mount.name, self.container);
-            tracing::warn!(volume = name, container, sub, %error, "{doing}");
-            Error::Failed(format!("{doing} for volumeMount {name:?} of container {container:?}"))
+            tracing::warn!(volume = name, container, sub, %error, "{action}");
+            Error::Failed(format!("{action} for volumeMount {name:?} of container {container:?}"))
         };
         let prepare = |error| failed("failed to prepare subPath", error);
-        let volume = Folder::open(volume).map_err(prepare)?;
+        let volume = SafeDir::open(volume).map_err(prepare)?;
         let found: OwnedFd = match subpath::find(&volume, Path::new(sub)).map_err(prepare)? {
             Some(found) => found,
-            None => subpath::make(&volume, Path::new(sub))
+            None => subpath::create_dirs(&volume, Path::new(sub))
                 .map_err(|error| failed("failed to create subPath directory", error))?,
         };
-        subpath::expose(&found, &self.place, propagation).map_err(prepare)
+        subpath::bind_mount(&found, &self.bind_target, propagation).map_err(prepare)
     }
 }
 
-/// The part of the volume that a mount asks for, in upstream's words when it cannot be one.
-fn sub_path(wanted: &VolumeMount, envs: &[(String, String)]) -> Result<Option<String>> {
-    let expression = wanted.sub_path_expr.as_deref().filter(|text| !text.is_empty());
+/// Returns a mount's `subPath` or expanded `subPathExpr`, with upstream's error message if it is invalid.
+fn sub_path(requested: &VolumeMount, envs: &[(String, String)]) -> Result<Option<String>> {
+    let expression = requested.sub_path_expr.as_deref().filter(|text| !text.is_empty());
     let sub = match expression {
         Some(text) => expand_all(text, envs)?,
-        None => wanted.sub_path.clone().unwrap_or_default(),
+        None => requested.sub_path.clone().unwrap_or_default(),
     };
     let path = Path::new(&sub);
     if path.is_absolute() {
@@ -188,7 +195,7 @@ fn sub_path(wanted: &VolumeMount, envs: &[(String, String)]) -> Result<Option<St
     Ok((!sub.is_empty()).then_some(sub))
 }
 
-/// An expression with the values of its variables, all of which must have one.
+/// Expands a `subPathExpr`. Fails if any variable is unset or empty.
 fn expand_all(text: &str, envs: &[(String, String)]) -> Result<String> {
     let missing = std::cell::RefCell::new(BTreeSet::new());
     let expanded = expand(text, |name| {
@@ -210,7 +217,9 @@ fn hosts_mount(pod: &Pod, dirs: &PodDirs, ips: &[IpAddr], cluster_domain: &str) 
     let spec = spec_of(pod);
     let aliases = spec.host_aliases.as_deref().unwrap_or_default();
     let text = match host_network(pod) {
-        true => dns::host_hosts_file(&std::fs::read_to_string("/etc/hosts").unwrap_or_default(), aliases),
+        true => {
+            dns::host_network_hosts_file(&std::fs::read_to_string("/etc/hosts").unwrap_or_default(), aliases)
+        }
         false => dns::hosts_file(pod, ips, cluster_domain),
     };
     let host_path = dirs.hosts();

@@ -1,4 +1,4 @@
-//! The storage plugins of a node: those that it was built with, and the CSI drivers that register.
+//! A node's storage plugins: the built-in ones, and the CSI drivers that register with the kubelet.
 
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 
@@ -6,25 +6,26 @@ use async_trait::async_trait;
 use kube::Client;
 use tokio::sync::watch;
 
-use super::csi_node::CsiNode;
+use super::csi_node::CsiNodeInfoManager;
 use crate::csi::CsiPlugin;
-use crate::plugins::{Announced, Handler};
+use crate::plugins::{DiscoveredPlugin, PluginHandler};
 use crate::seam::StoragePlugin;
 use crate::{Error, Result};
 
-/// A plugin, and how it came.
+/// A storage plugin, either built in or registered over a socket.
 #[derive(Clone)]
-pub(super) struct Driver {
+pub(super) struct StorageDriver {
     pub(super) plugin: Arc<dyn StoragePlugin>,
-    /// The socket of one that has registered. Upstream's defaults apply to those; a built-in one without a CSIDriver sees to everything itself.
+    /// The socket of a registered CSI driver, or `None` for a built-in plugin. Registered drivers get
+    /// upstream's defaults, whereas a built-in plugin without a CSIDriver object handles everything itself.
     pub(super) socket: Option<PathBuf>,
 }
 
-/// Plugins by name. Clones share them.
+/// The storage plugins by name. Clones share their state.
 #[derive(Clone, Default)]
-pub(crate) struct Plugins(watch::Sender<BTreeMap<String, Driver>>);
+pub(crate) struct StoragePlugins(watch::Sender<BTreeMap<String, StorageDriver>>);
 
-impl Plugins {
+impl StoragePlugins {
     pub(crate) fn new(plugins: Vec<Arc<dyn StoragePlugin>>) -> Self {
         let all = Self::default();
         plugins.into_iter().for_each(|plugin| all.add(plugin));
@@ -32,74 +33,77 @@ impl Plugins {
     }
 
     pub(crate) fn add(&self, plugin: Arc<dyn StoragePlugin>) {
-        self.insert(Driver { plugin, socket: None });
+        self.insert(StorageDriver { plugin, socket: None });
     }
 
-    fn insert(&self, driver: Driver) {
+    fn insert(&self, driver: StorageDriver) {
         self.0.send_modify(|all| drop(all.insert(driver.plugin.name().to_owned(), driver)));
     }
 
-    pub(super) fn get(&self, name: &str) -> Result<Driver> {
+    pub(super) fn get(&self, name: &str) -> Result<StorageDriver> {
         let found = self.0.borrow().get(name).cloned();
         found.ok_or_else(|| {
             Error::Failed(format!("driver name {name} not found in the list of registered CSI drivers"))
         })
     }
 
-    pub(super) fn changes(&self) -> watch::Receiver<BTreeMap<String, Driver>> {
+    pub(super) fn changes(&self) -> watch::Receiver<BTreeMap<String, StorageDriver>> {
         self.0.subscribe()
     }
 
-    /// The handler of plugins of the type `CSIPlugin`, and the future that keeps the node's CSINode.
-    pub(crate) fn registrar(
+    /// Returns the registration handler for plugins of type `CSIPlugin`, and the future that keeps the node's
+    /// CSINode in sync.
+    pub(crate) fn registration_handler(
         &self,
         client: Client,
         node: &str,
         root: PathBuf,
-    ) -> (Arc<dyn Handler>, impl Future<Output = ()> + use<>) {
-        let csi_node = Arc::new(CsiNode::new(client, node));
+    ) -> (Arc<dyn PluginHandler>, impl Future<Output = ()> + use<>) {
+        let csi_node = Arc::new(CsiNodeInfoManager::new(client, node));
         let built_in: Vec<_> = self.0.borrow().values().map(|driver| Arc::clone(&driver.plugin)).collect();
-        let registrar = Registrar { plugins: self.clone(), csi_node: Arc::clone(&csi_node), root };
-        (Arc::new(registrar), async move { csi_node.keep(&built_in).await })
+        let registrar =
+            CsiRegistrationHandler { plugins: self.clone(), csi_node: Arc::clone(&csi_node), root };
+        (Arc::new(registrar), async move { csi_node.run(&built_in).await })
     }
 }
 
-struct Registrar {
-    plugins: Plugins,
-    csi_node: Arc<CsiNode>,
+struct CsiRegistrationHandler {
+    plugins: StoragePlugins,
+    csi_node: Arc<CsiNodeInfoManager>,
     root: PathBuf,
 }
 
 #[async_trait]
-impl Handler for Registrar {
-    async fn register(&self, announced: &Announced) -> Result<()> {
-        let Announced { name, endpoint, versions } = announced;
+impl PluginHandler for CsiRegistrationHandler {
+    async fn register(&self, info: &DiscoveredPlugin) -> Result<()> {
+        let DiscoveredPlugin { name, endpoint, versions } = info;
         if !versions.iter().any(|version| version.trim_start_matches('v').split('.').next() == Some("1")) {
             return Err(Error::Invalid(format!(
                 "none of the CSI versions {versions:?} of driver {name:?} is supported, only 1.x is"
             )));
         }
-        // It becomes the name of a directory.
+        // The driver name is used as a directory name.
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
         if !name.starts_with(|first: char| first.is_ascii_alphanumeric()) || !name.bytes().all(is_allowed) {
             return Err(Error::Invalid(format!("{name:?} is not a valid CSI driver name")));
         }
-        if self.plugins.get(name).is_ok_and(|known| known.socket.is_none()) {
+        if self.plugins.get(name).is_ok_and(|existing| existing.socket.is_none()) {
             return Err(Error::Conflict(format!("driver {name} is built into this kubelet")));
         }
-        let plugin = CsiPlugin::named(name.clone(), endpoint.clone()).await?.below(&self.root);
+        let plugin =
+            CsiPlugin::connect_registered(name.clone(), endpoint.clone()).await?.with_root_alias(&self.root);
         self.csi_node.add(name, plugin.node_info().await?).await?;
-        self.plugins.insert(Driver { plugin: Arc::new(plugin), socket: Some(endpoint.clone()) });
+        self.plugins.insert(StorageDriver { plugin: Arc::new(plugin), socket: Some(endpoint.clone()) });
         Ok(())
     }
 
-    fn remove(&self, announced: &Announced) {
-        // A successor on another socket may have registered already.
-        let is_it = |_: &String, driver: &mut Driver| {
-            driver.plugin.name() == announced.name && driver.socket.as_ref() == Some(&announced.endpoint)
+    fn deregister(&self, info: &DiscoveredPlugin) {
+        // Compare the socket too, because a new instance of the driver may already have registered on another one.
+        let is_same_driver = |_: &String, driver: &mut StorageDriver| {
+            driver.plugin.name() == info.name && driver.socket.as_ref() == Some(&info.endpoint)
         };
-        if self.plugins.0.send_if_modified(|all| all.extract_if(.., is_it).count() > 0) {
-            self.csi_node.remove(&announced.name);
+        if self.plugins.0.send_if_modified(|all| all.extract_if(.., is_same_driver).count() > 0) {
+            self.csi_node.remove(&info.name);
         }
     }
 }

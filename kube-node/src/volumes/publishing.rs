@@ -1,162 +1,183 @@
-//! The way of a CSI volume into a pod: attachment, stage, publish, `fsGroup`; and later republishing and expansion.
+//! Sets up a CSI volume for a pod: wait for attachment, stage, publish and apply `fsGroup`. Later syncs
+//! republish and expand it.
 
 use jiff::SignedDuration;
 use k8s_openapi::api::core::v1::{CSIPersistentVolumeSource, CSIVolumeSource, SecretReference};
 use k8s_openapi::api::storage::v1::CSIDriver;
 use kube::Api;
 
-use super::backed::Use;
+use super::backed::PodVolumeUse;
 use super::blocking;
-use super::claim::Bound;
-use super::manager::{Made, VolumeManager};
-use super::notes::{self, Note};
-use super::plugins::Driver;
-use super::policy::{Policy, access_mode};
+use super::claim::BoundClaim;
+use super::manager::{VolumeManager, VolumeSetup};
+use super::plugins::StorageDriver;
+use super::policy::{CsiDriverPolicy, access_mode};
+use super::vol_data::{self, VolData};
 use crate::events::Level;
 use crate::pod::spec::pod_ref;
 use crate::seam::{AccessMode, PublishVolume, StageVolume, VolumeRef};
 use crate::{Error, Result};
 
-/// How often a volume that can grow or must be republished is looked at. A node may not watch PVCs.
-const REFRESH: SignedDuration = SignedDuration::from_secs(30);
+/// The resync interval for volumes that can be expanded or require republishing. Polling is needed because a
+/// node is not allowed to watch PVCs.
+const RESYNC_INTERVAL: SignedDuration = SignedDuration::from_secs(30);
 
-/// A CSI volume that a pod wants.
-pub(super) struct Wanted<'a> {
-    pub(super) using: Use<'a>,
+/// A CSI volume to set up for a pod.
+pub(super) struct CsiPodVolume<'a> {
+    pub(super) pod_volume: PodVolumeUse<'a>,
     pub(super) source: &'a CSIPersistentVolumeSource,
-    /// `None` for an inline volume.
-    pub(super) bound: Option<&'a Bound>,
-    pub(super) note: Note,
-    pub(super) driver: Driver,
-    pub(super) policy: Policy,
+    /// The PVC and its PV, or `None` for an inline volume.
+    pub(super) bound: Option<&'a BoundClaim>,
+    pub(super) vol_data: VolData,
+    pub(super) driver: StorageDriver,
+    pub(super) policy: CsiDriverPolicy,
 }
 
-impl Wanted<'_> {
-    /// What events call it.
-    pub(super) fn label(&self) -> &str {
-        self.bound.map_or(self.using.name, |bound| &bound.name)
+impl CsiPodVolume<'_> {
+    /// Returns the volume name used in events: the PV's name, or the name in the pod for an inline volume.
+    pub(super) fn display_name(&self) -> &str {
+        self.bound.map_or(self.pod_volume.name, |bound| &bound.name)
     }
 
-    /// An error as upstream's event has it.
-    fn failed(&self, step: &'static str) -> impl Fn(Error) -> Error {
+    /// Returns a function that wraps an error in upstream's `FailedMount` message for `step`.
+    fn step_error(&self, step: &'static str) -> impl Fn(Error) -> Error {
         move |error| {
-            Error::Failed(format!("MountVolume.{step} failed for volume {:?} : {error}", self.label()))
+            Error::Failed(format!("MountVolume.{step} failed for volume {:?} : {error}", self.display_name()))
         }
     }
 }
 
 impl VolumeManager {
-    pub(super) async fn inline(&self, using: Use<'_>, inline: &CSIVolumeSource) -> Result<Made> {
-        let pod = pod_ref(using.pod);
+    pub(super) async fn set_up_inline_csi(
+        &self,
+        pod_volume: PodVolumeUse<'_>,
+        inline: &CSIVolumeSource,
+    ) -> Result<VolumeSetup> {
+        let pod = pod_ref(pod_volume.pod);
         let secret = inline.node_publish_secret_ref.as_ref().map(|secret| secret.name.clone());
         let source = CSIPersistentVolumeSource {
             driver: inline.driver.clone(),
-            volume_handle: format!("csi-{}", notes::digest(&format!("{}{}", pod.uid, using.name))),
+            volume_handle: format!(
+                "csi-{}",
+                vol_data::sha256_hex(&format!("{}{}", pod.uid, pod_volume.name))
+            ),
             fs_type: inline.fs_type.clone(),
             volume_attributes: inline.volume_attributes.clone(),
             node_publish_secret_ref: secret
                 .map(|name| SecretReference { name: Some(name), namespace: Some(pod.namespace) }),
             ..CSIPersistentVolumeSource::default()
         };
-        self.csi(using, &source, None).await
+        self.set_up_csi(pod_volume, &source, None).await
     }
 
-    pub(super) async fn csi(
+    pub(super) async fn set_up_csi(
         &self,
-        using: Use<'_>,
+        pod_volume: PodVolumeUse<'_>,
         source: &CSIPersistentVolumeSource,
-        bound: Option<&Bound>,
-    ) -> Result<Made> {
-        let mut made = using.made(using.dirs.volume("csi", using.name).join(notes::TARGET));
-        let (published, later) =
-            (self.drivers.published(&made.volume.path), Some(self.clock.now() + REFRESH));
+        bound: Option<&BoundClaim>,
+    ) -> Result<VolumeSetup> {
+        let mut setup =
+            pod_volume.setup_at(pod_volume.dirs.volume("csi", pod_volume.name).join(vol_data::TARGET_DIR));
+        let (published, next_sync) =
+            (self.drivers.published(&setup.volume.path), Some(self.clock.now() + RESYNC_INTERVAL));
         let driver = match self.drivers.plugins.get(&source.driver) {
-            // A running pod does not need the driver.
-            Err(_) if published.is_some() => return Ok(Made { renew: later, ..made }),
+            // An already published volume stays usable while its driver is unregistered.
+            Err(_) if published.is_some() => return Ok(VolumeSetup { resync_at: next_sync, ..setup }),
             driver => driver?,
         };
         let spec = Api::<CSIDriver>::all(self.client.clone()).get_opt(&source.driver).await?;
-        let policy = Policy::new(spec.map(|driver| driver.spec), driver.socket.is_none());
-        let note = Note::new(&source.driver, &source.volume_handle, bound.is_none());
-        let wanted = Wanted { using, source, bound, note, driver, policy };
+        let policy = CsiDriverPolicy::new(spec.map(|driver| driver.spec), driver.socket.is_none());
+        let vol_data = VolData::new(&source.driver, &source.volume_handle, bound.is_none());
+        let csi_volume = CsiPodVolume { pod_volume, source, bound, vol_data, driver, policy };
         let request = match published {
-            None => self.set_up(&wanted, &made).await?,
-            Some(request) if wanted.policy.republishes() => {
-                let again = self.publish(&wanted, request.clone()).await.map_err(wanted.failed("SetUp"));
-                made.notices
-                    .extend(again.err().map(|error| (Level::Warning, "FailedMount", error.to_string())));
+            None => self.stage_and_publish(&csi_volume, &setup).await?,
+            Some(request) if csi_volume.policy.requires_republish() => {
+                let republished =
+                    self.publish(&csi_volume, request.clone()).await.map_err(csi_volume.step_error("SetUp"));
+                setup.events.extend(
+                    republished.err().map(|error| (Level::Warning, "FailedMount", error.to_string())),
+                );
                 request
             }
             Some(request) => request,
         };
-        let can_grow =
-            bound.is_some() && wanted.driver.plugin.supports_expansion() && !wanted.using.read_only;
+        let can_grow = bound.is_some()
+            && csi_volume.driver.plugin.supports_expansion()
+            && !csi_volume.pod_volume.read_only;
         if can_grow {
-            made.notices.extend(self.expand(&wanted, &request).await);
+            setup.events.extend(self.expand(&csi_volume, &request).await);
         }
-        Ok(Made { renew: later.filter(|_| can_grow || wanted.policy.republishes()), ..made })
+        Ok(VolumeSetup {
+            resync_at: next_sync.filter(|_| can_grow || csi_volume.policy.requires_republish()),
+            ..setup
+        })
     }
 
-    /// Also after a restart of the kubelet: the calls are idempotent, and after a reboot they are needed.
-    async fn set_up(&self, wanted: &Wanted<'_>, made: &Made) -> Result<PublishVolume> {
-        let mut request = request(wanted, made)?;
+    /// Stages and publishes a volume. This also runs after a kubelet restart, because the calls are
+    /// idempotent and are needed after a reboot.
+    async fn stage_and_publish(
+        &self,
+        csi_volume: &CsiPodVolume<'_>,
+        setup: &VolumeSetup,
+    ) -> Result<PublishVolume> {
+        let mut request = base_publish_request(csi_volume, setup)?;
         let is_exclusive = request.options.access_mode == AccessMode::ReadWriteOncePod;
-        self.drivers.reserve(&wanted.note, &request.target_path, is_exclusive).await?;
-        if wanted.bound.is_some() {
-            if wanted.policy.attaches() {
-                let context = self.attachment(wanted).await;
-                request.options.publish_context = context.map_err(wanted.failed("WaitForAttach"))?;
+        self.drivers.reserve(&csi_volume.vol_data, &request.target_path, is_exclusive).await?;
+        if csi_volume.bound.is_some() {
+            if csi_volume.policy.requires_attach() {
+                let context = self.wait_for_attachment(csi_volume).await;
+                request.options.publish_context = context.map_err(csi_volume.step_error("WaitForAttach"))?;
             }
-            request.staging_path = notes::staging_path(&self.config.root_dir, &wanted.note);
-            self.stage(wanted, &request).await.map_err(wanted.failed("MountDevice"))?;
+            request.staging_path = vol_data::staging_path(&self.config.root_dir, &csi_volume.vol_data);
+            self.stage(csi_volume, &request).await.map_err(csi_volume.step_error("MountDevice"))?;
         }
-        self.publish(wanted, request.clone()).await.map_err(wanted.failed("SetUp"))?;
-        let chowns = !request.options.block
-            && !wanted.driver.plugin.applies_group()
-            && wanted.policy.allows_chown(&request.fs_type, wanted.bound);
-        if let Some(group) = wanted.using.group().filter(|_| chowns) {
+        self.publish(csi_volume, request.clone()).await.map_err(csi_volume.step_error("SetUp"))?;
+        let applies_fs_group = !request.options.block
+            && !csi_volume.driver.plugin.applies_group()
+            && csi_volume.policy.allows_chown(&request.fs_type, csi_volume.bound);
+        if let Some(group) = csi_volume.pod_volume.group().filter(|_| applies_fs_group) {
             let target = request.target_path.clone();
-            blocking(move || group.give(&target)).await?;
+            blocking(move || group.apply(&target)).await?;
         }
-        self.drivers.remember(request.clone());
+        self.drivers.record_published(request.clone());
         Ok(request)
     }
 
-    async fn stage(&self, wanted: &Wanted<'_>, request: &PublishVolume) -> Result<()> {
+    async fn stage(&self, csi_volume: &CsiPodVolume<'_>, request: &PublishVolume) -> Result<()> {
         let PublishVolume { volume, staging_path, fs_type, mount_flags, fs_group, mut options, .. } =
             request.clone();
-        options.secrets = self.secrets(wanted.source.node_stage_secret_ref.as_ref()).await?;
+        options.secrets = self.secrets(csi_volume.source.node_stage_secret_ref.as_ref()).await?;
         let stage = StageVolume { volume, staging_path, fs_type, mount_flags, fs_group, options };
-        self.drivers.stage(&wanted.driver, &wanted.note, &stage).await
+        self.drivers.stage(&csi_volume.driver, &csi_volume.vol_data, &stage).await
     }
 
-    async fn publish(&self, wanted: &Wanted<'_>, mut request: PublishVolume) -> Result<()> {
-        request.options.secrets = self.secrets(wanted.source.node_publish_secret_ref.as_ref()).await?;
-        self.add_pod_info(wanted, &mut request).await?;
-        wanted.driver.plugin.publish(&request).await
+    async fn publish(&self, csi_volume: &CsiPodVolume<'_>, mut request: PublishVolume) -> Result<()> {
+        request.options.secrets = self.secrets(csi_volume.source.node_publish_secret_ref.as_ref()).await?;
+        self.add_pod_info(csi_volume, &mut request).await?;
+        csi_volume.driver.plugin.publish(&request).await
     }
 }
 
-/// What the volume and the pod say by themselves: no secrets, tokens or publish context.
-fn request(wanted: &Wanted<'_>, made: &Made) -> Result<PublishVolume> {
-    let Wanted { using, source, bound, .. } = wanted;
-    wanted.policy.check_mode(&source.driver, bound.is_none())?;
+/// Builds the publish request from the volume and the pod alone, without secrets, tokens or publish context.
+fn base_publish_request(csi_volume: &CsiPodVolume<'_>, setup: &VolumeSetup) -> Result<PublishVolume> {
+    let CsiPodVolume { pod_volume, source, bound, .. } = csi_volume;
+    csi_volume.policy.check_mode(&source.driver, bound.is_none())?;
     let mut request = PublishVolume {
         volume: VolumeRef {
             id: source.volume_handle.clone(),
             attributes: source.volume_attributes.clone().unwrap_or_default(),
         },
-        target_path: made.volume.path.clone(),
-        read_only: using.read_only,
+        target_path: setup.volume.path.clone(),
+        read_only: pod_volume.read_only,
         fs_type: source.fs_type.clone().unwrap_or_default(),
-        mount_flags: bound.map(Bound::mount_options).unwrap_or_default().to_vec(),
-        pod: pod_ref(using.pod),
-        fs_group: super::ownership::Group::of(using.pod).map(|group| group.id.into()),
+        mount_flags: bound.map(BoundClaim::mount_options).unwrap_or_default().to_vec(),
+        pod: pod_ref(pod_volume.pod),
+        fs_group: super::fs_group::FsGroup::from_pod(pod_volume.pod).map(|group| group.id.into()),
         ..PublishVolume::default()
     };
     (request.options.access_mode, request.options.block) =
-        (access_mode(*bound), bound.is_some_and(Bound::is_block));
-    if request.options.block && !wanted.driver.plugin.supports_block() {
+        (access_mode(*bound), bound.is_some_and(BoundClaim::is_block));
+    if request.options.block && !csi_volume.driver.plugin.supports_block() {
         return Err(Error::Invalid(format!("driver {} does not support raw block volumes", source.driver)));
     }
     Ok(request)

@@ -1,8 +1,9 @@
-//! A part of a volume, by the path that a container's mount names.
+//! Safely resolves and bind-mounts the `subPath` of a volume mount.
 //!
-//! The volume may be a container's to write, with links in it that lead anywhere. As upstream, a link counts as long as it stays in the
-//! volume; the kernel sees to that while it follows it. What was found is then mounted at a place of the kubelet's own, since a runtime takes
-//! a path, and between two looks at a path in the volume it may have become another.
+//! A container may be able to write to the volume and plant symlinks that lead anywhere. As upstream, a
+//! symlink is allowed if it stays inside the volume, which the kernel enforces during path resolution. The
+//! resolved file is then bind-mounted at a kubelet-owned path, because a runtime takes a path, and a path
+//! inside the volume could be swapped between the check and its use.
 
 use std::{
     io,
@@ -10,8 +11,8 @@ use std::{
     path::{Component, Path, PathBuf},
 };
 
-use kube_node_host::folder::{Access, Folder, is, itself};
-use kube_node_host::sys::{self, Cross, O_PATH, Propagation};
+use kube_node_host::safe_dir::{FileAccess, SafeDir, has_file_type, proc_fd_path};
+use kube_node_host::sys::{self, O_PATH, PathTraversal, Propagation};
 use rustix::{
     fs::{FileType, Mode, OFlags, fstat, mkdirat, openat},
     io::Errno,
@@ -20,83 +21,92 @@ use rustix::{
 use super::dirs;
 use crate::seam::MountPropagation;
 
-/// How often a look is repeated while somebody renames folders that it goes through.
-const LOOKS: usize = 1000;
+/// How often path resolution is attempted while concurrent renames make it fail with `EAGAIN`.
+const MAX_OPEN_ATTEMPTS: usize = 1000;
 
-/// What `sub` is below a volume; `None` when there is nothing.
-pub(super) fn find(volume: &Folder, sub: &Path) -> io::Result<Option<OwnedFd>> {
+/// Opens `sub` beneath a volume. Returns `None` if it does not exist.
+pub(super) fn find(volume: &SafeDir, sub: &Path) -> io::Result<Option<OwnedFd>> {
     let flags = O_PATH | OFlags::CLOEXEC;
-    let look = || sys::open_beneath(volume.as_fd(), sub, flags, Mode::empty(), Cross::LinksAndMounts);
-    let mut looks = std::iter::repeat_with(look).take(LOOKS);
-    match looks.find(|found| !matches!(found, Err(Errno::AGAIN))) {
+    let attempt =
+        || sys::open_beneath(volume.as_fd(), sub, flags, Mode::empty(), PathTraversal::LinksAndMounts);
+    let mut attempts = std::iter::repeat_with(attempt).take(MAX_OPEN_ATTEMPTS);
+    match attempts.find(|found| !matches!(found, Err(Errno::AGAIN))) {
         Some(Err(Errno::NOENT)) => Ok(None),
         Some(found) => Ok(Some(found?)),
         None => Err(Errno::AGAIN.into()),
     }
 }
 
-/// Makes the folders that `sub` lacks below a volume, with the volume's own mode and owner.
-pub(super) fn make(volume: &Folder, sub: &Path) -> io::Result<OwnedFd> {
-    let like = fstat(volume)?;
-    let access =
-        Access { mode: sys::mode(like.st_mode) & 0o7777, owner: Some(like.st_uid), group: Some(like.st_gid) };
-    let (mut here, mut path) = (volume.as_fd().try_clone_to_owned()?, PathBuf::new());
+/// Creates the missing directories of `sub` beneath a volume, with the volume's mode and owner.
+pub(super) fn create_dirs(volume: &SafeDir, sub: &Path) -> io::Result<OwnedFd> {
+    let volume_stat = fstat(volume)?;
+    let access = FileAccess {
+        mode: sys::mode(volume_stat.st_mode) & 0o7777,
+        owner: Some(volume_stat.st_uid),
+        group: Some(volume_stat.st_gid),
+    };
+    let (mut current, mut path) = (volume.as_fd().try_clone_to_owned()?, PathBuf::new());
     for name in sub.components().filter(|part| matches!(part, Component::Normal(_))) {
         path.push(name);
-        here = match find(volume, &path)? {
+        current = match find(volume, &path)? {
             Some(found) => found,
-            None => make_one(volume, &path, &here, access)?,
+            None => create_dir(volume, &path, &current, access)?,
         };
     }
-    Ok(here)
+    Ok(current)
 }
 
-fn make_one(volume: &Folder, path: &Path, parent: &OwnedFd, access: Access) -> io::Result<OwnedFd> {
+fn create_dir(volume: &SafeDir, path: &Path, parent: &OwnedFd, access: FileAccess) -> io::Result<OwnedFd> {
     let name = path.file_name().unwrap_or_default();
     match mkdirat(parent, name, Mode::from_raw_mode(0o700)) {
-        // Another container has made it in the meantime; or it is a link that leads to nothing.
+        // Another container created the directory concurrently, or the path is a dangling symlink.
         Err(Errno::EXIST) => return find(volume, path)?.ok_or_else(|| Errno::EXIST.into()),
-        made => made?,
+        created => created?,
     }
     let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-    let made = openat(parent, name, flags, Mode::empty())?;
-    access.give(&made)?;
-    Ok(made)
+    let created = openat(parent, name, flags, Mode::empty())?;
+    access.apply(&created)?;
+    Ok(created)
 }
 
-/// Mounts what was found at `place`, and says where the runtime finds it. Without root nothing can be mounted, and no container runs: then it is
-/// where it was found.
-pub(super) fn expose(found: &OwnedFd, place: &Path, propagation: MountPropagation) -> io::Result<PathBuf> {
+/// Bind-mounts the opened file at `target` and returns the path for the runtime. Without root nothing can be
+/// mounted and no container runs, so the file's own path is returned.
+pub(super) fn bind_mount(
+    found: &OwnedFd,
+    target: &Path,
+    propagation: MountPropagation,
+) -> io::Result<PathBuf> {
     if !rustix::process::geteuid().is_root() {
-        return std::fs::read_link(itself(found));
+        return std::fs::read_link(proc_fd_path(found));
     }
-    make_place(place, is(&fstat(found)?, FileType::Directory))?;
-    sys::bind(found.as_fd(), place)?;
+    create_mount_point(target, has_file_type(&fstat(found)?, FileType::Directory))?;
+    sys::bind(found.as_fd(), target)?;
     let change = match propagation {
         MountPropagation::Private => Propagation::Private,
         MountPropagation::HostToContainer => Propagation::Downstream,
-        MountPropagation::Bidirectional => return Ok(place.to_owned()),
+        MountPropagation::Bidirectional => return Ok(target.to_owned()),
     };
-    sys::propagate(place, change)?;
-    Ok(place.to_owned())
+    sys::propagate(target, change)?;
+    Ok(target.to_owned())
 }
 
-/// A mount point of the right type. One from an earlier start of the container goes, and takes nothing from containers that use it.
-fn make_place(place: &Path, is_folder: bool) -> io::Result<()> {
-    let absent = |result: io::Result<()>| match result {
+/// Creates a mount point of the right type. A mount from an earlier start of the container is detached, which
+/// does not affect containers that still use it.
+fn create_mount_point(target: &Path, is_dir: bool) -> io::Result<()> {
+    let ignore_missing = |result: io::Result<()>| match result {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         result => result,
     };
-    sys::detach(place)?;
-    match place.is_dir() {
-        true => absent(std::fs::remove_dir(place))?,
-        false => absent(std::fs::remove_file(place))?,
+    sys::detach(target)?;
+    match target.is_dir() {
+        true => ignore_missing(std::fs::remove_dir(target))?,
+        false => ignore_missing(std::fs::remove_file(target))?,
     }
-    match is_folder {
-        true => dirs::make(place),
+    match is_dir {
+        true => dirs::make(target),
         false => {
-            place.parent().map_or(Ok(()), dirs::make)?;
-            std::fs::File::create_new(place).map(drop)
+            target.parent().map_or(Ok(()), dirs::make)?;
+            std::fs::File::create_new(target).map(drop)
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Removing a pod's directory without removing what is only mounted there.
+//! Removes a pod's directory without deleting data that is only mounted there.
 
 use std::{
     ffi::OsString,
@@ -6,18 +6,18 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use kube_node_host::folder::Folder;
+use kube_node_host::safe_dir::SafeDir;
 use kube_node_host::sys::{self, Propagation};
 
 use super::PodDirs;
 use super::manager::io;
 use crate::{Error, Result};
 
-/// Unmounts what the node itself mounted below a pod's directory and removes it. A driver's mount there is an error: what it holds is somebody's
-/// data, which would be removed with the directory.
+/// Unmounts the kubelet's own mounts under a pod's directory, and removes it. A remaining CSI mount is an
+/// error, because removing the directory would delete the volume's data.
 pub(super) fn remove_pod_dir(dirs: &PodDirs) -> Result<()> {
-    let drivers = dirs.volume("csi", "");
-    if let Some(path) = mounts(&drivers)?.first() {
+    let csi_dir = dirs.volume("csi", "");
+    if let Some(path) = mounts(&csi_dir)?.first() {
         return Err(Error::Failed(format!("{} is still mounted", path.display())));
     }
     remove_tree(dirs.root())
@@ -27,19 +27,19 @@ pub(super) fn remove_pod_dir(dirs: &PodDirs) -> Result<()> {
 pub(super) fn remove_tree(dir: &Path) -> Result<()> {
     unmount_below(dir)?;
     let (Some(parent), Some(name)) = (dir.parent(), dir.file_name()) else { return Ok(()) };
-    match Folder::open(parent).and_then(|parent| parent.remove(name)) {
+    match SafeDir::open(parent).and_then(|parent| parent.remove(name)) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(io("remove", dir)(error)),
         _ => Ok(()),
     }
 }
 
-/// Unmounts everything below a directory, and nothing elsewhere: a mount there may have the same mounts in it as its source on the host, and
-/// as long as the two tell each other of changes, the end of one would be the end of the other.
+/// Unmounts everything under a directory, and nothing outside it. The mounts are made private first, because
+/// a bind mount may share submounts with its source on the host, and the unmount would propagate there.
 pub(super) fn unmount_below(dir: &Path) -> Result<()> {
     let mounts = mounts(dir)?;
     for path in &mounts {
-        let alone = sys::propagate(path, Propagation::Private);
-        alone.map_err(|error| io("separate", path)(error.into()))?;
+        let made_private = sys::propagate(path, Propagation::Private);
+        made_private.map_err(|error| io("separate", path)(error.into()))?;
     }
     for path in mounts.iter().rev() {
         sys::detach(path).map_err(|error| io("unmount", path)(error.into()))?;
@@ -47,24 +47,24 @@ pub(super) fn unmount_below(dir: &Path) -> Result<()> {
     Ok(())
 }
 
-/// The mount points below a directory.
+/// Returns the mount points under a directory.
 fn mounts(dir: &Path) -> Result<Vec<PathBuf>> {
     let Ok(dir) = std::fs::canonicalize(dir) else { return Ok(Vec::new()) };
     let table = Path::new("/proc/self/mountinfo");
     Ok(mounts_below(&std::fs::read(table).map_err(io("read", table))?, &dir))
 }
 
-/// The mount points below a directory, outer ones before inner ones, from the kernel's table (proc(5), `/proc/pid/mountinfo`).
+/// Parses `/proc/pid/mountinfo` (see proc(5)) and returns the mount points under a directory, parents first.
 fn mounts_below(table: &[u8], root: &Path) -> Vec<PathBuf> {
     let lines = table.split(|byte| *byte == b'\n');
     let points = lines.filter_map(|line| line.split(|byte| *byte == b' ').nth(4));
     let mut found: Vec<PathBuf> = points.map(unescape).filter(|p| p.starts_with(root) && p != root).collect();
-    // The table lists mounts in the order of their making; one on top of the other has the same path twice.
+    // mountinfo lists mounts in creation order, and stacked mounts repeat the same path.
     found.sort();
     found
 }
 
-/// Blanks and backslashes are octal numbers in the table.
+/// Decodes the octal escapes that mountinfo uses for whitespace and backslashes.
 fn unescape(point: &[u8]) -> PathBuf {
     let (mut out, mut rest) = (Vec::new(), point);
     while let Some((first, after)) = rest.split_first() {
@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn mounts_are_found_in_the_kernels_table() {
+    fn mountinfo_parsing_finds_mounts_under_directory() {
         let table = b"29 1 8:1 / / rw - ext4 /dev/sda1 rw\n\
             40 29 0:35 / /pods/a/volumes/x/in rw shared:1 - tmpfs tmpfs rw\n\
             41 29 0:36 / /pods/a/volumes/x rw - tmpfs tmpfs rw\n\

@@ -1,4 +1,4 @@
-//! Service account tokens for pods, renewed before they expire.
+//! ServiceAccount tokens for pods, renewed before they expire.
 
 use kube_ctrl_informer::Field;
 use std::collections::HashMap;
@@ -14,54 +14,60 @@ use parking_lot::Mutex;
 
 use crate::{Clock, Error, Result, pod::spec::pod_ref};
 
-const DEFAULT_LIFE: i64 = 3600;
-/// A token is renewed after this share of its life.
+const DEFAULT_EXPIRATION_SECONDS: i64 = 3600;
+/// A token is renewed after this fraction of its lifetime.
 const RENEW_AFTER: f64 = 0.8;
-/// But at the latest when it is so old.
-const OLDEST: SignedDuration = SignedDuration::from_hours(24);
+/// The maximum lifetime that the renewal time is computed from, so that long-lived tokens are renewed within a day.
+const MAX_TTL: SignedDuration = SignedDuration::from_hours(24);
 
-/// Pod uid, audience, lifetime.
-type Key = (String, String, i64);
+/// The cache key: pod UID, audience and lifetime in seconds.
+type TokenKey = (String, String, i64);
 
 #[derive(Clone)]
-pub(super) struct Token {
+pub(super) struct ServiceAccountToken {
     pub(super) text: String,
     pub(super) expires: Timestamp,
-    /// When it should be asked for again.
-    pub(super) renew: Timestamp,
+    /// When the token should be renewed.
+    pub(super) renew_at: Timestamp,
 }
 
-/// Hands out tokens, asking the API server only when the one at hand gets old.
-pub(super) struct Tokens {
+/// Caches ServiceAccount tokens, and sends a TokenRequest only when the cached token is due for renewal.
+pub(super) struct TokenManager {
     client: Client,
     clock: Clock,
-    known: Mutex<HashMap<Key, Token>>,
+    cache: Mutex<HashMap<TokenKey, ServiceAccountToken>>,
 }
 
-impl Tokens {
+impl TokenManager {
     pub(super) fn new(client: Client, clock: Clock) -> Self {
-        Self { client, clock, known: Mutex::default() }
+        Self { client, clock, cache: Mutex::default() }
     }
 
-    /// A token of the pod's service account that lasts so many seconds.
-    pub(super) async fn token(&self, pod: &Pod, audience: &str, life: Option<i64>) -> Result<Token> {
-        let (uid, life) = (pod.metadata.uid.clone().unwrap_or_default(), life.unwrap_or(DEFAULT_LIFE));
-        let (key, now) = ((uid, audience.to_owned(), life), self.clock.now());
-        if let Some(known) = self.known.lock().get(&key).filter(|known| known.renew > now).cloned() {
-            return Ok(known);
+    /// Returns a token for the pod's ServiceAccount with the given audience and lifetime in seconds.
+    pub(super) async fn token(
+        &self,
+        pod: &Pod,
+        audience: &str,
+        lifetime: Option<i64>,
+    ) -> Result<ServiceAccountToken> {
+        let (uid, lifetime) =
+            (pod.metadata.uid.clone().unwrap_or_default(), lifetime.unwrap_or(DEFAULT_EXPIRATION_SECONDS));
+        let (key, now) = ((uid, audience.to_owned(), lifetime), self.clock.now());
+        if let Some(cached) = self.cache.lock().get(&key).filter(|cached| cached.renew_at > now).cloned() {
+            return Ok(cached);
         }
-        let (text, expires) = self.request(pod, audience, life).await?;
-        let token = Token {
+        let (text, expires) = self.request(pod, audience, lifetime).await?;
+        let token = ServiceAccountToken {
             text,
             expires,
-            renew: now + expires.duration_since(now).min(OLDEST).mul_f64(RENEW_AFTER),
+            renew_at: now + expires.duration_since(now).min(MAX_TTL).mul_f64(RENEW_AFTER),
         };
-        self.known.lock().insert(key, token.clone());
+        self.cache.lock().insert(key, token.clone());
         Ok(token)
     }
 
-    async fn request(&self, pod: &Pod, audience: &str, life: i64) -> Result<(String, Timestamp)> {
-        let whose = pod_ref(pod);
+    async fn request(&self, pod: &Pod, audience: &str, lifetime: i64) -> Result<(String, Timestamp)> {
+        let reference = pod_ref(pod);
         let account = pod
             .spec
             .as_ref()
@@ -70,30 +76,30 @@ impl Tokens {
         #[allow(clippy::needless_update, reason = "1.37 has a field more")]
         let spec = TokenRequestSpec {
             audiences: Field::of(Vec::from_iter((!audience.is_empty()).then(|| audience.to_owned()))),
-            expiration_seconds: Some(life),
+            expiration_seconds: Some(lifetime),
             bound_object_ref: Some(BoundObjectReference {
                 api_version: Some("v1".to_owned()),
                 kind: Some("Pod".to_owned()),
-                name: Some(whose.name),
-                uid: Some(whose.uid),
+                name: Some(reference.name),
+                uid: Some(reference.uid),
             }),
             ..TokenRequestSpec::default()
         };
         let request = TokenRequest { spec: Field::of(spec), ..TokenRequest::default() };
-        let api: Api<ServiceAccount> = Api::namespaced(self.client.clone(), &whose.namespace);
-        let answer: TokenRequest =
+        let api: Api<ServiceAccount> = Api::namespaced(self.client.clone(), &reference.namespace);
+        let response: TokenRequest =
             api.create_subresource("token", &account, &PostParams::default(), &request).await?;
         let issued = |status: TokenRequestStatus| {
             Some((status.token.given()?.clone(), Option::<&Time>::from(&status.expiration_timestamp)?.0))
         };
-        answer
+        response
             .status
             .and_then(issued)
             .ok_or_else(|| Error::Failed("the API server returned no token".to_owned()))
     }
 
-    /// Forgets the tokens of a pod.
+    /// Drops the cached tokens of a pod.
     pub(super) fn forget(&self, uid: &str) {
-        self.known.lock().retain(|(pod, ..), _| pod != uid);
+        self.cache.lock().retain(|(pod, ..), _| pod != uid);
     }
 }

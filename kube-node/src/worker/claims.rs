@@ -2,19 +2,19 @@
 
 use std::time::Duration;
 
-use super::ops::Subject;
+use super::ops::PodSnapshot;
 use crate::{
     Error, Result,
     pod::spec::{PodContainer, pod_ref},
     seam::ContainerConfig,
 };
 
-/// The first pause after a failure to take devices back, which doubles, and the longest.
-const FIRST: Duration = Duration::from_secs(2);
-const LONGEST: Duration = Duration::from_secs(60);
+/// The initial and the maximum delay of the exponential backoff after a failure to unprepare claims.
+const INITIAL_BACKOFF: Duration = Duration::from_secs(2);
+const MAX_BACKOFF: Duration = Duration::from_secs(60);
 
-/// Makes ready what the pod claims.
-pub(super) async fn prepare(subject: &Subject) -> Result<()> {
+/// Prepares the pod's ResourceClaims, and records an event on failure.
+pub(super) async fn prepare(subject: &PodSnapshot) -> Result<()> {
     let prepared = subject.context.claims.prepare(&subject.pod).await;
     if let Err(error) = &prepared {
         let text = format!("Failed to prepare dynamic resources: {error}");
@@ -23,28 +23,29 @@ pub(super) async fn prepare(subject: &Subject) -> Result<()> {
     prepared
 }
 
-/// Takes back what the pod has had. Returns when that is done: whoever hears that the pod is over may give its devices to others.
-pub(super) async fn release(subject: &Subject) {
-    let (uid, mut pause) = (pod_ref(&subject.pod).uid, FIRST);
-    while let Err(error) = subject.context.claims.release(&uid).await {
+/// Unprepares the pod's ResourceClaims, retrying until it succeeds. This must finish before the pod is
+/// reported as terminated, because its devices may then be reallocated.
+pub(super) async fn unprepare(subject: &PodSnapshot) {
+    let (uid, mut delay) = (pod_ref(&subject.pod).uid, INITIAL_BACKOFF);
+    while let Err(error) = subject.context.claims.unprepare(&uid).await {
         subject.warn("FailedKillPod", format!("error killing pod: unprepare dynamic resources: {error}"));
-        tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(LONGEST);
+        tokio::time::sleep(delay).await;
+        delay = (delay * 2).min(MAX_BACKOFF);
     }
 }
 
-/// Adds the devices that a container claims to those that it has.
-pub(super) async fn grant(
-    subject: &Subject,
+/// Adds the CDI devices of a container's ResourceClaims to its configuration.
+pub(super) async fn add_cdi_devices(
+    subject: &PodSnapshot,
     container: &PodContainer,
     config: &mut ContainerConfig,
 ) -> Result<()> {
     let context = &subject.context;
-    let mut devices = context.claims.devices(&subject.pod, &container.spec);
+    let mut devices = context.claims.cdi_devices(&subject.pod, &container.spec);
     if devices.as_ref().is_err_and(Error::is_not_found) {
-        // An agent that knew nothing of claims has made the sandbox.
+        // The sandbox was created by an older kubelet without DRA support.
         prepare(subject).await?;
-        devices = context.claims.devices(&subject.pod, &container.spec);
+        devices = context.claims.cdi_devices(&subject.pod, &container.spec);
     }
     for name in devices? {
         if !config.cdi_devices.contains(&name) {

@@ -1,97 +1,99 @@
-//! What all workers of a node share.
+//! The state and admission checks shared by all pod workers of a node.
 
 use std::{collections::BTreeMap, net::IpAddr, path::Path, sync::Arc};
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::{Api, Client};
-use kube_node_host::kernel::Version;
+use kube_node_host::kernel::KernelVersion;
 use kube_node_host::{kernel, resolv};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::Clock;
-use crate::claims::Claims;
+use crate::claims::DraManager;
 use crate::config::{Capacity, Config, Files};
-use crate::devices::Devices;
+use crate::devices::DeviceManager;
 use crate::events::Recorder;
-use crate::image::Pulls;
-use crate::ledger::Ledger;
-use crate::objects::Objects;
-use crate::packed::Model;
-use crate::pod::fields::FieldContext;
-use crate::pod::kept::{Kept, Outline};
-use crate::pod::observed::{EVICTED, Ending};
-use crate::pod::place::{asks_for_labels, is_wanted};
-use crate::pod::resize::Refusal;
+use crate::image::ImagePullManager;
+use crate::objects::ReferencedObjects;
+use crate::ownership::OwnershipRecords;
+use crate::packed::CompressionDictionary;
+use crate::pod::downward_api::DownwardApiContext;
+use crate::pod::node_affinity::{depends_on_node_labels, matches_node};
+use crate::pod::observed::{EVICTED, PodTermination};
+use crate::pod::resize::PendingResize;
 use crate::pod::security::has_strict_groups;
-use crate::pod::status::NodeFacts;
+use crate::pod::status::PodStatusContext;
+use crate::pod::stored::{PodSummary, StoredPod};
 use crate::pod::{apparmor, isolation, ports, pressure, sysctl};
 use crate::seam::{DnsConfig, Runtime};
 use crate::volumes::VolumeManager;
-use crate::worker::Stages;
+use crate::worker::TerminationStages;
 
-/// What the API server last said about a pod.
+/// The latest state of a pod in the API server.
 #[derive(Debug, Clone)]
-pub(crate) enum Latest {
-    /// The pod as it is.
-    Pod(Kept),
-    /// It was removed, seen at this time.
-    Gone(Timestamp),
+pub(crate) enum PodState {
+    /// The current pod object.
+    Pod(StoredPod),
+    /// The pod was deleted, as observed at this time.
+    Deleted(Timestamp),
 }
 
-/// What the kubelet tells a pod's worker.
+/// An update that the kubelet sends to a pod worker.
 #[derive(Debug, Clone)]
-pub(crate) struct News {
-    /// The pod, with the resources that it may use.
-    pub(crate) latest: Latest,
-    /// Why it may not use what it wants.
-    pub(crate) refusal: Option<Refusal>,
-    /// Why the node ends it, if it does.
-    pub(crate) ending: Option<Ending>,
+pub(crate) struct PodUpdate {
+    /// The pod, with the resources that are allocated to it.
+    pub(crate) state: PodState,
+    /// Why a requested resize is deferred or infeasible.
+    pub(crate) resize_refusal: Option<PendingResize>,
+    /// Why the kubelet terminates the pod, if it does.
+    pub(crate) termination: Option<PodTermination>,
 }
 
-impl From<Latest> for News {
-    fn from(latest: Latest) -> Self {
-        Self { latest, refusal: None, ending: None }
+impl From<PodState> for PodUpdate {
+    fn from(latest: PodState) -> Self {
+        Self { state: latest, resize_refusal: None, termination: None }
     }
 }
 
-/// Reason, resource, how much a pod asks for, and how much there is.
-type Check = (&'static str, &'static str, fn(&Outline) -> i64, i64);
+/// An admission check: failure reason, resource name, getter for a pod's request, and the node's allocatable
+/// amount.
+type ResourceCheck = (&'static str, &'static str, fn(&PodSummary) -> i64, i64);
 
-/// Everything that workers need and do not own.
-pub(crate) struct Context {
+/// The dependencies that all pod workers share.
+pub(crate) struct WorkerContext {
     pub(crate) client: Client,
     pub(crate) runtime: Arc<dyn Runtime>,
     pub(crate) config: Arc<Config>,
     pub(crate) clock: Clock,
     pub(crate) events: Recorder,
-    pub(crate) objects: Objects,
+    pub(crate) objects: ReferencedObjects,
     pub(crate) volumes: VolumeManager,
-    pub(crate) facts: NodeFacts,
-    /// What the machine has.
+    pub(crate) facts: PodStatusContext,
+    /// The machine's resource capacity.
     pub(crate) capacity: Capacity,
     pub(crate) random: Mutex<fastrand::Rng>,
-    /// Whether the node is short of memory, disk or processes.
+    /// Whether the node is under memory, disk or PID pressure.
     pub(crate) pressures: watch::Receiver<[bool; 3]>,
-    pub(crate) devices: Arc<Devices>,
+    pub(crate) devices: Arc<DeviceManager>,
     /// Whether the node is shutting down.
-    pub(crate) closing: watch::Receiver<bool>,
-    pub(crate) stages: Stages,
+    pub(crate) shutting_down: watch::Receiver<bool>,
+    pub(crate) stages: TerminationStages,
     pub(crate) metrics: crate::metrics::Metrics,
-    pub(crate) model: Model,
-    pub(crate) claims: Arc<Claims>,
-    pub(crate) ledger: Ledger,
-    pub(crate) pulls: Pulls,
-    /// Shared by workers that change the cgroup of their pod; who reconciles those needs it alone.
-    pub(crate) resizing: tokio::sync::RwLock<()>,
+    pub(crate) model: CompressionDictionary,
+    pub(crate) claims: Arc<DraManager>,
+    pub(crate) ledger: OwnershipRecords,
+    pub(crate) pulls: ImagePullManager,
+    /// Workers hold this lock shared while they change their pod's cgroup. The cgroup reconciler holds it
+    /// exclusively.
+    pub(crate) cgroup_lock: tokio::sync::RwLock<()>,
 }
 
-impl Context {
-    /// What downward API fields may ask for.
-    pub(crate) fn fields(&self, pod_ips: Vec<IpAddr>) -> FieldContext {
-        FieldContext {
+impl WorkerContext {
+    /// Returns the values that the downward API can refer to.
+    pub(crate) fn fields(&self, pod_ips: Vec<IpAddr>) -> DownwardApiContext {
+        DownwardApiContext {
             node_name: self.config.node_name.clone(),
             node_ips: self.facts.node_ips.clone(),
             pod_ips,
@@ -99,7 +101,7 @@ impl Context {
         }
     }
 
-    /// The node's resolv.conf as it is now, as far as the pod can use it.
+    /// Returns the part of the node's current `resolv.conf` that the pod can use.
     pub(crate) fn host_dns(&self, pod: &Pod) -> DnsConfig {
         let Config { resolv_conf, cluster_dns, files, .. } = &*self.config;
         match files {
@@ -109,8 +111,8 @@ impl Context {
         }
     }
 
-    /// A number in 0..1.
-    pub(crate) fn spread(&self) -> f64 {
+    /// Returns a random number in 0..1, for jitter.
+    pub(crate) fn jitter(&self) -> f64 {
         self.random.lock().f64()
     }
 
@@ -118,23 +120,24 @@ impl Context {
         &self.config.log_dir
     }
 
-    /// Why the node is not one that a pod asks for, if so: upstream's reason and message. Labels count as the API server has them now:
-    /// they may be younger than what this node was told last.
-    pub(crate) async fn misplaced(&self, pod: &Pod) -> Option<(&'static str, String)> {
-        // A runtime that does not answer now is asked again before each container.
+    /// Returns upstream's reason and message if this node does not satisfy the pod's node affinity, node
+    /// selector or `supplementalGroupsPolicy`. Labels are read from the API server, because the cached ones
+    /// may be stale.
+    pub(crate) async fn check_node_match(&self, pod: &Pod) -> Option<(&'static str, String)> {
+        // If the runtime does not respond now, the check is repeated before each container starts.
         if has_strict_groups(pod)
-            && let Ok(given) = self.runtime.isolation("").await
-            && let Some(refusal) = isolation::groups_refusal(pod, given)
+            && let Ok(capabilities) = self.runtime.isolation("").await
+            && let Some(refusal) = isolation::groups_policy_rejection(pod, capabilities)
         {
             return Some(refusal);
         }
         let (name, spec) = (&self.config.node_name, pod.spec.as_ref()?);
-        let labels = if asks_for_labels(spec) { self.labels().await } else { BTreeMap::new() };
+        let labels = if depends_on_node_labels(spec) { self.labels().await } else { BTreeMap::new() };
         let message = "Predicate NodeAffinity failed: node(s) didn't match Pod's node affinity/selector";
-        (!is_wanted(spec, name, &labels)).then(|| ("NodeAffinity", message.to_owned()))
+        (!matches_node(spec, name, &labels)).then(|| ("NodeAffinity", message.to_owned()))
     }
 
-    /// The labels of the node; if the API server does not say, those that it was registered with.
+    /// Returns the Node's labels, or the labels it was registered with if the API server does not respond.
     async fn labels(&self) -> BTreeMap<String, String> {
         match Api::<Node>::all(self.client.clone()).get_metadata(&self.config.node_name).await {
             Ok(node) => node.metadata.labels.unwrap_or_default(),
@@ -145,54 +148,58 @@ impl Context {
         }
     }
 
-    /// Why a pod asks for something that no pod of this node gets, if so: upstream's reason and message.
-    pub(crate) fn forbidden(&self, pod: &Pod) -> Option<(&'static str, String)> {
-        if let Some(refusal) = isolation::os_refusal(pod) {
+    /// Returns upstream's reason and message if the pod needs an OS, sysctl or AppArmor profile that this
+    /// node does not offer.
+    pub(crate) fn check_node_features(&self, pod: &Pod) -> Option<(&'static str, String)> {
+        if let Some(refusal) = isolation::os_rejection(pod) {
             return Some(refusal);
         }
-        let text = sysctl::refusal(pod, &self.config.allowed_unsafe_sysctls, Version::running());
-        let sysctl = text.map(|text| (sysctl::FORBIDDEN, text));
-        // The machine does not matter to pods of which nothing runs on it.
+        let text =
+            sysctl::rejection_message(pod, &self.config.allowed_unsafe_sysctls, KernelVersion::running());
+        let sysctl = text.map(|text| (sysctl::FORBIDDEN_REASON, text));
+        // The host's features do not matter for simulated pods.
         let is_real = self.config.files == Files::Write;
-        let unconfined = || apparmor::refusal(pod, !is_real || kernel::has_apparmor());
-        sysctl.or_else(|| Some((apparmor::REASON, unconfined()?)))
+        let unconfined = || apparmor::rejection_message(pod, !is_real || kernel::has_apparmor());
+        sysctl.or_else(|| Some((apparmor::REJECTION_REASON, unconfined()?)))
     }
 
-    /// Why a running pod cannot have what it wants beside the others, if so: now, or ever.
-    pub(crate) fn resize_refusal(&self, pod: &Pod, others: &[Kept]) -> Option<Refusal> {
-        let room = crate::node::allocatable_amounts(&self.config, self.capacity);
-        let Outline { memory_bytes, cpu_millis, .. } = Outline::of(pod);
-        let checks = [("memory", memory_bytes, room.memory_bytes), ("cpu", cpu_millis, room.cpu_millis)];
-        if let Some((name, wanted, all)) = checks.into_iter().find(|(_, wanted, all)| wanted > all) {
+    /// Returns why a running pod's resize does not fit alongside the other pods: `Deferred` if it does not
+    /// fit now, and `Infeasible` if it never will.
+    pub(crate) fn check_resize(&self, pod: &Pod, others: &[StoredPod]) -> Option<PendingResize> {
+        let allocatable = crate::node::allocatable_amounts(&self.config, self.capacity);
+        let PodSummary { memory_bytes, cpu_millis, .. } = PodSummary::new(pod);
+        let checks =
+            [("memory", memory_bytes, allocatable.memory_bytes), ("cpu", cpu_millis, allocatable.cpu_millis)];
+        if let Some((name, requested, all)) = checks.into_iter().find(|(_, requested, all)| requested > all) {
             let message =
-                format!("Node didn't have enough capacity: {name}, requested: {wanted}, capacity: {all}");
-            return Some(Refusal { reason: "Infeasible", message });
+                format!("Node didn't have enough capacity: {name}, requested: {requested}, capacity: {all}");
+            return Some(PendingResize { reason: "Infeasible", message });
         }
-        self.refusal(pod, others).map(|(_, message)| Refusal { reason: "Deferred", message })
+        self.check_fit(pod, others).map(|(_, message)| PendingResize { reason: "Deferred", message })
     }
 
-    /// Why the node cannot take a pod beside those it has, if so: upstream's reason and message.
-    pub(crate) fn refusal(&self, pod: &Pod, others: &[Kept]) -> Option<(&'static str, String)> {
-        if let Some(text) = pressure::refusal(pod, *self.pressures.borrow()) {
+    /// Returns upstream's reason and message if the pod does not fit alongside the node's other pods.
+    pub(crate) fn check_fit(&self, pod: &Pod, others: &[StoredPod]) -> Option<(&'static str, String)> {
+        if let Some(text) = pressure::rejection_message(pod, *self.pressures.borrow()) {
             return Some((EVICTED, text));
         }
-        let pod = Outline::of(pod);
-        if others.iter().any(|other| ports::clash(&pod.ports, &other.outline().ports)) {
+        let pod = PodSummary::new(pod);
+        if others.iter().any(|other| ports::has_conflict(&pod.ports, &other.summary().ports)) {
             let text =
                 "Predicate NodePorts failed: node(s) didn't have free ports for the requested pod ports";
             return Some(("NodePorts", text.to_owned()));
         }
-        let room = crate::node::allocatable_amounts(&self.config, self.capacity);
-        let checks: [Check; 2] = [
-            ("OutOfcpu", "cpu", |pod| pod.cpu_millis, room.cpu_millis),
-            ("OutOfmemory", "memory", |pod| pod.memory_bytes, room.memory_bytes),
+        let allocatable = crate::node::allocatable_amounts(&self.config, self.capacity);
+        let checks: [ResourceCheck; 2] = [
+            ("OutOfcpu", "cpu", |pod| pod.cpu_millis, allocatable.cpu_millis),
+            ("OutOfmemory", "memory", |pod| pod.memory_bytes, allocatable.memory_bytes),
         ];
-        for (reason, name, asked, capacity) in checks {
-            let wanted = asked(&pod);
-            let used = others.iter().map(|other| asked(other.outline())).fold(0, i64::saturating_add);
-            if wanted > 0 && used.saturating_add(wanted) > capacity {
+        for (reason, name, request_of, capacity) in checks {
+            let requested = request_of(&pod);
+            let used = others.iter().map(|other| request_of(other.summary())).fold(0, i64::saturating_add);
+            if requested > 0 && used.saturating_add(requested) > capacity {
                 let text = format!(
-                    "Node didn't have enough resource: {name}, requested: {wanted}, used: {used}, capacity: {capacity}"
+                    "Node didn't have enough resource: {name}, requested: {requested}, used: {used}, capacity: {capacity}"
                 );
                 return Some((reason, text));
             }

@@ -1,12 +1,12 @@
-//! The driver of one pod.
+//! The pod worker, which runs the sync loop of one pod.
 
-mod look;
-mod news;
+mod idle;
+mod observe;
 mod outcome;
-mod resizing;
-mod rest;
+mod resize_events;
 mod stage;
-mod telling;
+mod status_updates;
+mod updates;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -19,222 +19,224 @@ use tokio::{
 };
 
 use super::{
-    Context, News,
-    lifecycle::Probes,
-    ops::{Outcome, Subject, key, perform},
+    PodUpdate, WorkerContext,
+    ops::{OperationResult, PodSnapshot, operation_key, perform},
+    probes::ProbeManager,
 };
 use crate::{
     config::Files,
     events::Level,
     metrics::Metric,
-    objects::Changes,
+    objects::ObjectWatch,
     pod::{
         backoff::Backoff,
-        observed::{Busy, Ending, Memory, Observed, Volumes},
-        phase::{is_final, phase},
-        plan::{Action, Input, Wish, own_grace, plan, wish},
+        observed::{ObservedPod, OperationKey, PodTermination, PodWorkerState, VolumeMountState},
+        phase::{is_terminal_phase, target_phase},
+        plan::{DesiredPodState, PodAction, SyncInput, desired_state, plan, termination_grace_seconds},
         spec::{PodContainer, containers, pod_ref},
         status,
     },
     seam::{ContainerId, ContainerState, ContainerStatus},
-    volumes::{Mounted, references},
+    volumes::{MountedVolumes, references},
 };
 
-use rest::Next;
-pub(crate) use stage::{Stage, Stages};
+use idle::NextStep;
+pub(crate) use stage::{TerminationStage, TerminationStages};
 
-/// Between two attempts of something that failed.
-const RETRY: SignedDuration = SignedDuration::from_secs(2);
-/// How long a pod without news goes between two looks.
-const AUDIT: Duration = Duration::from_secs(60);
-/// How long a pod in `ImagePullBackOff` goes between two looks: somebody may load its image.
-const IMAGE_AUDIT: Duration = Duration::from_secs(10);
+/// The delay before a failed operation is retried.
+const RETRY_DELAY: SignedDuration = SignedDuration::from_secs(2);
+/// The resync interval of a pod that receives no updates.
+const RESYNC_INTERVAL: Duration = Duration::from_secs(60);
+/// The resync interval of a pod in `ImagePullBackOff`, because its image may be loaded by other means.
+const IMAGE_RESYNC_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Drives one pod from its first sight to its end.
-pub(crate) struct Worker {
-    context: Arc<Context>,
-    /// The pod as the API server has it, with the status that this worker last computed. While that is the server's too, it is `known` and no copy.
+/// Syncs one pod, from when it is first seen until it is fully removed.
+pub(crate) struct PodWorker {
+    context: Arc<WorkerContext>,
+    /// The pod from the API server, with the status that this worker last computed. While that equals the
+    /// server's status, it shares the allocation of `api_pod`.
     pod: Arc<Pod>,
     containers: Arc<Vec<PodContainer>>,
-    vanished: Option<Timestamp>,
-    ended_at: Option<Timestamp>,
-    observed: Observed,
-    memory: Memory,
-    mounted: Arc<Mounted>,
-    /// Whether something that volumes show has changed since they were last mounted.
-    outdated: bool,
+    deleted_at: Option<Timestamp>,
+    terminating_since: Option<Timestamp>,
+    observed: ObservedPod,
+    memory: PodWorkerState,
+    mounted: Arc<MountedVolumes>,
+    /// Whether the source of a volume has changed since the volumes were last mounted.
+    volumes_outdated: bool,
     /// The pod with the status that the API server has.
-    known: Arc<Pod>,
-    reporting: bool,
-    /// The pod's resource version when the last report was sent.
-    reported_over: Option<String>,
-    /// Whether it had [newer fields](status::has_newer_fields).
-    reported_newer: bool,
+    api_pod: Arc<Pod>,
+    status_in_flight: bool,
+    /// The pod's resourceVersion when the last status update was sent.
+    report_base_version: Option<String>,
+    /// Whether the last status update had [newer fields](status::has_newer_fields).
+    reported_newer_fields: bool,
     report_after: Option<Timestamp>,
-    ops: JoinSet<(Option<Busy>, Outcome)>,
+    ops: JoinSet<(Option<OperationKey>, OperationResult)>,
     starts: BTreeMap<String, tokio::task::AbortHandle>,
-    probes: Probes,
-    changes: Vec<(Arc<Changes>, watch::Receiver<u64>)>,
-    last_words: BTreeMap<ContainerId, String>,
-    told_backoff: BTreeMap<String, Timestamp>,
-    /// What failed, and not to be begun again before when.
-    held: BTreeMap<Busy, Timestamp>,
-    /// The images that could not be pulled and that the node lacks, by container.
+    probes: ProbeManager,
+    changes: Vec<(Arc<ObjectWatch>, watch::Receiver<u64>)>,
+    termination_messages: BTreeMap<ContainerId, String>,
+    backoff_events: BTreeMap<String, Timestamp>,
+    /// Failed operations, each with the earliest time for a retry.
+    retry_after: BTreeMap<OperationKey, Timestamp>,
+    /// The images that failed to pull and are not on the node, by container name.
     absent_images: BTreeMap<String, String>,
     done: bool,
-    /// When the pod came or was deleted, until the API server is told what has become of that.
-    untold_since: Option<Timestamp>,
-    /// How far its end is, as others have been told.
-    stage: Option<Stage>,
-    /// Nobody has asked whether this is a node that the pod wants.
-    unplaced: bool,
-    /// Whether a container had not got yet what it may use.
+    /// When the pod was created or deleted, for as long as no status has been reported for that change.
+    unreported_since: Option<Timestamp>,
+    /// The termination stage that was last published.
+    stage: Option<TerminationStage>,
+    /// Whether the node affinity and device admission checks are still to be done.
+    admission_pending: bool,
+    /// Whether an in-place resize was still in progress at the last sync.
     resizing: bool,
-    /// By how much the clock had been set when the times of retries were made.
+    /// The wall clock's accumulated step when the retry times were computed.
     clock_step: SignedDuration,
 }
 
-/// What is known of a pod when its worker begins.
+/// The admission state of a pod when its worker starts.
 #[derive(Debug, Clone)]
 pub(crate) enum Admission {
-    /// The node took it before.
+    /// The pod was admitted earlier.
     Admitted,
-    /// It is new, and there is room for it.
+    /// The pod is new and fits on the node.
     Fits,
-    /// The node does not take it: upstream's reason and message.
-    Refused(&'static str, String),
+    /// The pod is rejected, with upstream's reason and message.
+    Rejected(&'static str, String),
 }
 
-impl Worker {
-    pub(crate) fn new(context: Arc<Context>, pod: Arc<Pod>, admission: Admission) -> Self {
+impl PodWorker {
+    pub(crate) fn new(context: Arc<WorkerContext>, pod: Arc<Pod>, admission: Admission) -> Self {
         let now = context.clock.now();
         let mut worker = Self {
             containers: Arc::new(containers(&pod)),
-            known: Arc::clone(&pod),
+            api_pod: Arc::clone(&pod),
             pod,
-            vanished: None,
-            ended_at: None,
-            observed: Observed::default(),
-            memory: Memory { since: Some(now), ..Memory::default() },
+            deleted_at: None,
+            terminating_since: None,
+            observed: ObservedPod::default(),
+            memory: PodWorkerState { started_at: Some(now), ..PodWorkerState::default() },
             mounted: Arc::default(),
-            outdated: false,
-            reporting: false,
-            reported_over: None,
-            reported_newer: false,
+            volumes_outdated: false,
+            status_in_flight: false,
+            report_base_version: None,
+            reported_newer_fields: false,
             report_after: None,
             ops: JoinSet::new(),
             starts: BTreeMap::new(),
-            probes: Probes::default(),
+            probes: ProbeManager::default(),
             changes: Vec::new(),
-            last_words: BTreeMap::new(),
-            told_backoff: BTreeMap::new(),
-            held: BTreeMap::new(),
+            termination_messages: BTreeMap::new(),
+            backoff_events: BTreeMap::new(),
+            retry_after: BTreeMap::new(),
             absent_images: BTreeMap::new(),
             done: false,
-            untold_since: matches!(admission, Admission::Fits).then_some(now),
+            unreported_since: matches!(admission, Admission::Fits).then_some(now),
             stage: None,
-            unplaced: false,
+            admission_pending: false,
             resizing: false,
             clock_step: context.clock.step(),
             context,
         };
-        worker.remember_restarts();
-        worker.memory.whole = crate::pod::resize::adopted_whole(&worker.pod);
+        worker.restore_restart_counts();
+        worker.memory.pod_level_resources = crate::pod::resize::initial_pod_level_resources(&worker.pod);
         match admission {
             Admission::Admitted => {}
-            Admission::Fits => worker.unplaced = true,
-            Admission::Refused(reason, message) => worker.reject(reason, message),
+            Admission::Fits => worker.admission_pending = true,
+            Admission::Rejected(reason, message) => worker.reject(reason, message),
         }
         worker
     }
 
-    /// Ends the worker; the pod as it last heard of it.
-    pub(crate) fn into_known(self) -> Arc<Pod> {
-        self.known
+    /// Consumes the worker and returns the pod as last seen in the API server.
+    pub(crate) fn into_api_pod(self) -> Arc<Pod> {
+        self.api_pod
     }
 
-    /// Ends a new pod that does not want to be here, or whose devices others have.
-    async fn check_place(&mut self) {
-        if !self.unplaced {
+    /// Rejects a new pod that does not match this node, or whose devices cannot be allocated.
+    async fn finish_admission(&mut self) {
+        if !self.admission_pending {
             return;
         }
-        let refusal = match self.context.misplaced(&self.pod).await {
+        let refusal = match self.context.check_node_match(&self.pod).await {
             Some(refusal) => Some(refusal),
             None => {
                 let admitted = self.context.devices.admit(&self.pod).await;
                 admitted.err().map(|error| ("UnexpectedAdmissionError", error.to_string()))
             }
         };
-        self.unplaced = false;
+        self.admission_pending = false;
         if let Some((reason, message)) = refusal {
             self.reject(reason, message);
         }
     }
 
-    /// Restart counts of containers that the runtime may have forgotten.
-    fn remember_restarts(&mut self) {
+    /// Restores restart counts from the pod status, because the runtime may no longer have the old containers.
+    fn restore_restart_counts(&mut self) {
         let lists =
-            self.known.status.iter().flat_map(|s| [&s.init_container_statuses, &s.container_statuses]);
+            self.api_pod.status.iter().flat_map(|s| [&s.init_container_statuses, &s.container_statuses]);
         for status in lists.flatten().flatten().filter(|s| s.container_id.is_some()) {
             let count = u32::try_from(status.restart_count).unwrap_or_default();
-            self.memory.restarts.insert(status.name.clone(), count);
+            self.memory.reported_restarts.insert(status.name.clone(), count);
         }
     }
 
-    /// Ends a pod that the node does not take.
+    /// Terminates a pod that failed admission.
     fn reject(&mut self, reason: &'static str, message: String) {
-        self.end(Ending { reason, message, grace: None, disrupts: false });
-        if let Some(Ending { message, .. }) = &mut self.memory.ended {
+        self.terminate(PodTermination { reason, message, grace: None, is_disruption: false });
+        if let Some(PodTermination { message, .. }) = &mut self.memory.termination {
             message.insert_str(0, "Pod was rejected: ");
         }
     }
 
-    /// Ends the pod for good. One that ends already does so for the first reason, and in the shorter time.
-    fn end(&mut self, ending: Ending) {
+    /// Terminates the pod permanently. A pod that is already terminating keeps its first reason and gets the
+    /// shorter grace period.
+    fn terminate(&mut self, ending: PodTermination) {
         let now = self.context.clock.now();
-        let (Some(known), Some(since)) = (&mut self.memory.ended, self.ended_at) else {
-            let Ending { reason, message, .. } = &ending;
+        let (Some(existing), Some(since)) = (&mut self.memory.termination, self.terminating_since) else {
+            let PodTermination { reason, message, .. } = &ending;
             self.context.events.pod(&self.pod, None, Level::Warning, reason, message.clone());
-            self.memory.ended = Some(ending);
-            self.ended_at = Some(now);
+            self.memory.termination = Some(ending);
+            self.terminating_since = Some(now);
             return;
         };
         if let Some(grace) = ending.grace {
-            let before = known.grace.unwrap_or_else(|| own_grace(&self.pod));
-            known.grace = Some(before.min(now.duration_since(since).as_secs().saturating_add(grace)));
+            let before = existing.grace.unwrap_or_else(|| termination_grace_seconds(&self.pod));
+            existing.grace = Some(before.min(now.duration_since(since).as_secs().saturating_add(grace)));
         }
     }
 
-    /// Runs until nothing of the pod is left. If it is given up before, containers stay as they are.
-    pub(crate) async fn run(&mut self, mut latest: watch::Receiver<News>, poke: &Notify) {
-        Box::pin(self.check_place()).await;
-        // The first news may already be that the pod is gone.
-        self.hear_latest(&mut latest);
-        let (mut next, mut wake) = (Next::LookAndStep, Instant::now());
+    /// Runs until the pod is fully removed. If the future is dropped earlier, the containers keep running.
+    pub(crate) async fn run(&mut self, mut updates: watch::Receiver<PodUpdate>, runtime_event: &Notify) {
+        Box::pin(self.finish_admission()).await;
+        // The first update may already be the pod's deletion.
+        self.apply_latest_update(&mut updates);
+        let (mut next, mut wake) = (NextStep::ObserveAndSync, Instant::now());
         let is_new = self.pod.status.as_ref().is_none_or(|status| status.start_time.is_none());
         let mut first_seen = is_new.then_some(wake);
         loop {
-            let began = Instant::now();
-            let has_changed = next != Next::Step && Box::pin(self.look_patiently()).await;
-            if has_changed || next != Next::Look {
-                wake = self.step();
-                self.count_sync(began, &mut first_seen);
+            let start = Instant::now();
+            let has_changed = next != NextStep::Sync && Box::pin(self.observe_with_retry()).await;
+            if has_changed || next != NextStep::Observe {
+                wake = self.sync();
+                self.record_sync_metrics(start, &mut first_seen);
             }
             if self.done {
                 return;
             }
-            let Some(cause) = self.rest(&mut latest, poke, wake).await else { return };
-            next = self.take(cause);
+            let Some(cause) = self.idle(&mut updates, runtime_event, wake).await else { return };
+            next = self.handle_wakeup(cause);
         }
     }
 
-    /// Counts a sync that began then, and the pod's start if it is complete now.
-    fn count_sync(&self, began: Instant, first_seen: &mut Option<Instant>) {
+    /// Records the duration of a sync, and the pod's start latency once all its containers have started.
+    fn record_sync_metrics(&self, start: Instant, first_seen: &mut Option<Instant>) {
         let metrics = &self.context.metrics;
         metrics.observe(
             Metric::PodWorker,
             if first_seen.is_some() { "create" } else { "sync" },
-            began.elapsed(),
+            start.elapsed(),
         );
         let has_started = |name: &str| self.observed.latest(name).is_some_and(|c| c.started_at.is_some());
         let containers = || self.pod.spec.iter().flat_map(|spec| &spec.containers);
@@ -244,11 +246,11 @@ impl Worker {
         }
     }
 
-    fn subject(&self) -> Subject {
+    fn subject(&self) -> PodSnapshot {
         let running = self.observed.containers().iter().filter(|c| c.state == ContainerState::Running);
         let input = self.input(self.context.clock.now());
-        Subject {
-            round: input.round(),
+        PodSnapshot {
+            round: input.restart_round(),
             is_evicted: input.is_evicted(),
             context: Arc::clone(&self.context),
             pod: Arc::clone(&self.pod),
@@ -256,56 +258,65 @@ impl Worker {
             sandbox: self.observed.ready_sandbox().cloned(),
             mounted: Arc::clone(&self.mounted),
             running: Arc::new(running.map(|c| (c.name.clone(), c.id.clone())).collect()),
-            as_running: crate::pod::resize::as_running(&input).map(Arc::new),
+            actuated_pod: crate::pod::resize::with_actual_resources(&input).map(Arc::new),
         }
     }
 
-    /// Plans, begins what the plan says, reports; until when to sleep.
-    fn step(&mut self) -> Instant {
+    /// Runs one sync: plans, starts the planned actions and reports the status. Returns when to wake up next.
+    fn sync(&mut self) -> Instant {
         let now = self.context.clock.now();
-        self.follow_clock();
+        self.handle_clock_step();
         self.check_deadline(now);
         let subject = self.subject();
-        self.probes.follow(&subject, &self.observed, &mut self.memory);
-        let wish = wish(&self.input(now), self.vanished, self.ended_at);
-        self.memory.is_over |= wish != Wish::Run || is_final(phase(&self.input(now)));
+        self.probes.sync(&subject, &self.observed, &mut self.memory);
+        let desired = desired_state(&self.input(now), self.deleted_at, self.terminating_since);
+        self.memory.is_stopping |=
+            desired != DesiredPodState::Run || is_terminal_phase(target_phase(&self.input(now)));
         let input = self.input(now);
-        let planned = plan(&input, wish);
-        let stopped = wish != Wish::Run && self.is_stopped();
-        let silence = self.silence(wish, &planned.actions, now);
-        let wanted = silence.is_none().then(|| status::compute(&input, wish, stopped, &self.context.facts));
-        let told = wanted.is_some_and(|wanted| self.report(&subject, wanted, now));
+        let planned = plan(&input, desired);
+        let stopped = desired != DesiredPodState::Run && self.is_stopped();
+        let defer_until = self.status_deferred_until(desired, &planned.actions, now);
+        let new_status =
+            defer_until.is_none().then(|| status::compute(&input, desired, stopped, &self.context.facts));
+        let is_reported = new_status.is_some_and(|new_status| self.report_status(&subject, new_status, now));
         if !stopped {
             self.remount(&subject, now);
         }
-        if wish != Wish::Run {
+        if desired != DesiredPodState::Run {
             self.starts.values().for_each(tokio::task::AbortHandle::abort);
         }
-        self.held.retain(|_, until| *until > now);
+        self.retry_after.retain(|_, until| *until > now);
         for action in planned.actions {
-            if key(&action).is_some_and(|busy| self.held.contains_key(&busy)) {
+            if operation_key(&action).is_some_and(|busy| self.retry_after.contains_key(&busy)) {
                 continue;
             }
-            // The final status must be seen before the pod is gone.
-            if action != Action::DeletePod || told {
-                self.begin(&subject, action, now);
+            // The final status must be reported before the pod is deleted.
+            if action != PodAction::DeletePod || is_reported {
+                self.start_action(&subject, action, now);
             }
         }
-        self.tell_stage(wish, told, now);
-        self.say_backoff(now);
-        self.follow_resize(now);
+        self.publish_stage(desired, is_reported, now);
+        self.emit_backoff_events(now);
+        self.track_resize(now);
         let clock = self.context.clock;
         let retry = self.memory.mount_retry;
-        let wakes =
-            [planned.wake, self.report_after, self.mounted.renew, self.active_deadline(), retry, silence];
-        let held = self.held.values().copied();
-        let next = wakes.into_iter().flatten().chain(held).filter(|at| *at > now).min();
-        let audit = Instant::now() + if self.absent_images.is_empty() { AUDIT } else { IMAGE_AUDIT };
-        next.map_or(audit, |at| clock.instant(at).min(audit))
+        let wakes = [
+            planned.wake,
+            self.report_after,
+            self.mounted.resync_at,
+            self.active_deadline(),
+            retry,
+            defer_until,
+        ];
+        let retries = self.retry_after.values().copied();
+        let next = wakes.into_iter().flatten().chain(retries).filter(|at| *at > now).min();
+        let resync_at = Instant::now()
+            + if self.absent_images.is_empty() { RESYNC_INTERVAL } else { IMAGE_RESYNC_INTERVAL };
+        next.map_or(resync_at, |at| clock.instant(at).min(resync_at))
     }
 
-    fn input(&self, now: Timestamp) -> Input<'_> {
-        Input {
+    fn input(&self, now: Timestamp) -> SyncInput<'_> {
+        SyncInput {
             pod: &self.pod,
             containers: &self.containers,
             observed: &self.observed,
@@ -316,7 +327,7 @@ impl Worker {
 
     fn is_stopped(&self) -> bool {
         let alive = self.observed.containers().iter().any(crate::pod::observed::is_alive);
-        !alive && !self.memory.any_container_op()
+        !alive && !self.memory.has_container_operation()
     }
 
     fn active_deadline(&self) -> Option<Timestamp> {
@@ -326,67 +337,74 @@ impl Worker {
     }
 
     fn check_deadline(&mut self, now: Timestamp) {
-        if self.active_deadline().is_some_and(|at| now >= at) && !is_final(phase(&self.input(now))) {
-            let message = "Pod was active on the node longer than the specified deadline".to_owned();
-            self.end(Ending { reason: "DeadlineExceeded", message, grace: None, disrupts: false });
-        }
-    }
-
-    /// Mounts again what is outdated, which brings the content of volumes up to date.
-    fn remount(&mut self, subject: &Subject, now: Timestamp) {
-        let is_due = self.outdated || self.mounted.renew.is_some_and(|at| now >= at);
-        if is_due
-            && self.memory.volumes == Volumes::Mounted
-            && !self.memory.busy.contains(&Busy::Volumes)
-            && self.memory.mount_retry.is_none_or(|at| now >= at)
-            && self.vanished.is_none()
+        if self.active_deadline().is_some_and(|at| now >= at)
+            && !is_terminal_phase(target_phase(&self.input(now)))
         {
-            self.begin(subject, Action::Mount, now);
+            let message = "Pod was active on the node longer than the specified deadline".to_owned();
+            self.terminate(PodTermination {
+                reason: "DeadlineExceeded",
+                message,
+                grace: None,
+                is_disruption: false,
+            });
         }
     }
 
-    /// A sandbox is made in the place of one that has died. The first time that happens at once, and the times after that as restarts of containers
-    /// do: after 10 s, doubling to 5 min. Upstream's kubelet has no such pause; it looks at sandboxes once a second, which is its only brake.
-    /// Here events wake the worker, so a sandbox that dies at once would be made again as fast as the machine can, each time with a network
-    /// and a cgroup.
-    fn remake_sandbox(&mut self, now: Timestamp) {
-        let next = Backoff::next(self.memory.sandboxes.as_ref(), now);
-        self.memory.sandbox_retry = now.checked_add(next.delay).ok();
-        self.memory.sandboxes = Some(next);
+    /// Mounts the volumes again if they are outdated or due for renewal, which updates their contents.
+    fn remount(&mut self, subject: &PodSnapshot, now: Timestamp) {
+        let is_due = self.volumes_outdated || self.mounted.resync_at.is_some_and(|at| now >= at);
+        if is_due
+            && self.memory.volumes == VolumeMountState::Mounted
+            && !self.memory.in_flight.contains(&OperationKey::VolumeMountState)
+            && self.memory.mount_retry.is_none_or(|at| now >= at)
+            && self.deleted_at.is_none()
+        {
+            self.start_action(subject, PodAction::Mount, now);
+        }
     }
 
-    fn begin(&mut self, subject: &Subject, action: Action, now: Timestamp) {
-        let Some(busy) = key(&action) else {
+    /// Advances the backoff for replacing a dead sandbox. The first replacement is immediate, and later ones
+    /// back off like container restarts: 10 s, doubling up to 5 min. Upstream has no such backoff and is
+    /// limited only by relisting once a second. Here events wake the worker, so a sandbox that dies
+    /// immediately would be recreated in a hot loop, each time with a network and a cgroup.
+    fn advance_sandbox_backoff(&mut self, now: Timestamp) {
+        let next = Backoff::next(self.memory.sandbox_backoff.as_ref(), now);
+        self.memory.sandbox_retry = now.checked_add(next.delay).ok();
+        self.memory.sandbox_backoff = Some(next);
+    }
+
+    fn start_action(&mut self, subject: &PodSnapshot, action: PodAction, now: Timestamp) {
+        let Some(busy) = operation_key(&action) else {
             self.done = true;
             return;
         };
-        self.memory.busy.insert(busy.clone());
-        // What changes from now on is for the next time.
-        self.outdated &= action != Action::Mount;
+        self.memory.in_flight.insert(busy.clone());
+        // Clear the flag before mounting, so that any later change triggers another mount.
+        self.volumes_outdated &= action != PodAction::Mount;
         match &action {
-            Action::Start { name, .. } => {
-                let next = Backoff::next(self.memory.crashes.get(name), now);
+            PodAction::Start { name, .. } => {
+                let next = Backoff::next(self.memory.crash_backoffs.get(name), now);
                 let has_ended = |c: &ContainerStatus| {
                     c.state == ContainerState::Exited && !self.memory.replaced.contains(&c.id)
                 };
                 if self.observed.latest(name).is_some_and(has_ended) {
-                    self.memory.crashes.insert(name.clone(), next);
+                    self.memory.crash_backoffs.insert(name.clone(), next);
                 }
-                self.memory.problems.remove(name);
+                self.memory.start_failures.remove(name);
             }
-            Action::PreStop { id, grace, .. } => {
+            PodAction::PreStop { id, grace, .. } => {
                 let grace = SignedDuration::try_from(*grace).unwrap_or_default();
-                self.memory.hooked.insert(id.clone(), now + grace);
+                self.memory.pre_stop_deadlines.insert(id.clone(), now + grace);
             }
-            Action::Stop { id, grace, replaced, .. } => {
+            PodAction::Stop { id, grace, replaced, .. } => {
                 let grace = SignedDuration::try_from(*grace).unwrap_or_default();
                 self.memory.stopping.insert(id.clone(), now + grace);
                 if *replaced {
                     self.memory.replaced.insert(id.clone());
                 }
             }
-            Action::RunSandbox { attempt } if *attempt > 0 => self.remake_sandbox(now),
-            Action::Mount if self.changes.is_empty() && self.context.config.files == Files::Write => {
+            PodAction::RunSandbox { attempt } if *attempt > 0 => self.advance_sandbox_backoff(now),
+            PodAction::Mount if self.changes.is_empty() && self.context.config.files == Files::Write => {
                 let namespace = pod_ref(&self.pod).namespace;
                 let watched =
                     references(&self.pod).into_iter().map(|r| self.context.objects.changes(&namespace, &r));
@@ -395,7 +413,7 @@ impl Worker {
             _ => {}
         }
         let name = match &action {
-            Action::Start { name, .. } => Some(name.clone()),
+            PodAction::Start { name, .. } => Some(name.clone()),
             _ => None,
         };
         let subject = subject.clone();

@@ -1,15 +1,15 @@
-//! postStart and preStop.
+//! Runs the postStart and preStop lifecycle hooks.
 
 use std::{sync::Arc, time::Duration};
 
-use super::ops::Subject;
-use crate::{Result, events::Level, pod::spec::PodContainer, probe::Target, seam::ContainerId};
+use super::ops::PodSnapshot;
+use crate::{Result, events::Level, pod::spec::PodContainer, probe::ProbeTarget, seam::ContainerId};
 
-/// A postStart hook has no time limit of its own; this one only ends what is stuck for good.
-const LONGEST: Duration = Duration::from_secs(24 * 3600);
+/// A postStart hook has no timeout in the API. This limit only ends a hook that is stuck permanently.
+const POST_START_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
-pub(super) fn target(subject: &Subject, id: &ContainerId, container: &PodContainer) -> Target {
-    Target {
+pub(super) fn probe_target(subject: &PodSnapshot, id: &ContainerId, container: &PodContainer) -> ProbeTarget {
+    ProbeTarget {
         runtime: subject.context.runtime.clone(),
         id: id.clone(),
         container: Arc::new(container.spec.clone()),
@@ -18,11 +18,15 @@ pub(super) fn target(subject: &Subject, id: &ContainerId, container: &PodContain
 }
 
 /// Runs the postStart hook, if there is one.
-pub(super) async fn post_start(subject: &Subject, id: &ContainerId, container: &PodContainer) -> Result<()> {
+pub(super) async fn post_start(
+    subject: &PodSnapshot,
+    id: &ContainerId,
+    container: &PodContainer,
+) -> Result<()> {
     let Some(hook) = container.spec.lifecycle.as_ref().and_then(|l| l.post_start.as_ref()) else {
         return Ok(());
     };
-    let result = target(subject, id, container).handle(hook, LONGEST).await;
+    let result = probe_target(subject, id, container).run_handler(hook, POST_START_TIMEOUT).await;
     if result.is_err() {
         let name = Some(container.name());
         subject.context.events.pod(
@@ -36,13 +40,19 @@ pub(super) async fn post_start(subject: &Subject, id: &ContainerId, container: &
     result
 }
 
-/// Runs the preStop hook, if there is one, for at most `grace`. A failure is told and does not stop the stopping.
-pub(super) async fn pre_stop(subject: &Subject, id: &ContainerId, container: &PodContainer, grace: Duration) {
+/// Runs the preStop hook, if there is one, for at most `grace`. A failure is recorded as an event and does
+/// not prevent the container from being stopped.
+pub(super) async fn pre_stop(
+    subject: &PodSnapshot,
+    id: &ContainerId,
+    container: &PodContainer,
+    grace: Duration,
+) {
     let Some(hook) = container.spec.lifecycle.as_ref().and_then(|l| l.pre_stop.as_ref()) else { return };
     if grace.is_zero() {
         return;
     }
-    if target(subject, id, container).handle(hook, grace).await.is_err() {
+    if probe_target(subject, id, container).run_handler(hook, grace).await.is_err() {
         let name = Some(container.name());
         subject.context.events.pod(
             &subject.pod,

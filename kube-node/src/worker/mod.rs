@@ -1,21 +1,22 @@
-//! One worker per pod: looks at the runtime, asks the pure [`plan`](crate::pod) what to do, carries it out and reports.
+//! Pod workers. Each observes one pod in the runtime, computes its actions with the pure [`plan`](crate::pod)
+//! function, executes them and reports the status.
 
 mod claims;
 mod context;
 mod driver;
 mod hooks;
-mod lifecycle;
 mod mounts;
 mod ops;
+mod probes;
 mod pull;
 mod report;
 mod resize;
 mod resources;
-mod serve;
 mod start;
+mod supervisor;
 
-pub(crate) use context::{Context, Latest, News};
-pub(crate) use driver::{Admission, Stage, Stages};
-pub(crate) use serve::serve;
+pub(crate) use context::{PodState, PodUpdate, WorkerContext};
+pub(crate) use driver::{Admission, TerminationStage, TerminationStages};
+pub(crate) use supervisor::supervise;
 
-use driver::Worker;
+use driver::PodWorker;

@@ -1,10 +1,10 @@
-//! What a container's mounts need of the runtime: images, and recursion of read-only.
+//! The mount features that depend on the container runtime: image volumes and recursive read-only mounts.
 
 use std::{collections::BTreeMap, path::Path};
 
 use k8s_openapi::api::core::v1::Container;
 
-use super::{ops::Subject, pull, start::StartError};
+use super::{ops::PodSnapshot, pull, start::StartError};
 use crate::{
     Error, Result,
     pod::spec::PodContainer,
@@ -12,49 +12,54 @@ use crate::{
     volumes::image_source,
 };
 
-/// The runtime's references for images, by the user's names.
-pub(super) type Images = BTreeMap<String, ImageRef>;
+/// The runtime's image references, by the image name in the pod spec.
+pub(super) type VolumeImages = BTreeMap<String, ImageRef>;
 
-/// Makes sure that the images of a container's image volumes are there, each by its volume's pull policy.
-pub(super) async fn pull_images(subject: &Subject, container: &PodContainer) -> Result<Images, StartError> {
-    let (mut images, mounts) = (Images::new(), container.spec.volume_mounts.as_deref().unwrap_or_default());
+/// Ensures that the images of a container's image volumes are present, each according to its volume's pull policy.
+pub(super) async fn pull_images(
+    subject: &PodSnapshot,
+    container: &PodContainer,
+) -> Result<VolumeImages, StartError> {
+    let (mut images, mounts) =
+        (VolumeImages::new(), container.spec.volume_mounts.as_deref().unwrap_or_default());
     for mount in mounts {
         let Some(source) = image_source(&subject.pod, &mount.name) else { continue };
         let reference = source.reference.clone().unwrap_or_default();
         if images.contains_key(&reference) {
             continue;
         }
-        // Events, credentials and back-off are those of the container's own image.
+        // Use the same events, credentials and backoff as for the container's own image.
         let mut puller = container.clone();
         (puller.spec.image, puller.spec.image_pull_policy) =
             (Some(reference.clone()), source.pull_policy.clone());
-        images.insert(reference, pull::ensure(subject, &puller).await?.id);
+        images.insert(reference, pull::ensure_image(subject, &puller).await?.id);
     }
     Ok(images)
 }
 
-/// Completes mounts for a runtime that gives this.
-pub(super) fn fit(
+/// Adapts mounts to the runtime's capabilities: resolves image volumes and `recursiveReadOnly: IfPossible`.
+pub(super) fn adapt_to_runtime(
     mounts: &mut [Mount],
     container: &Container,
-    images: &Images,
-    given: Isolation,
+    images: &VolumeImages,
+    capabilities: Isolation,
 ) -> Result<()> {
     let if_possible = |path: &Path| {
-        let mut wanted = container.volume_mounts.iter().flatten();
-        wanted.any(|one| {
-            one.recursive_read_only.as_deref() == Some("IfPossible")
-                && Path::new("/").join(&one.mount_path) == path
+        let mut volume_mounts = container.volume_mounts.iter().flatten();
+        volume_mounts.any(|volume_mount| {
+            volume_mount.recursive_read_only.as_deref() == Some("IfPossible")
+                && Path::new("/").join(&volume_mount.mount_path) == path
         })
     };
     for mount in mounts {
         match &mut mount.image {
-            Some(_) if !given.image_volumes => {
+            Some(_) if !capabilities.image_volumes => {
                 return Err(Error::Invalid("the runtime does not support image volumes".to_owned()));
             }
             Some(image) => image.image = images.get(&image.user_image).cloned().unwrap_or_default(),
             None => {
-                mount.recursive_read_only |= given.recursive_read_only && if_possible(&mount.container_path)
+                mount.recursive_read_only |=
+                    capabilities.recursive_read_only && if_possible(&mount.container_path)
             }
         }
     }
@@ -69,15 +74,20 @@ mod tests {
     use crate::seam::ImageMount;
 
     #[test]
-    fn mounts_get_what_the_runtime_can_give() {
+    fn mounts_adapt_to_runtime_capabilities() {
         let mount =
             json!({"name": "a", "mountPath": "a", "readOnly": true, "recursiveReadOnly": "IfPossible"});
         let container = serde_json::from_value(json!({"name": "c", "volumeMounts": [mount]})).unwrap();
-        let fitted = |mount: &Mount, given| {
+        let adapted = |mount: &Mount, capabilities| {
             let mut mounts = [mount.clone()];
-            fit(&mut mounts, &container, &[("data".into(), "sha256:1".into())].into(), given)
-                .ok()
-                .map(|()| mounts[0].clone())
+            adapt_to_runtime(
+                &mut mounts,
+                &container,
+                &[("data".into(), "sha256:1".into())].into(),
+                capabilities,
+            )
+            .ok()
+            .map(|()| mounts[0].clone())
         };
         let (none, all) = (Isolation::default(), {
             let mut isolation = Isolation::default();
@@ -87,7 +97,7 @@ mod tests {
         });
         let plain = Mount { container_path: "/a".into(), ..Mount::default() };
         assert_eq!(
-            [none, all].map(|given| fitted(&plain, given).unwrap().recursive_read_only),
+            [none, all].map(|capabilities| adapted(&plain, capabilities).unwrap().recursive_read_only),
             [false, true]
         );
         let image = Mount {
@@ -98,7 +108,7 @@ mod tests {
             }),
             ..plain
         };
-        assert_eq!(fitted(&image, none), None);
-        assert_eq!(fitted(&image, all).unwrap().image.unwrap().image, "sha256:1");
+        assert_eq!(adapted(&image, none), None);
+        assert_eq!(adapted(&image, all).unwrap().image.unwrap().image, "sha256:1");
     }
 }

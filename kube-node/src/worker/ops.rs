@@ -1,4 +1,4 @@
-//! Operations that a worker has under way, each its own task, and how they end.
+//! A pod worker's background operations, each in its own task, and their results.
 
 use std::{sync::Arc, time::Duration};
 
@@ -8,7 +8,7 @@ use k8s_openapi::api::{
 };
 use kube::Api;
 
-use super::{Context, claims, hooks, report, resize, start};
+use super::{WorkerContext, claims, hooks, report, resize, start};
 use crate::{
     Error, Result, container_files,
     events::Level,
@@ -17,56 +17,56 @@ use crate::{
         config::sandbox_config,
         isolation::check_pod,
         names,
-        observed::Busy,
-        plan::Action,
-        resize::{Whole, whole},
-        security::has_own_users,
+        observed::OperationKey,
+        plan::PodAction,
+        resize::{PodLevelResources, pod_level_resources},
+        security::has_user_namespace,
         spec::{PodContainer, pod_ref},
     },
     seam::{ContainerId, SandboxConfig, SandboxId, SandboxStatus},
-    volumes::Mounted,
+    volumes::MountedVolumes,
 };
 
-/// How an operation ended.
+/// The result of a pod worker's background operation.
 #[derive(Debug)]
-pub(super) enum Outcome {
-    Mounted(Result<Mounted>),
+pub(super) enum OperationResult {
+    Mounted(Result<MountedVolumes>),
     Unmounted(Result<()>),
-    /// A sandbox was made, or not.
-    Made(Result<()>),
-    /// One was stopped or removed.
-    Sandbox(Result<()>),
-    /// A container was started with these resources, or not.
+    /// The result of creating a sandbox.
+    SandboxCreated(Result<()>),
+    /// The result of stopping or removing a sandbox.
+    SandboxTornDown(Result<()>),
+    /// The result of starting a container: its ID and the resources it was started with.
     Started(String, Result<(ContainerId, ResourceRequirements), start::StartError>),
-    /// A preStop hook is over.
-    Hooked,
-    /// These containers have got other resources; then what the pod has as a whole, or why not all have.
-    Resized(Vec<(ContainerId, ResourceRequirements)>, Result<Whole>),
+    /// A preStop hook has finished.
+    PreStopFinished,
+    /// The containers that were resized, and the new pod-level resources or the error that stopped the resize.
+    Resized(Vec<(ContainerId, ResourceRequirements)>, Result<PodLevelResources>),
     Stopped(ContainerId, Result<()>),
     Removed(ContainerId, Result<()>),
     Deleted(Result<()>),
-    /// A status was sent; the text of the pod as it is then.
+    /// The result of a status patch: the updated pod as JSON.
     Reported(Result<String>),
 }
 
-/// What operations know of the pod at the time they begin.
+/// A snapshot of the pod and its worker's state, taken when an operation starts.
 #[derive(Clone)]
-pub(super) struct Subject {
-    pub(super) context: Arc<Context>,
+pub(super) struct PodSnapshot {
+    pub(super) context: Arc<WorkerContext>,
     pub(super) pod: Arc<Pod>,
     pub(super) containers: Arc<Vec<PodContainer>>,
     pub(super) sandbox: Option<SandboxStatus>,
-    pub(super) mounted: Arc<Mounted>,
-    /// Ids of the running containers by name, for ephemeral containers' targets.
+    pub(super) mounted: Arc<MountedVolumes>,
+    /// The IDs of the running containers by name, used to resolve an ephemeral container's `targetContainerName`.
     pub(super) running: Arc<Vec<(String, ContainerId)>>,
-    /// The round that new containers belong to, see [`crate::pod::restart_all`].
+    /// The restart round that new containers belong to; see [`crate::pod::restart_all`].
     pub(super) round: u32,
     pub(super) is_evicted: bool,
-    /// The pod with the resources that its running containers have, while a resize is not through.
-    pub(super) as_running: Option<Arc<Pod>>,
+    /// During a resize, the pod with the resources that its running containers actually have.
+    pub(super) actuated_pod: Option<Arc<Pod>>,
 }
 
-impl Subject {
+impl PodSnapshot {
     pub(super) async fn sandbox_config(&self, attempt: u32) -> Result<SandboxConfig> {
         let context = &self.context;
         let runtime_handler = self.runtime_handler(attempt).await?;
@@ -76,27 +76,27 @@ impl Subject {
         if !runtime_handler.is_empty() {
             config.annotations.insert(names::RUNTIME_HANDLER.to_owned(), runtime_handler.clone());
         }
-        config.linux.cgroup_parent = context.config.cgroup(&config.linux.cgroup_parent);
+        config.linux.cgroup_parent = context.config.cgroup_path(&config.linux.cgroup_parent);
         config.linux.resources = context.pod_resources(&self.pod);
         config.linux.user_namespace = self.mounted.users;
-        if has_own_users(&self.pod) && self.mounted.users.is_none() {
+        if has_user_namespace(&self.pod) && self.mounted.users.is_none() {
             return Err(Error::Unavailable {
                 what: "user namespace",
                 reason: "the pod has no UID/GID range yet".to_owned(),
             });
         }
         let root = context.config.root_dir.to_string_lossy().into_owned();
-        config.annotations.insert(names::AGENT_ROOT.to_owned(), root);
+        config.annotations.insert(names::KUBELET_ROOT_DIR.to_owned(), root);
         Ok(SandboxConfig { runtime_handler, ..config })
     }
 
-    /// What the pod's RuntimeClass calls the runtime to use; empty without one. A sandbox keeps the one that it was made by, so that its containers
-    /// start again when the class has gone.
+    /// Returns the runtime handler of the pod's RuntimeClass, or an empty string without one. A sandbox keeps
+    /// the handler it was created with, so that its containers can restart after the RuntimeClass is deleted.
     async fn runtime_handler(&self, attempt: u32) -> Result<String> {
         let class = self.pod.spec.as_ref().and_then(|spec| spec.runtime_class_name.as_deref());
         let Some(name) = class.filter(|name| !name.is_empty()) else { return Ok(String::new()) };
-        let made = self.sandbox.as_ref().filter(|sandbox| sandbox.attempt == attempt);
-        if let Some(handler) = made.and_then(|sandbox| sandbox.annotations.get(names::RUNTIME_HANDLER)) {
+        let existing = self.sandbox.as_ref().filter(|sandbox| sandbox.attempt == attempt);
+        if let Some(handler) = existing.and_then(|sandbox| sandbox.annotations.get(names::RUNTIME_HANDLER)) {
             return Ok(handler.clone());
         }
         let api: Api<RuntimeClass> = Api::all(self.context.client.clone());
@@ -108,7 +108,7 @@ impl Subject {
         self.containers.iter().find(|c| c.name() == name)
     }
 
-    /// The pod's addresses: the sandbox's, or the node's for pods with the host's network.
+    /// Returns the pod's IPs: the sandbox's, or the node's for a `hostNetwork` pod.
     pub(super) fn ips(&self) -> Vec<std::net::IpAddr> {
         match crate::pod::spec::host_network(&self.pod) {
             true => self.context.facts.node_ips.clone(),
@@ -121,148 +121,163 @@ impl Subject {
     }
 }
 
-/// The key under which an action is under way.
-pub(super) fn key(action: &Action) -> Option<Busy> {
+/// Returns the key under which a running action is tracked.
+pub(super) fn operation_key(action: &PodAction) -> Option<OperationKey> {
     Some(match action {
-        Action::Mount | Action::Unmount => Busy::Volumes,
-        Action::RunSandbox { .. } | Action::StopSandbox(_) | Action::RemoveSandbox(_) => Busy::Sandbox,
-        Action::Start { name, .. } => Busy::Start(name.clone()),
-        Action::PreStop { id, .. } => Busy::PreStop(id.clone()),
-        Action::Stop { id, .. } => Busy::Stop(id.clone()),
-        Action::Resize(_) => Busy::Resize,
-        Action::RemoveContainer(id) => Busy::Remove(id.clone()),
-        Action::DeletePod => Busy::Delete,
-        Action::Forget => return None,
+        PodAction::Mount | PodAction::Unmount => OperationKey::VolumeMountState,
+        PodAction::RunSandbox { .. } | PodAction::StopSandbox(_) | PodAction::RemoveSandbox(_) => {
+            OperationKey::Sandbox
+        }
+        PodAction::Start { name, .. } => OperationKey::Start(name.clone()),
+        PodAction::PreStop { id, .. } => OperationKey::PreStop(id.clone()),
+        PodAction::Stop { id, .. } => OperationKey::Stop(id.clone()),
+        PodAction::Resize(_) => OperationKey::Resize,
+        PodAction::RemoveContainer(id) => OperationKey::Remove(id.clone()),
+        PodAction::DeletePod => OperationKey::Delete,
+        PodAction::Forget => return None,
     })
 }
 
-/// Carries an action out.
-pub(super) async fn perform(subject: Subject, action: Action) -> Outcome {
-    let (runtime, metrics) = (subject.context.runtime.clone(), subject.context.metrics.clone());
+/// Executes a planned action.
+pub(super) async fn perform(snapshot: PodSnapshot, action: PodAction) -> OperationResult {
+    let (runtime, metrics) = (snapshot.context.runtime.clone(), snapshot.context.metrics.clone());
     match action {
-        Action::Mount => Outcome::Mounted(mount(&subject).await),
-        Action::Unmount | Action::Forget => Outcome::Unmounted(unmount(&subject).await),
-        Action::RunSandbox { attempt } => Outcome::Made(run_sandbox(&subject, attempt).await),
-        Action::StopSandbox(id) => {
-            Outcome::Sandbox(metrics.operation("stop_podsandbox", runtime.stop_sandbox(&id)).await)
+        PodAction::Mount => OperationResult::Mounted(mount(&snapshot).await),
+        PodAction::Unmount | PodAction::Forget => OperationResult::Unmounted(unmount(&snapshot).await),
+        PodAction::RunSandbox { attempt } => {
+            OperationResult::SandboxCreated(run_sandbox(&snapshot, attempt).await)
         }
-        Action::RemoveSandbox(id) => Outcome::Sandbox(remove_sandbox(&subject, &id).await),
-        Action::Start { name, attempt } => {
-            let result = start::start(&subject, &name, attempt).await;
+        PodAction::StopSandbox(id) => OperationResult::SandboxTornDown(
+            metrics.instrument_operation("stop_podsandbox", runtime.stop_sandbox(&id)).await,
+        ),
+        PodAction::RemoveSandbox(id) => {
+            OperationResult::SandboxTornDown(remove_sandbox(&snapshot, &id).await)
+        }
+        PodAction::Start { name, attempt } => {
+            let result = start::start(&snapshot, &name, attempt).await;
             if result.is_err() && attempt == 0 {
-                count_user_namespaced(&subject, Metric::UserNamespacedErrors);
+                count_user_namespaced(&snapshot, Metric::UserNamespacedErrors);
             }
-            Outcome::Started(name, result)
+            OperationResult::Started(name, result)
         }
-        Action::PreStop { id, name, grace, message } => {
-            pre_stop(&subject, &id, &name, grace, message).await;
-            Outcome::Hooked
+        PodAction::PreStop { id, name, grace, message } => {
+            pre_stop(&snapshot, &id, &name, grace, message).await;
+            OperationResult::PreStopFinished
         }
-        Action::Resize(changes) => {
-            let (given, result) = resize::resize(&subject, &changes).await;
-            Outcome::Resized(given, result.map(|()| whole(&subject.pod)))
+        PodAction::Resize(changes) => {
+            let (applied, result) = resize::resize(&snapshot, &changes).await;
+            OperationResult::Resized(applied, result.map(|()| pod_level_resources(&snapshot.pod)))
         }
-        Action::Stop { id, name, grace, message, hooks, .. } => {
-            let result = stop(&subject, &id, &name, grace, message, hooks).await;
-            Outcome::Stopped(id, result)
+        PodAction::Stop { id, name, grace, message, hooks, .. } => {
+            let result = stop(&snapshot, &id, &name, grace, message, hooks).await;
+            OperationResult::Stopped(id, result)
         }
-        Action::RemoveContainer(id) => {
-            let result = metrics.operation("remove_container", runtime.remove_container(&id)).await;
-            Outcome::Removed(id, result)
+        PodAction::RemoveContainer(id) => {
+            let result =
+                metrics.instrument_operation("remove_container", runtime.remove_container(&id)).await;
+            OperationResult::Removed(id, result)
         }
-        Action::DeletePod => {
-            claims::release(&subject).await;
-            Outcome::Deleted(report::delete(&subject).await)
+        PodAction::DeletePod => {
+            claims::unprepare(&snapshot).await;
+            OperationResult::Deleted(report::delete_pod(&snapshot).await)
         }
     }
 }
 
-async fn mount(subject: &Subject) -> Result<Mounted> {
-    let fields = subject.context.fields(subject.ips());
-    // Before anything of the pod is on disk.
-    let mounted = match subject.context.ledger.claim([pod_ref(&subject.pod).uid].into()).await {
-        Ok(()) => subject.context.volumes.mount(&subject.pod, fields).await,
+async fn mount(snapshot: &PodSnapshot) -> Result<MountedVolumes> {
+    let fields = snapshot.context.fields(snapshot.ips());
+    // Record ownership of the pod before any of its files are written.
+    let mounted = match snapshot.context.ledger.claim([pod_ref(&snapshot.pod).uid].into()).await {
+        Ok(()) => snapshot.context.volumes.mount(&snapshot.pod, fields).await,
         Err(error) => Err(error),
     };
-    let mut mounted = mounted.inspect_err(|error| subject.warn("FailedMount", error.to_string()))?;
-    for (level, reason, message) in std::mem::take(&mut mounted.notices) {
-        subject.context.events.pod(&subject.pod, None, level, reason, message);
+    let mut mounted = mounted.inspect_err(|error| snapshot.warn("FailedMount", error.to_string()))?;
+    for (level, reason, message) in std::mem::take(&mut mounted.events) {
+        snapshot.context.events.pod(&snapshot.pod, None, level, reason, message);
     }
     Ok(mounted)
 }
 
-async fn unmount(subject: &Subject) -> Result<()> {
-    let pod = pod_ref(&subject.pod);
-    if subject.is_evicted {
-        container_files::remove_logs(&subject.context.config, &pod).await;
+async fn unmount(snapshot: &PodSnapshot) -> Result<()> {
+    let pod = pod_ref(&snapshot.pod);
+    if snapshot.is_evicted {
+        container_files::remove_logs(&snapshot.context.config, &pod).await;
     }
-    let unmounted = subject.context.volumes.unmount(&pod.uid).await;
-    unmounted
-        .inspect_err(|error| subject.warn("FailedUnMount", format!("UnmountVolume.TearDown failed: {error}")))
+    let unmounted = snapshot.context.volumes.unmount(&pod.uid).await;
+    unmounted.inspect_err(|error| {
+        snapshot.warn("FailedUnMount", format!("UnmountVolume.TearDown failed: {error}"))
+    })
 }
 
-async fn run_sandbox(subject: &Subject, attempt: u32) -> Result<()> {
-    claims::prepare(subject).await?;
+async fn run_sandbox(snapshot: &PodSnapshot, attempt: u32) -> Result<()> {
+    claims::prepare(snapshot).await?;
     if attempt > 0 {
         let text = "Pod sandbox changed, it will be killed and re-created.".to_owned();
-        subject.context.events.pod(&subject.pod, None, Level::Normal, "SandboxChanged", text);
+        snapshot.context.events.pod(&snapshot.pod, None, Level::Normal, "SandboxChanged", text);
     }
-    count_user_namespaced(subject, Metric::UserNamespaced);
-    let made = make_sandbox(subject, attempt).await;
-    if let Err(error) = &made {
-        count_user_namespaced(subject, Metric::UserNamespacedErrors);
-        subject.warn("FailedCreatePodSandBox", format!("Failed to create pod sandbox: {error}"));
+    count_user_namespaced(snapshot, Metric::UserNamespaced);
+    let created = create_sandbox(snapshot, attempt).await;
+    if let Err(error) = &created {
+        count_user_namespaced(snapshot, Metric::UserNamespacedErrors);
+        snapshot.warn("FailedCreatePodSandBox", format!("Failed to create pod sandbox: {error}"));
     }
-    made.map(|_| ())
+    created.map(|_| ())
 }
 
-fn count_user_namespaced(subject: &Subject, metric: Metric) {
-    if has_own_users(&subject.pod) {
-        subject.context.metrics.observe(metric, "", std::time::Duration::ZERO);
+fn count_user_namespaced(snapshot: &PodSnapshot, metric: Metric) {
+    if has_user_namespace(&snapshot.pod) {
+        snapshot.context.metrics.observe(metric, "", std::time::Duration::ZERO);
     }
 }
 
-async fn make_sandbox(subject: &Subject, attempt: u32) -> Result<SandboxId> {
-    let runtime = &subject.context.runtime;
-    let config = subject.sandbox_config(attempt).await?;
-    check_pod(&subject.pod, &config.runtime_handler, runtime.isolation(&config.runtime_handler).await?)?;
-    subject.context.metrics.operation("run_podsandbox", runtime.run_sandbox(&config)).await
+async fn create_sandbox(snapshot: &PodSnapshot, attempt: u32) -> Result<SandboxId> {
+    let runtime = &snapshot.context.runtime;
+    let config = snapshot.sandbox_config(attempt).await?;
+    check_pod(&snapshot.pod, &config.runtime_handler, runtime.isolation(&config.runtime_handler).await?)?;
+    snapshot.context.metrics.instrument_operation("run_podsandbox", runtime.run_sandbox(&config)).await
 }
 
-/// Removes a sandbox that holds nothing of interest any more.
-async fn remove_sandbox(subject: &Subject, id: &SandboxId) -> Result<()> {
-    subject.context.metrics.operation("remove_podsandbox", subject.context.runtime.remove_sandbox(id)).await
+/// Removes a sandbox that is no longer needed.
+async fn remove_sandbox(snapshot: &PodSnapshot, id: &SandboxId) -> Result<()> {
+    snapshot
+        .context
+        .metrics
+        .instrument_operation("remove_podsandbox", snapshot.context.runtime.remove_sandbox(id))
+        .await
 }
 
-/// Tells that a container is going to be stopped, and lets it prepare.
-async fn pre_stop(subject: &Subject, id: &ContainerId, name: &str, grace: Duration, message: String) {
-    subject.context.events.pod(&subject.pod, Some(name), Level::Normal, "Killing", message);
-    if let Some(container) = subject.container(name) {
-        hooks::pre_stop(subject, id, container, grace).await;
+/// Records the `Killing` event for a container and runs its preStop hook.
+async fn pre_stop(snapshot: &PodSnapshot, id: &ContainerId, name: &str, grace: Duration, message: String) {
+    snapshot.context.events.pod(&snapshot.pod, Some(name), Level::Normal, "Killing", message);
+    if let Some(container) = snapshot.container(name) {
+        hooks::pre_stop(snapshot, id, container, grace).await;
     }
 }
 
 async fn stop(
-    subject: &Subject,
+    snapshot: &PodSnapshot,
     id: &ContainerId,
     name: &str,
     grace: Duration,
     message: String,
     run_hooks: bool,
 ) -> Result<()> {
-    let context = &subject.context;
-    let began = tokio::time::Instant::now();
-    let container = subject.container(name);
+    let context = &snapshot.context;
+    let start = tokio::time::Instant::now();
+    let container = snapshot.container(name);
     if run_hooks {
-        pre_stop(subject, id, name, grace, message).await;
+        pre_stop(snapshot, id, name, grace, message).await;
     }
-    // The process gets a moment even when the hook used up the time.
-    let least = if grace.is_zero() { grace } else { Duration::from_secs(2).min(grace) };
-    let left = grace.saturating_sub(began.elapsed()).max(least);
+    // The process gets a minimum grace period even if the hook used up all of it.
+    let min_grace = if grace.is_zero() { grace } else { Duration::from_secs(2).min(grace) };
+    let remaining = grace.saturating_sub(start.elapsed()).max(min_grace);
     let signal = container.and_then(|c| c.spec.lifecycle.as_ref()).and_then(|l| l.stop_signal.clone());
     match context
         .metrics
-        .operation("stop_container", context.runtime.stop_container(id, left, signal.as_deref()))
+        .instrument_operation(
+            "stop_container",
+            context.runtime.stop_container(id, remaining, signal.as_deref()),
+        )
         .await
     {
         Err(Error::NotFound { .. }) => Ok(()),
@@ -270,10 +285,14 @@ async fn stop(
     }
 }
 
-/// Sends a status.
-pub(super) async fn send_status(subject: Subject, change: serde_json::Value, is_over: bool) -> Outcome {
-    if is_over && subject.running.is_empty() {
-        claims::release(&subject).await;
+/// Sends a status patch. For a finished pod, unprepares its ResourceClaims first.
+pub(super) async fn send_status(
+    snapshot: PodSnapshot,
+    change: serde_json::Value,
+    is_terminal: bool,
+) -> OperationResult {
+    if is_terminal && snapshot.running.is_empty() {
+        claims::unprepare(&snapshot).await;
     }
-    Outcome::Reported(report::send(&subject, change).await)
+    OperationResult::Reported(report::patch_status(&snapshot, change).await)
 }

@@ -1,4 +1,4 @@
-//! Getting a container's image onto the node.
+//! Pulls container images according to their pull policy.
 
 mod access;
 mod credential;
@@ -9,34 +9,41 @@ use std::{pin::pin, time::Duration};
 
 use kube_node_seam::progress::Observer;
 
-use self::credential::Credential;
-use super::{ops::Subject, start::StartError};
+use self::credential::PullCredential;
+use super::{ops::PodSnapshot, start::StartError};
 use crate::events::Level;
-use crate::image::Pulls;
+use crate::image::ImagePullManager;
 use crate::pod::spec::PodContainer;
 use crate::seam::{ImageService, ImageStatus};
 
-/// When a pull first reports its progress. Each pause is twice the last, since only so many events of a pod are written.
-const FIRST_REPORT: Duration = Duration::from_secs(3);
-const LONGEST_PAUSE: Duration = Duration::from_secs(600);
+/// The delay before a pull's first progress event. Each later delay doubles, because a pod's events are rate
+/// limited.
+const FIRST_PROGRESS_DELAY: Duration = Duration::from_secs(3);
+const MAX_PROGRESS_DELAY: Duration = Duration::from_secs(600);
 
-/// Makes sure that the image is there, by the container's pull policy. An image that the pod may not use counts as absent.
-pub(super) async fn ensure(subject: &Subject, container: &PodContainer) -> Result<ImageStatus, StartError> {
+/// Ensures that a container's image is present, according to its pull policy. An image that the pod is not
+/// authorized to use counts as absent.
+pub(super) async fn ensure_image(
+    snapshot: &PodSnapshot,
+    container: &PodContainer,
+) -> Result<ImageStatus, StartError> {
     let image = container.spec.image.clone().unwrap_or_default();
-    let images = subject.context.runtime.images();
-    let say = |level, reason, message| {
-        subject.context.events.pod(&subject.pod, Some(container.name()), level, reason, message)
+    let images = snapshot.context.runtime.images();
+    let emit = |level, reason, message| {
+        snapshot.context.events.pod(&snapshot.pod, Some(container.name()), level, reason, message)
     };
     let policy = container.spec.image_pull_policy.as_deref().unwrap_or_else(|| default_policy(&image));
     let present = images.status(&image).await.map_err(|e| {
         let message = format!("Failed to inspect image {image:?}: {e}");
-        say(Level::Warning, "InspectFailed", message.clone());
+        emit(Level::Warning, "InspectFailed", message.clone());
         StartError::image("ImageInspectError", message, &image)
     })?;
     let is_absent = present.is_none();
     let name = present.as_ref().map_or(&*image, |status| access::registry_name(&image, status)).to_owned();
     let usable = match present {
-        Some(status) if policy != "Always" && Box::pin(access::is_allowed(subject, &name, &status)).await => {
+        Some(status)
+            if policy != "Always" && Box::pin(access::is_allowed(snapshot, &name, &status)).await =>
+        {
             Some(status)
         }
         _ => None,
@@ -44,20 +51,21 @@ pub(super) async fn ensure(subject: &Subject, container: &PodContainer) -> Resul
     match (usable, policy) {
         (Some(status), "IfNotPresent" | "Never") => {
             let message = format!("Container image {image:?} already present on machine");
-            say(Level::Normal, "Pulled", message);
+            emit(Level::Normal, "Pulled", message);
             return Ok(status);
         }
         (None, "Never") => {
             let message = format!("Container image {image:?} is not present with pull policy of Never");
-            say(Level::Warning, "ErrImageNeverPull", message.clone());
+            emit(Level::Warning, "ErrImageNeverPull", message.clone());
             return Err(StartError::new("ErrImageNeverPull", message));
         }
         _ => {}
     }
-    pull(subject, container, &name).await.map_err(|error| StartError { is_absent, ..error })
+    pull(snapshot, container, &name).await.map_err(|error| StartError { is_absent, ..error })
 }
 
-/// `Always` for `latest` and untagged images, else `IfNotPresent`; the API server normally fills this in.
+/// Returns `Always` for `latest` and untagged images, and `IfNotPresent` otherwise. The API server normally
+/// sets this default.
 fn default_policy(image: &str) -> &'static str {
     let last = image.rsplit('/').next().unwrap_or(image);
     match last.split_once(':') {
@@ -67,80 +75,87 @@ fn default_policy(image: &str) -> &'static str {
     }
 }
 
-async fn pull(subject: &Subject, container: &PodContainer, image: &str) -> Result<ImageStatus, StartError> {
-    let images = subject.context.runtime.images();
-    let say = |level, reason, message| {
-        subject.context.events.pod(&subject.pod, Some(container.name()), level, reason, message)
+async fn pull(
+    snapshot: &PodSnapshot,
+    container: &PodContainer,
+    image: &str,
+) -> Result<ImageStatus, StartError> {
+    let images = snapshot.context.runtime.images();
+    let emit = |level, reason, message| {
+        snapshot.context.events.pod(&snapshot.pod, Some(container.name()), level, reason, message)
     };
-    say(Level::Normal, "Pulling", format!("Pulling image {image:?}"));
-    let began = tokio::time::Instant::now();
-    let credentials = credential::for_image(subject, image).await;
+    emit(Level::Normal, "Pulling", format!("Pulling image {image:?}"));
+    let start = tokio::time::Instant::now();
+    let credentials = credential::for_image(snapshot, image).await;
     let report =
-        |progress| say(Level::Normal, "PullProgress", format!("Pulling image {image:?}: {progress}"));
-    let fetched = Box::pin(fetch(&*images, &subject.context.pulls, image, &credentials));
-    match subject.context.metrics.operation("pull_image", reporting(fetched, report)).await {
+        |progress| emit(Level::Normal, "PullProgress", format!("Pulling image {image:?}: {progress}"));
+    let fetched = Box::pin(pull_with_intent(&*images, &snapshot.context.pulls, image, &credentials));
+    match snapshot.context.metrics.instrument_operation("pull_image", with_progress(fetched, report)).await {
         Ok(status) => {
-            let took = format!("{:.3}s", began.elapsed().as_secs_f64());
+            let took = format!("{:.3}s", start.elapsed().as_secs_f64());
             let text = format!(
                 "Successfully pulled image {image:?} in {took} ({took} including waiting). Image size: {} bytes.",
                 status.size
             );
-            say(Level::Normal, "Pulled", text);
+            emit(Level::Normal, "Pulled", text);
             Ok(status)
         }
         Err(error) => {
-            say(Level::Warning, "Failed", format!("Failed to pull image {image:?}: {error}"));
+            emit(Level::Warning, "Failed", format!("Failed to pull image {image:?}: {error}"));
             Err(StartError::image("ErrImagePull", error, image))
         }
     }
 }
 
-/// Tells now and then how far a pull is, if its runtime knows.
-async fn reporting<T>(pull: impl Future<Output = T>, mut report: impl FnMut(String)) -> T {
-    let (observer, mut pause) = (Observer::default(), FIRST_REPORT);
+/// Runs a pull and reports its progress at growing intervals, if the runtime provides any.
+async fn with_progress<T>(pull: impl Future<Output = T>, mut report: impl FnMut(String)) -> T {
+    let (observer, mut delay) = (Observer::default(), FIRST_PROGRESS_DELAY);
     let mut pull = pin!(observer.observe(pull));
     loop {
-        if let Ok(pulled) = tokio::time::timeout(pause, &mut pull).await {
+        if let Ok(pulled) = tokio::time::timeout(delay, &mut pull).await {
             return pulled;
         }
         if let (done, all @ 1..) = observer.bytes() {
             let (done, all) = (done as f64 / 1e6, all as f64 / 1e6);
             report(format!("{done:.1} of {all:.1} MB ({:.0}%)", (done / all * 100.0).floor()));
         }
-        pause = (pause * 2).min(LONGEST_PAUSE);
+        delay = (delay * 2).min(MAX_PROGRESS_DELAY);
     }
 }
 
-/// Pulls an image, under a recorded intent if a pod's own credentials may be used.
-async fn fetch(
+/// Pulls an image. If the pod's own credentials may be used, a pull intent is recorded first.
+async fn pull_with_intent(
     images: &dyn ImageService,
-    pulls: &Pulls,
+    pulls: &ImagePullManager,
     image: &str,
-    credentials: &[Credential],
+    credentials: &[PullCredential],
 ) -> Result<ImageStatus, String> {
     if credentials.iter().all(|credential| credential.fingerprints.is_empty()) {
-        return try_each(images, pulls, image, credentials).await;
+        return try_credentials(images, pulls, image, credentials).await;
     }
-    let intent = pulls.begin(images, image).await.map_err(|error| error.to_string())?;
-    let pulled = try_each(images, pulls, image, credentials).await;
-    pulls.end(images, intent).await;
+    let intent = pulls.begin_pull(images, image).await.map_err(|error| error.to_string())?;
+    let pulled = try_credentials(images, pulls, image, credentials).await;
+    pulls.end_pull(images, intent).await;
     pulled
 }
 
-/// Tries the credentials in order, or none if there are none, and records the one that works. Fails with the error of each attempt.
-async fn try_each(
+/// Tries the credentials in order, or an anonymous pull if there are none, and records the one that works. On
+/// failure, returns the errors of all attempts.
+async fn try_credentials(
     images: &dyn ImageService,
-    pulls: &Pulls,
+    pulls: &ImagePullManager,
     image: &str,
-    credentials: &[Credential],
+    credentials: &[PullCredential],
 ) -> Result<ImageStatus, String> {
     let mut errors: Vec<String> = Vec::new();
     for credential in credentials.iter().map(Some).chain(credentials.is_empty().then_some(None)) {
         match images.pull(image, credential.map(|credential| &credential.auth)).await {
             Ok(id) => {
-                // Some runtimes answer a pull with a digest reference, and records are by ID.
+                // Some runtimes return a digest reference from a pull, but pull records are keyed by image ID.
                 let status = images.status(&id).await.map_err(|error| error.to_string())?.unwrap_or_default();
-                pulls.pulled(&status.id, credential.map_or(&[], |credential| &credential.fingerprints)).await;
+                pulls
+                    .record_pulled(&status.id, credential.map_or(&[], |credential| &credential.fingerprints))
+                    .await;
                 return Ok(ImageStatus { id, ..status });
             }
             Err(error) => errors.push(error.to_string()),

@@ -7,36 +7,36 @@ use kube::{
 };
 use serde_json::{Map, Value, json};
 
-use super::ops::Subject;
+use super::ops::PodSnapshot;
 use crate::{
     Error, Result,
-    pod::{conditions::RESIZING, mirror::is_static, spec::pod_ref},
+    pod::{conditions::RESIZE_CONDITIONS, mirror::is_static, spec::pod_ref},
 };
 
-/// The strategic merge patch that turns `known` into `wanted`; `None` when there is nothing to change.
-pub(super) fn difference(known: &PodStatus, wanted: &PodStatus) -> Option<Value> {
+/// Returns the strategic merge patch that turns `current` into `desired`, or `None` if nothing differs.
+pub(super) fn status_patch(current: &PodStatus, desired: &PodStatus) -> Option<Value> {
     let object = |status: &PodStatus| match serde_json::to_value(status) {
         Ok(Value::Object(map)) => map,
         _ => Map::new(),
     };
-    let (known, mut wanted) = (object(known), object(wanted));
+    let (current, mut desired) = (object(current), object(desired));
     let mut patch = Map::new();
-    if let Some(changed) = changed_conditions(known.get("conditions"), wanted.remove("conditions")) {
+    if let Some(changed) = changed_conditions(current.get("conditions"), desired.remove("conditions")) {
         patch.insert("conditions".to_owned(), changed);
     }
     for key in ["reason", "message"] {
-        if known.contains_key(key) && !wanted.contains_key(key) {
+        if current.contains_key(key) && !desired.contains_key(key) {
             patch.insert(key.to_owned(), Value::Null);
         }
     }
-    for (key, value) in wanted {
-        let before = known.get(&key);
+    for (key, value) in desired {
+        let before = current.get(&key);
         if before == Some(&value) {
             continue;
         }
         let merged_by_ip = matches!(key.as_str(), "podIPs" | "hostIPs") && before.is_some();
         let value = match value {
-            // These lists are merged by address; what was there must go.
+            // These lists are merged by IP, so they must be replaced to drop old entries.
             Value::Array(mut list) if merged_by_ip => {
                 list.push(json!({"$patch": "replace"}));
                 Value::Array(list)
@@ -48,62 +48,66 @@ pub(super) fn difference(known: &PodStatus, wanted: &PodStatus) -> Option<Value>
     (!patch.is_empty()).then_some(Value::Object(patch))
 }
 
-/// The conditions that are not as they are known; a field that one has lost is unset, since a merge would keep it.
-fn changed_conditions(known: Option<&Value>, wanted: Option<Value>) -> Option<Value> {
-    let known = known.and_then(Value::as_array).cloned().unwrap_or_default();
-    let Some(Value::Array(wanted)) = wanted else { return None };
+/// Returns the conditions that have changed. A field that a condition no longer has is set to null, because a
+/// merge would keep it.
+fn changed_conditions(current: Option<&Value>, desired: Option<Value>) -> Option<Value> {
+    let current = current.and_then(Value::as_array).cloned().unwrap_or_default();
+    let Some(Value::Array(desired)) = desired else { return None };
     let kinds: Vec<String> =
-        wanted.iter().filter_map(|c| c.get("type")?.as_str()).map(str::to_owned).collect();
-    let mut changed: Vec<Value> = wanted.into_iter().filter(|c| !known.contains(c)).collect();
-    let is_over = |known: &&Value| {
-        let kind = known.get("type").and_then(Value::as_str).unwrap_or_default();
-        RESIZING.contains(&kind) && !kinds.contains(&kind.to_owned())
+        desired.iter().filter_map(|c| c.get("type")?.as_str()).map(str::to_owned).collect();
+    let mut changed: Vec<Value> = desired.into_iter().filter(|c| !current.contains(c)).collect();
+    let is_finished_resize = |current: &&Value| {
+        let kind = current.get("type").and_then(Value::as_str).unwrap_or_default();
+        RESIZE_CONDITIONS.contains(&kind) && !kinds.contains(&kind.to_owned())
     };
-    let over =
-        known.iter().filter(is_over).map(|known| json!({"type": known.get("type"), "$patch": "delete"}));
+    let deletions = current
+        .iter()
+        .filter(is_finished_resize)
+        .map(|current| json!({"type": current.get("type"), "$patch": "delete"}));
     for condition in &mut changed {
-        let before = known.iter().find(|k| k.get("type") == condition.get("type")).and_then(Value::as_object);
+        let before =
+            current.iter().find(|k| k.get("type") == condition.get("type")).and_then(Value::as_object);
         if let (Some(before), Some(condition)) = (before, condition.as_object_mut()) {
-            unset_lost(before, condition);
+            null_removed_fields(before, condition);
         }
     }
-    changed.extend(over);
+    changed.extend(deletions);
     (!changed.is_empty()).then_some(Value::Array(changed))
 }
 
-fn unset_lost(before: &Map<String, Value>, after: &mut Map<String, Value>) {
+fn null_removed_fields(before: &Map<String, Value>, after: &mut Map<String, Value>) {
     for key in before.keys() {
         after.entry(key.clone()).or_insert(Value::Null);
     }
 }
 
-/// Sends a [`difference`]; the text of the pod as the API server has it then.
-pub(super) async fn send(subject: &Subject, status: Value) -> Result<String> {
-    let whose = pod_ref(&subject.pod);
-    let mut patch = match is_static(&subject.pod) {
-        // Its mirror has another uid, and is this pod's whatever that is.
+/// Sends a patch from [`status_patch`], and returns the updated pod as JSON.
+pub(super) async fn patch_status(snapshot: &PodSnapshot, status: Value) -> Result<String> {
+    let reference = pod_ref(&snapshot.pod);
+    let mut patch = match is_static(&snapshot.pod) {
+        // A static pod's mirror pod has a different UID, so no UID precondition is sent.
         true => json!({}),
-        // The uid makes sure that a new pod of the same name is left alone.
-        false => json!({"metadata": {"uid": whose.uid}}),
+        // The UID ensures that a new pod with the same name is not patched.
+        false => json!({"metadata": {"uid": reference.uid}}),
     };
     patch["status"] = status;
-    let pods = Request::new(Pod::url_path(&(), Some(&whose.namespace)));
+    let pods = Request::new(Pod::url_path(&(), Some(&reference.namespace)));
     let request =
-        pods.patch_subresource("status", &whose.name, &PatchParams::default(), &Patch::Strategic(patch));
-    Ok(subject.context.client.request_text(request.map_err(kube::Error::BuildRequest)?).await?)
+        pods.patch_subresource("status", &reference.name, &PatchParams::default(), &Patch::Strategic(patch));
+    Ok(snapshot.context.client.request_text(request.map_err(kube::Error::BuildRequest)?).await?)
 }
 
-/// Removes the pod from the API, now that nothing of it runs. That it is gone already is fine.
-pub(super) async fn delete(subject: &Subject) -> Result<()> {
-    let whose = pod_ref(&subject.pod);
-    let pods = Request::new(Pod::url_path(&(), Some(&whose.namespace)));
+/// Deletes a fully terminated pod from the API server. Succeeds if the pod is already gone.
+pub(super) async fn delete_pod(snapshot: &PodSnapshot) -> Result<()> {
+    let reference = pod_ref(&snapshot.pod);
+    let pods = Request::new(Pod::url_path(&(), Some(&reference.namespace)));
     let params = DeleteParams {
         grace_period_seconds: Some(0),
-        preconditions: Some(Preconditions { uid: Some(whose.uid), resource_version: None }),
+        preconditions: Some(Preconditions { uid: Some(reference.uid), resource_version: None }),
         ..DeleteParams::default()
     };
-    let request = pods.delete(&whose.name, &params).map_err(kube::Error::BuildRequest)?;
-    match subject.context.client.request_text(request).await {
+    let request = pods.delete(&reference.name, &params).map_err(kube::Error::BuildRequest)?;
+    match snapshot.context.client.request_text(request).await {
         Ok(_) => Ok(()),
         Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => Ok(()),
         Err(error) => Err(Error::from(error)),
@@ -119,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_lost_is_unset() {
+    fn status_patch_nulls_removed_fields() {
         let ready = |message: Option<&str>| {
             let mut condition = json!({"type": "Ready", "status": "False", "reason": "PodFailed"});
             if let Some(message) = message {
@@ -127,22 +131,22 @@ mod tests {
             }
             json!({"phase": "Failed", "conditions": [condition]})
         };
-        let (mut known, wanted) = (ready(Some("not ready")), ready(None));
-        known["reason"] = "Evicted".into();
-        let patch = difference(&status(known), &status(wanted.clone())).unwrap();
+        let (mut current, desired) = (ready(Some("not ready")), ready(None));
+        current["reason"] = "Evicted".into();
+        let patch = status_patch(&status(current), &status(desired.clone())).unwrap();
         let expected = json!({"reason": null, "conditions": [
             {"type": "Ready", "status": "False", "reason": "PodFailed", "message": null}]});
         assert_eq!(patch, expected);
-        assert_eq!(difference(&status(wanted.clone()), &status(wanted)), None);
+        assert_eq!(status_patch(&status(desired.clone()), &status(desired)), None);
     }
 
     #[test]
-    fn the_conditions_of_a_resize_go_with_it_and_those_of_others_stay() {
+    fn status_patch_deletes_resize_conditions_and_keeps_others() {
         let kinds = |kinds: &[&str]| {
             let all: Vec<Value> = kinds.iter().map(|kind| json!({"type": kind, "status": "True"})).collect();
             status(json!({"conditions": all}))
         };
-        let patch = difference(&kinds(&["Ready", "mine", "PodResizeInProgress"]), &kinds(&["Ready"]));
+        let patch = status_patch(&kinds(&["Ready", "mine", "PodResizeInProgress"]), &kinds(&["Ready"]));
         let expected = json!({"conditions": [{"type": "PodResizeInProgress", "$patch": "delete"}]});
         assert_eq!(patch, Some(expected));
     }

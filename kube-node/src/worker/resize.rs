@@ -2,87 +2,90 @@
 
 use k8s_openapi::api::core::v1::ResourceRequirements;
 
-use super::ops::Subject;
+use super::ops::PodSnapshot;
 use crate::{
     Error, Result,
-    pod::{resize::Change, resources::container_resources, spec::pod_ref},
+    pod::{resize::ContainerResize, resources::container_resources, spec::pod_ref},
     seam::{ContainerFilter, ContainerId, Resources},
 };
 
-/// Changes one container after the other, and the pod's own limits before those that grow and after those that shrink: a pod never has less than its
-/// containers. What has been given is returned even when something failed.
+/// Resizes containers one at a time. The pod's cgroup limits are raised before and lowered after them, so
+/// that the pod never has less than its containers. The containers already resized are returned even on
+/// failure.
 pub(super) async fn resize(
-    subject: &Subject,
-    changes: &[Change],
+    snapshot: &PodSnapshot,
+    changes: &[ContainerResize],
 ) -> (Vec<(ContainerId, ResourceRequirements)>, Result<()>) {
-    let mut given = Vec::new();
-    let result = give(subject, changes, &mut given).await;
-    (given, result)
+    let mut applied = Vec::new();
+    let result = apply_changes(snapshot, changes, &mut applied).await;
+    (applied, result)
 }
 
-async fn give(
-    subject: &Subject,
-    changes: &[Change],
-    given: &mut Vec<(ContainerId, ResourceRequirements)>,
+async fn apply_changes(
+    snapshot: &PodSnapshot,
+    changes: &[ContainerResize],
+    applied: &mut Vec<(ContainerId, ResourceRequirements)>,
 ) -> Result<()> {
-    let whole = subject.context.pod_resources(&subject.pod);
-    let before = subject.context.pod_resources(subject.as_running.as_ref().unwrap_or(&subject.pod));
-    check_memory(subject, changes).await?;
-    check_pod_memory(subject, &before, &whole).await?;
-    let _shared = subject.context.resizing.read().await;
-    limit_pod(subject, growing(&before, &whole)).await?;
-    let capacity = subject.context.capacity.memory_bytes;
-    for Change { id, name, .. } in changes {
-        let Some(container) = subject.container(name) else { continue };
-        let mut resources = container_resources(&subject.pod, &container.spec, capacity);
-        if subject.context.config.memory_throttling_factor.is_some() {
-            resources.unified = subject.context.unified(&subject.pod, &container.spec).await?;
+    let desired = snapshot.context.pod_resources(&snapshot.pod);
+    let before = snapshot.context.pod_resources(snapshot.actuated_pod.as_ref().unwrap_or(&snapshot.pod));
+    check_memory(snapshot, changes).await?;
+    check_pod_memory(snapshot, &before, &desired).await?;
+    let _shared = snapshot.context.cgroup_lock.read().await;
+    update_pod_cgroup(snapshot, increased_limits(&before, &desired)).await?;
+    let capacity = snapshot.context.capacity.memory_bytes;
+    for ContainerResize { id, name, .. } in changes {
+        let Some(container) = snapshot.container(name) else { continue };
+        let mut resources = container_resources(&snapshot.pod, &container.spec, capacity);
+        if snapshot.context.config.memory_throttling_factor.is_some() {
+            resources.unified =
+                snapshot.context.unified_cgroup_settings(&snapshot.pod, &container.spec).await?;
         }
-        subject.context.runtime.update_container(id, &resources).await?;
-        given.push((id.clone(), container.spec.resources.clone().unwrap_or_default()));
+        snapshot.context.runtime.update_container(id, &resources).await?;
+        applied.push((id.clone(), container.spec.resources.clone().unwrap_or_default()));
     }
-    limit_pod(subject, whole).await
+    update_pod_cgroup(snapshot, desired).await
 }
 
-/// Fits the pod's own limits to a container that is started again, as it may be for other resources.
-pub(super) async fn before_restart(subject: &Subject) {
-    let _shared = subject.context.resizing.read().await;
-    let whole = subject.context.pod_resources(subject.as_running.as_ref().unwrap_or(&subject.pod));
-    if let Err(error) = limit_pod(subject, whole).await {
-        tracing::warn!(pod = %pod_ref(&subject.pod), %error, "failed to resize the pod's cgroup");
+/// Updates the pod's cgroup limits before a container restarts, because it may restart with different resources.
+pub(super) async fn before_restart(snapshot: &PodSnapshot) {
+    let _shared = snapshot.context.cgroup_lock.read().await;
+    let desired = snapshot.context.pod_resources(snapshot.actuated_pod.as_ref().unwrap_or(&snapshot.pod));
+    if let Err(error) = update_pod_cgroup(snapshot, desired).await {
+        tracing::warn!(pod = %pod_ref(&snapshot.pod), %error, "failed to resize the pod's cgroup");
     }
 }
 
-async fn limit_pod(subject: &Subject, resources: Resources) -> Result<()> {
-    match &subject.sandbox {
+async fn update_pod_cgroup(snapshot: &PodSnapshot, resources: Resources) -> Result<()> {
+    match &snapshot.sandbox {
         Some(sandbox) if resources != Resources::default() => {
-            subject.context.runtime.update_sandbox(&sandbox.id, &resources).await
+            snapshot.context.runtime.update_sandbox(&sandbox.id, &resources).await
         }
         _ => Ok(()),
     }
 }
 
-/// Those of the pod's limits that grow.
-fn growing(before: &Resources, whole: &Resources) -> Resources {
+/// Returns only those pod limits that increase.
+fn increased_limits(before: &Resources, desired: &Resources) -> Resources {
     let grows = |from: Option<i64>, to| from.is_some() && from < to;
     let (cpu, memory) =
-        (grows(before.cpu_quota, whole.cpu_quota), grows(before.memory_limit, whole.memory_limit));
+        (grows(before.cpu_quota, desired.cpu_quota), grows(before.memory_limit, desired.memory_limit));
     Resources {
-        cpu_quota: whole.cpu_quota.filter(|_| cpu),
-        cpu_period: whole.cpu_period.filter(|_| cpu),
-        memory_limit: whole.memory_limit.filter(|_| memory),
+        cpu_quota: desired.cpu_quota.filter(|_| cpu),
+        cpu_period: desired.cpu_period.filter(|_| cpu),
+        memory_limit: desired.memory_limit.filter(|_| memory),
         ..Resources::default()
     }
 }
 
-/// Refuses a pod-level memory limit below what all containers use together.
-async fn check_pod_memory(subject: &Subject, before: &Resources, whole: &Resources) -> Result<()> {
-    let is_own = subject.pod.spec.as_ref().is_some_and(|spec| spec.resources.is_some());
-    let shrinks = |limit: &i64| is_own && before.memory_limit.is_none_or(|before| *limit < before);
-    let Some(limit) = whole.memory_limit.filter(shrinks) else { return Ok(()) };
+/// Rejects a pod-level memory limit below the total usage of all containers.
+async fn check_pod_memory(snapshot: &PodSnapshot, before: &Resources, desired: &Resources) -> Result<()> {
+    let has_pod_level_resources = snapshot.pod.spec.as_ref().is_some_and(|spec| spec.resources.is_some());
+    let shrinks =
+        |limit: &i64| has_pod_level_resources && before.memory_limit.is_none_or(|before| *limit < before);
+    let Some(limit) = desired.memory_limit.filter(shrinks) else { return Ok(()) };
     let mut used = 0_u64;
-    for (_, id) in subject.running.iter() {
-        used = used.saturating_add(memory_usage(subject, id).await?);
+    for (_, id) in snapshot.running.iter() {
+        used = used.saturating_add(memory_usage(snapshot, id).await?);
     }
     match used < u64::try_from(limit).unwrap_or_default() {
         true => Ok(()),
@@ -92,16 +95,16 @@ async fn check_pod_memory(subject: &Subject, before: &Resources, whole: &Resourc
     }
 }
 
-async fn memory_usage(subject: &Subject, id: &ContainerId) -> Result<u64> {
-    let stats = subject.context.runtime.cpu_and_memory(&ContainerFilter::by_id(id.clone())).await?;
+async fn memory_usage(snapshot: &PodSnapshot, id: &ContainerId) -> Result<u64> {
+    let stats = snapshot.context.runtime.cpu_and_memory(&ContainerFilter::by_id(id.clone())).await?;
     Ok(stats.first().map_or(0, |stats| stats.memory_working_set))
 }
 
-/// Refuses to take memory away that is in use: the kernel would kill for it.
-async fn check_memory(subject: &Subject, changes: &[Change]) -> Result<()> {
+/// Rejects a container memory limit below its current usage, which would trigger an OOM kill.
+async fn check_memory(snapshot: &PodSnapshot, changes: &[ContainerResize]) -> Result<()> {
     let mut errors = Vec::new();
-    for change in changes.iter().filter(|change| change.takes_memory()) {
-        let used = memory_usage(subject, &change.id).await?;
+    for change in changes.iter().filter(|change| change.lowers_memory_limit()) {
+        let used = memory_usage(snapshot, &change.id).await?;
         let limit = change.to.memory[1];
         if used >= u64::try_from(limit).unwrap_or_default() {
             errors.push(format!(

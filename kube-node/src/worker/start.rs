@@ -1,33 +1,34 @@
-//! Starting one container: image, environment, mounts, create, start, postStart.
+//! Starts one container: pulls the image, resolves the environment and mounts, creates and starts the
+//! container, and runs its postStart hook.
 
 use futures::FutureExt;
 use k8s_openapi::api::core::v1::ResourceRequirements;
 use kube_node_host::kernel;
 
-use super::{claims, hooks, mounts, ops::Subject, pull, resize};
+use super::{claims, hooks, mounts, ops::PodSnapshot, pull, resize};
 use crate::config::{Config, Files};
 use crate::env::EnvContext;
 use crate::events::Level;
-use crate::objects::Reference;
+use crate::objects::ObjectDependency;
 use crate::pod::config::{ContainerInputs, container_config};
 use crate::pod::isolation::{check_container, check_selinux};
 use crate::pod::mirror::is_static;
 use crate::pod::names;
-use crate::pod::security::SeccompRules;
+use crate::pod::security::SeccompSettings;
 use crate::pod::spec::{PodContainer, pod_ref};
 use crate::seam::{ContainerConfig, ContainerId, ImageStatus, Mount};
 use crate::volumes::{PodDirs, blocking, container_devices, container_mounts};
 use crate::{Error, env};
 
-/// Why a container was not started.
+/// The error from a failed container start.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct StartError {
-    /// The word in the container's status.
+    /// The waiting reason in the container's status.
     pub(super) reason: &'static str,
     pub(super) message: String,
-    /// The image, when that is the trouble.
+    /// The image, if the error is about pulling or inspecting it.
     pub(super) image: Option<String>,
-    /// Whether the node does not have that image.
+    /// Whether that image is missing from the node.
     pub(super) is_absent: bool,
 }
 
@@ -41,47 +42,50 @@ impl StartError {
     }
 }
 
-/// Starts an instance of a container. When this is cancelled, at most a created container is left, which the next plan removes.
+/// Starts an instance of a container. If cancelled, this leaves at most a created container, which the next
+/// plan removes.
 pub(super) async fn start(
-    subject: &Subject,
+    snapshot: &PodSnapshot,
     name: &str,
     attempt: u32,
 ) -> Result<(ContainerId, ResourceRequirements), StartError> {
-    let gone =
+    let not_in_spec =
         || StartError::new("CreateContainerError", format!("container {name} is not in the pod's spec"));
-    let container = subject.container(name).ok_or_else(gone)?;
-    let say =
-        |level, reason, message| subject.context.events.pod(&subject.pod, Some(name), level, reason, message);
+    let container = snapshot.container(name).ok_or_else(not_in_spec)?;
+    let emit = |level, reason, message| {
+        snapshot.context.events.pod(&snapshot.pod, Some(name), level, reason, message)
+    };
     let failed = |reason: &'static str, error: Error| {
-        say(Level::Warning, "Failed", format!("Error: {error}"));
+        emit(Level::Warning, "Failed", format!("Error: {error}"));
         StartError::new(reason, error.to_string())
     };
     let pulled = async {
         Ok::<_, StartError>((
-            pull::ensure(subject, container).await?,
-            mounts::pull_images(subject, container).await?,
+            pull::ensure_image(snapshot, container).await?,
+            mounts::pull_images(snapshot, container).await?,
         ))
     };
     let (image, images) = match pulled.await {
         Ok(pulled) => pulled,
         Err(error) => {
-            say(Level::Warning, "Failed", format!("Error: {}", error.reason));
+            emit(Level::Warning, "Failed", format!("Error: {}", error.reason));
             return Err(error);
         }
     };
-    let config = configure(subject, container, attempt, image).await;
+    let config = build_config(snapshot, container, attempt, image).await;
     let config = config.map_err(|e| failed("CreateContainerConfigError", e))?;
     let id =
-        create(subject, container, config, &images).await.map_err(|e| failed("CreateContainerError", e))?;
-    say(Level::Normal, "Created", "Container created".to_owned());
-    let runtime = &subject.context.runtime;
-    let started = subject.context.metrics.operation("start_container", runtime.start_container(&id));
+        create(snapshot, container, config, &images).await.map_err(|e| failed("CreateContainerError", e))?;
+    emit(Level::Normal, "Created", "Container created".to_owned());
+    let runtime = &snapshot.context.runtime;
+    let started =
+        snapshot.context.metrics.instrument_operation("start_container", runtime.start_container(&id));
     started.await.map_err(|e| failed("RunContainerError", e))?;
-    say(Level::Normal, "Started", "Container started".to_owned());
-    if let Err(error) = hooks::post_start(subject, &id, container).await {
-        let grace = subject.pod.spec.as_ref().and_then(|s| s.termination_grace_period_seconds).unwrap_or(30);
+    emit(Level::Normal, "Started", "Container started".to_owned());
+    if let Err(error) = hooks::post_start(snapshot, &id, container).await {
+        let grace = snapshot.pod.spec.as_ref().and_then(|s| s.termination_grace_period_seconds).unwrap_or(30);
         let grace = std::time::Duration::from_secs(u64::try_from(grace).unwrap_or_default());
-        say(Level::Normal, "Killing", "FailedPostStartHook".to_owned());
+        emit(Level::Normal, "Killing", "FailedPostStartHook".to_owned());
         let _ = runtime.stop_container(&id, grace, None).await;
         return Err(StartError::new("PostStartHookError", error.to_string()));
     }
@@ -89,99 +93,104 @@ pub(super) async fn start(
 }
 
 async fn create(
-    subject: &Subject,
+    snapshot: &PodSnapshot,
     container: &PodContainer,
     mut config: ContainerConfig,
-    images: &mounts::Images,
+    images: &mounts::VolumeImages,
 ) -> Result<ContainerId, Error> {
-    let sandbox = subject.sandbox.as_ref();
+    let sandbox = snapshot.sandbox.as_ref();
     let sandbox = sandbox.ok_or(Error::Unavailable { what: "sandbox", reason: "it is gone".to_owned() })?;
-    let sandbox_config = subject.sandbox_config(sandbox.attempt).await?;
-    let runtime = &subject.context.runtime;
-    let given = runtime.isolation(&sandbox_config.runtime_handler).await?;
-    check_container(&subject.pod, container, &config.linux.security, given)?;
-    check_selinux(&config.linux.security, given, kernel::has_selinux)?;
-    mounts::fit(&mut config.mounts, &container.spec, images, given)?;
+    let sandbox_config = snapshot.sandbox_config(sandbox.attempt).await?;
+    let runtime = &snapshot.context.runtime;
+    let capabilities = runtime.isolation(&sandbox_config.runtime_handler).await?;
+    check_container(&snapshot.pod, container, &config.linux.security, capabilities)?;
+    check_selinux(&config.linux.security, capabilities, kernel::has_selinux)?;
+    mounts::adapt_to_runtime(&mut config.mounts, &container.spec, images, capabilities)?;
     if config.attempt > 0 {
-        resize::before_restart(subject).await;
+        resize::before_restart(snapshot).await;
     }
     let created = runtime.create_container(&sandbox.id, &config, &sandbox_config);
-    subject.context.metrics.operation("create_container", created).await
+    snapshot.context.metrics.instrument_operation("create_container", created).await
 }
 
-async fn configure(
-    subject: &Subject,
+async fn build_config(
+    snapshot: &PodSnapshot,
     container: &PodContainer,
     attempt: u32,
     image: ImageStatus,
 ) -> Result<ContainerConfig, Error> {
-    let envs = environment(subject, container).await?;
-    let mounts = mounts(subject, container, attempt, &envs).await?;
+    let envs = environment(snapshot, container).await?;
+    let mounts = mounts(snapshot, container, attempt, &envs).await?;
     let target = container
         .target
         .as_ref()
-        .and_then(|name| subject.running.iter().find(|(n, _)| n == name).map(|(_, id)| id.0.clone()));
-    let memory_capacity = subject.context.capacity.memory_bytes;
-    let Config { root_dir, seccomp_default, .. } = &*subject.context.config;
-    let seccomp = SeccompRules { folder: root_dir.join("seccomp"), by_default: *seccomp_default };
+        .and_then(|name| snapshot.running.iter().find(|(n, _)| n == name).map(|(_, id)| id.0.clone()));
+    let memory_capacity = snapshot.context.capacity.memory_bytes;
+    let Config { root_dir, seccomp_default, .. } = &*snapshot.context.config;
+    let seccomp =
+        SeccompSettings { profile_dir: root_dir.join("seccomp"), use_runtime_default: *seccomp_default };
     let inputs = ContainerInputs { attempt, image, envs, mounts, target, memory_capacity, seccomp };
-    let mut config = container_config(&subject.pod, container, inputs)?;
-    if subject.round > 0 {
-        config.annotations.insert(names::ROUND.to_owned(), subject.round.to_string());
+    let mut config = container_config(&snapshot.pod, container, inputs)?;
+    if snapshot.round > 0 {
+        config.annotations.insert(names::RESTART_ALL_ROUND.to_owned(), snapshot.round.to_string());
     }
-    if subject.context.config.files == Files::Write {
-        config.devices = container_devices(&container.spec, &subject.mounted)?;
-        config.linux.resources.unified = subject.context.unified(&subject.pod, &container.spec).await?;
+    if snapshot.context.config.files == Files::Write {
+        config.devices = container_devices(&container.spec, &snapshot.mounted)?;
+        config.linux.resources.unified =
+            snapshot.context.unified_cgroup_settings(&snapshot.pod, &container.spec).await?;
     }
-    let uid = pod_ref(&subject.pod).uid;
-    let granted = subject.context.devices.granted(&uid, container.name()).await?;
+    let uid = pod_ref(&snapshot.pod).uid;
+    let granted = snapshot.context.devices.prepare_container_start(&uid, container.name()).await?;
     granted.iter().for_each(|grant| grant.apply(&mut config));
-    claims::grant(subject, container, &mut config).await?;
+    claims::add_cdi_devices(snapshot, container, &mut config).await?;
     Ok(config)
 }
 
-async fn environment(subject: &Subject, container: &PodContainer) -> Result<Vec<(String, String)>, Error> {
-    let (context, namespace) = (&subject.context, pod_ref(&subject.pod).namespace);
-    let mut env = EnvContext { fields: context.fields(subject.ips()), ..EnvContext::default() };
+async fn environment(
+    snapshot: &PodSnapshot,
+    container: &PodContainer,
+) -> Result<Vec<(String, String)>, Error> {
+    let (context, namespace) = (&snapshot.context, pod_ref(&snapshot.pod).namespace);
+    let mut env = EnvContext { fields: context.fields(snapshot.ips()), ..EnvContext::default() };
     let services = context.objects.services(&namespace);
-    env.services = match is_static(&subject.pod) {
-        // It may be what the API server is waiting for.
+    env.services = match is_static(&snapshot.pod) {
+        // A static pod must not wait for Services, because the API server may depend on that pod.
         true => services.now_or_never().unwrap_or_default(),
         false => services.await,
     };
     for reference in env::references(&container.spec) {
         match reference {
-            Reference::ConfigMap(name) => {
+            ObjectDependency::ConfigMap(name) => {
                 let found = context.objects.config_map(&namespace, &name).await?;
                 env.config_maps.insert(name, found);
             }
-            Reference::Secret(name) => {
+            ObjectDependency::Secret(name) => {
                 let found = context.objects.secret(&namespace, &name).await?;
                 env.secrets.insert(name, found);
             }
-            Reference::TrustBundles => {}
+            ObjectDependency::TrustBundles => {}
         }
     }
     if context.config.files == Files::Write {
-        let (mounted, spec) = (subject.mounted.clone(), container.spec.clone());
+        let (mounted, spec) = (snapshot.mounted.clone(), container.spec.clone());
         env.files = Some(blocking(move || env::file::read_all(&spec, &mounted)).await?);
     }
-    env::resolve(&subject.pod, &container.spec, &env)
+    env::resolve(&snapshot.pod, &container.spec, &env)
 }
 
 async fn mounts(
-    subject: &Subject,
+    snapshot: &PodSnapshot,
     container: &PodContainer,
     attempt: u32,
     envs: &[(String, String)],
 ) -> Result<Vec<Mount>, Error> {
-    if subject.context.config.files == Files::Skip {
+    if snapshot.context.config.files == Files::Skip {
         return Ok(Vec::new());
     }
-    let dirs = PodDirs::new(&subject.context.config.root_dir, &pod_ref(&subject.pod).uid);
-    let (pod, mounted, envs) = (subject.pod.clone(), subject.mounted.clone(), envs.to_vec());
-    let (container, ips) = (container.spec.clone(), subject.ips());
-    let domain = subject.context.config.cluster_domain.clone();
+    let dirs = PodDirs::new(&snapshot.context.config.root_dir, &pod_ref(&snapshot.pod).uid);
+    let (pod, mounted, envs) = (snapshot.pod.clone(), snapshot.mounted.clone(), envs.to_vec());
+    let (container, ips) = (container.spec.clone(), snapshot.ips());
+    let domain = snapshot.context.config.cluster_domain.clone();
     blocking(move || container_mounts(&pod, &container, attempt, &mounted, &dirs, (&ips, &domain), &envs))
         .await
 }

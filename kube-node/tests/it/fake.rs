@@ -1,4 +1,4 @@
-//! The implementations in memory against the conformance suites.
+//! Runs the conformance suites against the in-memory fakes.
 
 #![expect(clippy::unwrap_used, reason = "a step that fails is a failed test")]
 
@@ -13,8 +13,9 @@ use kube_node::testing::{
     network_suite, runtime_suite, storage_suite,
 };
 
-/// The fake runtime does by image what others do by command.
-async fn runtime() -> (FakeRuntime, impl Fn(&str) -> Workload) {
+/// Returns a fake runtime and a workload constructor. The fake selects a container's behaviour by image name,
+/// whereas real runtimes use the command.
+async fn scripted_runtime() -> (FakeRuntime, impl Fn(&str) -> Workload) {
     let runtime = FakeRuntime::new(Clock::system(), vec!["10.1.0.0/24".parse().unwrap()]);
     let output = ExecOutput { stdout: b"out\n".to_vec(), stderr: b"err\n".to_vec(), exit_code: 5 };
     let lasts = Command { takes: Duration::from_secs(1000), ..Command::default() };
@@ -39,7 +40,7 @@ async fn runtime() -> (FakeRuntime, impl Fn(&str) -> Workload) {
 }
 
 pub(crate) async fn harness(logs: &std::path::Path) -> RuntimeHarness {
-    let (runtime, workload) = runtime().await;
+    let (runtime, workload) = scripted_runtime().await;
     RuntimeHarness {
         runtime: Arc::new(runtime),
         logs: logs.to_owned(),
@@ -57,26 +58,26 @@ pub(crate) async fn harness(logs: &std::path::Path) -> RuntimeHarness {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_fake_runtime_keeps_the_contract() {
+async fn fake_runtime_passes_conformance_suite() {
     let logs = tempfile::tempdir().unwrap();
     runtime_suite(&harness(logs.path()).await).await;
 }
 
 #[tokio::test]
-async fn the_fake_images_keep_the_contract() {
-    let (runtime, _) = runtime().await;
+async fn fake_image_service_passes_conformance_suite() {
+    let (runtime, _) = scripted_runtime().await;
     let absent = Script { pull_error: Some("no such registry".into()), ..Script::default() };
     runtime.script(kube_node::testing::ABSENT_IMAGE, absent);
     image_suite(&*runtime.images(), "docker.io/library/polite:latest").await;
 }
 
 #[tokio::test]
-async fn the_fake_network_keeps_the_contract() {
+async fn fake_network_passes_conformance_suite() {
     network_suite(&NetworkHarness::new(Arc::new(FakeNetwork::default()), ["/netns/a", "/netns/b"])).await;
 }
 
 #[tokio::test]
-async fn the_fake_storage_keeps_the_contract() {
+async fn fake_storage_passes_conformance_suite() {
     let scratch = tempfile::tempdir().unwrap();
     let storage = FakeStorage::new("fake.example.com", scratch.path().join("volumes"));
     storage_suite(&StorageHarness::new(Arc::new(storage), "data", scratch.path().join("node"))).await;

@@ -1,4 +1,4 @@
-//! Integration tests.
+//! Integration tests of `kube-node`.
 
 mod cni;
 mod cri;

@@ -1,11 +1,12 @@
-//! An allocator that counts what its thread asks for, and passes it on to that of the module around this.
+//! A global allocator that counts allocations per thread and forwards them to the parent module's `Inner`
+//! allocator.
 
 use std::alloc::{GlobalAlloc, Layout};
 use std::cell::Cell;
 
 use super::Inner;
 
-struct Counting;
+struct CountingAllocator;
 
 thread_local! {
     static COUNT: Cell<u64> = const { Cell::new(0) };
@@ -13,49 +14,50 @@ thread_local! {
 }
 
 #[global_allocator]
-static ALLOCATOR: Counting = Counting;
+static ALLOCATOR: CountingAllocator = CountingAllocator;
 
 #[expect(unsafe_code, reason = "an allocator cannot be written otherwise; all it does is count and pass on")]
-// SAFETY: every call is passed on unchanged to the inner allocator, which keeps the contract.
-unsafe impl GlobalAlloc for Counting {
+// SAFETY: every call is forwarded unchanged to the inner allocator, which upholds the `GlobalAlloc` contract.
+unsafe impl GlobalAlloc for CountingAllocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        note(0, layout.size());
-        // SAFETY: the caller's promises are the ones that the inner allocator asks for.
+        record_allocation(0, layout.size());
+        // SAFETY: the caller upholds the requirements of the inner allocator's `alloc`.
         unsafe { Inner.alloc(layout) }
     }
 
-    // Passed on too: what stands in for these by default never grows in place, and so makes what is measured slower than it is.
+    // `alloc_zeroed` and `realloc` are forwarded too: the default implementations never grow in place, which
+    // would slow down the measured code.
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
-        note(0, layout.size());
-        // SAFETY: as above.
+        record_allocation(0, layout.size());
+        // SAFETY: the caller upholds the requirements of the inner allocator's `alloc_zeroed`.
         unsafe { Inner.alloc_zeroed(layout) }
     }
 
     unsafe fn realloc(&self, pointer: *mut u8, layout: Layout, size: usize) -> *mut u8 {
-        note(layout.size(), size);
-        // SAFETY: as above.
+        record_allocation(layout.size(), size);
+        // SAFETY: the caller upholds the requirements of the inner allocator's `realloc`.
         unsafe { Inner.realloc(pointer, layout, size) }
     }
 
     unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
         BYTES.set(BYTES.get().wrapping_sub(layout.size()));
-        // SAFETY: as above.
+        // SAFETY: the caller upholds the requirements of the inner allocator's `dealloc`.
         unsafe { Inner.dealloc(pointer, layout) }
     }
 }
 
-/// Counts one allocation, in which so many bytes take the place of others.
-fn note(before: usize, after: usize) {
+/// Records one allocation that replaces `old_size` bytes with `new_size` bytes.
+fn record_allocation(old_size: usize, new_size: usize) {
     COUNT.set(COUNT.get() + 1);
-    BYTES.set(BYTES.get().wrapping_sub(before).wrapping_add(after));
+    BYTES.set(BYTES.get().wrapping_sub(old_size).wrapping_add(new_size));
 }
 
-/// Allocations of this thread so far.
+/// Returns the number of allocations made by this thread so far.
 pub(crate) fn count() -> u64 {
     COUNT.get()
 }
 
-/// Bytes that this thread holds, if it gives back what it asked for itself.
+/// Returns the bytes currently allocated by this thread, assuming that each thread frees its own allocations.
 pub(crate) fn bytes() -> usize {
     BYTES.get()
 }

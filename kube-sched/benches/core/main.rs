@@ -1,6 +1,8 @@
-//! The scheduling core on the shapes of upstream's scheduler_perf: one line per figure, the median of some runs.
+//! Benchmarks the scheduling core on the workloads of upstream's `scheduler_perf`. Prints one line per
+//! metric, with the median of several runs.
 //!
-//! `cargo bench -p kube-sched` runs all, `cargo bench -p kube-sched -- affinity` those whose name contains the word.
+//! `cargo bench -p kube-sched` runs all benchmarks; `cargo bench -p kube-sched -- affinity` runs those whose
+//! name contains `affinity`.
 
 #![expect(clippy::print_stdout, reason = "a benchmark prints its figures")]
 #![expect(clippy::cast_precision_loss, reason = "figures need no more than 52 bits")]
@@ -18,61 +20,65 @@ use kube_sched::{Error, NodeInfo, PodInfo, Reuse, Snapshot};
 use serde_json::{from_value, json};
 use tokio::time::Instant;
 
-/// Runs of each shape; the first warms up and does not count.
+/// The number of runs per workload; the first is a warm-up and is discarded.
 const RUNS: usize = 4;
 
-/// What a run took.
-struct Figures {
+/// The measurements of one benchmark run.
+struct Measurements {
     seconds: f64,
     replayed: Replayed,
     allocations: u64,
 }
 
 fn main() -> Result<(), Error> {
-    let words: Vec<_> = std::env::args().skip(1).filter(|word| !word.starts_with('-')).collect();
-    let wanted = |name: &str| words.is_empty() || words.iter().any(|word| name.contains(word.as_str()));
-    for shape in SHAPES.iter().filter(|shape| wanted(shape.name)) {
+    let filters: Vec<_> = std::env::args().skip(1).filter(|arg| !arg.starts_with('-')).collect();
+    let is_selected =
+        |name: &str| filters.is_empty() || filters.iter().any(|arg| name.contains(arg.as_str()));
+    for shape in SHAPES.iter().filter(|shape| is_selected(shape.name)) {
         let replay = Replay::new(shape)?;
         let mut runs: Vec<_> = (0..RUNS).map(|_| run(&replay)).skip(1).collect();
         runs.sort_by(|a, b| a.seconds.total_cmp(&b.seconds));
         report(shape, &replay, &runs[runs.len() / 2]);
     }
-    if wanted("fork") {
-        fork()?;
+    if is_selected("fork") {
+        bench_fork()?;
     }
-    if wanted("memory") {
-        memory()?;
+    if is_selected("memory") {
+        bench_memory()?;
     }
-    if wanted("million") {
-        million()?;
+    if is_selected("million") {
+        bench_million_nodes()?;
     }
     Ok(())
 }
 
-fn report(shape: &Shape, replay: &Replay, figures: &Figures) {
+fn report(shape: &Shape, replay: &Replay, measurements: &Measurements) {
     let pods = replay.pods().len() as f64;
-    assert_eq!(figures.replayed.placed, replay.pods().len(), "{}: some pods found no place", shape.name);
-    println!("core/{} {:.0} pods/s", shape.name, pods / figures.seconds);
+    assert_eq!(measurements.replayed.placed, replay.pods().len(), "{}: some pods found no place", shape.name);
+    println!("core/{} {:.0} pods/s", shape.name, pods / measurements.seconds);
     if shape.name == "basic" {
-        println!("core/ns-per-pair {:.1} ns", figures.seconds * 1e9 / figures.replayed.pairs as f64);
-        println!("core/allocs-per-pod {:.1}", figures.allocations as f64 / pods);
+        println!(
+            "core/ns-per-pair {:.1} ns",
+            measurements.seconds * 1e9 / measurements.replayed.pairs as f64
+        );
+        println!("core/allocs-per-pod {:.1}", measurements.allocations as f64 / pods);
     }
 }
 
-fn run(replay: &Replay) -> Figures {
+fn run(replay: &Replay) -> Measurements {
     let profile = Profile::default();
     let (before, started) = (alloc::count(), Instant::now());
     let replayed = replay.run(&profile, 1);
-    Figures { seconds: started.elapsed().as_secs_f64(), replayed, allocations: alloc::count() - before }
+    Measurements { seconds: started.elapsed().as_secs_f64(), replayed, allocations: alloc::count() - before }
 }
 
-fn basic() -> Result<Replay, Error> {
+fn basic_replay() -> Result<Replay, Error> {
     Replay::new(&SHAPES[0])
 }
 
-fn fork() -> Result<(), Error> {
+fn bench_fork() -> Result<(), Error> {
     const FORKS: u32 = 10_000;
-    let replay = basic()?;
+    let replay = basic_replay()?;
     let (pod, node) = (&replay.pods()[0], "node-77".into());
     let started = Instant::now();
     for _ in 0..FORKS {
@@ -82,8 +88,9 @@ fn fork() -> Result<(), Error> {
     Ok(())
 }
 
-/// What a snapshot holds for each node and for each placed pod: of those that are alike, and of one that is like no other.
-fn memory() -> Result<(), Error> {
+/// Measures a snapshot's memory usage per node and per scheduled pod, both for identical pods and for pods
+/// with unique labels.
+fn bench_memory() -> Result<(), Error> {
     let shape = &SHAPES[0];
     let nodes = shape.nodes()?;
     let before = alloc::bytes();
@@ -95,25 +102,25 @@ fn memory() -> Result<(), Error> {
     for (number, pod) in pods.iter_mut().enumerate() {
         pod.spec.get_or_insert_default().node_name = Some(format!("node-{}", number % nodes.len()));
     }
-    let alike = for_each_pod(&pods, with_nodes - before, &nodes)?;
-    println!("core/bytes-per-pod {alike:.0}");
+    let per_identical_pod = bytes_per_pod(&pods, with_nodes - before, &nodes)?;
+    println!("core/bytes-per-pod {per_identical_pod:.0}");
     for (number, pod) in pods.iter_mut().enumerate() {
         pod.metadata.labels.get_or_insert_default().insert("number".to_owned(), number.to_string());
     }
-    println!("core/bytes-per-pod-alone {:.0}", for_each_pod(&pods, with_nodes - before, &nodes)?);
+    println!("core/bytes-per-pod-alone {:.0}", bytes_per_pod(&pods, with_nodes - before, &nodes)?);
     Ok(())
 }
 
-fn for_each_pod(pods: &[Pod], nodes_alone: usize, nodes: &[Node]) -> Result<f64, Error> {
+fn bytes_per_pod(pods: &[Pod], node_bytes: usize, nodes: &[Node]) -> Result<f64, Error> {
     let before = alloc::bytes();
     let snapshot = Snapshot::from_objects(nodes, pods)?;
-    let held = alloc::bytes() - before - nodes_alone;
+    let pod_bytes = alloc::bytes() - before - node_bytes;
     black_box(snapshot);
-    Ok(held as f64 / pods.len() as f64)
+    Ok(pod_bytes as f64 / pods.len() as f64)
 }
 
-/// A million nodes with a pod each: a thousand more are placed on a sample of 5 % of the nodes, as upstream has it.
-fn million() -> Result<(), Error> {
+/// Schedules 1,000 pods onto a million nodes that run one pod each, sampling 5% of the nodes as upstream does.
+fn bench_million_nodes() -> Result<(), Error> {
     const NODES: usize = 1_000_000;
     const PODS: usize = 1_000;
     let parse = |name: String| {

@@ -1,44 +1,44 @@
-//! A document with everything written out, as upstream shows it.
+//! Expands a scheduler configuration with all defaults, as upstream displays it.
 
 use serde_json::{Map, Value, json};
 
-use super::document::{API_VERSION, Document, PluginConfigSection, ProfileSection};
-use super::point::Point;
-use super::profile::everywhere;
+use super::document::{API_VERSION, KubeSchedulerConfiguration, PluginConfigSection, ProfileSection};
+use super::extension_point::ExtensionPoint;
+use super::profile::multi_point_plugins;
 use crate::plugins::{
     DefaultPreemption, DynamicResources, InterPodAffinity, NodeAffinity, NodeResourcesBalancedAllocation,
     NodeResourcesFit, PodTopologySpread, VolumeBinding,
 };
 
-/// Writes out the plugins of every profile and their arguments.
-pub(super) fn complete(document: &mut Document) {
+/// Fills in the default plugins and plugin arguments of every profile.
+pub(super) fn complete(document: &mut KubeSchedulerConfiguration) {
     for profile in &mut document.profiles {
-        profile.plugins.multi_point.enabled = everywhere(profile);
-        profile.plugin_config = arguments(profile);
+        profile.plugins.multi_point.enabled = multi_point_plugins(profile);
+        profile.plugin_config = plugin_configs(profile);
     }
 }
 
-/// The arguments of each plugin that takes part, by name.
-fn arguments(profile: &ProfileSection) -> Vec<PluginConfigSection> {
-    let sets = Point::ALL.iter().map(|point| point.set(&profile.plugins));
+/// Returns the defaulted arguments of each enabled plugin, sorted by plugin name.
+fn plugin_configs(profile: &ProfileSection) -> Vec<PluginConfigSection> {
+    let sets = ExtensionPoint::ALL.iter().map(|point| point.set(&profile.plugins));
     let sets = sets.chain([&profile.plugins.multi_point, &profile.plugins.pre_score]);
     let mut names: Vec<_> = sets.flat_map(|set| &set.enabled).map(|entry| entry.name.as_str()).collect();
     names.sort_unstable();
     names.dedup();
     let complete = |name: &str| {
-        let given = profile.plugin_config.iter().find(|config| config.name == name);
-        let given = given.and_then(|config| config.args.as_object());
-        let args = match (defaults(name), given) {
-            (Some(defaults), given) => overlay(name, defaults, given),
-            (None, given) => Value::Object(given?.clone()),
+        let configured = profile.plugin_config.iter().find(|config| config.name == name);
+        let configured = configured.and_then(|config| config.args.as_object());
+        let args = match (default_args(name), configured) {
+            (Some(defaults), configured) => merge_args(name, defaults, configured),
+            (None, configured) => Value::Object(configured?.clone()),
         };
         Some(PluginConfigSection { name: name.to_owned(), args })
     };
     names.into_iter().filter_map(complete).collect()
 }
 
-/// What the arguments of a plugin are when none are given; `None` for one that takes none.
-fn defaults(plugin: &str) -> Option<Value> {
+/// Returns a plugin's default arguments, or `None` if the plugin takes no arguments.
+fn default_args(plugin: &str) -> Option<Value> {
     let resources = json!([{"name": "cpu", "weight": 1}, {"name": "memory", "weight": 1}]);
     Some(match plugin {
         DefaultPreemption::NAME => {
@@ -59,12 +59,12 @@ fn defaults(plugin: &str) -> Option<Value> {
     })
 }
 
-fn overlay(plugin: &str, mut args: Value, given: Option<&Map<String, Value>>) -> Value {
+fn merge_args(plugin: &str, mut args: Value, configured: Option<&Map<String, Value>>) -> Value {
     if let Some(fields) = args.as_object_mut() {
-        for (name, value) in given.into_iter().flatten() {
+        for (name, value) in configured.into_iter().flatten() {
             let default = fields.insert(name.clone(), value.clone()).unwrap_or_default();
             if let Some(field) = fields.get_mut(name) {
-                weigh(field, &default);
+                set_resource_defaults(field, &default);
             }
         }
         fields.insert("apiVersion".to_owned(), API_VERSION.into());
@@ -73,12 +73,12 @@ fn overlay(plugin: &str, mut args: Value, given: Option<&Map<String, Value>>) ->
     args
 }
 
-/// Lists of resources that are empty are the default ones, and resources without a weight have one.
-fn weigh(field: &mut Value, default: &Value) {
+/// Replaces empty resource lists with the default list, and defaults missing or zero weights to 1.
+fn set_resource_defaults(field: &mut Value, default: &Value) {
     match field {
         Value::Array(items) => {
-            let light = |item: &&mut Value| item.get("name").is_some();
-            for item in items.iter_mut().filter(light) {
+            let is_resource = |item: &&mut Value| item.get("name").is_some();
+            for item in items.iter_mut().filter(is_resource) {
                 if item["weight"].as_i64().unwrap_or_default() == 0 {
                     item["weight"] = 1.into();
                 }
@@ -89,7 +89,7 @@ fn weigh(field: &mut Value, default: &Value) {
         }
         Value::Object(fields) if default.get("resources").is_some() => {
             let resources = fields.entry("resources").or_insert_with(|| json!([]));
-            weigh(resources, &default["resources"]);
+            set_resource_defaults(resources, &default["resources"]);
         }
         _ => {}
     }

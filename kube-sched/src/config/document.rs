@@ -1,27 +1,27 @@
-//! The shape of a `KubeSchedulerConfiguration`, as in `kubescheduler.config.k8s.io/v1`.
+//! The `KubeSchedulerConfiguration` types of `kubescheduler.config.k8s.io/v1`.
 
 use jiff::SignedDuration;
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::Value;
 
-use crate::complaint::go_duration;
+use crate::field_error::go_duration;
 
-/// The group that is read.
+/// The API group of the scheduler configuration.
 pub(super) const GROUP: &str = "kubescheduler.config.k8s.io";
-/// The version that is read.
+/// The only supported `apiVersion`.
 pub(super) const API_VERSION: &str = "kubescheduler.config.k8s.io/v1";
-/// The kind that is read.
+/// The only supported `kind`.
 pub(super) const KIND: &str = "KubeSchedulerConfiguration";
 
 #[derive(Debug, Clone, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
-pub(super) struct Document {
+pub(super) struct KubeSchedulerConfiguration {
     pub(super) api_version: String,
     pub(super) kind: String,
     pub(super) parallelism: i32,
     pub(super) leader_election: LeaderElectionSection,
     pub(super) client_connection: ClientConnectionSection,
-    // Accepted, though there is nothing to turn on or off.
+    // The profiling options are accepted but have no effect.
     enable_profiling: bool,
     enable_contention_profiling: Option<bool>,
     pub(super) percentage_of_nodes_to_score: Option<i32>,
@@ -30,12 +30,12 @@ pub(super) struct Document {
     pub(super) profiles: Vec<ProfileSection>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) extenders: Vec<ExtenderSection>,
-    // Watches begin with the leadership in any case.
+    // Has no effect: watches always start only after leadership is acquired.
     #[serde(skip_serializing_if = "is_default")]
     delay_cache_until_active: bool,
 }
 
-impl Default for Document {
+impl Default for KubeSchedulerConfiguration {
     fn default() -> Self {
         Self {
             api_version: API_VERSION.to_owned(),
@@ -55,14 +55,15 @@ impl Default for Document {
     }
 }
 
-impl Document {
-    /// Fills in what is absent, where being empty counts as that.
+impl KubeSchedulerConfiguration {
+    /// Sets defaults for fields that are missing or have a zero value.
     pub(super) fn set_defaults(&mut self) {
         self.leader_election.set_defaults();
         self.client_connection.set_defaults();
         self.enable_contention_profiling.get_or_insert(self.enable_profiling);
         self.percentage_of_nodes_to_score.get_or_insert(0);
-        // A document without profiles has one, and a single profile needs no name.
+        // A configuration without profiles gets a default profile, and a single profile defaults to the name
+        // `default-scheduler`.
         if self.profiles.is_empty() {
             self.profiles.push(ProfileSection::default());
         }
@@ -76,13 +77,13 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-fn replace_default<T: Default + PartialEq>(value: &mut T, default: T) {
+fn set_if_zero<T: Default + PartialEq>(value: &mut T, default: T) {
     if is_default(value) {
         *value = default;
     }
 }
 
-fn as_in_go<S: Serializer>(duration: &SignedDuration, serializer: S) -> Result<S::Ok, S::Error> {
+fn serialize_go_duration<S: Serializer>(duration: &SignedDuration, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.serialize_str(&go_duration(*duration))
 }
 
@@ -90,11 +91,11 @@ fn as_in_go<S: Serializer>(duration: &SignedDuration, serializer: S) -> Result<S
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub(super) struct LeaderElectionSection {
     pub(super) leader_elect: bool,
-    #[serde(serialize_with = "as_in_go")]
+    #[serde(serialize_with = "serialize_go_duration")]
     pub(super) lease_duration: SignedDuration,
-    #[serde(serialize_with = "as_in_go")]
+    #[serde(serialize_with = "serialize_go_duration")]
     pub(super) renew_deadline: SignedDuration,
-    #[serde(serialize_with = "as_in_go")]
+    #[serde(serialize_with = "serialize_go_duration")]
     pub(super) retry_period: SignedDuration,
     pub(super) resource_lock: String,
     pub(super) resource_name: String,
@@ -118,12 +119,12 @@ impl Default for LeaderElectionSection {
 impl LeaderElectionSection {
     fn set_defaults(&mut self) {
         let default = Self::default();
-        replace_default(&mut self.lease_duration, default.lease_duration);
-        replace_default(&mut self.renew_deadline, default.renew_deadline);
-        replace_default(&mut self.retry_period, default.retry_period);
-        replace_default(&mut self.resource_lock, default.resource_lock);
-        replace_default(&mut self.resource_name, default.resource_name);
-        replace_default(&mut self.resource_namespace, default.resource_namespace);
+        set_if_zero(&mut self.lease_duration, default.lease_duration);
+        set_if_zero(&mut self.renew_deadline, default.renew_deadline);
+        set_if_zero(&mut self.retry_period, default.retry_period);
+        set_if_zero(&mut self.resource_lock, default.resource_lock);
+        set_if_zero(&mut self.resource_name, default.resource_name);
+        set_if_zero(&mut self.resource_namespace, default.resource_namespace);
     }
 }
 
@@ -131,7 +132,7 @@ impl LeaderElectionSection {
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub(super) struct ClientConnectionSection {
     pub(super) kubeconfig: String,
-    // The client speaks JSON, as every server does.
+    // The content types have no effect: the client always uses JSON, which every API server supports.
     accept_content_types: String,
     content_type: String,
     pub(super) qps: f32,
@@ -153,9 +154,9 @@ impl Default for ClientConnectionSection {
 impl ClientConnectionSection {
     fn set_defaults(&mut self) {
         let default = Self::default();
-        replace_default(&mut self.content_type, default.content_type);
-        replace_default(&mut self.qps, default.qps);
-        replace_default(&mut self.burst, default.burst);
+        set_if_zero(&mut self.content_type, default.content_type);
+        set_if_zero(&mut self.qps, default.qps);
+        set_if_zero(&mut self.burst, default.burst);
     }
 }
 
@@ -169,7 +170,7 @@ pub(super) struct ProfileSection {
     pub(super) plugin_config: Vec<PluginConfigSection>,
 }
 
-/// What is enabled and disabled at each extension point.
+/// The plugins enabled and disabled at each extension point.
 #[derive(Debug, Clone, Deserialize, Serialize, Default)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub(super) struct PluginSets {
@@ -198,7 +199,7 @@ pub(super) struct PluginSet {
 }
 
 impl PluginSet {
-    /// Whether the plugin is disabled by name or together with all others.
+    /// Returns whether the plugin is disabled by name or by the wildcard `*`.
     pub(super) fn disables(&self, name: &str) -> bool {
         self.disabled.iter().any(|entry| entry.name == name || entry.name == "*")
     }
@@ -238,7 +239,7 @@ pub(super) struct ExtenderSection {
     pub(super) enable_https: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) tls_config: Option<TlsSection>,
-    #[serde(rename = "httpTimeout", serialize_with = "as_in_go")]
+    #[serde(rename = "httpTimeout", serialize_with = "serialize_go_duration")]
     pub(super) http_timeout: SignedDuration,
     #[serde(skip_serializing_if = "is_default")]
     pub(super) node_cache_capable: bool,
@@ -248,7 +249,7 @@ pub(super) struct ExtenderSection {
     pub(super) ignorable: bool,
 }
 
-/// Fields that are empty count as absent.
+/// An extender's TLS configuration. Empty fields count as unset.
 #[derive(Debug, Clone, Deserialize, Serialize, Default)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub(super) struct TlsSection {

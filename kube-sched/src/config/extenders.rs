@@ -1,4 +1,4 @@
-//! From the extenders of a document to the driver's.
+//! Converts the `extenders` of a `KubeSchedulerConfiguration` to the scheduler's extender configuration.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use crate::plugins::NodeResourcesFit;
 use crate::{ExtenderConfig, ExtenderTls};
 
 impl ExtenderSection {
-    /// The resources that only the extender looks after.
+    /// Returns the extender's managed resources that have `ignoredByScheduler` set.
     pub(super) fn ignored_resources(&self) -> impl Iterator<Item = String> {
         let ignored = self.managed_resources.iter().filter(|resource| resource.ignored_by_scheduler);
         ignored.map(|resource| resource.name.clone())
@@ -18,8 +18,8 @@ impl ExtenderSection {
 }
 
 impl ProfileSection {
-    /// Adds resources to those that `NodeResourcesFit` ignores.
-    pub(super) fn ignore(&mut self, resources: &[String]) {
+    /// Adds `resources` to the `ignoredResources` of `NodeResourcesFit`.
+    pub(super) fn add_ignored_resources(&mut self, resources: &[String]) {
         if resources.is_empty() {
             return;
         }

@@ -1,14 +1,15 @@
-//! Configuration: of the driver as a struct, and of a whole process as a `KubeSchedulerConfiguration`.
+//! Scheduler configuration: a struct for the scheduling loop, and `KubeSchedulerConfiguration` for the whole
+//! process.
 
-mod check;
 mod complete;
 mod configz;
 mod document;
 mod extenders;
-mod point;
+mod extension_point;
 mod profile;
+mod schema;
 mod settings;
-mod shape;
+mod validation;
 
 #[cfg(test)]
 mod tests;
@@ -35,9 +36,9 @@ pub struct Config {
     pub max_reports: usize,
     /// Seeds the tie-break between nodes with equal scores. Default 0.
     pub seed: u64,
-    /// Name of this process in the events it records. Default `kube-sched`.
+    /// The `reportingInstance` of the Events that this process records. Default `kube-sched`.
     pub reporting_instance: String,
-    /// The wall clock for conditions and events. Default: the machine's time.
+    /// The wall clock for conditions and Events. Default: the system clock.
     pub clock: Clock,
     /// The scheduler's metrics; register them to expose them. Default: a new set.
     pub metrics: Metrics,
@@ -68,11 +69,13 @@ impl Config {
     /// Validates the configuration.
     ///
     /// # Errors
-    /// [`Error::Config`] when there is no profile, two have the same name, one is incomplete or a bound is zero.
+    /// Returns [`Error::Config`] if there is no profile, two profiles have the same name, a profile is
+    /// incomplete, or a limit is zero.
     pub fn validate(&self) -> Result<(), Error> {
         let names: Vec<_> = self.profiles.iter().map(|profile| profile.scheduler_name.as_str()).collect();
-        let twice = |(place, name): (usize, &&str)| names.iter().take(place).any(|other| other == name);
-        if names.is_empty() || names.iter().enumerate().any(twice) {
+        let is_duplicate =
+            |(index, name): (usize, &&str)| names.iter().take(index).any(|other| other == name);
+        if names.is_empty() || names.iter().enumerate().any(is_duplicate) {
             return Err(Error::Config(
                 "there must be at least one profile, each with its own scheduler name".to_owned(),
             ));

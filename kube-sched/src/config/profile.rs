@@ -1,43 +1,45 @@
-//! From the plugin sets of a document to a profile.
+//! Builds a scheduling profile from the plugin sets of a `KubeSchedulerConfiguration`.
 
 use std::sync::Arc;
 
 use super::document::{PluginEntry, PluginSet, ProfileSection};
-use super::point::{Point, Points, Selected};
+use super::extension_point::{ExtensionPoint, ExtensionPointSet, PartiallyEnabledPlugin};
 use crate::framework::{EnabledPlugin, MAX_NODE_SCORE, Plugin, Profile, Registry};
 use crate::{Error, plugins};
 
-/// Plugins that were made, with the names that they go by in the document.
-type Built = Vec<(String, Arc<dyn Plugin>)>;
+/// Plugin instances, paired with their names in the configuration.
+type PluginInstances = Vec<(String, Arc<dyn Plugin>)>;
 
-/// Puts a profile together: the built-in plugins at all their extension points, changed as the section says.
-pub(super) fn assemble(section: &ProfileSection, registry: &Registry) -> Result<Profile, Error> {
-    let everywhere = everywhere(section);
-    let built = build(section, &everywhere, registry)?;
-    let lists: Vec<_> = Point::ALL
+/// Builds a profile from the default plugins and the overrides in `section`.
+pub(super) fn build_profile(section: &ProfileSection, registry: &Registry) -> Result<Profile, Error> {
+    let multi_point = multi_point_plugins(section);
+    let instances = instantiate_plugins(section, &multi_point, registry)?;
+    let lists: Vec<_> = ExtensionPoint::ALL
         .iter()
-        .map(|point| Ok((*point, expand(*point, point.set(&section.plugins), &everywhere, &built)?)))
+        .map(|point| {
+            Ok((*point, expand_multi_point(*point, point.set(&section.plugins), &multi_point, &instances)?))
+        })
         .collect::<Result<_, Error>>()?;
     let name = section.scheduler_name.as_deref().unwrap_or_default();
-    weigh(section, &everywhere, &built)?;
-    complete(name, &lists)?;
+    validate_weights(section, &multi_point, &instances)?;
+    validate_required_plugins(name, &lists)?;
     let mut profile = Profile::new(name, registry, &[])?;
-    for (plugin, points) in interleave(&lists) {
-        let scores = points.contains(Point::Score);
-        let weight = if scores { weight(&plugin, section, &everywhere) } else { 0 };
-        if let Some(plugin) = named(&built, &plugin) {
-            profile.plugins.push(EnabledPlugin { plugin: select(plugin, points), weight });
+    for (plugin, points) in merge_orders(&lists) {
+        let scores = points.contains(ExtensionPoint::Score);
+        let weight = if scores { score_weight(&plugin, section, &multi_point) } else { 0 };
+        if let Some(plugin) = find_instance(&instances, &plugin) {
+            profile.plugins.push(EnabledPlugin { plugin: restrict_to_points(plugin, points), weight });
         }
     }
     Ok(profile)
 }
 
-/// The plugins of a profile at all their extension points.
-pub(super) fn everywhere(section: &ProfileSection) -> Vec<PluginEntry> {
-    merged(defaults(), &section.plugins.multi_point)
+/// Returns the profile's `multiPoint` plugins, merged with the defaults.
+pub(super) fn multi_point_plugins(section: &ProfileSection) -> Vec<PluginEntry> {
+    merge_plugin_set(default_entries(), &section.plugins.multi_point)
 }
 
-fn defaults() -> Vec<PluginEntry> {
+fn default_entries() -> Vec<PluginEntry> {
     let entry = |enabled: EnabledPlugin| PluginEntry {
         name: enabled.plugin.name().to_owned(),
         weight: i32::try_from(enabled.weight).unwrap_or(i32::MAX),
@@ -45,8 +47,8 @@ fn defaults() -> Vec<PluginEntry> {
     plugins::defaults().into_iter().map(entry).collect()
 }
 
-/// The defaults without the disabled ones; what is enabled replaces the default of its name or goes last.
-fn merged(defaults: Vec<PluginEntry>, custom: &PluginSet) -> Vec<PluginEntry> {
+/// Removes the disabled defaults. An enabled plugin replaces the default of the same name, or else is appended.
+fn merge_plugin_set(defaults: Vec<PluginEntry>, custom: &PluginSet) -> Vec<PluginEntry> {
     let mut replaced = Vec::new();
     let kept = defaults.into_iter().filter(|entry| !custom.disables(&entry.name)).map(|entry| {
         let position = custom.enabled.iter().rposition(|other| other.name == entry.name);
@@ -59,60 +61,64 @@ fn merged(defaults: Vec<PluginEntry>, custom: &PluginSet) -> Vec<PluginEntry> {
     merged
 }
 
-/// Makes every plugin that is enabled somewhere, and tries the arguments of those that are not, so that a mistake in them
-/// is found before they are enabled.
-fn build(section: &ProfileSection, everywhere: &[PluginEntry], registry: &Registry) -> Result<Built, Error> {
+/// Instantiates every enabled plugin. Plugins that only have a `pluginConfig` entry are instantiated too, so
+/// that invalid arguments are reported before they are enabled.
+fn instantiate_plugins(
+    section: &ProfileSection,
+    multi_point: &[PluginEntry],
+    registry: &Registry,
+) -> Result<PluginInstances, Error> {
     let args = |name: &str| {
         let config = section.plugin_config.iter().find(|config| config.name == name);
         config.map(|config| config.args.clone()).unwrap_or_default()
     };
-    let somewhere = Point::ALL.iter().flat_map(|point| &point.set(&section.plugins).enabled);
-    let enabled = everywhere.iter().chain(somewhere).map(|entry| &entry.name);
+    let per_point = ExtensionPoint::ALL.iter().flat_map(|point| &point.set(&section.plugins).enabled);
+    let enabled = multi_point.iter().chain(per_point).map(|entry| &entry.name);
     let configured = section.plugin_config.iter().map(|config| &config.name);
-    let known = enabled.chain(configured).filter(|name| registry.knows(name));
-    known.map(|name| Ok((name.clone(), registry.build(name, &args(name))?))).collect()
+    let registered = enabled.chain(configured).filter(|name| registry.knows(name));
+    registered.map(|name| Ok((name.clone(), registry.build(name, &args(name))?))).collect()
 }
 
-/// The plugins of one extension point: first those set up there to override the general list, then that list, then
-/// those named only there.
-fn expand(
-    point: Point,
+/// Returns the plugins of one extension point: first its overrides of `multiPoint` entries, then the other
+/// `multiPoint` plugins, then the plugins enabled only at this point.
+fn expand_multi_point(
+    point: ExtensionPoint,
     set: &PluginSet,
-    everywhere: &[PluginEntry],
-    built: &[(String, Arc<dyn Plugin>)],
+    multi_point: &[PluginEntry],
+    instances: &[(String, Arc<dyn Plugin>)],
 ) -> Result<Vec<String>, Error> {
     let kind = point.kind();
     let missing = |name: &str| Error::Config(format!("{kind} {name:?} does not exist"));
-    let mut own = Vec::new();
+    let mut explicit = Vec::new();
     for PluginEntry { name, .. } in &set.enabled {
-        let plugin = named(built, name).ok_or_else(|| missing(name))?;
+        let plugin = find_instance(instances, name).ok_or_else(|| missing(name))?;
         if !point.implemented_by(&**plugin) {
             return Err(Error::Config(format!("plugin {name:?} does not extend {kind} plugin")));
         }
-        push_once(&mut own, name, kind)?;
+        push_once(&mut explicit, name, kind)?;
     }
     if set.disabled.iter().any(|entry| entry.name == "*") {
-        return Ok(own);
+        return Ok(explicit);
     }
-    let (mut general, mut overridden) = (Vec::new(), Vec::new());
-    for PluginEntry { name, .. } in everywhere {
-        let plugin = named(built, name).ok_or_else(|| missing(name))?;
+    let (mut inherited, mut overridden) = (Vec::new(), Vec::new());
+    for PluginEntry { name, .. } in multi_point {
+        let plugin = find_instance(instances, name).ok_or_else(|| missing(name))?;
         if !point.implemented_by(&**plugin) || set.disables(name) {
             continue;
         }
-        if own.contains(name) {
+        if explicit.contains(name) {
             overridden.push(name);
         } else {
-            push_once(&mut general, name, kind)?;
+            push_once(&mut inherited, name, kind)?;
         }
     }
-    let (first, last): (Vec<_>, Vec<_>) = own.into_iter().partition(|name| overridden.contains(&name));
-    Ok([first, general, last].concat())
+    let (first, last): (Vec<_>, Vec<_>) = explicit.into_iter().partition(|name| overridden.contains(&name));
+    Ok([first, inherited, last].concat())
 }
 
-/// The last plugin made under a name: one that is enabled twice is made twice.
-fn named<'a>(built: &'a [(String, Arc<dyn Plugin>)], name: &str) -> Option<&'a Arc<dyn Plugin>> {
-    built.iter().rfind(|(other, _)| other == name).map(|(_, plugin)| plugin)
+/// Returns the last instance with this name: a plugin that is enabled twice is instantiated twice.
+fn find_instance<'a>(instances: &'a [(String, Arc<dyn Plugin>)], name: &str) -> Option<&'a Arc<dyn Plugin>> {
+    instances.iter().rfind(|(other, _)| other == name).map(|(_, plugin)| plugin)
 }
 
 fn push_once(list: &mut Vec<String>, name: &str, kind: &str) -> Result<(), Error> {
@@ -123,16 +129,16 @@ fn push_once(list: &mut Vec<String>, name: &str, kind: &str) -> Result<(), Error
     Ok(())
 }
 
-/// A scheduler has one order of its queue and a way to bind.
-fn complete(profile: &str, lists: &[(Point, Vec<String>)]) -> Result<(), Error> {
+/// Checks that the profile has exactly one QueueSort plugin and at least one Bind plugin.
+fn validate_required_plugins(profile: &str, lists: &[(ExtensionPoint, Vec<String>)]) -> Result<(), Error> {
     let count = |wanted| lists.iter().find(|(point, _)| *point == wanted).map_or(0, |(_, list)| list.len());
-    let sorts = count(Point::QueueSort);
+    let sorts = count(ExtensionPoint::QueueSort);
     if sorts != 1 {
         return Err(Error::Config(format!(
             "only one queue sort plugin required for profile with scheduler name {profile:?}, but got {sorts}"
         )));
     }
-    if count(Point::Bind) == 0 {
+    if count(ExtensionPoint::Bind) == 0 {
         return Err(Error::Config(format!(
             "at least one bind plugin is needed for profile with scheduler name {profile:?}"
         )));
@@ -140,44 +146,49 @@ fn complete(profile: &str, lists: &[(Point, Vec<String>)]) -> Result<(), Error> 
     Ok(())
 }
 
-/// The weight at the extension point counts before the general one; none at all is one.
-fn weight(name: &str, section: &ProfileSection, everywhere: &[PluginEntry]) -> i64 {
-    let entries = section.plugins.score.enabled.iter().chain(everywhere);
+/// Returns a plugin's score weight. The `score` entry takes precedence over the `multiPoint` entry; zero or
+/// unset means 1.
+fn score_weight(name: &str, section: &ProfileSection, multi_point: &[PluginEntry]) -> i64 {
+    let entries = section.plugins.score.enabled.iter().chain(multi_point);
     let weight = entries.into_iter().find(|entry| entry.name == name).map(|entry| i64::from(entry.weight));
     weight.filter(|weight| *weight != 0).unwrap_or(1)
 }
 
-/// Whether totals of scores stay within their range. Upstream's own check wraps round when a weight is negative, and so refuses every
-/// plugin after that one; what it accepts and refuses is the same here.
-fn weigh(section: &ProfileSection, everywhere: &[PluginEntry], built: &Built) -> Result<(), Error> {
-    let (mut total, mut weighed) = (0_i64, Vec::new());
-    for PluginEntry { name, weight } in section.plugins.score.enabled.iter().chain(everywhere) {
-        let scores = named(built, name).is_some_and(|plugin| plugin.as_score().is_some());
-        if !scores || weighed.contains(&name) {
+/// Checks that the total score cannot overflow. Upstream's check wraps on a negative weight and then rejects
+/// every later plugin; this accepts and rejects the same inputs.
+fn validate_weights(
+    section: &ProfileSection,
+    multi_point: &[PluginEntry],
+    instances: &PluginInstances,
+) -> Result<(), Error> {
+    let (mut total, mut seen) = (0_i64, Vec::new());
+    for PluginEntry { name, weight } in section.plugins.score.enabled.iter().chain(multi_point) {
+        let scores = find_instance(instances, name).is_some_and(|plugin| plugin.as_score().is_some());
+        if !scores || seen.contains(&name) {
             continue;
         }
-        weighed.push(name);
-        let most = MAX_NODE_SCORE * if *weight == 0 { 1 } else { i64::from(*weight) };
-        if most > i64::MAX.wrapping_sub(total) {
+        seen.push(name);
+        let max_score = MAX_NODE_SCORE * if *weight == 0 { 1 } else { i64::from(*weight) };
+        if max_score > i64::MAX.wrapping_sub(total) {
             return Err(Error::Config("total score of Score plugins could overflow".to_owned()));
         }
-        total = total.wrapping_add(most);
+        total = total.wrapping_add(max_score);
     }
     Ok(())
 }
 
-/// One list in which every extension point finds its plugins in its own order. A plugin is in it more than once only where
-/// the orders contradict each other.
-fn interleave(lists: &[(Point, Vec<String>)]) -> Vec<(String, Points)> {
+/// Merges the per-extension-point lists into one list that preserves each point's order. A plugin appears
+/// more than once only if the orders conflict.
+fn merge_orders(lists: &[(ExtensionPoint, Vec<String>)]) -> Vec<(String, ExtensionPointSet)> {
     let mut rest: Vec<_> = lists.iter().map(|(point, list)| (*point, list.as_slice())).collect();
     let mut merged = Vec::new();
     loop {
         let mut heads = rest.iter().filter_map(|(_, list)| list.first());
         let Some(any) = heads.clone().next() else { return merged };
-        let waits =
+        let is_blocked =
             |name: &String| rest.iter().any(|(_, list)| list.iter().skip(1).any(|other| other == name));
-        let next = heads.find(|name| !waits(name)).unwrap_or(any);
-        let mut points = Points::default();
+        let next = heads.find(|name| !is_blocked(name)).unwrap_or(any);
+        let mut points = ExtensionPointSet::default();
         for (point, list) in &mut rest {
             if let Some((first, others)) = list.split_first()
                 && first == next
@@ -190,8 +201,14 @@ fn interleave(lists: &[(Point, Vec<String>)]) -> Vec<(String, Points)> {
     }
 }
 
-/// The plugin itself if it takes part in all that it can.
-fn select(plugin: &Arc<dyn Plugin>, points: Points) -> Arc<dyn Plugin> {
-    let whole = Point::ALL.iter().all(|point| points.contains(*point) == point.implemented_by(&**plugin));
-    if whole { Arc::clone(plugin) } else { Arc::new(Selected { plugin: Arc::clone(plugin), points }) }
+/// Restricts a plugin to `points`. Returns it unwrapped if it is enabled at every extension point that it
+/// implements.
+fn restrict_to_points(plugin: &Arc<dyn Plugin>, points: ExtensionPointSet) -> Arc<dyn Plugin> {
+    let is_unrestricted =
+        ExtensionPoint::ALL.iter().all(|point| points.contains(*point) == point.implemented_by(&**plugin));
+    if is_unrestricted {
+        Arc::clone(plugin)
+    } else {
+        Arc::new(PartiallyEnabledPlugin { plugin: Arc::clone(plugin), points })
+    }
 }

@@ -1,4 +1,4 @@
-//! A process's settings, read from a `KubeSchedulerConfiguration`.
+//! Scheduler process settings, loaded from a `KubeSchedulerConfiguration`.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -8,10 +8,11 @@ use kube_api_compat::yaml;
 use serde_json::Value;
 
 use super::document::{
-    API_VERSION, ClientConnectionSection, Document, ExtenderSection, KIND, LeaderElectionSection,
+    API_VERSION, ClientConnectionSection, ExtenderSection, KIND, KubeSchedulerConfiguration,
+    LeaderElectionSection,
 };
-use super::{check, complete, configz, profile, shape};
-use crate::complaint::{Complaints, join};
+use super::{complete, configz, profile, schema, validation};
+use crate::field_error::{FieldErrors, format_errors};
 use crate::framework::{Profile, Registry};
 use crate::queue::QueueConfig;
 use crate::{Config, Error, ExtenderConfig};
@@ -21,19 +22,19 @@ use crate::{Config, Error, ExtenderConfig};
 #[doc(alias = "KubeSchedulerConfiguration")]
 #[derive(Debug, Clone, Default)]
 pub struct Settings {
-    /// For [`Scheduler::new`](crate::Scheduler::new).
+    /// The configuration to pass to [`Scheduler::new`](crate::Scheduler::new).
     pub scheduler: Config,
-    /// The extenders, to be [connected](crate::Extender::connect) and added to the scheduler's.
+    /// The extenders, to be [connected](crate::Extender::connect) and added to the scheduler's configuration.
     pub extenders: Vec<ExtenderConfig>,
     /// Leader election settings.
     pub leader_election: LeaderElection,
     /// API server connection settings.
     pub client_connection: ClientConnection,
-    /// What all this was read from.
-    document: Document,
+    /// The parsed configuration file that these settings came from.
+    document: KubeSchedulerConfiguration,
 }
 
-/// Leader election by Lease.
+/// Settings for Lease-based leader election.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LeaderElection {
     /// Whether to schedule only while holding the Lease. Default true.
@@ -42,7 +43,7 @@ pub struct LeaderElection {
     pub lease_duration: Duration,
     /// How long the leader tries to renew before it gives up. Default 10 s.
     pub renew_deadline: Duration,
-    /// The interval between attempts. Default 2 s.
+    /// The interval between attempts to acquire or renew the Lease. Default 2 s.
     pub retry_period: Duration,
     /// The lease's namespace. Default `kube-system`.
     pub resource_namespace: String,
@@ -71,7 +72,7 @@ pub struct ClientConnection {
     /// Upstream's client-side rate limit, in requests per second. Default 50. This client has no such limit: the
     /// server's API Priority and Fairness serves the purpose better.
     pub qps: f32,
-    /// Requests that upstream's client may send at once above that rate. Default 100.
+    /// The burst size of upstream's client-side rate limiter. Default 100.
     pub burst: i32,
 }
 
@@ -82,7 +83,7 @@ impl Default for ClientConnection {
 }
 
 impl Settings {
-    /// Reads a document in YAML or JSON. Plugins are looked up in `registry`.
+    /// Parses a `KubeSchedulerConfiguration` from YAML or JSON. Plugins are looked up in `registry`.
     ///
     /// The whole document is validated, including fields that have no effect here: `parallelism` (a scheduling cycle
     /// runs on one thread), rate limits, content types and profiling. `preScore` lists are parsed and ignored: Score
@@ -90,8 +91,8 @@ impl Settings {
     /// every profile.
     ///
     /// # Errors
-    /// [`Error::Decode`] when the text is not such a document, [`Error::Config`] with all validation errors in
-    /// upstream's wording, [`Error::PluginArgs`] when a plugin rejects its arguments.
+    /// [`Error::Decode`] when the text is not a `KubeSchedulerConfiguration`, [`Error::Config`] with all
+    /// validation errors in upstream's wording, [`Error::PluginArgs`] when a plugin rejects its arguments.
     ///
     /// ```
     /// use kube_sched::{Settings, framework::Registry};
@@ -111,12 +112,12 @@ impl Settings {
     pub fn from_yaml(text: &str, registry: &Registry) -> Result<Self, Error> {
         let mut document = decode(text)?;
         document.set_defaults();
-        accept(check::check(&document, registry))?;
+        errors_to_result(validation::validate_document(&document, registry))?;
         let ignored: Vec<_> =
             document.extenders.iter().flat_map(ExtenderSection::ignored_resources).collect();
-        document.profiles.iter_mut().for_each(|profile| profile.ignore(&ignored));
+        document.profiles.iter_mut().for_each(|profile| profile.add_ignored_resources(&ignored));
         Ok(Self {
-            scheduler: scheduler(&document, registry)?,
+            scheduler: scheduler_config(&document, registry)?,
             extenders: document.extenders.iter().cloned().map(Into::into).collect(),
             leader_election: document.leader_election.clone().into(),
             client_connection: document.client_connection.clone().into(),
@@ -136,8 +137,9 @@ impl Settings {
     /// # Ok::<(), kube_sched::Error>(())
     /// ```
     pub fn to_yaml(&self) -> Result<String, Error> {
-        // By way of a value, whose fields are sorted as upstream's are.
-        let value = serde_json::to_value(self.completed()).map_err(|error| Error::Decode(Box::new(error)))?;
+        // Serializing through a `Value` sorts the keys, as in upstream's output.
+        let value = serde_json::to_value(self.effective_document())
+            .map_err(|error| Error::Decode(Box::new(error)))?;
         serde_saphyr::to_string(&value).map_err(|error| Error::Decode(Box::new(error)))
     }
 
@@ -152,11 +154,12 @@ impl Settings {
     /// # Ok::<(), kube_sched::Error>(())
     /// ```
     pub fn to_configz(&self) -> Result<String, Error> {
-        let shown = configz::internal(&self.completed()).map_err(|error| Error::Decode(Box::new(error)))?;
-        Ok(serde_json::json!({"componentconfig": shown}).to_string())
+        let internal = configz::to_internal_json(&self.effective_document())
+            .map_err(|error| Error::Decode(Box::new(error)))?;
+        Ok(serde_json::json!({"componentconfig": internal}).to_string())
     }
 
-    fn completed(&self) -> Document {
+    fn effective_document(&self) -> KubeSchedulerConfiguration {
         let mut document = self.document.clone();
         document.set_defaults();
         document.leader_election = (&self.leader_election).into();
@@ -169,8 +172,8 @@ impl Settings {
     }
 }
 
-fn accept(complaints: Complaints) -> Result<(), Error> {
-    complaints.into_result().map_err(|complaints| Error::Config(join(&complaints)))
+fn errors_to_result(errors: FieldErrors) -> Result<(), Error> {
+    errors.into_result().map_err(|errors| Error::Config(format_errors(&errors)))
 }
 
 impl LeaderElection {
@@ -179,9 +182,9 @@ impl LeaderElection {
     /// # Errors
     /// [`Error::Config`] with all validation errors.
     pub fn validate(&self) -> Result<(), Error> {
-        let mut complaints = Complaints::default();
-        check::leader_election(&self.into(), &mut complaints);
-        accept(complaints)
+        let mut errors = FieldErrors::default();
+        validation::validate_leader_election(&self.into(), &mut errors);
+        errors_to_result(errors)
     }
 }
 
@@ -200,11 +203,11 @@ impl From<&LeaderElection> for LeaderElectionSection {
     }
 }
 
-fn scheduler(document: &Document, registry: &Registry) -> Result<Config, Error> {
+fn scheduler_config(document: &KubeSchedulerConfiguration, registry: &Registry) -> Result<Config, Error> {
     let profiles = document.profiles.iter().map(|section| {
         let percentage = section.percentage_of_nodes_to_score.or(document.percentage_of_nodes_to_score);
         let percentage = percentage.and_then(|percentage| u8::try_from(percentage).ok());
-        Ok(Profile { percentage_of_nodes_to_score: percentage, ..profile::assemble(section, registry)? })
+        Ok(Profile { percentage_of_nodes_to_score: percentage, ..profile::build_profile(section, registry)? })
     });
     let config = Config {
         profiles: profiles.collect::<Result<_, Error>>()?,
@@ -243,7 +246,7 @@ fn seconds(number: i64) -> Duration {
     Duration::from_secs(number.unsigned_abs())
 }
 
-fn decode(text: &str) -> Result<Document, Error> {
+fn decode(text: &str) -> Result<KubeSchedulerConfiguration, Error> {
     let malformed = |error| Error::Decode(Box::new(error));
     let file = yaml::Document::parse(text).and_then(yaml::Document::strict).map_err(malformed)?.without(&[]);
     let value: Value = file.decode().map_err(malformed)?;
@@ -257,6 +260,6 @@ fn decode(text: &str) -> Result<Document, Error> {
         };
         return Err(Error::Decode(text.into()));
     }
-    shape::check(&value).map_err(|reason| Error::Decode(reason.into()))?;
+    schema::check(&value).map_err(|reason| Error::Decode(reason.into()))?;
     file.decode().map_err(malformed)
 }

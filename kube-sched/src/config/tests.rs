@@ -7,19 +7,19 @@ use super::*;
 use crate::framework::{Binding, EnabledPlugin, Plugin, PostBind, QueueSort, Registry};
 use crate::queue::QueuedPod;
 
-const HEAD: &str = "apiVersion: kubescheduler.config.k8s.io/v1\nkind: KubeSchedulerConfiguration\n";
+const HEADER: &str = "apiVersion: kubescheduler.config.k8s.io/v1\nkind: KubeSchedulerConfiguration\n";
 
-fn read(body: &str) -> Result<Settings, Error> {
-    Settings::from_yaml(&format!("{HEAD}{body}"), &registry())
+fn parse_config(body: &str) -> Result<Settings, Error> {
+    Settings::from_yaml(&format!("{HEADER}{body}"), &registry())
 }
 
-fn complaint(body: &str) -> String {
-    let error = read(body).expect_err("it is wrong");
+fn error_message(body: &str) -> String {
+    let error = parse_config(body).expect_err("it is wrong");
     let source = std::error::Error::source(&error).map(ToString::to_string);
     source.unwrap_or_else(|| error.to_string())
 }
 
-/// A plugin outside the tree that takes part in two extension points.
+/// An out-of-tree plugin that implements QueueSort and PostBind.
 #[derive(Debug)]
 struct Custom;
 
@@ -53,7 +53,7 @@ fn registry() -> Registry {
     registry
 }
 
-/// The plugins of a profile that implement something.
+/// Returns the names of the profile's plugins that satisfy `has`.
 fn names(profile: &Profile, has: fn(&dyn Plugin) -> bool) -> Vec<&'static str> {
     let plugins = profile.plugins.iter().map(|enabled| &enabled.plugin);
     plugins.filter(|plugin| has(&***plugin)).map(|plugin| plugin.name()).collect()
@@ -76,8 +76,8 @@ fn scores(profile: &Profile) -> Vec<(&'static str, i64)> {
 }
 
 #[test]
-fn an_empty_document_means_the_defaults() {
-    let settings = read("").unwrap();
+fn empty_config_yields_defaults() {
+    let settings = parse_config("").unwrap();
     assert_eq!(settings.leader_election, LeaderElection::default());
     assert_eq!(settings.client_connection, ClientConnection::default());
     assert_eq!(settings.scheduler.queue, QueueConfig::default());
@@ -90,8 +90,8 @@ fn an_empty_document_means_the_defaults() {
 }
 
 #[test]
-fn everything_about_the_process_is_read() {
-    let settings = read(
+fn config_parses_process_settings() {
+    let settings = parse_config(
         "
 parallelism: 4
 percentageOfNodesToScore: 30
@@ -121,15 +121,15 @@ leaderElection: {leaderElect: false, leaseDuration: 1m30s, renewDeadline: 500ms,
 }
 
 #[test]
-fn json_is_read_too() {
+fn config_parses_json() {
     let text = r#"{"apiVersion": "kubescheduler.config.k8s.io/v1", "kind": "KubeSchedulerConfiguration", "podMaxBackoffSeconds": 9}"#;
     let settings = Settings::from_yaml(text, &registry()).unwrap();
     assert_eq!(settings.scheduler.queue.max_backoff, Duration::from_secs(9));
 }
 
 #[test]
-fn profiles_enable_disable_and_weigh_plugins() {
-    let settings = read(
+fn profiles_enable_disable_and_weight_plugins() {
+    let settings = parse_config(
         "
 percentageOfNodesToScore: 30
 profiles:
@@ -167,8 +167,8 @@ profiles:
 }
 
 #[test]
-fn extension_points_keep_their_own_orders() {
-    let settings = read(
+fn extension_points_keep_separate_plugin_order() {
+    let settings = parse_config(
         "
 profiles:
 - plugins:
@@ -192,8 +192,8 @@ profiles:
     assert!(profile.plugin("NodeResourcesFit").unwrap().as_queueing_hints().is_some());
 }
 
-/// Documents and what is wrong with them.
-const MISTAKES: &[(&str, &str)] = &[
+/// Invalid configurations and their expected error messages.
+const INVALID_CONFIGS: &[(&str, &str)] = &[
     ("parallelism: 0", "parallelism: Invalid value: 0: should be an integer value greater than zero"),
     (
         "percentageOfNodesToScore: 101",
@@ -300,15 +300,15 @@ const MISTAKES: &[(&str, &str)] = &[
 ];
 
 #[test]
-fn mistakes_are_named_in_upstreams_words() {
-    for (body, expected) in MISTAKES {
-        let found = complaint(body);
+fn config_validation_errors_match_upstream() {
+    for (body, expected) in INVALID_CONFIGS {
+        let found = error_message(body);
         assert_eq!(found.strip_prefix("invalid configuration: ").unwrap_or(&found), *expected, "{body}");
     }
 }
 
 #[test]
-fn what_is_no_such_document_is_refused() {
+fn config_decoding_rejects_unknown_fields_and_wrong_types() {
     for (body, expected) in [
         ("podMaxBackofSeconds: 3", "strict decoding error: unknown field \"podMaxBackofSeconds\""),
         (
@@ -337,7 +337,7 @@ fn what_is_no_such_document_is_refused() {
         ),
         ("leaderElection: {retryPeriod: 3}", "json: cannot unmarshal number into Go value of type string"),
     ] {
-        assert_eq!(complaint(body).trim_start_matches("cannot decode: "), expected, "{body}");
+        assert_eq!(error_message(body).trim_start_matches("cannot decode: "), expected, "{body}");
     }
     let read = |text: &str| {
         std::error::Error::source(&Settings::from_yaml(text, &registry()).unwrap_err()).unwrap().to_string()
@@ -348,16 +348,16 @@ fn what_is_no_such_document_is_refused() {
 }
 
 #[test]
-fn arguments_are_checked_even_of_disabled_plugins() {
+fn plugin_args_are_validated_for_disabled_plugins() {
     let body = "profiles: [{pluginConfig: [{name: NodeName, args: {speed: 3}}], plugins: {multiPoint: {disabled: [{name: NodeName}]}}}]";
     let expected = "invalid configuration: profiles[0].pluginConfig[0].args: strict decoding error: unknown field \"speed\"";
-    assert_eq!(complaint(body), expected);
-    assert!(read("profiles: [{pluginConfig: [{name: NodeName, args: {kind: NodeNameArgs}}, {name: Unheard, args: {a: 1}}]}]").is_ok());
+    assert_eq!(error_message(body), expected);
+    assert!(parse_config("profiles: [{pluginConfig: [{name: NodeName, args: {kind: NodeNameArgs}}, {name: Unheard, args: {a: 1}}]}]").is_ok());
 }
 
 #[test]
-fn what_is_empty_counts_as_absent() {
-    let settings = read(
+fn zero_config_values_are_defaulted() {
+    let settings = parse_config(
         "
 clientConnection: {qps: 0, burst: 0, contentType: ''}
 leaderElection: {leaseDuration: 0s, renewDeadline: 0s, retryPeriod: 0s, resourceLock: '', resourceName: '', resourceNamespace: ''}
@@ -370,15 +370,15 @@ profiles: []
     assert_eq!(settings.scheduler.profiles.len(), 1);
 }
 
-/// The document with everything written out, as a value.
-fn written(settings: &Settings) -> Value {
+/// Returns the defaulted configuration from `to_yaml` as a JSON value.
+fn serialized(settings: &Settings) -> Value {
     serde_saphyr::from_str(&settings.to_yaml().unwrap()).unwrap()
 }
 
 #[test]
-fn a_document_is_written_with_its_defaults() {
-    let document = written(&read("").unwrap());
-    assert_eq!(document, written(&Settings::default()), "no document is an empty one");
+fn to_yaml_includes_defaults() {
+    let document = serialized(&parse_config("").unwrap());
+    assert_eq!(document, serialized(&Settings::default()), "no document is an empty one");
     let profile = &document["profiles"][0];
     let multi_point = profile["plugins"]["multiPoint"]["enabled"].as_array().unwrap();
     let names: Vec<_> = multi_point.iter().map(|entry| entry["name"].as_str().unwrap()).collect();
@@ -423,8 +423,8 @@ fn a_document_is_written_with_its_defaults() {
 }
 
 #[test]
-fn what_was_written_is_read_as_the_same() {
-    let mut settings = read(
+fn config_round_trips_through_yaml() {
+    let mut settings = parse_config(
         "
 delayCacheUntilActive: true
 enableProfiling: false
@@ -456,7 +456,7 @@ extenders:
     assert_eq!(second.percentage_of_nodes_to_score, Some(5));
     assert_eq!(again.leader_election, settings.leader_election);
     assert_eq!(again.client_connection, settings.client_connection);
-    let document = written(&again);
+    let document = serialized(&again);
     assert_eq!(document["enableContentionProfiling"], json!(false));
     assert_eq!(document["delayCacheUntilActive"], json!(true));
     let profile = &document["profiles"][0];
@@ -472,17 +472,18 @@ extenders:
 }
 
 #[test]
-fn configz_shows_internal_names() {
-    let mut settings = read("extenders: [{urlPrefix: 'https://a', tlsConfig: {keyData: c2VjcmV0}}]").unwrap();
+fn configz_uses_internal_field_names() {
+    let mut settings =
+        parse_config("extenders: [{urlPrefix: 'https://a', tlsConfig: {keyData: c2VjcmV0}}]").unwrap();
     settings.leader_election.leader_elect = false;
     settings.client_connection.kubeconfig = Some("kc".into());
-    let shown: Value = serde_json::from_str(&settings.to_configz().unwrap()).unwrap();
-    let mut shown = shown["componentconfig"].clone();
-    let extender = shown["Extenders"][0].take();
+    let configz: Value = serde_json::from_str(&settings.to_configz().unwrap()).unwrap();
+    let mut configz = configz["componentconfig"].clone();
+    let extender = configz["Extenders"][0].take();
     assert_eq!((&extender["URLPrefix"], &extender["ManagedResources"]), (&json!("https://a"), &json!(null)));
     assert_eq!(extender["TLSConfig"], json!({}), "keys are nobody else's");
-    shown["Extenders"] = json!(null);
-    // What upstream answers without a configuration file.
+    configz["Extenders"] = json!(null);
+    // Upstream's `/configz` response without a configuration file.
     let expected: Value = serde_json::from_str(include_str!("tests/configz.json")).unwrap();
-    assert_eq!(shown, expected["componentconfig"]);
+    assert_eq!(configz, expected["componentconfig"]);
 }

@@ -1,4 +1,4 @@
-//! From decision to bound pod, outside the scheduling loop.
+//! The binding cycle, which runs outside the scheduling loop.
 
 use std::any::Any;
 use std::panic::AssertUnwindSafe;
@@ -8,43 +8,43 @@ use kube::Client;
 use tokio::time::Instant;
 
 use super::run::UNSCHEDULABLE;
-use super::waiting::Waiter;
+use super::waiting::PermitWaiter;
 use crate::Error;
 use crate::extender::Extender;
 use crate::framework::{Binding, Profile};
-use crate::metrics::{Call, ERROR, Metrics, SUCCESS};
+use crate::metrics::{ApiCallType, ERROR, Metrics, SUCCESS};
 use crate::plugins::DefaultBinder;
 
-/// Why a pod was not bound, for the scheduler and for the pod's condition.
+/// A failed binding: the error, and the reason and message for the `PodScheduled` condition.
 #[derive(Debug)]
-pub(super) struct Failure {
+pub(super) struct BindFailure {
     pub(super) error: Error,
     pub(super) reason: &'static str,
     pub(super) message: String,
 }
 
-impl Failure {
-    /// What went wrong at an extension point, in upstream's words.
-    fn at(point: &str, plugin: &str, error: Error) -> Self {
-        let message = format!("running {point} plugin {plugin:?}: {}", text(&error));
+impl BindFailure {
+    /// Wraps a plugin's error at an extension point, in upstream's wording.
+    fn plugin_error(point: &str, plugin: &str, error: Error) -> Self {
+        let message = format!("running {point} plugin {plugin:?}: {}", error_message(&error));
         Self { error, reason: "SchedulerError", message }
     }
 
-    /// A plugin's no is no error.
-    fn refused(plugin: &'static str, reason: String) -> Self {
+    /// A rejection by a plugin, reported as `Unschedulable` rather than `SchedulerError`.
+    fn rejected(plugin: &'static str, reason: String) -> Self {
         let message = reason.clone();
         Self { error: Error::Refused { plugin, reason }, reason: UNSCHEDULABLE, message }
     }
 }
 
-impl From<Error> for Failure {
+impl From<Error> for BindFailure {
     fn from(error: Error) -> Self {
-        Self { reason: "SchedulerError", message: text(&error), error }
+        Self { reason: "SchedulerError", message: error_message(&error), error }
     }
 }
 
-/// The server's own message if there is one, or else the error with its causes.
-fn text(error: &Error) -> String {
+/// Returns the API server's status message if there is one, or else the error and its source chain.
+fn error_message(error: &Error) -> String {
     if let Error::Api(source) = error
         && let kube::Error::Api(status) = &**source
     {
@@ -54,7 +54,7 @@ fn text(error: &Error) -> String {
     causes.map(ToString::to_string).collect::<Vec<_>>().join(": ")
 }
 
-/// What a binding needs besides the pod and its node.
+/// Runs the binding cycle for pods of one profile.
 pub(super) struct Binder<'a> {
     pub(super) client: &'a Client,
     pub(super) profile: &'a Profile,
@@ -63,21 +63,25 @@ pub(super) struct Binder<'a> {
 }
 
 impl Binder<'_> {
-    /// Waits for permission, then runs the pre-bind, bind and post-bind plugins. A plugin that panics fails the binding and
-    /// nothing else.
-    pub(super) async fn bind(&self, binding: &Binding<'_>, waiter: Option<Waiter>) -> Result<(), Failure> {
-        // What a plugin may have left half done is its own; everything else here is only read.
+    /// Waits on Permit, then runs the PreBind, Bind and PostBind plugins. A plugin panic fails only this binding.
+    pub(super) async fn bind(
+        &self,
+        binding: &Binding<'_>,
+        waiter: Option<PermitWaiter>,
+    ) -> Result<(), BindFailure> {
+        // Unwind safety: a panic can only leave the plugin's own state inconsistent; everything else here is
+        // read-only.
         let outcome = AssertUnwindSafe(self.run(binding, waiter)).catch_unwind().await;
         outcome.unwrap_or_else(|panic| Err(Error::Panicked(panic_message(&*panic)).into()))
     }
 
-    async fn run(&self, binding: &Binding<'_>, waiter: Option<Waiter>) -> Result<(), Failure> {
+    async fn run(&self, binding: &Binding<'_>, waiter: Option<PermitWaiter>) -> Result<(), BindFailure> {
         if let Some(waiter) = waiter {
-            self.permitted(waiter).await?;
+            self.wait_on_permit(waiter).await?;
         }
-        let prepared = self.prepare(binding);
+        let prepared = self.run_pre_bind_plugins(binding);
         self.timed("PreBind", prepared).await?;
-        let bound = self.hand_over(binding);
+        let bound = self.run_bind_plugins(binding);
         self.timed("Bind", bound).await?;
         let notified = async {
             let plugins = self.profile.plugins.iter().map(|enabled| &enabled.plugin);
@@ -87,26 +91,27 @@ impl Binder<'_> {
         self.timed("PostBind", notified).await
     }
 
-    async fn permitted(&self, waiter: Waiter) -> Result<(), Failure> {
+    async fn wait_on_permit(&self, waiter: PermitWaiter) -> Result<(), BindFailure> {
         let start = Instant::now();
         let permitted = waiter.wait().await;
-        self.metrics.permitted(permitted.is_ok(), start.elapsed());
-        permitted.map_err(|rejection| Failure::refused(rejection.plugin, rejection.reason))
+        self.metrics.record_permit_wait(permitted.is_ok(), start.elapsed());
+        permitted.map_err(|rejection| BindFailure::rejected(rejection.plugin, rejection.reason))
     }
 
-    async fn prepare(&self, binding: &Binding<'_>) -> Result<(), Failure> {
+    async fn run_pre_bind_plugins(&self, binding: &Binding<'_>) -> Result<(), BindFailure> {
         for plugin in self.profile.plugins.iter().map(|enabled| &enabled.plugin) {
             let Some(pre_bind) = plugin.as_pre_bind() else { continue };
             let start = Instant::now();
             let prepared = pre_bind.pre_bind(self.client, binding).await;
-            self.metrics.plugin(plugin.name(), "PreBind", status(&prepared), start.elapsed());
-            prepared.map_err(|error| Failure::at("PreBind", plugin.name(), error))?;
+            self.metrics.record_plugin(plugin.name(), "PreBind", status_label(&prepared), start.elapsed());
+            prepared.map_err(|error| BindFailure::plugin_error("PreBind", plugin.name(), error))?;
         }
         Ok(())
     }
 
-    /// Lets an extender bind the pod, if one wants to. One that fails and may be ignored leaves it to others.
-    async fn hand_to_extender(&self, binding: &Binding<'_>) -> Result<bool, Failure> {
+    /// Binds the pod through an interested extender, and returns whether one did. An ignorable extender that
+    /// fails is skipped.
+    async fn bind_with_extender(&self, binding: &Binding<'_>) -> Result<bool, BindFailure> {
         for extender in self.extenders {
             let config = extender.config();
             if config.bind_verb.is_empty() || !config.is_interested_in(binding.pod) {
@@ -123,40 +128,46 @@ impl Binder<'_> {
         Ok(false)
     }
 
-    /// The first plugin that takes the pod binds it, unless an extender does.
-    async fn hand_over(&self, binding: &Binding<'_>) -> Result<(), Failure> {
-        if self.hand_to_extender(binding).await? {
+    /// Binds the pod through an extender, or else through the first Bind plugin that does not skip it.
+    async fn run_bind_plugins(&self, binding: &Binding<'_>) -> Result<(), BindFailure> {
+        if self.bind_with_extender(binding).await? {
             return Ok(());
         }
         for plugin in self.profile.plugins.iter().map(|enabled| &enabled.plugin) {
             let Some(bind) = plugin.as_bind() else { continue };
             let start = Instant::now();
             let bound = bind.bind(self.client, binding).await;
-            self.metrics.plugin(plugin.name(), "Bind", status(&bound), start.elapsed());
+            self.metrics.record_plugin(plugin.name(), "Bind", status_label(&bound), start.elapsed());
             if plugin.name() == DefaultBinder::NAME {
-                self.metrics.called(Call::Binding, bound.is_ok(), start.elapsed());
+                self.metrics.record_api_call(ApiCallType::Binding, bound.is_ok(), start.elapsed());
             }
-            if bound.map_err(|error| Failure::at("Bind", plugin.name(), error))? {
+            if bound.map_err(|error| BindFailure::plugin_error("Bind", plugin.name(), error))? {
                 return Ok(());
             }
         }
-        let lack = format!("no plugin of profile {} binds {}", self.profile.scheduler_name, binding.pod.key);
-        Err(Error::Config(lack).into())
+        let message =
+            format!("no plugin of profile {} binds {}", self.profile.scheduler_name, binding.pod.key);
+        Err(Error::Config(message).into())
     }
 
     async fn timed(
         &self,
         point: &'static str,
-        work: impl Future<Output = Result<(), Failure>>,
-    ) -> Result<(), Failure> {
+        work: impl Future<Output = Result<(), BindFailure>>,
+    ) -> Result<(), BindFailure> {
         let start = Instant::now();
         let outcome = work.await;
-        self.metrics.point(point, status(&outcome), &self.profile.scheduler_name, start.elapsed());
+        self.metrics.record_extension_point(
+            point,
+            status_label(&outcome),
+            &self.profile.scheduler_name,
+            start.elapsed(),
+        );
         outcome
     }
 }
 
-fn status<T, E>(outcome: &Result<T, E>) -> &'static str {
+fn status_label<T, E>(outcome: &Result<T, E>) -> &'static str {
     if outcome.is_ok() { SUCCESS } else { ERROR }
 }
 

@@ -1,4 +1,4 @@
-//! The scheduler without its I/O: changes in, commands out.
+//! The sans-I/O scheduler core: consumes cluster changes and emits commands.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,13 +8,13 @@ use fastrand::Rng;
 use k8s_openapi::api::resource::v1::ResourceClaim;
 use tokio::time::Instant;
 
-use super::evictions::{Ended, Evictions};
-use super::handling::{Evaluations, Handling};
+use super::evictions::{PendingEvictions, ReleasedPreemptor};
+use super::metric_handles::{EvaluationCounters, EventLatencies};
 use super::outbox::Nomination;
 use super::run::UNSCHEDULABLE;
-use super::timer::{Sampling, Timer};
-use super::waiting::{Waiter, WaitingPods};
-use super::watched::ObjectChange;
+use super::timer::{CycleTimer, MetricsSampler};
+use super::waiting::{PermitWaiter, WaitingPods};
+use super::watches::ObjectChange;
 use crate::Config;
 use crate::framework::{
     Binding, ClusterEvent, Cycle, NodeStatus, POD_ADDED, PermitDecision, Preemption, Profile, Reserve, Status,
@@ -26,29 +26,29 @@ use crate::queue::{QueuedPod, SchedulingQueue};
 use crate::schedule::{Decision, FailedAt, Outcome, Reuse};
 use crate::snapshot::{DevicePlan, GangKey, GateView, Snapshot, VolumePlan};
 
-/// What the driver has to do after a scheduling cycle.
+/// The action that the driver takes after a scheduling cycle.
 #[derive(Debug)]
-pub(super) enum Command {
-    /// Bind the pod, then report with [`Core::bound`].
-    Bind(Placement),
-    /// Tell the user why the pod is not placed, and carry out a preemption.
-    Refuse(Refusal),
+pub(super) enum DriverCommand {
+    /// Bind the pod, then report the result to [`SchedulerCore::finish_binding`].
+    Bind(AssumedPod),
+    /// Report why the pod is unschedulable, and evict any preemption victims.
+    HandleFailure(SchedulingFailure),
 }
 
-/// A pod and its node, and what has to be done for it there.
+/// An assumed pod and its node, with the volume and device plans for its binding cycle.
 #[derive(Debug)]
-pub(super) struct Placement {
+pub(super) struct AssumedPod {
     pub(super) queued: QueuedPod,
     pub(super) node: Arc<str>,
     pub(super) profile: Arc<Profile>,
     pub(super) volumes: Option<Arc<VolumePlan>>,
     pub(super) devices: Option<Arc<DevicePlan>>,
-    pub(super) waiter: Option<Waiter>,
+    pub(super) waiter: Option<PermitWaiter>,
 }
 
-/// A pod without a node, and what may give it one.
+/// A failed scheduling attempt, with any nomination, victims or deallocation from PostFilter.
 #[derive(Debug)]
-pub(super) struct Refusal {
+pub(super) struct SchedulingFailure {
     pub(super) pod: Arc<PodInfo>,
     pub(super) message: String,
     pub(super) reason: &'static str,
@@ -57,68 +57,68 @@ pub(super) struct Refusal {
     pub(super) deallocation: Option<Arc<ResourceClaim>>,
 }
 
-/// The scheduler's state.
+/// The scheduler's in-memory state: the snapshot, the scheduling queue and the profiles.
 #[derive(Debug)]
-pub(super) struct Core {
+pub(super) struct SchedulerCore {
     snapshot: Snapshot,
     queue: SchedulingQueue,
-    profiles: Vec<Served>,
+    profiles: Vec<ProfileState>,
     rng: Rng,
     waiting: WaitingPods,
-    evictions: Evictions,
+    evictions: PendingEvictions,
     metrics: Metrics,
-    sampling: Sampling,
-    handling: Handling,
-    /// How many events of each name are kept for pods that are being scheduled, as it was last told.
-    kept_events: BTreeMap<&'static str, usize>,
+    sampling: MetricsSampler,
+    event_latencies: EventLatencies,
+    /// The last reported number of in-flight events, by event label.
+    in_flight_events: BTreeMap<&'static str, usize>,
 }
 
-/// A profile, and what is kept from its last decision: pods of a kind mostly come one after the other.
+/// A profile and the results cached from its last scheduling cycle, since identical pods tend to arrive together.
 #[derive(Debug)]
-struct Served {
+struct ProfileState {
     profile: Arc<Profile>,
     reuse: Reuse,
-    evaluations: Evaluations,
+    evaluations: EvaluationCounters,
 }
 
-/// The parts of the scheduler that a decision reads, and its generator.
-pub(super) struct Stage<'a> {
+/// The inputs of one scheduling cycle, including the random number generator.
+pub(super) struct CycleContext<'a> {
     pub(super) cycle: Cycle<'a>,
     pub(super) profile: &'a Profile,
     pub(super) reuse: &'a mut Reuse,
     pub(super) rng: &'a mut Rng,
-    pub(super) timer: Timer<'a>,
+    pub(super) timer: CycleTimer<'a>,
 }
 
-/// The plugins that hold a pod back, and for how long each.
-type Holds = Vec<(&'static str, Duration)>;
+/// The Permit plugins that delay a pod, each with its timeout.
+type PermitWaits = Vec<(&'static str, Duration)>;
 
-/// Who has refused the chosen node or failed, and when.
-type TurnedDown = (FailedAt, &'static str, Status);
+/// The extension point, plugin and status of a Reserve or Permit rejection or error.
+type ReserveFailure = (FailedAt, &'static str, Status);
 
-impl Core {
+impl SchedulerCore {
     pub(super) fn new(config: &Config) -> Self {
-        let served = |profile: &Profile| Served {
+        let state = |profile: &Profile| ProfileState {
             profile: Arc::new(profile.clone()),
             reuse: Reuse::default(),
-            evaluations: Evaluations::new(&config.metrics, profile),
+            evaluations: EvaluationCounters::new(&config.metrics, profile),
         };
-        let profiles: Vec<_> = config.profiles.iter().map(served).collect();
+        let profiles: Vec<_> = config.profiles.iter().map(state).collect();
         Self {
             snapshot: Snapshot::new(),
             queue: SchedulingQueue::new(
                 config.queue.clone(),
-                profiles.iter().map(|served| Arc::clone(&served.profile)),
+                profiles.iter().map(|state| Arc::clone(&state.profile)),
             )
-            .timed_by(config.metrics.clone()),
+            .with_metrics(config.metrics.clone()),
             profiles,
             rng: Rng::with_seed(config.seed),
             waiting: config.waiting_pods.clone(),
-            evictions: Evictions::default(),
+            evictions: PendingEvictions::default(),
             metrics: config.metrics.clone(),
-            sampling: Sampling::default(),
-            handling: Handling::default(),
-            kept_events: BTreeMap::new(),
+            sampling: MetricsSampler::default(),
+            event_latencies: EventLatencies::default(),
+            in_flight_events: BTreeMap::new(),
         }
     }
 
@@ -144,262 +144,280 @@ impl Core {
             Some(old) => ClusterEvent::NodeUpdated { old, new },
             None => ClusterEvent::NodeAdded(new),
         };
-        self.announce(&event, now);
+        self.notify_queue(&event, now);
     }
 
     pub(super) fn node_deleted(&mut self, name: &str, now: Instant) {
         let Some(info) = self.snapshot.node(name).and_then(|view| view.info()).cloned() else { return };
         self.snapshot.remove_node(name);
-        self.announce(&ClusterEvent::NodeRemoved(info), now);
+        self.notify_queue(&ClusterEvent::NodeRemoved(info), now);
     }
 
     pub(super) fn pod_applied(&mut self, pod: Arc<PodInfo>, now: Instant) {
-        let goes = self.evictions.is_over(&pod);
+        let is_evicted = self.evictions.is_evicted(&pod);
         let key = Arc::clone(&pod.key);
-        self.take_in(pod, now);
-        if goes {
-            self.evicted(&key, now);
+        self.upsert_pod(pod, now);
+        if is_evicted {
+            self.victim_evicted(&key, now);
         }
     }
 
-    fn take_in(&mut self, pod: Arc<PodInfo>, now: Instant) {
-        self.count_member(&pod, now);
+    fn upsert_pod(&mut self, pod: Arc<PodInfo>, now: Instant) {
+        self.update_gang_member(&pod, now);
         if pod.node_name.is_some() && !pod.is_finished() {
-            return self.placed(pod, now);
+            return self.upsert_assigned_pod(pod, now);
         }
-        let known = self.snapshot.pod(&pod.key).map(|known| Arc::clone(&known.uid));
-        if known.is_some_and(|uid| uid == pod.uid)
+        let cached = self.snapshot.pod(&pod.key).map(|cached| Arc::clone(&cached.uid));
+        if cached.is_some_and(|uid| uid == pod.uid)
             && self.snapshot.is_assumed(&pod.key)
             && !pod.is_finished()
             && !pod.is_terminating()
         {
-            // Its binding is under way; this is an echo of an earlier state.
+            // The pod's binding is in flight, so this update is stale.
             return;
         }
-        self.unplaced(&pod.key, now);
-        if pod.is_finished() || pod.is_terminating() || served(&mut self.profiles, &pod).is_none() {
+        self.remove_assigned_pod(&pod.key, now);
+        if pod.is_finished() || pod.is_terminating() || profile_state(&mut self.profiles, &pod).is_none() {
             self.snapshot.withdraw_nomination(&pod.key);
             self.evictions.forget(&pod.key);
-            return self.left(&pod.key, now);
+            return self.remove_from_queue(&pod.key, now);
         }
         match pod.nominated_node() {
             Some(node) => self.snapshot.nominate(Arc::clone(&pod), node.into()),
             None => self.snapshot.withdraw_nomination(&pod.key),
         }
         let new = self.queue.upsert(pod, now);
-        self.handled(if new { POD_ADDED } else { "UnschedulablePodUpdate" }, now);
+        self.record_event_latency(if new { POD_ADDED } else { "UnschedulablePodUpdate" }, now);
     }
 
-    /// Tells the pods that wait of what has happened. `now` is when handling it began.
-    fn announce(&mut self, event: &ClusterEvent, now: Instant) {
+    /// Passes a cluster event to the scheduling queue. `now` is when handling of the event started.
+    fn notify_queue(&mut self, event: &ClusterEvent, now: Instant) {
         self.queue.on_event(event, now);
-        self.handled(event.label(), now);
+        self.record_event_latency(event.label(), now);
     }
 
-    fn handled(&mut self, event: &'static str, start: Instant) {
-        self.handling.ended(&self.metrics, event, start);
+    fn record_event_latency(&mut self, event: &'static str, start: Instant) {
+        self.event_latencies.observe(&self.metrics, event, start);
     }
 
-    /// A pod waits no more and is not placed.
-    fn left(&mut self, key: &str, now: Instant) {
+    /// Removes an unscheduled pod from the queue.
+    fn remove_from_queue(&mut self, key: &str, now: Instant) {
         if self.queue.remove(key) {
-            self.handled("UnschedulablePodDelete", now);
+            self.record_event_latency("UnschedulablePodDelete", now);
         }
     }
 
-    /// Pods of a group wait for each other.
-    fn count_member(&mut self, pod: &Arc<PodInfo>, now: Instant) {
+    /// Updates gang membership, and notifies the queue when a new member arrives.
+    fn update_gang_member(&mut self, pod: &Arc<PodInfo>, now: Instant) {
         if GangKey::of(pod).is_none() {
             return;
         }
-        let counts =
-            !pod.is_finished() && (pod.node_name.is_some() || served(&mut self.profiles, pod).is_some());
+        let counts = !pod.is_finished()
+            && (pod.node_name.is_some() || profile_state(&mut self.profiles, pod).is_some());
         if !counts {
-            return self.forget_member(&pod.key);
+            return self.remove_gang_member(&pod.key);
         }
         if !self.snapshot.gangs().has(&pod.key) && self.snapshot.gangs_mut().join(pod) {
-            self.queue.show(self.snapshot.gate_view());
+            self.queue.set_gate_view(self.snapshot.gate_view());
             self.queue.on_event(&ClusterEvent::GangMemberArrived(Arc::clone(pod)), now);
         }
     }
 
-    fn forget_member(&mut self, key: &str) {
+    fn remove_gang_member(&mut self, key: &str) {
         if self.snapshot.gangs().has(key) {
             self.snapshot.gangs_mut().leave(key);
-            self.queue.show(self.snapshot.gate_view());
+            self.queue.set_gate_view(self.snapshot.gate_view());
         }
     }
 
     pub(super) fn pod_deleted(&mut self, key: &str, now: Instant) {
-        self.forget_member(key);
+        self.remove_gang_member(key);
         self.snapshot.withdraw_nomination(key);
         self.evictions.forget(key);
-        self.left(key, now);
-        self.unplaced(key, now);
+        self.remove_from_queue(key, now);
+        self.remove_assigned_pod(key, now);
         self.waiting.reject(key, "", "removed");
-        self.evicted(key, now);
+        self.victim_evicted(key, now);
     }
 
-    /// A pod goes or is gone. Whoever waits for no other victim may be tried again.
-    fn evicted(&mut self, victim: &str, now: Instant) {
-        if let Some(ended) = self.evictions.ended(victim) {
-            self.has_room(&ended, now);
+    /// Handles a victim that is terminating or deleted. Its preemptor is released once it has no other
+    /// victims left.
+    fn victim_evicted(&mut self, victim: &str, now: Instant) {
+        if let Some(ended) = self.evictions.mark_evicted(victim) {
+            self.release_preemptor(&ended, now);
         }
     }
 
-    fn has_room(&mut self, Ended { preemptor, since }: &Ended, now: Instant) {
-        self.metrics.made_room(true, now.duration_since(*since));
+    fn release_preemptor(
+        &mut self,
+        ReleasedPreemptor { preemptor, since }: &ReleasedPreemptor,
+        now: Instant,
+    ) {
+        self.metrics.record_preemption_result(true, now.duration_since(*since));
         self.queue.release(preemptor, now);
     }
 
-    /// A pod that was to make room will not go.
-    pub(super) fn eviction_refused(&mut self, victim: &str, now: Instant) {
-        if let Some(Ended { preemptor, since }) = self.evictions.failed(victim) {
-            self.metrics.made_room(false, now.duration_since(since));
+    /// Handles an eviction that failed permanently.
+    pub(super) fn eviction_failed(&mut self, victim: &str, now: Instant) {
+        if let Some(ReleasedPreemptor { preemptor, since }) = self.evictions.mark_failed(victim) {
+            self.metrics.record_preemption_result(false, now.duration_since(since));
             self.queue.give_up(&preemptor, now);
         }
     }
 
-    fn placed(&mut self, pod: Arc<PodInfo>, now: Instant) {
+    fn upsert_assigned_pod(&mut self, pod: Arc<PodInfo>, now: Instant) {
         self.evictions.forget(&pod.key);
         self.queue.remove(&pod.key);
         let old = self.snapshot.pod(&pod.key).filter(|old| old.uid == pod.uid).cloned();
         let confirmed = self.snapshot.is_assumed(&pod.key);
         self.snapshot.upsert_pod(Arc::clone(&pod));
         let event = match old {
-            // The pods that wait have heard of it when it was assumed.
+            // The queue was already notified when the pod was assumed.
             Some(old) if confirmed && old.node_name == pod.node_name => {
-                return self.handled("AssignedPodAdd", now);
+                return self.record_event_latency("AssignedPodAdd", now);
             }
-            Some(old) if old.asks_the_same(&pod) => return self.handled("AssignedPodUpdate", now),
+            Some(old) if old.is_equivalent_for_scheduling(&pod) => {
+                return self.record_event_latency("AssignedPodUpdate", now);
+            }
             Some(old) => ClusterEvent::PlacedPodUpdated { old, new: pod },
             None => ClusterEvent::PodPlaced(pod),
         };
-        self.announce(&event, now);
+        self.notify_queue(&event, now);
     }
 
-    fn unplaced(&mut self, key: &str, now: Instant) {
+    fn remove_assigned_pod(&mut self, key: &str, now: Instant) {
         if let Some(pod) = self.snapshot.pod(key).cloned() {
             self.snapshot.remove_pod(key);
-            self.announce(&ClusterEvent::PodRemoved(pod), now);
+            self.notify_queue(&ClusterEvent::PodRemoved(pod), now);
         }
     }
 
-    /// The snapshot takes in an object that is neither a node nor a pod.
+    /// Applies a change of an object other than a Node or Pod to the snapshot.
     pub(super) fn object_changed(&mut self, change: ObjectChange, now: Instant) {
-        // What nobody else looks at is changed where it is.
-        self.queue.show(GateView::default());
+        // Drop the queue's references first, so that the shared data is mutated in place instead of cloned.
+        self.queue.set_gate_view(GateView::default());
         let event = change.apply(&mut self.snapshot);
-        self.queue.show(self.snapshot.gate_view());
+        self.queue.set_gate_view(self.snapshot.gate_view());
         if let Some(event) = event {
-            self.announce(&event, now);
+            self.notify_queue(&event, now);
         }
     }
 
-    /// Schedules the pod that goes first; `None` when none is waiting.
-    pub(super) fn step(&mut self, now: Instant) -> Option<Command> {
+    /// Schedules the pod at the head of the queue; returns `None` if no pod is active.
+    pub(super) fn schedule_one(&mut self, now: Instant) -> Option<DriverCommand> {
         let queued = self.pop(now)?;
         let decision = self.decide(&queued.pod)?;
-        self.act(queued, decision, now)
+        self.apply_decision(queued, decision, now)
     }
 
-    /// The pod that goes first. What becomes of it is told by [`act`](Self::act).
+    /// Pops the pod at the head of the queue. The result of its scheduling cycle must be passed to
+    /// [`apply_decision`](Self::apply_decision).
     pub(super) fn pop(&mut self, now: Instant) -> Option<QueuedPod> {
         self.queue.pop(now)
     }
 
-    /// Decides where a pod runs.
+    /// Runs the scheduling algorithm for a pod.
     pub(super) fn decide(&mut self, pod: &PodInfo) -> Option<Decision> {
-        let Served { profile, reuse, evaluations } = served(&mut self.profiles, pod)?;
+        let ProfileState { profile, reuse, evaluations } = profile_state(&mut self.profiles, pod)?;
         let start = Instant::now();
         let mut timer = self.sampling.timer(&self.metrics, &profile.scheduler_name, evaluations);
         let decision = reuse.schedule_observed(&self.snapshot, pod, profile, &mut self.rng, &mut timer);
-        self.metrics.decided(start.elapsed());
+        self.metrics.record_algorithm_duration(start.elapsed());
         Some(decision)
     }
 
-    /// What a decision in several stages is made of.
-    pub(super) fn stage<'a>(&'a mut self, pod: &'a PodInfo) -> Option<Stage<'a>> {
-        let Served { profile, reuse, evaluations } = served(&mut self.profiles, pod)?;
+    /// Returns the inputs for a scheduling cycle that the caller runs phase by phase.
+    pub(super) fn cycle_context<'a>(&'a mut self, pod: &'a PodInfo) -> Option<CycleContext<'a>> {
+        let ProfileState { profile, reuse, evaluations } = profile_state(&mut self.profiles, pod)?;
         let cycle = Cycle { snapshot: &self.snapshot, pod };
         reuse.prepare(cycle.snapshot, pod, profile);
         let timer = self.sampling.timer(&self.metrics, &profile.scheduler_name, evaluations);
-        Some(Stage { cycle, profile, reuse, rng: &mut self.rng, timer })
+        Some(CycleContext { cycle, profile, reuse, rng: &mut self.rng, timer })
     }
 
-    /// Carries a decision out as far as the scheduler's own state is concerned.
-    pub(super) fn act(&mut self, queued: QueuedPod, decision: Decision, now: Instant) -> Option<Command> {
-        let profile = Arc::clone(&served(&mut self.profiles, &queued.pod)?.profile);
+    /// Applies a decision to the snapshot and the queue, and returns the command for the driver.
+    pub(super) fn apply_decision(
+        &mut self,
+        queued: QueuedPod,
+        decision: Decision,
+        now: Instant,
+    ) -> Option<DriverCommand> {
+        let profile = Arc::clone(&profile_state(&mut self.profiles, &queued.pod)?.profile);
         let Some(node) = decision.node().cloned() else {
             let pod = Arc::clone(&queued.pod);
-            let refusal = self.refuse(queued, &decision, now);
+            let failure = self.handle_failure(queued, &decision, now);
             self.recycle(&pod, decision);
-            return Some(Command::Refuse(refusal));
+            return Some(DriverCommand::HandleFailure(failure));
         };
         let binding = Binding { pod: &queued.pod, node: &node, volumes: None, devices: None };
-        let holds = match self.reserve(&profile, &binding) {
-            Ok(holds) => holds,
-            Err(refusal) => {
+        let waits = match self.reserve(&profile, &binding) {
+            Ok(waits) => waits,
+            Err(failure) => {
                 unreserve(&mut self.snapshot, &profile, &binding);
-                let refused = self.turned_down(decision, &node, refusal);
-                return Some(Command::Refuse(self.refuse(queued, &refused, now)));
+                let refused = self.rejected_decision(decision, &node, failure);
+                return Some(DriverCommand::HandleFailure(self.handle_failure(queued, &refused, now)));
             }
         };
         self.recycle(&queued.pod, decision);
-        Some(Command::Bind(self.place(queued, node, profile, &holds, now)))
+        Some(DriverCommand::Bind(self.assume(queued, node, profile, &waits, now)))
     }
 
-    /// The pod counts as placed from now on, also while somebody holds its binding back.
-    fn place(
+    /// Assumes the pod on its node, even if a Permit plugin delays its binding.
+    fn assume(
         &mut self,
         queued: QueuedPod,
         node: Arc<str>,
         profile: Arc<Profile>,
-        holds: &Holds,
+        waits: &PermitWaits,
         now: Instant,
-    ) -> Placement {
+    ) -> AssumedPod {
         self.snapshot.assume(&queued.pod, &node);
         self.queue.done(&queued.pod.key);
         if let Some(pod) = self.snapshot.pod(&queued.pod.key).cloned() {
             self.queue.on_event(&ClusterEvent::PodPlaced(pod), now);
         }
-        let wait = || self.waiting.add(Arc::clone(&queued.pod), Arc::clone(&node), holds, now);
-        let waiter = (!holds.is_empty()).then(wait);
+        let wait = || self.waiting.add(Arc::clone(&queued.pod), Arc::clone(&node), waits, now);
+        let waiter = (!waits.is_empty()).then(wait);
         let volumes = self.snapshot.storage().plan(&queued.pod.key).cloned();
         let devices = self.snapshot.devices().plan(&queued.pod.key).cloned();
-        Placement { queued, node, profile, volumes, devices, waiter }
+        AssumedPod { queued, node, profile, volumes, devices, waiter }
     }
 
-    /// Gives a decision's memory back to where it came from.
+    /// Returns a decision's buffers to its profile for reuse.
     fn recycle(&mut self, pod: &PodInfo, decision: Decision) {
-        if let Some(served) = served(&mut self.profiles, pod) {
-            served.reuse.recycle(decision);
+        if let Some(state) = profile_state(&mut self.profiles, pod) {
+            state.reuse.recycle(decision);
         }
     }
 
-    /// Asks the reserve plugins and then the permit plugins.
-    fn reserve(&mut self, profile: &Profile, binding: &Binding<'_>) -> Result<Holds, TurnedDown> {
+    /// Runs the Reserve plugins, then the Permit plugins.
+    fn reserve(&mut self, profile: &Profile, binding: &Binding<'_>) -> Result<PermitWaits, ReserveFailure> {
         let start = Instant::now();
-        let reserved = plugins(profile).try_for_each(|(name, plugin)| {
+        let reserved = reserve_plugins(profile).try_for_each(|(name, plugin)| {
             plugin.reserve(&mut self.snapshot, binding).map_err(|status| (name, status))
         });
         let code = |(_, refused): &(&str, Status)| refused.code;
         let verdict = status(reserved.as_ref().err().map(code));
-        self.metrics.point("Reserve", verdict, &profile.scheduler_name, start.elapsed());
+        self.metrics.record_extension_point("Reserve", verdict, &profile.scheduler_name, start.elapsed());
         reserved.map_err(|(plugin, status)| (FailedAt::Reserve, plugin, status))?;
         let start = Instant::now();
-        let permitted = permit(&self.snapshot, &self.waiting, profile, binding);
+        let permitted = run_permit_plugins(&self.snapshot, &self.waiting, profile, binding);
         let verdict = match &permitted {
-            Ok(holds) if holds.is_empty() => SUCCESS,
+            Ok(waits) if waits.is_empty() => SUCCESS,
             Ok(_) => WAIT,
             Err(refused) => status(Some(code(refused))),
         };
-        self.metrics.point("Permit", verdict, &profile.scheduler_name, start.elapsed());
+        self.metrics.record_extension_point("Permit", verdict, &profile.scheduler_name, start.elapsed());
         permitted.map_err(|(plugin, status)| (FailedAt::Permit, plugin, status))
     }
 
-    /// The decision as it is after a plugin has refused the chosen node.
-    fn turned_down(&self, decision: Decision, node: &str, (stage, plugin, status): TurnedDown) -> Decision {
+    /// Rewrites the decision after a Reserve or Permit plugin rejected the chosen node or failed.
+    fn rejected_decision(
+        &self,
+        decision: Decision,
+        node: &str,
+        (stage, plugin, status): ReserveFailure,
+    ) -> Decision {
         if !status.is_rejection() {
             return Decision { outcome: Outcome::Failed { stage, plugin, status }, ..decision };
         }
@@ -408,36 +426,38 @@ impl Core {
         Decision { outcome: Outcome::Unschedulable, total_nodes: 1, refused, ..decision }
     }
 
-    /// Tells the metrics what is known and how many pods are where.
-    pub(super) fn measure(&mut self) {
-        let (sizes, (pods, assumed)) = (self.queue.sizes(), self.snapshot.population());
-        self.metrics.cached(CacheSizes { nodes: self.snapshot.node_count(), pods, assumed });
-        self.metrics.pending(sizes);
-        self.metrics.in_flight("PodPopped", sizes.in_flight);
-        self.kept_events.values_mut().for_each(|number| *number = 0);
+    /// Updates the cache and queue metrics.
+    pub(super) fn update_metrics(&mut self) {
+        let (sizes, (pods, assumed)) = (self.queue.sizes(), self.snapshot.pod_counts());
+        self.metrics.set_cache_sizes(CacheSizes { nodes: self.snapshot.node_count(), pods, assumed });
+        self.metrics.set_pending_pods(sizes);
+        self.metrics.set_in_flight_events("PodPopped", sizes.in_flight);
+        self.in_flight_events.values_mut().for_each(|number| *number = 0);
         for event in self.queue.kept_events() {
-            *self.kept_events.entry(event).or_default() += 1;
+            *self.in_flight_events.entry(event).or_default() += 1;
         }
-        self.kept_events.iter().for_each(|(event, number)| self.metrics.in_flight(event, *number));
+        self.in_flight_events
+            .iter()
+            .for_each(|(event, number)| self.metrics.set_in_flight_events(event, *number));
         for rejection in self.queue.take_rejections() {
-            if let Some(served) = self.profiles.get(rejection.profile) {
-                let profile = &served.profile.scheduler_name;
-                self.metrics.unschedulable(rejection.plugin, profile, rejection.pods);
+            if let Some(state) = self.profiles.get(rejection.profile) {
+                let profile = &state.profile.scheduler_name;
+                self.metrics.set_unschedulable_pods(rejection.plugin, profile, rejection.pods);
             }
         }
         for (arrival, number) in self.queue.take_arrivals() {
-            self.metrics.incoming(arrival, number);
+            self.metrics.add_incoming_pods(arrival, number);
         }
     }
 
-    fn refuse(&mut self, queued: QueuedPod, decision: &Decision, now: Instant) -> Refusal {
+    fn handle_failure(&mut self, queued: QueuedPod, decision: &Decision, now: Instant) -> SchedulingFailure {
         let pod = Arc::clone(&queued.pod);
         let failed = matches!(decision.outcome, Outcome::Failed { .. });
-        let rejected_by = if failed { Vec::new() } else { self.waits_for(decision) };
+        let rejected_by = if failed { Vec::new() } else { self.unschedulable_plugins(decision) };
         self.evictions.forget(&pod.key);
         let (nomination, victims) = match &decision.preemption {
             Some(preemption) => {
-                self.metrics.preempted(preemption.victims.len());
+                self.metrics.record_preemption_attempt(preemption.victims.len());
                 self.preempt(&pod, preemption, now)
             }
             None if decision.gives_up_nomination => {
@@ -446,18 +466,19 @@ impl Core {
             }
             None => (Nomination::Keep, Vec::new()),
         };
-        if self.evictions.awaits(&pod.key) {
+        if self.evictions.has_victims(&pod.key) {
             self.queue.hold(queued, rejected_by, now);
         } else {
             self.queue.fail(queued, rejected_by, now);
         }
         let reason = if failed { "SchedulerError" } else { UNSCHEDULABLE };
         let deallocation = decision.deallocation.clone();
-        Refusal { pod, message: decision.message(), reason, nomination, victims, deallocation }
+        SchedulingFailure { pod, message: decision.message(), reason, nomination, victims, deallocation }
     }
 
-    /// The plugins whose events wake the pod; the node name's when there is no node at all.
-    fn waits_for(&self, decision: &Decision) -> Vec<&'static str> {
+    /// Returns the plugins whose queueing hints can requeue the pod. With no nodes at all, these are
+    /// `NodeUnschedulable` and `NodeResourcesFit`.
+    fn unschedulable_plugins(&self, decision: &Decision) -> Vec<&'static str> {
         if decision.total_nodes == 0 {
             vec!["NodeUnschedulable", "NodeResourcesFit"]
         } else {
@@ -477,18 +498,19 @@ impl Core {
             return (Nomination::Keep, victims);
         };
         self.snapshot.nominate(Arc::clone(pod), Arc::clone(&node));
-        let going = victims.iter().filter(|victim| !victim.is_terminating());
-        let released = self.evictions.begin(&pod.key, going, now);
-        released.iter().for_each(|other| self.has_room(other, now));
-        if !self.evictions.awaits(&pod.key) {
-            // All of them go already.
-            self.metrics.made_room(true, Duration::ZERO);
+        let to_evict = victims.iter().filter(|victim| !victim.is_terminating());
+        let released = self.evictions.begin(&pod.key, to_evict, now);
+        released.iter().for_each(|other| self.release_preemptor(other, now));
+        if !self.evictions.has_victims(&pod.key) {
+            // All victims are already terminating.
+            self.metrics.record_preemption_result(true, Duration::ZERO);
         }
         (Nomination::Node(node), victims)
     }
 
-    /// A binding has ended. A pod whose binding failed leaves its node and is tried again, unless it is gone.
-    pub(super) fn bound(
+    /// Handles the end of a binding cycle. On failure the pod is unreserved, forgotten and requeued, unless
+    /// it was deleted.
+    pub(super) fn finish_binding(
         &mut self,
         queued: QueuedPod,
         node: &str,
@@ -508,32 +530,32 @@ impl Core {
         let binding = Binding { pod: &queued.pod, node, volumes: None, devices: None };
         unreserve(&mut self.snapshot, profile, &binding);
         if !self.snapshot.is_assumed(&queued.pod.key) {
-            // Confirmed, deleted or replaced in the meantime.
+            // The pod was confirmed, deleted or replaced in the meantime.
             return;
         }
-        self.unplaced(&queued.pod.key, now);
+        self.remove_assigned_pod(&queued.pod.key, now);
         if !matches!(error, crate::Error::Gone(_)) {
             self.queue.retry(queued, now);
         }
     }
 }
 
-/// The profile of a pod, if it is one of ours.
-fn served<'a>(profiles: &'a mut [Served], pod: &PodInfo) -> Option<&'a mut Served> {
-    profiles.iter_mut().find(|served| served.profile.scheduler_name == pod.scheduler_name())
+/// Returns the profile for the pod's `schedulerName`, if this scheduler has one.
+fn profile_state<'a>(profiles: &'a mut [ProfileState], pod: &PodInfo) -> Option<&'a mut ProfileState> {
+    profiles.iter_mut().find(|state| state.profile.scheduler_name == pod.scheduler_name())
 }
 
-fn plugins(profile: &Profile) -> impl Iterator<Item = (&'static str, &dyn Reserve)> {
+fn reserve_plugins(profile: &Profile) -> impl Iterator<Item = (&'static str, &dyn Reserve)> {
     profile.plugins.iter().filter_map(|enabled| Some((enabled.plugin.name(), enabled.plugin.as_reserve()?)))
 }
 
-fn permit(
+fn run_permit_plugins(
     snapshot: &Snapshot,
     waiting: &WaitingPods,
     profile: &Profile,
     binding: &Binding<'_>,
-) -> Result<Holds, (&'static str, Status)> {
-    let mut holds = Holds::new();
+) -> Result<PermitWaits, (&'static str, Status)> {
+    let mut waits = PermitWaits::new();
     for plugin in profile.plugins.iter().map(|enabled| &enabled.plugin) {
         let Some(permit) = plugin.as_permit() else { continue };
         match permit.permit(snapshot, binding).map_err(|status| (plugin.name(), status))? {
@@ -541,12 +563,12 @@ fn permit(
             PermitDecision::AllowTogether(others) => {
                 others.iter().for_each(|key| _ = waiting.allow(key, plugin.name()));
             }
-            PermitDecision::Wait(limit) => holds.push((plugin.name(), limit)),
+            PermitDecision::Wait(limit) => waits.push((plugin.name(), limit)),
         }
     }
-    Ok(holds)
+    Ok(waits)
 }
 
 fn unreserve(snapshot: &mut Snapshot, profile: &Profile, binding: &Binding<'_>) {
-    plugins(profile).for_each(|(_, plugin)| plugin.unreserve(snapshot, binding));
+    reserve_plugins(profile).for_each(|(_, plugin)| plugin.unreserve(snapshot, binding));
 }

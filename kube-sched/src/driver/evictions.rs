@@ -1,4 +1,4 @@
-//! Who waits for which pods to go.
+//! Tracks the victims that each preemptor is waiting for.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -7,88 +7,90 @@ use tokio::time::Instant;
 
 use crate::pod::PodInfo;
 
-/// The evictions that have been decided on and are not known to have begun. A pod that goes makes room for one other only, so this is
+/// Evictions that were decided but not yet observed. Each victim belongs to one preemptor, so the size is
 /// bounded by the number of pods.
 #[derive(Debug, Default)]
-pub(super) struct Evictions {
-    /// The victims of each pod that is to take their place.
-    victims: HashMap<Arc<str>, Awaited>,
-    /// Each victim's UID, and the pod that is to take its place.
-    by: HashMap<Arc<str>, (Arc<str>, Arc<str>)>,
+pub(super) struct PendingEvictions {
+    /// The outstanding victims, by preemptor key.
+    victims: HashMap<Arc<str>, PendingVictims>,
+    /// The victim's UID and its preemptor's key, by victim key.
+    preemptors: HashMap<Arc<str>, (Arc<str>, Arc<str>)>,
 }
 
-/// The victims that a pod waits for.
+/// The victims that one preemptor is waiting for.
 #[derive(Debug)]
-struct Awaited {
+struct PendingVictims {
     victims: HashSet<Arc<str>>,
     since: Instant,
 }
 
-/// A wait that is over.
+/// A preemptor that is no longer waiting for victims.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Ended {
+pub(super) struct ReleasedPreemptor {
     pub(super) preemptor: Arc<str>,
-    /// When it began.
+    /// The time at which the preemption started.
     pub(super) since: Instant,
 }
 
-impl Evictions {
-    /// These victims make room for the pod, and for nobody else; returns the pods for which none is left.
+impl PendingEvictions {
+    /// Assigns the victims to this preemptor exclusively. Returns the other preemptors that are left without
+    /// victims.
     pub(super) fn begin<'a>(
         &mut self,
         preemptor: &Arc<str>,
         victims: impl Iterator<Item = &'a Arc<PodInfo>>,
         now: Instant,
-    ) -> Vec<Ended> {
+    ) -> Vec<ReleasedPreemptor> {
         self.forget(preemptor);
         let mut released = Vec::new();
         for victim in victims {
-            released.extend(self.ended(&victim.key));
-            self.by.insert(Arc::clone(&victim.key), (Arc::clone(&victim.uid), Arc::clone(preemptor)));
-            let awaited = || Awaited { victims: HashSet::new(), since: now };
-            let awaited = self.victims.entry(Arc::clone(preemptor)).or_insert_with(awaited);
-            awaited.victims.insert(Arc::clone(&victim.key));
+            released.extend(self.mark_evicted(&victim.key));
+            self.preemptors.insert(Arc::clone(&victim.key), (Arc::clone(&victim.uid), Arc::clone(preemptor)));
+            let pending = || PendingVictims { victims: HashSet::new(), since: now };
+            let pending = self.victims.entry(Arc::clone(preemptor)).or_insert_with(pending);
+            pending.victims.insert(Arc::clone(&victim.key));
         }
         released
     }
 
-    /// Whether the pod waits for victims to go.
-    pub(super) fn awaits(&self, preemptor: &str) -> bool {
+    /// Whether the preemptor is waiting for victims to be evicted.
+    pub(super) fn has_victims(&self, preemptor: &str) -> bool {
         self.victims.contains_key(preemptor)
     }
 
-    /// Whether a pod that is like this now is a victim that is known to go, or the successor of one that has gone.
-    pub(super) fn is_over(&self, pod: &PodInfo) -> bool {
-        let victim = self.by.get(&pod.key);
+    /// Whether this pod update shows that a victim is terminating, has finished, or was replaced by a pod
+    /// with a new UID.
+    pub(super) fn is_evicted(&self, pod: &PodInfo) -> bool {
+        let victim = self.preemptors.get(&pod.key);
         victim.is_some_and(|(uid, _)| pod.is_terminating() || pod.is_finished() || *uid != pod.uid)
     }
 
-    /// The victim goes; returns the pod that it was the last one for.
-    pub(super) fn ended(&mut self, victim: &str) -> Option<Ended> {
-        let (_, preemptor) = self.by.remove(victim)?;
-        let left = self.victims.get_mut(&preemptor)?;
-        left.victims.remove(victim);
-        if !left.victims.is_empty() {
+    /// Records a victim's eviction. Returns its preemptor if this was the last victim.
+    pub(super) fn mark_evicted(&mut self, victim: &str) -> Option<ReleasedPreemptor> {
+        let (_, preemptor) = self.preemptors.remove(victim)?;
+        let pending = self.victims.get_mut(&preemptor)?;
+        pending.victims.remove(victim);
+        if !pending.victims.is_empty() {
             return None;
         }
         let since = self.victims.remove(&preemptor)?.since;
-        Some(Ended { preemptor, since })
+        Some(ReleasedPreemptor { preemptor, since })
     }
 
-    /// The victim stays; returns the pod that has waited for it and need not wait for the others either.
-    pub(super) fn failed(&mut self, victim: &str) -> Option<Ended> {
-        let (_, preemptor) = self.by.get(victim)?;
+    /// Records a failed eviction. Returns the victim's preemptor, which stops waiting for its other victims too.
+    pub(super) fn mark_failed(&mut self, victim: &str) -> Option<ReleasedPreemptor> {
+        let (_, preemptor) = self.preemptors.get(victim)?;
         let preemptor = Arc::clone(preemptor);
         let since = self.victims.get(&preemptor)?.since;
         self.forget(&preemptor);
-        Some(Ended { preemptor, since })
+        Some(ReleasedPreemptor { preemptor, since })
     }
 
-    /// The pod waits for nobody any more.
+    /// Stops tracking the preemptor's victims.
     pub(super) fn forget(&mut self, preemptor: &str) {
-        let awaited = self.victims.remove(preemptor);
-        for victim in awaited.into_iter().flat_map(|awaited| awaited.victims) {
-            self.by.remove(&victim);
+        let pending = self.victims.remove(preemptor);
+        for victim in pending.into_iter().flat_map(|pending| pending.victims) {
+            self.preemptors.remove(&victim);
         }
     }
 }
@@ -109,7 +111,7 @@ mod tests {
         Arc::new(PodInfo::parse(object).unwrap())
     }
 
-    fn who(ended: Option<Ended>) -> Option<Arc<str>> {
+    fn preemptor_key(ended: Option<ReleasedPreemptor>) -> Option<Arc<str>> {
         ended.map(|ended| ended.preemptor)
     }
 
@@ -118,36 +120,36 @@ mod tests {
     }
 
     #[test]
-    fn the_last_victim_ends_the_wait() {
-        let (mut evictions, start) = (Evictions::default(), Instant::now());
+    fn preemptor_is_released_after_last_victim() {
+        let (mut evictions, start) = (PendingEvictions::default(), Instant::now());
         assert!(evictions.begin(&"ns/p".into(), [victim("a"), victim("b")].iter(), start).is_empty());
-        assert!(evictions.awaits("ns/p") && !evictions.awaits("ns/a"));
-        assert_eq!(evictions.ended("ns/a"), None);
-        assert_eq!(evictions.ended("ns/a"), None, "once is enough");
-        let ended = Ended { preemptor: "ns/p".into(), since: start };
-        assert_eq!(evictions.ended("ns/b"), Some(ended));
-        assert!(!evictions.awaits("ns/p"));
-        assert!(evictions.by.is_empty() && evictions.victims.is_empty());
+        assert!(evictions.has_victims("ns/p") && !evictions.has_victims("ns/a"));
+        assert_eq!(evictions.mark_evicted("ns/a"), None);
+        assert_eq!(evictions.mark_evicted("ns/a"), None, "once is enough");
+        let ended = ReleasedPreemptor { preemptor: "ns/p".into(), since: start };
+        assert_eq!(evictions.mark_evicted("ns/b"), Some(ended));
+        assert!(!evictions.has_victims("ns/p"));
+        assert!(evictions.preemptors.is_empty() && evictions.victims.is_empty());
     }
 
     #[test]
-    fn a_victim_goes_for_one_pod_only() {
-        let (mut evictions, now) = (Evictions::default(), Instant::now());
+    fn victim_belongs_to_one_preemptor() {
+        let (mut evictions, now) = (PendingEvictions::default(), Instant::now());
         evictions.begin(&"ns/p".into(), [victim("a"), victim("b")].iter(), now);
         assert!(evictions.begin(&"ns/q".into(), [victim("a")].iter(), now).is_empty());
         let ended = evictions.begin(&"ns/r".into(), [victim("b")].iter(), now);
-        assert_eq!(ended, [Ended { preemptor: "ns/p".into(), since: now }]);
-        assert_eq!(who(evictions.ended("ns/a")).as_deref(), Some("ns/q"));
-        // A second decision takes the place of the first.
+        assert_eq!(ended, [ReleasedPreemptor { preemptor: "ns/p".into(), since: now }]);
+        assert_eq!(preemptor_key(evictions.mark_evicted("ns/a")).as_deref(), Some("ns/q"));
+        // A second preemption replaces the first.
         evictions.begin(&"ns/r".into(), [victim("c")].iter(), now);
-        assert_eq!(evictions.ended("ns/b"), None);
-        assert_eq!(who(evictions.failed("ns/c")).as_deref(), Some("ns/r"));
-        assert!(evictions.by.is_empty() && evictions.victims.is_empty());
+        assert_eq!(evictions.mark_evicted("ns/b"), None);
+        assert_eq!(preemptor_key(evictions.mark_failed("ns/c")).as_deref(), Some("ns/r"));
+        assert!(evictions.preemptors.is_empty() && evictions.victims.is_empty());
     }
 
     #[test]
-    fn a_victim_that_goes_or_has_a_successor_is_told_from_one_that_stays() {
-        let (mut evictions, now) = (Evictions::default(), Instant::now());
+    fn victim_counts_as_evicted_when_terminating_finished_or_replaced() {
+        let (mut evictions, now) = (PendingEvictions::default(), Instant::now());
         evictions.begin(&"ns/p".into(), [victim("a")].iter(), now);
         let terminating = json!({"deletionTimestamp": "2026-01-01T00:00:00Z"});
         for (pod, expected) in [
@@ -157,7 +159,7 @@ mod tests {
             (pod("a", "a", json!({}), "Failed"), true),
             (pod("a", "z", json!({}), "Pending"), true),
         ] {
-            assert_eq!(evictions.is_over(&pod), expected, "{pod:?}");
+            assert_eq!(evictions.is_evicted(&pod), expected, "{pod:?}");
         }
     }
 }

@@ -1,19 +1,19 @@
-//! The thin part: watches feed the core, the core's commands go to the API server.
+//! The I/O layer: feeds watch events into the scheduler core and sends the core's commands to the API server.
 
 mod bind;
-mod consult;
 mod core;
+mod event_handlers;
 mod evictions;
-mod feeds;
-mod handling;
+mod extender_cycle;
+mod metric_handles;
 mod outbox;
 mod reflector;
 mod report;
 mod run;
-mod slices;
+mod slice_tracker;
 mod timer;
 mod waiting;
-mod watched;
+mod watches;
 
 pub use run::Scheduler;
 pub use waiting::{WaitingPod, WaitingPods};

@@ -1,4 +1,5 @@
-//! Writes that must not be lost: the newest one for each pod, tried until it succeeds or is moot.
+//! A queue of API writes that must not be lost. It keeps the latest write for each pod and retries it until
+//! it succeeds or becomes obsolete.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -12,50 +13,49 @@ use tokio::time::{Instant, sleep_until};
 use crate::pod::PodInfo;
 use crate::snapshot::claim_key;
 
-/// How long a write that failed once waits; twice as long after each further failure.
+/// The backoff after the first failed write; it doubles with each further failure.
 const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
-/// The longest wait.
 const MAX_BACKOFF: Duration = Duration::from_secs(30);
 
-/// Something that the API server has to know sooner or later.
+/// A pending write to the API server.
 #[derive(Debug, Clone)]
-pub(super) enum Duty {
-    /// The pod is not scheduled, and why.
+pub(super) enum ApiWrite {
+    /// Sets the pod's `PodScheduled` condition to false, with a reason.
     Condition { pod: Arc<PodInfo>, reason: &'static str, message: String, nomination: Nomination },
-    /// The pod makes room for another one on its node.
+    /// Evicts a preemption victim from its node.
     Eviction { victim: Arc<PodInfo>, by: Arc<PodInfo>, node: Arc<str> },
-    /// The claim gives its devices back. The key is one that no pod has.
+    /// Deallocates a ResourceClaim. The key cannot collide with a pod's key.
     Deallocation { key: Arc<str>, claim: Arc<ResourceClaim> },
 }
 
-/// What becomes of the node that is nominated for a pod.
+/// The change to a pod's `nominatedNodeName`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Nomination {
-    /// It stays what it is.
+    /// Leave `nominatedNodeName` unchanged.
     Keep,
-    /// There is none any more.
+    /// Clear `nominatedNodeName`.
     Clear,
-    /// It is this one.
+    /// Set `nominatedNodeName` to this node.
     Node(Arc<str>),
 }
 
 impl Nomination {
-    /// What to write in the status of a pod for which `now` is nominated; `None` if nothing is to be changed.
-    pub(super) fn change(&self, now: Option<&str>) -> Option<Option<&str>> {
+    /// Returns the `nominatedNodeName` to write, given the `current` one; `None` if no change is needed.
+    pub(super) fn change(&self, current: Option<&str>) -> Option<Option<&str>> {
         match self {
-            Self::Node(node) if now != Some(&**node) => Some(Some(node)),
-            Self::Clear if now.is_some() => Some(None),
+            Self::Node(node) if current != Some(&**node) => Some(Some(node)),
+            Self::Clear if current.is_some() => Some(None),
             _ => None,
         }
     }
 }
 
-impl Duty {
+impl ApiWrite {
     pub(super) fn deallocation(claim: Arc<ResourceClaim>) -> Self {
         Self::Deallocation { key: format!("resourceclaims/{}", claim_key(&claim)).into(), claim }
     }
 
-    /// The key of the pod that is written.
+    /// The key of the object that is written.
     pub(super) fn key(&self) -> &Arc<str> {
         match self {
             Self::Condition { pod, .. } => &pod.key,
@@ -73,62 +73,63 @@ impl Duty {
     }
 }
 
-/// How an attempt at a duty ended.
+/// The outcome of one attempt at an API write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Attempt {
+pub(super) enum WriteOutcome {
     Done,
-    /// It may succeed another time.
-    Failed,
-    /// It never will.
-    Refused,
+    /// A transient failure; the write is retried.
+    TransientError,
+    /// A permanent failure; the write is dropped.
+    PermanentError,
 }
 
-/// The duties, shared by the loop that sets them and the reporter that does them. One for each pod at most, so
-/// it is bounded by the number of pods.
+/// Pending API writes, queued by the scheduling loop and sent by the reporter. There is at most one per pod,
+/// so the size is bounded by the number of pods.
 #[derive(Debug, Default)]
 pub(super) struct Outbox {
-    state: Mutex<State>,
+    state: Mutex<OutboxState>,
     changed: Notify,
-    /// Tells those in [`settled`](Outbox::settled) that a write has ended.
-    ended: Notify,
-    /// Tells of new ones in `State::refused`.
-    refused: Notify,
+    /// Wakes the tasks in [`wait_until_idle`](Outbox::wait_until_idle) when a write finishes.
+    write_finished: Notify,
+    /// Signals new entries in `OutboxState::failed_evictions`.
+    eviction_failed: Notify,
 }
 
 impl Outbox {
-    /// Adds a duty; it replaces the one for the same pod.
-    pub(super) fn put(&self, duty: Duty) {
-        self.state.lock().put(duty, 0, Instant::now());
+    /// Queues a write, replacing any queued write for the same pod.
+    pub(super) fn put(&self, write: ApiWrite) {
+        self.state.lock().put(write, 0, Instant::now());
         self.changed.notify_one();
     }
 
-    /// The pod is gone: whatever was to be written about it is moot.
-    pub(super) fn withdraw(&self, key: &str) {
-        self.state.lock().withdraw(key, |_| true);
+    /// Cancels all writes for a deleted pod.
+    pub(super) fn cancel(&self, key: &str) {
+        self.state.lock().cancel(key, |_| true);
         self.changed.notify_one();
     }
 
-    /// The pod has a node: that it has none is not to be written any more.
-    pub(super) fn withdraw_condition(&self, key: &str) {
-        self.state.lock().withdraw(key, Duty::is_condition);
+    /// Cancels the `PodScheduled=False` write of a pod that has been assigned a node.
+    pub(super) fn cancel_condition(&self, key: &str) {
+        self.state.lock().cancel(key, ApiWrite::is_condition);
         self.changed.notify_one();
     }
 
-    /// No more duties will come: [`next`](Self::next) ends when all are done.
+    /// Closes the queue: [`next`](Self::next) returns `None` once all writes are done.
     pub(super) fn close(&self) {
         self.state.lock().closed = true;
         self.changed.notify_one();
     }
 
-    /// Waits for a duty. Its end must be reported to [`finished`](Self::finished). For a single caller.
-    pub(super) async fn next(&self) -> Option<Duty> {
+    /// Waits for the next write that is due. Its outcome must be reported to [`finished`](Self::finished).
+    /// Supports only one consumer.
+    pub(super) async fn next(&self) -> Option<ApiWrite> {
         loop {
             let next = self.state.lock().next(Instant::now());
             match next {
-                Next::Write(duty) => return Some(duty),
-                Next::End => return None,
-                Next::Wait => self.changed.notified().await,
-                Next::Until(due) => {
+                NextAction::Write(write) => return Some(write),
+                NextAction::End => return None,
+                NextAction::Wait => self.changed.notified().await,
+                NextAction::Until(due) => {
                     tokio::select! {
                         () = self.changed.notified() => {}
                         () = sleep_until(due) => {}
@@ -138,136 +139,141 @@ impl Outbox {
         }
     }
 
-    /// How many conditions are still to be written.
-    pub(super) fn conditions(&self) -> usize {
+    /// The number of queued condition writes.
+    pub(super) fn pending_conditions(&self) -> usize {
         self.state.lock().conditions
     }
 
-    /// Waits until nothing about the pod is being written. A request that is under way may reach the server after a later
-    /// one, and a bound pod must not say in the end that it has no node.
-    pub(super) async fn settled(&self, key: &str) {
+    /// Waits until no write for the pod is in flight. An in-flight request could reach the server after a
+    /// later one, and leave a bound pod marked as unscheduled.
+    pub(super) async fn wait_until_idle(&self, key: &str) {
         loop {
-            let mut ended = std::pin::pin!(self.ended.notified());
+            let mut ended = std::pin::pin!(self.write_finished.notified());
             ended.as_mut().enable();
-            if !self.state.lock().writing.contains_key(key) {
+            if !self.state.lock().in_flight.contains_key(key) {
                 return;
             }
             ended.await;
         }
     }
 
-    /// An attempt at a duty that was handed out has ended.
-    pub(super) fn finished(&self, key: &str, attempt: Attempt) {
+    /// Reports the outcome of a write returned by `next`.
+    pub(super) fn finished(&self, key: &str, outcome: WriteOutcome) {
         let mut state = self.state.lock();
-        state.finished(key, attempt, Instant::now());
-        if !state.refused.is_empty() {
-            self.refused.notify_one();
+        state.finished(key, outcome, Instant::now());
+        if !state.failed_evictions.is_empty() {
+            self.eviction_failed.notify_one();
         }
         drop(state);
         self.changed.notify_one();
-        self.ended.notify_waiters();
+        self.write_finished.notify_waiters();
     }
 
-    /// The pods whose eviction was refused since the last call.
-    pub(super) fn take_refused(&self) -> Vec<Arc<str>> {
-        std::mem::take(&mut self.state.lock().refused)
+    /// Returns the victims whose eviction failed permanently since the last call.
+    pub(super) fn take_failed_evictions(&self) -> Vec<Arc<str>> {
+        std::mem::take(&mut self.state.lock().failed_evictions)
     }
 
-    /// Waits until [`take_refused`](Self::take_refused) has something to tell. For a single caller.
-    pub(super) async fn refusal(&self) {
-        self.refused.notified().await;
+    /// Waits until [`take_failed_evictions`](Self::take_failed_evictions) has entries to return. Supports
+    /// only one consumer.
+    pub(super) async fn wait_for_failed_eviction(&self) {
+        self.eviction_failed.notified().await;
     }
 }
 
-/// What the reporter has to do.
+/// The reporter's next action.
 #[derive(Debug)]
-enum Next {
-    Write(Duty),
+enum NextAction {
+    Write(ApiWrite),
     Until(Instant),
     Wait,
     End,
 }
 
 #[derive(Debug)]
-struct Entry {
-    duty: Duty,
+struct QueuedWrite {
+    write: ApiWrite,
     failures: u32,
     due: (Instant, u64),
 }
 
 #[derive(Debug, Default)]
-struct State {
-    waiting: HashMap<Arc<str>, Entry>,
-    /// The keys of `waiting` by time.
+struct OutboxState {
+    queued: HashMap<Arc<str>, QueuedWrite>,
+    /// The keys of `queued`, ordered by due time.
     due: BTreeMap<(Instant, u64), Arc<str>>,
-    /// What is being written, and `None` in its place when it is moot already. A pod is written by one request at a
-    /// time, so that an old state never overwrites a new one.
-    writing: HashMap<Arc<str>, Option<(Duty, u32)>>,
-    /// The victims that may stay. The loop takes them out in each of its turns.
-    refused: Vec<Arc<str>>,
-    /// How many conditions are in `waiting`.
+    /// The writes in flight; `None` for a write that was cancelled since. Each pod has at most one request in
+    /// flight, so a stale state never overwrites a newer one.
+    in_flight: HashMap<Arc<str>, Option<(ApiWrite, u32)>>,
+    /// The victims whose eviction failed permanently. The scheduling loop drains this list on every iteration.
+    failed_evictions: Vec<Arc<str>>,
+    /// The number of condition writes in `queued`.
     conditions: usize,
-    next_ticket: u64,
+    next_sequence: u64,
     closed: bool,
 }
 
-impl State {
-    fn put(&mut self, duty: Duty, failures: u32, at: Instant) {
-        if let Some(old) = self.waiting.get_mut(duty.key())
-            && old.duty.is_eviction()
-            && duty.is_eviction()
+impl OutboxState {
+    fn put(&mut self, write: ApiWrite, failures: u32, at: Instant) {
+        if let Some(old) = self.queued.get_mut(write.key())
+            && old.write.is_eviction()
+            && write.is_eviction()
         {
-            // It keeps its turn, or one that is decided on again and again would never have it.
-            old.duty = duty;
+            // Keep the queue position, so that an eviction that is requested repeatedly does not starve.
+            old.write = write;
             return;
         }
-        let (key, due) = (Arc::clone(duty.key()), (at, self.next_ticket));
-        self.next_ticket += 1;
+        let (key, due) = (Arc::clone(write.key()), (at, self.next_sequence));
+        self.next_sequence += 1;
         self.due.insert(due, Arc::clone(&key));
-        self.conditions += usize::from(duty.is_condition());
-        if let Some(old) = self.waiting.insert(key, Entry { duty, failures, due }) {
-            self.conditions -= usize::from(old.duty.is_condition());
+        self.conditions += usize::from(write.is_condition());
+        if let Some(old) = self.queued.insert(key, QueuedWrite { write, failures, due }) {
+            self.conditions -= usize::from(old.write.is_condition());
             self.due.remove(&old.due);
         }
     }
 
-    fn withdraw(&mut self, key: &str, moot: impl Fn(&Duty) -> bool) {
-        if self.waiting.get(key).is_some_and(|entry| moot(&entry.duty))
-            && let Some(entry) = self.waiting.remove(key)
+    fn cancel(&mut self, key: &str, is_obsolete: impl Fn(&ApiWrite) -> bool) {
+        if self.queued.get(key).is_some_and(|entry| is_obsolete(&entry.write))
+            && let Some(entry) = self.queued.remove(key)
         {
-            self.conditions -= usize::from(entry.duty.is_condition());
+            self.conditions -= usize::from(entry.write.is_condition());
             self.due.remove(&entry.due);
         }
-        if let Some(writing) = self.writing.get_mut(key) {
-            writing.take_if(|(duty, _)| moot(duty));
+        if let Some(writing) = self.in_flight.get_mut(key) {
+            writing.take_if(|(write, _)| is_obsolete(write));
         }
     }
 
-    fn next(&mut self, now: Instant) -> Next {
-        let first = self.due.iter().find(|(_, key)| !self.writing.contains_key(*key));
+    fn next(&mut self, now: Instant) -> NextAction {
+        let first = self.due.iter().find(|(_, key)| !self.in_flight.contains_key(*key));
         let Some((due, key)) = first.map(|(due, key)| (*due, Arc::clone(key))) else {
-            let ends = self.closed && self.due.is_empty() && self.writing.is_empty();
-            return if ends { Next::End } else { Next::Wait };
+            let ends = self.closed && self.due.is_empty() && self.in_flight.is_empty();
+            return if ends { NextAction::End } else { NextAction::Wait };
         };
         if due.0 > now {
-            return Next::Until(due.0);
+            return NextAction::Until(due.0);
         }
         self.due.remove(&due);
-        let Some(Entry { duty, failures, .. }) = self.waiting.remove(&key) else { return Next::Wait };
-        self.conditions -= usize::from(duty.is_condition());
-        self.writing.insert(key, Some((duty.clone(), failures)));
-        Next::Write(duty)
+        let Some(QueuedWrite { write, failures, .. }) = self.queued.remove(&key) else {
+            return NextAction::Wait;
+        };
+        self.conditions -= usize::from(write.is_condition());
+        self.in_flight.insert(key, Some((write.clone(), failures)));
+        NextAction::Write(write)
     }
 
-    fn finished(&mut self, key: &str, attempt: Attempt, now: Instant) {
-        let Some((duty, failures)) = self.writing.remove(key).flatten() else { return };
-        match attempt {
-            Attempt::Failed if !self.waiting.contains_key(key) => {
+    fn finished(&mut self, key: &str, outcome: WriteOutcome, now: Instant) {
+        let Some((write, failures)) = self.in_flight.remove(key).flatten() else { return };
+        match outcome {
+            WriteOutcome::TransientError if !self.queued.contains_key(key) => {
                 let factor = 1_u32.checked_shl(failures).unwrap_or(u32::MAX);
-                let wait = INITIAL_BACKOFF.saturating_mul(factor).min(MAX_BACKOFF);
-                self.put(duty, failures.saturating_add(1), now + wait);
+                let backoff = INITIAL_BACKOFF.saturating_mul(factor).min(MAX_BACKOFF);
+                self.put(write, failures.saturating_add(1), now + backoff);
             }
-            Attempt::Refused if duty.is_eviction() => self.refused.push(Arc::clone(duty.key())),
+            WriteOutcome::PermanentError if write.is_eviction() => {
+                self.failed_evictions.push(Arc::clone(write.key()))
+            }
             _ => {}
         }
     }

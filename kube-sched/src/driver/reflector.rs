@@ -1,4 +1,5 @@
-//! Tells the scheduling loop what happens to the objects of one kind, those among it that vanished while nobody looked.
+//! Lists and watches one kind for the scheduling loop, including deletions that were missed while the watch
+//! was down.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -8,115 +9,123 @@ use kube::Client;
 use kube_ctrl_informer::{Event, Key, Source};
 use tokio::sync::mpsc;
 
-use super::watched::{Kind, Observed, Row, Seen};
-use crate::shared::Shared;
+use super::watches::{DecodedObject, WatchedChange, WatchedKind, WatchedResource};
+use crate::shared::Interners;
 
-/// When a server is asked again that does not have a kind, and one that has not answered.
-const REDISCOVERY: [Duration; 2] = [Duration::from_secs(60), Duration::from_secs(1)];
+/// The discovery retry intervals: when the server does not serve the kind, and after a failed request.
+const DISCOVERY_RETRY_INTERVALS: [Duration; 2] = [Duration::from_secs(60), Duration::from_secs(1)];
 
-/// Tells what happens to the objects of one kind.
+/// Sends the changes to the objects of one kind to the scheduling loop.
 ///
-/// One that cannot be read stays as it was last: a pod takes up its room whether or not anybody can read it. One that never could be read
-/// is not there.
+/// An object that fails to decode keeps its last state, because a pod uses its node's resources either way.
+/// An object that never decoded counts as absent.
 pub(super) struct Reflector {
     client: Client,
     source: Source,
-    row: &'static Row,
-    changes: mpsc::Sender<Observed>,
-    /// The keys of all objects: enough to notice which vanished while the watch was down.
-    known: HashSet<String>,
-    /// Those that a list has named so far, while there is one under way.
+    resource: &'static WatchedResource,
+    changes: mpsc::Sender<WatchedChange>,
+    /// The keys of all objects, used to detect deletions that were missed while the watch was down.
+    keys: HashSet<String>,
+    /// The keys seen so far in the current list; `None` when no list is in progress.
     listed: Option<HashSet<String>>,
 }
 
-/// Nobody listens any more.
+/// The scheduling loop dropped its receiver.
 #[derive(Debug)]
-struct Unheard;
+struct ChannelClosed;
 
 impl Reflector {
-    /// The seed spreads the retries of many clients.
-    pub(super) fn new(client: Client, row: &'static Row, changes: mpsc::Sender<Observed>, seed: u64) -> Self {
-        let source = Source::new(client.clone(), row.path, seed);
-        Self { client, source, row, changes, known: HashSet::new(), listed: None }
+    /// Creates a reflector. `seed` jitters the retries, so that many clients do not retry at once.
+    pub(super) fn new(
+        client: Client,
+        resource: &'static WatchedResource,
+        changes: mpsc::Sender<WatchedChange>,
+        seed: u64,
+    ) -> Self {
+        let source = Source::new(client.clone(), resource.path, seed);
+        Self { client, source, resource, changes, keys: HashSet::new(), listed: None }
     }
 
-    /// Runs until nobody listens any more.
+    /// Runs until the receiver is dropped.
     pub(super) async fn run(mut self) {
-        if self.row.kind == Kind::TaintRule && self.until_served().await.is_err() {
+        if self.resource.kind == WatchedKind::TaintRule && self.wait_until_served().await.is_err() {
             return;
         }
-        let (row, mut shared) = (self.row, Shared::default());
-        let mut events = self.source.clone().events_from_text(move |text| (row.read)(text, &mut shared));
+        let (resource, mut shared) = (self.resource, Interners::default());
+        let mut events =
+            self.source.clone().events_from_text(move |text| (resource.decode)(text, &mut shared));
         while let Some(event) = events.next().await {
-            if self.take(event).await.is_err() {
+            if self.handle_event(event).await.is_err() {
                 return;
             }
         }
     }
 
-    /// The scheduler's role has a kind only from the release on that serves it. An older server refuses a list, which would keep the
-    /// scheduler from starting; its discovery answers everybody.
-    async fn until_served(&self) -> Result<(), Unheard> {
-        let (group, plural) = self.row.path.trim_start_matches("/apis/").rsplit_once('/').unwrap_or_default();
+    /// Polls discovery until the server serves the kind. The scheduler's RBAC role covers a kind only from
+    /// the release that serves it, so an older server forbids the list, which would block startup. Discovery
+    /// is open to all clients.
+    async fn wait_until_served(&self) -> Result<(), ChannelClosed> {
+        let (group, plural) =
+            self.resource.path.trim_start_matches("/apis/").rsplit_once('/').unwrap_or_default();
         loop {
             match self.client.list_api_group_resources(group).await {
                 Ok(list) if list.resources.iter().any(|kind| kind.name == plural) => return Ok(()),
                 Ok(_) | Err(kube::Error::SerdeError(_)) => {}
                 Err(kube::Error::Api(status)) if matches!(status.code, 403 | 404) => {}
                 Err(_) => {
-                    tokio::time::sleep(REDISCOVERY[1]).await;
+                    tokio::time::sleep(DISCOVERY_RETRY_INTERVALS[1]).await;
                     continue;
                 }
             }
-            self.send(Observed::Synced(self.row.kind)).await?;
-            tokio::time::sleep(REDISCOVERY[0]).await;
+            self.send(WatchedChange::Synced(self.resource.kind)).await?;
+            tokio::time::sleep(DISCOVERY_RETRY_INTERVALS[0]).await;
         }
     }
 
-    async fn take(&mut self, event: Event<Seen>) -> Result<(), Unheard> {
+    async fn handle_event(&mut self, event: Event<DecodedObject>) -> Result<(), ChannelClosed> {
         match event {
             Event::Begun => self.listed = Some(HashSet::new()),
-            Event::Applied(Seen { key, observed, .. }) => {
-                self.note(key);
+            Event::Applied(DecodedObject { key, observed, .. }) => {
+                self.record_key(key);
                 self.send(observed).await?;
             }
-            Event::Unreadable(object) => self.note(object.key().to_string()),
+            Event::Unreadable(object) => self.record_key(object.key().to_string()),
             Event::Deleted(metadata) => {
                 let key = Key::from(&*metadata).to_string();
-                self.known.remove(&key);
-                self.send((self.row.forget)(key)).await?;
+                self.keys.remove(&key);
+                self.send((self.resource.on_delete)(key)).await?;
             }
             Event::Listed(_) => {
-                self.forget_unlisted().await?;
-                self.send(Observed::Synced(self.row.kind)).await?;
+                self.delete_unlisted().await?;
+                self.send(WatchedChange::Synced(self.resource.kind)).await?;
             }
-            // There are no objects of a kind that the server does not have.
-            Event::Absent => self.send(Observed::Synced(self.row.kind)).await?,
+            // A kind that the server does not serve counts as synced and empty.
+            Event::Absent => self.send(WatchedChange::Synced(self.resource.kind)).await?,
             _ => {}
         }
         Ok(())
     }
 
-    fn note(&mut self, key: String) {
+    fn record_key(&mut self, key: String) {
         if let Some(listed) = &mut self.listed {
             listed.insert(key.clone());
         }
-        self.known.insert(key);
+        self.keys.insert(key);
     }
 
-    async fn forget_unlisted(&mut self) -> Result<(), Unheard> {
+    async fn delete_unlisted(&mut self) -> Result<(), ChannelClosed> {
         let listed = self.listed.take().unwrap_or_default();
-        let mut gone: Vec<_> = self.known.difference(&listed).cloned().collect();
-        gone.sort_unstable();
-        self.known = listed;
-        for key in gone {
-            self.send((self.row.forget)(key)).await?;
+        let mut deleted: Vec<_> = self.keys.difference(&listed).cloned().collect();
+        deleted.sort_unstable();
+        self.keys = listed;
+        for key in deleted {
+            self.send((self.resource.on_delete)(key)).await?;
         }
         Ok(())
     }
 
-    async fn send(&self, observed: Observed) -> Result<(), Unheard> {
-        self.changes.send(observed).await.map_err(|_| Unheard)
+    async fn send(&self, observed: WatchedChange) -> Result<(), ChannelClosed> {
+        self.changes.send(observed).await.map_err(|_| ChannelClosed)
     }
 }
 

@@ -1,4 +1,4 @@
-//! Events, conditions and evictions: everything that is written besides bindings.
+//! Writes Events, pod conditions and evictions: all API writes other than bindings.
 
 use std::sync::Arc;
 
@@ -7,29 +7,29 @@ use k8s_openapi::api::core::v1::ObjectReference;
 use k8s_openapi::api::resource::v1::ResourceClaim;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::Client;
-use kube_ctrl_informer::events::{EventLog, Happening, Severity};
+use kube_ctrl_informer::events::{EventLog, EventRecord, Severity};
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::outbox::{Attempt, Duty, Nomination, Outbox};
+use super::outbox::{ApiWrite, Nomination, Outbox, WriteOutcome};
 use crate::Clock;
-use crate::metrics::{Call, Metrics};
+use crate::metrics::{ApiCallType, Metrics};
 use crate::pod::PodInfo;
-use crate::request::Objects;
+use crate::request::RawApi;
 
-/// Requests under way at a time.
+/// The maximum number of concurrent requests.
 const CONCURRENCY: usize = 16;
 
-/// An event to record. Events may be lost, conditions and evictions may not: see [`Outbox`].
+/// An Event to record. Events are best-effort, unlike conditions and evictions: see [`Outbox`].
 #[derive(Debug)]
-pub(super) enum Report {
+pub(super) enum SchedulingEvent {
     Scheduled { pod: Arc<PodInfo>, node: Arc<str> },
-    Refused { pod: Arc<PodInfo>, message: String },
+    FailedScheduling { pod: Arc<PodInfo>, message: String },
 }
 
-/// Writes reports and does the duties in the outbox.
+/// Records Events and sends the API writes queued in the outbox.
 #[derive(Debug)]
 pub(super) struct Reporter {
     pub(super) client: ClientHandle,
@@ -40,7 +40,7 @@ pub(super) struct Reporter {
     pub(super) metrics: Metrics,
 }
 
-/// A client that can be printed.
+/// A `Client` wrapper that implements `Debug`.
 #[derive(Clone)]
 pub(super) struct ClientHandle(pub(super) Client);
 
@@ -51,60 +51,70 @@ impl std::fmt::Debug for ClientHandle {
 }
 
 impl Reporter {
-    /// Writes until the sender of reports is gone and the outbox closed and empty, or `abort` fires.
-    pub(super) async fn run(self, reports: mpsc::Receiver<(Report, Instant)>, abort: CancellationToken) {
+    /// Runs until the event channel is closed and the outbox is closed and drained, or until `abort` is cancelled.
+    pub(super) async fn run(
+        self,
+        reports: mpsc::Receiver<(SchedulingEvent, Instant)>,
+        abort: CancellationToken,
+    ) {
         let recorder = Arc::new(self);
         let writer = Arc::clone(&recorder);
         let outbox = Arc::clone(&recorder.outbox);
-        let duties = stream::unfold(outbox, |outbox| async move { Some((outbox.next().await?, outbox)) });
-        let recording = incoming(reports).for_each_concurrent(CONCURRENCY, move |(report, at)| {
+        let writes = stream::unfold(outbox, |outbox| async move { Some((outbox.next().await?, outbox)) });
+        let recording = receiver_stream(reports).for_each_concurrent(CONCURRENCY, move |(report, at)| {
             let recorder = Arc::clone(&recorder);
             async move { recorder.record(report, at).await }
         });
-        let writing = duties.for_each_concurrent(CONCURRENCY, move |duty| {
+        let writing = writes.for_each_concurrent(CONCURRENCY, move |write| {
             let writer = Arc::clone(&writer);
-            async move { writer.fulfil(duty).await }
+            async move { writer.send_write(write).await }
         });
         abort.run_until_cancelled(future::join(recording, writing)).await;
     }
 
-    async fn record(&self, report: Report, at: Instant) {
+    async fn record(&self, report: SchedulingEvent, at: Instant) {
         match report {
-            Report::Scheduled { pod, node } => {
+            SchedulingEvent::Scheduled { pod, node } => {
                 let note = format!("Successfully assigned {} to {node}", pod.key);
-                self.event(&pod, None, (Severity::Normal, "Scheduled", "Binding"), note, at).await;
+                self.record_event(&pod, None, (Severity::Normal, "Scheduled", "Binding"), note, at).await;
             }
-            Report::Refused { pod, message } => {
-                self.event(&pod, None, (Severity::Warning, "FailedScheduling", "Scheduling"), message, at)
-                    .await;
+            SchedulingEvent::FailedScheduling { pod, message } => {
+                self.record_event(
+                    &pod,
+                    None,
+                    (Severity::Warning, "FailedScheduling", "Scheduling"),
+                    message,
+                    at,
+                )
+                .await;
             }
         }
     }
 
-    async fn fulfil(&self, duty: Duty) {
-        let result = match &duty {
-            Duty::Condition { pod, reason, message, nomination } => {
-                self.condition(pod, reason, message, nomination).await
+    async fn send_write(&self, write: ApiWrite) {
+        let result = match &write {
+            ApiWrite::Condition { pod, reason, message, nomination } => {
+                self.update_condition(pod, reason, message, nomination).await
             }
-            Duty::Eviction { victim, by, .. } => self.evict(victim, by).await,
-            Duty::Deallocation { claim, .. } => self.deallocate(claim).await,
+            ApiWrite::Eviction { victim, by, .. } => self.evict(victim, by).await,
+            ApiWrite::Deallocation { claim, .. } => self.deallocate(claim).await,
         };
         let attempt = match &result {
-            Ok(()) => Attempt::Done,
-            Err(error) if may_succeed_later(error) => Attempt::Failed,
-            Err(_) => Attempt::Refused,
+            Ok(()) => WriteOutcome::Done,
+            Err(error) if is_retryable(error) => WriteOutcome::TransientError,
+            Err(_) => WriteOutcome::PermanentError,
         };
         if let Err(error) = result {
-            tracing::warn!(%error, pod = %duty.key(), ?attempt, "failed to update pod status");
+            tracing::warn!(%error, pod = %write.key(), ?attempt, "failed to update pod status");
         }
-        self.outbox.finished(duty.key(), attempt);
-        if let (Attempt::Done, Duty::Eviction { victim, by, node }) = (attempt, &duty) {
-            self.preempted(victim, by, node).await;
+        self.outbox.finished(write.key(), attempt);
+        if let (WriteOutcome::Done, ApiWrite::Eviction { victim, by, node }) = (attempt, &write) {
+            self.record_preempted(victim, by, node).await;
         }
     }
 
-    /// Tells users of a pod: how bad it is, why, and what was done.
-    async fn event(
+    /// Records an Event about a pod, with its type, reason and action.
+    async fn record_event(
         &self,
         pod: &PodInfo,
         related: Option<&PodInfo>,
@@ -113,18 +123,18 @@ impl Reporter {
         at: Instant,
     ) {
         let component = pod.scheduler_name().to_owned();
-        let mut happening = Happening::new(component, reference(pod), severity, reason, note);
-        happening.related = related.map(reference);
-        happening.at = Some(at);
-        happening.action = action.into();
-        happening.instance = self.instance.clone().into();
-        if let Err(error) = self.events.write(&happening).await {
+        let mut event = EventRecord::new(component, object_reference(pod), severity, reason, note);
+        event.related = related.map(object_reference);
+        event.at = Some(at);
+        event.action = action.into();
+        event.instance = self.instance.clone().into();
+        if let Err(error) = self.events.write(&event).await {
             tracing::debug!(%error, "failed to write scheduling event");
         }
     }
 
-    /// Sets `PodScheduled` to false, unless it says the same already.
-    async fn condition(
+    /// Sets `PodScheduled` to false, unless the condition and the nominated node are already up to date.
+    async fn update_condition(
         &self,
         pod: &PodInfo,
         reason: &str,
@@ -154,35 +164,42 @@ impl Reporter {
         }
         let start = Instant::now();
         let patched = self.patch_status(pod, &status).await;
-        self.metrics.called(Call::StatusPatch, patched.is_ok(), start.elapsed());
+        self.metrics.record_api_call(ApiCallType::StatusPatch, patched.is_ok(), start.elapsed());
         patched
     }
 
-    /// Makes a pod go, unless it is gone already.
-    async fn evict(&self, victim: &PodInfo, by: &PodInfo) -> Result<(), kube::Error> {
-        let message = format!("{}: preempting to accommodate a higher priority pod", by.scheduler_name());
+    /// Adds the `DisruptionTarget` condition to a victim and deletes it. A 404 counts as success.
+    async fn evict(&self, victim: &PodInfo, preemptor: &PodInfo) -> Result<(), kube::Error> {
+        let message =
+            format!("{}: preempting to accommodate a higher priority pod", preemptor.scheduler_name());
         let status = json!({"conditions": [{
             "type": "DisruptionTarget", "status": "True", "reason": "PreemptionByScheduler", "message": message,
             "lastProbeTime": null, "lastTransitionTime": Time(self.clock.now()),
         }]});
-        let pods = Objects::pods(&self.client.0, victim.namespace());
+        let pods = RawApi::pods(&self.client.0, victim.namespace());
         let evicted = async {
             self.patch_status(victim, &status).await?;
             pods.delete(victim.name(), &victim.uid).await
         };
         match evicted.await {
             Err(kube::Error::Api(status)) if status.code == 404 => Ok(()),
-            answer => answer,
+            response => response,
         }
     }
 
-    async fn preempted(&self, victim: &PodInfo, by: &PodInfo, node: &str) {
-        let note = format!("Preempted by pod {} on node {node}", by.uid);
-        self.event(victim, Some(by), (Severity::Normal, "Preempted", "Preempting"), note, Instant::now())
-            .await;
+    async fn record_preempted(&self, victim: &PodInfo, preemptor: &PodInfo, node: &str) {
+        let note = format!("Preempted by pod {} on node {node}", preemptor.uid);
+        self.record_event(
+            victim,
+            Some(preemptor),
+            (Severity::Normal, "Preempted", "Preempting"),
+            note,
+            Instant::now(),
+        )
+        .await;
     }
 
-    /// Takes a claim's devices away, unless somebody has changed it since.
+    /// Clears a ResourceClaim's allocation, unless its resourceVersion has changed.
     async fn deallocate(&self, claim: &ResourceClaim) -> Result<(), kube::Error> {
         let metadata = &claim.metadata;
         let patch = json!({
@@ -190,22 +207,22 @@ impl Reporter {
             "status": {"allocation": null, "devices": null, "reservedFor": null},
         });
         let claims =
-            Objects::device_claims(&self.client.0, metadata.namespace.as_deref().unwrap_or("default"));
-        match claims.merge_status(metadata.name.as_deref().unwrap_or_default(), patch).await {
+            RawApi::device_claims(&self.client.0, metadata.namespace.as_deref().unwrap_or("default"));
+        match claims.merge_patch_status(metadata.name.as_deref().unwrap_or_default(), patch).await {
             Err(kube::Error::Api(status)) if status.code == 409 => Ok(()),
-            answer => answer.map(drop),
+            response => response.map(drop),
         }
     }
 
     async fn patch_status(&self, pod: &PodInfo, status: &Value) -> Result<(), kube::Error> {
         let patch = json!({"metadata": {"uid": *pod.uid}, "status": status});
-        Objects::pods(&self.client.0, pod.namespace()).patch_status(pod.name(), patch).await
+        RawApi::pods(&self.client.0, pod.namespace()).patch_status(pod.name(), patch).await
     }
 }
 
-/// Whether the same request may be accepted later. A conflict may be one about contents; when it is about the pod's
-/// identity, the watch soon makes the duty moot.
-fn may_succeed_later(error: &kube::Error) -> bool {
+/// Whether the request should be retried. A 409 is retried because it may be transient; if the pod's UID has
+/// changed instead, a watch event soon cancels the write.
+fn is_retryable(error: &kube::Error) -> bool {
     match error {
         kube::Error::Api(status) => {
             !(400..500).contains(&status.code) || matches!(status.code, 408 | 409 | 429)
@@ -214,11 +231,11 @@ fn may_succeed_later(error: &kube::Error) -> bool {
     }
 }
 
-fn incoming<T>(mut reports: mpsc::Receiver<T>) -> impl futures::Stream<Item = T> {
+fn receiver_stream<T>(mut reports: mpsc::Receiver<T>) -> impl futures::Stream<Item = T> {
     stream::poll_fn(move |cx| reports.poll_recv(cx))
 }
 
-fn reference(pod: &PodInfo) -> ObjectReference {
+fn object_reference(pod: &PodInfo) -> ObjectReference {
     ObjectReference {
         api_version: Some("v1".to_owned()),
         kind: Some("Pod".to_owned()),

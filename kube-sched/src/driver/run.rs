@@ -12,29 +12,29 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::bind::{Binder, Failure};
-use super::consult::{Consultation, NodeTexts, failed};
-use super::core::{Command, Core, Placement, Refusal};
-use super::feeds;
-use super::outbox::{Duty, Nomination, Outbox};
-use super::report::{ClientHandle, Report, Reporter};
-use super::slices::Slices;
+use super::bind::{BindFailure, Binder};
+use super::core::{AssumedPod, DriverCommand, SchedulerCore, SchedulingFailure};
+use super::event_handlers;
+use super::extender_cycle::{ExtenderCycle, RawNodes, extender_failure};
+use super::outbox::{ApiWrite, Nomination, Outbox};
+use super::report::{ClientHandle, Reporter, SchedulingEvent};
+use super::slice_tracker::ResourceSliceTracker;
 use super::waiting::WaitingPods;
-use super::watched::{Kind, ObjectChange, Observed, ROWS, Watches};
+use super::watches::{ObjectChange, WATCHED_RESOURCES, WatchedChange, WatchedKind, Watches};
 use crate::Clock;
 use crate::extender::Extender;
 use crate::framework::{Binding, Profile};
-use crate::metrics::{Attempt, Call, Metrics};
+use crate::metrics::{ApiCallType, AttemptResult, Metrics};
 use crate::pod::PodInfo;
 use crate::queue::QueuedPod;
 use crate::{Config, Error};
 
-/// Changes taken in, and pods scheduled, before the other has its turn.
-const BURST: usize = 64;
-/// The reason in the condition of a pod that fits nowhere.
+/// The maximum number of changes applied, or pods scheduled, before the loop switches to the other task.
+const BATCH_SIZE: usize = 64;
+/// The `PodScheduled` condition reason for a pod that fits no node.
 pub(super) const UNSCHEDULABLE: &str = "Unschedulable";
-/// How long bindings and reports may take to finish after the end.
-const GRACE: Duration = Duration::from_secs(5);
+/// The shutdown timeout for in-flight bindings, and again for pending API writes.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A cluster's scheduler: watches nodes and pods, and binds pending pods.
 ///
@@ -51,14 +51,14 @@ pub struct Scheduler {
     ready: watch::Sender<bool>,
 }
 
-/// A binding that has ended.
+/// The result of a binding cycle.
 #[derive(Debug)]
-struct Bound {
+struct BindingResult {
     queued: QueuedPod,
     node: Arc<str>,
     profile: Arc<Profile>,
     started: Instant,
-    result: Result<(), Failure>,
+    result: Result<(), BindFailure>,
 }
 
 impl Scheduler {
@@ -80,7 +80,8 @@ impl Scheduler {
     /// Schedules until `shutdown` fires, then lets in-flight bindings finish. Failed requests are retried indefinitely,
     /// so it waits for an unavailable API server.
     pub fn run(self, shutdown: CancellationToken) -> BoxFuture<'static, ()> {
-        // An async function's code belongs to whoever polls it: boxed here, it is compiled in this crate, once.
+        // An async function is compiled in the crate that polls it. Boxing the future compiles it once, in
+        // this crate.
         Box::pin(self.schedule(shutdown))
     }
 
@@ -97,9 +98,11 @@ impl Scheduler {
             metrics: self.config.metrics.clone(),
         };
         let mut reporting = tokio::spawn(reporter.run(receiver, abort.clone()));
-        let mut run = Loop::new(&self, reports, outbox);
+        let mut run = SchedulingLoop::new(&self, reports, outbox);
         shutdown.run_until_cancelled(run.run()).await;
-        if timeout(GRACE, run.finish()).await.is_err() || timeout(GRACE, &mut reporting).await.is_err() {
+        if timeout(SHUTDOWN_TIMEOUT, run.finish()).await.is_err()
+            || timeout(SHUTDOWN_TIMEOUT, &mut reporting).await.is_err()
+        {
             tracing::warn!("scheduler shutdown timed out with API writes pending");
             abort.cancel();
         }
@@ -107,32 +110,36 @@ impl Scheduler {
 }
 
 /// The state of a running scheduler.
-struct Loop<'a> {
-    core: Core,
+struct SchedulingLoop<'a> {
+    core: SchedulerCore,
     client: Client,
     max_bindings: usize,
     watches: Watches,
-    bindings: JoinSet<Bound>,
-    reports: mpsc::Sender<(Report, Instant)>,
+    bindings: JoinSet<BindingResult>,
+    reports: mpsc::Sender<(SchedulingEvent, Instant)>,
     outbox: Arc<Outbox>,
     metrics: Metrics,
     waiting: WaitingPods,
     extenders: Arc<[Extender]>,
-    /// The nodes' objects, if an extender needs them.
-    nodes: NodeTexts,
+    /// The raw Node objects, kept only if an extender needs them.
+    nodes: RawNodes,
     keeps_nodes: bool,
-    slices: Slices,
+    slices: ResourceSliceTracker,
     clock: Clock,
     ready: &'a watch::Sender<bool>,
-    /// The kinds that have not been listed yet.
-    unsynced: Vec<Kind>,
+    /// The kinds whose initial list has not completed.
+    unsynced: Vec<WatchedKind>,
 }
 
-impl<'a> Loop<'a> {
-    fn new(scheduler: &'a Scheduler, reports: mpsc::Sender<(Report, Instant)>, outbox: Arc<Outbox>) -> Self {
+impl<'a> SchedulingLoop<'a> {
+    fn new(
+        scheduler: &'a Scheduler,
+        reports: mpsc::Sender<(SchedulingEvent, Instant)>,
+        outbox: Arc<Outbox>,
+    ) -> Self {
         let client = scheduler.client.0.clone();
         Self {
-            core: Core::new(&scheduler.config),
+            core: SchedulerCore::new(&scheduler.config),
             watches: Watches::start(&client, &mut Rng::with_seed(scheduler.config.seed)),
             client,
             max_bindings: scheduler.config.max_bindings,
@@ -142,28 +149,28 @@ impl<'a> Loop<'a> {
             metrics: scheduler.config.metrics.clone(),
             waiting: scheduler.config.waiting_pods.clone(),
             extenders: scheduler.config.extenders.as_slice().into(),
-            nodes: NodeTexts::default(),
+            nodes: RawNodes::default(),
             keeps_nodes: scheduler
                 .config
                 .extenders
                 .iter()
                 .any(|extender| !extender.config().node_cache_capable),
-            slices: Slices::default(),
+            slices: ResourceSliceTracker::default(),
             clock: scheduler.config.clock,
             ready: &scheduler.ready,
-            unsynced: ROWS.iter().map(|row| row.kind).collect(),
+            unsynced: WATCHED_RESOURCES.iter().map(|row| row.kind).collect(),
         }
     }
 
     async fn run(&mut self) {
         loop {
-            self.take_in();
-            self.core.measure();
-            self.metrics.bindings(self.bindings.len());
-            self.metrics.pending_calls(Call::StatusPatch, self.outbox.conditions());
-            // A binding is never waiting to be sent.
-            self.metrics.pending_calls(Call::Binding, 0);
-            if self.may_schedule() {
+            self.apply_pending_changes();
+            self.core.update_metrics();
+            self.metrics.set_active_bindings(self.bindings.len());
+            self.metrics.set_pending_api_calls(ApiCallType::StatusPatch, self.outbox.pending_conditions());
+            // Bindings are sent immediately, so none is ever pending.
+            self.metrics.set_pending_api_calls(ApiCallType::Binding, 0);
+            if self.can_schedule() {
                 self.schedule().await;
                 tokio::task::yield_now().await;
             } else {
@@ -172,92 +179,92 @@ impl<'a> Loop<'a> {
         }
     }
 
-    fn may_schedule(&self) -> bool {
-        self.unsynced.is_empty() && self.core.has_active() && self.may_bind()
+    fn can_schedule(&self) -> bool {
+        self.unsynced.is_empty() && self.core.has_active() && self.can_bind()
     }
 
-    /// Whether there may be one more binding. Pods that wait for a permit are not under way: they could be waiting for
-    /// pods that come after them.
-    fn may_bind(&self) -> bool {
+    /// Whether another binding may start. Pods waiting on Permit do not count towards the limit, because they
+    /// may be waiting for pods behind them in the queue.
+    fn can_bind(&self) -> bool {
         self.bindings.len().saturating_sub(self.waiting.len()) < self.max_bindings
     }
 
-    /// Takes in what has happened, without waiting.
-    fn take_in(&mut self) {
-        for _ in 0..BURST {
-            let Some(change) = self.watches.take() else { break };
-            self.observe(change);
+    /// Applies pending watch events, binding results and eviction failures without blocking.
+    fn apply_pending_changes(&mut self) {
+        for _ in 0..BATCH_SIZE {
+            let Some(change) = self.watches.try_next() else { break };
+            self.apply_change(change);
         }
         while let Some(bound) = self.bindings.try_join_next() {
-            self.bound(bound);
+            self.finish_binding(bound);
         }
         let now = Instant::now();
-        for victim in self.outbox.take_refused() {
-            self.core.eviction_refused(&victim, now);
+        for victim in self.outbox.take_failed_evictions() {
+            self.core.eviction_failed(&victim, now);
         }
         self.core.flush(now);
     }
 
-    /// Waits until something happens.
+    /// Waits for a watch event, a binding result, an eviction failure or the queue's next deadline.
     async fn wait(&mut self) {
         let deadline = self.core.next_deadline();
-        let rest = async {
+        let timer = async {
             match deadline {
                 Some(deadline) => sleep_until(deadline).await,
                 None => std::future::pending().await,
             }
         };
         tokio::select! {
-            Some(change) = self.watches.next() => self.observe(change),
-            Some(bound) = self.bindings.join_next() => self.bound(bound),
-            () = self.outbox.refusal() => {}
-            () = rest => {}
+            Some(change) = self.watches.next() => self.apply_change(change),
+            Some(bound) = self.bindings.join_next() => self.finish_binding(bound),
+            () = self.outbox.wait_for_failed_eviction() => {}
+            () = timer => {}
         }
     }
 
-    fn observe(&mut self, change: Observed) {
+    fn apply_change(&mut self, change: WatchedChange) {
         let now = Instant::now();
         match change {
-            Observed::Node(node, text) => {
+            WatchedChange::Node(node, text) => {
                 if self.keeps_nodes {
                     self.nodes.insert(Arc::clone(&node.name), text);
                 }
                 self.core.node_applied(node, now);
             }
-            Observed::NodeGone(name) => {
+            WatchedChange::NodeDeleted(name) => {
                 self.nodes.remove(&*name);
                 self.core.node_deleted(&name, now);
             }
-            Observed::Pod(pod) => {
+            WatchedChange::Pod(pod) => {
                 if pod.node_name.is_some() {
-                    self.outbox.withdraw_condition(&pod.key);
+                    self.outbox.cancel_condition(&pod.key);
                 }
                 self.core.pod_applied(pod, now);
             }
-            Observed::PodGone(key) => {
-                self.outbox.withdraw(&key);
+            WatchedChange::PodDeleted(key) => {
+                self.outbox.cancel(&key);
                 self.core.pod_deleted(&key, now);
             }
-            Observed::Slice(name, slice) => {
+            WatchedChange::Slice(name, slice) => {
                 self.slices.set_slice(&name, slice.map(|slice| *slice));
                 self.slice_changed(name, now);
             }
-            Observed::TaintRule(name, rule) => {
+            WatchedChange::TaintRule(name, rule) => {
                 for slice in self.slices.set_rule(&name, rule.map(|rule| *rule)) {
                     self.slice_changed(slice, now);
                 }
             }
-            Observed::Object(change) => self.core.object_changed(change, now),
-            Observed::Synced(kind) => self.synced(kind),
+            WatchedChange::Object(change) => self.core.object_changed(change, now),
+            WatchedChange::Synced(kind) => self.mark_synced(kind),
         }
     }
 
     fn slice_changed(&mut self, name: String, now: Instant) {
-        let slice = self.slices.tainted(&name);
-        self.core.object_changed(ObjectChange::new(name, slice, feeds::device_slice), now);
+        let slice = self.slices.patched_slice(&name);
+        self.core.object_changed(ObjectChange::new(name, slice, event_handlers::device_slice), now);
     }
 
-    fn synced(&mut self, kind: Kind) {
+    fn mark_synced(&mut self, kind: WatchedKind) {
         self.unsynced.retain(|other| *other != kind);
         if self.unsynced.is_empty() {
             self.ready.send_if_modified(|ready| !std::mem::replace(ready, true));
@@ -265,121 +272,129 @@ impl<'a> Loop<'a> {
     }
 
     async fn schedule(&mut self) {
-        for _ in 0..BURST {
-            if !self.may_bind() {
+        for _ in 0..BATCH_SIZE {
+            if !self.can_bind() {
                 break;
             }
             let started = Instant::now();
             let command = if self.extenders.is_empty() {
-                self.core.step(started)
+                self.core.schedule_one(started)
             } else {
-                self.step_with_extenders(started).await
+                self.schedule_one_with_extenders(started).await
             };
             let Some(command) = command else { break };
-            self.carry_out(command, started);
+            self.execute(command, started);
         }
     }
 
-    /// Nothing else happens while extenders are asked, as upstream, so that the decision is about the cluster as it is known.
-    async fn step_with_extenders(&mut self, now: Instant) -> Option<Command> {
+    /// Schedules one pod with extenders. As in upstream, the loop blocks on the extender calls, so the
+    /// decision is based on an unchanged snapshot.
+    async fn schedule_one_with_extenders(&mut self, now: Instant) -> Option<DriverCommand> {
         let queued = self.core.pop(now)?;
         let pod = Arc::clone(&queued.pod);
-        let decision = match Consultation::new(&self.extenders, &pod, &self.nodes) {
+        let decision = match ExtenderCycle::new(&self.extenders, &pod, &self.nodes) {
             None => self.core.decide(&pod)?,
-            Some(Ok(consultation)) => consultation.decide(self.core.stage(&pod)?).await,
-            Some(Err(error)) => failed(self.core.decide(&pod)?, &error),
+            Some(Ok(cycle)) => cycle.decide(self.core.cycle_context(&pod)?).await,
+            Some(Err(error)) => extender_failure(self.core.decide(&pod)?, &error),
         };
-        self.core.act(queued, decision, now)
+        self.core.apply_decision(queued, decision, now)
     }
 
-    fn carry_out(&mut self, command: Command, started: Instant) {
+    fn execute(&mut self, command: DriverCommand, started: Instant) {
         match command {
-            Command::Bind(placement) => self.bind(placement, started),
-            Command::Refuse(refusal) => self.refuse(refusal, started),
+            DriverCommand::Bind(assumed) => self.bind(assumed, started),
+            DriverCommand::HandleFailure(failure) => self.handle_failure(failure, started),
         }
     }
 
-    fn bind(&mut self, placement: Placement, started: Instant) {
-        let Placement { queued, node, profile, volumes, devices, waiter } = placement;
-        let devices = devices.map(|plan| self.slices.complete(&plan, &node, self.clock));
-        self.outbox.withdraw_condition(&queued.pod.key);
+    fn bind(&mut self, assumed: AssumedPod, started: Instant) {
+        let AssumedPod { queued, node, profile, volumes, devices, waiter } = assumed;
+        let devices = devices.map(|plan| self.slices.with_binding_conditions(&plan, &node, self.clock));
+        self.outbox.cancel_condition(&queued.pod.key);
         let (client, outbox) = (self.client.clone(), Arc::clone(&self.outbox));
         let (metrics, extenders) = (self.metrics.clone(), Arc::clone(&self.extenders));
         self.bindings.spawn(async move {
-            outbox.settled(&queued.pod.key).await;
+            outbox.wait_until_idle(&queued.pod.key).await;
             let (volumes, devices) = (volumes.as_deref(), devices.as_ref());
             let binding = Binding { pod: &queued.pod, node: &node, volumes, devices };
             let binder =
                 Binder { client: &client, profile: &profile, metrics: &metrics, extenders: &extenders };
             let result = binder.bind(&binding, waiter).await;
-            Bound { queued, node, profile, started, result }
+            BindingResult { queued, node, profile, started, result }
         });
     }
 
-    fn refuse(&self, refusal: Refusal, started: Instant) {
-        let Refusal { pod, message, reason, nomination, victims, deallocation } = refusal;
-        let attempt = if reason == UNSCHEDULABLE { Attempt::Unschedulable } else { Attempt::Error };
-        self.metrics.attempted(attempt, pod.scheduler_name(), started.elapsed());
+    fn handle_failure(&self, failure: SchedulingFailure, started: Instant) {
+        let SchedulingFailure { pod, message, reason, nomination, victims, deallocation } = failure;
+        let attempt =
+            if reason == UNSCHEDULABLE { AttemptResult::Unschedulable } else { AttemptResult::Error };
+        self.metrics.record_attempt(attempt, pod.scheduler_name(), started.elapsed());
         tracing::debug!(pod = %pod.key, %message, "unable to schedule pod");
         if let Nomination::Node(node) = &nomination {
             for victim in victims {
                 let (by, node) = (Arc::clone(&pod), Arc::clone(node));
-                self.outbox.put(Duty::Eviction { victim, by, node });
+                self.outbox.put(ApiWrite::Eviction { victim, by, node });
             }
         }
         if let Some(claim) = deallocation {
-            self.outbox.put(Duty::deallocation(claim));
+            self.outbox.put(ApiWrite::deallocation(claim));
         }
-        self.refused(pod, reason, message, nomination);
+        self.report_failure(pod, reason, message, nomination);
     }
 
-    /// Tells the user why a pod is not placed.
-    fn refused(&self, pod: Arc<PodInfo>, reason: &'static str, message: String, nomination: Nomination) {
-        self.report(Report::Refused { pod: Arc::clone(&pod), message: message.clone() });
-        self.outbox.put(Duty::Condition { pod, reason, message, nomination });
+    /// Queues the `FailedScheduling` Event and the `PodScheduled` condition for a pod.
+    fn report_failure(
+        &self,
+        pod: Arc<PodInfo>,
+        reason: &'static str,
+        message: String,
+        nomination: Nomination,
+    ) {
+        self.report(SchedulingEvent::FailedScheduling { pod: Arc::clone(&pod), message: message.clone() });
+        self.outbox.put(ApiWrite::Condition { pod, reason, message, nomination });
     }
 
-    fn bound(&mut self, bound: Result<Bound, tokio::task::JoinError>) {
-        let Bound { queued, node, profile, started, result } = match bound {
+    fn finish_binding(&mut self, bound: Result<BindingResult, tokio::task::JoinError>) {
+        let BindingResult { queued, node, profile, started, result } = match bound {
             Ok(bound) => bound,
-            // Panics are caught where they happen, and nothing aborts the task.
+            // Not expected: the task catches plugin panics and is never aborted.
             Err(error) => return tracing::error!(%error, "pod binding task failed"),
         };
         let pod = Arc::clone(&queued.pod);
         let error = result.as_ref().err().map(|failure| &failure.error);
         let attempt = match &result {
-            Ok(()) => Attempt::Scheduled,
-            Err(failure) if failure.reason == UNSCHEDULABLE => Attempt::Unschedulable,
-            Err(_) => Attempt::Error,
+            Ok(()) => AttemptResult::Scheduled,
+            Err(failure) if failure.reason == UNSCHEDULABLE => AttemptResult::Unschedulable,
+            Err(_) => AttemptResult::Error,
         };
-        self.metrics.attempted(attempt, &profile.scheduler_name, started.elapsed());
+        self.metrics.record_attempt(attempt, &profile.scheduler_name, started.elapsed());
         if error.is_none() {
-            self.metrics.bound(queued.attempts, queued.added_at.elapsed());
+            self.metrics.record_pod_scheduled(queued.attempts, queued.added_at.elapsed());
         }
-        self.core.bound(queued, &node, &profile, error, Instant::now());
+        self.core.finish_binding(queued, &node, &profile, error, Instant::now());
         match result {
-            Ok(()) => self.report(Report::Scheduled { pod, node }),
-            Err(Failure { error: Error::Gone(_), .. }) => {
+            Ok(()) => self.report(SchedulingEvent::Scheduled { pod, node }),
+            Err(BindFailure { error: Error::Gone(_), .. }) => {
                 tracing::debug!(pod = %pod.key, "pod deleted before binding");
             }
-            Err(Failure { error, reason, message }) => {
+            Err(BindFailure { error, reason, message }) => {
                 tracing::warn!(pod = %pod.key, %node, %error, "pod binding failed");
-                self.refused(pod, reason, message, Nomination::Keep);
+                self.report_failure(pod, reason, message, Nomination::Keep);
             }
         }
     }
 
-    /// Hands an event over without waiting.
-    fn report(&self, report: Report) {
+    /// Queues an Event without blocking, and drops it if the channel is full.
+    fn report(&self, report: SchedulingEvent) {
         if self.reports.try_send((report, Instant::now())).is_err() {
             tracing::debug!("event queue full, dropping scheduling event");
         }
     }
 
-    /// Lets bindings finish and closes the ways to the reporter.
+    /// Waits for in-flight bindings, then closes the outbox and the event channel.
     async fn finish(mut self) {
         while let Some(bound) = self.bindings.join_next().await {
-            self.bound(bound);
+            self.finish_binding(bound);
         }
         self.outbox.close();
     }

@@ -1,70 +1,75 @@
-//! Holds a clock to decisions.
+//! Latency metrics for the extension points and plugins of a scheduling cycle.
 
 use tokio::time::Instant;
 
-use super::handling::Evaluations;
+use super::metric_handles::EvaluationCounters;
 use crate::framework::{Observer, Point, Verdict};
 use crate::metrics::{Metrics, status};
 
-/// The plugins are timed in one of so many decisions: reading the clock twice for each node would cost more than some of them.
-const SAMPLE: u64 = 10;
+/// Plugins are timed in one out of this many cycles: two clock reads per node would cost more than some plugins do.
+const PLUGIN_SAMPLE_INTERVAL: u64 = 10;
 
-/// Which decisions are timed how closely.
+/// Chooses the scheduling cycles in which individual plugins are timed.
 #[derive(Debug, Default)]
-pub(super) struct Sampling {
+pub(super) struct MetricsSampler {
     decisions: u64,
 }
 
-impl Sampling {
-    /// A timer for the next decision.
+impl MetricsSampler {
+    /// Returns the timer for the next scheduling cycle.
     pub(super) fn timer<'a>(
         &mut self,
         metrics: &'a Metrics,
         profile: &'a str,
-        evaluations: &'a Evaluations,
-    ) -> Timer<'a> {
-        let plugins = self.decisions.is_multiple_of(SAMPLE);
+        evaluations: &'a EvaluationCounters,
+    ) -> CycleTimer<'a> {
+        let times_plugins = self.decisions.is_multiple_of(PLUGIN_SAMPLE_INTERVAL);
         self.decisions += 1;
         let now = Instant::now();
-        Timer { metrics, profile, evaluations, plugins, point: now, plugin: now }
+        CycleTimer { metrics, profile, evaluations, times_plugins, point_start: now, plugin_start: now }
     }
 }
 
-/// Times one decision.
+/// Times one scheduling cycle.
 #[derive(Debug)]
-pub(super) struct Timer<'a> {
+pub(super) struct CycleTimer<'a> {
     metrics: &'a Metrics,
     profile: &'a str,
-    evaluations: &'a Evaluations,
-    plugins: bool,
-    /// When the point began that is under way.
-    point: Instant,
-    /// When the plugin began that is under way.
-    plugin: Instant,
+    evaluations: &'a EvaluationCounters,
+    times_plugins: bool,
+    /// The start time of the current extension point.
+    point_start: Instant,
+    /// The start time of the current plugin.
+    plugin_start: Instant,
 }
 
-impl Observer for Timer<'_> {
+impl Observer for CycleTimer<'_> {
     fn hears_plugins(&self) -> bool {
-        self.plugins
+        self.times_plugins
     }
 
     fn point_begins(&mut self, _: Point) {
-        self.point = Instant::now();
+        self.point_start = Instant::now();
     }
 
     fn point_ends(&mut self, point: Point, verdict: Verdict) {
-        self.metrics.point(point.as_str(), status(verdict), self.profile, self.point.elapsed());
+        self.metrics.record_extension_point(
+            point.as_str(),
+            status(verdict),
+            self.profile,
+            self.point_start.elapsed(),
+        );
     }
 
-    fn evaluated(&mut self, point: Point, place: usize, times: usize) {
-        self.evaluations.count(point, place, times);
+    fn evaluated(&mut self, point: Point, index: usize, times: usize) {
+        self.evaluations.count(point, index, times);
     }
 
     fn plugin_begins(&mut self, _: Point, _: &'static str) {
-        self.plugin = Instant::now();
+        self.plugin_start = Instant::now();
     }
 
     fn plugin_ends(&mut self, point: Point, plugin: &'static str, verdict: Verdict) {
-        self.metrics.plugin(plugin, point.as_str(), status(verdict), self.plugin.elapsed());
+        self.metrics.record_plugin(plugin, point.as_str(), status(verdict), self.plugin_start.elapsed());
     }
 }

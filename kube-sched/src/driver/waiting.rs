@@ -1,4 +1,4 @@
-//! Pods that have a node and wait for a permit plugin's word.
+//! Assumed pods that are waiting at the Permit extension point.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -10,49 +10,49 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::pod::PodInfo;
 
-/// No plugin may hold a pod back for longer, as upstream.
-const MAX_WAIT: Duration = Duration::from_secs(15 * 60);
+/// The maximum Permit timeout, as in upstream.
+const MAX_PERMIT_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
 /// The pods waiting on [`Permit`](crate::framework::Permit) plugins. Clones share state: a plugin that makes pods wait
 /// keeps a clone and allows them through it, typically once the last member of a gang has a node.
 #[derive(Debug, Clone, Default)]
 pub struct WaitingPods {
-    pods: Arc<Mutex<HashMap<Arc<str>, Entry>>>,
+    pods: Arc<Mutex<HashMap<Arc<str>, WaitingEntry>>>,
 }
 
 /// A pod waiting at the Permit extension point.
 #[derive(Debug, Clone)]
 pub struct WaitingPod {
-    /// The pod.
+    /// The waiting pod.
     pub pod: Arc<PodInfo>,
-    /// The node chosen for it.
+    /// The name of the node chosen for the pod.
     pub node: Arc<str>,
-    /// The plugins that have yet to allow it.
+    /// The plugins that have yet to allow the pod.
     pub pending: Vec<&'static str>,
 }
 
-/// Why a waiting pod may not be bound.
+/// A Permit plugin's rejection of a waiting pod.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Rejection {
+pub(super) struct PermitRejection {
     pub(super) plugin: &'static str,
     pub(super) reason: String,
 }
 
 #[derive(Debug)]
-struct Entry {
+struct WaitingEntry {
     pod: Arc<PodInfo>,
     node: Arc<str>,
     pending: Vec<(&'static str, Instant)>,
-    verdict: oneshot::Sender<Result<(), Rejection>>,
+    verdict: oneshot::Sender<Result<(), PermitRejection>>,
 }
 
-/// A waiting pod's end of the matter.
+/// The handle through which a binding cycle waits for the Permit result.
 #[derive(Debug)]
-pub(super) struct Waiter {
+pub(super) struct PermitWaiter {
     pods: WaitingPods,
     key: Arc<str>,
     uid: Arc<str>,
-    verdict: oneshot::Receiver<Result<(), Rejection>>,
+    verdict: oneshot::Receiver<Result<(), PermitRejection>>,
 }
 
 impl WaitingPods {
@@ -87,7 +87,7 @@ impl WaitingPods {
         if entry.pending.is_empty()
             && let Some(entry) = pods.remove(key)
         {
-            // Nobody listens when the binding was given up.
+            // The receiver is gone if the binding was cancelled.
             _ = entry.verdict.send(Ok(()));
         }
         waited
@@ -97,59 +97,62 @@ impl WaitingPods {
     /// pod was waiting.
     pub fn reject(&self, key: &str, plugin: &'static str, reason: impl Into<String>) -> bool {
         let Some(entry) = self.pods.lock().remove(key) else { return false };
-        _ = entry.verdict.send(Err(Rejection { plugin, reason: reason.into() }));
+        _ = entry.verdict.send(Err(PermitRejection { plugin, reason: reason.into() }));
         true
     }
 
-    /// Makes a pod wait for the word of these plugins, each for so long at most.
+    /// Makes a pod wait for these Permit plugins, each with its own timeout.
     pub(super) fn add(
         &self,
         pod: Arc<PodInfo>,
         node: Arc<str>,
         plugins: &[(&'static str, Duration)],
         now: Instant,
-    ) -> Waiter {
+    ) -> PermitWaiter {
         let (verdict, receiver) = oneshot::channel();
-        let pending = plugins.iter().map(|(plugin, limit)| (*plugin, now + (*limit).min(MAX_WAIT))).collect();
+        let pending = plugins
+            .iter()
+            .map(|(plugin, timeout)| (*plugin, now + (*timeout).min(MAX_PERMIT_TIMEOUT)))
+            .collect();
         let (key, uid) = (Arc::clone(&pod.key), Arc::clone(&pod.uid));
-        self.pods.lock().insert(Arc::clone(&key), Entry { pod, node, pending, verdict });
-        Waiter { pods: self.clone(), key, uid, verdict: receiver }
+        self.pods.lock().insert(Arc::clone(&key), WaitingEntry { pod, node, pending, verdict });
+        PermitWaiter { pods: self.clone(), key, uid, verdict: receiver }
     }
 
-    /// The plugin whose patience ends first, and when.
+    /// Returns the pending plugin with the earliest deadline, and that deadline.
     fn deadline(&self, key: &str) -> Option<(&'static str, Instant)> {
         let pods = self.pods.lock();
-        pods.get(key)?.pending.iter().copied().min_by_key(|(_, until)| *until)
+        pods.get(key)?.pending.iter().copied().min_by_key(|(_, deadline)| *deadline)
     }
 }
 
-impl Waiter {
-    /// Waits for the last word, or until a plugin's patience ends.
-    pub(super) async fn wait(mut self) -> Result<(), Rejection> {
+impl PermitWaiter {
+    /// Waits until all plugins allow the pod, one rejects it, or one times out.
+    pub(super) async fn wait(mut self) -> Result<(), PermitRejection> {
         let name = self.key.rsplit('/').next().unwrap_or_default().to_owned();
-        let failed = |plugin, cause: &str| Rejection {
+        let failed = |plugin, cause: &str| PermitRejection {
             plugin,
             reason: format!("pod {name:?} rejected while waiting on permit: {cause}"),
         };
         loop {
-            let Some((plugin, until)) = self.pods.deadline(&self.key) else {
+            let Some((plugin, deadline)) = self.pods.deadline(&self.key) else {
                 return (&mut self.verdict).await.unwrap_or_else(|_| Err(failed("", "replaced")));
             };
             tokio::select! {
                 biased;
                 verdict = &mut self.verdict => return verdict.unwrap_or_else(|_| Err(failed("", "replaced"))),
-                () = sleep_until(until) => {}
+                () = sleep_until(deadline) => {}
             }
-            // The plugin may have spoken since, and another one be waited for.
-            if self.pods.deadline(&self.key) == Some((plugin, until)) {
+            // The plugin may have allowed the pod in the meantime, leaving another plugin pending.
+            if self.pods.deadline(&self.key) == Some((plugin, deadline)) {
                 self.pods.reject(&self.key, plugin, failed(plugin, "timeout").reason);
             }
         }
     }
 }
 
-impl Drop for Waiter {
-    /// A binding that is given up waits no more; a pod of the same name that came after it does.
+impl Drop for PermitWaiter {
+    /// Removes the entry of a cancelled binding, unless it belongs to a newer pod with the same name.
     fn drop(&mut self) {
         let mut pods = self.pods.pods.lock();
         if pods.get(&self.key).is_some_and(|entry| entry.pod.uid == self.uid) {
@@ -170,13 +173,13 @@ mod tests {
         Arc::new(PodInfo::parse(serde_json::from_value::<Pod>(pod).unwrap()).unwrap())
     }
 
-    fn wait(waiting: &WaitingPods, seconds: &[(&'static str, u64)]) -> Waiter {
+    fn wait(waiting: &WaitingPods, seconds: &[(&'static str, u64)]) -> PermitWaiter {
         let limits: Vec<_> = seconds.iter().map(|(name, s)| (*name, Duration::from_secs(*s))).collect();
         waiting.add(pod("p"), "n".into(), &limits, Instant::now())
     }
 
     #[tokio::test(start_paused = true)]
-    async fn every_plugin_has_to_let_go() {
+    async fn permit_requires_all_plugins_to_allow() {
         let waiting = WaitingPods::default();
         let waiter = tokio::spawn(wait(&waiting, &[("A", 10), ("B", 10)]).wait());
         assert_eq!(waiting.list()[0].pending, ["A", "B"]);
@@ -190,15 +193,15 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn one_refusal_is_enough() {
+    async fn permit_fails_on_first_rejection() {
         let waiting = WaitingPods::default();
         let waiter = wait(&waiting, &[("A", 10), ("B", 10)]);
         assert!(waiting.reject("ns/p", "B", "no"));
-        assert_eq!(waiter.wait().await, Err(Rejection { plugin: "B", reason: "no".into() }));
+        assert_eq!(waiter.wait().await, Err(PermitRejection { plugin: "B", reason: "no".into() }));
     }
 
     #[tokio::test(start_paused = true)]
-    async fn patience_ends() {
+    async fn permit_times_out_within_15_minutes() {
         let waiting = WaitingPods::default();
         let start = Instant::now();
         let rejection = wait(&waiting, &[("A", 10), ("B", 3600)]).wait().await.unwrap_err();

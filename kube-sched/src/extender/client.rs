@@ -1,4 +1,4 @@
-//! Asking an extender.
+//! The HTTP client for scheduler extenders.
 
 use std::collections::BTreeMap;
 
@@ -11,14 +11,14 @@ use tokio::time::timeout;
 
 use super::ExtenderConfig;
 use super::wire::{
-    BindAnswer, BindQuestion, FilterAnswer, Filtered, HostPriority, Offer, PreemptAnswer, PreemptQuestion,
-    Question, Victims, lower_case,
+    ExtenderArgs, ExtenderBindingArgs, ExtenderBindingResult, ExtenderFilterResult, ExtenderNode,
+    ExtenderPreemptionArgs, ExtenderPreemptionResult, FilteredNodes, HostPriority, Victims, lowercase_keys,
 };
 use crate::Error;
 use crate::framework::Binding;
 
-/// The best score of an extender, as opposed to that of a plugin.
-const MAX_PRIORITY: i64 = 10;
+/// The maximum score of an extender, which differs from the maximum score of a plugin.
+const MAX_EXTENDER_PRIORITY: i64 = 10;
 
 /// An HTTP client for a scheduler extender.
 #[doc(alias = "HTTPExtender")]
@@ -46,16 +46,17 @@ impl Extender {
     /// # Errors
     /// [`Error::Config`] when the URL or a certificate is invalid.
     pub async fn connect(config: ExtenderConfig) -> Result<Self, Error> {
-        let wrong =
+        let config_error =
             |error: &dyn std::fmt::Display| Error::Config(format!("extender {}: {error}", config.url_prefix));
         let text = config.kubeconfig().to_string();
-        let kubeconfig = Kubeconfig::from_yaml(&text).map_err(|error| wrong(&error))?;
+        let kubeconfig = Kubeconfig::from_yaml(&text).map_err(|error| config_error(&error))?;
         let options = KubeConfigOptions::default();
         let loaded = kube::Config::from_custom_kubeconfig(kubeconfig, &options).await;
-        let mut loaded = loaded.map_err(|error| wrong(&error))?;
-        // `kube` has taken it from HTTPS_PROXY, and would refuse to make a client. Extenders run in the cluster.
+        let mut loaded = loaded.map_err(|error| config_error(&error))?;
+        // `kube` reads the proxy from `HTTPS_PROXY` and would then fail to build a client. Extenders run
+        // inside the cluster.
         loaded.proxy_url = None;
-        let client = Client::try_from(loaded).map_err(|error| wrong(&error))?;
+        let client = Client::try_from(loaded).map_err(|error| config_error(&error))?;
         Ok(Self { config, client })
     }
 
@@ -65,75 +66,79 @@ impl Extender {
         &self.config
     }
 
-    /// What plugins' scores are multiplied by to have the range of this extender's, times its weight.
-    pub(crate) fn factor(&self) -> i64 {
-        self.config.weight * (crate::framework::MAX_NODE_SCORE / MAX_PRIORITY)
+    /// The multiplier for this extender's scores: its weight, scaled up to the plugins' score range.
+    pub(crate) fn score_multiplier(&self) -> i64 {
+        self.config.weight * (crate::framework::MAX_NODE_SCORE / MAX_EXTENDER_PRIORITY)
     }
 
-    /// Which of the nodes remain.
-    pub(crate) async fn filter(&self, pod: &RawValue, nodes: &[Offer<'_>]) -> Result<Filtered, Error> {
-        let names_suffice = self.config.node_cache_capable;
-        let question = Question::new(pod, nodes, names_suffice);
-        let answer: FilterAnswer = self.ask(&self.config.filter_verb, &question).await?;
-        let filtered = answer.into_result(names_suffice).map_err(|reason| self.error(reason))?;
-        match filtered.left.iter().find(|name| !nodes.iter().any(|node| node.name == **name)) {
+    /// Calls the filter verb, and returns the nodes that pass and the reasons for the others.
+    pub(crate) async fn filter(
+        &self,
+        pod: &RawValue,
+        nodes: &[ExtenderNode<'_>],
+    ) -> Result<FilteredNodes, Error> {
+        let node_cache_capable = self.config.node_cache_capable;
+        let args = ExtenderArgs::new(pod, nodes, node_cache_capable);
+        let response: ExtenderFilterResult = self.send(&self.config.filter_verb, &args).await?;
+        let filtered = response.into_result(node_cache_capable).map_err(|reason| self.error(reason))?;
+        match filtered.feasible.iter().find(|name| !nodes.iter().any(|node| node.name == **name)) {
             Some(name) => Err(self
                 .error(format!("claims a filtered node {name:?} which is not found in the input node list"))),
             None => Ok(filtered),
         }
     }
 
-    /// What the nodes are worth, from 0 to 10; those that are not named are worth nothing.
+    /// Calls the prioritize verb, and returns scores from 0 to 10 by node name. Omitted nodes score 0.
     pub(crate) async fn prioritize(
         &self,
         pod: &RawValue,
-        nodes: &[Offer<'_>],
+        nodes: &[ExtenderNode<'_>],
     ) -> Result<BTreeMap<String, i64>, Error> {
-        let question = Question::new(pod, nodes, self.config.node_cache_capable);
-        let answer: Vec<HostPriority> = self.ask(&self.config.prioritize_verb, &question).await?;
-        Ok(answer.into_iter().map(|priority| (priority.host, priority.score)).collect())
+        let args = ExtenderArgs::new(pod, nodes, self.config.node_cache_capable);
+        let response: Vec<HostPriority> = self.send(&self.config.prioritize_verb, &args).await?;
+        Ok(response.into_iter().map(|priority| (priority.host, priority.score)).collect())
     }
 
-    /// The nodes on which preemption remains possible, each with the UIDs of those who have to go.
+    /// Calls the preempt verb, and returns the remaining candidate nodes with their victims' UIDs.
     pub(crate) async fn preempt(
         &self,
         pod: &RawValue,
-        ways: &[Victims<'_>],
+        candidates: &[Victims<'_>],
     ) -> Result<BTreeMap<String, Vec<String>>, Error> {
-        let question = PreemptQuestion::new(pod, ways, self.config.node_cache_capable);
-        let answer: PreemptAnswer = self.ask(&self.config.preempt_verb, &question).await?;
-        let mut left = BTreeMap::new();
-        for (node, victims) in answer.nodenametometavictims.unwrap_or_default() {
+        let args = ExtenderPreemptionArgs::new(pod, candidates, self.config.node_cache_capable);
+        let response: ExtenderPreemptionResult = self.send(&self.config.preempt_verb, &args).await?;
+        let mut accepted = BTreeMap::new();
+        for (node, victims) in response.nodenametometavictims.unwrap_or_default() {
             let uids = victims.unwrap_or_default().into_uids();
             if !uids.is_empty() {
-                left.insert(node, uids);
+                accepted.insert(node, uids);
             } else if !self.config.ignorable {
                 return Err(self.error(format!("expected at least one victim pod on node {node:?}")));
             }
         }
-        Ok(left)
+        Ok(accepted)
     }
 
-    /// Lets the extender bind the pod.
+    /// Calls the bind verb to bind the pod.
     pub(crate) async fn bind(&self, binding: &Binding<'_>) -> Result<(), Error> {
-        let question = BindQuestion {
+        let args = ExtenderBindingArgs {
             pod_name: binding.pod.name(),
             pod_namespace: binding.pod.namespace(),
             pod_uid: &binding.pod.uid,
             node: binding.node,
         };
-        let answer: BindAnswer = self.ask(&self.config.bind_verb, &question).await?;
-        match answer.error.filter(|error| !error.is_empty()) {
+        let response: ExtenderBindingResult = self.send(&self.config.bind_verb, &args).await?;
+        match response.error.filter(|error| !error.is_empty()) {
             Some(reason) => Err(self.error(reason)),
             None => Ok(()),
         }
     }
 
-    async fn ask<T: DeserializeOwned>(&self, verb: &str, question: &impl Serialize) -> Result<T, Error> {
-        let body = serde_json::to_vec(question).map_err(|error| self.error(error.to_string()))?;
+    async fn send<T: DeserializeOwned>(&self, verb: &str, args: &impl Serialize) -> Result<T, Error> {
+        let body = serde_json::to_vec(args).map_err(|error| self.error(error.to_string()))?;
         let text = self.post(verb, body).await?;
-        let answer = serde_json::from_str(&text).map(lower_case).and_then(serde_json::from_value);
-        answer.map_err(|error| self.error(error.to_string()))
+        let response = serde_json::from_str(&text).map(lowercase_keys).and_then(serde_json::from_value);
+        response.map_err(|error| self.error(error.to_string()))
     }
 
     async fn post(&self, verb: &str, body: Vec<u8>) -> Result<String, Error> {
@@ -142,7 +147,7 @@ impl Extender {
             .body(body)
             .map_err(|error| self.error(error.to_string()))?;
         match timeout(self.config.http_timeout, self.client.request_text(request)).await {
-            Ok(answer) => answer.map_err(|error| self.error(error.to_string())),
+            Ok(response) => response.map_err(|error| self.error(error.to_string())),
             Err(_) => Err(self.error("request timed out".to_owned())),
         }
     }

@@ -1,4 +1,4 @@
-//! How an extender is reached and what it is asked.
+//! Extender configuration: the URL, verbs and TLS settings.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -21,7 +21,7 @@ pub struct ExtenderConfig {
     pub preempt_verb: String,
     /// The verb that binds pods; empty if the scheduler binds them.
     pub bind_verb: String,
-    /// The weight of its scores, which are from 0 to 10; unit: factor. Default 1.
+    /// The multiplier for the extender's scores, which range from 0 to 10. Default 1.
     pub weight: i64,
     /// The timeout of each call. Default 5 s.
     pub http_timeout: Duration,
@@ -29,7 +29,7 @@ pub struct ExtenderConfig {
     pub node_cache_capable: bool,
     /// The extender is called only for pods that request one of these resources; for all pods if empty. Default: empty.
     pub managed_resources: BTreeSet<String>,
-    /// Whether pods are scheduled without it when it fails. Default false.
+    /// Whether scheduling continues without the extender when a call fails. Default false.
     pub ignorable: bool,
     /// TLS settings; `None` skips verification of the server's certificate. Default: `None`.
     pub tls: Option<ExtenderTls>,
@@ -40,7 +40,7 @@ pub struct ExtenderConfig {
 pub struct ExtenderTls {
     /// Whether to accept any certificate. Default false.
     pub insecure: bool,
-    /// The name that its certificate must have, if not the one in the URL.
+    /// The server name to verify in the certificate, if it differs from the host in the URL.
     pub server_name: Option<String>,
     /// The client certificate file, PEM.
     pub cert_file: Option<PathBuf>,
@@ -89,17 +89,17 @@ impl ExtenderConfig {
         lists.any(|list| list.keys().any(|name| self.managed_resources.contains(name)))
     }
 
-    /// The same as a kubeconfig, which is what the client reads. Without a certificate to trust anybody is trusted, as upstream
-    /// has it.
+    /// Returns the connection settings as a kubeconfig for the client. As in upstream, certificate
+    /// verification is skipped when no CA is configured.
     pub(super) fn kubeconfig(&self) -> Value {
         let tls = self.tls.clone().unwrap_or_default();
-        let trusts_somebody = tls.ca_file.is_some() || tls.ca_data.is_some();
+        let has_ca = tls.ca_file.is_some() || tls.ca_data.is_some();
         json!({
             "apiVersion": "v1", "kind": "Config", "current-context": "it",
             "contexts": [{"name": "it", "context": {"cluster": "it", "user": "us"}}],
             "clusters": [{"name": "it", "cluster": {
                 "server": self.url_prefix,
-                "insecure-skip-tls-verify": tls.insecure || !trusts_somebody,
+                "insecure-skip-tls-verify": tls.insecure || !has_ca,
                 "tls-server-name": tls.server_name,
                 "certificate-authority": tls.ca_file,
                 "certificate-authority-data": tls.ca_data,

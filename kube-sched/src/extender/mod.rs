@@ -1,8 +1,8 @@
-//! Extenders: somebody else's say in scheduling, over HTTP, with the messages of `k8s.io/kube-scheduler/extender/v1`.
+//! Scheduler extenders: HTTP webhooks that use the messages of `k8s.io/kube-scheduler/extender/v1`.
 //!
-//! An extender is asked after the plugins: which of the feasible nodes remain, what they are worth, which preemption is
-//! right, and it may bind pods itself. The scheduling loop waits for its answers, so it slows down every pod that it is
-//! interested in; a plugin does not.
+//! An extender is called after the plugins to filter and score the feasible nodes and to narrow down
+//! preemption candidates; it may also bind pods. The scheduling loop blocks on its responses, so unlike a
+//! plugin it slows down every pod that it is interested in.
 
 mod client;
 mod config;
@@ -13,4 +13,4 @@ mod tests;
 
 pub use client::Extender;
 pub use config::{ExtenderConfig, ExtenderTls};
-pub(crate) use wire::{Offer, Victims};
+pub(crate) use wire::{ExtenderNode, Victims};

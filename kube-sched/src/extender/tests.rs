@@ -3,7 +3,7 @@ use serde_json::json;
 use super::*;
 
 #[test]
-fn without_a_certificate_to_trust_anybody_is_trusted() {
+fn extender_skips_tls_verification_without_ca() {
     let trust = |tls: Option<ExtenderTls>| {
         let config = ExtenderConfig { url_prefix: "https://a".into(), tls, ..ExtenderConfig::default() };
         config.kubeconfig()["clusters"][0]["cluster"].clone()

@@ -1,4 +1,5 @@
-//! The messages. Upstream's decoder does not mind the case of a field's name, and extenders count on it.
+//! The extender's request and response types. Upstream's decoder matches field names case-insensitively, and
+//! extenders rely on that.
 
 use std::collections::BTreeMap;
 
@@ -6,17 +7,17 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-/// A node that an extender is asked about: its name, and the object for those that do not know it.
+/// A node sent to an extender: its name, and the raw object for extenders that are not `nodeCacheCapable`.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Offer<'a> {
+pub(crate) struct ExtenderNode<'a> {
     pub(crate) name: &'a str,
     pub(crate) object: Option<&'a RawValue>,
 }
 
-/// What is sent to filter and to prioritise.
+/// The request body of the filter and prioritize verbs.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct Question<'a> {
+pub(super) struct ExtenderArgs<'a> {
     pod: &'a RawValue,
     nodes: Option<NodeList<'a>>,
     node_names: Option<Vec<&'a str>>,
@@ -31,24 +32,25 @@ struct NodeList<'a> {
 #[derive(Debug, Serialize)]
 struct Empty {}
 
-impl<'a> Question<'a> {
-    /// Names suffice for an extender that knows the nodes.
-    pub(super) fn new(pod: &'a RawValue, nodes: &[Offer<'a>], names_suffice: bool) -> Self {
+impl<'a> ExtenderArgs<'a> {
+    /// Builds a request with only node names if the extender is `nodeCacheCapable`, and with Node objects
+    /// otherwise.
+    pub(super) fn new(pod: &'a RawValue, nodes: &[ExtenderNode<'a>], node_cache_capable: bool) -> Self {
         let names = nodes.iter().map(|node| node.name);
         let objects = nodes.iter().filter_map(|node| node.object);
         Self {
             pod,
-            nodes: (!names_suffice).then(|| NodeList { metadata: Empty {}, items: objects.collect() }),
-            node_names: names_suffice.then(|| names.collect()),
+            nodes: (!node_cache_capable).then(|| NodeList { metadata: Empty {}, items: objects.collect() }),
+            node_names: node_cache_capable.then(|| names.collect()),
         }
     }
 }
 
-/// The answer to a filter question.
+/// The response of the filter verb.
 #[derive(Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase", default)]
-pub(super) struct FilterAnswer {
-    nodes: Option<NamedList>,
+pub(super) struct ExtenderFilterResult {
+    nodes: Option<PartialNodeList>,
     nodenames: Option<Vec<String>>,
     failednodes: Option<BTreeMap<String, String>>,
     failedandunresolvablenodes: Option<BTreeMap<String, String>>,
@@ -57,45 +59,46 @@ pub(super) struct FilterAnswer {
 
 #[derive(Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
-struct NamedList {
-    items: Option<Vec<Named>>,
+struct PartialNodeList {
+    items: Option<Vec<PartialNode>>,
 }
 
 #[derive(Debug, PartialEq, Eq, Deserialize)]
-struct Named {
-    metadata: Name,
+struct PartialNode {
+    metadata: NodeMetadata,
 }
 
 #[derive(Debug, PartialEq, Eq, Deserialize)]
-struct Name {
+struct NodeMetadata {
     name: String,
 }
 
-/// Which nodes an extender leaves, and why not the others. Nodes that it does not mention at all are gone too.
+/// The nodes that passed an extender's filter, and the reasons for those that failed. Nodes missing from the
+/// response are filtered out too.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Filtered {
-    pub(crate) left: Vec<String>,
+pub(crate) struct FilteredNodes {
+    pub(crate) feasible: Vec<String>,
     pub(crate) failed: BTreeMap<String, String>,
-    /// Those that preemption cannot help.
-    pub(crate) hopeless: BTreeMap<String, String>,
+    /// The failed nodes on which preemption would not help.
+    pub(crate) unresolvable: BTreeMap<String, String>,
 }
 
-impl FilterAnswer {
-    /// The answer, or the error that it carries.
-    pub(super) fn into_result(self, names_suffice: bool) -> Result<Filtered, String> {
+impl ExtenderFilterResult {
+    /// Returns the filtered nodes, or the error in the response.
+    pub(super) fn into_result(self, node_cache_capable: bool) -> Result<FilteredNodes, String> {
         if let Some(error) = self.error.filter(|error| !error.is_empty()) {
             return Err(error);
         }
         let from_list =
-            |list: NamedList| list.items.into_iter().flatten().map(|node| node.metadata.name).collect();
-        let left = match self.nodenames.filter(|_| names_suffice) {
+            |list: PartialNodeList| list.items.into_iter().flatten().map(|node| node.metadata.name).collect();
+        let feasible = match self.nodenames.filter(|_| node_cache_capable) {
             Some(names) => names,
             None => self.nodes.map(from_list).unwrap_or_default(),
         };
-        let hopeless = self.failedandunresolvablenodes.unwrap_or_default();
+        let unresolvable = self.failedandunresolvablenodes.unwrap_or_default();
         let mut failed = self.failednodes.unwrap_or_default();
-        failed.retain(|name, _| !hopeless.contains_key(name));
-        Ok(Filtered { left, failed, hopeless })
+        failed.retain(|name, _| !unresolvable.contains_key(name));
+        Ok(FilteredNodes { feasible, failed, unresolvable })
     }
 }
 
@@ -106,20 +109,20 @@ pub(super) struct HostPriority {
     pub(super) score: i64,
 }
 
-/// The pods that would have to leave a node.
+/// The pods that preemption would evict from one node.
 #[derive(Debug, Clone)]
 pub(crate) struct Victims<'a> {
     pub(crate) node: &'a str,
-    /// Each pod's UID, and its object for extenders that do not know it.
+    /// Each victim's UID, and its raw object for extenders that are not `nodeCacheCapable`.
     pub(crate) pods: Vec<(&'a str, Option<&'a RawValue>)>,
-    /// How many of them break a disruption budget.
+    /// The number of victims whose eviction violates a PDB.
     pub(crate) violations: usize,
 }
 
-/// What is sent about preemptions.
+/// The request body of the preempt verb.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct PreemptQuestion<'a> {
+pub(super) struct ExtenderPreemptionArgs<'a> {
     pod: &'a RawValue,
     node_name_to_victims: Option<BTreeMap<&'a str, PodVictims<'a>>>,
     node_name_to_meta_victims: Option<BTreeMap<&'a str, MetaVictims<'a>>>,
@@ -147,30 +150,30 @@ struct MetaPod<'a> {
     uid: &'a str,
 }
 
-impl<'a> PreemptQuestion<'a> {
-    pub(super) fn new(pod: &'a RawValue, ways: &[Victims<'a>], identifiers_suffice: bool) -> Self {
-        let whole = |way: &Victims<'a>| PodVictims {
-            pods: way.pods.iter().filter_map(|(_, object)| *object).collect(),
-            violations: way.violations,
+impl<'a> ExtenderPreemptionArgs<'a> {
+    pub(super) fn new(pod: &'a RawValue, candidates: &[Victims<'a>], node_cache_capable: bool) -> Self {
+        let full = |candidate: &Victims<'a>| PodVictims {
+            pods: candidate.pods.iter().filter_map(|(_, object)| *object).collect(),
+            violations: candidate.violations,
         };
-        let meta = |way: &Victims<'a>| MetaVictims {
-            pods: way.pods.iter().map(|(uid, _)| MetaPod { uid }).collect(),
-            violations: way.violations,
+        let meta = |candidate: &Victims<'a>| MetaVictims {
+            pods: candidate.pods.iter().map(|(uid, _)| MetaPod { uid }).collect(),
+            violations: candidate.violations,
         };
         Self {
             pod,
-            node_name_to_victims: (!identifiers_suffice)
-                .then(|| ways.iter().map(|way| (way.node, whole(way))).collect()),
-            node_name_to_meta_victims: identifiers_suffice
-                .then(|| ways.iter().map(|way| (way.node, meta(way))).collect()),
+            node_name_to_victims: (!node_cache_capable)
+                .then(|| candidates.iter().map(|candidate| (candidate.node, full(candidate))).collect()),
+            node_name_to_meta_victims: node_cache_capable
+                .then(|| candidates.iter().map(|candidate| (candidate.node, meta(candidate))).collect()),
         }
     }
 }
 
-/// The answer to a preemption question: the UIDs of the victims on each node that remains.
+/// The response of the preempt verb: the victims' UIDs for each remaining node.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-pub(super) struct PreemptAnswer {
+pub(super) struct ExtenderPreemptionResult {
     pub(super) nodenametometavictims: Option<BTreeMap<String, Option<AcceptedVictims>>>,
 }
 
@@ -178,11 +181,11 @@ pub(super) struct PreemptAnswer {
 #[serde(default)]
 pub(super) struct AcceptedVictims {
     #[serde(rename = "Pods")]
-    pods: Option<Vec<Accepted>>,
+    pods: Option<Vec<AcceptedVictim>>,
 }
 
 #[derive(Debug, Deserialize)]
-struct Accepted {
+struct AcceptedVictim {
     #[serde(rename = "UID")]
     uid: String,
 }
@@ -193,10 +196,10 @@ impl AcceptedVictims {
     }
 }
 
-/// What is sent to bind.
+/// The request body of the bind verb.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct BindQuestion<'a> {
+pub(super) struct ExtenderBindingArgs<'a> {
     pub(super) pod_name: &'a str,
     pub(super) pod_namespace: &'a str,
     #[serde(rename = "PodUID")]
@@ -204,22 +207,22 @@ pub(super) struct BindQuestion<'a> {
     pub(super) node: &'a str,
 }
 
-/// The answer to it.
+/// The response of the bind verb.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-pub(super) struct BindAnswer {
+pub(super) struct ExtenderBindingResult {
     pub(super) error: Option<String>,
 }
 
-/// Brings the names of an answer's own fields, or of those of the objects in a list, into lower case.
-pub(super) fn lower_case(answer: Value) -> Value {
-    match answer {
+/// Lowercases the top-level field names of a response, or of each object in an array.
+pub(super) fn lowercase_keys(response: Value) -> Value {
+    match response {
         Value::Object(fields) => fields
             .into_iter()
             .map(|(name, value)| (name.to_lowercase(), value))
             .collect::<serde_json::Map<_, _>>()
             .into(),
-        Value::Array(items) => items.into_iter().map(lower_case).collect(),
+        Value::Array(items) => items.into_iter().map(lowercase_keys).collect(),
         other => other,
     }
 }

@@ -1,4 +1,4 @@
-//! Extension points between the decision and the bound pod.
+//! The extension points from Reserve to PostBind.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use crate::snapshot::{DevicePlan, Snapshot, VolumePlan};
 /// A pod and its chosen node, to be bound through the API server.
 #[derive(Clone, Debug)]
 pub struct Binding<'a> {
-    /// The pod.
+    /// The pod to bind.
     pub pod: &'a PodInfo,
     /// The name of the chosen node.
     pub node: &'a str,
@@ -28,10 +28,10 @@ pub struct Binding<'a> {
 /// decisions belongs in the snapshot, so that they remain pure functions of it.
 #[doc(alias = "ReservePlugin")]
 pub trait Reserve {
-    /// Notes that the pod will run on the node.
+    /// Reserves resources for the pod on its chosen node.
     ///
     /// # Errors
-    /// A [`Status`] when that turns out to be impossible; every plugin's `unreserve` is called then.
+    /// A [`Status`] when the reservation fails; `unreserve` is then called on every plugin.
     fn reserve(&self, snapshot: &mut Snapshot, binding: &Binding<'_>) -> Result<(), Status>;
 
     /// Undoes the reservation. Idempotent; also called for plugins whose `reserve` was never called.
@@ -53,8 +53,8 @@ pub enum PermitDecision {
 /// The Permit extension point: allows, rejects or delays binding, as for gang scheduling.
 #[doc(alias = "PermitPlugin")]
 pub trait Permit: Send + Sync {
-    /// Whether binding may begin; asked once, inside the scheduling cycle, after every `reserve` and before the pod is placed in
-    /// the snapshot.
+    /// Decides whether binding may begin. Called once, inside the scheduling cycle, after every `reserve` and
+    /// before the pod is assumed in the snapshot.
     ///
     /// # Errors
     /// A [`Status`] when the pod is rejected.
@@ -86,6 +86,6 @@ pub trait Bind: Send + Sync {
 /// The PostBind extension point: a notification after binding.
 #[doc(alias = "PostBindPlugin")]
 pub trait PostBind: Send + Sync {
-    /// The pod is bound.
+    /// Called after the pod has been bound.
     fn post_bind(&self, binding: &Binding<'_>);
 }

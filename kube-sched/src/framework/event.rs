@@ -1,11 +1,11 @@
-//! What happens in the cluster, as queueing hints see it.
+//! Cluster events, the input of queueing hints.
 
 use std::sync::Arc;
 
 use crate::node::NodeInfo;
 use crate::pod::PodInfo;
 
-/// A change of the cluster that may make waiting pods schedulable.
+/// A cluster change that may make pending pods schedulable.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub enum ClusterEvent {
@@ -31,27 +31,27 @@ pub enum ClusterEvent {
     },
     /// An assigned pod was deleted or finished.
     PodRemoved(Arc<PodInfo>),
-    /// The waiting pod itself changed.
+    /// The unschedulable pod itself was updated.
     PodUpdated {
         /// The object before the update.
         old: Arc<PodInfo>,
         /// The object after the update.
         new: Arc<PodInfo>,
     },
-    /// A storage object was added, changed or was deleted.
+    /// A storage object was added, updated or deleted.
     StorageChanged {
         /// The `namespace/name` key, if the object is a PVC.
         claim: Option<Arc<str>>,
     },
     /// A ResourceClaim was added or updated.
     ClaimChanged {
-        /// Its key `namespace/name`.
+        /// The claim's `namespace/name` key.
         key: Arc<str>,
         /// Whether the claim is new.
         created: bool,
         /// Whether the claim was deallocated.
         deallocated: bool,
-        /// Whether its status changed.
+        /// Whether the claim's status changed.
         status: bool,
     },
     /// A DeviceClass was added or updated.
@@ -60,16 +60,16 @@ pub enum ClusterEvent {
     DevicesChanged,
     /// A member of a Workload's pod group was added, assigned or not.
     GangMemberArrived(Arc<PodInfo>),
-    /// A workload was added or changed.
+    /// A Workload was added or updated.
     WorkloadChanged {
-        /// Its key `namespace/name`.
+        /// The Workload's `namespace/name` key.
         key: Arc<str>,
     },
     /// A wildcard event that no plugin may ignore, such as an informer restart.
     Unknown,
 }
 
-/// The arrival of a pod without a node, in upstream's words.
+/// Upstream's event label for the addition of an unscheduled pod.
 pub(crate) const POD_ADDED: &str = "UnschedulablePodAdd";
 
 /// The kinds of [`ClusterEvent`]s.
@@ -88,7 +88,7 @@ pub enum EventKind {
     PlacedPodUpdated,
     /// An assigned pod was deleted.
     PodRemoved,
-    /// The waiting pod itself changed.
+    /// The unschedulable pod itself was updated.
     PodUpdated,
     /// A storage object changed.
     StorageChanged,
@@ -96,18 +96,18 @@ pub enum EventKind {
     ClaimChanged,
     /// A DeviceClass changed.
     DeviceClassChanged,
-    /// The devices changed.
+    /// The devices in a ResourceSlice changed.
     DevicesChanged,
     /// A member of a pod group was added.
     GangMemberArrived,
-    /// A workload changed.
+    /// A Workload changed.
     WorkloadChanged,
     /// A wildcard event that no plugin may ignore.
     Unknown,
 }
 
 impl EventKind {
-    /// Every kind.
+    /// All event kinds.
     pub const ALL: &[Self] = &[
         Self::NodeAdded,
         Self::NodeUpdated,
@@ -127,7 +127,7 @@ impl EventKind {
 }
 
 impl ClusterEvent {
-    /// Its kind.
+    /// Returns the kind of this event.
     #[must_use]
     pub fn kind(&self) -> EventKind {
         match self {
@@ -169,7 +169,7 @@ impl ClusterEvent {
         }
     }
 
-    /// The node that was added or changed, as it is now.
+    /// Returns the new state of the node, for a node add or update event.
     #[must_use]
     pub fn node(&self) -> Option<&Arc<NodeInfo>> {
         match self {

@@ -12,9 +12,9 @@ use crate::snapshot::{NodeId, NodeView, Snapshot};
 /// One scheduling cycle: the pod and the snapshot it is evaluated against.
 #[derive(Debug, Clone, Copy)]
 pub struct Cycle<'a> {
-    /// The cluster.
+    /// The snapshot of the cluster.
     pub snapshot: &'a Snapshot,
-    /// The pod to place.
+    /// The pod being scheduled.
     pub pod: &'a PodInfo,
 }
 
@@ -24,17 +24,17 @@ pub struct Cycle<'a> {
 pub enum Feasible {
     /// All nodes remain candidates.
     All,
-    /// Only these can be feasible.
+    /// Only the listed nodes can be feasible.
     Only(Vec<NodeId>),
 }
 
 /// The PreFilter extension point: checks the pod before any node is evaluated.
 #[doc(alias = "PreFilterPlugin")]
 pub trait PreFilter {
-    /// Narrows the nodes or rejects the pod.
+    /// Narrows down the candidate nodes, or rejects the pod.
     ///
     /// # Errors
-    /// A [`Status`] when the pod cannot be placed anywhere.
+    /// A [`Status`] when the pod cannot be scheduled on any node.
     fn pre_filter(&self, cycle: &Cycle<'_>) -> Result<Feasible, Status>;
 }
 
@@ -46,13 +46,13 @@ pub trait Filter {
     fn compile<'a>(&'a self, cycle: &Cycle<'a>) -> Option<Box<dyn NodeFilter + 'a>>;
 }
 
-/// What a verdict or score depends on.
+/// The inputs that a filter or score result depends on, which determine whether it can be cached.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Reach {
-    /// The pod's template, the node with its pods, and properties of other nodes except their pods. The result may be
-    /// reused, until the node changes, for pods that differ only in name.
+    /// The result depends only on the pod's template, the node with its pods, and properties of other nodes
+    /// except their pods. It may be reused, until the node changes, for pods that differ only in name.
     Node,
-    /// Anything else in the cluster too.
+    /// The result may depend on any cluster state, and is not cached.
     Cluster,
 }
 
@@ -62,10 +62,10 @@ pub trait NodeFilter {
     /// Whether the pod may run on `node`.
     ///
     /// # Errors
-    /// A [`Status`] with the reasons when it may not.
+    /// A [`Status`] with the reasons when the node is rejected.
     fn check(&mut self, node: NodeView<'_>) -> Result<(), Status>;
 
-    /// What the verdict depends on; in doubt, everything.
+    /// The inputs that the filter result depends on. The safe default is the whole cluster.
     fn reach(&self) -> Reach {
         Reach::Cluster
     }
@@ -74,11 +74,11 @@ pub trait NodeFilter {
 /// A node and the status it was rejected with.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeStatus {
-    /// The node.
+    /// The rejected node.
     pub node: NodeId,
-    /// The plugin that rejected it.
+    /// The plugin that rejected the node.
     pub plugin: &'static str,
-    /// The kind of rejection and the reasons.
+    /// The status code and the reasons for the rejection.
     pub status: Status,
 }
 
@@ -117,7 +117,8 @@ pub enum PostFilterOutcome {
 /// The PostFilter extension point: runs when no node is feasible, typically to preempt.
 #[doc(alias = "PostFilterPlugin")]
 pub trait PostFilter {
-    /// `refused` has every node that a filter rejected; nodes that a [`PreFilter`] ruled out are absent.
+    /// Tries to make the pod schedulable. `refused` lists every node that a filter rejected; nodes that a
+    /// [`PreFilter`] ruled out are absent.
     fn post_filter(&self, cycle: &Cycle<'_>, profile: &Profile, refused: &[NodeStatus]) -> PostFilterOutcome;
 
     /// Runs [`post_filter`](Self::post_filter) with a cache: if the pod is equivalent to the previous one, `memo` holds
@@ -133,8 +134,8 @@ pub trait PostFilter {
         self.post_filter(cycle, profile, refused)
     }
 
-    /// All known preemption candidates, best first, for callers that leave the final choice to someone else. Default:
-    /// the one that [`post_filter`](Self::post_filter) finds.
+    /// Returns all preemption candidates, best first, for callers that let an extender make the final choice.
+    /// Default: the candidate that [`post_filter`](Self::post_filter) finds.
     fn ways_out(&self, cycle: &Cycle<'_>, profile: &Profile, refused: &[NodeStatus]) -> Vec<Preemption> {
         match self.post_filter(cycle, profile, refused) {
             PostFilterOutcome::Resolved(preemption) => vec![preemption],

@@ -1,4 +1,4 @@
-//! What a plugin keeps from one pod to the next of the same kind.
+//! A per-plugin cache that is shared by consecutive equivalent pods.
 
 use std::any::Any;
 use std::fmt;
@@ -11,11 +11,11 @@ pub struct Memo(Option<Box<dyn Any + Send + Sync>>);
 impl Memo {
     /// The cached value; a default value if the cache is empty or holds another type.
     pub fn get<T: Default + Send + Sync + 'static>(&mut self) -> &mut T {
-        if !self.0.as_ref().is_some_and(|kept| kept.is::<T>()) {
+        if !self.0.as_ref().is_some_and(|cached| cached.is::<T>()) {
             self.0 = Some(Box::<T>::default());
         }
-        let kept = self.0.as_mut().and_then(|kept| kept.downcast_mut());
-        kept.expect("it is there, and of this type")
+        let cached = self.0.as_mut().and_then(|cached| cached.downcast_mut());
+        cached.expect("it is there, and of this type")
     }
 }
 
@@ -30,7 +30,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_value_is_kept_until_another_type_is_asked_for() {
+    fn memo_resets_when_value_type_changes() {
         let mut memo = Memo::default();
         *memo.get::<u32>() += 3;
         assert_eq!(*memo.get::<u32>(), 3);

@@ -1,20 +1,20 @@
 //! The scheduling framework: extension points, the plugin registry and profiles.
 //!
-//! A plugin is one type that implements [`Plugin`] and the traits of the extension points it takes part in; the
-//! accessors of [`Plugin`] say which. One line in a [`Registry`] makes it available to profiles.
+//! A plugin is one type that implements [`Plugin`] and the traits of its extension points, which it declares
+//! through the accessors of [`Plugin`]. Adding it to a [`Registry`] makes it available to profiles.
 //!
-//! | upstream | here |
+//! | Upstream extension point | Trait in this crate |
 //! |---|---|
 //! | QueueSort | [`QueueSort`] |
 //! | PreEnqueue | [`PreEnqueue`] |
 //! | PreFilter | [`PreFilter`]: checks the pod, may narrow the nodes |
-//! | PreFilter's cycle state, Filter | [`Filter`] compiles the pod into a [`NodeFilter`]; no state bag, no look-ups per node |
-//! | PreFilter's AddPod, RemovePod | not needed: what-if runs on a [fork](crate::Snapshot::fork) |
+//! | PreFilter's cycle state, Filter | [`Filter`] compiles the pod into a [`NodeFilter`]; no `CycleState` map, and no lookups per node |
+//! | PreFilter's AddPod, RemovePod | not needed: preemption dry runs use a [fork](crate::Snapshot::fork) of the snapshot |
 //! | PostFilter | [`PostFilter`] |
 //! | PreScore, Score, NormalizeScore | [`Score`] compiles the pod into a [`NodeScore`], which scores many nodes at once |
 //! | Reserve | [`Reserve`] |
 //! | Permit | [`Permit`] |
-//! | PreBind, Bind, PostBind | [`PreBind`], [`Bind`], [`PostBind`] (the only asynchronous ones) |
+//! | PreBind, Bind, PostBind | [`PreBind`], [`Bind`], [`PostBind`] (the only ones in the asynchronous binding cycle) |
 //! | EventsToRegister, QueueingHintFn | [`QueueingHints`] |
 
 mod binding;
@@ -37,7 +37,7 @@ pub use filter::{
     Reach,
 };
 pub use memo::Memo;
-pub(crate) use observer::Watched;
+pub(crate) use observer::ObserverHandle;
 pub use observer::{Observer, Point, Verdict};
 pub(crate) use plugin::ACCESSORS;
 pub use plugin::Plugin;

@@ -1,4 +1,4 @@
-//! Watching a decision while it is being made.
+//! Instrumentation hooks for the scheduling cycle.
 
 use super::Code;
 
@@ -10,7 +10,7 @@ pub enum Point {
     PreFilter,
     /// Nodes are filtered.
     Filter,
-    /// No node is feasible; plugins try a remedy such as preemption.
+    /// No node is feasible; plugins try to make the pod schedulable, typically by preemption.
     PostFilter,
     /// Scores are compiled for the pod.
     PreScore,
@@ -41,20 +41,21 @@ pub type Verdict = Option<Code>;
 /// Receives progress callbacks from a scheduling cycle, so that callers can time it: the cycle itself has no clock, and
 /// an observer cannot affect it. `()` is a zero-cost no-op observer.
 ///
-/// An extension point begins and ends, and within it each plugin does, in sequence. A filter begins and ends once per
-/// node that it evaluates; verdicts cached from an earlier pod are not evaluated again.
+/// Plugin callbacks are nested, in sequence, between the begin and end callbacks of their extension point. A
+/// Filter plugin begins and ends once per node that it evaluates; results cached from an earlier pod are not
+/// evaluated again.
 pub trait Observer {
     /// Whether to receive per-plugin callbacks; queried once per cycle.
     fn hears_plugins(&self) -> bool {
         false
     }
 
-    /// An extension point begins.
+    /// Called before the plugins of an extension point run.
     fn point_begins(&mut self, point: Point) {
         let _ = point;
     }
 
-    /// An extension point ends.
+    /// Called after the plugins of an extension point have run.
     fn point_ends(&mut self, point: Point, verdict: Verdict) {
         let _ = (point, verdict);
     }
@@ -62,16 +63,16 @@ pub trait Observer {
     /// Reports how often the plugin at this index of the profile was evaluated: once in PreFilter and PreScore if it
     /// applies to the pod, and once per evaluated node in Filter and Score. Called in every cycle, regardless of
     /// [`hears_plugins`](Self::hears_plugins).
-    fn evaluated(&mut self, point: Point, place: usize, times: usize) {
-        let _ = (point, place, times);
+    fn evaluated(&mut self, point: Point, index: usize, times: usize) {
+        let _ = (point, index, times);
     }
 
-    /// A plugin begins.
+    /// Called before a plugin runs at an extension point.
     fn plugin_begins(&mut self, point: Point, plugin: &'static str) {
         let _ = (point, plugin);
     }
 
-    /// A plugin ends.
+    /// Called after a plugin has run at an extension point.
     fn plugin_ends(&mut self, point: Point, plugin: &'static str, verdict: Verdict) {
         let _ = (point, plugin, verdict);
     }
@@ -79,51 +80,51 @@ pub trait Observer {
 
 impl Observer for () {}
 
-/// An observer, and whether it hears of plugins.
-pub(crate) struct Watched<'o, O: ?Sized> {
+/// Wraps an observer, and caches whether it wants per-plugin callbacks.
+pub(crate) struct ObserverHandle<'o, O: ?Sized> {
     observer: &'o mut O,
-    plugins: bool,
+    observes_plugins: bool,
 }
 
-impl<'o, O: Observer + ?Sized> Watched<'o, O> {
+impl<'o, O: Observer + ?Sized> ObserverHandle<'o, O> {
     pub(crate) fn new(observer: &'o mut O) -> Self {
-        Self { plugins: observer.hears_plugins(), observer }
+        Self { observes_plugins: observer.hears_plugins(), observer }
     }
 
-    /// Does what an extension point has to do.
-    pub(crate) fn point<T>(
+    /// Runs `work` between the observer's begin and end callbacks for an extension point.
+    pub(crate) fn run_point<T>(
         &mut self,
         point: Point,
         work: impl FnOnce(&mut Self) -> T,
         verdict: impl FnOnce(&T) -> Verdict,
     ) -> T {
         self.observer.point_begins(point);
-        let done = work(self);
-        self.observer.point_ends(point, verdict(&done));
-        done
+        let result = work(self);
+        self.observer.point_ends(point, verdict(&result));
+        result
     }
 
-    /// Tells of evaluations.
+    /// Reports a plugin's evaluation count to the observer.
     #[inline]
-    pub(crate) fn evaluated(&mut self, point: Point, place: usize, times: usize) {
-        self.observer.evaluated(point, place, times);
+    pub(crate) fn evaluated(&mut self, point: Point, index: usize, times: usize) {
+        self.observer.evaluated(point, index, times);
     }
 
-    /// Asks a plugin.
+    /// Runs a plugin, between the observer's per-plugin callbacks if they are enabled.
     #[inline]
-    pub(crate) fn plugin<T>(
+    pub(crate) fn run_plugin<T>(
         &mut self,
         point: Point,
         plugin: &'static str,
         work: impl FnOnce() -> T,
         verdict: impl FnOnce(&T) -> Verdict,
     ) -> T {
-        if !self.plugins {
+        if !self.observes_plugins {
             return work();
         }
         self.observer.plugin_begins(point, plugin);
-        let done = work();
-        self.observer.plugin_ends(point, plugin, verdict(&done));
-        done
+        let result = work();
+        self.observer.plugin_ends(point, plugin, verdict(&result));
+        result
     }
 }

@@ -9,18 +9,18 @@ use super::{
 
 macro_rules! points {
     ($($(#[$doc:meta])* $method:ident: $point:ident),+ $(,)?) => {
-        /// A scheduling plugin: a name and the extension points it takes part in.
+        /// A scheduling plugin: a name and the extension points that it implements.
         ///
-        /// Name the extension points that the type implements with [`takes_part!`](crate::takes_part), or override their accessors
-        /// with `Some(self)`.
-        /// Plugins are shared between threads and called from the scheduling loop, so they must not block.
+        /// Declare the extension points that the type implements with [`takes_part!`](crate::takes_part), or
+        /// override their accessors with `Some(self)`. Plugins are shared between threads and called from the
+        /// scheduling loop, so they must not block.
         pub trait Plugin: Debug + Send + Sync + 'static {
-            /// The name under which profiles, decisions and metrics know it.
+            /// The plugin's name in profiles, decisions and metrics.
             fn name(&self) -> &'static str;
             $($(#[$doc])* fn $method(&self) -> Option<&dyn $point> { None })+
         }
 
-        /// How many accessors there are, for those who have to pass all of them on.
+        /// The number of `as_*` accessors on `Plugin`, for wrappers that must forward all of them.
         pub(crate) const ACCESSORS: usize = [$(stringify!($method)),+].len();
     };
 }

@@ -1,4 +1,4 @@
-//! Which plugins schedule a pod, in which order and with which weight.
+//! Scheduling profiles: the enabled plugins, their order and their score weights.
 
 use std::sync::Arc;
 
@@ -8,9 +8,9 @@ use crate::{Error, plugins};
 /// A plugin in a profile.
 #[derive(Debug, Clone)]
 pub struct EnabledPlugin {
-    /// The plugin; takes part in every extension point it implements.
+    /// The plugin, which runs at every extension point that it implements.
     pub plugin: Arc<dyn Plugin>,
-    /// The weight of its score, a multiplier; zero disables its scoring.
+    /// The multiplier for the plugin's score; zero disables its scoring.
     pub weight: i64,
 }
 
@@ -27,10 +27,11 @@ pub struct Profile {
 }
 
 impl Profile {
-    /// A profile of named plugins with their weights.
+    /// Creates a profile from plugin names and their score weights.
     ///
     /// # Errors
-    /// [`Error::UnknownPlugin`] when the registry lacks one, [`Error::PluginArgs`] when one cannot do without arguments.
+    /// [`Error::UnknownPlugin`] when a plugin is not in the registry, [`Error::PluginArgs`] when a plugin
+    /// requires arguments.
     pub fn new(
         scheduler_name: impl Into<String>,
         registry: &Registry,
@@ -46,7 +47,7 @@ impl Profile {
         })
     }
 
-    /// Adds a plugin at the end.
+    /// Appends a plugin to the profile.
     #[must_use]
     pub fn with(mut self, plugin: Arc<dyn Plugin>, weight: i64) -> Self {
         self.plugins.push(EnabledPlugin { plugin, weight });
@@ -71,13 +72,13 @@ impl Profile {
         Err(Error::Config(format!("profile {}: {reason}", self.scheduler_name)))
     }
 
-    /// The plugin called `name`.
+    /// Looks up an enabled plugin by name.
     #[must_use]
     pub fn plugin(&self, name: &str) -> Option<&Arc<dyn Plugin>> {
         self.plugins.iter().map(|enabled| &enabled.plugin).find(|plugin| plugin.name() == name)
     }
 
-    /// The queue's order.
+    /// Returns the profile's QueueSort plugin.
     pub(crate) fn as_queue_sort(&self) -> Option<&dyn QueueSort> {
         self.plugins.iter().find_map(|enabled| enabled.plugin.as_queue_sort())
     }

@@ -1,4 +1,4 @@
-//! Extension points of the queue.
+//! The extension points of the scheduling queue: QueueSort, PreEnqueue and queueing hints.
 
 use std::cmp::Ordering;
 
@@ -10,17 +10,17 @@ use crate::snapshot::GateView;
 /// The QueueSort extension point: orders the active queue.
 #[doc(alias = "QueueSortPlugin")]
 pub trait QueueSort {
-    /// Which of two waiting pods is scheduled first (`Less` goes first). Must be a total order.
+    /// Compares two queued pods; `Less` is scheduled first. Must be a total order.
     fn compare(&self, a: &QueuedPod, b: &QueuedPod) -> Ordering;
 }
 
 /// The PreEnqueue extension point: gates entry to the queue. A gated pod costs nothing until it or the cluster changes.
 #[doc(alias = "PreEnqueuePlugin")]
 pub trait PreEnqueue {
-    /// Whether the pod may be scheduled at all, as far as the pod itself and `view` tell.
+    /// Checks whether the pod may enter the active queue, based on the pod and `view`.
     ///
     /// # Errors
-    /// A [`Status`] with the reason when it may not.
+    /// A [`Status`] with the reason when the pod is gated.
     fn pre_enqueue(&self, pod: &PodInfo, view: &GateView) -> Result<(), Status>;
 }
 
@@ -30,13 +30,13 @@ pub trait PreEnqueue {
 pub enum Hint {
     /// The pod may fit now: requeue it.
     Queue,
-    /// It changes nothing for this pod.
+    /// The event cannot make the pod schedulable.
     Skip,
 }
 
 /// Tells the queue which events may make a pod schedulable after the plugin rejected it.
 ///
-/// A plugin that filters without giving hints has its pods retried after every event.
+/// If a Filter plugin has no queueing hints, the pods that it rejects are retried after every event.
 #[doc(alias("EnqueueExtensions", "QueueingHintFn"))]
 pub trait QueueingHints {
     /// The event kinds that may help a pod at all. Other events do not touch the pods that the plugin rejected, so ten
@@ -46,6 +46,7 @@ pub trait QueueingHints {
         EventKind::ALL
     }
 
-    /// Whether `event` may help `pod`. In doubt, [`Hint::Queue`]: a wrong `Skip` delays the pod for minutes.
+    /// Whether `event` may make `pod` schedulable. If unsure, return [`Hint::Queue`]: a wrong `Skip` delays
+    /// the pod for minutes.
     fn hint(&self, pod: &PodInfo, event: &ClusterEvent) -> Hint;
 }

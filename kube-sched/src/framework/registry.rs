@@ -1,4 +1,4 @@
-//! Plugins by name.
+//! The registry of plugin factories, by plugin name.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,7 +12,7 @@ pub type PluginArgs = serde_json::Value;
 
 type Factory = Arc<dyn Fn(&PluginArgs) -> Result<Arc<dyn Plugin>, Error> + Send + Sync>;
 
-/// The plugins that profiles may name. [`Registry::default`] has the built-in ones.
+/// The plugins that profiles can enable. [`Registry::default`] contains the in-tree plugins.
 ///
 /// ```
 /// use std::sync::Arc;
@@ -52,7 +52,7 @@ impl Registry {
         Self { factories: BTreeMap::new() }
     }
 
-    /// Adds a plugin or replaces the one of the same name.
+    /// Registers a plugin factory, replacing any with the same name.
     pub fn register<F>(&mut self, name: impl Into<String>, factory: F)
     where
         F: Fn(&PluginArgs) -> Result<Arc<dyn Plugin>, Error> + Send + Sync + 'static,
@@ -60,7 +60,7 @@ impl Registry {
         self.factories.insert(name.into(), Arc::new(factory));
     }
 
-    /// Whether there is a plugin called `name`.
+    /// Whether a plugin called `name` is registered.
     #[must_use]
     pub fn knows(&self, name: &str) -> bool {
         self.factories.contains_key(name)
@@ -69,7 +69,8 @@ impl Registry {
     /// Instantiates the plugin called `name`.
     ///
     /// # Errors
-    /// [`Error::UnknownPlugin`] when there is none, [`Error::PluginArgs`] when it rejects its arguments.
+    /// [`Error::UnknownPlugin`] when the name is not registered, [`Error::PluginArgs`] when the plugin
+    /// rejects its arguments.
     pub fn build(&self, name: &str, args: &PluginArgs) -> Result<Arc<dyn Plugin>, Error> {
         let factory = self.factories.get(name).ok_or_else(|| Error::UnknownPlugin(name.to_owned()))?;
         factory(args)

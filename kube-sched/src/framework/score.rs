@@ -3,7 +3,7 @@
 use super::{Cycle, Reach};
 use crate::snapshot::NodeId;
 
-/// The best score a plugin can give a node.
+/// The maximum score that a plugin can give a node.
 pub const MAX_NODE_SCORE: i64 = 100;
 
 /// The Score extension point: ranks feasible nodes.
@@ -14,7 +14,7 @@ pub trait Score {
     fn compile<'a>(&'a self, cycle: &Cycle<'a>, feasible: &[NodeId]) -> Option<Box<dyn NodeScore + 'a>>;
 }
 
-/// A pod's preferences in the form that is applied to nodes.
+/// A pod's preferences, compiled for scoring nodes.
 pub trait NodeScore {
     /// Writes the raw score of each node in `nodes` to the same index of `scores`; both have the same length.
     fn score(&mut self, nodes: &[NodeId], scores: &mut [i64]);
@@ -25,7 +25,7 @@ pub trait NodeScore {
         let _ = scores;
     }
 
-    /// What the raw scores depend on; in doubt, everything.
+    /// The inputs that the raw scores depend on. The safe default is the whole cluster.
     fn reach(&self) -> Reach {
         Reach::Cluster
     }

@@ -1,10 +1,11 @@
-//! Why an extension point did not say yes.
+//! The status that a plugin returns on rejection or error.
 
 use std::borrow::Cow;
 use std::ops::Deref;
 use std::sync::Arc;
 
-/// Why a pod or node was rejected; shared or static, so that repeating it for thousands of nodes is cheap.
+/// The reason for rejecting a pod or node. It is shared or static, so that repeating it for thousands of
+/// nodes is cheap.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Reason {
     /// A static string.
@@ -14,7 +15,7 @@ pub enum Reason {
 }
 
 impl Reason {
-    /// The text.
+    /// Returns the reason as a string slice.
     #[must_use]
     pub fn as_str(&self) -> &str {
         match self {
@@ -48,31 +49,31 @@ impl From<Cow<'static, str>> for Reason {
 /// One or more reasons. The usual single reason needs no allocation, because thousands of nodes may be rejected per
 /// pod.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Reasons(Few);
+pub struct Reasons(ReasonsRepr);
 
-/// One reason is always `One`, so that equal reasons compare equal.
+/// The storage of `Reasons`. A single reason is always `One`, so that equal lists compare equal.
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Few {
+enum ReasonsRepr {
     One(Reason),
-    Several(Arc<[Reason]>),
+    Many(Arc<[Reason]>),
 }
 
 impl Reasons {
-    /// These reasons; `None` if there are none.
+    /// Collects reasons; returns `None` if the iterator is empty.
     #[must_use]
     pub fn new(reasons: impl IntoIterator<Item = Reason>) -> Option<Self> {
         let mut reasons = reasons.into_iter();
         let first = reasons.next()?;
         Some(match reasons.next() {
             None => first.into(),
-            Some(second) => Self(Few::Several([first, second].into_iter().chain(reasons).collect())),
+            Some(second) => Self(ReasonsRepr::Many([first, second].into_iter().chain(reasons).collect())),
         })
     }
 }
 
 impl From<Reason> for Reasons {
     fn from(reason: Reason) -> Self {
-        Self(Few::One(reason))
+        Self(ReasonsRepr::One(reason))
     }
 }
 
@@ -81,8 +82,8 @@ impl Deref for Reasons {
 
     fn deref(&self) -> &[Reason] {
         match &self.0 {
-            Few::One(reason) => std::slice::from_ref(reason),
-            Few::Several(reasons) => reasons,
+            ReasonsRepr::One(reason) => std::slice::from_ref(reason),
+            ReasonsRepr::Many(reasons) => reasons,
         }
     }
 }
@@ -106,7 +107,7 @@ pub enum Code {
 pub struct Status {
     /// The status code.
     pub code: Code,
-    /// The reasons; texts follow upstream because users read and tools match them.
+    /// The reasons, in upstream's wording because users read them and tools match on them.
     pub reasons: Reasons,
 }
 
@@ -123,7 +124,7 @@ impl Status {
         Self { code: Code::Unresolvable, reasons: reason.into().into() }
     }
 
-    /// A failure of the plugin.
+    /// An internal error of the plugin.
     #[must_use]
     pub fn error(reason: impl Into<Reason>) -> Self {
         Self { code: Code::Error, reasons: reason.into().into() }
@@ -148,7 +149,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reasons_are_equal_however_they_were_made() {
+    fn reasons_compare_equal_across_constructors() {
         let reasons = |texts: &[&'static str]| Reasons::new(texts.iter().map(|text| Reason::from(*text)));
         assert_eq!(reasons(&[]), None);
         assert_eq!(reasons(&["a"]), Some(Reason::from("a").into()));

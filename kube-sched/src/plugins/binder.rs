@@ -1,4 +1,4 @@
-//! Binding through the API server.
+//! The `DefaultBinder` plugin, which binds pods through the API server.
 
 use async_trait::async_trait;
 use kube::Client;
@@ -6,7 +6,7 @@ use serde_json::json;
 
 use crate::Error;
 use crate::framework::{Bind, Binding, Plugin};
-use crate::request::Objects;
+use crate::request::RawApi;
 
 /// Posts a `Binding` to the pod's `binding` subresource.
 #[derive(Debug, Clone, Copy)]
@@ -36,7 +36,7 @@ impl Bind for DefaultBinder {
             "metadata": {"name": pod.name(), "namespace": pod.namespace(), "uid": uid},
             "target": {"kind": "Node", "name": binding.node},
         });
-        let answer = Objects::pods(client, pod.namespace()).create_binding(pod.name(), &object).await;
-        answer.map(|()| true).map_err(|error| Error::from_api(&pod.key, error))
+        let response = RawApi::pods(client, pod.namespace()).create_binding(pod.name(), &object).await;
+        response.map(|()| true).map_err(|error| Error::from_api(&pod.key, error))
     }
 }

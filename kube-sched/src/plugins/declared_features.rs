@@ -1,4 +1,5 @@
-//! A pod that needs a recent feature of the kubelet goes only to a node that declares it.
+//! The `NodeDeclaredFeatures` plugin: a pod that needs a recent kubelet feature is scheduled only to nodes
+//! that declare it.
 
 use k8s_openapi::api::core::v1::PodSpec;
 
@@ -7,32 +8,32 @@ use crate::node::NodeInfo;
 use crate::pod::PodInfo;
 use crate::snapshot::NodeView;
 
-/// Rejects nodes whose `status.declaredFeatures` lack one that the pod needs.
+/// Rejects nodes whose `status.declaredFeatures` lacks a feature that the pod needs.
 #[derive(Debug, Clone, Copy)]
 #[non_exhaustive]
 pub struct NodeDeclaredFeatures;
 
-/// A feature's name, and whether a pod needs it.
-type Feature = (&'static str, fn(&PodSpec) -> bool);
+/// A feature's name, and the predicate for whether a pod requires it.
+type DeclaredFeature = (&'static str, fn(&PodSpec) -> bool);
 
-const FEATURES: [Feature; 2] = [
-    ("RestartAllContainersOnContainerExits", restarts_all),
+const FEATURES: [DeclaredFeature; 2] = [
+    ("RestartAllContainersOnContainerExits", has_restart_all_rule),
     ("UserNamespacesHostNetworkSupport", |spec| {
         spec.host_network == Some(true) && spec.host_users == Some(false)
     }),
 ];
 
-fn restarts_all(spec: &PodSpec) -> bool {
+fn has_restart_all_rule(spec: &PodSpec) -> bool {
     let containers = spec.containers.iter().chain(spec.init_containers.iter().flatten());
     let mut rules = containers.flat_map(|container| container.restart_policy_rules.iter().flatten());
     rules.any(|rule| rule.action == "RestartAllContainers")
 }
 
-/// The features that one pod needs.
-struct Needed(Vec<&'static str>);
+/// The declared features that one pod requires.
+struct RequiredFeatures(Vec<&'static str>);
 
-impl Needed {
-    fn by(pod: &PodInfo) -> Self {
+impl RequiredFeatures {
+    fn from_pod(pod: &PodInfo) -> Self {
         Self(
             FEATURES
                 .iter()
@@ -42,8 +43,8 @@ impl Needed {
         )
     }
 
-    fn are_on(&self, node: &NodeInfo) -> bool {
-        self.0.iter().all(|needed| node.declared_features.iter().any(|declared| **declared == **needed))
+    fn is_satisfied_by(&self, node: &NodeInfo) -> bool {
+        self.0.iter().all(|required| node.declared_features.iter().any(|declared| **declared == **required))
     }
 }
 
@@ -57,14 +58,14 @@ impl Plugin for NodeDeclaredFeatures {
 
 impl Filter for NodeDeclaredFeatures {
     fn compile<'a>(&'a self, cycle: &Cycle<'a>) -> Option<Box<dyn NodeFilter + 'a>> {
-        let needed = Needed::by(cycle.pod);
-        (!needed.0.is_empty()).then(|| Box::new(needed) as Box<dyn NodeFilter>)
+        let required = RequiredFeatures::from_pod(cycle.pod);
+        (!required.0.is_empty()).then(|| Box::new(required) as Box<dyn NodeFilter>)
     }
 }
 
-impl NodeFilter for Needed {
+impl NodeFilter for RequiredFeatures {
     fn check(&mut self, node: NodeView<'_>) -> Result<(), Status> {
-        match node.info().is_some_and(|node| self.are_on(node)) {
+        match node.info().is_some_and(|node| self.is_satisfied_by(node)) {
             true => Ok(()),
             false => Err(Status::unresolvable("node(s) didn't match Pod's required features")),
         }
@@ -77,9 +78,10 @@ impl NodeFilter for Needed {
 
 impl QueueingHints for NodeDeclaredFeatures {
     fn hint(&self, pod: &PodInfo, event: &ClusterEvent) -> Hint {
-        let helps =
-            event.node().map_or(matches!(event, ClusterEvent::Unknown), |node| Needed::by(pod).are_on(node));
-        if helps { Hint::Queue } else { Hint::Skip }
+        let should_queue = event.node().map_or(matches!(event, ClusterEvent::Unknown), |node| {
+            RequiredFeatures::from_pod(pod).is_satisfied_by(node)
+        });
+        if should_queue { Hint::Queue } else { Hint::Skip }
     }
 }
 
@@ -93,13 +95,13 @@ mod tests {
     use crate::{Snapshot, framework::Profile, schedule, testing};
 
     #[test]
-    fn a_pod_waits_for_a_node_that_declares_what_it_needs() {
+    fn declared_features_filter_and_hint_require_matching_node() {
         let container = json!({"name": "c", "restartPolicyRules": [{"action": "RestartAllContainers"}]});
         let pod = testing::pod("p", json!({"spec": {"containers": [container]}}));
         let (mut snapshot, old) = (Snapshot::new(), Arc::new(testing::node("n", json!({}))));
         let new = Arc::new(testing::node("n", json!({"status": {"declaredFeatures": [FEATURES[0].0]}})));
-        let refusal = "0/1 nodes are available: 1 node(s) didn't match Pod's required features.";
-        for (node, expected) in [(&old, refusal), (&new, "n")] {
+        let rejection = "0/1 nodes are available: 1 node(s) didn't match Pod's required features.";
+        for (node, expected) in [(&old, rejection), (&new, "n")] {
             snapshot.upsert_node(Arc::clone(node));
             let decision = schedule(&snapshot, &pod, &Profile::default(), &mut fastrand::Rng::with_seed(1));
             assert_eq!(testing::outcome(&decision), expected);

@@ -1,4 +1,4 @@
-//! Pods with scheduling gates stay out of the queue.
+//! The `SchedulingGates` plugin, which keeps gated pods out of the active queue.
 
 use crate::framework::{ClusterEvent, EventKind, Hint, Plugin, PreEnqueue, QueueingHints, Status};
 use crate::pod::PodInfo;

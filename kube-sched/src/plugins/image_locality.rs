@@ -1,4 +1,4 @@
-//! Nodes that already have a pod's images are better.
+//! The `ImageLocality` plugin, which prefers nodes that already have a pod's images.
 
 use std::sync::Arc;
 
@@ -6,12 +6,13 @@ use crate::framework::{Cycle, MAX_NODE_SCORE, NodeScore, Plugin, Reach, Score};
 use crate::snapshot::{NodeId, Snapshot};
 
 const MB: i64 = 1024 * 1024;
-/// Below this sum of sizes, in bytes, having the images is worth nothing.
-const MIN: i64 = 23 * MB;
-/// Above this sum per container, in bytes, more is worth no more.
-const MAX_PER_CONTAINER: i64 = 1000 * MB;
+/// The total image size, in bytes, below which a node scores zero.
+const MIN_THRESHOLD: i64 = 23 * MB;
+/// The total image size per container, in bytes, at which a node gets the maximum score.
+const MAX_CONTAINER_THRESHOLD: i64 = 1000 * MB;
 
-/// Prefers nodes with the pod's images, counting large ones and widely spread ones more.
+/// Prefers nodes that have the pod's images, weighted by image size and by the fraction of nodes that have
+/// each image.
 #[derive(Debug, Clone, Copy)]
 pub struct ImageLocality;
 
@@ -23,9 +24,9 @@ impl Plugin for ImageLocality {
     crate::takes_part!(Score);
 }
 
-struct Wanted<'a> {
+struct ImageLocalityScorer<'a> {
     snapshot: &'a Snapshot,
-    /// Images that some node has, with their size scaled by the share of nodes that have them.
+    /// The pod's images that are on some node, each with its size scaled by the fraction of nodes that have it.
     images: Vec<(&'a Arc<str>, i64)>,
     max: i64,
 }
@@ -41,22 +42,23 @@ impl Score for ImageLocality {
         let scaled = |(size, nodes): (i64, u32)| {
             (size as f64 * f64::from(nodes) / snapshot.node_count() as f64) as i64
         };
-        let wanted = &cycle.pod.template.images;
+        let pod_images = &cycle.pod.template.images;
         let images: Vec<_> =
-            wanted.iter().filter_map(|image| Some((image, scaled(snapshot.image(image)?)))).collect();
-        let max = MAX_PER_CONTAINER.saturating_mul(i64::try_from(wanted.len()).unwrap_or(i64::MAX));
-        // Without a known image every node scores zero, which changes no order.
-        (!images.is_empty()).then(|| Box::new(Wanted { snapshot, images, max }) as Box<dyn NodeScore>)
+            pod_images.iter().filter_map(|image| Some((image, scaled(snapshot.image(image)?)))).collect();
+        let max = MAX_CONTAINER_THRESHOLD.saturating_mul(i64::try_from(pod_images.len()).unwrap_or(i64::MAX));
+        // If no node has any of the images, all nodes score zero, so scoring can be skipped.
+        (!images.is_empty())
+            .then(|| Box::new(ImageLocalityScorer { snapshot, images, max }) as Box<dyn NodeScore>)
     }
 }
 
-impl NodeScore for Wanted<'_> {
+impl NodeScore for ImageLocalityScorer<'_> {
     fn score(&mut self, nodes: &[NodeId], scores: &mut [i64]) {
         for (node, score) in nodes.iter().zip(scores) {
             let Some(info) = self.snapshot.view(*node).info() else { continue };
             let present = self.images.iter().filter(|(image, _)| info.images.contains_key(*image));
-            let sum = present.map(|(_, size)| size).sum::<i64>().clamp(MIN, self.max);
-            *score = MAX_NODE_SCORE * (sum - MIN) / (self.max - MIN);
+            let sum = present.map(|(_, size)| size).sum::<i64>().clamp(MIN_THRESHOLD, self.max);
+            *score = MAX_NODE_SCORE * (sum - MIN_THRESHOLD) / (self.max - MIN_THRESHOLD);
         }
     }
 

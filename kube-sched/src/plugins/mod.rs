@@ -1,4 +1,4 @@
-//! The built-in plugins: one file each and one line in [`defaults`]'s table.
+//! The in-tree scheduler plugins. Each has its own module and one entry in the table behind [`defaults`].
 
 mod args;
 mod balanced;
@@ -52,10 +52,10 @@ pub use taints::TaintToleration;
 pub use unschedulable::NodeUnschedulable;
 pub use volumes::{NodeVolumeLimits, VolumeBinding, VolumeRestrictions, VolumeZone};
 
-type Make = fn() -> Arc<dyn Plugin>;
+type PluginConstructor = fn() -> Arc<dyn Plugin>;
 
-/// The built-in plugins in the order in which they are asked, with upstream's weights.
-const TABLE: &[(&str, i64, Make)] = &[
+/// The default plugins in execution order, with upstream's score weights.
+const DEFAULT_PLUGINS: &[(&str, i64, PluginConstructor)] = &[
     ("SchedulingGates", 0, || Arc::new(SchedulingGates)),
     ("PrioritySort", 0, || Arc::new(PrioritySort)),
     ("NodeUnschedulable", 0, || Arc::new(NodeUnschedulable)),
@@ -70,7 +70,7 @@ const TABLE: &[(&str, i64, Make)] = &[
     ("VolumeZone", 0, || Arc::new(VolumeZone)),
     (PodTopologySpread::NAME, 2, || Arc::new(PodTopologySpread::default())),
     (InterPodAffinity::NAME, 2, || Arc::new(InterPodAffinity::default())),
-    // An idle claim is given back rather than a pod evicted.
+    // Runs before preemption, so that deallocating an idle claim is preferred to evicting a pod.
     (DynamicResources::NAME, 2, || Arc::new(DynamicResources::default())),
     (DefaultPreemption::NAME, 0, || Arc::new(DefaultPreemption::default())),
     (NodeResourcesBalancedAllocation::NAME, 1, || Arc::new(NodeResourcesBalancedAllocation::default())),
@@ -79,13 +79,14 @@ const TABLE: &[(&str, i64, Make)] = &[
     ("NodeDeclaredFeatures", 0, || Arc::new(NodeDeclaredFeatures)),
 ];
 
-/// The built-in plugins that are not part of the default profile.
-const OPTIONAL: &[(&str, Make)] = &[(GangScheduling::NAME, || Arc::new(GangScheduling::default()))];
+/// The in-tree plugins that are not part of the default profile.
+const OPTIONAL_PLUGINS: &[(&str, PluginConstructor)] =
+    &[(GangScheduling::NAME, || Arc::new(GangScheduling::default()))];
 
-type MakeWith = fn(&PluginArgs) -> Result<Arc<dyn Plugin>, Error>;
+type PluginFactory = fn(&PluginArgs) -> Result<Arc<dyn Plugin>, Error>;
 
-/// The built-in plugins that take arguments.
-const WITH_ARGS: &[(&str, MakeWith)] = &[
+/// The in-tree plugins that take arguments.
+const CONFIGURABLE_PLUGINS: &[(&str, PluginFactory)] = &[
     (NodeAffinity::NAME, |args| Ok(Arc::new(NodeAffinity::from_args(args)?))),
     (NodeResourcesFit::NAME, |args| Ok(Arc::new(NodeResourcesFit::from_args(args)?))),
     (NodeResourcesBalancedAllocation::NAME, |args| {
@@ -98,16 +99,16 @@ const WITH_ARGS: &[(&str, MakeWith)] = &[
     (VolumeBinding::NAME, |args| Ok(Arc::new(VolumeBinding::from_args(args)?))),
 ];
 
-/// Adds the built-in plugins to a registry.
+/// Registers the in-tree plugins.
 pub(crate) fn register(registry: &mut Registry) {
-    for (name, make) in TABLE
+    for (name, make) in DEFAULT_PLUGINS
         .iter()
         .map(|(name, _, make)| (name, make))
-        .chain(OPTIONAL.iter().map(|(name, make)| (name, make)))
+        .chain(OPTIONAL_PLUGINS.iter().map(|(name, make)| (name, make)))
     {
-        registry.register(*name, move |given| args::none(name, given).map(|()| make()));
+        registry.register(*name, move |plugin_args| args::check_no_args(name, plugin_args).map(|()| make()));
     }
-    for (name, make) in WITH_ARGS {
+    for (name, make) in CONFIGURABLE_PLUGINS {
         registry.register(*name, make);
     }
 }
@@ -115,5 +116,8 @@ pub(crate) fn register(registry: &mut Registry) {
 /// The plugins of the default profile.
 #[must_use]
 pub fn defaults() -> Vec<EnabledPlugin> {
-    TABLE.iter().map(|(_, weight, make)| EnabledPlugin { plugin: make(), weight: *weight }).collect()
+    DEFAULT_PLUGINS
+        .iter()
+        .map(|(_, weight, make)| EnabledPlugin { plugin: make(), weight: *weight })
+        .collect()
 }

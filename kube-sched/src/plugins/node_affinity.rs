@@ -1,4 +1,4 @@
-//! `nodeSelector` and node affinity.
+//! The `NodeAffinity` plugin, which handles `nodeSelector` and node affinity.
 
 use k8s_openapi::api::core::v1::{
     NodeAffinity as AddedAffinity, NodeSelectorRequirement, NodeSelectorTerm, PreferredSchedulingTerm,
@@ -6,13 +6,13 @@ use k8s_openapi::api::core::v1::{
 use serde::Deserialize;
 
 use crate::Error;
-use crate::complaint::Complaints;
+use crate::field_error::FieldErrors;
 use crate::framework::{
     ClusterEvent, Cycle, Feasible, Filter, Hint, NodeFilter, NodeScore, Plugin, PluginArgs, PreFilter,
     QueueingHints, Reach, Score, Status, normalize,
 };
 use crate::node::NodeInfo;
-use crate::plugins::args::{accept, check_affinity, decode};
+use crate::plugins::args::{check_affinity, decode, errors_to_result};
 use crate::pod::PodInfo;
 use crate::selector::{meets, term_matches};
 use crate::snapshot::{LabelKey, LabelValue, NodeId, NodeView, Snapshot};
@@ -33,26 +33,26 @@ impl NodeAffinity {
     /// Parses `NodeAffinityArgs`.
     ///
     /// # Errors
-    /// [`Error::PluginArgs`] for unknown fields and terms that could never be applied to a node.
+    /// [`Error::PluginArgs`] for unknown fields and invalid node selector terms.
     pub fn from_args(args: &PluginArgs) -> Result<Self, Error> {
         let plugin: Self = decode(Self::NAME, args, &["addedAffinity"])?;
-        let mut complaints = Complaints::default();
+        let mut errors = FieldErrors::default();
         if let Some(affinity) = &plugin.added_affinity {
-            check_affinity("addedAffinity", affinity, &mut complaints);
+            check_affinity("addedAffinity", affinity, &mut errors);
         }
-        accept(Self::NAME, complaints)?;
+        errors_to_result(Self::NAME, errors)?;
         Ok(plugin)
     }
 
-    fn enforced(&self) -> Option<&[NodeSelectorTerm]> {
+    fn enforced_terms(&self) -> Option<&[NodeSelectorTerm]> {
         let added = self.added_affinity.as_ref()?;
         let selector = added.required_during_scheduling_ignored_during_execution.as_ref()?;
         Some(&selector.node_selector_terms)
     }
 
-    fn admits(&self, pod: &PodInfo, node: &NodeInfo) -> bool {
+    fn matches_node(&self, pod: &PodInfo, node: &NodeInfo) -> bool {
         let matches = |term: &NodeSelectorTerm| term_matches(term, &node.name, &node.labels);
-        admits(pod, node) && self.enforced().is_none_or(|terms| terms.iter().any(matches))
+        matches_pod_affinity(pod, node) && self.enforced_terms().is_none_or(|terms| terms.iter().any(matches))
     }
 }
 
@@ -64,23 +64,23 @@ impl Plugin for NodeAffinity {
     crate::takes_part!(PreFilter, Filter, Score, QueueingHints);
 }
 
-const ENFORCED: &str = "node(s) didn't match scheduler-enforced node affinity";
-const REASON: &str = "node(s) didn't match Pod's node affinity/selector";
+const REASON_ENFORCED: &str = "node(s) didn't match scheduler-enforced node affinity";
+const REASON_POD: &str = "node(s) didn't match Pod's node affinity/selector";
 
-fn required(pod: &PodInfo) -> Option<&[NodeSelectorTerm]> {
+fn required_terms(pod: &PodInfo) -> Option<&[NodeSelectorTerm]> {
     let affinity = pod.spec()?.affinity.as_ref()?.node_affinity.as_ref()?;
     let selector = affinity.required_during_scheduling_ignored_during_execution.as_ref()?;
     Some(&selector.node_selector_terms)
 }
 
-fn preferred(pod: &PodInfo) -> &[PreferredSchedulingTerm] {
+fn preferred_terms(pod: &PodInfo) -> &[PreferredSchedulingTerm] {
     let affinity = pod.spec().and_then(|spec| spec.affinity.as_ref()?.node_affinity.as_ref());
     affinity
         .and_then(|a| a.preferred_during_scheduling_ignored_during_execution.as_deref())
         .unwrap_or_default()
 }
 
-/// The names that a term's fields allow, if it restricts them by `In`.
+/// Returns the node names that a term allows through `In` requirements on `metadata.name`, if it has any.
 fn names(term: &NodeSelectorTerm) -> Option<Vec<&str>> {
     let fields = term.match_fields.as_deref().unwrap_or_default();
     let lists = fields.iter().filter(|r| r.key == "metadata.name" && r.operator == "In");
@@ -90,9 +90,9 @@ fn names(term: &NodeSelectorTerm) -> Option<Vec<&str>> {
 }
 
 impl PreFilter for NodeAffinity {
-    /// When every term names its nodes, only those are worth looking at (the pods of daemon sets).
+    /// Narrows down the nodes when every term selects nodes by name, as DaemonSet pods do.
     fn pre_filter(&self, cycle: &Cycle<'_>) -> Result<Feasible, Status> {
-        let Some(terms) = required(cycle.pod) else { return Ok(Feasible::All) };
+        let Some(terms) = required_terms(cycle.pod) else { return Ok(Feasible::All) };
         let Some(mut names) = terms.iter().map(names).collect::<Option<Vec<_>>>().map(|lists| lists.concat())
         else {
             return Ok(Feasible::All);
@@ -108,15 +108,15 @@ impl PreFilter for NodeAffinity {
     }
 }
 
-/// A requirement on a label, in the snapshot's numbers where they suffice.
-enum Requirement<'a> {
+/// A node label requirement, compiled to the snapshot's interned IDs where possible.
+enum CompiledRequirement<'a> {
     In(Option<LabelKey>, Vec<LabelValue>),
     NotIn(Option<LabelKey>, Vec<LabelValue>),
-    /// Everything else is compared as text.
+    /// Any other operator, evaluated on the label's string value.
     Text(&'a NodeSelectorRequirement),
 }
 
-impl<'a> Requirement<'a> {
+impl<'a> CompiledRequirement<'a> {
     fn compile(snapshot: &Snapshot, requirement: &'a NodeSelectorRequirement) -> Self {
         let values =
             || requirement.values.iter().flatten().filter_map(|value| snapshot.label_value(value)).collect();
@@ -143,16 +143,20 @@ impl<'a> Requirement<'a> {
     }
 }
 
-/// A term, ready to be applied to nodes.
-struct Term<'a> {
-    labels: Vec<Requirement<'a>>,
+/// A `NodeSelectorTerm` compiled against the snapshot.
+struct CompiledTerm<'a> {
+    labels: Vec<CompiledRequirement<'a>>,
     fields: &'a [NodeSelectorRequirement],
 }
 
-impl<'a> Term<'a> {
+impl<'a> CompiledTerm<'a> {
     fn compile(snapshot: &Snapshot, term: &'a NodeSelectorTerm) -> Self {
-        let labels =
-            term.match_expressions.iter().flatten().map(|r| Requirement::compile(snapshot, r)).collect();
+        let labels = term
+            .match_expressions
+            .iter()
+            .flatten()
+            .map(|r| CompiledRequirement::compile(snapshot, r))
+            .collect();
         Self { labels, fields: term.match_fields.as_deref().unwrap_or_default() }
     }
 
@@ -163,61 +167,64 @@ impl<'a> Term<'a> {
     }
 }
 
-/// What a pod demands of a node's labels and name.
-pub(super) struct Demands<'a> {
-    /// `nodeSelector`; `None` for a key or value that no node has.
+/// A pod's compiled `nodeSelector` and required node affinity.
+pub(super) struct RequiredNodeAffinity<'a> {
+    /// The `nodeSelector` pairs; `None` for a key or value that no node has.
     selector: Vec<Option<(LabelKey, LabelValue)>>,
-    terms: Option<Vec<Term<'a>>>,
+    terms: Option<Vec<CompiledTerm<'a>>>,
 }
 
-impl<'a> Demands<'a> {
-    /// The demands of a pod that has some.
-    pub(super) fn of(cycle: &Cycle<'a>) -> Option<Self> {
+impl<'a> RequiredNodeAffinity<'a> {
+    /// Returns `None` if the pod has neither a `nodeSelector` nor required node affinity.
+    pub(super) fn for_pod(cycle: &Cycle<'a>) -> Option<Self> {
         let snapshot = cycle.snapshot;
         let pair =
             |(key, value): (&String, &String)| snapshot.label_key(key).zip(snapshot.label_value(value));
         let selector: Vec<_> =
             cycle.pod.spec().and_then(|s| s.node_selector.as_ref()).into_iter().flatten().map(pair).collect();
-        let terms: Option<Vec<_>> =
-            required(cycle.pod).map(|terms| terms.iter().map(|t| Term::compile(snapshot, t)).collect());
+        let terms: Option<Vec<_>> = required_terms(cycle.pod)
+            .map(|terms| terms.iter().map(|t| CompiledTerm::compile(snapshot, t)).collect());
         (!selector.is_empty() || terms.is_some()).then_some(Self { selector, terms })
     }
 
-    /// Whether a node meets them.
-    pub(super) fn admit(&self, node: NodeView<'_>) -> bool {
+    /// Whether a node matches the `nodeSelector` and the required terms.
+    pub(super) fn matches(&self, node: NodeView<'_>) -> bool {
         let selected =
             self.selector.iter().all(|pair| pair.is_some_and(|(key, value)| node.label(key) == Some(value)));
-        let wanted = || self.terms.as_ref().is_none_or(|terms| terms.iter().any(|term| term.matches(node)));
-        selected && wanted()
+        let matches_terms =
+            || self.terms.as_ref().is_none_or(|terms| terms.iter().any(|term| term.matches(node)));
+        selected && matches_terms()
     }
 }
 
-/// The pod's demands and those of its profile.
-struct AllDemands<'a> {
-    enforced: Option<Vec<Term<'a>>>,
-    own: Option<Demands<'a>>,
+/// Filters nodes by the profile's `addedAffinity` and the pod's own required node affinity.
+struct NodeAffinityFilter<'a> {
+    enforced: Option<Vec<CompiledTerm<'a>>>,
+    own: Option<RequiredNodeAffinity<'a>>,
 }
 
 impl Filter for NodeAffinity {
     fn compile<'a>(&'a self, cycle: &Cycle<'a>) -> Option<Box<dyn NodeFilter + 'a>> {
         let compile = |terms: &'a [NodeSelectorTerm]| {
-            terms.iter().map(|term| Term::compile(cycle.snapshot, term)).collect()
+            terms.iter().map(|term| CompiledTerm::compile(cycle.snapshot, term)).collect()
         };
-        let demands = AllDemands { enforced: self.enforced().map(compile), own: Demands::of(cycle) };
-        (demands.enforced.is_some() || demands.own.is_some())
-            .then(|| Box::new(demands) as Box<dyn NodeFilter>)
+        let filter = NodeAffinityFilter {
+            enforced: self.enforced_terms().map(compile),
+            own: RequiredNodeAffinity::for_pod(cycle),
+        };
+        (filter.enforced.is_some() || filter.own.is_some()).then(|| Box::new(filter) as Box<dyn NodeFilter>)
     }
 }
 
-impl NodeFilter for AllDemands<'_> {
+impl NodeFilter for NodeAffinityFilter<'_> {
     fn check(&mut self, node: NodeView<'_>) -> Result<(), Status> {
         if self.enforced.as_ref().is_some_and(|terms| !terms.iter().any(|term| term.matches(node))) {
-            return Err(Status::unresolvable(ENFORCED));
+            return Err(Status::unresolvable(REASON_ENFORCED));
         }
-        if self.own.as_ref().is_none_or(|own| own.admit(node)) {
+        if self.own.as_ref().is_none_or(|own| own.matches(node)) {
             Ok(())
         } else {
-            Err(Status::unresolvable(REASON))
+            Err(Status::unresolvable(REASON_POD))
         }
     }
 
@@ -226,9 +233,9 @@ impl NodeFilter for AllDemands<'_> {
     }
 }
 
-struct Preferences<'a> {
+struct NodeAffinityScorer<'a> {
     snapshot: &'a Snapshot,
-    terms: Vec<(i64, Term<'a>)>,
+    terms: Vec<(i64, CompiledTerm<'a>)>,
 }
 
 impl Score for NodeAffinity {
@@ -236,15 +243,16 @@ impl Score for NodeAffinity {
         let snapshot = cycle.snapshot;
         let added = self.added_affinity.as_ref();
         let added = added.and_then(|a| a.preferred_during_scheduling_ignored_during_execution.as_deref());
-        let terms = preferred(cycle.pod).iter().chain(added.unwrap_or_default());
+        let terms = preferred_terms(cycle.pod).iter().chain(added.unwrap_or_default());
         let terms = terms.filter(|term| term.weight != 0);
-        let terms: Vec<_> =
-            terms.map(|term| (i64::from(term.weight), Term::compile(snapshot, &term.preference))).collect();
-        (!terms.is_empty()).then(|| Box::new(Preferences { snapshot, terms }) as Box<dyn NodeScore>)
+        let terms: Vec<_> = terms
+            .map(|term| (i64::from(term.weight), CompiledTerm::compile(snapshot, &term.preference)))
+            .collect();
+        (!terms.is_empty()).then(|| Box::new(NodeAffinityScorer { snapshot, terms }) as Box<dyn NodeScore>)
     }
 }
 
-impl NodeScore for Preferences<'_> {
+impl NodeScore for NodeAffinityScorer<'_> {
     fn score(&mut self, nodes: &[NodeId], scores: &mut [i64]) {
         for (node, score) in nodes.iter().zip(scores) {
             let view = self.snapshot.view(*node);
@@ -261,18 +269,20 @@ impl NodeScore for Preferences<'_> {
     }
 }
 
-fn admits(pod: &PodInfo, node: &NodeInfo) -> bool {
+fn matches_pod_affinity(pod: &PodInfo, node: &NodeInfo) -> bool {
     let mut selector = pod.spec().and_then(|spec| spec.node_selector.as_ref()).into_iter().flatten();
     selector.all(|(key, value)| node.labels.get(key) == Some(value))
-        && required(pod)
+        && required_terms(pod)
             .is_none_or(|terms| terms.iter().any(|term| term_matches(term, &node.name, &node.labels)))
 }
 
 impl QueueingHints for NodeAffinity {
     fn hint(&self, pod: &PodInfo, event: &ClusterEvent) -> Hint {
-        let helps = match event {
-            ClusterEvent::NodeAdded(node) => self.admits(pod, node),
-            ClusterEvent::NodeUpdated { old, new } => !self.admits(pod, old) && self.admits(pod, new),
+        let should_queue = match event {
+            ClusterEvent::NodeAdded(node) => self.matches_node(pod, node),
+            ClusterEvent::NodeUpdated { old, new } => {
+                !self.matches_node(pod, old) && self.matches_node(pod, new)
+            }
             ClusterEvent::PodUpdated { old, new } => {
                 let selectors =
                     |pod: &PodInfo| pod.spec().map(|s| (s.node_selector.clone(), s.affinity.clone()));
@@ -281,6 +291,6 @@ impl QueueingHints for NodeAffinity {
             ClusterEvent::Unknown => true,
             _ => false,
         };
-        if helps { Hint::Queue } else { Hint::Skip }
+        if should_queue { Hint::Queue } else { Hint::Skip }
     }
 }

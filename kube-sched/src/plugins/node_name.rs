@@ -1,4 +1,4 @@
-//! A pod that names its node runs there or nowhere.
+//! The `NodeName` plugin, which restricts a pod to the node in its `spec.nodeName`.
 
 use std::sync::Arc;
 
@@ -18,15 +18,15 @@ impl Plugin for NodeName {
     crate::takes_part!(Filter, QueueingHints);
 }
 
-struct Only<'a>(&'a Arc<str>);
+struct NodeNameFilter<'a>(&'a Arc<str>);
 
 impl Filter for NodeName {
     fn compile<'a>(&'a self, cycle: &Cycle<'a>) -> Option<Box<dyn NodeFilter + 'a>> {
-        cycle.pod.node_name.as_ref().map(|name| Box::new(Only(name)) as Box<dyn NodeFilter>)
+        cycle.pod.node_name.as_ref().map(|name| Box::new(NodeNameFilter(name)) as Box<dyn NodeFilter>)
     }
 }
 
-impl NodeFilter for Only<'_> {
+impl NodeFilter for NodeNameFilter<'_> {
     fn check(&mut self, node: NodeView<'_>) -> Result<(), Status> {
         if node.name() == &**self.0 {
             Ok(())

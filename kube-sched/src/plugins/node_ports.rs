@@ -1,4 +1,4 @@
-//! Host ports can be open only once per node.
+//! The `NodePorts` plugin, which prevents host port conflicts.
 
 use crate::framework::{
     ClusterEvent, Cycle, EventKind, Filter, Hint, NodeFilter, Plugin, QueueingHints, Reach, Status,
@@ -18,22 +18,22 @@ impl Plugin for NodePorts {
     crate::takes_part!(Filter, QueueingHints);
 }
 
-struct Wanted<'a>(&'a [HostPort]);
+struct HostPortsFilter<'a>(&'a [HostPort]);
 
-fn clash(wanted: &[HostPort], used: &[HostPort]) -> bool {
-    wanted.iter().any(|port| used.iter().any(|other| port.conflicts(other)))
+fn has_conflict(requested: &[HostPort], used: &[HostPort]) -> bool {
+    requested.iter().any(|port| used.iter().any(|other| port.conflicts(other)))
 }
 
 impl Filter for NodePorts {
     fn compile<'a>(&'a self, cycle: &Cycle<'a>) -> Option<Box<dyn NodeFilter + 'a>> {
-        let wanted = &cycle.pod.template.host_ports;
-        (!wanted.is_empty()).then(|| Box::new(Wanted(wanted)) as Box<dyn NodeFilter>)
+        let requested = &cycle.pod.template.host_ports;
+        (!requested.is_empty()).then(|| Box::new(HostPortsFilter(requested)) as Box<dyn NodeFilter>)
     }
 }
 
-impl NodeFilter for Wanted<'_> {
+impl NodeFilter for HostPortsFilter<'_> {
     fn check(&mut self, node: NodeView<'_>) -> Result<(), Status> {
-        if clash(self.0, node.ports()) {
+        if has_conflict(self.0, node.ports()) {
             Err(Status::unschedulable("node(s) didn't have free ports for the requested pod ports"))
         } else {
             Ok(())
@@ -54,7 +54,7 @@ impl QueueingHints for NodePorts {
         match event {
             ClusterEvent::NodeAdded(_) | ClusterEvent::Unknown => Hint::Queue,
             ClusterEvent::PodRemoved(removed)
-                if clash(&pod.template.host_ports, &removed.template.host_ports) =>
+                if has_conflict(&pod.template.host_ports, &removed.template.host_ports) =>
             {
                 Hint::Queue
             }

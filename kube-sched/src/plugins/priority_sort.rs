@@ -1,4 +1,4 @@
-//! Higher priority first, then first come first served.
+//! The `PrioritySort` plugin: higher priority first, and FIFO within a priority.
 
 use std::cmp::Ordering;
 

@@ -1,4 +1,4 @@
-//! Taints keep pods away that do not tolerate them.
+//! The `TaintToleration` plugin, which keeps pods off nodes whose taints they do not tolerate.
 
 use k8s_openapi::api::core::v1::{Taint, Toleration};
 
@@ -22,14 +22,17 @@ impl Plugin for TaintToleration {
     crate::takes_part!(Filter, Score, QueueingHints);
 }
 
-/// The first taint that keeps a pod with these tolerations away.
-pub(super) fn untolerated<'a>(tolerations: &[Toleration], taints: &'a [Taint]) -> Option<&'a Taint> {
-    let repels = |taint: &&Taint| matches!(taint.effect.as_str(), "NoSchedule" | "NoExecute");
-    taints.iter().filter(repels).find(|taint| !tolerated(tolerations, taint))
+/// Returns the first `NoSchedule` or `NoExecute` taint that the tolerations do not cover.
+pub(super) fn find_untolerated_taint<'a>(
+    tolerations: &[Toleration],
+    taints: &'a [Taint],
+) -> Option<&'a Taint> {
+    let is_blocking = |taint: &&Taint| matches!(taint.effect.as_str(), "NoSchedule" | "NoExecute");
+    taints.iter().filter(is_blocking).find(|taint| !tolerated(tolerations, taint))
 }
 
-/// Remembers the verdict on each set of taints: clusters have few of them.
-struct Verdicts<'a> {
+/// Filters nodes by taints, caching the result for each taint set; clusters have few distinct sets.
+struct TaintFilter<'a> {
     tolerations: &'a [Toleration],
     by_set: Vec<Option<Result<(), Status>>>,
 }
@@ -37,22 +40,22 @@ struct Verdicts<'a> {
 impl Filter for TaintToleration {
     fn compile<'a>(&'a self, cycle: &Cycle<'a>) -> Option<Box<dyn NodeFilter + 'a>> {
         let by_set = vec![None; cycle.snapshot.taint_set_bound()];
-        Some(Box::new(Verdicts { tolerations: cycle.pod.tolerations(), by_set }))
+        Some(Box::new(TaintFilter { tolerations: cycle.pod.tolerations(), by_set }))
     }
 }
 
-impl NodeFilter for Verdicts<'_> {
+impl NodeFilter for TaintFilter<'_> {
     fn check(&mut self, node: NodeView<'_>) -> Result<(), Status> {
-        let judge = || {
+        let evaluate = || {
             let taints = node.taints().map_or(&[][..], |set| set.taints());
-            untolerated(self.tolerations, taints).map_or(Ok(()), |taint| {
+            find_untolerated_taint(self.tolerations, taints).map_or(Ok(()), |taint| {
                 let value = taint.value.as_deref().unwrap_or_default();
                 Err(Status::unresolvable(format!("node(s) had untolerated taint {{{}: {value}}}", taint.key)))
             })
         };
         match self.by_set.get_mut(node.taint_set() as usize) {
-            Some(verdict) => verdict.get_or_insert_with(judge).clone(),
-            None => judge(),
+            Some(verdict) => verdict.get_or_insert_with(evaluate).clone(),
+            None => evaluate(),
         }
     }
 
@@ -61,9 +64,9 @@ impl NodeFilter for Verdicts<'_> {
     }
 }
 
-struct Preferences<'a> {
+struct TaintScorer<'a> {
     snapshot: &'a Snapshot,
-    /// Untolerated `PreferNoSchedule` taints of each set.
+    /// The number of untolerated `PreferNoSchedule` taints in each taint set.
     by_set: Vec<i64>,
 }
 
@@ -73,17 +76,17 @@ impl Score for TaintToleration {
         let tolerations: Vec<_> =
             cycle.pod.tolerations().iter().filter(|t| soft(t.effect.as_deref())).cloned().collect();
         let by_set = cycle.snapshot.taint_sets().map(|taints| {
-            let repelled = taints
+            let count = taints
                 .iter()
                 .filter(|t| t.effect == "PreferNoSchedule" && !tolerated(&tolerations, t))
                 .count();
-            i64::try_from(repelled).unwrap_or(i64::MAX)
+            i64::try_from(count).unwrap_or(i64::MAX)
         });
-        Some(Box::new(Preferences { snapshot: cycle.snapshot, by_set: by_set.collect() }))
+        Some(Box::new(TaintScorer { snapshot: cycle.snapshot, by_set: by_set.collect() }))
     }
 }
 
-impl NodeScore for Preferences<'_> {
+impl NodeScore for TaintScorer<'_> {
     fn score(&mut self, nodes: &[NodeId], scores: &mut [i64]) {
         for (node, score) in nodes.iter().zip(scores) {
             let set = self.snapshot.view(*node).taint_set() as usize;
@@ -106,11 +109,13 @@ impl QueueingHints for TaintToleration {
     }
 
     fn hint(&self, pod: &PodInfo, event: &ClusterEvent) -> Hint {
-        let welcome = match event {
-            ClusterEvent::NodeAdded(node) => untolerated(pod.tolerations(), &node.taints).is_none(),
+        let should_queue = match event {
+            ClusterEvent::NodeAdded(node) => {
+                find_untolerated_taint(pod.tolerations(), &node.taints).is_none()
+            }
             ClusterEvent::NodeUpdated { old, new } => {
-                untolerated(pod.tolerations(), &old.taints).is_some()
-                    && untolerated(pod.tolerations(), &new.taints).is_none()
+                find_untolerated_taint(pod.tolerations(), &old.taints).is_some()
+                    && find_untolerated_taint(pod.tolerations(), &new.taints).is_none()
             }
             ClusterEvent::PodUpdated { old, new } => {
                 new.uid == pod.uid && old.tolerations() != new.tolerations()
@@ -118,6 +123,6 @@ impl QueueingHints for TaintToleration {
             ClusterEvent::Unknown => true,
             _ => false,
         };
-        if welcome { Hint::Queue } else { Hint::Skip }
+        if should_queue { Hint::Queue } else { Hint::Skip }
     }
 }

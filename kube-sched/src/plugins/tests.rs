@@ -6,7 +6,7 @@ use crate::testing::{self, merge};
 use crate::{NodeInfo, PodInfo, Snapshot};
 use std::sync::Arc;
 
-/// A small node, with two devices of a vendor.
+/// A node with 4 CPUs, 8 GiB of memory and two `example.com/gpu`.
 fn node(name: &str, extra: Value) -> NodeInfo {
     let mut object = json!({"status": {"allocatable": {"cpu": "4", "memory": "8Gi", "pods": "10", "example.com/gpu": "2"}}});
     merge(&mut object, extra);
@@ -30,7 +30,8 @@ fn plugin(name: &str) -> Arc<dyn Plugin> {
     Registry::default().build(name, &Value::Null).unwrap()
 }
 
-/// The plugin's verdict on a node with some pods: `""` is a yes, several reasons are joined by commas.
+/// Asserts a Filter plugin's result on a node with these pods: `""` for feasible, or else the comma-separated
+/// reasons.
 #[track_caller]
 fn check_filter(name: &str, node: NodeInfo, placed: &[Value], spec: Value, expected: &str) {
     let (mut snapshot, node_name) = (Snapshot::new(), node.name.clone());
@@ -45,7 +46,7 @@ fn check_filter(name: &str, node: NodeInfo, placed: &[Value], spec: Value, expec
     assert_eq!(verdict.map_or_else(|status| status.message(), |()| String::new()), expected, "{spec}");
 }
 
-/// The normalised scores of some nodes; `None` when the plugin has no opinion.
+/// Asserts a Score plugin's normalized scores; `None` means that the plugin skips the pod.
 #[track_caller]
 fn check_score(name: &str, nodes: Vec<NodeInfo>, spec: Value, expected: Option<&[i64]>) {
     let mut snapshot = Snapshot::new();
@@ -72,7 +73,7 @@ fn taints(list: &[(&str, &str, &str)]) -> Value {
 }
 
 #[test]
-fn node_unschedulable() {
+fn node_unschedulable_rejects_cordoned_node_unless_tolerated() {
     let cordoned = || node("n", json!({"spec": {"unschedulable": true}}));
     check_filter("NodeUnschedulable", cordoned(), &[], json!({}), "node(s) were unschedulable");
     check_filter("NodeUnschedulable", node("n", json!({})), &[], json!({}), "");
@@ -82,7 +83,7 @@ fn node_unschedulable() {
 }
 
 #[test]
-fn node_name() {
+fn node_name_rejects_other_nodes() {
     check_filter("NodeName", node("n", json!({})), &[], json!({"nodeName": "n"}), "");
     check_filter(
         "NodeName",
@@ -94,7 +95,7 @@ fn node_name() {
 }
 
 #[test]
-fn taint_toleration() {
+fn taint_toleration_filters_and_scores_untolerated_taints() {
     let check = |list: &[(&str, &str, &str)], spec, expected: &str| {
         check_filter("TaintToleration", node("n", taints(list)), &[], spec, expected)
     };
@@ -123,36 +124,36 @@ fn affinity(required: Value, preferred: Value) -> Value {
 }
 
 #[test]
-fn node_affinity() {
+fn node_affinity_filters_by_selector_and_required_terms() {
     let labelled = |value: &str| node("n", json!({"metadata": {"labels": {"zone": value}}}));
     let check = |spec, expected: &str| check_filter("NodeAffinity", labelled("a"), &[], spec, expected);
-    let refusal = "node(s) didn't match Pod's node affinity/selector";
+    let rejection = "node(s) didn't match Pod's node affinity/selector";
     check(json!({}), "");
     check(json!({"nodeSelector": {"zone": "a"}}), "");
-    check(json!({"nodeSelector": {"zone": "b"}}), refusal);
-    check(json!({"nodeSelector": {"rack": "a"}}), refusal);
+    check(json!({"nodeSelector": {"zone": "b"}}), rejection);
+    check(json!({"nodeSelector": {"rack": "a"}}), rejection);
     for (requirement, expected) in [
         (json!({"key": "zone", "operator": "In", "values": ["a", "b"]}), ""),
-        (json!({"key": "zone", "operator": "In", "values": ["b"]}), refusal),
+        (json!({"key": "zone", "operator": "In", "values": ["b"]}), rejection),
         (json!({"key": "zone", "operator": "NotIn", "values": ["b"]}), ""),
         (json!({"key": "rack", "operator": "NotIn", "values": ["b"]}), ""),
-        (json!({"key": "zone", "operator": "NotIn", "values": ["a"]}), refusal),
+        (json!({"key": "zone", "operator": "NotIn", "values": ["a"]}), rejection),
         (json!({"key": "zone", "operator": "Exists"}), ""),
-        (json!({"key": "rack", "operator": "Exists"}), refusal),
+        (json!({"key": "rack", "operator": "Exists"}), rejection),
         (json!({"key": "rack", "operator": "DoesNotExist"}), ""),
-        (json!({"key": "zone", "operator": "Gt", "values": ["1"]}), refusal),
+        (json!({"key": "zone", "operator": "Gt", "values": ["1"]}), rejection),
     ] {
         check(affinity(json!([{"matchExpressions": [requirement]}]), json!([])), expected);
     }
     let name = |name| json!({"matchFields": [{"key": "metadata.name", "operator": "In", "values": [name]}]});
     check(affinity(json!([name("n")]), json!([])), "");
-    check(affinity(json!([name("m")]), json!([])), refusal);
+    check(affinity(json!([name("m")]), json!([])), rejection);
     check(affinity(json!([name("m"), name("n")]), json!([])), "");
-    check(affinity(json!([{}]), json!([])), refusal);
+    check(affinity(json!([{}]), json!([])), rejection);
 }
 
 #[test]
-fn node_affinity_preferences() {
+fn node_affinity_scores_preferred_terms() {
     let labelled = |name, zone: &str| node(name, json!({"metadata": {"labels": {"zone": zone}}}));
     let term = |weight, zone| json!({"weight": weight, "preference": {"matchExpressions": [{"key": "zone", "operator": "In", "values": [zone]}]}});
     let spec = json!({"affinity": {"nodeAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": [term(10, "a"), term(5, "b")]}}});
@@ -166,22 +167,22 @@ fn node_affinity_preferences() {
 }
 
 #[test]
-fn node_ports() {
-    let refusal = "node(s) didn't have free ports for the requested pod ports";
-    let check = |placed: &[(i32, &str, &str)], wanted: &[(i32, &str, &str)], expected| {
-        check_filter("NodePorts", node("n", json!({})), &[ports(placed)], ports(wanted), expected);
+fn node_ports_rejects_conflicting_host_ports() {
+    let rejection = "node(s) didn't have free ports for the requested pod ports";
+    let check = |placed: &[(i32, &str, &str)], requested: &[(i32, &str, &str)], expected| {
+        check_filter("NodePorts", node("n", json!({})), &[ports(placed)], ports(requested), expected);
     };
-    check(&[(80, "TCP", "")], &[(80, "TCP", "")], refusal);
+    check(&[(80, "TCP", "")], &[(80, "TCP", "")], rejection);
     check(&[(80, "TCP", "")], &[(81, "TCP", "")], "");
     check(&[(80, "TCP", "")], &[(80, "UDP", "")], "");
     check(&[(80, "TCP", "10.0.0.1")], &[(80, "TCP", "10.0.0.2")], "");
-    check(&[(80, "TCP", "10.0.0.1")], &[(80, "TCP", "0.0.0.0")], refusal);
-    check(&[(80, "TCP", "")], &[(80, "TCP", "10.0.0.2")], refusal);
+    check(&[(80, "TCP", "10.0.0.1")], &[(80, "TCP", "0.0.0.0")], rejection);
+    check(&[(80, "TCP", "")], &[(80, "TCP", "10.0.0.2")], rejection);
     check(&[(0, "TCP", "")], &[(0, "TCP", "")], "");
 }
 
 #[test]
-fn node_resources_fit() {
+fn node_resources_fit_reports_insufficient_resources() {
     let check = |placed: &[Value], spec, expected: &str| {
         check_filter("NodeResourcesFit", node("n", json!({})), placed, spec, expected)
     };
@@ -201,7 +202,7 @@ fn node_resources_fit() {
 }
 
 #[test]
-fn resource_scores() {
+fn least_allocated_and_balanced_allocation_score_nodes() {
     let sized = |name, cpu: &str, memory: &str| {
         node(name, json!({"status": {"allocatable": {"cpu": cpu, "memory": memory}}}))
     };
@@ -212,7 +213,7 @@ fn resource_scores() {
 }
 
 #[test]
-fn balance_can_be_of_other_resources() {
+fn balanced_allocation_supports_extended_resources() {
     let args = json!({"resources": [{"name": "cpu"}, {"name": "example.com/gpu"}]});
     let plugin = Registry::default().build("NodeResourcesBalancedAllocation", &args).unwrap();
     let score = |requests: Value| {
@@ -228,14 +229,14 @@ fn balance_can_be_of_other_resources() {
             scores[0]
         })
     };
-    // Half of the cores and half of the devices, or all of these.
+    // Half of the CPUs, with half of the GPUs and then with all of them.
     assert_eq!(score(json!({"cpu": "2", "example.com/gpu": "1"})), Some(100));
     assert_eq!(score(json!({"cpu": "2", "example.com/gpu": "2"})), Some(75));
     assert_eq!(score(json!({"memory": "8Gi"})), None, "memory is none of them");
 }
 
 #[test]
-fn image_locality() {
+fn image_locality_scores_by_image_size_and_spread() {
     let with = |name, images: &[(&str, i64)]| {
         let images: Vec<_> = images
             .iter()
@@ -245,17 +246,17 @@ fn image_locality() {
     };
     let spec = json!({"containers": [{"name": "c", "image": "app"}]});
     let nodes = || vec![with("a", &[("app:latest", 500)]), with("b", &[("app:v1", 500)])];
-    // Half of the nodes have it, so it counts 250 MB of 1000, from 23 up.
+    // Half of the nodes have the image, so it counts as 250 MB on the scale from 23 to 1000 MB.
     check_score("ImageLocality", nodes(), spec, Some(&[23, 0]));
     check_score("ImageLocality", nodes(), json!({"containers": [{"name": "c", "image": "other"}]}), None);
-    // All have it, and the one that came first says how large it is.
+    // All nodes have the image; the size reported by the first node is used.
     let sizes = vec![with("a", &[("app:latest", 500)]), with("b", &[("app:latest", 300)])];
     let spec = json!({"containers": [{"name": "c", "image": "app"}]});
     check_score("ImageLocality", sizes, spec, Some(&[48, 48]));
 }
 
 #[test]
-fn scheduling_gates() {
+fn scheduling_gates_keep_pod_out_of_queue() {
     let plugin = plugin("SchedulingGates");
     let gate = plugin.as_pre_enqueue().unwrap();
     assert!(gate.pre_enqueue(&pod("p", json!({})), &GateView::default()).is_ok());
@@ -267,7 +268,7 @@ fn scheduling_gates() {
 }
 
 #[test]
-fn hints_wake_a_pod_only_when_the_event_can_help() {
+fn queueing_hints_requeue_only_on_relevant_events() {
     let check = |name: &str, spec: Value, event: ClusterEvent, expected: Hint| {
         let hints = plugin(name);
         assert_eq!(
@@ -313,7 +314,7 @@ fn hints_wake_a_pod_only_when_the_event_can_help() {
 }
 
 #[test]
-fn a_profile_may_add_node_affinity() {
+fn node_affinity_applies_profile_added_affinity() {
     let term = |key: &str| json!({"matchExpressions": [{"key": key, "operator": "Exists"}]});
     let args = json!({"addedAffinity": {
         "requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [term("pool")]},
@@ -336,7 +337,7 @@ fn a_profile_may_add_node_affinity() {
 }
 
 #[test]
-fn a_pod_that_shrinks_keeps_its_room_until_the_node_says_so() {
+fn in_place_resize_counts_larger_status_requests() {
     let cpu = |amount: &str| json!({"requests": {"cpu": amount}});
     let requested = |pod| crate::testing::pod("p", pod).requests.base.milli_cpu;
     assert_eq!(requested(json!({"spec": {"resources": cpu("1")}, "status": {"resources": cpu("3")}})), 3000);
@@ -350,7 +351,7 @@ fn a_pod_that_shrinks_keeps_its_room_until_the_node_says_so() {
 }
 
 #[test]
-fn the_images_of_volumes_count_for_locality() {
+fn image_locality_includes_image_volumes() {
     let pod = crate::testing::pod(
         "p",
         json!({"spec": {"volumes": [{"name": "v", "image": {"reference": "model"}}]}}),

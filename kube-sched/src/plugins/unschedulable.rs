@@ -1,4 +1,4 @@
-//! Cordoned nodes take only pods that tolerate being there.
+//! The `NodeUnschedulable` plugin: a cordoned node accepts only pods that tolerate the unschedulable taint.
 
 use k8s_openapi::api::core::v1::Taint;
 

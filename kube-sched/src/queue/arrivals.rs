@@ -1,22 +1,22 @@
-//! Counting which event brought how many pods into which queue.
+//! Counts the pods added to each queue by event, for the `queue_incoming_pods` metric.
 
 use std::collections::BTreeMap;
 
-/// Pods that entered a queue for the same reason.
+/// A queue, and the event that moved pods into it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Arrival {
-    /// `active`, `backoff`, `unschedulable` or `gated`.
+    /// The queue's name: `active`, `backoff`, `unschedulable` or `gated`.
     pub queue: &'static str,
-    /// The event, by its upstream name.
+    /// The event's label in upstream's metrics.
     pub cause: &'static str,
 }
 
-/// Arrivals since the last look; bounded by the number of queues and causes.
+/// The pod counts since the last `take`; bounded by the number of queues and events.
 #[derive(Debug, Default)]
-pub(super) struct Arrivals(BTreeMap<Arrival, u64>);
+pub(super) struct ArrivalCounts(BTreeMap<Arrival, u64>);
 
-impl Arrivals {
-    pub(super) fn count(&mut self, queue: &'static str, cause: &'static str) {
+impl ArrivalCounts {
+    pub(super) fn increment(&mut self, queue: &'static str, cause: &'static str) {
         *self.0.entry(Arrival { queue, cause }).or_default() += 1;
     }
 

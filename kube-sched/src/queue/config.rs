@@ -1,4 +1,4 @@
-//! Times and bounds of the queue.
+//! The backoff durations and limits of the scheduling queue.
 
 use std::time::Duration;
 

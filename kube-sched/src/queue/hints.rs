@@ -1,4 +1,4 @@
-//! Asking for hints, and timing some of them.
+//! Samples the latency of queueing hints.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -7,22 +7,22 @@ use tokio::time::Instant;
 use crate::framework::{ClusterEvent, Hint};
 use crate::metrics::Metrics;
 
-/// One hint in so many is timed: most cost less than reading the clock twice.
-const SAMPLE: u32 = 10;
+/// One out of this many hints is timed: most cost less than two clock reads.
+const HINT_SAMPLE_INTERVAL: u32 = 10;
 
-/// Times hints, if there is somebody to tell.
+/// Times queueing hints, if metrics are configured.
 #[derive(Debug, Default)]
 pub(super) struct HintTimer {
     metrics: Option<Metrics>,
-    asked: AtomicU32,
+    calls: AtomicU32,
 }
 
 impl HintTimer {
     pub(super) fn new(metrics: Metrics) -> Self {
-        Self { metrics: Some(metrics), asked: AtomicU32::default() }
+        Self { metrics: Some(metrics), calls: AtomicU32::default() }
     }
 
-    /// The hint of a plugin about an event.
+    /// Runs a plugin's queueing hint for an event, and records its latency if it is sampled.
     pub(super) fn time(
         &self,
         plugin: &'static str,
@@ -30,15 +30,16 @@ impl HintTimer {
         hint: impl FnOnce() -> Hint,
     ) -> Hint {
         let Some(metrics) = &self.metrics else { return hint() };
-        // The queue has one user at a time: nothing is lost between the two, which are cheaper than an addition in one.
-        let asked = self.asked.load(Ordering::Relaxed);
-        self.asked.store(asked.wrapping_add(1), Ordering::Relaxed);
-        if !asked.is_multiple_of(SAMPLE) {
+        // The queue is never used concurrently, so a load and a store lose no updates, and they are cheaper
+        // than `fetch_add`.
+        let calls = self.calls.load(Ordering::Relaxed);
+        self.calls.store(calls.wrapping_add(1), Ordering::Relaxed);
+        if !calls.is_multiple_of(HINT_SAMPLE_INTERVAL) {
             return hint();
         }
         let start = Instant::now();
-        let given = hint();
-        metrics.hinted(plugin, event.label(), given, start.elapsed());
-        given
+        let result = hint();
+        metrics.record_queueing_hint(plugin, event.label(), result, start.elapsed());
+        result
     }
 }

@@ -4,15 +4,15 @@
 mod arrivals;
 mod config;
 mod hints;
-mod pool;
+mod queued_pod;
 mod rejections;
-mod waiting;
+mod scheduling_queue;
 
 #[cfg(test)]
 mod tests;
 
 pub use arrivals::Arrival;
 pub use config::QueueConfig;
-pub use pool::{QueueSizes, SchedulingQueue};
+pub use queued_pod::QueuedPod;
 pub use rejections::Rejection;
-pub use waiting::QueuedPod;
+pub use scheduling_queue::{QueueSizes, SchedulingQueue};

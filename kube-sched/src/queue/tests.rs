@@ -16,18 +16,18 @@ fn pod(name: &str, priority: i32, spec: Value) -> Arc<PodInfo> {
     Arc::new(PodInfo::parse(serde_json::from_value::<k8s_openapi::api::core::v1::Pod>(pod).unwrap()).unwrap())
 }
 
-fn node(tainted: bool) -> ClusterEvent {
+fn node_added(tainted: bool) -> ClusterEvent {
     let taints = if tainted { json!([{"key": "a", "effect": "NoSchedule"}]) } else { json!([]) };
     let node = json!({"metadata": {"name": "n"}, "spec": {"taints": taints}});
     ClusterEvent::NodeAdded(Arc::new(NodeInfo::parse(&serde_json::from_value(node).unwrap()).unwrap()))
 }
 
-struct Bench {
+struct QueueFixture {
     queue: SchedulingQueue,
     now: Instant,
 }
 
-impl Bench {
+impl QueueFixture {
     fn new() -> Self {
         Self {
             queue: SchedulingQueue::new(QueueConfig::default(), [Arc::new(Profile::default())]),
@@ -39,7 +39,7 @@ impl Bench {
         self.queue.upsert(pod(name, priority, json!({})), self.now);
     }
 
-    fn pass(&mut self, millis: u64) {
+    fn advance_millis(&mut self, millis: u64) {
         self.now += Duration::from_millis(millis);
     }
 
@@ -57,177 +57,177 @@ impl Bench {
 }
 
 #[test]
-fn priority_goes_first_then_age() {
-    let mut bench = Bench::new();
+fn queue_orders_by_priority_then_fifo() {
+    let mut fixture = QueueFixture::new();
     for (name, priority) in [("a", 0), ("b", 5), ("c", 0), ("d", 5)] {
-        bench.add(name, priority);
-        bench.pass(1);
+        fixture.add(name, priority);
+        fixture.advance_millis(1);
     }
-    let order: Vec<_> = std::iter::from_fn(|| bench.pop()).collect();
+    let order: Vec<_> = std::iter::from_fn(|| fixture.pop()).collect();
     assert_eq!(order, ["b", "d", "a", "c"]);
 }
 
 #[test]
-fn failures_back_off_from_one_second_to_ten() {
-    let mut bench = Bench::new();
-    bench.add("a", 0);
+fn queue_backoff_doubles_from_1s_to_10s() {
+    let mut fixture = QueueFixture::new();
+    fixture.add("a", 0);
     for seconds in [1_u64, 2, 4, 8, 10, 10] {
-        bench.fail(&[]);
-        assert_eq!(bench.queue.next_deadline(), Some(bench.now + Duration::from_secs(seconds)));
-        bench.pass(seconds * 1000 - 1);
-        assert!(bench.queue.pop(bench.now).is_none());
-        bench.pass(1);
+        fixture.fail(&[]);
+        assert_eq!(fixture.queue.next_deadline(), Some(fixture.now + Duration::from_secs(seconds)));
+        fixture.advance_millis(seconds * 1000 - 1);
+        assert!(fixture.queue.pop(fixture.now).is_none());
+        fixture.advance_millis(1);
     }
-    assert_eq!(bench.pop().as_deref(), Some("a"));
+    assert_eq!(fixture.pop().as_deref(), Some("a"));
 }
 
 #[test]
-fn events_wake_the_pods_they_can_help() {
-    let mut bench = Bench::new();
-    bench.add("a", 0);
-    bench.fail(&["TaintToleration"]);
-    assert_eq!(bench.queue.sizes(), QueueSizes { unschedulable: 1, ..QueueSizes::default() });
-    bench.queue.on_event(&node(true), bench.now);
-    assert_eq!(bench.queue.sizes().unschedulable, 1, "the new node is tainted too");
-    bench.queue.on_event(&node(false), bench.now);
-    assert_eq!(bench.queue.sizes().backoff, 1, "the back-off is not over");
-    bench.pass(1000);
-    bench.fail(&["TaintToleration"]);
-    bench.pass(2000);
-    bench.queue.on_event(&node(false), bench.now);
-    assert_eq!(bench.queue.sizes().active, 1, "the back-off was over");
+fn queue_requeues_only_on_helpful_events() {
+    let mut fixture = QueueFixture::new();
+    fixture.add("a", 0);
+    fixture.fail(&["TaintToleration"]);
+    assert_eq!(fixture.queue.sizes(), QueueSizes { unschedulable: 1, ..QueueSizes::default() });
+    fixture.queue.on_event(&node_added(true), fixture.now);
+    assert_eq!(fixture.queue.sizes().unschedulable, 1, "the new node is tainted too");
+    fixture.queue.on_event(&node_added(false), fixture.now);
+    assert_eq!(fixture.queue.sizes().backoff, 1, "the back-off is not over");
+    fixture.advance_millis(1000);
+    fixture.fail(&["TaintToleration"]);
+    fixture.advance_millis(2000);
+    fixture.queue.on_event(&node_added(false), fixture.now);
+    assert_eq!(fixture.queue.sizes().active, 1, "the back-off was over");
 }
 
 #[test]
-fn an_event_during_the_attempt_is_not_missed() {
-    let mut bench = Bench::new();
-    bench.queue.on_event(&node(false), bench.now);
-    bench.add("a", 0);
-    let queued = bench.queue.pop(bench.now).unwrap();
-    bench.queue.on_event(&node(false), bench.now);
-    bench.queue.fail(queued, vec!["TaintToleration"], bench.now);
-    assert_eq!(bench.queue.sizes().backoff, 1);
-    bench.pass(1000);
-    let queued = bench.queue.pop(bench.now).unwrap();
-    bench.queue.on_event(&node(true), bench.now);
-    bench.queue.fail(queued, vec!["TaintToleration"], bench.now);
-    assert_eq!(bench.queue.sizes().unschedulable, 1, "that event could not help");
+fn queue_replays_events_for_in_flight_pod() {
+    let mut fixture = QueueFixture::new();
+    fixture.queue.on_event(&node_added(false), fixture.now);
+    fixture.add("a", 0);
+    let queued = fixture.queue.pop(fixture.now).unwrap();
+    fixture.queue.on_event(&node_added(false), fixture.now);
+    fixture.queue.fail(queued, vec!["TaintToleration"], fixture.now);
+    assert_eq!(fixture.queue.sizes().backoff, 1);
+    fixture.advance_millis(1000);
+    let queued = fixture.queue.pop(fixture.now).unwrap();
+    fixture.queue.on_event(&node_added(true), fixture.now);
+    fixture.queue.fail(queued, vec!["TaintToleration"], fixture.now);
+    assert_eq!(fixture.queue.sizes().unschedulable, 1, "that event could not help");
 }
 
 #[test]
-fn leftovers_are_flushed_after_five_minutes() {
-    let mut bench = Bench::new();
-    bench.add("a", 0);
-    bench.fail(&["TaintToleration"]);
-    assert_eq!(bench.queue.next_deadline(), Some(bench.now + Duration::from_secs(300)));
-    bench.pass(299_999);
-    assert_eq!(bench.pop(), None);
-    bench.pass(1);
-    assert_eq!(bench.pop().as_deref(), Some("a"));
+fn queue_flushes_unschedulable_pods_after_five_minutes() {
+    let mut fixture = QueueFixture::new();
+    fixture.add("a", 0);
+    fixture.fail(&["TaintToleration"]);
+    assert_eq!(fixture.queue.next_deadline(), Some(fixture.now + Duration::from_secs(300)));
+    fixture.advance_millis(299_999);
+    assert_eq!(fixture.pop(), None);
+    fixture.advance_millis(1);
+    assert_eq!(fixture.pop().as_deref(), Some("a"));
 }
 
 #[test]
-fn gated_pods_wait_for_their_gates() {
-    let mut bench = Bench::new();
-    bench.queue.upsert(pod("a", 0, json!({"schedulingGates": [{"name": "g"}]})), bench.now);
-    bench.queue.on_event(&node(false), bench.now);
-    assert_eq!(bench.queue.sizes(), QueueSizes { gated: 1, ..QueueSizes::default() });
-    assert_eq!(bench.queue.next_deadline(), None);
-    bench.add("a", 0);
-    assert_eq!(bench.pop().as_deref(), Some("a"));
+fn queue_keeps_pod_gated_until_gates_are_removed() {
+    let mut fixture = QueueFixture::new();
+    fixture.queue.upsert(pod("a", 0, json!({"schedulingGates": [{"name": "g"}]})), fixture.now);
+    fixture.queue.on_event(&node_added(false), fixture.now);
+    assert_eq!(fixture.queue.sizes(), QueueSizes { gated: 1, ..QueueSizes::default() });
+    assert_eq!(fixture.queue.next_deadline(), None);
+    fixture.add("a", 0);
+    assert_eq!(fixture.pop().as_deref(), Some("a"));
 }
 
 #[test]
-fn pods_removed_or_changed_in_flight() {
-    let mut bench = Bench::new();
-    bench.add("a", 0);
-    let queued = bench.queue.pop(bench.now).unwrap();
-    bench.queue.remove("ns/a");
-    bench.queue.fail(queued, Vec::new(), bench.now);
-    assert_eq!(bench.queue.sizes(), QueueSizes::default(), "removed while in flight");
+fn queue_handles_in_flight_pod_removal_and_update() {
+    let mut fixture = QueueFixture::new();
+    fixture.add("a", 0);
+    let queued = fixture.queue.pop(fixture.now).unwrap();
+    fixture.queue.remove("ns/a");
+    fixture.queue.fail(queued, Vec::new(), fixture.now);
+    assert_eq!(fixture.queue.sizes(), QueueSizes::default(), "removed while in flight");
 
-    bench.add("b", 0);
-    let queued = bench.queue.pop(bench.now).unwrap();
+    fixture.add("b", 0);
+    let queued = fixture.queue.pop(fixture.now).unwrap();
     let tolerant = pod("b", 0, json!({"tolerations": [{"operator": "Exists"}]}));
-    bench.queue.upsert(tolerant, bench.now);
-    bench.queue.fail(queued, vec!["TaintToleration"], bench.now);
-    assert_eq!(bench.queue.sizes().backoff, 1, "the change may help");
-    bench.pass(1000);
-    assert_eq!(bench.queue.pop(bench.now).unwrap().pod.tolerations().len(), 1);
+    fixture.queue.upsert(tolerant, fixture.now);
+    fixture.queue.fail(queued, vec!["TaintToleration"], fixture.now);
+    assert_eq!(fixture.queue.sizes().backoff, 1, "the change may help");
+    fixture.advance_millis(1000);
+    assert_eq!(fixture.queue.pop(fixture.now).unwrap().pod.tolerations().len(), 1);
 }
 
 #[test]
-fn a_woken_pod_waits_for_its_backoff_only_behind_others() {
-    let mut bench = Bench::new();
+fn backoff_pods_pop_early_only_when_active_queue_empty() {
+    let mut fixture = QueueFixture::new();
     for name in ["a", "b"] {
-        bench.add(name, 0);
-        bench.fail(&["TaintToleration"]);
+        fixture.add(name, 0);
+        fixture.fail(&["TaintToleration"]);
     }
-    bench.queue.on_event(&node(false), bench.now);
-    bench.add("fresh", 0);
-    assert_eq!(bench.queue.sizes(), QueueSizes { active: 1, backoff: 2, ..QueueSizes::default() });
-    let order: Vec<_> = std::iter::from_fn(|| bench.pop()).collect();
+    fixture.queue.on_event(&node_added(false), fixture.now);
+    fixture.add("fresh", 0);
+    assert_eq!(fixture.queue.sizes(), QueueSizes { active: 1, backoff: 2, ..QueueSizes::default() });
+    let order: Vec<_> = std::iter::from_fn(|| fixture.pop()).collect();
     assert_eq!(order, ["fresh", "a", "b"]);
-    bench.add("failed", 0);
-    bench.fail(&[]);
-    assert!(!bench.queue.has_active(), "an error is not repeated at once");
-    assert_eq!(bench.pop(), None);
+    fixture.add("failed", 0);
+    fixture.fail(&[]);
+    assert!(!fixture.queue.has_active(), "an error is not repeated at once");
+    assert_eq!(fixture.pop(), None);
 }
 
 #[test]
-fn a_held_pod_waits_for_its_release_and_nothing_else() {
-    let mut bench = Bench::new();
-    let hold = |bench: &mut Bench| {
-        let queued = bench.queue.pop(bench.now).expect("a pod is active");
-        bench.queue.on_event(&node(false), bench.now);
-        bench.queue.hold(queued, vec!["TaintToleration"], bench.now);
-        bench.queue.on_event(&node(false), bench.now);
-        assert_eq!(bench.queue.sizes(), QueueSizes { unschedulable: 1, ..QueueSizes::default() });
+fn held_pod_ignores_events_until_released() {
+    let mut fixture = QueueFixture::new();
+    let hold = |fixture: &mut QueueFixture| {
+        let queued = fixture.queue.pop(fixture.now).expect("a pod is active");
+        fixture.queue.on_event(&node_added(false), fixture.now);
+        fixture.queue.hold(queued, vec!["TaintToleration"], fixture.now);
+        fixture.queue.on_event(&node_added(false), fixture.now);
+        assert_eq!(fixture.queue.sizes(), QueueSizes { unschedulable: 1, ..QueueSizes::default() });
     };
-    bench.add("a", 0);
-    hold(&mut bench);
-    bench.pass(1000);
-    bench.queue.release("ns/b", bench.now);
-    assert!(!bench.queue.has_active(), "that was another pod");
-    bench.queue.release("ns/a", bench.now);
-    assert_eq!(bench.queue.sizes().active, 1);
+    fixture.add("a", 0);
+    hold(&mut fixture);
+    fixture.advance_millis(1000);
+    fixture.queue.release("ns/b", fixture.now);
+    assert!(!fixture.queue.has_active(), "that was another pod");
+    fixture.queue.release("ns/a", fixture.now);
+    assert_eq!(fixture.queue.sizes().active, 1);
 
-    hold(&mut bench);
-    bench.queue.give_up("ns/a", bench.now);
-    assert!(!bench.queue.has_active(), "the back-off is not over");
-    bench.pass(2000);
-    hold(&mut bench);
-    bench.pass(300_000);
-    assert_eq!(bench.pop().as_deref(), Some("a"), "nobody is held longer than others wait");
+    hold(&mut fixture);
+    fixture.queue.give_up("ns/a", fixture.now);
+    assert!(!fixture.queue.has_active(), "the back-off is not over");
+    fixture.advance_millis(2000);
+    hold(&mut fixture);
+    fixture.advance_millis(300_000);
+    assert_eq!(fixture.pop().as_deref(), Some("a"), "nobody is held longer than others wait");
 }
 
 #[test]
-fn pods_are_not_looked_at_for_events_that_cannot_concern_them() {
-    let mut bench = Bench::new();
+fn queue_does_not_scan_pods_for_unrelated_events() {
+    let mut fixture = QueueFixture::new();
     for number in 0..20_000 {
         let gated = json!({"schedulingGates": [{"name": "g"}]});
-        bench.queue.upsert(pod(&format!("gated-{number}"), 0, gated), bench.now);
+        fixture.queue.upsert(pod(&format!("gated-{number}"), 0, gated), fixture.now);
     }
-    let event = node(false);
-    // Looking at each of them would take 2e9 looks, which no test would live to see the end of.
+    let event = node_added(false);
+    // Scanning every pod on every event would take 2e9 steps, and the test would time out.
     for _ in 0..100_000 {
-        bench.queue.on_event(&event, bench.now);
+        fixture.queue.on_event(&event, fixture.now);
     }
-    assert_eq!(bench.queue.sizes().gated, 20_000);
-    bench.queue.on_event(&ClusterEvent::Unknown, bench.now);
-    assert_eq!(bench.queue.sizes().gated, 20_000, "their gates are still there");
+    assert_eq!(fixture.queue.sizes().gated, 20_000);
+    fixture.queue.on_event(&ClusterEvent::Unknown, fixture.now);
+    assert_eq!(fixture.queue.sizes().gated, 20_000, "their gates are still there");
 }
 
 #[test]
-fn arrivals_are_counted_by_cause() {
-    let mut bench = Bench::new();
-    bench.add("a", 0);
-    bench.fail(&["TaintToleration"]);
-    bench.queue.on_event(&node(false), bench.now);
-    bench.pass(1000);
-    bench.queue.flush(bench.now);
+fn queue_counts_incoming_pods_by_event() {
+    let mut fixture = QueueFixture::new();
+    fixture.add("a", 0);
+    fixture.fail(&["TaintToleration"]);
+    fixture.queue.on_event(&node_added(false), fixture.now);
+    fixture.advance_millis(1000);
+    fixture.queue.flush(fixture.now);
     let counts: Vec<_> =
-        bench.queue.take_arrivals().into_iter().map(|(a, n)| (a.queue, a.cause, n)).collect();
+        fixture.queue.take_arrivals().into_iter().map(|(a, n)| (a.queue, a.cause, n)).collect();
     assert_eq!(
         counts,
         [
@@ -237,27 +237,27 @@ fn arrivals_are_counted_by_cause() {
             ("unschedulable", "ScheduleAttemptFailure", 1)
         ]
     );
-    assert!(bench.queue.take_arrivals().is_empty());
+    assert!(fixture.queue.take_arrivals().is_empty());
 }
 
 #[test]
-fn refused_pods_are_counted_for_each_plugin_until_they_are_tried_again_or_gone() {
-    let mut bench = Bench::new();
-    let counts = |bench: &mut Bench| -> Vec<_> {
-        bench.queue.take_rejections().map(|one| (one.profile, one.plugin, one.pods)).collect()
+fn queue_counts_rejected_pods_per_plugin() {
+    let mut fixture = QueueFixture::new();
+    let counts = |fixture: &mut QueueFixture| -> Vec<_> {
+        fixture.queue.take_rejections().map(|one| (one.profile, one.plugin, one.pods)).collect()
     };
     for name in ["a", "b"] {
-        bench.add(name, 0);
-        bench.fail(&["NodeAffinity", "TaintToleration"]);
+        fixture.add(name, 0);
+        fixture.fail(&["NodeAffinity", "TaintToleration"]);
     }
-    assert_eq!(counts(&mut bench), [(0, "NodeAffinity", 2), (0, "TaintToleration", 2)]);
-    assert!(counts(&mut bench).is_empty(), "nothing has changed");
-    bench.queue.on_event(&node(false), bench.now);
-    bench.pass(1000);
-    bench.queue.flush(bench.now);
-    assert!(counts(&mut bench).iter().all(|(_, _, pods)| *pods == 2), "they only wait elsewhere");
-    assert!(bench.pop().is_some());
-    assert_eq!(counts(&mut bench), [(0, "NodeAffinity", 1), (0, "TaintToleration", 1)]);
-    assert!(bench.queue.remove("ns/a") | bench.queue.remove("ns/b"));
-    assert_eq!(counts(&mut bench), [(0, "NodeAffinity", 0), (0, "TaintToleration", 0)]);
+    assert_eq!(counts(&mut fixture), [(0, "NodeAffinity", 2), (0, "TaintToleration", 2)]);
+    assert!(counts(&mut fixture).is_empty(), "nothing has changed");
+    fixture.queue.on_event(&node_added(false), fixture.now);
+    fixture.advance_millis(1000);
+    fixture.queue.flush(fixture.now);
+    assert!(counts(&mut fixture).iter().all(|(_, _, pods)| *pods == 2), "they only wait elsewhere");
+    assert!(fixture.pop().is_some());
+    assert_eq!(counts(&mut fixture), [(0, "NodeAffinity", 1), (0, "TaintToleration", 1)]);
+    assert!(fixture.queue.remove("ns/a") | fixture.queue.remove("ns/b"));
+    assert_eq!(counts(&mut fixture), [(0, "NodeAffinity", 0), (0, "TaintToleration", 0)]);
 }

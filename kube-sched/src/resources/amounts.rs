@@ -1,4 +1,4 @@
-//! Amounts of resources, the common four inline and the rest by name.
+//! Resource amounts as integers, with the four standard resources inline and the others by name.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use crate::Error;
 /// The four resources every node has, as integers; small enough to be copied.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Amounts {
-    /// CPU in thousandths of a core.
+    /// CPU in millicores.
     pub milli_cpu: i64,
     /// Memory in bytes.
     pub memory: i64,
@@ -22,7 +22,7 @@ pub struct Amounts {
 }
 
 impl Amounts {
-    /// Adds `other` `sign` times; saturates.
+    /// Adds `other` multiplied by `sign`, with saturating arithmetic.
     pub(crate) fn add(&mut self, other: &Self, sign: i64) {
         let pairs = [
             (&mut self.milli_cpu, other.milli_cpu),
@@ -36,12 +36,12 @@ impl Amounts {
     }
 }
 
-/// Amounts of any resources: the common four and all others (extended, huge pages, attachable volumes) by name.
+/// A resource list: the four standard resources, and all others (extended, huge pages, attachable volumes) by name.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Resources {
     /// CPU, memory, ephemeral storage and pods.
     pub base: Amounts,
-    /// Everything else, sorted by name, in whole units.
+    /// All other resources, sorted by name, in whole units.
     pub extended: Vec<(Arc<str>, i64)>,
 }
 
@@ -54,12 +54,12 @@ impl Resources {
         let mut resources = Self::default();
         for (name, quantity) in list {
             let amount = if name == "cpu" { milli_value(&quantity.0)? } else { value(&quantity.0)? };
-            *resources.slot(name) = amount;
+            *resources.amount_mut(name) = amount;
         }
         Ok(resources)
     }
 
-    /// The amount of the resource called `name` (thousandths for `cpu`), zero when there is none.
+    /// The amount of the resource called `name` (millicores for `cpu`); zero if it is absent.
     #[must_use]
     pub fn get(&self, name: &str) -> i64 {
         match name {
@@ -78,23 +78,23 @@ impl Resources {
         milli_cpu == 0 && memory == 0 && ephemeral_storage == 0 && self.extended.is_empty()
     }
 
-    pub(crate) fn slot(&mut self, name: &str) -> &mut i64 {
+    pub(crate) fn amount_mut(&mut self, name: &str) -> &mut i64 {
         match name {
             "cpu" => &mut self.base.milli_cpu,
             "memory" => &mut self.base.memory,
             "ephemeral-storage" => &mut self.base.ephemeral_storage,
             "pods" => &mut self.base.pods,
-            _ => extended_slot(&mut self.extended, name),
+            _ => extended_amount_mut(&mut self.extended, name),
         }
     }
 
-    /// Adds every amount of `other`.
+    /// Adds the amounts of `other`, resource by resource.
     pub(crate) fn add(&mut self, other: &Self) {
         self.base.add(&other.base, 1);
         add_extended(&mut self.extended, &other.extended, 1);
     }
 
-    /// Takes the larger amount of each resource.
+    /// Sets each resource to the maximum of `self` and `other`.
     pub(crate) fn max(&mut self, other: &Self) {
         let base = &mut self.base;
         base.milli_cpu = base.milli_cpu.max(other.base.milli_cpu);
@@ -102,7 +102,7 @@ impl Resources {
         base.ephemeral_storage = base.ephemeral_storage.max(other.base.ephemeral_storage);
         base.pods = base.pods.max(other.base.pods);
         for (name, amount) in &other.extended {
-            let slot = self.slot(name);
+            let slot = self.amount_mut(name);
             *slot = (*slot).max(*amount);
         }
     }
@@ -114,7 +114,7 @@ pub(crate) fn amount_of(extended: &[(Arc<str>, i64)], name: &str) -> i64 {
     extended.iter().find(|(other, _)| &**other == name).map_or(0, |(_, amount)| *amount)
 }
 
-fn extended_slot<'a>(extended: &'a mut Vec<(Arc<str>, i64)>, name: &str) -> &'a mut i64 {
+fn extended_amount_mut<'a>(extended: &'a mut Vec<(Arc<str>, i64)>, name: &str) -> &'a mut i64 {
     let index = match extended.binary_search_by(|(other, _)| (**other).cmp(name)) {
         Ok(index) => index,
         Err(index) => {
@@ -125,10 +125,10 @@ fn extended_slot<'a>(extended: &'a mut Vec<(Arc<str>, i64)>, name: &str) -> &'a 
     &mut extended[index].1
 }
 
-/// Adds `other` `sign` times to `extended` and drops what became zero.
+/// Adds `other` multiplied by `sign` to `extended`, and removes entries that become zero.
 pub(crate) fn add_extended(extended: &mut Vec<(Arc<str>, i64)>, other: &[(Arc<str>, i64)], sign: i64) {
     for (name, amount) in other {
-        let slot = extended_slot(extended, name);
+        let slot = extended_amount_mut(extended, name);
         *slot = slot.saturating_add(amount.saturating_mul(sign));
     }
     extended.retain(|(_, amount)| *amount != 0);

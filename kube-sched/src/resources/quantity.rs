@@ -10,7 +10,7 @@ pub fn value(text: &str) -> Result<i64, Error> {
     scaled(text, 0)
 }
 
-/// The quantity in thousandths of a unit, rounded away from zero (`0.1` is 100).
+/// The quantity in milli-units, rounded away from zero (`0.1` is 100).
 ///
 /// # Errors
 /// [`Error::Quantity`] when the text is not a quantity.
@@ -18,8 +18,8 @@ pub fn milli_value(text: &str) -> Result<i64, Error> {
     scaled(text, 3)
 }
 
-/// The unit a suffix stands for: a power of 1024 times a power of ten.
-fn unit(suffix: &str) -> Option<(u32, i32)> {
+/// Parses a quantity suffix into its powers of 1024 and of ten.
+fn parse_suffix(suffix: &str) -> Option<(u32, i32)> {
     Some(match suffix {
         "" => (0, 0),
         "n" => (0, -9),
@@ -45,17 +45,17 @@ fn scaled(text: &str, decimals: i32) -> Result<i64, Error> {
     parse(text, decimals).ok_or_else(|| Error::Quantity(text.to_owned()))
 }
 
-/// The quantity in thousand-millionths of a unit, which is as fine as quantities are; `None` when the text is none.
+/// The quantity in nano-units, the finest precision of a quantity; `None` if the text is not a quantity.
 pub(crate) fn nano_value(text: &str) -> Option<i128> {
-    magnitude(text, 9)
+    parse_i128(text, 9)
 }
 
 fn parse(text: &str, decimals: i32) -> Option<i64> {
-    let value = magnitude(text, decimals)?;
+    let value = parse_i128(text, decimals)?;
     Some(i64::try_from(value).unwrap_or(if value < 0 { i64::MIN } else { i64::MAX }))
 }
 
-fn magnitude(text: &str, decimals: i32) -> Option<i128> {
+fn parse_i128(text: &str, decimals: i32) -> Option<i128> {
     let (negative, rest) = match text.strip_prefix('-') {
         Some(rest) => (true, rest),
         None => (false, text.strip_prefix('+').unwrap_or(text)),
@@ -70,15 +70,15 @@ fn magnitude(text: &str, decimals: i32) -> Option<i128> {
     for digit in whole.bytes().chain(fraction.bytes()) {
         mantissa = mantissa.checked_mul(10)?.checked_add(i128::from(digit - b'0'))?;
     }
-    let (binary, decimal) = unit(suffix)?;
+    let (binary, decimal) = parse_suffix(suffix)?;
     let mantissa = mantissa.checked_mul(1024_i128.checked_pow(binary)?)?;
     let power = decimal.checked_add(decimals)?.checked_sub(i32::try_from(fraction.len()).ok()?)?;
-    let magnitude = shift(mantissa, power);
+    let magnitude = scale_by_power_of_ten(mantissa, power);
     Some(if negative { -magnitude } else { magnitude })
 }
 
-/// `mantissa × 10^power`, rounded up and saturating.
-fn shift(mantissa: i128, power: i32) -> i128 {
+/// Computes `mantissa × 10^power`, rounding up and saturating.
+fn scale_by_power_of_ten(mantissa: i128, power: i32) -> i128 {
     let factor = 10_i128.checked_pow(power.unsigned_abs());
     match (factor, power >= 0) {
         (Some(factor), true) => mantissa.saturating_mul(factor),
@@ -99,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn quantities_become_integers() {
+    fn quantity_parses_to_units_and_milli_units() {
         let table = [
             ("0", 0, 0),
             ("1", 1, 1000),
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_too_fine_or_too_large_to_be_compared() {
+    fn quantity_nano_value_handles_tiny_and_huge_values() {
         for (text, nano) in [
             ("40Gi", 42_949_672_960_000_000_000),
             ("2.5", 2_500_000_000),
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn malformed_quantities_are_refused() {
+    fn quantity_rejects_malformed_input() {
         for text in ["", "m", "1.2.3", "1Xi", "abc", "1 Gi", "--1", "1e", "."] {
             assert!(value(text).is_err(), "{text}");
         }

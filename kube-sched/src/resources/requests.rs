@@ -1,4 +1,5 @@
-//! What a pod asks of a node: containers, init containers, sidecars, pod-level requests, overhead and resizes in progress.
+//! A pod's effective resource requests, from its containers, init containers, sidecars, pod-level requests,
+//! overhead and in-place resizes.
 
 use std::collections::BTreeMap;
 
@@ -9,21 +10,21 @@ use kube_api_values::totals::{Need, Sum, is_shared};
 use super::Resources;
 use crate::Error;
 
-/// CPU that scoring assumes for a container that requests none, in thousandths of a core.
+/// The CPU that scoring assumes for a container without a CPU request, in millicores.
 const DEFAULT_MILLI_CPU: i64 = 100;
-/// Memory that scoring assumes for a container that requests none, in bytes.
+/// The memory that scoring assumes for a container without a memory request, in bytes.
 const DEFAULT_MEMORY: i64 = 200 * 1024 * 1024;
 
 const CPU: (&str, i64) = ("cpu", DEFAULT_MILLI_CPU);
 const MEMORY: (&str, i64) = ("memory", DEFAULT_MEMORY);
 
-/// What is assumed for a container that does not name a resource, by resource.
-type Assumed = &'static [(&'static str, i64)];
+/// The default requests, by resource name, for containers that do not specify them.
+type DefaultRequests = &'static [(&'static str, i64)];
 
-/// The effective request of a pod, as the filters count it.
+/// The effective requests of a pod, as used by filters.
 ///
-/// Containers and sidecars add up; ordinary init containers raise the sum to their own peak; pod-level requests
-/// replace the sum of the resources they name; overhead comes on top.
+/// Container and sidecar requests are summed; regular init containers raise the sum to their peak; pod-level
+/// requests replace the sum for the resources that they specify; overhead is added last.
 ///
 /// # Errors
 /// [`Error::Quantity`] when a quantity of the pod is malformed.
@@ -41,8 +42,11 @@ pub fn nonzero_requests(pod: &Pod) -> Result<Resources, Error> {
     let Some(spec) = &pod.spec else {
         return Ok(Resources::default());
     };
-    let own = pod_level(spec).next().is_some();
-    match (own && names(pod, spec, "cpu"), own && names(pod, spec, "memory")) {
+    let has_pod_level = pod_level_names(spec).next().is_some();
+    match (
+        has_pod_level && specifies_resource(pod, spec, "cpu"),
+        has_pod_level && specifies_resource(pod, spec, "memory"),
+    ) {
         (false, false) => total(pod, &[CPU, MEMORY]),
         (false, true) => total(pod, &[CPU]),
         (true, false) => total(pod, &[MEMORY]),
@@ -50,27 +54,27 @@ pub fn nonzero_requests(pod: &Pod) -> Result<Resources, Error> {
     }
 }
 
-/// As [`nonzero_requests`], but of the containers and the overhead alone, whatever the pod requests as a whole.
+/// Like [`nonzero_requests`], but counts only containers and overhead, ignoring pod-level requests.
 pub(crate) fn nonzero_requests_of_containers(pod: &Pod) -> Result<Resources, Error> {
     let Some(spec) = &pod.spec else {
         return Ok(Resources::default());
     };
-    let mut sum = containers(pod, spec, &[CPU, MEMORY])?;
+    let mut sum = sum_container_requests(pod, spec, &[CPU, MEMORY])?;
     if let Some(overhead) = &spec.overhead {
         sum.add(&Resources::parse(overhead)?);
     }
     Ok(sum)
 }
 
-/// The resources that the pod requests as a whole.
-fn pod_level(spec: &PodSpec) -> impl Iterator<Item = &str> {
+/// Returns the names of the supported resources in the pod-level requests.
+fn pod_level_names(spec: &PodSpec) -> impl Iterator<Item = &str> {
     let requests = spec.resources.iter().flat_map(|resources| resources.requests.iter().flatten());
     let names = requests.map(|(name, _)| name.as_str());
     names.filter(|name| is_shared(name))
 }
 
-/// Whether the pod, its overhead or a container names a resource.
-fn names(pod: &Pod, spec: &PodSpec, resource: &str) -> bool {
+/// Whether the pod-level requests, the overhead, a container or a container status specifies the resource.
+fn specifies_resource(pod: &Pod, spec: &PodSpec, resource: &str) -> bool {
     let containers = spec.containers.iter().chain(spec.init_containers.iter().flatten());
     let mut requests = containers.filter_map(|container| container.resources.as_ref()?.requests.as_ref());
     let status = pod.status.as_ref();
@@ -81,21 +85,21 @@ fn names(pod: &Pod, spec: &PodSpec, resource: &str) -> bool {
         let resources = status.resources.as_ref().and_then(|resources| resources.requests.as_ref());
         resources.is_some_and(|requests| requests.contains_key(resource))
     };
-    pod_level(spec).any(|name| name == resource)
+    pod_level_names(spec).any(|name| name == resource)
         || spec.overhead.as_ref().is_some_and(|overhead| overhead.contains_key(resource))
         || requests.any(|requests| requests.contains_key(resource))
         || statuses.any(in_effect)
 }
 
-fn total(pod: &Pod, assumed: Assumed) -> Result<Resources, Error> {
+fn total(pod: &Pod, defaults: DefaultRequests) -> Result<Resources, Error> {
     let Some(spec) = &pod.spec else {
         return Ok(Resources::default());
     };
-    let mut sum = containers(pod, spec, assumed)?;
+    let mut sum = sum_container_requests(pod, spec, defaults)?;
     if let Some(requests) = spec.resources.as_ref().and_then(|r| r.requests.as_ref()) {
         let level = pod_level_requests(pod, requests)?;
-        for name in pod_level(spec) {
-            *sum.slot(name) = level.get(name);
+        for name in pod_level_names(spec) {
+            *sum.amount_mut(name) = level.get(name);
         }
     }
     if let Some(overhead) = &spec.overhead {
@@ -104,11 +108,12 @@ fn total(pod: &Pod, assumed: Assumed) -> Result<Resources, Error> {
     Ok(sum)
 }
 
-/// While a resize is under way, the larger of what is desired, allocated and in effect.
+/// Returns the pod-level requests. During an in-place resize, these are the maximum of the desired, allocated
+/// and actual requests.
 fn pod_level_requests(pod: &Pod, desired: &BTreeMap<String, Quantity>) -> Result<Resources, Error> {
-    let told =
+    let reported =
         pod.status.as_ref().and_then(|status| Some((status, status.resources.as_ref()?.requests.as_ref()?)));
-    let Some((status, actual)) = told else { return Resources::parse(desired) };
+    let Some((status, actual)) = reported else { return Resources::parse(desired) };
     let mut requests = Resources::parse(actual)?;
     for list in status.allocated_resources.iter().chain(Some(desired).filter(|_| !is_resize_infeasible(pod)))
     {
@@ -117,21 +122,21 @@ fn pod_level_requests(pod: &Pod, desired: &BTreeMap<String, Quantity>) -> Result
     Ok(requests)
 }
 
-fn containers(pod: &Pod, spec: &PodSpec, assumed: Assumed) -> Result<Resources, Error> {
+fn sum_container_requests(pod: &Pod, spec: &PodSpec, defaults: DefaultRequests) -> Result<Resources, Error> {
     let status = pod.status.as_ref();
     let running = status.and_then(|s| s.container_statuses.as_deref()).unwrap_or_default();
     let running_init = status.and_then(|s| s.init_container_statuses.as_deref()).unwrap_or_default();
     let infeasible = is_resize_infeasible(pod);
     let mut sum = Sum::default();
     for container in spec.init_containers.iter().flatten() {
-        let requests = container_requests(container, running_init, infeasible, assumed)?;
+        let requests = container_requests(container, running_init, infeasible, defaults)?;
         match container.restart_policy.as_deref() {
             Some("Always") => sum.stays(&requests),
             _ => sum.ends(requests),
         }
     }
     for container in &spec.containers {
-        sum.stays(&container_requests(container, running, infeasible, assumed)?);
+        sum.stays(&container_requests(container, running, infeasible, defaults)?);
     }
     Ok(sum.total())
 }
@@ -146,7 +151,7 @@ impl Need for Resources {
     }
 }
 
-/// Whether the node has said that it can never grant the resize that the pod's specification asks for.
+/// Whether the kubelet has marked the pod's pending resize as `Infeasible`.
 fn is_resize_infeasible(pod: &Pod) -> bool {
     let mut conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
     conditions.any(|condition| {
@@ -154,18 +159,19 @@ fn is_resize_infeasible(pod: &Pod) -> bool {
     })
 }
 
-/// The request of a container: while a resize is under way, the larger of what is desired, allocated and in effect.
+/// Returns a container's requests. During an in-place resize, these are the maximum of the desired, allocated
+/// and actual requests.
 fn container_requests(
     container: &Container,
     statuses: &[ContainerStatus],
     infeasible: bool,
-    assumed: Assumed,
+    defaults: DefaultRequests,
 ) -> Result<Resources, Error> {
     let desired = container.resources.as_ref().and_then(|r| r.requests.as_ref());
     let status = statuses.iter().find(|status| status.name == container.name);
     let resizing = status.and_then(|status| Some((status, status.resources.as_ref()?)));
     let lists = match resizing {
-        // What cannot be granted will not be used.
+        // The desired requests of an infeasible resize never take effect.
         Some((status, actual)) => {
             [desired.filter(|_| !infeasible), actual.requests.as_ref(), status.allocated_resources.as_ref()]
         }
@@ -175,9 +181,9 @@ fn container_requests(
     for list in lists.into_iter().flatten() {
         requests.max(&Resources::parse(list)?);
     }
-    for (name, amount) in assumed {
+    for (name, amount) in defaults {
         if !lists.iter().flatten().any(|list| list.contains_key(*name)) {
-            *requests.slot(name) = *amount;
+            *requests.amount_mut(name) = *amount;
         }
     }
     Ok(requests)
@@ -203,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn containers_add_up_and_init_containers_raise_the_sum() {
+    fn requests_sum_containers_and_take_init_container_peak() {
         let sidecar = |cpu: &str| serde_json::json!({"name": "s", "restartPolicy": "Always", "resources": {"requests": {"cpu": cpu}}});
         check(serde_json::json!({"containers": [container("1", "10"), container("500m", "5")]}), 1500, 15);
         check(
@@ -234,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn a_resize_counts_until_it_is_known_to_be_infeasible() {
+    fn resize_counts_desired_requests_unless_infeasible() {
         let resizing = |reason: &str| -> Pod {
             serde_json::from_value(serde_json::json!({"metadata": {}, "spec": {"containers": [container("4", "1")]}, "status": {
                 "conditions": [{"type": "PodResizePending", "status": "True", "reason": reason}],
@@ -247,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_of_the_pod_as_a_whole_replace_the_sum_of_what_they_name() {
+    fn pod_level_requests_override_container_sum() {
         let level = |requests: serde_json::Value| {
             serde_json::json!({"containers": [container("1", "10"), container("1", "10")], "resources": {"requests": requests},
                 "overhead": {"cpu": "250m", "memory": "1"}})
@@ -260,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn sidecars_and_init_containers_are_resized_like_containers() {
+    fn resize_applies_to_sidecars_and_init_containers() {
         let status = |name: &str| {
             serde_json::json!({"name": name, "image": "", "imageID": "", "ready": true, "restartCount": 0,
                 "resources": {"requests": {"cpu": "5"}}})
@@ -278,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn scoring_assumes_something_for_containers_that_name_nothing() {
+    fn nonzero_requests_default_missing_cpu_and_memory() {
         let check = |spec: serde_json::Value, milli_cpu: i64, memory: i64| {
             let pod: Pod = serde_json::from_value(serde_json::json!({"metadata": {}, "spec": spec})).unwrap();
             let found = nonzero_requests(&pod).unwrap().base;

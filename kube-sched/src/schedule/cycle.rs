@@ -1,13 +1,13 @@
-//! One scheduling cycle.
+//! The phases of a scheduling cycle: filtering, then scoring or PostFilter.
 
 use fastrand::Rng;
 
-use super::filters::{Filters, Refusal, code};
-use super::rank::rank;
-use super::search::{Judge, check_filters};
+use super::filters::{CompiledFilters, PluginRejection, status_code};
+use super::score::score_nodes;
+use super::search::{FeasibleNodeFinder, check_filters};
 use super::{Decision, FailedAt, Outcome, PluginScores, Reuse};
 use crate::framework::{
-    Code, Cycle, Feasible, Observer, Point, PostFilterOutcome, Profile, Status, Verdict, Watched,
+    Code, Cycle, Feasible, Observer, ObserverHandle, Point, PostFilterOutcome, Profile, Status, Verdict,
 };
 use crate::pod::PodInfo;
 use crate::snapshot::{NodeId, Snapshot};
@@ -20,7 +20,7 @@ use crate::snapshot::{NodeId, Snapshot};
 #[doc(alias = "schedulePod")]
 #[must_use]
 pub fn schedule(snapshot: &Snapshot, pod: &PodInfo, profile: &Profile, rng: &mut Rng) -> Decision {
-    decide(snapshot, pod, profile, rng, None, &mut Watched::new(&mut ()))
+    decide(snapshot, pod, profile, rng, None, &mut ObserverHandle::new(&mut ()))
 }
 
 pub(super) fn decide<O: Observer + ?Sized>(
@@ -29,42 +29,42 @@ pub(super) fn decide<O: Observer + ?Sized>(
     profile: &Profile,
     rng: &mut Rng,
     mut reuse: Option<&mut Reuse>,
-    watched: &mut Watched<'_, O>,
+    observer: &mut ObserverHandle<'_, O>,
 ) -> Decision {
     let cycle = Cycle { snapshot, pod };
-    let mut decision = search(&cycle, profile, rng, reuse.as_deref_mut(), watched);
-    if decision.needs_remedy() {
-        remedy(&cycle, profile, reuse, &mut decision, watched);
+    let mut decision = find_feasible_nodes(&cycle, profile, rng, reuse.as_deref_mut(), observer);
+    if decision.needs_post_filter() {
+        run_post_filter(&cycle, profile, reuse, &mut decision, observer);
     } else if !decision.feasible.is_empty() {
-        place(&cycle, profile, rng, reuse, Vec::new(), &mut decision, watched);
+        score_and_select(&cycle, profile, rng, reuse, Vec::new(), &mut decision, observer);
     }
     decision
 }
 
-/// The first stage: the feasible nodes.
-pub(crate) fn search<O: Observer + ?Sized>(
+/// The first phase: runs PreFilter and Filter to find the feasible nodes.
+pub(crate) fn find_feasible_nodes<O: Observer + ?Sized>(
     cycle: &Cycle<'_>,
     profile: &Profile,
     rng: &mut Rng,
     mut reuse: Option<&mut Reuse>,
-    watched: &mut Watched<'_, O>,
+    observer: &mut ObserverHandle<'_, O>,
 ) -> Decision {
     let nodes = cycle.snapshot.node_count();
     let mut decision =
-        reuse.as_deref_mut().map_or_else(|| Decision::new(nodes), |reuse| reuse.fresh_decision(nodes));
+        reuse.as_deref_mut().map_or_else(|| Decision::new(nodes), |reuse| reuse.new_decision(nodes));
     if decision.total_nodes == 0 {
         return decision;
     }
-    match prepare(cycle, profile, &mut decision, watched) {
-        Err((plugin, status)) => decision.refuse_pod(plugin, status),
+    match run_pre_filter(cycle, profile, &mut decision, observer) {
+        Err((plugin, status)) => decision.record_pre_filter_failure(plugin, status),
         Ok((candidates, filters)) => {
-            let mut judge = Judge::new(cycle, profile, filters, reuse);
-            let look = |watched: &mut Watched<'_, O>| {
-                let found = judge.search(candidates.as_deref(), rng, &mut decision, watched);
-                judge.tell_asked(watched);
+            let mut finder = FeasibleNodeFinder::new(cycle, profile, filters, reuse);
+            let run_filters = |observer: &mut ObserverHandle<'_, O>| {
+                let found = finder.search(candidates.as_deref(), rng, &mut decision, observer);
+                finder.report_filter_evaluations(observer);
                 found
             };
-            if let Err((plugin, status)) = watched.point(Point::Filter, look, refusal) {
+            if let Err((plugin, status)) = observer.run_point(Point::Filter, run_filters, rejection_code) {
                 decision.outcome = Outcome::Failed { stage: FailedAt::Filter, plugin, status };
                 decision.feasible.clear();
             }
@@ -73,44 +73,45 @@ pub(crate) fn search<O: Observer + ?Sized>(
     decision
 }
 
-/// The nodes to look at, all of them if that is `None`, and the filters to apply to them.
-type Prepared<'a> = (Option<Vec<NodeId>>, Filters<'a>);
+/// The result of PreFilter: the candidate nodes (`None` for all nodes) and the compiled filters.
+type PreFilterOutput<'a> = (Option<Vec<NodeId>>, CompiledFilters<'a>);
 
-fn prepare<'a, O: Observer + ?Sized>(
+fn run_pre_filter<'a, O: Observer + ?Sized>(
     cycle: &Cycle<'a>,
     profile: &'a Profile,
     decision: &mut Decision,
-    watched: &mut Watched<'_, O>,
-) -> Result<Prepared<'a>, Refusal> {
-    let work = |watched: &mut Watched<'_, O>| {
-        let candidates = narrow(cycle, profile, decision, watched)?;
-        let filters = Filters::compile(cycle, profile, watched);
-        filters.tell_prepared(watched);
+    observer: &mut ObserverHandle<'_, O>,
+) -> Result<PreFilterOutput<'a>, PluginRejection> {
+    let work = |observer: &mut ObserverHandle<'_, O>| {
+        let candidates = run_pre_filter_plugins(cycle, profile, decision, observer)?;
+        let filters = CompiledFilters::compile(cycle, profile, observer);
+        filters.report_pre_filter_evaluations(observer);
         Ok((candidates, filters))
     };
-    watched.point(Point::PreFilter, work, refusal)
+    observer.run_point(Point::PreFilter, work, rejection_code)
 }
 
-fn refusal<T>(done: &Result<T, Refusal>) -> Verdict {
-    done.as_ref().err().map(|(_, status)| status.code)
+fn rejection_code<T>(result: &Result<T, PluginRejection>) -> Verdict {
+    result.as_ref().err().map(|(_, status)| status.code)
 }
 
-/// The second stage when there are feasible nodes: takes the best of them. `more` are scores from elsewhere, in the order of the nodes.
-pub(crate) fn place<O: Observer + ?Sized>(
+/// The second phase if any node is feasible: scores the nodes and selects the best. `extra_scores` are the
+/// extenders' scores, in node order.
+pub(crate) fn score_and_select<O: Observer + ?Sized>(
     cycle: &Cycle<'_>,
     profile: &Profile,
     rng: &mut Rng,
     reuse: Option<&mut Reuse>,
-    more: Vec<PluginScores>,
+    extra_scores: Vec<PluginScores>,
     decision: &mut Decision,
-    watched: &mut Watched<'_, O>,
+    observer: &mut ObserverHandle<'_, O>,
 ) {
-    rank(cycle, profile, reuse, decision, watched);
-    for scores in &more {
+    score_nodes(cycle, profile, reuse, decision, observer);
+    for scores in &extra_scores {
         decision.totals.iter_mut().zip(&scores.weighted).for_each(|(total, score)| *total += score);
     }
-    decision.scores.extend(more);
-    choose(cycle, rng, decision);
+    decision.scores.extend(extra_scores);
+    select_host(cycle, rng, decision);
 }
 
 /// Applies every filter of `profile` to one node.
@@ -121,22 +122,27 @@ pub fn check_node(snapshot: &Snapshot, pod: &PodInfo, profile: &Profile, node: N
     check_filters(&Cycle { snapshot, pod }, profile, node).map_err(|(_, status)| status)
 }
 
-/// Asks the plugins that judge the pod as a whole; `None` means that all nodes are candidates.
-fn narrow<O: Observer + ?Sized>(
+/// Runs the PreFilter plugins, and returns the candidate nodes; `None` means all nodes.
+fn run_pre_filter_plugins<O: Observer + ?Sized>(
     cycle: &Cycle<'_>,
     profile: &Profile,
     decision: &mut Decision,
-    watched: &mut Watched<'_, O>,
-) -> Result<Option<Vec<NodeId>>, Refusal> {
+    observer: &mut ObserverHandle<'_, O>,
+) -> Result<Option<Vec<NodeId>>, PluginRejection> {
     let mut candidates: Option<Vec<NodeId>> = None;
-    for (place, plugin) in profile.plugins.iter().map(|enabled| &enabled.plugin).enumerate() {
+    for (index, plugin) in profile.plugins.iter().map(|enabled| &enabled.plugin).enumerate() {
         let Some(pre_filter) = plugin.as_pre_filter() else { continue };
-        let judged = watched.plugin(Point::PreFilter, plugin.name(), || pre_filter.pre_filter(cycle), code);
-        // One that lets the pod pass and filters is told of when its filter is compiled.
-        if judged.is_err() || (plugin.as_filter().is_none() && judged != Ok(Feasible::All)) {
-            watched.evaluated(Point::PreFilter, place, 1);
+        let result = observer.run_plugin(
+            Point::PreFilter,
+            plugin.name(),
+            || pre_filter.pre_filter(cycle),
+            status_code,
+        );
+        // A plugin that passes the pod and also implements Filter is counted when its filter is compiled.
+        if result.is_err() || (plugin.as_filter().is_none() && result != Ok(Feasible::All)) {
+            observer.evaluated(Point::PreFilter, index, 1);
         }
-        let feasible = judged.map_err(|status| (plugin.name(), status))?;
+        let feasible = result.map_err(|status| (plugin.name(), status))?;
         if let Feasible::Only(nodes) = feasible {
             decision.narrowed_by.push(plugin.name());
             candidates = Some(match candidates {
@@ -148,8 +154,8 @@ fn narrow<O: Observer + ?Sized>(
     Ok(candidates)
 }
 
-/// Takes the node with the highest total; of several, each with the same probability.
-fn choose(cycle: &Cycle<'_>, rng: &mut Rng, decision: &mut Decision) {
+/// Selects the node with the highest total score, breaking ties uniformly at random.
+fn select_host(cycle: &Cycle<'_>, rng: &mut Rng, decision: &mut Decision) {
     let best = decision.totals.iter().copied().max().unwrap_or_default();
     let ties = decision.totals.iter().filter(|total| **total == best).count();
     let pick = if ties > 1 { rng.usize(..ties) } else { 0 };
@@ -159,51 +165,54 @@ fn choose(cycle: &Cycle<'_>, rng: &mut Rng, decision: &mut Decision) {
     }
 }
 
-/// The second stage when there is no feasible node: asks the plugins for a way out.
-pub(crate) fn remedy<O: Observer + ?Sized>(
+/// The second phase if no node is feasible: runs the PostFilter extension point.
+pub(crate) fn run_post_filter<O: Observer + ?Sized>(
     cycle: &Cycle<'_>,
     profile: &Profile,
     reuse: Option<&mut Reuse>,
     decision: &mut Decision,
-    watched: &mut Watched<'_, O>,
+    observer: &mut ObserverHandle<'_, O>,
 ) {
-    let work = |watched: &mut Watched<'_, O>| look_for_remedy(cycle, profile, reuse, decision, watched);
-    watched.point(Point::PostFilter, work, |found| (!found).then_some(Code::Unschedulable));
+    let work = |observer: &mut ObserverHandle<'_, O>| {
+        run_post_filter_plugins(cycle, profile, reuse, decision, observer)
+    };
+    observer.run_point(Point::PostFilter, work, |found| (!found).then_some(Code::Unschedulable));
 }
 
-/// Whether the pod was refused as a whole by a plugin before the one at `place`, which then has not seen it.
-fn refused_before(profile: &Profile, place: usize, decision: &Decision) -> bool {
-    let before = &profile.plugins[..place];
+/// Whether a PreFilter plugin before `index` rejected the pod, so that the plugin at `index` never ran.
+fn is_rejected_before(profile: &Profile, index: usize, decision: &Decision) -> bool {
+    let before = &profile.plugins[..index];
     decision.refused_pod.as_ref().is_some_and(|(name, _)| before.iter().any(|e| e.plugin.name() == *name))
 }
 
-/// Whether there is a way out.
-fn look_for_remedy<O: Observer + ?Sized>(
+/// Runs the PostFilter plugins in order, and returns whether one found a preemption.
+fn run_post_filter_plugins<O: Observer + ?Sized>(
     cycle: &Cycle<'_>,
     profile: &Profile,
     mut reuse: Option<&mut Reuse>,
     decision: &mut Decision,
-    watched: &mut Watched<'_, O>,
+    observer: &mut ObserverHandle<'_, O>,
 ) -> bool {
-    for (place, plugin) in profile.plugins.iter().map(|enabled| &enabled.plugin).enumerate() {
+    for (index, plugin) in profile.plugins.iter().map(|enabled| &enabled.plugin).enumerate() {
         let Some(post_filter) = plugin.as_post_filter() else { continue };
-        if plugin.as_pre_filter().is_some() && refused_before(profile, place, decision) {
-            // In upstream such a plugin misses what it keeps of the pod from the first stage, and its failure ends the search.
+        if plugin.as_pre_filter().is_some() && is_rejected_before(profile, index, decision) {
+            // Upstream fails here because the plugin's PreFilter cycle state is missing, and that error ends
+            // PostFilter.
             decision.post_filter = vec!["not found".into()];
             return false;
         }
         let refused = &decision.refused;
-        let ask = || match reuse.as_deref_mut().and_then(|reuse| reuse.memo(place)) {
+        let run_plugin = || match reuse.as_deref_mut().and_then(|reuse| reuse.memo(index)) {
             Some(memo) => post_filter.post_filter_again(cycle, profile, refused, memo),
             None => post_filter.post_filter(cycle, profile, refused),
         };
         let resolved = |outcome: &PostFilterOutcome| matches!(outcome, PostFilterOutcome::Resolved(_));
         let verdict = |outcome: &PostFilterOutcome| (!resolved(outcome)).then_some(Code::Unschedulable);
-        match watched.plugin(Point::PostFilter, plugin.name(), ask, verdict) {
+        match observer.run_plugin(Point::PostFilter, plugin.name(), run_plugin, verdict) {
             PostFilterOutcome::Resolved(preemption) => {
                 decision.preemption = Some(preemption);
                 decision.gives_up_nomination = false;
-                // Who has found a way out does not tell why others have found none.
+                // On success, the reasons of the earlier PostFilter plugins are not reported.
                 decision.post_filter.clear();
                 return true;
             }

@@ -1,4 +1,4 @@
-//! What a scheduling cycle found out.
+//! The result of a scheduling cycle, with per-node diagnostics.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,11 +13,11 @@ use crate::snapshot::NodeId;
 #[doc(alias("ScheduleResult", "Diagnosis"))]
 #[derive(Debug, Clone, PartialEq)]
 pub struct Decision {
-    /// What is to be done.
+    /// The chosen node, or whether the pod is unschedulable or a plugin failed.
     pub outcome: Outcome,
-    /// Nodes in the cluster.
+    /// The number of nodes in the cluster.
     pub total_nodes: usize,
-    /// The plugin that rejected the pod as a whole, if one did.
+    /// The PreFilter plugin that rejected the pod for all nodes, if any, and its status.
     pub refused_pod: Option<(&'static str, Status)>,
     /// The PreFilter plugins that narrowed the set of nodes.
     pub narrowed_by: Vec<&'static str>,
@@ -35,22 +35,22 @@ pub struct Decision {
     pub post_filter: Vec<Reason>,
     /// A ResourceClaim to deallocate, because its devices keep the pod off its nodes.
     pub deallocation: Option<Arc<ResourceClaim>>,
-    /// Whether PostFilter found no remedy, so the pod's nominated node is to be cleared.
+    /// Whether PostFilter found no preemption, so the pod's nominated node is to be cleared.
     pub gives_up_nomination: bool,
 }
 
-/// What is to be done with the pod.
+/// The outcome of a scheduling cycle for a pod.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outcome {
-    /// Run it on this node.
+    /// The pod is to be bound to this node.
     Node(Arc<str>),
-    /// Keep it until the cluster changes.
+    /// No node is feasible; the pod waits for a cluster change.
     Unschedulable,
-    /// Try again later: a plugin failed.
+    /// A plugin failed; the pod is retried after a backoff.
     Failed {
         /// The stage at which the plugin failed.
         stage: FailedAt,
-        /// The plugin.
+        /// The name of the plugin that failed.
         plugin: &'static str,
         /// The plugin's status.
         status: Status,
@@ -72,16 +72,16 @@ pub enum FailedAt {
     Extender,
 }
 
-/// One plugin's scores of the feasible nodes, in their order.
+/// One plugin's scores, in the order of the feasible nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PluginScores {
-    /// The plugin.
+    /// The plugin's name.
     pub plugin: &'static str,
-    /// The weight of its score.
+    /// The plugin's score weight.
     pub weight: i64,
-    /// As the plugin computed them.
+    /// The raw scores, before normalization.
     pub raw: Vec<i64>,
-    /// Normalised and multiplied by the weight.
+    /// The normalized scores, multiplied by the weight.
     pub weighted: Vec<i64>,
 }
 
@@ -103,9 +103,9 @@ impl Decision {
         }
     }
 
-    /// A fresh decision in the memory of one that is spent.
-    pub(super) fn in_place_of(spent: Self, total_nodes: usize) -> Self {
-        let Self { mut refused, mut feasible, mut scores, mut totals, .. } = spent;
+    /// Creates an empty decision that reuses the buffers of a recycled one.
+    pub(super) fn from_recycled(recycled: Self, total_nodes: usize) -> Self {
+        let Self { mut refused, mut feasible, mut scores, mut totals, .. } = recycled;
         refused.clear();
         feasible.clear();
         scores.clear();
@@ -113,7 +113,7 @@ impl Decision {
         Self { refused, feasible, scores, totals, ..Self::new(total_nodes) }
     }
 
-    pub(super) fn refuse_pod(&mut self, plugin: &'static str, status: Status) {
+    pub(super) fn record_pre_filter_failure(&mut self, plugin: &'static str, status: Status) {
         if status.is_rejection() {
             self.refused_pod = Some((plugin, status));
         } else {
@@ -121,8 +121,8 @@ impl Decision {
         }
     }
 
-    /// Whether there are nodes but none for the pod.
-    pub(crate) fn needs_remedy(&self) -> bool {
+    /// Whether PostFilter should run: the cluster has nodes, no plugin failed, and no node is feasible.
+    pub(crate) fn needs_post_filter(&self) -> bool {
         let failed = matches!(self.outcome, Outcome::Failed { .. });
         self.total_nodes > 0 && !failed && self.feasible.is_empty()
     }
@@ -168,7 +168,7 @@ impl Decision {
         let mut message = format!("0/{} nodes are available:", self.total_nodes);
         let cause = match &self.refused_pod {
             Some((_, status)) => status.message(),
-            None => self.histogram(),
+            None => self.reason_summary(),
         };
         if !cause.is_empty() {
             message = format!("{message} {cause}.");
@@ -180,7 +180,7 @@ impl Decision {
         message
     }
 
-    fn histogram(&self) -> String {
+    fn reason_summary(&self) -> String {
         let reasons = self
             .refused
             .iter()
@@ -195,7 +195,7 @@ impl Decision {
     }
 }
 
-/// `2 Insufficient cpu, 1 node(s) were unschedulable`: counts by reason, sorted as text.
+/// Formats the node count of each reason, sorted as text: `1 node(s) were unschedulable, 2 Insufficient cpu`.
 pub(crate) fn count_reasons<'a>(reasons: impl Iterator<Item = (&'a str, usize)>) -> String {
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     for (reason, count) in reasons {

@@ -1,143 +1,169 @@
-//! The filters of a profile, compiled for one pod.
+//! The Filter plugins of a profile, compiled for one pod.
 
-use crate::framework::{Code, Cycle, NodeFilter, Observer, Plugin, Point, Profile, Reach, Status, Watched};
+use crate::framework::{
+    Code, Cycle, NodeFilter, Observer, ObserverHandle, Plugin, Point, Profile, Reach, Status,
+};
 use crate::snapshot::NodeView;
 
-/// A plugin's refusal.
-pub(crate) type Refusal = (&'static str, Status);
+/// The name of a plugin that rejected a pod or node, and its status.
+pub(crate) type PluginRejection = (&'static str, Status);
 
-struct Compiled<'a> {
+struct CompiledFilter<'a> {
     plugin: &'static str,
-    /// The plugin's place in the profile.
-    place: usize,
+    /// The plugin's index in the profile.
+    index: usize,
     filter: Box<dyn NodeFilter + 'a>,
     reach: Reach,
-    /// How many nodes it was asked about.
-    asked: usize,
+    /// The number of nodes that the filter was evaluated on.
+    evaluations: usize,
 }
 
-impl<'a> Compiled<'a> {
-    fn new(place: usize, plugin: &'a dyn Plugin, cycle: &Cycle<'a>) -> Option<Self> {
+impl<'a> CompiledFilter<'a> {
+    fn new(index: usize, plugin: &'a dyn Plugin, cycle: &Cycle<'a>) -> Option<Self> {
         let filter = plugin.as_filter()?.compile(cycle)?;
-        Some(Self { plugin: plugin.name(), place, reach: filter.reach(), filter, asked: 0 })
+        Some(Self { plugin: plugin.name(), index, reach: filter.reach(), filter, evaluations: 0 })
     }
 
     #[inline]
-    fn ask<O>(&mut self, node: NodeView<'_>, watched: &mut Watched<'_, O>) -> Result<(), Refusal>
+    fn run<O>(
+        &mut self,
+        node: NodeView<'_>,
+        observer: &mut ObserverHandle<'_, O>,
+    ) -> Result<(), PluginRejection>
     where
         O: Observer + ?Sized,
     {
-        self.asked += 1;
+        self.evaluations += 1;
         let filter = &mut self.filter;
-        let verdict = watched.plugin(Point::Filter, self.plugin, || filter.check(node), code);
+        let verdict = observer.run_plugin(Point::Filter, self.plugin, || filter.check(node), status_code);
         verdict.map_err(|status| (self.plugin, status))
     }
 }
 
-/// Filters in the order in which they are asked. Which of them there are depends on the pod's kind alone for those that
-/// look at nothing but the node, so their places tell verdicts apart from one pod of a kind to the next.
-pub(crate) struct Filters<'a> {
-    all: Vec<Compiled<'a>>,
-    /// The places of those that look at more than the node.
-    wide: Vec<usize>,
+/// The compiled filters, in execution order. The set of node-local filters depends only on the pod's
+/// template, so their results can be reused for equivalent pods.
+pub(crate) struct CompiledFilters<'a> {
+    all: Vec<CompiledFilter<'a>>,
+    /// The indices of the filters that depend on cluster-wide state.
+    cluster_wide: Vec<usize>,
 }
 
-impl<'a> Filters<'a> {
-    pub(crate) fn compile<O>(cycle: &Cycle<'a>, profile: &'a Profile, watched: &mut Watched<'_, O>) -> Self
+impl<'a> CompiledFilters<'a> {
+    pub(crate) fn compile<O>(
+        cycle: &Cycle<'a>,
+        profile: &'a Profile,
+        observer: &mut ObserverHandle<'_, O>,
+    ) -> Self
     where
         O: Observer + ?Sized,
     {
         let mut filters = Vec::with_capacity(profile.plugins.len());
-        for (place, plugin) in profile.plugins.iter().map(|enabled| &*enabled.plugin).enumerate() {
+        for (index, plugin) in profile.plugins.iter().map(|enabled| &*enabled.plugin).enumerate() {
             if plugin.as_filter().is_none() {
                 continue;
             }
-            let compile = || Compiled::new(place, plugin, cycle);
-            filters.extend(watched.plugin(Point::PreFilter, plugin.name(), compile, |_| None));
+            let compile = || CompiledFilter::new(index, plugin, cycle);
+            filters.extend(observer.run_plugin(Point::PreFilter, plugin.name(), compile, |_| None));
         }
-        Self::of(filters)
+        Self::from_compiled(filters)
     }
 
-    fn of(all: Vec<Compiled<'a>>) -> Self {
-        let wide = (0..all.len()).filter(|place| all[*place].reach == Reach::Cluster).collect();
-        Self { all, wide }
+    fn from_compiled(all: Vec<CompiledFilter<'a>>) -> Self {
+        let cluster_wide = (0..all.len()).filter(|index| all[*index].reach == Reach::Cluster).collect();
+        Self { all, cluster_wide }
     }
 
-    /// Whether one of them looks at more than the node.
-    pub(crate) fn are_wide(&self) -> bool {
-        !self.wide.is_empty()
+    /// Whether any filter depends on cluster-wide state.
+    pub(crate) fn has_cluster_wide(&self) -> bool {
+        !self.cluster_wide.is_empty()
     }
 
-    /// Compiles the filters that look at more than the node for the same cluster with fewer pods; `None` if there are none.
-    pub(crate) fn compile_wide<'b>(&self, cycle: &Cycle<'b>, profile: &'b Profile) -> Option<Filters<'b>> {
-        if self.wide.is_empty() {
+    /// Recompiles the cluster-wide filters against a snapshot from which pods were removed; `None` if there
+    /// are none.
+    pub(crate) fn compile_cluster_wide<'b>(
+        &self,
+        cycle: &Cycle<'b>,
+        profile: &'b Profile,
+    ) -> Option<CompiledFilters<'b>> {
+        if self.cluster_wide.is_empty() {
             return None;
         }
-        let wide = |name| self.wide.iter().any(|place| self.all[*place].plugin == name);
+        let is_cluster_wide = |name| self.cluster_wide.iter().any(|index| self.all[*index].plugin == name);
         let plugins = profile.plugins.iter().map(|enabled| &*enabled.plugin).enumerate();
         let filters = plugins
-            .filter(|(_, plugin)| wide(plugin.name()))
-            .filter_map(|(place, plugin)| Compiled::new(place, plugin, cycle));
-        Some(Filters::of(filters.collect()))
+            .filter(|(_, plugin)| is_cluster_wide(plugin.name()))
+            .filter_map(|(index, plugin)| CompiledFilter::new(index, plugin, cycle));
+        Some(CompiledFilters::from_compiled(filters.collect()))
     }
 
-    /// Tells that these are the plugins that have something to say about the pod.
-    pub(crate) fn tell_prepared<O: Observer + ?Sized>(&self, watched: &mut Watched<'_, O>) {
-        self.all.iter().for_each(|compiled| watched.evaluated(Point::PreFilter, compiled.place, 1));
+    /// Reports one PreFilter evaluation for each plugin that applies to the pod.
+    pub(crate) fn report_pre_filter_evaluations<O: Observer + ?Sized>(
+        &self,
+        observer: &mut ObserverHandle<'_, O>,
+    ) {
+        self.all.iter().for_each(|compiled| observer.evaluated(Point::PreFilter, compiled.index, 1));
     }
 
-    /// Tells how many nodes each of them was asked about.
-    pub(crate) fn tell_asked<O: Observer + ?Sized>(&self, watched: &mut Watched<'_, O>) {
-        let asked = self.all.iter().filter(|compiled| compiled.asked > 0);
-        asked.for_each(|compiled| watched.evaluated(Point::Filter, compiled.place, compiled.asked));
+    /// Reports the number of nodes that each filter was evaluated on.
+    pub(crate) fn report_filter_evaluations<O: Observer + ?Sized>(
+        &self,
+        observer: &mut ObserverHandle<'_, O>,
+    ) {
+        let evaluated = self.all.iter().filter(|compiled| compiled.evaluations > 0);
+        evaluated
+            .for_each(|compiled| observer.evaluated(Point::Filter, compiled.index, compiled.evaluations));
     }
 
-    /// Asks all filters.
-    pub(crate) fn check<O>(&mut self, node: NodeView<'_>, watched: &mut Watched<'_, O>) -> Result<(), Refusal>
-    where
-        O: Observer + ?Sized,
-    {
-        self.all.iter_mut().try_for_each(|compiled| compiled.ask(node, watched))
-    }
-
-    /// Asks the filters that look at nothing but the node.
-    pub(crate) fn check_node_alone<O>(
+    /// Runs all filters on a node, stopping at the first rejection.
+    pub(crate) fn check<O>(
         &mut self,
         node: NodeView<'_>,
-        watched: &mut Watched<'_, O>,
-    ) -> Result<(), Refusal>
+        observer: &mut ObserverHandle<'_, O>,
+    ) -> Result<(), PluginRejection>
     where
         O: Observer + ?Sized,
     {
-        let mut alone = self.all.iter_mut().filter(|compiled| compiled.reach == Reach::Node);
-        alone.try_for_each(|compiled| compiled.ask(node, watched))
+        self.all.iter_mut().try_for_each(|compiled| compiled.run(node, observer))
     }
 
-    /// The verdict of all filters when that of those that look at nothing but the node is known.
+    /// Runs only the node-local filters on a node.
+    pub(crate) fn check_node_local<O>(
+        &mut self,
+        node: NodeView<'_>,
+        observer: &mut ObserverHandle<'_, O>,
+    ) -> Result<(), PluginRejection>
+    where
+        O: Observer + ?Sized,
+    {
+        let mut node_local = self.all.iter_mut().filter(|compiled| compiled.reach == Reach::Node);
+        node_local.try_for_each(|compiled| compiled.run(node, observer))
+    }
+
+    /// Returns the result of all filters, given the cached result of the node-local filters.
     #[inline]
-    pub(crate) fn complete<O>(
+    pub(crate) fn check_with_cached<O>(
         &mut self,
         node: NodeView<'_>,
-        alone: &Result<(), Refusal>,
-        watched: &mut Watched<'_, O>,
-    ) -> Result<(), Refusal>
+        node_local: &Result<(), PluginRejection>,
+        observer: &mut ObserverHandle<'_, O>,
+    ) -> Result<(), PluginRejection>
     where
         O: Observer + ?Sized,
     {
-        if self.wide.is_empty() {
-            return alone.clone();
+        if self.cluster_wide.is_empty() {
+            return node_local.clone();
         }
-        let refusing = alone.as_ref().err().map(|(plugin, _)| *plugin);
-        let place = |name| self.all.iter().position(|compiled| compiled.plugin == name);
-        let before = refusing.and_then(place).unwrap_or(usize::MAX);
-        for place in self.wide.iter().take_while(|place| **place < before) {
-            self.all[*place].ask(node, watched)?;
+        let rejecting = node_local.as_ref().err().map(|(plugin, _)| *plugin);
+        let index = |name| self.all.iter().position(|compiled| compiled.plugin == name);
+        let before = rejecting.and_then(index).unwrap_or(usize::MAX);
+        for index in self.cluster_wide.iter().take_while(|index| **index < before) {
+            self.all[*index].run(node, observer)?;
         }
-        alone.clone()
+        node_local.clone()
     }
 }
 
-/// What a verdict is called in metrics.
-pub(super) fn code<T>(verdict: &Result<T, Status>) -> Option<Code> {
+/// Returns a result's status code for metrics; `None` on success.
+pub(super) fn status_code<T>(verdict: &Result<T, Status>) -> Option<Code> {
     verdict.as_ref().err().map(|status| status.code)
 }

@@ -3,8 +3,8 @@
 mod cycle;
 mod decision;
 mod filters;
-mod rank;
 mod reuse;
+mod score;
 mod search;
 
 #[cfg(test)]
@@ -15,6 +15,6 @@ pub use decision::{Decision, FailedAt, Outcome, PluginScores};
 pub use reuse::Reuse;
 pub use search::feasible_nodes_to_find;
 
-pub(crate) use cycle::{place, remedy, search};
+pub(crate) use cycle::{find_feasible_nodes, run_post_filter, score_and_select};
 pub(crate) use decision::count_reasons;
-pub(crate) use filters::Filters;
+pub(crate) use filters::CompiledFilters;

@@ -1,4 +1,4 @@
-//! What a decision found out, kept for the next pod of the same kind.
+//! Caches filter and score results between consecutive equivalent pods.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -6,9 +6,9 @@ use std::sync::Arc;
 use fastrand::Rng;
 
 use super::cycle::decide;
-use super::filters::Refusal;
+use super::filters::PluginRejection;
 use super::{Decision, PluginScores};
-use crate::framework::{Memo, Observer, Plugin, Profile, Watched};
+use crate::framework::{Memo, Observer, ObserverHandle, Plugin, Profile};
 use crate::pod::PodInfo;
 use crate::snapshot::{NodeId, NodeView, Snapshot};
 
@@ -20,47 +20,47 @@ use crate::snapshot::{NodeId, NodeView, Snapshot};
 /// per node.
 #[derive(Debug, Default)]
 pub struct Reuse {
-    kind: Option<Kind>,
-    verdicts: Vec<Verdict>,
-    /// The verdicts with the pods for which room is made on a node, of nodes that have some.
-    crowded: HashMap<NodeId, Verdict>,
-    /// The raw scores of each plugin by its place in the profile: when the node had changed last, and the score.
+    key: Option<CacheKey>,
+    verdicts: Vec<CachedVerdict>,
+    /// The filter results with nominated pods added, for the nodes that have nominated pods.
+    nominated_verdicts: HashMap<NodeId, CachedVerdict>,
+    /// The cached raw scores, by plugin index and node. Each entry is the node's change stamp and the score.
     scores: Vec<Vec<(u64, i64)>>,
-    /// What each plugin keeps, by its place in the profile.
+    /// Each plugin's own cache, by plugin index.
     memos: Vec<Memo>,
-    scratch: Scratch,
-    spent: Spent,
-    /// How many nodes refused the previous pod: the next one will need about as much room for reasons.
-    pub(super) refusals: usize,
+    scratch: RescoreBuffers,
+    recycled: RecycledBuffers,
+    /// The number of nodes rejected for the previous pod, used to preallocate the next pod's list.
+    pub(super) last_rejected_count: usize,
 }
 
-/// What was judged by what.
+/// The pod, plugins and node properties that the cached results are valid for.
 #[derive(Debug)]
-struct Kind {
+struct CacheKey {
     pod: PodInfo,
     plugins: Vec<Arc<dyn Plugin>>,
-    /// Which facts about nodes were known.
-    facts: u64,
+    /// The snapshot's change stamp for node properties.
+    node_properties_stamp: u64,
 }
 
-/// The filters' verdict on a node that had changed last at `stamp`.
+/// A cached filter result, valid while the node's change stamp equals `stamp`.
 #[derive(Debug, Clone)]
-struct Verdict {
+struct CachedVerdict {
     stamp: u64,
-    verdict: Result<(), Refusal>,
+    verdict: Result<(), PluginRejection>,
 }
 
-/// Nodes whose scores are out of date, their places and their new scores.
+/// Scratch buffers for rescoring: the changed nodes, their indices and their new scores.
 #[derive(Debug, Default)]
-struct Scratch {
-    places: Vec<usize>,
+struct RescoreBuffers {
+    indices: Vec<usize>,
     nodes: Vec<NodeId>,
     scores: Vec<i64>,
 }
 
-/// Memory of decisions that nobody needs any more.
+/// The buffers of recycled decisions.
 #[derive(Debug, Default)]
-struct Spent {
+struct RecycledBuffers {
     decision: Option<Decision>,
     scores: Vec<PluginScores>,
 }
@@ -89,26 +89,26 @@ impl Reuse {
         observer: &mut (impl Observer + ?Sized),
     ) -> Decision {
         self.prepare(snapshot, pod, profile);
-        decide(snapshot, pod, profile, rng, Some(self), &mut Watched::new(observer))
+        decide(snapshot, pod, profile, rng, Some(self), &mut ObserverHandle::new(observer))
     }
 
     /// Recycles a decision that is no longer needed: the next one reuses its allocations.
     pub fn recycle(&mut self, mut decision: Decision) {
-        self.spent.scores.append(&mut decision.scores);
-        self.spent.scores.truncate(self.scores.len());
-        self.spent.decision = Some(decision);
+        self.recycled.scores.append(&mut decision.scores);
+        self.recycled.scores.truncate(self.scores.len());
+        self.recycled.decision = Some(decision);
     }
 
-    pub(super) fn fresh_decision(&mut self, nodes: usize) -> Decision {
-        match self.spent.decision.take() {
-            Some(spent) => Decision::in_place_of(spent, nodes),
+    pub(super) fn new_decision(&mut self, nodes: usize) -> Decision {
+        match self.recycled.decision.take() {
+            Some(recycled) => Decision::from_recycled(recycled, nodes),
             None => Decision::new(nodes),
         }
     }
 
-    /// Two empty columns.
-    pub(super) fn columns_for_scores(&mut self) -> (Vec<i64>, Vec<i64>) {
-        let Some(PluginScores { mut raw, mut weighted, .. }) = self.spent.scores.pop() else {
+    /// Returns two empty buffers, for raw and weighted scores.
+    pub(super) fn take_score_buffers(&mut self) -> (Vec<i64>, Vec<i64>) {
+        let Some(PluginScores { mut raw, mut weighted, .. }) = self.recycled.scores.pop() else {
             return Default::default();
         };
         raw.clear();
@@ -116,53 +116,65 @@ impl Reuse {
         (raw, weighted)
     }
 
-    /// What the plugin with a certain place in the profile keeps.
+    /// Returns the cache of the plugin at this index in the profile.
     pub(super) fn memo(&mut self, plugin: usize) -> Option<&mut Memo> {
         self.memos.get_mut(plugin)
     }
 
     pub(crate) fn prepare(&mut self, snapshot: &Snapshot, pod: &PodInfo, profile: &Profile) {
-        if !self.kind.as_ref().is_some_and(|kind| kind.holds_for(snapshot, pod, profile)) {
+        if !self.key.as_ref().is_some_and(|key| key.is_valid_for(snapshot, pod, profile)) {
             self.verdicts.clear();
-            self.crowded.clear();
+            self.nominated_verdicts.clear();
             self.scores.clear();
             self.memos.clear();
             let plugins = profile.plugins.iter().map(|enabled| Arc::clone(&enabled.plugin)).collect();
-            self.kind = Some(Kind { pod: pod.clone(), plugins, facts: snapshot.facts_stamp() });
+            self.key = Some(CacheKey {
+                pod: pod.clone(),
+                plugins,
+                node_properties_stamp: snapshot.node_properties_stamp(),
+            });
         }
-        self.verdicts.resize(snapshot.slot_bound(), Verdict { stamp: 0, verdict: Ok(()) });
+        self.verdicts.resize(snapshot.slot_bound(), CachedVerdict { stamp: 0, verdict: Ok(()) });
         self.scores.resize(profile.plugins.len(), Vec::new());
         self.memos.resize_with(profile.plugins.len(), Memo::default);
     }
 
-    /// The verdict on a node by the filters that look at nothing else.
+    /// Returns the cached result of the node-local filters, evaluating them if the node has changed.
     pub(super) fn verdict(
         &mut self,
         node: NodeView<'_>,
-        judge: impl FnOnce() -> Result<(), Refusal>,
-    ) -> &Result<(), Refusal> {
+        evaluate: impl FnOnce() -> Result<(), PluginRejection>,
+    ) -> &Result<(), PluginRejection> {
         let index = node.id().index();
         if index >= self.verdicts.len() {
-            self.verdicts.resize(index + 1, Verdict { stamp: 0, verdict: Ok(()) });
+            self.verdicts.resize(index + 1, CachedVerdict { stamp: 0, verdict: Ok(()) });
         }
-        let kept = &mut self.verdicts[index];
-        if kept.stamp != node.stamp() {
-            *kept = Verdict { stamp: node.stamp(), verdict: judge() };
+        let cached = &mut self.verdicts[index];
+        if cached.stamp != node.stamp() {
+            *cached = CachedVerdict { stamp: node.stamp(), verdict: evaluate() };
         }
-        &kept.verdict
+        &cached.verdict
     }
 
-    /// The verdict on a node as it was at `stamp`, with the pods for which room is made there.
-    pub(super) fn crowded_verdict(&self, node: NodeId, stamp: u64) -> Option<&Result<(), Refusal>> {
-        self.crowded.get(&node).filter(|kept| kept.stamp == stamp).map(|kept| &kept.verdict)
+    /// Returns the cached filter result for a node with its nominated pods added, if it is still valid at `stamp`.
+    pub(super) fn nominated_verdict(&self, node: NodeId, stamp: u64) -> Option<&Result<(), PluginRejection>> {
+        self.nominated_verdicts
+            .get(&node)
+            .filter(|cached| cached.stamp == stamp)
+            .map(|cached| &cached.verdict)
     }
 
-    /// Keeps such a verdict, which must depend on nothing but the node.
-    pub(super) fn keep_crowded_verdict(&mut self, node: NodeId, stamp: u64, verdict: Result<(), Refusal>) {
-        self.crowded.insert(node, Verdict { stamp, verdict });
+    /// Caches the filter result for a node with its nominated pods added. The result must depend only on that node.
+    pub(super) fn cache_nominated_verdict(
+        &mut self,
+        node: NodeId,
+        stamp: u64,
+        verdict: Result<(), PluginRejection>,
+    ) {
+        self.nominated_verdicts.insert(node, CachedVerdict { stamp, verdict });
     }
 
-    /// Writes the raw scores of the plugin with a certain place in the profile; `score` is asked for those of changed nodes.
+    /// Fills in the raw scores of the plugin at this index, calling `score` only for changed nodes.
     pub(super) fn scores(
         &mut self,
         plugin: usize,
@@ -171,46 +183,47 @@ impl Reuse {
         raw: &mut [i64],
         score: impl FnOnce(&[NodeId], &mut [i64]),
     ) {
-        let Some(kept) = self.scores.get_mut(plugin) else { return score(nodes, raw) };
-        kept.resize(snapshot.slot_bound(), (0, 0));
-        let Scratch { places, nodes: changed, scores } = &mut self.scratch;
-        places.clear();
+        let Some(cached) = self.scores.get_mut(plugin) else { return score(nodes, raw) };
+        cached.resize(snapshot.slot_bound(), (0, 0));
+        let RescoreBuffers { indices, nodes: changed, scores } = &mut self.scratch;
+        indices.clear();
         changed.clear();
-        for (place, (node, raw)) in nodes.iter().zip(raw.iter_mut()).enumerate() {
-            let (stamp, score) = kept.get(node.index()).copied().unwrap_or_default();
+        for (index, (node, raw)) in nodes.iter().zip(raw.iter_mut()).enumerate() {
+            let (stamp, score) = cached.get(node.index()).copied().unwrap_or_default();
             *raw = score;
             if stamp != snapshot.view(*node).stamp() {
-                places.push(place);
+                indices.push(index);
                 changed.push(*node);
             }
         }
         scores.clear();
         scores.resize(changed.len(), 0);
         score(changed, scores);
-        for ((place, node), score) in places.iter().zip(changed.iter()).zip(scores.iter()) {
-            if let (Some(raw), Some(kept)) = (raw.get_mut(*place), kept.get_mut(node.index())) {
+        for ((index, node), score) in indices.iter().zip(changed.iter()).zip(scores.iter()) {
+            if let (Some(raw), Some(cached)) = (raw.get_mut(*index), cached.get_mut(node.index())) {
                 *raw = *score;
-                *kept = (snapshot.view(*node).stamp(), *score);
+                *cached = (snapshot.view(*node).stamp(), *score);
             }
         }
     }
 }
 
-impl Kind {
-    fn holds_for(&self, snapshot: &Snapshot, pod: &PodInfo, profile: &Profile) -> bool {
+impl CacheKey {
+    fn is_valid_for(&self, snapshot: &Snapshot, pod: &PodInfo, profile: &Profile) -> bool {
         let plugins = || self.plugins.iter().zip(&profile.plugins);
-        self.facts == snapshot.facts_stamp()
+        self.node_properties_stamp == snapshot.node_properties_stamp()
             && self.plugins.len() == profile.plugins.len()
             && plugins().all(|(plugin, enabled)| Arc::ptr_eq(plugin, &enabled.plugin))
-            && alike(&self.pod, pod)
+            && are_equivalent(&self.pod, pod)
     }
 }
 
-/// Whether two pods differ in nothing that a filter or score may read but their names, and those of what admission adds.
-fn alike(a: &PodInfo, b: &PodInfo) -> bool {
+/// Whether two pods are equivalent for filters and scores: they may differ only in their names and the
+/// generated name of the ServiceAccount token volume.
+fn are_equivalent(a: &PodInfo, b: &PodInfo) -> bool {
     a.node_name == b.node_name
         && a.priority == b.priority
         && a.requests == b.requests
         && a.nonzero == b.nonzero
-        && a.is_like(b)
+        && a.has_same_template(b)
 }

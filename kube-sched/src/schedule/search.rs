@@ -1,142 +1,154 @@
-//! Looking for feasible nodes.
+//! The Filter phase: searches for feasible nodes.
 
 use fastrand::Rng;
 
-use super::filters::{Filters, Refusal};
+use super::filters::{CompiledFilters, PluginRejection};
 use super::{Decision, Reuse};
-use crate::framework::{Cycle, NodeStatus, Observer, Profile, Watched};
+use crate::framework::{Cycle, NodeStatus, Observer, ObserverHandle, Profile};
 use crate::snapshot::{NodeId, NodeView};
 
-/// Clusters up to this many nodes are always searched completely; larger ones until at least so many are feasible.
-const MIN_FEASIBLE: usize = 100;
-/// The adaptive percentage never falls below this.
-const MIN_PERCENTAGE: usize = 5;
+/// The minimum number of feasible nodes to find. Clusters up to this size are always searched completely.
+const MIN_FEASIBLE_NODES: usize = 100;
+/// The lower bound of the adaptive `percentageOfNodesToScore`.
+const MIN_FEASIBLE_NODES_PERCENTAGE: usize = 5;
 
-/// How many feasible nodes are enough in a cluster of `nodes` nodes, given the profile's percentage.
+/// The number of feasible nodes at which the search stops, given the profile's percentage and the number of
+/// `nodes` in the cluster.
 #[must_use]
 pub fn feasible_nodes_to_find(percentage: Option<u8>, nodes: usize) -> usize {
-    if nodes < MIN_FEASIBLE {
+    if nodes < MIN_FEASIBLE_NODES {
         return nodes;
     }
     let percentage = match percentage {
         Some(percentage) if percentage > 0 => usize::from(percentage),
-        _ => 50_usize.saturating_sub(nodes / 125).max(MIN_PERCENTAGE),
+        _ => 50_usize.saturating_sub(nodes / 125).max(MIN_FEASIBLE_NODES_PERCENTAGE),
     };
-    (nodes * percentage / 100).max(MIN_FEASIBLE)
+    (nodes * percentage / 100).max(MIN_FEASIBLE_NODES)
 }
 
-/// The filters of an attempt, and what is known from earlier ones.
-pub(super) struct Judge<'a, 'r> {
+/// Runs the filters of one scheduling attempt, using cached results from earlier attempts.
+pub(super) struct FeasibleNodeFinder<'a, 'r> {
     cycle: Cycle<'a>,
     profile: &'a Profile,
-    filters: Filters<'a>,
+    filters: CompiledFilters<'a>,
     reuse: Option<&'r mut Reuse>,
 }
 
-impl<'a, 'r> Judge<'a, 'r> {
+impl<'a, 'r> FeasibleNodeFinder<'a, 'r> {
     pub(super) fn new(
         cycle: &Cycle<'a>,
         profile: &'a Profile,
-        filters: Filters<'a>,
+        filters: CompiledFilters<'a>,
         reuse: Option<&'r mut Reuse>,
     ) -> Self {
         Self { cycle: *cycle, profile, filters, reuse }
     }
 
-    /// Whether the pod may run on a node, both with and without the pods for which room is made there.
-    fn check<O>(&mut self, node: NodeView<'_>, watched: &mut Watched<'_, O>) -> Result<(), Refusal>
+    /// Filters a node, both with and without its nominated pods.
+    fn check<O>(
+        &mut self,
+        node: NodeView<'_>,
+        observer: &mut ObserverHandle<'_, O>,
+    ) -> Result<(), PluginRejection>
     where
         O: Observer + ?Sized,
     {
         match &mut self.reuse {
             Some(reuse) => {
                 let filters = &mut self.filters;
-                let alone = reuse.verdict(node, || filters.check_node_alone(node, watched));
-                self.filters.complete(node, alone, watched)?;
+                let node_local = reuse.verdict(node, || filters.check_node_local(node, observer));
+                self.filters.check_with_cached(node, node_local, observer)?;
             }
-            None => self.filters.check(node, watched)?,
+            None => self.filters.check(node, observer)?,
         }
         self.check_with_nominated(node)
     }
 
-    /// Whether the pod may run on a node with the pods for which room is made there, which it may not displace.
-    fn check_with_nominated(&mut self, node: NodeView<'_>) -> Result<(), Refusal> {
+    /// Filters a node with the nominated pods added that this pod may not displace.
+    fn check_with_nominated(&mut self, node: NodeView<'_>) -> Result<(), PluginRejection> {
         let Cycle { snapshot, pod } = self.cycle;
         if !snapshot.has_nominated(node.id()) {
             return Ok(());
         }
         let stamp = (!snapshot.is_nominated(pod, node.id())).then(|| node.stamp());
-        let known = self.reuse.as_ref().and_then(|reuse| reuse.crowded_verdict(node.id(), stamp?));
-        if let Some(verdict) = known {
+        let cached = self.reuse.as_ref().and_then(|reuse| reuse.nominated_verdict(node.id(), stamp?));
+        if let Some(verdict) = cached {
             return verdict.clone();
         }
         let Some(fork) = snapshot.with_nominated(pod, node) else { return Ok(()) };
-        let (mut nobody, cycle) = ((), Cycle { snapshot: &fork, pod });
-        let watched = &mut Watched::new(&mut nobody);
-        let mut filters = Filters::compile(&cycle, self.profile, watched);
-        let verdict = filters.check(fork.view(node.id()), watched);
-        if let (Some(reuse), Some(stamp), false) = (&mut self.reuse, stamp, filters.are_wide()) {
-            reuse.keep_crowded_verdict(node.id(), stamp, verdict.clone());
+        let (mut no_observer, cycle) = ((), Cycle { snapshot: &fork, pod });
+        let observer = &mut ObserverHandle::new(&mut no_observer);
+        let mut filters = CompiledFilters::compile(&cycle, self.profile, observer);
+        let verdict = filters.check(fork.view(node.id()), observer);
+        if let (Some(reuse), Some(stamp), false) = (&mut self.reuse, stamp, filters.has_cluster_wide()) {
+            reuse.cache_nominated_verdict(node.id(), stamp, verdict.clone());
         }
         verdict
     }
 
-    /// Tells how many nodes each filter was asked about.
-    pub(super) fn tell_asked<O: Observer + ?Sized>(&self, watched: &mut Watched<'_, O>) {
-        self.filters.tell_asked(watched);
+    /// Reports the number of nodes that each filter was evaluated on.
+    pub(super) fn report_filter_evaluations<O: Observer + ?Sized>(
+        &self,
+        observer: &mut ObserverHandle<'_, O>,
+    ) {
+        self.filters.report_filter_evaluations(observer);
     }
 
-    /// Filters nodes until enough are feasible. Fails only when a plugin does.
+    /// Filters nodes until enough are feasible. Fails only on a plugin error.
     pub(super) fn search<O>(
         &mut self,
         candidates: Option<&[NodeId]>,
         rng: &mut Rng,
         decision: &mut Decision,
-        watched: &mut Watched<'_, O>,
-    ) -> Result<(), Refusal>
+        observer: &mut ObserverHandle<'_, O>,
+    ) -> Result<(), PluginRejection>
     where
         O: Observer + ?Sized,
     {
         let snapshot = self.cycle.snapshot;
         if let Some(node) = self.cycle.pod.nominated_node().and_then(|name| snapshot.node(name))
-            && self.check(node, watched).is_ok()
+            && self.check(node, observer).is_ok()
         {
             decision.feasible.push(node.id());
             return Ok(());
         }
         let nodes = candidates.map_or(decision.total_nodes, <[_]>::len);
-        let enough = feasible_nodes_to_find(self.profile.percentage_of_nodes_to_score, nodes);
-        decision.feasible.reserve(enough);
+        let nodes_to_find = feasible_nodes_to_find(self.profile.percentage_of_nodes_to_score, nodes);
+        decision.feasible.reserve(nodes_to_find);
         if let Some(reuse) = &self.reuse {
-            decision.refused.reserve(reuse.refusals);
+            decision.refused.reserve(reuse.last_rejected_count);
         }
-        let start = if nodes > enough { rng.usize(..nodes) } else { 0 };
+        let start = if nodes > nodes_to_find { rng.usize(..nodes) } else { 0 };
         for position in (start..nodes).chain(0..start) {
             let node = match candidates {
                 Some(list) => snapshot.view(list.get(position).copied().unwrap_or_default()),
                 None => snapshot.at_position(position),
             };
-            match self.check(node, watched) {
+            match self.check(node, observer) {
                 Ok(()) => decision.feasible.push(node.id()),
                 Err((plugin, status)) if status.is_rejection() => {
                     decision.refused.push(NodeStatus { node: node.id(), plugin, status });
                 }
                 Err(failure) => return Err(failure),
             }
-            if decision.feasible.len() >= enough {
+            if decision.feasible.len() >= nodes_to_find {
                 break;
             }
         }
         if let Some(reuse) = &mut self.reuse {
-            reuse.refusals = decision.refused.len();
+            reuse.last_rejected_count = decision.refused.len();
         }
         Ok(())
     }
 }
 
-/// Asks all filters about a node.
-pub(super) fn check_filters(cycle: &Cycle<'_>, profile: &Profile, node: NodeId) -> Result<(), Refusal> {
-    let mut nobody = ();
-    let watched = &mut Watched::new(&mut nobody);
-    Filters::compile(cycle, profile, watched).check(cycle.snapshot.view(node), watched)
+/// Compiles all filters and runs them on one node.
+pub(super) fn check_filters(
+    cycle: &Cycle<'_>,
+    profile: &Profile,
+    node: NodeId,
+) -> Result<(), PluginRejection> {
+    let mut no_observer = ();
+    let observer = &mut ObserverHandle::new(&mut no_observer);
+    CompiledFilters::compile(cycle, profile, observer).check(cycle.snapshot.view(node), observer)
 }

@@ -35,7 +35,7 @@ fn decide(snapshot: &Snapshot, pod: &PodInfo) -> Decision {
 }
 
 #[test]
-fn messages_count_nodes_per_reason() {
+fn unschedulable_message_counts_nodes_per_reason() {
     let tainted = json!({"taints": [{"key": "gpu", "value": "yes", "effect": "NoSchedule"}]});
     let snapshot = cluster(&[node("a", 1, tainted), node("b", 1, json!({})), node("c", 1, json!({}))]);
     let decision = decide(&snapshot, &pod("p", "2", 0, json!({})));
@@ -64,7 +64,7 @@ fn messages_count_nodes_per_reason() {
 }
 
 #[test]
-fn remedies_miss_a_pod_that_was_refused_before_they_saw_it() {
+fn post_filter_reports_not_found_after_earlier_pre_filter_rejection() {
     let snapshot = cluster(&[node("a", 1, json!({}))]);
     let volumes = json!([{"name": "v", "persistentVolumeClaim": {"claimName": "gone"}}]);
     let decision = decide(&snapshot, &pod("p", "1", 0, json!({"volumes": volumes})));
@@ -75,7 +75,7 @@ fn remedies_miss_a_pod_that_was_refused_before_they_saw_it() {
 }
 
 #[test]
-fn daemon_pods_look_at_their_node_only() {
+fn daemonset_pod_evaluates_only_its_node() {
     let affinity = |name| {
         json!({"affinity": {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [
         {"matchFields": [{"key": "metadata.name", "operator": "In", "values": [name]}]}]}}}})
@@ -91,7 +91,7 @@ fn daemon_pods_look_at_their_node_only() {
 }
 
 #[test]
-fn large_clusters_are_sampled() {
+fn percentage_of_nodes_to_score_limits_search() {
     for (percentage, nodes, expected) in [
         (None, 99, 99),
         (None, 100, 100),
@@ -110,7 +110,7 @@ fn large_clusters_are_sampled() {
 }
 
 #[test]
-fn preemption_takes_the_least_important() {
+fn preemption_evicts_lowest_priority_pod() {
     let mut snapshot = cluster(&[node("a", 2, json!({})), node("b", 2, json!({}))]);
     for (name, cpu, priority, node) in
         [("a1", "1", 5, "a"), ("a2", "1", 1, "a"), ("b1", "1", 3, "b"), ("b2", "1", 4, "b")]
@@ -129,7 +129,7 @@ fn preemption_takes_the_least_important() {
         (snapshot.view(preemption.node).name(), &*preemption.victims[0], preemption.victims.len()),
         ("a", "ns/a2", 1)
     );
-    // Room that was made is not given to pods of lower priority.
+    // Resources freed for a nominated pod are not given to lower-priority pods.
     snapshot.remove_pod("ns/a2");
     snapshot.nominate(Arc::new(preemptor.clone()), "a".into());
     assert_eq!(decide(&snapshot, &pod("low", "1", 0, json!({}))).node(), None);
@@ -138,7 +138,7 @@ fn preemption_takes_the_least_important() {
 }
 
 #[test]
-fn scores_explain_the_choice() {
+fn decision_totals_equal_sum_of_weighted_scores() {
     let mut snapshot = cluster(&[node("a", 4, json!({})), node("b", 4, json!({}))]);
     snapshot.assume(&pod("q", "2", 0, json!({})), &"a".into());
     let decision = decide(&snapshot, &pod("p", "1", 0, json!({})));
@@ -156,7 +156,7 @@ fn shape() -> impl Strategy<Value = (u32, bool, u8)> {
 
 proptest! {
     #[test]
-    fn no_decision_violates_a_filter_and_the_same_seed_gives_the_same_order(
+    fn scheduling_respects_filters_and_is_deterministic(
         nodes in proptest::collection::vec(shape(), 1..20),
         pods in proptest::collection::vec((1..2000_u32, 0..3_i32, any::<bool>()), 1..40),
         seed in any::<u64>(),
@@ -191,7 +191,7 @@ proptest! {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 24, ..ProptestConfig::default() })]
     #[test]
-    fn reuse_changes_no_decision(
+    fn cached_scheduling_matches_uncached_decisions(
         nodes in proptest::collection::vec(shape(), 100..130),
         steps in proptest::collection::vec((0..4_u8, 0..6_usize, 0..100_usize), 1..30),
         seed in any::<u64>(),
@@ -223,14 +223,14 @@ proptest! {
                 prop_assert_eq!(&reused, &schedule(&snapshot, &pod, &profile, &mut without));
                 match (reused.node(), &reused.preemption) {
                     (Some(node), _) => snapshot.assume(&pod, node),
-                    // Some wait for their victims to go, and room is kept for them meanwhile.
-                    (None, Some(way)) if i % 2 == 1 => {
-                        let node = snapshot.view(way.node).name().into();
+                    // For every other pod the victims stay, so the pod remains nominated while it waits.
+                    (None, Some(preemption)) if i % 2 == 1 => {
+                        let node = snapshot.view(preemption.node).name().into();
                         snapshot.nominate(Arc::new(pod), node);
                     }
-                    (None, Some(way)) => {
-                        way.victims.iter().for_each(|victim| snapshot.remove_pod(victim));
-                        let node = snapshot.view(way.node).name().into();
+                    (None, Some(preemption)) => {
+                        preemption.victims.iter().for_each(|victim| snapshot.remove_pod(victim));
+                        let node = snapshot.view(preemption.node).name().into();
                         snapshot.nominate(Arc::new(pod), node);
                     }
                     _ => {}
@@ -241,11 +241,11 @@ proptest! {
     }
 }
 
-/// Writes down what it hears.
+/// An observer that records its callbacks and evaluation counts.
 #[derive(Default)]
-struct Scribe(Vec<(Point, &'static str)>, Vec<(Point, usize, usize)>);
+struct RecordingObserver(Vec<(Point, &'static str)>, Vec<(Point, usize, usize)>);
 
-impl Observer for Scribe {
+impl Observer for RecordingObserver {
     fn hears_plugins(&self) -> bool {
         true
     }
@@ -258,8 +258,8 @@ impl Observer for Scribe {
         self.0.push((point, "ends"));
     }
 
-    fn evaluated(&mut self, point: Point, place: usize, times: usize) {
-        self.1.push((point, place, times));
+    fn evaluated(&mut self, point: Point, index: usize, times: usize) {
+        self.1.push((point, index, times));
     }
 
     fn plugin_ends(&mut self, point: Point, plugin: &'static str, _: Verdict) {
@@ -267,55 +267,55 @@ impl Observer for Scribe {
     }
 }
 
-impl Scribe {
-    fn times(&self, point: Point, what: &str) -> usize {
-        self.0.iter().filter(|heard| **heard == (point, what)).count()
+impl RecordingObserver {
+    fn count(&self, point: Point, what: &str) -> usize {
+        self.0.iter().filter(|recorded| **recorded == (point, what)).count()
     }
 
     fn evaluations(&self, profile: &Profile, point: Point, plugin: &str) -> usize {
-        let fits = |(at, place, _): &&(Point, usize, usize)| {
-            *at == point && profile.plugins[*place].plugin.name() == plugin
+        let fits = |(at, index, _): &&(Point, usize, usize)| {
+            *at == point && profile.plugins[*index].plugin.name() == plugin
         };
         self.1.iter().filter(fits).map(|(_, _, times)| times).sum()
     }
 }
 
 #[test]
-fn an_observer_hears_every_point_and_plugin() {
+fn observer_sees_every_extension_point_and_plugin() {
     let snapshot = cluster(&[node("a", 4, json!({})), node("b", 4, json!({}))]);
-    let (profile, mut scribe) = (Profile::default(), Scribe::default());
+    let (profile, mut observer) = (Profile::default(), RecordingObserver::default());
     let (fits, giant) = (pod("p", "1", 0, json!({})), pod("q", "8", 0, json!({})));
     let mut decide = |pod: &PodInfo, reuse: &mut Reuse| {
-        let (mut heard, mut alone) = (Rng::with_seed(7), Rng::with_seed(7));
-        scribe.0.clear();
-        scribe.1.clear();
-        let observed = reuse.schedule_observed(&snapshot, pod, &profile, &mut heard, &mut scribe);
+        let (mut recorded, mut alone) = (Rng::with_seed(7), Rng::with_seed(7));
+        observer.0.clear();
+        observer.1.clear();
+        let observed = reuse.schedule_observed(&snapshot, pod, &profile, &mut recorded, &mut observer);
         assert_eq!(observed, schedule(&snapshot, pod, &profile, &mut alone), "it changes nothing");
-        std::mem::take(&mut scribe)
+        std::mem::take(&mut observer)
     };
     let mut reuse = Reuse::default();
-    let heard = decide(&fits, &mut reuse);
+    let recorded = decide(&fits, &mut reuse);
     for point in [Point::PreFilter, Point::Filter, Point::PreScore, Point::Score] {
-        assert_eq!((heard.times(point, "begins"), heard.times(point, "ends")), (1, 1), "{point:?}");
+        assert_eq!((recorded.count(point, "begins"), recorded.count(point, "ends")), (1, 1), "{point:?}");
     }
-    assert_eq!(heard.times(Point::PostFilter, "begins"), 0);
-    assert_eq!(heard.times(Point::Filter, "NodeResourcesFit"), 2, "once for each node");
+    assert_eq!(recorded.count(Point::PostFilter, "begins"), 0);
+    assert_eq!(recorded.count(Point::Filter, "NodeResourcesFit"), 2, "once for each node");
     for point in [Point::PreFilter, Point::PreScore, Point::Score, Point::NormalizeScore] {
-        assert_eq!(heard.times(point, "NodeResourcesFit"), 1, "{point:?}");
+        assert_eq!(recorded.count(point, "NodeResourcesFit"), 1, "{point:?}");
     }
-    let fit = |heard: &Scribe, point| heard.evaluations(&profile, point, "NodeResourcesFit");
+    let fit = |recorded: &RecordingObserver, point| recorded.evaluations(&profile, point, "NodeResourcesFit");
     let points = [Point::PreFilter, Point::Filter, Point::PreScore, Point::Score];
-    assert_eq!(points.map(|point| fit(&heard, point)), [1, 2, 1, 2]);
-    let heard = decide(&fits, &mut reuse);
-    assert_eq!(heard.times(Point::Filter, "NodeResourcesFit"), 0, "both are known");
-    assert_eq!(points.map(|point| fit(&heard, point)), [1, 0, 1, 0]);
-    let heard = decide(&giant, &mut reuse);
-    assert_eq!(heard.times(Point::PostFilter, "DefaultPreemption"), 1);
-    assert_eq!(heard.times(Point::Score, "begins"), 0);
+    assert_eq!(points.map(|point| fit(&recorded, point)), [1, 2, 1, 2]);
+    let recorded = decide(&fits, &mut reuse);
+    assert_eq!(recorded.count(Point::Filter, "NodeResourcesFit"), 0, "both are known");
+    assert_eq!(points.map(|point| fit(&recorded, point)), [1, 0, 1, 0]);
+    let recorded = decide(&giant, &mut reuse);
+    assert_eq!(recorded.count(Point::PostFilter, "DefaultPreemption"), 1);
+    assert_eq!(recorded.count(Point::Score, "begins"), 0);
 }
 
 #[test]
-fn pods_are_alike_whatever_the_volume_of_their_credentials_is_called() {
+fn result_cache_ignores_token_volume_name() {
     let named = |name: &str, volume: &str| {
         pod(
             name,
@@ -328,13 +328,13 @@ fn pods_are_alike_whatever_the_volume_of_their_credentials_is_called() {
     };
     let snapshot = cluster(&[node("a", 4, json!({}))]);
     let (profile, mut rng, mut reuse) = (Profile::default(), Rng::with_seed(7), Reuse::default());
-    let mut judged = |pod: PodInfo| {
-        let mut scribe = Scribe::default();
-        let decision = reuse.schedule_observed(&snapshot, &pod, &profile, &mut rng, &mut scribe);
+    let mut filter_calls = |pod: PodInfo| {
+        let mut observer = RecordingObserver::default();
+        let decision = reuse.schedule_observed(&snapshot, &pod, &profile, &mut rng, &mut observer);
         assert!(decision.node().is_some());
-        scribe.times(Point::Filter, "NodeResourcesFit")
+        observer.count(Point::Filter, "NodeResourcesFit")
     };
-    assert_eq!(judged(named("p", "kube-api-access-abcde")), 1);
-    assert_eq!(judged(named("q", "kube-api-access-fghij")), 0);
-    assert_eq!(judged(named("r", "own")), 1, "another volume makes another kind");
+    assert_eq!(filter_calls(named("p", "kube-api-access-abcde")), 1);
+    assert_eq!(filter_calls(named("q", "kube-api-access-fghij")), 0);
+    assert_eq!(filter_calls(named("r", "own")), 1, "another volume makes another kind");
 }

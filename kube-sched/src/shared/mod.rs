@@ -1,6 +1,6 @@
-//! What many objects have in common, held once for all of them.
+//! Interners that deduplicate data common to many objects.
 //!
-//! Nothing here keeps anything alive, and what nobody else has any more is forgotten, so that this is bounded by what is there.
+//! Entries that no object uses any more are swept out, so memory is bounded by the live objects.
 
 mod names;
 mod sweep;
@@ -8,14 +8,14 @@ mod template;
 
 pub use template::PodTemplate;
 
-pub(crate) use names::Names;
-pub(crate) use template::{Templates, remove_credentials};
+pub(crate) use names::NameInterner;
+pub(crate) use template::{TemplateInterner, remove_token_volume};
 
-/// What the objects of a cluster have in common.
+/// The interners used while parsing a cluster's objects.
 #[derive(Debug, Default)]
-pub(crate) struct Shared {
-    /// Of pods.
-    pub(crate) templates: Templates,
-    /// Of images on nodes.
-    pub(crate) names: Names,
+pub(crate) struct Interners {
+    /// The interned pod templates.
+    pub(crate) templates: TemplateInterner,
+    /// The interned image and feature names of nodes.
+    pub(crate) names: NameInterner,
 }

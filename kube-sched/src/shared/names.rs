@@ -1,29 +1,29 @@
-//! Names that many objects have in common, held once.
+//! A string interner for names that many objects share.
 
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use super::sweep::Sweep;
+use super::sweep::SweepThreshold;
 
-/// The names that are in use, each once. It forgets those that nobody else has any more.
+/// Interns strings, and periodically drops those that have no other reference.
 #[derive(Debug, Default)]
-pub(crate) struct Names {
-    known: HashSet<Arc<str>>,
-    sweep: Sweep,
+pub(crate) struct NameInterner {
+    interned: HashSet<Arc<str>>,
+    sweep: SweepThreshold,
 }
 
-impl Names {
-    /// The name that is equal to this one.
-    pub(crate) fn share(&mut self, name: &str) -> Arc<str> {
-        if let Some(known) = self.known.get(name) {
-            return Arc::clone(known);
+impl NameInterner {
+    /// Returns the shared copy of `name`, inserting it if necessary.
+    pub(crate) fn intern(&mut self, name: &str) -> Arc<str> {
+        if let Some(interned) = self.interned.get(name) {
+            return Arc::clone(interned);
         }
-        if self.sweep.is_due(self.known.len()) {
-            self.known.retain(|name| Arc::strong_count(name) > 1);
-            self.sweep.done(self.known.len());
+        if self.sweep.is_due(self.interned.len()) {
+            self.interned.retain(|name| Arc::strong_count(name) > 1);
+            self.sweep.reset(self.interned.len());
         }
         let name: Arc<str> = name.into();
-        self.known.insert(Arc::clone(&name));
+        self.interned.insert(Arc::clone(&name));
         name
     }
 }
@@ -33,13 +33,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn equal_names_are_one_and_unused_ones_are_forgotten() {
-        let mut names = Names::default();
-        let kept = names.share("kept");
+    fn name_interner_deduplicates_and_drops_unused_names() {
+        let mut names = NameInterner::default();
+        let kept = names.intern("kept");
         for number in 0..10_000 {
-            names.share(&number.to_string());
-            assert!(names.known.len() <= 1_000);
+            names.intern(&number.to_string());
+            assert!(names.interned.len() <= 1_000);
         }
-        assert!(Arc::ptr_eq(&kept, &names.share("kept")));
+        assert!(Arc::ptr_eq(&kept, &names.intern("kept")));
     }
 }

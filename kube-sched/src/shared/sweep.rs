@@ -1,22 +1,22 @@
-//! When to look for what nobody has any more.
+//! Decides when an interner sweeps out its unused entries.
 
-/// Says that it is time when there is a quarter more than there was left the last time.
+/// Triggers a sweep once an interner has grown by a quarter since the last sweep.
 #[derive(Debug, Default)]
-pub(super) struct Sweep {
-    at: usize,
+pub(super) struct SweepThreshold {
+    threshold: usize,
 }
 
-impl Sweep {
-    /// Less than this is not worth while.
-    pub(super) const FIRST: usize = 256;
+impl SweepThreshold {
+    /// The size below which sweeping is not worthwhile.
+    pub(super) const MIN_SIZE: usize = 256;
 
-    /// Whether so many are enough.
+    /// Whether an interner of this size should be swept.
     pub(super) fn is_due(&self, size: usize) -> bool {
-        size >= self.at.max(Self::FIRST)
+        size >= self.threshold.max(Self::MIN_SIZE)
     }
 
-    /// So many are left.
-    pub(super) fn done(&mut self, left: usize) {
-        self.at = left + left / 4;
+    /// Sets the next threshold from the number of entries that remain after a sweep.
+    pub(super) fn reset(&mut self, remaining: usize) {
+        self.threshold = remaining + remaining / 4;
     }
 }

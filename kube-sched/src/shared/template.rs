@@ -1,7 +1,8 @@
-//! What the pods of a workload have in common.
+//! Pod templates: the data that the pods of one workload share.
 //!
-//! Typed objects are large: a pod with one container and its volume of API credentials is some 12 KiB. Pods of one workload differ in
-//! a few hundred bytes of that, so a scheduler that holds the rest once grows with the number of workloads.
+//! Typed objects are large: a pod with one container and its ServiceAccount token volume takes about 12 KiB.
+//! The pods of one workload differ in only a few hundred bytes, so storing the rest once makes memory grow
+//! with the number of workloads.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
@@ -11,12 +12,11 @@ use std::sync::{Arc, Weak};
 use k8s_openapi::api::core::v1::{Pod, PodSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
-use super::sweep::Sweep;
+use super::sweep::SweepThreshold;
 use crate::node::normalized_image;
 use crate::pod::HostPort;
 use crate::terms::PodTerms;
 
-/// The annotations of an object.
 type Annotations = BTreeMap<String, String>;
 
 /// The part of a pod that equivalent pods share, with the scheduling inputs derived from it, computed once.
@@ -26,20 +26,20 @@ type Annotations = BTreeMap<String, String>;
 /// neither.
 #[derive(Clone, PartialEq)]
 pub struct PodTemplate {
-    /// The rest of the metadata: namespace, labels, owners, finalizers.
+    /// The shared metadata: namespace, labels, ownerReferences and finalizers.
     pub metadata: ObjectMeta,
-    /// The rest of the spec.
+    /// The pod's spec, without the per-pod fields.
     pub spec: Option<PodSpec>,
-    /// The host ports it wants.
+    /// The host ports that the pod requests.
     pub host_ports: Vec<HostPort>,
-    /// The images of its containers and image volumes, with `:latest` added where there is no tag.
+    /// The images of the pod's containers and image volumes, with `:latest` added where there is no tag.
     pub images: Vec<Arc<str>>,
     /// The pod's affinity terms and topology spread constraints, if any.
     pub terms: Option<PodTerms>,
 }
 
 impl fmt::Debug for PodTemplate {
-    /// Whose it is; all of it may be pages long.
+    /// Prints only the namespace and labels, because the full template can be very long.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let ObjectMeta { namespace, labels, .. } = &self.metadata;
         f.debug_struct("PodTemplate")
@@ -50,69 +50,70 @@ impl fmt::Debug for PodTemplate {
 }
 
 impl PodTemplate {
-    /// The template of a pod from which what is its own has been taken.
+    /// Builds a template from a pod whose per-pod fields have been removed.
     fn new(common: Pod) -> Self {
         let spec = common.spec.as_ref();
         let (host_ports, images) =
             (spec.map(host_ports).unwrap_or_default(), spec.map(images).unwrap_or_default());
         let terms = PodTerms::parse(&common);
         let Pod { metadata, mut spec, .. } = common;
-        spec.iter_mut().for_each(shrink);
+        spec.iter_mut().for_each(shrink_spec);
         Self { metadata, spec, host_ports, images, terms }
     }
 
-    fn is_of(&self, common: &Pod) -> bool {
+    fn matches_pod(&self, common: &Pod) -> bool {
         self.metadata == common.metadata && self.spec == common.spec
     }
 }
 
-/// The templates of the pods that are there, so that those who are alike get the same one.
+/// Interns pod templates, so that identical pods share one.
 ///
-/// It keeps none alive. It finds a template by a part of it, and of several that have that part in common the last one, so it
-/// holds as many as there are such parts at most.
+/// It holds only weak references. Templates are looked up by a hash of a few fields, and only the latest
+/// template is kept for each hash, which bounds the size.
 #[derive(Debug, Default)]
-pub(crate) struct Templates {
-    known: HashMap<u64, Known>,
-    sweep: Sweep,
+pub(crate) struct TemplateInterner {
+    entries: HashMap<u64, InternedTemplate>,
+    sweep: SweepThreshold,
 }
 
 #[derive(Debug)]
-struct Known {
+struct InternedTemplate {
     template: Weak<PodTemplate>,
-    /// Those that a pod of this template had last. They are apart, since there are networks that write addresses into them.
+    /// The annotations of the latest pod with this template. They are interned separately, because some CNI
+    /// plugins write pod IPs into them.
     annotations: Option<Weak<Annotations>>,
 }
 
-impl Templates {
-    /// The template of a pod from which what is its own has been taken.
-    pub(crate) fn share(
+impl TemplateInterner {
+    /// Returns the shared template and annotations for a pod whose per-pod fields have been removed.
+    pub(crate) fn intern(
         &mut self,
         common: Pod,
         annotations: Option<Annotations>,
     ) -> (Arc<PodTemplate>, Option<Arc<Annotations>>) {
-        let key = family(&common);
-        let known = self.known.get(&key);
+        let key = workload_hash(&common);
+        let entry = self.entries.get(&key);
         let template =
-            known.and_then(|known| known.template.upgrade()).filter(|template| template.is_of(&common));
-        let last = known.and_then(|known| known.annotations.as_ref()?.upgrade());
+            entry.and_then(|entry| entry.template.upgrade()).filter(|template| template.matches_pod(&common));
+        let last = entry.and_then(|entry| entry.annotations.as_ref()?.upgrade());
         let template = template.unwrap_or_else(|| Arc::new(PodTemplate::new(common)));
         let annotations =
             annotations.map(|new| last.filter(|last| **last == new).unwrap_or_else(|| Arc::new(new)));
-        if self.sweep.is_due(self.known.len()) {
-            self.known.retain(|_, known| known.template.strong_count() > 0);
-            self.sweep.done(self.known.len());
+        if self.sweep.is_due(self.entries.len()) {
+            self.entries.retain(|_, entry| entry.template.strong_count() > 0);
+            self.sweep.reset(self.entries.len());
         }
-        let known = Known {
+        let entry = InternedTemplate {
             template: Arc::downgrade(&template),
             annotations: annotations.as_ref().map(Arc::downgrade),
         };
-        self.known.insert(key, known);
+        self.entries.insert(key, entry);
         (template, annotations)
     }
 }
 
-/// What is mostly different in pods of different workloads, and the same in those of one.
-fn family(common: &Pod) -> u64 {
+/// Hashes the fields that usually differ between workloads but are equal within one.
+fn workload_hash(common: &Pod) -> u64 {
     let (metadata, mut hasher) = (&common.metadata, DefaultHasher::new());
     (&metadata.namespace, &metadata.labels, &metadata.finalizers).hash(&mut hasher);
     metadata.owner_references.iter().flatten().for_each(|owner| owner.uid.hash(&mut hasher));
@@ -122,8 +123,8 @@ fn family(common: &Pod) -> u64 {
     hasher.finish()
 }
 
-/// Takes the volume of API credentials out of a specification.
-pub(crate) fn remove_credentials(spec: &mut PodSpec) {
+/// Removes the injected ServiceAccount token volume and its mounts from a pod spec.
+pub(crate) fn remove_token_volume(spec: &mut PodSpec) {
     let injected = |name: &str| name.starts_with("kube-api-access-");
     let Some(volumes) = &mut spec.volumes else { return };
     if !volumes.iter().any(|volume| injected(&volume.name) && volume.projected.is_some()) {
@@ -138,8 +139,8 @@ pub(crate) fn remove_credentials(spec: &mut PodSpec) {
     }
 }
 
-/// Lists are read into room for more.
-fn shrink(spec: &mut PodSpec) {
+/// Releases the spare capacity that deserialization leaves in vectors.
+fn shrink_spec(spec: &mut PodSpec) {
     spec.containers.shrink_to_fit();
     spec.volumes.iter_mut().for_each(Vec::shrink_to_fit);
     spec.tolerations.iter_mut().for_each(Vec::shrink_to_fit);
@@ -189,10 +190,10 @@ mod tests {
     }
 
     #[test]
-    fn pods_that_are_alike_have_one_template() {
-        let mut templates = Templates::default();
-        let (first, _) = templates.share(pod(json!({})), None);
-        assert!(Arc::ptr_eq(&first, &templates.share(pod(json!({})), None).0));
+    fn identical_pods_share_interned_template() {
+        let mut templates = TemplateInterner::default();
+        let (first, _) = templates.intern(pod(json!({})), None);
+        assert!(Arc::ptr_eq(&first, &templates.intern(pod(json!({})), None).0));
         for other in [
             json!({"metadata": {"namespace": "other"}}),
             json!({"metadata": {"labels": {"app": "db"}}}),
@@ -201,17 +202,17 @@ mod tests {
             json!({"spec": {"tolerations": [{"operator": "Exists"}]}}),
             json!({"spec": {"priority": 7}}),
         ] {
-            let (template, _) = templates.share(pod(other.clone()), None);
+            let (template, _) = templates.intern(pod(other.clone()), None);
             assert!(*template != *first, "{other}");
         }
     }
 
     #[test]
-    fn annotations_are_had_in_common_or_not() {
-        let mut templates = Templates::default();
+    fn annotations_are_interned_separately_from_template() {
+        let mut templates = TemplateInterner::default();
         let mut share = |address: &str| {
             let annotations = [("address".to_owned(), address.to_owned())].into();
-            let (template, annotations) = templates.share(pod(json!({})), Some(annotations));
+            let (template, annotations) = templates.intern(pod(json!({})), Some(annotations));
             (template, annotations.unwrap())
         };
         let (first, same, other) = (share("a"), share("a"), share("b"));
@@ -221,18 +222,18 @@ mod tests {
     }
 
     #[test]
-    fn templates_that_nobody_has_any_more_are_forgotten() {
-        let mut templates = Templates::default();
-        let (kept, _) = templates.share(pod(json!({})), None);
-        for number in 0..3 * Sweep::FIRST {
-            templates.share(pod(json!({"metadata": {"labels": {"app": number.to_string()}}})), None);
-            assert!(templates.known.len() <= Sweep::FIRST + 1);
+    fn template_interner_drops_unused_templates() {
+        let mut templates = TemplateInterner::default();
+        let (kept, _) = templates.intern(pod(json!({})), None);
+        for number in 0..3 * SweepThreshold::MIN_SIZE {
+            templates.intern(pod(json!({"metadata": {"labels": {"app": number.to_string()}}})), None);
+            assert!(templates.entries.len() <= SweepThreshold::MIN_SIZE + 1);
         }
-        assert!(Arc::ptr_eq(&kept, &templates.share(pod(json!({})), None).0), "it is still there");
+        assert!(Arc::ptr_eq(&kept, &templates.intern(pod(json!({})), None).0), "it is still there");
     }
 
     #[test]
-    fn credentials_are_no_part_of_a_template_and_other_volumes_are() {
+    fn template_omits_only_service_account_token_volume() {
         let volume = |name: &str, source: &str| json!({"name": name, source: {}});
         let with = |volumes: Value| {
             let names = volumes
@@ -247,7 +248,7 @@ mod tests {
         };
         let without = pod(json!({"spec": {"containers": [{"name": "c"}]}})).spec.unwrap();
         let mut injected = with(json!([volume("kube-api-access-abcde", "projected")]));
-        remove_credentials(&mut injected);
+        remove_token_volume(&mut injected);
         assert_eq!(injected, without);
         for own in [
             volume("data", "emptyDir"),
@@ -255,12 +256,12 @@ mod tests {
             volume("kube-api-access-mine", "emptyDir"),
         ] {
             let (mut spec, expected) = (with(json!([own])), with(json!([own])));
-            remove_credentials(&mut spec);
+            remove_token_volume(&mut spec);
             assert_eq!(spec, expected);
         }
         let mut both =
             with(json!([volume("kube-api-access-abcde", "projected"), volume("data", "emptyDir")]));
-        remove_credentials(&mut both);
+        remove_token_volume(&mut both);
         assert_eq!(both, with(json!([volume("data", "emptyDir")])));
     }
 }

@@ -1,4 +1,4 @@
-//! Disruption budgets: how many more pods of a kind may be evicted.
+//! PodDisruptionBudgets (PDBs) in the snapshot, for preemption.
 
 use kube_ctrl_informer::Field;
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,7 +7,7 @@ use std::sync::Arc;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 
 use super::map::CowMap;
-use super::{Snapshot, fresh_stamp};
+use super::{Snapshot, next_stamp};
 use crate::pod::PodInfo;
 use crate::terms::LabelQuery;
 
@@ -17,7 +17,7 @@ use crate::terms::LabelQuery;
 pub struct Budget {
     query: Option<LabelQuery>,
     allowed: i64,
-    /// Names of pods whose eviction is accounted for already.
+    /// The names in `status.disruptedPods`, whose eviction the PDB has already counted.
     disrupted: BTreeSet<String>,
 }
 
@@ -41,7 +41,7 @@ impl Budget {
     }
 }
 
-/// Budgets by namespace and name.
+/// PDBs by namespace and name.
 pub(super) type Budgets = CowMap<Arc<str>, Arc<BTreeMap<Arc<str>, Budget>>>;
 
 impl Snapshot {
@@ -49,7 +49,7 @@ impl Snapshot {
     pub fn upsert_budget(&mut self, namespace: &str, name: &str, budget: Budget) {
         let mut budgets = self.budgets.remove(namespace).unwrap_or_default();
         Arc::make_mut(&mut budgets).insert(name.into(), budget);
-        self.budgets_stamp = fresh_stamp();
+        self.budgets_stamp = next_stamp();
         self.budgets.insert(namespace.into(), budgets);
     }
 
@@ -57,28 +57,28 @@ impl Snapshot {
     pub fn remove_budget(&mut self, namespace: &str, name: &str) {
         let Some(mut budgets) = self.budgets.remove(namespace) else { return };
         Arc::make_mut(&mut budgets).remove(name);
-        self.budgets_stamp = fresh_stamp();
+        self.budgets_stamp = next_stamp();
         if !budgets.is_empty() {
             self.budgets.insert(namespace.into(), budgets);
         }
     }
 
-    /// For each of `pods`, whether its eviction after that of those before it would break a budget.
-    pub(crate) fn breaks_budgets(&self, pods: &[Arc<PodInfo>]) -> Vec<bool> {
-        let mut spent: BTreeMap<(&str, &str), i64> = BTreeMap::new();
-        let mut broken_by_each = Vec::with_capacity(pods.len());
+    /// Returns, for each of `pods`, whether evicting it after the preceding pods would violate a PDB.
+    pub(crate) fn pdb_violations(&self, pods: &[Arc<PodInfo>]) -> Vec<bool> {
+        let mut disruptions: BTreeMap<(&str, &str), i64> = BTreeMap::new();
+        let mut violations = Vec::with_capacity(pods.len());
         for pod in pods {
-            let mut broken = false;
+            let mut violates = false;
             for (name, budget) in self.budgets.get(pod.namespace()).iter().flat_map(|budgets| budgets.iter())
             {
                 if budget.covers(pod) && !budget.disrupted.contains(pod.name()) {
-                    let spent = spent.entry((pod.namespace(), &**name)).or_default();
-                    *spent += 1;
-                    broken |= *spent > budget.allowed;
+                    let disruptions = disruptions.entry((pod.namespace(), &**name)).or_default();
+                    *disruptions += 1;
+                    violates |= *disruptions > budget.allowed;
                 }
             }
-            broken_by_each.push(broken);
+            violations.push(violates);
         }
-        broken_by_each
+        violations
     }
 }

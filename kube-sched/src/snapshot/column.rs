@@ -1,40 +1,41 @@
-//! A vector in shared chunks: cloning is one reference count, a write after a clone copies one chunk.
+//! A chunked copy-on-write vector: cloning increments one reference count, and a write after a clone copies
+//! one chunk.
 
 use std::sync::Arc;
 
-const BITS: usize = 6;
-const CHUNK: usize = 1 << BITS;
+const CHUNK_BITS: usize = 6;
+const CHUNK_SIZE: usize = 1 << CHUNK_BITS;
 
 /// A copy-on-write column of values, one per node slot.
 #[derive(Debug)]
-pub(crate) struct Column<T> {
+pub(crate) struct CowColumn<T> {
     chunks: Arc<Vec<Arc<Vec<T>>>>,
     len: usize,
 }
 
-impl<T> Clone for Column<T> {
+impl<T> Clone for CowColumn<T> {
     fn clone(&self) -> Self {
         Self { chunks: Arc::clone(&self.chunks), len: self.len }
     }
 }
 
-impl<T> Default for Column<T> {
+impl<T> Default for CowColumn<T> {
     fn default() -> Self {
         Self { chunks: Arc::default(), len: 0 }
     }
 }
 
-impl<T: Clone + Default> Column<T> {
+impl<T: Clone + Default> CowColumn<T> {
     pub(crate) fn len(&self) -> usize {
         self.len
     }
 
     #[inline]
     pub(crate) fn get(&self, index: usize) -> Option<&T> {
-        self.chunks.get(index >> BITS)?.get(index & (CHUNK - 1))
+        self.chunks.get(index >> CHUNK_BITS)?.get(index & (CHUNK_SIZE - 1))
     }
 
-    /// The value at `index`, or the default outside the column.
+    /// Returns the value at `index`, or the default value if it is out of bounds.
     #[inline]
     pub(crate) fn at(&self, index: usize) -> T
     where
@@ -43,20 +44,20 @@ impl<T: Clone + Default> Column<T> {
         self.get(index).copied().unwrap_or_default()
     }
 
-    /// The values, in order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &T> {
         self.chunks.iter().flat_map(|chunk| chunk.iter()).take(self.len)
     }
 
-    /// The value at `index` for writing; the column grows with defaults as needed.
+    /// Returns a mutable reference to the value at `index`, growing the column with default values as needed.
     pub(crate) fn make_mut(&mut self, index: usize) -> &mut T {
         let chunks = Arc::make_mut(&mut self.chunks);
-        if chunks.len() <= index >> BITS {
-            // One for all, since a tally of a small workload writes to few of them.
-            chunks.resize((index >> BITS) + 1, Arc::new(vec![T::default(); CHUNK]));
+        if chunks.len() <= index >> CHUNK_BITS {
+            // All new chunks share one allocation, because the pod counts of a small workload write to only a
+            // few of them.
+            chunks.resize((index >> CHUNK_BITS) + 1, Arc::new(vec![T::default(); CHUNK_SIZE]));
         }
         self.len = self.len.max(index + 1);
-        &mut Arc::make_mut(&mut chunks[index >> BITS])[index & (CHUNK - 1)]
+        &mut Arc::make_mut(&mut chunks[index >> CHUNK_BITS])[index & (CHUNK_SIZE - 1)]
     }
 
     pub(crate) fn push(&mut self, value: T) {

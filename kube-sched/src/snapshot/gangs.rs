@@ -1,4 +1,4 @@
-//! Pods that are to be placed together or not at all, and what the queue's gates may look at.
+//! Gang scheduling state, and the view of the snapshot that PreEnqueue plugins get.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -16,7 +16,7 @@ use crate::pod::PodInfo;
 pub struct GangKey(Arc<str>);
 
 impl GangKey {
-    /// The group that a pod says it belongs to.
+    /// Returns the pod group that the pod's `workloadRef` names, if any.
     #[must_use]
     pub fn of(pod: &PodInfo) -> Option<Self> {
         let reference = workload::reference(pod)?;
@@ -26,38 +26,38 @@ impl GangKey {
     }
 }
 
-/// Workloads, and the pods of their groups.
+/// The Workloads, and the member pods of their pod groups.
 #[derive(Clone, Default)]
 pub struct Gangs {
-    /// By `namespace/name`.
+    /// The Workloads, by `namespace/name`.
     workloads: CowMap<Arc<str>, Arc<Workload>>,
-    /// The keys of each group's pods, placed or waiting.
+    /// The keys of each group's pods, both assigned and pending.
     members: CowMap<GangKey, Arc<BTreeSet<Arc<str>>>>,
-    /// The group of each pod that has one.
+    /// The group of each member pod, by pod key.
     groups: CowMap<Arc<str>, GangKey>,
-    /// How many pods have one.
+    /// The number of pods that belong to a group.
     count: usize,
 }
 
 impl fmt::Debug for Gangs {
-    /// How many pods are in groups; all of them would be pages.
+    /// Prints only the number of member pods, because the full state can be very long.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Gangs").field("count", &self.count).finish_non_exhaustive()
     }
 }
 
 impl Gangs {
-    /// Adds or replaces the workload `namespace/name`.
+    /// Adds or replaces the Workload `namespace/name`.
     pub fn upsert_workload(&mut self, key: &str, workload: Workload) {
         self.workloads.insert(key.into(), Arc::new(workload));
     }
 
-    /// Removes a workload.
+    /// Removes a Workload.
     pub fn remove_workload(&mut self, key: &str) {
         self.workloads.remove(key);
     }
 
-    /// The workload `namespace/name`.
+    /// The Workload with the key `namespace/name`.
     #[must_use]
     pub fn workload(&self, key: &str) -> Option<&Arc<Workload>> {
         self.workloads.get(key)
@@ -84,7 +84,7 @@ impl Gangs {
         true
     }
 
-    /// Forgets the pod with this key.
+    /// Removes the pod with this key from its group.
     pub fn leave(&mut self, pod: &str) {
         if self.count == 0 {
             return;
@@ -118,7 +118,7 @@ pub struct GateView {
 }
 
 impl Default for GateView {
-    /// Nothing is there; costs nothing.
+    /// Returns an empty view, which is shared and so does not allocate.
     fn default() -> Self {
         static EMPTY: LazyLock<GateView> =
             LazyLock::new(|| GateView { devices: Arc::default(), gangs: Arc::default() });

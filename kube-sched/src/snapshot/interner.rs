@@ -1,16 +1,16 @@
-//! Values as small numbers, counted so that numbers of values nobody uses any more are reused.
+//! A reference-counted interner that maps values to small integer IDs and reuses the IDs of unused values.
 
 use std::hash::Hash;
 
-use super::column::Column;
+use super::column::CowColumn;
 use super::map::CowMap;
 
-/// Gives equal values one number; forks share everything.
+/// A copy-on-write interner: equal values get one ID, and forks share the storage.
 #[derive(Debug)]
 pub(crate) struct Interner<T> {
     ids: CowMap<T, u32>,
-    values: Column<Option<(T, u32)>>,
-    free: Column<u32>,
+    values: CowColumn<Option<(T, u32)>>,
+    free: CowColumn<u32>,
 }
 
 impl<T> Clone for Interner<T> {
@@ -21,16 +21,16 @@ impl<T> Clone for Interner<T> {
 
 impl<T> Default for Interner<T> {
     fn default() -> Self {
-        Self { ids: CowMap::default(), values: Column::default(), free: Column::default() }
+        Self { ids: CowMap::default(), values: CowColumn::default(), free: CowColumn::default() }
     }
 }
 
 impl<T: Eq + Hash + Clone> Interner<T> {
-    /// The number of `value`, counted once more.
+    /// Returns the ID of `value` and increments its reference count.
     pub(crate) fn acquire(&mut self, value: &T) -> u32 {
         if let Some(&id) = self.ids.get(value) {
-            if let Some((_, uses)) = self.values.make_mut(id as usize) {
-                *uses += 1;
+            if let Some((_, ref_count)) = self.values.make_mut(id as usize) {
+                *ref_count += 1;
             }
             return id;
         }
@@ -41,12 +41,12 @@ impl<T: Eq + Hash + Clone> Interner<T> {
         id
     }
 
-    /// Gives one use of `id` back.
+    /// Decrements the reference count of `id`, freeing the ID at zero.
     pub(crate) fn release(&mut self, id: u32) {
         let slot = self.values.make_mut(id as usize);
-        let Some((value, uses)) = slot else { return };
-        *uses -= 1;
-        if *uses == 0 {
+        let Some((value, ref_count)) = slot else { return };
+        *ref_count -= 1;
+        if *ref_count == 0 {
             let value = value.clone();
             *slot = None;
             self.ids.remove(&value);
@@ -54,7 +54,7 @@ impl<T: Eq + Hash + Clone> Interner<T> {
         }
     }
 
-    /// The number of `value`, if anybody uses it.
+    /// Returns the ID of `value`, if it is interned.
     pub(crate) fn find<Q: Eq + Hash + ?Sized>(&self, value: &Q) -> Option<u32>
     where
         T: std::borrow::Borrow<Q>,
@@ -62,19 +62,19 @@ impl<T: Eq + Hash + Clone> Interner<T> {
         self.ids.get(value).copied()
     }
 
-    /// The value behind a number.
+    /// Returns the value with this ID.
     pub(crate) fn value(&self, id: u32) -> Option<&T> {
         self.values.get(id as usize)?.as_ref().map(|(value, _)| value)
     }
 
-    /// The numbers in use.
-    pub(crate) fn numbers(&self) -> impl Iterator<Item = u32> {
+    /// Returns the IDs in use.
+    pub(crate) fn ids_in_use(&self) -> impl Iterator<Item = u32> {
         let used = self.values.iter().zip(0..).filter(|(value, _)| value.is_some());
         used.map(|(_, number)| number)
     }
 
-    /// All numbers are below this.
-    pub(crate) fn bound(&self) -> usize {
+    /// An exclusive upper bound on all IDs.
+    pub(crate) fn id_bound(&self) -> usize {
         self.values.len()
     }
 }

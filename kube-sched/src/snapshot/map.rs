@@ -1,4 +1,5 @@
-//! A hash map in shared shards: cloning is one reference count, a write after a clone copies one shard.
+//! A sharded copy-on-write hash map: cloning increments one reference count, and a write after a clone copies
+//! one shard.
 
 use std::borrow::Borrow;
 use std::collections::HashMap;
@@ -21,7 +22,7 @@ impl<K, V> Clone for CowMap<K, V> {
 
 impl<K, V> Default for CowMap<K, V> {
     fn default() -> Self {
-        // Many maps stay empty; the first write makes the shards.
+        // Many maps stay empty, so the shards are allocated on the first write.
         Self { shards: Arc::default() }
     }
 }
@@ -30,7 +31,7 @@ impl<K: Eq + Hash + Clone, V: Clone> CowMap<K, V> {
     fn shard<Q: Hash + ?Sized>(key: &Q) -> usize {
         let mut hasher = DefaultHasher::new();
         key.hash(&mut hasher);
-        // The remainder fits: it is below SHARDS.
+        // The conversion cannot fail: the remainder is below `SHARDS`.
         usize::try_from(hasher.finish() % SHARDS as u64).unwrap_or_default()
     }
 

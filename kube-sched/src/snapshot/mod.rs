@@ -1,23 +1,23 @@
-//! The cluster as the scheduler sees it: a structure of arrays over nodes, kept up to date by events.
+//! The scheduler's cache of cluster state: a structure of arrays over nodes, updated from watch events.
 //!
-//! A [`Snapshot`] is a plain value. [`Snapshot::fork`] costs a few reference counts whatever its size: the columns are
-//! shared in chunks and a write to a fork copies only the chunk it touches, so that what-if questions
-//! (preemption, autoscaling, drains) are asked on a fork that is thrown away afterwards.
+//! A [`Snapshot`] is a plain value. [`Snapshot::fork`] costs a few reference count increments regardless of
+//! size: the columns are shared in chunks, and a write to a fork copies only the chunk it touches.
+//! Simulations (preemption, autoscaling, drains) therefore run on a throwaway fork.
 //!
 //! For pod affinity and topology spread it keeps pod counts per topology domain, updated incrementally, so that a
 //! scheduling cycle does not iterate over pods.
 
 mod budgets;
 mod column;
+mod default_selectors;
 mod devices;
 mod domains;
 mod gangs;
 mod interner;
-mod labelled;
+mod label_index;
 mod map;
 mod nodes;
 mod pods;
-mod selecting;
 mod storage;
 mod tallies;
 mod view;
@@ -36,29 +36,29 @@ use crate::Error;
 use crate::node::NodeInfo;
 use crate::pod::{HostPort, PodInfo};
 use crate::resources::Amounts;
-use crate::shared::Shared;
+use crate::shared::Interners;
 use budgets::Budgets;
-pub(crate) use column::Column;
-use domains::Topology;
+pub(crate) use column::CowColumn;
+use default_selectors::DefaultSelectors;
+use domains::TopologyDomains;
 use interner::Interner;
-use labelled::Labelled;
+use label_index::PodLabelIndex;
 use map::CowMap;
-use selecting::Selecting;
-use tallies::Tallies;
+use tallies::TallyIndex;
 
 pub use budgets::Budget;
-pub(crate) use devices::{ClaimChange, allocation, claim_key, selects};
+pub use default_selectors::SelectingKind;
+pub(crate) use devices::{ClaimChange, allocation, claim_key, node_selector_matches};
 pub use devices::{
     Counters, Device, DeviceFacts, DeviceId, DevicePlan, Devices, Fact, Facts, PlannedClaim, Pool, PoolId,
     Reachable, Slice,
 };
 pub use gangs::{GangKey, Gangs, GateView};
 pub use nodes::TaintSet;
-pub(crate) use pods::Extent;
-pub use selecting::SelectingKind;
+pub(crate) use pods::UpdateScope;
 pub(crate) use storage::SELECTED_NODE;
 pub use storage::{Claim, Storage, Volume, VolumePlan};
-pub(crate) use tallies::{Counts, Sums};
+pub(crate) use tallies::{TopologyCounts, TopologySums};
 pub use view::{LabelKey, LabelValue, NodeView};
 
 /// A node's index in a snapshot; valid until the node is removed.
@@ -71,49 +71,49 @@ impl NodeId {
     }
 }
 
-/// Amounts of resources beyond the common four, sorted by name.
+/// The amounts of resources other than the four standard ones, sorted by name.
 type ExtendedAmounts = Vec<(Arc<str>, i64)>;
 
 /// The cluster state that scheduling reads: nodes and the pods assigned to them.
 #[derive(Clone, Default)]
 pub struct Snapshot {
-    /// Slots of the nodes that exist, in no particular order.
-    order: Column<NodeId>,
-    /// Where in `order` a slot is.
-    position: Column<u32>,
-    free: Column<NodeId>,
+    /// The IDs of the existing nodes, in no particular order.
+    order: CowColumn<NodeId>,
+    /// Each node's index in `order`.
+    position: CowColumn<u32>,
+    free: CowColumn<NodeId>,
     by_name: CowMap<Arc<str>, NodeId>,
 
-    /// `None` for a slot that only holds pods whose node is not known (yet, or any more).
-    infos: Column<Option<Arc<NodeInfo>>>,
-    allocatable: Column<Amounts>,
-    requested: Column<Amounts>,
-    nonzero: Column<Amounts>,
-    unschedulable: Column<bool>,
-    taint_sets: Column<u32>,
-    labels: Column<Arc<Vec<(u32, u32)>>>,
-    extended_requested: Column<Arc<ExtendedAmounts>>,
-    ports: Column<Arc<Vec<HostPort>>>,
-    pods: Column<Arc<Vec<Arc<PodInfo>>>>,
-    /// When each node changed last, in unique numbers.
-    stamps: Column<u64>,
-    /// When the facts about nodes, as opposed to their pods, changed last.
-    facts: u64,
+    /// The parsed nodes; `None` for a slot that only holds pods whose node is not yet known or was deleted.
+    infos: CowColumn<Option<Arc<NodeInfo>>>,
+    allocatable: CowColumn<Amounts>,
+    requested: CowColumn<Amounts>,
+    nonzero: CowColumn<Amounts>,
+    unschedulable: CowColumn<bool>,
+    taint_sets: CowColumn<u32>,
+    labels: CowColumn<Arc<Vec<(u32, u32)>>>,
+    extended_requested: CowColumn<Arc<ExtendedAmounts>>,
+    ports: CowColumn<Arc<Vec<HostPort>>>,
+    pods: CowColumn<Arc<Vec<Arc<PodInfo>>>>,
+    /// Each node's change stamp, a unique number that is renewed whenever the node or its pods change.
+    stamps: CowColumn<u64>,
+    /// The change stamp of all Node objects, excluding their pods.
+    node_properties_stamp: u64,
 
-    pods_by_key: CowMap<Arc<str>, Placement>,
-    placed: usize,
+    pods_by_key: CowMap<Arc<str>, AssignedPod>,
+    assigned: usize,
     assumed: usize,
-    /// The pods for which preemption makes room, by node.
+    /// The nominated pods, by node name.
     nominated: CowMap<Arc<str>, Arc<Vec<Arc<PodInfo>>>>,
     nominated_nodes: CowMap<Arc<str>, Arc<str>>,
     nominations: usize,
     budgets: Budgets,
-    /// When they changed last.
+    /// The change stamp of the PDBs.
     budgets_stamp: u64,
     label_keys: Interner<Arc<str>>,
     label_values: Interner<Arc<str>>,
     taints: Interner<TaintSet>,
-    /// Size in bytes and number of nodes of each image.
+    /// The size in bytes of each image, and the number of nodes that have it.
     images: CowMap<Arc<str>, (i64, u32)>,
     storage: Arc<Storage>,
     devices: Arc<Devices>,
@@ -121,32 +121,32 @@ pub struct Snapshot {
 
     /// The labels of each namespace.
     namespaces: CowMap<Arc<str>, Arc<BTreeMap<String, String>>>,
-    /// The services and workloads that select pods.
-    selecting: Selecting,
-    topologies: Arc<Vec<Topology>>,
-    tallies: Tallies,
-    labelled: Labelled,
+    /// The selectors of Services and workloads, for default topology spread constraints.
+    default_selectors: DefaultSelectors,
+    topologies: Arc<Vec<TopologyDomains>>,
+    tallies: TallyIndex,
+    label_index: PodLabelIndex,
 }
 
-/// A number that no change has had before. Unique in the process, so that forks that went separate ways never share one.
-fn fresh_stamp() -> u64 {
+/// Returns a new change stamp. Stamps are unique within the process, so diverged forks never share one.
+fn next_stamp() -> u64 {
     static NEXT: AtomicU64 = AtomicU64::new(1);
     NEXT.fetch_add(1, Ordering::Relaxed)
 }
 
-/// Where a pod is and whether the API server has confirmed it.
+/// An assigned or assumed pod, and its node.
 #[derive(Debug, Clone)]
-struct Placement {
+struct AssignedPod {
     node: NodeId,
     node_name: Arc<str>,
     pod: Arc<PodInfo>,
     assumed: bool,
-    /// The tallies that it keeps, with its own weight in them.
-    holds: Arc<[(u32, i64)]>,
+    /// The IDs of the tallies that the pod references, each with the pod's weight in it.
+    tally_refs: Arc<[(u32, i64)]>,
 }
 
 impl fmt::Debug for Snapshot {
-    /// How much there is; all of it would be megabytes.
+    /// Prints only counts, because the full state can be megabytes.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut snapshot = f.debug_struct("Snapshot");
         snapshot.field("nodes", &self.node_count()).field("nominations", &self.nominations);
@@ -170,12 +170,12 @@ impl Snapshot {
         pods: impl IntoIterator<Item = &'a Pod>,
     ) -> Result<Self, Error> {
         let mut snapshot = Self::new();
-        let mut shared = Shared::default();
+        let mut interners = Interners::default();
         for node in nodes {
-            snapshot.upsert_node(Arc::new(NodeInfo::parse_among(node, &mut shared.names)?));
+            snapshot.upsert_node(Arc::new(NodeInfo::parse_interned(node, &mut interners.names)?));
         }
         for pod in pods {
-            snapshot.upsert_pod(Arc::new(PodInfo::parse_among(pod.clone(), &mut shared.templates)?));
+            snapshot.upsert_pod(Arc::new(PodInfo::parse_interned(pod.clone(), &mut interners.templates)?));
         }
         Ok(snapshot)
     }
@@ -186,7 +186,7 @@ impl Snapshot {
         self.clone()
     }
 
-    /// Number of nodes.
+    /// The number of nodes.
     #[must_use]
     pub fn node_count(&self) -> usize {
         self.order.len()
@@ -219,18 +219,18 @@ impl Snapshot {
     /// The assigned pod with the key `namespace/name`.
     #[must_use]
     pub fn pod(&self, key: &str) -> Option<&Arc<PodInfo>> {
-        self.pods_by_key.get(key).map(|placement| &placement.pod)
+        self.pods_by_key.get(key).map(|assigned| &assigned.pod)
     }
 
-    /// How many pods are placed, and how many of them are assumed and not confirmed yet.
-    pub(crate) fn population(&self) -> (usize, usize) {
-        (self.placed, self.assumed)
+    /// Returns the number of assigned pods, and how many of those are only assumed.
+    pub(crate) fn pod_counts(&self) -> (usize, usize) {
+        (self.assigned, self.assumed)
     }
 
     /// Whether the pod with this key is assumed and not confirmed yet.
     #[must_use]
     pub fn is_assumed(&self, key: &str) -> bool {
-        self.pods_by_key.get(key).is_some_and(|placement| placement.assumed)
+        self.pods_by_key.get(key).is_some_and(|assigned| assigned.assumed)
     }
 
     /// The interned ID of a label key, if a node has it.
@@ -245,40 +245,40 @@ impl Snapshot {
         self.label_values.find(value).map(LabelValue)
     }
 
-    /// Size in bytes of an image and the number of nodes that have it.
+    /// The size in bytes of an image, and the number of nodes that have it.
     #[must_use]
     pub fn image(&self, name: &str) -> Option<(i64, u32)> {
         self.images.get(name).copied()
     }
 
-    /// When the facts about nodes changed last.
-    pub(crate) fn facts_stamp(&self) -> u64 {
-        self.facts
+    /// The change stamp of all Node objects, excluding their pods.
+    pub(crate) fn node_properties_stamp(&self) -> u64 {
+        self.node_properties_stamp
     }
 
-    /// When the disruption budgets changed last.
+    /// The change stamp of the PDBs.
     pub(crate) fn budgets_stamp(&self) -> u64 {
         self.budgets_stamp
     }
 
-    /// All numbers of nodes are below this.
+    /// An exclusive upper bound on all node indices.
     pub(crate) fn slot_bound(&self) -> usize {
         self.infos.len()
     }
 
-    fn touch(&mut self, node: NodeId) {
-        *self.stamps.make_mut(node.index()) = fresh_stamp();
+    fn mark_changed(&mut self, node: NodeId) {
+        *self.stamps.make_mut(node.index()) = next_stamp();
     }
 
-    /// The taints of each set, by its number.
+    /// Returns the taints of each interned taint set, in ID order.
     pub(crate) fn taint_sets(&self) -> impl Iterator<Item = &[k8s_openapi::api::core::v1::Taint]> {
         let number = |id| u32::try_from(id).unwrap_or(u32::MAX);
-        (0..self.taints.bound())
+        (0..self.taints.id_bound())
             .map(move |id| self.taints.value(number(id)).map_or(&[][..], TaintSet::taints))
     }
 
-    /// All numbers of taint sets are below this.
+    /// An exclusive upper bound on all taint set IDs.
     pub(crate) fn taint_set_bound(&self) -> usize {
-        self.taints.bound()
+        self.taints.id_bound()
     }
 }

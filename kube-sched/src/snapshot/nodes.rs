@@ -1,14 +1,14 @@
-//! Keeping the node columns up to date.
+//! Adds, updates and removes nodes in the snapshot.
 
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::Taint;
 
-use super::{NodeId, Snapshot, fresh_stamp};
+use super::{NodeId, Snapshot, next_stamp};
 use crate::node::NodeInfo;
 
-/// A node's taints; nodes with the same share one.
+/// An interned list of taints, shared by all nodes with the same taints.
 #[derive(Debug, Clone, PartialEq)]
 pub struct TaintSet(pub(crate) Arc<Vec<Taint>>);
 
@@ -31,15 +31,15 @@ impl Hash for TaintSet {
 }
 
 impl Snapshot {
-    /// Adds a node or replaces what is known of it; its pods stay.
+    /// Adds or updates a node, keeping its pods.
     pub fn upsert_node(&mut self, node: Arc<NodeInfo>) -> NodeId {
-        let id = self.slot_of(&node.name);
+        let id = self.get_or_create_slot(&node.name);
         let index = id.index();
-        self.move_node(id, Some(&node));
-        self.touch(id);
-        self.facts = fresh_stamp();
+        self.update_node_domains(id, Some(&node));
+        self.mark_changed(id);
+        self.node_properties_stamp = next_stamp();
         if self.infos.get(index).is_some_and(Option::is_some) {
-            self.release_facts(id);
+            self.release_interned(id);
         } else {
             *self.position.make_mut(index) = u32::try_from(self.order.len()).unwrap_or(u32::MAX);
             self.order.push(id);
@@ -58,7 +58,7 @@ impl Snapshot {
         *self.labels.make_mut(index) = Arc::new(labels);
         *self.taint_sets.make_mut(index) = self.taints.acquire(&TaintSet(Arc::new(node.taints.clone())));
         for (image, size) in &node.images {
-            // As upstream: of nodes that tell different sizes, the one counts that told first.
+            // As in upstream, the size reported by the first node is used if nodes disagree.
             let (size, nodes) = self.images.get(image).copied().unwrap_or((*size, 0));
             self.images.insert(Arc::clone(image), (size, nodes + 1));
         }
@@ -68,17 +68,17 @@ impl Snapshot {
         id
     }
 
-    /// Removes a node. Pods still placed on it are kept until they are removed themselves.
+    /// Removes a node. Pods still assigned to it are kept until they are removed themselves.
     pub fn remove_node(&mut self, name: &str) {
         let Some(id) = self.by_name.get(name).copied() else { return };
         let index = id.index();
         if self.infos.get(index).is_none_or(Option::is_none) {
             return;
         }
-        self.move_node(id, None);
-        self.touch(id);
-        self.facts = fresh_stamp();
-        self.release_facts(id);
+        self.update_node_domains(id, None);
+        self.mark_changed(id);
+        self.node_properties_stamp = next_stamp();
+        self.release_interned(id);
         *self.infos.make_mut(index) = None;
         *self.allocatable.make_mut(index) = Default::default();
         let position = self.position.at(index) as usize;
@@ -91,8 +91,8 @@ impl Snapshot {
         self.free_if_empty(id, name);
     }
 
-    /// The slot of a node, made if there is none yet.
-    pub(super) fn slot_of(&mut self, name: &Arc<str>) -> NodeId {
+    /// Returns a node's slot, allocating one if necessary.
+    pub(super) fn get_or_create_slot(&mut self, name: &Arc<str>) -> NodeId {
         if let Some(id) = self.by_name.get(name) {
             return *id;
         }
@@ -112,7 +112,7 @@ impl Snapshot {
         }
     }
 
-    fn release_facts(&mut self, id: NodeId) {
+    fn release_interned(&mut self, id: NodeId) {
         let index = id.index();
         for &(key, value) in std::mem::take(self.labels.make_mut(index)).iter() {
             self.label_keys.release(key);

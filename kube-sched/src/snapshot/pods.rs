@@ -1,17 +1,17 @@
-//! Keeping the pods and what they use up to date.
+//! Adds, assumes, nominates and removes pods in the snapshot, and tracks their resource usage.
 
 use std::sync::Arc;
 
-use super::{NodeId, NodeView, Placement, Snapshot};
+use super::{AssignedPod, NodeId, NodeView, Snapshot};
 use crate::pod::PodInfo;
 use crate::resources::add_extended;
 
-/// What a what-if keeps up to date.
+/// The parts of a fork that a dry run updates when it removes or restores a pod.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Extent {
-    /// The node alone, for those who look at nothing else.
+pub(crate) enum UpdateScope {
+    /// Only the node, which suffices for node-local filters.
     Node,
-    /// What is counted all over the cluster too.
+    /// The node and the cluster-wide topology counts.
     Cluster,
 }
 
@@ -22,7 +22,7 @@ impl Snapshot {
     pub fn upsert_pod(&mut self, pod: Arc<PodInfo>) {
         let bound = pod.node_name.clone().filter(|_| !pod.is_finished());
         match bound {
-            Some(node) => self.place(pod, node, false),
+            Some(node) => self.assign_pod(pod, node, false),
             None if self.is_assumed(&pod.key) && !pod.is_finished() => {}
             None => self.remove_pod(&pod.key),
         }
@@ -31,7 +31,7 @@ impl Snapshot {
     /// Assumes a pod: adds it to a node before the API server has confirmed the binding.
     #[doc(alias = "AssumePod")]
     pub fn assume(&mut self, pod: &PodInfo, node: &Arc<str>) {
-        self.place(Arc::new(pod.bound_to(node)), Arc::clone(node), true);
+        self.assign_pod(Arc::new(pod.bound_to(node)), Arc::clone(node), true);
     }
 
     /// Forgets an assumed pod; does nothing once its binding is confirmed.
@@ -44,10 +44,10 @@ impl Snapshot {
 
     /// Removes a pod.
     pub fn remove_pod(&mut self, key: &str) {
-        if let Some(placement) = self.pods_by_key.remove(key) {
-            self.placed -= 1;
-            self.assumed -= usize::from(placement.assumed);
-            self.displace(&placement);
+        if let Some(assigned) = self.pods_by_key.remove(key) {
+            self.assigned -= 1;
+            self.assumed -= usize::from(assigned.assumed);
+            self.unassign_pod(&assigned);
         }
     }
 
@@ -56,7 +56,7 @@ impl Snapshot {
         self.withdraw_nomination(&pod.key);
         self.nominations += 1;
         self.nominated_nodes.insert(Arc::clone(&pod.key), Arc::clone(&node));
-        self.touch_named(&node);
+        self.mark_changed_by_name(&node);
         let mut pods = self.nominated.remove(&node).unwrap_or_default();
         Arc::make_mut(&mut pods).push(pod);
         self.nominated.insert(node, pods);
@@ -64,13 +64,13 @@ impl Snapshot {
 
     /// Withdraws a nomination.
     pub fn withdraw_nomination(&mut self, key: &str) {
-        // Nearly always there is none; then nothing may be copied.
+        // There is almost never a nomination, so return before any copy-on-write.
         if self.nominations == 0 || self.nominated_nodes.get(key).is_none() {
             return;
         }
         self.nominations -= 1;
         let Some(node) = self.nominated_nodes.remove(key) else { return };
-        self.touch_named(&node);
+        self.mark_changed_by_name(&node);
         let Some(mut pods) = self.nominated.remove(&node) else { return };
         Arc::make_mut(&mut pods).retain(|pod| *pod.key != *key);
         if !pods.is_empty() {
@@ -78,7 +78,8 @@ impl Snapshot {
         }
     }
 
-    /// A fork on which the pods are placed that are nominated for `node` and that `pod` may not displace; `None` if there are none.
+    /// Returns a fork in which the pods nominated to `node` with at least `pod`'s priority are assumed;
+    /// `None` if there are none.
     pub(crate) fn with_nominated(&self, pod: &PodInfo, node: NodeView<'_>) -> Option<Self> {
         if self.nominations == 0 {
             return None;
@@ -93,46 +94,47 @@ impl Snapshot {
         fork
     }
 
-    /// Whether room is made for a pod on a node.
+    /// Whether any pod is nominated to the node.
     pub(crate) fn has_nominated(&self, node: NodeId) -> bool {
         self.nominations > 0 && self.nominated.get(self.view(node).name()).is_some()
     }
 
-    /// Whether room is made for this very pod on a node, so that it is judged there as no other of its kind.
+    /// Whether this pod is nominated to the node, in which case results cached for equivalent pods do not apply.
     pub(crate) fn is_nominated(&self, pod: &PodInfo, node: NodeId) -> bool {
         let nominated = || self.nominated_nodes.get(&pod.key);
         self.nominations > 0 && nominated().is_some_and(|name| **name == *self.view(node).name())
     }
 
-    /// What is known of a node with room for somebody else may be outdated.
-    fn touch_named(&mut self, node: &str) {
+    /// Invalidates the cached results of the named node, after its nominations have changed.
+    fn mark_changed_by_name(&mut self, node: &str) {
         if let Some(id) = self.by_name.get(node).copied() {
-            self.touch(id);
+            self.mark_changed(id);
         }
     }
 
-    /// Takes a pod off a node for a what-if, while its place stays known; it comes back by [`resume`](Self::resume).
-    pub(crate) fn suspend(&mut self, node: NodeId, pod: &Arc<PodInfo>, extent: Extent) {
-        self.shift(node, pod, extent, -1);
+    /// Temporarily removes a pod from a node for a dry run, keeping its assignment; [`resume`](Self::resume)
+    /// restores it.
+    pub(crate) fn suspend(&mut self, node: NodeId, pod: &Arc<PodInfo>, scope: UpdateScope) {
+        self.adjust_pod(node, pod, scope, -1);
     }
 
-    /// Puts a suspended pod back.
-    pub(crate) fn resume(&mut self, node: NodeId, pod: &Arc<PodInfo>, extent: Extent) {
-        self.shift(node, pod, extent, 1);
+    /// Restores a pod that `suspend` removed.
+    pub(crate) fn resume(&mut self, node: NodeId, pod: &Arc<PodInfo>, scope: UpdateScope) {
+        self.adjust_pod(node, pod, scope, 1);
     }
 
-    fn shift(&mut self, node: NodeId, pod: &Arc<PodInfo>, extent: Extent, sign: i64) {
-        if extent == Extent::Cluster {
-            let placement = self.pods_by_key.get(&pod.key);
-            let holds = placement.map_or_else(Arc::default, |placement| Arc::clone(&placement.holds));
+    fn adjust_pod(&mut self, node: NodeId, pod: &Arc<PodInfo>, scope: UpdateScope, sign: i64) {
+        if scope == UpdateScope::Cluster {
+            let assigned = self.pods_by_key.get(&pod.key);
+            let holds = assigned.map_or_else(Arc::default, |assigned| Arc::clone(&assigned.tally_refs));
             self.tally_pod(node, pod, &holds, sign);
         }
-        self.occupy(node, pod, sign);
+        self.update_node_usage(node, pod, sign);
     }
 
-    /// Adds a pod to what a node holds, or takes it off if `sign` is negative.
-    fn occupy(&mut self, node: NodeId, pod: &Arc<PodInfo>, sign: i64) {
-        self.count(node, pod, sign);
+    /// Adds a pod with its requests and host ports to a node, or removes it if `sign` is negative.
+    fn update_node_usage(&mut self, node: NodeId, pod: &Arc<PodInfo>, sign: i64) {
+        self.update_requested(node, pod, sign);
         let pods = Arc::make_mut(self.pods.make_mut(node.index()));
         if sign > 0 {
             pods.push(Arc::clone(pod));
@@ -155,42 +157,43 @@ impl Snapshot {
         }
     }
 
-    fn place(&mut self, pod: Arc<PodInfo>, node_name: Arc<str>, assumed: bool) {
+    fn assign_pod(&mut self, pod: Arc<PodInfo>, node_name: Arc<str>, assumed: bool) {
         self.withdraw_nomination(&pod.key);
         self.remove_pod(&pod.key);
-        let node = self.slot_of(&node_name);
-        let holds = self.hold_tallies(&pod);
-        self.touch(node);
+        let node = self.get_or_create_slot(&node_name);
+        let holds = self.acquire_tallies(&pod);
+        self.mark_changed(node);
         self.tally_pod(node, &pod, &holds, 1);
-        self.occupy(node, &pod, 1);
-        self.labelled.add(node, &pod);
-        self.placed += 1;
+        self.update_node_usage(node, &pod, 1);
+        self.label_index.add(node, &pod);
+        self.assigned += 1;
         self.assumed += usize::from(assumed);
-        self.pods_by_key.insert(Arc::clone(&pod.key), Placement { node, node_name, pod, assumed, holds });
+        self.pods_by_key
+            .insert(Arc::clone(&pod.key), AssignedPod { node, node_name, pod, assumed, tally_refs: holds });
     }
 
-    fn hold_tallies(&mut self, pod: &PodInfo) -> Arc<[(u32, i64)]> {
+    fn acquire_tallies(&mut self, pod: &PodInfo) -> Arc<[(u32, i64)]> {
         let defaults = self.default_tallies(pod);
         let own =
             pod.terms().into_iter().flat_map(|terms| &terms.tallies).map(|(key, weight)| (key, *weight));
         let mut keys = own.chain(defaults.iter().map(|key| (key, 0))).peekable();
         if keys.peek().is_none() {
-            // Most pods hold none, and share this.
+            // Most pods reference no tallies, and share this empty slice.
             return Arc::default();
         }
-        keys.map(|(key, weight)| (self.hold_tally(key), weight)).collect()
+        keys.map(|(key, weight)| (self.acquire_tally(key), weight)).collect()
     }
 
-    fn displace(&mut self, Placement { node, node_name, pod, holds, .. }: &Placement) {
-        self.touch(*node);
+    fn unassign_pod(&mut self, AssignedPod { node, node_name, pod, tally_refs: holds, .. }: &AssignedPod) {
+        self.mark_changed(*node);
         self.tally_pod(*node, pod, holds, -1);
-        self.occupy(*node, pod, -1);
-        self.labelled.remove(*node, pod);
+        self.update_node_usage(*node, pod, -1);
+        self.label_index.remove(*node, pod);
         holds.iter().for_each(|(id, _)| self.release_tally(*id));
         self.free_if_empty(*node, node_name);
     }
 
-    fn count(&mut self, node: NodeId, pod: &PodInfo, sign: i64) {
+    fn update_requested(&mut self, node: NodeId, pod: &PodInfo, sign: i64) {
         self.requested.make_mut(node.index()).add(&pod.requests.base, sign);
         self.nonzero.make_mut(node.index()).add(&pod.nonzero, sign);
         if !pod.requests.extended.is_empty() {

@@ -1,4 +1,4 @@
-//! The storage objects that volume plugins look at. A snapshot without any decides as if no pod had a claim.
+//! The storage objects that the volume plugins read.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
@@ -11,28 +11,28 @@ use super::Snapshot;
 use crate::resources::value;
 use crate::selector::term_matches;
 
-/// On a claim: the control plane has bound it for good.
+/// The PVC annotation that marks its binding as complete.
 const BIND_COMPLETED: &str = "pv.kubernetes.io/bind-completed";
-/// On a claim: the node for which its volume is made.
+/// The PVC annotation that names the node to provision its volume for.
 pub(crate) const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
-/// A claim's or volume's class in the days before there was a field for it.
-const BETA_CLASS: &str = "volume.beta.kubernetes.io/storage-class";
+/// The deprecated annotation for the StorageClass of a PVC or PV, which predates `storageClassName`.
+const BETA_STORAGE_CLASS: &str = "volume.beta.kubernetes.io/storage-class";
 
 /// A parsed PersistentVolumeClaim (PVC).
 #[doc(alias("PersistentVolumeClaim", "PVC"))]
 #[derive(Clone)]
 pub struct Claim {
-    /// `namespace/name`.
+    /// The PVC's `namespace/name` key.
     pub key: Arc<str>,
     /// The requested StorageClass; empty for none.
     pub class: String,
-    /// The PV it names, which may not be bound to it yet.
+    /// The PV in `spec.volumeName`, which may not be bound to the PVC yet.
     pub volume: Option<String>,
     /// The node selected for provisioning, if any.
     pub selected_node: Option<String>,
     /// The requested size in bytes.
     pub size: i64,
-    /// The object itself.
+    /// The original PersistentVolumeClaim object.
     pub object: Arc<PersistentVolumeClaim>,
 }
 
@@ -50,8 +50,10 @@ impl Claim {
         let annotation = |name: &str| metadata.annotations.as_ref()?.get(name).cloned();
         let requests = spec.and_then(|s| s.resources.as_ref()).and_then(|r| r.requests.as_ref());
         Self {
-            key: key(metadata.namespace.as_deref(), metadata.name.as_deref()),
-            class: annotation(BETA_CLASS).or_else(|| spec?.storage_class_name.clone()).unwrap_or_default(),
+            key: namespaced_key(metadata.namespace.as_deref(), metadata.name.as_deref()),
+            class: annotation(BETA_STORAGE_CLASS)
+                .or_else(|| spec?.storage_class_name.clone())
+                .unwrap_or_default(),
             volume: spec.and_then(|s| s.volume_name.clone()).filter(|name| !name.is_empty()),
             selected_node: annotation(SELECTED_NODE),
             size: requests.and_then(|r| r.get("storage")).and_then(|q| value(&q.0).ok()).unwrap_or_default(),
@@ -59,13 +61,13 @@ impl Claim {
         }
     }
 
-    /// The name.
+    /// The PVC's name.
     #[must_use]
     pub fn name(&self) -> &str {
         self.key.split_once('/').map_or("", |(_, name)| name)
     }
 
-    /// Whether the control plane has completed its binding.
+    /// Whether the PV controller has completed the PVC's binding.
     #[must_use]
     pub fn is_bound(&self) -> bool {
         let annotations = self.object.metadata.annotations.as_ref();
@@ -78,7 +80,7 @@ impl Claim {
         self.object.status.as_ref().and_then(|status| status.phase.as_deref()) == Some("Lost")
     }
 
-    /// The access modes it asks for.
+    /// The access modes that the PVC requests.
     #[must_use]
     pub fn access_modes(&self) -> &[String] {
         self.object.spec.as_ref().and_then(|spec| spec.access_modes.as_deref()).unwrap_or_default()
@@ -89,15 +91,15 @@ impl Claim {
 #[doc(alias("PersistentVolume", "PV"))]
 #[derive(Clone)]
 pub struct Volume {
-    /// Its name.
+    /// The PV's name.
     pub name: Arc<str>,
-    /// Its StorageClass; empty for none.
+    /// The PV's StorageClass; empty for none.
     pub class: String,
-    /// Its capacity in bytes.
+    /// The PV's capacity in bytes.
     pub capacity: i64,
-    /// Its node affinity; `None` means all nodes.
+    /// The PV's required node affinity; `None` means all nodes.
     pub affinity: Option<NodeSelector>,
-    /// The object itself.
+    /// The original PersistentVolume object.
     pub object: Arc<PersistentVolume>,
 }
 
@@ -112,7 +114,7 @@ impl fmt::Debug for Volume {
 impl Volume {
     fn parse(object: Arc<PersistentVolume>) -> Self {
         let (metadata, spec) = (&object.metadata, object.spec.as_ref());
-        let beta = metadata.annotations.as_ref().and_then(|all| all.get(BETA_CLASS)).cloned();
+        let beta = metadata.annotations.as_ref().and_then(|all| all.get(BETA_STORAGE_CLASS)).cloned();
         let capacity = spec.and_then(|s| s.capacity.as_ref()).and_then(|c| c.get("storage"));
         Self {
             name: metadata.name.as_deref().unwrap_or_default().into(),
@@ -123,13 +125,13 @@ impl Volume {
         }
     }
 
-    /// The PVC it is bound to or reserved for.
+    /// The PV's `claimRef`: the PVC that it is bound or pre-bound to.
     #[must_use]
     pub fn claim(&self) -> Option<&ObjectReference> {
         self.object.spec.as_ref()?.claim_ref.as_ref()
     }
 
-    /// Whether a node with these labels can reach it.
+    /// Whether a node with these labels matches the PV's node affinity.
     #[must_use]
     pub fn reachable_from(&self, labels: &BTreeMap<String, String>) -> bool {
         let terms = self.affinity.as_ref().map(|affinity| &affinity.node_selector_terms);
@@ -148,14 +150,14 @@ pub struct VolumePlan {
 }
 
 impl VolumePlan {
-    /// Whether there is nothing to do.
+    /// Whether the plan has no PVCs to bind or provision.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.bindings.is_empty() && self.provisions.is_empty()
     }
 }
 
-/// The storage objects of a cluster, and what is planned with them.
+/// The storage objects of a cluster, and the assumed volume bindings.
 #[derive(Clone, Default)]
 pub struct Storage {
     claims: HashMap<Arc<str>, Claim>,
@@ -165,12 +167,12 @@ pub struct Storage {
     csi_nodes: HashMap<String, Arc<CSINode>>,
     csi_drivers: HashMap<String, Arc<CSIDriver>>,
     capacities: HashMap<Arc<str>, Arc<CSIStorageCapacity>>,
-    /// By the pod's key.
+    /// The volume plans, by pod key.
     plans: HashMap<Arc<str>, Arc<VolumePlan>>,
 }
 
 impl fmt::Debug for Storage {
-    /// How much there is; a cluster has thousands of each.
+    /// Prints only counts, because a cluster can have thousands of each object.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut storage = f.debug_struct("Storage");
         storage.field("claims", &self.claims.len()).field("volumes", &self.volumes.len());
@@ -241,7 +243,7 @@ impl Storage {
 
     /// Adds or replaces a CSIStorageCapacity.
     pub fn upsert_capacity(&mut self, capacity: CSIStorageCapacity) {
-        let key = key(capacity.metadata.namespace.as_deref(), capacity.metadata.name.as_deref());
+        let key = namespaced_key(capacity.metadata.namespace.as_deref(), capacity.metadata.name.as_deref());
         self.capacities.insert(key, Arc::new(capacity));
     }
 
@@ -290,7 +292,7 @@ impl Storage {
         self.capacities.values().map(|capacity| &**capacity)
     }
 
-    /// What is planned for the pod with this key.
+    /// The volume plan of the pod with this key.
     #[must_use]
     pub fn plan(&self, pod: &str) -> Option<&Arc<VolumePlan>> {
         self.plans.get(pod)
@@ -306,12 +308,12 @@ impl Storage {
         self.plans.insert(pod, Arc::new(plan));
     }
 
-    /// Takes a plan back, or forgets it after it was carried out.
+    /// Removes a pod's volume plan, whether it was cancelled or executed.
     pub fn drop_plan(&mut self, pod: &str) {
         let Some(plan) = self.plans.remove(pod) else { return };
         for claim in &plan.provisions {
             if let Some(claim) = self.claims.get_mut(&claim.key) {
-                // What the object says counts again.
+                // Discard the assumed selected node by reparsing the object.
                 *claim = Claim::parse(Arc::clone(&claim.object));
             }
         }
@@ -338,6 +340,6 @@ impl Snapshot {
     }
 }
 
-fn key(namespace: Option<&str>, name: Option<&str>) -> Arc<str> {
+fn namespaced_key(namespace: Option<&str>, name: Option<&str>) -> Arc<str> {
     format!("{}/{}", namespace.unwrap_or("default"), name.unwrap_or_default()).into()
 }

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 
 use super::*;
 
-type Facts = (
+type VisibleNodeState = (
     Option<NodeInfo>,
     Amounts,
     Amounts,
@@ -17,23 +17,23 @@ type Facts = (
 /// Each image's size and number of nodes.
 type Images = BTreeMap<Arc<str>, (i64, u32)>;
 
-/// For each tally how many need it, and its counts by the value of the label.
-type Counted = BTreeMap<crate::terms::TallyKey, (usize, i64, BTreeMap<Arc<str>, i64>)>;
+/// Each tally's reference count, total, and counts by label value.
+type TallyStates = BTreeMap<crate::terms::TallyKey, (usize, i64, BTreeMap<Arc<str>, i64>)>;
 
-fn counted(snapshot: &Snapshot) -> Counted {
+fn tally_states(snapshot: &Snapshot) -> TallyStates {
     let tallies = snapshot.tallies.all.iter().flatten();
     let facts = tallies.map(|tally| {
         let topology = &snapshot.topologies[tally.topology];
         let counts = (0..).zip(tally.counts.iter()).filter(|(_, count)| **count != 0);
         let counts =
             counts.map(|(slot, count)| (topology.values.value(slot).cloned().unwrap(), *count)).collect();
-        (tally.key.clone(), (tally.uses, tally.total, counts))
+        (tally.key.clone(), (tally.ref_count, tally.total, counts))
     });
     facts.collect()
 }
 
-/// Everything a decision can see of each node, by name and independent of slots and numbers.
-fn facts(snapshot: &Snapshot) -> (BTreeMap<String, Facts>, Images, Counted) {
+/// Returns all state visible to scheduling, keyed by name so that it is independent of slots and interned IDs.
+fn visible_state(snapshot: &Snapshot) -> (BTreeMap<String, VisibleNodeState>, Images, TallyStates) {
     let nodes = snapshot.nodes().map(|view| {
         let mut pods: Vec<_> = view.pods().iter().map(|pod| Arc::clone(&pod.key)).collect();
         pods.sort();
@@ -56,7 +56,7 @@ fn facts(snapshot: &Snapshot) -> (BTreeMap<String, Facts>, Images, Counted) {
         )
     });
     let images = snapshot.images.iter().map(|(image, facts)| (Arc::clone(image), *facts)).collect();
-    (nodes.collect(), images, counted(snapshot))
+    (nodes.collect(), images, tally_states(snapshot))
 }
 
 fn node(name: u8, shape: u8) -> Arc<NodeInfo> {
@@ -80,7 +80,7 @@ fn pod(name: u8, node: Option<u8>, shape: u8) -> Arc<PodInfo> {
     Arc::new(PodInfo::parse(serde_json::from_value::<Pod>(pod).unwrap()).unwrap())
 }
 
-/// Pod affinity and spread constraints that depend on the shape.
+/// Returns pod affinity and topology spread constraints that vary with `shape`.
 fn terms(shape: u8) -> (serde_json::Value, serde_json::Value) {
     let selector = serde_json::json!({"matchLabels": {"app": format!("a{}", shape % 2)}});
     let key = if shape.is_multiple_of(5) { "host" } else { "zone" };
@@ -101,33 +101,34 @@ fn terms(shape: u8) -> (serde_json::Value, serde_json::Value) {
 }
 
 #[derive(Debug, Clone)]
-enum Step {
+enum SnapshotOperation {
     Namespace(bool),
     Node(u8, u8),
-    NodeGone(u8),
+    NodeDeleted(u8),
     Pod(u8, Option<u8>, u8),
-    PodGone(u8),
+    PodDeleted(u8),
     Assume(u8, u8, u8),
     Forget(u8),
     Fork,
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn step() -> impl Strategy<Value = SnapshotOperation> {
     prop_oneof![
-        any::<bool>().prop_map(Step::Namespace),
-        (0..6_u8, any::<u8>()).prop_map(|(n, s)| Step::Node(n, s)),
-        (0..6_u8).prop_map(Step::NodeGone),
-        (0..12_u8, proptest::option::of(0..6_u8), any::<u8>()).prop_map(|(p, n, s)| Step::Pod(p, n, s)),
-        (0..12_u8).prop_map(Step::PodGone),
-        (0..12_u8, 0..6_u8, any::<u8>()).prop_map(|(p, n, s)| Step::Assume(p, n, s)),
-        (0..12_u8).prop_map(Step::Forget),
-        Just(Step::Fork),
+        any::<bool>().prop_map(SnapshotOperation::Namespace),
+        (0..6_u8, any::<u8>()).prop_map(|(n, s)| SnapshotOperation::Node(n, s)),
+        (0..6_u8).prop_map(SnapshotOperation::NodeDeleted),
+        (0..12_u8, proptest::option::of(0..6_u8), any::<u8>())
+            .prop_map(|(p, n, s)| SnapshotOperation::Pod(p, n, s)),
+        (0..12_u8).prop_map(SnapshotOperation::PodDeleted),
+        (0..12_u8, 0..6_u8, any::<u8>()).prop_map(|(p, n, s)| SnapshotOperation::Assume(p, n, s)),
+        (0..12_u8).prop_map(SnapshotOperation::Forget),
+        Just(SnapshotOperation::Fork),
     ]
 }
 
-/// The plainest model: maps of what exists.
+/// A naive model of the nodes, pods and namespace labels.
 #[derive(Default)]
-struct Model {
+struct ClusterModel {
     nodes: BTreeMap<u8, Arc<NodeInfo>>,
     pods: BTreeMap<u8, (Arc<PodInfo>, bool)>,
     red: bool,
@@ -138,12 +139,12 @@ fn namespace(red: bool) -> BTreeMap<String, String> {
     [("team".to_owned(), team.to_owned())].into()
 }
 
-impl Model {
-    fn apply(&mut self, step: &Step) {
+impl ClusterModel {
+    fn apply(&mut self, step: &SnapshotOperation) {
         match *step {
-            Step::Node(n, s) => drop(self.nodes.insert(n, node(n, s))),
-            Step::NodeGone(n) => drop(self.nodes.remove(&n)),
-            Step::Pod(p, n, s) => {
+            SnapshotOperation::Node(n, s) => drop(self.nodes.insert(n, node(n, s))),
+            SnapshotOperation::NodeDeleted(n) => drop(self.nodes.remove(&n)),
+            SnapshotOperation::Pod(p, n, s) => {
                 let info = pod(p, n, s);
                 let assumed = self.pods.get(&p).is_some_and(|(_, assumed)| *assumed);
                 if info.is_finished() || (n.is_none() && !assumed) {
@@ -152,15 +153,15 @@ impl Model {
                     self.pods.insert(p, (info, false));
                 }
             }
-            Step::PodGone(p) => drop(self.pods.remove(&p)),
-            Step::Assume(p, n, s) => drop(self.pods.insert(p, (pod(p, Some(n), s % 250), true))),
-            Step::Forget(p) => {
+            SnapshotOperation::PodDeleted(p) => drop(self.pods.remove(&p)),
+            SnapshotOperation::Assume(p, n, s) => drop(self.pods.insert(p, (pod(p, Some(n), s % 250), true))),
+            SnapshotOperation::Forget(p) => {
                 if self.pods.get(&p).is_some_and(|(_, assumed)| *assumed) {
                     self.pods.remove(&p);
                 }
             }
-            Step::Namespace(red) => self.red = red,
-            Step::Fork => {}
+            SnapshotOperation::Namespace(red) => self.red = red,
+            SnapshotOperation::Fork => {}
         }
     }
 
@@ -175,42 +176,44 @@ impl Model {
     }
 }
 
-fn apply(snapshot: &mut Snapshot, step: &Step) {
+fn apply(snapshot: &mut Snapshot, step: &SnapshotOperation) {
     match *step {
-        Step::Node(n, s) => {
+        SnapshotOperation::Node(n, s) => {
             snapshot.upsert_node(node(n, s));
         }
-        Step::NodeGone(n) => snapshot.remove_node(&format!("n{n}")),
-        Step::Pod(p, n, s) => snapshot.upsert_pod(pod(p, n, s)),
-        Step::PodGone(p) => snapshot.remove_pod(&format!("ns/p{p}")),
-        Step::Assume(p, n, s) => snapshot.assume(&pod(p, None, s % 250), &format!("n{n}").into()),
-        Step::Forget(p) => snapshot.forget(&format!("ns/p{p}")),
-        Step::Namespace(red) => snapshot.upsert_namespace("ns", namespace(red)),
-        Step::Fork => {}
+        SnapshotOperation::NodeDeleted(n) => snapshot.remove_node(&format!("n{n}")),
+        SnapshotOperation::Pod(p, n, s) => snapshot.upsert_pod(pod(p, n, s)),
+        SnapshotOperation::PodDeleted(p) => snapshot.remove_pod(&format!("ns/p{p}")),
+        SnapshotOperation::Assume(p, n, s) => {
+            snapshot.assume(&pod(p, None, s % 250), &format!("n{n}").into())
+        }
+        SnapshotOperation::Forget(p) => snapshot.forget(&format!("ns/p{p}")),
+        SnapshotOperation::Namespace(red) => snapshot.upsert_namespace("ns", namespace(red)),
+        SnapshotOperation::Fork => {}
     }
 }
 
 proptest! {
     #[test]
-    fn an_incremental_snapshot_equals_one_rebuilt(steps in proptest::collection::vec(step(), 0..60)) {
-        let (mut snapshot, mut model) = (Snapshot::new(), Model::default());
+    fn incremental_snapshot_equals_rebuilt_snapshot(steps in proptest::collection::vec(step(), 0..60)) {
+        let (mut snapshot, mut model) = (Snapshot::new(), ClusterModel::default());
         let mut forks = Vec::new();
         for step in &steps {
-            if matches!(step, Step::Fork) {
-                forks.push((snapshot.fork(), facts(&snapshot)));
+            if matches!(step, SnapshotOperation::Fork) {
+                forks.push((snapshot.fork(), visible_state(&snapshot)));
             }
             apply(&mut snapshot, step);
             model.apply(step);
-            prop_assert_eq!(facts(&snapshot), facts(&model.rebuild()));
+            prop_assert_eq!(visible_state(&snapshot), visible_state(&model.rebuild()));
         }
-        for (fork, then) in forks {
-            prop_assert_eq!(facts(&fork), then, "a later write reached a fork");
+        for (fork, expected_state) in forks {
+            prop_assert_eq!(visible_state(&fork), expected_state, "a later write reached a fork");
         }
     }
 }
 
 #[test]
-fn slots_and_numbers_are_reused() {
+fn snapshot_reuses_node_slots_and_interned_ids() {
     let mut snapshot = Snapshot::new();
     for round in 0..100_u8 {
         snapshot.upsert_node(node(round, round));
@@ -220,7 +223,7 @@ fn slots_and_numbers_are_reused() {
     }
     assert_eq!(snapshot.node_count(), 0);
     assert_eq!(snapshot.infos.len(), 1);
-    assert!(snapshot.label_values.bound() <= 2 && snapshot.taint_set_bound() <= 1);
+    assert!(snapshot.label_values.id_bound() <= 2 && snapshot.taint_set_bound() <= 1);
     assert!(snapshot.tallies.all.len() <= 2 && snapshot.topologies.len() <= 1);
-    assert_eq!(counted(&snapshot), Counted::new());
+    assert_eq!(tally_states(&snapshot), TallyStates::new());
 }

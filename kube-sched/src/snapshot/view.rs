@@ -1,4 +1,4 @@
-//! One node of a snapshot.
+//! A read-only view of one node in a snapshot.
 
 use std::sync::Arc;
 
@@ -29,13 +29,13 @@ impl<'a> NodeView<'a> {
         self.id
     }
 
-    /// The parsed object.
+    /// The parsed Node object, if the node exists.
     #[must_use]
     pub fn info(&self) -> Option<&'a Arc<NodeInfo>> {
         self.snapshot.infos.get(self.id.index())?.as_ref()
     }
 
-    /// Its name.
+    /// The node's name.
     #[must_use]
     pub fn name(&self) -> &'a str {
         self.info().map_or("", |info| &*info.name)
@@ -47,19 +47,19 @@ impl<'a> NodeView<'a> {
         self.snapshot.allocatable.at(self.id.index())
     }
 
-    /// What its pods request; `pods` counts them.
+    /// The total requests of the node's pods; `pods` is the number of pods.
     #[must_use]
     pub fn requested(&self) -> Amounts {
         self.snapshot.requested.at(self.id.index())
     }
 
-    /// Its pods' requests with the non-zero defaults used for scoring.
+    /// The total requests of the node's pods, with the non-zero defaults used for scoring.
     #[must_use]
     pub fn nonzero_requested(&self) -> Amounts {
         self.snapshot.nonzero.at(self.id.index())
     }
 
-    /// Allocatable and requested amount of a resource beyond the common four.
+    /// The allocatable and requested amounts of a resource other than the four standard ones.
     #[must_use]
     pub fn extended(&self, name: &str) -> (i64, i64) {
         let allocatable = self.info().map_or(0, |info| amount_of(&info.allocatable.extended, name));
@@ -68,24 +68,24 @@ impl<'a> NodeView<'a> {
         (allocatable, requested)
     }
 
-    /// Whether it is cordoned.
+    /// Whether the node is cordoned.
     #[must_use]
     pub fn unschedulable(&self) -> bool {
         self.snapshot.unschedulable.at(self.id.index())
     }
 
-    /// Its taints, shared with every node that has the same.
+    /// The node's taints, shared with all nodes that have the same taints.
     #[must_use]
     pub fn taints(&self) -> Option<&'a TaintSet> {
         self.snapshot.taints.value(self.taint_set())
     }
 
-    /// The number of its set of taints.
+    /// The interned ID of the node's taint set.
     pub(crate) fn taint_set(&self) -> u32 {
         self.snapshot.taint_sets.at(self.id.index())
     }
 
-    /// The value of a label.
+    /// The node's value for a label key.
     #[must_use]
     pub fn label(&self, key: LabelKey) -> Option<LabelValue> {
         let labels = self.snapshot.labels.get(self.id.index())?;
@@ -93,7 +93,7 @@ impl<'a> NodeView<'a> {
         labels.get(found).map(|(_, value)| LabelValue(*value))
     }
 
-    /// When it or its pods changed last.
+    /// The node's change stamp, which is renewed whenever the node or its pods change.
     pub(crate) fn stamp(&self) -> u64 {
         self.snapshot.stamps.at(self.id.index())
     }
@@ -104,7 +104,7 @@ impl<'a> NodeView<'a> {
         self.snapshot.ports.get(self.id.index()).map_or(&[], |ports| ports)
     }
 
-    /// The pods placed on it, in the order of their arrival.
+    /// The pods assigned to the node, in the order in which they were added.
     #[must_use]
     pub fn pods(&self) -> &'a [Arc<PodInfo>] {
         self.snapshot.pods.get(self.id.index()).map_or(&[], |pods| pods)

@@ -5,19 +5,19 @@ use std::sync::Arc;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, LabelSelectorRequirement};
 
-/// Labels as objects carry them.
+/// An object's labels.
 type Labels = BTreeMap<String, String>;
 
 /// A requirement on one label.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
-enum Requirement {
+enum LabelRequirement {
     In(Arc<str>, Vec<Arc<str>>),
     NotIn(Arc<str>, Vec<Arc<str>>),
     Exists(Arc<str>),
     Absent(Arc<str>),
 }
 
-impl Requirement {
+impl LabelRequirement {
     fn parse(requirement: &LabelSelectorRequirement) -> Option<Self> {
         let key = requirement.key.as_str().into();
         let values = || {
@@ -36,7 +36,7 @@ impl Requirement {
         })
     }
 
-    fn meets(&self, labels: Option<&Labels>) -> bool {
+    fn matches(&self, labels: Option<&Labels>) -> bool {
         let value = |key: &str| labels.and_then(|labels| labels.get(key)).map(String::as_str);
         let has = |key: &str, values: &[Arc<str>]| {
             value(key).is_some_and(|value| values.iter().any(|other| **other == *value))
@@ -53,7 +53,7 @@ impl Requirement {
 /// A normalized label selector: the same requirements compare equal in any order. The empty one matches everything.
 #[doc(alias = "LabelSelector")]
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct LabelQuery(Vec<Requirement>);
+pub struct LabelQuery(Vec<LabelRequirement>);
 
 impl LabelQuery {
     /// Parses a selector; `None` for one that is absent or has an unknown operator, which matches nothing.
@@ -61,9 +61,9 @@ impl LabelQuery {
     pub fn parse(selector: Option<&LabelSelector>) -> Option<Self> {
         let selector = selector?;
         let equal = selector.match_labels.iter().flatten();
-        let equal =
-            equal.map(|(key, value)| Some(Requirement::In(key.as_str().into(), vec![value.as_str().into()])));
-        let rest = selector.match_expressions.iter().flatten().map(Requirement::parse);
+        let equal = equal
+            .map(|(key, value)| Some(LabelRequirement::In(key.as_str().into(), vec![value.as_str().into()])));
+        let rest = selector.match_expressions.iter().flatten().map(LabelRequirement::parse);
         let mut query = Self(equal.chain(rest).collect::<Option<_>>()?);
         query.normalize();
         Some(query)
@@ -74,31 +74,32 @@ impl LabelQuery {
         self.0.dedup();
     }
 
-    /// Demands what both demand.
+    /// Returns the conjunction of two selectors.
     pub(crate) fn and(mut self, other: &Self) -> Self {
         self.0.extend(other.0.iter().cloned());
         self.normalize();
         self
     }
 
-    /// Also demands the pod's own values of `keys`, or, if `same` is false, other values than the pod's.
+    /// Applies `matchLabelKeys` (if `same`) or `mismatchLabelKeys`: requires the pod's own values for `keys`,
+    /// or different values.
     ///
-    /// The API server writes these demands into new pods' selectors too; a key that the selector names already is left
-    /// alone, so that a pod relabelled since keeps what it was created with.
+    /// The API server also merges these requirements into the selectors of new pods. A key that the selector
+    /// already has is skipped, so a pod that was relabeled keeps the value it was created with.
     pub(crate) fn with_keys(mut self, keys: &[String], labels: Option<&Labels>, same: bool) -> Self {
         for key in keys {
             let Some(value) = labels.and_then(|labels| labels.get(key)) else { continue };
-            let named = |requirement: &Requirement| match requirement {
-                Requirement::In(other, _) => same && **other == **key,
-                Requirement::NotIn(other, _) => !same && **other == **key,
+            let named = |requirement: &LabelRequirement| match requirement {
+                LabelRequirement::In(other, _) => same && **other == **key,
+                LabelRequirement::NotIn(other, _) => !same && **other == **key,
                 _ => false,
             };
             if !self.0.iter().any(named) {
                 let (key, values) = (key.as_str().into(), vec![value.as_str().into()]);
                 self.0.push(if same {
-                    Requirement::In(key, values)
+                    LabelRequirement::In(key, values)
                 } else {
-                    Requirement::NotIn(key, values)
+                    LabelRequirement::NotIn(key, values)
                 });
             }
         }
@@ -106,22 +107,22 @@ impl LabelQuery {
         self
     }
 
-    /// Whether the labels meet every requirement.
+    /// Whether the labels satisfy every requirement.
     #[must_use]
     pub fn matches(&self, labels: Option<&Labels>) -> bool {
-        self.0.iter().all(|requirement| requirement.meets(labels))
+        self.0.iter().all(|requirement| requirement.matches(labels))
     }
 
-    /// Whether it has no requirements, and so matches everything.
+    /// Whether the selector has no requirements, and so matches everything.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// The labels that everything it matches carries.
-    pub(crate) fn demanded(&self) -> impl Iterator<Item = (&str, &str)> {
+    /// Returns the key-value pairs that every matching object must have.
+    pub(crate) fn required_labels(&self) -> impl Iterator<Item = (&str, &str)> {
         self.0.iter().filter_map(|requirement| match requirement {
-            Requirement::In(key, values) => match values.as_slice() {
+            LabelRequirement::In(key, values) => match values.as_slice() {
                 [value] => Some((&**key, &**value)),
                 _ => None,
             },
@@ -145,11 +146,11 @@ mod tests {
     }
 
     #[test]
-    fn equal_demands_are_equal_and_match_alike() {
+    fn label_selector_normalizes_and_matches() {
         let one = query(json!({"matchLabels": {"a": "1", "b": "2"}})).unwrap();
         let other = json!({"matchExpressions": [{"key": "b", "operator": "In", "values": ["2"]}, {"key": "a", "operator": "In", "values": ["1", "1"]}]});
         assert_eq!(Some(&one), query(other).as_ref());
-        assert_eq!(one.demanded().next(), Some(("a", "1")));
+        assert_eq!(one.required_labels().next(), Some(("a", "1")));
         assert!(one.matches(Some(&labels(json!({"a": "1", "b": "2", "c": "3"})))));
         assert!(!one.matches(Some(&labels(json!({"a": "1"})))));
         assert!(!one.matches(None));
@@ -159,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_add_the_pods_own_values_once() {
+    fn match_label_keys_are_merged_only_once() {
         let own = labels(json!({"rev": "7", "app": "web"}));
         let keys = ["rev".to_owned(), "absent".to_owned()];
         let base = query(json!({"matchLabels": {"app": "web"}})).unwrap();

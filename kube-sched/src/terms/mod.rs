@@ -6,7 +6,7 @@ mod pod_query;
 mod pod_terms;
 
 pub use label_query::LabelQuery;
-pub(crate) use pod_query::Label;
+pub(crate) use pod_query::NamespacedLabel;
 pub use pod_query::{PodQuery, PodTerm};
 pub(crate) use pod_terms::spread_query;
 pub use pod_terms::{Inclusion, PodTerms, Role, SpreadConstraint, TallyKey, Term, WeightedTerm};
@@ -14,7 +14,7 @@ pub use pod_terms::{Inclusion, PodTerms, Role, SpreadConstraint, TallyKey, Term,
 /// The topology key for which each node is its own domain; no label can have this key.
 pub const PER_NODE: &str = "";
 
-/// The label that names a node's host.
+/// The well-known node label for the hostname.
 pub(crate) const HOSTNAME: &str = "kubernetes.io/hostname";
-/// The label that names a node's zone.
+/// The well-known node label for the zone.
 pub(crate) const ZONE: &str = "topology.kubernetes.io/zone";

@@ -1,21 +1,21 @@
-//! A set of pods, described by their labels and namespaces.
+//! Queries that select pods by their labels and namespaces.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::LabelQuery;
 
-/// A namespace, or any; a key; a value.
-pub(crate) type Label<'a> = (Option<&'a str>, &'a str, &'a str);
+/// A pod label as `(namespace, key, value)`; a namespace of `None` means any.
+pub(crate) type NamespacedLabel<'a> = (Option<&'a str>, &'a str, &'a str);
 
-/// Pods with certain labels in certain namespaces.
+/// Selects pods by label selector within a set of namespaces.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct PodTerm {
-    /// Namespaces by name, sorted.
+    /// The explicitly named namespaces, sorted.
     pub namespaces: Vec<Arc<str>>,
-    /// Namespaces by their labels, in addition to those by name; `None` for no others.
+    /// The `namespaceSelector`, which adds to the named namespaces; `None` adds none.
     pub namespace_query: Option<LabelQuery>,
-    /// The pods' labels; `None` for no pods at all.
+    /// The pod label selector; `None` matches no pods.
     pub labels: Option<LabelQuery>,
 }
 
@@ -47,24 +47,28 @@ pub struct PodQuery {
 }
 
 impl PodQuery {
-    /// A label that every matching pod carries, if there is one that shows from the query.
-    pub(crate) fn anchor(&self) -> Option<Label<'_>> {
-        self.demanded().next()
+    /// Returns one label that every matching pod must have, if the query requires any.
+    pub(crate) fn index_label(&self) -> Option<NamespacedLabel<'_>> {
+        self.required_labels().next()
     }
 
-    /// All such labels. The same workload is often in many namespaces, so a label has the namespace if the query names just one.
-    pub(crate) fn demanded(&self) -> impl Iterator<Item = Label<'_>> {
+    /// Returns all labels that every matching pod must have. The same workload often runs in many namespaces,
+    /// so each label carries the namespace if its term names only one.
+    pub(crate) fn required_labels(&self) -> impl Iterator<Item = NamespacedLabel<'_>> {
         self.terms.iter().flat_map(|term| {
             let namespace = match (term.namespaces.as_slice(), &term.namespace_query) {
                 ([only], None) => Some(&**only),
                 _ => None,
             };
-            term.labels.iter().flat_map(LabelQuery::demanded).map(move |(key, value)| (namespace, key, value))
+            term.labels
+                .iter()
+                .flat_map(LabelQuery::required_labels)
+                .map(move |(key, value)| (namespace, key, value))
         })
     }
 
-    /// Whether the labels of namespaces decide which pods match.
-    pub(crate) fn reads_namespaces(&self) -> bool {
+    /// Whether the query has a non-empty `namespaceSelector`.
+    pub(crate) fn has_namespace_selector(&self) -> bool {
         self.terms.iter().any(|term| term.namespace_query.as_ref().is_some_and(|query| !query.is_empty()))
     }
 }

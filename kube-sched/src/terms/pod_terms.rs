@@ -1,4 +1,4 @@
-//! The affinity terms and spread constraints of a pod, parsed.
+//! A pod's parsed affinity terms and topology spread constraints.
 
 use std::sync::Arc;
 
@@ -8,27 +8,27 @@ use k8s_openapi::api::core::v1::{
 
 use super::{LabelQuery, PER_NODE, PodQuery, PodTerm};
 
-/// What a tally counts in each domain of a topology.
+/// The kind of value that a tally sums in each topology domain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Role {
-    /// Pods that match the query.
+    /// The number of pods that match the query.
     Matching,
-    /// Pods with required anti-affinity to matching pods.
+    /// The number of pods with required anti-affinity to the matching pods.
     Repelled,
-    /// Pods with required affinity to matching pods.
+    /// The number of pods with required affinity to the matching pods.
     Attracted,
     /// The weights of pods' preferred affinity to matching pods; negative for anti-affinity.
     Inclined,
 }
 
-/// What is counted: pods related to a query, by the values of a node label.
+/// Identifies a tally: a count, per topology domain, of the pods related to a query.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct TallyKey {
-    /// The query.
+    /// The query that selects the matching pods.
     pub query: Arc<PodQuery>,
     /// The topology key, or [`PER_NODE`].
     pub topology: Arc<str>,
-    /// The relation.
+    /// The relation between the counted pods and the query.
     pub role: Role,
 }
 
@@ -36,14 +36,14 @@ pub struct TallyKey {
 #[doc(alias = "PodAffinityTerm")]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Term {
-    /// The pods it selects.
+    /// The query for the pods that the term selects.
     pub query: Arc<PodQuery>,
     /// The topology key: the node label that defines co-location.
     pub topology: Arc<str>,
 }
 
 impl Term {
-    /// The tally with a certain relation to this term.
+    /// Returns the key of this term's tally for the given role.
     #[must_use]
     pub fn tally(&self, role: Role) -> TallyKey {
         TallyKey { query: Arc::clone(&self.query), topology: Arc::clone(&self.topology), role }
@@ -54,9 +54,9 @@ impl Term {
 #[doc(alias = "WeightedPodAffinityTerm")]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WeightedTerm {
-    /// The term.
+    /// The pod affinity term.
     pub term: Term,
-    /// Its weight; negative for anti-affinity.
+    /// The term's weight; negative for anti-affinity.
     pub weight: i64,
 }
 
@@ -74,9 +74,9 @@ pub enum Inclusion {
 #[doc(alias = "TopologySpreadConstraint")]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SpreadConstraint {
-    /// The pods to spread.
+    /// The query for the pods that count towards the skew.
     pub query: Arc<PodQuery>,
-    /// Whether the pod that has the constraint is one of them.
+    /// Whether the constraint's selector matches its own pod.
     pub itself: bool,
     /// The topology key: the node label whose values are the domains.
     pub topology: Arc<str>,
@@ -86,14 +86,15 @@ pub struct SpreadConstraint {
     pub hard: bool,
     /// With fewer domains than this, the global minimum is treated as zero.
     pub min_domains: i64,
-    /// Whether nodes that the pod's node selector and affinity rule out count.
+    /// The `nodeAffinityPolicy`: whether nodes ruled out by the pod's node selector and affinity count.
     pub node_affinity: Inclusion,
-    /// Whether nodes with taints that the pod does not tolerate count.
+    /// The `nodeTaintsPolicy`: whether nodes with taints that the pod does not tolerate count.
     pub node_taints: Inclusion,
 }
 
 impl SpreadConstraint {
-    /// Parses a constraint on the pods of `namespace` that `query` selects; `itself` says whether its pod is among them.
+    /// Parses a constraint on the pods in `namespace` that match `query`. `itself` tells whether the
+    /// constraint's own pod matches.
     pub(crate) fn parse(
         constraint: &TopologySpreadConstraint,
         namespace: &str,
@@ -117,18 +118,18 @@ impl SpreadConstraint {
         }
     }
 
-    /// What a decision reads, for as long as no node is left out of the count.
+    /// Returns the keys of the per-domain and per-node tallies that this constraint needs.
     pub(crate) fn tallies(&self) -> impl Iterator<Item = TallyKey> {
         [self.by_domain(), self.by_node()].into_iter()
     }
 
-    /// The number of matching pods in each domain.
+    /// The key of the tally of matching pods per domain.
     #[must_use]
     pub fn by_domain(&self) -> TallyKey {
         self.tally(Arc::clone(&self.topology))
     }
 
-    /// The number of matching pods on each node.
+    /// The key of the tally of matching pods per node.
     #[must_use]
     pub fn by_node(&self) -> TallyKey {
         self.tally(PER_NODE.into())
@@ -139,7 +140,8 @@ impl SpreadConstraint {
     }
 }
 
-/// The pods to spread: those of one namespace that stay. A selector without requirements counts none, as upstream has it.
+/// Builds the query of a spread constraint: the non-terminating pods of one namespace. As in upstream, an
+/// empty selector counts no pods.
 pub(crate) fn spread_query(namespace: &str, query: Option<LabelQuery>) -> Arc<PodQuery> {
     let labels = query.filter(|query| !query.is_empty());
     let term = PodTerm { namespaces: vec![namespace.into()], namespace_query: None, labels };
@@ -149,34 +151,35 @@ pub(crate) fn spread_query(namespace: &str, query: Option<LabelQuery>) -> Arc<Po
 /// A pod's affinity and anti-affinity terms and topology spread constraints.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PodTerms {
-    /// The pods that match all required affinity terms at once.
+    /// The query for pods that match all required affinity terms at once.
     pub company: Option<Arc<PodQuery>>,
-    /// Each required affinity term.
+    /// The required pod affinity terms.
     pub affinity: Vec<Term>,
-    /// Each required anti-affinity term.
+    /// The required pod anti-affinity terms.
     pub anti_affinity: Vec<Term>,
-    /// The preferred terms.
+    /// The preferred pod affinity and anti-affinity terms.
     pub preferred: Vec<WeightedTerm>,
-    /// The spread constraints.
+    /// The topology spread constraints.
     pub spread: Vec<SpreadConstraint>,
-    /// Everything that a snapshot counts while the pod is placed, with the pod's own weight in it.
+    /// The tallies that a snapshot maintains while the pod is assigned, each with the pod's own weight in it.
     pub tallies: Vec<(TallyKey, i64)>,
 }
 
 impl PodTerms {
-    /// Parses the terms of a pod; `None` when it has none, as most.
+    /// Parses a pod's terms; `None` if it has none, as is true of most pods.
     #[must_use]
     pub fn parse(pod: &Pod) -> Option<Self> {
         let spec = pod.spec.as_ref()?;
-        let mut terms = spec.affinity.as_ref().map(|affinity| affinity_of(pod, affinity)).unwrap_or_default();
+        let mut terms =
+            spec.affinity.as_ref().map(|affinity| parse_affinity(pod, affinity)).unwrap_or_default();
         for constraint in spec.topology_spread_constraints.iter().flatten() {
             terms.add_constraint(pod, constraint);
         }
-        terms.tallies = terms.wanted_tallies();
+        terms.tallies = terms.required_tallies();
         (!terms.tallies.is_empty()).then_some(terms)
     }
 
-    /// The tallies that answer whether required affinity is met, one for each term's topology.
+    /// Returns the keys of the tallies for checking required affinity, one for each term's topology key.
     pub fn company_tallies(&self) -> impl Iterator<Item = TallyKey> {
         let tally = |query: &Arc<PodQuery>, term: &Term| TallyKey {
             query: Arc::clone(query),
@@ -195,7 +198,7 @@ impl PodTerms {
         self.spread.push(SpreadConstraint::parse(constraint, namespace_of(pod), query, itself));
     }
 
-    fn wanted_tallies(&self) -> Vec<(TallyKey, i64)> {
+    fn required_tallies(&self) -> Vec<(TallyKey, i64)> {
         let mut tallies: Vec<_> = self.company_tallies().map(|key| (key, 0)).collect();
         tallies.extend(self.affinity.iter().map(|term| (term.tally(Role::Attracted), 1)));
         for term in &self.anti_affinity {
@@ -215,8 +218,8 @@ fn namespace_of(pod: &Pod) -> &str {
     pod.metadata.namespace.as_deref().unwrap_or("default")
 }
 
-fn affinity_of(pod: &Pod, affinity: &Affinity) -> PodTerms {
-    let (attract, repel) = (affinity.pod_affinity.as_ref(), affinity.pod_anti_affinity.as_ref());
+fn parse_affinity(pod: &Pod, affinity: &Affinity) -> PodTerms {
+    let (pod_affinity, anti_affinity) = (affinity.pod_affinity.as_ref(), affinity.pod_anti_affinity.as_ref());
     let required = |terms: Option<&Vec<PodAffinityTerm>>| {
         terms.into_iter().flatten().map(|term| parse(pod, term)).collect()
     };
@@ -228,11 +231,13 @@ fn affinity_of(pod: &Pod, affinity: &Affinity) -> PodTerms {
         terms.into_iter().flatten().map(parse).filter(|term| term.weight != 0).collect::<Vec<_>>()
     };
     let affinity: Vec<Term> =
-        required(attract.and_then(|a| a.required_during_scheduling_ignored_during_execution.as_ref()));
-    let mut preferred =
-        weighted(attract.and_then(|a| a.preferred_during_scheduling_ignored_during_execution.as_ref()), 1);
+        required(pod_affinity.and_then(|a| a.required_during_scheduling_ignored_during_execution.as_ref()));
+    let mut preferred = weighted(
+        pod_affinity.and_then(|a| a.preferred_during_scheduling_ignored_during_execution.as_ref()),
+        1,
+    );
     preferred.extend(weighted(
-        repel.and_then(|a| a.preferred_during_scheduling_ignored_during_execution.as_ref()),
+        anti_affinity.and_then(|a| a.preferred_during_scheduling_ignored_during_execution.as_ref()),
         -1,
     ));
     let company = (!affinity.is_empty()).then(|| {
@@ -245,7 +250,7 @@ fn affinity_of(pod: &Pod, affinity: &Affinity) -> PodTerms {
         company,
         affinity,
         anti_affinity: required(
-            repel.and_then(|a| a.required_during_scheduling_ignored_during_execution.as_ref()),
+            anti_affinity.and_then(|a| a.required_during_scheduling_ignored_during_execution.as_ref()),
         ),
         preferred,
         ..PodTerms::default()
@@ -269,9 +274,9 @@ fn parse(pod: &Pod, term: &PodAffinityTerm) -> Term {
     }
     namespaces.sort_unstable();
     let namespace_query = LabelQuery::parse(term.namespace_selector.as_ref());
-    let term_of_pods = PodTerm { namespaces, namespace_query, labels: query };
+    let pod_term = PodTerm { namespaces, namespace_query, labels: query };
     Term {
-        query: Arc::new(PodQuery { terms: vec![term_of_pods], only_staying: false }),
+        query: Arc::new(PodQuery { terms: vec![pod_term], only_staying: false }),
         topology: term.topology_key.as_str().into(),
     }
 }

@@ -1,4 +1,4 @@
-//! Small nodes and pods, of which a test states only what matters to it.
+//! Minimal test nodes and pods, in which a test overrides only the fields it needs.
 
 use k8s_openapi::api::core::v1::Pod;
 use serde::de::DeserializeOwned;
@@ -6,16 +6,16 @@ use serde_json::{Value, json};
 
 use crate::{Decision, NodeInfo, PodInfo};
 
-/// An object from JSON.
+/// Deserializes an object from a JSON value.
 ///
 /// # Panics
-/// If the value is not such an object, with the reason.
+/// If the value does not deserialize as `T`.
 #[must_use]
 pub fn parse<T: DeserializeOwned>(value: Value) -> T {
     serde_json::from_value(value).expect("the test's object is well-formed")
 }
 
-/// Adds the fields of `extra` to those of `target`, at every depth; lists and plain values are replaced.
+/// Deep-merges the fields of `extra` into `target`; arrays and scalars are replaced.
 pub fn merge(target: &mut Value, extra: Value) {
     match (target, extra) {
         (Value::Object(target), Value::Object(extra)) => {
@@ -27,10 +27,10 @@ pub fn merge(target: &mut Value, extra: Value) {
     }
 }
 
-/// A node of 8 cores, 8 GiB and 110 pods, changed by [merging](merge) in `extra`.
+/// A node with 8 CPUs, 8 GiB of memory and room for 110 pods, with `extra` [merged](merge) in.
 ///
 /// # Panics
-/// If the result is not a node.
+/// If the merged object is not a valid Node.
 #[must_use]
 pub fn node(name: &str, extra: Value) -> NodeInfo {
     let allocatable = json!({"cpu": "8", "memory": "8Gi", "pods": "110"});
@@ -39,16 +39,16 @@ pub fn node(name: &str, extra: Value) -> NodeInfo {
     NodeInfo::parse(&parse(node)).expect("the test's quantities are well-formed")
 }
 
-/// A pod of the namespace `ns` with one container, its name for a UID, changed by [merging](merge) in `extra`.
+/// A pod in namespace `ns` with one container and its name as the UID, with `extra` [merged](merge) in.
 ///
 /// # Panics
-/// If the result is not a pod.
+/// If the merged object is not a valid Pod.
 #[must_use]
 pub fn pod(name: &str, extra: Value) -> PodInfo {
     let mut pod = json!({"metadata": {"name": name, "namespace": "ns", "uid": name}, "spec": {"containers": [{"name": "c"}]}});
     merge(&mut pod, extra);
     let (text, mut pod) = (pod.to_string(), parse::<Pod>(pod));
-    crate::workload::keep(&mut pod, &text);
+    crate::workload::preserve_workload_ref(&mut pod, &text);
     PodInfo::parse(pod).expect("the test's quantities are well-formed")
 }
 

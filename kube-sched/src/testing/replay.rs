@@ -1,4 +1,4 @@
-//! A workload without an API server: one decision after the other, each on what the ones before have left.
+//! Replays a benchmark workload without an API server, scheduling its pods one by one against a snapshot.
 
 use std::sync::Arc;
 
@@ -8,17 +8,17 @@ use super::Shape;
 use crate::framework::Profile;
 use crate::{Decision, Error, NodeInfo, PodInfo, Reuse, Snapshot};
 
-/// A workload, ready to be replayed any number of times.
+/// A prepared benchmark workload that can be replayed any number of times.
 #[derive(Debug)]
 pub struct Replay {
     cluster: Snapshot,
     measured: Vec<PodInfo>,
 }
 
-/// What a replay did.
+/// The statistics of one replay.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Replayed {
-    /// Pods that have a node.
+    /// The number of pods that were assigned a node.
     pub placed: usize,
     /// The number of pod and node pairs evaluated.
     pub pairs: usize,
@@ -27,7 +27,7 @@ pub struct Replayed {
 }
 
 impl Replay {
-    /// Prepares a workload: its nodes, and its initial pods on one node after the other.
+    /// Prepares a workload: adds its nodes, and assigns its initial pods to them round-robin.
     ///
     /// # Errors
     /// [`Error::Decode`] and [`Error::Quantity`] if an object is invalid.
@@ -49,13 +49,13 @@ impl Replay {
         Ok(Self { cluster, measured })
     }
 
-    /// The cluster before the measured pods arrive.
+    /// The snapshot before the measured pods are scheduled.
     #[must_use]
     pub fn cluster(&self) -> &Snapshot {
         &self.cluster
     }
 
-    /// The pods that are measured.
+    /// The pods whose scheduling is measured.
     #[must_use]
     pub fn pods(&self) -> &[PodInfo] {
         &self.measured
@@ -63,7 +63,7 @@ impl Replay {
 
     /// Schedules all pods, preempting if necessary; the same seed gives the same placements.
     pub fn run(&self, profile: &Profile, seed: u64) -> Replayed {
-        let mut run = Run {
+        let mut run = ReplayRun {
             snapshot: self.cluster.fork(),
             profile,
             rng: Rng::with_seed(seed),
@@ -71,29 +71,29 @@ impl Replay {
         };
         let mut replayed = Replayed::default();
         for pod in &self.measured {
-            run.place(pod, &mut replayed);
+            run.schedule_pod(pod, &mut replayed);
         }
         replayed
     }
 }
 
-struct Run<'a> {
+struct ReplayRun<'a> {
     snapshot: Snapshot,
     profile: &'a Profile,
     rng: Rng,
     reuse: Reuse,
 }
 
-impl Run<'_> {
-    fn place(&mut self, pod: &PodInfo, replayed: &mut Replayed) {
+impl ReplayRun<'_> {
+    fn schedule_pod(&mut self, pod: &PodInfo, replayed: &mut Replayed) {
         let decision = self.decide(pod, replayed);
-        let Some(way) = decision.preemption.clone() else { return self.reuse.recycle(decision) };
+        let Some(preemption) = decision.preemption.clone() else { return self.reuse.recycle(decision) };
         self.reuse.recycle(decision);
-        let node: Arc<str> = self.snapshot.view(way.node).name().into();
+        let node: Arc<str> = self.snapshot.view(preemption.node).name().into();
         self.snapshot.nominate(Arc::new(pod.clone()), Arc::clone(&node));
-        way.victims.iter().for_each(|victim| self.snapshot.remove_pod(victim));
-        replayed.victims += way.victims.len();
-        // The API server hands the pod back with the node that is nominated for it.
+        preemption.victims.iter().for_each(|victim| self.snapshot.remove_pod(victim));
+        replayed.victims += preemption.victims.len();
+        // Retry with `nominatedNodeName` set, as the pod would come back from the API server.
         let decision = self.decide(&pod.nominated_to(&node), replayed);
         self.reuse.recycle(decision);
     }

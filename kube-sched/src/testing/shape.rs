@@ -1,4 +1,4 @@
-//! How many nodes and pods there are, and what the pods ask for.
+//! Definitions of the benchmark workloads, modeled on upstream's scheduler_perf.
 
 use std::collections::BTreeMap;
 
@@ -7,123 +7,143 @@ use serde_json::{Value, from_value, json};
 
 use crate::Error;
 
-/// The priority class of pods that preempt others, and its value.
+/// The name and value of the PriorityClass for preempting pods.
 pub const HIGH_PRIORITY: (&str, i32) = ("high-priority", 10);
 
 const ZONE: &str = "topology.kubernetes.io/zone";
 const HOST: &str = "kubernetes.io/hostname";
 
-/// A workload: nodes, pods that are there already, and pods to schedule.
+/// A benchmark workload: nodes, initial pods, and the pods to schedule.
 #[derive(Debug, Clone, Copy)]
 pub struct Shape {
-    /// What it is called in figures.
+    /// The workload's name in benchmark results.
     pub name: &'static str,
-    /// Nodes of 4 cores, 32 GiB and 110 pods.
+    /// The number of nodes, each with 4 CPUs, 32 GiB of memory and room for 110 pods.
     pub nodes: usize,
-    /// Zones that the nodes are spread over.
+    /// The number of zones that the nodes are spread over.
     pub zones: usize,
-    /// Namespaces with the label `team: devops`, from `ns-0` on.
+    /// The number of namespaces with the label `team: devops`, numbered from `ns-0`.
     pub namespaces: usize,
-    /// The pods that are there before those that are measured.
-    initial: Crowd,
-    /// The pods that are scheduled.
-    measured: Crowd,
+    /// The pods that are scheduled before the measurement starts.
+    initial: PodSet,
+    /// The pods whose scheduling is measured.
+    measured: PodSet,
 }
 
-/// Pods that differ in name only.
+/// A set of pods generated from one template.
 #[derive(Debug, Clone, Copy)]
-struct Crowd {
+struct PodSet {
     prefix: &'static str,
-    number: usize,
-    namespace: Place,
+    count: usize,
+    namespace: PodNamespaces,
     labels: fn() -> Value,
     spec: fn() -> Value,
 }
 
-/// The namespaces of some pods.
+/// The namespace or namespaces of a set of pods.
 #[derive(Debug, Clone, Copy)]
-enum Place {
-    In(&'static str),
-    /// So many of the numbered ones, one after the other.
-    Over(usize),
+enum PodNamespaces {
+    Single(&'static str),
+    /// Round-robin over this many of the numbered namespaces.
+    RoundRobin(usize),
 }
 
-/// Every workload.
+/// All benchmark workloads.
 pub const SHAPES: &[Shape] = &[
-    // SchedulingBasic.
+    // Upstream's SchedulingBasic.
     Shape {
         name: "basic",
         nodes: 5_000,
         zones: 3,
         namespaces: 0,
-        initial: plain("initial", 1_000),
-        measured: plain("measured", 10_000),
+        initial: plain_pods("initial", 1_000),
+        measured: plain_pods("measured", 10_000),
     },
-    // SchedulingPodAffinity: all in one zone.
+    // Upstream's SchedulingPodAffinity: all pods in one zone.
     Shape {
         name: "affinity",
         nodes: 5_000,
         zones: 1,
         namespaces: 2,
-        initial: like("initial", 5_000, Place::In("ns-0"), blue, in_one_zone),
-        measured: like("measured", 5_000, Place::In("ns-1"), blue, in_one_zone),
+        initial: pod_set("initial", 5_000, PodNamespaces::Single("ns-0"), blue, zone_affinity),
+        measured: pod_set("measured", 5_000, PodNamespaces::Single("ns-1"), blue, zone_affinity),
     },
-    // SchedulingPodAntiAffinity: one to a host.
+    // Upstream's SchedulingPodAntiAffinity: one pod per node.
     Shape {
         name: "anti-affinity",
         nodes: 5_000,
         zones: 3,
         namespaces: 2,
-        initial: like("initial", 1_000, Place::In("ns-0"), green, one_to_a_host),
-        measured: like("measured", 2_000, Place::In("ns-1"), green, one_to_a_host),
+        initial: pod_set("initial", 1_000, PodNamespaces::Single("ns-0"), green, host_anti_affinity),
+        measured: pod_set("measured", 2_000, PodNamespaces::Single("ns-1"), green, host_anti_affinity),
     },
-    // SchedulingRequiredPodAntiAffinityWithNSSelector: one to a host, over namespaces by label.
+    // Upstream's SchedulingRequiredPodAntiAffinityWithNSSelector: one pod per node, across namespaces
+    // selected by label.
     Shape {
         name: "ns-anti-affinity",
         nodes: 6_000,
         zones: 3,
         namespaces: 101,
-        initial: like("initial", 4_000, Place::Over(100), green, one_to_a_host_in_many),
-        measured: like("measured", 2_000, Place::In("ns-100"), green, one_to_a_host_in_many),
+        initial: pod_set(
+            "initial",
+            4_000,
+            PodNamespaces::RoundRobin(100),
+            green,
+            host_anti_affinity_with_ns_selector,
+        ),
+        measured: pod_set(
+            "measured",
+            2_000,
+            PodNamespaces::Single("ns-100"),
+            green,
+            host_anti_affinity_with_ns_selector,
+        ),
     },
-    // TopologySpreading.
+    // Upstream's TopologySpreading.
     Shape {
         name: "spread",
         nodes: 5_000,
         zones: 3,
         namespaces: 0,
-        initial: plain("initial", 5_000),
-        measured: like("measured", 5_000, Place::In("default"), blue, over_zones),
+        initial: plain_pods("initial", 5_000),
+        measured: pod_set("measured", 5_000, PodNamespaces::Single("default"), blue, zone_spread),
     },
-    // PreemptionBasic, on as many nodes as upstream's has turned off: three of the four pods on a node have to go for each.
+    // Upstream's PreemptionBasic, at the node count of the variant that upstream has disabled. Each preemptor
+    // evicts three of the four pods on a node.
     Shape {
         name: "preemption",
         nodes: 5_000,
         zones: 3,
         namespaces: 0,
-        initial: like("initial", 20_000, Place::In("default"), || json!({}), || sized(None, "900m")),
-        measured: like(
+        initial: pod_set(
+            "initial",
+            20_000,
+            PodNamespaces::Single("default"),
+            || json!({}),
+            || spec_with_requests(None, "900m"),
+        ),
+        measured: pod_set(
             "measured",
             5_000,
-            Place::In("default"),
+            PodNamespaces::Single("default"),
             || json!({}),
-            || sized(Some(HIGH_PRIORITY), "3"),
+            || spec_with_requests(Some(HIGH_PRIORITY), "3"),
         ),
     },
 ];
 
-const fn plain(prefix: &'static str, number: usize) -> Crowd {
-    like(prefix, number, Place::In("default"), || json!({}), || json!({}))
+const fn plain_pods(prefix: &'static str, number: usize) -> PodSet {
+    pod_set(prefix, number, PodNamespaces::Single("default"), || json!({}), || json!({}))
 }
 
-const fn like(
+const fn pod_set(
     prefix: &'static str,
     number: usize,
-    namespace: Place,
+    namespace: PodNamespaces,
     labels: fn() -> Value,
     spec: fn() -> Value,
-) -> Crowd {
-    Crowd { prefix, number, namespace, labels, spec }
+) -> PodSet {
+    PodSet { prefix, count: number, namespace, labels, spec }
 }
 
 fn blue() -> Value {
@@ -134,21 +154,21 @@ fn green() -> Value {
     json!({"color": "green"})
 }
 
-fn in_one_zone() -> Value {
+fn zone_affinity() -> Value {
     required(
         "podAffinity",
         &json!({"labelSelector": {"matchLabels": blue()}, "topologyKey": ZONE, "namespaces": ["ns-0", "ns-1"]}),
     )
 }
 
-fn one_to_a_host() -> Value {
+fn host_anti_affinity() -> Value {
     required(
         "podAntiAffinity",
         &json!({"labelSelector": {"matchLabels": green()}, "topologyKey": HOST, "namespaces": ["ns-0", "ns-1"]}),
     )
 }
 
-fn one_to_a_host_in_many() -> Value {
+fn host_anti_affinity_with_ns_selector() -> Value {
     let namespaces = json!({"matchLabels": {"team": "devops"}});
     required(
         "podAntiAffinity",
@@ -160,15 +180,15 @@ fn required(kind: &str, term: &Value) -> Value {
     json!({"affinity": {kind: {"requiredDuringSchedulingIgnoredDuringExecution": [term]}}})
 }
 
-fn over_zones() -> Value {
+fn zone_spread() -> Value {
     json!({"topologySpreadConstraints": [{"maxSkew": 5, "topologyKey": ZONE, "whenUnsatisfiable": "DoNotSchedule",
         "labelSelector": {"matchLabels": blue()}}]})
 }
 
-/// What a pod of some size asks for; one without a priority may be preempted.
-fn sized(priority: Option<(&str, i32)>, cpu: &str) -> Value {
+/// Returns a pod spec with this CPU request and priority. A pod without a priority can be preempted.
+fn spec_with_requests(priority: Option<(&str, i32)>, cpu: &str) -> Value {
     let (class, priority) = priority.unzip();
-    // No kubelet is there to end the victims.
+    // No grace period, because there is no kubelet to terminate the victims.
     json!({"priorityClassName": class, "priority": priority, "terminationGracePeriodSeconds": 0,
         "containers": containers(cpu)})
 }
@@ -178,10 +198,10 @@ fn containers(cpu: &str) -> Value {
 }
 
 impl Shape {
-    /// The nodes, from `node-0` on.
+    /// Generates the nodes, numbered from `node-0`.
     ///
     /// # Errors
-    /// [`Error::Decode`] if one is invalid.
+    /// [`Error::Decode`] if a generated node is invalid.
     pub fn nodes(&self) -> Result<Vec<Node>, Error> {
         let node = |number: usize| {
             let resources = json!({"cpu": "4", "memory": "32Gi", "pods": "110"});
@@ -190,7 +210,7 @@ impl Shape {
             json!({"metadata": {"name": format!("node-{number}"), "labels": labels},
                 "status": {"capacity": resources, "allocatable": resources}})
         };
-        objects((0..self.nodes).map(node))
+        decode_all((0..self.nodes).map(node))
     }
 
     /// The names of the namespaces besides `default`, and their labels.
@@ -200,30 +220,30 @@ impl Shape {
         (0..self.namespaces).map(|number| (format!("ns-{number}"), labels())).collect()
     }
 
-    /// The pods that are there before the measurement; they fit, and preempt nobody.
+    /// Generates the pods that exist before the measurement. They all fit without preemption.
     ///
     /// # Errors
-    /// [`Error::Decode`] if one is invalid.
+    /// [`Error::Decode`] if a generated pod is invalid.
     pub fn initial(&self) -> Result<Vec<Pod>, Error> {
         self.initial.pods()
     }
 
-    /// The pods that are measured.
+    /// Generates the pods whose scheduling is measured.
     ///
     /// # Errors
-    /// [`Error::Decode`] if one is invalid.
+    /// [`Error::Decode`] if a generated pod is invalid.
     pub fn measured(&self) -> Result<Vec<Pod>, Error> {
         self.measured.pods()
     }
 }
 
-impl Crowd {
+impl PodSet {
     fn pods(&self) -> Result<Vec<Pod>, Error> {
         let (labels, more) = ((self.labels)(), (self.spec)());
         let pod = |number: usize| {
             let namespace = match self.namespace {
-                Place::In(name) => name.to_owned(),
-                Place::Over(namespaces) => format!("ns-{}", number % namespaces),
+                PodNamespaces::Single(name) => name.to_owned(),
+                PodNamespaces::RoundRobin(namespaces) => format!("ns-{}", number % namespaces),
             };
             let mut spec = json!({"containers": containers("100m")});
             for (field, value) in more.as_object().into_iter().flatten() {
@@ -232,10 +252,10 @@ impl Crowd {
             let name = format!("{}-{number}", self.prefix);
             json!({"metadata": {"name": name, "namespace": namespace, "labels": labels}, "spec": spec})
         };
-        objects((0..self.number).map(pod))
+        decode_all((0..self.count).map(pod))
     }
 }
 
-fn objects<K: serde::de::DeserializeOwned>(values: impl Iterator<Item = Value>) -> Result<Vec<K>, Error> {
+fn decode_all<K: serde::de::DeserializeOwned>(values: impl Iterator<Item = Value>) -> Result<Vec<K>, Error> {
     values.map(|value| from_value(value).map_err(|error| Error::Decode(Box::new(error)))).collect()
 }

@@ -1,4 +1,4 @@
-//! An API server that is just enough for the scheduler: lists, watches and a record of writes.
+//! A minimal fake API server for the scheduler: serves lists and idle watches, and records writes.
 
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -13,33 +13,33 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::sync::Notify;
 
-pub(crate) type Write = (String, String, Value);
+pub(crate) type RecordedWrite = (String, String, Value);
 
 #[derive(Debug, Default)]
-struct State {
+struct FakeApiState {
     nodes: Vec<Value>,
     pods: Vec<Value>,
-    /// What there is of other kinds, by path.
+    /// The objects of other kinds, by list path.
     others: HashMap<&'static str, Vec<Value>>,
-    written: Vec<Write>,
+    written: Vec<RecordedWrite>,
     failures: HashMap<&'static str, u32>,
 }
 
-/// The API, shared by all its clients.
+/// A fake API server, whose state is shared by all its clients.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct FakeApi {
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<FakeApiState>>,
     changed: Arc<Notify>,
 }
 
 impl FakeApi {
     pub(crate) fn new(nodes: Vec<Value>, pods: Vec<Value>) -> Self {
         let api = Self::default();
-        *api.state.lock() = State { nodes, pods, ..State::default() };
+        *api.state.lock() = FakeApiState { nodes, pods, ..FakeApiState::default() };
         api
     }
 
-    /// Adds an object of another kind; `path` is where all objects of its kind are listed.
+    /// Adds an object of a kind other than Node or Pod; `path` is the kind's list path.
     pub(crate) fn with(self, path: &'static str, object: Value) -> Self {
         self.state.lock().others.entry(path).or_default().push(object);
         self
@@ -50,17 +50,17 @@ impl FakeApi {
         Client::new(tower::service_fn(move |request| api.clone().serve(request)), "default")
     }
 
-    /// Everything written: method, path and body.
-    pub(crate) fn written(&self) -> Vec<Write> {
+    /// Returns the method, path and body of every write request so far.
+    pub(crate) fn written(&self) -> Vec<RecordedWrite> {
         self.state.lock().written.clone()
     }
 
-    /// Waits for a write that has not been waited for.
+    /// Waits for a write request that has not been waited for yet.
     pub(crate) async fn changed(&self) {
         self.changed.notified().await;
     }
 
-    /// Lets the next writes fail whose paths end like this.
+    /// Fails the next `number` writes whose path ends in `path_end` with a 500.
     pub(crate) fn fail(&self, path_end: &'static str, number: u32) {
         self.state.lock().failures.insert(path_end, number);
     }
@@ -73,24 +73,25 @@ impl FakeApi {
         let path = parts.uri.path().to_owned();
         if parts.method == Method::GET {
             let watch = parts.uri.query().is_some_and(|query| query.contains("watch=true"));
-            return Ok(if watch { open_watch() } else { answer(StatusCode::OK, &self.list(&path)) });
+            return Ok(if watch { open_watch() } else { json_response(StatusCode::OK, &self.list(&path)) });
         }
         let bytes = body.collect().await.map(|body| body.to_bytes()).unwrap_or_default();
         let body: Value = serde_json::from_slice(&bytes).unwrap_or_default();
         let fails = {
             let mut state = self.state.lock();
             state.written.push((parts.method.to_string(), path.clone(), body.clone()));
-            let due = state.failures.iter_mut().find(|(end, left)| path.ends_with(**end) && **left > 0);
-            due.map(|(_, left)| *left -= 1).is_some()
+            let due =
+                state.failures.iter_mut().find(|(end, remaining)| path.ends_with(**end) && **remaining > 0);
+            due.map(|(_, remaining)| *remaining -= 1).is_some()
         };
         self.changed.notify_one();
         Ok(if fails {
-            answer(
+            json_response(
                 StatusCode::INTERNAL_SERVER_ERROR,
                 &json!({"kind": "Status", "status": "Failure", "message": "no", "reason": "InternalError", "code": 500}),
             )
         } else {
-            answer(StatusCode::CREATED, &body)
+            json_response(StatusCode::CREATED, &body)
         })
     }
 
@@ -106,13 +107,13 @@ impl FakeApi {
     }
 }
 
-fn answer(status: StatusCode, body: &Value) -> Response<UnsyncBoxBody<bytes::Bytes, Infallible>> {
+fn json_response(status: StatusCode, body: &Value) -> Response<UnsyncBoxBody<bytes::Bytes, Infallible>> {
     let mut response = Response::new(http_body_util::Full::from(body.to_string()).boxed_unsync());
     *response.status_mut() = status;
     response
 }
 
-/// A watch on which nothing ever happens.
+/// A watch response that stays open without events.
 fn open_watch() -> Response<UnsyncBoxBody<bytes::Bytes, Infallible>> {
     let frames = futures::stream::pending::<Result<http_body::Frame<bytes::Bytes>, Infallible>>().boxed();
     Response::new(StreamBody::new(frames).boxed_unsync())

@@ -1,4 +1,4 @@
-//! The driver against a real API server in the same process.
+//! Tests of the scheduler against a real, in-process API server.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,15 +14,15 @@ use serde_json::{Value, from_value, json};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-/// An API server and the scheduler that works for it.
-pub(crate) struct Cluster {
+/// An in-process API server with a running scheduler.
+pub(crate) struct TestCluster {
     pub(crate) client: Client,
     shutdown: CancellationToken,
     scheduler: JoinHandle<()>,
     _server: ApiServer,
 }
 
-impl Cluster {
+impl TestCluster {
     pub(crate) async fn start() -> Self {
         Self::start_with(Config::default()).await
     }
@@ -60,8 +60,8 @@ impl Cluster {
         Api::default_namespaced(self.client.clone())
     }
 
-    /// A node as its kubelet registers it: the server taints it until it is ready.
-    pub(crate) async fn register(&self, name: &str, cpu: &str) {
+    /// Registers a node as a kubelet would; the API server adds the not-ready taint.
+    pub(crate) async fn register_node(&self, name: &str, cpu: &str) {
         let node: Node = from_value(json!({"metadata": {"name": name},
             "status": {"allocatable": {"cpu": cpu, "memory": "8Gi", "pods": "110"}}}))
         .expect("valid");
@@ -78,12 +78,12 @@ impl Cluster {
         self.create_with(name, cpu, json!({})).await;
     }
 
-    /// A pod with further fields of its specification.
+    /// Creates a pod with extra spec fields.
     pub(crate) async fn create_with(&self, name: &str, cpu: &str, spec: Value) {
         self.create_labelled(name, cpu, json!({}), spec).await;
     }
 
-    /// A pod with labels and further fields of its specification.
+    /// Creates a pod with labels and extra spec fields.
     pub(crate) async fn create_labelled(&self, name: &str, cpu: &str, labels: Value, spec: Value) {
         let mut pod = json!({"metadata": {"name": name, "labels": labels}, "spec": {"containers": [
             {"name": "c", "image": "pause", "resources": {"requests": {"cpu": cpu}}}]}});
@@ -94,27 +94,27 @@ impl Cluster {
         self.pods().create(&PostParams::default(), &pod).await.expect("created");
     }
 
-    /// A node that takes pods at once.
+    /// Creates an untainted node that can accept pods immediately.
     pub(crate) async fn ready_node(&self, name: &str, cpu: &str) {
-        self.register(name, cpu).await;
+        self.register_node(name, cpu).await;
         self.untaint(name).await;
     }
 
-    /// Waits until the pod is as wanted.
-    pub(crate) async fn until(&self, name: &str, wanted: impl Fn(&Pod) -> bool) -> Pod {
-        let waiting = await_condition(self.pods(), name, |pod: Option<&Pod>| pod.is_some_and(&wanted));
+    /// Waits until the pod satisfies a predicate, for at most 30 seconds.
+    pub(crate) async fn wait_for_pod(&self, name: &str, predicate: impl Fn(&Pod) -> bool) -> Pod {
+        let waiting = await_condition(self.pods(), name, |pod: Option<&Pod>| pod.is_some_and(&predicate));
         match tokio::time::timeout(Duration::from_secs(30), waiting).await {
             Ok(pod) => pod.expect("a watch").expect("a pod"),
             Err(_) => panic!("waited in vain; the pod is {:#?}", self.pods().get(name).await),
         }
     }
 
-    pub(crate) async fn until_bound(&self, name: &str) -> Pod {
-        self.until(name, |pod| node_of(pod).is_some()).await
+    pub(crate) async fn wait_until_bound(&self, name: &str) -> Pod {
+        self.wait_for_pod(name, |pod| node_of(pod).is_some()).await
     }
 
-    /// The event of this reason about the pod, as `kubectl describe` finds it.
-    pub(crate) async fn event(&self, pod: &str, reason: &str) -> Event {
+    /// Waits for the pod's Event with this reason, found by field selector as `kubectl describe` does.
+    pub(crate) async fn wait_for_event(&self, pod: &str, reason: &str) -> Event {
         let fields = ListParams::default().fields(&format!("involvedObject.name={pod},reason={reason}"));
         let events: Api<Event> = Api::default_namespaced(self.client.clone());
         let searching = async {
@@ -133,13 +133,13 @@ pub(crate) fn node_of(pod: &Pod) -> Option<&str> {
     pod.spec.as_ref()?.node_name.as_deref()
 }
 
-pub(crate) fn scheduled(pod: &Pod) -> Option<&PodCondition> {
+pub(crate) fn scheduled_condition(pod: &Pod) -> Option<&PodCondition> {
     pod.status.as_ref()?.conditions.as_ref()?.iter().find(|condition| condition.type_ == "PodScheduled")
 }
 
-/// Whether the pod says that it is not scheduled, with this message.
-fn refused(pod: &Pod, message: &str) -> bool {
-    scheduled(pod).is_some_and(|condition| {
+/// Whether the pod's `PodScheduled` condition is `Unschedulable` with this message.
+fn is_unschedulable(pod: &Pod, message: &str) -> bool {
+    scheduled_condition(pod).is_some_and(|condition| {
         condition.status == "False"
             && condition.reason.as_deref() == Some("Unschedulable")
             && condition.message.as_deref() == Some(message)
@@ -147,65 +147,65 @@ fn refused(pod: &Pod, message: &str) -> bool {
 }
 
 fn message(pod: &Pod) -> &str {
-    scheduled(pod).and_then(|condition| condition.message.as_deref()).unwrap_or_default()
+    scheduled_condition(pod).and_then(|condition| condition.message.as_deref()).unwrap_or_default()
 }
 
 #[tokio::test]
-async fn pods_are_bound_as_soon_as_nodes_take_them() {
-    let cluster = Cluster::start().await;
+async fn pending_pods_are_bound_when_nodes_become_ready() {
+    let cluster = TestCluster::start().await;
     cluster.create("early", "2").await;
-    cluster.until("early", |pod| refused(pod, "no nodes available to schedule pods")).await;
-    cluster.register("small", "1").await;
-    cluster.register("large", "4").await;
-    // Whether both nodes count depends on which of them was seen first.
+    cluster.wait_for_pod("early", |pod| is_unschedulable(pod, "no nodes available to schedule pods")).await;
+    cluster.register_node("small", "1").await;
+    cluster.register_node("large", "4").await;
+    // The node count in the message depends on how many nodes the scheduler has seen so far.
     let tainted = "node(s) had untolerated taint {node.kubernetes.io/not-ready: }. no new claims to deallocate, preemption: 0/";
-    cluster.until("early", |pod| message(pod).contains(tainted)).await;
+    cluster.wait_for_pod("early", |pod| message(pod).contains(tainted)).await;
     cluster.untaint("large").await;
-    let pod = cluster.until_bound("early").await;
+    let pod = cluster.wait_until_bound("early").await;
     assert_eq!(node_of(&pod), Some("large"));
-    assert_eq!(scheduled(&pod).map(|condition| condition.status.as_str()), Some("True"));
-    let event = cluster.event("early", "Scheduled").await;
+    assert_eq!(scheduled_condition(&pod).map(|condition| condition.status.as_str()), Some("True"));
+    let event = cluster.wait_for_event("early", "Scheduled").await;
     assert_eq!(event.message.as_deref(), Some("Successfully assigned default/early to large"));
 
-    // The large node is full with this one, so that all others have to wait for the small one.
+    // This pod fills the large node, so the others must wait for the small node.
     cluster.create("filler", "2").await;
-    assert_eq!(node_of(&cluster.until_bound("filler").await), Some("large"));
+    assert_eq!(node_of(&cluster.wait_until_bound("filler").await), Some("large"));
     for number in 0..10 {
         cluster.create(&format!("tiny-{number}"), "100m").await;
     }
     cluster.untaint("small").await;
     for number in 0..10 {
-        let pod = cluster.until_bound(&format!("tiny-{number}")).await;
+        let pod = cluster.wait_until_bound(&format!("tiny-{number}")).await;
         assert_eq!(node_of(&pod), Some("small"));
     }
     cluster.stop().await;
 }
 
 #[tokio::test]
-async fn a_pod_that_fits_nowhere_says_why_until_a_node_has_room() {
-    let cluster = Cluster::start().await;
+async fn unschedulable_pod_reports_reason_until_node_fits() {
+    let cluster = TestCluster::start().await;
     for (name, cpu) in [("n1", "1"), ("n2", "4")] {
-        cluster.register(name, cpu).await;
+        cluster.register_node(name, cpu).await;
         cluster.untaint(name).await;
     }
-    // Once this one is bound the scheduler has seen n2 without its taint, and n1, which changed before.
+    // Once this pod is bound, the scheduler has seen n2 untainted, and so also the earlier update of n1.
     cluster.create("first", "3").await;
-    assert_eq!(node_of(&cluster.until_bound("first").await), Some("n2"));
+    assert_eq!(node_of(&cluster.wait_until_bound("first").await), Some("n2"));
 
     cluster.create("giant", "8").await;
     let message = "0/2 nodes are available: 2 Insufficient cpu. no new claims to deallocate, preemption: 0/2 nodes are available: \
         2 Preemption is not helpful for scheduling.";
-    cluster.until("giant", |pod| refused(pod, message)).await;
-    let event = cluster.event("giant", "FailedScheduling").await;
+    cluster.wait_for_pod("giant", |pod| is_unschedulable(pod, message)).await;
+    let event = cluster.wait_for_event("giant", "FailedScheduling").await;
     assert_eq!(event.message.as_deref(), Some(message));
     assert_eq!(event.type_.as_deref(), Some("Warning"));
     assert_eq!(event.reporting_component.as_deref(), Some("default-scheduler"));
     assert_eq!(event.involved_object.kind.as_deref(), Some("Pod"));
 
-    cluster.register("n3", "16").await;
+    cluster.register_node("n3", "16").await;
     cluster.untaint("n3").await;
-    let pod = cluster.until_bound("giant").await;
+    let pod = cluster.wait_until_bound("giant").await;
     assert_eq!(node_of(&pod), Some("n3"));
-    assert_eq!(scheduled(&pod).map(|condition| condition.status.as_str()), Some("True"));
+    assert_eq!(scheduled_condition(&pod).map(|condition| condition.status.as_str()), Some("True"));
     cluster.stop().await;
 }

@@ -1,4 +1,4 @@
-//! What a `KubeSchedulerConfiguration` says is what the scheduler does.
+//! Tests that a `KubeSchedulerConfiguration` takes effect in the running scheduler.
 
 use kube_sched::Settings;
 use kube_sched::framework::Registry;
@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 use crate::api::FakeApi;
 use crate::{node, pod, run_with, written};
 
-/// Where the only pod that waits goes under these profiles.
-async fn target(profiles: &str, api: &FakeApi) -> Value {
+/// Runs the scheduler with these profiles, and returns the node that the only pending pod is bound to.
+async fn bound_node(profiles: &str, api: &FakeApi) -> Value {
     let text =
         format!("apiVersion: kubescheduler.config.k8s.io/v1\nkind: KubeSchedulerConfiguration\n{profiles}");
     let settings = Settings::from_yaml(&text, &Registry::default()).expect("valid");
@@ -16,8 +16,8 @@ async fn target(profiles: &str, api: &FakeApi) -> Value {
     written(api, "POST", "/binding")[0]["target"]["name"].clone()
 }
 
-/// An empty and a half-full node, and a pod that fits on both.
-fn uneven() -> FakeApi {
+/// A fake API with an empty node, a half-full node, and a pending pod that fits on both.
+fn unevenly_loaded_cluster() -> FakeApi {
     let mut placed = pod("placed", "2", "default-scheduler");
     placed["spec"]["nodeName"] = "used".into();
     FakeApi::new(
@@ -27,7 +27,7 @@ fn uneven() -> FakeApi {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_scoring_strategy_decides_between_packing_and_spreading() {
+async fn scoring_strategy_selects_bin_packing_or_spreading() {
     let strategy = |name: &str| {
         let args = json!({"scoringStrategy": {"type": name, "resources": [{"name": "cpu", "weight": 1}]}});
         let disabled = json!([{"name": "NodeResourcesBalancedAllocation"}]);
@@ -36,15 +36,15 @@ async fn the_scoring_strategy_decides_between_packing_and_spreading() {
         format!("profiles: {profile}")
     };
     for (name, expected) in [("LeastAllocated", "empty"), ("MostAllocated", "used")] {
-        assert_eq!(target(&strategy(name), &uneven()).await, expected, "{name}");
+        assert_eq!(bound_node(&strategy(name), &unevenly_loaded_cluster()).await, expected, "{name}");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn each_profile_serves_its_own_scheduler_name() {
+async fn profiles_are_selected_by_scheduler_name() {
     let profiles = "profiles: [{schedulerName: a}, {schedulerName: b, plugins: {filter: {disabled: [{name: NodeResourcesFit}]}}}]";
     let api = |scheduler| FakeApi::new(vec![node("n", "1")], vec![pod("p", "2", scheduler)]);
-    assert_eq!(target(profiles, &api("b")).await, "n", "this one does not look at resources");
+    assert_eq!(bound_node(profiles, &api("b")).await, "n", "this one does not look at resources");
     let (api, text) = (
         api("a"),
         format!("apiVersion: kubescheduler.config.k8s.io/v1\nkind: KubeSchedulerConfiguration\n{profiles}"),

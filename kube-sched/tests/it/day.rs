@@ -1,4 +1,4 @@
-//! Some hours of a cluster of 1,000 nodes in which everything goes wrong now and then.
+//! A soak test: several simulated hours of churn and injected faults in a 1,000-node cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,15 +16,15 @@ const NODES: usize = 1000;
 const NODE_CPU: u64 = 4;
 const MINUTES: u64 = 3 * 60;
 
-/// The cluster's users, its administrators and its misfortunes.
-struct Day {
+/// A simulated cluster with pod churn, node outages and API faults.
+struct SoakSimulation {
     api: SimApi,
     rng: Rng,
     created: usize,
-    /// When each pod is deleted by its owner, by minute.
-    ends: BTreeMap<u64, Vec<String>>,
-    /// Nodes that are away and come back, by minute.
-    back: BTreeMap<u64, Vec<String>>,
+    /// The pods to delete, by minute.
+    pod_deletions: BTreeMap<u64, Vec<String>>,
+    /// The cordoned or deleted nodes to restore, by minute.
+    node_recoveries: BTreeMap<u64, Vec<String>>,
     scheduler: Option<(CancellationToken, JoinHandle<()>)>,
     starts: u64,
 }
@@ -34,7 +34,7 @@ fn node(name: &str, unschedulable: bool) -> Value {
         "status": {"allocatable": {"cpu": NODE_CPU.to_string(), "memory": "64Gi", "pods": "110"}}})
 }
 
-impl Day {
+impl SoakSimulation {
     fn new(seed: u64) -> Self {
         let api = SimApi::new(seed);
         for number in 0..NODES {
@@ -44,14 +44,14 @@ impl Day {
             api,
             rng: Rng::with_seed(seed),
             created: 0,
-            ends: BTreeMap::new(),
-            back: BTreeMap::new(),
+            pod_deletions: BTreeMap::new(),
+            node_recoveries: BTreeMap::new(),
             scheduler: None,
             starts: 0,
         }
     }
 
-    /// Stops the scheduler as it is and starts another one, which has to find out everything anew.
+    /// Replaces the running scheduler with a new one, which has to rebuild its state.
     async fn restart(&mut self) {
         if let Some((shutdown, running)) = self.scheduler.take() {
             shutdown.cancel();
@@ -67,7 +67,7 @@ impl Day {
     fn create(&mut self, minute: u64, cpu: u64, priority: i32, lifetime: u64) {
         let name = format!("pod-{}", self.created);
         self.created += 1;
-        self.ends.entry(minute + lifetime).or_default().push(format!("ns/{name}"));
+        self.pod_deletions.entry(minute + lifetime).or_default().push(format!("ns/{name}"));
         self.api.put(
             "pods",
             json!({"metadata": {"name": name, "namespace": "ns", "uid": name}, "status": {}, "spec": {"priority": priority,
@@ -76,22 +76,22 @@ impl Day {
         );
     }
 
-    /// What users do in a minute.
-    fn users(&mut self, minute: u64) {
+    /// Simulates one minute of pod creations and deletions.
+    fn churn_pods(&mut self, minute: u64) {
         let burst = if minute % 60 == 20 { 250 } else { self.rng.u64(0..3) };
         for _ in 0..burst {
             let (cpu, priority) = (self.rng.u64(5..40) * 100, self.rng.i32(0..3));
             let lifetime = self.rng.u64(1..180);
             self.create(minute, cpu, priority, lifetime);
         }
-        for key in self.ends.remove(&minute).unwrap_or_default() {
+        for key in self.pod_deletions.remove(&minute).unwrap_or_default() {
             self.api.delete("pods", &key);
         }
     }
 
-    /// What happens to nodes in a minute.
-    fn nodes(&mut self, minute: u64) {
-        for name in self.back.remove(&minute).unwrap_or_default() {
+    /// Simulates one minute of node cordons, failures and recoveries.
+    fn churn_nodes(&mut self, minute: u64) {
+        for name in self.node_recoveries.remove(&minute).unwrap_or_default() {
             self.api.put("nodes", node(&name, false));
         }
         if !minute.is_multiple_of(10) {
@@ -101,7 +101,7 @@ impl Day {
         if self.rng.bool() {
             self.api.put("nodes", node(&name, true));
         } else {
-            // The node dies, and its pods are cleaned up.
+            // The node is deleted, and its pods are garbage-collected.
             self.api.delete("nodes", &name);
             for pod in self.api.list("pods") {
                 if pod["spec"]["nodeName"] == *name {
@@ -109,13 +109,13 @@ impl Day {
                 }
             }
         }
-        let away = self.rng.u64(5..60);
-        self.back.entry(minute + away).or_default().push(name);
+        let downtime = self.rng.u64(5..60);
+        self.node_recoveries.entry(minute + downtime).or_default().push(name);
     }
 
-    async fn minute(&mut self, minute: u64) {
-        self.users(minute);
-        self.nodes(minute);
+    async fn run_minute(&mut self, minute: u64) {
+        self.churn_pods(minute);
+        self.churn_nodes(minute);
         if minute % 30 == 7 {
             self.api.drop_watches();
         }
@@ -123,13 +123,13 @@ impl Day {
             self.restart().await;
         }
         let bad = minute % 60 < 10;
-        let faults = Faults { conflict: 100, failure: 100, lost_answer: 100, expired: 300 };
+        let faults = Faults { conflict: 100, failure: 100, lost_response: 100, expired: 300 };
         self.api.set_faults(if bad { faults } else { Faults::default() });
         sleep(Duration::from_secs(60)).await;
     }
 
-    /// Pods that wait although a node has room for them.
-    fn forgotten(&self) -> Vec<String> {
+    /// Returns the pods that are still pending although a node has room for them.
+    fn stuck_pods(&self) -> Vec<String> {
         let pods = self.api.list("pods");
         let mut free: BTreeMap<String, u64> = self
             .api
@@ -148,30 +148,30 @@ impl Day {
         pods.iter().filter(waits).map(key).collect()
     }
 
-    /// Pods on nodes that were never there.
-    fn astray(&self) -> Vec<String> {
+    /// Returns the pods bound to nodes that never existed.
+    fn pods_on_unknown_nodes(&self) -> Vec<String> {
         let known: BTreeSet<_> = (0..NODES).map(|number| format!("node-{number}")).collect();
         let pods = self.api.list("pods");
-        let astray =
+        let is_on_unknown_node =
             |pod: &&Value| pod["spec"]["nodeName"].as_str().is_some_and(|name| !known.contains(name));
-        pods.iter().filter(astray).map(key).collect()
+        pods.iter().filter(is_on_unknown_node).map(key).collect()
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn nothing_is_lost_double_bound_or_overcommitted_in_hours_of_churn() {
-    let mut day = Day::new(7);
-    day.restart().await;
+async fn soak_never_loses_double_binds_or_overcommits_pods() {
+    let mut simulation = SoakSimulation::new(7);
+    simulation.restart().await;
     for minute in 0..MINUTES {
-        day.minute(minute).await;
-        assert_eq!(day.api.violations(), Vec::<String>::new(), "minute {minute}");
+        simulation.run_minute(minute).await;
+        assert_eq!(simulation.api.violations(), Vec::<String>::new(), "minute {minute}");
     }
-    day.api.set_faults(Faults::default());
+    simulation.api.set_faults(Faults::default());
     sleep(Duration::from_secs(600)).await;
-    assert_eq!(day.forgotten(), Vec::<String>::new());
-    assert_eq!(day.astray(), Vec::<String>::new());
-    assert_eq!(day.api.violations(), Vec::<String>::new());
-    let (bound, evicted) = day.api.counts();
-    assert!(bound > 700, "{bound} of {} pods bound, {evicted} evicted", day.created);
-    assert_eq!(day.starts, 4);
+    assert_eq!(simulation.stuck_pods(), Vec::<String>::new());
+    assert_eq!(simulation.pods_on_unknown_nodes(), Vec::<String>::new());
+    assert_eq!(simulation.api.violations(), Vec::<String>::new());
+    let (bound, evicted) = simulation.api.counts();
+    assert!(bound > 700, "{bound} of {} pods bound, {evicted} evicted", simulation.created);
+    assert_eq!(simulation.starts, 4);
 }

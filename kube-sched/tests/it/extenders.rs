@@ -1,4 +1,4 @@
-//! Extenders: what they are asked, and what their answers do.
+//! Tests of the requests sent to extenders and the effects of their responses.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -16,12 +16,12 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use crate::api::FakeApi;
 use crate::{node, pod, run_with, written};
 
-type Asked = Arc<Mutex<Vec<(String, Value)>>>;
+type RequestLog = Arc<Mutex<Vec<(String, Value)>>>;
 
-/// An extender that answers each verb as `answer` says; an answer that is null is a failure.
-fn extender(config: ExtenderConfig, answer: fn(&str, &Value) -> Value) -> (Extender, Asked) {
-    let asked = Asked::default();
-    let log = Arc::clone(&asked);
+/// A mock extender that responds to each verb with the given function; a null response becomes a 500.
+fn mock_extender(config: ExtenderConfig, answer: fn(&str, &Value) -> Value) -> (Extender, RequestLog) {
+    let requests = RequestLog::default();
+    let log = Arc::clone(&requests);
     let service = tower::service_fn(move |request: http::Request<Body>| {
         let log = Arc::clone(&log);
         async move {
@@ -35,14 +35,14 @@ fn extender(config: ExtenderConfig, answer: fn(&str, &Value) -> Value) -> (Exten
             Ok::<_, Infallible>(http::Response::builder().status(code).body(answer).expect("valid"))
         }
     });
-    (Extender::new(config, Client::new(service, "default")), asked)
+    (Extender::new(config, Client::new(service, "default")), requests)
 }
 
-fn with(extender: Extender) -> Config {
+fn config_with_extender(extender: Extender) -> Config {
     Config { extenders: vec![extender], ..Config::default() }
 }
 
-fn filtering() -> ExtenderConfig {
+fn filter_config() -> ExtenderConfig {
     ExtenderConfig { filter_verb: "filter".into(), node_cache_capable: true, ..ExtenderConfig::default() }
 }
 
@@ -50,59 +50,59 @@ fn two_nodes() -> FakeApi {
     FakeApi::new(vec![node("n1", "4"), node("n2", "4")], vec![pod("p", "1", "default-scheduler")])
 }
 
-fn bound(api: &FakeApi) -> bool {
+fn has_binding(api: &FakeApi) -> bool {
     !written(api, "POST", "/binding").is_empty()
 }
 
-fn target(api: &FakeApi) -> Value {
+fn bound_node(api: &FakeApi) -> Value {
     written(api, "POST", "/binding")[0]["target"]["name"].clone()
 }
 
-async fn message(config: Config, api: &FakeApi) -> (Value, Value) {
+async fn failure_reason_and_message(config: Config, api: &FakeApi) -> (Value, Value) {
     run_with(config, api, |api| !written(api, "PATCH", "/status").is_empty()).await;
     let condition = &written(api, "PATCH", "/status")[0]["status"]["conditions"][0];
     (condition["reason"].clone(), condition["message"].clone())
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_filter_leaves_what_it_names() {
-    // Fields in another case are fine, as they are for upstream.
-    let (it, asked) =
-        extender(filtering(), |_, _| json!({"nodenames": ["n2"], "FailedNodes": {"n1": "too hot"}}));
+async fn extender_filter_restricts_feasible_nodes() {
+    // Response field names are case-insensitive, as in upstream.
+    let (mock, requests) =
+        mock_extender(filter_config(), |_, _| json!({"nodenames": ["n2"], "FailedNodes": {"n1": "too hot"}}));
     let api = two_nodes();
-    run_with(with(it), &api, bound).await;
-    assert_eq!(target(&api), "n2");
-    let (verb, question) = asked.lock()[0].clone();
+    run_with(config_with_extender(mock), &api, has_binding).await;
+    assert_eq!(bound_node(&api), "n2");
+    let (verb, args) = requests.lock()[0].clone();
     let mut names: Vec<_> =
-        question["NodeNames"].as_array().expect("names").iter().map(Value::to_string).collect();
+        args["NodeNames"].as_array().expect("names").iter().map(Value::to_string).collect();
     names.sort();
     assert_eq!((verb.as_str(), names), ("filter", vec!["\"n1\"".to_owned(), "\"n2\"".to_owned()]));
-    assert_eq!((&question["Pod"]["metadata"]["name"], &question["Nodes"]), (&json!("p"), &Value::Null));
+    assert_eq!((&args["Pod"]["metadata"]["name"], &args["Nodes"]), (&json!("p"), &Value::Null));
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_extender_without_a_cache_gets_whole_nodes() {
-    let config = ExtenderConfig { node_cache_capable: false, ..filtering() };
-    let (it, asked) = extender(config, |_, question| {
-        let nodes = question["Nodes"]["items"].as_array().expect("nodes").iter();
+async fn extender_without_node_cache_receives_full_nodes() {
+    let config = ExtenderConfig { node_cache_capable: false, ..filter_config() };
+    let (mock, requests) = mock_extender(config, |_, args| {
+        let nodes = args["Nodes"]["items"].as_array().expect("nodes").iter();
         let left: Vec<_> = nodes.filter(|node| node["metadata"]["annotations"]["cold"] == "yes").collect();
         json!({"Nodes": {"items": left}})
     });
     let mut cold = node("n2", "4");
     cold["metadata"]["annotations"] = json!({"cold": "yes"});
     let api = FakeApi::new(vec![node("n1", "4"), cold], vec![pod("p", "1", "default-scheduler")]);
-    run_with(with(it), &api, bound).await;
-    assert_eq!(target(&api), "n2");
-    assert_eq!(asked.lock()[0].1["NodeNames"], Value::Null);
+    run_with(config_with_extender(mock), &api, has_binding).await;
+    assert_eq!(bound_node(&api), "n2");
+    assert_eq!(requests.lock()[0].1["NodeNames"], Value::Null);
 }
 
 #[tokio::test(start_paused = true)]
-async fn reasons_of_an_extender_are_the_pods_reasons() {
-    let (it, _) = extender(
-        filtering(),
+async fn extender_failure_reasons_appear_in_pod_condition() {
+    let (mock, _) = mock_extender(
+        filter_config(),
         |_, _| json!({"NodeNames": [], "FailedNodes": {"n1": "too hot"}, "FailedAndUnresolvableNodes": {"n2": "on fire"}}),
     );
-    let (reason, text) = message(with(it), &two_nodes()).await;
+    let (reason, text) = failure_reason_and_message(config_with_extender(mock), &two_nodes()).await;
     assert_eq!(reason, "Unschedulable");
     let text = text.as_str().expect("a text");
     assert!(
@@ -114,27 +114,27 @@ async fn reasons_of_an_extender_are_the_pods_reasons() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_extender_that_fails_matters_unless_it_may_be_ignored() {
+async fn extender_error_fails_scheduling_unless_ignorable() {
     let answers: [fn(&str, &Value) -> Value; 3] =
         [|_, _| Value::Null, |_, _| json!({"Error": "no idea"}), |_, _| json!({"NodeNames": ["elsewhere"]})];
     for answer in answers {
-        let (it, _) = extender(filtering(), answer);
-        let (reason, text) = message(with(it), &two_nodes()).await;
+        let (mock, _) = mock_extender(filter_config(), answer);
+        let (reason, text) = failure_reason_and_message(config_with_extender(mock), &two_nodes()).await;
         assert_eq!(reason, "SchedulerError", "{text}");
-        let (it, _) = extender(ExtenderConfig { ignorable: true, ..filtering() }, answer);
-        run_with(with(it), &two_nodes(), bound).await;
+        let (mock, _) = mock_extender(ExtenderConfig { ignorable: true, ..filter_config() }, answer);
+        run_with(config_with_extender(mock), &two_nodes(), has_binding).await;
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn scores_count_ten_times_their_weight() {
+async fn extender_scores_are_scaled_by_ten_times_weight() {
     let config = |weight| ExtenderConfig {
         prioritize_verb: "rank".into(),
         node_cache_capable: true,
         weight,
         ..ExtenderConfig::default()
     };
-    // The plugins would rather have the empty node, by less than an extender can give.
+    // The plugins prefer the empty node, by a smaller margin than an extender can add.
     let mut placed = pod("placed", "2", "default-scheduler");
     placed["spec"]["nodeName"] = "used".into();
     let nodes = || vec![node("empty", "4"), node("used", "4")];
@@ -147,56 +147,60 @@ async fn scores_count_ten_times_their_weight() {
         } else {
             |_, _| json!([{"Host": "used", "Score": 10}])
         };
-        let (it, asked) = extender(config(weight), answers);
+        let (mock, requests) = mock_extender(config(weight), answers);
         let api = FakeApi::new(nodes(), vec![placed.clone(), pod("p", "1", "default-scheduler")]);
-        run_with(with(it), &api, bound).await;
-        assert_eq!(target(&api), expected);
-        assert_eq!(asked.lock()[0].0, "rank");
+        run_with(config_with_extender(mock), &api, has_binding).await;
+        assert_eq!(bound_node(&api), expected);
+        assert_eq!(requests.lock()[0].0, "rank");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_extender_may_bind() {
+async fn extender_binds_pod_or_falls_back_if_ignorable() {
     let config =
         |ignorable| ExtenderConfig { bind_verb: "bind".into(), ignorable, ..ExtenderConfig::default() };
     let scheduled =
         |api: &FakeApi| written(api, "POST", "/events").iter().any(|event| event["reason"] == "Scheduled");
-    let (it, asked) = extender(config(false), |_, _| json!({}));
+    let (mock, requests) = mock_extender(config(false), |_, _| json!({}));
     let api = two_nodes();
-    run_with(with(it), &api, scheduled).await;
-    assert!(!bound(&api), "nobody else binds");
-    let (_, question) = asked.lock()[0].clone();
+    run_with(config_with_extender(mock), &api, scheduled).await;
+    assert!(!has_binding(&api), "nobody else binds");
+    let (_, args) = requests.lock()[0].clone();
     assert_eq!(
-        (&question["PodName"], &question["PodNamespace"], &question["PodUID"]),
+        (&args["PodName"], &args["PodNamespace"], &args["PodUID"]),
         (&json!("p"), &json!("ns"), &json!("p"))
     );
-    assert!(question["Node"].is_string());
-    let (it, _) = extender(config(true), |_, _| json!({"Error": "not today"}));
+    assert!(args["Node"].is_string());
+    let (mock, _) = mock_extender(config(true), |_, _| json!({"Error": "not today"}));
     let api = two_nodes();
-    run_with(with(it), &api, scheduled).await;
-    assert!(bound(&api), "somebody has to");
+    run_with(config_with_extender(mock), &api, scheduled).await;
+    assert!(has_binding(&api), "somebody has to");
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_pods_with_its_resources_interest_it() {
-    let config = ExtenderConfig { managed_resources: ["example.com/gpu".to_owned()].into(), ..filtering() };
-    let (it, asked) = extender(config, |_, _| json!({"NodeNames": []}));
-    let mut wanting = pod("wanting", "1", "default-scheduler");
-    wanting["spec"]["containers"][0]["resources"]["limits"] = json!({"example.com/gpu": "1"});
-    let api = FakeApi::new(vec![node("n1", "4")], vec![pod("p", "1", "default-scheduler"), wanting]);
-    run_with(with(it), &api, |api| bound(api) && !written(api, "PATCH", "/status").is_empty()).await;
-    assert!(asked.lock().iter().all(|(_, question)| question["Pod"]["metadata"]["name"] == "wanting"));
+async fn extender_is_called_only_for_managed_resources() {
+    let config =
+        ExtenderConfig { managed_resources: ["example.com/gpu".to_owned()].into(), ..filter_config() };
+    let (mock, requests) = mock_extender(config, |_, _| json!({"NodeNames": []}));
+    let mut gpu_pod = pod("wanting", "1", "default-scheduler");
+    gpu_pod["spec"]["containers"][0]["resources"]["limits"] = json!({"example.com/gpu": "1"});
+    let api = FakeApi::new(vec![node("n1", "4")], vec![pod("p", "1", "default-scheduler"), gpu_pod]);
+    run_with(config_with_extender(mock), &api, |api| {
+        has_binding(api) && !written(api, "PATCH", "/status").is_empty()
+    })
+    .await;
+    assert!(requests.lock().iter().all(|(_, args)| args["Pod"]["metadata"]["name"] == "wanting"));
 }
 
 #[tokio::test(start_paused = true)]
-async fn preemption_is_judged_too() {
+async fn extender_narrows_preemption_candidates() {
     let config = ExtenderConfig {
         preempt_verb: "preempt".into(),
         node_cache_capable: true,
         ..ExtenderConfig::default()
     };
-    let (it, asked) = extender(config, |_, question| {
-        let spared = question["NodeNameToMetaVictims"]["n2"].clone();
+    let (mock, requests) = mock_extender(config, |_, args| {
+        let spared = args["NodeNameToMetaVictims"]["n2"].clone();
         json!({"NodeNameToMetaVictims": {"n2": spared}})
     });
     let placed = |name: &str, node: &str, priority: i32| {
@@ -211,14 +215,14 @@ async fn preemption_is_judged_too() {
         vec![node("n1", "2"), node("n2", "2")],
         vec![placed("v1", "n1", 1), placed("v2", "n2", 2), waiting],
     );
-    run_with(with(it), &api, |api| !written(api, "DELETE", "/pods/").is_empty()).await;
+    run_with(config_with_extender(mock), &api, |api| !written(api, "DELETE", "/pods/").is_empty()).await;
     assert_eq!(written(&api, "DELETE", "/pods/v2").len(), 1, "{:#?}", api.written());
-    let victims = asked.lock()[0].1["NodeNameToMetaVictims"].clone();
+    let victims = requests.lock()[0].1["NodeNameToMetaVictims"].clone();
     assert_eq!(victims["n1"], json!({"Pods": [{"UID": "v1"}], "NumPDBViolations": 0}));
 }
 
 #[tokio::test]
-async fn settings_lead_to_the_extender() {
+async fn extender_from_config_is_called_over_http() {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("an address");
     let serving = tokio::spawn(async move {
@@ -242,11 +246,11 @@ async fn settings_lead_to_the_extender() {
     let [extender] = settings.extenders.as_slice() else { panic!("one extender") };
     assert_eq!(extender.http_timeout, Duration::from_secs(20));
     config.extenders.push(Extender::connect(extender.clone()).await.expect("connected"));
-    let mut wanting = pod("p", "1", "default-scheduler");
-    wanting["spec"]["containers"][0]["resources"]["requests"]["example.com/gpu"] = "1".into();
-    // No node has the resource, which is the extender's business alone.
-    let api = FakeApi::new(vec![node("n1", "4")], vec![wanting]);
-    run_with(config, &api, bound).await;
+    let mut gpu_pod = pod("p", "1", "default-scheduler");
+    gpu_pod["spec"]["containers"][0]["resources"]["requests"]["example.com/gpu"] = "1".into();
+    // No node has this resource; the scheduler ignores it because the extender manages it.
+    let api = FakeApi::new(vec![node("n1", "4")], vec![gpu_pod]);
+    run_with(config, &api, has_binding).await;
     let request = serving.await.expect("served");
     assert!(request.starts_with("POST /base/filter HTTP/1.1"), "{request}");
 }

@@ -1,4 +1,4 @@
-//! The driver against an API that records what is written, and against a real API server.
+//! Integration tests of the scheduler, against a fake API that records writes and against a real API server.
 
 mod api;
 mod cluster;
@@ -7,12 +7,12 @@ mod conformance;
 mod day;
 mod devices;
 mod extenders;
-mod feeds;
 mod gang;
 mod malformed;
 mod metrics;
 mod permit;
 mod preemption;
+mod related_objects;
 mod sim;
 mod tls;
 mod volumes;
@@ -37,7 +37,7 @@ fn pod(name: &str, cpu: &str, scheduler: &str) -> Value {
         "containers": [{"name": "c", "resources": {"requests": {"cpu": cpu}}}]}})
 }
 
-/// Runs a scheduler until `done` says so, or fails after a generous time.
+/// Runs a scheduler until `done` returns true, or panics after 30 seconds.
 async fn run_until(api: &FakeApi, done: impl Fn(&FakeApi) -> bool) {
     run_with(Config::default(), api, done).await;
 }
@@ -64,7 +64,7 @@ fn written(api: &FakeApi, method: &str, path: &str) -> Vec<Value> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_pod_that_fits_is_bound_and_told_so() {
+async fn schedulable_pod_is_bound_with_scheduled_event() {
     let api = FakeApi::new(
         vec![node("n1", "1"), node("n2", "4")],
         vec![pod("p", "2", "default-scheduler"), pod("other", "1", "somebody-else")],
@@ -87,7 +87,7 @@ async fn a_pod_that_fits_is_bound_and_told_so() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_pod_that_fits_nowhere_learns_why() {
+async fn unschedulable_pod_gets_condition_and_event() {
     let api = FakeApi::new(vec![node("n1", "1"), node("n2", "1")], vec![pod("p", "2", "default-scheduler")]);
     run_until(&api, |api| !written(api, "PATCH", "/status").is_empty()).await;
     let message = "0/2 nodes are available: 2 Insufficient cpu. no new claims to deallocate, preemption: 0/2 nodes are available: 2 Preemption is not helpful for scheduling.";
@@ -104,7 +104,7 @@ async fn a_pod_that_fits_nowhere_learns_why() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_nomination_that_is_of_no_use_is_taken_back() {
+async fn stale_nomination_is_cleared_when_preemption_cannot_help() {
     let nominated = |policy: &str| {
         let mut pod = pod("p", "2", "default-scheduler");
         pod["spec"]["preemptionPolicy"] = policy.into();
@@ -124,7 +124,7 @@ async fn a_nomination_that_is_of_no_use_is_taken_back() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_failed_binding_is_tried_again() {
+async fn failed_binding_is_retried() {
     let api = FakeApi::new(vec![node("n1", "2")], vec![pod("p", "2", "default-scheduler")]);
     api.fail("/binding", 1);
     run_until(&api, |api| written(api, "POST", "/events").iter().any(|event| event["reason"] == "Scheduled"))
@@ -138,7 +138,7 @@ async fn a_failed_binding_is_tried_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_failed_condition_is_written_again() {
+async fn failed_condition_patch_is_retried() {
     let api = FakeApi::new(vec![node("n1", "1")], vec![pod("p", "2", "default-scheduler")]);
     api.fail("/events", 1);
     api.fail("/status", 2);
@@ -148,7 +148,7 @@ async fn a_failed_condition_is_written_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn conditions_survive_an_overflow_of_events() {
+async fn conditions_are_written_despite_event_queue_overflow() {
     let pods = (0..40).map(|number| pod(&format!("p{number}"), "2", "default-scheduler"));
     let api = FakeApi::new(vec![node("n1", "1")], pods.collect());
     let config = Config { max_reports: 1, ..Config::default() };
@@ -159,13 +159,13 @@ async fn conditions_survive_an_overflow_of_events() {
     }
 }
 
-/// Panics at the first pod, and binds none itself.
+/// A Bind plugin that panics on the first pod and skips all later ones.
 #[derive(Debug, Default)]
-struct Clumsy {
-    warned: AtomicBool,
+struct PanicOncePlugin {
+    has_panicked: AtomicBool,
 }
 
-impl Plugin for Clumsy {
+impl Plugin for PanicOncePlugin {
     fn name(&self) -> &'static str {
         "Clumsy"
     }
@@ -176,18 +176,20 @@ impl Plugin for Clumsy {
 }
 
 #[async_trait::async_trait]
-impl Bind for Clumsy {
+impl Bind for PanicOncePlugin {
     async fn bind(&self, _: &Client, _: &Binding<'_>) -> Result<bool, Error> {
-        assert!(self.warned.swap(true, Ordering::Relaxed), "oh no");
+        assert!(self.has_panicked.swap(true, Ordering::Relaxed), "oh no");
         Ok(false)
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_plugin_that_panics_costs_no_more_than_an_attempt() {
+async fn plugin_panic_fails_only_one_binding_attempt() {
     let api = FakeApi::new(vec![node("n1", "2")], vec![pod("p", "2", "default-scheduler")]);
     let mut config = Config::default();
-    config.profiles[0].plugins.insert(0, EnabledPlugin { plugin: Arc::new(Clumsy::default()), weight: 0 });
+    config.profiles[0]
+        .plugins
+        .insert(0, EnabledPlugin { plugin: Arc::new(PanicOncePlugin::default()), weight: 0 });
     run_with(config, &api, |api| {
         written(api, "POST", "/events").iter().any(|event| event["reason"] == "Scheduled")
     })

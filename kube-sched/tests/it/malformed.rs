@@ -1,12 +1,12 @@
-//! Objects that no type allows.
+//! Tests with objects that fail to deserialize.
 
 use serde_json::json;
 
 use crate::api::FakeApi;
 use crate::{node, pod, run_until, written};
 
-/// Where everything is listed that is watched, beside nodes and pods.
-const OTHERS: [&str; 16] = [
+/// The list paths of the watched kinds other than nodes and pods.
+const OTHER_LIST_PATHS: [&str; 16] = [
     "/api/v1/namespaces",
     "/api/v1/persistentvolumeclaims",
     "/api/v1/persistentvolumes",
@@ -26,10 +26,13 @@ const OTHERS: [&str; 16] = [
 ];
 
 #[tokio::test(start_paused = true)]
-async fn one_malformed_object_of_each_kind_stops_nobody() {
-    let odd = || json!({"metadata": {"namespace": "ns", "name": "odd", "labels": 7}, "spec": "x"});
-    let api = FakeApi::new(vec![odd(), node("n1", "2")], vec![odd(), pod("p", "2", "default-scheduler")]);
-    let api = OTHERS.into_iter().fold(api, |api, path| api.with(path, odd()));
+async fn malformed_objects_do_not_block_scheduling() {
+    let malformed = || json!({"metadata": {"namespace": "ns", "name": "odd", "labels": 7}, "spec": "x"});
+    let api = FakeApi::new(
+        vec![malformed(), node("n1", "2")],
+        vec![malformed(), pod("p", "2", "default-scheduler")],
+    );
+    let api = OTHER_LIST_PATHS.into_iter().fold(api, |api, path| api.with(path, malformed()));
     run_until(&api, |api| !written(api, "POST", "/binding").is_empty()).await;
     assert_eq!(written(&api, "POST", "/binding")[0]["target"]["name"], "n1");
 }

@@ -1,4 +1,4 @@
-//! What is counted, under which names and labels.
+//! Tests of the names, labels and values of the scheduler's metrics.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -44,7 +44,7 @@ fn text(registry: &Registry) -> String {
     text
 }
 
-/// The value of a series whose labels include all of these; none if there is no such series.
+/// Returns the value of a series that has all these labels; `None` if there is no such series.
 fn value(registry: &Registry, name: &str, labels: &[&str]) -> Option<f64> {
     let text = text(registry);
     let mut lines = text.lines().filter(|line| line.starts_with(&format!("scheduler_{name}{{")));
@@ -52,9 +52,9 @@ fn value(registry: &Registry, name: &str, labels: &[&str]) -> Option<f64> {
     line.rsplit_once(' ')?.1.parse().ok()
 }
 
-/// The type of each family that has a series, and the names of the labels.
-fn shapes(text: &str) -> BTreeMap<String, (String, BTreeSet<String>)> {
-    let mut shapes = BTreeMap::<String, (String, BTreeSet<String>)>::new();
+/// Returns the type and label names of each metric family that has a series.
+fn metric_schemas(text: &str) -> BTreeMap<String, (String, BTreeSet<String>)> {
+    let mut schemas = BTreeMap::<String, (String, BTreeSet<String>)>::new();
     let mut kind = String::new();
     for line in text.lines() {
         if let Some(declared) = line.strip_prefix("# TYPE ") {
@@ -65,11 +65,11 @@ fn shapes(text: &str) -> BTreeMap<String, (String, BTreeSet<String>)> {
         let suffixes: &[_] = if kind == "histogram" { &["_bucket", "_count", "_sum"] } else { &[] };
         let name = suffixes.iter().find_map(|suffix| name.strip_suffix(suffix)).unwrap_or(name);
         let names = labels.split(['{', ',']).filter_map(|label| Some(label.split_once("=\"")?.0.to_owned()));
-        let shape = shapes.entry(name.to_owned()).or_default();
-        shape.0.clone_from(&kind);
-        shape.1.extend(names.filter(|name| name != "le"));
+        let schema = schemas.entry(name.to_owned()).or_default();
+        schema.0.clone_from(&kind);
+        schema.1.extend(names.filter(|name| name != "le"));
     }
-    shapes
+    schemas
 }
 
 fn put_node(api: &SimApi, name: &str, cpu: &str) {
@@ -87,7 +87,7 @@ fn put_pod(api: &SimApi, name: &str, cpu: &str, priority: i32) {
 }
 
 /// Waits until a series has this value.
-async fn until(registry: &Registry, name: &str, labels: &[&str], expected: f64) {
+async fn wait_for_metric(registry: &Registry, name: &str, labels: &[&str], expected: f64) {
     for _ in 0..200 {
         for _ in 0..200 {
             yield_now().await;
@@ -101,7 +101,7 @@ async fn until(registry: &Registry, name: &str, labels: &[&str], expected: f64) 
 }
 
 #[tokio::test(start_paused = true)]
-async fn every_metric_has_upstreams_name_type_and_labels_and_tells_what_happens() {
+async fn metrics_match_upstream_and_track_scheduling() {
     let (metrics, mut registry) = (Metrics::default(), Registry::default());
     metrics.register(&mut registry);
     let api = SimApi::new(1);
@@ -112,40 +112,41 @@ async fn every_metric_has_upstreams_name_type_and_labels_and_tells_what_happens(
     put_node(&api, "a", "2");
     put_node(&api, "b", "2");
     put_pod(&api, "low", "2", 0);
-    until(&registry, "async_api_call_execution_total", &["pod_binding", "success"], 1.0).await;
-    until(&registry, "cache_size", &["nodes"], 2.0).await;
-    until(&registry, "cache_size", &["\"pods\""], 1.0).await;
-    until(&registry, "cache_size", &["assumed_pods"], 0.0).await;
+    wait_for_metric(&registry, "async_api_call_execution_total", &["pod_binding", "success"], 1.0).await;
+    wait_for_metric(&registry, "cache_size", &["nodes"], 2.0).await;
+    wait_for_metric(&registry, "cache_size", &["\"pods\""], 1.0).await;
+    wait_for_metric(&registry, "cache_size", &["assumed_pods"], 0.0).await;
     let evaluations = |point| {
         let labels = ["NodeResourcesFit", point, "default-scheduler"];
         value(&registry, "plugin_evaluation_total", &labels)
     };
     assert_eq!((evaluations("\"PreFilter"), evaluations("\"Filter")), (Some(1.0), Some(2.0)));
 
-    let refused = ["plugin=\"NodeResourcesFit\"", "profile=\"default-scheduler\""];
+    let rejected = ["plugin=\"NodeResourcesFit\"", "profile=\"default-scheduler\""];
     put_pod(&api, "giant", "9", 0);
-    until(&registry, "unschedulable_pods", &refused, 1.0).await;
-    until(&registry, "async_api_call_execution_total", &["pod_status_patch", "success"], 1.0).await;
-    until(&registry, "pending_async_api_calls", &["pod_status_patch"], 0.0).await;
+    wait_for_metric(&registry, "unschedulable_pods", &rejected, 1.0).await;
+    wait_for_metric(&registry, "async_api_call_execution_total", &["pod_status_patch", "success"], 1.0).await;
+    wait_for_metric(&registry, "pending_async_api_calls", &["pod_status_patch"], 0.0).await;
     put_node(&api, "c", "1");
     api.delete("pods", "ns/giant");
-    until(&registry, "unschedulable_pods", &refused, 0.0).await;
-    until(&registry, "event_handling_duration_seconds_count", &["UnschedulablePodDelete"], 1.0).await;
-    until(&registry, "event_handling_duration_seconds_count", &["NodeAdd"], 3.0).await;
-    until(&registry, "inflight_events", &["PodPopped"], 0.0).await;
+    wait_for_metric(&registry, "unschedulable_pods", &rejected, 0.0).await;
+    wait_for_metric(&registry, "event_handling_duration_seconds_count", &["UnschedulablePodDelete"], 1.0)
+        .await;
+    wait_for_metric(&registry, "event_handling_duration_seconds_count", &["NodeAdd"], 3.0).await;
+    wait_for_metric(&registry, "inflight_events", &["PodPopped"], 0.0).await;
 
     put_pod(&api, "high", "2", 9);
     put_pod(&api, "higher", "2", 10);
-    until(&registry, "preemption_goroutines_execution_total", &["success"], 1.0).await;
-    until(&registry, "cache_size", &["\"pods\""], 2.0).await;
+    wait_for_metric(&registry, "preemption_goroutines_execution_total", &["success"], 1.0).await;
+    wait_for_metric(&registry, "cache_size", &["\"pods\""], 2.0).await;
     let expected = METRICS.iter().map(|(name, kind, labels)| {
         let labels = labels.iter().map(|&label| label.to_owned()).collect();
         ((*name).to_owned(), ((*kind).to_owned(), labels))
     });
-    let mut shapes = shapes(&text(&registry));
-    // Nothing here waits for a permit.
-    shapes.remove("permit_wait_duration_seconds");
-    assert_eq!(shapes, expected.collect());
+    let mut schemas = metric_schemas(&text(&registry));
+    // No pod in this test waits on Permit.
+    schemas.remove("permit_wait_duration_seconds");
+    assert_eq!(schemas, expected.collect());
     shutdown.cancel();
     running.await.expect("no panic");
 }

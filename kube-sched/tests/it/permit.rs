@@ -1,4 +1,4 @@
-//! Permit plugins: pods that wait on their node, in gangs of three.
+//! Tests of Permit plugins, using one that makes pods wait in gangs of three.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,11 +12,11 @@ use serde_json::Value;
 use crate::api::FakeApi;
 use crate::{node, pod, run_with, written};
 
-/// Lets pods go when three of them have their nodes, and refuses one by name.
+/// A Permit plugin that allows pods once three have a node, and rejects one pod by name.
 #[derive(Debug)]
-struct Gang(WaitingPods);
+struct GangOfThree(WaitingPods);
 
-impl Plugin for Gang {
+impl Plugin for GangOfThree {
     fn name(&self) -> &'static str {
         "Gang"
     }
@@ -26,7 +26,7 @@ impl Plugin for Gang {
     }
 }
 
-impl Permit for Gang {
+impl Permit for GangOfThree {
     fn permit(&self, _: &Snapshot, binding: &Binding<'_>) -> Result<PermitDecision, Status> {
         if binding.pod.name() == "unloved" {
             return Err(Status::unschedulable("nobody loves it"));
@@ -42,12 +42,12 @@ impl Permit for Gang {
 
 fn config() -> Config {
     let mut config = Config::default();
-    let gang = Arc::new(Gang(config.waiting_pods.clone()));
+    let gang = Arc::new(GangOfThree(config.waiting_pods.clone()));
     config.profiles[0].plugins.push(EnabledPlugin { plugin: gang, weight: 0 });
     config
 }
 
-fn bound(api: &FakeApi) -> usize {
+fn binding_count(api: &FakeApi) -> usize {
     written(api, "POST", "/binding").len()
 }
 
@@ -58,22 +58,22 @@ fn conditions(api: &FakeApi) -> Vec<String> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_gang_is_bound_together_even_if_it_is_larger_than_the_bound_on_bindings() {
+async fn permit_waiters_do_not_count_against_max_bindings() {
     let pods = ["a", "b", "c"].map(|name| pod(name, "1", "default-scheduler"));
     let api = FakeApi::new(vec![node("n1", "8")], pods.into());
-    run_with(Config { max_bindings: 1, ..config() }, &api, |api| bound(api) == 3).await;
+    run_with(Config { max_bindings: 1, ..config() }, &api, |api| binding_count(api) == 3).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn patience_ends_and_the_pod_leaves_its_node() {
+async fn permit_timeout_rejects_waiting_pod() {
     let api = FakeApi::new(vec![node("n1", "8")], vec![pod("lonely", "1", "default-scheduler")]);
     run_with(config(), &api, |api| !conditions(api).is_empty()).await;
     assert_eq!(conditions(&api)[0], "pod \"lonely\" rejected while waiting on permit: timeout");
-    assert_eq!(bound(&api), 0);
+    assert_eq!(binding_count(&api), 0);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_refused_pod_learns_why() {
+async fn permit_rejection_is_reported_in_condition_and_metrics() {
     let api = FakeApi::new(vec![node("n1", "8")], vec![pod("unloved", "1", "default-scheduler")]);
     let (metrics, mut registry) = (Metrics::default(), Registry::default());
     metrics.register(&mut registry);

@@ -1,4 +1,4 @@
-//! Many pods that make room for themselves at the same time.
+//! Tests of concurrent preemption by many pods.
 
 use std::time::Duration;
 
@@ -13,7 +13,8 @@ use crate::sim::SimApi;
 
 const NODES: usize = 50;
 
-/// A cluster that is full: of the four unimportant pods on a node, three have to go for an important one.
+/// Builds a full cluster: each node runs four low-priority pods, and three must be preempted to fit a
+/// high-priority pod.
 fn full_cluster() -> SimApi {
     let api = SimApi::new(1);
     for number in 0..NODES {
@@ -23,8 +24,8 @@ fn full_cluster() -> SimApi {
             json!({"metadata": {"name": node},
                 "status": {"allocatable": {"cpu": "4", "memory": "64Gi", "pods": "110"}}}),
         );
-        for place in 0..4 {
-            put_pod(&api, &format!("old-{number}-{place}"), "900m", json!({"priority": 0, "nodeName": node}));
+        for index in 0..4 {
+            put_pod(&api, &format!("old-{number}-{index}"), "900m", json!({"priority": 0, "nodeName": node}));
         }
     }
     api
@@ -39,8 +40,8 @@ fn put_pod(api: &SimApi, name: &str, cpu: &str, mut spec: serde_json::Value) {
     );
 }
 
-/// How often pods were tried so far.
-fn attempts(registry: &Registry) -> usize {
+/// Returns the total of `scheduler_schedule_attempts_total`.
+fn schedule_attempts(registry: &Registry) -> usize {
     let mut text = String::new();
     encode(&mut text, registry).expect("valid");
     let count = |line: &str| {
@@ -51,10 +52,11 @@ fn attempts(registry: &Registry) -> usize {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_crowd_makes_room_for_itself_without_trying_in_vain_meanwhile() {
+async fn concurrent_preemptors_do_not_retry_while_victims_terminate() {
     let api = full_cluster();
-    // Slower than decisions, as servers are: pods that wait could be tried again and again before a victim is gone.
-    api.set_turns(20);
+    // Make writes slower than scheduling cycles, as on a real server, so that pending pods could be retried
+    // many times before a victim is gone.
+    api.set_write_yields(20);
     let (config, mut registry) = (Config::default(), Registry::default());
     config.metrics.register(&mut registry);
     let scheduler = Scheduler::new(api.client(), config).expect("valid");
@@ -64,7 +66,7 @@ async fn a_crowd_makes_room_for_itself_without_trying_in_vain_meanwhile() {
     for number in 0..NODES {
         put_pod(&api, &format!("new-{number}"), "3", json!({"priority": 10}));
     }
-    // A scheduler that is never idle would keep a paused clock from moving by itself.
+    // Advance time explicitly: a scheduler that is never idle would keep the paused clock from auto-advancing.
     for _ in 0..60 {
         for _ in 0..1000 {
             yield_now().await;
@@ -72,8 +74,9 @@ async fn a_crowd_makes_room_for_itself_without_trying_in_vain_meanwhile() {
         tokio::time::advance(Duration::from_secs(1)).await;
     }
     assert_eq!(api.counts(), (NODES, 3 * NODES), "pods bound, pods evicted");
-    // Once to make room and once to take it; some are woken by a victim of another pod between their own last one and its end.
-    let attempts = attempts(&registry);
+    // One attempt preempts and one binds. Some pods need a third, when another pod's victim requeues them
+    // just before their own last victim is gone.
+    let attempts = schedule_attempts(&registry);
     assert!(attempts <= 3 * NODES, "{attempts} attempts");
     assert_eq!(api.violations(), Vec::<String>::new());
     shutdown.cancel();

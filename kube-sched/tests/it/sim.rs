@@ -1,5 +1,5 @@
-//! An API server as a model: lists, watches, bindings and deletions with resource versions, and faults on demand. It keeps
-//! account of what a scheduler must never do.
+//! A simulated API server with list, watch, bind and delete, resourceVersions and fault injection. It records
+//! violations of the scheduler's invariants.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -17,39 +17,39 @@ use kube::client::Body;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
-type Answer = Response<UnsyncBoxBody<Bytes, Infallible>>;
+type SimResponse = Response<UnsyncBoxBody<Bytes, Infallible>>;
 
-/// How often things go wrong, in per mille.
+/// Probabilities of the injected faults, in per mille.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Faults {
-    /// A binding is refused because of a conflict.
+    /// A binding is rejected with 409 Conflict.
     pub(crate) conflict: u32,
-    /// A write fails before it has an effect.
+    /// A write fails before it takes effect.
     pub(crate) failure: u32,
-    /// A write has its effect, but the answer is an error.
-    pub(crate) lost_answer: u32,
-    /// A watch begins with the news that its version is too old.
+    /// A write takes effect, but the response is an error.
+    pub(crate) lost_response: u32,
+    /// A watch fails with 410 Gone because its resourceVersion is too old.
     pub(crate) expired: u32,
 }
 
 #[derive(Debug)]
-struct State {
+struct SimState {
     version: u64,
     objects: BTreeMap<(&'static str, String), Value>,
     history: Vec<(u64, &'static str, Value)>,
     watches: Vec<(&'static str, UnboundedSender<Bytes>)>,
     faults: Faults,
-    /// Turns of the other tasks that pass while a write is under way.
-    turns: u32,
+    /// The simulated write latency, as a number of yields to other tasks.
+    write_yields: u32,
     rng: Rng,
     violations: Vec<String>,
     bound: usize,
     evicted: usize,
 }
 
-/// The API, shared by all its clients.
+/// The simulated API server. Clones share its state.
 #[derive(Debug, Clone)]
-pub(crate) struct SimApi(Arc<Mutex<State>>);
+pub(crate) struct SimApi(Arc<Mutex<SimState>>);
 
 const KINDS: [&str; 2] = ["nodes", "pods"];
 
@@ -62,7 +62,7 @@ pub(crate) fn key(object: &Value) -> String {
     }
 }
 
-/// What a pod asks for, in thousandths of a CPU.
+/// Returns a pod's CPU request in millicores.
 pub(crate) fn milli_cpu(pod: &Value) -> u64 {
     let text = pod["spec"]["containers"][0]["resources"]["requests"]["cpu"].as_str().unwrap_or("0");
     text.strip_suffix('m')
@@ -71,13 +71,13 @@ pub(crate) fn milli_cpu(pod: &Value) -> u64 {
 
 impl SimApi {
     pub(crate) fn new(seed: u64) -> Self {
-        Self(Arc::new(Mutex::new(State {
+        Self(Arc::new(Mutex::new(SimState {
             version: 1,
             objects: BTreeMap::new(),
             history: Vec::new(),
             watches: Vec::new(),
             faults: Faults::default(),
-            turns: 0,
+            write_yields: 0,
             rng: Rng::with_seed(seed),
             violations: Vec::new(),
             bound: 0,
@@ -94,22 +94,22 @@ impl SimApi {
         self.0.lock().faults = faults;
     }
 
-    /// Lets writes take so many turns of the other tasks.
-    pub(crate) fn set_turns(&self, turns: u32) {
-        self.0.lock().turns = turns;
+    /// Sets the write latency, as a number of yields to other tasks.
+    pub(crate) fn set_write_yields(&self, yields: u32) {
+        self.0.lock().write_yields = yields;
     }
 
-    /// Cuts every watch.
+    /// Disconnects all watches.
     pub(crate) fn drop_watches(&self) {
         self.0.lock().watches.clear();
     }
 
-    /// Adds or replaces an object.
+    /// Creates or replaces an object.
     pub(crate) fn put(&self, kind: &'static str, object: Value) {
         self.0.lock().put(kind, object);
     }
 
-    /// Removes an object.
+    /// Deletes an object.
     pub(crate) fn delete(&self, kind: &'static str, key: &str) {
         self.0.lock().delete(kind, key);
     }
@@ -119,24 +119,24 @@ impl SimApi {
         state.objects.iter().filter(|((k, _), _)| *k == kind).map(|(_, object)| object.clone()).collect()
     }
 
-    /// What the scheduler did wrong.
+    /// Returns the invariant violations that the scheduler has caused.
     pub(crate) fn violations(&self) -> Vec<String> {
         self.0.lock().violations.clone()
     }
 
-    /// Pods bound and evicted so far.
+    /// Returns the numbers of pods bound and evicted so far.
     pub(crate) fn counts(&self) -> (usize, usize) {
         let state = self.0.lock();
         (state.bound, state.evicted)
     }
 
-    async fn serve(self, request: Request<Body>) -> Result<Answer, Infallible> {
+    async fn serve(self, request: Request<Body>) -> Result<SimResponse, Infallible> {
         let (parts, body) = request.into_parts();
         let body = body.collect().await.map(|body| body.to_bytes()).unwrap_or_default();
         let body: Value = serde_json::from_slice(&body).unwrap_or_default();
         let (path, query) = (parts.uri.path().to_owned(), parts.uri.query().unwrap_or_default().to_owned());
-        let turns = if parts.method == Method::GET { 0 } else { self.0.lock().turns };
-        for _ in 0..turns {
+        let yields = if parts.method == Method::GET { 0 } else { self.0.lock().write_yields };
+        for _ in 0..yields {
             tokio::task::yield_now().await;
         }
         let mut state = self.0.lock();
@@ -145,19 +145,19 @@ impl SimApi {
             return Ok(match kind {
                 Some(kind) if query.contains("watch=true") => state.watch(kind, &query),
                 Some(kind) => state.list(kind),
-                None => state.failed(StatusCode::NOT_FOUND, "no such kind"),
+                None => state.error_response(StatusCode::NOT_FOUND, "no such kind"),
             });
         }
         Ok(state.write(&parts.method, &path, &body))
     }
 }
 
-impl State {
-    fn happens(&mut self, per_mille: u32) -> bool {
+impl SimState {
+    fn should_inject(&mut self, per_mille: u32) -> bool {
         self.rng.u32(..1000) < per_mille
     }
 
-    fn announce(&mut self, kind: &'static str, change: &str, object: Value) {
+    fn broadcast(&mut self, kind: &'static str, change: &str, object: Value) {
         let event = json!({"type": change, "object": object});
         let line = Bytes::from(format!("{event}\n"));
         self.watches.retain(|(k, watch)| *k != kind || watch.unbounded_send(line.clone()).is_ok());
@@ -171,35 +171,35 @@ impl State {
             Some(_) => "MODIFIED",
             None => "ADDED",
         };
-        self.announce(kind, change, object);
+        self.broadcast(kind, change, object);
     }
 
     fn delete(&mut self, kind: &'static str, key: &str) {
         let Some(mut object) = self.objects.remove(&(kind, key.to_owned())) else { return };
         self.version += 1;
         object["metadata"]["resourceVersion"] = self.version.to_string().into();
-        self.announce(kind, "DELETED", object);
+        self.broadcast(kind, "DELETED", object);
     }
 
-    fn failed(&self, code: StatusCode, message: &str) -> Answer {
-        answer(
+    fn error_response(&self, code: StatusCode, message: &str) -> SimResponse {
+        json_response(
             code,
             &json!({"kind": "Status", "status": "Failure", "message": message, "reason": "", "code": code.as_u16()}),
         )
     }
 
-    fn list(&self, kind: &'static str) -> Answer {
+    fn list(&self, kind: &'static str) -> SimResponse {
         let items: Vec<_> =
             self.objects.iter().filter(|((k, _), _)| *k == kind).map(|(_, object)| object).collect();
-        answer(
+        json_response(
             StatusCode::OK,
             &json!({"kind": "List", "apiVersion": "v1", "metadata": {"resourceVersion": self.version.to_string()}, "items": items}),
         )
     }
 
-    fn watch(&mut self, kind: &'static str, query: &str) -> Answer {
-        if self.happens(self.faults.expired) {
-            return self.failed(StatusCode::GONE, "too old resource version");
+    fn watch(&mut self, kind: &'static str, query: &str) -> SimResponse {
+        if self.should_inject(self.faults.expired) {
+            return self.error_response(StatusCode::GONE, "too old resource version");
         }
         let version = query.split('&').find_map(|part| part.strip_prefix("resourceVersion="));
         let since = version.and_then(|version| version.parse::<u64>().ok()).unwrap_or_default();
@@ -214,9 +214,9 @@ impl State {
         Response::new(StreamBody::new(frames).boxed_unsync())
     }
 
-    fn write(&mut self, method: &Method, path: &str, body: &Value) -> Answer {
-        if self.happens(self.faults.failure) {
-            return self.failed(StatusCode::INTERNAL_SERVER_ERROR, "injected");
+    fn write(&mut self, method: &Method, path: &str, body: &Value) -> SimResponse {
+        if self.should_inject(self.faults.failure) {
+            return self.error_response(StatusCode::INTERNAL_SERVER_ERROR, "injected");
         }
         let parts: Vec<_> = path.trim_start_matches("/api/v1/namespaces/").split('/').collect();
         let result = match (method.as_str(), parts.as_slice()) {
@@ -232,11 +232,11 @@ impl State {
             _ => Ok(body.clone()),
         };
         match result {
-            Ok(_) if self.happens(self.faults.lost_answer) => {
-                self.failed(StatusCode::GATEWAY_TIMEOUT, "the answer was lost")
+            Ok(_) if self.should_inject(self.faults.lost_response) => {
+                self.error_response(StatusCode::GATEWAY_TIMEOUT, "the answer was lost")
             }
-            Ok(object) => answer(StatusCode::OK, &object),
-            Err((code, message)) => self.failed(code, message),
+            Ok(object) => json_response(StatusCode::OK, &object),
+            Err((code, message)) => self.error_response(code, message),
         }
     }
 
@@ -254,7 +254,7 @@ impl State {
     }
 
     fn bind(&mut self, key: &str, body: &Value) -> Result<Value, (StatusCode, &'static str)> {
-        if self.happens(self.faults.conflict) {
+        if self.should_inject(self.faults.conflict) {
             return Err((StatusCode::CONFLICT, "injected"));
         }
         let found = self.objects.get(&("pods", key.to_owned())).cloned();
@@ -266,12 +266,12 @@ impl State {
         pod["spec"]["nodeName"] = node.as_str().into();
         self.bound += 1;
         self.put("pods", pod);
-        self.check(&node);
+        self.check_overcommit(&node);
         Ok(json!({"kind": "Status", "status": "Success"}))
     }
 
-    /// A node never has more than it can bear.
-    fn check(&mut self, node: &str) {
+    /// Records a violation if the node's pods request more CPU than is allocatable.
+    fn check_overcommit(&mut self, node: &str) {
         let Some(object) = self.objects.get(&("nodes", node.to_owned())) else { return };
         let cpu = object["status"]["allocatable"]["cpu"].as_str().unwrap_or("0").parse::<u64>().unwrap_or(0);
         let pods = self.objects.iter().filter(|((kind, _), _)| *kind == "pods").map(|(_, pod)| pod);
@@ -282,7 +282,7 @@ impl State {
     }
 }
 
-fn answer(status: StatusCode, body: &Value) -> Answer {
+fn json_response(status: StatusCode, body: &Value) -> SimResponse {
     let mut response = Response::new(Full::from(body.to_string()).boxed_unsync());
     *response.status_mut() = status;
     response

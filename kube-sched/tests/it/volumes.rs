@@ -1,4 +1,4 @@
-//! Pods with claims, against a real API server; the test stands for the control plane that binds and makes volumes.
+//! Tests of pods with PVCs against a real API server. The tests play the PV controller and the provisioner.
 
 use std::fmt::Debug;
 use std::time::Duration;
@@ -11,9 +11,9 @@ use kube::runtime::wait::await_condition;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, from_value, json};
 
-use crate::cluster::{Cluster, node_of, scheduled};
+use crate::cluster::{TestCluster, node_of, scheduled_condition};
 
-impl Cluster {
+impl TestCluster {
     fn claims(&self) -> Api<PersistentVolumeClaim> {
         Api::default_namespaced(self.client.clone())
     }
@@ -22,7 +22,7 @@ impl Cluster {
         Api::all(self.client.clone())
     }
 
-    async fn class(&self, provisioner: &str) {
+    async fn create_storage_class(&self, provisioner: &str) {
         let class: StorageClass = from_value(
             json!({"metadata": {"name": "later"}, "provisioner": provisioner, "volumeBindingMode": "WaitForFirstConsumer"}),
         )
@@ -31,7 +31,7 @@ impl Cluster {
         api.create(&PostParams::default(), &class).await.expect("created");
     }
 
-    async fn claim(&self, name: &str) {
+    async fn create_pvc(&self, name: &str) {
         let claim = from_value(json!({"metadata": {"name": name}, "spec": {"storageClassName": "later",
             "accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}}))
         .expect("valid");
@@ -43,8 +43,8 @@ impl Cluster {
         self.create_with(name, "1", json!({"volumes": volumes})).await;
     }
 
-    /// Says that the claim is bound for good.
-    async fn complete(&self, claim: &str, volume: &str) {
+    /// Marks the PVC as bound to `volume`, as the PV controller does.
+    async fn complete_pvc_binding(&self, claim: &str, volume: &str) {
         let annotations = json!({"pv.kubernetes.io/bind-completed": "yes"});
         let patch =
             Patch::Merge(json!({"metadata": {"annotations": annotations}, "spec": {"volumeName": volume}}));
@@ -52,48 +52,49 @@ impl Cluster {
     }
 }
 
-/// Waits until an object is as wanted.
-async fn until<K>(api: Api<K>, name: &str, wanted: impl Fn(&Value) -> bool)
+/// Waits until the named object satisfies a predicate.
+async fn wait_for_object<K>(api: Api<K>, name: &str, predicate: impl Fn(&Value) -> bool)
 where
     K: kube::Resource + Clone + Debug + DeserializeOwned + serde::Serialize + Send + 'static,
 {
-    let as_wanted = |object: Option<&K>| {
-        object.and_then(|object| serde_json::to_value(object).ok()).is_some_and(|object| wanted(&object))
+    let condition = |object: Option<&K>| {
+        object.and_then(|object| serde_json::to_value(object).ok()).is_some_and(|object| predicate(&object))
     };
-    let waiting = await_condition(api, name, as_wanted);
+    let waiting = await_condition(api, name, condition);
     tokio::time::timeout(Duration::from_secs(30), waiting).await.expect("in time").expect("a watch");
 }
 
 #[tokio::test]
-async fn a_volume_is_made_for_the_chosen_node_before_the_pod_is_bound() {
-    let cluster = Cluster::start().await;
+async fn volume_is_provisioned_for_selected_node_before_pod_binds() {
+    let cluster = TestCluster::start().await;
     cluster.ready_node("n", "4").await;
-    cluster.class("csi.example.com").await;
-    cluster.claim("data").await;
+    cluster.create_storage_class("csi.example.com").await;
+    cluster.create_pvc("data").await;
     cluster.create_with_claim("p", "data").await;
     let selected =
         |claim: &Value| claim["metadata"]["annotations"]["volume.kubernetes.io/selected-node"] == "n";
-    until(cluster.claims(), "data", selected).await;
+    wait_for_object(cluster.claims(), "data", selected).await;
     let pod = cluster.pods().get("p").await.expect("it is there");
     assert_eq!(node_of(&pod), None, "its volume is not there yet");
-    cluster.complete("data", "made").await;
-    assert_eq!(node_of(&cluster.until_bound("p").await), Some("n"));
+    cluster.complete_pvc_binding("data", "made").await;
+    assert_eq!(node_of(&cluster.wait_until_bound("p").await), Some("n"));
     cluster.stop().await;
 }
 
 #[tokio::test]
-async fn a_volume_is_reserved_for_the_claim_and_the_pod_follows_it() {
-    let cluster = Cluster::start().await;
+async fn static_pv_is_prebound_and_pod_follows_its_node_affinity() {
+    let cluster = TestCluster::start().await;
     for name in ["n1", "n2"] {
         cluster.ready_node(name, "4").await;
     }
-    cluster.class("kubernetes.io/no-provisioner").await;
-    cluster.claim("data").await;
+    cluster.create_storage_class("kubernetes.io/no-provisioner").await;
+    cluster.create_pvc("data").await;
     cluster.create_with_claim("p", "data").await;
     let no_volume = "node(s) didn't find available persistent volumes to bind";
     cluster
-        .until("p", |pod| {
-            scheduled(pod).is_some_and(|c| c.message.as_deref().unwrap_or_default().contains(no_volume))
+        .wait_for_pod("p", |pod| {
+            scheduled_condition(pod)
+                .is_some_and(|c| c.message.as_deref().unwrap_or_default().contains(no_volume))
         })
         .await;
     let affinity = json!({"required": {"nodeSelectorTerms": [{"matchFields": [], "matchExpressions": [
@@ -107,8 +108,8 @@ async fn a_volume_is_reserved_for_the_claim_and_the_pod_follows_it() {
     cluster.volumes().create(&PostParams::default(), &volume).await.expect("created");
     let available = Patch::Merge(json!({"status": {"phase": "Available"}}));
     cluster.volumes().patch_status("disk", &PatchParams::default(), &available).await.expect("available");
-    until(cluster.volumes(), "disk", |volume| volume["spec"]["claimRef"]["name"] == "data").await;
-    cluster.complete("data", "disk").await;
-    assert_eq!(node_of(&cluster.until_bound("p").await), Some("n2"));
+    wait_for_object(cluster.volumes(), "disk", |volume| volume["spec"]["claimRef"]["name"] == "data").await;
+    cluster.complete_pvc_binding("data", "disk").await;
+    assert_eq!(node_of(&cluster.wait_until_bound("p").await), Some("n2"));
     cluster.stop().await;
 }

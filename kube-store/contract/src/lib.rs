@@ -6,14 +6,15 @@ use std::panic::AssertUnwindSafe;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 
-/// One check of an implementation, which it reaches through the harness `H`. It fails by panicking.
+/// One conformance check, which reaches the implementation through the harness `H` and fails by panicking.
 pub type Check<H> = for<'a> fn(&'a H) -> BoxFuture<'a, ()>;
 
-/// Named checks, in the order in which they run.
+/// A list of named conformance checks, which run in order.
 #[must_use]
 pub struct Suite<H: ?Sized>(Vec<(&'static str, Check<H>)>);
 
-/// A [`Suite`] of async functions that take a reference to the harness. Their paths, as written, are their names.
+/// Builds a [`Suite`] from async functions that take a reference to the harness. Each check is named after
+/// its path as written.
 #[macro_export]
 macro_rules! suite {
     ($($first:ident $(:: $rest:ident)*),+ $(,)?) => {
@@ -25,37 +26,37 @@ macro_rules! suite {
 }
 
 impl<H: ?Sized> Suite<H> {
-    /// Adds a check.
+    /// Adds a named check to the suite.
     pub fn with(mut self, name: &'static str, check: Check<H>) -> Self {
         self.0.push((name, check));
         self
     }
 
-    /// The names of the checks. `group::check` belongs to the group `group`.
+    /// Returns the names of the checks. `group::check` belongs to the group `group`.
     pub fn names(&self) -> Vec<&'static str> {
         self.0.iter().map(|(name, _)| *name).collect()
     }
 
-    /// Keeps these checks and groups.
+    /// Keeps only the selected checks and groups.
     ///
     /// # Panics
-    /// When one of them is not in the suite.
+    /// Panics if a name matches no check or group in the suite.
     pub fn only(self, selected: &[&str]) -> Self {
         self.partition(selected).0
     }
 
-    /// Leaves out these checks and groups.
+    /// Removes the selected checks and groups.
     ///
     /// # Panics
-    /// When one of them is not in the suite.
+    /// Panics if a name matches no check or group in the suite.
     pub fn skip(self, selected: &[&str]) -> Self {
         self.partition(selected).1
     }
 
-    /// Runs the checks, one after the other.
+    /// Runs the checks in order on one harness.
     ///
     /// # Panics
-    /// At the first check that fails, with its name.
+    /// Panics at the first failing check, with its name in the message.
     pub async fn run(&self, harness: &H) {
         for (name, check) in &self.0 {
             run(name, check(harness)).await;
@@ -65,7 +66,7 @@ impl<H: ?Sized> Suite<H> {
     /// Runs each check on a new harness.
     ///
     /// # Panics
-    /// At the first check that fails, with its name.
+    /// Panics at the first failing check, with its name in the message.
     pub async fn run_each(&self, make: impl AsyncFn() -> H)
     where
         H: Sized,
@@ -75,15 +76,15 @@ impl<H: ?Sized> Suite<H> {
         }
     }
 
-    /// The selected checks, and the others.
+    /// Splits the suite into the selected checks and the rest.
     fn partition(self, selected: &[&str]) -> (Self, Self) {
         let names = self.names();
-        for wanted in selected {
-            assert!(names.iter().any(|name| selects(wanted, name)), "no check {wanted:?} in {names:?}");
+        for selector in selected {
+            assert!(names.iter().any(|name| selects(selector, name)), "no check {selector:?} in {names:?}");
         }
-        let is_selected = |name: &str| selected.iter().any(|wanted| selects(wanted, name));
-        let (taken, left) = self.0.into_iter().partition(|(name, _)| is_selected(name));
-        (Self(taken), Self(left))
+        let is_selected = |name: &str| selected.iter().any(|selector| selects(selector, name));
+        let (matching, rest_of_suite) = self.0.into_iter().partition(|(name, _)| is_selected(name));
+        (Self(matching), Self(rest_of_suite))
     }
 }
 
@@ -99,8 +100,8 @@ impl<H: ?Sized> fmt::Debug for Suite<H> {
     }
 }
 
-fn selects(wanted: &str, name: &str) -> bool {
-    name.strip_prefix(wanted).is_some_and(|rest| rest.is_empty() || rest.starts_with("::"))
+fn selects(selector: &str, name: &str) -> bool {
+    name.strip_prefix(selector).is_some_and(|rest| rest.is_empty() || rest.starts_with("::"))
 }
 
 async fn run(name: &str, check: BoxFuture<'_, ()>) {
@@ -118,13 +119,13 @@ mod tests {
 
     #[tokio::test]
     #[should_panic(expected = "check is_odd failed: 2 is even")]
-    async fn a_failure_names_its_check() {
+    async fn suite_failure_names_failing_check() {
         suite![is_odd].run(&2).await;
     }
 
     #[test]
     #[should_panic(expected = r#"no check "is_o" in ["is_odd"]"#)]
-    fn a_misspelled_name_is_refused() {
+    fn suite_panics_on_unknown_check_name() {
         let _ = suite![is_odd].skip(&["is_o"]);
     }
 }

@@ -1,24 +1,26 @@
-//! Makes changes durable: one at a time commits, in one batch and one sync, all that was applied while the one before was
-//! busy.
+//! Group commit: a single committer at a time writes everything applied during the previous commit, with one
+//! batch and one sync.
 //!
-//! Callers evaluate their transactions themselves, under the lock. When nobody is committing, a caller does it itself, on its
-//! own thread: handing over to another one and back takes as long as a sync does. It lets other tasks run once before, so that
-//! what they have to write goes into the same batch. All that comes meanwhile waits, and is committed by a thread; so a
-//! caller does no more than one batch for others.
+//! Callers evaluate their own transactions under the state lock. If no commit is in progress, the caller
+//! commits inline, because a round trip to another thread takes as long as a sync. It first yields once, so
+//! that other tasks' writes join the batch. Writes that arrive during the commit are left to the commit
+//! thread, so a caller commits at most one batch for others.
 //!
-//! One sync at a time is under way. Two that overlap would help where a sync takes milliseconds: callers that are answered come
-//! again while the next sync is already under way, so each is in every second batch only, and with 64 or 300 callers and
-//! syncs of 2 to 8 ms the store does 0.45 to 0.49 of what one batch for all would. It is at most a factor of two, then: the
-//! frames of the log allow for it (they say up to where it was synced), but answers would have to wait for the end of the
-//! earlier write, and a failure of that would have to undo a later one that has succeeded. Where a sync takes 50 to 90 µs the
-//! processor is busy all the time, and there is nothing to win.
+//! Only one sync is in flight at a time. Overlapping two would help where a sync takes milliseconds:
+//! acknowledged callers return while the next sync is already running, so each joins only every second batch.
+//! With 64 or 300 callers and syncs of 2 to 8 ms, throughput is 0.45 to 0.49 of what a single batch for all
+//! would reach, so the gain is at most a factor of two. The log format allows overlap (frames record the last
+//! synced sequence), but responses would have to wait for the earlier write, and its failure would have to
+//! undo a later successful one. With syncs of 50 to 90 µs the store is CPU-bound and there is nothing to
+//! gain.
 //!
-//! When the disk is full, callers get an error, others are refused, and the thread tries the same batch again until it fits. Then
-//! what it holds is there after all, as after any answer that was lost.
+//! When the disk is full, waiting callers get an error, new writes are rejected, and the commit thread
+//! retries the batch until it fits. The failed writes then take effect after all, as they can after any lost
+//! response.
 //!
-//! A caller blocks its worker while it commits, as long as a task may, also where that is the only one: what comes meanwhile
-//! goes into the next batch together, and changing threads for each commit takes longer. Where the disk takes longer, in a runtime
-//! that has no workers, and outside of one, the thread does all.
+//! An inline commit blocks its tokio worker, even the only one, for no longer than a task may block: writes
+//! that arrive meanwhile share the next batch, and switching threads per commit is slower. On a slower disk,
+//! in a current-thread runtime or outside any runtime, the commit thread does all commits.
 
 use std::io;
 use std::sync::Arc;
@@ -30,54 +32,54 @@ use parking_lot::{Condvar, Mutex};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::{Pace, Shared};
+use super::{CommitLatency, DriverShared};
 use crate::engine::{Batch, Engine};
 use crate::{Error, Result};
 
-/// How long an engine that could not write is left alone before it is asked again.
-const RETRY: Duration = Duration::from_secs(1);
+/// The delay before a commit that failed on a full disk is retried.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What callers and the committing thread share.
+/// The group commit state shared by callers and the commit thread.
 #[derive(Debug)]
 pub(super) struct Journal {
-    queue: Mutex<Queue>,
+    queue: Mutex<CommitQueue>,
     wake: Condvar,
-    /// Used by whose turn it is; gone when the journal is closed.
-    writer: Mutex<Option<Writer>>,
+    /// Used by the current committer; `None` once the journal is closed.
+    writer: Mutex<Option<BatchWriter>>,
     disk_bytes: AtomicU64,
-    pace: Pace,
+    latency: CommitLatency,
 }
 
 #[derive(Debug, Default)]
-struct Queue {
+struct CommitQueue {
     waiting: Vec<oneshot::Sender<Result<()>>>,
-    turn: Holder,
-    /// What could not be written is to be tried again.
+    owner: CommitOwner,
+    /// Whether a failed batch is waiting to be retried.
     stalled: bool,
     stop: bool,
 }
 
-/// Who commits.
+/// The party that currently has the right to commit.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
-enum Holder {
+enum CommitOwner {
     #[default]
-    Nobody,
+    Idle,
     Caller,
     Thread,
 }
 
-/// How a caller learns that its change is durable.
+/// How a caller gets its change committed.
 #[derive(Debug)]
-pub(super) enum Durable<'a> {
-    /// It waits.
+pub(super) enum PendingCommit<'a> {
+    /// The caller waits for another committer.
     Wait(oneshot::Receiver<Result<()>>),
-    /// It commits itself.
-    Commit(Turn<'a>),
+    /// The caller commits inline.
+    Inline(CommitPermit<'a>),
 }
 
-/// The right and the duty to commit; dropped, they pass to the thread.
+/// The exclusive right and obligation to commit. Dropping it hands the commit to the commit thread.
 #[derive(Debug)]
-pub(super) struct Turn<'a>(&'a Journal);
+pub(super) struct CommitPermit<'a>(&'a Journal);
 
 impl Journal {
     pub(super) fn new(engine: Box<dyn Engine>) -> Self {
@@ -85,43 +87,48 @@ impl Journal {
             queue: Mutex::default(),
             wake: Condvar::new(),
             disk_bytes: AtomicU64::new(engine.disk_bytes()),
-            writer: Mutex::new(Some(Writer { engine, batch: Batch::default(), stalled: false, commits: 0 })),
-            pace: Pace::default(),
+            writer: Mutex::new(Some(BatchWriter {
+                engine,
+                batch: Batch::default(),
+                stalled: false,
+                commits: 0,
+            })),
+            latency: CommitLatency::default(),
         }
     }
 
-    /// Asks for what is applied to be made durable; call it under the state's lock.
-    pub(super) fn enqueue(&self) -> Durable<'_> {
+    /// Requests a commit of all applied changes. Must be called under the state lock.
+    pub(super) fn enqueue(&self) -> PendingCommit<'_> {
         let mut queue = self.queue.lock();
-        if !queue.stop && queue.turn == Holder::Nobody && self.pace.is_short(1) {
-            queue.turn = Holder::Caller;
-            return Durable::Commit(Turn(self));
+        if !queue.stop && queue.owner == CommitOwner::Idle && self.latency.allows_inline(1) {
+            queue.owner = CommitOwner::Caller;
+            return PendingCommit::Inline(CommitPermit(self));
         }
         let (sender, receiver) = oneshot::channel();
         if !queue.stop {
             queue.waiting.push(sender);
-            if queue.turn == Holder::Nobody {
-                queue.turn = Holder::Thread;
+            if queue.owner == CommitOwner::Idle {
+                queue.owner = CommitOwner::Thread;
                 self.wake.notify_one();
             }
         }
-        Durable::Wait(receiver)
+        PendingCommit::Wait(receiver)
     }
 
-    /// Bytes on disk, or where somebody is writing, as of some commits ago.
+    /// Returns the size on disk in bytes. During a commit, returns a cached value from some commits ago.
     pub(super) fn disk_bytes(&self) -> u64 {
         let now =
             self.writer.try_lock().and_then(|slot| slot.as_ref().map(|writer| writer.engine.disk_bytes()));
         now.unwrap_or_else(|| self.disk_bytes.load(Ordering::Relaxed))
     }
 
-    /// Lets the engine give back a part of the space that is not needed; answers whether there is more to do. Blocks.
-    pub(super) fn shrink(&self, shared: &Shared) -> Result<bool> {
+    /// Runs one step of defragmentation and returns whether there is more to do. Blocks.
+    pub(super) fn shrink(&self, shared: &DriverShared) -> Result<bool> {
         let mut slot = self.writer.lock();
         if let Some(failure) = shared.state.read().failure() {
             return Err(failure.clone());
         }
-        // Is not put back if the engine panics: then nobody knows what it holds.
+        // The writer is not put back if the engine panics, because its state is then unknown.
         let mut writer = slot.take().ok_or_else(Error::closed)?;
         let outcome = writer.engine.shrink().map_err(Error::storage);
         if let Err(error) = &outcome {
@@ -136,39 +143,41 @@ impl Journal {
         outcome
     }
 
-    /// Ends the thread once nothing waits.
+    /// Stops the commit thread once no commit is pending.
     pub(super) fn stop(&self) {
         self.queue.lock().stop = true;
         self.wake.notify_one();
     }
 
-    /// Waits until it is the thread's turn; answers `false` when it is time to stop.
-    fn wait(&self) -> bool {
+    /// Blocks until the commit thread has to commit. Returns `false` when it should stop.
+    fn wait_for_work(&self) -> bool {
         let mut queue = self.queue.lock();
-        while queue.turn == Holder::Caller || (queue.turn == Holder::Nobody && !queue.stop) {
+        while queue.owner == CommitOwner::Caller || (queue.owner == CommitOwner::Idle && !queue.stop) {
             if !queue.stalled {
                 self.wake.wait(&mut queue);
-            } else if self.wake.wait_for(&mut queue, RETRY).timed_out() && queue.turn == Holder::Nobody {
-                queue.turn = Holder::Thread;
+            } else if self.wake.wait_for(&mut queue, RETRY_INTERVAL).timed_out()
+                && queue.owner == CommitOwner::Idle
+            {
+                queue.owner = CommitOwner::Thread;
             }
         }
-        queue.turn == Holder::Thread
+        queue.owner == CommitOwner::Thread
     }
 
-    /// Ends a turn; the thread goes on if somebody waits.
-    fn pass_on(&self) {
+    /// Releases the right to commit, handing it to the commit thread if callers are waiting.
+    fn release_permit(&self) {
         let mut queue = self.queue.lock();
-        let next = if queue.waiting.is_empty() { Holder::Nobody } else { Holder::Thread };
-        let before = std::mem::replace(&mut queue.turn, next);
-        if before == Holder::Caller && (next == Holder::Thread || queue.stop) {
+        let next = if queue.waiting.is_empty() { CommitOwner::Idle } else { CommitOwner::Thread };
+        let before = std::mem::replace(&mut queue.owner, next);
+        if before == CommitOwner::Caller && (next == CommitOwner::Thread || queue.stop) {
             self.wake.notify_one();
         }
     }
 
-    /// Commits what is applied, shows it, and answers all who wait for it.
-    fn commit(&self, shared: &Shared) -> Result<()> {
+    /// Commits all applied changes, publishes them, and notifies the waiting callers.
+    fn commit(&self, shared: &DriverShared) -> Result<()> {
         let mut slot = self.writer.lock();
-        // Is not put back if the engine panics: then nobody knows what it holds.
+        // The writer is not put back if the engine panics, because its state is then unknown.
         let Some(mut writer) = slot.take() else {
             let mut queue = self.queue.lock();
             (queue.stop, queue.waiting) = (true, Vec::new());
@@ -186,7 +195,7 @@ impl Journal {
                 Ok(()) => {
                     if std::mem::take(&mut writer.stalled) {
                         tracing::info!("commit succeeded, accepting writes again");
-                        state.heal();
+                        state.clear_failure();
                     }
                     shared.publish(&mut state, revision)
                 }
@@ -201,13 +210,13 @@ impl Journal {
         drop(slot);
         woken.into_iter().for_each(std::task::Waker::wake);
         for caller in waiting {
-            // A caller that went away does not want to know.
+            // The caller may have been cancelled.
             let _ = caller.send(outcome.clone());
         }
         outcome
     }
 
-    fn write(&self, shared: &Shared, writer: &mut Writer) -> Result<()> {
+    fn write(&self, shared: &DriverShared, writer: &mut BatchWriter) -> Result<()> {
         if let Some(failure) = shared.state.read().failure().filter(|_| !writer.stalled) {
             return Err(failure.clone());
         }
@@ -225,7 +234,7 @@ impl Journal {
             return outcome;
         }
         writer.batch.clear();
-        self.pace.note(start.elapsed());
+        self.latency.record(start.elapsed());
         if let Err(error) = &outcome {
             writer.stalled = false;
             tracing::error!(%error, "commit failed, rejecting all further writes");
@@ -238,57 +247,60 @@ impl Journal {
     }
 }
 
-impl Turn<'_> {
-    /// Commits what is applied.
-    pub(super) fn commit(self, shared: &Shared) -> Result<()> {
+impl CommitPermit<'_> {
+    /// Commits all applied changes inline.
+    pub(super) fn commit(self, shared: &DriverShared) -> Result<()> {
         let outcome = self.0.commit(shared);
-        self.0.pass_on();
+        self.0.release_permit();
         std::mem::forget(self);
         outcome
     }
 }
 
-impl Drop for Turn<'_> {
-    /// A caller that goes away before it has committed leaves that to the thread.
+impl Drop for CommitPermit<'_> {
+    /// Hands the commit to the commit thread if the caller is cancelled before committing.
     fn drop(&mut self) {
-        self.0.queue.lock().turn = Holder::Thread;
+        self.0.queue.lock().owner = CommitOwner::Thread;
         self.0.wake.notify_one();
     }
 }
 
-/// Starts the thread.
-pub(super) fn start(shared: Arc<Shared>, journal: Arc<Journal>) -> io::Result<JoinHandle<()>> {
-    let committer = Committer { shared, journal };
+/// Spawns the commit thread.
+pub(super) fn spawn_commit_thread(
+    shared: Arc<DriverShared>,
+    journal: Arc<Journal>,
+) -> io::Result<JoinHandle<()>> {
+    let committer = CommitThread { shared, journal };
     std::thread::Builder::new().name("kube-store".into()).spawn(move || committer.run())
 }
 
-/// What a commit needs.
+/// The engine and the batch being committed to it.
 #[derive(Debug)]
-struct Writer {
+struct BatchWriter {
     engine: Box<dyn Engine>,
     batch: Batch,
-    /// The batch could not be written, and will be tried again.
+    /// Whether the batch failed to commit and will be retried.
     stalled: bool,
     commits: u64,
 }
 
-struct Committer {
-    shared: Arc<Shared>,
+struct CommitThread {
+    shared: Arc<DriverShared>,
     journal: Arc<Journal>,
 }
 
-impl Committer {
+impl CommitThread {
     fn run(self) {
-        while self.journal.wait() {
-            // Whoever waits has been told.
+        while self.journal.wait_for_work() {
+            // Waiting callers have already received the error.
             let _ = self.journal.commit(&self.shared);
-            self.journal.pass_on();
+            self.journal.release_permit();
         }
     }
 }
 
-impl Drop for Committer {
-    /// Also when the engine panics: callers get an error instead of waiting for ever. Closes the engine.
+impl Drop for CommitThread {
+    /// Closes the engine and fails the waiting callers, so that they do not hang even if the engine panics.
     fn drop(&mut self) {
         let mut queue = self.journal.queue.lock();
         queue.stop = true;

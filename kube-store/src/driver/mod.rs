@@ -1,12 +1,12 @@
-//! Runs the pure state: the lock around it, watchers, time, and making it durable.
+//! Drives the I/O-free MVCC state: locking, watchers, timers and persistence.
 
-mod hub;
+mod commit_latency;
 mod journal;
-mod pace;
+mod maintenance;
 #[cfg(feature = "raft")]
 mod replicated;
-mod upkeep;
 mod watcher;
+mod watcher_registry;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,90 +21,95 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use self::hub::Hub;
-use self::journal::{Durable, Journal};
-pub(crate) use self::pace::Pace;
+pub(crate) use self::commit_latency::CommitLatency;
+use self::journal::{Journal, PendingCommit};
+use self::watcher_registry::WatcherRegistry;
 use crate::engine::Engine;
-use crate::mvcc::{self, Counts, Places, Scan, State};
+use crate::mvcc::{self, CountCache, MvccState, RangeScan, SubRevisionScan};
 use crate::{
     AutoCompaction, Config, Error, LeaseRequest, LeaseResponse, RangeRequest, RangeResponse, Result,
     Revision, Store, StoreStatus, TxnRequest, TxnResponse, WatchRequest, WatchStream,
 };
 
-/// Keys that a range visits, and revisions that a compaction frees, before others get the lock.
-const STEP: usize = 1024;
+/// The number of keys a range read visits, or revisions a compaction frees, before releasing the lock.
+const ITEMS_PER_LOCK: usize = 1024;
 
-/// A running store. Dropping it stops its task and thread and ends its watches.
+/// A running store. Dropping it stops its maintenance task and commit thread, and ends its watches.
 #[derive(Debug)]
 pub(crate) struct Driver {
-    shared: Arc<Shared>,
+    shared: Arc<DriverShared>,
     committer: Option<JoinHandle<()>>,
     _stop: DropGuard,
 }
 
-/// What the driver shares with its tasks and watchers.
+/// The state that the driver shares with its tasks and watchers.
 #[derive(Debug)]
-pub(crate) struct Shared {
-    state: RwLock<State>,
-    hub: Mutex<Hub>,
+pub(crate) struct DriverShared {
+    state: RwLock<MvccState>,
+    watchers: Mutex<WatcherRegistry>,
     config: Config,
-    /// Who makes changes durable, if anybody does.
+    /// The journal that persists changes; `None` for in-memory and replicated stores.
     journal: Option<Arc<Journal>>,
     rng: Mutex<fastrand::Rng>,
-    counts: Mutex<Counts>,
-    /// The state's count of changes of its records, to be read without its lock.
+    counts: Mutex<CountCache>,
+    /// A copy of the state's metadata records version, readable without the state lock.
     records_version: AtomicU64,
-    /// Wakes the upkeep task.
-    upkeep: Arc<Notify>,
-    /// Whether the upkeep task waits to hear of a write.
-    idle: AtomicBool,
-    /// Who ends leases and forgets history, if not the upkeep task.
+    /// Wakes the maintenance task.
+    wake_maintenance: Arc<Notify>,
+    /// Whether the maintenance task is waiting to be woken by the next write.
+    maintenance_idle: AtomicBool,
+    /// Set if Raft, rather than the maintenance task, expires leases and compacts history.
     #[cfg(feature = "raft")]
     replicated: replicated::Replicated,
 }
 
 impl Driver {
-    /// Starts a store that keeps nothing. Must be called within a tokio runtime for leases to end and history to be
-    /// compacted by itself.
-    pub(crate) fn start(state: State, config: Config) -> Self {
+    /// Starts a store without persistence. Lease expiry and auto-compaction only work if this is called
+    /// within a tokio runtime.
+    pub(crate) fn start(state: MvccState, config: Config) -> Self {
         Self::with_journal(state, config, None)
     }
 
-    /// Starts a store whose changes `engine` makes durable.
-    pub(crate) fn start_durable(state: State, config: Config, engine: Box<dyn Engine>) -> Result<Self> {
+    /// Starts a store that persists its changes in `engine`.
+    pub(crate) fn start_durable(state: MvccState, config: Config, engine: Box<dyn Engine>) -> Result<Self> {
         let journal = Arc::new(Journal::new(engine));
         let mut driver = Self::with_journal(state, config, Some(journal.clone()));
-        let committer = journal::start(driver.shared.clone(), journal).map_err(Error::storage)?;
+        let committer =
+            journal::spawn_commit_thread(driver.shared.clone(), journal).map_err(Error::storage)?;
         driver.committer = Some(committer);
         Ok(driver)
     }
 
-    fn with_journal(mut state: State, config: Config, journal: Option<Arc<Journal>>) -> Self {
+    fn with_journal(mut state: MvccState, config: Config, journal: Option<Arc<Journal>>) -> Self {
         if config.pack {
             state.pack_all();
         }
         let rng = config.seed.map_or_else(fastrand::Rng::new, fastrand::Rng::with_seed);
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(DriverShared {
             state: RwLock::new(state),
-            hub: Mutex::default(),
+            watchers: Mutex::default(),
             config,
             journal,
             rng: Mutex::new(rng),
             counts: Mutex::default(),
             records_version: AtomicU64::new(0),
-            upkeep: Arc::default(),
-            idle: AtomicBool::new(false),
+            wake_maintenance: Arc::default(),
+            maintenance_idle: AtomicBool::new(false),
             #[cfg(feature = "raft")]
             replicated: replicated::Replicated::default(),
         });
         let stop = CancellationToken::new();
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
-            runtime.spawn(upkeep::run(Arc::downgrade(&shared), shared.upkeep.clone(), stop.clone()));
+            runtime.spawn(maintenance::run(
+                Arc::downgrade(&shared),
+                shared.wake_maintenance.clone(),
+                stop.clone(),
+            ));
         }
         Self { shared, committer: None, _stop: stop.drop_guard() }
     }
 
-    /// Makes durable what is noted already.
+    /// Commits all pending changes.
     pub(crate) async fn flush(&self) -> Result<()> {
         self.shared.write(|_| Ok(())).await
     }
@@ -118,141 +123,146 @@ impl Drop for Driver {
                 tracing::error!("commit thread panicked");
             }
         }
-        self.shared.hub.lock().close();
+        self.shared.watchers.lock().close();
     }
 }
 
-impl Shared {
-    /// Changes the state by `change`, and answers when that is durable and visible.
-    async fn write<T>(&self, change: impl FnOnce(&mut State) -> Result<T>) -> Result<T> {
-        let (answer, durable) = self.apply(change)?;
+impl DriverShared {
+    /// Applies `change` to the state and returns once the result is durable and visible.
+    async fn write<T>(&self, change: impl FnOnce(&mut MvccState) -> Result<T>) -> Result<T> {
+        let (output, durable) = self.apply(change)?;
         match durable {
             None => {}
-            // The thread drops what it does not answer when it ends.
-            Some(Durable::Wait(durable)) => durable.await.unwrap_or_else(|_| Err(Error::closed()))?,
-            Some(Durable::Commit(turn)) => {
-                // Others who have something to write come first, and into the same batch.
+            // The commit thread drops the remaining senders when it exits.
+            Some(PendingCommit::Wait(durable)) => durable.await.unwrap_or_else(|_| Err(Error::closed()))?,
+            Some(PendingCommit::Inline(permit)) => {
+                // Yield so that other tasks' writes join this batch.
                 tokio::task::yield_now().await;
-                turn.commit(self)?;
+                permit.commit(self)?;
             }
         }
-        if self.idle.swap(false, Ordering::Relaxed) {
-            self.upkeep.notify_one();
+        if self.maintenance_idle.swap(false, Ordering::Relaxed) {
+            self.wake_maintenance.notify_one();
         }
-        Ok(answer)
+        Ok(output)
     }
 
-    /// Changes the state by `change`; answers with it what to wait for.
-    fn apply<T>(&self, change: impl FnOnce(&mut State) -> Result<T>) -> Result<(T, Option<Durable<'_>>)> {
+    /// Applies `change` to the state. Returns its result and the commit to wait for, if any.
+    fn apply<T>(
+        &self,
+        change: impl FnOnce(&mut MvccState) -> Result<T>,
+    ) -> Result<(T, Option<PendingCommit<'_>>)> {
         let mut state = self.state.write();
         if let Some(failure) = state.failure() {
             return Err(failure.clone());
         }
-        let answer = change(&mut state)?;
-        self.count_records(&state);
+        let output = change(&mut state)?;
+        self.sync_records_version(&state);
         match &self.journal {
-            // Even an answer that changes nothing may show what is not durable yet.
-            Some(journal) => Ok((answer, (!state.is_settled()).then(|| journal.enqueue()))),
+            // Even a write that changes nothing may have read data that is not durable yet.
+            Some(journal) => Ok((output, (!state.is_durable()).then(|| journal.enqueue()))),
             None => {
                 let head = state.head();
                 let woken = self.publish(&mut state, head);
                 drop(state);
                 woken.into_iter().for_each(std::task::Waker::wake);
-                Ok((answer, None))
+                Ok((output, None))
             }
         }
     }
 
-    fn count_records(&self, state: &State) {
+    fn sync_records_version(&self, state: &MvccState) {
         self.records_version.store(state.records_version(), Ordering::Release);
     }
 
-    /// Makes everything up to `revision` visible; answers the watchers to wake once the lock is free.
-    fn publish(&self, state: &mut State, revision: Revision) -> Vec<std::task::Waker> {
+    /// Makes all revisions up to `revision` visible. Returns the watchers to wake after the lock is released.
+    fn publish(&self, state: &mut MvccState, revision: Revision) -> Vec<std::task::Waker> {
         let revisions = state.publish(revision);
         if revisions.is_empty() {
             return Vec::new();
         }
         self.wake_for_compaction(state);
         let before = revisions.start() - 1;
-        let woken = self.hub.lock().publish(state, revisions);
+        let woken = self.watchers.lock().publish(state, revisions);
         self.pack(state, before);
         woken
     }
 
-    /// Packs twice as many revisions as have become visible after `before`, which also catches up with a snapshot that was installed.
-    fn pack(&self, state: &mut State, before: Revision) {
+    /// Compresses twice as many revisions as have become visible after `before`, so that compression also
+    /// catches up after a snapshot is installed.
+    fn pack(&self, state: &mut MvccState, before: Revision) {
         if self.config.pack {
-            state.pack(usize::try_from(2 * (state.visible() - before)).unwrap_or(0).min(STEP));
+            state.pack(usize::try_from(2 * (state.visible() - before)).unwrap_or(0).min(ITEMS_PER_LOCK));
         }
     }
 
-    fn wake_for_compaction(&self, state: &State) {
+    fn wake_for_compaction(&self, state: &MvccState) {
         if let AutoCompaction::Revisions(keep) = self.config.auto_compaction
-            && upkeep::is_over(state, keep)
+            && maintenance::exceeds_retention(state, keep)
         {
-            self.upkeep.notify_one();
+            self.wake_maintenance.notify_one();
         }
     }
 
     async fn compact(&self, revision: Revision) -> Result<()> {
         self.write(|state| state.compact(revision)).await?;
-        while !self.write(|state| Ok(state.sweep(STEP))).await? {
+        while !self.write(|state| Ok(state.sweep(ITEMS_PER_LOCK))).await? {
             tokio::task::yield_now().await;
         }
         Ok(())
     }
 
-    /// Reads in steps, giving up the lock in between. A read of the current revision that compaction overtakes starts again.
+    /// Reads a range in steps, releasing the lock in between. A read at the current revision restarts if
+    /// compaction overtakes it.
     async fn range(&self, request: RangeRequest) -> Result<RangeResponse> {
         loop {
             let (mut scan, mut done) = {
                 let state = self.state.read();
-                let mut scan = Scan::new(&state, request.clone(), state.visible())?;
-                scan.recall(&self.counts.lock());
-                let done = scan.step(&state, STEP);
+                let mut scan = RangeScan::new(&state, request.clone(), state.visible())?;
+                scan.load_cached_count(&self.counts.lock());
+                let done = scan.step(&state, ITEMS_PER_LOCK);
                 (scan, done)
             };
             while let Ok(false) = done {
                 tokio::task::yield_now().await;
-                done = scan.step(&self.state.read(), STEP);
+                done = scan.step(&self.state.read(), ITEMS_PER_LOCK);
             }
             match done {
                 Err(Error::Compacted { .. }) if request.revision().is_none() => {}
                 Err(error) => return Err(error),
                 Ok(_) => {
-                    scan.remember(&mut self.counts.lock());
+                    scan.cache_remaining_count(&mut self.counts.lock());
                     return Ok(scan.finish());
                 }
             }
         }
     }
 
-    /// Looks in steps, as `range` does.
-    async fn places(&self, revision: Revision) -> Result<BTreeMap<Bytes, u32>> {
-        let mut places = Places::new(revision);
-        while !places.step(&self.state.read(), STEP)? {
+    /// Collects the sub-revisions at `revision` in steps, releasing the lock in between.
+    async fn sub_revisions(&self, revision: Revision) -> Result<BTreeMap<Bytes, u32>> {
+        let mut places = SubRevisionScan::new(revision);
+        while !places.step(&self.state.read(), ITEMS_PER_LOCK)? {
             tokio::task::yield_now().await;
         }
         Ok(places.finish())
     }
 
     async fn grant(&self, id: i64, ttl: Duration) -> Result<LeaseResponse> {
-        let answer = self
+        let output = self
             .write(|state| {
-                let id = if id == 0 { self.choose_lease(state) } else { id };
+                let id = if id == 0 { self.generate_lease_id(state) } else { id };
                 state.grant(id, ttl, Instant::now())
             })
             .await?;
-        self.upkeep.notify_one();
-        Ok(answer)
+        self.wake_maintenance.notify_one();
+        Ok(output)
     }
 
-    fn choose_lease(&self, state: &State) -> i64 {
+    fn generate_lease_id(&self, state: &MvccState) -> i64 {
         let mut rng = self.rng.lock();
         loop {
             let id = rng.i64(1..i64::MAX);
-            if state.is_free_lease(id) {
+            if state.is_lease_id_available(id) {
                 return id;
             }
         }
@@ -291,8 +301,8 @@ impl Store for Driver {
         match request {
             LeaseRequest::Grant { id, ttl } => shared.grant(id, ttl).await,
             LeaseRequest::Revoke { id } => shared.write(|state| state.revoke(id)).await,
-            // What was noted of it may not come back after a crash; else nothing of a renewal lasts.
-            LeaseRequest::KeepAlive { id } if shared.state.read().has_less_left(id) => {
+            // A renewal is persisted only if the lease has a checkpoint, which must not come back after a crash.
+            LeaseRequest::KeepAlive { id } if shared.state.read().has_lease_checkpoint(id) => {
                 shared.write(|state| state.keep_alive(id, Instant::now())).await
             }
             LeaseRequest::KeepAlive { id } => shared.state.write().keep_alive(id, Instant::now()),
@@ -323,16 +333,16 @@ impl Store for Driver {
     }
 
     async fn places(&self, revision: Revision) -> Result<Option<BTreeMap<Bytes, u32>>> {
-        self.shared.places(revision).await.map(Some)
+        self.shared.sub_revisions(revision).await.map(Some)
     }
 
     async fn defragment(&self) -> Result<()> {
         let Some(journal) = &self.shared.journal else { return Ok(()) };
         loop {
             let (journal, shared) = (journal.clone(), self.shared.clone());
-            // An engine blocks; in between others commit.
-            let part = tokio::task::spawn_blocking(move || journal.shrink(&shared));
-            if !part.await.map_err(|_| Error::closed())?? {
+            // Each step blocks, so it runs on the blocking pool. Commits can proceed between steps.
+            let step = tokio::task::spawn_blocking(move || journal.shrink(&shared));
+            if !step.await.map_err(|_| Error::closed())?? {
                 return Ok(());
             }
         }
@@ -346,19 +356,19 @@ impl Store for Driver {
             keys: state.keys(),
             bytes: state.bytes(),
             bytes_on_disk: self.shared.journal.as_ref().map_or(0, |journal| journal.disk_bytes()),
-            watchers: self.shared.hub.lock().watchers(),
+            watchers: self.shared.watchers.lock().watcher_count(),
             leases: state.lease_count(),
             failure: state.failure().cloned(),
         })
     }
 }
 
-/// Makes a wrapper of a [`Driver`] a [`Store`].
+/// Implements [`Store`] for a newtype around a [`Driver`].
 macro_rules! delegate {
     ($store:ty) => {
         #[async_trait]
         impl Store for $store {
-            // The frequent ones are the driver's own futures, not futures around these.
+            // The hot methods return the driver's futures directly, to avoid boxing them twice.
             fn range<'a, 'async_trait>(
                 &'a self,
                 request: RangeRequest,

@@ -1,66 +1,68 @@
-//! A state that a log decides: somebody else applies to it, and this driver serves its readers and watchers.
+//! Driver support for a Raft-replicated state: the Raft layer applies changes, and the driver serves reads
+//! and watches.
 
 use std::sync::OnceLock;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
-use super::{Driver, Shared};
-use crate::mvcc::State;
+use super::{Driver, DriverShared};
+use crate::mvcc::MvccState;
 use crate::{Config, Error, Result, Revision, TxnRequest};
 
-/// Asks for history before a revision to be forgotten.
+/// A callback that requests compaction up to a revision.
 pub(crate) type Compactor = Box<dyn Fn(Revision) + Send + Sync>;
 
-/// Whether and by whom a state is replicated.
+/// Whether the state is replicated, and the callback for proposing compactions.
 #[derive(Default)]
 pub(super) struct Replicated {
-    is: OnceLock<()>,
+    is_enabled: OnceLock<()>,
     compactor: OnceLock<Compactor>,
 }
 
 impl Replicated {
-    pub(super) fn is(&self) -> bool {
-        self.is.get().is_some()
+    pub(super) fn is_enabled(&self) -> bool {
+        self.is_enabled.get().is_some()
     }
 
-    /// Asks for a compaction, if it is not this driver's.
+    /// Requests a compaction through Raft. Returns `false` if the state is not replicated and the driver must
+    /// compact locally.
     pub(super) fn compact(&self, revision: Revision) -> bool {
         if let Some(compactor) = self.compactor.get() {
             compactor(revision);
         }
-        self.is()
+        self.is_enabled()
     }
 }
 
 impl Driver {
-    /// Serves a state that only [`Driver::with_state`] changes.
-    pub(crate) fn start_replicated(state: State, config: Config) -> Self {
+    /// Starts a driver for a state that is changed only through [`Driver::with_state`].
+    pub(crate) fn start_replicated(state: MvccState, config: Config) -> Self {
         let driver = Self::with_journal(state, config, None);
-        driver.shared.replicated.is.get_or_init(|| ());
+        driver.shared.replicated.is_enabled.get_or_init(|| ());
         driver
     }
 
-    /// Whom to tell that history is due to be forgotten.
-    pub(crate) fn compact_by(&self, compactor: Compactor) {
+    /// Sets the callback that is invoked when auto-compaction is due.
+    pub(crate) fn set_compactor(&self, compactor: Compactor) {
         let _ = self.shared.replicated.compactor.set(compactor);
     }
 
-    /// Lets `change` work on the state and make revisions visible, and tells watchers of them.
-    pub(crate) fn with_state<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
+    /// Runs `change` on the state, then notifies watchers of the revisions that it made visible.
+    pub(crate) fn with_state<T>(&self, change: impl FnOnce(&mut MvccState) -> T) -> T {
         let shared = &self.shared;
         let mut state = shared.state.write();
         let before = state.visible();
-        let given = change(&mut state);
-        shared.count_records(&state);
-        let woken = shared.tell(&state, before);
+        let output = change(&mut state);
+        shared.sync_records_version(&state);
+        let woken = shared.notify_watchers(&state, before);
         shared.pack(&mut state, before);
         drop(state);
         woken.into_iter().for_each(std::task::Waker::wake);
-        given
+        output
     }
 
-    /// Refuses all writes from now on.
+    /// Rejects all further writes with `error`.
     pub(crate) fn fail(&self, error: Error) {
         self.shared.state.write().fail(error);
     }
@@ -69,29 +71,30 @@ impl Driver {
         self.shared.state.read().failure().cloned()
     }
 
-    /// Refuses puts when the store is full.
+    /// Rejects puts that would exceed the quota.
     pub(crate) fn check_space(&self, request: &TxnRequest) -> Result<()> {
         self.shared.state.read().check_space(request, &self.shared.config)
     }
 
-    /// Refuses new records when the store is full.
+    /// Rejects metadata record writes that would exceed the quota.
     pub(crate) fn check_records(&self, changes: &[(Bytes, Option<Bytes>)]) -> Result<()> {
         self.shared.state.read().check_records(changes, self.shared.config.quota_bytes)
     }
 }
 
-impl Shared {
-    /// Tells watchers what became visible after `before`.
-    fn tell(&self, state: &State, before: Revision) -> Vec<std::task::Waker> {
+impl DriverShared {
+    /// Publishes the revisions after `before` to watchers and returns their wakers.
+    fn notify_watchers(&self, state: &MvccState, before: Revision) -> Vec<std::task::Waker> {
         if state.visible() <= before {
             return Vec::new();
         }
         self.wake_for_compaction(state);
-        if self.idle.swap(false, Ordering::Relaxed) {
-            self.upkeep.notify_one();
+        if self.maintenance_idle.swap(false, Ordering::Relaxed) {
+            self.wake_maintenance.notify_one();
         }
-        let mut hub = self.hub.lock();
-        // A snapshot may start after what watchers saw last; they are told so when they look.
+        let mut hub = self.watchers.lock();
+        // An installed snapshot may start after the last revision that watchers saw. They get a compaction
+        // error when they rescan.
         if state.compacted() > before + 1 {
             return hub.rewind(before + 1);
         }
@@ -101,6 +104,6 @@ impl Shared {
 
 impl std::fmt::Debug for Replicated {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Replicated").field("is", &self.is()).finish_non_exhaustive()
+        f.debug_struct("Replicated").field("is_enabled", &self.is_enabled()).finish_non_exhaustive()
     }
 }

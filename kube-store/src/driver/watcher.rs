@@ -1,4 +1,4 @@
-//! One watch.
+//! The event stream of a single watch.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -7,107 +7,115 @@ use std::task::{Context, Poll, Waker};
 
 use futures::Stream;
 
-use super::Shared;
-use super::hub::Due;
-use crate::mvcc::State;
+use super::DriverShared;
+use super::watcher_registry::WatchWork;
+use crate::mvcc::MvccState;
 use crate::{Error, Event, Result, Revision, WatchProgress, WatchRequest, WatchResponse, WatchStream};
 
-/// Starts a watch.
-pub(super) fn start(shared: &Arc<Shared>, request: WatchRequest) -> Result<WatchStream> {
+/// Registers a watcher and returns its stream.
+pub(super) fn start(shared: &Arc<DriverShared>, request: WatchRequest) -> Result<WatchStream> {
     let state = shared.state.read();
     let visible = state.visible();
     let start = request.start_revision.filter(|r| *r > 0).unwrap_or(visible + 1);
     if start < state.compacted() {
         return Err(Error::Compacted { compacted: state.compacted() });
     }
-    let bare = state.compacted();
-    let id = shared.hub.lock().add(&request, start, visible);
+    let compacted_at_start = state.compacted();
+    let id = shared.watchers.lock().add(&request, start, visible);
     drop(state);
     if request.progress_notify {
-        shared.upkeep.notify_one();
+        shared.wake_maintenance.notify_one();
     }
     let weak = Arc::downgrade(shared);
     let progress = WatchProgress::new(move || {
         if let Some(shared) = weak.upgrade()
-            && let Some(waker) = { shared.hub.lock().ask_progress(id) }
+            && let Some(waker) = { shared.watchers.lock().request_progress(id) }
         {
             waker.wake();
         }
     });
-    let watcher = Watcher { shared: shared.clone(), id, request, bare, ready: VecDeque::new(), ended: false };
+    let watcher = Watcher {
+        shared: shared.clone(),
+        id,
+        request,
+        compacted_at_start,
+        ready: VecDeque::new(),
+        ended: false,
+    };
     Ok(WatchStream::new(visible, progress, watcher))
 }
 
-/// The stream behind a watch.
+/// The `Stream` implementation behind a `WatchStream`.
 struct Watcher {
-    shared: Arc<Shared>,
+    shared: Arc<DriverShared>,
     id: u64,
     request: WatchRequest,
-    /// Where history started when the watch did: what was before that revision cannot be told, though it may still be known
-    /// until the store is opened again.
-    bare: Revision,
-    /// Taken out of the log and not yet read.
+    /// The compaction revision when the watch started. Events at this revision get no previous value, even
+    /// though it may remain in memory until the store is reopened.
+    compacted_at_start: Revision,
+    /// Responses read from the history but not yet yielded.
     ready: VecDeque<WatchResponse>,
     ended: bool,
 }
 
 impl Watcher {
-    fn pull(&mut self, waker: &Waker) -> Result<Poll<()>> {
-        // Holding the state while looking into the hub keeps `visible` and what is pending in step.
+    fn fill_buffer(&mut self, waker: &Waker) -> Result<Poll<()>> {
+        // Hold the state lock while querying the registry, to keep `visible` consistent with the pending revision.
         let shared = self.shared.clone();
         let state = shared.state.read();
-        let due = shared.hub.lock().take(self.id, waker, state.visible());
-        match due {
-            Due::Nothing => return Ok(Poll::Pending),
-            Due::Closed => return Err(Error::closed()),
-            Due::Progress => {
+        let work = shared.watchers.lock().take_pending(self.id, waker, state.visible());
+        match work {
+            WatchWork::Nothing => return Ok(Poll::Pending),
+            WatchWork::Closed => return Err(Error::closed()),
+            WatchWork::Progress => {
                 self.ready.push_back(WatchResponse { revision: state.visible(), events: Vec::new() })
             }
-            Due::Events(from) => {
-                if let Some(rest) = self.collect(&state, from)? {
-                    shared.hub.lock().put_back(self.id, rest);
+            WatchWork::Events(from) => {
+                if let Some(rest) = self.collect_events(&state, from)? {
+                    shared.watchers.lock().requeue(self.id, rest);
                 }
             }
         }
         Ok(Poll::Ready(()))
     }
 
-    /// Takes events from `from` on; answers where it stopped if that is before the end.
-    fn collect(&mut self, state: &State, from: Revision) -> Result<Option<Revision>> {
-        /// Revisions to look through at once, matching or not.
-        const LOOK: i64 = 4096;
+    /// Buffers the events starting at revision `from`. Returns the revision to resume from if a batch limit
+    /// was reached.
+    fn collect_events(&mut self, state: &MvccState, from: Revision) -> Result<Option<Revision>> {
+        /// The maximum number of revisions scanned per call, whether or not they match.
+        const MAX_SCANNED_REVISIONS: i64 = 4096;
         if from < state.compacted() {
             return Err(Error::Compacted { compacted: state.compacted() });
         }
         let mut bytes = 0;
         for revision in from..=state.visible() {
-            if bytes >= self.shared.config.watch_batch_bytes || revision - from >= LOOK {
+            if bytes >= self.shared.config.watch_batch_bytes || revision - from >= MAX_SCANNED_REVISIONS {
                 return Ok(Some(revision));
             }
             if !state.touches(revision, &self.request.range) {
                 continue;
             }
             let all = state.events(revision).unwrap_or_default();
-            let events: Vec<_> = all.iter().filter_map(|event| self.select(event)).collect();
+            let events: Vec<_> = all.iter().filter_map(|event| self.filter_event(event)).collect();
             if !events.is_empty() {
-                bytes += events.iter().map(cost).sum::<usize>();
+                bytes += events.iter().map(event_size).sum::<usize>();
                 self.ready.push_back(WatchResponse { revision, events });
             }
         }
         Ok(None)
     }
 
-    fn select(&self, event: &Event) -> Option<Event> {
+    fn filter_event(&self, event: &Event) -> Option<Event> {
         if !self.request.filter.admits(event.kind) || !self.request.range.contains(&event.kv.key) {
             return None;
         }
-        let tells = self.request.prev_kv && event.kv.mod_revision > self.bare;
-        let prev = if tells { event.prev.clone() } else { None };
+        let include_prev = self.request.prev_kv && event.kv.mod_revision > self.compacted_at_start;
+        let prev = if include_prev { event.prev.clone() } else { None };
         Some(Event { kind: event.kind, kv: event.kv.clone(), prev })
     }
 }
 
-fn cost(event: &Event) -> usize {
+fn event_size(event: &Event) -> usize {
     event.kv.bytes() + event.prev.as_ref().map_or(0, |kv| kv.bytes()) + size_of::<Event>()
 }
 
@@ -122,7 +130,7 @@ impl Stream for Watcher {
             if self.ended {
                 return Poll::Ready(None);
             }
-            match self.pull(cx.waker()) {
+            match self.fill_buffer(cx.waker()) {
                 Ok(Poll::Ready(())) => {}
                 Ok(Poll::Pending) => return Poll::Pending,
                 Err(error) => {
@@ -136,6 +144,6 @@ impl Stream for Watcher {
 
 impl Drop for Watcher {
     fn drop(&mut self) {
-        self.shared.hub.lock().remove(self.id);
+        self.shared.watchers.lock().remove(self.id);
     }
 }

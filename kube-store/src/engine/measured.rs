@@ -1,4 +1,4 @@
-//! An engine that measures another.
+//! An engine wrapper that records disk metrics.
 
 use std::io;
 use std::sync::Arc;
@@ -6,14 +6,14 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 use super::{Batch, Engine, Keep, Visit};
-use crate::measure::{Counter, Histogram};
+use crate::metric_types::{Counter, Histogram};
 
 /// The disk metrics of an engine, for `/metrics`.
 #[derive(Debug)]
 pub struct DiskMetrics {
-    /// How long each commit took, and so each sync.
+    /// The duration of each commit, including its sync.
     pub(crate) commits: Histogram,
-    /// Bytes of keys and values that were committed.
+    /// The total bytes of keys and values committed.
     pub(crate) written: Counter,
 }
 
@@ -27,7 +27,7 @@ pub struct Measured<E> {
 impl<E: Engine> Measured<E> {
     /// Wraps `engine` to record its metrics.
     pub fn new(engine: E) -> Self {
-        let metrics = DiskMetrics { commits: Histogram::doubling(0.001, 14), written: Counter::default() };
+        let metrics = DiskMetrics { commits: Histogram::exponential(0.001, 14), written: Counter::default() };
         Self { engine, metrics: Arc::new(metrics) }
     }
 
@@ -42,15 +42,15 @@ impl<E: Engine> Engine for Measured<E> {
         self.engine.scan(prefix, visit)
     }
 
-    // Passed on too, or the engine would keep for ever what it read to give away.
+    // Forward `load` too, or the inner engine would never release the values that it cached on open.
     fn load(&self, prefix: &[u8], visit: &mut Keep<'_>) -> io::Result<()> {
         self.engine.load(prefix, visit)
     }
 
     fn commit(&mut self, batch: &Batch) -> io::Result<()> {
-        let begun = Instant::now();
+        let start = Instant::now();
         self.engine.commit(batch)?;
-        self.metrics.commits.note(begun.elapsed());
+        self.metrics.commits.observe_duration(start.elapsed());
         self.metrics.written.add(batch.buffer.len() as u64);
         Ok(())
     }
@@ -79,11 +79,11 @@ mod tests {
     use super::*;
     use crate::engine::MemoryEngine;
 
-    /// An engine that says by which way it was asked.
+    /// An engine that yields the name of the called method as its only key.
     #[derive(Debug)]
-    struct Asked;
+    struct ProbeEngine;
 
-    impl Engine for Asked {
+    impl Engine for ProbeEngine {
         fn scan(&self, _: &[u8], visit: &mut Visit<'_>) -> io::Result<()> {
             visit(b"scan", b"")
         }
@@ -110,10 +110,10 @@ mod tests {
     }
 
     #[test]
-    fn everything_reaches_the_engine() {
-        let mut engine = Measured::new(Asked);
-        let expect = |key: &[u8], way: &str| {
-            if key == way.as_bytes() { Ok(()) } else { Err(io::ErrorKind::Other.into()) }
+    fn measured_engine_forwards_all_methods() {
+        let mut engine = Measured::new(ProbeEngine);
+        let expect = |key: &[u8], method: &str| {
+            if key == method.as_bytes() { Ok(()) } else { Err(io::ErrorKind::Other.into()) }
         };
         engine.scan(b"", &mut |key, _| expect(key, "scan")).unwrap();
         engine.load(b"", &mut |key, _| expect(key, "load")).unwrap();
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn commits_are_measured_and_reach_the_engine() {
+    fn measured_engine_records_and_forwards_commits() {
         let inner = MemoryEngine::default();
         let mut engine = Measured::new(inner);
         let metrics = engine.metrics();
@@ -135,7 +135,7 @@ mod tests {
         };
         engine.scan(b"k", visit).unwrap();
         assert_eq!(seen, [b"key".to_vec()]);
-        assert_eq!(metrics.commits.up_to().last().map(|(_, count)| count), Some(1));
+        assert_eq!(metrics.commits.buckets().last().map(|(_, count)| count), Some(1));
         assert_eq!(metrics.written.get(), 8);
     }
 }

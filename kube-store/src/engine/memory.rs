@@ -1,4 +1,4 @@
-//! An engine for tests: keeps its entries as long as one clone lives, and fails on demand.
+//! An in-memory engine for tests, with fault injection. Its entries live as long as any clone does.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -11,17 +11,17 @@ use super::{Batch, Engine, Visit};
 /// An in-memory engine. Clones share their data, so a store can be reopened on what an earlier one committed.
 #[derive(Debug, Clone, Default)]
 pub struct MemoryEngine {
-    shared: Arc<Mutex<Shared>>,
+    shared: Arc<Mutex<MemoryEngineState>>,
 }
 
 #[derive(Debug, Default)]
-struct Shared {
+struct MemoryEngineState {
     map: BTreeMap<Vec<u8>, Vec<u8>>,
     fault: Option<Fault>,
     commits: u64,
 }
 
-/// How the next commit fails.
+/// The way in which injected commit failures happen.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
     /// Nothing is written, as with a full disk.
@@ -31,22 +31,22 @@ pub enum Fault {
 }
 
 impl MemoryEngine {
-    /// Makes the next commit, and all after it, fail.
+    /// Makes all commits fail with `fault` until the engine is repaired.
     pub fn break_with(&self, fault: Fault) {
         self.shared.lock().fault = Some(fault);
     }
 
-    /// Makes commits work again.
+    /// Clears the injected fault, so that commits succeed again.
     pub fn repair(&self) {
         self.shared.lock().fault = None;
     }
 
-    /// How many batches were committed.
+    /// Returns the number of committed batches.
     pub fn commits(&self) -> u64 {
         self.shared.lock().commits
     }
 
-    /// Number of entries.
+    /// Returns the number of stored entries.
     pub fn entries(&self) -> usize {
         self.shared.lock().map.len()
     }

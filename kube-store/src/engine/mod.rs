@@ -1,7 +1,7 @@
 //! Storage engines of a durable store: an ordered map of byte strings with synced commits.
 //!
-//! [`LogEngine`] is the recommended one. A custom engine implements three methods; this one keeps everything in one
-//! file, which it rewrites on every commit:
+//! [`LogEngine`] is the recommended engine. A custom engine implements three methods; this example keeps
+//! everything in one file, which it rewrites on every commit:
 //! ```
 //! use std::collections::BTreeMap;
 //! use std::io::{self, Write};
@@ -72,7 +72,7 @@
 //! # }
 //! ```
 
-mod folder;
+mod format;
 mod log;
 #[cfg(feature = "server")]
 mod measured;
@@ -87,7 +87,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-pub use self::folder::Format;
+pub use self::format::Format;
 pub use self::log::LogEngine;
 #[cfg(feature = "server")]
 pub use self::measured::{DiskMetrics, Measured};
@@ -108,7 +108,7 @@ pub type Keep<'a> = dyn FnMut(&[u8], Bytes) -> io::Result<()> + 'a;
 /// opens.
 #[doc(alias = "backend")]
 pub trait Engine: Send + Debug + 'static {
-    /// Calls `visit` with every entry whose key starts with `prefix`, in order of keys, until it fails.
+    /// Calls `visit` in key order for every entry whose key starts with `prefix`, and stops at its first error.
     fn scan(&self, prefix: &[u8], visit: &mut Visit<'_>) -> io::Result<()>;
 
     /// Scans the entries with `prefix` like [`Engine::scan`], but yields owned values. An engine that read its values
@@ -134,7 +134,7 @@ pub trait Engine: Send + Debug + 'static {
         Ok(false)
     }
 
-    /// Bytes on disk, roughly.
+    /// Returns the approximate size on disk, in bytes.
     fn disk_bytes(&self) -> u64;
 
     /// Whether the engine verifies scanned data with its own checksums. If so, the store skips its own checksum
@@ -145,9 +145,9 @@ pub trait Engine: Send + Debug + 'static {
 }
 
 /// Whether `engine` has an entry whose key starts with `prefix`.
-pub(crate) fn holds(engine: &dyn Engine, prefix: &[u8]) -> bool {
+pub(crate) fn has_prefix(engine: &dyn Engine, prefix: &[u8]) -> bool {
     let mut found = false;
-    // The error only ends the scan; one of the disk comes again with the next read.
+    // The error only stops the scan early. A real I/O error recurs on the next read.
     let _ = engine.load(prefix, &mut |_, _| {
         found = true;
         Err(io::ErrorKind::AlreadyExists.into())
@@ -160,12 +160,12 @@ pub(crate) fn holds(engine: &dyn Engine, prefix: &[u8]) -> bool {
 #[derive(Debug, Default)]
 pub struct Batch {
     buffer: Vec<u8>,
-    entries: Vec<Entry>,
+    entries: Vec<BatchEntry>,
 }
 
-/// Where key and value lie in the buffer.
+/// The ranges of an entry's key and value in the batch's buffer.
 #[derive(Debug)]
-struct Entry {
+struct BatchEntry {
     key: Range<usize>,
     value: Option<Range<usize>>,
 }
@@ -175,43 +175,43 @@ impl Batch {
     pub fn put(&mut self, key: &[u8], value: impl FnOnce(&mut Vec<u8>)) {
         let key = self.append(|buffer| buffer.extend_from_slice(key));
         let value = self.append(value);
-        self.entries.push(Entry { key, value: Some(value) });
+        self.entries.push(BatchEntry { key, value: Some(value) });
     }
 
-    /// Adds a delete.
+    /// Adds a delete of `key` to the batch.
     pub fn delete(&mut self, key: &[u8]) {
         let key = self.append(|buffer| buffer.extend_from_slice(key));
-        self.entries.push(Entry { key, value: None });
+        self.entries.push(BatchEntry { key, value: None });
     }
 
-    /// Key and new value (`None`: deleted) of every entry, in the order added.
+    /// Iterates over each entry's key and new value (`None` for a delete), in insertion order.
     pub fn iter(&self) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
         let slice = |range: &Range<usize>| self.buffer.get(range.clone()).unwrap_or_default();
         self.entries.iter().map(move |entry| (slice(&entry.key), entry.value.as_ref().map(slice)))
     }
 
-    /// Whether there is nothing to do.
+    /// Whether the batch has no entries.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 
-    /// Number of entries.
+    /// Returns the number of entries in the batch.
     pub fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// Bytes of all keys and values.
+    /// Returns the total size of all keys and values, in bytes.
     pub fn bytes(&self) -> usize {
         self.buffer.len()
     }
 
     /// Removes all entries, keeping the allocation unless it has grown large.
     pub fn clear(&mut self) {
-        /// What a batch keeps for the next one.
-        const KEEP: usize = 1 << 20;
+        /// The maximum buffer capacity retained for the next batch, in bytes.
+        const MAX_RETAINED_BUFFER: usize = 1 << 20;
         self.entries.clear();
         self.buffer.clear();
-        self.buffer.shrink_to(KEEP);
+        self.buffer.shrink_to(MAX_RETAINED_BUFFER);
     }
 
     fn append(&mut self, write: impl FnOnce(&mut Vec<u8>)) -> Range<usize> {

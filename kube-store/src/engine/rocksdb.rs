@@ -1,4 +1,4 @@
-//! The engine on RocksDB.
+//! The RocksDB storage engine.
 
 use std::io;
 use std::path::Path;
@@ -9,16 +9,17 @@ use rocksdb::{
 
 use super::{Batch, Engine, Format, Visit};
 
-/// Values are in memory already; these only smooth compaction.
+/// The block cache and memtable only smooth RocksDB's compaction, because the store already holds all values
+/// in memory.
 const CACHE_BYTES: usize = 8 << 20;
 const MEMTABLE_BYTES: usize = 8 << 20;
-/// Files held open; the rest are opened again when needed.
-const OPEN_FILES: i32 = 256;
+/// The maximum number of open files. RocksDB reopens the others on demand.
+const MAX_OPEN_FILES: i32 = 256;
 
 /// A RocksDB database in a directory, which it locks against other processes. Building it takes a C++ compiler, libclang and some minutes.
 pub struct RocksDbEngine {
     database: DB,
-    synced: WriteOptions,
+    write_options: WriteOptions,
 }
 
 impl RocksDbEngine {
@@ -85,9 +86,9 @@ impl std::fmt::Debug for RocksDbEngine {
     }
 }
 
-fn to_io(error: rocksdb::Error) -> io::Error {
+fn to_io_error(error: rocksdb::Error) -> io::Error {
     let kind = match error.kind() {
-        // A lock that is held is reported as an I/O error, by the name of its file.
+        // RocksDB reports a held lock as an I/O error that names the `LOCK` file.
         ErrorKind::IOError if error.as_ref().contains("LOCK") => io::ErrorKind::ResourceBusy,
         ErrorKind::IOError if error.as_ref().contains("No space left") => io::ErrorKind::StorageFull,
         ErrorKind::Corruption => io::ErrorKind::InvalidData,

@@ -1,4 +1,4 @@
-//! Connecting to an address, with or without TLS.
+//! Dials a TCP or Unix socket address, with or without TLS.
 
 use std::io;
 use std::sync::Arc;
@@ -11,47 +11,47 @@ use tokio_rustls::TlsConnector;
 
 use crate::{Error, Result};
 
-/// A connection, whatever it runs over.
+/// A byte stream over any transport.
 pub(crate) trait Io: AsyncRead + AsyncWrite + Unpin + Send {}
 impl<C: AsyncRead + AsyncWrite + Unpin + Send> Io for C {}
 
-/// Where somebody listens.
+/// An endpoint to dial, with its TLS settings.
 #[derive(Clone)]
-pub(crate) struct Target {
+pub(crate) struct DialTarget {
     address: String,
-    /// Whether the address, port and all, is the name of a file, as etcd has it.
-    is_file: bool,
+    /// Whether the address, including the port, is a Unix socket path, as in etcd.
+    is_unix_socket: bool,
     tls: Option<(TlsConnector, ServerName<'static>)>,
 }
 
-impl Target {
-    /// Takes a URL apart; one that begins with `https` or `unixs` needs `tls`.
+impl DialTarget {
+    /// Parses an endpoint URL. The schemes `https` and `unixs` require `tls`.
     pub(crate) fn new(url: &str, tls: Option<Arc<ClientConfig>>) -> Result<Self> {
-        let wrong = |why: &str| Error::Unavailable { reason: format!("{url}: {why}") };
-        let (scheme, rest) = url.split_once("://").ok_or_else(|| wrong("not a URL"))?;
+        let invalid_url = |why: &str| Error::Unavailable { reason: format!("{url}: {why}") };
+        let (scheme, rest) = url.split_once("://").ok_or_else(|| invalid_url("not a URL"))?;
         let address = rest.trim_end_matches('/').to_owned();
         let tls = match (scheme, tls) {
             ("http" | "unix", _) => None,
             ("https" | "unixs", Some(tls)) => {
-                let (host, _) = address.rsplit_once(':').ok_or_else(|| wrong("missing port"))?;
+                let (host, _) = address.rsplit_once(':').ok_or_else(|| invalid_url("missing port"))?;
                 let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
-                let name = ServerName::try_from(host).map_err(|_| wrong("invalid host name"))?;
+                let name = ServerName::try_from(host).map_err(|_| invalid_url("invalid host name"))?;
                 Some((TlsConnector::from(tls), name))
             }
-            ("https" | "unixs", None) => return Err(wrong("no TLS certificates configured")),
-            _ => return Err(wrong("expected http, https, unix or unixs")),
+            ("https" | "unixs", None) => return Err(invalid_url("no TLS certificates configured")),
+            _ => return Err(invalid_url("expected http, https, unix or unixs")),
         };
-        Ok(Self { address, is_file: scheme.starts_with("unix"), tls })
+        Ok(Self { address, is_unix_socket: scheme.starts_with("unix"), tls })
     }
 
-    /// What HTTP calls the other side.
+    /// Returns the HTTP authority for requests to this endpoint.
     pub(crate) fn authority(&self) -> &str {
-        if self.is_file { "localhost" } else { &self.address }
+        if self.is_unix_socket { "localhost" } else { &self.address }
     }
 
-    /// Makes one connection.
+    /// Opens a connection, including the TLS handshake if configured.
     pub(crate) async fn connect(self) -> io::Result<Box<dyn Io>> {
-        let stream: Box<dyn Io> = match self.is_file {
+        let stream: Box<dyn Io> = match self.is_unix_socket {
             true => Box::new(UnixStream::connect(&self.address).await?),
             false => {
                 let stream = TcpStream::connect(&self.address).await?;

@@ -1,4 +1,4 @@
-//! This crate's values as etcd's requests, and etcd's answers as this crate's values: the client's half of the translation.
+//! Client-side conversions: this crate's requests to etcd protobuf messages, and etcd's responses back.
 
 use tonic::{Code, Status};
 
@@ -9,9 +9,9 @@ use crate::{
     RangeRequest, RangeResponse, Revision, SortOrder, SortTarget, TxnRequest, TxnResponse, WatchRequest,
 };
 
-/// Key and end of a set of keys.
-fn range(range: &KeyRange) -> (bytes::Bytes, bytes::Bytes) {
-    /// What stands for the smallest key, and for no end.
+/// Converts a key range to etcd's `key` and `range_end`.
+fn key_and_range_end(range: &KeyRange) -> (bytes::Bytes, bytes::Bytes) {
+    /// A single zero byte, etcd's marker for both the smallest key and an open end.
     const ZERO: bytes::Bytes = bytes::Bytes::from_static(&[0]);
     let start = range.start();
     let start_or_zero = if start.is_empty() { ZERO } else { start.clone() };
@@ -22,7 +22,7 @@ fn range(range: &KeyRange) -> (bytes::Bytes, bytes::Bytes) {
     }
 }
 
-/// Key and value are copied, since whoever keeps one would keep all of the message that it came in.
+/// Copies the key and value, because a slice would keep the whole response buffer alive.
 fn key_value(kv: pb::KeyValue) -> KeyValue {
     KeyValue {
         key: bytes::Bytes::copy_from_slice(&kv.key),
@@ -48,7 +48,7 @@ pub(super) fn revision(header: Option<&pb::ResponseHeader>) -> Revision {
 
 pub(super) fn range_request(request: RangeRequest) -> pb::RangeRequest {
     use pb::range_request::{SortOrder as Order, SortTarget as Target};
-    let (key, range_end) = range(&request.range);
+    let (key, range_end) = key_and_range_end(&request.range);
     let (order, target) = match request.sort {
         None => (Order::None, Target::Key),
         Some(sort) => (
@@ -103,7 +103,7 @@ fn put_request(put: PutRequest) -> pb::PutRequest {
 }
 
 fn delete_request(delete: &DeleteRequest) -> pb::DeleteRangeRequest {
-    let (key, range_end) = range(&delete.range);
+    let (key, range_end) = key_and_range_end(&delete.range);
     pb::DeleteRangeRequest { key, range_end, prev_kv: delete.prev_kv }
 }
 
@@ -129,7 +129,7 @@ fn op(op: Op) -> pb::RequestOp {
 
 fn compare(compare: Compare) -> pb::Compare {
     use pb::compare::{CompareResult, CompareTarget as Target, TargetUnion};
-    let (key, range_end) = range(&compare.range);
+    let (key, range_end) = key_and_range_end(&compare.range);
     let result = match compare.op {
         CompareOp::Equal => CompareResult::Equal,
         CompareOp::NotEqual => CompareResult::NotEqual,
@@ -146,7 +146,8 @@ fn compare(compare: Compare) -> pb::Compare {
     pb::Compare { result: result.into(), target: target.into(), key, target_union: Some(union), range_end }
 }
 
-/// The parts of a transaction's answer carry no revision of their own on the wire; they get the transaction's, `at`.
+/// Converts a transaction response. Nested responses carry no revision on the wire, so they get the
+/// transaction's revision, `at`.
 pub(super) fn txn_response(response: pb::TxnResponse, at: Revision) -> TxnResponse {
     use pb::response_op::Response;
     let results = response.responses.into_iter().filter_map(|op| {
@@ -169,7 +170,7 @@ pub(super) fn txn_response(response: pb::TxnResponse, at: Revision) -> TxnRespon
 
 pub(super) fn watch_request(request: &WatchRequest) -> pb::WatchRequest {
     use pb::watch_create_request::FilterType;
-    let (key, range_end) = range(&request.range);
+    let (key, range_end) = key_and_range_end(&request.range);
     let filters = match request.filter {
         EventFilter::All => Vec::new(),
         EventFilter::PutsOnly => vec![FilterType::Nodelete.into()],
@@ -189,32 +190,35 @@ pub(super) fn watch_request(request: &WatchRequest) -> pb::WatchRequest {
     pb::WatchRequest { request_union: Some(pb::watch_request::RequestUnion::CreateRequest(create)) }
 }
 
-/// What a status means, by its text where the code says too little. Compaction's revision is not in it and has to be asked for.
-pub(super) fn error(status: &Status, asked: Revision, lease: i64) -> Error {
-    let says = |text: &str| status.message().contains(text);
+/// Converts a gRPC status to an error, using the message where the code is ambiguous. The status lacks the
+/// compaction revision, which must be fetched separately.
+pub(super) fn error(status: &Status, requested: Revision, lease: i64) -> Error {
+    let message_has = |text: &str| status.message().contains(text);
     match status.code() {
-        Code::OutOfRange if says("compacted") => Error::Compacted { compacted: 0 },
-        Code::OutOfRange if says("future") => Error::FutureRevision { requested: asked, current: 0 },
+        Code::OutOfRange if message_has("compacted") => Error::Compacted { compacted: 0 },
+        Code::OutOfRange if message_has("future") => Error::FutureRevision { requested, current: 0 },
         Code::OutOfRange => InvalidRequest::LeaseTtl.into(),
-        Code::NotFound if says("lease") => Precondition::LeaseNotFound(lease).into(),
-        Code::FailedPrecondition if says("lease already exists") => Precondition::LeaseExists(lease).into(),
-        Code::InvalidArgument => invalid(status),
-        Code::ResourceExhausted if says("space exceeded") => Error::NoSpace { used: 0, quota: 0 },
+        Code::NotFound if message_has("lease") => Precondition::LeaseNotFound(lease).into(),
+        Code::FailedPrecondition if message_has("lease already exists") => {
+            Precondition::LeaseExists(lease).into()
+        }
+        Code::InvalidArgument => invalid_argument_error(status),
+        Code::ResourceExhausted if message_has("space exceeded") => Error::NoSpace { used: 0, quota: 0 },
         Code::DataLoss => Error::Corrupt { what: status.message().to_owned() },
         _ => Error::Unavailable { reason: status.to_string() },
     }
 }
 
-fn invalid(status: &Status) -> Error {
-    let says = |text: &str| status.message().contains(text);
+fn invalid_argument_error(status: &Status) -> Error {
+    let message_has = |text: &str| status.message().contains(text);
     match () {
-        () if says("key not found") => Precondition::KeyNotFound.into(),
-        () if says("key is not provided") => InvalidRequest::EmptyKey.into(),
-        () if says("duplicate key") => InvalidRequest::DuplicateKey(bytes::Bytes::new()).into(),
-        () if says("too many operations") => InvalidRequest::TooManyOps { found: 0, limit: 0 }.into(),
-        () if says("too large") => InvalidRequest::TooLarge { found: 0, limit: 0 }.into(),
-        () if says("value is provided") => InvalidRequest::ValueProvided.into(),
-        () if says("lease is provided") => InvalidRequest::LeaseProvided.into(),
+        () if message_has("key not found") => Precondition::KeyNotFound.into(),
+        () if message_has("key is not provided") => InvalidRequest::EmptyKey.into(),
+        () if message_has("duplicate key") => InvalidRequest::DuplicateKey(bytes::Bytes::new()).into(),
+        () if message_has("too many operations") => InvalidRequest::TooManyOps { found: 0, limit: 0 }.into(),
+        () if message_has("too large") => InvalidRequest::TooLarge { found: 0, limit: 0 }.into(),
+        () if message_has("value is provided") => InvalidRequest::ValueProvided.into(),
+        () if message_has("lease is provided") => InvalidRequest::LeaseProvided.into(),
         () => Error::Unavailable { reason: status.to_string() },
     }
 }

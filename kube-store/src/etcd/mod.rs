@@ -1,4 +1,4 @@
-//! The etcd v3 API: its messages, what they are in this crate's words, a server and a client.
+//! The etcd v3 API: protobuf messages, conversions to this crate's types, a server and a client.
 
 #[cfg(feature = "etcd")]
 mod client;

@@ -1,4 +1,4 @@
-//! The store that lives in an etcd cluster, or in anything that serves its API.
+//! The `Store` implementation backed by an etcd cluster, or any server with the etcd v3 API.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -13,7 +13,10 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::{Request, Status, Streaming};
 
-use super::client::{Channel, EtcdConfig, Proof, Reads, TXN, Way, framed, is_lost, is_truthful, range};
+use super::client::{
+    Channel, EtcdConfig, MemberRouter, ProgressVerifier, ReadBatcher, TXN_PATH, encode_grpc_message,
+    has_reliable_progress, range, should_fail_over,
+};
 use super::encode;
 use super::r#gen::etcdserverpb as pb;
 use crate::{
@@ -26,9 +29,9 @@ use pb::lease_client::LeaseClient;
 use pb::maintenance_client::MaintenanceClient;
 use pb::watch_client::WatchClient;
 
-/// Largest message taken from the server.
-const MAX_MESSAGE: usize = usize::MAX;
-const STATUS: &str = "/etcdserverpb.Maintenance/Status";
+/// The maximum size of a response message, which is unlimited.
+const MAX_MESSAGE_BYTES: usize = usize::MAX;
+const STATUS_PATH: &str = "/etcdserverpb.Maintenance/Status";
 
 /// A store backed by an etcd v3 cluster. Limits, retention and durability are the cluster's, so something has to
 /// compact it, for example [`EtcdStore::compact_every`]. Each watch has its own stream on a shared connection; only the
@@ -43,13 +46,13 @@ const STATUS: &str = "/etcdserverpb.Maintenance/Status";
 /// and `failure` of [`StoreStatus`] are unknown.
 #[derive(Debug, Clone)]
 pub struct EtcdStore {
-    way: Way,
-    reads: Arc<Reads>,
-    asked: Arc<Mutex<Option<Asked>>>,
+    router: MemberRouter,
+    read_batcher: Arc<ReadBatcher>,
+    pending_status: Arc<Mutex<Option<PendingStatus>>>,
 }
 
-/// A question for the status of a member, as long as somebody waits for its answer.
-type Asked = WeakShared<BoxFuture<'static, Result<pb::StatusResponse, Status>>>;
+/// An in-flight Status request, shared for as long as a caller awaits it.
+type PendingStatus = WeakShared<BoxFuture<'static, Result<pb::StatusResponse, Status>>>;
 
 impl EtcdStore {
     /// Connects to `endpoint`, such as `http://127.0.0.1:2379` or `unix:///run/etcd.sock`.
@@ -59,18 +62,26 @@ impl EtcdStore {
 
     /// Connects to the first member that responds.
     pub async fn open(config: EtcdConfig) -> Result<Self> {
-        Ok(Self { way: Way::connect(&config).await?, reads: Arc::default(), asked: Arc::default() })
+        Ok(Self {
+            router: MemberRouter::connect(&config).await?,
+            read_batcher: Arc::default(),
+            pending_status: Arc::default(),
+        })
     }
 
     /// Uses an existing gRPC channel.
     pub fn with_channel(channel: tonic::transport::Channel) -> Self {
-        Self { way: Way::Given(channel), reads: Arc::default(), asked: Arc::default() }
+        Self {
+            router: MemberRouter::External(channel),
+            read_batcher: Arc::default(),
+            pending_status: Arc::default(),
+        }
     }
 
-    /// What a status means; asks for what it does not say.
-    async fn explain(&self, status: Status, asked: Revision, lease: i64) -> Error {
-        match encode::error(&status, asked, lease) {
-            Error::Compacted { .. } => match self.compacted().await {
+    /// Converts a gRPC status to an error, fetching the compaction or current revision that the status omits.
+    async fn status_to_error(&self, status: Status, revision: Revision, lease: i64) -> Error {
+        match encode::error(&status, revision, lease) {
+            Error::Compacted { .. } => match self.fetch_compact_revision().await {
                 Ok(compacted) => Error::Compacted { compacted },
                 Err(error) => error,
             },
@@ -83,29 +94,33 @@ impl EtcdStore {
     }
 
     async fn read(&self, request: RangeRequest) -> Result<pb::RangeResponse, Status> {
-        let is_one = matches!(request.range, KeyRange::Key(_)) && request.revision().is_none();
+        let is_single_key = matches!(request.range, KeyRange::Key(_)) && request.revision().is_none();
         let request = encode::range_request(request);
-        if is_one { self.reads.ask(&self.way, request).await } else { range(&self.way, request).await }
+        if is_single_key {
+            self.read_batcher.read(&self.router, request).await
+        } else {
+            range(&self.router, request).await
+        }
     }
 
-    /// Only a watch from the beginning is told where history starts.
-    async fn compacted(&self) -> Result<Revision> {
+    /// Finds the compaction revision with a watch from revision 1, the only request for which etcd reports it.
+    async fn fetch_compact_revision(&self) -> Result<Revision> {
         let request = WatchRequest::key(&b"\0"[..]).from_revision(1);
-        let (_requests, mut responses, _) = self.begin(&request, &self.way.member()).await?;
+        let (_requests, mut responses, _) = self.open_watch(&request, &self.router.channel()).await?;
         match tokio::time::timeout(Duration::from_secs(5), responses.message()).await {
             Ok(Ok(Some(response))) if response.compact_revision > 0 => Ok(response.compact_revision),
             _ => Ok(0),
         }
     }
 
-    /// Opens a stream with one watch on it; answers once the server has confirmed it.
-    async fn begin(&self, request: &WatchRequest, member: &Channel) -> Result<Opened> {
-        let lost = |status: Status| self.lost(&status, member);
+    /// Opens a stream with one watch, and waits for the server's `created` response.
+    async fn open_watch(&self, request: &WatchRequest, member: &Channel) -> Result<OpenedWatch> {
+        let lost = |status: Status| self.handle_member_error(&status, member);
         let (sender, receiver) = mpsc::unbounded_channel();
         sender.send(encode::watch_request(request)).map_err(unavailable)?;
-        let mut client = WatchClient::new(member.clone()).max_decoding_message_size(MAX_MESSAGE);
+        let mut client = WatchClient::new(member.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES);
         let mut requests = Request::new(UnboundedReceiverStream::new(receiver));
-        // A member that is cut off from the others would never tell anything.
+        // Require a leader, because a partitioned member would silently deliver no events.
         requests.metadata_mut().insert("hasleader", AsciiMetadataValue::from_static("true"));
         let mut responses = client.watch(requests).await.map_err(lost)?.into_inner();
         let created = responses.message().await.map_err(lost)?.ok_or_else(Error::closed)?;
@@ -115,34 +130,39 @@ impl EtcdStore {
         Ok((sender, responses, created.header.unwrap_or_default()))
     }
 
-    /// Whether this member's reports of progress are true, and which one it is. Watches that begin together ask once.
-    async fn reporter(&self, member: &Channel) -> Result<(bool, u64)> {
-        let ask = || member.clone().ask(STATUS, framed(&pb::StatusRequest {})).boxed().shared();
-        let asked = {
-            let mut last = self.asked.lock();
-            let asked = last.as_ref().and_then(WeakShared::upgrade).unwrap_or_else(ask);
-            *last = asked.downgrade();
-            asked
+    /// Returns whether the member's progress notifications are reliable, and its member ID. Concurrent
+    /// watches share one Status request.
+    async fn probe_progress_support(&self, member: &Channel) -> Result<(bool, u64)> {
+        let send_status =
+            || member.clone().unary(STATUS_PATH, encode_grpc_message(&pb::StatusRequest {})).boxed().shared();
+        let pending = {
+            let mut last = self.pending_status.lock();
+            let pending = last.as_ref().and_then(WeakShared::upgrade).unwrap_or_else(send_status);
+            *last = pending.downgrade();
+            pending
         };
-        match asked.await {
-            Ok(status) => Ok((is_truthful(&status.version), status.header.unwrap_or_default().member_id)),
-            Err(status) if is_lost(&status) => Err(self.lost(&status, member)),
-            // Whoever serves keys and watches alone, or does not tell this client, is not believed.
+        match pending.await {
+            Ok(status) => {
+                Ok((has_reliable_progress(&status.version), status.header.unwrap_or_default().member_id))
+            }
+            Err(status) if should_fail_over(&status) => Err(self.handle_member_error(&status, member)),
+            // Distrust a server that does not implement Status, or denies it to this client.
             Err(_) => Ok((false, 0)),
         }
     }
 
-    /// What it means that a member fails, whom nobody asks again if it cannot answer.
-    fn lost(&self, status: &Status, member: &Channel) -> Error {
-        if is_lost(status) {
-            self.way.leave(member);
+    /// Converts a member's failure to `Unavailable`, and fails over if the member is unreachable.
+    fn handle_member_error(&self, status: &Status, member: &Channel) -> Error {
+        if should_fail_over(status) {
+            self.router.fail_over(member);
         }
         unavailable(status)
     }
 }
 
-/// Requests to a watch's stream, its responses, and who began it at which revision.
-type Opened = (mpsc::UnboundedSender<pb::WatchRequest>, Streaming<pb::WatchResponse>, pb::ResponseHeader);
+/// An opened watch stream: its request sender, its responses, and the header of the `created` response.
+type OpenedWatch =
+    (mpsc::UnboundedSender<pb::WatchRequest>, Streaming<pb::WatchResponse>, pb::ResponseHeader);
 
 fn unavailable(error: impl std::fmt::Display) -> Error {
     Error::Unavailable { reason: error.to_string() }
@@ -155,8 +175,9 @@ fn cancelled(response: &pb::WatchResponse) -> Error {
     }
 }
 
-/// etcd may put several revisions into one response; a revision is never split unless one asks for it.
-fn by_revision(response: pb::WatchResponse) -> VecDeque<WatchResponse> {
+/// Splits a response by revision. etcd may batch several revisions, but splits one only if fragmentation was
+/// requested.
+fn split_by_revision(response: pb::WatchResponse) -> VecDeque<WatchResponse> {
     let mut parts: VecDeque<WatchResponse> = VecDeque::new();
     let head = encode::revision(response.header.as_ref());
     for event in response.events.into_iter().map(encode::event) {
@@ -172,32 +193,34 @@ fn by_revision(response: pb::WatchResponse) -> VecDeque<WatchResponse> {
     parts
 }
 
-/// Asks the server for reports of progress.
-fn ask(requests: mpsc::UnboundedSender<pb::WatchRequest>) -> impl Fn() + Send + Sync + 'static {
+/// Returns a callback that sends a progress request to the server.
+fn progress_requester(
+    requests: mpsc::UnboundedSender<pb::WatchRequest>,
+) -> impl Fn() + Send + Sync + 'static {
     move || {
         let union = pb::watch_request::RequestUnion::ProgressRequest(pb::WatchProgressRequest {});
-        // Without a stream there is nobody to report to.
+        // The stream may have ended.
         let _ = requests.send(pb::WatchRequest { request_union: Some(union) });
     }
 }
 
-/// A watch being read.
-struct Reading {
+/// The state of a watch stream from etcd.
+struct EtcdWatch {
     store: EtcdStore,
     member: Channel,
-    /// At whose end the server may end the watch.
+    /// Keeps the request stream open, because the server may end the watch when it closes.
     _requests: mpsc::UnboundedSender<pb::WatchRequest>,
     responses: Streaming<pb::WatchResponse>,
     filter: EventFilter,
-    /// Where the server's own reports of progress are not to be believed.
-    proof: Option<Proof<EtcdStore>>,
-    /// Everything up to it has been told.
+    /// Set if the server's own progress notifications are unreliable.
+    verifier: Option<ProgressVerifier<EtcdStore>>,
+    /// All events up to this revision have been delivered.
     seen: Revision,
     ready: VecDeque<WatchResponse>,
     ended: bool,
 }
 
-impl Reading {
+impl EtcdWatch {
     async fn next(mut self) -> Option<(Result<WatchResponse>, Self)> {
         loop {
             if let Some(response) = self.ready.pop_front() {
@@ -214,12 +237,12 @@ impl Reading {
     }
 
     async fn read(&mut self) -> Result<()> {
-        let message = match &mut self.proof {
+        let message = match &mut self.verifier {
             None => self.responses.message().await,
-            Some(proof) => tokio::select! {
+            Some(verifier) => tokio::select! {
                 biased;
                 message = self.responses.message() => message,
-                reached = proof.reached(self.seen) => {
+                reached = verifier.next_progress(self.seen) => {
                     self.seen = reached?;
                     self.ready.push_back(WatchResponse { revision: self.seen, events: Vec::new() });
                     return Ok(());
@@ -228,19 +251,19 @@ impl Reading {
         };
         match message {
             Ok(Some(response)) if response.canceled => Err(cancelled(&response)),
-            Ok(Some(response)) if self.proof.is_none() => {
-                self.ready = by_revision(response);
+            Ok(Some(response)) if self.verifier.is_none() => {
+                self.ready = split_by_revision(response);
                 Ok(())
             }
-            Ok(Some(response)) => self.take_proven(response),
+            Ok(Some(response)) => self.push_events(response),
             Ok(None) => Err(Error::closed()),
-            Err(status) => Err(self.store.lost(&status, &self.member)),
+            Err(status) => Err(self.store.handle_member_error(&status, &self.member)),
         }
     }
 
-    /// Takes events, and no report of progress.
-    fn take_proven(&mut self, response: pb::WatchResponse) -> Result<()> {
-        for mut part in by_revision(response).into_iter().filter(|part| !part.events.is_empty()) {
+    /// Buffers a response's events, checks their order, and drops the server's progress notifications.
+    fn push_events(&mut self, response: pb::WatchResponse) -> Result<()> {
+        for mut part in split_by_revision(response).into_iter().filter(|part| !part.events.is_empty()) {
             if part.revision <= self.seen {
                 let reason = format!("etcd watch sent revision {} after {}", part.revision, self.seen);
                 return Err(Error::Unavailable { reason });
@@ -258,69 +281,69 @@ impl Reading {
 #[async_trait]
 impl Store for EtcdStore {
     async fn range(&self, request: RangeRequest) -> Result<RangeResponse> {
-        let asked = request.revision().unwrap_or(0);
+        let requested = request.revision().unwrap_or(0);
         match self.read(request).await {
             Ok(response) => Ok(encode::range_response(response, 0)),
-            Err(status) => Err(Box::pin(self.explain(status, asked, 0)).await),
+            Err(status) => Err(Box::pin(self.status_to_error(status, requested, 0)).await),
         }
     }
 
     async fn txn(&self, request: TxnRequest) -> Result<TxnResponse> {
         let lease = first_lease(&request);
-        let request = framed(&encode::txn_request(request));
-        match self.way.write(|member| member.ask::<pb::TxnResponse>(TXN, request)).await {
+        let request = encode_grpc_message(&encode::txn_request(request));
+        match self.router.write(|member| member.unary::<pb::TxnResponse>(TXN_PATH, request)).await {
             Ok(response) => {
                 let at = encode::revision(response.header.as_ref());
                 Ok(encode::txn_response(response, at))
             }
-            Err(status) => Err(Box::pin(self.explain(status, 0, lease)).await),
+            Err(status) => Err(Box::pin(self.status_to_error(status, 0, lease)).await),
         }
     }
 
     async fn watch(&self, mut request: WatchRequest) -> Result<WatchStream> {
-        // A start that is compacted is told only after the watch is confirmed, which may never be followed by anything else; so
-        // it is asked for first. If compaction comes in between, the stream says so.
+        // etcd reports a compacted start revision only after confirming the watch, so check it with a read
+        // first. If a compaction happens in between, the stream reports it.
         if let Some(start) = request.start_revision.filter(|start| *start > 0) {
             match self.range(RangeRequest::key(&b"\0"[..]).count_only().at_revision(start)).await {
                 Ok(_) | Err(Error::FutureRevision { .. }) => {}
                 Err(error) => return Err(error),
             }
         }
-        let member = self.way.member();
-        let (is_truthful, asked) = self.reporter(&member).await?;
+        let member = self.router.channel();
+        let (is_reliable, probed_member_id) = self.probe_progress_support(&member).await?;
         let filter = std::mem::take(&mut request.filter);
-        if is_truthful {
+        if is_reliable {
             request.filter = filter;
         }
-        let (requests, responses, begun) = self.begin(&request, &member).await?;
-        // The connection may have become one to another member in between.
-        let (proof, progress) = if is_truthful && begun.member_id == asked {
-            (None, WatchProgress::new(ask(requests.clone())))
+        let (requests, responses, header) = self.open_watch(&request, &member).await?;
+        // The connection may have switched to another member since the Status request.
+        let (verifier, progress) = if is_reliable && header.member_id == probed_member_id {
+            (None, WatchProgress::new(progress_requester(requests.clone())))
         } else {
-            let (proof, progress) = Proof::new(self.clone(), request.range);
-            (Some(proof), progress)
+            let (verifier, progress) = ProgressVerifier::new(self.clone(), request.range);
+            (Some(verifier), progress)
         };
         let start = request.start_revision.filter(|start| *start > 0);
-        let seen = start.map_or(begun.revision, |start| start - 1);
-        let reading = Reading {
+        let seen = start.map_or(header.revision, |start| start - 1);
+        let state = EtcdWatch {
             store: self.clone(),
             member,
             _requests: requests,
             responses,
             filter,
-            proof,
+            verifier,
             seen,
             ready: VecDeque::new(),
             ended: false,
         };
-        Ok(WatchStream::new(begun.revision, progress, stream::unfold(reading, Reading::next)))
+        Ok(WatchStream::new(header.revision, progress, stream::unfold(state, EtcdWatch::next)))
     }
 
     async fn compact(&self, revision: Revision) -> Result<()> {
         let request = pb::CompactionRequest { revision, physical: false };
-        match self.way.write(|member| async move { KvClient::new(member).compact(request).await }).await {
+        match self.router.write(|member| async move { KvClient::new(member).compact(request).await }).await {
             Ok(_) => Ok(()),
-            Err(status) => Err(self.explain(status, revision, 0).await),
+            Err(status) => Err(self.status_to_error(status, revision, 0).await),
         }
     }
 
@@ -332,26 +355,26 @@ impl Store for EtcdStore {
             | LeaseRequest::TimeToLive { id } => id,
             LeaseRequest::List => 0,
         };
-        match self.way.write(|member| lease_call(member, request)).await {
+        match self.router.write(|member| lease_call(member, request)).await {
             Ok(response) => response,
-            Err(status) => Err(self.explain(status, 0, id).await),
+            Err(status) => Err(self.status_to_error(status, 0, id).await),
         }
     }
 
-    /// Of the member that is asked, which may answer nothing else meanwhile.
+    /// Defragments only the current member, which may not respond to other requests meanwhile.
     async fn defragment(&self) -> Result<()> {
-        let mut client = MaintenanceClient::new(self.way.member());
+        let mut client = MaintenanceClient::new(self.router.channel());
         client.defragment(pb::DefragmentRequest {}).await.map(drop).map_err(unavailable)
     }
 
     async fn head(&self) -> Result<Revision> {
-        let answer = self.read(RangeRequest::key(&b"\0"[..]).count_only()).await;
-        answer.map(|response| encode::revision(response.header.as_ref())).map_err(unavailable)
+        let result = self.read(RangeRequest::key(&b"\0"[..]).count_only()).await;
+        result.map(|response| encode::revision(response.header.as_ref())).map_err(unavailable)
     }
 
     async fn status(&self) -> Result<StoreStatus> {
-        let asked = self.way.read(STATUS, framed(&pb::StatusRequest {}));
-        let status: pb::StatusResponse = asked.await.map_err(unavailable)?;
+        let call = self.router.read(STATUS_PATH, encode_grpc_message(&pb::StatusRequest {}));
+        let status: pb::StatusResponse = call.await.map_err(unavailable)?;
         let all = self.range(RangeRequest::new(KeyRange::All).count_only()).await?;
         let leases = match self.lease(LeaseRequest::List).await? {
             LeaseResponse::Leases(ids) => ids.len() as u64,
@@ -376,7 +399,7 @@ fn first_lease(request: &TxnRequest) -> i64 {
     request.success.iter().chain(&request.failure).find_map(lease).unwrap_or(0)
 }
 
-fn time(seconds: i64) -> Duration {
+fn from_seconds(seconds: i64) -> Duration {
     Duration::from_secs(u64::try_from(seconds).unwrap_or(0))
 }
 
@@ -389,25 +412,27 @@ async fn lease_call(channel: Channel, request: LeaseRequest) -> Result<Result<Le
             let seconds = ttl.as_secs() + u64::from(ttl.subsec_nanos() > 0);
             let ttl = i64::try_from(seconds).unwrap_or(i64::MAX);
             let granted = client.lease_grant(pb::LeaseGrantRequest { ttl, id }).await?.into_inner();
-            Ok(LeaseResponse::Granted { id: granted.id, ttl: time(granted.ttl) })
+            Ok(LeaseResponse::Granted { id: granted.id, ttl: from_seconds(granted.ttl) })
         }
         LeaseRequest::Revoke { id } => {
             let revoked = client.lease_revoke(pb::LeaseRevokeRequest { id }).await?.into_inner();
             Ok(LeaseResponse::Revoked { revision: encode::revision(revoked.header.as_ref()) })
         }
         LeaseRequest::KeepAlive { id } => {
-            // The request stream stays open until the answer is there; some servers stop at its end.
+            // Keep the request stream open until the response arrives, because some servers stop when it ends.
             let requests = stream::iter([pb::LeaseKeepAliveRequest { id }]).chain(stream::pending());
-            let answer = client.lease_keep_alive(requests).await?.into_inner().message().await?;
-            match answer {
-                Some(kept) if kept.ttl > 0 => Ok(LeaseResponse::KeptAlive { id, ttl: time(kept.ttl) }),
+            let result = client.lease_keep_alive(requests).await?.into_inner().message().await?;
+            match result {
+                Some(renewed) if renewed.ttl > 0 => {
+                    Ok(LeaseResponse::KeptAlive { id, ttl: from_seconds(renewed.ttl) })
+                }
                 _ => missing(id),
             }
         }
         LeaseRequest::TimeToLive { id } => {
             let request = pb::LeaseTimeToLiveRequest { id, keys: true };
             let left = client.lease_time_to_live(request).await?.into_inner();
-            let (granted, remaining) = (time(left.granted_ttl), time(left.ttl));
+            let (granted, remaining) = (from_seconds(left.granted_ttl), from_seconds(left.ttl));
             match left.ttl {
                 ..0 => missing(id),
                 _ => Ok(LeaseResponse::TimeToLive { id, granted, remaining, keys: left.keys }),

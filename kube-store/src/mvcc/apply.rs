@@ -1,88 +1,90 @@
-//! Doing a transaction.
+//! Executes transactions on the MVCC state.
 
 use bytes::Bytes;
 
-use super::State;
-use super::history::History;
-use super::scan::Scan;
+use super::MvccState;
+use super::history::KeyHistory;
+use super::scan::RangeScan;
 use super::version::Version;
 use crate::{
     Compare, DeleteRequest, DeleteResponse, Event, EventKind, KeyRange, KeyValue, Op, OpResult, Precondition,
     PutRequest, PutResponse, RangeRequest, Result, Revision, TxnRequest, TxnResponse,
 };
 
-/// Which lists a transaction takes: decided for all levels before anything changes.
-struct Path {
+/// The branches that a transaction and its nested transactions take, decided before any write.
+struct TxnPath {
     succeeded: bool,
-    /// One per transaction inside the list taken, in order.
-    inner: Vec<Path>,
+    /// One path per nested transaction in the chosen branch, in order.
+    inner: Vec<TxnPath>,
 }
 
-impl State {
-    /// Does a transaction that may write, on the newest state. On error nothing is changed.
+impl MvccState {
+    /// Executes a read-write transaction at the head revision. On error, nothing is changed.
     pub(crate) fn apply(&mut self, request: TxnRequest) -> Result<TxnResponse> {
-        let path = self.choose(&request, self.head);
+        let path = self.evaluate_compares(&request, self.head);
         self.check_path(&request, &path, self.head)?;
-        // Most write one key, and the memory is kept as long as the event.
-        let mut run = Run { revision: self.head + 1, state: self, events: Vec::with_capacity(1) };
+        // Most transactions write one key, and this allocation lives as long as the event.
+        let mut run = WriteTxn { revision: self.head + 1, state: self, events: Vec::with_capacity(1) };
         let response = run.txn(request, path)?;
         run.finish();
         Ok(response)
     }
 
-    /// Does a transaction that only reads, on the visible state.
+    /// Executes a read-only transaction at the visible revision.
     pub(crate) fn read(&self, request: TxnRequest) -> Result<TxnResponse> {
-        let path = self.choose(&request, self.visible);
+        let path = self.evaluate_compares(&request, self.visible);
         self.check_path(&request, &path, self.visible)?;
         self.read_path(request, path)
     }
 
-    fn read_path(&self, request: TxnRequest, path: Path) -> Result<TxnResponse> {
-        let Path { succeeded, inner } = path;
+    fn read_path(&self, request: TxnRequest, path: TxnPath) -> Result<TxnResponse> {
+        let TxnPath { succeeded, inner } = path;
         let mut inner = inner.into_iter();
         let mut response = TxnResponse { revision: self.visible, succeeded, results: Vec::new() };
         for op in if succeeded { request.success } else { request.failure } {
             response.results.push(match op {
-                Op::Range(range) => OpResult::Range(Scan::all(self, range, self.visible)?),
+                Op::Range(range) => OpResult::Range(RangeScan::all(self, range, self.visible)?),
                 Op::Txn(txn) => match inner.next() {
                     Some(path) => OpResult::Txn(self.read_path(*txn, path)?),
                     None => continue,
                 },
-                // The caller made sure that there are none.
+                // Unreachable: the caller has checked that the transaction is read-only.
                 Op::Put(_) | Op::Delete(_) => continue,
             });
         }
         Ok(response)
     }
 
-    fn choose(&self, request: &TxnRequest, at: Revision) -> Path {
+    fn evaluate_compares(&self, request: &TxnRequest, at: Revision) -> TxnPath {
         let succeeded = request.compares.iter().all(|compare| self.compare(compare, at));
-        let taken = if succeeded { &request.success } else { &request.failure };
-        let inner = taken.iter().filter_map(|op| match op {
-            Op::Txn(txn) => Some(self.choose(txn, at)),
+        let branch = if succeeded { &request.success } else { &request.failure };
+        let inner = branch.iter().filter_map(|op| match op {
+            Op::Txn(txn) => Some(self.evaluate_compares(txn, at)),
             _ => None,
         });
-        Path { succeeded, inner: inner.collect() }
+        TxnPath { succeeded, inner: inner.collect() }
     }
 
     fn compare(&self, compare: &Compare, at: Revision) -> bool {
         if let KeyRange::Key(key) = &compare.range {
-            return self.at(key, at).map_or_else(|| compare.holds(None), |version| version.passes(compare));
+            return self
+                .at(key, at)
+                .map_or_else(|| compare.holds(None), |version| version.satisfies(compare));
         }
         let mut kvs = self.histories(&compare.range).filter_map(|(_, h)| h.at(at)).peekable();
         if kvs.peek().is_none() {
             return compare.holds(None);
         }
-        kvs.all(|version| version.passes(compare))
+        kvs.all(|version| version.satisfies(compare))
     }
 
-    /// Refuses what would fail half way; puts before ranges, as etcd does, so that the error is the same.
-    fn check_path(&self, request: &TxnRequest, path: &Path, at: Revision) -> Result<()> {
-        check_taken(request, path, &|op| match op {
+    /// Rejects a transaction that would fail partway. Checks puts before ranges, so that the error matches etcd's.
+    fn check_path(&self, request: &TxnRequest, path: &TxnPath, at: Revision) -> Result<()> {
+        check_chosen_ops(request, path, &|op| match op {
             Op::Put(put) => self.check_put(put),
             _ => Ok(()),
         })?;
-        check_taken(request, path, &|op| match op {
+        check_chosen_ops(request, path, &|op| match op {
             Op::Range(range) => self.check_revision(range.revision().unwrap_or(at), at),
             _ => Ok(()),
         })
@@ -99,30 +101,30 @@ impl State {
     }
 }
 
-/// Calls `check` with every operation of the lists that are taken.
-fn check_taken(request: &TxnRequest, path: &Path, check: &dyn Fn(&Op) -> Result<()>) -> Result<()> {
+/// Calls `check` on every operation in the chosen branches.
+fn check_chosen_ops(request: &TxnRequest, path: &TxnPath, check: &dyn Fn(&Op) -> Result<()>) -> Result<()> {
     let mut inner = path.inner.iter();
     for op in if path.succeeded { &request.success } else { &request.failure } {
         check(op)?;
         if let Op::Txn(txn) = op
             && let Some(path) = inner.next()
         {
-            check_taken(txn, path, check)?;
+            check_chosen_ops(txn, path, check)?;
         }
     }
     Ok(())
 }
 
-/// A transaction while it runs.
-struct Run<'a> {
-    state: &'a mut State,
+/// A write transaction in progress.
+struct WriteTxn<'a> {
+    state: &'a mut MvccState,
     revision: Revision,
     events: Vec<Event>,
 }
 
-impl Run<'_> {
-    fn txn(&mut self, request: TxnRequest, path: Path) -> Result<TxnResponse> {
-        let Path { succeeded, inner } = path;
+impl WriteTxn<'_> {
+    fn txn(&mut self, request: TxnRequest, path: TxnPath) -> Result<TxnResponse> {
+        let TxnPath { succeeded, inner } = path;
         let mut inner = inner.into_iter();
         let ops = if succeeded { request.success } else { request.failure };
         let mut results = Vec::with_capacity(ops.len());
@@ -137,25 +139,25 @@ impl Run<'_> {
                 },
             });
         }
-        Ok(TxnResponse { revision: self.current(), succeeded, results })
+        Ok(TxnResponse { revision: self.current_revision(), succeeded, results })
     }
 
-    /// The revision as of the operations done so far.
-    fn current(&self) -> Revision {
+    /// Returns the revision as of the operations executed so far.
+    fn current_revision(&self) -> Revision {
         if self.events.is_empty() { self.state.head } else { self.revision }
     }
 
     fn range(&self, request: RangeRequest) -> Result<crate::RangeResponse> {
-        Scan::all(self.state, request, self.current())
+        RangeScan::all(self.state, request, self.current_revision())
     }
 
     fn put(&mut self, put: PutRequest) -> PutResponse {
-        let known = self.state.index.get_key_value(&put.key);
-        let old = known.and_then(|(_, history)| history.current());
-        let before = old.map(Version::counters);
+        let existing = self.state.index.get_key_value(&put.key);
+        let old = existing.and_then(|(_, history)| history.current());
+        let before = old.map(Version::metadata);
         let kv = KeyValue {
-            // One allocation per key, however often it is written.
-            key: known.map_or(put.key, |(key, _)| key.clone()),
+            // Reuse the index's key, so that all versions of a key share one allocation.
+            key: existing.map_or(put.key, |(key, _)| key.clone()),
             value: old.filter(|_| put.ignore_value).map_or(put.value, Version::value),
             create_revision: before.as_ref().map_or(self.revision, |old| old.create_revision),
             mod_revision: self.revision,
@@ -163,12 +165,12 @@ impl Run<'_> {
             lease: old.filter(|_| put.ignore_lease).map_or(put.lease, |old| old.lease),
         };
         let prev = self.record(EventKind::Put, kv);
-        PutResponse { revision: self.current(), prev: prev.filter(|_| put.prev_kv) }
+        PutResponse { revision: self.current_revision(), prev: prev.filter(|_| put.prev_kv) }
     }
 
     fn delete(&mut self, request: DeleteRequest) -> DeleteResponse {
         let mut response = DeleteResponse::default();
-        let live = |(key, history): (&Bytes, &History)| history.current().map(|_| key.clone());
+        let live = |(key, history): (&Bytes, &KeyHistory)| history.current().map(|_| key.clone());
         let keys: Vec<_> = match &request.range {
             KeyRange::Key(key) => self.state.index.get_key_value(key).and_then(live).into_iter().collect(),
             range => self.state.histories(range).filter_map(live).collect(),
@@ -179,7 +181,7 @@ impl Run<'_> {
             response.deleted += 1;
             response.prev.extend(prev.filter(|_| request.prev_kv));
         }
-        response.revision = self.current();
+        response.revision = self.current_revision();
         response
     }
 

@@ -1,45 +1,45 @@
-//! Rules that a request has to keep whatever the state is.
+//! Request validation and quota checks.
 
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use super::{State, version::Version};
+use super::{MvccState, version::Version};
 use crate::{
     Compare, CompareTarget, Config, Error, InvalidRequest, KeyRange, Op, PutRequest, RangeRequest,
     TxnRequest, WatchRequest,
 };
 
-type Checked = Result<(), InvalidRequest>;
+type ValidationResult = Result<(), InvalidRequest>;
 
-/// Deepest nesting of transactions; each level is a recursion.
+/// The maximum nesting depth of transactions, which bounds the recursion.
 const MAX_DEPTH: usize = 16;
 
-/// Checks a range outside of a transaction.
-pub(crate) fn check_range(request: &RangeRequest, config: &Config) -> Checked {
+/// Validates a standalone range request.
+pub(crate) fn check_range(request: &RangeRequest, config: &Config) -> ValidationResult {
     check_key(&request.range)?;
     check_size(request.range.bytes(), config)
 }
 
-/// Checks a watch.
-pub(crate) fn check_watch(request: &WatchRequest, config: &Config) -> Checked {
+/// Validates a watch request.
+pub(crate) fn check_watch(request: &WatchRequest, config: &Config) -> ValidationResult {
     check_key(&request.range)?;
     check_size(request.range.bytes(), config)
 }
 
-/// Checks a transaction.
-pub(crate) fn check_txn(request: &TxnRequest, config: &Config) -> Checked {
-    check_size(check_lists(request, config, 0)?, config)?;
-    changes(&request.success)?;
-    changes(&request.failure)?;
+/// Validates a transaction's size, operations and duplicate keys.
+pub(crate) fn check_txn(request: &TxnRequest, config: &Config) -> ValidationResult {
+    check_size(check_branches(request, config, 0)?, config)?;
+    write_set(&request.success)?;
+    write_set(&request.failure)?;
     Ok(())
 }
 
-/// The most that a put may add to a value when it uses the quota's reserve.
+/// The maximum number of bytes by which a put may grow a value when it uses the quota reserve.
 const SMALL_GROWTH: usize = 1 << 10;
 
-impl State {
-    /// Refuses puts for which there is no space; deletes go on.
+impl MvccState {
+    /// Rejects puts that would exceed the quota. Deletes are always allowed.
     pub(crate) fn check_space(&self, request: &TxnRequest, config: &Config) -> Result<(), Error> {
         let (growth, quota) = (growth(&request.success, &request.failure), config.quota_bytes);
         let excess = self.bytes.saturating_add(growth).saturating_sub(quota);
@@ -52,7 +52,7 @@ impl State {
         Ok(())
     }
 
-    /// Whether each put is below a reserved prefix, or replaces a value with one that is little larger.
+    /// Whether every put is under a reserved prefix, or grows an existing value only slightly.
     fn may_use_reserve(&self, request: &TxnRequest, config: &Config) -> bool {
         let is_reserved = |key: &Bytes| {
             config.quota_reserve_prefixes.iter().any(|prefix| key.starts_with(prefix.as_bytes()))
@@ -69,7 +69,7 @@ impl State {
     }
 }
 
-/// What the puts of one list or the other add, in bytes.
+/// Returns the bytes that the puts add, for the larger of the two branches.
 fn growth(success: &[Op], failure: &[Op]) -> u64 {
     let of_list = |list: &[Op]| list.iter().map(growth_of).fold(0, u64::saturating_add);
     of_list(success).max(of_list(failure))
@@ -83,17 +83,17 @@ fn growth_of(op: &Op) -> u64 {
     }
 }
 
-fn check_key(range: &KeyRange) -> Checked {
+fn check_key(range: &KeyRange) -> ValidationResult {
     if range.is_empty_key() { Err(InvalidRequest::EmptyKey) } else { Ok(()) }
 }
 
-fn check_size(found: usize, config: &Config) -> Checked {
+fn check_size(found: usize, config: &Config) -> ValidationResult {
     let limit = config.max_request_bytes;
     if found > limit { Err(InvalidRequest::TooLarge { found, limit }) } else { Ok(()) }
 }
 
-/// Checks every operation by itself; answers the bytes of all.
-fn check_lists(txn: &TxnRequest, config: &Config, depth: usize) -> Result<usize, InvalidRequest> {
+/// Validates each operation separately and returns their total size in bytes.
+fn check_branches(txn: &TxnRequest, config: &Config, depth: usize) -> Result<usize, InvalidRequest> {
     if depth >= MAX_DEPTH {
         return Err(InvalidRequest::TooDeep { limit: MAX_DEPTH });
     }
@@ -118,11 +118,11 @@ fn check_op(op: &Op, config: &Config, depth: usize) -> Result<usize, InvalidRequ
         Op::Range(range) => check_key(&range.range).map(|()| range.range.bytes()),
         Op::Delete(delete) => check_key(&delete.range).map(|()| delete.range.bytes()),
         Op::Put(put) => check_put(put).map(|()| put.key.len() + put.value.len()),
-        Op::Txn(txn) => check_lists(txn, config, depth + 1),
+        Op::Txn(txn) => check_branches(txn, config, depth + 1),
     }
 }
 
-fn check_put(put: &PutRequest) -> Checked {
+fn check_put(put: &PutRequest) -> ValidationResult {
     if put.key.is_empty() {
         return Err(InvalidRequest::EmptyKey);
     }
@@ -143,27 +143,27 @@ fn compare_bytes(compare: &Compare) -> usize {
         }
 }
 
-/// What one list of operations may change.
+/// The keys and ranges that a branch of a transaction may modify.
 #[derive(Default)]
-struct Changes<'a> {
+struct WriteSet<'a> {
     puts: BTreeSet<&'a Bytes>,
     deletes: Vec<&'a KeyRange>,
 }
 
-impl<'a> Changes<'a> {
+impl<'a> WriteSet<'a> {
     fn deletes(&self, key: &[u8]) -> bool {
         self.deletes.iter().any(|range| range.contains(key))
     }
 
-    fn add_put(&mut self, key: &'a Bytes) -> Checked {
+    fn add_put(&mut self, key: &'a Bytes) -> ValidationResult {
         if self.deletes(key) || !self.puts.insert(key) {
             return Err(InvalidRequest::DuplicateKey(key.clone()));
         }
         Ok(())
     }
 
-    /// Adds what a transaction inside may change, in either of its lists.
-    fn add(&mut self, inner: Self) -> Checked {
+    /// Merges in the write set of a nested transaction, which covers both of its branches.
+    fn merge(&mut self, inner: Self) -> ValidationResult {
         if let Some(key) = self.puts.iter().find(|key| inner.deletes(key)) {
             return Err(InvalidRequest::DuplicateKey((*key).clone()));
         }
@@ -173,11 +173,11 @@ impl<'a> Changes<'a> {
     }
 }
 
-/// What a list may change; refuses a key that is put twice, or put and deleted.
-fn changes(ops: &[Op]) -> Result<Changes<'_>, InvalidRequest> {
-    let mut all = Changes::default();
+/// Computes a branch's write set. Rejects a key that is put twice, or both put and deleted.
+fn write_set(ops: &[Op]) -> Result<WriteSet<'_>, InvalidRequest> {
+    let mut all = WriteSet::default();
     if let [Op::Put(_) | Op::Range(_)] | [] = ops {
-        // The common case has nothing to collide with, unless an outer list looks at it.
+        // Fast path: a single operation cannot conflict, but an enclosing branch still needs its key.
         if let [Op::Put(put)] = ops {
             all.puts.insert(&put.key);
         }
@@ -187,11 +187,11 @@ fn changes(ops: &[Op]) -> Result<Changes<'_>, InvalidRequest> {
         .extend(ops.iter().filter_map(|op| if let Op::Delete(d) = op { Some(&d.range) } else { None }));
     for op in ops {
         if let Op::Txn(txn) = op {
-            let (mut inner, other) = (changes(&txn.success)?, changes(&txn.failure)?);
-            // The two lists exclude each other, so they may name the same keys.
+            let (mut inner, other) = (write_set(&txn.success)?, write_set(&txn.failure)?);
+            // The two branches are mutually exclusive, so they may write the same keys.
             inner.puts.extend(other.puts);
             inner.deletes.extend(other.deletes);
-            all.add(inner)?;
+            all.merge(inner)?;
         }
     }
     for op in ops {

@@ -1,58 +1,60 @@
-//! Reading everything that a state has to keep, a piece at a time, while the state goes on.
+//! Reads all persistent state incrementally, while the state keeps changing.
 //!
-//! Nothing is copied for it but leases and records: versions do not change, new ones come after those to be read, and old
-//! ones go only when they are swept. So a state must not be swept while a dump of it is read.
+//! Only leases and metadata records are copied up front. Versions are immutable, new ones come after the
+//! dump's last revision, and old ones are removed only by a sweep. The state must therefore not be swept
+//! during a dump.
 
 use std::collections::VecDeque;
 use std::ops::Bound;
 
 use bytes::Bytes;
 
-use super::log::Entry;
-use super::{Change, State};
+use super::log::RevisionEntry;
+use super::{Change, MvccState};
 use crate::Revision;
 
-/// A dump under way: of the state as it was when it was begun.
+/// A cursor over the state as it was when the dump started.
 #[derive(Debug)]
-pub(crate) struct Dump {
-    /// All that has no revision.
-    head: VecDeque<Change>,
-    /// Where the log began.
+pub(crate) struct StateDump {
+    /// The changes without a revision: format, leases, compaction revision and metadata records.
+    preamble: VecDeque<Change>,
+    /// The first revision in the event log when the dump started.
     first: Revision,
-    /// The newest revision to be read.
+    /// The last revision to dump.
     last: Revision,
-    next: Next,
+    next: DumpPosition,
 }
 
-/// What is read next.
+/// The position of a dump.
 #[derive(Debug)]
-enum Next {
-    /// The versions from before the log, of the keys after this one. There is at most one of each.
+enum DumpPosition {
+    /// Dumping the versions older than the log, for the keys after this one. Each key has at most one.
     Key(Option<Bytes>),
-    /// An event of a revision.
+    /// Dumping the event with this revision and index.
     Event(Revision, usize),
 }
 
-impl Dump {
-    /// Begins one.
-    pub(crate) fn new(state: &State) -> Self {
-        let mut head = VecDeque::from([Change::Format]);
-        head.extend(state.leases.iter().map(|(id, ttl, left)| Change::Grant { id, ttl, left }));
+impl StateDump {
+    /// Starts a dump of `state`.
+    pub(crate) fn new(state: &MvccState) -> Self {
+        let mut preamble = VecDeque::from([Change::Format]);
+        preamble.extend(state.leases.iter().map(|(id, ttl, left)| Change::Grant { id, ttl, left }));
         if state.compacted > 0 {
-            head.push_back(Change::Compact { revision: state.compacted });
+            preamble.push_back(Change::Compact { revision: state.compacted });
         }
         let record =
             |(key, value): (&Bytes, &Bytes)| Change::Record { key: key.clone(), value: Some(value.clone()) };
-        head.extend(state.records.iter().map(record));
-        Self { head, first: state.log.first(), last: state.head, next: Next::Key(None) }
+        preamble.extend(state.records.iter().map(record));
+        Self { preamble, first: state.log.first(), last: state.head, next: DumpPosition::Key(None) }
     }
 
-    /// The next piece, in an order that [`Loader`](super::Loader) takes; `None` at the end.
-    pub(crate) fn next(&mut self, state: &State) -> Option<Change> {
-        if let Some(change) = self.head.pop_front() {
+    /// Returns the next change, in the order that [`StateLoader`](super::StateLoader) expects, or `None` at
+    /// the end.
+    pub(crate) fn next(&mut self, state: &MvccState) -> Option<Change> {
+        if let Some(change) = self.preamble.pop_front() {
             return Some(change);
         }
-        if let Next::Key(after) = &mut self.next {
+        if let DumpPosition::Key(after) = &mut self.next {
             let from = after.as_ref().map_or(Bound::Unbounded, |key| Bound::Excluded(key.as_ref()));
             let mut histories = state.index.range::<[u8], _>((from, Bound::Unbounded));
             let found = histories.find_map(|(key, history)| Some((key, history.at(self.first - 1)?)));
@@ -60,13 +62,13 @@ impl Dump {
                 *after = Some(key.clone());
                 return Some(Change::Write { sub: version.sub, kv: version.kv(key) });
             }
-            self.next = Next::Event(self.first, 0);
+            self.next = DumpPosition::Event(self.first, 0);
         }
         self.next_event(state)
     }
 
-    fn next_event(&mut self, state: &State) -> Option<Change> {
-        let Next::Event(revision, number) = &mut self.next else { return None };
+    fn next_event(&mut self, state: &MvccState) -> Option<Change> {
+        let DumpPosition::Event(revision, number) = &mut self.next else { return None };
         while *revision <= self.last {
             let (entry, sub) = (state.log.get(*revision)?, u32::try_from(*number).unwrap_or(u32::MAX));
             let Some(key) = entry.key(*number) else {
@@ -74,9 +76,9 @@ impl Dump {
                 continue;
             };
             let kv = match entry {
-                Entry::Events(events) => events.get(*number).map(|event| event.kv.clone()),
-                // What a sweep has taken already nobody can read.
-                Entry::Keys(_) => state.recall(key, *revision, sub).map(|event| event.kv),
+                RevisionEntry::Events(events) => events.get(*number).map(|event| event.kv.clone()),
+                // Skip a version that was already swept, because it is unreadable anyway.
+                RevisionEntry::Keys(_) => state.reconstruct_event(key, *revision, sub).map(|event| event.kv),
             };
             *number += 1;
             if let Some(kv) = kv {
@@ -88,10 +90,10 @@ impl Dump {
 }
 
 #[cfg(any(test, feature = "testing"))]
-impl State {
-    /// Everything that has to be durable for this state.
+impl MvccState {
+    /// Returns all changes needed to rebuild this state.
     pub(crate) fn dump(&self) -> Vec<Change> {
-        let mut dump = Dump::new(self);
+        let mut dump = StateDump::new(self);
         std::iter::from_fn(|| dump.next(self)).collect()
     }
 }

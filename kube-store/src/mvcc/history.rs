@@ -1,19 +1,20 @@
-//! The kept versions of one key.
+//! The retained versions of one key.
 
 use bytes::Bytes;
 
 use super::version::Version;
 use crate::{Packer, Revision};
 
-/// All kept versions of one key. The latest is held in place, so that a key without history takes no second allocation.
+/// All retained versions of one key. The latest is stored inline, so a key with one version needs no extra
+/// allocation.
 #[derive(Debug)]
-pub(crate) struct History {
+pub(crate) struct KeyHistory {
     latest: Version,
-    /// Rising by revision, all before `latest`.
+    /// The versions before `latest`, in ascending order of revision.
     older: Vec<Version>,
 }
 
-impl History {
+impl KeyHistory {
     pub(crate) fn new(latest: Version) -> Self {
         Self { latest, older: Vec::new() }
     }
@@ -22,22 +23,22 @@ impl History {
         self.older.push(std::mem::replace(&mut self.latest, version));
     }
 
-    /// All versions, as they came.
+    /// Iterates over all versions, oldest first.
     pub(crate) fn versions(&self) -> impl Iterator<Item = &Version> {
         self.older.iter().chain([&self.latest])
     }
 
-    /// Revision of the oldest version.
+    /// Returns the revision of the oldest version.
     pub(crate) fn first_revision(&self) -> Revision {
         self.older.first().map_or(self.latest.revision, |version| version.revision)
     }
 
-    /// The key as it is after the newest transaction, `None` when deleted.
+    /// Returns the key's version at the head revision, or `None` if it is deleted.
     pub(crate) fn current(&self) -> Option<&Version> {
         Some(&self.latest).filter(|version| version.is_live())
     }
 
-    /// The version that was the newest at `revision`, `None` when the key did not exist then.
+    /// Returns the key's version at `revision`, or `None` if it did not exist then.
     pub(crate) fn at(&self, revision: Revision) -> Option<&Version> {
         if self.latest.revision <= revision {
             return self.current();
@@ -46,15 +47,19 @@ impl History {
         self.older.get(after.checked_sub(1)?).filter(|version| version.is_live())
     }
 
-    /// The version that an event made, after the one that it replaced.
-    pub(super) fn change(&self, revision: Revision, sub: u32) -> Option<(Option<&Version>, &Version)> {
+    /// Returns the previous live version, if any, and the version written at this revision and sub-revision.
+    pub(super) fn version_with_prev(
+        &self,
+        revision: Revision,
+        sub: u32,
+    ) -> Option<(Option<&Version>, &Version)> {
         let at = self.count_before(revision, sub);
         let version = self.older.get(at).unwrap_or(&self.latest);
         let prev = at.checked_sub(1).and_then(|at| self.older.get(at)).filter(|prev| prev.is_live());
         ((version.revision, version.sub) == (revision, sub)).then_some((prev, version))
     }
 
-    /// Packs the version that an event made, or the next that is here.
+    /// Compresses the version written at this revision and sub-revision, or the next retained one.
     pub(super) fn pack(&mut self, key: &Bytes, revision: Revision, sub: u32, packer: &mut Packer) {
         let at = self.count_before(revision, sub);
         if at == self.older.len() {
@@ -67,23 +72,23 @@ impl History {
         self.older.partition_point(|v| (v.revision, v.sub) < (revision, sub))
     }
 
-    /// Drops what no read at or after `revision` can see, handing each dropped version to `dropped`; answers whether
-    /// nothing is left. A delete exactly at `revision` stays until the next compaction, so that a watch from there still
-    /// reports it after the store was opened again.
+    /// Drops the versions that no read at or after `revision` can see, passing each to `dropped`. Returns
+    /// whether none is left. A tombstone exactly at `revision` stays until the next compaction, so that a
+    /// watch from there still reports it after a restart.
     pub(crate) fn compact(&mut self, revision: Revision, mut dropped: impl FnMut(&Version)) -> bool {
-        let spent = |v: &Version| !v.is_live() && v.revision < revision;
+        let is_obsolete = |v: &Version| !v.is_live() && v.revision < revision;
         if self.latest.revision <= revision {
-            // With its room: most keys are not changed again for long.
+            // Free the vector's capacity too, because most keys are not changed again soon.
             std::mem::take(&mut self.older).iter().for_each(&mut dropped);
-            let gone = spent(&self.latest);
-            if gone {
+            let is_removed = is_obsolete(&self.latest);
+            if is_removed {
                 dropped(&self.latest);
             }
-            return gone;
+            return is_removed;
         }
         let seen = self.older.partition_point(|v| v.revision <= revision);
-        let last_is_spent = seen.checked_sub(1).and_then(|i| self.older.get(i)).is_some_and(spent);
-        let cut = if last_is_spent { seen } else { seen.saturating_sub(1) };
+        let last_is_obsolete = seen.checked_sub(1).and_then(|i| self.older.get(i)).is_some_and(is_obsolete);
+        let cut = if last_is_obsolete { seen } else { seen.saturating_sub(1) };
         self.older.drain(..cut).for_each(|v| dropped(&v));
         false
     }

@@ -1,4 +1,4 @@
-//! Leases and the keys bound to them.
+//! Leases and the keys attached to them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -6,33 +6,33 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use super::{Change, State};
+use super::{Change, MvccState};
 use crate::{DeleteRequest, InvalidRequest, KeyRange, LeaseResponse, Op, Precondition, Result, TxnRequest};
 
-/// Longest time to live, as etcd's.
+/// The maximum lease TTL, as in etcd.
 const MAX_TTL: Duration = Duration::from_secs(9_000_000_000);
 
-/// What a lease is given at least when another member begins to lead; as much as a checkpoint of etcd's may be old.
+/// The minimum remaining TTL after a leader change, which equals etcd's lease checkpoint interval.
 #[cfg(feature = "raft")]
-const GRACE: Duration = Duration::from_secs(300);
+const LEADER_CHANGE_GRACE: Duration = Duration::from_secs(300);
 
 #[derive(Debug)]
 struct Lease {
     ttl: Duration,
-    /// What was left of it when that was last noted, if that was less.
-    left: Option<Duration>,
+    /// The remaining TTL at the last checkpoint; `None` if there was none since the grant or last renewal.
+    checkpointed_ttl: Option<Duration>,
     deadline: Instant,
     keys: BTreeSet<Bytes>,
 }
 
-/// All leases, by identifier and by deadline.
+/// All leases, indexed by ID and by expiry time.
 #[derive(Debug, Default)]
-pub(crate) struct Leases {
+pub(crate) struct LeaseTable {
     by_id: BTreeMap<i64, Lease>,
     by_deadline: BTreeSet<(Instant, i64)>,
 }
 
-impl Leases {
+impl LeaseTable {
     pub(super) fn exists(&self, id: i64) -> bool {
         self.by_id.contains_key(&id)
     }
@@ -40,17 +40,17 @@ impl Leases {
     pub(super) fn insert(&mut self, id: i64, ttl: Duration, left: Option<Duration>, now: Instant) {
         let deadline = now + left.unwrap_or(ttl);
         self.by_deadline.insert((deadline, id));
-        self.by_id.insert(id, Lease { ttl, left, deadline, keys: BTreeSet::new() });
+        self.by_id.insert(id, Lease { ttl, checkpointed_ttl: left, deadline, keys: BTreeSet::new() });
     }
 
-    /// Identifiers, times to live and what was left of them.
+    /// Iterates over each lease's ID, granted TTL and checkpointed remaining TTL.
     #[cfg(feature = "raft")]
     pub(super) fn iter(&self) -> impl Iterator<Item = (i64, Duration, Option<Duration>)> {
-        self.by_id.iter().map(|(id, lease)| (*id, lease.ttl, lease.left))
+        self.by_id.iter().map(|(id, lease)| (*id, lease.ttl, lease.checkpointed_ttl))
     }
 
-    /// Moves the end of a lease.
-    fn end_at(&mut self, id: i64, deadline: impl FnOnce(&Lease) -> Instant) {
+    /// Sets a lease's expiry time.
+    fn set_deadline(&mut self, id: i64, deadline: impl FnOnce(&Lease) -> Instant) {
         if let Some(lease) = self.by_id.get_mut(&id) {
             self.by_deadline.remove(&(lease.deadline, id));
             lease.deadline = deadline(lease);
@@ -64,8 +64,8 @@ impl Leases {
         }
     }
 
-    /// Moves a key from one lease to another; 0 is none.
-    pub(super) fn rebind(&mut self, key: &Bytes, from: i64, to: i64) {
+    /// Moves a key from one lease to another. ID 0 means no lease.
+    pub(super) fn reattach(&mut self, key: &Bytes, from: i64, to: i64) {
         if from == to {
             return;
         }
@@ -78,7 +78,7 @@ impl Leases {
     }
 }
 
-impl State {
+impl MvccState {
     pub(crate) fn lease_count(&self) -> u64 {
         self.leases.by_id.len() as u64
     }
@@ -91,12 +91,12 @@ impl State {
             return Err(Precondition::LeaseExists(id).into());
         }
         self.leases.insert(id, ttl, None, now);
-        self.note(Change::Grant { id, ttl, left: None });
+        self.queue_change(Change::Grant { id, ttl, left: None });
         Ok(LeaseResponse::Granted { id, ttl })
     }
 
-    /// Whether an identifier can be granted.
-    pub(crate) fn is_free_lease(&self, id: i64) -> bool {
+    /// Whether `id` is a valid, unused lease ID.
+    pub(crate) fn is_lease_id_available(&self, id: i64) -> bool {
         id > 0 && !self.leases.exists(id)
     }
 
@@ -106,32 +106,32 @@ impl State {
         let txn = TxnRequest::of(lease.keys.iter().map(delete));
         let revision = self.apply(txn)?.revision;
         self.leases.remove(id);
-        self.note(Change::Revoke { id });
+        self.queue_change(Change::Revoke { id });
         Ok(LeaseResponse::Revoked { revision })
     }
 
     pub(crate) fn keep_alive(&mut self, id: i64, now: Instant) -> Result<LeaseResponse> {
         let lease = self.leases.by_id.get_mut(&id).ok_or(Precondition::LeaseNotFound(id))?;
-        let (ttl, had_less) = (lease.ttl, lease.left.take().is_some());
+        let (ttl, had_checkpoint) = (lease.ttl, lease.checkpointed_ttl.take().is_some());
         self.extend_lease(id, now);
-        if had_less {
-            self.note(Change::Grant { id, ttl, left: None });
+        if had_checkpoint {
+            self.queue_change(Change::Grant { id, ttl, left: None });
         }
         Ok(LeaseResponse::KeptAlive { id, ttl })
     }
 
-    /// Starts a lease's time to live again, without anything that lasts.
+    /// Restarts a lease's TTL in memory, without persisting anything.
     pub(crate) fn extend_lease(&mut self, id: i64, now: Instant) {
-        self.leases.end_at(id, |lease| now + lease.ttl);
+        self.leases.set_deadline(id, |lease| now + lease.ttl);
     }
 
-    /// Whether it is noted of a lease that less is left of it than it was granted.
-    pub(crate) fn has_less_left(&self, id: i64) -> bool {
-        self.leases.by_id.get(&id).is_some_and(|lease| lease.left.is_some())
+    /// Whether the lease has a checkpoint of its remaining TTL.
+    pub(crate) fn has_lease_checkpoint(&self, id: i64) -> bool {
+        self.leases.by_id.get(&id).is_some_and(|lease| lease.checkpointed_ttl.is_some())
     }
 
-    /// What is left of each lease that lives longer than `interval`.
-    pub(crate) fn long_leases(
+    /// Iterates over the ID and remaining TTL of each lease whose granted TTL exceeds `interval`.
+    pub(crate) fn leases_to_checkpoint(
         &self,
         interval: Duration,
         now: Instant,
@@ -140,14 +140,16 @@ impl State {
         long.map(move |(id, lease)| (*id, lease.deadline.saturating_duration_since(now)))
     }
 
-    /// Notes what is left of leases, so that a member that did not see how they went does not let them live longer.
-    pub(crate) fn note_left(&mut self, all: &[(i64, Duration)], now: Instant) {
-        for (id, left) in all {
+    /// Checkpoints the remaining TTL of leases, so that a restarted or lagging member does not extend them.
+    pub(crate) fn checkpoint_leases(&mut self, checkpoints: &[(i64, Duration)], now: Instant) {
+        for (id, left) in checkpoints {
             let Some(lease) = self.leases.by_id.get_mut(id) else { continue };
             let (ttl, left) = (lease.ttl, Some((*left).min(lease.ttl)));
-            lease.left = left;
-            self.leases.end_at(*id, |lease| lease.deadline.min(now + lease.left.unwrap_or(lease.ttl)));
-            self.note(Change::Grant { id: *id, ttl, left });
+            lease.checkpointed_ttl = left;
+            self.leases.set_deadline(*id, |lease| {
+                lease.deadline.min(now + lease.checkpointed_ttl.unwrap_or(lease.ttl))
+            });
+            self.queue_change(Change::Grant { id: *id, ttl, left });
         }
     }
 
@@ -162,25 +164,26 @@ impl State {
         LeaseResponse::Leases(self.leases.by_deadline.iter().map(|(_, id)| *id).collect())
     }
 
-    /// When the next lease ends, and which.
-    pub(crate) fn next_lease_end(&self) -> Option<(Instant, i64)> {
+    /// Returns the expiry time and ID of the lease that expires next.
+    pub(crate) fn next_lease_expiry(&self) -> Option<(Instant, i64)> {
         self.leases.by_deadline.first().copied()
     }
 
-    /// Leases whose time is over, the longest over first.
+    /// Iterates over the expired leases, earliest expiry first.
     #[cfg(feature = "raft")]
-    pub(crate) fn leases_due(&self, now: Instant) -> impl Iterator<Item = i64> {
+    pub(crate) fn expired_leases(&self, now: Instant) -> impl Iterator<Item = i64> {
         self.leases.by_deadline.iter().take_while(move |(at, _)| *at <= now).map(|(_, id)| *id)
     }
 
-    /// Lets every lease live for some time from now, at most as long as it was granted: who kept it alive may have found no leader
-    /// for a while. What a member has heard of it before counts too, for all of them hear of every renewal.
+    /// Extends every lease after a leader change to at least the grace period or its granted TTL, whichever
+    /// is less, because clients could not renew without a leader. A later deadline is kept, since renewals
+    /// are replicated to all members.
     #[cfg(feature = "raft")]
     pub(crate) fn promote_leases(&mut self, now: Instant) {
         let leases = &mut self.leases;
         leases.by_deadline.clear();
         for (id, lease) in &mut leases.by_id {
-            lease.deadline = lease.deadline.max(now + lease.ttl.min(GRACE));
+            lease.deadline = lease.deadline.max(now + lease.ttl.min(LEADER_CHANGE_GRACE));
             leases.by_deadline.insert((lease.deadline, *id));
         }
     }

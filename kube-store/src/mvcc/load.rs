@@ -1,40 +1,41 @@
-//! Building the state from what was made durable.
+//! Rebuilds the MVCC state from a storage engine.
 
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use super::history::History;
-use super::log::{Entry, Log};
+use super::history::KeyHistory;
+use super::log::{EventLog, RevisionEntry};
 use super::version::Version;
-use super::{Change, State};
-use crate::engine::{Engine, holds};
+use super::{Change, MvccState};
+use crate::engine::{Engine, has_prefix};
 use crate::{Error, Event, EventKind, KeyValue, Result, Revision};
 
-impl State {
-    /// First bytes of the store's own keys in an engine, in order. A Raft member keeps its records beside them.
+impl MvccState {
+    /// The sorted key prefixes of the MVCC data in an engine. A Raft member stores its own records under
+    /// other prefixes.
     #[cfg(any(feature = "raft", feature = "server"))]
     pub(crate) const PREFIXES: [&[u8]; 5] = [b"f", b"l", b"m", b"s", b"v"];
 
-    /// Reads everything that `engine` holds. Leases start their time to live again. What a compaction did not come to
-    /// delete before a crash is noted to be deleted now.
+    /// Loads the state from `engine`. Lease TTLs restart, and deletions that a compaction had not finished
+    /// before a crash are queued.
     pub(crate) fn load(engine: &dyn Engine, now: Instant) -> Result<Self> {
-        if holds(engine, b"ri") {
+        if has_prefix(engine, b"ri") {
             let reason = "the data belongs to a member of a Raft cluster: start it as that member, with \
                 --force-new-cluster if the others are lost for good";
             return Err(Error::Unavailable { reason: reason.into() });
         }
-        Self::load_below(engine, &[&[]], now)
+        Self::load_prefixes(engine, &[&[]], now)
     }
 
-    /// The same when keys that start otherwise are somebody else's.
-    pub(crate) fn load_below(engine: &dyn Engine, prefixes: &[&[u8]], now: Instant) -> Result<Self> {
-        let mut loader = Loader::new(now);
+    /// Loads the state from the engine keys with the given prefixes, ignoring all others.
+    pub(crate) fn load_prefixes(engine: &dyn Engine, prefixes: &[&[u8]], now: Instant) -> Result<Self> {
+        let mut loader = StateLoader::new(now);
         let decode = if engine.verifies() { Change::decode_verified } else { Change::decode };
         for prefix in prefixes {
             let mut outcome = Ok(());
             let loaded = engine.load(prefix, &mut |key, value| {
                 outcome = decode(key, value).and_then(|change| loader.add(change));
-                // The scan only has to stop; the reason is kept outside.
+                // This error only stops the scan. The real error is in `outcome`.
                 if outcome.is_err() { Err(std::io::ErrorKind::InvalidData.into()) } else { Ok(()) }
             });
             outcome?;
@@ -44,50 +45,50 @@ impl State {
     }
 }
 
-/// Builds a state from what was made durable, in its order. The index is made at the end, out of all keys in their order: that
-/// takes less time and memory than to add one after the other.
+/// Builds the state from persisted changes in storage order. The index is bulk-built from sorted keys at the
+/// end, which takes less time and memory than single inserts.
 #[derive(Debug)]
-pub(crate) struct Loader {
-    state: State,
-    /// Versions from before the log, as they came.
+pub(crate) struct StateLoader {
+    state: MvccState,
+    /// The versions older than the event log, in load order.
     base: Vec<KeyValue>,
-    /// Where all versions are, as they came.
-    places: Vec<Place>,
-    /// Revision being read, and its events so far.
+    /// The locations of all versions, in load order.
+    locations: Vec<VersionLocation>,
+    /// The revision being loaded, and its events so far.
     revision: Revision,
     events: Vec<Event>,
-    known: bool,
+    has_format: bool,
     now: Instant,
 }
 
-/// Where a version is: in an event of the log, or, with a revision from before, in the base.
+/// The location of a loaded version: in the event log or, for an older revision, in `base`.
 #[derive(Debug, Clone, Copy)]
-struct Place {
+struct VersionLocation {
     revision: Revision,
-    at: usize,
+    index: usize,
     sub: u32,
 }
 
-impl Loader {
-    /// An empty one. Leases start their time to live at `now`.
+impl StateLoader {
+    /// Creates an empty loader. Lease TTLs restart at `now`.
     pub(crate) fn new(now: Instant) -> Self {
-        let (base, places, events) = (Vec::new(), Vec::new(), Vec::new());
-        Self { state: State::new(true), base, places, revision: 0, events, known: false, now }
+        let (base, locations, events) = (Vec::new(), Vec::new(), Vec::new());
+        Self { state: MvccState::new(true), base, locations, revision: 0, events, has_format: false, now }
     }
 
-    /// Takes the next change.
+    /// Adds the next persisted change.
     pub(crate) fn add(&mut self, change: Change) -> Result<()> {
         let state = &mut self.state;
         match change {
-            Change::Format => self.known = true,
+            Change::Format => self.has_format = true,
             Change::Grant { id, ttl, left } => state.leases.insert(id, ttl, left, self.now),
-            Change::Compact { .. } if !self.places.is_empty() => {
+            Change::Compact { .. } if !self.locations.is_empty() => {
                 return Err(Error::corrupt("compaction record follows the key revisions"));
             }
             Change::Compact { revision } => {
                 state.compacted = revision;
                 state.head = state.head.max(revision);
-                state.log = Log::starting_at(state.log.first().max(revision));
+                state.log = EventLog::starting_at(state.log.first().max(revision));
             }
             Change::Write { sub, kv } => return self.add_version(sub, kv),
             Change::Record { key, value: Some(value) } => state.insert_record(key, value),
@@ -99,7 +100,7 @@ impl Loader {
     fn add_version(&mut self, sub: u32, kv: KeyValue) -> Result<()> {
         let revision = kv.mod_revision;
         if revision < self.state.log.first() {
-            self.places.push(Place { revision, at: self.base.len(), sub });
+            self.locations.push(VersionLocation { revision, index: self.base.len(), sub });
             self.base.push(kv);
             return Ok(());
         }
@@ -110,19 +111,20 @@ impl Loader {
                 self.fill_compacted();
             }
             if revision != self.state.log.next() {
-                let wanted = self.state.log.next();
+                let expected = self.state.log.next();
                 return Err(Error::corrupt(format!(
-                    "found revision {revision}, but revision {wanted} is missing"
+                    "found revision {revision}, but revision {expected} is missing"
                 )));
             }
         }
-        self.places.push(Place { revision, at: self.events.len(), sub });
+        self.locations.push(VersionLocation { revision, index: self.events.len(), sub });
         let kind = if kv.version > 0 { EventKind::Put } else { EventKind::Delete };
         self.events.push(Event { kind, kv, prev: None });
         Ok(())
     }
 
-    /// The log begins with the events of the compacted revision. A snapshot has none where that was a deletion or was bumped.
+    /// Adds an empty log entry for the compaction revision if it has no events. A snapshot has none if that
+    /// revision was a delete or was bumped.
     fn fill_compacted(&mut self) {
         if self.state.log.next() == self.state.compacted {
             self.state.log.push(Box::default());
@@ -136,84 +138,86 @@ impl Loader {
         }
     }
 
-    fn at(&self, place: Place) -> Option<&KeyValue> {
-        if place.revision < self.state.log.first() {
-            return self.base.get(place.at);
+    fn kv_at(&self, location: VersionLocation) -> Option<&KeyValue> {
+        if location.revision < self.state.log.first() {
+            return self.base.get(location.index);
         }
-        let Entry::Events(events) = self.state.log.get(place.revision)? else { return None };
-        events.get(place.at).map(|event| &event.kv)
+        let RevisionEntry::Events(events) = self.state.log.get(location.revision)? else { return None };
+        events.get(location.index).map(|event| &event.kv)
     }
 
-    /// Notes in an event what it has replaced, and lets it share the memory of its key. Answers the key and the version.
+    /// Sets an event's previous value and makes it share the key's allocation. Returns the key and the version.
     fn link(
         &mut self,
-        place: Place,
+        location: VersionLocation,
         key: Option<&Bytes>,
         prev: Option<&Version>,
     ) -> Option<(Bytes, Version)> {
-        let in_log = place.revision >= self.state.log.first();
+        let in_log = location.revision >= self.state.log.first();
         let kv = if in_log {
-            let event = self.state.log.events_mut(place.revision)?.get_mut(place.at)?;
+            let event = self.state.log.events_mut(location.revision)?.get_mut(location.index)?;
             event.prev = prev.zip(key).map(|(prev, key)| prev.kv(key));
             &mut event.kv
         } else {
-            self.base.get_mut(place.at)?
+            self.base.get_mut(location.index)?
         };
         if let Some(key) = key {
             kv.key = key.clone();
         }
         let kv = if in_log { kv.clone() } else { std::mem::take(kv) };
-        Some(Version::new(kv, place.sub))
+        Some(Version::new(kv, location.sub))
     }
 
-    /// Makes the index. A place never lacks what it was made for.
-    fn index(&mut self) {
-        let mut places = std::mem::take(&mut self.places);
-        places.sort_by(|a, b| self.at(*a).map(|kv| &kv.key).cmp(&self.at(*b).map(|kv| &kv.key)));
-        let mut all: Vec<(Bytes, History)> = Vec::new();
-        for place in places {
-            let same = all.last_mut().filter(|(key, _)| self.at(place).is_some_and(|kv| kv.key == *key));
+    /// Builds the key index. Every recorded location is valid.
+    fn build_index(&mut self) {
+        let mut locations = std::mem::take(&mut self.locations);
+        locations.sort_by(|a, b| self.kv_at(*a).map(|kv| &kv.key).cmp(&self.kv_at(*b).map(|kv| &kv.key)));
+        let mut all: Vec<(Bytes, KeyHistory)> = Vec::new();
+        for location in locations {
+            let same =
+                all.last_mut().filter(|(key, _)| self.kv_at(location).is_some_and(|kv| kv.key == *key));
             if let Some((key, history)) = same {
-                let version = self.link(place, Some(key), history.current());
+                let version = self.link(location, Some(key), history.current());
                 version.into_iter().for_each(|(_, version)| history.push(version));
                 continue;
             }
-            self.close(&mut all);
-            if let Some((key, version)) = self.link(place, None, None) {
-                all.push((key, History::new(version)));
+            self.finish_key(&mut all);
+            if let Some((key, version)) = self.link(location, None, None) {
+                all.push((key, KeyHistory::new(version)));
             }
         }
-        self.close(&mut all);
+        self.finish_key(&mut all);
         self.state.index = all.into_iter().collect();
     }
 
-    /// Takes the last key into account, of which everything is known. What a compaction did not come to delete is deleted now.
-    fn close(&mut self, all: &mut Vec<(Bytes, History)>) {
+    /// Finishes the last key once all its versions are loaded: updates the totals and its lease, and drops
+    /// compacted versions that were not deleted yet.
+    fn finish_key(&mut self, all: &mut Vec<(Bytes, KeyHistory)>) {
         let Some((key, history)) = all.last_mut() else { return };
         let state = &mut self.state;
         state.bytes += history.versions().map(|version| version.cost(key)).sum::<u64>();
-        let gone = history.first_revision() <= state.compacted && state.forget(key, history);
+        let is_removed = history.first_revision() <= state.compacted && state.prune_history(key, history);
         if let Some(version) = history.current() {
             state.keys += 1;
-            state.leases.rebind(key, 0, version.lease);
+            state.leases.reattach(key, 0, version.lease);
         }
-        if gone {
+        if is_removed {
             all.pop();
         }
     }
 
-    /// The state that they make.
-    pub(crate) fn finish(mut self) -> Result<State> {
+    /// Returns the loaded state.
+    pub(crate) fn finish(mut self) -> Result<MvccState> {
         self.end_revision();
         self.fill_compacted();
-        self.index();
+        self.build_index();
         let mut state = self.state;
-        (state.visible, state.taken) = (state.head, state.head);
-        if !self.known {
+        (state.visible, state.staged_revision) = (state.head, state.head);
+        if !self.has_format {
             if state.head > 1 {
                 return Err(Error::corrupt("format record is missing"));
             }
-            state.note(Change::Format);
+            state.queue_change(Change::Format);
         }
         Ok(state)
     }

@@ -1,4 +1,4 @@
-//! The events of every kept revision, in order.
+//! The event log: the events of every retained revision, in order.
 
 use std::collections::VecDeque;
 
@@ -6,16 +6,16 @@ use bytes::Bytes;
 
 use crate::{Event, Revision};
 
-/// What one transaction did.
+/// The events of one revision.
 #[derive(Debug)]
-pub(super) enum Entry {
+pub(super) enum RevisionEntry {
     Events(Box<[Event]>),
-    /// Only to which keys; their histories know the rest.
+    /// Only the changed keys. The events are reconstructed from the keys' histories.
     Keys(Box<[Bytes]>),
 }
 
-impl Entry {
-    /// The key of the event with this number.
+impl RevisionEntry {
+    /// Returns the key of the event at this index.
     pub(super) fn key(&self, number: usize) -> Option<&Bytes> {
         match self {
             Self::Events(events) => events.get(number).map(|event| &event.kv.key),
@@ -28,22 +28,22 @@ impl Entry {
     }
 }
 
-/// A queue of transactions; revisions have no gaps, so finding one is an index.
+/// A queue with one entry per revision. Revisions are consecutive, so a lookup is an index operation.
 #[derive(Debug)]
-pub(crate) struct Log {
+pub(crate) struct EventLog {
     first: Revision,
-    /// So many entries at the front have only keys.
+    /// The number of entries at the front that hold only keys.
     reduced: usize,
-    entries: VecDeque<Entry>,
+    entries: VecDeque<RevisionEntry>,
 }
 
-impl Log {
-    /// An empty log whose next entry is `first`.
+impl EventLog {
+    /// Creates an empty log whose first entry will have revision `first`.
     pub(crate) fn starting_at(first: Revision) -> Self {
         Self { first, reduced: 0, entries: VecDeque::new() }
     }
 
-    /// Revision of the oldest entry, or of the next one when there is none.
+    /// Returns the revision of the oldest entry, or the next revision if the log is empty.
     pub(crate) fn first(&self) -> Revision {
         self.first
     }
@@ -53,33 +53,33 @@ impl Log {
     }
 
     pub(crate) fn push(&mut self, events: Box<[Event]>) {
-        self.entries.push_back(Entry::Events(events));
+        self.entries.push_back(RevisionEntry::Events(events));
     }
 
-    pub(super) fn get(&self, revision: Revision) -> Option<&Entry> {
+    pub(super) fn get(&self, revision: Revision) -> Option<&RevisionEntry> {
         self.entries.get(usize::try_from(revision - self.first).ok()?)
     }
 
-    /// The events of a revision, if they are here.
+    /// Returns a revision's events, unless they are compacted or reduced to keys.
     pub(super) fn events_mut(&mut self, revision: Revision) -> Option<&mut [Event]> {
         match self.entries.get_mut(usize::try_from(revision - self.first).ok()?)? {
-            Entry::Events(events) => Some(events),
-            Entry::Keys(_) => None,
+            RevisionEntry::Events(events) => Some(events),
+            RevisionEntry::Keys(_) => None,
         }
     }
 
-    /// Takes the events out of the oldest entry that has them, if that is before `end`.
-    pub(super) fn reduce(&mut self, end: Revision) -> Option<Box<[Event]>> {
+    /// Reduces the oldest full entry to its keys if its revision is before `end`, and returns its events.
+    pub(super) fn reduce_to_keys(&mut self, end: Revision) -> Option<Box<[Event]>> {
         let is_due = self.first + (self.reduced as Revision) < end;
         let entry = self.entries.get_mut(self.reduced).filter(|_| is_due)?;
-        let Entry::Events(events) = entry else { return None };
+        let RevisionEntry::Events(events) = entry else { return None };
         let events = std::mem::take(events);
-        *entry = Entry::Keys(events.iter().map(|event| event.kv.key.clone()).collect());
+        *entry = RevisionEntry::Keys(events.iter().map(|event| event.kv.key.clone()).collect());
         self.reduced += 1;
         Some(events)
     }
 
-    pub(super) fn pop(&mut self) -> Option<Entry> {
+    pub(super) fn pop(&mut self) -> Option<RevisionEntry> {
         let entry = self.entries.pop_front()?;
         (self.first, self.reduced) = (self.first + 1, self.reduced.saturating_sub(1));
         Some(entry)

@@ -1,10 +1,10 @@
-//! The store as a value: every key with its kept history, the log of events, leases. Pure and synchronous; drivers hold it
-//! under a lock, make its changes durable and wake watchers.
+//! The MVCC state machine: every key with its retained history, the event log, and leases. It is synchronous
+//! and does no I/O; a driver locks it, persists its changes and wakes watchers.
 //!
-//! Three revisions matter. `head` is the newest applied transaction, on which the next one is evaluated; `visible` is the
-//! newest durable one, and all that readers and watchers see; `compacted` is where history starts. Because old versions are
-//! kept anyway, reading at `visible` while `head` runs ahead costs nothing, and syncing one batch overlaps with evaluating
-//! the next.
+//! Three revisions matter. `head` is the last applied transaction, against which the next one is evaluated.
+//! `visible` is the last durable revision, and the newest that readers and watchers see. `compacted` is the
+//! start of the history. Old versions are retained anyway, so reading at `visible` while `head` runs ahead
+//! costs nothing, and syncing one batch overlaps with evaluating the next.
 
 mod apply;
 mod check;
@@ -15,25 +15,25 @@ mod history;
 mod lease;
 mod load;
 mod log;
+mod metadata;
 mod pack;
-mod places;
 mod record;
 mod scan;
-mod side;
 mod state;
+mod sub_revisions;
 mod version;
 
 pub(crate) use check::{check_range, check_txn, check_watch};
 #[cfg(feature = "raft")]
-pub(crate) use dump::Dump;
+pub(crate) use dump::StateDump;
 #[cfg(feature = "raft")]
-pub(crate) use load::Loader;
-pub(crate) use places::Places;
+pub(crate) use load::StateLoader;
 pub(crate) use record::Change;
 #[cfg(any(test, feature = "testing"))]
 pub(crate) use record::checksum;
-pub(crate) use scan::{Counts, Scan};
-pub(crate) use state::State;
+pub(crate) use scan::{CountCache, RangeScan};
+pub(crate) use state::MvccState;
+pub(crate) use sub_revisions::SubRevisionScan;
 #[cfg(feature = "server")]
 pub(crate) use version::Version;
 

@@ -1,28 +1,29 @@
-//! Keeping little of what was written a while ago. Of an old revision the log has only the keys, and its events are put together from
-//! their histories, whose values are packed.
+//! In-memory compression of older revisions. Their log entries keep only the keys, and their events are
+//! reconstructed from the keys' histories, whose values are compressed.
 
 use std::borrow::Cow;
 
 use bytes::Bytes;
 
-use super::State;
-use super::log::Entry;
+use super::MvccState;
+use super::log::RevisionEntry;
 use crate::{Event, EventKind, KeyRange, Revision};
 
-/// So many revisions stay whole, for watchers that are a little behind.
-const WHOLE: Revision = 256;
-/// Of a transaction that changed more keys the others are not packed: nobody else gets the lock meanwhile.
-const AT_ONCE: usize = 256;
+/// The number of recent revisions left uncompressed, for watchers that are slightly behind.
+const UNPACKED_REVISIONS: Revision = 256;
+/// The maximum number of keys compressed per revision, to bound the time under the lock. The rest stay
+/// uncompressed.
+const MAX_PACKED_PER_REVISION: usize = 256;
 
-impl State {
-    /// Packs up to `budget` revisions that are old enough.
+impl MvccState {
+    /// Compresses up to `budget` revisions that are old enough.
     pub(crate) fn pack(&mut self, budget: usize) {
-        self.pack_before(self.visible - WHOLE, budget);
+        self.pack_before(self.visible - UNPACKED_REVISIONS, budget);
     }
 
-    /// Packs what was loaded.
+    /// Compresses all eligible revisions after loading.
     pub(crate) fn pack_all(&mut self) {
-        // Of a key's versions only the oldest can be from before the log.
+        // Only a key's oldest version can predate the event log.
         for (key, history) in &mut self.index {
             if history.first_revision() < self.log.first() {
                 history.pack(key, 0, 0, &mut self.packer);
@@ -33,8 +34,8 @@ impl State {
 
     pub(super) fn pack_before(&mut self, end: Revision, budget: usize) {
         for _ in 0..budget {
-            let Some(events) = self.log.reduce(end) else { return };
-            for (Event { kv, .. }, sub) in events.iter().zip(0..).take(AT_ONCE) {
+            let Some(events) = self.log.reduce_to_keys(end) else { return };
+            for (Event { kv, .. }, sub) in events.iter().zip(0..).take(MAX_PACKED_PER_REVISION) {
                 if let Some(history) = self.index.get_mut(&kv.key) {
                     history.pack(&kv.key, kv.mod_revision, sub, &mut self.packer);
                 }
@@ -42,24 +43,26 @@ impl State {
         }
     }
 
-    /// Whether a revision changed a key of a range.
+    /// Whether `revision` changed any key in `range`.
     pub(crate) fn touches(&self, revision: Revision, range: &KeyRange) -> bool {
         self.log.get(revision).is_some_and(|entry| entry.keys().any(|key| range.contains(key)))
     }
 
-    /// Events of one revision, `None` when it is compacted or not there yet.
+    /// Returns the events of a revision, or `None` if it is compacted or does not exist yet.
     pub(crate) fn events(&self, revision: Revision) -> Option<Cow<'_, [Event]>> {
         Some(match self.log.get(revision)? {
-            Entry::Events(events) => Cow::Borrowed(events),
-            Entry::Keys(keys) => {
-                keys.iter().zip(0..).filter_map(|(key, sub)| self.recall(key, revision, sub)).collect()
-            }
+            RevisionEntry::Events(events) => Cow::Borrowed(events),
+            RevisionEntry::Keys(keys) => keys
+                .iter()
+                .zip(0..)
+                .filter_map(|(key, sub)| self.reconstruct_event(key, revision, sub))
+                .collect(),
         })
     }
 
-    /// An event from its key's history; `None` when it has been swept.
-    pub(super) fn recall(&self, key: &Bytes, revision: Revision, sub: u32) -> Option<Event> {
-        let (prev, version) = self.index.get(key)?.change(revision, sub)?;
+    /// Reconstructs an event from its key's history. Returns `None` if the version has been swept.
+    pub(super) fn reconstruct_event(&self, key: &Bytes, revision: Revision, sub: u32) -> Option<Event> {
+        let (prev, version) = self.index.get(key)?.version_with_prev(revision, sub)?;
         let kind = if version.is_live() { EventKind::Put } else { EventKind::Delete };
         Some(Event { kind, kv: version.kv(key), prev: prev.map(|prev| prev.kv(key)) })
     }

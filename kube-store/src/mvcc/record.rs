@@ -1,16 +1,16 @@
-//! What has to be made durable, and its form on disk: entries of an ordered map.
+//! The persistent changes of the MVCC state, and their encoding as storage engine entries.
 //!
 //! | key | value |
 //! |---|---|
-//! | `f` | format number, 2 |
-//! | `l` lease | time to live in milliseconds, and perhaps what was left of it |
-//! | `m` | oldest readable revision |
-//! | `s` name | a record beside the keys |
-//! | `v` revision, number of the event (4 bytes) | version, create revision, lease, length of the key (4 bytes), key, value |
+//! | `f` | format version, currently 2 |
+//! | `l` lease ID | TTL in milliseconds, optionally followed by the checkpointed remaining TTL |
+//! | `m` | compaction revision |
+//! | `s` name | a metadata record |
+//! | `v` revision, sub-revision (4 bytes) | version, create revision, lease, key length (4 bytes), key, value |
 //!
-//! Every value ends with the CRC-32 of key and value, whatever the engine does about damage.
-//! Numbers are big-endian and 8 bytes unless said otherwise. A version of 0 says that the key was deleted. The order matters:
-//! reading all entries in turn meets leases before the keys bound to them, and revisions as they came.
+//! Every value ends with a CRC-32 of the key and value, independent of the engine's own checksums. Integers
+//! are big-endian and 8 bytes unless noted. Version 0 marks a tombstone. The key order matters: a full scan
+//! yields leases before their keys, and revisions in ascending order.
 
 use std::time::Duration;
 
@@ -19,69 +19,69 @@ use bytes::{Buf, Bytes};
 use crate::engine::Batch;
 use crate::{Error, KeyValue, Result, Revision};
 
-const FORMAT: i64 = 2;
+const FORMAT_VERSION: i64 = 2;
 
-/// Shorter values than this are copied when they are read: what stands beside them in a record would take too much memory as
-/// long as they are there.
-const SMALL: usize = 1024;
+/// Values shorter than this are copied on load, because sharing the buffer would retain too much overhead
+/// from the rest of the entry.
+const COPY_THRESHOLD: usize = 1024;
 
-/// One durable change.
+/// A change to the MVCC state that must be persisted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Change {
-    /// The directory has this crate's format.
+    /// The marker for this crate's storage format.
     Format,
-    /// A version of a key, put or (version 0) deleted.
+    /// A new version of a key: a put, or a tombstone with version 0.
     Write {
-        /// Which of the transaction's events it is.
+        /// The sub-revision: the event's index within its transaction.
         sub: u32,
-        /// The version.
+        /// The key, value and metadata of the version.
         kv: KeyValue,
     },
-    /// A version is no longer needed.
+    /// The removal of a compacted version.
     Drop {
-        /// Its revision.
+        /// The revision of the removed version.
         revision: Revision,
-        /// Which of the transaction's events it was.
+        /// The sub-revision of the removed version.
         sub: u32,
     },
-    /// History starts here now.
+    /// A new compaction revision.
     Compact {
-        /// Oldest readable revision.
+        /// The oldest readable revision.
         revision: Revision,
     },
-    /// A lease exists.
+    /// A granted or checkpointed lease.
     Grant {
-        /// Its identifier.
+        /// The lease ID.
         id: i64,
-        /// Its time to live.
+        /// The granted TTL.
         ttl: Duration,
-        /// What was left of that when it was last noted, if that was less; after a start it lives so long.
+        /// The remaining TTL at the last checkpoint, if any. The lease gets this TTL after a restart.
         left: Option<Duration>,
     },
-    /// A lease is gone.
+    /// A revoked or expired lease.
     Revoke {
-        /// Its identifier.
+        /// The lease ID.
         id: i64,
     },
-    /// A record beside the keys.
+    /// A write or delete of a metadata record.
     Record {
-        /// Its name.
+        /// The record's name.
         key: Bytes,
-        /// Its value, `None` when it is gone.
+        /// The record's value, or `None` to delete it.
         value: Option<Bytes>,
     },
 }
 
 impl Change {
-    /// Adds the change to a batch.
+    /// Encodes the change into an engine batch.
     pub(crate) fn encode(&self, batch: &mut Batch) {
         let number = |n: i64| move |buffer: &mut Vec<u8>| buffer.extend_from_slice(&n.to_be_bytes());
         match self {
-            Self::Format => put(batch, b"f", number(FORMAT)),
+            Self::Format => put_with_checksum(batch, b"f", number(FORMAT_VERSION)),
             Self::Write { sub, kv } => encode_version(kv, *sub, batch),
             Self::Drop { revision, sub } => batch.delete(&version_key(*revision, *sub)),
-            Self::Compact { revision } => put(batch, b"m", number(*revision)),
-            Self::Grant { id, ttl, left } => put(batch, &lease_key(*id), |buffer| {
+            Self::Compact { revision } => put_with_checksum(batch, b"m", number(*revision)),
+            Self::Grant { id, ttl, left } => put_with_checksum(batch, &lease_key(*id), |buffer| {
                 for time in [Some(ttl), left.as_ref()].into_iter().flatten() {
                     number(i64::try_from(time.as_millis()).unwrap_or(i64::MAX))(buffer);
                 }
@@ -90,14 +90,14 @@ impl Change {
             Self::Record { key, value } => {
                 let key = [b"s", key.as_ref()].concat();
                 match value {
-                    Some(value) => put(batch, &key, |buffer| buffer.extend_from_slice(value)),
+                    Some(value) => put_with_checksum(batch, &key, |buffer| buffer.extend_from_slice(value)),
                     None => batch.delete(&key),
                 }
             }
         }
     }
 
-    /// Reads back one entry; refuses one whose checksum is wrong.
+    /// Decodes an engine entry after verifying its checksum.
     pub(crate) fn decode(key: &[u8], value: Bytes) -> Result<Self> {
         match value.split_last_chunk() {
             Some((body, sum)) if checksum(key, body) == *sum => Self::decode_verified(key, value),
@@ -105,7 +105,7 @@ impl Change {
         }
     }
 
-    /// Reads back one entry whose bytes are known to be those that were written. What it holds shares memory with `value`.
+    /// Decodes an engine entry that the engine has already verified. The result shares memory with `value`.
     pub(crate) fn decode_verified(key: &[u8], mut value: Bytes) -> Result<Self> {
         let change = value.len().checked_sub(size_of::<u32>()).and_then(|length| {
             value.truncate(length);
@@ -118,13 +118,13 @@ impl Change {
     }
 }
 
-/// Adds a version of a key, the `sub`th event of its transaction, to a batch.
+/// Encodes a key's version with sub-revision `sub` into a batch.
 pub(crate) fn encode_version(kv: &KeyValue, sub: u32, batch: &mut Batch) {
-    put(batch, &version_key(kv.mod_revision, sub), |buffer| encode_kv(kv, buffer));
+    put_with_checksum(batch, &version_key(kv.mod_revision, sub), |buffer| encode_kv(kv, buffer));
 }
 
-/// Adds a put with the checksum behind the value.
-fn put(batch: &mut Batch, key: &[u8], write: impl FnOnce(&mut Vec<u8>)) {
+/// Adds a put whose value is followed by its checksum.
+fn put_with_checksum(batch: &mut Batch, key: &[u8], write: impl FnOnce(&mut Vec<u8>)) {
     batch.put(key, |buffer| {
         let start = buffer.len();
         write(buffer);
@@ -144,22 +144,22 @@ fn decode(key: &[u8], body: Bytes) -> Option<Result<Change>> {
     let (kind, mut key) = key.split_first()?;
     let mut value = body.as_ref();
     Some(Ok(match kind {
-        b'f' => match take_number(&mut value)? {
-            FORMAT => Change::Format,
+        b'f' => match take_i64(&mut value)? {
+            FORMAT_VERSION => Change::Format,
             other => {
-                let what =
+                let message =
                     format!("unknown format {other}: run the release that wrote it, or restore a snapshot");
-                return Some(Err(Error::corrupt(what)));
+                return Some(Err(Error::corrupt(message)));
             }
         },
         b'l' => {
-            let mut time = || Some(Duration::from_millis(take_number(&mut value)?.try_into().ok()?));
-            Change::Grant { id: take_number(&mut key)?, ttl: time()?, left: time() }
+            let mut time = || Some(Duration::from_millis(take_i64(&mut value)?.try_into().ok()?));
+            Change::Grant { id: take_i64(&mut key)?, ttl: time()?, left: time() }
         }
-        b'm' => Change::Compact { revision: take_number(&mut value)? },
+        b'm' => Change::Compact { revision: take_i64(&mut value)? },
         b's' => Change::Record { key: Bytes::copy_from_slice(key), value: Some(body) },
         b'v' => {
-            let (mod_revision, sub) = (take_number(&mut key)?, take_u32(&mut key)?);
+            let (mod_revision, sub) = (take_i64(&mut key)?, take_u32(&mut key)?);
             Change::Write { sub, kv: decode_kv(mod_revision, body)? }
         }
         _ => return None,
@@ -187,7 +187,7 @@ fn encode_kv(kv: &KeyValue, buffer: &mut Vec<u8>) {
     for number in [kv.version, kv.create_revision, kv.lease] {
         buffer.extend_from_slice(&number.to_be_bytes());
     }
-    // A key is never longer than a request.
+    // The request size limit keeps a key's length within `u32`.
     buffer.extend_from_slice(&u32::try_from(kv.key.len()).unwrap_or(u32::MAX).to_be_bytes());
     buffer.extend_from_slice(&kv.key);
     buffer.extend_from_slice(&kv.value);
@@ -195,20 +195,20 @@ fn encode_kv(kv: &KeyValue, buffer: &mut Vec<u8>) {
 
 fn decode_kv(mod_revision: Revision, mut body: Bytes) -> Option<KeyValue> {
     let mut record = body.as_ref();
-    let (version, create_revision) = (take_number(&mut record)?, take_number(&mut record)?);
-    let lease = take_number(&mut record)?;
+    let (version, create_revision) = (take_i64(&mut record)?, take_i64(&mut record)?);
+    let lease = take_i64(&mut record)?;
     let length = usize::try_from(take_u32(&mut record)?).ok()?;
     if length == 0 || length > record.len() {
         return None;
     }
-    // The key is kept longer than this version, and must not keep its value.
+    // Copy the key, because it outlives this version and must not keep the value's buffer alive.
     let key = Bytes::copy_from_slice(record.get(..length)?);
     body.advance(body.len() - record.len() + length);
-    let value = if body.len() < SMALL { Bytes::copy_from_slice(&body) } else { body };
+    let value = if body.len() < COPY_THRESHOLD { Bytes::copy_from_slice(&body) } else { body };
     Some(KeyValue { key, value, create_revision, mod_revision, version, lease })
 }
 
-fn take_number(bytes: &mut &[u8]) -> Option<i64> {
+fn take_i64(bytes: &mut &[u8]) -> Option<i64> {
     let (number, rest) = bytes.split_first_chunk()?;
     *bytes = rest;
     Some(i64::from_be_bytes(*number))

@@ -1,115 +1,117 @@
-//! Reading a range in steps, so that a long one does not hold the lock.
+//! Reads a key range incrementally, so that a long read does not hold the lock.
 
 use std::collections::VecDeque;
 
 use bytes::Bytes;
 
-use super::State;
+use super::MvccState;
 use super::version::Version;
 use crate::{KeyValue, RangeContent, RangeRequest, RangeResponse, Result, Revision};
 
-/// A range being read at one revision.
+/// An incremental range read at one revision.
 #[derive(Debug)]
-pub(crate) struct Scan {
+pub(crate) struct RangeScan {
     request: RangeRequest,
     at: Revision,
     next: Bytes,
     end: Option<Bytes>,
-    /// More keys than this need not be collected.
-    enough: usize,
+    /// The maximum number of keys to collect: the limit plus one, to detect further keys.
+    max_keys: usize,
     kvs: Vec<KeyValue>,
     count: u64,
-    /// How many keys there are in all, if that is known without looking at them.
-    known: Option<u64>,
+    /// The total number of keys in the range, if it was found in the count cache.
+    cached_count: Option<u64>,
     current: Revision,
 }
 
-/// How many keys were left after the pages that were read last. A page tells how many keys its set has, and without this
-/// reading all pages of a set would count all keys of it as often as there are pages. What was counted at a revision stays true.
+/// Caches the number of keys remaining after recently read pages. Each page reports the range's total count,
+/// so without this a paginated list would recount the range for every page. A count at a fixed revision never
+/// goes stale.
 #[derive(Debug, Default)]
-pub(crate) struct Counts(VecDeque<Rest>);
+pub(crate) struct CountCache(VecDeque<RemainingCount>);
 
-/// What comes after one page.
+/// The number of keys remaining after one page.
 #[derive(Debug)]
-struct Rest {
+struct RemainingCount {
     at: Revision,
     end: Option<Bytes>,
-    /// The page's last key, and the one after it.
-    between: [Bytes; 2],
+    /// The page's last key and the first key after it.
+    boundary: [Bytes; 2],
     count: u64,
 }
 
-impl Counts {
-    /// Pages that are remembered.
-    const PAGES: usize = 64;
+impl CountCache {
+    /// The number of pages whose remaining counts are cached.
+    const CAPACITY: usize = 64;
 
-    /// The number of keys from `start` to `end`.
+    /// Returns the cached number of keys from `start` to `end` at revision `at`.
     fn find(&self, at: Revision, start: &Bytes, end: Option<&Bytes>) -> Option<u64> {
-        let is_it = |rest: &&Rest| {
-            let [last, next] = &rest.between;
+        let is_match = |rest: &&RemainingCount| {
+            let [last, next] = &rest.boundary;
             rest.at == at && last < start && start <= next && rest.end.as_ref() == end
         };
-        self.0.iter().rev().find(is_it).map(|rest| rest.count)
+        self.0.iter().rev().find(is_match).map(|rest| rest.count)
     }
 
-    fn add(&mut self, rest: Rest) {
-        if self.0.len() >= Self::PAGES {
+    fn add(&mut self, rest: RemainingCount) {
+        if self.0.len() >= Self::CAPACITY {
             self.0.pop_front();
         }
         self.0.push_back(rest);
     }
 }
 
-impl Scan {
-    /// Starts reading what is visible when `current` is the newest revision that may be read.
-    pub(crate) fn new(state: &State, request: RangeRequest, current: Revision) -> Result<Self> {
+impl RangeScan {
+    /// Starts a range read. `current` is the newest revision that may be read.
+    pub(crate) fn new(state: &MvccState, request: RangeRequest, current: Revision) -> Result<Self> {
         let at = request.revision().unwrap_or(current);
         state.check_revision(at, current)?;
-        let enough = match request.sort {
+        let max_keys = match request.sort {
             None if request.limit > 0 => request.limit.saturating_add(1),
             _ => usize::MAX,
         };
         let (next, end) = (request.range.start(), request.range.end());
-        Ok(Self { request, at, next, end, enough, kvs: Vec::new(), count: 0, known: None, current })
+        Ok(Self { request, at, next, end, max_keys, kvs: Vec::new(), count: 0, cached_count: None, current })
     }
 
-    /// Looks whether it is known how many keys there are.
-    pub(crate) fn recall(&mut self, counts: &Counts) {
+    /// Looks up the range's total count in the cache.
+    pub(crate) fn load_cached_count(&mut self, counts: &CountCache) {
         if self.is_page() {
-            self.known = counts.find(self.at, &self.next, self.end.as_ref());
+            self.cached_count = counts.find(self.at, &self.next, self.end.as_ref());
         }
     }
 
-    /// Remembers how many keys come after these.
-    pub(crate) fn remember(&self, counts: &mut Counts) {
+    /// Caches the number of keys after this page.
+    pub(crate) fn cache_remaining_count(&self, counts: &mut CountCache) {
         let limit = self.request.limit;
         if self.is_page()
             && let Some([last, next]) = limit.checked_sub(1).and_then(|last| self.kvs.get(last..last + 2))
             && let Some(count) = self.count().checked_sub(limit as u64)
         {
-            let between = [last.key.clone(), next.key.clone()];
-            counts.add(Rest { at: self.at, end: self.end.clone(), between, count });
+            let boundary = [last.key.clone(), next.key.clone()];
+            counts.add(RemainingCount { at: self.at, end: self.end.clone(), boundary, count });
         }
     }
 
-    /// Whether the keys that are collected are the first of those that are counted.
+    /// Whether the request is a plain page: it has a limit, returns keys, and has no sorting or revision filters.
     fn is_page(&self) -> bool {
         let RangeRequest { min_mod_revision, max_mod_revision, .. } = self.request;
         let RangeRequest { min_create_revision, max_create_revision, .. } = self.request;
-        self.enough < usize::MAX
+        self.max_keys < usize::MAX
             && self.request.content != RangeContent::CountOnly
             && [min_mod_revision, max_mod_revision, min_create_revision, max_create_revision] == [0; 4]
     }
 
     fn count(&self) -> u64 {
-        self.known.unwrap_or(self.count)
+        self.cached_count.unwrap_or(self.count)
     }
 
-    /// Visits up to `budget` keys; answers whether the range is done. Fails when compaction overtook it.
-    pub(crate) fn step(&mut self, state: &State, budget: usize) -> Result<bool> {
+    /// Visits up to `budget` keys and returns whether the read is complete. Fails if the revision has been
+    /// compacted meanwhile.
+    pub(crate) fn step(&mut self, state: &MvccState, budget: usize) -> Result<bool> {
         state.check_revision(self.at, self.at)?;
         for (visited, (key, history)) in state.histories_between(&self.next, self.end.as_ref()).enumerate() {
-            if self.known.is_some() && self.kvs.len() >= self.enough {
+            if self.cached_count.is_some() && self.kvs.len() >= self.max_keys {
                 break;
             }
             if visited == budget {
@@ -125,14 +127,14 @@ impl Scan {
     }
 
     fn collect(&mut self, key: &Bytes, version: &Version) {
-        if self.kvs.len() >= self.enough || !self.request.admits(&version.counters()) {
+        if self.kvs.len() >= self.max_keys || !self.request.matches_revision_filters(&version.metadata()) {
             return;
         }
         match self.request.content {
             RangeContent::CountOnly => {}
-            // Sorting by value needs the values until the end.
+            // With sorting, values are kept until the end, because they may be the sort target.
             RangeContent::KeysOnly if self.request.sort.is_none() => {
-                self.kvs.push(KeyValue { key: key.clone(), ..version.counters() })
+                self.kvs.push(KeyValue { key: key.clone(), ..version.metadata() })
             }
             RangeContent::KeysOnly | RangeContent::KeysAndValues => self.kvs.push(version.kv(key)),
         }
@@ -154,8 +156,8 @@ impl Scan {
         RangeResponse { revision: self.current, kvs: self.kvs, more, count }
     }
 
-    /// Reads the whole range at once.
-    pub(super) fn all(state: &State, request: RangeRequest, current: Revision) -> Result<RangeResponse> {
+    /// Reads the whole range in one step.
+    pub(super) fn all(state: &MvccState, request: RangeRequest, current: Revision) -> Result<RangeResponse> {
         let mut scan = Self::new(state, request, current)?;
         scan.step(state, usize::MAX)?;
         Ok(scan.finish())
@@ -167,25 +169,25 @@ mod tests {
     use super::*;
     use crate::{KeyRange, PutRequest, TxnRequest};
 
-    fn put(state: &mut State, key: &str) {
+    fn put(state: &mut MvccState, key: &str) {
         state.apply(TxnRequest::of([PutRequest::new(key.to_owned(), "value").into()])).unwrap();
         state.publish(i64::MAX);
     }
 
-    /// The keys of a page, their number in all, and how many were counted.
-    fn page(state: &State, counts: &mut Counts, request: RangeRequest) -> (Vec<Bytes>, u64, u64) {
-        let mut scan = Scan::new(state, request, state.visible()).unwrap();
-        scan.recall(counts);
+    /// Reads a page. Returns its keys, the reported total count, and the number of keys actually counted.
+    fn page(state: &MvccState, counts: &mut CountCache, request: RangeRequest) -> (Vec<Bytes>, u64, u64) {
+        let mut scan = RangeScan::new(state, request, state.visible()).unwrap();
+        scan.load_cached_count(counts);
         while !scan.step(state, 2).unwrap() {}
-        scan.remember(counts);
+        scan.cache_remaining_count(counts);
         let counted = scan.count;
         let response = scan.finish();
         (response.kvs.into_iter().map(|kv| kv.key).collect(), response.count, counted)
     }
 
     #[test]
-    fn pages_after_the_first_are_not_counted_again() {
-        let (mut state, mut counts) = (State::new(false), Counts::default());
+    fn paginated_list_reuses_cached_counts() {
+        let (mut state, mut counts) = (MvccState::new(false), CountCache::default());
         ["a", "b", "c", "d", "e", "f"].iter().for_each(|key| put(&mut state, key));
         let at = state.visible();
         let from = |start: &'static str| {
@@ -193,7 +195,7 @@ mod tests {
         };
         let keys = |keys: [&'static str; 2]| keys.map(Bytes::from).to_vec();
         assert_eq!(page(&state, &mut counts, from("a")), (keys(["a", "b"]), 6, 6));
-        // What is written later is not there at this revision, and a key in between does not matter.
+        // Later writes are invisible at this revision, even a key between two pages.
         put(&mut state, "ba");
         put(&mut state, "x");
         assert_eq!(page(&state, &mut counts, from("b\0")), (keys(["c", "d"]), 4, 3));
@@ -214,12 +216,12 @@ mod tests {
     }
 
     #[test]
-    fn few_pages_are_remembered() {
-        let (mut state, mut counts) = (State::new(false), Counts::default());
+    fn count_cache_size_is_bounded() {
+        let (mut state, mut counts) = (MvccState::new(false), CountCache::default());
         ["a", "b"].iter().for_each(|key| put(&mut state, key));
-        for _ in 0..2 * Counts::PAGES {
+        for _ in 0..2 * CountCache::CAPACITY {
             page(&state, &mut counts, RangeRequest::default().with_limit(1));
         }
-        assert_eq!(counts.0.len(), Counts::PAGES);
+        assert_eq!(counts.0.len(), CountCache::CAPACITY);
     }
 }

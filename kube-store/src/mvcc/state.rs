@@ -1,56 +1,57 @@
-//! The state and what every part of it needs.
+//! The MVCC state and its basic operations.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use bytes::Bytes;
 
-use super::history::History;
-use super::lease::Leases;
-use super::log::Log;
+use super::history::KeyHistory;
+use super::lease::LeaseTable;
+use super::log::EventLog;
 use super::record::{Change, encode_version};
 use super::version::Version;
 use crate::engine::Batch;
 use crate::{Error, KeyRange, KeyValue, Packer, Result, Revision};
 
-/// Everything a store knows.
+/// The in-memory state of a store: key index, event log, leases and metadata records.
 #[derive(Debug)]
-pub(crate) struct State {
-    pub(super) index: BTreeMap<Bytes, History>,
-    pub(super) log: Log,
+pub(crate) struct MvccState {
+    pub(super) index: BTreeMap<Bytes, KeyHistory>,
+    pub(super) log: EventLog,
     pub(super) packer: Packer,
-    pub(super) leases: Leases,
+    pub(super) leases: LeaseTable,
     pub(super) head: Revision,
     pub(super) visible: Revision,
     pub(super) compacted: Revision,
-    /// Newest revision handed out to be made durable.
-    pub(super) taken: Revision,
+    /// The last revision handed out for persisting.
+    pub(super) staged_revision: Revision,
     pub(super) keys: u64,
     pub(super) bytes: u64,
-    /// What is kept beside the keys, without history, and how often that was changed.
+    /// The metadata records, which have no history, and their change counter.
     pub(super) records: BTreeMap<Bytes, Bytes>,
     pub(super) records_version: u64,
-    /// What else has to be made durable; `None` when nobody will.
+    /// The pending changes to persist other than events; `None` for a store without persistence.
     pub(super) outbox: Option<Vec<Change>>,
-    /// Why writes are refused.
+    /// The error that makes the store reject writes.
     pub(super) failure: Option<Error>,
 }
 
-impl State {
-    /// Revision of a store in which nothing was ever written, as etcd's.
-    pub(crate) const EMPTY: Revision = 1;
+impl MvccState {
+    /// The revision of an empty store, as in etcd.
+    pub(crate) const INITIAL_REVISION: Revision = 1;
 
-    /// An empty store. `durable` says whether somebody takes changes by [`State::take_changes`].
+    /// Creates an empty state. `durable` says whether a driver collects its changes, as with
+    /// [`MvccState::take_changes`].
     pub(crate) fn new(durable: bool) -> Self {
         Self {
             index: BTreeMap::new(),
-            log: Log::starting_at(Self::EMPTY + 1),
+            log: EventLog::starting_at(Self::INITIAL_REVISION + 1),
             packer: Packer::default(),
-            leases: Leases::default(),
-            head: Self::EMPTY,
-            visible: Self::EMPTY,
+            leases: LeaseTable::default(),
+            head: Self::INITIAL_REVISION,
+            visible: Self::INITIAL_REVISION,
             compacted: 0,
-            taken: Self::EMPTY,
+            staged_revision: Self::INITIAL_REVISION,
             keys: 0,
             bytes: 0,
             records: BTreeMap::new(),
@@ -84,66 +85,66 @@ impl State {
         self.failure.as_ref()
     }
 
-    /// Makes everything up to `revision` visible; answers the revisions that became so.
+    /// Makes all revisions up to `revision` visible, and returns the newly visible range.
     pub(crate) fn publish(&mut self, revision: Revision) -> std::ops::RangeInclusive<Revision> {
         let from = self.visible + 1;
         self.visible = self.visible.max(revision.min(self.head));
         from..=self.visible
     }
 
-    /// Whether everything is durable.
-    pub(crate) fn is_settled(&self) -> bool {
+    /// Whether all applied changes are durable.
+    pub(crate) fn is_durable(&self) -> bool {
         self.visible == self.head && self.outbox.as_ref().is_none_or(Vec::is_empty)
     }
 
-    /// Takes writes again.
-    pub(crate) fn heal(&mut self) {
+    /// Clears the failure, so that writes are accepted again.
+    pub(crate) fn clear_failure(&mut self) {
         self.failure = None;
     }
 
-    /// Refuses all writes from now on.
+    /// Rejects all further writes. The first error is kept.
     pub(crate) fn fail(&mut self, error: Error) {
         self.failure.get_or_insert(error);
     }
 
-    /// Adds to `batch` what has to be made durable; answers the revision that may be published then.
+    /// Encodes all pending changes into `batch`. Returns the revision to publish once the batch is durable.
     pub(crate) fn encode_changes(&mut self, batch: &mut Batch) -> Revision {
         self.outbox.iter_mut().flat_map(|outbox| outbox.drain(..)).for_each(|change| change.encode(batch));
-        for revision in self.taken + 1..=self.head {
+        for revision in self.staged_revision + 1..=self.head {
             let events = self.events(revision).unwrap_or_default();
             events.iter().zip(0..).for_each(|(event, sub)| encode_version(&event.kv, sub, batch));
         }
-        self.taken = self.head;
+        self.staged_revision = self.head;
         self.head
     }
 
-    /// Takes what has to be made durable, and the revision that may be published then.
+    /// Takes all pending changes, and the revision to publish once they are durable.
     #[cfg(feature = "raft")]
     pub(crate) fn take_changes(&mut self) -> (Revision, Vec<Change>) {
         let mut changes = self.outbox.as_mut().map(std::mem::take).unwrap_or_default();
-        for revision in self.taken + 1..=self.head {
+        for revision in self.staged_revision + 1..=self.head {
             let events = self.events(revision).unwrap_or_default();
             changes.extend(
                 events.iter().zip(0..).map(|(event, sub)| Change::Write { sub, kv: event.kv.clone() }),
             );
         }
-        self.taken = self.head;
+        self.staged_revision = self.head;
         (self.head, changes)
     }
 
-    /// Whether something was not yet taken to be made durable.
+    /// Whether any change has not been handed out for persisting yet.
     #[cfg(feature = "raft")]
     pub(crate) fn has_changes(&self) -> bool {
-        self.taken < self.head || self.outbox.as_ref().is_some_and(|outbox| !outbox.is_empty())
+        self.staged_revision < self.head || self.outbox.as_ref().is_some_and(|outbox| !outbox.is_empty())
     }
 
-    pub(super) fn note(&mut self, change: Change) {
+    pub(super) fn queue_change(&mut self, change: Change) {
         if let Some(outbox) = &mut self.outbox {
             outbox.push(change);
         }
     }
 
-    /// The error for reading at `revision` when `current` is the newest that may be read.
+    /// Checks that `revision` is neither compacted nor newer than `current`.
     pub(super) fn check_revision(&self, revision: Revision, current: Revision) -> Result<()> {
         if revision > current {
             return Err(Error::FutureRevision { requested: revision, current });
@@ -158,8 +159,8 @@ impl State {
         self.index.get(key)?.at(revision)
     }
 
-    /// Histories of the keys in `range`.
-    pub(super) fn histories(&self, range: &KeyRange) -> impl Iterator<Item = (&Bytes, &History)> {
+    /// Iterates over the histories of the keys in `range`.
+    pub(super) fn histories(&self, range: &KeyRange) -> impl Iterator<Item = (&Bytes, &KeyHistory)> {
         let (start, end) = (range.start(), range.end());
         self.histories_between(&start, end.as_ref())
     }
@@ -168,16 +169,16 @@ impl State {
         &'a self,
         start: &Bytes,
         end: Option<&Bytes>,
-    ) -> impl Iterator<Item = (&'a Bytes, &'a History)> + use<'a> {
+    ) -> impl Iterator<Item = (&'a Bytes, &'a KeyHistory)> + use<'a> {
         let end = match end {
-            // A map refuses ranges that end before they start.
+            // `BTreeMap::range` panics if the end precedes the start.
             Some(end) => Bound::Excluded(end.max(start).as_ref()),
             None => Bound::Unbounded,
         };
         self.index.range::<[u8], _>((Bound::Included(start.as_ref()), end))
     }
 
-    /// Adds a version of a key; answers the one before it, if the key existed.
+    /// Adds a version of a key. Returns the previous version if the key existed.
     pub(super) fn add_version(&mut self, kv: KeyValue, sub: u32) -> Option<KeyValue> {
         let (key, version) = Version::new(kv, sub);
         let (lease, live) = (version.lease, version.is_live());
@@ -189,12 +190,12 @@ impl State {
                 prev
             }
             None => {
-                self.index.insert(key.clone(), History::new(version));
+                self.index.insert(key.clone(), KeyHistory::new(version));
                 None
             }
         };
         self.keys = self.keys + u64::from(live) - u64::from(prev.is_some());
-        self.leases.rebind(&key, prev.as_ref().map_or(0, |kv| kv.lease), lease);
+        self.leases.reattach(&key, prev.as_ref().map_or(0, |kv| kv.lease), lease);
         prev
     }
 }

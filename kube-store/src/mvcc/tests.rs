@@ -1,26 +1,26 @@
-//! Tests of the state without any driver.
+//! Tests of the MVCC state without a driver.
 
 mod packed;
 
-use super::State;
+use super::MvccState;
 use crate::engine::{Batch, Engine, MemoryEngine};
 use crate::{Compare, DeleteRequest, KeyRange, Op, PutRequest, RangeRequest, TxnRequest};
 
-fn put(state: &mut State, key: &'static str, value: &'static str) -> i64 {
+fn put(state: &mut MvccState, key: &'static str, value: &'static str) -> i64 {
     let revision = state.apply(TxnRequest::of([PutRequest::new(key, value).into()])).unwrap().revision;
     state.publish(i64::MAX);
     revision
 }
 
-fn values(state: &State, revision: i64) -> Vec<String> {
+fn values(state: &MvccState, revision: i64) -> Vec<String> {
     let request = RangeRequest::default().at_revision(revision);
-    let kvs = super::Scan::all(state, request, state.visible()).unwrap().kvs;
+    let kvs = super::RangeScan::all(state, request, state.visible()).unwrap().kvs;
     kvs.iter().map(|kv| format!("{}={}", kv.key.escape_ascii(), kv.value.escape_ascii())).collect()
 }
 
 #[test]
-fn every_revision_stays_readable_until_compacted() {
-    let mut state = State::new(false);
+fn every_revision_is_readable_until_compacted() {
+    let mut state = MvccState::new(false);
     let first = put(&mut state, "a", "1");
     let second = put(&mut state, "a", "2");
     state.apply(TxnRequest::of([DeleteRequest::key("a").into()])).unwrap();
@@ -35,12 +35,12 @@ fn every_revision_stays_readable_until_compacted() {
     assert!(state.sweep(usize::MAX));
     assert!(state.check_revision(3, 5).is_err());
     assert_eq!(values(&state, 4), [""; 0]);
-    assert_eq!(state.at(b"a", 5).unwrap().counters().version, 1);
+    assert_eq!(state.at(b"a", 5).unwrap().metadata().version, 1);
 }
 
 #[test]
-fn compaction_frees_all_that_is_unreachable() {
-    let mut state = State::new(false);
+fn compaction_frees_all_unreachable_versions() {
+    let mut state = MvccState::new(false);
     for _ in 0..10 {
         put(&mut state, "a", "1");
         put(&mut state, "b", "1");
@@ -50,7 +50,7 @@ fn compaction_frees_all_that_is_unreachable() {
     let last = put(&mut state, "c", "1");
     state.compact(last).unwrap();
     while !state.sweep(3) {}
-    let mut fresh = State::new(false);
+    let mut fresh = MvccState::new(false);
     put(&mut fresh, "c", "1");
     assert_eq!(state.bytes(), fresh.bytes());
     assert_eq!(state.index.len(), 1);
@@ -58,8 +58,8 @@ fn compaction_frees_all_that_is_unreachable() {
 }
 
 #[test]
-fn inner_transactions_are_decided_before_anything_changes() {
-    let mut state = State::new(false);
+fn nested_txn_compares_are_evaluated_before_writes() {
+    let mut state = MvccState::new(false);
     let inner = TxnRequest::default()
         .when(Compare::exists("a"))
         .and_then(PutRequest::new("b", "saw a"))
@@ -69,8 +69,8 @@ fn inner_transactions_are_decided_before_anything_changes() {
     assert_eq!(state.head, 2);
 }
 
-/// Writes and deletes some keys at once, mostly one.
-fn change(state: &mut State, rng: &mut fastrand::Rng) {
+/// Applies a random transaction that puts or deletes one key, or sometimes three.
+fn apply_random_txn(state: &mut MvccState, rng: &mut fastrand::Rng) {
     let first = rng.u8(..12);
     let count = if rng.u8(..4) == 0 { 3 } else { 1 };
     let ops = (first..first + count).map(|key| {
@@ -85,7 +85,7 @@ fn change(state: &mut State, rng: &mut fastrand::Rng) {
     state.publish(i64::MAX);
 }
 
-fn assert_same(loaded: &State, state: &State) {
+fn assert_same(loaded: &MvccState, state: &MvccState) {
     assert_eq!((loaded.head, loaded.compacted, loaded.visible), (state.head, state.compacted, state.visible));
     assert_eq!(
         (loaded.keys(), loaded.bytes(), loaded.log.first()),
@@ -93,40 +93,40 @@ fn assert_same(loaded: &State, state: &State) {
     );
     for revision in state.compacted.max(1)..=state.head {
         assert_eq!(values(loaded, revision), values(state, revision), "at {revision}");
-        // What the oldest one replaced is not known any more.
+        // The previous values at the compaction revision are lost on reload.
         if revision > state.compacted {
             assert_eq!(loaded.events(revision), state.events(revision), "at {revision}");
         }
     }
 }
 
-fn commit(state: &mut State, engine: &mut MemoryEngine) {
+fn commit(state: &mut MvccState, engine: &mut MemoryEngine) {
     let mut batch = Batch::default();
     state.encode_changes(&mut batch);
     engine.commit(&batch).unwrap();
 }
 
 #[test]
-fn what_is_loaded_is_what_was_written() {
+fn loaded_state_equals_persisted_state() {
     let mut rng = fastrand::Rng::with_seed(11);
-    let (mut state, mut engine) = (State::new(true), MemoryEngine::default());
-    state.note(super::Change::Format);
+    let (mut state, mut engine) = (MvccState::new(true), MemoryEngine::default());
+    state.queue_change(super::Change::Format);
     for round in 0..40 {
-        (0..rng.usize(1..30)).for_each(|_| change(&mut state, &mut rng));
+        (0..rng.usize(1..30)).for_each(|_| apply_random_txn(&mut state, &mut rng));
         commit(&mut state, &mut engine);
         if round % 3 == 1 && state.head > state.compacted {
             state.compact(rng.i64(state.compacted + 1..=state.head)).unwrap();
-            // Not all of it is freed before the process ends.
+            // Simulate a crash before the sweep has finished.
             state.sweep(rng.usize(..10));
             commit(&mut state, &mut engine);
         }
-        let mut loaded = State::load(&engine, tokio::time::Instant::now()).unwrap();
+        let mut loaded = MvccState::load(&engine, tokio::time::Instant::now()).unwrap();
         while !state.sweep(usize::MAX) {}
         assert_same(&loaded, &state);
-        // Both go on in the same way.
+        // The loaded state must also behave the same on further writes.
         let mut other = rng.clone();
-        change(&mut loaded, &mut other);
-        change(&mut state, &mut rng);
+        apply_random_txn(&mut loaded, &mut other);
+        apply_random_txn(&mut state, &mut rng);
         assert_same(&loaded, &state);
     }
 }

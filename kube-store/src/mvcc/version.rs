@@ -1,21 +1,20 @@
-//! One version of a key.
+//! One MVCC version of a key.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::packer::{Model, Packed, Packer};
+use crate::packer::{Dictionary, Packed, Packer};
 use crate::{Compare, CompareTarget, KeyValue, Revision};
 
-/// What a transaction left of a key, and which of the transaction's events it was. A version number of 0 says that the key was
-/// deleted.
+/// A key's value and metadata as written at one revision and sub-revision. Version number 0 marks a tombstone.
 #[derive(Debug, Clone)]
 pub(crate) struct Version {
-    /// Packed if there is a model.
+    /// The value, compressed if `dictionary` is set.
     value: Bytes,
-    model: Option<Arc<Model>>,
-    /// Of the value before it was packed.
-    length: u32,
+    dictionary: Option<Arc<Dictionary>>,
+    /// The uncompressed length of a compressed value.
+    unpacked_len: u32,
     pub(crate) sub: u32,
     pub(crate) revision: Revision,
     pub(super) lease: i64,
@@ -24,33 +23,36 @@ pub(crate) struct Version {
 }
 
 impl Version {
-    /// With its key, which the index holds.
+    /// Splits a key-value into its key, which the index holds, and its version.
     pub(crate) fn new(kv: KeyValue, sub: u32) -> (Bytes, Self) {
         let KeyValue { key, value, create_revision: created, mod_revision: revision, version: number, lease } =
             kv;
-        (key, Self { value, model: None, length: 0, sub, revision, lease, created, number })
+        (key, Self { value, dictionary: None, unpacked_len: 0, sub, revision, lease, created, number })
     }
 
-    /// Without key and value, so that nothing is unpacked.
-    pub(super) fn counters(&self) -> KeyValue {
+    /// Returns the revisions, version and lease without the key and value, which avoids decompression.
+    pub(super) fn metadata(&self) -> KeyValue {
         let Self { created: create_revision, revision: mod_revision, number: version, lease, .. } = *self;
         KeyValue { create_revision, mod_revision, version, lease, ..KeyValue::default() }
     }
 
     pub(super) fn value(&self) -> Bytes {
-        self.model.as_ref().map_or_else(|| self.value.clone(), |model| model.unpack(&self.value, self.length))
+        self.dictionary.as_ref().map_or_else(
+            || self.value.clone(),
+            |dictionary| dictionary.unpack(&self.value, self.unpacked_len),
+        )
     }
 
     pub(crate) fn kv(&self, key: &Bytes) -> KeyValue {
-        KeyValue { key: key.clone(), value: self.value(), ..self.counters() }
+        KeyValue { key: key.clone(), value: self.value(), ..self.metadata() }
     }
 
     pub(crate) fn is_live(&self) -> bool {
         self.number > 0
     }
 
-    pub(super) fn passes(&self, compare: &Compare) -> bool {
-        let mut kv = self.counters();
+    pub(super) fn satisfies(&self, compare: &Compare) -> bool {
+        let mut kv = self.metadata();
         if let CompareTarget::Value(_) = compare.target {
             kv.value = self.value();
         }
@@ -58,28 +60,30 @@ impl Version {
     }
 
     pub(crate) fn pack(&mut self, key: &Bytes, packer: &mut Packer) {
-        if self.model.is_none()
-            && let Some(Packed { bytes, model, length }) = packer.pack(key, &self.value)
+        if self.dictionary.is_none()
+            && let Some(Packed { bytes, dictionary, length }) = packer.pack(key, &self.value)
         {
-            (self.value, self.model, self.length) = (bytes, Some(model), length);
+            (self.value, self.dictionary, self.unpacked_len) = (bytes, Some(dictionary), length);
         }
     }
 
-    /// Memory the version takes unless it is packed, bookkeeping included.
+    /// Returns the version's uncompressed size in bytes, including bookkeeping overhead.
     pub(crate) fn cost(&self, key: &[u8]) -> u64 {
-        Self::cost_of(key.len() + if self.model.is_some() { self.length as usize } else { self.value.len() })
+        Self::cost_of(
+            key.len() + if self.dictionary.is_some() { self.unpacked_len as usize } else { self.value.len() },
+        )
     }
 
-    /// The same for a key and value of so many bytes.
+    /// Returns the accounted size of a version whose key and value take `bytes` bytes.
     pub(super) fn cost_of(bytes: usize) -> u64 {
-        /// Index entry, log entry and allocation headers, measured roughly.
-        const BOOKKEEPING: usize = 320;
-        (bytes + BOOKKEEPING) as u64
+        /// The approximate measured overhead of the index entry, log entry and allocation headers.
+        const VERSION_OVERHEAD: usize = 320;
+        (bytes + VERSION_OVERHEAD) as u64
     }
 
-    /// The bytes that are held for the value.
+    /// Returns the bytes that the value occupies in memory.
     #[cfg(test)]
-    pub(super) fn held(&self) -> usize {
+    pub(super) fn stored_len(&self) -> usize {
         self.value.len()
     }
 }

@@ -1,20 +1,20 @@
-//! What the log holds: the writes of a store, and who asked for them.
+//! The commands in the Raft log: store writes, each with the ID of the request that proposed it.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use super::codec::{Reader, Writer, damaged};
-use super::members::{MemberChange, put_change, take_change};
+use super::codec::{RecordReader, RecordWriter, malformed_record};
+use super::members::{MemberChange, decode_change, encode_change};
 use super::txn_codec::{put_txn, take_txn};
-use crate::mvcc::State;
+use crate::mvcc::MvccState;
 use crate::{LeaseResponse, Result, Revision, TxnRequest, TxnResponse};
 
-/// Version of the encoding; a member that meets a newer one stops instead of guessing.
+/// The command encoding version. A member that sees a newer one stops instead of guessing.
 const VERSION: u8 = 1;
 
-/// Who asked for a command. The number counts within one life of the member's process, which the nonce names.
+/// Identifies a proposal. `number` is a counter within one run of the member's process, which `nonce` identifies.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct RequestId {
     pub(crate) member: u64,
@@ -22,34 +22,34 @@ pub(crate) struct RequestId {
     pub(crate) number: u64,
 }
 
-/// One replicated write.
+/// A write that is replicated through the Raft log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Command {
-    /// A transaction.
+    /// Executes a transaction.
     Txn(TxnRequest),
-    /// Moves the start of history.
+    /// Compacts the history up to this revision.
     Compact(Revision),
-    /// Makes a lease; whoever asks has chosen its identifier.
+    /// Grants a lease with an ID that the proposer has chosen.
     Grant(i64, Duration),
-    /// Ends a lease, because somebody asked or because its time is over.
+    /// Revokes a lease, on request or on expiry.
     Revoke(i64),
-    /// Starts a lease's time to live again. It is replicated, unlike etcd's, so that every member's clock knows of it and a
-    /// new leader needs to ask nobody.
+    /// Renews a lease. Unlike in etcd, renewals are replicated, so every member tracks the expiry and a new
+    /// leader already knows it.
     KeepAlive(i64),
-    /// Changes who belongs to the group.
+    /// Changes the group's membership.
     Members(Vec<MemberChange>),
-    /// Writes, or with `None` deletes, records beside the keys.
+    /// Writes metadata records, or deletes those whose value is `None`.
     Records(Vec<(Bytes, Option<Bytes>)>),
-    /// The same, if the first is a record with that value.
+    /// Writes metadata records only if the record in the first field has the expected value.
     SwapRecords((Bytes, Option<Bytes>), Vec<(Bytes, Option<Bytes>)>),
-    /// Notes what is left of leases. Only a leader asks for it, and only where that is configured, since members of earlier
-    /// releases do not know it.
+    /// Checkpoints the remaining TTL of leases. Only the leader proposes it, and only if configured, because
+    /// older releases do not support it.
     Checkpoint(Vec<(i64, Duration)>),
 }
 
-/// What a command gave.
+/// The result of applying a command.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Answer {
+pub(crate) enum CommandResult {
     Txn(TxnResponse),
     Compacted,
     Lease(LeaseResponse),
@@ -61,7 +61,7 @@ pub(crate) enum Answer {
 
 impl Command {
     pub(crate) fn encode(&self, request: RequestId) -> Bytes {
-        let mut w = Writer::default();
+        let mut w = RecordWriter::default();
         w.u8(VERSION);
         put_request(&mut w, request);
         match self {
@@ -88,7 +88,7 @@ impl Command {
             }
             Self::Members(changes) => {
                 w.u8(5);
-                w.list(changes, put_change);
+                w.list(changes, encode_change);
             }
             Self::Records(changes) => {
                 w.u8(6);
@@ -99,11 +99,11 @@ impl Command {
                 put_record(&mut w, expected);
                 w.list(changes, put_record);
             }
-            Self::Checkpoint(all) => {
+            Self::Checkpoint(checkpoints) => {
                 w.u8(8);
-                w.list(all, |w, (id, left)| {
+                w.list(checkpoints, |w, (id, remaining)| {
                     w.i64(*id);
-                    w.u64(u64::try_from(left.as_millis()).unwrap_or(u64::MAX));
+                    w.u64(u64::try_from(remaining.as_millis()).unwrap_or(u64::MAX));
                 });
             }
         }
@@ -111,9 +111,9 @@ impl Command {
     }
 
     pub(crate) fn decode(bytes: Bytes) -> Result<(RequestId, Self)> {
-        let mut r = Reader::new(bytes);
+        let mut r = RecordReader::new(bytes);
         if r.u8()? != VERSION {
-            return Err(damaged());
+            return Err(malformed_record());
         }
         let request = take_request(&mut r)?;
         let command = match r.u8()? {
@@ -122,56 +122,57 @@ impl Command {
             2 => Self::Grant(r.i64()?, Duration::from_millis(r.u64()?)),
             3 => Self::Revoke(r.i64()?),
             4 => Self::KeepAlive(r.i64()?),
-            5 => Self::Members(r.list(take_change)?),
+            5 => Self::Members(r.list(decode_change)?),
             6 => Self::Records(r.list(take_record)?),
             7 => Self::SwapRecords(take_record(&mut r)?, r.list(take_record)?),
             8 => Self::Checkpoint(r.list(|r| Ok((r.i64()?, Duration::from_millis(r.u64()?))))?),
-            _ => return Err(damaged()),
+            _ => return Err(malformed_record()),
         };
         r.end()?;
         Ok((request, command))
     }
 
-    /// Does a command that concerns only the store. The result follows from the state and the command alone; `now` decides
-    /// nothing but when this member, should it lead, will ask for a lease to end.
-    pub(crate) fn apply(self, state: &mut State, now: Instant) -> Result<Answer> {
+    /// Applies a command to the MVCC state. The result is deterministic: `now` only affects when this member,
+    /// as leader, proposes a lease's expiry.
+    pub(crate) fn apply(self, state: &mut MvccState, now: Instant) -> Result<CommandResult> {
         match self {
-            Self::Txn(txn) => state.apply(txn).map(Answer::Txn),
-            Self::Compact(revision) => state.compact(revision).map(|()| Answer::Compacted),
-            Self::Grant(id, ttl) => state.grant(id, ttl, now).map(Answer::Lease),
-            Self::Revoke(id) => state.revoke(id).map(Answer::Lease),
-            Self::KeepAlive(id) => state.keep_alive(id, now).map(Answer::Lease),
-            Self::Checkpoint(all) => {
-                state.note_left(&all, now);
-                Ok(Answer::Checkpointed)
+            Self::Txn(txn) => state.apply(txn).map(CommandResult::Txn),
+            Self::Compact(revision) => state.compact(revision).map(|()| CommandResult::Compacted),
+            Self::Grant(id, ttl) => state.grant(id, ttl, now).map(CommandResult::Lease),
+            Self::Revoke(id) => state.revoke(id).map(CommandResult::Lease),
+            Self::KeepAlive(id) => state.keep_alive(id, now).map(CommandResult::Lease),
+            Self::Checkpoint(checkpoints) => {
+                state.checkpoint_leases(&checkpoints, now);
+                Ok(CommandResult::Checkpointed)
             }
-            Self::Members(_) => Ok(Answer::Members),
-            // Whether there is space was asked before, for members count memory at different moments.
-            Self::Records(changes) => state.write_records(changes, u64::MAX).map(|()| Answer::Records),
+            Self::Members(_) => Ok(CommandResult::Members),
+            // The quota was checked before proposing. Checking it here would be nondeterministic, because
+            // members free memory at different times.
+            Self::Records(changes) => state.write_records(changes, u64::MAX).map(|()| CommandResult::Records),
             Self::SwapRecords(expected, changes) => {
-                state.swap_records(&expected, changes, u64::MAX).map(Answer::Swapped)
+                state.swap_records(&expected, changes, u64::MAX).map(CommandResult::Swapped)
             }
         }
     }
 }
 
-fn put_record(w: &mut Writer, (key, value): &(Bytes, Option<Bytes>)) {
+fn put_record(w: &mut RecordWriter, (key, value): &(Bytes, Option<Bytes>)) {
     w.bytes(key);
     w.bool(value.is_some());
     w.bytes(value.as_deref().unwrap_or_default());
 }
 
-fn take_record(r: &mut Reader) -> Result<(Bytes, Option<Bytes>)> {
-    let (key, is_there, value) = (r.bytes()?, r.bool()?, r.bytes()?);
-    Ok((key, is_there.then_some(value)))
+fn take_record(r: &mut RecordReader) -> Result<(Bytes, Option<Bytes>)> {
+    let (key, is_present, value) = (r.bytes()?, r.bool()?, r.bytes()?);
+    Ok((key, is_present.then_some(value)))
 }
 
-pub(super) fn put_request(w: &mut Writer, request: RequestId) {
+pub(super) fn put_request(w: &mut RecordWriter, request: RequestId) {
     w.u64(request.member);
     w.u64(request.nonce);
     w.u64(request.number);
 }
 
-pub(super) fn take_request(r: &mut Reader) -> Result<RequestId> {
+pub(super) fn take_request(r: &mut RecordReader) -> Result<RequestId> {
     Ok(RequestId { member: r.u64()?, nonce: r.u64()?, number: r.u64()? })
 }

@@ -1,4 +1,4 @@
-//! How a member behaves, and how it comes into being.
+//! The configuration and bootstrap options of a Raft member.
 
 use std::time::Duration;
 
@@ -66,20 +66,21 @@ pub enum ReadMode {
 #[doc(alias = "initial-cluster-state")]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Start {
-    /// As one of these initial members of a new group; all of them must be given the same list. A member that lost its
-    /// disk must not bootstrap this way again, as it may have voted: remove it, and add a member with a new ID.
+    /// Bootstraps a new group with these initial members, all of which must be given the same list. A member
+    /// that lost its disk must not bootstrap this way again, as it may have voted: remove it, and add a
+    /// member with a new ID.
     New(Vec<MemberInfo>),
-    /// As a member that an existing group has added or will add.
+    /// Joins an existing group that has added or will add this member.
     Join,
 }
 
 impl RaftConfig {
-    /// The only member of a new group.
+    /// Returns the configuration for the only member of a new group.
     pub fn single() -> Self {
         Self::member(1, 1)
     }
 
-    /// Member `id` of a new group of members 1 to `members`.
+    /// Returns the configuration for member `id` of a new group of members 1 to `members`.
     pub fn member(id: u64, members: u64) -> Self {
         Self {
             id,
@@ -100,7 +101,7 @@ impl RaftConfig {
         }
     }
 
-    /// Member `id`, which an existing group has added or will add.
+    /// Returns the configuration for member `id`, which joins an existing group.
     pub fn joining(id: u64) -> Self {
         Self { start: Start::Join, ..Self::member(id, 1) }
     }
@@ -108,27 +109,27 @@ impl RaftConfig {
     /// Validates the configuration.
     pub fn validate(&self) -> Result<()> {
         self.store.validate()?;
-        let wrong = |reason: &str| Err(Error::Unavailable { reason: reason.into() });
+        let invalid = |reason: &str| Err(Error::Unavailable { reason: reason.into() });
         if self.id == 0 {
-            return wrong("member ID must not be 0");
+            return invalid("member ID must not be 0");
         }
         if self.heartbeat_ticks == 0 || self.election_ticks <= self.heartbeat_ticks {
-            return wrong("election_ticks must be greater than heartbeat_ticks, which must not be 0");
+            return invalid("election_ticks must be greater than heartbeat_ticks, which must not be 0");
         }
         if self.tick.is_zero() || self.timeout.is_zero() {
-            return wrong("intervals must not be zero");
+            return invalid("intervals must not be zero");
         }
         if self.max_inflight == 0
             || self.chunk_bytes == 0
             || self.max_uncommitted_bytes < self.max_message_bytes
         {
-            return wrong(
+            return invalid(
                 "max_inflight and chunk_bytes must not be 0, and max_uncommitted_bytes must be at least max_message_bytes",
             );
         }
         match &self.start {
             Start::New(members) if !members.iter().any(|m| m.id == self.id && !m.learner) => {
-                wrong("an initial member must be a voter of the new group")
+                invalid("an initial member must be a voter of the new group")
             }
             _ => Ok(()),
         }

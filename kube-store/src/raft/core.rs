@@ -1,16 +1,18 @@
-//! One member as a value: its log, its place in the group, and the store that follows from the log. No I/O, no clock, no
-//! randomness of its own: whoever holds it hands in time, messages and requests, and carries out what [`Core::poll`] says.
+//! The sans-I/O state machine of one Raft member: its log, its role in the group, and the application of the
+//! log to the store. It has no clock or randomness of its own. A driver feeds it time, messages and requests,
+//! and carries out what [`RaftCore::poll`] returns.
 //!
-//! The order is the point: what [`Work::batch`] holds is durable before [`Work::after`] leaves and before
-//! [`Core::persisted`] is called, and nothing is handed in between `poll` and `persisted`. Commands are applied when the
-//! group has committed them, and are visible from then on; their effect on the store's records becomes durable with a
-//! later batch, since until then the log can repeat it. So each batch is one sync for entries, votes and state together.
+//! Ordering is essential: [`RaftWork::batch`] must be durable before [`RaftWork::send_after_sync`] is sent
+//! and before [`RaftCore::persisted`] is called, and no input may be fed between `poll` and `persisted`.
+//! Commands are applied and become visible once committed. Their effects on the store are persisted with a
+//! later batch, because the log can replay them until then. Each batch is thus a single sync for entries,
+//! votes and state.
 
 mod apply;
-mod farewell;
 mod inputs;
 mod install;
-mod reading;
+mod leader_removal;
+mod read_index;
 mod removal;
 mod ticks;
 
@@ -21,135 +23,135 @@ use raft::prelude::{Entry, HardState, Message, MessageType, RawNode, Ready};
 use raft::{LightReady, StateRole};
 use tokio::time::Instant;
 
-use self::farewell::Farewell;
-pub(super) use self::farewell::removed;
-use self::inputs::{Proposals, Staged};
-use self::install::{Install, Litter};
+use self::inputs::{Proposals, StagedEntry};
+use self::install::{SnapshotInstall, StaleKeys};
+use self::leader_removal::LeaderRemoval;
+pub(super) use self::leader_removal::member_removed_error;
 use self::removal::RemovalReports;
-use super::command::Answer;
-use super::log::Log;
-use super::members::Members;
+use super::command::CommandResult;
+use super::dedup_window::DedupWindow;
+use super::log::MemoryLog;
+use super::members::Membership;
 use super::read_lease::ReadLease;
-use super::reads::Reads;
-use super::record::{self, Applied, Loaded, Position};
-use super::transfer::Transfers;
-use super::window::Window;
+use super::reads::PendingReads;
+use super::record::{self, AppliedState, LogPosition, PersistedState};
+use super::transfer::SnapshotTransfers;
 use super::wire::Frame;
 use super::{RaftConfig, RaftStatus, Role, Start, trace};
 use crate::engine::{Batch, Engine};
-use crate::mvcc::State;
+use crate::mvcc::MvccState;
 use crate::{Error, Result};
 
-/// Revisions that a compaction frees at once.
-const SWEEP: usize = 1024;
-/// Applied entries that may wait for a batch of something else.
-const APPLIED_BACKLOG: u64 = 1024;
+/// The number of compacted revisions freed per step.
+const SWEEP_BUDGET: usize = 1024;
+/// The number of applied entries whose effects may wait to be persisted with another batch.
+const MAX_UNPERSISTED_APPLIED: u64 = 1024;
 
-/// One member. See the module's documentation.
-pub(crate) struct Core {
+/// The sans-I/O state machine of one Raft member.
+pub(crate) struct RaftCore {
     pub(super) id: u64,
-    /// Names this life of the member.
+    /// Identifies this run of the member's process.
     pub(super) nonce: u64,
     pub(super) config: RaftConfig,
-    node: RawNode<Log>,
-    /// Term when this life began.
+    node: RawNode<MemoryLog>,
+    /// The Raft term at startup.
     boot_term: u64,
-    /// Identity and beginning are not on the disk yet.
-    fresh: bool,
-    /// Applied index on the disk.
-    durable: u64,
-    /// What became known when the last batch was durable.
-    light: Option<LightReady>,
-    /// Term in which this member took up its duties as a leader.
-    leading: Option<u64>,
+    /// Whether the member's identity and bootstrap state have yet to be persisted.
+    needs_bootstrap: bool,
+    /// The applied index that has been persisted.
+    persisted_applied: u64,
+    /// The commits and messages that resulted from persisting the last batch.
+    light_ready: Option<LightReady>,
+    /// The term in which this member was last initialized as leader.
+    leading_term: Option<u64>,
     proposals: Proposals,
-    /// To be put into the log together.
-    staged: Vec<Staged>,
-    window: Window,
-    reads: Reads,
+    /// Proposals that will be appended to the log as one batch.
+    staged: Vec<StagedEntry>,
+    window: DedupWindow,
+    reads: PendingReads,
     lease: ReadLease,
-    transfers: Transfers,
-    /// Snapshots begun in this life; numbers them.
+    transfers: SnapshotTransfers,
+    /// The number of snapshots started in this run, used to generate their IDs.
     snapshots: u64,
-    /// A snapshot that is being put in place.
-    install: Option<Install>,
-    /// What an earlier life has left that was interrupted at that.
-    litter: Litter,
-    /// Up to where this member has lost what it had.
-    lost: Option<Position>,
-    outbox: Vec<Outgoing>,
-    answers: Vec<(u64, Result<Answer>)>,
-    released: Vec<u64>,
+    /// The snapshot installation in progress.
+    install: Option<SnapshotInstall>,
+    /// The keys left over from a snapshot installation that a crash interrupted.
+    stale_keys: StaleKeys,
+    /// The log position up to which this member lost its data in an interrupted snapshot installation.
+    lost: Option<LogPosition>,
+    outbox: Vec<OutgoingFrame>,
+    results: Vec<(u64, Result<CommandResult>)>,
+    released_reads: Vec<u64>,
     expiring: BTreeSet<i64>,
-    /// When it was last noted what is left of leases.
-    checkpointed: Instant,
+    /// The time of the last lease checkpoint.
+    last_checkpoint: Instant,
     sweeping: bool,
-    /// What is applied should become durable even if nothing else has to.
+    /// Whether to persist the applied state even if nothing else needs a sync.
     flush: bool,
-    /// Whether the next batch drops all applied entries, instead of keeping some for members that lag.
+    /// Whether the next batch drops all applied entries, instead of retaining some for lagging followers.
     drop_applied: bool,
-    quiet_ticks: usize,
+    idle_ticks: usize,
     removal_reports: RemovalReports,
-    /// Whether it has accepted its peers' reports that it was removed.
-    told_removed: bool,
-    /// What a leader that was removed still has to say.
-    farewell: Option<Farewell>,
+    /// Whether this member has accepted its peers' reports that it was removed.
+    removal_reported: bool,
+    /// The state of a removed leader that still has to announce the commit of its removal.
+    leader_removal: Option<LeaderRemoval>,
     #[cfg(any(test, feature = "testing"))]
     mutation: Option<crate::testing::simulation::Mutation>,
 }
 
-/// A frame and the member it is for.
+/// An encoded frame and its destination member.
 #[derive(Debug, Clone)]
-pub(crate) struct Outgoing {
+pub(crate) struct OutgoingFrame {
     pub(crate) to: u64,
     pub(crate) frame: Bytes,
-    /// Whether it is a part of a snapshot.
-    pub(crate) is_part: bool,
+    /// Whether the frame is a snapshot chunk.
+    pub(crate) is_snapshot_chunk: bool,
 }
 
-/// What to do, in the order of the fields.
+/// The actions that the driver must carry out, in field order.
 #[derive(Debug, Default)]
-pub(crate) struct Work {
-    /// May leave at once.
-    pub(crate) send: Vec<Outgoing>,
-    /// What the commands applied gave, by the number the request came with.
-    pub(crate) answers: Vec<(u64, Result<Answer>)>,
-    /// Reads that may be answered from the state now.
+pub(crate) struct RaftWork {
+    /// Messages that may be sent immediately.
+    pub(crate) send: Vec<OutgoingFrame>,
+    /// The results of applied commands, by request number.
+    pub(crate) results: Vec<(u64, Result<CommandResult>)>,
+    /// The linearizable reads that may be served from the state.
     pub(crate) reads: Vec<u64>,
-    /// Whether the whole state was replaced.
+    /// Whether a snapshot replaced the whole state.
     pub(crate) replaced: bool,
-    /// Indexes of the entries added to the log.
+    /// The indexes of the entries appended to the log.
     pub(crate) appended: std::ops::Range<u64>,
-    /// To be made durable with one sync, if not empty.
+    /// The writes to persist with one sync, if any.
     pub(crate) batch: Batch,
-    /// Must not leave before `batch` is durable.
-    pub(crate) after: Vec<Outgoing>,
-    /// To be handed to [`Core::persisted`] once `batch` is durable.
+    /// Messages that must not be sent until `batch` is durable.
+    pub(crate) send_after_sync: Vec<OutgoingFrame>,
+    /// The `Ready` to pass to [`RaftCore::persisted`] once `batch` is durable.
     pub(crate) ready: Option<Ready>,
 }
 
-impl Core {
-    /// The member that `engine` holds, or a new one, and its store. `nonce` must never have been used by this member
-    /// before.
+impl RaftCore {
+    /// Loads the member and its MVCC state from `engine`, or bootstraps a new one. `nonce` must never have
+    /// been used by this member before.
     pub(crate) fn load(
         engine: &dyn Engine,
         config: RaftConfig,
         nonce: u64,
         now: Instant,
-    ) -> Result<(Self, State)> {
+    ) -> Result<(Self, MvccState)> {
         config.validate()?;
         let mut loaded = record::load(engine)?;
         let fresh = loaded.identity.is_none();
-        begin_or_check(&mut loaded, &config)?;
+        bootstrap_or_verify(&mut loaded, &config)?;
         let lost = loaded.lost;
-        let (state, litter) = if loaded.interrupted.is_some() {
-            (install::nothing(now)?, record::litter(engine)?)
+        let (state, stale_keys) = if loaded.interrupted_install.is_some() {
+            (install::empty_state(now)?, record::stale_keys(engine)?)
         } else {
-            (State::load_below(engine, &record::OF_THE_STORE, now)?, Litter::new())
+            (MvccState::load_prefixes(engine, &record::STORE_PREFIXES, now)?, StaleKeys::new())
         };
         let lease = ReadLease::new(&config, fresh);
-        let (boot_term, durable) = (loaded.hard.term, loaded.applied.at.index);
-        let node = RawNode::new(&raft_config(&config, durable), Log::new(loaded), &trace::logger())
+        let (boot_term, durable) = (loaded.hard_state.term, loaded.applied.position.index);
+        let node = RawNode::new(&raft_config(&config, durable), MemoryLog::new(loaded), &trace::logger())
             .map_err(|error| Error::corrupt(error.to_string()))?;
         let mut core = Self {
             id: config.id,
@@ -157,123 +159,123 @@ impl Core {
             config,
             node,
             boot_term,
-            fresh,
-            durable,
-            light: None,
-            leading: None,
+            needs_bootstrap: fresh,
+            persisted_applied: durable,
+            light_ready: None,
+            leading_term: None,
             proposals: Proposals::default(),
             staged: Vec::new(),
-            window: Window::default(),
-            reads: Reads::default(),
+            window: DedupWindow::default(),
+            reads: PendingReads::default(),
             lease,
-            transfers: Transfers::default(),
+            transfers: SnapshotTransfers::default(),
             snapshots: 0,
             install: None,
-            litter,
+            stale_keys,
             lost,
             outbox: Vec::new(),
-            answers: Vec::new(),
-            released: Vec::new(),
+            results: Vec::new(),
+            released_reads: Vec::new(),
             expiring: BTreeSet::new(),
-            checkpointed: now,
+            last_checkpoint: now,
             sweeping: true,
             flush: false,
             drop_applied: false,
-            quiet_ticks: 0,
+            idle_ticks: 0,
             removal_reports: RemovalReports::default(),
-            told_removed: false,
-            farewell: None,
+            removal_reported: false,
+            leader_removal: None,
             #[cfg(any(test, feature = "testing"))]
             mutation: None,
         };
-        core.set_timeout();
-        core.stand_if_alone();
+        core.set_election_timeout();
+        core.campaign_if_sole_voter();
         Ok((core, state))
     }
 
-    /// The only voter needs nobody's vote and waits for nobody.
-    fn stand_if_alone(&mut self) {
+    /// Campaigns immediately if this member is the only voter.
+    fn campaign_if_sole_voter(&mut self) {
         if self.node.raft.promotable() && self.node.raft.prs().is_singleton() {
             let _ = self.node.campaign();
         }
     }
 
-    /// What there is to do; `None` when nothing is. Fails when the member must stop.
-    pub(crate) fn poll(&mut self, state: &mut State, now: Instant) -> Result<Option<Work>> {
+    /// Returns the next work for the driver, or `None` if idle. An error means that the member must stop.
+    pub(crate) fn poll(&mut self, state: &mut MvccState, now: Instant) -> Result<Option<RaftWork>> {
         if self.has_left() {
-            let mut work = Work::default();
-            self.hand_over(&mut work);
-            let is_something = !(work.send.is_empty() && work.answers.is_empty() && work.reads.is_empty());
-            return Ok(is_something.then_some(work));
+            let mut work = RaftWork::default();
+            self.drain_outputs(&mut work);
+            let has_work = !(work.send.is_empty() && work.results.is_empty() && work.reads.is_empty());
+            return Ok(has_work.then_some(work));
         }
-        self.log_staged();
-        self.take_up_lead(state, now);
+        self.append_staged();
+        self.handle_leader_change(state, now);
         self.sweep(state);
-        self.ask_reads(now);
-        let light = self.light.take();
+        self.request_read_index(now);
+        let light = self.light_ready.take();
         if light.is_none()
-            && let Some(work) = self.prepare(state)
+            && let Some(work) = self.poll_install(state)
         {
             return Ok(Some(work));
         }
         if light.is_none() && self.is_idle(state) {
             return Ok(None);
         }
-        let mut work = Work::default();
-        // What an earlier batch has led to comes before a snapshot is put in place.
-        let wait = light.is_some() && self.is_taking_snapshot();
+        let mut work = RaftWork::default();
+        // Process the results of the previous batch before installing a snapshot.
+        let wait = light.is_some() && self.has_pending_snapshot();
         if let Some(mut light) = light {
             self.apply(light.take_committed_entries(), state, now)?;
             let messages = light.take_messages();
             self.emit(messages, state, &mut work.send);
         }
         let ready = (!wait && self.node.has_ready()).then(|| self.node.ready());
-        let mut must = !wait && (self.fresh || self.wants_flush(state));
+        let mut must_sync = !wait && (self.needs_bootstrap || self.wants_flush(state));
         let mut appended = Vec::new();
         if let Some(mut ready) = ready {
-            must |= ready.must_sync();
+            must_sync |= ready.must_sync();
             if !ready.snapshot().is_empty() {
-                self.install(&ready, state, &mut work.batch)?;
+                self.finish_install(&ready, state, &mut work.batch)?;
                 work.replaced = true;
             }
             appended = ready.take_entries();
             self.append(&appended, &mut work.batch);
             work.appended =
                 appended.first().map_or(0, |e| e.index)..appended.last().map_or(0, |e| e.index + 1);
-            let committed = self.committed(&mut ready, &appended);
+            let committed = self.take_committed_entries(&mut ready, &appended);
             self.apply(committed, state, now)?;
             for read in ready.take_read_states() {
-                self.answer_read(&read);
+                self.handle_read_state(&read);
             }
-            let now_or_never = ready.take_messages();
-            self.emit(now_or_never, state, &mut work.send);
+            let immediate = ready.take_messages();
+            self.emit(immediate, state, &mut work.send);
             let persisted = ready.take_persisted_messages();
-            self.emit(persisted, state, &mut work.after);
+            self.emit(persisted, state, &mut work.send_after_sync);
             work.ready = Some(ready);
         } else {
             self.advance_apply();
         }
-        if must || !appended.is_empty() {
+        if must_sync || !appended.is_empty() {
             self.persist(state, &mut work.batch);
         }
-        self.hand_over(&mut work);
+        self.drain_outputs(&mut work);
         Ok(Some(work))
     }
 
-    /// Says that the batch of a [`Work`] is durable.
+    /// Reports that the batch of a [`RaftWork`] is durable.
     pub(crate) fn persisted(&mut self, ready: Ready) {
         if self.has_left() {
-            // It is not among those any more whose progress a leader counts.
+            // A removed leader is no longer in its own progress tracker, so it must not advance.
             return;
         }
         let light = self.node.advance_append(ready);
         self.advance_apply();
-        self.set_timeout();
+        self.set_election_timeout();
         if light.commit_index().is_some()
             || !light.messages().is_empty()
             || !light.committed_entries().is_empty()
         {
-            self.light = Some(light);
+            self.light_ready = Some(light);
         }
     }
 
@@ -283,80 +285,81 @@ impl Core {
         self.node.advance_apply_to(applied);
     }
 
-    fn is_idle(&self, state: &State) -> bool {
+    fn is_idle(&self, state: &MvccState) -> bool {
         !self.node.has_ready()
             && self.outbox.is_empty()
-            && self.answers.is_empty()
-            && self.released.is_empty()
-            && !self.fresh
+            && self.results.is_empty()
+            && self.released_reads.is_empty()
+            && !self.needs_bootstrap
             && !self.wants_flush(state)
     }
 
-    /// Makes what is applied durable with the next work, and drops the applied entries: they hold values that a compaction has
-    /// removed from the store.
+    /// Persists the applied state with the next batch and drops the applied log entries, which still hold
+    /// values that compaction has removed from the store.
     pub(crate) fn flush_and_truncate(&mut self) {
         (self.flush, self.drop_applied) = (true, true);
     }
 
-    /// Whether a compaction is being carried out, and nothing holds that up.
+    /// Whether a compaction sweep is in progress and not blocked by a snapshot or this member's removal.
     pub(crate) fn is_sweeping(&self) -> bool {
         self.sweeping && self.transfers.is_empty() && self.install.is_none() && !self.has_left()
     }
 
-    fn wants_flush(&self, state: &State) -> bool {
-        let behind = self.applied().index - self.durable;
+    fn wants_flush(&self, state: &MvccState) -> bool {
+        let behind = self.applied().index - self.persisted_applied;
         let sweep = self.sweeping && state.has_changes();
-        let is_due = self.flush || sweep || behind > APPLIED_BACKLOG;
+        let is_due = self.flush || sweep || behind > MAX_UNPERSISTED_APPLIED;
         self.drop_applied || ((behind > 0 || state.has_changes()) && is_due)
     }
 
-    /// Writes entries to the log.
+    /// Appends entries to the log and to `batch`, deleting any conflicting entries.
     fn append(&mut self, entries: &[Entry], batch: &mut Batch) {
-        let gone = self.node.mut_store().append(entries);
-        gone.for_each(|index| record::delete_entry(batch, index));
+        let dropped = self.node.mut_store().append(entries);
+        dropped.for_each(|index| record::delete_entry(batch, index));
         entries.iter().for_each(|entry| record::put_entry(batch, entry));
     }
 
-    /// Adds to a batch all that may be in it: whatever is applied goes along with what must be synced.
-    fn persist(&mut self, state: &mut State, batch: &mut Batch) {
-        if std::mem::take(&mut self.fresh) {
+    /// Adds the hard state, the applied state and any log truncation to `batch`, so that they share its sync.
+    fn persist(&mut self, state: &mut MvccState, batch: &mut Batch) {
+        if std::mem::take(&mut self.needs_bootstrap) {
             record::put_identity(batch, self.config.cluster, self.id);
             record::put_truncated(batch, self.node.store().truncated());
         }
         let hard = self.node.raft.hard_state();
-        record::put_hard(batch, &hard);
-        self.note_lost(batch);
+        record::put_hard_state(batch, &hard);
+        self.persist_lost_position(batch);
         let log = self.node.mut_store();
-        log.hard = hard;
+        log.hard_state = hard;
         record::put_applied(batch, &log.applied);
-        self.durable = log.applied.at.index;
+        self.persisted_applied = log.applied.position.index;
         let keep = if std::mem::take(&mut self.drop_applied) { 0 } else { self.config.keep_entries };
-        let gone = log.truncate(self.durable, keep, self.config.keep_bytes);
-        if !gone.is_empty() {
+        let dropped = log.truncate(self.persisted_applied, keep, self.config.keep_bytes);
+        if !dropped.is_empty() {
             record::put_truncated(batch, log.truncated());
-            gone.for_each(|index| record::delete_entry(batch, index));
+            dropped.for_each(|index| record::delete_entry(batch, index));
         }
         apply::put_changes(state, batch);
-        (self.flush, self.quiet_ticks) = (false, 0);
+        (self.flush, self.idle_ticks) = (false, 0);
     }
 
-    /// Frees what compaction made unreachable, once nothing of it is still to be written and no snapshot is read from it.
-    fn sweep(&mut self, state: &mut State) {
+    /// Frees compacted revisions, once all changes have been handed out for persisting and no snapshot is
+    /// reading the state.
+    fn sweep(&mut self, state: &mut MvccState) {
         if self.is_sweeping() && !state.has_changes() {
-            self.sweeping = !state.sweep(SWEEP);
+            self.sweeping = !state.sweep(SWEEP_BUDGET);
         }
     }
 
-    fn hand_over(&mut self, work: &mut Work) {
+    fn drain_outputs(&mut self, work: &mut RaftWork) {
         work.send.append(&mut self.outbox);
-        work.answers.append(&mut self.answers);
-        work.reads.append(&mut self.released);
+        work.results.append(&mut self.results);
+        work.reads.append(&mut self.released_reads);
         let applied = self.applied().index;
         work.reads.extend(self.reads.release(applied));
     }
 
-    /// Turns messages of the `raft` crate into frames; a snapshot gets its state here, and its place along with it.
-    fn emit(&mut self, messages: Vec<Message>, state: &State, out: &mut Vec<Outgoing>) {
+    /// Encodes messages of the `raft` crate as frames. A snapshot message gets its data, index and term here.
+    fn emit(&mut self, messages: Vec<Message>, state: &MvccState, out: &mut Vec<OutgoingFrame>) {
         for mut message in messages {
             let to = message.to;
             if message.get_msg_type() == MessageType::MsgSnapshot {
@@ -370,10 +373,10 @@ impl Core {
         }
     }
 
-    fn start_snapshot(&mut self, message: &mut Message, state: &State, out: &mut Vec<Outgoing>) {
+    fn start_snapshot(&mut self, message: &mut Message, state: &MvccState, out: &mut Vec<OutgoingFrame>) {
         let applied = self.node.store().applied.clone();
         let metadata = message.mut_snapshot().mut_metadata();
-        (metadata.index, metadata.term) = (applied.at.index, applied.at.term);
+        (metadata.index, metadata.term) = (applied.position.index, applied.position.term);
         metadata.set_conf_state(applied.conf.clone());
         self.snapshots += 1;
         let id = self.nonce.wrapping_add(self.snapshots);
@@ -381,38 +384,39 @@ impl Core {
         out.extend(frames.iter().map(|frame| self.outgoing(message.to, frame)));
     }
 
-    fn outgoing(&self, to: u64, frame: &Frame) -> Outgoing {
-        let is_part = matches!(frame, Frame::Chunk { .. });
-        Outgoing { to, frame: frame.encode(self.config.cluster, self.id), is_part }
+    fn outgoing(&self, to: u64, frame: &Frame) -> OutgoingFrame {
+        let is_snapshot_chunk = matches!(frame, Frame::Chunk { .. });
+        OutgoingFrame { to, frame: frame.encode(self.config.cluster, self.id), is_snapshot_chunk }
     }
 
-    fn applied(&self) -> Position {
-        self.node.store().applied.at
+    fn applied(&self) -> LogPosition {
+        self.node.store().applied.position
     }
 
     pub(super) fn is_leader(&self) -> bool {
         self.node.raft.state == StateRole::Leader
     }
 
-    /// Elections are decided by the term and the member's seed, not by the `raft` crate's own randomness.
-    fn set_timeout(&mut self) {
+    /// Derives the randomized election timeout from the seed, term and member ID, instead of the `raft`
+    /// crate's own RNG.
+    fn set_election_timeout(&mut self) {
         let ticks = self.config.election_ticks;
         let seed = self.config.store.seed.unwrap_or(self.nonce);
         let mut rng = fastrand::Rng::with_seed(seed ^ self.node.raft.term.rotate_left(32) ^ self.id);
         self.node.raft.set_randomized_election_timeout(rng.usize(ticks..2 * ticks));
     }
 
-    pub(crate) fn members(&self) -> &Members {
+    pub(crate) fn members(&self) -> &Membership {
         &self.node.store().applied.members
     }
 
-    /// Whether this member was removed from its group, and has nothing more to say.
+    /// Whether this member was removed from its group and has finished announcing that.
     pub(crate) fn is_removed(&self) -> bool {
-        self.told_removed || (self.is_out(self.id) && self.farewell.is_none())
+        self.removal_reported || (self.is_fully_removed(self.id) && self.leader_removal.is_none())
     }
 
-    /// Whether a member was removed and nobody needs its vote any more, as until the end of a joint step.
-    fn is_out(&self, id: u64) -> bool {
+    /// Whether a member was removed and its vote is no longer needed, as it is until joint consensus ends.
+    fn is_fully_removed(&self, id: u64) -> bool {
         let applied = &self.node.store().applied;
         applied.members.removed.contains(&id) && !applied.conf.voters_outgoing.contains(&id)
     }
@@ -427,8 +431,8 @@ impl Core {
             StateRole::Follower => Role::Follower,
             StateRole::Candidate | StateRole::PreCandidate => Role::Candidate,
         };
-        let told = Some(self.id).filter(|id| self.told_removed && !self.is_out(*id));
-        let out = self.members().removed.iter().copied().filter(|id| self.is_out(*id));
+        let reported = Some(self.id).filter(|id| self.removal_reported && !self.is_fully_removed(*id));
+        let removed_ids = self.members().removed.iter().copied().filter(|id| self.is_fully_removed(*id));
         RaftStatus {
             id: self.id,
             leader: Some(raft.leader_id).filter(|id| *id != 0),
@@ -436,16 +440,16 @@ impl Core {
             term: raft.term,
             committed: raft.raft_log.committed,
             applied: self.applied().index,
-            removed: out.chain(told).collect(),
+            removed: removed_ids.chain(reported).collect(),
             members: self.members().all.values().cloned().collect(),
         }
     }
 }
 
-/// Begins on an empty disk, and refuses that of another member.
-fn begin_or_check(loaded: &mut Loaded, config: &RaftConfig) -> Result<()> {
+/// Bootstraps an empty disk, or verifies that the disk belongs to this member and cluster.
+fn bootstrap_or_verify(loaded: &mut PersistedState, config: &RaftConfig) -> Result<()> {
     match loaded.identity {
-        None => begin(loaded, &config.start),
+        None => bootstrap(loaded, &config.start),
         Some(identity) if identity == (config.cluster, config.id) => {}
         Some((cluster, id)) => {
             return Err(Error::corrupt(format!("it belongs to member {id:x} of cluster {cluster:x}")));
@@ -454,20 +458,20 @@ fn begin_or_check(loaded: &mut Loaded, config: &RaftConfig) -> Result<()> {
     Ok(())
 }
 
-/// The beginning of a group is as if a first entry, made of nothing, had been applied by all of its members; so a member
-/// that comes later is always told of the members by a snapshot.
-fn begin(loaded: &mut Loaded, start: &Start) {
+/// Bootstraps a new group as if all members had applied an empty first entry. A member that joins later
+/// therefore always learns the membership from a snapshot.
+fn bootstrap(loaded: &mut PersistedState, start: &Start) {
     let Start::New(members) = start else { return };
-    let first = Position { index: 1, term: 1 };
-    let members = Members::of(members.iter().cloned());
+    let first = LogPosition { index: 1, term: 1 };
+    let members = Membership::new(members.iter().cloned());
     let (learners, voters): (Vec<_>, Vec<_>) = members.all.values().partition(|member| member.learner);
-    let mut applied = Applied { at: first, ..Applied::default() };
+    let mut applied = AppliedState { position: first, ..AppliedState::default() };
     applied.conf.voters = voters.iter().map(|member| member.id).collect();
     applied.conf.learners = learners.iter().map(|member| member.id).collect();
     applied.members = members;
     loaded.applied = applied;
     loaded.truncated = first;
-    loaded.hard = HardState { term: first.term, commit: first.index, ..HardState::default() };
+    loaded.hard_state = HardState { term: first.term, commit: first.index, ..HardState::default() };
 }
 
 fn raft_config(config: &RaftConfig, applied: u64) -> raft::Config {
@@ -482,15 +486,16 @@ fn raft_config(config: &RaftConfig, applied: u64) -> raft::Config {
         max_committed_size_per_ready: config.max_message_bytes.saturating_mul(16),
         check_quorum: true,
         pre_vote: true,
-        // `batch_append` stays off: 0.7 may then put entries into a message that was to follow others, and the follower
-        // acknowledges what it does not have. Proposals are batched before they come there.
+        // `batch_append` stays off: with it, raft 0.7 may add entries to a message that was meant to follow
+        // others, and the follower then acknowledges entries that it lacks. Proposals are batched earlier
+        // instead.
         ..raft::Config::default()
     }
 }
 
-impl std::fmt::Debug for Core {
+impl std::fmt::Debug for RaftCore {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Core").field("status", &self.status()).finish_non_exhaustive()
+        f.debug_struct("RaftCore").field("status", &self.status()).finish_non_exhaustive()
     }
 }
 

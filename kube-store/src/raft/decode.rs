@@ -1,41 +1,43 @@
-//! What comes from other members, of any bytes; and bytes that are taken.
+//! Fuzz entry points for the decoders of peer input, and their seed corpus.
 
 use bytes::Bytes;
 use protobuf::Message as _;
 use raft::prelude::Message;
 use tokio::time::Instant;
 
-use super::codec::{Reader, Writer};
+use super::codec::{RecordReader, RecordWriter};
 use super::command::Command;
 use super::command::RequestId;
-use super::record::{Applied, decode_applied};
-use super::snapshot::{Sink, Source};
-use super::wire::{Frame, Refusal};
-use crate::mvcc::State;
+use super::record::{AppliedState, decode_applied};
+use super::snapshot::{SnapshotDecoder, SnapshotEncoder};
+use super::wire::{Frame, RejectReason};
+use crate::mvcc::MvccState;
 use crate::{Compare, DeleteRequest, PutRequest, TxnRequest};
 
-/// Decodes `bytes` as a frame with the right checksum, as a proposal, and as what is applied; answers whether it is one of them.
+/// Decodes `bytes` as a frame (with a valid checksum added), as a command and as an applied state. Returns
+/// whether any of them succeeds.
 pub(crate) fn decode_peer(bytes: &[u8]) -> bool {
-    let mut frame = Writer::default();
+    let mut frame = RecordWriter::default();
     frame.raw(bytes);
-    let frame = Frame::decode(frame.sealed(), 0);
+    let frame = Frame::decode(frame.finish_with_checksum(), 0);
     let is_frame = match frame {
         Ok((_, Frame::Raft(message))) => Message::parse_from_bytes(&message).is_ok(),
         other => other.is_ok(),
     };
     let is_command = Command::decode(Bytes::copy_from_slice(bytes)).is_ok();
-    let is_applied = decode_applied(&mut Reader::new(Bytes::copy_from_slice(bytes))).is_ok();
+    let is_applied = decode_applied(&mut RecordReader::new(Bytes::copy_from_slice(bytes))).is_ok();
     is_frame || is_command || is_applied
 }
 
-/// Decodes `bytes` as a snapshot whose parts are as long as its first byte says; answers whether it is whole.
+/// Decodes `bytes` as a snapshot, in chunks whose size is given by the first byte. Returns whether the
+/// snapshot is complete and valid.
 pub(crate) fn decode_snapshot(bytes: &[u8]) -> bool {
-    let mut sink = Sink::new(bytes.len(), Instant::now());
+    let mut sink = SnapshotDecoder::new(bytes.len(), Instant::now());
     let size = usize::from(bytes.first().copied().unwrap_or(0)) + 1;
     bytes.chunks(size).try_for_each(|part| sink.add(part)).is_ok() && sink.finish().is_ok()
 }
 
-/// Frames, without their checksum, and commands.
+/// Returns valid encoded frames, without their checksums, and valid encoded commands.
 #[cfg_attr(not(feature = "server"), expect(dead_code, reason = "the table of decoders needs both features"))]
 pub(crate) fn valid_frames() -> Vec<Vec<u8>> {
     let request = RequestId { member: 2, nonce: 3, number: 4 };
@@ -48,9 +50,9 @@ pub(crate) fn valid_frames() -> Vec<Vec<u8>> {
     let message = Message { from: 2, to: 1, term: 3, index: 4, ..Message::default() };
     let mut frames = vec![
         Frame::Raft(message.write_to_bytes().unwrap_or_default().into()),
-        Frame::Refused { term: 3, request, reason: Refusal::Busy },
+        Frame::Rejected { term: 3, request, reason: RejectReason::Busy },
         Frame::Chunk { transfer: 5, offset: 6, last: true, data: "part".into() },
-        Frame::ChunkReceived { transfer: 5, offset: 6 },
+        Frame::ChunkAck { transfer: 5, offset: 6 },
     ];
     frames.extend(commands.iter().map(|command| Frame::Forward {
         term: 3,
@@ -64,13 +66,13 @@ pub(crate) fn valid_frames() -> Vec<Vec<u8>> {
     frames.chain(commands.iter().map(|command| command.to_vec())).collect()
 }
 
-/// A snapshot of a state.
+/// Returns an encoded snapshot of `state`.
 #[cfg_attr(not(feature = "server"), expect(dead_code, reason = "the table of decoders needs both features"))]
-pub(crate) fn valid_snapshot(state: &State) -> Vec<u8> {
-    let mut source = Source::new(state, &Applied::default());
+pub(crate) fn valid_snapshot(state: &MvccState) -> Vec<u8> {
+    let mut source = SnapshotEncoder::new(state, &AppliedState::default());
     let mut bytes = Vec::new();
     loop {
-        let (part, last) = source.part(state, 1 << 10);
+        let (part, last) = source.next_chunk(state, 1 << 10);
         bytes.extend_from_slice(&part);
         if last {
             return bytes;

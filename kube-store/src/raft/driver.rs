@@ -1,4 +1,5 @@
-//! Runs a member: one task owns it and its engine, hands in what arrives, and carries out what the member says.
+//! The task that runs a Raft member: it owns the state machine and the storage engine, feeds in inputs, and
+//! performs the resulting I/O.
 
 use std::collections::HashMap;
 use std::panic::AssertUnwindSafe;
@@ -11,105 +12,106 @@ use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
 use super::MemberChange;
-use super::command::{Answer, Command};
-use super::core::{Core, Outgoing, Work, removed};
+use super::command::{Command, CommandResult};
+use super::core::{OutgoingFrame, RaftCore, RaftWork, member_removed_error};
 use super::{RaftStatus, Transport};
-use crate::driver::{Driver, Pace};
+use crate::driver::{CommitLatency, Driver};
 use crate::engine::{Batch, Engine};
 use crate::{Error, Result};
 
-/// Inputs taken at once, so that one sync serves many.
-const AT_ONCE: usize = 1024;
+/// The maximum number of inputs handled per batch, so that they share one sync.
+const MAX_INPUTS_PER_BATCH: usize = 1024;
 
-/// Bytes that take about as long to write as a sync takes; parts of a snapshot are larger.
-const SMALL: usize = 256 << 10;
+/// The largest batch that may be committed inline: writing it takes about as long as a sync. Snapshot batches
+/// are larger.
+const MAX_INLINE_BATCH_BYTES: usize = 256 << 10;
 
-/// How often a member makes everything durable before it gives back space: what was compacted, and then what is gone for that, which
-/// the engine does not know before.
-const FLUSHES: u8 = 2;
+/// The number of flushes before a defragmentation: one for the compaction, and one for the resulting deletes,
+/// which the engine does not see before.
+const FLUSHES_BEFORE_DEFRAGMENT: u8 = 2;
 
-/// What a member's task is told.
+/// A message to a Raft member's task.
 #[derive(Debug)]
-pub(super) enum Input {
-    /// A frame of another member.
+pub(super) enum RaftInput {
+    /// A frame from a peer.
     Frame(Bytes),
-    /// Do this, and say what it gave.
-    Propose(Command, oneshot::Sender<Result<Answer>>),
-    /// Say when the state holds everything committed until now.
+    /// Proposes a command and replies with its result.
+    Propose(Command, oneshot::Sender<Result<CommandResult>>),
+    /// Replies once everything committed so far has been applied.
     Read(oneshot::Sender<Result<()>>),
-    /// Let this member lead.
-    Transfer(u64),
-    /// Give back space on the disk, and say when that is done.
+    /// Transfers leadership to the member with this ID.
+    TransferLeader(u64),
+    /// Reclaims disk space and replies when done.
     Defragment(oneshot::Sender<Result<()>>),
-    /// This peer says that the group has removed this member.
+    /// A peer reports that this member has been removed from the group.
     Removed(Option<u64>),
 }
 
-/// What a task tells all the time.
+/// Metrics that a Raft member's task keeps up to date.
 #[derive(Debug)]
-pub(super) struct Gauges {
-    /// Bytes on disk.
+pub(super) struct RaftGauges {
+    /// The size of the store on disk, in bytes.
     pub(super) disk_bytes: AtomicU64,
-    /// How often a leader's tick came more than another tick too late.
-    pub(super) late: AtomicU64,
+    /// The number of leader ticks that fired more than one tick interval late.
+    pub(super) late_heartbeats: AtomicU64,
 }
 
-impl Gauges {
-    pub(super) fn of(engine: &dyn Engine) -> Self {
-        Self { disk_bytes: AtomicU64::new(engine.disk_bytes()), late: AtomicU64::new(0) }
+impl RaftGauges {
+    pub(super) fn new(engine: &dyn Engine) -> Self {
+        Self { disk_bytes: AtomicU64::new(engine.disk_bytes()), late_heartbeats: AtomicU64::new(0) }
     }
 }
 
-/// Calls that were not answered yet.
+/// Client requests that are waiting for a response.
 #[derive(Debug, Default)]
-struct Calls {
+struct PendingRequests {
     next: u64,
-    proposals: HashMap<u64, oneshot::Sender<Result<Answer>>>,
+    proposals: HashMap<u64, oneshot::Sender<Result<CommandResult>>>,
     reads: HashMap<u64, oneshot::Sender<Result<()>>>,
     defragments: Vec<oneshot::Sender<Result<()>>>,
-    /// Flushes before that.
+    /// Flushes remaining before the defragmentation starts.
     flushes: u8,
 }
 
-/// A member's task.
-pub(super) struct Task {
-    pub(super) core: Core,
+/// The task that drives one Raft member.
+pub(super) struct RaftTask {
+    pub(super) core: RaftCore,
     pub(super) store: Arc<Driver>,
-    /// Away while a thread commits with it.
+    /// The storage engine, or `None` while a blocking thread is using it.
     pub(super) engine: Option<Box<dyn Engine>>,
     pub(super) transport: Arc<dyn Transport>,
-    pub(super) inputs: mpsc::Receiver<Input>,
+    pub(super) inputs: mpsc::Receiver<RaftInput>,
     pub(super) status: watch::Sender<RaftStatus>,
-    pub(super) gauges: Arc<Gauges>,
+    pub(super) gauges: Arc<RaftGauges>,
     pub(super) stop: CancellationToken,
-    calls: Calls,
-    pace: Pace,
+    pending: PendingRequests,
+    pace: CommitLatency,
 }
 
-impl Task {
+impl RaftTask {
     #[expect(clippy::too_many_arguments, reason = "the parts are made in one place and named there")]
     pub(super) fn new(
-        core: Core,
+        core: RaftCore,
         store: Arc<Driver>,
         engine: Box<dyn Engine>,
         transport: Arc<dyn Transport>,
-        inputs: mpsc::Receiver<Input>,
+        inputs: mpsc::Receiver<RaftInput>,
         status: watch::Sender<RaftStatus>,
-        gauges: Arc<Gauges>,
+        gauges: Arc<RaftGauges>,
         stop: CancellationToken,
     ) -> Self {
-        let (calls, pace) = (Calls::default(), Pace::default());
-        Self { core, store, engine: Some(engine), transport, inputs, status, gauges, stop, calls, pace }
+        let (pending, pace) = (PendingRequests::default(), CommitLatency::default());
+        Self { core, store, engine: Some(engine), transport, inputs, status, gauges, stop, pending, pace }
     }
 
-    /// Runs until told to stop, or until the disk fails or the member is removed.
+    /// Runs until the task is cancelled, the disk fails or the member is removed.
     pub(super) async fn run(mut self) {
         let outcome = self.serve().await;
         if let Err(error) = outcome {
             tracing::error!(member = self.core.id, %error, "Raft member stopped");
             self.store.fail(error.clone());
-            self.calls.proposals.drain().for_each(|(_, caller)| drop(caller.send(Err(error.clone()))));
-            self.calls.reads.drain().for_each(|(_, caller)| drop(caller.send(Err(error.clone()))));
+            self.pending.proposals.drain().for_each(|(_, caller)| drop(caller.send(Err(error.clone()))));
+            self.pending.reads.drain().for_each(|(_, caller)| drop(caller.send(Err(error.clone()))));
         }
     }
 
@@ -117,25 +119,25 @@ impl Task {
         let mut clock = tokio::time::interval(self.core.config.tick);
         clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut inputs = Vec::new();
-        self.work().await?;
+        self.process_work().await?;
         let stop = self.stop.clone();
         loop {
             tokio::select! {
                 biased;
                 () = stop.cancelled() => return Ok(()),
                 due = clock.tick() => self.tick(due),
-                count = self.inputs.recv_many(&mut inputs, AT_ONCE) => {
+                count = self.inputs.recv_many(&mut inputs, MAX_INPUTS_PER_BATCH) => {
                     if count == 0 {
                         return Ok(());
                     }
-                    self.take(inputs.drain(..));
+                    self.handle_inputs(inputs.drain(..));
                 }
-                () = std::future::ready(()), if !self.calls.defragments.is_empty() => {}
+                () = std::future::ready(()), if !self.pending.defragments.is_empty() => {}
             }
-            self.work().await?;
-            self.shrink().await?;
+            self.process_work().await?;
+            self.defragment_step().await?;
             if self.core.is_removed() {
-                return Err(removed());
+                return Err(member_removed_error());
             }
         }
     }
@@ -143,47 +145,47 @@ impl Task {
     fn tick(&mut self, due: Instant) {
         let now = Instant::now();
         if self.core.is_leader() && now.saturating_duration_since(due) > self.core.config.tick {
-            self.gauges.late.fetch_add(1, Ordering::Relaxed);
+            self.gauges.late_heartbeats.fetch_add(1, Ordering::Relaxed);
         }
-        // Whoever stopped waiting does not need an answer.
-        self.calls.reads.retain(|_, caller| !caller.is_closed());
-        self.calls.proposals.retain(|number, caller| {
-            let waits = !caller.is_closed();
-            if !waits {
+        // Drop requests whose callers have stopped waiting.
+        self.pending.reads.retain(|_, caller| !caller.is_closed());
+        self.pending.proposals.retain(|number, caller| {
+            let is_waiting = !caller.is_closed();
+            if !is_waiting {
                 self.core.cancel(*number);
             }
-            waits
+            is_waiting
         });
         let core = &mut self.core;
         self.store.with_state(|state| core.tick(state, now));
     }
 
-    fn take(&mut self, inputs: impl Iterator<Item = Input>) {
-        let (core, calls) = (&mut self.core, &mut self.calls);
+    fn handle_inputs(&mut self, inputs: impl Iterator<Item = RaftInput>) {
+        let (core, pending) = (&mut self.core, &mut self.pending);
         self.store.with_state(|state| {
             let now = Instant::now();
             for input in inputs {
-                calls.next += 1;
+                pending.next += 1;
                 match input {
-                    Input::Frame(frame) => core.step(frame, state, now),
-                    Input::Propose(command, caller) => {
-                        calls.proposals.insert(calls.next, caller);
-                        core.propose(calls.next, &command, state, now);
+                    RaftInput::Frame(frame) => core.step(frame, state, now),
+                    RaftInput::Propose(command, caller) => {
+                        pending.proposals.insert(pending.next, caller);
+                        core.propose(pending.next, &command, state, now);
                     }
-                    Input::Read(caller) => {
-                        calls.reads.insert(calls.next, caller);
-                        core.read(calls.next);
+                    RaftInput::Read(caller) => {
+                        pending.reads.insert(pending.next, caller);
+                        core.read(pending.next);
                     }
-                    Input::Transfer(to) => core.transfer_leader(to),
-                    Input::Defragment(caller) => {
-                        calls.flushes = FLUSHES;
-                        calls.defragments.push(caller);
+                    RaftInput::TransferLeader(to) => core.transfer_leader(to),
+                    RaftInput::Defragment(caller) => {
+                        pending.flushes = FLUSHES_BEFORE_DEFRAGMENT;
+                        pending.defragments.push(caller);
                     }
-                    Input::Removed(peer) => {
+                    RaftInput::Removed(peer) => {
                         core.report_removal(peer);
                         if let Some(command) = peer.and_then(|peer| remove_forced_peer(core, peer)) {
-                            core.propose(calls.next, &command, state, now);
-                            core.cancel(calls.next);
+                            core.propose(pending.next, &command, state, now);
+                            core.cancel(pending.next);
                         }
                     }
                 }
@@ -191,13 +193,13 @@ impl Task {
         });
     }
 
-    /// Carries out what the member says until it has nothing to say.
-    async fn work(&mut self) -> Result<()> {
+    /// Polls the state machine and executes its work until none is left, then publishes the Raft status.
+    async fn process_work(&mut self) -> Result<()> {
         loop {
             let core = &mut self.core;
             let work = self.store.with_state(|state| core.poll(state, Instant::now()))?;
             let Some(work) = work else { break };
-            self.carry_out(work).await?;
+            self.execute(work).await?;
         }
         let status = self.core.status();
         if *self.status.borrow() != status {
@@ -209,60 +211,60 @@ impl Task {
         Ok(())
     }
 
-    async fn carry_out(&mut self, work: Work) -> Result<()> {
+    async fn execute(&mut self, work: RaftWork) -> Result<()> {
         self.send(work.send);
-        for (number, answer) in work.answers {
-            if let Some(caller) = self.calls.proposals.remove(&number) {
-                // A caller that went away does not want to know.
+        for (number, answer) in work.results {
+            if let Some(caller) = self.pending.proposals.remove(&number) {
+                // The caller may have stopped waiting.
                 let _ = caller.send(answer);
             }
         }
         for token in work.reads {
-            if let Some(caller) = self.calls.reads.remove(&token) {
+            if let Some(caller) = self.pending.reads.remove(&token) {
                 let _ = caller.send(Ok(()));
             }
         }
         self.commit(work.batch).await?;
-        self.send(work.after);
+        self.send(work.send_after_sync);
         if let Some(ready) = work.ready {
             self.core.persisted(ready);
         }
         Ok(())
     }
 
-    /// Makes a batch durable: here if that is short, else on a thread, because an engine blocks. What arrives meanwhile is
-    /// taken together afterwards.
+    /// Commits a batch to disk: inline if that is fast, and otherwise on a blocking thread. Inputs that
+    /// arrive meanwhile are batched afterwards.
     async fn commit(&mut self, batch: Batch) -> Result<()> {
         if batch.is_empty() {
             return Ok(());
         }
-        let is_small = batch.bytes() <= SMALL;
-        // Is not put back if the engine panics: then nobody knows what it holds.
+        let is_small = batch.bytes() <= MAX_INLINE_BATCH_BYTES;
+        // The engine is not put back if it panics, because its contents are then unknown.
         let mut engine = self.engine.take().ok_or_else(Error::closed)?;
         let commit = move || {
             let start = Instant::now();
             let outcome = engine.commit(&batch);
             (start.elapsed(), engine, outcome)
         };
-        // The only worker has messages to pass on meanwhile.
-        let done = match is_small && self.pace.is_short(2) {
+        // Do not block the runtime's only worker thread, which has messages to deliver.
+        let done = match is_small && self.pace.allows_inline(2) {
             true => std::panic::catch_unwind(AssertUnwindSafe(commit)).map_err(|_| Error::closed()),
             false => tokio::task::spawn_blocking(commit).await.map_err(|_| Error::closed()),
         };
-        let (took, engine, outcome) = done?;
-        self.pace.note(took);
+        let (elapsed, engine, outcome) = done?;
+        self.pace.record(elapsed);
         self.gauges.disk_bytes.store(engine.disk_bytes(), Ordering::Relaxed);
         self.engine = Some(engine);
         outcome.map_err(Error::storage)
     }
 
-    /// Gives back a part of the space on the disk if somebody asked for that.
-    async fn shrink(&mut self) -> Result<()> {
-        if self.calls.defragments.is_empty() {
+    /// Runs one defragmentation step, if a defragmentation was requested.
+    async fn defragment_step(&mut self) -> Result<()> {
+        if self.pending.defragments.is_empty() {
             return Ok(());
         }
-        if let Some(left) = self.calls.flushes.checked_sub(1) {
-            self.calls.flushes = if self.core.is_sweeping() { FLUSHES } else { left };
+        if let Some(left) = self.pending.flushes.checked_sub(1) {
+            self.pending.flushes = if self.core.is_sweeping() { FLUSHES_BEFORE_DEFRAGMENT } else { left };
             self.core.flush_and_truncate();
             return Ok(());
         }
@@ -272,14 +274,14 @@ impl Task {
         self.gauges.disk_bytes.store(engine.disk_bytes(), Ordering::Relaxed);
         self.engine = Some(engine);
         if !more.map_err(Error::storage)? {
-            // Who went away does not want to know.
-            self.calls.defragments.drain(..).for_each(|caller| drop(caller.send(Ok(()))));
+            // Callers may have stopped waiting.
+            self.pending.defragments.drain(..).for_each(|caller| drop(caller.send(Ok(()))));
         }
         Ok(())
     }
 
-    fn send(&self, frames: Vec<Outgoing>) {
-        for Outgoing { to, frame, is_part } in frames {
+    fn send(&self, frames: Vec<OutgoingFrame>) {
+        for OutgoingFrame { to, frame, is_snapshot_chunk: is_part } in frames {
             if is_part {
                 self.transport.send_part(to, frame);
             } else {
@@ -289,9 +291,10 @@ impl Task {
     }
 }
 
-/// The proposal to remove a peer that reports this leader as removed. If the report is true, the proposal never commits; if it
-/// commits, that member has left the group, and must not be believed when the leader is away.
-fn remove_forced_peer(core: &Core, peer: u64) -> Option<Command> {
+/// Returns a proposal to remove a peer that reports this leader as removed. If the report is true, the
+/// proposal never commits. If it commits, that peer has left the group and must not be trusted while the
+/// leader is down.
+fn remove_forced_peer(core: &RaftCore, peer: u64) -> Option<Command> {
     (core.is_leader() && core.members().all.contains_key(&peer)).then(|| {
         tracing::error!(
             member = %format_args!("{peer:x}"),

@@ -1,14 +1,15 @@
-//! Disaster recovery: one member becomes a whole group.
+//! Disaster recovery: turns one member into a single-member cluster, like etcd's `--force-new-cluster`.
 
 use raft::prelude::{ConfState, Entry, EntryType};
 
 use super::command::Command;
-use super::members::Members;
+use super::members::Membership;
 use super::{MemberChange, MemberInfo, record};
 use crate::engine::{Batch, Engine};
 use crate::{Error, Result};
 
-/// Makes the stopped member that `engine` holds the only member of its group, and returns the members that it removed. Blocks.
+/// Makes the stopped member stored in `engine` the only member of its group, and returns the removed members.
+/// Blocks.
 ///
 /// Use it only when a quorum is lost for good: writes that never reached this member are lost. Unlike etcd, it keeps log entries
 /// that it does not know to be committed, since the lost leader may have acknowledged them. The cluster ID stays, so that a
@@ -16,19 +17,19 @@ use crate::{Error, Result};
 /// as a separate cluster.
 ///
 /// # Errors
-/// [`Error::Unavailable`] if the disk holds no complete member; those of the disk.
+/// [`Error::Unavailable`] if the disk holds no member with complete data, or any storage error.
 pub fn force_new_cluster(engine: &mut dyn Engine) -> Result<Vec<MemberInfo>> {
     let loaded = record::load(engine)?;
     let (mut applied, mut batch) = (loaded.applied, Batch::default());
     let own = loaded.identity.and_then(|(_, id)| applied.members.all.remove(&id));
     let reason = "the data directory holds no member with a complete copy of the data";
     let own = own.ok_or_else(|| Error::Unavailable { reason: reason.into() })?;
-    let Members { all, mut removed } = applied.members;
+    let Membership { all, mut removed } = applied.members;
     let mut others: Vec<MemberInfo> = all.into_values().collect();
-    let is_pending = |entry: &&Entry| entry.index > applied.at.index;
+    let is_pending = |entry: &&Entry| entry.index > applied.position.index;
     for entry in loaded.entries.iter().filter(is_pending) {
         if entry.get_entry_type() != EntryType::EntryNormal {
-            others.extend(added_by(entry)?);
+            others.extend(members_added_by(entry)?);
             record::put_entry(
                 &mut batch,
                 &Entry { index: entry.index, term: entry.term, ..Entry::default() },
@@ -37,14 +38,14 @@ pub fn force_new_cluster(engine: &mut dyn Engine) -> Result<Vec<MemberInfo>> {
     }
     removed.extend(others.iter().map(|member| member.id).filter(|id| *id != own.id));
     applied.conf = ConfState { voters: vec![own.id], ..ConfState::default() };
-    applied.members = Members { removed, ..Members::of([MemberInfo { learner: false, ..own }]) };
+    applied.members = Membership { removed, ..Membership::new([MemberInfo { learner: false, ..own }]) };
     record::put_applied(&mut batch, &applied);
-    record::delete_lost(&mut batch);
+    record::delete_lost_position(&mut batch);
     engine.commit(&batch).map_err(Error::storage)?;
     Ok(others)
 }
 
-fn added_by(entry: &Entry) -> Result<Vec<MemberInfo>> {
+fn members_added_by(entry: &Entry) -> Result<Vec<MemberInfo>> {
     if entry.context.is_empty() {
         return Ok(Vec::new());
     }

@@ -1,54 +1,56 @@
-//! A member's log in memory, as the `raft` crate reads it. Records on the disk are the same, written before this matters.
+//! The in-memory Raft log, which implements the `raft` crate's `Storage`. The on-disk records mirror it and
+//! are written before Raft relies on them.
 
 use std::collections::VecDeque;
 
 use raft::prelude::{Entry, HardState, RaftState, Snapshot, Storage};
 use raft::{Error, GetEntriesContext, Result, StorageError};
 
-use super::record::{Applied, Loaded, Position};
+use super::record::{AppliedState, LogPosition, PersistedState};
 
-/// Entries after the dropped ones, and what goes with them.
+/// The retained Raft log entries, with the hard state and the applied state.
 #[derive(Debug)]
-pub(super) struct Log {
-    pub(super) hard: HardState,
-    /// What is applied, durable or not: what a snapshot taken now would hold.
-    pub(super) applied: Applied,
-    truncated: Position,
+pub(super) struct MemoryLog {
+    pub(super) hard_state: HardState,
+    /// The applied state, whether durable or not. A snapshot taken now would contain it.
+    pub(super) applied: AppliedState,
+    truncated: LogPosition,
     entries: VecDeque<Entry>,
     bytes: u64,
 }
 
-impl Log {
-    pub(super) fn new(loaded: Loaded) -> Self {
-        let Loaded { hard, applied, truncated, entries, .. } = loaded;
-        let bytes = entries.iter().map(cost).sum();
-        Self { hard, applied, truncated, entries: entries.into(), bytes }
+impl MemoryLog {
+    pub(super) fn new(loaded: PersistedState) -> Self {
+        let PersistedState { hard_state: hard, applied, truncated, entries, .. } = loaded;
+        let bytes = entries.iter().map(entry_bytes).sum();
+        Self { hard_state: hard, applied, truncated, entries: entries.into(), bytes }
     }
 
-    pub(super) fn truncated(&self) -> Position {
+    pub(super) fn truncated(&self) -> LogPosition {
         self.truncated
     }
 
-    pub(super) fn last(&self) -> Position {
+    pub(super) fn last(&self) -> LogPosition {
         self.entries.back().map_or(self.truncated, position)
     }
 
-    /// Adds entries, replacing what was there from the first on; answers the indexes that are gone now.
+    /// Appends entries, overwriting existing ones from the first new index on. Returns the indexes that no
+    /// longer exist.
     pub(super) fn append(&mut self, entries: &[Entry]) -> std::ops::Range<u64> {
         let (Some(first), Some(newest)) = (entries.first(), entries.last()) else { return 0..0 };
         let old_end = self.last().index + 1;
         while self.entries.back().is_some_and(|entry| entry.index >= first.index) {
             if let Some(entry) = self.entries.pop_back() {
-                self.bytes -= cost(&entry);
+                self.bytes -= entry_bytes(&entry);
             }
         }
-        self.bytes += entries.iter().map(cost).sum::<u64>();
+        self.bytes += entries.iter().map(entry_bytes).sum::<u64>();
         self.entries.extend(entries.iter().cloned());
         newest.index + 1..old_end
     }
 
-    /// Drops entries up to `limit` until neither more than `keep` entries nor more than `keep_bytes` are there; answers
-    /// the indexes that are gone.
+    /// Drops entries up to index `limit` until at most `keep` entries and `keep_bytes` bytes remain. Returns
+    /// the dropped indexes.
     pub(super) fn truncate(&mut self, limit: u64, keep: u64, keep_bytes: u64) -> std::ops::Range<u64> {
         let from = self.truncated.index + 1;
         while let Some(first) = self.entries.front()
@@ -56,21 +58,21 @@ impl Log {
             && (self.entries.len() as u64 > keep || self.bytes > keep_bytes)
         {
             self.truncated = position(first);
-            self.bytes -= cost(first);
+            self.bytes -= entry_bytes(first);
             self.entries.pop_front();
         }
         from..self.truncated.index + 1
     }
 
-    /// Begins again after a snapshot; answers the indexes that are gone.
-    pub(super) fn restart(&mut self, applied: Applied) -> std::ops::Range<u64> {
-        let gone = self.truncated.index + 1..self.last().index + 1;
-        self.truncated = applied.at;
-        self.hard.commit = self.hard.commit.max(applied.at.index);
+    /// Resets the log after a snapshot install. Returns the dropped indexes.
+    pub(super) fn reset_to_snapshot(&mut self, applied: AppliedState) -> std::ops::Range<u64> {
+        let dropped = self.truncated.index + 1..self.last().index + 1;
+        self.truncated = applied.position;
+        self.hard_state.commit = self.hard_state.commit.max(applied.position.index);
         self.applied = applied;
         self.entries.clear();
         self.bytes = 0;
-        gone
+        dropped
     }
 
     #[cfg(any(test, feature = "testing"))]
@@ -78,7 +80,7 @@ impl Log {
         self.entries.iter()
     }
 
-    fn at(&self, index: u64) -> Result<usize> {
+    fn offset_of(&self, index: u64) -> Result<usize> {
         match index.checked_sub(self.truncated.index + 1) {
             None => Err(Error::Store(StorageError::Compacted)),
             Some(at) => usize::try_from(at).map_err(|_| Error::Store(StorageError::Unavailable)),
@@ -86,17 +88,17 @@ impl Log {
     }
 }
 
-fn position(entry: &Entry) -> Position {
-    Position { index: entry.index, term: entry.term }
+fn position(entry: &Entry) -> LogPosition {
+    LogPosition { index: entry.index, term: entry.term }
 }
 
-fn cost(entry: &Entry) -> u64 {
+fn entry_bytes(entry: &Entry) -> u64 {
     (entry.data.len() + entry.context.len() + size_of::<Entry>()) as u64
 }
 
-impl Storage for Log {
+impl Storage for MemoryLog {
     fn initial_state(&self) -> Result<RaftState> {
-        Ok(RaftState::new(self.hard.clone(), self.applied.conf.clone()))
+        Ok(RaftState::new(self.hard_state.clone(), self.applied.conf.clone()))
     }
 
     fn entries(
@@ -106,7 +108,7 @@ impl Storage for Log {
         max_size: impl Into<Option<u64>>,
         _: GetEntriesContext,
     ) -> Result<Vec<Entry>> {
-        let (from, to) = (self.at(low)?, self.at(high)?);
+        let (from, to) = (self.offset_of(low)?, self.offset_of(high)?);
         if to > self.entries.len() {
             return Err(Error::Store(StorageError::Unavailable));
         }
@@ -114,7 +116,7 @@ impl Storage for Log {
         let mut bytes = 0;
         let fits = |entry: &&Entry| {
             let first = bytes == 0;
-            bytes += cost(entry);
+            bytes += entry_bytes(entry);
             first || bytes <= limit
         };
         Ok(self.entries.range(from..to).take_while(fits).cloned().collect())
@@ -124,7 +126,7 @@ impl Storage for Log {
         if index == self.truncated.index {
             return Ok(self.truncated.term);
         }
-        let entry = self.entries.get(self.at(index)?);
+        let entry = self.entries.get(self.offset_of(index)?);
         entry.map(|entry| entry.term).ok_or(Error::Store(StorageError::Unavailable))
     }
 
@@ -136,9 +138,10 @@ impl Storage for Log {
         Ok(self.last().index)
     }
 
-    /// Only the place in the log: the state is added when the message leaves, which is when it fits the place.
+    /// Returns only the snapshot metadata. The state is attached when the message is sent, so that it matches
+    /// the log position.
     fn snapshot(&self, request_index: u64, _to: u64) -> Result<Snapshot> {
-        let at = self.applied.at;
+        let at = self.applied.position;
         if at.index < request_index {
             return Err(Error::Store(StorageError::SnapshotTemporarilyUnavailable));
         }

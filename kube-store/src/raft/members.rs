@@ -1,8 +1,8 @@
-//! Who belongs to the group.
+//! Raft group membership.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::codec::{Reader, Writer, damaged};
+use super::codec::{RecordReader, RecordWriter, malformed_record};
 use crate::{Precondition, Result};
 
 /// A member's entry in the group's replicated member list.
@@ -12,16 +12,16 @@ pub struct MemberInfo {
     pub id: u64,
     /// The human-readable name; empty until it is known.
     pub name: String,
-    /// Where the other members reach it.
+    /// The URLs at which peers reach the member.
     pub peer_urls: Vec<String>,
-    /// Where clients reach it.
+    /// The URLs at which clients reach the member.
     pub client_urls: Vec<String>,
-    /// Whether it is a learner (a non-voting member).
+    /// Whether the member is a learner (non-voting).
     pub learner: bool,
 }
 
 impl MemberInfo {
-    /// A voter without URLs, as in an in-process group.
+    /// Creates a voter without URLs, as used in an in-process group.
     pub fn new(id: u64) -> Self {
         Self { id, ..Self::default() }
     }
@@ -32,7 +32,8 @@ impl MemberInfo {
 #[doc(alias = "ConfChange")]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum MemberChange {
-    /// Adds a member, as a learner if it says so. Give it an empty disk and start it with [`Start::Join`](super::Start).
+    /// Adds a member, as a learner if its `learner` field is set. Give it an empty disk and start it with
+    /// [`Start::Join`](super::Start).
     Add(MemberInfo),
     /// Promotes a learner that has caught up to a voter.
     Promote(u64),
@@ -42,26 +43,26 @@ pub enum MemberChange {
     Remove(u64),
 }
 
-/// All members, and the numbers of those that were removed.
+/// The current members, and the IDs of removed members.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Members {
+pub(crate) struct Membership {
     pub(crate) all: BTreeMap<u64, MemberInfo>,
     pub(crate) removed: BTreeSet<u64>,
 }
 
-impl Members {
-    pub(crate) fn of(members: impl IntoIterator<Item = MemberInfo>) -> Self {
+impl Membership {
+    pub(crate) fn new(members: impl IntoIterator<Item = MemberInfo>) -> Self {
         Self {
             all: members.into_iter().map(|member| (member.id, member)).collect(),
             removed: BTreeSet::new(),
         }
     }
 
-    /// The members after `changes`; refuses the changes as a whole when one makes no sense.
-    pub(crate) fn after(&self, changes: &[MemberChange]) -> Result<Self> {
+    /// Returns the membership after `changes`. Rejects all changes if one is invalid or no voter would remain.
+    pub(crate) fn with_changes(&self, changes: &[MemberChange]) -> Result<Self> {
         let mut next = self.clone();
         for change in changes {
-            next.change(change)?;
+            next.apply_change(change)?;
         }
         if next.all.values().any(|member| !member.learner) {
             Ok(next)
@@ -70,28 +71,28 @@ impl Members {
         }
     }
 
-    fn change(&mut self, change: &MemberChange) -> Result<()> {
+    fn apply_change(&mut self, change: &MemberChange) -> Result<()> {
         match change {
             MemberChange::Add(member) => {
-                let known = self.all.contains_key(&member.id) || self.removed.contains(&member.id);
-                if member.id == 0 || known {
+                let is_id_used = self.all.contains_key(&member.id) || self.removed.contains(&member.id);
+                if member.id == 0 || is_id_used {
                     return Err(Precondition::MemberExists(member.id).into());
                 }
                 self.all.insert(member.id, member.clone());
             }
             MemberChange::Promote(id) => {
-                let member = self.member(*id)?;
+                let member = self.member_mut(*id)?;
                 if !member.learner {
                     return Err(Precondition::NotLearner(*id).into());
                 }
                 member.learner = false;
             }
             MemberChange::Update(member) => {
-                let old = self.member(member.id)?;
+                let old = self.member_mut(member.id)?;
                 *old = MemberInfo { learner: old.learner, ..member.clone() };
             }
             MemberChange::Remove(id) => {
-                self.member(*id)?;
+                self.member_mut(*id)?;
                 self.all.remove(id);
                 self.removed.insert(*id);
             }
@@ -99,24 +100,24 @@ impl Members {
         Ok(())
     }
 
-    fn member(&mut self, id: u64) -> Result<&mut MemberInfo> {
+    fn member_mut(&mut self, id: u64) -> Result<&mut MemberInfo> {
         self.all.get_mut(&id).ok_or_else(|| Precondition::MemberNotFound(id).into())
     }
 
-    pub(super) fn put(&self, w: &mut Writer) {
+    pub(super) fn encode(&self, w: &mut RecordWriter) {
         w.len(self.all.len());
-        self.all.values().for_each(|member| put_member(w, member));
+        self.all.values().for_each(|member| encode_member(w, member));
         w.len(self.removed.len());
         self.removed.iter().for_each(|id| w.u64(*id));
     }
 
-    pub(super) fn take(r: &mut Reader) -> Result<Self> {
-        let all = r.list(take_member)?.into_iter().map(|member| (member.id, member)).collect();
-        Ok(Self { all, removed: r.list(Reader::u64)?.into_iter().collect() })
+    pub(super) fn decode(r: &mut RecordReader) -> Result<Self> {
+        let all = r.list(decode_member)?.into_iter().map(|member| (member.id, member)).collect();
+        Ok(Self { all, removed: r.list(RecordReader::u64)?.into_iter().collect() })
     }
 }
 
-fn put_member(w: &mut Writer, member: &MemberInfo) {
+fn encode_member(w: &mut RecordWriter, member: &MemberInfo) {
     w.u64(member.id);
     w.bytes(member.name.as_bytes());
     for urls in [&member.peer_urls, &member.client_urls] {
@@ -125,21 +126,21 @@ fn put_member(w: &mut Writer, member: &MemberInfo) {
     w.bool(member.learner);
 }
 
-fn take_member(r: &mut Reader) -> Result<MemberInfo> {
+fn decode_member(r: &mut RecordReader) -> Result<MemberInfo> {
     Ok(MemberInfo {
         id: r.u64()?,
         name: r.text()?,
-        peer_urls: r.list(Reader::text)?,
-        client_urls: r.list(Reader::text)?,
+        peer_urls: r.list(RecordReader::text)?,
+        client_urls: r.list(RecordReader::text)?,
         learner: r.bool()?,
     })
 }
 
-pub(super) fn put_change(w: &mut Writer, change: &MemberChange) {
+pub(super) fn encode_change(w: &mut RecordWriter, change: &MemberChange) {
     match change {
         MemberChange::Add(member) => {
             w.u8(0);
-            put_member(w, member);
+            encode_member(w, member);
         }
         MemberChange::Promote(id) => {
             w.u8(1);
@@ -147,7 +148,7 @@ pub(super) fn put_change(w: &mut Writer, change: &MemberChange) {
         }
         MemberChange::Update(member) => {
             w.u8(2);
-            put_member(w, member);
+            encode_member(w, member);
         }
         MemberChange::Remove(id) => {
             w.u8(3);
@@ -156,12 +157,12 @@ pub(super) fn put_change(w: &mut Writer, change: &MemberChange) {
     }
 }
 
-pub(super) fn take_change(r: &mut Reader) -> Result<MemberChange> {
+pub(super) fn decode_change(r: &mut RecordReader) -> Result<MemberChange> {
     Ok(match r.u8()? {
-        0 => MemberChange::Add(take_member(r)?),
+        0 => MemberChange::Add(decode_member(r)?),
         1 => MemberChange::Promote(r.u64()?),
-        2 => MemberChange::Update(take_member(r)?),
+        2 => MemberChange::Update(decode_member(r)?),
         3 => MemberChange::Remove(r.u64()?),
-        _ => return Err(damaged()),
+        _ => return Err(malformed_record()),
     })
 }

@@ -1,6 +1,7 @@
-//! A store replicated by Raft (feature `raft`): several members, each with a disk of its own, of which a minority may fail.
+//! A store replicated with Raft (feature `raft`). Each member has its own disk, and a minority of the members
+//! may fail.
 //!
-//! Three members in one process:
+//! This example runs three members in one process:
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> kube_store::Result<()> {
@@ -25,11 +26,12 @@
 //! ```
 //!
 //! # Map
-//! - [`RaftStore`] is a member; it implements [`Store`](crate::Store). [`RaftConfig`] says which member it is.
+//! - [`RaftStore`] is one member, and implements [`Store`](crate::Store). [`RaftConfig`] identifies and
+//!   configures it.
 //! - [`Transport`] carries opaque bytes between members; [`LocalNetwork`] does so within a process, `PeerNetwork` (with
 //!   feature `server`) over gRPC.
 //! - [`MemberChange`] is a membership change; [`RaftStatus`] is a member's view of the group.
-//! - [`force_new_cluster`] makes one member a whole group after a quorum is lost for good.
+//! - [`force_new_cluster`] turns one member into a single-member group after the quorum is permanently lost.
 //! - Private: `core` is a member's pure state machine, run by `driver` and, with fault injection, by
 //!   `testing::simulation`. `command` is the format of log entries, `wire` of peer messages, `record` of data on disk;
 //!   `snapshot` and `transfer` catch up a member that is too far behind.
@@ -45,6 +47,7 @@ mod config;
 pub(crate) mod core;
 #[cfg(any(test, feature = "testing"))]
 mod decode;
+mod dedup_window;
 mod driver;
 mod force;
 mod log;
@@ -61,22 +64,26 @@ mod trace;
 mod transfer;
 mod transport;
 mod txn_codec;
-mod window;
 mod wire;
 
 pub use self::config::{RaftConfig, ReadMode, Start};
+#[doc(hidden)]
+#[deprecated(note = "renamed to `derive_cluster_ids`")]
+#[cfg(feature = "server")]
+pub use self::derive_cluster_ids as found;
 pub use self::force::force_new_cluster;
 pub use self::members::{MemberChange, MemberInfo};
 #[cfg(feature = "server")]
 pub use self::peer::{
-    PeerConfig, PeerMetrics, PeerNetwork, PeerServer, PeerTls, ask_for_members, found, was_removed,
+    PeerConfig, PeerMetrics, PeerNetwork, PeerServer, PeerTls, ask_for_members, derive_cluster_ids,
+    was_removed,
 };
 pub use self::status::{RaftStatus, Role};
 pub use self::store::RaftStore;
 pub use self::transport::{Inbox, LocalNetwork, Transport};
 
 #[cfg(any(test, feature = "testing"))]
-pub(crate) use self::command::{Answer, Command};
+pub(crate) use self::command::{Command, CommandResult};
 #[cfg(any(test, feature = "testing"))]
 pub(crate) use self::decode::{decode_peer, decode_snapshot};
 #[cfg(all(any(test, feature = "testing"), feature = "server"))]

@@ -1,13 +1,14 @@
-//! For how long a leader may answer reads without asking the others first.
+//! The leader's read lease: the time during which it may serve linearizable reads without contacting a quorum.
 //!
-//! Whoever answers a leader's heartbeat does not help to make another leader for the shortest time of an election after it.
-//! So when a majority has answered heartbeats that left at a moment, nobody else leads until that long after the moment,
-//! and the leader's own state is the newest. That holds only if
-//! - members refuse their votes for that long, whatever else they hear meanwhile, and also after they have started again,
-//!   for they do not remember what they answered;
-//! - the leader has not asked anybody to take its place, for such a one is voted for at once;
-//! - the voters are the same since then;
-//! - the leader's time is shorter than that of the others, whose clocks may be faster, and who count in whole ticks.
+//! A member that acknowledges a heartbeat does not vote for another candidate for the minimum election
+//! timeout. So once a quorum has acknowledged heartbeats sent at some instant, no other leader can exist
+//! until that timeout after the instant, and the leader's own state is the newest. This holds only if:
+//! - members withhold their votes for that long, whatever messages they receive, and also after a restart,
+//!   since acknowledgements are not persisted;
+//! - the leader has not started a leadership transfer, whose target gets votes immediately;
+//! - the set of voters has not changed;
+//! - the lease is shorter than the followers' timeout, since their clocks may run faster and they count in
+//!   whole ticks.
 
 use std::time::Duration;
 
@@ -15,102 +16,106 @@ use tokio::time::Instant;
 
 use super::{RaftConfig, ReadMode};
 
-/// What a member knows of its right to answer alone, and of what it owes to a leader that has it.
+/// A member's read lease state: the lease that it holds as leader, and the time for which it withholds its
+/// vote as follower.
 #[derive(Debug)]
 pub(super) struct ReadLease {
-    /// How long it lasts; `None` when nobody is to answer alone.
-    length: Option<Duration>,
-    /// The term for which it holds, and until when.
+    /// The lease duration, or `None` if lease reads are disabled.
+    duration: Option<Duration>,
+    /// The term and expiry time of the lease currently held.
     held: Option<(u64, Instant)>,
-    /// Rounds of questions before this one renew nothing.
-    barrier: u64,
-    /// The newest term in which this member asked another to take its place.
-    handed_over: u64,
-    /// Ticks for which this member gives nobody its vote.
-    bound: usize,
+    /// The first ReadIndex round that may renew the lease.
+    first_valid_round: u64,
+    /// The latest term in which this member started a leadership transfer.
+    transfer_term: u64,
+    /// Remaining ticks during which this member must not vote.
+    no_vote_ticks: usize,
     election_ticks: usize,
 }
 
 impl ReadLease {
-    /// A member that starts; one that was there before may have answered a leader a moment ago.
+    /// Creates the state at startup. A restarted member withholds its vote, because it may have just
+    /// acknowledged a heartbeat.
     pub(super) fn new(config: &RaftConfig, fresh: bool) -> Self {
-        let length = match config.reads {
+        let duration = match config.reads {
             ReadMode::Quorum => None,
-            ReadMode::Lease { drift_percent } => Some(length(config, drift_percent)),
+            ReadMode::Lease { drift_percent } => Some(lease_duration(config, drift_percent)),
         };
         let mut lease = Self {
-            length,
+            duration,
             held: None,
-            barrier: 0,
-            handed_over: 0,
-            bound: 0,
+            first_valid_round: 0,
+            transfer_term: 0,
+            no_vote_ticks: 0,
             election_ticks: config.election_ticks,
         };
         if !fresh {
-            lease.heard();
+            lease.heard_from_leader();
         }
         lease
     }
 
-    /// A leader is there: it may count on this member for a while.
-    pub(super) fn heard(&mut self) {
-        self.bound = if self.length.is_some() { self.election_ticks } else { 0 };
+    /// Records a message from the leader, which restarts the period during which this member withholds its vote.
+    pub(super) fn heard_from_leader(&mut self) {
+        self.no_vote_ticks = if self.duration.is_some() { self.election_ticks } else { 0 };
     }
 
     pub(super) fn tick(&mut self) {
-        self.bound = self.bound.saturating_sub(1);
+        self.no_vote_ticks = self.no_vote_ticks.saturating_sub(1);
     }
 
-    /// Whether this member must not vote yet.
-    pub(super) fn is_bound(&self) -> bool {
-        self.bound > 0
+    /// Returns whether this member must not vote yet.
+    pub(super) fn is_withholding_vote(&self) -> bool {
+        self.no_vote_ticks > 0
     }
 
-    /// Gives it up: the round after `asked` is the first that counts again.
-    pub(super) fn give_up(&mut self, asked: u64) {
+    /// Drops the lease. Only ReadIndex rounds after `last_round` may renew it.
+    pub(super) fn invalidate(&mut self, last_round: u64) {
         self.held = None;
-        self.barrier = asked + 1;
+        self.first_valid_round = last_round + 1;
     }
 
-    /// This member has asked another to lead in its place, which may happen at any time until the term ends.
-    pub(super) fn hand_over(&mut self, term: u64) {
+    /// Drops the lease for the rest of `term`, because the target of a leadership transfer may take over at
+    /// any time.
+    pub(super) fn begin_transfer(&mut self, term: u64) {
         self.held = None;
-        self.handed_over = self.handed_over.max(term);
+        self.transfer_term = self.transfer_term.max(term);
     }
 
-    /// A majority has answered a round of questions that began at `since`.
+    /// Renews the lease after a quorum has acknowledged a ReadIndex round that started at `since`.
     pub(super) fn renew(&mut self, term: u64, round: u64, since: Instant) {
-        if let Some(length) = self.length
-            && round >= self.barrier
-            && term > self.handed_over
+        if let Some(duration) = self.duration
+            && round >= self.first_valid_round
+            && term > self.transfer_term
         {
-            let until = since + length;
-            let longer = self.held.is_none_or(|(of, known)| of != term || known < until);
+            let until = since + duration;
+            let longer =
+                self.held.is_none_or(|(held_term, held_until)| held_term != term || held_until < until);
             self.held = if longer { Some((term, until)) } else { self.held };
         }
     }
 
-    /// Whether the leader of `term` may answer alone now.
-    pub(super) fn holds(&self, term: u64, now: Instant) -> bool {
-        self.held.is_some_and(|(of, until)| of == term && now < until)
+    /// Returns whether the leader of `term` holds an unexpired lease.
+    pub(super) fn is_valid(&self, term: u64, now: Instant) -> bool {
+        self.held.is_some_and(|(held_term, until)| held_term == term && now < until)
     }
 
-    /// Whether it is time to ask the others again, so that it does not end.
-    pub(super) fn is_due(&self, now: Instant) -> bool {
-        let half = self.length.unwrap_or_default() / 2;
+    /// Returns whether at least half of the lease has elapsed, or none is held.
+    pub(super) fn needs_renewal(&self, now: Instant) -> bool {
+        let half = self.duration.unwrap_or_default() / 2;
         self.held.is_none_or(|(_, until)| now + half >= until)
     }
 
-    /// Makes it last as it must not.
+    /// Injects a bug: makes the lease unsafely long.
     #[cfg(any(test, feature = "testing"))]
     pub(super) fn lengthen(&mut self) {
-        self.length = self.length.map(|length| length * 3);
+        self.duration = self.duration.map(|duration| duration * 3);
     }
 }
 
-/// The shortest time of an election by the fastest clock. A tick may come right after the heartbeat was answered, so one is
-/// not counted.
-fn length(config: &RaftConfig, drift_percent: u32) -> Duration {
+/// Returns the minimum election timeout as measured by the fastest allowed clock. One tick is subtracted,
+/// because a tick may fire right after a heartbeat is acknowledged.
+fn lease_duration(config: &RaftConfig, drift_percent: u32) -> Duration {
     let ticks = u32::try_from(config.election_ticks).unwrap_or(u32::MAX).saturating_sub(1);
     let by_own_clock = config.tick.saturating_mul(ticks);
     by_own_clock.saturating_mul(100) / drift_percent.saturating_add(100)
@@ -125,44 +130,44 @@ mod tests {
     }
 
     #[test]
-    fn it_is_shorter_than_any_election() {
-        let length = |drift_percent| length(&config(ReadMode::Quorum), drift_percent);
-        assert_eq!(length(0), Duration::from_millis(900));
-        assert_eq!(length(25), Duration::from_millis(720));
+    fn read_lease_is_shorter_than_election_timeout() {
+        let duration = |drift_percent| lease_duration(&config(ReadMode::Quorum), drift_percent);
+        assert_eq!(duration(0), Duration::from_millis(900));
+        assert_eq!(duration(25), Duration::from_millis(720));
     }
 
     #[test]
-    fn it_holds_for_its_time_and_its_term() {
+    fn read_lease_ends_on_expiry_term_change_or_transfer() {
         let now = Instant::now();
         let at = |ms| now + Duration::from_millis(ms);
         let mut lease = ReadLease::new(&config(ReadMode::Lease { drift_percent: 0 }), true);
-        assert!(!lease.holds(1, now));
+        assert!(!lease.is_valid(1, now));
         lease.renew(1, 1, now);
-        assert!(lease.holds(1, at(899)) && !lease.holds(1, at(900)) && !lease.holds(2, now));
-        assert!(!lease.is_due(at(449)) && lease.is_due(at(450)));
-        lease.give_up(3);
+        assert!(lease.is_valid(1, at(899)) && !lease.is_valid(1, at(900)) && !lease.is_valid(2, now));
+        assert!(!lease.needs_renewal(at(449)) && lease.needs_renewal(at(450)));
+        lease.invalidate(3);
         lease.renew(1, 3, at(10));
-        assert!(!lease.holds(1, at(11)), "a round that began before it was given up");
+        assert!(!lease.is_valid(1, at(11)), "a round that began before it was given up");
         lease.renew(1, 4, at(10));
-        assert!(lease.holds(1, at(11)));
-        lease.hand_over(1);
+        assert!(lease.is_valid(1, at(11)));
+        lease.begin_transfer(1);
         lease.renew(1, 5, at(20));
-        assert!(!lease.holds(1, at(21)), "another was asked to lead");
+        assert!(!lease.is_valid(1, at(21)), "another was asked to lead");
         lease.renew(2, 6, at(20));
-        assert!(lease.holds(2, at(21)));
+        assert!(lease.is_valid(2, at(21)));
     }
 
     #[test]
-    fn members_are_bound_only_where_it_matters() {
+    fn votes_are_withheld_only_in_lease_read_mode() {
         let mut lease = ReadLease::new(&config(ReadMode::Lease { drift_percent: 0 }), false);
         (0..10).for_each(|_| {
-            assert!(lease.is_bound());
+            assert!(lease.is_withholding_vote());
             lease.tick();
         });
-        assert!(!lease.is_bound());
+        assert!(!lease.is_withholding_vote());
         let mut without = ReadLease::new(&config(ReadMode::Quorum), false);
-        without.heard();
+        without.heard_from_leader();
         without.renew(1, 1, Instant::now());
-        assert!(!without.is_bound() && !without.holds(1, Instant::now()));
+        assert!(!without.is_withholding_vote() && !without.is_valid(1, Instant::now()));
     }
 }

@@ -1,103 +1,110 @@
-//! Linearizable reads: the leader says how far its log was committed when it was asked, after making sure that it still
-//! leads; who has applied that far may answer from its own state. A leader that knows that it leads need not make sure.
+//! Tracks linearizable reads with Raft's ReadIndex protocol. The leader confirms its leadership and returns
+//! its commit index at the time of the request, and a member that has applied that index may serve the read
+//! locally. A leader with a read lease skips the confirmation.
 
 use std::collections::BTreeMap;
 
 use tokio::time::Instant;
 
-use super::codec::{Reader, Writer};
+use super::codec::{RecordReader, RecordWriter};
 use super::command::RequestId;
 
-/// Reads of one member, by the tokens of those who wait.
+/// A member's pending linearizable reads, identified by token.
 #[derive(Debug, Default)]
-pub(super) struct Reads {
+pub(super) struct PendingReads {
     next: u64,
     waiting: Vec<u64>,
-    asked: BTreeMap<u64, Asked>,
-    /// By the index that has to be applied first.
-    known: BTreeMap<u64, Vec<u64>>,
+    in_flight: BTreeMap<u64, InFlightRound>,
+    /// Reads with a known read index, keyed by the index that must be applied first.
+    by_read_index: BTreeMap<u64, Vec<u64>>,
 }
 
 #[derive(Debug)]
-struct Asked {
+struct InFlightRound {
     tokens: Vec<u64>,
     since: Instant,
     ticks: usize,
 }
 
-/// A round of questions that was answered.
+/// A ReadIndex round that the leader has confirmed.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Round {
+pub(super) struct ConfirmedRound {
     pub(super) number: u64,
     pub(super) since: Instant,
 }
 
-impl Reads {
+impl PendingReads {
     pub(super) fn add(&mut self, token: u64) {
         self.waiting.push(token);
     }
 
-    /// Everybody who waits asks together; answers what to ask with. The nonce keeps an answer to an earlier life of this
-    /// process, which asked with the same number, from passing for one to this.
-    pub(super) fn ask(&mut self, member: u64, nonce: u64, now: Instant) -> Vec<u8> {
+    /// Starts one ReadIndex round for all waiting reads and returns its request context. The nonce prevents a
+    /// response to a round with the same number from before a restart from being accepted.
+    pub(super) fn start_round(&mut self, member: u64, nonce: u64, now: Instant) -> Vec<u8> {
         self.next += 1;
         let tokens = std::mem::take(&mut self.waiting);
-        self.asked.insert(self.next, Asked { tokens, since: now, ticks: 0 });
-        let mut w = Writer::default();
+        self.in_flight.insert(self.next, InFlightRound { tokens, since: now, ticks: 0 });
+        let mut w = RecordWriter::default();
         super::command::put_request(&mut w, RequestId { member, nonce, number: self.next });
         w.finish().to_vec()
     }
 
-    /// Whether somebody waits who has not asked.
-    pub(super) fn wait(&self) -> bool {
+    /// Returns whether any read is waiting for a ReadIndex round to start.
+    pub(super) fn has_waiting(&self) -> bool {
         !self.waiting.is_empty()
     }
 
-    /// Whether a round is under way.
-    pub(super) fn is_asking(&self) -> bool {
-        !self.asked.is_empty()
+    /// Returns whether a ReadIndex round is in flight.
+    pub(super) fn has_round_in_flight(&self) -> bool {
+        !self.in_flight.is_empty()
     }
 
-    /// The newest round.
-    pub(super) fn asked(&self) -> u64 {
+    /// Returns the number of the latest ReadIndex round.
+    pub(super) fn last_round(&self) -> u64 {
         self.next
     }
 
-    /// Takes the leader's answer.
-    pub(super) fn answer(&mut self, context: &[u8], index: u64, member: u64, nonce: u64) -> Option<Round> {
-        let mut r = Reader::new(bytes::Bytes::copy_from_slice(context));
+    /// Handles the leader's ReadIndex response.
+    pub(super) fn complete_round(
+        &mut self,
+        context: &[u8],
+        index: u64,
+        member: u64,
+        nonce: u64,
+    ) -> Option<ConfirmedRound> {
+        let mut r = RecordReader::new(bytes::Bytes::copy_from_slice(context));
         let request = super::command::take_request(&mut r).ok()?;
         if (request.member, request.nonce) != (member, nonce) {
             return None;
         }
-        let Asked { tokens, since, .. } = self.asked.remove(&request.number)?;
-        self.known.entry(index).or_default().extend(tokens);
-        Some(Round { number: request.number, since })
+        let InFlightRound { tokens, since, .. } = self.in_flight.remove(&request.number)?;
+        self.by_read_index.entry(index).or_default().extend(tokens);
+        Some(ConfirmedRound { number: request.number, since })
     }
 
-    /// Everybody who waits may read once `index` is applied.
+    /// Assigns the read index `index` to all waiting reads.
     pub(super) fn grant(&mut self, index: u64) {
         if !self.waiting.is_empty() {
-            self.known.entry(index).or_default().append(&mut self.waiting);
+            self.by_read_index.entry(index).or_default().append(&mut self.waiting);
         }
     }
 
-    /// Those who may read now that `applied` is.
+    /// Removes and returns the reads whose read index is at most `applied`.
     pub(super) fn release(&mut self, applied: u64) -> Vec<u64> {
-        let later = self.known.split_off(&(applied + 1));
-        std::mem::replace(&mut self.known, later).into_values().flatten().collect()
+        let later = self.by_read_index.split_off(&(applied + 1));
+        std::mem::replace(&mut self.by_read_index, later).into_values().flatten().collect()
     }
 
-    /// Asks again for what was not answered within `patience` ticks: the leader was another by then, or had not yet
-    /// committed anything itself.
-    pub(super) fn tick(&mut self, patience: usize) {
-        self.asked.retain(|_, asked| {
-            asked.ticks += 1;
-            let lost = asked.ticks >= patience;
-            if lost {
-                self.waiting.append(&mut asked.tokens);
+    /// Requeues reads whose round got no response within `timeout_ticks`, because the leader changed or had
+    /// not yet committed an entry in its term.
+    pub(super) fn tick(&mut self, timeout_ticks: usize) {
+        self.in_flight.retain(|_, round| {
+            round.ticks += 1;
+            let timed_out = round.ticks >= timeout_ticks;
+            if timed_out {
+                self.waiting.append(&mut round.tokens);
             }
-            !lost
+            !timed_out
         });
     }
 }

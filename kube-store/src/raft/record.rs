@@ -1,64 +1,63 @@
-//! What a member keeps on its disk beside the store's own records.
+//! The on-disk records of a Raft member, stored next to the store's own records.
 //!
 //! | key | value |
 //! |---|---|
-//! | `r` `a` | applied index and its term, members, and raft's view of them |
+//! | `r` `a` | applied index and term, membership, and the Raft `ConfState` |
 //! | `r` `e` index | log entry: term, type, context, data |
-//! | `r` `h` | term, vote, committed index |
-//! | `r` `i` | group, member |
-//! | `r` `o` | index and term of what this member has lost: it votes for nobody who has less |
-//! | `r` `s` | index and term of a snapshot that is being put in place: all but `r` `h`, `r` `i` and `r` `o` means nothing |
-//! | `r` `t` | index and term of the newest entry that was dropped |
+//! | `r` `h` | hard state: term, vote, commit index |
+//! | `r` `i` | cluster ID, member ID |
+//! | `r` `o` | index and term up to which the log was lost; candidates behind it get no vote |
+//! | `r` `s` | index and term of a snapshot being installed; invalidates all records except `r` `h`, `r` `i` and `r` `o` |
+//! | `r` `t` | index and term of the last truncated entry |
 //!
-//! Every value ends with a checksum of key and value. All of a batch is written or nothing, by the engine's contract, so the
-//! applied index and the store's records always fit.
+//! Every value ends with a checksum of its key and value. The engine commits each batch atomically, so the
+//! applied index always matches the store's records.
 
 use std::io;
 
 use bytes::Bytes;
 use raft::prelude::{ConfState, Entry, EntryType, HardState};
 
-use super::codec::{Reader, Writer, damaged};
-use super::members::Members;
+use super::codec::{RecordReader, RecordWriter, malformed_record};
+use super::members::Membership;
 use crate::engine::{Batch, Engine};
 use crate::{Error, Result};
 
-/// First byte of all keys here.
+/// The first byte of every Raft record's key.
 const PREFIX: u8 = b'r';
 
-/// Key of the mark of a snapshot that is being put in place.
-const MARK: &[u8] = b"rs";
-/// Key of the place up to which this member has lost what it had.
-const LOST: &[u8] = b"ro";
+/// The key of the marker that is present while a snapshot is being installed.
+const INSTALL_MARKER_KEY: &[u8] = b"rs";
+/// The key of the position up to which this member has lost its log.
+const LOST_POSITION_KEY: &[u8] = b"ro";
 
-/// A position in the log.
-/// A position is further than another if its term is newer, or its index in the same term.
+/// A position in the Raft log, ordered by term and then by index.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Position {
+pub(crate) struct LogPosition {
     pub(crate) term: u64,
     pub(crate) index: u64,
 }
 
-/// What is applied, and who the members are since then.
+/// The last applied log position, and the membership at that position.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Applied {
-    pub(super) at: Position,
-    pub(super) members: Members,
+pub(super) struct AppliedState {
+    pub(super) position: LogPosition,
+    pub(super) members: Membership,
     pub(super) conf: ConfState,
 }
 
-/// What is on the disk of a member.
+/// The Raft state loaded from a member's disk.
 #[derive(Debug, Default)]
-pub(super) struct Loaded {
+pub(super) struct PersistedState {
     pub(super) identity: Option<(u64, u64)>,
-    pub(super) hard: HardState,
-    pub(super) applied: Applied,
-    pub(super) truncated: Position,
+    pub(super) hard_state: HardState,
+    pub(super) applied: AppliedState,
+    pub(super) truncated: LogPosition,
     pub(super) entries: Vec<Entry>,
-    /// The place of a snapshot that was being put in place.
-    pub(super) interrupted: Option<Position>,
-    /// Up to where this member has lost what it had.
-    pub(super) lost: Option<Position>,
+    /// The position of a snapshot whose install was interrupted.
+    pub(super) interrupted_install: Option<LogPosition>,
+    /// The position up to which this member has lost its log.
+    pub(super) lost: Option<LogPosition>,
 }
 
 pub(super) fn put_identity(batch: &mut Batch, cluster: u64, member: u64) {
@@ -68,35 +67,35 @@ pub(super) fn put_identity(batch: &mut Batch, cluster: u64, member: u64) {
     });
 }
 
-pub(super) fn put_hard(batch: &mut Batch, hard: &HardState) {
+pub(super) fn put_hard_state(batch: &mut Batch, hard: &HardState) {
     put(batch, b"rh", |w| [hard.term, hard.vote, hard.commit].into_iter().for_each(|n| w.u64(n)));
 }
 
-/// Says that a snapshot is being put in place.
-pub(super) fn put_mark(batch: &mut Batch, at: Position) {
-    put(batch, MARK, |w| put_position(w, at));
+/// Marks a snapshot install as in progress.
+pub(super) fn put_install_marker(batch: &mut Batch, at: LogPosition) {
+    put(batch, INSTALL_MARKER_KEY, |w| put_position(w, at));
 }
 
-/// Says that it is.
-pub(super) fn delete_mark(batch: &mut Batch) {
-    batch.delete(MARK);
+/// Marks the snapshot install as complete.
+pub(super) fn delete_install_marker(batch: &mut Batch) {
+    batch.delete(INSTALL_MARKER_KEY);
 }
 
-/// Says up to where this member has lost what it had.
-pub(super) fn put_lost(batch: &mut Batch, at: Position) {
-    put(batch, LOST, |w| put_position(w, at));
+/// Records the position up to which this member has lost its log.
+pub(super) fn put_lost_position(batch: &mut Batch, at: LogPosition) {
+    put(batch, LOST_POSITION_KEY, |w| put_position(w, at));
 }
 
-/// Says that it has as much again.
-pub(super) fn delete_lost(batch: &mut Batch) {
-    batch.delete(LOST);
+/// Clears the lost position once the log has caught up with it.
+pub(super) fn delete_lost_position(batch: &mut Batch) {
+    batch.delete(LOST_POSITION_KEY);
 }
 
-pub(super) fn put_truncated(batch: &mut Batch, at: Position) {
+pub(super) fn put_truncated(batch: &mut Batch, at: LogPosition) {
     put(batch, b"rt", |w| put_position(w, at));
 }
 
-pub(super) fn put_applied(batch: &mut Batch, applied: &Applied) {
+pub(super) fn put_applied(batch: &mut Batch, applied: &AppliedState) {
     put(batch, b"ra", |w| encode_applied(w, applied));
 }
 
@@ -117,9 +116,9 @@ pub(super) fn delete_entry(batch: &mut Batch, index: u64) {
     batch.delete(&entry_key(index));
 }
 
-pub(super) fn encode_applied(w: &mut Writer, applied: &Applied) {
-    put_position(w, applied.at);
-    applied.members.put(w);
+pub(super) fn encode_applied(w: &mut RecordWriter, applied: &AppliedState) {
+    put_position(w, applied.position);
+    applied.members.encode(w);
     let conf = &applied.conf;
     for ids in [&conf.voters, &conf.learners, &conf.voters_outgoing, &conf.learners_next] {
         w.list(ids, |w, id| w.u64(*id));
@@ -127,23 +126,23 @@ pub(super) fn encode_applied(w: &mut Writer, applied: &Applied) {
     w.bool(conf.auto_leave);
 }
 
-pub(super) fn decode_applied(r: &mut Reader) -> Result<Applied> {
-    let (at, members) = (take_position(r)?, Members::take(r)?);
-    let mut conf = ConfState { voters: r.list(Reader::u64)?, ..ConfState::default() };
-    conf.learners = r.list(Reader::u64)?;
-    conf.voters_outgoing = r.list(Reader::u64)?;
-    conf.learners_next = r.list(Reader::u64)?;
+pub(super) fn decode_applied(r: &mut RecordReader) -> Result<AppliedState> {
+    let (at, members) = (take_position(r)?, Membership::decode(r)?);
+    let mut conf = ConfState { voters: r.list(RecordReader::u64)?, ..ConfState::default() };
+    conf.learners = r.list(RecordReader::u64)?;
+    conf.voters_outgoing = r.list(RecordReader::u64)?;
+    conf.learners_next = r.list(RecordReader::u64)?;
     conf.auto_leave = r.bool()?;
-    Ok(Applied { at, members, conf })
+    Ok(AppliedState { position: at, members, conf })
 }
 
-fn put_position(w: &mut Writer, at: Position) {
+fn put_position(w: &mut RecordWriter, at: LogPosition) {
     w.u64(at.index);
     w.u64(at.term);
 }
 
-fn take_position(r: &mut Reader) -> Result<Position> {
-    Ok(Position { index: r.u64()?, term: r.u64()? })
+fn take_position(r: &mut RecordReader) -> Result<LogPosition> {
+    Ok(LogPosition { index: r.u64()?, term: r.u64()? })
 }
 
 fn entry_key(index: u64) -> [u8; 10] {
@@ -154,31 +153,38 @@ fn entry_key(index: u64) -> [u8; 10] {
     key
 }
 
-fn put(batch: &mut Batch, key: &[u8], write: impl FnOnce(&mut Writer)) {
-    let mut w = Writer::default();
+fn put(batch: &mut Batch, key: &[u8], write: impl FnOnce(&mut RecordWriter)) {
+    let mut w = RecordWriter::default();
     w.raw(key);
     write(&mut w);
-    let sealed = w.sealed();
+    let sealed = w.finish_with_checksum();
     batch.put(key, |buffer| buffer.extend_from_slice(sealed.get(key.len()..).unwrap_or_default()));
 }
 
-/// Reads what a member has on its disk; refuses what is damaged or does not fit together.
-pub(super) fn load(engine: &dyn Engine) -> Result<Loaded> {
-    let mut loaded = Loaded::default();
+/// Loads a member's Raft state from disk. Fails if the records are corrupt or inconsistent.
+pub(super) fn load(engine: &dyn Engine) -> Result<PersistedState> {
+    let mut loaded = PersistedState::default();
     scan(engine, &[PREFIX], |key, value| loaded.add(key, value))?;
-    if loaded.interrupted.is_some() {
-        let Loaded { identity, hard, interrupted, lost, .. } = loaded;
+    if loaded.interrupted_install.is_some() {
+        let PersistedState { identity, hard_state: hard, interrupted_install: interrupted, lost, .. } =
+            loaded;
         let hard = HardState { commit: 0, ..hard };
-        return Ok(Loaded { identity, hard, interrupted, lost: lost.max(interrupted), ..Loaded::default() });
+        return Ok(PersistedState {
+            identity,
+            hard_state: hard,
+            interrupted_install: interrupted,
+            lost: lost.max(interrupted),
+            ..PersistedState::default()
+        });
     }
     loaded.check()?;
     Ok(loaded)
 }
 
-/// The keys of all records but those that mean something beside the mark.
-pub(super) fn litter(engine: &dyn Engine) -> Result<Vec<Bytes>> {
+/// Returns the keys of all log entries and store records, which an interrupted snapshot install invalidates.
+pub(super) fn stale_keys(engine: &dyn Engine) -> Result<Vec<Bytes>> {
     let mut keys = Vec::new();
-    for prefix in [&[b"re".as_slice()], OF_THE_STORE.as_slice()].concat() {
+    for prefix in [&[b"re".as_slice()], STORE_PREFIXES.as_slice()].concat() {
         scan(engine, prefix, |key, _| {
             keys.push(Bytes::copy_from_slice(key));
             Ok(())
@@ -187,65 +193,65 @@ pub(super) fn litter(engine: &dyn Engine) -> Result<Vec<Bytes>> {
     Ok(keys)
 }
 
-/// Which member of which group is on a disk.
+/// Reads the cluster ID and member ID from disk.
 pub(super) fn identity(engine: &dyn Engine) -> Result<Option<(u64, u64)>> {
-    let mut loaded = Loaded::default();
+    let mut loaded = PersistedState::default();
     scan(engine, b"ri", |key, value| loaded.add(key, value))?;
     Ok(loaded.identity)
 }
 
-/// The members as of the last applied entry.
-pub(super) fn members(engine: &dyn Engine) -> Result<Members> {
-    let mut loaded = Loaded::default();
+/// Reads the membership as of the last applied entry.
+pub(super) fn members(engine: &dyn Engine) -> Result<Membership> {
+    let mut loaded = PersistedState::default();
     scan(engine, b"ra", |key, value| loaded.add(key, value))?;
     Ok(loaded.applied.members)
 }
 
-/// Visits every record below a prefix with errors of ours.
+/// Visits every record under `prefix`, passing on the visitor's error.
 fn scan(engine: &dyn Engine, prefix: &[u8], mut visit: impl FnMut(&[u8], Bytes) -> Result<()>) -> Result<()> {
     let mut outcome = Ok(());
     let scanned = engine.load(prefix, &mut |key, value| {
         outcome = visit(key, value);
-        // The scan only has to stop; the reason is kept outside.
+        // This error only stops the scan; the real error is kept in `outcome`.
         if outcome.is_err() { Err(io::ErrorKind::InvalidData.into()) } else { Ok(()) }
     });
     outcome?;
     scanned.map_err(Error::storage)
 }
 
-impl Loaded {
+impl PersistedState {
     fn add(&mut self, key: &[u8], value: Bytes) -> Result<()> {
-        let mut r = Reader::unsealed_behind(key, value)?;
+        let mut r = RecordReader::verified_with_prefix(key, value)?;
         let kind = match key {
             [_, b'e', index @ ..] => {
-                let index = index.try_into().map_err(|_| damaged())?;
+                let index = index.try_into().map_err(|_| malformed_record())?;
                 return self.add_entry(u64::from_be_bytes(index), r);
             }
             [_, kind] => *kind,
-            _ => return Err(damaged()),
+            _ => return Err(malformed_record()),
         };
         match kind {
             b'a' => self.applied = decode_applied(&mut r)?,
             b'h' => {
-                self.hard =
+                self.hard_state =
                     HardState { term: r.u64()?, vote: r.u64()?, commit: r.u64()?, ..HardState::default() }
             }
             b'i' => self.identity = Some((r.u64()?, r.u64()?)),
             b'o' => self.lost = Some(take_position(&mut r)?),
-            b's' => self.interrupted = Some(take_position(&mut r)?),
+            b's' => self.interrupted_install = Some(take_position(&mut r)?),
             b't' => self.truncated = take_position(&mut r)?,
-            _ => return Err(damaged()),
+            _ => return Err(malformed_record()),
         }
         r.end()
     }
 
-    fn add_entry(&mut self, index: u64, mut r: Reader) -> Result<()> {
+    fn add_entry(&mut self, index: u64, mut r: RecordReader) -> Result<()> {
         let mut entry = Entry { index, term: r.u64()?, ..Entry::default() };
         entry.set_entry_type(match r.u8()? {
             0 => EntryType::EntryNormal,
             1 => EntryType::EntryConfChange,
             2 => EntryType::EntryConfChangeV2,
-            _ => return Err(damaged()),
+            _ => return Err(malformed_record()),
         });
         entry.context = r.bytes()?;
         entry.data = r.rest();
@@ -253,20 +259,21 @@ impl Loaded {
         Ok(())
     }
 
-    /// The parts are written together, so they must agree.
+    /// Checks that the log, the hard state and the applied index agree, as they must since they are written
+    /// atomically.
     fn check(&self) -> Result<()> {
         let mut last = self.truncated;
         for entry in &self.entries {
             if entry.index != last.index + 1 || entry.term < last.term {
                 return Err(Error::corrupt(format!("log entry {} follows {}", entry.index, last.index)));
             }
-            last = Position { index: entry.index, term: entry.term };
+            last = LogPosition { index: entry.index, term: entry.term };
         }
-        let (applied, commit) = (self.applied.at.index, self.hard.commit);
+        let (applied, commit) = (self.applied.position.index, self.hard_state.commit);
         if applied < self.truncated.index
             || commit < applied
             || commit > last.index
-            || self.hard.term < last.term
+            || self.hard_state.term < last.term
         {
             return Err(Error::corrupt(format!(
                 "log {}..={}, applied {applied}, committed {commit}",
@@ -277,5 +284,5 @@ impl Loaded {
     }
 }
 
-/// First bytes of the keys that are the store's, in order.
-pub(super) const OF_THE_STORE: [&[u8]; 5] = crate::mvcc::State::PREFIXES;
+/// The key prefixes of the store's own records, in sorted order.
+pub(super) const STORE_PREFIXES: [&[u8]; 5] = crate::mvcc::MvccState::PREFIXES;

@@ -1,65 +1,67 @@
-//! The whole state as a stream of bytes: for a member that is too far behind to be sent the log, and for a new one.
+//! The Raft snapshot format: the whole state as a byte stream, for new members and for those too far behind
+//! to catch up from the log.
 //!
-//! | what | form |
+//! | field | encoding |
 //! |---|---|
 //! | version | 1 byte |
-//! | what is applied | length, bytes |
+//! | applied state | length, bytes |
 //! | each record of the store | length, key, length, value |
-//! | end | a length of 0, then a checksum of all before it |
+//! | trailer | a length of 0, then a checksum of all preceding bytes |
 //!
-//! Neither who sends nor who receives it holds it whole.
+//! Neither the sender nor the receiver buffers the whole stream.
 
 use bytes::{Buf, Bytes, BytesMut};
 use crc32fast::Hasher;
 use tokio::time::Instant;
 
-use super::codec::{Reader, Writer, damaged};
-use super::record::{Applied, decode_applied, encode_applied};
+use super::codec::{RecordReader, RecordWriter, malformed_record};
+use super::record::{AppliedState, decode_applied, encode_applied};
 use crate::Result;
 use crate::engine::Batch;
-use crate::mvcc::{Change, Dump, Loader, State};
+use crate::mvcc::{Change, MvccState, StateDump, StateLoader};
 
 const VERSION: u8 = 2;
-/// Bytes of a checksum, and of a length.
-const WORD: usize = 4;
+/// The size of a checksum or a length prefix, in bytes.
+const U32_BYTES: usize = 4;
 
-/// Makes a snapshot, a part at a time.
+/// Encodes a snapshot chunk by chunk.
 #[derive(Debug)]
-pub(super) struct Source {
-    dump: Option<Dump>,
-    made: BytesMut,
+pub(super) struct SnapshotEncoder {
+    dump: Option<StateDump>,
+    buffer: BytesMut,
     batch: Batch,
-    sum: Hasher,
+    checksum: Hasher,
 }
 
-impl Source {
-    /// Of the state as it is now, which must not be swept before the last part was made.
-    pub(super) fn new(state: &State, applied: &Applied) -> Self {
-        let mut head = Writer::default();
+impl SnapshotEncoder {
+    /// Starts a snapshot of the current state. Compacted revisions must not be swept until the last chunk is
+    /// encoded.
+    pub(super) fn new(state: &MvccState, applied: &AppliedState) -> Self {
+        let mut head = RecordWriter::default();
         encode_applied(&mut head, applied);
         let mut source = Self {
-            dump: Some(Dump::new(state)),
-            made: BytesMut::new(),
+            dump: Some(StateDump::new(state)),
+            buffer: BytesMut::new(),
             batch: Batch::default(),
-            sum: Hasher::new(),
+            checksum: Hasher::new(),
         };
         source.add(&[VERSION]);
         source.add_field(&head.finish());
         source
     }
 
-    /// The next part, of `size` bytes unless it is the last, and whether it is that.
-    pub(super) fn part(&mut self, state: &State, size: usize) -> (Bytes, bool) {
-        while self.made.len() < size
+    /// Returns the next chunk and whether it is the last. All other chunks have exactly `size` bytes.
+    pub(super) fn next_chunk(&mut self, state: &MvccState, size: usize) -> (Bytes, bool) {
+        while self.buffer.len() < size
             && let Some(dump) = &mut self.dump
         {
             match dump.next(state) {
                 Some(change) => self.add_change(&change),
-                None => self.end(),
+                None => self.write_trailer(),
             }
         }
-        let part = self.made.split_to(size.min(self.made.len())).freeze();
-        (part, self.dump.is_none() && self.made.is_empty())
+        let chunk = self.buffer.split_to(size.min(self.buffer.len())).freeze();
+        (chunk, self.dump.is_none() && self.buffer.is_empty())
     }
 
     fn add_change(&mut self, change: &Change) {
@@ -73,99 +75,99 @@ impl Source {
         self.batch = batch;
     }
 
-    fn end(&mut self) {
+    fn write_trailer(&mut self) {
         self.dump = None;
         self.add_field(&[]);
-        let sum = std::mem::take(&mut self.sum).finalize();
-        self.made.extend_from_slice(&sum.to_be_bytes());
+        let checksum = std::mem::take(&mut self.checksum).finalize();
+        self.buffer.extend_from_slice(&checksum.to_be_bytes());
     }
 
     fn add_field(&mut self, bytes: &[u8]) {
-        // Whatever is encoded was bounded before.
+        // The size of every field has already been limited, so it fits in a `u32`.
         self.add(&u32::try_from(bytes.len()).unwrap_or(u32::MAX).to_be_bytes());
         self.add(bytes);
     }
 
     fn add(&mut self, bytes: &[u8]) {
-        self.sum.update(bytes);
-        self.made.extend_from_slice(bytes);
+        self.checksum.update(bytes);
+        self.buffer.extend_from_slice(bytes);
     }
 }
 
-/// Takes a snapshot in parts, and makes a state of it.
-pub(super) struct Sink {
-    /// What came and does not make a record yet.
-    rest: BytesMut,
-    sum: Hasher,
-    applied: Option<Applied>,
+/// Decodes snapshot chunks into a store state.
+pub(super) struct SnapshotDecoder {
+    /// Received bytes that do not form a complete field yet.
+    buffer: BytesMut,
+    checksum: Hasher,
+    applied: Option<AppliedState>,
     key: Option<Bytes>,
-    loader: Loader,
+    loader: StateLoader,
     ended: bool,
-    largest: usize,
+    max_record_bytes: usize,
 }
 
-impl Sink {
-    /// Refuses records of more than `largest` bytes. Leases start their time to live again at `now`.
-    pub(super) fn new(largest: usize, now: Instant) -> Self {
+impl SnapshotDecoder {
+    /// Creates a decoder that rejects records larger than `max_record_bytes`. Lease TTLs restart at `now`.
+    pub(super) fn new(max_record_bytes: usize, now: Instant) -> Self {
         Self {
-            rest: BytesMut::new(),
-            sum: Hasher::new(),
+            buffer: BytesMut::new(),
+            checksum: Hasher::new(),
             applied: None,
             key: None,
-            loader: Loader::new(now),
+            loader: StateLoader::new(now),
             ended: false,
-            largest,
+            max_record_bytes,
         }
     }
 
-    /// Takes the next bytes; refuses what makes no sense.
+    /// Decodes the next chunk. Fails on invalid data.
     pub(super) fn add(&mut self, bytes: &[u8]) -> Result<()> {
-        self.rest.extend_from_slice(bytes);
-        while !self.ended && self.step()? {}
-        if self.ended && self.rest.len() > WORD { Err(damaged()) } else { Ok(()) }
+        self.buffer.extend_from_slice(bytes);
+        while !self.ended && self.decode_field()? {}
+        if self.ended && self.buffer.len() > U32_BYTES { Err(malformed_record()) } else { Ok(()) }
     }
 
-    /// The state and how far it is applied, if everything came.
-    pub(super) fn finish(mut self) -> Result<(Applied, State)> {
-        let applied = self.applied.take().ok_or_else(damaged)?;
-        if !self.ended || self.rest.try_get_u32().ok() != Some(self.sum.finalize()) {
-            return Err(damaged());
+    /// Returns the applied state and the store state. Fails if the snapshot is incomplete or its checksum is wrong.
+    pub(super) fn finish(mut self) -> Result<(AppliedState, MvccState)> {
+        let applied = self.applied.take().ok_or_else(malformed_record)?;
+        if !self.ended || self.buffer.try_get_u32().ok() != Some(self.checksum.finalize()) {
+            return Err(malformed_record());
         }
         Ok((applied, self.loader.finish()?))
     }
 
-    /// Takes one field, if it is there.
-    fn step(&mut self) -> Result<bool> {
+    /// Decodes one field. Returns `false` if more input is needed.
+    fn decode_field(&mut self) -> Result<bool> {
         let version = usize::from(self.applied.is_none());
-        let Some(length) = self.rest.get(version..).and_then(|rest| rest.first_chunk::<WORD>()) else {
+        let Some(length) = self.buffer.get(version..).and_then(|rest| rest.first_chunk::<U32_BYTES>()) else {
             return Ok(false);
         };
         let length = u32::from_be_bytes(*length) as usize;
-        if length > self.largest {
-            return Err(damaged());
+        if length > self.max_record_bytes {
+            return Err(malformed_record());
         }
-        let whole = version + WORD + length;
-        if self.rest.len() < whole {
+        let total = version + U32_BYTES + length;
+        if self.buffer.len() < total {
             return Ok(false);
         }
-        let mut field = self.rest.split_to(whole).freeze();
-        self.sum.update(&field);
+        let mut field = self.buffer.split_to(total).freeze();
+        self.checksum.update(&field);
         if version > 0 && field.get_u8() != VERSION {
-            return Err(damaged());
+            return Err(malformed_record());
         }
-        field.advance(WORD);
-        self.take(field)?;
+        field.advance(U32_BYTES);
+        self.handle_field(field)?;
         Ok(true)
     }
 
-    fn take(&mut self, field: Bytes) -> Result<()> {
+    fn handle_field(&mut self, field: Bytes) -> Result<()> {
         if self.applied.is_none() {
-            let mut r = Reader::new(field);
+            let mut r = RecordReader::new(field);
             self.applied = Some(decode_applied(&mut r)?);
             return r.end();
         }
         match self.key.take() {
-            // In memory of its own: what it came in holds others too.
+            // Copy the value, so that it does not keep the shared receive buffer alive.
             Some(key) => self.loader.add(Change::decode(&key, Bytes::copy_from_slice(&field))?),
             None if field.is_empty() => {
                 self.ended = true;
@@ -179,8 +181,8 @@ impl Sink {
     }
 }
 
-impl std::fmt::Debug for Sink {
+impl std::fmt::Debug for SnapshotDecoder {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Sink").field("applied", &self.applied).finish_non_exhaustive()
+        f.debug_struct("SnapshotDecoder").field("applied", &self.applied).finish_non_exhaustive()
     }
 }

@@ -1,4 +1,4 @@
-//! How a member sees its group.
+//! The Raft status of a member: its role, term, leader and membership.
 
 use super::MemberInfo;
 

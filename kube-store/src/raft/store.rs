@@ -1,4 +1,4 @@
-//! The store of a group.
+//! The Raft-replicated implementation of the store.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,9 +12,9 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::command::{Answer, Command};
-use super::core::Core;
-use super::driver::{Gauges, Input, Task};
+use super::command::{Command, CommandResult};
+use super::core::RaftCore;
+use super::driver::{RaftGauges, RaftInput, RaftTask};
 use super::{Inbox, MemberChange, MemberInfo, RaftConfig, RaftStatus, Role, Transport, record};
 use crate::driver::Driver;
 use crate::engine::Engine;
@@ -23,10 +23,10 @@ use crate::{
     StoreStatus, TxnRequest, TxnResponse, WatchRequest, WatchStream, mvcc,
 };
 
-/// Calls that a member works on; more wait.
-const CALLS: usize = 4096;
-/// Inputs of a member that wait: calls, and as many frames.
-const QUEUE: usize = 2 * CALLS;
+/// The maximum number of concurrent requests per member. Further requests wait.
+const MAX_CONCURRENT_REQUESTS: usize = 4096;
+/// The capacity of a member's input queue: room for all concurrent requests and as many frames.
+const INPUT_QUEUE_CAPACITY: usize = 2 * MAX_CONCURRENT_REQUESTS;
 
 /// One member of a Raft-replicated store. Every member serves every request: writes are forwarded to the leader, and
 /// reads and watches are served locally once this member has applied everything that was committed when they arrived.
@@ -38,10 +38,10 @@ const QUEUE: usize = 2 * CALLS;
 pub struct RaftStore {
     store: Arc<Driver>,
     config: RaftConfig,
-    inputs: mpsc::Sender<Input>,
+    inputs: mpsc::Sender<RaftInput>,
     status: watch::Receiver<RaftStatus>,
-    gauges: Arc<Gauges>,
-    calls: Semaphore,
+    gauges: Arc<RaftGauges>,
+    request_permits: Semaphore,
     rng: Mutex<fastrand::Rng>,
     task: JoinHandle<()>,
     _stop: DropGuard,
@@ -58,8 +58,8 @@ impl RaftStore {
         Ok(record::members(engine)?.all.into_values().collect())
     }
 
-    /// Starts the member that `engine` holds, or a new one. It reaches others through `transport`, and others reach it
-    /// through [`RaftStore::inbox`]. Call it within a tokio runtime.
+    /// Starts the member stored in `engine`, or a new member. It sends to its peers through `transport` and
+    /// receives from them through [`RaftStore::inbox`]. Must be called within a tokio runtime.
     ///
     /// # Errors
     /// [`Error::Corrupt`] if the disk holds corrupt data or belongs to another member.
@@ -70,25 +70,37 @@ impl RaftStore {
     ) -> Result<Self> {
         config.validate()?;
         let rng = config.store.seed.map_or_else(fastrand::Rng::new, fastrand::Rng::with_seed);
-        // A seed repeats, and a life of this process must not: its requests are told apart by this number.
+        // Do not use the seeded RNG: the nonce tells this run's requests from those of earlier runs, so it
+        // must not repeat.
         let nonce = fastrand::u64(..);
-        let (now, wanted) = (Instant::now(), config.clone());
-        let load = move || Core::load(&engine, wanted, nonce, now).map(|(core, state)| (engine, core, state));
+        let (now, core_config) = (Instant::now(), config.clone());
+        let load = move || {
+            RaftCore::load(&engine, core_config, nonce, now).map(|(core, state)| (engine, core, state))
+        };
         let (engine, core, state) =
             tokio::task::spawn_blocking(load).await.map_err(|_| Error::closed())??;
         let store = Arc::new(Driver::start_replicated(state, config.store.clone()));
-        let (inputs, taken) = mpsc::channel(QUEUE);
-        let known = core.status();
-        transport.members(&known.members);
-        let (told, status) = watch::channel(known);
-        let (gauges, stop) = (Arc::new(Gauges::of(&engine)), CancellationToken::new());
-        let (given, until) = (gauges.clone(), stop.clone());
-        let task = Task::new(core, store.clone(), Box::new(engine), transport, taken, told, given, until);
+        let (inputs, input_rx) = mpsc::channel(INPUT_QUEUE_CAPACITY);
+        let initial_status = core.status();
+        transport.members(&initial_status.members);
+        let (status_tx, status) = watch::channel(initial_status);
+        let (gauges, stop) = (Arc::new(RaftGauges::new(&engine)), CancellationToken::new());
+        let (task_gauges, task_stop) = (gauges.clone(), stop.clone());
+        let task = RaftTask::new(
+            core,
+            store.clone(),
+            Box::new(engine),
+            transport,
+            input_rx,
+            status_tx,
+            task_gauges,
+            task_stop,
+        );
         compact_by_leader(&store, inputs.downgrade(), status.clone());
         let task = tokio::spawn(task.run());
         let (rng, _stop) = (Mutex::new(rng), stop.drop_guard());
-        let calls = Semaphore::new(CALLS);
-        Ok(Self { store, config, inputs, status, gauges, calls, rng, task, _stop })
+        let request_permits = Semaphore::new(MAX_CONCURRENT_REQUESTS);
+        Ok(Self { store, config, inputs, status, gauges, request_permits, rng, task, _stop })
     }
 
     /// The inbox for frames from peers.
@@ -137,15 +149,15 @@ impl RaftStore {
         self.status.borrow().clone()
     }
 
-    /// How often this member led and sent its heartbeats late, as when its disk is slow.
+    /// Returns how often this member sent heartbeats late as the leader, for example because of a slow disk.
     #[cfg(feature = "server")]
     pub(crate) fn late_heartbeats(&self) -> u64 {
-        self.gauges.late.load(Ordering::Relaxed)
+        self.gauges.late_heartbeats.load(Ordering::Relaxed)
     }
 
-    /// Waits until this member's Raft status satisfies `wanted`, and returns it.
-    pub async fn wait_for(&self, wanted: impl FnMut(&RaftStatus) -> bool) -> Result<RaftStatus> {
-        let seen = self.status.clone().wait_for(wanted).await.map(|status| status.clone());
+    /// Waits until this member's Raft status satisfies `predicate`, and returns that status.
+    pub async fn wait_for(&self, predicate: impl FnMut(&RaftStatus) -> bool) -> Result<RaftStatus> {
+        let seen = self.status.clone().wait_for(predicate).await.map(|status| status.clone());
         seen.map_err(|_| Error::closed())
     }
 
@@ -158,37 +170,37 @@ impl RaftStore {
     /// Transfers leadership to member `to`, and waits until it is the leader.
     #[doc(alias = "MoveLeader")]
     pub async fn transfer_leader(&self, to: u64) -> Result<()> {
-        let send = self.inputs.send(Input::Transfer(to));
+        let send = self.inputs.send(RaftInput::TransferLeader(to));
         send.await.map_err(|_| Error::closed())?;
-        let leads = self.wait_for(|status| status.leader == Some(to));
-        timeout(self.config.timeout, leads).await.map_err(|_| timed_out())?.map(drop)
+        let is_leader = self.wait_for(|status| status.leader == Some(to));
+        timeout(self.config.timeout, is_leader).await.map_err(|_| timed_out())?.map(drop)
     }
 
     /// Returns the member list with a linearizable read; [`RaftStore::raft_status`] has the local view, which may be
     /// stale.
     pub async fn members(&self) -> Result<Vec<MemberInfo>> {
         self.catch_up().await?;
-        // The first answer may come before the status is told, the second comes after.
+        // The first read may complete before the status is published; the second completes after.
         self.catch_up().await?;
         Ok(self.status.borrow().members.clone())
     }
 
-    /// Does a serializable read of this member's local state, which may be stale.
+    /// Performs a serializable read of this member's local state, which may be stale.
     pub async fn range_serializable(&self, request: RangeRequest) -> Result<RangeResponse> {
         self.store.range(request).await
     }
 
-    /// This member's own state, for reads that need no quorum.
+    /// Returns this member's local state, for serializable reads.
     #[cfg(feature = "server")]
     pub(crate) fn local(&self) -> &dyn Store {
         &*self.store
     }
 
-    /// Waits until this member has applied all that is committed, if there is a leader to say how much that is.
+    /// Waits until this member has applied all committed entries, if a leader is known.
     #[cfg(feature = "server")]
-    pub(crate) async fn catch_up_if_led(&self) {
+    pub(crate) async fn catch_up_if_leader_known(&self) {
         if self.leader().is_some() {
-            // Without a quorum, what it has is all that can be had.
+            // Without a quorum, the local state is the best available.
             let _ = timeout(2 * self.election_timeout(), self.catch_up()).await;
         }
     }
@@ -202,36 +214,36 @@ impl RaftStore {
         }
     }
 
-    async fn propose(&self, command: Command) -> Result<Answer> {
-        self.ask(|caller| Input::Propose(command, caller)).await
+    async fn propose(&self, command: Command) -> Result<CommandResult> {
+        self.submit(|caller| RaftInput::Propose(command, caller)).await
     }
 
-    /// Waits until this member's state holds what was committed before.
+    /// Waits until this member has applied everything committed before the call (a linearizable read barrier).
     async fn catch_up(&self) -> Result<()> {
-        self.ask(Input::Read).await
+        self.submit(RaftInput::Read).await
     }
 
-    async fn ask<T>(&self, input: impl FnOnce(oneshot::Sender<Result<T>>) -> Input) -> Result<T> {
+    async fn submit<T>(&self, input: impl FnOnce(oneshot::Sender<Result<T>>) -> RaftInput) -> Result<T> {
         if let Some(failure) = self.store.failure() {
             return Err(failure);
         }
-        let asked = async {
-            let _call = self.calls.acquire().await.map_err(|_| Error::closed())?;
-            let (caller, answer) = oneshot::channel();
+        let request = async {
+            let _permit = self.request_permits.acquire().await.map_err(|_| Error::closed())?;
+            let (caller, response) = oneshot::channel();
             self.inputs.send(input(caller)).await.map_err(|_| Error::closed())?;
-            answer.await.map_err(|_| Error::closed())?
+            response.await.map_err(|_| Error::closed())?
         };
-        timeout(self.config.timeout, asked).await.map_err(|_| timed_out())?
+        timeout(self.config.timeout, request).await.map_err(|_| timed_out())?
     }
 
     async fn lease_command(&self, command: Command) -> Result<LeaseResponse> {
         match self.propose(command).await? {
-            Answer::Lease(response) => Ok(response),
-            _ => Err(mixed_up()),
+            CommandResult::Lease(response) => Ok(response),
+            _ => Err(unexpected_response()),
         }
     }
 
-    /// Two members may choose the same identifier at the same time; then the later one chooses again.
+    /// Grants a lease. If `id` is 0, picks a random ID and retries when it is already taken.
     async fn grant(&self, id: i64, ttl: std::time::Duration) -> Result<LeaseResponse> {
         loop {
             let chosen = if id == 0 { self.rng.lock().i64(1..i64::MAX) } else { id };
@@ -257,17 +269,18 @@ impl Store for RaftStore {
             self.catch_up().await?;
             return self.store.txn(request).await;
         }
-        // Before and not after replication, for members count memory at different moments.
+        // Check the quota before replication, not on apply, because members' memory accounting differs at any
+        // given moment.
         self.store.check_space(&request)?;
         match self.propose(Command::Txn(request)).await? {
-            Answer::Txn(response) => Ok(response),
-            _ => Err(mixed_up()),
+            CommandResult::Txn(response) => Ok(response),
+            _ => Err(unexpected_response()),
         }
     }
 
     async fn watch(&self, request: WatchRequest) -> Result<WatchStream> {
         mvcc::check_watch(&request, &self.config.store)?;
-        // Who says where to begin misses nothing at a member that is behind, and hears from one that has no leader.
+        // A watch with a start revision misses nothing on a lagging member, and must also work without a leader.
         if request.start_revision.is_none_or(|revision| revision < 1) {
             self.catch_up().await?;
         }
@@ -305,8 +318,8 @@ impl Store for RaftStore {
     ) -> Result<bool> {
         self.store.check_records(&changes)?;
         match self.propose(Command::SwapRecords(expected, changes)).await? {
-            Answer::Swapped(is_so) => Ok(is_so),
-            _ => Err(mixed_up()),
+            CommandResult::Swapped(swapped) => Ok(swapped),
+            _ => Err(unexpected_response()),
         }
     }
 
@@ -318,10 +331,10 @@ impl Store for RaftStore {
         self.store.places(revision).await
     }
 
-    /// Of this member alone.
+    /// Defragments only this member.
     async fn defragment(&self) -> Result<()> {
         let (caller, done) = oneshot::channel();
-        self.inputs.send(Input::Defragment(caller)).await.map_err(|_| Error::closed())?;
+        self.inputs.send(RaftInput::Defragment(caller)).await.map_err(|_| Error::closed())?;
         done.await.map_err(|_| self.store.failure().unwrap_or_else(Error::closed))?
     }
 
@@ -331,16 +344,20 @@ impl Store for RaftStore {
     }
 }
 
-/// Every member sees that history is due to be forgotten; the one that leads asks for it.
-fn compact_by_leader(store: &Driver, inputs: mpsc::WeakSender<Input>, status: watch::Receiver<RaftStatus>) {
-    store.compact_by(Box::new(move |revision| {
-        let leads = {
+/// Sets up automatic compaction: every member detects when it is due, but only the leader proposes it.
+fn compact_by_leader(
+    store: &Driver,
+    inputs: mpsc::WeakSender<RaftInput>,
+    status: watch::Receiver<RaftStatus>,
+) {
+    store.set_compactor(Box::new(move |revision| {
+        let is_leader = {
             let status = status.borrow();
             status.leader == Some(status.id)
         };
-        if leads && let Some(inputs) = inputs.upgrade() {
+        if is_leader && let Some(inputs) = inputs.upgrade() {
             let (caller, _) = oneshot::channel();
-            let _ = inputs.try_send(Input::Propose(Command::Compact(revision), caller));
+            let _ = inputs.try_send(RaftInput::Propose(Command::Compact(revision), caller));
         }
     }));
 }
@@ -349,6 +366,6 @@ fn timed_out() -> Error {
     Error::Unavailable { reason: "request timed out".into() }
 }
 
-fn mixed_up() -> Error {
+fn unexpected_response() -> Error {
     Error::corrupt("response does not match the request")
 }

@@ -1,4 +1,4 @@
-//! Tests of the parts that need no group.
+//! Unit tests of Raft encodings, persistence and snapshots that need only one member.
 
 use std::time::Duration;
 
@@ -6,10 +6,10 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use tokio::time::Instant;
 
-use super::codec::{Reader, Writer};
+use super::codec::{RecordReader, RecordWriter};
 use super::command::{Command, RequestId};
-use super::core::Core;
-use super::wire::{Frame, Refusal};
+use super::core::RaftCore;
+use super::wire::{Frame, RejectReason};
 use super::{MemberChange, MemberInfo, RaftConfig};
 use crate::engine::{Batch, Engine, MemoryEngine};
 use crate::{
@@ -58,7 +58,7 @@ fn commands() -> Vec<Command> {
 }
 
 #[test]
-fn commands_survive_their_encoding() {
+fn command_encoding_round_trips_and_rejects_truncation() {
     let request = RequestId { member: 1, nonce: 2, number: 3 };
     for command in commands() {
         let bytes = command.encode(request);
@@ -70,14 +70,14 @@ fn commands_survive_their_encoding() {
 }
 
 #[test]
-fn frames_survive_their_encoding_and_nothing_else_does() {
+fn frame_encoding_round_trips_and_rejects_corruption() {
     let request = RequestId { member: 1, nonce: 2, number: 3 };
     let frames = [
         Frame::Raft("m".into()),
         Frame::Forward { term: 4, request, command: "c".into() },
-        Frame::Refused { term: 4, request, reason: Refusal::NotNow },
+        Frame::Rejected { term: 4, request, reason: RejectReason::ConfChangePending },
         Frame::Chunk { transfer: 1, offset: 2, last: true, data: "d".into() },
-        Frame::ChunkReceived { transfer: 1, offset: 3 },
+        Frame::ChunkAck { transfer: 1, offset: 3 },
     ];
     for frame in frames {
         let bytes = frame.encode(5, 6);
@@ -93,30 +93,35 @@ fn frames_survive_their_encoding_and_nothing_else_does() {
 
 proptest! {
     #[test]
-    fn decoders_refuse_noise_without_panicking(noise in proptest::collection::vec(any::<u8>(), 0..200)) {
-        let mut sealed = Writer::default();
+    fn raft_decoders_do_not_panic_on_random_bytes(noise in proptest::collection::vec(any::<u8>(), 0..200)) {
+        let mut sealed = RecordWriter::default();
         sealed.raw(&noise);
-        let sealed = sealed.sealed();
+        let sealed = sealed.finish_with_checksum();
         let _ = Command::decode(Bytes::from(noise.clone()));
         let _ = Frame::decode(sealed.clone(), 0);
-        let _ = super::snapshot::Sink::new(1 << 20, Instant::now()).add(&sealed);
-        let _ = super::record::decode_applied(&mut Reader::new(noise.into()));
+        let _ = super::snapshot::SnapshotDecoder::new(1 << 20, Instant::now()).add(&sealed);
+        let _ = super::record::decode_applied(&mut RecordReader::new(noise.into()));
     }
 }
 
-/// A single member that did a few things, and what it left on its disk.
-fn worked() -> (MemoryEngine, RaftConfig) {
+/// Returns the engine and configuration of a single member that has applied a few commands.
+fn populated_member() -> (MemoryEngine, RaftConfig) {
     let (mut engine, config) = (MemoryEngine::default(), RaftConfig::single());
     let now = Instant::now();
-    let (mut core, mut state) = Core::load(&engine, config.clone(), 1, now).unwrap();
+    let (mut core, mut state) = RaftCore::load(&engine, config.clone(), 1, now).unwrap();
     for (number, command) in (1..).zip(commands().into_iter().take(3)) {
         core.propose(number, &command, &mut state, now);
-        settle(&mut core, &mut state, &mut engine, now);
+        run_until_idle(&mut core, &mut state, &mut engine, now);
     }
     (engine, config)
 }
 
-fn settle(core: &mut Core, state: &mut crate::mvcc::State, engine: &mut MemoryEngine, now: Instant) {
+fn run_until_idle(
+    core: &mut RaftCore,
+    state: &mut crate::mvcc::MvccState,
+    engine: &mut MemoryEngine,
+    now: Instant,
+) {
     while let Some(work) = core.poll(state, now).unwrap() {
         if !work.batch.is_empty() {
             engine.commit(&work.batch).unwrap();
@@ -128,24 +133,24 @@ fn settle(core: &mut Core, state: &mut crate::mvcc::State, engine: &mut MemoryEn
 }
 
 #[test]
-fn one_write_is_one_sync() {
-    let (mut engine, config) = worked();
+fn raft_write_costs_one_disk_sync() {
+    let (mut engine, config) = populated_member();
     let now = Instant::now();
-    let (mut core, mut state) = Core::load(&engine, config, 2, now).unwrap();
-    settle(&mut core, &mut state, &mut engine, now);
+    let (mut core, mut state) = RaftCore::load(&engine, config, 2, now).unwrap();
+    run_until_idle(&mut core, &mut state, &mut engine, now);
     let before = engine.commits();
     for number in 1..=10 {
         let put = Command::Txn(TxnRequest::of([PutRequest::new("k", "v").into()]));
         core.propose(number, &put, &mut state, now);
-        settle(&mut core, &mut state, &mut engine, now);
+        run_until_idle(&mut core, &mut state, &mut engine, now);
     }
     assert_eq!(engine.commits() - before, 10);
     assert_eq!(state.visible(), 11);
 }
 
 #[test]
-fn every_damaged_record_is_refused() {
-    let (engine, config) = worked();
+fn load_rejects_every_corrupted_raft_record() {
+    let (engine, config) = populated_member();
     let mut records = Vec::new();
     let collect = &mut |key: &[u8], value: &[u8]| {
         records.push((key.to_vec(), value.to_vec()));
@@ -160,33 +165,33 @@ fn every_damaged_record_is_refused() {
             let mut batch = Batch::default();
             batch.put(&key, |buffer| buffer.extend_from_slice(&damaged));
             engine.clone().commit(&batch).unwrap();
-            let outcome = Core::load(&engine, config.clone(), 2, Instant::now());
+            let outcome = RaftCore::load(&engine, config.clone(), 2, Instant::now());
             assert!(matches!(outcome, Err(Error::Corrupt { .. })), "{} at {at}", key.escape_ascii());
         }
         let mut batch = Batch::default();
         batch.put(&key, |buffer| buffer.extend_from_slice(&value));
         engine.clone().commit(&batch).unwrap();
     }
-    assert!(Core::load(&engine, config, 3, Instant::now()).is_ok());
+    assert!(RaftCore::load(&engine, config, 3, Instant::now()).is_ok());
 }
 
 #[test]
-fn a_missing_entry_and_anothers_disk_are_refused() {
-    let (engine, config) = worked();
+fn load_rejects_missing_entry_and_wrong_cluster_id() {
+    let (engine, config) = populated_member();
     let other = RaftConfig { cluster: 2, ..config.clone() };
-    assert!(matches!(Core::load(&engine, other, 2, Instant::now()), Err(Error::Corrupt { .. })));
+    assert!(matches!(RaftCore::load(&engine, other, 2, Instant::now()), Err(Error::Corrupt { .. })));
     let mut key = b"re".to_vec();
     key.extend_from_slice(&3_u64.to_be_bytes());
     let mut batch = Batch::default();
     batch.delete(&key);
     engine.clone().commit(&batch).unwrap();
-    assert!(matches!(Core::load(&engine, config, 2, Instant::now()), Err(Error::Corrupt { .. })));
+    assert!(matches!(RaftCore::load(&engine, config, 2, Instant::now()), Err(Error::Corrupt { .. })));
 }
 
-/// A state with everything in it that a snapshot has to keep.
-fn rich() -> crate::mvcc::State {
+/// Returns a state with every kind of data that a snapshot must preserve.
+fn populated_state() -> crate::mvcc::MvccState {
     let now = Instant::now();
-    let mut state = crate::mvcc::State::new(true);
+    let mut state = crate::mvcc::MvccState::new(true);
     state.grant(7, Duration::from_secs(60), now).unwrap();
     state.write_records(vec![("name".into(), Some("value".into()))], u64::MAX).unwrap();
     for n in 0..40u32 {
@@ -200,7 +205,7 @@ fn rich() -> crate::mvcc::State {
             state.apply(TxnRequest::of([DeleteRequest::key("k3").into()])).unwrap();
             state.publish(i64::MAX);
             state.compact(state.visible() - 6).unwrap();
-            // Not all of it, so that there is old and new history.
+            // Sweep only partially, so that both compacted and live history remain.
             state.sweep(4);
         }
     }
@@ -208,100 +213,102 @@ fn rich() -> crate::mvcc::State {
     state
 }
 
-fn parts(state: &crate::mvcc::State, size: usize) -> Vec<Bytes> {
-    let mut source = super::snapshot::Source::new(state, &super::record::Applied::default());
-    let mut parts = Vec::new();
+fn encode_chunks(state: &crate::mvcc::MvccState, size: usize) -> Vec<Bytes> {
+    let mut source = super::snapshot::SnapshotEncoder::new(state, &super::record::AppliedState::default());
+    let mut chunks = Vec::new();
     loop {
-        let (part, last) = source.part(state, size);
-        assert!(last || part.len() == size, "{} of {size}", part.len());
-        parts.push(part);
+        let (chunk, last) = source.next_chunk(state, size);
+        assert!(last || chunk.len() == size, "{} of {size}", chunk.len());
+        chunks.push(chunk);
         if last {
-            return parts;
+            return chunks;
         }
     }
 }
 
-fn put_together(parts: &[Bytes]) -> crate::Result<crate::mvcc::State> {
-    let mut sink = super::snapshot::Sink::new(4096, Instant::now());
-    parts.iter().try_for_each(|part| sink.add(part))?;
+fn decode_chunks(chunks: &[Bytes]) -> crate::Result<crate::mvcc::MvccState> {
+    let mut sink = super::snapshot::SnapshotDecoder::new(4096, Instant::now());
+    chunks.iter().try_for_each(|chunk| sink.add(chunk))?;
     sink.finish().map(|(_, state)| state)
 }
 
 #[test]
-fn a_snapshot_in_parts_of_any_size_is_the_state() {
-    let mut state = rich();
+fn snapshot_round_trips_with_any_chunk_size() {
+    let mut state = populated_state();
     for size in [1, 7, 300, 1 << 20] {
-        let mut copy = put_together(&parts(&state, size)).unwrap();
+        let mut copy = decode_chunks(&encode_chunks(&state, size)).unwrap();
         copy.publish(i64::MAX);
-        let seen = |state: &crate::mvcc::State, revision| {
+        let read_at = |state: &crate::mvcc::MvccState, revision| {
             let range = RangeRequest::default().at_revision(revision);
             state.read(TxnRequest::of([range.into()])).map_err(|error| error.to_string())
         };
         for revision in state.compacted() - 1..=state.visible() {
-            assert_eq!(seen(&copy, revision), seen(&state, revision), "at {revision}");
+            assert_eq!(read_at(&copy, revision), read_at(&state, revision), "at {revision}");
         }
         assert_eq!(copy.records(), state.records());
         assert_eq!(copy.lease_count(), state.lease_count());
     }
     while !state.sweep(1) {}
-    let mut copy = put_together(&parts(&state, 100)).unwrap();
+    let mut copy = decode_chunks(&encode_chunks(&state, 100)).unwrap();
     while !copy.sweep(1) {}
     assert_eq!(copy.dump(), state.dump());
 }
 
-/// What is written after a snapshot was begun is not in it, and changes nothing of it.
+/// Writes made after a snapshot has started do not affect its contents.
 #[test]
-fn a_snapshot_is_of_one_moment() {
-    let mut state = rich();
-    let wanted = parts(&state, 64).concat();
-    let mut source = super::snapshot::Source::new(&state, &super::record::Applied::default());
-    let mut made = Vec::new();
+fn snapshot_is_isolated_from_later_writes() {
+    let mut state = populated_state();
+    let expected = encode_chunks(&state, 64).concat();
+    let mut source = super::snapshot::SnapshotEncoder::new(&state, &super::record::AppliedState::default());
+    let mut actual = Vec::new();
     let mut last = false;
     while !last {
-        let part;
-        (part, last) = source.part(&state, 64);
-        made.extend_from_slice(&part);
-        state.apply(TxnRequest::of([PutRequest::new(format!("k{}", made.len() % 9), "new").into()])).unwrap();
+        let chunk;
+        (chunk, last) = source.next_chunk(&state, 64);
+        actual.extend_from_slice(&chunk);
+        state
+            .apply(TxnRequest::of([PutRequest::new(format!("k{}", actual.len() % 9), "new").into()]))
+            .unwrap();
         state.publish(i64::MAX);
-        if made.len() == 64 * 5 {
+        if actual.len() == 64 * 5 {
             state.compact(state.visible()).unwrap();
         }
     }
-    assert_eq!(made, wanted);
+    assert_eq!(actual, expected);
 }
 
 #[test]
-fn a_snapshot_that_was_changed_on_its_way_is_refused() {
-    let whole = Bytes::from(parts(&rich(), 1 << 20).concat());
-    assert!(put_together(std::slice::from_ref(&whole)).is_ok());
+fn snapshot_decoder_rejects_corruption_and_truncation() {
+    let whole = Bytes::from(encode_chunks(&populated_state(), 1 << 20).concat());
+    assert!(decode_chunks(std::slice::from_ref(&whole)).is_ok());
     for at in (0..whole.len()).step_by(7) {
         let mut damaged = whole.to_vec();
         damaged[at] ^= 1;
-        assert!(put_together(&[damaged.into()]).is_err(), "damaged at {at}");
-        assert!(put_together(&[whole.slice(..at)]).is_err(), "cut at {at}");
+        assert!(decode_chunks(&[damaged.into()]).is_err(), "damaged at {at}");
+        assert!(decode_chunks(&[whole.slice(..at)]).is_err(), "cut at {at}");
     }
 }
 
-/// Whether a member that was there before gives its vote after it has ticked so often.
+/// Returns whether a restarted member grants its vote after `ticks` ticks.
 fn votes_after(ticks: usize, reads: super::ReadMode) -> bool {
     use protobuf::Message as _;
     use raft::prelude::{Message, MessageType};
     let (mut engine, now) = (MemoryEngine::default(), Instant::now());
     let config = RaftConfig { reads, ..RaftConfig::member(1, 3) };
-    let (mut core, mut state) = Core::load(&engine, config.clone(), 1, now).unwrap();
-    settle(&mut core, &mut state, &mut engine, now);
-    let (mut core, mut state) = Core::load(&engine, config, 2, now).unwrap();
+    let (mut core, mut state) = RaftCore::load(&engine, config.clone(), 1, now).unwrap();
+    run_until_idle(&mut core, &mut state, &mut engine, now);
+    let (mut core, mut state) = RaftCore::load(&engine, config, 2, now).unwrap();
     (0..ticks).for_each(|_| core.tick(&mut state, now));
     let mut vote = Message { from: 2, to: 1, term: 9, log_term: 8, index: 100, ..Message::default() };
     vote.set_msg_type(MessageType::MsgRequestVote);
     let frame = Frame::Raft(vote.write_to_bytes().unwrap().into()).encode(1, 2);
     core.step(frame, &mut state, now);
     let work = core.poll(&mut state, now).unwrap();
-    work.is_some_and(|work| work.after.iter().chain(&work.send).any(|outgoing| outgoing.to == 2))
+    work.is_some_and(|work| work.send_after_sync.iter().chain(&work.send).any(|outgoing| outgoing.to == 2))
 }
 
 #[test]
-fn a_member_that_starts_votes_only_when_no_leader_counts_on_it() {
+fn restarted_member_withholds_vote_until_read_lease_expires() {
     let lease = super::ReadMode::Lease { drift_percent: 20 };
     assert!(votes_after(0, super::ReadMode::Quorum));
     assert!(!votes_after(0, lease) && !votes_after(9, lease));

@@ -1,20 +1,20 @@
-//! What the `raft` crate logs, in this process's traces.
+//! Forwards the `raft` crate's `slog` output to `tracing`.
 
 use slog::{Drain, Level, Logger, Never, OwnedKVList, Record};
 
-/// A logger that hands everything to `tracing`.
+/// Returns a `slog` logger that forwards to `tracing`.
 pub(super) fn logger() -> Logger {
-    Logger::root(Traces, slog::o!())
+    Logger::root(TracingDrain, slog::o!())
 }
 
-struct Traces;
+struct TracingDrain;
 
-impl Drain for Traces {
+impl Drain for TracingDrain {
     type Ok = ();
     type Err = Never;
 
     fn log(&self, record: &Record<'_>, _: &OwnedKVList) -> Result<(), Never> {
-        // Its warnings and infos are about ordinary elections.
+        // The `raft` crate logs routine elections at warn and info level, so demote those.
         match record.level() {
             Level::Critical | Level::Error => tracing::error!(target: "raft", "{}", record.msg()),
             Level::Warning | Level::Info => tracing::debug!(target: "raft", "{}", record.msg()),

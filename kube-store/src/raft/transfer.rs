@@ -1,4 +1,4 @@
-//! Sending a snapshot in parts, a few of them under way at a time, and taking the parts.
+//! Sends and receives snapshots in chunks, with a sliding window of unacknowledged chunks.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -7,72 +7,72 @@ use protobuf::Message as _;
 use raft::prelude::Message;
 use tokio::time::Instant;
 
-use super::record::Applied;
-use super::snapshot::{Sink, Source};
+use super::record::AppliedState;
+use super::snapshot::{SnapshotDecoder, SnapshotEncoder};
 use super::wire::Frame;
-use crate::mvcc::State;
+use crate::mvcc::MvccState;
 
-/// Parts under way to one member.
-const AHEAD: usize = 8;
-/// Times that parts are sent again before that is given up.
-const TRIES: usize = 8;
+/// The maximum number of unacknowledged chunks per peer.
+const MAX_CHUNKS_IN_FLIGHT: usize = 8;
+/// The number of consecutive timeouts after which a snapshot transfer is abandoned.
+const MAX_ATTEMPTS: usize = 8;
 
-/// All snapshots on their way from and to this member.
+/// This member's outgoing and incoming snapshot transfers.
 #[derive(Debug, Default)]
-pub(super) struct Transfers {
-    outgoing: BTreeMap<u64, Outgoing>,
-    incoming: Option<Incoming>,
+pub(super) struct SnapshotTransfers {
+    outgoing: BTreeMap<u64, OutgoingSnapshot>,
+    incoming: Option<IncomingSnapshot>,
 }
 
-/// A snapshot on its way to a member: a message of the `raft` crate as the first part, then the state.
+/// A snapshot being sent to a peer. The first chunk is the Raft message, and the others hold the state.
 #[derive(Debug)]
-struct Outgoing {
+struct OutgoingSnapshot {
     id: u64,
-    source: Source,
-    /// Parts that were made and may not have arrived, in order.
-    parts: VecDeque<Part>,
-    /// How many of them were sent.
+    encoder: SnapshotEncoder,
+    /// Encoded chunks that are not yet acknowledged, in order.
+    unacked: VecDeque<UnackedChunk>,
+    /// The number of unacknowledged chunks that have been sent.
     sent: usize,
-    made: u64,
+    next_offset: u64,
     ended: bool,
-    idle: usize,
+    idle_ticks: usize,
 }
 
 #[derive(Debug)]
-struct Part {
+struct UnackedChunk {
     offset: u64,
     last: bool,
     data: Bytes,
 }
 
-impl Part {
+impl UnackedChunk {
     fn end(&self) -> u64 {
         self.offset + self.data.len() as u64
     }
 }
 
-/// A snapshot that arrives.
+/// A snapshot being received.
 #[derive(Debug)]
-struct Incoming {
+struct IncomingSnapshot {
     from: u64,
     id: u64,
     message: Message,
-    taken: u64,
-    /// Ticks since something new arrived.
-    idle: usize,
-    sink: Sink,
+    received_bytes: u64,
+    /// Ticks since the last new chunk arrived.
+    idle_ticks: usize,
+    decoder: SnapshotDecoder,
 }
 
-/// A snapshot that has arrived whole.
+/// A completely received snapshot.
 #[derive(Debug)]
-pub(super) struct Arrived {
-    pub(super) applied: Applied,
-    pub(super) state: State,
+pub(super) struct ReceivedSnapshot {
+    pub(super) applied: AppliedState,
+    pub(super) state: MvccState,
 }
 
-/// A part as it came.
+/// A snapshot chunk received from a peer.
 #[derive(Debug)]
-pub(super) struct Chunk {
+pub(super) struct ReceivedChunk {
     pub(super) from: u64,
     pub(super) id: u64,
     pub(super) offset: u64,
@@ -80,157 +80,167 @@ pub(super) struct Chunk {
     pub(super) data: Bytes,
 }
 
-/// What a member takes at most.
+/// Size limits for a received snapshot.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Limits {
-    /// Of a snapshot.
+pub(super) struct SnapshotLimits {
+    /// The maximum size of the snapshot, in bytes.
     pub(super) bytes: u64,
-    /// Of a record in it.
+    /// The maximum size of one record, in bytes.
     pub(super) record: usize,
 }
 
-impl Outgoing {
+impl OutgoingSnapshot {
     fn push(&mut self, data: Bytes, last: bool) {
-        let part = Part { offset: self.made, last, data };
-        self.made = part.end();
+        let part = UnackedChunk { offset: self.next_offset, last, data };
+        self.next_offset = part.end();
         self.ended = last;
-        self.parts.push_back(part);
+        self.unacked.push_back(part);
     }
 
-    /// Makes parts as long as few are under way; answers those to be sent.
-    fn frames(&mut self, state: &State, size: usize) -> Vec<Frame> {
-        while !self.ended && self.parts.len() < AHEAD {
-            let (data, last) = self.source.part(state, size);
+    /// Encodes chunks until the window is full, and returns the frames to send.
+    fn frames(&mut self, state: &MvccState, size: usize) -> Vec<Frame> {
+        while !self.ended && self.unacked.len() < MAX_CHUNKS_IN_FLIGHT {
+            let (data, last) = self.encoder.next_chunk(state, size);
             self.push(data, last);
         }
-        let frame = |part: &Part| Frame::Chunk {
+        let frame = |part: &UnackedChunk| Frame::Chunk {
             transfer: self.id,
             offset: part.offset,
             last: part.last,
             data: part.data.clone(),
         };
-        let frames = self.parts.iter().skip(self.sent).map(frame).collect();
-        self.sent = self.parts.len();
+        let frames = self.unacked.iter().skip(self.sent).map(frame).collect();
+        self.sent = self.unacked.len();
         frames
     }
 }
 
-/// What became of snapshots since the last tick.
+/// The chunks to resend and the snapshot transfers that failed in one tick.
 #[derive(Debug, Default)]
-pub(super) struct Ticked {
+pub(super) struct TransferTickOutcome {
     pub(super) resend: Vec<(u64, Frame)>,
     pub(super) failed: Vec<u64>,
 }
 
-impl Transfers {
-    /// Starts sending the state as it is now; answers the first parts.
+impl SnapshotTransfers {
+    /// Starts sending a snapshot of the current state, and returns the first chunks.
     pub(super) fn start(
         &mut self,
         id: u64,
         message: &Message,
-        state: &State,
-        applied: &Applied,
+        state: &MvccState,
+        applied: &AppliedState,
         size: usize,
     ) -> Vec<Frame> {
-        let source = Source::new(state, applied);
-        let (parts, idle) = (VecDeque::new(), 0);
-        let mut outgoing = Outgoing { id, source, parts, sent: 0, made: 0, ended: false, idle };
+        let encoder = SnapshotEncoder::new(state, applied);
+        let (unacked, idle_ticks) = (VecDeque::new(), 0);
+        let mut outgoing =
+            OutgoingSnapshot { id, encoder, unacked, sent: 0, next_offset: 0, ended: false, idle_ticks };
         outgoing.push(message.write_to_bytes().unwrap_or_default().into(), false);
         let frames = outgoing.frames(state, size);
         self.outgoing.insert(message.to, outgoing);
         frames
     }
 
-    /// Whether nobody is being sent a snapshot.
+    /// Returns whether no snapshot is being sent.
     pub(super) fn is_empty(&self) -> bool {
         self.outgoing.is_empty()
     }
 
-    /// Forgets what this member was sending: it does not lead any more.
-    pub(super) fn stop(&mut self) {
+    /// Aborts all outgoing transfers. Called when leadership changes.
+    pub(super) fn abort_outgoing(&mut self) {
         self.outgoing.clear();
     }
 
-    /// Goes on after everything before `offset` has arrived; answers the next parts, or `None` when all have.
-    pub(super) fn received(
+    /// Handles the acknowledgement of all bytes before `offset`. Returns the next chunks, or `None` when the
+    /// transfer is complete.
+    pub(super) fn handle_ack(
         &mut self,
         from: u64,
         id: u64,
         offset: u64,
-        state: &State,
+        state: &MvccState,
         size: usize,
     ) -> Option<Vec<Frame>> {
         let Some(outgoing) = self.outgoing.get_mut(&from).filter(|outgoing| outgoing.id == id) else {
             return Some(Vec::new());
         };
-        while outgoing.parts.front().is_some_and(|part| part.end() <= offset) {
-            outgoing.parts.pop_front();
+        while outgoing.unacked.front().is_some_and(|part| part.end() <= offset) {
+            outgoing.unacked.pop_front();
             outgoing.sent = outgoing.sent.saturating_sub(1);
-            outgoing.idle = 0;
+            outgoing.idle_ticks = 0;
         }
-        if outgoing.ended && outgoing.parts.is_empty() {
+        if outgoing.ended && outgoing.unacked.is_empty() {
             self.outgoing.remove(&from);
             return None;
         }
         Some(outgoing.frames(state, size))
     }
 
-    /// Sends again what seems lost after `patience` ticks, and gives up after some times as long; and lets go of what has
-    /// arrived of a snapshot whose sender has given up by now, or is gone.
-    pub(super) fn tick(&mut self, patience: usize, state: &State, size: usize) -> Ticked {
-        let mut ticked = Ticked::default();
+    /// Resends unacknowledged chunks every `timeout_ticks`, and abandons a transfer after `MAX_ATTEMPTS`
+    /// timeouts. Also drops a partially received snapshot whose sender must have given up or died.
+    pub(super) fn tick(
+        &mut self,
+        timeout_ticks: usize,
+        state: &MvccState,
+        size: usize,
+    ) -> TransferTickOutcome {
+        let mut outcome = TransferTickOutcome::default();
         if let Some(incoming) = &mut self.incoming {
-            incoming.idle += 1;
+            incoming.idle_ticks += 1;
         }
-        self.incoming.take_if(|incoming| incoming.idle > patience * TRIES);
+        self.incoming.take_if(|incoming| incoming.idle_ticks > timeout_ticks * MAX_ATTEMPTS);
         self.outgoing.retain(|to, outgoing| {
-            outgoing.idle += 1;
-            if outgoing.idle >= patience * TRIES {
-                ticked.failed.push(*to);
+            outgoing.idle_ticks += 1;
+            if outgoing.idle_ticks >= timeout_ticks * MAX_ATTEMPTS {
+                outcome.failed.push(*to);
                 return false;
             }
-            if outgoing.idle.is_multiple_of(patience) {
+            if outgoing.idle_ticks.is_multiple_of(timeout_ticks) {
                 outgoing.sent = 0;
-                ticked.resend.extend(outgoing.frames(state, size).into_iter().map(|frame| (*to, frame)));
+                outcome.resend.extend(outgoing.frames(state, size).into_iter().map(|frame| (*to, frame)));
             }
             true
         });
-        ticked
+        outcome
     }
 
-    /// Takes a part; answers how far the parts go without a gap, and the snapshot once all are there and whole.
-    pub(super) fn take(
+    /// Handles a received chunk. Returns the offset to acknowledge, and the snapshot once it is complete and valid.
+    pub(super) fn receive_chunk(
         &mut self,
-        chunk: Chunk,
-        limits: Limits,
+        chunk: ReceivedChunk,
+        limits: SnapshotLimits,
         now: Instant,
-    ) -> (u64, Option<(Message, Arrived)>) {
-        let is_this = |incoming: &Option<Incoming>| {
+    ) -> (u64, Option<(Message, ReceivedSnapshot)>) {
+        let is_same_transfer = |incoming: &Option<IncomingSnapshot>| {
             incoming.as_ref().is_some_and(|i| (i.from, i.id) == (chunk.from, chunk.id))
         };
-        if chunk.offset == 0 && !is_this(&self.incoming) {
-            self.incoming = Incoming::begin(&chunk, limits, now);
+        if chunk.offset == 0 && !is_same_transfer(&self.incoming) {
+            self.incoming = IncomingSnapshot::begin(&chunk, limits, now);
         }
-        if !is_this(&self.incoming) {
+        if !is_same_transfer(&self.incoming) {
             return (0, None);
         }
         let Some(mut incoming) = self.incoming.take() else { return (0, None) };
-        if chunk.offset != incoming.taken || chunk.offset == 0 {
-            let taken = incoming.taken;
+        if chunk.offset != incoming.received_bytes || chunk.offset == 0 {
+            let received_bytes = incoming.received_bytes;
             self.incoming = Some(incoming);
-            return (taken, None);
+            return (received_bytes, None);
         }
-        incoming.idle = 0;
-        incoming.taken += chunk.data.len() as u64;
-        let taken = incoming.taken;
-        let outcome =
-            if taken > limits.bytes { Err(super::codec::damaged()) } else { incoming.sink.add(&chunk.data) };
+        incoming.idle_ticks = 0;
+        incoming.received_bytes += chunk.data.len() as u64;
+        let received_bytes = incoming.received_bytes;
+        let outcome = if received_bytes > limits.bytes {
+            Err(super::codec::malformed_record())
+        } else {
+            incoming.decoder.add(&chunk.data)
+        };
         match outcome {
             Ok(()) if !chunk.last => {
                 self.incoming = Some(incoming);
-                (taken, None)
+                (received_bytes, None)
             }
-            Ok(()) => (taken, incoming.finish()),
+            Ok(()) => (received_bytes, incoming.finish()),
             Err(error) => {
                 tracing::warn!(from = chunk.from, %error, "received invalid snapshot chunk");
                 (0, None)
@@ -239,17 +249,17 @@ impl Transfers {
     }
 }
 
-impl Incoming {
-    fn begin(chunk: &Chunk, limits: Limits, now: Instant) -> Option<Self> {
+impl IncomingSnapshot {
+    fn begin(chunk: &ReceivedChunk, limits: SnapshotLimits, now: Instant) -> Option<Self> {
         let message = Message::parse_from_bytes(&chunk.data).ok()?;
-        let sink = Sink::new(limits.record, now);
-        let taken = chunk.data.len() as u64;
-        Some(Self { from: chunk.from, id: chunk.id, message, taken, idle: 0, sink })
+        let decoder = SnapshotDecoder::new(limits.record, now);
+        let received_bytes = chunk.data.len() as u64;
+        Some(Self { from: chunk.from, id: chunk.id, message, received_bytes, idle_ticks: 0, decoder })
     }
 
-    fn finish(self) -> Option<(Message, Arrived)> {
-        match self.sink.finish() {
-            Ok((applied, state)) => Some((self.message, Arrived { applied, state })),
+    fn finish(self) -> Option<(Message, ReceivedSnapshot)> {
+        match self.decoder.finish() {
+            Ok((applied, state)) => Some((self.message, ReceivedSnapshot { applied, state })),
             Err(error) => {
                 tracing::warn!(from = self.from, %error, "received incomplete snapshot");
                 None
@@ -263,48 +273,48 @@ mod tests {
     use super::*;
     use crate::engine::MemoryEngine;
 
-    fn state() -> State {
-        State::load(&MemoryEngine::default(), Instant::now()).unwrap()
+    fn state() -> MvccState {
+        MvccState::load(&MemoryEngine::default(), Instant::now()).unwrap()
     }
 
-    /// A snapshot under way, as its receiver has it after the first of its parts.
-    fn begun(state: &State) -> (Transfers, Transfers, Vec<Chunk>) {
-        let (mut from, mut to) = (Transfers::default(), Transfers::default());
+    /// Starts a transfer and delivers its first chunk. Returns the sender, the receiver and the remaining chunks.
+    fn start_transfer(state: &MvccState) -> (SnapshotTransfers, SnapshotTransfers, Vec<ReceivedChunk>) {
+        let (mut from, mut to) = (SnapshotTransfers::default(), SnapshotTransfers::default());
         let message = Message { to: 2, ..Message::default() };
-        let frames = from.start(7, &message, state, &Applied::default(), 4);
+        let frames = from.start(7, &message, state, &AppliedState::default(), 4);
         let chunk = |frame| match frame {
             Frame::Chunk { transfer: id, offset, last, data } => {
-                Some(Chunk { from: 1, id, offset, last, data })
+                Some(ReceivedChunk { from: 1, id, offset, last, data })
             }
             _ => None,
         };
-        let mut chunks: Vec<Chunk> = frames.into_iter().filter_map(chunk).collect();
-        let limits = Limits { bytes: 1 << 20, record: 1 << 20 };
-        to.take(chunks.remove(0), limits, Instant::now());
+        let mut chunks: Vec<ReceivedChunk> = frames.into_iter().filter_map(chunk).collect();
+        let limits = SnapshotLimits { bytes: 1 << 20, record: 1 << 20 };
+        to.receive_chunk(chunks.remove(0), limits, Instant::now());
         (from, to, chunks)
     }
 
     #[test]
-    fn what_never_comes_to_an_end_is_let_go() {
+    fn stalled_snapshot_transfer_times_out_on_both_sides() {
         let state = state();
-        let (mut from, mut to, chunks) = begun(&state);
-        let patience = 3;
-        let limits = Limits { bytes: 1 << 20, record: 1 << 20 };
+        let (mut from, mut to, chunks) = start_transfer(&state);
+        let timeout_ticks = 3;
+        let limits = SnapshotLimits { bytes: 1 << 20, record: 1 << 20 };
         for chunk in chunks.into_iter().take(3) {
-            // One is late, but its sender has not given up.
-            for _ in 0..patience * TRIES {
-                to.tick(patience, &state, 4);
+            // Each chunk is late, but arrives before the sender would give up.
+            for _ in 0..timeout_ticks * MAX_ATTEMPTS {
+                to.tick(timeout_ticks, &state, 4);
             }
-            to.take(chunk, limits, Instant::now());
+            to.receive_chunk(chunk, limits, Instant::now());
             assert!(to.incoming.is_some());
         }
-        let failed = (0..patience * TRIES).flat_map(|_| {
-            to.tick(patience, &state, 4);
-            from.tick(patience, &state, 4).failed
+        let failed = (0..timeout_ticks * MAX_ATTEMPTS).flat_map(|_| {
+            to.tick(timeout_ticks, &state, 4);
+            from.tick(timeout_ticks, &state, 4).failed
         });
         assert_eq!(failed.collect::<Vec<_>>(), [2], "the sender gives up");
         assert!(to.incoming.is_some(), "its last try may be under way");
-        to.tick(patience, &state, 4);
+        to.tick(timeout_ticks, &state, 4);
         assert!(to.incoming.is_none());
     }
 }

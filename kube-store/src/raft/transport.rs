@@ -1,4 +1,4 @@
-//! How members reach each other.
+//! The transport trait for messages between Raft members, and an in-process implementation.
 
 use std::collections::HashMap;
 use std::fmt::Debug;
@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use super::MemberInfo;
-use super::driver::Input;
+use super::driver::RaftInput;
 
 /// Carries frames to peers. It may lose, duplicate, delay and reorder them, but must not modify them: a modified frame
 /// fails its checksum and is dropped. It should authenticate peers, since frames are not authenticated.
@@ -31,42 +31,43 @@ pub trait Transport: Send + Sync + Debug + 'static {
 
 /// A member's queue of incoming frames. The transport's listener delivers received frames to it.
 #[derive(Debug, Clone)]
-pub struct Inbox(pub(super) mpsc::Sender<Input>);
+pub struct Inbox(pub(super) mpsc::Sender<RaftInput>);
 
 impl Inbox {
     /// Delivers a frame, or drops it if the member is overloaded or has stopped.
     pub fn deliver(&self, frame: Bytes) {
-        let _ = self.0.try_send(Input::Frame(frame));
+        let _ = self.0.try_send(RaftInput::Frame(frame));
     }
 
     /// Like [`Inbox::removed_by`], for a transport that cannot name the peer.
     pub fn removed(&self) {
-        let _ = self.0.try_send(Input::Removed(None));
+        let _ = self.0.try_send(RaftInput::Removed(None));
     }
 
-    /// Passes on a peer's report that the group has removed the member. The member stops if the peers that report it leave no
-    /// quorum, or if it finds no leader for four election timeouts. A group that has a quorum removes that peer instead: it has
-    /// been [forced](super::force_new_cluster) into a cluster of its own.
+    /// Delivers a peer's report that this member was removed from the group. The member stops if the
+    /// reporting peers leave no quorum, or if it finds no leader for four election timeouts. A group that has
+    /// a quorum removes that peer instead, since it has been [forced](super::force_new_cluster) into a
+    /// cluster of its own.
     pub fn removed_by(&self, peer: u64) {
-        let _ = self.0.try_send(Input::Removed(Some(peer)));
+        let _ = self.0.try_send(RaftInput::Removed(Some(peer)));
     }
 }
 
-/// A network within the process. Clones are the same network.
+/// An in-process network of Raft members. Clones share the same network.
 #[derive(Debug, Clone, Default)]
-pub struct LocalNetwork(Arc<Mutex<Wires>>);
+pub struct LocalNetwork(Arc<Mutex<LocalNetworkState>>);
 
 #[derive(Debug, Default)]
-struct Wires {
+struct LocalNetworkState {
     inboxes: HashMap<u64, Inbox>,
-    /// Members that are cut off.
-    cut: Vec<u64>,
+    /// The members that are partitioned from all others.
+    partitioned: Vec<u64>,
 }
 
 impl LocalNetwork {
-    /// The transport of member `from`.
+    /// Returns the transport for member `from`.
     pub fn transport(&self, from: u64) -> Arc<dyn Transport> {
-        Arc::new(Wire { network: self.clone(), from })
+        Arc::new(LocalTransport { network: self.clone(), from })
     }
 
     /// Connects a member's inbox to the network, replacing any earlier one with the same ID.
@@ -77,22 +78,22 @@ impl LocalNetwork {
     /// Partitions these members from all others, replacing any earlier partition.
     #[doc(alias = "partition")]
     pub fn cut_off(&self, members: &[u64]) {
-        self.0.lock().cut = members.to_vec();
+        self.0.lock().partitioned = members.to_vec();
     }
 }
 
 #[derive(Debug)]
-struct Wire {
+struct LocalTransport {
     network: LocalNetwork,
     from: u64,
 }
 
-impl Transport for Wire {
+impl Transport for LocalTransport {
     fn send(&self, to: u64, frame: Bytes) {
-        let wires = self.network.0.lock();
-        if !wires.cut.contains(&to)
-            && !wires.cut.contains(&self.from)
-            && let Some(inbox) = wires.inboxes.get(&to)
+        let state = self.network.0.lock();
+        if !state.partitioned.contains(&to)
+            && !state.partitioned.contains(&self.from)
+            && let Some(inbox) = state.inboxes.get(&to)
         {
             inbox.deliver(frame);
         }

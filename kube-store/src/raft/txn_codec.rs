@@ -1,27 +1,28 @@
-//! A transaction as bytes, in the log and on the wire.
+//! The binary encoding of transactions, used in the Raft log and between peers.
 
-use super::codec::{Reader, Writer, damaged};
+use super::codec::{RecordReader, RecordWriter, malformed_record};
 use crate::{
     Compare, CompareOp, CompareTarget, DeleteRequest, KeyRange, Op, PutRequest, RangeContent, RangeRequest,
     Result, Sort, SortOrder, SortTarget, TxnRequest,
 };
 
-/// Deeper than any request that passed the checks; a damaged record must not exhaust the stack.
+/// The nesting limit when decoding. It exceeds that of any valid request, and keeps a corrupt record from
+/// overflowing the stack.
 const MAX_DEPTH: usize = 32;
 
-pub(super) fn put_txn(w: &mut Writer, txn: &TxnRequest) {
+pub(super) fn put_txn(w: &mut RecordWriter, txn: &TxnRequest) {
     w.list(&txn.compares, put_compare);
     w.list(&txn.success, put_op);
     w.list(&txn.failure, put_op);
 }
 
-pub(super) fn take_txn(r: &mut Reader) -> Result<TxnRequest> {
+pub(super) fn take_txn(r: &mut RecordReader) -> Result<TxnRequest> {
     take_nested(r, 0)
 }
 
-fn take_nested(r: &mut Reader, depth: usize) -> Result<TxnRequest> {
+fn take_nested(r: &mut RecordReader, depth: usize) -> Result<TxnRequest> {
     if depth > MAX_DEPTH {
-        return Err(damaged());
+        return Err(malformed_record());
     }
     Ok(TxnRequest {
         compares: r.list(take_compare)?,
@@ -30,7 +31,7 @@ fn take_nested(r: &mut Reader, depth: usize) -> Result<TxnRequest> {
     })
 }
 
-fn put_key_range(w: &mut Writer, range: &KeyRange) {
+fn put_key_range(w: &mut RecordWriter, range: &KeyRange) {
     match range {
         KeyRange::Key(key) => {
             w.u8(0);
@@ -53,23 +54,23 @@ fn put_key_range(w: &mut Writer, range: &KeyRange) {
     }
 }
 
-fn take_key_range(r: &mut Reader) -> Result<KeyRange> {
+fn take_key_range(r: &mut RecordReader) -> Result<KeyRange> {
     Ok(match r.u8()? {
         0 => KeyRange::Key(r.bytes()?),
         1 => KeyRange::Prefix(r.bytes()?),
         2 => KeyRange::Range(r.bytes()?, r.bytes()?),
         3 => KeyRange::From(r.bytes()?),
         4 => KeyRange::All,
-        _ => return Err(damaged()),
+        _ => return Err(malformed_record()),
     })
 }
 
 const OPS: [CompareOp; 4] = [CompareOp::Equal, CompareOp::NotEqual, CompareOp::Greater, CompareOp::Less];
 
-fn put_compare(w: &mut Writer, compare: &Compare) {
+fn put_compare(w: &mut RecordWriter, compare: &Compare) {
     put_key_range(w, &compare.range);
-    put_choice(w, &OPS, &compare.op);
-    let number = |w: &mut Writer, kind, n| {
+    put_enum(w, &OPS, &compare.op);
+    let number = |w: &mut RecordWriter, kind, n| {
         w.u8(kind);
         w.i64(n);
     };
@@ -85,20 +86,20 @@ fn put_compare(w: &mut Writer, compare: &Compare) {
     }
 }
 
-fn take_compare(r: &mut Reader) -> Result<Compare> {
-    let (range, op) = (take_key_range(r)?, take_choice(r, &OPS)?);
+fn take_compare(r: &mut RecordReader) -> Result<Compare> {
+    let (range, op) = (take_key_range(r)?, take_enum(r, &OPS)?);
     let target = match r.u8()? {
         0 => CompareTarget::Value(r.bytes()?),
         1 => CompareTarget::Version(r.i64()?),
         2 => CompareTarget::CreateRevision(r.i64()?),
         3 => CompareTarget::ModRevision(r.i64()?),
         4 => CompareTarget::Lease(r.i64()?),
-        _ => return Err(damaged()),
+        _ => return Err(malformed_record()),
     };
     Ok(Compare { range, target, op })
 }
 
-fn put_op(w: &mut Writer, op: &Op) {
+fn put_op(w: &mut RecordWriter, op: &Op) {
     match op {
         Op::Range(range) => {
             w.u8(0);
@@ -123,7 +124,7 @@ fn put_op(w: &mut Writer, op: &Op) {
     }
 }
 
-fn take_op(r: &mut Reader, depth: usize) -> Result<Op> {
+fn take_op(r: &mut RecordReader, depth: usize) -> Result<Op> {
     Ok(match r.u8()? {
         0 => Op::Range(take_range(r)?),
         1 => Op::Put(PutRequest {
@@ -136,7 +137,7 @@ fn take_op(r: &mut Reader, depth: usize) -> Result<Op> {
         }),
         2 => Op::Delete(DeleteRequest { range: take_key_range(r)?, prev_kv: r.bool()? }),
         3 => Op::Txn(Box::new(take_nested(r, depth + 1)?)),
-        _ => return Err(damaged()),
+        _ => return Err(malformed_record()),
     })
 }
 
@@ -151,30 +152,30 @@ const TARGETS: [SortTarget; 5] = [
 ];
 const ORDERS: [SortOrder; 2] = [SortOrder::Ascending, SortOrder::Descending];
 
-fn put_range(w: &mut Writer, range: &RangeRequest) {
+fn put_range(w: &mut RecordWriter, range: &RangeRequest) {
     put_key_range(w, &range.range);
     w.i64(range.revision.unwrap_or(0));
     w.u64(range.limit as u64);
     w.bool(range.sort.is_some());
     if let Some(sort) = range.sort {
-        put_choice(w, &TARGETS, &sort.target);
-        put_choice(w, &ORDERS, &sort.order);
+        put_enum(w, &TARGETS, &sort.target);
+        put_enum(w, &ORDERS, &sort.order);
     }
-    put_choice(w, &CONTENTS, &range.content);
+    put_enum(w, &CONTENTS, &range.content);
     w.i64(range.min_mod_revision);
     w.i64(range.max_mod_revision);
     w.i64(range.min_create_revision);
     w.i64(range.max_create_revision);
 }
 
-fn take_range(r: &mut Reader) -> Result<RangeRequest> {
+fn take_range(r: &mut RecordReader) -> Result<RangeRequest> {
     let mut range = RangeRequest::new(take_key_range(r)?);
     range.revision = Some(r.i64()?).filter(|revision| *revision > 0);
-    range.limit = usize::try_from(r.u64()?).map_err(|_| damaged())?;
+    range.limit = usize::try_from(r.u64()?).map_err(|_| malformed_record())?;
     if r.bool()? {
-        range.sort = Some(Sort { target: take_choice(r, &TARGETS)?, order: take_choice(r, &ORDERS)? });
+        range.sort = Some(Sort { target: take_enum(r, &TARGETS)?, order: take_enum(r, &ORDERS)? });
     }
-    range.content = take_choice(r, &CONTENTS)?;
+    range.content = take_enum(r, &CONTENTS)?;
     range.min_mod_revision = r.i64()?;
     range.max_mod_revision = r.i64()?;
     range.min_create_revision = r.i64()?;
@@ -182,11 +183,11 @@ fn take_range(r: &mut Reader) -> Result<RangeRequest> {
     Ok(range)
 }
 
-fn put_choice<T: PartialEq>(w: &mut Writer, all: &[T], one: &T) {
+fn put_enum<T: PartialEq>(w: &mut RecordWriter, all: &[T], one: &T) {
     let at = all.iter().position(|other| other == one);
     w.u8(at.and_then(|at| u8::try_from(at).ok()).unwrap_or(u8::MAX));
 }
 
-fn take_choice<T: Copy>(r: &mut Reader, all: &[T]) -> Result<T> {
-    all.get(usize::from(r.u8()?)).copied().ok_or_else(damaged)
+fn take_enum<T: Copy>(r: &mut RecordReader, all: &[T]) -> Result<T> {
+    all.get(usize::from(r.u8()?)).copied().ok_or_else(malformed_record)
 }

@@ -1,47 +1,52 @@
-//! What members send each other. A frame is bytes to everyone else; its checksum, its group and its size are looked at
-//! before anything inside is.
+//! The wire format of frames between Raft members. Frames are opaque to the transport. The checksum, cluster
+//! ID and size are validated before the payload is decoded.
 
 use bytes::Bytes;
 
-use super::codec::{Reader, Writer, damaged};
+use super::codec::{RecordReader, RecordWriter, malformed_record};
 use super::command::{RequestId, put_request, take_request};
 use crate::Result;
 
 const VERSION: u8 = 2;
 
-/// One message between members.
+/// A message between Raft members.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Frame {
-    /// A message of the `raft` crate.
+    /// An encoded message of the `raft` crate.
     Raft(Bytes),
-    /// A proposal for the leader of `term`, and for nobody else.
+    /// A forwarded proposal, which only the leader of `term` may accept.
     Forward { term: u64, request: RequestId, command: Bytes },
-    /// The proposal was not taken, and this member will not take it later.
-    Refused { term: u64, request: RequestId, reason: Refusal },
-    /// Part of a snapshot, maybe the last.
+    /// A final rejection of a forwarded proposal: the sender will not accept it later either.
+    Rejected { term: u64, request: RequestId, reason: RejectReason },
+    /// A snapshot chunk.
     Chunk { transfer: u64, offset: u64, last: bool, data: Bytes },
-    /// Everything before `offset` has arrived.
-    ChunkReceived { transfer: u64, offset: u64 },
+    /// Acknowledges all snapshot bytes before `offset`.
+    ChunkAck { transfer: u64, offset: u64 },
 }
 
-/// Why a leader does not take a proposal.
+/// The reason why a forwarded or local proposal was rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Refusal {
-    /// It does not lead; ask the one who does.
+pub(super) enum RejectReason {
+    /// The member is not the leader; retry with the current leader.
     NotLeader,
-    /// Too much is under way; ask again.
+    /// The leader is overloaded; retry later.
     Busy,
-    /// Another change of the members is under way.
-    NotNow,
-    /// The learner did not catch up.
-    Behind,
+    /// Another membership change is in progress.
+    ConfChangePending,
+    /// The learner to be promoted has not caught up with the leader.
+    LearnerBehind,
 }
 
-const REFUSALS: [Refusal; 4] = [Refusal::NotLeader, Refusal::Busy, Refusal::NotNow, Refusal::Behind];
+const REJECT_REASONS: [RejectReason; 4] = [
+    RejectReason::NotLeader,
+    RejectReason::Busy,
+    RejectReason::ConfChangePending,
+    RejectReason::LearnerBehind,
+];
 
 impl Frame {
     pub(super) fn encode(&self, cluster: u64, from: u64) -> Bytes {
-        let mut w = Writer::default();
+        let mut w = RecordWriter::default();
         w.u8(VERSION);
         w.u64(cluster);
         w.u64(from);
@@ -56,11 +61,11 @@ impl Frame {
                 put_request(&mut w, *request);
                 w.raw(command);
             }
-            Self::Refused { term, request, reason } => {
+            Self::Rejected { term, request, reason } => {
                 w.u8(2);
                 w.u64(*term);
                 put_request(&mut w, *request);
-                w.u8(REFUSALS
+                w.u8(REJECT_REASONS
                     .iter()
                     .position(|r| r == reason)
                     .and_then(|at| u8::try_from(at).ok())
@@ -73,20 +78,20 @@ impl Frame {
                 w.bool(*last);
                 w.raw(data);
             }
-            Self::ChunkReceived { transfer, offset } => {
+            Self::ChunkAck { transfer, offset } => {
                 w.u8(4);
                 w.u64(*transfer);
                 w.u64(*offset);
             }
         }
-        w.sealed()
+        w.finish_with_checksum()
     }
 
-    /// The frame and who sent it.
+    /// Decodes a frame, and returns the sender's member ID with it.
     pub(super) fn decode(bytes: Bytes, cluster: u64) -> Result<(u64, Self)> {
-        let mut r = Reader::unsealed(bytes)?;
+        let mut r = RecordReader::verified(bytes)?;
         if r.u8()? != VERSION || r.u64()? != cluster {
-            return Err(damaged());
+            return Err(malformed_record());
         }
         let from = r.u64()?;
         let frame = match r.u8()? {
@@ -94,12 +99,13 @@ impl Frame {
             1 => Self::Forward { term: r.u64()?, request: take_request(&mut r)?, command: r.rest() },
             2 => {
                 let (term, request) = (r.u64()?, take_request(&mut r)?);
-                let reason = REFUSALS.get(usize::from(r.u8()?)).copied().ok_or_else(damaged)?;
-                Self::Refused { term, request, reason }
+                let reason =
+                    REJECT_REASONS.get(usize::from(r.u8()?)).copied().ok_or_else(malformed_record)?;
+                Self::Rejected { term, request, reason }
             }
             3 => Self::Chunk { transfer: r.u64()?, offset: r.u64()?, last: r.bool()?, data: r.rest() },
-            4 => Self::ChunkReceived { transfer: r.u64()?, offset: r.u64()? },
-            _ => return Err(damaged()),
+            4 => Self::ChunkAck { transfer: r.u64()?, offset: r.u64()? },
+            _ => return Err(malformed_record()),
         };
         r.end()?;
         Ok((from, frame))

@@ -8,7 +8,7 @@
 use tokio::time::Instant;
 
 use crate::engine::{Batch, Engine, MemoryEngine};
-use crate::mvcc::{self, State};
+use crate::mvcc::{self, MvccState};
 #[cfg(all(feature = "server", feature = "raft"))]
 use crate::{DeleteRequest, PutRequest, TxnRequest};
 
@@ -35,21 +35,21 @@ impl Decoder {
         Self {
             name: "peer_snapshot",
             feed: peer_snapshot,
-            valid: || vec![crate::raft::valid_snapshot(&state())],
+            valid: || vec![crate::raft::valid_snapshot(&sample_state())],
         },
         Self { name: "token", feed: token, valid: || vec![crate::etcd::server::valid_token()] },
     ];
 }
 
-/// Takes a field that starts with its length in one byte.
-fn field<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
+/// Splits off a field with a one-byte length prefix.
+fn take_field<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
     let (length, rest) = bytes.split_first()?;
     let (field, rest) = rest.split_at_checked(usize::from(*length))?;
     *bytes = rest;
     Some(field)
 }
 
-/// Opens a store on records made of `bytes`: keys and values in turn, each after a byte with its length.
+/// Opens a store on records parsed from `bytes`: alternating keys and values, each with a one-byte length prefix.
 pub fn log_record(mut bytes: &[u8]) -> bool {
     let (mut engine, mut batch) = (MemoryEngine::default(), Batch::default());
     let mut put = |key: &[u8], value: &[u8]| {
@@ -59,25 +59,25 @@ pub fn log_record(mut bytes: &[u8]) -> bool {
         });
     };
     put(b"f", &2i64.to_be_bytes());
-    while let (Some(key), Some(value)) = (field(&mut bytes), field(&mut bytes)) {
+    while let (Some(key), Some(value)) = (take_field(&mut bytes), take_field(&mut bytes)) {
         put(key, value);
     }
-    // What the records say is wrong more often than not.
-    engine.commit(&batch).is_ok() && State::load(&engine, Instant::now()).is_ok()
+    // Most inputs give invalid records, so loading usually fails.
+    engine.commit(&batch).is_ok() && MvccState::load(&engine, Instant::now()).is_ok()
 }
 
-/// Decodes `bytes` as every request of the etcd API and takes it as far as the store.
+/// Decodes `bytes` as each etcd API request type and converts it to a store request.
 #[cfg(feature = "server")]
 pub fn wire(bytes: &[u8]) -> bool {
     crate::etcd::server::decode_requests(bytes)
 }
 
-/// Restores a snapshot made of `bytes`, and opens a store on it.
+/// Restores `bytes` as an etcd snapshot, and opens a store on the result.
 #[cfg(feature = "server")]
 pub fn snapshot(bytes: &[u8]) -> bool {
     let mut engine = MemoryEngine::default();
-    crate::etcd::server::fill(std::io::Cursor::new(bytes), bytes.len() as u64, &mut engine).is_ok()
-        && State::load(&engine, Instant::now()).is_ok()
+    crate::etcd::server::import_database(std::io::Cursor::new(bytes), bytes.len() as u64, &mut engine).is_ok()
+        && MvccState::load(&engine, Instant::now()).is_ok()
 }
 
 /// Decodes `bytes` as a peer message and as a Raft log entry.
@@ -98,11 +98,11 @@ pub fn token(bytes: &[u8]) -> bool {
     crate::etcd::server::decode_token(bytes)
 }
 
-/// A store with something of each kind in it.
+/// Returns a sample state with a lease, puts, an overwrite and a delete.
 #[cfg(all(feature = "server", feature = "raft"))]
-fn state() -> State {
-    let mut state = State::new(true);
-    // Nothing of this can fail, and if it did the store would have less in it.
+fn sample_state() -> MvccState {
+    let mut state = MvccState::new(true);
+    // These calls cannot fail, and a failure would only make the sample smaller.
     let _ = state.grant(7, std::time::Duration::from_secs(60), Instant::now());
     let puts =
         ["a", "b", "c"].map(|key| PutRequest::new(key, "one").with_lease(if key == "a" { 7 } else { 0 }));
@@ -112,11 +112,11 @@ fn state() -> State {
     state
 }
 
-/// The records of such a store, as [`log_record`] takes them.
+/// Returns the records of the sample state, in the input format of [`log_record`].
 #[cfg(all(feature = "server", feature = "raft"))]
 fn valid_log() -> Vec<Vec<u8>> {
     let mut batch = Batch::default();
-    state().encode_changes(&mut batch);
+    sample_state().encode_changes(&mut batch);
     let mut bytes = Vec::new();
     for (key, value) in batch.iter() {
         let Some((value, _sum)) = value.and_then(|value| value.split_last_chunk::<4>()) else { continue };

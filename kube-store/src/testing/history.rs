@@ -1,4 +1,4 @@
-//! Old revisions and compaction.
+//! Conformance checks for reads at old revisions and for compaction.
 
 use crate::{DeleteRequest, Error, RangeRequest, Store, StoreExt, TxnRequest};
 
@@ -51,6 +51,6 @@ pub(super) async fn compaction_names_its_revision(store: &impl Store) {
     assert!(matches!(again, Error::Compacted { compacted } if compacted == at), "{again}");
     let ahead = store.compact(last + 1).await.unwrap_err();
     assert!(matches!(ahead, Error::FutureRevision { .. }), "{ahead}");
-    let told = store.status().await.unwrap().compacted;
-    assert!(told == at || told == 0, "the status says {told}");
+    let reported = store.status().await.unwrap().compacted;
+    assert!(reported == at || reported == 0, "the status says {reported}");
 }

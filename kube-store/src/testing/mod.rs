@@ -27,32 +27,33 @@ use kube_store_contract::suite;
 
 use crate::{KeyValue, Store, WatchResponse, WatchStream};
 
-/// The generated messages and clients of etcd's API, for this crate's own tests.
+/// The generated etcd API messages and clients, for this crate's own tests.
 #[cfg(feature = "server")]
 #[doc(hidden)]
 pub mod wire {
     pub use crate::etcd::r#gen::{etcdserverpb, v3electionpb, v3lockpb};
 }
 
-/// Keys and values of each bucket, in order.
+/// The key-value pairs of each bucket of an etcd snapshot, in order.
 #[cfg(feature = "server")]
 pub type SnapshotEntries = std::collections::BTreeMap<Vec<u8>, Vec<(Vec<u8>, Vec<u8>)>>;
 
-/// Every entry of an etcd snapshot: to compare two of them.
+/// Reads all entries of an etcd snapshot file, so that two snapshots can be compared.
 ///
 /// # Errors
-/// Those of the file, and [`Error::Corrupt`](crate::Error) for one that is no snapshot.
+/// I/O errors, or [`Error::Corrupt`](crate::Error) if the file is not a snapshot.
 #[cfg(feature = "server")]
 pub fn snapshot_entries(snapshot: &std::path::Path) -> crate::Result<SnapshotEntries> {
-    crate::etcd::server::entries(snapshot)
+    crate::etcd::server::snapshot_entries(snapshot)
 }
 
-/// Runs every check, each on a store of its own from `make`, which must be empty. Panics at the first deviation.
+/// Runs every conformance check, each on a new empty store from `make`. Panics at the first failure.
 pub async fn conformance<S: Store>(make: impl AsyncFn() -> S) {
     checks().run_each(async || Arc::new(make().await) as Arc<dyn Store>).await;
 }
 
-/// The checks of [`conformance`], to select from. Each needs an empty store: use [`Suite::run_each`].
+/// Returns the checks of [`conformance`], so that a subset can be run. Each needs an empty store: use
+/// [`Suite::run_each`].
 pub fn checks() -> Suite<Arc<dyn Store>> {
     suite![
         ranges::counters_follow_a_key,
@@ -79,8 +80,8 @@ pub fn checks() -> Suite<Arc<dyn Store>> {
     ]
 }
 
-/// The next response with events.
-async fn next(stream: &mut WatchStream) -> WatchResponse {
+/// Returns the next watch response that has events, skipping progress notifications.
+async fn next_events(stream: &mut WatchStream) -> WatchResponse {
     loop {
         let response = stream.next().await.expect("the watch goes on").unwrap();
         if !response.events.is_empty() {
@@ -89,7 +90,7 @@ async fn next(stream: &mut WatchStream) -> WatchResponse {
     }
 }
 
-/// Keys as text.
+/// Returns the keys as strings.
 fn keys(kvs: &[KeyValue]) -> Vec<String> {
     kvs.iter().map(|kv| String::from_utf8_lossy(&kv.key).into_owned()).collect()
 }

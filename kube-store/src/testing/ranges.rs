@@ -1,4 +1,4 @@
-//! Reading.
+//! Conformance checks for range requests.
 
 use super::keys;
 use crate::{
@@ -34,7 +34,7 @@ pub(super) async fn selects_what_is_asked(store: &impl Store) {
     }
     let first = store.get("a").await.unwrap().unwrap().mod_revision;
     let all = RangeRequest::default();
-    for (request, wanted) in [
+    for (request, expected) in [
         (RangeRequest::key("a"), vec!["a"]),
         (RangeRequest::prefix("a"), vec!["a", "ab"]),
         (RangeRequest::new(KeyRange::Range("ab".into(), "c".into())), vec!["ab", "b"]),
@@ -53,7 +53,7 @@ pub(super) async fn selects_what_is_asked(store: &impl Store) {
         (RangeRequest { max_create_revision: first + 1, ..all.clone() }, vec!["a", "ab"]),
     ] {
         let response = store.range(request.clone()).await.unwrap();
-        assert_eq!(keys(&response.kvs), wanted, "{request:?}");
+        assert_eq!(keys(&response.kvs), expected, "{request:?}");
     }
     let keys_only = store.range(all.clone().keys_only()).await.unwrap();
     assert!(keys_only.kvs.iter().all(|kv| kv.value.is_empty() && kv.mod_revision > 0));

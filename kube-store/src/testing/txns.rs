@@ -1,4 +1,4 @@
-//! Transactions.
+//! Conformance checks for transactions.
 
 use std::sync::Arc;
 

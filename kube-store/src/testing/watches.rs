@@ -1,10 +1,10 @@
-//! Watches.
+//! Conformance checks for watches.
 
 use std::sync::Arc;
 
 use futures::StreamExt;
 
-use super::next;
+use super::next_events;
 use crate::{
     DeleteRequest, Error, EventFilter, EventKind, KeyRange, PutRequest, Store, StoreExt, TxnRequest,
     WatchRequest,
@@ -17,12 +17,12 @@ pub(super) async fn reports_in_order(store: &impl Store) {
     let first = store.put("/w/a", "1").await.unwrap();
     store.put("/other", "x").await.unwrap();
     let third = store.delete("/w/a").await.unwrap().revision;
-    let put = next(&mut watch).await;
+    let put = next_events(&mut watch).await;
     assert_eq!((put.revision, put.events.len()), (first, 1));
     assert_eq!(put.events[0].kind, EventKind::Put);
     assert_eq!((put.events[0].kv.value.as_ref(), put.events[0].kv.version), (&b"1"[..], 2));
     assert_eq!(put.events[0].prev.as_ref().unwrap().value, "0");
-    let delete = next(&mut watch).await;
+    let delete = next_events(&mut watch).await;
     assert_eq!((delete.revision, delete.events[0].kind), (third, EventKind::Delete));
     let kv = &delete.events[0].kv;
     assert_eq!((kv.key.as_ref(), kv.mod_revision, kv.version, kv.value.len()), (&b"/w/a"[..], third, 0, 0));
@@ -35,30 +35,30 @@ pub(super) async fn starts_where_told(store: &impl Store) {
     let mut past = store.watch(WatchRequest::key("a").from_revision(first)).await.unwrap();
     let mut ahead = store.watch(WatchRequest::key("a").from_revision(first + 3)).await.unwrap();
     for revision in first..first + 2 {
-        let response = next(&mut past).await;
+        let response = next_events(&mut past).await;
         assert_eq!(response.revision, revision);
         assert_eq!(response.events[0].prev, None, "previous values come only when asked for");
     }
     store.put("a", "3").await.unwrap();
     store.put("a", "4").await.unwrap();
-    assert_eq!(next(&mut past).await.revision, first + 2);
-    assert_eq!(next(&mut ahead).await.revision, first + 3, "a watch from the future waits for it");
+    assert_eq!(next_events(&mut past).await.revision, first + 2);
+    assert_eq!(next_events(&mut ahead).await.revision, first + 3, "a watch from the future waits for it");
     store.compact(first + 2).await.unwrap();
     let gone = store.watch(WatchRequest::key("a").from_revision(first + 1)).await.unwrap_err();
     assert!(matches!(gone, Error::Compacted { compacted } if compacted == first + 2), "{gone}");
     let mut kept = store.watch(WatchRequest::key("a").from_revision(first + 2)).await.unwrap();
-    assert_eq!(next(&mut kept).await.events[0].kv.value, "3");
+    assert_eq!(next_events(&mut kept).await.events[0].kv.value, "3");
 }
 
 pub(super) async fn one_revision_is_one_response(store: &impl Store) {
     let mut watch = store.watch(WatchRequest::prefix("/m/")).await.unwrap();
     let puts = (0..50).map(|n| PutRequest::new(format!("/m/{n:02}"), "x").into());
     let revision = store.txn(TxnRequest::of(puts)).await.unwrap().revision;
-    let all = next(&mut watch).await;
+    let all = next_events(&mut watch).await;
     assert_eq!((all.revision, all.events.len()), (revision, 50));
     assert!(all.events.is_sorted_by_key(|event| event.kv.key.clone()), "in the order of the transaction");
     store.delete_with(DeleteRequest::prefix("/m/")).await.unwrap();
-    let all = next(&mut watch).await;
+    let all = next_events(&mut watch).await;
     assert_eq!((all.revision, all.events.len()), (revision + 1, 50));
 }
 
@@ -69,9 +69,9 @@ pub(super) async fn filters(store: &impl Store) {
     store.put("a", "1").await.unwrap();
     store.delete("a").await.unwrap();
     let last = store.put("b", "1").await.unwrap();
-    assert_eq!(next(&mut puts).await.revision, last - 2);
-    assert_eq!(next(&mut puts).await.revision, last);
-    assert_eq!(next(&mut deletes).await.revision, last - 1);
+    assert_eq!(next_events(&mut puts).await.revision, last - 2);
+    assert_eq!(next_events(&mut puts).await.revision, last);
+    assert_eq!(next_events(&mut deletes).await.revision, last - 1);
 }
 
 pub(super) async fn progress_follows_everything_before(store: &impl Store) {
@@ -111,7 +111,7 @@ pub(super) async fn loses_nothing_under_load(store: &Arc<dyn Store>) {
             let request = WatchRequest::prefix("/load/").from_revision(start);
             let mut watch = store.watch(request).await.unwrap();
             for revision in start..end {
-                let response = next(&mut watch).await;
+                let response = next_events(&mut watch).await;
                 assert_eq!((response.revision, response.events.len()), (revision, 1));
             }
         })

@@ -1,4 +1,5 @@
-//! The client on clusters of several members, with certificates, and on an etcd whose reports of progress are wrong.
+//! Tests of the etcd client: failover between members, TLS, and progress notifications from an etcd that
+//! sends them too early.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -17,21 +18,21 @@ use tokio::process::{Child, Command};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::front::{Identity, config, identity};
-use crate::peer::{free_urls, scratch};
+use crate::http_and_tls::{TlsIdentity, config, identity};
+use crate::real_etcd::{free_urls, scratch};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-async fn in_time<T>(future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(PATIENCE, future).await.expect("in time")
+async fn with_timeout<T>(future: impl Future<Output = T>) -> T {
+    tokio::time::timeout(TIMEOUT, future).await.expect("in time")
 }
 
-/// Servers over one store, each with what stops it.
-async fn members(store: &Arc<MemoryStore>, count: usize) -> Vec<(String, CancellationToken)> {
+/// Starts `count` servers on one store, and returns the URL and the shutdown token of each.
+async fn start_servers(store: &Arc<MemoryStore>, count: usize) -> Vec<(String, CancellationToken)> {
     static NEXT: AtomicU8 = AtomicU8::new(1);
     let mut members = Vec::new();
     for _ in 0..count {
-        // An address that others do not use, so that the port of one that has ended stays free.
+        // Use a loopback address that no other test uses, so that a stopped server's port stays free.
         let listener =
             TcpListener::bind((Ipv4Addr::new(127, 0, 7, NEXT.fetch_add(1, Relaxed)), 0)).await.unwrap();
         let (url, stop) = (format!("http://{}", listener.local_addr().unwrap()), CancellationToken::new());
@@ -42,11 +43,11 @@ async fn members(store: &Arc<MemoryStore>, count: usize) -> Vec<(String, Cancell
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn another_member_answers_when_one_is_gone() {
-    let kept = Arc::new(MemoryStore::new());
-    let members = members(&kept, 3).await;
-    let [gone, _] = free_urls();
-    let urls = [gone].into_iter().chain(members.iter().map(|(url, _)| url.clone()));
+async fn client_fails_over_to_next_endpoint() {
+    let backend = Arc::new(MemoryStore::new());
+    let members = start_servers(&backend, 3).await;
+    let [dead_url, _] = free_urls();
+    let urls = [dead_url].into_iter().chain(members.iter().map(|(url, _)| url.clone()));
     let store = EtcdStore::open(EtcdConfig::new(urls)).await.unwrap();
     let mut revision = store.put("a", "0").await.unwrap();
     for (number, (_, stop)) in members.iter().enumerate() {
@@ -54,75 +55,77 @@ async fn another_member_answers_when_one_is_gone() {
         assert_eq!(watch.next().await.unwrap().unwrap().revision, revision);
         assert_eq!(store.get("a").await.unwrap().unwrap().value, number.to_string());
         stop.cancel();
-        let ended = in_time(watch.next()).await.unwrap();
+        let ended = with_timeout(watch.next()).await.unwrap();
         assert!(matches!(ended, Err(Error::Unavailable { .. })), "{ended:?}");
         if number + 1 < members.len() {
-            assert_eq!(in_time(store.get("a")).await.unwrap().unwrap().value, number.to_string());
-            revision = in_time(store.put("a", (number + 1).to_string())).await.unwrap();
+            assert_eq!(with_timeout(store.get("a")).await.unwrap().unwrap().value, number.to_string());
+            revision = with_timeout(store.put("a", (number + 1).to_string())).await.unwrap();
         }
     }
-    let error = in_time(store.get("a")).await.unwrap_err().to_string();
+    let error = with_timeout(store.get("a")).await.unwrap_err().to_string();
     assert!(members.iter().all(|(url, _)| error.contains(url)), "all are named: {error}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_comes_back_is_asked_again_and_unread_watches_hold_up_nothing() {
-    let kept = Arc::new(MemoryStore::new());
-    let (url, stop) = members(&kept, 1).await.remove(0);
+async fn client_reconnects_and_unread_watches_do_not_block() {
+    let backend = Arc::new(MemoryStore::new());
+    let (url, stop) = start_servers(&backend, 1).await.remove(0);
     let store = EtcdStore::connect(&url).await.unwrap();
     let mut watch = store.watch(WatchRequest::key("a")).await.unwrap();
     stop.cancel();
-    assert!(in_time(watch.next()).await.unwrap().is_err());
-    while in_time(store.get("a")).await.is_ok() {}
+    assert!(with_timeout(watch.next()).await.unwrap().is_err());
+    while with_timeout(store.get("a")).await.is_ok() {}
     let listener = TcpListener::bind(url.trim_start_matches("http://")).await.unwrap();
-    tokio::spawn(EtcdServer::new(kept, Member::default()).serve(listener, CancellationToken::new()));
+    tokio::spawn(EtcdServer::new(backend, Member::default()).serve(listener, CancellationToken::new()));
     let unread = try_join_all((0..8).map(|_| store.watch(WatchRequest::key("a")))).await.unwrap();
     for number in 0..4 {
         let value = vec![number; 1 << 20];
-        in_time(store.put("a", value.clone())).await.unwrap();
-        assert_eq!(in_time(store.get("a")).await.unwrap().unwrap().value, value);
+        with_timeout(store.put("a", value.clone())).await.unwrap();
+        assert_eq!(with_timeout(store.get("a")).await.unwrap().unwrap().value, value);
     }
     for watch in unread {
-        assert_eq!(in_time(watch.take(4).try_collect::<Vec<_>>()).await.unwrap().len(), 4);
+        assert_eq!(with_timeout(watch.take(4).try_collect::<Vec<_>>()).await.unwrap().len(), 4);
     }
 }
 
 #[tokio::test]
-async fn a_member_that_falls_silent_is_given_up() {
+async fn client_times_out_on_unresponsive_member() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let store = EtcdStore::connect(format!("http://{}", listener.local_addr().unwrap())).await.unwrap();
     tokio::time::pause();
-    let error = in_time(store.put("a", "1")).await.unwrap_err();
+    let error = with_timeout(store.put("a", "1")).await.unwrap_err();
     assert!(matches!(error, Error::Unavailable { .. }), "{error:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn certificates_are_shown_and_checked() {
+async fn client_mtls_verifies_both_certificates() {
     let (server, client) = (identity(), identity());
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("https://{}", listener.local_addr().unwrap());
     let (_sender, tls) = watch::channel(config(&server, &client));
     let serving = EtcdServer::new(Arc::new(MemoryStore::new()), Member::default());
     tokio::spawn(serving.serve_tls(listener, tls, CancellationToken::new()));
-    let open = async |authority: &Identity, shown: Option<&Identity>| {
+    let open = async |authority: &TlsIdentity, client_identity: Option<&TlsIdentity>| {
         let mut config = EtcdConfig::new([&url]);
-        config.ca_pem = Some(authority.authority.clone());
-        config.identity_pem = shown.map(|shown| (shown.certificate.clone(), shown.key.serialize_pem()));
-        in_time(EtcdStore::open(config).await?.put("a", "1")).await
+        config.ca_pem = Some(authority.ca_pem.clone());
+        config.identity_pem = client_identity.map(|client_identity| {
+            (client_identity.certificate.clone(), client_identity.key.serialize_pem())
+        });
+        with_timeout(EtcdStore::open(config).await?.put("a", "1")).await
     };
     open(&server, Some(&client)).await.unwrap();
     assert!(open(&client, Some(&client)).await.is_err(), "the server is another one's");
     assert!(open(&server, None).await.is_err(), "the client is nobody");
 }
 
-/// Three members of Debian's etcd.
-struct Group {
+/// A three-member cluster of Debian's etcd.
+struct EtcdCluster {
     urls: Vec<String>,
     processes: Vec<Child>,
     _dirs: Vec<tempfile::TempDir>,
 }
 
-async fn group() -> Option<Group> {
+async fn start_etcd_cluster() -> Option<EtcdCluster> {
     if !require_programs(&["etcd"]) {
         return None;
     }
@@ -152,20 +155,20 @@ async fn group() -> Option<Group> {
         dirs.push(dir);
     }
     let urls = addresses.into_iter().map(|[client, _]| client).collect();
-    Some(Group { urls, processes, _dirs: dirs })
+    Some(EtcdCluster { urls, processes, _dirs: dirs })
 }
 
-/// A member that has lost the others would keep its watchers waiting for ever, and answer no read.
+/// Otherwise a member without a quorum would leave its watchers waiting forever, while serving no reads.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_watch_ends_where_there_is_no_leader() {
-    let Some(mut group) = group().await else { return };
-    // Only the member that stays is named: a client goes on to the next if the first is slow to start.
+async fn watch_fails_when_member_has_no_leader() {
+    let Some(mut group) = start_etcd_cluster().await else { return };
+    // Configure only the surviving member, because the client would fail over if that member were slow to start.
     let watching = async || {
         let store = EtcdStore::open(EtcdConfig::new(&group.urls[..1])).await?;
         store.put("a", "1").await?;
         store.watch(WatchRequest::key("a")).await
     };
-    let mut watch = in_time(async {
+    let mut watch = with_timeout(async {
         loop {
             match watching().await {
                 Ok(watch) => break watch,
@@ -177,14 +180,15 @@ async fn a_watch_ends_where_there_is_no_leader() {
     for process in &mut group.processes[1..] {
         process.kill().await.unwrap();
     }
-    let ended = in_time(watch.next()).await.unwrap().unwrap_err();
+    let ended = with_timeout(watch.next()).await.unwrap().unwrap_err();
     assert!(ended.to_string().contains("no leader"), "{ended}");
 }
 
-/// Under load, too, a report comes after everything that it speaks for; the suite of the seam looks at one at rest.
+/// A progress notification follows all events up to its revision under load too. The conformance suite checks
+/// only an idle store.
 #[tokio::test(flavor = "multi_thread")]
-async fn progress_is_true_under_load() {
-    let Some(etcd) = crate::peer::Etcd::start().await else { return };
+async fn watch_progress_never_precedes_events_under_load() {
+    let Some(etcd) = crate::real_etcd::Etcd::start().await else { return };
     let store = &etcd.store;
     let mut watch = store.watch(WatchRequest::prefix("a/")).await.unwrap();
     let (progress, writer) = (watch.progress(), store.clone());
@@ -202,7 +206,7 @@ async fn progress_is_true_under_load() {
     while end.is_none_or(|end| last < end) {
         tokio::select! {
             written = &mut writing, if end.is_none() => end = Some(written.unwrap()),
-            response = in_time(watch.next()) => {
+            response = with_timeout(watch.next()) => {
                 let response = response.unwrap().unwrap();
                 assert!(response.events.is_empty() || response.revision > reported, "told after a report");
                 events += response.events.len();

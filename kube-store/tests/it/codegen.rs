@@ -1,4 +1,4 @@
-//! The generated code is what the proto files give.
+//! Checks that the committed generated code matches the proto files.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -21,8 +21,8 @@ fn generate(proto_file: &str, package: &str) -> String {
     std::fs::read_to_string(out.path().join(format!("{package}.rs"))).unwrap()
 }
 
-fn check(proto_file: &str, package: &str, folder: &str) {
-    check_file(&generate(proto_file, package), &format!("{folder}/{package}.rs"));
+fn check(proto_file: &str, package: &str, dir: &str) {
+    check_file(&generate(proto_file, package), &format!("{dir}/{package}.rs"));
 }
 
 fn check_file(fresh: &str, file: &str) {
@@ -34,19 +34,19 @@ fn check_file(fresh: &str, file: &str) {
     assert!(fresh == committed, "{file} is stale: run this test with UPDATE_GENERATED=1");
 }
 
-/// A name as Rust has those of statics: `HashKVRequest` is `HASH_KV_REQUEST`.
-fn shout(name: &str) -> String {
+/// Converts a name to upper snake case: `HashKVRequest` becomes `HASH_KV_REQUEST`.
+fn to_upper_snake_case(name: &str) -> String {
     let letters: Vec<char> = name.chars().collect();
-    let mut shouted = String::new();
+    let mut upper = String::new();
     for (at, letter) in letters.iter().enumerate() {
-        let is_small =
+        let is_lower =
             |at: Option<usize>| at.and_then(|at| letters.get(at)).is_some_and(char::is_ascii_lowercase);
-        if at > 0 && letter.is_ascii_uppercase() && (is_small(at.checked_sub(1)) || is_small(Some(at + 1))) {
-            shouted.push('_');
+        if at > 0 && letter.is_ascii_uppercase() && (is_lower(at.checked_sub(1)) || is_lower(Some(at + 1))) {
+            upper.push('_');
         }
-        shouted.push(letter.to_ascii_uppercase());
+        upper.push(letter.to_ascii_uppercase());
     }
-    shouted
+    upper
 }
 
 fn field(field: &FieldDescriptor) -> String {
@@ -66,16 +66,16 @@ fn field(field: &FieldDescriptor) -> String {
             );
             format!("Enum(&{names:?})")
         }
-        Kind::Message(message) => format!("Message(&{})", shout(message.name())),
+        Kind::Message(message) => format!("Message(&{})", to_upper_snake_case(message.name())),
         other => panic!("the gateway does not know {other:?}"),
     };
     let count = if field.is_list() { "many" } else { "one" };
     format!("{count}({}, \"{}\", Kind::{kind})", field.number(), field.name())
 }
 
-/// Adds a message and those inside of it.
-fn add(messages: &mut BTreeMap<String, String>, message: &MessageDescriptor) {
-    let name = shout(message.name());
+/// Adds the descriptor of a message and of all messages nested in it.
+fn add_message(messages: &mut BTreeMap<String, String>, message: &MessageDescriptor) {
+    let name = to_upper_snake_case(message.name());
     if messages.contains_key(&name) {
         return;
     }
@@ -83,24 +83,24 @@ fn add(messages: &mut BTreeMap<String, String>, message: &MessageDescriptor) {
     let end = if fields.is_empty() { "" } else { "\n" };
     messages.insert(name, format!("Message(&[{fields}{end}])"));
     for field in message.fields() {
-        if let Kind::Message(inside) = field.kind() {
-            add(messages, &inside);
+        if let Kind::Message(nested) = field.kind() {
+            add_message(messages, &nested);
         }
     }
 }
 
-/// What the gateway has to know of the methods and their messages.
-fn tables() -> String {
+/// Generates the gateway's tables of methods and message descriptors.
+fn gateway_tables() -> String {
     let (mut methods, mut messages, mut all) = (String::new(), BTreeMap::new(), Vec::new());
     let proto = Path::new("proto");
     let files = ["etcd-v3.proto", "v3lock.proto", "v3election.proto"].map(|file| proto.join(file));
     let pool = DescriptorPool::from_file_descriptor_set(protox::compile(files, [proto]).unwrap()).unwrap();
     for method in pool.services().flat_map(|service| service.methods().collect::<Vec<_>>()) {
         let service = method.parent_service();
-        let name = format!("{}_{}", shout(service.name()), shout(method.name()));
+        let name = format!("{}_{}", to_upper_snake_case(service.name()), to_upper_snake_case(method.name()));
         let [request, response] = [method.input(), method.output()].map(|message| {
-            add(&mut messages, &message);
-            shout(message.name())
+            add_message(&mut messages, &message);
+            to_upper_snake_case(message.name())
         });
         let streams = match (method.is_client_streaming(), method.is_server_streaming()) {
             (false, false) => "None",
@@ -124,12 +124,12 @@ fn tables() -> String {
 }
 
 #[test]
-fn the_tables_of_the_gateway_match_the_proto_files() {
-    check_file(&tables(), "src/etcd/server/gateway/messages.rs");
+fn gateway_tables_match_proto_files() {
+    check_file(&gateway_tables(), "src/etcd/server/gateway/messages.rs");
 }
 
 #[test]
-fn generated_code_matches_the_proto_files() {
+fn generated_code_matches_proto_files() {
     check("etcd-v3.proto", "etcdserverpb", "src/etcd/gen");
     check("v3lock.proto", "v3lockpb", "src/etcd/gen");
     check("v3election.proto", "v3electionpb", "src/etcd/gen");

@@ -1,4 +1,4 @@
-//! The suite of the seam, on every store of this crate.
+//! Runs the `Store` conformance suite on every store in this crate.
 
 use std::sync::Arc;
 
@@ -10,50 +10,51 @@ use kube_store::{
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
-use crate::peer::Etcd;
+use crate::real_etcd::Etcd;
 
 #[tokio::test(start_paused = true)]
-async fn memory() {
+async fn memory_store_passes_conformance() {
     testing::conformance(async || MemoryStore::new()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn memory_on_threads() {
+async fn memory_store_passes_conformance_on_multi_thread_runtime() {
     testing::conformance(async || Arc::new(MemoryStore::new()) as Arc<dyn Store>).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn embedded() {
-    let dirs = dirs();
+async fn embedded_store_passes_conformance() {
+    let dirs = temp_dir_factory();
     testing::conformance(async || EmbeddedStore::open(dirs(), Config::default()).await.unwrap()).await;
 }
 
 #[cfg(feature = "rocksdb")]
 #[tokio::test(flavor = "multi_thread")]
-async fn rocksdb() {
+async fn rocksdb_store_passes_conformance() {
     let dirs = dirs();
     testing::conformance(async || EmbeddedStore::open_rocksdb(dirs(), Config::default()).await.unwrap())
         .await;
 }
 
-/// A new directory at each call; all go with what is returned.
-fn dirs() -> impl Fn() -> std::path::PathBuf {
+/// Returns a function that yields a new directory path on each call. Dropping the function deletes all the
+/// directories.
+fn temp_dir_factory() -> impl Fn() -> std::path::PathBuf {
     let root = tempfile::tempdir().unwrap();
     let count = std::sync::atomic::AtomicU32::new(0);
     move || root.path().join(count.fetch_add(1, std::sync::atomic::Ordering::Relaxed).to_string())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn on_another_engine() {
+async fn embedded_store_with_custom_engine_passes_conformance() {
     testing::conformance(async || {
         EmbeddedStore::with_engine(MemoryEngine::default(), Config::default()).await.unwrap()
     })
     .await;
 }
 
-/// The client on our own server: what the two make of a request is what it was.
+/// Runs our etcd client against our etcd server, to check that requests survive the round trip.
 #[tokio::test(flavor = "multi_thread")]
-async fn over_the_wire() {
+async fn etcd_client_and_server_pass_conformance() {
     testing::conformance(async || {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let endpoint = format!("http://{}", listener.local_addr().unwrap());
@@ -64,9 +65,9 @@ async fn over_the_wire() {
     .await;
 }
 
-/// A real etcd, emptied before each check.
+/// Runs against a real etcd, which is emptied before each check.
 #[tokio::test(flavor = "multi_thread")]
-async fn real_etcd() {
+async fn real_etcd_passes_conformance() {
     let Some(etcd) = Etcd::start().await else { return };
     let store = &etcd.store;
     testing::conformance(async || {

@@ -1,4 +1,4 @@
-//! A process killed while it writes loses nothing that it acknowledged.
+//! Tests that a process killed while writing loses no acknowledged write.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
@@ -7,40 +7,41 @@ use std::sync::Arc;
 
 use kube_store::{Config, EmbeddedStore, Store, StoreExt};
 
-const DIR: &str = "KUBE_STORE_CRASH_DIR";
-const ROUND: &str = "KUBE_STORE_CRASH_ROUND";
-/// Set for a child that acknowledges what it has not done yet.
-const LIES: &str = "KUBE_STORE_CRASH_LIES";
+const DIR_ENV: &str = "KUBE_STORE_CRASH_DIR";
+const ROUND_ENV: &str = "KUBE_STORE_CRASH_ROUND";
+/// The environment variable that makes the child acknowledge writes before performing them.
+const ACK_EARLY_ENV: &str = "KUBE_STORE_CRASH_LIES";
 const CLIENTS: u32 = 8;
-/// Acknowledged writes after which a child is killed, at most.
-const MOST: usize = 400;
+/// The upper bound on acknowledged writes before the child is killed.
+const MAX_WRITES_BEFORE_KILL: usize = 400;
 
-/// The process to kill: writes for ever and prints each key once it is acknowledged.
+/// The child process to be killed: writes forever and prints each key once it is acknowledged.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "is the child process of killed_while_writing"]
 async fn child() {
-    let (dir, round) = (std::env::var(DIR).unwrap(), std::env::var(ROUND).unwrap());
-    let lies = std::env::var_os(LIES).is_some();
+    let (dir, round) = (std::env::var(DIR_ENV).unwrap(), std::env::var(ROUND_ENV).unwrap());
+    let ack_early = std::env::var_os(ACK_EARLY_ENV).is_some();
     let store = Arc::new(EmbeddedStore::open(dir, Config::default()).await.unwrap());
     let clients = (0..CLIENTS).map(|client| {
         let (store, round) = (store.clone(), round.clone());
         tokio::spawn(async move {
             for n in 0u64.. {
                 let key = format!("/{round}/{client}/{n}");
-                let tell = |revision: i64| {
+                let print_ack = |revision: i64| {
                     std::io::stdout().write_all(format!("ack {revision} {key}\n").as_bytes()).unwrap();
                 };
-                if lies {
-                    tell(store.revision().await.unwrap() + 1);
+                if ack_early {
+                    print_ack(store.revision().await.unwrap() + 1);
                 }
-                // A liar is one write behind, so that it owes one whenever it is killed.
-                let done = format!("/{round}/{client}/{}", n.wrapping_sub(lies.into()));
+                // A child that acknowledges early stays one write behind, so that a write is missing whenever
+                // it is killed.
+                let done = format!("/{round}/{client}/{}", n.wrapping_sub(ack_early.into()));
                 let revision = store.put(done.clone(), done).await.unwrap();
-                if !lies {
-                    tell(revision);
+                if !ack_early {
+                    print_ack(revision);
                 }
                 if n % 16 == 15 {
-                    // Compaction may fail only because another client did it.
+                    // Compaction can fail only because another client has already compacted.
                     let revision = store.revision().await.unwrap();
                     let _ = store.compact(revision - 10).await;
                 }
@@ -52,17 +53,17 @@ async fn child() {
     }
 }
 
-/// A key that was acknowledged, and its revision.
-type Acknowledged = (i64, String);
+/// The revision and key of an acknowledged write.
+type AckedWrite = (i64, String);
 
-/// Runs the child until it has acknowledged `enough` writes, kills it, and answers all it acknowledged. With 0 it is killed
-/// while it opens the store, or soon after.
-fn run_and_kill(dir: &Path, round: usize, enough: usize, env: &[(&str, &str)]) -> Vec<Acknowledged> {
+/// Runs the child until it has acknowledged `kill_after` writes, kills it, and returns all acknowledged
+/// writes. With 0, it is killed while opening the store or soon after.
+fn run_and_kill(dir: &Path, round: usize, kill_after: usize, env: &[(&str, &str)]) -> Vec<AckedWrite> {
     let mut child = Command::new(std::env::current_exe().unwrap())
         .envs(env.iter().copied())
         .args(["crash::child", "--exact", "--ignored", "--nocapture"])
-        .env(DIR, dir)
-        .env(ROUND, round.to_string())
+        .env(DIR_ENV, dir)
+        .env(ROUND_ENV, round.to_string())
         .stdout(Stdio::piped())
         .spawn()
         .unwrap();
@@ -70,12 +71,12 @@ fn run_and_kill(dir: &Path, round: usize, enough: usize, env: &[(&str, &str)]) -
     let mut acknowledged = Vec::new();
     for line in lines {
         let line = line.unwrap();
-        // The last line may be cut; it is complete only with its end, which `lines` does not show.
+        // The last line may be truncated, and `lines` does not reveal a missing newline.
         if let Some((revision, key)) = line.strip_prefix("ack ").and_then(|line| line.split_once(' ')) {
             acknowledged.push((revision.parse().unwrap(), key.to_owned()));
         }
-        // The harness says that it runs the test before the store is opened.
-        if acknowledged.len() == enough || (enough == 0 && line.starts_with("running")) {
+        // The test harness prints "running" before the child opens the store.
+        if acknowledged.len() == kill_after || (kill_after == 0 && line.starts_with("running")) {
             child.kill().unwrap();
         }
     }
@@ -83,25 +84,25 @@ fn run_and_kill(dir: &Path, round: usize, enough: usize, env: &[(&str, &str)]) -
     acknowledged
 }
 
-/// A number from the environment.
-fn setting(name: &str, otherwise: u64) -> u64 {
-    std::env::var(name).map_or(otherwise, |number| number.parse().unwrap())
+/// Reads a number from an environment variable, with a default.
+fn env_number(name: &str, default_value: u64) -> u64 {
+    std::env::var(name).map_or(default_value, |number| number.parse().unwrap())
 }
 
-/// 20 times with seed 7, or as often as `KUBE_STORE_CRASHES` and with the seed that `KUBE_STORE_CRASH_SEED` says. What is
-/// looked at in a round is what it wrote, and at the end everything.
+/// Kills the child 20 times with seed 7; `KUBE_STORE_CRASHES` and `KUBE_STORE_CRASH_SEED` override these.
+/// Each round checks its own writes, and all writes are checked at the end.
 #[tokio::test(flavor = "multi_thread")]
 async fn killed_while_writing() {
-    let (rounds, seed) = (setting("KUBE_STORE_CRASHES", 20), setting("KUBE_STORE_CRASH_SEED", 7));
+    let (rounds, seed) = (env_number("KUBE_STORE_CRASHES", 20), env_number("KUBE_STORE_CRASH_SEED", 7));
     std::io::stdout().write_all(format!("{rounds} crashes, seed {seed}\n").as_bytes()).unwrap();
     let dir = tempfile::tempdir().unwrap();
-    let (mut all, mut moments, mut newest) = (Vec::new(), fastrand::Rng::with_seed(seed), 1);
+    let (mut all, mut rng, mut newest) = (Vec::new(), fastrand::Rng::with_seed(seed), 1);
     for round in 0..usize::try_from(rounds).unwrap() {
-        let enough = if moments.u8(..8) == 0 { 0 } else { moments.usize(1..MOST) };
-        let acknowledged = run_and_kill(dir.path(), round, enough, &[]);
-        assert!(acknowledged.len() >= enough, "round {round}: the child ended early");
+        let kill_after = if rng.u8(..8) == 0 { 0 } else { rng.usize(1..MAX_WRITES_BEFORE_KILL) };
+        let acknowledged = run_and_kill(dir.path(), round, kill_after, &[]);
+        assert!(acknowledged.len() >= kill_after, "round {round}: the child ended early");
         let store = EmbeddedStore::open(dir.path(), Config::default()).await.unwrap();
-        assert_eq!(lost(&store, &acknowledged).await, Vec::new(), "round {round}");
+        assert_eq!(lost_writes(&store, &acknowledged).await, Vec::new(), "round {round}");
         let revision = store.revision().await.unwrap();
         let told = acknowledged.iter().map(|(revision, _)| *revision).max().unwrap_or(newest);
         assert!(revision >= told && told >= newest, "round {round}: {revision} after {told} and {newest}");
@@ -109,15 +110,15 @@ async fn killed_while_writing() {
         assert_eq!(newest, revision + 1);
         all.extend(acknowledged);
     }
-    // None of a round is lost in a later one either.
+    // Later crashes must not lose the writes of earlier rounds.
     let store = EmbeddedStore::open(dir.path(), Config::default()).await.unwrap();
-    assert_eq!(lost(&store, &all).await, Vec::new());
+    assert_eq!(lost_writes(&store, &all).await, Vec::new());
     let told = format!("{} acknowledged writes are there, at revision {newest}\n", all.len());
     std::io::stdout().write_all(told.as_bytes()).unwrap();
 }
 
-/// What was acknowledged and is not there.
-async fn lost(store: &EmbeddedStore, acknowledged: &[Acknowledged]) -> Vec<Acknowledged> {
+/// Returns the acknowledged writes that are missing from the store.
+async fn lost_writes(store: &EmbeddedStore, acknowledged: &[AckedWrite]) -> Vec<AckedWrite> {
     let mut lost = Vec::new();
     for (revision, key) in acknowledged {
         let kv = store.get(key.clone()).await.unwrap();
@@ -128,14 +129,14 @@ async fn lost(store: &EmbeddedStore, acknowledged: &[Acknowledged]) -> Vec<Ackno
     lost
 }
 
-/// The test above sees what it is there for. That nothing is synced it would not see, for the system outlives the process; the
-/// simulation does.
+/// Checks that the crash test detects lost writes. It cannot detect a missing fsync, because the page cache
+/// outlives the process; the simulation covers that.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_child_that_acknowledges_too_early_is_seen() {
+async fn crash_test_detects_early_acknowledgement() {
     let dir = tempfile::tempdir().unwrap();
-    let acknowledged = run_and_kill(dir.path(), 0, 100, &[(LIES, "1")]);
+    let acknowledged = run_and_kill(dir.path(), 0, 100, &[(ACK_EARLY_ENV, "1")]);
     let store = EmbeddedStore::open(dir.path(), Config::default()).await.unwrap();
-    let lost = lost(&store, &acknowledged).await;
+    let lost = lost_writes(&store, &acknowledged).await;
     let is_gone = async |key: &String| store.get(key.clone()).await.unwrap().is_none();
     let mut gone = 0;
     for (_, key) in &lost {

@@ -1,10 +1,10 @@
-//! Any bytes, to everything that decodes: the entry points of the fuzz targets.
+//! Property tests that feed arbitrary bytes to every decoder, through the fuzz targets' entry points.
 
 use fastrand::Rng;
 use kube_store::testing::decoders::{self, Decoder};
 use proptest::prelude::*;
 
-/// Bytes that often look like a field of a message, with a length that may be wrong.
+/// Generates bytes that often resemble protobuf fields, possibly with wrong lengths.
 fn bytes() -> impl Strategy<Value = Vec<u8>> {
     let field = (any::<u8>(), 0u8..20, prop::collection::vec(any::<u8>(), 0..16));
     let fields = prop::collection::vec(field, 0..12);
@@ -14,7 +14,7 @@ fn bytes() -> impl Strategy<Value = Vec<u8>> {
     prop_oneof![message, prop::collection::vec(any::<u8>(), 0..600)]
 }
 
-/// Records of a log: of every kind, with a body that may be anything.
+/// Generates store records of every kind with arbitrary bodies.
 fn records() -> impl Strategy<Value = Vec<u8>> {
     let kind = prop::sample::select(vec![b'f', b'l', b'm', b'r', b'v', b'x']);
     let record = (kind, prop::collection::vec(0u8..3, 0..14), prop::collection::vec(0u8..3, 0..40));
@@ -34,20 +34,20 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 500, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn no_request_makes_the_server_panic(bytes in bytes()) {
+    fn request_decoder_does_not_panic_on_arbitrary_bytes(bytes in bytes()) {
         decoders::wire(&bytes);
     }
 
     #[test]
-    fn no_log_makes_the_store_panic(bytes in records(), noise in bytes()) {
+    fn log_record_decoder_does_not_panic_on_arbitrary_bytes(bytes in records(), noise in bytes()) {
         decoders::log_record(&bytes);
         decoders::log_record(&noise);
     }
 
     #[test]
-    fn no_member_makes_another_panic(bytes in bytes(), rest in bytes()) {
+    fn peer_decoders_do_not_panic_on_arbitrary_bytes(bytes in bytes(), rest in bytes()) {
         decoders::peer(&bytes);
-        // A version that is known, of the frame and of the snapshot, so that what follows is looked at.
+        // Prefix a known frame or snapshot version, so that the decoder gets past the header.
         for version in [1u8, 2] {
             decoders::peer(&[&[version], &[0; 16][..], &bytes].concat());
             decoders::peer_snapshot(&[&[version, 0, 0, 0, 0], bytes.as_slice(), &rest].concat());
@@ -56,22 +56,22 @@ proptest! {
     }
 
     #[test]
-    fn no_token_makes_the_server_panic(text in "[0-9a-f]{0,20}(\\.[0-9a-f]{0,20}){0,3}", noise in bytes()) {
+    fn token_decoder_does_not_panic_on_arbitrary_bytes(text in "[0-9a-f]{0,20}(\\.[0-9a-f]{0,20}){0,3}", noise in bytes()) {
         decoders::token(text.as_bytes());
         decoders::token(&noise);
     }
 
     #[test]
-    fn no_snapshot_makes_the_store_panic(bytes in bytes()) {
+    fn snapshot_decoder_does_not_panic_on_arbitrary_bytes(bytes in bytes()) {
         decoders::snapshot(&bytes);
     }
 }
 
-/// Changes of each valid input.
-const CHANGES: usize = 400;
+/// The number of mutated variants of each valid input.
+const MUTATIONS_PER_INPUT: usize = 400;
 
-/// Changes something somewhere, as wires, disks and attackers do.
-fn change(bytes: &mut Vec<u8>, rng: &mut Rng) {
+/// Applies one random mutation, as a network, a disk or an attacker might.
+fn mutate(bytes: &mut Vec<u8>, rng: &mut Rng) {
     let at = rng.usize(..=bytes.len());
     let end = (at + rng.usize(1..9)).min(bytes.len());
     match rng.u8(..8) {
@@ -84,7 +84,7 @@ fn change(bytes: &mut Vec<u8>, rng: &mut Rng) {
             bytes.splice(at..at, part);
         }
         3 => bytes.insert(at, rng.u8(..)),
-        // Lengths and places.
+        // Extreme values for lengths and offsets.
         4 => bytes[at..end].fill(0xff),
         5 => bytes[at..end].fill(0),
         _ if at < bytes.len() && rng.bool() => bytes[at] ^= 1 << rng.u8(..8),
@@ -93,32 +93,32 @@ fn change(bytes: &mut Vec<u8>, rng: &mut Rng) {
     }
 }
 
-/// What begins as something valid gets far deeper into a decoder than what is made up.
+/// A mutated valid input reaches much deeper into a decoder than random bytes do.
 #[test]
-fn no_changed_bytes_make_anything_panic() {
+fn decoders_do_not_panic_on_mutated_valid_input() {
     for Decoder { name, feed, valid } in Decoder::ALL {
-        let mut taken = 0;
+        let mut accepted = 0;
         for (seed, valid) in valid().into_iter().enumerate() {
             assert!(feed(&valid), "{name} takes what is valid");
             let mut rng = Rng::with_seed(seed as u64);
-            for _ in 0..CHANGES {
+            for _ in 0..MUTATIONS_PER_INPUT {
                 let mut bytes = valid.clone();
-                (0..rng.usize(1..4)).for_each(|_| change(&mut bytes, &mut rng));
-                taken += usize::from(feed(&bytes) && bytes != valid);
+                (0..rng.usize(1..4)).for_each(|_| mutate(&mut bytes, &mut rng));
+                accepted += usize::from(feed(&bytes) && bytes != valid);
             }
         }
-        // A snapshot of a member is summed as a whole; a token is signed, but its numbers can be written with zeros before them.
+        // A Raft snapshot is checksummed as a whole. A token is signed, but its numbers may have leading zeros.
         match name {
-            "peer_snapshot" => assert_eq!(taken, 0, "{name} took what was damaged"),
-            "token" => assert!(taken < CHANGES / 20, "{name} took {taken} changed inputs"),
-            _ => assert!(taken > 0, "{name} takes nothing but what is valid"),
+            "peer_snapshot" => assert_eq!(accepted, 0, "{name} took what was damaged"),
+            "token" => assert!(accepted < MUTATIONS_PER_INPUT / 20, "{name} took {accepted} changed inputs"),
+            _ => assert!(accepted > 0, "{name} takes nothing but what is valid"),
         }
     }
 }
 
-/// For fuzzers to begin with: `KUBE_STORE_SEEDS=DIR` writes what is valid into a folder for each target.
+/// With `KUBE_STORE_SEEDS=DIR`, writes the seed corpus to one directory per fuzz target.
 #[test]
-fn what_is_valid_can_be_written_for_fuzzers() {
+fn fuzz_seed_corpus_can_be_written() {
     let scratch = tempfile::tempdir().unwrap();
     let dir = std::env::var_os("KUBE_STORE_SEEDS").unwrap_or_else(|| scratch.path().into());
     for Decoder { name, valid, .. } in Decoder::ALL {

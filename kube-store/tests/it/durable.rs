@@ -1,4 +1,4 @@
-//! What reaches the engine, when, and what happens when it does not.
+//! Durability tests: when writes reach the storage engine, and how engine failures are handled.
 
 use std::io;
 use std::sync::{Arc, mpsc};
@@ -18,15 +18,15 @@ async fn open(engine: impl Engine) -> EmbeddedStore {
     EmbeddedStore::with_engine(engine, Config::default()).await.unwrap()
 }
 
-/// Commits only when told.
+/// An engine that blocks each commit until the test permits it.
 #[derive(Debug)]
-struct Gate {
+struct GatedEngine {
     inner: MemoryEngine,
     entered: async_mpsc::UnboundedSender<()>,
     permits: mpsc::Receiver<()>,
 }
 
-impl Engine for Gate {
+impl Engine for GatedEngine {
     fn scan(&self, prefix: &[u8], visit: &mut Visit<'_>) -> io::Result<()> {
         self.inner.scan(prefix, visit)
     }
@@ -43,12 +43,12 @@ impl Engine for Gate {
 }
 
 #[tokio::test]
-async fn one_sync_serves_all_who_wait_and_nobody_sees_more() {
+async fn group_commit_batches_writes_and_hides_them_until_durable() {
     let inner = MemoryEngine::default();
     let (entered, mut has_entered) = async_mpsc::unbounded_channel();
     let (permit, permits) = mpsc::channel();
     permit.send(()).unwrap();
-    let store = open(Gate { inner: inner.clone(), entered, permits }).await;
+    let store = open(GatedEngine { inner: inner.clone(), entered, permits }).await;
     has_entered.recv().await.unwrap();
     let before = (store.revision().await.unwrap(), inner.commits());
     let mut watch = store.watch(WatchRequest::prefix("")).await.unwrap();
@@ -73,7 +73,7 @@ async fn one_sync_serves_all_who_wait_and_nobody_sees_more() {
 }
 
 #[tokio::test]
-async fn a_failed_commit_stops_all_writes_and_says_so() {
+async fn failed_commit_rejects_all_later_writes() {
     for fault in [Fault::Before, Fault::After] {
         let engine = MemoryEngine::default();
         let store = open(engine.clone()).await;
@@ -104,7 +104,7 @@ async fn a_failed_commit_stops_all_writes_and_says_so() {
 }
 
 #[tokio::test]
-async fn everything_is_there_after_opening_again() {
+async fn embedded_store_keeps_state_across_reopen() {
     let dir = tempfile::tempdir().unwrap();
     let store = EmbeddedStore::open(dir.path(), Config::default()).await.unwrap();
     let busy = EmbeddedStore::open(dir.path(), Config::default()).await.unwrap_err();
@@ -144,7 +144,7 @@ async fn everything_is_there_after_opening_again() {
 }
 
 #[tokio::test]
-async fn compaction_frees_the_engine_too() {
+async fn compaction_deletes_engine_records() {
     let engine = MemoryEngine::default();
     let store = open(engine.clone()).await;
     for n in 0..50 {
@@ -153,15 +153,15 @@ async fn compaction_frees_the_engine_too() {
     }
     let last = store.put("0", "x").await.unwrap();
     store.compact(last).await.unwrap();
-    // Two keys, the format and the compacted revision.
+    // Two keys, the format record and the compaction revision record.
     assert_eq!(engine.entries(), 4);
     drop(store);
     assert_eq!(open(engine).await.list("").await.unwrap().kvs.len(), 2);
 }
 
-/// What is left of a lease is noted, and what is noted is gone once the lease was kept alive.
+/// A lease's remaining TTL is checkpointed, and a keep-alive clears the checkpoint.
 #[tokio::test]
-async fn checkpoints_of_leases_are_durable() {
+async fn lease_checkpoints_survive_reopen() {
     const HOUR: Duration = Duration::from_secs(3600);
     let engine = MemoryEngine::default();
     let config = || Config { lease_checkpoints: Some(Duration::from_secs(300)), ..Config::default() };
@@ -180,16 +180,16 @@ async fn checkpoints_of_leases_are_durable() {
     store.lease(LeaseRequest::KeepAlive { id: 2 }).await.unwrap();
     drop(store);
     let store = EmbeddedStore::with_engine(engine, config()).await.unwrap();
-    for (id, most, least) in [(1, HOUR / 2, HOUR * 4 / 10), (2, HOUR, HOUR * 9 / 10)] {
-        let asked = store.lease(LeaseRequest::TimeToLive { id }).await.unwrap();
-        let LeaseResponse::TimeToLive { granted, remaining, .. } = asked else { panic!("no lease") };
+    for (id, max, min) in [(1, HOUR / 2, HOUR * 4 / 10), (2, HOUR, HOUR * 9 / 10)] {
+        let response = store.lease(LeaseRequest::TimeToLive { id }).await.unwrap();
+        let LeaseResponse::TimeToLive { granted, remaining, .. } = response else { panic!("no lease") };
         assert_eq!(granted, HOUR);
-        assert!((least..=most).contains(&remaining), "{id}: {remaining:?}");
+        assert!((min..=max).contains(&remaining), "{id}: {remaining:?}");
     }
 }
 
-/// Of a store alone, and of a member of a group.
-async fn gives_back_space(store: Arc<dyn Store>) {
+/// Checks that defragmenting reclaims disk space, on a standalone store or a Raft member.
+async fn assert_reclaims_space(store: Arc<dyn Store>) {
     for n in 0..300 {
         store.put(format!("{}", n % 10), vec![b'x'; 20_000]).await.unwrap();
     }
@@ -203,16 +203,17 @@ async fn gives_back_space(store: Arc<dyn Store>) {
             store.put(format!("meanwhile/{n}"), "").await.unwrap();
         }
     };
-    let (given, ()) = tokio::join!(store.defragment(), writing);
-    given.unwrap();
+    let (defragmented, ()) = tokio::join!(store.defragment(), writing);
+    defragmented.unwrap();
     store.defragment().await.unwrap();
     let after = store.status().await.unwrap();
     assert!(after.bytes_on_disk < before.bytes_on_disk / 4, "{after:?} after {before:?}");
     assert_eq!(store.get("0").await.unwrap().unwrap().value.len(), 20_000);
 }
 
-/// With `writes` enough for segment files to be reused, or too few for their space to matter.
-async fn erases_compacted_values(store: &dyn Store, dir: &std::path::Path, writes: usize) {
+/// Checks that defragmenting erases compacted values. `writes` is either large enough for segment files to be
+/// reused, or too small for their space to matter.
+async fn assert_erases_compacted_values(store: &dyn Store, dir: &std::path::Path, writes: usize) {
     const SECRET: &str = "plain text password";
     let is_on_disk = || {
         let mut files = dir.read_dir().unwrap().filter_map(|file| std::fs::read(file.unwrap().path()).ok());
@@ -229,34 +230,34 @@ async fn erases_compacted_values(store: &dyn Store, dir: &std::path::Path, write
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn defragmenting_erases_compacted_values_from_all_files() {
+async fn defragment_erases_compacted_values_from_all_files() {
     for writes in [1, 500] {
-        let (alone, member) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-        let store = EmbeddedStore::open(alone.path(), Config::default()).await.unwrap();
-        erases_compacted_values(&store, alone.path(), writes).await;
+        let (standalone, member) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let store = EmbeddedStore::open(standalone.path(), Config::default()).await.unwrap();
+        assert_erases_compacted_values(&store, standalone.path(), writes).await;
         let (engine, transport) =
             (LogEngine::open(member.path()).unwrap(), LocalNetwork::default().transport(1));
         let store = RaftStore::open(engine, RaftConfig::single(), transport).await.unwrap();
-        erases_compacted_values(&store, member.path(), writes).await;
+        assert_erases_compacted_values(&store, member.path(), writes).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn defragmenting_gives_back_space() {
+async fn defragment_reclaims_disk_space() {
     let dir = tempfile::tempdir().unwrap();
     let config = || Config { auto_compaction: kube_store::AutoCompaction::Off, ..Config::default() };
     let store = EmbeddedStore::open(dir.path().join("alone"), config()).await.unwrap();
-    gives_back_space(Arc::new(store)).await;
+    assert_reclaims_space(Arc::new(store)).await;
     let store = EmbeddedStore::open(dir.path().join("alone"), config()).await.unwrap();
     assert_eq!(store.list("meanwhile/").await.unwrap().kvs.len(), 20);
     let engine = LogEngine::open(&dir.path().join("member")).unwrap();
     let config = RaftConfig { store: config(), keep_entries: 10, ..RaftConfig::single() };
     let member = RaftStore::open(engine, config, LocalNetwork::default().transport(1)).await.unwrap();
-    gives_back_space(Arc::new(member)).await;
+    assert_reclaims_space(Arc::new(member)).await;
 }
 
 #[tokio::test]
-async fn foreign_data_is_refused() {
+async fn open_rejects_foreign_data() {
     let mut engine = MemoryEngine::default();
     let mut batch = Batch::default();
     batch.put(b"v-nonsense", |value| value.push(1));
@@ -266,7 +267,7 @@ async fn foreign_data_is_refused() {
 }
 
 #[tokio::test]
-async fn watches_end_with_their_store() {
+async fn watch_ends_when_store_is_dropped() {
     let store = Arc::new(open(MemoryEngine::default()).await);
     let mut watch = store.watch(WatchRequest::prefix("")).await.unwrap();
     let revision = store.put("a", "1").await.unwrap();
@@ -276,11 +277,11 @@ async fn watches_end_with_their_store() {
     assert!(watch.next().await.is_none());
 }
 
-/// A disk that may be full for a while.
+/// An engine whose failures are recoverable, like a temporarily full disk.
 #[derive(Debug)]
-struct Filling(MemoryEngine);
+struct RecoverableEngine(MemoryEngine);
 
-impl Engine for Filling {
+impl Engine for RecoverableEngine {
     fn scan(&self, prefix: &[u8], visit: &mut Visit<'_>) -> io::Result<()> {
         self.0.scan(prefix, visit)
     }
@@ -299,9 +300,9 @@ impl Engine for Filling {
 }
 
 #[tokio::test]
-async fn writes_go_on_once_a_full_disk_has_space_again() {
+async fn writes_resume_after_full_disk_recovers() {
     let disk = MemoryEngine::default();
-    let store = open(Filling(disk.clone())).await;
+    let store = open(RecoverableEngine(disk.clone())).await;
     let before = store.put("a", "1").await.unwrap();
     disk.break_with(Fault::Before);
     assert!(store.put("lost", "1").await.is_err());
@@ -316,18 +317,19 @@ async fn writes_go_on_once_a_full_disk_has_space_again() {
     };
     tokio::time::timeout(Duration::from_secs(60), accepted).await.unwrap();
     assert!(store.status().await.unwrap().failure.is_none());
-    // Whose answer was an error may have happened, as after a lost connection; what was refused has not.
+    // A write whose commit failed may still be applied, as after a lost connection. A write that was rejected
+    // up front is not.
     assert!(store.get("lost").await.unwrap().is_some());
     assert!(store.get("refused").await.unwrap().is_none());
     drop(store);
     assert!(open(disk).await.get("b").await.unwrap().is_some());
 }
 
-/// Panics at its second commit; the first makes the store.
+/// An engine that panics on its second commit. The first commit initializes the store.
 #[derive(Debug)]
-struct Broken(MemoryEngine, u32);
+struct PanickingEngine(MemoryEngine, u32);
 
-impl Engine for Broken {
+impl Engine for PanickingEngine {
     fn scan(&self, prefix: &[u8], visit: &mut Visit<'_>) -> io::Result<()> {
         self.0.scan(prefix, visit)
     }
@@ -344,25 +346,25 @@ impl Engine for Broken {
 }
 
 #[tokio::test]
-async fn nobody_waits_for_an_engine_that_panicked() {
-    let store = open(Broken(MemoryEngine::default(), 0)).await;
+async fn writes_fail_instead_of_hanging_after_engine_panic() {
+    let store = open(PanickingEngine(MemoryEngine::default(), 0)).await;
     assert!(store.put("k", "1").await.is_err());
     assert!(store.put("k", "2").await.is_err());
 }
 
-/// The same on RocksDB, alone and as a member of a group.
+/// Covers both a standalone store and a Raft member on RocksDB.
 #[cfg(feature = "rocksdb")]
 #[tokio::test(flavor = "multi_thread")]
-async fn everything_is_there_after_opening_rocksdb_again() {
+async fn rocksdb_store_keeps_state_across_reopen() {
     use kube_store::engine::RocksDbEngine;
     use kube_store::raft::{LocalNetwork, RaftConfig, RaftStore};
     let dir = tempfile::tempdir().unwrap();
-    let (alone, member) = (dir.path().join("alone"), dir.path().join("member"));
+    let (standalone, member) = (dir.path().join("alone"), dir.path().join("member"));
     for n in 0..3 {
-        let store = EmbeddedStore::open_rocksdb(&alone, Config::default()).await.unwrap();
+        let store = EmbeddedStore::open_rocksdb(&standalone, Config::default()).await.unwrap();
         assert_eq!(store.get("n").await.unwrap().map_or(0, |kv| kv.version), n);
         store.put("n", n.to_string()).await.unwrap();
-        assert!(EmbeddedStore::open_rocksdb(&alone, Config::default()).await.is_err(), "it is locked");
+        assert!(EmbeddedStore::open_rocksdb(&standalone, Config::default()).await.is_err(), "it is locked");
         drop(store);
 
         let network = LocalNetwork::default();

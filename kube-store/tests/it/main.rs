@@ -1,9 +1,8 @@
-//! Tests of the stores from outside.
+//! Integration tests of the stores, the etcd API server and the etcd client.
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking, in its helpers too")]
 
-mod calls;
-mod certified;
 mod client;
+mod client_cert_auth;
 mod codegen;
 mod conformance;
 mod crash;
@@ -12,17 +11,18 @@ mod differential;
 mod durable;
 mod etcdctl;
 mod exercise;
-mod front;
 mod gateway;
+mod grpc_requests;
+mod http_and_tls;
+mod instrumented_store;
+mod learner_and_leaderless;
+mod lock_election;
 mod metrics;
 mod model;
-mod peer;
-mod planted;
-mod queue;
 mod raft;
+mod real_etcd;
 mod recovery;
-mod standing;
 mod streams;
-mod upkeep;
+mod timers_and_limits;
 mod users;
 mod watchers;

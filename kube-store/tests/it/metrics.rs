@@ -1,4 +1,4 @@
-//! `/metrics`, beside those of a stock etcd and beside what clients do.
+//! Checks `/metrics` against a real etcd's metrics and against client activity.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,11 +11,12 @@ use test_support::Deadline;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
-use crate::front::get;
-use crate::peer::{Etcd, scratch};
+use crate::http_and_tls::get;
+use crate::real_etcd::{Etcd, scratch};
 
-/// Families of etcd 3.4 and 3.5 that are not told, with the reason; see the documentation of `EtcdServer`.
-const NOT_TOLD: &[(&str, &str)] = &[
+/// Metric families of etcd 3.4 and 3.5 that this server does not export, each with the reason. See the
+/// documentation of `EtcdServer`.
+const NOT_EXPORTED: &[(&str, &str)] = &[
     ("etcd_debugging_disk_backend_", "bbolt's parts of a commit"),
     ("etcd_debugging_mvcc_db_compaction_keys_total", "the store does not tell"),
     ("etcd_debugging_mvcc_db_compaction_pause_", "compaction is spread over other work"),
@@ -47,7 +48,7 @@ const NOT_TOLD: &[(&str, &str)] = &[
     ("go_", "of Go's library"),
 ];
 
-/// Type and names of labels of each family.
+/// Parses a metrics page into the type and the label names of each metric family.
 fn families(page: &str) -> BTreeMap<String, (String, BTreeSet<String>)> {
     let mut found: BTreeMap<String, (String, BTreeSet<String>)> = BTreeMap::new();
     let mut family = String::new();
@@ -71,8 +72,8 @@ fn families(page: &str) -> BTreeMap<String, (String, BTreeSet<String>)> {
     found
 }
 
-/// A store on a disk, served with all metrics; answers its address.
-async fn served(dir: &std::path::Path) -> String {
+/// Serves an on-disk store with all metrics enabled, and returns its address.
+async fn serve_with_metrics(dir: &std::path::Path) -> String {
     let engine = Measured::new(LogEngine::open(dir).unwrap());
     let disk = Some(engine.metrics());
     let store = Arc::new(EmbeddedStore::with_engine(engine, Config::default()).await.unwrap());
@@ -83,37 +84,37 @@ async fn served(dir: &std::path::Path) -> String {
     address
 }
 
-/// What both are asked for, so that both have something to tell.
-async fn use_a_little(store: &EtcdStore) {
+/// Sends a few requests, so that the server has samples to export.
+async fn send_sample_requests(store: &EtcdStore) {
     store.put("a", "1").await.unwrap();
     store.get("a").await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn names_types_and_labels_are_etcds() {
+async fn metric_names_types_and_labels_match_etcd() {
     let Some(etcd) = Etcd::start().await else { return };
     let dir = scratch();
-    let address = served(dir.path()).await;
-    use_a_little(&etcd.store).await;
-    use_a_little(&EtcdStore::connect(format!("http://{address}")).await.unwrap()).await;
+    let address = serve_with_metrics(dir.path()).await;
+    send_sample_requests(&etcd.store).await;
+    send_sample_requests(&EtcdStore::connect(format!("http://{address}")).await.unwrap()).await;
     let theirs = families(&get(etcd.endpoint.trim_start_matches("http://"), "/metrics").await.1);
     let ours = families(&get(&address, "/metrics").await.1);
     assert!(theirs.len() > 80, "{}", theirs.len());
     for (name, (kind, labels)) in &theirs {
-        let told = ours.get(name);
-        let is_listed = NOT_TOLD.iter().any(|(prefix, _)| name.starts_with(prefix));
-        match told {
+        let exported = ours.get(name);
+        let is_listed = NOT_EXPORTED.iter().any(|(prefix, _)| name.starts_with(prefix));
+        match exported {
             None => assert!(is_listed, "{name} is neither told nor listed"),
             Some((our_kind, our_labels)) => {
                 assert_eq!(our_kind, kind, "{name}");
-                // What has no value in one of them has no labels there.
+                // A family without samples on one server has no labels there.
                 if !labels.is_empty() && !our_labels.is_empty() {
                     assert_eq!(our_labels, labels, "{name}");
                 }
             }
         }
     }
-    for (prefix, why) in NOT_TOLD {
+    for (prefix, why) in NOT_EXPORTED {
         assert!(!ours.keys().any(|name| name.starts_with(prefix)), "{prefix} is told, though {why}");
     }
     for name in ours.keys() {
@@ -129,23 +130,23 @@ async fn names_types_and_labels_are_etcds() {
     }
 }
 
-/// The value of a line without labels, or with these.
-fn value(page: &str, name: &str) -> f64 {
+/// Returns the value of the sample `name`, which includes its labels if it has any.
+fn sample_value(page: &str, name: &str) -> f64 {
     let line = page.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
     line.unwrap_or_else(|| panic!("{name} in {page}")).parse().unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn numbers_follow_what_clients_do() {
+async fn metric_values_track_client_activity() {
     let dir = scratch();
-    let address = served(dir.path()).await;
+    let address = serve_with_metrics(dir.path()).await;
     let page = async || get(&address, "/metrics").await.1;
     let clients = [
         EtcdStore::connect(format!("http://{address}")).await.unwrap(),
         EtcdStore::connect(format!("http://{address}")).await.unwrap(),
     ];
     let before = page().await;
-    assert_eq!(value(&before, "etcd_debugging_mvcc_watcher_total"), 0.0);
+    assert_eq!(sample_value(&before, "etcd_debugging_mvcc_watcher_total"), 0.0);
     let mut watches = Vec::new();
     for client in &clients {
         watches.push(client.watch(WatchRequest::prefix("k")).await.unwrap());
@@ -161,8 +162,8 @@ async fn numbers_follow_what_clients_do() {
         }
     }
     let after = page().await;
-    let change = |name: &str| value(&after, name) - value(&before, name);
-    for (name, wanted) in [
+    let change = |name: &str| sample_value(&after, name) - sample_value(&before, name);
+    for (name, expected) in [
         ("etcd_mvcc_put_total", 10.0),
         ("etcd_mvcc_delete_total", 1.0),
         ("etcd_debugging_mvcc_keys_total", 9.0),
@@ -179,21 +180,22 @@ async fn numbers_follow_what_clients_do() {
             11.0,
         ),
     ] {
-        assert_eq!(change(name), wanted, "{name}");
+        assert_eq!(change(name), expected, "{name}");
     }
     let synced = change("etcd_disk_wal_fsync_duration_seconds_count");
     assert!((1.0..=20.0).contains(&synced), "{synced} commits");
     assert!(change("etcd_disk_wal_write_bytes_total") > 10_000.0);
     assert!(change("etcd_network_client_grpc_received_bytes_total") > 10_000.0);
     assert!(change("etcd_network_client_grpc_sent_bytes_total") > 20_000.0, "what watchers got");
-    assert!(value(&after, "process_resident_memory_bytes") > 1e6);
+    assert!(sample_value(&after, "process_resident_memory_bytes") > 1e6);
     let (whole, used) = ("etcd_mvcc_db_total_size_in_bytes", "etcd_mvcc_db_total_size_in_use_in_bytes");
-    assert!(value(&after, whole) >= value(&after, used) && value(&after, used) > 9_000.0);
-    assert!(value(&after, whole) < 1e6, "space that is only set aside does not count");
+    let (whole, used) = (sample_value(&after, whole), sample_value(&after, used));
+    assert!(whole >= used && used > 9_000.0);
+    assert!(whole < 1e6, "preallocated space does not count");
     drop(watches);
     drop(clients);
     let deadline = Deadline::start();
-    while value(&page().await, "etcd_debugging_mvcc_watcher_total") > 0.0 {
+    while sample_value(&page().await, "etcd_debugging_mvcc_watcher_total") > 0.0 {
         deadline.yield_now().await;
     }
 }

@@ -1,4 +1,4 @@
-//! Random operations, side by side with a model too simple to be wrong: a map per revision.
+//! Property tests that compare random operations against a trivial model: one map per revision.
 
 use std::collections::BTreeMap;
 
@@ -12,14 +12,14 @@ use kube_store::{
 use proptest::prelude::*;
 
 type Keys = BTreeMap<Bytes, KeyValue>;
-/// Kind, key, value and version of an event.
-type Seen = (EventKind, Bytes, Bytes, i64);
+/// The kind, key, value and version of a watch event.
+type EventSummary = (EventKind, Bytes, Bytes, i64);
 
 #[derive(Debug, Clone)]
 enum Step {
     Put(u8, u8),
     Delete(KeyRange),
-    /// If the first key exists, put the second and delete the third, else the other way round.
+    /// If the first key exists, puts the second and deletes the third; otherwise the reverse.
     Txn(u8, u8, u8),
     Range {
         back: i64,
@@ -66,10 +66,10 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     prop::collection::vec(step, 1..80)
 }
 
-/// All that ever was, by revision.
+/// The reference model: all keys and events of every revision.
 struct Model {
     snapshots: Vec<Keys>,
-    events: Vec<Vec<Seen>>,
+    events: Vec<Vec<EventSummary>>,
     compacted: i64,
 }
 
@@ -117,20 +117,20 @@ impl Model {
 struct Watcher {
     stream: WatchStream,
     range: KeyRange,
-    /// Next revision to hear of.
+    /// The next revision that the watch must deliver.
     next: i64,
 }
 
 impl Watcher {
-    /// Reads everything up to the model's revision; answers whether the watch goes on.
+    /// Reads and checks all events up to the model's revision. Returns whether the watch is still open.
     async fn read(&mut self, model: &Model) -> bool {
         if self.next > model.revision() + 1 {
-            // Nothing is said of what was before a watch begins.
+            // A watch from a future revision sends nothing until that revision is near.
             assert!(self.stream.next().now_or_never().is_none());
             return true;
         }
         self.stream.progress().request();
-        let mut heard = Vec::new();
+        let mut received = Vec::new();
         loop {
             match self.stream.next().await.unwrap() {
                 Ok(response) if response.events.is_empty() => {
@@ -138,7 +138,7 @@ impl Watcher {
                         break;
                     }
                 }
-                Ok(response) => heard.push((response.revision, response.events)),
+                Ok(response) => received.push((response.revision, response.events)),
                 Err(Error::Compacted { compacted }) => {
                     assert!(compacted > self.next, "cut although nothing was lost");
                     assert_eq!(compacted, model.compacted);
@@ -147,14 +147,14 @@ impl Watcher {
                 Err(error) => panic!("{error}"),
             }
         }
-        let heard: Vec<(i64, Vec<Seen>)> = heard
+        let received: Vec<(i64, Vec<EventSummary>)> = received
             .into_iter()
             .map(|(revision, events)| {
                 let seen = events.into_iter().map(|e| (e.kind, e.kv.key, e.kv.value, e.kv.version));
                 (revision, seen.collect())
             })
             .collect();
-        let wanted: Vec<(i64, Vec<Seen>)> = (self.next..=model.revision())
+        let expected: Vec<(i64, Vec<EventSummary>)> = (self.next..=model.revision())
             .filter_map(|revision| {
                 let events =
                     model.events[revision as usize].iter().filter(|event| self.range.contains(&event.1));
@@ -162,19 +162,19 @@ impl Watcher {
                 (!events.is_empty()).then_some((revision, events))
             })
             .collect();
-        assert_eq!(heard, wanted, "watching {:?} from {}", self.range, self.next);
+        assert_eq!(received, expected, "watching {:?} from {}", self.range, self.next);
         self.next = self.next.max(model.revision() + 1);
         true
     }
 }
 
-struct Run<S> {
+struct ModelTest<S> {
     store: S,
     model: Model,
     watchers: Vec<Watcher>,
 }
 
-impl<S: Store> Run<S> {
+impl<S: Store> ModelTest<S> {
     async fn step(&mut self, step: Step) {
         match step {
             Step::Put(k, v) => {
@@ -182,9 +182,9 @@ impl<S: Store> Run<S> {
                 self.model.commit(&[(key(k), vec![v].into())], &[]);
             }
             Step::Delete(range) => {
-                let wanted = self.model.current().keys().filter(|key| range.contains(key)).count() as u64;
+                let expected = self.model.current().keys().filter(|key| range.contains(key)).count() as u64;
                 let response = self.store.delete_with(DeleteRequest::new(range.clone())).await.unwrap();
-                assert_eq!(response.deleted, wanted);
+                assert_eq!(response.deleted, expected);
                 self.model.commit(&[], &[&range]);
             }
             Step::Txn(guard, a, b) => self.txn(key(guard), key(a), key(b)).await,
@@ -232,11 +232,11 @@ impl<S: Store> Run<S> {
         }
         let response = response.unwrap();
         let keys = if revision > 0 { &self.model.snapshots[revision as usize] } else { self.model.current() };
-        let wanted: Vec<_> = keys.values().filter(|kv| range.contains(&kv.key)).cloned().collect();
-        assert_eq!(response.count, wanted.len() as u64);
-        assert_eq!(response.more, limit > 0 && wanted.len() > limit);
-        let cut = if limit > 0 { limit.min(wanted.len()) } else { wanted.len() };
-        assert_eq!(response.kvs, wanted[..cut], "{range:?} at {revision}");
+        let expected: Vec<_> = keys.values().filter(|kv| range.contains(&kv.key)).cloned().collect();
+        assert_eq!(response.count, expected.len() as u64);
+        assert_eq!(response.more, limit > 0 && expected.len() > limit);
+        let cut = if limit > 0 { limit.min(expected.len()) } else { expected.len() };
+        assert_eq!(response.kvs, expected[..cut], "{range:?} at {revision}");
     }
 
     async fn compact(&mut self, revision: i64) {
@@ -283,9 +283,9 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 96, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn memory(steps in steps()) {
+    fn memory_store_matches_model(steps in steps()) {
         block_on(async {
-            let mut run = Run { store: MemoryStore::new(), model: Model::new(), watchers: Vec::new() };
+            let mut run = ModelTest { store: MemoryStore::new(), model: Model::new(), watchers: Vec::new() };
             for step in steps {
                 run.step(step).await;
             }
@@ -294,22 +294,22 @@ proptest! {
     }
 
     #[test]
-    fn durable_and_opened_again(steps in steps()) {
+    fn embedded_store_matches_model_across_reopens(steps in steps()) {
         block_on(async {
             let engine = MemoryEngine::default();
             let open = || EmbeddedStore::with_engine(engine.clone(), Config::default());
-            let mut run = Run { store: open().await.unwrap(), model: Model::new(), watchers: Vec::new() };
+            let mut run = ModelTest { store: open().await.unwrap(), model: Model::new(), watchers: Vec::new() };
             for step in steps {
                 if let Step::Reopen = step {
                     let (store, model) = run.finish().await;
                     drop(store);
-                    run = Run { store: open().await.unwrap(), model, watchers: Vec::new() };
+                    run = ModelTest { store: open().await.unwrap(), model, watchers: Vec::new() };
                 }
                 run.step(step).await;
             }
             let (store, model) = run.finish().await;
             drop(store);
-            Run { store: open().await.unwrap(), model, watchers: Vec::new() }.finish().await;
+            ModelTest { store: open().await.unwrap(), model, watchers: Vec::new() }.finish().await;
         });
     }
 }

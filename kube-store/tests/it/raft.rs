@@ -1,4 +1,4 @@
-//! Groups of members in one process.
+//! Tests of in-process Raft groups.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,16 +13,16 @@ use kube_store::{
 };
 use test_support::Deadline;
 
-/// Members that share a network, and what they left on their disks.
-struct Group {
+/// An in-process Raft group: its network, its members and their disks.
+struct TestGroup {
     network: LocalNetwork,
     members: Vec<RaftStore>,
     disks: Vec<MemoryEngine>,
-    /// Decides elections, so that they come out the same each time.
+    /// Seeds the election timeouts, so that elections are deterministic.
     seed: u64,
 }
 
-impl Group {
+impl TestGroup {
     async fn new(size: u64) -> Self {
         Self::seeded(size, 1).await
     }
@@ -41,7 +41,7 @@ impl Group {
         group
     }
 
-    /// Starts a member on its disk.
+    /// Starts a member from its disk.
     async fn open(&self, mut config: RaftConfig) -> RaftStore {
         config.store.seed.get_or_insert(self.seed);
         let (id, disk) = (config.id, self.disks[config.id as usize - 1].clone());
@@ -50,7 +50,7 @@ impl Group {
         member
     }
 
-    /// The member that leads according to a majority.
+    /// Waits until the first member knows a leader, and returns the leader's ID.
     async fn leader(&self) -> u64 {
         let status = self.members[0].wait_for(|status| status.leader.is_some()).await.unwrap();
         status.leader.unwrap()
@@ -61,13 +61,13 @@ impl Group {
     }
 }
 
-/// A group seen as one store that asks another member each time.
+/// A store that sends each request to the next member of a Raft group in turn.
 #[derive(Debug)]
-struct RoundRobin(Vec<RaftStore>, std::sync::atomic::AtomicUsize);
+struct RoundRobinStore(Vec<RaftStore>, std::sync::atomic::AtomicUsize);
 
-impl RoundRobin {
+impl RoundRobinStore {
     async fn new() -> Self {
-        Self(Group::new(3).await.members, std::sync::atomic::AtomicUsize::new(0))
+        Self(TestGroup::new(3).await.members, std::sync::atomic::AtomicUsize::new(0))
     }
 
     fn next(&self) -> &RaftStore {
@@ -77,7 +77,7 @@ impl RoundRobin {
 }
 
 #[async_trait]
-impl Store for RoundRobin {
+impl Store for RoundRobinStore {
     async fn range(&self, request: RangeRequest) -> Result<RangeResponse> {
         self.next().range(request).await
     }
@@ -106,13 +106,13 @@ impl Store for RoundRobin {
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_member_is_a_store() {
-    testing::conformance(async || Group::new(1).await.members.remove(0)).await;
+async fn single_member_raft_store_passes_conformance() {
+    testing::conformance(async || TestGroup::new(1).await.members.remove(0)).await;
 }
 
-/// Its task has not run yet when it is asked here.
+/// The status is read before the member's task has run.
 #[tokio::test(start_paused = true)]
-async fn a_member_knows_its_group_once_it_is_open() {
+async fn raft_status_lists_members_right_after_open() {
     let network = LocalNetwork::default();
     let member =
         RaftStore::open(MemoryEngine::default(), RaftConfig::member(2, 3), network.transport(2)).await;
@@ -121,10 +121,10 @@ async fn a_member_knows_its_group_once_it_is_open() {
     assert_eq!((status.id, members), (2, vec![1, 2, 3]));
 }
 
-/// The change may reach it after the word of another member, or never.
+/// A member may apply its own removal only after a peer has reported it, or never.
 #[tokio::test(start_paused = true)]
-async fn removal_report_stops_a_member_without_a_leader() {
-    let group = Group::new(3).await;
+async fn removal_report_stops_leaderless_member() {
+    let group = TestGroup::new(3).await;
     let member = group.member(2);
     group.network.cut_off(&[2]);
     member.inbox().removed();
@@ -134,8 +134,8 @@ async fn removal_report_stops_a_member_without_a_leader() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn removal_report_of_one_peer_does_not_stop_a_quorum() {
-    let mut group = Group::new(3).await;
+async fn removal_report_from_one_peer_does_not_stop_quorum() {
+    let mut group = TestGroup::new(3).await;
     group.members.pop().unwrap().close().await;
     group.member(1).put("a", "1").await.unwrap();
     group.members.iter().for_each(|member| member.inbox().removed_by(3));
@@ -146,7 +146,7 @@ async fn removal_report_of_one_peer_does_not_stop_a_quorum() {
         "the peer is removed instead"
     );
 
-    // Its report no longer counts, also when the others have no quorum for a while.
+    // The removed peer's reports are ignored, even while the others temporarily have no quorum.
     group.network.cut_off(&[2]);
     group.member(1).inbox().removed_by(3);
     tokio::time::sleep(Duration::from_secs(60)).await;
@@ -154,8 +154,8 @@ async fn removal_report_of_one_peer_does_not_stop_a_quorum() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn removal_reports_of_a_majority_stop_a_member() {
-    let group = Group::new(3).await;
+async fn removal_reports_from_majority_stop_member() {
+    let group = TestGroup::new(3).await;
     let follower = group.member(group.leader().await % 3 + 1);
     (1..=3).filter(|id| *id != follower.id()).for_each(|peer| follower.inbox().removed_by(peer));
     let stopped = tokio::time::timeout(follower.election_timeout(), follower.wait_for(|_| false)).await;
@@ -163,12 +163,12 @@ async fn removal_reports_of_a_majority_stop_a_member() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn three_members_are_one_store() {
-    testing::conformance(RoundRobin::new).await;
+async fn three_member_raft_store_passes_conformance() {
+    testing::conformance(RoundRobinStore::new).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn three_members_on_threads_and_disks() {
+async fn raft_replicates_concurrent_writes_on_real_disks() {
     let dir = tempfile::tempdir().unwrap();
     let network = LocalNetwork::default();
     let mut members = Vec::new();
@@ -192,8 +192,8 @@ async fn three_members_on_threads_and_disks() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_minority_serves_nothing_and_loses_nothing() {
-    let group = Group::new(3).await;
+async fn partitioned_leader_rejects_requests_and_catches_up() {
+    let group = TestGroup::new(3).await;
     let old = group.leader().await;
     let others: Vec<u64> = (1..=3).filter(|id| *id != old).collect();
     group.member(old).put("a", "1").await.unwrap();
@@ -210,8 +210,8 @@ async fn a_minority_serves_nothing_and_loses_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn members_come_back_from_their_disks() {
-    let mut group = Group::new(3).await;
+async fn raft_members_recover_state_after_restart() {
+    let mut group = TestGroup::new(3).await;
     for n in 0..50 {
         group.members[n % 3].put(format!("k{n}"), "v").await.unwrap();
     }
@@ -229,8 +229,8 @@ async fn members_come_back_from_their_disks() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_failed_disk_stops_one_member_only() {
-    let group = Group::new(3).await;
+async fn disk_failure_stops_only_affected_member() {
+    let group = TestGroup::new(3).await;
     group.member(1).put("a", "1").await.unwrap();
     group.disks[0].break_with(Fault::After);
     group.member(2).put("a", "2").await.unwrap();
@@ -241,18 +241,23 @@ async fn a_failed_disk_stops_one_member_only() {
     group.member(3).put("a", "4").await.unwrap();
 }
 
-/// Asks for a change until the members are as wanted: a group refuses one while it is busy with another.
-async fn change(member: &RaftStore, changes: Vec<MemberChange>, wanted: impl Fn(&[MemberInfo]) -> bool) {
+/// Retries a membership change until the member list satisfies `is_done`. A group rejects a change while
+/// another is in progress.
+async fn change_members_until(
+    member: &RaftStore,
+    changes: Vec<MemberChange>,
+    is_done: impl Fn(&[MemberInfo]) -> bool,
+) {
     let deadline = Deadline::start();
-    while !wanted(&member.raft_status().members) {
+    while !is_done(&member.raft_status().members) {
         let _ = member.change_members(changes.clone()).await;
         deadline.sleep(Duration::from_millis(100)).await;
     }
 }
 
-/// A group whose member 3 was lost, and its new member 4 in its place.
-async fn with_one_replaced(seed: u64) -> (Group, RaftStore) {
-    let mut group = Group::seeded(3, seed).await;
+/// Returns a group whose member 3 was lost, and the new member 4 that replaced it.
+async fn group_with_replaced_member(seed: u64) -> (TestGroup, RaftStore) {
+    let mut group = TestGroup::seeded(3, seed).await;
     for n in 0..100 {
         group.member(1).put(format!("k{n}"), "v").await.unwrap();
     }
@@ -261,78 +266,81 @@ async fn with_one_replaced(seed: u64) -> (Group, RaftStore) {
     group.disks.push(MemoryEngine::default());
     let learner = MemberInfo { learner: true, name: "four".into(), ..MemberInfo::new(4) };
     let swap = vec![MemberChange::Remove(3), MemberChange::Add(learner)];
-    change(group.member(1), swap, |members| members.iter().any(|member| member.id == 4)).await;
+    change_members_until(group.member(1), swap, |members| members.iter().any(|member| member.id == 4)).await;
     let new = group.open(RaftConfig { keep_entries: 10, ..RaftConfig::joining(4) }).await;
     assert_eq!(new.list("k").await.unwrap().kvs.len(), 100);
     assert_eq!(new.raft_status().role, Role::Learner);
     let promote = vec![MemberChange::Promote(4)];
-    change(group.member(2), promote, |members| members.iter().all(|member| !member.learner)).await;
+    change_members_until(group.member(2), promote, |members| members.iter().all(|member| !member.learner))
+        .await;
     let seen = new.wait_for(|status| status.role != Role::Learner).await.unwrap();
     let ids: Vec<u64> = seen.members.iter().map(|member| member.id).collect();
     assert_eq!(ids, [1, 2, 4]);
     (group, new)
 }
 
-/// Who stays has to hear that the leader's removal is committed, for its vote would be needed until then.
+/// The remaining member must learn that the leader's removal is committed, because until then it needs the
+/// leader's vote.
 #[tokio::test]
-async fn a_pair_goes_on_without_its_leader() {
-    let group = Group::new(2).await;
+async fn two_member_group_continues_after_leader_removal() {
+    let group = TestGroup::new(2).await;
     let leader = group.leader().await;
     let other = group.member(3 - leader);
-    change(other, vec![MemberChange::Remove(leader)], |members| members.len() == 1).await;
+    change_members_until(other, vec![MemberChange::Remove(leader)], |members| members.len() == 1).await;
     let written = other.put("a", "alone").await.unwrap();
     assert_eq!(other.get("a").await.unwrap().unwrap().mod_revision, written);
 }
 
-/// Waits until a member follows another than member 1.
-async fn another_leads(member: &RaftStore) {
+/// Waits until `member` knows a leader other than member 1.
+async fn wait_for_new_leader(member: &RaftStore) {
     let led = member.wait_for(|status| status.leader.is_some_and(|leader| leader != 1));
     tokio::time::timeout(Duration::from_secs(60), led).await.expect("a leader").unwrap();
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lost_member_is_replaced() {
-    let (group, new) = with_one_replaced(1).await;
+async fn lost_member_is_replaced_by_promoted_learner() {
+    let (group, new) = group_with_replaced_member(1).await;
     let again = group.member(1).change_members(vec![MemberChange::Add(MemberInfo::new(3))]).await;
     assert!(again.is_err(), "a number is used once");
     group.network.cut_off(&[1]);
-    another_leads(&new).await;
+    wait_for_new_leader(&new).await;
     new.put("with", "the new vote").await.unwrap();
 }
 
-/// With this seed the two members that are left stand for election in the same moment, five terms in a row, and each votes for
-/// itself; two candidates do so once in ten. A request that comes meanwhile gives up, and the group goes on afterwards.
+/// With this seed, the two remaining members campaign simultaneously and split the vote five terms in a row;
+/// two candidates do so one time in ten. A request sent meanwhile times out, and the group recovers
+/// afterwards.
 #[tokio::test(start_paused = true)]
-async fn ties_outlast_a_request_and_end() {
-    let (group, new) = with_one_replaced(3_655_514).await;
+async fn split_votes_time_out_request_then_resolve() {
+    let (group, new) = group_with_replaced_member(3_655_514).await;
     assert_eq!(new.raft_status().leader, Some(1));
     let before = new.raft_status().term;
     group.network.cut_off(&[1]);
     let refused = new.put("with", "the new vote").await;
     assert!(matches!(refused, Err(Error::Unavailable { .. })), "{refused:?}");
-    another_leads(&new).await;
+    wait_for_new_leader(&new).await;
     assert!(new.raft_status().term >= before + 5, "{:?}", new.raft_status());
     new.put("with", "the new vote").await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_member_that_was_away_long_gets_a_snapshot() {
-    let mut group = Group::empty(1);
+async fn lagging_member_catches_up_from_snapshot() {
+    let mut group = TestGroup::empty(1);
     for id in 1..=3 {
         group.disks.push(MemoryEngine::default());
         let config = RaftConfig { keep_entries: 5, chunk_bytes: 512, ..RaftConfig::member(id, 3) };
         let member = group.open(config).await;
         group.members.push(member);
     }
-    let away = group.leader().await % 3 + 1;
-    let here = away % 3 + 1;
-    let mut events = group.member(away).watch(WatchRequest::prefix("k")).await.unwrap();
-    group.network.cut_off(&[away]);
+    let lagging = group.leader().await % 3 + 1;
+    let connected = lagging % 3 + 1;
+    let mut events = group.member(lagging).watch(WatchRequest::prefix("k")).await.unwrap();
+    group.network.cut_off(&[lagging]);
     for n in 0..100 {
-        group.member(here).put(format!("k{n}"), "some value").await.unwrap();
+        group.member(connected).put(format!("k{n}"), "some value").await.unwrap();
     }
     group.network.cut_off(&[]);
-    assert_eq!(group.member(away).list("k").await.unwrap().kvs.len(), 100);
+    assert_eq!(group.member(lagging).list("k").await.unwrap().kvs.len(), 100);
     for n in 0..100 {
         let event = events.next().await.unwrap().unwrap();
         assert_eq!(event.events[0].kv.key, format!("k{n}"), "the watch misses nothing");
@@ -340,8 +348,8 @@ async fn a_member_that_was_away_long_gets_a_snapshot() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn leadership_moves_when_asked() {
-    let group = Group::new(3).await;
+async fn transfer_leader_moves_leadership() {
+    let group = TestGroup::new(3).await;
     let leader = group.leader().await;
     let to = leader % 3 + 1;
     group.member(leader).transfer_leader(to).await.unwrap();
@@ -350,8 +358,8 @@ async fn leadership_moves_when_asked() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lease_outlives_its_leader_and_then_ends() {
-    let group = Group::new(3).await;
+async fn lease_survives_leader_change_and_then_expires() {
+    let group = TestGroup::new(3).await;
     let leader = group.leader().await;
     let other = group.member(leader % 3 + 1);
     let ttl = Duration::from_secs(5);
@@ -380,11 +388,12 @@ async fn remaining(member: &RaftStore, id: i64) -> Duration {
     }
 }
 
-/// Another leader gives a lease some time, and a long one no more than it had, as etcd with checkpoints.
+/// A new leader extends short leases, but gives a long lease no more than its remaining TTL, like etcd with
+/// lease checkpoints.
 #[tokio::test(start_paused = true)]
-async fn another_leader_does_not_renew_a_long_lease() {
+async fn leader_change_does_not_renew_long_lease() {
     const HOUR: Duration = Duration::from_secs(3600);
-    let group = Group::new(3).await;
+    let group = TestGroup::new(3).await;
     let leader = group.leader().await;
     let (other, minute) = (group.member(leader % 3 + 1), Duration::from_secs(60));
     for (id, ttl) in [(1, HOUR), (2, HOUR), (3, minute)] {
@@ -397,22 +406,22 @@ async fn another_leader_does_not_renew_a_long_lease() {
     group.network.cut_off(&[leader]);
     other.wait_for(|status| status.leader.is_some_and(|it| it != leader)).await.unwrap();
     let new = group.member(other.leader().unwrap());
-    for (id, least, most) in
+    for (id, min, max) in
         [(1, HOUR * 4 / 10, HOUR / 2), (2, HOUR * 9 / 10, HOUR), (4, minute * 9 / 10, minute)]
     {
         let left = remaining(new, id).await;
-        assert!((least..=most).contains(&left), "lease {id}: {left:?}");
+        assert!((min..=max).contains(&left), "lease {id}: {left:?}");
     }
     let LeaseResponse::Leases(left) = new.lease(LeaseRequest::List).await.unwrap() else { panic!("no list") };
     assert!(!left.contains(&3), "{left:?}");
 }
 
-/// Members that start anew know what was left of a lease as of the last checkpoint, if there are any.
+/// With checkpoints enabled, restarted members resume a lease's TTL from the last checkpoint.
 #[tokio::test(start_paused = true)]
-async fn a_lease_is_not_renewed_by_starting_all_members() {
+async fn lease_checkpoints_preserve_ttl_across_cluster_restart() {
     const HOUR: Duration = Duration::from_secs(3600);
     for checkpoints in [None, Some(Duration::from_secs(300))] {
-        let mut group = Group::empty(1);
+        let mut group = TestGroup::empty(1);
         let config = |id| {
             let mut config = RaftConfig::member(id, 3);
             config.store.lease_checkpoints = checkpoints;
@@ -445,7 +454,7 @@ async fn a_lease_is_not_renewed_by_starting_all_members() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn history_is_forgotten_by_all_alike() {
+async fn raft_store_auto_compacts_by_revision() {
     let mut config = RaftConfig::single();
     config.store.auto_compaction = kube_store::AutoCompaction::Revisions(10);
     let network = LocalNetwork::default();
@@ -465,32 +474,32 @@ async fn history_is_forgotten_by_all_alike() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn records_reach_every_member_and_one_that_joins() {
-    let mut group = Group::new(3).await;
+async fn metadata_records_replicate_to_all_and_joining_members() {
+    let mut group = TestGroup::new(3).await;
     let record = |key: &'static str, value: Option<&'static str>| (key.into(), value.map(Into::into));
     let changes = vec![record("users/a", Some("1")), record("users/b", Some("2"))];
-    let known = group.members[0].records(changes).await.unwrap();
-    assert_eq!(known.len(), 2);
-    let known = group.members[1].records(vec![record("users/a", None)]).await.unwrap();
-    assert_eq!(known.keys().collect::<Vec<_>>(), ["users/b"]);
-    // A read waits until this member has what the others wrote.
+    let records = group.members[0].records(changes).await.unwrap();
+    assert_eq!(records.len(), 2);
+    let records = group.members[1].records(vec![record("users/a", None)]).await.unwrap();
+    assert_eq!(records.keys().collect::<Vec<_>>(), ["users/b"]);
+    // A linearizable read waits until this member has applied the others' writes.
     group.members[2].get("any").await.unwrap();
-    assert_eq!(group.members[2].records(Vec::new()).await.unwrap(), known);
+    assert_eq!(group.members[2].records(Vec::new()).await.unwrap(), records);
     assert_eq!(group.members[2].records_version(), 2);
     group.disks.push(MemoryEngine::default());
     group.members[0].change_members(vec![MemberChange::Add(MemberInfo::new(4))]).await.unwrap();
     let joined = group.open(RaftConfig::joining(4)).await;
     joined.get("any").await.unwrap();
-    assert_eq!(joined.records(Vec::new()).await.unwrap(), known, "a snapshot has the records");
+    assert_eq!(joined.records(Vec::new()).await.unwrap(), records, "a snapshot has the records");
     assert_ne!(joined.records_version(), 0);
     joined.close().await;
     let again = group.open(RaftConfig::joining(4)).await;
-    assert_eq!(again.records(Vec::new()).await.unwrap(), known, "and so has the disk");
+    assert_eq!(again.records(Vec::new()).await.unwrap(), records, "and so has the disk");
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_list_of_members_is_the_newest_wherever_one_asks() {
-    let group = Group::new(3).await;
+async fn member_list_is_linearizable_on_every_member() {
+    let group = TestGroup::new(3).await;
     for id in 4..8 {
         let learner = MemberInfo { learner: true, ..MemberInfo::new(id) };
         group.member(1 + id % 3).change_members(vec![MemberChange::Add(learner)]).await.unwrap();
@@ -502,8 +511,8 @@ async fn the_list_of_members_is_the_newest_wherever_one_asks() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn leaders_answer_reads_alone() {
-    let mut group = Group::empty(1);
+async fn lease_reads_are_consistent_and_expire_after_partition() {
+    let mut group = TestGroup::empty(1);
     for id in 1..=3 {
         group.disks.push(MemoryEngine::default());
         let reads = ReadMode::Lease { drift_percent: 20 };
@@ -516,18 +525,18 @@ async fn leaders_answer_reads_alone() {
             assert_eq!(member.get("k").await.unwrap().unwrap().mod_revision, written);
         }
     }
-    // A leader alone, which nobody has told yet, answers only for a while.
+    // A partitioned leader that has not noticed yet serves reads only until its read lease expires.
     let leader = group.leader().await;
     group.network.cut_off(&[leader]);
-    let alone = group.member(leader);
-    assert!(alone.get("k").await.is_ok(), "nobody else can lead yet");
+    let isolated = group.member(leader);
+    assert!(isolated.get("k").await.is_ok(), "nobody else can lead yet");
     tokio::time::sleep(Duration::from_millis(800)).await;
-    assert!(alone.get("k").await.is_err());
+    assert!(isolated.get("k").await.is_err());
 }
 
 #[tokio::test(start_paused = true)]
-async fn of_two_changes_that_do_not_know_of_each_other_one_is_made() {
-    let group = Group::new(3).await;
+async fn concurrent_swap_records_has_exactly_one_winner() {
+    let group = TestGroup::new(3).await;
     let swap = |member: u64| {
         let changes = vec![("r".into(), Some("1".into())), (format!("by {member}").into(), Some("x".into()))];
         group.member(member).swap_records(("r".into(), None), changes)
@@ -540,9 +549,9 @@ async fn of_two_changes_that_do_not_know_of_each_other_one_is_made() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_wants_a_leader_hears_at_once_that_there_is_none() {
+async fn require_leader_request_fails_fast_without_leader() {
     use kube_store::testing::wire::etcdserverpb as pb;
-    // The two others never come.
+    // The other two members are never started.
     let group = LocalNetwork::default();
     let member = RaftStore::open(MemoryEngine::default(), RaftConfig::member(1, 3), group.transport(1)).await;
     let server = EtcdServer::of_group(Arc::new(member.unwrap()), ServerConfig::default());

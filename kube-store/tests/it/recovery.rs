@@ -1,4 +1,4 @@
-//! Lost quorums, and snapshots of stores that do not run.
+//! Disaster recovery tests: forcing a new cluster after quorum loss, and offline snapshot save and restore.
 
 use std::fs::File;
 
@@ -16,7 +16,7 @@ async fn open(network: &LocalNetwork, disk: &MemoryEngine, config: RaftConfig) -
     member
 }
 
-/// The disks of three members that stopped right after `color` was acknowledged.
+/// Returns the disks of three members that stopped right after a put of `color` was acknowledged.
 async fn stopped_group() -> [MemoryEngine; 3] {
     let (network, disks) = (LocalNetwork::default(), [(); 3].map(|()| MemoryEngine::default()));
     let mut members = Vec::new();
@@ -31,7 +31,7 @@ async fn stopped_group() -> [MemoryEngine; 3] {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_survivor_becomes_a_group_that_grows_again() {
+async fn force_new_cluster_keeps_data_and_accepts_new_members() {
     let ([mut disk, ..], network) = (stopped_group().await, LocalNetwork::default());
     let alone = EmbeddedStore::with_engine(disk.clone(), Config::default()).await.unwrap_err();
     assert!(alone.to_string().contains("--force-new-cluster"), "{alone}");
@@ -49,12 +49,12 @@ async fn a_survivor_becomes_a_group_that_grows_again() {
 }
 
 #[test]
-fn an_empty_disk_becomes_no_group() {
+fn force_new_cluster_rejects_empty_disk() {
     assert!(matches!(force_new_cluster(&mut MemoryEngine::default()), Err(Error::Unavailable { .. })));
 }
 
 #[tokio::test]
-async fn watchers_of_a_restored_store_have_to_list_again() {
+async fn bump_revision_after_restore_forces_watchers_to_relist() {
     let (dir, disk) = (tempfile::tempdir().unwrap(), MemoryEngine::default());
     let (file, restored) = (dir.path().join("snapshot"), dir.path().join("restored"));
     let store = EmbeddedStore::with_engine(disk.clone(), Config::default()).await.unwrap();
@@ -82,7 +82,7 @@ async fn watchers_of_a_restored_store_have_to_list_again() {
 }
 
 #[tokio::test]
-async fn a_snapshot_that_was_compacted_at_a_deletion_is_restored() {
+async fn snapshot_compacted_at_delete_is_restored() {
     for later_writes in [0, 1] {
         let (dir, disk) = (tempfile::tempdir().unwrap(), MemoryEngine::default());
         let (file, restored) = (dir.path().join("snapshot"), dir.path().join("restored"));
@@ -104,7 +104,7 @@ async fn a_snapshot_that_was_compacted_at_a_deletion_is_restored() {
 }
 
 #[tokio::test]
-async fn a_snapshot_of_several_pages_has_every_version() {
+async fn multi_page_snapshot_preserves_all_versions() {
     let (dir, disk) = (tempfile::tempdir().unwrap(), MemoryEngine::default());
     let (file, restored) = (dir.path().join("snapshot"), dir.path().join("restored"));
     let store = EmbeddedStore::with_engine(disk.clone(), Config::default()).await.unwrap();

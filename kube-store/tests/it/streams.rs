@@ -1,4 +1,4 @@
-//! Streams of watches whose store does not answer.
+//! Tests of watch streams on an unresponsive store.
 
 use std::sync::Arc;
 
@@ -16,12 +16,12 @@ use tonic::transport::Channel;
 use kube_store::testing::wire::etcdserverpb as pb;
 use pb::watch_request::RequestUnion;
 
-/// A store that never begins a watch, as a member that finds no leader; it says when it was asked.
+/// A store whose `watch` never returns, like a member without a leader. It signals each call on a semaphore.
 #[derive(Debug)]
-struct Silent(MemoryStore, Arc<Semaphore>);
+struct HangingWatchStore(MemoryStore, Arc<Semaphore>);
 
 #[async_trait]
-impl Store for Silent {
+impl Store for HangingWatchStore {
     async fn range(&self, request: RangeRequest) -> Result<RangeResponse> {
         self.0.range(request).await
     }
@@ -48,13 +48,13 @@ impl Store for Silent {
     }
 }
 
-/// A server that is told to stop ends a stream as it should, though the store owes it an answer.
+/// On shutdown, the server ends a watch stream cleanly even while a store call is pending.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stream_ends_though_the_store_is_silent() {
+async fn shutdown_ends_watch_stream_despite_hanging_store() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let endpoint = format!("http://{}", listener.local_addr().unwrap());
-    let (asked, stop) = (Arc::new(Semaphore::new(0)), CancellationToken::new());
-    let store = Arc::new(Silent(MemoryStore::new(), asked.clone()));
+    let (watch_called, stop) = (Arc::new(Semaphore::new(0)), CancellationToken::new());
+    let store = Arc::new(HangingWatchStore(MemoryStore::new(), watch_called.clone()));
     let serving = tokio::spawn(EtcdServer::new(store, Member::default()).serve(listener, stop.clone()));
     let channel = Channel::from_shared(endpoint).unwrap().connect().await.unwrap();
     let create = pb::WatchCreateRequest { key: "a".into(), ..Default::default() };
@@ -62,7 +62,7 @@ async fn a_stream_ends_though_the_store_is_silent() {
     let requests = stream::iter([request]).chain(stream::pending());
     let mut client = pb::watch_client::WatchClient::new(channel);
     let mut responses = client.watch(requests).await.unwrap().into_inner();
-    asked.acquire().await.unwrap().forget();
+    watch_called.acquire().await.unwrap().forget();
     stop.cancel();
     let last = responses.message().await;
     assert!(matches!(last, Ok(None)), "it ends well: {last:?}");

@@ -1,4 +1,4 @@
-//! Users that a member hears of by a snapshot.
+//! Auth tests: users that reach a member in a snapshot, and JSON Web Tokens.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use kube_store::engine::MemoryEngine;
 use kube_store::raft::{LocalNetwork, RaftConfig, RaftStore};
-use kube_store::testing::simulation::{Liar, Lie};
+use kube_store::testing::simulation::{FaultyStore, StoreFault};
 use kube_store::{
     Error, EtcdServer, EtcdStore, JsonWebTokens, Member, MemoryStore, ServerConfig, Store, StoreExt,
 };
@@ -24,12 +24,12 @@ pub(crate) async fn serve(server: EtcdServer) -> Channel {
     Channel::from_shared(endpoint).unwrap().connect().await.unwrap()
 }
 
-/// The cheapest hash: passwords of tests are no secrets.
+/// Returns a server configuration with the lowest bcrypt cost, since test passwords need no protection.
 pub(crate) fn config() -> ServerConfig {
     ServerConfig { member: Member::default(), bcrypt_cost: 4, ..ServerConfig::default() }
 }
 
-pub(crate) async fn enable_users(channel: Channel) {
+pub(crate) async fn enable_auth(channel: Channel) {
     let mut auth = pb::auth_client::AuthClient::new(channel);
     let user = pb::AuthUserAddRequest { name: "root".into(), password: "pw".into(), ..Default::default() };
     auth.user_add(user).await.unwrap();
@@ -39,8 +39,8 @@ pub(crate) async fn enable_users(channel: Channel) {
     auth.auth_enable(pb::AuthEnableRequest {}).await.unwrap();
 }
 
-/// Whether a write without a name is refused.
-async fn refuses_strangers(channel: Channel) -> bool {
+/// Returns whether the server rejects an unauthenticated write.
+async fn rejects_anonymous(channel: Channel) -> bool {
     match EtcdStore::with_channel(channel).put("a", "stranger").await {
         Ok(_) => false,
         Err(error) => {
@@ -50,10 +50,10 @@ async fn refuses_strangers(channel: Channel) -> bool {
     }
 }
 
-/// etcd's issue 14571: a member that had got its users by a snapshot did not know them. Here that would let strangers in, since
-/// a member looks at who calls before a request is put into the log.
+/// Covers etcd issue 14571, where a member ignored users that it received in a snapshot. Here that would
+/// admit unauthenticated clients, since a member authorizes a request before proposing it.
 #[tokio::test(flavor = "multi_thread")]
-async fn users_come_with_a_snapshot() {
+async fn auth_state_is_reloaded_after_snapshot_install() {
     let (network, mut members) = (LocalNetwork::default(), Vec::new());
     for id in 1..=3 {
         let tick = Duration::from_millis(20);
@@ -62,16 +62,17 @@ async fn users_come_with_a_snapshot() {
         network.attach(id, member.inbox());
         members.push(Arc::new(member));
     }
-    let away = members[2].clone();
+    let partitioned = members[2].clone();
     let first = serve(EtcdServer::of_group(members[0].clone(), config())).await;
-    let honest = serve(EtcdServer::of_group(away.clone(), config())).await;
-    let liar: Arc<dyn Store> = Arc::new(Liar::new(away.clone(), Lie::OldRecords));
-    let lying = serve(EtcdServer::with_config(liar, config())).await;
-    for channel in [&honest, &lying] {
-        assert!(!refuses_strangers(channel.clone()).await, "there are no users yet");
+    let correct_server = serve(EtcdServer::of_group(partitioned.clone(), config())).await;
+    let faulty_store: Arc<dyn Store> =
+        Arc::new(FaultyStore::new(partitioned.clone(), StoreFault::OldRecords));
+    let faulty_server = serve(EtcdServer::with_config(faulty_store, config())).await;
+    for channel in [&correct_server, &faulty_server] {
+        assert!(!rejects_anonymous(channel.clone()).await, "there are no users yet");
     }
     network.cut_off(&[3]);
-    enable_users(first).await;
+    enable_auth(first).await;
     for n in 0..50 {
         members[0].put(format!("k{n}"), "more than the log keeps").await.unwrap();
     }
@@ -80,25 +81,26 @@ async fn users_come_with_a_snapshot() {
     let deadline = Deadline::start();
     loop {
         deadline.check();
-        // Elections may go on, since one that was cut off has asked for votes.
-        match away.get("k49").await {
+        // Retry, because the partitioned member's vote requests may have triggered elections.
+        match partitioned.get("k49").await {
             Ok(Some(_)) => break,
             Ok(None) | Err(Error::Unavailable { .. }) => {}
             Err(error) => panic!("{error}"),
         }
     }
-    assert_eq!(away.revision().await.unwrap(), revision);
-    assert!(refuses_strangers(honest).await, "the member knows the users");
-    assert!(!refuses_strangers(lying).await, "the test notices a member that does not");
+    assert_eq!(partitioned.revision().await.unwrap(), revision);
+    assert!(rejects_anonymous(correct_server).await, "the member knows the users");
+    assert!(!rejects_anonymous(faulty_server).await, "the test notices a member that does not");
 }
 
-/// As etcd: a JSON Web Token names a user at every server that has the key, and is too old for keys once users or roles have
-/// changed. What a server says that cannot sign is what 3.5.30 was seen to say.
+/// As in etcd, a JWT authenticates its user on every server that has the key, and is stale for key requests
+/// once users or roles have changed. The error of a server that cannot sign matches the one observed from
+/// etcd 3.5.30.
 #[tokio::test]
-async fn json_web_tokens_name_users() {
+async fn jwt_is_valid_across_servers_until_auth_revision_changes() {
     let keys = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let (private, public) = (keys.serialize_pem(), keys.public_key_pem());
-    let stranger = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap().serialize_pem();
+    let foreign = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap().serialize_pem();
     let store = Arc::new(MemoryStore::new());
     let server = async |private: Option<&str>, public: Option<&str>| {
         let (private, public) = (private.map(str::as_bytes), public.map(str::as_bytes));
@@ -106,67 +108,67 @@ async fn json_web_tokens_name_users() {
         let config = ServerConfig { json_web_tokens: Some(Arc::new(tokens)), ..config() };
         serve(EtcdServer::with_config(store.clone(), config)).await
     };
-    let one = server(Some(&private), None).await;
-    let reads = server(None, Some(&public)).await;
-    let stranger = server(Some(&stranger), None).await;
-    enable_users(one.clone()).await;
+    let signer = server(Some(&private), None).await;
+    let verify_only = server(None, Some(&public)).await;
+    let foreign = server(Some(&foreign), None).await;
+    enable_auth(signer.clone()).await;
 
-    let token = login(&one).await.unwrap();
-    assert_eq!(login(&reads).await, Err("auth: token signing attempted with verify-only key".into()));
-    assert_eq!(put(&stranger, &token).await, Err("etcdserver: invalid auth token".into()));
-    assert_eq!(put(&reads, &token).await, Ok(()));
-    assert_eq!(add_role(&reads, &token, "a").await, Ok(()));
-    assert_eq!(put(&one, &token).await, Err("etcdserver: revision of auth store is old".into()));
-    assert_eq!(add_role(&one, &token, "b").await, Ok(()), "root is root whatever the revision");
-    assert_eq!(put(&reads, &login(&one).await.unwrap()).await, Ok(()));
+    let token = login(&signer).await.unwrap();
+    assert_eq!(login(&verify_only).await, Err("auth: token signing attempted with verify-only key".into()));
+    assert_eq!(put(&foreign, &token).await, Err("etcdserver: invalid auth token".into()));
+    assert_eq!(put(&verify_only, &token).await, Ok(()));
+    assert_eq!(add_role(&verify_only, &token, "a").await, Ok(()));
+    assert_eq!(put(&signer, &token).await, Err("etcdserver: revision of auth store is old".into()));
+    assert_eq!(add_role(&signer, &token, "b").await, Ok(()), "root is root whatever the revision");
+    assert_eq!(put(&verify_only, &login(&signer).await.unwrap()).await, Ok(()));
 }
 
-/// The time by the clock of the next test, in seconds.
+/// The fake clock of the JWT expiry test, in seconds.
 static NOW: AtomicU64 = AtomicU64::new(1 << 30);
 
-/// Nothing makes a JSON Web Token live longer; a lease that is kept alive all the time must not end with it.
+/// A JWT cannot be renewed, so a lease that is continuously kept alive must not expire with it.
 #[tokio::test]
-async fn a_lease_is_kept_alive_beyond_the_token() {
+async fn lease_keep_alive_stream_outlives_jwt() {
     let ttl = Duration::from_secs(300);
     let tokens = JsonWebTokens::new("HS256", Some(b"secret"), None, ttl).unwrap();
     let clock = || SystemTime::UNIX_EPOCH + Duration::from_secs(NOW.load(Ordering::Relaxed));
     let config = ServerConfig { json_web_tokens: Some(Arc::new(tokens)), clock, ..config() };
     let channel = serve(EtcdServer::with_config(Arc::new(MemoryStore::new()), config)).await;
-    enable_users(channel.clone()).await;
+    enable_auth(channel.clone()).await;
     let token = login(&channel).await.unwrap();
     let mut leases = pb::lease_client::LeaseClient::new(channel.clone());
     let grant = pb::LeaseGrantRequest { id: 7, ttl: 3600 };
     leases.lease_grant(with_token(grant, &token)).await.unwrap();
     let (sender, requests) = tokio::sync::mpsc::channel(1);
     let requests = tokio_stream::wrappers::ReceiverStream::new(requests);
-    let kept = async |sender: &tokio::sync::mpsc::Sender<_>| {
+    let send_keep_alive = async |sender: &tokio::sync::mpsc::Sender<_>| {
         sender.send(pb::LeaseKeepAliveRequest { id: 7 }).await.unwrap();
     };
-    kept(&sender).await;
-    let mut answers = leases.lease_keep_alive(with_token(requests, &token)).await.unwrap().into_inner();
-    assert_eq!(answers.message().await.unwrap().unwrap().ttl, 3600);
+    send_keep_alive(&sender).await;
+    let mut responses = leases.lease_keep_alive(with_token(requests, &token)).await.unwrap().into_inner();
+    assert_eq!(responses.message().await.unwrap().unwrap().ttl, 3600);
     NOW.fetch_add(ttl.as_secs(), Ordering::Relaxed);
     assert_eq!(put(&channel, &token).await, Err("etcdserver: invalid auth token".into()));
-    kept(&sender).await;
-    assert_eq!(answers.message().await.unwrap().unwrap().ttl, 3600);
+    send_keep_alive(&sender).await;
+    assert_eq!(responses.message().await.unwrap().unwrap().ttl, 3600);
 }
 
 async fn login(channel: &Channel) -> Result<String, String> {
     let mut auth = pb::auth_client::AuthClient::new(channel.clone());
-    let who = pb::AuthenticateRequest { name: "root".into(), password: "pw".into() };
-    auth.authenticate(who).await.map(|response| response.into_inner().token).map_err(words)
+    let credentials = pb::AuthenticateRequest { name: "root".into(), password: "pw".into() };
+    auth.authenticate(credentials).await.map(|response| response.into_inner().token).map_err(status_message)
 }
 
 async fn put(channel: &Channel, token: &str) -> Result<(), String> {
     let request = pb::PutRequest { key: "k".into(), ..Default::default() };
     let mut kv = pb::kv_client::KvClient::new(channel.clone());
-    kv.put(with_token(request, token)).await.map(drop).map_err(words)
+    kv.put(with_token(request, token)).await.map(drop).map_err(status_message)
 }
 
 async fn add_role(channel: &Channel, token: &str, name: &str) -> Result<(), String> {
     let request = pb::AuthRoleAddRequest { name: name.into() };
     let mut auth = pb::auth_client::AuthClient::new(channel.clone());
-    auth.role_add(with_token(request, token)).await.map(drop).map_err(words)
+    auth.role_add(with_token(request, token)).await.map(drop).map_err(status_message)
 }
 
 fn with_token<T>(message: T, token: &str) -> tonic::Request<T> {
@@ -176,6 +178,6 @@ fn with_token<T>(message: T, token: &str) -> tonic::Request<T> {
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "what map_err gives")]
-fn words(status: tonic::Status) -> String {
+fn status_message(status: tonic::Status) -> String {
     status.message().to_owned()
 }

@@ -1,4 +1,4 @@
-//! A watcher that is slow: it gets everything, and others do not wait for it.
+//! Tests that a slow watcher receives every event without blocking other watchers.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -9,24 +9,25 @@ use test_support::Deadline;
 use tonic::Streaming;
 use tonic::transport::Channel;
 
-use crate::front::get;
-use crate::planted::{Planted, connect, serve};
+use crate::http_and_tls::get;
+use crate::instrumented_store::{InstrumentedStore, connect, serve};
 use kube_store::testing::wire::etcdserverpb as pb;
 use pb::watch_client::WatchClient;
 
-/// Events that are more than what any feed keeps, and their size.
+/// An event count that exceeds any feed's buffer, and the size of each value.
 const EVENTS: usize = 9000;
-const SIZE: usize = 1000;
+const VALUE_BYTES: usize = 1000;
 
-/// What may be on its way to a client that does not read: what its feed keeps, and what buffers hold.
-const ON_ITS_WAY: u64 = 2000;
+/// The maximum number of responses in flight to a client that is not reading: its feed's buffer plus the
+/// transport's buffers.
+const MAX_IN_FLIGHT: u64 = 2000;
 
-/// A watch of everything, on a stream of its own.
+/// A watch of all test keys, on its own gRPC stream.
 struct Watcher {
     responses: Streaming<pb::WatchResponse>,
     _requests: tokio::sync::mpsc::Sender<pb::WatchRequest>,
-    /// Revisions of the events that came.
-    seen: Vec<Revision>,
+    /// The revisions of the events received.
+    revisions: Vec<Revision>,
 }
 
 impl Watcher {
@@ -38,28 +39,32 @@ impl Watcher {
         let requests = tokio_stream::wrappers::ReceiverStream::new(receiver);
         let mut responses = WatchClient::new(channel.clone()).watch(requests).await.unwrap().into_inner();
         assert!(responses.message().await.unwrap().unwrap().created);
-        Self { responses, _requests: sender, seen: Vec::new() }
+        Self { responses, _requests: sender, revisions: Vec::new() }
     }
 
     async fn read(&mut self, events: usize) {
-        while self.seen.len() < events {
+        while self.revisions.len() < events {
             let response = self.responses.message().await.unwrap().unwrap();
             assert!(!response.canceled, "{response:?}");
             for event in &response.events {
                 let revision = event.kv.as_ref().unwrap().mod_revision;
-                // Every revision has one event here, so whoever waits for a lost one hears of it now.
+                // Every revision has exactly one event here, so a gap fails immediately instead of hanging.
                 assert!(
-                    self.seen.last().is_none_or(|last| *last + 1 == revision),
+                    self.revisions.last().is_none_or(|last| *last + 1 == revision),
                     "{revision} comes too early"
                 );
-                self.seen.push(revision);
+                self.revisions.push(revision);
             }
         }
     }
 
-    /// Everything came once and in order.
-    fn has_all(&self, revisions: Range<Revision>) {
-        assert!(self.seen.iter().copied().eq(revisions), "{:?}…", &self.seen[..20.min(self.seen.len())]);
+    /// Asserts that exactly these revisions were received, once each and in order.
+    fn assert_received(&self, revisions: Range<Revision>) {
+        assert!(
+            self.revisions.iter().copied().eq(revisions),
+            "{:?}…",
+            &self.revisions[..20.min(self.revisions.len())]
+        );
     }
 }
 
@@ -70,63 +75,68 @@ async fn metric(address: &str, name: &str) -> i64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_watcher_that_falls_behind_gets_everything_and_holds_up_nobody() {
-    let store = Arc::new(Planted::default());
+async fn slow_watcher_gets_all_events_without_blocking_others() {
+    let store = Arc::new(InstrumentedStore::default());
     let address = serve(store.clone()).await;
     let (shared, other) = (connect(&address).await, connect(&address).await);
     let mut slow = Watcher::start(&shared).await;
-    let mut beside = Watcher::start(&shared).await;
-    let mut apart = Watcher::start(&other).await;
+    let mut same_connection = Watcher::start(&shared).await;
+    let mut other_connection = Watcher::start(&other).await;
     assert_eq!(metric(&address, "etcd_debugging_mvcc_watcher_total").await, 3);
     let first = store.inner.revision().await.unwrap() + 1;
     let all = first..first + Revision::try_from(EVENTS).unwrap();
     for n in 0..EVENTS {
-        store.inner.put(format!("k{}", n % 100), vec![0; SIZE]).await.unwrap();
-        // The others go along, so that only one falls behind.
+        store.inner.put(format!("k{}", n % 100), vec![0; VALUE_BYTES]).await.unwrap();
+        // Keep reading the other watchers, so that only one falls behind.
         if n % 100 == 99 {
-            beside.read(n + 1).await;
-            apart.read(n + 1).await;
+            same_connection.read(n + 1).await;
+            other_connection.read(n + 1).await;
         }
     }
-    beside.has_all(all.clone());
-    apart.has_all(all.clone());
+    same_connection.assert_received(all.clone());
+    other_connection.assert_received(all.clone());
 
-    assert_eq!(store.taken.load(Ordering::Relaxed), 0, "nothing is fetched for one that does not read");
-    // It has to hear of what the shared feed has dropped long ago.
+    assert_eq!(
+        store.pulled_responses.load(Ordering::Relaxed),
+        0,
+        "nothing is fetched for one that does not read"
+    );
+    // The slow watcher needs events that the shared feed dropped long ago.
     while metric(&address, "etcd_debugging_mvcc_slow_watcher_total").await == 0 {
-        let next = slow.seen.len() + 1;
+        let next = slow.revisions.len() + 1;
         slow.read(next).await;
-        let ahead = store.taken.load(Ordering::Relaxed);
-        assert!(ahead <= ON_ITS_WAY, "{ahead} responses for one that has read {}", slow.seen.len());
+        let ahead = store.pulled_responses.load(Ordering::Relaxed);
+        assert!(ahead <= MAX_IN_FLIGHT, "{ahead} responses for one that has read {}", slow.revisions.len());
     }
-    assert!(slow.seen.len() < EVENTS);
-    for part in (slow.seen.len()..EVENTS).step_by(500) {
+    assert!(slow.revisions.len() < EVENTS);
+    for part in (slow.revisions.len()..EVENTS).step_by(500) {
         slow.read(part).await;
-        let ahead = store.taken.load(Ordering::Relaxed).saturating_sub(slow.seen.len() as u64);
-        assert!(ahead <= ON_ITS_WAY, "{ahead} responses more than were read");
+        let ahead =
+            store.pulled_responses.load(Ordering::Relaxed).saturating_sub(slow.revisions.len() as u64);
+        assert!(ahead <= MAX_IN_FLIGHT, "{ahead} responses more than were read");
     }
     slow.read(EVENTS).await;
-    slow.has_all(all.clone());
+    slow.assert_received(all.clone());
 
     let deadline = Deadline::start();
-    // It shares a feed again, and goes on without a gap.
+    // The slow watcher rejoins a shared feed and continues without a gap.
     while metric(&address, "etcd_debugging_mvcc_slow_watcher_total").await > 0 {
         deadline.yield_now().await;
     }
     for _ in 0..10 {
         store.inner.put("k", "last").await.unwrap();
     }
-    for watcher in [&mut slow, &mut beside, &mut apart] {
+    for watcher in [&mut slow, &mut same_connection, &mut other_connection] {
         watcher.read(EVENTS + 10).await;
-        watcher.has_all(first..all.end + 10);
+        watcher.assert_received(first..all.end + 10);
     }
     assert_eq!(metric(&address, "etcd_debugging_mvcc_watcher_total").await, 3);
 }
 
-/// Writes go on while one falls behind, catches up and falls behind again, so that it changes feeds under load.
+/// Writes continue while one watcher repeatedly falls behind and catches up, so that it switches feeds under load.
 #[tokio::test(flavor = "multi_thread")]
-async fn feeds_are_changed_under_load_without_loss() {
-    let store = Arc::new(Planted::default());
+async fn watcher_switches_feeds_under_load_without_loss() {
+    let store = Arc::new(InstrumentedStore::default());
     let address = serve(store.clone()).await;
     let channel = connect(&address).await;
     let (mut fast, mut slow) = (Watcher::start(&channel).await, Watcher::start(&channel).await);
@@ -134,7 +144,7 @@ async fn feeds_are_changed_under_load_without_loss() {
     let mut written = 0;
     for _ in 0..3 {
         for _ in 0..6000 {
-            store.inner.put("k", vec![0; SIZE]).await.unwrap();
+            store.inner.put("k", vec![0; VALUE_BYTES]).await.unwrap();
             written += 1;
             if written % 100 == 0 {
                 fast.read(written).await;
@@ -144,7 +154,7 @@ async fn feeds_are_changed_under_load_without_loss() {
             let store = store.clone();
             tokio::spawn(async move {
                 for _ in 0..1000 {
-                    store.inner.put("k", vec![0; SIZE]).await.unwrap();
+                    store.inner.put("k", vec![0; VALUE_BYTES]).await.unwrap();
                 }
             })
         };
@@ -153,12 +163,12 @@ async fn feeds_are_changed_under_load_without_loss() {
         writing.await.unwrap();
     }
     let all = first..first + Revision::try_from(written).unwrap();
-    slow.has_all(all.clone());
-    fast.has_all(all);
+    slow.assert_received(all.clone());
+    fast.assert_received(all);
 }
 
-/// The responses to a watch from a revision on, up to the one that has the last event.
-async fn caught_up(
+/// Creates a watch, and returns its responses up to the one with the event of revision `last`.
+async fn read_history(
     channel: &Channel,
     create: pb::WatchCreateRequest,
     last: Revision,
@@ -184,15 +194,15 @@ fn revision_of(event: &pb::Event) -> Revision {
     event.kv.as_ref().unwrap().mod_revision
 }
 
-/// A watch of the keys that begin with a `k`.
+/// Returns a request to watch all keys with the prefix `k`.
 fn keys_from(start_revision: Revision) -> pb::WatchCreateRequest {
     pb::WatchCreateRequest { key: "k".into(), range_end: "l".into(), start_revision, ..Default::default() }
 }
 
-/// As etcd: a thousand revisions come in one response, and all events of a revision in the same.
+/// As in etcd, a response holds up to 1000 revisions, and a revision is never split across responses.
 #[tokio::test]
-async fn the_past_comes_in_few_responses() {
-    let store = Arc::new(Planted::default());
+async fn watch_history_is_batched_into_few_responses() {
+    let store = Arc::new(InstrumentedStore::default());
     let channel = connect(&serve(store.clone()).await).await;
     let first = store.inner.revision().await.unwrap() + 1;
     for n in 0..1250 {
@@ -203,9 +213,9 @@ async fn the_past_comes_in_few_responses() {
     }
     let last = first + 3 * 1250 - 2;
     let create = keys_from(first);
-    let all = caught_up(&channel, create.clone(), last).await;
+    let all = read_history(&channel, create.clone(), last).await;
     let shape: Vec<_> = all.iter().map(|response| (response.events.len(), response.fragment)).collect();
-    // The first transaction deletes nothing.
+    // The first transaction has no delete event, since the key does not exist yet.
     assert_eq!(shape, [(1499, false), (1500, false), (750, false)]);
     for response in &all {
         let newest = response.events.last().map_or(0, revision_of);
@@ -214,35 +224,36 @@ async fn the_past_comes_in_few_responses() {
     }
     let total: usize = all.iter().map(|response| response.events.len()).sum();
     assert_eq!(total, 2 * 1250 + 1249);
-    // One that begins amid gets what is left.
+    // A watch that starts partway through gets only the remaining events.
     let create = pb::WatchCreateRequest { start_revision: last - 2, ..create };
-    let all = caught_up(&channel, create, last).await;
+    let all = read_history(&channel, create, last).await;
     assert_eq!(all.iter().map(|response| response.events.len()).collect::<Vec<_>>(), [3]);
 }
 
-/// As etcd: a large response is cut where the client asked for that, and nowhere else but between revisions.
+/// As in etcd, a large response is fragmented only if the client asked for that, and is otherwise split only
+/// between revisions.
 #[tokio::test]
-async fn a_large_past_comes_in_fragments_to_who_wants_them() {
-    let store = Arc::new(Planted::default());
+async fn large_watch_history_is_fragmented_only_on_request() {
+    let store = Arc::new(InstrumentedStore::default());
     let channel = connect(&serve(store.clone()).await).await;
     let first = store.inner.revision().await.unwrap() + 1;
     for n in 0..20 {
         store.inner.put(format!("k/{n}"), vec![b'x'; 1 << 20]).await.unwrap();
     }
     let create = keys_from(first);
-    let whole = caught_up(&channel, create.clone(), first + 19).await;
+    let whole = read_history(&channel, create.clone(), first + 19).await;
     let shape: Vec<_> = whole.iter().map(|response| (response.events.len(), response.fragment)).collect();
     assert_eq!(shape, [(16, false), (4, false)]);
-    let parts = caught_up(&channel, pb::WatchCreateRequest { fragment: true, ..create }, first + 19).await;
+    let parts = read_history(&channel, pb::WatchCreateRequest { fragment: true, ..create }, first + 19).await;
     assert!(parts.iter().all(|part| part.events.len() == 1), "two are more than 2 MiB");
     let more: Vec<_> = parts.iter().map(|part| part.fragment).collect();
     assert_eq!(more, [[true; 15].as_slice(), &[false], &[true; 3], &[false]].concat());
 }
 
-/// Only who has yet to read what is not new is slow.
+/// A watcher counts as slow only while it still has history to read.
 #[tokio::test]
-async fn who_has_read_the_past_is_not_slow() {
-    let store = Arc::new(Planted::default());
+async fn caught_up_watcher_is_not_counted_as_slow() {
+    let store = Arc::new(InstrumentedStore::default());
     let address = serve(store.clone()).await;
     let channel = connect(&address).await;
     let first = store.inner.revision().await.unwrap() + 1;
@@ -267,22 +278,23 @@ async fn who_has_read_the_past_is_not_slow() {
         deadline.yield_now().await;
     }
     assert_eq!(metric(&address, "etcd_debugging_mvcc_watcher_total").await, 2);
-    let of_watches = "{grpc_method=\"Watch\",grpc_service=\"etcdserverpb.Watch\",grpc_type=\"bidi_stream\"}";
-    assert_eq!(metric(&address, &format!("grpc_server_msg_received_total{of_watches}")).await, 2);
-    assert_eq!(metric(&address, &format!("grpc_server_msg_sent_total{of_watches}")).await, 3);
+    let watch_labels =
+        "{grpc_method=\"Watch\",grpc_service=\"etcdserverpb.Watch\",grpc_type=\"bidi_stream\"}";
+    assert_eq!(metric(&address, &format!("grpc_server_msg_received_total{watch_labels}")).await, 2);
+    assert_eq!(metric(&address, &format!("grpc_server_msg_sent_total{watch_labels}")).await, 3);
 }
 
-/// Messages of streams are counted, those that are not watches too.
+/// Stream message metrics also cover streams other than watches.
 #[tokio::test]
-async fn messages_of_streams_are_counted() {
-    let store = Arc::new(Planted::default());
+async fn grpc_stream_messages_are_counted_in_metrics() {
+    let store = Arc::new(InstrumentedStore::default());
     let address = serve(store).await;
     let channel = connect(&address).await;
     let mut leases = pb::lease_client::LeaseClient::new(channel.clone());
     let requests = futures::stream::iter((1..=3).map(|id| pb::LeaseKeepAliveRequest { id }));
-    let mut answers = leases.lease_keep_alive(requests).await.unwrap().into_inner();
+    let mut responses = leases.lease_keep_alive(requests).await.unwrap().into_inner();
     for _ in 0..3 {
-        answers.message().await.unwrap().unwrap();
+        responses.message().await.unwrap().unwrap();
     }
     let mut maintenance = pb::maintenance_client::MaintenanceClient::new(channel);
     let mut parts = maintenance.snapshot(pb::SnapshotRequest {}).await.unwrap().into_inner();
@@ -295,12 +307,12 @@ async fn messages_of_streams_are_counted() {
     };
     let keep_alive = labels("LeaseKeepAlive", "Lease", "bidi_stream");
     let snapshot = labels("Snapshot", "Maintenance", "server_stream");
-    for (name, wanted) in [
+    for (name, expected) in [
         (format!("grpc_server_msg_received_total{keep_alive}"), 3),
         (format!("grpc_server_msg_sent_total{keep_alive}"), 3),
         (format!("grpc_server_msg_received_total{snapshot}"), 1),
         (format!("grpc_server_msg_sent_total{snapshot}"), count),
     ] {
-        assert_eq!(metric(&address, &name).await, wanted, "{name}");
+        assert_eq!(metric(&address, &name).await, expected, "{name}");
     }
 }

@@ -2,7 +2,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::*;
 
-/// The runtime's side of a connection, after the upgrade that it was asked for.
+/// Accepts the SPDY upgrade as the runtime would, and returns the server session.
 async fn accept(mut connection: DuplexStream) -> Session {
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
@@ -16,8 +16,8 @@ async fn accept(mut connection: DuplexStream) -> Session {
     Session::server(connection)
 }
 
-/// A forwarded port, and the runtime's ends of its error stream and its data stream.
-async fn forwarded() -> (Forwarded, Session, [Stream; 2]) {
+/// Returns a port-forward connection, and the runtime's session with its error and data streams.
+async fn open_forward() -> (Forwarded, Session, [Stream; 2]) {
     let (near, far) = duplex(4 << 10);
     let runtime = async {
         let mut session = accept(far).await;
@@ -34,8 +34,8 @@ async fn forwarded() -> (Forwarded, Session, [Stream; 2]) {
 }
 
 #[tokio::test]
-async fn a_port_answers_after_the_end_of_what_it_was_sent() {
-    let (mut port, _session, [errors, data]) = forwarded().await;
+async fn port_forward_reads_response_after_half_close() {
+    let (mut port, _session, [errors, data]) = open_forward().await;
     let (mut reader, writer) = data.split();
     port.write_all(b"question").await.unwrap();
     port.shutdown().await.unwrap();
@@ -50,9 +50,9 @@ async fn a_port_answers_after_the_end_of_what_it_was_sent() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_port_where_nothing_listens_says_what_the_runtime_says() {
+async fn port_forward_read_fails_with_runtime_error_message() {
     for (is_reset, delay) in [(true, 0), (false, 0), (true, 1), (false, 1)] {
-        let (mut port, _session, [errors, data]) = forwarded().await;
+        let (mut port, _session, [errors, data]) = open_forward().await;
         if is_reset {
             drop(data);
         } else {
@@ -75,14 +75,14 @@ async fn a_port_where_nothing_listens_says_what_the_runtime_says() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_runtime_that_never_says_how_it_went_ends_the_port_all_the_same() {
-    let (mut port, _session, [_errors, data]) = forwarded().await;
+async fn port_forward_ends_when_error_stream_stays_silent() {
+    let (mut port, _session, [_errors, data]) = open_forward().await;
     drop(data);
     assert_eq!(port.read(&mut [0]).await.unwrap(), 0);
 }
 
 #[tokio::test]
-async fn a_runtime_that_refuses_is_named() {
+async fn port_forward_reports_rejected_upgrade() {
     let (near, mut far) = duplex(4 << 10);
     far.write_all(b"HTTP/1.1 404 Not Found\r\ncontent-length: 0\r\n\r\n").await.unwrap();
     let error = forward_over(near, "http://runtime:1/x", 80).await.unwrap_err();

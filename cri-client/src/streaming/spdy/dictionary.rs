@@ -1,7 +1,7 @@
-//! The text that the compression of headers begins with: "SPDY Protocol - Draft 3", section 2.6.10.1.
+//! The zlib dictionary for SPDY header compression, from "SPDY Protocol - Draft 3", section 2.6.10.1.
 
-/// Names and values, each of which follows its length.
-const WORDS: &str = "options|head|post|put|delete|trace|accept|accept-charset|accept-encoding|accept-language|\
+/// The header names and values that appear in the dictionary with a length prefix.
+const LENGTH_PREFIXED: &str = "options|head|post|put|delete|trace|accept|accept-charset|accept-encoding|accept-language|\
 accept-ranges|age|allow|authorization|cache-control|connection|content-base|content-encoding|content-language|\
 content-length|content-location|content-md5|content-range|content-type|date|etag|expect|expires|from|host|if-match|\
 if-modified-since|if-none-match|if-range|if-unmodified-since|last-modified|location|max-forwards|pragma|\
@@ -18,7 +18,7 @@ charset=utf-8charset=iso-8859-1,utf-,*,enq=0.";
 
 pub(super) fn dictionary() -> Vec<u8> {
     let mut text = Vec::new();
-    for word in WORDS.split('|') {
+    for word in LENGTH_PREFIXED.split('|') {
         text.extend([0, 0, 0, u8::try_from(word.len()).unwrap_or(u8::MAX)]);
         text.extend(word.as_bytes());
     }

@@ -1,11 +1,11 @@
 use bytes::Bytes;
 
-/// The headers of a stream, by their names in lower case.
+/// The headers of a SPDY stream, with lowercase names.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Headers(pub(super) Vec<(String, String)>);
 
 impl Headers {
-    /// The value of this header.
+    /// Returns the value of the header `name`, which must be lowercase.
     pub fn get(&self, name: &str) -> Option<&str> {
         self.0.iter().find(|(given, _)| given == name).map(|(_, value)| value.as_str())
     }
@@ -17,30 +17,30 @@ impl<const N: usize> From<[(&str, &str); N]> for Headers {
     }
 }
 
-/// One message; `is_last` says that its sender sends nothing more on the stream.
+/// A SPDY frame. `is_last` is the FIN flag: the sender sends nothing more on the stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Frame {
-    /// `SYN_STREAM`.
-    Open { id: u32, headers: Headers, is_last: bool },
-    /// `SYN_REPLY`.
-    Reply { id: u32, is_last: bool },
-    /// `DATA`, or a part of one.
+    /// `SYN_STREAM`, which opens a stream.
+    SynStream { id: u32, headers: Headers, is_last: bool },
+    /// `SYN_REPLY`, which accepts a stream.
+    SynReply { id: u32, is_last: bool },
+    /// A `DATA` frame, or a chunk of one.
     Data { id: u32, data: Bytes, is_last: bool },
-    /// `RST_STREAM`.
-    Reset { id: u32, why: u32 },
-    /// `PING`.
+    /// `RST_STREAM`, which aborts a stream.
+    Reset { id: u32, status: u32 },
+    /// `PING`, with its ID.
     Ping(u32),
-    /// `GOAWAY`.
+    /// `GOAWAY`, which ends the session.
     GoAway,
-    /// `SETTINGS`, `HEADERS` and `WINDOW_UPDATE`: read and of no use here.
-    Other,
+    /// An ignored frame, such as `SETTINGS`, `HEADERS` or `WINDOW_UPDATE`.
+    Ignored,
 }
 
-/// Reasons of a reset.
-pub(super) const REFUSED: u32 = 3;
+/// `RST_STREAM` status codes.
+pub(super) const REFUSED_STREAM: u32 = 3;
 pub(super) const CANCEL: u32 = 5;
 
-/// What was received is not SPDY/3, or more than is taken.
+/// A protocol error: the input is not valid SPDY/3 or exceeds a limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
-pub(super) struct Malformed(pub(super) &'static str);
+pub(super) struct ProtocolError(pub(super) &'static str);

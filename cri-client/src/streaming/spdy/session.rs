@@ -9,25 +9,25 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::codec::{Decoder, Encoder};
-use super::frame::{CANCEL, Frame, Headers, Malformed, REFUSED};
-use super::stream::{Ended, Event, Stream};
+use super::frame::{CANCEL, Frame, Headers, ProtocolError, REFUSED_STREAM};
+use super::stream::{Ended, Stream, StreamEvent};
 
-/// Bytes that may wait for the readers of all streams before the connection is read no further.
-const ROOM: usize = 4 << 20;
-/// What a piece costs beside its bytes.
-const PIECE_COST: usize = 128;
+/// The number of unread bytes, across all streams, at which the session stops reading from the connection.
+const MAX_BUFFERED_BYTES: usize = 4 << 20;
+/// The overhead charged for each buffered chunk, in bytes.
+const CHUNK_OVERHEAD: usize = 128;
 const MAX_STREAMS: usize = 2048;
-/// Frames that may wait to be sent: those that answer or end a stream, and those with data.
+/// The capacities of the outgoing queues for control frames and for data frames.
 const CONTROL_QUEUE: usize = 2 * MAX_STREAMS;
 const DATA_QUEUE: usize = 8;
-/// Bytes written at once.
-const BATCH: usize = 64 << 10;
+/// The target size of one write to the connection, in bytes.
+const BATCH_BYTES: usize = 64 << 10;
 
 /// One side of a SPDY connection. Dropping it closes the connection and resets all open streams.
 #[derive(Debug)]
 pub struct Session {
-    shared: Arc<Shared>,
-    opened: mpsc::Receiver<Stream>,
+    shared: Arc<SessionState>,
+    incoming: mpsc::Receiver<Stream>,
     _running: AbortOnDropHandle<()>,
 }
 
@@ -43,18 +43,18 @@ impl Session {
     }
 
     fn start(connection: impl AsyncRead + AsyncWrite + Send + 'static, first: u32) -> Self {
-        let (control, controls) = mpsc::channel(CONTROL_QUEUE);
-        let (data, datas) = mpsc::channel(DATA_QUEUE);
-        let (opening, opened) = mpsc::channel(1);
-        let streams = Streams { inboxes: HashMap::new(), next: first, newest: 0 };
-        let shared = Arc::new(Shared { streams: Mutex::new(streams), control, data });
-        let running = tokio::spawn(run(connection, Arc::clone(&shared), (controls, datas), opening));
-        Self { shared, opened, _running: AbortOnDropHandle::new(running) }
+        let (control, control_rx) = mpsc::channel(CONTROL_QUEUE);
+        let (data, data_rx) = mpsc::channel(DATA_QUEUE);
+        let (incoming_tx, incoming) = mpsc::channel(1);
+        let streams = StreamTable { entries: HashMap::new(), next_id: first, last_peer_id: 0 };
+        let shared = Arc::new(SessionState { streams: Mutex::new(streams), control, data });
+        let running = tokio::spawn(run(connection, Arc::clone(&shared), (control_rx, data_rx), incoming_tx));
+        Self { shared, incoming, _running: AbortOnDropHandle::new(running) }
     }
 
     /// Accepts the next stream that the peer opens; `None` once the connection is closed.
     pub async fn accept(&mut self) -> Option<Stream> {
-        self.opened.recv().await
+        self.incoming.recv().await
     }
 
     /// Opens a stream and waits until the peer has accepted it.
@@ -62,64 +62,65 @@ impl Session {
     /// # Errors
     /// [`Ended`] if the peer refuses the stream or the connection is closed.
     pub async fn open(&self, headers: Headers) -> Result<Stream, Ended> {
-        let (taken, reply) = oneshot::channel();
-        let stream = Shared::open(&self.shared, headers, taken)?;
+        let (accepted, reply) = oneshot::channel();
+        let stream = SessionState::open(&self.shared, headers, accepted)?;
         reply.await.map_err(|_| Ended)?;
         Ok(stream)
     }
 }
 
-/// What a session's streams and its connection have in common.
+/// The state shared between a session's streams and its connection task.
 #[derive(Debug)]
-pub(super) struct Shared {
-    streams: Mutex<Streams>,
+pub(super) struct SessionState {
+    streams: Mutex<StreamTable>,
     control: mpsc::Sender<Frame>,
     data: mpsc::Sender<Frame>,
 }
 
 #[derive(Debug)]
-struct Streams {
-    inboxes: HashMap<u32, Inbox>,
-    /// The number of the next stream opened here.
-    next: u32,
-    /// The number of the newest one opened there.
-    newest: u32,
+struct StreamTable {
+    entries: HashMap<u32, StreamEntry>,
+    /// The ID of the next locally opened stream.
+    next_id: u32,
+    /// The ID of the latest stream that the peer opened.
+    last_peer_id: u32,
 }
 
 #[derive(Debug)]
-struct Inbox {
-    events: mpsc::UnboundedSender<Event>,
-    /// Told when the other side has taken a stream opened here.
-    taken: Option<oneshot::Sender<()>>,
-    /// Whether this side has sent its last piece.
-    is_finished: bool,
-    /// Whether the other side has. What it sends all the same is dropped: ends take no room, and would pile up without a bound.
-    is_ended: bool,
+struct StreamEntry {
+    events: mpsc::UnboundedSender<StreamEvent>,
+    /// Notified when the peer accepts a locally opened stream.
+    accepted: Option<oneshot::Sender<()>>,
+    /// Whether this side has sent FIN.
+    sent_fin: bool,
+    /// Whether the peer has sent FIN. Later frames are dropped, because FINs do not count against the buffer
+    /// limit and could pile up without bound.
+    received_fin: bool,
 }
 
-impl Shared {
-    fn join(
+impl SessionState {
+    fn new_stream(
         self: &Arc<Self>,
         id: u32,
         headers: Headers,
-        taken: Option<oneshot::Sender<()>>,
-    ) -> (Inbox, Stream) {
+        accepted: Option<oneshot::Sender<()>>,
+    ) -> (StreamEntry, Stream) {
         let (events, inbox) = mpsc::unbounded_channel();
         let stream = Stream::new(Arc::clone(self), id, headers, inbox);
-        (Inbox { events, taken, is_finished: false, is_ended: false }, stream)
+        (StreamEntry { events, accepted, sent_fin: false, received_fin: false }, stream)
     }
 
-    fn open(self: &Arc<Self>, headers: Headers, taken: oneshot::Sender<()>) -> Result<Stream, Ended> {
+    fn open(self: &Arc<Self>, headers: Headers, accepted: oneshot::Sender<()>) -> Result<Stream, Ended> {
         let mut streams = self.streams.lock();
-        let id = streams.next;
-        let (inbox, stream) = self.join(id, headers.clone(), Some(taken));
-        // Sent before anybody else can take a number: they have to rise.
-        let sent = self.control.try_send(Frame::Open { id, headers, is_last: false });
+        let id = streams.next_id;
+        let (inbox, stream) = self.new_stream(id, headers.clone(), Some(accepted));
+        // Queue the frame while holding the lock, because stream IDs must be sent in increasing order.
+        let sent = self.control.try_send(Frame::SynStream { id, headers, is_last: false });
         if sent.is_ok() {
-            streams.next += 2;
-            streams.inboxes.insert(id, inbox);
+            streams.next_id += 2;
+            streams.entries.insert(id, inbox);
         }
-        // A stream that is dropped locks them again.
+        // Unlock first: dropping a stream takes the same lock.
         drop(streams);
         sent.map(|()| stream).map_err(|_| Ended)
     }
@@ -128,82 +129,83 @@ impl Shared {
         self.data.send(frame).await.map_err(|_| Ended)
     }
 
-    /// This side has sent its last piece.
-    pub(super) fn finished(&self, id: u32) {
-        if let Some(inbox) = self.streams.lock().inboxes.get_mut(&id) {
-            inbox.is_finished = true;
+    /// Records that this side has sent FIN on a stream.
+    pub(super) fn mark_finished(&self, id: u32) {
+        if let Some(inbox) = self.streams.lock().entries.get_mut(&id) {
+            inbox.sent_fin = true;
         }
     }
 
-    /// Nobody here holds the stream any more.
-    pub(super) fn leave(&self, id: u32) {
-        let left = self.streams.lock().inboxes.remove(&id);
-        // After its own end a stream is left as it is; what still arrives on it is dropped.
-        if left.is_some_and(|inbox| !inbox.is_finished) {
-            // Behind what was written before, unless that has to wait. Without a connection there is nobody to tell.
-            let reset = Frame::Reset { id, why: CANCEL };
+    /// Unregisters a stream after both of its halves have been dropped.
+    pub(super) fn unregister(&self, id: u32) {
+        let left = self.streams.lock().entries.remove(&id);
+        // A stream on which this side has sent FIN is not reset; later data on it is dropped.
+        if left.is_some_and(|inbox| !inbox.sent_fin) {
+            // Queue the reset behind earlier data, or on the control queue if the data queue is full. A
+            // closed connection needs no reset.
+            let reset = Frame::Reset { id, status: CANCEL };
             if let Err(mpsc::error::TrySendError::Full(reset)) = self.data.try_send(reset) {
                 let _over = self.control.try_send(reset);
             }
         }
     }
 
-    fn deliver(&self, id: u32, event: Event) {
-        if let Some(inbox) = self.streams.lock().inboxes.get_mut(&id).filter(|inbox| !inbox.is_ended) {
-            inbox.is_ended = matches!(event, Event::End);
-            // Dropped when nobody reads it.
+    fn deliver(&self, id: u32, event: StreamEvent) {
+        if let Some(inbox) = self.streams.lock().entries.get_mut(&id).filter(|inbox| !inbox.received_fin) {
+            inbox.received_fin = matches!(event, StreamEvent::End);
+            // The event is dropped if the reader is gone.
             let _unread = inbox.events.send(event);
         }
     }
 
-    fn answer(&self, frame: Frame) -> Result<(), Malformed> {
+    fn send_control(&self, frame: Frame) -> Result<(), ProtocolError> {
         self.control
             .try_send(frame)
-            .map_err(|_| Malformed("control frame queue is full: peer is not reading replies"))
+            .map_err(|_| ProtocolError("control frame queue is full: peer is not reading replies"))
     }
 }
 
-/// Tells all streams that the connection is over, also when its task is aborted.
-struct Over(Arc<Shared>);
+/// Resets all streams when the connection task ends, even if it is aborted.
+struct ResetStreamsOnDrop(Arc<SessionState>);
 
-impl Drop for Over {
+impl Drop for ResetStreamsOnDrop {
     fn drop(&mut self) {
-        let left = std::mem::take(&mut self.0.streams.lock().inboxes);
+        let left = std::mem::take(&mut self.0.streams.lock().entries);
         drop(left);
     }
 }
 
 async fn run(
     connection: impl AsyncRead + AsyncWrite,
-    shared: Arc<Shared>,
+    shared: Arc<SessionState>,
     queues: (mpsc::Receiver<Frame>, mpsc::Receiver<Frame>),
-    opening: mpsc::Sender<Stream>,
+    incoming_tx: mpsc::Sender<Stream>,
 ) {
-    let _over = Over(Arc::clone(&shared));
+    let _reset_guard = ResetStreamsOnDrop(Arc::clone(&shared));
     let (from, to) = tokio::io::split(connection);
-    // Whoever broke it, the streams learn the same.
+    // The streams see a reset whichever direction ends first.
     tokio::select! {
-        _ = read(from, shared, opening) => {}
+        _ = read(from, shared, incoming_tx) => {}
         _ = write(to, queues) => {}
     }
 }
 
 async fn write(
     mut to: impl AsyncWrite + Unpin,
-    (mut controls, mut datas): (mpsc::Receiver<Frame>, mpsc::Receiver<Frame>),
+    (mut control_rx, mut data_rx): (mpsc::Receiver<Frame>, mpsc::Receiver<Frame>),
 ) -> io::Result<()> {
     let (mut encoder, mut batch) = (Encoder::new(), BytesMut::new());
     loop {
-        // Answers first: a stream's data waits until it has been taken.
+        // Control frames go first, so that a stream is opened or accepted before its data is sent.
         let first = tokio::select! {
             biased;
-            Some(frame) = controls.recv() => frame,
-            Some(frame) = datas.recv() => frame,
+            Some(frame) = control_rx.recv() => frame,
+            Some(frame) = data_rx.recv() => frame,
             else => return Ok(()),
         };
         encoder.encode(&first, &mut batch);
-        while batch.len() < BATCH
-            && let Ok(frame) = controls.try_recv().or_else(|_| datas.try_recv())
+        while batch.len() < BATCH_BYTES
+            && let Ok(frame) = control_rx.try_recv().or_else(|_| data_rx.try_recv())
         {
             encoder.encode(&frame, &mut batch);
         }
@@ -215,79 +217,84 @@ async fn write(
 
 async fn read(
     mut from: impl AsyncRead + Unpin,
-    shared: Arc<Shared>,
-    opening: mpsc::Sender<Stream>,
+    shared: Arc<SessionState>,
+    incoming_tx: mpsc::Sender<Stream>,
 ) -> io::Result<()> {
-    let malformed = |error: Malformed| io::Error::new(io::ErrorKind::InvalidData, error);
-    let (mut decoder, mut input, room) = (Decoder::new(), BytesMut::new(), Arc::new(Semaphore::new(ROOM)));
+    let malformed = |error: ProtocolError| io::Error::new(io::ErrorKind::InvalidData, error);
+    let (mut decoder, mut input, buffer_permits) =
+        (Decoder::new(), BytesMut::new(), Arc::new(Semaphore::new(MAX_BUFFERED_BYTES)));
     loop {
         while let Some(frame) = decoder.decode(&mut input).map_err(malformed)? {
             match frame {
-                Frame::Open { id, headers, is_last } => {
-                    if let Some(stream) = shared.opened(id, headers, is_last).map_err(malformed)? {
-                        opening.send(stream).await.map_err(io::Error::other)?;
+                Frame::SynStream { id, headers, is_last } => {
+                    if let Some(stream) = shared.handle_syn_stream(id, headers, is_last).map_err(malformed)? {
+                        incoming_tx.send(stream).await.map_err(io::Error::other)?;
                     }
                 }
                 Frame::Data { id, data, is_last } => {
                     if !data.is_empty() {
-                        let cost = u32::try_from(data.len() + PIECE_COST).map_err(io::Error::other)?;
-                        let taken = Arc::clone(&room).acquire_many_owned(cost).await;
-                        shared.deliver(id, Event::Data(data, taken.map_err(io::Error::other)?));
+                        let cost = u32::try_from(data.len() + CHUNK_OVERHEAD).map_err(io::Error::other)?;
+                        let permit = Arc::clone(&buffer_permits).acquire_many_owned(cost).await;
+                        shared.deliver(id, StreamEvent::Data(data, permit.map_err(io::Error::other)?));
                     }
                     if is_last {
-                        shared.deliver(id, Event::End);
+                        shared.deliver(id, StreamEvent::End);
                     }
                 }
                 Frame::GoAway => return Ok(()),
-                other => shared.told(other).map_err(malformed)?,
+                other => shared.handle_control(other).map_err(malformed)?,
             }
         }
-        input.reserve(BATCH);
+        input.reserve(BATCH_BYTES);
         if from.read_buf(&mut input).await? == 0 {
             return Ok(());
         }
     }
 }
 
-impl Shared {
-    /// The other side opens a stream; `None` if there are too many.
-    fn opened(
+impl SessionState {
+    /// Handles a `SYN_STREAM` from the peer. Returns `None` if the stream limit is reached.
+    fn handle_syn_stream(
         self: &Arc<Self>,
         id: u32,
         headers: Headers,
         is_last: bool,
-    ) -> Result<Option<Stream>, Malformed> {
+    ) -> Result<Option<Stream>, ProtocolError> {
         let mut streams = self.streams.lock();
-        if id % 2 == streams.next % 2 || id <= streams.newest {
-            return Err(Malformed("stream ID is out of sequence"));
+        if id % 2 == streams.next_id % 2 || id <= streams.last_peer_id {
+            return Err(ProtocolError("stream ID is out of sequence"));
         }
-        streams.newest = id;
-        if streams.inboxes.len() >= MAX_STREAMS {
-            return self.answer(Frame::Reset { id, why: REFUSED }).map(|()| None);
+        streams.last_peer_id = id;
+        if streams.entries.len() >= MAX_STREAMS {
+            return self.send_control(Frame::Reset { id, status: REFUSED_STREAM }).map(|()| None);
         }
-        let (inbox, stream) = self.join(id, headers, None);
-        streams.inboxes.insert(id, inbox);
+        let (inbox, stream) = self.new_stream(id, headers, None);
+        streams.entries.insert(id, inbox);
         drop(streams);
         if is_last {
-            self.deliver(id, Event::End);
+            self.deliver(id, StreamEvent::End);
         }
-        self.answer(Frame::Reply { id, is_last: false })?;
+        self.send_control(Frame::SynReply { id, is_last: false })?;
         Ok(Some(stream))
     }
 
-    fn told(&self, frame: Frame) -> Result<(), Malformed> {
+    fn handle_control(&self, frame: Frame) -> Result<(), ProtocolError> {
         match frame {
-            Frame::Reply { id, is_last } => {
-                let taken = self.streams.lock().inboxes.get_mut(&id).and_then(|inbox| inbox.taken.take());
-                // Who opened it may have given up.
-                let _gone = taken.map(|taken| taken.send(()));
+            Frame::SynReply { id, is_last } => {
+                let accepted =
+                    self.streams.lock().entries.get_mut(&id).and_then(|inbox| inbox.accepted.take());
+                // The caller that opened the stream may have stopped waiting.
+                let _gone = accepted.map(|accepted| accepted.send(()));
                 if is_last {
-                    self.deliver(id, Event::End);
+                    self.deliver(id, StreamEvent::End);
                 }
             }
-            Frame::Reset { id, .. } => drop(self.streams.lock().inboxes.remove(&id)),
-            // Its own pings, which there are none of, have numbers like its streams.
-            Frame::Ping(id) if id % 2 != self.streams.lock().next % 2 => self.answer(Frame::Ping(id))?,
+            Frame::Reset { id, .. } => drop(self.streams.lock().entries.remove(&id)),
+            // Echo only the peer's pings. Ping IDs have the same parity as the sender's stream IDs, and this
+            // side sends no pings.
+            Frame::Ping(id) if id % 2 != self.streams.lock().next_id % 2 => {
+                self.send_control(Frame::Ping(id))?
+            }
             _ => {}
         }
         Ok(())

@@ -5,10 +5,10 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 
 use super::frame::{Frame, Headers};
-use super::session::Shared;
+use super::session::SessionState;
 
-/// Bytes read at once, and sent in one frame.
-const PIECE: usize = 32 << 10;
+/// The number of bytes read at once and sent in one data frame.
+const CHUNK_BYTES: usize = 32 << 10;
 
 /// The peer reset the stream, or the connection is closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -16,9 +16,9 @@ const PIECE: usize = 32 << 10;
 #[non_exhaustive]
 pub struct Ended;
 
-/// What arrives on a stream. Without [`Event::End`] before it, the end of the channel is a reset.
+/// An event received on a stream. If the channel closes without [`StreamEvent::End`], the stream was reset.
 #[derive(Debug)]
-pub(super) enum Event {
+pub(super) enum StreamEvent {
     Data(Bytes, OwnedSemaphorePermit),
     End,
 }
@@ -34,37 +34,37 @@ pub struct Stream {
 /// The read half of a stream.
 #[derive(Debug)]
 pub struct Reader {
-    events: mpsc::UnboundedReceiver<Event>,
-    _membership: Arc<Membership>,
+    events: mpsc::UnboundedReceiver<StreamEvent>,
+    _registration: Arc<StreamRegistration>,
 }
 
 /// The write half of a stream.
 #[derive(Debug)]
-pub struct Writer(Arc<Membership>);
+pub struct Writer(Arc<StreamRegistration>);
 
-/// A stream's place in its session, until both halves have been dropped.
+/// Keeps a stream registered in its session until both halves have been dropped.
 #[derive(Debug)]
-struct Membership {
-    session: Arc<Shared>,
+struct StreamRegistration {
+    session: Arc<SessionState>,
     id: u32,
 }
 
-impl Drop for Membership {
+impl Drop for StreamRegistration {
     fn drop(&mut self) {
-        self.session.leave(self.id);
+        self.session.unregister(self.id);
     }
 }
 
 impl Stream {
     pub(super) fn new(
-        session: Arc<Shared>,
+        session: Arc<SessionState>,
         id: u32,
         headers: Headers,
-        events: mpsc::UnboundedReceiver<Event>,
+        events: mpsc::UnboundedReceiver<StreamEvent>,
     ) -> Self {
-        let membership = Arc::new(Membership { session, id });
-        let writer = Writer(Arc::clone(&membership));
-        Self { headers, reader: Reader { events, _membership: membership }, writer }
+        let registration = Arc::new(StreamRegistration { session, id });
+        let writer = Writer(Arc::clone(&registration));
+        Self { headers, reader: Reader { events, _registration: registration }, writer }
     }
 
     /// The stream ID: odd if the client opened the stream.
@@ -86,26 +86,26 @@ impl Stream {
     /// directions are closed or the stream is reset.
     ///
     /// # Errors
-    /// A read error of `connection`; the stream is then reset.
+    /// Returns a read error of `connection`, after which the stream is reset.
     #[doc(alias = "copy_bidirectional")]
     pub async fn carry(self, connection: impl AsyncRead + AsyncWrite) -> std::io::Result<()> {
         let Self { mut reader, writer, .. } = self;
         let (from, mut to) = tokio::io::split(connection);
         let (ended, end) = oneshot::channel();
         let inbound = async move {
-            // Who does not read any more may still have something to say.
-            let mut is_read = true;
+            // Keep draining after a write error: a connection that has stopped reading may still be sending.
+            let mut is_writable = true;
             while let Ok(Some(data)) = reader.next().await {
-                is_read = is_read && to.write_all(&data).await.is_ok() && to.flush().await.is_ok();
+                is_writable = is_writable && to.write_all(&data).await.is_ok() && to.flush().await.is_ok();
             }
-            // It may have been closed from the other side.
+            // The connection may already be closed by its peer.
             let _closed = to.shutdown().await;
-            let _heard = ended.send(());
-            reader.reset().await;
+            let _sent = ended.send(());
+            reader.wait_for_reset().await;
         };
         let outbound = async {
             send(from, writer).await?;
-            // Without an answer `inbound` has ended, and this with it.
+            // If the sender was dropped, `inbound` has ended, and so does the copy.
             let _ended = end.await;
             Ok(())
         };
@@ -119,9 +119,9 @@ impl Stream {
 async fn send(mut from: impl AsyncRead + Unpin, writer: Writer) -> std::io::Result<()> {
     let mut buffer = BytesMut::new();
     loop {
-        buffer.reserve(PIECE);
+        buffer.reserve(CHUNK_BYTES);
         let read = from.read_buf(&mut buffer).await?;
-        // A connection that is over is noticed by the other direction.
+        // Ignore the error: the inbound direction notices a closed session.
         if read == 0 {
             let _over = writer.finish().await;
             return Ok(());
@@ -139,14 +139,14 @@ impl Reader {
     /// [`Ended`] after a reset.
     pub async fn next(&mut self) -> Result<Option<Bytes>, Ended> {
         match self.events.recv().await {
-            Some(Event::Data(data, _room)) => Ok(Some(data)),
-            Some(Event::End) => Ok(None),
+            Some(StreamEvent::Data(data, _room)) => Ok(Some(data)),
+            Some(StreamEvent::End) => Ok(None),
             None => Err(Ended),
         }
     }
 
-    /// Resolves when the stream is reset, and drops what arrives until then.
-    async fn reset(&mut self) {
+    /// Resolves when the stream is reset, discarding data until then.
+    async fn wait_for_reset(&mut self) {
         while self.events.recv().await.is_some() {}
     }
 }
@@ -166,7 +166,7 @@ impl Writer {
     /// [`Ended`] if the connection is closed.
     pub async fn finish(self) -> Result<(), Ended> {
         self.0.session.send(Frame::Data { id: self.0.id, data: Bytes::new(), is_last: true }).await?;
-        self.0.session.finished(self.0.id);
+        self.0.session.mark_finished(self.0.id);
         Ok(())
     }
 }

@@ -1,4 +1,4 @@
-//! The gzipped tar file.
+//! Reads and writes the backup archive, a gzipped tar file.
 
 use std::collections::BTreeMap;
 use std::fs::{DirBuilder, File};
@@ -13,20 +13,20 @@ use flate2::write::GzEncoder;
 use ring::digest::{Context, SHA256};
 
 use super::encryption::Identity;
-use super::manifest::{FORMAT, MANIFEST, SNAPSHOT};
+use super::manifest::{FORMAT_VERSION, MANIFEST_FILE, SNAPSHOT_FILE};
 use super::{Error, Manifest, Result, encryption};
 
-const GZIP: &[u8] = &[0x1f, 0x8b];
-const LARGEST_MANIFEST: u64 = 1 << 20;
+const GZIP_MAGIC: &[u8] = &[0x1f, 0x8b];
+const MAX_MANIFEST_BYTES: u64 = 1 << 20;
 
-/// Whether a file begins as a backup does.
-pub(super) fn is_one(path: &Path) -> Result<bool> {
-    let mut input = BufReader::new(File::open(path).map_err(Error::at(path))?);
-    let head = input.fill_buf().map_err(Error::at(path))?;
-    Ok(head.starts_with(GZIP) || head.starts_with(encryption::MAGIC))
+/// Returns whether a file starts with the gzip or age magic bytes of a backup.
+pub(super) fn is_backup(path: &Path) -> Result<bool> {
+    let mut input = BufReader::new(File::open(path).map_err(Error::io_at(path))?);
+    let head = input.fill_buf().map_err(Error::io_at(path))?;
+    Ok(head.starts_with(GZIP_MAGIC) || head.starts_with(encryption::AGE_MAGIC))
 }
 
-/// Writes small files and the snapshot, and then the manifest, which gets their hashes.
+/// Writes `files` and the snapshot to the archive, followed by the manifest with their hashes.
 pub(super) fn pack<W: Write>(
     out: W,
     files: &BTreeMap<String, Vec<u8>>,
@@ -36,99 +36,105 @@ pub(super) fn pack<W: Write>(
     let mut tar = tar::Builder::new(GzEncoder::new(out, Compression::fast()));
     let created = manifest.created.as_second().unsigned_abs();
     let mut append = |name: &str, size: u64, content: &mut dyn Read| {
-        let (mut header, mut content) = (tar::Header::new_gnu(), Hashed::new(content));
+        let (mut header, mut content) = (tar::Header::new_gnu(), HashingReader::new(content));
         header.set_size(size);
         header.set_mode(0o600);
         header.set_mtime(created);
-        tar.append_data(&mut header, name, &mut content).map(|()| content.hex())
+        tar.append_data(&mut header, name, &mut content).map(|()| content.into_hex_digest())
     };
     for (name, content) in files {
         manifest.files.insert(name.clone(), append(name, content.len() as u64, &mut &content[..])?);
     }
     let mut snapshot = File::open(snapshot)?;
-    manifest.files.insert(SNAPSHOT.into(), append(SNAPSHOT, snapshot.metadata()?.len(), &mut snapshot)?);
+    manifest
+        .files
+        .insert(SNAPSHOT_FILE.into(), append(SNAPSHOT_FILE, snapshot.metadata()?.len(), &mut snapshot)?);
     let text = serde_json::to_vec_pretty(manifest)?;
-    append(MANIFEST, text.len() as u64, &mut &text[..])?;
+    append(MANIFEST_FILE, text.len() as u64, &mut &text[..])?;
     tar.into_inner()?.finish()
 }
 
-/// Reads a backup to its end and checks every hash. Its files are written below `into`, if that is given.
-pub(super) fn unpack(path: &Path, identities: &[Identity], into: Option<&Path>) -> Result<Manifest> {
-    let mut input = BufReader::new(File::open(path).map_err(Error::at(path))?);
-    let plain: Box<dyn Read> = match input.fill_buf().map_err(Error::at(path))?.starts_with(encryption::MAGIC)
-    {
-        true => Box::new(encryption::decrypt(input, path, identities)?),
-        false => Box::new(input),
-    };
-    let (manifest, hashes) = entries(plain, into).map_err(|error| match error.raw_os_error() {
-        Some(_) => Error::at(into.unwrap_or(path))(error),
-        None => Error::refused(path, format!("is truncated, damaged or no backup: {error}")),
-    })?;
-    let foreign = || Error::refused(path, "is no backup of a cluster");
-    let manifest: serde_json::Value = serde_json::from_slice(&manifest).map_err(|_| foreign())?;
-    if manifest["format"].as_u64().ok_or_else(foreign)? > FORMAT.into() {
+/// Reads a whole backup and verifies every hash. Extracts the files into `dest_dir`, if given.
+pub(super) fn unpack(path: &Path, identities: &[Identity], dest_dir: Option<&Path>) -> Result<Manifest> {
+    let mut input = BufReader::new(File::open(path).map_err(Error::io_at(path))?);
+    let plaintext: Box<dyn Read> =
+        match input.fill_buf().map_err(Error::io_at(path))?.starts_with(encryption::AGE_MAGIC) {
+            true => Box::new(encryption::decrypt(input, path, identities)?),
+            false => Box::new(input),
+        };
+    let (manifest, hashes) =
+        read_entries(plaintext, dest_dir).map_err(|error| match error.raw_os_error() {
+            Some(_) => Error::io_at(dest_dir.unwrap_or(path))(error),
+            None => Error::refused(path, format!("is truncated, damaged or no backup: {error}")),
+        })?;
+    let not_a_backup = || Error::refused(path, "is no backup of a cluster");
+    let manifest: serde_json::Value = serde_json::from_slice(&manifest).map_err(|_| not_a_backup())?;
+    if manifest["format"].as_u64().ok_or_else(not_a_backup)? > FORMAT_VERSION.into() {
         return Err(Error::refused(
             path,
             format!("has a newer format: restore it with release {}", manifest["version"]),
         ));
     }
-    let manifest: Manifest = serde_json::from_value(manifest).map_err(|_| foreign())?;
-    match manifest.files == hashes && hashes.contains_key(SNAPSHOT) {
+    let manifest: Manifest = serde_json::from_value(manifest).map_err(|_| not_a_backup())?;
+    match manifest.files == hashes && hashes.contains_key(SNAPSHOT_FILE) {
         true => Ok(manifest),
         false => Err(Error::refused(path, "is damaged: its files do not match their hashes")),
     }
 }
 
-/// The text of the manifest, and the hashes of all other files.
-fn entries(plain: impl Read, into: Option<&Path>) -> io::Result<(Vec<u8>, BTreeMap<String, String>)> {
+/// Reads the tar entries, and returns the manifest's bytes and the hashes of all other files.
+fn read_entries(
+    plaintext: impl Read,
+    dest_dir: Option<&Path>,
+) -> io::Result<(Vec<u8>, BTreeMap<String, String>)> {
     let (mut tar, mut manifest, mut hashes) =
-        (tar::Archive::new(GzDecoder::new(plain)), Vec::new(), BTreeMap::new());
+        (tar::Archive::new(GzDecoder::new(plaintext)), Vec::new(), BTreeMap::new());
     for entry in tar.entries()? {
         let entry = entry?;
         let name = entry.path()?.into_owned();
-        let is_below = name.components().all(|part| matches!(part, Component::Normal(_)));
-        if !is_below || !entry.header().entry_type().is_file() {
+        let is_safe_path = name.components().all(|part| matches!(part, Component::Normal(_)));
+        if !is_safe_path || !entry.header().entry_type().is_file() {
             return Err(io::Error::other(format!("unexpected entry {}", name.display())));
         }
-        if name == Path::new(MANIFEST) {
-            entry.take(LARGEST_MANIFEST).read_to_end(&mut manifest)?;
+        if name == Path::new(MANIFEST_FILE) {
+            entry.take(MAX_MANIFEST_BYTES).read_to_end(&mut manifest)?;
             continue;
         }
-        let mut content = Hashed::new(entry);
-        match into {
+        let mut content = HashingReader::new(entry);
+        match dest_dir {
             Some(dir) => extract(&mut content, dir.join(&name))?,
             None => _ = io::copy(&mut content, &mut io::sink())?,
         }
-        hashes.insert(name.display().to_string(), content.hex());
+        hashes.insert(name.display().to_string(), content.into_hex_digest());
     }
-    // The checks of gzip and of age come at their ends.
+    // Reads to the end, because gzip and age verify integrity only at the end of the stream.
     let mut gzip = tar.into_inner();
     io::copy(&mut gzip, &mut io::sink())?;
     io::copy(&mut gzip.into_inner(), &mut io::sink())?;
     Ok((manifest, hashes))
 }
 
-fn extract(content: &mut impl Read, to: PathBuf) -> io::Result<()> {
-    to.parent().map_or(Ok(()), |dir| DirBuilder::new().recursive(true).mode(0o700).create(dir))?;
-    let mut file = File::options().write(true).create_new(true).mode(0o600).open(to)?;
+fn extract(content: &mut impl Read, path: PathBuf) -> io::Result<()> {
+    path.parent().map_or(Ok(()), |dir| DirBuilder::new().recursive(true).mode(0o700).create(dir))?;
+    let mut file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
     io::copy(content, &mut file)?;
     file.sync_all()
 }
 
-/// Hashes what is read through it.
-struct Hashed<R>(R, Context);
+/// A reader that computes the SHA-256 of the data read through it.
+struct HashingReader<R>(R, Context);
 
-impl<R> Hashed<R> {
+impl<R> HashingReader<R> {
     fn new(inner: R) -> Self {
         Self(inner, Context::new(&SHA256))
     }
 
-    fn hex(self) -> String {
+    fn into_hex_digest(self) -> String {
         self.1.finish().as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
     }
 }
 
-impl<R: Read> Read for Hashed<R> {
+impl<R: Read> Read for HashingReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let read = self.0.read(buffer)?;
         self.1.update(buffer.get(..read).unwrap_or_default());

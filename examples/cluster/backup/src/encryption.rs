@@ -1,4 +1,4 @@
-//! Encryption with age, to public keys: a machine that writes backups cannot read them.
+//! Encrypts backups to age public keys, so that the machine that writes them cannot read them.
 #![expect(deprecated, reason = "`age-keygen` still makes X25519 keys by default")]
 
 use std::fmt;
@@ -14,10 +14,10 @@ use super::{Error, Result};
 
 pub(super) type Identity = Box<dyn age::Identity + Send + Sync>;
 
-/// How an encrypted file begins.
-pub(super) const MAGIC: &[u8] = b"age-encryption.org/";
+/// The magic bytes at the start of an age-encrypted file.
+pub(super) const AGE_MAGIC: &[u8] = b"age-encryption.org/";
 
-/// An age public key, as `age-keygen` prints it: `age1…`, or the post-quantum `age1pq1…`.
+/// An age public key in the format of `age-keygen`: `age1…`, or the post-quantum `age1pq1…`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Recipient(String);
@@ -51,22 +51,23 @@ impl fmt::Display for Recipient {
     }
 }
 
-/// Encrypts to `recipients` and to one more key, which lives only until the file has been read back with it.
+/// Encrypts to `recipients` and to an ephemeral key, which is kept only until the written file has been
+/// verified with it.
 pub(super) fn encrypt<W: Write>(out: W, recipients: &[Recipient]) -> Result<(StreamWriter<W>, Identity)> {
     let mut keys = recipients.iter().map(Recipient::key).collect::<Result<Vec<_>>>()?;
-    let own: Identity = if recipients.iter().any(Recipient::is_post_quantum) {
-        let own = pq::Identity::generate();
-        keys.push(Box::new(own.to_public()));
-        Box::new(own)
+    let ephemeral: Identity = if recipients.iter().any(Recipient::is_post_quantum) {
+        let ephemeral = pq::Identity::generate();
+        keys.push(Box::new(ephemeral.to_public()));
+        Box::new(ephemeral)
     } else {
-        let own = x25519::Identity::generate();
-        keys.push(Box::new(own.to_public()));
-        Box::new(own)
+        let ephemeral = x25519::Identity::generate();
+        keys.push(Box::new(ephemeral.to_public()));
+        Box::new(ephemeral)
     };
     let failed = |error: &dyn fmt::Display| Error::Key(format!("failed to encrypt: {error}"));
     let encryptor =
         Encryptor::with_recipients(keys.iter().map(|key| &**key)).map_err(|error| failed(&error))?;
-    Ok((encryptor.wrap_output(out).map_err(|error| failed(&error))?, own))
+    Ok((encryptor.wrap_output(out).map_err(|error| failed(&error))?, ephemeral))
 }
 
 pub(super) fn decrypt<R: BufRead>(
@@ -85,9 +86,9 @@ pub(super) fn decrypt<R: BufRead>(
     })
 }
 
-/// The private keys in a file that `age-keygen` wrote.
-pub(super) fn identities(file: &Path) -> Result<Vec<Identity>> {
-    let text = kube_api_compat::text::read(file).map_err(Error::at(file))?;
-    let read = IdentityFile::from_buffer(text.as_bytes()).map_err(Error::at(file))?;
-    read.into_identities().map_err(|error| Error::Key(format!("{}: {error}", file.display())))
+/// Reads the private keys from an `age-keygen` identity file.
+pub(super) fn read_identities(file: &Path) -> Result<Vec<Identity>> {
+    let text = kube_api_compat::text::read(file).map_err(Error::io_at(file))?;
+    let identity_file = IdentityFile::from_buffer(text.as_bytes()).map_err(Error::io_at(file))?;
+    identity_file.into_identities().map_err(|error| Error::Key(format!("{}: {error}", file.display())))
 }

@@ -1,9 +1,9 @@
 use std::path::{Path, PathBuf};
 
-/// The result of a backup or restore.
+/// The result of a backup or restore operation.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// Why a backup or restore failed.
+/// An error from a backup or restore operation.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
@@ -11,33 +11,33 @@ pub enum Error {
     #[error("{path}: {source}")]
     #[non_exhaustive]
     Io {
-        /// The file.
+        /// The path of the file that could not be read or written.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying I/O error.
         source: std::io::Error,
     },
-    /// The file is truncated, damaged, of a newer release or of something else: use another one.
+    /// The backup file is unusable: truncated, corrupt, from a newer release, or not a backup.
     #[error("{path} {why}")]
     #[non_exhaustive]
     Refused {
-        /// The file.
+        /// The path of the rejected backup file.
         path: PathBuf,
-        /// What is wrong with it.
+        /// The reason why the file was rejected.
         why: String,
     },
-    /// A recipient or identity is invalid, missing or not the right one.
+    /// An age recipient or identity is invalid, missing, or does not match the backup.
     #[error("{0}")]
     Key(String),
-    /// The store could not be written.
+    /// Writing to the store failed.
     #[error(transparent)]
     Store(#[from] kube_store::Error),
-    /// The bucket is unreachable or refuses.
+    /// The S3 bucket is unreachable or rejected the request.
     #[error("S3: {0}")]
     Bucket(String),
 }
 
 impl Error {
-    pub(super) fn at(path: &Path) -> impl Fn(std::io::Error) -> Self + Copy {
+    pub(super) fn io_at(path: &Path) -> impl Fn(std::io::Error) -> Self + Copy {
         move |source| Self::Io { path: path.to_owned(), source }
     }
 

@@ -1,14 +1,15 @@
-//! Backups of a cluster's data directory, and restore.
+//! Backup and restore of a cluster's data directory.
 //!
-//! A backup is one gzipped tar file, optionally encrypted with [age](https://age-encryption.org). It holds an etcd snapshot
-//! (`store.db`), `pki/`, the settings, the static pod manifests, and `backup.json` with a hash of each file. Images, logs and the contents of volumes are no
-//! part of it.
+//! A backup is one gzipped tar file, optionally encrypted with [age](https://age-encryption.org). It contains
+//! an etcd snapshot (`store.db`), `pki/`, the settings, the static pod manifests, and `backup.json` with a
+//! hash of each file. Images, logs and volume contents are not included.
 //!
-//! - [`Backup`] writes one from a snapshot, which a running store gives through etcd's API and a stopped one through
-//!   [`kube_store::snapshot::save`].
-//! - [`Restore`] unpacks and checks one beside the data, and only then replaces the data.
-//! - [`Name`] names the files of a folder or bucket; [`Schedule`] decides when one is due and which have expired.
-//! - `Bucket` (feature `s3`) copies them to and from S3.
+//! - [`Backup`] writes a backup from a snapshot, taken through the etcd API for a running store or with
+//!   [`kube_store::snapshot::save`] for a stopped store.
+//! - [`Restore`] unpacks and verifies a backup in a staging directory before it replaces the existing data.
+//! - [`Name`] is the file name of a backup in a directory or bucket. [`Schedule`] decides when a backup is
+//!   due and which backups have expired.
+//! - `Bucket` (feature `s3`) copies backups to and from S3.
 //!
 //! ```no_run
 //! # async fn example() -> kube_cluster_backup::Result<()> {

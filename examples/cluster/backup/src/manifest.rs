@@ -3,23 +3,23 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-/// The newest layout of a backup that this release reads.
-pub(super) const FORMAT: u32 = 1;
-pub(super) const MANIFEST: &str = "backup.json";
-pub(super) const SNAPSHOT: &str = "store.db";
+/// The newest backup format version that this release can read.
+pub(super) const FORMAT_VERSION: u32 = 1;
+pub(super) const MANIFEST_FILE: &str = "backup.json";
+pub(super) const SNAPSHOT_FILE: &str = "store.db";
 
-/// What a backup says of itself.
+/// A backup's metadata, stored in the archive as `backup.json`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct Manifest {
     pub(super) format: u32,
-    /// When it was taken.
+    /// The time at which the backup was taken.
     pub created: Timestamp,
-    /// The node on which it was taken.
+    /// The name of the node on which the backup was taken.
     pub node: String,
-    /// The release that wrote it.
+    /// The release that wrote the backup.
     pub version: String,
-    /// The SHA-256 of each file, by its path in the archive.
+    /// The SHA-256 of each file, keyed by its path in the archive.
     pub files: BTreeMap<String, String>,
 }

@@ -7,59 +7,65 @@ use kube_store::engine::LogEngine;
 use kube_store::{Config, EmbeddedStore, Revision, SnapshotCheck, StoreExt, snapshot};
 use tempfile::TempDir;
 
-use super::manifest::SNAPSHOT;
-use super::write::SETTINGS;
+use super::manifest::SNAPSHOT_FILE;
+use super::write::SETTINGS_FILES;
 use super::{Error, Manifest, Result, archive, encryption};
 
-const STORE: &str = "store";
-/// How the names of staging directories begin.
-const STAGING: &str = ".restore-";
-/// Every store of a cluster has one of them: in this API server's layout, or in a stock one's, which it reads too.
-const KEYS: [&str; 2] = ["/registry/core/namespaces/default", "/registry/namespaces/default"];
+const STORE_DIR: &str = "store";
+/// The name prefix of staging directories.
+const STAGING_PREFIX: &str = ".restore-";
+/// The key of the `default` namespace, in this API server's key layout and in upstream's, which it also
+/// reads. Every cluster's store has one of the two.
+const DEFAULT_NAMESPACE_KEYS: [&str; 2] =
+    ["/registry/core/namespaces/default", "/registry/namespaces/default"];
 
-/// How to restore.
+/// Options for restoring a backup.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct RestoreConfig {
-    /// The present. The store's revision is raised by its milliseconds since 1970, so that it exceeds every revision that a client
-    /// has seen, also after an earlier restore of the same file.
+    /// The current time. The store's revision is bumped by this time in Unix milliseconds, so that it exceeds
+    /// every revision that a client has seen, even after an earlier restore of the same file.
     pub now: Timestamp,
-    /// An age identity file, for an encrypted backup. Default: none.
+    /// The age identity file that decrypts an encrypted backup. Default: none.
     pub identity: Option<PathBuf>,
 }
 
 impl RestoreConfig {
-    /// For a file that is not encrypted.
+    /// Creates the options for restoring an unencrypted backup.
     pub fn new(now: Timestamp) -> Self {
         Self { now, identity: None }
     }
 }
 
-/// A backup that is unpacked and verified beside the data that it is to replace. Dropping it leaves no trace.
+/// A backup that has been unpacked and verified in a staging directory, next to the data that it will
+/// replace. Dropping the value removes the staging directory.
 #[derive(Debug)]
 pub struct Restore {
     staged: TempDir,
-    /// Locked, which tells the directory from that of a killed restore.
+    /// A lock on the staging directory, which distinguishes it from one abandoned by a killed restore.
     _lock: File,
     data_dir: PathBuf,
     manifest: Option<Manifest>,
     revision: Revision,
     now: Timestamp,
-    /// The directory `replaced-TIME`, once something has moved there.
+    /// The `replaced-TIME` directory for the old data, created when the first entry is moved.
     replaced: Option<PathBuf>,
 }
 
 impl Restore {
-    /// Unpacks a backup, or an etcd snapshot of a cluster's store, within the existing `data_dir`, and opens the store in it.
+    /// Unpacks a backup or an etcd snapshot into a staging directory inside the existing `data_dir`, and
+    /// opens the restored store.
     ///
     /// # Errors
-    /// [`Error::Refused`] for a truncated, damaged, foreign or newer file; [`Error::Key`] without the right identity.
+    /// Returns [`Error::Rejected`] if the file is truncated, corrupt, not a backup or from a newer release,
+    /// and [`Error::Key`] if no identity decrypts it.
     pub async fn stage(file: &Path, data_dir: &Path, config: &RestoreConfig) -> Result<Self> {
-        let (staged, _lock) = staging_dir(data_dir).map_err(Error::at(data_dir))?;
-        let (from, into, identity) = (file.to_owned(), staged.path().to_owned(), config.identity.clone());
-        let manifest = blocking(file, move || unpack(&from, identity.as_deref(), &into)).await?;
-        let snapshot = if manifest.is_some() { staged.path().join(SNAPSHOT) } else { file.to_owned() };
-        let store = staged.path().join(STORE);
+        let (staged, _lock) = staging_dir(data_dir).map_err(Error::io_at(data_dir))?;
+        let (source, dest_dir, identity) =
+            (file.to_owned(), staged.path().to_owned(), config.identity.clone());
+        let manifest = run_blocking(file, move || unpack(&source, identity.as_deref(), &dest_dir)).await?;
+        let snapshot = if manifest.is_some() { staged.path().join(SNAPSHOT_FILE) } else { file.to_owned() };
+        let store = staged.path().join(STORE_DIR);
         EmbeddedStore::restore(&store, snapshot, SnapshotCheck::Required).await.map_err(
             |error| match error {
                 kube_store::Error::Corrupt { what } => {
@@ -71,11 +77,14 @@ impl Restore {
         if !has_cluster(&store).await? {
             return Err(Error::refused(file, "holds no Kubernetes cluster below /registry"));
         }
-        let by = config.now.as_millisecond().unsigned_abs();
+        let increment = config.now.as_millisecond().unsigned_abs();
         let bump = move || {
-            Ok(snapshot::bump_revision(&mut LogEngine::open(&store).map_err(Error::at(&store))?, by)?)
+            Ok(snapshot::bump_revision(
+                &mut LogEngine::open(&store).map_err(Error::io_at(&store))?,
+                increment,
+            )?)
         };
-        let revision = blocking(file, bump).await?;
+        let revision = run_blocking(file, bump).await?;
         Ok(Self {
             staged,
             _lock,
@@ -87,34 +96,37 @@ impl Restore {
         })
     }
 
-    /// Removes what killed restores have left in `data_dir`, as [`Restore::stage`] does. Blocks.
+    /// Removes the staging directories that killed restores left in `data_dir`, as [`Restore::stage`] also
+    /// does. Performs blocking I/O.
     ///
     /// # Errors
-    /// [`Error::Io`].
+    /// Returns [`Error::Io`] if `data_dir` cannot be locked or cleaned up.
     pub fn remove_abandoned(data_dir: &Path) -> Result<()> {
-        lock_and_sweep(data_dir).map(drop).map_err(Error::at(data_dir))
+        lock_and_sweep(data_dir).map(drop).map_err(Error::io_at(data_dir))
     }
 
-    /// The staged data, laid out like a data directory. Settings that are written there are installed with it.
+    /// Returns the staging directory, which is laid out like a data directory. Settings written there are
+    /// installed with the backup.
     pub fn dir(&self) -> &Path {
         self.staged.path()
     }
 
-    /// What the backup says of itself; `None` for an etcd snapshot, which has only the store.
+    /// Returns the backup's manifest, or `None` for an etcd snapshot, which contains only the store.
     pub fn manifest(&self) -> Option<&Manifest> {
         self.manifest.as_ref()
     }
 
-    /// The revision at which the restored store begins.
+    /// Returns the initial revision of the restored store.
     pub fn revision(&self) -> Revision {
         self.revision
     }
 
-    /// Moves those of these entries of the data directory that exist to where [`install`](Self::install) keeps the old data, in
-    /// order. They stay there also if this value is dropped. Blocks.
+    /// Moves the named entries of the data directory, in order, to the directory in which
+    /// [`install`](Self::install) keeps the old data. Skips missing entries. Dropping this value does not
+    /// move them back. Performs blocking I/O.
     ///
     /// # Errors
-    /// [`Error::Io`].
+    /// Returns [`Error::Io`] if an entry cannot be moved.
     pub fn set_aside(&mut self, names: &[&str]) -> Result<()> {
         let dir = &self.data_dir;
         for name in names.iter().filter(|name| dir.join(name).exists()) {
@@ -122,46 +134,54 @@ impl Restore {
                 Some(replaced) => replaced,
                 None => {
                     let prefix = format!("replaced-{}-", self.now.strftime("%Y%m%dT%H%M%SZ"));
-                    tempfile::Builder::new().prefix(&prefix).tempdir_in(dir).map_err(Error::at(dir))?.keep()
+                    tempfile::Builder::new()
+                        .prefix(&prefix)
+                        .tempdir_in(dir)
+                        .map_err(Error::io_at(dir))?
+                        .keep()
                 }
             };
-            relocate(&dir.join(name), &self.replaced.insert(replaced).join(name))?;
+            move_durably(&dir.join(name), &self.replaced.insert(replaced).join(name))?;
         }
         Ok(())
     }
 
-    /// Replaces the data, which nothing may be using. What it replaces, and the entries of the data directory named in `outdated`,
-    /// move into a new folder `replaced-TIME`, which is returned unless it would be empty. Blocks.
+    /// Installs the staged data into the data directory, which must not be in use. Replaced entries and those
+    /// named in `outdated` move to a new `replaced-TIME` directory, which is returned unless nothing was
+    /// moved. Performs blocking I/O.
     ///
-    /// The store goes first and comes last, so that an interrupted restore leaves no store rather than one with another's PKI.
+    /// The old store is moved out first and the new store is moved in last, so an interrupted restore leaves
+    /// no store rather than a store with the wrong PKI.
     ///
     /// # Errors
-    /// [`Error::Io`]; the restore can be repeated.
+    /// Returns [`Error::Io`] if a file cannot be moved. The restore can then be retried.
     pub fn install(mut self, outdated: &[&str]) -> Result<Option<PathBuf>> {
-        let others = SETTINGS.into_iter().chain(["pki"]).filter(|name| self.dir().join(name).exists());
-        let new: Vec<&str> = others.chain([STORE]).collect();
-        // Where the backup has none, the ranges are read from the restored store.
+        let others = SETTINGS_FILES.into_iter().chain(["pki"]).filter(|name| self.dir().join(name).exists());
+        let new: Vec<&str> = others.chain([STORE_DIR]).collect();
+        // If the backup has no `ranges.json`, the CIDRs are read from the restored store.
         let old = new.iter().rev().chain(outdated).chain(&["ranges.json", "rocksdb"]);
         self.set_aside(&Vec::from_iter(old.copied()))?;
-        new.iter().try_for_each(|name| relocate(&self.dir().join(name), &self.data_dir.join(name)))?;
+        new.iter().try_for_each(|name| move_durably(&self.dir().join(name), &self.data_dir.join(name)))?;
         Ok(self.replaced)
     }
 }
 
 fn staging_dir(data_dir: &Path) -> io::Result<(TempDir, File)> {
-    let _others_wait = lock_and_sweep(data_dir)?;
-    let staged = tempfile::Builder::new().prefix(STAGING).tempdir_in(data_dir)?;
+    let _data_dir_lock = lock_and_sweep(data_dir)?;
+    let staged = tempfile::Builder::new().prefix(STAGING_PREFIX).tempdir_in(data_dir)?;
     let lock = File::open(staged.path())?;
     lock.lock().map(|()| (staged, lock))
 }
 
-/// Removes unlocked staging directories. The returned lock keeps other restores from creating one.
+/// Removes unlocked staging directories. The returned lock prevents concurrent restores from creating a new
+/// staging directory.
 fn lock_and_sweep(data_dir: &Path) -> io::Result<File> {
     let lock = File::open(data_dir)?;
     lock.lock()?;
     for entry in data_dir.read_dir()? {
         let entry = entry?;
-        let is_staging = entry.file_name().to_string_lossy().starts_with(STAGING) && entry.path().is_dir();
+        let is_staging =
+            entry.file_name().to_string_lossy().starts_with(STAGING_PREFIX) && entry.path().is_dir();
         if is_staging && File::open(entry.path()).is_ok_and(|dir| dir.try_lock().is_ok()) {
             fs::remove_dir_all(entry.path())?;
         }
@@ -169,38 +189,39 @@ fn lock_and_sweep(data_dir: &Path) -> io::Result<File> {
     Ok(lock)
 }
 
-fn unpack(file: &Path, identity: Option<&Path>, into: &Path) -> Result<Option<Manifest>> {
-    let identities = identity.map(encryption::identities).transpose()?.unwrap_or_default();
-    archive::is_one(file)?.then(|| archive::unpack(file, &identities, Some(into))).transpose()
+fn unpack(file: &Path, identity: Option<&Path>, dest_dir: &Path) -> Result<Option<Manifest>> {
+    let identities = identity.map(encryption::read_identities).transpose()?.unwrap_or_default();
+    archive::is_backup(file)?.then(|| archive::unpack(file, &identities, Some(dest_dir))).transpose()
 }
 
-/// Moves a file or folder durably. A folder with a disk of its own, by a mount or a link, stays, and only its content moves.
-fn relocate(from: &Path, to: &Path) -> Result<()> {
-    let (failed, folder) = (Error::at(from), to.parent().unwrap_or(to));
-    fs::create_dir_all(folder).map_err(Error::at(folder))?;
+/// Moves a file or directory durably. A directory that is a mount point or a symlink stays in place, and only
+/// its contents move.
+fn move_durably(from: &Path, to: &Path) -> Result<()> {
+    let (io_error, dir) = (Error::io_at(from), to.parent().unwrap_or(to));
+    fs::create_dir_all(dir).map_err(Error::io_at(dir))?;
     if (from.is_dir() && from.is_symlink()) || to.is_dir() || fs::rename(from, to).is_err() {
         if from.is_dir() {
-            fs::create_dir_all(to).map_err(Error::at(to))?;
-            for entry in from.read_dir().map_err(failed)? {
-                let name = entry.map_err(failed)?.file_name();
-                relocate(&from.join(&name), &to.join(&name))?;
+            fs::create_dir_all(to).map_err(Error::io_at(to))?;
+            for entry in from.read_dir().map_err(io_error)? {
+                let name = entry.map_err(io_error)?.file_name();
+                move_durably(&from.join(&name), &to.join(&name))?;
             }
         } else {
-            fs::copy(from, to).and_then(|_| File::open(to)?.sync_all()).map_err(Error::at(to))?;
-            fs::remove_file(from).map_err(failed)?;
+            fs::copy(from, to).and_then(|_| File::open(to)?.sync_all()).map_err(Error::io_at(to))?;
+            fs::remove_file(from).map_err(io_error)?;
         }
     }
-    File::open(folder).and_then(|folder| folder.sync_all()).map_err(Error::at(folder))
+    File::open(dir).and_then(|dir| dir.sync_all()).map_err(Error::io_at(dir))
 }
 
-async fn blocking<T: Send + 'static>(
+async fn run_blocking<T: Send + 'static>(
     file: &Path,
     work: impl FnOnce() -> Result<T> + Send + 'static,
 ) -> Result<T> {
-    tokio::task::spawn_blocking(work).await.map_err(|error| Error::at(file)(error.into()))?
+    tokio::task::spawn_blocking(work).await.map_err(|error| Error::io_at(file)(error.into()))?
 }
 
 async fn has_cluster(store: &Path) -> Result<bool> {
     let store = EmbeddedStore::open(store, Config::default()).await?;
-    Ok(store.get(KEYS[0]).await?.or(store.get(KEYS[1]).await?).is_some())
+    Ok(store.get(DEFAULT_NAMESPACE_KEYS[0]).await?.or(store.get(DEFAULT_NAMESPACE_KEYS[1]).await?).is_some())
 }

@@ -1,4 +1,4 @@
-//! Backups in an S3 bucket.
+//! Stores backups in an S3 bucket.
 
 use std::path::Path;
 use std::time::Duration;
@@ -14,18 +14,18 @@ use tokio::time::timeout;
 
 use super::{Error, Name, Result};
 
-/// Bytes of an upload that are in memory at once.
-const PART: u64 = 8 << 20;
-/// How long a request may take, and how long its signature is valid.
-const PATIENCE: Duration = Duration::from_secs(300);
-const LARGEST_ANSWER: usize = 4 << 20;
+/// The part size of a multipart upload, in bytes. Only one part is held in memory.
+const PART_SIZE: u64 = 8 << 20;
+/// The timeout of an S3 request, which is also the validity of its signature.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(300);
+const MAX_RESPONSE_BYTES: usize = 4 << 20;
 
-/// A folder of backups in a bucket.
+/// A client for the backups under a key prefix in an S3 bucket.
 #[derive(Clone)]
 pub struct Bucket {
     http: Client,
     bucket: rusty_s3::Bucket,
-    /// Empty, or with a final slash.
+    /// The object key prefix: empty, or ending with a slash.
     prefix: String,
     credentials: Credentials,
 }
@@ -36,37 +36,41 @@ impl std::fmt::Debug for Bucket {
     }
 }
 
-fn failed(error: impl std::error::Error) -> Error {
+fn bucket_error(error: impl std::error::Error) -> Error {
     let causes = std::iter::successors(error.source(), |cause| cause.source());
     Error::Bucket(causes.last().map_or_else(|| error.to_string(), |cause| format!("{error}: {cause}")))
 }
 
 impl Bucket {
-    /// The folder at `http[s]://HOST/BUCKET[/PREFIX]`. `connect` makes the HTTP client for `http[s]://HOST`, and so decides about
-    /// CAs and proxies; `keys` are the access key ID, the secret access key and a session token.
+    /// Creates a client for `http[s]://HOST/BUCKET[/PREFIX]`. `connect` builds the HTTP client for
+    /// `http[s]://HOST`, and thus controls CAs and proxies. `keys` holds the access key ID, the secret access
+    /// key and an optional session token.
     ///
     /// # Errors
-    /// [`Error::Bucket`] for another kind of URL.
+    /// Returns [`Error::Bucket`] if the URL does not have that form.
     pub fn new(
         url: &str,
         region: &str,
         keys: (String, String, Option<String>),
         connect: impl FnOnce(kube::Config) -> kube::Result<Client>,
     ) -> Result<Self> {
-        let wrong = || Error::Bucket(format!("{url}: expected https://HOST/BUCKET[/PREFIX]"));
-        let uri: http::Uri = url.parse().map_err(|_| wrong())?;
-        let endpoint =
-            format!("{}://{}", uri.scheme().ok_or_else(wrong)?, uri.authority().ok_or_else(wrong)?);
+        let invalid_url = || Error::Bucket(format!("{url}: expected https://HOST/BUCKET[/PREFIX]"));
+        let uri: http::Uri = url.parse().map_err(|_| invalid_url())?;
+        let endpoint = format!(
+            "{}://{}",
+            uri.scheme().ok_or_else(invalid_url)?,
+            uri.authority().ok_or_else(invalid_url)?
+        );
         let mut path = uri.path().split('/').filter(|part| !part.is_empty());
-        let name = path.next().ok_or_else(wrong)?.to_owned();
+        let name = path.next().ok_or_else(invalid_url)?.to_owned();
         let bucket = rusty_s3::Bucket::new(
-            endpoint.parse().map_err(|_| wrong())?,
+            endpoint.parse().map_err(|_| invalid_url())?,
             UrlStyle::Path,
             name,
             region.to_owned(),
         );
-        let bucket = bucket.map_err(|_| wrong())?;
-        // As it is signed: without a default port.
+        let bucket = bucket.map_err(|_| invalid_url())?;
+        // Uses the origin exactly as it is signed, without a default port.
         let origin = bucket.base_url().origin().ascii_serialization();
         let http = connect(kube::Config::new(origin.parse().map_err(failed)?)).map_err(failed)?;
         let credentials = match keys {
@@ -76,49 +80,49 @@ impl Bucket {
         Ok(Self { http, bucket, prefix: path.map(|part| format!("{part}/")).collect(), credentials })
     }
 
-    /// Uploads a file. The object appears whole or not at all.
+    /// Uploads a backup file. The object appears atomically.
     ///
     /// # Errors
-    /// [`Error::Bucket`] or [`Error::Io`].
+    /// Returns [`Error::Bucket`] if an S3 request fails, or [`Error::Io`] if the file cannot be read.
     pub async fn put(&self, name: &Name, file: &Path) -> Result<()> {
         let (key, credentials) = (self.key(name), Some(&self.credentials));
-        let begun = self
+        let response = self
             .text(Method::POST, &self.bucket.create_multipart_upload(credentials, &key), Vec::new())
             .await?;
-        let upload = CreateMultipartUpload::parse_response(&begun).map_err(failed)?;
-        let sent = self.put_parts(&key, upload.upload_id(), file).await;
-        if sent.is_err() {
-            // The first error says more than this one's.
+        let upload = CreateMultipartUpload::parse_response(&response).map_err(failed)?;
+        let result = self.put_parts(&key, upload.upload_id(), file).await;
+        if result.is_err() {
+            // Ignores a failed abort, because the upload's error is more informative.
             let abort = self.bucket.abort_multipart_upload(credentials, &key, upload.upload_id());
             let _ = self.send(Method::DELETE, &abort, Vec::new()).await;
         }
-        sent
+        result
     }
 
-    /// Downloads a backup into a file that exists.
+    /// Downloads a backup into an existing file.
     ///
     /// # Errors
-    /// [`Error::Bucket`] or [`Error::Io`].
+    /// Returns [`Error::Bucket`] if the download fails, or [`Error::Io`] if the file cannot be written.
     pub async fn get(&self, name: &Name, file: &Path) -> Result<()> {
-        let (key, unwritten) = (self.key(name), Error::at(file));
+        let (key, write_error) = (self.key(name), Error::at(file));
         let mut body = self
             .send(Method::GET, &self.bucket.get_object(Some(&self.credentials), &key), Vec::new())
             .await?
             .into_body();
         let mut out =
-            tokio::fs::File::options().write(true).truncate(true).open(file).await.map_err(unwritten)?;
+            tokio::fs::File::options().write(true).truncate(true).open(file).await.map_err(write_error)?;
         while let Some(frame) = timeout(PATIENCE, body.frame()).await.map_err(failed)? {
             out.write_all(&frame.map_err(failed)?.into_data().unwrap_or_default())
                 .await
-                .map_err(unwritten)?;
+                .map_err(write_error)?;
         }
-        out.flush().await.map_err(unwritten)
+        out.flush().await.map_err(write_error)
     }
 
-    /// The backups in the folder, the oldest first.
+    /// Lists the backups under the prefix, oldest first.
     ///
     /// # Errors
-    /// [`Error::Bucket`].
+    /// Returns [`Error::Bucket`] if an S3 request fails.
     pub async fn list(&self) -> Result<Vec<Name>> {
         let (mut names, mut next) = (Vec::new(), None::<String>);
         loop {
@@ -137,10 +141,10 @@ impl Bucket {
         }
     }
 
-    /// Deletes a backup, if it is there.
+    /// Deletes a backup, if it exists.
     ///
     /// # Errors
-    /// [`Error::Bucket`].
+    /// Returns [`Error::Bucket`] if the S3 request fails.
     pub async fn delete(&self, name: &Name) -> Result<()> {
         let key = self.key(name);
         self.send(Method::DELETE, &self.bucket.delete_object(Some(&self.credentials), &key), Vec::new())
@@ -160,20 +164,25 @@ impl Bucket {
             if (&mut file).take(PART).read_to_end(&mut part).await.map_err(Error::at(path))? == 0 {
                 break;
             }
-            let answer = self
+            let response = self
                 .send(Method::PUT, &self.bucket.upload_part(credentials, key, number, upload), part)
                 .await?;
-            let etag = answer.headers().get(http::header::ETAG).and_then(|etag| etag.to_str().ok());
+            let etag = response.headers().get(http::header::ETAG).and_then(|etag| etag.to_str().ok());
             etags.push(etag.ok_or_else(|| Error::Bucket("the answer has no ETag".into()))?.to_owned());
         }
         let complete =
             self.bucket.complete_multipart_upload(credentials, key, upload, etags.iter().map(String::as_str));
-        let answer = self.text(Method::POST, &complete, complete.clone().body().into_bytes()).await?;
-        // This request may fail after it has answered 200.
-        if answer.contains("<Error>") { Err(Error::Bucket(message(&answer).to_owned())) } else { Ok(()) }
+        let response = self.text(Method::POST, &complete, complete.clone().body().into_bytes()).await?;
+        // CompleteMultipartUpload can report an error in the body of a 200 response.
+        if response.contains("<Error>") { Err(Error::Bucket(message(&response).to_owned())) } else { Ok(()) }
     }
 
-    async fn text<'a>(&self, method: Method, action: &impl S3Action<'a>, body: Vec<u8>) -> Result<String> {
+    async fn send_for_text<'a>(
+        &self,
+        method: Method,
+        action: &impl S3Action<'a>,
+        body: Vec<u8>,
+    ) -> Result<String> {
         read(self.send(method, action, body).await?).await
     }
 
@@ -191,23 +200,23 @@ impl Bucket {
         ));
         let request =
             request.header(http::header::CONTENT_LENGTH, body.len()).body(body.into()).map_err(failed)?;
-        let answer = timeout(PATIENCE, self.http.send(request)).await.map_err(failed)?.map_err(failed)?;
-        match answer.status() {
-            status if status.is_success() => Ok(answer),
-            status => Err(Error::Bucket(format!("{status}: {}", message(&read(answer).await?)))),
+        let response = timeout(PATIENCE, self.http.send(request)).await.map_err(failed)?.map_err(failed)?;
+        match response.status() {
+            status if status.is_success() => Ok(response),
+            status => Err(Error::Bucket(format!("{status}: {}", message(&read(response).await?)))),
         }
     }
 }
 
-async fn read(answer: Response<Body>) -> Result<String> {
-    let body = timeout(PATIENCE, Limited::new(answer.into_body(), LARGEST_ANSWER).collect())
+async fn read_body(response: Response<Body>) -> Result<String> {
+    let body = timeout(PATIENCE, Limited::new(response.into_body(), LARGEST_ANSWER).collect())
         .await
         .map_err(failed)?;
     Ok(String::from_utf8_lossy(&body.map_err(|error| failed(&*error))?.to_bytes()).into_owned())
 }
 
-/// What an error document says.
-fn message(xml: &str) -> &str {
+/// Extracts the `<Message>` text from an S3 error document.
+fn error_message(xml: &str) -> &str {
     xml.split_once("<Message>")
         .and_then(|(_, rest)| rest.split_once("</Message>"))
         .map_or("no message", |(text, _)| text)

@@ -1,4 +1,4 @@
-//! Which backups there are, when the next is due, and which have expired. Pure.
+//! Backup file names, and the schedule and retention policy for backups.
 
 use std::fmt;
 use std::str::FromStr;
@@ -7,53 +7,55 @@ use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
 use jiff::{SignedDuration, Timestamp};
 
-const TIME: &str = "%Y%m%dT%H%M%SZ";
+const TIME_FORMAT: &str = "%Y%m%dT%H%M%SZ";
 
-/// Why a backup was taken.
+/// The reason why a backup was taken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum Reason {
-    /// Somebody asked for it. It never expires.
+    /// A user requested the backup. Manual backups never expire.
     Manual,
-    /// It was due.
+    /// The backup schedule triggered the backup.
     Scheduled,
-    /// Another program was about to open the data.
+    /// The backup was taken before a different build of the binary opened the data.
     Upgrade,
-    /// A member was about to become a whole cluster. It never expires.
+    /// The backup was taken before quorum recovery made an etcd member a new single-member cluster. Recovery
+    /// backups never expire.
     Recovery,
 }
 
-const REASONS: [(Reason, &str); 4] = [
+const REASON_NAMES: [(Reason, &str); 4] = [
     (Reason::Manual, "manual"),
     (Reason::Scheduled, "scheduled"),
     (Reason::Upgrade, "upgrade"),
     (Reason::Recovery, "recovery"),
 ];
 
-/// The name of a backup's file: `REASON-NODE-TIME.tar.gz`, with `.age` if it is encrypted. Names sort by time.
+/// A backup's file name: `REASON-NODE-TIME.tar.gz`, plus `.age` if the backup is encrypted. Names sort by time.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub struct Name {
-    /// When it was taken, to the second.
+    /// The time at which the backup was taken, truncated to seconds.
     pub created: Timestamp,
-    /// Why.
+    /// The reason why the backup was taken.
     pub reason: Reason,
-    /// Where.
+    /// The name of the node on which the backup was taken.
     pub node: String,
-    /// Whether it is encrypted.
+    /// Whether the backup is encrypted.
     pub encrypted: bool,
 }
 
 impl Name {
-    /// The name for a backup.
+    /// Returns the file name for `backup`.
     pub fn of(backup: &super::Backup, reason: Reason) -> Self {
         let created = Timestamp::from_second(backup.created.as_second()).unwrap_or(backup.created);
         Self { created, reason, node: backup.node.clone(), encrypted: !backup.recipients.is_empty() }
     }
 
-    /// The backups in a folder, the oldest first; none if it cannot be read. Blocks.
-    pub fn in_folder(folder: &std::path::Path) -> Vec<Self> {
-        let files = folder.read_dir().into_iter().flatten().flatten();
+    /// Lists the backups in a directory, oldest first. Returns an empty list if the directory is unreadable.
+    /// Performs blocking I/O.
+    pub fn in_folder(dir: &std::path::Path) -> Vec<Self> {
+        let files = dir.read_dir().into_iter().flatten().flatten();
         let mut names: Vec<Self> = files.filter_map(|file| file.file_name().to_str()?.parse().ok()).collect();
         names.sort();
         names
@@ -62,9 +64,10 @@ impl Name {
 
 impl fmt::Display for Name {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let reason = REASONS.iter().find(|(reason, _)| *reason == self.reason).map_or("", |(_, word)| word);
-        let ending = if self.encrypted { ".age" } else { "" };
-        write!(f, "{reason}-{}-{}.tar.gz{ending}", self.node, self.created.strftime(TIME))
+        let reason =
+            REASON_NAMES.iter().find(|(reason, _)| *reason == self.reason).map_or("", |(_, word)| word);
+        let suffix = if self.encrypted { ".age" } else { "" };
+        write!(f, "{reason}-{}-{}.tar.gz{suffix}", self.node, self.created.strftime(TIME_FORMAT))
     }
 }
 
@@ -72,25 +75,26 @@ impl FromStr for Name {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let read = || {
+        let parse = || {
             let plain = text.strip_suffix(".age");
             let (word, rest) = plain.unwrap_or(text).strip_suffix(".tar.gz")?.split_once('-')?;
             let (node, time) = rest.rsplit_once('-').filter(|(node, _)| !node.contains('/'))?;
-            let created = TimeZone::UTC.to_timestamp(DateTime::strptime(TIME, time).ok()?).ok()?;
-            let (reason, _) = REASONS.into_iter().find(|(_, known)| *known == word)?;
+            let created = TimeZone::UTC.to_timestamp(DateTime::strptime(TIME_FORMAT, time).ok()?).ok()?;
+            let (reason, _) = REASON_NAMES.into_iter().find(|(_, label)| *label == word)?;
             Some(Self { created, reason, node: node.to_owned(), encrypted: plain.is_some() })
         };
-        read().ok_or("not the name of a backup")
+        parse().ok_or("not the name of a backup")
     }
 }
 
-/// When backups are taken, and how many are kept. Each node counts only its own, so that several can share a folder or bucket.
+/// The backup interval and retention. Each node counts only its own backups, so several nodes can share a
+/// directory or bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Schedule {
-    /// Between two scheduled backups; zero takes none. Default: 12 h.
+    /// The interval between scheduled backups. Zero disables them. Default: 12 h.
     pub interval: SignedDuration,
-    /// How many scheduled backups are kept, and how many of those before upgrades; 0 takes neither. Default: 5.
+    /// The number of scheduled backups to keep, and separately of pre-upgrade backups. 0 disables both. Default: 5.
     pub retention: usize,
 }
 
@@ -101,16 +105,18 @@ impl Default for Schedule {
 }
 
 impl Schedule {
-    /// Whether `node` has to take a scheduled backup. One from the future, left by a wrong clock, does not count.
+    /// Returns whether a scheduled backup is due on `node`. Ignores backups dated in the future, which a
+    /// wrong clock may leave.
     pub fn is_due(&self, names: &[Name], node: &str, now: Timestamp) -> bool {
         let is_recent =
             |name: &Name| (SignedDuration::ZERO..self.interval).contains(&now.duration_since(name.created));
-        let has_one =
+        let has_recent =
             names.iter().any(|name| name.reason == Reason::Scheduled && name.node == node && is_recent(name));
-        self.interval.is_positive() && self.retention > 0 && !has_one
+        self.interval.is_positive() && self.retention > 0 && !has_recent
     }
 
-    /// The backups that can be deleted now that `taken` exists. Those from its future count as the oldest.
+    /// Returns the backups that exceed the retention once `taken` exists. Backups dated after `taken` count
+    /// as the oldest.
     pub fn expired(&self, names: &[Name], taken: &Name) -> Vec<Name> {
         if !matches!(taken.reason, Reason::Scheduled | Reason::Upgrade) {
             return Vec::new();

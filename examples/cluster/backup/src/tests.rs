@@ -10,14 +10,15 @@ use kube_store::{Config, EmbeddedStore, StoreExt};
 
 use super::*;
 
-const OURS: &str = "/registry/core/namespaces/default";
+const DEFAULT_NAMESPACE_KEY: &str = "/registry/core/namespaces/default";
 
 fn now() -> Timestamp {
     "2026-01-01T00:00:00Z".parse().unwrap()
 }
 
-/// A data directory whose store has `key` and whose CA key is `secret`, and a snapshot of it.
-async fn cluster(dir: &Path, key: &'static str, secret: &'static str) -> PathBuf {
+/// Creates a data directory with `secret` as its CA key and as the store's value for `key`. Returns the path
+/// of a snapshot of the store.
+async fn create_data_dir(dir: &Path, key: &'static str, secret: &'static str) -> PathBuf {
     fs::create_dir_all(dir.join("pki/etcd")).unwrap();
     fs::write(dir.join("pki/etcd/ca.key"), secret).unwrap();
     EmbeddedStore::open(dir.join("store"), Config::default()).await.unwrap().put(key, secret).await.unwrap();
@@ -26,10 +27,14 @@ async fn cluster(dir: &Path, key: &'static str, secret: &'static str) -> PathBuf
     file
 }
 
-/// What the store and the PKI of a data directory hold.
-async fn held(dir: &Path) -> [String; 2] {
-    let value =
-        EmbeddedStore::open(dir.join("store"), Config::default()).await.unwrap().get(OURS).await.unwrap();
+/// Returns the test value in a data directory's store, and its CA key.
+async fn read_contents(dir: &Path) -> [String; 2] {
+    let value = EmbeddedStore::open(dir.join("store"), Config::default())
+        .await
+        .unwrap()
+        .get(DEFAULT_NAMESPACE_KEY)
+        .await
+        .unwrap();
     [
         String::from_utf8(value.unwrap().value.into()).unwrap(),
         fs::read_to_string(dir.join("pki/etcd/ca.key")).unwrap(),
@@ -37,11 +42,11 @@ async fn held(dir: &Path) -> [String; 2] {
 }
 
 #[tokio::test]
-async fn a_restore_keeps_what_it_replaces() {
-    let folder = tempfile::tempdir().unwrap();
-    let [one, two, file] = ["one", "two", "backup"].map(|name| folder.path().join(name));
-    let snapshot = cluster(&one, OURS, "first").await;
-    cluster(&two, OURS, "second").await;
+async fn restore_preserves_replaced_data() {
+    let temp = tempfile::tempdir().unwrap();
+    let [one, two, file] = ["one", "two", "backup"].map(|name| temp.path().join(name));
+    let snapshot = create_data_dir(&one, DEFAULT_NAMESPACE_KEY, "first").await;
+    create_data_dir(&two, DEFAULT_NAMESPACE_KEY, "second").await;
     Backup::new(&one, "one", now()).write(&snapshot, &file).unwrap();
     assert_eq!(fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o600);
     assert!(Backup::new(&one, "one", now()).write(&snapshot, &file).is_err(), "it exists");
@@ -51,32 +56,33 @@ async fn a_restore_keeps_what_it_replaces() {
         let staged = Restore::stage(file, &two, &RestoreConfig::new(now())).await.unwrap();
         assert!(staged.revision() > 1_000_000_000);
         let kept = staged.install(&[]).unwrap().unwrap();
-        assert_eq!(held(&two).await, after);
+        assert_eq!(read_contents(&two).await, after);
         let old = EmbeddedStore::open(kept.join("store"), Config::default()).await.unwrap();
-        assert_eq!(old.get(OURS).await.unwrap().unwrap().value, before);
+        assert_eq!(old.get(DEFAULT_NAMESPACE_KEY).await.unwrap().unwrap().value, before);
     }
 }
 
 #[tokio::test]
-async fn a_store_on_another_disk_stays_there() {
-    let folder = tempfile::tempdir().unwrap();
-    let [one, two, disk] = ["one", "two", "disk"].map(|name| folder.path().join(name));
-    let snapshot = cluster(&one, OURS, "first").await;
-    cluster(&two, OURS, "second").await;
+async fn restore_keeps_symlinked_store_directory() {
+    let temp = tempfile::tempdir().unwrap();
+    let [one, two, disk] = ["one", "two", "disk"].map(|name| temp.path().join(name));
+    let snapshot = create_data_dir(&one, DEFAULT_NAMESPACE_KEY, "first").await;
+    create_data_dir(&two, DEFAULT_NAMESPACE_KEY, "second").await;
     fs::rename(two.join("store"), &disk).unwrap();
     std::os::unix::fs::symlink(&disk, two.join("store")).unwrap();
     Restore::stage(&snapshot, &two, &RestoreConfig::new(now())).await.unwrap().install(&[]).unwrap();
     assert!(two.join("store").is_symlink());
-    assert_eq!(held(&two).await, ["first", "second"]);
+    assert_eq!(read_contents(&two).await, ["first", "second"]);
 }
 
 #[tokio::test]
 #[expect(deprecated, reason = "`age-keygen` still makes X25519 keys by default")]
-async fn only_a_whole_file_of_ours_with_its_key_is_restored() {
-    let folder = tempfile::tempdir().unwrap();
+async fn restore_rejects_corrupt_foreign_or_undecryptable_files() {
+    let temp = tempfile::tempdir().unwrap();
     let [one, other, empty, key, bad] =
-        ["one", "other", "empty", "key", "bad"].map(|name| folder.path().join(name));
-    let (snapshot, identity) = (cluster(&one, OURS, "first").await, age::x25519::Identity::generate());
+        ["one", "other", "empty", "key", "bad"].map(|name| temp.path().join(name));
+    let (snapshot, identity) =
+        (create_data_dir(&one, DEFAULT_NAMESPACE_KEY, "first").await, age::x25519::Identity::generate());
     fs::write(&key, format!("\u{feff}# mine\r\n{}\r\n", identity.to_string().expose_secret())).unwrap();
     fs::create_dir(&empty).unwrap();
     let (mut backup, mut config) = (Backup::new(&one, "one", now()), RestoreConfig::new(now()));
@@ -86,26 +92,26 @@ async fn only_a_whole_file_of_ours_with_its_key_is_restored() {
     assert!(matches!(Restore::stage(&one.join("sealed"), &empty, &config).await, Err(Error::Key(_))));
     config.identity = Some(key);
 
-    let other = fs::read(cluster(&other, "/another/program", "").await).unwrap();
-    let mut wrong = vec![Vec::new(), b"buy milk".to_vec(), other];
+    let other = fs::read(create_data_dir(&other, "/another/program", "").await).unwrap();
+    let mut invalid_files = vec![Vec::new(), b"buy milk".to_vec(), other];
     for file in [one.join("plain"), one.join("sealed"), snapshot] {
         Restore::stage(&file, &empty, &config).await.unwrap();
         let mut bytes = fs::read(file).unwrap();
         let middle = bytes.len() / 2;
-        wrong.extend([bytes[..middle].to_vec(), bytes[..bytes.len() - 1].to_vec()]);
+        invalid_files.extend([bytes[..middle].to_vec(), bytes[..bytes.len() - 1].to_vec()]);
         bytes[middle] ^= 1;
-        wrong.push(bytes);
+        invalid_files.push(bytes);
     }
-    for (number, bytes) in wrong.into_iter().enumerate() {
+    for (number, bytes) in invalid_files.into_iter().enumerate() {
         fs::write(&bad, bytes).unwrap();
-        let refused = Restore::stage(&bad, &empty, &config).await;
-        assert!(matches!(refused, Err(Error::Refused { .. })), "{number}: {refused:?}");
+        let result = Restore::stage(&bad, &empty, &config).await;
+        assert!(matches!(result, Err(Error::Refused { .. })), "{number}: {result:?}");
     }
     assert_eq!(empty.read_dir().unwrap().count(), 0);
 }
 
 #[test]
-fn a_node_keeps_its_newest_scheduled_backups() {
+fn backup_retention_keeps_newest_scheduled_backups_per_node() {
     let at = |hours| now() + SignedDuration::from_hours(hours);
     let name = |node: &str, reason, hours| Name::of(&Backup::new("", node, at(hours)), reason);
     let own = |hours| name("node-1", Reason::Scheduled, hours);
@@ -127,10 +133,10 @@ fn a_node_keeps_its_newest_scheduled_backups() {
 }
 
 #[tokio::test]
-async fn restore_removes_the_staging_directories_of_killed_restores_only() {
-    let folder = tempfile::tempdir().unwrap();
-    let dir = folder.path().join("data");
-    let snapshot = cluster(&dir, OURS, "first").await;
+async fn restore_removes_only_abandoned_staging_directories() {
+    let temp = tempfile::tempdir().unwrap();
+    let dir = temp.path().join("data");
+    let snapshot = create_data_dir(&dir, DEFAULT_NAMESPACE_KEY, "first").await;
     let running = Restore::stage(&snapshot, &dir, &RestoreConfig::new(now())).await.unwrap();
     fs::create_dir_all(dir.join(".restore-killed/store")).unwrap();
     Restore::stage(&snapshot, &dir, &RestoreConfig::new(now())).await.unwrap();

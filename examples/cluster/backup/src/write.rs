@@ -4,66 +4,69 @@ use std::path::{Path, PathBuf};
 
 use jiff::Timestamp;
 
-use super::manifest::FORMAT;
+use super::manifest::FORMAT_VERSION;
 use super::{Error, Manifest, Recipient, Result, archive, encryption};
 
-/// The files of a data directory that are a cluster's settings. Those that describe the machine are left out.
-pub(super) const SETTINGS: [&str; 5] =
+/// The entries of a data directory that hold cluster settings. Machine-specific files are not backed up.
+pub(super) const SETTINGS_FILES: [&str; 5] =
     ["ranges.json", "registries.yaml", "config.yaml", "addons", "addons.json"];
 
-/// A backup that is to be written.
+/// The parameters of a backup to write.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Backup {
-    /// The data directory, for its PKI and settings.
+    /// The data directory whose PKI and settings are backed up.
     pub data_dir: PathBuf,
     /// The name of this machine's node.
     pub node: String,
-    /// When it is taken.
+    /// The creation time to record for the backup.
     pub created: Timestamp,
-    /// Who can decrypt it. Default: none, and it is not encrypted.
+    /// The age recipients that can decrypt the backup. Default: none, which leaves the backup unencrypted.
     pub recipients: Vec<Recipient>,
-    /// The files of the addons by their paths below `addons/`, where they are restored. Default: those in that directory.
+    /// The addon files to include, keyed by their restore path under `addons/`. Default: the files in that
+    /// directory.
     pub addons: Option<BTreeMap<String, PathBuf>>,
 }
 
 impl Backup {
-    /// A backup of `data_dir` that is not encrypted.
+    /// Describes an unencrypted backup of `data_dir`.
     pub fn new(data_dir: impl Into<PathBuf>, node: impl Into<String>, created: Timestamp) -> Self {
         Self { data_dir: data_dir.into(), node: node.into(), created, recipients: Vec::new(), addons: None }
     }
 
-    /// Writes it with the store's `snapshot` to a new file of mode 0600, which gets its name only after it was synced, read back
-    /// and verified. Blocks.
+    /// Writes the backup, including the store's `snapshot`, to a new file with mode 0600. The file gets its
+    /// final name only after it has been synced, read back and verified. Performs blocking I/O.
     ///
     /// # Errors
-    /// [`Error::Io`] also if the file exists; [`Error::Refused`] if the snapshot is damaged.
+    /// Returns [`Error::Io`] if I/O fails or the file already exists, and [`Error::Rejected`] if the snapshot
+    /// is corrupt.
     pub fn write(&self, snapshot: &Path, to: &Path) -> Result<Manifest> {
         kube_store::snapshot::verify(snapshot)
             .map_err(|error| Error::refused(snapshot, format!("is unusable: {error}")))?;
-        let (files, mut manifest, failed) = (self.files()?, self.manifest(), Error::at(to));
-        let folder = to.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
-        let partial = tempfile::Builder::new().prefix(".partial-").tempfile_in(folder).map_err(failed)?;
+        let (files, mut manifest, io_error) = (self.read_files()?, self.manifest(), Error::io_at(to));
+        let parent_dir = to.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
+        let partial =
+            tempfile::Builder::new().prefix(".partial-").tempfile_in(parent_dir).map_err(io_error)?;
         let mut identities = Vec::new();
         if self.recipients.is_empty() {
-            archive::pack(partial.as_file(), &files, snapshot, &mut manifest).map_err(failed)?;
+            archive::pack(partial.as_file(), &files, snapshot, &mut manifest).map_err(io_error)?;
         } else {
-            let (out, own) = encryption::encrypt(partial.as_file(), &self.recipients)?;
+            let (out, ephemeral_identity) = encryption::encrypt(partial.as_file(), &self.recipients)?;
             archive::pack(out, &files, snapshot, &mut manifest)
                 .and_then(|out| out.finish())
-                .map_err(failed)?;
-            identities.push(own);
+                .map_err(io_error)?;
+            identities.push(ephemeral_identity);
         }
-        partial.as_file().sync_all().map_err(failed)?;
+        partial.as_file().sync_all().map_err(io_error)?;
         let manifest = archive::unpack(partial.path(), &identities, None)?;
-        partial.persist_noclobber(to).map_err(|error| failed(error.error))?;
-        File::open(folder).and_then(|folder| folder.sync_all()).map_err(failed)?;
+        partial.persist_noclobber(to).map_err(|error| io_error(error.error))?;
+        File::open(parent_dir).and_then(|parent_dir| parent_dir.sync_all()).map_err(io_error)?;
         Ok(manifest)
     }
 
     fn manifest(&self) -> Manifest {
         Manifest {
-            format: FORMAT,
+            format: FORMAT_VERSION,
             created: self.created,
             node: self.node.clone(),
             version: env!("CARGO_PKG_VERSION").into(),
@@ -71,31 +74,36 @@ impl Backup {
         }
     }
 
-    fn files(&self) -> Result<BTreeMap<String, Vec<u8>>> {
+    fn read_files(&self) -> Result<BTreeMap<String, Vec<u8>>> {
         let mut files = BTreeMap::new();
-        // Manifests name the machine's addresses and paths, so they are kept for people and not restored.
-        let settings = SETTINGS
+        // Static pod manifests contain machine-specific addresses and paths, so they are saved for reference
+        // but not restored.
+        let settings = SETTINGS_FILES
             .into_iter()
             .chain(["manifests"])
             .filter(|name| self.data_dir.join(name).exists() && (*name != "addons" || self.addons.is_none()));
         for (name, path) in self.addons.iter().flatten() {
-            files.insert(format!("addons/{name}"), std::fs::read(path).map_err(Error::at(path))?);
+            files.insert(format!("addons/{name}"), std::fs::read(path).map_err(Error::io_at(path))?);
         }
-        settings.chain(["pki"]).try_for_each(|name| self.collect(name, &mut files))?;
+        settings.chain(["pki"]).try_for_each(|name| self.read_recursively(name, &mut files))?;
         Ok(files)
     }
 
-    fn collect(&self, name: &str, files: &mut BTreeMap<String, Vec<u8>>) -> Result<()> {
+    fn read_recursively(&self, name: &str, files: &mut BTreeMap<String, Vec<u8>>) -> Result<()> {
         let path = self.data_dir.join(name);
-        let failed = Error::at(&path);
+        let io_error = Error::io_at(&path);
         if !path.is_dir() {
-            files.insert(name.to_owned(), std::fs::read(&path).map_err(failed)?);
+            files.insert(name.to_owned(), std::fs::read(&path).map_err(io_error)?);
             return Ok(());
         }
-        // `Pki` holds this lock between writing a key and its certificate.
-        let _lock = File::open(&path).and_then(|folder| folder.lock().map(|()| folder)).map_err(failed)?;
-        for entry in path.read_dir().map_err(failed)? {
-            self.collect(&format!("{name}/{}", entry.map_err(failed)?.file_name().display()), files)?;
+        // `Pki` holds this directory lock while it writes a key and its certificate, so the pair is read
+        // consistently.
+        let _lock = File::open(&path).and_then(|dir| dir.lock().map(|()| dir)).map_err(io_error)?;
+        for entry in path.read_dir().map_err(io_error)? {
+            self.read_recursively(
+                &format!("{name}/{}", entry.map_err(io_error)?.file_name().display()),
+                files,
+            )?;
         }
         Ok(())
     }

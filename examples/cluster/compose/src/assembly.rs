@@ -1,77 +1,80 @@
-//! The context in which components start: an API server, identities for it, and a supervisor.
+//! The context for starting components: API clients for each identity, and a task supervisor.
 
 use std::fmt;
 
 use kube::Client;
 use kube_api::{Clock, User};
 
-use crate::clients::{self, Clients};
+use crate::clients::{self, ClientFactory};
 use crate::{Supervisor, rbac};
 
-/// Starts nodes, DNS and the ingress against an API server, whether that is in this process or elsewhere. Cheap to clone.
+/// Starts nodes, cluster DNS and the ingress controller against an in-process or remote API server. Cheap to clone.
 ///
-/// [`Cluster::assembly`](crate::Cluster::assembly) is that of a cluster in this process.
+/// [`Cluster::assembly`](crate::Cluster::assembly) returns the `Assembly` of an in-process cluster.
 #[derive(Clone)]
 pub struct Assembly {
-    pub(crate) clients: Clients,
+    pub(crate) clients: ClientFactory,
     pub(crate) supervisor: Supervisor,
     pub(crate) clock: Clock,
 }
 
 impl Assembly {
-    /// For a control plane node whose API server is another process. `admin` impersonates each component's own user.
+    /// Creates an assembly for a control plane node whose API server is a separate process. `admin`
+    /// impersonates each component's user.
     pub fn impersonating(admin: Client, supervisor: Supervisor) -> Self {
-        Self { clients: Clients::Impersonating(admin), supervisor, clock: Clock::system() }
+        Self { clients: ClientFactory::Impersonating(admin), supervisor, clock: Clock::system() }
     }
 
-    /// For a worker. Every component uses the node's client, and none installs objects.
+    /// Creates an assembly for a worker node. Every component uses the node's client, and no component
+    /// installs API objects.
     pub fn as_node(client: Client, supervisor: Supervisor) -> Self {
-        Self { clients: Clients::Node(client), supervisor, clock: Clock::system() }
+        Self { clients: ClientFactory::Node(client), supervisor, clock: Clock::system() }
     }
 
-    /// The supervisor of the components.
+    /// Returns the supervisor of the components' tasks.
     pub fn supervisor(&self) -> &Supervisor {
         &self.supervisor
     }
 
-    /// Whether it has an administrator's credentials.
+    /// Returns whether this assembly has admin credentials, as on a control plane node.
     pub fn is_control_plane(&self) -> bool {
-        !matches!(self.clients, Clients::Node(_))
+        !matches!(self.clients, ClientFactory::Node(_))
     }
 
-    /// The administrator's client, or on a worker the node's. It retries while an API server in another process is replaced, so
-    /// requests may be sent twice.
+    /// Returns the admin client, or the node's client on a worker. The client retries while an out-of-process
+    /// API server restarts, so a request may be sent twice.
     pub fn admin(&self) -> Client {
         match &self.clients {
-            Clients::Impersonating(admin) => clients::retrying(admin.clone()),
+            ClientFactory::Impersonating(admin) => clients::with_retries(admin.clone()),
             _ => self.admin_without_retries(),
         }
     }
 
-    /// As [`admin`](Self::admin), but requests fail at once, as leader election needs.
+    /// Like [`admin`](Self::admin), but without retries, as leader election requires.
     pub fn admin_without_retries(&self) -> Client {
         match &self.clients {
-            Clients::Impersonating(admin) => admin.clone(),
+            ClientFactory::Impersonating(admin) => admin.clone(),
             clients => clients.client(User::admin(), "cluster"),
         }
     }
 
-    /// The client of a component such as `kube-proxy`, whose user is `system:` and its name.
+    /// Returns the client of a component such as `kube-proxy`, which authenticates as `system:<name>`.
     pub fn component(&self, name: &str) -> Client {
         self.clients.system(name)
     }
 
-    /// The client of a controller, by its ServiceAccount in `kube-system`.
+    /// Returns a controller's client, which authenticates as the ServiceAccount `account` in `kube-system`.
     pub fn controller(&self, account: &str) -> Client {
         self.clients.controller(account)
     }
 
-    /// The client of an add-on, by its ServiceAccount in `kube-system`.
-    pub(crate) fn addon(&self, account: &str) -> Client {
+    /// Returns an add-on's client, which authenticates as the ServiceAccount `account` in `kube-system`.
+    pub(crate) fn addon_client(&self, account: &str) -> Client {
         self.clients.component(account, clients::service_account("kube-system", account))
     }
 
-    /// Reconciles the roles of DNS, the ingress, network policies and the volume provisioner, which Kubernetes does not define.
+    /// Reconciles the RBAC roles for DNS, ingress, network policies and the volume provisioner, which
+    /// upstream does not define.
     pub async fn grant_addon_roles(&self) {
         let write = |admin: Client| async move {
             let policies = rbac::grant_policies(&admin).await;

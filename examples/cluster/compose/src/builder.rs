@@ -1,4 +1,4 @@
-//! What a cluster is made of.
+//! The builder that configures a cluster's components.
 
 mod startup;
 
@@ -20,11 +20,12 @@ use crate::{Cluster, Dns, Failure, Node, Result, Supervisor};
 
 pub use startup::Startup;
 
-pub(crate) type Change<T> = Box<dyn FnOnce(T) -> T + Send>;
-type ApiChange =
+pub(crate) type Customizer<T> = Box<dyn FnOnce(T) -> T + Send>;
+type ApiServerCustomizer =
     Box<dyn FnOnce(kube_api::Builder) -> BoxFuture<'static, Result<kube_api::Builder, Failure>> + Send>;
 
-/// Builds a [`Cluster`]. By default that is an API server over memory with all controllers, the scheduler and no node.
+/// Builds a [`Cluster`]. The default is an API server with an in-memory store, all controllers, the scheduler
+/// and no nodes.
 #[must_use]
 #[derive(Default)]
 pub struct Builder {
@@ -32,18 +33,18 @@ pub struct Builder {
     pub(crate) clock: Option<Clock>,
     pub(crate) seed: Option<u64>,
     api: kube_api::Config,
-    api_server: Vec<ApiChange>,
+    api_server: Vec<ApiServerCustomizer>,
     kinds: Vec<Kind>,
     connector: Option<Arc<dyn NodeConnector>>,
     controllers: kube_ctrl::Config,
-    manager: Vec<Change<ControllerManager>>,
+    manager: Vec<Customizer<ControllerManager>>,
     no_controllers: bool,
     scheduler: kube_sched::Config,
     no_scheduler: bool,
     nodes: Vec<Node>,
-    simulated: usize,
-    /// For how many numbered nodes claims are provisioned.
-    pub(crate) provisioned: usize,
+    simulated_node_count: usize,
+    /// The number of simulated nodes (`node-1`, `node-2`, ...) on which PVCs are dynamically provisioned.
+    pub(crate) provisioned_node_count: usize,
     privileged: bool,
     supervisor: Option<Supervisor>,
     dns: Option<Dns>,
@@ -51,38 +52,40 @@ pub struct Builder {
     ingress: Option<crate::Ingress>,
     network_policies: bool,
     metrics_api: bool,
-    pub(crate) transport: Option<Change<Transport>>,
+    pub(crate) transport: Option<Customizer<Transport>>,
 }
 
-/// The API server.
+/// API server options.
 impl Builder {
-    /// Where objects are kept. Default: in memory.
+    /// Sets the storage backend. Default: in memory.
     pub fn store(self, store: Arc<dyn Store>) -> Self {
         Self { store: Some(store), ..self }
     }
 
-    /// The wall clock of every component. Default: the system's.
+    /// Sets the wall clock of all components. Default: the system clock.
     pub fn clock(self, clock: Clock) -> Self {
         Self { clock: Some(clock), ..self }
     }
 
-    /// The seed of generated names, UIDs, jitter and the scheduler's ties. Default: names and UIDs are random.
+    /// Sets the random seed for generated names, UIDs, jitter and scheduler tie-breaking. Default: names and
+    /// UIDs are random.
     pub fn seed(self, seed: u64) -> Self {
         Self { seed: Some(seed), ..self }
     }
 
-    /// The minor version of Kubernetes to serve, see [`kube_api::Builder::level`]. Default: the store's, or 1.35.
+    /// Sets the Kubernetes minor version to serve; see [`kube_api::Builder::level`]. Default: the version
+    /// recorded in the store, or 1.35.
     pub fn level(self, level: Level) -> Self {
         self.api_server(move |api| api.level(level))
     }
 
-    /// Changes the API server's settings.
+    /// Modifies the API server's configuration.
     pub fn api_config(mut self, change: impl FnOnce(&mut kube_api::Config)) -> Self {
         change(&mut self.api);
         self
     }
 
-    /// Changes whatever else the API server's own builder has: authentication, authorizers, audit, encryption.
+    /// Customizes the API server's own builder, for example its authentication, authorizers, audit or encryption.
     pub fn api_server(
         self,
         change: impl FnOnce(kube_api::Builder) -> kube_api::Builder + Send + 'static,
@@ -90,7 +93,8 @@ impl Builder {
         self.try_api_server(|api| std::future::ready(Ok(change(api))))
     }
 
-    /// [`api_server`](Self::api_server) for a change that reads files or may fail. An error stops the start.
+    /// Like [`api_server`](Self::api_server), but async and fallible, for example to read files. An error
+    /// aborts startup.
     pub fn try_api_server<F>(mut self, change: impl FnOnce(kube_api::Builder) -> F + Send + 'static) -> Self
     where
         F: Future<Output = Result<kube_api::Builder, Failure>> + Send + 'static,
@@ -99,41 +103,45 @@ impl Builder {
         self
     }
 
-    /// Serves these kinds beside the built-in ones; [`Kind::from_crd`] makes them.
+    /// Serves `kinds` in addition to the built-in kinds. [`Kind::from_crd`] creates a kind from a CRD.
     pub fn kinds(mut self, kinds: impl IntoIterator<Item = Kind>) -> Self {
         self.kinds.extend(kinds);
         self
     }
 
-    /// Adds an admission plugin, after the built-in ones.
+    /// Adds an admission plugin that runs after the built-in plugins.
     pub fn admission(self, plugin: Arc<dyn Admission>) -> Self {
         self.api_server(|api| api.admission(plugin))
     }
 
-    /// Answers in this process for the admission and conversion webhooks at `host`: `NAME.NAMESPACE.svc`, or the host of a URL.
+    /// Registers an in-process handler for the admission and conversion webhooks at `host`, which is
+    /// `NAME.NAMESPACE.svc` or the host of a URL.
     pub fn webhook(self, host: impl Into<String>, webhook: impl Webhook) -> Self {
         self.api_config(|config| config.webhooks.insert(host, Arc::new(webhook)))
     }
 
-    /// How the API server reaches kubelets outside of this process. Default: not at all.
+    /// Sets the connector through which the API server reaches kubelets in other processes. Default: they are
+    /// unreachable.
     pub fn node_connector(self, connector: Arc<dyn NodeConnector>) -> Self {
         Self { connector: Some(connector), ..self }
     }
 
-    /// Puts every component into `system:masters`, for an API server without the Node authorizer or without RBAC's default roles.
+    /// Adds every component to `system:masters`, for an API server without the Node authorizer or the default
+    /// RBAC roles.
     pub fn privileged_components(self) -> Self {
         Self { privileged: true, ..self }
     }
 }
 
-/// Controllers, the scheduler and nodes.
+/// Controller, scheduler and node options.
 impl Builder {
-    /// Which built-in controllers run, as `--controllers` names them: `*` is all, `-name` leaves one out. Default: all.
+    /// Selects the built-in controllers, in the syntax of `--controllers`: `*` enables all, and `-name`
+    /// disables one. Default: all.
     pub fn controllers(self, names: impl IntoIterator<Item = impl Into<String>>) -> Self {
         self.controller_config(|config| config.controllers = names.into_iter().map(Into::into).collect())
     }
 
-    /// Runs a controller of your own, as a cluster administrator, over the informers that all controllers share.
+    /// Adds a custom controller, which runs with cluster-admin permissions and uses the shared informers.
     pub fn controller<R: Reconcile>(
         self,
         make: impl FnOnce(&Arc<Informers>) -> R + Send + Sync + 'static,
@@ -141,13 +149,14 @@ impl Builder {
         self.controller_manager(|manager| manager.with_account(ADMIN_ACCOUNT, make))
     }
 
-    /// Changes the controllers' settings.
+    /// Modifies the controller manager's configuration.
     pub fn controller_config(mut self, change: impl FnOnce(&mut kube_ctrl::Config)) -> Self {
         change(&mut self.controllers);
         self
     }
 
-    /// Changes whatever else the controller manager has: signers, eviction rates, metrics, a cloud provider.
+    /// Customizes the controller manager itself, for example its signers, eviction rates, metrics or cloud
+    /// provider.
     pub fn controller_manager(
         mut self,
         change: impl FnOnce(ControllerManager) -> ControllerManager + Send + 'static,
@@ -156,12 +165,12 @@ impl Builder {
         self
     }
 
-    /// Leaves the controller manager out, with controllers of your own.
+    /// Disables the controller manager, including any custom controllers.
     pub fn without_controllers(self) -> Self {
         Self { no_controllers: true, ..self }
     }
 
-    /// Adds a plugin to every profile of the scheduler; `weight` is that of its scores.
+    /// Adds a plugin to every scheduler profile, with `weight` as its score weight.
     pub fn scheduler_plugin(self, plugin: Arc<dyn Plugin>, weight: i64) -> Self {
         self.scheduler_config(|config| {
             config.profiles =
@@ -169,44 +178,47 @@ impl Builder {
         })
     }
 
-    /// Changes the scheduler's settings.
+    /// Modifies the scheduler's configuration.
     pub fn scheduler_config(mut self, change: impl FnOnce(&mut kube_sched::Config)) -> Self {
         change(&mut self.scheduler);
         self
     }
 
-    /// Leaves the scheduler out.
+    /// Disables the scheduler.
     pub fn without_scheduler(self) -> Self {
         Self { no_scheduler: true, ..self }
     }
 
-    /// Adds a node.
+    /// Adds a node to the cluster.
     pub fn node(mut self, node: Node) -> Self {
         self.nodes.push(node);
         self
     }
 
-    /// Adds `node-1` to `node-COUNT`, whose containers are simulated, and a default StorageClass whose claims bind there.
+    /// Adds the nodes `node-1` to `node-COUNT` with simulated containers, and a default StorageClass that
+    /// provisions volumes on them.
     pub fn simulated_nodes(self, count: usize) -> Self {
-        Self { simulated: count, provisioned: count, ..self }
+        Self { simulated_node_count: count, provisioned_node_count: count, ..self }
     }
 }
 
-/// Add-ons. None runs by default.
+/// Add-on options. All add-ons are disabled by default.
 impl Builder {
-    /// Runs cluster DNS, and points the pods of every node at it.
+    /// Runs cluster DNS, and makes it the nameserver of the pods on every node.
     pub fn dns(self, dns: Dns) -> Self {
         Self { dns: Some(dns), ..self }
     }
 
-    /// Serves Ingresses and Gateways. Their statuses get the addresses of the first [node](Self::node).
+    /// Runs the ingress controller for Ingresses and Gateways. Their statuses report the addresses of the
+    /// first [node](Self::node).
     #[cfg(feature = "ingress")]
     pub fn ingress(self, ingress: crate::Ingress) -> Self {
         Self { ingress: Some(ingress), ..self }
     }
 
-    /// Enforces NetworkPolicies on every node that has a [dataplane](Node::dataplane). To hold new pods back until their policies are
-    /// in force, use [`NetworkPolicies::guard`](crate::NetworkPolicies::guard) and [`Node::network_policies`].
+    /// Enforces NetworkPolicies on every node that has a [dataplane](Node::dataplane). To delay new pods
+    /// until their policies are enforced, use [`NetworkPolicies::guard`](crate::NetworkPolicies::guard) and
+    /// [`Node::network_policies`].
     pub fn network_policies(self) -> Self {
         Self { network_policies: true, ..self }
     }
@@ -218,24 +230,26 @@ impl Builder {
 }
 
 impl Builder {
-    /// Runs the components under a supervisor that has other tasks too. The cluster then stops with that, and not when it is dropped.
+    /// Runs the components under an existing supervisor. The cluster then stops with that supervisor instead
+    /// of on drop.
     pub fn supervisor(self, supervisor: Supervisor) -> Self {
         Self { supervisor: Some(supervisor), ..self }
     }
 
-    /// Starts every component, and returns when all are ready. Must be called within a tokio runtime.
+    /// Starts all components and waits until they are ready. Must be called within a tokio runtime.
     ///
     /// # Errors
-    /// [`Error::Component`](crate::Error::Component) names the one that did not start; the others are stopped.
+    /// Returns [`Error::Component`](crate::Error::Component) for a component that failed to start. The other
+    /// components are stopped.
     pub fn start(self) -> BoxFuture<'static, Result<Cluster>> {
-        // An async function is compiled wherever it is polled; boxed, it is compiled here.
+        // An unboxed future would be compiled in every crate that polls it. Boxing compiles it once, in this crate.
         Box::pin(async move { self.start_api_server().await?.finish().await })
     }
 
-    /// Starts only the API server, for a caller that acts between the components' starts.
+    /// Starts only the API server, so that the caller can act between the starts of the remaining components.
     ///
     /// # Errors
-    /// If the API server does not start.
+    /// Returns an error if the API server fails to start.
     pub fn start_api_server(self) -> BoxFuture<'static, Result<Startup>> {
         Box::pin(Startup::new(self))
     }

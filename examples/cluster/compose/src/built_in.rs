@@ -1,7 +1,8 @@
-//! Reconciles the objects that components install, in the background.
+//! Reconciles the built-in API objects that components install, in the background.
 //!
-//! A start never depends on them: admission may refuse one until a webhook's pod runs, and that pod needs the start. A writer reads
-//! before it writes, so that an object that is already right does not pass admission again.
+//! Startup never depends on these objects: admission may reject them until a webhook's pod runs, and that pod
+//! needs startup to finish. Each reconciler reads before it writes, so an up-to-date object does not go
+//! through admission again.
 
 use std::time::Duration;
 
@@ -11,63 +12,70 @@ use tokio::time::{sleep, timeout};
 
 use crate::{Assembly, Failure, explained};
 
-/// How long a start waits for the first attempt, so that a healthy cluster is complete when it says that it is ready.
+/// The time that startup waits for the first attempt, so that a healthy cluster has all its objects when it
+/// reports ready.
 const FIRST_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
-const FIRST_BACKOFF: Duration = Duration::from_secs(1);
+const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(15);
-const RESYNC: Duration = Duration::from_secs(60);
+const RESYNC_PERIOD: Duration = Duration::from_secs(60);
 
 impl Assembly {
-    /// Retries `write` until it succeeds, and repeats it every minute. It gets the administrator's client. Returns after the
-    /// first attempt, or after five seconds.
-    pub async fn reconcile<F>(&self, what: &'static str, write: impl Fn(Client) -> F + Send + 'static)
+    /// Calls `write` with the admin client, retries until it succeeds, and repeats it every minute. Returns
+    /// after the first attempt, or after five seconds.
+    pub async fn reconcile<F>(&self, description: &'static str, write: impl Fn(Client) -> F + Send + 'static)
     where
         F: Future<Output = Result<(), Failure>> + Send + 'static,
     {
-        self.spawn_writer(what, Some(RESYNC), write).await;
+        self.spawn_reconciler(description, Some(RESYNC_PERIOD), write).await;
     }
 
-    /// Retries `write` until it succeeds. For deletions, which must not be repeated against a machine with newer settings.
-    pub async fn reconcile_once<F>(&self, what: &'static str, write: impl Fn(Client) -> F + Send + 'static)
-    where
-        F: Future<Output = Result<(), Failure>> + Send + 'static,
-    {
-        self.spawn_writer(what, None, write).await;
-    }
-
-    async fn spawn_writer<F>(
+    /// Retries `write` until it succeeds once. Use this for deletions, which must not be repeated after
+    /// another machine has applied newer settings.
+    pub async fn reconcile_once<F>(
         &self,
-        what: &'static str,
+        description: &'static str,
+        write: impl Fn(Client) -> F + Send + 'static,
+    ) where
+        F: Future<Output = Result<(), Failure>> + Send + 'static,
+    {
+        self.spawn_reconciler(description, None, write).await;
+    }
+
+    async fn spawn_reconciler<F>(
+        &self,
+        description: &'static str,
         resync: Option<Duration>,
         write: impl Fn(Client) -> F + Send + 'static,
     ) where
         F: Future<Output = Result<(), Failure>> + Send + 'static,
     {
         let (admin, (attempted, first_attempt)) = (self.admin_without_retries(), oneshot::channel());
-        self.supervisor
-            .spawn_until_shutdown(what, reconcile(what, resync, move || write(admin.clone()), attempted));
+        self.supervisor.spawn_until_shutdown(
+            description,
+            reconcile(description, resync, move || write(admin.clone()), attempted),
+        );
         let _ = timeout(FIRST_ATTEMPT_TIMEOUT, first_attempt).await;
     }
 }
 
-/// Logs each new error once. Drops `attempted` after the first attempt.
+/// Runs the retry and resync loop, logging each new error once. Drops `attempted` after the first attempt.
 async fn reconcile<F: Future<Output = Result<(), Failure>>>(
-    what: &str,
+    description: &str,
     resync: Option<Duration>,
     write: impl Fn() -> F,
     attempted: oneshot::Sender<()>,
 ) {
-    let (mut attempted, mut backoff, mut logged) = (Some(attempted), FIRST_BACKOFF, None);
+    let (mut attempted, mut backoff, mut last_error) = (Some(attempted), INITIAL_BACKOFF, None);
     loop {
         let error = write().await.err().map(|error| explained(&*error));
         drop(attempted.take());
-        if let Some(error) = error.as_ref().filter(|_| error != logged) {
-            tracing::warn!("failed to reconcile {what}, retrying: {error}");
+        if let Some(error) = error.as_ref().filter(|_| error != last_error) {
+            tracing::warn!("failed to reconcile {description}, retrying: {error}");
         }
-        let Some(pause) = (if error.is_some() { Some(backoff) } else { resync }) else { return };
-        backoff = if error.is_some() { MAX_BACKOFF.min(backoff * 2) } else { FIRST_BACKOFF };
-        logged = error;
-        sleep(pause).await;
+        let Some(delay) = (if error.is_some() { Some(backoff) } else { resync }) else { return };
+        backoff = if error.is_some() { MAX_BACKOFF.min(backoff * 2) } else { INITIAL_BACKOFF };
+        last_error = error;
+        sleep(delay).await;
     }
 }
 
@@ -77,20 +85,20 @@ mod tests {
 
     use super::*;
 
-    /// How often a writer that is refused three times is called in ten minutes.
-    async fn calls(resync: Option<Duration>) -> usize {
+    /// Counts the calls in ten minutes to a writer that fails three times.
+    async fn count_write_calls(resync: Option<Duration>) -> usize {
         let calls = Cell::new(0);
         let write = || {
             calls.set(calls.get() + 1);
             std::future::ready(if calls.get() > 3 { Ok(()) } else { Err("denied".into()) })
         };
-        let _ = timeout(10 * RESYNC, reconcile("objects", resync, write, oneshot::channel().0)).await;
+        let _ = timeout(10 * RESYNC_PERIOD, reconcile("objects", resync, write, oneshot::channel().0)).await;
         calls.get()
     }
 
     #[tokio::test(start_paused = true)]
-    async fn refused_write_is_retried_and_then_resynced() {
-        assert_eq!(calls(None).await, 4);
-        assert_eq!(calls(Some(RESYNC)).await, 4 + 9);
+    async fn failed_built_in_object_write_is_retried_then_resynced() {
+        assert_eq!(count_write_calls(None).await, 4);
+        assert_eq!(count_write_calls(Some(RESYNC_PERIOD)).await, 4 + 9);
     }
 }

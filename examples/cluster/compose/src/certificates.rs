@@ -1,37 +1,39 @@
-//! The certificates of a data directory, and when they expire. [`kube_api::pki`] issues, renews and rotates them.
+//! Lists the certificates of a data directory and checks their expiry. [`kube_api::pki`] issues, renews and
+//! rotates them.
 
 use std::path::{Path, PathBuf};
 
 use jiff::Timestamp;
 use kube_api::pki::{Certificate, Pki, PkiError};
 
-/// The folders with a CA of their own, below `pki`.
+/// The subdirectories of `pki` that have their own CA.
 pub const AUTHORITIES: [&str; 3] = ["", "etcd", "front-proxy"];
-/// Where a joined node keeps what the cluster issued to it.
-const KUBELET: &str = "kubelet/pki";
-/// A certificate is warned of so many days before its end. Those that renew themselves do so earlier.
+/// The directory in which a joined node stores the kubelet certificates that the cluster issued.
+const KUBELET_PKI_DIR: &str = "kubelet/pki";
+/// The number of days before expiry at which a certificate causes a warning. Automatic renewal happens earlier.
 pub const WARNING_DAYS: i64 = 30;
 
-/// A certificate file of a data directory.
+/// A certificate file in a data directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct CertificateFile {
-    /// Its path within the data directory.
+    /// The file's path relative to the data directory.
     pub path: PathBuf,
-    /// Its first certificate; `None` if it cannot be read.
+    /// The first certificate in the file, or `None` if the file is unreadable or invalid.
     pub certificate: Option<Certificate>,
 }
 
 impl CertificateFile {
-    /// All of a data directory, sorted by path. Blocks.
+    /// Lists all certificate files of a data directory, sorted by path. Performs blocking I/O.
     pub fn all(data_dir: &Path) -> Vec<Self> {
-        let folders = AUTHORITIES.iter().map(|folder| Path::new("pki").join(folder)).chain([KUBELET.into()]);
-        let files = folders.flat_map(|folder| {
-            let entries = data_dir.join(&folder).read_dir().into_iter().flatten().flatten();
-            entries.map(move |entry| folder.join(entry.file_name()))
+        let dirs = AUTHORITIES.iter().map(|dir| Path::new("pki").join(dir)).chain([KUBELET_PKI_DIR.into()]);
+        let files = dirs.flat_map(|dir| {
+            let entries = data_dir.join(&dir).read_dir().into_iter().flatten().flatten();
+            entries.map(move |entry| dir.join(entry.file_name()))
         });
-        let is_certificate =
-            |path: &PathBuf| path.extension().is_some_and(|ending| ending == "crt" || ending == "pem");
+        let is_certificate = |path: &PathBuf| {
+            path.extension().is_some_and(|extension| extension == "crt" || extension == "pem")
+        };
         let mut paths: Vec<PathBuf> = files.filter(is_certificate).collect();
         paths.sort();
         let read = |path: PathBuf| {
@@ -41,12 +43,14 @@ impl CertificateFile {
         paths.into_iter().map(read).collect()
     }
 
-    /// Whether the cluster renews it. Every other one is the operator's to replace.
+    /// Returns whether the cluster renews this certificate automatically. Otherwise the operator must replace it.
     pub fn is_renewed(&self) -> bool {
-        self.path.starts_with(KUBELET) || self.certificate.as_ref().is_some_and(Certificate::is_managed)
+        self.path.starts_with(KUBELET_PKI_DIR)
+            || self.certificate.as_ref().is_some_and(Certificate::is_managed)
     }
 
-    /// What is wrong with it, if it is unreadable, not yet valid, or within [`WARNING_DAYS`] of its end.
+    /// Returns a warning if the certificate is unreadable, not yet valid, expired, or expires within
+    /// [`WARNING_DAYS`].
     pub fn warning(&self, now: Timestamp) -> Option<String> {
         let path = self.path.display();
         let Some(certificate) = &self.certificate else { return Some(format!("{path} is no certificate")) };
@@ -62,32 +66,33 @@ impl CertificateFile {
     }
 }
 
-/// Renews the CAs of `data_dir`, and the certificates that they issued, where that is due. Blocks.
+/// Renews the CAs of `data_dir` and the certificates that they issued, if renewal is due. Performs blocking I/O.
 ///
 /// # Errors
-/// The first [`PkiError`]; the other certificates are renewed all the same.
+/// Returns the first [`PkiError`]. The remaining certificates are still renewed.
 pub fn renew(data_dir: &Path, now: Timestamp) -> Result<(), PkiError> {
-    let renewed = issued(data_dir).map(|(folder, name, _)| Pki::open(folder, now)?.renew(&name));
+    let renewed = issued_certificates(data_dir).map(|(dir, name, _)| Pki::open(dir, now)?.renew(&name));
     renewed.fold(Ok(()), Result::and)
 }
 
-/// Issues every certificate again that the CAs of `data_dir` issued, with new keys, and returns their paths. Blocks.
+/// Reissues, with new keys, every certificate that the CAs of `data_dir` issued, and returns their paths.
+/// Performs blocking I/O.
 ///
 /// # Errors
-/// [`PkiError`], naming the file.
+/// Returns a [`PkiError`] that names the affected file.
 pub fn reissue(data_dir: &Path, now: Timestamp) -> Result<Vec<PathBuf>, PkiError> {
     let mut reissued = Vec::new();
-    for (folder, name, path) in issued(data_dir) {
-        reissued.extend(Pki::open(folder, now)?.reissue(&name)?.then_some(path));
+    for (dir, name, path) in issued_certificates(data_dir) {
+        reissued.extend(Pki::open(dir, now)?.reissue(&name)?.then_some(path));
     }
     Ok(reissued)
 }
 
-/// The folder, name and path of each certificate that lies beside a CA.
-fn issued(data_dir: &Path) -> impl Iterator<Item = (PathBuf, String, PathBuf)> {
+/// Returns the directory, name and relative path of each certificate in a directory that has a CA.
+fn issued_certificates(data_dir: &Path) -> impl Iterator<Item = (PathBuf, String, PathBuf)> {
     CertificateFile::all(data_dir).into_iter().filter_map(|CertificateFile { path, .. }| {
-        let (folder, name) = (data_dir.join(path.parent()?), path.file_stem()?.to_str()?.to_owned());
-        folder.join("ca.crt").exists().then_some((folder, name, path))
+        let (dir, name) = (data_dir.join(path.parent()?), path.file_stem()?.to_str()?.to_owned());
+        dir.join("ca.crt").exists().then_some((dir, name, path))
     })
 }
 
@@ -96,7 +101,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_certificate_is_named_before_it_expires_and_until_it_is_reissued() {
+    fn certificate_expiry_warns_until_reissued() {
         let dir = tempfile::tempdir().unwrap();
         let day = |days: i64| Timestamp::from_second(1_767_225_600 + days * 86_400).unwrap();
         Pki::open(dir.path().join("pki/etcd"), day(0))

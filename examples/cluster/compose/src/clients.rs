@@ -1,4 +1,4 @@
-//! Clients of an API server, by identity.
+//! Builds API clients for the identities of users and components.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,55 +12,56 @@ use kube_api::{ApiServer, User};
 use tokio::time::{Instant, sleep};
 use tower::ServiceExt;
 
-/// The controller account that stands for a cluster administrator: a caller's own controller has no role to act with.
+/// The controller account name that maps to the cluster admin. Custom controllers use it because they have no
+/// RBAC role.
 pub(crate) const ADMIN_ACCOUNT: &str = "cluster-admin";
 
 const RETRY_TIMEOUT: Duration = Duration::from_secs(120);
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Carries a request to the API server: directly, or by way of what a test puts in between.
+/// Sends a user's request to the in-process API server, either directly or through test middleware.
 pub(crate) type Transport =
     Arc<dyn Fn(User, Request<Body>) -> BoxFuture<'static, Response<kube_api::Body>> + Send + Sync>;
 
 #[derive(Clone)]
-pub(crate) enum Clients {
+pub(crate) enum ClientFactory {
     InProcess {
         transport: Transport,
         /// Whether components are in `system:masters`.
         privileged: bool,
     },
-    /// An administrator's client of a server elsewhere.
+    /// An admin client of a remote API server, which impersonates each component.
     Impersonating(Client),
-    /// The only identity that a worker has.
+    /// The node's client, which is the only identity on a worker.
     Node(Client),
 }
 
-pub(crate) fn direct(api: ApiServer) -> Transport {
+pub(crate) fn direct_transport(api: ApiServer) -> Transport {
     Arc::new(move |user, request| {
         let response = api.as_user(user).oneshot(request);
         Box::pin(async move { response.await.unwrap_or_else(|never| match never {}) })
     })
 }
 
-impl Clients {
-    /// A client whose writes have `manager` as their field manager, unless they name one.
+impl ClientFactory {
+    /// Returns a client for `user` whose default field manager is `manager`.
     pub(crate) fn client(&self, user: User, manager: &str) -> Client {
         match self {
             Self::InProcess { transport, .. } => in_process(transport.clone(), user, manager),
-            Self::Impersonating(admin) => with_headers(admin.clone(), impersonation(&user)),
+            Self::Impersonating(admin) => with_headers(admin.clone(), impersonation_headers(&user)),
             Self::Node(client) => client.clone(),
         }
     }
 
-    pub(crate) fn component(&self, program: &str, mut user: User) -> Client {
+    pub(crate) fn component(&self, name: &str, mut user: User) -> Client {
         let is_privileged = matches!(self, Self::InProcess { privileged: true, .. });
         user.groups.extend(is_privileged.then(|| "system:masters".to_owned()));
-        self.client(user, program)
+        self.client(user, name)
     }
 
-    /// A component whose user is `system:` and its name.
-    pub(crate) fn system(&self, program: &str) -> Client {
-        self.component(program, User::new(format!("system:{program}"), [""; 0]))
+    /// Returns the client of a component that authenticates as `system:<name>`.
+    pub(crate) fn system(&self, name: &str) -> Client {
+        self.component(name, User::new(format!("system:{name}"), [""; 0]))
     }
 
     pub(crate) fn kubelet(&self, node: &str) -> Client {
@@ -80,17 +81,18 @@ pub(crate) fn service_account(namespace: &str, name: &str) -> User {
 }
 
 pub(crate) fn in_process(transport: Transport, user: User, manager: &str) -> Client {
-    let agent = HeaderValue::from_str(&format!("{manager}/{}", env!("CARGO_PKG_VERSION"))).ok();
+    let user_agent = HeaderValue::from_str(&format!("{manager}/{}", env!("CARGO_PKG_VERSION"))).ok();
     let send = move |mut request: Request<Body>| {
-        request.headers_mut().extend(agent.clone().map(|agent| (USER_AGENT, agent)));
+        request.headers_mut().extend(user_agent.clone().map(|user_agent| (USER_AGENT, user_agent)));
         let response = transport(user.clone(), request);
         async move { Ok::<_, std::convert::Infallible>(response.await) }
     };
     Client::new(tower::service_fn(send), "default")
 }
 
-/// `None` if a name is no valid header value. Nothing is sent then, since it would be sent as the administrator.
-fn impersonation(user: &User) -> Option<HeaderMap> {
+/// Returns the impersonation headers for `user`, or `None` if a name is not a valid header value. The request
+/// must then fail, because it would run as the admin.
+fn impersonation_headers(user: &User) -> Option<HeaderMap> {
     const USER: HeaderName = HeaderName::from_static("impersonate-user");
     const GROUP: HeaderName = HeaderName::from_static("impersonate-group");
     let mut headers = HeaderMap::new();
@@ -113,20 +115,21 @@ fn with_headers(admin: Client, headers: Option<HeaderMap>) -> Client {
     Client::new(tower::service_fn(send), "default")
 }
 
-/// Repeats a request while the API server or its store is away. Only for requests that may be sent twice, as those of a start may.
-pub(crate) fn retrying(client: Client) -> Client {
+/// Wraps a client to retry requests while the API server or its store is unavailable. Use it only for
+/// requests that are safe to repeat, such as those during startup.
+pub(crate) fn with_retries(client: Client) -> Client {
     let send = move |request: Request<Body>| {
-        let (client, (head, body), end) =
+        let (client, (head, body), deadline) =
             (client.clone(), request.into_parts(), Instant::now() + RETRY_TIMEOUT);
         async move {
             let body = body.collect_bytes().await?;
             loop {
-                let answer = client.send(Request::from_parts(head.clone(), body.clone().into())).await;
-                let is_away = answer
+                let response = client.send(Request::from_parts(head.clone(), body.clone().into())).await;
+                let is_unavailable = response
                     .as_ref()
-                    .map_or(true, |answer| matches!(answer.status().as_u16(), 429 | 500 | 503 | 504));
-                if !is_away || Instant::now() >= end {
-                    return answer;
+                    .map_or(true, |response| matches!(response.status().as_u16(), 429 | 500 | 503 | 504));
+                if !is_unavailable || Instant::now() >= deadline {
+                    return response;
                 }
                 sleep(RETRY_INTERVAL).await;
             }
@@ -141,28 +144,28 @@ mod tests {
     use crate::Failure;
 
     #[test]
-    fn invalid_user_is_not_impersonated() {
-        let headers = impersonation(&User::new("system:node:n", ["a", "b"])).unwrap();
+    fn impersonation_rejects_invalid_user_or_group() {
+        let headers = impersonation_headers(&User::new("system:node:n", ["a", "b"])).unwrap();
         assert_eq!(headers["impersonate-user"], "system:node:n");
         assert_eq!(headers.get_all("impersonate-group").iter().take(2).collect::<Vec<_>>(), ["a", "b"]);
         for (name, group) in [("", "a"), ("a\nb", "a"), ("a", "\n")] {
-            assert_eq!(impersonation(&User::new(name, [group])), None);
+            assert_eq!(impersonation_headers(&User::new(name, [group])), None);
         }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_request_outlasts_the_replacement_of_the_server() {
-        let mut answers = [None, Some(503), None, Some(409), Some(200)].into_iter();
+    async fn retrying_client_survives_api_server_restart() {
+        let mut statuses = [None, Some(503), None, Some(409), Some(200)].into_iter();
         let server = tower::service_fn(move |request: Request<Body>| {
-            let status = answers.next().flatten();
+            let status = statuses.next().flatten();
             async move {
-                let answer = http::Response::builder().status(status.ok_or("connection refused")?);
-                Ok::<_, Failure>(answer.body(request.into_body())?)
+                let response = http::Response::builder().status(status.ok_or("connection refused")?);
+                Ok::<_, Failure>(response.body(request.into_body())?)
             }
         });
         let request = Request::post("/").body(b"object".to_vec().into()).unwrap();
-        let answer = retrying(Client::new(server, "default")).send(request).await.unwrap();
-        assert_eq!(answer.status(), 409);
-        assert_eq!(answer.into_body().collect_bytes().await.unwrap(), "object");
+        let response = with_retries(Client::new(server, "default")).send(request).await.unwrap();
+        assert_eq!(response.status(), 409);
+        assert_eq!(response.into_body().collect_bytes().await.unwrap(), "object");
     }
 }

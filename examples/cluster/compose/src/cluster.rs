@@ -1,4 +1,4 @@
-//! A running cluster.
+//! The handle to a running in-process cluster.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -14,27 +14,27 @@ use tokio::sync::{OnceCell, watch};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::clients::Transport;
-use crate::kubelets::{Agents, Elsewhere};
-use crate::working::Roles;
+use crate::component_status::ComponentStatuses;
+use crate::kubelets::{KubeletConnector, RemoteConnector};
 use crate::{Assembly, Builder, Error, NetworkPolicies, Node, Result, clients};
 
-/// A cluster in this process. Cheap to clone; it stops when the last clone is dropped.
+/// An in-process Kubernetes cluster. Cheap to clone. The cluster stops when the last clone is dropped.
 #[derive(Clone)]
 pub struct Cluster {
     pub(crate) api: ApiServer,
     pub(crate) store: Arc<dyn Store>,
     pub(crate) assembly: Assembly,
     pub(crate) transport: Transport,
-    pub(crate) kubelets: Arc<Agents<Elsewhere>>,
-    pub(crate) roles: Roles,
+    pub(crate) kubelets: Arc<KubeletConnector<RemoteConnector>>,
+    pub(crate) roles: ComponentStatuses,
     pub(crate) seed: Option<u64>,
     pub(crate) node_defaults: NodeDefaults,
     pub(crate) addon_roles: Arc<OnceCell<()>>,
-    /// `None` with a supervisor of the caller's.
+    /// Stops the cluster when the last clone is dropped. `None` if the caller provided the supervisor.
     pub(crate) _stop: Option<Arc<DropGuard>>,
 }
 
-/// What the builder has decided for every node.
+/// The defaults that the builder applies to every node.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct NodeDefaults {
     pub(crate) cluster_dns: Option<IpAddr>,
@@ -42,69 +42,70 @@ pub(crate) struct NodeDefaults {
 }
 
 impl Cluster {
-    /// The builder of a cluster.
+    /// Returns a cluster builder with the default configuration.
     pub fn builder() -> Builder {
         Builder::default()
     }
 
-    /// Starts further components in this cluster.
+    /// Returns the `Assembly` for starting additional components in this cluster.
     pub fn assembly(&self) -> &Assembly {
         &self.assembly
     }
 
-    /// The API server, a `tower::Service`.
+    /// Returns the API server, which is a `tower::Service`.
     pub fn api(&self) -> &ApiServer {
         &self.api
     }
 
-    /// The store.
+    /// Returns the cluster's storage backend.
     pub fn store(&self) -> &Arc<dyn Store> {
         &self.store
     }
 
-    /// The wall clock of every component.
+    /// Returns the wall clock that all components use.
     pub fn clock(&self) -> Clock {
         self.assembly.clock
     }
 
-    /// A client of a cluster administrator.
+    /// Returns a client with cluster-admin permissions.
     pub fn admin(&self) -> Client {
         self.client_as(User::admin())
     }
 
-    /// A client of this user, with the permissions that RBAC gives it.
+    /// Returns a client that authenticates as `user` and is subject to RBAC.
     pub fn client_as(&self, user: User) -> Client {
         clients::in_process(self.transport.clone(), user, "kube-cluster")
     }
 
-    /// A client of a ServiceAccount, which need not exist.
+    /// Returns a client that authenticates as a ServiceAccount. The ServiceAccount does not have to exist.
     pub fn service_account_client(&self, namespace: &str, name: &str) -> Client {
         self.client_as(clients::service_account(namespace, name))
     }
 
-    /// Waits until a component fails or somebody calls [`Cluster::stop`], and then until all components have ended.
+    /// Waits until a component fails or [`Cluster::stop`] is called, and then until all components have exited.
     ///
     /// # Errors
-    /// That of the first component that failed, for the first caller.
+    /// Returns the error of the first component that failed. Only the first caller receives it.
     pub async fn wait(&self) -> Result<()> {
         self.assembly.supervisor.wait().await
     }
 
-    /// Stops every component and waits for it. Containers keep running, as they do when a kubelet ends.
+    /// Stops all components and waits for them to exit. Containers keep running, as they do when a kubelet exits.
     ///
     /// # Errors
-    /// That of a component that has failed.
+    /// Returns the error of a component that has failed.
     pub async fn stop(&self) -> Result<()> {
         self.assembly.supervisor.stop().await
     }
 }
 
-/// Components that start later. Each method returns when its component is ready.
+/// Methods that add components to a running cluster. Each returns once its component is ready.
 impl Cluster {
-    /// Starts a controller manager, in a cluster that was built [without](Builder::without_controllers) one. `change` gets it before it runs.
+    /// Starts a controller manager in a cluster that was built [without](Builder::without_controllers) one.
+    /// `change` customizes the manager before it runs.
     ///
     /// # Errors
-    /// If the settings are wrong.
+    /// Returns an error if the controller manager's configuration is invalid.
     pub async fn start_controllers(
         &self,
         config: kube_ctrl::Config,
@@ -122,15 +123,15 @@ impl Cluster {
         );
         let manager = change(manager.acting_as(move |account| clients.controller(account)));
         let ready = manager.ready();
-        self.roles.controllers.begin(ready.clone());
+        self.roles.controllers.mark_started(ready.clone());
         self.assembly.supervisor.spawn(NAME, manager.run(self.assembly.supervisor.shutdown()));
-        self.until_ready(NAME, ready).await
+        self.wait_until_ready(NAME, ready).await
     }
 
-    /// Starts a scheduler; the receiver says whether it is ready.
+    /// Starts a scheduler, and returns a receiver that reports its readiness.
     ///
     /// # Errors
-    /// If the settings are wrong.
+    /// Returns an error if the scheduler's configuration is invalid.
     pub async fn start_scheduler(&self, config: kube_sched::Config) -> Result<watch::Receiver<bool>> {
         const NAME: &str = "kube-scheduler";
         let config = kube_sched::Config {
@@ -139,17 +140,18 @@ impl Cluster {
             ..config
         };
         let scheduler =
-            Scheduler::new(self.assembly.clients.system(NAME), config).map_err(Error::of(NAME))?;
+            Scheduler::new(self.assembly.clients.system(NAME), config).map_err(Error::for_component(NAME))?;
         let ready = scheduler.ready();
-        self.roles.scheduler.begin(ready.clone());
+        self.roles.scheduler.mark_started(ready.clone());
         self.assembly.supervisor.spawn_infallible(NAME, scheduler.run(self.assembly.supervisor.shutdown()));
-        self.until_ready(NAME, ready.clone()).await.map(|()| ready)
+        self.wait_until_ready(NAME, ready.clone()).await.map(|()| ready)
     }
 
-    /// Starts a node. Cancelling the token stops its kubelet and its network components, and leaves its Node object.
+    /// Starts a node. Cancelling the returned token stops the node's kubelet and network components, but
+    /// keeps the Node object.
     ///
     /// # Errors
-    /// If its settings are wrong.
+    /// Returns an error if the node's configuration is invalid.
     pub fn add_node(&self, node: Node) -> BoxFuture<'_, Result<CancellationToken>> {
         Box::pin(self.start_node(node))
     }
@@ -169,7 +171,7 @@ impl Cluster {
         let node = self.assembly.start_node(node)?;
         self.kubelets.add(&name, node.server).await;
         for (component, ready) in node.network.into_iter().chain([("kubelet", node.ready)]) {
-            self.until_ready(component, ready).await?;
+            self.wait_until_ready(component, ready).await?;
         }
         Ok(node.stop)
     }
@@ -178,7 +180,7 @@ impl Cluster {
         self.addon_roles.get_or_init(|| self.assembly.grant_addon_roles()).await;
     }
 
-    pub(crate) async fn until_ready(
+    pub(crate) async fn wait_until_ready(
         &self,
         component: &'static str,
         mut ready: watch::Receiver<bool>,
@@ -188,7 +190,7 @@ impl Cluster {
             return Ok(());
         }
         self.stop().await?;
-        Err(Error::of(component)("stopped before it was ready"))
+        Err(Error::for_component(component)("stopped before it was ready"))
     }
 }
 

@@ -1,35 +1,38 @@
-//! Threads that share no work.
+//! Thread-per-core tokio runtimes, without work stealing.
 
 use std::thread::available_parallelism;
 
 use tokio::runtime::{Builder, Handle};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-/// A thread for each processor, each with a runtime of its own. They end with the value, whatever is still to be done in them.
+/// A pool with one thread per CPU, each running its own single-threaded tokio runtime. Dropping the pool
+/// stops the threads and cancels their pending tasks.
 #[derive(Debug)]
 pub struct Cores {
     runtimes: Vec<Handle>,
-    _end: DropGuard,
+    _shutdown: DropGuard,
 }
 
 impl Cores {
-    /// Threads called `NAME-0` and so on.
+    /// Starts the threads, named `NAME-0`, `NAME-1` and so on.
     ///
     /// # Errors
-    /// If the machine has no threads or files left.
+    /// Returns an error if the system is out of threads or file descriptors.
     pub fn start(name: &str) -> std::io::Result<Self> {
-        let (end, count) = (CancellationToken::new(), available_parallelism()?.get());
+        let (shutdown, count) = (CancellationToken::new(), available_parallelism()?.get());
         let start = |n| {
             let runtime = Builder::new_current_thread().enable_all().build()?;
-            let (handle, ended) = (runtime.handle().clone(), end.clone().cancelled_owned());
-            std::thread::Builder::new().name(format!("{name}-{n}")).spawn(move || runtime.block_on(ended))?;
+            let (handle, cancelled) = (runtime.handle().clone(), shutdown.clone().cancelled_owned());
+            std::thread::Builder::new()
+                .name(format!("{name}-{n}"))
+                .spawn(move || runtime.block_on(cancelled))?;
             Ok(handle)
         };
         let runtimes = (0..count).map(start).collect::<std::io::Result<_>>()?;
-        Ok(Self { runtimes, _end: end.drop_guard() })
+        Ok(Self { runtimes, _shutdown: shutdown.drop_guard() })
     }
 
-    /// The runtimes.
+    /// Returns a handle to each thread's runtime.
     #[must_use]
     pub fn runtimes(&self) -> Vec<Handle> {
         self.runtimes.clone()
@@ -41,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_runtime_is_one_named_thread_that_ends_with_the_value() {
+    fn per_core_runtimes_use_named_threads_and_stop_on_drop() {
         let cores = Cores::start("test").unwrap();
         let names = cores.runtimes().into_iter().map(|runtime| {
             let name = runtime.spawn(async { std::thread::current().name().map(str::to_owned) });

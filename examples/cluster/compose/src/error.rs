@@ -1,40 +1,40 @@
-//! What can go wrong with a cluster.
+//! The error types of a cluster.
 
 use std::fmt;
 
 /// The result of this crate's fallible operations.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// An error of any type, whose text is for a person.
+/// A boxed error of any type, with a human-readable message.
 pub type Failure = Box<dyn std::error::Error + Send + Sync>;
 
-/// Why a cluster did not start or go on, or why a step of a test failed.
+/// An error from starting or running a cluster, or from a step of a test.
 #[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// A component did not start, or failed later.
+    /// A component failed to start, or failed while running.
     #[error("{component}: {source}")]
     #[non_exhaustive]
     Component {
-        /// Its upstream name, such as `kube-scheduler`.
+        /// The component's upstream name, such as `kube-scheduler`.
         component: &'static str,
-        /// Its own error.
+        /// The error that the component returned.
         source: Failure,
     },
-    /// The API server refused a request.
+    /// A request to the API server failed.
     #[error(transparent)]
     Api(Box<kube::Error>),
-    /// A manifest or an argument is wrong; the text says where.
+    /// A manifest or an argument is invalid. The message says where.
     #[error("{0}")]
     Invalid(String),
-    /// A wait timed out; the text has the conditions and events of the objects concerned.
+    /// A wait timed out. The message includes the conditions and Events of the affected objects.
     #[error("{0}")]
     Timeout(String),
 }
 
 impl Error {
-    /// Names the component of an error, for `map_err`.
-    pub(crate) fn of<E: Into<Failure>>(component: &'static str) -> impl FnOnce(E) -> Self {
+    /// Returns a closure for `map_err` that attributes an error to `component`.
+    pub(crate) fn for_component<E: Into<Failure>>(component: &'static str) -> impl FnOnce(E) -> Self {
         move |source| Self::Component { component, source: source.into() }
     }
 }
@@ -45,27 +45,28 @@ impl From<kube::Error> for Error {
     }
 }
 
-/// As `Display`: this is what a test that returns the error prints, and escaped line feeds would hide the report.
+/// Delegates to `Display`, because a test that returns the error prints it with `Debug`, and escaped newlines
+/// would make the report unreadable.
 impl fmt::Debug for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
     }
 }
 
-/// An error with its causes in one line, each said once.
+/// Formats an error and its chain of sources on one line, omitting repeated messages.
 pub fn explained(error: &(dyn std::error::Error + 'static)) -> String {
     let (mut text, mut next) = (String::new(), Some(error));
     while let Some(cause) = next {
         next = cause.source();
-        let said = match cause.downcast_ref::<kube::Error>() {
+        let message = match cause.downcast_ref::<kube::Error>() {
             Some(kube::Error::Api(status)) => status.message.clone(),
-            // What comes next says it without the name of a type.
+            // Skips this wrapper, because its source has the same message without the type name.
             Some(kube::Error::Service(_)) => continue,
             _ => cause.to_string(),
         };
-        if !text.contains(&said) {
+        if !text.contains(&message) {
             text.push_str(if text.is_empty() { "" } else { ": " });
-            text.push_str(&said);
+            text.push_str(&message);
         }
     }
     text

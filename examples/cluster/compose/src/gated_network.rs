@@ -1,4 +1,4 @@
-//! A pod network that lets a pod go on only when its network policies are in force.
+//! A pod network plugin that delays a pod's start until its NetworkPolicies are enforced.
 
 use std::sync::Arc;
 
@@ -9,7 +9,8 @@ use kube_node::seam::{NetworkPlugin, NetworkReady, NetworkStatus, PodNetwork, Sa
 use kube_node::{Error, Result};
 use tokio::sync::watch;
 
-/// Another pod network, whose [`add`](NetworkPlugin::add) also waits at a gate.
+/// Wraps a network plugin so that [`add`](NetworkPlugin::add) also waits until the pod's NetworkPolicies are
+/// enforced.
 pub struct GatedNetwork {
     network: Arc<dyn NetworkPlugin>,
     gate: watch::Receiver<Option<Gate>>,
@@ -22,12 +23,12 @@ impl std::fmt::Debug for GatedNetwork {
 }
 
 impl GatedNetwork {
-    /// Puts a gate behind a network.
+    /// Wraps `network` so that each new pod waits for `gate`.
     pub fn new(network: Arc<dyn NetworkPlugin>, gate: Gate) -> Self {
         Self::deferred(network, watch::channel(Some(gate)).1)
     }
 
-    /// With a gate that comes later. Until then no pod is added.
+    /// Wraps `network` with a gate that is provided later. Adding a pod fails until then.
     pub(crate) fn deferred(network: Arc<dyn NetworkPlugin>, gate: watch::Receiver<Option<Gate>>) -> Self {
         Self { network, gate }
     }
@@ -47,14 +48,14 @@ impl NetworkPlugin for GatedNetwork {
             .clone()
             .ok_or_else(|| unavailable("network policies are not enforced yet".to_owned()))?;
         let status = self.network.add(pod).await?;
-        let new = NewPod {
+        let new_pod = NewPod {
             namespace: pod.pod.namespace.clone(),
             name: pod.pod.name.clone(),
             labels: pod.labels.clone(),
             ips: status.ips.iter().map(IpNet::addr).collect(),
         };
-        // Nothing runs in the pod before this returns, so that nothing has been sent or received.
-        gate.admit(new).await.map_err(|error| unavailable(error.to_string()))?;
+        // No container of the pod runs before this returns, so no traffic can bypass the policies.
+        gate.admit(new_pod).await.map_err(|error| unavailable(error.to_string()))?;
         Ok(status)
     }
 

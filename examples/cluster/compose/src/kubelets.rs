@@ -1,4 +1,4 @@
-//! How the API server reaches kubelets, and the metrics API.
+//! Connects the API server to kubelets, and serves the metrics API.
 
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -25,40 +25,48 @@ use tower::{Service, ServiceExt};
 
 use crate::rbac;
 
-/// Bytes that wait between the API server and an agent.
-const BUFFER: usize = 64 << 10;
+/// The buffer size, in bytes, of the in-memory connection between the API server and a kubelet.
+const BUFFER_SIZE: usize = 64 << 10;
 
-/// Hands requests to the agents of this process, and those for others to another connector.
+/// A `NodeConnector` that connects to in-process kubelets directly, and delegates all other connections to a
+/// fallback connector.
 #[derive(Debug)]
-pub struct Agents<C> {
-    others: C,
-    own: RwLock<HashMap<String, KubeletServer>>,
+pub struct KubeletConnector<C> {
+    fallback: C,
+    in_process: RwLock<HashMap<String, KubeletServer>>,
 }
 
-impl<C: NodeConnector> Agents<C> {
-    /// Knows no agent of this process yet.
-    pub fn new(others: C) -> Self {
-        Self { others, own: RwLock::default() }
+#[doc(hidden)]
+#[deprecated(note = "renamed to `KubeletConnector`")]
+pub use self::KubeletConnector as Agents;
+
+impl<C: NodeConnector> KubeletConnector<C> {
+    /// Creates a connector with no in-process kubelets, and `fallback` for all other connections.
+    pub fn new(fallback: C) -> Self {
+        Self { fallback, in_process: RwLock::default() }
     }
 
-    /// From now on `server` answers for the node of this name.
+    /// Registers `server` as the in-process kubelet of the named node.
     pub async fn add(&self, node: &str, server: KubeletServer) {
-        self.own.write().await.insert(node.to_owned(), server);
+        self.in_process.write().await.insert(node.to_owned(), server);
     }
 }
 
-/// The measurements of `metrics` as an API server takes them whose group they are.
+/// Adapts `metrics` to a service that an API server can use for the `metrics.k8s.io` group.
 pub fn measurements(
     metrics: &MetricsServer,
 ) -> impl Service<Request<Body>, Response = Response<Body>, Error = Infallible, Future: Send> + Clone + Sync + use<>
 {
-    ServiceExt::<Request<Body>>::map_response(metrics.clone(), |answer: Response<kube_ctrl_metrics::Body>| {
-        answer.map(|body| Body::from(body.into_inner().unwrap_or_default()))
-    })
+    ServiceExt::<Request<Body>>::map_response(
+        metrics.clone(),
+        |response: Response<kube_ctrl_metrics::Body>| {
+            response.map(|body| Body::from(body.into_inner().unwrap_or_default()))
+        },
+    )
 }
 
-/// Makes `api` answer `metrics.k8s.io`, and returns the loop that scrapes the kubelets for it until `shutdown`. That needs the roles of
-/// [`rbac::grant_metrics`].
+/// Registers `metrics.k8s.io` with `api`, and returns a future that scrapes the kubelets until `shutdown`.
+/// Requires the RBAC roles of [`rbac::grant_metrics`].
 pub async fn serve_metrics(
     api: &ApiServer,
     shutdown: CancellationToken,
@@ -69,7 +77,7 @@ pub async fn serve_metrics(
     metrics.run(Client::new(scraper, "default"), shutdown)
 }
 
-/// Serves a kubelet's API until `shutdown`, to the clients whose certificates `tls` accepts.
+/// Serves a kubelet's API over TLS until `shutdown`, to clients whose certificates `tls` accepts.
 pub fn serve_tls(
     server: KubeletServer,
     listener: TcpListener,
@@ -86,42 +94,42 @@ pub fn serve_tls(
     serve(listener, tls, service, ServeConfig::default(), shutdown)
 }
 
-/// Who the API server is to an agent that asks for no certificate.
-fn api_server() -> Peer {
+/// Returns the API server's identity towards an in-process kubelet, where there is no client certificate.
+fn api_server_identity() -> Peer {
     Peer { user: "kube-apiserver-kubelet-client".into(), groups: vec!["system:masters".into()] }
 }
 
 #[async_trait]
-impl<C: NodeConnector> NodeConnector for Agents<C> {
+impl<C: NodeConnector> NodeConnector for KubeletConnector<C> {
     async fn connect(&self, node: &NodeAddress) -> Result<Box<dyn Connection>> {
-        let Some(server) = self.own.read().await.get(&node.name).cloned() else {
-            return self.others.connect(node).await;
+        let Some(server) = self.in_process.read().await.get(&node.name).cloned() else {
+            return self.fallback.connect(node).await;
         };
-        let (near, far) = tokio::io::duplex(BUFFER);
+        let (client_io, server_io) = tokio::io::duplex(BUFFER_SIZE);
         let service = service_fn(move |mut request: Request<Incoming>| {
-            request.extensions_mut().insert(api_server());
+            request.extensions_mut().insert(api_server_identity());
             server.clone().oneshot(request)
         });
         let connection =
-            hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(far), service);
+            hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(server_io), service);
         tokio::spawn(connection.with_upgrades());
-        Ok(Box::new(near))
+        Ok(Box::new(client_io))
     }
 
     async fn dial(&self, address: SocketAddr, tls: bool) -> Result<Box<dyn Connection>> {
-        self.others.dial(address, tls).await
+        self.fallback.dial(address, tls).await
     }
 
     async fn resolve(&self, host: &str) -> Result<Vec<IpAddr>> {
-        self.others.resolve(host).await
+        self.fallback.resolve(host).await
     }
 }
 
-/// The way to kubelets outside of this process, if there is one.
+/// The optional connector for kubelets in other processes. Without one, connections fail.
 #[derive(Debug)]
-pub(crate) struct Elsewhere(pub(crate) Option<Arc<dyn NodeConnector>>);
+pub(crate) struct RemoteConnector(pub(crate) Option<Arc<dyn NodeConnector>>);
 
-impl Elsewhere {
+impl RemoteConnector {
     fn connector(&self) -> Result<&dyn NodeConnector> {
         self.0
             .as_deref()
@@ -130,7 +138,7 @@ impl Elsewhere {
 }
 
 #[async_trait]
-impl NodeConnector for Elsewhere {
+impl NodeConnector for RemoteConnector {
     async fn connect(&self, node: &NodeAddress) -> Result<Box<dyn Connection>> {
         self.connector()?.connect(node).await
     }

@@ -1,14 +1,15 @@
-//! The Kubernetes roles composed in one process, over the caller's backends. `kube-cluster` re-exports this crate and documents its use.
+//! Composes the Kubernetes components in one process, with pluggable backends. `kube-cluster` re-exports this
+//! crate and documents its use.
 //!
-//! It reads no command line, installs no log subscriber and handles no signal.
+//! This crate parses no command line, and installs no log subscriber or signal handler.
 //!
-//! | part | job |
+//! | Item | Purpose |
 //! |---|---|
-//! | [`Builder`], [`Cluster`] | an API server in this process, with the controllers, the scheduler, add-ons and nodes |
-//! | [`Assembly`] | starts a [`Node`], [`Dns`] or an ingress against any API server, and reconciles their objects |
-//! | [`Supervisor`] | runs the tasks, and stops all when one fails |
-//! | [`wrap`] | decorators of stores and runtimes |
-//! | `testing` | a cluster with simulated nodes, faults and paused time |
+//! | [`Builder`], [`Cluster`] | An in-process API server with controllers, scheduler, add-ons and nodes |
+//! | [`Assembly`] | Starts a [`Node`], [`Dns`] or an ingress controller against any API server, and reconciles their API objects |
+//! | [`Supervisor`] | Runs the component tasks, and stops all of them when one fails |
+//! | [`wrap`] | Decorators for stores and container runtimes |
+//! | `testing` | A test cluster with simulated nodes, fault injection and paused time |
 
 mod assembly;
 mod builder;
@@ -16,6 +17,7 @@ mod built_in;
 pub mod certificates;
 mod clients;
 mod cluster;
+mod component_status;
 pub mod cores;
 mod dns;
 mod error;
@@ -33,7 +35,6 @@ mod supervisor;
 #[cfg(feature = "testing")]
 pub mod testing;
 pub mod volumes;
-mod working;
 pub mod wrap;
 
 pub use assembly::Assembly;

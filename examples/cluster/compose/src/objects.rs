@@ -1,4 +1,5 @@
-//! Objects without their types: each type would bring its whole schema into the program, for a handful of fields.
+//! Helpers for untyped API access with `DynamicObject`. Each typed resource would add its whole schema to the
+//! binary, for only a few fields.
 
 use k8s_openapi::NamespaceResourceScope;
 use kube::api::{ApiResource, DeleteParams, DynamicObject, Patch, PatchParams, PostParams, Preconditions};
@@ -7,7 +8,7 @@ use serde_json::Value;
 
 use crate::Failure;
 
-/// The objects of a kind in a namespace.
+/// Returns an untyped `Api` for kind `K` in one namespace.
 pub fn namespaced<K>(client: &Client, namespace: &str) -> Api<DynamicObject>
 where
     K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
@@ -15,12 +16,12 @@ where
     Api::namespaced_with(client.clone(), namespace, &ApiResource::erase::<K>(&()))
 }
 
-/// The objects of a kind in the whole cluster.
+/// Returns an untyped, cluster-wide `Api` for kind `K`.
 pub fn all<K: Resource<DynamicType = ()>>(client: &Client) -> Api<DynamicObject> {
     Api::all_with(client.clone(), &ApiResource::erase::<K>(&()))
 }
 
-/// Creates an object; whether it did not exist.
+/// Creates an object. Returns `false` if it already exists.
 pub async fn create(api: &Api<DynamicObject>, object: Value) -> Result<bool, Failure> {
     match api.create(&PostParams::default(), &serde_json::from_value(object)?).await {
         Err(kube::Error::Api(status)) if status.is_already_exists() => Ok(false),
@@ -28,7 +29,8 @@ pub async fn create(api: &Api<DynamicObject>, object: Value) -> Result<bool, Fai
     }
 }
 
-/// Creates an object unless a read finds one of its name. Admission sees a create before the conflict does, and may refuse it.
+/// Creates an object unless it exists. Reads first, because admission runs before the conflict check and may
+/// reject the create.
 pub async fn ensure(api: &Api<DynamicObject>, object: Value) -> Result<(), Failure> {
     let name = object["metadata"]["name"].as_str().unwrap_or_default();
     if api.get_metadata_opt(name).await?.is_none() {
@@ -37,7 +39,7 @@ pub async fn ensure(api: &Api<DynamicObject>, object: Value) -> Result<(), Failu
     Ok(())
 }
 
-/// Creates an object, or merges it into the one of its name.
+/// Creates an object, or merge-patches the existing object of the same name.
 pub async fn put(api: &Api<DynamicObject>, object: Value) -> Result<(), Failure> {
     if !create(api, object.clone()).await? {
         let name = object["metadata"]["name"].as_str().unwrap_or_default();
@@ -46,8 +48,9 @@ pub async fn put(api: &Api<DynamicObject>, object: Value) -> Result<(), Failure>
     Ok(())
 }
 
-/// Server-side apply as the manager `cluster`, unless the stored object already has all of this, so that it does not pass admission
-/// again. Further fields and list items are no reason to write: they may be those of a newer release on another machine.
+/// Server-side applies an object as field manager `cluster`. Skips the write, and thus admission, if the
+/// stored object already contains everything. Extra fields and list items do not trigger a write, because a
+/// newer release on another node may have added them.
 pub async fn apply(api: &Api<DynamicObject>, object: &Value) -> Result<(), Failure> {
     let name = object["metadata"]["name"].as_str().unwrap_or_default();
     if !api.get_opt(name).await?.is_some_and(|stored| contains(&serde_json::json!(stored), object)) {
@@ -56,37 +59,39 @@ pub async fn apply(api: &Api<DynamicObject>, object: &Value) -> Result<(), Failu
     Ok(())
 }
 
-/// Whether `stored` has every field and list item of `wanted`. A rule counts only as it is, since a further field may narrow it.
-fn contains(stored: &Value, wanted: &Value) -> bool {
-    match (stored, wanted) {
+/// Returns whether `stored` has every field and list item of `desired`. An RBAC rule must match exactly,
+/// because an extra field may narrow it.
+fn contains(stored: &Value, desired: &Value) -> bool {
+    match (stored, desired) {
         (Value::Object(_), Value::Object(fields)) if !fields.contains_key("verbs") => {
-            fields.iter().all(|(name, wanted)| contains(&stored[name], wanted))
+            fields.iter().all(|(name, desired)| contains(&stored[name], desired))
         }
-        (Value::Array(stored), Value::Array(wanted)) => {
-            wanted.iter().all(|wanted| stored.iter().any(|stored| contains(stored, wanted)))
+        (Value::Array(stored), Value::Array(desired)) => {
+            desired.iter().all(|desired| stored.iter().any(|stored| contains(stored, desired)))
         }
-        _ => stored == wanted,
+        _ => stored == desired,
     }
 }
 
-/// Deletes the object of this name, if there is one of which `holds` is true.
+/// Deletes the named object if it exists and satisfies `predicate`.
 pub async fn delete_if(
     api: &Api<DynamicObject>,
     name: &str,
-    holds: impl Fn(&DynamicObject) -> bool,
+    predicate: impl Fn(&DynamicObject) -> bool,
 ) -> Result<(), Failure> {
-    let Some(object) = api.get_opt(name).await?.filter(holds) else { return Ok(()) };
-    let same = Preconditions { uid: object.metadata.uid, resource_version: None };
-    match api.delete(name, &DeleteParams::default().preconditions(same)).await {
+    let Some(object) = api.get_opt(name).await?.filter(predicate) else { return Ok(()) };
+    let same_uid = Preconditions { uid: object.metadata.uid, resource_version: None };
+    match api.delete(name, &DeleteParams::default().preconditions(same_uid)).await {
         Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => Ok(()),
         deleted => Ok(deleted.map(drop)?),
     }
 }
 
-/// Whether one of these classes is marked as the one for whoever names none. There should be no second.
-pub fn has_default(classes: &[DynamicObject], mark: &str) -> bool {
-    let mut marks = classes.iter().filter_map(|class| class.metadata.annotations.as_ref()?.get(mark));
-    marks.any(|mark| mark == "true")
+/// Returns whether one of `classes` is marked as the default class by `annotation`. A cluster should have
+/// only one default.
+pub fn has_default(classes: &[DynamicObject], annotation: &str) -> bool {
+    let mut values = classes.iter().filter_map(|class| class.metadata.annotations.as_ref()?.get(annotation));
+    values.any(|annotation| annotation == "true")
 }
 
 #[cfg(test)]
@@ -95,7 +100,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_default_is_marked_as_true() {
+    fn default_class_requires_annotation_value_true() {
         let class = |mark: &str| {
             let class = json!({"metadata": {"name": "mine", "annotations": {"default": mark}}});
             serde_json::from_value::<DynamicObject>(class).unwrap()
@@ -105,17 +110,17 @@ mod tests {
     }
 
     #[test]
-    fn rbac_object_is_rewritten_only_if_it_grants_less() {
+    fn rbac_object_is_reapplied_only_if_rules_are_missing() {
         let (pods, nodes): (Value, Value) =
             ["pods", "nodes"].map(|resource| json!({"verbs": ["list"], "resources": [resource]})).into();
         let mut narrowed = pods.clone();
         narrowed["resourceNames"] = json!(["one"]);
-        let wanted = json!({"metadata": {"name": "a"}, "rules": [pods]});
+        let desired = json!({"metadata": {"name": "a"}, "rules": [pods]});
         for (rules, expected) in
             [(json!([nodes, pods]), true), (json!([nodes]), false), (json!([narrowed]), false)]
         {
             assert_eq!(
-                contains(&json!({"metadata": {"name": "a", "uid": "1"}, "rules": rules}), &wanted),
+                contains(&json!({"metadata": {"name": "a", "uid": "1"}, "rules": rules}), &desired),
                 expected
             );
         }

@@ -1,4 +1,4 @@
-//! Enforcement of NetworkPolicies on a node.
+//! Enforces NetworkPolicies on a node.
 
 use std::fmt;
 use std::sync::Arc;
@@ -11,34 +11,39 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::gated_network::GatedNetwork;
-use crate::node::Component;
+use crate::node::NetworkComponent;
 use crate::{Assembly, rbac};
 
-/// A node's enforcement of NetworkPolicies, for [`Node::network_policies`](crate::Node::network_policies).
+/// A node's NetworkPolicy enforcer. Pass it to [`Node::network_policies`](crate::Node::network_policies).
 #[must_use]
 pub struct NetworkPolicies {
     dataplane: Arc<dyn Dataplane>,
-    /// Set when the node starts.
+    /// The gate at which new pods wait for their policies. Set when the node starts.
     gate: watch::Sender<Option<Gate>>,
 }
 
 impl NetworkPolicies {
-    /// Enforcement by this dataplane.
+    /// Creates an enforcer that programs `dataplane`.
     pub fn new(dataplane: Arc<dyn Dataplane>) -> Self {
         Self { dataplane, gate: watch::Sender::default() }
     }
 
-    /// Wraps the runtime's pod network, so that a new pod starts only when its policies are in force. Without this it is unrestricted
-    /// until its IP is in its status.
+    /// Wraps the runtime's network plugin so that a new pod starts only once its policies are enforced.
+    /// Otherwise a pod is unrestricted until its IP appears in its status.
     pub fn guard(&self, network: Arc<dyn NetworkPlugin>) -> Arc<dyn NetworkPlugin> {
         Arc::new(GatedNetwork::deferred(network, self.gate.subscribe()))
     }
 
-    pub(crate) fn component(self, assembly: &Assembly, node: &str, stop: CancellationToken) -> Component {
+    pub(crate) fn component(
+        self,
+        assembly: &Assembly,
+        node: &str,
+        stop: CancellationToken,
+    ) -> NetworkComponent {
         let config = EnforcerConfig { node_name: node.into(), ..EnforcerConfig::default() };
-        let enforcer = Enforcer::new(assembly.addon(rbac::POLICIES), self.dataplane, config);
+        let enforcer = Enforcer::new(assembly.addon_client(rbac::POLICIES), self.dataplane, config);
         self.gate.send_replace(Some(enforcer.gate()));
-        Component {
+        NetworkComponent {
             name: "network policies",
             ready: enforcer.ready(),
             run: enforcer.run(stop).err_into().boxed(),

@@ -11,45 +11,46 @@ use tokio_util::task::TaskTracker;
 
 use crate::{Error, Failure, Result};
 
-/// How long components may take to end. One may hang on an API server without a quorum.
+/// The time that components get to exit on shutdown. A component may hang on an API server that has lost quorum.
 const GRACE_PERIOD: Duration = Duration::from_secs(15);
 
-/// The tasks of a cluster or a node. The first error or panic starts the shutdown of all. Clones share the tasks.
+/// Supervises the tasks of a cluster or node. The first error or panic shuts down all tasks. Clones share the
+/// same tasks.
 #[derive(Clone, Debug, Default)]
 pub struct Supervisor {
     tasks: TaskTracker,
     shutdown: CancellationToken,
-    /// Cancelled when the grace period is over.
+    /// Cancelled when the shutdown grace period expires, which aborts the remaining tasks.
     abort: CancellationToken,
     first_error: Arc<Mutex<Option<Error>>>,
 }
 
 impl Supervisor {
-    /// A supervisor that also shuts down when `parent` is cancelled.
+    /// Creates a supervisor that also shuts down when `parent` is cancelled.
     pub fn new(parent: &CancellationToken) -> Self {
         Self { shutdown: parent.child_token(), ..Self::default() }
     }
 
-    /// The token that tells components to end.
+    /// Returns the token that signals components to shut down.
     pub fn shutdown(&self) -> CancellationToken {
         self.shutdown.clone()
     }
 
-    /// Runs a component that ends by itself at the [shutdown](Self::shutdown).
+    /// Spawns a component that exits on its own when the [shutdown](Self::shutdown) token is cancelled.
     pub fn spawn<E: Into<Failure>>(
         &self,
         component: &'static str,
         work: impl Future<Output = Result<(), E>> + Send + 'static,
     ) {
-        self.spawn_boxed(component, work.map(|ended| ended.map_err(Into::into)).boxed());
+        self.spawn_boxed(component, work.map(|result| result.map_err(Into::into)).boxed());
     }
 
-    /// [`spawn`](Self::spawn) for a component that returns no error.
+    /// Like [`spawn`](Self::spawn), for a component that cannot fail.
     pub fn spawn_infallible(&self, component: &'static str, work: impl Future<Output = ()> + Send + 'static) {
         self.spawn_boxed(component, work.map(Ok).boxed());
     }
 
-    /// Runs work that is dropped at the shutdown.
+    /// Spawns a future that is dropped on shutdown.
     pub fn spawn_until_shutdown(
         &self,
         component: &'static str,
@@ -62,22 +63,22 @@ impl Supervisor {
         let this = self.clone();
         self.tasks.spawn(async move {
             let mut task = tokio::spawn(work);
-            let Some(ended) = this.abort.run_until_cancelled(&mut task).await else {
+            let Some(result) = this.abort.run_until_cancelled(&mut task).await else {
                 tracing::warn!(component, "shutdown timed out, aborting");
                 task.abort();
                 return drop(task.await);
             };
-            if let Err(source) = ended.unwrap_or_else(|panic| Err(panic.into())) {
+            if let Err(source) = result.unwrap_or_else(|panic| Err(panic.into())) {
                 this.first_error.lock().get_or_insert(Error::Component { component, source });
                 this.shutdown.cancel();
             }
         });
     }
 
-    /// Waits for the shutdown, and then for every component. Those that take more than 15 seconds are aborted.
+    /// Waits for shutdown, and then for every component to exit. Aborts components that take more than 15 seconds.
     ///
     /// # Errors
-    /// That of the first component that failed, for the first caller.
+    /// Returns the error of the first component that failed. Only the first caller receives it.
     pub async fn wait(&self) -> Result<()> {
         self.shutdown.cancelled().await;
         self.tasks.close();
@@ -88,10 +89,10 @@ impl Supervisor {
         self.first_error.lock().take().map_or(Ok(()), Err)
     }
 
-    /// Starts the shutdown, and [waits](Self::wait).
+    /// Triggers shutdown, and [waits](Self::wait) for all components to exit.
     ///
     /// # Errors
-    /// That of a component that has failed.
+    /// Returns the error of a component that has failed.
     pub async fn stop(&self) -> Result<()> {
         self.shutdown.cancel();
         self.wait().await
@@ -103,13 +104,13 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn failure_stops_the_others_and_aborts_one_that_hangs() {
+    async fn supervisor_stops_on_failure_and_aborts_hung_task() {
         let (parent, held) = (CancellationToken::new(), Arc::new(()));
         let (supervisor, hanging) = (Supervisor::new(&parent), held.clone());
         supervisor.spawn_infallible("hangs", std::future::pending().map(move |()| drop(hanging)));
         supervisor.spawn("fails", async { Err("broken") });
-        let ended = tokio::time::timeout(2 * GRACE_PERIOD, supervisor.wait()).await.unwrap();
-        assert_eq!(ended.unwrap_err().to_string(), "fails: broken");
+        let result = tokio::time::timeout(2 * GRACE_PERIOD, supervisor.wait()).await.unwrap();
+        assert_eq!(result.unwrap_err().to_string(), "fails: broken");
         assert!(Arc::strong_count(&held) == 1 && !parent.is_cancelled());
     }
 }

@@ -1,4 +1,5 @@
-//! Persistent volumes that are folders of this machine: the provisioner is a controller, the folders are the node agent's.
+//! PersistentVolumes backed by local directories. The provisioner is a controller, and the kubelet manages
+//! the directories.
 
 use std::sync::Arc;
 
@@ -12,7 +13,7 @@ use kube_node::seam::{NewVolume, VolumeProvisioner};
 use kube_node::{LocalVolumes, VolumeFolders};
 use serde_json::{Value, json};
 
-/// Folders below one of this machine's.
+/// Provisions volumes as subdirectories of a directory on this host.
 #[derive(Debug)]
 pub struct LocalFolders(pub VolumeFolders);
 
@@ -36,26 +37,26 @@ impl Folders for LocalFolders {
     }
 }
 
-/// Marks the storage class that claims get which name none.
+/// The annotation that marks the default StorageClass, for PVCs that specify no class.
 pub const DEFAULT: &str = "storageclass.kubernetes.io/is-default-class";
 
-/// Labels the nodes on which local volumes are provisioned.
+/// The key and value of the label on nodes that can provision local volumes.
 pub const FOLDERS: (&str, &str) = ("cluster.local/volumes", "folders");
 
-/// Labels the nodes whose volumes are provisioned through their kubelets.
+/// The label on nodes whose local volumes are provisioned through the kubelet API.
 pub const WORKER: &str = "cluster.local/volumes-by-kubelet";
 
-/// The labels of a node whose kubelet provisions local volumes.
+/// Returns the labels of a node whose kubelet provisions local volumes.
 pub fn worker_labels() -> [(String, String); 2] {
     [FOLDERS, (WORKER, "true")].map(|(key, value)| (key.to_owned(), value.to_owned()))
 }
 
-/// Which nodes these are, as a storage class says it: pods with claims go to no other.
+/// Returns the StorageClass `allowedTopologies` that restrict pods with PVCs to nodes with local volumes.
 pub fn topologies() -> Value {
     json!([{"matchLabelExpressions": [{"key": FOLDERS.0, "values": [FOLDERS.1]}]}])
 }
 
-/// The storage class of these volumes, as the default one or beside another.
+/// Returns the `local-path` StorageClass, marked as the default class if `is_default` is set.
 pub fn class(is_default: bool) -> Value {
     let annotations = json!({DEFAULT: is_default.to_string()});
     json!({"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass",
@@ -64,7 +65,7 @@ pub fn class(is_default: bool) -> Value {
         "allowedTopologies": topologies()})
 }
 
-/// Applies the default storage class.
+/// Applies `local-path` as the default StorageClass.
 pub(crate) async fn create_class(admin: &Client) -> crate::Result<()> {
     let classes = Api::<DynamicObject>::all_with(admin.clone(), &ApiResource::erase::<StorageClass>(&()));
     classes
@@ -73,7 +74,7 @@ pub(crate) async fn create_class(admin: &Client) -> crate::Result<()> {
     Ok(())
 }
 
-/// The provisioner of simulated nodes.
-pub(crate) fn in_memory(informers: &Arc<Informers>, nodes: Vec<String>) -> LocalPathProvisioner {
+/// Returns an in-memory volume provisioner for simulated nodes.
+pub(crate) fn in_memory_provisioner(informers: &Arc<Informers>, nodes: Vec<String>) -> LocalPathProvisioner {
     LocalPathProvisioner::new(informers, nodes, Arc::new(MemoryFolders::default()))
 }

@@ -1,4 +1,4 @@
-//! Decorators of a [`Store`] or a [`Runtime`] that override only some methods.
+//! Helpers for decorating a [`Store`] or a [`Runtime`] by overriding only some methods.
 //!
 //! ```
 //! # use kube_cluster_compose as kube_cluster;
@@ -27,7 +27,8 @@
 //! # }
 //! ```
 //!
-//! Every other method goes straight to the inner value, also one that the seam defines by an overridden one, as `exec_sync` by `exec`.
+//! Methods that are not overridden delegate directly to the inner value. This includes provided methods that
+//! the trait defines in terms of an overridden one, such as `exec_sync` in terms of `exec`.
 
 pub use async_trait::async_trait;
 #[cfg(doc)]
@@ -36,7 +37,7 @@ use {kube_node::seam::Runtime, kube_store::Store};
 pub use runtime::RuntimeWrapper;
 pub use store::StoreWrapper;
 
-/// Makes a [`StoreWrapper`] a [`Store`], and a [`RuntimeWrapper`] a [`Runtime`].
+/// An adapter that implements [`Store`] for a [`StoreWrapper`], and [`Runtime`] for a [`RuntimeWrapper`].
 #[derive(Debug)]
 pub struct Wrapped<W>(pub W);
 
@@ -49,7 +50,7 @@ macro_rules! wrapper {
         $(#[$doc])*
         #[async_trait::async_trait]
         pub trait $wrapper: $($bounds)* {
-            /// The wrapped value.
+            /// Returns the wrapped value, to which all methods delegate by default.
             fn inner(&self) -> &dyn $seam;
             $(
                 #[doc = concat!("See [`", stringify!($seam), "::", stringify!($async_name), "`].")]
@@ -65,7 +66,7 @@ macro_rules! wrapper {
             )*
         }
 
-        // The lint reports a method that the seam has gained.
+        // The lint catches methods that were added to the wrapped trait but not to this wrapper.
         #[warn(clippy::missing_trait_methods)]
         #[async_trait::async_trait]
         impl<W: $wrapper> $seam for super::Wrapped<W> {

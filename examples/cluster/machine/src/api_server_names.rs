@@ -1,7 +1,8 @@
-//! The names and addresses under which clients reach an API server or a Service. No kubelet gets a serving certificate for one
-//! without an administrator's approval, since it could then pose as that server.
+//! Reserves the DNS names and IPs under which clients reach an API server or a Service. A kubelet serving CSR
+//! for a reserved name needs manual approval, because the kubelet could impersonate that server.
 //!
-//! `--tls-san` is each machine's own, and only one machine runs the approver, so every machine publishes its list in a ConfigMap.
+//! `--tls-san` is set per machine and only one machine runs the CSR approver, so every machine publishes its
+//! names in a ConfigMap.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -18,29 +19,34 @@ use serde_json::{Map, Value, json};
 use crate::MachineConfig;
 use kube_cluster_compose::Assembly;
 
-/// In `kube-system`, with a key for each control plane node.
+/// The name of the ConfigMap in `kube-system`, which has one key per control plane node.
 pub(super) const CONFIG_MAP: &str = "api-server-names";
 
 pub(super) fn approver(
     machine: &MachineConfig,
 ) -> impl FnOnce(&Arc<Informers>) -> ServingApprover + Send + use<> {
-    let own = reserved(machine);
-    move |informers| ServingApprover::new(informers).reserving(own).reserving_from("kube-system", CONFIG_MAP)
+    let names = reserved_names(machine);
+    move |informers| {
+        ServingApprover::new(informers).reserving(names).reserving_from("kube-system", CONFIG_MAP)
+    }
 }
 
 pub(super) async fn publish(machine: &MachineConfig, assembly: &Assembly) {
-    let (node, names) = (machine.node_name(), reserved(machine).join("\n"));
+    let (node, names) = (machine.node_name(), reserved_names(machine).join("\n"));
     assembly
-        .reconcile("the API server's reserved names", move |admin| write(admin, node.clone(), names.clone()))
+        .reconcile("the API server's reserved names", move |admin| {
+            sync_config_map(admin, node.clone(), names.clone())
+        })
         .await;
 }
 
-/// Writes this machine's key, and removes those of machines whose Nodes are gone.
-async fn write(admin: Client, own: String, names: String) -> Result<(), Failure> {
+/// Writes this node's ConfigMap key, and removes the keys of nodes that no longer exist.
+async fn sync_config_map(admin: Client, local_node: String, names: String) -> Result<(), Failure> {
     let maps = objects::namespaced::<ConfigMap>(&admin, "kube-system");
     let stored = maps.get_opt(CONFIG_MAP).await?.map(|map| map.data["data"].clone()).unwrap_or_default();
-    let mut changes = Map::from_iter((stored[&own] != names).then(|| (own.clone(), names.into())));
-    for node in stored.as_object().into_iter().flat_map(Map::keys).filter(|node| **node != own) {
+    let mut changes =
+        Map::from_iter((stored[&local_node] != names).then(|| (local_node.clone(), names.into())));
+    for node in stored.as_object().into_iter().flat_map(Map::keys).filter(|node| **node != local_node) {
         if objects::all::<Node>(&admin).get_metadata_opt(node).await?.is_none() {
             changes.insert(node.clone(), Value::Null);
         }
@@ -57,7 +63,7 @@ async fn write(admin: Client, own: String, names: String) -> Result<(), Failure>
     }
 }
 
-fn reserved(machine: &MachineConfig) -> Vec<String> {
+fn reserved_names(machine: &MachineConfig) -> Vec<String> {
     let (names, ips) = machine.maintenance.sans();
     let ips = ips.into_iter().chain(machine.cluster.virtual_ip).map(IpNet::from);
     let balancers: Vec<IpNet> = match machine.cluster.load_balancer_range {
@@ -79,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tls_sans_virtual_ip_and_service_ranges_are_reserved() {
+    fn tls_sans_virtual_ip_and_service_cidrs_are_reserved() {
         let machine = MachineConfig::example(|machine| {
             machine.maintenance.tls_san = vec!["api.example.test".into(), "192.0.2.101".into()];
             machine.cluster.virtual_ip = Some([192, 0, 2, 100].into());
@@ -93,6 +99,6 @@ mod tests {
             "192.0.2.200/31",
             "192.0.2.202/32",
         ];
-        assert_eq!(reserved(&machine), expected);
+        assert_eq!(reserved_names(&machine), expected);
     }
 }

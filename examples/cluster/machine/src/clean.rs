@@ -15,13 +15,13 @@ use kube_node::seam::{ContainerFilter, Runtime as Seam, SandboxFilter};
 
 use crate::{MachineConfig, Runtime, mesh};
 
-/// Below these folders of the state everything that is mounted is a pod's.
-const MOUNTS: [&str; 4] = ["kubelet/pods", "kubelet/plugins", "sandboxes", "run"];
+/// The subdirectories of the data directory under which every mount belongs to a pod.
+const POD_MOUNT_DIRS: [&str; 4] = ["kubelet/pods", "kubelet/plugins", "sandboxes", "run"];
 
-/// Stops and removes the pods of earlier runs, and undoes the changes to the host. The state is kept.
+/// Stops and removes the pods of earlier runs, and reverts the changes to the host. The cluster's state is kept.
 ///
 /// # Errors
-/// If the data directory is missing or in use, or something can't be removed.
+/// Returns an error if the data directory is missing or in use, or a cleanup step fails.
 pub async fn clean(machine: MachineConfig) -> Result<(), Failure> {
     if !machine.data_dir.exists() {
         return Err(format!("{} does not exist", machine.data_dir.display()).into());
@@ -42,9 +42,9 @@ pub(crate) async fn clean_locked(machine: &MachineConfig) -> Result<(), Failure>
             .await?;
         }
         Runtime::Cri(socket) => {
-            // Others may use the same runtime.
-            let known = known_pods(&dir.join("kubelet/pods"))?;
-            remove_pods(machine, Arc::new(open_cri(&socket, machine.cgroup_driver()).await?), Some(known))
+            // Removes only this cluster's pods, because other clients may share the CRI runtime.
+            let uids = kubelet_pod_uids(&dir.join("kubelet/pods"))?;
+            remove_pods(machine, Arc::new(open_cri(&socket, machine.cgroup_driver()).await?), Some(uids))
                 .await?;
         }
         Runtime::Fake => {}
@@ -52,7 +52,7 @@ pub(crate) async fn clean_locked(machine: &MachineConfig) -> Result<(), Failure>
     if !host::is_root() {
         return Ok(());
     }
-    unmount(&dir)?;
+    unmount_pod_mounts(&dir)?;
     super::storage::local(machine).detach_all().await?;
     super::host_setup::clean(machine).await?;
     Router::new(mesh::config(machine, ""))?.cleanup().await?;
@@ -60,8 +60,8 @@ pub(crate) async fn clean_locked(machine: &MachineConfig) -> Result<(), Failure>
     Ok(Nftables::new(kube_netproxy::Config::default())?.cleanup().await?)
 }
 
-/// The pods that this cluster's kubelet has folders of.
-fn known_pods(dir: &Path) -> Result<BTreeSet<String>, Failure> {
+/// Returns the UIDs of the pods that have a directory in this cluster's kubelet root.
+fn kubelet_pod_uids(dir: &Path) -> Result<BTreeSet<String>, Failure> {
     match std::fs::read_dir(dir) {
         Ok(entries) => Ok(entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok()).collect()),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(BTreeSet::new()),
@@ -69,7 +69,7 @@ fn known_pods(dir: &Path) -> Result<BTreeSet<String>, Failure> {
     }
 }
 
-/// Ends the pods with these uids, or all.
+/// Stops and removes the pods with the given UIDs, or all pods for `None`.
 async fn remove_pods(
     machine: &MachineConfig,
     runtime: Arc<dyn Seam>,
@@ -77,8 +77,8 @@ async fn remove_pods(
 ) -> Result<(), Failure> {
     let runtime = machine.backends.runtime.apply(runtime);
     let sandboxes = runtime.sandboxes(&SandboxFilter::default()).await?;
-    let ours = |uid: &String| uids.as_ref().is_none_or(|uids| uids.contains(uid));
-    for sandbox in sandboxes.into_iter().filter(|sandbox| ours(&sandbox.pod.uid)) {
+    let is_selected = |uid: &String| uids.as_ref().is_none_or(|uids| uids.contains(uid));
+    for sandbox in sandboxes.into_iter().filter(|sandbox| is_selected(&sandbox.pod.uid)) {
         let filter = ContainerFilter { sandbox: Some(sandbox.id.clone()), ..ContainerFilter::default() };
         for container in runtime.containers(&filter).await? {
             runtime.stop_container(&container.id, Duration::ZERO, None).await?;
@@ -90,35 +90,38 @@ async fn remove_pods(
     Ok(())
 }
 
-/// Unmounts what pods had mounted below the state folder, the newest first. What somebody else mounted there stays: the disk that the
-/// state is on, say.
-fn unmount(dir: &Path) -> Result<(), Failure> {
+/// Unmounts the pod mounts under the data directory, newest first. Other mounts stay, such as the disk that
+/// holds the data directory.
+fn unmount_pod_mounts(dir: &Path) -> Result<(), Failure> {
     let mounts = std::fs::read("/proc/self/mounts")?;
-    for point in pods_mounts(&mounts, dir).iter().rev() {
+    for point in pod_mount_points(&mounts, dir).iter().rev() {
         rustix::mount::unmount(point, rustix::mount::UnmountFlags::DETACH)
             .map_err(|error| format!("unmount {}: {error}", point.display()))?;
     }
     Ok(())
 }
 
-fn pods_mounts(mounts: &[u8], dir: &Path) -> Vec<PathBuf> {
-    let folders = MOUNTS.map(|folder| dir.join(folder));
+fn pod_mount_points(mounts: &[u8], dir: &Path) -> Vec<PathBuf> {
+    let mount_dirs = POD_MOUNT_DIRS.map(|mount_dir| dir.join(mount_dir));
     let points =
         mounts.split(|byte| *byte == b'\n').filter_map(|line| line.split(|byte| *byte == b' ').nth(1));
-    let below = |point: &PathBuf| folders.iter().any(|folder| point.starts_with(folder) && point != folder);
-    points.map(|point| PathBuf::from(unescape(OsStr::from_bytes(point)))).filter(below).collect()
+    let is_pod_mount = |point: &PathBuf| {
+        mount_dirs.iter().any(|mount_dir| point.starts_with(mount_dir) && point != mount_dir)
+    };
+    points.map(|point| PathBuf::from(unescape(OsStr::from_bytes(point)))).filter(is_pod_mount).collect()
 }
 
-/// The kernel writes blanks, tabs, line ends and backslashes as a backslash with three octal digits.
+/// Decodes a `/proc/self/mounts` field, in which the kernel escapes spaces, tabs, newlines and backslashes as
+/// a backslash and three octal digits.
 fn unescape(text: &OsStr) -> OsString {
-    let (mut rest, mut plain) = (text.as_bytes(), Vec::new());
+    let (mut rest, mut decoded) = (text.as_bytes(), Vec::new());
     while let Some((first, after)) = rest.split_first() {
         let code = after.first_chunk::<3>().filter(|_| *first == b'\\');
         let code = code.and_then(|digits| u8::from_str_radix(std::str::from_utf8(digits).ok()?, 8).ok());
-        plain.push(code.unwrap_or(*first));
+        decoded.push(code.unwrap_or(*first));
         rest = if code.is_some() { after.get(3..).unwrap_or_default() } else { after };
     }
-    OsString::from_vec(plain)
+    OsString::from_vec(decoded)
 }
 
 #[cfg(test)]
@@ -126,14 +129,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn security_44_only_what_pods_had_is_unmounted() {
+    fn security_clean_unmounts_only_pod_mounts() {
         let mounts = b"/dev/sdb /srv/my\\040state ext4 rw 0 0\n\
             /dev/sdc /srv/my\\040state/store ext4 rw 0 0\n\
             /dev/sdd /srv/my\\040state/kubelet/pods ext4 rw 0 0\n\
             tmpfs /srv/my\\040state/kubelet/pods/1/volumes/a tmpfs rw 0 0\n\
             overlay /srv/my\\040state/sandboxes/2/rootfs overlay rw 0 0\n\
             tmpfs /srv/my\\040state2/sandboxes/2/rootfs tmpfs rw 0 0\n";
-        let found = pods_mounts(mounts, Path::new("/srv/my state"));
+        let found = pod_mount_points(mounts, Path::new("/srv/my state"));
         assert_eq!(
             found,
             ["/srv/my state/kubelet/pods/1/volumes/a", "/srv/my state/sandboxes/2/rootfs"].map(PathBuf::from)

@@ -1,4 +1,5 @@
-//! The built-in pod network as the CNI plugin of a CRI runtime: this program under the name `kube-pods`, and a configuration that names it.
+//! Exposes the built-in pod network to a CRI runtime as a CNI plugin: a `kube-pods` symlink to this binary,
+//! and a conflist that references it.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -15,23 +16,24 @@ use serde::{Deserialize, Serialize};
 
 use crate::MachineConfig;
 
-const NAME: &str = "kube-pods";
-/// Runtimes take the first file, so any other network's wins.
+const PLUGIN_NAME: &str = "kube-pods";
+/// The name of the conflist. Runtimes use the first file in sort order, so any other network's configuration
+/// takes precedence.
 const CONFLIST: &str = "99-kube-pods.conflist";
-/// In the data folder.
-const RECORD: &str = "network/cni-plugin.json";
+/// The file that records the installed paths, relative to the data directory.
+const INSTALL_RECORD_FILE: &str = "network/cni-plugin.json";
 pub(super) const SOCKET: &str = "network/cni.sock";
 
-/// The two files outside the data folder.
+/// The paths of the conflist and the plugin symlink, which are installed outside the data directory.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
-struct Installed {
+struct CniPluginFiles {
     conflist: PathBuf,
     link: PathBuf,
 }
 
-/// Runs the plugin, if this process was started as it.
+/// Runs the CNI plugin if this process was invoked under the plugin's name.
 pub(super) fn maybe_run() -> Option<ExitCode> {
-    (Path::new(&std::env::args_os().next()?).file_name()? == NAME).then(|| {
+    (Path::new(&std::env::args_os().next()?).file_name()? == PLUGIN_NAME).then(|| {
         let env = std::env::vars_os()
             .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
         run_plugin(env, io::stdin().lock(), io::stdout().lock())
@@ -39,20 +41,21 @@ pub(super) fn maybe_run() -> Option<ExitCode> {
 }
 
 pub(super) fn is_installed(machine: &MachineConfig) -> bool {
-    machine.data_dir.join(RECORD).exists()
+    machine.data_dir.join(INSTALL_RECORD_FILE).exists()
 }
 
-/// Installs the plugin for the runtime at `socket`, unless that has another network or is to get one. Pods that are on ours keep it.
-pub(super) async fn settle(
+/// Installs the CNI plugin for the runtime at `socket`, unless another network is configured or expected. In
+/// that case, uninstalls the plugin once no pod uses it.
+pub(super) async fn reconcile(
     machine: &MachineConfig,
     socket: &Path,
     progress: &Progress,
 ) -> Result<(), Failure> {
-    let mut dirs = RuntimeDirs::ask(socket).await?;
+    let mut dirs = RuntimeDirs::query(socket).await?;
     dirs.conf_dir = machine.node.cni.cni_conf_dir.clone().or(dirs.conf_dir);
     dirs.bin_dirs.splice(..0, machine.node.cni.cni_bin_dir.iter().cloned());
     let network = pod_network(&machine.data_dir, &[])?;
-    if let Some(files) = wanted(machine, &dirs) {
+    if let Some(files) = desired_files(machine, &dirs) {
         if !dirs.bin_dirs.iter().any(|dir| dir.join("loopback").exists()) {
             let missing = files.link.with_file_name("loopback");
             progress
@@ -68,58 +71,62 @@ pub(super) async fn settle(
     Ok(())
 }
 
-fn wanted(machine: &MachineConfig, dirs: &RuntimeDirs) -> Option<Installed> {
+fn desired_files(machine: &MachineConfig, dirs: &RuntimeDirs) -> Option<CniPluginFiles> {
     let (conf_dir, bin_dir) = dirs.conf_dir.as_ref().zip(dirs.bin_dirs.first())?;
     let is_other = |path: PathBuf| {
         !path.ends_with(CONFLIST)
-            && path.extension().is_some_and(|end| end == "conflist" || end == "conf" || end == "json")
+            && path.extension().is_some_and(|extension| {
+                extension == "conflist" || extension == "conf" || extension == "json"
+            })
     };
     let has_other =
         fs::read_dir(conf_dir).into_iter().flatten().flatten().any(|entry| is_other(entry.path()));
-    let is_ours = !(machine.node.cni.is_on()
+    let should_install = !(machine.node.cni.is_on()
         || machine.cluster.pod_network == Mode::None
         || dirs.has_template
         || has_other);
-    is_ours.then(|| Installed { conflist: conf_dir.join(CONFLIST), link: bin_dir.join(NAME) })
+    should_install
+        .then(|| CniPluginFiles { conflist: conf_dir.join(CONFLIST), link: bin_dir.join(PLUGIN_NAME) })
 }
 
-fn install(machine: &MachineConfig, files: &Installed) -> Result<(), Failure> {
-    let path = machine.data_dir.join(RECORD);
-    if json_file::read::<Installed>(&path)?.is_some_and(|earlier| earlier != *files) {
+fn install(machine: &MachineConfig, files: &CniPluginFiles) -> Result<(), Failure> {
+    let path = machine.data_dir.join(INSTALL_RECORD_FILE);
+    if json_file::read::<CniPluginFiles>(&path)?.is_some_and(|earlier| earlier != *files) {
         uninstall(machine)?;
     }
     json_file::write(&path, files)?;
-    let mut list = conflist(NAME, &machine.data_dir.join(SOCKET));
-    // The network releases the address of a veth pair that is gone at its next start.
+    let mut list = conflist(PLUGIN_NAME, &machine.data_dir.join(SOCKET));
+    // A DEL may succeed without the server, because the network releases the IPs of missing veth pairs at its
+    // next start.
     list["plugins"][0]["delWithoutServer"] = true.into();
     list["plugins"][0]["capabilities"]["bandwidth"] = false.into();
-    let (program, text) = (std::env::current_exe()?, format!("{list:#}\n"));
-    let at = |file: &Path, error: io::Error| format!("{}: {error}", file.display());
+    let (executable, text) = (std::env::current_exe()?, format!("{list:#}\n"));
+    let with_path = |file: &Path, error: io::Error| format!("{}: {error}", file.display());
     for dir in [&files.link, &files.conflist].into_iter().filter_map(|file| file.parent()) {
-        fs::create_dir_all(dir).map_err(|error| at(dir, error))?;
+        fs::create_dir_all(dir).map_err(|error| with_path(dir, error))?;
     }
-    if fs::read_link(&files.link).ok().as_ref() != Some(&program) {
-        remove(&files.link)
-            .and_then(|()| std::os::unix::fs::symlink(&program, &files.link))
-            .map_err(|error| at(&files.link, error))?;
+    if fs::read_link(&files.link).ok().as_ref() != Some(&executable) {
+        remove_if_exists(&files.link)
+            .and_then(|()| std::os::unix::fs::symlink(&executable, &files.link))
+            .map_err(|error| with_path(&files.link, error))?;
     }
     if fs::read_to_string(&files.conflist).ok().as_ref() != Some(&text) {
-        kubeconfig::replace(&files.conflist, &text).map_err(|error| at(&files.conflist, error))?;
+        kubeconfig::replace(&files.conflist, &text).map_err(|error| with_path(&files.conflist, error))?;
     }
     Ok(())
 }
 
-/// Removes what was installed, by an earlier process too.
+/// Removes the installed conflist and symlink, even if an earlier process installed them.
 pub(super) fn uninstall(machine: &MachineConfig) -> Result<(), Failure> {
-    let path = machine.data_dir.join(RECORD);
-    let Some(Installed { conflist, link }) = json_file::read(&path)? else { return Ok(()) };
+    let path = machine.data_dir.join(INSTALL_RECORD_FILE);
+    let Some(CniPluginFiles { conflist, link }) = json_file::read(&path)? else { return Ok(()) };
     for file in [conflist, link] {
-        remove(&file).map_err(|error| format!("remove {}: {error}", file.display()))?;
+        remove_if_exists(&file).map_err(|error| format!("remove {}: {error}", file.display()))?;
     }
     json_file::remove(&path)
 }
 
-fn remove(file: &Path) -> io::Result<()> {
+fn remove_if_exists(file: &Path) -> io::Result<()> {
     fs::remove_file(file)
         .or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }
@@ -130,25 +137,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_installed_only_where_no_other_network_is_expected() {
+    fn cni_plugin_is_installed_only_without_other_network() {
         let dir = tempfile::tempdir().unwrap();
-        let [usual, cni, external] = [
+        let [default_config, cni, external] = [
             |_: &mut MachineConfig| {},
             |machine: &mut MachineConfig| machine.node.cni.cni = Some(true),
             |machine: &mut MachineConfig| machine.cluster.pod_network = Mode::None,
         ]
         .map(|change: fn(&mut MachineConfig)| MachineConfig::example(change));
-        let is_wanted = |machine: &MachineConfig, dirs: &RuntimeDirs| wanted(machine, dirs).is_some();
+        let should_install =
+            |machine: &MachineConfig, dirs: &RuntimeDirs| desired_files(machine, dirs).is_some();
         let mut dirs = RuntimeDirs::default();
-        assert!(!is_wanted(&usual, &dirs), "the runtime does not say where");
+        assert!(!should_install(&default_config, &dirs), "the runtime does not say where");
         (dirs.conf_dir, dirs.bin_dirs) = (Some(dir.path().into()), vec!["/bin".into()]);
         fs::write(dir.path().join(CONFLIST), "").unwrap();
-        assert!(is_wanted(&usual, &dirs));
-        assert!(!is_wanted(&cni, &dirs) && !is_wanted(&external, &dirs));
+        assert!(should_install(&default_config, &dirs));
+        assert!(!should_install(&cni, &dirs) && !should_install(&external, &dirs));
         let mut templated = dirs.clone();
         templated.has_template = true;
-        assert!(!is_wanted(&usual, &templated));
+        assert!(!should_install(&default_config, &templated));
         fs::write(dir.path().join("10-other.conf"), "").unwrap();
-        assert!(!is_wanted(&usual, &dirs));
+        assert!(!should_install(&default_config, &dirs));
     }
 }

@@ -1,4 +1,5 @@
-//! The control plane in this process, through [`Cluster::builder`], and what it has in common with one of static pods.
+//! Starts the in-process control plane through [`Cluster::builder`]. Also holds the setup that it shares with
+//! the static pod control plane.
 
 use std::sync::Arc;
 
@@ -6,7 +7,7 @@ use kube_api::auth::RequestHeaders;
 use kube_api::pki::Pki;
 use kube_api::serve::{FrontProxies, ServeConfig, serve};
 use kube_cluster_compose::{Assembly, Builder, Cluster, Failure, Startup, Supervisor, rbac};
-use kube_cluster_programs::node_role::{anywhere, bind};
+use kube_cluster_programs::node_role::{bind, wildcard_address};
 use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::scheduler;
 use kube_ctrl::ControllerManager;
@@ -20,13 +21,13 @@ use crate::{
     pki, storage, store, version,
 };
 
-/// A machine's API server, wherever it runs, and its CA.
+/// A handle to this machine's API server (in-process or static pod) and the cluster CA.
 pub(crate) struct ControlPlane {
     pub(crate) assembly: Assembly,
     pub(crate) pki: Pki,
 }
 
-/// What comes before the control plane, in this process or as static pods.
+/// Runs the setup that precedes the control plane, whether it runs in-process or as static pods.
 pub(crate) async fn prepare(machine: &MachineConfig, supervisor: &Supervisor) -> Result<(), Failure> {
     encryption::prepare(machine)?;
     version::prepare(machine)?;
@@ -36,10 +37,10 @@ pub(crate) async fn prepare(machine: &MachineConfig, supervisor: &Supervisor) ->
     if machine.control_plane.static_pods { machine.check_options().await } else { Ok(()) }
 }
 
-/// Starts the control plane in this process, and the node.
+/// Starts the in-process control plane, then the node.
 pub(crate) async fn start(
     machine: &MachineConfig,
-    store: store::Opened,
+    store: store::OpenedStore,
     supervisor: &Supervisor,
     progress: &mut Progress,
 ) -> Result<ControlPlane, Failure> {
@@ -114,7 +115,7 @@ fn with_api_server(
         }
         Ok(api.client_authority(ca).front_proxies(&trusted, headers).proxy_client_files(proxy_client))
     });
-    Ok((proxies, builder.node_connector(Arc::new(pki::kubelets(pki)?))))
+    Ok((proxies, builder.node_connector(Arc::new(pki::kubelet_connector(pki)?))))
 }
 
 fn with_controllers(builder: Builder, machine: &MachineConfig, pki: &Pki) -> Result<Builder, Failure> {
@@ -122,7 +123,8 @@ fn with_controllers(builder: Builder, machine: &MachineConfig, pki: &Pki) -> Res
     let config = kube_ctrl::Config { root_ca: pki.ca_pem().into(), ..settings.config()? };
     let (signer, rates, machine) = (pki::signer(pki)?, settings.rates(), machine.clone());
     Ok(builder.controller_config(|controllers| *controllers = config).controller_manager(move |manager| {
-        let manager = with_volumes(&machine, with_addresses(&machine, manager)).evicting(rates);
+        let manager =
+            with_local_provisioners(&machine, with_cluster_controllers(&machine, manager)).evicting(rates);
         signer.into_iter().fold(manager, ControllerManager::signing)
     }))
 }
@@ -141,7 +143,7 @@ async fn with_scheduler(
     Ok(builder.scheduler_config(|scheduler| *scheduler = config))
 }
 
-/// Serves the API over TLS and writes the administrator's kubeconfig.
+/// Serves the API over TLS and writes the admin kubeconfig.
 async fn listen(
     machine: &MachineConfig,
     ControlPlane { assembly, pki }: &ControlPlane,
@@ -149,9 +151,9 @@ async fn listen(
     api: &kube_api::ApiServer,
 ) -> Result<(), Failure> {
     let (tls, mut config) = (proxies.tls_config(&pki::api_server(machine, pki)?)?, ServeConfig::default());
-    pki::follow_api_server(pki, &mut config)?;
+    pki::reload_api_server_certificate(pki, &mut config)?;
     let (listener, supervisor) =
-        (bind(anywhere(machine.control_plane.secure_port)).await?, assembly.supervisor());
+        (bind(wildcard_address(machine.control_plane.secure_port)).await?, assembly.supervisor());
     supervisor
         .spawn_infallible("kube-apiserver", serve(listener, tls, api.clone(), config, supervisor.shutdown()));
     pki::write_admin(machine, pki)
@@ -160,14 +162,15 @@ async fn listen(
 async fn install_objects(machine: &MachineConfig, assembly: &Assembly) {
     if machine.has_rbac() {
         assembly.grant_addon_roles().await;
-        // Given by an earlier version. Here each controller acts as its own account.
+        // Revokes the shared controller role that an earlier release granted. Each controller uses its own
+        // ServiceAccount instead.
         assembly
             .reconcile_once("the controllers' former role", |admin| async move {
                 rbac::revoke_controllers(&admin).await
             })
             .await;
     }
-    make_classes(machine, assembly).await;
+    ensure_storage_classes(machine, assembly).await;
 }
 
 async fn start_controllers(
@@ -175,8 +178,8 @@ async fn start_controllers(
     ControlPlane { assembly, pki }: &ControlPlane,
     progress: &mut Progress,
 ) -> Result<(), Failure> {
-    let (counted, mut metrics) = (kube_ctrl::Metrics::default(), Registry::default());
-    counted.register(&mut metrics);
+    let (controller_metrics, mut metrics) = (kube_ctrl::Metrics::default(), Registry::default());
+    controller_metrics.register(&mut metrics);
     let observe = |manager: ControllerManager| {
         health_endpoint::serve(
             ("kube-controller-manager", 10257),
@@ -185,7 +188,7 @@ async fn start_controllers(
             assembly,
             pki.ca_pem(),
         );
-        manager.counting(counted)
+        manager.counting(controller_metrics)
     };
     if is_ready_in_time("kube-controller-manager", startup.start_controllers(observe)).await? {
         progress.ready("kube-controllers", &format!("{} controllers", kube_ctrl::controllers().len()));
@@ -193,12 +196,16 @@ async fn start_controllers(
     Ok(())
 }
 
-/// Adds what a cluster without a cloud needs once: addresses as load balancers, and certificates and volumes for the kubelets of machines that join.
-pub(crate) fn with_addresses(machine: &MachineConfig, mut manager: ControllerManager) -> ControllerManager {
-    let (range, span) = (machine.ranges.load_balancers, machine.cluster.load_balancer_range);
+/// Adds the cluster-wide controllers that a cluster without a cloud provider needs: load balancer IP
+/// allocation, and CSR approval and volume provisioning for joined nodes.
+pub(crate) fn with_cluster_controllers(
+    machine: &MachineConfig,
+    mut manager: ControllerManager,
+) -> ControllerManager {
+    let (range, explicit_range) = (machine.ranges.load_balancers, machine.cluster.load_balancer_range);
     if machine.cluster.has(Part::LoadBalancer) {
         manager = manager.with_account("service-controller", move |informers| {
-            let balancers = match span {
+            let balancers = match explicit_range {
                 Some((first, last)) => LocalBalancers::between(informers.get(), first, last),
                 None => LocalBalancers::new(informers.get(), range),
             };
@@ -206,19 +213,29 @@ pub(crate) fn with_addresses(machine: &MachineConfig, mut manager: ControllerMan
         });
     }
     let manager = manager.with_account(join::APPROVER, api_server_names::approver(machine));
-    if machine.cluster.has(Part::LocalStorage) { storage::with_workers(manager) } else { manager }
+    if machine.cluster.has(Part::LocalStorage) { storage::with_worker_provisioner(manager) } else { manager }
 }
 
-/// Adds the provisioners of this machine, unless they are disabled.
-pub(crate) fn with_volumes(machine: &MachineConfig, manager: ControllerManager) -> ControllerManager {
-    if machine.cluster.has(Part::LocalStorage) { storage::with_own(machine, manager) } else { manager }
+/// Adds this machine's local volume provisioners, unless local storage is disabled.
+pub(crate) fn with_local_provisioners(
+    machine: &MachineConfig,
+    manager: ControllerManager,
+) -> ControllerManager {
+    if machine.cluster.has(Part::LocalStorage) {
+        storage::with_local_provisioners(machine, manager)
+    } else {
+        manager
+    }
 }
 
-/// Creates the StorageClasses, unless they are disabled.
-pub(crate) async fn make_classes(machine: &MachineConfig, assembly: &Assembly) {
+/// Creates the built-in StorageClasses, unless local storage is disabled.
+pub(crate) async fn ensure_storage_classes(machine: &MachineConfig, assembly: &Assembly) {
     if machine.cluster.has(Part::LocalStorage) {
         assembly
-            .reconcile("the StorageClasses", |admin| async move { storage::make_classes(&admin).await })
+            .reconcile(
+                "the StorageClasses",
+                |admin| async move { storage::ensure_storage_classes(&admin).await },
+            )
             .await;
     }
 }

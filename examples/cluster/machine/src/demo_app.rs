@@ -14,10 +14,10 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::Runtime;
 
-/// How many pods the demo runs.
+/// The replica count of the demo Deployment.
 pub(super) const REPLICAS: usize = 3;
 
-/// Creates the Deployment and the Service `demo`, unless they exist, and returns the Service's address.
+/// Creates the `demo` Deployment and Service unless they exist, and returns the Service's cluster IP.
 pub(super) async fn deploy(client: &Client, runtime: &Runtime) -> Result<String, Failure> {
     objects::create(&objects::namespaced::<Deployment>(client, "default"), deployment(runtime)).await?;
     let services = objects::namespaced::<Service>(client, "default");
@@ -25,7 +25,7 @@ pub(super) async fn deploy(client: &Client, runtime: &Runtime) -> Result<String,
     let service = services.get("demo").await?;
     let address = service.data.pointer("/spec/clusterIP").and_then(Value::as_str);
     let address = address.ok_or("the Service demo has no cluster IP")?;
-    // As the host of a URL.
+    // Bracket an IPv6 address so that it can be the host of a URL.
     Ok(if address.contains(':') { format!("[{address}]") } else { address.to_owned() })
 }
 
@@ -34,7 +34,7 @@ fn deployment(runtime: &Runtime) -> Value {
         "name": "demo", "image": kube_cluster_programs::demo_image::NAME, "imagePullPolicy": "IfNotPresent",
         "ports": [{"containerPort": 8080, "name": "http"}],
     });
-    // A simulated container would never answer.
+    // Containers of the fake runtime would never pass a readiness probe.
     if *runtime != Runtime::Fake {
         container["readinessProbe"] =
             json!({"httpGet": {"path": "/readyz", "port": "http"}, "periodSeconds": 1});
@@ -50,28 +50,28 @@ fn service() -> Value {
         "selector": {"app": "demo"}, "ports": [{"port": 80, "targetPort": "http"}]}})
 }
 
-/// Asks the Service until every replica has answered; calls `first` at the first answer.
+/// Polls the Service until every replica has responded. Calls `on_first_response` after the first response.
 ///
 /// # Errors
-/// If they have not all answered in a minute.
-pub(super) async fn ask_all(
+/// Fails if not all replicas respond within a minute.
+pub(super) async fn poll_all_replicas(
     client: &Client,
     address: &str,
-    mut first: impl FnMut(),
+    mut on_first_response: impl FnMut(),
 ) -> Result<BTreeSet<String>, Failure> {
     let deadline = Instant::now() + Duration::from_secs(60);
-    let mut answered = BTreeSet::new();
-    while answered.len() < REPLICAS {
-        match timeout(Duration::from_secs(1), ask(address)).await {
-            // Somebody else may have the address, say a gateway that answers for everybody.
-            Ok(Ok(pod)) if is_ours(client, &pod).await? => {
-                if answered.is_empty() {
-                    first();
+    let mut responded = BTreeSet::new();
+    while responded.len() < REPLICAS {
+        match timeout(Duration::from_secs(1), fetch_pod_name(address)).await {
+            // Check the pod name: another host, such as a catch-all gateway, may respond at this address.
+            Ok(Ok(pod)) if is_demo_pod(client, &pod).await? => {
+                if responded.is_empty() {
+                    on_first_response();
                 }
-                answered.insert(pod);
+                responded.insert(pod);
             }
             _ if Instant::now() > deadline => {
-                let (count, why) = (answered.len(), waiting(client).await?);
+                let (count, why) = (responded.len(), not_ready_reasons(client).await?);
                 return Err(
                     format!("{count} of {REPLICAS} replicas answer at http://{address}/; {why}").into()
                 );
@@ -79,7 +79,7 @@ pub(super) async fn ask_all(
             _ => sleep(Duration::from_millis(20)).await,
         }
     }
-    Ok(answered)
+    Ok(responded)
 }
 
 async fn pods(client: &Client) -> Result<Vec<DynamicObject>, Failure> {
@@ -87,34 +87,33 @@ async fn pods(client: &Client) -> Result<Vec<DynamicObject>, Failure> {
     Ok(pods.list(&ListParams::default().labels("app=demo")).await?.items)
 }
 
-/// Whether one of the demo's pods has this name.
-async fn is_ours(client: &Client, name: &str) -> Result<bool, Failure> {
+async fn is_demo_pod(client: &Client, name: &str) -> Result<bool, Failure> {
     Ok(pods(client).await?.iter().any(|pod| pod.metadata.name.as_deref() == Some(name)))
 }
 
-/// What the demo's pods wait for, the same reason told once.
-async fn waiting(client: &Client) -> Result<String, Failure> {
+/// Returns the distinct reasons why the demo pods are not ready.
+async fn not_ready_reasons(client: &Client) -> Result<String, Failure> {
     let pods = pods(client).await?;
-    let reasons: BTreeSet<String> = pods.iter().map(|pod| reason(&pod.data["status"])).collect();
+    let reasons: BTreeSet<String> = pods.iter().map(|pod| not_ready_reason(&pod.data["status"])).collect();
     Ok(reasons.into_iter().collect::<Vec<_>>().join("; "))
 }
 
-/// Why a pod with this status is not ready: what its container says, or else the first condition that does not hold.
-fn reason(status: &Value) -> String {
+/// Returns why a pod is not ready: a container's waiting reason, or else the first condition that is `False`.
+fn not_ready_reason(status: &Value) -> String {
     let entries = |field: &str| status[field].as_array().into_iter().flatten();
-    let waits = entries("containerStatuses")
+    let waiting = entries("containerStatuses")
         .map(|container| &container["state"]["waiting"])
-        .find(|waits| waits.is_object());
+        .find(|waiting| waiting.is_object());
     let unmet = || entries("conditions").find(|condition| condition["status"] == "False");
-    let Some(cause) = waits.or_else(unmet) else {
+    let Some(cause) = waiting.or_else(unmet) else {
         return status["phase"].as_str().unwrap_or_default().to_owned();
     };
     let parts = ["reason", "message"].into_iter().filter_map(|field| cause[field].as_str());
     parts.collect::<Vec<_>>().join(": ")
 }
 
-/// One request on a connection of its own, since a connection stays with one pod.
-async fn ask(address: &str) -> Result<String, Failure> {
+/// Sends one request on a new connection, because a connection sticks to one pod. Returns the pod's name.
+async fn fetch_pod_name(address: &str) -> Result<String, Failure> {
     let stream = TcpStream::connect(format!("{address}:80")).await?;
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
     tokio::spawn(connection);
@@ -128,12 +127,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pod_that_is_not_ready_says_why() {
+    fn not_ready_reason_reports_waiting_state_or_condition() {
         let unplaced = json!([{"type": "PodScheduled", "status": "False", "reason": "Unschedulable", "message": "no nodes"}]);
-        assert_eq!(reason(&json!({"phase": "Pending", "conditions": unplaced})), "Unschedulable: no nodes");
+        assert_eq!(
+            not_ready_reason(&json!({"phase": "Pending", "conditions": unplaced})),
+            "Unschedulable: no nodes"
+        );
         let waiting = json!({"waiting": {"reason": "ErrImagePull", "message": "not found"}});
         let container = json!({"name": "demo", "image": "", "imageID": "", "ready": false, "restartCount": 0, "state": waiting});
-        assert_eq!(reason(&json!({"containerStatuses": [container]})), "ErrImagePull: not found");
-        assert_eq!(reason(&json!({"phase": "Pending"})), "Pending");
+        assert_eq!(not_ready_reason(&json!({"containerStatuses": [container]})), "ErrImagePull: not found");
+        assert_eq!(not_ready_reason(&json!({"phase": "Pending"})), "Pending");
     }
 }

@@ -1,4 +1,4 @@
-//! What a part that is now disabled has left. Only what this program made is removed.
+//! Cleans up after disabled components. Removes only rules and objects that this binary created.
 
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
@@ -14,17 +14,20 @@ use serde_json::json;
 use crate::{MachineConfig, Part};
 
 const FINALIZER: &str = "service.kubernetes.io/load-balancer-cleanup";
-/// Says that the rules for Services are gone. Removing them takes those of network policies along, so it is not done at every start.
-const NO_PROXY: &str = "kube-proxy.disabled";
+/// A marker file that records that the Service rules were removed. The cleanup also removes the NetworkPolicy
+/// rules, so it must not run at every start.
+const KUBE_PROXY_DISABLED_MARKER: &str = "kube-proxy.disabled";
 
-/// Removes rules from this machine.
-pub(super) async fn from_host(machine: &MachineConfig) -> Result<(), Failure> {
-    let (mark, rules) = (machine.data_dir.join(NO_PROXY), || Nftables::new(kube_netproxy::Config::default()));
+/// Removes the nftables rules of disabled components from this host.
+pub(super) async fn clean_up_host(machine: &MachineConfig) -> Result<(), Failure> {
+    let (marker, rules) = (machine.data_dir.join(KUBE_PROXY_DISABLED_MARKER), || {
+        Nftables::new(kube_netproxy::Config::default())
+    });
     if machine.cluster.has(Part::KubeProxy) {
-        json_file::remove(&mark)?;
-    } else if !mark.exists() {
+        json_file::remove(&marker)?;
+    } else if !marker.exists() {
         rules()?.cleanup().await?;
-        std::fs::write(mark, "")?;
+        std::fs::write(marker, "")?;
     }
     if !machine.cluster.has(Part::NetworkPolicy) {
         rules()?.apply_policies(&Default::default()).await?;
@@ -32,29 +35,29 @@ pub(super) async fn from_host(machine: &MachineConfig) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Removes objects, in the background.
-pub(super) async fn from_cluster(machine: &MachineConfig, assembly: &Assembly) {
+/// Deletes the API objects of disabled components, in the background.
+pub(super) async fn clean_up_cluster(machine: &MachineConfig, assembly: &Assembly) {
     for &part in &machine.cluster.disable {
         let machine = machine.clone();
         assembly
             .reconcile_once("the objects of a disabled part", move |admin| {
-                remove(part, machine.clone(), admin)
+                remove_objects(part, machine.clone(), admin)
             })
             .await;
     }
 }
 
-async fn remove(part: Part, machine: MachineConfig, admin: Client) -> Result<(), Failure> {
+async fn remove_objects(part: Part, machine: MachineConfig, admin: Client) -> Result<(), Failure> {
     match part {
-        Part::Dns => dns(&admin).await,
+        Part::Dns => remove_dns_objects(&admin).await,
         Part::Ingress => remove_classes(admin, Vec::new()).await,
-        Part::LocalStorage => storage_classes(&admin).await,
-        Part::LoadBalancer => balancers(&machine, &admin).await,
+        Part::LocalStorage => remove_storage_classes(&admin).await,
+        Part::LoadBalancer => release_load_balancers(&machine, &admin).await,
         _ => Ok(()),
     }
 }
 
-async fn dns(admin: &Client) -> Result<(), Failure> {
+async fn remove_dns_objects(admin: &Client) -> Result<(), Failure> {
     let services = objects::namespaced::<Service>(admin, "kube-system");
     let slices = objects::namespaced::<EndpointSlice>(admin, "kube-system");
     if slices.get_opt("kube-dns-node").await?.is_some() {
@@ -64,23 +67,24 @@ async fn dns(admin: &Client) -> Result<(), Failure> {
     objects::delete_if(&slices, "kube-dns-node", |_| true).await
 }
 
-async fn storage_classes(admin: &Client) -> Result<(), Failure> {
+async fn remove_storage_classes(admin: &Client) -> Result<(), Failure> {
     for name in ["local-path", "local-sized"] {
-        let is_ours =
+        let is_managed =
             |class: &kube::api::DynamicObject| class.data["provisioner"] == kube_ctrl::localpath::PROVISIONER;
-        objects::delete_if(&objects::all::<StorageClass>(admin), name, is_ours).await?;
+        objects::delete_if(&objects::all::<StorageClass>(admin), name, is_managed).await?;
     }
     Ok(())
 }
 
-/// Takes back the addresses, and the finalizers that nobody would remove any more.
-async fn balancers(machine: &MachineConfig, admin: &Client) -> Result<(), Failure> {
-    let is_ours =
+/// Releases the load balancer IPs, and removes the Service finalizers that no controller would handle any more.
+async fn release_load_balancers(machine: &MachineConfig, admin: &Client) -> Result<(), Failure> {
+    let is_in_range =
         |ip| machine.ranges.load_balancers.contains(&ip) || machine.cluster.is_in_load_balancer_range(ip);
     for service in objects::all::<Service>(admin).list(&ListParams::default()).await? {
         let address = service.data["status"]["loadBalancer"]["ingress"][0]["ip"].as_str();
-        let has_ours = address.and_then(|ip| ip.parse::<std::net::IpAddr>().ok()).is_some_and(is_ours);
-        if has_ours && service.finalizers().iter().any(|finalizer| finalizer == FINALIZER) {
+        let has_managed_ip =
+            address.and_then(|ip| ip.parse::<std::net::IpAddr>().ok()).is_some_and(is_in_range);
+        if has_managed_ip && service.finalizers().iter().any(|finalizer| finalizer == FINALIZER) {
             let api = objects::namespaced::<Service>(admin, &service.namespace().unwrap_or_default());
             let (name, params) = (service.name_any(), PatchParams::default());
             api.patch_status(

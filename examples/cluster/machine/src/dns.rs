@@ -1,4 +1,4 @@
-//! This machine's server of cluster DNS.
+//! The cluster DNS server that runs on this node.
 
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -11,23 +11,25 @@ use tokio::sync::watch;
 
 use crate::{MachineConfig, Part};
 
-/// The port on the node; port 53 may be somebody else's.
+/// The DNS server's port on the node. Port 53 may be in use by another process.
 pub(crate) const PORT: u16 = 10053;
 const LOOPBACK: IpNet = IpNet::V4(Ipv4Net::new_assert(Ipv4Addr::LOCALHOST, 8));
 
-/// The address that pods ask; none on a machine without an address that they could reach.
+/// Returns the cluster DNS Service IP, or `None` if this machine has no address that pods can reach.
 pub(crate) fn address(machine: &MachineConfig) -> Option<IpAddr> {
-    obstacle(machine).map_or_else(|| nth_address(machine.ranges.services, DNS_ADDRESS_INDEX), |_| None)
+    unavailable_reason(machine)
+        .map_or_else(|| nth_address(machine.ranges.services, DNS_ADDRESS_INDEX), |_| None)
 }
 
-fn obstacle(machine: &MachineConfig) -> Option<&'static str> {
+fn unavailable_reason(machine: &MachineConfig) -> Option<&'static str> {
     if !machine.node_ip_is_primary() {
         return Some("the node IP and the Service CIDR differ in IP family");
     }
     machine.node_ip().is_loopback().then_some("this machine has only a loopback address")
 }
 
-/// Adds the server. Pods of nodes without one arrive from the addresses of `other_nodes`.
+/// Adds the DNS server to the node. Queries from pods on nodes without their own DNS server arrive from the
+/// addresses in `other_nodes`.
 pub(crate) async fn add(
     node: Node,
     machine: &MachineConfig,
@@ -37,12 +39,12 @@ pub(crate) async fn add(
     if !machine.cluster.has(Part::Dns) {
         return Ok(node);
     }
-    if let Some(obstacle) = obstacle(machine) {
-        progress.say(&format!("  {obstacle}: pods get no cluster DNS (see --node-ip)"));
+    if let Some(reason) = unavailable_reason(machine) {
+        progress.say(&format!("  {reason}: pods get no cluster DNS (see --node-ip)"));
         return Ok(node);
     }
     let service_ip = address(machine).ok_or("the Service CIDR is too small for cluster DNS")?;
-    // Whoever else reaches the node gets no answer: it would be a resolver for the whole network.
+    // Answer only cluster clients, so that the node is not an open resolver for the whole network.
     let clients = [machine.cluster_cidrs(), vec![machine.node_ip().into(), LOOPBACK]].concat();
     let dns = Dns::bind((machine.node_ip(), PORT).into(), Config { clients, ..Config::default() }).await?;
     let upstreams = host::follow(|| Some(host_upstreams()));

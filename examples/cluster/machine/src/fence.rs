@@ -1,8 +1,9 @@
-//! Keeps clients away from the control plane nodes that a recovery or restore has left behind.
+//! Fences off stale control plane nodes after a recovery or restore, so that clients do not connect to them.
 //!
-//! Those have the same CA, and may form a quorum of their own. So each recovery starts an [`Epoch`], which is a further DNS name in
-//! the API server's certificate. A client that has seen it requires that name in every TLS handshake from then on. A header or an
-//! object would not do: kubectl could not check it, and a virtual IP can move between two requests.
+//! Stale nodes have the same CA and may form their own quorum. Each recovery therefore starts an [`Epoch`],
+//! encoded as an extra DNS name in the API server's certificate. A client that has seen the epoch requires
+//! that name in every later TLS handshake. A header or an API object would not work: kubectl could not check
+//! it, and a virtual IP can move between two requests.
 
 use std::net::IpAddr;
 use std::path::Path;
@@ -20,15 +21,16 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use x509_parser::extensions::GeneralName;
 
-/// A name that every API server has, and no node can get.
+/// A DNS name that is in every API server's certificate and that no node can obtain.
 pub(super) const API_SERVER_NAME: &str = "kubernetes.default.svc";
 const SUFFIX: &str = ".recovery.kubernetes.default.svc";
 pub(super) const FILE: &str = "pki/recoveries.json";
-/// How many epochs a certificate names, for copies of earlier kubeconfigs.
+/// The maximum number of epochs in a certificate. Older epochs keep copies of earlier kubeconfigs working.
 const MAX_EPOCHS: usize = 16;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The time of a recovery or restore, in seconds since 1970. A later one supersedes it, also one from an earlier backup.
+/// The time of a recovery or restore, in Unix seconds. A later epoch supersedes it, even if that one restored
+/// an older backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct Epoch(pub(super) i64);
 
@@ -42,31 +44,31 @@ impl Epoch {
     }
 }
 
-/// The epochs of this machine's cluster, the oldest first.
+/// Reads the cluster's epochs from the data directory, oldest first.
 pub(super) fn read_epochs(dir: &Path) -> Result<Vec<Epoch>, Failure> {
     Ok(json_file::read(&dir.join(FILE))?.unwrap_or_default())
 }
 
-/// Adds epochs to those of the data directory. They are in the certificate from the next start on.
-pub(super) fn add_epochs(dir: &Path, further: Vec<Epoch>) -> Result<(), Failure> {
-    let mut all = [read_epochs(dir)?, further].concat();
+/// Adds epochs to the data directory. The API server's certificate includes them from the next start on.
+pub(super) fn add_epochs(dir: &Path, new_epochs: Vec<Epoch>) -> Result<(), Failure> {
+    let mut all = [read_epochs(dir)?, new_epochs].concat();
     all.sort_unstable();
     all.dedup();
     all.drain(..all.len().saturating_sub(MAX_EPOCHS));
     if all.is_empty() { Ok(()) } else { json_file::write(&dir.join(FILE), &all) }
 }
 
-/// Starts an epoch after those that are stored, even if the clock is behind.
+/// Starts a new epoch that is later than all stored epochs, even if the clock is behind.
 pub(super) fn advance(dir: &Path, now: Timestamp) -> Result<Epoch, Failure> {
     let next = read_epochs(dir)?.last().map_or(0, |last| last.0.saturating_add(1));
     let epoch = Epoch(now.as_second().max(next));
     add_epochs(dir, vec![epoch]).map(|()| epoch)
 }
 
-/// Adds the stored epochs to the API server's certificate, whose other names only the flags of a start know. A certificate that the cluster
-/// did not issue stays as it is.
+/// Reissues the API server's certificate with the stored epochs. Keeps its other SANs, which come from
+/// startup flags that are not available here. A certificate that the cluster did not issue is left unchanged.
 pub(super) fn reissue(dir: &Path) -> Result<(), Failure> {
-    let (mut names, pki) = (own_names(dir), Pki::open(dir.join("pki"), Timestamp::now())?);
+    let (mut names, pki) = (api_server_sans(dir), Pki::open(dir.join("pki"), Timestamp::now())?);
     names.dns.retain(|name| Epoch::parse(name).is_none());
     names.dns.extend(read_epochs(dir)?.into_iter().map(Epoch::server_name));
     let dns = Vec::from_iter(names.dns.iter().map(String::as_str));
@@ -75,36 +77,35 @@ pub(super) fn reissue(dir: &Path) -> Result<(), Failure> {
 
 /// The latest epoch in this machine's API server certificate.
 pub(super) fn epoch_in_certificate(dir: &Path) -> Option<Epoch> {
-    own_names(dir).epochs().pop()
+    api_server_sans(dir).epochs().pop()
 }
 
-/// The epochs, the oldest first, of the API server at `HOST:PORT`.
+/// Returns the epochs in the certificate of the API server at `HOST:PORT`, oldest first.
 ///
 /// # Errors
-/// If nothing there completes a handshake as an API server of this CA.
+/// Fails if the peer does not complete a TLS handshake as an API server of this CA.
 pub(super) async fn fetch_epochs(address: &str, ca_pem: &str) -> Result<Vec<Epoch>, Failure> {
     let connector = TlsConnector::from(Arc::new(etcd_member::client_tls(None, ca_pem)?));
     let name = ServerName::try_from(API_SERVER_NAME)?;
     let handshake = async { connector.connect(name, TcpStream::connect(address).await?).await };
     let stream = tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await??;
     let leaf = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
-    Ok(leaf.and_then(Names::of).unwrap_or_default().epochs())
+    Ok(leaf.and_then(SubjectAltNames::from_certificate).unwrap_or_default().epochs())
 }
 
-fn own_names(dir: &Path) -> Names {
+fn api_server_sans(dir: &Path) -> SubjectAltNames {
     let certificate = CertificateDer::from_pem_file(dir.join("pki/apiserver.crt")).ok();
-    certificate.as_ref().and_then(Names::of).unwrap_or_default()
+    certificate.as_ref().and_then(SubjectAltNames::from_certificate).unwrap_or_default()
 }
 
-/// A certificate's subject alternative names.
 #[derive(Default)]
-struct Names {
+struct SubjectAltNames {
     dns: Vec<String>,
     ips: Vec<IpAddr>,
 }
 
-impl Names {
-    fn of(certificate: &CertificateDer<'_>) -> Option<Self> {
+impl SubjectAltNames {
+    fn from_certificate(certificate: &CertificateDer<'_>) -> Option<Self> {
         let (parsed, mut names) = (x509_parser::parse_x509_certificate(certificate).ok()?.1, Self::default());
         for name in &parsed.subject_alternative_name().ok()??.value.general_names {
             match name {
@@ -131,9 +132,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn recovery_epochs_rise_and_keep_the_certificates_other_names() {
-        let (folder, ip) = (tempfile::tempdir().unwrap(), IpAddr::from([192, 0, 2, 1]));
-        let (dir, now) = (folder.path(), Timestamp::now());
+    fn recovery_epochs_increase_and_preserve_other_sans() {
+        let (temp_dir, ip) = (tempfile::tempdir().unwrap(), IpAddr::from([192, 0, 2, 1]));
+        let (dir, now) = (temp_dir.path(), Timestamp::now());
         Pki::open(dir.join("pki"), now)
             .unwrap()
             .server("apiserver", "kube-apiserver", &["api.test"], &[ip])
@@ -143,7 +144,7 @@ mod tests {
         let second = advance(dir, Timestamp::UNIX_EPOCH).unwrap();
         assert!(second > first, "also with a clock that is behind");
         reissue(dir).unwrap();
-        let names = own_names(dir);
+        let names = api_server_sans(dir);
         assert_eq!((epoch_in_certificate(dir), names.ips), (Some(second), vec![ip]));
         assert!(names.dns.contains(&"api.test".to_owned()));
     }

@@ -2,11 +2,11 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use kube_cluster_compose::Assembly;
-use kube_cluster_programs::health::{Check, Endpoint, Gate, Health};
+use kube_cluster_programs::health::{Check, DelegatedAuth, Endpoint, Health};
 use prometheus_client::registry::Registry;
 use tokio::sync::watch;
 
-/// Serves a role's health and metrics on its usual port, where whoever watches over clusters looks for them.
+/// Serves a component's health and metrics endpoints on its standard port, where monitoring tools expect them.
 pub(super) fn serve(
     (role, port): (&'static str, u16),
     ready: watch::Receiver<bool>,
@@ -15,7 +15,7 @@ pub(super) fn serve(
     ca_pem: &str,
 ) {
     let admin = assembly.admin();
-    let gate = Gate::new(admin.clone(), admin).trusting(ca_pem);
+    let gate = DelegatedAuth::new(admin.clone(), admin).trusting(ca_pem);
     let health = Health {
         ready: vec![Check::new("sync", move || *ready.borrow())],
         metrics: Arc::new(metrics),

@@ -1,4 +1,4 @@
-//! This machine's ingress.
+//! The ingress controller that runs on this node.
 
 use std::io::ErrorKind;
 use std::net::IpAddr;
@@ -15,15 +15,15 @@ use tokio::net::TcpListener;
 
 use crate::control_plane::ControlPlane;
 use crate::ha::Membership;
-use crate::readiness::{is_ready_in_time, until};
+use crate::readiness::{is_ready_in_time, wait_until_ready};
 use crate::{MachineConfig, Part, health_endpoint};
 
-/// Where ingress controllers usually show their health and metrics.
+/// The conventional health and metrics port of ingress controllers.
 const METRICS_PORT: u16 = 10254;
-/// Where a node delivers what is sent to the addresses of Gateways.
+/// The local ports to which a node forwards traffic for Gateway addresses.
 const GATEWAY_PORTS: RangeInclusive<u16> = 10400..=10911;
 
-/// `control_plane` is `None` on a worker.
+/// Starts the ingress controller, unless it is disabled. `control_plane` is `None` on a worker.
 pub(crate) async fn start(
     machine: &MachineConfig,
     assembly: &Assembly,
@@ -44,21 +44,24 @@ pub(crate) async fn start(
         Vec::from_iter(listeners.filter_map(|listener| Some(listener.local_addr().ok()?.port().to_string())));
     let ingress = match control_plane {
         _ if ports.is_empty() => ingress,
-        Some(control_plane) => on_control_plane(configured(ingress, machine)?, machine, control_plane)?,
-        None => on_worker(configured(ingress, machine)?)?,
+        Some(control_plane) => {
+            with_control_plane_config(with_common_config(ingress, machine)?, machine, control_plane)?
+        }
+        None => with_worker_config(with_common_config(ingress, machine)?)?,
     };
     let Some(ready) = assembly.start_ingress(ingress, &node, machine.node_ips()).await? else {
         return Ok(());
     };
-    // A worker does not wait for the routes, which a control plane of an earlier release does not let it read.
-    if control_plane.is_none() || is_ready_in_time("the ingress", until(ready)).await? {
+    // A worker does not wait for the routes to sync, because a control plane of an earlier release does not
+    // allow it to read them.
+    if control_plane.is_none() || is_ready_in_time("the ingress", wait_until_ready(ready)).await? {
         progress.ready("ingress", &format!("port {}", ports.join(" and ")));
     }
     Ok(())
 }
 
-fn configured(mut ingress: Ingress, machine: &MachineConfig) -> Result<Ingress, Failure> {
-    // Gateways get addresses of their own where load balancers work.
+fn with_common_config(mut ingress: Ingress, machine: &MachineConfig) -> Result<Ingress, Failure> {
+    // Gateways get their own addresses only on nodes where load balancers work.
     let is_endpoint = |ip: &IpAddr| host::is_root() && !ip.is_loopback() && machine.node_ip_is_primary();
     ingress.config.network_policies = true;
     ingress.config.cluster_networks = [machine.cluster_cidrs(), machine.service_cidrs()].concat();
@@ -68,7 +71,7 @@ fn configured(mut ingress: Ingress, machine: &MachineConfig) -> Result<Ingress, 
     Ok(ingress)
 }
 
-fn on_control_plane(
+fn with_control_plane_config(
     mut ingress: Ingress,
     machine: &MachineConfig,
     ControlPlane { assembly, pki }: &ControlPlane,
@@ -89,20 +92,21 @@ fn on_control_plane(
     }))
 }
 
-fn on_worker(mut ingress: Ingress) -> Result<Ingress, Failure> {
+fn with_worker_config(mut ingress: Ingress) -> Result<Ingress, Failure> {
     let fallback = rcgen::generate_simple_self_signed(["localhost".to_owned()])?;
     ingress.config.fallback =
         Some(Identity { cert_pem: fallback.cert.pem(), key_pem: fallback.signing_key.serialize_pem() });
     Ok(ingress)
 }
 
-/// Another web server may run on this machine, which is no reason to go without a cluster.
+/// Binds an ingress port. A failure is only reported, because another web server on this host should not stop
+/// the cluster from starting.
 async fn listen(port: u16, progress: &mut Progress) -> Option<TcpListener> {
     if port == 0 {
         return None;
     }
     let listener = match TcpListener::bind(("::", port)).await {
-        // A machine without IPv6.
+        // Fall back to IPv4 on a host without IPv6.
         Err(error) if error.kind() != ErrorKind::AddrInUse => TcpListener::bind(("0.0.0.0", port)).await,
         bound => bound,
     };

@@ -1,8 +1,9 @@
-//! One machine of a Kubernetes cluster, from a typed [`MachineConfig`]: what the program `cluster` does, without its command line.
+//! Runs one machine of a Kubernetes cluster from a typed [`MachineConfig`]. This is the library behind the
+//! `cluster` binary, without its command line.
 //!
-//! [`run`] founds or resumes a cluster, and [`join`] makes the machine a node of another one's. Both change the host (routes, packet
-//! filter, mounts), print their progress, and replace the process by a new start of the same program when its address, its CAs or the
-//! cluster's settings change. Linux only.
+//! [`run`] creates or resumes a cluster, and [`join`] joins the machine to an existing cluster as a node.
+//! Both modify the host (routes, packet filter, mounts), print their progress, and re-execute the process
+//! when its address, its CAs or the cluster's settings change. Linux only.
 //!
 //! ```no_run
 //! use kube_cluster_machine::{self as machine, MachineConfig, Part};
@@ -14,12 +15,12 @@
 //! }
 //! ```
 //!
-//! | part | job |
+//! | item | purpose |
 //! |---|---|
-//! | [`MachineConfig`], [`Backends`] | the settings, and the caller's own store, runtime, network and plugins |
-//! | [`ClusterSettings`] | what all machines agree on, and who owns it |
-//! | [`procedure`] | leave, recover, restore and the other steps that destroy something |
-//! | [`admin`] | status, backups, certificates, tokens and encryption, beside a machine that runs |
+//! | [`MachineConfig`], [`Backends`] | the machine's settings, and the caller's custom store, runtime, network and plugins |
+//! | [`ClusterSettings`] | the settings that all machines share, and their ownership |
+//! | [`procedure`] | leave, recover, restore and other destructive operations |
+//! | [`admin`] | status, backups, certificates, tokens and encryption, for a machine that is running |
 
 mod addons;
 pub mod admin;
@@ -75,7 +76,7 @@ pub use ranges::AddressRanges;
 pub use settings::{ClusterSettings, Part};
 pub use start::{run, write_certificates};
 
-/// Parsers of single values, whose errors say what is expected.
+/// Parsers for individual configuration values. Their errors describe the expected format.
 pub mod parse {
     pub use crate::config::labels::{label, taint};
     pub use crate::maintenance::quota::parse as store_quota;

@@ -1,4 +1,4 @@
-//! The life of a machine's process: its components start, run, and end or start again.
+//! The lifecycle of a machine's process: starts and runs its components, then shuts down or restarts.
 
 use std::ffi::OsString;
 use std::fmt;
@@ -12,10 +12,11 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{MachineConfig, cni_plugin, ha, host_setup, maintenance, settings, version};
 
-/// The `main` of a program that runs a machine: sets up logging and tokio, and calls `run` with a token that SIGINT and SIGTERM cancel.
+/// The entry point for a binary that runs a machine. Sets up logging and tokio, and calls `run` with a token
+/// that SIGINT and SIGTERM cancel.
 ///
-/// Call it before anything else. The same executable is also started as each pod's supervisor, the CNI plugin, the programs of the demo
-/// image and the static pods; then `run` is not called.
+/// Call this function first in `main`. The same executable also serves as each pod's shim, the CNI plugin,
+/// the demo image's binaries and the static pods' binaries; in those cases `run` is not called.
 pub fn main<F: Future<Output = Result<(), Failure>>>(run: impl FnOnce(CancellationToken) -> F) -> ExitCode {
     kube_node::shim::maybe_run();
     demo::maybe_run();
@@ -26,15 +27,16 @@ pub fn main<F: Future<Output = Result<(), Failure>>>(run: impl FnOnce(Cancellati
     roles::main(run)
 }
 
-/// A machine that has started.
-pub(crate) struct Running {
-    /// With the settings in force.
+/// A machine whose components have started.
+pub(crate) struct RunningMachine {
+    /// The effective configuration.
     pub(crate) machine: MachineConfig,
     pub(crate) assembly: Assembly,
     pub(crate) stop_message: String,
 }
 
-/// Returned as an error by a start or a watcher: the components stop, and the process is replaced by a new start of its program.
+/// An error value that requests a restart. When startup or a watcher returns it, the components stop and the
+/// process re-executes itself.
 #[derive(Debug)]
 pub(crate) struct Restart {
     reason: Option<String>,
@@ -50,10 +52,10 @@ impl Restart {
         Box::new(Self { reason: None, arguments })
     }
 
-    /// Returns only if it fails.
+    /// Re-executes the process. Returns only on failure.
     fn exec(&self) -> std::io::Error {
         let name = std::env::args_os().next().unwrap_or_default();
-        // Its file may have been replaced since.
+        // Fall back to `argv[0]`, because the executable may have been replaced since the process started.
         let program = std::env::current_exe().ok().filter(|program| program.exists());
         std::process::Command::new(program.unwrap_or_else(|| (&name).into()))
             .arg0(name)
@@ -70,10 +72,10 @@ impl fmt::Display for Restart {
 
 impl std::error::Error for Restart {}
 
-/// Starts the components, and runs them until `shutdown`.
+/// Starts the components and runs them until `shutdown`.
 pub(crate) async fn run(
     shutdown: CancellationToken,
-    start: impl AsyncFnOnce(&Supervisor, &mut Progress) -> Result<Running, Failure>,
+    start: impl AsyncFnOnce(&Supervisor, &mut Progress) -> Result<RunningMachine, Failure>,
 ) -> Result<(), Failure> {
     let (supervisor, mut progress) = (Supervisor::new(&shutdown), Progress::new());
     let mut stop_message = None;
@@ -84,7 +86,7 @@ pub(crate) async fn run(
                 Ok(running) => {
                     systemd::notify("READY=1");
                     stop_message = Some(running.stop_message.clone());
-                    watch(&running).await
+                    wait_for_restart(&running).await
                 }
                 Err(error) => error,
             }
@@ -92,7 +94,7 @@ pub(crate) async fn run(
         .await;
     if shutdown.is_cancelled() {
         stop_message.iter().for_each(|message| progress.say(message));
-        // Errors of components that are cut off by the shutdown do not count.
+        // Ignore errors from components that the shutdown interrupts.
         drop(supervisor.stop().await);
         return stop_message.map(drop).ok_or_else(|| "interrupted while starting".into());
     }
@@ -110,14 +112,14 @@ pub(crate) async fn run(
     Err(format!("{}: start it again by hand", restart.exec()).into())
 }
 
-/// Waits for a failure, or for a reason to [`Restart`].
-async fn watch(Running { machine, assembly, .. }: &Running) -> Failure {
+/// Waits for a failure or for a change that requires a [`Restart`].
+async fn wait_for_restart(RunningMachine { machine, assembly, .. }: &RunningMachine) -> Failure {
     let promoted = |()| "this machine is now one of several control plane nodes".to_owned();
     let reason = tokio::select! {
         result = ha::await_promotion(machine) => result.map(promoted),
-        change = host_setup::moved(machine) => Ok(change),
+        change = host_setup::wait_for_address_change(machine) => Ok(change),
         change = maintenance::run(machine) => change,
-        restart = settings::changed(machine, assembly) => Err(restart),
+        restart = settings::wait_for_change(machine, assembly) => Err(restart),
         restart = version::follow(machine, assembly) => Err(restart),
     };
     reason.map_or_else(|error| error, Restart::because)

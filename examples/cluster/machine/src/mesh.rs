@@ -1,4 +1,4 @@
-//! The routes to the pods of other machines.
+//! Routes to the pods on other nodes.
 
 use std::net::IpAddr;
 
@@ -9,7 +9,7 @@ use tokio::sync::watch;
 
 use crate::{MachineConfig, Runtime, host_setup};
 
-/// Settings for this machine's part, whatever its node is called.
+/// Returns the mesh configuration for this machine, under the node name `node`.
 pub(super) fn config(machine: &MachineConfig, node: &str) -> MeshConfig {
     let mut config = MeshConfig::new(node);
     (config.mode, config.cluster_cidrs) = (machine.cluster.pod_network, machine.cluster_cidrs());
@@ -17,16 +17,17 @@ pub(super) fn config(machine: &MachineConfig, node: &str) -> MeshConfig {
     config
 }
 
-/// The largest packet of pods here.
+/// Returns the MTU for pod interfaces on this machine.
 pub(super) fn mtu(machine: &MachineConfig) -> Result<u32, Failure> {
     let router = Router::new(config(machine, ""))?;
     Ok(machine
         .node_ips()
         .into_iter()
-        .try_fold(u32::MAX, |least, address| router.pod_mtu(address).map(|mtu| mtu.min(least)))?)
+        .try_fold(u32::MAX, |min_mtu, address| router.pod_mtu(address).map(|mtu| mtu.min(min_mtu)))?)
 }
 
-/// Adds the routes to the pods of all other machines, and returns the addresses of those. Simulated pods need none.
+/// Adds routes to the pods on all other nodes, and returns a watch of those nodes' addresses. Simulated pods
+/// need no routes.
 pub(crate) fn add(
     node: Node,
     machine: &MachineConfig,
@@ -35,7 +36,7 @@ pub(crate) fn add(
     if !host_setup::runs_pods(machine) {
         return Ok((node, watch::channel(Vec::new()).1));
     }
-    // kube-proxy's role may list all nodes.
+    // Use kube-proxy's identity, whose role may list all Nodes.
     let mesh = Mesh::new(assembly.component("kube-proxy"), config(machine, &machine.node_name()))?;
     let others = mesh.others();
     reach::proxy::bypass([machine.cluster_cidrs(), machine.proxied_cidrs()].concat(), mesh.others());

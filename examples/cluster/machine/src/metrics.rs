@@ -1,4 +1,5 @@
-//! The API `metrics.k8s.io`. Every API server answers it itself, so it has no port of its own and no machine that it depends on.
+//! The `metrics.k8s.io` API. Every API server serves it directly, so it needs no separate port and depends on
+//! no single machine.
 
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
@@ -10,12 +11,15 @@ use kube_cluster_programs::progress::Progress;
 
 use crate::{MachineConfig, Part};
 
-/// The Service in `kube-system` by which earlier versions led API servers to one machine's process.
-const NAME: &str = "metrics-server";
+/// The Service in `kube-system` through which earlier releases routed metrics requests to one machine's process.
+const LEGACY_SERVICE: &str = "metrics-server";
 
-/// Does the part that the API server does not: in this process the builder has started it, and a static pod has a flag.
+/// Reconciles the metrics API's objects and roles. The API itself is enabled elsewhere: by the builder
+/// in-process, or by a flag in a static pod.
 pub(crate) async fn start(machine: &MachineConfig, assembly: &Assembly, progress: &mut Progress) {
-    let remove = |admin| async move { withdraw(&admin).await.and(rbac::revoke_old_metrics(&admin).await) };
+    let remove = |admin| async move {
+        remove_legacy_objects(&admin).await.and(rbac::revoke_old_metrics(&admin).await)
+    };
     assembly.reconcile_once("former objects of the metrics API", remove).await;
     if !machine.cluster.has(Part::MetricsServer) {
         return;
@@ -31,21 +35,21 @@ pub(crate) async fn start(machine: &MachineConfig, assembly: &Assembly, progress
     progress.ready("metrics", "for kubectl top and autoscalers");
 }
 
-/// Removes that Service with its APIService, unless they are those of an installed metrics-server.
-pub(super) async fn withdraw(admin: &Client) -> Result<(), Failure> {
+/// Removes the legacy metrics Service and its APIService, unless they belong to an installed metrics-server.
+pub(super) async fn remove_legacy_objects(admin: &Client) -> Result<(), Failure> {
     let (services, slices) = (
         objects::namespaced::<Service>(admin, "kube-system"),
         objects::namespaced::<EndpointSlice>(admin, "kube-system"),
     );
-    let is_ours = |slice: &DynamicObject| {
+    let is_managed = |slice: &DynamicObject| {
         slice.labels().get("endpointslice.kubernetes.io/managed-by").is_some_and(|by| by == "cluster")
     };
-    if slices.get_opt(NAME).await?.as_ref().is_some_and(is_ours) {
+    if slices.get_opt(LEGACY_SERVICE).await?.as_ref().is_some_and(is_managed) {
         let is_unlabelled = |object: &DynamicObject| object.labels().is_empty();
         objects::delete_if(&objects::all::<APIService>(admin), "v1beta1.metrics.k8s.io", is_unlabelled)
             .await?;
-        objects::delete_if(&services, NAME, is_unlabelled).await?;
-        objects::delete_if(&slices, NAME, is_ours).await?;
+        objects::delete_if(&services, LEGACY_SERVICE, is_unlabelled).await?;
+        objects::delete_if(&slices, LEGACY_SERVICE, is_managed).await?;
     }
     Ok(())
 }

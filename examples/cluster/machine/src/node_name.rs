@@ -1,4 +1,5 @@
-//! The first machine's node name: its host name at the first start, and kept from then on, since volumes and pods are bound to it.
+//! The first machine's node name. It defaults to the host name at the first start and is then persisted,
+//! because volumes and pods are bound to it.
 
 use std::path::Path;
 
@@ -13,49 +14,52 @@ use crate::{MachineConfig, Store};
 const FILE: &str = "node.json";
 
 #[derive(Serialize, Deserialize)]
-struct Record {
+struct NodeNameRecord {
     name: String,
 }
 
-/// Checks a node name, and returns it in lower case.
+/// Validates a node name and returns it in lowercase.
 pub fn parse(text: &str) -> Result<String, String> {
     let name = text.to_lowercase();
     kube_api_schema::names::dns1123_subdomain(&name).into_iter().next().map_or(Ok(name), Err)
 }
 
-/// Sets the name, and saves it.
-pub(crate) fn settle(machine: &mut MachineConfig) -> Result<(), Failure> {
-    let name = chosen(machine)?;
+/// Resolves the node name, sets it in `machine` and persists it.
+pub(crate) fn resolve_and_save(machine: &mut MachineConfig) -> Result<(), Failure> {
+    let name = resolve(machine)?;
     machine.node.name = Some(name.clone());
-    json_file::write(&machine.data_dir.join(FILE), &Record { name })
+    json_file::write(&machine.data_dir.join(FILE), &NodeNameRecord { name })
 }
 
-/// Sets the name, for commands that start nothing.
-pub(crate) fn recall(machine: &mut MachineConfig) {
+/// Sets the node name from the data directory without persisting it, for commands that start nothing.
+pub(crate) fn load_into(machine: &mut MachineConfig) {
     machine.node.name = machine.node.name.take().or_else(|| stored(&machine.data_dir).ok());
 }
 
-/// The name of the machine that has this data directory.
+/// Returns the node name of the machine with this data directory.
 pub(crate) fn stored(dir: &Path) -> Result<String, Failure> {
-    chosen(&MachineConfig::new(dir))
+    resolve(&MachineConfig::new(dir))
 }
 
-/// The name that an earlier start has saved.
+/// Returns the node name that an earlier start saved.
 pub(crate) fn recorded(dir: &Path) -> Result<Option<String>, Failure> {
-    Ok(json_file::read(&dir.join(FILE))?.map(|Record { name }| name))
+    Ok(json_file::read(&dir.join(FILE))?.map(|NodeNameRecord { name }| name))
 }
 
-/// The name that earlier releases made of an unquoted one in the configuration file, if they read it as a number.
-pub(crate) fn as_number(typed: &str) -> Option<String> {
-    let value = serde_saphyr::from_str::<serde_json::Value>(typed).ok()?;
+/// Returns the name that earlier releases derived from an unquoted name in the config file, if YAML parses it
+/// as a number.
+pub(crate) fn as_number(requested: &str) -> Option<String> {
+    let value = serde_saphyr::from_str::<serde_json::Value>(requested).ok()?;
     value.is_number().then(|| value.to_string())
 }
 
-/// The name that a start would use.
-pub(crate) fn chosen(machine: &MachineConfig) -> Result<String, Failure> {
+/// Returns the node name that a start would use.
+pub(crate) fn resolve(machine: &MachineConfig) -> Result<String, Failure> {
     let (dir, file) = (&machine.data_dir, machine.data_dir.join(FILE));
     let stored = match Membership::read(dir)? {
-        Some(membership) if machine.node.name.as_ref().is_some_and(|typed| *typed != membership.node) => {
+        Some(membership)
+            if machine.node.name.as_ref().is_some_and(|requested| *requested != membership.node) =>
+        {
             return Err(format!(
                 "--node-name: the other control plane nodes know this machine as {}",
                 membership.node
@@ -67,17 +71,17 @@ pub(crate) fn chosen(machine: &MachineConfig) -> Result<String, Failure> {
         None => recorded(dir)?,
     };
     match (stored, &machine.node.name) {
-        (Some(stored), Some(typed)) if stored != *typed => Err(format!(
-            "--node-name {typed}: this machine is the node {stored}, to which its volumes and pods are bound. To give them up, remove {}",
+        (Some(stored), Some(requested)) if stored != *requested => Err(format!(
+            "--node-name {requested}: this machine is the node {stored}, to which its volumes and pods are bound. To give them up, remove {}",
             file.display()
         )
         .into()),
-        (stored, typed) => Ok(stored.or(typed.clone()).or_else(|| certified(dir)).unwrap_or_else(host::host_name)),
+        (stored, requested) => Ok(stored.or(requested.clone()).or_else(|| from_kubelet_certificate(dir)).unwrap_or_else(host::host_name)),
     }
 }
 
-/// Versions that wrote no record have left the name in the certificate of the kubelet that ran here.
-fn certified(dir: &Path) -> Option<String> {
+/// Reads the node name from the kubelet's certificate, for data directories of releases that did not save the name.
+fn from_kubelet_certificate(dir: &Path) -> Option<String> {
     let text = std::fs::read(dir.join("pki/kubelet.crt")).ok().filter(|_| dir.join("kubelet").exists())?;
     let pem = parse_x509_pem(&text).ok()?.1;
     let certificate = pem.parse_x509().ok()?;
@@ -91,7 +95,7 @@ mod tests {
     use crate::pki;
 
     #[test]
-    fn the_name_outlives_the_host_name() {
+    fn node_name_persists_across_host_name_change() {
         let dir = tempfile::tempdir().unwrap();
         let machine = |name: Option<&str>| {
             MachineConfig::example(|machine| {
@@ -100,13 +104,13 @@ mod tests {
         };
         let mut in_memory = machine(Some("two"));
         in_memory.control_plane.store = Store::Memory;
-        assert_eq!(chosen(&machine(Some("one"))).unwrap(), "one");
+        assert_eq!(resolve(&machine(Some("one"))).unwrap(), "one");
         pki::kubelet_serving(&pki::open(&machine(None)).unwrap(), "earlier", &[]).unwrap();
         std::fs::create_dir(dir.path().join("kubelet")).unwrap();
-        assert_eq!(chosen(&machine(None)).unwrap(), "earlier");
-        json_file::write(&dir.path().join(FILE), &Record { name: "one".into() }).unwrap();
-        assert_eq!(chosen(&machine(None)).unwrap(), "one");
-        assert!(chosen(&machine(Some("two"))).unwrap_err().to_string().contains("is the node one"));
-        assert_eq!(chosen(&in_memory).unwrap(), "two");
+        assert_eq!(resolve(&machine(None)).unwrap(), "earlier");
+        json_file::write(&dir.path().join(FILE), &NodeNameRecord { name: "one".into() }).unwrap();
+        assert_eq!(resolve(&machine(None)).unwrap(), "one");
+        assert!(resolve(&machine(Some("two"))).unwrap_err().to_string().contains("is the node one"));
+        assert_eq!(resolve(&in_memory).unwrap(), "two");
     }
 }

@@ -14,8 +14,8 @@ use crate::fence::Epoch;
 use crate::{MachineConfig, fence};
 use kube_cluster_compose::nth_address;
 
-/// The parts that reach the API server with a kubeconfig, by file name and user.
-const CLIENT_PORT: [(&str, &str); 3] = [
+/// The components that connect to the API server with a kubeconfig, as file name and user name.
+const KUBECONFIG_USERS: [(&str, &str); 3] = [
     ("controller-manager", "system:kube-controller-manager"),
     ("scheduler", "system:kube-scheduler"),
     ("kube-proxy", "system:kube-proxy"),
@@ -25,7 +25,7 @@ pub(super) fn open(machine: &MachineConfig) -> Result<Pki, Failure> {
     Ok(Pki::open(machine.data_dir.join("pki"), jiff::Timestamp::now())?)
 }
 
-/// What signs the certificates that are asked for through the API; nothing without the CA's key.
+/// Returns the signer for CertificateSigningRequests, or `None` if the CA key is absent.
 pub(super) fn signer(pki: &Pki) -> Result<Option<Authority>, Failure> {
     match std::fs::read_to_string(pki.dir().join("ca.key")) {
         Ok(key) => Ok(Some(Authority::new(pki.ca_pem(), &key)?)),
@@ -34,7 +34,7 @@ pub(super) fn signer(pki: &Pki) -> Result<Option<Authority>, Failure> {
     }
 }
 
-/// What the API server serves with.
+/// Loads or issues the API server's serving certificate.
 pub(super) fn api_server(machine: &MachineConfig, pki: &Pki) -> Result<Identity, Failure> {
     let host = machine.node_name();
     let names = [
@@ -53,98 +53,101 @@ pub(super) fn api_server(machine: &MachineConfig, pki: &Pki) -> Result<Identity,
         Vec::from_iter(machine.cluster.virtual_ip),
     ]
     .concat();
-    let (mut more_names, more_ips) = machine.maintenance.sans();
+    let (mut extra_names, extra_ips) = machine.maintenance.sans();
     let epochs = Vec::from_iter(fence::read_epochs(&machine.data_dir)?.into_iter().map(Epoch::server_name));
-    more_names.extend(epochs.iter().map(String::as_str));
+    extra_names.extend(epochs.iter().map(String::as_str));
     Ok(pki.server(
         "apiserver",
         "kube-apiserver",
-        &[&names, &more_names[..]].concat(),
-        &[ips, more_ips].concat(),
+        &[&names, &extra_names[..]].concat(),
+        &[ips, extra_ips].concat(),
     )?)
 }
 
-/// Lets the API server serve with its certificate as that is renewed.
-pub(super) fn follow_api_server(pki: &Pki, config: &mut ServeConfig) -> Result<(), Failure> {
+/// Makes the API server reload its serving certificate on renewal.
+pub(super) fn reload_api_server_certificate(pki: &Pki, config: &mut ServeConfig) -> Result<(), Failure> {
     let file = |name| pki.dir().join(name);
     let mut files = TlsFiles::new(file("apiserver.crt"), file("apiserver.key"), file("ca.crt"));
     files.proxies_ca = Some(file("front-proxy/ca.crt"));
     Ok(files.follow(config).map(drop)?)
 }
 
-/// `NAME.crt` and `NAME.key` in `folder`, as they are renewed.
-pub(super) fn renewed(folder: &Path, name: &str) -> Result<Arc<IdentityFiles>, Failure> {
-    Ok(IdentityFiles::open(folder.join(format!("{name}.crt")), folder.join(format!("{name}.key")))?)
+/// Opens `NAME.crt` and `NAME.key` in `dir`, reloading them on renewal.
+pub(super) fn reloading_identity(dir: &Path, name: &str) -> Result<Arc<IdentityFiles>, Failure> {
+    Ok(IdentityFiles::open(dir.join(format!("{name}.crt")), dir.join(format!("{name}.key")))?)
 }
 
-/// A server that presents `NAME.crt` of `folder` as it is renewed, and lets in only the clients of `ca_pem`.
+/// Returns a server TLS config that presents `NAME.crt` from `dir`, reloads it on renewal, and requires a
+/// client certificate signed by `ca_pem`.
 pub(super) fn mutual_tls(
     identity: &Identity,
     ca_pem: &str,
-    folder: &Path,
+    dir: &Path,
     name: &str,
 ) -> Result<Arc<rustls::ServerConfig>, Failure> {
     let mut tls = Arc::unwrap_or_clone(etcd_member::mutual_tls(identity, ca_pem)?);
-    tls.cert_resolver = renewed(folder, name)?;
+    tls.cert_resolver = reloading_identity(dir, name)?;
     Ok(Arc::new(tls))
 }
 
-/// The API server's way to kubelets.
-pub(super) fn kubelets(pki: &Pki) -> Result<TlsConnector, Failure> {
+/// Returns the TLS connector that the API server uses to reach kubelets.
+pub(super) fn kubelet_connector(pki: &Pki) -> Result<TlsConnector, Failure> {
     let connector = TlsConnector::new(&kubelet_client(pki)?, pki.ca_pem())?;
-    Ok(connector.following(&renewed(pki.dir(), "apiserver-kubelet-client")?))
+    Ok(connector.following(&reloading_identity(pki.dir(), "apiserver-kubelet-client")?))
 }
 
-/// What the API server shows to kubelets.
+/// Loads or issues the API server's client certificate for kubelets.
 pub(super) fn kubelet_client(pki: &Pki) -> Result<Identity, Failure> {
     let subject = Subject::new("kube-apiserver-kubelet-client").organization("system:masters");
     Ok(pki.client("apiserver-kubelet-client", &subject)?)
 }
 
-/// The common name of the API server as a client of aggregated ones.
+/// The common name of the API server's client certificate for aggregated API servers.
 pub(super) const FRONT_PROXY: &str = "front-proxy-client";
 
-/// The CA of front proxies, which makes nobody a user, and what the API server shows to aggregated ones.
+/// Returns the front proxy CA, whose certificates do not authenticate users by themselves, and the API
+/// server's client certificate for aggregated API servers.
 pub(super) fn front_proxy(pki: &Pki) -> Result<(FrontProxies, Arc<IdentityFiles>), Failure> {
     let front = Pki::open(pki.dir().join("front-proxy"), jiff::Timestamp::now())?;
     let proxies = FrontProxies::new(front.ca_pem(), pki.ca_pem())?;
     front.client(FRONT_PROXY, &Subject::new(FRONT_PROXY))?;
-    Ok((proxies, renewed(front.dir(), FRONT_PROXY)?))
+    Ok((proxies, reloading_identity(front.dir(), FRONT_PROXY)?))
 }
 
-/// What the kubelet serves with.
+/// Loads or issues the kubelet's serving certificate.
 pub(super) fn kubelet_serving(pki: &Pki, node: &str, ips: &[IpAddr]) -> Result<Arc<IdentityFiles>, Failure> {
     pki.server("kubelet", &format!("system:node:{node}"), &[node], ips)?;
-    renewed(pki.dir(), "kubelet")
+    reloading_identity(pki.dir(), "kubelet")
 }
 
-/// Writes the administrator's kubeconfig.
+/// Writes the admin kubeconfig.
 pub(super) fn write_admin(machine: &MachineConfig, pki: &Pki) -> Result<(), Failure> {
-    write(machine, pki, "admin", &admin(), &machine.kubeconfig())?;
+    write_kubeconfig(machine, pki, "admin", &admin_subject(), &machine.kubeconfig())?;
     require_epoch(machine, pki)
 }
 
-/// Makes the administrator's kubeconfig refuse API servers from before the last recovery.
+/// Sets `tls-server-name` in the admin kubeconfig so that it rejects API servers that predate the last recovery.
 fn require_epoch(machine: &MachineConfig, pki: &Pki) -> Result<(), Failure> {
     let name = fence::epoch_in_certificate(&machine.data_dir).map(Epoch::server_name);
     kubeconfig::change_server_name(&machine.kubeconfig(), pki.ca_pem(), |current| match current {
-        Some(users_own) if Epoch::parse(users_own).is_none() => Some(users_own.to_owned()),
+        Some(custom) if Epoch::parse(custom).is_none() => Some(custom.to_owned()),
         _ => name.clone(),
     })
 }
 
-/// The administrator as a client of any of the cluster's API servers.
-pub(super) async fn admin_of(machine: &MachineConfig, server: &str) -> Result<kube::Client, Failure> {
+/// Returns an admin client for the API server at `server`.
+pub(super) async fn admin_client(machine: &MachineConfig, server: &str) -> Result<kube::Client, Failure> {
     let pki = open(machine)?;
-    let text = kube_api::pki::kubeconfig(server, pki.ca_pem(), &pki.client("admin", &admin())?, "admin");
+    let text =
+        kube_api::pki::kubeconfig(server, pki.ca_pem(), &pki.client("admin", &admin_subject())?, "admin");
     Ok(reach::client(client::config(kube::config::Kubeconfig::from_yaml(&text)?).await?)?)
 }
 
-fn admin() -> Subject {
+fn admin_subject() -> Subject {
     Subject::new("kubernetes-admin").organization("system:masters")
 }
 
-/// Writes everything that the roles as separate processes start with.
+/// Writes all certificates and kubeconfigs that the components need to run as separate processes.
 pub(super) fn write_all(machine: &MachineConfig) -> Result<(), Failure> {
     let pki = open(machine)?;
     let node = machine.node_name();
@@ -153,8 +156,8 @@ pub(super) fn write_all(machine: &MachineConfig) -> Result<(), Failure> {
     front_proxy(&pki)?;
     kubelet_serving(&pki, &node, &machine.node_ips())?;
     write_admin(machine, &pki)?;
-    for (file, user) in CLIENT_PORT {
-        write(
+    for (file, user) in KUBECONFIG_USERS {
+        write_kubeconfig(
             machine,
             &pki,
             file,
@@ -163,17 +166,19 @@ pub(super) fn write_all(machine: &MachineConfig) -> Result<(), Failure> {
         )?;
     }
     let kubelet = Subject::new(format!("system:node:{node}")).organization("system:nodes");
-    write(machine, &pki, "kubelet-client", &kubelet, &machine.data_dir.join("kubelet.kubeconfig"))
+    write_kubeconfig(machine, &pki, "kubelet-client", &kubelet, &machine.data_dir.join("kubelet.kubeconfig"))
 }
 
-/// Puts renewed certificates into the kubeconfigs that exist.
+/// Updates the existing kubeconfigs with renewed certificates.
 pub(super) fn renew_kubeconfigs(machine: &MachineConfig) -> Result<(), Failure> {
-    let (pki, beside) = (open(machine)?, |name: &str| machine.data_dir.join(format!("{name}.kubeconfig")));
-    let own = CLIENT_PORT.map(|(name, _)| (name, beside(name)));
-    for (name, path) in
-        own.into_iter().chain([("kubelet-client", beside("kubelet")), ("admin", machine.kubeconfig())])
+    let (pki, kubeconfig_path) =
+        (open(machine)?, |name: &str| machine.data_dir.join(format!("{name}.kubeconfig")));
+    let components = KUBECONFIG_USERS.map(|(name, _)| (name, kubeconfig_path(name)));
+    for (name, path) in components
+        .into_iter()
+        .chain([("kubelet-client", kubeconfig_path("kubelet")), ("admin", machine.kubeconfig())])
     {
-        let read = |ending| std::fs::read_to_string(pki.dir().join(format!("{name}.{ending}")));
+        let read = |extension| std::fs::read_to_string(pki.dir().join(format!("{name}.{extension}")));
         if let (Ok(cert_pem), Ok(key_pem), true) = (read("crt"), read("key"), path.exists()) {
             kubeconfig::renew(
                 &path,
@@ -187,7 +192,7 @@ pub(super) fn renew_kubeconfigs(machine: &MachineConfig) -> Result<(), Failure> 
     if machine.kubeconfig().exists() { require_epoch(machine, &pki) } else { Ok(()) }
 }
 
-fn write(
+fn write_kubeconfig(
     machine: &MachineConfig,
     pki: &Pki,
     name: &str,

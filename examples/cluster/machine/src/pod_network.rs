@@ -1,4 +1,4 @@
-//! This node's pod network: built in or of CNI plugins, under the embedded runtime or a CRI one.
+//! Sets up this node's pod network, either built in or from CNI plugins, for the embedded runtime or a CRI runtime.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,14 +12,15 @@ use kube_node::network::RoutedNetwork;
 use kube_node::seam::NetworkPlugin;
 use tokio::sync::watch;
 
-use crate::readiness::{is_ready_in_time, until};
+use crate::readiness::{is_ready_in_time, wait_until_ready};
 use crate::{MachineConfig, Runtime, cni_plugin, mesh};
 
-/// How long a start waits for a node whose CNI configuration may be there already.
-const GRACE: Duration = Duration::from_secs(1);
+/// How long startup waits for the node to become Ready, in case its CNI configuration is already installed.
+const READY_GRACE_PERIOD: Duration = Duration::from_secs(1);
 
 impl MachineConfig {
-    /// Whether pods are on the built-in network. With a CRI runtime that is known after [`settle`].
+    /// Whether pods use the built-in network. With a CRI runtime, the result is valid only after
+    /// [`select_network`].
     pub(crate) fn has_built_in_network(&self) -> bool {
         match self.runtime() {
             Runtime::Embedded => !self.node.cni.is_on(),
@@ -29,13 +30,13 @@ impl MachineConfig {
     }
 }
 
-/// Decides whether a CRI runtime gets the built-in network.
-pub(super) async fn settle(machine: &MachineConfig, progress: &Progress) -> Result<(), Failure> {
+/// Decides whether a CRI runtime uses the built-in network.
+pub(super) async fn select_network(machine: &MachineConfig, progress: &Progress) -> Result<(), Failure> {
     match machine.runtime() {
         Runtime::Cri(_) if machine.node.cni.cni_timeout.is_some() => {
             Err("--cni-timeout is for the embedded runtime".into())
         }
-        Runtime::Cri(socket) => cni_plugin::settle(machine, &socket, progress).await,
+        Runtime::Cri(socket) => cni_plugin::reconcile(machine, &socket, progress).await,
         Runtime::Embedded | Runtime::Fake => Ok(()),
     }?;
     let is_wrappable = matches!(machine.runtime(), Runtime::Embedded) || machine.has_built_in_network();
@@ -52,7 +53,7 @@ fn built_in(machine: &MachineConfig) -> Result<RoutedNetwork, Failure> {
     pod_network_with(&machine.data_dir, &machine.cluster_cidrs(), mesh::mtu(machine)?)
 }
 
-fn wrapped(
+fn wrap_network(
     machine: &MachineConfig,
     network: Arc<dyn NetworkPlugin>,
     policies: Option<&NetworkPolicies>,
@@ -62,16 +63,16 @@ fn wrapped(
         .fold(machine.backends.network.apply(network), |network, policies| policies.guard(network))
 }
 
-/// The network of the embedded runtime.
+/// Returns the network plugin for the embedded runtime.
 pub(super) async fn embedded(
     machine: &MachineConfig,
     policies: Option<&NetworkPolicies>,
 ) -> Result<Arc<dyn NetworkPlugin>, Failure> {
-    Ok(wrapped(machine, machine.node.cni.choose(&machine.data_dir, built_in(machine)?).await?, policies))
+    Ok(wrap_network(machine, machine.node.cni.choose(&machine.data_dir, built_in(machine)?).await?, policies))
 }
 
-/// Serves the built-in network to the runtime's CNI plugin, if that is ours.
-pub(super) fn beside_cri(
+/// Serves the built-in network to the CRI runtime's CNI plugin, if that plugin is this binary.
+pub(super) fn attach_to_cri(
     machine: &MachineConfig,
     runtime: CriRuntime,
     policies: Option<&NetworkPolicies>,
@@ -80,32 +81,32 @@ pub(super) fn beside_cri(
     if !machine.has_built_in_network() {
         return Ok(runtime);
     }
-    let server = CniServer::new(wrapped(machine, Arc::new(built_in(machine)?), policies));
+    let server = CniServer::new(wrap_network(machine, Arc::new(built_in(machine)?), policies));
     let serving = server.listen(&machine.data_dir.join(cni_plugin::SOCKET))?;
     supervisor.spawn_until_shutdown("CNI plugin", serving);
     Ok(runtime.with_cni_server(server))
 }
 
-/// Waits until the node is Ready. With `--cni` until it is registered: its network may come from a DaemonSet that nobody has applied yet.
-/// Returns how it is, as the end of a sentence.
-pub(super) async fn until_up(
+/// Waits until the node is Ready. With `--cni`, waits only until it is registered, because its network may
+/// come from a DaemonSet that is not applied yet. Returns the node's state as the end of a status line.
+pub(super) async fn wait_for_node(
     machine: &MachineConfig,
     mut ready: watch::Receiver<bool>,
 ) -> Result<&'static str, Failure> {
     if !machine.node.cni.is_on() {
-        let is_ready = is_ready_in_time("the node", until(ready)).await?;
+        let is_ready = is_ready_in_time("the node", wait_until_ready(ready)).await?;
         return Ok(if is_ready { "is Ready" } else { "is not Ready yet: see `kubectl describe node`" });
     }
     if !is_ready_in_time("the node", ready.changed()).await? {
         return Ok("is not registered yet");
     }
-    match tokio::time::timeout(GRACE, until(ready)).await {
+    match tokio::time::timeout(READY_GRACE_PERIOD, wait_until_ready(ready)).await {
         Ok(ready) => ready.map(|()| "is Ready"),
         Err(_) => Ok("is NotReady until its CNI configuration is installed"),
     }
 }
 
-/// Removes the plugin, and the leases of pods that a CRI runtime removed while nobody served it.
+/// Removes the CNI plugin, and the IP leases of pods that a CRI runtime removed while the plugin's server was down.
 pub(super) async fn clean(machine: &MachineConfig) -> Result<(), Failure> {
     pod_network(&machine.data_dir, &[])?.gc(&[]).await?;
     cni_plugin::uninstall(machine)

@@ -1,4 +1,4 @@
-//! This machine's kube-proxy.
+//! The kube-proxy that runs on this node.
 
 use std::sync::Arc;
 
@@ -20,23 +20,23 @@ pub(crate) fn add(node: Node, machine: &MachineConfig, supervisor: &Supervisor) 
     if !machine.cluster.has(Part::KubeProxy) {
         return Ok(node);
     }
-    let (config, settings) = configured(machine)?;
+    let (config, settings) = proxy_config(machine)?;
     let dataplane: Arc<dyn Dataplane> = match host::is_root() {
         true => Arc::new(Nftables::new(config.clone())?),
         false => Arc::new(Userspace::new(UserspaceConfig::default())),
     };
     let ports = HealthPorts::new(machine.node_ips(), settings.sync_period * 2);
-    let (spared, supervisor) = (host_setup::spared(machine), supervisor.clone());
+    let (spared, supervisor) = (host_setup::watch_overlapping_networks(machine), supervisor.clone());
     Ok(node.dataplane(dataplane, config).configure_proxy(move |proxy| {
         let mut metrics = Registry::default();
         proxy.metrics().register(&mut metrics);
         let serving = Serving::new(&settings, proxy.status(), metrics);
         supervisor.spawn_until_shutdown("kube-proxy", serving.run(supervisor.shutdown()).map(drop));
-        proxy.sparing(spared).with_health_checks(ports)
+        proxy.with_excluded_networks(spared).with_health_checks(ports)
     }))
 }
 
-fn configured(machine: &MachineConfig) -> Result<(Config, Settings), Failure> {
+fn proxy_config(machine: &MachineConfig) -> Result<(Config, Settings), Failure> {
     let mut settings = Settings::from_yaml(&kubeadm::proxy_configuration(machine))?;
     (settings.healthz_address, settings.metrics_address) = machine.roles.proxy_addresses()?;
     let config = Config {

@@ -1,14 +1,15 @@
-//! Waits for components during a start.
+//! Waits for components to become ready during startup.
 
 use kube_cluster_compose::{Failure, READY_TIMEOUT};
 use tokio::sync::watch;
 
-/// Waits until a component says that it is ready.
-pub(crate) async fn until(mut ready: watch::Receiver<bool>) -> Result<(), Failure> {
+/// Waits until a component reports that it is ready.
+pub(crate) async fn wait_until_ready(mut ready: watch::Receiver<bool>) -> Result<(), Failure> {
     ready.wait_for(|ready| *ready).await.map(|_| ()).map_err(|_| "ended before it was ready".into())
 }
 
-/// Waits for a component, but only for [`READY_TIMEOUT`]: it goes on trying, and the rest of the machine starts.
+/// Waits up to [`READY_TIMEOUT`] for a component. On timeout returns `false`: the component keeps retrying
+/// while startup continues.
 pub(crate) async fn is_ready_in_time<E: Into<Failure>>(
     component: &str,
     ready: impl Future<Output = Result<(), E>>,

@@ -1,4 +1,5 @@
-//! The first start's proof that pods work: the demo answers to the machine, and to one of its own pods by the Service's name.
+//! A smoke test at the first start: the demo app must respond to the host, and to one of its own pods through
+//! the Service's DNS name.
 
 use std::time::Duration;
 
@@ -15,11 +16,11 @@ use crate::{MachineConfig, Runtime, demo_app, dns, pki, summary};
 const URL: &str = "http://demo.default.svc.cluster.local/";
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Deploys the demo and asks it. What goes wrong is said, and the cluster goes on: it is there to be looked into.
+/// Deploys and queries the demo app. A failure is only reported, so that the cluster stays up for debugging.
 pub(super) async fn run(machine: &MachineConfig, admin: &Client, progress: &mut Progress) {
     if let Err(error) = check(machine, admin, progress).await {
-        let why = reach::explained(&*error);
-        progress.say(&format!("  the self-check has failed: {why}\n  try `cluster doctor`"));
+        let reason = reach::explained(&*error);
+        progress.say(&format!("  the self-check has failed: {reason}\n  try `cluster doctor`"));
     }
 }
 
@@ -38,28 +39,31 @@ async fn check(machine: &MachineConfig, admin: &Client, progress: &mut Progress)
         progress.say("  the demo's containers are simulated: nothing answers at its address");
         return Ok(());
     }
-    let pods = demo_app::ask_all(admin, &address, || progress.ready("demo", "first answer")).await?;
+    let pods =
+        demo_app::poll_all_replicas(admin, &address, || progress.ready("demo", "first answer")).await?;
     progress.ready("demo", &format!("answers through http://{address}/ from {}", summary::list(&pods)));
     let Some(pod) = pods.first().filter(|_| machine.kubelet_port() > 0) else { return Ok(()) };
     let url = if dns::address(machine).is_some() { URL.to_owned() } else { format!("http://{address}/") };
-    let asked = tokio::time::timeout(TIMEOUT, ask_from(machine, pod, &url)).await;
-    asked
+    let result = tokio::time::timeout(TIMEOUT, request_from_pod(machine, pod, &url)).await;
+    result
         .unwrap_or_else(|_| Err("timed out".into()))
         .map_err(|error| format!("from the pod {pod}: {error}"))?;
     progress.ready("self-check", &format!("{pod} reaches {url}"));
     Ok(())
 }
 
-/// As `kubectl exec` does, which tries the way to the kubelet too.
-async fn ask_from(machine: &MachineConfig, pod: &str, url: &str) -> Result<(), Failure> {
+/// Requests `url` from inside a pod through `exec`, which also tests the connection from the API server to
+/// the kubelet.
+async fn request_from_pod(machine: &MachineConfig, pod: &str, url: &str) -> Result<(), Failure> {
     let client =
-        pki::admin_of(machine, &format!("https://127.0.0.1:{}", machine.control_plane.secure_port)).await?;
+        pki::admin_client(machine, &format!("https://127.0.0.1:{}", machine.control_plane.secure_port))
+            .await?;
     let streams = AttachParams::default().stdout(false);
     let mut process = Api::<Pod>::default_namespaced(client).exec(pod, ["get", url], &streams).await?;
-    let (status, mut complaint) = (process.take_status().ok_or("no status")?, String::new());
-    process.stderr().ok_or("no output")?.take(4096).read_to_string(&mut complaint).await?;
+    let (status, mut stderr) = (process.take_status().ok_or("no status")?, String::new());
+    process.stderr().ok_or("no output")?.take(4096).read_to_string(&mut stderr).await?;
     match status.await.and_then(|status| status.status).as_deref() {
         Some("Success") => Ok(()),
-        _ => Err(complaint.trim().into()),
+        _ => Err(stderr.trim().into()),
     }
 }

@@ -1,4 +1,4 @@
-//! The start of a machine that has a control plane, in the order in which its components need each other.
+//! Starts a control plane node's components in dependency order.
 
 use kube_cluster_compose::{Failure, Supervisor};
 use kube_cluster_programs::progress::Progress;
@@ -6,46 +6,47 @@ use kube_cluster_programs::state_dir::{StateDir, make_private};
 use tokio_util::sync::CancellationToken;
 
 use crate::control_plane::{self, ControlPlane};
-use crate::lifecycle::{self, Running};
+use crate::lifecycle::{self, RunningMachine};
 use crate::{
     MachineConfig, addons, api_server_names, disabled, encryption, ha, host_setup, ingress, join,
     maintenance, metrics, node_name, pki, ranges, self_check, settings, static_pods, store, summary,
     virtual_ips,
 };
 
-/// Founds a cluster in the data directory, or resumes the one that is there, and runs it until `shutdown`. Containers outlive that.
+/// Creates a cluster in the data directory, or resumes the existing one, and runs it until `shutdown`.
+/// Containers keep running after shutdown.
 ///
 /// # Errors
-/// If the configuration is wrong, a component does not start, or one fails later.
+/// Fails if the configuration is invalid, or if a component fails to start or fails later.
 pub async fn run(machine: MachineConfig, shutdown: CancellationToken) -> Result<(), Failure> {
-    // Before the lock, which the joined node's process may hold.
+    // Check this before taking the lock, which the joined node's process may hold.
     join::refuse_joined(&machine.data_dir)?;
     machine.validate()?;
     let _lock = StateDir::open(&machine.data_dir)?;
     let mut machine = join::with_former_settings(machine)?;
-    node_name::settle(&mut machine)?;
+    node_name::resolve_and_save(&mut machine)?;
     let mut machine = ha::with_membership(machine)?;
     machine.maintenance.addons_dir.clone_from(&machine.control_plane.addons_dir);
     maintenance::prepare(&machine).await?;
     lifecycle::run(shutdown, async |supervisor, progress| start(machine, supervisor, progress).await).await
 }
 
-/// Writes the certificates and kubeconfigs that the roles need as separate processes.
+/// Writes the certificates and kubeconfigs that the components need to run as separate processes.
 ///
 /// # Errors
-/// If the data directory can't be written, or belongs to a machine that has joined a cluster.
+/// Fails if the data directory is not writable, or belongs to a machine that has joined a cluster.
 pub fn write_certificates(mut machine: MachineConfig) -> Result<(), Failure> {
     join::refuse_joined(&machine.data_dir)?;
     make_private(&machine.data_dir)?;
-    node_name::recall(&mut machine);
-    pki::write_all(&ranges::remembered(&machine)?.unwrap_or(machine))
+    node_name::load_into(&mut machine);
+    pki::write_all(&ranges::load_saved(&machine)?.unwrap_or(machine))
 }
 
 async fn start(
     machine: MachineConfig,
     supervisor: &Supervisor,
     progress: &mut Progress,
-) -> Result<Running, Failure> {
+) -> Result<RunningMachine, Failure> {
     progress.say(&summary::greeting(&machine));
     let store = match machine.control_plane.static_pods {
         true => None,
@@ -55,10 +56,10 @@ async fn start(
         }
     };
     let (mut machine, is_first_start) =
-        ranges::settle(&machine, store.as_ref().map(|store| &*store.wrapped), progress).await?;
+        ranges::resolve_and_save(&machine, store.as_ref().map(|store| &*store.wrapped), progress).await?;
     let control_plane = start_control_plane(&mut machine, store, supervisor, progress).await?;
     let admin = control_plane.assembly.admin();
-    // The demo needs a node that takes it, and uses the built-in parts.
+    // The demo needs an untainted node and relies on the built-in components.
     if is_first_start
         && machine.control_plane.demo
         && !machine.roles.has_taints()
@@ -67,23 +68,24 @@ async fn start(
         self_check::run(&machine, &admin, progress).await;
     }
     progress.say(&summary::summary(&machine, &admin).await?);
-    let stop_message = format!("stopping{}", summary::what_stays(&machine));
-    Ok(Running { machine, assembly: control_plane.assembly, stop_message })
+    let stop_message = format!("stopping{}", summary::shutdown_note(&machine));
+    Ok(RunningMachine { machine, assembly: control_plane.assembly, stop_message })
 }
 
-/// Starts a control plane node, whether it founded the cluster or joined it. Without a `store`, the roles are static pods.
+/// Starts a control plane node, whether it created the cluster or joined it. Without a `store`, the
+/// components run as static pods.
 pub(crate) async fn start_control_plane(
     machine: &mut MachineConfig,
-    store: Option<store::Opened>,
+    store: Option<store::OpenedStore>,
     supervisor: &Supervisor,
     progress: &mut Progress,
 ) -> Result<ControlPlane, Failure> {
-    let states_addresses =
+    let declares_virtual_ips =
         machine.cluster.virtual_ip.is_some() || machine.cluster.load_balancer_range.is_some();
     settings::resolve(machine, store.as_ref().map(|store| &*store.wrapped)).await?;
     let machine = &*machine;
     host_setup::start(machine, supervisor, progress).await?;
-    if states_addresses {
+    if declares_virtual_ips {
         virtual_ips::check(machine)?;
     }
     control_plane::prepare(machine, supervisor).await?;
@@ -96,7 +98,7 @@ pub(crate) async fn start_control_plane(
     settings::publish(machine, assembly).await;
     join::allow_joining(machine, &control_plane).await?;
     virtual_ips::start(machine, assembly, progress);
-    disabled::from_cluster(machine, assembly).await;
+    disabled::clean_up_cluster(machine, assembly).await;
     api_server_names::publish(machine, assembly).await;
     encryption::start(machine, assembly.admin(), supervisor);
     metrics::start(machine, assembly, progress).await;

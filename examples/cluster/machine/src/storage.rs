@@ -1,6 +1,7 @@
-//! Local volumes on every node: their StorageClasses and provisioners.
+//! The StorageClasses and provisioners for local volumes on every node.
 //!
-//! A machine of the control plane provisions its own. Those of workers are made through their kubelets, by whoever leads.
+//! A control plane node provisions its own volumes. The leader provisions the workers' volumes through their
+//! kubelets.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,26 +19,26 @@ use serde_json::json;
 
 use crate::{MachineConfig, Runtime};
 
-/// How long a kubelet may take to create or delete a volume.
+/// The timeout for a kubelet to create or delete a volume.
 const TIMEOUT: Duration = Duration::from_secs(150);
 
-fn folders(machine: &MachineConfig) -> VolumeFolders {
+fn volume_dirs(machine: &MachineConfig) -> VolumeFolders {
     VolumeFolders::new(machine.data_dir.join("volumes"))
 }
 
-/// This machine's volumes.
+/// Returns this machine's local volumes, for the kubelet.
 pub(super) fn local(machine: &MachineConfig) -> LocalVolumes {
-    LocalVolumes::new(folders(machine))
+    LocalVolumes::new(volume_dirs(machine))
 }
 
-/// Creates the StorageClasses `local-path` and `local-sized`, and the CSIDriver of the second.
-pub(super) async fn make_classes(admin: &Client) -> Result<(), Failure> {
+/// Creates the `local-path` and `local-sized` StorageClasses, and the CSIDriver for `local-sized`.
+pub(super) async fn ensure_storage_classes(admin: &Client) -> Result<(), Failure> {
     let classes = objects::all::<StorageClass>(admin);
-    let known = classes.list(&ListParams::default()).await?.items;
-    objects::ensure(&classes, volumes::class(!objects::has_default(&known, volumes::DEFAULT))).await?;
-    let ours = known.iter().filter(|class| class.data["provisioner"] == PROVISIONER);
-    // Those of earlier versions name no nodes.
-    for class in ours.filter(|class| class.data["allowedTopologies"].is_null()) {
+    let existing = classes.list(&ListParams::default()).await?.items;
+    objects::ensure(&classes, volumes::class(!objects::has_default(&existing, volumes::DEFAULT))).await?;
+    let managed = existing.iter().filter(|class| class.data["provisioner"] == PROVISIONER);
+    // Add `allowedTopologies` to StorageClasses from earlier releases, which lack it.
+    for class in managed.filter(|class| class.data["allowedTopologies"].is_null()) {
         let patch = Patch::Merge(json!({"allowedTopologies": volumes::topologies()}));
         classes.patch(&class.name_any(), &PatchParams::default(), &patch).await?;
     }
@@ -49,34 +50,37 @@ pub(super) async fn make_classes(admin: &Client) -> Result<(), Failure> {
     objects::ensure(&classes, sized).await
 }
 
-/// Adds the provisioners of this machine's nodes.
-pub(super) fn with_own(machine: &MachineConfig, manager: ControllerManager) -> ControllerManager {
+/// Adds the provisioners for this machine's node and its simulated nodes.
+pub(super) fn with_local_provisioners(
+    machine: &MachineConfig,
+    manager: ControllerManager,
+) -> ControllerManager {
     let simulated: Arc<dyn Folders> = Arc::new(MemoryFolders::default());
-    let folders: Arc<dyn Folders> = match machine.runtime() {
+    let dirs: Arc<dyn Folders> = match machine.runtime() {
         Runtime::Fake => simulated.clone(),
-        _ => Arc::new(LocalFolders(folders(machine))),
+        _ => Arc::new(LocalFolders(volume_dirs(machine))),
     };
-    let own = machine.node_name();
-    let others: Vec<String> =
+    let node_name = machine.node_name();
+    let simulated_nodes: Vec<String> =
         (0..machine.control_plane.simulated_nodes).map(|n| format!("fake-{n}")).collect();
     manager
         .with_account(rbac::PROVISIONER, move |informers| {
-            LocalPathProvisioner::new(informers, [own], folders)
+            LocalPathProvisioner::new(informers, [node_name], dirs)
         })
         .with_account(rbac::PROVISIONER, move |informers| {
-            LocalPathProvisioner::new(informers, others, simulated)
+            LocalPathProvisioner::new(informers, simulated_nodes, simulated)
         })
 }
 
-/// Adds the provisioner of all workers.
-pub(super) fn with_workers(manager: ControllerManager) -> ControllerManager {
+/// Adds the provisioner for all worker nodes.
+pub(super) fn with_worker_provisioner(manager: ControllerManager) -> ControllerManager {
     manager.with_account(rbac::PROVISIONER, |informers| {
         LocalPathProvisioner::new(informers, [], Arc::new(Kubelets(informers.client())))
             .with_labelled_nodes(volumes::WORKER)
     })
 }
 
-/// The volumes of other nodes, reached through `nodes/proxy`.
+/// Manages volumes on other nodes through their kubelets, using the `nodes/proxy` subresource.
 struct Kubelets(Client);
 
 impl std::fmt::Debug for Kubelets {
@@ -93,7 +97,7 @@ impl Kubelets {
         let call = self.0.request_text(request.body(Vec::new()).map_err(|error| error.to_string())?);
         match tokio::time::timeout(TIMEOUT, call).await {
             Ok(Err(kube::Error::Api(status))) => Err(format!("node {node}: {}", status.message.trim())),
-            Ok(answer) => answer.map_err(|error| format!("node {node}: {error}")),
+            Ok(response) => response.map_err(|error| format!("node {node}: {error}")),
             Err(_) => Err(format!("the kubelet of node {node} does not answer")),
         }
     }

@@ -10,24 +10,24 @@ use kube_store::{Config, EmbeddedStore, MemoryStore, Store as Backend};
 use crate::maintenance::quota;
 use crate::{MachineConfig, Store};
 
-/// The folders of the engines below the data folder, and the `--store` that reads each.
-const FOLDERS: [(&str, Format, &str); 2] =
+/// Each storage engine's subdirectory of the data directory, its format, and the `--store` value that selects it.
+const ENGINE_DIRS: [(&str, Format, &str); 2] =
     [("store", Format::Log, "embedded"), ("rocksdb", Format::RocksDb, "rocksdb")];
 
-/// Refuses a data folder whose objects the chosen engine would not see. Writes nothing.
+/// Rejects a data directory whose objects the selected engine would not see. Writes nothing.
 pub(super) fn check(machine: &MachineConfig) -> Result<(), Failure> {
-    let [(folder, format, _), (other, other_format, flag)] = match machine.control_plane.store {
+    let [(dir_name, format, _), (other, other_format, flag)] = match machine.control_plane.store {
         _ if machine.has_external_store() && machine.roles.store_quota.is_some() => {
             return Err(
                 "--store-quota has no effect on an external etcd: set its --quota-backend-bytes".into()
             );
         }
         _ if machine.has_external_store() => return Ok(()),
-        Store::Embedded => FOLDERS,
-        Store::RocksDb => [FOLDERS[1], FOLDERS[0]],
+        Store::Embedded => ENGINE_DIRS,
+        Store::RocksDb => [ENGINE_DIRS[1], ENGINE_DIRS[0]],
         Store::Memory | Store::Etcd(_) => return Ok(()),
     };
-    let (dir, other) = (machine.data_dir.join(folder), machine.data_dir.join(other));
+    let (dir, other) = (machine.data_dir.join(dir_name), machine.data_dir.join(other));
     format.check(&dir).map_err(|error| format!("{}: {error}", dir.display()))?;
     if Format::found_in(&dir)?.is_empty() && Format::found_in(&other)?.contains(&other_format) {
         let other = other.display();
@@ -39,21 +39,21 @@ pub(super) fn check(machine: &MachineConfig) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The machine's store.
-pub(crate) struct Opened {
-    /// For backups and etcdctl.
+/// The machine's open store, with and without the caller's wrappers.
+pub(crate) struct OpenedStore {
+    /// The unwrapped store, for backups and etcdctl.
     pub(crate) inner: Arc<dyn Backend>,
-    /// Behind the caller's wrappers, for the API server.
+    /// The store behind the caller's wrappers, for the API server.
     pub(crate) wrapped: Arc<dyn Backend>,
 }
 
-pub(crate) async fn open(machine: &MachineConfig, progress: &mut Progress) -> Result<Opened, Failure> {
+pub(crate) async fn open(machine: &MachineConfig, progress: &mut Progress) -> Result<OpenedStore, Failure> {
     let (inner, detail) = match machine.backends.open_store(&machine.data_dir) {
         Some(opening) => (opening.await?, "this program's own".to_owned()),
         None => open_built_in(machine).await?,
     };
     progress.ready("store", &format!("{detail}, revision {}", inner.status().await?.revision));
-    Ok(Opened { wrapped: machine.backends.store.apply(inner.clone()), inner })
+    Ok(OpenedStore { wrapped: machine.backends.store.apply(inner.clone()), inner })
 }
 
 async fn open_built_in(machine: &MachineConfig) -> Result<(Arc<dyn Backend>, String), Failure> {

@@ -9,10 +9,10 @@ use kube_cluster_programs::host;
 
 use crate::{MachineConfig, Runtime, Store};
 
-/// How many names of many are shown.
-const SHOWN: u8 = 8;
+/// The maximum number of names shown in a list.
+const MAX_NAMES: u8 = 8;
 
-/// The first line: what is about to run.
+/// Returns the first line of startup output, which describes what is about to run.
 pub(super) fn greeting(machine: &MachineConfig) -> String {
     let how = match (host::is_root(), machine.runtime()) {
         (false, Runtime::Fake) => {
@@ -22,20 +22,20 @@ pub(super) fn greeting(machine: &MachineConfig) -> String {
         (_, Runtime::Embedded) => "containers run in the embedded runtime",
         (_, Runtime::Cri(_)) => "containers run in a CRI runtime",
     };
-    let place = if machine.control_plane.static_pods { "as static pods" } else { "in one process" };
-    format!("Kubernetes {place}, state in {}; {how}", machine.data_dir.display())
+    let mode = if machine.control_plane.static_pods { "as static pods" } else { "in one process" };
+    format!("Kubernetes {mode}, state in {}; {how}", machine.data_dir.display())
 }
 
-/// What runs, and what to try next.
+/// Returns the startup summary: what is running, and which commands to try next.
 pub(super) async fn summary(machine: &MachineConfig, client: &Client) -> Result<String, Failure> {
-    let first = ListParams::default().limit(SHOWN.into());
+    let first = ListParams::default().limit(MAX_NAMES.into());
     let nodes = objects::all::<Node>(client).list(&first).await?;
     let pods = objects::all::<Pod>(client).list(&first).await?;
     let services = objects::namespaced::<Service>(client, "default").list(&first).await?.items;
     let mut text = String::from("\n");
     let _ = writeln!(text, "  version   {}", client.apiserver_version().await?.git_version);
-    let _ = writeln!(text, "  nodes     {}", page(&nodes));
-    let _ = writeln!(text, "  pods      {}", page(&pods));
+    let _ = writeln!(text, "  nodes     {}", format_page(&nodes));
+    let _ = writeln!(text, "  pods      {}", format_page(&pods));
     for service in &services {
         let spec = &service.data["spec"];
         let ports = spec["ports"].as_array().into_iter().flatten();
@@ -51,13 +51,13 @@ pub(super) async fn summary(machine: &MachineConfig, client: &Client) -> Result<
         text,
         "\n  export KUBECONFIG={}\n  kubectl get nodes -o wide\n  kubectl get pods -A\n  kubectl create deployment web --image={image} --replicas=3\n\n  Ctrl-C stops the cluster{}",
         machine.kubeconfig().display(),
-        what_stays(machine),
+        shutdown_note(machine),
     );
     Ok(text)
 }
 
-/// What outlives the cluster's end, as the rest of a sentence.
-pub(super) fn what_stays(machine: &MachineConfig) -> &'static str {
+/// Describes what survives a shutdown, as the end of a sentence.
+pub(super) fn shutdown_note(machine: &MachineConfig) -> &'static str {
     match (machine.runtime(), &machine.control_plane.store) {
         (Runtime::Fake, Store::Memory) => ", and everything is gone.",
         (Runtime::Fake, _) => "; the next start with the same --data-dir resumes from here.",
@@ -66,18 +66,18 @@ pub(super) fn what_stays(machine: &MachineConfig) -> &'static str {
     }
 }
 
-/// Names, separated by commas; the first few of many.
+/// Joins names with commas, truncating a long list.
 pub(super) fn list(names: &BTreeSet<String>) -> String {
-    some(names, 0)
+    format_names(names, 0)
 }
 
-fn page(page: &ObjectList<DynamicObject>) -> String {
+fn format_page(page: &ObjectList<DynamicObject>) -> String {
     let more = page.metadata.remaining_item_count.and_then(|more| more.try_into().ok());
-    some(&page.iter().map(ResourceExt::name_any).collect(), more.unwrap_or(0))
+    format_names(&page.iter().map(ResourceExt::name_any).collect(), more.unwrap_or(0))
 }
 
-fn some(names: &BTreeSet<String>, more: usize) -> String {
-    let shown: Vec<_> = names.iter().take(SHOWN.into()).map(String::as_str).collect();
+fn format_names(names: &BTreeSet<String>, more: usize) -> String {
+    let shown: Vec<_> = names.iter().take(MAX_NAMES.into()).map(String::as_str).collect();
     match names.len() + more {
         0 => "none".into(),
         n if n > shown.len() => format!("{}, … ({n})", shown.join(", ")),

@@ -1,61 +1,65 @@
-//! A control plane node follows the Kubernetes version in the store, which another machine may raise.
+//! Makes a control plane node follow the Kubernetes version in the store, which another machine may raise.
 //!
-//! Its roles read the version only at their start, and until then drop newer fields from what they write.
+//! The components read the version only at startup. Until they restart, they drop newer fields from the
+//! objects that they write.
 
 use std::path::Path;
 use std::time::Duration;
 
 use kube::Client;
 use kube_api::Level;
-use kube_api_storage::level::Record;
+use kube_api_storage::level::LevelRecord;
 use kube_cluster_compose::{Assembly, Failure};
 use kube_cluster_programs::kubeconfig;
 use kube_store::{EtcdConfig, EtcdStore};
 use tokio::time::{sleep, timeout};
 
 use crate::lifecycle::Restart;
-use crate::maintenance::store::Socket;
+use crate::maintenance::store::StoreSocket;
 use crate::{MachineConfig, settings, static_pods};
 
-/// The version to which this machine's static pods were last told to move. A change replaces them.
+/// The file that holds the target version of this machine's static pods. Changing it replaces the pods.
 pub(crate) const FILE: &str = "version";
-const STORED: &str = "stored ";
+const STORED_PREFIX: &str = "stored ";
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A client of the machine's store, by its socket.
+/// A client for the machine's store, connected through its Unix socket.
 pub(crate) struct LocalStore {
     pub(crate) store: EtcdStore,
-    _socket: Socket,
+    _socket: StoreSocket,
 }
 
 impl LocalStore {
     pub(crate) async fn open(dir: &Path) -> Result<Self, Failure> {
-        let socket = Socket::of(dir)?;
+        let socket = StoreSocket::open(dir)?;
         Ok(Self { store: EtcdStore::open(EtcdConfig::new([socket.url()])).await?, _socket: socket })
     }
 }
 
-/// The version that an API server serves.
-pub(crate) async fn served(client: &Client) -> Result<Level, Failure> {
+/// Returns the Kubernetes version that an API server serves.
+pub(crate) async fn served_version(client: &Client) -> Result<Level, Failure> {
     let version = client.apiserver_version().await?;
     Ok(format!("{}.{}", version.major, version.minor).parse()?)
 }
 
-/// Keeps the static pods at the stored version. For roles in this process it returns a [`Restart`].
+/// Keeps the static pods at the stored version. For an in-process control plane, returns a [`Restart`] when
+/// the version is raised.
 pub(crate) async fn follow(machine: &MachineConfig, assembly: &Assembly) -> Failure {
     if !assembly.is_control_plane() || !machine.has_store_on_disk() {
         return std::future::pending().await;
     }
     loop {
         sleep(POLL_INTERVAL).await;
-        let Ok(Ok((served, Some(stored)))) = timeout(TIMEOUT, compare(machine, assembly)).await else {
+        let Ok(Ok((served, Some(stored)))) =
+            timeout(TIMEOUT, served_and_stored_versions(machine, assembly)).await
+        else {
             continue;
         };
         if stored <= served {
             continue;
         }
-        sleep(settings::stagger(machine)).await;
+        sleep(settings::restart_delay(machine)).await;
         if !machine.control_plane.static_pods {
             return Restart::because(format!("the cluster's version is now {stored}"));
         }
@@ -65,26 +69,34 @@ pub(crate) async fn follow(machine: &MachineConfig, assembly: &Assembly) -> Fail
     }
 }
 
-/// The file may already name the version, from a flag that the API server refused. So this writes what [`prepare`] never does.
+/// Replaces the static pods by changing the version file. The file may already hold this version, from a flag
+/// that the API server rejected, so this adds a prefix that [`prepare`] never writes.
 fn replace_static_pods(machine: &MachineConfig, stored: Level) -> Result<(), Failure> {
-    kubeconfig::replace(&machine.data_dir.join(FILE), &format!("{STORED}{stored}"))?;
+    kubeconfig::replace(&machine.data_dir.join(FILE), &format!("{STORED_PREFIX}{stored}"))?;
     static_pods::refresh(machine)
 }
 
-/// The served version, and the stored one.
-async fn compare(machine: &MachineConfig, assembly: &Assembly) -> Result<(Level, Option<Level>), Failure> {
+/// Returns the served version and the stored version.
+async fn served_and_stored_versions(
+    machine: &MachineConfig,
+    assembly: &Assembly,
+) -> Result<(Level, Option<Level>), Failure> {
     let local = LocalStore::open(&machine.data_dir).await?;
-    Ok((served(&assembly.admin_without_retries()).await?, Record::read(&local.store).await?.level()))
+    Ok((
+        served_version(&assembly.admin_without_retries()).await?,
+        LevelRecord::read(&local.store).await?.level(),
+    ))
 }
 
 fn target(machine: &MachineConfig) -> Option<Level> {
-    std::fs::read_to_string(machine.data_dir.join(FILE)).ok()?.trim_start_matches(STORED).parse().ok()
+    std::fs::read_to_string(machine.data_dir.join(FILE)).ok()?.trim_start_matches(STORED_PREFIX).parse().ok()
 }
 
-/// Before the manifests are written: `--emulated-version` replaces the controller manager and the scheduler too.
+/// Records `--emulated-version` before the manifests are written, so that it also replaces the controller
+/// manager and the scheduler.
 pub(crate) fn prepare(machine: &MachineConfig) -> Result<(), Failure> {
-    let stated = machine.roles.emulated_version.as_deref().filter(|_| machine.control_plane.static_pods);
-    stated.map_or(Ok(()), |version| set_target(machine, version.trim_start_matches("kube=").parse()?))
+    let requested = machine.roles.emulated_version.as_deref().filter(|_| machine.control_plane.static_pods);
+    requested.map_or(Ok(()), |version| set_target(machine, version.trim_start_matches("kube=").parse()?))
 }
 
 fn set_target(machine: &MachineConfig, level: Level) -> Result<(), Failure> {

@@ -1,4 +1,5 @@
-//! The addresses of the LAN that this machine offers to hold: the API's while its server is ready, and those of load balancers.
+//! The virtual IPs that this machine offers to announce on the LAN: the API server's while the local server
+//! is ready, and those of load balancers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
@@ -11,7 +12,7 @@ use kube::{Client, ResourceExt};
 use kube_cluster_compose::{Assembly, Failure};
 use kube_cluster_programs::host;
 use kube_cluster_programs::progress::Progress;
-use kube_ctrl_informer::{Field, Known, Source, seed_for};
+use kube_ctrl_informer::{Field, Source, WatchedMap, seed_for};
 use kube_node::network::host::HostNetwork;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
@@ -19,18 +20,19 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::{ClusterSettings, MachineConfig, Part};
 
-/// Between two looks at the API server, and how long it may take to answer.
-const PROBE: [Duration; 2] = [Duration::from_millis(500), Duration::from_secs(1)];
-/// For how long a server that listens may be unready. While etcd elects a leader all are, and the address has to move just then.
-const ELECTION: Duration = Duration::from_secs(5);
+/// The interval between API server readiness probes, and the timeout of each probe.
+const PROBE_INTERVAL_AND_TIMEOUT: [Duration; 2] = [Duration::from_millis(500), Duration::from_secs(1)];
+/// How long a listening API server may be unready and keep the virtual IP. During an etcd leader election all
+/// servers are unready, which is exactly when the IP has to move.
+const UNREADY_GRACE_PERIOD: Duration = Duration::from_secs(5);
 
-type Offered = watch::Sender<BTreeSet<IpAddr>>;
+type OfferedIps = watch::Sender<BTreeSet<IpAddr>>;
 
-/// Refuses addresses that cannot work.
+/// Rejects a virtual IP or load balancer range that cannot work on this machine.
 pub(super) fn check(machine: &MachineConfig) -> Result<(), Failure> {
     let settings = &machine.cluster;
-    let is_ours = |ip: IpAddr| Some(ip) == settings.virtual_ip || settings.is_in_load_balancer_range(ip);
-    match (settings.virtual_ip, machine.node_ips().into_iter().find(|ip| is_ours(*ip))) {
+    let is_virtual = |ip: IpAddr| Some(ip) == settings.virtual_ip || settings.is_in_load_balancer_range(ip);
+    match (settings.virtual_ip, machine.node_ips().into_iter().find(|ip| is_virtual(*ip))) {
         (None, _) if settings.load_balancer_range.is_none() => Ok(()),
         _ if !host::is_root() => Err("--virtual-ip and --load-balancer-range need root".into()),
         (_, Some(own)) => {
@@ -66,42 +68,54 @@ pub(crate) fn start(machine: &MachineConfig, assembly: &Assembly, progress: &Pro
     let (offered, following) = watch::channel(BTreeSet::new());
     supervisor.spawn("virtual IPs", kube_netproxy::announce::run(following, supervisor.shutdown()));
     supervisor.spawn_until_shutdown("virtual IPs", async move {
-        let api = OptionFuture::from(api.map(|(ip, client)| while_ready(ip, (client, port), &offered)));
-        tokio::join!(api, OptionFuture::from(range.map(|_| balancers(&settings, &node, services, &offered))));
+        let api = OptionFuture::from(api.map(|(ip, client)| offer_while_ready(ip, (client, port), &offered)));
+        tokio::join!(
+            api,
+            OptionFuture::from(range.map(|_| offer_load_balancer_ips(&settings, &node, services, &offered)))
+        );
     });
 }
 
-async fn while_ready(ip: IpAddr, (api, port): (Client, u16), offered: &Offered) {
-    let ([period, probe_timeout], mut ready_at) = (PROBE, None::<Instant>);
-    let ask = async || api.request_text(http::Request::get("/readyz").body(Vec::new()).ok()?).await.ok();
+async fn offer_while_ready(ip: IpAddr, (api, port): (Client, u16), offered: &OfferedIps) {
+    let ([period, probe_timeout], mut ready_at) = (PROBE_INTERVAL_AND_TIMEOUT, None::<Instant>);
+    let probe = async || api.request_text(http::Request::get("/readyz").body(Vec::new()).ok()?).await.ok();
     loop {
         if TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await.is_err() {
             ready_at = None;
-        } else if matches!(timeout(probe_timeout, ask()).await, Ok(Some(_))) {
+        } else if matches!(timeout(probe_timeout, probe()).await, Ok(Some(_))) {
             ready_at = Some(Instant::now());
         }
-        let is_ready = ready_at.is_some_and(|at| at.elapsed() < ELECTION);
+        let is_ready = ready_at.is_some_and(|at| at.elapsed() < UNREADY_GRACE_PERIOD);
         offered.send_if_modified(|all| if is_ready { all.insert(ip) } else { all.remove(&ip) });
         sleep(period).await;
     }
 }
 
-/// A Service's addresses, and whether only nodes with an endpoint may get its traffic.
-type Balancer = (Vec<IpAddr>, bool);
-/// The Service of a slice, and the nodes with its ready endpoints.
-type Placement = (String, BTreeSet<String>);
+/// A Service's load balancer IPs, and whether its `externalTrafficPolicy` is `Local`.
+type LoadBalancerIps = (Vec<IpAddr>, bool);
+/// An EndpointSlice's Service, and the nodes that have its ready endpoints.
+type ReadyEndpointNodes = (String, BTreeSet<String>);
 
-async fn balancers(settings: &ClusterSettings, node: &str, client: Client, offered: &Offered) {
-    let mut services = Known::of(Source::all::<Service>(client.clone(), seed_for(node)), balancer);
-    let mut slices = Known::of(Source::all::<EndpointSlice>(client, seed_for(node)), placement);
-    let (mut known, mut local) = (BTreeMap::new(), BTreeSet::new());
+async fn offer_load_balancer_ips(
+    settings: &ClusterSettings,
+    node: &str,
+    client: Client,
+    offered: &OfferedIps,
+) {
+    let mut services =
+        WatchedMap::of(Source::all::<Service>(client.clone(), seed_for(node)), load_balancer_ips);
+    let mut slices =
+        WatchedMap::of(Source::all::<EndpointSlice>(client, seed_for(node)), ready_endpoint_nodes);
+    let (mut by_service, mut local) = (BTreeMap::new(), BTreeSet::new());
     loop {
         tokio::select! {
-            all = services.changed(None) => known.clone_from(all),
+            all = services.changed(None) => by_service.clone_from(all),
             all = slices.changed(None) => local = all.values().filter(|(_, nodes)| nodes.contains(node)).map(|(service, _)| service.clone()).collect(),
         }
-        let served = known.iter().filter(|(service, (_, is_local))| !is_local || local.contains(*service));
-        // Whoever may write a Service's status must not take over other addresses of the LAN.
+        let served =
+            by_service.iter().filter(|(service, (_, is_local))| !is_local || local.contains(*service));
+        // Announce only IPs in the configured range, so that write access to a Service's status cannot hijack
+        // other LAN addresses.
         let addresses = served
             .flat_map(|(_, (addresses, _))| addresses)
             .filter(|ip| settings.is_in_load_balancer_range(**ip));
@@ -112,13 +126,13 @@ async fn balancers(settings: &ClusterSettings, node: &str, client: Client, offer
     }
 }
 
-fn balancer(service: &Service) -> Option<Balancer> {
+fn load_balancer_ips(service: &Service) -> Option<LoadBalancerIps> {
     let points = service.status.as_ref()?.load_balancer.as_ref()?.ingress.as_ref()?;
     let is_local = service.spec.as_ref()?.external_traffic_policy.as_deref() == Some("Local");
     Some((points.iter().filter_map(|point| point.ip.as_ref()?.parse().ok()).collect(), is_local))
 }
 
-fn placement(slice: &EndpointSlice) -> Option<Placement> {
+fn ready_endpoint_nodes(slice: &EndpointSlice) -> Option<ReadyEndpointNodes> {
     let service = format!("{}/{}", slice.namespace()?, slice.labels().get("kubernetes.io/service-name")?);
     let ready = slice
         .endpoints

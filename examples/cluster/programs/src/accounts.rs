@@ -1,4 +1,4 @@
-//! The service accounts that controllers act as.
+//! Clients that authenticate as the controllers' ServiceAccounts.
 
 use kube_ctrl_informer::Field;
 use std::sync::Arc;
@@ -15,16 +15,16 @@ use kube::client::Body;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-/// How long a token is asked for, in seconds.
-const LIFETIME: i64 = 3600;
-/// The least that one is used for, whatever the clocks say.
-const SHORTEST: Duration = Duration::from_secs(600);
+/// The requested token lifetime, in seconds.
+const TOKEN_LIFETIME_SECONDS: i64 = 3600;
+/// The minimum lifetime assumed for a token, which guards against clock skew.
+const MIN_TOKEN_LIFETIME: Duration = Duration::from_secs(600);
 
-/// Makes clients that act as accounts in `kube-system`, with tokens that are asked for when they are needed. An account that is not there is
-/// created.
+/// Builds clients that authenticate as ServiceAccounts in `kube-system`. Tokens are requested on demand, and
+/// a missing ServiceAccount is created.
 #[derive(Clone)]
 pub struct Accounts {
-    maker: Client,
+    token_client: Client,
     anonymous: Client,
 }
 
@@ -34,72 +34,80 @@ impl std::fmt::Debug for Accounts {
     }
 }
 
-/// One account, and the token that it has, with the time until when that is used.
-struct Account {
-    of: Accounts,
+/// A ServiceAccount, with its cached token and the time at which to refresh it.
+struct ServiceAccountAuth {
+    clients: Accounts,
     name: String,
     token: Mutex<Option<(HeaderValue, Instant)>>,
 }
 
 impl Accounts {
-    /// Accounts whose tokens `maker` may ask for, and which speak to the same server through a client without credentials.
-    pub fn new(maker: Client, anonymous: Client) -> Self {
-        Self { maker, anonymous }
+    /// Creates a client factory that requests tokens through `token_client`. Requests then go through
+    /// `anonymous`, a client for the same server without credentials.
+    pub fn new(token_client: Client, anonymous: Client) -> Self {
+        Self { token_client, anonymous }
     }
 
-    /// A client that acts as an account.
+    /// Returns a client that authenticates as the ServiceAccount `name`.
     pub fn client(&self, name: &str) -> Client {
-        let account = Arc::new(Account { of: self.clone(), name: name.to_owned(), token: Mutex::default() });
+        let account = Arc::new(ServiceAccountAuth {
+            clients: self.clone(),
+            name: name.to_owned(),
+            token: Mutex::default(),
+        });
         Client::new(tower::service_fn(move |request| Arc::clone(&account).send(request)), "default")
     }
 }
 
-impl Account {
+impl ServiceAccountAuth {
     async fn send(self: Arc<Self>, mut request: Request<Body>) -> kube::Result<Response<Body>> {
         request.headers_mut().insert(AUTHORIZATION, self.token().await?);
-        let answer = self.of.anonymous.send(request).await?;
-        if answer.status() == StatusCode::UNAUTHORIZED {
+        let response = self.clients.anonymous.send(request).await?;
+        if response.status() == StatusCode::UNAUTHORIZED {
             *self.token.lock().await = None;
         }
-        Ok(answer)
+        Ok(response)
     }
 
     async fn token(&self) -> kube::Result<HeaderValue> {
-        let mut known = self.token.lock().await;
-        if let Some((token, _)) = known.as_ref().filter(|(_, until)| Instant::now() < *until) {
+        let mut cached = self.token.lock().await;
+        if let Some((token, _)) = cached.as_ref().filter(|(_, until)| Instant::now() < *until) {
             return Ok(token.clone());
         }
-        let made = self.request().await?.status;
-        let made = made
+        let status = self.request_token().await?.status;
+        let status = status
             .ok_or_else(|| kube::Error::Service("the API server returned no service account token".into()))?;
-        let left = Option::<&Time>::from(&made.expiration_timestamp)
+        let remaining = Option::<&Time>::from(&status.expiration_timestamp)
             .map(|end| end.0)
             .unwrap_or_default()
             .duration_since(jiff::Timestamp::now());
-        let left = Duration::try_from(left).unwrap_or_default().max(SHORTEST);
-        let mut token = HeaderValue::from_str(&format!("Bearer {}", made.token.value()))
+        let remaining = Duration::try_from(remaining).unwrap_or_default().max(MIN_TOKEN_LIFETIME);
+        let mut token = HeaderValue::from_str(&format!("Bearer {}", status.token.value()))
             .map_err(|error| kube::Error::Service(error.into()))?;
         token.set_sensitive(true);
-        // A new one is asked for while the old one is still good.
-        *known = Some((token.clone(), Instant::now() + left.mul_f64(0.8)));
+        // Refresh the token at 80% of its lifetime, while it is still valid.
+        *cached = Some((token.clone(), Instant::now() + remaining.mul_f64(0.8)));
         Ok(token)
     }
 
-    async fn request(&self) -> kube::Result<TokenRequest> {
-        let accounts: Api<ServiceAccount> = Api::namespaced(self.of.maker.clone(), "kube-system");
-        let spec = TokenRequestSpec { expiration_seconds: Some(LIFETIME), ..TokenRequestSpec::default() };
-        let (params, wanted) =
+    async fn request_token(&self) -> kube::Result<TokenRequest> {
+        let accounts: Api<ServiceAccount> = Api::namespaced(self.clients.token_client.clone(), "kube-system");
+        let spec = TokenRequestSpec {
+            expiration_seconds: Some(TOKEN_LIFETIME_SECONDS),
+            ..TokenRequestSpec::default()
+        };
+        let (params, token_request) =
             (PostParams::default(), TokenRequest { spec: Field::of(spec), ..TokenRequest::default() });
-        match accounts.create_token_request(&self.name, &params, &wanted).await {
+        match accounts.create_token_request(&self.name, &params, &token_request).await {
             Err(kube::Error::Api(status)) if status.code == 404 => {}
-            answer => return answer,
+            response => return response,
         }
         let metadata = ObjectMeta { name: Some(self.name.clone()), ..ObjectMeta::default() };
         let account = ServiceAccount { metadata, ..ServiceAccount::default() };
         match accounts.create(&params, &account).await {
             Err(kube::Error::Api(status)) if status.code == 409 => {}
-            made => drop(made?),
+            created => drop(created?),
         }
-        accounts.create_token_request(&self.name, &params, &wanted).await
+        accounts.create_token_request(&self.name, &params, &token_request).await
     }
 }

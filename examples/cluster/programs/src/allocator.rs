@@ -1,47 +1,50 @@
-//! Where the memory of all binaries comes from.
+//! The global memory allocator of all binaries.
 //!
-//! The C library's allocator took a quarter of the store's processor time: whatever is larger than a kilobyte, as most objects are,
-//! is neither kept by a thread nor had without asking the kernel. Libraries leave the choice to the program, and so does this one: each
-//! binary names it.
+//! The C library's allocator took a quarter of the store's CPU time: allocations above a kilobyte, which most
+//! objects are, miss its thread cache and need system calls. Libraries should leave the choice of allocator
+//! to the binary, so each binary declares it itself.
 
 use std::convert::Infallible;
 use std::time::Duration;
 
 use tokio::runtime::Handle;
 
-/// The allocator of all binaries.
+/// The allocator that every binary uses.
 pub use mimalloc::MiMalloc as Allocator;
 
-/// `mi_option_purge_delay` of mimalloc 3, which its bindings do not name.
-const PURGE_DELAY: libmimalloc_sys::mi_option_t = 15;
+/// The index of `mi_option_purge_delay` in mimalloc 3, which its bindings do not export.
+const PURGE_DELAY_OPTION: libmimalloc_sys::mi_option_t = 15;
 
-/// Milliseconds, of which the allocator waits ten times as many.
-const DELAY: std::ffi::c_long = 10;
+/// The purge delay in milliseconds. mimalloc waits ten times this long.
+const PURGE_DELAY_MS: std::ffi::c_long = 10;
 
-/// Gives memory that is free back to the kernel after a tenth of a second, unless the environment says otherwise. By default that
-/// is ten seconds, and happens with an allocation, so an idle process keeps what its start has needed. Not at once, for buffers
-/// that are taken again and again would be made anew each time: pages of a large range took a third more processor time.
+/// Makes mimalloc return freed memory to the kernel after 0.1 s, unless the environment overrides it. The
+/// default is ten seconds, and purging happens only during an allocation, so an idle process would keep its
+/// startup memory. The delay is not zero because frequently reused buffers would be mapped anew each time,
+/// which cost a third more CPU time when paging through a large range.
 #[expect(unsafe_code, reason = "the options of the allocator are set by a function of C")]
-pub(crate) fn keep_little() {
-    // SAFETY: this sets a number in a table, and is done before another thread is there to read it.
-    unsafe { libmimalloc_sys::mi_option_set_default(PURGE_DELAY, DELAY) };
+pub(crate) fn set_purge_delay() {
+    // SAFETY: this only writes an entry in mimalloc's option table, and runs before any other thread exists
+    // to read it.
+    unsafe { libmimalloc_sys::mi_option_set_default(PURGE_DELAY_OPTION, PURGE_DELAY_MS) };
 }
 
-/// Gives back what threads have freed and keep, soon after the start and then now and then: one that has nothing to do would keep it for ever.
-pub(crate) async fn tidy() -> Infallible {
+/// Releases the free memory that threads have cached, shortly after startup and then periodically. An idle
+/// thread would otherwise keep it forever.
+pub(crate) async fn collect_periodically() -> Infallible {
     let mut pause = Duration::from_secs(1);
     loop {
         tokio::time::sleep(std::mem::replace(&mut pause, Duration::from_secs(60))).await;
-        give_back();
-        // Each thread has to do so itself, and most get one of these.
+        collect_free_memory();
+        // Each thread must collect its own heap. Most worker threads get one of these tasks.
         (0..Handle::current().metrics().num_workers())
-            .for_each(|_| drop(tokio::spawn(async { give_back() })));
+            .for_each(|_| drop(tokio::spawn(async { collect_free_memory() })));
     }
 }
 
 #[expect(unsafe_code, reason = "the allocator is told by a function of C")]
-fn give_back() {
-    // SAFETY: this may be called at any time, and touches nothing that is in use.
+fn collect_free_memory() {
+    // SAFETY: `mi_collect` may be called at any time, and does not touch live allocations.
     unsafe { libmimalloc_sys::mi_collect(true) };
 }
 
@@ -49,12 +52,12 @@ fn give_back() {
 mod tests {
     use super::*;
 
-    /// Options are numbers, and another version of the allocator may count them anew.
+    /// Options are identified by index, and another mimalloc version may renumber them.
     #[test]
     #[expect(unsafe_code, reason = "the options of the allocator are read by a function of C")]
-    fn the_option_is_the_one_that_is_meant() {
-        // SAFETY: this reads a number from a table, which nothing writes in this process.
-        let milliseconds = unsafe { libmimalloc_sys::mi_option_get(PURGE_DELAY) };
+    fn purge_delay_option_index_matches_mimalloc() {
+        // SAFETY: this only reads an entry in mimalloc's option table, which nothing in this process writes.
+        let milliseconds = unsafe { libmimalloc_sys::mi_option_get(PURGE_DELAY_OPTION) };
         assert_eq!(milliseconds, 1000, "no other option has this default");
     }
 }

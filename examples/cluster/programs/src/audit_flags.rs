@@ -1,4 +1,4 @@
-//! Upstream's flags about audit.
+//! The API server's `--audit-*` flags, as upstream defines them.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -11,8 +11,12 @@ use kube_api::audit::{
 };
 use kube_cluster_compose::Failure;
 
-/// Which requests are told about, and to whom.
-pub type Told = (Policy, Arc<dyn AuditSink>);
+/// An audit policy and the sink that receives its events.
+pub type AuditPolicyAndSink = (Policy, Arc<dyn AuditSink>);
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `AuditPolicyAndSink`")]
+pub use self::AuditPolicyAndSink as Told;
 
 /// Who did what, and where that is written.
 #[derive(Debug, Args)]
@@ -55,7 +59,7 @@ pub struct AuditFlags {
     webhook: WebhookDelivery,
 }
 
-/// The flags that log and webhook both have; what is not given is as the library has it.
+/// Defines the delivery flags that the log and webhook backends share. Unset flags keep the library's defaults.
 macro_rules! delivery {
     ($name:ident, $kind:literal) => {
         #[derive(Debug, Args)]
@@ -112,16 +116,17 @@ delivery!(LogDelivery, "log");
 delivery!(WebhookDelivery, "webhook");
 
 impl AuditFlags {
-    /// What is told, and to whom; `None` without a policy or without anybody to tell. Must be called within a tokio runtime.
+    /// Opens the audit policy and its sinks. Returns `None` if there is no policy or no backend. Must be
+    /// called within a tokio runtime.
     ///
     /// # Errors
-    /// If a file cannot be read or written, or what it says makes no sense.
-    pub fn open(&self) -> Result<Option<Told>, Failure> {
+    /// Fails if a file cannot be read or written, or if its contents are invalid.
+    pub fn open(&self) -> Result<Option<AuditPolicyAndSink>, Failure> {
         let Some(path) = &self.audit_policy_file else { return Ok(None) };
-        let said =
+        let policy_error =
             |error: &dyn std::fmt::Display| format!("loading audit policy file: {}: {error}", path.display());
-        let text = kube_api_compat::text::read(path).map_err(|error| said(&error))?;
-        let policy = Policy::from_yaml(&text).map_err(|error| said(&error))?;
+        let text = kube_api_compat::text::read(path).map_err(|error| policy_error(&error))?;
+        let policy = Policy::from_yaml(&text).map_err(|error| policy_error(&error))?;
         let mut sinks: Vec<Arc<dyn AuditSink>> = Vec::new();
         if let Some(path) = &self.audit_log_path {
             sinks.push(log(self.log_config(path)).map_err(|error| format!("{}: {error}", path.display()))?);
@@ -162,7 +167,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn flags_are_upstream_s() {
+    async fn audit_flags_match_upstream() {
         Command::command().debug_assert();
         let dir = tempfile::tempdir().expect("a folder");
         let (policy, log) = (dir.path().join("policy.yaml"), dir.path().join("audit.log"));

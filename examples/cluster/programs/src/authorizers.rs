@@ -1,4 +1,4 @@
-//! Who decides what somebody may do: upstream's flags of the API server for that.
+//! The API server's `--authorization-*` flags, as upstream defines them.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use kube_cluster_compose::Failure;
 
 /// The flags `--authorization-…`.
 #[derive(Debug, Args)]
-pub struct DeciderFlags {
+pub struct AuthorizationFlags {
     /// Authorizers, in order: Node, RBAC, ABAC, Webhook, AlwaysAllow, AlwaysDeny.
     #[arg(long, default_value = "Node,RBAC", value_delimiter = ',', value_name = "MODES")]
     authorization_mode: Vec<String>,
@@ -38,11 +38,15 @@ pub struct DeciderFlags {
     authorization_webhook_cache_unauthorized_ttl: SignedDuration,
 }
 
-impl DeciderFlags {
-    /// Lets a server ask those who decide; says who they are.
+#[doc(hidden)]
+#[deprecated(note = "renamed to `AuthorizationFlags`")]
+pub use self::AuthorizationFlags as DeciderFlags;
+
+impl AuthorizationFlags {
+    /// Configures the authorizers on `builder`, and returns it with the authorizer chain.
     ///
     /// # Errors
-    /// What is wrong with the flags or the files that they name.
+    /// Fails if the flags or the files that they name are invalid.
     pub fn apply(&self, builder: Builder) -> Result<(Builder, Vec<AuthorizationStep>), Failure> {
         let Some(path) = &self.authorization_config else {
             let steps = self.steps()?;
@@ -53,11 +57,12 @@ impl DeciderFlags {
         Ok((builder.authorization_file(file), steps))
     }
 
-    /// Those whom the flags name, in their order.
+    /// Returns the authorizers of `--authorization-mode`, in order.
     fn steps(&self) -> Result<Vec<AuthorizationStep>, Failure> {
         let modes = &self.authorization_mode;
-        if let Some((_, twice)) = modes.iter().enumerate().find(|(at, mode)| modes[..*at].contains(mode)) {
-            return Err(format!("authorization-mode {twice:?} is specified more than once").into());
+        if let Some((_, duplicate)) = modes.iter().enumerate().find(|(at, mode)| modes[..*at].contains(mode))
+        {
+            return Err(format!("authorization-mode {duplicate:?} is specified more than once").into());
         }
         if self.authorization_webhook_config_file.is_some() && !modes.iter().any(|mode| mode == "Webhook") {
             return Err("cannot specify --authorization-webhook-config-file without mode Webhook".into());
@@ -66,24 +71,24 @@ impl DeciderFlags {
             return Err("cannot specify --authorization-policy-file without mode ABAC".into());
         }
         let step = |mode: &String| match mode.as_str() {
-            "ABAC" => self.policy(),
-            "Webhook" => self.webhook(),
+            "ABAC" => self.abac_authorizer(),
+            "Webhook" => self.webhook_authorizer(),
             mode => Ok(mode.parse::<AuthorizationMode>()?.into()),
         };
         modes.iter().map(step).collect()
     }
 
-    fn policy(&self) -> Result<AuthorizationStep, Failure> {
+    fn abac_authorizer(&self) -> Result<AuthorizationStep, Failure> {
         let path = self.authorization_policy_file.as_ref();
         let path = path.ok_or("authorization-mode ABAC's authorization policy file not passed")?;
-        let named = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
-        let lines = kube_api_compat::text::read(path).map_err(|error| named(&error))?;
+        let with_path = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
+        let lines = kube_api_compat::text::read(path).map_err(|error| with_path(&error))?;
         let policy: Arc<dyn Authorizer> =
-            Arc::new(AbacAuthorizer::from_lines(&lines).map_err(|error| named(&error))?);
+            Arc::new(AbacAuthorizer::from_lines(&lines).map_err(|error| with_path(&error))?);
         Ok(policy.into())
     }
 
-    fn webhook(&self) -> Result<AuthorizationStep, Failure> {
+    fn webhook_authorizer(&self) -> Result<AuthorizationStep, Failure> {
         let kubeconfig = self.authorization_webhook_config_file.as_ref();
         let kubeconfig =
             kubeconfig.ok_or("authorization-mode Webhook's authorization config file not passed")?;
@@ -96,9 +101,9 @@ impl DeciderFlags {
     }
 }
 
-/// Whether one of them is this mode.
-pub fn has(steps: &[AuthorizationStep], wanted: AuthorizationMode) -> bool {
-    steps.iter().any(|step| matches!(step, AuthorizationStep::Mode(mode) if *mode == wanted))
+/// Whether the authorizer chain contains the given mode.
+pub fn has(steps: &[AuthorizationStep], expected: AuthorizationMode) -> bool {
+    steps.iter().any(|step| matches!(step, AuthorizationStep::Mode(mode) if *mode == expected))
 }
 
 #[cfg(test)]
@@ -110,21 +115,21 @@ mod tests {
     use super::*;
 
     #[derive(Parser)]
-    struct Only {
+    struct TestCommand {
         #[command(flatten)]
-        deciders: DeciderFlags,
+        deciders: AuthorizationFlags,
     }
 
     fn steps(flags: &str) -> Result<String, String> {
         let words = std::iter::once("x").chain(flags.split_whitespace());
-        let only = Only::try_parse_from(words).map_err(|error| error.to_string())?;
+        let command = TestCommand::try_parse_from(words).map_err(|error| error.to_string())?;
         let builder = ApiServer::builder(Arc::new(MemoryStore::new()));
-        let applied = only.deciders.apply(builder).map_err(|error| error.to_string())?;
+        let applied = command.deciders.apply(builder).map_err(|error| error.to_string())?;
         Ok(format!("{:?}", applied.1))
     }
 
     #[test]
-    fn modes_are_asked_in_their_order() {
+    fn authorization_modes_keep_order_and_reject_invalid_flags() {
         assert_eq!(steps("").unwrap(), "[Mode(Node), Mode(Rbac)]");
         assert_eq!(steps("--authorization-mode=RBAC,Node").unwrap(), "[Mode(Rbac), Mode(Node)]");
         for (flags, reason) in [

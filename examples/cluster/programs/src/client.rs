@@ -1,4 +1,4 @@
-//! Clients of a cluster, from a kubeconfig or from inside of one.
+//! Creates API clients from a kubeconfig or from the in-cluster configuration.
 
 use std::path::Path;
 
@@ -9,37 +9,37 @@ use kube_cluster_compose::Failure;
 
 use crate::reach;
 
-/// A client with the current context of the kubeconfig at `path`.
+/// Creates a client for the current context of the kubeconfig at `path`.
 ///
 /// # Errors
-/// If the file is missing or names no usable cluster and user.
+/// Fails if the file is missing or has no usable cluster and user.
 pub async fn from_kubeconfig(path: &Path) -> Result<Client, Failure> {
     Ok(reach::client(read(path).await?)?)
 }
 
-/// A client of the same server that shows no credentials.
+/// Creates a client without credentials for the server in the kubeconfig at `path`.
 ///
 /// # Errors
-/// As [`from_kubeconfig`].
+/// Fails like [`from_kubeconfig`].
 pub async fn anonymous(path: &Path) -> Result<Client, Failure> {
     let mut config = read(path).await?;
     config.auth_info = AuthInfo::default();
     Ok(reach::client(config)?)
 }
 
-/// A client with a kubeconfig, of a server at a known address, or, with neither, of the cluster that this process runs in. The
-/// address counts more than the kubeconfig's.
+/// Creates a client from a kubeconfig, a server URL or, with neither, the in-cluster configuration. `master`
+/// overrides the kubeconfig's server.
 ///
 /// # Errors
-/// If the file or address is unusable, or if this process runs in no cluster.
+/// Fails if the kubeconfig or URL is invalid, or if neither is given outside a cluster.
 pub async fn connect(kubeconfig: Option<&Path>, master: Option<&str>) -> Result<Client, Failure> {
     Ok(reach::client(find(kubeconfig, master).await?)?)
 }
 
-/// What [`connect`] makes its client of.
+/// Returns the client config that [`connect`] uses.
 ///
 /// # Errors
-/// As that.
+/// Fails like [`connect`].
 pub async fn find(kubeconfig: Option<&Path>, master: Option<&str>) -> Result<Config, Failure> {
     let master = master.filter(|url| !url.is_empty());
     let mut config = match (kubeconfig, master) {
@@ -72,19 +72,23 @@ pub fn read_kubeconfig(path: &Path) -> Result<Kubeconfig, Failure> {
     })
 }
 
-/// What the current context of a kubeconfig says.
+/// Returns the client config for a kubeconfig's current context.
 ///
 /// # Errors
-/// If it names no usable cluster and user.
+/// Fails if the context has no usable cluster and user.
 pub async fn config(mut kubeconfig: Kubeconfig) -> Result<Config, Failure> {
-    // Without a `proxy-url`, `kube` takes HTTPS_PROXY for one whatever NO_PROXY says. The environment is for `reach` to read.
-    const NONE: &str = "http://no-proxy.invalid/";
+    // Without a `proxy-url`, `kube` uses `HTTPS_PROXY` and ignores `NO_PROXY`. This placeholder prevents
+    // that, leaving the proxy variables to `reach`.
+    const PROXY_PLACEHOLDER: &str = "http://no-proxy.invalid/";
     for cluster in kubeconfig.clusters.iter_mut().filter_map(|named| named.cluster.as_mut()) {
-        cluster.proxy_url =
-            cluster.proxy_url.take().filter(|url| !url.is_empty()).or_else(|| Some(NONE.to_owned()));
+        cluster.proxy_url = cluster
+            .proxy_url
+            .take()
+            .filter(|url| !url.is_empty())
+            .or_else(|| Some(PROXY_PLACEHOLDER.to_owned()));
     }
     let mut config = Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await?;
-    config.proxy_url.take_if(|url| *url == NONE);
+    config.proxy_url.take_if(|url| *url == PROXY_PLACEHOLDER);
     let program = std::env::args_os().next().unwrap_or_default();
     let program = Path::new(&program).file_name().unwrap_or_default();
     config.headers.push(reach::user_agent(&program.to_string_lossy()));
@@ -96,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn kubeconfig_error_names_the_line_and_quotes_no_token() {
+    fn kubeconfig_error_has_line_number_and_no_token() {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, "users: [{name: a, user: {token: secret}}]\nusers: []\n").unwrap();
         let error = read_kubeconfig(file.path()).unwrap_err().to_string();

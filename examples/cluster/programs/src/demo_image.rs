@@ -1,53 +1,55 @@
-//! The demo image: this program and the libraries it is linked with, under the names of [`crate::demo`].
+//! Builds the demo image from this executable and its shared libraries, installed under the command names in
+//! [`crate::demo`].
 
 use kube_cluster_compose::Failure;
 use kube_node::image::{ImageConfig, ImageFile, ImageStore, Source, program_files};
 
-/// The image's name.
+/// The name of the demo image.
 pub const NAME: &str = "localhost/demo";
 
-/// The image of the roles of a control plane, which are this program too.
+/// The name of the image for the control plane components, which are also this executable.
 pub const ROLES: &str = "localhost/cluster";
 
-/// Makes the image, or finds it unchanged, in a few milliseconds: the files are shared with the host, not copied.
+/// Builds the demo image, or finds it unchanged. Takes a few milliseconds, because the files are shared with
+/// the host instead of copied.
 ///
 /// # Errors
-/// If a file of this program can't be read or linked.
+/// Fails if the executable or one of its libraries cannot be read or linked.
 pub async fn build(images: &ImageStore) -> Result<(), Failure> {
-    make(images, NAME, "demo", crate::demo::names()).await
+    build_image(images, NAME, "demo", crate::demo::names()).await
 }
 
-/// The same for [`ROLES`].
+/// Builds the control plane image, [`ROLES`].
 ///
 /// # Errors
-/// If a file of this program can't be read or linked.
+/// Fails if the executable or one of its libraries cannot be read or linked.
 pub async fn build_roles(images: &ImageStore) -> Result<(), Failure> {
-    make(images, ROLES, "cluster", crate::binaries::names()).await
+    build_image(images, ROLES, "cluster", crate::binaries::names()).await
 }
 
-/// Makes an image with this program under a name of its own, which is started by default, and others.
-async fn make(
+/// Builds an image with this executable as the default command `/bin/<command>`, and symlinks to it for `names`.
+async fn build_image(
     images: &ImageStore,
     image: &str,
-    own: &str,
+    command: &str,
     names: impl Iterator<Item = &'static str>,
 ) -> Result<(), Failure> {
     let program = std::env::current_exe()?;
-    let path = format!("/bin/{own}");
+    let path = format!("/bin/{command}");
     let mut files =
         vec![ImageFile { path: path.clone().into(), source: Source::Host(program.clone()), mode: 0o755 }];
     for (path, real) in program_files(&program)? {
         files.push(ImageFile { path, source: Source::Host(real), mode: 0o755 });
     }
-    for name in names.filter(|name| *name != own) {
+    for name in names.filter(|name| *name != command) {
         files.push(ImageFile {
             path: format!("/bin/{name}").into(),
-            source: Source::Link(own.into()),
+            source: Source::Link(command.into()),
             mode: 0o755,
         });
     }
-    for folder in ["/tmp/.keep", "/etc/.keep"] {
-        files.push(ImageFile { path: folder.into(), source: Source::Bytes(Vec::new()), mode: 0o644 });
+    for keep_file in ["/tmp/.keep", "/etc/.keep"] {
+        files.push(ImageFile { path: keep_file.into(), source: Source::Bytes(Vec::new()), mode: 0o644 });
     }
     let config = ImageConfig {
         entrypoint: Vec::new(),

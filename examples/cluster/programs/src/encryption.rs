@@ -1,4 +1,4 @@
-//! The flags about encryption at rest that a stock kube-apiserver has.
+//! The kube-apiserver flags for encryption at rest.
 
 use std::path::PathBuf;
 
@@ -25,7 +25,7 @@ pub struct EncryptionFlags {
 }
 
 impl EncryptionFlags {
-    /// The same flags as `NAME=VALUE`.
+    /// Converts these flags back to `NAME=VALUE` arguments.
     #[doc(hidden)]
     pub fn arguments(&self) -> impl Iterator<Item = String> + use<> {
         let name = "encryption-provider-config";
@@ -40,18 +40,18 @@ impl EncryptionFlags {
         all.into_iter().flatten()
     }
 
-    /// Builds the server with what they say.
+    /// Configures encryption at rest on the API server builder.
     ///
     /// # Errors
-    /// If the file makes no sense.
+    /// Fails if the `EncryptionConfiguration` is invalid.
     pub async fn apply(&self, builder: Builder) -> Result<Builder, Failure> {
         let builder = if self.allow_undecryptable_objects { builder } else { builder.require_decryptable() };
         let Some(path) = &self.encryption_provider_config else { return Ok(builder) };
-        let read = Encryption::open(path).await?;
+        let encryption = Encryption::open(path).await?;
         Ok(builder.encryption(match self.encryption_provider_config_reload_interval {
-            Some(interval) => read.reloading_every(interval.unsigned_abs()),
-            None if self.encryption_provider_config_automatic_reload == Some(true) => read.reloading(),
-            None => read,
+            Some(interval) => encryption.reloading_every(interval.unsigned_abs()),
+            None if self.encryption_provider_config_automatic_reload == Some(true) => encryption.reloading(),
+            None => encryption,
         }))
     }
 }

@@ -1,4 +1,4 @@
-//! The store in an etcd cluster, and upstream's flags about it.
+//! Opens the etcd-backed store from upstream's `--etcd-*` flags.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -10,14 +10,14 @@ use kube_cluster_compose::Failure;
 use kube_store::{EtcdConfig, EtcdStore, RangeRequest, RootedStore, Store};
 use tokio::time::Instant;
 
-/// How long the store may take to answer at the start.
-const PATIENCE: Duration = Duration::from_secs(20);
+/// How long to wait for etcd at startup.
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// How long one read may wait for a quorum before the next is tried.
-const QUORUM_READ: Duration = Duration::from_secs(2);
+/// The timeout of each read while waiting for etcd to have quorum.
+const QUORUM_READ_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Where objects lie unless somebody says otherwise.
-const PREFIX: &str = "/registry";
+/// The default key prefix.
+const DEFAULT_PREFIX: &str = "/registry";
 
 /// How an etcd cluster is used, wherever it is.
 #[derive(Args, Clone, Debug)]
@@ -32,7 +32,7 @@ pub struct EtcdFlags {
     #[arg(long, requires = "etcd_certfile", value_name = "FILE")]
     etcd_keyfile: Option<PathBuf>,
     /// The prefix of all keys in etcd, so that several clusters can share one; objects are stored under PREFIX/registry.
-    #[arg(long, default_value = PREFIX, value_name = "PREFIX")]
+    #[arg(long, default_value = DEFAULT_PREFIX, value_name = "PREFIX")]
     etcd_prefix: String,
     /// The interval between etcd compactions; 0s disables compaction by this server.
     #[arg(long, default_value = "5m", value_name = "DURATION")]
@@ -45,7 +45,7 @@ impl Default for EtcdFlags {
             etcd_cafile: None,
             etcd_certfile: None,
             etcd_keyfile: None,
-            etcd_prefix: PREFIX.into(),
+            etcd_prefix: DEFAULT_PREFIX.into(),
             etcd_compaction_interval: SignedDuration::from_mins(5),
         }
     }
@@ -65,17 +65,18 @@ impl EtcdFlags {
         Ok(config)
     }
 
-    /// Checks that the files can be read.
+    /// Checks that the TLS files are readable.
     #[doc(hidden)]
     pub fn check(&self, urls: &[String]) -> Result<(), Failure> {
         self.config(urls).map(drop)
     }
 
-    /// The store at these URLs, which may be started together with this process. From now on it is compacted. Must be called within a tokio
-    /// runtime.
+    /// Connects to etcd at `urls`, retrying while it starts up, and begins periodic compaction. Must be
+    /// called within a tokio runtime.
     ///
     /// # Errors
-    /// If a file cannot be read, or none of the URLs answers for a while, or a stock cluster has the prefix.
+    /// Fails if a file is unreadable, no URL responds in time, or an upstream cluster's objects are stored
+    /// under the prefix.
     pub async fn open(&self, urls: &[String]) -> Result<Arc<dyn Store>, Failure> {
         match self.open_any(urls).await? {
             (store, None) => Ok(store),
@@ -87,16 +88,17 @@ impl EtcdFlags {
         }
     }
 
-    /// The store, or all of etcd and the prefix if a stock cluster is below one other than the default.
+    /// Opens the store. If an upstream cluster's objects are under a non-default prefix, returns the
+    /// unprefixed store and that prefix.
     pub(crate) async fn open_any(
         &self,
         urls: &[String],
     ) -> Result<(Arc<dyn Store>, Option<String>), Failure> {
         let config = self.config(urls)?;
-        let end = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + STARTUP_TIMEOUT;
         let store = loop {
             match EtcdStore::open(config.clone()).await {
-                Err(error) if Instant::now() < end => {
+                Err(error) if Instant::now() < deadline => {
                     tracing::warn!(%error, "waiting for etcd");
                     tokio::time::sleep(Duration::from_millis(200)).await;
                 }
@@ -111,7 +113,7 @@ impl EtcdFlags {
         let prefix = format!("/{}", self.etcd_prefix.trim_matches('/'));
         let namespaces = RangeRequest::prefix(format!("{prefix}/namespaces/")).with_limit(1).keys_only();
         Ok(match prefix.as_str() {
-            PREFIX | "/" => (store, None),
+            DEFAULT_PREFIX | "/" => (store, None),
             _ if store.range(namespaces).await?.kvs.is_empty() => {
                 (Arc::new(RootedStore::new(store, prefix)), None)
             }
@@ -119,22 +121,22 @@ impl EtcdFlags {
         })
     }
 
-    /// Opens the store once it answers a linearizable read, however long that takes.
+    /// Waits without a timeout until etcd serves a linearizable read, then opens the store.
     pub(crate) async fn open_with_quorum(&self, urls: &[String]) -> Result<Arc<dyn Store>, Failure> {
-        let (config, mut told) = (self.config(urls)?, None);
+        let (config, mut last_logged) = (self.config(urls)?, None);
         let read = async || {
             EtcdStore::open(config.clone())
                 .await?
-                .range(RangeRequest::prefix(PREFIX).with_limit(1).keys_only())
+                .range(RangeRequest::prefix(DEFAULT_PREFIX).with_limit(1).keys_only())
                 .await
         };
         loop {
-            let why = match tokio::time::timeout(QUORUM_READ, read()).await {
+            let why = match tokio::time::timeout(QUORUM_READ_TIMEOUT, read()).await {
                 Ok(Ok(_)) => return self.open(urls).await,
                 Ok(Err(error)) => error.to_string(),
                 Err(_) => "no answer".to_owned(),
             };
-            if told.replace(why.clone()).as_ref() != Some(&why) {
+            if last_logged.replace(why.clone()).as_ref() != Some(&why) {
                 tracing::warn!(why, "waiting for etcd to have quorum");
             }
             tokio::time::sleep(Duration::from_millis(200)).await;

@@ -1,6 +1,6 @@
-//! `/healthz`, `/livez`, `/readyz`, `/metrics` and `/configz` of a component, over TLS.
+//! Serves a component's `/healthz`, `/livez`, `/readyz`, `/metrics` and `/configz` over TLS.
 
-mod gate;
+mod delegated_auth;
 
 use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr};
@@ -19,9 +19,13 @@ use prometheus_client::registry::Registry;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
-pub use gate::Gate;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `DelegatedAuth`")]
+pub use self::DelegatedAuth as Gate;
+pub use delegated_auth::DelegatedAuth;
 
-/// The metric that says whether this process holds the lease `name`; there is none without an election.
+/// Registers the `leader_election_master_status` gauge for the lease `name`. The metric exists only with
+/// leader election.
 pub fn master(metrics: &mut Registry, name: &'static str) -> Gauge {
     let leader = Family::<[(&str, &str); 1], Gauge>::default();
     let help = "Whether the reporting process holds the lease of this name: 1 if it does, 0 while it waits";
@@ -29,30 +33,31 @@ pub fn master(metrics: &mut Registry, name: &'static str) -> Gauge {
     leader.get_or_create(&[("name", name)]).clone()
 }
 
-/// What a component says about itself.
+/// A component's health, metrics and config endpoints.
 #[derive(Clone)]
 pub struct Health {
-    /// What must hold for it to be ready.
+    /// The readiness checks for `/readyz`.
     pub ready: Vec<Check>,
-    /// What it counts.
+    /// The registry served at `/metrics`.
     pub metrics: Arc<Registry>,
-    /// What `/configz` shows, JSON; there is no such path without it.
+    /// The JSON served at `/configz`. If `None`, that path returns 404.
     pub config: Option<Arc<str>>,
-    /// Who may read anything but whether it is well; everybody without one.
-    pub gate: Option<Gate>,
+    /// Authenticates and authorizes requests for all paths except the health checks. If `None`, all requests
+    /// are allowed.
+    pub gate: Option<DelegatedAuth>,
 }
 
-/// Something about a component that can be so or not.
+/// A named health check.
 #[derive(Clone)]
 pub struct Check {
     name: &'static str,
-    holds: Arc<dyn Fn() -> bool + Send + Sync>,
+    passes: Arc<dyn Fn() -> bool + Send + Sync>,
 }
 
 impl Check {
-    /// A check called `name`.
-    pub fn new(name: &'static str, holds: impl Fn() -> bool + Send + Sync + 'static) -> Self {
-        Self { name, holds: Arc::new(holds) }
+    /// Creates a check called `name` that passes while `passes` returns true.
+    pub fn new(name: &'static str, passes: impl Fn() -> bool + Send + Sync + 'static) -> Self {
+        Self { name, passes: Arc::new(passes) }
     }
 }
 
@@ -68,32 +73,32 @@ impl std::fmt::Debug for Health {
     }
 }
 
-/// Where to answer, and as whom.
+/// The listen address and serving certificate of the health server.
 #[derive(Clone, Debug)]
 pub struct Endpoint {
-    /// The address to listen on; none on port 0.
+    /// The address to listen on. Port 0 disables the server.
     pub address: SocketAddr,
-    /// Files with the certificate and its key, PEM; one made for this run signs for itself if there are none.
+    /// The PEM certificate and key files. If `None`, a self-signed certificate is generated for this run.
     pub identity: Option<(PathBuf, PathBuf)>,
 }
 
-/// A status, the type of what is said, and that.
-type Answer = (StatusCode, &'static str, String);
+/// A response's status code, content type and body.
+type TextResponse = (StatusCode, &'static str, String);
 
 const TEXT: &str = "text/plain; charset=utf-8";
 const JSON: &str = "application/json";
 
 impl Health {
-    /// Answers until `shutdown`.
+    /// Serves the endpoints until `shutdown`.
     ///
     /// # Errors
-    /// If the address is taken or the certificate unusable.
+    /// Fails if the address is in use or the certificate is invalid.
     pub async fn serve(self, endpoint: Endpoint, shutdown: CancellationToken) -> Result<(), Failure> {
-        self.serve_within(endpoint, &TlsLimits::default(), shutdown).await
+        self.serve_with_tls_limits(endpoint, &TlsLimits::default(), shutdown).await
     }
 
-    /// The same for clients who keep to some limits.
-    pub(crate) async fn serve_within(
+    /// Like `serve`, but restricts the TLS versions and cipher suites.
+    pub(crate) async fn serve_with_tls_limits(
         self,
         endpoint: Endpoint,
         limits: &TlsLimits,
@@ -105,29 +110,29 @@ impl Health {
         let listener = TcpListener::bind(endpoint.address)
             .await
             .map_err(|error| format!("listening on {}: {error}", endpoint.address))?;
-        let (identity, own) = endpoint.identity()?;
-        let authority = self.gate.as_ref().and_then(|gate| gate.authority.as_ref()).unwrap_or(&own);
+        let (identity, serving_ca) = endpoint.identity()?;
+        let authority = self.gate.as_ref().and_then(|gate| gate.client_ca.as_ref()).unwrap_or(&serving_ca);
         let tls = limits.config(&identity, authority)?;
         let service = tower::service_fn(move |request: Request<hyper::body::Incoming>| {
             let health = self.clone();
-            async move { Ok::<_, Infallible>(health.answer(&request).await) }
+            async move { Ok::<_, Infallible>(health.handle(&request).await) }
         });
         serve(listener, tls, service, ServeConfig::default(), shutdown).await;
         Ok(())
     }
 
-    /// The same on a port that something else may have: then it goes without, and says so.
+    /// Like `serve`, but only logs a warning on failure, for a port that another process may hold.
     pub async fn serve_if_free(self, endpoint: Endpoint, shutdown: CancellationToken) {
-        self.serve(endpoint, shutdown).await.unwrap_or_else(go_without);
+        self.serve(endpoint, shutdown).await.unwrap_or_else(warn_not_serving);
     }
 
-    async fn answer<B>(&self, request: &Request<B>) -> Response<Full<Bytes>> {
-        let (status, kind, text) = self.say(request).await;
+    async fn handle<B>(&self, request: &Request<B>) -> Response<Full<Bytes>> {
+        let (status, content_type, text) = self.route(request).await;
         let mut response = Response::new(Full::from(text));
         *response.status_mut() = status;
         let headers = response.headers_mut();
         for (name, value) in [
-            (http::header::CONTENT_TYPE, kind),
+            (http::header::CONTENT_TYPE, content_type),
             (http::header::CACHE_CONTROL, "no-cache, no-store, must-revalidate"),
             (http::header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
         ] {
@@ -136,20 +141,22 @@ impl Health {
         response
     }
 
-    async fn say<B>(&self, request: &Request<B>) -> Answer {
+    async fn route<B>(&self, request: &Request<B>) -> TextResponse {
         let path = request.uri().path();
         let verbose = request.uri().query().is_some_and(|query| query.split('&').any(is_verbose));
         match path {
             _ if !matches!(*request.method(), Method::GET | Method::HEAD) => {
                 return (StatusCode::METHOD_NOT_ALLOWED, TEXT, "method not allowed".to_owned());
             }
-            "/healthz" | "/livez" => return report(&path[1..], &[Check::new("ping", || true)], verbose),
-            "/readyz" => return report("readyz", &self.ready, verbose),
+            "/healthz" | "/livez" => {
+                return check_response(&path[1..], &[Check::new("ping", || true)], verbose);
+            }
+            "/readyz" => return check_response("readyz", &self.ready, verbose),
             _ => {}
         }
-        // Also what there is not is told to nobody else, as upstream.
+        // As upstream, authorization comes first, so unauthorized clients do not learn which paths exist.
         if let Some(gate) = &self.gate
-            && let Err((status, text)) = gate.judge(request).await
+            && let Err((status, text)) = gate.authorize(request).await
         {
             return (status, TEXT, text);
         }
@@ -161,7 +168,7 @@ impl Health {
     }
 }
 
-pub(crate) fn go_without(error: Failure) {
+pub(crate) fn warn_not_serving(error: Failure) {
     tracing::warn!(%error, "no metrics are served");
 }
 
@@ -169,14 +176,14 @@ fn is_verbose(word: &str) -> bool {
     word == "verbose" || word.starts_with("verbose=")
 }
 
-/// As upstream says it: `ok`, or a line for each check if one does not hold or all are asked for.
-fn report(name: &str, checks: &[Check], verbose: bool) -> Answer {
+/// Formats check results like upstream: `ok`, or one line per check if any fails or `verbose` is set.
+fn check_response(name: &str, checks: &[Check], verbose: bool) -> TextResponse {
     let mut lines = String::new();
     let mut failed = false;
     for check in checks {
-        let holds = (check.holds)();
-        failed |= !holds;
-        lines += &match holds {
+        let passes = (check.passes)();
+        failed |= !passes;
+        lines += &match passes {
             true => format!("[+]{} ok\n", check.name),
             false => format!("[-]{} failed: reason withheld\n", check.name),
         };
@@ -189,7 +196,7 @@ fn report(name: &str, checks: &[Check], verbose: bool) -> Answer {
 }
 
 impl Endpoint {
-    /// The serving identity and a CA that has signed nobody else's certificate.
+    /// Returns the serving certificate, and a CA that has signed no client certificates.
     fn identity(&self) -> Result<(Identity, String), Failure> {
         if let Some((cert, key)) = &self.identity {
             let read = |path: &PathBuf| {
@@ -217,7 +224,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn each_path_has_its_answer() {
+    async fn health_server_serves_probes_metrics_and_configz() {
         let (ready, counter) = (Arc::new(AtomicBool::new(false)), Counter::<u64>::default());
         let mut registry = Registry::default();
         registry.register("things", "Things", counter.clone());
@@ -226,28 +233,29 @@ mod tests {
         let synced = Check::new("sync", move || seen.load(Ordering::Relaxed));
         let config = Some("{\"componentconfig\":{}}".into());
         let health = Health { ready: vec![synced], metrics: Arc::new(registry), config, gate: None };
-        let ask = async |method: Method, path: &str| {
+        let send = async |method: Method, path: &str| {
             let request = Request::builder().method(method).uri(path).body(()).expect("a request");
-            let response = health.answer(&request).await;
+            let response = health.handle(&request).await;
             let status = response.status().as_u16();
-            let kind = response.headers()[http::header::CONTENT_TYPE].to_str().expect("text").to_owned();
-            assert_eq!(kind == JSON, path == "/configz", "{path}: {kind}");
+            let content_type =
+                response.headers()[http::header::CONTENT_TYPE].to_str().expect("text").to_owned();
+            assert_eq!(content_type == JSON, path == "/configz", "{path}: {content_type}");
             let body = response.into_body().collect().await.expect("a body").to_bytes();
             (status, String::from_utf8_lossy(&body).into_owned())
         };
         let ok = (200, "ok".to_owned());
-        assert_eq!(ask(Method::GET, "/healthz").await, ok);
+        assert_eq!(send(Method::GET, "/healthz").await, ok);
         assert_eq!(
-            ask(Method::GET, "/livez?verbose").await,
+            send(Method::GET, "/livez?verbose").await,
             (200, "[+]ping ok\nlivez check passed\n".to_owned())
         );
         let failed = "[-]sync failed: reason withheld\nreadyz check failed\n".to_owned();
-        assert_eq!(ask(Method::GET, "/readyz").await, (500, failed));
+        assert_eq!(send(Method::GET, "/readyz").await, (500, failed));
         ready.store(true, Ordering::Relaxed);
-        assert_eq!(ask(Method::GET, "/readyz").await, ok);
-        assert!(ask(Method::GET, "/metrics").await.1.contains("things_total 1"));
-        assert_eq!(ask(Method::GET, "/configz").await, (200, "{\"componentconfig\":{}}".to_owned()));
-        assert_eq!(ask(Method::GET, "/statusz").await, (404, "404 page not found\n".to_owned()));
-        assert_eq!(ask(Method::POST, "/healthz").await.0, 405);
+        assert_eq!(send(Method::GET, "/readyz").await, ok);
+        assert!(send(Method::GET, "/metrics").await.1.contains("things_total 1"));
+        assert_eq!(send(Method::GET, "/configz").await, (200, "{\"componentconfig\":{}}".to_owned()));
+        assert_eq!(send(Method::GET, "/statusz").await, (404, "404 page not found\n".to_owned()));
+        assert_eq!(send(Method::POST, "/healthz").await.0, 405);
     }
 }

@@ -1,4 +1,4 @@
-//! Users' home directories: `~` in paths, and who owns a file that root creates in one.
+//! Expands `~` in paths, and chooses the owner of files that root creates in a user's home directory.
 
 use std::io::{Error, ErrorKind, Result};
 use std::os::unix::fs::MetadataExt;
@@ -6,55 +6,56 @@ use std::path::{Path, PathBuf};
 
 use crate::host;
 
-/// Expands a leading `~` or `~USER`, which a shell does neither in a file nor after `--flag=`. Under sudo, `~` is the home of the user who
-/// ran sudo.
+/// Expands a leading `~` or `~USER`, which the shell does not do in files or after `--flag=`. Under sudo, `~`
+/// is the home of the user who ran sudo.
 ///
 /// # Errors
-/// If that home directory is not known.
+/// Fails if the home directory is unknown.
 pub fn expand(path: &Path) -> Result<PathBuf> {
-    // Earlier releases took `~` literally, and such a directory may hold a cluster.
+    // Earlier releases took `~` literally, so an existing directory of that name may hold a cluster.
     if !path.as_os_str().as_encoded_bytes().starts_with(b"~") || path.is_dir() {
         return Ok(path.to_owned());
     }
-    Users::read().expand(path)
+    UserDatabase::read().expand(path)
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) struct Owner {
+pub(crate) struct FileOwner {
     pub(crate) uid: u32,
     pub(crate) gid: u32,
 }
 
-impl Owner {
-    pub(crate) fn of(metadata: &std::fs::Metadata) -> Self {
+impl FileOwner {
+    pub(crate) fn from_metadata(metadata: &std::fs::Metadata) -> Self {
         Self { uid: metadata.uid(), gid: metadata.gid() }
     }
 
-    /// The user to whom root gives a new file at `path`: the owner of the nearest existing directory, if that is in their home or they ran sudo.
-    pub(crate) fn of_new_file(path: &Path) -> Option<Self> {
+    /// Returns the owner for a file that root creates at `path`: the owner of the nearest existing directory,
+    /// if it is in their home or they ran sudo.
+    pub(crate) fn for_new_file(path: &Path) -> Option<Self> {
         let path = std::path::absolute(path).ok().filter(|_| host::is_root())?;
         let dir = path.ancestors().skip(1).find_map(|dir| dir.canonicalize().ok())?;
-        let owner = Self::of(&dir.metadata().ok()?);
-        Users::read().is_personal(&dir, owner.uid).then_some(owner)
+        let owner = Self::from_metadata(&dir.metadata().ok()?);
+        UserDatabase::read().is_personal(&dir, owner.uid).then_some(owner)
     }
 }
 
 #[derive(Default)]
-struct Users {
-    /// The text of `/etc/passwd`.
+struct UserDatabase {
+    /// The contents of `/etc/passwd`.
     passwd: String,
     sudo_uid: Option<u32>,
     /// `SUDO_HOME` under sudo, otherwise `HOME`.
     home: Option<PathBuf>,
 }
 
-struct User<'a> {
+struct PasswdEntry<'a> {
     name: &'a str,
     uid: u32,
     home: &'a Path,
 }
 
-impl Users {
+impl UserDatabase {
     fn read() -> Self {
         let sudo_uid =
             std::env::var("SUDO_UID").ok().and_then(|uid| uid.parse().ok()).filter(|_| host::is_root());
@@ -63,10 +64,10 @@ impl Users {
         Self { passwd, sudo_uid, home: home.filter(|home| !home.is_empty()).map(PathBuf::from) }
     }
 
-    fn all(&self) -> impl Iterator<Item = User<'_>> {
+    fn all(&self) -> impl Iterator<Item = PasswdEntry<'_>> {
         self.passwd.lines().filter_map(|line| match Vec::from_iter(line.split(':'))[..] {
             [name, _, uid, _, _, home, ..] => {
-                Some(User { name, uid: uid.parse().ok()?, home: Path::new(home) })
+                Some(PasswdEntry { name, uid: uid.parse().ok()?, home: Path::new(home) })
             }
             _ => None,
         })
@@ -77,11 +78,12 @@ impl Users {
         let Some(name) = rest.next().and_then(|first| first.to_str()?.strip_prefix('~')) else {
             return Ok(path.to_owned());
         };
-        let is_meant =
-            |user: &User<'_>| user.name == name || (name.is_empty() && Some(user.uid) == self.sudo_uid);
+        let is_match = |user: &PasswdEntry<'_>| {
+            user.name == name || (name.is_empty() && Some(user.uid) == self.sudo_uid)
+        };
         let own = self.home.as_deref().filter(|_| name.is_empty());
         // Root's home is no fallback: a service would then use other files than the command that installed it.
-        let cause = match own.or_else(|| self.all().find(is_meant).map(|user| user.home)) {
+        let cause = match own.or_else(|| self.all().find(is_match).map(|user| user.home)) {
             Some(home) => return Ok(home.iter().chain(rest).collect()),
             None if name.is_empty() => "no home directory is known for ~, as in a systemd service".to_owned(),
             None if rest.next().is_none() => return Ok(path.to_owned()),
@@ -91,7 +93,8 @@ impl Users {
     }
 
     fn is_personal(&self, dir: &Path, uid: u32) -> bool {
-        let contains_dir = |user: User<'_>| user.home.canonicalize().is_ok_and(|home| dir.starts_with(home));
+        let contains_dir =
+            |user: PasswdEntry<'_>| user.home.canonicalize().is_ok_and(|home| dir.starts_with(home));
         uid != 0
             && (self.sudo_uid == Some(uid) || self.all().filter(|user| user.uid == uid).any(contains_dir))
     }
@@ -104,7 +107,7 @@ mod tests {
     const PASSWD: &str = "root:x:0:0::/root:/bin/sh\n# comment\nann:x:1000:1000:Ann:/home/ann:/bin/sh\n";
 
     #[test]
-    fn tilde_is_the_home_of_the_invoking_user() {
+    fn tilde_expands_to_invoking_users_home() {
         for (sudo_uid, home, path, expected) in [
             (None, Some("/home/bob"), "~/.kube/config", Ok("/home/bob/.kube/config")),
             (None, Some("/home/bob"), "~", Ok("/home/bob")),
@@ -116,7 +119,7 @@ mod tests {
             (None, None, "~/a", Err("no home directory")),
             (None, Some("/root"), "~eve/a", Err("no user eve")),
         ] {
-            let users = Users { passwd: PASSWD.into(), sudo_uid, home: home.map(Into::into) };
+            let users = UserDatabase { passwd: PASSWD.into(), sudo_uid, home: home.map(Into::into) };
             match (users.expand(Path::new(path)), expected) {
                 (Ok(found), Ok(expected)) => assert_eq!(found.to_str(), Some(expected)),
                 (Err(error), Err(cause)) => assert!(error.to_string().contains(cause), "{error}"),
@@ -126,14 +129,16 @@ mod tests {
     }
 
     #[test]
-    fn only_a_home_or_the_sudo_users_directory_is_personal() {
+    fn personal_dir_is_in_home_or_owned_by_sudo_user() {
         let home = tempfile::tempdir().unwrap();
         let home = home.path().canonicalize().unwrap();
-        let users =
-            Users { passwd: format!("ann:x:1000:1000::{}:/bin/sh", home.display()), ..Users::default() };
+        let users = UserDatabase {
+            passwd: format!("ann:x:1000:1000::{}:/bin/sh", home.display()),
+            ..UserDatabase::default()
+        };
         assert!(users.is_personal(&home.join(".kube"), 1000));
         assert!(!users.is_personal(&home.join(".kube"), 1001));
         assert!(!users.is_personal(Path::new("/srv"), 1000));
-        assert!(Users { sudo_uid: Some(1000), ..users }.is_personal(Path::new("/srv"), 1000));
+        assert!(UserDatabase { sudo_uid: Some(1000), ..users }.is_personal(Path::new("/srv"), 1000));
     }
 }

@@ -1,4 +1,4 @@
-//! What the binaries ask this machine.
+//! Host information and process setup shared by the binaries.
 
 use std::net::{IpAddr, UdpSocket};
 use std::path::PathBuf;
@@ -16,33 +16,33 @@ use crate::role_logs;
 
 static NODE_IP: Mutex<Option<IpAddr>> = Mutex::new(None);
 
-/// Between two looks at what the machine may change.
+/// The poll interval for host state that can change.
 #[doc(hidden)]
 pub const POLL: Duration = Duration::from_secs(2);
 
-/// Whether this process may make containers and network rules.
+/// Whether this process runs as root, as needed to create containers and network rules.
 pub fn is_root() -> bool {
     rustix::process::geteuid().is_root()
 }
 
-/// The machine's host name in lower case, as node names are.
+/// Returns the hostname in lower case, as required for node names.
 pub fn host_name() -> String {
     rustix::system::uname().nodename().to_string_lossy().to_lowercase()
 }
 
-/// The address that this machine's packets to the outside carry; without a default route its first one; loopback if it has none. Once a node has
-/// started in this process, that node's.
+/// Returns the source address of the default route, else the host's first address, else loopback. Once a node
+/// has started in this process, returns that node's IP.
 pub fn node_ip() -> IpAddr {
     NODE_IP.lock().unwrap_or_else(find_node_ip)
 }
 
-/// Lets all parts of this process agree on the machine's address, whatever DHCP does meanwhile.
+/// Pins the node IP so that all components in this process agree on it, even if DHCP changes the address.
 #[doc(hidden)]
 pub fn pin_node_ip(address: IpAddr) {
     *NODE_IP.lock() = Some(address);
 }
 
-/// Sends nothing: connecting a UDP socket only looks up the route.
+/// Detects the node IP. Sends no packets, because connecting a UDP socket only looks up the route.
 #[doc(hidden)]
 pub fn find_node_ip() -> IpAddr {
     let routed = || {
@@ -55,14 +55,14 @@ pub fn find_node_ip() -> IpAddr {
     routed.filter(|address| !address.is_unspecified()).or_else(first).unwrap_or(IpAddr::from([127, 0, 0, 1]))
 }
 
-/// The node's address where IPv6 is the cluster's primary family.
+/// Returns the node IP for a cluster whose primary IP family is IPv6.
 #[doc(hidden)]
 pub fn node_ipv6() -> Option<IpAddr> {
     let pinned = *NODE_IP.lock();
     pinned.filter(IpAddr::is_ipv6).or_else(find_node_ipv6)
 }
 
-/// The source address of the default IPv6 route, else the first routable IPv6 address. Sends nothing.
+/// Returns the source address of the default IPv6 route, else the first routable IPv6 address. Sends no packets.
 #[doc(hidden)]
 pub fn find_node_ipv6() -> Option<IpAddr> {
     let routed = || {
@@ -75,7 +75,8 @@ pub fn find_node_ipv6() -> Option<IpAddr> {
     routed.or_else(|| host.first_ipv6_address().map(IpAddr::V6))
 }
 
-/// A fact about the machine as it changes, for as long as somebody listens. `read` must be quick; where it has no answer the last one stays.
+/// Polls `read` and publishes changes until all receivers are dropped. `read` must be quick. If it returns
+/// `None`, the previous value is kept.
 #[doc(hidden)]
 pub fn follow<T>(read: impl Fn() -> Option<T> + Send + 'static) -> watch::Receiver<T>
 where
@@ -92,7 +93,7 @@ where
     receiver
 }
 
-/// The machine's networks that overlap one of `ranges`, as they change. Needs a tokio runtime.
+/// Watches the host networks that overlap any of `ranges`. Requires a tokio runtime.
 pub fn networks_within(ranges: Vec<IpNet>) -> watch::Receiver<Vec<IpNet>> {
     follow(move || {
         let networks = HostNetwork::read().ok()?.networks.into_iter();
@@ -101,7 +102,7 @@ pub fn networks_within(ranges: Vec<IpNet>) -> watch::Receiver<Vec<IpNet>> {
     })
 }
 
-/// Where a cluster keeps its state unless it is told: `/var/lib/kube`, or below the home folder of an ordinary user.
+/// Returns the default data directory: `/var/lib/kube` for root, otherwise `~/.local/share/kube`.
 pub fn default_data_dir() -> PathBuf {
     match (is_root(), std::env::var_os("HOME")) {
         (false, Some(home)) => PathBuf::from(home).join(".local/share/kube"),
@@ -109,15 +110,15 @@ pub fn default_data_dir() -> PathBuf {
     }
 }
 
-/// A path that a flag names, made absolute. A leading `~` is the user's home directory.
+/// Makes a path from a flag absolute, expanding a leading `~`.
 ///
 /// # Errors
-/// The path is empty, the working directory is gone, or the home directory is not known.
+/// Fails if the path is empty, the working directory is gone, or the home directory is unknown.
 pub fn absolute(path: &str) -> std::io::Result<PathBuf> {
     std::path::absolute(crate::home::expand(path.as_ref())?)
 }
 
-/// Raises the number of open files to what the machine allows: every watch and every container holds some.
+/// Raises the open file limit to the hard limit, because every watch and container needs file descriptors.
 pub fn raise_open_files() {
     let limit = getrlimit(Resource::Nofile);
     let raised = Rlimit { current: limit.maximum, maximum: limit.maximum };
@@ -126,15 +127,15 @@ pub fn raise_open_files() {
     }
 }
 
-/// Prints what the components log, by `level` or else by `RUST_LOG`; warnings unless told otherwise.
+/// Logs to stderr at `level`, else as `RUST_LOG` specifies, else at `warn`.
 pub fn log_to_stderr(level: Option<&str>) {
-    // The client logs errors that it also returns, to parts that report them or try again.
+    // Silences `kube_client`, which logs errors that its callers already report or retry.
     let up_to = |level| tracing_subscriber::EnvFilter::new(format!("{level},kube_client=off"));
     let filter = match level {
         Some(level) => up_to(level),
         None => tracing_subscriber::EnvFilter::try_from_default_env().unwrap_or_else(|_| up_to("warn")),
     };
     let colours = std::io::IsTerminal::is_terminal(&std::io::stderr());
-    let printed = tracing_subscriber::fmt().with_env_filter(filter).with_ansi(colours);
-    printed.with_writer(std::io::stderr).finish().with(role_logs::layer()).init();
+    let subscriber = tracing_subscriber::fmt().with_env_filter(filter).with_ansi(colours);
+    subscriber.with_writer(std::io::stderr).finish().with(role_logs::layer()).init();
 }

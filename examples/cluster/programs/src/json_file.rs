@@ -1,4 +1,4 @@
-//! Small values that are kept as files of the data folder.
+//! Reads and writes small JSON state files in the data directory.
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -23,7 +23,7 @@ pub fn write(path: &Path, value: &impl Serialize) -> Result<(), Failure> {
     Ok(kubeconfig::replace(path, &text).map_err(|error| format!("{}: {error}", path.display()))?)
 }
 
-/// Removes a file or a folder, if it is there.
+/// Removes a file or directory, if it exists.
 pub fn remove(path: &Path) -> Result<(), Failure> {
     let removed = if path.is_dir() { std::fs::remove_dir_all(path) } else { std::fs::remove_file(path) };
     match removed {

@@ -1,4 +1,4 @@
-//! Puts a cluster into a kubeconfig file, beside those that it holds.
+//! Merges a cluster into a kubeconfig file, preserving its other entries.
 
 use std::fs;
 use std::fs::{DirBuilder, File};
@@ -13,14 +13,14 @@ use kube_api::pki::{Identity, merge_kubeconfig, renew_kubeconfig};
 use kube_cluster_compose::Failure;
 use serde_json::Value;
 
-use crate::home::Owner;
+use crate::home::FileOwner;
 
-/// Writes the cluster at `server` into the file, as `kubectl config` would: the rest of it stays, as do its owner and a link to it; other
-/// programs that keep to `FILE.lock` are kept out. A new file that root makes in a user's home belongs to that user, as do the
-/// directories made for it.
+/// Adds the cluster at `server` to a kubeconfig, like `kubectl config`. Other entries, the file's owner and
+/// symlinks are preserved, and `FILE.lock` excludes other writers. If root creates the file in a user's home,
+/// the file and any new directories belong to that user.
 ///
 /// # Errors
-/// If the file holds something else, is locked, or can't be written; then it is as before.
+/// Fails if the file is not a kubeconfig, is locked, or cannot be written. The file is then unchanged.
 pub fn add(path: &Path, server: &str, ca_pem: &str, identity: &Identity, user: &str) -> Result<(), Failure> {
     edit(path, |existing| Ok(Some(merge_kubeconfig(existing, server, ca_pem, identity, user)?)))
 }
@@ -37,7 +37,7 @@ pub fn renew(
     edit(path, |existing| Ok(renew_kubeconfig(existing, server, ca_pem, identity, user)?))
 }
 
-/// Sets `tls-server-name` of the cluster with this CA to what `change` makes of it.
+/// Replaces the `tls-server-name` of the cluster with this CA by the result of `change`.
 #[doc(hidden)]
 pub fn change_server_name(
     path: &Path,
@@ -63,11 +63,11 @@ pub fn change_server_name(
 
 fn edit(path: &Path, change: impl Fn(&str) -> Result<Option<String>, Failure>) -> Result<(), Failure> {
     let failed = |error: &dyn std::fmt::Display| Failure::from(format!("{}: {error}", path.display()));
-    // A file that is a link stays one.
+    // Resolves symlinks so that the target is replaced instead of the link.
     let path = path.canonicalize().unwrap_or_else(|_| path.to_owned());
-    let owner = Owner::of_new_file(&path);
+    let owner = FileOwner::for_new_file(&path);
     create_parents(&path, owner).map_err(|error| failed(&error))?;
-    let _lock = Lock::take(&path)?;
+    let _lock = KubeconfigLock::acquire(&path)?;
     let existing = match kube_api_compat::text::read(&path) {
         Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
         text => text.map_err(|error| failed(&error))?,
@@ -78,48 +78,52 @@ fn edit(path: &Path, change: impl Fn(&str) -> Result<Option<String>, Failure>) -
     replace_as(&path, &text, owner).map_err(|error| failed(&error))
 }
 
-fn create_parents(path: &Path, owner: Option<Owner>) -> std::io::Result<()> {
+fn create_parents(path: &Path, owner: Option<FileOwner>) -> std::io::Result<()> {
     let missing = path.ancestors().skip(1).take_while(|dir| !dir.as_os_str().is_empty() && !dir.exists());
     for dir in Vec::from_iter(missing).into_iter().rev() {
         DirBuilder::new().mode(0o700).create(dir)?;
-        if let Some(Owner { uid, gid }) = owner {
+        if let Some(FileOwner { uid, gid }) = owner {
             lchown(dir, Some(uid), Some(gid))?;
         }
     }
     Ok(())
 }
 
-/// Writes a file that only its owner reads. There is the old one or the new one at any time, also after a power cut.
+/// Atomically replaces a file, readable only by its owner. Even a power loss leaves either the old or the new
+/// content.
 #[doc(hidden)]
 pub fn replace(path: &Path, text: &str) -> std::io::Result<()> {
     replace_as(path, text, None)
 }
 
-/// `owner` is for a new file. An existing one keeps its own: with sudo it would become root's, and its user would be locked out.
-fn replace_as(path: &Path, text: &str, owner: Option<Owner>) -> std::io::Result<()> {
-    let fresh = beside(path, ".new");
-    let _ = fs::remove_file(&fresh);
-    let mut file = File::options().write(true).create_new(true).mode(0o600).open(&fresh)?;
-    if let Some(Owner { uid, gid }) = fs::metadata(path).ok().as_ref().map(Owner::of).or(owner) {
+/// Atomically replaces a file. `owner` applies only to a new file: an existing file keeps its owner, so that
+/// sudo does not lock the user out.
+fn replace_as(path: &Path, text: &str, owner: Option<FileOwner>) -> std::io::Result<()> {
+    let temp_path = with_suffix(path, ".new");
+    let _ = fs::remove_file(&temp_path);
+    let mut file = File::options().write(true).create_new(true).mode(0o600).open(&temp_path)?;
+    if let Some(FileOwner { uid, gid }) =
+        fs::metadata(path).ok().as_ref().map(FileOwner::from_metadata).or(owner)
+    {
         fchown(&file, Some(uid), Some(gid))?;
     }
     file.write_all(text.as_bytes())?;
     file.sync_all()?;
-    fs::rename(fresh, path)
+    fs::rename(temp_path, path)
 }
 
-fn beside(path: &Path, ending: &str) -> PathBuf {
+fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
-    name.push(ending);
+    name.push(suffix);
     name.into()
 }
 
-/// The file by which client-go's programs keep each other out.
-struct Lock(PathBuf);
+/// The `FILE.lock` lock file that client-go uses for kubeconfig writes.
+struct KubeconfigLock(PathBuf);
 
-impl Lock {
-    fn take(path: &Path) -> Result<Self, Failure> {
-        let lock = beside(path, ".lock");
+impl KubeconfigLock {
+    fn acquire(path: &Path) -> Result<Self, Failure> {
+        let lock = with_suffix(path, ".lock");
         if fs::metadata(&lock).and_then(|lock| lock.modified()).is_ok_and(is_stale) {
             tracing::warn!(lock = %lock.display(), "removing a stale kubeconfig lock");
             let _ = fs::remove_file(&lock);
@@ -134,13 +138,13 @@ impl Lock {
     }
 }
 
-/// Whoever writes a kubeconfig is done in milliseconds.
-fn is_stale(made: SystemTime) -> bool {
+/// Whether a lock file is stale. Writing a kubeconfig takes milliseconds, so a minute-old lock was abandoned.
+fn is_stale(modified: SystemTime) -> bool {
     let now = SystemTime::from(jiff::Timestamp::now());
-    now.duration_since(made).is_ok_and(|age| age > Duration::from_secs(60))
+    now.duration_since(modified).is_ok_and(|age| age > Duration::from_secs(60))
 }
 
-impl Drop for Lock {
+impl Drop for KubeconfigLock {
     fn drop(&mut self) {
         let _ = fs::remove_file(&self.0);
     }
@@ -156,9 +160,9 @@ mod tests {
     }
 
     #[test]
-    fn security_47_other_clusters_and_the_link_stay() {
-        let folder = tempfile::tempdir().unwrap();
-        let (file, link) = (folder.path().join("config"), folder.path().join("link"));
+    fn security_kubeconfig_merge_keeps_other_clusters_and_symlink() {
+        let dir = tempfile::tempdir().unwrap();
+        let (file, link) = (dir.path().join("config"), dir.path().join("link"));
         let other =
             "apiVersion: v1\nkind: Config\nclusters: [{name: work, cluster: {server: https://work}}]\n";
         fs::write(&file, other).unwrap();
@@ -171,17 +175,17 @@ mod tests {
             "{text}"
         );
         assert!(fs::symlink_metadata(&link).unwrap().is_symlink());
-        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 2, "nothing is left behind");
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 2, "nothing is left behind");
     }
 
     #[test]
-    fn what_is_no_kubeconfig_stays_as_it_is() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("notes");
+    fn kubeconfig_merge_rejects_foreign_or_locked_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("notes");
         fs::write(&file, "buy milk").unwrap();
         assert!(add_to(&file).unwrap_err().to_string().contains("not a kubeconfig"));
         assert_eq!(fs::read_to_string(&file).unwrap(), "buy milk");
-        fs::write(folder.path().join("new.lock"), "").unwrap();
-        assert!(add_to(&folder.path().join("new")).unwrap_err().to_string().contains("another program"));
+        fs::write(dir.path().join("new.lock"), "").unwrap();
+        assert!(add_to(&dir.path().join("new")).unwrap_err().to_string().contains("another program"));
     }
 }

@@ -1,8 +1,9 @@
-//! `kube-apiserver`, `kube-controller-manager`, `kube-scheduler`, `kubelet`, `kube-proxy`, `etcd` and `etcdctl` as functions, with the
-//! stock programs' flags. Linux only.
+//! `kube-apiserver`, `kube-controller-manager`, `kube-scheduler`, `kubelet`, `kube-proxy`, `etcd` and
+//! `etcdctl` as functions that accept upstream's flags. Linux only.
 //!
-//! Each binary is a `main` that calls one of [`binaries`]. The other modules are what they share: flags, clients, health endpoints and
-//! the state directory. Hidden items are for `kube-cluster-machine`, and are no public API.
+//! Each binary's `main` calls an entry point in [`binaries`]. The other modules hold shared code: flags,
+//! clients, health endpoints and the state directory. Hidden items exist for `kube-cluster-machine` and are
+//! not public API.
 
 pub mod accounts;
 mod allocator;

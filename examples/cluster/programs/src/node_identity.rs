@@ -1,4 +1,4 @@
-//! Who a node is to the API server: from the kubeconfig that it comes with to the certificate that it keeps.
+//! Kubelet TLS bootstrapping: obtains and stores a node's client certificate.
 
 use std::path::Path;
 
@@ -11,51 +11,53 @@ use kube_node::identity::{ClientIdentity, IdentityConfig, NodeCertificate};
 
 use crate::{client, kubeconfig, reach};
 
-/// The certificate that is kept, or a new one, asked for with `bootstrap` or else with what the node's own kubeconfig shows. That file is made if
-/// it is missing, and names the certificate.
+/// Loads the node's stored client certificate, or requests one using `bootstrap` or else the node's
+/// kubeconfig. If that kubeconfig is missing, it is created and refers to the certificate.
 ///
 /// # Errors
-/// If there is no usable kubeconfig; if the cluster gives no certificate.
+/// Fails if there is no usable kubeconfig or the cluster does not issue a certificate.
 pub async fn obtain(
-    own: &Path,
+    kubeconfig_path: &Path,
     bootstrap: Option<Kubeconfig>,
     config: &IdentityConfig,
 ) -> Result<ClientIdentity, Failure> {
-    obtain_with(own, bootstrap, config, reach::client).await
+    obtain_with(kubeconfig_path, bootstrap, config, reach::client).await
 }
 
-/// The same with clients that `reach` makes.
+/// Like [`obtain`], but creates API clients with `make_client`.
 #[doc(hidden)]
 pub async fn obtain_with(
-    own: &Path,
+    kubeconfig_path: &Path,
     bootstrap: Option<Kubeconfig>,
     config: &IdentityConfig,
-    reach: impl Fn(Config) -> kube::Result<Client> + Clone + Send + Sync + 'static,
+    make_client: impl Fn(Config) -> kube::Result<Client> + Clone + Send + Sync + 'static,
 ) -> Result<ClientIdentity, Failure> {
-    let known = if own.exists() { Some(client::read_kubeconfig(own)?) } else { None };
-    let newcomer = bootstrap.or_else(|| known.clone());
-    let newcomer =
-        newcomer.ok_or_else(|| format!("{}: no such file, and no bootstrap kubeconfig", own.display()))?;
-    let server = client::config(known.clone().unwrap_or_else(|| newcomer.clone())).await?;
-    let connect = showing(server, reach.clone());
-    let identity = match ClientIdentity::kept(config, connect.clone())? {
+    let existing =
+        if kubeconfig_path.exists() { Some(client::read_kubeconfig(kubeconfig_path)?) } else { None };
+    let initial = bootstrap.or_else(|| existing.clone());
+    let initial = initial
+        .ok_or_else(|| format!("{}: no such file, and no bootstrap kubeconfig", kubeconfig_path.display()))?;
+    let server = client::config(existing.clone().unwrap_or_else(|| initial.clone())).await?;
+    let connect = client_factory(server, make_client.clone());
+    let identity = match ClientIdentity::load(config, connect.clone())? {
         Some(identity) => identity,
         None => {
-            let asking = reach(client::config(newcomer.clone()).await?)?;
-            ClientIdentity::request(config, &asking, connect).await?
+            let bootstrap_client = make_client(client::config(initial.clone()).await?)?;
+            ClientIdentity::request(config, &bootstrap_client, connect).await?
         }
     };
-    if known.is_none() {
-        let text = serde_json::to_string_pretty(&with_certificate(newcomer, &config.client_file()))?;
-        kubeconfig::replace(own, &text).map_err(|error| format!("{}: {error}", own.display()))?;
+    if existing.is_none() {
+        let text = serde_json::to_string_pretty(&with_certificate(initial, &config.client_file()))?;
+        kubeconfig::replace(kubeconfig_path, &text)
+            .map_err(|error| format!("{}: {error}", kubeconfig_path.display()))?;
     }
     Ok(identity)
 }
 
-/// Makes clients of a server, each with a certificate.
-fn showing(
+/// Returns a factory for clients of `server` that authenticate with a given certificate.
+fn client_factory(
     server: Config,
-    reach: impl Fn(Config) -> kube::Result<Client> + Clone + Send + Sync + 'static,
+    make_client: impl Fn(Config) -> kube::Result<Client> + Clone + Send + Sync + 'static,
 ) -> impl Fn(&NodeCertificate) -> kube::Result<Client> + Clone + Send + Sync + 'static {
     move |certificate| {
         let mut config = server.clone();
@@ -64,11 +66,11 @@ fn showing(
             client_key_data: Some(STANDARD.encode(certificate.key_pem()).into()),
             ..AuthInfo::default()
         };
-        reach(config)
+        make_client(config)
     }
 }
 
-/// The same clusters for a user with the certificate and key in a file.
+/// Replaces a kubeconfig's users with one whose certificate and key are in `file`.
 fn with_certificate(mut kubeconfig: Kubeconfig, file: &Path) -> Kubeconfig {
     let file = Some(file.display().to_string());
     let user = AuthInfo { client_certificate: file.clone(), client_key: file, ..AuthInfo::default() };

@@ -1,5 +1,5 @@
-//! What a node's process needs beside the kubelet: the embedded runtime with its network or one that speaks CRI, and the kubelet's HTTP
-//! interface over TLS.
+//! Node setup around the kubelet: the embedded runtime and its network or a CRI runtime, and the kubelet API
+//! over TLS.
 
 #[doc(hidden)]
 pub mod cri;
@@ -30,18 +30,18 @@ use crate::demo_image;
 pub use self::images::ImageFlags;
 pub use self::network::CniFlags;
 
-/// The embedded runtime over `dir`, with the pod network of its last start and the demo image.
+/// Opens the embedded runtime in `dir` with the pod network from its last start, and builds the demo image.
 ///
 /// # Errors
-/// Without root, or if the folder can't be used.
+/// Fails without root privileges or if the directory is unusable.
 pub async fn open_embedded(dir: &Path, cluster_cidrs: &[IpNet]) -> Result<EmbeddedRuntime, Failure> {
     open_embedded_with(dir, network::last_used(dir, cluster_cidrs)?).await
 }
 
-/// The same with another pod network.
+/// Like [`open_embedded`], but with the given pod network.
 ///
 /// # Errors
-/// Without root, or if the folder can't be used.
+/// Fails without root privileges or if the directory is unusable.
 pub async fn open_embedded_with(
     dir: &Path,
     network: Arc<dyn NetworkPlugin>,
@@ -51,39 +51,40 @@ pub async fn open_embedded_with(
     Ok(runtime)
 }
 
-/// The runtime that speaks CRI on `socket`. `cgroup_driver` is its own, for one that can't be asked.
+/// Connects to the CRI runtime at `socket`. `cgroup_driver` is used if the runtime does not report its driver.
 ///
 /// # Errors
-/// If nobody answers there.
+/// Fails if the runtime is unreachable.
 pub async fn open_cri(socket: &Path, cgroup_driver: CgroupDriver) -> Result<CriRuntime, Failure> {
     let mut config = CriConfig::default();
     config.cgroup_driver = cgroup_driver;
     Ok(CriRuntime::connect(socket).await?.with_config(config))
 }
 
-/// The pod network of the embedded runtime over `dir`.
+/// Opens the built-in pod network of the embedded runtime in `dir`.
 ///
 /// # Errors
-/// If its state can't be read.
+/// Fails if the network's state cannot be read.
 pub fn pod_network(dir: &Path, cluster_cidrs: &[IpNet]) -> Result<RoutedNetwork, Failure> {
     let config = NetworkConfig::new(dir.join("network"));
     pod_network_with(dir, cluster_cidrs, config.mtu)
 }
 
-/// The same for packets of up to `mtu` bytes.
+/// Like [`pod_network`], but with the given MTU.
 ///
 /// # Errors
-/// If its state can't be read.
+/// Fails if the network's state cannot be read.
 pub fn pod_network_with(dir: &Path, cluster_cidrs: &[IpNet], mtu: u32) -> Result<RoutedNetwork, Failure> {
     let cluster_cidrs = cluster_cidrs.to_vec();
     let config = NetworkConfig { cluster_cidrs, mtu, ..NetworkConfig::new(dir.join("network")) };
     Ok(RoutedNetwork::open(config)?)
 }
 
-/// Listens on `port` and returns the future that serves logs, commands and ports there to clients whose certificate `ca_pem` signed.
+/// Listens on `port` and returns a future that serves the kubelet API (logs, exec, port forwarding) to
+/// clients with a certificate signed by `ca_pem`.
 ///
 /// # Errors
-/// If the port is taken or the certificates do not fit.
+/// Fails if the port is in use or the certificates are invalid.
 pub async fn serve_kubelet(
     agent: &Agent,
     identity: &Identity,
@@ -91,13 +92,14 @@ pub async fn serve_kubelet(
     port: u16,
     shutdown: CancellationToken,
 ) -> Result<impl Future<Output = ()> + Send + use<>, Failure> {
-    serve_kubelet_at(agent, Shown::Always(identity), ca_pem, anywhere(port), shutdown).await
+    serve_kubelet_at(agent, ServingCertSource::Always(identity), ca_pem, wildcard_address(port), shutdown)
+        .await
 }
 
-/// The same with a certificate that is renewed while the kubelet runs.
+/// Like [`serve_kubelet`], but with a serving certificate that is rotated at runtime.
 ///
 /// # Errors
-/// As [`serve_kubelet`].
+/// Fails like [`serve_kubelet`].
 pub async fn serve_kubelet_as(
     agent: &Agent,
     identity: &ServingIdentity,
@@ -105,55 +107,60 @@ pub async fn serve_kubelet_as(
     port: u16,
     shutdown: CancellationToken,
 ) -> Result<impl Future<Output = ()> + Send + use<>, Failure> {
-    serve_kubelet_at(agent, Shown::Newest(identity), ca_pem, anywhere(port), shutdown).await
+    serve_kubelet_at(agent, ServingCertSource::Newest(identity), ca_pem, wildcard_address(port), shutdown)
+        .await
 }
 
-/// A port on all of the machine's addresses.
+/// Returns the wildcard address for `port`, using IPv6 if the host supports it.
 #[doc(hidden)]
-pub fn anywhere(port: u16) -> SocketAddr {
+pub fn wildcard_address(port: u16) -> SocketAddr {
     let has_ipv6 = std::net::UdpSocket::bind(("::", 0)).is_ok();
     if has_ipv6 { SocketAddr::from(([0_u16; 8], port)) } else { SocketAddr::from(([0, 0, 0, 0], port)) }
 }
 
-/// The certificate that clients see.
+/// The source of the kubelet's serving certificate.
 #[derive(Clone, Copy, Debug)]
-pub enum Shown<'i> {
-    /// This one.
+pub enum ServingCertSource<'i> {
+    /// A fixed certificate.
     Always(&'i Identity),
-    /// The newest one of those that are asked for.
+    /// The latest certificate issued through rotation.
     Newest(&'i ServingIdentity),
 }
 
-/// The same at one of the machine's addresses.
+#[doc(hidden)]
+#[deprecated(note = "renamed to `ServingCertSource`")]
+pub use self::ServingCertSource as Shown;
+
+/// Like [`serve_kubelet`], but listens on a specific address.
 ///
 /// # Errors
-/// As [`serve_kubelet`].
+/// Fails like [`serve_kubelet`].
 pub async fn serve_kubelet_at(
     agent: &Agent,
-    shown: Shown<'_>,
+    cert_source: ServingCertSource<'_>,
     ca_pem: &str,
     address: SocketAddr,
     shutdown: CancellationToken,
 ) -> Result<impl Future<Output = ()> + Send + use<>, Failure> {
-    let (listener, tls) = kubelet_listener(shown, ca_pem, address).await?;
+    let (listener, tls) = kubelet_listener(cert_source, ca_pem, address).await?;
     Ok(kubelets::serve_tls(agent.server(Allowed::default()), listener, tls, shutdown))
 }
 
-/// The arguments of [`Node::listen`](kube_cluster_compose::Node::listen).
+/// Returns the listener and TLS config for [`Node::listen`](kube_cluster_compose::Node::listen).
 #[doc(hidden)]
 pub async fn kubelet_listener(
-    shown: Shown<'_>,
+    cert_source: ServingCertSource<'_>,
     ca_pem: &str,
     address: SocketAddr,
 ) -> Result<(TcpListener, Arc<rustls::ServerConfig>), Failure> {
-    let tls = match shown {
-        Shown::Always(identity) => tls_config(identity, ca_pem)?,
-        Shown::Newest(identity) => tls_config_with(identity.resolver(), ca_pem)?,
+    let tls = match cert_source {
+        ServingCertSource::Always(identity) => tls_config(identity, ca_pem)?,
+        ServingCertSource::Newest(identity) => tls_config_with(identity.resolver(), ca_pem)?,
     };
     Ok((bind(address).await?, tls))
 }
 
-/// Listens, with the port in the error.
+/// Binds a TCP listener. The error message includes the port.
 #[doc(hidden)]
 pub async fn bind(address: SocketAddr) -> Result<TcpListener, Failure> {
     Ok(TcpListener::bind(address).await.map_err(|error| format!("port {}: {error}", address.port()))?)

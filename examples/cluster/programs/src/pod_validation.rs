@@ -1,14 +1,14 @@
-//! The API server's own validation for static pods, which never pass one.
+//! Applies the API server's validation to static pods, which bypass the API server.
 
 use k8s_openapi::api::core::v1::Pod;
 use kube_api::Level;
 use kube_api::kinds::Kinds;
 
-/// A [`kube_node::PodValidator`]: refuses what the API server would at both the oldest and the newest level, before admission.
-/// The level of the cluster is not known when static pods start.
+/// A [`kube_node::PodValidator`] that rejects a pod only if API validation, without admission, fails at both
+/// the oldest and the newest supported version. The cluster's version is unknown when static pods start.
 ///
 /// # Errors
-/// The field errors, in the API server's words.
+/// Returns the field errors as the API server would report them.
 pub fn validate(pod: &Pod) -> Result<(), String> {
     validate_at(Level::default(), pod).or_else(|_| validate_at(Level::LATEST, pod))
 }
@@ -35,7 +35,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_is_validated_with_its_defaults() {
+    fn static_pod_is_defaulted_before_validation() {
         assert_eq!(check(&json!({"httpGet": {"port": 80}})), Ok(()));
         let error = check(&json!({"periodSeconds": 1})).expect_err("no handler");
         assert!(error.starts_with("spec.containers[0].livenessProbe: Required value"), "{error}");

@@ -1,4 +1,4 @@
-//! What a person sees on the terminal while a cluster starts.
+//! Prints startup progress to the terminal.
 
 use std::io::Write;
 
@@ -6,7 +6,8 @@ use tokio::time::Instant;
 
 use crate::role_logs;
 
-/// Prints one line per component as it becomes ready, with the milliseconds since the step before and since the start.
+/// Prints one line per component as it becomes ready, with the milliseconds since the previous step and since
+/// the start.
 #[derive(Clone, Debug)]
 pub struct Progress {
     start: Instant,
@@ -14,14 +15,14 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// Starts counting.
+    /// Starts the timer.
     #[expect(clippy::new_without_default, reason = "it reads the clock, which a default should not")]
     pub fn new() -> Self {
         let now = Instant::now();
         Self { start: now, last: now }
     }
 
-    /// Says that `component` is ready; `detail` is for a person.
+    /// Reports that `component` is ready, with a human-readable `detail`.
     pub fn ready(&mut self, component: &str, detail: &str) {
         let now = Instant::now();
         let (step, total) = ((now - self.last).as_millis(), (now - self.start).as_millis());
@@ -30,7 +31,7 @@ impl Progress {
         self.say(&format!("  {component:<22} ready in {step:>5} ms  (at {total:>5} ms)  {detail}"));
     }
 
-    /// Says something that is not a component.
+    /// Prints a free-form line.
     pub fn say(&self, line: &str) {
         // `println!` panics once a pipe's reader, such as `head`, has exited.
         let _ = writeln!(std::io::stdout(), "{line}");

@@ -1,4 +1,4 @@
-//! Clients whose errors say which server could not be reached and why, and errors as people read them.
+//! API clients whose connection errors name the server and the cause, and human-readable error formatting.
 
 #[doc(hidden)]
 pub mod proxy;
@@ -15,43 +15,45 @@ use tower::util::MapErrLayer;
 
 pub use kube_cluster_compose::explained;
 
-use self::proxy::{Route, proxies};
+use self::proxy::{ProxyRoute, proxies};
 
-/// No answer from a server.
+/// The error for an API server that could not be reached.
 #[derive(Debug)]
-struct Unreachable {
+struct UnreachableError {
     server: String,
     source: BoxError,
 }
 
-impl fmt::Display for Unreachable {
+impl fmt::Display for UnreachableError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // The first is of the HTTP library, and says only at which step it was.
+        // Skips the outermost error, in which the HTTP library only names the failed step.
         let first: &(dyn Error + 'static) = &*self.source;
-        let why = explained(first.source().unwrap_or(first));
-        write!(f, "no answer from {}: {why}", self.server)
+        let cause = explained(first.source().unwrap_or(first));
+        write!(f, "no answer from {}: {cause}", self.server)
     }
 }
 
-impl Error for Unreachable {}
+impl Error for UnreachableError {}
 
-/// A client of the server that `config` names, through its proxy or the one of `HTTPS_PROXY` where that is the way.
+/// Creates a client for `config`, using its proxy or `HTTPS_PROXY` where applicable.
 ///
 /// # Errors
-/// If the credentials cannot be used.
+/// Fails if the credentials are unusable.
 pub fn client(config: Config) -> kube::Result<Client> {
     let server = config.cluster_url.to_string().trim_end_matches('/').to_owned();
-    let named = move |source: BoxError| match source.is::<kube::Error>() {
+    let add_server_context = move |source: BoxError| match source.is::<kube::Error>() {
         true => source,
-        false => Unreachable { server: server.clone(), source }.into(),
+        false => UnreachableError { server: server.clone(), source }.into(),
     };
-    match Route::to(&config, proxies()).map_err(|error| kube::Error::Service(error.into()))? {
-        Some(route) => route.client(&config, named),
-        None => Ok(ClientBuilder::try_from(config)?.with_layer(&MapErrLayer::new(named)).build()),
+    match ProxyRoute::for_config(&config, proxies()).map_err(|error| kube::Error::Service(error.into()))? {
+        Some(route) => route.client(&config, add_server_context),
+        None => {
+            Ok(ClientBuilder::try_from(config)?.with_layer(&MapErrLayer::new(add_server_context)).build())
+        }
     }
 }
 
-/// The header by which a client says which program it is. A server names it as the owner of the fields that it writes.
+/// Returns the `User-Agent` header for `program`. The API server derives the default field manager from it.
 pub fn user_agent(program: &str) -> (http::HeaderName, HeaderValue) {
     let name = HeaderValue::from_str(&format!("{program}/{}", env!("CARGO_PKG_VERSION")));
     (USER_AGENT, name.unwrap_or(HeaderValue::from_static("unknown")))
@@ -62,8 +64,8 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn an_unreachable_server_is_named_with_the_reason() {
-        // A port that was free a moment ago.
+    async fn connection_error_names_server_and_cause() {
+        // Picks a port that was just released, so that connecting is refused.
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let server = format!("https://{}", listener.local_addr().unwrap());
         drop(listener);

@@ -1,4 +1,4 @@
-//! Which flags of each role an operator may set.
+//! Defines which flags of each component an operator may set.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -17,8 +17,8 @@ pub struct Role {
     pub name: &'static str,
     command: fn(&[Ignored]) -> Command,
     ignored: fn() -> Vec<Ignored>,
-    /// Whether a flag that the command has is the operator's.
-    is_free: fn(&str) -> bool,
+    /// Whether the operator may set this flag of the component.
+    is_settable: fn(&str) -> bool,
 }
 
 /// What kube-proxy can be told.
@@ -40,19 +40,19 @@ pub const API_SERVER: Role = Role {
     name: "kube-apiserver",
     command: stock_flags::command::<kube_apiserver::Options>,
     ignored: || kube_apiserver::IGNORED.to_vec(),
-    is_free: |flag| flag != "builtin-metrics",
+    is_settable: |flag| flag != "builtin-metrics",
 };
 pub const CONTROLLER_MANAGER: Role = Role {
     name: "kube-controller-manager",
     command: stock_flags::command::<kube_controller_manager::Options>,
     ignored: kube_controller_manager::ignored_flags,
-    is_free: |flag| flag != "cluster-cidr",
+    is_settable: |flag| flag != "cluster-cidr",
 };
 pub const SCHEDULER: Role = Role {
     name: "kube-scheduler",
     command: stock_flags::command::<scheduler::Flags>,
     ignored: || serving_flags::IGNORED.to_vec(),
-    is_free: |flag| {
+    is_settable: |flag| {
         ["config", "feature-gates", "pod-max-in-unschedulable-pods-duration", "profiling"].contains(&flag)
     },
 };
@@ -60,31 +60,32 @@ pub const KUBELET: Role = Role {
     name: "kubelet",
     command: stock_flags::command::<kubelet::Options>,
     ignored: || kubelet::IGNORED.to_vec(),
-    is_free: |_| true,
+    is_settable: |_| true,
 };
 pub const PROXY: Role = Role {
     name: "kube-proxy",
     command: stock_flags::command::<ProxyOptions>,
     ignored: Vec::new,
-    is_free: |_| true,
+    is_settable: |_| true,
 };
 
-/// The flag of `--NAME=VALUE`.
+/// Returns the `NAME` in `--NAME=VALUE`.
 pub fn name(argument: &str) -> &str {
     argument.trim_start_matches('-').split('=').next().unwrap_or_default()
 }
 
-/// Whether one of `arguments` takes the place of `usual`.
-pub fn displaces(arguments: &[String], usual: &str) -> bool {
-    let meant = |argument| match name(argument) {
+/// Whether one of `arguments` overrides the argument `default`.
+pub fn overrides(arguments: &[String], default: &str) -> bool {
+    let canonical_name = |argument| match name(argument) {
         "authorization-config" => "authorization-mode",
         other => other,
     };
-    arguments.iter().any(|argument| meant(argument) == meant(usual))
+    arguments.iter().any(|argument| canonical_name(argument) == canonical_name(default))
 }
 
 impl Role {
-    /// Checks `NAME=VALUE`, and returns it as an argument. A file gets its absolute path, for static pods and later starts.
+    /// Validates `NAME=VALUE` and returns it as an argument. File paths are made absolute, for static pods
+    /// and later starts.
     pub fn argument(&self, text: &str) -> Result<String, String> {
         let (command, flag) = ((self.command)(&(self.ignored)()), name(text));
         if text.is_empty() {
@@ -93,7 +94,7 @@ impl Role {
         if !command.get_arguments().any(|arg| arg.get_long() == Some(flag)) {
             return Err(format!("{} takes no flag {flag:?} here{}", self.name, nearest(&command, flag)));
         }
-        if !(self.is_free)(flag) {
+        if !(self.is_settable)(flag) {
             return Err(format!("`cluster` sets {flag} itself"));
         }
         let argument = match self.file(text) {
@@ -112,20 +113,20 @@ impl Role {
         }
     }
 
-    /// The file that an argument names.
+    /// Returns the path in an argument whose value is a file.
     pub fn file<'a>(&self, argument: &'a str) -> Option<&'a Path> {
         let (command, (_, value)) = ((self.command)(&[]), argument.split_once('=')?);
         let arg = command.get_arguments().find(|arg| arg.get_long() == Some(name(argument)))?;
         (arg.get_value_names()?.first()? == "FILE" && !matches!(value, "" | "-")).then(|| Path::new(value))
     }
 
-    /// Says which arguments have no effect.
+    /// Parses the arguments and warns about those that have no effect.
     pub fn read<F: FromArgMatches>(&self, arguments: &[String]) -> Result<F, Failure> {
         let (ignored, given) =
             ((self.ignored)(), arguments.iter().map(String::as_str).filter(|argument| !argument.is_empty()));
         let matches = (self.command)(&ignored).try_get_matches_from([self.name].into_iter().chain(given));
         let matches = matches.map_err(|error| format!("--{}-arg: {}", self.name, cause(&error)))?;
-        stock_flags::note_ignored(&ignored, &matches);
+        stock_flags::warn_ignored(&ignored, &matches);
         Ok(F::from_arg_matches(&matches)?)
     }
 }

@@ -1,4 +1,4 @@
-//! What each role of a process says, as a log of its own in the format of container runtimes, where one asks for it.
+//! Optional per-component log files in the CRI log format, for components that share a process.
 
 use std::collections::BTreeMap;
 use std::fs::{File, create_dir_all};
@@ -14,10 +14,10 @@ use tracing_subscriber::Layer;
 use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::registry::LookupSpan;
 
-/// The most that is kept of a role until somebody says where its log is, in bytes; what comes later is only printed.
-const WAITING: usize = 64 << 10;
+/// The maximum bytes buffered per component until its log file is opened. Further output goes only to the terminal.
+const MAX_BUFFERED_BYTES: usize = 64 << 10;
 
-/// Roles by the crate that does their work, and by what the progress calls them.
+/// Each component's crate name, its name in the progress output, and its log name.
 const ROLES: [(&str, &str, &str); 4] = [
     ("kube_api", "kube-apiserver", "kube-apiserver"),
     ("kube_ctrl", "kube-controllers", "kube-controller-manager"),
@@ -26,24 +26,24 @@ const ROLES: [(&str, &str, &str); 4] = [
 ];
 
 #[derive(Debug, Default)]
-struct Log {
-    /// What was said before there was a file.
-    waiting: Vec<u8>,
+struct ComponentLog {
+    /// Output buffered before the log file was opened.
+    buffered: Vec<u8>,
     file: Option<(PathBuf, File)>,
 }
 
-static LOGS: Mutex<BTreeMap<&'static str, Log>> = Mutex::new(BTreeMap::new());
-static KEPT: AtomicBool = AtomicBool::new(false);
+static LOGS: Mutex<BTreeMap<&'static str, ComponentLog>> = Mutex::new(BTreeMap::new());
+static ENABLED: AtomicBool = AtomicBool::new(false);
 
-/// Keeps such logs from now on; to be called before anything is logged.
+/// Enables per-component logs. Must be called before anything is logged.
 pub fn keep() {
-    KEPT.store(true, Ordering::Relaxed);
+    ENABLED.store(true, Ordering::Relaxed);
 }
 
-/// Adds to the log of the role that the progress calls `component`; there need not be one.
+/// Appends to the log of the component with this name in the progress output, if it has a log.
 pub fn say(component: &str, text: &str) {
-    if KEPT.load(Ordering::Relaxed)
-        && let Some((.., role)) = ROLES.iter().find(|(_, known, _)| *known == component)
+    if ENABLED.load(Ordering::Relaxed)
+        && let Some((.., role)) = ROLES.iter().find(|(_, candidate, _)| *candidate == component)
     {
         write(role, text.as_bytes());
     }
@@ -55,64 +55,64 @@ fn write(role: &'static str, text: &[u8]) {
     for line in text.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
         let entry = [format!("{now} stderr F ").as_bytes(), line, b"\n"].concat();
         match &mut log.file {
-            // Nothing can be done about a full disk here.
+            // Write errors, such as a full disk, cannot be handled here.
             Some((_, file)) => drop(file.write_all(&entry)),
-            None if log.waiting.len() + entry.len() <= WAITING => log.waiting.extend(entry),
+            None if log.buffered.len() + entry.len() <= MAX_BUFFERED_BYTES => log.buffered.extend(entry),
             None => {}
         }
     }
 }
 
-/// From now on the role's log is this file.
+/// Opens `path` as the component's log file and flushes the buffered output to it.
 ///
 /// # Errors
-/// If it can't be made.
+/// Fails if the file cannot be created.
 pub fn open(role: &str, path: &Path) -> io::Result<()> {
-    let Some((.., role)) = ROLES.iter().find(|(.., known)| *known == role) else { return Ok(()) };
+    let Some((.., role)) = ROLES.iter().find(|(.., candidate)| *candidate == role) else { return Ok(()) };
     path.parent().map_or(Ok(()), create_dir_all)?;
     let mut file = File::options().create(true).append(true).open(path)?;
     let mut logs = LOGS.lock();
     let log = logs.entry(role).or_default();
-    file.write_all(&std::mem::take(&mut log.waiting))?;
+    file.write_all(&std::mem::take(&mut log.buffered))?;
     log.file = Some((path.to_owned(), file));
     Ok(())
 }
 
-/// Begins the file anew that was moved away.
+/// Reopens a component's log file after rotation.
 ///
 /// # Errors
-/// If it can't be made.
+/// Fails if the file cannot be created.
 pub fn reopen(role: &str) -> io::Result<()> {
     let path = LOGS.lock().get(role).and_then(|log| Some(log.file.as_ref()?.0.clone()));
     path.map_or(Ok(()), |path| open(role, &path))
 }
 
-/// What writes these logs, where they are [kept](keep).
+/// Returns the `tracing` layer that writes the per-component logs, if they are [enabled](keep).
 pub(crate) fn layer<S: Subscriber + for<'a> LookupSpan<'a>>() -> Option<impl Layer<S>> {
-    let layer = || tracing_subscriber::fmt::layer().with_ansi(false).without_time().with_writer(ByCrate);
-    KEPT.load(Ordering::Relaxed).then(layer)
+    let layer = || tracing_subscriber::fmt::layer().with_ansi(false).without_time().with_writer(LogRouter);
+    ENABLED.load(Ordering::Relaxed).then(layer)
 }
 
-/// Sends an event to the log of the role whose crate has said it.
-struct ByCrate;
+/// Routes each event to a component's log, based on the crate that emitted it.
+struct LogRouter;
 
-/// One event on its way into a log, or into none.
-struct Event(Option<&'static str>);
+/// Writes one event to a component's log, or discards it.
+struct EventWriter(Option<&'static str>);
 
-impl<'a> MakeWriter<'a> for ByCrate {
-    type Writer = Event;
+impl<'a> MakeWriter<'a> for LogRouter {
+    type Writer = EventWriter;
 
-    fn make_writer(&'a self) -> Event {
-        Event(None)
+    fn make_writer(&'a self) -> EventWriter {
+        EventWriter(None)
     }
 
-    fn make_writer_for(&'a self, about: &Metadata<'_>) -> Event {
-        let name = about.target().split("::").next().unwrap_or_default();
-        Event(ROLES.iter().find(|(known, ..)| *known == name).map(|(.., role)| *role))
+    fn make_writer_for(&'a self, metadata: &Metadata<'_>) -> EventWriter {
+        let name = metadata.target().split("::").next().unwrap_or_default();
+        EventWriter(ROLES.iter().find(|(candidate, ..)| *candidate == name).map(|(.., role)| *role))
     }
 }
 
-impl Write for Event {
+impl Write for EventWriter {
     fn write(&mut self, text: &[u8]) -> io::Result<usize> {
         if let Some(role) = self.0 {
             write(role, text);
@@ -130,9 +130,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_role_has_a_log_of_what_its_crate_says() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let (path, old) = (folder.path().join("a/0.log"), folder.path().join("old"));
+    fn component_log_receives_events_from_its_crate() {
+        let dir = tempfile::tempdir().expect("a folder");
+        let (path, old) = (dir.path().join("a/0.log"), dir.path().join("old"));
         keep();
         say("kube-scheduler", "early");
         say("kubelet", "of no role");

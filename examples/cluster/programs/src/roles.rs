@@ -1,4 +1,4 @@
-//! Each role as a future: what the single binaries and `cluster` have in common.
+//! Process setup and leader election, shared by the standalone binaries and `cluster`.
 
 use std::future::Future;
 use std::process::ExitCode;
@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{allocator, host, reach};
 
-/// Runs a binary: logs to stderr, ends on SIGINT or SIGTERM, and says why it failed.
+/// Runs a component as a binary: logs to stderr, shuts down on SIGINT or SIGTERM, and prints any error.
 pub fn main<F, W>(role: F) -> ExitCode
 where
     F: FnOnce(CancellationToken) -> W,
@@ -20,13 +20,13 @@ where
     main_logging(None, role)
 }
 
-/// The same for one that has been told how much to log, as `info`.
+/// Like [`main`], but with an explicit log level such as `info`.
 pub fn main_logging<F, W>(level: Option<&str>, role: F) -> ExitCode
 where
     F: FnOnce(CancellationToken) -> W,
     W: Future<Output = Result<(), Failure>>,
 {
-    allocator::keep_little();
+    allocator::set_purge_delay();
     host::log_to_stderr(level);
     tracing::info!(program = ?std::env::args_os().next(), version = env!("CARGO_PKG_VERSION"), "begins");
     host::raise_open_files();
@@ -36,14 +36,14 @@ where
         Ok(runtime) => runtime,
         Err(error) => return failed(&error.into()),
     };
-    let ended = runtime.block_on(async {
+    let result = runtime.block_on(async {
         tokio::spawn(cancel_on_signal(shutdown.clone()));
         tokio::select! {
-            ended = role(shutdown) => ended,
-            never = allocator::tidy() => match never {},
+            result = role(shutdown) => result,
+            never = allocator::collect_periodically() => match never {},
         }
     });
-    ended.map_or_else(|error| failed(&error), |()| ExitCode::SUCCESS)
+    result.map_or_else(|error| failed(&error), |()| ExitCode::SUCCESS)
 }
 
 #[expect(clippy::print_stderr, reason = "a binary says why it ends")]
@@ -66,17 +66,17 @@ async fn cancel_on_signal(shutdown: CancellationToken) {
     shutdown.cancel();
 }
 
-/// Does a role's work while it serves what it says about itself; the work goes on when serving has ended well.
+/// Runs a component's `work` alongside its health server. The work continues if the server returns `Ok`.
 ///
 /// # Errors
-/// Those of both.
+/// Fails if either future fails.
 pub async fn beside(
     work: impl Future<Output = Result<(), Failure>>,
     serving: impl Future<Output = Result<(), Failure>>,
 ) -> Result<(), Failure> {
     tokio::pin!(work);
     tokio::select! {
-        ended = &mut work => ended,
+        result = &mut work => result,
         served = serving => {
             served?;
             work.await
@@ -84,10 +84,10 @@ pub async fn beside(
     }
 }
 
-/// Runs `role` while this process holds the lease `name` in `kube-system`; at once if `elect` is false.
+/// Runs `role` while this process holds the lease `name` in `kube-system`, or immediately if `elect` is false.
 ///
 /// # Errors
-/// Those of the election; the role's own.
+/// Fails if leader election or `role` fails.
 pub async fn lead<F, W>(
     client: Client,
     name: &str,
@@ -103,10 +103,11 @@ where
     lead_with(client, config, shutdown, role).await
 }
 
-/// As [`lead`], with everything about the lease but the identity, which is this process's; at once if there is none.
+/// Like [`lead`], but with a full lease config, whose identity is replaced by this process's. Runs
+/// immediately if `config` is `None`.
 ///
 /// # Errors
-/// Those of the election; the role's own.
+/// Fails if leader election or `role` fails.
 pub async fn lead_with<F, W>(
     client: Client,
     config: Option<LeaderConfig>,
@@ -120,11 +121,11 @@ where
     let Some(config) = config else { return role(shutdown).await };
     let identity = format!("{}_{}", host::host_name(), uuid::Uuid::new_v4());
     let config = LeaderConfig { identity, ..config };
-    let mut ended = Ok(());
+    let mut result = Ok(());
     let lost =
-        leader::run(client, config, shutdown.clone(), |token| async { ended = role(token).await }).await?;
-    match ended {
+        leader::run(client, config, shutdown.clone(), |token| async { result = role(token).await }).await?;
+    match result {
         Ok(()) if !shutdown.is_cancelled() => Err(format!("leader election ended: {lost:?}").into()),
-        ended => ended,
+        result => result,
     }
 }

@@ -1,4 +1,4 @@
-//! An API server of this process, for another one.
+//! Exposes an in-process API server to other processes.
 
 use std::convert::Infallible;
 use std::net::Ipv4Addr;
@@ -15,11 +15,11 @@ use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tower::Service;
 
-/// Serves `api` over TLS at some port of loopback until `stop`, and writes a kubeconfig of a user into `dir`, where the certificates go
-/// too; answers where the kubeconfig is.
+/// Serves `api` over TLS on a free loopback port until `stop`. Writes certificates and a kubeconfig for
+/// `user` to `dir`, and returns the kubeconfig's path.
 ///
 /// # Errors
-/// If nobody can listen there, or the folder cannot be written.
+/// Fails if the port cannot be bound or `dir` is not writable.
 pub async fn to_user(
     user: &str,
     api: &ApiServer,
@@ -29,10 +29,11 @@ pub async fn to_user(
     on(TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?, user, api.clone(), dir, stop)
 }
 
-/// As [`to_user`], at a socket that is open already, as in another network namespace; `service` is an API server, or what stands before one.
+/// Like [`to_user`], but on an existing listener, such as one in another network namespace. `service` is an
+/// API server or middleware in front of one.
 ///
 /// # Errors
-/// If the folder cannot be written.
+/// Fails if `dir` is not writable.
 pub fn on<S, B>(
     listener: TcpListener,
     user: &str,

@@ -1,4 +1,4 @@
-//! Where a component tells how it is, and whom: upstream's flags for that.
+//! Upstream's secure serving and delegated auth flags, for a component's health and metrics endpoints.
 
 mod ignored;
 
@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::client;
-use crate::health::{Endpoint, Gate, Health, go_without};
+use crate::health::{DelegatedAuth, Endpoint, Health, warn_not_serving};
 use crate::tls_flags::TlsFlags;
 
 pub use ignored::IGNORED;
@@ -48,18 +48,20 @@ pub struct ServingFlags {
     client_ca_file: Option<PathBuf>,
 }
 
-/// How long an API server is waited for that begins at the same time, and how long between two attempts.
-const PATIENCE: Duration = Duration::from_secs(10);
-const PAUSE: Duration = Duration::from_millis(200);
+/// How long to keep retrying while the API server is still starting.
+const CLIENT_CA_TIMEOUT: Duration = Duration::from_secs(10);
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The CA of clients' certificates, as the API server tells it to servers beside it.
-async fn told(client: &Client) -> Option<String> {
+/// Reads the client CA from the `extension-apiserver-authentication` ConfigMap.
+async fn fetch_client_ca(client: &Client) -> Option<String> {
     let maps: Api<ConfigMap> = Api::namespaced(client.clone(), "kube-system");
-    let since = Instant::now();
+    let start = Instant::now();
     loop {
         match maps.get("extension-apiserver-authentication").await {
             Ok(map) => return map.data?.remove("client-ca-file"),
-            Err(kube::Error::Service(_)) if since.elapsed() < PATIENCE => tokio::time::sleep(PAUSE).await,
+            Err(kube::Error::Service(_)) if start.elapsed() < CLIENT_CA_TIMEOUT => {
+                tokio::time::sleep(RETRY_INTERVAL).await
+            }
             Err(error) => {
                 tracing::warn!(%error, "failed to get the client CA: /metrics accepts only tokens");
                 return None;
@@ -69,29 +71,30 @@ async fn told(client: &Client) -> Option<String> {
 }
 
 impl ServingFlags {
-    /// Who judges callers of `/metrics`.
+    /// Returns the delegated authentication and authorization for `/metrics`, if configured.
     ///
     /// # Errors
-    /// If a kubeconfig is unusable.
-    pub async fn gate(&self) -> Result<Option<Gate>, Failure> {
+    /// Fails if a kubeconfig is unusable.
+    pub async fn gate(&self) -> Result<Option<DelegatedAuth>, Failure> {
         let Some(authorization) = &self.authorization_kubeconfig else { return Ok(None) };
         let authentication = self.authentication_kubeconfig.as_ref().unwrap_or(authorization);
-        let whether: Client = client::from_kubeconfig(authorization).await?;
-        let who = client::from_kubeconfig(authentication).await?;
-        let authority = match &self.client_ca_file {
+        let authz_client: Client = client::from_kubeconfig(authorization).await?;
+        let authn_client = client::from_kubeconfig(authentication).await?;
+        let client_ca = match &self.client_ca_file {
             Some(path) => Some(
                 kube_api_compat::text::read(path).map_err(|error| format!("{}: {error}", path.display()))?,
             ),
-            None => told(&who).await,
+            None => fetch_client_ca(&authn_client).await,
         };
-        let gate = Gate::new(who, whether);
-        Ok(Some(match authority {
-            Some(authority) => gate.trusting(authority),
+        let gate = DelegatedAuth::new(authn_client, authz_client);
+        Ok(Some(match client_ca {
+            Some(client_ca) => gate.trusting(client_ca),
             None => gate,
         }))
     }
 
-    /// Serves until `shutdown`. `port` is upstream's; where nobody has asked for one it may be taken.
+    /// Serves until `shutdown`. `port` is upstream's default. Unless `--secure-port` is set, a failure to
+    /// bind is only logged.
     pub fn serve(
         &self,
         health: Health,
@@ -102,13 +105,13 @@ impl ServingFlags {
             address: SocketAddr::new(self.bind_address, self.secure_port.unwrap_or(port)),
             identity: self.tls_cert_file.clone().zip(self.tls_private_key_file.clone()),
         };
-        let (is_wanted, limits) = (self.secure_port.is_some(), self.tls.limits());
+        let (is_port_explicit, limits) = (self.secure_port.is_some(), self.tls.limits());
         async move {
-            let served = health.serve_within(endpoint, &limits, shutdown).await;
-            if is_wanted {
+            let served = health.serve_with_tls_limits(endpoint, &limits, shutdown).await;
+            if is_port_explicit {
                 return served;
             }
-            served.unwrap_or_else(go_without);
+            served.unwrap_or_else(warn_not_serving);
             Ok(())
         }
     }

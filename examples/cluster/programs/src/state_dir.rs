@@ -1,4 +1,4 @@
-//! A program's state directory: private to its owner, and used by one process at a time.
+//! A component's state directory, private to its owner and locked by one process at a time.
 
 use std::fs;
 use std::fs::{DirBuilder, File, Permissions};
@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 use kube_cluster_compose::Failure;
 use rustix::process::Pid;
 
-/// Entries that tell a state folder of this workspace's programs.
-const OURS: [&str; 15] = [
+/// Entries that identify a state directory created by this workspace's binaries.
+const STATE_ENTRIES: [&str; 15] = [
     "backups",
     "config.yaml",
     "lock",
@@ -28,21 +28,22 @@ const OURS: [&str; 15] = [
     "member",
 ];
 
-/// Entries that a user or a file system may put into a new state directory. They are no evidence against other entries.
-const PREPARED: [&str; 8] =
+/// Entries that a user or the filesystem may put in a new state directory. They neither block its use nor
+/// identify it as a state directory.
+const PREPARED_ENTRIES: [&str; 8] =
     ["addons", "manifests", "lost+found", ".snapshot", ".snapshots", ".zfs", ".keep", ".gitkeep"];
 
-/// The right to use a state folder, for as long as it lives.
+/// An exclusive lock on a state directory, released on drop.
 #[derive(Debug)]
 pub struct StateDir {
     _lock: File,
 }
 
 impl StateDir {
-    /// Makes the folder, or takes an existing one, and keeps other processes out for as long as the value lives.
+    /// Creates or opens the state directory and locks it against other processes.
     ///
     /// # Errors
-    /// As [`make_private`]; if another process uses it.
+    /// Fails if [`make_private`] fails or another process holds the lock.
     pub fn open(dir: &Path) -> Result<Self, Failure> {
         make_private(dir)?;
         let lock = dir.join("lock");
@@ -58,11 +59,12 @@ impl StateDir {
     }
 }
 
-/// Makes a folder that only this user can look into, or closes an existing one to others: it holds tokens, Secret values, and images'
-/// programs that run as root for whoever starts them.
+/// Creates a directory with mode 0700, or restricts an existing one. It holds tokens, Secret values, and
+/// setuid-root binaries from images.
 ///
 /// # Errors
-/// If it can't be made, or if it is open to others and holds what is not a cluster's: closing it might lock somebody out.
+/// Fails if the directory cannot be created, or if other users can access it and it holds unrelated files,
+/// because restricting it could lock them out.
 pub fn make_private(dir: &Path) -> Result<(), Failure> {
     let failed = |error: std::io::Error| format!("{}: {error}", dir.display());
     if let Some(parent) = dir.parent() {
@@ -70,16 +72,16 @@ pub fn make_private(dir: &Path) -> Result<(), Failure> {
     }
     match DirBuilder::new().mode(0o700).create(dir) {
         Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
-        made => return Ok(made.map_err(failed)?),
+        result => return Ok(result.map_err(failed)?),
     }
     check(dir)?;
-    if is_open(&fs::metadata(dir).map_err(failed)?) {
+    if is_accessible_to_others(&fs::metadata(dir).map_err(failed)?) {
         fs::set_permissions(dir, Permissions::from_mode(0o700)).map_err(failed)?;
     }
     Ok(())
 }
 
-/// Refuses what [`make_private`] would, and changes nothing.
+/// Runs the checks of [`make_private`] without changing anything.
 #[doc(hidden)]
 pub fn check(dir: &Path) -> Result<(), Failure> {
     let failed = |error: std::io::Error| format!("{}: {error}", dir.display());
@@ -89,10 +91,10 @@ pub fn check(dir: &Path) -> Result<(), Failure> {
     };
     let names =
         Vec::from_iter(entries.flatten().map(|entry| entry.file_name().to_string_lossy().into_owned()));
-    let is_ours = |name: &String| {
-        OURS.contains(&name.as_str()) || name.ends_with(".kubeconfig") || name.ends_with(".log")
+    let is_state_entry = |name: &String| {
+        STATE_ENTRIES.contains(&name.as_str()) || name.ends_with(".kubeconfig") || name.ends_with(".log")
     };
-    if !is_open(&fs::metadata(dir).map_err(failed)?) || names.iter().any(is_ours) {
+    if !is_accessible_to_others(&fs::metadata(dir).map_err(failed)?) || names.iter().any(is_state_entry) {
         return Ok(());
     }
     let Some(other) = names.iter().find(|name| !is_prepared(name)) else { return Ok(()) };
@@ -103,33 +105,33 @@ pub fn check(dir: &Path) -> Result<(), Failure> {
     .into())
 }
 
-fn is_open(dir: &fs::Metadata) -> bool {
+fn is_accessible_to_others(dir: &fs::Metadata) -> bool {
     dir.permissions().mode() & 0o077 != 0
 }
 
-/// Editors' backups and swap files have the file's name within theirs.
+/// Whether an entry may exist in a new state directory, including editor backup and swap files of the config files.
 fn is_prepared(name: &str) -> bool {
     let name = name.to_lowercase();
     let files = ["config.yaml", "config.yml", "registries.yaml", "registries.yml"];
-    PREPARED.contains(&name.as_str())
+    PREPARED_ENTRIES.contains(&name.as_str())
         || files.iter().any(|file| name.trim_start_matches(['.', '#']).starts_with(file))
 }
 
-/// The process that has the folder: it keeps the lock open.
+/// Returns the process that holds the state directory, found by its open lock file.
 #[doc(hidden)]
 pub fn holder(dir: &Path) -> Option<Pid> {
     let lock = dir.canonicalize().ok()?.join("lock");
-    let has = |process: &PathBuf| {
+    let has_lock_open = |process: &PathBuf| {
         let files = std::fs::read_dir(process.join("fd")).into_iter().flatten().flatten();
         files.into_iter().any(|file| std::fs::read_link(file.path()).is_ok_and(|open| open == lock))
     };
-    // Not `self`, which is one of them under another name.
+    // Skips `/proc/self`, which is an alias for a numbered entry.
     let is_process = |path: &PathBuf| {
         path.file_name().and_then(|name| name.to_str()).is_some_and(|name| name.parse::<u32>().is_ok())
     };
     let mut processes =
         std::fs::read_dir("/proc").ok()?.flatten().map(|entry| entry.path()).filter(is_process);
-    Pid::from_raw(processes.find(has)?.file_name()?.to_str()?.parse().ok()?)
+    Pid::from_raw(processes.find(has_lock_open)?.file_name()?.to_str()?.parse().ok()?)
 }
 
 #[cfg(test)]
@@ -141,9 +143,9 @@ mod tests {
     }
 
     #[test]
-    fn others_see_nothing_also_in_a_folder_that_was_open() {
-        let folder = tempfile::tempdir().unwrap();
-        let (fresh, old) = (folder.path().join("a/b"), folder.path().join("old"));
+    fn make_private_restricts_new_and_existing_state_dirs() {
+        let temp_dir = tempfile::tempdir().unwrap();
+        let (fresh, old) = (temp_dir.path().join("a/b"), temp_dir.path().join("old"));
         make_private(&fresh).unwrap();
         fs::create_dir_all(old.join("pki")).unwrap();
         fs::set_permissions(&old, Permissions::from_mode(0o755)).unwrap();
@@ -152,18 +154,18 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_of_other_things_is_not_closed() {
-        let folder = tempfile::tempdir().unwrap();
-        fs::write(folder.path().join("somebody's"), "").unwrap();
-        fs::set_permissions(folder.path(), Permissions::from_mode(0o755)).unwrap();
-        let error = make_private(folder.path()).unwrap_err().to_string();
-        assert!(error.contains("(somebody's)") && mode(folder.path()) == 0o755, "{error}");
-        fs::set_permissions(folder.path(), Permissions::from_mode(0o700)).unwrap();
-        make_private(folder.path()).unwrap();
+    fn make_private_rejects_shared_dir_with_unrelated_files() {
+        let temp_dir = tempfile::tempdir().unwrap();
+        fs::write(temp_dir.path().join("somebody's"), "").unwrap();
+        fs::set_permissions(temp_dir.path(), Permissions::from_mode(0o755)).unwrap();
+        let error = make_private(temp_dir.path()).unwrap_err().to_string();
+        assert!(error.contains("(somebody's)") && mode(temp_dir.path()) == 0o755, "{error}");
+        fs::set_permissions(temp_dir.path(), Permissions::from_mode(0o700)).unwrap();
+        make_private(temp_dir.path()).unwrap();
     }
 
     #[test]
-    fn prepared_directory_is_accepted_and_closed() {
+    fn make_private_accepts_dir_with_only_prepared_files() {
         for (names, is_accepted) in [
             ("config.yaml audit-policy.yaml", true),
             ("addons manifests lost+found", true),
@@ -182,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_has_the_folder_is_found() {
+    fn state_dir_holder_returns_locking_process() {
         let dir = tempfile::tempdir().unwrap();
         assert_eq!(holder(dir.path()), None);
         let held = StateDir::open(dir.path()).unwrap();
@@ -192,11 +194,11 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_is_one_processs() {
-        let folder = tempfile::tempdir().unwrap();
-        let first = StateDir::open(folder.path()).unwrap();
-        assert!(StateDir::open(folder.path()).unwrap_err().to_string().contains("another process uses"));
+    fn state_dir_lock_is_exclusive() {
+        let temp_dir = tempfile::tempdir().unwrap();
+        let first = StateDir::open(temp_dir.path()).unwrap();
+        assert!(StateDir::open(temp_dir.path()).unwrap_err().to_string().contains("another process uses"));
         drop(first);
-        StateDir::open(folder.path()).unwrap();
+        StateDir::open(temp_dir.path()).unwrap();
     }
 }

@@ -1,15 +1,16 @@
-//! Flags as upstream's programs have them.
+//! Helpers for parsing flags the way upstream's binaries do.
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use clap::{Arg, ArgAction, Command, CommandFactory, FromArgMatches};
 
-/// A flag that has no effect here, and why. It is taken all the same, so that upstream's manifests work unchanged.
+/// The name of an ignored flag and the reason. The flag is still accepted, so that upstream's manifests work
+/// unchanged.
 pub type Ignored = (&'static str, &'static str);
 
-/// How all of upstream's programs are told to log.
-const LOGS: [&str; 7] = [
+/// The logging flags common to all upstream binaries.
+const LOGGING_FLAGS: [&str; 7] = [
     "log-flush-frequency",
     "log-json-info-buffer-size",
     "log-json-split-stream",
@@ -19,40 +20,40 @@ const LOGS: [&str; 7] = [
     "vmodule",
 ];
 
-fn with_logs(ignored: &[Ignored]) -> impl Iterator<Item = Ignored> {
-    let logs = LOGS.map(|name| (name, "logs are plain text on stderr, filtered by --v or RUST_LOG"));
+fn with_logging_flags(ignored: &[Ignored]) -> impl Iterator<Item = Ignored> {
+    let logs = LOGGING_FLAGS.map(|name| (name, "logs are plain text on stderr, filtered by --v or RUST_LOG"));
     ignored.iter().copied().chain(logs)
 }
 
-/// The command with these flags and those about logs, which its help does not show.
+/// Returns the clap command with the ignored flags and the logging flags added as hidden arguments.
 pub fn command<F: CommandFactory>(ignored: &[Ignored]) -> Command {
-    F::command().args(with_logs(ignored).map(|(name, _)| {
+    F::command().args(with_logging_flags(ignored).map(|(name, _)| {
         let arg = Arg::new(name).long(name).hide(true).num_args(0..=1);
         arg.default_missing_value("true").action(ArgAction::Append)
     }))
 }
 
-/// Reads the command line; says on stderr which flags have no effect.
+/// Parses the command line and warns on stderr about flags that have no effect.
 ///
 /// # Errors
-/// As clap has them, among them the wish for help.
+/// Returns clap's errors, including the one for `--help`.
 pub fn read<F: CommandFactory + FromArgMatches>(ignored: &[Ignored]) -> Result<F, clap::Error> {
     let matches = command::<F>(ignored).try_get_matches()?;
-    note_ignored(ignored, &matches);
+    warn_ignored(ignored, &matches);
     F::from_arg_matches(&matches)
 }
 
 #[expect(clippy::print_stderr, reason = "logs are not set up yet, and a user should see it in any case")]
-pub(crate) fn note_ignored(ignored: &[Ignored], matches: &clap::ArgMatches) {
-    for (name, reason) in with_logs(ignored).filter(|(name, _)| matches.contains_id(name)) {
+pub(crate) fn warn_ignored(ignored: &[Ignored], matches: &clap::ArgMatches) {
+    for (name, reason) in with_logging_flags(ignored).filter(|(name, _)| matches.contains_id(name)) {
         eprintln!("note: --{name} has no effect: {reason}");
     }
 }
 
-/// Reads `Name=true` and the like; says on stderr which gates have no effect.
+/// Parses feature gates such as `Name=true`, and warns on stderr about gates that have no effect.
 ///
 /// # Errors
-/// A value that is neither true nor false.
+/// Fails if a value is not a boolean.
 #[expect(clippy::print_stderr, reason = "logs are not set up yet, and a user should see it in any case")]
 pub fn gates(
     list: &[String],
@@ -78,7 +79,7 @@ pub fn gates(
     Ok(gates)
 }
 
-/// The level of logs that `--v` asks for, in the subscriber's words.
+/// Converts the `--v` verbosity to a `tracing` log level.
 pub fn level(v: Option<u8>) -> Option<&'static str> {
     v.map(|level| match level {
         0 | 1 => "warn",
@@ -87,13 +88,14 @@ pub fn level(v: Option<u8>) -> Option<&'static str> {
     })
 }
 
-/// Says what is wrong with a command line, and how the program ends: help is no failure, and a wrong flag is the same as upstream's.
+/// Prints a clap error and returns the exit code: success for `--help`, and upstream's failure code for an
+/// invalid flag.
 pub fn ended(error: &clap::Error) -> ExitCode {
     _ = error.print();
     if error.use_stderr() { ExitCode::FAILURE } else { ExitCode::SUCCESS }
 }
 
-/// An error of clap without its usage.
+/// Returns a clap error's message without the usage text.
 #[doc(hidden)]
 pub fn cause(error: &clap::Error) -> String {
     let text = error.to_string();
@@ -101,7 +103,7 @@ pub fn cause(error: &clap::Error) -> String {
     cause.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
-/// A question that names the flag most like `key`, if there is one.
+/// Returns a "did you mean" suffix naming the flag closest to `key`, or an empty string.
 #[doc(hidden)]
 pub fn nearest(command: &clap::Command, key: &str) -> String {
     let error = command
@@ -113,11 +115,11 @@ pub fn nearest(command: &clap::Command, key: &str) -> String {
         .as_ref()
         .and_then(|error| error.get(clap::error::ContextKind::SuggestedArg))
         .map(ToString::to_string);
-    let plain = |text: &str| text.to_lowercase().replace(['-', '_', '.'], "");
+    let normalize = |text: &str| text.to_lowercase().replace(['-', '_', '.'], "");
     let respelled = command
         .get_arguments()
         .map(|arg| arg.get_long().unwrap_or(arg.get_id().as_str()))
-        .find(|name| plain(name) == plain(key));
+        .find(|name| normalize(name) == normalize(key));
     let nearest = respelled.or(suggested.as_deref().map(|flag| flag.trim_start_matches('-')));
     nearest.map(|name| format!("; did you mean {name:?}?")).unwrap_or_default()
 }

@@ -1,16 +1,16 @@
-//! What a program says to systemd.
+//! systemd detection and `sd_notify` support.
 
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::path::Path;
 
-/// Whether this machine was booted by systemd.
+/// Whether this host was booted with systemd.
 pub fn is_running() -> bool {
     Path::new("/run/systemd/system").is_dir()
 }
 
-/// Tells the service manager a state such as `READY=1`, if it has started this process with `Type=notify`.
+/// Sends a state such as `READY=1` to systemd, if it started this process with `Type=notify`.
 pub fn notify(state: &str) {
     let Some(socket) = std::env::var_os("NOTIFY_SOCKET") else { return };
     let address = match socket.as_bytes().strip_prefix(b"@") {

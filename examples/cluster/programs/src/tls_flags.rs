@@ -1,8 +1,8 @@
-//! What a server's clients may use of TLS: upstream's flags for that.
+//! Upstream's flags for a server's TLS versions and cipher suites.
 
 use kube_api::serve::TlsLimits;
 
-/// Older ones than 1.2 may be named, and are not spoken.
+/// The values of `--tls-min-version`. Versions before TLS 1.2 are accepted but never negotiated.
 const VERSIONS: [&str; 4] = ["VersionTLS10", "VersionTLS11", "VersionTLS12", "VersionTLS13"];
 
 /// The flags.
@@ -12,12 +12,12 @@ pub struct TlsFlags {
     #[arg(long, default_value = "VersionTLS12", value_parser = VERSIONS, value_name = "VERSION")]
     tls_min_version: String,
     /// The cipher suites that clients of TLS 1.2 may use [default: all that are safe].
-    #[arg(long, value_delimiter = ',', value_parser = suite, value_name = "NAMES")]
+    #[arg(long, value_delimiter = ',', value_parser = parse_cipher_suite, value_name = "NAMES")]
     tls_cipher_suites: Vec<String>,
 }
 
 impl TlsFlags {
-    /// What they say.
+    /// Returns the TLS restrictions that these flags set.
     pub fn limits(&self) -> TlsLimits {
         let mut limits = TlsLimits::default();
         limits.only_newest = self.tls_min_version == "VersionTLS13";
@@ -26,8 +26,8 @@ impl TlsFlags {
     }
 }
 
-/// Upstream's lists name suites that are not spoken here, too.
-fn suite(name: &str) -> Result<String, String> {
+/// Accepts any `TLS_` name, because upstream's lists also include cipher suites that are unsupported here.
+fn parse_cipher_suite(name: &str) -> Result<String, String> {
     match name.is_empty() || name.starts_with("TLS_") {
         true => Ok(name.to_owned()),
         false => Err(format!("Cipher suite {name} not supported or doesn't exist")),

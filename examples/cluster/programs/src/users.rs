@@ -1,4 +1,4 @@
-//! Whom the API server recognizes: upstream's flags for that.
+//! The authentication flags of kube-apiserver.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -102,25 +102,26 @@ fn in_file(path: &Path, error: &dyn std::fmt::Display) -> Failure {
 }
 
 impl UserFlags {
-    /// The issuer of new tokens.
+    /// Returns the issuer of new service account tokens.
     pub fn issuer(&self) -> String {
         self.service_account_issuer.first().cloned().unwrap_or_default()
     }
 
-    /// Accepted token audiences.
+    /// Returns the accepted token audiences, which default to the issuers.
     pub fn audiences(&self) -> Vec<String> {
         let given = !self.api_audiences.is_empty();
         if given { &self.api_audiences } else { &self.service_account_issuer }.clone()
     }
 
-    /// Whom the server recognizes, if these decide about them.
+    /// Builds the authentication config. Anonymous access is disabled if `steps` includes the `AlwaysAllow`
+    /// authorizer.
     ///
     /// # Errors
-    /// What is wrong with the flags or the files that they name.
+    /// Fails if a flag or a file that it names is invalid.
     pub fn authentication(&self, steps: &[AuthorizationStep]) -> Result<Authentication, Failure> {
         let mut authentication = Authentication::default();
         authentication.bootstrap_tokens = self.enable_bootstrap_token_auth;
-        self.service_accounts(&mut authentication)?;
+        self.configure_service_accounts(&mut authentication)?;
         if self.anonymous_auth == Some(false) {
             authentication.anonymous = Anonymous::Nowhere;
         } else if authorizers::has(steps, AuthorizationMode::AlwaysAllow) {
@@ -131,53 +132,53 @@ impl UserFlags {
             let tokens = StaticTokens::from_csv(&read(path)?).map_err(|error| in_file(path, &error))?;
             authentication.tokens.push(Arc::new(tokens));
         }
-        if let Some(users) = self.oidc.users(&self.service_account_issuer)? {
+        if let Some(users) = self.oidc.authenticator(&self.service_account_issuer)? {
             authentication.tokens.push(Arc::new(users));
         }
-        authentication.file = self.providers(&mut authentication.anonymous)?;
+        authentication.file = self.open_config_file(&mut authentication.anonymous)?;
         if let Some(path) = &self.authentication_token_webhook_config_file {
-            let time = self.authentication_token_webhook_cache_ttl.try_into()?;
-            let webhook = TokenWebhook::new(path, self.authentication_token_webhook_version, time)?;
+            let ttl = self.authentication_token_webhook_cache_ttl.try_into()?;
+            let webhook = TokenWebhook::new(path, self.authentication_token_webhook_version, ttl)?;
             authentication.tokens.push(Arc::new(webhook));
         }
         Ok(authentication)
     }
 
-    fn service_accounts(&self, authentication: &mut Authentication) -> Result<(), Failure> {
+    fn configure_service_accounts(&self, authentication: &mut Authentication) -> Result<(), Failure> {
         let accounts = &mut authentication.service_accounts;
         accounts.keys =
             self.service_account_key_file.iter().map(|path| read(path)).collect::<Result<_, _>>()?;
         accounts.issuers = self.service_account_issuer.iter().skip(1).cloned().collect();
         accounts.jwks_uri.clone_from(&self.service_account_jwks_uri);
         accounts.extended = self.service_account_extend_token_expiration;
-        if let Some(longest) = self.service_account_max_token_expiration {
-            let longest = Duration::try_from(longest)?;
-            if !(3600..=1 << 32).contains(&longest.as_secs()) {
+        if let Some(max_expiration) = self.service_account_max_token_expiration {
+            let max_expiration = Duration::try_from(max_expiration)?;
+            if !(3600..=1 << 32).contains(&max_expiration.as_secs()) {
                 return Err(
                     "the service-account-max-token-expiration must be between 1 hour and 2^32 seconds".into(),
                 );
             }
-            accounts.longest = longest;
+            accounts.longest = max_expiration;
         }
         Ok(())
     }
 
-    /// The file with OpenID Connect providers, if there is one; it may also say who may come without credentials.
-    fn providers(&self, anonymous: &mut Anonymous) -> Result<Option<AuthenticationFile>, Failure> {
+    /// Opens the `--authentication-config` file, if set, and applies its anonymous access setting.
+    fn open_config_file(&self, anonymous: &mut Anonymous) -> Result<Option<AuthenticationFile>, Failure> {
         let Some(path) = &self.authentication_config else { return Ok(None) };
         let file = AuthenticationFile::open(path, &self.service_account_issuer)?;
-        if let Some(said) = file.anonymous.clone() {
+        if let Some(configured) = file.anonymous.clone() {
             if self.anonymous_auth.is_some() {
                 return Err("--anonymous-auth flag cannot be set when anonymous field is configured in authentication configuration file".into());
             }
-            *anonymous = said;
+            *anonymous = configured;
         }
         Ok(Some(file))
     }
 }
 
 impl OidcFlags {
-    fn users(&self, own: &[String]) -> Result<Option<OidcUsers>, Failure> {
+    fn authenticator(&self, service_account_issuers: &[String]) -> Result<Option<OidcUsers>, Failure> {
         let Some((url, client)) = self.oidc_issuer_url.as_ref().zip(self.oidc_client_id.as_ref()) else {
             return Ok(None);
         };
@@ -192,7 +193,7 @@ impl OidcFlags {
             let (claim, value) = claim.split_once('=').ok_or("--oidc-required-claim must be claim=value")?;
             provider.required_claims.insert(claim.to_owned(), value.to_owned());
         }
-        Ok(Some(provider.users(own, Clock::system())?))
+        Ok(Some(provider.users(service_account_issuers, Clock::system())?))
     }
 }
 
@@ -203,14 +204,14 @@ mod tests {
     use super::*;
 
     #[derive(Parser)]
-    struct Only {
+    struct TestFlags {
         #[command(flatten)]
         users: UserFlags,
     }
 
     fn flags(text: &str) -> Result<UserFlags, String> {
-        let words = std::iter::once("x").chain(text.split_whitespace());
-        Only::try_parse_from(words).map(|only| only.users).map_err(|error| error.to_string())
+        let args = std::iter::once("x").chain(text.split_whitespace());
+        TestFlags::try_parse_from(args).map(|parsed| parsed.users).map_err(|error| error.to_string())
     }
 
     fn authentication(text: &str) -> Result<Authentication, String> {
@@ -218,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn kubeadm_s_flags_are_understood() {
+    fn kubeadm_authentication_flags_parse() {
         let text = "--enable-bootstrap-token-auth=true --service-account-issuer=https://a --service-account-issuer=https://b";
         let flags = flags(text).unwrap();
         assert_eq!((flags.issuer().as_str(), flags.audiences().len()), ("https://a", 2));
@@ -228,11 +229,11 @@ mod tests {
     }
 
     #[test]
-    fn providers_come_from_flags_or_a_file() {
+    fn oidc_is_configured_by_flags_or_config_file() {
         let oidc = "--oidc-issuer-url=https://a --oidc-client-id=b --oidc-groups-claim=groups --oidc-required-claim=x=y";
         assert_eq!(authentication(oidc).unwrap().tokens.len(), 1);
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("authentication.yaml");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("authentication.yaml");
         let text = "apiVersion: apiserver.config.k8s.io/v1\nkind: AuthenticationConfiguration\nanonymous: {enabled: false}";
         std::fs::write(&path, text).unwrap();
         let file = format!("--authentication-config={}", path.display());
@@ -251,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn who_lets_everybody_do_everything_knows_them() {
+    fn anonymous_auth_is_disabled_by_always_allow_or_flag() {
         let steps = [AuthorizationMode::AlwaysAllow.into()];
         assert_eq!(flags("").unwrap().authentication(&steps).unwrap().anonymous, Anonymous::Nowhere);
         assert_eq!(authentication("").unwrap().anonymous, Anonymous::Everywhere);

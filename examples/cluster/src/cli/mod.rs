@@ -1,6 +1,7 @@
-//! The programs `cluster`, `kubelet`, `kube-apiserver` and the others as functions: flags, logs, signals, join, HA, static pods (feature `cli`).
+//! The `cluster`, `kubelet`, `kube-apiserver` and other binaries as library functions, including flags,
+//! logging, signal handling, join, HA and static pods (feature `cli`).
 //!
-//! Linux only. Each binary is a `main` that calls [`cluster::main`] or one of [`programs`].
+//! Linux only. Each binary's `main` calls [`cluster::main`] or an entry point in [`programs`].
 
 pub mod cluster;
 

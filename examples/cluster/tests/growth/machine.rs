@@ -12,19 +12,20 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{MINUTE, workload};
 
-pub(crate) struct Machine {
+pub(crate) struct SimulatedMachine {
     number: u8,
     dir: tempfile::TempDir,
     runtime: FakeRuntime,
     kubelet: CancellationToken,
-    /// A kubelet that finds this socket taken serves no plugins. Scanning for them every 10 s would take most of the test's time.
+    /// Occupies the device plugin socket, so that the kubelet serves no plugins. Scanning for plugins every
+    /// 10 s would dominate the test's run time.
     _device_plugins: UnixListener,
 }
 
-impl Machine {
+impl SimulatedMachine {
     pub(crate) async fn boot(cluster: &TestCluster, number: u8) -> Self {
         let runtime = FakeRuntime::new(cluster.clock(), vec!["100.64.0.0/16".parse().unwrap()]);
-        workload::script(&runtime);
+        workload::script_images(&runtime);
         let dir = tempfile::tempdir().unwrap();
         let sockets = dir.path().join("kubelet/device-plugins");
         std::fs::create_dir_all(&sockets).unwrap();
@@ -34,7 +35,8 @@ impl Machine {
         machine
     }
 
-    /// Stops the kubelet and all containers. Files and dead containers stay, as after a power cut.
+    /// Simulates a power cut: stops the kubelet and all containers, and restarts the kubelet after
+    /// `downtime`. Files and exited containers remain.
     pub(crate) async fn power_cycle(&mut self, cluster: &TestCluster, downtime: Duration) {
         self.kubelet.cancel();
         tokio::time::sleep(Duration::from_secs(1)).await;
@@ -45,17 +47,17 @@ impl Machine {
         self.start_kubelet(cluster).await;
     }
 
-    /// Stands in for image garbage collection, which would depend on how full the real disk is.
+    /// Removes an image in place of image garbage collection, which would depend on the real disk's usage.
     pub(crate) async fn remove_image(&self, image: &str) {
         self.runtime.images().remove(image).await.unwrap();
     }
 
-    pub(crate) fn files(&self) -> usize {
+    pub(crate) fn file_count(&self) -> usize {
         count_entries(self.dir.path())
     }
 
-    /// The number of containers and sandboxes.
-    pub(crate) async fn containers(&self) -> usize {
+    /// Returns the number of containers plus sandboxes.
+    pub(crate) async fn container_count(&self) -> usize {
         self.runtime.containers(&ContainerFilter::default()).await.unwrap().len()
             + self.runtime.sandboxes(&SandboxFilter::default()).await.unwrap().len()
     }
@@ -81,9 +83,9 @@ impl Machine {
 
 fn count_entries(dir: &Path) -> usize {
     let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
-    let below = |entry: std::fs::DirEntry| match entry.file_type().is_ok_and(|kind| kind.is_dir()) {
+    let count_children = |entry: std::fs::DirEntry| match entry.file_type().is_ok_and(|kind| kind.is_dir()) {
         true => count_entries(&entry.path()),
         false => 0,
     };
-    entries.map(|entry| 1 + below(entry)).sum()
+    entries.map(|entry| 1 + count_children(entry)).sum()
 }

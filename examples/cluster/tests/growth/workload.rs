@@ -1,4 +1,5 @@
-//! The workloads. Names and images are new in every cycle, so that a table keyed by them would grow.
+//! The workloads of the leak test. Every cycle uses new names and images, so that a leaking map keyed by them
+//! would grow.
 
 use std::time::Duration;
 
@@ -13,13 +14,14 @@ use kube_node::runtime::fake::FakeRuntime;
 
 use crate::MINUTE;
 
-/// Short enough for `CrashLoopBackOff` never to reset.
+/// The run time of a crashing container, short enough that the `CrashLoopBackOff` delay never resets.
 const CRASHES_AFTER: Duration = Duration::from_secs(9 * 60);
 
-/// The API server caches the last 512 pods that got a token. That would take days to fill, and hide real growth meanwhile.
+/// Disables token automounting. The API server caches the last 512 pods that got a token, and that cache
+/// would hide real growth during the days it takes to fill.
 const NO_TOKEN: &str = "automountServiceAccountToken: false";
 
-pub(crate) fn script(runtime: &FakeRuntime) {
+pub(crate) fn script_images(runtime: &FakeRuntime) {
     for (image, run_for, exit_code) in
         [("crash", CRASHES_AFTER, 1), ("succeed", MINUTE, 0), ("fail", MINUTE, 1)]
     {
@@ -28,7 +30,7 @@ pub(crate) fn script(runtime: &FakeRuntime) {
     }
 }
 
-/// Starts a crash loop on each node, and two CronJobs.
+/// Creates a crash-looping DaemonSet and two CronJobs.
 pub(crate) async fn install(cluster: &TestCluster) {
     let crash_loop = format!(
         "{{apiVersion: apps/v1, kind: DaemonSet, metadata: {{name: crash}}, spec: {{selector: {{matchLabels: {{app: crash}}}},
@@ -50,7 +52,7 @@ pub(crate) fn image(version: u32) -> String {
 }
 
 pub(crate) async fn roll_out(cluster: &TestCluster, version: u32) {
-    cluster.apply(&application("default", version)).await.unwrap();
+    cluster.apply(&application_manifests("default", version)).await.unwrap();
     cluster.wait_ready::<Deployment>("web").await.unwrap();
 }
 
@@ -60,7 +62,7 @@ pub(crate) async fn create_and_delete_namespace(cluster: &TestCluster, version: 
         "{{apiVersion: v1, kind: Namespace, metadata: {{name: {name}}}}}\n---\n{}\n---
 {{apiVersion: batch/v1, kind: Job, metadata: {{name: migrate, namespace: {name}}},
   spec: {{template: {{spec: {{{NO_TOKEN}, restartPolicy: Never, containers: [{{name: c, image: succeed}}]}}}}}}}}",
-        application(&name, version)
+        application_manifests(&name, version)
     );
     cluster.apply(&objects).await.unwrap();
     cluster.wait_ready::<Deployment>(&format!("{name}/web")).await.unwrap();
@@ -69,7 +71,8 @@ pub(crate) async fn create_and_delete_namespace(cluster: &TestCluster, version: 
     cluster.wait_deleted::<Namespace>(&name).await.unwrap();
 }
 
-/// Fails unless the crash loops and CronJobs have kept running: an idle cluster would not grow either.
+/// Asserts that the crash loops and CronJobs kept running, because an idle cluster would pass the leak check
+/// trivially.
 pub(crate) async fn assert_active(cluster: &TestCluster, elapsed: Duration) {
     let pods = Api::<Pod>::default_namespaced(cluster.admin()).list(&Default::default()).await.unwrap();
     let statuses = pods.into_iter().filter_map(|pod| pod.status?.container_statuses).flatten();
@@ -83,8 +86,8 @@ pub(crate) async fn assert_active(cluster: &TestCluster, elapsed: Duration) {
     );
 }
 
-/// A Deployment with probes and volumes, its ConfigMap and its Service.
-fn application(namespace: &str, version: u32) -> String {
+/// Returns the manifests of a Deployment with probes and volumes, its ConfigMap and its Service.
+fn application_manifests(namespace: &str, version: u32) -> String {
     let (metadata, image) = (format!("metadata: {{name: web, namespace: {namespace}}}"), image(version));
     format!(
         "{{apiVersion: v1, kind: ConfigMap, {metadata}, data: {{version: '{version}'}}}}

@@ -1,4 +1,4 @@
-//! DNS, the ingress, network policies and the metrics API of a cluster builder.
+//! Tests the cluster builder's add-ons: DNS, ingress, NetworkPolicy enforcement and the metrics API.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,22 +13,22 @@ use tokio::time::timeout;
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 #[tokio::test]
-async fn dns_resolves_a_service() -> Result<()> {
+async fn dns_resolves_service_cluster_ip() -> Result<()> {
     let dns = Dns::bind(([127, 0, 0, 1], 0).into(), Default::default()).await?;
     let (server, socket) = (dns.local_addr(), UdpSocket::bind("127.0.0.1:0").await.unwrap());
     let _cluster = TestCluster::builder().timeout(TIMEOUT).with(|cluster| cluster.dns(dns)).start().await?;
     let query =
         b"\0\x01\x01\0\0\x01\0\0\0\0\0\0\x0akubernetes\x07default\x03svc\x07cluster\x05local\0\0\x01\0\x01";
     socket.send_to(query, server).await.unwrap();
-    let mut answer = [0; 512];
-    let length = timeout(TIMEOUT, socket.recv(&mut answer)).await.unwrap().unwrap();
-    assert!(answer[..length].ends_with(&[10, 96, 0, 1]), "{:?}", &answer[..length]);
+    let mut response = [0; 512];
+    let length = timeout(TIMEOUT, socket.recv(&mut response)).await.unwrap().unwrap();
+    assert!(response[..length].ends_with(&[10, 96, 0, 1]), "{:?}", &response[..length]);
     Ok(())
 }
 
 #[cfg(feature = "ingress")]
 #[tokio::test]
-async fn ingress_routes_a_host_of_the_default_class() -> Result<()> {
+async fn ingress_routes_host_with_default_class() -> Result<()> {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -45,7 +45,7 @@ async fn ingress_routes_a_host_of_the_default_class() -> Result<()> {
     assert_eq!(&timeout(TIMEOUT, status()).await.unwrap(), b"HTTP/1.1 404");
     cluster.apply("{apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {name: web}, spec: {rules: [{host: web.test,
         http: {paths: [{path: /, pathType: Prefix, backend: {service: {name: web, port: {number: 80}}}}]}}]}}").await?;
-    // The route is known, and its Service has no endpoint.
+    // 503 means that the route exists but its Service has no endpoints.
     let routed = async {
         while &status().await != b"HTTP/1.1 503" {
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -81,7 +81,7 @@ impl Dataplane for PolicyDataplane {
 }
 
 #[tokio::test(start_paused = true)]
-async fn network_policies_reach_the_dataplane_of_a_node() -> Result<()> {
+async fn network_policies_reach_node_dataplane() -> Result<()> {
     let cluster = TestCluster::builder().with(kube_cluster::Builder::network_policies).start().await?;
     let dataplane = Arc::new(PolicyDataplane::default());
     let runtime = kube_cluster::kube_node::runtime::fake::FakeRuntime::new(cluster.clock(), Vec::new());
@@ -90,7 +90,7 @@ async fn network_policies_reach_the_dataplane_of_a_node() -> Result<()> {
             Node::simulated("enforcing", Arc::new(runtime)).dataplane(dataplane.clone(), Default::default()),
         )
         .await?;
-    cluster.apply(&crate::pod("", "nodeName: enforcing")).await?;
+    cluster.apply(&crate::pod_manifest("", "nodeName: enforcing")).await?;
     cluster.wait_ready::<kube_cluster::k8s_openapi::api::core::v1::Pod>("p").await?;
     tokio::time::sleep(TIMEOUT).await;
     assert!(!dataplane.has_rules.load(Ordering::Relaxed));

@@ -1,4 +1,4 @@
-//! A cluster over the caller's own parts.
+//! Tests a cluster with custom backends.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,13 +17,13 @@ use kube_node::seam::{
 };
 use kube_store::{MemoryStore, StoreExt};
 
-use crate::operator::{CRD, DATABASE, resource};
+use crate::operator::{CRD, DATABASE, database_resource};
 
-/// A runtime with the required methods and no other.
-struct Eight(FakeRuntime);
+/// A `Runtime` that implements only the trait's required methods.
+struct MinimalRuntime(FakeRuntime);
 
 #[async_trait]
-impl Runtime for Eight {
+impl Runtime for MinimalRuntime {
     async fn run_sandbox(&self, config: &SandboxConfig) -> Ran<SandboxId> {
         self.0.run_sandbox(config).await
     }
@@ -59,18 +59,18 @@ impl Runtime for Eight {
 }
 
 #[tokio::test(start_paused = true)]
-async fn pods_live_and_end_on_a_runtime_of_eight_methods() -> Result<()> {
+async fn minimal_runtime_supports_full_pod_lifecycle() -> Result<()> {
     let (store, inner) = (
         Arc::new(MemoryStore::new()),
         FakeRuntime::new(kube_api::Clock::system(), vec!["10.1.0.0/24".parse().unwrap()]),
     );
-    let node = Node::simulated("mine", Arc::new(Eight(inner.clone())));
+    let node = Node::simulated("mine", Arc::new(MinimalRuntime(inner.clone())));
     let cluster = TestCluster::builder()
         .nodes(0)
         .with(|cluster| cluster.store(store.clone()).node(node))
         .start()
         .await?;
-    cluster.apply(&crate::pod("", "")).await?;
+    cluster.apply(&crate::pod_manifest("", "")).await?;
     cluster.wait_ready::<Pod>("p").await?;
     assert!(store.get("/registry/core/pods/default/p").await.unwrap().is_some());
 
@@ -85,9 +85,9 @@ async fn pods_live_and_end_on_a_runtime_of_eight_methods() -> Result<()> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_s_dataplane_gets_the_services() -> Result<()> {
+async fn node_dataplane_receives_services() -> Result<()> {
     let (cluster, dataplane) =
-        (crate::started().await, Arc::new(kube_netproxy::testing::FakeDataplane::default()));
+        (crate::start_cluster().await, Arc::new(kube_netproxy::testing::FakeDataplane::default()));
     let node = Node::simulated("proxied", Arc::new(cluster.node("node-1").runtime()));
     cluster.add_node(node.dataplane(dataplane.clone(), kube_netproxy::Config::default())).await?;
     assert!(format!("{dataplane:?}").contains("10.96.0.1"), "{dataplane:?}");
@@ -95,11 +95,13 @@ async fn a_node_s_dataplane_gets_the_services() -> Result<()> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn parts_that_are_left_out_do_nothing() -> Result<()> {
+async fn disabled_scheduler_and_controllers_do_not_run() -> Result<()> {
     let builder =
         TestCluster::builder().controllers(["*", "-deployment-controller"]).timeout(Duration::from_secs(60));
     let cluster = builder.with(kube_cluster::Builder::without_scheduler).start().await?;
-    cluster.apply(&format!("{}\n---\n{}", crate::pod("", ""), crate::deployment("web", 1))).await?;
+    cluster
+        .apply(&format!("{}\n---\n{}", crate::pod_manifest("", ""), crate::deployment_manifest("web", 1)))
+        .await?;
     assert!(cluster.wait_ready::<Deployment>("web").await.is_err());
     let pods = Api::<Pod>::all(cluster.admin()).list(&Default::default()).await?.items;
     assert_eq!(Vec::from_iter(pods.into_iter().map(|pod| pod.spec.unwrap().node_name)), [None]);
@@ -107,15 +109,16 @@ async fn parts_that_are_left_out_do_nothing() -> Result<()> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_kind_from_a_crd_is_validated_and_defaulted() -> Result<()> {
+async fn kind_from_crd_is_validated_and_defaulted() -> Result<()> {
     let kinds = |crd: &str| Kind::from_crd(&serde_saphyr::from_str(crd).unwrap());
     let cluster = TestCluster::builder().with(|cluster| cluster.kinds(kinds(CRD).unwrap())).start().await?;
     let error =
         cluster.apply(&DATABASE.replace("spec: {}", "spec: {replicas: 0}")).await.unwrap_err().to_string();
     assert!(error.contains("spec.replicas in body should be greater than or equal to 1"), "{error}");
     cluster.apply(DATABASE).await?;
-    let stored =
-        Api::<DynamicObject>::default_namespaced_with(cluster.admin(), &resource()).get("db").await?;
+    let stored = Api::<DynamicObject>::default_namespaced_with(cluster.admin(), &database_resource())
+        .get("db")
+        .await?;
     assert_eq!(stored.data["spec"]["replicas"], 3);
     let table = http::Request::get("/apis/example.com/v1/databases")
         .header("accept", "application/json;as=Table;v=v1;g=meta.k8s.io");
@@ -128,27 +131,27 @@ async fn a_kind_from_a_crd_is_validated_and_defaulted() -> Result<()> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_component_that_cannot_start_is_named() {
+async fn startup_error_names_failed_component() {
     let started =
         Cluster::builder().controller_config(|config| config.cluster_cidr = "none".into()).start().await;
     assert!(started.unwrap_err().to_string().starts_with("kube-controller-manager: "));
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_dropped_cluster_leaves_no_task() {
-    drop(crate::started().await);
+async fn dropping_cluster_stops_all_tasks() {
+    drop(crate::start_cluster().await);
     tokio::time::sleep(Duration::from_secs(120)).await;
     assert_eq!(tokio::runtime::Handle::current().metrics().num_alive_tasks(), 0);
 }
 
 #[tokio::test]
-async fn a_kubeconfig_leads_to_the_cluster() -> Result<()> {
-    let (cluster, dir) = (crate::started().await, tempfile::tempdir().unwrap());
+async fn generated_kubeconfig_connects_to_cluster() -> Result<()> {
+    let (cluster, dir) = (crate::start_cluster().await, tempfile::tempdir().unwrap());
     let kubeconfig = kube::config::Kubeconfig::read_from(cluster.kubeconfig(dir.path()).await?).unwrap();
     let mut config = kube::Config::from_custom_kubeconfig(kubeconfig, &Default::default()).await.unwrap();
     config.proxy_url = None;
     let client = kube::Client::try_from(config)?;
-    cluster.apply(&crate::pod("", "")).await?;
+    cluster.apply(&crate::pod_manifest("", "")).await?;
     cluster.wait_ready::<Pod>("p").await?;
     assert_eq!(Api::<Pod>::all(client).list(&Default::default()).await?.items.len(), 1);
     Ok(())

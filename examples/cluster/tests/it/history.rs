@@ -1,4 +1,4 @@
-//! The same seed gives the same history.
+//! Tests determinism: the same seed produces the same sequence of store writes.
 
 use std::time::Duration;
 
@@ -7,11 +7,11 @@ use k8s_openapi::api::apps::v1::Deployment;
 use kube_cluster::TestCluster;
 use kube_store::{KeyRange, WatchRequest};
 
-use crate::operator::{CRD, DATABASE, operator};
+use crate::operator::{CRD, DATABASE, run_operator};
 
-/// Every write to the store, with its bytes, while an operator deploys, a rollout happens and a node dies.
+/// Records every store write, including its value, during an operator deployment, a rollout and a node failure.
 #[tokio::main(flavor = "current_thread", start_paused = true)]
-async fn history(seed: u64) -> Vec<String> {
+async fn record_writes(seed: u64) -> Vec<String> {
     let cluster = TestCluster::builder().nodes(3).seed(seed).start().await.unwrap();
     let from_start =
         WatchRequest { start_revision: Some(1), ..WatchRequest::new(KeyRange::Prefix("/registry/".into())) };
@@ -19,9 +19,11 @@ async fn history(seed: u64) -> Vec<String> {
     let writes =
         tokio::spawn(writes.take_until(tokio::time::sleep(Duration::from_secs(480))).collect::<Vec<_>>());
     cluster.apply(CRD).await.unwrap();
-    tokio::spawn(operator(cluster.client()));
-    for web in [crate::deployment("web", 5), crate::deployment("web", 4).replace("image: app", "image: new")]
-    {
+    tokio::spawn(run_operator(cluster.client()));
+    for web in [
+        crate::deployment_manifest("web", 5),
+        crate::deployment_manifest("web", 4).replace("image: app", "image: new"),
+    ] {
         cluster.apply(&format!("{DATABASE}\n---\n{web}")).await.unwrap();
         cluster.wait_ready::<Deployment>("web").await.unwrap();
     }
@@ -40,14 +42,14 @@ async fn history(seed: u64) -> Vec<String> {
 }
 
 #[test]
-fn the_same_seed_gives_the_same_writes() {
-    let first = history(7);
+fn same_seed_produces_identical_store_writes() {
+    let first = record_writes(7);
     assert!(first.len() > 500, "{}", first.len());
     for run in 1..10 {
-        let again = history(7);
+        let again = record_writes(7);
         let difference = first.iter().zip(&again).find(|(first, again)| first != again);
         assert!(difference.is_none(), "run {run}:\n{}\n{}", difference.unwrap().0, difference.unwrap().1);
         assert_eq!(first.len(), again.len());
     }
-    assert_ne!(first, history(8));
+    assert_ne!(first, record_writes(8));
 }

@@ -1,4 +1,4 @@
-//! Whole clusters in one thread.
+//! Integration tests that run complete clusters on a single thread.
 #![expect(clippy::unwrap_used, reason = "tests report by panicking")]
 
 mod addons;
@@ -11,14 +11,14 @@ mod webhooks;
 
 use kube_cluster::TestCluster;
 
-/// A pod `p` whose container `c` has these further fields.
-fn pod(container: &str, spec: &str) -> String {
+/// Returns the manifest of a pod `p` with one container `c`, with extra container and pod spec fields.
+fn pod_manifest(container: &str, spec: &str) -> String {
     format!(
         "{{apiVersion: v1, kind: Pod, metadata: {{name: p}}, spec: {{containers: [{{name: c, image: app, {container}}}], {spec}}}}}"
     )
 }
 
-fn deployment(name: &str, replicas: usize) -> String {
+fn deployment_manifest(name: &str, replicas: usize) -> String {
     format!(
         "{{apiVersion: apps/v1, kind: Deployment, metadata: {{name: {name}}}, spec: {{replicas: {replicas},
           selector: {{matchLabels: {{app: {name}}}}}, template: {{metadata: {{labels: {{app: {name}}}}},
@@ -26,6 +26,6 @@ fn deployment(name: &str, replicas: usize) -> String {
     )
 }
 
-async fn started() -> TestCluster {
+async fn start_cluster() -> TestCluster {
     TestCluster::builder().start().await.unwrap()
 }

@@ -1,4 +1,4 @@
-//! Simulated pods behave.
+//! Tests the behaviour of simulated pods: probes, restarts, logs and exec.
 
 use std::time::Duration;
 
@@ -12,9 +12,9 @@ use kube_node::seam::ExecOutput;
 use tokio::io::AsyncReadExt;
 use tokio::time::Instant;
 
-use crate::{pod, started};
+use crate::{pod_manifest, start_cluster};
 
-fn container(pod: &Pod) -> ContainerStatus {
+fn first_container_status(pod: &Pod) -> ContainerStatus {
     pod.status
         .iter()
         .flat_map(|status| status.container_statuses.iter().flatten())
@@ -24,34 +24,34 @@ fn container(pod: &Pod) -> ContainerStatus {
 }
 
 #[tokio::test(start_paused = true)]
-async fn probes_and_hooks_succeed_without_a_network() -> Result<()> {
-    let cluster = started().await;
+async fn probes_and_lifecycle_hooks_succeed_without_network() -> Result<()> {
+    let cluster = start_cluster().await;
     let probes = "startupProbe: {tcpSocket: {port: 1}}, readinessProbe: {httpGet: {port: 2}}, livenessProbe: {grpc: {port: 3}},
         lifecycle: {postStart: {httpGet: {port: 4}}}";
-    cluster.apply(&pod(probes, "")).await?;
+    cluster.apply(&pod_manifest(probes, "")).await?;
     cluster.wait_ready::<Pod>("p").await?;
     tokio::time::sleep(Duration::from_secs(120)).await;
-    assert_eq!(container(&cluster.get("p").await?).restart_count, 0);
+    assert_eq!(first_container_status(&cluster.get("p").await?).restart_count, 0);
     Ok(())
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_slow_start_delays_readiness_and_a_hang_restarts() -> Result<()> {
-    let (cluster, began) = (started().await, Instant::now());
+async fn slow_start_delays_readiness_and_hang_fails_liveness() -> Result<()> {
+    let (cluster, start) = (start_cluster().await, Instant::now());
     let (listens_after, hangs_after) = (Duration::from_secs(45), Some(Duration::from_secs(200)));
     cluster.script("app", Script { listens_after, hangs_after, ..Script::default() });
-    cluster.apply(&pod("readinessProbe: {httpGet: {port: 80}}, livenessProbe: {tcpSocket: {port: 80}, initialDelaySeconds: 60}", "")).await?;
+    cluster.apply(&pod_manifest("readinessProbe: {httpGet: {port: 80}}, livenessProbe: {tcpSocket: {port: 80}, initialDelaySeconds: 60}", "")).await?;
     cluster.wait_ready::<Pod>("p").await?;
-    assert!((45..60).contains(&began.elapsed().as_secs()), "{:?}", began.elapsed());
-    cluster.wait_for("p", |pod| container(pod).restart_count == 1).await?;
-    assert!(began.elapsed().as_secs() > 200);
+    assert!((45..60).contains(&start.elapsed().as_secs()), "{:?}", start.elapsed());
+    cluster.wait_for("p", |pod| first_container_status(pod).restart_count == 1).await?;
+    assert!(start.elapsed().as_secs() > 200);
     Ok(())
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_container_exits_or_is_oom_killed() -> Result<()> {
-    let cluster = started().await;
-    cluster.apply(&pod("", "")).await?;
+async fn container_exit_and_oom_kill_are_reported() -> Result<()> {
+    let cluster = start_cluster().await;
+    cluster.apply(&pod_manifest("", "")).await?;
     for (restarts, code, reason) in [(1, 3, "Error"), (2, 137, "OOMKilled")] {
         cluster.wait_ready::<Pod>("p").await?;
         if code == 3 {
@@ -59,8 +59,9 @@ async fn a_container_exits_or_is_oom_killed() -> Result<()> {
         } else {
             cluster.oom_kill("default/p", "c").await?
         }
-        let again = cluster.wait_for("p", |pod| container(pod).restart_count == restarts).await?;
-        let last = container(&again).last_state.unwrap().terminated.unwrap();
+        let restarted =
+            cluster.wait_for("p", |pod| first_container_status(pod).restart_count == restarts).await?;
+        let last = first_container_status(&restarted).last_state.unwrap().terminated.unwrap();
         assert_eq!((last.exit_code, last.reason.as_deref()), (code, Some(reason)));
     }
     assert!(cluster.exit("p", "other", 1).await.is_err());
@@ -68,11 +69,11 @@ async fn a_container_exits_or_is_oom_killed() -> Result<()> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn logs_and_exec_go_through_the_api() -> Result<()> {
-    let cluster = started().await;
+async fn logs_and_exec_work_through_api_server() -> Result<()> {
+    let cluster = start_cluster().await;
     let exec = ExecOutput { stdout: "hello".into(), ..ExecOutput::default() };
     cluster.script("app", Script { logs: vec!["one".into(), "two".into()], exec, ..Script::default() });
-    cluster.apply(&pod("", "")).await?;
+    cluster.apply(&pod_manifest("", "")).await?;
     cluster.wait_ready::<Pod>("p").await?;
     let pods = Api::<Pod>::default_namespaced(cluster.client());
     assert_eq!(pods.logs("p", &LogParams::default()).await?, "one\ntwo\n");
@@ -85,9 +86,9 @@ async fn logs_and_exec_go_through_the_api() -> Result<()> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_pod_waits_for_its_secret() -> Result<()> {
-    let as_volume = pod("", "volumes: [{name: v, secret: {secretName: s}}]");
-    for manifest in [as_volume, pod("envFrom: [{secretRef: {name: s}}]", "")] {
+async fn pod_waits_for_missing_secret() -> Result<()> {
+    let as_volume = pod_manifest("", "volumes: [{name: v, secret: {secretName: s}}]");
+    for manifest in [as_volume, pod_manifest("envFrom: [{secretRef: {name: s}}]", "")] {
         let cluster = TestCluster::builder().timeout(Duration::from_secs(200)).start().await?;
         cluster.apply(&manifest).await?;
         let report = cluster.wait_ready::<Pod>("p").await.unwrap_err().to_string();
@@ -99,10 +100,10 @@ async fn a_pod_waits_for_its_secret() -> Result<()> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_timeout_reports_conditions_and_events() -> Result<()> {
+async fn wait_timeout_reports_conditions_and_events() -> Result<()> {
     let cluster = TestCluster::builder().timeout(Duration::from_secs(30)).start().await?;
     cluster.script("app", Script { http: [("/".to_owned(), 503)].into(), ..Script::default() });
-    cluster.apply(&crate::deployment("web", 1)).await?;
+    cluster.apply(&crate::deployment_manifest("web", 1)).await?;
     let report = format!("{:?}", cluster.wait_ready::<Deployment>("web").await.unwrap_err());
     for line in [
         "timed out after 30s waiting for readiness of Deployment web\n",

@@ -1,10 +1,10 @@
-//! Webhooks in the test's process.
+//! Tests in-process admission webhooks.
 
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube_cluster::{Result, TestCluster};
 use serde_json::{Value, json};
 
-/// `[{"op":"add","path":"/data","value":{"a":"b"}}]`
+/// The base64 encoding of the JSON patch `[{"op":"add","path":"/data","value":{"a":"b"}}]`.
 const PATCH: &str = "W3sib3AiOiJhZGQiLCJwYXRoIjoiL2RhdGEiLCJ2YWx1ZSI6eyJhIjoiYiJ9fV0=";
 
 async fn webhook(path: String, review: Value) -> Result<Value, String> {
@@ -19,7 +19,7 @@ async fn webhook(path: String, review: Value) -> Result<Value, String> {
     Ok(json!({"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "response": response}))
 }
 
-fn configuration(kind: &str, path: &str) -> String {
+fn webhook_configuration(kind: &str, path: &str) -> String {
     format!(
         "{{apiVersion: admissionregistration.k8s.io/v1, kind: {kind}WebhookConfiguration, metadata: {{name: w}}, webhooks: [{{
           name: w.example.com, sideEffects: None, admissionReviewVersions: [v1],
@@ -29,10 +29,10 @@ fn configuration(kind: &str, path: &str) -> String {
 }
 
 #[tokio::test(start_paused = true)]
-async fn webhooks_mutate_deny_and_fail() -> Result<()> {
+async fn in_process_webhooks_mutate_deny_and_fail() -> Result<()> {
     let cluster = TestCluster::builder().nodes(0).webhook("hook.system.svc", webhook).start().await?;
-    cluster.apply(&configuration("Mutating", "/mutate")).await?;
-    cluster.apply(&configuration("Validating", "/validate")).await?;
+    cluster.apply(&webhook_configuration("Mutating", "/mutate")).await?;
+    cluster.apply(&webhook_configuration("Validating", "/validate")).await?;
     let apply = async |name| {
         cluster.apply(&format!("{{apiVersion: v1, kind: ConfigMap, metadata: {{name: {name}}}}}")).await
     };

@@ -1,4 +1,4 @@
-//! The writes.
+//! The console's write actions: scale, restart, cordon and delete.
 
 use http::Method;
 use kube::Client;
@@ -6,12 +6,12 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::error::{Result, invalid};
-use crate::target::{Target, fetch, writing};
+use crate::target::{ResourceRef, fetch, with_json_body};
 
 #[derive(Deserialize)]
-pub(super) struct Act {
-    target: Target,
-    /// Of the object that the user has seen: another one of its name is left alone.
+pub(super) struct ActionRequest {
+    target: ResourceRef,
+    /// The UID of the object that the user saw. A newer object with the same name is not modified.
     uid: String,
     action: Action,
 }
@@ -20,13 +20,16 @@ pub(super) struct Act {
 #[serde(rename_all = "camelCase")]
 enum Action {
     Scale(u32),
-    /// With the time, as `kubectl rollout restart` notes it.
+    /// Restarts a workload. Holds the `restartedAt` timestamp, as set by `kubectl rollout restart`.
     Restart(String),
     Cordon(bool),
     Delete(()),
 }
 
-pub(super) async fn perform(client: &Client, Act { target, uid, action }: Act) -> Result<Value> {
+pub(super) async fn perform(
+    client: &Client,
+    ActionRequest { target, uid, action }: ActionRequest,
+) -> Result<Value> {
     if uid.is_empty() {
         return Err(invalid("a UID is required"));
     }
@@ -46,5 +49,5 @@ pub(super) async fn perform(client: &Client, Act { target, uid, action }: Act) -
     };
     let manager = if method == Method::PATCH { "kube-console" } else { "" };
     let request = target.object()?.request(subresource, &[("fieldManager", manager)])?;
-    fetch(client, writing(request, method, &body)).await.map(|_| json!({}))
+    fetch(client, with_json_body(request, method, &body)).await.map(|_| json!({}))
 }

@@ -1,4 +1,4 @@
-//! Discovery: the kinds that can be listed.
+//! Discovers the resource kinds that can be listed.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,15 +11,15 @@ use serde_json::{Value, json};
 use crate::error::{Result, invalid};
 use crate::target::{fetch, items, text};
 
-/// How long one API group may take: an aggregated API server that hangs hides only its own kinds.
-const PATIENCE: Duration = Duration::from_secs(5);
+/// The discovery timeout per API group version, so that a hung aggregated API server hides only its own kinds.
+const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) async fn discover(client: &Client, title: &str) -> Result<Value> {
     let groups = get(client, "/apis".to_owned()).await?;
     let versions = items(&groups["groups"]).iter().flat_map(|group| items(&group["versions"]));
     let paths: Vec<_> = versions.map(|version| format!("/apis/{}", text(&version["groupVersion"]))).collect();
     let lists = stream::iter(["/api/v1".to_owned()].into_iter().chain(paths))
-        .map(|path| tokio::time::timeout(PATIENCE, get(client, path)))
+        .map(|path| tokio::time::timeout(DISCOVERY_TIMEOUT, get(client, path)))
         .buffered(16);
     // Discovery lists a group's preferred version first.
     let mut kinds = BTreeMap::new();
@@ -36,11 +36,11 @@ async fn get(client: &Client, path: String) -> Result<Value> {
 }
 
 fn listable(list: &Value) -> impl Iterator<Item = Value> {
-    let (both, all) = (text(&list["groupVersion"]), items(&list["resources"]));
-    let (group, version) = both.split_once('/').unwrap_or(("", both));
-    all.iter().filter(|it| items(&it["verbs"]).iter().any(|verb| verb == "list")).map(move |it| {
+    let (group_version, resources) = (text(&list["groupVersion"]), items(&list["resources"]));
+    let (group, version) = group_version.split_once('/').unwrap_or(("", group_version));
+    resources.iter().filter(|it| items(&it["verbs"]).iter().any(|verb| verb == "list")).map(move |it| {
         let scale = format!("{}/scale", text(&it["name"]));
         json!({"group": group, "version": version, "resource": it["name"], "kind": it["kind"], "namespaced": it["namespaced"],
-            "scalable": all.iter().any(|other| other["name"] == scale)})
+            "scalable": resources.iter().any(|other| other["name"] == scale)})
     })
 }

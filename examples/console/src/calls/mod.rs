@@ -1,4 +1,4 @@
-//! What the page can ask.
+//! The JSON API that the console's page calls.
 
 mod act;
 mod kinds;
@@ -12,33 +12,33 @@ mod watch;
 use kube::Client;
 use serde::de::DeserializeOwned;
 
-use crate::console::{Body, whole};
+use crate::console::{Body, full_body};
 use crate::error::{Error, Result, invalid};
 pub(crate) use crate::target::JSON;
 
-const LINES: &str = "application/x-ndjson";
+const NDJSON: &str = "application/x-ndjson";
 
-/// The media type and the body of the answer.
+/// Dispatches an API request by name, and returns the response's media type and body.
 pub(crate) async fn call(
     client: Client,
     title: &str,
     name: &str,
     input: &[u8],
 ) -> Result<(&'static str, Body)> {
-    let answer = match name {
-        "watch" => return Ok((LINES, watch::watch(client, read(input)?))),
-        "logs" => return Ok((LINES, logs::follow(client, read(input)?))),
+    let response = match name {
+        "watch" => return Ok((NDJSON, watch::watch(client, parse_input(input)?))),
+        "logs" => return Ok((NDJSON, logs::follow(client, parse_input(input)?))),
         "kinds" => kinds::discover(&client, title).await,
-        "object" => object::show(&client, read(input)?).await,
-        "usage" => usage::of_nodes(&client).await,
-        "pending" => pending::explain(&client, read(input)?).await,
-        "reach" => reach::decide(&client, read(input)?).await,
-        "act" => act::perform(&client, read(input)?).await,
+        "object" => object::show(&client, parse_input(input)?).await,
+        "usage" => usage::node_utilization(&client).await,
+        "pending" => pending::explain(&client, parse_input(input)?).await,
+        "reach" => reach::decide(&client, parse_input(input)?).await,
+        "act" => act::perform(&client, parse_input(input)?).await,
         _ => Err(Error::NotFound),
     };
-    Ok((JSON, whole(answer?.to_string())))
+    Ok((JSON, full_body(response?.to_string())))
 }
 
-fn read<T: DeserializeOwned>(input: &[u8]) -> Result<T> {
+fn parse_input<T: DeserializeOwned>(input: &[u8]) -> Result<T> {
     serde_json::from_slice(input).map_err(invalid)
 }

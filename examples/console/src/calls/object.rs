@@ -1,28 +1,28 @@
-//! One object as YAML, and what the page needs to know of it.
+//! Returns one object as YAML, with the fields that the page needs.
 
 use kube::Client;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::error::{Result, invalid};
-use crate::target::{Target, items, text};
+use crate::target::{ResourceRef, items, text};
 
 #[derive(Deserialize)]
-pub(super) struct Show {
-    target: Target,
-    /// Whether the values of a Secret are wanted.
+pub(super) struct ObjectRequest {
+    target: ResourceRef,
+    /// Whether to include a Secret's values.
     #[serde(default)]
     reveal: bool,
 }
 
-pub(super) async fn show(client: &Client, Show { target, reveal }: Show) -> Result<Value> {
+pub(super) async fn show(client: &Client, ObjectRequest { target, reveal }: ObjectRequest) -> Result<Value> {
     let mut object: Value = target.get(client).await?;
     if let Some(metadata) = object["metadata"].as_object_mut() {
         metadata.remove("managedFields");
     }
     let hidden = !reveal && target.group.is_empty() && object["kind"] == "Secret";
     if hidden {
-        hide(&mut object);
+        redact_secret(&mut object);
     }
     let (spec, is_pod) = (&object["spec"], target.group.is_empty() && object["kind"] == "Pod");
     let containers = ["containers", "initContainers", "ephemeralContainers"].map(|list| items(&spec[list]));
@@ -31,20 +31,21 @@ pub(super) async fn show(client: &Client, Show { target, reveal }: Show) -> Resu
     Ok(json!({
         "yaml": serde_saphyr::to_string(&object).map_err(invalid)?, "hidden": hidden, "uid": text(&object["metadata"]["uid"]),
         "containers": containers, "unscheduled": is_pod && spec["nodeName"].is_null(), "cordoned": spec["unschedulable"] == true,
-        "replicas": spec["replicas"].as_u64(), "selector": selector(&spec["selector"]),
+        "replicas": spec["replicas"].as_u64(), "selector": selector_string(&spec["selector"]),
     }))
 }
 
-/// Annotations too: `kubectl apply` and others keep a copy of the object there.
-fn hide(secret: &mut Value) {
-    for place in ["/data", "/metadata/annotations"] {
-        let values = secret.pointer_mut(place).and_then(Value::as_object_mut);
+/// Redacts a Secret's data. Annotations are redacted too, because tools such as `kubectl apply` store a copy
+/// of the object there.
+fn redact_secret(secret: &mut Value) {
+    for pointer in ["/data", "/metadata/annotations"] {
+        let values = secret.pointer_mut(pointer).and_then(Value::as_object_mut);
         values.into_iter().flatten().for_each(|(_, value)| *value = "(hidden)".into());
     }
 }
 
-/// A workload's or a Service's selector of pods, as a query has it.
-fn selector(selector: &Value) -> String {
+/// Formats a workload's or Service's pod selector as a `labelSelector` query string.
+fn selector_string(selector: &Value) -> String {
     let labels = selector.get("matchLabels").unwrap_or(selector).as_object().into_iter().flatten();
     let labels = labels.filter_map(|(key, value)| Some(format!("{key}={}", value.as_str()?)));
     let expressions = items(&selector["matchExpressions"]).iter().map(|it| {

@@ -1,4 +1,4 @@
-//! Why a pod is pending: one scheduling cycle over the cluster as it is now.
+//! Explains why a pod is pending by running one scheduling cycle against the current cluster state.
 
 use std::sync::Arc;
 
@@ -12,18 +12,18 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use crate::error::{Result, invalid};
-use crate::target::Target;
+use crate::target::ResourceRef;
 
-pub(super) async fn explain(client: &Client, pod: Target) -> Result<Value> {
-    let pod: Pod = Target::of::<Pod>().named(&pod.namespace, &pod.name).get(client).await?;
+pub(super) async fn explain(client: &Client, pod: ResourceRef) -> Result<Value> {
+    let pod: Pod = ResourceRef::of::<Pod>().named(&pod.namespace, &pod.name).get(client).await?;
     let spec = pod.spec.clone().unwrap_or_default();
-    let mut snapshot = nodes_and_pods(client).await?;
+    let mut snapshot = load_snapshot(client).await?;
     if spec.volumes.iter().flatten().any(|it| it.persistent_volume_claim.is_some() || it.ephemeral.is_some())
     {
-        storage(client, snapshot.storage_mut()).await?;
+        load_storage(client, snapshot.storage_mut()).await?;
     }
     if spec.resource_claims.is_some() {
-        devices(client, snapshot.devices_mut()).await?;
+        load_devices(client, snapshot.devices_mut()).await?;
     }
     Ok(verdict(&snapshot, &PodInfo::parse(pod).map_err(invalid)?))
 }
@@ -39,66 +39,66 @@ fn verdict(snapshot: &Snapshot, pod: &PodInfo) -> Value {
         return json!({"message": message, "notes": [], "nodes": []});
     }
     let decision = schedule(snapshot, pod, &profile, &mut fastrand::Rng::with_seed(1));
-    let other = (pod.scheduler_name() != profile.scheduler_name).then(|| {
+    let other_scheduler = (pod.scheduler_name() != profile.scheduler_name).then(|| {
         format!("It is left to the scheduler {}, which may decide otherwise.", pod.scheduler_name())
     });
-    let preemption = decision.preemption.as_ref().map(|way| {
+    let preemption = decision.preemption.as_ref().map(|candidate| {
         format!(
             "It would fit on {} after the preemption of {}.",
-            snapshot.view(way.node).name(),
-            way.victims.join(", ")
+            snapshot.view(candidate.node).name(),
+            candidate.victims.join(", ")
         )
     });
     let message = decision.node().map_or_else(|| decision.message(), |node| format!("fits on {node} now"));
-    json!({"message": message, "notes": Vec::from_iter(other.into_iter().chain(preemption)), "nodes": by_node(snapshot, &decision)})
+    json!({"message": message, "notes": Vec::from_iter(other_scheduler.into_iter().chain(preemption)), "nodes": node_results(snapshot, &decision)})
 }
 
-/// The name of each node that was tried, the plugin that rejects it, and why.
-fn by_node(snapshot: &Snapshot, decision: &Decision) -> Vec<Value> {
+/// Returns a row for each evaluated node: its name, the plugin that rejected it, and the reason.
+fn node_results(snapshot: &Snapshot, decision: &Decision) -> Vec<Value> {
     let name = |node| snapshot.view(node).name();
     let refused = decision.refused.iter().map(|it| json!([name(it.node), it.plugin, it.status.message()]));
     decision.feasible.iter().map(|node| json!([name(*node), "", "fits"])).chain(refused).collect()
 }
 
-async fn each<K: Resource<DynamicType = ()> + DeserializeOwned>(
+async fn list_each<K: Resource<DynamicType = ()> + DeserializeOwned>(
     client: &Client,
-    take: impl FnMut(K),
+    visit: impl FnMut(K),
 ) -> Result<()> {
-    Target::of::<K>().each(client, take).await
+    ResourceRef::of::<K>().each(client, visit).await
 }
 
-async fn nodes_and_pods(client: &Client) -> Result<Snapshot> {
+async fn load_snapshot(client: &Client) -> Result<Snapshot> {
     let mut all = Snapshot::new();
-    each(client, |it: Node| {
+    list_each(client, |it: Node| {
         NodeInfo::parse(&it).into_iter().for_each(|it| _ = all.upsert_node(Arc::new(it)))
     })
     .await?;
-    let bound = Target {
+    let bound = ResourceRef {
         fields: "spec.nodeName!=,status.phase!=Succeeded,status.phase!=Failed".into(),
-        ..Target::of::<Pod>()
+        ..ResourceRef::of::<Pod>()
     };
     bound
         .each(client, |it| PodInfo::parse(it).into_iter().for_each(|it| all.upsert_pod(Arc::new(it))))
         .await?;
-    each(client, |it: Namespace| all.upsert_namespace(&it.name_any(), it.labels().clone())).await?;
-    each(client, |it: PodDisruptionBudget| {
+    list_each(client, |it: Namespace| all.upsert_namespace(&it.name_any(), it.labels().clone())).await?;
+    list_each(client, |it: PodDisruptionBudget| {
         all.upsert_budget(&it.namespace().unwrap_or_default(), &it.name_any(), Budget::parse(&it));
     })
     .await?;
     Ok(all)
 }
 
-async fn storage(client: &Client, storage: &mut Storage) -> Result<()> {
-    each(client, |it| storage.upsert_claim(it)).await?;
-    each(client, |it| storage.upsert_volume(it)).await?;
-    each(client, |it| storage.upsert_class(it)).await?;
-    each(client, |it| storage.upsert_csi_node(it)).await?;
-    each(client, |it| storage.upsert_csi_driver(it)).await?;
-    each(client, |it| storage.upsert_capacity(it)).await
+async fn load_storage(client: &Client, storage: &mut Storage) -> Result<()> {
+    list_each(client, |it| storage.upsert_claim(it)).await?;
+    list_each(client, |it| storage.upsert_volume(it)).await?;
+    list_each(client, |it| storage.upsert_class(it)).await?;
+    list_each(client, |it| storage.upsert_csi_node(it)).await?;
+    list_each(client, |it| storage.upsert_csi_driver(it)).await?;
+    list_each(client, |it| storage.upsert_capacity(it)).await
 }
 
-async fn devices(client: &Client, devices: &mut Devices) -> Result<()> {
-    each(client, |it| devices.upsert_claim(it)).await?;
-    each(client, |it| devices.upsert_class(it)).await?;
-    each(client, |it| devices.upsert_slice(&it)).await
+async fn load_devices(client: &Client, devices: &mut Devices) -> Result<()> {
+    list_each(client, |it| devices.upsert_claim(it)).await?;
+    list_each(client, |it| devices.upsert_class(it)).await?;
+    list_each(client, |it| devices.upsert_slice(&it)).await
 }

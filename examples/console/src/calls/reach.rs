@@ -1,4 +1,4 @@
-//! Whether one pod can reach another, and which NetworkPolicy decides.
+//! Checks whether one pod can reach another, and which NetworkPolicy decides.
 
 use std::net::IpAddr;
 
@@ -11,43 +11,44 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::error::{Result, invalid};
-use crate::target::Target;
+use crate::target::ResourceRef;
 
-/// Each end is `NAMESPACE/POD`, a pod of the default namespace, or an IP address.
+/// A connection to check. `from` and `to` are each `NAMESPACE/POD`, a pod in the default namespace, or an IP
+/// address.
 #[derive(Deserialize)]
-pub(super) struct Question {
+pub(super) struct ConnectivityQuery {
     from: String,
     to: String,
     port: u16,
     protocol: String,
 }
 
-pub(super) async fn decide(client: &Client, question: Question) -> Result<Value> {
-    let protocol = Protocol::parse(Some(&question.protocol))
-        .ok_or_else(|| invalid("the protocol is TCP, UDP or SCTP"))?;
+pub(super) async fn decide(client: &Client, query: ConnectivityQuery) -> Result<Value> {
+    let protocol =
+        Protocol::parse(Some(&query.protocol)).ok_or_else(|| invalid("the protocol is TCP, UDP or SCTP"))?;
     let mut policies = Policies::default();
     policies.restrict_egress_to_node();
-    let from = learn(client, question.from.trim(), &mut policies).await?;
-    let to = learn(client, question.to.trim(), &mut policies).await?;
+    let from = load_endpoint(client, query.from.trim(), &mut policies).await?;
+    let to = load_endpoint(client, query.to.trim(), &mut policies).await?;
     let mut pairs = from.iter().flat_map(|from| to.iter().map(move |to| (*from, *to)));
     let pair = pairs.find(|(from, to)| from.is_ipv4() == to.is_ipv4());
     let (from, to) = pair.ok_or_else(|| invalid("the two have no IP family in common"))?;
-    let verdict = policies.decide(&Flow::new(from, to, protocol, question.port));
+    let verdict = policies.decide(&Flow::new(from, to, protocol, query.port));
     let sides = [
-        side("egress", verdict.sender.as_deref(), from, &verdict.egress),
-        side("ingress", verdict.receiver.as_deref(), to, &verdict.ingress),
+        describe_decision("egress", verdict.sender.as_deref(), from, &verdict.egress),
+        describe_decision("ingress", verdict.receiver.as_deref(), to, &verdict.ingress),
     ];
     Ok(json!({"allowed": verdict.is_allowed(), "sides": sides}))
 }
 
-/// Adds what decides for one end: its pod, and that one's namespace with its policies. Returns its addresses.
-async fn learn(client: &Client, end: &str, policies: &mut Policies) -> Result<Vec<IpAddr>> {
-    let (pod, addresses) = find(client, end).await?;
+/// Loads one endpoint's pod, namespace and NetworkPolicies into `policies`, and returns its IP addresses.
+async fn load_endpoint(client: &Client, endpoint: &str, policies: &mut Policies) -> Result<Vec<IpAddr>> {
+    let (pod, addresses) = resolve_endpoint(client, endpoint).await?;
     if let Some(pod) = pod {
         let namespace = pod.namespace().unwrap_or_default();
         policies.set_pod(&pod);
-        policies.set_namespace(&Target::of::<Namespace>().named("", &namespace).get(client).await?);
-        Target::of::<NetworkPolicy>()
+        policies.set_namespace(&ResourceRef::of::<Namespace>().named("", &namespace).get(client).await?);
+        ResourceRef::of::<NetworkPolicy>()
             .named(&namespace, "")
             .each(client, |it| policies.set_policy(&it))
             .await?;
@@ -55,17 +56,17 @@ async fn learn(client: &Client, end: &str, policies: &mut Policies) -> Result<Ve
     Ok(addresses)
 }
 
-async fn find(client: &Client, end: &str) -> Result<(Option<Pod>, Vec<IpAddr>)> {
-    if let Ok(address) = end.parse::<IpAddr>() {
+async fn resolve_endpoint(client: &Client, endpoint: &str) -> Result<(Option<Pod>, Vec<IpAddr>)> {
+    if let Ok(address) = endpoint.parse::<IpAddr>() {
         let fields = format!(
             "status.podIP={address},spec.hostNetwork=false,status.phase!=Succeeded,status.phase!=Failed"
         );
         let mut found = None;
-        Target { fields, ..Target::of::<Pod>() }.each(client, |pod| found = Some(pod)).await?;
+        ResourceRef { fields, ..ResourceRef::of::<Pod>() }.each(client, |pod| found = Some(pod)).await?;
         return Ok((found, vec![address]));
     }
-    let (namespace, name) = end.split_once('/').unwrap_or((client.default_namespace(), end));
-    let pod: Pod = Target::of::<Pod>().named(namespace, name).get(client).await?;
+    let (namespace, name) = endpoint.split_once('/').unwrap_or((client.default_namespace(), endpoint));
+    let pod: Pod = ResourceRef::of::<Pod>().named(namespace, name).get(client).await?;
     let ips = pod.status.iter().flat_map(|status| status.pod_ips.iter().flatten());
     match Vec::from_iter(ips.filter_map(|it| it.ip.parse().ok())) {
         none if none.is_empty() => Err(invalid(format!("pod {namespace}/{name} has no IP address yet"))),
@@ -73,7 +74,7 @@ async fn find(client: &Client, end: &str) -> Result<(Option<Pod>, Vec<IpAddr>)> 
     }
 }
 
-fn side(direction: &str, pod: Option<&str>, address: IpAddr, decision: &Decision) -> Value {
+fn describe_decision(direction: &str, pod: Option<&str>, address: IpAddr, decision: &Decision) -> Value {
     let (text, policies) = match decision {
         Decision::Allowed { policy, rule } => {
             (format!("is allowed by spec.{direction}[{rule}] of"), vec![&**policy])
@@ -85,7 +86,7 @@ fn side(direction: &str, pod: Option<&str>, address: IpAddr, decision: &Decision
         Decision::Near => ("is allowed: a pod's own traffic and its node's are exempt".into(), Vec::new()),
         _ => ("is not subject to NetworkPolicies".into(), Vec::new()),
     };
-    let (who, denied) =
+    let (subject, denied) =
         (pod.map_or_else(|| address.to_string(), Into::into), matches!(decision, Decision::Denied { .. }));
-    json!({"text": format!("The {direction} of {who} {text}"), "policies": policies, "denied": denied})
+    json!({"text": format!("The {direction} of {subject} {text}"), "policies": policies, "denied": denied})
 }

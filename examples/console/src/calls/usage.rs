@@ -1,4 +1,4 @@
-//! How much of each node's allocatable CPU and memory is in use.
+//! Reports how much of each node's allocatable CPU and memory is in use.
 
 use std::collections::BTreeMap;
 
@@ -7,24 +7,24 @@ use kube_api_values::quantity::Quantity;
 use serde_json::{Value, json};
 
 use crate::error::Result;
-use crate::target::{Target, text};
+use crate::target::{ResourceRef, text};
 
-/// Percentages by node.
-pub(super) async fn of_nodes(client: &Client) -> Result<Value> {
+/// Returns the CPU and memory utilization of each node, in percent.
+pub(super) async fn node_utilization(client: &Client) -> Result<Value> {
     let (mut used, mut shares) = (BTreeMap::new(), serde_json::Map::new());
     let name = |object: &Value| text(&object["metadata"]["name"]).to_owned();
-    let metrics = Target::new("metrics.k8s.io", "v1beta1", "nodes");
+    let metrics = ResourceRef::new("metrics.k8s.io", "v1beta1", "nodes");
     metrics.each(client, |mut node: Value| drop(used.insert(name(&node), node["usage"].take()))).await?;
     let divide = |node: Value| {
         let Some(used) = used.get(&name(&node)) else { return };
         let share = |resource| percent(&used[resource], &node["status"]["allocatable"][resource]);
         shares.insert(name(&node), json!({"cpu": share("cpu"), "memory": share("memory")}));
     };
-    Target::new("", "v1", "nodes").each(client, divide).await?;
+    ResourceRef::new("", "v1", "nodes").each(client, divide).await?;
     Ok(shares.into())
 }
 
-fn percent(used: &Value, all: &Value) -> Option<i64> {
-    let [used, all] = [used, all].map(|it| text(it).parse().ok().map(Quantity::nanos));
-    used?.saturating_mul(100).checked_div(all?)?.try_into().ok()
+fn percent(used: &Value, allocatable: &Value) -> Option<i64> {
+    let [used, allocatable] = [used, allocatable].map(|it| text(it).parse().ok().map(Quantity::nanos));
+    used?.saturating_mul(100).checked_div(allocatable?)?.try_into().ok()
 }

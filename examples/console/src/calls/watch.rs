@@ -1,4 +1,5 @@
-//! Tables that stay current. All of a page's are in one stream, since a browser opens only six connections to a host.
+//! Streams live resource tables. A page's tables share one stream, because browsers open only six connections
+//! per host.
 
 use std::time::Duration;
 
@@ -8,47 +9,51 @@ use serde_json::{Value, json};
 
 use crate::console::Body;
 use crate::error::{Error, Result, invalid};
-use crate::feed::{Feed, line};
-use crate::target::{Target, accepting, items, text};
+use crate::feed::{JsonLinesSender, read_line};
+use crate::target::{ResourceRef, items, text, with_accept};
 
 const TABLE: &str = "application/json;as=Table;v=v1;g=meta.k8s.io";
-const MOST_TABLES: usize = 16;
-const LARGEST_EVENT: u64 = 8 << 20;
-/// How long a list that cannot be watched, or was refused, stands before it is read again.
-const POLL: Duration = Duration::from_secs(15);
-/// Between two watches, so that a server which ends them at once is not hammered.
-const PAUSE: Duration = Duration::from_secs(1);
+const MAX_TABLES: usize = 16;
+const MAX_EVENT_BYTES: u64 = 8 << 20;
+/// The relist interval for a resource that cannot be watched or whose list was rejected.
+const RELIST_INTERVAL: Duration = Duration::from_secs(15);
+/// The delay between watches, so that a server that closes them immediately is not overloaded.
+const REWATCH_DELAY: Duration = Duration::from_secs(1);
 
-pub(super) fn watch(client: Client, targets: Vec<Target>) -> Body {
-    Feed::body(async move |feed| {
-        if !(1..=MOST_TABLES).contains(&targets.len()) {
-            return Err(invalid(format!("1 to {MOST_TABLES} resources can be watched at once")));
+pub(super) fn watch(client: Client, targets: Vec<ResourceRef>) -> Body {
+    JsonLinesSender::body(async move |feed| {
+        if !(1..=MAX_TABLES).contains(&targets.len()) {
+            return Err(invalid(format!("1 to {MAX_TABLES} resources can be watched at once")));
         }
-        let tables =
-            targets.iter().enumerate().map(|(at, target)| Table { client: &client, feed: &feed, at, target });
+        let tables = targets.iter().enumerate().map(|(index, target)| TableWatcher {
+            client: &client,
+            feed: &feed,
+            index,
+            target,
+        });
         let tables: Vec<_> = tables.collect();
-        select_all(tables.iter().map(|table| Box::pin(table.keep())).collect::<Vec<_>>()).await.0
+        select_all(tables.iter().map(|table| Box::pin(table.run())).collect::<Vec<_>>()).await.0
     })
 }
 
-struct Table<'a> {
+struct TableWatcher<'a> {
     client: &'a Client,
-    feed: &'a Feed,
-    at: usize,
-    target: &'a Target,
+    feed: &'a JsonLinesSender,
+    index: usize,
+    target: &'a ResourceRef,
 }
 
-impl Table<'_> {
-    /// Returns only when the API server is unavailable.
-    async fn keep(&self) -> Result<()> {
+impl TableWatcher<'_> {
+    /// Lists and watches in a loop. Returns only when the API server is unavailable.
+    async fn run(&self) -> Result<()> {
         loop {
             let pause = match self.list_and_watch().await {
-                Err(Error::Refused { code: 410, .. }) => PAUSE,
-                Err(Error::Refused { message, .. }) => {
+                Err(Error::Rejected { code: 410, .. }) => REWATCH_DELAY,
+                Err(Error::Rejected { message, .. }) => {
                     self.send(json!({"refused": message})).await;
-                    POLL
+                    RELIST_INTERVAL
                 }
-                other => other.map(|()| POLL)?,
+                other => other.map(|()| RELIST_INTERVAL)?,
             };
             tokio::time::sleep(pause).await;
         }
@@ -57,16 +62,16 @@ impl Table<'_> {
     async fn list_and_watch(&self) -> Result<()> {
         let mut version = self.list().await?;
         loop {
-            match self.follow(&mut version).await {
-                // It may be listed, but not watched.
-                Err(Error::Refused { code: 403 | 405, .. }) => return Ok(()),
+            match self.watch_from(&mut version).await {
+                // The resource can be listed but not watched.
+                Err(Error::Rejected { code: 403 | 405, .. }) => return Ok(()),
                 followed => followed?,
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(REWATCH_DELAY).await;
         }
     }
 
-    /// Sends the pages; the resource version of the list.
+    /// Sends each page of the list, and returns the list's resourceVersion.
     async fn list(&self) -> Result<String> {
         let mut token = String::new();
         loop {
@@ -80,16 +85,16 @@ impl Table<'_> {
         }
     }
 
-    async fn follow(&self, version: &mut String) -> Result<()> {
+    async fn watch_from(&self, version: &mut String) -> Result<()> {
         let query = [("watch", "true"), ("resourceVersion", version.as_str()), ("timeoutSeconds", "240")];
-        let request = accepting(self.target.request("", &query)?, TABLE);
+        let request = with_accept(self.target.request("", &query)?, TABLE);
         let mut events = Box::pin(self.client.request_stream(request).await?);
-        while let Some(event) = line(&mut events, LARGEST_EVENT).await? {
+        while let Some(event) = read_line(&mut events, MAX_EVENT_BYTES).await? {
             let event: Value = serde_json::from_slice(&event).map_err(std::io::Error::other)?;
             let object = &event["object"];
             if event["type"] == "ERROR" {
                 let code = object["code"].as_u64().and_then(|code| code.try_into().ok());
-                return Err(Error::of_status(code.unwrap_or(500), text(&object["message"]).to_owned()));
+                return Err(Error::from_status(code.unwrap_or(500), text(&object["message"]).to_owned()));
             }
             text(&object["rows"][0]["object"]["metadata"]["resourceVersion"]).clone_into(version);
             self.send(json!({"rows": rows(object), "deleted": event["type"] == "DELETED"})).await;
@@ -98,12 +103,12 @@ impl Table<'_> {
     }
 
     async fn send(&self, mut message: Value) {
-        message["table"] = self.at.into();
+        message["table"] = self.index.into();
         self.feed.send(&message).await;
     }
 }
 
-/// Without the rest of the metadata: an annotation may hold a copy of a Secret.
+/// Returns table rows with minimal metadata, because an annotation may hold a copy of a Secret.
 fn rows(table: &Value) -> Vec<Value> {
     let row = |row: &Value| {
         let meta = &row["object"]["metadata"];

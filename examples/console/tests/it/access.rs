@@ -7,7 +7,7 @@ metadata: {name: s, annotations: {copy: aHVudGVyMg==}}
 data: {password: aHVudGVyMg==}";
 
 #[tokio::test(start_paused = true)]
-async fn a_call_needs_host_origin_and_token() {
+async fn api_request_requires_host_origin_and_token() {
     let (_cluster, console) = cluster(SECRET).await;
     for (header, value, expected) in [
         ("accept", Some("*/*"), 200),
@@ -29,32 +29,37 @@ async fn a_call_needs_host_origin_and_token() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_secret_is_sent_only_when_asked_for() {
+async fn secret_values_are_hidden_until_revealed() {
     let (_cluster, console) = cluster(SECRET).await;
-    let has_it = |answer: Value| answer.to_string().contains("aHVudGVyMg");
-    let hidden = call(&console, "object", json!({"target": core("secrets", "s")})).await;
-    assert!(hidden["hidden"] == true && !has_it(hidden));
-    let rows = next(&mut send(&console, request("watch", &json!([core("secrets", "")]))).await.1).await;
-    assert!(rows["rows"][0]["name"] == "s" && !has_it(rows));
-    assert!(has_it(call(&console, "object", json!({"target": core("secrets", "s"), "reveal": true})).await));
+    let has_secret = |response: Value| response.to_string().contains("aHVudGVyMg");
+    let hidden = call(&console, "object", json!({"target": core_target("secrets", "s")})).await;
+    assert!(hidden["hidden"] == true && !has_secret(hidden));
+    let rows =
+        next_message(&mut send(&console, request("watch", &json!([core_target("secrets", "")]))).await.1)
+            .await;
+    assert!(rows["rows"][0]["name"] == "s" && !has_secret(rows));
+    assert!(has_secret(
+        call(&console, "object", json!({"target": core_target("secrets", "s"), "reveal": true})).await
+    ));
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_name_leads_to_no_other_path() {
+async fn object_name_cannot_traverse_to_other_paths() {
     let (_cluster, console) = cluster(SECRET).await;
     for name in ["", "..", "p/exec", "p%2Fproxy"] {
-        let request = request("object", &json!({"target": core("pods", name)}));
+        let request = request("object", &json!({"target": core_target("pods", name)}));
         assert_eq!(send(&console, request).await.0, 400, "{name}");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn it_has_only_the_clients_permissions() {
+async fn console_uses_only_client_rbac_permissions() {
     let (cluster, admin) = cluster(SECRET).await;
-    let uid = &call(&admin, "object", json!({"target": core("secrets", "s")})).await["uid"];
+    let uid = &call(&admin, "object", json!({"target": core_target("secrets", "s")})).await["uid"];
     let console = Console::new(cluster.service_account_client("default", "default"), Access::token("t"));
-    let delete = json!({"target": core("secrets", "s"), "uid": uid, "action": {"delete": null}});
+    let delete = json!({"target": core_target("secrets", "s"), "uid": uid, "action": {"delete": null}});
     assert_eq!(send(&console, request("act", &delete)).await.0, 403);
-    let refused = next(&mut send(&console, request("watch", &json!([core("pods", "")]))).await.1).await;
+    let refused =
+        next_message(&mut send(&console, request("watch", &json!([core_target("pods", "")]))).await.1).await;
     assert!(refused["refused"].as_str().unwrap().contains("cannot list resource \"pods\""), "{refused}");
 }

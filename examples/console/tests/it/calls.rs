@@ -11,26 +11,26 @@ spec:
   selector: {matchLabels: {app: web}, matchExpressions: [{key: tier, operator: NotIn, values: [a, b]}]}
   template: {metadata: {labels: {app: web}}, spec: {containers: [{name: c, image: web}]}}";
 
-fn pod(name: &str, more: &str) -> String {
+fn pod(name: &str, extra_spec: &str) -> String {
     format!(
-        "---\n{{apiVersion: v1, kind: Pod, metadata: {{name: {name}, labels: {{app: {name}}}}}, spec: {{containers: [{{name: c, image: a}}], {more}}}}}\n"
+        "---\n{{apiVersion: v1, kind: Pod, metadata: {{name: {name}, labels: {{app: {name}}}}}, spec: {{containers: [{{name: c, image: a}}], {extra_spec}}}}}\n"
     )
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_table_goes_on_after_its_watch_was_dropped() {
+async fn table_stream_resumes_after_dropped_watch() {
     let (cluster, console) = cluster(WEB).await;
-    let mut stream = send(&console, request("watch", &json!([core("secrets", "")]))).await.1;
-    assert_eq!(next(&mut stream).await["listed"], true);
+    let mut stream = send(&console, request("watch", &json!([core_target("secrets", "")]))).await.1;
+    assert_eq!(next_message(&mut stream).await["listed"], true);
     for name in ["a", "b"] {
         cluster.apply(&format!("apiVersion: v1\nkind: Secret\nmetadata: {{name: {name}}}")).await.unwrap();
-        assert_eq!(next(&mut stream).await["rows"][0]["name"], name);
+        assert_eq!(next_message(&mut stream).await["rows"][0]["name"], name);
         cluster.drop_watches();
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn actions_apply_to_the_object_that_was_seen() {
+async fn actions_require_matching_uid() {
     let (cluster, console) = cluster(WEB).await;
     let target = json!({"group": "apps", "version": "v1", "resource": "deployments", "namespace": "default", "name": "web"});
     let shown = call(&console, "object", json!({"target": target})).await;
@@ -48,24 +48,24 @@ async fn actions_apply_to_the_object_that_was_seen() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_pending_pod_gets_a_verdict_on_each_node() {
+async fn pending_pod_is_explained_per_node() {
     let manifests = pod("picky", "nodeSelector: {disk: ssd}")
         + &pod("gated", "schedulingGates: [{name: example.com/quota}]")
         + &pod("claiming", "volumes: [{name: v, persistentVolumeClaim: {claimName: none}}]");
     let (_cluster, console) = cluster(&manifests).await;
-    let picky = call(&console, "pending", core("pods", "picky")).await;
+    let picky = call(&console, "pending", core_target("pods", "picky")).await;
     assert_eq!(picky["nodes"].as_array().unwrap().len(), 2, "{picky}");
     assert_eq!(picky["nodes"][0][1], "NodeAffinity");
     for (name, expected) in
         [("gated", "scheduling gates"), ("claiming", "persistentvolumeclaim \"none\" not found")]
     {
-        let answer = call(&console, "pending", core("pods", name)).await;
-        assert!(answer["message"].as_str().unwrap().contains(expected), "{answer}");
+        let response = call(&console, "pending", core_target("pods", name)).await;
+        assert!(response["message"].as_str().unwrap().contains(expected), "{response}");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_deciding_policy_is_named() {
+async fn connectivity_check_names_deciding_network_policy() {
     let policy = "---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
@@ -77,12 +77,12 @@ spec: {podSelector: {matchLabels: {app: db}}, ingress: [{from: [{podSelector: {m
     for (from, port, allowed) in
         [("default/web", 5432, true), (&web, 5432, true), ("web", 80, false), ("192.0.2.1", 5432, false)]
     {
-        let answer =
+        let response =
             call(&console, "reach", json!({"from": from, "to": "db", "port": port, "protocol": "TCP"})).await;
         assert_eq!(
-            (&answer["allowed"], &answer["sides"][1]["policies"]),
+            (&response["allowed"], &response["sides"][1]["policies"]),
             (&json!(allowed), &json!(["default/db"])),
-            "{answer}"
+            "{response}"
         );
     }
 }

@@ -1,4 +1,5 @@
-//! The console's calls against a cluster with simulated nodes. `.ci/end-to-end-console` drives its page in Chromium.
+//! Tests the console's API against a cluster with simulated nodes. `.ci/end-to-end-console` tests the page in
+//! Chromium.
 
 mod access;
 mod calls;
@@ -33,8 +34,8 @@ async fn call(console: &Console, name: &str, input: Value) -> Value {
     serde_json::from_slice(&body.to_bytes()).expect("JSON")
 }
 
-/// The next message that is no heartbeat.
-async fn next(stream: &mut Body) -> Value {
+/// Returns the next streamed message, skipping heartbeats.
+async fn next_message(stream: &mut Body) -> Value {
     for _ in 0..10 {
         let Ok(frame) = stream.frame().await.expect("a message");
         if let Ok(message) = serde_json::from_slice(&frame.into_data().expect("data")) {
@@ -44,6 +45,6 @@ async fn next(stream: &mut Body) -> Value {
     panic!("only heartbeats");
 }
 
-fn core(resource: &str, name: &str) -> Value {
+fn core_target(resource: &str, name: &str) -> Value {
     json!({"version": "v1", "resource": resource, "namespace": "default", "name": name})
 }

@@ -2,47 +2,48 @@ use std::fs;
 
 use serde_json::json;
 
-use super::machine::{Machine, assert_refused, until};
+use super::machine::{MachineFixture, assert_fails_with, wait_until};
 
 #[tokio::test]
-async fn backup_takes_no_subcommand_for_a_file_name() {
-    let Some(mut machine) = Machine::new().await else { return };
+async fn backup_does_not_treat_subcommand_as_file_name() {
+    let Some(mut machine) = MachineFixture::new().await else { return };
     machine.start("").await;
     machine.cluster("backup").unwrap();
     assert!(machine.cluster("backup list").unwrap().contains("backups/manual-"));
-    assert_refused(machine.cluster("backup restore"), "write ./restore");
+    assert_fails_with(machine.cluster("backup restore"), "write ./restore");
     assert!(!machine.path("list").exists() && !machine.path("restore").exists());
 }
 
 #[tokio::test]
-async fn restore_checks_the_ranges_before_it_replaces_the_store() {
-    let Some(mut machine) = Machine::new().await else { return };
+async fn restore_validates_cidrs_before_replacing_store() {
+    let Some(mut machine) = MachineFixture::new().await else { return };
     machine.start("--service-cidr 10.43.0.0/16").await;
     machine.cluster("backup all.tar.gz").unwrap();
-    // As the snapshot of a stock cluster that records its range nowhere.
+    // Simulates the etcd snapshot of an upstream cluster that does not record its service CIDR.
     for key in ["core/configmaps/kube-system/kubeadm-config", "networking.k8s.io/servicecidrs/kubernetes"] {
-        until(|| machine.etcdctl(&format!("del /registry/{key}")).unwrap() == "1\n").await;
+        wait_until(|| machine.etcdctl(&format!("del /registry/{key}")).unwrap() == "1\n").await;
     }
     machine.etcdctl("snapshot save bare.db").unwrap();
     machine.stop().await;
 
-    let files =
-        |machine: &Machine| machine.shell("ls -A data && cat data/store/* data/ranges.json | cksum").unwrap();
+    let files = |machine: &MachineFixture| {
+        machine.shell("ls -A data && cat data/store/* data/ranges.json | cksum").unwrap()
+    };
     let before = files(&machine);
-    assert_refused(machine.cluster("restore --dry-run bare.db"), "--service-cidr");
-    assert_refused(machine.cluster("restore bare.db"), "--service-cidr");
+    assert_fails_with(machine.cluster("restore --dry-run bare.db"), "--service-cidr");
+    assert_fails_with(machine.cluster("restore bare.db"), "--service-cidr");
     assert_eq!(files(&machine), before);
     machine.cluster("restore bare.db --service-cidr 10.43.0.0/16").unwrap();
 
     machine.data_dir = "new";
     machine.shell("ip address add 10.43.7.1/24 dev eth0").unwrap();
-    assert_refused(machine.cluster("restore all.tar.gz"), "overlaps this machine's");
+    assert_fails_with(machine.cluster("restore all.tar.gz"), "overlaps this machine's");
     assert!(!machine.path("new").exists());
 }
 
 #[tokio::test]
-async fn kubeconfig_of_a_restored_cluster_refuses_the_former_api_server() {
-    let Some(mut machine) = Machine::new().await else { return };
+async fn restored_kubeconfig_rejects_old_api_server() {
+    let Some(mut machine) = MachineFixture::new().await else { return };
     machine.start("").await;
     machine.cluster("backup all.tar.gz").unwrap();
     machine.stop().await;
@@ -56,15 +57,15 @@ async fn kubeconfig_of_a_restored_cluster_refuses_the_former_api_server() {
 
     machine.data_dir = "data";
     machine.start("").await;
-    assert_refused(
+    assert_fails_with(
         machine.kubectl("get nodes --kubeconfig new/admin.kubeconfig"),
         ".recovery.kubernetes.default.svc",
     );
 }
 
 #[tokio::test]
-async fn restore_dry_run_shows_the_steps_beside_a_running_cluster() {
-    let Some(mut machine) = Machine::new().await else { return };
+async fn restore_dry_run_prints_steps_while_cluster_runs() {
+    let Some(mut machine) = MachineFixture::new().await else { return };
     machine.start("").await;
     machine.cluster("backup all.tar.gz").unwrap();
     fs::create_dir_all(machine.path("data/volumes/pvc-later")).unwrap();
@@ -75,8 +76,8 @@ async fn restore_dry_run_shows_the_steps_beside_a_running_cluster() {
 }
 
 #[tokio::test]
-async fn backup_of_a_joined_machine_starts_on_a_new_one_and_names_its_volumes() {
-    let Some(mut machine) = Machine::new().await else { return };
+async fn restore_of_joined_machine_starts_and_lists_local_volumes() {
+    let Some(mut machine) = MachineFixture::new().await else { return };
     machine.start("--node-name lost").await;
     let term = json!({"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": ["lost"]}]});
     let spec = json!({"capacity": {"storage": "1Gi"}, "accessModes": ["ReadWriteOnce"], "local": {"path": "/srv/a"},

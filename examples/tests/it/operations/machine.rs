@@ -1,4 +1,4 @@
-//! A machine for one test: a network namespace without a way out, and a directory.
+//! A test fixture that simulates a machine: an isolated network namespace and a temporary directory.
 
 use std::fs::{self, File};
 use std::os::fd::AsFd;
@@ -14,22 +14,23 @@ use tempfile::TempDir;
 use test_support::{Deadline, require_programs, require_root};
 
 const CLUSTER: &str = env!("CARGO_BIN_EXE_cluster");
-const POLL: Duration = Duration::from_millis(200);
-const NETWORK: &str = "ip link set lo up && ip link add eth0 type veth peer eth1 && ip address add 192.0.2.10/24 dev eth0 \
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const NETWORK_SETUP_SCRIPT: &str = "ip link set lo up && ip link add eth0 type veth peer eth1 && ip address add 192.0.2.10/24 dev eth0 \
     && ip link set eth0 up && ip link set eth1 up && ip route add default via 192.0.2.1";
 
-/// What a command printed, as an error if it failed.
-pub(super) type Output = Result<String, String>;
+/// A command's stdout if it succeeded, or its stderr if it failed.
+pub(super) type CommandOutput = Result<String, String>;
 
-pub(super) struct Machine {
+pub(super) struct MachineFixture {
     dir: TempDir,
-    /// The data directory, below `dir`.
+    /// The data directory, relative to `dir`.
     pub(super) data_dir: &'static str,
     process: Option<Child>,
 }
 
-impl Machine {
-    /// Moves this thread, and so the commands that it starts, into a new network namespace. `None` skips the test.
+impl MachineFixture {
+    /// Moves the current thread, and thus the commands that it spawns, into a new network namespace. Returns
+    /// `None` if the test must be skipped.
     pub(super) async fn new() -> Option<Self> {
         if !(require_root() && require_programs(&["kubectl", "ip", "unshare"])) {
             return None;
@@ -37,14 +38,16 @@ impl Machine {
         let mut holder =
             Command::new("unshare").args(["--net", "cat"]).stdin(Stdio::piped()).spawn().unwrap();
         let namespace = format!("/proc/{}/ns/net", holder.id());
-        until(|| fs::read_link(&namespace).unwrap() != fs::read_link("/proc/thread-self/ns/net").unwrap())
-            .await;
+        wait_until(|| {
+            fs::read_link(&namespace).unwrap() != fs::read_link("/proc/thread-self/ns/net").unwrap()
+        })
+        .await;
         move_into_link_name_space(File::open(namespace).unwrap().as_fd(), Some(LinkNameSpaceType::Network))
             .unwrap();
-        // This closes its input.
+        // `wait` closes the child's stdin, so `cat` exits.
         holder.wait().unwrap();
         let machine = Self { dir: tempfile::tempdir().unwrap(), data_dir: "data", process: None };
-        machine.shell(NETWORK).unwrap();
+        machine.shell(NETWORK_SETUP_SCRIPT).unwrap();
         Some(machine)
     }
 
@@ -52,7 +55,7 @@ impl Machine {
         self.dir.path().join(name)
     }
 
-    /// Stops the cluster if it runs, and starts it with these flags.
+    /// Starts the cluster with `flags`, after stopping any running instance.
     pub(super) async fn start(&mut self, flags: &str) {
         self.stop().await;
         let (log, mut command) = (File::create(self.path("log")).unwrap(), self.command(CLUSTER));
@@ -60,14 +63,14 @@ impl Machine {
             .args(["--runtime=fake", "--no-demo", "--data-dir", self.data_dir])
             .args(flags.split_whitespace());
         self.process = Some(command.stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap());
-        until(|| self.has_exited() || self.log().contains("Ctrl-C")).await;
+        wait_until(|| self.has_exited() || self.log().contains("Ctrl-C")).await;
         assert!(!self.has_exited(), "the cluster has exited");
     }
 
     pub(super) async fn stop(&mut self) {
         if let Some(process) = &self.process {
             kill_process(Pid::from_child(process), Signal::TERM).unwrap();
-            until(|| self.has_exited()).await;
+            wait_until(|| self.has_exited()).await;
             self.process = None;
         }
     }
@@ -76,22 +79,22 @@ impl Machine {
         self.process.as_mut().is_none_or(|process| process.try_wait().unwrap().is_some())
     }
 
-    /// The output of the last start.
+    /// Returns the stdout and stderr of the most recently started cluster process.
     pub(super) fn log(&self) -> String {
         fs::read_to_string(self.path("log")).unwrap_or_default()
     }
 
-    /// Runs a subcommand of `cluster` on the data directory.
-    pub(super) fn cluster(&self, line: &str) -> Output {
+    /// Runs a `cluster` subcommand against the data directory.
+    pub(super) fn cluster(&self, line: &str) -> CommandOutput {
         run(self.command(CLUSTER).args(line.split_whitespace()).args(["--data-dir", self.data_dir]))
     }
 
-    pub(super) fn kubectl(&self, line: &str) -> Output {
+    pub(super) fn kubectl(&self, line: &str) -> CommandOutput {
         run(self.command("kubectl").arg("--request-timeout=60s").args(line.split_whitespace()))
     }
 
     /// Runs the built-in etcdctl.
-    pub(super) fn etcdctl(&self, line: &str) -> Output {
+    pub(super) fn etcdctl(&self, line: &str) -> CommandOutput {
         let socket = format!("--endpoints=unix://{}/etcd/etcd.sock", self.data_dir);
         run(self
             .command(CLUSTER)
@@ -100,16 +103,16 @@ impl Machine {
             .args(line.split_whitespace()))
     }
 
-    pub(super) fn shell(&self, script: &str) -> Output {
+    pub(super) fn shell(&self, script: &str) -> CommandOutput {
         run(self.command("sh").args(["-c", script]))
     }
 
-    pub(super) fn create(&self, object: &Value) -> Output {
+    pub(super) fn create(&self, object: &Value) -> CommandOutput {
         fs::write(self.path("object.json"), object.to_string()).unwrap();
         self.kubectl("create -f object.json")
     }
 
-    pub(super) fn has(&self, object: &str) -> bool {
+    pub(super) fn has_object(&self, object: &str) -> bool {
         !self.kubectl(&format!("get --ignore-not-found -o name {object}")).unwrap().is_empty()
     }
 
@@ -125,7 +128,7 @@ impl Machine {
     }
 }
 
-impl Drop for Machine {
+impl Drop for MachineFixture {
     #[expect(clippy::print_stderr, reason = "the log explains a failed test")]
     fn drop(&mut self) {
         if let Some(mut process) = self.process.take() {
@@ -137,7 +140,7 @@ impl Drop for Machine {
     }
 }
 
-fn run(command: &mut Command) -> Output {
+fn run(command: &mut Command) -> CommandOutput {
     let output = command.output().unwrap();
     let text = String::from_utf8_lossy(if output.status.success() { &output.stdout } else { &output.stderr })
         .into_owned();
@@ -145,16 +148,16 @@ fn run(command: &mut Command) -> Output {
 }
 
 #[track_caller]
-pub(super) fn until(mut holds: impl FnMut() -> bool) -> impl Future<Output = ()> {
+pub(super) fn wait_until(mut condition: impl FnMut() -> bool) -> impl Future<Output = ()> {
     let deadline = Deadline::start();
     async move {
-        while !holds() {
-            deadline.sleep(POLL).await;
+        while !condition() {
+            deadline.sleep(POLL_INTERVAL).await;
         }
     }
 }
 
 #[track_caller]
-pub(super) fn assert_refused(output: Output, cause: &str) {
+pub(super) fn assert_fails_with(output: CommandOutput, cause: &str) {
     assert!(output.as_ref().is_err_and(|error| error.contains(cause)), "{output:?} lacks {cause:?}");
 }

@@ -1,4 +1,5 @@
-//! The program `cluster` on one machine, operated with mistakes and in the wrong order. Its containers are simulated.
+//! Tests how the `cluster` binary handles operator mistakes and out-of-order commands on one machine, with a
+//! fake container runtime.
 
 mod addons;
 mod backups;

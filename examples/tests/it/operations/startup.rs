@@ -1,9 +1,9 @@
 use serde_json::{Value, json};
 
-use super::machine::{Machine, until};
+use super::machine::{MachineFixture, wait_until};
 
-/// Built-in objects of each kind, as kubectl names them.
-const BUILT_IN: [&str; 7] = [
+/// One built-in object of each kind, as kubectl arguments.
+const BUILT_IN_OBJECTS: [&str; 7] = [
     "storageclass/local-path",
     "ingressclass/cluster",
     "service/kube-dns -n kube-system",
@@ -13,8 +13,8 @@ const BUILT_IN: [&str; 7] = [
     "crd/grpcroutes.gateway.networking.k8s.io",
 ];
 
-/// A fail-closed webhook without a pod.
-fn webhook(resources: &str) -> Value {
+/// Returns a fail-closed ValidatingWebhookConfiguration whose backend does not exist.
+fn unavailable_webhook(resources: &str) -> Value {
     json!({"apiVersion": "admissionregistration.k8s.io/v1", "kind": "ValidatingWebhookConfiguration", "metadata": {"name": "down"},
         "webhooks": [{"name": "down.example.test", "admissionReviewVersions": ["v1"], "sideEffects": "None",
             "clientConfig": {"service": {"namespace": "default", "name": "down"}},
@@ -22,34 +22,34 @@ fn webhook(resources: &str) -> Value {
 }
 
 #[tokio::test]
-async fn restart_with_a_webhook_down_needs_no_admitted_write() {
-    let Some(mut machine) = Machine::new().await else { return };
+async fn restart_succeeds_while_admission_webhook_is_down() {
+    let Some(mut machine) = MachineFixture::new().await else { return };
     machine.start("--gateway-api").await;
-    machine.create(&webhook("*")).unwrap();
+    machine.create(&unavailable_webhook("*")).unwrap();
     machine.start("--gateway-api").await;
     assert!(machine.log().contains(" is Ready"));
     assert!(!machine.log().contains("failed to reconcile"));
 }
 
 #[tokio::test]
-async fn refused_built_in_objects_are_logged_and_retried() {
-    let Some(mut machine) = Machine::new().await else { return };
+async fn rejected_built_in_objects_are_logged_and_retried() {
+    let Some(mut machine) = MachineFixture::new().await else { return };
     machine.start("--gateway-api").await;
-    machine.create(&webhook("*/*")).unwrap();
-    until(|| machine.kubectl("create configmap probe --dry-run=server").is_err()).await;
-    for object in BUILT_IN.into_iter().chain(["nodes --all"]) {
+    machine.create(&unavailable_webhook("*/*")).unwrap();
+    wait_until(|| machine.kubectl("create configmap probe --dry-run=server").is_err()).await;
+    for object in BUILT_IN_OBJECTS.into_iter().chain(["nodes --all"]) {
         machine.kubectl(&format!("delete --wait=false {object}")).unwrap();
     }
     machine.start("--gateway-api").await;
-    until(|| machine.log().contains("failed to reconcile the StorageClasses, retrying")).await;
+    wait_until(|| machine.log().contains("failed to reconcile the StorageClasses, retrying")).await;
     machine.kubectl("delete validatingwebhookconfiguration down").unwrap();
-    until(|| BUILT_IN.iter().all(|object| machine.has(object))).await;
-    until(|| machine.kubectl("get nodes").unwrap().contains(" Ready")).await;
+    wait_until(|| BUILT_IN_OBJECTS.iter().all(|object| machine.has_object(object))).await;
+    wait_until(|| machine.kubectl("get nodes").unwrap().contains(" Ready")).await;
 }
 
 #[tokio::test]
-async fn start_does_not_wait_for_an_unavailable_api_service_or_conversion_webhook() {
-    let Some(mut machine) = Machine::new().await else { return };
+async fn startup_ignores_unavailable_api_service_and_conversion_webhook() {
+    let Some(mut machine) = MachineFixture::new().await else { return };
     machine.start("").await;
     let (service, schema) =
         (json!({"namespace": "default", "name": "down"}), json!({"openAPIV3Schema": {"type": "object"}}));
@@ -59,7 +59,7 @@ async fn start_does_not_wait_for_an_unavailable_api_service_or_conversion_webhoo
         "spec": {"group": "example.test", "scope": "Cluster", "names": {"plural": "trees", "kind": "Tree"}, "versions": [version("v1"), version("v2")],
             "conversion": {"strategy": "Webhook", "webhook": {"conversionReviewVersions": ["v1"], "clientConfig": {"service": service}}}}});
     machine.create(&crd).unwrap();
-    until(|| {
+    wait_until(|| {
         machine
             .create(&json!({"apiVersion": "example.test/v1", "kind": "Tree", "metadata": {"name": "oak"}}))
             .is_ok()
@@ -71,5 +71,5 @@ async fn start_does_not_wait_for_an_unavailable_api_service_or_conversion_webhoo
     machine.kubectl("create quota none -n kube-system --hard=configmaps=0,services=0,pods=0").unwrap();
     machine.start("").await;
     machine.kubectl("create deployment web --image=localhost/demo").unwrap();
-    until(|| machine.kubectl("get deployment web").unwrap().contains("1/1")).await;
+    wait_until(|| machine.kubectl("get deployment web").unwrap().contains("1/1")).await;
 }

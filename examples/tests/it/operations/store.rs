@@ -2,31 +2,31 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
-use super::machine::{Machine, Output, assert_refused, until};
+use super::machine::{CommandOutput, MachineFixture, assert_fails_with, wait_until};
 
-fn create_config_map(machine: &Machine, namespace: &str, bytes: usize) -> Output {
+fn create_config_map(machine: &MachineFixture, namespace: &str, bytes: usize) -> CommandOutput {
     let metadata = json!({"generateName": "filler-", "namespace": namespace});
     machine.create(&json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": {"a": "x".repeat(bytes)}}))
 }
 
 #[tokio::test]
-async fn store_at_its_quota_restarts_and_recovers_when_objects_are_deleted() {
-    let Some(mut machine) = Machine::new().await else { return };
+async fn store_over_quota_restarts_and_recovers_after_deletes() {
+    let Some(mut machine) = MachineFixture::new().await else { return };
     machine.start("--store-quota 16Mi").await;
     machine.kubectl("create namespace full").unwrap();
     (0..10).for_each(|_| _ = create_config_map(&machine, "full", 900_000).unwrap());
 
     machine.start("--store-quota 8Mi").await;
     assert!(machine.log().contains(" is Ready"));
-    assert_refused(create_config_map(&machine, "default", 1), "of 8388608 bytes are used");
-    until(|| machine.log().contains("raise --store-quota")).await;
+    assert_fails_with(create_config_map(&machine, "default", 1), "of 8388608 bytes are used");
+    wait_until(|| machine.log().contains("raise --store-quota")).await;
     machine.kubectl("delete namespace full --wait=false").unwrap();
-    until(|| create_config_map(&machine, "default", 900_000).is_ok()).await;
+    wait_until(|| create_config_map(&machine, "default", 900_000).is_ok()).await;
 }
 
 #[tokio::test]
-async fn etcdctl_deletes_compacts_defragments_and_disarms() {
-    let Some(mut machine) = Machine::new().await else { return };
+async fn etcdctl_supports_del_compact_defrag_and_alarm_disarm() {
+    let Some(mut machine) = MachineFixture::new().await else { return };
     machine.start("").await;
     ["put /mine/a 1", "put /mine/b 2"].iter().for_each(|line| _ = machine.etcdctl(line).unwrap());
     assert_eq!(machine.etcdctl("del /mine/ --prefix").unwrap(), "2\n");
@@ -36,7 +36,7 @@ async fn etcdctl_deletes_compacts_defragments_and_disarms() {
         machine.etcdctl(&format!("compact {revision}")).unwrap(),
         format!("compacted revision {revision}\n")
     );
-    assert_refused(machine.etcdctl(&format!("compaction {revision}")), "has been compacted");
+    assert_fails_with(machine.etcdctl(&format!("compaction {revision}")), "has been compacted");
     assert!(machine.etcdctl("defrag").unwrap().starts_with("Finished defragmenting"));
 
     if test_support::require_programs(&["curl"]) {
@@ -50,8 +50,8 @@ async fn etcdctl_deletes_compacts_defragments_and_disarms() {
 }
 
 #[tokio::test]
-async fn encryption_enable_and_rotate_erase_earlier_versions_from_the_files() {
-    let Some(mut machine) = Machine::new().await else { return };
+async fn encryption_enable_and_rotate_erase_old_revisions_from_disk() {
+    let Some(mut machine) = MachineFixture::new().await else { return };
     machine.start("").await;
     let count = |text: &str| {
         machine.shell(&format!("cat data/store/*.log | grep -acF '{text}' || [ $? = 1 ]")).unwrap()

@@ -1,26 +1,26 @@
-//! The API server: alone in this process, or as a process beside a stock one.
+//! Benchmarks the API server, either in-process or as a separate process compared with upstream's.
 
 mod client;
 mod crds;
-mod floor;
-mod inside;
+mod in_process;
 mod lists;
 mod objects;
 mod programs;
 mod protobuf;
 mod starts;
+mod store_latency;
 pub(crate) mod test_clusters;
 mod watches;
 
 use std::path::{Path, PathBuf};
 
 use crate::Failure;
-use crate::store::compare::{self, Compared, Workload};
+use crate::store::compare::{self, Comparison, Workload};
 use crate::store::machine;
 
-use self::programs::Program;
+use self::programs::ApiServerBinary;
 
-pub(crate) use inside::run;
+pub(crate) use in_process::run;
 
 /// What to run where servers are processes.
 #[derive(clap::Args)]
@@ -37,57 +37,80 @@ pub(crate) struct Options {
 }
 
 impl Options {
-    /// Whether our server is to run as a process also without a peer.
+    /// Whether `--store` is set, so that our API server runs as a separate process even without an upstream
+    /// one to compare with.
     pub(crate) fn has_store(&self) -> bool {
         self.store.is_some()
     }
 }
 
-/// Runs the `kube-apiserver` beside this binary and the one in `peer_bin`, each over the `etcd` from there with an empty folder.
+/// Benchmarks the `kube-apiserver` next to this binary against the one in `peer_bin`. Each uses the `etcd`
+/// from `peer_bin` with an empty data directory.
 ///
-/// API servers run on processor 0, their stores and the load on processor 1.
+/// API servers are pinned to CPU 0, and their stores and the load generator to CPU 1.
 ///
 /// # Errors
-/// If a server can't be started, or refuses a request.
-pub(crate) async fn beside(peer_bin: Option<&Path>, options: Options) -> Result<Vec<Compared>, Failure> {
+/// Fails if a server cannot start or rejects a request.
+pub(crate) async fn compare_with_upstream(
+    peer_bin: Option<&Path>,
+    options: Options,
+) -> Result<Vec<Comparison>, Failure> {
     let store = options.store.clone().or_else(|| Some(peer_bin?.join("etcd"))).ok_or("there is no store")?;
-    let ours = Program::ours(std::env::current_exe()?.with_file_name(programs::NAME), store);
-    let stock = peer_bin.map(|folder| Program::stock(folder.join(programs::NAME), folder.join("etcd")));
-    let programs: Vec<_> = [ours].into_iter().chain(stock).collect();
+    let ours = ApiServerBinary::ours(std::env::current_exe()?.with_file_name(programs::NAME), store);
+    let upstream = peer_bin.map(|dir| ApiServerBinary::upstream(dir.join(programs::NAME), dir.join("etcd")));
+    let programs: Vec<_> = [ours].into_iter().chain(upstream).collect();
     let load = std::thread::Builder::new().name("load".into()).spawn(move || {
-        machine::pin(machine::LOAD)?;
+        machine::pin(machine::LOAD_CPU)?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        runtime.block_on(all(&programs, &options))
+        runtime.block_on(run_all(&programs, &options))
     })?;
     tokio::task::spawn_blocking(move || load.join().map_err(|_| "the load panicked")?).await?
 }
 
-async fn all(programs: &[Program], options: &Options) -> Result<Vec<Compared>, Failure> {
-    let mut done = Vec::new();
-    add(&mut done, "objects", objects::Objects, programs, options).await?;
-    add(&mut done, "list", lists::Lists, programs, options).await?;
-    add(&mut done, "watch", watches::Watches { watchers: 5_000, writes: 100, lead: 100 }, programs, options)
-        .await?;
-    add(&mut done, "step", watches::Watches { watchers: 5_000, writes: 20, lead: 0 }, programs, options)
-        .await?;
-    add(&mut done, "delay", watches::Watches { watchers: 16, writes: 500, lead: 0 }, programs, options)
-        .await?;
-    add(&mut done, "delay", floor::Floor, programs, options).await?;
-    add(&mut done, "start", starts::Starts, programs, options).await?;
-    add(&mut done, "protobuf", protobuf::Protobuf, programs, options).await?;
-    add(&mut done, "crds", crds::Crds, programs, options).await?;
-    if done.is_empty() { Err("there is no workload of that name".into()) } else { Ok(done) }
+async fn run_all(programs: &[ApiServerBinary], options: &Options) -> Result<Vec<Comparison>, Failure> {
+    let mut results = Vec::new();
+    run_if_selected(&mut results, "objects", objects::PodCrudWorkload, programs, options).await?;
+    run_if_selected(&mut results, "list", lists::ListWorkload, programs, options).await?;
+    run_if_selected(
+        &mut results,
+        "watch",
+        watches::WatchWorkload { watchers: 5_000, writes: 100, max_lag: 100 },
+        programs,
+        options,
+    )
+    .await?;
+    run_if_selected(
+        &mut results,
+        "step",
+        watches::WatchWorkload { watchers: 5_000, writes: 20, max_lag: 0 },
+        programs,
+        options,
+    )
+    .await?;
+    run_if_selected(
+        &mut results,
+        "delay",
+        watches::WatchWorkload { watchers: 16, writes: 500, max_lag: 0 },
+        programs,
+        options,
+    )
+    .await?;
+    run_if_selected(&mut results, "delay", store_latency::StoreLatencyWorkload, programs, options).await?;
+    run_if_selected(&mut results, "start", starts::StartupWorkload, programs, options).await?;
+    run_if_selected(&mut results, "protobuf", protobuf::ProtobufWorkload, programs, options).await?;
+    run_if_selected(&mut results, "crds", crds::CrdWorkload, programs, options).await?;
+    if results.is_empty() { Err("there is no workload of that name".into()) } else { Ok(results) }
 }
 
-async fn add(
-    done: &mut Vec<Compared>,
+async fn run_if_selected(
+    results: &mut Vec<Comparison>,
     name: &str,
-    workload: impl Workload<Program>,
-    programs: &[Program],
+    workload: impl Workload<ApiServerBinary>,
+    programs: &[ApiServerBinary],
     options: &Options,
 ) -> Result<(), Failure> {
-    if options.workload.as_deref().is_none_or(|wanted| wanted == name) {
-        done.extend(compare::run(&workload, programs, options.pairs).await?);
+    if options.workload.as_deref().is_none_or(|selected| selected == name) {
+        results.extend(compare::run(&workload, programs, options.pairs).await?);
     }
     Ok(())
 }

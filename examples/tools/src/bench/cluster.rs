@@ -10,72 +10,77 @@ use kube_node::shim;
 use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::Figure;
-use super::memory::{Memory, processes};
+use super::Measurement;
+use super::memory::{MemoryUsage, processes};
 use crate::Failure;
 use examples::{client, demo_image};
-use process::{Cluster, Times};
+use process::{ClusterProcess, StartupTimes};
 
-/// Starts of which the median counts.
+/// The number of starts from which the median is taken.
 const STARTS: usize = 5;
 const PODS: i32 = 100;
-/// How long memory is left to settle before it is read: what a start needed is given back late.
-const SETTLE: Duration = Duration::from_secs(10);
-const LIMIT: Duration = Duration::from_secs(300);
+/// The delay before memory is read, because memory used during startup is released late.
+const SETTLE_TIME: Duration = Duration::from_secs(10);
+const READY_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// The `cluster` beside this binary, with the embedded runtime, in a network namespace of its own: how long it takes to start with an
-/// empty folder and again over what runs already (the median of five), its memory with the demo and with 100 pods more, how long these
-/// take to become ready, and the memory of a pod's supervisor. Needs root and the `ip` program.
+/// Benchmarks the `cluster` binary next to this one, with the embedded runtime, in its own network namespace.
+/// Measures fresh starts and restarts (median of five), memory with the demo and with 100 more pods, the time
+/// until those are ready, and the memory of a pod's shim. Requires root and `ip`.
 ///
 /// # Errors
-/// If this is not root, or the cluster does not do what it should.
-pub(crate) async fn run() -> Result<Vec<Figure>, Failure> {
-    let measured = super::namespace::isolated(async || Ok([starts().await?, pods().await?].concat()));
-    Ok(measured.await?.into_iter().map(|(name, value)| Figure::new(name, value)).collect())
+/// Fails if not run as root or if the cluster misbehaves.
+pub(crate) async fn run() -> Result<Vec<Measurement>, Failure> {
+    let measured =
+        super::namespace::isolated(async || Ok([measure_starts().await?, measure_pods().await?].concat()));
+    Ok(measured.await?.into_iter().map(|(name, value)| Measurement::new(name, value)).collect())
 }
 
-type Figures = Vec<(&'static str, f64)>;
+type NamedValues = Vec<(&'static str, f64)>;
 
-async fn starts() -> Result<Figures, Failure> {
-    let (mut fresh, mut again) = (Vec::new(), Vec::new());
+async fn measure_starts() -> Result<NamedValues, Failure> {
+    let (mut fresh, mut restart) = (Vec::new(), Vec::new());
     for _ in 0..STARTS {
         let dir = tempfile::tempdir()?;
-        for times in [&mut fresh, &mut again] {
-            let mut cluster = Cluster::start(dir.path())?;
-            times.push(cluster.answers().await?);
+        for times in [&mut fresh, &mut restart] {
+            let mut cluster = ClusterProcess::start(dir.path())?;
+            times.push(cluster.wait_until_serving().await?);
             cluster.stop().await?;
         }
         process::clean(dir.path()).await?;
     }
-    let median = |of: &[Times], part: fn(&Times) -> Duration| median(of.iter().map(part).collect());
+    let median = |samples: &[StartupTimes], part: fn(&StartupTimes) -> Duration| {
+        median(samples.iter().map(part).collect())
+    };
     Ok(vec![
         ("fresh-first-line-ms", median(&fresh, |times| times.first_line)),
         ("fresh-node-ready-ms", median(&fresh, |times| times.node_ready)),
-        ("fresh-first-answer-ms", median(&fresh, |times| times.first_answer)),
-        ("again-first-line-ms", median(&again, |times| times.first_line)),
-        ("again-node-ready-ms", median(&again, |times| times.node_ready)),
-        ("again-first-answer-ms", median(&again, |times| times.first_answer)),
+        ("fresh-first-answer-ms", median(&fresh, |times| times.first_response)),
+        ("again-first-line-ms", median(&restart, |times| times.first_line)),
+        ("again-node-ready-ms", median(&restart, |times| times.node_ready)),
+        ("again-first-answer-ms", median(&restart, |times| times.first_response)),
     ])
 }
 
-/// The middle one in milliseconds, the upper one of two.
+/// Returns the median in milliseconds. For an even count, takes the upper middle value.
 fn median(mut times: Vec<Duration>) -> f64 {
     times.sort();
     times.get(times.len() / 2).map_or(f64::NAN, |time| time.as_secs_f64() * 1000.0)
 }
 
-async fn pods() -> Result<Figures, Failure> {
+async fn measure_pods() -> Result<NamedValues, Failure> {
     let dir = tempfile::tempdir()?;
-    let mut cluster = Cluster::start(dir.path())?;
-    cluster.answers().await?;
-    sleep(SETTLE).await;
-    let idle = Memory::of(cluster.pid()?)?;
+    let mut cluster = ClusterProcess::start(dir.path())?;
+    cluster.wait_until_serving().await?;
+    sleep(SETTLE_TIME).await;
+    let idle = MemoryUsage::for_pid(cluster.pid()?)?;
     let started = Instant::now();
-    timeout(LIMIT, deploy(dir.path())).await.map_err(|_| format!("{PODS} pods do not become ready"))??;
+    timeout(READY_TIMEOUT, deploy(dir.path()))
+        .await
+        .map_err(|_| format!("{PODS} pods do not become ready"))??;
     let ready = started.elapsed();
-    sleep(SETTLE).await;
-    let busy = Memory::of(cluster.pid()?)?;
-    let supervisor = Memory::mean(&processes(shim::PROGRAM_NAME, dir.path())?)?;
+    sleep(SETTLE_TIME).await;
+    let busy = MemoryUsage::for_pid(cluster.pid()?)?;
+    let shim_memory = MemoryUsage::mean(&processes(shim::PROGRAM_NAME, dir.path())?)?;
     cluster.stop().await?;
     process::clean(dir.path()).await?;
     Ok(vec![
@@ -84,12 +89,12 @@ async fn pods() -> Result<Figures, Failure> {
         ("pods-100-ready-ms", ready.as_secs_f64() * 1000.0),
         ("pods-100-rss-mib", busy.rss),
         ("pods-100-pss-mib", busy.pss),
-        ("supervisor-rss-mib", supervisor.rss),
-        ("supervisor-pss-mib", supervisor.pss),
+        ("supervisor-rss-mib", shim_memory.rss),
+        ("supervisor-pss-mib", shim_memory.pss),
     ])
 }
 
-/// Creates the pods, and waits until all are ready.
+/// Creates a Deployment and waits until all its pods are ready.
 async fn deploy(dir: &Path) -> Result<(), Failure> {
     let api =
         Api::<Deployment>::default_namespaced(client::from_kubeconfig(&dir.join("admin.kubeconfig")).await?);
@@ -110,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_median_is_the_middle_one() {
+    fn median_returns_middle_value() {
         assert_eq!(median([3, 1, 2].map(Duration::from_millis).to_vec()), 2.0);
         assert!(median(Vec::new()).is_nan());
     }

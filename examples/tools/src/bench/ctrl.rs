@@ -1,19 +1,19 @@
-//! Controllers as processes of their own, over TLS, each with an API server of ours in this process and simulated nodes: ours, and the
-//! stock ones where they are given.
+//! Benchmarks our controller manager, and upstream's if given. Each runs as a process and connects over TLS
+//! to our in-process API server with hollow nodes.
 
+mod harness;
 mod hollow;
 mod program;
-mod stage;
 mod workloads;
 
 use std::path::{Path, PathBuf};
 
-use super::Figure;
+use super::Measurement;
 use crate::Failure;
 
 use workloads::Workload;
 
-/// What both are called.
+/// The binary name of both our controller manager and upstream's.
 const PROGRAM: &str = "kube-controller-manager";
 
 /// What is measured.
@@ -30,22 +30,22 @@ pub(crate) struct Options {
     program: Option<PathBuf>,
 }
 
-/// Runs each workload with our controllers and with those in `peer_bin`.
+/// Runs each workload with our controller manager and with the one in `peer_bin`.
 ///
 /// # Errors
-/// If a program cannot be started, or does not do its work.
-pub(crate) async fn run(peer_bin: Option<&Path>, options: &Options) -> Result<Vec<Figure>, Failure> {
+/// Fails if a controller manager cannot start or does not finish a workload.
+pub(crate) async fn run(peer_bin: Option<&Path>, options: &Options) -> Result<Vec<Measurement>, Failure> {
     let ours = match &options.program {
         Some(program) => program.clone(),
         None => std::env::current_exe()?.with_file_name(PROGRAM),
     };
     let (mut figures, percent) = (Vec::new(), options.percent.into());
-    let wanted = |workload: &Workload| options.workload.is_none_or(|only| only == *workload);
-    for workload in Workload::ALL.into_iter().filter(wanted) {
+    let is_selected = |workload: &Workload| options.workload.is_none_or(|only| only == *workload);
+    for workload in Workload::ALL.into_iter().filter(is_selected) {
         let mut measured = workload.run(&ours, percent).await?;
         if let Some(peer_bin) = peer_bin {
             let peer = workload.run(&peer_bin.join(PROGRAM), percent).await?;
-            measured = measured.into_iter().zip(peer).map(|(ours, peer)| ours.beside(peer.ours)).collect();
+            measured = measured.into_iter().zip(peer).map(|(ours, peer)| ours.with_peer(peer.ours)).collect();
         }
         figures.extend(measured);
     }

@@ -1,11 +1,12 @@
-//! Benchmarks: our part beside the stock one where its binaries are given, in one process tree; one line per figure.
+//! Benchmarks our components, alongside upstream's if their binaries are given, in one process tree. Prints
+//! one line per measurement.
 #![expect(clippy::print_stdout, reason = "a command-line tool")]
 
 mod api;
 mod cluster;
 mod ctrl;
-mod figures;
 mod ingress;
+mod measurement;
 mod memory;
 mod namespace;
 mod netproxy;
@@ -21,7 +22,7 @@ use std::process::ExitCode;
 use clap::{Parser, Subcommand};
 use examples::{Failure, roles};
 
-use figures::{Figure, per_second};
+use measurement::{Measurement, per_second};
 
 /// Runs a workload and prints name, ours, peer and ratio of each figure, separated by tabs. Figures are per second
 /// unless their name ends in a unit. Of the store's, the ratio says how much better ours is, with its 95 % interval.
@@ -33,11 +34,11 @@ struct Flags {
     #[arg(long, global = true, value_name = "DIR")]
     peer_bin: Option<PathBuf>,
     #[command(subcommand)]
-    what: What,
+    what: Benchmark,
 }
 
 #[derive(Subcommand)]
-enum What {
+enum Benchmark {
     /// kube-store beside etcd.
     Store(store::Options),
     /// The API server in this process; with a peer, ours and the stock one as processes, each over an etcd.
@@ -72,27 +73,27 @@ fn main() -> ExitCode {
     let flags = Flags::parse();
     roles::main(|_| async move {
         let figures = match flags.what {
-            What::Store(options) => {
+            Benchmark::Store(options) => {
                 return print(&store::run(flags.peer_bin.as_deref(), options).await?);
             }
-            What::Api(options) if flags.peer_bin.is_some() || options.has_store() => {
-                return print(&api::beside(flags.peer_bin.as_deref(), options).await?);
+            Benchmark::Api(options) if flags.peer_bin.is_some() || options.has_store() => {
+                return print(&api::compare_with_upstream(flags.peer_bin.as_deref(), options).await?);
             }
-            What::Api(_) => api::run().await?,
-            What::Sched { shape } => sched::run(flags.peer_bin.as_deref(), shape.as_deref()).await?,
-            What::Ctrl(options) => ctrl::run(flags.peer_bin.as_deref(), &options).await?,
-            What::Netproxy(options) => netproxy::run(flags.peer_bin.as_deref(), &options).await?,
-            What::Ingress => ingress::run(flags.peer_bin.as_deref()).await?,
-            What::Node(options) => node::run(flags.peer_bin.as_deref(), options).await?,
-            What::Cluster => cluster::run().await?,
-            What::Scale(options) => scale::run(flags.peer_bin, options).await?,
-            What::TestCluster => api::test_clusters::run(flags.peer_bin.as_deref()).await?,
+            Benchmark::Api(_) => api::run().await?,
+            Benchmark::Sched { shape } => sched::run(flags.peer_bin.as_deref(), shape.as_deref()).await?,
+            Benchmark::Ctrl(options) => ctrl::run(flags.peer_bin.as_deref(), &options).await?,
+            Benchmark::Netproxy(options) => netproxy::run(flags.peer_bin.as_deref(), &options).await?,
+            Benchmark::Ingress => ingress::run(flags.peer_bin.as_deref()).await?,
+            Benchmark::Node(options) => node::run(flags.peer_bin.as_deref(), options).await?,
+            Benchmark::Cluster => cluster::run().await?,
+            Benchmark::Scale(options) => scale::run(flags.peer_bin, options).await?,
+            Benchmark::TestCluster => api::test_clusters::run(flags.peer_bin.as_deref()).await?,
         };
         print(&figures)
     })
 }
 
-/// A line for each.
+/// Prints one line per measurement.
 #[expect(clippy::unnecessary_wraps, reason = "it ends a run")]
 fn print(figures: &[impl std::fmt::Display]) -> Result<(), Failure> {
     figures.iter().for_each(|figure| println!("{figure}"));

@@ -1,4 +1,4 @@
-//! A network namespace without a way out, for programs that listen on fixed ports.
+//! An isolated network namespace for processes that listen on fixed ports.
 
 use rustix::thread::UnshareFlags;
 use tokio::sync::oneshot;
@@ -15,7 +15,7 @@ const SETUP: [&str; 6] = [
     "route add default via 192.0.2.1",
 ];
 
-/// Does `work` in a new namespace, on one thread. Needs root and the `ip` program.
+/// Runs `work` on one thread in a new network namespace. Requires root and `ip`.
 pub(crate) async fn isolated<T: Send + 'static>(
     work: impl AsyncFnOnce() -> Result<T, Failure> + Send + 'static,
 ) -> Result<T, Failure> {
@@ -23,12 +23,12 @@ pub(crate) async fn isolated<T: Send + 'static>(
         return Err("this benchmark needs root".into());
     }
     let (sender, done) = oneshot::channel();
-    // Namespaces belong to threads, and everything this one starts is in its namespace too.
-    std::thread::spawn(move || sender.send(inside(work)));
+    // Network namespaces are per thread, and everything that this thread spawns inherits its namespace.
+    std::thread::spawn(move || sender.send(run_in_new_netns(work)));
     done.await?
 }
 
-fn inside<T>(work: impl AsyncFnOnce() -> Result<T, Failure>) -> Result<T, Failure> {
+fn run_in_new_netns<T>(work: impl AsyncFnOnce() -> Result<T, Failure>) -> Result<T, Failure> {
     #[expect(deprecated, reason = "safe: the table of file descriptors is not unshared")]
     rustix::thread::unshare(UnshareFlags::NEWNET)?;
     for arguments in SETUP {

@@ -1,12 +1,12 @@
-//! Rules of Services in the kernel, in network namespaces of their own, beside those that a kube-proxy in nftables mode makes from the
-//! same objects; and cluster DNS over a socket.
+//! Benchmarks our nftables Service rules against those of kube-proxy's nftables mode, in separate network
+//! namespaces, and cluster DNS over a socket.
 
 mod dns;
 mod kube_proxy;
+pub(crate) mod netns;
 mod objects;
 mod packets;
 mod peer;
-pub(crate) mod place;
 
 use std::path::Path;
 
@@ -14,19 +14,19 @@ use clap::{Args, ValueEnum};
 use kube_netproxy::{Config, Dataplane, Nftables};
 use tokio::time::Instant;
 
-use super::Figure;
+use super::Measurement;
 use crate::Failure;
-use objects::{Shape, filled};
-use peer::Script;
-use place::Place;
+use netns::NetNamespace;
+use objects::{ServiceSet, loaded_compiler};
+use peer::NftScript;
 
-/// Sizes at which both sides load everything. The peer's time grows with their square.
-const COMPARED: [usize; 2] = [1_000, 5_000];
-/// Sizes at which only ours does.
-const ALONE: [usize; 2] = [20_000, 44_000];
-/// Endpoints of each of the most Services, to a quarter of a million.
-const MANY: usize = 6;
-/// Times that each is done, in turn; the median counts.
+/// The Service counts at which both implementations are measured. kube-proxy's time grows quadratically.
+const COMPARED_SIZES: [usize; 2] = [1_000, 5_000];
+/// The Service counts at which only our implementation is measured.
+const OURS_ONLY_SIZES: [usize; 2] = [20_000, 44_000];
+/// The endpoints per Service in the largest case, for about 250,000 in total.
+const MAX_ENDPOINTS_PER_SERVICE: usize = 6;
+/// The number of alternating rounds. The median is reported.
 const ROUNDS: usize = 3;
 const CHANGES: usize = 100;
 
@@ -34,15 +34,15 @@ const CHANGES: usize = 100;
 #[derive(Args)]
 pub(crate) struct Options {
     /// Only this part: rules, packets, dns or kube-proxy.
-    part: Option<Part>,
+    part: Option<NetproxyBenchmark>,
     /// Sizes of the clusters on which a stock kube-proxy is measured, in Services; its time grows with their square.
-    #[arg(long, value_name = "N,...", value_delimiter = ',', default_values_t = COMPARED)]
+    #[arg(long, value_name = "N,...", value_delimiter = ',', default_values_t = COMPARED_SIZES)]
     services: Vec<usize>,
 }
 
 /// A part of the benchmark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Part {
+enum NetproxyBenchmark {
     /// How long rules take from nothing, and changes.
     Rules,
     /// First packets of connections, and how even these spread.
@@ -53,30 +53,30 @@ enum Part {
     KubeProxy,
 }
 
-/// Times in milliseconds and microseconds, answers a second, and how even connections spread. A peer's figure is there where the `nft`
-/// program is, or for its own part a kube-proxy.
+/// Measures rule sync times, packet latency, load spreading and DNS throughput. Peer values need `nft`, or a
+/// kube-proxy binary for the `kube-proxy` part.
 ///
 /// # Errors
-/// If this process may not make network namespaces, or the kernel refuses rules.
-pub(crate) async fn run(peer_bin: Option<&Path>, options: &Options) -> Result<Vec<Figure>, Failure> {
+/// Fails if this process cannot create network namespaces or the kernel rejects rules.
+pub(crate) async fn run(peer_bin: Option<&Path>, options: &Options) -> Result<Vec<Measurement>, Failure> {
     if !rustix::process::geteuid().is_root() {
         return Err("network namespaces need root".into());
     }
-    let (mut figures, wanted) = (Vec::new(), |part| options.part.is_none_or(|only| only == part));
-    if wanted(Part::Rules) {
+    let (mut figures, is_selected) = (Vec::new(), |part| options.part.is_none_or(|only| only == part));
+    if is_selected(NetproxyBenchmark::Rules) {
         figures.extend(rules().await?);
     }
-    if wanted(Part::Packets) {
+    if is_selected(NetproxyBenchmark::Packets) {
         figures.extend(packets::run().await?);
     }
-    if wanted(Part::Dns) {
+    if is_selected(NetproxyBenchmark::Dns) {
         figures.extend(dns::run().await?);
     }
     match peer_bin {
-        Some(dir) if wanted(Part::KubeProxy) => {
+        Some(dir) if is_selected(NetproxyBenchmark::KubeProxy) => {
             figures.extend(kube_proxy::run(dir, &options.services).await?)
         }
-        None if options.part == Some(Part::KubeProxy) => {
+        None if options.part == Some(NetproxyBenchmark::KubeProxy) => {
             return Err("its folder is wanted (--peer-bin)".into());
         }
         _ => {}
@@ -84,26 +84,27 @@ pub(crate) async fn run(peer_bin: Option<&Path>, options: &Options) -> Result<Ve
     Ok(figures)
 }
 
-async fn rules() -> Result<Vec<Figure>, Failure> {
-    let (ours, theirs, mut figures) = (Place::new()?, Place::new()?, Vec::new());
-    for services in COMPARED {
-        figures.push(cold(&ours, Some(&theirs), Shape::usual(services, "TCP")).await?);
+async fn rules() -> Result<Vec<Measurement>, Failure> {
+    let (ours, theirs, mut figures) = (NetNamespace::new()?, NetNamespace::new()?, Vec::new());
+    for services in COMPARED_SIZES {
+        figures.push(measure_full_sync(&ours, Some(&theirs), ServiceSet::standard(services, "TCP")).await?);
     }
-    for services in ALONE {
-        figures.push(cold(&ours, None, Shape::usual(services, "TCP")).await?);
+    for services in OURS_ONLY_SIZES {
+        figures.push(measure_full_sync(&ours, None, ServiceSet::standard(services, "TCP")).await?);
     }
-    let most = Shape { services: ALONE[1], endpoints: MANY, protocol: "TCP" };
-    figures.push(cold(&ours, None, most).await?);
-    for services in [COMPARED[0], COMPARED[1], ALONE[0], ALONE[1]] {
-        let theirs = COMPARED.contains(&services).then_some(&theirs);
-        figures.push(change(&ours, theirs, Shape::usual(services, "TCP")).await?);
-        figures.push(change(&ours, None, Shape::usual(services, "UDP")).await?);
+    let largest =
+        ServiceSet { services: OURS_ONLY_SIZES[1], endpoints: MAX_ENDPOINTS_PER_SERVICE, protocol: "TCP" };
+    figures.push(measure_full_sync(&ours, None, largest).await?);
+    for services in [COMPARED_SIZES[0], COMPARED_SIZES[1], OURS_ONLY_SIZES[0], OURS_ONLY_SIZES[1]] {
+        let theirs = COMPARED_SIZES.contains(&services).then_some(&theirs);
+        figures.push(measure_partial_sync(&ours, theirs, ServiceSet::standard(services, "TCP")).await?);
+        figures.push(measure_partial_sync(&ours, None, ServiceSet::standard(services, "UDP")).await?);
     }
     Ok(figures)
 }
 
-async fn dataplane(place: &Place) -> Result<Nftables, Failure> {
-    let dataplane = place.run(|| Nftables::new(Config::default()))??;
+async fn dataplane(netns: &NetNamespace) -> Result<Nftables, Failure> {
+    let dataplane = netns.run(|| Nftables::new(Config::default()))??;
     dataplane.cleanup().await?;
     Ok(dataplane)
 }
@@ -113,44 +114,57 @@ pub(crate) fn median(mut times: Vec<f64>) -> f64 {
     times.get(times.len() / 2).copied().unwrap_or_default()
 }
 
-/// From the objects in memory to rules in force; of the peer, the loading of rules alone.
-async fn cold(ours: &Place, theirs: Option<&Place>, shape: Shape) -> Result<Figure, Failure> {
-    let (mut own, mut others) = (Vec::new(), Vec::new());
-    let script = theirs.filter(|_| peer::is_there()).map(|_| Script::of(shape.services)).transpose()?;
+/// Measures a full sync, from objects in memory to active rules. For the peer, only loading the rules is timed.
+async fn measure_full_sync(
+    ours: &NetNamespace,
+    theirs: Option<&NetNamespace>,
+    shape: ServiceSet,
+) -> Result<Measurement, Failure> {
+    let (mut our_times, mut peer_times) = (Vec::new(), Vec::new());
+    let script =
+        theirs.filter(|_| peer::has_nft()).map(|_| NftScript::full_sync(shape.services)).transpose()?;
     for _ in 0..ROUNDS {
         let dataplane = dataplane(ours).await?;
-        let mut compiler = filled(shape)?;
+        let mut compiler = loaded_compiler(shape)?;
         let started = Instant::now();
         dataplane.apply(compiler.refresh()).await?;
-        own.push(started.elapsed().as_secs_f64() * 1e3);
+        our_times.push(started.elapsed().as_secs_f64() * 1e3);
         dataplane.cleanup().await?;
-        if let (Some(place), Some(script)) = (theirs, &script) {
-            others.push(script.load(place)?.as_secs_f64() * 1e3);
+        if let (Some(netns), Some(script)) = (theirs, &script) {
+            peer_times.push(script.load(netns)?.as_secs_f64() * 1e3);
         }
     }
-    let Shape { services, endpoints, .. } = shape;
-    let figure =
-        Figure::new(format!("netproxy/cold-{services}-with-{}-ms", services * endpoints), median(own));
-    Ok(if others.is_empty() { figure } else { figure.beside(median(others)) })
+    let ServiceSet { services, endpoints, .. } = shape;
+    let figure = Measurement::new(
+        format!("netproxy/cold-{services}-with-{}-ms", services * endpoints),
+        median(our_times),
+    );
+    Ok(if peer_times.is_empty() { figure } else { figure.with_peer(median(peer_times)) })
 }
 
-/// From a slice with another endpoint in hand to the rule in force.
-async fn change(ours: &Place, theirs: Option<&Place>, shape: Shape) -> Result<Figure, Failure> {
-    let (own, Shape { services, protocol, .. }) = (changes(ours, shape).await?, shape);
+/// Measures a partial sync, from an updated EndpointSlice to the active rule.
+async fn measure_partial_sync(
+    ours: &NetNamespace,
+    theirs: Option<&NetNamespace>,
+    shape: ServiceSet,
+) -> Result<Measurement, Failure> {
+    let (our_times, ServiceSet { services, protocol, .. }) = (partial_sync_times(ours, shape).await?, shape);
     let name = format!("netproxy/change-{}-at-{services}-us", protocol.to_lowercase());
-    let Some(place) = theirs.filter(|_| peer::is_there()) else { return Ok(Figure::new(name, median(own))) };
-    let mut others = Vec::new();
-    Script::of(services)?.load(place)?;
+    let Some(netns) = theirs.filter(|_| peer::has_nft()) else {
+        return Ok(Measurement::new(name, median(our_times)));
+    };
+    let mut peer_times = Vec::new();
+    NftScript::full_sync(services)?.load(netns)?;
     for round in 0..CHANGES / 10 {
         let n = round * 37 % services;
-        let script = Script::change(n, [3 * n, 3 * n + 1, 3 * services + round])?;
-        others.push(script.load(place)?.as_secs_f64() * 1e6);
+        let script = NftScript::partial_sync(n, [3 * n, 3 * n + 1, 3 * services + round])?;
+        peer_times.push(script.load(netns)?.as_secs_f64() * 1e6);
     }
-    Ok(Figure::new(name, median(own)).beside(median(others)))
+    Ok(Measurement::new(name, median(our_times)).with_peer(median(peer_times)))
 }
 
-async fn changes(place: &Place, shape: Shape) -> Result<Vec<f64>, Failure> {
-    let (dataplane, mut compiler, mut times) = (dataplane(place).await?, filled(shape)?, Vec::new());
+async fn partial_sync_times(netns: &NetNamespace, shape: ServiceSet) -> Result<Vec<f64>, Failure> {
+    let (dataplane, mut compiler, mut times) = (dataplane(netns).await?, loaded_compiler(shape)?, Vec::new());
     dataplane.apply(compiler.refresh()).await?;
     for round in 0..CHANGES {
         let n = round * 37 % shape.services;

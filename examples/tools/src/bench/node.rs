@@ -1,9 +1,10 @@
-//! Our kubelet with its embedded runtime beside a stock kubelet with containerd. Each is a process of its own, under a control plane of ours.
+//! Benchmarks our kubelet and embedded runtime against upstream's kubelet with containerd. Each runs as a
+//! separate process under our control plane.
 
-mod census;
 mod machine;
+mod node_under_test;
 mod pods;
-mod side;
+mod usage;
 
 use std::path::Path;
 use std::time::Duration;
@@ -11,16 +12,16 @@ use std::time::Duration;
 use clap::Args;
 use tokio::time::{Instant, sleep};
 
-use super::Figure;
+use super::Measurement;
 use crate::Failure;
-use census::{Holdings, Usage};
-use pods::{Pods, Volumes};
-use side::{Kind, Side};
+use node_under_test::{KubeletKind, NodeUnderTest};
+use pods::{PodLauncher, PodVolumes};
+use usage::{NodeUsage, ResourceCounts};
 
-/// How long memory is left to settle before it is read.
-const SETTLE: Duration = Duration::from_secs(10);
-/// How long a node may take to release what deleted pods had.
-const RELEASE: Duration = Duration::from_secs(60);
+/// The delay that lets memory usage settle before it is read.
+const SETTLE_TIME: Duration = Duration::from_secs(10);
+/// The timeout for a node to release the resources of deleted pods.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The sizes of `bench node`.
 #[derive(Args, Clone, Copy, Debug)]
@@ -39,23 +40,25 @@ pub(crate) struct Options {
     rounds: u32,
 }
 
-/// Starts this program again in namespaces of its own, where it prints the figures.
+/// Re-executes this binary in new namespaces, where it runs the benchmark and prints the results.
 ///
 /// # Errors
-/// Without root, if a pod does not run, and if our node leaks.
-pub(crate) async fn run(peer: Option<&Path>, options: Options) -> Result<Vec<Figure>, Failure> {
+/// Fails without root, if a pod does not start, or if our node leaks resources.
+pub(crate) async fn run(peer: Option<&Path>, options: Options) -> Result<Vec<Measurement>, Failure> {
     let Some(machine) = machine::enter().await? else { return Ok(Vec::new()) };
-    let ours = Side::start(Kind::Ours, &machine).await?;
+    let ours = NodeUnderTest::start(KubeletKind::Ours, &machine).await?;
     let mut figures = measure(&ours, options).await?;
-    let leaked = leaks(&ours, options).await?;
+    let leaked = count_leaks(&ours, options).await?;
     ours.stop().await?;
-    if let Some(folder) = peer {
-        let stock = Side::start(Kind::Stock(folder), &machine).await?;
-        let theirs = measure(&stock, options).await?;
-        figures = figures.into_iter().zip(theirs).map(|(ours, theirs)| ours.beside(theirs.ours)).collect();
-        stock.stop().await?;
+    if let Some(dir) = peer {
+        let upstream = NodeUnderTest::start(KubeletKind::Upstream(dir), &machine).await?;
+        let theirs = measure(&upstream, options).await?;
+        figures = figures.into_iter().zip(theirs).map(|(ours, theirs)| ours.with_peer(theirs.ours)).collect();
+        upstream.stop().await?;
     }
-    figures.extend(leaked.iter().map(|(what, count)| Figure::new(format!("leaked-{what}"), *count as f64)));
+    figures.extend(
+        leaked.iter().map(|(resource, count)| Measurement::new(format!("leaked-{resource}"), *count as f64)),
+    );
     if leaked.iter().any(|(_, count)| *count > 0) {
         figures.iter().for_each(|figure| println!("{figure}"));
         return Err("our node has not released all that its pods had".into());
@@ -63,33 +66,38 @@ pub(crate) async fn run(peer: Option<&Path>, options: Options) -> Result<Vec<Fig
     Ok(figures)
 }
 
-async fn measure(side: &Side, options: Options) -> Result<Vec<Figure>, Failure> {
-    let (pods, many) = (Pods::new(side), options.pods);
-    let one = median(&pods, Volumes::Token, options.samples).await?;
-    let claim = median(&pods, Volumes::Claim, options.samples).await?;
-    let all = pods.start(many, Volumes::Token).await?;
-    sleep(SETTLE).await;
-    let before = Usage::of_node(side)?;
+async fn measure(node: &NodeUnderTest, options: Options) -> Result<Vec<Measurement>, Failure> {
+    let (pods, many) = (PodLauncher::new(node), options.pods);
+    let one = median_startup(&pods, PodVolumes::Token, options.samples).await?;
+    let claim = median_startup(&pods, PodVolumes::Claim, options.samples).await?;
+    let all = pods.start(many, PodVolumes::Token).await?;
+    sleep(SETTLE_TIME).await;
+    let before = NodeUsage::measure(node)?;
     sleep(Duration::from_secs(options.idle)).await;
-    let after = Usage::of_node(side)?;
+    let after = NodeUsage::measure(node)?;
     pods.delete().await?;
     Ok(vec![
-        Figure::new("pod-running-ms", millis(one)),
-        Figure::new("pod-with-claim-running-ms", millis(claim)),
-        Figure::new(format!("pods-{many}-running-ms"), millis(all)),
-        Figure::new(format!("pods-{many}-pss-mib"), after.pss),
-        Figure::new(
+        Measurement::new("pod-running-ms", millis(one)),
+        Measurement::new("pod-with-claim-running-ms", millis(claim)),
+        Measurement::new(format!("pods-{many}-running-ms"), millis(all)),
+        Measurement::new(format!("pods-{many}-pss-mib"), after.pss),
+        Measurement::new(
             format!("pods-{many}-idle-millicores"),
             millis(after.cpu.saturating_sub(before.cpu)) / options.idle as f64,
         ),
     ])
 }
 
-/// Of single pods, after one that warms the caches.
-async fn median(pods: &Pods<'_>, volumes: Volumes, samples: u8) -> Result<Duration, Failure> {
+/// Returns the median startup time of single pods, after one warm-up pod.
+async fn median_startup(
+    pods: &PodLauncher<'_>,
+    volumes: PodVolumes,
+    samples: u8,
+) -> Result<Duration, Failure> {
     let mut times = Vec::new();
     for _ in 0..=samples {
-        // A stock kubelet relists once a second, and a deletion ends just after that: without a pause every start would meet one phase.
+        // Upstream's PLEG relists once a second and a deletion finishes just after a relist. A random delay
+        // keeps the starts from all hitting the same phase.
         sleep(Duration::from_millis(fastrand::u64(..1000))).await;
         times.push(pods.start(1, volumes).await?);
         pods.delete().await?;
@@ -99,21 +107,22 @@ async fn median(pods: &Pods<'_>, volumes: Volumes, samples: u8) -> Result<Durati
     Ok(times[times.len() / 2])
 }
 
-/// How much of each kind is left after the rounds. It is compared with the node as it was before its first pod.
-async fn leaks(side: &Side, options: Options) -> Result<Vec<(&'static str, usize)>, Failure> {
-    let pods = Pods::new(side);
+/// Creates and deletes pods repeatedly, then returns the leaked count of each resource relative to the node
+/// before its first pod.
+async fn count_leaks(node: &NodeUnderTest, options: Options) -> Result<Vec<(&'static str, usize)>, Failure> {
+    let pods = PodLauncher::new(node);
     for _ in 0..options.rounds {
-        pods.start(options.pods, Volumes::All).await?;
-        let held = Holdings::of(side).await?.beyond(&side.empty);
-        if let Some((what, _)) = held.iter().find(|(_, count)| *count < options.pods.into()) {
-            return Err(format!("the leak check does not see the {what} of running pods").into());
+        pods.start(options.pods, PodVolumes::All).await?;
+        let held = ResourceCounts::collect(node).await?.excess_over(&node.baseline);
+        if let Some((resource, _)) = held.iter().find(|(_, count)| *count < options.pods.into()) {
+            return Err(format!("the leak check does not see the {resource} of running pods").into());
         }
         pods.delete().await?;
     }
-    let end = Instant::now() + RELEASE;
+    let deadline = Instant::now() + RELEASE_TIMEOUT;
     loop {
-        let left = Holdings::of(side).await?.beyond(&side.empty);
-        if left.iter().all(|(_, count)| *count == 0) || Instant::now() > end {
+        let left = ResourceCounts::collect(node).await?.excess_over(&node.baseline);
+        if left.iter().all(|(_, count)| *count == 0) || Instant::now() > deadline {
             return Ok(left);
         }
         sleep(Duration::from_millis(200)).await;

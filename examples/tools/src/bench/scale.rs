@@ -1,25 +1,25 @@
-//! The control plane as a process, under simulated nodes that each have their own connection, identity, watches and Lease.
+//! Benchmarks the control plane under simulated nodes, each with its own connection, identity, watches and Lease.
 
+mod client;
+mod control_plane;
 mod faults;
-mod ledger;
-mod link;
+mod harness;
 mod load;
 mod node;
 mod objects;
 mod observer;
 mod phases;
-mod plane;
 mod plot;
 mod reflector;
-mod stage;
-mod stock;
+mod stats;
+mod upstream;
 mod verify;
 
 use std::path::{Path, PathBuf};
 
 use crate::Failure;
-use crate::figures::Figure;
-use stage::Stage;
+use crate::measurement::Measurement;
+use harness::ScaleHarness;
 
 /// What to run.
 #[derive(clap::Args, Clone)]
@@ -44,20 +44,21 @@ pub(crate) struct Options {
     plot: Option<PathBuf>,
 }
 
-/// Runs a cluster of each size; the name of a figure starts with that size.
+/// Runs a cluster of each size. Measurement names start with the size.
 ///
 /// # Errors
-/// If a phase of our control plane does not end, an object or watch event is missing, or a healthy node has been NotReady.
-pub(crate) async fn run(peer_bin: Option<PathBuf>, options: Options) -> Result<Vec<Figure>, Failure> {
+/// Fails if a phase of our control plane times out, an object or watch event is missing, or a healthy node
+/// became NotReady.
+pub(crate) async fn run(peer_bin: Option<PathBuf>, options: Options) -> Result<Vec<Measurement>, Failure> {
     let mut all = Vec::new();
     for nodes in options.nodes.iter().copied() {
-        let ours = step(None, nodes, &options).await?;
+        let ours = run_size(None, nodes, &options).await?;
         let peer = match peer_bin.as_deref().filter(|_| nodes <= options.peer_nodes) {
-            Some(folder) => step(Some(folder), nodes, &options).await?,
+            Some(dir) => run_size(Some(dir), nodes, &options).await?,
             None => Vec::new(),
         };
         let peer = |name: &str| peer.iter().find(|figure| figure.name == name).map(|figure| figure.ours);
-        all.extend(ours.into_iter().map(|figure| Figure { peer: peer(&figure.name), ..figure }));
+        all.extend(ours.into_iter().map(|figure| Measurement { peer: peer(&figure.name), ..figure }));
     }
     if let Some(file) = &options.plot {
         std::fs::write(file, plot::svg(&options.nodes, &all))?;
@@ -65,17 +66,21 @@ pub(crate) async fn run(peer_bin: Option<PathBuf>, options: Options) -> Result<V
     Ok(all)
 }
 
-async fn step(peer_bin: Option<&Path>, nodes: usize, options: &Options) -> Result<Vec<Figure>, Failure> {
+async fn run_size(
+    peer_bin: Option<&Path>,
+    nodes: usize,
+    options: &Options,
+) -> Result<Vec<Measurement>, Failure> {
     let (peer_bin, options) = (peer_bin.map(Path::to_owned), options.clone());
     crate::namespace::isolated(async move || {
-        let mut stage = Stage::start(peer_bin.as_deref(), nodes, &options).await?;
-        match phases::all(&mut stage, peer_bin.is_none() && !options.no_faults).await {
+        let mut harness = ScaleHarness::start(peer_bin.as_deref(), nodes, &options).await?;
+        match phases::run_all(&mut harness, peer_bin.is_none() && !options.no_faults).await {
             Err(error) if peer_bin.is_some() => {
                 tracing::warn!(%error, nodes, "the stock control plane gets no further")
             }
             done => done?,
         }
-        Ok(stage.figures)
+        Ok(harness.figures)
     })
     .await
 }

@@ -1,11 +1,11 @@
-//! The scheduler on 5,000 hollow nodes, with the shapes of scheduler_perf: decisions alone, and pods bound through our API
-//! server in this process, by a scheduler that is in it too or by processes.
+//! Benchmarks the scheduler on 5,000 hollow nodes with scheduler_perf's workloads: scheduling decisions
+//! alone, and pods bound through our in-process API server by an in-process or separate scheduler.
 
 #[expect(dead_code, reason = "what a snapshot holds is measured by the core's own benchmark")]
 mod alloc;
 mod bound;
-mod stage;
-mod whole;
+mod harness;
+mod in_process;
 mod wire;
 
 use std::path::Path;
@@ -15,35 +15,35 @@ use kube_sched::framework::Profile;
 use kube_sched::testing::{Replay, SHAPES, Shape};
 use tokio::time::Instant;
 
-use super::{Figure, per_second};
+use super::{Measurement, per_second};
 use crate::Failure;
 
-/// Replays of each shape, of which the fastest counts; the first one warms up.
+/// The number of replays per workload. The fastest counts, and the first warms up.
 const RUNS: u64 = 3;
 
-/// Pods per second of each shape, or of the one called `only`. Without a peer `core/…` are decided and `bound/…` are bound by a
-/// scheduler in this process. With the folder of a stock kube-scheduler, `wire/…` are bound by ours and by that one as processes,
-/// over TLS, with their processor time for each pod and their memory at the end.
+/// Measures pods per second for each workload, or only for `only`. Without a peer, `core/…` measures
+/// decisions and `bound/…` measures bindings by an in-process scheduler. With the directory of upstream's
+/// kube-scheduler, `wire/…` compares both as processes over TLS, including CPU time per pod and final memory.
 ///
 /// # Errors
-/// If a request fails or a pod finds no node.
-pub(crate) async fn run(peer_bin: Option<&Path>, only: Option<&str>) -> Result<Vec<Figure>, Failure> {
+/// Fails if a request fails or a pod is unschedulable.
+pub(crate) async fn run(peer_bin: Option<&Path>, only: Option<&str>) -> Result<Vec<Measurement>, Failure> {
     let mut figures = Vec::new();
     for shape in SHAPES.iter().filter(|shape| only.is_none_or(|only| only == shape.name)) {
         match peer_bin {
             Some(dir) => figures.extend(wire::run(shape, dir).await?),
             None => {
-                // First, so that memory that others have given back does not hide what is needed.
-                figures.extend(whole::run(shape).await?);
-                figures.extend(core(shape)?);
+                // Runs first, so that memory freed by other runs does not hide the growth.
+                figures.extend(in_process::run(shape).await?);
+                figures.extend(measure_decisions(shape)?);
             }
         }
     }
     if figures.is_empty() { Err("there is no shape of that name".into()) } else { Ok(figures) }
 }
 
-/// Decides about all pods, one after another, each on what the ones before have left.
-fn core(shape: &Shape) -> Result<Vec<Figure>, Failure> {
+/// Measures scheduling decisions for all pods in sequence, each seeing the earlier placements.
+fn measure_decisions(shape: &Shape) -> Result<Vec<Measurement>, Failure> {
     let (replay, profile) = (Replay::new(shape)?, Profile::default());
     let pods = replay.pods().len();
     let (mut rate, mut pairs, mut allocations) = (0.0_f64, 0, 0);
@@ -56,10 +56,10 @@ fn core(shape: &Shape) -> Result<Vec<Figure>, Failure> {
             return Err(format!("{}: {} of {pods} pods found a place", shape.name, replayed.placed).into());
         }
     }
-    let mut figures = vec![Figure::new(format!("core/{}", shape.name), rate)];
+    let mut figures = vec![Measurement::new(format!("core/{}", shape.name), rate)];
     if shape.name == "basic" {
-        figures.push(Figure::new("core/ns-per-pair", 1e9 / rate * pods as f64 / pairs as f64));
-        figures.push(Figure::new("core/allocs-per-pod", allocations as f64 / pods as f64));
+        figures.push(Measurement::new("core/ns-per-pair", 1e9 / rate * pods as f64 / pairs as f64));
+        figures.push(Measurement::new("core/allocs-per-pod", allocations as f64 / pods as f64));
     }
     Ok(figures)
 }

@@ -1,4 +1,4 @@
-//! `kube-store` beside etcd: what the plan of benchmarks names of a store.
+//! Benchmarks `kube-store` against etcd.
 
 mod client;
 pub(crate) mod compare;
@@ -13,8 +13,8 @@ mod wire;
 
 use std::path::Path;
 
-use self::compare::{Compared, Workload};
-use self::programs::Program;
+use self::compare::{Comparison, Workload};
+use self::programs::StoreBinary;
 use crate::Failure;
 
 /// What to run.
@@ -31,62 +31,64 @@ pub(crate) struct Options {
     json: Option<std::path::PathBuf>,
 }
 
-/// Runs every workload, or the one of a figure, against the `kube-store` beside this binary and the `etcd` in `peer_bin`.
+/// Runs every workload, or only the one for `--figure`, against the `kube-store` next to this binary and the
+/// `etcd` in `peer_bin`.
 ///
-/// Servers run on processor 0 and the load on processor 1; their memory is the whole machine's. Both start with an empty folder
-/// and stay up while samples are taken in turn, ours first in every other pair. Every answer and event is checked.
+/// Servers are pinned to CPU 0 and the load generator to CPU 1, with no memory limit. Both servers start with
+/// an empty data directory and stay up while samples alternate, with ours first in every other pair. Every
+/// response and event is verified.
 ///
 /// # Errors
-/// If a server can't be started, stops answering or answers something wrong.
-pub(crate) async fn run(peer_bin: Option<&Path>, options: Options) -> Result<Vec<Compared>, Failure> {
-    let mut programs = vec![Program::ours(std::env::current_exe()?.with_file_name("kube-store"))];
-    programs.extend(peer_bin.map(|dir| Program::etcd(dir.join("etcd"))));
+/// Fails if a server cannot start, stops responding or returns a wrong result.
+pub(crate) async fn run(peer_bin: Option<&Path>, options: Options) -> Result<Vec<Comparison>, Failure> {
+    let mut programs = vec![StoreBinary::ours(std::env::current_exe()?.with_file_name("kube-store"))];
+    programs.extend(peer_bin.map(|dir| StoreBinary::etcd(dir.join("etcd"))));
     let load = std::thread::Builder::new().name("load".into()).spawn(move || {
-        machine::pin(machine::LOAD)?;
+        machine::pin(machine::LOAD_CPU)?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        runtime.block_on(all(&programs, &options))
+        runtime.block_on(run_all(&programs, &options))
     })?;
     tokio::task::spawn_blocking(move || load.join().map_err(|_| "the load panicked")?).await?
 }
 
-async fn all(programs: &[Program], options: &Options) -> Result<Vec<Compared>, Failure> {
-    let before = machine::Conditions::now()?;
-    let mut run = Run { programs, options, done: Vec::new() };
-    run.add(txns::Txns { name: "txn-300", members: 1 }).await?;
-    run.add(txns::Puts { name: "put-1", clients: 1, count: 3_000 }).await?;
-    run.add(txns::Puts { name: "put-64", clients: 64, count: 16_000 }).await?;
-    run.add(range::Paged).await?;
-    run.add(watches::Watches).await?;
-    run.add(txns::Txns { name: "raft3-txn-300", members: 3 }).await?;
-    run.add(syncs::Syncs).await?;
-    run.add(starts::Empty).await?;
-    run.add(starts::Full).await?;
-    let done = run.done;
-    if done.is_empty() {
+async fn run_all(programs: &[StoreBinary], options: &Options) -> Result<Vec<Comparison>, Failure> {
+    let before = machine::HostConditions::now()?;
+    let mut runner = WorkloadRunner { programs, options, results: Vec::new() };
+    runner.add(txns::TxnWorkload { name: "txn-300", members: 1 }).await?;
+    runner.add(txns::PutWorkload { name: "put-1", clients: 1, count: 3_000 }).await?;
+    runner.add(txns::PutWorkload { name: "put-64", clients: 64, count: 16_000 }).await?;
+    runner.add(range::PagedRangeWorkload).await?;
+    runner.add(watches::WatchWorkload).await?;
+    runner.add(txns::TxnWorkload { name: "raft3-txn-300", members: 3 }).await?;
+    runner.add(syncs::FsyncWorkload).await?;
+    runner.add(starts::EmptyStartWorkload).await?;
+    runner.add(starts::RestartWorkload).await?;
+    let results = runner.results;
+    if results.is_empty() {
         return Err("there is no figure of that name".into());
     }
     if let Some(file) = &options.json {
-        let report = machine::report(&before, programs, &done)?;
+        let report = machine::report(&before, programs, &results)?;
         std::fs::write(file, serde_json::to_vec_pretty(&report)?)?;
     }
-    Ok(done)
+    Ok(results)
 }
 
-/// The workloads that were run so far.
-struct Run<'a> {
-    programs: &'a [Program],
+/// Runs workloads and collects their results.
+struct WorkloadRunner<'a> {
+    programs: &'a [StoreBinary],
     options: &'a Options,
-    done: Vec<Compared>,
+    results: Vec<Comparison>,
 }
 
-impl Run<'_> {
-    /// Runs a workload if one of its figures is asked for.
+impl WorkloadRunner<'_> {
+    /// Runs a workload if one of its measurements is selected.
     async fn add<W: Workload>(&mut self, workload: W) -> Result<(), Failure> {
-        let names: Vec<_> = workload.figures().into_iter().map(|(name, _)| name).collect();
-        if self.options.figure.as_ref().is_some_and(|wanted| !names.contains(wanted)) {
+        let names: Vec<_> = workload.measurements().into_iter().map(|(name, _)| name).collect();
+        if self.options.figure.as_ref().is_some_and(|selected| !names.contains(selected)) {
             return Ok(());
         }
-        self.done.extend(compare::run(&workload, self.programs, self.options.pairs).await?);
+        self.results.extend(compare::run(&workload, self.programs, self.options.pairs).await?);
         Ok(())
     }
 }

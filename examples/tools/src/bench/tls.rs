@@ -1,4 +1,4 @@
-//! The TLS side of the clients here.
+//! The TLS configuration of the benchmark clients.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use rustls::{ClientConfig, RootCertStore};
 
 use crate::Failure;
 
-/// Trusts `ca` and presents a certificate; all three are PEM.
+/// Builds a client config that trusts `ca` and presents a client certificate. All arguments are PEM.
 pub(crate) fn client(ca: &str, certificate: &str, key: &str) -> Result<ClientConfig, Failure> {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_slice(ca.as_bytes())?)?;

@@ -1,4 +1,4 @@
-//! The store as an etcd-compatible server.
+//! The `kube-store` binary, an etcd-compatible server.
 
 use std::process::ExitCode;
 

@@ -1,6 +1,6 @@
-//! Days of a cluster, as they are in the tests of the controllers, of any size.
+//! Runs the controller tests' simulated cluster day at a configurable size.
 
-// A link, which `cargo package` follows.
+// This module is shared with the controller tests through a symlink, which `cargo package` follows.
 mod day;
 
 use std::ops::Range;
@@ -28,20 +28,21 @@ pub(crate) struct Size {
     nodes: u16,
 }
 
-/// Lives a day for each seed, and says whether all ended well.
+/// Simulates one day per seed, and returns whether all runs passed.
 pub(crate) fn run(seeds: Range<u64>, size: &Size) -> Result<bool, Failure> {
     let Size { hours, deployments, stateful_sets, cron_jobs, nodes } = *size;
-    let (size, mut held) = (day::Size { hours, deployments, stateful_sets, cron_jobs, nodes }, true);
+    let (size, mut passed) =
+        (day::SimulationSize { hours, deployments, stateful_sets, cron_jobs, nodes }, true);
     for seed in seeds {
-        let begin = Timestamp::now();
-        match day::live_a_day(seed, &size) {
-            Ok(evening) => print!("{evening}"),
+        let start = Timestamp::now();
+        match day::simulate_day(seed, &size) {
+            Ok(report) => print!("{report}"),
             Err(failure) => {
-                held = false;
+                passed = false;
                 println!("{failure}");
             }
         }
-        println!("seed {seed}: {:.1} s", Timestamp::now().duration_since(begin).as_secs_f64());
+        println!("seed {seed}: {:.1} s", Timestamp::now().duration_since(start).as_secs_f64());
     }
-    Ok(held)
+    Ok(passed)
 }

@@ -1,4 +1,4 @@
-//! Seeded simulations: the same seed is the same run.
+//! Deterministic simulations: the same seed reproduces the same run.
 #![expect(clippy::print_stdout, reason = "a command-line tool")]
 
 mod ctrl;
@@ -17,11 +17,11 @@ use kube_store::testing::simulation::Settings;
 #[command(version)]
 struct Flags {
     #[command(subcommand)]
-    what: What,
+    what: Simulation,
 }
 
 #[derive(Subcommand)]
-enum What {
+enum Simulation {
     /// Clients that write, a store that compacts, a watcher that must be able to tell the state from what it sees.
     Store {
         /// The seeds, as FIRST..END.
@@ -62,29 +62,29 @@ fn seeds(text: &str) -> Result<Range<u64>, String> {
 }
 
 fn main() -> ExitCode {
-    let held = match Flags::parse().what {
-        What::Store { seeds, steps, replicated, members, lease_reads, interrupt_snapshots } => {
+    let passed = match Flags::parse().what {
+        Simulation::Store { seeds, steps, replicated, members, lease_reads, interrupt_snapshots } => {
             let settings = Settings { members, lease_reads, interrupt_snapshots, ..Settings::default() };
-            store(seeds, |seed| {
+            run_seeds(seeds, |seed| {
                 if replicated { runs::replicated(seed, &settings) } else { runs::store(seed, steps) }
             })
         }
-        What::Ctrl { seeds, size } => or_fail(ctrl::run(seeds, &size)),
-        What::SchedPeer(flags) => or_fail(sched::run(&flags)),
+        Simulation::Ctrl { seeds, size } => or_fail(ctrl::run(seeds, &size)),
+        Simulation::SchedPeer(flags) => or_fail(sched::run(&flags)),
     };
-    if held { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// Says why a simulation could not be run.
-fn or_fail(held: Result<bool, Failure>) -> bool {
-    held.unwrap_or_else(|error| {
+/// Prints the error and returns false if a simulation could not be run.
+fn or_fail(passed: Result<bool, Failure>) -> bool {
+    passed.unwrap_or_else(|error| {
         println!("{error}");
         false
     })
 }
 
-/// Says which seeds fail, and whether none does.
-fn store(seeds: Range<u64>, run: impl Fn(u64) -> Result<(), Failure>) -> bool {
+/// Runs each seed, prints those that fail, and returns whether all passed.
+fn run_seeds(seeds: Range<u64>, run: impl Fn(u64) -> Result<(), Failure>) -> bool {
     let (count, mut failed) = (seeds.end.saturating_sub(seeds.start), 0);
     for seed in seeds {
         if let Err(violation) = run(seed) {

@@ -1,4 +1,4 @@
-//! One simulated life of a store, or of a group of members, from one seed.
+//! Runs one seeded simulation of a standalone or replicated store.
 
 use std::sync::Arc;
 
@@ -6,10 +6,10 @@ use examples::Failure;
 use kube_store::MemoryStore;
 use kube_store::testing::simulation::{Immediate, Settings, exercise, run};
 
-/// Random writes, reads, watches and compactions of a store, held against what was done.
+/// Runs random writes, reads, watches and compactions against a store, and checks the results against the history.
 ///
 /// # Errors
-/// The rule that was broken.
+/// Returns the violated invariant.
 pub(crate) fn store(seed: u64, steps: usize) -> Result<(), Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
     runtime.block_on(async {
@@ -19,10 +19,10 @@ pub(crate) fn store(seed: u64, steps: usize) -> Result<(), Failure> {
     })
 }
 
-/// A group under faults.
+/// Simulates a Raft cluster under injected faults.
 ///
 /// # Errors
-/// The rule that was broken, with what happened before.
+/// Returns the violated invariant and the trace that led to it.
 pub(crate) fn replicated(seed: u64, settings: &Settings) -> Result<(), Failure> {
     match run(seed, settings) {
         Ok(_) => Ok(()),
@@ -35,7 +35,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_few_seeds_hold() {
+    fn store_simulations_pass_for_first_seeds() {
         for seed in 0..20 {
             store(seed, 300).unwrap();
             replicated(seed, &Settings::default()).unwrap();

@@ -1,5 +1,5 @@
-//! The binary on each engine that has a disk, used by etcdctl: what it keeps when it is killed, and snapshots from and to a stock
-//! etcd.
+//! Tests each persistent storage engine of the binary through etcdctl: crash recovery, and snapshot exchange
+//! with upstream etcd in both directions.
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;
@@ -7,7 +7,7 @@ use std::process::{Command, Output, Stdio};
 
 use test_support::require_programs;
 
-use crate::process::{Process, free_address};
+use crate::process::{ChildGuard, free_address};
 
 const BINARY: &str = env!("CARGO_BIN_EXE_kube-store");
 
@@ -17,32 +17,32 @@ fn etcdctl(args: &[&str]) -> Command {
     command
 }
 
-fn text(output: Output, of: &dyn std::fmt::Debug) -> String {
+fn expect_success(output: Output, context: &dyn std::fmt::Debug) -> String {
     let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-    assert!(output.status.success(), "{of:?}: {text}");
+    assert!(output.status.success(), "{context:?}: {text}");
     text
 }
 
-/// A server, ours or a stock one.
-struct Server {
+/// A running `kube-store` or upstream etcd process.
+struct ServerProcess {
     address: String,
-    process: Process,
+    process: ChildGuard,
 }
 
-impl Server {
-    /// Starts one, and waits until it answers.
-    fn start(program: &str, dir: &Path, others: &[&str]) -> Self {
+impl ServerProcess {
+    /// Starts a server process and waits until it serves reads.
+    fn start(program: &str, dir: &Path, extra_args: &[&str]) -> Self {
         let address = free_address();
         let child = Command::new(program)
             .args(["--data-dir", dir.to_str().unwrap()])
             .arg(format!("--listen-client-urls=http://{address}"))
             .arg(format!("--advertise-client-urls=http://{address}"))
-            .args(others)
+            .args(extra_args)
             .stdin(Stdio::null())
             .stderr(Stdio::null())
             .spawn();
-        let mut server = Self { address, process: Process(child.unwrap()) };
-        // etcdctl takes its time, so this asks for little.
+        let mut server = Self { address, process: ChildGuard(child.unwrap()) };
+        // No sleep is needed, because each etcdctl run is slow enough to pace this loop.
         while !server.command(&["get", "any"]).output().unwrap().status.success() {
             let ended = server.process.0.try_wait().unwrap();
             assert!(ended.is_none(), "{program} has ended: {ended:?}");
@@ -56,104 +56,105 @@ impl Server {
         command
     }
 
-    fn ok(&self, args: &[&str]) -> String {
-        text(self.command(args).output().unwrap(), &args)
+    fn run_ok(&self, args: &[&str]) -> String {
+        expect_success(self.command(args).output().unwrap(), &args)
     }
 
-    /// The first lines of a watch.
-    fn watched<const LINES: usize>(&self, args: &[&str]) -> [String; LINES] {
+    /// Runs an `etcdctl watch` command and returns its first `LINES` output lines.
+    fn watch_lines<const LINES: usize>(&self, args: &[&str]) -> [String; LINES] {
         let child = self.command(args).stdout(Stdio::piped()).spawn().unwrap();
-        let mut process = Process(child);
+        let mut process = ChildGuard(child);
         let mut lines = BufReader::new(process.0.stdout.take().unwrap()).lines();
         std::array::from_fn(|_| lines.next().unwrap().unwrap())
     }
 
-    fn save(&self, file: &str) {
-        self.ok(&["snapshot", "save", file]);
+    fn save_snapshot(&self, file: &str) {
+        self.run_ok(&["snapshot", "save", file]);
     }
 }
 
-/// Uses a server, kills it, and finds everything again.
-fn survives(dir: &Path, engine: &str) -> Server {
-    let server = Server::start(BINARY, dir, &[engine]);
+/// Writes to a server, kills and restarts it, and asserts that keys, history and leases survived.
+fn check_crash_recovery(dir: &Path, engine: &str) -> ServerProcess {
+    let server = ServerProcess::start(BINARY, dir, &[engine]);
     for n in 0..50 {
-        server.ok(&["put", &format!("k{n:02}"), "first"]);
+        server.run_ok(&["put", &format!("k{n:02}"), "first"]);
     }
-    assert_eq!(server.ok(&["put", "k07", "second", "--prev-kv"]), "OK\nk07\nfirst\n");
-    assert_eq!(server.ok(&["del", "k08"]), "1\n");
-    let lease = server.ok(&["lease", "grant", "600"]).split(' ').nth(1).unwrap().to_owned();
-    server.ok(&["put", "leased", "1", "--lease", &lease]);
-    let told = server.watched::<6>(&["watch", "k07", "--rev=2"]);
-    assert_eq!(told, ["PUT", "k07", "first", "PUT", "k07", "second"]);
-    // With its process goes everything that had not been synced.
+    assert_eq!(server.run_ok(&["put", "k07", "second", "--prev-kv"]), "OK\nk07\nfirst\n");
+    assert_eq!(server.run_ok(&["del", "k08"]), "1\n");
+    let lease = server.run_ok(&["lease", "grant", "600"]).split(' ').nth(1).unwrap().to_owned();
+    server.run_ok(&["put", "leased", "1", "--lease", &lease]);
+    let message = server.watch_lines::<6>(&["watch", "k07", "--rev=2"]);
+    assert_eq!(message, ["PUT", "k07", "first", "PUT", "k07", "second"]);
+    // Kills the process, so that it cannot flush any unsynced data.
     drop(server);
-    let server = Server::start(BINARY, dir, &[engine]);
-    assert_eq!(server.ok(&["get", "k07"]), "k07\nsecond\n");
+    let server = ServerProcess::start(BINARY, dir, &[engine]);
+    assert_eq!(server.run_ok(&["get", "k07"]), "k07\nsecond\n");
     assert_eq!(
-        server.ok(&["get", "k", "--prefix", "--keys-only"]).lines().filter(|l| !l.is_empty()).count(),
+        server.run_ok(&["get", "k", "--prefix", "--keys-only"]).lines().filter(|l| !l.is_empty()).count(),
         49
     );
-    assert!(server.ok(&["lease", "timetolive", &lease, "--keys"]).contains("attached keys([leased])"));
-    assert_eq!(server.ok(&["get", "k07", "--rev=30", "--print-value-only"]), "first\n");
+    assert!(server.run_ok(&["lease", "timetolive", &lease, "--keys"]).contains("attached keys([leased])"));
+    assert_eq!(server.run_ok(&["get", "k07", "--rev=30", "--print-value-only"]), "first\n");
     server
 }
 
-/// Starts a stock etcd on a snapshot.
-fn stock(dir: &Path, file: &str) -> Server {
+/// Restores a snapshot and starts upstream etcd on it.
+fn start_etcd_from_snapshot(dir: &Path, file: &str) -> ServerProcess {
     let url = format!("http://{}", free_address());
     let cluster = format!("default={url}");
-    let place = ["--initial-cluster", &cluster, "--initial-advertise-peer-urls", &url];
+    let cluster_flags = ["--initial-cluster", &cluster, "--initial-advertise-peer-urls", &url];
     let restore = ["snapshot", "restore", file, "--data-dir", dir.to_str().unwrap()];
-    text(etcdctl(&[&restore[..], &place].concat()).output().unwrap(), &restore);
-    Server::start("etcd", dir, &[&place[..], &["--listen-peer-urls", &url]].concat())
+    expect_success(etcdctl(&[&restore[..], &cluster_flags].concat()).output().unwrap(), &restore);
+    ServerProcess::start("etcd", dir, &[&cluster_flags[..], &["--listen-peer-urls", &url]].concat())
 }
 
-fn check(engine: &str) {
+fn check_engine(engine: &str) {
     if !require_programs(&["etcd", "etcdctl"]) {
         return;
     }
     let dir = tempfile::tempdir().unwrap();
     let path = |name: &str| dir.path().join(name);
     let flag = format!("--engine={engine}");
-    let server = survives(&path("ours"), &flag);
+    let server = check_crash_recovery(&path("ours"), &flag);
     let (ours, theirs) = (path("ours.db"), path("theirs.db"));
     let (ours, theirs) = (ours.to_str().unwrap(), theirs.to_str().unwrap());
-    server.save(ours);
-    let etcd = stock(&path("stock"), ours);
-    assert_eq!(etcd.ok(&["get", "k07"]), "k07\nsecond\n");
-    assert_eq!(etcd.ok(&["get", "k07", "--rev=30", "--print-value-only"]), "first\n");
-    etcd.ok(&["put", "theirs", "1"]);
-    etcd.save(theirs);
-    let back = path("back");
-    let restore = ["snapshot", "restore", theirs, "--data-dir", back.to_str().unwrap(), &flag];
-    text(Command::new(BINARY).args(restore).output().unwrap(), &restore);
-    let server = Server::start(BINARY, &back, &[&flag]);
-    assert_eq!(server.ok(&["get", "theirs"]), "theirs\n1\n");
-    assert_eq!(keys(&server), keys(&etcd));
+    server.save_snapshot(ours);
+    let etcd = start_etcd_from_snapshot(&path("stock"), ours);
+    assert_eq!(etcd.run_ok(&["get", "k07"]), "k07\nsecond\n");
+    assert_eq!(etcd.run_ok(&["get", "k07", "--rev=30", "--print-value-only"]), "first\n");
+    etcd.run_ok(&["put", "theirs", "1"]);
+    etcd.save_snapshot(theirs);
+    let restored_dir = path("back");
+    let restore = ["snapshot", "restore", theirs, "--data-dir", restored_dir.to_str().unwrap(), &flag];
+    expect_success(Command::new(BINARY).args(restore).output().unwrap(), &restore);
+    let server = ServerProcess::start(BINARY, &restored_dir, &[&flag]);
+    assert_eq!(server.run_ok(&["get", "theirs"]), "theirs\n1\n");
+    assert_eq!(dump_keys(&server), dump_keys(&etcd));
 }
 
-/// All keys with their numbers, without who answers.
-fn keys(server: &Server) -> Vec<String> {
-    let said = server.ok(&["get", "", "--prefix", "-w", "fields"]);
+/// Returns all keys with their values and revisions, without the header fields that identify the server.
+fn dump_keys(server: &ServerProcess) -> Vec<String> {
+    let output = server.run_ok(&["get", "", "--prefix", "-w", "fields"]);
     let is_header =
         |line: &str| ["ClusterID", "MemberID", "RaftTerm"].iter().any(|field| line.contains(field));
-    said.lines().filter(|line| !is_header(line)).map(str::to_owned).collect()
+    output.lines().filter(|line| !is_header(line)).map(str::to_owned).collect()
 }
 
 #[test]
-fn the_embedded_engine_keeps_what_was_answered() {
-    check("embedded");
+fn embedded_engine_survives_crash_and_exchanges_etcd_snapshots() {
+    check_engine("embedded");
 }
 
 #[cfg(feature = "rocksdb")]
 #[test]
-fn rocksdb_keeps_what_was_answered() {
+fn rocksdb_engine_survives_crash_and_exchanges_etcd_snapshots() {
     check("rocksdb");
 }
 
-/// etcd's own files cannot be read in place; a server that began with nothing beside them would seem to have lost everything.
+/// `kube-store` cannot read etcd's data files in place, and starting empty next to them would look like total
+/// data loss.
 #[test]
-fn a_folder_of_etcds_is_refused() {
+fn etcd_data_directory_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::create_dir_all(dir.path().join("member/wal")).unwrap();
     let output = Command::new(BINARY)
@@ -161,6 +162,6 @@ fn a_folder_of_etcds_is_refused() {
         .arg("--advertise-client-urls=http://127.0.0.1:1")
         .output()
         .unwrap();
-    let told = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-    assert!(!output.status.success() && told.contains("is an etcd data directory"), "{told}");
+    let message = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    assert!(!output.status.success() && message.contains("is an etcd data directory"), "{message}");
 }

@@ -1,4 +1,4 @@
-//! Processes of tests.
+//! Test helpers for child processes.
 
 use std::net::TcpListener;
 use std::process::Child;
@@ -6,44 +6,44 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 
-/// A process that is killed with its owner.
-pub(crate) struct Process(pub(crate) Child);
+/// A child process that is killed on drop.
+pub(crate) struct ChildGuard(pub(crate) Child);
 
-impl Process {
+impl ChildGuard {
     pub(crate) fn signal(&self, signal: Signal) {
         let pid = Pid::from_raw(i32::try_from(self.0.id()).unwrap()).unwrap();
         kill_process(pid, signal).unwrap();
     }
 }
 
-impl Drop for Process {
+impl Drop for ChildGuard {
     fn drop(&mut self) {
-        // It may be gone already.
+        // The process may have exited already.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
 }
 
-/// An address of this machine that was free a moment ago.
+/// Returns a loopback address whose port was free at the time of the call.
 pub(crate) fn free_address() -> String {
     TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string()
 }
 
-/// How long a process may take to serve what is waited for.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// The timeout for an HTTP endpoint to return the expected response.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Waits until a page says what is wanted.
-pub(crate) async fn wait_for(address: &str, path: &str, wanted: &str) {
-    let look = async {
-        while !get(address, path).await.is_ok_and(|text| text.contains(wanted)) {
+/// Polls an HTTP endpoint until its response contains `expected`.
+pub(crate) async fn wait_for_response(address: &str, path: &str, expected: &str) {
+    let poll = async {
+        while !http_get(address, path).await.is_ok_and(|text| text.contains(expected)) {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     };
-    let patient = tokio::time::timeout(PATIENCE, look).await;
-    assert!(patient.is_ok(), "{address}{path} never says {wanted}");
+    let result = tokio::time::timeout(RESPONSE_TIMEOUT, poll).await;
+    assert!(result.is_ok(), "{address}{path} never says {expected}");
 }
 
-async fn get(address: &str, path: &str) -> std::io::Result<String> {
+async fn http_get(address: &str, path: &str) -> std::io::Result<String> {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     let mut stream = tokio::net::TcpStream::connect(address).await?;
     stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes()).await?;

@@ -1,16 +1,20 @@
-//! From one type to another, and what can be done with a value of any type.
+//! CEL type conversions, and the functions that accept a value of any type.
 
 use std::sync::Arc;
 
-use super::{Answer, Function};
+use super::{CallResult, Function};
 use crate::Text;
 use crate::error::Failure;
-use crate::evaluate::Run;
-use crate::moment::{Moment, parse_span, span_text};
+use crate::evaluate::Evaluator;
+use crate::timestamp::{CelTimestamp, format_duration, parse_duration};
 use crate::value::{DURATION, TIMESTAMP, Value};
 
-/// Makes something else of a value.
-pub(super) fn call<'d>(function: Function, run: &mut Run<'d, '_>, value: &Value<'d>) -> Answer<'d> {
+/// Calls a conversion function, `type`, `dyn` or an `optional.of` function on `value`.
+pub(super) fn call<'d>(
+    function: Function,
+    evaluator: &mut Evaluator<'d, '_>,
+    value: &Value<'d>,
+) -> CallResult<'d> {
     Ok(match function {
         Function::Dyn => Some(value.clone()),
         Function::TypeOf => Some(Value::Type(value.type_name())),
@@ -18,20 +22,20 @@ pub(super) fn call<'d>(function: Function, run: &mut Run<'d, '_>, value: &Value<
         Function::OptionalOf | Function::OptionalOfNonZero => {
             Some(Value::Optional(Some(Arc::new(value.clone()))))
         }
-        Function::ToText => text(value)?.map(Value::Text),
-        Function::ToBytes => bytes(run, value)?,
-        Function::ToInt => int(value)?.map(Value::Int),
-        Function::ToUint => uint(value)?.map(Value::Uint),
-        Function::ToDouble => double(value)?.map(Value::Double),
-        Function::ToBool => truth(value)?,
-        Function::ToDuration => duration(value)?,
-        Function::ToTimestamp => timestamp(value)?.map(Value::Timestamp),
+        Function::ToText => convert_to_string(value)?.map(Value::Text),
+        Function::ToBytes => to_bytes(evaluator, value)?,
+        Function::ToInt => to_int(value)?.map(Value::Int),
+        Function::ToUint => to_uint(value)?.map(Value::Uint),
+        Function::ToDouble => to_double(value)?.map(Value::Double),
+        Function::ToBool => to_bool(value)?,
+        Function::ToDuration => to_duration(value)?,
+        Function::ToTimestamp => to_timestamp(value)?.map(Value::Timestamp),
         _ => None,
     })
 }
 
-/// The text that `string()` makes of a value, if it makes one.
-pub(crate) fn text<'d>(value: &Value<'d>) -> Result<Option<Text<'d>>, Failure> {
+/// Converts a value as CEL's `string()` does; `None` if there is no overload for its type.
+pub(crate) fn convert_to_string<'d>(value: &Value<'d>) -> Result<Option<Text<'d>>, Failure> {
     if let Value::Text(text) = value {
         return Ok(Some(text.clone()));
     }
@@ -43,9 +47,9 @@ pub(crate) fn text<'d>(value: &Value<'d>) -> Result<Option<Text<'d>>, Failure> {
         Value::Bool(value) => value.to_string().into(),
         Value::Int(value) => value.to_string().into(),
         Value::Uint(value) => value.to_string().into(),
-        Value::Double(value) => double_text(*value).into(),
-        Value::Duration(span) => span_text(*span).into(),
-        Value::Timestamp(moment) => moment.to_string().into(),
+        Value::Double(value) => format_double(*value).into(),
+        Value::Duration(nanos) => format_duration(*nanos).into(),
+        Value::Timestamp(timestamp) => timestamp.to_string().into(),
         Value::Ip(address) => address.to_string().into(),
         Value::Cidr(range) => range.to_string().into(),
         _ => return Ok(None),
@@ -53,8 +57,8 @@ pub(crate) fn text<'d>(value: &Value<'d>) -> Result<Option<Text<'d>>, Failure> {
     Ok(Some(Text::Shared(text)))
 }
 
-/// A number with the fewest digits that tell it from others, as Go's `%g` writes it.
-fn double_text(value: f64) -> String {
+/// Formats a double with the fewest digits that round-trip, like Go's `%g`.
+fn format_double(value: f64) -> String {
     if value.is_infinite() {
         return if value > 0.0 { "+Inf" } else { "-Inf" }.to_owned();
     }
@@ -69,7 +73,7 @@ fn double_text(value: f64) -> String {
     }
 }
 
-fn failed(from: &str, to: &str) -> Failure {
+fn conversion_error(from: &str, to: &str) -> Failure {
     Failure::Error(format!("type conversion error from '{from}' to '{to}'"))
 }
 
@@ -81,11 +85,11 @@ fn unsigned_overflow() -> Failure {
     Failure::Error("unsigned integer overflow".to_owned())
 }
 
-fn bytes<'d>(run: &mut Run<'d, '_>, value: &Value<'d>) -> Answer<'d> {
+fn to_bytes<'d>(evaluator: &mut Evaluator<'d, '_>, value: &Value<'d>) -> CallResult<'d> {
     Ok(match value {
         Value::Bytes(_) => Some(value.clone()),
         Value::Text(text) => {
-            run.pay(text.len())?;
+            evaluator.charge_alloc(text.len())?;
             Some(Value::Bytes(text.as_bytes().into()))
         }
         _ => None,
@@ -93,16 +97,16 @@ fn bytes<'d>(run: &mut Run<'d, '_>, value: &Value<'d>) -> Answer<'d> {
 }
 
 #[expect(clippy::cast_possible_truncation, reason = "the range is checked, and the fraction is to go")]
-fn int(value: &Value<'_>) -> Result<Option<i64>, Failure> {
+fn to_int(value: &Value<'_>) -> Result<Option<i64>, Failure> {
     const BOUND: f64 = 9_223_372_036_854_775_808.0;
     Ok(Some(match value {
         Value::Int(value) => *value,
         Value::Uint(value) => i64::try_from(*value).map_err(|_| overflow())?,
         Value::Double(value) if *value > -BOUND && *value < BOUND => *value as i64,
         Value::Double(_) => return Err(overflow()),
-        Value::Text(text) => text.parse().map_err(|_| failed("string", "int"))?,
-        Value::Duration(span) => *span,
-        Value::Timestamp(moment) => moment.seconds(),
+        Value::Text(text) => text.parse().map_err(|_| conversion_error("string", "int"))?,
+        Value::Duration(nanos) => *nanos,
+        Value::Timestamp(timestamp) => timestamp.seconds(),
         _ => return Ok(None),
     }))
 }
@@ -112,59 +116,61 @@ fn int(value: &Value<'_>) -> Result<Option<i64>, Failure> {
     clippy::cast_sign_loss,
     reason = "the range is checked, and the fraction is to go"
 )]
-fn uint(value: &Value<'_>) -> Result<Option<u64>, Failure> {
+fn to_uint(value: &Value<'_>) -> Result<Option<u64>, Failure> {
     const BOUND: f64 = 18_446_744_073_709_551_616.0;
     Ok(Some(match value {
         Value::Uint(value) => *value,
         Value::Int(value) => u64::try_from(*value).map_err(|_| unsigned_overflow())?,
         Value::Double(value) if *value >= 0.0 && *value < BOUND => *value as u64,
         Value::Double(_) => return Err(unsigned_overflow()),
-        // Go reads no sign here.
-        Value::Text(text) if text.starts_with('+') => return Err(failed("string", "uint")),
-        Value::Text(text) => text.parse().map_err(|_| failed("string", "uint"))?,
+        // Go's `ParseUint` rejects a leading `+`.
+        Value::Text(text) if text.starts_with('+') => return Err(conversion_error("string", "uint")),
+        Value::Text(text) => text.parse().map_err(|_| conversion_error("string", "uint"))?,
         _ => return Ok(None),
     }))
 }
 
 #[expect(clippy::cast_precision_loss, reason = "the nearest number is what is asked for")]
-fn double(value: &Value<'_>) -> Result<Option<f64>, Failure> {
+fn to_double(value: &Value<'_>) -> Result<Option<f64>, Failure> {
     Ok(Some(match value {
         Value::Double(value) => *value,
         Value::Int(value) => *value as f64,
         Value::Uint(value) => *value as f64,
-        Value::Text(text) => text.parse().map_err(|_| failed("string", "double"))?,
+        Value::Text(text) => text.parse().map_err(|_| conversion_error("string", "double"))?,
         _ => return Ok(None),
     }))
 }
 
-fn truth<'d>(value: &Value<'d>) -> Answer<'d> {
+fn to_bool<'d>(value: &Value<'d>) -> CallResult<'d> {
     Ok(match value {
         Value::Bool(_) => Some(value.clone()),
         Value::Text(text) => match &**text {
             "1" | "t" | "T" | "true" | "True" | "TRUE" => Some(Value::Bool(true)),
             "0" | "f" | "F" | "false" | "False" | "FALSE" => Some(Value::Bool(false)),
-            _ => return Err(failed("string", "bool")),
+            _ => return Err(conversion_error("string", "bool")),
         },
         _ => None,
     })
 }
 
-fn duration<'d>(value: &Value<'d>) -> Answer<'d> {
+fn to_duration<'d>(value: &Value<'d>) -> CallResult<'d> {
     Ok(match value {
         Value::Duration(_) => Some(value.clone()),
         Value::Text(text) => {
-            Some(Value::Duration(parse_span(text).ok_or_else(|| failed("string", DURATION))?))
+            Some(Value::Duration(parse_duration(text).ok_or_else(|| conversion_error("string", DURATION))?))
         }
-        Value::Int(_) => return Err(failed("int", DURATION)),
+        Value::Int(_) => return Err(conversion_error("int", DURATION)),
         _ => None,
     })
 }
 
-fn timestamp(value: &Value<'_>) -> Result<Option<Moment>, Failure> {
+fn to_timestamp(value: &Value<'_>) -> Result<Option<CelTimestamp>, Failure> {
     Ok(Some(match value {
-        Value::Timestamp(moment) => *moment,
-        Value::Text(text) => Moment::parse(text).ok_or_else(|| failed("string", TIMESTAMP))??,
-        Value::Int(seconds) => Moment::at(*seconds)?,
+        Value::Timestamp(timestamp) => *timestamp,
+        Value::Text(text) => {
+            CelTimestamp::parse(text).ok_or_else(|| conversion_error("string", TIMESTAMP))??
+        }
+        Value::Int(seconds) => CelTimestamp::from_unix_seconds(*seconds)?,
         _ => return Ok(None),
     }))
 }

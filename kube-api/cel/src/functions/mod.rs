@@ -1,4 +1,4 @@
-//! The functions of the language and of Kubernetes' libraries.
+//! The functions of CEL and of Kubernetes' CEL libraries.
 
 mod convert;
 mod list;
@@ -9,37 +9,37 @@ mod regex;
 mod text;
 mod time;
 
-pub(crate) use convert::text as text_of;
-pub(crate) use list::sorted;
+pub(crate) use convert::convert_to_string as text_of;
+pub(crate) use list::sort_by_keys;
 
 use crate::authorizer;
 use crate::error::Failure;
-use crate::evaluate::{Evaluated, Run, no_overload, size_of};
+use crate::evaluate::{EvalResult, Evaluator, no_overload, value_size};
 use crate::value::Value;
 
-/// What a function makes of its arguments; nothing if it knows nothing to do with values of their types.
-pub(crate) type Answer<'d> = Result<Option<Value<'d>>, Failure>;
+/// The result of a function call; `Ok(None)` if no overload matches the argument types.
+pub(crate) type CallResult<'d> = Result<Option<Value<'d>>, Failure>;
 
 macro_rules! functions {
     ($($function:ident: $name:literal, $method:literal, [$($args:literal)|+];)+) => {
-        /// A function; several may do the same.
+        /// A built-in CEL function. Several variants may share an implementation.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         pub(crate) enum Function { $($function),+ }
 
         impl Function {
-            /// Every function, by its name, whether it is a method, and with how many arguments.
+            /// Every function with its name, whether it is a method, and its allowed argument counts.
             #[cfg(test)]
             pub(crate) const ALL: &[(Self, &str, bool, &[usize])] =
                 &[$((Self::$function, $name, $method, &[$($args),+])),+];
 
-            /// The name, and whether it is that of a method.
+            /// Returns the function's name and whether it is a method.
             pub(crate) fn name(self) -> (&'static str, bool) {
                 match self {
                     $(Self::$function => ($name, $method)),+
                 }
             }
 
-            /// The function called `name` with so many arguments, the first of which stands before the name of a method.
+            /// Looks up a function by name and argument count. A method's receiver counts as its first argument.
             pub(crate) fn find(name: &str, method: bool, args: usize) -> Option<Self> {
                 match (name, method, args) {
                     $(($name, $method, $($args)|+) => Some(Self::$function),)+
@@ -177,60 +177,69 @@ functions! {
 }
 
 impl Function {
-    fn only_reads(self) -> bool {
+    fn is_read_only(self) -> bool {
         matches!(self, Self::Matches | Self::MatchesOf | Self::Contains | Self::StartsWith | Self::EndsWith)
             || matches!(self, Self::IndexOf | Self::LastIndexOf | Self::IsSorted)
             || matches!(self, Self::SetsContains | Self::SetsEquivalent | Self::SetsIntersects)
     }
 
-    pub(crate) fn call<'d>(self, run: &mut Run<'d, '_>, args: &[Value<'d>]) -> Evaluated<'d> {
-        // How long a list is can be seen without looking at it.
-        let looks =
+    pub(crate) fn call<'d>(self, evaluator: &mut Evaluator<'d, '_>, args: &[Value<'d>]) -> EvalResult<'d> {
+        // These functions do not read a list's elements, so they are not charged for its size.
+        let reads_contents =
             !matches!(self, Self::Size | Self::SizeOf | Self::TypeOf | Self::Dyn | Self::First | Self::Last);
         for arg in args {
-            let size = if looks || matches!(arg, Value::Text(_)) { size_of(arg) } else { 0 };
-            if !looks || self.only_reads() { run.work(size)? } else { run.pay(size)? }
+            let size = if reads_contents || matches!(arg, Value::Text(_)) { value_size(arg) } else { 0 };
+            if !reads_contents || self.is_read_only() {
+                evaluator.charge_read(size)?
+            } else {
+                evaluator.charge_alloc(size)?
+            }
         }
         let Some((first, rest)) = args.split_first() else { return Ok(Value::Optional(None)) };
         if rest.is_empty()
-            && let Some(converted) = convert::call(self, run, first)?
+            && let Some(converted) = convert::call(self, evaluator, first)?
         {
             return Ok(converted);
         }
-        let answer = match first {
-            Value::Text(text) => self.of_text(run, text, rest)?,
+        let result = match first {
+            Value::Text(text) => self.call_on_string(evaluator, text, rest)?,
             Value::Bytes(bytes) if matches!(self, Self::Size | Self::SizeOf) => {
-                Some(Value::Int(length(bytes.len())))
+                Some(Value::Int(to_cel_int(bytes.len())))
             }
-            Value::Int(number) if self == Self::Range => Some(list::range(run, *number)?),
-            Value::Authorizer(question, stage) => authorizer::call(self, run, (question, *stage), rest)?,
-            Value::Decision(ruling) if rest.is_empty() => authorizer::of_ruling(self, ruling),
-            Value::Quantity(amount) => number::of_quantity(self, *amount, rest)?,
-            Value::Version(version) => number::of_version(self, version, rest),
-            Value::Duration(span) if rest.is_empty() => time::of_span(self, *span),
-            Value::Timestamp(moment) => time::of_moment(self, *moment, rest)?,
-            Value::Ip(address) => net::of_address(self, *address),
-            Value::Cidr(range) => net::of_range(self, *range, rest)?,
-            Value::Url(url) => net::of_url(self, url),
-            Value::Format(format) => text::validated(self, *format, rest),
+            Value::Int(number) if self == Self::Range => Some(list::range(evaluator, *number)?),
+            Value::Authorizer(check, stage) => authorizer::call(self, evaluator, (check, *stage), rest)?,
+            Value::Decision(decision) if rest.is_empty() => authorizer::call_decision_method(self, decision),
+            Value::Quantity(amount) => number::call_on_quantity(self, *amount, rest)?,
+            Value::Version(version) => number::call_on_semver(self, version, rest),
+            Value::Duration(nanos) if rest.is_empty() => time::call_on_duration(self, *nanos),
+            Value::Timestamp(timestamp) => time::call_on_timestamp(self, *timestamp, rest)?,
+            Value::Ip(address) => net::call_on_ip(self, *address),
+            Value::Cidr(range) => net::call_on_cidr(self, *range, rest)?,
+            Value::Url(url) => net::call_on_url(self, url),
+            Value::Format(format) => text::validate_format(self, *format, rest),
             Value::Optional(inner) => optional::call(self, inner.as_ref(), rest)?,
-            first if first.is_list() || first.is_map() => list::call(self, run, first, rest)?,
+            first if first.is_list() || first.is_map() => list::call(self, evaluator, first, rest)?,
             _ => None,
         };
-        answer.ok_or_else(no_overload)
+        result.ok_or_else(no_overload)
     }
 
-    fn of_text<'d>(self, run: &mut Run<'d, '_>, text: &str, rest: &[Value<'d>]) -> Answer<'d> {
-        if let Some(answer) = text::call(self, run, text, rest)? {
-            return Ok(Some(answer));
+    fn call_on_string<'d>(
+        self,
+        evaluator: &mut Evaluator<'d, '_>,
+        text: &str,
+        rest: &[Value<'d>],
+    ) -> CallResult<'d> {
+        if let Some(result) = text::call(self, evaluator, text, rest)? {
+            return Ok(Some(result));
         }
-        match net::of_text(self, text)? {
-            Some(answer) if rest.is_empty() => Ok(Some(answer)),
-            _ => number::of_text(self, text, rest),
+        match net::call_on_string(self, text)? {
+            Some(result) if rest.is_empty() => Ok(Some(result)),
+            _ => number::call_on_string(self, text, rest),
         }
     }
 }
 
-fn length(length: usize) -> i64 {
+fn to_cel_int(length: usize) -> i64 {
     i64::try_from(length).unwrap_or(i64::MAX)
 }

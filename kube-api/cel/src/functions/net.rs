@@ -1,44 +1,44 @@
-//! Addresses, ranges of them and URLs.
+//! CEL functions on IP addresses, CIDRs and URLs.
 
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use ipnet::IpNet;
 
-use super::{Answer, Function, length};
-use crate::named::NamedFormat;
+use super::{CallResult, Function, to_cel_int};
+use crate::named_format::NamedFormat;
 use crate::url::Url;
 use crate::value::Value;
 
-/// Makes an address, a range, a URL or a format of a text.
-pub(super) fn of_text<'d>(function: Function, text: &str) -> Answer<'d> {
+/// Calls a function that parses a string as an IP address, CIDR, URL or format name.
+pub(super) fn call_on_string<'d>(function: Function, text: &str) -> CallResult<'d> {
     Ok(Some(match function {
-        Function::Ip => Value::Ip(address(text)?),
-        Function::IsIp => Value::Bool(address(text).is_ok()),
-        Function::IsCanonical => Value::Bool(address(text)?.to_string() == text),
-        Function::Cidr => Value::Cidr(range(text).map_err(unreadable)?),
-        Function::IsCidr => Value::Bool(range(text).is_ok()),
+        Function::Ip => Value::Ip(parse_ip(text)?),
+        Function::IsIp => Value::Bool(parse_ip(text).is_ok()),
+        Function::IsCanonical => Value::Bool(parse_ip(text)?.to_string() == text),
+        Function::Cidr => Value::Cidr(parse_cidr(text).map_err(cidr_parse_error)?),
+        Function::IsCidr => Value::Bool(parse_cidr(text).is_ok()),
         Function::Url => {
             let failed = |reason| format!("URL parse error during conversion from string: {reason}");
             Value::Url(Arc::new(Url::parse(text).map_err(failed)?))
         }
-        Function::IsUrl => Value::Bool(Url::check(text).is_ok()),
+        Function::IsUrl => Value::Bool(Url::validate_request_uri(text).is_ok()),
         Function::FormatNamed => {
-            Value::Optional(NamedFormat::find(text).map(|format| Arc::new(Value::Format(format))))
+            Value::Optional(NamedFormat::from_name(text).map(|format| Arc::new(Value::Format(format))))
         }
         _ => return Ok(None),
     }))
 }
 
-fn mapped(text: &str) -> String {
+fn ipv4_mapped_error(text: &str) -> String {
     format!("IPv4-mapped IPv6 address {text:?} is not allowed")
 }
 
-fn is_mapped(address: IpAddr) -> bool {
+fn is_ipv4_mapped(address: IpAddr) -> bool {
     matches!(address, IpAddr::V6(address) if address.to_ipv4_mapped().is_some())
 }
 
-fn address(text: &str) -> Result<IpAddr, String> {
+fn parse_ip(text: &str) -> Result<IpAddr, String> {
     if let Some((plain, zone)) = text.split_once('%')
         && !zone.is_empty()
         && matches!(plain.parse(), Ok(IpAddr::V6(_)))
@@ -46,7 +46,7 @@ fn address(text: &str) -> Result<IpAddr, String> {
         return Err(format!("IP address {text:?} with zone value is not allowed"));
     }
     match text.parse() {
-        Ok(address) if is_mapped(address) => Err(mapped(text)),
+        Ok(address) if is_ipv4_mapped(address) => Err(ipv4_mapped_error(text)),
         Ok(address) => Ok(address),
         Err(_) => Err(format!(
             "IP Address {text:?} parse error during conversion from string: ParseAddr({text:?}): unable to parse IP"
@@ -54,31 +54,33 @@ fn address(text: &str) -> Result<IpAddr, String> {
     }
 }
 
-/// What upstream says of a range twice, once where it is read and once where it is converted.
-fn unreadable(reason: String) -> String {
+/// Adds the prefix of upstream's CIDR parse error. Upstream adds it twice: once when parsing and once when
+/// converting.
+fn cidr_parse_error(reason: String) -> String {
     format!("network address parse error during conversion from string: {reason}")
 }
 
-/// A range, which may begin within what its length covers.
-fn range(text: &str) -> Result<IpNet, String> {
-    let failed = |reason: String| unreadable(format!("netip.ParsePrefix({text:?}): {reason}"));
+/// Parses a CIDR. The address may have host bits set.
+fn parse_cidr(text: &str) -> Result<IpNet, String> {
+    let failed = |reason: String| cidr_parse_error(format!("netip.ParsePrefix({text:?}): {reason}"));
     let (address, bits) = text.rsplit_once('/').ok_or_else(|| failed("no '/'".to_owned()))?;
     if address.contains('%') {
         return Err(failed("IPv6 zones cannot be present in a prefix".to_owned()));
     }
     let address: IpAddr =
         address.parse().map_err(|_| failed(format!("ParseAddr({address:?}): unable to parse IP")))?;
-    let plain = bits.bytes().all(|byte| byte.is_ascii_digit()) && (bits == "0" || !bits.starts_with('0'));
+    let is_canonical =
+        bits.bytes().all(|byte| byte.is_ascii_digit()) && (bits == "0" || !bits.starts_with('0'));
     let length: u16 = match bits.parse() {
-        Ok(length) if plain => length,
+        Ok(length) if is_canonical => length,
         _ => return Err(failed(format!("bad bits after slash: {bits:?}"))),
     };
     let range = u8::try_from(length).ok().and_then(|length| IpNet::new(address, length).ok());
     let range = range.ok_or_else(|| failed("prefix length out of range".to_owned()))?;
-    if is_mapped(address) { Err(mapped(text)) } else { Ok(range) }
+    if is_ipv4_mapped(address) { Err(ipv4_mapped_error(text)) } else { Ok(range) }
 }
 
-pub(super) fn of_address<'d>(function: Function, address: IpAddr) -> Option<Value<'d>> {
+pub(super) fn call_on_ip<'d>(function: Function, address: IpAddr) -> Option<Value<'d>> {
     let first = match address {
         IpAddr::V4(address) => u16::from_be_bytes([address.octets()[0], address.octets()[1]]),
         IpAddr::V6(address) => address.segments()[0],
@@ -104,25 +106,25 @@ pub(super) fn of_address<'d>(function: Function, address: IpAddr) -> Option<Valu
     })
 }
 
-pub(super) fn of_range<'d>(function: Function, whole: IpNet, rest: &[Value<'d>]) -> Answer<'d> {
+pub(super) fn call_on_cidr<'d>(function: Function, cidr: IpNet, rest: &[Value<'d>]) -> CallResult<'d> {
     Ok(Some(match (function, rest) {
-        (Function::ContainsIp, [Value::Ip(inner)]) => Value::Bool(whole.contains(inner)),
-        (Function::ContainsIp, [Value::Text(inner)]) => Value::Bool(whole.contains(&address(inner)?)),
-        (Function::ContainsCidr, [Value::Cidr(inner)]) => Value::Bool(whole.contains(inner)),
+        (Function::ContainsIp, [Value::Ip(inner)]) => Value::Bool(cidr.contains(inner)),
+        (Function::ContainsIp, [Value::Text(inner)]) => Value::Bool(cidr.contains(&parse_ip(inner)?)),
+        (Function::ContainsCidr, [Value::Cidr(inner)]) => Value::Bool(cidr.contains(inner)),
         (Function::ContainsCidr, [Value::Text(inner)]) => {
-            Value::Bool(whole.contains(&range(inner).map_err(unreadable)?))
+            Value::Bool(cidr.contains(&parse_cidr(inner).map_err(cidr_parse_error)?))
         }
-        (Function::AddressOf, []) => Value::Ip(whole.addr()),
-        (Function::Masked, []) => Value::Cidr(whole.trunc()),
-        (Function::PrefixLength, []) => Value::Int(i64::from(whole.prefix_len())),
+        (Function::AddressOf, []) => Value::Ip(cidr.addr()),
+        (Function::Masked, []) => Value::Cidr(cidr.trunc()),
+        (Function::PrefixLength, []) => Value::Int(i64::from(cidr.prefix_len())),
         (Function::Size | Function::SizeOf, []) => {
-            Value::Int(length(usize::from(whole.prefix_len()).div_ceil(8)))
+            Value::Int(to_cel_int(usize::from(cidr.prefix_len()).div_ceil(8)))
         }
         _ => return Ok(None),
     }))
 }
 
-pub(super) fn of_url<'d>(function: Function, url: &Url) -> Option<Value<'d>> {
+pub(super) fn call_on_url<'d>(function: Function, url: &Url) -> Option<Value<'d>> {
     Some(match function {
         Function::GetScheme => Value::text(url.scheme.as_str()),
         Function::GetHost => Value::text(url.host.as_str()),

@@ -1,22 +1,22 @@
-//! Quantities and semantic versions.
+//! CEL functions on quantities and semantic versions.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
 
 use kube_api_values::quantity::Quantity;
 
-use super::{Answer, Function};
+use super::{CallResult, Function};
 use crate::error::Failure;
 use crate::semver::Version;
 use crate::value::Value;
 
-/// A unit of quantities, in which they are counted.
-const UNIT: i128 = 1_000_000_000;
+/// The quantity `1` in nano-units, in which quantities are stored.
+const NANOS_PER_UNIT: i128 = 1_000_000_000;
 
-/// Makes a quantity or a version of a text.
-pub(super) fn of_text<'d>(function: Function, text: &str, rest: &[Value<'d>]) -> Answer<'d> {
+/// Calls a function that parses a string as a quantity or a semantic version.
+pub(super) fn call_on_string<'d>(function: Function, text: &str, rest: &[Value<'d>]) -> CallResult<'d> {
     let version = || match rest {
-        [Value::Bool(true)] => Some(Version::parse_tolerantly(text)),
+        [Value::Bool(true)] => Some(Version::parse_normalized(text)),
         [] | [Value::Bool(false)] => Some(Version::parse(text)),
         _ => None,
     };
@@ -35,46 +35,55 @@ pub(super) fn of_text<'d>(function: Function, text: &str, rest: &[Value<'d>]) ->
     })
 }
 
-pub(super) fn of_quantity<'d>(function: Function, amount: i128, rest: &[Value<'d>]) -> Answer<'d> {
+pub(super) fn call_on_quantity<'d>(function: Function, amount: i128, rest: &[Value<'d>]) -> CallResult<'d> {
     let other = match rest {
         [] => 0,
         [Value::Quantity(other)] => *other,
-        [Value::Int(other)] if matches!(function, Function::Add | Function::Sub) => i128::from(*other) * UNIT,
+        [Value::Int(other)] if matches!(function, Function::Add | Function::Sub) => {
+            i128::from(*other) * NANOS_PER_UNIT
+        }
         _ => return Ok(None),
     };
-    let whole = (amount % UNIT == 0).then(|| i64::try_from(amount / UNIT).ok()).flatten();
+    let integer =
+        (amount % NANOS_PER_UNIT == 0).then(|| i64::try_from(amount / NANOS_PER_UNIT).ok()).flatten();
     let overflow = || Failure::Error("quantity overflow".to_owned());
     Ok(Some(match function {
-        Function::CompareTo => Value::Int(sign(amount.cmp(&other))),
+        Function::CompareTo => Value::Int(ordering_to_int(amount.cmp(&other))),
         Function::IsGreaterThan => Value::Bool(amount > other),
         Function::IsLessThan => Value::Bool(amount < other),
         Function::Add => Value::Quantity(amount.checked_add(other).ok_or_else(overflow)?),
         Function::Sub => Value::Quantity(amount.checked_sub(other).ok_or_else(overflow)?),
-        Function::Sign | Function::SignOf => Value::Int(sign(amount.cmp(&0))),
-        Function::IsInteger => Value::Bool(whole.is_some()),
+        Function::Sign | Function::SignOf => Value::Int(ordering_to_int(amount.cmp(&0))),
+        Function::IsInteger => Value::Bool(integer.is_some()),
         Function::AsInteger => {
             let none = || Failure::Error("cannot convert value to integer".to_owned());
-            Value::Int(whole.ok_or_else(none)?)
+            Value::Int(integer.ok_or_else(none)?)
         }
-        Function::AsApproximateFloat => Value::Double(approximate(amount)),
+        Function::AsApproximateFloat => Value::Double(to_approximate_float(amount)),
         _ => return Ok(None),
     }))
 }
 
-pub(super) fn of_version<'d>(function: Function, version: &Version, rest: &[Value<'d>]) -> Option<Value<'d>> {
-    let number = |place: usize| Value::Int(i64::try_from(version.numbers[place]).unwrap_or(i64::MAX));
+pub(super) fn call_on_semver<'d>(
+    function: Function,
+    version: &Version,
+    rest: &[Value<'d>],
+) -> Option<Value<'d>> {
+    let number = |index: usize| Value::Int(i64::try_from(version.numbers[index]).unwrap_or(i64::MAX));
     match (function, rest) {
         (Function::Major, []) => Some(number(0)),
         (Function::Minor, []) => Some(number(1)),
         (Function::Patch, []) => Some(number(2)),
-        (Function::CompareTo, [Value::Version(other)]) => Some(Value::Int(sign(version.cmp(other)))),
+        (Function::CompareTo, [Value::Version(other)]) => {
+            Some(Value::Int(ordering_to_int(version.cmp(other))))
+        }
         (Function::IsGreaterThan, [Value::Version(other)]) => Some(Value::Bool(version > &**other)),
         (Function::IsLessThan, [Value::Version(other)]) => Some(Value::Bool(version < &**other)),
         _ => None,
     }
 }
 
-fn sign(order: Ordering) -> i64 {
+fn ordering_to_int(order: Ordering) -> i64 {
     match order {
         Ordering::Less => -1,
         Ordering::Equal => 0,
@@ -83,6 +92,6 @@ fn sign(order: Ordering) -> i64 {
 }
 
 #[expect(clippy::cast_precision_loss, reason = "approximate is what was asked for")]
-fn approximate(amount: i128) -> f64 {
+fn to_approximate_float(amount: i128) -> f64 {
     amount as f64 / 1e9
 }

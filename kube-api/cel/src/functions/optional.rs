@@ -1,12 +1,17 @@
-//! Values that may be absent.
+//! CEL functions on optional values.
 
 use std::sync::Arc;
 
-use super::{Answer, Function};
+use super::{CallResult, Function};
 use crate::value::Value;
 
-/// What is asked of an optional value. `or` and `orValue` are not here, because they look at the other value only if they must.
-pub(super) fn call<'d>(function: Function, inner: Option<&Arc<Value<'d>>>, rest: &[Value<'d>]) -> Answer<'d> {
+/// Calls `hasValue` or `value` on an optional. The evaluator handles `or` and `orValue` itself, because they
+/// evaluate their argument lazily.
+pub(super) fn call<'d>(
+    function: Function,
+    inner: Option<&Arc<Value<'d>>>,
+    rest: &[Value<'d>],
+) -> CallResult<'d> {
     Ok(match (function, rest, inner) {
         (Function::HasValue, [], inner) => Some(Value::Bool(inner.is_some())),
         (Function::InnerValue, [], Some(inner)) => Some((**inner).clone()),

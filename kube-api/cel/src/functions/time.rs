@@ -1,10 +1,10 @@
-//! Points in time and spans of time.
+//! CEL functions on timestamps and durations.
 
-use super::{Answer, Function};
-use crate::moment::Moment;
+use super::{CallResult, Function};
+use crate::timestamp::CelTimestamp;
 use crate::value::Value;
 
-pub(super) fn of_span<'d>(function: Function, span: i64) -> Option<Value<'d>> {
+pub(super) fn call_on_duration<'d>(function: Function, nanos: i64) -> Option<Value<'d>> {
     let unit = match function {
         Function::GetMilliseconds => 1_000_000,
         Function::GetSeconds => 1_000_000_000,
@@ -12,17 +12,21 @@ pub(super) fn of_span<'d>(function: Function, span: i64) -> Option<Value<'d>> {
         Function::GetHours => 3_600_000_000_000,
         _ => return None,
     };
-    Some(Value::Int(span / unit))
+    Some(Value::Int(nanos / unit))
 }
 
-/// What clocks and calendars show then. Days and months are counted from zero, but for `getDate`.
-pub(super) fn of_moment<'d>(function: Function, moment: Moment, rest: &[Value<'d>]) -> Answer<'d> {
+/// Calls a date or time accessor on a timestamp. Days and months are zero-based, except for `getDate`.
+pub(super) fn call_on_timestamp<'d>(
+    function: Function,
+    timestamp: CelTimestamp,
+    rest: &[Value<'d>],
+) -> CallResult<'d> {
     let zone = match rest {
         [] => None,
         [Value::Text(zone)] => Some(&**zone),
         _ => return Ok(None),
     };
-    let local = moment.local(zone)?;
+    let local = timestamp.in_time_zone(zone)?;
     Ok(Some(Value::Int(match function {
         Function::GetFullYear => i64::from(local.year()),
         Function::GetMonth => i64::from(local.month()) - 1,

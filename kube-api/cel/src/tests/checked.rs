@@ -1,4 +1,4 @@
-//! What is found before an expression is evaluated.
+//! Tests of type checking, cost estimation and cost limits.
 
 use serde_json::json;
 
@@ -18,7 +18,7 @@ fn environment() -> Environment {
 }
 
 #[test]
-fn wrong_types_are_found_at_their_place() {
+fn compile_errors_report_line_and_column() {
     for (expression, expected) in [
         ("self.z == 100", "1:5: undefined field 'z'"),
         ("self.n > '1'", "1:8: found no matching overload for '_>_' applied to '(int, string)'"),
@@ -55,7 +55,7 @@ fn wrong_types_are_found_at_their_place() {
 }
 
 #[test]
-fn what_is_right_has_its_type() {
+fn type_checker_infers_result_types() {
     for (expression, expected) in [
         ("self.n + 1", "int"),
         ("self.l.map(x, string(x))", "list(string)"),
@@ -78,13 +78,13 @@ fn what_is_right_has_its_type() {
 }
 
 #[test]
-fn every_function_has_signatures() {
+fn every_function_has_type_signatures() {
     for (function, name, method, counts) in Function::ALL {
         let name = format!("{}{name}", if *method { "." } else { "" });
         for count in *counts {
             let args = vec![Type::dynamic(); *count];
             assert!(
-                signatures::result(&name, &args.iter().collect::<Vec<_>>()).is_some(),
+                signatures::resolve_overload(&name, &args.iter().collect::<Vec<_>>()).is_some(),
                 "{function:?}, {count}"
             );
         }
@@ -92,8 +92,8 @@ fn every_function_has_signatures() {
 }
 
 #[test]
-fn costs_are_estimated_by_what_schemas_allow() {
-    let cost = |expression: &str| environment().compile(expression).unwrap().most_cost();
+fn cost_estimate_uses_schema_size_limits() {
+    let cost = |expression: &str| environment().compile(expression).unwrap().estimated_max_cost();
     assert!((10..100).contains(&cost("self.l.all(x, x > 1)")), "{}", cost("self.l.all(x, x > 1)"));
     assert!(cost("self.u.all(x, x == 'constant')") > 1_000_000);
     assert!(cost("self.u.all(x, self.u.all(y, x == y))") > 1_000_000_000_000);
@@ -102,7 +102,7 @@ fn costs_are_estimated_by_what_schemas_allow() {
 }
 
 #[test]
-fn rules_that_upstream_admits_are_cheap_here_too() {
+fn cost_estimate_is_low_for_rules_upstream_accepts() {
     let string = json!({"type": "string"});
     let object = json!({"type": "object", "properties": {"s": string, "n": {"type": "integer"}}});
     let limited = json!({"type": "string", "maxLength": 20});
@@ -116,15 +116,17 @@ fn rules_that_upstream_admits_are_cheap_here_too() {
         (&limited, "self.findAll('a').distinct().exists(a, a == self)"),
     ] {
         let environment = Environment::new().with("self", Type::of_schema(schema, false).unwrap());
-        let cost = environment.compile(expression).expect(expression).most_cost();
+        let cost = environment.compile(expression).expect(expression).estimated_max_cost();
         assert!(cost < 10_000, "{expression}: {cost}");
     }
     let resource = Environment::new().with("self", Type::of_schema(&object, true).unwrap());
-    assert!(resource.compile("self.metadata.name.matches('^[a-z]+$')").unwrap().most_cost() < 1_000_000);
+    assert!(
+        resource.compile("self.metadata.name.matches('^[a-z]+$')").unwrap().estimated_max_cost() < 1_000_000
+    );
 }
 
 #[test]
-fn regular_expressions_are_those_of_go() {
+fn regex_functions_follow_go_semantics() {
     let many = format!("[{}true].all(x, x)", r"'abc'.matches(r'^[\w-.]{1,253}$'), ".repeat(60));
     super::check(&[
         (&many, "true"),
@@ -134,7 +136,7 @@ fn regular_expressions_are_those_of_go() {
 }
 
 #[test]
-fn a_reserved_word_names_a_field_with_or_without_escaping() {
+fn reserved_word_field_resolves_with_or_without_escaping() {
     let schema =
         json!({"type": "object", "properties": {"namespace": {"type": "string"}, "if": {"type": "string"}}});
     let (of, data) = (Type::of_schema(&schema, false).unwrap(), json!({"namespace": "n"}));
@@ -146,7 +148,7 @@ fn a_reserved_word_names_a_field_with_or_without_escaping() {
 }
 
 #[test]
-fn corners_have_the_values_that_upstream_gives() {
+fn cel_edge_cases_match_upstream() {
     super::check(&[
         ("'ta©o©αT'.lastIndexOf('©', 3) == 2", "true"),
         ("{'a': null}.?a.b.hasValue() || has({'a': null}.a.b) || has(data.name.b)", "false"),
@@ -155,7 +157,7 @@ fn corners_have_the_values_that_upstream_gives() {
 }
 
 #[test]
-fn data_near_the_limit_of_upstream_is_within_the_limit_here() {
+fn runtime_cost_allows_data_near_upstream_limit() {
     let name = |at| format!("some-name-{at}.example.com");
     let objects = |count| (0..count).map(|at| json!({"name": name(at), "port": at})).collect();
     let names = |count| (0..count).map(name).collect();
@@ -176,7 +178,7 @@ fn data_near_the_limit_of_upstream_is_within_the_limit_here() {
 }
 
 #[test]
-fn a_list_that_is_larger_than_its_memory_cannot_be_compared() {
+fn comparing_exponentially_nested_lists_exceeds_cost_limit() {
     let double =
         |inner: String, level: usize| format!("cel.bind(v{}, [v{level}, v{level}], {inner})", level + 1);
     for comparison in ["v35 == v35", "v35 in [v35]", "[v35].indexOf(v35) == 0"] {

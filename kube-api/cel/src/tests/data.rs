@@ -1,8 +1,11 @@
-//! Expressions about data, with and without a schema.
+//! Tests of expressions on JSON data, with and without a schema.
 
 use serde_json::{Value as Json, json};
 
-use crate::{Environment, Failure, MAX_COST, Question, Ruling, Rulings, Scope, Type, Value};
+use crate::{
+    AuthorizerCheck, AuthorizerDecision, AuthorizerDecisions, Environment, Failure, MAX_COST, Scope, Type,
+    Value,
+};
 
 fn object() -> Json {
     json!({
@@ -12,7 +15,7 @@ fn object() -> Json {
 }
 
 #[test]
-fn objects_are_read_where_they_are() {
+fn expressions_read_schemaless_json_objects() {
     let environment = Environment::new().with("object", Type::dynamic()).with("oldObject", Type::dynamic());
     let object = object();
     for (expression, expected) in [
@@ -37,7 +40,7 @@ fn objects_are_read_where_they_are() {
         let program = environment.compile(expression).unwrap_or_else(|error| panic!("{expression}: {error}"));
         let mut scope = Scope::new(&environment, vec![Value::json(&object), Value::Null]);
         let found = match scope.evaluate(&program, &mut MAX_COST.clone()) {
-            Ok(Value::Bool(answer)) => answer.to_string(),
+            Ok(Value::Bool(result)) => result.to_string(),
             Ok(other) => format!("{other:?}"),
             Err(failure) => failure.to_string(),
         };
@@ -46,7 +49,7 @@ fn objects_are_read_where_they_are() {
 }
 
 #[test]
-fn a_schema_says_what_data_means() {
+fn schema_determines_cel_types_of_json_values() {
     let schema = json!({"type": "object", "properties": {
         "when": {"type": "string", "format": "date-time"},
         "day": {"type": "string", "format": "date"},
@@ -66,8 +69,8 @@ fn a_schema_says_what_data_means() {
         "when": "2026-01-01T00:00:00Z", "day": "2026-01-01", "span": "90m", "raw": "aGk=", "ratio": 2, "namespace": "n",
         "a-b.c": 7, "port": "80%", "tags": ["b", "a"], "rows": [{"k": "x", "v": 1}, {"k": "y", "v": 2}], "any": {"x": 1},
     });
-    let of = Type::of_schema(&schema, true).unwrap();
-    let environment = Environment::new().with("self", of.clone());
+    let ty = Type::of_schema(&schema, true).unwrap();
+    let environment = Environment::new().with("self", ty.clone());
     for expression in [
         "self.when == timestamp('2026-01-01T00:00:00Z') && self.when == self.day && self.span == duration('1h30m')",
         "self.raw == b'hi' && self.ratio == 2.0 && self.__namespace__ == 'n' && self.a__dash__b__dot__c == 7",
@@ -76,7 +79,7 @@ fn a_schema_says_what_data_means() {
         "!has(self.kind) && !has(self.metadata) && self.rows.exists_one(r, r.k == 'y')",
     ] {
         let program = environment.compile(expression).unwrap_or_else(|error| panic!("{error}"));
-        let mut scope = Scope::new(&environment, vec![Value::typed(&data, &of)]);
+        let mut scope = Scope::new(&environment, vec![Value::typed(&data, &ty)]);
         let found = scope.evaluate(&program, &mut MAX_COST.clone());
         assert!(matches!(found, Ok(Value::Bool(true))), "{expression}: {found:?}");
     }
@@ -84,7 +87,7 @@ fn a_schema_says_what_data_means() {
 }
 
 #[test]
-fn definitions_are_evaluated_once_and_when_they_are_needed() {
+fn composited_variables_are_evaluated_lazily_and_once() {
     let mut environment = Environment::new().with("object", Type::dynamic());
     environment.define("n", "object.spec.replicas").unwrap();
     environment.define("odd", "variables.n % 2 == 1").unwrap();
@@ -96,7 +99,7 @@ fn definitions_are_evaluated_once_and_when_they_are_needed() {
     }
     let object = object();
     let mut scope = Scope::new(&environment, vec![Value::json(&object)]);
-    let mut ask = |expression: &str| {
+    let mut evaluate = |expression: &str| {
         let mut budget = MAX_COST;
         let program = environment.compile(expression).unwrap();
         let found = scope.evaluate(&program, &mut budget);
@@ -105,53 +108,55 @@ fn definitions_are_evaluated_once_and_when_they_are_needed() {
             MAX_COST - budget,
         )
     };
-    let (first, cost) = ask("variables.odd && variables.n == 3");
+    let (first, cost) = evaluate("variables.odd && variables.n == 3");
     assert_eq!(first, "true");
-    assert!(ask("variables.odd && variables.n == 3").1 < cost, "what is known costs nothing again");
-    assert_eq!(ask("variables.odd || variables.broken").0, "true");
+    assert!(evaluate("variables.odd && variables.n == 3").1 < cost, "what is known costs nothing again");
+    assert_eq!(evaluate("variables.odd || variables.broken").0, "true");
     assert!(
-        ask("variables.broken")
+        evaluate("variables.broken")
             .0
             .starts_with("composited variable \"broken\" fails to evaluate: no such key")
     );
-    assert!(ask("variables.wrong").0.starts_with("composited variable \"wrong\" fails to compile: ERROR"));
-    assert_eq!(ask("variables.v299").0, "1", "a long chain takes no deep stack");
+    assert!(
+        evaluate("variables.wrong").0.starts_with("composited variable \"wrong\" fails to compile: ERROR")
+    );
+    assert_eq!(evaluate("variables.v299").0, "1", "a long chain takes no deep stack");
     assert_eq!(environment.compile("variables.none").unwrap_err().message(), "undefined field 'none'");
 }
 
 #[test]
-fn rights_are_asked_for_and_answered() {
+fn authorizer_checks_suspend_evaluation_and_are_limited_to_two() {
     let environment = Environment::new()
         .with("authorizer", Type::authorizer())
         .with("authorizer.requestResource", Type::resource_check());
-    let mut resource = Question::default();
+    let mut resource = AuthorizerCheck::default();
     (resource.resource, resource.namespace) = ("pods".to_owned(), "n".to_owned());
     let values = || vec![Value::authorizer(), Value::resource_check(resource.clone())];
-    let mut rulings = Rulings::new();
+    let mut decisions = AuthorizerDecisions::new();
     let expression = "authorizer.group('apps').resource('deployments').namespace('n').check('create').allowed() \
          && !authorizer.requestResource.subresource('exec').check('get').allowed() \
          && authorizer.serviceAccount('n', 'robot').path('/healthz').check('get').reason() == 'why not'";
     let program = environment.compile(expression);
     let program = program.unwrap_or_else(|error| panic!("{error}"));
-    let mut asked = Vec::new();
+    let mut checks = Vec::new();
     let outcome = loop {
         let mut budget = 10 * MAX_COST;
-        match Scope::new(&environment, values()).with_rulings(&rulings).evaluate(&program, &mut budget) {
-            Err(Failure::Unanswered(question)) => {
-                let allowed = question.subresource.is_empty();
-                rulings.insert((*question).clone(), Ruling::new(allowed, "why not").into());
-                asked.push(question);
+        match Scope::new(&environment, values()).with_rulings(&decisions).evaluate(&program, &mut budget) {
+            Err(Failure::Unanswered(check)) => {
+                let allowed = check.subresource.is_empty();
+                decisions.insert((*check).clone(), AuthorizerDecision::new(allowed, "why not").into());
+                checks.push(check);
             }
             outcome => break outcome,
         }
     };
     assert_eq!(outcome.unwrap_err(), Failure::TooDear, "two questions are what an expression may ask");
-    assert_eq!((asked[0].group.as_str(), asked[0].verb.as_str()), ("apps", "create"));
-    assert_eq!((asked[1].resource.as_str(), asked[1].subresource.as_str()), ("pods", "exec"));
+    assert_eq!((checks[0].group.as_str(), checks[0].verb.as_str()), ("apps", "create"));
+    assert_eq!((checks[1].resource.as_str(), checks[1].subresource.as_str()), ("pods", "exec"));
 }
 
 #[test]
-fn structures_become_json() {
+fn struct_literals_convert_to_json() {
     let environment = Environment::new().with("object", Type::dynamic()).with_patches();
     let object = object();
     let make = |expression: &str| {

@@ -1,9 +1,9 @@
-//! What Kubernetes' libraries and the language's extensions add.
+//! Tests of Kubernetes' CEL libraries and of CEL's extensions.
 
-use super::{ask, check};
+use super::{check, eval_to_string};
 
 #[test]
-fn addresses_and_ranges_are_values() {
+fn ip_and_cidr_library_parses_and_classifies_addresses() {
     check(&[
         ("ip('127.0.0.1').family() == 4 && ip('::1').family() == 6", "true"),
         ("isIP('10.0.0.1') && !isIP('10.0.0.300') && !isIP('10.0.0.01') && !isIP('::ffff:1.2.3.4')", "true"),
@@ -44,11 +44,11 @@ fn addresses_and_ranges_are_values() {
         ("isCIDR('10.0.0.0/08') || isCIDR('10.0.0.0') || isCIDR('::ffff:1.2.3.4/112')", "false"),
         ("cidr('10.0.0.0/8').containsIP(7)", "no such overload"),
     ]);
-    assert!(ask("cidr('1.2.3.4/33') == cidr('::/0')").ends_with("prefix length out of range"));
+    assert!(eval_to_string("cidr('1.2.3.4/33') == cidr('::/0')").ends_with("prefix length out of range"));
 }
 
 #[test]
-fn urls_are_read_part_by_part() {
+fn url_library_parses_components() {
     check(&[
         ("url('HTTPS://user@example.com:80/p?q=1').getScheme() == 'https'", "true"),
         ("url('https://user@example.com:80/').getHost() == 'example.com:80'", "true"),
@@ -90,7 +90,7 @@ fn urls_are_read_part_by_part() {
 }
 
 #[test]
-fn formats_say_what_is_wrong() {
+fn named_formats_report_validation_errors() {
     check(&[
         ("!format.dns1123Label().validate('my-label').hasValue()", "true"),
         ("format.dns1123Label().validate('a.b').value() == ['must not contain dots']", "true"),
@@ -151,7 +151,7 @@ fn formats_say_what_is_wrong() {
 }
 
 #[test]
-fn lists_can_be_cut_sorted_and_flattened() {
+fn list_library_slices_sorts_and_flattens() {
     check(&[
         ("[1, 2, 3, 4].slice(1, 3) == [2, 3] && [1].slice(1, 1) == []", "true"),
         ("[1].slice(2, 1) == []", "cannot slice(2, 1), start index must be less than or equal to end index"),
@@ -180,7 +180,7 @@ fn lists_can_be_cut_sorted_and_flattened() {
 }
 
 #[test]
-fn macros_may_have_two_variables() {
+fn comprehensions_accept_two_variables() {
     check(&[
         ("[1, 2, 3].all(i, v, i < v) && {'a': 'b'}.exists(k, v, k == 'a' && v == 'b')", "true"),
         ("[1, 1, 2].existsOne(i, v, i == 2 && v == 2) && ![1, 2, 1].exists_one(i, v, v == 1)", "true"),
@@ -198,7 +198,7 @@ fn macros_may_have_two_variables() {
 }
 
 #[test]
-fn time_is_reckoned_with() {
+fn timestamps_and_durations_support_arithmetic_and_accessors() {
     check(&[
         (
             "duration('1h30m') == duration('90m') && duration('-1.5s') < duration('0') && duration('1us') > duration('1ns')",
@@ -246,7 +246,7 @@ fn time_is_reckoned_with() {
 }
 
 #[test]
-fn times_that_there_are_not_are_refused() {
+fn invalid_timestamps_durations_and_time_zones_are_rejected() {
     check(&[
         ("timestamp('2024-07-01T00:00:00Z').getHours('Nowhere/Land') == 0", "unknown time zone Nowhere/Land"),
         (
@@ -269,7 +269,7 @@ fn times_that_there_are_not_are_refused() {
 }
 
 #[test]
-fn bytes_types_and_the_ends_of_numbers_can_be_written() {
+fn literals_and_conversions_handle_edge_cases() {
     check(&[
         (
             "b'abc' == bytes('abc') && b'\\xff'.size() == 1 && b'\\303\\274' == bytes('ü') && b'a' + b'b' == b'ab'",
@@ -318,7 +318,7 @@ fn bytes_types_and_the_ends_of_numbers_can_be_written() {
 }
 
 #[test]
-fn versions_and_quantities_are_refused_in_upstreams_words() {
+fn semver_and_quantity_errors_match_upstream() {
     check(&[
         ("semver('v1.2', true) == semver('1.2.0') && semver('01.02.03', true) == semver('1.2.3')", "true"),
         ("isSemver(' 1.2.3', true) || isSemver('1.2-rc', true)", "false"),

@@ -6,8 +6,8 @@ use serde_json::json;
 
 use super::*;
 
-/// `true`, `false` or the error.
-fn ask(expression: &str) -> String {
+/// Evaluates an expression and returns `true`, `false`, the type name of any other result, or the error message.
+fn eval_to_string(expression: &str) -> String {
     let environment = Environment::new().with("data", Type::dynamic());
     let program = match environment.parse(expression) {
         Ok(program) => program,
@@ -15,7 +15,7 @@ fn ask(expression: &str) -> String {
     };
     let data = json!({"name": "a"});
     match Scope::new(&environment, vec![Value::json(&data)]).evaluate(&program, &mut MAX_COST.clone()) {
-        Ok(Value::Bool(answer)) => answer.to_string(),
+        Ok(Value::Bool(result)) => result.to_string(),
         Ok(other) => other.type_name().to_owned(),
         Err(failure) => failure.to_string(),
     }
@@ -23,6 +23,6 @@ fn ask(expression: &str) -> String {
 
 fn check(cases: &[(&str, &str)]) {
     for (expression, expected) in cases {
-        assert_eq!(ask(expression), *expected, "{expression}");
+        assert_eq!(eval_to_string(expression), *expected, "{expression}");
     }
 }

@@ -7,7 +7,7 @@ const HOUR: SignedDuration = SignedDuration::from_hours(1);
 thread_local!(static STEP: Cell<SignedDuration> = const { Cell::new(SignedDuration::ZERO) });
 
 #[tokio::test(start_paused = true)]
-async fn the_system_clock_is_simulated_while_time_is_paused() {
+async fn system_clock_follows_paused_tokio_time() {
     let clock = Clock::system();
     let before = clock.now();
     tokio::time::sleep(HOUR.unsigned_abs()).await;
@@ -15,7 +15,7 @@ async fn the_system_clock_is_simulated_while_time_is_paused() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_timer_follows_steps() {
+async fn sleep_until_follows_clock_steps() {
     for (step, waits) in [(HOUR, 3600), (HOUR * -1, 3 * 3600), (HOUR * 5, 60)] {
         STEP.set(SignedDuration::ZERO);
         let clock = Clock::starting_at(Timestamp::UNIX_EPOCH).with_steps(|| STEP.get());

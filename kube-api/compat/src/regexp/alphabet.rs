@@ -1,4 +1,5 @@
-//! Non-ASCII characters that an expression does not tell apart become one character, in the expression and in the text.
+//! Alphabet reduction: non-ASCII characters that a regex does not distinguish are mapped to one
+//! representative, in both the regex and the input.
 //!
 //! The automata run over bytes, where `\p{L}` has hundreds of states, and `\p{L}{1,256}` takes megabytes and tens of
 //! milliseconds to build. Over the reduced alphabet it is `[A-Za-z\x80]{1,256}`.
@@ -9,38 +10,39 @@ use std::ops::Range;
 
 use regex_syntax::hir::{Capture, Class, ClassUnicode, ClassUnicodeRange, Hir, HirKind};
 
-const FIRST: u32 = 0x80;
-/// The most steps that sorting the characters may take, and the most stand-ins, which keeps them below the surrogates.
-const MAX_WORK: usize = 4_000_000;
-const MAX_LETTERS: u32 = 50_000;
+const FIRST_NON_ASCII: u32 = 0x80;
+/// The maximum number of steps for partitioning the characters, and the maximum number of representatives,
+/// which keeps them below the surrogate range.
+const MAX_PARTITION_STEPS: usize = 4_000_000;
+const MAX_REPRESENTATIVES: u32 = 50_000;
 
-/// The non-ASCII characters, divided into intervals.
+/// A partition of the non-ASCII characters into intervals, each with a representative character.
 #[derive(Debug, Clone)]
-pub(super) struct Alphabet {
+pub(super) struct ReducedAlphabet {
     starts: Vec<u32>,
-    /// The stand-in of each interval.
-    letters: Vec<char>,
+    /// The representative character of each interval.
+    representatives: Vec<char>,
 }
 
-/// Half-open ranges of non-ASCII characters.
-type Set = Vec<(u32, u32)>;
+/// A set of non-ASCII characters, as half-open ranges of code points.
+type CodePointSet = Vec<(u32, u32)>;
 
-impl Alphabet {
-    /// `None` if the expression tells too many characters apart.
-    pub(super) fn of(hir: &Hir) -> Option<Self> {
+impl ReducedAlphabet {
+    /// Computes the reduced alphabet of a regex; `None` if the regex distinguishes too many characters.
+    pub(super) fn from_hir(hir: &Hir) -> Option<Self> {
         let mut sets = BTreeSet::new();
-        collect(hir, &mut sets);
+        collect_sets(hir, &mut sets);
         let mut starts: Vec<u32> = sets.iter().flatten().flat_map(|range| [range.0, range.1]).collect();
-        starts.push(FIRST);
+        starts.push(FIRST_NON_ASCII);
         starts.sort_unstable();
         starts.dedup();
-        let mut alphabet = Self { starts, letters: Vec::new() };
-        alphabet.letters = letters(&alphabet.partition(&sets)?)?;
+        let mut alphabet = Self { starts, representatives: Vec::new() };
+        alphabet.representatives = assign_representatives(&alphabet.partition(&sets)?)?;
         Some(alphabet)
     }
 
-    /// A number for each interval, which is equal for those that are in the same sets.
-    fn partition(&self, sets: &BTreeSet<Set>) -> Option<Vec<usize>> {
+    /// Assigns each interval an equivalence class. Intervals that belong to the same sets get the same class.
+    fn partition(&self, sets: &BTreeSet<CodePointSet>) -> Option<Vec<usize>> {
         let (mut parts, mut work) = (vec![0; self.starts.len()], 0);
         for set in sets {
             let mut split = HashMap::new();
@@ -48,7 +50,7 @@ impl Alphabet {
                 work += 1;
                 parts[interval] = *split.entry(parts[interval]).or_insert(work);
             }
-            if work > MAX_WORK {
+            if work > MAX_PARTITION_STEPS {
                 return None;
             }
         }
@@ -59,24 +61,28 @@ impl Alphabet {
         self.starts.partition_point(|at| *at < start)..self.starts.partition_point(|at| *at < end)
     }
 
-    fn letter(&self, char: char) -> char {
+    fn representative(&self, char: char) -> char {
         let interval = self.starts.partition_point(|at| *at <= u32::from(char)).checked_sub(1);
-        interval.map_or(char, |interval| self.letters[interval])
+        interval.map_or(char, |interval| self.representatives[interval])
     }
 
-    /// The same text in this alphabet.
+    /// Translates an input string into the reduced alphabet.
     pub(super) fn translate<'t>(&self, text: &'t str) -> Cow<'t, str> {
-        if text.is_ascii() { text.into() } else { text.chars().map(|char| self.letter(char)).collect() }
+        if text.is_ascii() {
+            text.into()
+        } else {
+            text.chars().map(|char| self.representative(char)).collect()
+        }
     }
 
-    /// The same expression in this alphabet.
+    /// Translates a regex into the reduced alphabet.
     pub(super) fn reduce(&self, hir: &Hir) -> Hir {
         let all = |parts: &[Hir]| parts.iter().map(|part| self.reduce(part)).collect();
         match hir.kind() {
             HirKind::Literal(literal) => {
                 Hir::literal(self.translate(&String::from_utf8_lossy(&literal.0)).as_bytes())
             }
-            HirKind::Class(Class::Unicode(class)) => Hir::class(Class::Unicode(self.class(class))),
+            HirKind::Class(Class::Unicode(class)) => Hir::class(Class::Unicode(self.reduce_class(class))),
             HirKind::Repetition(repetition) => Hir::repetition(repetition.with(self.reduce(&repetition.sub))),
             HirKind::Capture(Capture { index, sub, .. }) => {
                 Hir::capture(Capture { index: *index, name: None, sub: Box::new(self.reduce(sub)) })
@@ -87,19 +93,22 @@ impl Alphabet {
         }
     }
 
-    fn class(&self, class: &ClassUnicode) -> ClassUnicode {
+    fn reduce_class(&self, class: &ClassUnicode) -> ClassUnicode {
         let ascii = class.iter().filter(|range| range.start().is_ascii());
         let ascii = ascii.map(|range| ClassUnicodeRange::new(range.start(), range.end().min('\x7f')));
-        let letters: BTreeSet<char> =
-            set(class).into_iter().flat_map(|range| &self.letters[self.intervals(range)]).copied().collect();
+        let letters: BTreeSet<char> = non_ascii_set(class)
+            .into_iter()
+            .flat_map(|range| &self.representatives[self.intervals(range)])
+            .copied()
+            .collect();
         ClassUnicode::new(
             ascii.chain(letters.into_iter().map(|letter| ClassUnicodeRange::new(letter, letter))),
         )
     }
 }
 
-/// Maps the offset of a character in a translated text to its offset in the original.
-pub(super) fn offsets(text: &str, translated: &str) -> impl Fn(usize) -> usize + use<> {
+/// Returns a function that maps a byte offset in the translated string to the offset in the original.
+pub(super) fn offset_mapper(text: &str, translated: &str) -> impl Fn(usize) -> usize + use<> {
     let mut table = Vec::new();
     if !text.is_ascii() {
         for ((offset, _), letter) in text.char_indices().zip(translated.chars()) {
@@ -110,28 +119,28 @@ pub(super) fn offsets(text: &str, translated: &str) -> impl Fn(usize) -> usize +
     move |offset| table.get(offset).copied().unwrap_or(offset)
 }
 
-fn letters(parts: &[usize]) -> Option<Vec<char>> {
-    let mut known = HashMap::new();
+fn assign_representatives(parts: &[usize]) -> Option<Vec<char>> {
+    let mut assigned = HashMap::new();
     let letter = |part: &usize| {
-        let next = u32::try_from(known.len()).ok().filter(|count| *count < MAX_LETTERS)?;
-        char::from_u32(FIRST + *known.entry(*part).or_insert(next))
+        let next = u32::try_from(assigned.len()).ok().filter(|count| *count < MAX_REPRESENTATIVES)?;
+        char::from_u32(FIRST_NON_ASCII + *assigned.entry(*part).or_insert(next))
     };
     parts.iter().map(letter).collect()
 }
 
-fn set(class: &ClassUnicode) -> Set {
+fn non_ascii_set(class: &ClassUnicode) -> CodePointSet {
     let ranges = class.iter().filter(|range| !range.end().is_ascii());
-    ranges.map(|range| (u32::from(range.start()).max(FIRST), u32::from(range.end()) + 1)).collect()
+    ranges.map(|range| (u32::from(range.start()).max(FIRST_NON_ASCII), u32::from(range.end()) + 1)).collect()
 }
 
-fn collect(hir: &Hir, sets: &mut BTreeSet<Set>) {
+fn collect_sets(hir: &Hir, sets: &mut BTreeSet<CodePointSet>) {
     match hir.kind() {
         HirKind::Literal(literal) => {
             let text = String::from_utf8_lossy(&literal.0);
-            let foreign = text.chars().map(u32::from).filter(|char| *char >= FIRST);
-            sets.extend(foreign.map(|char| vec![(char, char + 1)]));
+            let non_ascii = text.chars().map(u32::from).filter(|char| *char >= FIRST_NON_ASCII);
+            sets.extend(non_ascii.map(|char| vec![(char, char + 1)]));
         }
-        HirKind::Class(Class::Unicode(class)) => _ = sets.insert(set(class)),
-        kind => kind.subs().iter().for_each(|sub| collect(sub, sets)),
+        HirKind::Class(Class::Unicode(class)) => _ = sets.insert(non_ascii_set(class)),
+        kind => kind.subs().iter().for_each(|sub| collect_sets(sub, sets)),
     }
 }

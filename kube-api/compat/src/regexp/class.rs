@@ -1,4 +1,4 @@
-//! Character classes.
+//! Parses regex character classes.
 
 use regex_syntax::hir::{Class, ClassUnicode, ClassUnicodeRange, HirKind};
 
@@ -7,8 +7,8 @@ use super::cursor::Cursor;
 
 const BAD_RANGE: &str = "invalid character class range";
 
-/// Each class is pairs of a first and a last character.
-const POSIX: [(&str, &str); 14] = [
+/// The POSIX classes. Each string lists ranges as pairs of a first and a last character.
+const POSIX_CLASSES: [(&str, &str); 14] = [
     ("alnum", "09AZaz"),
     ("alpha", "AZaz"),
     ("ascii", "\0\x7f"),
@@ -24,20 +24,20 @@ const POSIX: [(&str, &str); 14] = [
     ("word", "09AZaz__"),
     ("xdigit", "09AFaf"),
 ];
-const PERL: [(char, &str); 3] = [('d', "09"), ('s', "\t\n\x0c\r  "), ('w', "09AZaz__")];
+const PERL_CLASSES: [(char, &str); 3] = [('d', "09"), ('s', "\t\n\x0c\r  "), ('w', "09AZaz__")];
 
-/// Whether `(?i)` is in effect.
+/// Case sensitivity: whether the `(?i)` flag is set.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(super) enum Case {
+pub(super) enum CaseSensitivity {
     #[default]
-    Exact,
-    Folded,
+    Sensitive,
+    Insensitive,
 }
 
-impl Case {
-    /// Case is folded before a class is negated.
+impl CaseSensitivity {
+    /// Applies case folding and then negation to a class, in that order.
     fn apply(self, mut class: ClassUnicode, negated: bool) -> ClassUnicode {
-        if self == Self::Folded {
+        if self == Self::Insensitive {
             class.case_fold_simple();
         }
         if negated {
@@ -46,7 +46,8 @@ impl Case {
         class
     }
 
-    /// The characters from one to another. No text has surrogates.
+    /// Returns the class of the code points from `first` to `last`. Surrogates are excluded, because no
+    /// string contains them.
     pub(super) fn range(self, first: u32, last: u32) -> ClassUnicode {
         let (first, last) =
             (char::from_u32(first).unwrap_or('\u{e000}'), char::from_u32(last).unwrap_or('\u{d7ff}'));
@@ -55,53 +56,62 @@ impl Case {
 }
 
 impl Cursor<'_> {
-    /// A class in brackets, the opening one of which is next.
-    pub(super) fn brackets(&mut self, case: Case) -> Result<ClassUnicode, Error> {
+    /// Parses a bracketed class, starting at its `[`.
+    pub(super) fn parse_bracketed_class(&mut self, case: CaseSensitivity) -> Result<ClassUnicode, Error> {
         let whole = self.rest;
-        self.skip("[");
-        let (negated, mut ranges) = (self.skip("^"), Vec::new());
+        self.eat("[");
+        let (negated, mut ranges) = (self.eat("^"), Vec::new());
         loop {
             if self.rest.is_empty() {
                 return Err(Error::new("missing closing ]", whole));
             }
-            ranges.extend(self.item(case)?.iter().copied());
+            ranges.extend(self.parse_class_item(case)?.iter().copied());
             if ranges.len() > 1 << 16 {
                 ranges = ClassUnicode::new(ranges).ranges().to_vec();
             }
-            if self.skip("]") {
-                return Ok(Case::Exact.apply(ClassUnicode::new(ranges), negated));
+            if self.eat("]") {
+                return Ok(CaseSensitivity::Sensitive.apply(ClassUnicode::new(ranges), negated));
             }
         }
     }
 
-    fn item(&mut self, case: Case) -> Result<ClassUnicode, Error> {
-        if let Some(class) = self.posix(case).or_else(|| self.escaped_class(case)) {
+    fn parse_class_item(&mut self, case: CaseSensitivity) -> Result<ClassUnicode, Error> {
+        if let Some(class) = self.parse_posix_class(case).or_else(|| self.parse_escaped_class(case)) {
             return class;
         }
         let start = *self;
-        let first = self.literal()?;
-        let is_range = self.rest.len() > 1 && !self.rest.starts_with("-]") && self.skip("-");
-        let last = if is_range { self.literal()? } else { first };
+        let first = self.parse_literal()?;
+        let is_range = self.rest.len() > 1 && !self.rest.starts_with("-]") && self.eat("-");
+        let last = if is_range { self.parse_literal()? } else { first };
         if last < first { Err(self.error(BAD_RANGE, start)) } else { Ok(case.range(first, last)) }
     }
 
-    fn posix(&mut self, case: Case) -> Option<Result<ClassUnicode, Error>> {
+    fn parse_posix_class(&mut self, case: CaseSensitivity) -> Option<Result<ClassUnicode, Error>> {
         let (start, mut ahead) = (*self, *self);
-        let name = ahead.skip("[:").then(|| ahead.until(":]"))??;
+        let name = ahead.eat("[:").then(|| ahead.take_until(":]"))??;
         *self = ahead;
         let (negated, name) = name.strip_prefix('^').map_or((false, name), |name| (true, name));
-        let class = POSIX.iter().find(|(known, _)| *known == name).map(|(_, ranges)| ascii(ranges));
+        let class = POSIX_CLASSES
+            .iter()
+            .find(|(candidate, _)| *candidate == name)
+            .map(|(_, ranges)| ascii_class(ranges));
         Some(class.map(|class| case.apply(class, negated)).ok_or_else(|| self.error(BAD_RANGE, start)))
     }
 
-    /// `\d`, `\p{Greek}` and their like, if one is next.
-    pub(super) fn escaped_class(&mut self, case: Case) -> Option<Result<ClassUnicode, Error>> {
+    /// Parses a Perl or Unicode class such as `\d` or `\p{Greek}`, if one is next.
+    pub(super) fn parse_escaped_class(
+        &mut self,
+        case: CaseSensitivity,
+    ) -> Option<Result<ClassUnicode, Error>> {
         let (start, mut ahead) = (*self, *self);
-        let letter = ahead.skip("\\").then(|| ahead.next())??;
+        let letter = ahead.eat("\\").then(|| ahead.next())??;
         let (negated, letter) = (letter.is_ascii_uppercase(), letter.to_ascii_lowercase());
         let found = match letter {
-            'p' => ahead.property().map(|(class, inverted)| (class, negated != inverted)),
-            _ => Some((ascii(PERL.iter().find(|(known, _)| *known == letter)?.1), negated)),
+            'p' => ahead.parse_unicode_property().map(|(class, inverted)| (class, negated != inverted)),
+            _ => Some((
+                ascii_class(PERL_CLASSES.iter().find(|(candidate, _)| *candidate == letter)?.1),
+                negated,
+            )),
         };
         *self = ahead;
         Some(
@@ -111,28 +121,28 @@ impl Cursor<'_> {
         )
     }
 
-    /// The class of a Unicode category or script, and whether a `^` inverts it.
-    fn property(&mut self) -> Option<(ClassUnicode, bool)> {
+    /// Parses a Unicode category or script name. Returns its class and whether a `^` negates it.
+    fn parse_unicode_property(&mut self) -> Option<(ClassUnicode, bool)> {
         let start = *self;
         if self.next()? != '{' {
-            return Some((unicode(self.since(start))?, false));
+            return Some((unicode_class(self.consumed_since(start))?, false));
         }
-        let inverted = self.skip("^");
-        let Some(name) = self.until("}") else {
+        let inverted = self.eat("^");
+        let Some(name) = self.take_until("}") else {
             self.rest = "";
             return None;
         };
-        Some((unicode(name)?, inverted))
+        Some((unicode_class(name)?, inverted))
     }
 }
 
-fn ascii(pairs: &str) -> ClassUnicode {
+fn ascii_class(pairs: &str) -> ClassUnicode {
     let pairs = pairs.as_bytes().as_chunks().0.iter();
     ClassUnicode::new(pairs.map(|[first, last]| ClassUnicodeRange::new((*first).into(), (*last).into())))
 }
 
-/// `regex_syntax` offers its tables only through its parser.
-fn unicode(name: &str) -> Option<ClassUnicode> {
+/// Looks up a Unicode category or script. `regex_syntax` exposes its tables only through its parser.
+fn unicode_class(name: &str) -> Option<ClassUnicode> {
     if name == "Cs" {
         return Some(ClassUnicode::empty());
     }

@@ -1,15 +1,15 @@
-//! From a pattern to a syntax tree.
+//! Parses a regex pattern into a syntax tree.
 
 use std::mem::{replace, take};
 
 use regex_syntax::hir::{ClassUnicode, Hir, Look};
 
 use super::Error;
-use super::class::Case;
+use super::class::CaseSensitivity;
 use super::cursor::Cursor;
-use super::piece::{MAX_HEIGHT, MAX_REPEAT, MAX_SIZE, Piece, TOO_LARGE};
+use super::subexpression::{MAX_HEIGHT, MAX_REPEAT, MAX_SIZE, Subexpression, TOO_LARGE};
 
-/// The most ranges that all classes of a pattern may have together: `\pL` is three bytes and 700 ranges.
+/// The maximum total number of ranges in a pattern's classes: `\pL` takes three bytes but has 700 ranges.
 const MAX_RANGES: usize = 1 << 20;
 
 const ASSERTIONS: [(&str, Look); 4] =
@@ -17,29 +17,29 @@ const ASSERTIONS: [(&str, Look); 4] =
 
 #[derive(Clone, Copy, Default)]
 struct Flags {
-    case: Case,
+    case: CaseSensitivity,
     multi_line: bool,
     dot_all: bool,
     lazy: bool,
 }
 
-/// A group whose closing parenthesis has not been read.
+/// A regex group whose closing parenthesis has not been parsed yet.
 #[derive(Default)]
-struct Group {
+struct OpenGroup {
     flags: Flags,
     capture: Option<u32>,
-    alternatives: Vec<Piece>,
-    sequence: Vec<Piece>,
+    alternatives: Vec<Subexpression>,
+    sequence: Vec<Subexpression>,
 }
 
-impl Group {
+impl OpenGroup {
     fn end_alternative(&mut self) {
-        self.alternatives.push(Piece::join(take(&mut self.sequence), Hir::concat));
+        self.alternatives.push(Subexpression::join(take(&mut self.sequence), Hir::concat));
     }
 
-    fn end(mut self) -> Piece {
+    fn end(mut self) -> Subexpression {
         self.end_alternative();
-        let piece = Piece::join(self.alternatives, Hir::alternation);
+        let piece = Subexpression::join(self.alternatives, Hir::alternation);
         if let Some(index) = self.capture { piece.captured(index) } else { piece }
     }
 }
@@ -47,34 +47,34 @@ impl Group {
 struct Parser<'p> {
     pattern: &'p str,
     cursor: Cursor<'p>,
-    group: Group,
-    outer: Vec<Group>,
+    group: OpenGroup,
+    outer: Vec<OpenGroup>,
     names: Vec<String>,
     ranges: usize,
 }
 
-/// The tree, and the name of each capture group.
-pub(super) fn parse(pattern: &str) -> Result<(Piece, Vec<String>), Error> {
-    let (cursor, group) = (Cursor { rest: pattern }, Group::default());
+/// Parses a pattern, and returns its syntax tree and the names of its capture groups.
+pub(super) fn parse(pattern: &str) -> Result<(Subexpression, Vec<String>), Error> {
+    let (cursor, group) = (Cursor { rest: pattern }, OpenGroup::default());
     let mut parser = Parser { pattern, cursor, group, outer: Vec::new(), names: Vec::new(), ranges: 0 };
-    parser.limit(pattern.len() <= MAX_SIZE)?;
+    parser.check_size(pattern.len() <= MAX_SIZE)?;
     while !parser.cursor.rest.is_empty() {
-        parser.token()?;
+        parser.parse_token()?;
     }
     if !parser.outer.is_empty() {
         return Err(Error::new("missing closing )", pattern));
     }
     let piece = take(&mut parser.group).end();
-    parser.limit(piece.size <= MAX_SIZE)?;
+    parser.check_size(piece.size <= MAX_SIZE)?;
     Ok((piece, parser.names))
 }
 
 impl Parser<'_> {
-    fn limit(&self, is_kept: bool) -> Result<(), Error> {
-        if is_kept { Ok(()) } else { Err(Error::new(TOO_LARGE, self.pattern)) }
+    fn check_size(&self, within_limit: bool) -> Result<(), Error> {
+        if within_limit { Ok(()) } else { Err(Error::new(TOO_LARGE, self.pattern)) }
     }
 
-    fn push(&mut self, piece: Piece) -> Result<(), Error> {
+    fn push(&mut self, piece: Subexpression) -> Result<(), Error> {
         if piece.height > MAX_HEIGHT {
             return Err(Error::new("expression nests too deeply", self.pattern));
         }
@@ -84,20 +84,20 @@ impl Parser<'_> {
 
     fn push_class(&mut self, class: ClassUnicode) -> Result<(), Error> {
         self.ranges += class.ranges().len();
-        self.limit(self.ranges <= MAX_RANGES)?;
-        self.push(Piece::class(class))
+        self.check_size(self.ranges <= MAX_RANGES)?;
+        self.push(Subexpression::class(class))
     }
 
-    fn token(&mut self) -> Result<(), Error> {
+    fn parse_token(&mut self) -> Result<(), Error> {
         let (start, flags) = (self.cursor, self.group.flags);
-        if let Some(counts) = self.cursor.repetition() {
-            return self.repeat(counts, start, None);
+        if let Some(counts) = self.cursor.parse_repetition() {
+            return self.apply_repetition(counts, start, None);
         }
-        if let Some((_, look)) = ASSERTIONS.iter().find(|(name, _)| self.cursor.skip(name)) {
-            return self.push(Piece::look(*look));
+        if let Some((_, look)) = ASSERTIONS.iter().find(|(name, _)| self.cursor.eat(name)) {
+            return self.push(Subexpression::look(*look));
         }
         match self.cursor.next() {
-            Some('(') => self.open(start),
+            Some('(') => self.parse_group_start(start),
             Some(')') => {
                 let outer = self.outer.pop().ok_or_else(|| Error::new("unexpected )", self.pattern))?;
                 let piece = replace(&mut self.group, outer).end();
@@ -107,37 +107,45 @@ impl Parser<'_> {
                 self.group.end_alternative();
                 Ok(())
             }
-            Some('^') => self.push(Piece::look(if flags.multi_line { Look::StartLF } else { Look::Start })),
-            Some('$') => self.push(Piece::look(if flags.multi_line { Look::EndLF } else { Look::End })),
+            Some('^') => {
+                self.push(Subexpression::look(if flags.multi_line { Look::StartLF } else { Look::Start }))
+            }
+            Some('$') => {
+                self.push(Subexpression::look(if flags.multi_line { Look::EndLF } else { Look::End }))
+            }
             Some('.') => {
-                let mut class =
-                    if flags.dot_all { ClassUnicode::empty() } else { Case::Exact.range(0x0a, 0x0a) };
+                let mut class = if flags.dot_all {
+                    ClassUnicode::empty()
+                } else {
+                    CaseSensitivity::Sensitive.range(0x0a, 0x0a)
+                };
                 class.negate();
                 self.push_class(class)
             }
             _ => {
                 self.cursor = start;
-                self.characters(flags.case)
+                self.parse_characters(flags.case)
             }
         }
     }
 
-    /// A class, a character, or quoted text.
-    fn characters(&mut self, case: Case) -> Result<(), Error> {
-        if self.cursor.skip(r"\Q") {
-            let quoted = self.cursor.until(r"\E").unwrap_or_else(|| take(&mut self.cursor.rest));
+    /// Parses a character class, a literal character or `\Q…\E` text.
+    fn parse_characters(&mut self, case: CaseSensitivity) -> Result<(), Error> {
+        if self.cursor.eat(r"\Q") {
+            let quoted = self.cursor.take_until(r"\E").unwrap_or_else(|| take(&mut self.cursor.rest));
             return quoted.chars().try_for_each(|char| self.push_class(case.range(char.into(), char.into())));
         }
-        let class = match self.cursor.escaped_class(case) {
+        let class = match self.cursor.parse_escaped_class(case) {
             Some(class) => class?,
-            None if self.cursor.rest.starts_with('[') => self.cursor.brackets(case)?,
-            None => self.cursor.literal().map(|code| case.range(code, code))?,
+            None if self.cursor.rest.starts_with('[') => self.cursor.parse_bracketed_class(case)?,
+            None => self.cursor.parse_literal().map(|code| case.range(code, code))?,
         };
         self.push_class(class)
     }
 
-    /// Applies the operator that was read since `start`. `before` is where an operator directly before it starts.
-    fn repeat(
+    /// Applies the repetition operator consumed since `start`. `before` is the start of an immediately
+    /// preceding repetition operator, which is an error.
+    fn apply_repetition(
         &mut self,
         (min, max): (u32, Option<u32>),
         start: Cursor<'_>,
@@ -146,57 +154,61 @@ impl Parser<'_> {
         if max.unwrap_or(min) > MAX_REPEAT || max.is_some_and(|max| max < min) {
             return Err(self.cursor.error("invalid repeat count", start));
         }
-        let greedy = self.cursor.skip("?") == self.group.flags.lazy;
+        let greedy = self.cursor.eat("?") == self.group.flags.lazy;
         if let Some(before) = before {
             return Err(self.cursor.error("invalid nested repetition operator", before));
         }
         let missing = || self.cursor.error("missing argument to repetition operator", start);
         let piece = self.group.sequence.pop().ok_or_else(missing)?.repeated((min, max), greedy);
-        if piece.repeat > MAX_REPEAT {
+        if piece.repeat_count > MAX_REPEAT {
             return Err(self.cursor.error("invalid repeat count", start));
         }
         self.push(piece)?;
         let next = self.cursor;
-        self.cursor.repetition().map_or(Ok(()), |counts| self.repeat(counts, next, Some(start)))
+        self.cursor
+            .parse_repetition()
+            .map_or(Ok(()), |counts| self.apply_repetition(counts, next, Some(start)))
     }
 
-    /// What follows an opening parenthesis.
-    fn open(&mut self, start: Cursor<'_>) -> Result<(), Error> {
-        let name = if self.cursor.skip("?P<") || self.cursor.skip("?<") {
+    /// Parses the start of a group, after its opening parenthesis.
+    fn parse_group_start(&mut self, start: Cursor<'_>) -> Result<(), Error> {
+        let name = if self.cursor.eat("?P<") || self.cursor.eat("?<") {
             let name =
-                self.cursor.until(">").ok_or_else(|| Error::new("invalid named capture", start.rest))?;
+                self.cursor.take_until(">").ok_or_else(|| Error::new("invalid named capture", start.rest))?;
             if name.is_empty() || !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_') {
                 return Err(self.cursor.error("invalid named capture", start));
             }
             name
-        } else if self.cursor.skip("?") {
+        } else if self.cursor.eat("?") {
             return self
-                .flags()
+                .parse_flags()
                 .ok_or_else(|| self.cursor.error("invalid or unsupported Perl syntax", start));
         } else {
             ""
         };
         self.names.push(name.to_owned());
-        self.enter(self.group.flags, u32::try_from(self.names.len()).ok());
+        self.enter_group(self.group.flags, u32::try_from(self.names.len()).ok());
         Ok(())
     }
 
-    fn enter(&mut self, flags: Flags, capture: Option<u32>) {
-        self.outer.push(replace(&mut self.group, Group { flags, capture, ..Group::default() }));
+    fn enter_group(&mut self, flags: Flags, capture: Option<u32>) {
+        self.outer.push(replace(&mut self.group, OpenGroup { flags, capture, ..OpenGroup::default() }));
     }
 
-    /// The rest of `(?i-s)` or `(?i-s:`.
-    fn flags(&mut self) -> Option<()> {
+    /// Parses the flags in `(?i-s)` or `(?i-s:`, after the `?`.
+    fn parse_flags(&mut self) -> Option<()> {
         let (mut flags, mut on, mut last) = (self.group.flags, true, '?');
         loop {
             let char = self.cursor.next()?;
             match char {
-                'i' => flags.case = if on { Case::Folded } else { Case::Exact },
+                'i' => {
+                    flags.case = if on { CaseSensitivity::Insensitive } else { CaseSensitivity::Sensitive }
+                }
                 'm' => flags.multi_line = on,
                 's' => flags.dot_all = on,
                 'U' => flags.lazy = on,
                 '-' if on => on = false,
-                ':' if last != '-' => break self.enter(flags, None),
+                ':' if last != '-' => break self.enter_group(flags, None),
                 ')' if last != '-' => break self.group.flags = flags,
                 _ => return None,
             }

@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn patterns_mean_what_they_mean_in_go() {
+fn regex_matching_follows_go_semantics() {
     for (pattern, matching, other) in [
         (r"^\w{1,24}$", "abc", "größe"),
         (r"^\d+$", "12", "١٢"),
@@ -39,7 +39,7 @@ fn patterns_mean_what_they_mean_in_go() {
 }
 
 #[test]
-fn errors_have_the_wording_of_go() {
+fn regex_errors_match_go_messages() {
     for (pattern, expected) in [
         ("(a", "missing closing ): `(a`"),
         ("a)", "unexpected ): `a)`"),
@@ -65,7 +65,7 @@ fn errors_have_the_wording_of_go() {
 }
 
 #[test]
-fn matches_are_parts_of_the_original_text() {
+fn regex_find_and_replace_preserve_non_ascii_text() {
     for (pattern, text, expected) in [
         (r"\pL+", "日本 größe 1x", &["日本", "größe", "x"][..]),
         ("a*", "baaé", &["", "aa", ""]),
@@ -79,19 +79,19 @@ fn matches_are_parts_of_the_original_text() {
 }
 
 #[test]
-fn unicode_classes_make_no_large_automaton() {
+fn unicode_classes_keep_automaton_small() {
     let regex = Regex::new(r"^[\p{L}\p{N}]{1,256}$").unwrap();
     assert!(regex.automaton().unwrap().memory_usage() < 200 * regex.size());
 }
 
 #[test]
-fn size_and_depth_are_bounded() {
+fn regex_rejects_excessive_size_and_nesting() {
     let nested = |depth| format!("{}a{}", "(".repeat(depth), ")".repeat(depth));
     assert!(Regex::new(&nested(249)).unwrap().is_match("a"));
     for (pattern, cause) in [
         (nested(50_000), "expression nests too deeply"),
-        (".{1000}".repeat(101), piece::TOO_LARGE),
-        (r"\pL".repeat(2000), piece::TOO_LARGE),
+        (".{1000}".repeat(101), subexpression::TOO_LARGE),
+        (r"\pL".repeat(2000), subexpression::TOO_LARGE),
     ] {
         assert_eq!(Regex::new(&pattern).unwrap_err().cause, cause);
     }

@@ -1,15 +1,15 @@
-//! A tree for serde.
+//! A serde `Deserializer` for the YAML node tree.
 
 use serde::de::value::{MapAccessDeserializer, MapDeserializer, SeqDeserializer};
 use serde::de::{Deserializer, IntoDeserializer, Visitor};
 
 use super::Error;
-use super::node::{Kind, Node, last_of_each};
+use super::node::{Kind, Node, dedup_keys};
 use super::scalar::Scalar;
 
 impl Node {
-    /// Gives an error the line of this node, unless one within it has done so.
-    fn here<T>(&self, result: Result<T, Error>) -> Result<T, Error> {
+    /// Attaches this node's line to an error, unless a child node has already set the line.
+    fn with_line<T>(&self, result: Result<T, Error>) -> Result<T, Error> {
         result.map_err(|error| if error.line == 0 { Error { line: self.line, ..error } } else { error })
     }
 
@@ -30,7 +30,7 @@ impl Node {
     }
 }
 
-fn map<'de>(
+fn map_deserializer<'de>(
     entries: impl IntoIterator<Item = &'de (Node, Node)>,
 ) -> MapDeserializer<'de, impl Iterator<Item = (&'de Node, &'de Node)>, Error> {
     MapDeserializer::new(entries.into_iter().map(|(key, value)| (key, value)))
@@ -48,7 +48,7 @@ impl<'de> Deserializer<'de> for &'de Node {
     type Error = Error;
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        self.here(match &self.kind {
+        self.with_line(match &self.kind {
             Kind::Null => visitor.visit_unit(),
             Kind::Scalar(text, Scalar::Text | Scalar::Merge) => visitor.visit_str(text),
             Kind::Scalar(_, Scalar::Bool(value)) => visitor.visit_bool(*value),
@@ -57,13 +57,13 @@ impl<'de> Deserializer<'de> for &'de Node {
             Kind::Scalar(_, Scalar::Float(value)) if value.is_finite() => visitor.visit_f64(*value),
             Kind::Scalar(text, Scalar::Float(_)) => Err(Error::new(0, format!("unsupported value: {text}"))),
             Kind::List(items) => SeqDeserializer::new(items.iter()).deserialize_any(visitor),
-            Kind::Map(entries) => visitor.visit_map(map(entries.iter())),
+            Kind::Map(entries) => visitor.visit_map(map_deserializer(entries.iter())),
         })
     }
 
     fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
         match &self.kind {
-            Kind::Null | Kind::Scalar(..) => self.here(visitor.visit_str(self.text())),
+            Kind::Null | Kind::Scalar(..) => self.with_line(visitor.visit_str(self.text())),
             _ => self.deserialize_any(visitor),
         }
     }
@@ -73,24 +73,25 @@ impl<'de> Deserializer<'de> for &'de Node {
     }
 
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        self.here(if self.is_null() { visitor.visit_none() } else { visitor.visit_some(self) })
+        self.with_line(if self.is_null() { visitor.visit_none() } else { visitor.visit_some(self) })
     }
 
     fn deserialize_newtype_struct<V: Visitor<'de>>(self, _: &str, visitor: V) -> Result<V::Value, Error> {
-        self.here(visitor.visit_newtype_struct(self))
+        self.with_line(visitor.visit_newtype_struct(self))
     }
 
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
         let Some(items) = self.items() else { return self.deserialize_any(visitor) };
-        self.here(SeqDeserializer::new(items.iter()).deserialize_any(visitor))
+        self.with_line(SeqDeserializer::new(items.iter()).deserialize_any(visitor))
     }
 
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
         let Some(entries) = self.entries() else { return self.deserialize_any(visitor) };
-        self.here(visitor.visit_map(map(last_of_each(entries))))
+        self.with_line(visitor.visit_map(map_deserializer(dedup_keys(entries))))
     }
 
-    /// An unknown key is passed on even if it is null: in `{password:secret}` it is a mistake.
+    /// Skips known fields that are `null`. An unknown key is passed on even if it is `null`, so that a typo
+    /// like `{password:secret}` is reported.
     fn deserialize_struct<V: Visitor<'de>>(
         self,
         _: &str,
@@ -99,12 +100,14 @@ impl<'de> Deserializer<'de> for &'de Node {
     ) -> Result<V::Value, Error> {
         let Some(entries) = self.entries() else { return self.deserialize_any(visitor) };
         let is_given = |(key, value): &&(Node, Node)| !value.is_null() || !fields.contains(&key.text());
-        self.here(visitor.visit_map(map(last_of_each(entries).into_iter().filter(is_given))))
+        self.with_line(visitor.visit_map(map_deserializer(dedup_keys(entries).into_iter().filter(is_given))))
     }
 
     fn deserialize_enum<V: Visitor<'de>>(self, _: &str, _: &[&str], visitor: V) -> Result<V::Value, Error> {
-        self.here(match &self.kind {
-            Kind::Map(entries) => visitor.visit_enum(MapAccessDeserializer::new(map(entries.iter()))),
+        self.with_line(match &self.kind {
+            Kind::Map(entries) => {
+                visitor.visit_enum(MapAccessDeserializer::new(map_deserializer(entries.iter())))
+            }
             _ => visitor.visit_enum(self.text().into_deserializer()),
         })
     }

@@ -1,20 +1,21 @@
-//! A document as JSON text in which every value stands on the line that it has in the YAML.
+//! Converts a YAML document to JSON text in which every value keeps its YAML line number.
 
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::node::{Kind, Node, last_of_each};
+use super::node::{Kind, Node, dedup_keys};
 use super::{Document, Error};
 
 impl Document {
-    /// [`Document::decode`] through `serde_json`, with its rules for `null` and strings. A program that reads a large type such as a
-    /// Pod from JSON anyway saves the code of a second reader.
+    /// Like [`Document::decode`], but through `serde_json`, with its rules for `null` and strings. A binary
+    /// that already deserializes a large type such as a Pod from JSON avoids the code size of a second
+    /// deserializer.
     ///
     /// # Errors
-    /// What `T` objects to, with the line.
+    /// If the document does not match `T`. The error includes the line number.
     pub fn decode_as_json<T: DeserializeOwned>(&self) -> Result<T, Error> {
-        let mut writer = Writer { text: String::new(), line: 1 };
-        writer.node(&self.root)?;
+        let mut writer = JsonWriter { text: String::new(), line: 1 };
+        writer.write_node(&self.root)?;
         serde_json::from_str(&writer.text).map_err(|error| {
             let message = error.to_string();
             let cause = message.rsplit_once(" at line ").map_or(message.as_str(), |(cause, _)| cause);
@@ -23,27 +24,29 @@ impl Document {
     }
 }
 
-struct Writer {
+struct JsonWriter {
     text: String,
     line: u32,
 }
 
-impl Writer {
-    fn node(&mut self, node: &Node) -> Result<(), Error> {
+impl JsonWriter {
+    fn write_node(&mut self, node: &Node) -> Result<(), Error> {
         self.text.extend((self.line..node.line).map(|_| '\n'));
         self.line = self.line.max(node.line);
         match &node.kind {
-            Kind::List(items) => self.each(['[', ']'], items.iter(), Self::node),
-            Kind::Map(entries) => self.each(['{', '}'], last_of_each(entries), |this, (key, value)| {
-                this.node(key)?;
-                this.text.push(':');
-                this.node(value)
-            }),
+            Kind::List(items) => self.write_collection(['[', ']'], items.iter(), Self::write_node),
+            Kind::Map(entries) => {
+                self.write_collection(['{', '}'], dedup_keys(entries), |this, (key, value)| {
+                    this.write_node(key)?;
+                    this.text.push(':');
+                    this.write_node(value)
+                })
+            }
             _ => serde::Deserialize::deserialize(node).map(|value: Value| self.text += &value.to_string()),
         }
     }
 
-    fn each<T>(
+    fn write_collection<T>(
         &mut self,
         [open, close]: [char; 2],
         parts: impl IntoIterator<Item = T>,

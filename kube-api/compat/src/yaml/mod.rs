@@ -1,14 +1,15 @@
-//! YAML as Kubernetes reads it: version 1.1, as data that JSON can hold.
+//! Parses YAML as Kubernetes does: YAML 1.1, restricted to data that JSON can represent.
 //!
 //! - Plain `0400` is octal, `1_000` a number, and `yes`, `no`, `on`, `off`, `y` and `n` are booleans. Keys are strings.
-//! - `<<` merges mappings at its place: it overrides the keys before it, and those after it override it.
-//! - A field that is `null` is absent, and `null` is an empty list or map. Any scalar is good for a string.
-//! - Errors name the line and quote no other text than the offending key or value.
-//! - A text may nest 128 levels deep and have 800,000 nodes. Aliases may make a hundred times as many nodes of it and 100,000
-//!   more, up to 2 million nodes and 64 MiB of scalars.
+//! - `<<` merges mappings at its position: it overrides earlier keys, and later keys override it.
+//! - A `null` field is treated as absent, and `null` deserializes as an empty list or map. Any scalar
+//!   deserializes as a string.
+//! - Errors give the line number and quote only the offending key or value.
+//! - The input may nest 128 levels deep and have 800,000 nodes. Aliases may expand it to 100 times its nodes
+//!   plus 100,000, up to 2 million nodes and 64 MiB of scalars.
 //!
-//! Three things that the specification forbids and Go overlooks are errors here: a quoted string whose further lines are not
-//! indented, a comment directly after a quote or bracket, and a lone `-` in brackets.
+//! Three things that the YAML specification forbids but Go accepts are errors here: a quoted string with
+//! unindented continuation lines, a comment directly after a quote or bracket, and a lone `-` in brackets.
 
 mod deserialize;
 mod json;
@@ -25,88 +26,88 @@ use serde::de::{DeserializeOwned, Deserializer};
 
 use node::Node;
 
-/// Reads the first document of a configuration file, in which a key must not be repeated. An empty text is `null`.
+/// Deserializes the first document of a configuration file, rejecting duplicate keys. Empty input is `null`.
 ///
 /// # Errors
-/// If it is malformed, or no `T`.
+/// If the document is malformed or does not match `T`.
 pub fn from_str<T: DeserializeOwned>(text: &str) -> Result<T, Error> {
     Document::parse(text)?.strict()?.decode()
 }
 
-/// Reads all documents that are not empty. Of repeated keys the last one counts.
+/// Deserializes all non-empty documents. For duplicate keys, the last value wins.
 ///
 /// # Errors
-/// If one is malformed, or no `T`.
+/// If a document is malformed or does not match `T`.
 pub fn documents<T: DeserializeOwned>(text: &str) -> Result<Vec<T>, Error> {
     Document::all(text)?.iter().map(Document::decode).collect()
 }
 
-/// A parsed document, which knows the line of each value.
+/// A parsed YAML document, with the line number of each value.
 #[derive(Debug, Clone, Default)]
 pub struct Document {
     root: Node,
-    duplicate: Option<Error>,
+    duplicate_key_error: Option<Error>,
 }
 
 impl Document {
-    /// Parses the first document of a text; what follows it is not looked at.
+    /// Parses the first document in `text` and ignores the rest.
     ///
     /// # Errors
-    /// If it is malformed or exceeds the limits.
+    /// If the document is malformed or exceeds the size or depth limits.
     pub fn parse(text: &str) -> Result<Self, Error> {
         parser::Parser::new(text).next().unwrap_or_else(|| Ok(Self::default()))
     }
 
-    /// [`Document::parse`] for UTF-8, or UTF-16 with a byte order mark.
+    /// Like [`Document::parse`], for UTF-8, or UTF-16 with a byte order mark.
     ///
     /// # Errors
-    /// As that, and for any other encoding.
+    /// If [`Document::parse`] fails, or the input has any other encoding.
     pub fn from_slice(bytes: &[u8]) -> Result<Self, Error> {
         Self::parse(&crate::text::decode(bytes).map_err(|_| Error::new(0, "invalid UTF-8"))?)
     }
 
-    /// Parses all documents of a text that are not empty.
+    /// Parses all non-empty documents in `text`.
     ///
     /// # Errors
-    /// If one is malformed, or they exceed the limits together.
+    /// If a document is malformed, or the documents together exceed the limits.
     pub fn all(text: &str) -> Result<Vec<Self>, Error> {
         parser::Parser::new(text)
             .filter(|found| !found.as_ref().is_ok_and(|one| one.root.is_null()))
             .collect()
     }
 
-    /// Refuses repeated keys.
+    /// Rejects a document with duplicate keys.
     ///
     /// # Errors
-    /// The first key that a mapping has twice.
+    /// Reports the first duplicate key in a mapping.
     pub fn strict(mut self) -> Result<Self, Error> {
-        self.duplicate.take().map_or(Ok(self), Err)
+        self.duplicate_key_error.take().map_or(Ok(self), Err)
     }
 
-    /// The document without these keys of its top level, and without the entries of any mapping that are `null`.
+    /// Removes the given top-level keys, and the `null` entries of every mapping.
     #[must_use]
     pub fn without(self, keys: &[&str]) -> Self {
         Self { root: self.root.without(keys), ..self }
     }
 
-    /// The document as a `T`.
+    /// Deserializes the document as a `T`.
     ///
     /// # Errors
-    /// What `T` objects to, with the line.
+    /// If the document does not match `T`. The error includes the line number.
     pub fn decode<T: DeserializeOwned>(&self) -> Result<T, Error> {
         T::deserialize(&self.root)
     }
 
-    /// The document for a visitor of the caller's, which sees repeated keys each time.
+    /// Returns a deserializer for a custom visitor, which sees every occurrence of a duplicate key.
     pub fn deserializer(&self) -> impl Deserializer<'_, Error = Error> {
         &self.root
     }
 }
 
-/// The text is malformed, too large, or not of the expected shape.
+/// The YAML input is malformed, too large, or does not match the expected type.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Error {
-    /// From 1; 0 while it is not known.
+    /// The one-based line number; 0 if unknown.
     line: u32,
     message: String,
 }
@@ -116,7 +117,7 @@ impl Error {
         Self { line, message: message.into() }
     }
 
-    /// Whether the text has more nodes than the limit allows.
+    /// Whether the input has more nodes than the limit allows.
     #[must_use]
     pub fn is_too_large(&self) -> bool {
         self.message == parser::TOO_LARGE

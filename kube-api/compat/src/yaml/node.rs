@@ -1,4 +1,4 @@
-//! The tree of a document. An alias shares the nodes of its anchor.
+//! The node tree of a YAML document. An alias shares the nodes of its anchor.
 
 use std::collections::HashSet;
 use std::rc::Rc;
@@ -16,10 +16,10 @@ pub(super) struct Node {
 pub(super) enum Kind {
     #[default]
     Null,
-    /// As it is written, and what that means.
+    /// A scalar's source text and its resolved value.
     Scalar(Rc<str>, Scalar),
     List(Rc<[Node]>),
-    /// Keys are strings or [`Scalar::Merge`].
+    /// A mapping, whose keys are strings or [`Scalar::Merge`].
     Map(Rc<[(Node, Node)]>),
 }
 
@@ -32,7 +32,7 @@ impl Node {
         if let Kind::Scalar(text, _) = &self.kind { text } else { "" }
     }
 
-    /// The string that this is as a key of a JSON object.
+    /// Converts a scalar to a string node, for use as a JSON object key.
     pub(super) fn into_key(self) -> Result<Self, Error> {
         let text = match &self.kind {
             Kind::Scalar(_, Scalar::Text | Scalar::Merge) => return Ok(self),
@@ -63,15 +63,15 @@ fn is_merge(key: &Node) -> bool {
     matches!(key.kind, Kind::Scalar(_, Scalar::Merge))
 }
 
-/// The first key that is repeated.
-pub(super) fn duplicate(entries: &[(Node, Node)]) -> Option<Error> {
+/// Returns an error for the first duplicate key, if any.
+pub(super) fn find_duplicate_key(entries: &[(Node, Node)]) -> Option<Error> {
     let mut seen = HashSet::new();
     let (key, _) = entries.iter().find(|(key, _)| !is_merge(key) && !seen.insert(key.text()))?;
     Some(Error::new(key.line, format!("key {:?} already set in map", key.text())))
 }
 
-/// The entries with each `<<` replaced by those of its mappings, of which the first counts most.
-pub(super) fn merged(entries: Vec<(Node, Node)>) -> Result<Vec<(Node, Node)>, Error> {
+/// Expands each `<<` merge key into the entries of its mappings. Earlier mappings in a merge list take precedence.
+pub(super) fn expand_merge_keys(entries: Vec<(Node, Node)>) -> Result<Vec<(Node, Node)>, Error> {
     if !entries.iter().any(|(key, _)| is_merge(key)) {
         return Ok(entries);
     }
@@ -90,11 +90,11 @@ pub(super) fn merged(entries: Vec<(Node, Node)>) -> Result<Vec<(Node, Node)>, Er
             all.extend(more.iter().cloned());
         }
     }
-    Ok(last_of_each(&all).into_iter().cloned().collect())
+    Ok(dedup_keys(&all).into_iter().cloned().collect())
 }
 
-/// The entries that no later one overrides.
-pub(super) fn last_of_each(entries: &[(Node, Node)]) -> Vec<&(Node, Node)> {
+/// Removes duplicate keys, keeping the last entry for each.
+pub(super) fn dedup_keys(entries: &[(Node, Node)]) -> Vec<&(Node, Node)> {
     let mut seen = HashSet::new();
     let mut last: Vec<_> = entries.iter().rev().filter(|(key, _)| seen.insert(key.text())).collect();
     last.reverse();

@@ -1,4 +1,4 @@
-//! From the events of a YAML parser to trees, within limits.
+//! Builds node trees from YAML parser events, enforcing limits on size, depth and alias expansion.
 
 use std::collections::HashMap;
 
@@ -8,39 +8,41 @@ use super::node::{self, Kind, Node};
 use super::{Document, Error, scalar};
 
 pub(super) const TOO_LARGE: &str = "document has too many nodes";
-/// As for JSON, which every document becomes.
+/// The maximum nesting depth. It equals the limit for JSON, to which every document is converted.
 const MAX_DEPTH: usize = 128;
 const MAX_NODES: usize = 800_000;
-/// Nodes and bytes of scalars with all aliases written out.
-const MAX_EXPANDED: Weight = Weight { nodes: 2_000_000, bytes: 64 << 20, height: MAX_DEPTH };
-/// Beyond so many nodes aliases may multiply a text by this factor, which is where Go stops them too.
+/// The maximum number of nodes and scalar bytes after alias expansion.
+const MAX_EXPANDED: ExpandedSize = ExpandedSize { nodes: 2_000_000, bytes: 64 << 20, height: MAX_DEPTH };
+/// Aliases may expand the input to `FREE_NODES` nodes plus `MAX_GROWTH` times its own node count. Go stops at
+/// the same factor.
 const FREE_NODES: usize = 100_000;
 const MAX_GROWTH: usize = 100;
 
-/// How large a value is with its aliases written out.
+/// The size of a YAML value after alias expansion.
 #[derive(Clone, Copy, Default)]
-struct Weight {
+struct ExpandedSize {
     nodes: usize,
     bytes: usize,
     height: usize,
 }
 
-/// The documents of a text. After an error it must not be asked again.
+/// An iterator over the documents in a YAML string. It must not be advanced after an error.
 pub(super) struct Parser<'t> {
     events: granit_parser::Parser<'t, StrInput<'t>>,
-    anchors: HashMap<usize, (Node, Weight)>,
+    anchors: HashMap<usize, (Node, ExpandedSize)>,
     nodes: usize,
-    /// Of all that was read; the height is the greatest depth since the current node began.
-    total: Weight,
-    duplicate: Option<Error>,
+    /// The expanded size of all input parsed so far. Its `height` is the greatest depth since the current
+    /// node began.
+    total: ExpandedSize,
+    duplicate_key_error: Option<Error>,
 }
 
 impl Iterator for Parser<'_> {
     type Item = Result<Document, Error>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        let root = self.node(0).transpose()?;
-        Some(root.map(|root| Document { root, duplicate: self.duplicate.take() }))
+        let root = self.parse_node(0).transpose()?;
+        Some(root.map(|root| Document { root, duplicate_key_error: self.duplicate_key_error.take() }))
     }
 }
 
@@ -49,10 +51,16 @@ impl<'t> Parser<'t> {
         let options = granit_parser::options! { emit_comments: false };
         let events =
             granit_parser::Parser::new_from_str_with_options(text.trim_start_matches('\u{feff}'), options);
-        Self { events, anchors: HashMap::new(), nodes: 0, total: Weight::default(), duplicate: None }
+        Self {
+            events,
+            anchors: HashMap::new(),
+            nodes: 0,
+            total: ExpandedSize::default(),
+            duplicate_key_error: None,
+        }
     }
 
-    fn event(&mut self) -> Result<(Event<'t>, u32), Error> {
+    fn next_event(&mut self) -> Result<(Event<'t>, u32), Error> {
         let line = |marker: &granit_parser::Marker| u32::try_from(marker.line()).unwrap_or(u32::MAX);
         loop {
             return match self.events.next() {
@@ -64,63 +72,69 @@ impl<'t> Parser<'t> {
         }
     }
 
-    /// The next node within `depth` collections; `None` at the end of the collection or of the text.
-    fn node(&mut self, depth: usize) -> Result<Option<Node>, Error> {
-        let ((event, line), before) = (self.event()?, self.total);
+    /// Parses the next node at nesting level `depth`; `None` at the end of the collection or of the input.
+    fn parse_node(&mut self, depth: usize) -> Result<Option<Node>, Error> {
+        let ((event, line), before) = (self.next_event()?, self.total);
         self.total.height = depth;
         let found = match event {
-            Event::Alias(anchor) => Some((self.alias(anchor, depth, line)?, 0)),
+            Event::Alias(anchor) => Some((self.resolve_alias(anchor, depth, line)?, 0)),
             Event::Scalar(text, style, anchor, tag) => {
-                self.count(Weight { nodes: 1, bytes: text.len(), height: depth }, line)?;
+                self.count_node(ExpandedSize { nodes: 1, bytes: text.len(), height: depth }, line)?;
                 let kind = scalar::resolve(&text, tag_name(tag.as_deref(), style));
                 Some((kind.map_err(|cause| Error::new(line, cause))?, anchor))
             }
             Event::SequenceStart(_, anchor, _) => {
-                Some((Kind::List(self.children(depth, line)?.into()), anchor))
+                Some((Kind::List(self.parse_children(depth, line)?.into()), anchor))
             }
-            Event::MappingStart(_, anchor, _) => Some((self.map(depth, line)?, anchor)),
+            Event::MappingStart(_, anchor, _) => Some((self.parse_mapping(depth, line)?, anchor)),
             _ => None,
         };
-        let Weight { nodes, bytes, height } = self.total;
+        let ExpandedSize { nodes, bytes, height } = self.total;
         self.total.height = height.max(before.height);
         let Some((kind, anchor)) = found else { return Ok(None) };
         let node = Node { line, kind };
         if anchor != 0 {
-            let weight =
-                Weight { nodes: nodes - before.nodes, bytes: bytes - before.bytes, height: height - depth };
-            self.anchors.insert(anchor, (node.clone(), weight));
+            let size = ExpandedSize {
+                nodes: nodes - before.nodes,
+                bytes: bytes - before.bytes,
+                height: height - depth,
+            };
+            self.anchors.insert(anchor, (node.clone(), size));
         }
         Ok(Some(node))
     }
 
-    fn alias(&mut self, anchor: usize, depth: usize, line: u32) -> Result<Kind, Error> {
+    fn resolve_alias(&mut self, anchor: usize, depth: usize, line: u32) -> Result<Kind, Error> {
         let found = self.anchors.get(&anchor).cloned();
-        let (node, weight) = found.ok_or_else(|| Error::new(line, "anchor value contains itself"))?;
-        self.count(Weight { height: depth + weight.height, ..weight }, line)?;
+        let (node, size) = found.ok_or_else(|| Error::new(line, "anchor value contains itself"))?;
+        self.count_node(ExpandedSize { height: depth + size.height, ..size }, line)?;
         Ok(node.kind)
     }
 
-    fn children(&mut self, depth: usize, line: u32) -> Result<Vec<Node>, Error> {
-        self.count(Weight { nodes: 1, bytes: 0, height: depth + 1 }, line)?;
-        std::iter::from_fn(|| self.node(depth + 1).transpose()).collect()
+    fn parse_children(&mut self, depth: usize, line: u32) -> Result<Vec<Node>, Error> {
+        self.count_node(ExpandedSize { nodes: 1, bytes: 0, height: depth + 1 }, line)?;
+        std::iter::from_fn(|| self.parse_node(depth + 1).transpose()).collect()
     }
 
-    fn map(&mut self, depth: usize, line: u32) -> Result<Kind, Error> {
-        let (mut children, mut entries) = (self.children(depth, line)?.into_iter(), Vec::new());
+    fn parse_mapping(&mut self, depth: usize, line: u32) -> Result<Kind, Error> {
+        let (mut children, mut entries) = (self.parse_children(depth, line)?.into_iter(), Vec::new());
         while let (Some(key), Some(value)) = (children.next(), children.next()) {
             entries.push((key.into_key()?, value));
         }
-        if self.duplicate.is_none() {
-            self.duplicate = node::duplicate(&entries);
+        if self.duplicate_key_error.is_none() {
+            self.duplicate_key_error = node::find_duplicate_key(&entries);
         }
-        Ok(Kind::Map(node::merged(entries)?.into()))
+        Ok(Kind::Map(node::expand_merge_keys(entries)?.into()))
     }
 
-    /// Adds one node of the text, which stands for so much.
-    fn count(&mut self, more: Weight, line: u32) -> Result<(), Error> {
+    /// Counts one input node with the expanded size `size`, and checks the limits.
+    fn count_node(&mut self, size: ExpandedSize, line: u32) -> Result<(), Error> {
         self.nodes += 1;
-        self.total =
-            Weight { nodes: self.total.nodes + more.nodes, bytes: self.total.bytes + more.bytes, ..more };
+        self.total = ExpandedSize {
+            nodes: self.total.nodes + size.nodes,
+            bytes: self.total.bytes + size.bytes,
+            ..size
+        };
         let allowed = MAX_EXPANDED.nodes.min(FREE_NODES + MAX_GROWTH * self.nodes);
         let cause = if self.nodes > MAX_NODES {
             TOO_LARGE
@@ -135,7 +149,8 @@ impl<'t> Parser<'t> {
     }
 }
 
-/// `int` for `!!int`, nothing for a plain scalar, and `str` for what is quoted or has a tag of the author's.
+/// Returns a scalar's tag name: `int` for `!!int`, empty for a plain scalar, and `str` for a quoted scalar or
+/// a custom tag.
 fn tag_name(tag: Option<&Tag>, style: ScalarStyle) -> &str {
     match tag {
         Some(tag) if tag.handle() == "tag:yaml.org,2002:" => tag.suffix(),

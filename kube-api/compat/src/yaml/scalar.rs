@@ -1,11 +1,11 @@
-//! What a scalar means.
+//! Resolves YAML 1.1 scalars to null, booleans, numbers and strings.
 
 use super::node::Kind;
 
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum Scalar {
     Text,
-    /// `<<`, which is a string anywhere but in a key.
+    /// The merge key `<<`, which is an ordinary string unless it is a mapping key.
     Merge,
     Bool(bool),
     Int(i64),
@@ -13,9 +13,9 @@ pub(super) enum Scalar {
     Float(f64),
 }
 
-/// A scalar with a tag such as `int`, or a plain one with the tag `""`.
+/// Resolves a scalar by its tag, such as `int`. A plain scalar has the tag `""`.
 pub(super) fn resolve(text: &str, tag: &str) -> Result<Kind, String> {
-    match (tag, plain(text)) {
+    match (tag, resolve_plain(text)) {
         ("" | "null", None) => Ok(Kind::Null),
         ("", Some(scalar))
         | ("bool", Some(scalar @ Scalar::Bool(_)))
@@ -32,8 +32,8 @@ pub(super) fn resolve(text: &str, tag: &str) -> Result<Kind, String> {
     }
 }
 
-/// The meaning of a scalar without quotes and tag; `None` is null.
-fn plain(text: &str) -> Option<Scalar> {
+/// Resolves an unquoted, untagged scalar; `None` means null.
+fn resolve_plain(text: &str) -> Option<Scalar> {
     Some(match text {
         "" | "~" | "null" | "Null" | "NULL" => return None,
         "y" | "Y" | "yes" | "Yes" | "YES" | "on" | "On" | "ON" | "true" | "True" | "TRUE" => {
@@ -48,13 +48,13 @@ fn plain(text: &str) -> Option<Scalar> {
         "<<" => Scalar::Merge,
         _ if text.starts_with(|first: char| first.is_ascii_digit() || "+-.".contains(first)) => {
             let digits = if text.starts_with("._") { text.to_owned() } else { text.replace('_', "") };
-            integer(&digits).or_else(|| float(&digits)).unwrap_or(Scalar::Text)
+            parse_integer(&digits).or_else(|| parse_float(&digits)).unwrap_or(Scalar::Text)
         }
         _ => Scalar::Text,
     })
 }
 
-fn integer(text: &str) -> Option<Scalar> {
+fn parse_integer(text: &str) -> Option<Scalar> {
     let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
     let (radix, digits) = match unsigned.as_bytes() {
         [b'0', b'x' | b'X', ..] => (16, &unsigned[2..]),
@@ -64,15 +64,15 @@ fn integer(text: &str) -> Option<Scalar> {
         _ => (10, unsigned),
     };
     let magnitude = i128::from(u64::from_str_radix(digits, radix).ok().filter(|_| !digits.starts_with('+'))?);
-    whole(if text.starts_with('-') { -magnitude } else { magnitude })
+    integer_scalar(if text.starts_with('-') { -magnitude } else { magnitude })
 }
 
-fn whole(number: i128) -> Option<Scalar> {
+fn integer_scalar(number: i128) -> Option<Scalar> {
     i64::try_from(number).map(Scalar::Int).or_else(|_| u64::try_from(number).map(Scalar::Uint)).ok()
 }
 
-/// On its way through JSON `1e3` becomes `1000`, an integer.
-fn float(text: &str) -> Option<Scalar> {
+/// Parses a float. An integral value such as `1e3` becomes an integer, as it does in a round trip through JSON.
+fn parse_float(text: &str) -> Option<Scalar> {
     let number = text.parse::<f64>().ok().filter(|number| number.is_finite())?;
-    Some(number.to_string().parse().ok().and_then(whole).unwrap_or(Scalar::Float(number)))
+    Some(number.to_string().parse().ok().and_then(integer_scalar).unwrap_or(Scalar::Float(number)))
 }

@@ -10,7 +10,7 @@ fn error(text: &str) -> String {
 }
 
 #[test]
-fn values_are_those_of_yaml_1_1() {
+fn yaml_values_follow_version_1_1() {
     for (text, expected) in [
         ("[0400, 0o17, 0x1F, -0b11, 1_000, +1, 08, 0]", json!([256, 15, 31, -3, 1000, 1, 8, 0])),
         ("[1.0, 1e3, .5, -1.5e-1, 1., 1e30]", json!([1, 1000, 0.5, -0.15, 1, 1e30])),
@@ -45,7 +45,7 @@ struct Config {
 }
 
 #[test]
-fn null_is_empty_and_any_scalar_a_string() {
+fn yaml_null_is_empty_and_any_scalar_is_string() {
     let lists = BTreeMap::from([("a".to_owned(), Vec::new())]);
     let expected = Config { password: "0123".to_owned(), port: 0, lists };
     assert_eq!(from_str("password: 0123\nport:\nlists:\n  a:\n"), Ok(expected));
@@ -55,7 +55,7 @@ fn null_is_empty_and_any_scalar_a_string() {
 }
 
 #[test]
-fn errors_name_the_line() {
+fn yaml_errors_include_line_number() {
     for (text, expected) in [
         ("password: a\n\nport: x\n", "line 3: invalid type: string \"x\", expected u16"),
         ("lists:\n  a:\n  - 1\n  - 300\n", "line 4: invalid value: integer `300`, expected u8"),
@@ -73,7 +73,7 @@ fn errors_name_the_line() {
 }
 
 #[test]
-fn the_way_through_json_keeps_the_lines() {
+fn decode_as_json_preserves_line_numbers() {
     let read =
         |text| Document::parse(text).unwrap().decode_as_json::<Config>().map_err(|error| error.to_string());
     assert_eq!(
@@ -87,7 +87,7 @@ fn the_way_through_json_keeps_the_lines() {
 }
 
 #[test]
-fn limits_stop_bombs_and_no_ordinary_file() {
+fn yaml_limits_reject_alias_bombs_but_allow_large_files() {
     let many = format!("- &a {{b: [1, 2, 3]}}\n{}", "- *a\n".repeat(50_000));
     assert_eq!(from_str::<Vec<Value>>(&many).unwrap().len(), 50_001);
     let nested = |depth| format!("{}{}", "[".repeat(depth), "]".repeat(depth));

@@ -2,12 +2,12 @@ use super::*;
 
 fn proxies(variables: &[(&str, &str)]) -> Proxies {
     Proxies::from_variables(|name| {
-        variables.iter().find(|(known, _)| *known == name).map(|(_, value)| (*value).to_owned())
+        variables.iter().find(|(key, _)| *key == name).map(|(_, value)| (*value).to_owned())
     })
 }
 
 #[test]
-fn no_proxy_is_read_as_go_does() {
+fn no_proxy_matching_follows_go() {
     for (no_proxy, host, port, is_direct) in [
         ("", "ghcr.io", 443, false),
         ("*", "ghcr.io", 443, true),
@@ -37,7 +37,7 @@ fn no_proxy_is_read_as_go_does() {
 }
 
 #[test]
-fn the_cluster_needs_no_entry() {
+fn local_and_cluster_addresses_bypass_proxy() {
     let proxies = proxies(&[("HTTPS_PROXY", "p:1")]);
     assert!(proxies.for_https("198.51.100.7", 443).unwrap().is_some());
     proxies.clone().set_cluster_networks(["198.51.100.0/24".parse().unwrap()]);
@@ -47,7 +47,7 @@ fn the_cluster_needs_no_entry() {
 }
 
 #[test]
-fn each_scheme_has_its_variable_and_a_bad_one_is_named() {
+fn proxy_variable_is_chosen_by_scheme_and_named_in_errors() {
     let proxies = proxies(&[
         ("HTTP_PROXY", "upper:1"),
         ("http_proxy", "lower:1"),

@@ -1,46 +1,46 @@
-//! What differs between two values.
+//! Computes the set of fields that differ between two values.
 
 use std::collections::BTreeMap;
 
 use serde_json::{Map, Value};
 
 use super::element;
-use super::fields::Fields;
-use super::shape::Shape;
+use super::field_set::FieldSet;
+use super::shape::MergeShape;
 
-/// The fields in which two values differ.
+/// The fields that differ between two values.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Changes {
-    /// Those that are new or have another value.
-    pub(super) set: Fields,
-    /// Those that are gone.
-    pub(super) removed: Fields,
+pub struct FieldChanges {
+    /// The fields that were added or modified.
+    pub(super) added_or_modified: FieldSet,
+    /// The fields that were removed.
+    pub(super) removed: FieldSet,
 }
 
-impl Changes {
+impl FieldChanges {
     pub(super) fn is_empty(&self) -> bool {
-        self.set.is_empty() && self.removed.is_empty()
+        self.added_or_modified.is_empty() && self.removed.is_empty()
     }
 
-    fn of_leaf(new: Option<&Value>) -> Self {
+    fn for_leaf(new: Option<&Value>) -> Self {
         match new {
-            Some(_) => Self { set: Fields::member(), ..Self::default() },
-            None => Self { removed: Fields::member(), ..Self::default() },
+            Some(_) => Self { added_or_modified: FieldSet::member(), ..Self::default() },
+            None => Self { removed: FieldSet::member(), ..Self::default() },
         }
     }
 }
 
-/// Changes of parts, as they are found.
+/// Accumulates the changes of a value's child fields.
 #[derive(Debug, Default)]
-pub(super) struct Found {
-    set: Vec<(String, Fields)>,
-    removed: Vec<(String, Fields)>,
+pub(super) struct FieldChangesBuilder {
+    added_or_modified: Vec<(String, FieldSet)>,
+    removed: Vec<(String, FieldSet)>,
 }
 
-impl Found {
-    pub(super) fn add(&mut self, element: impl Fn() -> String, changes: Changes) {
-        if !changes.set.is_empty() {
-            self.set.push((element(), changes.set));
+impl FieldChangesBuilder {
+    pub(super) fn add(&mut self, element: impl Fn() -> String, changes: FieldChanges) {
+        if !changes.added_or_modified.is_empty() {
+            self.added_or_modified.push((element(), changes.added_or_modified));
         }
         if !changes.removed.is_empty() {
             self.removed.push((element(), changes.removed));
@@ -48,38 +48,42 @@ impl Found {
     }
 }
 
-impl From<Found> for Changes {
-    fn from(found: Found) -> Self {
-        Self { set: Fields::of(found.set), removed: Fields::of(found.removed) }
+impl From<FieldChangesBuilder> for FieldChanges {
+    fn from(builder: FieldChangesBuilder) -> Self {
+        Self {
+            added_or_modified: FieldSet::from_children(builder.added_or_modified),
+            removed: FieldSet::from_children(builder.removed),
+        }
     }
 }
 
-/// What a change of a value changes. What is equal costs no more than the comparison.
-pub(super) fn compare(old: Option<&Value>, new: Option<&Value>, shape: Shape<'_>) -> Changes {
+/// Returns the fields that differ between `old` and `new`. Equal values cost only the equality check.
+pub(super) fn compare(old: Option<&Value>, new: Option<&Value>, shape: MergeShape<'_>) -> FieldChanges {
     if old == new {
-        return Changes::default();
+        return FieldChanges::default();
     }
     let mut changes = match shape {
-        Shape::Atomic => return Changes::of_leaf(new),
-        Shape::Set | Shape::Keyed(..) => {
+        MergeShape::Atomic => return FieldChanges::for_leaf(new),
+        MergeShape::Set | MergeShape::Keyed(..) => {
             let (before, after) = (items(old), items(new));
             if before.is_empty() && after.is_empty() {
-                return Changes::of_leaf(new);
+                return FieldChanges::for_leaf(new);
             }
-            lists(before, after, shape)
+            compare_lists(before, after, shape)
         }
-        Shape::Struct(_) | Shape::Map(_) | Shape::Deduced => {
+        MergeShape::Struct(_) | MergeShape::Map(_) | MergeShape::Deduced => {
             let (before, after) = (old.and_then(Value::as_object), new.and_then(Value::as_object));
             if before.is_none_or(Map::is_empty) && after.is_none_or(Map::is_empty) {
-                return Changes::of_leaf(new);
+                return FieldChanges::for_leaf(new);
             }
-            let mut changes = maps(before, after, shape, &|_| true);
-            changes.set.is_member |= is_scalar(old) != is_scalar(new) && old.is_some() && new.is_some();
+            let mut changes = compare_maps(before, after, shape, &|_| true);
+            changes.added_or_modified.is_member |=
+                is_scalar(old) != is_scalar(new) && old.is_some() && new.is_some();
             changes
         }
     };
-    // Whatever comes or goes does so with its parts.
-    changes.set.is_member |= old.is_none();
+    // A value that is added or removed is itself a change, in addition to its children.
+    changes.added_or_modified.is_member |= old.is_none();
     changes.removed.is_member |= new.is_none();
     changes
 }
@@ -92,56 +96,57 @@ fn is_scalar(value: Option<&Value>) -> bool {
     value.is_some_and(|value| !value.is_object() && !value.is_null())
 }
 
-/// What changes in an object, as far as its fields are tracked.
-pub(super) fn maps(
+/// Compares two JSON objects, considering only the fields for which `is_tracked` is true.
+pub(super) fn compare_maps(
     old: Option<&Map<String, Value>>,
     new: Option<&Map<String, Value>>,
-    shape: Shape<'_>,
+    shape: MergeShape<'_>,
     is_tracked: &dyn Fn(&str) -> bool,
-) -> Changes {
-    let mut found = Found::default();
+) -> FieldChanges {
+    let mut builder = FieldChangesBuilder::default();
     for (name, value) in new.into_iter().flatten().filter(|(name, _)| is_tracked(name)) {
         let before = old.and_then(|map| map.get(name));
-        found.add(|| element::field(name), compare(before, Some(value), shape.field(name)));
+        builder.add(|| element::field(name), compare(before, Some(value), shape.field(name)));
     }
     for (name, value) in old.into_iter().flatten().filter(|(name, _)| is_tracked(name)) {
         if !new.is_some_and(|map| map.contains_key(name)) {
-            found.add(|| element::field(name), compare(Some(value), None, shape.field(name)));
+            builder.add(|| element::field(name), compare(Some(value), None, shape.field(name)));
         }
     }
-    found.into()
+    builder.into()
 }
 
-/// What changes in a list whose items have names, in whatever order they are. Items of one name belong together.
-fn lists(old: &[Value], new: &[Value], shape: Shape<'_>) -> Changes {
-    let mut named: BTreeMap<String, [Vec<&Value>; 2]> = BTreeMap::new();
+/// Compares two lists of type `set` or `map`, ignoring order. Items with the same key are
+/// treated as one.
+fn compare_lists(old: &[Value], new: &[Value], shape: MergeShape<'_>) -> FieldChanges {
+    let mut by_key: BTreeMap<String, [Vec<&Value>; 2]> = BTreeMap::new();
     for (side, list) in [old, new].into_iter().enumerate() {
         for item in list {
-            if let Some(element) = shape.element(item)
-                && let Some(items) = named.entry(element).or_default().get_mut(side)
+            if let Some(element) = shape.path_element(item)
+                && let Some(items) = by_key.entry(element).or_default().get_mut(side)
             {
                 items.push(item);
             }
         }
     }
-    let mut found = Found::default();
-    for (element, [before, after]) in named {
-        let mut add = |changes| found.add(|| element.clone(), changes);
+    let mut builder = FieldChangesBuilder::default();
+    for (element, [before, after]) in by_key {
+        let mut add = |changes| builder.add(|| element.clone(), changes);
         match (before.as_slice(), after.as_slice()) {
             ([] | [_], [] | [_]) => {
                 add(compare(before.first().copied(), after.first().copied(), shape.items()));
             }
             ([_, _, ..], [_, _, ..]) if before == after => {}
-            ([_, _, ..], [_, _, ..]) | ([], _) => add(Changes::of_leaf(Some(&Value::Null))),
+            ([_, _, ..], [_, _, ..]) | ([], _) => add(FieldChanges::for_leaf(Some(&Value::Null))),
             ([_, _, ..], _) => {
                 add(compare(None, after.first().copied(), shape.items()));
-                add(Changes::of_leaf(None));
+                add(FieldChanges::for_leaf(None));
             }
             ([one], _) => {
                 add(compare(Some(one), None, shape.items()));
-                add(Changes::of_leaf(Some(&Value::Null)));
+                add(FieldChanges::for_leaf(Some(&Value::Null)));
             }
         }
     }
-    found.into()
+    builder.into()
 }

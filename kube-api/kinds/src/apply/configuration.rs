@@ -1,138 +1,173 @@
-//! Applying a configuration: its manager owns what it says and gives up what it says no more.
+//! Applies a configuration: its field manager takes ownership of the fields it specifies, and releases those
+//! it no longer specifies.
 
 use kube_api_schema::error::FieldConflict;
 use serde_json::Value;
 
 use super::element;
-use super::fields::Fields;
+use super::field_set::FieldSet;
+use super::managers::{CompareInVersion, FieldManager, FieldManagers, ManagerEntry, ObjectChange, Operation};
 use super::merge::{merge, remove};
-use super::owned::{owned, with_objects};
-use super::owners::{Change, Elsewhere, Entry, Operation, Owners, Writer};
-use super::scope::Scope;
-use super::shape::Shape;
-use super::{last_applied, typed};
+use super::owned::{to_field_set, with_declared_ancestors};
+use super::scope::FieldScope;
+use super::shape::MergeShape;
+use super::{last_applied, type_check};
 
-/// Who owned everything before somebody applied a configuration for the first time.
-const BEFORE: &str = "before-first-apply";
-/// How many conflicts are named.
+/// The field manager that gets all existing fields when an object without `managedFields` is first applied to.
+const BEFORE_FIRST_APPLY: &str = "before-first-apply";
+/// The maximum number of conflicts reported.
 const MAX_CONFLICTS: usize = 1000;
 
-/// What an applied configuration made of an object.
+/// The result of a server-side apply.
 #[derive(Debug)]
-pub struct Applied {
+pub struct ApplyOutcome {
     pub object: Value,
-    /// The text of its `managedFields`.
-    pub owners: String,
+    /// The object's new `managedFields`, as JSON text.
+    pub managed_fields: String,
 }
 
-/// Why a configuration cannot be applied.
+/// The reason why a server-side apply fails.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Refusal {
-    /// It is not of the type of its kind.
-    Untyped(String),
-    /// It would change what others own.
+pub enum ApplyError {
+    /// The configuration does not match the schema of its kind.
+    SchemaMismatch(String),
+    /// The configuration would change fields that other managers own.
     Conflicts(Vec<FieldConflict>),
 }
 
-/// Applies `config`; `live` is what there is and its `managedFields`, if anything is.
+/// Applies `config` with server-side apply. `live` is the existing object with its `managedFields`, if any.
 pub fn apply(
     live: Option<(&Value, &str)>,
     config: &Value,
-    scope: &Scope,
-    writer: &Writer<'_>,
-    elsewhere: Elsewhere<'_>,
+    scope: &FieldScope,
+    manager: &FieldManager<'_>,
+    compare_in_version: CompareInVersion<'_>,
     force: bool,
-) -> Result<Applied, Refusal> {
-    if let Some(complaint) = typed::complaint(config, scope.definition()) {
-        return Err(Refusal::Untyped(complaint));
+) -> Result<ApplyOutcome, ApplyError> {
+    if let Some(message) = type_check::type_errors(config, scope.definition()) {
+        return Err(ApplyError::SchemaMismatch(message));
     }
-    let blank = scope.blank();
-    let mut owners = live.map_or_else(Owners::default, |(object, text)| known(object, text, scope, writer));
-    let object = live.map_or(&blank, |(object, _)| object);
-    let before = owners.of(writer).cloned();
-    let (last, fields) = (before.as_ref().map(Entry::fields), scope.owned(config));
-    owners.put(writer, &fields);
+    let empty = scope.empty_object();
+    let mut managers = live.map_or_else(FieldManagers::default, |(object, text)| {
+        parse_or_seed_managers(object, text, scope, manager)
+    });
+    let object = live.map_or(&empty, |(object, _)| object);
+    let before = managers.entry_for(manager).cloned();
+    let (last_applied_fields, fields) =
+        (before.as_ref().map(ManagerEntry::fields), scope.applied_fields(config));
+    managers.set_owned(manager, &fields);
     let mut merged = object.clone();
     merge(&mut merged, config, scope.shape());
-    if let Some(last) = &last {
-        merged = prune(merged, last, &owners, scope.shape());
+    if let Some(last_applied_fields) = &last_applied_fields {
+        merged = prune(merged, last_applied_fields, &managers, scope.shape());
     }
     let changes = scope.changes(object, &merged);
-    let change = Change { old: object, new: &merged, version: &writer.api_version, changes, elsewhere };
+    let change = ObjectChange {
+        old: object,
+        new: &merged,
+        version: &manager.api_version,
+        changes,
+        compare_in_version,
+    };
     if !force {
-        let conflicts = conflicts(&owners, &change, writer);
-        let conflicts = last_applied::remaining(conflicts, writer.manager, object, scope);
+        let conflicts = find_conflicts(&managers, &change, manager);
+        let conflicts = last_applied::drop_client_side_conflicts(conflicts, manager.name, object, scope);
         if !conflicts.is_empty() {
-            return Err(Refusal::Conflicts(named(&conflicts)));
+            return Err(ApplyError::Conflicts(to_field_conflicts(&conflicts)));
         }
     }
-    owners.release(&change, Some(writer));
-    if let (Some(before), true) = (before, change.changes.is_empty() && last.as_ref() == Some(&fields)) {
-        owners.restore(writer, before);
+    managers.release_changed(&change, Some(manager));
+    if let (Some(before), true) =
+        (before, change.changes.is_empty() && last_applied_fields.as_ref() == Some(&fields))
+    {
+        managers.restore(manager, before);
     }
-    last_applied::renew(&mut merged, writer.manager, config);
-    Ok(Applied { object: merged, owners: owners.text() })
+    last_applied::update_annotation(&mut merged, manager.name, config);
+    Ok(ApplyOutcome { object: merged, managed_fields: managers.into_json() })
 }
 
-/// The owners of an object. If it has none, all there is belongs to whoever wrote it before.
-fn known(object: &Value, text: &str, scope: &Scope, writer: &Writer<'_>) -> Owners {
-    let mut owners = Owners::read(text);
-    if owners.is_empty() {
-        let before =
-            Writer { manager: BEFORE, operation: Operation::Update, subresource: "", ..writer.clone() };
-        owners.put(&before, &scope.changes(&scope.blank(), object).set);
+/// Parses an object's `managedFields`. If it has none, all its fields are assigned to `before-first-apply`.
+fn parse_or_seed_managers(
+    object: &Value,
+    text: &str,
+    scope: &FieldScope,
+    manager: &FieldManager<'_>,
+) -> FieldManagers {
+    let mut managers = FieldManagers::parse(text);
+    if managers.is_empty() {
+        let before = FieldManager {
+            name: BEFORE_FIRST_APPLY,
+            operation: Operation::Update,
+            subresource: "",
+            ..manager.clone()
+        };
+        managers.set_owned(&before, &scope.changes(&scope.empty_object(), object).added_or_modified);
     }
-    owners
+    managers
 }
 
-/// Takes out what the manager applied last and applies no more, unless somebody else has it, too.
-fn prune(merged: Value, last: &Fields, owners: &Owners, shape: Shape<'_>) -> Value {
-    let last = with_objects(last, shape);
-    let mut managed = with_objects(&owners.all(), shape);
-    // Nobody is recorded as owning the name, but it keeps the metadata from going with the last label.
-    managed.unite(Fields::of([(element::field("metadata"), Fields::member())].into_iter().collect()));
-    let minus = |mut fields: Fields, others: &Fields| {
+/// Removes the fields that the manager previously applied but no longer applies, unless another manager also
+/// owns them.
+fn prune(
+    merged: Value,
+    last_applied_fields: &FieldSet,
+    managers: &FieldManagers,
+    shape: MergeShape<'_>,
+) -> Value {
+    let last_applied_fields = with_declared_ancestors(last_applied_fields, shape);
+    let mut managed = with_declared_ancestors(&managers.all_fields(), shape);
+    // No manager owns `metadata.name`, so treat `metadata` as managed, or it would be pruned with its last label.
+    managed.union_with(FieldSet::from_children(
+        [(element::field("metadata"), FieldSet::member())].into_iter().collect(),
+    ));
+    let minus = |mut fields: FieldSet, others: &FieldSet| {
         fields.subtract(others);
         fields
     };
-    if minus(last.clone(), &managed).is_empty() {
+    if minus(last_applied_fields.clone(), &managed).is_empty() {
         return merged;
     }
-    let without = |fields: &Fields| remove(merged.clone(), fields, shape).unwrap_or_default();
-    let all = |value: &Value| with_objects(&owned(value, shape), shape);
+    let without = |fields: &FieldSet| remove(merged.clone(), fields, shape).unwrap_or_default();
+    let all = |value: &Value| with_declared_ancestors(&to_field_set(value, shape), shape);
     let everything = all(&merged);
-    // First all that goes with what was applied, such as defaults in an item of a list, less what has an owner.
-    let mut kept = all(&without(&last));
-    kept.unite(managed);
+    // First remove everything under the previously applied fields, such as defaults in a list item, except
+    // fields that are still managed.
+    let mut kept = all(&without(&last_applied_fields));
+    kept.union_with(managed);
     let rest = without(&minus(everything.clone(), &kept));
-    // Of that only what was applied: what nobody ever owned goes with it or not at all.
-    let mut gone = minus(everything, &all(&rest));
-    gone.intersect(&last);
-    without(&gone)
+    // Of those, remove only the previously applied fields: a field that was never owned is removed only
+    // together with its parent.
+    let mut removed = minus(everything, &all(&rest));
+    removed.intersect(&last_applied_fields);
+    without(&removed)
 }
 
-/// Fields of somebody that a configuration would change.
+/// The fields of another manager that an applied configuration would change.
 #[derive(Debug)]
-pub(super) struct Conflict {
-    owner: String,
-    pub(super) fields: Fields,
+pub(super) struct ManagerConflict {
+    manager: String,
+    pub(super) fields: FieldSet,
 }
 
-fn conflicts(owners: &Owners, change: &Change<'_>, writer: &Writer<'_>) -> Vec<Conflict> {
-    let conflict = |entry: &Entry| {
+fn find_conflicts(
+    managers: &FieldManagers,
+    change: &ObjectChange<'_>,
+    manager: &FieldManager<'_>,
+) -> Vec<ManagerConflict> {
+    let conflict = |entry: &ManagerEntry| {
         let mut fields = entry.fields();
-        fields.intersect(&change.in_version(&entry.api_version)?.set);
-        (!fields.is_empty()).then(|| Conflict { owner: entry.shown(), fields })
+        fields.intersect(&change.in_version(&entry.api_version)?.added_or_modified);
+        (!fields.is_empty()).then(|| ManagerConflict { manager: entry.describe_manager(), fields })
     };
-    owners.0.iter().filter(|entry| !entry.is_of(writer)).filter_map(conflict).collect()
+    managers.0.iter().filter(|entry| !entry.belongs_to(manager)).filter_map(conflict).collect()
 }
 
-fn named(conflicts: &[Conflict]) -> Vec<FieldConflict> {
-    let mut named: Vec<FieldConflict> = Vec::new();
-    for Conflict { owner, fields } in conflicts {
-        let fields = fields.paths(MAX_CONFLICTS.saturating_sub(named.len()));
-        named.extend(fields.into_iter().map(|field| FieldConflict::new(owner.clone(), field)));
+fn to_field_conflicts(conflicts: &[ManagerConflict]) -> Vec<FieldConflict> {
+    let mut field_conflicts: Vec<FieldConflict> = Vec::new();
+    for ManagerConflict { manager: owner, fields } in conflicts {
+        let fields = fields.paths(MAX_CONFLICTS.saturating_sub(field_conflicts.len()));
+        field_conflicts.extend(fields.into_iter().map(|field| FieldConflict::new(owner.clone(), field)));
     }
-    named.sort_by(|a, b| a.owner.cmp(&b.owner));
-    named
+    field_conflicts.sort_by(|a, b| a.owner.cmp(&b.owner));
+    field_conflicts
 }

@@ -1,24 +1,25 @@
-//! Path elements: what tells the parts of a value apart, in the standard's words.
+//! Path elements in the `FieldsV1` format, which identify the children of a value.
 //!
-//! `f:name` is a field of an object, `k:{"name":"a"}` the item of a list with these keys, `v:"a"` the item that is this value, and `i:0`
-//! the item at this place.
+//! `f:name` is a field of an object, `k:{"name":"a"}` is the list item with these keys, `v:"a"` is the list
+//! item with this value, and `i:0` is the list item at this index.
 
 use kube_api_schema::schema::Schema;
 use serde::Serializer;
 use serde_json::{Map, Value};
 
-/// A field of an object.
+/// Returns the path element for a field of an object.
 pub(super) fn field(name: &str) -> String {
     ["f:", name].concat()
 }
 
-/// An item of a list whose items are scalars; anything else is none.
+/// Returns the path element for an item of a `set` list; `None` if the item is not a scalar.
 pub(super) fn scalar(item: &Value) -> Option<String> {
     let is_scalar = !matches!(item, Value::Null | Value::Array(_) | Value::Object(_));
     is_scalar.then(|| format!("v:{item}"))
 }
 
-/// An item of a list whose items have keys. A key that is left out has its default; an item without any has no name.
+/// Returns the path element for an item of a `map` list. An omitted key takes its default; `None` if the item
+/// has no keys at all.
 pub(super) fn keyed(item: &Value, keys: &[String], schema: &Schema) -> Option<String> {
     let map = item.as_object()?;
     let default = |key: &str| schema.as_struct()?.property(key)?.schema.default.as_ref();
@@ -32,12 +33,12 @@ pub(super) fn keyed(item: &Value, keys: &[String], schema: &Schema) -> Option<St
     String::from_utf8(element).ok().filter(|_| !found.is_empty())
 }
 
-/// An element as somebody else wrote it, in the form in which it is written here; `None`: of no known type.
+/// Normalizes a path element from a client or another server; `None` if its type prefix is unknown.
 pub(super) fn canonical(element: String) -> Option<String> {
     let (ty, rest) = element.split_at_checked(2)?;
     match ty {
         "f:" | "i:" => Some(element),
-        // Go escapes more than it must.
+        // Go's JSON encoder escapes more characters than necessary.
         "k:" | "v:" if rest.contains(['\\', ' ']) => {
             serde_json::from_str::<Value>(rest).ok().map(|value| format!("{ty}{value}"))
         }
@@ -46,8 +47,8 @@ pub(super) fn canonical(element: String) -> Option<String> {
     }
 }
 
-/// An element as messages show it: `.name`, `[name="a"]`, `[="a"]`, `[0]`.
-pub(super) fn shown(element: &str) -> String {
+/// Formats a path element for error messages: `.name`, `[name="a"]`, `[="a"]`, `[0]`.
+pub(super) fn to_display(element: &str) -> String {
     let (ty, rest) = element.split_at_checked(2).unwrap_or(("", element));
     match ty {
         "f:" => format!(".{rest}"),

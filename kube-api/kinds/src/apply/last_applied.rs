@@ -1,76 +1,78 @@
-//! The annotation in which `kubectl apply` keeps what it applied, before the server knew.
+//! Interoperates with the `last-applied-configuration` annotation of client-side `kubectl apply`.
 //!
-//! Whoever goes over to server-side apply has no conflicts with what they applied themselves, and whoever goes back finds the annotation
-//! up to date. Both hold for kubectl's own name only: other managers say by theirs that they want neither.
+//! A user who switches to server-side apply gets no conflicts with their own client-side applies, and a user
+//! who switches back finds the annotation up to date. Both apply only to the field manager `kubectl`: any
+//! other manager name opts out.
 
 use kube_api_schema::object::meta_mut;
 use serde_json::Value;
 
-use super::configuration::Conflict;
-use super::fields::Fields;
-use super::scope::Scope;
-use super::typed;
+use super::configuration::ManagerConflict;
+use super::field_set::FieldSet;
+use super::scope::FieldScope;
+use super::type_check;
 
-const ANNOTATION: &str = "kubectl.kubernetes.io/last-applied-configuration";
-const MANAGER: &str = "kubectl";
-/// What all annotations together may have, in bytes.
-const MAX_ANNOTATIONS: usize = 256 * 1024;
+const LAST_APPLIED_ANNOTATION: &str = "kubectl.kubernetes.io/last-applied-configuration";
+const KUBECTL_MANAGER: &str = "kubectl";
+/// The maximum total size of an object's annotations, in bytes.
+const MAX_ANNOTATIONS_BYTES: usize = 256 * 1024;
 
 fn annotation(object: &Value) -> Option<&str> {
-    let text = object.get("metadata")?.get("annotations")?.get(ANNOTATION)?.as_str()?;
+    let text = object.get("metadata")?.get("annotations")?.get(LAST_APPLIED_ANNOTATION)?.as_str()?;
     (!text.is_empty()).then_some(text)
 }
 
-/// The conflicts about more than was applied by the same program earlier.
-pub(super) fn remaining(
-    mut conflicts: Vec<Conflict>,
+/// Drops the conflicts on fields that kubectl set with client-side apply, if the manager is `kubectl`.
+pub(super) fn drop_client_side_conflicts(
+    mut conflicts: Vec<ManagerConflict>,
     manager: &str,
     live: &Value,
-    scope: &Scope,
-) -> Vec<Conflict> {
-    if manager == MANAGER
+    scope: &FieldScope,
+) -> Vec<ManagerConflict> {
+    if manager == KUBECTL_MANAGER
         && !conflicts.is_empty()
-        && let Some(own) = own(live, scope)
+        && let Some(client_side_fields) = client_side_applied_fields(live, scope)
     {
         conflicts.retain_mut(|conflict| {
-            conflict.fields.subtract(&own);
+            conflict.fields.subtract(&client_side_fields);
             !conflict.fields.is_empty()
         });
     }
     conflicts
 }
 
-/// What was applied by the client and is still as it was.
-fn own(live: &Value, scope: &Scope) -> Option<Fields> {
+/// Returns the fields in the last-applied annotation that are unchanged in the live object.
+fn client_side_applied_fields(live: &Value, scope: &FieldScope) -> Option<FieldSet> {
     let applied: Value = serde_json::from_str(annotation(live)?).ok()?;
     let is_same_version = applied.get("apiVersion") == live.get("apiVersion");
-    if !is_same_version || typed::complaint(&applied, scope.definition()).is_some() {
+    if !is_same_version || type_check::type_errors(&applied, scope.definition()).is_some() {
         return None;
     }
-    let mut fields = scope.owned(&applied);
-    let since = scope.changes(&applied, live);
-    fields.subtract(&since.set);
-    fields.subtract(&since.removed);
+    let mut fields = scope.applied_fields(&applied);
+    let changes = scope.changes(&applied, live);
+    fields.subtract(&changes.added_or_modified);
+    fields.subtract(&changes.removed);
     Some(fields)
 }
 
-/// Writes what is applied into the annotation, if there is one.
-pub(super) fn renew(object: &mut Value, manager: &str, config: &Value) {
-    if manager != MANAGER || annotation(object).is_none() {
+/// Updates the last-applied annotation with `config`, if the manager is `kubectl` and the object has the
+/// annotation.
+pub(super) fn update_annotation(object: &mut Value, manager: &str, config: &Value) {
+    if manager != KUBECTL_MANAGER || annotation(object).is_none() {
         return;
     }
     let mut config = config.clone();
-    if let Some(annotations) = annotations(&mut config) {
-        annotations.remove(ANNOTATION);
+    if let Some(annotations) = annotations_mut(&mut config) {
+        annotations.remove(LAST_APPLIED_ANNOTATION);
     }
-    let Some(annotations) = annotations(object) else { return };
-    annotations.insert(ANNOTATION.to_owned(), format!("{config}\n").into());
+    let Some(annotations) = annotations_mut(object) else { return };
+    annotations.insert(LAST_APPLIED_ANNOTATION.to_owned(), format!("{config}\n").into());
     let size = |(name, text): (&String, &Value)| name.len() + text.as_str().map_or(0, str::len);
-    if annotations.iter().map(size).sum::<usize>() > MAX_ANNOTATIONS {
-        annotations.remove(ANNOTATION);
+    if annotations.iter().map(size).sum::<usize>() > MAX_ANNOTATIONS_BYTES {
+        annotations.remove(LAST_APPLIED_ANNOTATION);
     }
 }
 
-fn annotations(object: &mut Value) -> Option<&mut serde_json::Map<String, Value>> {
+fn annotations_mut(object: &mut Value) -> Option<&mut serde_json::Map<String, Value>> {
     meta_mut(object)?.get_mut("annotations")?.as_object_mut()
 }

@@ -1,4 +1,4 @@
-//! Stored objects, parted from who owns their fields.
+//! Separates stored objects from their `managedFields`.
 
 use bytes::Bytes;
 use kube_api_schema::error::Result;
@@ -7,81 +7,94 @@ use kube_api_schema::object;
 use kube_store::Revision;
 use serde_json::Value;
 
-use super::compared::Compared;
-use super::owners::Owners;
+use super::cross_version::CrossVersionChanges;
+use super::managers::FieldManagers;
 
-/// A stored object without its `managedFields`, and these as text: most writes never look into them, and reading them would cost as
-/// much as reading the rest.
+/// A stored object, with its `managedFields` kept separately as JSON text: most writes never inspect them,
+/// and parsing them would cost as much as parsing the rest.
 #[derive(Debug)]
-pub struct Live {
+pub struct LiveObject {
     pub object: Value,
-    /// Empty if there are none.
-    pub owners: String,
-    /// How changes of it look in versions that only a converter can show.
-    pub elsewhere: Compared,
+    /// The `managedFields` as JSON text; empty if there are none.
+    pub managed_fields: String,
+    /// The object's changes as seen in API versions that need a converter.
+    pub cross_version: CrossVersionChanges,
 }
 
-impl Live {
+impl LiveObject {
     pub fn read(stored: &Bytes, revision: Revision) -> Result<Self> {
-        let elsewhere = Compared::default();
-        if let Some((rest, owners)) = object::part(stored) {
+        let cross_version = CrossVersionChanges::default();
+        if let Some((rest, managed_fields)) = object::split_managed_fields(stored) {
             return Ok(Self {
                 object: object::decode(&rest, revision)?,
-                owners: owners.to_owned(),
-                elsewhere,
+                managed_fields: managed_fields.to_owned(),
+                cross_version,
             });
         }
         let mut object = object::decode(stored, revision)?;
-        let owners =
-            take(&mut object).filter(|owners| owners.as_array().is_some_and(|list| !list.is_empty()));
-        let owners = owners.map(|owners| owners.to_string()).unwrap_or_default();
-        Ok(Self { object, owners, elsewhere })
+        let managed_fields = take_managed_fields(&mut object)
+            .filter(|managed_fields| managed_fields.as_array().is_some_and(|list| !list.is_empty()));
+        let managed_fields =
+            managed_fields.map(|managed_fields| managed_fields.to_string()).unwrap_or_default();
+        Ok(Self { object, managed_fields, cross_version })
     }
 
-    /// The object as clients know it.
-    pub fn whole(&self) -> Value {
-        with_owners(self.object.clone(), &self.owners)
+    /// Returns the complete object, including its `managedFields`.
+    pub fn to_full_object(&self) -> Value {
+        with_managed_fields(self.object.clone(), &self.managed_fields)
     }
 }
 
-/// An object with its `managedFields`.
-pub fn with_owners(mut object: Value, owners: &str) -> Value {
-    if !owners.is_empty()
-        && let Ok(owners) = nesting::parse(owners.as_bytes())
+/// Inserts `managedFields`, given as JSON text, into an object.
+pub fn with_managed_fields(mut object: Value, managed_fields: &str) -> Value {
+    if !managed_fields.is_empty()
+        && let Ok(managed_fields) = nesting::parse(managed_fields.as_bytes())
     {
-        object::set_meta(&mut object, "managedFields", owners);
+        object::set_meta(&mut object, "managedFields", managed_fields);
     }
     object
 }
 
-fn take(object: &mut Value) -> Option<Value> {
+fn take_managed_fields(object: &mut Value) -> Option<Value> {
     object.get_mut("metadata")?.as_object_mut()?.remove("managedFields")
 }
 
-/// Takes what a client says about owners out of an object: all of it or, in the words of the documentation, an entry without content
-/// says that there shall be none. What is malformed stays, for whoever looks at the types of an object; what nobody understands says
-/// nothing, and neither does what is `known`, which most clients send back as they got it.
-pub fn take_given(object: &mut Value, known: &str) -> Option<Owners> {
+/// Removes and parses the `managedFields` that a client sent. An empty list or a single empty entry clears
+/// them. Returns `None` if they equal `stored`, since most clients send them back unchanged, or if they are
+/// malformed; malformed ones stay in the object for type validation to report.
+pub fn take_client_managed_fields(object: &mut Value, stored: &str) -> Option<FieldManagers> {
     let given = object.get("metadata")?.get("managedFields")?;
-    if serde_json::to_string(given).is_ok_and(|given| given == known) {
-        take(object);
+    if serde_json::to_string(given).is_ok_and(|given| given == stored) {
+        take_managed_fields(object);
         return None;
     }
     let entries = given.as_array()?;
     let is_reset = entries.iter().all(|entry| entry.as_object().is_some_and(serde_json::Map::is_empty));
-    let owners = if is_reset && entries.len() <= 1 { Some(Owners::default()) } else { Owners::given(given) };
-    if owners.is_some() {
-        take(object);
+    let managed_fields = if is_reset && entries.len() <= 1 {
+        Some(FieldManagers::default())
+    } else {
+        FieldManagers::from_client(given)
+    };
+    if managed_fields.is_some() {
+        take_managed_fields(object);
     }
-    owners
+    managed_fields
 }
 
-/// The owners after a configuration was applied. One that changes nothing but its own time changes nothing, so that nobody who watches
-/// hears of it: amounts and defaults may have been written in other words.
-pub fn settled(decided: String, before: String, (old, new): (&Value, &Value)) -> String {
-    if decided != before && old == new && Owners::read(&decided).same_but_times(&Owners::read(&before)) {
+/// Returns the `managedFields` to store after an apply. If only their timestamps would change, the old ones
+/// are kept so that watchers get no event: the configuration may just spell quantities or defaults
+/// differently.
+pub fn ignore_timestamp_only_change(
+    computed: String,
+    before: String,
+    (old, new): (&Value, &Value),
+) -> String {
+    if computed != before
+        && old == new
+        && FieldManagers::parse(&computed).eq_ignoring_timestamps(&FieldManagers::parse(&before))
+    {
         before
     } else {
-        decided
+        computed
     }
 }

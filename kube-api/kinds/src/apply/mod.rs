@@ -1,49 +1,54 @@
-//! Server-side apply: who owns which fields of an object, and what becomes of it when somebody applies a configuration.
+//! Server-side apply: tracks which manager owns which fields of an object, and merges applied configurations.
 //!
-//! All of this is decided on plain values. `Fields` is a set of fields in the standard's form, `Shape` says by the
-//! schema which values are owned as wholes and which by their parts, [`Scope`] which fields of a kind have owners at all, and [`Owners`]
-//! is the `managedFields` of an object. [`created`] and [`updated`] keep it for ordinary writes, [`apply()`] does what its name says.
+//! Everything here works on plain JSON values. `FieldSet` is a set of fields in the `FieldsV1` format,
+//! `MergeShape` tells from the schema which values are atomic and which granular, [`FieldScope`] tells which
+//! fields of a kind are tracked, and [`FieldManagers`] is an object's `managedFields`.
+//! [`managed_fields_after_create`] and [`managed_fields_after_update`] maintain them for ordinary writes, and
+//! [`apply()`] performs a server-side apply.
 //!
 //! # Rules
-//! - Whoever changes a field owns it, and who had it loses it. Configurations with the same value share a field.
-//! - A configuration that changes what somebody else owns is refused, unless it is forced. What its manager applied last and applies no
-//!   more goes, if nobody else owns it.
-//! - Objects without owners (stored before there were any, or cleared with an empty entry) stay so until somebody applies a
-//!   configuration; then what was there belongs to `before-first-apply`.
-//! - At most ten entries of updates are kept; the oldest ones become `ancient-changes`.
+//! - A manager that changes a field takes ownership from its previous managers. Managers that apply the same
+//!   value share ownership.
+//! - An apply that changes another manager's field is a conflict, unless it is forced. A field that a manager
+//!   stops applying is removed, if no other manager owns it.
+//! - Objects without `managedFields` (stored before field tracking, or cleared with an empty entry) stay
+//!   untracked until the first apply, which assigns the existing fields to `before-first-apply`.
+//! - At most ten `Update` entries are kept; the oldest are merged into `ancient-changes`.
 //!
 //! # Limits
-//! - What another manager owns in another version of the object is compared in that version, but a field that goes because nobody applies
-//!   it any more is looked for under the same name in all versions.
-//! - Defaults belong to nobody after an apply, and to the writer after any other write. What admission changes belongs to nobody.
-//! - Whoever applies a configuration through `resize` or `ephemeralcontainers` owns all that it says, also what these leave alone.
-//! - Admission is shown objects without their `managedFields`.
+//! - Fields that another manager owns in another API version are compared in that version. Pruning, however,
+//!   looks for a field under the same name in all versions.
+//! - Defaulted fields are unowned after an apply, and owned by the writing manager after any other write.
+//!   Fields that admission changes are unowned.
+//! - A manager that applies through the `resize` or `ephemeralcontainers` subresource owns every field in its
+//!   configuration, including those that the subresource ignores.
+//! - Admission sees objects without their `managedFields`.
 
 mod compare;
-mod compared;
 mod configuration;
+mod cross_version;
 mod element;
-mod fields;
+mod field_set;
 mod last_applied;
 mod live;
+mod managers;
 mod merge;
 mod overlay;
 mod owned;
-mod owners;
 mod scope;
 mod shape;
-mod typed;
+mod type_check;
 mod update;
 
 #[cfg(test)]
 mod tests;
 
-pub use compare::Changes;
-pub use compared::Compared;
-pub use configuration::{Refusal, apply};
-pub use live::{Live, settled, take_given, with_owners};
+pub use compare::FieldChanges;
+pub use configuration::{ApplyError, apply};
+pub use cross_version::CrossVersionChanges;
+pub use live::{LiveObject, ignore_timestamp_only_change, take_client_managed_fields, with_managed_fields};
+pub use managers::{FieldManager, FieldManagers, Operation};
 pub use overlay::overlay;
-pub use owners::{Operation, Owners, Writer};
-pub use scope::Scope;
-pub use typed::go_type;
-pub use update::{created, updated};
+pub use scope::FieldScope;
+pub use type_check::go_type;
+pub use update::{managed_fields_after_create, managed_fields_after_update};

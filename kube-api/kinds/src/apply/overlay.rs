@@ -1,19 +1,19 @@
-//! A configuration that nobody owns, as admission policies apply them.
+//! Merges an apply configuration without tracking ownership, as mutating admission policies do.
 
 use kube_api_schema::schema::SchemaRef;
 use serde_json::Value;
 
 use super::merge::merge;
-use super::shape::Shape;
+use super::shape::MergeShape;
 
-/// The object with all that the configuration says. What can only be replaced as a whole is refused: whoever names a part of it would
-/// delete the rest.
+/// Returns `object` with `config` merged into it. Atomic lists, maps and structs are rejected, because
+/// specifying a part of one would delete the rest.
 pub fn overlay(object: &Value, config: &Value, schema: &SchemaRef) -> Result<Value, String> {
-    let shape = Shape::Struct(schema.get());
-    let wholes = wholes(config, shape, "").join(", ");
-    if !wholes.is_empty() {
+    let shape = MergeShape::Struct(schema.get());
+    let atomic = atomic_paths(config, shape, "").join(", ");
+    if !atomic.is_empty() {
         return Err(format!(
-            "invalid ApplyConfiguration: may not mutate atomic arrays, maps or structs: {wholes}"
+            "invalid ApplyConfiguration: may not mutate atomic arrays, maps or structs: {atomic}"
         ));
     }
     let mut object = object.clone();
@@ -21,19 +21,19 @@ pub fn overlay(object: &Value, config: &Value, schema: &SchemaRef) -> Result<Val
     Ok(object)
 }
 
-fn wholes(value: &Value, shape: Shape<'_>, path: &str) -> Vec<String> {
+fn atomic_paths(value: &Value, shape: MergeShape<'_>, path: &str) -> Vec<String> {
     match (value, shape) {
-        (Value::Object(_) | Value::Array(_), Shape::Atomic) | (Value::Array(_), Shape::Deduced) => {
+        (Value::Object(_) | Value::Array(_), MergeShape::Atomic) | (Value::Array(_), MergeShape::Deduced) => {
             vec![path.to_owned()]
         }
         (Value::Object(map), _) => map
             .iter()
-            .flat_map(|(name, part)| wholes(part, shape.field(name), &format!("{path}.{name}")))
+            .flat_map(|(name, child)| atomic_paths(child, shape.field(name), &format!("{path}.{name}")))
             .collect(),
         (Value::Array(items), _) => items
             .iter()
             .enumerate()
-            .flat_map(|(at, item)| wholes(item, shape.items(), &format!("{path}[{at}]")))
+            .flat_map(|(at, item)| atomic_paths(item, shape.items(), &format!("{path}[{at}]")))
             .collect(),
         _ => Vec::new(),
     }
@@ -44,7 +44,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn parts_are_merged_and_wholes_refused() {
+    fn overlay_merges_granular_fields_and_rejects_atomic() {
         let schema = kube_api_schema::schema::builtin("io.k8s.api.core.v1.Container").unwrap();
         let [tcp, udp] = ["TCP", "UDP"].map(|protocol| json!({"containerPort": 53, "protocol": protocol}));
         let apply = |config| super::overlay(&json!({"ports": [tcp], "args": ["a"]}), &config, &schema);

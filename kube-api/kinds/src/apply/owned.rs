@@ -1,69 +1,72 @@
-//! What somebody owns who applies a value.
+//! Computes the set of fields that a manager owns by applying a value.
 
 use std::collections::HashMap;
 
 use serde_json::{Map, Value};
 
 use super::element;
-use super::fields::Fields;
-use super::shape::Shape;
+use super::field_set::FieldSet;
+use super::shape::MergeShape;
 
-/// The fields that a value mentions. Objects with known fields are not owned themselves, only what is in them.
-pub(super) fn owned(value: &Value, shape: Shape<'_>) -> Fields {
+/// Returns the fields that a value specifies. A struct is not a member itself; only its fields are.
+pub(super) fn to_field_set(value: &Value, shape: MergeShape<'_>) -> FieldSet {
     match (shape, value) {
-        (Shape::Struct(_) | Shape::Map(_) | Shape::Deduced, Value::Object(map)) => {
-            of_map(map, shape, &|_| true)
+        (MergeShape::Struct(_) | MergeShape::Map(_) | MergeShape::Deduced, Value::Object(map)) => {
+            map_to_field_set(map, shape, &|_| true)
         }
-        (Shape::Set | Shape::Keyed(..), _) => of_list(value, shape),
-        (Shape::Struct(_) | Shape::Map(_), _) | (Shape::Deduced, Value::Null) => Fields::default(),
-        (Shape::Atomic | Shape::Deduced, _) => Fields::member(),
+        (MergeShape::Set | MergeShape::Keyed(..), _) => list_to_field_set(value, shape),
+        (MergeShape::Struct(_) | MergeShape::Map(_), _) | (MergeShape::Deduced, Value::Null) => {
+            FieldSet::default()
+        }
+        (MergeShape::Atomic | MergeShape::Deduced, _) => FieldSet::member(),
     }
 }
 
-/// The same for an object of which not all is tracked.
-pub(super) fn of_map(
+/// Returns the fields that a JSON object specifies, considering only those for which `is_tracked` is true.
+pub(super) fn map_to_field_set(
     map: &Map<String, Value>,
-    shape: Shape<'_>,
+    shape: MergeShape<'_>,
     is_tracked: &dyn Fn(&str) -> bool,
-) -> Fields {
-    let part = |(name, value): (&String, &Value)| {
-        let mut part = owned(value, shape.field(name));
-        let says_nothing = value.is_null() || value.as_object().is_some_and(Map::is_empty);
-        part.is_member |= says_nothing || !shape.declares(name);
-        (element::field(name), part)
+) -> FieldSet {
+    let child = |(name, value): (&String, &Value)| {
+        let mut child = to_field_set(value, shape.field(name));
+        let is_empty = value.is_null() || value.as_object().is_some_and(Map::is_empty);
+        child.is_member |= is_empty || !shape.declares(name);
+        (element::field(name), child)
     };
-    Fields::of(map.iter().filter(|(name, _)| is_tracked(name)).map(part).collect())
+    FieldSet::from_children(map.iter().filter(|(name, _)| is_tracked(name)).map(child).collect())
 }
 
-/// Items of a list; those of one name cannot be told apart, so that their fields have no owners.
-fn of_list(value: &Value, shape: Shape<'_>) -> Fields {
-    let mut named: HashMap<String, Vec<&Value>> = HashMap::new();
+/// Returns the fields that a list specifies. Items with a duplicate key cannot be told apart, so their fields
+/// are unowned.
+fn list_to_field_set(value: &Value, shape: MergeShape<'_>) -> FieldSet {
+    let mut by_key: HashMap<String, Vec<&Value>> = HashMap::new();
     for item in value.as_array().into_iter().flatten() {
-        if let Some(element) = shape.element(item) {
-            named.entry(element).or_default().push(item);
+        if let Some(element) = shape.path_element(item) {
+            by_key.entry(element).or_default().push(item);
         }
     }
-    let part = |(element, items): (String, Vec<&Value>)| {
+    let child = |(element, items): (String, Vec<&Value>)| {
         let mut fields = match items.as_slice() {
-            [item] => owned(item, shape.items()),
-            _ => Fields::default(),
+            [item] => to_field_set(item, shape.items()),
+            _ => FieldSet::default(),
         };
         fields.is_member = true;
         (element, fields)
     };
-    Fields::of(named.into_iter().map(part).collect())
+    FieldSet::from_children(by_key.into_iter().map(child).collect())
 }
 
-/// The same set with the objects on the way to its fields, as far as their definition names them: whoever gives up all fields of such
-/// an object gives up the object.
-pub(super) fn with_objects(fields: &Fields, shape: Shape<'_>) -> Fields {
-    let part = |(element, part): (&str, &Fields)| {
-        let mut whole = with_objects(part, shape.part(element));
+/// Adds to a set the schema-declared ancestors of its fields, so that a manager that releases all fields of a
+/// struct releases the struct too.
+pub(super) fn with_declared_ancestors(fields: &FieldSet, shape: MergeShape<'_>) -> FieldSet {
+    let child = |(element, child): (&str, &FieldSet)| {
+        let mut extended = with_declared_ancestors(child, shape.child(element));
         let is_declared = element.strip_prefix("f:").is_some_and(|name| shape.declares(name));
-        whole.is_member = part.is_member || is_declared;
-        (element.to_owned(), whole)
+        extended.is_member = child.is_member || is_declared;
+        (element.to_owned(), extended)
     };
-    let mut whole = Fields::of(fields.parts().map(part).collect());
-    whole.is_member = fields.is_member;
-    whole
+    let mut extended = FieldSet::from_children(fields.children().map(child).collect());
+    extended.is_member = fields.is_member;
+    extended
 }

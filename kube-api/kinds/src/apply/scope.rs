@@ -1,18 +1,18 @@
-//! Which fields have owners at all.
+//! Determines which fields of a kind are tracked in `managedFields`.
 
 use kube_api_schema::schema::{Definition, SchemaRef};
 use serde_json::{Map, Value};
 
-use super::compare::{Changes, maps};
+use super::compare::{FieldChanges, compare_maps};
 use super::element;
-use super::fields::Fields;
-use super::owned::of_map;
-use super::shape::Shape;
-use crate::kinds::{Kind, Part};
+use super::field_set::FieldSet;
+use super::owned::map_to_field_set;
+use super::shape::MergeShape;
+use crate::kinds::{Kind, UpdateTarget};
 
-/// What says which object it is, or is the server's.
-const NEVER: [&str; 2] = ["apiVersion", "kind"];
-const NEVER_IN_METADATA: [&str; 8] = [
+/// The fields that are never tracked, because they identify the object or are set by the server.
+const UNTRACKED_FIELDS: [&str; 2] = ["apiVersion", "kind"];
+const UNTRACKED_METADATA_FIELDS: [&str; 8] = [
     "creationTimestamp",
     "generation",
     "managedFields",
@@ -23,72 +23,74 @@ const NEVER_IN_METADATA: [&str; 8] = [
     "uid",
 ];
 
-/// An object of a kind, as far as the fields of a part have owners: what a write through that part does not touch is never owned by
-/// whoever writes it.
+/// The tracked fields of a kind, for writes to the main resource or one subresource. Fields that such a write
+/// resets are never owned by its manager.
 #[derive(Debug, Clone)]
-pub struct Scope {
+pub struct FieldScope {
     definition: SchemaRef,
-    reset: &'static [&'static str],
+    reset_fields: &'static [&'static str],
 }
 
-impl Scope {
-    pub fn new(kind: &Kind, part: Part) -> Self {
-        let reset: &[&str] = match part {
-            Part::Status => of_status(kind),
+impl FieldScope {
+    pub fn new(kind: &Kind, part: UpdateTarget) -> Self {
+        let reset_fields: &[&str] = match part {
+            UpdateTarget::Status => status_reset_fields(kind),
             _ if kind.subresource("status").is_some() => &["status"],
             _ => &[],
         };
         let definition = kind.strategy.merged_as().unwrap_or_else(|| kind.schema.clone());
-        Self { definition, reset }
+        Self { definition, reset_fields }
     }
 
     pub(super) fn definition(&self) -> &Definition {
         &self.definition
     }
 
-    pub(super) fn shape(&self) -> Shape<'_> {
-        Shape::Struct(&self.definition)
+    pub(super) fn shape(&self) -> MergeShape<'_> {
+        MergeShape::Struct(&self.definition)
     }
 
     fn tracks(&self, name: &str) -> bool {
-        !NEVER.contains(&name) && !self.reset.contains(&name)
+        !UNTRACKED_FIELDS.contains(&name) && !self.reset_fields.contains(&name)
     }
 
     fn tracks_metadata(&self, name: &str) -> bool {
         let is_reset = |path: &&str| path.strip_prefix("metadata.") == Some(name);
-        !NEVER_IN_METADATA.contains(&name) && !self.reset.iter().any(is_reset)
+        !UNTRACKED_METADATA_FIELDS.contains(&name) && !self.reset_fields.iter().any(is_reset)
     }
 
-    /// What a new object says before anybody has written anything.
-    pub(super) fn blank(&self) -> Value {
+    /// Returns an empty object of this kind, before any manager has set a field.
+    pub(super) fn empty_object(&self) -> Value {
         let mut object = Value::Object(Map::new());
-        self.definition.mend(&mut object);
+        self.definition.coerce(&mut object);
         object
     }
 
-    /// The fields in which two objects differ.
-    pub fn changes(&self, old: &Value, new: &Value) -> Changes {
+    /// Returns the tracked fields that differ between two objects.
+    pub fn changes(&self, old: &Value, new: &Value) -> FieldChanges {
         let (old, new) = (old.as_object(), new.as_object());
         let shape = self.shape();
-        let is_part = |name: &str| name != "metadata" && self.tracks(name);
-        let mut changes = maps(old, new, shape, &is_part);
+        let is_tracked = |name: &str| name != "metadata" && self.tracks(name);
+        let mut changes = compare_maps(old, new, shape, &is_tracked);
         if self.tracks("metadata") {
             let (old, new) = (metadata(old), metadata(new));
-            let inner = maps(old, new, shape.field("metadata"), &|name| self.tracks_metadata(name));
-            changes.set.unite(below_metadata(inner.set));
-            changes.removed.unite(below_metadata(inner.removed));
+            let inner = compare_maps(old, new, shape.field("metadata"), &|name| self.tracks_metadata(name));
+            changes.added_or_modified.union_with(under_metadata(inner.added_or_modified));
+            changes.removed.union_with(under_metadata(inner.removed));
         }
         changes
     }
 
-    /// What somebody owns who applies this configuration.
-    pub(super) fn owned(&self, config: &Value) -> Fields {
-        let Some(map) = config.as_object() else { return Fields::default() };
-        let is_part = |name: &str| name != "metadata" && self.tracks(name);
-        let mut fields = of_map(map, self.shape(), &is_part);
+    /// Returns the fields that a manager owns by applying `config`.
+    pub(super) fn applied_fields(&self, config: &Value) -> FieldSet {
+        let Some(map) = config.as_object() else { return FieldSet::default() };
+        let is_tracked = |name: &str| name != "metadata" && self.tracks(name);
+        let mut fields = map_to_field_set(map, self.shape(), &is_tracked);
         if let (Some(Value::Object(metadata)), true) = (map.get("metadata"), self.tracks("metadata")) {
             let shape = self.shape().field("metadata");
-            fields.unite(below_metadata(of_map(metadata, shape, &|name| self.tracks_metadata(name))));
+            fields.union_with(under_metadata(map_to_field_set(metadata, shape, &|name| {
+                self.tracks_metadata(name)
+            })));
         }
         fields
     }
@@ -98,12 +100,12 @@ fn metadata(map: Option<&Map<String, Value>>) -> Option<&Map<String, Value>> {
     map?.get("metadata")?.as_object()
 }
 
-fn below_metadata(fields: Fields) -> Fields {
-    Fields::of(vec![(element::field("metadata"), fields)])
+fn under_metadata(fields: FieldSet) -> FieldSet {
+    FieldSet::from_children(vec![(element::field("metadata"), fields)])
 }
 
-/// What upstream takes back from a write of the status.
-fn of_status(kind: &Kind) -> &'static [&'static str] {
+/// Returns the fields that upstream resets on a write to the `status` subresource.
+fn status_reset_fields(kind: &Kind) -> &'static [&'static str] {
     match (kind.group.as_ref(), kind.kind.as_ref()) {
         ("", "Pod") => &["spec", "metadata.deletionTimestamp", "metadata.ownerReferences"],
         ("apps", "Deployment") => &["spec", "metadata.labels"],

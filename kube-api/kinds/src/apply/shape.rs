@@ -1,4 +1,4 @@
-//! How values are merged: as wholes, or by their parts.
+//! Derives from the schema whether server-side apply merges a value atomically or granularly.
 
 use std::slice;
 
@@ -7,36 +7,36 @@ use serde_json::Value;
 
 use super::element;
 
-/// How the parts of a value are told apart, and whether they have owners of their own.
+/// The merge strategy of a value: how its children are identified, and whether they are owned separately.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Shape<'s> {
-    /// One owner for all of it.
+pub(super) enum MergeShape<'s> {
+    /// A value that is owned and replaced as a whole.
     Atomic,
-    /// An object with known fields.
+    /// A granular object with declared fields.
     Struct(&'s Definition),
-    /// An object whose values look like this.
+    /// A granular map whose values have this schema.
     Map(&'s Schema),
-    /// A list of scalars, each at most once.
+    /// A list of unique scalars (`x-kubernetes-list-type: set`).
     Set,
-    /// A list of objects that are told apart by these keys.
+    /// A list of objects that are identified by these keys (`x-kubernetes-list-type: map`).
     Keyed(&'s [String], &'s Schema),
-    /// Nobody knows: objects have parts, all else has none.
+    /// A value without a schema: objects are granular, and everything else is atomic.
     Deduced,
 }
 
-impl<'s> Shape<'s> {
-    pub(super) fn of(schema: &'s Schema) -> Self {
+impl<'s> MergeShape<'s> {
+    pub(super) fn from_schema(schema: &'s Schema) -> Self {
         match &schema.ty {
             _ if schema.atomic => Self::Atomic,
             Type::Object | Type::Any => Self::Deduced,
             Type::Map(values) => Self::Map(values),
-            Type::List(items) => Self::of_list(schema, items),
-            Type::Struct(definition) => Self::of_definition(definition.get()),
+            Type::List(items) => Self::from_list_schema(schema, items),
+            Type::Struct(definition) => Self::from_definition(definition.get()),
             _ => Self::Atomic,
         }
     }
 
-    fn of_definition(definition: &'s Definition) -> Self {
+    fn from_definition(definition: &'s Definition) -> Self {
         match &definition.scalar {
             Some(Type::Object | Type::Any) => Self::Deduced,
             Some(_) => Self::Atomic,
@@ -45,8 +45,8 @@ impl<'s> Shape<'s> {
         }
     }
 
-    /// Lists without a type are merged as strategic merge patch does it.
-    fn of_list(schema: &'s Schema, items: &'s Schema) -> Self {
+    /// Returns the shape of a list. Without a list type, its strategic merge patch strategy decides.
+    fn from_list_schema(schema: &'s Schema, items: &'s Schema) -> Self {
         match (&schema.list_type, &schema.merge_key) {
             (Some(ListType::Map(keys)), _) => Self::Keyed(keys, items),
             (Some(ListType::Set), _) => Self::Set,
@@ -56,38 +56,38 @@ impl<'s> Shape<'s> {
         }
     }
 
-    /// How the value of a field is merged; `None`: the object has no such field.
-    pub(super) fn known_field(self, name: &str) -> Option<Self> {
+    /// Returns the shape of a field's value; `None` if the object has no such field.
+    pub(super) fn try_field(self, name: &str) -> Option<Self> {
         match self {
             Self::Struct(definition) => match definition.property(name) {
-                Some(property) => Some(Self::of(&property.schema)),
+                Some(property) => Some(Self::from_schema(&property.schema)),
                 None => definition.preserve_unknown.then_some(Self::Deduced),
             },
-            Self::Map(values) => Some(Self::of(values)),
+            Self::Map(values) => Some(Self::from_schema(values)),
             Self::Deduced => Some(Self::Deduced),
             Self::Atomic | Self::Set | Self::Keyed(..) => None,
         }
     }
 
     pub(super) fn field(self, name: &str) -> Self {
-        self.known_field(name).unwrap_or(Self::Deduced)
+        self.try_field(name).unwrap_or(Self::Deduced)
     }
 
-    /// Whether the definition of an object names this field; entries of maps are named by whoever writes them.
+    /// Whether the schema declares this field by name, unlike a map key, which the client chooses.
     pub(super) fn declares(self, name: &str) -> bool {
         matches!(self, Self::Struct(definition) if definition.property(name).is_some())
     }
 
-    /// How items of a list are merged.
+    /// Returns the shape of a list's items.
     pub(super) fn items(self) -> Self {
         match self {
-            Self::Keyed(_, items) => Self::of(items),
+            Self::Keyed(_, items) => Self::from_schema(items),
             _ => Self::Atomic,
         }
     }
 
-    /// What tells an item of a list from the others; `None`: it has nothing of the sort.
-    pub(super) fn element(self, item: &Value) -> Option<String> {
+    /// Returns the path element that identifies a list item; `None` if the item has no key.
+    pub(super) fn path_element(self, item: &Value) -> Option<String> {
         match self {
             Self::Keyed(keys, items) => element::keyed(item, keys, items),
             Self::Set => element::scalar(item),
@@ -95,8 +95,8 @@ impl<'s> Shape<'s> {
         }
     }
 
-    /// How the part behind a path element is merged.
-    pub(super) fn part(self, element: &str) -> Self {
+    /// Returns the shape of the child at a path element.
+    pub(super) fn child(self, element: &str) -> Self {
         match element.strip_prefix("f:") {
             Some(name) => self.field(name),
             None => self.items(),

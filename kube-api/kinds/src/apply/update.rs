@@ -1,41 +1,42 @@
-//! Who owns what after a write that applied no configuration.
+//! Maintains `managedFields` for creates, updates and patches other than server-side apply.
 
 use serde_json::Value;
 
-use super::owners::{Change, Elsewhere, Owners, Writer};
-use super::scope::Scope;
+use super::managers::{CompareInVersion, FieldManager, FieldManagers, ObjectChange};
+use super::scope::FieldScope;
 
-/// The `managedFields` of an object that somebody creates, as text.
-pub fn created(new: &Value, scope: &Scope, writer: &Writer<'_>) -> String {
-    let mut owners = Owners::default();
-    owners.put(writer, &scope.changes(&scope.blank(), new).set);
-    owners.text()
+/// Returns the `managedFields` of a newly created object, as JSON text.
+pub fn managed_fields_after_create(new: &Value, scope: &FieldScope, manager: &FieldManager<'_>) -> String {
+    let mut managers = FieldManagers::default();
+    managers.set_owned(manager, &scope.changes(&scope.empty_object(), new).added_or_modified);
+    managers.into_json()
 }
 
-/// The `managedFields` after somebody changed `old` to `new`: whoever changes a field has it, and nobody has what is gone.
+/// Returns the `managedFields` after an update from `old` to `new`: the writing manager takes the changed
+/// fields, and removed fields lose their managers.
 ///
-/// An object without owners stays so until somebody applies a configuration to it: it comes from before there were any, or somebody
-/// took them out.
-pub fn updated(
-    owners: &str,
+/// An object without `managedFields` stays untracked until the first server-side apply: it predates field
+/// tracking, or a client cleared them.
+pub fn managed_fields_after_update(
+    managers: &str,
     (old, new): (&Value, &Value),
-    scope: &Scope,
-    writer: &Writer<'_>,
-    elsewhere: Elsewhere<'_>,
+    scope: &FieldScope,
+    manager: &FieldManager<'_>,
+    compare_in_version: CompareInVersion<'_>,
 ) -> String {
-    if owners.is_empty() {
+    if managers.is_empty() {
         return String::new();
     }
     let changes = scope.changes(old, new);
     if changes.is_empty() {
-        return owners.to_owned();
+        return managers.to_owned();
     }
-    let mut owners = Owners::read(owners);
-    let change = Change { old, new, version: &writer.api_version, changes, elsewhere };
-    owners.release(&change, None);
-    if !change.changes.set.is_empty() {
-        owners.give(writer, change.changes.set);
+    let mut managers = FieldManagers::parse(managers);
+    let change = ObjectChange { old, new, version: &manager.api_version, changes, compare_in_version };
+    managers.release_changed(&change, None);
+    if !change.changes.added_or_modified.is_empty() {
+        managers.add_owned(manager, change.changes.added_or_modified);
     }
-    owners.cap();
-    owners.text()
+    managers.cap_update_managers();
+    managers.into_json()
 }

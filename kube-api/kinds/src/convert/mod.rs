@@ -1,10 +1,10 @@
 //! Conversion between versions of a kind that needs an external converter, such as a conversion webhook.
 //!
-//! Most kinds are converted by their [`Strategy`](crate::kinds::Strategy) whenever an object is read or written. A kind
-//! whose strategy names a [`Converter`] is not: objects stay in the version they were written in and are converted on
-//! demand. So a converter may be slow, and may fail. Only requests that need its output wait for it; the watch cache of
-//! stored objects keeps running, and every other version has its own watch cache, which starts with the first list or
-//! watch.
+//! Most kinds are converted by their [`Strategy`](crate::kinds::Strategy) whenever an object is read or
+//! written. A kind whose strategy names a [`Converter`] is not: objects stay in the version they were written
+//! in and are converted on demand. So a converter may be slow, and may fail. Only requests that need its
+//! output wait for it; the watch cache of stored objects keeps running, and every other version has its own
+//! watch cache, which starts with the first list or watch.
 
 use std::fmt::Debug;
 
@@ -15,25 +15,29 @@ use serde_json::Value;
 use crate::kinds::Kind;
 use crate::lookup::Lookup;
 
-/// Rewrites objects of one kind.
+/// Converts objects of one kind between API versions.
 ///
-/// - It gets objects as they are stored or as they are about to be: each says itself, by its `apiVersion`, in which version it is. Some may be in
-///   the wanted one already; they are read as that version reads what is stored, defaults included.
-/// - It returns as many, in the same order, and each is still the same object: of its metadata at most labels and annotations differ.
-/// - The server calls it many times at once and never while it holds a lock. It may drop a call, which then has no effect.
+/// - The input objects are stored or about to be stored, and each has its own `apiVersion`. Some may already
+///   be in the target version; those are decoded as that version decodes stored objects, including
+///   defaulting.
+/// - The output has the same objects in the same order. Of an object's metadata, only labels and annotations
+///   may change.
+/// - The server calls the converter concurrently, and never while holding a lock. It may cancel a call, which
+///   must then have no effect.
 #[async_trait]
 pub trait Converter: Send + Sync + Debug + 'static {
-    /// The objects in `version`, which is written as in `apiVersion`. `lookup` finds what the converter needs to know of the cluster, such as
-    /// where a Service is.
+    /// Converts `objects` to `version`, which is a full `apiVersion`. `lookup` provides the cluster state
+    /// that the converter needs, such as a Service's address.
     ///
     /// # Errors
-    /// Whoever needs the objects gets it; usually [`Error::Conversion`]. Nobody gets some of the objects without the others.
+    /// Usually [`Error::Conversion`], which is returned to the client. Conversion is all or nothing: there
+    /// are no partial results.
     async fn convert(&self, objects: Vec<Value>, version: &str, lookup: &dyn Lookup) -> Result<Vec<Value>>;
 }
 
-/// What a converter makes of some objects, if it keeps to the rules.
+/// Converts objects with `converter`, and checks that it returned as many as it was given.
 #[doc(hidden)]
-pub async fn all(
+pub async fn convert_all(
     converter: &dyn Converter,
     objects: Vec<Value>,
     version: &str,
@@ -50,31 +54,36 @@ pub async fn all(
 
 /// Converts a single object.
 #[doc(hidden)]
-pub async fn one(
+pub async fn convert_one(
     converter: &dyn Converter,
     object: Value,
     version: &str,
     lookup: &dyn Lookup,
 ) -> Result<Value> {
-    let mut converted = all(converter, vec![object], version, lookup).await?;
+    let mut converted = convert_all(converter, vec![object], version, lookup).await?;
     converted.pop().ok_or_else(|| Error::internal("a converted object is missing"))
 }
 
-/// Objects as they were looked up, in the version of `kind`.
+/// Converts stored objects to the version of `kind`.
 #[doc(hidden)]
-pub async fn read(kind: &Kind, mut objects: Vec<Value>, lookup: &dyn Lookup) -> Result<Vec<Value>> {
+pub async fn convert_stored(kind: &Kind, mut objects: Vec<Value>, lookup: &dyn Lookup) -> Result<Vec<Value>> {
     if let Some(converter) = kind.strategy.converter() {
-        return all(&*converter, objects, &kind.api_version(), lookup).await;
+        return convert_all(&*converter, objects, &kind.api_version(), lookup).await;
     }
     objects.iter_mut().for_each(|object| kind.from_storage(object));
     Ok(objects)
 }
 
-/// An object of one version as another version of the same kind has it.
+/// Converts an object from one version of a kind to another.
 #[doc(hidden)]
-pub async fn between(from: &Kind, to: &Kind, mut object: Value, lookup: &dyn Lookup) -> Result<Value> {
+pub async fn convert_between(
+    from: &Kind,
+    to: &Kind,
+    mut object: Value,
+    lookup: &dyn Lookup,
+) -> Result<Value> {
     if let Some(converter) = to.strategy.converter() {
-        return one(&*converter, object, &to.api_version(), lookup).await;
+        return convert_one(&*converter, object, &to.api_version(), lookup).await;
     }
     from.to_storage(&mut object);
     to.from_storage(&mut object);

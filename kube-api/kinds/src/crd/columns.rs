@@ -1,4 +1,4 @@
-//! Printer columns of definitions.
+//! A CRD's `additionalPrinterColumns`.
 
 use std::borrow::Cow;
 
@@ -6,14 +6,14 @@ use kube_api_schema::object::text;
 use serde_json::{Value, json};
 
 use super::definition::items;
-use super::path::Path;
+use super::json_path::JsonPath;
 use crate::table::{Column, Printer};
 
 pub(super) const TYPES: [&str; 5] = ["boolean", "date", "integer", "number", "string"];
 pub(super) const FORMATS: [&str; 8] =
     ["byte", "date", "date-time", "double", "float", "int32", "int64", "password"];
 
-/// How objects of a version are printed.
+/// Builds the table printer for a CRD version. Without columns it prints `Age`.
 pub(super) fn printer(version: &Value) -> Printer {
     let age = [json!({
         "name": "Age", "type": "date", "jsonPath": ".metadata.creationTimestamp",
@@ -21,22 +21,22 @@ pub(super) fn printer(version: &Value) -> Printer {
     })];
     let columns = items(version, "/additionalPrinterColumns");
     let columns = if columns.is_empty() { &age } else { columns };
-    Printer::defined(columns.iter().filter_map(column))
+    Printer::from_crd_columns(columns.iter().filter_map(parse_column))
 }
 
-fn column(column: &Value) -> Option<(Column, Path)> {
+fn parse_column(column: &Value) -> Option<(Column, JsonPath)> {
     let known = |names: &[&'static str], name: &str| names.iter().copied().find(|known| *known == name);
-    let place = text(column, "/jsonPath");
+    let json_path = text(column, "/jsonPath");
     let description = match text(column, "/description") {
-        "" => format!("Custom resource definition column (in JSONPath format): {place}"),
+        "" => format!("Custom resource definition column (in JSONPath format): {json_path}"),
         given => given.to_owned(),
     };
-    let described = Column {
+    let definition = Column {
         name: Cow::Owned(text(column, "/name").to_owned()),
         ty: known(&TYPES, text(column, "/type"))?,
         format: known(&FORMATS, text(column, "/format")).unwrap_or_default(),
         description: Cow::Owned(description),
         priority: column["priority"].as_i64().and_then(|p| i32::try_from(p).ok()).unwrap_or_default(),
     };
-    Some((described, Path::parse(place)?))
+    Some((definition, JsonPath::parse(json_path)?))
 }

@@ -1,76 +1,77 @@
-//! What the status of a definition says.
+//! Maintains the conditions in a CRD's status.
 
 use kube_api_schema::object::{field_mut, text};
-use kube_api_schema::pointer::Reach;
+use kube_api_schema::pointer::ValueExt;
 use serde_json::{Value, json};
 
-use super::check::approval::{self, Approval};
-use super::definition::is_in_condition;
-use super::names::{Claims, accept};
+use super::check::approval::{self, ApprovalState};
+use super::definition::is_condition_true;
+use super::names::{UsedNames, accept_names};
 
-/// Sets a condition; the time is that of the last change of its state.
-pub fn set(definition: &mut Value, ty: &str, [status, reason, message]: [&str; 3], now: &str) {
+/// Sets a condition. Its `lastTransitionTime` changes only if its status does.
+pub fn set_condition(crd: &mut Value, ty: &str, [status, reason, message]: [&str; 3], now: &str) {
     let mut condition = json!({
         "type": ty, "status": status, "reason": reason, "message": message, "lastTransitionTime": now,
     });
-    let status = field_mut(definition, "status");
+    let status = field_mut(crd, "status");
     let conditions = status.entry("conditions").or_insert(Value::Null);
     if !conditions.is_array() {
         *conditions = json!([]);
     }
     let Some(conditions) = conditions.as_array_mut() else { return };
-    match conditions.iter_mut().find(|known| known["type"] == ty) {
-        Some(known) => {
-            if known["status"] == condition["status"] {
-                condition["lastTransitionTime"] = known["lastTransitionTime"].clone();
+    match conditions.iter_mut().find(|existing| existing["type"] == ty) {
+        Some(existing) => {
+            if existing["status"] == condition["status"] {
+                condition["lastTransitionTime"] = existing["lastTransitionTime"].clone();
             }
-            *known = condition;
+            *existing = condition;
         }
         None => conditions.push(condition),
     }
 }
 
-/// Gives a definition its names and says whether it is established.
-pub fn settle(definition: &mut Value, claims: &Claims<'_>, now: &str) {
-    let (names, conflict) = accept(definition, claims);
-    field_mut(definition, "status").insert("acceptedNames".to_owned(), names);
+/// Updates a CRD's `acceptedNames` and its `NamesAccepted`, `Established` and API approval conditions.
+pub fn reconcile_status(crd: &mut Value, used_names: &UsedNames<'_>, now: &str) {
+    let (names, conflict) = accept_names(crd, used_names);
+    field_mut(crd, "status").insert("acceptedNames".to_owned(), names);
     match &conflict {
         Some(conflict) => {
-            set(definition, "NamesAccepted", ["False", conflict.reason, &conflict.message], now);
-            if !is_in_condition(definition, "Established") {
+            set_condition(crd, "NamesAccepted", ["False", conflict.reason, &conflict.message], now);
+            if !is_condition_true(crd, "Established") {
                 let refused = ["False", "NotAccepted", "not all names are accepted"];
-                set(definition, "Established", refused, now);
+                set_condition(crd, "Established", refused, now);
             }
         }
         None => {
-            set(definition, "NamesAccepted", ["True", "NoConflicts", "no conflicts found"], now);
-            if !is_in_condition(definition, "Established") {
+            set_condition(crd, "NamesAccepted", ["True", "NoConflicts", "no conflicts found"], now);
+            if !is_condition_true(crd, "Established") {
                 let accepted = ["True", "InitialNamesAccepted", "the initial names have been accepted"];
-                set(definition, "Established", accepted, now);
+                set_condition(crd, "Established", accepted, now);
             }
         }
     }
-    if approval::is_protected(text(definition, "/spec/group")) {
-        approve(definition, now);
+    if approval::is_protected_group(text(crd, "/spec/group")) {
+        set_approval_condition(crd, now);
     }
 }
 
-fn approve(definition: &mut Value, now: &str) {
-    let (approval, message) = approval::of(definition);
+fn set_approval_condition(crd: &mut Value, now: &str) {
+    let (approval, message) = approval::approval_state(crd);
     let (status, reason) = match approval {
-        Approval::Given => ("True", "ApprovedAnnotation"),
-        Approval::Bypassed => ("False", "UnapprovedAnnotation"),
-        Approval::Missing => ("False", "MissingAnnotation"),
-        Approval::Invalid => ("False", "InvalidAnnotation"),
+        ApprovalState::Approved => ("True", "ApprovedAnnotation"),
+        ApprovalState::Bypassed => ("False", "UnapprovedAnnotation"),
+        ApprovalState::Missing => ("False", "MissingAnnotation"),
+        ApprovalState::Invalid => ("False", "InvalidAnnotation"),
     };
-    set(definition, "KubernetesAPIApprovalPolicyConformant", [status, reason, &message], now);
+    set_condition(crd, "KubernetesAPIApprovalPolicyConformant", [status, reason, &message], now);
 }
 
-/// Whether a definition does not have yet what it asks for.
-pub fn is_open(definition: &Value) -> bool {
-    definition.at("/spec/names") != definition.at("/status/acceptedNames")
-        || !["NamesAccepted", "Established"].iter().all(|ty| is_in_condition(definition, ty))
-        || approval::is_protected(text(definition, "/spec/group"))
+/// Whether a CRD's status may need an update: its names are not all accepted, it is not established, or its
+/// group is protected.
+pub fn needs_status_update(crd: &Value) -> bool {
+    crd.at("/spec/names") != crd.at("/status/acceptedNames")
+        || !["NamesAccepted", "Established"].iter().all(|ty| is_condition_true(crd, ty))
+        || approval::is_protected_group(text(crd, "/spec/group"))
 }
 
 #[cfg(test)]
@@ -78,25 +79,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_definition_is_established_with_its_names() {
+    fn crd_is_established_once_names_are_accepted() {
         let names = json!({"plural": "widgets", "kind": "Widget"});
-        let mut definition =
+        let mut crd =
             json!({"spec": {"group": "example.com", "names": names}, "status": {"conditions": null}});
-        settle(&mut definition, &Claims::default(), "t1");
-        assert!(is_in_condition(&definition, "NamesAccepted") && is_in_condition(&definition, "Established"));
-        assert_eq!(definition["status"]["acceptedNames"], names);
-        let before = definition.clone();
-        settle(&mut definition, &Claims::of([&before]), "t2");
-        assert_eq!(definition, before, "nothing changed, not even a time");
+        reconcile_status(&mut crd, &UsedNames::default(), "t1");
+        assert!(is_condition_true(&crd, "NamesAccepted") && is_condition_true(&crd, "Established"));
+        assert_eq!(crd["status"]["acceptedNames"], names);
+        let before = crd.clone();
+        reconcile_status(&mut crd, &UsedNames::from_crds([&before]), "t2");
+        assert_eq!(crd, before, "nothing changed, not even a time");
         let mut back = before.clone();
         back["status"]["conditions"][0]["status"] = "False".into();
         assert!(
-            is_open(&back) && !is_open(&before),
+            needs_status_update(&back) && !needs_status_update(&before),
             "who gives up a name that is taken has no conflict any more"
         );
         let mut other = json!({"spec": {"group": "example.com", "names": names}});
-        settle(&mut other, &Claims::of([&before]), "t3");
+        reconcile_status(&mut other, &UsedNames::from_crds([&before]), "t3");
         assert_eq!(other["status"]["conditions"][0]["reason"], "KindConflict");
-        assert!(!is_in_condition(&other, "Established"));
+        assert!(!is_condition_true(&other, "Established"));
     }
 }

@@ -1,11 +1,11 @@
-//! What a definition says.
+//! Accessors for the fields of a CRD in JSON.
 
 use std::cmp::Reverse;
 
 use kube_api_schema::object::text;
 use serde_json::Value;
 
-/// A list of a value; empty when there is none.
+/// Returns the array at a JSON pointer; empty if there is none.
 pub fn items<'v>(value: &'v Value, pointer: &str) -> &'v [Value] {
     value.pointer(pointer).and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default()
 }
@@ -14,26 +14,27 @@ pub(crate) fn is_true(value: &Value, pointer: &str) -> bool {
     value.pointer(pointer) == Some(&Value::Bool(true))
 }
 
-pub fn versions(definition: &Value) -> &[Value] {
-    items(definition, "/spec/versions")
+pub fn versions(crd: &Value) -> &[Value] {
+    items(crd, "/spec/versions")
 }
 
-/// The version that objects are stored in.
-pub fn stored_version(definition: &Value) -> Option<&Value> {
-    versions(definition).iter().find(|version| is_true(version, "/storage"))
+/// Returns a CRD's storage version.
+pub fn storage_version(crd: &Value) -> Option<&Value> {
+    versions(crd).iter().find(|version| is_true(version, "/storage"))
 }
 
-/// A condition of the status.
-pub fn condition<'v>(definition: &'v Value, ty: &str) -> Option<&'v Value> {
-    items(definition, "/status/conditions").iter().find(|condition| condition["type"] == ty)
+/// Returns the status condition of type `ty`.
+pub fn condition<'v>(crd: &'v Value, ty: &str) -> Option<&'v Value> {
+    items(crd, "/status/conditions").iter().find(|condition| condition["type"] == ty)
 }
 
-pub fn is_in_condition(definition: &Value, ty: &str) -> bool {
-    condition(definition, ty).is_some_and(|condition| text(condition, "/status") == "True")
+pub fn is_condition_true(crd: &Value, ty: &str) -> bool {
+    condition(crd, ty).is_some_and(|condition| text(condition, "/status") == "True")
 }
 
-/// The order of versions: stable ones first, then beta and alpha, the newest of each first, and those that are called otherwise last.
-pub fn precedence(version: &str) -> (Reverse<(u8, u32, u32)>, String) {
+/// Returns the sort key for Kubernetes version priority: GA, then beta, then alpha, each newest first, and
+/// other names last.
+pub fn version_priority(version: &str) -> (Reverse<(u8, u32, u32)>, String) {
     let parsed = || {
         let rest = version.strip_prefix('v')?;
         let digits = rest.find(|c: char| !c.is_ascii_digit()).unwrap_or(rest.len());
@@ -55,9 +56,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn stable_versions_come_first() {
+    fn version_priority_sorts_ga_before_beta_and_alpha() {
         let mut versions = ["foo1", "v1alpha2", "v1", "v11beta2", "v2", "v10beta3", "v3beta1", "v10", "a"];
-        versions.sort_by_key(|version| precedence(version));
+        versions.sort_by_key(|version| version_priority(version));
         assert_eq!(versions, ["v10", "v2", "v1", "v11beta2", "v10beta3", "v3beta1", "v1alpha2", "a", "foo1"]);
     }
 }

@@ -1,56 +1,56 @@
-//! Lists whose elements are told apart: none is there twice.
+//! Validates that lists of type `set` and `map` in custom resources have no duplicates.
 
 use std::collections::HashMap;
 
 use kube_api_schema::field::FieldError;
 use serde_json::{Map, Value};
 
-use super::node::{Additional, List, Node};
+use super::structural_schema::{AdditionalProperties, SchemaListType, StructuralSchema};
 
-/// What is there twice.
-pub(super) fn validate(schema: &Node, object: &Value) -> Vec<FieldError> {
+/// Returns an error for each duplicate item in a `set` or `map` list.
+pub(super) fn validate(schema: &StructuralSchema, object: &Value) -> Vec<FieldError> {
     let mut errors = Vec::new();
-    look(schema, object, "", &mut errors);
+    validate_value(schema, object, "", &mut errors);
     errors
 }
 
-fn look(schema: &Node, value: &Value, path: &str, errors: &mut Vec<FieldError>) {
+fn validate_value(schema: &StructuralSchema, value: &Value, path: &str, errors: &mut Vec<FieldError>) {
     match value {
         Value::Object(map) => {
             for (name, value) in map {
                 let dot = if path.is_empty() { "" } else { "." };
                 if let Some(schema) = schema.properties.get(name) {
-                    look(schema, value, &format!("{path}{dot}{name}"), errors);
-                } else if let Additional::Schema(schema) = &schema.additional {
-                    look(schema, value, &format!("{path}[{name}]"), errors);
+                    validate_value(schema, value, &format!("{path}{dot}{name}"), errors);
+                } else if let AdditionalProperties::Schema(schema) = &schema.additional_properties {
+                    validate_value(schema, value, &format!("{path}[{name}]"), errors);
                 }
             }
         }
         Value::Array(items) => {
-            elements(&schema.list, items, path, errors);
+            validate_unique_items(&schema.list_type, items, path, errors);
             if let Some(schema) = schema.items.as_deref() {
                 let items = items.iter().enumerate();
-                items.for_each(|(at, item)| look(schema, item, &format!("{path}[{at}]"), errors));
+                items.for_each(|(at, item)| validate_value(schema, item, &format!("{path}[{at}]"), errors));
             }
         }
         _ => {}
     }
 }
 
-fn elements(list: &List, items: &[Value], path: &str, errors: &mut Vec<FieldError>) {
+fn validate_unique_items(list: &SchemaListType, items: &[Value], path: &str, errors: &mut Vec<FieldError>) {
     let names: Vec<Value> = match list {
-        List::Atomic => return,
-        List::Set => items.to_vec(),
-        List::Map(keys) => {
+        SchemaListType::Atomic => return,
+        SchemaListType::Set => items.to_vec(),
+        SchemaListType::Map(keys) => {
             if let Some(at) = items.iter().position(|item| !item.is_object() && !item.is_null()) {
                 let detail = "must be an object for an array of list-type map";
                 errors.push(FieldError::invalid(format!("{path}[{at}]"), items[at].clone(), detail));
                 return;
             }
-            items.iter().map(|item| name(keys, item)).collect()
+            items.iter().map(|item| item_key(keys, item)).collect()
         }
     };
-    // As texts, of which a long list has as many as it has elements, while pairs would be the square of that.
+    // Hash the serialized keys, which is linear in the list's length; comparing all pairs would be quadratic.
     let mut seen = HashMap::new();
     for (at, name) in names.into_iter().enumerate() {
         let times: &mut usize = seen.entry(name.to_string()).or_default();
@@ -61,23 +61,26 @@ fn elements(list: &List, items: &[Value], path: &str, errors: &mut Vec<FieldErro
     }
 }
 
-/// Finds the item of an old list that an item replaces.
-pub(super) fn counterparts<'o>(
-    list: &'o List,
+/// Returns a function that correlates an item of a `map` list with the item of the old list that has the same keys.
+pub(super) fn correlate_old_items<'o>(
+    list: &'o SchemaListType,
     old: Option<&'o Value>,
 ) -> impl Fn(&Value) -> Option<&'o Value> {
     let (keys, items): (&[String], &[Value]) = match (list, old) {
-        (List::Map(keys), Some(Value::Array(items))) => (keys, items),
+        (SchemaListType::Map(keys), Some(Value::Array(items))) => (keys, items),
         _ => (&[], &[]),
     };
-    let known: HashMap<_, _> = items.iter().map(|item| (name(keys, item).to_string(), item)).collect();
-    move |item| if known.is_empty() { None } else { known.get(&name(keys, item).to_string()).copied() }
+    let old_by_key: HashMap<_, _> =
+        items.iter().map(|item| (item_key(keys, item).to_string(), item)).collect();
+    move |item| {
+        if old_by_key.is_empty() { None } else { old_by_key.get(&item_key(keys, item).to_string()).copied() }
+    }
 }
 
-/// The fields of an element that tell it from the others.
-fn name(keys: &[String], item: &Value) -> Value {
-    let known = keys.iter().filter_map(|key| Some((key.clone(), item.get(key)?.clone())));
-    Value::Object(known.collect::<Map<_, _>>())
+/// Returns the key fields of an item of a `map` list.
+fn item_key(keys: &[String], item: &Value) -> Value {
+    let key_fields = keys.iter().filter_map(|key| Some((key.clone(), item.get(key)?.clone())));
+    Value::Object(key_fields.collect::<Map<_, _>>())
 }
 
 #[cfg(test)]
@@ -87,9 +90,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_is_there_twice() {
+    fn set_and_map_lists_reject_duplicates() {
         let item = json!({"type": "object", "properties": {"name": {"type": "string"}, "port": {"type": "integer"}}});
-        let schema = Node::parse(&json!({"type": "object", "properties": {
+        let schema = StructuralSchema::parse(&json!({"type": "object", "properties": {
             "set": {"type": "array", "x-kubernetes-list-type": "set", "items": {"type": "string"}},
             "map": {"type": "array", "x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["name"], "items": item},
             "any": {"type": "array", "items": {"type": "string"}},

@@ -1,55 +1,55 @@
-//! Who may have which names: within a group each belongs to one definition.
+//! Detects CRD naming conflicts: within an API group, each name belongs to one CRD.
 
 use std::collections::HashSet;
 
 use kube_api_schema::names;
 use kube_api_schema::object::text;
-use kube_api_schema::pointer::Reach;
+use kube_api_schema::pointer::ValueExt;
 use serde_json::{Map, Value};
 
 use super::definition::items;
 
-/// The names that the definitions of a group have.
+/// The resource and kind names that the CRDs of one API group have been granted.
 #[derive(Debug, Default)]
-pub struct Claims<'d> {
+pub struct UsedNames<'d> {
     resources: HashSet<&'d str>,
     kinds: HashSet<&'d str>,
 }
 
-impl<'d> Claims<'d> {
-    pub fn of(definitions: impl IntoIterator<Item = &'d Value>) -> Self {
-        let mut claims = Self::default();
-        for names in definitions.into_iter().filter_map(|definition| definition.at("/status/acceptedNames")) {
-            claims.resources.extend(["/plural", "/singular"].map(|key| text(names, key)));
-            claims.resources.extend(items(names, "/shortNames").iter().filter_map(Value::as_str));
-            claims.kinds.extend(["/kind", "/listKind"].map(|key| text(names, key)));
+impl<'d> UsedNames<'d> {
+    pub fn from_crds(crds: impl IntoIterator<Item = &'d Value>) -> Self {
+        let mut used_names = Self::default();
+        for names in crds.into_iter().filter_map(|crd| crd.at("/status/acceptedNames")) {
+            used_names.resources.extend(["/plural", "/singular"].map(|key| text(names, key)));
+            used_names.resources.extend(items(names, "/shortNames").iter().filter_map(Value::as_str));
+            used_names.kinds.extend(["/kind", "/listKind"].map(|key| text(names, key)));
         }
-        claims
+        used_names
     }
 }
 
-/// Why a definition does not get a name.
+/// A CRD naming conflict, with the reason and message for the `NamesAccepted` condition.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Conflict {
+pub struct NameConflict {
     pub reason: &'static str,
     pub message: String,
 }
 
-/// The names that a definition gets, and the last reason why it does not get all that it asks for. What it has it keeps until it gets
-/// another.
-pub fn accept(definition: &Value, claims: &Claims<'_>) -> (Value, Option<Conflict>) {
+/// Returns a CRD's new `acceptedNames` and the last conflict, if any. A previously accepted name is kept
+/// until its replacement is accepted.
+pub fn accept_names(crd: &Value, used_names: &UsedNames<'_>) -> (Value, Option<NameConflict>) {
     let empty = Value::Null;
-    let wanted = definition.at("/spec/names").unwrap_or(&empty);
-    let had = definition.at("/status/acceptedNames").unwrap_or(&empty);
-    let mut accepted = had.as_object().cloned().unwrap_or_default();
+    let requested = crd.at("/spec/names").unwrap_or(&empty);
+    let previously_accepted = crd.at("/status/acceptedNames").unwrap_or(&empty);
+    let mut accepted = previously_accepted.as_object().cloned().unwrap_or_default();
     let mut conflict = None;
-    let taken = |name: &str| format!("{name:?} is already in use");
+    let in_use_message = |name: &str| format!("{name:?} is already in use");
     for (key, reason, used) in [
-        ("plural", "PluralConflict", &claims.resources),
-        ("singular", "SingularConflict", &claims.resources),
-        ("shortNames", "ShortNamesConflict", &claims.resources),
-        ("kind", "KindConflict", &claims.kinds),
-        ("listKind", "ListKindConflict", &claims.kinds),
+        ("plural", "PluralConflict", &used_names.resources),
+        ("singular", "SingularConflict", &used_names.resources),
+        ("shortNames", "ShortNamesConflict", &used_names.resources),
+        ("kind", "KindConflict", &used_names.kinds),
+        ("listKind", "ListKindConflict", &used_names.kinds),
     ] {
         let names = |of: &'_ Value| -> Vec<String> {
             let value = of.get(key);
@@ -57,31 +57,31 @@ pub fn accept(definition: &Value, claims: &Claims<'_>) -> (Value, Option<Conflic
                 value.and_then(Value::as_array).into_iter().flatten().chain(value.filter(|v| v.is_string()));
             list.filter_map(|name| name.as_str().map(str::to_owned)).collect()
         };
-        let own = names(had);
-        let refused: Vec<String> = names(wanted)
+        let own = names(previously_accepted);
+        let conflicts: Vec<String> = names(requested)
             .iter()
             .filter(|name| !own.contains(name) && used.contains(name.as_str()))
-            .map(|name| taken(name))
+            .map(|name| in_use_message(name))
             .collect();
-        match refused.as_slice() {
-            [] => take(&mut accepted, wanted, key),
-            [one] => conflict = Some(Conflict { reason, message: one.clone() }),
-            several => conflict = Some(Conflict { reason, message: format!("[{}]", several.join(", ")) }),
+        match conflicts.as_slice() {
+            [] => accept_requested(&mut accepted, requested, key),
+            [one] => conflict = Some(NameConflict { reason, message: one.clone() }),
+            several => conflict = Some(NameConflict { reason, message: format!("[{}]", several.join(", ")) }),
         }
     }
-    take(&mut accepted, wanted, "categories");
+    accept_requested(&mut accepted, requested, "categories");
     (Value::Object(accepted), conflict)
 }
 
-fn take(accepted: &mut Map<String, Value>, wanted: &Value, key: &str) {
-    match wanted.get(key) {
+fn accept_requested(accepted: &mut Map<String, Value>, requested: &Value, key: &str) {
+    match requested.get(key) {
         Some(names) => accepted.insert(key.to_owned(), names.clone()),
         None => accepted.remove(key),
     };
 }
 
-/// What is wrong with a name that may have capital letters.
-pub(crate) fn mixed_case(name: &str) -> Option<String> {
+/// Validates a kind name, which must be a DNS-1035 label apart from upper case letters.
+pub(crate) fn validate_kind_name(name: &str) -> Option<String> {
     let found = names::dns1035_label(&name.to_lowercase());
     (!found.is_empty())
         .then(|| format!("may have mixed case, but should otherwise match: {}", found.join(",")))
@@ -94,16 +94,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_belongs_to_one_definition() {
+    fn crd_name_in_use_by_another_crd_conflicts() {
         let names = |plural: &str, kind: &str, short: &str| json!({"plural": plural, "singular": kind.to_lowercase(), "kind": kind, "listKind": format!("{kind}List"), "shortNames": [short]});
         let first = json!({"status": {"acceptedNames": names("widgets", "Widget", "w")}});
-        let claims = Claims::of([&first]);
+        let used_names = UsedNames::from_crds([&first]);
         let same = json!({"spec": {"names": names("widgets", "Widget", "w")}, "status": first["status"]});
-        assert_eq!(accept(&same, &claims), (first["status"]["acceptedNames"].clone(), None));
+        assert_eq!(accept_names(&same, &used_names), (first["status"]["acceptedNames"].clone(), None));
         let other = json!({"spec": {"names": names("wheels", "Wheel", "w")}});
-        let (accepted, conflict) = accept(&other, &claims);
+        let (accepted, conflict) = accept_names(&other, &used_names);
         assert_eq!((&accepted["kind"], accepted.get("shortNames")), (&json!("Wheel"), None));
         let message = "\"w\" is already in use".to_owned();
-        assert_eq!(conflict, Some(Conflict { reason: "ShortNamesConflict", message }));
+        assert_eq!(conflict, Some(NameConflict { reason: "ShortNamesConflict", message }));
     }
 }

@@ -1,10 +1,10 @@
-//! The `pattern` of a schema.
+//! The `pattern` keyword of a CRD schema.
 
 use std::sync::OnceLock;
 
 use kube_api_compat::regexp::{Error, Regex};
 
-/// A pattern, parsed when the first value is compared with it.
+/// A schema's `pattern`, compiled lazily on first use.
 #[derive(Debug)]
 pub struct Pattern {
     pub(super) text: String,
@@ -16,7 +16,7 @@ impl Pattern {
         Self { text: text.to_owned(), parsed: OnceLock::new() }
     }
 
-    /// Whether a text matches; nothing matches a malformed pattern.
+    /// Whether `text` matches the pattern. A malformed pattern matches nothing.
     pub(super) fn matches(&self, text: &str) -> bool {
         self.parsed.get_or_init(|| Regex::new(&self.text)).as_ref().is_ok_and(|regex| regex.is_match(text))
     }

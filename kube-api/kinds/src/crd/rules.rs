@@ -1,4 +1,4 @@
-//! Rules in the Common Expression Language (`x-kubernetes-validations`), see [`crate::rules`].
+//! A CRD's CEL validation rules (`x-kubernetes-validations`); see [`crate::rules`].
 
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -8,20 +8,21 @@ use serde_json::Value;
 
 use crate::rules;
 
-/// The compiled rules of one schema.
-pub(super) trait Rules: Send + Sync + Debug {
-    /// Which rules an object breaks. `old` is what it replaces, for rules about changes.
+/// The compiled CEL validation rules of one schema.
+pub(super) trait CelValidator: Send + Sync + Debug {
+    /// Returns an error for each rule that `new` violates. `old` is the previous object, for transition rules.
     fn validate(&self, new: &Value, old: Option<&Value>) -> Vec<FieldError>;
 }
 
-impl Rules for rules::Rules {
+impl CelValidator for rules::Rules {
     fn validate(&self, new: &Value, old: Option<&Value>) -> Vec<FieldError> {
         Self::validate(self, new, old)
     }
 }
 
-/// Compiles the rules of an `openAPIV3Schema`, and says what is wrong with them, where `path` is that of the schema. `None`: it has none.
-pub(super) fn compile(schema: &Value, path: &str) -> (Option<Arc<dyn Rules>>, Vec<FieldError>) {
+/// Compiles the CEL rules of the `openAPIV3Schema` at the field path `path`. Returns the rules, or `None` if
+/// there are none, and their compile errors.
+pub(super) fn compile(schema: &Value, path: &str) -> (Option<Arc<dyn CelValidator>>, Vec<FieldError>) {
     let (rules, errors) = rules::compile(schema, path);
-    (rules.map(|rules| Arc::new(rules) as Arc<dyn Rules>), errors)
+    (rules.map(|rules| Arc::new(rules) as Arc<dyn CelValidator>), errors)
 }

@@ -1,57 +1,57 @@
-//! The rules of one version of a custom resource.
+//! The strategy for custom resources: pruning, defaulting and validation for one CRD version.
 
 use std::sync::Arc;
 
 use kube_api_schema::field::{FieldError, FieldErrorKind};
-use kube_api_schema::object::{given_version, meta_list, meta_mut};
+use kube_api_schema::object::{meta_list, meta_mut, resource_version_precondition};
 use kube_api_schema::schema::SchemaRef;
 use serde_json::Value;
 
-use super::node::Node;
-use super::rules::Rules;
-use super::{embedded, lists, shape, values};
+use super::rules::CelValidator;
+use super::structural_schema::StructuralSchema;
+use super::{embedded, lists, pruning, values};
 use crate::convert::Converter;
 use crate::kinds::{Lifecycle, ScalePaths, Strategy};
 
-/// More than this is not said of an object.
+/// The maximum number of validation errors reported for an object.
 const MAX_ERRORS: usize = 1000;
 
-/// See the module.
+/// The strategy for one version of a custom resource.
 #[derive(Debug)]
-pub(super) struct Custom {
-    pub(super) schema: Arc<Node>,
-    /// The schema of the version that objects are stored in.
-    pub(super) stored: Arc<Node>,
-    /// Names that schema.
+pub(super) struct CustomResourceStrategy {
+    pub(super) schema: Arc<StructuralSchema>,
+    /// The schema of the storage version.
+    pub(super) storage_schema: Arc<StructuralSchema>,
+    /// An ID that changes when the decoding of stored objects does, such as a hash of the storage schema.
     pub(super) reading: u64,
     /// The `openAPIV3Schema` as JSON.
-    pub(super) published: Arc<str>,
-    /// The same as what owners of fields see.
-    pub(super) merged: SchemaRef,
+    pub(super) open_api_json: Arc<str>,
+    /// The version's schema in the form that server-side apply uses.
+    pub(super) apply_schema: SchemaRef,
     pub(super) scale: ScalePaths,
     pub(super) list_kind: String,
     pub(super) deprecation: Option<String>,
-    /// Whether the definition is being deleted.
-    pub(super) is_ending: bool,
-    pub(super) rules: Option<Arc<dyn Rules>>,
-    /// Who knows the other versions, if they differ by more than their names.
+    /// Whether the CRD is being deleted.
+    pub(super) is_terminating: bool,
+    pub(super) rules: Option<Arc<dyn CelValidator>>,
+    /// The converter to other versions, if the CRD has a conversion webhook.
     pub(super) converter: Option<Arc<dyn Converter>>,
 }
 
-impl Strategy for Custom {
+impl Strategy for CustomResourceStrategy {
     fn merged_as(&self) -> Option<SchemaRef> {
-        Some(self.merged.clone())
+        Some(self.apply_schema.clone())
     }
 
     fn prune(&self, object: &mut Value) -> Vec<String> {
-        shape::prune(&self.schema, object)
+        pruning::prune(&self.schema, object)
     }
 
     fn default(&self, object: &mut Value) {
-        shape::default(&self.schema, object);
+        pruning::apply_defaults(&self.schema, object);
     }
 
-    /// Of the metadata only the record of field owners changes with the status.
+    /// A status update keeps the old metadata, except for `managedFields` and `resourceVersion`.
     fn prepare_status_update(&self, new: &mut Value, old: &Value) {
         let mut metadata = old.get("metadata").cloned().unwrap_or_default();
         for key in ["managedFields", "resourceVersion"] {
@@ -70,24 +70,24 @@ impl Strategy for Custom {
 
     fn validate(&self, object: &Value) -> Vec<FieldError> {
         let mut errors = values::validate(&self.schema, object, "");
-        errors.extend(self.scale_errors(object));
+        errors.extend(self.validate_scale(object));
         errors.extend(embedded::validate(&self.schema, object));
         errors.extend(lists::validate(&self.schema, object));
         errors.truncate(MAX_ERRORS);
-        // Changes are looked at where what they replace is known.
-        if given_version(object).is_none() {
-            self.break_rules(&mut errors, object, None);
+        // Only on create: on update, the CEL rules run in `validate_update`, which has the old object.
+        if resource_version_precondition(object).is_none() {
+            self.validate_cel_rules(&mut errors, object, None);
         }
         errors
     }
 
     fn validate_ratcheting(&self, new: &Value, old: &Value) -> Option<Vec<FieldError>> {
-        let mut errors = values::validate_change(&self.schema, new, Some(old), "");
-        errors.extend(fresh(new, old, |object| self.scale_errors(object)));
-        errors.extend(fresh(new, old, |object| embedded::validate(&self.schema, object)));
-        let repeated = lists::validate(&self.schema, new);
-        if !repeated.is_empty() && lists::validate(&self.schema, old).is_empty() {
-            errors.extend(repeated);
+        let mut errors = values::validate_with_ratcheting(&self.schema, new, Some(old), "");
+        errors.extend(ratcheted_errors(new, old, |object| self.validate_scale(object)));
+        errors.extend(ratcheted_errors(new, old, |object| embedded::validate(&self.schema, object)));
+        let duplicates = lists::validate(&self.schema, new);
+        if !duplicates.is_empty() && lists::validate(&self.schema, old).is_empty() {
+            errors.extend(duplicates);
         }
         errors.truncate(MAX_ERRORS);
         Some(errors)
@@ -95,53 +95,54 @@ impl Strategy for Custom {
 
     fn validate_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {
         let mut errors = Vec::new();
-        self.break_rules(&mut errors, new, Some(old));
+        self.validate_cel_rules(&mut errors, new, Some(old));
         errors
     }
 
     fn validate_status_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {
         let status = new.get("status").zip(self.schema.properties.get("status"));
-        let check = |(status, schema)| values::validate_change(schema, status, old.get("status"), "status");
+        let check =
+            |(status, schema)| values::validate_with_ratcheting(schema, status, old.get("status"), "status");
         let mut errors = status.map(check).unwrap_or_default();
-        errors.extend(fresh(new, old, |object| self.scale_errors(object)));
-        self.break_rules(&mut errors, new, Some(old));
+        errors.extend(ratcheted_errors(new, old, |object| self.validate_scale(object)));
+        self.validate_cel_rules(&mut errors, new, Some(old));
         errors
     }
 
     fn warnings(&self, object: &Value) -> Vec<String> {
-        if given_version(object).is_some() {
+        if resource_version_precondition(object).is_some() {
             return Vec::new();
         }
         const STANDARD: [&str; 3] = ["foregroundDeletion", "kubernetes", "orphan"];
         let finalizers = meta_list(object, "finalizers").into_iter();
         let unqualified = finalizers.filter(|name| !name.contains('/') && !STANDARD.contains(name));
-        let advice = unqualified.map(|name| {
+        let warnings = unqualified.map(|name| {
             let path = if name.contains('.') { " including a path (/)" } else { "" };
             format!(
                 "metadata.finalizers: {name:?}: prefer a domain-qualified finalizer name{path} to avoid accidental conflicts with other finalizer writers"
             )
         });
-        advice.collect()
+        warnings.collect()
     }
 
     fn lifecycle(&self) -> Lifecycle {
         Lifecycle {
             unconditional_update: false,
             strategic_merge: false,
-            is_ending: self.is_ending,
+            is_ending: self.is_terminating,
             ..Lifecycle::DEFAULT
         }
     }
 
     fn write_stored(&self, object: &mut Value) {
-        shape::prune(&self.stored, object);
+        pruning::prune(&self.storage_schema, object);
     }
 
     fn read_stored(&self, object: &mut Value) {
-        shape::prune(&self.stored, object);
-        shape::default(&self.stored, object);
-        if !Arc::ptr_eq(&self.schema, &self.stored) {
-            shape::prune(&self.schema, object);
+        pruning::prune(&self.storage_schema, object);
+        pruning::apply_defaults(&self.storage_schema, object);
+        if !Arc::ptr_eq(&self.schema, &self.storage_schema) {
+            pruning::prune(&self.schema, object);
         }
     }
 
@@ -154,7 +155,7 @@ impl Strategy for Custom {
     }
 
     fn open_api(&self) -> Option<&str> {
-        Some(&self.published)
+        Some(&self.open_api_json)
     }
 
     fn scale(&self) -> ScalePaths {
@@ -170,15 +171,15 @@ impl Strategy for Custom {
     }
 }
 
-impl Custom {
-    /// Rules are only asked about objects that have the right shape.
-    fn break_rules(&self, errors: &mut Vec<FieldError>, new: &Value, old: Option<&Value>) {
+impl CustomResourceStrategy {
+    /// Evaluates the CEL rules, unless `errors` shows that the object does not match its schema.
+    fn validate_cel_rules(&self, errors: &mut Vec<FieldError>, new: &Value, old: Option<&Value>) {
         use FieldErrorKind::{NotSupported, Required, TooLong, TooMany, TypeInvalid};
         let Some(rules) = &self.rules else { return };
-        let is_shape = |error: &FieldError| {
+        let is_blocking = |error: &FieldError| {
             matches!(error.kind, NotSupported | Required | TooLong | TooMany | TypeInvalid)
         };
-        if errors.iter().any(is_shape) {
+        if errors.iter().any(is_blocking) {
             let detail = "some validation rules were not checked because the object was invalid; correct the existing errors to complete validation";
             errors.push(FieldError::invalid("<nil>", Value::Null, detail));
         } else {
@@ -186,11 +187,11 @@ impl Custom {
         }
     }
 
-    /// What is wrong with the numbers that `scale` shows.
-    fn scale_errors(&self, object: &Value) -> Vec<FieldError> {
-        let places = [&self.scale.spec, &self.scale.status];
-        let numbers = places.into_iter().filter_map(|pointer| Some((pointer, object.pointer(pointer)?)));
-        let complaint = |(pointer, value): (&std::borrow::Cow<'static, str>, &Value)| {
+    /// Validates the replica counts that the `scale` subresource exposes.
+    fn validate_scale(&self, object: &Value) -> Vec<FieldError> {
+        let pointers = [&self.scale.spec, &self.scale.status];
+        let numbers = pointers.into_iter().filter_map(|pointer| Some((pointer, object.pointer(pointer)?)));
+        let to_error = |(pointer, value): (&std::borrow::Cow<'static, str>, &Value)| {
             let path = pointer.replace('/', ".");
             match value.as_i64() {
                 Some(number) if number < 0 => {
@@ -203,16 +204,20 @@ impl Custom {
                 _ => None,
             }
         };
-        if self.scale == ScalePaths::default() { Vec::new() } else { numbers.filter_map(complaint).collect() }
+        if self.scale == ScalePaths::default() { Vec::new() } else { numbers.filter_map(to_error).collect() }
     }
 }
 
-/// The errors of `new` that `old` does not have.
-fn fresh(new: &Value, old: &Value, validate: impl Fn(&Value) -> Vec<FieldError>) -> Vec<FieldError> {
+/// Returns the errors of `new` that `old` does not have (validation ratcheting).
+fn ratcheted_errors(
+    new: &Value,
+    old: &Value,
+    validate: impl Fn(&Value) -> Vec<FieldError>,
+) -> Vec<FieldError> {
     let mut errors = validate(new);
     if !errors.is_empty() {
-        let known = validate(old);
-        errors.retain(|error| !known.contains(error));
+        let old_errors = validate(old);
+        errors.retain(|error| !old_errors.contains(error));
     }
     errors
 }

@@ -1,6 +1,6 @@
 use serde_json::{Value, json};
 
-use super::rows::rows;
+use super::crd_kinds::build_kinds;
 use crate::kinds::{Kind, Scope};
 
 fn definition() -> Value {
@@ -9,10 +9,10 @@ fn definition() -> Value {
         "spec": {"type": "object", "properties": {"size": {"type": "integer", "default": 1}, "color": {"type": "string"}}},
         "status": {"type": "object", "properties": {"ready": {"type": "integer"}}},
     }});
-    let parts = json!({"status": {}, "scale": {"specReplicasPath": ".spec.size", "statusReplicasPath": ".status.ready"}});
+    let subresources = json!({"status": {}, "scale": {"specReplicasPath": ".spec.size", "statusReplicasPath": ".status.ready"}});
     let version = |name: &str, is_stored: bool| {
         json!({
-            "name": name, "served": true, "storage": is_stored, "deprecated": !is_stored, "subresources": parts,
+            "name": name, "served": true, "storage": is_stored, "deprecated": !is_stored, "subresources": subresources,
             "schema": {"openAPIV3Schema": schema}, "selectableFields": [{"jsonPath": ".spec.color"}],
             "additionalPrinterColumns": [{"name": "Size", "type": "integer", "jsonPath": ".spec.size"}],
         })
@@ -25,12 +25,15 @@ fn definition() -> Value {
 }
 
 #[test]
-fn every_served_version_is_a_row() {
-    let rows = rows(Default::default(), &definition(), |_, _| None);
-    let names: Vec<&str> = rows.served.iter().map(|row| row.version.as_ref()).collect();
+fn crd_yields_one_kind_per_served_version() {
+    let kinds = build_kinds(Default::default(), &definition(), |_, _| None);
+    let names: Vec<&str> = kinds.served.iter().map(|kind| kind.version.as_ref()).collect();
     assert_eq!(names, ["v1", "v1beta1"]);
-    let [stored, other] = rows.served.as_slice() else { panic!("{names:?}") };
-    assert_eq!((stored.scope, stored.short_names.len(), stored.is_stored()), (Scope::Cluster, 1, true));
+    let [stored, other] = kinds.served.as_slice() else { panic!("{names:?}") };
+    assert_eq!(
+        (stored.scope, stored.short_names.len(), stored.is_storage_version()),
+        (Scope::Cluster, 1, true)
+    );
     assert_eq!(stored.schema.name, "com.example.v1.Widget");
     assert_eq!(stored.fields[0].pointer, "/spec/color");
     assert_eq!(stored.strategy.scale().spec, "/spec/size");
@@ -48,20 +51,20 @@ fn read(kind: &Kind, stored: Value) -> Value {
 }
 
 #[test]
-fn stored_objects_are_read_by_the_schema_of_today() {
-    let rows = rows(Default::default(), &definition(), |_, _| None);
+fn stored_custom_resources_are_read_with_current_schema() {
+    let kinds = build_kinds(Default::default(), &definition(), |_, _| None);
     let stored = json!({"apiVersion": "example.com/v1", "kind": "Widget", "metadata": {"name": "a"}, "spec": {"old": true}});
-    for row in &rows.served {
-        let read = read(row, stored.clone());
+    for kind in &kinds.served {
+        let read = read(kind, stored.clone());
         assert_eq!(read["spec"], json!({"size": 1}));
-        assert_eq!(read["apiVersion"], row.api_version());
+        assert_eq!(read["apiVersion"], kind.api_version());
     }
 }
 
 #[test]
-fn the_status_is_written_on_its_own() {
-    let rows = rows(Default::default(), &definition(), |_, _| None);
-    let kind = &rows.served[0];
+fn custom_resource_status_and_spec_update_separately() {
+    let kinds = build_kinds(Default::default(), &definition(), |_, _| None);
+    let kind = &kinds.served[0];
     let old = json!({"metadata": {"name": "a", "generation": 1, "labels": {"a": "b"}}, "spec": {"size": 1}});
     let mut new =
         json!({"metadata": {"name": "a", "labels": {}}, "spec": {"size": 2}, "status": {"ready": 1}});
@@ -74,7 +77,7 @@ fn the_status_is_written_on_its_own() {
 }
 
 #[test]
-fn not_everything_is_said_of_an_object_that_is_all_wrong() {
+fn custom_resource_validation_errors_are_capped() {
     let mut definition = definition();
     let schema = &mut definition["spec"]["versions"][1]["schema"]["openAPIV3Schema"]["properties"]["spec"];
     schema["properties"]["tags"] =
@@ -82,7 +85,7 @@ fn not_everything_is_said_of_an_object_that_is_all_wrong() {
     let tags: Vec<usize> = (0..10_000).map(|number| number / 2).collect();
     let object = json!({"spec": {"tags": tags}});
     assert_eq!(
-        rows(Default::default(), &definition, |_, _| None).served[0].strategy.validate(&object).len(),
+        build_kinds(Default::default(), &definition, |_, _| None).served[0].strategy.validate(&object).len(),
         1000
     );
 }

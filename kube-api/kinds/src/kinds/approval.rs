@@ -1,12 +1,12 @@
-//! `certificatesigningrequests/approval`: somebody decides whether a certificate is signed.
+//! The `certificatesigningrequests/approval` subresource, through which a CSR is approved or denied.
 
 use kube_api_schema::object::field_mut;
 use serde_json::Value;
 
 use super::Kind;
 
-/// The old request with the conditions of the new one; its metadata may change, too.
-pub(super) fn prepare(kind: &Kind, new: &mut Value, old: &Value) {
+/// Resets `new` to the old CSR, except for its conditions and metadata.
+pub(super) fn prepare_approval_update(kind: &Kind, new: &mut Value, old: &Value) {
     let conditions = new.get_mut("status").and_then(|status| status.get_mut("conditions")).map(Value::take);
     kind.prepare_status_update(new, old);
     let mut status = old.get("status").cloned().unwrap_or_default();

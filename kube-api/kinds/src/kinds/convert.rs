@@ -1,12 +1,12 @@
-//! Versions of one kind that share their stored objects.
+//! Converts between the API versions of a built-in kind that share storage.
 
 pub(super) mod autoscaler;
 
 use serde_json::{Map, Value};
 
-use super::{Kind, rows};
+use super::{Kind, builtin_kinds};
 
-/// Fields of `events.k8s.io/v1` and what core `v1` calls them.
+/// The fields of an `events.k8s.io/v1` Event, each with its name in core `v1`.
 const EVENT_FIELDS: [(&str, &str); 6] = [
     ("regarding", "involvedObject"),
     ("note", "message"),
@@ -16,45 +16,49 @@ const EVENT_FIELDS: [(&str, &str); 6] = [
     ("deprecatedSource", "source"),
 ];
 
-/// How a kind is rewritten between one of its versions and the one that objects are stored in.
+/// The conversion functions between one version of a kind and its storage version.
 #[derive(Clone, Copy)]
-pub(super) struct Versions {
+pub(super) struct VersionConversion {
     pub(super) to_storage: fn(&mut Value),
     pub(super) from_storage: fn(&mut Value),
 }
 
-/// Versions that differ by their names alone.
-pub(super) const SAME: Versions = Versions { to_storage: |_| {}, from_storage: |_| {} };
+/// The conversion for versions that differ only in their `apiVersion`.
+pub(super) const IDENTITY_CONVERSION: VersionConversion =
+    VersionConversion { to_storage: |_| {}, from_storage: |_| {} };
 
-/// Those of a built-in kind; `None`: there is one, or they are the same.
-pub(super) fn versions(group: &str, kind: &str) -> Option<Versions> {
+/// Returns the conversion functions of a built-in kind; `None` if it has one version or its versions are identical.
+pub(super) fn builtin_conversion(group: &str, kind: &str) -> Option<VersionConversion> {
     Some(match (group, kind) {
-        ("events.k8s.io", "Event") => {
-            Versions { to_storage: |o| rename_event(o, true), from_storage: |o| rename_event(o, false) }
-        }
+        ("events.k8s.io", "Event") => VersionConversion {
+            to_storage: |o| rename_event(o, true),
+            from_storage: |o| rename_event(o, false),
+        },
         ("autoscaling", "HorizontalPodAutoscaler") => {
-            Versions { to_storage: autoscaler::to_v2, from_storage: autoscaler::to_v1 }
+            VersionConversion { to_storage: autoscaler::to_v2, from_storage: autoscaler::to_v1 }
         }
         _ => return None,
     })
 }
 
-/// Rewrites an object of `kind`'s version into the one it is stored in.
+/// Converts an object from `kind`'s version to the storage version.
 pub(super) fn to_storage(kind: &Kind, object: &mut Value) {
     kind.strategy.write_stored(object);
     let stored = &kind.storage;
-    set_version(object, kind.stored_version());
-    // What one version leaves out when it is zero, another may write.
-    if let Some(schema) = rows::definition(kind.level(), &stored.group, &stored.version, &kind.kind) {
-        schema.mend(object);
+    set_version(object, kind.storage_api_version());
+    // A zero value that one version omits may have to be written in another.
+    if let Some(schema) =
+        builtin_kinds::builtin_schema(kind.level(), &stored.group, &stored.version, &kind.kind)
+    {
+        schema.coerce(object);
     }
 }
 
-/// Rewrites a stored object into `kind`'s version.
+/// Converts a stored object to `kind`'s version.
 pub(super) fn from_storage(kind: &Kind, object: &mut Value) {
     kind.strategy.read_stored(object);
     set_version(object, kind.api_version());
-    kind.schema.mend(object);
+    kind.schema.coerce(object);
 }
 
 fn set_version(object: &mut Value, version: String) {

@@ -1,4 +1,4 @@
-//! One kind.
+//! [`Kind`]: the description of one API resource in one version.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -10,76 +10,77 @@ use kube_api_schema::schema::SchemaRef;
 use serde_json::{Map, Value};
 
 use super::strategy::Strategy;
-use super::{convert, decoded, metadata, rows};
+use super::{builtin_kinds, convert, metadata, semantic};
 use crate::table::Printer;
 
-/// Text of a row: static for built-in kinds, owned for custom resources.
+/// A string in a [`Kind`]: static for built-in kinds, owned for custom resources.
 #[doc(hidden)]
 pub type Text = Cow<'static, str>;
 
-/// Whether objects of a kind live in namespaces.
+/// Whether a kind is cluster-scoped or namespaced.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Scope {
-    /// One per cluster.
+    /// Objects are cluster-scoped.
     Cluster,
-    /// One per namespace.
+    /// Objects belong to a namespace.
     Namespaced,
 }
 
-/// A part of an object with an address of its own.
+/// A subresource, such as `status` or `scale`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Subresource {
-    /// The last part of the path: `status`, `scale`, `log`.
+    /// The last segment of the URL path: `status`, `scale`, `log`.
     pub name: Text,
-    /// What can be done with it.
+    /// The supported API verbs.
     pub verbs: Vec<Text>,
-    /// Group, version and kind of what it takes and returns.
+    /// The API group of the subresource's request and response objects.
     pub group: Text,
-    /// See `group`.
+    /// The API version of the subresource's request and response objects.
     pub version: Text,
-    /// See `group`.
+    /// The kind of the subresource's request and response objects.
     pub kind: Text,
 }
 
 impl Subresource {
-    /// What the objects that it takes look like.
+    /// Returns the schema of the subresource's request objects.
     #[doc(hidden)]
     pub fn schema(&self, level: Level) -> Option<SchemaRef> {
-        rows::definition(level, &self.group, &self.version, &self.kind)
+        builtin_kinds::builtin_schema(level, &self.group, &self.version, &self.kind)
     }
 }
 
-/// A field that lists and watches can select by.
+/// A field that field selectors can use in list and watch requests.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SelectableField {
     /// The name in a field selector: `spec.nodeName`.
     pub name: Text,
-    /// The JSON pointer in an object as stored: `/spec/nodeName`.
+    /// The field's JSON pointer in the stored object: `/spec/nodeName`.
     pub pointer: Text,
-    /// What selectors compare where nothing is stored: the zero of the field's type, or the pointer of a field that stands in for it.
+    /// The value that selectors see if the field is absent: the zero value of its type, or the JSON pointer
+    /// of a fallback field.
     pub absent: Text,
 }
 
 impl SelectableField {
-    /// The pointer of the field whose value counts where this one has none.
+    /// Returns the JSON pointer of the field that is used when this field is absent.
     #[doc(hidden)]
-    pub fn stand_in(&self) -> Option<&str> {
+    pub fn fallback_pointer(&self) -> Option<&str> {
         Some(&*self.absent).filter(|absent| absent.starts_with('/'))
     }
 }
 
-/// Under which name objects are stored; versions of one kind share it.
+/// The group, resource and version under which objects are stored. All versions of a kind share it.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct StorageKey {
-    /// The group of the version objects are stored in.
+    /// The API group of the storage version.
     pub group: Text,
-    /// The plural of that version.
+    /// The resource name of the storage version.
     pub plural: Text,
-    /// The version objects are stored in.
+    /// The storage version.
     pub version: Text,
 }
 
-/// One kind in one version.
+/// An API resource in one version: its names, verbs, schema, storage and strategy.
 #[derive(Debug, Clone)]
 pub struct Kind {
     /// The API group; empty for the core group.
@@ -90,38 +91,38 @@ pub struct Kind {
     pub kind: Text,
     /// The resource name: `deployments`.
     pub plural: Text,
-    /// What kubectl accepts for one: `deployment`.
+    /// The singular resource name: `deployment`.
     pub singular: Text,
-    /// Abbreviations: `deploy`.
+    /// The short names: `deploy`.
     pub short_names: Vec<Text>,
-    /// Groups of kinds it belongs to: `all`.
+    /// The categories that the resource belongs to: `all`.
     pub categories: Vec<Text>,
-    /// Whether objects live in namespaces.
+    /// Whether the resource is cluster-scoped or namespaced.
     pub scope: Scope,
-    /// What can be done with objects.
+    /// The supported API verbs.
     pub verbs: Vec<Text>,
-    /// Parts with an address of their own.
+    /// The subresources, such as `status` and `scale`.
     pub subresources: Vec<Subresource>,
-    /// What an object looks like.
+    /// The schema of the kind's objects.
     pub schema: SchemaRef,
-    /// Fields to select by, besides `metadata.name` and `metadata.namespace`, which every kind has.
+    /// The selectable fields, besides `metadata.name` and `metadata.namespace`, which every kind has.
     pub fields: Vec<SelectableField>,
-    /// Where objects are stored.
+    /// The group, resource and version under which objects are stored.
     pub storage: StorageKey,
-    /// Answered by code, never stored (reviews).
+    /// Whether the resource is computed by a handler and never stored, like `TokenReview`.
     pub is_virtual: bool,
-    /// Whether `metadata.generation` counts changes of the specification.
+    /// Whether `metadata.generation` is incremented when the spec changes.
     pub generation: bool,
-    /// What names are valid.
+    /// The validation rule for `metadata.name`.
     pub name_rule: NameRule,
-    /// How objects are printed as a table.
+    /// The printer that converts objects to a `Table`.
     pub printer: Printer,
-    /// What only this kind does.
+    /// The kind's own defaulting, validation and lifecycle.
     pub strategy: Arc<dyn Strategy>,
 }
 
 impl Kind {
-    /// `apps/v1`, or `v1` in the core group.
+    /// Returns the `apiVersion`: `apps/v1`, or `v1` in the core group.
     pub fn api_version(&self) -> String {
         if self.group.is_empty() {
             self.version.to_string()
@@ -130,7 +131,7 @@ impl Kind {
         }
     }
 
-    /// `deployments.apps`, or `pods` in the core group: how errors name the resource.
+    /// Returns the group-qualified resource name used in errors: `deployments.apps`, or `pods` in the core group.
     pub fn group_resource(&self) -> String {
         if self.group.is_empty() {
             self.plural.to_string()
@@ -139,28 +140,28 @@ impl Kind {
         }
     }
 
-    /// The level that a built-in kind is of.
+    /// Returns the Kubernetes version whose schema a built-in kind uses.
     #[doc(hidden)]
     pub fn level(&self) -> Level {
         self.schema.level
     }
 
-    /// Whether objects live in namespaces.
+    /// Whether the resource is namespaced.
     pub fn is_namespaced(&self) -> bool {
         self.scope == Scope::Namespaced
     }
 
-    /// Whether objects can be asked for this.
+    /// Whether the resource supports the API verb.
     pub fn has_verb(&self, verb: &str) -> bool {
         self.verbs.iter().any(|v| v == verb)
     }
 
-    /// The part of this name.
+    /// Returns the subresource with this name.
     pub fn subresource(&self, name: &str) -> Option<&Subresource> {
         self.subresources.iter().find(|s| s.name == name)
     }
 
-    /// Where a selectable field lies. `None`: not selectable.
+    /// Returns the JSON pointer of a selectable field; `None` if the field is not selectable.
     pub fn field_pointer(&self, name: &str) -> Option<&str> {
         match name {
             "metadata.name" => Some("/metadata/name"),
@@ -169,7 +170,7 @@ impl Kind {
         }
     }
 
-    /// Fills in what the client left out, `apiVersion` and `kind` included.
+    /// Applies defaults to an object, and sets its `apiVersion` and `kind`.
     pub fn default(&self, object: &mut Value) {
         let Value::Object(map) = object else { return };
         map.insert("apiVersion".to_owned(), self.api_version().into());
@@ -178,12 +179,12 @@ impl Kind {
         self.strategy.default(object);
     }
 
-    /// Brings a new object into its initial state: the status of one that nobody has looked at, generation 1.
+    /// Prepares an object for creation: resets its status to the initial value and sets `metadata.generation` to 1.
     pub fn prepare_create(&self, object: &mut Value) {
         if let (Value::Object(map), Some(_), false) =
             (&mut *object, self.subresource("status"), self.strategy.lifecycle().keeps_status)
         {
-            match self.schema.initial("status") {
+            match self.schema.value_when_unset("status") {
                 Some(status) => map.insert("status".to_owned(), status),
                 None => map.remove("status"),
             };
@@ -192,86 +193,91 @@ impl Kind {
         self.strategy.prepare_create(object);
     }
 
-    /// Restores what an update of the whole object may not touch, and counts the generation up when anything but
-    /// metadata and status changed.
+    /// Prepares an update of the main resource: restores the fields that it may not change, and increments
+    /// the generation if anything but metadata and status changed.
     pub fn prepare_update(&self, new: &mut Value, old: &Value) {
         if let (Value::Object(new), Value::Object(old), Some(_)) =
             (&mut *new, old, self.subresource("status"))
         {
             restore(new, old, "status");
-            if let (None, Some(status)) = (old.get("status"), self.schema.initial("status")) {
+            if let (None, Some(status)) = (old.get("status"), self.schema.value_when_unset("status")) {
                 new.insert("status".to_owned(), status);
             }
         }
         self.strategy.prepare_update(new, old);
-        self.count_generation(new, old);
+        self.update_generation(new, old);
     }
 
-    /// Counts up when the specification changes.
-    pub(super) fn count_generation(&self, new: &mut Value, old: &Value) {
+    /// Increments `metadata.generation` if the spec changed.
+    pub(super) fn update_generation(&self, new: &mut Value, old: &Value) {
         let before = metadata::generation(old);
         let entries = |object, key: &str| {
             Value::as_object(&Value::get(object, "metadata")?[key]).filter(|map| !map.is_empty())
         };
         let differs = |key| entries(new, key) != entries(old, key);
         let bump = self.generation
-            && (self.strategy.lifecycle().generation_counts.is_some_and(differs)
-                || !self.same_specification(new, old));
+            && (self.strategy.lifecycle().generation_metadata_field.is_some_and(differs)
+                || !self.has_same_spec(new, old));
         metadata::set_generation(new, if bump { Some(before.unwrap_or(0) + 1) } else { before });
     }
 
-    /// Whether two objects are the same, apart from metadata and status: as text, which is the quick answer, or else as what the
-    /// text says.
-    pub(super) fn same_specification(&self, new: &Value, old: &Value) -> bool {
-        // What has no part of its own belongs to the specification.
+    /// Whether two objects are equal apart from metadata and status. Compares the JSON first as a fast path,
+    /// then the normalized objects.
+    pub(super) fn has_same_spec(&self, new: &Value, old: &Value) -> bool {
+        // Without a `status` subresource, the status counts as part of the spec.
         let has_status = self.subresource("status").is_some();
         same_specification(has_status, new, old)
-            || same_specification(has_status, &decoded::decoded(self, new), &decoded::decoded(self, old))
+            || same_specification(
+                has_status,
+                &semantic::normalize(self, new),
+                &semantic::normalize(self, old),
+            )
     }
 
-    /// Restores everything that an update of the status may not touch: all but the status and some metadata.
+    /// Prepares a status update: restores everything except the status and some metadata.
     pub fn prepare_status_update(&self, new: &mut Value, old: &Value) {
         if let (Value::Object(new), Value::Object(old)) = (&mut *new, old) {
-            let is_own = |key: &str| key == "status" || key == "metadata";
-            new.retain(|key, _| is_own(key) || old.contains_key(key));
-            old.keys().filter(|key| !is_own(key)).for_each(|key| restore(new, old, key));
+            let is_updatable = |key: &str| key == "status" || key == "metadata";
+            new.retain(|key, _| is_updatable(key) || old.contains_key(key));
+            old.keys().filter(|key| !is_updatable(key)).for_each(|key| restore(new, old, key));
         }
-        metadata::keep_for_status(new, old);
+        metadata::restore_for_status_update(new, old);
         self.strategy.prepare_status_update(new, old);
     }
 
-    /// What is wrong with a new object.
+    /// Validates a new object.
     pub fn validate(&self, object: &Value) -> Vec<FieldError> {
         let mut errors = metadata::validate(self, object);
         errors.extend(self.strategy.validate(object));
         errors
     }
 
-    /// What is wrong with changing `old` to `new`.
+    /// Validates an update from `old` to `new`.
     pub fn validate_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {
         let mut errors = metadata::validate_update(self, new, old);
-        errors.extend(self.new_complaints(new, old));
+        errors.extend(self.validate_with_ratcheting(new, old));
         let compare = |new: &Value, old: &Value| self.strategy.validate_update(new, old);
-        errors.extend(decoded::complaints(self, new, old, compare));
+        errors.extend(semantic::semantic_errors(self, new, old, compare));
         errors
     }
 
-    /// What is wrong with changing the status of `old` to that of `new`.
+    /// Validates a status update from `old` to `new`.
     pub fn validate_status_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {
         let mut errors = metadata::validate_update(self, new, old);
         let compare = |new: &Value, old: &Value| self.strategy.validate_status_update(new, old);
-        errors.extend(decoded::complaints(self, new, old, compare));
+        errors.extend(semantic::semantic_errors(self, new, old, compare));
         errors
     }
 
-    /// What the client should be warned about.
+    /// Returns the warnings to send to the client for an object.
     pub fn warnings(&self, object: &Value) -> Vec<String> {
         self.strategy.warnings(object)
     }
 
-    /// `apiVersion` and `kind` of what an address of this kind answers; `None`: it has no such part.
+    /// Returns the `apiVersion` and `kind` of the responses of a subresource, or of the main resource if
+    /// `subresource` is empty; `None` if there is no such subresource.
     #[doc(hidden)]
-    pub fn answers(&self, subresource: &str) -> Option<(String, &str)> {
+    pub fn response_type(&self, subresource: &str) -> Option<(String, &str)> {
         if subresource.is_empty() {
             return Some((self.api_version(), &self.kind));
         }
@@ -283,44 +289,45 @@ impl Kind {
         Some((version, &part.kind))
     }
 
-    /// The `kind` of lists.
+    /// Returns the `kind` of this resource's lists, such as `PodList`.
     #[doc(hidden)]
     pub fn list_kind(&self) -> String {
         self.strategy.list_kind().map_or_else(|| format!("{}List", self.kind), str::to_owned)
     }
 
-    /// Whether stored objects differ from what this version serves, so that bytes cannot be passed through.
+    /// Whether stored objects must be converted before this version serves them, so that their bytes cannot
+    /// be passed through.
     pub fn converts(&self) -> bool {
-        !self.is_stored() || self.strategy.reading() != 0
+        !self.is_storage_version() || self.strategy.reading() != 0
     }
 
-    /// Whether this is the version that objects are stored in.
+    /// Whether this is the storage version.
     #[doc(hidden)]
-    pub fn is_stored(&self) -> bool {
+    pub fn is_storage_version(&self) -> bool {
         self.storage.group == self.group && self.storage.version == self.version
     }
 
-    /// Whether the cache that this version is read from has objects in this version.
+    /// Whether the watch cache that serves this version holds objects in this version.
     #[doc(hidden)]
     pub fn is_cached(&self) -> bool {
-        self.is_stored() || self.strategy.converter().is_some()
+        self.is_storage_version() || self.strategy.converter().is_some()
     }
 
-    /// `apps/v1` of the version objects are stored in.
+    /// Returns the `apiVersion` of the storage version, such as `apps/v1`.
     #[doc(hidden)]
-    pub fn stored_version(&self) -> String {
+    pub fn storage_api_version(&self) -> String {
         let StorageKey { group, version, .. } = &self.storage;
         if group.is_empty() { version.to_string() } else { format!("{group}/{version}") }
     }
 
-    /// Rewrites an object of this version into the version objects are stored in.
+    /// Converts an object from this version to the storage version.
     pub fn to_storage(&self, object: &mut Value) {
-        if !self.is_stored() {
+        if !self.is_storage_version() {
             convert::to_storage(self, object);
         }
     }
 
-    /// Rewrites a stored object into this version.
+    /// Converts a stored object to this version.
     pub fn from_storage(&self, object: &mut Value) {
         if self.converts() {
             convert::from_storage(self, object);
@@ -328,7 +335,8 @@ impl Kind {
     }
 }
 
-/// Puts `old`'s value of a field into `new`. Mostly it is there already, and to find that out is cheaper than to copy it.
+/// Copies a field from `old` to `new`. Compares first, because the values are usually equal and comparing is
+/// cheaper than cloning.
 fn restore(new: &mut Map<String, Value>, old: &Map<String, Value>, key: &str) {
     match old.get(key) {
         Some(value) if new.get(key) == Some(value) => None,
@@ -338,11 +346,11 @@ fn restore(new: &mut Map<String, Value>, old: &Map<String, Value>, key: &str) {
 }
 
 fn same_specification(has_status: bool, new: &Value, old: &Value) -> bool {
-    let is_state =
+    let is_outside_spec =
         |key: &str| matches!(key, "metadata" | "apiVersion" | "kind") || (has_status && key == "status");
-    let specification = |object| {
+    let spec_fields = |object| {
         let fields = Value::as_object(object).into_iter().flatten();
-        fields.filter(move |(key, _)| !is_state(key))
+        fields.filter(move |(key, _)| !is_outside_spec(key))
     };
-    specification(new).eq(specification(old))
+    spec_fields(new).eq(spec_fields(old))
 }

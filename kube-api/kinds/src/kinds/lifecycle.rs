@@ -1,39 +1,41 @@
-//! How objects of a kind come, change and go.
+//! Per-kind options for creating, updating and deleting objects.
 
 use super::kind::Text;
 
-/// What differs between kinds in the way of their objects, besides the rules of a [`super::Strategy`]. It begins as
-/// [`Lifecycle::default`], which is that of most kinds.
+/// Options for how a kind's objects are created, updated and deleted, in addition to the hooks of its
+/// [`super::Strategy`]. Start from [`Lifecycle::default`], which suits most kinds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Lifecycle {
-    /// Whether objects go by themselves after `Config::event_ttl`.
+    /// Whether objects expire after `Config::event_ttl`.
     pub expires: bool,
-    /// Whether an update creates the object when there is none.
+    /// Whether an update creates the object if it does not exist.
     pub create_on_update: bool,
-    /// Whether an update may leave out which version it replaces.
+    /// Whether an update may omit the `resourceVersion`.
     pub unconditional_update: bool,
-    /// Whether a new object keeps the status that it comes with.
+    /// Whether a create keeps the status that the client sent.
     pub keeps_status: bool,
-    /// Whether whoever deletes an object gets the object, instead of a `Status`.
+    /// Whether a delete responds with the deleted object instead of a `Status`.
     pub returns_deleted: bool,
-    /// Whether a deleted object stays until its `spec.finalizers` are gone, too, and is in the phase `Terminating` meanwhile.
+    /// Whether a deleted object also waits for its `spec.finalizers` to be removed, in the `Terminating`
+    /// phase, as a Namespace does.
     pub spec_finalizers: bool,
-    /// Whether strategic merge patches are understood.
+    /// Whether strategic merge patch is supported.
     pub strategic_merge: bool,
-    /// Whether the kind itself is about to go: nothing new is created, and discovery offers no changes.
+    /// Whether the kind itself is being deleted, like a terminating CRD: creates are rejected, and discovery
+    /// offers no verbs that create or update.
     pub is_ending: bool,
-    /// The finalizer that an object gets when it is first deleted, for whoever cleans up after it.
+    /// A finalizer that is added when an object is first deleted, for the controller that cleans up after it.
     pub cleanup: Option<&'static str>,
-    /// Whether the pods of a deleted object stay, unless the deletion names a propagation policy.
+    /// Whether deletion orphans the object's pods by default, when the request has no propagation policy.
     #[doc(hidden)]
-    pub orphans: bool,
-    /// Whether objects get addresses and ports of nodes, as Services do.
+    pub orphans_by_default: bool,
+    /// Whether objects are allocated cluster IPs and node ports, as Services are.
     #[doc(hidden)]
-    pub has_addresses: bool,
-    /// The map in the metadata whose changes raise the generation, if one does.
+    pub allocates_ips_and_ports: bool,
+    /// The metadata map, such as `annotations`, whose changes also increment the generation, if any.
     #[doc(hidden)]
-    pub generation_counts: Option<&'static str>,
+    pub generation_metadata_field: Option<&'static str>,
 }
 
 impl Lifecycle {
@@ -48,33 +50,34 @@ impl Lifecycle {
         strategic_merge: true,
         is_ending: false,
         cleanup: None,
-        orphans: false,
-        has_addresses: false,
-        generation_counts: None,
+        orphans_by_default: false,
+        allocates_ips_and_ports: false,
+        generation_metadata_field: None,
     };
 }
 
 impl Default for Lifecycle {
-    /// That of most kinds: all is off but unconditional updates and strategic merge patches.
+    /// The options of most kinds: only unconditional updates and strategic merge patch are enabled.
     fn default() -> Self {
         Self::DEFAULT
     }
 }
 
-/// Where an object has the numbers that its subresource `scale` shows, as JSON pointers.
+/// The JSON pointers of the fields that the `scale` subresource exposes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ScalePaths {
-    /// How many are wanted.
+    /// The pointer to the desired number of replicas.
     pub spec: Text,
-    /// How many there are.
+    /// The pointer to the observed number of replicas.
     pub status: Text,
-    /// A selector as text; empty: there is none. `None`: it is made of the one in the specification.
+    /// The pointer to a label selector in string form; empty if there is no selector. `None` derives it from
+    /// `spec.selector`.
     pub selector: Option<Text>,
 }
 
 impl Default for ScalePaths {
-    /// `/spec/replicas`, `/status/replicas`, and the selector of the specification.
+    /// Uses `/spec/replicas`, `/status/replicas` and `spec.selector`.
     fn default() -> Self {
         Self { spec: "/spec/replicas".into(), status: "/status/replicas".into(), selector: None }
     }

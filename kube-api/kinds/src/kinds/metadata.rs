@@ -1,18 +1,18 @@
-//! What every kind's metadata must look like.
+//! Validates `ObjectMeta`, which all kinds share.
 
 use std::collections::BTreeSet;
 
-use kube_api_schema::budget::errors::is_spent;
+use kube_api_schema::budget::errors::is_exhausted;
 use kube_api_schema::field::FieldError;
 use kube_api_schema::names;
-use kube_api_schema::pointer::Reach;
+use kube_api_schema::pointer::ValueExt;
 use serde_json::{Map, Value};
 
 use super::Kind;
-use super::validate::formats::caseless_name;
+use super::validate::formats::case_insensitive_name;
 
-/// All annotations of an object together.
-const MAX_ANNOTATIONS: usize = 256 * 1024;
+/// The maximum total size of an object's annotations, in bytes.
+const MAX_ANNOTATIONS_BYTES: usize = 256 * 1024;
 
 pub(super) fn generation(object: &Value) -> Option<i64> {
     object.at("/metadata/generation").and_then(Value::as_i64)
@@ -26,12 +26,12 @@ pub(super) fn set_generation(object: &mut Value, generation: Option<i64>) {
     };
 }
 
-/// Restores the metadata that an update of the status may not touch.
-pub(super) fn keep_for_status(new: &mut Value, old: &Value) {
+/// Restores the metadata fields that a status update may not change.
+pub(super) fn restore_for_status_update(new: &mut Value, old: &Value) {
     let Some(Value::Object(metadata)) = new.get_mut("metadata") else { return };
-    let before = old.get("metadata");
+    let old_metadata = old.get("metadata");
     for key in ["generation", "ownerReferences", "deletionTimestamp", "deletionGracePeriodSeconds"] {
-        match before.and_then(|m| m.get(key)) {
+        match old_metadata.and_then(|m| m.get(key)) {
             Some(value) => metadata.insert(key.to_owned(), value.clone()),
             None => metadata.remove(key),
         };
@@ -45,48 +45,48 @@ fn text<'v>(metadata: &'v Value, key: &str) -> &'v str {
 pub(super) fn validate(kind: &Kind, object: &Value) -> Vec<FieldError> {
     let metadata = object.get("metadata").unwrap_or(&Value::Null);
     let mut errors = Vec::new();
-    let generate = text(metadata, "generateName");
-    if !generate.is_empty() {
-        let complaints = kind.name_rule.complaints(generate, true);
+    let generate_name = text(metadata, "generateName");
+    if !generate_name.is_empty() {
+        let messages = kind.name_rule.validate(generate_name, true);
         errors.extend(
-            complaints.into_iter().map(|c| FieldError::invalid("metadata.generateName", generate, c)),
+            messages.into_iter().map(|c| FieldError::invalid("metadata.generateName", generate_name, c)),
         );
     }
     let name = text(metadata, "name");
     if name.is_empty() {
         errors.push(FieldError::required("metadata.name", "name or generateName is required"));
     }
-    let complaints = if name.is_empty() { Vec::new() } else { kind.name_rule.complaints(name, false) };
-    errors.extend(complaints.into_iter().map(|c| FieldError::invalid("metadata.name", name, c)));
-    errors.extend(namespace(kind, text(metadata, "namespace")));
-    errors.extend(common(metadata));
+    let messages = if name.is_empty() { Vec::new() } else { kind.name_rule.validate(name, false) };
+    errors.extend(messages.into_iter().map(|c| FieldError::invalid("metadata.name", name, c)));
+    errors.extend(validate_namespace(kind, text(metadata, "namespace")));
+    errors.extend(validate_common(metadata));
     errors
 }
 
-fn namespace(kind: &Kind, namespace: &str) -> Vec<FieldError> {
+fn validate_namespace(kind: &Kind, namespace: &str) -> Vec<FieldError> {
     let path = "metadata.namespace";
     match (kind.is_namespaced(), namespace.is_empty()) {
         (true, true) => vec![FieldError::required(path, "")],
         (false, false) => vec![FieldError::forbidden(path, "not allowed on this type")],
         (false, true) => Vec::new(),
         (true, false) => {
-            let complaints = names::dns1123_label(namespace).into_iter();
-            complaints.map(|c| FieldError::invalid(path, namespace, c)).collect()
+            let messages = names::dns1123_label(namespace).into_iter();
+            messages.map(|c| FieldError::invalid(path, namespace, c)).collect()
         }
     }
 }
 
-/// What create and update have in common.
-fn common(metadata: &Value) -> Vec<FieldError> {
+/// Validates the metadata fields that are checked on both create and update.
+fn validate_common(metadata: &Value) -> Vec<FieldError> {
     let mut errors = Vec::new();
     if let Some(generation) = metadata.get("generation").and_then(Value::as_i64).filter(|g| *g < 0) {
         let detail = "must be greater than or equal to 0";
         errors.push(FieldError::invalid("metadata.generation", generation, detail));
     }
-    errors.extend(labels(metadata.get("labels"), "metadata.labels"));
-    errors.extend(annotations(metadata.get("annotations"), "metadata.annotations"));
-    errors.extend(owners(metadata.get("ownerReferences")));
-    errors.extend(finalizers(metadata));
+    errors.extend(validate_labels(metadata.get("labels"), "metadata.labels"));
+    errors.extend(validate_annotations(metadata.get("annotations"), "metadata.annotations"));
+    errors.extend(validate_owner_references(metadata.get("ownerReferences")));
+    errors.extend(validate_finalizers(metadata));
     errors
 }
 
@@ -95,11 +95,11 @@ fn entries(map: Option<&Value>) -> impl Iterator<Item = (&String, &str)> {
     map.into_iter().flatten().map(|(k, v)| (k, v.as_str().unwrap_or_default()))
 }
 
-/// What is wrong with a map of labels at `path`.
+/// Validates a map of labels at the field path `path`.
 #[doc(hidden)]
-pub fn labels(map: Option<&Value>, path: &(impl ToString + ?Sized)) -> Vec<FieldError> {
+pub fn validate_labels(map: Option<&Value>, path: &(impl ToString + ?Sized)) -> Vec<FieldError> {
     let mut errors = Vec::new();
-    for (key, value) in entries(map).take_while(|_| !is_spent()) {
+    for (key, value) in entries(map).take_while(|_| !is_exhausted()) {
         let keys = names::label_key(key);
         errors.extend(keys.into_iter().map(|c| FieldError::invalid(path.to_string(), key.as_str(), c)));
         let values = names::label_value(value);
@@ -108,29 +108,29 @@ pub fn labels(map: Option<&Value>, path: &(impl ToString + ?Sized)) -> Vec<Field
     errors
 }
 
-/// What is wrong with a map of annotations at `path`.
+/// Validates a map of annotations at the field path `path`.
 #[doc(hidden)]
-pub fn annotations(map: Option<&Value>, path: &(impl ToString + ?Sized)) -> Vec<FieldError> {
+pub fn validate_annotations(map: Option<&Value>, path: &(impl ToString + ?Sized)) -> Vec<FieldError> {
     let mut errors = Vec::new();
     let mut size = 0;
-    for (key, value) in entries(map).take_while(|_| !is_spent()) {
-        let complaints = caseless_name(key);
-        errors.extend(complaints.into_iter().map(|c| FieldError::invalid(path.to_string(), key.as_str(), c)));
+    for (key, value) in entries(map).take_while(|_| !is_exhausted()) {
+        let messages = case_insensitive_name(key);
+        errors.extend(messages.into_iter().map(|c| FieldError::invalid(path.to_string(), key.as_str(), c)));
         size += key.len() + value.len();
     }
-    if size > MAX_ANNOTATIONS {
-        errors.push(FieldError::too_long(path.to_string(), MAX_ANNOTATIONS));
+    if size > MAX_ANNOTATIONS_BYTES {
+        errors.push(FieldError::too_long(path.to_string(), MAX_ANNOTATIONS_BYTES));
     }
     errors
 }
 
-fn owners(references: Option<&Value>) -> Vec<FieldError> {
+fn validate_owner_references(references: Option<&Value>) -> Vec<FieldError> {
     const PATH: &str = "metadata.ownerReferences";
     let list = references.and_then(Value::as_array);
     let mut errors = Vec::new();
     let mut controller: Option<&Value> = None;
-    for reference in list.into_iter().flatten().take_while(|_| !is_spent()) {
-        errors.extend(owner(reference, PATH));
+    for reference in list.into_iter().flatten().take_while(|_| !is_exhausted()) {
+        errors.extend(validate_owner_reference(reference, PATH));
         if reference.get("controller") != Some(&Value::Bool(true)) {
             continue;
         }
@@ -148,7 +148,7 @@ fn owners(references: Option<&Value>) -> Vec<FieldError> {
     errors
 }
 
-fn owner(reference: &Value, path: &str) -> Vec<FieldError> {
+fn validate_owner_reference(reference: &Value, path: &str) -> Vec<FieldError> {
     let mut errors = Vec::new();
     for (key, detail) in [
         ("apiVersion", "version must not be empty"),
@@ -174,13 +174,13 @@ fn strings<'v>(metadata: &'v Value, key: &str) -> BTreeSet<&'v str> {
     metadata.get(key).and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str).collect()
 }
 
-fn finalizers(metadata: &Value) -> Vec<FieldError> {
+fn validate_finalizers(metadata: &Value) -> Vec<FieldError> {
     const PATH: &str = "metadata.finalizers";
     let mut errors = Vec::new();
     let list = strings(metadata, "finalizers");
-    for finalizer in list.iter().take_while(|_| !is_spent()) {
-        let complaints = names::label_key(finalizer);
-        errors.extend(complaints.into_iter().map(|c| FieldError::invalid(PATH, *finalizer, c)));
+    for finalizer in list.iter().take_while(|_| !is_exhausted()) {
+        let messages = names::label_key(finalizer);
+        errors.extend(messages.into_iter().map(|c| FieldError::invalid(PATH, *finalizer, c)));
     }
     if list.contains("orphan") && list.contains("foregroundDeletion") {
         let value = metadata.get("finalizers").cloned().unwrap_or_default();
@@ -190,40 +190,40 @@ fn finalizers(metadata: &Value) -> Vec<FieldError> {
     errors
 }
 
-/// Metadata that no update changes.
-const IMMUTABLE: [&str; 6] =
+const IMMUTABLE_METADATA_FIELDS: [&str; 6] =
     ["name", "namespace", "uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds"];
 
 pub(super) fn validate_update(_kind: &Kind, new: &Value, old: &Value) -> Vec<FieldError> {
     let empty = Value::Null;
-    let (metadata, before) = (new.get("metadata").unwrap_or(&empty), old.get("metadata").unwrap_or(&empty));
+    let (metadata, old_metadata) =
+        (new.get("metadata").unwrap_or(&empty), old.get("metadata").unwrap_or(&empty));
     let mut errors = Vec::new();
-    if before.get("deletionTimestamp").is_some_and(|t| !t.is_null()) {
-        errors.extend(no_new_finalizers(metadata, before));
+    if old_metadata.get("deletionTimestamp").is_some_and(|t| !t.is_null()) {
+        errors.extend(validate_no_new_finalizers(metadata, old_metadata));
     }
     if text(metadata, "resourceVersion").is_empty() {
         let detail = "must be specified for an update";
         errors.push(FieldError::invalid("metadata.resourceVersion", "", detail));
     }
-    if let (Some(now), Some(then)) = (generation(new), generation(old))
-        && now < then
+    if let (Some(new_value), Some(old_value)) = (generation(new), generation(old))
+        && new_value < old_value
     {
-        errors.push(FieldError::invalid("metadata.generation", now, "must not be decremented"));
+        errors.push(FieldError::invalid("metadata.generation", new_value, "must not be decremented"));
     }
-    for key in IMMUTABLE {
-        let (now, then) = (metadata.get(key), before.get(key));
-        if now.filter(|v| !v.is_null()) != then.filter(|v| !v.is_null()) {
-            let value = now.cloned().unwrap_or_default();
+    for key in IMMUTABLE_METADATA_FIELDS {
+        let (new_value, old_value) = (metadata.get(key), old_metadata.get(key));
+        if new_value.filter(|v| !v.is_null()) != old_value.filter(|v| !v.is_null()) {
+            let value = new_value.cloned().unwrap_or_default();
             errors.push(FieldError::invalid(format!("metadata.{key}"), value, "field is immutable"));
         }
     }
-    errors.extend(common(metadata));
+    errors.extend(validate_common(metadata));
     errors
 }
 
-fn no_new_finalizers(metadata: &Value, before: &Value) -> Option<FieldError> {
-    let (now, then) = (strings(metadata, "finalizers"), strings(before, "finalizers"));
-    let added: Vec<String> = now.difference(&then).map(|f| format!("{f:?}")).collect();
+fn validate_no_new_finalizers(metadata: &Value, old_metadata: &Value) -> Option<FieldError> {
+    let (new_value, old_value) = (strings(metadata, "finalizers"), strings(old_metadata, "finalizers"));
+    let added: Vec<String> = new_value.difference(&old_value).map(|f| format!("{f:?}")).collect();
     (!added.is_empty()).then(|| {
         FieldError::forbidden(
             "metadata.finalizers",

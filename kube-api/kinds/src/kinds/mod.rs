@@ -1,31 +1,32 @@
-//! The kinds the server knows: one row per kind, and the rules that are a kind's own.
+//! The API resources that the server serves, each with its own defaulting and validation.
 //!
-//! [`Kind`] is a row: names, scope, verbs, subresources, schema, printer columns, selectable fields and a [`Strategy`]. The
-//! generic rules (metadata, generation, what a status update may touch) are methods of [`Kind`]; a strategy adds what only
-//! this kind knows, and how objects come and go ([`Lifecycle`]). [`Kinds`] is the table; [`Kinds::builtin`] has the kinds of
-//! Kubernetes itself. Custom resources are rows of the same type.
+//! A [`Kind`] describes one resource: names, scope, verbs, subresources, schema, printer columns, selectable
+//! fields and a [`Strategy`]. The generic rules (metadata, generation, the fields that a status update may
+//! change) are methods of [`Kind`]; the strategy adds the kind's own rules and its [`Lifecycle`] options.
+//! [`Kinds`] is the table of all kinds, and [`Kinds::builtin`] holds Kubernetes' built-in kinds. Custom
+//! resources use the same types.
 //!
 //! Order of calls for a write: [`kube_api_schema::schema::Definition::check`] → [`Kind::default`] → admission → [`Kind::prepare_create`]
 //! (or `prepare_update`, `prepare_status_update`) → [`Kind::validate`] (or `validate_update`, `validate_status_update`) → store.
 
 mod approval;
+mod builtin_kinds;
 mod convert;
-mod decoded;
 mod kind;
 mod lifecycle;
 #[doc(hidden)]
 pub mod metadata;
-#[doc(hidden)]
-pub mod needs;
-mod part;
 mod resize;
-mod rows;
 mod rules;
 mod runtime_config;
 #[doc(hidden)]
 pub mod scale;
+mod semantic;
+#[doc(hidden)]
+pub mod service_needs;
 mod strategy;
 mod table;
+mod update_target;
 mod validate;
 
 #[cfg(test)]
@@ -36,12 +37,15 @@ mod round_trip;
 mod tests;
 
 #[doc(hidden)]
+#[deprecated(note = "renamed to `DefaultStrategy`")]
+pub use self::DefaultStrategy as Plain;
+#[doc(hidden)]
 pub use kind::Text;
 pub use kind::{Kind, Scope, SelectableField, StorageKey, Subresource};
 pub use kube_api_schema::names;
 pub use kube_api_schema::names::NameRule;
 pub use lifecycle::{Lifecycle, ScalePaths};
-#[doc(hidden)]
-pub use part::Part;
-pub use strategy::{Plain, Strategy};
+pub use strategy::{DefaultStrategy, Strategy};
 pub use table::{GroupVersion, Kinds};
+#[doc(hidden)]
+pub use update_target::UpdateTarget;

@@ -1,46 +1,47 @@
-//! The resources of a pod's containers, which may change while it runs.
+//! In-place pod resize: the `resize` subresource.
 
 use kube_api_schema::Level;
 use kube_api_schema::field::FieldError;
 use kube_api_schema::object::text;
-use kube_api_schema::pointer::Reach;
+use kube_api_schema::pointer::ValueExt;
 use serde_json::Value;
 
-use super::{Kind, decoded};
+use super::{Kind, semantic};
 
-/// Lists of containers that can be resized.
-const LISTS: [&str; 2] = ["containers", "initContainers"];
-/// What of a container changes.
-const FIELDS: [&str; 2] = ["resources", "resizePolicy"];
+/// The container lists whose containers can be resized.
+const CONTAINER_LISTS: [&str; 2] = ["containers", "initContainers"];
+/// The container fields that a resize may change.
+const RESIZABLE_FIELDS: [&str; 2] = ["resources", "resizePolicy"];
 
 fn items<'v>(pod: &'v Value, list: &str) -> &'v [Value] {
     let list = pod.get("spec").and_then(|spec| spec.get(list)).and_then(Value::as_array);
     list.map(Vec::as_slice).unwrap_or_default()
 }
 
-fn same_names(new: &[Value], old: &[Value]) -> bool {
+fn has_same_names(new: &[Value], old: &[Value]) -> bool {
     new.iter().map(|c| c.get("name")).eq(old.iter().map(|c| c.get("name")))
 }
 
-/// The old specification with the resources of the new one. Lists with other containers are taken as they are, and refused later.
-pub(super) fn apply(level: Level, new: &Value, old: &Value) -> Value {
+/// Returns the old pod spec with the new pod's resources. A list whose container names differ is copied as it
+/// is, for validation to reject.
+pub(super) fn resized_spec(level: Level, new: &Value, old: &Value) -> Value {
     let mut spec = old.get("spec").cloned().unwrap_or_default();
     if let (Value::Object(spec), true) = (&mut spec, level >= Level::V1_36) {
         match new.at("/spec/resources") {
-            Some(shared) => spec.insert("resources".to_owned(), shared.clone()),
+            Some(pod_resources) => spec.insert("resources".to_owned(), pod_resources.clone()),
             None => spec.remove("resources"),
         };
     }
-    for list in LISTS {
-        let (now, then) = (items(new, list), items(old, list));
+    for list in CONTAINER_LISTS {
+        let (after, before) = (items(new, list), items(old, list));
         let Some(containers) = spec.get_mut(list).and_then(Value::as_array_mut) else { continue };
-        if !same_names(now, then) {
-            *containers = now.to_vec();
+        if !has_same_names(after, before) {
+            *containers = after.to_vec();
             continue;
         }
-        for (container, given) in containers.iter_mut().zip(now) {
+        for (container, given) in containers.iter_mut().zip(after) {
             let Value::Object(container) = container else { continue };
-            for field in FIELDS {
+            for field in RESIZABLE_FIELDS {
                 match given.get(field) {
                     Some(value) => container.insert(field.to_owned(), value.clone()),
                     None => container.remove(field),
@@ -51,73 +52,79 @@ pub(super) fn apply(level: Level, new: &Value, old: &Value) -> Value {
     spec
 }
 
-/// What is wrong with a resized pod, besides what is wrong with it as a pod (`errors`).
+/// Validates a pod resize. `errors` holds the pod's general validation errors.
 pub(super) fn validate(
     kind: &Kind,
     new: &Value,
     old: &Value,
     mut errors: Vec<FieldError>,
 ) -> Vec<FieldError> {
-    let of_pod = |pod: &Value| kind.level() < Level::V1_36 && pod.at("/spec/resources").is_some();
+    let has_unsupported_pod_resources =
+        |pod: &Value| kind.level() < Level::V1_36 && pod.at("/spec/resources").is_some();
     let mirror = old.at("/metadata/annotations/kubernetes.io~1config.mirror").is_some();
-    let never = match () {
-        () if of_pod(old) || of_pod(new) => "pods with pod-level resources cannot be resized",
+    let reason = match () {
+        () if has_unsupported_pod_resources(old) || has_unsupported_pod_resources(new) => {
+            "pods with pod-level resources cannot be resized"
+        }
         () if mirror => "static pods cannot be resized",
         () if text(old, "/spec/os/name") == "windows" => "windows pods cannot be resized",
         () => "",
     };
-    if !never.is_empty() {
-        return vec![FieldError::forbidden("", never)];
+    if !reason.is_empty() {
+        return vec![FieldError::forbidden("", reason)];
     }
-    let (now, then) = (quality_of_service(kind, new), quality_of_service(kind, old));
-    if now != then {
+    let (after, before) = (compute_qos_class(kind, new), compute_qos_class(kind, old));
+    if after != before {
         let detail = "Pod QOS Class may not change as a result of resizing";
-        errors.push(FieldError::invalid("spec", then, detail));
+        errors.push(FieldError::invalid("spec", before, detail));
     }
     let mut running = old.at("/status/containerStatuses").and_then(Value::as_array).into_iter().flatten();
     let running = running.find(|status| status.at("/state/running").is_some());
     if running.is_some_and(|status| status.get("resources").is_none()) {
         errors.push(FieldError::forbidden("spec", "Pod running on node without support for resize"));
     }
-    errors.extend(decoded::complaints(kind, new, old, |new, old| changes(kind.level(), new, old)));
+    errors.extend(semantic::semantic_errors(kind, new, old, |new, old| {
+        validate_resource_changes(kind.level(), new, old)
+    }));
     errors
 }
 
-/// The class that a new pod of this specification gets.
-fn quality_of_service(kind: &Kind, pod: &Value) -> String {
+/// Returns the QoS class that a new pod with this spec would get.
+fn compute_qos_class(kind: &Kind, pod: &Value) -> String {
     let mut fresh = pod.clone();
     kind.prepare_create(&mut fresh);
     text(&fresh, "/status/qosClass").to_owned()
 }
 
-fn changes(level: Level, new: &Value, old: &Value) -> Vec<FieldError> {
+fn validate_resource_changes(level: Level, new: &Value, old: &Value) -> Vec<FieldError> {
     let mut errors = Vec::new();
     container(&mut errors, &new["spec"], &old["spec"], None, "spec.resources");
-    for list in LISTS {
-        let (now, then) = (items(new, list), items(old, list));
+    for list in CONTAINER_LISTS {
+        let (after, before) = (items(new, list), items(old, list));
         let path = format!("spec.{list}");
-        if now.len() != then.len() {
+        if after.len() != before.len() {
             errors.push(FieldError::forbidden(path, format!("{list} may not be added or removed on resize")));
             continue;
         }
-        for (at, (now, then)) in now.iter().zip(then).enumerate() {
-            if now.get("name") != then.get("name") {
+        for (at, (after, before)) in after.iter().zip(before).enumerate() {
+            if after.get("name") != before.get("name") {
                 let detail = format!("{list} may not be renamed or reordered on resize");
                 errors.push(FieldError::forbidden(format!("{path}[{at}].name"), detail));
             } else {
-                let sidecar = (list == "initContainers").then(|| text(then, "/restartPolicy") == "Always");
-                let sidecar = sidecar.filter(|is_one| *is_one || level < Level::V1_36);
-                container(&mut errors, now, then, sidecar, &format!("{path}[{at}].resources"));
+                let sidecar = (list == "initContainers").then(|| text(before, "/restartPolicy") == "Always");
+                let sidecar = sidecar.filter(|is_sidecar| *is_sidecar || level < Level::V1_36);
+                container(&mut errors, after, before, sidecar, &format!("{path}[{at}].resources"));
             }
         }
     }
     errors
 }
 
-/// `new` and `old` are containers, or specifications of pods. `sidecar`: whether an init container is one, if that matters.
+/// Validates the resource changes of a container or of a pod spec. `sidecar` tells whether an init container
+/// is a sidecar, where that matters.
 fn container(errors: &mut Vec<FieldError>, new: &Value, old: &Value, sidecar: Option<bool>, path: &str) {
     if sidecar == Some(false) {
-        if FIELDS.iter().any(|field| new.get(field) != old.get(field)) {
+        if RESIZABLE_FIELDS.iter().any(|field| new.get(field) != old.get(field)) {
             let detail = "resources for non-sidecar init containers are immutable";
             errors.push(FieldError::forbidden("spec", detail));
         }
@@ -126,17 +133,18 @@ fn container(errors: &mut Vec<FieldError>, new: &Value, old: &Value, sidecar: Op
     let amounts = |container: &Value, part: &str| {
         container.at(&format!("/resources/{part}")).and_then(Value::as_object).cloned().unwrap_or_default()
     };
-    let mut fixed = new.at("/resources/claims") == old.at("/resources/claims");
+    let mut others_unchanged = new.at("/resources/claims") == old.at("/resources/claims");
     for part in ["requests", "limits"] {
-        let (now, then) = (amounts(new, part), amounts(old, part));
-        if then.keys().any(|name| !now.contains_key(name)) {
+        let (after, before) = (amounts(new, part), amounts(old, part));
+        if before.keys().any(|name| !after.contains_key(name)) {
             let detail = format!("resource {part} cannot be removed");
             errors.push(FieldError::forbidden(format!("{path}.{part}"), detail));
         }
         let resizable = |name: &str| matches!(name, "cpu" | "memory");
-        fixed &= now.iter().all(|(name, amount)| resizable(name) || then.get(name) == Some(amount));
+        others_unchanged &=
+            after.iter().all(|(name, amount)| resizable(name) || before.get(name) == Some(amount));
     }
-    if !fixed {
+    if !others_unchanged {
         let of_sidecars = if sidecar.is_some() { "for sidecar containers " } else { "" };
         let detail = format!("only cpu and memory resources {of_sidecars}are mutable");
         errors.push(FieldError::forbidden("spec", detail));
@@ -147,7 +155,7 @@ fn container(errors: &mut Vec<FieldError>, new: &Value, old: &Value, sidecar: Op
 mod tests {
     use serde_json::json;
 
-    use crate::kinds::{Kinds, Part};
+    use crate::kinds::{Kinds, UpdateTarget};
 
     use super::*;
 
@@ -164,7 +172,7 @@ mod tests {
         json!({"name": name, "image": "i", "resources": resources})
     }
 
-    /// What an update says, and the generation and first resources after it.
+    /// Resizes a test pod, and returns the errors, the new generation and the first container's resources.
     fn resize(containers: &Value, status: &Value) -> (Vec<String>, Value, Value) {
         let kind = Kinds::builtin().find("", "v1", "pods").unwrap();
         let old =
@@ -172,15 +180,15 @@ mod tests {
         let (mut new, mut old) = (pod(containers), old);
         old["status"] = status.clone();
         new["spec"]["priority"] = json!(7);
-        Part::Resources.prepare(kind, &mut new, &old);
-        let errors = Part::Resources.validate(kind, &new, &old);
+        UpdateTarget::Resize.prepare(kind, &mut new, &old);
+        let errors = UpdateTarget::Resize.validate(kind, &new, &old);
         assert_eq!(new["spec"]["priority"], Value::Null, "nothing else changes");
         let resources = new["spec"]["containers"][0]["resources"].clone();
         (errors.iter().map(ToString::to_string).collect(), new["metadata"]["generation"].clone(), resources)
     }
 
     #[test]
-    fn processor_and_memory_change_and_nothing_else() {
+    fn resize_allows_only_cpu_and_memory_changes() {
         let two = |a: Value| json!([container("a", &a), container("b", &json!({}))]);
         let (errors, generation, resources) = resize(&two(json!({"requests": {"cpu": "2"}})), &json!({}));
         assert_eq!((errors, generation), (Vec::new(), json!(2)));

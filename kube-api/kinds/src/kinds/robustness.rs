@@ -1,18 +1,18 @@
-//! Whatever a client sends: complaints, never a panic.
+//! Property tests: arbitrary client input yields validation errors, never a panic.
 
 use kube_api_schema::patch;
 use kube_api_schema::schema::{FieldValidation, builtin_definitions};
 use proptest::prelude::*;
 use serde_json::{Map, Value};
 
-use super::{Kinds, Part};
+use super::{Kinds, UpdateTarget};
 
-/// Names that mean something somewhere, so that random objects reach deep.
-fn names() -> Vec<String> {
+/// Returns real field names, so that random objects reach deeply nested code.
+fn field_names() -> Vec<String> {
     let of = |d: kube_api_schema::schema::SchemaRef| {
         d.properties.iter().map(|p| p.name.clone()).collect::<Vec<_>>()
     };
-    let wanted = [
+    let type_names = [
         "Pod",
         "PodSpec",
         "Container",
@@ -24,7 +24,7 @@ fn names() -> Vec<String> {
         "Probe",
     ];
     let mut names: Vec<String> = builtin_definitions()
-        .filter(|d| d.name.starts_with("io.k8s.") && wanted.contains(&d.short_name()))
+        .filter(|d| d.name.starts_with("io.k8s.") && type_names.contains(&d.short_name()))
         .flat_map(of)
         .collect();
     names.extend(
@@ -35,7 +35,7 @@ fn names() -> Vec<String> {
     names
 }
 
-fn value() -> impl Strategy<Value = Value> {
+fn arbitrary_value() -> impl Strategy<Value = Value> {
     let leaf = prop_oneof![
         Just(Value::Null),
         any::<bool>().prop_map(Value::from),
@@ -43,7 +43,7 @@ fn value() -> impl Strategy<Value = Value> {
         prop_oneof!["[a-zA-Z0-9/.:%*-]{0,12}", Just("RollingUpdate".to_owned()), Just("replace".to_owned())]
             .prop_map(Value::from),
     ];
-    let key = prop::sample::select(names());
+    let key = prop::sample::select(field_names());
     leaf.prop_recursive(8, 96, 6, move |inner| {
         let entry = (key.clone(), inner.clone());
         prop_oneof![
@@ -58,29 +58,29 @@ proptest! {
     #![proptest_config(ProptestConfig { rng_seed: proptest::test_runner::RngSeed::Fixed(1), ..ProptestConfig::with_cases(64) })]
 
     #[test]
-    fn no_object_makes_a_kind_panic(object in value(), other in value()) {
+    fn arbitrary_objects_never_panic_any_kind(object in arbitrary_value(), other in arbitrary_value()) {
         let now = jiff::Timestamp::UNIX_EPOCH;
         for kind in Kinds::builtin().iter().chain(Kinds::at(kube_api_schema::Level::LATEST).iter()) {
             let (mut new, mut created) = (object.clone(), object.clone());
             let _ = kind.schema.check(&mut new.clone(), &[], FieldValidation::Strict);
             kind.default(&mut new);
             kind.prepare_create(&mut created);
-            for part in ["", "status", "ephemeralcontainers", "resize", "finalize", "approval"].into_iter().filter_map(Part::of) {
+            for target in ["", "status", "ephemeralcontainers", "resize", "finalize", "approval"].into_iter().filter_map(UpdateTarget::from_subresource) {
                 let mut new = new.clone();
-                part.prepare(kind, &mut new, &other);
-                let _ = part.validate(kind, &new, &other);
+                target.prepare(kind, &mut new, &other);
+                let _ = target.validate(kind, &new, &other);
             }
             kind.to_storage(&mut new.clone());
             kind.from_storage(&mut new.clone());
-            let complaints = kind.validate(&new).len() + kind.validate_update(&new, &other).len();
-            prop_assert!(complaints > 0);
+            let error_count = kind.validate(&new).len() + kind.validate_update(&new, &other).len();
+            prop_assert!(error_count > 0);
             prop_assert_eq!(kind.printer.cells(&new, now).len(), kind.printer.columns().len());
             let _ = patch::strategic_merge(&other, &object, &kind.schema);
         }
     }
 
     #[test]
-    fn defaulting_twice_changes_nothing(object in value()) {
+    fn defaulting_is_idempotent(object in arbitrary_value()) {
         for kind in Kinds::builtin().iter().chain(Kinds::at(kube_api_schema::Level::LATEST).iter()) {
             let mut once = object.clone();
             kind.default(&mut once);

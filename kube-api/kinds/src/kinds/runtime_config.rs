@@ -1,15 +1,16 @@
-//! Which of the built-in kinds are served, in the words of upstream's `--runtime-config`.
+//! Enables and disables built-in kinds with the syntax of upstream's `--runtime-config`.
 
 use std::sync::Arc;
 
 use kube_api_schema::Level;
 use kube_api_schema::error::{Error, Result};
 
-use super::{Kind, Kinds, rows};
+use super::{Kind, Kinds, builtin_kinds};
 
 impl Kinds {
-    /// The built-in kinds with some turned on or off. A setting is `NAME`, `NAME=true` or `NAME=false`, where a name is `api/all`,
-    /// `api/ga`, `api/beta`, `api/alpha`, `GROUP/VERSION` or `GROUP/VERSION/RESOURCE`; the one that names least decides.
+    /// Returns the built-in kinds with some enabled or disabled. A setting is `NAME`, `NAME=true` or
+    /// `NAME=false`, where a name is `api/all`, `api/ga`, `api/beta`, `api/alpha`, `GROUP/VERSION` or
+    /// `GROUP/VERSION/RESOURCE`. The most specific setting wins.
     ///
     /// ```
     /// let settings = ["batch/v1=false", "batch/v1/jobs", "storagemigration.k8s.io/v1beta1=true"];
@@ -21,32 +22,39 @@ impl Kinds {
     /// ```
     ///
     /// # Errors
-    /// [`Error::BadRequest`] for another value, and for what is turned on and does not exist here.
+    /// [`Error::BadRequest`] if a value is not `true` or `false`, or a setting enables an API that this
+    /// server does not have.
     pub fn configured<'s>(settings: impl IntoIterator<Item = &'s str>) -> Result<Self> {
         Self::configured_at(Level::default(), settings)
     }
 
-    /// [`Kinds::configured`] for the kinds of another level than the default one.
+    /// Like [`Kinds::configured`], for the kinds of the given Kubernetes version.
     ///
     /// # Errors
-    /// As [`Kinds::configured`].
+    /// See [`Kinds::configured`].
     pub fn configured_at<'s>(level: Level, settings: impl IntoIterator<Item = &'s str>) -> Result<Self> {
         let settings = settings.into_iter().map(str::trim).filter(|text| !text.is_empty());
-        let settings: Vec<_> = settings.map(setting).collect::<Result<_>>()?;
-        let usual = Self::at(level).iter().map(|kind| (Arc::clone(kind), true));
-        let all: Vec<_> = usual.chain(rows::optional(level).map(|kind| (Arc::new(kind), false))).collect();
-        let exists = |name: &str| all.iter().flat_map(|(kind, _)| names(kind)).any(|known| known == name);
-        if let Some((name, _)) = settings.iter().find(|(name, is_on)| *is_on && !exists(name)) {
+        let settings: Vec<_> = settings.map(parse_setting).collect::<Result<_>>()?;
+        let by_default = Self::at(level).iter().map(|kind| (Arc::clone(kind), true));
+        let all: Vec<_> =
+            by_default.chain(builtin_kinds::optional(level).map(|kind| (Arc::new(kind), false))).collect();
+        let exists = |name: &str| {
+            all.iter().flat_map(|(kind, _)| setting_names(kind)).any(|candidate| candidate == name)
+        };
+        if let Some((name, _)) = settings.iter().find(|(name, is_enabled)| *is_enabled && !exists(name)) {
             return Err(Error::bad_request(format!("runtime-config: this server has no {name} at {level}")));
         }
-        let said = |name: String| settings.iter().rfind(|(said, _)| *said == name).map(|(_, is_on)| *is_on);
-        let served =
-            all.into_iter().filter(|(kind, usual)| names(kind).into_iter().find_map(said).unwrap_or(*usual));
+        let configured = |name: String| {
+            settings.iter().rfind(|(configured, _)| *configured == name).map(|(_, is_enabled)| *is_enabled)
+        };
+        let served = all.into_iter().filter(|(kind, by_default)| {
+            setting_names(kind).into_iter().find_map(configured).unwrap_or(*by_default)
+        });
         Ok(Self::new(served.map(|(kind, _)| kind)))
     }
 }
 
-fn setting(text: &str) -> Result<(&str, bool)> {
+fn parse_setting(text: &str) -> Result<(&str, bool)> {
     let (name, value) = text.split_once('=').unwrap_or((text, "true"));
     let wrong =
         |_| Error::bad_request(format!("runtime-config: invalid value {value:?} of {name}: true or false"));
@@ -54,8 +62,8 @@ fn setting(text: &str) -> Result<(&str, bool)> {
     Ok((name, value.to_ascii_lowercase().parse().map_err(wrong)?))
 }
 
-/// What names a kind, the most exact first.
-fn names(kind: &Kind) -> [String; 4] {
+/// Returns the setting names that match a kind, most specific first.
+fn setting_names(kind: &Kind) -> [String; 4] {
     let stage = ["alpha", "beta"].into_iter().find(|stage| kind.version.contains(stage)).unwrap_or("ga");
     [
         format!("{}/{}", kind.api_version(), kind.plural),

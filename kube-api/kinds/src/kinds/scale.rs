@@ -1,30 +1,34 @@
-//! The `Scale` of an object, and the object of a `Scale`.
+//! Converts between an object and its `Scale` subresource.
 
 use kube_api_schema::object::{map_mut, text};
-use kube_api_schema::pointer::Reach;
+use kube_api_schema::pointer::ValueExt;
 use serde_json::{Map, Value, json};
 
 use super::Kind;
 
-/// The object with the replicas that a Scale wants, unchecked.
+/// Returns the object with the desired replica count of a `Scale`, without validating it.
 #[doc(hidden)]
-pub fn scaled(kind: &Kind, current: &Value, wanted: &Value) -> Value {
+pub fn with_scale(kind: &Kind, current: &Value, desired_scale: &Value) -> Value {
     let mut object = current.clone();
-    set(&mut object, &kind.strategy.scale().spec, wanted["spec"]["replicas"].as_i64().unwrap_or(0));
+    set_replicas(
+        &mut object,
+        &kind.strategy.scale().spec,
+        desired_scale["spec"]["replicas"].as_i64().unwrap_or(0),
+    );
     object
 }
 
-/// Writes a number, and what leads to it.
+/// Sets the number at a JSON pointer, creating missing parent objects.
 #[doc(hidden)]
-pub fn set(object: &mut Value, pointer: &str, count: i64) {
+pub fn set_replicas(object: &mut Value, pointer: &str, count: i64) {
     let names = pointer.split('/').skip(1).map(|name| name.replace("~1", "/").replace("~0", "~"));
-    let place = names.fold(object, |at, name| map_mut(at).entry(name).or_insert(Value::Null));
-    *place = count.into();
+    let target = names.fold(object, |at, name| map_mut(at).entry(name).or_insert(Value::Null));
+    *target = count.into();
 }
 
-/// The Scale of an object.
+/// Builds the `Scale` of an object.
 #[doc(hidden)]
-pub fn scale(kind: &Kind, object: &Value) -> Value {
+pub fn to_scale(kind: &Kind, object: &Value) -> Value {
     let paths = kind.strategy.scale();
     let keep = ["name", "namespace", "uid", "resourceVersion", "creationTimestamp"];
     let metadata: Map<String, Value> = keep
@@ -36,18 +40,18 @@ pub fn scale(kind: &Kind, object: &Value) -> Value {
         "kind": "Scale", "apiVersion": "autoscaling/v1", "metadata": metadata,
         "spec": {"replicas": number(&paths.spec)},
         "status": {"replicas": number(&paths.status), "selector": match paths.selector.as_deref() {
-            None => selector(object),
+            None => selector_string(object),
             Some("") => String::new(),
             Some(pointer) => text(object, pointer).to_owned(),
         }},
     })
 }
 
-/// The selector as text, from its map or object form.
-fn selector(object: &Value) -> String {
+/// Formats `spec.selector`, a label map or a `LabelSelector`, as a selector string.
+fn selector_string(object: &Value) -> String {
     let Some(selector) = object.at("/spec/selector") else { return String::new() };
     let labels = selector.get("matchLabels").filter(|l| l.is_object());
-    let whole = if labels.is_some() || selector.get("matchExpressions").is_some() {
+    let formatted = if labels.is_some() || selector.get("matchExpressions").is_some() {
         kube_api_schema::selector::LabelSelector::from_object(selector).ok().map(|s| s.to_string())
     } else {
         let plain = selector.as_object().into_iter().flatten();
@@ -58,5 +62,5 @@ fn selector(object: &Value) -> String {
                 .join(","),
         )
     };
-    whole.unwrap_or_default()
+    formatted.unwrap_or_default()
 }

@@ -1,4 +1,4 @@
-//! The rules that only one kind has.
+//! [`Strategy`]: the defaulting, validation and lifecycle hooks of one kind.
 
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -10,116 +10,120 @@ use serde_json::Value;
 use super::{Lifecycle, ScalePaths};
 use crate::convert::Converter;
 
-/// What a kind does beyond the generic path. Every method has a default that does nothing, so that a kind without rules of
-/// its own needs none. Values arrive checked against the schema; metadata is already taken care of by [`super::Kind`].
+/// A kind's own hooks into the generic request path, like upstream's REST strategies. Every method defaults
+/// to doing nothing. Objects have already been checked against the schema, and [`super::Kind`] handles their
+/// metadata.
 pub trait Strategy: Send + Sync + Debug {
-    /// Fills in what the client left out.
+    /// Sets the defaults of omitted fields.
     fn default(&self, _object: &mut Value) {}
 
-    /// Brings a new object into its initial state. The status is already reset.
+    /// Prepares an object for creation. The status has already been reset.
     fn prepare_create(&self, _object: &mut Value) {}
 
-    /// Restores what an update may not touch. Status and generation are already taken care of.
+    /// Restores the fields that an update may not change. [`super::Kind`] handles the status and the generation.
     fn prepare_update(&self, _new: &mut Value, _old: &Value) {}
 
-    /// Restores what an update of the status may not touch. The specification is already restored.
+    /// Restores the fields that a status update may not change. The spec has already been restored.
     fn prepare_status_update(&self, _new: &mut Value, _old: &Value) {}
 
-    /// What is wrong with the object, apart from its metadata.
+    /// Validates an object, apart from its metadata.
     fn validate(&self, _object: &Value) -> Vec<FieldError> {
         Vec::new()
     }
 
-    /// What is wrong with changing `old` to `new`; called besides [`Strategy::validate`].
+    /// Validates an update from `old` to `new`; called in addition to [`Strategy::validate`].
     ///
-    /// It may compare fields as they are. When it complains it is asked again about both objects without what is nothing
-    /// to a typed decoder (empty lists, `null`) and with amounts in one form; only what it says again counts.
+    /// An implementation may compare fields literally. If it returns errors, it is called again with both
+    /// objects normalized (no empty lists or `null`, canonical quantities), and only the errors that recur
+    /// are reported.
     fn validate_update(&self, _new: &Value, _old: &Value) -> Vec<FieldError> {
         Vec::new()
     }
 
-    /// [`Strategy::validate`] for an update, less what may stay wrong because it does not change. `None`: the errors that `old` has
-    /// as well may stay.
+    /// Like [`Strategy::validate`] for an update, but with validation ratcheting: unchanged values may stay
+    /// invalid. `None` selects the default, which ignores the errors that `old` has too.
     #[doc(hidden)]
     fn validate_ratcheting(&self, _new: &Value, _old: &Value) -> Option<Vec<FieldError>> {
         None
     }
 
-    /// What is wrong with the new status.
+    /// Validates a status update.
     fn validate_status_update(&self, _new: &Value, _old: &Value) -> Vec<FieldError> {
         Vec::new()
     }
 
-    /// What objects look like to whoever owns their fields and merges configurations, if the kind's own schema says less; custom resources
-    /// have it from [`kube_api_schema::schema::structural`]. It is asked for with every write, so it has to be at hand.
+    /// Returns the schema for server-side apply, if the kind's own schema is incomplete; custom resources get
+    /// it from [`kube_api_schema::schema::structural`]. Called on every write, so it must be cheap.
     fn merged_as(&self) -> Option<SchemaRef> {
         None
     }
 
-    /// What the client should be warned about.
+    /// Returns the warnings to send to the client for an object.
     fn warnings(&self, _object: &Value) -> Vec<String> {
         Vec::new()
     }
 
-    /// Takes out the fields that nobody knows, where [`super::Kind::schema`] does not say it all, and returns where they were. Called for
-    /// what clients send, before defaults are filled in.
+    /// Removes unknown fields that [`super::Kind::schema`] does not cover, and returns their paths. Called on
+    /// request bodies, before defaulting.
     fn prune(&self, _object: &mut Value) -> Vec<String> {
         Vec::new()
     }
 
-    /// How objects come and go.
+    /// Returns the options for creating, updating and deleting objects.
     fn lifecycle(&self) -> Lifecycle {
         Lifecycle::default()
     }
 
-    /// The seconds that an object goes on after its deletion if nobody asks for another time; `None`: it goes at once, whatever is
-    /// asked for.
+    /// Returns an object's default deletion grace period in seconds. `None` deletes it immediately, even if
+    /// the request asks for a grace period.
     fn grace(&self, _object: &Value) -> Option<i64> {
         None
     }
 
-    /// Rewrites an object of this version into the one that objects are stored in; `apiVersion` is taken care of. Only called for kinds
-    /// that are stored in another version.
+    /// Converts an object from this version to the storage version; the caller sets `apiVersion`. Called only
+    /// if this is not the storage version.
     fn write_stored(&self, _object: &mut Value) {}
 
-    /// Rewrites a stored object into this version, likewise.
+    /// Converts a stored object to this version; the caller sets `apiVersion`.
     fn read_stored(&self, _object: &mut Value) {}
 
-    /// How stored objects are read. 0: as they are. Otherwise [`Strategy::read_stored`] is called in the stored version, too, and all objects
-    /// are read again when the number is another.
+    /// Returns an ID for how stored objects are decoded; 0 if they are served as stored. With any other ID,
+    /// [`Strategy::read_stored`] is called for the storage version too, and all objects are decoded again
+    /// when the ID changes.
     fn reading(&self) -> u64 {
         0
     }
 
-    /// Who rewrites objects between the versions of the kind, if code alone cannot: then [`Strategy::write_stored`] and
-    /// [`Strategy::read_stored`] are not called, and [`Strategy::reading`] must not be 0. All versions of the kind name the same one.
+    /// Returns the external converter between the kind's versions, such as a conversion webhook. If there is
+    /// one, [`Strategy::write_stored`] and [`Strategy::read_stored`] are not called, and
+    /// [`Strategy::reading`] must not be 0. All versions of a kind must return the same converter.
     fn converter(&self) -> Option<Arc<dyn Converter>> {
         None
     }
 
-    /// What objects look like, as JSON of an OpenAPI schema of version 3, where [`super::Kind::schema`] does not say it all.
+    /// Returns the kind's OpenAPI v3 schema as JSON, if [`super::Kind::schema`] is incomplete.
     fn open_api(&self) -> Option<&str> {
         None
     }
 
-    /// Where the numbers lie that the subresource `scale` shows.
+    /// Returns the paths of the fields that the `scale` subresource exposes.
     fn scale(&self) -> ScalePaths {
         ScalePaths::default()
     }
 
-    /// The `kind` of lists; `None`: the kind's name and `List`.
+    /// Returns the `kind` of lists; `None` means the kind's name followed by `List`.
     fn list_kind(&self) -> Option<&str> {
         None
     }
 
-    /// What clients are told with every answer if nobody should use this version any more.
+    /// Returns the warning sent with every response if this API version is deprecated.
     fn deprecation(&self) -> Option<&str> {
         None
     }
 }
 
-/// The strategy of a kind without rules of its own.
+/// A strategy with no kind-specific behaviour.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Plain;
+pub struct DefaultStrategy;
 
-impl Strategy for Plain {}
+impl Strategy for DefaultStrategy {}

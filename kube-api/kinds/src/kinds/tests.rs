@@ -2,12 +2,12 @@ use serde_json::json;
 
 use super::*;
 
-fn texts(errors: &[kube_api_schema::field::FieldError]) -> Vec<String> {
+fn messages(errors: &[kube_api_schema::field::FieldError]) -> Vec<String> {
     errors.iter().map(ToString::to_string).collect()
 }
 
 #[test]
-fn every_row_has_its_schema_and_its_parts() {
+fn builtin_kinds_have_schemas_and_subresources() {
     let kinds = Kinds::builtin();
     assert_eq!(kinds.iter().count(), 69);
     let pods = kinds.find("", "v1", "pods").unwrap();
@@ -21,7 +21,7 @@ fn every_row_has_its_schema_and_its_parts() {
 }
 
 #[test]
-fn what_is_new_says_so_whatever_the_client_says() {
+fn create_overwrites_client_supplied_status() {
     let kinds = Kinds::builtin();
     let cases = [
         ("persistentvolumes", json!({"phase": "Pending"})),
@@ -37,7 +37,7 @@ fn what_is_new_says_so_whatever_the_client_says() {
 }
 
 #[test]
-fn claims_for_devices_say_how_many() {
+fn resource_claim_requests_default_allocation_mode_and_count() {
     let kinds = Kinds::builtin();
     let subrequests = json!([{"name": "a"}, {"name": "b", "count": 2}]);
     let one = json!({"name": "one", "exactly": {"deviceClassName": "gpu", "tolerations": [{"key": "k"}]}});
@@ -55,17 +55,17 @@ fn claims_for_devices_say_how_many() {
         let exact = json!({"deviceClassName": "gpu", "allocationMode": "ExactCount", "count": 1, "tolerations": [{"key": "k", "operator": "Equal"}]});
         assert_eq!(requests[0]["exactly"], exact);
         assert_eq!(requests[1]["exactly"], json!({"allocationMode": "All"}));
-        let count = |place: usize| requests[2]["firstAvailable"][place]["count"].as_i64();
+        let count = |index: usize| requests[2]["firstAvailable"][index]["count"].as_i64();
         assert_eq!((count(0), count(1)), (Some(1), Some(2)));
     }
 }
 
 #[test]
-fn metadata_is_validated_in_upstreams_words() {
+fn metadata_validation_errors_match_upstream() {
     let kind = Kinds::builtin().find("", "v1", "configmaps").unwrap();
     let object = json!({"metadata": {"name": "Bad_Name", "labels": {"a b": "c d"}, "generateName": ""}});
     assert_eq!(
-        texts(&kind.validate(&object)),
+        messages(&kind.validate(&object)),
         [
             "metadata.name: Invalid value: \"Bad_Name\": a lowercase RFC 1123 subdomain must consist of lower case \
              alphanumeric characters, '-' or '.', and must start and end with an alphanumeric character (e.g. \
@@ -82,7 +82,7 @@ fn metadata_is_validated_in_upstreams_words() {
 }
 
 #[test]
-fn updates_keep_status_and_count_generations() {
+fn update_keeps_status_and_increments_generation() {
     let kind = Kinds::builtin().find("apps", "v1", "replicasets").unwrap();
     let old = json!({"metadata": {"generation": 3}, "spec": {"replicas": 1}, "status": {"replicas": 1}});
     let mut new = json!({"metadata": {}, "spec": {"replicas": 2}, "status": {"replicas": 9}});
@@ -100,12 +100,12 @@ fn updates_keep_status_and_count_generations() {
 }
 
 #[test]
-fn immutable_metadata_is_refused() {
+fn update_rejects_immutable_metadata_changes() {
     let kind = Kinds::builtin().find("", "v1", "configmaps").unwrap();
     let old = json!({"metadata": {"name": "a", "uid": "1", "resourceVersion": "1"}});
     let new = json!({"metadata": {"name": "a", "uid": "2"}});
     assert_eq!(
-        texts(&kind.validate_update(&new, &old)),
+        messages(&kind.validate_update(&new, &old)),
         [
             "metadata.resourceVersion: Invalid value: \"\": must be specified for an update",
             "metadata.uid: Invalid value: \"2\": field is immutable",
@@ -114,13 +114,13 @@ fn immutable_metadata_is_refused() {
 }
 
 #[test]
-fn events_share_their_objects_between_versions() {
+fn events_convert_between_core_and_events_api() {
     let kind = Kinds::builtin().find("events.k8s.io", "v1", "events").unwrap();
     let mut object = json!({"apiVersion": "events.k8s.io/v1", "note": "n", "regarding": {"kind": "Pod"}});
     kind.schema.check(&mut object, &[], kube_api_schema::schema::FieldValidation::Strict).unwrap();
     let before = object.clone();
     kind.to_storage(&mut object);
-    // What is always there differs from version to version.
+    // The fields that are always serialized differ between the versions.
     assert_eq!(
         object,
         json!({
@@ -134,7 +134,7 @@ fn events_share_their_objects_between_versions() {
 }
 
 #[test]
-fn autoscalers_say_the_same_in_both_versions() {
+fn hpa_round_trips_between_v1_and_v2() {
     let kind = Kinds::builtin().find("autoscaling", "v1", "horizontalpodautoscalers").unwrap();
     let mut object = json!({
         "spec": {"maxReplicas": 3, "targetCPUUtilizationPercentage": 50},
@@ -155,7 +155,7 @@ fn autoscalers_say_the_same_in_both_versions() {
 }
 
 #[test]
-fn names_follow_their_rule() {
+fn name_rules_accept_and_reject_names() {
     let ok = [
         (NameRule::Dns1123Label, "a-1"),
         (NameRule::Dns1123Subdomain, "a.b-c"),
@@ -163,13 +163,13 @@ fn names_follow_their_rule() {
         (NameRule::PathSegment, "system:node"),
     ];
     for (rule, name) in ok {
-        assert!(rule.complaints(name, false).is_empty(), "{name}");
+        assert!(rule.validate(name, false).is_empty(), "{name}");
     }
-    assert!(NameRule::Dns1123Subdomain.complaints("web-", true).is_empty());
-    assert_eq!(NameRule::Dns1123Label.complaints("a.b", false), ["must not contain dots"]);
-    assert_eq!(NameRule::PathSegment.complaints("a/b", false), ["may not contain '/'"]);
-    assert_eq!(NameRule::PathSegment.complaints("..", false), ["may not be '..'"]);
-    assert!(!NameRule::Dns1035Label.complaints("1a", false).is_empty());
+    assert!(NameRule::Dns1123Subdomain.validate("web-", true).is_empty());
+    assert_eq!(NameRule::Dns1123Label.validate("a.b", false), ["must not contain dots"]);
+    assert_eq!(NameRule::PathSegment.validate("a/b", false), ["may not contain '/'"]);
+    assert_eq!(NameRule::PathSegment.validate("..", false), ["may not be '..'"]);
+    assert!(!NameRule::Dns1035Label.validate("1a", false).is_empty());
 }
 
 fn defaulted(group: &str, plural: &str, mut object: serde_json::Value) -> serde_json::Value {
@@ -178,7 +178,7 @@ fn defaulted(group: &str, plural: &str, mut object: serde_json::Value) -> serde_
 }
 
 #[test]
-fn pods_are_defaulted_as_upstream_does() {
+fn pod_defaults_match_upstream() {
     let pod = defaulted(
         "",
         "pods",
@@ -207,7 +207,7 @@ fn pods_are_defaulted_as_upstream_does() {
 }
 
 #[test]
-fn pull_policies_follow_the_tag() {
+fn image_pull_policy_defaults_by_tag() {
     for (image, policy) in [
         ("nginx", "Always"),
         ("nginx:latest", "Always"),
@@ -221,7 +221,7 @@ fn pull_policies_follow_the_tag() {
 }
 
 #[test]
-fn workloads_services_and_secrets_are_defaulted() {
+fn deployments_services_and_secrets_are_defaulted() {
     let deployment =
         defaulted("apps", "deployments", json!({"spec": {"template": {"spec": {"containers": []}}}}));
     assert_eq!(
@@ -248,7 +248,7 @@ fn workloads_services_and_secrets_are_defaulted() {
 }
 
 #[test]
-fn new_objects_get_their_initial_state() {
+fn create_sets_initial_status_generation_and_finalizers() {
     let create = |plural: &str, mut object: serde_json::Value| {
         Kinds::builtin().find("", "v1", plural).unwrap().prepare_create(&mut object);
         object
@@ -263,7 +263,7 @@ fn new_objects_get_their_initial_state() {
 }
 
 #[test]
-fn defaults_follow_other_fields() {
+fn conditional_defaults_depend_on_other_fields() {
     let spec = |group: &str, plural: &str, spec: serde_json::Value| {
         defaulted(group, plural, json!({"metadata": {"name": "a"}, "spec": spec}))["spec"].take()
     };
@@ -282,9 +282,9 @@ fn defaults_follow_other_fields() {
 }
 
 #[test]
-fn templates_change_only_when_somebody_changes_them() {
+fn new_defaults_do_not_change_stored_pod_template() {
     let kind = Kinds::builtin().find("apps", "v1", "deployments").unwrap();
-    // Stored before a divisor was filled in.
+    // An object stored before `divisor` was defaulted.
     let source = json!({"resourceFieldRef": {"resource": "limits.cpu"}});
     let container = json!({"name": "a", "image": "x:1", "env": [{"name": "A", "valueFrom": source}]});
     let stored =
@@ -302,7 +302,7 @@ fn templates_change_only_when_somebody_changes_them() {
 }
 
 #[test]
-fn daemon_sets_count_their_templates() {
+fn daemon_set_template_generation_counts_template_changes() {
     let kind = Kinds::builtin().find("apps", "v1", "daemonsets").unwrap();
     let mut old = json!({"metadata": {}, "spec": {"template": {"spec": {"containers": []}}}});
     kind.prepare_create(&mut old);

@@ -1,4 +1,4 @@
-//! From an object to what it breaks.
+//! Evaluates CEL validation rules against a custom resource.
 
 use std::collections::HashMap;
 
@@ -7,113 +7,123 @@ use kube_api_schema::field::{FieldError, FieldErrorKind};
 use serde_json::Value;
 
 use super::rule::Rule;
-use super::{Node, Variables};
-use crate::notes;
+use super::{RuleNode, RuleVariables};
+use crate::admission_context;
 
-/// What all rules of an object may cost together, as upstream.
-const BUDGET: u64 = 10_000_000;
-/// The longest message that an expression may make, in bytes.
+/// The runtime cost budget for all rules of one object, as upstream.
+const RUNTIME_COST_BUDGET: u64 = 10_000_000;
+/// The maximum length of a `messageExpression` result, in bytes.
 const MAX_MESSAGE: usize = 5 * 1024;
-/// More broken rules are not named.
+/// Evaluation stops after this many errors.
 const MAX_ERRORS: usize = 200;
 
-pub(super) fn check(node: &Node, new: &Value, old: Option<&Value>) -> Vec<FieldError> {
-    let mut run = Run { budget: BUDGET, errors: Vec::new() };
-    // An error here says that enough is said: that the budget has ended is among the others.
-    let _ = run.node(node, "", (new, old), false);
-    run.errors
+pub(super) fn check(node: &RuleNode, new: &Value, old: Option<&Value>) -> Vec<FieldError> {
+    let mut evaluator = RuleEvaluator { budget: RUNTIME_COST_BUDGET, errors: Vec::new() };
+    // `Err` only means that evaluation stopped early. An exhausted budget is already recorded in `errors`.
+    let _ = evaluator.evaluate_node(node, "", (new, old), false);
+    evaluator.errors
 }
 
-/// The budget has ended, or enough rules are broken.
-struct Ended;
+/// Evaluation stopped early, because a cost limit or the error limit was reached.
+struct EvaluationStopped;
 
-struct Run {
+struct RuleEvaluator {
     budget: u64,
     errors: Vec<FieldError>,
 }
 
-/// A new value and the old one that belongs to it.
-type Pair<'v> = (&'v Value, Option<&'v Value>);
+/// A new value and its correlated old value, if any.
+type CorrelatedValues<'v> = (&'v Value, Option<&'v Value>);
 
 fn error(kind: FieldErrorKind, path: &str, value: Option<Value>, detail: impl Into<String>) -> FieldError {
     let path = if path.is_empty() { "<nil>" } else { path }.to_owned();
     FieldError { kind, path, value, detail: detail.into() }
 }
 
-fn child(path: &str, name: &str) -> String {
+fn child_path(path: &str, name: &str) -> String {
     if path.is_empty() { name.to_owned() } else { format!("{path}.{name}") }
 }
 
-impl Run {
-    /// `same`: the closest value around this one that has an old one is as it was.
-    fn node(&mut self, node: &Node, path: &str, (new, old): Pair<'_>, same: bool) -> Result<(), Ended> {
+impl RuleEvaluator {
+    /// Evaluates the rules at and below `node`. `unchanged` is true if the nearest ancestor with a
+    /// correlated old value did not change, which enables ratcheting.
+    fn evaluate_node(
+        &mut self,
+        node: &RuleNode,
+        path: &str,
+        (new, old): CorrelatedValues<'_>,
+        unchanged: bool,
+    ) -> Result<(), EvaluationStopped> {
         if new.is_null() {
             return Ok(());
         }
         let old = old.filter(|old| !old.is_null());
-        let same = old.map_or(same, |old| old == new);
+        let unchanged = old.map_or(unchanged, |old| old == new);
         if let Some(variables) = &node.scope {
-            self.rules(node, variables, path, (new, old), same)?;
+            self.evaluate_rules(node, variables, path, (new, old), unchanged)?;
         }
         if let (Some(items), Some(list)) = (&node.items, new.as_array()) {
-            let known = node.keys.as_ref().map(|keys| (keys, by_name(old, keys)));
+            let old_items = node.list_map_keys.as_ref().map(|keys| (keys, index_by_key(old, keys)));
             for (at, item) in list.iter().enumerate() {
-                let before = known.as_ref().and_then(|(keys, known)| known.get(&name(item, keys)).copied());
-                self.node(items, &format!("{path}[{at}]"), (item, before), same)?;
+                let before = old_items
+                    .as_ref()
+                    .and_then(|(keys, old_items)| old_items.get(&map_item_key(item, keys)).copied());
+                self.evaluate_node(items, &format!("{path}[{at}]"), (item, before), unchanged)?;
             }
         }
         for (name, value) in new.as_object().into_iter().flatten() {
             let before = old.and_then(|old| old.get(name));
             if let Some(additional) = &node.additional {
-                self.node(additional, &format!("{path}[{name}]"), (value, before), same)?;
+                self.evaluate_node(additional, &format!("{path}[{name}]"), (value, before), unchanged)?;
             }
             if let Some(property) = node.properties.get(name) {
-                self.node(property, &child(path, name), (value, before), same)?;
+                self.evaluate_node(property, &child_path(path, name), (value, before), unchanged)?;
             }
         }
         Ok(())
     }
 
-    fn rules(
+    fn evaluate_rules(
         &mut self,
-        node: &Node,
-        variables: &Variables,
+        node: &RuleNode,
+        variables: &RuleVariables,
         path: &str,
-        (new, old): Pair<'_>,
-        same: bool,
-    ) -> Result<(), Ended> {
-        let (of, before) = (&variables.of, old.map(|old| Cel::typed(old, &variables.of)));
+        (new, old): CorrelatedValues<'_>,
+        unchanged: bool,
+    ) -> Result<(), EvaluationStopped> {
+        let (of, before) = (&variables.self_type, old.map(|old| Cel::typed(old, &variables.self_type)));
         let optional = Cel::Optional(before.clone().map(Into::into));
         for rule in &node.rules {
-            if rule.compares && old.is_none() && !rule.optional {
+            if rule.is_transition && old.is_none() && !rule.optional_old_self {
                 continue;
             }
             if self.errors.len() >= MAX_ERRORS {
-                return Err(Ended);
+                return Err(EvaluationStopped);
             }
-            let earlier = if rule.optional { optional.clone() } else { before.clone().unwrap_or(Cel::Null) };
-            let environment = variables.of(rule.optional);
-            let mut scope = Scope::new(environment, vec![Cel::typed(new, of), earlier]);
-            let found = scope.evaluate(&rule.program, &mut self.budget);
+            let old_self =
+                if rule.optional_old_self { optional.clone() } else { before.clone().unwrap_or(Cel::Null) };
+            let environment = variables.environment(rule.optional_old_self);
+            let mut scope = Scope::new(environment, vec![Cel::typed(new, of), old_self]);
+            let result = scope.evaluate(&rule.program, &mut self.budget);
             let failed = |detail: String| {
-                error(FieldErrorKind::Invalid, path, Some(node.kind.as_str().into()), detail)
+                error(FieldErrorKind::Invalid, path, Some(node.schema_type.as_str().into()), detail)
             };
-            match found {
+            match result {
                 Ok(Cel::Bool(true)) => {}
                 Ok(_) => {
                     let detail = self.message(rule, &mut scope);
-                    let broken = broken(node, rule, path, new, detail);
-                    if same && !rule.compares {
-                        notes::warn(broken.to_string());
+                    let violation = rule_violation(node, rule, path, new, detail);
+                    if unchanged && !rule.is_transition {
+                        admission_context::warn(violation.to_string());
                     } else {
-                        self.errors.push(broken);
+                        self.errors.push(violation);
                     }
                 }
                 Err(Failure::TooDear) => {
-                    self.errors.push(failed(too_dear(rule, self.budget)));
-                    return Err(Ended);
+                    self.errors.push(failed(cost_exceeded_message(rule, self.budget)));
+                    return Err(EvaluationStopped);
                 }
-                Err(failure) => self.errors.push(failed(nonsense(rule, &failure))),
+                Err(failure) => self.errors.push(failed(evaluation_error_message(rule, &failure))),
             }
         }
         Ok(())
@@ -128,11 +138,15 @@ impl Run {
                 return message.to_owned();
             }
         }
-        if rule.message.is_empty() { format!("failed rule: {}", rule.text) } else { rule.message.clone() }
+        if rule.message.is_empty() {
+            format!("failed rule: {}", rule.expression)
+        } else {
+            rule.message.clone()
+        }
     }
 }
 
-fn too_dear(rule: &Rule, left: u64) -> String {
+fn cost_exceeded_message(rule: &Rule, left: u64) -> String {
     if left == 0 {
         return "validation failed due to running out of cost budget, no further validation rules will be run"
             .to_owned();
@@ -144,7 +158,7 @@ fn too_dear(rule: &Rule, left: u64) -> String {
     )
 }
 
-fn nonsense(rule: &Rule, failure: &Failure) -> String {
+fn evaluation_error_message(rule: &Rule, failure: &Failure) -> String {
     let text = failure.to_string();
     if text.starts_with("no such overload") {
         let why = "call arguments did not match a supported operator, function or macro signature for rule";
@@ -153,9 +167,9 @@ fn nonsense(rule: &Rule, failure: &Failure) -> String {
     format!("{text} evaluating rule: {}", rule.name())
 }
 
-fn broken(node: &Node, rule: &Rule, path: &str, new: &Value, detail: String) -> FieldError {
-    let path = if rule.field.is_empty() { path.to_owned() } else { child(path, &rule.field) };
-    let value = (!matches!(node.kind.as_str(), "object" | "array")).then(|| new.clone());
+fn rule_violation(node: &RuleNode, rule: &Rule, path: &str, new: &Value, detail: String) -> FieldError {
+    let path = if rule.field_path.is_empty() { path.to_owned() } else { child_path(path, &rule.field_path) };
+    let value = (!matches!(node.schema_type.as_str(), "object" | "array")).then(|| new.clone());
     match rule.reason.as_str() {
         "FieldValueForbidden" => error(FieldErrorKind::Forbidden, &path, None, detail),
         "FieldValueRequired" => error(FieldErrorKind::Required, &path, None, detail),
@@ -164,16 +178,17 @@ fn broken(node: &Node, rule: &Rule, path: &str, new: &Value, detail: String) -> 
     }
 }
 
-/// What tells an element of a list from the others, as text.
-fn name(item: &Value, keys: &[String]) -> String {
+/// Returns the merge key of a `map` list item, as a string.
+fn map_item_key(item: &Value, keys: &[String]) -> String {
     keys.iter().map(|key| item.get(key).map_or_else(String::new, Value::to_string) + ",").collect()
 }
 
-/// The old elements by their names, so that none is looked for among all of a long list. Of those that are called the same the first counts.
-fn by_name<'o>(old: Option<&'o Value>, keys: &[String]) -> HashMap<String, &'o Value> {
-    let mut known = HashMap::new();
+/// Indexes the old list items by merge key, to avoid a linear search per item. For duplicate keys, the first
+/// item wins.
+fn index_by_key<'o>(old: Option<&'o Value>, keys: &[String]) -> HashMap<String, &'o Value> {
+    let mut old_items = HashMap::new();
     for item in old.and_then(Value::as_array).into_iter().flatten() {
-        known.entry(name(item, keys)).or_insert(item);
+        old_items.entry(map_item_key(item, keys)).or_insert(item);
     }
-    known
+    old_items
 }

@@ -1,4 +1,4 @@
-//! From a schema to its rules.
+//! Compiles the CEL validation rules of a CRD schema.
 
 use std::collections::BTreeMap;
 
@@ -7,89 +7,114 @@ use kube_api_schema::field::FieldError;
 use kube_api_schema::object::text;
 use serde_json::Value;
 
-use super::cost::{Total, factor};
+use super::cost::{TotalCost, max_children};
 use super::rule::Rule;
-use super::{Node, Rules, Variables};
+use super::{RuleNode, RuleVariables, Rules};
 
-const KEY: &str = "x-kubernetes-validations";
-/// How deep schemas are looked at.
+const VALIDATIONS_KEY: &str = "x-kubernetes-validations";
+/// Schemas nested deeper than this are ignored.
 const MAX_DEPTH: usize = 64;
 
-/// Compiles the rules of an `openAPIV3Schema`, and says what is wrong with them, where `path` is that of the schema. `None`: it has none that
-/// can be evaluated.
+/// Compiles the rules of the `openAPIV3Schema` at `path`. Returns the rules (`None` if there are none to
+/// evaluate) and the compilation errors.
 pub(crate) fn compile(schema: &Value, path: &str) -> (Option<Rules>, Vec<FieldError>) {
-    let mut walk = Walk { errors: Vec::new(), total: Total::default() };
-    let place = Place { path: path.to_owned(), often: Some(1), alone: None, depth: 0 };
-    let node = walk.node(schema, true, &place);
-    let mut errors = walk.errors;
-    errors.extend(walk.total.complaints(path));
+    let mut compiler = RuleCompiler { errors: Vec::new(), total: TotalCost::default() };
+    let location = SchemaLocation {
+        path: path.to_owned(),
+        max_cardinality: Some(1),
+        uncorrelatable_list: None,
+        depth: 0,
+    };
+    let node = compiler.compile_node(schema, true, &location);
+    let mut errors = compiler.errors;
+    errors.extend(compiler.total.into_errors(path));
     (node.map(Rules), errors)
 }
 
-struct Walk {
+struct RuleCompiler {
     errors: Vec<FieldError>,
-    total: Total,
+    total: TotalCost,
 }
 
-/// Where a schema is in another.
-struct Place {
+/// The position of a subschema within the CRD schema.
+struct SchemaLocation {
     path: String,
-    /// How often its values can occur; `None`: any number of times.
-    often: Option<u64>,
-    /// The list around it whose old and new elements do not belong together.
-    alone: Option<String>,
+    /// The maximum number of times that a value of this schema can occur, or `None` if unbounded.
+    max_cardinality: Option<u64>,
+    /// The path of the enclosing list whose old and new items cannot be correlated, if any.
+    uncorrelatable_list: Option<String>,
     depth: usize,
 }
 
-impl Place {
-    fn below(&self, schema: &Value, path: String) -> Self {
-        let often = self.often.zip(factor(schema)).map(|(often, factor)| often.saturating_mul(factor));
-        Self { path, often, alone: self.alone.clone(), depth: self.depth + 1 }
+impl SchemaLocation {
+    fn child(&self, schema: &Value, path: String) -> Self {
+        let max_cardinality = self
+            .max_cardinality
+            .zip(max_children(schema))
+            .map(|(max_cardinality, factor)| max_cardinality.saturating_mul(factor));
+        Self {
+            path,
+            max_cardinality,
+            uncorrelatable_list: self.uncorrelatable_list.clone(),
+            depth: self.depth + 1,
+        }
     }
 }
 
-impl Walk {
-    fn node(&mut self, schema: &Value, resource: bool, place: &Place) -> Option<Node> {
-        if place.depth > MAX_DEPTH {
+impl RuleCompiler {
+    fn compile_node(
+        &mut self,
+        schema: &Value,
+        resource: bool,
+        location: &SchemaLocation,
+    ) -> Option<RuleNode> {
+        if location.depth > MAX_DEPTH {
             return None;
         }
         let resource = resource || schema.get("x-kubernetes-embedded-resource").is_some_and(|is| *is == true);
-        let (scope, rules) = self.rules(schema, resource, place);
+        let (scope, rules) = self.compile_rules(schema, resource, location);
         let keys = (text(schema, "/x-kubernetes-list-type") == "map").then(|| {
             let keys = schema.get("x-kubernetes-list-map-keys").and_then(Value::as_array);
             keys.into_iter().flatten().filter_map(|key| Some(key.as_str()?.to_owned())).collect()
         });
-        let path = &place.path;
+        let path = &location.path;
         let items = schema.get("items").filter(|items| items.is_object()).and_then(|items| {
-            let mut below = place.below(schema, format!("{path}.items"));
+            let mut child_location = location.child(schema, format!("{path}.items"));
             if keys.is_none() {
-                below.alone = Some(path.clone());
+                child_location.uncorrelatable_list = Some(path.clone());
             }
-            self.node(items, false, &below)
+            self.compile_node(items, false, &child_location)
         });
         let additional = schema.get("additionalProperties").filter(|of| of.is_object());
         let additional = additional.and_then(|of| {
-            self.node(of, false, &place.below(schema, format!("{path}.additionalProperties")))
+            self.compile_node(of, false, &location.child(schema, format!("{path}.additionalProperties")))
         });
         let mut properties = BTreeMap::new();
         for (name, property) in schema.get("properties").and_then(Value::as_object).into_iter().flatten() {
-            let below = place.below(schema, format!("{path}.properties[{name}]"));
-            properties.extend(self.node(property, false, &below).map(|node| (name.clone(), node)));
+            let child_location = location.child(schema, format!("{path}.properties[{name}]"));
+            properties
+                .extend(self.compile_node(property, false, &child_location).map(|node| (name.clone(), node)));
         }
         if rules.is_empty() && items.is_none() && additional.is_none() && properties.is_empty() {
             return None;
         }
         let kind = text(schema, "/type").to_owned();
         let (items, additional) = (items.map(Box::new), additional.map(Box::new));
-        Some(Node { kind, rules, scope, items, keys, properties, additional })
+        Some(RuleNode { schema_type: kind, rules, scope, items, list_map_keys: keys, properties, additional })
     }
 
-    /// The rules that a schema has itself, with their variables.
-    fn rules(&mut self, schema: &Value, resource: bool, place: &Place) -> (Option<Variables>, Vec<Rule>) {
-        let path = &place.path;
+    /// Compiles the rules declared directly on a schema, and returns them with their variables.
+    fn compile_rules(
+        &mut self,
+        schema: &Value,
+        resource: bool,
+        location: &SchemaLocation,
+    ) -> (Option<RuleVariables>, Vec<Rule>) {
+        let path = &location.path;
         let own = |schema: &Value, path: &str| -> Vec<(String, Value)> {
-            let list = schema.get(KEY).and_then(Value::as_array).into_iter().flatten().enumerate();
-            list.map(|(at, rule)| (format!("{path}.{KEY}[{at}]"), rule.clone())).collect()
+            let list =
+                schema.get(VALIDATIONS_KEY).and_then(Value::as_array).into_iter().flatten().enumerate();
+            list.map(|(at, rule)| (format!("{path}.{VALIDATIONS_KEY}[{at}]"), rule.clone())).collect()
         };
         let mut all = own(schema, path);
         let within = schema.get("allOf").and_then(Value::as_array).into_iter().flatten().enumerate();
@@ -99,16 +124,17 @@ impl Walk {
         }
         let Some(of) = Type::of_schema(schema, resource) else {
             let detail = "internal error: failed to retrieve type information for x-kubernetes-validations";
-            self.errors.push(FieldError::forbidden(format!("{path}.{KEY}"), detail));
+            self.errors.push(FieldError::forbidden(format!("{path}.{VALIDATIONS_KEY}"), detail));
             return (None, Vec::new());
         };
-        let variables = Variables::new(of);
-        let often = place.often.unwrap_or_else(|| Type::most_in_a_request(schema, resource));
+        let variables = RuleVariables::new(of);
+        let max_cardinality =
+            location.max_cardinality.unwrap_or_else(|| Type::max_cardinality(schema, resource));
         let mut rules = Vec::new();
         for (at, rule) in all {
             match Rule::new(&rule, schema, &variables, &at) {
                 Ok(rule) => {
-                    self.weigh(&rule, &at, often, place);
+                    self.check_cost_and_correlation(&rule, &at, max_cardinality, location);
                     rules.push(rule);
                 }
                 Err(errors) => self.errors.extend(errors),
@@ -117,17 +143,28 @@ impl Walk {
         (Some(variables), rules)
     }
 
-    fn weigh(&mut self, rule: &Rule, at: &str, often: u64, place: &Place) {
-        let cost = rule.program.most_cost().saturating_mul(often);
+    fn check_cost_and_correlation(
+        &mut self,
+        rule: &Rule,
+        at: &str,
+        max_cardinality: u64,
+        location: &SchemaLocation,
+    ) {
+        let cost = rule.program.estimated_max_cost().saturating_mul(max_cardinality);
         self.errors.extend(self.total.add("estimated rule cost", format!("{at}.rule"), cost));
         if let Some(message) = &rule.message_program {
             let path = format!("{at}.messageExpression");
-            self.errors.extend(self.total.add("estimated messageExpression cost", path, message.most_cost()));
+            self.errors.extend(self.total.add(
+                "estimated messageExpression cost",
+                path,
+                message.estimated_max_cost(),
+            ));
         }
-        if let (true, Some(alone)) = (rule.compares, &place.alone) {
-            let detail =
-                format!("oldSelf cannot be used on the uncorrelatable portion of the schema within {alone}");
-            self.errors.push(FieldError::invalid(format!("{at}.rule"), rule.text.as_str(), detail));
+        if let (true, Some(uncorrelatable_list)) = (rule.is_transition, &location.uncorrelatable_list) {
+            let detail = format!(
+                "oldSelf cannot be used on the uncorrelatable portion of the schema within {uncorrelatable_list}"
+            );
+            self.errors.push(FieldError::invalid(format!("{at}.rule"), rule.expression.as_str(), detail));
         }
     }
 }

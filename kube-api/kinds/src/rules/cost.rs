@@ -1,24 +1,25 @@
-//! What rules may cost, so that no definition is accepted whose objects could not be checked.
+//! Limits the estimated cost of CEL rules, so that a CRD is rejected if its objects would be too expensive to
+//! validate.
 
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-/// What one expression may cost for all values that a request can have, and those of a schema together.
-const MAX_RULE: u64 = 10_000_000;
-const MAX_SCHEMA: u64 = 100_000_000;
-/// How many of the dearest rules are named.
-const MAX_NAMED: usize = 4;
+/// The estimated cost limits for one expression (over all values in a request) and for a whole schema.
+const EXPRESSION_COST_LIMIT: u64 = 10_000_000;
+const SCHEMA_COST_LIMIT: u64 = 100_000_000;
+/// The number of most expensive rules that are reported when a schema exceeds its limit.
+const MAX_REPORTED_RULES: usize = 4;
 
-/// The sum of a schema.
+/// The total estimated cost of a schema's rules.
 #[derive(Debug, Default)]
-pub(super) struct Total {
+pub(super) struct TotalCost {
     sum: u64,
-    /// Cost and place of rules that matter.
-    dear: Vec<(u64, String)>,
+    /// The cost and field path of each rule that uses at least 1% of the schema's limit.
+    expensive_rules: Vec<(u64, String)>,
 }
 
-/// How often the children of a schema's values can occur for each of them; `None`: any number of times.
-pub(super) fn factor(schema: &Value) -> Option<u64> {
+/// Returns the maximum number of children of one value of this schema, or `None` if unbounded.
+pub(super) fn max_children(schema: &Value) -> Option<u64> {
     let most = |key: &str| schema.get(key).and_then(Value::as_u64);
     match schema.get("type").and_then(Value::as_str) {
         Some("array") => most("maxItems"),
@@ -29,7 +30,7 @@ pub(super) fn factor(schema: &Value) -> Option<u64> {
     }
 }
 
-fn exceeds(what: &str, cost: u64, limit: u64) -> String {
+fn over_budget_message(what: &str, cost: u64, limit: u64) -> String {
     #[expect(clippy::cast_precision_loss, reason = "it is shown with one digit behind the point")]
     let factor = cost as f64 / limit as f64;
     let factor = match factor {
@@ -41,28 +42,33 @@ fn exceeds(what: &str, cost: u64, limit: u64) -> String {
     format!("{what} exceeds budget by factor of {factor} ({advice})")
 }
 
-impl Total {
-    /// Adds an expression, and refuses it if it is too dear by itself.
+impl TotalCost {
+    /// Adds an expression's cost, and returns an error if that cost alone exceeds the per-expression limit.
     pub(super) fn add(&mut self, what: &str, path: String, cost: u64) -> Option<FieldError> {
         self.sum = self.sum.saturating_add(cost);
-        let refused = (cost > MAX_RULE).then(|| FieldError::forbidden(&path, exceeds(what, cost, MAX_RULE)));
-        if cost >= MAX_SCHEMA / 100 {
-            self.dear.push((cost, path));
+        let error = (cost > EXPRESSION_COST_LIMIT)
+            .then(|| FieldError::forbidden(&path, over_budget_message(what, cost, EXPRESSION_COST_LIMIT)));
+        if cost >= SCHEMA_COST_LIMIT / 100 {
+            self.expensive_rules.push((cost, path));
         }
-        refused
+        error
     }
 
-    /// What is wrong with all of them together.
-    pub(super) fn complaints(mut self, path: &str) -> Vec<FieldError> {
-        if self.sum <= MAX_SCHEMA {
+    /// Returns errors if the total cost exceeds the schema's limit.
+    pub(super) fn into_errors(mut self, path: &str) -> Vec<FieldError> {
+        if self.sum <= SCHEMA_COST_LIMIT {
             return Vec::new();
         }
-        self.dear.sort_by_key(|(cost, _)| std::cmp::Reverse(*cost));
+        self.expensive_rules.sort_by_key(|(cost, _)| std::cmp::Reverse(*cost));
         let part =
             "contributed to estimated rule cost total exceeding cost limit for entire OpenAPIv3 schema";
-        let named = self.dear.into_iter().take(MAX_NAMED).map(|(_, path)| FieldError::forbidden(path, part));
+        let named = self
+            .expensive_rules
+            .into_iter()
+            .take(MAX_REPORTED_RULES)
+            .map(|(_, path)| FieldError::forbidden(path, part));
         let what = "x-kubernetes-validations estimated rule cost total for entire OpenAPIv3 schema";
-        let all = FieldError::forbidden(path, exceeds(what, self.sum, MAX_SCHEMA));
+        let all = FieldError::forbidden(path, over_budget_message(what, self.sum, SCHEMA_COST_LIMIT));
         named.chain([all]).collect()
     }
 }

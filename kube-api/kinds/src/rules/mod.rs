@@ -1,7 +1,8 @@
-//! Rules of custom resources (`x-kubernetes-validations`).
+//! CEL validation rules of custom resources (`x-kubernetes-validations`).
 //!
-//! [`compile`] says what is wrong with the rules of a schema, and what they may cost; [`Rules::validate`] is a function from an object, and
-//! what it replaces, to complaints in upstream's words. Rules within `allOf` are those of the schema around it; deeper ones there are not looked at.
+//! [`compile`] reports errors in a schema's rules and checks their estimated cost. [`Rules::validate`]
+//! evaluates them on an object and its previous version, with upstream's error messages. Rules directly
+//! inside `allOf` belong to the enclosing schema, and deeper ones there are ignored.
 
 mod check;
 mod compile;
@@ -22,35 +23,35 @@ pub(crate) use compile::compile;
 
 use rule::Rule;
 
-/// The compiled rules of one schema.
+/// The compiled CEL rules of one schema.
 #[derive(Debug)]
-pub(crate) struct Rules(Node);
+pub(crate) struct Rules(RuleNode);
 
-/// A part of a schema that has rules, or in which there are some.
+/// A schema node that has CEL rules, or has descendants with rules.
 #[derive(Debug)]
-struct Node {
-    /// `object`, `array` and so on.
-    kind: String,
+struct RuleNode {
+    /// The schema's `type`, such as `object` or `array`.
+    schema_type: String,
     rules: Vec<Rule>,
-    scope: Option<Variables>,
-    items: Option<Box<Node>>,
-    /// The fields by which old and new elements belong together; `None`: they do not.
-    keys: Option<Vec<String>>,
-    properties: BTreeMap<String, Node>,
-    additional: Option<Box<Node>>,
+    scope: Option<RuleVariables>,
+    items: Option<Box<RuleNode>>,
+    /// The list map keys that correlate old and new items, or `None` if the items are uncorrelatable.
+    list_map_keys: Option<Vec<String>>,
+    properties: BTreeMap<String, RuleNode>,
+    additional: Option<Box<RuleNode>>,
 }
 
-/// What rules speak of: `self`, and `oldSelf` that is there or that may be absent.
+/// The CEL environments of a rule: `self`, with either a plain or an optional `oldSelf`.
 #[derive(Debug)]
-struct Variables {
-    of: Type,
+struct RuleVariables {
+    self_type: Type,
     plain: Environment,
     optional: Environment,
 }
 
 impl Rules {
-    /// Which rules an object breaks. `old` is what it replaces, for rules about changes. What was broken before and has not changed is only
-    /// warned of.
+    /// Returns the rule violations of an object. `old` is the previous version, for transition rules. A
+    /// violation on an unchanged value is only a warning (ratcheting).
     pub(crate) fn validate(&self, new: &Value, old: Option<&Value>) -> Vec<FieldError> {
         check::check(&self.0, new, old)
     }

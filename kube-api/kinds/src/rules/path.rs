@@ -1,31 +1,31 @@
-//! Paths to fields, as rules name them: `.spec.replicas`, `['a name']`.
+//! Parses the `fieldPath` of a validation rule, such as `.spec.replicas` or `['a name']`.
 
 use serde_json::Value;
 
-/// The path as errors show it, if the schema has such a field.
+/// Returns the path as formatted in field errors, or `None` if the schema has no such field.
 pub(super) fn field_path(path: &str, schema: &Value) -> Option<String> {
-    let (mut rest, mut schema, mut shown) = (path, schema, String::new());
+    let (mut rest, mut schema, mut formatted) = (path, schema, String::new());
     while !rest.is_empty() {
-        let (name, after) = step(rest)?;
+        let (name, after) = split_first_segment(rest)?;
         rest = after;
         let properties = schema.get("properties").filter(|of| of.is_object());
         match properties {
             Some(properties) => {
                 schema = properties.get(&name)?;
-                let dot = if shown.is_empty() { "" } else { "." };
-                shown = format!("{shown}{dot}{name}");
+                let dot = if formatted.is_empty() { "" } else { "." };
+                formatted = format!("{formatted}{dot}{name}");
             }
             None => {
                 schema = schema.get("additionalProperties").filter(|of| of.is_object())?;
-                shown = format!("{shown}[{name}]");
+                formatted = format!("{formatted}[{name}]");
             }
         }
     }
-    Some(shown)
+    Some(formatted)
 }
 
-/// The first name of a path and what follows it.
-fn step(path: &str) -> Option<(String, &str)> {
+/// Splits a path into its first field name and the remainder.
+fn split_first_segment(path: &str) -> Option<(String, &str)> {
     if let Some(rest) = path.strip_prefix('.') {
         let end = rest.find(['.', '[']).unwrap_or(rest.len());
         let (name, rest) = rest.split_at(end);

@@ -1,96 +1,99 @@
-//! One rule.
+//! Compiles a single CEL validation rule.
 
 use kube_api_cel::{Environment, Program, Type};
 use kube_api_schema::field::FieldError;
 use kube_api_schema::object::text;
 use serde_json::Value;
 
-use super::Variables;
+use super::RuleVariables;
 use super::path::field_path;
 
-/// See the module.
+/// A compiled entry of `x-kubernetes-validations`.
 #[derive(Debug)]
 pub(super) struct Rule {
-    pub(super) text: String,
+    pub(super) expression: String,
     pub(super) program: Program,
-    /// Whether it is about a change.
-    pub(super) compares: bool,
-    /// Whether it is evaluated although there is no old value.
-    pub(super) optional: bool,
+    /// Whether this is a transition rule, which uses `oldSelf`.
+    pub(super) is_transition: bool,
+    /// Whether the rule also runs when there is no old value (`optionalOldSelf`).
+    pub(super) optional_old_self: bool,
     pub(super) message: String,
     pub(super) message_program: Option<Program>,
     pub(super) reason: String,
-    /// The field that is to blame, below the one that has the rule.
-    pub(super) field: String,
+    /// The field that errors are reported on (`fieldPath`), relative to the rule's schema.
+    pub(super) field_path: String,
 }
 
 const FIELDS: [&str; 6] = ["rule", "message", "messageExpression", "reason", "fieldPath", "optionalOldSelf"];
 const REASONS: [&str; 4] =
     ["FieldValueDuplicate", "FieldValueForbidden", "FieldValueInvalid", "FieldValueRequired"];
 
-impl Variables {
+impl RuleVariables {
     pub(super) fn new(of: Type) -> Self {
         let plain = Environment::new().with("self", of.clone());
         let optional = plain.clone().with("oldSelf", Type::optional(of.clone()));
-        Self { plain: plain.with("oldSelf", of.clone()), optional, of }
+        Self { plain: plain.with("oldSelf", of.clone()), optional, self_type: of }
     }
 
-    pub(super) fn of(&self, optional: bool) -> &Environment {
+    pub(super) fn environment(&self, optional: bool) -> &Environment {
         if optional { &self.optional } else { &self.plain }
     }
 }
 
 impl Rule {
-    /// Compiles a rule of a schema; `at` is where it stands.
+    /// Compiles a rule of `schema`. `at` is the rule's field path, for errors.
     pub(super) fn new(
         rule: &Value,
         schema: &Value,
-        variables: &Variables,
+        variables: &RuleVariables,
         at: &str,
     ) -> Result<Self, Vec<FieldError>> {
-        let wrong = shape(rule, schema, at);
-        if !wrong.is_empty() {
-            return Err(wrong);
+        let errors = validate_rule_fields(rule, schema, at);
+        if !errors.is_empty() {
+            return Err(errors);
         }
-        let refused = |field: &str, detail: String| {
+        let invalid = |field: &str, detail: String| {
             vec![FieldError::invalid_struct(format!("{at}.{field}"), &FIELDS, rule, &detail)]
         };
         let optional = rule.get("optionalOldSelf").is_some_and(|optional| *optional == true);
-        let (environment, expression) = (variables.of(optional), text(rule, "/rule"));
+        let (environment, expression) = (variables.environment(optional), text(rule, "/rule"));
         let program = environment.compile(expression);
-        let program = program.map_err(|error| refused("rule", format!("compilation failed: {error}")))?;
+        let program = program.map_err(|error| invalid("rule", format!("compilation failed: {error}")))?;
         if !program.result().is_bool() && !program.result().is_dynamic() {
-            return Err(refused("rule", "cel expression must evaluate to a bool".to_owned()));
+            return Err(invalid("rule", "cel expression must evaluate to a bool".to_owned()));
         }
-        let compares = program.uses("oldSelf");
-        if !compares && rule.get("optionalOldSelf").is_some() {
+        let is_transition = program.used_variables("oldSelf");
+        if !is_transition && rule.get("optionalOldSelf").is_some() {
             let detail = "may not be set if oldSelf is not used in rule";
             return Err(vec![FieldError::invalid(format!("{at}.optionalOldSelf"), optional, detail)]);
         }
         let message = text(rule, "/messageExpression");
         let message_program = match message {
             "" => None,
-            message => Some(message_of(environment, message).map_err(|e| refused("messageExpression", e))?),
+            message => Some(
+                compile_message_expression(environment, message)
+                    .map_err(|e| invalid("messageExpression", e))?,
+            ),
         };
         Ok(Self {
-            text: expression.trim().to_owned(),
+            expression: expression.trim().to_owned(),
             program,
-            compares,
-            optional,
+            is_transition,
+            optional_old_self: optional,
             message: text(rule, "/message").trim().to_owned(),
             message_program,
             reason: text(rule, "/reason").to_owned(),
-            field: field_path(text(rule, "/fieldPath"), schema).unwrap_or_default(),
+            field_path: field_path(text(rule, "/fieldPath"), schema).unwrap_or_default(),
         })
     }
 
-    /// How messages name it.
+    /// Returns the text that identifies the rule in errors: its message, or else its expression.
     pub(super) fn name(&self) -> &str {
-        if self.message.is_empty() { &self.text } else { &self.message }
+        if self.message.is_empty() { &self.expression } else { &self.message }
     }
 }
 
-fn message_of(environment: &Environment, text: &str) -> Result<Program, String> {
+fn compile_message_expression(environment: &Environment, text: &str) -> Result<Program, String> {
     let program = environment.compile(text);
     let program = program.map_err(|error| format!("messageExpression compilation failed: {error}"))?;
     if program.result().is_text() || program.result().is_dynamic() {
@@ -100,18 +103,18 @@ fn message_of(environment: &Environment, text: &str) -> Result<Program, String> 
     }
 }
 
-/// What is wrong with a rule whatever its expressions say.
-fn shape(rule: &Value, schema: &Value, at: &str) -> Vec<FieldError> {
+/// Validates a rule's fields without compiling its expressions.
+fn validate_rule_fields(rule: &Value, schema: &Value, at: &str) -> Vec<FieldError> {
     let mut errors = Vec::new();
     let (expression, message) = (text(rule, "/rule").trim(), text(rule, "/message"));
-    let lines = |text: &str| text.contains(['\n', '\r']);
+    let has_line_breaks = |text: &str| text.contains(['\n', '\r']);
     if expression.is_empty() {
         errors.push(FieldError::required(format!("{at}.rule"), "rule is not specified"));
     } else if !message.is_empty() && message.trim().is_empty() {
         errors.push(FieldError::invalid(format!("{at}.message"), message, "must be non-empty if specified"));
-    } else if lines(message.trim()) {
+    } else if has_line_breaks(message.trim()) {
         errors.push(FieldError::invalid(format!("{at}.message"), message, "must not contain line breaks"));
-    } else if lines(expression) && message.is_empty() {
+    } else if has_line_breaks(expression) && message.is_empty() {
         let detail = "message must be specified if rule contains line breaks";
         errors.push(FieldError::required(format!("{at}.message"), detail));
     }

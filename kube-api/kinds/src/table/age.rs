@@ -1,10 +1,10 @@
-//! Ages as kubectl prints them.
+//! Formats object ages as kubectl prints them.
 
 use jiff::Timestamp;
 use serde_json::Value;
 
-/// A duration in at most two units, as upstream's `HumanDuration` shortens it: `5s`, `3m20s`, `4h5m`, `2d3h`, `400d`, `3y`.
-/// Negative durations up to two seconds are `0s`, longer ones `<invalid>`.
+/// Formats a duration in at most two units, like upstream's `HumanDuration`: `5s`, `3m20s`, `4h5m`, `2d3h`,
+/// `400d`, `3y`. Minus one second is `0s`, and anything more negative is `<invalid>`.
 pub fn human_duration(seconds: i64) -> String {
     match seconds {
         ..=-2 => return "<invalid>".to_owned(),
@@ -29,7 +29,7 @@ pub fn human_duration(seconds: i64) -> String {
     }
 }
 
-/// The age of an RFC 3339 timestamp; `<unknown>` when there is none.
+/// Formats the age of an RFC 3339 timestamp, or returns `<unknown>` if there is none.
 pub fn since(time: Option<&Value>, now: Timestamp) -> String {
     let time = time.and_then(Value::as_str).and_then(|t| t.parse::<Timestamp>().ok());
     time.map_or_else(|| "<unknown>".to_owned(), |t| human_duration(now.as_second() - t.as_second()))

@@ -1,23 +1,27 @@
-//! What autoscalers measure, beside what they aim at.
+//! Formats the `Targets` column of a `HorizontalPodAutoscaler`: current and target metric values.
 
 use serde_json::Value;
 
-use super::words::{list, written};
+use super::cell_format::{list, scalar_to_string};
 
-const SHOWN: usize = 2;
+const MAX_METRICS_SHOWN: usize = 2;
 
 pub(super) fn targets(object: &Value) -> Value {
-    let (metrics, measured) = (list(object, "/spec/metrics"), &object["status"]["currentMetrics"]);
-    let shown: Vec<_> =
-        metrics.iter().take(SHOWN).enumerate().map(|(at, metric)| target(metric, &measured[at])).collect();
+    let (metrics, current) = (list(object, "/spec/metrics"), &object["status"]["currentMetrics"]);
+    let shown: Vec<_> = metrics
+        .iter()
+        .take(MAX_METRICS_SHOWN)
+        .enumerate()
+        .map(|(at, metric)| target(metric, &current[at]))
+        .collect();
     match metrics.len() {
         0 => "<none>".into(),
-        1..=SHOWN => shown.join(", ").into(),
-        all => format!("{} + {} more...", shown.join(", "), all - SHOWN).into(),
+        1..=MAX_METRICS_SHOWN => shown.join(", ").into(),
+        all => format!("{} + {} more...", shown.join(", "), all - MAX_METRICS_SHOWN).into(),
     }
 }
 
-fn target(metric: &Value, measured: &Value) -> String {
+fn target(metric: &Value, current: &Value) -> String {
     let source = metric.as_object().into_iter().flatten().find(|(_, source)| source.is_object());
     let Some((kind, source)) = source else { return "<unknown type>".to_owned() };
     let (target, resource) = (&source["target"], source["name"].as_str());
@@ -27,8 +31,9 @@ fn target(metric: &Value, measured: &Value) -> String {
         (None, Some(_)) => ("averageUtilization", "%", ""),
         (None, None) => ("value", "", ""),
     };
-    let amount =
-        |of: &Value| of.get(field).map_or_else(|| "<unknown>".to_owned(), |it| written(it, "") + unit);
+    let amount = |of: &Value| {
+        of.get(field).map_or_else(|| "<unknown>".to_owned(), |it| scalar_to_string(it, "") + unit)
+    };
     let name = resource.map(|name| format!("{name}: ")).unwrap_or_default();
-    format!("{name}{}/{}{note}", amount(&measured[kind]["current"]), amount(target))
+    format!("{name}{}/{}{note}", amount(&current[kind]["current"]), amount(target))
 }

@@ -1,158 +1,168 @@
-//! The columns of the built-in kinds.
+//! Table columns of the built-in kinds.
 
 use jiff::Timestamp;
 use serde_json::Value;
 
+use super::cell_format::{self, text};
 use super::human_duration;
 use super::pod;
-use super::printer::{Cell, Heading, Missing};
-use super::words::{self, text};
+use super::printer::{CellFallback, CellSource, ColumnSpec};
 
-use Cell::{At, By, Count, Since};
-use kube_api_schema::pointer::Reach;
+use CellSource::{Age, Computed, Count, Field};
+use kube_api_schema::pointer::ValueExt;
 
-pub(super) const NAME: Heading = ("Name", "string", 0, At("/metadata/name", Missing::Text("")));
-pub(super) const AGE: Heading = ("Age", "string", 0, Since("/metadata/creationTimestamp"));
+pub(super) const NAME: ColumnSpec = ("Name", "string", 0, Field("/metadata/name", CellFallback::Text("")));
+pub(super) const AGE: ColumnSpec = ("Age", "string", 0, Age("/metadata/creationTimestamp"));
 
-pub(super) const CREATED: Heading = ("Created At", "date", 0, At("/metadata/creationTimestamp", EMPTY));
-const EMPTY: Missing = Missing::Text("");
-const NONE: Missing = Missing::Text("<none>");
-const UNKNOWN: Missing = Missing::Text("<unknown>");
-const UNSET: Missing = Missing::Text("<unset>");
+pub(super) const CREATED: ColumnSpec = ("Created At", "date", 0, Field("/metadata/creationTimestamp", EMPTY));
+const EMPTY: CellFallback = CellFallback::Text("");
+const NONE: CellFallback = CellFallback::Text("<none>");
+const UNKNOWN: CellFallback = CellFallback::Text("<unknown>");
+const UNSET: CellFallback = CellFallback::Text("<unset>");
 
-pub(super) const fn string(name: &'static str, cell: Cell) -> Heading {
+pub(super) const fn string(name: &'static str, cell: CellSource) -> ColumnSpec {
     (name, "string", 0, cell)
 }
 
-const fn integer(name: &'static str, pointer: &'static str) -> Heading {
-    (name, "integer", 0, At(pointer, Missing::Zero))
+const fn integer(name: &'static str, pointer: &'static str) -> ColumnSpec {
+    (name, "integer", 0, Field(pointer, CellFallback::Zero))
 }
 
-pub(super) const fn wide(name: &'static str, cell: Cell) -> Heading {
+pub(super) const fn wide(name: &'static str, cell: CellSource) -> ColumnSpec {
     (name, "string", 1, cell)
 }
 
-const CONTAINERS: Heading = wide("Containers", By(|o, _| words::of_containers(o, "/spec/template", "name")));
-const IMAGES: Heading = wide("Images", By(|o, _| words::of_containers(o, "/spec/template", "image")));
-const SELECTOR: Heading = wide("Selector", By(|o, _| words::selector(o.at("/spec/selector"))));
+const CONTAINERS: ColumnSpec =
+    wide("Containers", Computed(|o, _| cell_format::container_field(o, "/spec/template", "name")));
+const IMAGES: ColumnSpec =
+    wide("Images", Computed(|o, _| cell_format::container_field(o, "/spec/template", "image")));
+const SELECTOR: ColumnSpec = wide("Selector", Computed(|o, _| cell_format::selector(o.at("/spec/selector"))));
 
-/// The columns of a built-in kind; `None`: name and age only.
-pub(super) fn headings(group: &str, kind: &str) -> Option<Vec<Heading>> {
+/// Returns the columns of a built-in kind, or `None` if it has only name and age.
+pub(super) fn columns_for(group: &str, kind: &str) -> Option<Vec<ColumnSpec>> {
     let found = match group {
         "" => core(kind),
         "apps" => apps(kind),
         "batch" => batch(kind),
-        _ => others(kind),
+        _ => other_group_columns(kind),
     };
     Some(found).filter(|headings| !headings.is_empty())
 }
 
-fn core(kind: &str) -> Vec<Heading> {
+fn core(kind: &str) -> Vec<ColumnSpec> {
     match kind {
-        "Pod" => pod::headings(),
+        "Pod" => pod::pod_columns(),
         "Node" => node(),
         "Service" => service(),
         "Event" => event(),
-        "Namespace" => vec![NAME, string("Status", At("/status/phase", EMPTY)), AGE],
-        "ConfigMap" => vec![NAME, string("Data", By(|o, _| words::data_count(o))), AGE],
-        "Secret" => vec![NAME, string("Type", At("/type", EMPTY)), string("Data", Count("/data")), AGE],
-        "Endpoints" => vec![NAME, string("Endpoints", By(|o, _| words::endpoints(o))), AGE],
+        "Namespace" => vec![NAME, string("Status", Field("/status/phase", EMPTY)), AGE],
+        "ConfigMap" => vec![NAME, string("Data", Computed(|o, _| cell_format::data_count(o))), AGE],
+        "Secret" => vec![NAME, string("Type", Field("/type", EMPTY)), string("Data", Count("/data")), AGE],
+        "Endpoints" => vec![NAME, string("Endpoints", Computed(|o, _| cell_format::endpoints(o))), AGE],
         "PersistentVolume" => persistent_volume(),
         "PersistentVolumeClaim" => persistent_volume_claim(),
         "LimitRange" => vec![NAME, CREATED],
         "ReplicationController" => replica_columns(),
         "PodTemplate" => vec![
             NAME,
-            string("Containers", By(|o, _| words::of_containers(o, "/template", "name"))),
-            string("Images", By(|o, _| words::of_containers(o, "/template", "image"))),
-            string("Pod Labels", By(|o, _| words::labels(o.at("/template/metadata/labels")))),
+            string("Containers", Computed(|o, _| cell_format::container_field(o, "/template", "name"))),
+            string("Images", Computed(|o, _| cell_format::container_field(o, "/template", "image"))),
+            string("Pod Labels", Computed(|o, _| cell_format::labels(o.at("/template/metadata/labels")))),
         ],
         "ResourceQuota" => vec![
             NAME,
-            string("Request", By(|o, _| words::quota(o, false))),
-            string("Limit", By(|o, _| words::quota(o, true))),
+            string("Request", Computed(|o, _| cell_format::quota(o, false))),
+            string("Limit", Computed(|o, _| cell_format::quota(o, true))),
             AGE,
         ],
-        _ => super::extensions::headings(kind),
+        _ => super::extensions::columns_for(kind),
     }
 }
 
-fn node() -> Vec<Heading> {
+fn node() -> Vec<ColumnSpec> {
     vec![
         NAME,
-        string("Status", By(|o, _| words::node_status(o))),
-        string("Roles", By(|o, _| words::node_roles(o))),
+        string("Status", Computed(|o, _| cell_format::node_status(o))),
+        string("Roles", Computed(|o, _| cell_format::node_roles(o))),
         AGE,
-        string("Version", At("/status/nodeInfo/kubeletVersion", EMPTY)),
-        wide("Internal-IP", By(|o, _| words::node_address(o, "InternalIP"))),
-        wide("External-IP", By(|o, _| words::node_address(o, "ExternalIP"))),
-        wide("OS-Image", At("/status/nodeInfo/osImage", UNKNOWN)),
-        wide("Kernel-Version", At("/status/nodeInfo/kernelVersion", UNKNOWN)),
-        wide("Container-Runtime", At("/status/nodeInfo/containerRuntimeVersion", UNKNOWN)),
+        string("Version", Field("/status/nodeInfo/kubeletVersion", EMPTY)),
+        wide("Internal-IP", Computed(|o, _| cell_format::node_address(o, "InternalIP"))),
+        wide("External-IP", Computed(|o, _| cell_format::node_address(o, "ExternalIP"))),
+        wide("OS-Image", Field("/status/nodeInfo/osImage", UNKNOWN)),
+        wide("Kernel-Version", Field("/status/nodeInfo/kernelVersion", UNKNOWN)),
+        wide("Container-Runtime", Field("/status/nodeInfo/containerRuntimeVersion", UNKNOWN)),
     ]
 }
 
-fn service() -> Vec<Heading> {
+fn service() -> Vec<ColumnSpec> {
     vec![
         NAME,
-        string("Type", At("/spec/type", EMPTY)),
-        string("Cluster-IP", At("/spec/clusterIP", NONE)),
-        string("External-IP", By(|o, _| words::external_address(o))),
-        string("Port(s)", By(|o, _| words::service_ports(o))),
+        string("Type", Field("/spec/type", EMPTY)),
+        string("Cluster-IP", Field("/spec/clusterIP", NONE)),
+        string("External-IP", Computed(|o, _| cell_format::external_address(o))),
+        string("Port(s)", Computed(|o, _| cell_format::service_ports(o))),
         AGE,
-        wide("Selector", By(|o, _| words::labels(o.at("/spec/selector")))),
+        wide("Selector", Computed(|o, _| cell_format::labels(o.at("/spec/selector")))),
     ]
 }
 
-fn event() -> Vec<Heading> {
+fn event() -> Vec<ColumnSpec> {
     vec![
-        string("Last Seen", By(words::event_last_seen)),
-        string("Type", At("/type", EMPTY)),
-        string("Reason", At("/reason", EMPTY)),
-        string("Object", By(|o, _| words::event_object(o))),
-        wide("Subobject", At("/involvedObject/fieldPath", EMPTY)),
-        wide("Source", By(|o, _| words::event_source(o))),
-        string("Message", By(|o, _| text(o, "/message").trim().into())),
-        wide("First Seen", By(words::event_first_seen)),
-        wide("Count", By(|o, _| words::event_count(o))),
-        wide("Name", At("/metadata/name", EMPTY)),
+        string("Last Seen", Computed(cell_format::event_last_seen)),
+        string("Type", Field("/type", EMPTY)),
+        string("Reason", Field("/reason", EMPTY)),
+        string("Object", Computed(|o, _| cell_format::event_object(o))),
+        wide("Subobject", Field("/involvedObject/fieldPath", EMPTY)),
+        wide("Source", Computed(|o, _| cell_format::event_source(o))),
+        string("Message", Computed(|o, _| text(o, "/message").trim().into())),
+        wide("First Seen", Computed(cell_format::event_first_seen)),
+        wide("Count", Computed(|o, _| cell_format::event_count(o))),
+        wide("Name", Field("/metadata/name", EMPTY)),
     ]
 }
 
-fn persistent_volume() -> Vec<Heading> {
+fn persistent_volume() -> Vec<ColumnSpec> {
     vec![
         NAME,
-        string("Capacity", At("/spec/capacity/storage", Missing::Text("0"))),
-        string("Access Modes", By(|o, _| words::access_modes(o, "/spec/accessModes"))),
-        string("Reclaim Policy", At("/spec/persistentVolumeReclaimPolicy", EMPTY)),
-        string("Status", By(|o, _| words::phase(o))),
-        string("Claim", By(|o, _| words::claim(o))),
-        string("StorageClass", By(|o, _| words::storage_class(o))),
-        string("VolumeAttributesClass", At("/spec/volumeAttributesClassName", UNSET)),
-        string("Reason", At("/status/reason", EMPTY)),
+        string("Capacity", Field("/spec/capacity/storage", CellFallback::Text("0"))),
+        string("Access Modes", Computed(|o, _| cell_format::access_modes(o, "/spec/accessModes"))),
+        string("Reclaim Policy", Field("/spec/persistentVolumeReclaimPolicy", EMPTY)),
+        string("Status", Computed(|o, _| cell_format::phase(o))),
+        string("Claim", Computed(|o, _| cell_format::claim_ref(o))),
+        string("StorageClass", Computed(|o, _| cell_format::storage_class(o))),
+        string("VolumeAttributesClass", Field("/spec/volumeAttributesClassName", UNSET)),
+        string("Reason", Field("/status/reason", EMPTY)),
         AGE,
-        wide("VolumeMode", At("/spec/volumeMode", UNSET)),
+        wide("VolumeMode", Field("/spec/volumeMode", UNSET)),
     ]
 }
 
-fn persistent_volume_claim() -> Vec<Heading> {
+fn persistent_volume_claim() -> Vec<ColumnSpec> {
     vec![
         NAME,
-        string("Status", By(|o, _| words::phase(o))),
-        string("Volume", At("/spec/volumeName", EMPTY)),
+        string("Status", Computed(|o, _| cell_format::phase(o))),
+        string("Volume", Field("/spec/volumeName", EMPTY)),
         string(
             "Capacity",
-            By(|o, _| words::if_bound(o, words::written(&o["status"]["capacity"]["storage"], "0"))),
+            Computed(|o, _| {
+                cell_format::if_bound(
+                    o,
+                    cell_format::scalar_to_string(&o["status"]["capacity"]["storage"], "0"),
+                )
+            }),
         ),
-        string("Access Modes", By(|o, _| words::if_bound(o, words::access_modes(o, "/status/accessModes")))),
-        string("StorageClass", By(|o, _| words::storage_class(o))),
-        string("VolumeAttributesClass", At("/spec/volumeAttributesClassName", UNSET)),
+        string(
+            "Access Modes",
+            Computed(|o, _| cell_format::if_bound(o, cell_format::access_modes(o, "/status/accessModes"))),
+        ),
+        string("StorageClass", Computed(|o, _| cell_format::storage_class(o))),
+        string("VolumeAttributesClass", Field("/spec/volumeAttributesClassName", UNSET)),
         AGE,
-        wide("VolumeMode", At("/spec/volumeMode", UNSET)),
+        wide("VolumeMode", Field("/spec/volumeMode", UNSET)),
     ]
 }
 
-fn replica_columns() -> Vec<Heading> {
+fn replica_columns() -> Vec<ColumnSpec> {
     vec![
         NAME,
         integer("Desired", "/spec/replicas"),
@@ -165,14 +175,15 @@ fn replica_columns() -> Vec<Heading> {
     ]
 }
 
-fn apps(kind: &str) -> Vec<Heading> {
-    let ready = string("Ready", By(|o, _| words::ratio(o, "/status/readyReplicas", "/spec/replicas")));
+fn apps(kind: &str) -> Vec<ColumnSpec> {
+    let ready =
+        string("Ready", Computed(|o, _| cell_format::ratio(o, "/status/readyReplicas", "/spec/replicas")));
     match kind {
         "Deployment" => vec![
             NAME,
             ready,
-            string("Up-to-date", At("/status/updatedReplicas", Missing::Zero)),
-            string("Available", At("/status/availableReplicas", Missing::Zero)),
+            string("Up-to-date", Field("/status/updatedReplicas", CellFallback::Zero)),
+            string("Available", Field("/status/availableReplicas", CellFallback::Zero)),
             AGE,
             CONTAINERS,
             IMAGES,
@@ -187,7 +198,10 @@ fn apps(kind: &str) -> Vec<Heading> {
             integer("Ready", "/status/numberReady"),
             integer("Up-to-date", "/status/updatedNumberScheduled"),
             integer("Available", "/status/numberAvailable"),
-            string("Node Selector", By(|o, _| words::labels(o.at("/spec/template/spec/nodeSelector")))),
+            string(
+                "Node Selector",
+                Computed(|o, _| cell_format::labels(o.at("/spec/template/spec/nodeSelector"))),
+            ),
             AGE,
             CONTAINERS,
             IMAGES,
@@ -195,21 +209,21 @@ fn apps(kind: &str) -> Vec<Heading> {
         ],
         "ControllerRevision" => vec![
             NAME,
-            string("Controller", By(|o, _| words::controller(o))),
-            string("Revision", At("/revision", Missing::Zero)),
+            string("Controller", Computed(|o, _| cell_format::controller(o))),
+            string("Revision", Field("/revision", CellFallback::Zero)),
             AGE,
         ],
         _ => Vec::new(),
     }
 }
 
-fn batch(kind: &str) -> Vec<Heading> {
+fn batch(kind: &str) -> Vec<ColumnSpec> {
     match kind {
         "Job" => vec![
             NAME,
-            string("Status", By(|o, _| words::job_status(o))),
-            string("Completions", By(|o, _| words::job_completions(o))),
-            string("Duration", By(words::job_duration)),
+            string("Status", Computed(|o, _| cell_format::job_status(o))),
+            string("Completions", Computed(|o, _| cell_format::job_completions(o))),
+            string("Duration", Computed(cell_format::job_duration)),
             AGE,
             CONTAINERS,
             IMAGES,
@@ -217,130 +231,158 @@ fn batch(kind: &str) -> Vec<Heading> {
         ],
         "CronJob" => vec![
             NAME,
-            string("Schedule", At("/spec/schedule", EMPTY)),
-            string("Timezone", At("/spec/timeZone", NONE)),
-            ("Suspend", "boolean", 0, By(|o, _| words::cron_suspended(o))),
+            string("Schedule", Field("/spec/schedule", EMPTY)),
+            string("Timezone", Field("/spec/timeZone", NONE)),
+            ("Suspend", "boolean", 0, Computed(|o, _| cell_format::cron_suspended(o))),
             ("Active", "integer", 0, Count("/status/active")),
-            string("Last Schedule", By(words::cron_last)),
+            string("Last Schedule", Computed(cell_format::cron_last_schedule)),
             AGE,
-            wide("Containers", By(|o, _| words::of_containers(o, "/spec/jobTemplate/spec/template", "name"))),
-            wide("Images", By(|o, _| words::of_containers(o, "/spec/jobTemplate/spec/template", "image"))),
-            wide("Selector", By(|o, _| words::selector(o.at("/spec/jobTemplate/spec/selector")))),
+            wide(
+                "Containers",
+                Computed(|o, _| cell_format::container_field(o, "/spec/jobTemplate/spec/template", "name")),
+            ),
+            wide(
+                "Images",
+                Computed(|o, _| cell_format::container_field(o, "/spec/jobTemplate/spec/template", "image")),
+            ),
+            wide("Selector", Computed(|o, _| cell_format::selector(o.at("/spec/jobTemplate/spec/selector")))),
         ],
         _ => Vec::new(),
     }
 }
 
-fn others(kind: &str) -> Vec<Heading> {
+fn other_group_columns(kind: &str) -> Vec<ColumnSpec> {
     match kind {
         "Event" => event(),
         "EndpointSlice" => vec![
             NAME,
-            string("AddressType", At("/addressType", EMPTY)),
-            string("Ports", By(|o, _| words::slice_ports(o))),
-            string("Endpoints", By(|o, _| words::slice_endpoints(o))),
+            string("AddressType", Field("/addressType", EMPTY)),
+            string("Ports", Computed(|o, _| cell_format::slice_ports(o))),
+            string("Endpoints", Computed(|o, _| cell_format::slice_endpoints(o))),
             AGE,
         ],
-        "Lease" => vec![NAME, string("Holder", At("/spec/holderIdentity", EMPTY)), AGE],
+        "Lease" => vec![NAME, string("Holder", Field("/spec/holderIdentity", EMPTY)), AGE],
         "HorizontalPodAutoscaler" => vec![
             NAME,
-            string("Reference", By(|o, _| words::reference(o, "/spec/scaleTargetRef"))),
-            string("Targets", By(|o, _| super::autoscaler::targets(o))),
-            string("MinPods", By(|o, _| words::written(&o["spec"]["minReplicas"], "<unset>").into())),
-            string("MaxPods", At("/spec/maxReplicas", Missing::Zero)),
-            string("Replicas", At("/status/currentReplicas", Missing::Zero)),
+            string("Reference", Computed(|o, _| cell_format::reference(o, "/spec/scaleTargetRef"))),
+            string("Targets", Computed(|o, _| super::autoscaler::targets(o))),
+            string(
+                "MinPods",
+                Computed(|o, _| cell_format::scalar_to_string(&o["spec"]["minReplicas"], "<unset>").into()),
+            ),
+            string("MaxPods", Field("/spec/maxReplicas", CellFallback::Zero)),
+            string("Replicas", Field("/status/currentReplicas", CellFallback::Zero)),
             AGE,
         ],
+        _ => networking_and_policy_columns(kind),
+    }
+}
+
+fn networking_and_policy_columns(kind: &str) -> Vec<ColumnSpec> {
+    match kind {
         "NetworkPolicy" => {
-            vec![NAME, string("Pod-Selector", By(|o, _| words::selector(o.at("/spec/podSelector")))), AGE]
+            vec![
+                NAME,
+                string("Pod-Selector", Computed(|o, _| cell_format::selector(o.at("/spec/podSelector")))),
+                AGE,
+            ]
         }
         "Ingress" => vec![
             NAME,
-            string("Class", At("/spec/ingressClassName", NONE)),
-            string("Hosts", By(|o, _| words::ingress_hosts(o))),
-            string("Address", By(|o, _| words::ingress_addresses(o).into())),
-            string("Ports", By(|o, _| words::ingress_ports(o))),
+            string("Class", Field("/spec/ingressClassName", NONE)),
+            string("Hosts", Computed(|o, _| cell_format::ingress_hosts(o))),
+            string("Address", Computed(|o, _| cell_format::ingress_addresses(o).into())),
+            string("Ports", Computed(|o, _| cell_format::ingress_ports(o))),
             AGE,
         ],
         "IngressClass" => {
             vec![
                 NAME,
-                string("Controller", At("/spec/controller", EMPTY)),
-                string("Parameters", By(|o, _| words::parameters(o))),
+                string("Controller", Field("/spec/controller", EMPTY)),
+                string("Parameters", Computed(|o, _| cell_format::ingress_class_parameters(o))),
                 AGE,
             ]
         }
-        "RuntimeClass" => vec![NAME, string("Handler", At("/handler", EMPTY)), AGE],
+        "RuntimeClass" => vec![NAME, string("Handler", Field("/handler", EMPTY)), AGE],
         "CertificateSigningRequest" => vec![
             NAME,
             AGE,
-            string("SignerName", At("/spec/signerName", NONE)),
-            string("Requestor", At("/spec/username", EMPTY)),
-            string("RequestedDuration", By(requested_duration)),
-            string("Condition", By(|o, _| words::request_condition(o))),
+            string("SignerName", Field("/spec/signerName", NONE)),
+            string("Requestor", Field("/spec/username", EMPTY)),
+            string("RequestedDuration", Computed(requested_duration)),
+            string("Condition", Computed(|o, _| cell_format::csr_condition(o))),
         ],
         "PodDisruptionBudget" => vec![
             NAME,
-            string("Min Available", By(|o, _| words::written(&o["spec"]["minAvailable"], "N/A").into())),
-            string("Max Unavailable", By(|o, _| words::written(&o["spec"]["maxUnavailable"], "N/A").into())),
+            string(
+                "Min Available",
+                Computed(|o, _| cell_format::scalar_to_string(&o["spec"]["minAvailable"], "N/A").into()),
+            ),
+            string(
+                "Max Unavailable",
+                Computed(|o, _| cell_format::scalar_to_string(&o["spec"]["maxUnavailable"], "N/A").into()),
+            ),
             integer("Allowed Disruptions", "/status/disruptionsAllowed"),
             AGE,
         ],
-        _ => policy(kind),
+        _ => rbac_and_storage_columns(kind),
     }
 }
 
-fn policy(kind: &str) -> Vec<Heading> {
+fn rbac_and_storage_columns(kind: &str) -> Vec<ColumnSpec> {
     match kind {
         "RoleBinding" | "ClusterRoleBinding" => vec![
             NAME,
-            string("Role", By(|o, _| words::reference(o, "/roleRef"))),
+            string("Role", Computed(|o, _| cell_format::reference(o, "/roleRef"))),
             AGE,
-            wide("Users", By(|o, _| words::subjects(o, "User"))),
-            wide("Groups", By(|o, _| words::subjects(o, "Group"))),
-            wide("ServiceAccounts", By(|o, _| words::subjects(o, "ServiceAccount"))),
+            wide("Users", Computed(|o, _| cell_format::subjects(o, "User"))),
+            wide("Groups", Computed(|o, _| cell_format::subjects(o, "Group"))),
+            wide("ServiceAccounts", Computed(|o, _| cell_format::subjects(o, "ServiceAccount"))),
         ],
         "Role" | "ClusterRole" | "CustomResourceDefinition" | "CSIStorageCapacity" => {
             vec![NAME, CREATED]
         }
         "StorageClass" => vec![
-            string("Name", By(|o, _| words::storage_class_name(o))),
-            string("Provisioner", At("/provisioner", EMPTY)),
-            string("ReclaimPolicy", At("/reclaimPolicy", Missing::Text("Delete"))),
-            string("VolumeBindingMode", At("/volumeBindingMode", Missing::Text("Immediate"))),
-            string("AllowVolumeExpansion", At("/allowVolumeExpansion", Missing::False)),
+            string("Name", Computed(|o, _| cell_format::storage_class_name(o))),
+            string("Provisioner", Field("/provisioner", EMPTY)),
+            string("ReclaimPolicy", Field("/reclaimPolicy", CellFallback::Text("Delete"))),
+            string("VolumeBindingMode", Field("/volumeBindingMode", CellFallback::Text("Immediate"))),
+            string("AllowVolumeExpansion", Field("/allowVolumeExpansion", CellFallback::False)),
             AGE,
         ],
         "CSINode" => vec![NAME, ("Drivers", "integer", 0, Count("/spec/drivers")), AGE],
         "CSIDriver" => vec![
             NAME,
-            ("AttachRequired", "boolean", 0, At("/spec/attachRequired", Missing::False)),
-            ("PodInfoOnMount", "boolean", 0, At("/spec/podInfoOnMount", Missing::False)),
-            ("StorageCapacity", "boolean", 0, At("/spec/storageCapacity", Missing::False)),
+            ("AttachRequired", "boolean", 0, Field("/spec/attachRequired", CellFallback::False)),
+            ("PodInfoOnMount", "boolean", 0, Field("/spec/podInfoOnMount", CellFallback::False)),
+            ("StorageCapacity", "boolean", 0, Field("/spec/storageCapacity", CellFallback::False)),
             string(
                 "TokenRequests",
-                By(|o, _| words::joined(o, "/spec/tokenRequests", "/audience", "<unset>")),
+                Computed(|o, _| cell_format::joined(o, "/spec/tokenRequests", "/audience", "<unset>")),
             ),
-            ("RequiresRepublish", "boolean", 0, At("/spec/requiresRepublish", Missing::False)),
-            string("Modes", By(|o, _| words::joined(o, "/spec/volumeLifecycleModes", "", "<none>"))),
+            ("RequiresRepublish", "boolean", 0, Field("/spec/requiresRepublish", CellFallback::False)),
+            string(
+                "Modes",
+                Computed(|o, _| cell_format::joined(o, "/spec/volumeLifecycleModes", "", "<none>")),
+            ),
             AGE,
         ],
         "VolumeAttachment" => vec![
             NAME,
-            string("Attacher", At("/spec/attacher", EMPTY)),
-            string("PV", At("/spec/source/persistentVolumeName", EMPTY)),
-            string("Node", At("/spec/nodeName", EMPTY)),
-            ("Attached", "boolean", 0, At("/status/attached", Missing::False)),
+            string("Attacher", Field("/spec/attacher", EMPTY)),
+            string("PV", Field("/spec/source/persistentVolumeName", EMPTY)),
+            string("Node", Field("/spec/nodeName", EMPTY)),
+            ("Attached", "boolean", 0, Field("/status/attached", CellFallback::False)),
             AGE,
         ],
         "PriorityClass" => vec![
             NAME,
             integer("Value", "/value"),
-            ("Global-Default", "boolean", 0, At("/globalDefault", Missing::False)),
+            ("Global-Default", "boolean", 0, Field("/globalDefault", CellFallback::False)),
             AGE,
-            string("PreemptionPolicy", At("/preemptionPolicy", EMPTY)),
+            string("PreemptionPolicy", Field("/preemptionPolicy", EMPTY)),
         ],
-        _ => super::extensions::headings(kind),
+        _ => super::extensions::columns_for(kind),
     }
 }
 

@@ -1,80 +1,80 @@
-//! The columns of kinds that extend the server, hand out devices, addresses and room, or say who is served first.
+//! Table columns for admission, `APIService`, DRA, Service IP, volume attributes and flow control kinds.
 
 use serde_json::Value;
 
+use super::cell_format::{joined, list, text};
 use super::cells::{AGE, NAME, string};
-use super::printer::{Cell, Heading, Missing};
-use super::words::{joined, list, text};
+use super::printer::{CellFallback, CellSource, ColumnSpec};
 
-use Cell::{At, By, Count};
-use kube_api_schema::pointer::Reach;
+use CellSource::{Computed, Count, Field};
+use kube_api_schema::pointer::ValueExt;
 
-const EMPTY: Missing = Missing::Text("");
-const NONE: Missing = Missing::Text("<none>");
+const EMPTY: CellFallback = CellFallback::Text("");
+const NONE: CellFallback = CellFallback::Text("<none>");
 
-const fn count(name: &'static str, pointer: &'static str) -> Heading {
+const fn count(name: &'static str, pointer: &'static str) -> ColumnSpec {
     (name, "integer", 0, Count(pointer))
 }
 
-/// The columns of a kind; empty: name and age only.
-pub(super) fn headings(kind: &str) -> Vec<Heading> {
+/// Returns the columns of a kind, or an empty list if it has only name and age.
+pub(super) fn columns_for(kind: &str) -> Vec<ColumnSpec> {
     match kind {
         "MutatingWebhookConfiguration" | "ValidatingWebhookConfiguration" => {
             vec![NAME, count("Webhooks", "/webhooks"), AGE]
         }
-        "ValidatingAdmissionPolicy" => policy(count("Validations", "/spec/validations")),
-        "MutatingAdmissionPolicy" => policy(count("Mutations", "/spec/mutations")),
+        "ValidatingAdmissionPolicy" => admission_policy_columns(count("Validations", "/spec/validations")),
+        "MutatingAdmissionPolicy" => admission_policy_columns(count("Mutations", "/spec/mutations")),
         "ValidatingAdmissionPolicyBinding" | "MutatingAdmissionPolicyBinding" => vec![
             NAME,
-            string("PolicyName", At("/spec/policyName", EMPTY)),
-            string("ParamRef", By(|o, _| param_ref(o).into())),
+            string("PolicyName", Field("/spec/policyName", EMPTY)),
+            string("ParamRef", Computed(|o, _| param_ref(o).into())),
             AGE,
         ],
         "APIService" => vec![
             NAME,
-            string("Service", By(|o, _| service(o).into())),
-            string("Available", By(|o, _| available(o).into())),
+            string("Service", Computed(|o, _| service(o).into())),
+            string("Available", Computed(|o, _| available(o).into())),
             AGE,
         ],
-        "IPAddress" => vec![NAME, string("ParentRef", By(|o, _| parent(o).into()))],
-        "ServiceCIDR" => vec![NAME, string("CIDRs", By(|o, _| joined(o, "/spec/cidrs", "", ""))), AGE],
-        "VolumeAttributesClass" => vec![NAME, string("DriverName", At("/driverName", EMPTY)), AGE],
+        "IPAddress" => vec![NAME, string("ParentRef", Computed(|o, _| parent_ref(o).into()))],
+        "ServiceCIDR" => vec![NAME, string("CIDRs", Computed(|o, _| joined(o, "/spec/cidrs", "", ""))), AGE],
+        "VolumeAttributesClass" => vec![NAME, string("DriverName", Field("/driverName", EMPTY)), AGE],
 
-        "ResourceClaim" => vec![NAME, string("State", By(|o, _| claim_state(o).into())), AGE],
+        "ResourceClaim" => vec![NAME, string("State", Computed(|o, _| claim_state(o).into())), AGE],
         "ResourceSlice" => vec![
             NAME,
-            string("Node", At("/spec/nodeName", EMPTY)),
-            string("Driver", At("/spec/driver", EMPTY)),
-            string("Pool", At("/spec/pool/name", EMPTY)),
+            string("Node", Field("/spec/nodeName", EMPTY)),
+            string("Driver", Field("/spec/driver", EMPTY)),
+            string("Pool", Field("/spec/pool/name", EMPTY)),
             AGE,
         ],
         "ComponentStatus" => vec![
             NAME,
-            string("Status", By(|o, _| health(o).into())),
-            string("Message", At("/conditions/0/message", EMPTY)),
-            string("Error", At("/conditions/0/error", EMPTY)),
+            string("Status", Computed(|o, _| health(o).into())),
+            string("Message", Field("/conditions/0/message", EMPTY)),
+            string("Error", Field("/conditions/0/error", EMPTY)),
         ],
-        _ => priority(kind),
+        _ => flow_control_columns(kind),
     }
 }
 
-fn priority(kind: &str) -> Vec<Heading> {
-    let queuing = |name, pointer| string(name, At(pointer, NONE));
+fn flow_control_columns(kind: &str) -> Vec<ColumnSpec> {
+    let queuing = |name, pointer| string(name, Field(pointer, NONE));
     match kind {
         "FlowSchema" => vec![
             NAME,
-            string("PriorityLevel", At("/spec/priorityLevelConfiguration/name", EMPTY)),
-            string("MatchingPrecedence", At("/spec/matchingPrecedence", Missing::Zero)),
-            string("DistinguisherMethod", At("/spec/distinguisherMethod/type", NONE)),
+            string("PriorityLevel", Field("/spec/priorityLevelConfiguration/name", EMPTY)),
+            string("MatchingPrecedence", Field("/spec/matchingPrecedence", CellFallback::Zero)),
+            string("DistinguisherMethod", Field("/spec/distinguisherMethod/type", NONE)),
             AGE,
             string(
                 "MissingPL",
-                By(|o, _| condition(o, "Dangling").map_or("?", |c| text(c, "/status")).into()),
+                Computed(|o, _| condition(o, "Dangling").map_or("?", |c| text(c, "/status")).into()),
             ),
         ],
         "PriorityLevelConfiguration" => vec![
             NAME,
-            string("Type", At("/spec/type", EMPTY)),
+            string("Type", Field("/spec/type", EMPTY)),
             queuing("NominalConcurrencyShares", "/spec/limited/nominalConcurrencyShares"),
             queuing("Queues", "/spec/limited/limitResponse/queuing/queues"),
             queuing("HandSize", "/spec/limited/limitResponse/queuing/handSize"),
@@ -85,8 +85,8 @@ fn priority(kind: &str) -> Vec<Heading> {
     }
 }
 
-fn policy(rules: Heading) -> Vec<Heading> {
-    vec![NAME, rules, string("ParamKind", By(|o, _| param_kind(o).into())), AGE]
+fn admission_policy_columns(rules: ColumnSpec) -> Vec<ColumnSpec> {
+    vec![NAME, rules, string("ParamKind", Computed(|o, _| param_kind(o).into())), AGE]
 }
 
 fn param_kind(policy: &Value) -> String {
@@ -100,10 +100,10 @@ fn param_ref(binding: &Value) -> String {
     let (name, namespace) = (text(binding, "/spec/paramRef/name"), text(binding, "/spec/paramRef/namespace"));
     match (name, binding.at("/spec/paramRef/selector")) {
         ("", Some(selector)) => {
-            super::words::selector(Some(selector)).as_str().unwrap_or_default().to_owned()
+            super::cell_format::selector(Some(selector)).as_str().unwrap_or_default().to_owned()
         }
         ("", None) => "<unset>".to_owned(),
-        // Whether the parameters have namespaces cannot be told from here.
+        // The binding does not tell whether the param kind is namespaced.
         _ if namespace.is_empty() => format!("*/{name}"),
         _ => format!("{namespace}/{name}"),
     }
@@ -128,8 +128,8 @@ fn available(object: &Value) -> String {
     }
 }
 
-/// `services/default/kubernetes`.
-fn parent(address: &Value) -> String {
+/// Formats an `IPAddress`'s `parentRef`, such as `services/default/kubernetes`.
+fn parent_ref(address: &Value) -> String {
     let of = |key: &str| text(address, &format!("/spec/parentRef/{key}"));
     if address.at("/spec/parentRef").is_none() {
         return "<none>".to_owned();

@@ -1,14 +1,15 @@
-//! Objects as `meta.k8s.io/v1` tables and as metadata only: what kubectl prints and what controllers that need only metadata ask for.
+//! Converts objects to a `meta.k8s.io/v1` `Table`, which kubectl prints, or to
+//! `PartialObjectMetadata`, for metadata-only clients.
 
 mod age;
 mod autoscaler;
+mod cell_format;
 mod cells;
 mod extensions;
-mod later;
 mod output;
 mod pod;
 mod printer;
-mod words;
+mod versioned;
 
 #[cfg(test)]
 mod tests;

@@ -1,14 +1,14 @@
-//! Tables and metadata-only objects.
+//! Builds `Table` and `PartialObjectMetadata` responses.
 
 use jiff::Timestamp;
 use serde_json::{Map, Value, json};
 
 use crate::kinds::Kind;
 
-/// What a table row carries besides its cells (the `includeObject` parameter).
+/// How much of the object a table row includes besides its cells (the `includeObject` query parameter).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum IncludeObject {
-    /// Nothing.
+    /// Only the cells.
     None,
     /// The object's metadata.
     #[default]
@@ -18,7 +18,8 @@ pub enum IncludeObject {
 }
 
 impl IncludeObject {
-    /// The value of the query parameter; empty means `Metadata`. `None`: not a valid value.
+    /// Parses the `includeObject` query parameter. An empty value means `Metadata`, and an invalid one
+    /// returns `None`.
     pub fn from_parameter(text: &str) -> Option<Self> {
         match text {
             "" | "Metadata" => Some(Self::Metadata),
@@ -29,8 +30,9 @@ impl IncludeObject {
     }
 }
 
-/// A `meta.k8s.io/v1` Table of these objects. `metadata` is the list's (resourceVersion, continue, remainingItemCount), or for
-/// a single object `{"resourceVersion": …}`. Watches pass `headings` for the first event only.
+/// Builds a `meta.k8s.io/v1` Table of the objects. `metadata` is the list metadata (resourceVersion,
+/// continue, remainingItemCount), or `{"resourceVersion": …}` for a single object. `headings` includes the
+/// column definitions, which a watch sends only with its first event.
 pub fn table<'v>(
     kind: &Kind,
     objects: impl IntoIterator<Item = &'v Value>,
@@ -58,32 +60,33 @@ fn columns(kind: &Kind) -> Value {
     kind.printer.columns().iter().map(column).collect()
 }
 
-/// The row of an object.
+/// Builds the table row of one object.
 #[doc(hidden)]
 pub fn row(kind: &Kind, object: &Value, include: IncludeObject, now: Timestamp) -> Value {
     let mut row = Map::new();
-    let mut stored = (kind.printer.reads_stored && !kind.is_stored()).then(|| object.clone());
+    let mut stored =
+        (kind.printer.uses_storage_version && !kind.is_storage_version()).then(|| object.clone());
     stored.iter_mut().for_each(|stored| kind.to_storage(stored));
     row.insert("cells".to_owned(), kind.printer.cells(stored.as_ref().unwrap_or(object), now).into());
     row.extend((kind.printer.conditions)(object).map(|conditions| ("conditions".to_owned(), conditions)));
-    let carried = match include {
+    let included = match include {
         IncludeObject::None => None,
         IncludeObject::Metadata => Some(partial_object(object)),
         IncludeObject::Object => Some(object.clone()),
     };
-    if let Some(object) = carried {
+    if let Some(object) = included {
         row.insert("object".to_owned(), object);
     }
     Value::Object(row)
 }
 
-/// The object's metadata as a `PartialObjectMetadata`.
+/// Returns the object's metadata as a `PartialObjectMetadata`.
 pub fn partial_object(object: &Value) -> Value {
     let metadata = object.get("metadata").cloned().unwrap_or_else(|| json!({}));
     json!({"kind": "PartialObjectMetadata", "apiVersion": "meta.k8s.io/v1", "metadata": metadata})
 }
 
-/// A `PartialObjectMetadataList` of these objects under the list's metadata.
+/// Builds a `PartialObjectMetadataList` of the objects, with the given list metadata.
 pub fn partial_list<'v>(objects: impl IntoIterator<Item = &'v Value>, metadata: Value) -> Value {
     let items: Vec<Value> = objects.into_iter().map(partial_object).collect();
     json!({"kind": "PartialObjectMetadataList", "apiVersion": "meta.k8s.io/v1", "metadata": metadata, "items": items})

@@ -1,33 +1,38 @@
-//! The columns of pods.
+//! Table columns for pods.
 
 use jiff::Timestamp;
-use kube_api_schema::pointer::Reach;
+use kube_api_schema::pointer::ValueExt;
 use serde_json::{Value, json};
 
+use super::cell_format::{list, text};
 use super::cells::{AGE, NAME};
 use super::human_duration;
-use super::printer::{Cell, Heading, Missing};
-use super::words::{list, text};
+use super::printer::{CellFallback, CellSource, ColumnSpec};
 
-const NONE: Missing = Missing::Text("<none>");
+const NONE: CellFallback = CellFallback::Text("<none>");
 
-pub(super) fn headings() -> Vec<Heading> {
-    let none = |name, pointer| (name, "string", 1, Cell::At(pointer, NONE));
+pub(super) fn pod_columns() -> Vec<ColumnSpec> {
+    let none = |name, pointer| (name, "string", 1, CellSource::Field(pointer, NONE));
     vec![
         NAME,
-        ("Ready", "string", 0, Cell::By(|pod, _| Summary::of(pod).ready().into())),
-        ("Status", "string", 0, Cell::By(|pod, _| Summary::of(pod).reason.into())),
-        ("Restarts", "string", 0, Cell::By(|pod, now| Summary::of(pod).restarts(now).into())),
+        ("Ready", "string", 0, CellSource::Computed(|pod, _| PodStatusSummary::from_pod(pod).ready().into())),
+        ("Status", "string", 0, CellSource::Computed(|pod, _| PodStatusSummary::from_pod(pod).reason.into())),
+        (
+            "Restarts",
+            "string",
+            0,
+            CellSource::Computed(|pod, now| PodStatusSummary::from_pod(pod).restarts(now).into()),
+        ),
         AGE,
         none("IP", "/status/podIP"),
         none("Node", "/spec/nodeName"),
         none("Nominated Node", "/status/nominatedNodeName"),
-        ("Readiness Gates", "string", 1, Cell::By(|pod, _| readiness_gates(pod))),
+        ("Readiness Gates", "string", 1, CellSource::Computed(|pod, _| readiness_gates(pod))),
     ]
 }
 
-/// The conditions of the row of a pod that has ended.
-pub(super) fn completed(pod: &Value) -> Option<Value> {
+/// Returns the `Completed` row condition for a pod in a terminal phase.
+pub(super) fn row_conditions(pod: &Value) -> Option<Value> {
     let phase = pod["status"]["phase"].as_str()?;
     let message = match phase {
         "Succeeded" => "The pod has completed successfully.",
@@ -37,8 +42,8 @@ pub(super) fn completed(pod: &Value) -> Option<Value> {
     Some(json!([{"type": "Completed", "status": "True", "reason": phase, "message": message}]))
 }
 
-/// What a pod's status comes down to.
-struct Summary {
+/// The values of a pod's `Ready`, `Status` and `Restarts` columns.
+struct PodStatusSummary {
     ready: usize,
     total: usize,
     reason: String,
@@ -46,8 +51,8 @@ struct Summary {
     last_restart: Option<Timestamp>,
 }
 
-impl Summary {
-    fn of(pod: &Value) -> Self {
+impl PodStatusSummary {
+    fn from_pod(pod: &Value) -> Self {
         let sidecars = list(pod, "/spec/initContainers").iter().filter(|c| is_sidecar(c)).count();
         let mut reason = match text(pod, "/status/reason") {
             "" => text(pod, "/status/phase"),
@@ -66,17 +71,18 @@ impl Summary {
             restarts: 0,
             last_restart: None,
         };
-        let initializing = summary.init_containers(pod);
+        let initializing = summary.process_init_containers(pod);
         if !initializing || has_condition(pod, "Initialized") {
             summary.count_sidecars_only(pod);
-            summary.containers(pod);
+            summary.process_containers(pod);
         }
-        summary.deletion(pod);
+        summary.process_deletion(pod);
         summary
     }
 
-    /// Looks at the init containers in order, up to the first that is not done; whether there was one.
-    fn init_containers(&mut self, pod: &Value) -> bool {
+    /// Processes init containers in order, up to the first unfinished one. Returns whether the pod is still
+    /// initializing.
+    fn process_init_containers(&mut self, pod: &Value) -> bool {
         let specs = list(pod, "/spec/initContainers");
         for (i, status) in list(pod, "/status/initContainerStatuses").iter().enumerate() {
             self.count_restarts(status);
@@ -84,7 +90,7 @@ impl Summary {
             let sidecar = specs.iter().any(|c| text(c, "/name") == name && is_sidecar(c));
             let terminated = status.at("/state/terminated");
             let waiting = text(status, "/state/waiting/reason");
-            if terminated.is_some_and(|t| code(t) == 0) {
+            if terminated.is_some_and(|t| exit_code(t) == 0) {
                 continue;
             }
             if sidecar && status.get("started") == Some(&Value::Bool(true)) {
@@ -101,7 +107,7 @@ impl Summary {
         false
     }
 
-    /// Once initialization is over, ordinary init containers no longer count.
+    /// Recounts restarts after initialization: only sidecars count, not regular init containers.
     fn count_sidecars_only(&mut self, pod: &Value) {
         (self.restarts, self.last_restart) = (0, None);
         let specs = list(pod, "/spec/initContainers");
@@ -112,7 +118,7 @@ impl Summary {
         }
     }
 
-    fn containers(&mut self, pod: &Value) {
+    fn process_containers(&mut self, pod: &Value) {
         let (mut running, mut error) = (false, None);
         for status in list(pod, "/status/containerStatuses").iter().rev() {
             self.count_restarts(status);
@@ -121,7 +127,7 @@ impl Summary {
                 waiting.clone_into(&mut self.reason);
             } else if let Some(terminated) = status.at("/state/terminated") {
                 self.reason = exit_reason(terminated);
-                if code(terminated) != 0 {
+                if exit_code(terminated) != 0 {
                     error = Some(self.reason.clone());
                 }
             } else if is_ready(status) && status.at("/state/running").is_some() {
@@ -140,7 +146,7 @@ impl Summary {
         }
     }
 
-    fn deletion(&mut self, pod: &Value) {
+    fn process_deletion(&mut self, pod: &Value) {
         if pod.at("/metadata/deletionTimestamp").is_none() {
             return;
         }
@@ -179,7 +185,7 @@ fn is_ready(status: &Value) -> bool {
     status.get("ready") == Some(&Value::Bool(true))
 }
 
-fn code(terminated: &Value) -> i64 {
+fn exit_code(terminated: &Value) -> i64 {
     terminated.get("exitCode").and_then(Value::as_i64).unwrap_or_default()
 }
 
@@ -187,7 +193,7 @@ fn exit_reason(terminated: &Value) -> String {
     let signal = terminated.get("signal").and_then(Value::as_i64).unwrap_or_default();
     match text(terminated, "/reason") {
         "" if signal != 0 => format!("Signal:{signal}"),
-        "" => format!("ExitCode:{}", code(terminated)),
+        "" => format!("ExitCode:{}", exit_code(terminated)),
         reason => reason.to_owned(),
     }
 }

@@ -1,4 +1,4 @@
-//! How a kind is printed: its columns and where the cells of a row come from.
+//! Defines a kind's table columns and how each cell is computed from an object.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -7,78 +7,78 @@ use jiff::Timestamp;
 use kube_api_schema::Level;
 use serde_json::Value;
 
-use super::{cells, later, pod, since};
-use crate::crd::Path;
+use super::{cells, pod, since, versioned};
+use crate::crd::JsonPath;
 
-/// A column of a table.
+/// A column definition of a `Table`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Column {
-    /// The heading, as in `Ready`; kubectl prints it in capitals.
+    /// The column name, such as `Ready`. kubectl prints it in upper case.
     pub name: Cow<'static, str>,
-    /// `string`, `integer`, `number`, `boolean` or `date`.
+    /// The OpenAPI type: `string`, `integer`, `number`, `boolean` or `date`.
     pub ty: &'static str,
     /// `name` for the column that names the object, otherwise empty.
     pub format: &'static str,
-    /// What it shows.
+    /// A human-readable description of the column.
     pub description: Cow<'static, str>,
-    /// 0: always shown; 1: only with `-o wide`.
+    /// 0 if the column is always shown, 1 if only with `-o wide`.
     pub priority: i32,
 }
 
-/// Where a cell comes from.
+/// How a table cell's value is computed from an object.
 #[derive(Clone)]
-pub(super) enum Cell {
-    /// The value at a JSON pointer, or this when there is none.
-    At(&'static str, Missing),
-    /// How many elements or entries there are.
+pub(super) enum CellSource {
+    /// The value at a JSON pointer, with a fallback if it is missing.
+    Field(&'static str, CellFallback),
+    /// The length of the array or map at a JSON pointer.
     Count(&'static str),
-    /// The time since the timestamp at this pointer.
-    Since(&'static str),
-    /// Computed.
-    By(fn(&Value, Timestamp) -> Value),
-    /// As a definition says, in a column of this type.
-    Found(Path, &'static str),
+    /// The time since the timestamp at a JSON pointer.
+    Age(&'static str),
+    /// A value computed by a function of the object and the current time.
+    Computed(fn(&Value, Timestamp) -> Value),
+    /// The value at the JSONPath of a CRD's printer column, with the column's type.
+    JsonPath(JsonPath, &'static str),
 }
 
-/// What stands in a cell without a value.
+/// The fallback for a table cell whose field is missing.
 #[derive(Clone, Copy)]
-pub(super) enum Missing {
+pub(super) enum CellFallback {
     Text(&'static str),
     Zero,
     False,
 }
 
-impl Cell {
-    fn of(&self, object: &Value, now: Timestamp) -> Value {
+impl CellSource {
+    fn evaluate(&self, object: &Value, now: Timestamp) -> Value {
         match self {
-            Self::At(pointer, missing) => match (object.pointer(pointer), *missing) {
+            Self::Field(pointer, missing) => match (object.pointer(pointer), *missing) {
                 (Some(value), _) if !value.is_null() && value != "" => value.clone(),
-                (_, Missing::Text(text)) => text.into(),
-                (_, Missing::Zero) => 0.into(),
-                (_, Missing::False) => false.into(),
+                (_, CellFallback::Text(text)) => text.into(),
+                (_, CellFallback::Zero) => 0.into(),
+                (_, CellFallback::False) => false.into(),
             },
             Self::Count(pointer) => match object.pointer(pointer) {
                 Some(Value::Array(items)) => items.len().into(),
                 Some(Value::Object(map)) => map.len().into(),
                 _ => 0.into(),
             },
-            Self::Since(pointer) => since(object.pointer(pointer), now).into(),
-            Self::By(compute) => compute(object, now),
-            Self::Found(path, ty) => {
-                path.find(object).first().map_or(Value::Null, |value| found(value, ty, now))
+            Self::Age(pointer) => since(object.pointer(pointer), now).into(),
+            Self::Computed(compute) => compute(object, now),
+            Self::JsonPath(path, ty) => {
+                path.find(object).first().map_or(Value::Null, |value| typed_cell(value, ty, now))
             }
         }
     }
 }
 
-/// How a kind is printed.
+/// Renders objects of one kind as table rows.
 #[derive(Clone)]
 pub struct Printer {
     columns: Vec<Column>,
-    cells: Vec<Cell>,
-    /// Whether cells are read from objects in the version that they are stored in.
-    pub(super) reads_stored: bool,
-    /// What a row says about its object besides the cells.
+    cells: Vec<CellSource>,
+    /// Whether objects are converted to the storage version before their cells are computed.
+    pub(super) uses_storage_version: bool,
+    /// Computes the `conditions` of an object's table row.
     pub(super) conditions: fn(&Value) -> Option<Value>,
 }
 
@@ -89,68 +89,68 @@ impl fmt::Debug for Printer {
 }
 
 impl Default for Printer {
-    /// Name and age: kinds without columns of their own.
+    /// Returns the printer for kinds without their own columns: name and age.
     fn default() -> Self {
-        Self::of(&[cells::NAME, cells::AGE])
+        Self::from_specs(&[cells::NAME, cells::AGE])
     }
 }
 
-/// Heading, type, priority, cell.
-pub(super) type Heading = (&'static str, &'static str, i32, Cell);
+/// A column's name, type, priority and cell source.
+pub(super) type ColumnSpec = (&'static str, &'static str, i32, CellSource);
 
 impl Printer {
-    /// The columns of a built-in kind.
+    /// Returns the printer of a built-in kind.
     pub fn builtin(group: &str, kind: &str) -> Self {
         Self::at(Level::default(), group, kind)
     }
 
     pub(crate) fn at(level: Level, group: &str, kind: &str) -> Self {
-        let headings = later::headings(level, kind).or_else(|| cells::headings(group, kind));
-        let printer = headings.map_or_else(Self::default, |headings| Self::of(&headings));
-        let conditions = if (group, kind) == ("", "Pod") { pod::completed } else { printer.conditions };
-        Self { reads_stored: true, conditions, ..printer }
+        let headings = versioned::columns_for(level, kind).or_else(|| cells::columns_for(group, kind));
+        let printer = headings.map_or_else(Self::default, |headings| Self::from_specs(&headings));
+        let conditions = if (group, kind) == ("", "Pod") { pod::row_conditions } else { printer.conditions };
+        Self { uses_storage_version: true, conditions, ..printer }
     }
 
-    fn of(headings: &[Heading]) -> Self {
-        let column = |(name, ty, priority, _): &Heading| Column {
+    fn from_specs(headings: &[ColumnSpec]) -> Self {
+        let column = |(name, ty, priority, _): &ColumnSpec| Column {
             name: Cow::Borrowed(name),
             ty,
             format: if matches!(*name, "Name" | "Attacher") { "name" } else { "" },
-            description: describe(name).into(),
+            description: column_description(name).into(),
             priority: *priority,
         };
         Self {
             columns: headings.iter().map(column).collect(),
             cells: headings.iter().map(|(.., cell)| cell.clone()).collect(),
-            reads_stored: false,
+            uses_storage_version: false,
             conditions: |_| None,
         }
     }
 
-    /// The name, and the columns of a definition.
+    /// Builds the printer for a CRD: the name column, followed by its `additionalPrinterColumns`.
     #[doc(hidden)]
-    pub fn defined(columns: impl IntoIterator<Item = (Column, Path)>) -> Self {
-        let mut printer = Self::of(&[cells::NAME]);
+    pub fn from_crd_columns(columns: impl IntoIterator<Item = (Column, JsonPath)>) -> Self {
+        let mut printer = Self::from_specs(&[cells::NAME]);
         for (column, path) in columns {
-            printer.cells.push(Cell::Found(path, column.ty));
+            printer.cells.push(CellSource::JsonPath(path, column.ty));
             printer.columns.push(column);
         }
         printer
     }
 
-    /// The columns.
+    /// Returns the column definitions.
     pub fn columns(&self) -> &[Column] {
         &self.columns
     }
 
-    /// The cells of one object, one per column. `now` is what ages count to.
+    /// Returns the cells of one object, one per column. Ages are relative to `now`.
     pub fn cells(&self, object: &Value, now: Timestamp) -> Vec<Value> {
-        self.cells.iter().map(|cell| cell.of(object, now)).collect()
+        self.cells.iter().map(|cell| cell.evaluate(object, now)).collect()
     }
 }
 
-/// A value in a column of a type; nothing where it does not fit.
-fn found(value: &Value, ty: &str, now: Timestamp) -> Value {
+/// Converts a value to a cell of the column type `ty`, or to null if the types do not match.
+fn typed_cell(value: &Value, ty: &str, now: Timestamp) -> Value {
     match (ty, value) {
         ("string", Value::String(_)) | ("boolean", Value::Bool(_)) => value.clone(),
         ("string", value) if !value.is_null() => value.to_string().into(),
@@ -162,7 +162,7 @@ fn found(value: &Value, ty: &str, now: Timestamp) -> Value {
     }
 }
 
-fn describe(column: &str) -> &'static str {
+fn column_description(column: &str) -> &'static str {
     match column {
         "Name" => {
             "Name must be unique within a namespace. Is required when creating resources, although some resources may \

@@ -4,7 +4,7 @@ use super::*;
 use crate::kinds::Kinds;
 
 #[test]
-fn durations_are_shortened_as_kubectl_does() {
+fn human_duration_matches_kubectl() {
     let cases = [
         (-5, "<invalid>"),
         (-1, "0s"),
@@ -38,7 +38,7 @@ fn cells(group: &str, kind: &str, object: &Value) -> Vec<String> {
 }
 
 #[test]
-fn pods_are_summed_up_as_kubectl_shows_them() {
+fn pod_status_columns_match_kubectl() {
     let ran = json!({"name": "a", "ready": true, "restartCount": 3, "state": {"running": {}},
         "lastState": {"terminated": {"finishedAt": "2024-01-01T00:55:00Z"}}});
     let base = |status: Value| {
@@ -72,13 +72,13 @@ fn pods_are_summed_up_as_kubectl_shows_them() {
     for (status, expected) in cases {
         assert_eq!(cells("", "Pod", &base(status.clone()))[1..4], expected, "{status}");
     }
-    let mut leaving = base(json!({"phase": "Running"}));
-    leaving["metadata"]["deletionTimestamp"] = "2024-01-01T00:59:00Z".into();
-    assert_eq!(cells("", "Pod", &leaving)[2], "Terminating");
+    let mut terminating = base(json!({"phase": "Running"}));
+    terminating["metadata"]["deletionTimestamp"] = "2024-01-01T00:59:00Z".into();
+    assert_eq!(cells("", "Pod", &terminating)[2], "Terminating");
 }
 
 #[test]
-fn other_kinds_have_upstreams_columns() {
+fn service_deployment_node_and_endpoints_columns_match_upstream() {
     let meta = json!({"name": "x", "creationTimestamp": "2024-01-01T00:58:00Z"});
     let service = json!({"metadata": meta, "spec": {"type": "NodePort", "clusterIP": "10.0.0.1",
         "ports": [{"port": 80, "nodePort": 30080, "protocol": "TCP"}], "selector": {"app": "web"}}});
@@ -98,7 +98,7 @@ fn other_kinds_have_upstreams_columns() {
 }
 
 #[test]
-fn tables_carry_metadata_and_headings() {
+fn table_includes_metadata_and_column_definitions() {
     let kind = Kinds::builtin().find("", "v1", "configmaps").unwrap();
     let object = json!({"metadata": {"name": "x"}, "data": {"a": "b"}});
     let now = jiff::Timestamp::UNIX_EPOCH;
@@ -113,7 +113,7 @@ fn tables_carry_metadata_and_headings() {
 }
 
 #[test]
-fn kinds_that_extend_the_server_have_columns() {
+fn extension_kinds_have_printer_columns() {
     let named = |name: &str, spec: Value| json!({"metadata": {"name": name, "creationTimestamp": "2024-01-01T00:00:00Z"}, "spec": spec});
     let service = named("v1.a.b", json!({"service": {"name": "s", "namespace": "n"}}));
     assert_eq!(cells("apiregistration.k8s.io", "APIService", &service), ["v1.a.b", "n/s", "Unknown", "60m"]);

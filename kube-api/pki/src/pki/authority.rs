@@ -10,22 +10,23 @@ use rcgen::{
 };
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
-use super::certificate::{blocks, public_keys};
+use super::certificate::{pem_blocks, public_keys};
 use super::{Certificate, PkiError, is_signed_by};
 
-/// How long an identity is valid, and how long before its end it is renewed.
-pub(super) const VALID_DAYS: i64 = 365;
-const RENEW_DAYS: i64 = 90;
-/// The same for a CA. It is renewed so early that no certificate outlives the copy of the CA that is handed out with it.
-pub(super) const CA_DAYS: i64 = 10 * VALID_DAYS;
-const CA_RENEW_DAYS: i64 = 2 * VALID_DAYS;
+/// The validity of a leaf certificate, and how long before expiry it is renewed, in days.
+pub(super) const CERT_VALIDITY_DAYS: i64 = 365;
+const CERT_RENEWAL_DAYS: i64 = 90;
+/// The validity and renewal window of a CA, in days. A CA is renewed early enough that no leaf certificate
+/// outlives the CA certificate distributed with it.
+pub(super) const CA_VALIDITY_DAYS: i64 = 10 * CERT_VALIDITY_DAYS;
+const CA_RENEW_DAYS: i64 = 2 * CERT_VALIDITY_DAYS;
 
-/// A certificate with its private key, both PEM.
+/// A certificate and its private key, both PEM-encoded.
 #[derive(Clone)]
 pub struct Identity {
-    /// The certificate.
+    /// The PEM-encoded certificate.
     pub cert_pem: String,
-    /// The private key, PKCS#8.
+    /// The PEM-encoded PKCS#8 private key.
     pub key_pem: String,
 }
 
@@ -35,19 +36,19 @@ impl fmt::Debug for Identity {
     }
 }
 
-/// Whom a certificate is for. Kubernetes reads the common name as the user and the organization as the group.
+/// The subject of a certificate. Kubernetes maps the common name to the user and the organization to the group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Subject {
     common_name: String,
     organization: Option<String>,
     dns: BTreeSet<String>,
     ips: BTreeSet<IpAddr>,
-    /// Whether a serving certificate is a client's too.
+    /// Whether a serving certificate is also valid for client authentication.
     is_client: bool,
 }
 
 impl Subject {
-    /// A subject of this common name, for a client certificate.
+    /// Creates the subject of a client certificate with the given common name.
     pub fn new(common_name: impl Into<String>) -> Self {
         Self {
             common_name: common_name.into(),
@@ -58,14 +59,14 @@ impl Subject {
         }
     }
 
-    /// Adds the group.
+    /// Sets the organization, which Kubernetes treats as the user's group.
     #[must_use]
     pub fn organization(mut self, organization: impl Into<String>) -> Self {
         self.organization = Some(organization.into());
         self
     }
 
-    /// Makes it a serving certificate for these names and addresses.
+    /// Makes this a serving certificate, with these DNS names and IP addresses as SANs.
     #[must_use]
     pub fn serving(mut self, dns: &[&str], ips: &[IpAddr]) -> Self {
         self.dns = dns.iter().map(ToString::to_string).collect();
@@ -73,16 +74,17 @@ impl Subject {
         self
     }
 
-    /// Lets a serving certificate be shown by a client too, as etcd's members do and administrators of them.
+    /// Allows a serving certificate to be used for client authentication too, as etcd members and their
+    /// administrators need.
     #[must_use]
     pub fn also_client(mut self) -> Self {
         self.is_client = true;
         self
     }
 
-    /// Whom a certificate is for.
-    pub(super) fn of(cert_pem: &str) -> Option<Self> {
-        subject_of(&X509Certificate::from_der(&parse_pem(cert_pem)?).ok()?.1)
+    /// Parses the subject of a PEM certificate.
+    pub(super) fn from_cert_pem(cert_pem: &str) -> Option<Self> {
+        parse_subject(&X509Certificate::from_der(&parse_pem(cert_pem)?).ok()?.1)
     }
 
     pub(super) fn common_name(&self) -> &str {
@@ -94,21 +96,22 @@ impl Subject {
     }
 }
 
-/// The cluster's certificate authority. Without its key it vouches for what it signed, and signs nothing.
-pub(super) struct Authority {
+/// The cluster's CA. Without its private key it can verify certificates but not sign them.
+pub(super) struct CertificateAuthority {
     cert_pem: String,
     issuer: Option<Issuer<'static, KeyPair>>,
 }
 
-impl fmt::Debug for Authority {
+impl fmt::Debug for CertificateAuthority {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Authority").field("cert_pem", &self.cert_pem).finish_non_exhaustive()
+        f.debug_struct("CertificateAuthority").field("cert_pem", &self.cert_pem).finish_non_exhaustive()
     }
 }
 
-impl Authority {
-    /// An authority over a key. One made again over the same key vouches for what the first one signed.
-    pub(super) fn over(key_pem: &str, name: &str, now: Timestamp) -> Result<Self, PkiError> {
+impl CertificateAuthority {
+    /// Creates a self-signed CA from a private key. A CA that is recreated from the same key still verifies
+    /// earlier certificates.
+    pub(super) fn from_key(key_pem: &str, name: &str, now: Timestamp) -> Result<Self, PkiError> {
         let failed = |source| PkiError::Sign { name: name.into(), source };
         let params = ca_params(name, now).map_err(failed)?;
         let key = KeyPair::from_pem(key_pem).map_err(failed)?;
@@ -119,7 +122,7 @@ impl Authority {
     pub(super) fn load(path: &Path, cert_pem: String, key_pem: Option<String>) -> Result<Self, PkiError> {
         let malformed = || PkiError::Malformed { path: path.into(), wanted: "a certificate authority" };
         let issuer = key_pem.map(|key_pem| {
-            let key = key_of(&cert_pem, &key_pem).map_or_else(|| KeyPair::from_pem(&key_pem), Ok);
+            let key = find_matching_key(&cert_pem, &key_pem).map_or_else(|| KeyPair::from_pem(&key_pem), Ok);
             key.and_then(|key| Issuer::from_ca_cert_pem(&cert_pem, key)).map_err(|_| malformed())
         });
         let issuer = issuer.transpose()?;
@@ -127,20 +130,24 @@ impl Authority {
         Ok(Self { issuer, cert_pem })
     }
 
-    /// Extends a managed CA that expires soon, over the same key and name, so that all it signed stays valid. Returns whether it
-    /// did. The start of its validity stays: a clock that was wrong for a moment must not leave a CA of the future.
+    /// Renews a managed CA that expires soon, with the same key and name so that issued certificates stay
+    /// valid. Returns whether it was renewed. `notBefore` is kept, so that a briefly wrong clock cannot
+    /// produce a CA that is not yet valid.
     pub(super) fn renew(&mut self, now: Timestamp) -> Result<bool, PkiError> {
-        let is_due = |own: &Certificate| own.is_managed() && own.expires_within(CA_RENEW_DAYS, now);
-        let Some((own, issuer)) = Certificate::parse(&self.cert_pem).filter(is_due).zip(self.issuer.as_ref())
+        let is_due =
+            |current: &Certificate| current.is_managed() && current.expires_within(CA_RENEW_DAYS, now);
+        let Some((current, issuer)) =
+            Certificate::parse(&self.cert_pem).filter(is_due).zip(self.issuer.as_ref())
         else {
             return Ok(false);
         };
-        let failed = |source| PkiError::Sign { name: own.subject.clone(), source };
-        let mut params = ca_params(&own.subject, now).map_err(failed)?;
-        params.not_before = midnight(own.not_before, 0);
+        let failed = |source| PkiError::Sign { name: current.subject.clone(), source };
+        let mut params = ca_params(&current.subject, now).map_err(failed)?;
+        params.not_before = midnight(current.not_before, 0);
         params.serial_number = Some(now.as_second().unsigned_abs().into());
         let renewed = params.self_signed(issuer.key()).map_err(failed)?.pem();
-        self.cert_pem = std::iter::once(renewed).chain(blocks(&self.cert_pem).into_iter().skip(1)).collect();
+        self.cert_pem =
+            std::iter::once(renewed).chain(pem_blocks(&self.cert_pem).into_iter().skip(1)).collect();
         Ok(true)
     }
 
@@ -148,32 +155,37 @@ impl Authority {
         &self.cert_pem
     }
 
-    /// `None` without the authority's key.
+    /// Issues a certificate, or returns `None` if the CA's private key is unavailable.
     pub(super) fn sign(&self, subject: &Subject, now: Timestamp) -> Option<Result<Identity, PkiError>> {
-        let signed = signed(self.issuer.as_ref()?, subject, now);
+        let signed = issue_certificate(self.issuer.as_ref()?, subject, now);
         Some(signed.map_err(|source| PkiError::Sign { name: subject.common_name.clone(), source }))
     }
 
-    /// Whether this authority signed `identity` for exactly this subject and it stays valid for a while.
-    pub(super) fn vouches_for(&self, identity: &Identity, subject: &Subject, now: Timestamp) -> bool {
-        let is_current = |leaf: Certificate| leaf.not_before <= now && !leaf.expires_within(RENEW_DAYS, now);
+    /// Returns whether this CA signed `identity` for exactly `subject`, and the certificate is not due for renewal.
+    pub(super) fn is_valid_for(&self, identity: &Identity, subject: &Subject, now: Timestamp) -> bool {
+        let is_current =
+            |leaf: Certificate| leaf.not_before <= now && !leaf.expires_within(CERT_RENEWAL_DAYS, now);
         is_signed_by(&identity.cert_pem, &self.cert_pem)
             && (self.issuer.is_none() || Certificate::parse(&identity.cert_pem).is_some_and(is_current))
-            && Subject::of(&identity.cert_pem)
-                .is_some_and(|has| Subject { is_client: subject.is_client, ..has } == *subject)
+            && Subject::from_cert_pem(&identity.cert_pem)
+                .is_some_and(|actual| Subject { is_client: subject.is_client, ..actual } == *subject)
     }
 }
 
 fn ca_params(name: &str, now: Timestamp) -> Result<CertificateParams, rcgen::Error> {
-    let mut params = params(&Subject::new(name), now, CA_DAYS)?;
+    let mut params = certificate_params(&Subject::new(name), now, CA_VALIDITY_DAYS)?;
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.key_usages =
         vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     Ok(params)
 }
 
-fn signed(issuer: &Issuer<'_, KeyPair>, subject: &Subject, now: Timestamp) -> Result<Identity, rcgen::Error> {
-    let mut params = params(subject, now, VALID_DAYS)?;
+fn issue_certificate(
+    issuer: &Issuer<'_, KeyPair>,
+    subject: &Subject,
+    now: Timestamp,
+) -> Result<Identity, rcgen::Error> {
+    let mut params = certificate_params(subject, now, CERT_VALIDITY_DAYS)?;
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyEncipherment];
     params.extended_key_usages = match (subject.is_server(), subject.is_client) {
         (true, true) => vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth],
@@ -186,25 +198,30 @@ fn signed(issuer: &Issuer<'_, KeyPair>, subject: &Subject, now: Timestamp) -> Re
     Ok(Identity { cert_pem: cert.pem(), key_pem: key.serialize_pem() })
 }
 
-/// Named, since tokens are signed with P-256 and the library's own choice may change.
+/// Generates a P-256 key. The algorithm is explicit because tokens are signed with P-256 and `rcgen`'s
+/// default may change.
 fn new_key() -> Result<KeyPair, rcgen::Error> {
     KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)
 }
 
-/// A new private key, PKCS#8 in PEM; `name` is for the error.
+/// Generates a PEM-encoded PKCS#8 private key. `name` is used in the error.
 pub(super) fn generate_key(name: &str) -> Result<String, PkiError> {
     let key = new_key().map_err(|source| PkiError::Sign { name: name.into(), source })?;
     Ok(key.serialize_pem())
 }
 
-fn params(subject: &Subject, now: Timestamp, days: i64) -> Result<CertificateParams, rcgen::Error> {
+fn certificate_params(
+    subject: &Subject,
+    now: Timestamp,
+    days: i64,
+) -> Result<CertificateParams, rcgen::Error> {
     let mut params = CertificateParams::new(subject.dns.iter().cloned().collect::<Vec<_>>())?;
     params.subject_alt_names.extend(subject.ips.iter().copied().map(SanType::IpAddress));
     params.distinguished_name.push(DnType::CommonName, subject.common_name.clone());
     if let Some(organization) = &subject.organization {
         params.distinguished_name.push(DnType::OrganizationName, organization.clone());
     }
-    // A day early, so that a clock that runs behind does not refuse it.
+    // Backdate by a day to tolerate clock skew.
     params.not_before = midnight(now, -1);
     params.not_after = midnight(now, days);
     Ok(params)
@@ -219,14 +236,15 @@ pub(super) fn parse_pem(pem: &str) -> Option<Vec<u8>> {
     x509_parser::pem::parse_x509_pem(pem.as_bytes()).ok().map(|(_, pem)| pem.contents)
 }
 
-/// The key of the first certificate. After an interrupted [`Rotation::switch`](super::Rotation::switch) that is not the first key.
-fn key_of(cert_pem: &str, keys_pem: &str) -> Option<KeyPair> {
+/// Finds the private key of the first certificate. After an interrupted
+/// [`Rotation::switch`](super::Rotation::switch), it is not the first key in the file.
+fn find_matching_key(cert_pem: &str, keys_pem: &str) -> Option<KeyPair> {
     let public = public_keys(cert_pem).into_iter().next()?;
-    let mut keys = blocks(keys_pem).into_iter().filter_map(|key| KeyPair::from_pem(&key).ok());
+    let mut keys = pem_blocks(keys_pem).into_iter().filter_map(|key| KeyPair::from_pem(&key).ok());
     keys.find(|key| key.subject_public_key_info() == public)
 }
 
-fn subject_of(leaf: &X509Certificate<'_>) -> Option<Subject> {
+fn parse_subject(leaf: &X509Certificate<'_>) -> Option<Subject> {
     let name = |mut names: Box<dyn Iterator<Item = _> + '_>| {
         names
             .next()

@@ -1,11 +1,11 @@
 use jiff::Timestamp;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-use super::authority::{CA_DAYS, VALID_DAYS, parse_pem};
+use super::authority::{CA_VALIDITY_DAYS, CERT_VALIDITY_DAYS, parse_pem};
 
-const DAY: i64 = 86_400;
+const SECONDS_PER_DAY: i64 = 86_400;
 
-/// What a certificate says of itself.
+/// The names and validity period of an X.509 certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Certificate {
@@ -13,16 +13,16 @@ pub struct Certificate {
     pub subject: String,
     /// The issuer's common name.
     pub issuer: String,
-    /// When it becomes valid.
+    /// The start of the validity period.
     pub not_before: Timestamp,
-    /// When it expires.
+    /// The end of the validity period.
     pub not_after: Timestamp,
-    /// Whether it may sign others.
+    /// Whether this is a CA certificate.
     pub is_ca: bool,
 }
 
 impl Certificate {
-    /// Reads the first certificate of a PEM text.
+    /// Parses the first certificate in a PEM string.
     pub fn parse(pem: &str) -> Option<Self> {
         let der = parse_pem(pem)?;
         let (_, certificate) = X509Certificate::from_der(&der).ok()?;
@@ -38,25 +38,28 @@ impl Certificate {
         })
     }
 
-    /// Whether a [`Pki`](super::Pki) issued it, and so may replace it. Every other one is the operator's.
+    /// Whether a [`Pki`](super::Pki) issued this certificate and may therefore replace it. Any other
+    /// certificate belongs to the cluster administrator.
     ///
-    /// Ours are known by their validity, which begins and ends at midnight UTC and has a fixed length. A list of what was issued
-    /// would know nothing of the certificates of earlier releases.
+    /// Managed certificates are recognized by their validity period, which starts and ends at midnight UTC
+    /// and has a fixed length. A record of issued certificates would miss those from earlier releases.
     pub fn is_managed(&self) -> bool {
         let (begins, ends) = (self.not_before.as_second(), self.not_after.as_second());
-        let days = (ends - begins) / DAY - 1;
+        let days = (ends - begins) / SECONDS_PER_DAY - 1;
         let has_our_length = match self.is_ca {
             true => {
-                days >= CA_DAYS && self.subject == self.issuer && self.subject.starts_with(super::AUTHORITY)
+                days >= CA_VALIDITY_DAYS
+                    && self.subject == self.issuer
+                    && self.subject.starts_with(super::CA_COMMON_NAME)
             }
-            false => days == VALID_DAYS,
+            false => days == CERT_VALIDITY_DAYS,
         };
-        begins % DAY == 0 && ends % DAY == 0 && has_our_length
+        begins % SECONDS_PER_DAY == 0 && ends % SECONDS_PER_DAY == 0 && has_our_length
     }
 
-    /// Whether it is expired `days` after `now`.
+    /// Whether the certificate expires within `days` of `now`.
     pub fn expires_within(&self, days: i64, now: Timestamp) -> bool {
-        self.not_after.as_second() <= now.as_second().saturating_add(days.saturating_mul(DAY))
+        self.not_after.as_second() <= now.as_second().saturating_add(days.saturating_mul(SECONDS_PER_DAY))
     }
 }
 
@@ -67,8 +70,8 @@ pub fn is_signed_by(cert_pem: &str, ca_pem: &str) -> bool {
     parsed.is_some_and(|((_, ca), (_, leaf))| leaf.verify_signature(Some(ca.public_key())).is_ok())
 }
 
-/// The blocks of a PEM text, each with a final line feed.
-pub(super) fn blocks(pem: &str) -> Vec<String> {
+/// Splits a PEM string into its blocks, each ending in a newline.
+pub(super) fn pem_blocks(pem: &str) -> Vec<String> {
     let block = |text: &str| {
         let (body, rest) = text.split_once("-----END ")?;
         Some(format!("-----BEGIN {body}-----END {}-----\n", rest.split_once("-----")?.0))
@@ -76,10 +79,10 @@ pub(super) fn blocks(pem: &str) -> Vec<String> {
     pem.split("-----BEGIN ").skip(1).filter_map(block).collect()
 }
 
-/// The public keys of all certificates in a PEM text.
+/// Returns the public keys of all certificates in a PEM string.
 pub(super) fn public_keys(pem: &str) -> Vec<Vec<u8>> {
     let key = |block: &String| {
         Some(X509Certificate::from_der(&parse_pem(block)?).ok()?.1.public_key().raw.to_vec())
     };
-    blocks(pem).iter().filter_map(key).collect()
+    pem_blocks(pem).iter().filter_map(key).collect()
 }

@@ -4,8 +4,8 @@ use serde_json::json;
 
 use super::Identity;
 
-/// A kubeconfig with everything inline, for the API server at `server` (a URL) as the user `user`. It is JSON, which is YAML too; see
-/// [`merge_kubeconfig`](super::merge_kubeconfig) for one that people open.
+/// Builds a kubeconfig with inline credentials for `user` and the API server URL `server`. The output is
+/// JSON, which is valid YAML; see [`merge_kubeconfig`](super::merge_kubeconfig) for human-readable YAML.
 pub fn kubeconfig(server: &str, ca_pem: &str, identity: &Identity, user: &str) -> String {
     let context = format!("{user}@kubernetes");
     let config = json!({

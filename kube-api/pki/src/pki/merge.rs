@@ -6,45 +6,46 @@ use serde_json::{Map, Value, json};
 use super::Identity;
 use super::certificate::public_keys;
 
-/// Why a text takes no further cluster.
+/// The existing text could not be parsed or rewritten as a kubeconfig.
 #[derive(Debug, thiserror::Error)]
 #[error("not a kubeconfig")]
 pub struct KubeconfigError(#[source] Box<dyn std::error::Error + Send + Sync>);
 
-/// A kubeconfig, as far as it matters here.
+/// The kubeconfig fields that merging needs. All other fields are preserved in `rest`.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-struct Config {
-    clusters: Option<Vec<Entry>>,
-    contexts: Option<Vec<Entry>>,
+struct KubeconfigFile {
+    clusters: Option<Vec<NamedEntry>>,
+    contexts: Option<Vec<NamedEntry>>,
     current_context: Option<String>,
-    users: Option<Vec<Entry>>,
+    users: Option<Vec<NamedEntry>>,
     #[serde(flatten)]
     rest: Map<String, Value>,
 }
 
-/// A cluster, context or user: its name beside a field that is called as what it is.
+/// A named kubeconfig entry, with its settings under a `cluster`, `context` or `user` key.
 #[derive(Serialize, Deserialize)]
-struct Entry {
+struct NamedEntry {
     name: String,
     #[serde(flatten)]
     fields: Map<String, Value>,
 }
 
-impl Entry {
+impl NamedEntry {
     fn text(&self, kind: &str, field: &str) -> &str {
         self.fields.get(kind).and_then(|inner| inner[field].as_str()).unwrap_or_default()
     }
 }
 
-/// Puts the cluster at `server` (a URL) into a kubeconfig (YAML or JSON; empty for none yet), with the user `user`, and makes it the
-/// current one. Answers YAML.
+/// Merges the cluster at the URL `server` and the user `user` into a kubeconfig (YAML, JSON or empty), and
+/// makes them the current context. Returns YAML.
 ///
-/// All else stays, other clusters and unknown fields included; comments go, as they do when `kubectl config` writes. A cluster that is
-/// in there already, which its CA tells, is brought up to date in its place. If another one has its name, it gets a number.
+/// Other clusters and unknown fields are preserved, but comments are lost, as with `kubectl config`. An
+/// existing entry for this cluster, identified by its CA, is updated in place. If a different cluster already
+/// has the name, a numeric suffix is added.
 ///
 /// # Errors
-/// [`KubeconfigError`] for a text that is something else, and better left alone.
+/// Returns [`KubeconfigError`] if `existing` is not a kubeconfig, in which case it should not be overwritten.
 pub fn merge_kubeconfig(
     existing: &str,
     server: &str,
@@ -52,7 +53,7 @@ pub fn merge_kubeconfig(
     identity: &Identity,
     user: &str,
 ) -> Result<String, KubeconfigError> {
-    serde_saphyr::to_string(&merged(parse(existing)?, server, ca_pem, identity, user))
+    serde_saphyr::to_string(&merge_cluster(parse(existing)?, server, ca_pem, identity, user))
         .map_err(|error| KubeconfigError(error.into()))
 }
 
@@ -60,7 +61,7 @@ pub fn merge_kubeconfig(
 /// Returns `None` if they are up to date.
 ///
 /// # Errors
-/// [`KubeconfigError`] for a text that is something else.
+/// Returns [`KubeconfigError`] if `existing` is not a kubeconfig.
 pub fn renew_kubeconfig(
     existing: &str,
     server: &str,
@@ -69,7 +70,7 @@ pub fn renew_kubeconfig(
     user: &str,
 ) -> Result<Option<String>, KubeconfigError> {
     let before = parse(existing)?;
-    let has = |entries: &Option<Vec<Entry>>, kind, field, pem: &str| {
+    let has = |entries: &Option<Vec<NamedEntry>>, kind, field, pem: &str| {
         entries.iter().flatten().any(|entry| entry.text(kind, field) == STANDARD.encode(pem))
     };
     if has(&before.clusters, "cluster", "certificate-authority-data", ca_pem)
@@ -78,41 +79,54 @@ pub fn renew_kubeconfig(
         return Ok(None);
     }
     let current = before.current_context.clone();
-    let mut config = merged(before, server, ca_pem, identity, user);
+    let mut config = merge_cluster(before, server, ca_pem, identity, user);
     config.current_context = current.or(config.current_context);
     serde_saphyr::to_string(&config).map(Some).map_err(|error| KubeconfigError(error.into()))
 }
 
-fn parse(existing: &str) -> Result<Config, KubeconfigError> {
+fn parse(existing: &str) -> Result<KubeconfigFile, KubeconfigError> {
     match existing.trim() {
-        "" => Ok(Config::default()),
+        "" => Ok(KubeconfigFile::default()),
         text => kube_api_compat::yaml::from_str(text).map_err(|error| KubeconfigError(error.into())),
     }
 }
 
-/// Whether a cluster's entry trusts one of these CAs. A CA that was renewed has the same key.
-fn shares_a_ca(entry: &Entry, ca_pem: &str) -> bool {
-    let known = STANDARD.decode(entry.text("cluster", "certificate-authority-data")).unwrap_or_default();
-    let (known, ours) = (String::from_utf8_lossy(&known), public_keys(ca_pem));
-    known == ca_pem || public_keys(&known).iter().any(|key| ours.contains(key))
+/// Returns whether a cluster entry trusts one of the CAs in `ca_pem`. Compares public keys, which a renewed
+/// CA keeps.
+fn has_matching_ca(entry: &NamedEntry, ca_pem: &str) -> bool {
+    let entry_ca = STANDARD.decode(entry.text("cluster", "certificate-authority-data")).unwrap_or_default();
+    let (entry_ca, ours) = (String::from_utf8_lossy(&entry_ca), public_keys(ca_pem));
+    entry_ca == ca_pem || public_keys(&entry_ca).iter().any(|key| ours.contains(key))
 }
 
-fn merged(mut config: Config, server: &str, ca_pem: &str, identity: &Identity, user: &str) -> Config {
+fn merge_cluster(
+    mut config: KubeconfigFile,
+    server: &str,
+    ca_pem: &str,
+    identity: &Identity,
+    user: &str,
+) -> KubeconfigFile {
     let authority = STANDARD.encode(ca_pem);
     let (clusters, users) = (config.clusters.get_or_insert_default(), config.users.get_or_insert_default());
     let contexts = config.contexts.get_or_insert_default();
-    let same = clusters.iter().find(|entry| shares_a_ca(entry, ca_pem));
-    let cluster = same.map_or_else(|| free("kubernetes", clusters), |entry| entry.name.clone());
-    let ours = |entry: &&Entry| {
-        entry.text("context", "cluster") == cluster && is_free_for(entry.text("context", "user"), user)
+    let existing_cluster = clusters.iter().find(|entry| has_matching_ca(entry, ca_pem));
+    let cluster =
+        existing_cluster.map_or_else(|| unique_name("kubernetes", clusters), |entry| entry.name.clone());
+    let ours = |entry: &&NamedEntry| {
+        entry.text("context", "cluster") == cluster && is_derived_name(entry.text("context", "user"), user)
     };
-    let known = contexts.iter().find(ours).map(|entry| entry.text("context", "user").to_owned());
-    let user = known.unwrap_or_else(|| free(user, users));
+    let existing_user = contexts.iter().find(ours).map(|entry| entry.text("context", "user").to_owned());
+    let user = existing_user.unwrap_or_else(|| unique_name(user, users));
     let context = format!("{user}@{cluster}");
-    put(clusters, &cluster, "cluster", json!({"server": server, "certificate-authority-data": authority}));
+    upsert_entry(
+        clusters,
+        &cluster,
+        "cluster",
+        json!({"server": server, "certificate-authority-data": authority}),
+    );
     let (cert, key) = (STANDARD.encode(&identity.cert_pem), STANDARD.encode(&identity.key_pem));
-    put(users, &user, "user", json!({"client-certificate-data": cert, "client-key-data": key}));
-    put(contexts, &context, "context", json!({"cluster": cluster, "user": user}));
+    upsert_entry(users, &user, "user", json!({"client-certificate-data": cert, "client-key-data": key}));
+    upsert_entry(contexts, &context, "context", json!({"cluster": cluster, "user": user}));
     config.current_context = Some(context);
     for (field, value) in [("apiVersion", "v1"), ("kind", "Config")] {
         config.rest.entry(field).or_insert_with(|| value.into());
@@ -120,24 +134,24 @@ fn merged(mut config: Config, server: &str, ca_pem: &str, identity: &Identity, u
     config
 }
 
-/// The name, or the first with a number that nobody has.
-fn free(name: &str, entries: &[Entry]) -> String {
+/// Returns `name` if it is unused, or else the first unused `name-N`.
+fn unique_name(name: &str, entries: &[NamedEntry]) -> String {
     let numbered = (2..).map(|n| format!("{name}-{n}"));
     let mut names = std::iter::once(name.to_owned()).chain(numbered);
     names.find(|name| entries.iter().all(|entry| entry.name != *name)).unwrap_or_default()
 }
 
-/// Whether `free` may have answered `name` when `wanted` was asked for.
-fn is_free_for(name: &str, wanted: &str) -> bool {
-    let Some(rest) = name.strip_prefix(wanted) else { return false };
+/// Returns whether `name` is `base` with an optional numeric suffix, as produced by `unique_name`.
+fn is_derived_name(name: &str, base: &str) -> bool {
+    let Some(rest) = name.strip_prefix(base) else { return false };
     rest.is_empty() || rest.strip_prefix('-').is_some_and(|number| number.parse::<u32>().is_ok())
 }
 
-/// Sets fields of an entry, which is made if there is none of that name.
-fn put(entries: &mut Vec<Entry>, name: &str, kind: &str, fields: Value) {
+/// Sets fields of the named entry, creating the entry if it does not exist.
+fn upsert_entry(entries: &mut Vec<NamedEntry>, name: &str, kind: &str, fields: Value) {
     let at = entries.iter().position(|entry| entry.name == name).unwrap_or(entries.len());
     if at == entries.len() {
-        entries.push(Entry { name: name.to_owned(), fields: Map::new() });
+        entries.push(NamedEntry { name: name.to_owned(), fields: Map::new() });
     }
     let Some(inner) = entries.get_mut(at).map(|entry| entry.fields.entry(kind).or_insert_with(|| json!({})))
     else {

@@ -1,13 +1,13 @@
 //! A cluster's PKI: one CA, the certificates it signs, the service account signing key, and kubeconfigs.
 //!
-//! Everything is kept in one directory under `kubeadm`'s file names (`ca.crt`, `ca.key`, `sa.key`, `apiserver.crt`, …),
-//! so that separate processes find the same identities. A certificate that is missing, expires within 90 days or no longer
-//! fits its names is issued again, and the CA is extended over the same key two years before its end. A certificate that somebody else
-//! put there is used as it is, and never replaced. [`Rotation`] replaces the keys of the CA and of service accounts.
+//! All files live in one directory under `kubeadm`'s names (`ca.crt`, `ca.key`, `sa.key`, `apiserver.crt`,
+//! …), so that separate processes share the same identities. A certificate is reissued if it is missing,
+//! expires within 90 days or has different names than requested. The CA is renewed with the same key two
+//! years before it expires. An externally provided certificate is used as is and never replaced. [`Rotation`]
+//! replaces the CA and service account keys.
 //!
-//! Without `ca.key` (kept elsewhere, or lost)
-//! existing identities keep working, and only signing a new one fails. Keys are ECDSA P-256, readable only by their
-//! owner, and written atomically.
+//! Without `ca.key` (an external CA, or a lost key), existing certificates keep working and only issuing new
+//! ones fails. Keys are ECDSA P-256, readable only by their owner, and written atomically.
 //!
 //! ```
 //! use kube_api_pki::pki::{Pki, Subject};
@@ -34,85 +34,85 @@ use std::path::{Path, PathBuf};
 
 use jiff::Timestamp;
 
-use authority::Authority;
+use authority::CertificateAuthority;
 pub use authority::{Identity, Subject};
 pub use certificate::{Certificate, is_signed_by};
 pub use kubeconfig::kubeconfig;
 pub use merge::{KubeconfigError, merge_kubeconfig, renew_kubeconfig};
 pub use rotation::{Rotation, RotationStep};
 
-/// Why an identity could not be had.
+/// An error from loading, issuing or rotating certificates and keys.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum PkiError {
     /// A file could not be read or written.
     #[error("{path}")]
     File {
-        /// The file.
+        /// The path of the file.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying I/O error.
         source: std::io::Error,
     },
-    /// A file does not hold what its name says; remove it to have it made anew.
+    /// A file has unexpected contents. Remove the file to have it regenerated.
     #[error("{path} is not {wanted}")]
     Malformed {
-        /// The file.
+        /// The path of the file.
         path: PathBuf,
-        /// What it should be.
+        /// A description of the expected contents.
         wanted: &'static str,
     },
-    /// A certificate has to be signed, and the authority's key is not there.
+    /// A certificate must be signed, but the CA's private key is missing.
     #[error(
         "{path} is missing, so no certificate can be signed for {name:?}: restore it, or remove the whole directory to start with a new CA"
     )]
     #[non_exhaustive]
     NoKey {
-        /// Where the key belongs.
+        /// The expected path of the CA key.
         path: PathBuf,
-        /// The common name.
+        /// The common name of the requested certificate.
         name: String,
     },
-    /// A certificate could not be made from these names.
+    /// Generating a key or signing a certificate failed.
     #[error("failed to sign a certificate for {name:?}")]
     Sign {
-        /// The common name.
+        /// The common name of the requested certificate.
         name: String,
-        /// What the library said.
+        /// The underlying `rcgen` error.
         source: rcgen::Error,
     },
-    /// A step of a [`Rotation`] does not fit the state of the files; nothing was changed.
+    /// A [`Rotation`] step is not allowed in the current state of the files. Nothing was changed.
     #[error("{path} {why}")]
     #[non_exhaustive]
     Rotation {
-        /// The file.
+        /// The path of the offending file or directory.
         path: PathBuf,
-        /// What is in the way.
+        /// The reason why the step was rejected.
         why: &'static str,
     },
 }
 
-/// The authority's common name.
-const AUTHORITY: &str = "kubernetes";
+/// The CA's common name.
+const CA_COMMON_NAME: &str = "kubernetes";
 
-/// The identities of one cluster, in a folder.
+/// The CA, certificates and keys of one cluster, stored in a directory.
 #[derive(Debug)]
 pub struct Pki {
     dir: PathBuf,
-    authority: Authority,
+    authority: CertificateAuthority,
     service_account_key: String,
     now: Timestamp,
 }
 
 impl Pki {
-    /// Opens the folder `dir`, making it with a new CA if it is empty. `now` decides what has expired.
+    /// Opens the PKI directory `dir`, creating it and a new CA if needed. Expiry is checked against `now`.
     ///
     /// # Errors
-    /// [`PkiError`], naming the file.
+    /// Returns a [`PkiError`] with the path of the file that is unreadable, unwritable or malformed.
     pub fn open(dir: impl Into<PathBuf>, now: Timestamp) -> Result<Self, PkiError> {
         let dir = dir.into();
         files::make_dir(&dir)?;
         let _lock = files::lock(&dir)?;
-        let authority = authority(&dir, now)?;
+        let authority = load_or_create_ca(&dir, now)?;
         let service_account_key = match files::read(&dir.join("sa.key"))? {
             Some(key) => key,
             None => {
@@ -124,33 +124,36 @@ impl Pki {
         Ok(Self { dir, authority, service_account_key, now })
     }
 
-    /// The folder.
+    /// Returns the PKI directory.
     pub fn dir(&self) -> &Path {
         &self.dir
     }
 
-    /// The CA's certificate, PEM. During a [`Rotation`] another trusted CA follows the one that signs.
+    /// Returns the PEM-encoded CA certificate. During a [`Rotation`], the signing CA is followed by a second
+    /// trusted CA.
     pub fn ca_pem(&self) -> &str {
         self.authority.cert_pem()
     }
 
-    /// The private key that signs service account tokens: P-256, PKCS#8, PEM. During a [`Rotation`] another trusted key follows it.
+    /// Returns the private key that signs service account tokens (P-256, PKCS#8, PEM). During a [`Rotation`],
+    /// a second trusted key follows it.
     pub fn service_account_key(&self) -> &str {
         &self.service_account_key
     }
 
-    /// The client identity kept as `NAME.crt` and `NAME.key`.
+    /// Loads the client certificate and key from `NAME.crt` and `NAME.key`, issuing them if needed.
     ///
     /// # Errors
-    /// [`PkiError`], naming the file or the subject.
+    /// Returns a [`PkiError`] if a file is inaccessible or malformed, or if signing fails.
     pub fn client(&self, name: &str, subject: &Subject) -> Result<Identity, PkiError> {
-        self.identity(name, subject)
+        self.load_or_issue(name, subject)
     }
 
-    /// The serving identity kept as `NAME.crt` and `NAME.key`, valid for these DNS names and addresses.
+    /// Loads the serving certificate and key from `NAME.crt` and `NAME.key`, issuing them for these DNS names
+    /// and IP addresses if needed.
     ///
     /// # Errors
-    /// [`PkiError`], naming the file or the subject.
+    /// Returns a [`PkiError`] if a file is inaccessible or malformed, or if signing fails.
     pub fn server(
         &self,
         name: &str,
@@ -158,46 +161,47 @@ impl Pki {
         dns: &[&str],
         ips: &[IpAddr],
     ) -> Result<Identity, PkiError> {
-        self.identity(name, &Subject::new(common_name).serving(dns, ips))
+        self.load_or_issue(name, &Subject::new(common_name).serving(dns, ips))
     }
 
     /// Issues `NAME.crt` again, for the same subject and with a new key. Returns false, and changes nothing, if there is no such
     /// certificate or it is not [managed](Certificate::is_managed).
     ///
     /// # Errors
-    /// [`PkiError`], naming the file or the subject.
+    /// Returns a [`PkiError`] if a file is inaccessible, or if signing fails.
     pub fn reissue(&self, name: &str) -> Result<bool, PkiError> {
         let _lock = files::lock(&self.dir)?;
-        self.managed(name)?.map_or(Ok(false), |subject| self.issue(name, &subject).map(|_| true))
+        self.managed_subject(name)?.map_or(Ok(false), |subject| self.issue(name, &subject).map(|_| true))
     }
 
-    /// [`Pki::reissue`] only if `NAME.crt` expires soon, is not valid yet, or is not of the CA that signs now.
+    /// Like [`Pki::reissue`], but only if `NAME.crt` expires soon, is not yet valid, or was not issued by the
+    /// current signing CA.
     ///
     /// # Errors
-    /// [`PkiError`], naming the file or the subject.
+    /// Returns a [`PkiError`] if a file is inaccessible, or if signing fails.
     pub fn renew(&self, name: &str) -> Result<(), PkiError> {
-        self.managed(name)?.map_or(Ok(()), |subject| self.identity(name, &subject).map(drop))
+        self.managed_subject(name)?.map_or(Ok(()), |subject| self.load_or_issue(name, &subject).map(drop))
     }
 
-    /// The subject of `NAME.crt`, if that is ours to replace.
-    fn managed(&self, name: &str) -> Result<Option<Subject>, PkiError> {
-        let is_ours =
+    /// Returns the subject of `NAME.crt` if it is a managed leaf certificate.
+    fn managed_subject(&self, name: &str) -> Result<Option<Subject>, PkiError> {
+        let is_managed_leaf =
             |pem: &String| Certificate::parse(pem).is_some_and(|found| found.is_managed() && !found.is_ca);
         Ok(files::read(&self.dir.join(format!("{name}.crt")))?
-            .filter(is_ours)
-            .and_then(|pem| Subject::of(&pem)))
+            .filter(is_managed_leaf)
+            .and_then(|pem| Subject::from_cert_pem(&pem)))
     }
 
-    fn identity(&self, name: &str, subject: &Subject) -> Result<Identity, PkiError> {
+    fn load_or_issue(&self, name: &str, subject: &Subject) -> Result<Identity, PkiError> {
         let _lock = files::lock(&self.dir)?;
-        let [cert, key] = ["crt", "key"].map(|ending| self.dir.join(format!("{name}.{ending}")));
+        let [cert, key] = ["crt", "key"].map(|extension| self.dir.join(format!("{name}.{extension}")));
         let Some(cert_pem) = files::read(&cert)? else { return self.issue(name, subject) };
         let found = Certificate::parse(&cert_pem)
             .ok_or(PkiError::Malformed { path: cert, wanted: "a certificate" })?;
         match (files::read(&key)?.map(|key_pem| Identity { cert_pem, key_pem }), found.is_managed()) {
             (Some(identity), false) => Ok(identity),
             (None, false) => Err(PkiError::File { path: key, source: std::io::ErrorKind::NotFound.into() }),
-            (Some(identity), true) if self.authority.vouches_for(&identity, subject, self.now) => {
+            (Some(identity), true) if self.authority.is_valid_for(&identity, subject, self.now) => {
                 Ok(identity)
             }
             (_, true) => self.issue(name, subject),
@@ -212,11 +216,12 @@ impl Pki {
     }
 }
 
-/// The authority in a folder. A new one is made only where there is no trace of another: whoever trusts that one would be locked out.
-fn authority(dir: &Path, now: Timestamp) -> Result<Authority, PkiError> {
+/// Loads the CA from `dir`. A new CA key is generated only if neither `ca.crt` nor `ca.key` exists, because
+/// clients that trust the old CA would be locked out.
+fn load_or_create_ca(dir: &Path, now: Timestamp) -> Result<CertificateAuthority, PkiError> {
     let (cert, key) = (dir.join("ca.crt"), dir.join("ca.key"));
     if let Some(cert_pem) = files::read(&cert)? {
-        let mut authority = Authority::load(&cert, cert_pem, files::read(&key)?)?;
+        let mut authority = CertificateAuthority::load(&cert, cert_pem, files::read(&key)?)?;
         if authority.renew(now)? {
             files::write_public(&cert, authority.cert_pem())?;
         }
@@ -225,12 +230,12 @@ fn authority(dir: &Path, now: Timestamp) -> Result<Authority, PkiError> {
     let key_pem = match files::read(&key)? {
         Some(key_pem) => key_pem,
         None => {
-            let key_pem = authority::generate_key(AUTHORITY)?;
+            let key_pem = authority::generate_key(CA_COMMON_NAME)?;
             files::write_secret(&key, &key_pem)?;
             key_pem
         }
     };
-    let authority = Authority::over(&key_pem, AUTHORITY, now)?;
+    let authority = CertificateAuthority::from_key(&key_pem, CA_COMMON_NAME, now)?;
     files::write_public(&cert, authority.cert_pem())?;
     Ok(authority)
 }

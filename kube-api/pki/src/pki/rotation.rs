@@ -5,27 +5,29 @@ use std::path::{Component, Path};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::authority::{Authority, generate_key};
-use super::certificate::blocks;
-use super::{AUTHORITY, Certificate, PkiError, files};
+use super::authority::{CertificateAuthority, generate_key};
+use super::certificate::pem_blocks;
+use super::{CA_COMMON_NAME, Certificate, PkiError, files};
 
-/// The rotation in progress, in the PKI directory.
-const FILE: &str = "rotation.json";
+/// The file in the PKI directory that records a rotation in progress.
+const ROTATION_FILE: &str = "rotation.json";
 
-/// New keys for CAs and for service accounts, which replace the old ones in three steps with an overlap.
+/// A rotation of CA and service account keys. New keys replace the old ones in three steps, with a period in
+/// which both are trusted.
 ///
-/// Each file holds a list whose first entry signs and of which all are trusted. [`Rotation::trust`] appends the new entries,
-/// [`Rotation::switch`] moves them to the front, and [`Rotation::finish`] drops the old ones. Every machine that shares the keys has
-/// to take one step before any takes the next. A step that was interrupted can be repeated. Before the second step, [`Rotation::abort`]
+/// Each file holds a list of PEM blocks: all are trusted, and the first is used for signing.
+/// [`Rotation::trust`] appends the new entries, [`Rotation::switch`] moves them to the front, and
+/// [`Rotation::finish`] drops the old ones. Every machine that shares the keys must complete a step before
+/// any starts the next. An interrupted step can be repeated. Before the second step, [`Rotation::abort`]
 /// undoes the first.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Rotation {
-    /// The new PEM block of each file, by its path below the PKI directory.
+    /// The new PEM block for each file, keyed by its path relative to the PKI directory.
     files: BTreeMap<String, String>,
 }
 
-/// The last step of a [`Rotation`] that a directory has taken.
+/// The last [`Rotation`] step that was applied to a PKI directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum RotationStep {
@@ -35,9 +37,9 @@ pub enum RotationStep {
     Switched,
 }
 
-/// Where a new entry is in its file, in the order of the steps.
+/// The state of a new PEM block in its file. Variants are ordered by rotation progress.
 #[derive(PartialEq, PartialOrd)]
-enum Place {
+enum NewEntryState {
     Absent,
     Trusted,
     Signing,
@@ -54,152 +56,169 @@ impl Rotation {
     /// Adds a new service account key.
     ///
     /// # Errors
-    /// [`PkiError::Sign`] if the system has no randomness.
+    /// Returns [`PkiError::Sign`] if the system's random number generator fails.
     pub fn with_service_account_key(mut self) -> Result<Self, PkiError> {
         self.files.insert("sa.key".into(), generate_key("service-accounts")?);
         Ok(self)
     }
 
-    /// Adds a new CA for the [`Pki`](super::Pki) in the subdirectory `folder`; `""` is the directory itself.
+    /// Adds a new CA for the [`Pki`](super::Pki) in the subdirectory `subdir`; `""` is the directory itself.
     ///
     /// # Errors
-    /// [`PkiError::Sign`] if the system has no randomness.
-    pub fn with_ca(mut self, folder: &str, now: Timestamp) -> Result<Self, PkiError> {
-        // A verifier that finds issuers by name must not take one for the other.
-        let (name, key) = (format!("{AUTHORITY}@{}", now.as_second()), generate_key(AUTHORITY)?);
-        let path = |file| Path::new(folder).join(file).display().to_string();
-        self.files.insert(path("ca.crt"), Authority::over(&key, &name, now)?.cert_pem().to_owned());
+    /// Returns [`PkiError::Sign`] if the system's random number generator fails.
+    pub fn with_ca(mut self, subdir: &str, now: Timestamp) -> Result<Self, PkiError> {
+        // Use a distinct common name, so that a verifier that looks up issuers by name cannot confuse the old
+        // and new CA.
+        let (name, key) = (format!("{CA_COMMON_NAME}@{}", now.as_second()), generate_key(CA_COMMON_NAME)?);
+        let path = |file| Path::new(subdir).join(file).display().to_string();
+        self.files
+            .insert(path("ca.crt"), CertificateAuthority::from_key(&key, &name, now)?.cert_pem().to_owned());
         self.files.insert(path("ca.key"), key);
         Ok(self)
     }
 
-    /// How far the rotation in `dir` is; `None` if there is none.
+    /// Returns the last step of the rotation in `dir`, or `None` if no rotation is in progress.
     ///
     /// # Errors
-    /// [`PkiError`], naming the file.
+    /// Returns a [`PkiError`] with the path of the file that is missing, unreadable or malformed.
     pub fn step(dir: &Path) -> Result<Option<RotationStep>, PkiError> {
         let Some(rotation) = Self::read(dir)? else { return Ok(None) };
         for (file, new) in &rotation.files {
-            if entries(&dir.join(file))?.first() != Some(new) {
+            if read_pem_entries(&dir.join(file))?.first() != Some(new) {
                 return Ok(Some(RotationStep::Trusted));
             }
         }
         Ok(Some(RotationStep::Switched))
     }
 
-    /// The step that was interrupted in `dir`, and has to be repeated. An interrupted [`abort`](Self::abort) looks like an interrupted
-    /// first step.
+    /// Returns the step that was interrupted in `dir` and must be repeated, if any. An interrupted
+    /// [`abort`](Self::abort) looks like an interrupted first step.
     ///
     /// # Errors
-    /// [`PkiError`], naming the file.
+    /// Returns a [`PkiError`] with the path of the file that is missing, unreadable or malformed.
     pub fn interrupted(dir: &Path) -> Result<Option<RotationStep>, PkiError> {
         let Some(rotation) = Self::read(dir)? else { return Ok(None) };
-        let places = rotation.places(dir)?;
-        Ok(match places.contains(&Place::Signing) {
-            true => places.iter().any(|place| *place < Place::Signing).then_some(RotationStep::Switched),
-            false => places.contains(&Place::Absent).then_some(RotationStep::Trusted),
+        let states = rotation.entry_states(dir)?;
+        Ok(match states.contains(&NewEntryState::Signing) {
+            true => {
+                states.iter().any(|state| *state < NewEntryState::Signing).then_some(RotationStep::Switched)
+            }
+            false => states.contains(&NewEntryState::Absent).then_some(RotationStep::Trusted),
         })
     }
 
     /// Checks that [`trust`](Self::trust) would accept these keys, and changes nothing.
     ///
     /// # Errors
-    /// As `trust`.
+    /// Fails in the same cases as `trust`.
     pub fn validate(&self, dir: &Path) -> Result<(), PkiError> {
         if Self::read(dir)?.is_some_and(|other| other != *self) {
-            return Err(refusal(&dir.join(FILE), "holds another rotation: finish or abort that first"));
+            return Err(rotation_error(
+                &dir.join(ROTATION_FILE),
+                "holds another rotation: finish or abort that first",
+            ));
         }
-        self.files.iter().try_for_each(|(file, new)| check(dir, file, new))
+        self.files.iter().try_for_each(|(file, new)| validate_new_entry(dir, file, new))
     }
 
-    /// The first step: `dir` trusts the new keys beside the old ones.
+    /// Step 1: makes `dir` trust the new keys in addition to the old ones.
     ///
     /// # Errors
     /// [`PkiError::Rotation`] if another rotation is in progress, or a CA is not [managed](Certificate::is_managed).
     pub fn trust(&self, dir: &Path) -> Result<(), PkiError> {
         let _lock = files::lock(dir)?;
         self.validate(dir)?;
-        files::write_secret(&dir.join(FILE), &serde_json::json!(self).to_string())?;
-        self.edit(dir, |list, new| list.extend((!list.contains(new)).then(|| new.clone())))
+        files::write_secret(&dir.join(ROTATION_FILE), &serde_json::json!(self).to_string())?;
+        self.edit_files(dir, |list, new| list.extend((!list.contains(new)).then(|| new.clone())))
     }
 
-    /// The second step: the new keys sign. [`Pki`](super::Pki) issues its certificates again when they are next asked for.
+    /// Step 2: starts signing with the new keys. [`Pki`](super::Pki) reissues each certificate when it is
+    /// next requested.
     ///
     /// # Errors
-    /// [`PkiError::Rotation`] before the first step.
+    /// Returns [`PkiError::Rotation`] if no rotation is in progress.
     pub fn switch(dir: &Path) -> Result<(), PkiError> {
         let _lock = files::lock(dir)?;
-        Self::in_progress(dir)?.edit(dir, |list, new| {
+        Self::in_progress(dir)?.edit_files(dir, |list, new| {
             list.retain(|entry| entry != new);
             list.insert(0, new.clone());
         })
     }
 
-    /// The last step: the old keys are deleted, and nothing that they signed is trusted any more.
+    /// Step 3: deletes the old keys, so that certificates and tokens signed by them are no longer trusted.
     ///
     /// # Errors
-    /// [`PkiError::Rotation`] before the second step.
+    /// Returns [`PkiError::Rotation`] if the second step has not completed.
     pub fn finish(dir: &Path) -> Result<(), PkiError> {
         let _lock = files::lock(dir)?;
         let rotation = Self::in_progress(dir)?;
         if Self::step(dir)? != Some(RotationStep::Switched) {
-            return Err(refusal(&dir.join(FILE), "holds keys that do not sign yet: switch to them first"));
+            return Err(rotation_error(
+                &dir.join(ROTATION_FILE),
+                "holds keys that do not sign yet: switch to them first",
+            ));
         }
-        rotation.edit(dir, |list, _| list.truncate(1))?;
-        files::remove(&dir.join(FILE))
+        rotation.edit_files(dir, |list, _| list.truncate(1))?;
+        files::remove(&dir.join(ROTATION_FILE))
     }
 
-    /// Undoes the first step: the new keys are deleted. No other machine that shares the keys may have taken the second step.
+    /// Undoes the first step by deleting the new keys. Only safe if no other machine that shares the keys has
+    /// run the second step.
     ///
     /// # Errors
-    /// [`PkiError::Rotation`] before the first step, and once the second has begun.
+    /// Returns [`PkiError::Rotation`] if no rotation is in progress, or if the second step has begun.
     pub fn abort(dir: &Path) -> Result<(), PkiError> {
         let _lock = files::lock(dir)?;
         let rotation = Self::in_progress(dir)?;
-        if rotation.places(dir)?.contains(&Place::Signing) {
-            return Err(refusal(&dir.join(FILE), "holds keys that sign already: finish the rotation"));
+        if rotation.entry_states(dir)?.contains(&NewEntryState::Signing) {
+            return Err(rotation_error(
+                &dir.join(ROTATION_FILE),
+                "holds keys that sign already: finish the rotation",
+            ));
         }
-        rotation.edit(dir, |list, new| {
+        rotation.edit_files(dir, |list, new| {
             if list.len() > 1 {
                 list.retain(|entry| entry != new);
             }
         })?;
-        files::remove(&dir.join(FILE))
+        files::remove(&dir.join(ROTATION_FILE))
     }
 
-    fn places(&self, dir: &Path) -> Result<Vec<Place>, PkiError> {
-        let place = |(file, new): (&String, &String)| {
-            let list = entries(&dir.join(file))?;
+    fn entry_states(&self, dir: &Path) -> Result<Vec<NewEntryState>, PkiError> {
+        let state = |(file, new): (&String, &String)| {
+            let list = read_pem_entries(&dir.join(file))?;
             Ok(match list.iter().position(|entry| entry == new) {
-                None => Place::Absent,
-                Some(0) if list.len() == 1 => Place::Alone,
-                Some(0) => Place::Signing,
-                Some(_) => Place::Trusted,
+                None => NewEntryState::Absent,
+                Some(0) if list.len() == 1 => NewEntryState::Alone,
+                Some(0) => NewEntryState::Signing,
+                Some(_) => NewEntryState::Trusted,
             })
         };
-        self.files.iter().map(place).collect()
+        self.files.iter().map(state).collect()
     }
 
     fn read(dir: &Path) -> Result<Option<Self>, PkiError> {
-        let path = dir.join(FILE);
+        let path = dir.join(ROTATION_FILE);
         let parsed = files::read(&path)?.map(|text| serde_json::from_str(&text)).transpose();
         parsed.map_err(|_| PkiError::Malformed { path, wanted: "a key rotation" })
     }
 
     fn in_progress(dir: &Path) -> Result<Self, PkiError> {
-        Self::read(dir)?.ok_or_else(|| refusal(dir, "has no rotation in progress: trust new keys first"))
+        Self::read(dir)?
+            .ok_or_else(|| rotation_error(dir, "has no rotation in progress: trust new keys first"))
     }
 
-    fn edit(&self, dir: &Path, change: impl Fn(&mut Vec<String>, &String)) -> Result<(), PkiError> {
-        // A `Pki` of a subdirectory locks only that, and must not see a certificate beside another one's key.
-        let folders = self.files.keys().filter_map(|file| file.strip_suffix("/ca.key"));
-        let _locks = folders.map(|folder| files::lock(&dir.join(folder))).collect::<Result<Vec<_>, _>>()?;
+    fn edit_files(&self, dir: &Path, change: impl Fn(&mut Vec<String>, &String)) -> Result<(), PkiError> {
+        // A `Pki` in a subdirectory locks only that subdirectory, and must not see a mismatched certificate
+        // and key.
+        let subdirs = self.files.keys().filter_map(|file| file.strip_suffix("/ca.key"));
+        let _locks = subdirs.map(|subdir| files::lock(&dir.join(subdir))).collect::<Result<Vec<_>, _>>()?;
         for (file, new) in &self.files {
             let (path, write) = (
                 dir.join(file),
                 if file.ends_with(".crt") { files::write_public } else { files::write_secret },
             );
-            let mut list = entries(&path)?;
+            let mut list = read_pem_entries(&path)?;
             change(&mut list, new);
             write(&path, &list.concat())?;
         }
@@ -207,23 +226,23 @@ impl Rotation {
     }
 }
 
-fn check(dir: &Path, file: &str, new: &str) -> Result<(), PkiError> {
+fn validate_new_entry(dir: &Path, file: &str, new: &str) -> Result<(), PkiError> {
     let path = dir.join(file);
     let is_below = Path::new(file).components().all(|part| matches!(part, Component::Normal(_)));
-    if !is_below || blocks(new) != [new] {
-        return Err(refusal(&path, "is no file of a PKI, or its new entry is damaged"));
+    if !is_below || pem_blocks(new) != [new] {
+        return Err(rotation_error(&path, "is no file of a PKI, or its new entry is damaged"));
     }
     let is_managed = |pem: &String| Certificate::parse(pem).is_some_and(|ca| ca.is_managed());
-    match entries(&path)?.iter().all(is_managed) || !file.ends_with(".crt") {
+    match read_pem_entries(&path)?.iter().all(is_managed) || !file.ends_with(".crt") {
         true => Ok(()),
-        false => Err(refusal(&path, "holds a CA that was not issued here, which is never replaced")),
+        false => Err(rotation_error(&path, "holds a CA that was not issued here, which is never replaced")),
     }
 }
 
-fn entries(path: &Path) -> Result<Vec<String>, PkiError> {
-    files::read(path)?.map(|text| blocks(&text)).ok_or_else(|| refusal(path, "does not exist"))
+fn read_pem_entries(path: &Path) -> Result<Vec<String>, PkiError> {
+    files::read(path)?.map(|text| pem_blocks(&text)).ok_or_else(|| rotation_error(path, "does not exist"))
 }
 
-fn refusal(path: &Path, why: &'static str) -> PkiError {
+fn rotation_error(path: &Path, why: &'static str) -> PkiError {
     PkiError::Rotation { path: path.to_owned(), why }
 }

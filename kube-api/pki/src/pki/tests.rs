@@ -6,49 +6,49 @@ fn now() -> Timestamp {
     "2026-01-01T00:00:00Z".parse().unwrap()
 }
 
-fn reopened(dir: &Path, now: Timestamp) -> Pki {
+fn open_pki(dir: &Path, now: Timestamp) -> Pki {
     Pki::open(dir, now).unwrap()
 }
 
 #[test]
-fn identities_outlive_the_process() {
+fn ca_and_certificates_persist_across_reopen() {
     let dir = tempfile::tempdir().unwrap();
     let subject = Subject::new("kubernetes-admin").organization("system:masters");
-    let first = reopened(dir.path(), now());
+    let first = open_pki(dir.path(), now());
     let (ca, admin) = (first.ca_pem().to_owned(), first.client("admin", &subject).unwrap());
-    let second = reopened(dir.path(), now());
+    let second = open_pki(dir.path(), now());
     assert_eq!(second.ca_pem(), ca);
     assert_eq!(second.service_account_key(), first.service_account_key());
     assert_eq!(second.client("admin", &subject).unwrap().cert_pem, admin.cert_pem);
 }
 
 #[test]
-fn identities_are_made_anew_when_they_no_longer_fit() {
+fn certificate_is_reissued_on_san_change_or_near_expiry() {
     let dir = tempfile::tempdir().unwrap();
-    let pki = reopened(dir.path(), now());
+    let pki = open_pki(dir.path(), now());
     let ips = ["10.0.0.1".parse().unwrap()];
     let first = pki.server("apiserver", "kube-apiserver", &["localhost"], &ips).unwrap();
     let same = pki.server("apiserver", "kube-apiserver", &["localhost"], &ips).unwrap();
     assert_eq!(first.cert_pem, same.cert_pem);
     let more = pki.server("apiserver", "kube-apiserver", &["localhost", "other"], &ips).unwrap();
     assert_ne!(first.cert_pem, more.cert_pem);
-    let later = reopened(dir.path(), "2026-12-20T00:00:00Z".parse().unwrap());
+    let later = open_pki(dir.path(), "2026-12-20T00:00:00Z".parse().unwrap());
     let renewed = later.server("apiserver", "kube-apiserver", &["localhost", "other"], &ips).unwrap();
     assert_ne!(more.cert_pem, renewed.cert_pem);
 }
 
 #[test]
-fn another_authority_vouches_for_nothing() {
+fn ca_rejects_certificate_from_other_ca() {
     let (one, two) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let subject = Subject::new("someone");
-    let identity = reopened(one.path(), now()).client("a", &subject).unwrap();
-    assert!(!reopened(two.path(), now()).authority.vouches_for(&identity, &subject, now()));
+    let identity = open_pki(one.path(), now()).client("a", &subject).unwrap();
+    assert!(!open_pki(two.path(), now()).authority.is_valid_for(&identity, &subject, now()));
 }
 
 #[test]
-fn keys_are_their_owners_alone() {
+fn private_keys_have_mode_0600_and_stay_out_of_debug() {
     let dir = tempfile::tempdir().unwrap();
-    let pki = reopened(dir.path(), now());
+    let pki = open_pki(dir.path(), now());
     pki.client("a", &Subject::new("a")).unwrap();
     for name in ["ca.key", "sa.key", "a.key"] {
         let mode = std::fs::metadata(dir.path().join(name)).unwrap().permissions().mode();
@@ -58,21 +58,21 @@ fn keys_are_their_owners_alone() {
 }
 
 #[test]
-fn a_broken_authority_is_named() {
+fn malformed_ca_error_includes_file_name() {
     let dir = tempfile::tempdir().unwrap();
-    reopened(dir.path(), now());
+    open_pki(dir.path(), now());
     std::fs::write(dir.path().join("ca.crt"), "nonsense").unwrap();
     let error = Pki::open(dir.path(), now()).unwrap_err();
     assert!(error.to_string().ends_with("ca.crt is not a certificate authority"), "{error}");
 }
 
 #[test]
-fn security_47_a_lost_authority_key_makes_no_new_authority() {
+fn security_missing_ca_key_does_not_create_new_ca() {
     let dir = tempfile::tempdir().unwrap();
-    let pki = reopened(dir.path(), now());
+    let pki = open_pki(dir.path(), now());
     let (ca, admin) = (pki.ca_pem().to_owned(), pki.client("admin", &Subject::new("admin")).unwrap());
     std::fs::remove_file(dir.path().join("ca.key")).unwrap();
-    let keyless = reopened(dir.path(), now());
+    let keyless = open_pki(dir.path(), now());
     assert_eq!(keyless.ca_pem(), ca);
     assert_eq!(keyless.client("admin", &Subject::new("admin")).unwrap().cert_pem, admin.cert_pem);
     let error = keyless.client("other", &Subject::new("other")).unwrap_err().to_string();
@@ -80,12 +80,12 @@ fn security_47_a_lost_authority_key_makes_no_new_authority() {
 }
 
 #[test]
-fn a_lost_authority_certificate_is_made_again_over_its_key() {
+fn missing_ca_certificate_is_recreated_from_key() {
     let dir = tempfile::tempdir().unwrap();
     let subject = Subject::new("admin");
-    let admin = reopened(dir.path(), now()).client("admin", &subject).unwrap();
+    let admin = open_pki(dir.path(), now()).client("admin", &subject).unwrap();
     std::fs::remove_file(dir.path().join("ca.crt")).unwrap();
-    assert_eq!(reopened(dir.path(), now()).client("admin", &subject).unwrap().cert_pem, admin.cert_pem);
+    assert_eq!(open_pki(dir.path(), now()).client("admin", &subject).unwrap().cert_pem, admin.cert_pem);
 }
 
 mod renewal;
@@ -101,7 +101,7 @@ mod kubeconfigs {
     }
 
     #[test]
-    fn another_cluster_and_what_is_unknown_stay() {
+    fn kubeconfig_merge_preserves_other_clusters_and_unknown_fields() {
         let work = "apiVersion: v1\nkind: Config\npreferences: {colors: true}\ncurrent-context: work\n\
             clusters:\n- name: kubernetes\n  cluster: {server: https://work, certificate-authority: /ca}\n\
             users:\n- name: admin\n  user: {exec: {command: login}}\n\
@@ -119,7 +119,7 @@ mod kubeconfigs {
     }
 
     #[test]
-    fn other_users_of_the_same_cluster_keep_their_credentials() {
+    fn kubeconfig_merge_preserves_other_users_of_same_cluster() {
         let mine = merged("", "ours", "https://one").replace("admin", "admin-for-reading");
         let config = Kubeconfig::from_yaml(&merged(&mine, "ours", "https://one")).unwrap();
         let names: Vec<_> = config.auth_infos.iter().map(|user| user.name.as_str()).collect();
@@ -128,7 +128,7 @@ mod kubeconfigs {
     }
 
     #[test]
-    fn a_first_one_is_yaml_for_people() {
+    fn kubeconfig_merge_into_empty_or_json_input_writes_yaml() {
         for empty in ["", "\n", "{}", "clusters: null\n"] {
             let text = merged(empty, "ours", "https://one");
             assert!(text.contains("\ncurrent-context: admin@kubernetes\n"), "{text}");
@@ -143,10 +143,10 @@ mod kubeconfigs {
     }
 
     #[test]
-    fn something_else_is_left_alone() {
+    fn kubeconfig_merge_rejects_invalid_input() {
         let identity = Identity { cert_pem: String::new(), key_pem: String::new() };
-        for wrong in ["just a note", "clusters: 7", "- a", "clusters: [{cluster: {}}]", "a: [}"] {
-            assert!(merge_kubeconfig(wrong, "", "", &identity, "a").is_err(), "{wrong}");
+        for invalid in ["just a note", "clusters: 7", "- a", "clusters: [{cluster: {}}]", "a: [}"] {
+            assert!(merge_kubeconfig(invalid, "", "", &identity, "a").is_err(), "{invalid}");
         }
     }
 }

@@ -1,28 +1,28 @@
 use serde::{Deserialize, Serialize};
 
-/// What a token says. Times are seconds since 1970.
+/// The JWT claims of a service account token. Times are Unix timestamps in seconds.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Claims {
-    /// Who issued it; signing fills it in.
+    /// The issuer, which is filled in on signing.
     #[serde(default)]
     pub iss: String,
-    /// The user: `system:serviceaccount:NAMESPACE:NAME`.
+    /// The subject: `system:serviceaccount:NAMESPACE:NAME`.
     pub sub: String,
-    /// Whom it may be shown to.
+    /// The audiences that the token is valid for.
     #[serde(default)]
     pub aud: Audiences,
-    /// When it ends.
+    /// The expiration time.
     pub exp: i64,
-    /// When it begins.
+    /// The time before which the token is not valid.
     #[serde(default)]
     pub nbf: i64,
-    /// When it was issued.
+    /// The time at which the token was issued.
     #[serde(default)]
     pub iat: i64,
-    /// Its own identity.
+    /// The token's unique ID.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub jti: String,
-    /// What it is bound to.
+    /// The Kubernetes objects that the token is bound to.
     #[serde(rename = "kubernetes.io")]
     pub kubernetes: Kubernetes,
 }
@@ -48,33 +48,33 @@ impl From<OneOrMany> for Audiences {
     }
 }
 
-/// The objects a token is bound to: it dies with any of them.
+/// The `kubernetes.io` claim: the objects that a token is bound to. Deleting such an object invalidates the token.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Kubernetes {
-    /// The account's namespace.
+    /// The service account's namespace.
     pub namespace: String,
-    /// The account.
+    /// The service account.
     pub serviceaccount: Bound,
-    /// The pod that it was made for.
+    /// The pod that the token is bound to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pod: Option<Bound>,
     /// The node that the pod runs on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<Bound>,
-    /// The secret that it was made for.
+    /// The Secret that the token is bound to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret: Option<Bound>,
-    /// From when on its use is a reason for a warning, since whoever has it should have taken a new one: seconds since 1970.
+    /// The Unix time after which using the token causes a warning, because the client should have refreshed it.
     #[serde(rename = "warnafter", default, skip_serializing_if = "Option::is_none")]
     pub warn_after: Option<i64>,
 }
 
-/// An object by name and identity: one of the same name made later is another.
+/// A reference to a bound object by name and UID. A recreated object with the same name does not match.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Bound {
-    /// Its name.
+    /// The object's name.
     pub name: String,
-    /// Its uid; empty for a node that was not there yet.
+    /// The object's UID. Empty for a node that did not exist yet.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub uid: String,
 }

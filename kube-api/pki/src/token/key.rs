@@ -1,4 +1,4 @@
-//! Public keys, and the signatures that they verify.
+//! Public keys for verifying JWT signatures.
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -20,20 +20,20 @@ use x509_parser::x509::SubjectPublicKeyInfo;
 
 use super::TokenError;
 
-/// A public key and what tokens call it.
+/// A public key and its key ID (`kid`).
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[doc(hidden)]
 pub struct PublicKey {
     id: String,
-    numbers: Numbers,
+    material: KeyMaterial,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Numbers {
-    /// Modulus and exponent.
+enum KeyMaterial {
+    /// The RSA modulus and exponent.
     Rsa(Vec<u8>, Vec<u8>),
-    /// A point with both of its coordinates, after a byte that says so.
-    Point(Curve, Vec<u8>),
+    /// An elliptic curve point in uncompressed SEC1 form.
+    Ec(Curve, Vec<u8>),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,7 +54,7 @@ impl Curve {
         }
     }
 
-    /// Bytes of a coordinate, and of each half of a signature.
+    /// Returns the size in bytes of a coordinate, and of each half of a signature.
     fn size(self) -> usize {
         match self {
             Self::P256 => 32,
@@ -63,11 +63,12 @@ impl Curve {
         }
     }
 
-    fn verifies(self, point: &[u8], message: &[u8], signature: &[u8]) -> bool {
-        let by_ring = |algorithm| UnparsedPublicKey::new(algorithm, point).verify(message, signature).is_ok();
+    fn verify_signature(self, point: &[u8], message: &[u8], signature: &[u8]) -> bool {
+        let verify_with_ring =
+            |algorithm| UnparsedPublicKey::new(algorithm, point).verify(message, signature).is_ok();
         match self {
-            Self::P256 => by_ring(&ECDSA_P256_SHA256_FIXED),
-            Self::P384 => by_ring(&ECDSA_P384_SHA384_FIXED),
+            Self::P256 => verify_with_ring(&ECDSA_P256_SHA256_FIXED),
+            Self::P384 => verify_with_ring(&ECDSA_P384_SHA384_FIXED),
             Self::P521 => VerifyingKey::from_sec1_bytes(point)
                 .and_then(|key| key.verify(message, &Signature::from_slice(signature)?))
                 .is_ok(),
@@ -75,8 +76,8 @@ impl Curve {
     }
 }
 
-/// How an RSA key is used by the algorithms that tokens name.
-fn rsa(algorithm: &str) -> Option<&'static RsaParameters> {
+/// Returns the RSA verification parameters for a JWT `alg` value.
+fn rsa_parameters(algorithm: &str) -> Option<&'static RsaParameters> {
     Some(match algorithm {
         "RS256" => &RSA_PKCS1_2048_8192_SHA256,
         "RS384" => &RSA_PKCS1_2048_8192_SHA384,
@@ -88,19 +89,22 @@ fn rsa(algorithm: &str) -> Option<&'static RsaParameters> {
     })
 }
 
-/// A number without the zeros in front that DER may put there.
-fn plain(number: &[u8]) -> &[u8] {
+/// Strips the leading zero bytes that DER may add to an integer.
+fn strip_leading_zeros(number: &[u8]) -> &[u8] {
     let zeros = number.iter().take_while(|byte| **byte == 0).count();
     &number[zeros..]
 }
 
 impl PublicKey {
-    /// Reads a `SubjectPublicKeyInfo`. The key is called by its hash, as upstream does.
+    /// Parses a DER `SubjectPublicKeyInfo`. The key ID is its SHA-256 hash, as upstream.
     #[doc(hidden)]
     pub fn from_der(der: &[u8]) -> Result<Self, TokenError> {
         let (_, info) = SubjectPublicKeyInfo::from_der(der).map_err(|_| TokenError::Key)?;
-        let numbers = match info.parsed().map_err(|_| TokenError::Key)? {
-            Parsed::RSA(key) => Numbers::Rsa(plain(key.modulus).to_vec(), plain(key.exponent).to_vec()),
+        let material = match info.parsed().map_err(|_| TokenError::Key)? {
+            Parsed::RSA(key) => KeyMaterial::Rsa(
+                strip_leading_zeros(key.modulus).to_vec(),
+                strip_leading_zeros(key.exponent).to_vec(),
+            ),
             Parsed::EC(point) => {
                 let curve = info.algorithm.parameters.as_ref().and_then(|any| any.as_oid().ok());
                 let curve = match curve.ok_or(TokenError::Key)? {
@@ -109,49 +113,49 @@ impl PublicKey {
                     oid if oid == OID_NIST_EC_P521 => Curve::P521,
                     _ => return Err(TokenError::Key),
                 };
-                Numbers::Point(curve, point.data().to_vec())
+                KeyMaterial::Ec(curve, point.data().to_vec())
             }
             _ => return Err(TokenError::Key),
         };
-        Ok(Self { id: URL_SAFE_NO_PAD.encode(Sha256::digest(der)), numbers })
+        Ok(Self { id: URL_SAFE_NO_PAD.encode(Sha256::digest(der)), material })
     }
 
-    /// Reads a JSON Web Key; `None` if it is not one that verifies signatures known here.
+    /// Parses a JSON Web Key. Returns `None` unless it is a signature key of a supported type.
     #[doc(hidden)]
     pub fn from_jwk(jwk: &Value) -> Option<Self> {
         let text = |name: &str| jwk.get(name).and_then(Value::as_str).unwrap_or_default();
         let number = |name: &str| {
             let bytes = URL_SAFE_NO_PAD.decode(text(name).trim_end_matches('=')).ok()?;
-            Some(plain(&bytes).to_vec()).filter(|number| !number.is_empty())
+            Some(strip_leading_zeros(&bytes).to_vec()).filter(|number| !number.is_empty())
         };
         if !matches!(text("use"), "" | "sig") {
             return None;
         }
-        let numbers = match text("kty") {
-            "RSA" => Numbers::Rsa(number("n")?, number("e")?),
+        let material = match text("kty") {
+            "RSA" => KeyMaterial::Rsa(number("n")?, number("e")?),
             "EC" => {
                 let curve = CURVES.into_iter().find(|curve| curve.name() == text("crv"))?;
                 let mut point = vec![4];
                 for coordinate in ["x", "y"] {
-                    point.extend(padded(&number(coordinate)?, curve.size())?);
+                    point.extend(left_pad(&number(coordinate)?, curve.size())?);
                 }
-                Numbers::Point(curve, point)
+                KeyMaterial::Ec(curve, point)
             }
             _ => return None,
         };
-        Some(Self { id: text("kid").to_owned(), numbers })
+        Some(Self { id: text("kid").to_owned(), material })
     }
 
-    /// As a JSON Web Key.
+    /// Returns the key as a JSON Web Key.
     #[doc(hidden)]
     pub fn jwk(&self) -> Value {
         let text = |bytes: &[u8]| URL_SAFE_NO_PAD.encode(bytes);
         let mut jwk = json!({"use": "sig", "alg": self.algorithm(), "kid": self.id});
-        let numbers = match &self.numbers {
-            Numbers::Rsa(modulus, exponent) => {
+        let material = match &self.material {
+            KeyMaterial::Rsa(modulus, exponent) => {
                 vec![("kty", "RSA".to_owned()), ("n", text(modulus)), ("e", text(exponent))]
             }
-            Numbers::Point(curve, point) => {
+            KeyMaterial::Ec(curve, point) => {
                 let (x, y) =
                     point.get(1..).and_then(|both| both.split_at_checked(curve.size())).unwrap_or_default();
                 vec![
@@ -162,17 +166,17 @@ impl PublicKey {
                 ]
             }
         };
-        for (name, value) in numbers {
+        for (name, value) in material {
             jwk[name] = value.into();
         }
         jwk
     }
 
-    /// Whether tokens mean this key by that name. The first releases named keys by the hash of the bare point, and what they signed is good
-    /// for as long as it says.
-    pub(crate) fn is_called(&self, id: &str) -> bool {
+    /// Returns whether `id` is this key's ID. Also accepts the legacy ID of early releases (the hash of the
+    /// bare EC point), so that their tokens stay valid until they expire.
+    pub(crate) fn has_key_id(&self, id: &str) -> bool {
         self.id == id
-            || matches!(&self.numbers, Numbers::Point(_, point) if URL_SAFE_NO_PAD.encode(Sha256::digest(point)) == id)
+            || matches!(&self.material, KeyMaterial::Ec(_, point) if URL_SAFE_NO_PAD.encode(Sha256::digest(point)) == id)
     }
 
     #[doc(hidden)]
@@ -180,52 +184,53 @@ impl PublicKey {
         &self.id
     }
 
-    /// The algorithm that the owner of the key signs with here.
+    /// Returns the JWT `alg` that is used for signing with this key.
     #[doc(hidden)]
     pub fn algorithm(&self) -> &'static str {
-        match self.numbers {
-            Numbers::Rsa(..) => "RS256",
-            Numbers::Point(Curve::P256, _) => "ES256",
-            Numbers::Point(Curve::P384, _) => "ES384",
-            Numbers::Point(Curve::P521, _) => "ES512",
+        match self.material {
+            KeyMaterial::Rsa(..) => "RS256",
+            KeyMaterial::Ec(Curve::P256, _) => "ES256",
+            KeyMaterial::Ec(Curve::P384, _) => "ES384",
+            KeyMaterial::Ec(Curve::P521, _) => "ES512",
         }
     }
 
-    /// The same as TLS calls it.
+    /// Returns the TLS signature scheme that corresponds to the key's JWT `alg`.
     pub(super) fn scheme(&self) -> SignatureScheme {
-        match self.numbers {
-            Numbers::Rsa(..) => SignatureScheme::RSA_PKCS1_SHA256,
-            Numbers::Point(Curve::P256, _) => SignatureScheme::ECDSA_NISTP256_SHA256,
-            Numbers::Point(Curve::P384, _) => SignatureScheme::ECDSA_NISTP384_SHA384,
-            Numbers::Point(Curve::P521, _) => SignatureScheme::ECDSA_NISTP521_SHA512,
+        match self.material {
+            KeyMaterial::Rsa(..) => SignatureScheme::RSA_PKCS1_SHA256,
+            KeyMaterial::Ec(Curve::P256, _) => SignatureScheme::ECDSA_NISTP256_SHA256,
+            KeyMaterial::Ec(Curve::P384, _) => SignatureScheme::ECDSA_NISTP384_SHA384,
+            KeyMaterial::Ec(Curve::P521, _) => SignatureScheme::ECDSA_NISTP521_SHA512,
         }
     }
 
-    /// A signature as tokens carry it: TLS writes the two numbers of a curve's as DER, tokens side by side.
-    pub(super) fn carried(&self, signature: Vec<u8>) -> Option<Vec<u8>> {
-        let Numbers::Point(curve, _) = self.numbers else { return Some(signature) };
+    /// Converts a signature from TLS to JWS format. For ECDSA, TLS encodes `r` and `s` as DER, while JWS
+    /// concatenates them.
+    pub(super) fn encode_jws_signature(&self, signature: Vec<u8>) -> Option<Vec<u8>> {
+        let KeyMaterial::Ec(curve, _) = self.material else { return Some(signature) };
         let (_, parsed) = parse_der(&signature).ok()?;
-        let mut carried = Vec::with_capacity(2 * curve.size());
+        let mut encoded = Vec::with_capacity(2 * curve.size());
         for number in parsed.as_sequence().ok()? {
-            carried.extend(padded(plain(number.as_slice().ok()?), curve.size())?);
+            encoded.extend(left_pad(strip_leading_zeros(number.as_slice().ok()?), curve.size())?);
         }
-        Some(carried)
+        Some(encoded)
     }
 
-    /// Whether the owner of the key has signed a message by an algorithm. One that is not made for the key never has.
-    pub(crate) fn verifies(&self, algorithm: &str, message: &[u8], signature: &[u8]) -> bool {
-        match &self.numbers {
-            Numbers::Rsa(n, e) => rsa(algorithm).is_some_and(|parameters| {
+    /// Verifies a signature over `message`. Returns false if `algorithm` does not fit the key type.
+    pub(crate) fn verify_signature(&self, algorithm: &str, message: &[u8], signature: &[u8]) -> bool {
+        match &self.material {
+            KeyMaterial::Rsa(n, e) => rsa_parameters(algorithm).is_some_and(|parameters| {
                 RsaPublicKeyComponents { n, e }.verify(parameters, message, signature).is_ok()
             }),
-            Numbers::Point(curve, point) => {
-                algorithm == self.algorithm() && curve.verifies(point, message, signature)
+            KeyMaterial::Ec(curve, point) => {
+                algorithm == self.algorithm() && curve.verify_signature(point, message, signature)
             }
         }
     }
 }
 
-fn padded(number: &[u8], size: usize) -> Option<Vec<u8>> {
+fn left_pad(number: &[u8], size: usize) -> Option<Vec<u8>> {
     let mut padded = vec![0; size.checked_sub(number.len())?];
     padded.extend(number);
     Some(padded)

@@ -1,8 +1,9 @@
-//! Service account tokens: JSON Web Tokens with the claims Kubernetes binds them by.
+//! Service account tokens: JSON Web Tokens with the claims that bind them to Kubernetes objects.
 //!
-//! This module signs and verifies; whether the pod, node or account that a token is bound to still exists is for the
-//! caller to ask. Keys are RSA ones (`RS256`) or on the curves P-256 and P-384 (`ES256`, `ES384`); P-521 (`ES512`) only verifies. A token's header chooses neither
-//! algorithm nor key: it names one of those that are trusted, or is refused.
+//! This module only signs and verifies. The caller must check that the bound pod, node or service account
+//! still exists. Supported keys are RSA (`RS256`), P-256 (`ES256`) and P-384 (`ES384`), plus P-521 (`ES512`)
+//! for verification only. A token is rejected unless its header names a trusted key and an algorithm that
+//! fits that key.
 
 mod claims;
 mod key;
@@ -25,40 +26,40 @@ pub use claims::{Audiences, Bound, Claims, Kubernetes};
 #[doc(hidden)]
 pub use key::PublicKey;
 #[doc(hidden)]
-pub use signed::Signed;
+pub use signed::UnverifiedToken;
 
-/// Why a token is refused, or could not be made.
+/// An error from verifying or signing a token.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum TokenError {
-    /// The text holds no key that tokens are signed with.
+    /// The input contains no supported key.
     #[error("not an RSA, P-256 or P-384 key in PEM")]
     Key,
     /// The token is not three base64url parts with JSON claims.
     #[error("the token is malformed")]
     Malformed,
-    /// The header names another algorithm or key than this signer's.
+    /// The token's header names a different algorithm or key than the signer's.
     #[error("the token was not issued by this signer")]
     Foreign,
-    /// The signature is not the key's.
+    /// The signature does not verify against the key.
     #[error("invalid token signature")]
     Signature,
-    /// The token was issued by somebody else.
+    /// The token's `iss` claim is not the expected issuer.
     #[error("invalid token issuer")]
     Issuer,
-    /// The token is used before or after its time.
+    /// The token has expired or is not yet valid.
     #[error("the token is not valid at this time")]
     Time,
-    /// The token is meant for others.
+    /// The token's audiences include none of the requested audiences.
     #[error("the token's audiences do not match the requested audiences")]
     Audience,
-    /// What the token is bound to is gone.
+    /// An object that the token is bound to no longer exists.
     #[error("service account token has been invalidated")]
     Bound,
-    /// What the token says of its owner makes nobody of them who is known here.
+    /// The token's claims cannot be mapped to a valid user.
     #[error("invalid token claims: {0}")]
     Claims(String),
-    /// Whoever knows the token could not be asked.
+    /// The service that verifies the token is unavailable.
     #[error("the token could not be looked up: {0}")]
     Unavailable(String),
     /// Signing failed.
@@ -66,14 +67,14 @@ pub enum TokenError {
     Sign,
 }
 
-/// Signs tokens and verifies those it signed.
+/// Signs service account tokens and verifies its own tokens.
 pub struct Signer {
     key: Arc<dyn SigningKey>,
     public: PublicKey,
     issuer: String,
 }
 
-// Signing changes nothing.
+// Signing mutates no state.
 impl std::panic::UnwindSafe for Signer {}
 impl std::panic::RefUnwindSafe for Signer {}
 
@@ -85,10 +86,10 @@ impl fmt::Debug for Signer {
 }
 
 impl Signer {
-    /// A signer with the private key in `pem`, issuing in the name of `issuer` (a URL).
+    /// Creates a signer from the private key in `pem`, with the URL `issuer` as the `iss` claim.
     ///
     /// # Errors
-    /// [`TokenError::Key`].
+    /// Returns [`TokenError::Key`] if `pem` contains no supported private key.
     pub fn from_pem(pem: &str, issuer: impl Into<String>) -> Result<Self, TokenError> {
         let der = PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(|_| TokenError::Key)?;
         let key = any_supported_type(&der).map_err(|_| TokenError::Key)?;
@@ -96,7 +97,7 @@ impl Signer {
         Ok(Self { key, public, issuer: issuer.into() })
     }
 
-    /// The issuer that its tokens name.
+    /// Returns the `iss` claim of this signer's tokens.
     pub fn issuer(&self) -> &str {
         &self.issuer
     }
@@ -106,18 +107,19 @@ impl Signer {
         &self.public
     }
 
-    /// The public key as a JSON Web Key Set, for `/openid/v1/jwks`.
+    /// Returns the public key as a JSON Web Key Set, for `/openid/v1/jwks`.
     pub fn jwks(&self) -> serde_json::Value {
         json!({"keys": [self.public.jwk()]})
     }
 
-    /// Signs `claims` in this issuer's name.
+    /// Signs `claims`, with `iss` set to this signer's issuer.
     ///
     /// # Errors
-    /// [`TokenError::Sign`] if the system has no randomness.
+    /// Returns [`TokenError::Sign`] if the system's random number generator fails.
     pub fn sign(&self, claims: &Claims) -> Result<String, TokenError> {
         let header = json!({"alg": self.public.algorithm(), "kid": self.public.id()});
-        let mut token = format!("{}.{}", part(&header)?, part(&claims.issued_by(&self.issuer))?);
+        let mut token =
+            format!("{}.{}", encode_segment(&header)?, encode_segment(&claims.issued_by(&self.issuer))?);
         let signature = self.signature(token.as_bytes()).ok_or(TokenError::Sign)?;
         token.push('.');
         URL_SAFE_NO_PAD.encode_string(signature, &mut token);
@@ -126,21 +128,22 @@ impl Signer {
 
     fn signature(&self, message: &[u8]) -> Option<Vec<u8>> {
         let signer = self.key.choose_scheme(&[self.public.scheme()])?;
-        self.public.carried(signer.sign(message).ok()?)
+        self.public.encode_jws_signature(signer.sign(message).ok()?)
     }
 
-    /// The claims of a token that this signer signed and that is valid at `now` (seconds since 1970). The audience is the
-    /// caller's to check.
+    /// Verifies that this signer issued the token and that it is valid at `now` (Unix seconds), and returns
+    /// its claims. The caller must check the audience.
     ///
     /// # Errors
-    /// Every other token is refused, with the reason.
+    /// Returns a [`TokenError`] that tells why the token is invalid.
     pub fn verify(&self, token: &str, now: i64) -> Result<Claims, TokenError> {
-        let signed = Signed::parse(token)?;
-        let is_ours = signed.algorithm() == self.public.algorithm() && self.public.is_called(signed.key_id());
+        let signed = UnverifiedToken::parse(token)?;
+        let is_ours =
+            signed.algorithm() == self.public.algorithm() && self.public.has_key_id(signed.key_id());
         if !is_ours {
             return Err(TokenError::Foreign);
         }
-        if !signed.is_by(&self.public) {
+        if !signed.is_signed_by(&self.public) {
             return Err(TokenError::Signature);
         }
         let claims: Claims = signed.claims()?;
@@ -152,7 +155,7 @@ impl Signer {
     }
 }
 
-fn part(value: &impl Serialize) -> Result<String, TokenError> {
+fn encode_segment(value: &impl Serialize) -> Result<String, TokenError> {
     serde_json::to_vec(value).map(|json| URL_SAFE_NO_PAD.encode(json)).map_err(|_| TokenError::Sign)
 }
 

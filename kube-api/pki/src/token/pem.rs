@@ -1,4 +1,4 @@
-//! Keys in files.
+//! Loads token verification keys from PEM.
 
 use rustls::crypto::ring::sign::any_supported_type;
 use rustls::pki_types::PrivateKeyDer;
@@ -8,9 +8,9 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 use super::{PublicKey, TokenError};
 
 impl PublicKey {
-    /// All keys of a PEM text: public ones, those of private ones and those of certificates.
+    /// Parses all public keys in a PEM string, including those derived from private keys and certificates.
     #[doc(hidden)]
-    pub fn all(pem: &str) -> Result<Vec<Self>, TokenError> {
+    pub fn all_from_pem(pem: &str) -> Result<Vec<Self>, TokenError> {
         let sections = <(SectionKind, Vec<u8>)>::pem_slice_iter(pem.as_bytes());
         let keys = sections.map(|section| {
             let (kind, der) = section.map_err(|_| TokenError::Key)?;
@@ -20,14 +20,14 @@ impl PublicKey {
                     let (_, certificate) = X509Certificate::from_der(&der).map_err(|_| TokenError::Key)?;
                     Self::from_der(certificate.public_key().raw)
                 }
-                kind => Self::of_private(&PrivateKeyDer::from_pem(kind, der).ok_or(TokenError::Key)?),
+                kind => Self::from_private_key(&PrivateKeyDer::from_pem(kind, der).ok_or(TokenError::Key)?),
             }
         });
         let keys: Vec<Self> = keys.collect::<Result<_, _>>()?;
         if keys.is_empty() { Err(TokenError::Key) } else { Ok(keys) }
     }
 
-    fn of_private(key: &PrivateKeyDer<'_>) -> Result<Self, TokenError> {
+    fn from_private_key(key: &PrivateKeyDer<'_>) -> Result<Self, TokenError> {
         let key = any_supported_type(key).map_err(|_| TokenError::Key)?;
         Self::from_der(&key.public_key().ok_or(TokenError::Key)?)
     }

@@ -1,4 +1,4 @@
-//! Signed tokens taken apart.
+//! Parses JSON Web Tokens in compact serialization.
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -7,26 +7,26 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 
 use super::{PublicKey, TokenError};
 
-/// The longest token that is looked at, in bytes.
+/// The maximum token length, in bytes.
 pub(super) const MAX_TOKEN_BYTES: usize = 64 << 10;
 
-/// A JSON Web Token in its compact form. Nothing that it says is true before [`Signed::is_by`] is.
+/// A parsed JSON Web Token. Its contents are untrusted until [`UnverifiedToken::is_signed_by`] returns true.
 #[doc(hidden)]
 #[expect(missing_debug_implementations, reason = "not a public API")]
-pub struct Signed<'t> {
-    header: Header,
-    /// What the signature is about.
-    message: &'t str,
+pub struct UnverifiedToken<'t> {
+    header: JwtHeader,
+    /// The signed bytes: `header.payload`.
+    signing_input: &'t str,
     claims: Vec<u8>,
     signature: Vec<u8>,
 }
 
 #[derive(Deserialize)]
-struct Header {
+struct JwtHeader {
     alg: String,
     #[serde(default)]
     kid: String,
-    /// Conditions that whoever does not know them must not overlook.
+    /// Critical extensions. None are supported, so a token with this header is rejected.
     crit: Option<IgnoredAny>,
 }
 
@@ -34,7 +34,7 @@ fn decode(part: &str) -> Result<Vec<u8>, TokenError> {
     URL_SAFE_NO_PAD.decode(part).map_err(|_| TokenError::Malformed)
 }
 
-impl<'t> Signed<'t> {
+impl<'t> UnverifiedToken<'t> {
     #[doc(hidden)]
     pub fn parse(token: &'t str) -> Result<Self, TokenError> {
         if token.len() > MAX_TOKEN_BYTES {
@@ -42,11 +42,12 @@ impl<'t> Signed<'t> {
         }
         let (message, signature) = token.rsplit_once('.').ok_or(TokenError::Malformed)?;
         let (header, claims) = message.split_once('.').ok_or(TokenError::Malformed)?;
-        let header: Header = serde_json::from_slice(&decode(header)?).map_err(|_| TokenError::Malformed)?;
+        let header: JwtHeader =
+            serde_json::from_slice(&decode(header)?).map_err(|_| TokenError::Malformed)?;
         if header.crit.is_some() {
             return Err(TokenError::Foreign);
         }
-        Ok(Self { header, message, claims: decode(claims)?, signature: decode(signature)? })
+        Ok(Self { header, signing_input: message, claims: decode(claims)?, signature: decode(signature)? })
     }
 
     #[doc(hidden)]
@@ -54,20 +55,20 @@ impl<'t> Signed<'t> {
         &self.header.alg
     }
 
-    /// What the token calls its key; may be empty.
+    /// Returns the `kid` header, which may be empty.
     pub(crate) fn key_id(&self) -> &str {
         &self.header.kid
     }
 
-    /// Who is said to have issued it; empty if nobody is.
+    /// Returns the unverified `iss` claim, or an empty string if there is none.
     #[doc(hidden)]
     pub fn issuer(&self) -> String {
         #[derive(Deserialize)]
-        struct Issued {
+        struct IssuerClaim {
             #[serde(default)]
             iss: String,
         }
-        self.claims::<Issued>().map(|issued| issued.iss).unwrap_or_default()
+        self.claims::<IssuerClaim>().map(|issued| issued.iss).unwrap_or_default()
     }
 
     #[doc(hidden)]
@@ -75,10 +76,11 @@ impl<'t> Signed<'t> {
         serde_json::from_slice(&self.claims).map_err(|_| TokenError::Malformed)
     }
 
-    /// Whether the owner of this key has signed it. The token chooses among the algorithms that are made for the key, and no other.
+    /// Verifies the token's signature with `key`. The `alg` header must be an algorithm that fits the key type.
     #[doc(hidden)]
-    pub fn is_by(&self, key: &PublicKey) -> bool {
-        let is_meant = self.header.kid.is_empty() || key.is_called(&self.header.kid);
-        is_meant && key.verifies(&self.header.alg, self.message.as_bytes(), &self.signature)
+    pub fn is_signed_by(&self, key: &PublicKey) -> bool {
+        let key_id_matches = self.header.kid.is_empty() || key.has_key_id(&self.header.kid);
+        key_id_matches
+            && key.verify_signature(&self.header.alg, self.signing_input.as_bytes(), &self.signature)
     }
 }

@@ -26,19 +26,20 @@ fn claims() -> Claims {
 }
 
 #[test]
-fn what_was_signed_is_verified() {
+fn token_round_trips_through_sign_and_verify() {
     let signer = signer("https://issuer");
     let verified = signer.verify(&signer.sign(&claims()).unwrap(), NOW).unwrap();
     assert_eq!(verified, claims().issued_by("https://issuer"));
 }
 
 #[test]
-fn everything_else_is_refused() {
+fn token_verify_rejects_malformed_forged_and_expired_tokens() {
     let signer = signer("https://issuer");
     let token = signer.sign(&claims()).unwrap();
     let parts: Vec<_> = token.split('.').collect();
     let with_header = |json: &str| format!("{}.{}.{}", URL_SAFE_NO_PAD.encode(json), parts[1], parts[2]);
-    let raised = token.replace(parts[1], &part(&Claims { sub: "system:admin".into(), ..claims() }).unwrap());
+    let tampered =
+        token.replace(parts[1], &encode_segment(&Claims { sub: "system:admin".into(), ..claims() }).unwrap());
     let kid = signer.public().id();
     let cases = [
         ("", NOW, TokenError::Malformed),
@@ -52,7 +53,7 @@ fn everything_else_is_refused() {
             NOW,
             TokenError::Foreign,
         ),
-        (&raised, NOW, TokenError::Signature),
+        (&tampered, NOW, TokenError::Signature),
         (&token, NOW + 3600, TokenError::Time),
         (&token, NOW - 1, TokenError::Time),
         (&"x".repeat(MAX_TOKEN_BYTES * 2).replacen("xx", ".x", 2), NOW, TokenError::Malformed),
@@ -64,7 +65,7 @@ fn everything_else_is_refused() {
 }
 
 #[test]
-fn another_issuer_with_the_same_key_is_refused() {
+fn token_with_wrong_issuer_is_rejected() {
     let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap().serialize_pem();
     let token = Signer::from_pem(&key, "https://other").unwrap().sign(&claims()).unwrap();
     let here = Signer::from_pem(&key, "https://issuer").unwrap();
@@ -72,21 +73,21 @@ fn another_issuer_with_the_same_key_is_refused() {
 }
 
 #[test]
-fn a_key_that_is_none_is_refused() {
+fn signer_rejects_invalid_key_pem() {
     assert_eq!(Signer::from_pem("nonsense", "i").err(), Some(TokenError::Key));
 }
 
 #[test]
-fn the_public_key_can_be_published() {
+fn jwks_contains_public_key() {
     let jwks = signer("i").jwks();
     assert_eq!(jwks["keys"][0]["x"].as_str().map(str::len), Some(43));
 }
 
-/// A key that was made for nothing else, in the form that `openssl genrsa -traditional` writes.
+/// A test-only RSA key, in the format that `openssl genrsa -traditional` writes.
 const RSA: &str = include_str!("testdata/rsa.pem");
 
 #[test]
-fn keys_of_every_kind_sign_and_are_published() {
+fn rsa_and_ecdsa_keys_sign_and_round_trip_through_jwks() {
     let key = |algorithm| rcgen::KeyPair::generate_for(algorithm).unwrap().serialize_pem();
     for (pem, algorithm) in [
         (RSA.to_owned(), "RS256"),
@@ -96,43 +97,43 @@ fn keys_of_every_kind_sign_and_are_published() {
         let signer = Signer::from_pem(&pem, "i").unwrap();
         let token = signer.sign(&claims()).unwrap();
         assert!(signer.verify(&token, NOW).is_ok(), "{algorithm}");
-        let [public] = PublicKey::all(&pem).unwrap().try_into().unwrap();
+        let [public] = PublicKey::all_from_pem(&pem).unwrap().try_into().unwrap();
         assert_eq!((&public, public.algorithm()), (signer.public(), algorithm));
         let published = PublicKey::from_jwk(&signer.jwks()["keys"][0]).unwrap();
         assert_eq!(published, public);
-        let signed = Signed::parse(&token).unwrap();
-        assert!(signed.is_by(&published));
+        let signed = UnverifiedToken::parse(&token).unwrap();
+        assert!(signed.is_signed_by(&published));
         let other = Signer::from_pem(&key(&rcgen::PKCS_ECDSA_P256_SHA256), "i").unwrap();
-        assert!(!signed.is_by(other.public()));
+        assert!(!signed.is_signed_by(other.public()));
     }
 }
 
 #[test]
-fn what_the_first_releases_signed_is_still_good() {
+fn legacy_key_id_is_still_accepted() {
     let signer = signer("i");
     let point = URL_SAFE_NO_PAD.decode(signer.jwks()["keys"][0]["x"].as_str().unwrap()).unwrap();
     let y = URL_SAFE_NO_PAD.decode(signer.jwks()["keys"][0]["y"].as_str().unwrap()).unwrap();
     let bare = [&[4][..], &point, &y].concat();
     let id = URL_SAFE_NO_PAD.encode(<sha2::Sha256 as sha2::Digest>::digest(bare));
-    assert!(signer.public().is_called(&id) && id != signer.public().id());
+    assert!(signer.public().has_key_id(&id) && id != signer.public().id());
 }
 
 #[test]
-fn files_may_hold_several_keys() {
+fn pem_with_multiple_keys_is_parsed() {
     let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let certificate = rcgen::CertificateParams::default().self_signed(&key).unwrap();
     let pem = format!("{RSA}{}{}", certificate.pem(), key.public_key_pem());
-    let keys = PublicKey::all(&pem).unwrap();
+    let keys = PublicKey::all_from_pem(&pem).unwrap();
     assert_eq!(keys.len(), 3);
     assert_eq!(keys[1], keys[2]);
-    assert_eq!(PublicKey::all("nonsense"), Err(TokenError::Key));
+    assert_eq!(PublicKey::all_from_pem("nonsense"), Err(TokenError::Key));
 }
 
 #[test]
-fn a_signature_that_openssl_made_on_p521_is_verified() {
-    let made: serde_json::Value = serde_json::from_str(include_str!("testdata/es512.json")).unwrap();
-    let (key, token) = (PublicKey::from_jwk(&made["jwk"]).unwrap(), made["token"].as_str().unwrap());
-    assert!(Signed::parse(token).unwrap().is_by(&key));
+fn es512_token_signed_by_openssl_is_verified() {
+    let fixture: serde_json::Value = serde_json::from_str(include_str!("testdata/es512.json")).unwrap();
+    let (key, token) = (PublicKey::from_jwk(&fixture["jwk"]).unwrap(), fixture["token"].as_str().unwrap());
+    assert!(UnverifiedToken::parse(token).unwrap().is_signed_by(&key));
     let [ann, eve] = ["ann", "eve"].map(|name| URL_SAFE_NO_PAD.encode(format!(r#"{{"sub":"{name}"}}"#)));
-    assert!(!Signed::parse(&token.replace(&ann, &eve)).unwrap().is_by(&key));
+    assert!(!UnverifiedToken::parse(&token.replace(&ann, &eve)).unwrap().is_signed_by(&key));
 }

@@ -1,18 +1,18 @@
-//! About what a [`Value`] takes.
+//! Estimates the memory usage of a JSON [`Value`].
 
 use serde_json::{Map, Value};
 
-/// Bytes in memory, and bytes of keys and strings.
+/// An estimated size: total bytes of memory, and bytes of text in keys and strings.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Cost {
+pub struct MemoryCost {
     pub(super) memory: usize,
     pub(super) text: usize,
 }
 
-impl Cost {
-    /// An element of a list, without what it points to.
+impl MemoryCost {
+    /// The cost of one array element, excluding its heap data.
     pub(crate) const ITEM: Self = Self::memory(size_of::<Value>());
-    /// A node of a B-tree, which has room for 11 fields and is about half full.
+    /// The cost of one B-tree node, which has room for 11 fields and is about half full.
     const NODE: Self = Self::memory(640);
     const FIELDS_PER_NODE: usize = 8;
 
@@ -20,12 +20,12 @@ impl Cost {
         Self { memory, text: 0 }
     }
 
-    /// A string of this length.
+    /// Returns the cost of a string of `length` bytes.
     pub const fn string(length: usize) -> Self {
         Self { memory: length.next_multiple_of(8), text: length }
     }
 
-    /// The next element of a list of this length; the first allocates room for four.
+    /// Returns the cost of pushing onto an array of `length` elements. The first push allocates room for four.
     pub fn item(length: usize) -> Self {
         match length {
             0 => Self::memory(4 * Self::ITEM.memory),
@@ -34,18 +34,18 @@ impl Cost {
         }
     }
 
-    /// The next field of an object that has so many, without its value.
+    /// Returns the cost of adding a key of `length` bytes to an object with `fields` fields, excluding the value.
     pub fn key(fields: usize, length: usize) -> Self {
         let node = if fields.is_multiple_of(Self::FIELDS_PER_NODE) { Self::NODE } else { Self::default() };
         node + Self::string(length)
     }
 
-    /// One more field of `map`.
+    /// Returns the cost of inserting `key` and `value` into `map`.
     pub fn field(map: &Map<String, Value>, key: &str, value: &Value) -> Self {
         Self::key(map.len(), key.len()) + Self::of(value)
     }
 
-    /// All that a value points to.
+    /// Returns the cost of all heap data that a value owns.
     pub fn of(value: &Value) -> Self {
         let zero = Self::default();
         match value {
@@ -65,7 +65,7 @@ impl Cost {
     }
 }
 
-impl std::ops::Add for Cost {
+impl std::ops::Add for MemoryCost {
     type Output = Self;
 
     fn add(self, other: Self) -> Self {

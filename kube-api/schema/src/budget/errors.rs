@@ -1,39 +1,43 @@
-//! The budget of validation errors.
+//! Limits the number and size of validation errors.
 
 use std::cell::Cell;
 
 use serde_json::Value;
 
-use super::{BODY, Cost, Left, MEMORY_PER_BYTE, run, take};
+use super::{
+    DEFAULT_MAX_BODY_BYTES, MEMORY_PER_BYTE, MemoryCost, RemainingBudget, run_with_budget, try_spend_from,
+};
 use crate::field::{FieldError, FieldErrorKind};
 
-/// What all errors of one validation may take. An update compares several lists, whose errors may show the whole `spec`, and drops
-/// those that it had before.
-const BUDGET: Cost = Cost { memory: BODY * MEMORY_PER_BYTE, text: 8 * BODY };
-/// What is counted for an error however short it is, so that there are fewer than 100,000.
-const LEAST: usize = 256;
-/// An answer has no more errors than this, and no more of their text than this beside the first.
-const MAX_SHOWN: usize = 1000;
-const MAX_SHOWN_BYTES: usize = 1 << 20;
-/// The longest path that a warning shows.
+/// The memory budget for all errors of one validation. It is generous because an update compares several
+/// error lists, whose errors may contain the whole `spec`, before dropping the pre-existing errors.
+const BUDGET: MemoryCost =
+    MemoryCost { memory: DEFAULT_MAX_BODY_BYTES * MEMORY_PER_BYTE, text: 8 * DEFAULT_MAX_BODY_BYTES };
+/// The minimum bytes charged per error, which keeps the number of errors below 100,000.
+const MIN_ERROR_BYTES: usize = 256;
+/// Limits on the errors in a response: their number, and their text size excluding the first error.
+const MAX_REPORTED_ERRORS: usize = 1000;
+const MAX_REPORTED_BYTES: usize = 1 << 20;
+/// The maximum length of a field path in a warning, in bytes.
 const MAX_PATH: usize = 1024;
 
-thread_local!(static ERRORS: Cell<Left> = const { Cell::new(Left::Unlimited) });
+thread_local!(static ERROR_BUDGET: Cell<RemainingBudget> = const { Cell::new(RemainingBudget::Unlimited) });
 
-/// Runs a validation. One that exceeds the budget always fails, whatever is left of its errors: it may have missed some.
-pub fn validating(step: impl FnOnce() -> Vec<FieldError>) -> Vec<FieldError> {
-    let (mut errors, is_whole) = run(&ERRORS, Left::Some(BUDGET), step);
-    if !is_whole {
+/// Runs a validation under the error budget. Exceeding the budget always fails the validation, even if no
+/// errors remain, because some may have been missed.
+pub fn with_error_budget(step: impl FnOnce() -> Vec<FieldError>) -> Vec<FieldError> {
+    let (mut errors, within_budget) = run_with_budget(&ERROR_BUDGET, RemainingBudget::Limited(BUDGET), step);
+    if !within_budget {
         errors.retain(|error| !error.path.is_empty());
     }
     let mut bytes = 0;
     let fits = |error: &&FieldError| {
         bytes += cost(error).text;
-        bytes <= MAX_SHOWN_BYTES
+        bytes <= MAX_REPORTED_BYTES
     };
-    let shown = 1 + errors.iter().take(MAX_SHOWN).skip(1).take_while(fits).count();
-    if !is_whole || errors.len() > shown {
-        errors.truncate(shown);
+    let reported = 1 + errors.iter().take(MAX_REPORTED_ERRORS).skip(1).take_while(fits).count();
+    if !within_budget || errors.len() > reported {
+        errors.truncate(reported);
         let detail = "too many errors, the rest is not shown".to_owned();
         errors.push(FieldError {
             kind: FieldErrorKind::TooMany,
@@ -45,35 +49,37 @@ pub fn validating(step: impl FnOnce() -> Vec<FieldError>) -> Vec<FieldError> {
     errors
 }
 
-/// Runs checks that limit their errors themselves, and drop many: those of alternatives that were not taken.
-pub fn exempt<T>(step: impl FnOnce() -> T) -> T {
-    run(&ERRORS, Left::Unlimited, step).0
+/// Runs checks outside the error budget. Meant for checks that limit their own errors and discard many, such
+/// as those of unmatched schema alternatives.
+pub fn without_error_budget<T>(step: impl FnOnce() -> T) -> T {
+    run_with_budget(&ERROR_BUDGET, RemainingBudget::Unlimited, step).0
 }
 
-/// The error, or an empty one in its place once the budget is spent.
-pub fn charged(error: FieldError) -> FieldError {
-    if matches!(ERRORS.get(), Left::Unlimited) || take(&ERRORS, cost(&error)) {
+/// Charges an error to the budget and returns it, or returns an empty placeholder once the budget is exhausted.
+pub fn charge_error(error: FieldError) -> FieldError {
+    if matches!(ERROR_BUDGET.get(), RemainingBudget::Unlimited) || try_spend_from(&ERROR_BUDGET, cost(&error))
+    {
         return error;
     }
     FieldError { kind: error.kind, path: String::new(), value: None, detail: String::new() }
 }
 
-/// Whether further errors are not worth making.
-pub fn is_spent() -> bool {
-    matches!(ERRORS.get(), Left::Nothing)
+/// Returns whether the error budget is exhausted, so that building more errors is pointless.
+pub fn is_exhausted() -> bool {
+    matches!(ERROR_BUDGET.get(), RemainingBudget::Exhausted)
 }
 
-/// About how many bytes an error takes.
+/// Returns the estimated memory usage of an error, in bytes.
 pub fn size(error: &FieldError) -> usize {
     cost(error).memory
 }
 
-fn cost(error: &FieldError) -> Cost {
-    let value = Cost::of(error.value.as_ref().unwrap_or(&Value::Null));
-    value + Cost::string((error.path.len() + error.detail.len()).max(LEAST))
+fn cost(error: &FieldError) -> MemoryCost {
+    let value = MemoryCost::of(error.value.as_ref().unwrap_or(&Value::Null));
+    value + MemoryCost::string((error.path.len() + error.detail.len()).max(MIN_ERROR_BYTES))
 }
 
-/// The start of a path, whose keys a client may have made as long as the body.
-pub fn shortened(path: &str) -> &str {
+/// Truncates a field path, since a client can make map keys as long as the request body.
+pub fn truncate_path(path: &str) -> &str {
     path.get(..path.floor_char_boundary(MAX_PATH)).unwrap_or_default()
 }

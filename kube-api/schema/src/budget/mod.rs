@@ -1,10 +1,11 @@
-//! How much memory one step of a request may take for values and for errors.
+//! Limits the memory that one step of a request may allocate for JSON values and validation errors.
 //!
-//! The size of a body says little about that: `{}` is 2 bytes, an object with its defaults 700, and each may be wrong in three ways.
-//! Whatever multiplies its input spends from a budget, and stops when that is gone; the step is then refused as a whole.
+//! The body size is a poor bound: `{}` is 2 bytes, but takes 700 with its defaults and may cause three
+//! errors. Code that amplifies its input therefore spends from a budget and stops when that is exhausted. The
+//! whole step then fails.
 //!
-//! The budgets are the thread's, and the steps synchronous. A parameter would be plainer, but would have to pass through
-//! `Strategy`, whose methods are public and cannot fail.
+//! Budgets are thread-local, and steps are synchronous. A parameter would be clearer, but would have to pass
+//! through `Strategy`, whose methods are public and infallible.
 
 mod cost;
 pub mod errors;
@@ -12,85 +13,91 @@ pub mod errors;
 use std::cell::Cell;
 use std::thread::LocalKey;
 
-pub use cost::Cost;
+pub use cost::MemoryCost;
 
-/// The largest body by default.
-const BODY: usize = 3 << 20;
-/// Memory for each byte of it. A body full of `{"name":"v12345"}` needs 39.
+/// The default maximum size of a request body, in bytes.
+const DEFAULT_MAX_BODY_BYTES: usize = 3 << 20;
+/// The memory allowed per byte of request body. A body full of `{"name":"v12345"}` needs 39.
 const MEMORY_PER_BYTE: usize = 56;
-/// Text for each byte of it: base64 in place of bytes, and what YAML's aliases repeat.
+/// The text allowed per byte of request body, to cover base64 encoding and the expansion of YAML aliases.
 const TEXT_PER_BYTE: usize = 2;
 
-/// A step needed more than its budget.
+/// A step exceeded its memory budget.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the object has too many values, or grows too large with its defaults")]
-pub struct Exceeded;
+pub struct BudgetExceeded;
 
-/// What a thread has left.
+/// The remaining budget of the current thread.
 #[derive(Debug, Clone, Copy)]
-enum Left {
-    /// No step is under way.
+enum RemainingBudget {
+    /// No budgeted step is running.
     Unlimited,
-    Some(Cost),
-    Nothing,
+    Limited(MemoryCost),
+    Exhausted,
 }
 
-type Account = LocalKey<Cell<Left>>;
+type BudgetKey = LocalKey<Cell<RemainingBudget>>;
 
-thread_local!(static VALUES: Cell<Left> = const { Cell::new(Left::Unlimited) });
+thread_local!(static VALUE_BUDGET: Cell<RemainingBudget> = const { Cell::new(RemainingBudget::Unlimited) });
 
-/// Runs a step that decodes a body of `length` bytes.
-pub fn decoding<T>(length: usize, step: impl FnOnce() -> T) -> Result<T, Exceeded> {
-    let length = length.max(BODY);
+/// Runs `step` with the memory budget for decoding a body of `length` bytes.
+pub fn with_decode_budget<T>(length: usize, step: impl FnOnce() -> T) -> Result<T, BudgetExceeded> {
+    let length = length.max(DEFAULT_MAX_BODY_BYTES);
     let (memory, text) = (length.saturating_mul(MEMORY_PER_BYTE), length.saturating_mul(TEXT_PER_BYTE));
-    match run(&VALUES, Left::Some(Cost { memory, text }), step) {
+    match run_with_budget(&VALUE_BUDGET, RemainingBudget::Limited(MemoryCost { memory, text }), step) {
         (done, true) => Ok(done),
-        (_, false) => Err(Exceeded),
+        (_, false) => Err(BudgetExceeded),
     }
 }
 
-/// Runs a step that adds to an object. After an error the object is half done, and must be dropped.
-pub fn growing<T>(step: impl FnOnce() -> T) -> Result<T, Exceeded> {
-    decoding(BODY, step)
+/// Runs a step that grows an object, with the default memory budget. On error the object is incomplete and
+/// must be dropped.
+pub fn with_default_budget<T>(step: impl FnOnce() -> T) -> Result<T, BudgetExceeded> {
+    with_decode_budget(DEFAULT_MAX_BODY_BYTES, step)
 }
 
-/// Runs a step within the budget of the one around it, or else within one of its own.
-pub fn at_most(step: impl FnOnce()) {
-    match VALUES.get() {
-        Left::Unlimited => _ = growing(step),
+/// Runs `step` under the enclosing budget, or under a new default budget if there is none.
+pub fn with_current_or_default_budget(step: impl FnOnce()) {
+    match VALUE_BUDGET.get() {
+        RemainingBudget::Unlimited => _ = with_default_budget(step),
         _ => step(),
     }
 }
 
-/// Takes from the step's budget before values are made; `false`: do not make them.
+/// Charges `cost` to the current budget before values are allocated. Returns false if the budget is
+/// exhausted, in which case the caller must not allocate them.
 #[must_use]
-pub fn spend(cost: Cost) -> bool {
-    take(&VALUES, cost)
+pub fn spend(cost: MemoryCost) -> bool {
+    try_spend_from(&VALUE_BUDGET, cost)
 }
 
-fn take(account: &'static Account, cost: Cost) -> bool {
-    match account.get() {
-        Left::Unlimited => true,
-        Left::Nothing => false,
-        Left::Some(left) => {
+fn try_spend_from(key: &'static BudgetKey, cost: MemoryCost) -> bool {
+    match key.get() {
+        RemainingBudget::Unlimited => true,
+        RemainingBudget::Exhausted => false,
+        RemainingBudget::Limited(left) => {
             let left = left.checked_sub(cost);
-            account.set(left.map_or(Left::Nothing, Left::Some));
+            key.set(left.map_or(RemainingBudget::Exhausted, RemainingBudget::Limited));
             left.is_some()
         }
     }
 }
 
-/// The outcome of a step, and whether it has kept to its budget.
-fn run<T>(account: &'static Account, budget: Left, step: impl FnOnce() -> T) -> (T, bool) {
-    /// Also after a panic the thread must not keep an empty budget.
-    struct Restore(&'static Account, Left);
-    impl Drop for Restore {
+/// Runs `step` with the given budget, and returns its result and whether it stayed within the budget.
+fn run_with_budget<T>(
+    key: &'static BudgetKey,
+    budget: RemainingBudget,
+    step: impl FnOnce() -> T,
+) -> (T, bool) {
+    /// Restores the previous budget on drop, so that a panic does not leave the thread with an exhausted budget.
+    struct RestoreBudgetGuard(&'static BudgetKey, RemainingBudget);
+    impl Drop for RestoreBudgetGuard {
         fn drop(&mut self) {
             self.0.set(self.1);
         }
     }
-    let _restore = Restore(account, account.replace(budget));
-    (step(), !matches!(account.get(), Left::Nothing))
+    let _restore = RestoreBudgetGuard(key, key.replace(budget));
+    (step(), !matches!(key.get(), RemainingBudget::Exhausted))
 }
 
 #[cfg(test)]
@@ -98,12 +105,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_budget_ends_with_its_step() {
-        let large = Cost::string(BODY);
-        assert_eq!(growing(|| spend(large)), Ok(true));
-        assert_eq!(growing(|| while spend(large) {}), Err(Exceeded));
-        assert_eq!(growing(|| at_most(|| while spend(large) {})), Err(Exceeded));
-        assert_eq!(growing(|| growing(|| while spend(large) {})), Ok(Err(Exceeded)));
+    fn memory_budget_is_scoped_to_its_step() {
+        let large = MemoryCost::string(DEFAULT_MAX_BODY_BYTES);
+        assert_eq!(with_default_budget(|| spend(large)), Ok(true));
+        assert_eq!(with_default_budget(|| while spend(large) {}), Err(BudgetExceeded));
+        assert_eq!(
+            with_default_budget(|| with_current_or_default_budget(|| while spend(large) {})),
+            Err(BudgetExceeded)
+        );
+        assert_eq!(
+            with_default_budget(|| with_default_budget(|| while spend(large) {})),
+            Ok(Err(BudgetExceeded))
+        );
         assert!((0..100).all(|_| spend(large)));
     }
 }

@@ -1,4 +1,5 @@
-//! CBOR as Kubernetes' clients write it: any text may be a byte string, and bytes that stand for base64 say so.
+//! Decodes CBOR as Kubernetes clients encode it: any string may be a byte string, and a tag marks bytes that
+//! are base64 in JSON.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -6,25 +7,25 @@ use ciborium::Value as Cbor;
 use serde_json::{Map, Value};
 
 use super::{DecodeError, Decoded};
-use crate::budget::{Cost, spend};
+use crate::budget::{MemoryCost, spend};
 
-/// The deepest nesting.
 const MAX_DEPTH: usize = 128;
-/// The tag of bytes that are base64 in JSON.
-const BASE64: u64 = 22;
+/// The CBOR tag for bytes that are base64-encoded in JSON.
+const BASE64_TAG: u64 = 22;
 
 pub(super) fn decode(body: &[u8]) -> Result<Decoded, DecodeError> {
-    if !heads(body).all(spend) {
+    if !item_costs(body).all(spend) {
         return Err(DecodeError::TooLarge);
     }
     let value: Cbor = ciborium::de::from_reader_with_recursion_limit(body, MAX_DEPTH)
         .map_err(|error| DecodeError::Cbor(format!("the CBOR body is malformed: {error}")))?;
-    let value = json(value).map_err(|what| DecodeError::Cbor(format!("the CBOR body has {what}")))?;
+    let value = cbor_to_json(value).map_err(|what| DecodeError::Cbor(format!("the CBOR body has {what}")))?;
     Ok(Decoded { value, duplicates: Vec::new() })
 }
 
-/// What each item will cost, by its head alone: the decoder has no budget. It ends where the body is malformed.
-fn heads(mut rest: &[u8]) -> impl Iterator<Item = Cost> {
+/// Estimates the memory cost of each CBOR item from its header, because the decoder itself has no budget.
+/// Stops at the first malformed item.
+fn item_costs(mut rest: &[u8]) -> impl Iterator<Item = MemoryCost> {
     std::iter::from_fn(move || {
         let (head, after) = rest.split_first()?;
         let (major, short) = (head >> 5, head & 31);
@@ -34,32 +35,32 @@ fn heads(mut rest: &[u8]) -> impl Iterator<Item = Cost> {
         let length = if short < 24 { short.into() } else { usize::try_from(long).unwrap_or(usize::MAX) };
         rest = if matches!(major, 2 | 3) { after.get(length..)? } else { after };
         Some(match major {
-            2 | 3 => Cost::ITEM + Cost::string(length),
-            4 if short > 0 => Cost::item(0),
-            5 if short > 0 => Cost::key(0, 0),
-            _ => Cost::ITEM,
+            2 | 3 => MemoryCost::ITEM + MemoryCost::string(length),
+            4 if short > 0 => MemoryCost::item(0),
+            5 if short > 0 => MemoryCost::key(0, 0),
+            _ => MemoryCost::ITEM,
         })
     })
 }
 
-/// The same in JSON, or what is in the way.
-fn json(value: Cbor) -> Result<Value, &'static str> {
+/// Converts a CBOR value to JSON, or describes the part that JSON cannot represent.
+fn cbor_to_json(value: Cbor) -> Result<Value, &'static str> {
     Ok(match value {
         Cbor::Null => Value::Null,
         Cbor::Bool(flag) => flag.into(),
         Cbor::Integer(number) => i64::try_from(number).map_err(|_| "a number that is too large")?.into(),
         Cbor::Float(number) if number.is_finite() => number.into(),
-        Cbor::Text(_) | Cbor::Bytes(_) => text(value)?.into(),
-        Cbor::Tag(BASE64, inner) => match *inner {
+        Cbor::Text(_) | Cbor::Bytes(_) => cbor_to_string(value)?.into(),
+        Cbor::Tag(BASE64_TAG, inner) => match *inner {
             Cbor::Bytes(bytes) => STANDARD.encode(bytes).into(),
-            other => json(other)?,
+            other => cbor_to_json(other)?,
         },
-        Cbor::Tag(_, inner) => json(*inner)?,
-        Cbor::Array(list) => Value::Array(list.into_iter().map(json).collect::<Result<_, _>>()?),
+        Cbor::Tag(_, inner) => cbor_to_json(*inner)?,
+        Cbor::Array(list) => Value::Array(list.into_iter().map(cbor_to_json).collect::<Result<_, _>>()?),
         Cbor::Map(entries) => {
             let mut map = Map::new();
             for (key, value) in entries {
-                if map.insert(text(key)?, json(value)?).is_some() {
+                if map.insert(cbor_to_string(key)?, cbor_to_json(value)?).is_some() {
                     return Err("a key twice");
                 }
             }
@@ -69,7 +70,7 @@ fn json(value: Cbor) -> Result<Value, &'static str> {
     })
 }
 
-fn text(value: Cbor) -> Result<String, &'static str> {
+fn cbor_to_string(value: Cbor) -> Result<String, &'static str> {
     match value {
         Cbor::Text(text) => Ok(text),
         Cbor::Bytes(bytes) => String::from_utf8(bytes).map_err(|_| "a text that is not UTF-8"),
@@ -84,15 +85,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn byte_strings_are_texts() {
-        // A tag that says that this is CBOR, then {'a': [-1, 1.5, null], "b": 22('\0\1\2')}.
+    fn cbor_byte_strings_decode_as_strings() {
+        // The self-described CBOR tag, then `{'a': [-1, 1.5, null], "b": 22('\0\1\2')}`.
         let body = b"\xd9\xd9\xf7\xa2\x41a\x83\x20\xf9\x3e\x00\xf6\x61b\xd6\x43\x00\x01\x02";
         assert_eq!(decode(body).unwrap().value, json!({"a": [-1, 1.5, null], "b": "AAEC"}));
     }
 
     #[test]
-    fn what_json_cannot_say_is_refused() {
-        // Nothing, a key that is a number, a key twice, an infinite number, a text that is none, too deep, a length without content.
+    fn cbor_rejects_malformed_and_non_json_values() {
+        // The cases: empty body, integer key, duplicate key, infinite float, invalid UTF-8, excessive
+        // nesting, and a length without content.
         let deep = [0x81; 10_000];
         for body in [
             b"".as_slice(),

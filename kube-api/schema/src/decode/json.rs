@@ -1,4 +1,4 @@
-//! JSON with duplicate keys recorded.
+//! Decodes JSON and records duplicate keys.
 
 use std::cell::{Cell, RefCell};
 use std::fmt;
@@ -8,44 +8,46 @@ use serde_json::map::Entry;
 use serde_json::value::RawValue;
 use serde_json::{Map, Number, Value};
 
-use super::{DecodeError, Decoded, budgeted};
-use crate::budget::errors::shortened;
-use crate::budget::{self, Cost};
+use super::{DecodeError, Decoded, decode_with_budget};
+use crate::budget::errors::truncate_path;
+use crate::budget::{self, MemoryCost};
 
-/// How many duplicates are looked at: a client must not be able to make the answer larger than its question.
+/// The maximum number of duplicate keys that are recorded, so that a client cannot make the response larger
+/// than its request.
 const MAX_DUPLICATES: usize = 100;
 
 pub(super) fn decode(body: &[u8]) -> Result<Decoded, DecodeError> {
-    read(body, &Found::default())
+    read(body, &DecodeState::default())
 }
 
-/// An object without its `managedFields`, and these as text. Most clients send them back as they got them, and they are half of an object.
+/// Decodes an object, returning its `managedFields` separately as raw JSON. They make up half of a typical
+/// object, and most clients send them back unchanged.
 #[doc(hidden)]
-pub fn parted(body: &[u8]) -> Result<(Decoded, Option<Box<RawValue>>), DecodeError> {
-    let found = Found { owners: Some(Cell::default()), ..Found::default() };
-    Ok((budgeted(body, || read(body, &found))?, found.owners.and_then(Cell::into_inner)))
+pub fn decode_splitting_managed_fields(body: &[u8]) -> Result<(Decoded, Option<Box<RawValue>>), DecodeError> {
+    let state = DecodeState { managed_fields: Some(Cell::default()), ..DecodeState::default() };
+    Ok((decode_with_budget(body, || read(body, &state))?, state.managed_fields.and_then(Cell::into_inner)))
 }
 
-/// JSON within a body, which spends from the budget that the caller has opened.
+/// Decodes JSON that is embedded in a request body, under the caller's memory budget.
 #[doc(hidden)]
-pub fn plain(json: &[u8]) -> serde_json::Result<Value> {
+pub fn decode_embedded_json(json: &[u8]) -> serde_json::Result<Value> {
     let mut reader = serde_json::Deserializer::from_slice(json);
-    Found::default().value(&mut reader).and_then(|value| reader.end().map(|()| value))
+    DecodeState::default().deserialize_value(&mut reader).and_then(|value| reader.end().map(|()| value))
 }
 
-fn spend<E: serde::de::Error>(cost: Cost) -> Result<(), E> {
-    if budget::spend(cost) { Ok(()) } else { Err(E::custom(budget::Exceeded)) }
+fn spend<E: serde::de::Error>(cost: MemoryCost) -> Result<(), E> {
+    if budget::spend(cost) { Ok(()) } else { Err(E::custom(budget::BudgetExceeded)) }
 }
 
-fn read(body: &[u8], found: &Found) -> Result<Decoded, DecodeError> {
+fn read(body: &[u8], state: &DecodeState) -> Result<Decoded, DecodeError> {
     let mut reader = serde_json::Deserializer::from_slice(body);
-    let value = found.value(&mut reader).and_then(|value| reader.end().map(|()| value));
-    let value = value.map_err(|e| DecodeError::Json(go_words(&e, body)))?;
-    Ok(Decoded { value, duplicates: found.duplicates.take() })
+    let value = state.deserialize_value(&mut reader).and_then(|value| reader.end().map(|()| value));
+    let value = value.map_err(|e| DecodeError::Json(go_error_message(&e, body)))?;
+    Ok(Decoded { value, duplicates: state.duplicates.take() })
 }
 
-/// The commonest complaints as Go's decoder phrases them; the rest keep serde's text.
-fn go_words(error: &serde_json::Error, body: &[u8]) -> String {
+/// Rewrites the most common errors to match Go's JSON decoder. Other errors keep serde's message.
+fn go_error_message(error: &serde_json::Error, body: &[u8]) -> String {
     let text = error.to_string();
     if error.is_eof() {
         return "unexpected end of JSON input".to_owned();
@@ -56,13 +58,13 @@ fn go_words(error: &serde_json::Error, body: &[u8]) -> String {
     let line = body.split(|b| *b == b'\n').nth(error.line().saturating_sub(1)).unwrap_or_default();
     match line.get(error.column().saturating_sub(1)) {
         Some(byte) if error.is_syntax() => {
-            format!("invalid character {:?} {}", char::from(*byte), syntax_place(&text))
+            format!("invalid character {:?} {}", char::from(*byte), syntax_error_context(&text))
         }
         _ => text,
     }
 }
 
-fn syntax_place(text: &str) -> &'static str {
+fn syntax_error_context(text: &str) -> &'static str {
     if text.starts_with("trailing characters") {
         "after top-level value"
     } else if text.starts_with("key must be") || text.starts_with("trailing comma") {
@@ -78,60 +80,62 @@ fn syntax_place(text: &str) -> &'static str {
     }
 }
 
-/// The duplicates of a document, as far as it has been read.
+/// State that is collected while a document is decoded, such as its duplicate keys.
 #[derive(Default)]
-pub(super) struct Found {
+pub(super) struct DecodeState {
     pub(super) duplicates: RefCell<Vec<String>>,
-    seen: Cell<usize>,
-    /// Where the `managedFields` go, if they are wanted apart.
-    owners: Option<Cell<Option<Box<RawValue>>>>,
+    duplicate_count: Cell<usize>,
+    /// Receives the raw `managedFields`, if they are to be split off.
+    managed_fields: Option<Cell<Option<Box<RawValue>>>>,
 }
 
-/// A step into a value, and those before it. They lie on the stack of whoever reads the value, so that a path costs nothing until
-/// somebody asks for it.
-struct Place<'a> {
-    above: Option<&'a Self>,
-    step: Step<'a>,
+/// A field path as a linked list on the decoder's stack, so that it costs nothing until it is formatted.
+struct PathNode<'a> {
+    parent: Option<&'a Self>,
+    segment: PathSegment<'a>,
 }
 
-enum Step<'a> {
+enum PathSegment<'a> {
     Key(&'a str),
     Index(usize),
 }
 
-impl Place<'_> {
-    fn is_owners(&self) -> bool {
-        matches!(self.step, Step::Key("managedFields"))
-            && matches!(self.above, Some(Place { above: None, step: Step::Key("metadata") }))
+impl PathNode<'_> {
+    fn is_managed_fields(&self) -> bool {
+        matches!(self.segment, PathSegment::Key("managedFields"))
+            && matches!(self.parent, Some(PathNode { parent: None, segment: PathSegment::Key("metadata") }))
     }
 
     fn write(&self, text: &mut String) {
-        if let Some(above) = self.above {
-            above.write(text);
+        if let Some(parent) = self.parent {
+            parent.write(text);
         }
-        match self.step {
-            Step::Key(key) => {
+        match self.segment {
+            PathSegment::Key(key) => {
                 if !text.is_empty() {
                     text.push('.');
                 }
-                text.push_str(shortened(key));
+                text.push_str(truncate_path(key));
             }
-            Step::Index(i) => text.push_str(&format!("[{i}]")),
+            PathSegment::Index(i) => text.push_str(&format!("[{i}]")),
         }
     }
 }
 
-impl Found {
-    pub(super) fn value<'de, D: Deserializer<'de>>(&self, deserializer: D) -> Result<Value, D::Error> {
-        Seed { found: self, place: None }.deserialize(deserializer)
+impl DecodeState {
+    pub(super) fn deserialize_value<'de, D: Deserializer<'de>>(
+        &self,
+        deserializer: D,
+    ) -> Result<Value, D::Error> {
+        ValueSeed { state: self, path: None }.deserialize(deserializer)
     }
 
-    fn duplicate(&self, place: &Place<'_>) {
-        if self.seen.replace(self.seen.get() + 1) >= MAX_DUPLICATES {
+    fn record_duplicate(&self, path: &PathNode<'_>) {
+        if self.duplicate_count.replace(self.duplicate_count.get() + 1) >= MAX_DUPLICATES {
             return;
         }
         let mut text = String::new();
-        place.write(&mut text);
+        path.write(&mut text);
         let mut duplicates = self.duplicates.borrow_mut();
         if !duplicates.contains(&text) {
             duplicates.push(text);
@@ -139,24 +143,24 @@ impl Found {
     }
 }
 
-/// Reads the value at a place.
+/// Deserializes the JSON value at a given path.
 #[derive(Clone, Copy)]
-struct Seed<'a> {
-    found: &'a Found,
-    place: Option<&'a Place<'a>>,
+struct ValueSeed<'a> {
+    state: &'a DecodeState,
+    path: Option<&'a PathNode<'a>>,
 }
 
-impl<'a> Seed<'a> {
-    fn below(&self, step: Step<'a>) -> Place<'a> {
-        Place { above: self.place, step }
+impl<'a> ValueSeed<'a> {
+    fn child_path(&self, segment: PathSegment<'a>) -> PathNode<'a> {
+        PathNode { parent: self.path, segment }
     }
 
-    fn at<'b>(&'b self, place: &'b Place<'b>) -> Seed<'b> {
-        Seed { found: self.found, place: Some(place) }
+    fn at<'b>(&'b self, path: &'b PathNode<'b>) -> ValueSeed<'b> {
+        ValueSeed { state: self.state, path: Some(path) }
     }
 }
 
-impl<'de> DeserializeSeed<'de> for Seed<'_> {
+impl<'de> DeserializeSeed<'de> for ValueSeed<'_> {
     type Value = Value;
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Value, D::Error> {
@@ -164,7 +168,7 @@ impl<'de> DeserializeSeed<'de> for Seed<'_> {
     }
 }
 
-impl<'de> Visitor<'de> for Seed<'_> {
+impl<'de> Visitor<'de> for ValueSeed<'_> {
     type Value = Value;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -188,12 +192,12 @@ impl<'de> Visitor<'de> for Seed<'_> {
     }
 
     fn visit_str<E: serde::de::Error>(self, v: &str) -> Result<Value, E> {
-        spend(Cost::string(v.len()))?;
+        spend(MemoryCost::string(v.len()))?;
         Ok(Value::String(v.to_owned()))
     }
 
     fn visit_string<E: serde::de::Error>(self, v: String) -> Result<Value, E> {
-        spend(Cost::string(v.len()))?;
+        spend(MemoryCost::string(v.len()))?;
         Ok(Value::String(v))
     }
 
@@ -211,8 +215,10 @@ impl<'de> Visitor<'de> for Seed<'_> {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Value, A::Error> {
         let mut list = Vec::new();
-        while let Some(item) = items.next_element_seed(self.at(&self.below(Step::Index(list.len()))))? {
-            spend(Cost::item(list.len()))?;
+        while let Some(item) =
+            items.next_element_seed(self.at(&self.child_path(PathSegment::Index(list.len()))))?
+        {
+            spend(MemoryCost::item(list.len()))?;
             list.push(item);
         }
         Ok(Value::Array(list))
@@ -221,17 +227,21 @@ impl<'de> Visitor<'de> for Seed<'_> {
     fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<Value, A::Error> {
         let mut map = Map::new();
         while let Some(key) = entries.next_key::<String>()? {
-            spend(Cost::key(map.len(), key.len()))?;
+            spend(MemoryCost::key(map.len(), key.len()))?;
             let slot = map.entry(key);
-            let place = self.below(Step::Key(slot.key()));
-            if let Some(owners) = self.found.owners.as_ref().filter(|_| place.is_owners()) {
-                owners.replace(Some(entries.next_value()?)).inspect(|_| self.found.duplicate(&place));
+            let path = self.child_path(PathSegment::Key(slot.key()));
+            if let Some(managed_fields) =
+                self.state.managed_fields.as_ref().filter(|_| path.is_managed_fields())
+            {
+                managed_fields
+                    .replace(Some(entries.next_value()?))
+                    .inspect(|_| self.state.record_duplicate(&path));
                 continue;
             }
             if matches!(slot, Entry::Occupied(_)) {
-                self.found.duplicate(&place);
+                self.state.record_duplicate(&path);
             }
-            let value = entries.next_value_seed(self.at(&place))?;
+            let value = entries.next_value_seed(self.at(&path))?;
             match slot {
                 Entry::Vacant(slot) => _ = slot.insert(value),
                 Entry::Occupied(mut slot) => _ = slot.insert(value),

@@ -1,6 +1,6 @@
-//! The encodings a body may have.
+//! The supported media types of request bodies.
 
-/// How a request body is encoded.
+/// The encoding of a request body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum MediaType {
@@ -8,15 +8,15 @@ pub enum MediaType {
     Json,
     /// `application/yaml`.
     Yaml,
-    /// `application/vnd.kubernetes.protobuf`, of built-in kinds.
+    /// `application/vnd.kubernetes.protobuf`, for built-in kinds only.
     Protobuf,
     /// `application/cbor`.
     Cbor,
 }
 
 impl MediaType {
-    /// The encoding that a `Content-Type` header names; parameters are ignored. `None`: not supported (415).
-    /// An empty header means JSON, and so does any `+json` suffix.
+    /// Parses a `Content-Type` header, ignoring parameters. Returns `None` for an unsupported type (HTTP
+    /// 415). An empty header or any `+json` suffix means JSON.
     pub fn from_content_type(header: &str) -> Option<Self> {
         let essence = header.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
         match essence.as_str() {

@@ -1,7 +1,8 @@
-//! Request bodies to values: JSON, YAML, CBOR and Kubernetes' protobuf, with every duplicate key recorded.
+//! Decodes JSON, YAML, CBOR and Kubernetes protobuf request bodies into JSON values, and records duplicate keys.
 //!
-//! A decoded body is a [`serde_json::Value`] in which the last of duplicate keys won, plus the paths of the duplicates, so
-//! that the caller can warn or refuse ([`crate::schema::FieldValidation`]). Nesting, YAML aliases and the memory that the value takes are bounded.
+//! A decoded body is a [`serde_json::Value`] in which the last duplicate key wins, plus the paths of the
+//! duplicates, so that the caller can warn or reject ([`crate::schema::FieldValidation`]). Nesting depth,
+//! YAML alias expansion and memory use are bounded.
 
 mod cbor;
 mod json;
@@ -16,43 +17,44 @@ use serde_json::Value;
 use crate::budget;
 
 #[doc(hidden)]
-pub use json::{parted, plain};
+pub use json::{decode_embedded_json, decode_splitting_managed_fields};
 pub use media::MediaType;
 
-/// A decoded body.
+/// A decoded request body.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Decoded {
-    /// The value; the last of duplicate keys won.
+    /// The decoded value. For duplicate keys, the last one wins.
     pub value: Value,
     /// Paths of keys that occurred more than once, in document order: `spec.containers[0].image`.
     pub duplicates: Vec<String>,
 }
 
-/// A body that is not what its content type says. The caller answers 400 BadRequest.
+/// A request body could not be decoded as its content type. The caller responds with 400 BadRequest.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum DecodeError {
-    /// The JSON is malformed; the text is close to what Go's decoder says.
+    /// The JSON is malformed. The message closely follows Go's decoder.
     #[error("{0}")]
     Json(String),
     /// The YAML is malformed or exceeds the budget for nesting and aliases.
     #[error("error converting YAML to JSON: {0}")]
     Yaml(String),
-    /// The protobuf is malformed, or of a kind that has no message.
+    /// The protobuf is malformed, or its kind has no protobuf message.
     #[error("{0}")]
     Protobuf(String),
-    /// The CBOR is malformed, or says what JSON cannot.
+    /// The CBOR is malformed, or contains a value that JSON cannot represent.
     #[error("{0}")]
     Cbor(String),
-    /// The value would take too much memory. The caller answers 413.
-    #[error("{}", budget::Exceeded)]
+    /// The decoded value would use too much memory. The caller responds with 413.
+    #[error("{}", budget::BudgetExceeded)]
     TooLarge,
 }
 
 /// Decodes one document.
 ///
 /// # Errors
-/// [`DecodeError`] when the body is malformed, nested too deeply (128 levels), or takes more than 56 times the larger of its size and 3 MiB.
+/// Returns [`DecodeError`] if the body is malformed, is nested more than 128 levels deep, or needs more
+/// memory than 56 times the larger of its size and 3 MiB.
 ///
 /// ```
 /// use kube_api_schema::decode::{decode, MediaType};
@@ -62,7 +64,7 @@ pub enum DecodeError {
 /// # Ok::<(), kube_api_schema::decode::DecodeError>(())
 /// ```
 pub fn decode(body: &[u8], media: MediaType) -> Result<Decoded, DecodeError> {
-    budgeted(body, || match media {
+    decode_with_budget(body, || match media {
         MediaType::Json => json::decode(body),
         MediaType::Yaml => yaml::decode(body),
         MediaType::Protobuf => {
@@ -73,17 +75,22 @@ pub fn decode(body: &[u8], media: MediaType) -> Result<Decoded, DecodeError> {
     })
 }
 
-/// Decodes YAML that often is JSON, as bodies of server-side apply are. JSON's parser takes a fraction of the time and memory.
+/// Decodes a YAML body that is often JSON, such as that of a server-side apply. The JSON parser needs a
+/// fraction of the time and memory.
 #[doc(hidden)]
 pub fn yaml_or_json(body: &[u8]) -> Result<Decoded, DecodeError> {
-    /// Below this size the parsers' differences in duplicates and numbers matter more.
-    const LARGE: usize = 128 * 1024;
-    match (body.len() >= LARGE).then(|| decode(body, MediaType::Json)) {
+    /// Smaller bodies always use the YAML parser, since the parsers differ in how they treat duplicate keys
+    /// and numbers.
+    const JSON_FAST_PATH_MIN_BYTES: usize = 128 * 1024;
+    match (body.len() >= JSON_FAST_PATH_MIN_BYTES).then(|| decode(body, MediaType::Json)) {
         None | Some(Err(DecodeError::Json(_))) => decode(body, MediaType::Yaml),
         Some(decoded) => decoded,
     }
 }
 
-fn budgeted<T>(body: &[u8], decode: impl FnOnce() -> Result<T, DecodeError>) -> Result<T, DecodeError> {
-    budget::decoding(body.len(), decode).unwrap_or(Err(DecodeError::TooLarge))
+fn decode_with_budget<T>(
+    body: &[u8],
+    decode: impl FnOnce() -> Result<T, DecodeError>,
+) -> Result<T, DecodeError> {
+    budget::with_decode_budget(body.len(), decode).unwrap_or(Err(DecodeError::TooLarge))
 }

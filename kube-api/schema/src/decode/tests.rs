@@ -3,7 +3,7 @@ use serde_json::json;
 use super::*;
 
 #[test]
-fn duplicates_carry_their_path_and_the_last_wins() {
+fn duplicate_keys_are_recorded_and_last_wins() {
     let body = br#"{"spec":{"containers":[{"image":"a"},{"image":"b","image":"c"}],"x":1},"spec":{"y":2}}"#;
     let decoded = decode(body, MediaType::Json).unwrap();
     assert_eq!(decoded.value, json!({"spec": {"y": 2}}));
@@ -11,15 +11,15 @@ fn duplicates_carry_their_path_and_the_last_wins() {
 }
 
 #[test]
-fn only_the_owners_of_the_object_itself_are_set_aside() {
+fn only_object_metadata_managed_fields_are_split_off() {
     let rest = json!({"managedFields": 1, "metadata": {"a": {"managedFields": 2}}, "spec": {"metadata": {"managedFields": 3}}});
     let body = rest.to_string().replacen(r#"{"a""#, r#"{"managedFields": [{"a": 1}],"a""#, 1);
-    let (object, owners) = parted(body.as_bytes()).unwrap();
-    assert_eq!((object.value, owners.unwrap().get()), (rest, r#"[{"a": 1}]"#));
+    let (object, managed_fields) = decode_splitting_managed_fields(body.as_bytes()).unwrap();
+    assert_eq!((object.value, managed_fields.unwrap().get()), (rest, r#"[{"a": 1}]"#));
 }
 
 #[test]
-fn yaml_is_decoded_with_its_types() {
+fn yaml_decodes_typed_values_and_duplicate_keys() {
     let body = b"a: 1\nb: [x, \"2\", true, null]\nc:\n  d: 1.5\n  d: z\n";
     let decoded = decode(body, MediaType::Yaml).unwrap();
     assert_eq!(decoded.value, json!({"a": 1, "b": ["x", "2", true, null], "c": {"d": "z"}}));
@@ -27,7 +27,7 @@ fn yaml_is_decoded_with_its_types() {
 }
 
 #[test]
-fn alias_bombs_and_deep_nesting_are_refused() {
+fn yaml_alias_bombs_and_deep_nesting_are_rejected() {
     let mut bomb = String::from("a0: &a0 [x,x,x,x,x,x,x,x,x,x]\n");
     for i in 1..12 {
         let refs = vec![format!("*a{}", i - 1); 10].join(",");
@@ -40,7 +40,7 @@ fn alias_bombs_and_deep_nesting_are_refused() {
 }
 
 #[test]
-fn malformed_json_is_described_as_go_does() {
+fn json_syntax_errors_match_go_messages() {
     let cases = [
         ("{\"a\":1", "unexpected end of JSON input"),
         ("", "unexpected end of JSON input"),
@@ -55,7 +55,7 @@ fn malformed_json_is_described_as_go_does() {
 }
 
 #[test]
-fn content_types_are_recognised() {
+fn media_type_is_parsed_from_content_type() {
     assert_eq!(MediaType::from_content_type("application/json; charset=utf-8"), Some(MediaType::Json));
     assert_eq!(MediaType::from_content_type("application/yaml"), Some(MediaType::Yaml));
     assert_eq!(

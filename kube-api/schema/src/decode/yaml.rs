@@ -1,16 +1,16 @@
-//! YAML through the same visitor as JSON, within budgets.
+//! Decodes YAML with the same visitor and memory budget as JSON.
 
 use kube_api_compat::yaml::{Document, Error};
 
-use super::json::Found;
+use super::json::DecodeState;
 use super::{DecodeError, Decoded};
 
 pub(super) fn decode(body: &[u8]) -> Result<Decoded, DecodeError> {
-    let (document, found) = (Document::from_slice(body).map_err(refused)?, Found::default());
-    let value = found.value(document.deserializer()).map_err(refused)?;
-    Ok(Decoded { value, duplicates: found.duplicates.into_inner() })
+    let (document, state) = (Document::from_slice(body).map_err(to_decode_error)?, DecodeState::default());
+    let value = state.deserialize_value(document.deserializer()).map_err(to_decode_error)?;
+    Ok(Decoded { value, duplicates: state.duplicates.into_inner() })
 }
 
-fn refused(error: Error) -> DecodeError {
+fn to_decode_error(error: Error) -> DecodeError {
     if error.is_too_large() { DecodeError::TooLarge } else { DecodeError::Yaml(format!("yaml: {error}")) }
 }

@@ -1,4 +1,4 @@
-//! Takes the fields of gates that are off out of objects.
+//! Drops the fields of disabled feature gates from objects.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -6,91 +6,103 @@ use std::sync::Arc;
 use parking_lot::RwLock;
 use serde_json::Value;
 
-use super::{FeatureGates, Field, Gate, State, table};
-use crate::pointer::Reach;
+use super::{FeatureGates, GateSpec, GateState, GatedField, parse_gates};
+use crate::pointer::ValueExt;
 use crate::schema::{self, Definition, Type};
 
-/// The gates that are off, and where in the objects of each built-in kind their fields lie.
+/// The disabled feature gates, and the paths of their fields in each built-in kind.
 #[derive(Debug)]
 #[doc(hidden)]
-pub struct Dropped {
-    off: Vec<Gate>,
-    /// By the name of the definition; found when a kind is first written, so that a start parses no schema for this.
-    places: RwLock<HashMap<String, Arc<[Vec<Place>]>>>,
+pub struct DisabledFields {
+    disabled_gates: Vec<GateSpec>,
+    /// A cache of gated field paths by definition name. Filled on the first write of a kind, so that startup
+    /// need not parse schemas.
+    gated_fields: RwLock<HashMap<String, Arc<[Vec<GatedFieldPath>]>>>,
 }
 
-/// One field of a gate in one kind.
+/// The path of one feature-gated field in one kind.
 #[derive(Debug)]
-struct Place {
-    /// To the structures that may have it, through lists; `None` is every value of a map.
-    way: Vec<Option<String>>,
+struct GatedFieldPath {
+    /// The path to the structs that may have the field. Lists are traversed implicitly, and `None` matches
+    /// every value of a map.
+    path: Vec<Option<String>>,
     name: &'static str,
     holding: Option<&'static str>,
-    /// The gate, if it is off because nothing honours the field.
-    missing: Option<&'static str>,
+    /// The gate's name, if the gate is disabled because the feature is not implemented.
+    unimplemented_gate: Option<&'static str>,
 }
 
-impl Dropped {
+impl DisabledFields {
     #[doc(hidden)]
     pub fn new(gates: &FeatureGates) -> Self {
-        let is_off = |gate: &Gate| gate.state != State::Absent && !gates.has(gate);
-        Self { off: table(gates.level).into_iter().filter(is_off).collect(), places: RwLock::default() }
+        let is_off = |gate: &GateSpec| gate.state != GateState::Absent && !gates.is_gate_enabled(gate);
+        Self {
+            disabled_gates: parse_gates(gates.level).into_iter().filter(is_off).collect(),
+            gated_fields: RwLock::default(),
+        }
     }
 
-    /// Takes out of `new` the fields of each gate that `old` makes no use of. Returns warnings about those that are not implemented.
+    /// Drops from `new` the fields of each disabled gate that `old` does not use. Returns warnings for
+    /// features that are not implemented.
     #[doc(hidden)]
     pub fn apply(&self, root: &Definition, new: &mut Value, old: Option<&Value>) -> Vec<String> {
         let mut warnings = Vec::new();
-        for places in self.places(root).iter().flat_map(|gates| gates.iter()) {
-            let used = |object: &Value| places.iter().find(|place| place.is_in(object, &place.way));
+        for fields in self.gated_fields(root).iter().flat_map(|gates| gates.iter()) {
+            let used = |object: &Value| {
+                fields.iter().find(|gated_field| gated_field.is_used_in(object, &gated_field.path))
+            };
             if let Some(first) = used(new).filter(|_| old.and_then(used).is_none()) {
                 warnings.extend(first.warning());
-                places.iter().for_each(|place| place.remove(new, &place.way));
+                fields.iter().for_each(|gated_field| gated_field.remove(new, &gated_field.path));
             }
         }
         warnings
     }
 
-    /// For each gate that has fields in these objects, where. Schemas that are not built in have none.
-    fn places(&self, root: &Definition) -> Option<Arc<[Vec<Place>]>> {
-        if let Some(known) = self.places.read().get(&root.name) {
-            return Some(Arc::clone(known));
+    /// Returns the paths of gated fields in `root`, grouped by gate, or `None` if the schema is not built in.
+    fn gated_fields(&self, root: &Definition) -> Option<Arc<[Vec<GatedFieldPath>]>> {
+        if let Some(cached) = self.gated_fields.read().get(&root.name) {
+            return Some(Arc::clone(cached));
         }
         let root = schema::builtin_at(root.level, &root.name)?;
-        let mut search =
-            Search { off: &self.off, way: Vec::new(), inside: Vec::new(), found: BTreeMap::new() };
-        search.definition(&root);
+        let mut search = GatedFieldFinder {
+            disabled_gates: &self.disabled_gates,
+            path: Vec::new(),
+            visiting: Vec::new(),
+            found: BTreeMap::new(),
+        };
+        search.visit_definition(&root);
         let found: Arc<[_]> = search.found.into_values().collect();
-        self.places.write().insert(root.name.clone(), Arc::clone(&found));
+        self.gated_fields.write().insert(root.name.clone(), Arc::clone(&found));
         Some(found)
     }
 }
 
-impl Place {
+impl GatedFieldPath {
     fn warning(&self) -> Option<String> {
-        let gate = self.missing?;
-        let way = String::from_iter(self.way.iter().flat_map(|step| [step.as_deref().unwrap_or("*"), "."]));
-        Some(format!("{way}{}: dropped, the feature {gate} is not implemented", self.name))
+        let gate = self.unimplemented_gate?;
+        let path = String::from_iter(self.path.iter().flat_map(|step| [step.as_deref().unwrap_or("*"), "."]));
+        Some(format!("{path}{}: dropped, the feature {gate} is not implemented", self.name))
     }
 
-    fn is_at(&self, holder: &Value) -> bool {
+    fn is_set_on(&self, parent: &Value) -> bool {
         let holds = |value: &Value, inner| value.field(inner).is_some_and(|inner: &Value| inner != "");
-        holder.field(self.name).is_some_and(|field| self.holding.is_none_or(|inner| holds(field, inner)))
+        parent.field(self.name).is_some_and(|field| self.holding.is_none_or(|inner| holds(field, inner)))
     }
 
-    fn is_in(&self, value: &Value, way: &[Option<String>]) -> bool {
-        match (value, way) {
-            (Value::Array(list), _) => list.iter().any(|element| self.is_in(element, way)),
-            (_, [Some(name), rest @ ..]) => value.field(name).is_some_and(|next| self.is_in(next, rest)),
-            (Value::Object(map), [None, rest @ ..]) => map.values().any(|next| self.is_in(next, rest)),
-            _ => self.is_at(value),
+    fn is_used_in(&self, value: &Value, path: &[Option<String>]) -> bool {
+        match (value, path) {
+            (Value::Array(list), _) => list.iter().any(|element| self.is_used_in(element, path)),
+            (_, [Some(name), rest @ ..]) => value.field(name).is_some_and(|next| self.is_used_in(next, rest)),
+            (Value::Object(map), [None, rest @ ..]) => map.values().any(|next| self.is_used_in(next, rest)),
+            _ => self.is_set_on(value),
         }
     }
 
-    fn remove(&self, value: &mut Value, way: &[Option<String>]) {
-        let is_here = way.is_empty() && self.is_at(value);
-        match (value, way) {
-            (Value::Array(list), _) => list.iter_mut().for_each(|element| self.remove(element, way)),
+    fn remove(&self, value: &mut Value, path: &[Option<String>]) {
+        let is_here = path.is_empty() && self.is_set_on(value);
+        match (value, path) {
+            (Value::Array(list), _) => list.iter_mut().for_each(|element| self.remove(element, path)),
             (Value::Object(map), []) if is_here => _ = map.remove(self.name),
             (Value::Object(map), [step, rest @ ..]) => {
                 let next = map.iter_mut().filter(|(key, _)| step.as_ref().is_none_or(|name| name == *key));
@@ -101,45 +113,48 @@ impl Place {
     }
 }
 
-/// A way through a schema.
-struct Search<'s> {
-    off: &'s [Gate],
-    way: Vec<Option<String>>,
-    /// The definitions on the way; that of schemas holds itself.
-    inside: Vec<&'s str>,
-    found: BTreeMap<&'static str, Vec<Place>>,
+/// Walks a schema to find its feature-gated fields.
+struct GatedFieldFinder<'s> {
+    disabled_gates: &'s [GateSpec],
+    path: Vec<Option<String>>,
+    /// The definitions that are being visited, to stop at recursive ones such as `JSONSchemaProps`.
+    visiting: Vec<&'s str>,
+    found: BTreeMap<&'static str, Vec<GatedFieldPath>>,
 }
 
-impl<'s> Search<'s> {
-    fn definition(&mut self, definition: &'s Definition) {
-        if self.inside.contains(&definition.name.as_str()) {
+impl<'s> GatedFieldFinder<'s> {
+    fn visit_definition(&mut self, definition: &'s Definition) {
+        if self.visiting.contains(&definition.name.as_str()) {
             return;
         }
         let short = definition.name.trim_start_matches("io.k8s.api.");
-        for gate in self.off {
-            let missing = (gate.state == State::Missing).then_some(gate.name);
-            for &Field { name, holding, .. } in gate.fields.iter().filter(|field| field.owner == short) {
-                let place = Place { way: self.way.clone(), name, holding, missing };
-                self.found.entry(gate.name).or_default().push(place);
+        for gate in self.disabled_gates {
+            let missing = (gate.state == GateState::Unimplemented).then_some(gate.name);
+            for &GatedField { name, required_subfield: holding, .. } in
+                gate.fields.iter().filter(|field| field.owner == short)
+            {
+                let gated_field =
+                    GatedFieldPath { path: self.path.clone(), name, holding, unimplemented_gate: missing };
+                self.found.entry(gate.name).or_default().push(gated_field);
             }
         }
-        self.inside.push(&definition.name);
+        self.visiting.push(&definition.name);
         for property in &definition.properties {
-            self.below(Some(property.name.clone()), &property.schema.ty);
+            self.visit_child(Some(property.name.clone()), &property.schema.ty);
         }
-        self.inside.pop();
+        self.visiting.pop();
     }
 
-    fn below(&mut self, step: Option<String>, mut ty: &'s Type) {
+    fn visit_child(&mut self, step: Option<String>, mut ty: &'s Type) {
         while let Type::List(element) = ty {
             ty = &element.ty;
         }
-        self.way.push(step);
+        self.path.push(step);
         match ty {
-            Type::Struct(definition) => self.definition(definition.get()),
-            Type::Map(value) => self.below(None, &value.ty),
+            Type::Struct(definition) => self.visit_definition(definition.get()),
+            Type::Map(value) => self.visit_child(None, &value.ty),
             _ => {}
         }
-        self.way.pop();
+        self.path.pop();
     }
 }

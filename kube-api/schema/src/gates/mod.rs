@@ -1,4 +1,4 @@
-//! Feature gates: which of the fields that are not stable a server keeps.
+//! Feature gates, which decide whether the server keeps alpha and beta fields.
 
 mod dropped;
 #[cfg(test)]
@@ -10,18 +10,20 @@ use crate::Level;
 use crate::error::{Error, Result};
 
 #[doc(hidden)]
-pub use dropped::Dropped;
+pub use dropped::DisabledFields;
 
 const TABLE: &str = include_str!("../../schemas/gates.txt");
 
-/// Upstream's feature gates that guard fields. While one is off, writes lose its fields, as upstream; an object that has one of them
-/// already keeps the use of all.
+/// The upstream feature gates that guard API fields. As upstream, a disabled gate's fields are dropped on
+/// write, unless the existing object already uses one of them.
 ///
-/// A gate that is not set has the default of the server's [`Level`], which is upstream's with these exceptions:
-/// - At 1.35 `GenericWorkload`, `DRADeviceTaints`, `DRAPartitionableDevices` and `DRADeviceBindingConditions` are on: the scheduler
-///   would ignore a device's taint that the server had dropped.
-/// - `MaxUnavailableStatefulSet` is on at every level.
-/// - From 1.36 on a gate is off if no role of this workspace honours its fields, and a write that loses one gets a warning.
+/// An unset gate has the default of the server's [`Level`]. The defaults match upstream's, with these exceptions:
+/// - In 1.35, `GenericWorkload`, `DRADeviceTaints`, `DRAPartitionableDevices` and
+///   `DRADeviceBindingConditions` are enabled. Otherwise the server would drop device taints and the
+///   scheduler would ignore them.
+/// - `MaxUnavailableStatefulSet` is enabled in every version.
+/// - From 1.36 on, a gate is disabled if no component in this workspace implements its fields. A write that
+///   loses such a field gets a warning.
 ///
 /// ```
 /// let mut gates = kube_api_schema::gates::FeatureGates::default();
@@ -38,10 +40,10 @@ pub struct FeatureGates {
 }
 
 impl FeatureGates {
-    /// Turns a gate on or off. That has no effect at a level which lacks the gate.
+    /// Enables or disables a gate. Has no effect in a Kubernetes version that lacks the gate.
     ///
     /// # Errors
-    /// [`Error::BadRequest`] for one that is not among [`FeatureGates::names`].
+    /// Returns [`Error::BadRequest`] if `name` is not in [`FeatureGates::names`].
     pub fn set(&mut self, name: &str, is_on: bool) -> Result<()> {
         let unknown = || Error::bad_request(format!("unrecognized feature gate: {name}"));
         let name = self.names().find(|known| *known == name).ok_or_else(unknown)?;
@@ -49,25 +51,27 @@ impl FeatureGates {
         Ok(())
     }
 
-    /// Whether there is such a gate, and it is on.
+    /// Returns whether the named gate exists and is enabled.
     pub fn is_on(&self, name: &str) -> bool {
-        table(self.level).iter().any(|gate| gate.name == name && self.has(gate))
+        parse_gates(self.level).iter().any(|gate| gate.name == name && self.is_gate_enabled(gate))
     }
 
-    /// The gates of all levels, in the order of the alphabet. Those that guard no field are not among them.
+    /// Returns the gate names of all supported versions, in alphabetical order. Gates that guard no API field
+    /// are not included.
     pub fn names(&self) -> impl Iterator<Item = &'static str> + '_ {
-        table(self.level).into_iter().map(|gate| gate.name)
+        parse_gates(self.level).into_iter().map(|gate| gate.name)
     }
 
-    /// The same settings over the defaults of another level.
+    /// Applies these overrides to the defaults of another Kubernetes version.
     ///
     /// # Errors
-    /// [`Error::BadRequest`] if a gate is turned off whose feature is stable there.
+    /// Returns [`Error::BadRequest`] if a gate that is GA in that version is disabled.
     #[doc(hidden)]
     pub fn at(self, level: Level) -> Result<Self> {
-        let is_refused = |gate: &Gate| gate.state == State::Ga && self.set.get(gate.name) == Some(&false);
-        match table(level).into_iter().find(is_refused) {
-            Some(Gate { name, .. }) => Err(Error::bad_request(format!(
+        let is_locked =
+            |gate: &GateSpec| gate.state == GateState::Ga && self.set.get(gate.name) == Some(&false);
+        match parse_gates(level).into_iter().find(is_locked) {
+            Some(GateSpec { name, .. }) => Err(Error::bad_request(format!(
                 "cannot set feature gate {name} to false, feature is locked to true in {level}"
             ))),
             None => Ok(Self { level, ..self }),
@@ -79,66 +83,68 @@ impl FeatureGates {
         self.level
     }
 
-    fn has(&self, gate: &Gate) -> bool {
-        let usual = matches!(gate.state, State::On | State::Ga);
-        gate.state != State::Absent && self.set.get(gate.name).copied().unwrap_or(usual)
+    fn is_gate_enabled(&self, gate: &GateSpec) -> bool {
+        let default = matches!(gate.state, GateState::On | GateState::Ga);
+        gate.state != GateState::Absent && self.set.get(gate.name).copied().unwrap_or(default)
     }
 }
 
-/// A row of `gates.txt` at one level.
+/// A feature gate from `gates.txt`, with its state in one Kubernetes version.
 #[derive(Debug)]
-struct Gate {
+struct GateSpec {
     name: &'static str,
-    state: State,
-    fields: Vec<Field>,
+    state: GateState,
+    fields: Vec<GatedField>,
 }
 
-/// Explained in `gates.txt`.
+/// A feature gate's state in one Kubernetes version. `gates.txt` documents the values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum State {
+enum GateState {
     Absent,
     Off,
-    Missing,
+    Unimplemented,
     On,
     Ga,
 }
 
 #[derive(Debug)]
-struct Field {
-    /// The definition that has it, as the tables name it.
+struct GatedField {
+    /// The schema definition that contains the field, as named in the schema tables.
     owner: &'static str,
     name: &'static str,
-    /// The field is the gate's only if it holds this one.
-    holding: Option<&'static str>,
+    /// If set, the field is gated only when it contains this subfield.
+    required_subfield: Option<&'static str>,
 }
 
-fn table(level: Level) -> Vec<Gate> {
-    let mut gates: Vec<Gate> = Vec::new();
+fn parse_gates(level: Level) -> Vec<GateSpec> {
+    let mut gates: Vec<GateSpec> = Vec::new();
     for line in TABLE.lines().filter(|line| !line.starts_with('#')) {
         let mut words = line.split_whitespace();
         let Some(first) = words.next() else { continue };
         match gates.last_mut().filter(|_| line.starts_with(' ')) {
             Some(gate) => {
-                gate.fields.extend(words.next().map(|name| Field {
+                gate.fields.extend(words.next().map(|name| GatedField {
                     owner: first,
                     name,
-                    holding: words.next(),
+                    required_subfield: words.next(),
                 }));
             }
-            None => {
-                gates.push(Gate { name: first, state: state(words.nth(level as usize)), fields: Vec::new() })
-            }
+            None => gates.push(GateSpec {
+                name: first,
+                state: parse_state(words.nth(level as usize)),
+                fields: Vec::new(),
+            }),
         }
     }
     gates
 }
 
-fn state(word: Option<&str>) -> State {
+fn parse_state(word: Option<&str>) -> GateState {
     match word {
-        Some("off") => State::Off,
-        Some("missing") => State::Missing,
-        Some("on") => State::On,
-        Some("ga") => State::Ga,
-        _ => State::Absent,
+        Some("off") => GateState::Off,
+        Some("missing") => GateState::Unimplemented,
+        Some("on") => GateState::On,
+        Some("ga") => GateState::Ga,
+        _ => GateState::Absent,
     }
 }

@@ -4,27 +4,28 @@ use json_patch::PatchOperation;
 use serde_json::Value;
 
 use super::PatchError;
-use super::lenient::{expects_nothing, strict};
-use crate::budget::{self, Cost};
+use super::lenient::{is_null_test_of_missing_field, normalize_operation};
+use crate::budget::{self, MemoryCost};
 use crate::nesting::{MAX_DEPTH, value_depth};
 
-/// The most operations one patch may have.
+/// The maximum number of operations in one JSON patch.
 pub const MAX_OPERATIONS: usize = 10_000;
 
-/// What copies may add up to, and how large the result may be, in bytes: as much as a request may have by default.
+/// The limit in bytes on the total size of `copy` operations and on the patched object. Equals the default
+/// request body limit.
 const MAX_BYTES: usize = 3 * 1024 * 1024;
 
-/// How many elements of arrays the operations may push aside together, and bytes of values that they move.
+/// The limit on the total work of one patch: array elements shifted plus bytes moved.
 const MAX_MOVED: usize = 50_000_000;
 
-/// Applies a list of operations; on error the target is left as it was.
+/// Applies a JSON patch. On error, `target` is left unchanged.
 ///
 /// # Errors
-/// [`PatchError::Malformed`] when it is not a list of operations, [`PatchError::TooMany`] above [`MAX_OPERATIONS`],
-/// [`PatchError::Unprocessable`] when an operation fails, when copies or the result are larger than 3 MiB,
-/// [`PatchError::TooDeep`] when an operation puts a value deeper than 120 levels.
+/// Returns [`PatchError::Malformed`] if the patch is not a list of operations, [`PatchError::TooMany`] above
+/// [`MAX_OPERATIONS`], [`PatchError::Unprocessable`] if an operation fails or the copies or the result exceed
+/// 3 MiB, and [`PatchError::TooDeep`] if an operation nests a value deeper than 120 levels.
 pub fn json_patch(target: &mut Value, patch: &[u8]) -> Result<(), PatchError> {
-    let operations: Vec<Value> = crate::decode::plain(patch)
+    let operations: Vec<Value> = crate::decode::decode_embedded_json(patch)
         .and_then(|patch| match patch {
             Value::Array(operations) => Ok(operations),
             Value::Null => Ok(Vec::new()),
@@ -34,67 +35,67 @@ pub fn json_patch(target: &mut Value, patch: &[u8]) -> Result<(), PatchError> {
     if operations.len() > MAX_OPERATIONS {
         return Err(PatchError::TooMany { max: MAX_OPERATIONS, got: operations.len() });
     }
-    let (mut result, mut work) = (target.clone(), Work::default());
+    let (mut result, mut cost) = (target.clone(), PatchCost::default());
     for operation in operations {
-        let operation: &PatchOperation = &serde_json::from_value(strict(&result, operation))
+        let operation: &PatchOperation = &serde_json::from_value(normalize_operation(&result, operation))
             .map_err(|e| PatchError::Malformed(format!("error decoding patch: {e}")))?;
-        work.add(&result, operation)?;
-        if expects_nothing(&result, operation) {
+        cost.charge(&result, operation)?;
+        if is_null_test_of_missing_field(&result, operation) {
             continue;
         }
-        // What fails halfway is thrown away as a whole.
+        // No rollback is needed: on failure, the working copy is discarded.
         json_patch::patch_unsafe(&mut result, std::slice::from_ref(operation))
-            .map_err(|e| failed(operation, &e))?;
+            .map_err(|e| operation_error(operation, &e))?;
     }
-    let size = size(&result);
+    let size = estimated_size(&result);
     if size > MAX_BYTES {
-        return Err(refused(format_args!("the result has {size} bytes, more than {MAX_BYTES}")));
+        return Err(unprocessable(format_args!("the result has {size} bytes, more than {MAX_BYTES}")));
     }
     *target = result;
     Ok(())
 }
 
-fn refused(why: impl std::fmt::Display) -> PatchError {
-    PatchError::Unprocessable(format!("Unable to complete the patch: {why}"))
+fn unprocessable(reason: impl std::fmt::Display) -> PatchError {
+    PatchError::Unprocessable(format!("Unable to complete the patch: {reason}"))
 }
 
-/// What the operations so far have cost.
+/// The accumulated cost of a JSON patch's operations.
 #[derive(Debug, Default)]
-struct Work {
+struct PatchCost {
     copied: usize,
     moved: usize,
 }
 
-impl Work {
-    /// Looks at the next operation before it is done. How deep a value comes to lie is not a question for the end: one that is far too deep
-    /// takes the whole stack when it is dropped.
-    fn add(&mut self, document: &Value, operation: &PatchOperation) -> Result<(), PatchError> {
-        let placed = placed(document, operation).ok_or(PatchError::TooDeep)?;
+impl PatchCost {
+    /// Checks an operation against the limits before it is applied. Depth cannot be checked only at the end,
+    /// because dropping a very deep value overflows the stack.
+    fn charge(&mut self, document: &Value, operation: &PatchOperation) -> Result<(), PatchError> {
+        let inserted = inserted_size(document, operation).ok_or(PatchError::TooDeep)?;
         match operation {
             PatchOperation::Copy(copy) => {
-                self.copied += placed;
-                let cost = document.pointer(copy.from.as_str()).map(Cost::of).unwrap_or_default();
+                self.copied += inserted;
+                let cost = document.pointer(copy.from.as_str()).map(MemoryCost::of).unwrap_or_default();
                 if self.copied <= MAX_BYTES && !budget::spend(cost) {
-                    return Err(refused(budget::Exceeded));
+                    return Err(unprocessable(budget::BudgetExceeded));
                 }
             }
-            PatchOperation::Move(_) => self.moved += placed,
+            PatchOperation::Move(_) => self.moved += inserted,
             _ => {}
         }
-        self.moved += moves(document, operation);
+        self.moved += shifted_elements(document, operation);
         if self.copied > MAX_BYTES {
             let copied = self.copied;
-            return Err(refused(format_args!("it copies {copied} bytes, more than {MAX_BYTES}")));
+            return Err(unprocessable(format_args!("it copies {copied} bytes, more than {MAX_BYTES}")));
         }
         if self.moved > MAX_MOVED {
-            return Err(refused("it moves too much in long lists or large objects"));
+            return Err(unprocessable("it moves too much in long lists or large objects"));
         }
         Ok(())
     }
 }
 
-/// The bytes of the value that an operation puts into its place; `None` when they would lie too deep there.
-fn placed(document: &Value, operation: &PatchOperation) -> Option<usize> {
+/// Returns the size in bytes of the value that an operation inserts, or `None` if it would be nested too deeply.
+fn inserted_size(document: &Value, operation: &PatchOperation) -> Option<usize> {
     let value = match operation {
         PatchOperation::Add(add) => Some(&add.value),
         PatchOperation::Replace(replace) => Some(&replace.value),
@@ -103,38 +104,42 @@ fn placed(document: &Value, operation: &PatchOperation) -> Option<usize> {
         _ => None,
     };
     let depth = operation.path().as_str().matches('/').count();
-    value.map_or(Some(0), |value| (depth + value_depth(value) <= MAX_DEPTH).then(|| size(value)))
+    value.map_or(Some(0), |value| (depth + value_depth(value) <= MAX_DEPTH).then(|| estimated_size(value)))
 }
 
-/// The elements that make room for one that comes, or close the gap of one that goes.
-fn moves(document: &Value, operation: &PatchOperation) -> usize {
-    let behind = |path: &str| {
+/// Returns the number of array elements that an operation shifts by inserting or removing.
+fn shifted_elements(document: &Value, operation: &PatchOperation) -> usize {
+    let elements_after = |path: &str| {
         let (parent, index) = path.rsplit_once('/')?;
-        // `-` is behind the last element.
+        // The index `-` means the end of the array, so nothing shifts.
         document.pointer(parent)?.as_array()?.len().checked_sub(index.parse().ok()?)
     };
-    let behind = |path: &str| behind(path).unwrap_or_default();
+    let elements_after = |path: &str| elements_after(path).unwrap_or_default();
     match operation {
-        PatchOperation::Move(operation) => behind(operation.from.as_str()) + behind(operation.path.as_str()),
+        PatchOperation::Move(operation) => {
+            elements_after(operation.from.as_str()) + elements_after(operation.path.as_str())
+        }
         PatchOperation::Add(_) | PatchOperation::Remove(_) | PatchOperation::Copy(_) => {
-            behind(operation.path().as_str())
+            elements_after(operation.path().as_str())
         }
         _ => 0,
     }
 }
 
-/// About how many bytes a value takes as JSON.
-fn size(value: &Value) -> usize {
+/// Estimates the size of a value as JSON, in bytes.
+fn estimated_size(value: &Value) -> usize {
     match value {
-        Value::Array(items) => items.iter().fold(2, |sum, item| sum + 1 + size(item)),
-        Value::Object(map) => map.iter().fold(2, |sum, (key, value)| sum + key.len() + 4 + size(value)),
+        Value::Array(items) => items.iter().fold(2, |sum, item| sum + 1 + estimated_size(item)),
+        Value::Object(map) => {
+            map.iter().fold(2, |sum, (key, value)| sum + key.len() + 4 + estimated_size(value))
+        }
         Value::String(text) => text.len() + 2,
         Value::Number(_) => 8,
         Value::Bool(_) | Value::Null => 4,
     }
 }
 
-fn failed(operation: &PatchOperation, error: &json_patch::PatchError) -> PatchError {
+fn operation_error(operation: &PatchOperation, error: &json_patch::PatchError) -> PatchError {
     let path = operation.path();
     PatchError::Unprocessable(match operation {
         PatchOperation::Test(_) => format!("testing value {path} failed: test failed"),

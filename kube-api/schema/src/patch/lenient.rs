@@ -1,11 +1,11 @@
-//! What Kubernetes takes as a JSON patch beyond RFC 6902. Scripts and webhooks rely on all of it.
+//! Upstream's deviations from RFC 6902 in JSON patches, which scripts and webhooks rely on.
 
 use json_patch::PatchOperation;
 use serde_json::Value;
 
-/// An operation as the standard says it: a missing value is `null`, a field that is not there can be replaced, and a negative index counts
-/// from the end.
-pub(super) fn strict(document: &Value, mut operation: Value) -> Value {
+/// Rewrites a lenient operation into a standard one: a missing value becomes `null`, `replace` works on a
+/// missing field, and a negative index counts from the end.
+pub(super) fn normalize_operation(document: &Value, mut operation: Value) -> Value {
     let Some(fields) = operation.as_object_mut() else { return operation };
     fields.entry("value").or_insert(Value::Null);
     let Some((parent, last)) = operation["path"].as_str().and_then(|path| path.rsplit_once('/')) else {
@@ -23,8 +23,9 @@ pub(super) fn strict(document: &Value, mut operation: Value) -> Value {
     operation
 }
 
-/// Whether it tests for `null` a field that is missing, which passes upstream: so operators see to it that an object has no finalizers yet.
-pub(super) fn expects_nothing(document: &Value, operation: &PatchOperation) -> bool {
+/// Returns whether the operation tests a missing field for `null`. Upstream lets that pass, and operators use
+/// it to check that an object has no finalizers yet.
+pub(super) fn is_null_test_of_missing_field(document: &Value, operation: &PatchOperation) -> bool {
     let PatchOperation::Test(test) = operation else { return false };
     let path = test.path.as_str();
     let parent = path.rsplit_once('/').and_then(|(parent, _)| document.pointer(parent));

@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value};
 
-/// Applies `patch`: nulls remove, objects merge, everything else replaces.
+/// Applies a JSON merge patch: null removes a field, objects are merged, and any other value replaces.
 pub fn merge_patch(target: &mut Value, patch: &Value) {
     let Value::Object(patch) = patch else {
         *target = patch.clone();

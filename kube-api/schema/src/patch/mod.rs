@@ -1,6 +1,7 @@
 //! JSON patch, JSON merge patch and strategic merge patch.
 //!
-//! All of them change a value in memory; decoding, defaulting and validation of the result are the caller's.
+//! Each function modifies a value in memory. The caller is responsible for decoding, defaulting and
+//! validating the result.
 
 mod json;
 mod lenient;
@@ -14,22 +15,22 @@ pub use json::{MAX_OPERATIONS, json_patch};
 pub use merge::merge_patch;
 pub use strategic::strategic_merge;
 
-/// A patch that cannot be applied.
+/// An error from applying a patch.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum PatchError {
-    /// The patch is not what its type says: 400 BadRequest.
+    /// The patch is not valid for its patch type: 400 BadRequest.
     #[error("{0}")]
     Malformed(String),
     /// Too many operations: 413 RequestEntityTooLarge.
     #[error("The allowed maximum operations in a JSON patch is {max}, got {got}")]
     TooMany {
-        /// How many are allowed.
+        /// The maximum number of operations.
         max: usize,
-        /// How many there were.
+        /// The number of operations in the patch.
         got: usize,
     },
-    /// The patch does not fit the object (a failed test, a path that does not exist): 422 Invalid.
+    /// The patch does not apply to the object (a failed `test`, or a missing path): 422 Invalid.
     #[error("{0}")]
     Unprocessable(String),
     /// An operation nests a value too deeply: 400 BadRequest.

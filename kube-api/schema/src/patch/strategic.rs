@@ -1,8 +1,9 @@
-//! Strategic merge patch: a merge patch that knows which lists are keyed.
+//! Strategic merge patch: a merge patch that merges lists by their merge keys.
 //!
 //! The directives are `$patch: replace|delete|merge`, `$retainKeys`, `$setElementOrder/LIST` and
-//! `$deleteFromPrimitiveList/LIST`. What is new in a list stands first, as upstream has it. Keys and strategies come from the schema; where there is no schema (below maps of
-//! anything, in unknown fields) lists are replaced.
+//! `$deleteFromPrimitiveList/LIST`. As upstream, new list elements come first. Merge keys and patch
+//! strategies come from the schema. Lists without a schema (in free-form maps or unknown fields) are
+//! replaced.
 
 use std::collections::{HashMap, HashSet};
 
@@ -12,18 +13,18 @@ use super::PatchError;
 use crate::schema::{Definition, PatchStrategy, Schema, Type};
 
 const DIRECTIVE: &str = "$patch";
-const RETAIN: &str = "$retainKeys";
-const ORDER: &str = "$setElementOrder/";
-const DELETE: &str = "$deleteFromPrimitiveList/";
+const RETAIN_KEYS: &str = "$retainKeys";
+const SET_ELEMENT_ORDER_PREFIX: &str = "$setElementOrder/";
+const DELETE_FROM_LIST_PREFIX: &str = "$deleteFromPrimitiveList/";
 
-const RETAIN_FORMAT: &str = "invalid patch format of retainKeys";
+const INVALID_RETAIN_KEYS: &str = "invalid patch format of retainKeys";
 
 type Object = Map<String, Value>;
 
-/// What `patch` makes of an object of this definition.
+/// Applies a strategic merge patch to an object with the given schema, and returns the result.
 ///
 /// # Errors
-/// [`PatchError::Malformed`] when a directive is not valid or an element lacks its merge key.
+/// Returns [`PatchError::Malformed`] if a directive is invalid or a list element lacks its merge key.
 pub fn strategic_merge(object: &Value, patch: &Value, definition: &Definition) -> Result<Value, PatchError> {
     let Value::Object(patch) = patch else {
         return Err(PatchError::Malformed(
@@ -31,21 +32,21 @@ pub fn strategic_merge(object: &Value, patch: &Value, definition: &Definition) -
         ));
     };
     let mut merged = object.as_object().cloned().unwrap_or_default();
-    merge_object(&mut merged, patch, Shape::Struct(definition))?;
+    merge_object(&mut merged, patch, MergeSchema::Struct(definition))?;
     Ok(Value::Object(merged))
 }
 
-/// What is known about the object at hand.
+/// The schema of the JSON object that is being merged, if known.
 #[derive(Clone, Copy)]
-enum Shape<'s> {
+enum MergeSchema<'s> {
     Struct(&'s Definition),
-    /// A map whose values look like this.
+    /// A map whose values have this schema.
     Map(&'s Schema),
     Unknown,
 }
 
-impl<'s> Shape<'s> {
-    fn of(schema: Option<&'s Schema>) -> Self {
+impl<'s> MergeSchema<'s> {
+    fn from_schema(schema: Option<&'s Schema>) -> Self {
         match schema.map(|s| &s.ty) {
             Some(Type::Struct(definition)) if definition.scalar.is_none() => Self::Struct(definition.get()),
             Some(Type::Map(values)) => Self::Map(values),
@@ -67,10 +68,14 @@ fn malformed(text: String) -> PatchError {
 }
 
 fn unknown_type(directive: &str, patch: &Object) -> PatchError {
-    malformed(format!("unknown patch type: {directive} in map: {}", show(patch)))
+    malformed(format!("unknown patch type: {directive} in map: {}", format_go_map(patch)))
 }
 
-fn merge_object(target: &mut Object, patch: &Object, shape: Shape<'_>) -> Result<(), PatchError> {
+fn merge_object(
+    target: &mut Object,
+    patch: &Object,
+    merge_schema: MergeSchema<'_>,
+) -> Result<(), PatchError> {
     match patch.get(DIRECTIVE).map(|d| d.as_str().unwrap_or_default()) {
         None | Some("merge") => {}
         Some("replace") => {
@@ -85,33 +90,33 @@ fn merge_object(target: &mut Object, patch: &Object, shape: Shape<'_>) -> Result
     }
     retain_keys(target, patch)?;
     for (key, value) in patch {
-        if key == DIRECTIVE || key == RETAIN {
+        if key == DIRECTIVE || key == RETAIN_KEYS {
             continue;
         }
-        if let Some(list) = key.strip_prefix(DELETE) {
+        if let Some(list) = key.strip_prefix(DELETE_FROM_LIST_PREFIX) {
             delete_primitives(target, list, value)?;
-        } else if let Some(list) = key.strip_prefix(ORDER) {
+        } else if let Some(list) = key.strip_prefix(SET_ELEMENT_ORDER_PREFIX) {
             if !patch.contains_key(list) {
-                merge_field(target, list, &Value::Array(Vec::new()), patch, shape)?;
+                merge_field(target, list, &Value::Array(Vec::new()), patch, merge_schema)?;
             }
         } else {
-            merge_field(target, key, value, patch, shape)?;
+            merge_field(target, key, value, patch, merge_schema)?;
         }
     }
     Ok(())
 }
 
 fn retain_keys(target: &mut Object, patch: &Object) -> Result<(), PatchError> {
-    let Some(retain) = patch.get(RETAIN) else { return Ok(()) };
+    let Some(retain) = patch.get(RETAIN_KEYS) else { return Ok(()) };
     let Value::Array(keys) = retain else {
-        return Err(malformed(RETAIN_FORMAT.to_owned()));
+        return Err(malformed(INVALID_RETAIN_KEYS.to_owned()));
     };
     let keys: HashSet<&str> = keys.iter().filter_map(Value::as_str).collect();
-    let stays = |(key, value): (&String, &Value)| {
+    let is_unlisted = |(key, value): (&String, &Value)| {
         !key.starts_with('$') && !value.is_null() && !keys.contains(key.as_str())
     };
-    if patch.iter().any(stays) {
-        return Err(malformed(RETAIN_FORMAT.to_owned()));
+    if patch.iter().any(is_unlisted) {
+        return Err(malformed(INVALID_RETAIN_KEYS.to_owned()));
     }
     target.retain(|key, _| keys.contains(key.as_str()));
     Ok(())
@@ -133,9 +138,9 @@ fn merge_field(
     key: &str,
     value: &Value,
     patch: &Object,
-    shape: Shape<'_>,
+    merge_schema: MergeSchema<'_>,
 ) -> Result<(), PatchError> {
-    let schema = shape.field(key);
+    let schema = merge_schema.field(key);
     match value {
         Value::Null => {
             target.remove(key);
@@ -151,11 +156,11 @@ fn merge_field(
                 Value::Object(object) => object,
                 _ => Map::new(),
             };
-            merge_object(&mut object, inner, Shape::of(schema))?;
+            merge_object(&mut object, inner, MergeSchema::from_schema(schema))?;
             *slot = Value::Object(object);
         }
         Value::Array(items) => {
-            let order = patch.get(&format!("{ORDER}{key}"));
+            let order = patch.get(&format!("{SET_ELEMENT_ORDER_PREFIX}{key}"));
             let merged = merge_list(target.remove(key), items, order, schema)?;
             if let Some(merged) = merged {
                 target.insert(key.to_owned(), merged);
@@ -168,7 +173,7 @@ fn merge_field(
     Ok(())
 }
 
-/// The list after the patch; `None` when there is none.
+/// Merges a patch into a list. Returns `None` if the field should stay absent.
 fn merge_list(
     before: Option<Value>,
     patch: &[Value],
@@ -177,7 +182,7 @@ fn merge_list(
 ) -> Result<Option<Value>, PatchError> {
     let strategy = schema.map_or(PatchStrategy::default(), |s| s.patch);
     if !strategy.merge || strategy.replace {
-        return Ok(Some(Value::Array(patch.iter().map(strip).collect())));
+        return Ok(Some(Value::Array(patch.iter().map(strip_directives).collect())));
     }
     let mut items = match before {
         Some(Value::Array(items)) => items,
@@ -185,17 +190,17 @@ fn merge_list(
         _ => Vec::new(),
     };
     let key = schema.and_then(|s| s.merge_key.as_deref());
-    let before = places(&items, key);
+    let before = first_positions(&items, key);
     match key {
-        Some(key) => merge_keyed(&mut items, patch, key, item_shape(schema))?,
+        Some(key) => merge_keyed(&mut items, patch, key, item_merge_schema(schema))?,
         None => {
-            let mut known: HashSet<Value> = items.iter().cloned().collect();
-            items.extend(patch.iter().filter(|v| !v.is_null() && known.insert((*v).clone())).cloned());
+            let mut seen: HashSet<Value> = items.iter().cloned().collect();
+            items.extend(patch.iter().filter(|v| !v.is_null() && seen.insert((*v).clone())).cloned());
         }
     }
     let order = match order {
         None => patch,
-        Some(Value::Array(order)) if follows(patch, order, key) => order,
+        Some(Value::Array(order)) if matches_element_order(patch, order, key) => order,
         Some(Value::Array(order)) => {
             let (patch, order) = (Value::from(patch), Value::from(order.as_slice()));
             let text = format!(
@@ -205,13 +210,13 @@ fn merge_list(
         }
         Some(_) => return Err(malformed("invalid patch format of setElementOrder list".to_owned())),
     };
-    Ok(Some(Value::Array(arrange(items, order, &before, key))))
+    Ok(Some(Value::Array(apply_element_order(items, order, &before, key))))
 }
 
-fn item_shape(schema: Option<&Schema>) -> Shape<'_> {
+fn item_merge_schema(schema: Option<&Schema>) -> MergeSchema<'_> {
     match schema.map(|s| &s.ty) {
-        Some(Type::List(item)) => Shape::of(Some(item)),
-        _ => Shape::Unknown,
+        Some(Type::List(item)) => MergeSchema::from_schema(Some(item)),
+        _ => MergeSchema::Unknown,
     }
 }
 
@@ -219,26 +224,26 @@ fn merge_keyed(
     items: &mut Vec<Value>,
     patch: &[Value],
     key: &str,
-    shape: Shape<'_>,
+    merge_schema: MergeSchema<'_>,
 ) -> Result<(), PatchError> {
     let replaces = |item: &Value| item.get(DIRECTIVE).is_some_and(|d| d == "replace");
     if patch.iter().any(replaces) {
-        *items = patch.iter().filter(|i| !is_bare_replace(i)).map(strip).collect();
+        *items = patch.iter().filter(|i| !is_bare_replace(i)).map(strip_directives).collect();
         return Ok(());
     }
-    let mut elements = Elements::new(std::mem::take(items), key);
+    let mut elements = KeyedList::new(std::mem::take(items), key);
     for element in patch {
         let Value::Object(element) = element else {
             return Err(malformed(format!("expected a map with merge key {key} as list element")));
         };
         let id = element.get(key).ok_or_else(|| {
-            malformed(format!("map: {} does not contain declared merge key: {key}", show(element)))
+            malformed(format!("map: {} does not contain declared merge key: {key}", format_go_map(element)))
         })?;
         match element.get(DIRECTIVE).and_then(Value::as_str) {
             Some("delete") => elements.remove(id),
             None | Some("merge") => {
                 if let Value::Object(item) = elements.get_or_add(id) {
-                    merge_object(item, element, shape)?;
+                    merge_object(item, element, merge_schema)?;
                 }
             }
             Some(other) => return Err(unknown_type(other, element)),
@@ -248,39 +253,39 @@ fn merge_keyed(
     Ok(())
 }
 
-/// A list with an index by merge key, so that a patch takes as long as both lists together.
-struct Elements {
-    /// What is removed leaves a gap, so that the index stays right.
+/// A list indexed by merge key, so that merging takes linear time.
+struct KeyedList {
+    /// The elements. A removed element leaves `None`, so that indices stay valid.
     slots: Vec<Option<Value>>,
-    /// Where the elements of a key are; lists that were not made by a patch may have several.
-    places: HashMap<Value, Vec<usize>>,
+    /// The indices of the elements with each merge key. A list that was not built by a patch may have duplicates.
+    positions: HashMap<Value, Vec<usize>>,
 }
 
-impl Elements {
+impl KeyedList {
     fn new(items: Vec<Value>, key: &str) -> Self {
-        let mut places: HashMap<Value, Vec<usize>> = HashMap::with_capacity(items.len());
+        let mut positions: HashMap<Value, Vec<usize>> = HashMap::with_capacity(items.len());
         for (at, item) in items.iter().enumerate() {
             if let Some(id) = item.get(key) {
-                places.entry(id.clone()).or_default().push(at);
+                positions.entry(id.clone()).or_default().push(at);
             }
         }
-        Self { slots: items.into_iter().map(Some).collect(), places }
+        Self { slots: items.into_iter().map(Some).collect(), positions }
     }
 
     fn remove(&mut self, id: &Value) {
-        for at in self.places.remove(id).unwrap_or_default() {
+        for at in self.positions.remove(id).unwrap_or_default() {
             if let Some(slot) = self.slots.get_mut(at) {
                 *slot = None;
             }
         }
     }
 
-    /// The first element of this key, or a new one at the end.
+    /// Returns the first element with this merge key, appending an empty one if there is none.
     fn get_or_add(&mut self, id: &Value) -> &mut Value {
-        let at = match self.places.get(id).and_then(|places| places.first()) {
+        let at = match self.positions.get(id).and_then(|positions| positions.first()) {
             Some(at) => *at,
             None => {
-                self.places.insert(id.clone(), vec![self.slots.len()]);
+                self.positions.insert(id.clone(), vec![self.slots.len()]);
                 self.slots.push(None);
                 self.slots.len() - 1
             }
@@ -289,65 +294,65 @@ impl Elements {
     }
 }
 
-/// `{"$patch": "replace"}` alone only announces that the list is replaced.
+/// Returns whether `item` is just the `{"$patch": "replace"}` marker rather than a real element.
 fn is_bare_replace(item: &Value) -> bool {
     item.as_object().is_some_and(|o| o.len() == 1 && o.contains_key(DIRECTIVE))
 }
 
-fn show(element: &Object) -> String {
+fn format_go_map(element: &Object) -> String {
     let fields: Vec<String> =
         element.iter().map(|(k, v)| format!("{k}:{}", v.to_string().trim_matches('"'))).collect();
     format!("map[{}]", fields.join(" "))
 }
 
-/// Where the elements of a list are, the first of each key.
-fn places(list: &[Value], key: Option<&str>) -> HashMap<Value, usize> {
-    let mut places = HashMap::with_capacity(list.len());
+/// Maps each merge key (or scalar value) to the index of its first occurrence in `list`.
+fn first_positions(list: &[Value], key: Option<&str>) -> HashMap<Value, usize> {
+    let mut positions = HashMap::with_capacity(list.len());
     for (at, item) in list.iter().enumerate() {
-        places.entry(id(item, key)).or_insert(at);
+        positions.entry(element_key(item, key)).or_insert(at);
     }
-    places
+    positions
 }
 
-/// Whether the elements of a patch that stay are all in `order`, and in that order.
-fn follows(patch: &[Value], order: &[Value], key: Option<&str>) -> bool {
+/// Returns whether the patch's elements, except directives, all appear in `order` and in that order.
+fn matches_element_order(patch: &[Value], order: &[Value], key: Option<&str>) -> bool {
     let mut order = order.iter();
     let mut staying = patch.iter().filter(|item| item.get(DIRECTIVE).is_none());
     patch.is_empty()
         || order.len() == 0
-        || staying.all(|item| order.any(|next| id(next, key) == id(item, key)))
+        || staying.all(|item| order.any(|next| element_key(next, key) == element_key(item, key)))
 }
 
-fn id(item: &Value, key: Option<&str>) -> Value {
+fn element_key(item: &Value, key: Option<&str>) -> Value {
     match key {
         Some(key) => item.get(key).cloned().unwrap_or_default(),
         None => item.clone(),
     }
 }
 
-/// Puts the elements that `order` names into that order. Each of the others (the server's own) comes before the first of these that it
-/// came before, so that what is new stands first.
-fn arrange(
+/// Sorts the elements listed in `order` accordingly. Each server-only element is placed before the first
+/// listed element that it originally preceded, so new elements come first.
+fn apply_element_order(
     items: Vec<Value>,
     order: &[Value],
     before: &HashMap<Value, usize>,
     key: Option<&str>,
 ) -> Vec<Value> {
-    let ranks = places(order, key);
+    let ranks = first_positions(order, key);
     let (mut listed, mut others) = (Vec::new(), Vec::new());
     for item in items {
-        let id = id(&item, key);
-        let (rank, place) = (ranks.get(&id).copied(), before.get(&id).copied());
+        let id = element_key(&item, key);
+        let (rank, position) = (ranks.get(&id).copied(), before.get(&id).copied());
         match rank {
-            Some(rank) => listed.push((rank, place, item)),
-            None => others.push((place, item)),
+            Some(rank) => listed.push((rank, position, item)),
+            None => others.push((position, item)),
         }
     }
     listed.sort_by_key(|(rank, ..)| *rank);
     let mut arranged = Vec::with_capacity(listed.len() + others.len());
     let mut others = others.into_iter().peekable();
-    for (_, place, item) in listed {
-        let is_earlier = |other: &(Option<usize>, Value)| other.0.zip(place).is_some_and(|(a, b)| a < b);
+    for (_, position, item) in listed {
+        let is_earlier = |other: &(Option<usize>, Value)| other.0.zip(position).is_some_and(|(a, b)| a < b);
         while let Some((_, other)) = others.next_if(is_earlier) {
             arranged.push(other);
         }
@@ -357,11 +362,11 @@ fn arrange(
     arranged
 }
 
-/// A value without directives at any depth, for places where a patch becomes the value.
-fn strip(value: &Value) -> Value {
+/// Removes directives at every depth, for cases where the patch itself becomes the value.
+fn strip_directives(value: &Value) -> Value {
     match value {
         Value::Object(map) => Value::Object(without_directives(map)),
-        Value::Array(items) => Value::Array(items.iter().map(strip).collect()),
+        Value::Array(items) => Value::Array(items.iter().map(strip_directives).collect()),
         other => other.clone(),
     }
 }
@@ -369,10 +374,10 @@ fn strip(value: &Value) -> Value {
 fn without_directives(map: &Object) -> Object {
     let kept = map.iter().filter(|(key, value)| {
         !(*key == DIRECTIVE
-            || *key == RETAIN
-            || key.starts_with(ORDER)
-            || key.starts_with(DELETE)
+            || *key == RETAIN_KEYS
+            || key.starts_with(SET_ELEMENT_ORDER_PREFIX)
+            || key.starts_with(DELETE_FROM_LIST_PREFIX)
             || value.is_null())
     });
-    kept.map(|(key, value)| (key.clone(), strip(value))).collect()
+    kept.map(|(key, value)| (key.clone(), strip_directives(value))).collect()
 }

@@ -3,7 +3,7 @@ use serde_json::{Value, json};
 use super::*;
 use crate::schema::builtin;
 
-fn strategic(before: Value, patch: Value) -> Value {
+fn patch_deployment(before: Value, patch: Value) -> Value {
     let deployment = builtin("io.k8s.api.apps.v1.Deployment").unwrap();
     strategic_merge(&before, &patch, &deployment).unwrap()
 }
@@ -13,36 +13,38 @@ fn containers(items: Value) -> Value {
 }
 
 #[test]
-fn keyed_lists_merge_by_key() {
+fn strategic_merge_merges_lists_by_merge_key() {
     let before = containers(json!([{"name": "a", "image": "1"}, {"name": "b", "image": "2"}]));
-    let after =
-        strategic(before, containers(json!([{"name": "b", "image": "3"}, {"name": "c", "image": "4"}])));
+    let after = patch_deployment(
+        before,
+        containers(json!([{"name": "b", "image": "3"}, {"name": "c", "image": "4"}])),
+    );
     let expected =
         json!([{"name": "a", "image": "1"}, {"name": "b", "image": "3"}, {"name": "c", "image": "4"}]);
     assert_eq!(after, containers(expected));
 }
 
 #[test]
-fn elements_are_deleted_and_ordered() {
+fn strategic_merge_deletes_and_orders_elements() {
     let before = containers(json!([{"name": "a"}, {"name": "sidecar"}, {"name": "b"}]));
     let patch = json!({"spec": {"template": {"spec": {
         "$setElementOrder/containers": [{"name": "c"}, {"name": "b"}],
         "containers": [{"name": "a", "$patch": "delete"}, {"name": "c", "image": "x"}],
     }}}});
     let expected = containers(json!([{"name": "c", "image": "x"}, {"name": "sidecar"}, {"name": "b"}]));
-    assert_eq!(strategic(before, patch), expected);
+    assert_eq!(patch_deployment(before, patch), expected);
 }
 
-/// As in the documentation of `kubectl patch`.
+/// Matches the example in the `kubectl patch` documentation.
 #[test]
-fn what_is_new_in_a_list_stands_first() {
+fn strategic_merge_puts_new_elements_first() {
     let before = containers(json!([{"name": "a"}, {"name": "b"}]));
-    let after = strategic(before, containers(json!([{"name": "c"}, {"name": "b", "image": "x"}])));
+    let after = patch_deployment(before, containers(json!([{"name": "c"}, {"name": "b", "image": "x"}])));
     assert_eq!(after, containers(json!([{"name": "c"}, {"name": "a"}, {"name": "b", "image": "x"}])));
 }
 
 #[test]
-fn malformed_directives_are_refused() {
+fn strategic_merge_rejects_malformed_directives() {
     let deployment = builtin("io.k8s.api.apps.v1.Deployment").unwrap();
     for (patch, expected) in [
         (
@@ -62,54 +64,55 @@ fn malformed_directives_are_refused() {
         assert_eq!(strategic_merge(&json!({}), &patch, &deployment).unwrap_err().to_string(), expected);
     }
     let patch = json!({"spec": {"$retainKeys": ["paused"], "replicas": null}});
-    let merged = strategic(json!({"spec": {"paused": true, "replicas": 1}}), patch);
+    let merged = patch_deployment(json!({"spec": {"paused": true, "replicas": 1}}), patch);
     assert_eq!(merged, json!({"spec": {"paused": true}}));
 }
 
 #[test]
-fn lists_and_objects_are_replaced_on_request() {
+fn strategic_merge_replace_directive_replaces_lists_and_objects() {
     let before = containers(json!([{"name": "a"}, {"name": "b"}]));
-    let after = strategic(before.clone(), containers(json!([{"name": "c"}, {"$patch": "replace"}])));
+    let after = patch_deployment(before.clone(), containers(json!([{"name": "c"}, {"$patch": "replace"}])));
     assert_eq!(after, containers(json!([{"name": "c"}])));
-    let after = strategic(before, json!({"spec": {"$patch": "replace", "paused": true}}));
+    let after = patch_deployment(before, json!({"spec": {"$patch": "replace", "paused": true}}));
     assert_eq!(after, json!({"spec": {"paused": true}}));
 }
 
 #[test]
-fn retained_keys_drop_the_rest() {
+fn strategic_merge_retain_keys_drops_unlisted_keys() {
     let before = json!({"spec": {"strategy": {"type": "RollingUpdate", "rollingUpdate": {"maxSurge": 1}}}});
     let patch = json!({"spec": {"strategy": {"$retainKeys": ["type"], "type": "Recreate"}}});
-    assert_eq!(strategic(before, patch), json!({"spec": {"strategy": {"type": "Recreate"}}}));
+    assert_eq!(patch_deployment(before, patch), json!({"spec": {"strategy": {"type": "Recreate"}}}));
 }
 
 #[test]
-fn primitive_lists_unite_and_shrink() {
+fn strategic_merge_adds_to_and_deletes_from_primitive_lists() {
     let before = json!({"metadata": {"finalizers": ["a/a", "b/b"]}});
     let patch = json!({"metadata": {
         "$deleteFromPrimitiveList/finalizers": ["a/a"],
         "$setElementOrder/finalizers": ["c/c", "b/b"],
         "finalizers": ["c/c"],
     }});
-    assert_eq!(strategic(before, patch), json!({"metadata": {"finalizers": ["c/c", "b/b"]}}));
+    assert_eq!(patch_deployment(before, patch), json!({"metadata": {"finalizers": ["c/c", "b/b"]}}));
 }
 
 #[test]
-fn atomic_lists_are_replaced_and_nulls_remove() {
+fn strategic_merge_replaces_atomic_lists_and_removes_nulls() {
     let before = containers(json!([{"name": "a", "command": ["x", "y"], "image": "i"}]));
-    let after = strategic(before, containers(json!([{"name": "a", "command": ["z"], "image": null}])));
+    let after = patch_deployment(before, containers(json!([{"name": "a", "command": ["z"], "image": null}])));
     assert_eq!(after, containers(json!([{"name": "a", "command": ["z"]}])));
 }
 
 #[test]
-fn environment_of_a_new_key_is_merged() {
+fn strategic_merge_adds_env_var_to_nested_list() {
     let before = containers(json!([{"name": "a", "env": [{"name": "A", "value": "1"}]}]));
-    let after = strategic(before, containers(json!([{"name": "a", "env": [{"name": "B", "value": "2"}]}])));
+    let after =
+        patch_deployment(before, containers(json!([{"name": "a", "env": [{"name": "B", "value": "2"}]}])));
     let env = json!([{"name": "B", "value": "2"}, {"name": "A", "value": "1"}]);
     assert_eq!(after, containers(json!([{"name": "a", "env": env}])));
 }
 
 #[test]
-fn elements_without_their_key_are_refused() {
+fn strategic_merge_rejects_element_without_merge_key() {
     let deployment = builtin("io.k8s.api.apps.v1.Deployment").unwrap();
     let (before, patch) = (containers(json!([{"name": "a"}])), containers(json!([{"image": "x"}])));
     let error = strategic_merge(&before, &patch, &deployment).unwrap_err();
@@ -117,14 +120,14 @@ fn elements_without_their_key_are_refused() {
 }
 
 #[test]
-fn merge_patches_follow_their_rfc() {
+fn merge_patch_follows_rfc_7386() {
     let mut target = json!({"a": {"b": 1, "c": 2}, "d": [1, 2]});
     merge_patch(&mut target, &json!({"a": {"b": null, "e": {"f": null}}, "d": [3]}));
     assert_eq!(target, json!({"a": {"c": 2, "e": {}}, "d": [3]}));
 }
 
 #[test]
-fn json_patches_apply_whole_or_not_at_all() {
+fn json_patch_applies_atomically() {
     let mut target = json!({"a": [1]});
     json_patch(
         &mut target,
@@ -139,7 +142,7 @@ fn json_patches_apply_whole_or_not_at_all() {
 }
 
 #[test]
-fn a_missing_field_is_null_to_a_test() {
+fn json_patch_test_treats_missing_field_as_null() {
     let first = br#"[{"op":"test","path":"/a/b","value":null},{"op":"add","path":"/a/b","value":["c"]}]"#;
     let mut target = json!({"a": {}});
     json_patch(&mut target, first).unwrap();
@@ -149,7 +152,7 @@ fn a_missing_field_is_null_to_a_test() {
 }
 
 #[test]
-fn json_patches_are_bounded() {
+fn json_patch_limits_operation_count_and_copy_size() {
     let many = vec![json!({"op": "test", "path": "/a", "value": 1}); MAX_OPERATIONS + 1];
     let error = json_patch(&mut json!({"a": 1}), Value::Array(many).to_string().as_bytes()).unwrap_err();
     assert_eq!(error, PatchError::TooMany { max: 10_000, got: 10_001 });
@@ -160,7 +163,7 @@ fn json_patches_are_bounded() {
 }
 
 #[test]
-fn json_patches_do_not_take_for_ever() {
+fn json_patch_limits_array_shifts_and_nested_copies() {
     let mut target = json!({"a": vec![0; 300_000]});
     let shift = json!([{"op": "add", "path": "/a/0", "value": 0}, {"op": "remove", "path": "/a/0"}]);
     let many: Vec<&Value> = shift.as_array().unwrap().iter().cycle().take(MAX_OPERATIONS).collect();
@@ -170,9 +173,9 @@ fn json_patches_do_not_take_for_ever() {
 }
 
 #[test]
-fn json_patches_do_not_nest_without_end() {
+fn json_patch_rejects_excessive_nesting() {
     let chain = format!("{}{{}}{}", "{\"x\":".repeat(100), "}".repeat(100));
-    // Each round puts everything so far at the end of a new chain.
+    // Each round moves the document built so far to the end of a new chain of nested objects.
     let round = format!(
         r#"{{"op":"add","path":"/b","value":{chain}}},{{"op":"move","from":"/a","path":"/b{}"}},{{"op":"move","from":"/b","path":"/a"}}"#,
         "/x".repeat(101)
@@ -185,7 +188,7 @@ fn json_patches_do_not_nest_without_end() {
 }
 
 #[test]
-fn long_keyed_lists_merge_as_fast_as_they_are_read() {
+fn strategic_merge_of_long_lists_takes_linear_time() {
     let name = |at: usize| format!("n{at}");
     let list =
         |image: &str| -> Value { (0..20_000).map(|at| json!({"name": name(at), "image": image})).collect() };
@@ -195,22 +198,22 @@ fn long_keyed_lists_merge_as_fast_as_they_are_read() {
     let patch = json!({"spec": {"template": {"spec": {
         "$setElementOrder/containers": order, "containers": changed,
     }}}});
-    // With a search for each element this does not end before the runner gives up.
-    let merged = strategic(containers(list("1")), patch);
+    // A linear search per element would make this test time out.
+    let merged = patch_deployment(containers(list("1")), patch);
     let merged = merged.pointer("/spec/template/spec/containers").unwrap().as_array().unwrap();
     assert_eq!(merged.len(), 20_000);
     assert_eq!(merged[0], json!({"name": "n19999", "image": "2"}));
 }
 
 #[test]
-fn several_elements_of_one_key_are_merged_and_deleted_as_upstream_does() {
+fn strategic_merge_handles_duplicate_merge_keys_like_upstream() {
     let before = containers(json!([{"name": "a", "x": 1}, {"name": "b"}, {"name": "a", "x": 2}]));
-    let changed = strategic(before.clone(), containers(json!([{"name": "a", "image": "i"}])));
+    let changed = patch_deployment(before.clone(), containers(json!([{"name": "a", "image": "i"}])));
     let expected = json!([{"name": "a", "x": 1, "image": "i"}, {"name": "a", "x": 2}, {"name": "b"}]);
     assert_eq!(changed, containers(expected));
     let patch = json!([{"name": "a", "$patch": "delete"}, {"name": "a", "image": "new"}]);
     assert_eq!(
-        strategic(before, containers(patch)),
+        patch_deployment(before, containers(patch)),
         containers(json!([{"name": "a", "image": "new"}, {"name": "b"}]))
     );
 }

@@ -1,57 +1,59 @@
-//! Long lists, item by item.
+//! Encodes long protobuf lists one item at a time.
 
 use serde_json::{Map, Value};
 
-use super::table::{self, Message, Type};
-use super::wire::Backwards;
+use super::table::{self, FieldType, Message};
+use super::wire::ReverseWriter;
 use super::{envelope, write};
 
-/// The items of a list.
+/// The field number of `items` in a list message.
 const ITEMS: u32 = 2;
 
-/// A list whose items are not at hand together. It says their length first, so that they are added up before.
+/// A streaming encoder for protobuf lists. The length prefix comes first, so the caller must sum the item
+/// sizes beforehand.
 #[derive(Clone, Copy)]
 #[expect(missing_debug_implementations, reason = "not a public API")]
-pub struct List {
-    whole: &'static Message,
+pub struct ListEncoder {
+    list_message: &'static Message,
     item: &'static Message,
 }
 
-impl List {
-    /// What follows the last item.
+impl ListEncoder {
+    /// The bytes that follow the last item.
     pub const TAIL: &'static [u8] = &[0x1a, 0, 0x22, 0];
 
-    /// A list with these fields beside its items; `None` if it has no message.
+    /// Creates an encoder for a list with the non-item fields `fields`. Returns `None` if its kind has no
+    /// protobuf message.
     pub fn new(fields: &Value) -> Option<Self> {
-        let (version, kind) = names(fields);
-        let whole = table::kind(version, kind)?;
-        let Type::List(item) = &whole.field(ITEMS)?.ty else { return None };
-        let Type::Message(item) = **item else { return None };
-        Some(Self { whole, item })
+        let (version, kind) = type_meta(fields);
+        let list_message = table::message_for_kind(version, kind)?;
+        let FieldType::List(item) = &list_message.field(ITEMS)?.ty else { return None };
+        let FieldType::Message(item) = **item else { return None };
+        Some(Self { list_message, item })
     }
 
-    /// An item with what belongs to it in a list.
-    pub fn item(self, object: &Value) -> Vec<u8> {
+    /// Encodes one item, including its tag and length prefix.
+    pub fn encode_item(self, object: &Value) -> Vec<u8> {
         let empty = Map::new();
-        let mut out = Backwards::default();
-        out.nested(ITEMS, |out| write::message(out, self.item, object.as_object().unwrap_or(&empty)));
+        let mut out = ReverseWriter::default();
+        out.nested(ITEMS, |out| write::encode_message(out, self.item, object.as_object().unwrap_or(&empty)));
         out.finish()
     }
 
-    /// What precedes items that have so many bytes together.
-    pub fn head(self, fields: &Value, items: u64) -> Vec<u8> {
-        let (version, kind) = names(fields);
+    /// Encodes the bytes that precede the items, whose combined size is `items` bytes.
+    pub fn encode_head(self, fields: &Value, items: u64) -> Vec<u8> {
+        let (version, kind) = type_meta(fields);
         let empty = Map::new();
-        let mut out = Backwards::default();
-        out.nested_before(2, items, |out| {
-            write::message(out, self.whole, fields.as_object().unwrap_or(&empty));
+        let mut out = ReverseWriter::default();
+        out.nested_with_extra_len(2, items, |out| {
+            write::encode_message(out, self.list_message, fields.as_object().unwrap_or(&empty));
         });
-        envelope::begin(&mut out, version, kind);
+        envelope::write_prefix(&mut out, version, kind);
         out.finish()
     }
 }
 
-fn names(fields: &Value) -> (&str, &str) {
+fn type_meta(fields: &Value) -> (&str, &str) {
     let text = |key: &str| fields.get(key).and_then(Value::as_str).unwrap_or_default();
     (text("apiVersion"), text("kind"))
 }

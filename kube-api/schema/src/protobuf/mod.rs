@@ -1,9 +1,10 @@
-//! Kubernetes' protobuf, which stock clients speak unless told otherwise.
+//! The Kubernetes protobuf encoding, which standard clients use by default.
 //!
-//! Objects are JSON values everywhere else, and there is no type per kind here either: one writer and one reader go by a table
-//! (`table`, `schemas/protobuf.txt`) that says of each message which number, type and JSON name a field has, and what becomes
-//! of zeros. What is written is what upstream's server writes, byte for byte; what is read is the JSON that the same client would have
-//! sent. The table has the fields of all levels: those that it does not know are dropped here, and those that a level lacks by its schema.
+//! Objects are JSON values here as everywhere else, with no type per kind. One encoder and one decoder are
+//! driven by a table (`table`, `schemas/protobuf.txt`) that lists each field's number, type, JSON name and
+//! zero-value handling. The output matches upstream's API server byte for byte, and decoding yields the JSON
+//! that the same client would have sent. The table covers all supported Kubernetes versions: fields that it
+//! lacks are dropped here, and fields that one version lacks are dropped by that version's schema.
 
 mod envelope;
 mod list;
@@ -19,11 +20,11 @@ mod tests;
 #[cfg(test)]
 mod upstream_tests;
 
-pub use envelope::{Alias, decode, decode_as, encode, event};
-pub use list::List;
-pub use unknown::{unknown_field, unknown_key};
+pub use envelope::{VersionAlias, decode, decode_as, encode, encode_watch_event};
+pub use list::ListEncoder;
+pub use unknown::{unknown_field, unknown_json_field};
 
-/// Whether objects of this kind can be written.
-pub fn knows(api_version: &str, kind: &str) -> bool {
-    table::kind(api_version, kind).is_some()
+/// Returns whether this kind has a protobuf message.
+pub fn supports_kind(api_version: &str, kind: &str) -> bool {
+    table::message_for_kind(api_version, kind).is_some()
 }

@@ -1,62 +1,65 @@
-//! Messages to values. `None` is a message that is malformed, or exceeds the [budget](crate::budget).
+//! Decodes protobuf messages into JSON values. Functions return `None` if a message is malformed or exceeds
+//! the [budget](crate::budget).
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value};
 
-use super::special::{first, read_int_or_string, read_texts, read_time};
-use super::table::{Either, Field, Mark, Message, Type};
-use super::wire::{Reader, Wire};
-use crate::budget::{Cost, spend};
+use super::special::{first_field_bytes, read_int_or_string, read_strings, read_time};
+use super::table::{FieldDescriptor, FieldPresence, FieldType, Message, SchemaUnion};
+use super::wire::{WireReader, WireValue};
+use crate::budget::{MemoryCost, spend};
 
-/// Adds what a message says to an object. `depth` is how many messages may lie within each other.
-pub(super) fn message(
+/// Decodes a message's fields into `out`. `depth` is the remaining nesting depth.
+pub(super) fn decode_message(
     bytes: &[u8],
     message: &Message,
     out: &mut Map<String, Value>,
     depth: usize,
 ) -> Option<()> {
     let depth = depth.checked_sub(1)?;
-    for field in Reader(bytes) {
+    for field in WireReader(bytes) {
         let (number, wire) = field?;
         let Some(field) = message.field(number) else { continue };
         let fields = out.len();
         match (&field.ty, wire) {
-            (Type::Message(inner), Wire::Bytes(bytes)) if field.mark == Mark::Flat => {
-                self::message(bytes, inner, out, depth)?;
+            (FieldType::Message(inner), WireValue::Bytes(bytes))
+                if field.presence == FieldPresence::Inline =>
+            {
+                self::decode_message(bytes, inner, out, depth)?;
             }
-            (Type::List(item), wire) => {
+            (FieldType::List(item), wire) => {
                 let list = out.entry(field.name).or_insert_with(|| Value::Array(Vec::new()));
-                items(item, wire, list.as_array_mut()?, depth)?;
+                decode_repeated(item, wire, list.as_array_mut()?, depth)?;
             }
-            (Type::Map(item), Wire::Bytes(bytes)) => {
-                let (key, value) = entry(item, bytes, depth)?;
+            (FieldType::Map(item), WireValue::Bytes(bytes)) => {
+                let (key, value) = decode_map_entry(item, bytes, depth)?;
                 let map = out.entry(field.name).or_insert_with(|| Value::Object(Map::new()));
                 let map = map.as_object_mut()?;
-                pay(Cost::key(map.len(), key.len()))?;
+                charge(MemoryCost::key(map.len(), key.len()))?;
                 map.insert(key, value);
             }
             (ty, wire) => {
-                let value = one(ty, wire, depth)?;
-                if is_said(field, &value) {
+                let value = decode_value(ty, wire, depth)?;
+                if is_present_in_json(field, &value) {
                     out.insert(field.name.to_owned(), value);
                 }
             }
         }
         if out.len() > fields {
-            // Names are the schema's, and may be much longer than the body.
-            pay(Cost::key(fields, 0) + Cost::ITEM)?;
+            // Do not charge for field names: they come from the schema, and may be much longer than the body.
+            charge(MemoryCost::key(fields, 0) + MemoryCost::ITEM)?;
         }
     }
     Some(())
 }
 
-fn pay(cost: Cost) -> Option<()> {
+fn charge(cost: MemoryCost) -> Option<()> {
     spend(cost).then_some(())
 }
 
-/// Whether a client that speaks JSON would have sent it.
-fn is_said(field: &Field, value: &Value) -> bool {
+/// Returns whether a JSON client would have sent this value, rather than omitting it as empty.
+fn is_present_in_json(field: &FieldDescriptor, value: &Value) -> bool {
     let is_zero = match value {
         Value::Null => return false,
         Value::Bool(flag) => !flag,
@@ -65,104 +68,106 @@ fn is_said(field: &Field, value: &Value) -> bool {
         Value::Array(list) => list.is_empty(),
         Value::Object(map) => map.is_empty(),
     };
-    field.mark != Mark::LeftOut || !is_zero
+    field.presence != FieldPresence::OmitEmpty || !is_zero
 }
 
-/// One item of a list, or numbers packed together.
-fn items(ty: &Type, wire: Wire<'_>, list: &mut Vec<Value>, depth: usize) -> Option<()> {
-    let (Type::Int, Wire::Bytes(packed)) = (ty, wire) else {
-        pay(Cost::item(list.len()))?;
-        list.push(one(ty, wire, depth)?);
+/// Decodes one element of a repeated field, or a packed run of integers.
+fn decode_repeated(ty: &FieldType, wire: WireValue<'_>, list: &mut Vec<Value>, depth: usize) -> Option<()> {
+    let (FieldType::Int, WireValue::Bytes(packed)) = (ty, wire) else {
+        charge(MemoryCost::item(list.len()))?;
+        list.push(decode_value(ty, wire, depth)?);
         return Some(());
     };
-    let mut reader = Reader(packed);
+    let mut reader = WireReader(packed);
     while !reader.0.is_empty() {
-        pay(Cost::ITEM)?;
+        charge(MemoryCost::ITEM)?;
         list.push(reader.varint()?.cast_signed().into());
     }
     Some(())
 }
 
-/// An entry of a map; what is not said in it is zero.
-fn entry(ty: &Type, bytes: &[u8], depth: usize) -> Option<(String, Value)> {
-    let (mut key, mut value) = (String::new(), Wire::Bytes(&[]));
-    for field in Reader(bytes) {
+/// Decodes a map entry. A missing key or value is treated as empty.
+fn decode_map_entry(ty: &FieldType, bytes: &[u8], depth: usize) -> Option<(String, Value)> {
+    let (mut key, mut value) = (String::new(), WireValue::Bytes(&[]));
+    for field in WireReader(bytes) {
         match field? {
-            (1, Wire::Bytes(text)) => key = text_of(text)?,
+            (1, WireValue::Bytes(text)) => key = decode_string(text)?,
             (2, wire) => value = wire,
             _ => {}
         }
     }
-    Some((key, one(ty, value, depth)?))
+    Some((key, decode_value(ty, value, depth)?))
 }
 
-fn text_of(bytes: &[u8]) -> Option<String> {
+fn decode_string(bytes: &[u8]) -> Option<String> {
     String::from_utf8(bytes.to_vec()).ok()
 }
 
-fn one(ty: &Type, wire: Wire<'_>, depth: usize) -> Option<Value> {
+fn decode_value(ty: &FieldType, wire: WireValue<'_>, depth: usize) -> Option<Value> {
     match (ty, wire) {
-        (Type::Bool, Wire::Number(number)) => Some((number != 0).into()),
-        (Type::Int, Wire::Number(number)) => Some(number.cast_signed().into()),
-        (Type::Double, Wire::Fixed(bits)) => Some(double(f64::from_bits(bits))),
-        (ty, Wire::Bytes(bytes)) => nested(ty, bytes, depth),
+        (FieldType::Bool, WireValue::Number(number)) => Some((number != 0).into()),
+        (FieldType::Int, WireValue::Number(number)) => Some(number.cast_signed().into()),
+        (FieldType::Double, WireValue::Fixed(bits)) => Some(double_to_json(f64::from_bits(bits))),
+        (ty, WireValue::Bytes(bytes)) => decode_length_delimited(ty, bytes, depth),
         _ => None,
     }
 }
 
-/// Go writes whole numbers without a point.
-fn double(number: f64) -> Value {
+/// Converts a double to JSON. Like Go, writes whole numbers without a decimal point.
+fn double_to_json(number: f64) -> Value {
     let whole = number as i64;
     let is_whole = number.abs() < 1e15 && whole as f64 == number;
     if is_whole { whole.into() } else { number.into() }
 }
 
-fn nested(ty: &Type, bytes: &[u8], depth: usize) -> Option<Value> {
+fn decode_length_delimited(ty: &FieldType, bytes: &[u8], depth: usize) -> Option<Value> {
     Some(match ty {
-        Type::Text => text_of(bytes)?.into(),
-        Type::Bytes => STANDARD.encode(bytes).into(),
-        Type::Quantity => match first(bytes)? {
+        FieldType::String => decode_string(bytes)?.into(),
+        FieldType::Bytes => STANDARD.encode(bytes).into(),
+        FieldType::Quantity => match first_field_bytes(bytes)? {
             [] => "0".into(),
-            text => text_of(text)?.into(),
+            text => decode_string(text)?.into(),
         },
-        Type::IntOrString => read_int_or_string(bytes)?,
-        Type::Time => read_time(bytes, false)?,
-        Type::MicroTime => read_time(bytes, true)?,
-        Type::Json => match first(bytes)? {
+        FieldType::IntOrString => read_int_or_string(bytes)?,
+        FieldType::Time => read_time(bytes, false)?,
+        FieldType::MicroTime => read_time(bytes, true)?,
+        FieldType::Json => match first_field_bytes(bytes)? {
             [] => Value::Null,
-            json => crate::decode::plain(json).ok()?,
+            json => crate::decode::decode_embedded_json(json).ok()?,
         },
-        Type::Texts => Value::Array(read_texts(bytes, 1)?),
-        Type::Message(inner) => object(inner, bytes, depth)?,
-        Type::Either(either, schema) => self::either(*either, schema, bytes, depth)?,
-        Type::Bool | Type::Int | Type::Double | Type::List(_) | Type::Map(_) => return None,
+        FieldType::Strings => Value::Array(read_strings(bytes, 1)?),
+        FieldType::Message(inner) => decode_object(inner, bytes, depth)?,
+        FieldType::SchemaUnion(either, schema) => self::decode_schema_union(*either, schema, bytes, depth)?,
+        FieldType::Bool | FieldType::Int | FieldType::Double | FieldType::List(_) | FieldType::Map(_) => {
+            return None;
+        }
     })
 }
 
-fn object(inner: &Message, bytes: &[u8], depth: usize) -> Option<Value> {
+fn decode_object(inner: &Message, bytes: &[u8], depth: usize) -> Option<Value> {
     let mut map = Map::new();
-    message(bytes, inner, &mut map, depth)?;
+    decode_message(bytes, inner, &mut map, depth)?;
     Some(Value::Object(map))
 }
 
-fn either(either: Either, schema: &Message, bytes: &[u8], depth: usize) -> Option<Value> {
+fn decode_schema_union(either: SchemaUnion, schema: &Message, bytes: &[u8], depth: usize) -> Option<Value> {
     let (mut is_allowed, mut schemas) = (false, Vec::new());
-    for field in Reader(bytes) {
+    for field in WireReader(bytes) {
         match (either, field?) {
-            (Either::Bool, (1, Wire::Number(number))) => is_allowed = number != 0,
-            (Either::Bool, (2, Wire::Bytes(bytes))) | (_, (1, Wire::Bytes(bytes))) => {
-                return object(schema, bytes, depth);
+            (SchemaUnion::Bool, (1, WireValue::Number(number))) => is_allowed = number != 0,
+            (SchemaUnion::Bool, (2, WireValue::Bytes(bytes))) | (_, (1, WireValue::Bytes(bytes))) => {
+                return decode_object(schema, bytes, depth);
             }
-            (Either::Schemas, (2, Wire::Bytes(bytes))) => {
-                pay(Cost::ITEM)?;
-                schemas.push(object(schema, bytes, depth)?);
+            (SchemaUnion::Schemas, (2, WireValue::Bytes(bytes))) => {
+                charge(MemoryCost::ITEM)?;
+                schemas.push(decode_object(schema, bytes, depth)?);
             }
             _ => {}
         }
     }
     Some(match either {
-        Either::Bool => is_allowed.into(),
-        Either::Schemas => Value::Array(schemas),
-        Either::Texts => Value::Array(read_texts(bytes, 2)?),
+        SchemaUnion::Bool => is_allowed.into(),
+        SchemaUnion::Schemas => Value::Array(schemas),
+        SchemaUnion::Strings => Value::Array(read_strings(bytes, 2)?),
     })
 }

@@ -1,51 +1,51 @@
-//! Messages that are no objects in JSON.
+//! Messages that are not objects in JSON, such as `Quantity`, `IntOrString` and `Time`.
 
 use jiff::Timestamp;
 use serde_json::Value;
 
-use super::wire::{Backwards, Reader, Wire};
+use super::wire::{ReverseWriter, WireReader, WireValue};
 use super::write::integer;
 
-/// The year 1, which Go writes for no time at all.
-const NO_TIME: i64 = -62_135_596_800;
+/// The Unix seconds of Go's zero time (year 1), which means unset.
+const GO_ZERO_TIME: i64 = -62_135_596_800;
 
-pub(super) fn write_quantity(out: &mut Backwards, value: &Value) {
+pub(super) fn write_quantity(out: &mut ReverseWriter, value: &Value) {
     match value {
-        Value::String(text) => out.text(1, text),
-        Value::Number(number) => out.text(1, &number.to_string()),
-        _ => out.text(1, "0"),
+        Value::String(text) => out.string(1, text),
+        Value::Number(number) => out.string(1, &number.to_string()),
+        _ => out.string(1, "0"),
     }
 }
 
-pub(super) fn write_int_or_string(out: &mut Backwards, value: &Value) {
+pub(super) fn write_int_or_string(out: &mut ReverseWriter, value: &Value) {
     let text = value.as_str();
-    out.text(3, text.unwrap_or_default());
+    out.string(3, text.unwrap_or_default());
     out.number(2, if text.is_some() { 0 } else { integer(value) });
     out.number(1, text.is_some().into());
 }
 
-/// Whole seconds, or microseconds; no time is an empty message.
-pub(super) fn write_time(out: &mut Backwards, value: &Value, is_micro: bool) {
+/// Writes a `Time` (seconds) or `MicroTime` (microseconds). An unset time is an empty message.
+pub(super) fn write_time(out: &mut ReverseWriter, value: &Value, is_micro: bool) {
     let time = value.as_str().and_then(|text| text.parse::<Timestamp>().ok());
-    let Some(time) = time.filter(|time| time.as_second() > NO_TIME) else { return };
-    // Both count from the second before, which only matters before 1970.
+    let Some(time) = time.filter(|time| time.as_second() > GO_ZERO_TIME) else { return };
+    // Round the seconds down so that nanos are non-negative, which matters only before 1970.
     let nanos = i64::from(time.subsec_nanosecond()).rem_euclid(1_000_000_000);
     let seconds = time.as_second() - i64::from(time.subsec_nanosecond() < 0);
     out.number(2, if is_micro { (nanos - nanos % 1_000).cast_unsigned() } else { 0 });
     out.number(1, seconds.cast_unsigned());
 }
 
-/// `None` is malformed here and below.
+/// Reads a `Time` or `MicroTime`. Like the other readers, returns `None` if the message is malformed.
 pub(super) fn read_time(bytes: &[u8], is_micro: bool) -> Option<Value> {
-    let (mut seconds, mut nanos) = (NO_TIME, 0);
-    for field in Reader(bytes) {
+    let (mut seconds, mut nanos) = (GO_ZERO_TIME, 0);
+    for field in WireReader(bytes) {
         match field? {
-            (1, Wire::Number(number)) => seconds = number.cast_signed(),
-            (2, Wire::Number(number)) => nanos = i32::try_from(number.cast_signed()).ok()?,
+            (1, WireValue::Number(number)) => seconds = number.cast_signed(),
+            (2, WireValue::Number(number)) => nanos = i32::try_from(number.cast_signed()).ok()?,
             _ => {}
         }
     }
-    if seconds <= NO_TIME {
+    if seconds <= GO_ZERO_TIME {
         return Some(Value::Null);
     }
     let text = if is_micro {
@@ -58,23 +58,23 @@ pub(super) fn read_time(bytes: &[u8], is_micro: bool) -> Option<Value> {
 
 pub(super) fn read_int_or_string(bytes: &[u8]) -> Option<Value> {
     let (mut is_text, mut number, mut text) = (false, 0, "");
-    for field in Reader(bytes) {
+    for field in WireReader(bytes) {
         match field? {
-            (1, Wire::Number(kind)) => is_text = kind == 1,
-            (2, Wire::Number(value)) => number = value.cast_signed(),
-            (3, Wire::Bytes(value)) => text = std::str::from_utf8(value).ok()?,
+            (1, WireValue::Number(kind)) => is_text = kind == 1,
+            (2, WireValue::Number(value)) => number = value.cast_signed(),
+            (3, WireValue::Bytes(value)) => text = std::str::from_utf8(value).ok()?,
             _ => {}
         }
     }
     Some(if is_text { text.into() } else { number.into() })
 }
 
-/// The texts of a message that has nothing else.
-pub(super) fn read_texts(bytes: &[u8], number: u32) -> Option<Vec<Value>> {
+/// Reads the repeated string field `number` of a wrapper message.
+pub(super) fn read_strings(bytes: &[u8], number: u32) -> Option<Vec<Value>> {
     let mut texts = Vec::new();
-    for field in Reader(bytes) {
+    for field in WireReader(bytes) {
         match field? {
-            (found, Wire::Bytes(text)) if found == number => {
+            (found, WireValue::Bytes(text)) if found == number => {
                 texts.push(std::str::from_utf8(text).ok()?.into())
             }
             _ => {}
@@ -83,11 +83,11 @@ pub(super) fn read_texts(bytes: &[u8], number: u32) -> Option<Vec<Value>> {
     Some(texts)
 }
 
-/// The bytes in the first field of a message, the last if there are several.
-pub(super) fn first(bytes: &[u8]) -> Option<&[u8]> {
+/// Returns the bytes of field 1. If the field is repeated, the last occurrence wins.
+pub(super) fn first_field_bytes(bytes: &[u8]) -> Option<&[u8]> {
     let mut found = <&[u8]>::default();
-    for field in Reader(bytes) {
-        if let (1, Wire::Bytes(bytes)) = field? {
+    for field in WireReader(bytes) {
+        if let (1, WireValue::Bytes(bytes)) = field? {
             found = bytes;
         }
     }

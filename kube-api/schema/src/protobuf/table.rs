@@ -1,4 +1,4 @@
-//! Which fields the messages have. The format of the text is described in `schemas/generate_protobuf.py`.
+//! Descriptors of the protobuf messages. The table's format is documented in `schemas/generate_protobuf.py`.
 
 use std::collections::HashMap;
 use std::ops::RangeInclusive;
@@ -6,51 +6,51 @@ use std::sync::{LazyLock, OnceLock};
 
 use crate::Level;
 
-const TEXT: &str = include_str!("../../schemas/protobuf.txt");
-/// The package of what every group has.
-const META: &str = "meta.v1";
+const TABLE_SOURCE: &str = include_str!("../../schemas/protobuf.txt");
+/// The package of the `meta.k8s.io` types, which all API groups share.
+const META_PACKAGE: &str = "meta.v1";
 
-/// A message, whose fields are parsed when they are first looked at.
+/// A protobuf message descriptor, whose fields are parsed on first use.
 pub(super) struct Message {
     package: &'static str,
     name: &'static str,
     is_kind: bool,
-    words: &'static str,
-    fields: OnceLock<Vec<Field>>,
+    field_specs: &'static str,
+    fields: OnceLock<Vec<FieldDescriptor>>,
 }
 
-/// One field.
-pub(super) struct Field {
+/// The descriptor of one protobuf field.
+pub(super) struct FieldDescriptor {
     pub(super) number: u32,
-    pub(super) mark: Mark,
-    /// Its name in JSON.
+    pub(super) presence: FieldPresence,
+    /// The field's JSON name.
     pub(super) name: &'static str,
-    pub(super) ty: Type,
-    /// The minor versions that have it, unless all do.
+    pub(super) ty: FieldType,
+    /// The Kubernetes minor versions that have this field, or `None` if all do.
     pub(super) minors: Option<RangeInclusive<u8>>,
 }
 
-impl Field {
-    pub(super) fn is_at(&self, level: Level) -> bool {
+impl FieldDescriptor {
+    pub(super) fn exists_at(&self, level: Level) -> bool {
         self.minors.as_ref().is_none_or(|minors| minors.contains(&level.minor()))
     }
 }
 
-/// What becomes of nothing and of zeros.
+/// How a field's absent and zero values are represented in protobuf and JSON.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Mark {
-    /// Written in protobuf, left out of JSON.
-    LeftOut,
-    /// Written in both.
-    Written,
-    /// Nothing is not zero, and left out in both.
+pub(super) enum FieldPresence {
+    /// A zero value is written in protobuf but omitted from JSON.
+    OmitEmpty,
+    /// A zero value is written in both protobuf and JSON.
+    Always,
+    /// A Go pointer: unset differs from zero, and is omitted in both encodings.
     Pointer,
-    /// A message whose fields lie flat in the JSON object.
-    Flat,
+    /// An embedded message whose fields are inlined into the parent JSON object.
+    Inline,
 }
 
-pub(super) enum Type {
-    Text,
+pub(super) enum FieldType {
+    String,
     Bool,
     Int,
     Double,
@@ -59,72 +59,82 @@ pub(super) enum Type {
     IntOrString,
     Time,
     MicroTime,
-    /// Any JSON as text.
+    /// Arbitrary JSON, stored as text.
     Json,
-    /// Texts in a message of their own.
-    Texts,
-    /// What is one of two things in JSON, with the message that one of them is.
-    Either(Either, &'static Message),
+    /// A list of strings in a wrapper message.
+    Strings,
+    /// A union of `JSONSchemaProps` and another type, with the descriptor of `JSONSchemaProps`.
+    SchemaUnion(SchemaUnion, &'static Message),
     List(Box<Self>),
     Map(Box<Self>),
     Message(&'static Message),
 }
 
-/// What a schema may hold beside a schema.
+/// The non-schema alternative in a union such as `JSONSchemaPropsOrBool`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Either {
+pub(super) enum SchemaUnion {
     Schemas,
     Bool,
-    Texts,
+    Strings,
 }
 
-struct Table {
+struct MessageTable {
     messages: Vec<Message>,
     by_name: HashMap<(&'static str, &'static str), usize>,
-    /// `apiVersion` to the package of its kinds.
+    /// Maps an `apiVersion` to the protobuf package of its kinds.
     packages: HashMap<&'static str, &'static str>,
 }
 
-static TABLE: LazyLock<Table> = LazyLock::new(|| {
+static TABLE: LazyLock<MessageTable> = LazyLock::new(|| {
     let (mut messages, mut packages, mut package) = (Vec::new(), HashMap::new(), "");
-    for line in TEXT.lines() {
+    for line in TABLE_SOURCE.lines() {
         match line.strip_prefix(' ') {
-            Some(line) => messages.push(message(package, line)),
+            Some(line) => messages.push(parse_message(package, line)),
             None => {
                 let (name, version) = line.split_once(' ').unwrap_or((line, ""));
                 package = name;
-                // Of the two packages of `v1`, the other is asked for by name.
+                // `v1` has two packages. The first wins here, and `meta.v1` is looked up by name.
                 packages.entry(version).or_insert(name);
             }
         }
     }
     let by_name = messages.iter().enumerate().map(|(at, message)| ((message.package, message.name), at));
-    Table { by_name: by_name.collect(), packages, messages }
+    MessageTable { by_name: by_name.collect(), packages, messages }
 });
 
-fn message(package: &'static str, line: &'static str) -> Message {
-    let (name, words) = line.split_once(' ').unwrap_or((line, ""));
+fn parse_message(package: &'static str, line: &'static str) -> Message {
+    let (name, field_specs) = line.split_once(' ').unwrap_or((line, ""));
     let kind = name.strip_suffix('!');
-    Message { package, name: kind.unwrap_or(name), is_kind: kind.is_some(), words, fields: OnceLock::new() }
+    Message {
+        package,
+        name: kind.unwrap_or(name),
+        is_kind: kind.is_some(),
+        field_specs,
+        fields: OnceLock::new(),
+    }
 }
 
-/// The message of this name, which is without its package if that is the same.
-fn named(package: &str, name: &str) -> Option<&'static Message> {
+/// Finds a message by name. An unqualified name is resolved in `package`.
+fn find_message(package: &str, name: &str) -> Option<&'static Message> {
     let (package, name) = name.rsplit_once('.').unwrap_or((package, name));
     TABLE.messages.get(*TABLE.by_name.get(&(package, name))?)
 }
 
-/// The message of a kind.
-pub(super) fn kind(api_version: &str, kind: &str) -> Option<&'static Message> {
+/// Finds the top-level message of a kind.
+pub(super) fn message_for_kind(api_version: &str, kind: &str) -> Option<&'static Message> {
     let package = TABLE.packages.get(api_version).copied();
-    let own = package.and_then(|package| named(package, kind));
-    let meta = || matches!(api_version, "" | "v1" | "meta.k8s.io/v1").then(|| named(META, kind)).flatten();
+    let own = package.and_then(|package| find_message(package, kind));
+    let meta = || {
+        matches!(api_version, "" | "v1" | "meta.k8s.io/v1")
+            .then(|| find_message(META_PACKAGE, kind))
+            .flatten()
+    };
     own.or_else(meta).filter(|message| message.is_kind)
 }
 
-/// The message of a deletion's options, which belong to every group.
+/// Returns the `DeleteOptions` message, which is valid in every API group.
 pub(super) fn delete_options() -> Option<&'static Message> {
-    named(META, "DeleteOptions")
+    find_message(META_PACKAGE, "DeleteOptions")
 }
 
 impl Message {
@@ -132,21 +142,21 @@ impl Message {
         self.name
     }
 
-    /// The fields by number.
-    pub(super) fn fields(&self) -> &[Field] {
+    /// Returns the fields, sorted by field number.
+    pub(super) fn fields(&self) -> &[FieldDescriptor] {
         self.fields.get_or_init(|| {
-            self.words.split_whitespace().filter_map(|word| field(self.package, word)).collect()
+            self.field_specs.split_whitespace().filter_map(|word| field(self.package, word)).collect()
         })
     }
 
-    /// The field of this number.
-    pub(super) fn field(&self, number: u32) -> Option<&Field> {
+    /// Returns the field with the given number.
+    pub(super) fn field(&self, number: u32) -> Option<&FieldDescriptor> {
         let fields = self.fields();
         fields.get(fields.binary_search_by_key(&number, |field| field.number).ok()?)
     }
 }
 
-fn field(package: &'static str, word: &'static str) -> Option<Field> {
+fn field(package: &'static str, word: &'static str) -> Option<FieldDescriptor> {
     let (word, minors) = word.split_once('@').unwrap_or((word, ""));
     let minors =
         minors.split_once('-').and_then(|(first, last)| Some(first.parse().ok()?..=last.parse().ok()?));
@@ -154,39 +164,45 @@ fn field(package: &'static str, word: &'static str) -> Option<Field> {
     let (number, rest) = word.split_at(at);
     let (mark, rest) = rest.split_at(1);
     let mark = match mark {
-        ":" => Mark::LeftOut,
-        "+" => Mark::Written,
-        "*" => Mark::Pointer,
-        _ => Mark::Flat,
+        ":" => FieldPresence::OmitEmpty,
+        "+" => FieldPresence::Always,
+        "*" => FieldPresence::Pointer,
+        _ => FieldPresence::Inline,
     };
     let (name, ty) = rest.split_once('/').unwrap_or((rest, "s"));
-    Some(Field { number: number.parse().ok()?, mark, name, ty: type_of(package, ty)?, minors })
+    Some(FieldDescriptor {
+        number: number.parse().ok()?,
+        presence: mark,
+        name,
+        ty: parse_type(package, ty)?,
+        minors,
+    })
 }
 
-fn type_of(package: &'static str, text: &'static str) -> Option<Type> {
+fn parse_type(package: &'static str, text: &'static str) -> Option<FieldType> {
     if let Some(item) = text.strip_prefix('[') {
-        return Some(Type::List(Box::new(type_of(package, item)?)));
+        return Some(FieldType::List(Box::new(parse_type(package, item)?)));
     }
     if let Some(item) = text.strip_prefix('{') {
-        return Some(Type::Map(Box::new(type_of(package, item)?)));
+        return Some(FieldType::Map(Box::new(parse_type(package, item)?)));
     }
-    let either = |either| Some(Type::Either(either, named(package, "JSONSchemaProps")?));
+    let either = |either| Some(FieldType::SchemaUnion(either, find_message(package, "JSONSchemaProps")?));
     Some(match text {
-        "s" => Type::Text,
-        "b" => Type::Bool,
-        "i" => Type::Int,
-        "d" => Type::Double,
-        "y" => Type::Bytes,
-        "q" => Type::Quantity,
-        "x" => Type::IntOrString,
-        "t" => Type::Time,
-        "u" => Type::MicroTime,
-        "j" => Type::Json,
-        "w" => Type::Texts,
-        "a" => return either(Either::Schemas),
-        "o" => return either(Either::Bool),
-        "p" => return either(Either::Texts),
-        name => Type::Message(named(package, name)?),
+        "s" => FieldType::String,
+        "b" => FieldType::Bool,
+        "i" => FieldType::Int,
+        "d" => FieldType::Double,
+        "y" => FieldType::Bytes,
+        "q" => FieldType::Quantity,
+        "x" => FieldType::IntOrString,
+        "t" => FieldType::Time,
+        "u" => FieldType::MicroTime,
+        "j" => FieldType::Json,
+        "w" => FieldType::Strings,
+        "a" => return either(SchemaUnion::Schemas),
+        "o" => return either(SchemaUnion::Bool),
+        "p" => return either(SchemaUnion::Strings),
+        name => FieldType::Message(find_message(package, name)?),
     })
 }
 
@@ -195,22 +211,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_word_of_the_table_is_understood() {
+    fn protobuf_table_parses_completely() {
         assert!(TABLE.messages.len() > 700);
         for message in &TABLE.messages {
-            let (fields, words) = (message.fields(), message.words.split_whitespace().count());
-            assert_eq!(fields.len(), words, "{}.{}", message.package, message.name);
+            let (fields, field_specs) = (message.fields(), message.field_specs.split_whitespace().count());
+            assert_eq!(fields.len(), field_specs, "{}.{}", message.package, message.name);
             assert!(fields.is_sorted_by_key(|field| field.number));
         }
     }
 
     #[test]
-    fn a_kind_is_found_by_what_objects_say() {
-        let found = |version, name| kind(version, name).map(|message| (message.package, message.name));
+    fn protobuf_message_is_found_by_api_version_and_kind() {
+        let found =
+            |version, name| message_for_kind(version, name).map(|message| (message.package, message.name));
         assert_eq!(found("v1", "Pod"), Some(("core.v1", "Pod")));
         assert_eq!(found("apps/v1", "DeploymentList"), Some(("apps.v1", "DeploymentList")));
         assert_eq!(found("v1", "Status"), Some(("meta.v1", "Status")));
-        assert_eq!(found("meta.k8s.io/v1", "PartialObjectMetadata"), Some((META, "PartialObjectMetadata")));
+        assert_eq!(
+            found("meta.k8s.io/v1", "PartialObjectMetadata"),
+            Some((META_PACKAGE, "PartialObjectMetadata"))
+        );
         for (version, name) in [("v1", "PodSpec"), ("example.com/v1", "Status"), ("apps/v1", "Pod"), ("", "")]
         {
             assert_eq!(found(version, name), None, "{version} {name}");

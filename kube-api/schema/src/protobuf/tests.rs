@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use super::envelope::MAGIC;
 use super::*;
 
-/// A field that holds other fields.
+/// Encodes a short length-delimited field.
 fn field(number: u8, content: &[u8]) -> Vec<u8> {
     let length = u8::try_from(content.len()).expect("it is short");
     [&[number << 3 | 2, length], content].concat()
@@ -15,7 +15,7 @@ fn envelope(version: &str, kind: &str, raw: &[u8]) -> Vec<u8> {
     [MAGIC, &field(1, &names), &field(2, raw), &[0x1a, 0, 0x22, 0]].concat()
 }
 
-/// Metadata with a name and nothing else: texts, the generation and the time of creation are always written.
+/// Encodes an `ObjectMeta` with only a name. Its strings, `generation` and `creationTimestamp` are always written.
 fn metadata(name: &str) -> Vec<u8> {
     let texts =
         [field(1, name.as_bytes()), field(2, b""), field(3, b""), field(4, b""), field(5, b"")].concat();
@@ -23,7 +23,7 @@ fn metadata(name: &str) -> Vec<u8> {
 }
 
 #[test]
-fn bytes_are_those_of_the_specification() {
+fn protobuf_encoding_matches_wire_format() {
     let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a"}, "data": {"k": "v", "b": ""}});
     let entries = [field(1, b"b"), field(2, b"")].concat();
     let entries = [field(2, &entries), field(2, &[field(1, b"k"), field(2, b"v")].concat())].concat();
@@ -31,7 +31,7 @@ fn bytes_are_those_of_the_specification() {
     assert_eq!(encode(&map).expect("it has a message"), expected);
     assert_eq!(decode(&expected).expect("it is well-formed"), map);
 
-    // Negative numbers take ten bytes; what lies behind a pointer is there or not.
+    // Negative integers take ten bytes, and unset pointer fields are omitted.
     let class = json!({"apiVersion": "scheduling.k8s.io/v1", "kind": "PriorityClass", "metadata": {"name": "b"}, "value": -1});
     let value = [&[0x10][..], &[0xff; 9], &[1, 0x18, 0], &field(4, b"")].concat();
     let expected = envelope("scheduling.k8s.io/v1", "PriorityClass", &[metadata("b"), value].concat());
@@ -40,32 +40,32 @@ fn bytes_are_those_of_the_specification() {
 }
 
 #[test]
-fn an_error_and_an_event_are_framed() {
+fn protobuf_status_and_watch_event_are_framed() {
     let status =
         json!({"apiVersion": "v1", "kind": "Status", "metadata": {}, "status": "Failure", "code": 410});
     let list = field(1, &[field(1, b""), field(2, b""), field(3, b"")].concat());
     let texts = [field(2, b"Failure"), field(3, b""), field(4, b""), vec![0x30, 0x9a, 3]].concat();
     let bytes = encode(&status).expect("it has a message");
     assert_eq!(bytes, envelope("v1", "Status", &[list, texts].concat()));
-    let event = event("ERROR", &bytes);
+    let event = encode_watch_event("ERROR", &bytes);
     let inner = [field(1, b"ERROR"), field(2, &field(1, &bytes))].concat();
     assert_eq!(event, [&u32::try_from(inner.len()).expect("short").to_be_bytes(), &inner[..]].concat());
 }
 
 #[test]
-fn a_list_is_the_same_item_by_item() {
+fn protobuf_streamed_list_matches_whole_list_encoding() {
     let item = |name: &str| json!({"metadata": {"name": name}, "data": {"a": "x".repeat(200)}});
     let items = [item("a"), item("b")];
     let mut list = json!({"apiVersion": "v1", "kind": "ConfigMapList", "metadata": {"resourceVersion": "7"}});
-    let by_item = List::new(&list).expect("it has a message");
-    let parts: Vec<u8> = items.iter().flat_map(|object| by_item.item(object)).collect();
-    let head = by_item.head(&list, parts.len() as u64);
+    let by_item = ListEncoder::new(&list).expect("it has a message");
+    let parts: Vec<u8> = items.iter().flat_map(|object| by_item.encode_item(object)).collect();
+    let head = by_item.encode_head(&list, parts.len() as u64);
     list["items"] = json!(items);
-    assert_eq!([&head, &parts[..], List::TAIL].concat(), encode(&list).expect("it has a message"));
+    assert_eq!([&head, &parts[..], ListEncoder::TAIL].concat(), encode(&list).expect("it has a message"));
 }
 
 #[test]
-fn schemas_may_be_something_else() {
+fn protobuf_round_trips_crd_schema_unions() {
     let schema = |schema: Value| {
         let version =
             json!({"name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema": schema}});
@@ -90,8 +90,8 @@ fn schemas_may_be_something_else() {
 }
 
 #[test]
-fn a_message_reads_like_the_json_of_the_same_object() {
-    // Replicas that are 0 on purpose, minReadySeconds that are only not set; an empty generateName.
+fn protobuf_decodes_to_same_json_as_client_sends() {
+    // `replicas` is explicitly 0, while `minReadySeconds` is merely unset and `generateName` is empty.
     let spec = field(2, &[0x08, 0x00, 0x28, 0x00]);
     let body = envelope("apps/v1", "Deployment", &[metadata("a"), spec].concat());
     let expected = json!({
@@ -103,7 +103,7 @@ fn a_message_reads_like_the_json_of_the_same_object() {
 }
 
 #[test]
-fn what_is_no_message_is_refused() {
+fn protobuf_rejects_malformed_bodies_and_unknown_kinds() {
     for body in [
         b"".as_slice(),
         b"k8s\0\xff",
@@ -120,7 +120,7 @@ fn what_is_no_message_is_refused() {
 
 proptest! {
     #[test]
-    fn no_bytes_make_it_panic(raw in proptest::collection::vec(any::<u8>(), 0..120)) {
+    fn protobuf_decode_never_panics_on_arbitrary_bytes(raw in proptest::collection::vec(any::<u8>(), 0..120)) {
         let _ = decode(&envelope("v1", "Pod", &raw));
     }
 }

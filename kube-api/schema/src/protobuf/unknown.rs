@@ -1,66 +1,75 @@
-//! Fields that a level does not have, as a newer Kubernetes may have stored them.
+//! Finds fields that the served Kubernetes version lacks, such as those stored by a newer version.
 
 use serde_json::Value;
 
-use super::envelope::{Alias, Envelope, MAGIC, open};
-use super::table::{self, Mark, Message, Type};
-use super::wire::{Reader, Wire};
+use super::envelope::{Envelope, MAGIC, VersionAlias, parse_envelope};
+use super::table::{self, FieldPresence, FieldType, Message};
+use super::wire::{WireReader, WireValue};
 use crate::Level;
 
-/// How deep what nobody describes is searched for anything but zeros.
-const DEPTH: usize = 16;
+/// The maximum depth to which an unknown field is searched for non-zero values.
+const MAX_DEPTH: usize = 16;
 
-/// The first such field of an object that [decodes](super::decode). Zeros do not count: Go writes them for fields that nobody has set.
-pub fn unknown_field(level: Level, body: &[u8], alias: Alias) -> Option<String> {
-    let Envelope { version, kind, raw } = open(body.strip_prefix(MAGIC)?)?;
-    in_message(level, raw, table::kind(alias(version, kind), kind)?)
+/// Describes the first unknown field of a protobuf object that [decodes](super::decode). Zero values are
+/// ignored, because Go writes them for unset fields.
+pub fn unknown_field(level: Level, body: &[u8], alias: VersionAlias) -> Option<String> {
+    let Envelope { version, kind, raw } = parse_envelope(body.strip_prefix(MAGIC)?)?;
+    find_in_message(level, raw, table::message_for_kind(alias(version, kind), kind)?)
 }
 
-/// The first such field of an object in JSON.
-pub fn unknown_key(level: Level, object: &Value) -> Option<String> {
-    in_value(
+/// Describes the first unknown field of a JSON object.
+pub fn unknown_json_field(level: Level, object: &Value) -> Option<String> {
+    find_in_json(
         level,
         object,
-        &Type::Message(table::kind(object["apiVersion"].as_str()?, object["kind"].as_str()?)?),
+        &FieldType::Message(table::message_for_kind(
+            object["apiVersion"].as_str()?,
+            object["kind"].as_str()?,
+        )?),
     )
 }
 
-fn in_message(level: Level, bytes: &[u8], message: &Message) -> Option<String> {
-    Reader(bytes).flatten().find_map(|(number, wire)| {
-        match message.field(number).filter(|it| it.is_at(level)) {
-            Some(field) => in_wire(level, wire, &field.ty),
-            None => (!is_zero(wire, DEPTH)).then(|| format!("field {number} of {}", message.name())),
+fn find_in_message(level: Level, bytes: &[u8], message: &Message) -> Option<String> {
+    WireReader(bytes).flatten().find_map(|(number, wire)| {
+        match message.field(number).filter(|it| it.exists_at(level)) {
+            Some(field) => find_in_wire_value(level, wire, &field.ty),
+            None => (!is_zero(wire, MAX_DEPTH)).then(|| format!("field {number} of {}", message.name())),
         }
     })
 }
 
-fn in_wire(level: Level, wire: Wire<'_>, ty: &Type) -> Option<String> {
+fn find_in_wire_value(level: Level, wire: WireValue<'_>, ty: &FieldType) -> Option<String> {
     match (ty, wire) {
-        (Type::Message(inner), Wire::Bytes(bytes)) => in_message(level, bytes, inner),
-        (Type::List(item), wire) => in_wire(level, wire, item),
-        (Type::Map(item), Wire::Bytes(entry)) => {
-            in_wire(level, Reader(entry).flatten().find(|(number, _)| *number == 2)?.1, item)
+        (FieldType::Message(inner), WireValue::Bytes(bytes)) => find_in_message(level, bytes, inner),
+        (FieldType::List(item), wire) => find_in_wire_value(level, wire, item),
+        (FieldType::Map(item), WireValue::Bytes(entry)) => {
+            find_in_wire_value(level, WireReader(entry).flatten().find(|(number, _)| *number == 2)?.1, item)
         }
         _ => None,
     }
 }
 
-fn is_zero(wire: Wire<'_>, depth: usize) -> bool {
+fn is_zero(wire: WireValue<'_>, depth: usize) -> bool {
     match wire {
-        Wire::Number(number) | Wire::Fixed(number) => number == 0,
-        Wire::Bytes(bytes) => {
-            depth > 0 && Reader(bytes).all(|field| field.is_some_and(|(_, wire)| is_zero(wire, depth - 1)))
+        WireValue::Number(number) | WireValue::Fixed(number) => number == 0,
+        WireValue::Bytes(bytes) => {
+            depth > 0
+                && WireReader(bytes).all(|field| field.is_some_and(|(_, wire)| is_zero(wire, depth - 1)))
         }
     }
 }
 
-fn in_value(level: Level, value: &Value, ty: &Type) -> Option<String> {
+fn find_in_json(level: Level, value: &Value, ty: &FieldType) -> Option<String> {
     match (ty, value) {
-        (Type::List(item), Value::Array(list)) => list.iter().find_map(|value| in_value(level, value, item)),
-        (Type::Map(item), Value::Object(map)) => map.values().find_map(|value| in_value(level, value, item)),
-        (Type::Message(message), Value::Object(map)) => {
-            map.iter().find_map(|(key, value)| match type_of(level, message, key) {
-                Some(ty) => in_value(level, value, ty),
+        (FieldType::List(item), Value::Array(list)) => {
+            list.iter().find_map(|value| find_in_json(level, value, item))
+        }
+        (FieldType::Map(item), Value::Object(map)) => {
+            map.values().find_map(|value| find_in_json(level, value, item))
+        }
+        (FieldType::Message(message), Value::Object(map)) => {
+            map.iter().find_map(|(key, value)| match field_type(level, message, key) {
+                Some(ty) => find_in_json(level, value, ty),
                 None if value.is_null() || key == "kind" || key == "apiVersion" => None,
                 None => Some(format!("field {key} of {}", message.name())),
             })
@@ -69,9 +78,9 @@ fn in_value(level: Level, value: &Value, ty: &Type) -> Option<String> {
     }
 }
 
-fn type_of<'m>(level: Level, message: &'m Message, key: &str) -> Option<&'m Type> {
-    message.fields().iter().find_map(|field| match (&field.ty, field.mark) {
-        (Type::Message(inner), Mark::Flat) => type_of(level, inner, key),
-        (ty, _) => (field.name == key && field.is_at(level)).then_some(ty),
+fn field_type<'m>(level: Level, message: &'m Message, key: &str) -> Option<&'m FieldType> {
+    message.fields().iter().find_map(|field| match (&field.ty, field.presence) {
+        (FieldType::Message(inner), FieldPresence::Inline) => field_type(level, inner, key),
+        (ty, _) => (field.name == key && field.exists_at(level)).then_some(ty),
     })
 }

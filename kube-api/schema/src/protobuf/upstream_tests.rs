@@ -1,5 +1,6 @@
-//! Upstream's round-trip test data, which is not in this repository: `KUBERNETES_API_TESTDATA` names a folder that has
-//! `testdata/HEAD` of the module `k8s.io/api` at each level, as `v1.35`, `v1.36` and `v1.37`.
+//! Round-trip tests against upstream's test data, which is not in this repository. `KUBERNETES_API_TESTDATA`
+//! must point to a directory with the `testdata/HEAD` of `k8s.io/api` for each version, named `v1.35`,
+//! `v1.36` and `v1.37`.
 
 use std::path::{Path, PathBuf};
 
@@ -9,7 +10,8 @@ use crate::Level;
 use crate::decode::{MediaType, decode};
 use crate::schema::{FieldValidation, SchemaRef, builtin_at};
 
-/// That of `rbac.authorization.k8s.io.v1.Role.json`; `None` for versions that the level no longer has.
+/// Returns the schema for a fixture such as `rbac.authorization.k8s.io.v1.Role.json`, or `None` if `level` no
+/// longer has that API version.
 fn definition(level: Level, file: &Path) -> Option<SchemaRef> {
     let words = Vec::from_iter(file.file_stem()?.to_str()?.split('.'));
     let [package, .., version, kind] = words[..] else { return None };
@@ -17,7 +19,7 @@ fn definition(level: Level, file: &Path) -> Option<SchemaRef> {
     builtin_at(level, &format!("io.k8s.api.{package}.{version}.{kind}"))
 }
 
-/// Each format is read to the object in the JSON file, which is written as the bytes in the protobuf file.
+/// Checks that every format decodes to the JSON fixture, and that encoding it yields the protobuf fixture.
 fn check(definition: &SchemaRef, file: &Path) -> Result<(), String> {
     let bytes = |extension| std::fs::read(file.with_extension(extension)).unwrap();
     let expected: Value = serde_json::from_slice(&bytes("json")).unwrap();
@@ -39,7 +41,7 @@ fn check(definition: &SchemaRef, file: &Path) -> Result<(), String> {
 #[test]
 #[ignore = "needs KUBERNETES_API_TESTDATA"]
 #[expect(clippy::print_stdout, reason = "the counts are what the manual gives")]
-fn upstreams_objects_are_read_and_written_equal() {
+fn upstream_fixtures_round_trip_in_all_encodings() {
     let root = PathBuf::from(std::env::var_os("KUBERNETES_API_TESTDATA").unwrap());
     let mut failures = Vec::new();
     for &level in Level::ALL {
@@ -50,7 +52,8 @@ fn upstreams_objects_are_read_and_written_equal() {
         println!("{level}: {} of {} objects have a schema", known.len(), files.len());
         assert!(!known.is_empty());
         for (definition, file) in known {
-            failures.extend(check(&definition, file).err().map(|why| format!("{}: {why}", file.display())));
+            failures
+                .extend(check(&definition, file).err().map(|error| format!("{}: {error}", file.display())));
         }
     }
     assert!(failures.is_empty(), "{}", failures.join("\n"));

@@ -1,18 +1,18 @@
-//! Numbers and bytes as protobuf writes them.
+//! The protobuf wire format: varints, fixed-width numbers and length-delimited fields.
 
-/// The payload of a field.
+/// The payload of a protobuf field.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Wire<'b> {
+pub(super) enum WireValue<'b> {
     Number(u64),
     Fixed(u64),
     Bytes(&'b [u8]),
 }
 
-/// The fields of a message one after another: number and payload, or `None` for what is malformed.
+/// An iterator over a message's fields. Yields each field's number and payload, or `None` for malformed input.
 #[derive(Debug, Clone)]
-pub(super) struct Reader<'b>(pub(super) &'b [u8]);
+pub(super) struct WireReader<'b>(pub(super) &'b [u8]);
 
-impl<'b> Reader<'b> {
+impl<'b> WireReader<'b> {
     pub(super) fn varint(&mut self) -> Option<u64> {
         let mut number = 0_u64;
         for shift in (0..64).step_by(7) {
@@ -32,24 +32,24 @@ impl<'b> Reader<'b> {
         Some(taken)
     }
 
-    fn field(&mut self) -> Option<(u32, Wire<'b>)> {
+    fn field(&mut self) -> Option<(u32, WireValue<'b>)> {
         let tag = self.varint()?;
         let wire = match tag & 7 {
-            0 => Wire::Number(self.varint()?),
-            1 => Wire::Fixed(u64::from_le_bytes(self.take(8)?.try_into().ok()?)),
+            0 => WireValue::Number(self.varint()?),
+            1 => WireValue::Fixed(u64::from_le_bytes(self.take(8)?.try_into().ok()?)),
             2 => {
                 let length = usize::try_from(self.varint()?).ok()?;
-                Wire::Bytes(self.take(length)?)
+                WireValue::Bytes(self.take(length)?)
             }
-            5 => Wire::Number(u32::from_le_bytes(self.take(4)?.try_into().ok()?).into()),
+            5 => WireValue::Number(u32::from_le_bytes(self.take(4)?.try_into().ok()?).into()),
             _ => return None,
         };
         Some((u32::try_from(tag >> 3).ok()?, wire))
     }
 }
 
-impl<'b> Iterator for Reader<'b> {
-    type Item = Option<(u32, Wire<'b>)>;
+impl<'b> Iterator for WireReader<'b> {
+    type Item = Option<(u32, WireValue<'b>)>;
 
     fn next(&mut self) -> Option<Self::Item> {
         if self.0.is_empty() {
@@ -63,11 +63,12 @@ impl<'b> Iterator for Reader<'b> {
     }
 }
 
-/// Bytes from the last to the first. A message is preceded by its length, which is known once it has been written.
+/// A protobuf writer that emits bytes back to front, so that a message's length is known when its prefix is
+/// written.
 #[derive(Debug, Default)]
-pub(super) struct Backwards(Vec<u8>);
+pub(super) struct ReverseWriter(Vec<u8>);
 
-impl Backwards {
+impl ReverseWriter {
     pub(super) fn raw(&mut self, bytes: &[u8]) {
         self.0.extend(bytes.iter().rev());
     }
@@ -98,20 +99,25 @@ impl Backwards {
         self.nested(field, |out| out.raw(bytes));
     }
 
-    pub(super) fn text(&mut self, field: u32, text: &str) {
+    pub(super) fn string(&mut self, field: u32, text: &str) {
         self.bytes(field, text.as_bytes());
     }
 
-    /// A field whose content `write` writes.
+    /// Writes a length-delimited field whose content is produced by `write`.
     pub(super) fn nested(&mut self, field: u32, write: impl FnOnce(&mut Self)) {
-        self.nested_before(field, 0, write);
+        self.nested_with_extra_len(field, 0, write);
     }
 
-    /// The same with so many more bytes that are not here.
-    pub(super) fn nested_before(&mut self, field: u32, more: u64, write: impl FnOnce(&mut Self)) {
+    /// Like `nested`, but the length prefix also counts `extra_len` bytes that the caller sends separately.
+    pub(super) fn nested_with_extra_len(
+        &mut self,
+        field: u32,
+        extra_len: u64,
+        write: impl FnOnce(&mut Self),
+    ) {
         let before = self.0.len();
         write(self);
-        self.varint((self.0.len() - before) as u64 + more);
+        self.varint((self.0.len() - before) as u64 + extra_len);
         self.tag(field, 2);
     }
 
@@ -126,18 +132,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_backwards_reads_forwards() {
+    fn reverse_writer_output_round_trips_through_reader() {
         for number in [0, 1, 127, 128, 300, 1 << 35, u64::MAX] {
-            let mut out = Backwards::default();
+            let mut out = ReverseWriter::default();
             out.nested(500, |out| {
                 out.number(2, number);
-                out.text(1, "ab");
+                out.string(1, "ab");
             });
             let bytes = out.finish();
-            let Some(Some((500, Wire::Bytes(inner)))) = Reader(&bytes).next() else { panic!("{bytes:?}") };
-            let mut fields = Reader(inner);
-            assert!(matches!(fields.next(), Some(Some((1, Wire::Bytes(b"ab"))))));
-            assert!(matches!(fields.next(), Some(Some((2, Wire::Number(read)))) if read == number));
+            let Some(Some((500, WireValue::Bytes(inner)))) = WireReader(&bytes).next() else {
+                panic!("{bytes:?}")
+            };
+            let mut fields = WireReader(inner);
+            assert!(matches!(fields.next(), Some(Some((1, WireValue::Bytes(b"ab"))))));
+            assert!(matches!(fields.next(), Some(Some((2, WireValue::Number(read)))) if read == number));
             assert!(fields.next().is_none());
         }
     }

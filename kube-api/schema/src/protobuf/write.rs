@@ -1,76 +1,78 @@
-//! Values to messages.
+//! Encodes JSON values as protobuf messages.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value};
 
 use super::special;
-use super::table::{Either, Field, Mark, Message, Type};
-use super::wire::Backwards;
+use super::table::{FieldDescriptor, FieldPresence, FieldType, Message, SchemaUnion};
+use super::wire::ReverseWriter;
 
-/// Writes an object as this message. What is of another type than the table says counts as nothing.
-pub(super) fn message(out: &mut Backwards, message: &Message, map: &Map<String, Value>) {
+/// Encodes a JSON object as `message`. A value whose type does not match the descriptor is treated as empty.
+pub(super) fn encode_message(out: &mut ReverseWriter, message: &Message, map: &Map<String, Value>) {
     for field in message.fields().iter().rev() {
-        match (field.mark, &field.ty) {
-            (Mark::Flat, Type::Message(inner)) => {
-                out.nested(field.number, |out| self::message(out, inner, map));
+        match (field.presence, &field.ty) {
+            (FieldPresence::Inline, FieldType::Message(inner)) => {
+                out.nested(field.number, |out| self::encode_message(out, inner, map));
             }
-            _ => whole(out, field, map.get(field.name).filter(|value| !value.is_null())),
+            _ => encode_field(out, field, map.get(field.name).filter(|value| !value.is_null())),
         }
     }
 }
 
-/// Writes all that is in a field.
-fn whole(out: &mut Backwards, field: &Field, value: Option<&Value>) {
+/// Encodes one field, including all elements of a list or map.
+fn encode_field(out: &mut ReverseWriter, field: &FieldDescriptor, value: Option<&Value>) {
     match (&field.ty, value) {
-        (Type::List(item), value) => {
+        (FieldType::List(item), value) => {
             for value in value.and_then(Value::as_array).into_iter().flatten().rev() {
-                one(out, field.number, item, value);
+                encode_value(out, field.number, item, value);
             }
         }
-        (Type::Map(item), value) => {
+        (FieldType::Map(item), value) => {
             for (key, value) in value.and_then(Value::as_object).into_iter().flatten().rev() {
                 out.nested(field.number, |out| {
-                    one(out, 2, item, value);
-                    out.text(1, key);
+                    encode_value(out, 2, item, value);
+                    out.string(1, key);
                 });
             }
         }
-        // Slices in Go, of which nothing and zero are two things, too.
-        (Type::Bytes | Type::Texts, None) => {}
-        (_, None) if field.mark == Mark::Pointer || field.minors.is_some() => {}
-        (ty, value) => one(out, field.number, ty, value.unwrap_or(&Value::Null)),
+        // These are Go slices, for which nil also differs from empty.
+        (FieldType::Bytes | FieldType::Strings, None) => {}
+        (_, None) if field.presence == FieldPresence::Pointer || field.minors.is_some() => {}
+        (ty, value) => encode_value(out, field.number, ty, value.unwrap_or(&Value::Null)),
     }
 }
 
-/// Writes one value, zero for nothing.
-fn one(out: &mut Backwards, number: u32, ty: &Type, value: &Value) {
+/// Encodes a single value, writing the zero value for null.
+fn encode_value(out: &mut ReverseWriter, number: u32, ty: &FieldType, value: &Value) {
     match ty {
-        Type::Text => out.text(number, value.as_str().unwrap_or_default()),
-        Type::Bool => out.number(number, value.as_bool().unwrap_or_default().into()),
-        Type::Int => out.number(number, integer(value)),
-        Type::Double => out.double(number, value.as_f64().unwrap_or_default()),
-        Type::Bytes => {
+        FieldType::String => out.string(number, value.as_str().unwrap_or_default()),
+        FieldType::Bool => out.number(number, value.as_bool().unwrap_or_default().into()),
+        FieldType::Int => out.number(number, integer(value)),
+        FieldType::Double => out.double(number, value.as_f64().unwrap_or_default()),
+        FieldType::Bytes => {
             out.bytes(number, &STANDARD.decode(value.as_str().unwrap_or_default()).unwrap_or_default());
         }
-        Type::Message(inner) => out.nested(number, |out| object(out, inner, value)),
-        Type::Either(either, schema) => out.nested(number, |out| self::either(out, *either, schema, value)),
-        Type::Texts => out.nested(number, |out| texts(out, 1, value)),
-        Type::Json if value.is_null() => out.bytes(number, &[]),
-        Type::Json => out.nested(number, |out| out.text(1, &value.to_string())),
-        Type::Quantity => out.nested(number, |out| special::write_quantity(out, value)),
-        Type::IntOrString => out.nested(number, |out| special::write_int_or_string(out, value)),
-        Type::Time => out.nested(number, |out| special::write_time(out, value, false)),
-        Type::MicroTime => out.nested(number, |out| special::write_time(out, value, true)),
-        // There are no lists of lists.
-        Type::List(_) | Type::Map(_) => {}
+        FieldType::Message(inner) => out.nested(number, |out| encode_object(out, inner, value)),
+        FieldType::SchemaUnion(either, schema) => {
+            out.nested(number, |out| self::encode_schema_union(out, *either, schema, value))
+        }
+        FieldType::Strings => out.nested(number, |out| encode_strings(out, 1, value)),
+        FieldType::Json if value.is_null() => out.bytes(number, &[]),
+        FieldType::Json => out.nested(number, |out| out.string(1, &value.to_string())),
+        FieldType::Quantity => out.nested(number, |out| special::write_quantity(out, value)),
+        FieldType::IntOrString => out.nested(number, |out| special::write_int_or_string(out, value)),
+        FieldType::Time => out.nested(number, |out| special::write_time(out, value, false)),
+        FieldType::MicroTime => out.nested(number, |out| special::write_time(out, value, true)),
+        // Nested lists and maps do not occur in the table.
+        FieldType::List(_) | FieldType::Map(_) => {}
     }
 }
 
-fn object(out: &mut Backwards, inner: &Message, value: &Value) {
+fn encode_object(out: &mut ReverseWriter, inner: &Message, value: &Value) {
     match value.as_object() {
-        Some(map) => message(out, inner, map),
-        None => message(out, inner, &Map::new()),
+        Some(map) => encode_message(out, inner, map),
+        None => encode_message(out, inner, &Map::new()),
     }
 }
 
@@ -79,24 +81,24 @@ pub(super) fn integer(value: &Value) -> u64 {
     value.as_i64().unwrap_or_else(float).cast_unsigned()
 }
 
-fn texts(out: &mut Backwards, number: u32, value: &Value) {
+fn encode_strings(out: &mut ReverseWriter, number: u32, value: &Value) {
     for text in value.as_array().into_iter().flatten().rev() {
-        out.text(number, text.as_str().unwrap_or_default());
+        out.string(number, text.as_str().unwrap_or_default());
     }
 }
 
-fn either(out: &mut Backwards, either: Either, schema: &Message, value: &Value) {
+fn encode_schema_union(out: &mut ReverseWriter, either: SchemaUnion, schema: &Message, value: &Value) {
     match (either, value) {
-        (Either::Bool, Value::Object(map)) => {
-            out.nested(2, |out| message(out, schema, map));
+        (SchemaUnion::Bool, Value::Object(map)) => {
+            out.nested(2, |out| encode_message(out, schema, map));
             out.number(1, 1);
         }
-        (_, Value::Object(map)) => out.nested(1, |out| message(out, schema, map)),
-        (Either::Bool, value) => out.number(1, (value == &Value::Bool(true)).into()),
-        (Either::Texts, value) => texts(out, 2, value),
-        (Either::Schemas, value) => {
+        (_, Value::Object(map)) => out.nested(1, |out| encode_message(out, schema, map)),
+        (SchemaUnion::Bool, value) => out.number(1, (value == &Value::Bool(true)).into()),
+        (SchemaUnion::Strings, value) => encode_strings(out, 2, value),
+        (SchemaUnion::Schemas, value) => {
             for value in value.as_array().into_iter().flatten().rev() {
-                out.nested(2, |out| object(out, schema, value));
+                out.nested(2, |out| encode_object(out, schema, value));
             }
         }
     }

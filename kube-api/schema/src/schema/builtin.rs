@@ -1,30 +1,31 @@
-//! The embedded definitions.
+//! The embedded schema definitions of the built-in kinds.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
 use std::io::Read;
 use std::sync::OnceLock;
 
-use super::node::{SchemaRef, Slot};
+use super::node::{LazyDefinition, SchemaRef};
 use super::parse;
-use crate::level::{COUNT, Level};
+use crate::level::{LEVEL_COUNT, Level};
 
-struct Table {
-    slots: Vec<Slot>,
+struct DefinitionTable {
+    slots: Vec<LazyDefinition>,
     by_name: HashMap<&'static str, usize>,
 }
 
-fn table(level: Level) -> &'static Table {
-    static TABLES: [OnceLock<Table>; COUNT] = [const { OnceLock::new() }; COUNT];
+fn table(level: Level) -> &'static DefinitionTable {
+    static TABLES: [OnceLock<DefinitionTable>; LEVEL_COUNT] = [const { OnceLock::new() }; LEVEL_COUNT];
     TABLES[level as usize].get_or_init(|| {
-        let slots = split(level);
+        let slots = split_definitions(level);
         let by_name = slots.iter().enumerate().map(|(i, slot)| (slot.name, i)).collect();
-        Table { slots, by_name }
+        DefinitionTable { slots, by_name }
     })
 }
 
-/// Cuts the text where a line starts without a space, counting the description lines on the way.
-fn split(level: Level) -> Vec<Slot> {
+/// Splits `structure.txt` into definitions at unindented lines, and tracks the line of each in the
+/// descriptions file.
+fn split_definitions(level: Level) -> Vec<LazyDefinition> {
     let text = level.tables().structure;
     let (mut slots, mut start, mut line) = (Vec::new(), 0, 0);
     while start < text.len() {
@@ -38,21 +39,21 @@ fn split(level: Level) -> Vec<Slot> {
             end += entry.len();
         }
         let body = body.get(..end).unwrap_or_default();
-        slots.push(Slot { level, name, body, line, parsed: OnceLock::new() });
+        slots.push(LazyDefinition { level, name, body, line, parsed: OnceLock::new() });
         line += 1 + body.lines().filter(|l| parse::is_property(l)).count();
         start += name.len() + 1 + end;
     }
     slots
 }
 
-/// The definition of this full name, e.g. `io.k8s.api.core.v1.Pod`, at the default [`Level`].
+/// Returns the built-in definition with this full name, e.g. `io.k8s.api.core.v1.Pod`, at the default [`Level`].
 pub fn builtin(name: &str) -> Option<SchemaRef> {
     builtin_at(Level::default(), name)
 }
 
-/// The definition of this full name at a level.
+/// Returns the built-in definition with this full name in the given Kubernetes version.
 pub fn builtin_at(level: Level, name: &str) -> Option<SchemaRef> {
-    by_short_name(level, &shorten(name))
+    by_short_name(level, &to_short_name(name))
 }
 
 /// Every built-in definition of the default [`Level`], sorted by the name the embedded file uses.
@@ -65,31 +66,31 @@ pub(super) fn by_short_name(level: Level, name: &str) -> Option<SchemaRef> {
     table.slots.get(*table.by_name.get(name)?).map(SchemaRef::builtin)
 }
 
-const API: &str = "io.k8s.api.";
-const META: &str = "io.k8s.apimachinery.pkg.apis.";
+const API_PREFIX: &str = "io.k8s.api.";
+const META_PREFIX: &str = "io.k8s.apimachinery.pkg.apis.";
 
-fn shorten(name: &str) -> Cow<'_, str> {
-    if let Some(rest) = name.strip_prefix(API) {
+fn to_short_name(name: &str) -> Cow<'_, str> {
+    if let Some(rest) = name.strip_prefix(API_PREFIX) {
         Cow::Borrowed(rest)
-    } else if let Some(rest) = name.strip_prefix(META) {
+    } else if let Some(rest) = name.strip_prefix(META_PREFIX) {
         Cow::Owned(format!("~{rest}"))
     } else {
         Cow::Borrowed(name)
     }
 }
 
-pub(super) fn lengthen(name: &str) -> String {
+pub(super) fn to_full_name(name: &str) -> String {
     match name.strip_prefix('~') {
-        Some(rest) => format!("{META}{rest}"),
+        Some(rest) => format!("{META_PREFIX}{rest}"),
         None if name.starts_with("io.k8s.") => name.to_owned(),
-        None => format!("{API}{name}"),
+        None => format!("{API_PREFIX}{name}"),
     }
 }
 
-/// The description on this line, unescaped. Unpacks the file at first use.
+/// Returns the unescaped description on a line of the descriptions file, which is decompressed on first use.
 #[doc(hidden)]
 pub fn description(level: Level, line: usize) -> Option<&'static str> {
-    static LINES: [OnceLock<Vec<String>>; COUNT] = [const { OnceLock::new() }; COUNT];
+    static LINES: [OnceLock<Vec<String>>; LEVEL_COUNT] = [const { OnceLock::new() }; LEVEL_COUNT];
     let lines = LINES[level as usize].get_or_init(|| {
         let mut text = String::new();
         let read = flate2::read::ZlibDecoder::new(level.tables().descriptions).read_to_string(&mut text);

@@ -1,24 +1,25 @@
-//! Brings a decoded value into the shape of its definition.
+//! Type-checks, prunes and normalizes a decoded value against its schema.
 
 use serde_json::{Map, Value};
 
 use super::node::Definition;
-use super::walk::Walk;
+use super::walk::SchemaChecker;
 
-/// What to do about fields nobody knows and keys that occur twice (the `fieldValidation` parameter).
+/// How unknown and duplicate fields are handled (the `fieldValidation` query parameter).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum FieldValidation {
-    /// Drop them silently.
+    /// Drop unknown and duplicate fields silently.
     Ignore,
-    /// Drop them and warn.
+    /// Drop unknown and duplicate fields, and return a warning for each.
     #[default]
     Warn,
-    /// Refuse the request.
+    /// Reject the request.
     Strict,
 }
 
 impl FieldValidation {
-    /// The value of the query parameter; empty means `Warn`. `None`: not a valid value.
+    /// Parses the `fieldValidation` query parameter. An empty value means `Warn`, and an invalid one returns
+    /// `None`.
     pub fn from_parameter(text: &str) -> Option<Self> {
         match text {
             "" | "Warn" => Some(Self::Warn),
@@ -29,81 +30,85 @@ impl FieldValidation {
     }
 }
 
-/// A value that does not fit its schema. The caller answers 400 BadRequest; [`CheckError::for_kind`] is the whole message.
+/// A value does not match its schema. The caller responds with 400 BadRequest and the message from
+/// [`CheckError::for_kind`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CheckError {
-    /// A value of the wrong type, as Go's decoder words it.
+    /// A value has the wrong type. The message matches Go's JSON decoder.
     #[error("{0}")]
     Type(String),
     /// Unknown and duplicate fields under [`FieldValidation::Strict`].
     #[error("strict decoding error: {}", .0.join(", "))]
     Strict(Vec<String>),
-    /// With the fields that are always written the object takes too much memory. The caller answers 413.
-    #[error("{}", crate::budget::Exceeded)]
+    /// The object exceeds the memory budget once its always-serialized fields are added. The caller responds
+    /// with 413.
+    #[error("{}", crate::budget::BudgetExceeded)]
     TooLarge,
 }
 
 impl CheckError {
-    /// The message a client gets: `Pod in version "v1" cannot be handled as a Pod: …`.
+    /// Returns the full message for the client: `Pod in version "v1" cannot be handled as a Pod: …`.
     pub fn for_kind(&self, kind: &str, version: &str) -> String {
         format!("{kind} in version \"{version}\" cannot be handled as a {kind}: {self}")
     }
 }
 
-/// A value that does not fit its schema, and where it was.
+/// The path and value of a field that does not match its schema.
 #[doc(hidden)]
-pub type Fault = (String, Value);
+pub type MismatchedValue = (String, Value);
 
 impl Definition {
-    /// Checks types, drops unknown fields, and writes zeros, quantities and times as upstream does. Returns warnings: one per
-    /// unknown field and per duplicate (the paths found while decoding) unless `Ignore` was asked for.
+    /// Checks types, drops unknown fields, and normalizes zero values, quantities and times as upstream does.
+    /// Unless `validation` is `Ignore`, returns a warning for each unknown field and for each path in
+    /// `duplicates`.
     ///
     /// # Errors
-    /// [`CheckError::Type`] for the first value of a wrong type, otherwise [`CheckError::Strict`] when `Strict` was asked for
-    /// and there is something to complain about.
+    /// Returns [`CheckError::Type`] for the first value with a wrong type. Otherwise returns
+    /// [`CheckError::Strict`] if `validation` is `Strict` and there are unknown or duplicate fields.
     pub fn check(
         &self,
         value: &mut Value,
         duplicates: &[String],
         validation: FieldValidation,
     ) -> Result<Vec<String>, CheckError> {
-        let mut walk = Walk::default();
-        walk.definition(self, value, None)?;
-        let unknown = walk.unknown.iter().map(|path| format!("unknown field \"{path}\""));
+        let mut checker = SchemaChecker::default();
+        checker.check_definition(self, value, None)?;
+        let unknown = checker.unknown.iter().map(|path| format!("unknown field \"{path}\""));
         let duplicate = duplicates.iter().map(|path| format!("duplicate field \"{path}\""));
-        let found: Vec<String> = unknown.chain(duplicate).collect();
+        let warnings: Vec<String> = unknown.chain(duplicate).collect();
         match validation {
             FieldValidation::Ignore => Ok(Vec::new()),
-            FieldValidation::Strict if !found.is_empty() => Err(CheckError::Strict(found)),
-            _ => Ok(found),
+            FieldValidation::Strict if !warnings.is_empty() => Err(CheckError::Strict(warnings)),
+            _ => Ok(warnings),
         }
     }
 
-    /// As [`Definition::check`], but takes out what does not fit instead of refusing it, and returns that.
+    /// Like [`Definition::check`], but removes and returns mismatched values instead of failing.
     #[doc(hidden)]
-    pub fn mend(&self, value: &mut Value) -> Vec<Fault> {
-        self.mend_with(value, false).0
+    pub fn coerce(&self, value: &mut Value) -> Vec<MismatchedValue> {
+        self.coerce_with(value, false).0
     }
 
-    /// As [`Definition::mend`], but returns the paths of the unknown fields.
+    /// Like [`Definition::coerce`], but returns the paths of the unknown fields.
     #[doc(hidden)]
-    pub fn mend_and_prune(&self, value: &mut Value) -> Vec<String> {
-        self.mend_with(value, false).1
+    pub fn coerce_and_prune(&self, value: &mut Value) -> Vec<String> {
+        self.coerce_with(value, false).1
     }
 
-    /// Does so for a comparison with another value: equal amounts become equal texts, which say nothing to a client.
+    /// Coerces a value for comparison: equal quantities become equal strings, in a form that is not meant for
+    /// clients.
     #[doc(hidden)]
-    pub fn level(&self, value: &mut Value) {
-        self.mend_with(value, true);
+    pub fn normalize_for_comparison(&self, value: &mut Value) {
+        self.coerce_with(value, true);
     }
 
-    fn mend_with(&self, value: &mut Value, level: bool) -> (Vec<Fault>, Vec<String>) {
-        let mut walk = Walk::mending(level);
-        let _ = walk.value(value, |walk, value| walk.definition(self, value, None));
+    fn coerce_with(&self, value: &mut Value, for_comparison: bool) -> (Vec<MismatchedValue>, Vec<String>) {
+        let mut checker = SchemaChecker::coercing(for_comparison);
+        let _ = checker.check_or_remove(value, |checker, value| checker.check_definition(self, value, None));
         if value.is_null() {
             *value = Value::Object(Map::new());
         }
-        (walk.faults.unwrap_or_default(), walk.unknown)
+        (checker.mismatches.unwrap_or_default(), checker.unknown)
     }
 }

@@ -1,20 +1,22 @@
-//! What the built-in kinds look like: types, list and merge keys, defaults, descriptions.
+//! Schemas of the built-in kinds: types, list and merge keys, defaults and descriptions.
 //!
-//! [`Schema`] is one node: a scalar, a list, a map or a reference to a [`Definition`] with properties. The definitions of the
-//! built-in kinds are embedded as text (a `structure.txt` for each level) and parsed one by one when first used, so that a
-//! server which never meets a kind never pays for it; descriptions lie in a second, compressed file that only OpenAPI opens.
+//! A [`Schema`] is one node: a scalar, a list, a map or a reference to a [`Definition`] with properties.
+//! Built-in definitions are embedded as text (one `structure.txt` per Kubernetes version) and parsed
+//! individually on first use, so unused kinds cost nothing. Descriptions are in a separate compressed file
+//! that only the OpenAPI endpoints read.
 //!
-//! [`Definition::check`] brings a decoded value into the shape of its schema, which is the one that upstream's types give it:
-//! every field of the right type, quantities and times in canonical form, nothing unknown, and zeros left out or written as
-//! upstream does, so that two texts which mean the same are stored as one.
+//! [`Definition::check`] normalizes a decoded value as a round trip through upstream's Go types would. It
+//! checks field types, canonicalizes quantities and times, drops unknown fields, and omits or adds zero
+//! values, so that equivalent inputs are stored identically.
 //!
 //! # Making the table again
-//! Scripts in `schemas` write the embedded files for another release of Kubernetes, and explain their formats:
-//! `generate.py` the definitions and descriptions, from the JSON schemas of the release and its source tree;
-//! `generate_protobuf.py` the messages of protobuf, from the source trees of all levels; `generate_gates.py` lists what
-//! `gates.txt` lacks; `go_types.py` reads upstream's types for all. A tree needs `api`, `apimachinery`,
-//! `apiextensions-apiserver` and `kube-aggregator` in `staging/src/k8s.io`. Upstream has its defaults and roles as code, so
-//! a level's `defaults.txt` and `roles.txt` are written by hand, and hold what it adds.
+//! The scripts in `schemas` generate the embedded files for a new Kubernetes release and document their
+//! formats. `generate.py` writes the definitions and descriptions from the release's JSON schemas and source
+//! tree. `generate_protobuf.py` writes the protobuf messages from the source trees of all supported versions.
+//! `generate_gates.py` lists the gates missing from `gates.txt`. `go_types.py` parses upstream's Go types for
+//! all of them. A source tree needs `api`, `apimachinery`, `apiextensions-apiserver` and `kube-aggregator` in
+//! `staging/src/k8s.io`. Upstream defines defaults and roles in code, so each version's `defaults.txt` and
+//! `roles.txt` are hand-written and list only that version's additions.
 
 mod builtin;
 mod check;
@@ -36,4 +38,4 @@ pub use structural::structural;
 #[doc(hidden)]
 pub use builtin::description;
 #[doc(hidden)]
-pub use check::Fault;
+pub use check::MismatchedValue;

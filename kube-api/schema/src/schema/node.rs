@@ -1,15 +1,15 @@
-//! The nodes of a schema.
+//! The types that make up a schema.
 
 use std::sync::{Arc, OnceLock};
 
 use serde_json::Value;
 
 use super::parse;
-use super::zero::Zero;
+use super::zero::ZeroValuePolicy;
 use crate::Level;
-use crate::pointer::key;
+use crate::pointer::map_key;
 
-/// The type of a value.
+/// The type of a value in a schema.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub enum Type {
@@ -17,9 +17,9 @@ pub enum Type {
     String,
     /// Base64-encoded bytes.
     Bytes,
-    /// RFC 3339 with whole seconds.
+    /// An RFC 3339 timestamp with second precision.
     Time,
-    /// RFC 3339 with microseconds.
+    /// An RFC 3339 timestamp with microsecond precision.
     MicroTime,
     /// `true` or `false`.
     Bool,
@@ -33,34 +33,34 @@ pub enum Type {
     Quantity,
     /// An integer or a string.
     IntOrString,
-    /// An object whose fields are not looked at.
+    /// A free-form object whose fields are not checked.
     Object,
-    /// Any value at all.
+    /// Any JSON value.
     Any,
     /// A list.
     List(Box<Schema>),
-    /// A map from strings.
+    /// A map with string keys.
     Map(Box<Schema>),
-    /// A structure with known fields.
+    /// A struct with known fields.
     Struct(SchemaRef),
 }
 
-/// How elements of a list are told apart when two writers change it (`x-kubernetes-list-type`).
+/// How a list's elements are identified when changes from several writers are merged (`x-kubernetes-list-type`).
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ListType {
-    /// Replaced as a whole.
+    /// The list is replaced as a whole.
     Atomic,
-    /// Scalars, each at most once.
+    /// A set of unique scalars.
     Set,
-    /// Objects told apart by these fields.
+    /// Objects that are identified by these key fields.
     Map(Vec<String>),
 }
 
-/// What strategic merge patch does with a field (`x-kubernetes-patch-strategy`).
+/// How strategic merge patch treats a field (`x-kubernetes-patch-strategy`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct PatchStrategy {
-    /// Lists are merged by key or, for scalars, united.
+    /// Lists are merged by merge key, or as a union for scalars.
     pub merge: bool,
     /// Keys the patch does not list in `$retainKeys` are removed.
     pub retain_keys: bool,
@@ -71,22 +71,22 @@ pub struct PatchStrategy {
 /// One node of a schema: the type of a value and how it is merged.
 #[derive(Debug, Clone)]
 pub struct Schema {
-    /// The type.
+    /// The value's type.
     pub ty: Type,
-    /// The default as OpenAPI publishes it; `{}`, `""` and `0` mark fields that Go always writes.
+    /// The default that OpenAPI publishes. `{}`, `""` and `0` mark fields that Go always serializes.
     pub default: Option<Value>,
-    /// How a list is merged; `None`: atomic.
+    /// The list type for merging. `None` means atomic.
     pub list_type: Option<ListType>,
-    /// Whether the map or structure is replaced as a whole (`x-kubernetes-map-type: atomic`).
+    /// Whether the map or struct is replaced as a whole (`x-kubernetes-map-type: atomic`).
     pub atomic: bool,
-    /// What strategic merge patch does.
+    /// The strategy for strategic merge patch.
     pub patch: PatchStrategy,
     /// The field that identifies list elements in a strategic merge patch.
     pub merge_key: Option<String>,
 }
 
 impl Schema {
-    /// A node of this type and nothing else.
+    /// Creates a schema of the given type, with no default or merge settings.
     pub fn of(ty: Type) -> Self {
         Self {
             ty,
@@ -98,7 +98,7 @@ impl Schema {
         }
     }
 
-    /// The definition, when this is a structure.
+    /// Returns the definition if this schema is a struct.
     pub fn as_struct(&self) -> Option<&Definition> {
         match &self.ty {
             Type::Struct(definition) => Some(definition.get()),
@@ -107,61 +107,62 @@ impl Schema {
     }
 }
 
-/// A named property of a structure.
+/// A named property of a struct.
 #[derive(Debug, Clone)]
 pub struct Property {
-    /// The JSON name.
+    /// The property's JSON name.
     pub name: String,
-    /// Whether OpenAPI lists it as required.
+    /// Whether OpenAPI lists the property as required.
     pub required: bool,
-    /// Its schema.
+    /// The property's schema.
     pub schema: Schema,
 }
 
-/// A structure, or a scalar that has a name (`Time`, `Quantity`).
+/// A named schema: a struct, or a named scalar such as `Time` or `Quantity`.
 #[derive(Debug, Clone)]
 pub struct Definition {
     /// The full name: `io.k8s.api.core.v1.Pod`.
     pub name: String,
-    /// Group, version and kind of the objects it describes.
+    /// The group, version and kind of each object type that this definition describes.
     pub kinds: Vec<[String; 3]>,
-    /// Sorted by name. Empty when `scalar` is given or when nothing may be inside.
+    /// The properties, sorted by name. Empty for a scalar or for a struct without fields.
     pub properties: Vec<Property>,
-    /// What becomes of a zero in each property, in the same order.
+    /// The zero-value handling of each property, in the order of `properties`.
     #[doc(hidden)]
-    pub zeros: Vec<Zero>,
-    /// The type, for definitions that are not structures.
+    pub zeros: Vec<ZeroValuePolicy>,
+    /// The underlying type, for definitions that are not structs.
     pub scalar: Option<Type>,
-    /// Whether the structure is replaced as a whole.
+    /// Whether the struct is replaced as a whole.
     pub atomic: bool,
     /// `x-kubernetes-unions`, as published.
     pub unions: Vec<Value>,
-    /// Whether fields that are not listed are kept.
+    /// Whether unknown fields are preserved rather than pruned.
     pub preserve_unknown: bool,
     /// The line of this definition in the descriptions file.
     #[doc(hidden)]
     pub line: Option<usize>,
-    /// The level whose tables it is from; the default one if it is not built in.
+    /// The Kubernetes version that this definition belongs to. The default version if it is not built in.
     #[doc(hidden)]
     pub level: Level,
 }
 
 impl Definition {
-    /// The property of this name.
+    /// Returns the property with the given name.
     pub fn property(&self, name: &str) -> Option<&Property> {
         self.field(name).map(|(property, _)| property)
     }
 
-    /// The property of this name, and what becomes of a zero in it.
-    pub(super) fn field(&self, name: &str) -> Option<(&Property, Zero)> {
-        let at = self.properties.binary_search_by(|p| key(&p.name).cmp(key(name))).ok()?;
-        Some((self.properties.get(at)?, self.zero(at)))
+    /// Returns the property with the given name, and its zero-value handling.
+    pub(super) fn field(&self, name: &str) -> Option<(&Property, ZeroValuePolicy)> {
+        let at = self.properties.binary_search_by(|p| map_key(&p.name).cmp(map_key(name))).ok()?;
+        Some((self.properties.get(at)?, self.zero_policy(at)))
     }
 
-    /// What becomes of a zero in the property at this place; it is kept in copies that somebody gave other properties.
-    pub(super) fn zero(&self, at: usize) -> Zero {
-        let is_own = self.zeros.len() == self.properties.len();
-        self.zeros.get(at).copied().filter(|_| is_own).unwrap_or(Zero::Kept)
+    /// Returns the zero-value handling of the property at index `at`. Zeros are kept if the number of
+    /// `properties` was changed, as in a modified clone.
+    pub(super) fn zero_policy(&self, at: usize) -> ZeroValuePolicy {
+        let is_aligned = self.zeros.len() == self.properties.len();
+        self.zeros.get(at).copied().filter(|_| is_aligned).unwrap_or(ZeroValuePolicy::Kept)
     }
 
     /// The Go type name that error messages use: `DeploymentSpec`.
@@ -178,19 +179,19 @@ impl Definition {
     }
 }
 
-/// A definition that is parsed when it is first looked at. Cheap to clone.
+/// A reference to a definition, which is parsed on first use. Cheap to clone.
 #[derive(Debug, Clone)]
-pub struct SchemaRef(Inner);
+pub struct SchemaRef(SchemaSource);
 
 #[derive(Debug, Clone)]
-enum Inner {
-    Builtin(&'static Slot),
-    Own(Arc<Definition>),
+enum SchemaSource {
+    Builtin(&'static LazyDefinition),
+    Owned(Arc<Definition>),
 }
 
-/// The text of a built-in definition and, once somebody asked, what it says.
+/// The source text of a built-in definition, and its lazily parsed form.
 #[derive(Debug)]
-pub(super) struct Slot {
+pub(super) struct LazyDefinition {
     pub(super) level: Level,
     pub(super) name: &'static str,
     pub(super) body: &'static str,
@@ -199,20 +200,20 @@ pub(super) struct Slot {
 }
 
 impl SchemaRef {
-    /// A reference to a definition that is not built in.
+    /// Wraps a definition that is not built in.
     pub fn new(definition: Definition) -> Self {
-        Self(Inner::Own(Arc::new(definition)))
+        Self(SchemaSource::Owned(Arc::new(definition)))
     }
 
-    pub(super) fn builtin(slot: &'static Slot) -> Self {
-        Self(Inner::Builtin(slot))
+    pub(super) fn builtin(slot: &'static LazyDefinition) -> Self {
+        Self(SchemaSource::Builtin(slot))
     }
 
-    /// The definition.
+    /// Returns the definition, parsing it on first use.
     pub fn get(&self) -> &Definition {
         match &self.0 {
-            Inner::Builtin(slot) => slot.parsed.get_or_init(|| parse::definition(slot)),
-            Inner::Own(definition) => definition,
+            SchemaSource::Builtin(slot) => slot.parsed.get_or_init(|| parse::parse_definition(slot)),
+            SchemaSource::Owned(definition) => definition,
         }
     }
 }

@@ -1,10 +1,10 @@
-//! Reads one definition of `structure.txt`; the format is described in `schemas/generate.py`.
+//! Parses one definition from `structure.txt`. The format is documented in `schemas/generate.py`.
 
 use serde_json::Value;
 
-use super::builtin::{by_short_name, lengthen};
-use super::node::{Definition, ListType, Property, Schema, Slot, Type};
-use super::zero::Zero;
+use super::builtin::{by_short_name, to_full_name};
+use super::node::{Definition, LazyDefinition, ListType, Property, Schema, Type};
+use super::zero::ZeroValuePolicy;
 use crate::Level;
 
 /// Whether a line of a definition's body describes a property (and so has a description).
@@ -12,8 +12,8 @@ pub(super) fn is_property(line: &str) -> bool {
     !matches!(line.as_bytes().get(1), Some(b'#' | b'%' | b'&'))
 }
 
-pub(super) fn definition(slot: &Slot) -> Definition {
-    let name = lengthen(slot.name);
+pub(super) fn parse_definition(slot: &LazyDefinition) -> Definition {
+    let name = to_full_name(slot.name);
     let mut definition = Definition {
         kinds: Vec::new(),
         properties: Vec::new(),
@@ -27,12 +27,12 @@ pub(super) fn definition(slot: &Slot) -> Definition {
         name,
     };
     for line in slot.body.lines() {
-        entry(&mut definition, line.get(1..).unwrap_or_default());
+        parse_line(&mut definition, line.get(1..).unwrap_or_default());
     }
     definition
 }
 
-fn entry(definition: &mut Definition, line: &str) {
+fn parse_line(definition: &mut Definition, line: &str) {
     if let Some(gvk) = line.strip_prefix('#') {
         let mut parts = gvk.split('|').map(str::to_owned);
         let mut next = || parts.next().unwrap_or_default();
@@ -42,40 +42,44 @@ fn entry(definition: &mut Definition, line: &str) {
     } else if let Some(letter) = line.strip_prefix('%') {
         definition.scalar = Some(match definition.short_name() {
             "MicroTime" => Type::MicroTime,
-            _ => type_of(definition.level, letter),
+            _ => parse_type(definition.level, letter),
         });
     } else if let Some(union) = line.strip_prefix('&') {
         definition.unions.extend(serde_json::from_str::<Value>(union));
     } else {
-        let (property, zero) = property(definition.level, line);
+        let (property, zero) = parse_property(definition.level, line);
         definition.properties.push(property);
         definition.zeros.push(zero);
     }
 }
 
-fn property(level: Level, line: &str) -> (Property, Zero) {
+fn parse_property(level: Level, line: &str) -> (Property, ZeroValuePolicy) {
     let mut words = line.split(' ');
     let name = words.next().unwrap_or_default().to_owned();
-    let mut schema = Schema::of(type_of(level, words.next().unwrap_or("*")));
+    let mut schema = Schema::of(parse_type(level, words.next().unwrap_or("*")));
     let mut required = false;
-    let mut zero = if matches!(schema.ty, Type::Struct(_)) { Zero::Written } else { Zero::Omitted };
+    let mut zero = if matches!(schema.ty, Type::Struct(_)) {
+        ZeroValuePolicy::Written
+    } else {
+        ZeroValuePolicy::Omitted
+    };
     for word in words {
         match word {
-            "*" => zero = Zero::Kept,
-            "+" => zero = Zero::Written,
-            "*+" => zero = Zero::Null,
-            "-" => zero = Zero::Omitted,
+            "*" => zero = ZeroValuePolicy::Kept,
+            "+" => zero = ZeroValuePolicy::Written,
+            "*+" => zero = ZeroValuePolicy::Null,
+            "-" => zero = ZeroValuePolicy::Omitted,
             "!" => required = true,
             "la" => schema.list_type = Some(ListType::Atomic),
             "ls" => schema.list_type = Some(ListType::Set),
             "ma" => schema.atomic = true,
-            _ => flag(&mut schema, word),
+            _ => apply_flag(&mut schema, word),
         }
     }
     (Property { name, required, schema }, zero)
 }
 
-fn flag(schema: &mut Schema, word: &str) {
+fn apply_flag(schema: &mut Schema, word: &str) {
     if let Some(default) = word.strip_prefix('=') {
         schema.default = serde_json::from_str(default).ok();
     } else if let Some(keys) = word.strip_prefix("lm:") {
@@ -91,12 +95,12 @@ fn flag(schema: &mut Schema, word: &str) {
     }
 }
 
-fn type_of(level: Level, text: &str) -> Type {
+fn parse_type(level: Level, text: &str) -> Type {
     if let Some(item) = text.strip_prefix('[') {
-        return Type::List(Box::new(Schema::of(type_of(level, item))));
+        return Type::List(Box::new(Schema::of(parse_type(level, item))));
     }
     if let Some(item) = text.strip_prefix('{') {
-        return Type::Map(Box::new(Schema::of(type_of(level, item))));
+        return Type::Map(Box::new(Schema::of(parse_type(level, item))));
     }
     if let Some(name) = text.strip_prefix('@') {
         return by_short_name(level, name).map_or(Type::Any, reference);

@@ -1,4 +1,4 @@
-//! Scalars: whether a value is one, and how it is written.
+//! Type-checks scalars and converts them to canonical form.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -8,9 +8,9 @@ use serde_json::Value;
 
 use super::check::CheckError;
 use super::node::Type;
-use super::walk::Checked;
+use super::walk::CheckResult;
 
-pub(super) fn scalar_fits(ty: &Type, value: &Value) -> bool {
+pub(super) fn matches_scalar_type(ty: &Type, value: &Value) -> bool {
     match ty {
         Type::String => value.is_string(),
         Type::Bool => value.is_boolean(),
@@ -27,24 +27,25 @@ fn fits_i32(value: &Value) -> bool {
     value.as_i64().is_some_and(|n| i32::try_from(n).is_ok())
 }
 
-/// `level`: as a number without a format, of which a client's `1Gi` has one and `1073741824` another.
-pub(super) fn canonical_quantity(value: &mut Value, level: bool) -> Checked {
+/// Canonicalizes a quantity. With `for_comparison`, writes a plain number of nano-units, so that `1Gi` and
+/// `1073741824` become equal despite their different formats.
+pub(super) fn canonical_quantity(value: &mut Value, for_comparison: bool) -> CheckResult {
     let parsed = match value {
         Value::String(text) => text.trim().parse::<Quantity>(),
         ref other => other.to_string().parse(),
     };
     let quantity = parsed.map_err(|e| CheckError::Type(format!("{e}")))?;
-    *value = if level { format!("{}n", quantity.nanos()) } else { quantity.to_string() }.into();
+    *value = if for_comparison { format!("{}n", quantity.nanos()) } else { quantity.to_string() }.into();
     Ok(())
 }
 
-/// The first second of year 1, which Go takes for no time at all.
-const GO_ZERO: i64 = -62_135_596_800;
+/// The Unix seconds of Go's zero time (year 1), which means unset.
+const GO_ZERO_TIME: i64 = -62_135_596_800;
 
-pub(super) fn canonical_time(value: &mut Value, micro: bool) -> Checked {
+pub(super) fn canonical_time(value: &mut Value, micro: bool) -> CheckResult {
     let Value::String(text) = value else {
-        let wanted = "json: cannot unmarshal value into Go value of type string";
-        return Err(CheckError::Type(wanted.to_owned()));
+        let message = "json: cannot unmarshal value into Go value of type string";
+        return Err(CheckError::Type(message.to_owned()));
     };
     let layout = if micro { "2006-01-02T15:04:05.000000Z07:00" } else { "2006-01-02T15:04:05Z07:00" };
     let time: Timestamp = text.parse().map_err(|_| {
@@ -52,11 +53,11 @@ pub(super) fn canonical_time(value: &mut Value, micro: bool) -> Checked {
             "parsing time \"{text}\" as \"{layout}\": cannot parse \"{text}\" as \"2006\""
         ))
     })?;
-    if time.as_second() == GO_ZERO {
+    if time.as_second() == GO_ZERO_TIME {
         *value = Value::Null;
         return Ok(());
     }
-    // As nearly all are written already; a leap second is the one before it.
+    // Fast path: nearly all times are already canonical. A leap second is not, and becomes the preceding second.
     if !micro
         && matches!(
             text.as_bytes(),
@@ -70,8 +71,8 @@ pub(super) fn canonical_time(value: &mut Value, micro: bool) -> Checked {
     Ok(())
 }
 
-/// Bytes, of which Go reads more spellings than it writes.
-pub(super) fn canonical_bytes(text: &mut String) -> Checked {
+/// Rewrites base64 in canonical form, since Go accepts more variants than it emits.
+pub(super) fn canonical_bytes(text: &mut String) -> CheckResult {
     if STANDARD.decode(&*text).is_err() {
         let bytes =
             kube_api_compat::base64::decode(text).map_err(|error| CheckError::Type(error.to_string()))?;

@@ -1,4 +1,4 @@
-//! Structural schemas, as custom resources have them, in the form of definitions.
+//! Converts the structural schema of a CRD into a definition.
 
 use serde_json::Value;
 
@@ -8,15 +8,15 @@ use super::node::{Definition, ListType, Property, Schema, SchemaRef, Type};
 const PRESERVE: &str = "x-kubernetes-preserve-unknown-fields";
 const EMBEDDED: &str = "x-kubernetes-embedded-resource";
 
-/// What a structural schema (`openAPIV3Schema`) says about the types of fields and how they are merged; what it says about valid values
-/// is left out. `name` is the definition's: `com.example.v1.Widget`.
+/// Builds a definition from a structural schema (`openAPIV3Schema`). Keeps field types and merge settings,
+/// and ignores value validations. `name` is the definition's name, such as `com.example.v1.Widget`.
 pub fn structural(name: &str, schema: &Value) -> SchemaRef {
-    let mut root = definition(name, schema, false);
+    let mut root = build_definition(name, schema, false);
     add_object_fields(&mut root);
     SchemaRef::new(root)
 }
 
-fn is_on(schema: &Value, flag: &str) -> bool {
+fn is_flag_set(schema: &Value, flag: &str) -> bool {
     schema.get(flag) == Some(&Value::Bool(true))
 }
 
@@ -24,16 +24,17 @@ fn text<'v>(schema: &'v Value, key: &str) -> &'v str {
     schema.get(key).and_then(Value::as_str).unwrap_or_default()
 }
 
-/// `preserve`: whether something above keeps fields that nobody knows, which holds for all below.
-fn definition(name: &str, schema: &Value, preserve: bool) -> Definition {
-    let preserve = preserve || is_on(schema, PRESERVE);
-    let known = schema.get("properties").and_then(Value::as_object);
+/// Builds a struct definition. `preserve` is true if an ancestor preserves unknown fields, which all
+/// descendants inherit.
+fn build_definition(name: &str, schema: &Value, preserve: bool) -> Definition {
+    let preserve = preserve || is_flag_set(schema, PRESERVE);
+    let declared = schema.get("properties").and_then(Value::as_object);
     let property = |(field, schema): (&String, &Value)| Property {
         name: field.clone(),
         required: false,
-        schema: node(name, schema, preserve),
+        schema: build_schema(name, schema, preserve),
     };
-    let mut properties: Vec<Property> = known.into_iter().flatten().map(property).collect();
+    let mut properties: Vec<Property> = declared.into_iter().flatten().map(property).collect();
     properties.sort_by(|a, b| a.name.cmp(&b.name));
     Definition {
         name: name.to_owned(),
@@ -49,19 +50,19 @@ fn definition(name: &str, schema: &Value, preserve: bool) -> Definition {
     }
 }
 
-fn node(name: &str, schema: &Value, preserve: bool) -> Schema {
-    let kept = preserve || is_on(schema, PRESERVE);
-    let below = |part: &Value| Box::new(node(name, part, kept));
+fn build_schema(name: &str, schema: &Value, preserve: bool) -> Schema {
+    let kept = preserve || is_flag_set(schema, PRESERVE);
+    let child = |part: &Value| Box::new(build_schema(name, part, kept));
     let ty = match text(schema, "type") {
-        _ if is_on(schema, "x-kubernetes-int-or-string") => Type::IntOrString,
+        _ if is_flag_set(schema, "x-kubernetes-int-or-string") => Type::IntOrString,
         "string" => Type::String,
         "boolean" => Type::Bool,
         "integer" => Type::Int64,
         "number" => Type::Number,
-        "array" => Type::List(schema.get("items").map_or_else(|| Box::new(Schema::of(Type::Any)), below)),
+        "array" => Type::List(schema.get("items").map_or_else(|| Box::new(Schema::of(Type::Any)), child)),
         "object" => match schema.get("additionalProperties").filter(|values| values.is_object()) {
-            Some(values) => Type::Map(below(values)),
-            None => Type::Struct(object(name, schema, preserve)),
+            Some(values) => Type::Map(child(values)),
+            None => Type::Struct(build_object(name, schema, preserve)),
         },
         _ => Type::Any,
     };
@@ -80,15 +81,15 @@ fn node(name: &str, schema: &Value, preserve: bool) -> Schema {
     }
 }
 
-fn object(name: &str, schema: &Value, preserve: bool) -> SchemaRef {
-    let mut definition = definition(name, schema, preserve);
-    if is_on(schema, EMBEDDED) {
+fn build_object(name: &str, schema: &Value, preserve: bool) -> SchemaRef {
+    let mut definition = build_definition(name, schema, preserve);
+    if is_flag_set(schema, EMBEDDED) {
         add_object_fields(&mut definition);
     }
     SchemaRef::new(definition)
 }
 
-/// Every object has these, whatever its schema says about them.
+/// Adds `apiVersion`, `kind` and `metadata`, replacing any declarations of them in the schema.
 fn add_object_fields(definition: &mut Definition) {
     let metadata = builtin("io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta").map_or(Type::Any, Type::Struct);
     for (name, ty) in [("apiVersion", Type::String), ("kind", Type::String), ("metadata", metadata)] {

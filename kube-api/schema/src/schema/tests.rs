@@ -7,7 +7,7 @@ fn pod() -> SchemaRef {
 }
 
 #[test]
-fn every_definition_parses_and_every_description_is_found() {
+fn builtin_definitions_parse_and_have_descriptions() {
     let mut lines = 0;
     for definition in builtin_definitions() {
         assert!(builtin(&definition.name).is_some(), "{}", definition.name);
@@ -29,7 +29,7 @@ fn every_definition_parses_and_every_description_is_found() {
 }
 
 #[test]
-fn properties_know_how_they_are_merged() {
+fn builtin_properties_have_merge_keys_and_list_types() {
     let spec = builtin("io.k8s.api.core.v1.PodSpec").unwrap();
     let containers = &spec.property("containers").unwrap().schema;
     assert!(containers.patch.merge);
@@ -38,7 +38,7 @@ fn properties_know_how_they_are_merged() {
 }
 
 #[test]
-fn unknown_fields_are_dropped_and_named() {
+fn unknown_fields_are_pruned_and_reported() {
     let mut value = json!({"spec": {"foo": 1, "containers": [{"name": "a", "imge": "b"}]}, "metadata": null});
     let strict = pod().check(&mut value.clone(), &["spec.x".into()], FieldValidation::Strict).unwrap_err();
     assert_eq!(
@@ -52,7 +52,7 @@ fn unknown_fields_are_dropped_and_named() {
 }
 
 #[test]
-fn wrong_types_are_refused_in_gos_words() {
+fn type_mismatch_errors_match_go_messages() {
     let cases = [
         (
             json!({"spec": "x"}),
@@ -79,7 +79,7 @@ fn wrong_types_are_refused_in_gos_words() {
 }
 
 #[test]
-fn quantities_and_times_become_canonical() {
+fn quantities_and_times_are_canonicalized() {
     let mut value = json!({
         "metadata": {"creationTimestamp": "2024-05-01T10:00:00.123+02:00"},
         "spec": {"containers": [{"name": "a", "resources": {"limits": {"cpu": 0.5, "memory": "1024Mi"}}}]},
@@ -93,7 +93,7 @@ fn quantities_and_times_become_canonical() {
 }
 
 #[test]
-fn bytes_are_taken_as_go_takes_them() {
+fn base64_fields_are_parsed_like_go() {
     let secret = builtin("io.k8s.api.core.v1.Secret").unwrap();
     let check = |text: &str| {
         let mut value = json!({"data": {"a": text}});
@@ -107,7 +107,7 @@ fn bytes_are_taken_as_go_takes_them() {
 }
 
 #[test]
-fn a_copy_with_other_properties_keeps_zeros() {
+fn definition_with_added_property_keeps_zero_values() {
     let mut spec = builtin("io.k8s.api.core.v1.PodSpec").unwrap().get().clone();
     let own = Property { name: "a".to_owned(), required: false, schema: Schema::of(Type::String) };
     spec.properties.insert(0, own);

@@ -1,94 +1,98 @@
-//! The way through a value and its definition side by side.
+//! Walks a value together with its schema to check, prune and normalize it.
 
 use std::fmt::Write;
 
 use serde_json::Value;
 
-use super::check::{CheckError, Fault};
+use super::check::{CheckError, MismatchedValue};
 use super::node::{Definition, Property, Schema, Type};
-use super::scalar::{canonical_bytes, canonical_quantity, canonical_time, scalar_fits};
-use super::zero::zero;
-use crate::budget::errors::shortened;
-use crate::budget::{Cost, spend};
+use super::scalar::{canonical_bytes, canonical_quantity, canonical_time, matches_scalar_type};
+use super::zero::zero_value;
+use crate::budget::errors::truncate_path;
+use crate::budget::{MemoryCost, spend};
 
-/// Where the walk is: the path as strict errors write it, the field names as Go's type errors write them.
+/// The state of a schema check. Tracks the current location both as a path for strict decoding errors and as
+/// field names for Go-style type errors.
 #[derive(Default)]
-pub(super) struct Walk<'s> {
-    /// Fields that nobody knows.
+pub(super) struct SchemaChecker<'s> {
+    /// The paths of the unknown fields found so far.
     pub(super) unknown: Vec<String>,
     path: String,
     fields: Vec<&'s str>,
-    /// What did not fit and was taken out; `None`: the first such value ends the walk.
-    pub(super) faults: Option<Vec<Fault>>,
-    /// Whether equal amounts are written alike.
-    level: bool,
+    /// Mismatched values that were removed. If `None`, the first mismatch fails the check.
+    pub(super) mismatches: Option<Vec<MismatchedValue>>,
+    /// Whether quantities are normalized for comparison, so that equal amounts become equal strings.
+    for_comparison: bool,
 }
 
-/// More unknown fields than this are not collected.
+/// The maximum number of unknown fields that are reported.
 const MAX_UNKNOWN: usize = 100;
 
-pub(super) type Checked = Result<(), CheckError>;
+pub(super) type CheckResult = Result<(), CheckError>;
 
-impl<'s> Walk<'s> {
-    /// A walk that takes out what does not fit.
-    pub(super) fn mending(level: bool) -> Self {
-        Self { faults: Some(Vec::new()), level, ..Self::default() }
+impl<'s> SchemaChecker<'s> {
+    /// Creates a checker that removes mismatched values instead of failing.
+    pub(super) fn coercing(for_comparison: bool) -> Self {
+        Self { mismatches: Some(Vec::new()), for_comparison, ..Self::default() }
     }
 
-    /// `owner` is the structure whose field this is.
-    pub(super) fn definition(
+    /// Checks a value against a definition. `owner` is the enclosing struct, for error messages.
+    pub(super) fn check_definition(
         &mut self,
         definition: &'s Definition,
         value: &mut Value,
         owner: Option<&Definition>,
-    ) -> Checked {
+    ) -> CheckResult {
         if let Some(scalar) = &definition.scalar {
-            return self.of_type(scalar, value, owner);
+            return self.check_type(scalar, value, owner);
         }
         let Value::Object(map) = value else {
             return Err(self.mismatch(value, owner, &definition.go_type()));
         };
-        let mut checked = Ok(());
+        let mut result = Ok(());
         map.retain(|name, value| {
-            checked.is_err()
+            result.is_err()
                 || match definition.field(name) {
                     Some((property, zero)) => {
-                        checked = self.field(property, value, definition);
-                        checked.is_err() || zero.keeps(&property.schema.ty, value)
+                        result = self.check_field(property, value, definition);
+                        result.is_err() || zero.keeps(&property.schema.ty, value)
                     }
-                    None => definition.preserve_unknown || self.note_unknown(name),
+                    None => definition.preserve_unknown || self.record_unknown(name),
                 }
         });
-        definition.complete(map);
-        checked
+        definition.fill_zero_values(map);
+        result
     }
 
-    fn field(&mut self, property: &'s Property, value: &mut Value, owner: &Definition) -> Checked {
+    fn check_field(&mut self, property: &'s Property, value: &mut Value, owner: &Definition) -> CheckResult {
         if value.is_null() {
             return Ok(());
         }
         let length = self.path.len();
         self.push(&property.name);
         self.fields.push(&property.name);
-        let checked = self.value(value, |walk, value| walk.of_type(&property.schema.ty, value, Some(owner)));
+        let result = self.check_or_remove(value, |checker, value| {
+            checker.check_type(&property.schema.ty, value, Some(owner))
+        });
         self.fields.pop();
         self.path.truncate(length);
-        checked
+        result
     }
 
-    /// Looks at the value at the path; one that does not fit becomes `null` if it is to be taken out.
-    pub(super) fn value(
+    /// Runs `check` on the value at the current path. When coercing, a mismatched value is recorded and
+    /// replaced with `null`.
+    pub(super) fn check_or_remove(
         &mut self,
         value: &mut Value,
-        check: impl FnOnce(&mut Self, &mut Value) -> Checked,
-    ) -> Checked {
-        let checked = check(self, value);
-        match (checked, &mut self.faults) {
-            (Err(_), Some(faults)) if spend(Cost::ITEM + Cost::string(self.path.len())) => {
-                faults.push((self.path.clone(), value.take()));
+        check: impl FnOnce(&mut Self, &mut Value) -> CheckResult,
+    ) -> CheckResult {
+        let result = check(self, value);
+        match (result, &mut self.mismatches) {
+            (Err(_), Some(mismatches)) if spend(MemoryCost::ITEM + MemoryCost::string(self.path.len())) => {
+                mismatches.push((self.path.clone(), value.take()));
                 Ok(())
             }
-            (checked, _) => checked,
+            (result, _) => result,
         }
     }
 
@@ -99,86 +103,86 @@ impl<'s> Walk<'s> {
         self.path.push_str(name);
     }
 
-    /// Notes a field that is not kept.
-    fn note_unknown(&mut self, name: &str) -> bool {
+    /// Records an unknown field. Always returns false, so that the field is pruned.
+    fn record_unknown(&mut self, name: &str) -> bool {
         if self.unknown.len() < MAX_UNKNOWN {
             let dot = if self.path.is_empty() { "" } else { "." };
-            self.unknown.push(format!("{}{dot}{name}", shortened(&self.path)));
+            self.unknown.push(format!("{}{dot}{name}", truncate_path(&self.path)));
         }
         false
     }
 
-    fn of_type(&mut self, ty: &'s Type, value: &mut Value, owner: Option<&Definition>) -> Checked {
+    fn check_type(&mut self, ty: &'s Type, value: &mut Value, owner: Option<&Definition>) -> CheckResult {
         match ty {
-            Type::Struct(definition) => self.definition(definition.get(), value, owner),
-            Type::List(item) => self.list(item, value, owner),
-            Type::Map(item) => self.map(item, value, owner),
+            Type::Struct(definition) => self.check_definition(definition.get(), value, owner),
+            Type::List(item) => self.check_list(item, value, owner),
+            Type::Map(item) => self.check_map(item, value, owner),
             Type::Any => Ok(()),
-            Type::Quantity => canonical_quantity(value, self.level),
+            Type::Quantity => canonical_quantity(value, self.for_comparison),
             Type::Time | Type::MicroTime => canonical_time(value, matches!(ty, Type::MicroTime)),
             Type::Bytes => match value {
                 Value::String(text) => canonical_bytes(text),
                 _ => Err(self.mismatch(value, owner, "[]uint8")),
             },
-            _ if scalar_fits(ty, value) => Ok(()),
+            _ if matches_scalar_type(ty, value) => Ok(()),
             _ => Err(self.mismatch(value, owner, &go_type(ty))),
         }
     }
 
-    fn list(&mut self, item: &'s Schema, value: &mut Value, owner: Option<&Definition>) -> Checked {
+    fn check_list(&mut self, item: &'s Schema, value: &mut Value, owner: Option<&Definition>) -> CheckResult {
         let Value::Array(items) = value else {
             return Err(self.mismatch(value, owner, &format!("[]{}", go_type(&item.ty))));
         };
         let length = self.path.len();
-        let (mut at, mut checked) = (0, Ok(()));
+        let (mut at, mut result) = (0, Ok(()));
         items.retain_mut(|value| {
-            // Writing into a text does not fail.
+            // Writing to a `String` cannot fail.
             _ = write!(self.path, "[{at}]");
             at += 1;
-            let kept = checked.is_err() || self.element(item, value, owner, &mut checked);
+            let kept = result.is_err() || self.check_element(item, value, owner, &mut result);
             self.path.truncate(length);
             kept
         });
-        checked
+        result
     }
 
-    fn map(&mut self, item: &'s Schema, value: &mut Value, owner: Option<&Definition>) -> Checked {
+    fn check_map(&mut self, item: &'s Schema, value: &mut Value, owner: Option<&Definition>) -> CheckResult {
         let Value::Object(map) = value else {
             return Err(self.mismatch(value, owner, &format!("map[string]{}", go_type(&item.ty))));
         };
         let length = self.path.len();
-        let mut checked = Ok(());
+        let mut result = Ok(());
         map.retain(|key, value| {
             self.push(key);
-            let kept = checked.is_err() || self.element(item, value, owner, &mut checked);
+            let kept = result.is_err() || self.check_element(item, value, owner, &mut result);
             self.path.truncate(length);
             kept
         });
-        checked
+        result
     }
 
-    /// An element of a list or map, where Go leaves a zero for `null`; whether it stays.
-    fn element(
+    /// Checks a list or map element, and returns whether to keep it. As in Go, `null` becomes the zero value.
+    fn check_element(
         &mut self,
         item: &'s Schema,
         value: &mut Value,
         owner: Option<&Definition>,
-        checked: &mut Checked,
+        result: &mut CheckResult,
     ) -> bool {
         if value.is_null() {
-            *value = zero(&item.ty);
+            *value = zero_value(&item.ty);
             return true;
         }
-        let before = self.faults.as_ref().map_or(0, Vec::len);
-        *checked = self.value(value, |walk, value| walk.of_type(&item.ty, value, owner));
-        !value.is_null() || self.faults.as_ref().map_or(0, Vec::len) == before
+        let before = self.mismatches.as_ref().map_or(0, Vec::len);
+        *result = self.check_or_remove(value, |checker, value| checker.check_type(&item.ty, value, owner));
+        !value.is_null() || self.mismatches.as_ref().map_or(0, Vec::len) == before
     }
 
-    fn mismatch(&self, value: &Value, owner: Option<&Definition>, wanted: &str) -> CheckError {
+    fn mismatch(&self, value: &Value, owner: Option<&Definition>, expected: &str) -> CheckError {
         let found = match value {
             Value::Null => "null".to_owned(),
             Value::Bool(_) => "bool".to_owned(),
-            Value::Number(n) if wanted.starts_with("int") => format!("number {n}"),
+            Value::Number(n) if expected.starts_with("int") => format!("number {n}"),
             Value::Number(_) => "number".to_owned(),
             Value::String(_) => "string".to_owned(),
             Value::Array(_) => "array".to_owned(),
@@ -186,10 +190,10 @@ impl<'s> Walk<'s> {
         };
         CheckError::Type(match owner.map(Definition::short_name) {
             Some(owner) if !self.fields.is_empty() => format!(
-                "json: cannot unmarshal {found} into Go struct field {owner}.{} of type {wanted}",
+                "json: cannot unmarshal {found} into Go struct field {owner}.{} of type {expected}",
                 self.fields.join(".")
             ),
-            _ => format!("json: cannot unmarshal {found} into Go value of type {wanted}"),
+            _ => format!("json: cannot unmarshal {found} into Go value of type {expected}"),
         })
     }
 }

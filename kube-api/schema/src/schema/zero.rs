@@ -1,32 +1,32 @@
-//! What becomes of zeros. Upstream reads objects into Go's types and writes them again, and so `tty: false` is gone while
-//! `suspend: false`, which lies behind a pointer, stays, and `status` is there although nobody wrote one.
+//! Emulates Go's handling of zero values. Upstream round-trips objects through Go types, so `tty: false` is
+//! omitted, `suspend: false` (a pointer) is kept, and `status` appears even if the client sent none.
 
 use serde_json::{Map, Value};
 
 use super::node::{Definition, Type};
-use crate::budget::{Cost, spend};
+use crate::budget::{MemoryCost, spend};
 
-/// What Go's encoder does with a field that is not there, or holds the zero of its type.
+/// How Go's JSON encoder treats a field that is absent or holds its type's zero value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[doc(hidden)]
-pub enum Zero {
-    /// Both are left out.
+pub enum ZeroValuePolicy {
+    /// Absent and zero values are both omitted (`omitempty`).
     Omitted,
-    /// A zero stays, as it says something else than nothing.
+    /// A zero value is kept, because it differs from unset (a pointer with `omitempty`).
     Kept,
-    /// Both are written as the zero.
+    /// Absent and zero values are both written as the zero value.
     Written,
-    /// A zero stays, and nothing is written as `null`.
+    /// A zero value is kept, and an absent one is written as `null`.
     Null,
 }
 
-impl Zero {
-    /// Whether a value that fits the type stays where it is.
+impl ZeroValuePolicy {
+    /// Returns whether a well-typed value is kept in the object.
     pub(super) fn keeps(self, ty: &Type, value: &Value) -> bool {
         match (self, value) {
             (_, Value::Null) => false,
             (Self::Omitted, _) => !is_zero(value),
-            // Lists and maps have two zeros, and only one of them survives being stored.
+            // Go distinguishes nil from empty lists and maps, but only nil survives storage.
             (Self::Written, Value::Array(list)) => !list.is_empty(),
             (Self::Written, Value::Object(map)) => !map.is_empty() || !matches!(ty, Type::Map(_)),
             _ => true,
@@ -45,18 +45,18 @@ fn is_zero(value: &Value) -> bool {
     }
 }
 
-/// The zero of a type as Go writes it.
-pub(super) fn zero(ty: &Type) -> Value {
+/// Returns the zero value of a type as Go serializes it.
+pub(super) fn zero_value(ty: &Type) -> Value {
     match ty {
         Type::String => "".into(),
         Type::Bool => false.into(),
         Type::Int32 | Type::Int64 | Type::Number | Type::IntOrString => 0.into(),
         Type::Quantity => "0".into(),
         Type::Struct(definition) => match &definition.scalar {
-            Some(scalar) => zero(scalar),
+            Some(scalar) => zero_value(scalar),
             None => {
                 let mut map = Map::new();
-                definition.complete(&mut map);
+                definition.fill_zero_values(&mut map);
                 Value::Object(map)
             }
         },
@@ -71,26 +71,28 @@ pub(super) fn zero(ty: &Type) -> Value {
 }
 
 impl Definition {
-    /// Adds the fields that are always written and are not there, as far as the [budget](crate::budget) goes.
-    pub(super) fn complete(&self, map: &mut Map<String, Value>) {
+    /// Adds the missing fields that Go always serializes, until the [budget](crate::budget) runs out.
+    pub(super) fn fill_zero_values(&self, map: &mut Map<String, Value>) {
         for (at, property) in self.properties.iter().enumerate() {
-            let value = match self.zero(at) {
-                Zero::Written if !map.contains_key(&property.name) => zero(&property.schema.ty),
-                Zero::Null if !map.contains_key(&property.name) => Value::Null,
+            let value = match self.zero_policy(at) {
+                ZeroValuePolicy::Written if !map.contains_key(&property.name) => {
+                    zero_value(&property.schema.ty)
+                }
+                ZeroValuePolicy::Null if !map.contains_key(&property.name) => Value::Null,
                 _ => continue,
             };
-            if !spend(Cost::key(map.len(), property.name.len())) {
+            if !spend(MemoryCost::key(map.len(), property.name.len())) {
                 return;
             }
             map.insert(property.name.clone(), value);
         }
     }
 
-    /// What an object says in this field when nobody says anything; `None`: it is left out.
+    /// Returns the value that a field is serialized with when unset, or `None` if it is omitted.
     #[doc(hidden)]
-    pub fn initial(&self, name: &str) -> Option<Value> {
+    pub fn value_when_unset(&self, name: &str) -> Option<Value> {
         let (property, kind) = self.field(name)?;
-        (kind == Zero::Written).then(|| zero(&property.schema.ty))
+        (kind == ZeroValuePolicy::Written).then(|| zero_value(&property.schema.ty))
     }
 }
 
@@ -113,8 +115,8 @@ mod tests {
     }
 
     #[test]
-    fn zeros_are_written_as_upstream_writes_them() {
-        // Nothing, the zero of a scalar, of a list, of a map; behind a pointer; in elements of lists.
+    fn zero_values_are_serialized_like_upstream() {
+        // Covers null, zero scalars, empty lists and maps, pointer fields, and fields of list elements.
         check(
             "core.v1.PodSpec",
             json!({
@@ -127,7 +129,7 @@ mod tests {
                 "containers": [{"name": "", "env": [{"name": "a"}], "resources": {}}],
             }),
         );
-        // Structures are always there, and so is what upstream's types do not leave out.
+        // Struct fields and fields without `omitempty` are always present.
         check("apps.v1.Deployment", json!({"status": null}), {
             let template = json!({"metadata": {}, "spec": {"containers": null}});
             json!({"metadata": {}, "spec": {"selector": null, "strategy": {}, "template": template}, "status": {}})
@@ -147,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn the_time_of_a_template_is_not_shown() {
+    fn pod_template_omits_null_creation_timestamp() {
         check(
             "core.v1.PodTemplateSpec",
             json!({"metadata": {"creationTimestamp": null, "name": ""}, "spec": {"containers": [{"name": "a"}]}}),

@@ -5,50 +5,51 @@ use std::fmt;
 
 use super::SelectorError;
 
-/// One condition on one field.
+/// A single requirement of a field selector.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FieldRequirement {
-    /// The field: `spec.nodeName`.
+    /// The field path, such as `spec.nodeName`.
     pub field: String,
-    /// Whether the value must be equal or must differ.
+    /// True for `=` and `==`, false for `!=`.
     pub equal: bool,
-    /// The value.
+    /// The value to compare with.
     pub value: String,
 }
 
-/// Conditions that must all hold. The empty selector matches everything.
+/// A field selector: requirements that must all match. The empty selector matches everything.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct FieldSelector {
-    /// In the order given.
+    /// The requirements, in their original order.
     pub requirements: Vec<FieldRequirement>,
 }
 
 impl FieldSelector {
-    /// Parses `spec.nodeName=a,status.phase!=Running`; `\,`, `\=` and `\\` in values stand for themselves.
+    /// Parses a selector such as `spec.nodeName=a,status.phase!=Running`. Values may contain the escapes
+    /// `\,`, `\=` and `\\`.
     ///
     /// # Errors
-    /// [`SelectorError`] with the text upstream's parser gives.
+    /// Returns [`SelectorError`] with the same message as upstream's parser.
     pub fn parse(text: &str) -> Result<Self, SelectorError> {
         let mut requirements = Vec::new();
-        for term in terms(text).filter(|t| !t.is_empty()) {
-            requirements.push(requirement(term).ok_or_else(|| {
+        for term in split_terms(text).filter(|t| !t.is_empty()) {
+            requirements.push(parse_requirement(term).ok_or_else(|| {
                 SelectorError(format!("invalid selector: '{text}'; can't understand '{term}'"))
             })??);
         }
         Ok(Self { requirements })
     }
 
-    /// Whether it matches everything.
+    /// Returns whether the selector has no requirements, and so matches everything.
     pub fn is_empty(&self) -> bool {
         self.requirements.is_empty()
     }
 
-    /// Whether an object is selected; `lookup` gives the value of a field, empty when absent.
+    /// Returns whether an object matches. `lookup` returns a field's value, or an empty string if it is absent.
     pub fn matches<'v>(&self, lookup: impl Fn(&str) -> Cow<'v, str>) -> bool {
         self.requirements.iter().all(|r| (lookup(&r.field) == r.value.as_str()) == r.equal)
     }
 
-    /// The value that this field must have, when the selector asks for exactly one.
+    /// Returns the value that the selector requires `field` to equal, if any.
     pub fn exact(&self, field: &str) -> Option<&str> {
         self.requirements.iter().find(|r| r.equal && r.field == field).map(|r| r.value.as_str())
     }
@@ -66,8 +67,8 @@ impl fmt::Display for FieldSelector {
     }
 }
 
-/// Splits at commas that no backslash precedes.
-fn terms(text: &str) -> impl Iterator<Item = &str> {
+/// Splits a selector at unescaped commas.
+fn split_terms(text: &str) -> impl Iterator<Item = &str> {
     let mut escaped = false;
     text.split(move |c| {
         let split = c == ',' && !escaped;
@@ -76,7 +77,7 @@ fn terms(text: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-fn requirement(term: &str) -> Option<Result<FieldRequirement, SelectorError>> {
+fn parse_requirement(term: &str) -> Option<Result<FieldRequirement, SelectorError>> {
     let at = term.find(['=', '!'])?;
     let (field, rest) = term.split_at(at);
     let (equal, value) = match rest {

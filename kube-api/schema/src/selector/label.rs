@@ -8,43 +8,43 @@ use std::vec::IntoIter;
 use serde_json::Value;
 
 use super::SelectorError;
-use super::lexer::{Token, tokens};
+use super::lexer::{Token, tokenize};
 use crate::field::FieldError;
 use crate::names;
 
-/// How a requirement relates a key and its values.
+/// The operator of a label selector requirement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Operator {
-    /// `key in (a,b)`, `key=a`, `key==a`.
+    /// The label has one of the values: `key in (a,b)`, `key=a` or `key==a`.
     In,
-    /// `key notin (a,b)`, `key!=a`; also matches objects without the key.
+    /// The label is absent or has none of the values: `key notin (a,b)` or `key!=a`.
     NotIn,
-    /// `key`.
+    /// The label is present: `key`.
     Exists,
-    /// `!key`.
+    /// The label is absent: `!key`.
     DoesNotExist,
-    /// `key>1`: the value is an integer greater than this.
+    /// The label is an integer greater than the value: `key>1`.
     GreaterThan,
-    /// `key<1`.
+    /// The label is an integer less than the value: `key<1`.
     LessThan,
 }
 
-/// One condition on one label.
+/// A single requirement of a label selector.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LabelRequirement {
-    /// The label.
+    /// The label key.
     pub key: String,
-    /// How the values relate to it.
+    /// The operator that compares the label with `values`.
     pub operator: Operator,
-    /// The values, sorted.
+    /// The values to compare with, sorted.
     pub values: BTreeSet<String>,
 }
 
-/// Conditions that must all hold. The empty selector matches everything.
+/// A label selector: requirements that must all match. The empty selector matches everything.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct LabelSelector {
-    /// Sorted by key.
+    /// The requirements, sorted by key.
     pub requirements: Vec<LabelRequirement>,
 }
 
@@ -62,7 +62,7 @@ impl LabelRequirement {
         }
     }
 
-    fn check(self) -> Result<Self, SelectorError> {
+    fn validated(self) -> Result<Self, SelectorError> {
         let mut errors = key_errors(&self.key, "key");
         for (i, value) in self.values.iter().enumerate() {
             if matches!(self.operator, Operator::GreaterThan | Operator::LessThan)
@@ -71,10 +71,10 @@ impl LabelRequirement {
                 let detail = "for 'Gt', 'Lt' operators, the value must be an integer";
                 errors.push(FieldError::invalid(format!("values[{i}]"), value.as_str(), detail));
             }
-            let complaints = names::label_value(value);
-            if !complaints.is_empty() {
+            let messages = names::label_value(value);
+            if !messages.is_empty() {
                 let path = format!("values[{i}][{}]", self.key);
-                errors.push(FieldError::invalid(path, value.as_str(), complaints.join("; ")));
+                errors.push(FieldError::invalid(path, value.as_str(), messages.join("; ")));
             }
         }
         if errors.is_empty() { Ok(self) } else { Err(aggregate(&errors)) }
@@ -82,11 +82,11 @@ impl LabelRequirement {
 }
 
 fn key_errors(key: &str, path: &str) -> Vec<FieldError> {
-    let complaints = names::label_key(key);
-    if complaints.is_empty() {
+    let messages = names::label_key(key);
+    if messages.is_empty() {
         return Vec::new();
     }
-    vec![FieldError::invalid(path, key, complaints.join("; "))]
+    vec![FieldError::invalid(path, key, messages.join("; "))]
 }
 
 fn aggregate(errors: &[FieldError]) -> SelectorError {
@@ -97,36 +97,37 @@ fn aggregate(errors: &[FieldError]) -> SelectorError {
 }
 
 impl LabelSelector {
-    /// Parses `a=b,c!=d,e in (f,g),h,!i`.
+    /// Parses a selector such as `a=b,c!=d,e in (f,g),h,!i`.
     ///
     /// # Errors
-    /// [`SelectorError`] with the text upstream's parser gives.
+    /// Returns [`SelectorError`] with the same message as upstream's parser.
     pub fn parse(text: &str) -> Result<Self, SelectorError> {
-        let mut parser = Parser { tokens: tokens(text).into_iter().peekable() };
+        let mut parser = LabelSelectorParser { tokens: tokenize(text).into_iter().peekable() };
         let mut requirements = parser.requirements()?;
         requirements.sort_by(|a, b| a.key.cmp(&b.key));
         Ok(Self { requirements })
     }
 
-    /// The selector that a `LabelSelector` object (`matchLabels`, `matchExpressions`) means. An absent one selects nothing:
-    /// the caller decides that.
+    /// Converts a `LabelSelector` object (`matchLabels`, `matchExpressions`). The caller must handle an
+    /// absent selector, which matches nothing.
     ///
     /// # Errors
-    /// [`SelectorError`] when a key, a value or an operator is not valid.
+    /// Returns [`SelectorError`] if a key, value or operator is invalid.
     pub fn from_object(object: &Value) -> Result<Self, SelectorError> {
         let mut requirements = Vec::new();
         for (key, value) in object.get("matchLabels").and_then(Value::as_object).into_iter().flatten() {
             let values = BTreeSet::from([value.as_str().unwrap_or_default().to_owned()]);
-            requirements.push(LabelRequirement { key: key.clone(), operator: Operator::In, values }.check()?);
+            requirements
+                .push(LabelRequirement { key: key.clone(), operator: Operator::In, values }.validated()?);
         }
         for expression in object.get("matchExpressions").and_then(Value::as_array).into_iter().flatten() {
-            requirements.push(expression_requirement(expression)?.check()?);
+            requirements.push(expression_requirement(expression)?.validated()?);
         }
         requirements.sort_by(|a, b| a.key.cmp(&b.key));
         Ok(Self { requirements })
     }
 
-    /// The selector of a plain map, as services have it.
+    /// Builds a selector from a plain label map, as in a Service's `spec.selector`.
     pub fn from_map<'a>(labels: impl IntoIterator<Item = (&'a str, &'a str)>) -> Self {
         let requirement = |(key, value): (&str, &str)| LabelRequirement {
             key: key.to_owned(),
@@ -138,17 +139,18 @@ impl LabelSelector {
         Self { requirements }
     }
 
-    /// Whether it matches everything.
+    /// Returns whether the selector has no requirements, and so matches everything.
     pub fn is_empty(&self) -> bool {
         self.requirements.is_empty()
     }
 
-    /// Whether an object with these labels is selected; `lookup` gives the value of a label.
+    /// Returns whether an object's labels match. `lookup` returns the value of a label.
     pub fn matches<'l>(&self, lookup: impl Fn(&str) -> Option<&'l str>) -> bool {
         self.requirements.iter().all(|r| r.matches(lookup(&r.key)))
     }
 
-    /// [`LabelSelector::matches`] for a JSON map of labels (`/metadata/labels`; null when there are none).
+    /// Like [`LabelSelector::matches`], for a JSON map of labels (`/metadata/labels`, which is null if there
+    /// are none).
     pub fn matches_object(&self, labels: &Value) -> bool {
         self.matches(|key| labels.get(key).and_then(Value::as_str))
     }
@@ -197,15 +199,15 @@ impl fmt::Display for LabelRequirement {
     }
 }
 
-struct Parser {
+struct LabelSelectorParser {
     tokens: Peekable<IntoIter<Token>>,
 }
 
-fn found(token: &Token, expected: &str) -> SelectorError {
+fn unexpected_token(token: &Token, expected: &str) -> SelectorError {
     SelectorError(format!("found '{}', expected: {expected}", token.literal()))
 }
 
-impl Parser {
+impl LabelSelectorParser {
     fn peek(&mut self) -> Token {
         self.tokens.peek().cloned().unwrap_or(Token::End)
     }
@@ -219,8 +221,8 @@ impl Parser {
         loop {
             match self.peek() {
                 Token::End => return Ok(requirements),
-                Token::Word(_) | Token::Symbol("!") => {}
-                other => return Err(found(&other, "!, identifier, or 'end of string'")),
+                Token::Identifier(_) | Token::Symbol("!") => {}
+                other => return Err(unexpected_token(&other, "!, identifier, or 'end of string'")),
             }
             let requirement = self.requirement();
             requirements
@@ -228,10 +230,10 @@ impl Parser {
             match self.next() {
                 Token::End => return Ok(requirements),
                 Token::Symbol(",") => match self.peek() {
-                    Token::Word(_) | Token::Symbol("!") => {}
-                    other => return Err(found(&other, "identifier after ','")),
+                    Token::Identifier(_) | Token::Symbol("!") => {}
+                    other => return Err(unexpected_token(&other, "identifier after ','")),
                 },
-                other => return Err(found(&other, "',' or 'end of string'")),
+                other => return Err(unexpected_token(&other, "',' or 'end of string'")),
             }
         }
     }
@@ -242,45 +244,45 @@ impl Parser {
             self.next();
         }
         let key = match self.next() {
-            Token::Word(key) => key,
-            other => return Err(found(&other, "identifier")),
+            Token::Identifier(key) => key,
+            other => return Err(unexpected_token(&other, "identifier")),
         };
         if let [error, ..] = key_errors(&key, "<nil>").as_slice() {
             return Err(SelectorError(error.to_string()));
         }
         if absent || matches!(self.peek(), Token::End | Token::Symbol(",")) {
             let operator = if absent { Operator::DoesNotExist } else { Operator::Exists };
-            return LabelRequirement { key, operator, values: BTreeSet::new() }.check();
+            return LabelRequirement { key, operator, values: BTreeSet::new() }.validated();
         }
         let (operator, many) = self.operator()?;
         let values = if many { self.values()? } else { self.exact_value()? };
-        LabelRequirement { key, operator, values }.check()
+        LabelRequirement { key, operator, values }.validated()
     }
 
     fn operator(&mut self) -> Result<(Operator, bool), SelectorError> {
         Ok(match self.next() {
-            Token::Word(word) if word == "in" => (Operator::In, true),
-            Token::Word(word) if word == "notin" => (Operator::NotIn, true),
+            Token::Identifier(word) if word == "in" => (Operator::In, true),
+            Token::Identifier(word) if word == "notin" => (Operator::NotIn, true),
             Token::Symbol("=" | "==") => (Operator::In, false),
             Token::Symbol("!=") => (Operator::NotIn, false),
             Token::Symbol(">") => (Operator::GreaterThan, false),
             Token::Symbol("<") => (Operator::LessThan, false),
-            other => return Err(found(&other, "in, notin, =, ==, !=, gt, lt")),
+            other => return Err(unexpected_token(&other, "in, notin, =, ==, !=, gt, lt")),
         })
     }
 
     fn exact_value(&mut self) -> Result<BTreeSet<String>, SelectorError> {
         match self.peek() {
             Token::End | Token::Symbol(",") => Ok(BTreeSet::from([String::new()])),
-            Token::Word(value) => {
+            Token::Identifier(value) => {
                 self.next();
                 Ok(BTreeSet::from([value]))
             }
-            other => Err(found(&other, "identifier")),
+            other => Err(unexpected_token(&other, "identifier")),
         }
     }
 
-    /// `(a,b)`; an empty place between commas is the empty value.
+    /// Parses a value list such as `(a,b)`. An empty item is the empty string.
     fn values(&mut self) -> Result<BTreeSet<String>, SelectorError> {
         match self.next() {
             Token::Symbol("(") => {}
@@ -289,7 +291,7 @@ impl Parser {
         let mut values = BTreeSet::new();
         loop {
             match self.next() {
-                Token::Word(value) => {
+                Token::Identifier(value) => {
                     values.insert(value);
                     match self.next() {
                         Token::Symbol(",") if self.peek() == Token::Symbol(")") => {
@@ -297,7 +299,7 @@ impl Parser {
                         }
                         Token::Symbol(",") => {}
                         Token::Symbol(")") => return Ok(values),
-                        other => return Err(found(&other, "',' or ')'")),
+                        other => return Err(unexpected_token(&other, "',' or ')'")),
                     }
                 }
                 Token::Symbol(",") => {
@@ -309,7 +311,7 @@ impl Parser {
                     }
                     return Ok(values);
                 }
-                other => return Err(found(&other, "',', ')' or identifier")),
+                other => return Err(unexpected_token(&other, "',', ')' or identifier")),
             }
         }
     }

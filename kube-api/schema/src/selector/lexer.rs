@@ -1,22 +1,22 @@
-//! Cuts a label selector into tokens.
+//! Tokenizes label selectors.
 
 /// One token of a label selector.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Token {
     End,
     /// A key, a value, or one of the words `in` and `notin`.
-    Word(String),
+    Identifier(String),
     Symbol(&'static str),
-    /// Symbols that mean nothing together.
-    Bad(String),
+    /// Invalid input, with the text for the error message.
+    Invalid(String),
 }
 
 impl Token {
-    /// The text as error messages show it.
+    /// Returns the token's text as shown in error messages.
     pub(super) fn literal(&self) -> &str {
         match self {
             Self::End => "",
-            Self::Word(text) | Self::Bad(text) => text,
+            Self::Identifier(text) | Self::Invalid(text) => text,
             Self::Symbol(text) => text,
         }
     }
@@ -25,7 +25,7 @@ impl Token {
 const SYMBOLS: [&str; 9] = ["==", "!=", "=", "!", "(", ")", ",", ">", "<"];
 const SPECIAL: &str = "=!(),><";
 
-pub(super) fn tokens(mut text: &str) -> Vec<Token> {
+pub(super) fn tokenize(mut text: &str) -> Vec<Token> {
     let mut tokens = Vec::new();
     loop {
         text = text.trim_start_matches([' ', '\t', '\r', '\n']);
@@ -43,8 +43,8 @@ pub(super) fn tokens(mut text: &str) -> Vec<Token> {
                 let stop = |c: char| SPECIAL.contains(c) || matches!(c, ' ' | '\t' | '\r' | '\n' | '\0');
                 let end = text.find(stop).unwrap_or(text.len());
                 match text.get(..end).filter(|word| !word.is_empty()) {
-                    Some(word) => tokens.push(Token::Word(word.to_owned())),
-                    None => tokens.push(Token::Bad("error expected: keyword found ''".to_owned())),
+                    Some(word) => tokens.push(Token::Identifier(word.to_owned())),
+                    None => tokens.push(Token::Invalid("error expected: keyword found ''".to_owned())),
                 }
                 end.max(1)
             }

@@ -1,4 +1,4 @@
-//! Label and field selectors: parsing with Kubernetes' messages, and matching.
+//! Parses and matches label and field selectors, with upstream's error messages.
 
 mod field;
 mod label;
@@ -10,7 +10,7 @@ mod tests;
 pub use field::{FieldRequirement, FieldSelector};
 pub use label::{LabelRequirement, LabelSelector, Operator};
 
-/// A selector that cannot be parsed; the text is what a client reads in a 400 BadRequest.
+/// An error from parsing a selector. Its message is returned to the client in a 400 BadRequest.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct SelectorError(pub(crate) String);

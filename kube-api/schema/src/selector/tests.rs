@@ -5,7 +5,7 @@ use serde_json::json;
 use super::*;
 
 #[test]
-fn label_selectors_match_as_kubernetes_does() {
+fn label_selector_matches_like_upstream() {
     let labels = json!({"app": "web", "tier": "front", "n": "5"});
     let cases = [
         ("", true),
@@ -29,7 +29,7 @@ fn label_selectors_match_as_kubernetes_does() {
 }
 
 #[test]
-fn malformed_label_selectors_are_refused_in_upstreams_words() {
+fn label_selector_parse_errors_match_upstream() {
     let cases = [
         ("=a", "found '=', expected: !, identifier, or 'end of string'"),
         ("a=b,", "found '', expected: identifier after ','"),
@@ -47,14 +47,14 @@ fn malformed_label_selectors_are_refused_in_upstreams_words() {
 }
 
 #[test]
-fn selectors_print_as_they_are_read() {
+fn label_selector_round_trips_through_display() {
     for text in ["a=b", "a in (b,c),!d", "e", "f!=g", "h notin (i,j)"] {
         assert_eq!(LabelSelector::parse(text).unwrap().to_string(), text);
     }
 }
 
 #[test]
-fn selector_objects_mean_the_same() {
+fn label_selector_converts_from_object() {
     let object = json!({"matchLabels": {"a": "b"}, "matchExpressions": [{"key": "c", "operator": "Exists"}]});
     let selector = LabelSelector::from_object(&object).unwrap();
     assert_eq!(selector.to_string(), "a=b,c");
@@ -64,7 +64,7 @@ fn selector_objects_mean_the_same() {
 }
 
 #[test]
-fn field_selectors_compare_strings() {
+fn field_selector_matches_strings_and_reports_parse_errors() {
     let lookup = |field: &str| Cow::Borrowed(if field == "a.b" { "x,y" } else { "" });
     for (text, expected) in [("a.b=x\\,y", true), ("a.b!=z,c==", true), ("c!=", false)] {
         assert_eq!(FieldSelector::parse(text).unwrap().matches(lookup), expected, "{text}");

@@ -1,4 +1,4 @@
-//! Writing the objects, and keeping them right.
+//! Periodically reconciles the Endpoints and EndpointSlice of the `kubernetes` Service.
 
 use std::net::IpAddr;
 use std::sync::{Arc, Weak};
@@ -13,102 +13,110 @@ use kube_store::Store;
 use serde_json::Value;
 use tokio::sync::Mutex;
 
-use super::plan::{self, Addresses, Plan, Servers};
+use super::plan::{self, AddressUpdate, DesiredEndpoints, ServerAddresses};
 use super::{EndpointReconciler, leases};
 use crate::bootstrap;
 use crate::catalog::view::KindName;
-use crate::registry::{Registry, Subject};
+use crate::registry::{Registry, RequestSubject};
 
-/// How often a server says that it is there, and looks for the others.
-const EVERY: Duration = Duration::from_secs(10);
-/// How long an end waits at most until the others are told.
-const PATIENCE: Duration = Duration::from_secs(5);
-const FAMILY: &str = "/addressType";
+/// The interval at which an API server renews its lease and reconciles the endpoints.
+const RECONCILE_INTERVAL: Duration = Duration::from_secs(10);
+/// The timeout for removing this server from the endpoints at shutdown.
+const WITHDRAW_TIMEOUT: Duration = Duration::from_secs(5);
+const ADDRESS_TYPE: &str = "/addressType";
 const ENDPOINTS: KindName = ("", "endpoints");
 const SLICES: KindName = ("discovery.k8s.io", "endpointslices");
 
-/// Keeps one server among the endpoints.
+/// Keeps this API server listed in the endpoints of the `kubernetes` Service.
 #[derive(Debug)]
-pub(crate) struct Advertiser {
-    way: EndpointReconciler,
+pub(crate) struct EndpointAdvertiser {
+    reconciler: EndpointReconciler,
     address: IpAddr,
     port: u16,
-    /// Held while something is written, so that nothing is written after the end.
-    stage: Mutex<Stage>,
+    /// Locked during every write, so that no write can follow the removal at shutdown.
+    state: Mutex<AdvertiserState>,
 }
 
 #[derive(Debug, Default)]
-struct Stage {
+struct AdvertiserState {
     lease: Option<i64>,
-    /// Who was there a moment ago, until that is published.
-    servers: Option<Addresses>,
-    has_begun: bool,
-    is_over: bool,
+    /// The server addresses read at startup, kept until they are first published.
+    initial_servers: Option<ServerAddresses>,
+    has_published: bool,
+    is_withdrawn: bool,
 }
 
-/// Where leases are: they are no objects, and never encrypted.
-fn store(registry: &Registry) -> &dyn Store {
+/// Returns the store without its encryption layer, because master leases are not API objects and are never
+/// encrypted.
+fn unencrypted_store(registry: &Registry) -> &dyn Store {
     let store = registry.encrypted.as_ref().map_or(&registry.store, |encrypted| encrypted.inner());
     &**store
 }
 
-impl Advertiser {
-    /// Says that this server is there, so that it can be published. `None`: it is no endpoint. Loopback means something else on every machine
-    /// (and validation would refuse it).
-    pub(crate) async fn start(way: EndpointReconciler, registry: &Registry) -> Option<Arc<Self>> {
+impl EndpointAdvertiser {
+    /// Acquires this server's lease, if leases are used, so that its address can be published. Returns `None`
+    /// if the reconciler is disabled or the address is loopback, which other hosts cannot reach and
+    /// validation rejects.
+    pub(crate) async fn start(reconciler: EndpointReconciler, registry: &Registry) -> Option<Arc<Self>> {
         let Config { advertise_address: address, advertise_port: port, .. } = registry.config;
-        if way == EndpointReconciler::None || address.is_loopback() {
+        if reconciler == EndpointReconciler::None || address.is_loopback() {
             return None;
         }
-        let mut stage = Stage::default();
-        if way == EndpointReconciler::Lease {
-            // What fails is tried again when it is published.
-            stage.servers = leases::renew(store(registry), address, &mut stage.lease).await.ok();
+        let mut state = AdvertiserState::default();
+        if reconciler == EndpointReconciler::Lease {
+            // A failure here is retried by `publish`.
+            state.initial_servers =
+                leases::renew(unencrypted_store(registry), address, &mut state.lease).await.ok();
         }
-        Some(Arc::new(Self { way, address, port, stage: stage.into() }))
+        Some(Arc::new(Self { reconciler, address, port, state: state.into() }))
     }
 
-    /// Keeps it one for as long as the registry is there.
-    pub(crate) fn follow(self: &Arc<Self>, registry: &Arc<Registry>) {
+    /// Spawns a task that reconciles the endpoints periodically until the registry is stopped or dropped.
+    pub(crate) fn spawn_reconcile_loop(self: &Arc<Self>, registry: &Arc<Registry>) {
         let (stop, work) = (registry.stop.clone(), Arc::clone(self).run(Arc::downgrade(registry)));
         tokio::spawn(async move { stop.run_until_cancelled(work).await });
     }
 
     async fn run(self: Arc<Self>, registry: Weak<Registry>) {
         loop {
-            tokio::time::sleep(EVERY).await;
+            tokio::time::sleep(RECONCILE_INTERVAL).await;
             let Some(registry) = registry.upgrade() else { return };
             self.publish(&registry).await;
         }
     }
 
-    /// Looks whether this server is an endpoint, and who else. What fails is tried again.
+    /// Reconciles the endpoints with this server and the other live servers. A failure is logged and retried
+    /// in the next interval.
     pub(crate) async fn publish(&self, registry: &Registry) {
-        if let Err(error) = self.join(registry).await {
+        if let Err(error) = self.try_publish(registry).await {
             tracing::warn!(%error, "failed to add this server to the endpoints of Service kubernetes");
         }
     }
 
-    async fn join(&self, registry: &Registry) -> Result<()> {
-        let mut stage = self.stage.lock().await;
-        if stage.is_over {
+    async fn try_publish(&self, registry: &Registry) -> Result<()> {
+        let mut state = self.state.lock().await;
+        if state.is_withdrawn {
             return Ok(());
         }
-        let servers = match (self.way, stage.servers.take()) {
-            (EndpointReconciler::MasterCount(most), _) => Servers::With(self.address.to_string(), most),
-            (_, Some(known)) => Servers::All(known),
-            _ => Servers::All(leases::renew(store(registry), self.address, &mut stage.lease).await?),
+        let servers = match (self.reconciler, state.initial_servers.take()) {
+            (EndpointReconciler::MasterCount(max_servers), _) => {
+                AddressUpdate::Add(self.address.to_string(), max_servers)
+            }
+            (_, Some(addresses)) => AddressUpdate::Replace(addresses),
+            _ => AddressUpdate::Replace(
+                leases::renew(unencrypted_store(registry), self.address, &mut state.lease).await?,
+            ),
         };
-        let plan = Plan { servers, port: self.port, keeps_port: stage.has_begun };
-        write(registry, &plan).await?;
-        stage.has_begun = true;
+        let plan = DesiredEndpoints { servers, port: self.port, keeps_port: state.has_published };
+        write_endpoints(registry, &plan).await?;
+        state.has_published = true;
         Ok(())
     }
 
-    /// Takes this server out for good, so that nobody is led here any more.
+    /// Permanently removes this server from the endpoints, so that clients are no longer routed to it.
     pub(crate) async fn withdraw(&self, registry: &Registry) {
-        let left = tokio::time::timeout(PATIENCE, self.leave(registry)).await;
-        let failure = match left {
+        let result = tokio::time::timeout(WITHDRAW_TIMEOUT, self.try_withdraw(registry)).await;
+        let failure = match result {
             Ok(Ok(())) => return,
             Ok(Err(error)) => error.to_string(),
             Err(_) => "store request timed out".to_owned(),
@@ -119,32 +127,40 @@ impl Advertiser {
         );
     }
 
-    async fn leave(&self, registry: &Registry) -> Result<()> {
-        let mut stage = self.stage.lock().await;
-        stage.is_over = true;
-        let servers = match self.way {
-            EndpointReconciler::MasterCount(_) => Servers::Without(self.address.to_string()),
-            _ => Servers::All(leases::end(store(registry), stage.lease.take()).await?),
+    async fn try_withdraw(&self, registry: &Registry) -> Result<()> {
+        let mut state = self.state.lock().await;
+        state.is_withdrawn = true;
+        let servers = match self.reconciler {
+            EndpointReconciler::MasterCount(_) => AddressUpdate::Remove(self.address.to_string()),
+            _ => {
+                AddressUpdate::Replace(leases::revoke(unencrypted_store(registry), state.lease.take()).await?)
+            }
         };
-        write(registry, &Plan { servers, port: self.port, keeps_port: true }).await
+        write_endpoints(registry, &DesiredEndpoints { servers, port: self.port, keeps_port: true }).await
     }
 }
 
-async fn write(registry: &Registry, plan: &Plan) -> Result<()> {
+async fn write_endpoints(registry: &Registry, plan: &DesiredEndpoints) -> Result<()> {
     let subject = |(group, plural): KindName| {
         let kind = registry.kind(group, "v1", plural).ok()?;
-        Some(Subject::new(&kind, "default", "kubernetes", User::server()))
+        Some(RequestSubject::new(&kind, "default", "kubernetes", User::server()))
     };
-    // Nothing is written of a kind that is not served.
+    // Skips a resource that is not served.
     let endpoints = match subject(ENDPOINTS) {
-        Some(subject) => bootstrap::settle(registry, &subject, |found| plan.endpoints(found)).await?,
+        Some(subject) => {
+            bootstrap::create_or_update(registry, &subject, |existing| plan.endpoints(existing)).await?
+        }
         None => plan.endpoints(&Value::Null),
     };
     let Some(subject) = subject(SLICES) else { return Ok(()) };
-    let found = registry.nearby(SLICES.0, SLICES.1, &subject.namespace, &subject.name).await?;
-    if found.is_some_and(|found| text(&found, FAMILY) != text(&plan::slice(&found, &endpoints), FAMILY)) {
-        // That cannot be changed.
+    let existing = registry.get_cached(SLICES.0, SLICES.1, &subject.namespace, &subject.name).await?;
+    if existing.is_some_and(|existing| {
+        text(&existing, ADDRESS_TYPE) != text(&plan::slice(&existing, &endpoints), ADDRESS_TYPE)
+    }) {
+        // `addressType` is immutable, so the EndpointSlice must be recreated.
         registry.delete(&subject, &DeleteOptions::default()).await?;
     }
-    bootstrap::settle(registry, &subject, |found| plan::slice(found, &endpoints)).await.map(drop)
+    bootstrap::create_or_update(registry, &subject, |existing| plan::slice(existing, &endpoints))
+        .await
+        .map(drop)
 }

@@ -1,15 +1,17 @@
-//! Where the servers of a cluster are: what the Service `kubernetes` leads to.
+//! Publishes the API servers' addresses as the endpoints of the `kubernetes` Service.
 //!
-//! Several servers may work over one store, and any of them may go without a word. So each keeps a lease there that says where it is, and
-//! whoever looks next writes the addresses of all live leases into the Endpoints and the EndpointSlice `default/kubernetes`. Leases have the
-//! keys and bytes of stock servers, so that servers of both kinds count each other over one etcd.
+//! Several API servers may share one store, and any of them may crash. Each therefore holds a lease with its
+//! address in the store, and periodically writes the addresses of all live leases to the Endpoints and the
+//! EndpointSlice `default/kubernetes`. The leases use upstream's keys and encoding, so these servers and
+//! upstream kube-apiservers discover each other on a shared etcd.
 //!
-//! [`plan`] says from values what the objects should be, [`leases`] who is there, and [`driver`] does the rest every ten seconds.
+//! [`plan`] computes the desired objects without I/O, [`leases`] tracks the live servers, and [`driver`]
+//! reconciles every ten seconds.
 
 mod driver;
 mod leases;
 mod plan;
 mod reconciler;
 
-pub(crate) use driver::Advertiser;
+pub(crate) use driver::EndpointAdvertiser;
 pub use reconciler::EndpointReconciler;

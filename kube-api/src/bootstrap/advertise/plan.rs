@@ -1,69 +1,72 @@
-//! What the objects should be.
+//! Computes the desired Endpoints and EndpointSlice of the `kubernetes` Service.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use kube_api_schema::object::{field_mut, map_mut, text};
-use kube_api_schema::pointer::Reach;
+use kube_api_schema::pointer::ValueExt;
 use serde_json::{Value, json};
 
-/// What keeps the controller for endpoints without a selector from making slices of its own.
+/// The label that stops the EndpointSlice mirroring controller from creating its own slices for these Endpoints.
 const SKIP_MIRROR: &str = "endpointslice.kubernetes.io/skip-mirror";
 
-/// Addresses, in the order of their letters as upstream has them.
-pub(super) type Addresses = BTreeSet<String>;
+/// Server addresses, sorted lexicographically as upstream does.
+pub(super) type ServerAddresses = BTreeSet<String>;
 
-/// Who should be among the endpoints.
+/// The change to apply to the server addresses in the Endpoints.
 #[derive(Debug, Clone)]
-pub(super) enum Servers {
-    /// These.
-    All(Addresses),
-    /// This one and those that are there, but not more than so many.
-    With(String, usize),
-    /// Those that are there, less this one.
-    Without(String),
+pub(super) enum AddressUpdate {
+    /// Replaces the current addresses with this set.
+    Replace(ServerAddresses),
+    /// Adds this address to the current addresses, and trims them to the given maximum count.
+    Add(String, usize),
+    /// Removes this address from the current addresses.
+    Remove(String),
 }
 
-impl Servers {
-    fn of(&self, mut known: Addresses) -> Addresses {
+impl AddressUpdate {
+    fn apply(&self, mut current: ServerAddresses) -> ServerAddresses {
         match self {
-            Self::All(all) => all.clone(),
-            Self::Without(own) => {
-                known.remove(own);
-                known
+            Self::Replace(all) => all.clone(),
+            Self::Remove(own) => {
+                current.remove(own);
+                current
             }
-            Self::With(own, most) => {
-                known.insert(own.clone());
-                while known.len() > (*most).max(1) {
-                    // The next one, and the first after the last: every server does so, and they come to agree.
-                    let next = known.iter().find(|one| *one > own).or_else(|| known.first()).cloned();
-                    known.remove(&next.unwrap_or_default());
+            Self::Add(own, max_servers) => {
+                current.insert(own.clone());
+                while current.len() > (*max_servers).max(1) {
+                    // Drops the address after our own, wrapping around. Every server does the same, so they
+                    // converge.
+                    let next =
+                        current.iter().find(|address| *address > own).or_else(|| current.first()).cloned();
+                    current.remove(&next.unwrap_or_default());
                 }
-                known
+                current
             }
         }
     }
 }
 
-/// See the module.
+/// The desired addresses and port of the `kubernetes` Service's endpoints.
 #[derive(Debug)]
-pub(super) struct Plan {
-    pub(super) servers: Servers,
+pub(super) struct DesiredEndpoints {
+    pub(super) servers: AddressUpdate,
     pub(super) port: u16,
-    /// Whether a port stays that is there already: servers that do not agree would write for ever.
+    /// Whether to keep the existing port. Otherwise servers with different ports would overwrite each other
+    /// forever.
     pub(super) keeps_port: bool,
 }
 
-impl Plan {
-    /// The Endpoints, from what is there (`null`: nothing).
-    pub(super) fn endpoints(&self, found: &Value) -> Value {
-        let mut object = started(found, "v1", "Endpoints");
-        let subset = match found.get("subsets").and_then(Value::as_array).map(Vec::as_slice) {
+impl DesiredEndpoints {
+    /// Returns the desired Endpoints, given the existing object or `null` if there is none.
+    pub(super) fn endpoints(&self, existing: &Value) -> Value {
+        let mut object = existing_or_new(existing, "v1", "Endpoints");
+        let subset = match existing.get("subsets").and_then(Value::as_array).map(Vec::as_slice) {
             Some([subset]) => subset,
             _ => &Value::Null,
         };
-        let known = subset.get("addresses").and_then(Value::as_array).into_iter().flatten();
-        let addresses = self.servers.of(known.map(|address| text(address, "/ip").to_owned()).collect());
+        let current = subset.get("addresses").and_then(Value::as_array).into_iter().flatten();
+        let addresses = self.servers.apply(current.map(|address| text(address, "/ip").to_owned()).collect());
         let ports = subset.get("ports").filter(|_| self.keeps_port).cloned();
         let ports = ports.unwrap_or_else(|| json!([{"name": "https", "port": self.port, "protocol": "TCP"}]));
         let map = map_mut(&mut object);
@@ -78,9 +81,10 @@ impl Plan {
     }
 }
 
-/// The slice that says the same as the Endpoints, from what is there. It has the addresses of one family: IPv6 only if there are no others.
-pub(super) fn slice(found: &Value, endpoints: &Value) -> Value {
-    let mut object = started(found, "discovery.k8s.io/v1", "EndpointSlice");
+/// Returns the desired EndpointSlice that mirrors `endpoints`, given the existing slice. It holds one address
+/// family, which is IPv6 only if all addresses are IPv6.
+pub(super) fn slice(existing: &Value, endpoints: &Value) -> Value {
+    let mut object = existing_or_new(existing, "discovery.k8s.io/v1", "EndpointSlice");
     let subset = endpoints.at("/subsets/0").unwrap_or(&Value::Null);
     let addresses = subset.get("addresses").and_then(Value::as_array).into_iter().flatten();
     let addresses: Vec<&str> = addresses.map(|address| text(address, "/ip")).collect();
@@ -97,9 +101,9 @@ pub(super) fn slice(found: &Value, endpoints: &Value) -> Value {
     object
 }
 
-fn started(found: &Value, version: &str, kind: &str) -> Value {
-    if found.is_object() {
-        return found.clone();
+fn existing_or_new(existing: &Value, version: &str, kind: &str) -> Value {
+    if existing.is_object() {
+        return existing.clone();
     }
     json!({"apiVersion": version, "kind": kind, "metadata": {"name": "kubernetes"}})
 }
@@ -108,50 +112,51 @@ fn started(found: &Value, version: &str, kind: &str) -> Value {
 mod tests {
     use super::*;
 
-    fn set(all: &[&str]) -> Addresses {
-        all.iter().map(|one| (*one).to_owned()).collect()
+    fn set(all: &[&str]) -> ServerAddresses {
+        all.iter().map(|address| (*address).to_owned()).collect()
     }
 
-    fn plan(servers: Servers) -> Plan {
-        Plan { servers, port: 6443, keeps_port: true }
+    fn plan(servers: AddressUpdate) -> DesiredEndpoints {
+        DesiredEndpoints { servers, port: 6443, keeps_port: true }
     }
 
     #[test]
-    fn servers_come_to_agree_on_who_counts() {
-        let with = |own: &str, most| Servers::With(own.to_owned(), most);
-        for (servers, known, expected) in [
-            (Servers::All(set(&["b", "a"])), &["c"][..], &["a", "b"][..]),
-            (Servers::Without("b".to_owned()), &["a", "b"], &["a"]),
+    fn address_update_replaces_removes_and_trims_to_count() {
+        let with = |own: &str, max_servers| AddressUpdate::Add(own.to_owned(), max_servers);
+        for (servers, current, expected) in [
+            (AddressUpdate::Replace(set(&["b", "a"])), &["c"][..], &["a", "b"][..]),
+            (AddressUpdate::Remove("b".to_owned()), &["a", "b"], &["a"]),
             (with("b", 3), &["a", "c"], &["a", "b", "c"]),
             (with("b", 2), &["a", "c"], &["a", "b"]),
             (with("c", 2), &["a", "b"], &["b", "c"]),
             (with("a", 0), &["b", "c"], &["a"]),
         ] {
-            assert_eq!(servers.of(set(known)), set(expected), "{servers:?} {known:?}");
+            assert_eq!(servers.apply(set(current)), set(expected), "{servers:?} {current:?}");
         }
     }
 
     #[test]
-    fn objects_that_are_right_stay() {
-        let two = plan(Servers::All(set(&["192.0.2.1", "192.0.2.2"])));
+    fn up_to_date_endpoints_are_left_unchanged() {
+        let two = plan(AddressUpdate::Replace(set(&["192.0.2.1", "192.0.2.2"])));
         let endpoints = two.endpoints(&Value::Null);
         let slice = slice(&Value::Null, &endpoints);
         assert_eq!(endpoints, two.endpoints(&endpoints));
         assert_eq!(endpoints["subsets"][0]["ports"][0]["port"], 6443);
         let addresses: Vec<&Value> = (0..2).map(|at| &slice["endpoints"][at]["addresses"][0]).collect();
         assert_eq!(addresses, ["192.0.2.1", "192.0.2.2"]);
-        // Another server has another port, and both would write for ever.
-        let other = Plan { port: 1, ..plan(Servers::All(set(&["192.0.2.1", "192.0.2.2"]))) };
+        // A server with a different port keeps the existing one, or the two would overwrite each other forever.
+        let other =
+            DesiredEndpoints { port: 1, ..plan(AddressUpdate::Replace(set(&["192.0.2.1", "192.0.2.2"]))) };
         assert_eq!(endpoints, other.endpoints(&endpoints));
-        let first = Plan { keeps_port: false, ..other };
+        let first = DesiredEndpoints { keeps_port: false, ..other };
         assert_eq!(first.endpoints(&endpoints)["subsets"][0]["ports"][0]["port"], 1);
     }
 
     #[test]
-    fn without_servers_there_are_no_endpoints() {
-        let known = plan(Servers::All(set(&["2001:db8::1"]))).endpoints(&Value::Null);
-        assert_eq!(slice(&Value::Null, &known)["addressType"], "IPv6");
-        let none = plan(Servers::Without("2001:db8::1".to_owned())).endpoints(&known);
+    fn removing_last_server_empties_endpoints_and_slice() {
+        let current = plan(AddressUpdate::Replace(set(&["2001:db8::1"]))).endpoints(&Value::Null);
+        assert_eq!(slice(&Value::Null, &current)["addressType"], "IPv6");
+        let none = plan(AddressUpdate::Remove("2001:db8::1".to_owned())).endpoints(&current);
         assert_eq!(none.get("subsets"), None);
         let slice = slice(&Value::Null, &none);
         assert_eq!((&slice["addressType"], &slice["endpoints"]), (&json!("IPv4"), &json!([])));

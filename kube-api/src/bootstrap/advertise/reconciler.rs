@@ -1,13 +1,14 @@
-/// Which servers the Service `kubernetes` leads to, as upstream's flag `--endpoint-reconciler-type` has it. One whose
-/// [`advertise_address`](crate::Config::advertise_address) is a loopback address never is among them.
+/// Selects how the endpoints of the `kubernetes` Service are maintained, like upstream's
+/// `--endpoint-reconciler-type` flag. A server whose [`advertise_address`](crate::Config::advertise_address)
+/// is a loopback address is never listed.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum EndpointReconciler {
-    /// Those that renew a lease in the store. One that ends without a word is out of it 15 to 25 seconds later.
+    /// Lists the servers that renew a lease in the store. A crashed server is removed after 15 to 25 seconds.
     #[default]
     Lease,
-    /// So many of those that said they are there; nobody looks whether they still are.
+    /// Lists up to this many of the servers that have added themselves, without checking that they are still alive.
     MasterCount(usize),
-    /// Somebody else looks after it.
+    /// Disables the reconciler, so that the endpoints can be managed externally.
     None,
 }

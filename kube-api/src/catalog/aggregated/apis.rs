@@ -1,80 +1,80 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
-use kube_api_kinds::crd::precedence;
+use kube_api_kinds::crd::version_priority;
 use kube_api_kinds::kinds::{GroupVersion, Kinds};
 use kube_api_storage::request::RequestInfo;
 use serde_json::Value;
 
-use super::backend::{Backend, InProcessService};
-use super::documents::Documents;
+use super::backend::{ApiBackend, InProcessService};
+use super::documents::ApiDocuments;
 use super::priority::{self, Priority};
 
-/// One version of a group that somebody else answers for.
+/// An API group version that is served by an extension API server or an in-process service.
 #[derive(Debug)]
-pub(crate) struct Api {
+pub(crate) struct AggregatedApi {
     pub(crate) group: String,
     pub(crate) version: String,
     pub(crate) priority: Priority,
-    /// Whether somebody has seen that it answers.
+    /// Whether the availability check has passed.
     pub(crate) is_available: bool,
-    /// Whether this server makes an `APIService` for it.
-    pub(crate) is_registered: bool,
-    pub(crate) backend: Backend,
-    pub(crate) documents: Arc<Documents>,
+    /// Whether this server creates an `APIService` for the group version automatically.
+    pub(crate) is_auto_registered: bool,
+    pub(crate) backend: ApiBackend,
+    pub(crate) documents: Arc<ApiDocuments>,
 }
 
-impl Api {
-    /// One that a service in this process answers for, which is asked for its resources.
+impl AggregatedApi {
+    /// Creates an API backed by an in-process service, and fetches the service's discovery and OpenAPI documents.
     pub(crate) async fn in_process(group: String, version: String, service: InProcessService) -> Self {
-        let backend = Backend::InProcess(service);
-        let documents = Documents::read(&backend, &group, &version).await;
+        let backend = ApiBackend::InProcess(service);
+        let documents = ApiDocuments::fetch(&backend, &group, &version).await;
         let documents = documents.unwrap_or_else(|error| {
             tracing::warn!(group, version, %error, "aggregated API discovery failed");
-            Documents::default()
+            ApiDocuments::default()
         });
         Self {
             group,
             version,
             priority: priority::IN_PROCESS,
             is_available: true,
-            is_registered: true,
+            is_auto_registered: true,
             backend,
             documents: Arc::new(documents),
         }
     }
 
-    /// What it adds to the OpenAPI document of version 2.
-    pub(crate) fn openapi(&self) -> Option<&Value> {
+    /// Returns the paths and definitions that this API adds to the OpenAPI v2 document.
+    pub(crate) fn openapi_v2(&self) -> Option<&Value> {
         self.documents.openapi.as_ref()
     }
 
-    /// Its entry in the table of contents of version 3.
+    /// Returns this API's entry in the OpenAPI v3 index.
     pub(crate) fn openapi_v3(&self) -> Option<(String, Value)> {
         let entry = self.documents.openapi_v3.clone()?;
         Some((format!("apis/{}/{}", self.group, self.version), entry))
     }
 
-    /// Whether everything is the same.
+    /// Whether both APIs have the same group version, priority, availability, backend and documents.
     pub(crate) fn is_same(&self, other: &Self) -> bool {
-        self.is(&other.group, &other.version)
+        self.has_group_version(&other.group, &other.version)
             && (self.priority, self.is_available) == (other.priority, other.is_available)
-            && self.backend.is(&other.backend)
+            && self.backend.is_same_server(&other.backend)
             && Arc::ptr_eq(&self.documents, &other.documents)
     }
 
-    pub(crate) fn is(&self, group: &str, version: &str) -> bool {
+    pub(crate) fn has_group_version(&self, group: &str, version: &str) -> bool {
         self.group == group && self.version == version
     }
 }
 
-/// All of them, each version of a group once.
+/// The set of aggregated APIs, with at most one entry per group version.
 #[derive(Debug, Default)]
-pub(crate) struct Apis(Vec<Arc<Api>>);
+pub(crate) struct AggregatedApis(Vec<Arc<AggregatedApi>>);
 
-impl Apis {
-    /// Of several for one version of a group the first counts.
-    pub(crate) fn new<'a>(all: impl IntoIterator<Item = &'a Arc<Api>>) -> Self {
+impl AggregatedApis {
+    /// Collects the APIs. If a group version occurs more than once, the first entry wins.
+    pub(crate) fn new<'a>(all: impl IntoIterator<Item = &'a Arc<AggregatedApi>>) -> Self {
         let mut apis = Self::default();
         for api in all {
             if apis.find(&api.group, &api.version).is_none() {
@@ -84,16 +84,16 @@ impl Apis {
         apis
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &Arc<Api>> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Arc<AggregatedApi>> {
         self.0.iter()
     }
 
-    pub(crate) fn find(&self, group: &str, version: &str) -> Option<&Arc<Api>> {
-        self.0.iter().find(|api| api.is(group, version))
+    pub(crate) fn find(&self, group: &str, version: &str) -> Option<&Arc<AggregatedApi>> {
+        self.0.iter().find(|api| api.has_group_version(group, version))
     }
 
-    /// The one that a request is for: its objects, its resources, or their schemas.
-    pub(crate) fn of(&self, info: &RequestInfo) -> Option<&Arc<Api>> {
+    /// Returns the aggregated API that serves a resource, discovery or OpenAPI v3 request.
+    pub(crate) fn for_request(&self, info: &RequestInfo) -> Option<&Arc<AggregatedApi>> {
         if self.0.is_empty() {
             return None;
         }
@@ -107,33 +107,35 @@ impl Apis {
         }
     }
 
-    /// What aggregated discovery says of a version that is among these.
+    /// Returns the aggregated discovery entry of a group version, if that version is an aggregated API.
     pub(crate) fn discovery(&self, group: &str, version: &str) -> Option<Value> {
         self.find(group, version).map(|api| api.documents.discovery(version))
     }
 
-    /// Every group but the core group, the server's own and these, the most important ones first.
+    /// Returns all local and aggregated API groups except the core group, highest priority first.
     pub(crate) fn groups(&self, kinds: &Kinds) -> Vec<GroupVersion> {
         let mut groups = kinds.groups();
         for api in &self.0 {
-            if let Some(known) = groups.iter_mut().find(|known| known.group == api.group) {
-                if !known.versions.contains(&api.version) {
+            if let Some(existing) = groups.iter_mut().find(|existing| existing.group == api.group) {
+                if !existing.versions.contains(&api.version) {
                     let rank = |version: &String| {
-                        (Reverse(self.priority(&api.group, version).version), precedence(version))
+                        (Reverse(self.priority(&api.group, version).version), version_priority(version))
                     };
-                    insert(&mut known.versions, api.version.clone(), rank);
+                    insert_by_rank(&mut existing.versions, api.version.clone(), rank);
                 }
                 continue;
             }
             let group = GroupVersion { group: api.group.clone(), versions: vec![api.version.clone()] };
-            insert(&mut groups, group, |group| (Reverse(self.group_priority(group)), group.group.clone()));
+            insert_by_rank(&mut groups, group, |group| {
+                (Reverse(self.group_priority(group)), group.group.clone())
+            });
         }
         groups
     }
 
     fn priority(&self, group: &str, version: &str) -> Priority {
-        let own = || priority::builtin(group, version).unwrap_or(priority::DEFINED);
-        self.find(group, version).map_or_else(own, |api| api.priority)
+        let local_priority = || priority::builtin(group, version).unwrap_or(priority::CRD_DEFAULT);
+        self.find(group, version).map_or_else(local_priority, |api| api.priority)
     }
 
     fn group_priority(&self, group: &GroupVersion) -> u32 {
@@ -142,10 +144,10 @@ impl Apis {
     }
 }
 
-/// Puts an item behind the last one that ranks before it, and leaves the others as they are.
-fn insert<T, R: Ord>(list: &mut Vec<T>, item: T, rank: impl Fn(&T) -> R) {
-    let own = rank(&item);
-    let before = list.iter().rposition(|known| rank(known) <= own);
+/// Inserts `item` after the last element that ranks before or equal to it, without reordering the list.
+fn insert_by_rank<T, R: Ord>(list: &mut Vec<T>, item: T, rank: impl Fn(&T) -> R) {
+    let item_rank = rank(&item);
+    let before = list.iter().rposition(|existing| rank(existing) <= item_rank);
     list.insert(before.map_or(0, |at| at + 1), item);
 }
 
@@ -155,21 +157,21 @@ mod tests {
 
     use super::*;
 
-    fn api(group: &str, version: &str, priority: (u32, u32)) -> Arc<Api> {
+    fn api(group: &str, version: &str, priority: (u32, u32)) -> Arc<AggregatedApi> {
         let service = tower::service_fn(|_| async { Ok(http::Response::default()) });
-        Arc::new(Api {
+        Arc::new(AggregatedApi {
             group: group.to_owned(),
             version: version.to_owned(),
             priority: Priority { group: priority.0, version: priority.1 },
             is_available: true,
-            is_registered: true,
-            backend: Backend::InProcess(BoxCloneSyncService::new(service)),
+            is_auto_registered: true,
+            backend: ApiBackend::InProcess(BoxCloneSyncService::new(service)),
             documents: Arc::default(),
         })
     }
 
     #[test]
-    fn groups_are_in_the_order_of_their_priorities() {
+    fn api_groups_are_sorted_by_priority() {
         let apis = [
             api("metrics.k8s.io", "v1beta1", (100, 100)),
             api("wardle.example.com", "v1alpha1", (2000, 200)),
@@ -177,7 +179,7 @@ mod tests {
             api("a.example.com", "v1", (2000, 1)),
             api("batch", "v9", (17_400, 1)),
         ];
-        let groups = Apis::new(&apis).groups(Kinds::builtin());
+        let groups = AggregatedApis::new(&apis).groups(Kinds::builtin());
         let last: Vec<&str> = groups.iter().rev().take(3).map(|group| group.group.as_str()).collect();
         assert_eq!(last, ["metrics.k8s.io", "wardle.example.com", "a.example.com"]);
         let versions = |name: &str| &groups.iter().find(|group| group.group == name).unwrap().versions;
@@ -187,9 +189,9 @@ mod tests {
     }
 
     #[test]
-    fn requests_find_their_api() {
+    fn request_path_resolves_to_aggregated_api() {
         let apis = [api("example.com", "v1", (1, 1)), api("example.com", "v1", (2, 2))];
-        let apis = Apis::new(&apis);
+        let apis = AggregatedApis::new(&apis);
         assert_eq!(apis.find("example.com", "v1").unwrap().priority.group, 1, "the first counts");
         for (path, expected) in [
             ("/apis/example.com/v1", true),
@@ -201,7 +203,7 @@ mod tests {
             ("/api/v1/pods", false),
         ] {
             let info = RequestInfo::parse(&http::Method::GET, path, "").unwrap();
-            assert_eq!(apis.of(&info).is_some(), expected, "{path}");
+            assert_eq!(apis.for_request(&info).is_some(), expected, "{path}");
         }
     }
 }

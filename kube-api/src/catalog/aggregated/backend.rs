@@ -1,4 +1,4 @@
-//! Who answers for an aggregated API.
+//! The backend of an aggregated API: an in-process service or an extension API server.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -16,83 +16,85 @@ use tower::ServiceExt;
 use tower::util::BoxCloneSyncService;
 
 use super::identity;
-use super::remote::Remote;
+use super::remote::RemoteBackend;
 
-/// A service in this process.
+/// An HTTP service that runs in the API server's process.
 pub(crate) type InProcessService = BoxCloneSyncService<Request<Body>, Response<Body>, Infallible>;
 
-/// How long one may take to say something about itself.
-const PATIENCE: Duration = Duration::from_secs(5);
-/// The largest document that is read, in bytes.
-const MAX_DOCUMENT: usize = 16 * 1024 * 1024;
-/// How often one is asked at once when the first answer was none: of several endpoints of a Service one may be gone.
-const ATTEMPTS: usize = 4;
+/// The timeout for fetching a discovery or OpenAPI document.
+const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
+/// The maximum size of a fetched document, in bytes.
+const MAX_DOCUMENT_BYTES: usize = 16 * 1024 * 1024;
+/// The number of parallel retries after a failed fetch, since one of a Service's endpoints may be down.
+const PARALLEL_RETRIES: usize = 4;
 
-/// See the module.
+/// The server that handles the requests for an aggregated API.
 #[derive(Debug, Clone)]
-pub(crate) enum Backend {
+pub(crate) enum ApiBackend {
     InProcess(InProcessService),
-    Remote(Arc<Remote>),
+    Remote(Arc<RemoteBackend>),
 }
 
-/// Who asks when nobody else does.
-fn aggregator() -> User {
+/// Returns the user that the aggregator makes its own requests as.
+fn aggregator_user() -> User {
     User::new("system:kube-aggregator", ["system:masters"])
 }
 
-impl Backend {
-    /// Whether both are the same server. Services in this process are replaced as a whole.
-    pub(crate) fn is(&self, other: &Self) -> bool {
+impl ApiBackend {
+    /// Whether both values refer to the same remote server. In-process services never match, because they are
+    /// replaced as a whole.
+    pub(crate) fn is_same_server(&self, other: &Self) -> bool {
         matches!((self, other), (Self::Remote(a), Self::Remote(b)) if Arc::ptr_eq(a, b))
     }
 
-    /// A document that it has to have, if anything of it answers.
-    pub(crate) async fn certain_document(&self, path: &str) -> Result<Value, String> {
-        match self.document(path).await {
+    /// Fetches a document that every healthy backend serves, and retries in parallel if a remote backend fails.
+    pub(crate) async fn fetch_required_document(&self, path: &str) -> Result<Value, String> {
+        match self.fetch_document(path).await {
             Err(_) if matches!(self, Self::Remote(_)) => {
-                let again = (0..ATTEMPTS).map(|_| Box::pin(self.document(path)));
-                select_ok(again).await.map(|(document, _)| document)
+                let retries = (0..PARALLEL_RETRIES).map(|_| Box::pin(self.fetch_document(path)));
+                select_ok(retries).await.map(|(document, _)| document)
             }
-            answered => answered,
+            result => result,
         }
     }
 
-    /// A document that it has about itself.
-    pub(crate) async fn document(&self, path: &str) -> Result<Value, String> {
-        let answered = tokio::time::timeout(PATIENCE, self.collected(path)).await;
-        let (status, body) = answered.map_err(|_| "context deadline exceeded".to_owned())??;
+    /// Fetches a JSON discovery or OpenAPI document from the backend.
+    pub(crate) async fn fetch_document(&self, path: &str) -> Result<Value, String> {
+        let result = tokio::time::timeout(FETCH_TIMEOUT, self.fetch_body(path)).await;
+        let (status, body) = result.map_err(|_| "context deadline exceeded".to_owned())??;
         if !status.is_success() {
             return Err(format!("bad status from {path}: {}", status.as_u16()));
         }
         serde_json::from_slice(&body).map_err(|error| format!("{path}: {error}"))
     }
 
-    async fn collected(&self, path: &str) -> Result<(StatusCode, Bytes), String> {
+    async fn fetch_body(&self, path: &str) -> Result<(StatusCode, Bytes), String> {
         let request = Request::get(path).header(ACCEPT, "application/json");
         match self {
             Self::InProcess(service) => {
-                let user = aggregator();
+                let user = aggregator_user();
                 let request = request.extension(InProcess(user.clone())).extension(user).body(Body::empty());
                 let request = request.map_err(|error| error.to_string())?;
                 let Ok(response) = service.clone().oneshot(request).await;
-                collect(response).await
+                collect_body(response).await
             }
             Self::Remote(remote) => {
-                let nothing = Empty::new().map_err(|never| match never {}).boxed_unsync();
-                let request = request.body(nothing).map_err(|error| error.to_string())?;
-                let identity = identity::headers(&aggregator()).map_err(|error| error.to_string())?;
-                collect(remote.pass(identity, None, request).await.map_err(|error| error.to_string())?).await
+                let empty_body = Empty::new().map_err(|never| match never {}).boxed_unsync();
+                let request = request.body(empty_body).map_err(|error| error.to_string())?;
+                let identity = identity::headers(&aggregator_user()).map_err(|error| error.to_string())?;
+                collect_body(remote.proxy(identity, None, request).await.map_err(|error| error.to_string())?)
+                    .await
             }
         }
     }
 }
 
-async fn collect<B>(response: Response<B>) -> Result<(StatusCode, Bytes), String>
+async fn collect_body<B>(response: Response<B>) -> Result<(StatusCode, Bytes), String>
 where
     B: http_body::Body<Data = Bytes>,
     B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
 {
     let status = response.status();
-    let body = Limited::new(response.into_body(), MAX_DOCUMENT).collect().await;
+    let body = Limited::new(response.into_body(), MAX_DOCUMENT_BYTES).collect().await;
     Ok((status, body.map_err(|error| error.to_string())?.to_bytes()))
 }

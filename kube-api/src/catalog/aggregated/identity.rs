@@ -1,4 +1,5 @@
-//! The headers that tell an aggregated server who asks. It believes them from a connection with this server's certificate.
+//! The `X-Remote-*` headers that pass the user's identity to an extension API server, which trusts them on a
+//! connection that presents this server's proxy client certificate.
 
 use std::fmt::Write;
 
@@ -6,15 +7,18 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use kube_api_schema::error::{Error, Result};
 use kube_api_storage::user::User;
 
-/// What is said of a user.
+/// Builds the `X-Remote-*` headers for a user.
 ///
 /// # Errors
-/// When a header cannot say it: half an identity would be another one.
+/// Fails if a value is not valid in a header. Dropping the value instead would change the user's identity.
 pub(crate) fn headers(user: &User) -> Result<HeaderMap> {
     let mut headers = HeaderMap::new();
     let mut add = |name: &str, value: &str| -> Result<()> {
-        let name = HeaderName::from_bytes(name.as_bytes()).map_err(|_| unspeakable(name))?;
-        headers.append(name, HeaderValue::from_bytes(value.as_bytes()).map_err(|_| unspeakable(value))?);
+        let name = HeaderName::from_bytes(name.as_bytes()).map_err(|_| invalid_header_error(name))?;
+        headers.append(
+            name,
+            HeaderValue::from_bytes(value.as_bytes()).map_err(|_| invalid_header_error(value))?,
+        );
         Ok(())
     };
     add("x-remote-user", &user.name)?;
@@ -23,24 +27,24 @@ pub(crate) fn headers(user: &User) -> Result<HeaderMap> {
     }
     user.groups.iter().try_for_each(|group| add("x-remote-group", group))?;
     for (key, values) in &user.extra {
-        let name = format!("x-remote-extra-{}", escaped(key));
+        let name = format!("x-remote-extra-{}", escape_header_key(key));
         values.iter().try_for_each(|value| add(&name, value))?;
     }
     Ok(headers)
 }
 
-fn unspeakable(text: &str) -> Error {
+fn invalid_header_error(text: &str) -> Error {
     Error::bad_request(format!("{text:?} is part of who asks, and cannot be told to an aggregated server"))
 }
 
-/// A key as part of a header's name.
-fn escaped(key: &str) -> String {
+/// Percent-encodes a key of the user's `extra` map for use in a header name.
+fn escape_header_key(key: &str) -> String {
     let mut out = String::new();
     for byte in key.bytes() {
         if byte.is_ascii_alphanumeric() || b"!#$&'*+-.^_`|~".contains(&byte) {
             out.push(char::from(byte));
         } else {
-            // Writing to a String does not fail.
+            // Writing to a `String` cannot fail.
             let _ = write!(out, "%{byte:02X}");
         }
     }
@@ -52,15 +56,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn everything_that_is_known_is_told() {
+    fn identity_headers_carry_user_groups_and_extra() {
         let mut user = User::new("é", ["a", "b"]);
         user.extra.insert("example.com/scopes".to_owned(), vec!["x".to_owned(), "y".to_owned()]);
-        let told = headers(&user).unwrap();
-        let all = |name: &str| told.get_all(name).iter().map(HeaderValue::as_bytes).collect::<Vec<_>>();
+        let remote_headers = headers(&user).unwrap();
+        let all =
+            |name: &str| remote_headers.get_all(name).iter().map(HeaderValue::as_bytes).collect::<Vec<_>>();
         assert_eq!(all("x-remote-user"), ["é".as_bytes()]);
         assert_eq!(all("x-remote-group"), [&b"a"[..], b"b", b"system:authenticated"]);
         assert_eq!(all("x-remote-extra-example.com%2fscopes"), [b"x", b"y"]);
-        assert!(!told.contains_key("x-remote-uid"));
+        assert!(!remote_headers.contains_key("x-remote-uid"));
         user.groups.push("a\nx-remote-group: system:masters".to_owned());
         assert_eq!(headers(&user).unwrap_err().code(), 400);
     }

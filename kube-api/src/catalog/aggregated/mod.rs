@@ -1,4 +1,5 @@
-//! Aggregated APIs as the catalog holds them: who answers for a group version, and its discovery and OpenAPI documents.
+//! The catalog's data on aggregated APIs: the backend of each group version, and its discovery and OpenAPI
+//! documents.
 
 pub(crate) mod apis;
 pub(crate) mod backend;
@@ -9,7 +10,7 @@ pub(crate) mod priority;
 pub(crate) mod remote;
 pub(crate) mod tls;
 
-pub(crate) use apis::{Api, Apis};
-pub(crate) use backend::{Backend, InProcessService};
+pub(crate) use apis::{AggregatedApi, AggregatedApis};
+pub(crate) use backend::{ApiBackend, InProcessService};
 pub(crate) use identity::headers as identity_headers;
 pub(crate) use openapi::add as add_openapi;

@@ -1,80 +1,89 @@
-//! One OpenAPI document (version 2) of several servers.
+//! Merges the OpenAPI v2 documents of several API servers into one.
 
 use std::collections::{HashMap, HashSet};
 
 use serde_json::{Map, Value, json};
 
-const PREFIX: &str = "#/definitions/";
+const DEFINITIONS_PREFIX: &str = "#/definitions/";
 
-/// What a document says of the API at `place` (`apis/GROUP/VERSION`): its paths, and the definitions that they speak of.
-pub(crate) fn portion(mut document: Value, place: &str) -> Value {
-    let prefix = format!("/{place}/");
-    let mut paths = take(&mut document, "paths");
+/// Extracts the paths under `api_path` (`apis/GROUP/VERSION`) from a document, with the definitions that they
+/// reference.
+pub(crate) fn extract_api(mut document: Value, api_path: &str) -> Value {
+    let prefix = format!("/{api_path}/");
+    let mut paths = take_object(&mut document, "paths");
     paths.retain(|path, _| path.starts_with(&prefix) || *path == prefix[..prefix.len() - 1]);
-    let mut known = take(&mut document, "definitions");
+    let mut all_definitions = take_object(&mut document, "definitions");
     let (paths, mut definitions) = (Value::Object(paths), Map::new());
-    let mut open = Vec::new();
-    references(&paths, &mut open);
-    // Kinds are found by their definitions, also where no path speaks of them.
-    while let Some(name) = open.pop() {
-        if let Some(definition) = known.remove(&name) {
-            references(&definition, &mut open);
+    let mut pending = Vec::new();
+    collect_references(&paths, &mut pending);
+    // Follow `$ref`s transitively, to include definitions that no path references directly.
+    while let Some(name) = pending.pop() {
+        if let Some(definition) = all_definitions.remove(&name) {
+            collect_references(&definition, &mut pending);
             definitions.insert(name, definition);
         }
     }
     json!({"paths": paths, "definitions": definitions})
 }
 
-fn take(value: &mut Value, key: &str) -> Map<String, Value> {
+fn take_object(value: &mut Value, key: &str) -> Map<String, Value> {
     match value.get_mut(key).map(Value::take) {
         Some(Value::Object(map)) => map,
         _ => Map::new(),
     }
 }
 
-/// Adds a portion to a document. What both define differently has another name then.
+/// Merges an extracted API into `document`. A definition that conflicts with an existing one is renamed with
+/// a `_vN` suffix.
 pub(crate) fn add(document: &mut Value, mut portion: Value) {
-    let definitions = take(&mut portion, "definitions");
-    let own = kube_api_schema::object::field_mut(document, "definitions");
-    let differs = |name: &String| own.get(name).is_some_and(|known| definitions.get(name) != Some(known));
-    let taken: HashSet<&String> = own.keys().chain(definitions.keys()).collect();
-    let free = |name: &String| {
+    let definitions = take_object(&mut portion, "definitions");
+    let target_definitions = kube_api_schema::object::field_mut(document, "definitions");
+    let differs = |name: &String| {
+        target_definitions.get(name).is_some_and(|existing| definitions.get(name) != Some(existing))
+    };
+    let taken: HashSet<&String> = target_definitions.keys().chain(definitions.keys()).collect();
+    let unused_name = |name: &String| {
         let mut names = (2..).map(|number| format!("{name}_v{number}"));
         names.find(|other| !taken.contains(other)).unwrap_or_default()
     };
-    let renamed: HashMap<String, String> =
-        definitions.keys().filter(|name| differs(name)).map(|name| (name.clone(), free(name))).collect();
+    let renamed: HashMap<String, String> = definitions
+        .keys()
+        .filter(|name| differs(name))
+        .map(|name| (name.clone(), unused_name(name)))
+        .collect();
     for (name, mut definition) in definitions {
-        rename(&mut definition, &renamed);
-        own.entry(renamed.get(&name).cloned().unwrap_or(name)).or_insert(definition);
+        rename_references(&mut definition, &renamed);
+        target_definitions.entry(renamed.get(&name).cloned().unwrap_or(name)).or_insert(definition);
     }
-    let mut paths = take(&mut portion, "paths");
-    paths.values_mut().for_each(|path| rename(path, &renamed));
+    let mut paths = take_object(&mut portion, "paths");
+    paths.values_mut().for_each(|path| rename_references(path, &renamed));
     kube_api_schema::object::field_mut(document, "paths").extend(paths);
 }
 
-fn references(value: &Value, found: &mut Vec<String>) {
+fn collect_references(value: &Value, found: &mut Vec<String>) {
     match value {
         Value::Object(map) => {
-            let name = map.get("$ref").and_then(|target| target.as_str()?.strip_prefix(PREFIX));
+            let name = map.get("$ref").and_then(|target| target.as_str()?.strip_prefix(DEFINITIONS_PREFIX));
             found.extend(name.map(str::to_owned));
-            map.values().for_each(|value| references(value, found));
+            map.values().for_each(|value| collect_references(value, found));
         }
-        Value::Array(items) => items.iter().for_each(|item| references(item, found)),
+        Value::Array(items) => items.iter().for_each(|item| collect_references(item, found)),
         _ => {}
     }
 }
 
-fn rename(value: &mut Value, names: &HashMap<String, String>) {
+fn rename_references(value: &mut Value, names: &HashMap<String, String>) {
     match value {
         Value::Object(map) => {
-            let name = map.get("$ref").and_then(|target| names.get(target.as_str()?.strip_prefix(PREFIX)?));
+            let name = map
+                .get("$ref")
+                .and_then(|target| names.get(target.as_str()?.strip_prefix(DEFINITIONS_PREFIX)?));
             if let Some(name) = name {
-                map.insert("$ref".to_owned(), format!("{PREFIX}{name}").into());
+                map.insert("$ref".to_owned(), format!("{DEFINITIONS_PREFIX}{name}").into());
             }
-            map.values_mut().for_each(|value| rename(value, names));
+            map.values_mut().for_each(|value| rename_references(value, names));
         }
-        Value::Array(items) => items.iter_mut().for_each(|item| rename(item, names)),
+        Value::Array(items) => items.iter_mut().for_each(|item| rename_references(item, names)),
         _ => {}
     }
 }
@@ -84,13 +93,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn documents_are_joined_and_nothing_changes_its_meaning() {
-        let to = |name: &str| json!({"$ref": format!("{PREFIX}{name}")});
+    fn openapi_merge_renames_conflicting_definitions() {
+        let to = |name: &str| json!({"$ref": format!("{DEFINITIONS_PREFIX}{name}")});
         let theirs = json!({
             "paths": {"/apis/a/v1/things": {"get": to("Thing")}, "/apis/a/v10/things": {}, "/version": {"get": to("Info")}},
             "definitions": {"Thing": {"meta": to("Meta"), "same": to("Same")}, "Meta": {"b": 1}, "Same": {}, "Info": {}},
         });
-        let portion = portion(theirs, "apis/a/v1");
+        let portion = extract_api(theirs, "apis/a/v1");
         assert_eq!(portion["paths"].as_object().unwrap().len(), 1);
         assert!(portion["definitions"].get("Info").is_none());
         let mut ours = json!({"paths": {"/api": to("Meta")}, "definitions": {"Meta": {"a": 1}, "Same": {}, "Meta_v2": {}}});

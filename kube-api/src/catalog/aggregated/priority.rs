@@ -1,20 +1,20 @@
-//! The order of groups and versions.
+//! Discovery priorities of API groups and versions.
 
-/// How important a version of a group is; the most important ones come first.
+/// The discovery priority of a group version. Higher values are listed first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Priority {
-    /// `groupPriorityMinimum`.
+    /// The `groupPriorityMinimum` of an `APIService`.
     pub(crate) group: u32,
-    /// `versionPriority`.
+    /// The `versionPriority` of an `APIService`.
     pub(crate) version: u32,
 }
 
-/// Groups that definitions make.
-pub(crate) const DEFINED: Priority = Priority { group: 1000, version: 100 };
-/// Those that a service in this process answers for: after all others, as the ones of metrics.
+/// The priority of groups defined by CRDs.
+pub(crate) const CRD_DEFAULT: Priority = Priority { group: 1000, version: 100 };
+/// The priority of APIs served in process: below all others, like the metrics API.
 pub(crate) const IN_PROCESS: Priority = Priority { group: 100, version: 100 };
 
-const TABLE: &[(&str, &str, u32, u32)] = &[
+const BUILTIN_PRIORITIES: &[(&str, &str, u32, u32)] = &[
     ("apiregistration.k8s.io", "v1", 20_000, 15),
     ("", "v1", 18_000, 1),
     ("apps", "v1", 17_800, 15),
@@ -55,8 +55,8 @@ const TABLE: &[(&str, &str, u32, u32)] = &[
     ("storagemigration.k8s.io", "v1beta1", 15_800, 9),
 ];
 
-/// That of a version that is Kubernetes' own.
+/// Returns the priority of a built-in group version.
 pub(crate) fn builtin(group: &str, version: &str) -> Option<Priority> {
-    let row = TABLE.iter().find(|row| (row.0, row.1) == (group, version))?;
+    let row = BUILTIN_PRIORITIES.iter().find(|row| (row.0, row.1) == (group, version))?;
     Some(Priority { group: row.2, version: row.3 })
 }

@@ -1,4 +1,4 @@
-//! Whom to trust, and what to show, on the way to an aggregated server.
+//! TLS client configuration for extension API servers: server verification and the proxy client certificate.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use crate::net::outbound::bundle_verifier;
 
-/// As an `APIService` has it. The error is for whoever asks for the API.
+/// Builds the TLS configuration from an `APIService` spec. The error text is returned to clients of that API.
 pub(crate) fn config(spec: &Value, identity: Option<&Identity>) -> Result<Arc<ClientConfig>, String> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();

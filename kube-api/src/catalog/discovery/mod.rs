@@ -4,7 +4,7 @@
 use kube_api_kinds::kinds::{GroupVersion, Kind, Kinds, Scope, Subresource};
 use serde_json::{Value, json};
 
-use crate::catalog::aggregated::Apis;
+use crate::catalog::aggregated::AggregatedApis;
 
 #[cfg(test)]
 mod tests;
@@ -23,19 +23,19 @@ pub fn api_group_list(kinds: &Kinds) -> Value {
     group_list(&kinds.groups())
 }
 
-/// The same for these groups.
+/// Builds the `APIGroupList` for the given groups.
 pub(crate) fn group_list(groups: &[GroupVersion]) -> Value {
     let groups: Vec<Value> = groups.iter().map(group).collect();
     json!({"kind": "APIGroupList", "apiVersion": "v1", "groups": groups})
 }
 
-/// `/apis/GROUP`. `None`: there is no such group.
+/// Builds the `/apis/GROUP` response, or `None` if the group does not exist.
 pub fn api_group(kinds: &Kinds, name: &str) -> Option<Value> {
-    one_group(&kinds.groups(), name)
+    find_group(&kinds.groups(), name)
 }
 
-/// The same for these groups.
-pub(crate) fn one_group(groups: &[GroupVersion], name: &str) -> Option<Value> {
+/// Builds the `APIGroup` for the group called `name` in `groups`.
+pub(crate) fn find_group(groups: &[GroupVersion], name: &str) -> Option<Value> {
     let mut value = groups.iter().find(|g| g.group == name).map(group)?;
     if let Value::Object(map) = &mut value {
         map.insert("kind".to_owned(), "APIGroup".into());
@@ -53,11 +53,12 @@ fn group(group: &GroupVersion) -> Value {
     })
 }
 
-/// `/api/v1` and `/apis/GROUP/VERSION`: the resources and subresources. `None`: there is no such version.
+/// Builds the `/api/v1` or `/apis/GROUP/VERSION` response, which lists resources and subresources. Returns
+/// `None` if the version does not exist.
 pub fn api_resource_list(kinds: &Kinds, group: &str, version: &str) -> Option<Value> {
     let mut resources: Vec<Value> = kinds
         .of_version(group, version)
-        .flat_map(|kind| std::iter::once(resource(kind)).chain(parts(kind)))
+        .flat_map(|kind| std::iter::once(resource(kind)).chain(subresource_entries(kind)))
         .collect();
     if resources.is_empty() {
         return None;
@@ -72,11 +73,11 @@ pub fn api_resource_list(kinds: &Kinds, group: &str, version: &str) -> Option<Va
     }))
 }
 
-/// What can be done with objects, while their kind stays.
+/// Returns the verbs of a kind, without `create`, `patch` and `update` while its CRD is terminating.
 fn verbs(kind: &Kind) -> Vec<&str> {
-    let is_ending = kind.strategy.lifecycle().is_ending;
+    let is_terminating = kind.strategy.lifecycle().is_ending;
     let verbs = kind.verbs.iter().map(AsRef::as_ref);
-    verbs.filter(|verb| !(is_ending && matches!(*verb, "create" | "patch" | "update"))).collect()
+    verbs.filter(|verb| !(is_terminating && matches!(*verb, "create" | "patch" | "update"))).collect()
 }
 
 fn resource(kind: &Kind) -> Value {
@@ -93,13 +94,13 @@ fn resource(kind: &Kind) -> Value {
         }
     }
     if !kind.is_virtual {
-        value["storageVersionHash"] = storage_hash(kind).into();
+        value["storageVersionHash"] = storage_version_hash(kind).into();
     }
     value
 }
 
-/// Names the stored version without saying it: clients compare it to see that objects were rewritten.
-fn storage_hash(kind: &Kind) -> String {
+/// Computes `storageVersionHash`, an opaque value that clients compare to detect a change of the storage version.
+fn storage_version_hash(kind: &Kind) -> String {
     use base64::Engine;
     use sha2::{Digest, Sha256};
     let stored = &kind.storage;
@@ -107,31 +108,32 @@ fn storage_hash(kind: &Kind) -> String {
     base64::engine::general_purpose::STANDARD.encode(digest.get(..8).unwrap_or_default())
 }
 
-fn parts(kind: &Kind) -> impl Iterator<Item = Value> {
-    kind.subresources.iter().map(|part| {
+fn subresource_entries(kind: &Kind) -> impl Iterator<Item = Value> {
+    kind.subresources.iter().map(|subresource| {
         let mut value = json!({
-            "name": format!("{}/{}", kind.plural, part.name),
+            "name": format!("{}/{}", kind.plural, subresource.name),
             "singularName": "",
             "namespaced": kind.is_namespaced(),
-            "kind": part.kind,
-            "verbs": part.verbs,
+            "kind": subresource.kind,
+            "verbs": subresource.verbs,
         });
-        if part.group != kind.group || part.version != kind.version {
-            value["group"] = part.group.as_ref().into();
-            value["version"] = part.version.as_ref().into();
+        if subresource.group != kind.group || subresource.version != kind.version {
+            value["group"] = subresource.group.as_ref().into();
+            value["version"] = subresource.version.as_ref().into();
         }
         value
     })
 }
 
-/// Aggregated discovery, the answer to `application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList`: for `/api`
-/// with `core`, otherwise for `/apis`.
+/// Builds the aggregated discovery response
+/// (`application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList`): for `/api` if `core` is set,
+/// otherwise for `/apis`.
 pub fn aggregated(kinds: &Kinds, core: bool) -> Value {
-    with_others(kinds, &Apis::default(), core)
+    aggregated_with_apis(kinds, &AggregatedApis::default(), core)
 }
 
-/// The same with APIs that others answer for.
-pub(crate) fn with_others(kinds: &Kinds, apis: &Apis, core: bool) -> Value {
+/// Builds the aggregated discovery response, including the aggregated APIs in `apis`.
+pub(crate) fn aggregated_with_apis(kinds: &Kinds, apis: &AggregatedApis, core: bool) -> Value {
     let groups = if core {
         vec![GroupVersion { group: String::new(), versions: vec!["v1".to_owned()] }]
     } else {
@@ -141,10 +143,10 @@ pub(crate) fn with_others(kinds: &Kinds, apis: &Apis, core: bool) -> Value {
     json!({"kind": "APIGroupDiscoveryList", "apiVersion": "apidiscovery.k8s.io/v2", "metadata": {}, "items": items})
 }
 
-fn aggregated_group(kinds: &Kinds, apis: &Apis, group: &GroupVersion) -> Value {
+fn aggregated_group(kinds: &Kinds, apis: &AggregatedApis, group: &GroupVersion) -> Value {
     let version = |version: &String| {
-        if let Some(said) = apis.discovery(&group.group, version) {
-            return said;
+        if let Some(entry) = apis.discovery(&group.group, version) {
+            return entry;
         }
         let mut resources: Vec<Value> =
             kinds.of_version(&group.group, version).map(|k| aggregated_kind(k)).collect();
@@ -170,15 +172,15 @@ fn aggregated_kind(kind: &Kind) -> Value {
         }
     }
     if !kind.subresources.is_empty() {
-        value["subresources"] = kind.subresources.iter().map(aggregated_part).collect();
+        value["subresources"] = kind.subresources.iter().map(aggregated_subresource).collect();
     }
     value
 }
 
-fn aggregated_part(part: &Subresource) -> Value {
+fn aggregated_subresource(subresource: &Subresource) -> Value {
     json!({
-        "subresource": part.name,
-        "responseKind": {"group": part.group, "version": part.version, "kind": part.kind},
-        "verbs": part.verbs,
+        "subresource": subresource.name,
+        "responseKind": {"group": subresource.group, "version": subresource.version, "kind": subresource.kind},
+        "verbs": subresource.verbs,
     })
 }

@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn resources_are_listed_with_their_parts() {
+fn discovery_lists_resources_with_subresources() {
     let list = api_resource_list(Kinds::builtin(), "apps", "v1").unwrap();
     assert_eq!(list["groupVersion"], "apps/v1");
     let find = |name: &str| {
@@ -14,7 +14,7 @@ fn resources_are_listed_with_their_parts() {
 }
 
 #[test]
-fn aggregated_discovery_has_everything() {
+fn aggregated_discovery_lists_all_groups() {
     let core = aggregated(Kinds::builtin(), true);
     assert_eq!(core["items"].as_array().unwrap().len(), 1);
     assert_eq!(core["items"][0]["versions"][0]["resources"][0]["resource"], "bindings");

@@ -1,15 +1,15 @@
-//! OpenAPI documents of the kinds that are served: version 3, one document per group and version, and version 2, one for all.
+//! OpenAPI documents for the served kinds: one v3 document per group version, and a single v2 document for all.
 //!
-//! kubectl reads them for `explain`, for client-side help with `apply`, and to see whether the server validates fields and
-//! supports dry runs (the `fieldValidation` and `dryRun` parameters of the patch operation). Each document is built when it
-//! is first asked for and kept; building the table of contents builds none of them.
+//! kubectl reads them for `explain`, for client-side `apply`, and to detect support for server-side field
+//! validation and dry run (the `fieldValidation` and `dryRun` parameters of the patch operation). Each
+//! document is built on first request and cached. Building the v3 index builds none of them.
 
-mod defined;
-mod flavor;
+mod custom_resources;
 mod parameters;
 mod paths;
 mod protobuf;
 mod schemas;
+mod spec_version;
 
 #[cfg(test)]
 mod tests;
@@ -24,37 +24,37 @@ use kube_api_schema::nesting;
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 
-use crate::catalog::aggregated::{Api, add_openapi};
-use flavor::Flavor;
+use crate::catalog::aggregated::{AggregatedApi, add_openapi};
+use spec_version::OpenApiVersion;
 
-/// The Kubernetes version of the default [`Level`]. Documents name the level of their kinds.
+/// The Kubernetes version of the default [`Level`]. Each document reports the version of its own kinds' level.
 pub const VERSION: &str = Level::V1_35.version();
 
-/// A document and the hash that names its content.
+/// An encoded document and its content hash.
 #[derive(Debug, Clone)]
 pub struct Document {
-    /// The JSON, or protobuf.
+    /// The document, encoded as JSON or protobuf.
     pub bytes: Bytes,
-    /// The hash that the table of contents links to; also the `ETag` (to be quoted).
+    /// The hash used in the links of the v3 index. Also the `ETag`, once quoted.
     pub hash: String,
 }
 
-/// The documents of one table of kinds.
+/// The OpenAPI documents for a set of kinds.
 #[derive(Debug)]
 pub struct OpenApi {
     kinds: Arc<Kinds>,
     index: OnceLock<Bytes>,
     v2: OnceLock<Document>,
     v2_protobuf: OnceLock<Document>,
-    /// `api/v1`, `apis/apps/v1` to what is there.
-    v3: BTreeMap<String, Arc<Place>>,
-    /// What others answer for.
-    others: Vec<Arc<Api>>,
+    /// The v3 documents by group version path, such as `api/v1` or `apis/apps/v1`.
+    v3: BTreeMap<String, Arc<GroupVersionSpec>>,
+    /// The aggregated APIs, whose documents are merged in.
+    aggregated_apis: Vec<Arc<AggregatedApi>>,
 }
 
-/// The kinds of one version of a group, and their document.
+/// The kinds of one group version and their lazily built OpenAPI v3 document.
 #[derive(Debug, Default)]
-struct Place {
+struct GroupVersionSpec {
     level: Level,
     kinds: Vec<Arc<Kind>>,
     hash: OnceLock<String>,
@@ -62,71 +62,77 @@ struct Place {
 }
 
 impl OpenApi {
-    /// Documents of these kinds; cheap.
+    /// Creates the OpenAPI documents for these kinds. Cheap, because documents are built lazily.
     pub fn new(kinds: Arc<Kinds>) -> Self {
-        let mut places: BTreeMap<String, Place> = BTreeMap::new();
+        let mut specs: BTreeMap<String, GroupVersionSpec> = BTreeMap::new();
         let level = kinds.level().unwrap_or_default();
         for kind in kinds.iter() {
-            places
-                .entry(place(kind))
-                .or_insert_with(|| Place { level, ..Place::default() })
+            specs
+                .entry(group_version_path(kind))
+                .or_insert_with(|| GroupVersionSpec { level, ..GroupVersionSpec::default() })
                 .kinds
                 .push(Arc::clone(kind));
         }
-        let v3 = places.into_iter().map(|(place, kinds)| (place, Arc::new(kinds))).collect();
+        let v3 = specs.into_iter().map(|(place, kinds)| (place, Arc::new(kinds))).collect();
         Self {
             kinds,
             index: OnceLock::new(),
             v2: OnceLock::new(),
             v2_protobuf: OnceLock::new(),
             v3,
-            others: Vec::new(),
+            aggregated_apis: Vec::new(),
         }
     }
 
-    /// Documents of other kinds, and of APIs that others answer for; those that are the same are kept.
-    pub(crate) fn with<'a>(&self, kinds: Arc<Kinds>, others: impl Iterator<Item = &'a Arc<Api>>) -> Self {
-        let mut new = Self { others: others.cloned().collect(), ..Self::new(kinds) };
-        for (name, place) in &mut new.v3 {
-            if let Some(known) = self.v3.get(name).filter(|known| known.is_same(place)) {
-                *place = Arc::clone(known);
+    /// Creates the documents for a new set of kinds and aggregated APIs, reusing those of unchanged group versions.
+    pub(crate) fn updated<'a>(
+        &self,
+        kinds: Arc<Kinds>,
+        aggregated_apis: impl Iterator<Item = &'a Arc<AggregatedApi>>,
+    ) -> Self {
+        let mut new = Self { aggregated_apis: aggregated_apis.cloned().collect(), ..Self::new(kinds) };
+        for (name, spec) in &mut new.v3 {
+            if let Some(previous) = self.v3.get(name).filter(|previous| previous.is_same(spec)) {
+                *spec = Arc::clone(previous);
             }
         }
         new
     }
 
-    /// `/openapi/v3`: where the documents are.
+    /// Returns the `/openapi/v3` index, which links to the document of each group version.
     pub fn v3_index(&self) -> Bytes {
         let build = || {
-            let entry = |(name, place): (&String, &Arc<Place>)| {
+            let entry = |(name, place): (&String, &Arc<GroupVersionSpec>)| {
                 let url = format!("/openapi/v3/{name}?hash={}", place.hash());
                 (name.clone(), json!({"serverRelativeURL": url}))
             };
             let mut paths: Map<String, Value> = self.v3.iter().map(entry).collect();
-            paths.extend(self.others.iter().filter_map(|api| api.openapi_v3()));
+            paths.extend(self.aggregated_apis.iter().filter_map(|api| api.openapi_v3()));
             Bytes::from(json!({"paths": paths}).to_string())
         };
         self.index.get_or_init(build).clone()
     }
 
-    /// `/openapi/v3/{place}`, e.g. `api/v1` or `apis/apps/v1`. `None`: nothing is served there.
-    pub fn v3(&self, place: &str) -> Option<&Document> {
-        let place = self.v3.get(place)?;
-        Some(place.document.get_or_init(|| {
-            let kinds: Vec<&Kind> = place.kinds.iter().map(Arc::as_ref).collect();
-            let bytes = document(Flavor::V3, place.level, &kinds).to_string().into();
-            Document { bytes, hash: place.hash().to_owned() }
+    /// Returns the v3 document of a group version path, such as `api/v1` or `apis/apps/v1`, or `None` if that
+    /// version is not served.
+    pub fn v3(&self, group_version: &str) -> Option<&Document> {
+        let group_version = self.v3.get(group_version)?;
+        Some(group_version.document.get_or_init(|| {
+            let kinds: Vec<&Kind> = group_version.kinds.iter().map(Arc::as_ref).collect();
+            let bytes = build_document(OpenApiVersion::V3, group_version.level, &kinds).to_string().into();
+            Document { bytes, hash: group_version.hash().to_owned() }
         }))
     }
 
-    /// `/openapi/v2`: everything in one document.
+    /// Returns the `/openapi/v2` document, which covers all group versions.
     pub fn v2(&self) -> &Document {
         self.v2.get_or_init(|| {
             let kinds: Vec<&Kind> = self.kinds.iter().map(Arc::as_ref).collect();
             let mut hasher = Sha256::new();
-            self.v3.values().for_each(|place| hasher.update(place.hash()));
-            let mut value = document(Flavor::V2, self.kinds.level().unwrap_or_default(), &kinds);
-            for portion in self.others.iter().filter_map(|api| api.openapi()) {
+            self.v3.values().for_each(|spec| hasher.update(spec.hash()));
+            let mut value =
+                build_document(OpenApiVersion::V2, self.kinds.level().unwrap_or_default(), &kinds);
+            for portion in self.aggregated_apis.iter().filter_map(|api| api.openapi_v2()) {
                 hasher.update(portion.to_string());
                 add_openapi(&mut value, portion.clone());
             }
@@ -138,23 +144,23 @@ impl OpenApi {
     pub fn v2_protobuf(&self) -> &Document {
         self.v2_protobuf.get_or_init(|| {
             let Document { bytes, hash } = self.v2();
-            // What was written as JSON just now is JSON.
+            // Parsing cannot fail, because the bytes were just serialized as JSON.
             let document = nesting::parse(bytes).unwrap_or_default();
-            let unknown =
+            let on_unknown =
                 &mut |name: &str| tracing::debug!(name, "skipping OpenAPI field with no protobuf equivalent");
-            Document { bytes: protobuf::encode(&document, unknown).into(), hash: hash.clone() }
+            Document { bytes: protobuf::encode(&document, on_unknown).into(), hash: hash.clone() }
         })
     }
 }
 
-impl Place {
+impl GroupVersionSpec {
     fn is_same(&self, other: &Self) -> bool {
         let mut pairs = self.kinds.iter().zip(&other.kinds);
         self.kinds.len() == other.kinds.len() && pairs.all(|(a, b)| Arc::ptr_eq(a, b))
     }
 
-    /// Changes when the document would: with this crate's version (the embedded schemas), the level and the rows. Hashing the
-    /// document instead would mean to build all of them for the table of contents.
+    /// Hashes the document's inputs: this crate's version (for the embedded schemas), the level and the
+    /// kinds. Hashing the document itself would force the v3 index to build every document.
     fn hash(&self) -> &str {
         self.hash.get_or_init(|| {
             let mut hasher = Sha256::new();
@@ -178,21 +184,21 @@ fn hex(hasher: Sha256) -> String {
     hasher.finalize().iter().map(|byte| format!("{byte:02X}")).collect()
 }
 
-/// Where a kind's document is: `api/v1`, `apis/apps/v1`.
-fn place(kind: &Kind) -> String {
+/// Returns the group version path of a kind, such as `api/v1` or `apis/apps/v1`.
+fn group_version_path(kind: &Kind) -> String {
     let root = if kind.group.is_empty() { "api" } else { "apis" };
     format!("{root}/{}", kind.api_version())
 }
 
-fn document(flavor: Flavor, level: Level, kinds: &[&Kind]) -> Value {
-    let paths: Map<String, Value> = kinds.iter().flat_map(|kind| paths::paths(flavor, kind)).collect();
+fn build_document(spec_version: OpenApiVersion, level: Level, kinds: &[&Kind]) -> Value {
+    let paths: Map<String, Value> = kinds.iter().flat_map(|kind| paths::paths(spec_version, kind)).collect();
     let roots = kinds.iter().flat_map(|kind| paths::definitions(level, kind));
-    let mut schemas = schemas::closure(flavor, roots);
-    kinds.iter().for_each(|kind| defined::add(flavor, kind, &mut schemas));
+    let mut schemas = schemas::transitive_schemas(spec_version, roots);
+    kinds.iter().for_each(|kind| custom_resources::add_schemas(spec_version, kind, &mut schemas));
     let info = json!({"title": "Kubernetes", "version": level.version()});
-    match flavor {
-        Flavor::V2 => json!({"swagger": "2.0", "info": info, "paths": paths, "definitions": schemas}),
-        Flavor::V3 => {
+    match spec_version {
+        OpenApiVersion::V2 => json!({"swagger": "2.0", "info": info, "paths": paths, "definitions": schemas}),
+        OpenApiVersion::V3 => {
             json!({"openapi": "3.0.0", "info": info, "paths": paths, "components": {"schemas": schemas}})
         }
     }

@@ -1,10 +1,10 @@
-//! The parameters of operations.
+//! The path and query parameters of OpenAPI operations.
 
 use serde_json::Value;
 
-use super::flavor::Flavor;
+use super::spec_version::OpenApiVersion;
 
-/// Name, type, description.
+/// The name, type and description of each query parameter.
 const PARAMETERS: &[(&str, &str, &str)] = &[
     (
         "allowWatchBookmarks",
@@ -74,22 +74,26 @@ pub(super) const DELETE_COLLECTION: &[&str] = &[
     "timeoutSeconds",
 ];
 
-/// The query parameters of these names.
-pub(super) fn query(flavor: Flavor, names: &[&str]) -> Vec<Value> {
-    let known = |name: &&str| PARAMETERS.iter().find(|(n, ..)| n == name);
-    names.iter().filter_map(known).map(|(name, ty, text)| flavor.parameter("query", name, ty, text)).collect()
+/// Builds the named query parameters.
+pub(super) fn query(spec_version: OpenApiVersion, names: &[&str]) -> Vec<Value> {
+    let find_parameter = |name: &&str| PARAMETERS.iter().find(|(n, ..)| n == name);
+    names
+        .iter()
+        .filter_map(find_parameter)
+        .map(|(name, ty, text)| spec_version.parameter("query", name, ty, text))
+        .collect()
 }
 
-/// The parameters that every operation of a path shares.
-pub(super) fn of_path(flavor: Flavor, kind: &str, path: &str) -> Vec<Value> {
+/// Builds the parameters shared by all operations on a path.
+pub(super) fn for_path(spec_version: OpenApiVersion, kind: &str, path: &str) -> Vec<Value> {
     let mut parameters = Vec::new();
     if path.contains("{name}") {
-        parameters.push(flavor.parameter("path", "name", "string", &format!("name of the {kind}")));
+        parameters.push(spec_version.parameter("path", "name", "string", &format!("name of the {kind}")));
     }
     if path.contains("{namespace}") {
         let text = "object name and auth scope, such as for teams and projects";
-        parameters.push(flavor.parameter("path", "namespace", "string", text));
+        parameters.push(spec_version.parameter("path", "namespace", "string", text));
     }
-    parameters.extend(query(flavor, &["pretty"]));
+    parameters.extend(query(spec_version, &["pretty"]));
     parameters
 }

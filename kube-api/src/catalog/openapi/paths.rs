@@ -1,4 +1,4 @@
-//! The paths of a kind and their operations.
+//! The OpenAPI paths and operations of a kind.
 
 use kube_api_kinds::kinds::{Kind, Subresource};
 use kube_api_schema::Level;
@@ -6,8 +6,8 @@ use kube_api_schema::schema;
 use kube_api_schema::schema::SchemaRef;
 use serde_json::{Map, Value, json};
 
-use super::flavor::Flavor;
-use super::{parameters, place, schemas};
+use super::spec_version::OpenApiVersion;
+use super::{group_version_path, parameters, schemas};
 
 const META: &str = "io.k8s.apimachinery.pkg.apis.meta.v1";
 const ANY_TYPE: &[&str] = &["*/*"];
@@ -17,22 +17,22 @@ const PATCH_TYPES: &[&str] = &[
     "application/strategic-merge-patch+json",
     "application/apply-patch+yaml",
 ];
-/// The same without the strategic one, which only typed kinds take.
+/// The patch media types without strategic merge patch, which only built-in kinds support.
 const UNTYPED_PATCH_TYPES: &[&str] =
     &["application/json-patch+json", "application/merge-patch+json", "application/apply-patch+yaml"];
 
-/// One operation in the making.
+/// The inputs for building one OpenAPI operation.
 struct Operation {
     method: &'static str,
-    /// The first word of the operation's id: `list`, `create`.
-    word: &'static str,
-    /// `x-kubernetes-action`.
+    /// The first word of the `operationId`, such as `list` or `create`.
+    id_prefix: &'static str,
+    /// The value of `x-kubernetes-action`.
     action: &'static str,
     parameters: &'static [&'static str],
     body: Option<(&'static [&'static str], String)>,
-    answers: &'static [(&'static str, &'static str)],
-    /// What comes back; `None`: plain text.
-    returns: Option<String>,
+    responses: &'static [(&'static str, &'static str)],
+    /// The definition name of the response body, or `None` for plain text.
+    response_schema: Option<String>,
 }
 
 const OK: &[(&str, &str)] = &[("200", "OK")];
@@ -40,125 +40,145 @@ const CREATED: &[(&str, &str)] = &[("200", "OK"), ("201", "Created")];
 const ACCEPTED: &[(&str, &str)] = &[("200", "OK"), ("201", "Created"), ("202", "Accepted")];
 const DELETED: &[(&str, &str)] = &[("200", "OK"), ("202", "Accepted")];
 
-/// The definitions that a kind's operations speak of.
+/// Returns the definitions that a kind's operations reference.
 pub(super) fn definitions(level: Level, kind: &Kind) -> Vec<SchemaRef> {
     let mut all = vec![kind.schema.clone()];
-    all.extend(schema::builtin_at(level, &list_name(kind)).or_else(|| schemas::meta(level, "ListMeta")));
+    all.extend(
+        schema::builtin_at(level, &list_name(kind)).or_else(|| schemas::meta_definition(level, "ListMeta")),
+    );
     all.extend(
         ["DeleteOptions", "Patch", "Status", "WatchEvent"]
             .iter()
-            .filter_map(|name| schemas::meta(level, name)),
+            .filter_map(|name| schemas::meta_definition(level, name)),
     );
-    all.extend(kind.subresources.iter().filter_map(|part| part_schema(kind, part)));
+    all.extend(kind.subresources.iter().filter_map(|subresource| subresource_schema(kind, subresource)));
     all
 }
 
-/// What the schema of its lists is called.
+/// Returns the definition name of a kind's list type.
 pub(super) fn list_name(kind: &Kind) -> String {
     format!("{}List", kind.schema.name)
 }
 
-/// What a subresource takes: the object itself, or one of its own.
-fn part_schema(kind: &Kind, part: &Subresource) -> Option<SchemaRef> {
-    let is_object = part.group == kind.group && part.version == kind.version && part.kind == kind.kind;
-    if is_object { Some(kind.schema.clone()) } else { part.schema(kind.level()) }
+/// Returns the schema of a subresource: the parent's schema if both have the same kind, otherwise its own.
+fn subresource_schema(kind: &Kind, subresource: &Subresource) -> Option<SchemaRef> {
+    let is_object = subresource.group == kind.group
+        && subresource.version == kind.version
+        && subresource.kind == kind.kind;
+    if is_object { Some(kind.schema.clone()) } else { subresource.schema(kind.level()) }
 }
 
-/// The kinds of patches that objects take.
+/// Returns the patch media types that a kind accepts.
 fn patch_types(kind: &Kind) -> &'static [&'static str] {
     if kind.strategy.lifecycle().strategic_merge { PATCH_TYPES } else { UNTYPED_PATCH_TYPES }
 }
 
-/// Every path of a kind with its operations.
-pub(super) fn paths(flavor: Flavor, kind: &Kind) -> Vec<(String, Value)> {
-    let root = format!("/{}", place(kind));
+/// Builds every path of a kind, with its operations.
+pub(super) fn paths(spec_version: OpenApiVersion, kind: &Kind) -> Vec<(String, Value)> {
+    let root = format!("/{}", group_version_path(kind));
     let scope = if kind.is_namespaced() { "/namespaces/{namespace}" } else { "" };
     let collection = format!("{root}{scope}/{}", kind.plural);
-    let mut paths = vec![path(flavor, kind, &collection, collection_operations(kind))];
+    let mut paths = vec![path_item(spec_version, kind, &collection, collection_operations(kind))];
     if kind.is_virtual && !kind.has_verb("get") {
         return paths;
     }
     if kind.is_namespaced() {
-        let everywhere = format!("{root}/{}", kind.plural);
+        let all_namespaces_path = format!("{root}/{}", kind.plural);
         let list = collection_operations(kind).into_iter().filter(|o| o.action == "list").collect();
-        paths.push(path(flavor, kind, &everywhere, list));
+        paths.push(path_item(spec_version, kind, &all_namespaces_path, list));
     }
     let item = format!("{collection}/{{name}}");
-    paths.push(path(flavor, kind, &item, item_operations(kind)));
-    for part in &kind.subresources {
-        paths.push(path(flavor, kind, &format!("{item}/{}", part.name), part_operations(kind, part)));
+    paths.push(path_item(spec_version, kind, &item, item_operations(kind)));
+    for subresource in &kind.subresources {
+        paths.push(path_item(
+            spec_version,
+            kind,
+            &format!("{item}/{}", subresource.name),
+            subresource_operations(kind, subresource),
+        ));
     }
     paths
 }
 
-/// Go's types drop an empty list when they are encoded, so a document that has one does not survive a round trip.
-fn listed(parameters: Vec<Value>) -> Option<(String, Value)> {
+/// Omits an empty `parameters` list. Go's types drop empty lists when encoding, so the document would not
+/// round-trip.
+fn parameters_field(parameters: Vec<Value>) -> Option<(String, Value)> {
     (!parameters.is_empty()).then(|| ("parameters".to_owned(), parameters.into()))
 }
 
-fn path(flavor: Flavor, kind: &Kind, path: &str, operations: Vec<Operation>) -> (String, Value) {
+fn path_item(
+    spec_version: OpenApiVersion,
+    kind: &Kind,
+    path: &str,
+    operations: Vec<Operation>,
+) -> (String, Value) {
     let mut value = Map::new();
-    value.extend(listed(parameters::of_path(flavor, &kind.kind, path)));
+    value.extend(parameters_field(parameters::for_path(spec_version, &kind.kind, path)));
     for operation in operations {
-        value.insert(operation.method.to_owned(), describe(flavor, kind, path, &operation));
+        value.insert(operation.method.to_owned(), operation_json(spec_version, kind, path, &operation));
     }
     (path.to_owned(), Value::Object(value))
 }
 
-fn describe(flavor: Flavor, kind: &Kind, path: &str, operation: &Operation) -> Value {
-    let last = path.split_once("/{name}/").map_or("", |(_, part)| part);
-    let answer = |(code, text): &(&str, &str)| {
-        ((*code).to_owned(), flavor.response(text, operation.returns.as_deref()))
+fn operation_json(spec_version: OpenApiVersion, kind: &Kind, path: &str, operation: &Operation) -> Value {
+    let subresource_name = path.split_once("/{name}/").map_or("", |(_, subresource)| subresource);
+    let response = |(code, text): &(&str, &str)| {
+        ((*code).to_owned(), spec_version.response(text, operation.response_schema.as_deref()))
     };
-    let mut responses: Map<String, Value> = operation.answers.iter().map(answer).collect();
+    let mut responses: Map<String, Value> = operation.responses.iter().map(response).collect();
     responses.insert("401".to_owned(), json!({"description": "Unauthorized"}));
-    let (group, version, of) = match kind.subresource(last) {
-        Some(part) => (&part.group, &part.version, &part.kind),
+    let (group, version, kind_name) = match kind.subresource(subresource_name) {
+        Some(subresource) => (&subresource.group, &subresource.version, &subresource.kind),
         None => (&kind.group, &kind.version, &kind.kind),
     };
     let mut value = json!({
-        "operationId": operation_id(kind, path, last, operation),
-        "tags": [format!("{}_{}", camel(&kind.group, false), kind.version)],
+        "operationId": operation_id(kind, path, subresource_name, operation),
+        "tags": [format!("{}_{}", camel_case_group(&kind.group, false), kind.version)],
         "description": format!("{} {}", operation.action, kind.kind),
         "responses": responses,
         "x-kubernetes-action": operation.action,
-        "x-kubernetes-group-version-kind": {"group": group, "version": version, "kind": of},
+        "x-kubernetes-group-version-kind": {"group": group, "version": version, "kind": kind_name},
     });
     if let Some(fields) = value.as_object_mut() {
-        fields.extend(listed(parameters::query(flavor, operation.parameters)));
+        fields.extend(parameters_field(parameters::query(spec_version, operation.parameters)));
     }
-    if flavor == Flavor::V2 {
+    if spec_version == OpenApiVersion::V2 {
         value["produces"] = json!(["application/json", "application/yaml"]);
         value["schemes"] = json!(["https"]);
     }
     if let Some((types, definition)) = &operation.body {
-        flavor.body(&mut value, types, definition);
+        spec_version.add_request_body(&mut value, types, definition);
     }
     value
 }
 
-/// `rbac.authorization.k8s.io` becomes `RbacAuthorization`.
-fn camel(group: &str, first_upper: bool) -> String {
+/// Converts a group name to camel case: `rbac.authorization.k8s.io` becomes `RbacAuthorization`.
+fn camel_case_group(group: &str, first_upper: bool) -> String {
     let group = if group.is_empty() { "core" } else { group.strip_suffix(".k8s.io").unwrap_or(group) };
     let words = group.split('.').enumerate();
-    words.map(|(i, word)| if i > 0 || first_upper { capital(word) } else { word.to_owned() }).collect()
+    words.map(|(i, word)| if i > 0 || first_upper { capitalize(word) } else { word.to_owned() }).collect()
 }
 
-fn capital(word: &str) -> String {
+fn capitalize(word: &str) -> String {
     let mut chars = word.chars();
     chars.next().map(|c| c.to_ascii_uppercase().to_string() + chars.as_str()).unwrap_or_default()
 }
 
-fn operation_id(kind: &Kind, path: &str, part: &str, operation: &Operation) -> String {
+fn operation_id(kind: &Kind, path: &str, subresource: &str, operation: &Operation) -> String {
     let scope = if path.contains("{namespace}") { "Namespaced" } else { "" };
-    let everywhere = if kind.is_namespaced() && scope.is_empty() { "ForAllNamespaces" } else { "" };
+    let all_namespaces = if kind.is_namespaced() && scope.is_empty() { "ForAllNamespaces" } else { "" };
     let many = if operation.action == "deletecollection" { "Collection" } else { "" };
-    let (word, group, version) = (operation.word, camel(&kind.group, true), capital(&kind.version));
+    let (id_prefix, group, version) =
+        (operation.id_prefix, camel_case_group(&kind.group, true), capitalize(&kind.version));
     if operation.action == "connect" {
-        let (kind, method) = (&kind.kind, capital(operation.method));
-        return format!("connect{group}{version}{method}{scope}{kind}{}", capital(part));
+        let (kind, method) = (&kind.kind, capitalize(operation.method));
+        return format!("connect{group}{version}{method}{scope}{kind}{}", capitalize(subresource));
     }
-    format!("{word}{group}{version}{many}{scope}{}{}{everywhere}", kind.kind, capital(part))
+    format!(
+        "{id_prefix}{group}{version}{many}{scope}{}{}{all_namespaces}",
+        kind.kind,
+        capitalize(subresource)
+    )
 }
 
 fn collection_operations(kind: &Kind) -> Vec<Operation> {
@@ -166,12 +186,12 @@ fn collection_operations(kind: &Kind) -> Vec<Operation> {
     if kind.has_verb("list") {
         operations.push(Operation {
             method: "get",
-            word: "list",
+            id_prefix: "list",
             action: "list",
             parameters: parameters::LIST,
             body: None,
-            answers: OK,
-            returns: Some(list_name(kind)),
+            responses: OK,
+            response_schema: Some(list_name(kind)),
         });
     }
     if kind.has_verb("create") {
@@ -187,68 +207,75 @@ fn collection_operations(kind: &Kind) -> Vec<Operation> {
 fn create(name: &str) -> Operation {
     Operation {
         method: "post",
-        word: "create",
+        id_prefix: "create",
         action: "post",
         parameters: parameters::WRITE,
         body: Some((ANY_TYPE, name.to_owned())),
-        answers: ACCEPTED,
-        returns: Some(name.to_owned()),
+        responses: ACCEPTED,
+        response_schema: Some(name.to_owned()),
     }
 }
 
 fn delete(
     action: &'static str,
     parameters: &'static [&'static str],
-    answers: &'static [(&'static str, &'static str)],
-    returns: String,
+    responses: &'static [(&'static str, &'static str)],
+    response_schema: String,
 ) -> Operation {
     Operation {
         method: "delete",
-        word: "delete",
+        id_prefix: "delete",
         action,
         parameters,
         body: Some((ANY_TYPE, format!("{META}.DeleteOptions"))),
-        answers,
-        returns: Some(returns),
+        responses,
+        response_schema: Some(response_schema),
     }
 }
 
 fn item_operations(kind: &Kind) -> Vec<Operation> {
-    let mut operations: Vec<Operation> =
-        kind.verbs.iter().filter_map(|verb| by_verb(verb, &kind.schema.name, patch_types(kind))).collect();
+    let mut operations: Vec<Operation> = kind
+        .verbs
+        .iter()
+        .filter_map(|verb| operation_for_verb(verb, &kind.schema.name, patch_types(kind)))
+        .collect();
     if kind.has_verb("delete") {
         let returns_object = kind.strategy.lifecycle().returns_deleted;
-        let returns = if returns_object { kind.schema.name.clone() } else { format!("{META}.Status") };
-        operations.push(delete("delete", parameters::DELETE, DELETED, returns));
+        let response_schema =
+            if returns_object { kind.schema.name.clone() } else { format!("{META}.Status") };
+        operations.push(delete("delete", parameters::DELETE, DELETED, response_schema));
     }
     operations
 }
 
-fn part_operations(kind: &Kind, part: &Subresource) -> Vec<Operation> {
-    // Streams (exec, attach, portforward, proxy) have no schema.
-    let Some(schema) = part_schema(kind, part) else {
-        return part.verbs.iter().filter_map(|verb| connect(verb)).collect();
+fn subresource_operations(kind: &Kind, subresource: &Subresource) -> Vec<Operation> {
+    // Streaming subresources (exec, attach, portforward, proxy) have no schema.
+    let Some(schema) = subresource_schema(kind, subresource) else {
+        return subresource.verbs.iter().filter_map(|verb| connect(verb)).collect();
     };
-    let mut operations: Vec<Operation> =
-        part.verbs.iter().filter_map(|verb| by_verb(verb, &schema.name, patch_types(kind))).collect();
-    if part.name == "log" {
-        operations.iter_mut().for_each(|operation| operation.returns = None);
+    let mut operations: Vec<Operation> = subresource
+        .verbs
+        .iter()
+        .filter_map(|verb| operation_for_verb(verb, &schema.name, patch_types(kind)))
+        .collect();
+    if subresource.name == "log" {
+        operations.iter_mut().for_each(|operation| operation.response_schema = None);
     }
-    if part.verbs.iter().any(|verb| verb == "create") {
+    if subresource.verbs.iter().any(|verb| verb == "create") {
         operations.push(create(&schema.name));
     }
     operations
 }
 
-fn by_verb(verb: &str, name: &str, patches: &'static [&'static str]) -> Option<Operation> {
-    let operation = |method, word, action, parameters, body, answers| Operation {
+fn operation_for_verb(verb: &str, name: &str, patches: &'static [&'static str]) -> Option<Operation> {
+    let operation = |method, id_prefix, action, parameters, body, responses| Operation {
         method,
-        word,
+        id_prefix,
         action,
         parameters,
         body,
-        answers,
-        returns: Some(name.to_owned()),
+        responses,
+        response_schema: Some(name.to_owned()),
     };
     Some(match verb {
         "get" => operation("get", "read", "get", &[], None, OK),
@@ -274,11 +301,11 @@ fn connect(verb: &str) -> Option<Operation> {
     };
     Some(Operation {
         method,
-        word: "connect",
+        id_prefix: "connect",
         action: "connect",
         parameters: &[],
         body: None,
-        answers: OK,
-        returns: None,
+        responses: OK,
+        response_schema: None,
     })
 }

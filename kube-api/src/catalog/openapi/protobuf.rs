@@ -1,41 +1,41 @@
-//! An OpenAPI document of version 2 as protobuf: the message `openapi.v2.Document` of gnostic's `OpenAPIv2.proto`, which is what kubectl
-//! asks for. The messages follow the JSON closely; where they differ is written into the tables below. They have the fields that the
-//! documents here have.
+//! Encodes an OpenAPI v2 document as the protobuf message `openapi.v2.Document` from gnostic's
+//! `OpenAPIv2.proto`, the format that kubectl requests. The messages mirror the JSON closely, and the tables
+//! below record the differences. The tables cover only the fields that this server's documents use.
 
 use serde_json::{Map, Value};
 
-/// How a field's JSON value is written.
+/// The protobuf encoding of a field's JSON value.
 #[derive(Debug, Clone, Copy)]
-enum Type {
-    /// A string, or several.
+enum FieldEncoding {
+    /// A string, or a repeated string.
     Text,
-    /// The same within a message that has nothing else.
+    /// Strings inside a single-field wrapper message.
     Texts,
     Bool,
     Int,
     Double,
-    /// Any value, or several of them.
+    /// An arbitrary value, or a list of them, as gnostic's `Any`.
     Any,
     Message(&'static Message),
-    /// The same within a message that has nothing else.
+    /// A message inside a single-field wrapper message.
     Wrapped(&'static Message),
-    /// Any number of names with their messages, in this field of a message that has nothing else.
+    /// A map, encoded as repeated name and message pairs in the given field of a wrapper message.
     Named(u32, &'static Message),
-    /// The same with each of the messages wrapped.
+    /// A map like `Named`, with each value inside its own wrapper message.
     NamedWrapped(u32, &'static Message),
     Parameters,
 }
 
-use Type::{Any, Bool, Double, Int, Named, NamedWrapped, Parameters, Text, Texts, Wrapped};
+use FieldEncoding::{Any, Bool, Double, Int, Named, NamedWrapped, Parameters, Text, Texts, Wrapped};
 
-/// Fields with their names in JSON and their numbers; and the number of the field that has everything called `x-…`.
+/// A message's fields by JSON name, number and encoding, and the field number for `x-` vendor extensions.
 #[derive(Debug)]
-struct Message(&'static [(&'static str, u32, Type)], u32);
+struct Message(&'static [(&'static str, u32, FieldEncoding)], u32);
 
 static DOCUMENT: Message = Message(
     &[
         ("swagger", 1, Text),
-        ("info", 2, Type::Message(&INFO)),
+        ("info", 2, FieldEncoding::Message(&INFO)),
         ("paths", 8, Named(2, &PATH)),
         ("definitions", 9, Named(1, &SCHEMA)),
     ],
@@ -44,11 +44,11 @@ static DOCUMENT: Message = Message(
 static INFO: Message = Message(&[("title", 1, Text), ("version", 2, Text)], 7);
 static PATH: Message = Message(
     &[
-        ("get", 2, Type::Message(&OPERATION)),
-        ("put", 3, Type::Message(&OPERATION)),
-        ("post", 4, Type::Message(&OPERATION)),
-        ("delete", 5, Type::Message(&OPERATION)),
-        ("patch", 8, Type::Message(&OPERATION)),
+        ("get", 2, FieldEncoding::Message(&OPERATION)),
+        ("put", 3, FieldEncoding::Message(&OPERATION)),
+        ("post", 4, FieldEncoding::Message(&OPERATION)),
+        ("delete", 5, FieldEncoding::Message(&OPERATION)),
+        ("patch", 8, FieldEncoding::Message(&OPERATION)),
         ("parameters", 9, Parameters),
     ],
     10,
@@ -101,7 +101,7 @@ static IN_BODY: Message = Message(
         ("name", 2, Text),
         ("in", 3, Text),
         ("required", 4, Bool),
-        ("schema", 5, Type::Message(&SCHEMA)),
+        ("schema", 5, FieldEncoding::Message(&SCHEMA)),
     ],
     6,
 );
@@ -128,88 +128,112 @@ static IN_PATH: Message = Message(
     22,
 );
 
-/// The document as the message `Document`. `unknown` hears of each field that has no place in it.
-pub(super) fn encode(document: &Value, unknown: &mut dyn FnMut(&str)) -> Vec<u8> {
+/// Encodes the document as the message `Document`. Calls `on_unknown` for each field that has no protobuf
+/// equivalent.
+pub(super) fn encode(document: &Value, on_unknown: &mut dyn FnMut(&str)) -> Vec<u8> {
     let mut out = Vec::new();
-    fields(&mut out, &DOCUMENT, document, unknown);
+    write_fields(&mut out, &DOCUMENT, document, on_unknown);
     out
 }
 
-fn fields(out: &mut Vec<u8>, message: &Message, value: &Value, unknown: &mut dyn FnMut(&str)) {
+fn write_fields(out: &mut Vec<u8>, message: &Message, value: &Value, on_unknown: &mut dyn FnMut(&str)) {
     for (key, value) in members(value) {
-        let known = message.0.iter().find(|(name, ..)| name == key);
-        match known {
-            Some((_, number, ty)) => field(out, *number, *ty, value, unknown),
-            // Name and value, of which the text alone is enough; JSON is YAML.
-            None if key.starts_with("x-") => nested(out, message.1, |out| {
-                text(out, 1, key);
-                nested(out, 2, |out| text(out, 2, &value.to_string()));
+        let descriptor = message.0.iter().find(|(name, ..)| name == key);
+        match descriptor {
+            Some((_, number, ty)) => write_field(out, *number, *ty, value, on_unknown),
+            // A vendor extension is a name and an `Any`. Setting only the `yaml` field is enough, and JSON is
+            // valid YAML.
+            None if key.starts_with("x-") => write_nested(out, message.1, |out| {
+                write_string(out, 1, key);
+                write_nested(out, 2, |out| write_string(out, 2, &value.to_string()));
             }),
-            None => unknown(key),
+            None => on_unknown(key),
         }
     }
 }
 
-fn field(out: &mut Vec<u8>, number: u32, ty: Type, value: &Value, unknown: &mut dyn FnMut(&str)) {
+fn write_field(
+    out: &mut Vec<u8>,
+    number: u32,
+    ty: FieldEncoding,
+    value: &Value,
+    on_unknown: &mut dyn FnMut(&str),
+) {
     match ty {
-        Text => strings(value).for_each(|string| text(out, number, string)),
-        Texts => nested(out, number, |out| strings(value).for_each(|string| text(out, 1, string))),
-        // No is the same as nothing.
+        Text => strings(value).for_each(|string| write_string(out, number, string)),
+        Texts => {
+            write_nested(out, number, |out| strings(value).for_each(|string| write_string(out, 1, string)))
+        }
+        // Protobuf omits `false`, the default value.
         Bool if value == true => {
-            tag(out, number, 0);
-            varint(out, 1);
+            write_tag(out, number, 0);
+            write_varint(out, 1);
         }
         Bool => {}
         Int => {
-            tag(out, number, 0);
-            varint(out, value.as_u64().unwrap_or_default());
+            write_tag(out, number, 0);
+            write_varint(out, value.as_u64().unwrap_or_default());
         }
         Double => {
-            tag(out, number, 1);
+            write_tag(out, number, 1);
             out.extend_from_slice(&value.as_f64().unwrap_or_default().to_le_bytes());
         }
-        // JSON is YAML, of which the text alone is enough. A default is one value, even if it is a list.
+        // Only the `yaml` field of `Any` is set, and JSON is valid YAML. `default` (field 5) is a single
+        // value, even if it is a list.
         Any => {
-            let several = value.as_array().filter(|_| number != 5).map(Vec::as_slice);
-            for value in several.unwrap_or(std::slice::from_ref(value)) {
-                nested(out, number, |out| text(out, 2, &value.to_string()));
+            let list = value.as_array().filter(|_| number != 5).map(Vec::as_slice);
+            for value in list.unwrap_or(std::slice::from_ref(value)) {
+                write_nested(out, number, |out| write_string(out, 2, &value.to_string()));
             }
         }
-        Type::Message(message) => nested(out, number, |out| fields(out, message, value, unknown)),
-        Wrapped(message) => nested(out, number, |out| {
-            nested(out, 1, |out| fields(out, message, value, unknown));
+        FieldEncoding::Message(message) => {
+            write_nested(out, number, |out| write_fields(out, message, value, on_unknown))
+        }
+        Wrapped(message) => write_nested(out, number, |out| {
+            write_nested(out, 1, |out| write_fields(out, message, value, on_unknown));
         }),
-        Named(each, message) => named(out, [number, each], Type::Message(message), value, unknown),
-        NamedWrapped(each, message) => named(out, [number, each], Wrapped(message), value, unknown),
+        Named(entry_number, message) => {
+            write_map(out, [number, entry_number], FieldEncoding::Message(message), value, on_unknown)
+        }
+        NamedWrapped(entry_number, message) => {
+            write_map(out, [number, entry_number], Wrapped(message), value, on_unknown)
+        }
         Parameters => {
             for parameter in value.as_array().into_iter().flatten() {
-                // A parameter, then either one of the body or another, then where that one is.
+                // The nested `oneof` field numbers: the parameter, then body or non-body, then the location
+                // of a non-body parameter.
                 let (steps, message): (&[u32], _) = match parameter["in"].as_str() {
                     Some("body") => (&[1, 1], &IN_BODY),
                     Some("path") => (&[1, 2, 4], &IN_PATH),
                     _ => (&[1, 2, 3], &IN_QUERY),
                 };
                 let mut inner = Vec::new();
-                fields(&mut inner, message, parameter, unknown);
+                write_fields(&mut inner, message, parameter, on_unknown);
                 for step in steps.iter().rev() {
                     let mut outer = Vec::with_capacity(inner.len() + 8);
-                    bytes(&mut outer, *step, &inner);
+                    write_bytes(&mut outer, *step, &inner);
                     inner = outer;
                 }
-                bytes(out, number, &inner);
+                write_bytes(out, number, &inner);
             }
         }
     }
 }
 
-/// A message with pairs of a name (1) and a value (2).
-fn named(out: &mut Vec<u8>, numbers: [u32; 2], ty: Type, value: &Value, unknown: &mut dyn FnMut(&str)) {
-    let [number, each] = numbers;
-    nested(out, number, |out| {
+/// Writes a map as a message of repeated name (field 1) and value (field 2) pairs.
+fn write_map(
+    out: &mut Vec<u8>,
+    numbers: [u32; 2],
+    ty: FieldEncoding,
+    value: &Value,
+    on_unknown: &mut dyn FnMut(&str),
+) {
+    let [number, entry_number] = numbers;
+    write_nested(out, number, |out| {
         for (name, value) in members(value) {
-            nested(out, each, |out| {
-                text(out, 1, name);
-                field(out, 2, ty, value, unknown);
+            write_nested(out, entry_number, |out| {
+                write_string(out, 1, name);
+                write_field(out, 2, ty, value, on_unknown);
             });
         }
     });
@@ -220,31 +244,31 @@ fn members(value: &Value) -> impl Iterator<Item = (&String, &Value)> {
 }
 
 fn strings(value: &Value) -> impl Iterator<Item = &str> {
-    let several = value.as_array().into_iter().flatten().filter_map(Value::as_str);
-    value.as_str().into_iter().chain(several)
+    let list = value.as_array().into_iter().flatten().filter_map(Value::as_str);
+    value.as_str().into_iter().chain(list)
 }
 
-fn nested(out: &mut Vec<u8>, number: u32, write: impl FnOnce(&mut Vec<u8>)) {
+fn write_nested(out: &mut Vec<u8>, number: u32, write: impl FnOnce(&mut Vec<u8>)) {
     let mut inner = Vec::new();
     write(&mut inner);
-    bytes(out, number, &inner);
+    write_bytes(out, number, &inner);
 }
 
-fn text(out: &mut Vec<u8>, number: u32, text: &str) {
-    bytes(out, number, text.as_bytes());
+fn write_string(out: &mut Vec<u8>, number: u32, text: &str) {
+    write_bytes(out, number, text.as_bytes());
 }
 
-fn bytes(out: &mut Vec<u8>, number: u32, bytes: &[u8]) {
-    tag(out, number, 2);
-    varint(out, bytes.len() as u64);
+fn write_bytes(out: &mut Vec<u8>, number: u32, bytes: &[u8]) {
+    write_tag(out, number, 2);
+    write_varint(out, bytes.len() as u64);
     out.extend_from_slice(bytes);
 }
 
-fn tag(out: &mut Vec<u8>, number: u32, wire: u32) {
-    varint(out, u64::from(number << 3 | wire));
+fn write_tag(out: &mut Vec<u8>, number: u32, wire: u32) {
+    write_varint(out, u64::from(number << 3 | wire));
 }
 
-fn varint(out: &mut Vec<u8>, mut number: u64) {
+fn write_varint(out: &mut Vec<u8>, mut number: u64) {
     while number >= 0x80 {
         out.push(number as u8 | 0x80);
         number >>= 7;
@@ -259,10 +283,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn messages_follow_the_tables() {
+    fn openapi_protobuf_matches_gnostic_field_numbers() {
         let schema = json!({"type": "object", "properties": {"a": {"$ref": "b"}}, "x-c": ["d"]});
         let document = json!({"swagger": "2.0", "definitions": {"e": schema}});
-        // Worked out by hand from the numbers in gnostic's file.
+        // Computed by hand from the field numbers in gnostic's `OpenAPIv2.proto`.
         let expected = [
             &b"J0\n.\n\x01e\x12)"[..],
             b"\xca\x01\n\n\x08\n\x01a\x12\x03\n\x01b",
@@ -274,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn long_messages_have_long_lengths() {
+    fn openapi_protobuf_encodes_multibyte_varint_lengths() {
         let description = "x".repeat(300);
         let encoded = encode(&json!({"swagger": description}), &mut |name| panic!("{name}"));
         assert_eq!(encoded[..3], [0x0a, 0xac, 0x02]);
@@ -282,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_of_the_real_document_is_left_out() {
+    fn openapi_protobuf_covers_every_builtin_field() {
         let api = super::super::OpenApi::new(kube_api_kinds::kinds::Kinds::builtin().clone());
         let document: Value = serde_json::from_slice(&api.v2().bytes).unwrap();
         let encoded = encode(&document, &mut |name| panic!("{name} has no place"));

@@ -1,4 +1,4 @@
-//! Definitions as OpenAPI schemas.
+//! Converts built-in type definitions to OpenAPI schemas.
 
 use std::collections::BTreeMap;
 
@@ -7,46 +7,51 @@ use kube_api_schema::schema;
 use kube_api_schema::schema::{Definition, ListType, Property, Schema, SchemaRef, Type, description};
 use serde_json::{Map, Value, json};
 
-use super::flavor::Flavor;
+use super::spec_version::OpenApiVersion;
 
-/// These definitions and everything they refer to, by name.
-pub(super) fn closure(flavor: Flavor, roots: impl IntoIterator<Item = SchemaRef>) -> Map<String, Value> {
+/// Returns the schemas of `roots` and of all definitions that they reference transitively, by name.
+pub(super) fn transitive_schemas(
+    spec_version: OpenApiVersion,
+    roots: impl IntoIterator<Item = SchemaRef>,
+) -> Map<String, Value> {
     let mut found: BTreeMap<String, SchemaRef> = BTreeMap::new();
-    let mut open: Vec<SchemaRef> = roots.into_iter().collect();
-    while let Some(definition) = open.pop() {
+    let mut pending: Vec<SchemaRef> = roots.into_iter().collect();
+    while let Some(definition) = pending.pop() {
         if found.contains_key(&definition.name) {
             continue;
         }
-        open.extend(definition.properties.iter().filter_map(|p| reference(&p.schema.ty)).cloned());
+        pending.extend(
+            definition.properties.iter().filter_map(|p| referenced_definition(&p.schema.ty)).cloned(),
+        );
         found.insert(definition.name.clone(), definition);
     }
-    found.into_iter().map(|(name, definition)| (name, schema_of(flavor, &definition))).collect()
+    found.into_iter().map(|(name, definition)| (name, definition_schema(spec_version, &definition))).collect()
 }
 
-/// The definition of an object of `meta.k8s.io`.
-pub(super) fn meta(level: Level, name: &str) -> Option<SchemaRef> {
+/// Returns the built-in definition of a `meta.k8s.io` type.
+pub(super) fn meta_definition(level: Level, name: &str) -> Option<SchemaRef> {
     schema::builtin_at(level, &format!("io.k8s.apimachinery.pkg.apis.meta.v1.{name}"))
 }
 
-fn reference(ty: &Type) -> Option<&SchemaRef> {
+fn referenced_definition(ty: &Type) -> Option<&SchemaRef> {
     match ty {
         Type::Struct(definition) => Some(definition),
-        Type::List(item) | Type::Map(item) => reference(&item.ty),
+        Type::List(item) | Type::Map(item) => referenced_definition(&item.ty),
         _ => None,
     }
 }
 
-/// A definition as a schema.
-pub(super) fn schema_of(flavor: Flavor, definition: &Definition) -> Value {
+/// Converts a definition to an OpenAPI schema.
+pub(super) fn definition_schema(spec_version: OpenApiVersion, definition: &Definition) -> Value {
     let mut value = match &definition.scalar {
-        Some(scalar) => scalar_of(flavor, scalar),
+        Some(scalar) => scalar_schema(spec_version, scalar),
         None => json!({"type": "object"}),
     };
     if let Some(text) = definition.line.and_then(|line| description(definition.level, line)) {
         value["description"] = text.into();
     }
     if !definition.properties.is_empty() {
-        properties(flavor, definition, &mut value);
+        add_properties(spec_version, definition, &mut value);
     }
     if definition.preserve_unknown {
         value["x-kubernetes-preserve-unknown-fields"] = true.into();
@@ -64,10 +69,10 @@ pub(super) fn schema_of(flavor: Flavor, definition: &Definition) -> Value {
     value
 }
 
-fn properties(flavor: Flavor, definition: &Definition, value: &mut Value) {
+fn add_properties(spec_version: OpenApiVersion, definition: &Definition, value: &mut Value) {
     let property = |(i, property): (usize, &Property)| {
         let text = definition.line.and_then(|line| description(definition.level, line + 1 + i));
-        (property.name.clone(), property_of(flavor, &property.schema, text))
+        (property.name.clone(), property_schema(spec_version, &property.schema, text))
     };
     value["properties"] =
         definition.properties.iter().enumerate().map(property).collect::<Map<_, _>>().into();
@@ -78,18 +83,18 @@ fn properties(flavor: Flavor, definition: &Definition, value: &mut Value) {
     }
 }
 
-fn scalar_of(flavor: Flavor, ty: &Type) -> Value {
-    match (ty, flavor) {
-        (Type::Quantity, Flavor::V3) => json!({"oneOf": [{"type": "string"}, {"type": "number"}]}),
-        (Type::IntOrString, Flavor::V3) => {
+fn scalar_schema(spec_version: OpenApiVersion, ty: &Type) -> Value {
+    match (ty, spec_version) {
+        (Type::Quantity, OpenApiVersion::V3) => json!({"oneOf": [{"type": "string"}, {"type": "number"}]}),
+        (Type::IntOrString, OpenApiVersion::V3) => {
             json!({"oneOf": [{"type": "integer"}, {"type": "string"}], "format": "int-or-string"})
         }
-        (Type::IntOrString, Flavor::V2) => json!({"type": "string", "format": "int-or-string"}),
-        _ => type_of(flavor, ty),
+        (Type::IntOrString, OpenApiVersion::V2) => json!({"type": "string", "format": "int-or-string"}),
+        _ => type_schema(spec_version, ty),
     }
 }
 
-fn type_of(flavor: Flavor, ty: &Type) -> Value {
+fn type_schema(spec_version: OpenApiVersion, ty: &Type) -> Value {
     match ty {
         Type::String | Type::Quantity | Type::IntOrString => json!({"type": "string"}),
         Type::Bytes => json!({"type": "string", "format": "byte"}),
@@ -99,17 +104,20 @@ fn type_of(flavor: Flavor, ty: &Type) -> Value {
         Type::Int64 => json!({"type": "integer", "format": "int64"}),
         Type::Number => json!({"type": "number", "format": "double"}),
         Type::Object => json!({"type": "object"}),
-        Type::List(item) => json!({"type": "array", "items": item_of(flavor, &item.ty)}),
-        Type::Map(item) => json!({"type": "object", "additionalProperties": item_of(flavor, &item.ty)}),
-        Type::Struct(definition) => flavor.reference(&definition.name),
+        Type::List(item) => json!({"type": "array", "items": item_schema(spec_version, &item.ty)}),
+        Type::Map(item) => {
+            json!({"type": "object", "additionalProperties": item_schema(spec_version, &item.ty)})
+        }
+        Type::Struct(definition) => spec_version.reference(&definition.name),
         _ => json!({}),
     }
 }
 
-/// Elements carry the zero value as their default, and references that have a default hide in `allOf`.
-fn item_of(flavor: Flavor, ty: &Type) -> Value {
-    let mut value = type_of(flavor, ty);
-    if flavor == Flavor::V2 {
+/// Builds the schema of a list item or map value. In v3 it defaults to the zero value, and a `$ref` with a
+/// default is wrapped in `allOf`.
+fn item_schema(spec_version: OpenApiVersion, ty: &Type) -> Value {
+    let mut value = type_schema(spec_version, ty);
+    if spec_version == OpenApiVersion::V2 {
         return value;
     }
     match ty {
@@ -123,23 +131,23 @@ fn item_of(flavor: Flavor, ty: &Type) -> Value {
     value
 }
 
-fn property_of(flavor: Flavor, schema: &Schema, text: Option<&str>) -> Value {
-    let mut value = type_of(flavor, &schema.ty);
+fn property_schema(spec_version: OpenApiVersion, schema: &Schema, text: Option<&str>) -> Value {
+    let mut value = type_schema(spec_version, &schema.ty);
     let is_reference = matches!(schema.ty, Type::Struct(_));
-    if is_reference && flavor == Flavor::V3 && (text.is_some() || schema.default.is_some()) {
+    if is_reference && spec_version == OpenApiVersion::V3 && (text.is_some() || schema.default.is_some()) {
         value = json!({"allOf": [value]});
     }
     if let Some(text) = text {
         value["description"] = text.into();
     }
-    if let (Some(default), Flavor::V3) = (&schema.default, flavor) {
+    if let (Some(default), OpenApiVersion::V3) = (&schema.default, spec_version) {
         value["default"] = default.clone();
     }
-    extensions(&mut value, schema);
+    add_extensions(&mut value, schema);
     value
 }
 
-fn extensions(value: &mut Value, schema: &Schema) {
+fn add_extensions(value: &mut Value, schema: &Schema) {
     match &schema.list_type {
         Some(ListType::Atomic) => value["x-kubernetes-list-type"] = "atomic".into(),
         Some(ListType::Set) => value["x-kubernetes-list-type"] = "set".into(),

@@ -4,29 +4,29 @@ fn api() -> OpenApi {
     OpenApi::new(Kinds::builtin().clone())
 }
 
-fn v3(place: &str) -> Value {
-    serde_json::from_slice(&api().v3(place).unwrap().bytes).unwrap()
+fn v3(group_version: &str) -> Value {
+    serde_json::from_slice(&api().v3(group_version).unwrap().bytes).unwrap()
 }
 
-/// Every `$ref` below a value.
-fn references(value: &Value, found: &mut Vec<String>) {
+/// Recursively collects every `$ref` in a value.
+fn collect_references(value: &Value, found: &mut Vec<String>) {
     match value {
         Value::Object(map) => {
             for (key, value) in map {
                 match value.as_str() {
                     Some(target) if key == "$ref" => found.push(target.to_owned()),
-                    _ => references(value, found),
+                    _ => collect_references(value, found),
                 }
             }
         }
-        Value::Array(items) => items.iter().for_each(|item| references(item, found)),
+        Value::Array(items) => items.iter().for_each(|item| collect_references(item, found)),
         _ => {}
     }
 }
 
 fn check_references(value: &Value) {
     let mut found = Vec::new();
-    references(value, &mut found);
+    collect_references(value, &mut found);
     assert!(!found.is_empty());
     for target in found {
         assert!(value.pointer(target.strip_prefix('#').unwrap()).is_some(), "{target}");
@@ -34,20 +34,20 @@ fn check_references(value: &Value) {
 }
 
 #[test]
-fn every_reference_is_defined() {
+fn openapi_v3_references_all_resolve() {
     let api = api();
     let index: Value = serde_json::from_slice(&api.v3_index()).unwrap();
-    for (place, entry) in index["paths"].as_object().unwrap() {
-        let document = api.v3(place).unwrap();
+    for (group_version, entry) in index["paths"].as_object().unwrap() {
+        let document = api.v3(group_version).unwrap();
         let url = entry["serverRelativeURL"].as_str().unwrap();
-        assert_eq!(url, format!("/openapi/v3/{place}?hash={}", document.hash));
+        assert_eq!(url, format!("/openapi/v3/{group_version}?hash={}", document.hash));
         check_references(&serde_json::from_slice(&document.bytes).unwrap());
     }
     assert!(api.v3("apis/nothing/v1").is_none());
 }
 
 #[test]
-fn patches_tell_clients_what_the_server_can_do() {
+fn openapi_patch_advertises_field_validation_and_dry_run() {
     let document = v3("apis/apps/v1");
     let patch = &document["paths"]["/apis/apps/v1/namespaces/{namespace}/deployments/{name}"]["patch"];
     assert_eq!(patch["x-kubernetes-action"], "patch");
@@ -60,27 +60,27 @@ fn patches_tell_clients_what_the_server_can_do() {
 }
 
 #[test]
-fn operations_say_what_comes_back() {
+fn openapi_operations_declare_response_codes_and_schemas() {
     let document = v3("api/v1");
     let operation = |path: &str, method: &str| {
         document["paths"][format!("/api/v1/namespaces/{{namespace}}/{path}")][method].clone()
     };
-    let answers = |path: &str| {
+    let delete_responses = |path: &str| {
         let responses = operation(path, "delete")["responses"].clone();
         let codes: Vec<String> = responses.as_object().unwrap().keys().cloned().collect();
         let schema = responses["200"]["content"]["application/json"]["schema"]["$ref"].clone();
         (codes.join(" "), schema.as_str().unwrap().rsplit('.').next().unwrap().to_owned())
     };
     let expected = |codes: &str, kind: &str| (codes.to_owned(), kind.to_owned());
-    assert_eq!(answers("pods/{name}"), expected("200 202 401", "Pod"));
-    assert_eq!(answers("configmaps/{name}"), expected("200 202 401", "Status"));
-    assert_eq!(answers("pods"), expected("200 401", "Status"));
+    assert_eq!(delete_responses("pods/{name}"), expected("200 202 401", "Pod"));
+    assert_eq!(delete_responses("configmaps/{name}"), expected("200 202 401", "Status"));
+    assert_eq!(delete_responses("pods"), expected("200 401", "Status"));
     let connect = &operation("pods/{name}/exec", "get")["operationId"];
     assert_eq!(connect, "connectCoreV1GetNamespacedPodExec");
 }
 
 #[test]
-fn schemas_look_as_upstream_publishes_them() {
+fn openapi_schemas_match_upstream_format() {
     let document = v3("apis/apps/v1");
     let schemas = &document["components"]["schemas"];
     let spec = &schemas["io.k8s.api.apps.v1.DeploymentSpec"];
@@ -102,7 +102,7 @@ fn schemas_look_as_upstream_publishes_them() {
 }
 
 #[test]
-fn version_two_has_everything_in_one_document() {
+fn openapi_v2_is_one_self_contained_document() {
     let value: Value = serde_json::from_slice(&api().v2().bytes).unwrap();
     check_references(&value);
     let create = &value["paths"]["/api/v1/namespaces/{namespace}/pods"]["post"];

@@ -1,58 +1,64 @@
-//! The changes of one kind, from its watch cache, for ever.
+//! An endless stream of one kind's changes from its watch cache, like a reflector.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{Stream, stream};
-use kube_api_storage::cache::{Cache, ChangeKind, Delivery, Entry, Filter, Start, Watcher};
+use kube_api_storage::cache::{
+    CacheEntry, ChangeKind, ObjectFilter, WatchCache, WatchMessage, WatchStart, Watcher,
+};
 
-/// What happened.
+/// A change to the set of watched objects.
 #[derive(Debug)]
-pub(crate) enum Step {
-    /// These are all the objects there are; whatever was known before is out of date.
-    All(Vec<Arc<Entry>>),
-    /// An object came or changed.
-    Put(Arc<Entry>),
-    /// The object of this key went.
-    Gone(Bytes),
+pub(crate) enum ReflectorEvent {
+    /// The complete list of objects, which replaces all earlier state.
+    Replace(Vec<Arc<CacheEntry>>),
+    /// An object was added or modified.
+    Upsert(Arc<CacheEntry>),
+    /// The object with this key was deleted.
+    Delete(Bytes),
 }
 
-/// How long to wait before the next attempt to begin.
-const RETRY: Duration = Duration::from_millis(100);
+/// The delay before retrying a watch that failed to start.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// Follows the objects that match, first with all there are. Whenever changes may have been missed, it begins again.
-pub(crate) fn follow(cache: Cache, filter: Filter) -> impl Stream<Item = Step> + Send + 'static {
+/// Streams the objects that match `filter`, starting with a full list. Relists whenever events may have been
+/// missed.
+pub(crate) fn follow(
+    cache: WatchCache,
+    filter: ObjectFilter,
+) -> impl Stream<Item = ReflectorEvent> + Send + 'static {
     stream::unfold((cache, filter, None::<Watcher>), |(cache, filter, mut watcher)| async move {
         while let Some(current) = &mut watcher {
-            let step = match current.next().await {
-                Some(Delivery::Change(told)) if told.kind == ChangeKind::Deleted => {
-                    Step::Gone(told.entry.key.clone())
+            let event = match current.next().await {
+                Some(WatchMessage::Change(change)) if change.kind == ChangeKind::Deleted => {
+                    ReflectorEvent::Delete(change.entry.key.clone())
                 }
-                Some(Delivery::Change(told)) => Step::Put(Arc::clone(&told.entry)),
-                Some(Delivery::Bookmark(_)) => continue,
+                Some(WatchMessage::Change(change)) => ReflectorEvent::Upsert(Arc::clone(&change.entry)),
+                Some(WatchMessage::Bookmark(_)) => continue,
                 None => break,
             };
-            return Some((step, (cache, filter, watcher)));
+            return Some((event, (cache, filter, watcher)));
         }
-        let (all, begun) = begin(&cache, &filter).await;
-        Some((Step::All(all), (cache, filter, Some(begun))))
+        let (all, new_watcher) = list_and_watch(&cache, &filter).await;
+        Some((ReflectorEvent::Replace(all), (cache, filter, Some(new_watcher))))
     })
 }
 
-async fn begin(cache: &Cache, filter: &Filter) -> (Vec<Arc<Entry>>, Watcher) {
+async fn list_and_watch(cache: &WatchCache, filter: &ObjectFilter) -> (Vec<Arc<CacheEntry>>, Watcher) {
     loop {
         if cache.wait_ready().await.is_ok()
-            && let Ok(mut watcher) = cache.watch(filter.clone(), Start::Current, false)
+            && let Ok(mut watcher) = cache.watch(filter.clone(), WatchStart::Current, false)
         {
-            let initial = std::iter::from_fn(|| watcher.initial());
+            let initial = std::iter::from_fn(|| watcher.next_initial());
             let entry = |delivery| match delivery {
-                Delivery::Change(told) => Some(Arc::clone(&told.entry)),
-                Delivery::Bookmark(_) => None,
+                WatchMessage::Change(change) => Some(Arc::clone(&change.entry)),
+                WatchMessage::Bookmark(_) => None,
             };
             let all = initial.filter_map(entry).collect();
             return (all, watcher);
         }
-        tokio::time::sleep(RETRY).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 }

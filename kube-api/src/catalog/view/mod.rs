@@ -1,8 +1,9 @@
-//! Objects of some kinds, compiled to what decisions need.
+//! Views: in-memory state compiled from the objects of some kinds, for per-request decisions such as authorization.
 //!
-//! Whoever decides about every request must not read the store, nor wait. A view follows the watch caches of its kinds and compiles
-//! their objects anew when one of them changed; readers share what was compiled last. Many changes in a row are compiled once, and
-//! compiling takes a small part of the time at most, however large it is: then a view is late by a few times what one round takes.
+//! Code that runs on every request must not read the store or block. A view follows the watch caches of its
+//! kinds and recompiles when an object changes, and readers share the latest result. A burst of changes is
+//! compiled once. Compilation is throttled to a small fraction of the time, however large the input, so a
+//! view can lag by a few times the duration of one compilation.
 
 mod follow;
 mod objects;
@@ -18,31 +19,32 @@ use futures::stream::{self, BoxStream};
 use futures::{FutureExt, StreamExt};
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::Result;
-use kube_api_storage::cache::{Cache, Filter};
+use kube_api_storage::cache::{ObjectFilter, WatchCache};
 use kube_api_storage::request::{ListOptions, Query};
 use serde_json::Value;
 use tokio::sync::watch;
 
-pub(crate) use follow::{Step, follow};
-pub(crate) use objects::Objects;
+pub(crate) use follow::{ReflectorEvent, follow};
+pub(crate) use objects::ViewObjects;
 
 use crate::catalog::Reader;
 
-/// Group and plural of a kind.
+/// The API group and plural resource name of a kind.
 pub(crate) type KindName = (&'static str, &'static str);
 
-/// For how many times as long as it compiled a view rests.
-const REST: u32 = 4;
-/// After so many times as long without a change it keeps no decoded objects: to decode them again is a small part of the time too.
-const QUIET: u32 = 50;
-const AT_LEAST: Duration = Duration::from_millis(100);
+/// The pause after a compilation, as a multiple of the compilation's duration.
+const PAUSE_FACTOR: u32 = 4;
+/// The idle time after which a view drops its decoded objects, as a multiple of the last compilation's
+/// duration. Decoding them again then also takes only a small fraction of the time.
+const IDLE_FACTOR: u32 = 50;
+const MIN_IDLE_TIME: Duration = Duration::from_millis(100);
 
-/// What the objects of some kinds mean at the moment. Cheap to clone.
-pub(crate) struct View<T>(watch::Receiver<Shown<T>>);
+/// A continuously updated value compiled from the objects of some kinds. Cheap to clone.
+pub(crate) struct View<T>(watch::Receiver<ViewState<T>>);
 
-struct Shown<T> {
+struct ViewState<T> {
     value: Arc<T>,
-    /// Whether every kind was listed.
+    /// Whether the initial list of every kind has been received.
     is_ready: bool,
 }
 
@@ -59,96 +61,104 @@ impl<T> fmt::Debug for View<T> {
 }
 
 impl<T> View<T> {
-    /// What was compiled last. Before the first lists have been read it is what no objects at all give.
+    /// Returns the latest compiled value. Until the initial lists arrive, this is the value compiled from no
+    /// objects.
     pub(crate) fn get(&self) -> Arc<T> {
         Arc::clone(&self.0.borrow().value)
     }
 
-    /// Waits until it may show something else. `false`: the server is gone.
+    /// Waits until the value may have changed. Returns `false` if the server has shut down.
     pub(crate) async fn changed(&mut self) -> bool {
         self.0.changed().await.is_ok()
     }
 
-    /// Waits until the objects that there were at the start are compiled, or the server is gone.
+    /// Waits until the initial lists are compiled, or the server shuts down.
     pub(crate) async fn ready(&self) {
-        self.until(|_| true).await;
+        self.wait_until(|_| true).await;
     }
 
-    /// Waits until it is ready and shows something, or the server is gone.
-    pub(crate) async fn until(&self, mut shows: impl FnMut(&T) -> bool) {
-        let mut shown = self.0.clone();
-        // An error says that the server is gone.
-        let _ = shown.wait_for(|shown| shown.is_ready && shows(&shown.value)).await;
+    /// Waits until the view is ready and its value satisfies `predicate`, or the server shuts down.
+    pub(crate) async fn wait_until(&self, mut predicate: impl FnMut(&T) -> bool) {
+        let mut state = self.0.clone();
+        // An error means that the server has shut down.
+        let _ = state.wait_for(|state| state.is_ready && predicate(&state.value)).await;
     }
 }
 
 impl Reader {
-    /// Begins to follow these kinds, until the registry is gone. A kind that it does not have has no objects.
+    /// Starts a view over `kinds` that runs until the registry is dropped. A kind that is not served has no
+    /// objects.
     pub(crate) fn view<T: Send + Sync + 'static>(
         &self,
         kinds: &'static [KindName],
-        compile: impl Fn(&Objects) -> T + Send + Sync + 'static,
+        compile: impl Fn(&ViewObjects) -> T + Send + Sync + 'static,
     ) -> View<T> {
-        self.view_within(kinds, "", "", compile)
+        self.filtered_view(kinds, "", "", compile)
     }
 
-    /// The same for objects in a namespace that match a selector, which is given as in a URL: all others cost nothing.
-    pub(crate) fn view_within<T: Send + Sync + 'static>(
+    /// Starts a view over the objects in `namespace` that match the selectors in the URL query string
+    /// `query`. Other objects cost nothing.
+    pub(crate) fn filtered_view<T: Send + Sync + 'static>(
         &self,
         kinds: &'static [KindName],
         namespace: &str,
         query: &str,
-        compile: impl Fn(&Objects) -> T + Send + Sync + 'static,
+        compile: impl Fn(&ViewObjects) -> T + Send + Sync + 'static,
     ) -> View<T> {
-        let objects = Objects::new(kinds);
-        let sources = kinds.iter().filter_map(|name| Some((*name, self.part(*name, namespace, query)?)));
-        let (unlisted, steps): (Vec<_>, Vec<_>) = sources
+        let objects = ViewObjects::new(kinds);
+        let sources = kinds
+            .iter()
+            .filter_map(|name| Some((*name, self.filtered_watch_source(*name, namespace, query)?)));
+        let (unlisted, events): (Vec<_>, Vec<_>) = sources
             .map(|(name, (cache, filter))| {
-                (name, follow(cache, filter).map(move |step| (name, step)).boxed())
+                (name, follow(cache, filter).map(move |event| (name, event)).boxed())
             })
             .unzip();
-        let first = Shown { value: Arc::new(compile(&objects)), is_ready: steps.is_empty() };
+        let first = ViewState { value: Arc::new(compile(&objects)), is_ready: events.is_empty() };
         let (sender, receiver) = watch::channel(first);
-        let task = compiling(stream::select_all(steps), objects, unlisted, compile, sender);
+        let task = compile_loop(stream::select_all(events), objects, unlisted, compile, sender);
         let stop = self.stop.clone();
         tokio::spawn(async move { stop.run_until_cancelled(task).await });
         View(receiver)
     }
 
-    /// The same when what was stored when the server began is in it already, and what it has written since.
-    pub(crate) async fn fresh_view<T: Send + Sync + 'static>(
+    /// Starts a view, and waits until it includes everything stored at startup and all of this server's
+    /// writes since.
+    pub(crate) async fn synced_view<T: Send + Sync + 'static>(
         &self,
         kinds: &'static [KindName],
-        compile: impl Fn(&Objects) -> T + Send + Sync + 'static,
+        compile: impl Fn(&ViewObjects) -> T + Send + Sync + 'static,
     ) -> Result<View<T>> {
-        for (cache, _) in kinds.iter().filter_map(|name| self.source(*name)) {
-            cache.wait_own().await?;
+        for (cache, _) in kinds.iter().filter_map(|name| self.watch_source(*name)) {
+            cache.wait_for_own_writes().await?;
         }
         let view = self.view(kinds, compile);
         view.ready().await;
         Ok(view)
     }
 
-    /// All objects of a kind as such a view sees them: a start need not read again what the watch caches list anyway.
-    pub(crate) async fn at_hand(&self, name: KindName) -> Result<Vec<Arc<Value>>> {
-        if let Some((cache, _)) = self.source(name) {
-            cache.wait_own().await?;
+    /// Lists a kind from its watch cache once that includes this server's writes. Saves startup code from
+    /// listing the store a second time.
+    pub(crate) async fn list_synced(&self, name: KindName) -> Result<Vec<Arc<Value>>> {
+        if let Some((cache, _)) = self.watch_source(name) {
+            cache.wait_for_own_writes().await?;
         }
         Lookup::list(self, name.0, name.1, "").await
     }
 
-    /// The cache of a kind and what asks it for everything.
-    pub(crate) fn source(&self, name: KindName) -> Option<(Cache, Filter)> {
-        self.part(name, "", "")
+    /// Returns the watch cache of a kind and a filter that matches all its objects.
+    pub(crate) fn watch_source(&self, name: KindName) -> Option<(WatchCache, ObjectFilter)> {
+        self.filtered_watch_source(name, "", "")
     }
 
-    /// The same for the objects in a namespace that match a selector, which is given as in a URL.
-    pub(crate) fn part(
+    /// Returns the watch cache of a kind and a filter for the objects in `namespace` that match the selectors
+    /// in the URL query string `query`.
+    pub(crate) fn filtered_watch_source(
         &self,
         (group, plural): KindName,
         namespace: &str,
         query: &str,
-    ) -> Option<(Cache, Filter)> {
+    ) -> Option<(WatchCache, ObjectFilter)> {
         let kind = self.catalog().resource(group, plural)?;
         let options = ListOptions::parse(&Query::parse(query), true).ok()?;
         let filter = self.filter(&kind, namespace, "", &options).ok()?;
@@ -156,24 +166,24 @@ impl Reader {
     }
 }
 
-/// What happened to which kind.
-type Steps = stream::SelectAll<BoxStream<'static, (KindName, Step)>>;
+/// The merged event streams of a view, with each event tagged by its kind.
+type EventStreams = stream::SelectAll<BoxStream<'static, (KindName, ReflectorEvent)>>;
 
-/// Takes what comes, and compiles when nothing more is at hand and every kind was listed.
-async fn compiling<T>(
-    mut steps: Steps,
-    mut objects: Objects,
+/// Applies events, and recompiles once no more are pending and every kind has been listed.
+async fn compile_loop<T>(
+    mut events: EventStreams,
+    mut objects: ViewObjects,
     mut unlisted: Vec<KindName>,
-    compile: impl Fn(&Objects) -> T,
-    sender: watch::Sender<Shown<T>>,
+    compile: impl Fn(&ViewObjects) -> T,
+    sender: watch::Sender<ViewState<T>>,
 ) {
     let mut took = None;
-    while let Some(first) = next(&mut steps, &mut objects, took.take()).await {
-        let mut due = Some(first);
-        while let Some((kind, step)) = due {
+    while let Some(first) = next_event(&mut events, &mut objects, took.take()).await {
+        let mut pending = Some(first);
+        while let Some((kind, event)) = pending {
             unlisted.retain(|name| *name != kind);
-            objects.take(kind, step);
-            due = steps.next().now_or_never().flatten();
+            objects.apply(kind, event);
+            pending = events.next().now_or_never().flatten();
         }
         if !unlisted.is_empty() {
             continue;
@@ -182,18 +192,23 @@ async fn compiling<T>(
             return;
         }
         let started = tokio::time::Instant::now();
-        sender.send_replace(Shown { value: Arc::new(compile(&objects)), is_ready: true });
-        tokio::time::sleep(*took.insert(started.elapsed()) * REST).await;
+        sender.send_replace(ViewState { value: Arc::new(compile(&objects)), is_ready: true });
+        tokio::time::sleep(*took.insert(started.elapsed()) * PAUSE_FACTOR).await;
     }
 }
 
-/// What happens next, after a round that `took` so long.
-async fn next(steps: &mut Steps, objects: &mut Objects, took: Option<Duration>) -> Option<(KindName, Step)> {
+/// Waits for the next event. Drops the decoded objects if the wait is long compared to `took`, the duration
+/// of the last compilation.
+async fn next_event(
+    events: &mut EventStreams,
+    objects: &mut ViewObjects,
+    took: Option<Duration>,
+) -> Option<(KindName, ReflectorEvent)> {
     if let Some(took) = took {
-        match tokio::time::timeout((took * QUIET).max(AT_LEAST), steps.next()).await {
-            Ok(step) => return step,
-            Err(_) => objects.shrink(),
+        match tokio::time::timeout((took * IDLE_FACTOR).max(MIN_IDLE_TIME), events.next()).await {
+            Ok(event) => return event,
+            Err(_) => objects.drop_decoded(),
         }
     }
-    steps.next().await
+    events.next().await
 }

@@ -1,4 +1,4 @@
-//! The objects that a view is compiled from.
+//! The input objects from which a view is compiled.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -6,86 +6,91 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use kube_api_schema::dated::Dated;
 use kube_api_schema::nesting;
-use kube_api_storage::cache::Entry;
+use kube_api_schema::versioned_object::VersionedObject;
+use kube_api_storage::cache::CacheEntry;
 use serde_json::Value;
 
-use super::{KindName, Step};
+use super::{KindName, ReflectorEvent};
 
-/// Objects of some kinds, decoded once for each of their versions until nothing changes for a while. One that cannot be read is named once and skipped.
+/// A view's input objects. Each revision is decoded once and cached until the view goes idle. A malformed
+/// object is logged once and skipped.
 #[derive(Debug)]
-pub(crate) struct Objects(Vec<(KindName, BTreeMap<Bytes, Object>)>);
+pub(crate) struct ViewObjects(Vec<(KindName, BTreeMap<Bytes, LazyObject>)>);
 
 #[derive(Debug)]
-struct Object {
-    /// What it is decoded from, which the watch cache shares.
-    text: Dated,
+struct LazyObject {
+    /// The encoded object, shared with the watch cache.
+    encoded: VersionedObject,
     value: OnceLock<Option<Value>>,
-    /// Whether somebody has said that it makes no sense.
-    is_named: AtomicBool,
+    /// Whether the object has already been logged as malformed.
+    is_logged: AtomicBool,
 }
 
-impl Objects {
+impl ViewObjects {
     pub(crate) fn new(kinds: &[KindName]) -> Self {
         Self(kinds.iter().map(|kind| (*kind, BTreeMap::new())).collect())
     }
 
-    /// The objects of a kind as clients read them, in the order of their namespaces and names. There are none of a kind that the view
-    /// was not made for.
-    pub(crate) fn of(&self, group: &str, plural: &str) -> impl Iterator<Item = &Value> {
-        self.all(group, plural).filter_map(|(key, object)| object.value(key))
+    /// Iterates over a kind's objects as clients see them, sorted by namespace and name. Empty for a kind
+    /// that the view does not cover.
+    pub(crate) fn list(&self, group: &str, plural: &str) -> impl Iterator<Item = &Value> {
+        self.entries(group, plural).filter_map(|(key, object)| object.value(key))
     }
 
-    /// What `read` makes of the objects of a kind. One that it cannot make sense of is named once, and skipped.
-    pub(crate) fn read<'o, T, E: Display>(
+    /// Parses each object of a kind with `read`. An object that fails to parse is logged once and skipped.
+    pub(crate) fn parse_each<'o, T, E: Display>(
         &'o self,
         group: &str,
         plural: &str,
         read: impl Fn(&'o Value) -> Result<T, E>,
     ) -> impl Iterator<Item = T> {
-        self.all(group, plural).filter_map(move |(key, object)| {
-            read(object.value(key)?).inspect_err(|error| object.name(key, error)).ok()
+        self.entries(group, plural).filter_map(move |(key, object)| {
+            read(object.value(key)?).inspect_err(|error| object.log_malformed(key, error)).ok()
         })
     }
 
-    /// Adds an object that no cache has.
+    /// Adds an object directly, bypassing the watch cache.
     #[cfg(test)]
     pub(crate) fn add(&mut self, kind: (&str, &str), value: Value) {
-        let objects = self.0.iter_mut().find(|(known, _)| *known == kind).map(|(_, objects)| objects);
+        let objects = self.0.iter_mut().find(|(existing, _)| *existing == kind).map(|(_, objects)| objects);
         let bytes = Bytes::from(value.to_string());
-        let object = Object { value: Some(value).into(), ..Object::new(Dated::new(bytes.clone(), 0)) };
+        let object = LazyObject {
+            value: Some(value).into(),
+            ..LazyObject::new(VersionedObject::new(bytes.clone(), 0))
+        };
         objects.expect("the kind is among those").insert(bytes, object);
     }
 
-    fn all(&self, group: &str, plural: &str) -> impl Iterator<Item = (&Bytes, &Object)> {
+    fn entries(&self, group: &str, plural: &str) -> impl Iterator<Item = (&Bytes, &LazyObject)> {
         let kind = self.0.iter().find(|(kind, _)| *kind == (group, plural));
         kind.into_iter().flat_map(|(_, objects)| objects)
     }
 
-    /// Takes over what happened.
-    pub(super) fn take(&mut self, kind: KindName, step: Step) {
-        let Some((_, objects)) = self.0.iter_mut().find(|(known, _)| *known == kind) else { return };
-        match step {
-            Step::All(entries) => {
+    /// Applies a watch event.
+    pub(super) fn apply(&mut self, kind: KindName, event: ReflectorEvent) {
+        let Some((_, objects)) = self.0.iter_mut().find(|(existing, _)| *existing == kind) else { return };
+        match event {
+            ReflectorEvent::Replace(entries) => {
                 let mut before = std::mem::take(objects);
-                let same = |entry: &Arc<Entry>| {
-                    let known = before.remove(&entry.key).filter(|known| known.text == entry.object());
-                    (entry.key.clone(), known.unwrap_or_else(|| Object::new(entry.object())))
+                let reuse_or_create = |entry: &Arc<CacheEntry>| {
+                    let existing =
+                        before.remove(&entry.key).filter(|existing| existing.encoded == entry.object());
+                    (entry.key.clone(), existing.unwrap_or_else(|| LazyObject::new(entry.object())))
                 };
-                *objects = entries.iter().map(same).collect();
+                *objects = entries.iter().map(reuse_or_create).collect();
             }
-            Step::Put(entry) => {
-                objects.insert(entry.key.clone(), Object::new(entry.object()));
+            ReflectorEvent::Upsert(entry) => {
+                objects.insert(entry.key.clone(), LazyObject::new(entry.object()));
             }
-            Step::Gone(key) => {
+            ReflectorEvent::Delete(key) => {
                 objects.remove(&key);
             }
         }
     }
 
-    /// Gives up what is decoded, which takes ten times the room of its text.
-    pub(super) fn shrink(&mut self) {
+    /// Drops the decoded objects, which take about ten times the memory of their encoded form.
+    pub(super) fn drop_decoded(&mut self) {
         self.0
             .iter_mut()
             .flat_map(|(_, objects)| objects.values_mut())
@@ -93,18 +98,19 @@ impl Objects {
     }
 }
 
-impl Object {
-    fn new(text: Dated) -> Self {
-        Self { text, value: OnceLock::new(), is_named: AtomicBool::new(false) }
+impl LazyObject {
+    fn new(encoded: VersionedObject) -> Self {
+        Self { encoded, value: OnceLock::new(), is_logged: AtomicBool::new(false) }
     }
 
     fn value(&self, key: &Bytes) -> Option<&Value> {
-        let read = || nesting::parse(&self.text.bytes()).inspect_err(|error| self.name(key, error)).ok();
+        let read =
+            || nesting::parse(&self.encoded.bytes()).inspect_err(|error| self.log_malformed(key, error)).ok();
         self.value.get_or_init(read).as_ref()
     }
 
-    fn name(&self, key: &Bytes, error: &impl Display) {
-        if !self.is_named.swap(true, Ordering::Relaxed) {
+    fn log_malformed(&self, key: &Bytes, error: &impl Display) {
+        if !self.is_logged.swap(true, Ordering::Relaxed) {
             tracing::error!(?key, %error, "skipping malformed stored object");
         }
     }

@@ -2,89 +2,89 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use kube_api_kinds::kinds::Kinds;
 use kube_api_schema::object::meta;
-use kube_api_storage::cache::Entry;
+use kube_api_storage::cache::CacheEntry;
 use kube_api_storage::config::Config;
 use kube_store::{MemoryStore, Store, StoreExt};
 
 use super::*;
 
-const MAPS: &[KindName] = &[("", "configmaps"), ("", "no-such-kind")];
+const CONFIG_MAP_KINDS: &[KindName] = &[("", "configmaps"), ("", "no-such-kind")];
 
-fn registry(store: &Arc<dyn Store>) -> Reader {
+fn start_reader(store: &Arc<dyn Store>) -> Reader {
     Reader::start(Arc::clone(store), Arc::clone(Kinds::builtin()), Config::default())
 }
 
-fn names(objects: &Objects) -> Vec<String> {
-    objects.of("", "configmaps").map(|map| meta(map, "name").to_owned()).collect()
+fn names(objects: &ViewObjects) -> Vec<String> {
+    objects.list("", "configmaps").map(|map| meta(map, "name").to_owned()).collect()
 }
 
-fn entry(name: &str) -> Arc<Entry> {
+fn entry(name: &str) -> Arc<CacheEntry> {
     let kind = Kinds::builtin().find("", "v1", "configmaps").unwrap();
     let stored = format!(r#"{{"metadata":{{"name":"{name}"}}}}"#);
     let key = name.to_owned().into();
-    Arc::new(Entry::new(kind, key, stored.to_string().into(), 1).unwrap())
+    Arc::new(CacheEntry::new(kind, key, stored.to_string().into(), 1).unwrap())
 }
 
 #[tokio::test]
-async fn a_view_shows_what_is_stored() {
+async fn view_tracks_stored_objects() {
     let store: Arc<dyn Store> = Arc::new(MemoryStore::new());
     let (root, object) = ("/registry/core/configmaps/n/", |n| format!(r#"{{"metadata":{{"name":"{n}"}}}}"#));
     store.put(format!("{root}a"), object("a")).await.unwrap();
-    let registry = registry(&store);
-    let view = registry.view(MAPS, names);
+    let reader = start_reader(&store);
+    let view = reader.view(CONFIG_MAP_KINDS, names);
     view.ready().await;
     assert_eq!(*view.get(), ["a"]);
     store.put(format!("{root}broken"), r#"{"metadata":{"name":"broken"},"data":{"a":tru}}"#).await.unwrap();
     store.put(format!("{root}b"), object("b")).await.unwrap();
-    view.until(|names| names == &["a", "b"]).await;
+    view.wait_until(|names| names == &["a", "b"]).await;
     store.delete(format!("{root}a")).await.unwrap();
-    view.until(|names| names == &["b"]).await;
-    registry.stop.cancel();
-    // It ends with the server, and shows what it showed last.
-    view.until(|_| false).await;
+    view.wait_until(|names| names == &["b"]).await;
+    reader.stop.cancel();
+    // The view stops with the server and keeps its last value.
+    view.wait_until(|_| false).await;
     assert_eq!(*view.get(), ["b"]);
 }
 
 #[tokio::test]
-async fn changes_in_a_row_are_compiled_once() {
+async fn view_compiles_burst_of_changes_once() {
     let kind = ("", "configmaps");
-    let mut steps = vec![(kind, Step::All(vec![entry("old"), entry("gone")]))];
-    steps.extend((10..60).map(|number| (kind, Step::Put(entry(&number.to_string())))));
-    steps.push((kind, Step::Gone("gone".into())));
-    let (sender, receiver) = watch::channel(Shown { value: Arc::new(Vec::new()), is_ready: false });
+    let mut events = vec![(kind, ReflectorEvent::Replace(vec![entry("old"), entry("gone")]))];
+    events.extend((10..60).map(|number| (kind, ReflectorEvent::Upsert(entry(&number.to_string())))));
+    events.push((kind, ReflectorEvent::Delete("gone".into())));
+    let (sender, receiver) = watch::channel(ViewState { value: Arc::new(Vec::new()), is_ready: false });
     let rounds = AtomicUsize::new(0);
-    let compile = |objects: &Objects| {
+    let compile = |objects: &ViewObjects| {
         rounds.fetch_add(1, Ordering::Relaxed);
         names(objects)
     };
-    let steps = stream::select_all([stream::iter(steps).boxed()]);
-    compiling(steps, Objects::new(MAPS), vec![kind], compile, sender).await;
-    let shown = View(receiver).get();
-    assert_eq!((shown.len(), shown.last().map(String::as_str)), (51, Some("old")));
+    let events = stream::select_all([stream::iter(events).boxed()]);
+    compile_loop(events, ViewObjects::new(CONFIG_MAP_KINDS), vec![kind], compile, sender).await;
+    let compiled = View(receiver).get();
+    assert_eq!((compiled.len(), compiled.last().map(String::as_str)), (51, Some("old")));
     assert_eq!(rounds.into_inner(), 1);
 }
 
 #[test]
-fn what_makes_no_sense_is_skipped() {
-    let mut objects = Objects::new(MAPS);
-    objects.take(MAPS[0], Step::All(vec![entry("1"), entry("x"), entry("3")]));
-    let numbers = |objects: &Objects| -> Vec<u32> {
-        objects.read("", "configmaps", |map| meta(map, "name").parse::<u32>()).collect()
+fn view_skips_unparsable_objects() {
+    let mut objects = ViewObjects::new(CONFIG_MAP_KINDS);
+    objects.apply(CONFIG_MAP_KINDS[0], ReflectorEvent::Replace(vec![entry("1"), entry("x"), entry("3")]));
+    let numbers = |objects: &ViewObjects| -> Vec<u32> {
+        objects.parse_each("", "configmaps", |map| meta(map, "name").parse::<u32>()).collect()
     };
     assert_eq!(numbers(&objects), [1, 3]);
-    objects.take(MAPS[0], Step::All(vec![entry("3"), entry("4")]));
+    objects.apply(CONFIG_MAP_KINDS[0], ReflectorEvent::Replace(vec![entry("3"), entry("4")]));
     assert_eq!(numbers(&objects), [3, 4]);
 }
 
 #[test]
-fn what_was_given_up_is_decoded_again() {
-    let mut objects = Objects::new(MAPS);
-    // Only what is decoded from its text has a version.
-    objects.add(MAPS[0], serde_json::json!({"metadata": {"name": "a"}}));
-    let versions = |objects: &Objects| -> Vec<String> {
-        objects.of("", "configmaps").map(|map| meta(map, "resourceVersion").to_owned()).collect()
+fn view_decodes_dropped_objects_again() {
+    let mut objects = ViewObjects::new(CONFIG_MAP_KINDS);
+    // Only an object decoded from its stored bytes has a resourceVersion.
+    objects.add(CONFIG_MAP_KINDS[0], serde_json::json!({"metadata": {"name": "a"}}));
+    let versions = |objects: &ViewObjects| -> Vec<String> {
+        objects.list("", "configmaps").map(|map| meta(map, "resourceVersion").to_owned()).collect()
     };
     assert_eq!(versions(&objects), [""]);
-    objects.shrink();
+    objects.drop_decoded();
     assert_eq!(versions(&objects), ["0"]);
 }

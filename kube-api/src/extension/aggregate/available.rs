@@ -1,45 +1,47 @@
-//! Whether a Service has what an API needs, as far as its objects say, in upstream's words.
+//! Checks the Service and EndpointSlices behind an `APIService`, with upstream's reasons and messages.
 
 use std::sync::Arc;
 
 use kube_api_schema::object::text;
-use kube_api_schema::pointer::Reach;
+use kube_api_schema::pointer::ValueExt;
 use serde_json::Value;
 
-use crate::catalog::aggregated::remote::Reference;
+use crate::catalog::aggregated::remote::ServiceReference;
 
-/// The reason and the message of what is missing.
-pub(super) fn problem(
-    reference: &Reference,
+/// Returns the reason and message for the `Available` condition if the Service cannot serve the API.
+pub(super) fn unavailable_reason(
+    reference: &ServiceReference,
     service: Option<&Value>,
     slices: &[Arc<Value>],
 ) -> Option<(&'static str, String)> {
-    let Reference { namespace, name, port } = reference;
-    let what = format!("service/{name} in {namespace:?}");
+    let ServiceReference { namespace, name, port } = reference;
+    let description = format!("service/{name} in {namespace:?}");
     let Some(service) = service else {
-        return Some(("ServiceNotFound", format!("{what} is not present")));
+        return Some(("ServiceNotFound", format!("{description} is not present")));
     };
-    // Others are reached without endpoints.
+    // The endpoint check applies only to ClusterIP Services.
     if text(service, "/spec/type") != "ClusterIP" {
         return None;
     }
-    let Some(found) = items(service, "/spec/ports").find(|known| known["port"] == *port) else {
-        return Some(("ServicePortError", format!("{what} is not listening on port {port}")));
+    let Some(found) = items(service, "/spec/ports").find(|entry| entry["port"] == *port) else {
+        return Some(("ServicePortError", format!("{description} is not listening on port {port}")));
     };
     let port = text(found, "/name");
-    let is_own = |slice: &&Arc<Value>| text(slice, "/metadata/labels/kubernetes.io~1service-name") == name;
-    let mut own = slices.iter().filter(is_own).peekable();
-    if own.peek().is_none() {
-        return Some(("EndpointsNotFound", format!("cannot find endpointslices for {what}")));
+    let belongs_to_service =
+        |slice: &&Arc<Value>| text(slice, "/metadata/labels/kubernetes.io~1service-name") == name;
+    let mut service_slices = slices.iter().filter(belongs_to_service).peekable();
+    if service_slices.peek().is_none() {
+        return Some(("EndpointsNotFound", format!("cannot find endpointslices for {description}")));
     }
     let is_ready = |slice: &Value| {
-        items(slice, "/endpoints").any(|one| one.at("/conditions/ready") != Some(&Value::Bool(false)))
+        items(slice, "/endpoints")
+            .any(|endpoint| endpoint.at("/conditions/ready") != Some(&Value::Bool(false)))
     };
     let has_port = |slice: &Value| {
-        items(slice, "/ports").any(|known| text(known, "/name") == port && known["port"].is_u64())
+        items(slice, "/ports").any(|entry| text(entry, "/name") == port && entry["port"].is_u64())
     };
-    let is_served = own.any(|slice| is_ready(slice) && has_port(slice));
-    let missing = || format!("endpointslices for {what} have no addresses with port name {port:?}");
+    let is_served = service_slices.any(|slice| is_ready(slice) && has_port(slice));
+    let missing = || format!("endpointslices for {description} have no addresses with port name {port:?}");
     (!is_served).then(|| ("MissingEndpoints", missing()))
 }
 
@@ -54,8 +56,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_missing_is_named() {
-        let reference = Reference { namespace: "n".to_owned(), name: "s".to_owned(), port: 443 };
+    fn apiservice_availability_reports_missing_service_port_or_endpoints() {
+        let reference = ServiceReference { namespace: "n".to_owned(), name: "s".to_owned(), port: 443 };
         let service = |kind: &str, port: u16| json!({"spec": {"type": kind, "ports": [{"name": "https", "port": port}]}});
         let slice = |service: &str, port: &str, ready: Value| {
             json!({
@@ -83,7 +85,7 @@ mod tests {
             (Some(service("ClusterIP", 443)), vec![slice("s", "https", Value::Null)], None),
         ] {
             let slices: Vec<Arc<Value>> = slices.into_iter().map(Arc::new).collect();
-            let found = problem(&reference, service.as_ref(), &slices);
+            let found = unavailable_reason(&reference, service.as_ref(), &slices);
             let found = found.as_ref().map(|(reason, message)| (*reason, message.as_str()));
             assert_eq!(found, expected, "{service:?}");
         }

@@ -1,28 +1,30 @@
-//! Aggregated APIs: versions of API groups that somebody else answers for.
+//! The aggregation layer: API group versions that are served by other servers.
 //!
-//! Who is asked is a service in this process ([`crate::Builder::aggregated`]), or a server behind a Service that an `APIService` names. A
-//! request for such an API takes the same first steps as every other (who asks, and may they), and then goes there as it is, with nothing of
-//! what authenticated it: a server behind a Service reads in the headers `X-Remote-…` who asks, and believes them for the sake of this
-//! server's certificate ([`crate::Builder::proxy_client`]).
+//! The backend is an in-process service ([`crate::Builder::aggregated`]), or an extension API server behind
+//! the Service named by an `APIService`. A request is authenticated and authorized like any other, and then
+//! proxied without its credentials. An extension API server reads the user from the `X-Remote-*` headers,
+//! which it trusts because of this server's proxy client certificate ([`crate::Builder::proxy_client`]).
 //!
 //! # Rules
-//! - Every version of a group has an `APIService` object, as upstream: those of built-in kinds are made when the server starts, those of
-//!   definitions come and go with them.
-//! - One that names a Service is looked at every half a minute, and when something about the Service changes. While its condition `Available`
-//!   is not true, requests for it are answered by 503. Others never wait for it.
-//! - Discovery and OpenAPI show aggregated APIs beside the server's own, in the order of their priorities. Documents of OpenAPI 3 come from
-//!   whoever answers for the API.
-//! - A redirect is not followed, and not handed back.
-//! - The core group and `apiregistration.k8s.io` are always this server's.
+//! - Every group version has an `APIService` object, as upstream. Those for built-in kinds are created at
+//!   startup, and those for CRDs are created and deleted with the CRDs.
+//! - An `APIService` that names a Service is checked every 30 seconds and whenever the Service changes. While
+//!   its `Available` condition is not true, its requests fail with 503. Requests for other APIs never wait
+//!   for it.
+//! - Discovery and OpenAPI list aggregated APIs together with the local ones, in priority order. OpenAPI v3
+//!   documents are proxied from the API's backend.
+//! - A redirect from a backend is neither followed nor returned to the client.
+//! - The core group and `apiregistration.k8s.io` are always served locally.
 //!
 //! # Limits
-//! - A Service is reached at its cluster address, as upstream does by default, so that this machine needs a proxy for Services.
-//! - A server that has OpenAPI 2 only is not in the documents of version 3.
+//! - A Service is dialed at its cluster IP, as upstream does by default, so the host needs a Service proxy
+//!   such as kube-proxy.
+//! - An extension API server that publishes only OpenAPI v2 is missing from the v3 documents.
 
+mod api_service;
+mod auto_register;
 mod available;
-mod keeper;
-mod register;
-mod registered;
+mod monitor;
 mod routes;
 mod status;
 mod trust;
@@ -32,24 +34,25 @@ use std::sync::Arc;
 use kube_api_pki::pki::Identity;
 use kube_api_schema::error::Result;
 
-pub(crate) use trust::Trust;
+pub(crate) use trust::ClusterAuthenticationInfo;
 
-use crate::catalog::aggregated::remote::Way;
+use crate::catalog::aggregated::remote::DialContext;
 use crate::catalog::view::KindName;
-use crate::net::node::{Direct, NodeConnector};
+use crate::net::node::{DirectConnector, NodeConnector};
 use crate::registry::Registry;
-use registered::Registered;
-use routes::Routes;
+use api_service::ApiServiceInfo;
+use routes::ProxyRoutes;
 
 const GROUP: &str = "apiregistration.k8s.io";
 const PLURAL: &str = "apiservices";
 const KINDS: &[KindName] = &[(GROUP, PLURAL)];
 
-/// Serves what the `APIService` objects say, and follows them as long as the registry is there. It does nothing where they are no kind.
-/// Services are reached by `connector`, or else over TCP; `identity` is what this server shows there.
+/// Serves the APIs registered by `APIService` objects, and watches those objects until the registry is
+/// dropped. Does nothing if the `APIService` kind is not served. Services are dialed through `connector`, or
+/// directly over TCP. `identity` is the proxy client certificate.
 ///
 /// # Errors
-/// When they cannot be read.
+/// Fails if the `APIService` objects cannot be read.
 pub(crate) async fn start(
     registry: &Arc<Registry>,
     connector: Option<Arc<dyn NodeConnector>>,
@@ -58,14 +61,18 @@ pub(crate) async fn start(
     if registry.kind(GROUP, "v1", PLURAL).is_err() {
         return Ok(());
     }
-    let known = registry.fresh_view(KINDS, Registered::all).await?;
-    let connector = connector.unwrap_or_else(|| Arc::new(Direct));
-    let mut routes = Routes::new(
-        Way { reader: Arc::downgrade(&registry.reader), connector, identity, files },
+    let api_services = registry.synced_view(KINDS, ApiServiceInfo::list).await?;
+    let connector = connector.unwrap_or_else(|| Arc::new(DirectConnector));
+    let mut routes = ProxyRoutes::new(
+        DialContext { reader: Arc::downgrade(&registry.reader), connector, identity, identity_files: files },
         Arc::downgrade(registry),
     );
-    routes.serve(registry, &known.get());
-    tokio::spawn(routes.run(known.clone()));
-    tokio::spawn(register::run(Arc::downgrade(registry), known, registry.served.changes()));
+    routes.sync(registry, &api_services.get());
+    tokio::spawn(routes.run(api_services.clone()));
+    tokio::spawn(auto_register::run(
+        Arc::downgrade(registry),
+        api_services,
+        registry.shared_catalog.changes(),
+    ));
     Ok(())
 }

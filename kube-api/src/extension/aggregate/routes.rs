@@ -1,4 +1,4 @@
-//! Which APIs are passed on, as the `APIService` objects say.
+//! Keeps the set of proxied APIs in sync with the `APIService` objects.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -8,78 +8,100 @@ use serde_json::Value;
 use tokio::sync::Notify;
 
 use super::GROUP;
-use super::keeper::Keeper;
-use super::registered::Registered;
-use crate::catalog::aggregated::apis::Api;
-use crate::catalog::aggregated::backend::Backend;
+use super::api_service::ApiServiceInfo;
+use super::monitor::AvailabilityMonitor;
+use crate::catalog::aggregated::apis::AggregatedApi;
+use crate::catalog::aggregated::backend::ApiBackend;
 use crate::catalog::aggregated::priority::Priority;
-use crate::catalog::aggregated::remote::Way;
+use crate::catalog::aggregated::remote::DialContext;
 use crate::catalog::view::View;
 use crate::registry::Registry;
 
-/// One task for each API, and what they found out last.
+/// The availability monitor and the latest state of each proxied API.
 #[derive(Debug)]
-pub(super) struct Routes {
-    way: Arc<Way>,
+pub(super) struct ProxyRoutes {
+    dial_context: Arc<DialContext>,
     registry: Weak<Registry>,
-    keepers: BTreeMap<String, (Keeper, Arc<Api>)>,
-    news: Arc<Notify>,
+    monitors: BTreeMap<String, (AvailabilityMonitor, Arc<AggregatedApi>)>,
+    documents_changed: Arc<Notify>,
 }
 
-impl Routes {
-    pub(super) fn new(way: Way, registry: Weak<Registry>) -> Self {
-        Self { way: Arc::new(way), registry, keepers: BTreeMap::new(), news: Arc::default() }
-    }
-
-    /// Serves those of these that name a Service.
-    pub(super) fn serve(&mut self, registry: &Registry, known: &[Registered]) {
-        let mut before = std::mem::take(&mut self.keepers);
-        for one in known.iter().filter(|one| one.is_remote() && is_to_be_left(&one.spec)) {
-            let kept = self.keep(one, before.remove(&one.name));
-            self.keepers.insert(one.name.clone(), kept);
+impl ProxyRoutes {
+    pub(super) fn new(dial_context: DialContext, registry: Weak<Registry>) -> Self {
+        Self {
+            dial_context: Arc::new(dial_context),
+            registry,
+            monitors: BTreeMap::new(),
+            documents_changed: Arc::default(),
         }
-        registry.served.pass_on(self.keepers.values().map(|(_, api)| Arc::clone(api)).collect());
     }
 
-    /// What is the same goes on.
-    fn keep(&self, one: &Registered, before: Option<(Keeper, Arc<Api>)>) -> (Keeper, Arc<Api>) {
-        let (keeper, api) = before.map_or((None, None), |(keeper, api)| (Some(keeper), Some(api)));
-        let known = keeper.as_ref().map(Keeper::documents).unwrap_or_default();
-        let keeper = keeper.filter(|keeper| keeper.spec == one.spec);
-        let keeper = keeper.unwrap_or_else(|| {
-            Keeper::start(&one.name, &one.spec, (&self.way, &self.registry), known, &self.news)
+    /// Publishes a proxied API for each `APIService` that names a Service.
+    pub(super) fn sync(&mut self, registry: &Registry, api_services: &[ApiServiceInfo]) {
+        let mut before = std::mem::take(&mut self.monitors);
+        for api_service in api_services
+            .iter()
+            .filter(|api_service| api_service.is_remote() && is_proxyable(&api_service.spec))
+        {
+            let route = self.sync_route(api_service, before.remove(&api_service.name));
+            self.monitors.insert(api_service.name.clone(), route);
+        }
+        registry
+            .shared_catalog
+            .set_remote_apis(self.monitors.values().map(|(_, api)| Arc::clone(api)).collect());
+    }
+
+    /// Builds the monitor and API for an `APIService`, reusing the previous ones if they are unchanged.
+    fn sync_route(
+        &self,
+        api_service: &ApiServiceInfo,
+        before: Option<(AvailabilityMonitor, Arc<AggregatedApi>)>,
+    ) -> (AvailabilityMonitor, Arc<AggregatedApi>) {
+        let (monitor, api) = before.map_or((None, None), |(monitor, api)| (Some(monitor), Some(api)));
+        let documents = monitor.as_ref().map(AvailabilityMonitor::documents).unwrap_or_default();
+        let monitor = monitor.filter(|monitor| monitor.spec == api_service.spec);
+        let monitor = monitor.unwrap_or_else(|| {
+            AvailabilityMonitor::start(
+                &api_service.name,
+                &api_service.spec,
+                (&self.dial_context, &self.registry),
+                documents,
+                &self.documents_changed,
+            )
         });
-        let number = |key: &str| one.spec.get(key).and_then(Value::as_u64).and_then(|n| n.try_into().ok());
-        let next = Api {
-            group: text(&one.spec, "/group").to_owned(),
-            version: text(&one.spec, "/version").to_owned(),
+        let number =
+            |key: &str| api_service.spec.get(key).and_then(Value::as_u64).and_then(|n| n.try_into().ok());
+        let next = AggregatedApi {
+            group: text(&api_service.spec, "/group").to_owned(),
+            version: text(&api_service.spec, "/version").to_owned(),
             priority: Priority {
                 group: number("groupPriorityMinimum").unwrap_or_default(),
                 version: number("versionPriority").unwrap_or_default(),
             },
-            is_available: text(&one.available, "/status") == "True",
-            is_registered: false,
-            backend: Backend::Remote(Arc::clone(&keeper.remote)),
-            documents: keeper.documents(),
+            is_available: text(&api_service.available, "/status") == "True",
+            is_auto_registered: false,
+            backend: ApiBackend::Remote(Arc::clone(&monitor.remote)),
+            documents: monitor.documents(),
         };
         let api = api.filter(|api| api.is_same(&next)).unwrap_or_else(|| Arc::new(next));
-        (keeper, api)
+        (monitor, api)
     }
 
-    /// Goes on until the registry is gone.
-    pub(super) async fn run(mut self, mut known: View<Vec<Registered>>) {
+    /// Resyncs on every change until the registry is dropped.
+    pub(super) async fn run(mut self, mut api_services: View<Vec<ApiServiceInfo>>) {
         loop {
             tokio::select! {
-                goes_on = known.changed() => if !goes_on { return },
-                () = self.news.notified() => {}
+                is_running = api_services.changed() => if !is_running { return },
+                () = self.documents_changed.notified() => {}
             }
             let Some(registry) = self.registry.upgrade() else { return };
-            self.serve(&registry, &known.get());
+            self.sync(&registry, &api_services.get());
         }
     }
 }
 
-/// The core group, and the one that says who answers, are always this server's: nobody could take back what locks everybody out.
-fn is_to_be_left(spec: &Value) -> bool {
+/// Whether a group may be proxied. The core group and `apiregistration.k8s.io` are always served locally,
+/// because a lockout from them could not be undone.
+fn is_proxyable(spec: &Value) -> bool {
     !matches!(text(spec, "/group"), "" | GROUP)
 }

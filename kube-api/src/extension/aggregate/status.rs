@@ -1,46 +1,46 @@
-//! The condition `Available`.
+//! Updates the `Available` condition of an `APIService`.
 
-use kube_api_kinds::apply::Live;
-use kube_api_kinds::kinds::Part;
+use kube_api_kinds::apply::LiveObject;
+use kube_api_kinds::kinds::UpdateTarget;
 use kube_api_schema::error::Result;
 use kube_api_schema::object::{field_mut, text};
 use kube_api_storage::user::User;
 use serde_json::{Value, json};
 
 use super::{GROUP, PLURAL};
-use crate::registry::own_options;
-use crate::registry::{Registry, Subject};
+use crate::registry::server_write_options;
+use crate::registry::{Registry, RequestSubject};
 
-/// What is said about an API that this server answers itself.
-pub(super) const LOCAL: &str = "Local APIServices are always available";
+/// The condition message for a locally served API.
+pub(super) const LOCAL_MESSAGE: &str = "Local APIServices are always available";
 
-/// Writes status, reason and message of the condition; the others stay.
-pub(super) async fn write(registry: &Registry, name: &str, says: [&str; 3]) -> Result<()> {
-    let mut subject = Subject::new(&registry.kind(GROUP, "v1", PLURAL)?, "", name, User::server());
+/// Writes the status, reason and message of the `Available` condition. Other conditions are unchanged.
+pub(super) async fn write(registry: &Registry, name: &str, fields: [&str; 3]) -> Result<()> {
+    let mut subject = RequestSubject::new(&registry.kind(GROUP, "v1", PLURAL)?, "", name, User::server());
     subject.subresource = "status".to_owned();
     let now = registry.config.clock.rfc3339();
-    let make = |live: &Live| {
+    let make = |live: &LiveObject| {
         let mut object = live.object.clone();
-        settle(&mut object, says, &now);
+        set_available_condition(&mut object, fields, &now);
         Ok(object.into())
     };
-    registry.change(&subject, Part::Status, &own_options()?, make).await.map(drop)
+    registry.guaranteed_update(&subject, UpdateTarget::Status, &server_write_options()?, make).await.map(drop)
 }
 
-/// The condition changes in its place, and keeps its time unless the status is another one.
-fn settle(object: &mut Value, [status, reason, message]: [&str; 3], now: &str) {
+/// Updates the `Available` condition in place. `lastTransitionTime` changes only if the status does.
+fn set_available_condition(object: &mut Value, [status, reason, message]: [&str; 3], now: &str) {
     let conditions = field_mut(object, "status").entry("conditions").or_insert_with(|| json!([]));
     let Value::Array(conditions) = conditions else { return };
-    let known = conditions.iter_mut().find(|known| known["type"] == "Available");
-    let since = match &known {
-        Some(known) if known["status"] == status => text(known, "/lastTransitionTime").to_owned(),
+    let existing = conditions.iter_mut().find(|existing| existing["type"] == "Available");
+    let since = match &existing {
+        Some(existing) if existing["status"] == status => text(existing, "/lastTransitionTime").to_owned(),
         _ => now.to_owned(),
     };
     let condition = json!({
         "type": "Available", "status": status, "lastTransitionTime": since, "reason": reason, "message": message,
     });
-    match known {
-        Some(known) => *known = condition,
+    match existing {
+        Some(existing) => *existing = condition,
         None => conditions.push(condition),
     }
 }
@@ -50,14 +50,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_condition_has_the_time_of_its_last_change() {
+    fn available_condition_keeps_transition_time_until_status_changes() {
         let mut object = json!({"status": {"conditions": [{"type": "Other"}]}});
-        for (says, now, since) in
+        for (fields, now, since) in
             [(["False", "A", "a"], "1", "1"), (["False", "B", "b"], "2", "1"), (["True", "C", "c"], "3", "3")]
         {
-            settle(&mut object, says, now);
+            set_available_condition(&mut object, fields, now);
             let condition = &object["status"]["conditions"][1];
-            let [status, reason, message] = says;
+            let [status, reason, message] = fields;
             let expected = json!({
                 "type": "Available", "status": status, "lastTransitionTime": since, "reason": reason, "message": message,
             });

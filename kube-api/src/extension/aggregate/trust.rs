@@ -1,11 +1,12 @@
-//! What aggregated servers have to know of this one's clients, in the ConfigMap where they look for it.
+//! Publishes the client CA and front proxy settings for extension API servers in the
+//! `extension-apiserver-authentication` ConfigMap.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use jiff::Timestamp;
 use kube_api_schema::error::Result;
-use kube_api_storage::reload::EVERY;
+use kube_api_storage::reload::POLL_INTERVAL;
 use kube_api_storage::user::User;
 use serde_json::{Map, Value, json};
 use tokio::sync::watch;
@@ -14,58 +15,58 @@ use x509_parser::pem::Pem;
 use crate::bootstrap;
 use crate::net::serve::FrontProxies;
 use crate::policy::auth::RequestHeaders;
-use crate::registry::{Registry, Subject};
+use crate::registry::{Registry, RequestSubject};
 
 const NAMESPACE: &str = "kube-system";
 const NAME: &str = "extension-apiserver-authentication";
-const BEGIN: &str = "-----BEGIN CERTIFICATE-----";
-const END: &str = "-----END CERTIFICATE-----";
-/// How long to wait after it could not be written.
-const RETRY: Duration = Duration::from_secs(1);
-/// After how many looks at the authorities it is looked whether the ConfigMap is still there: about once a minute.
-const ROUNDS: usize = 12;
-/// For how many seconds an authority is kept that is good no more.
-const LATE: i64 = 300;
+const PEM_BEGIN: &str = "-----BEGIN CERTIFICATE-----";
+const PEM_END: &str = "-----END CERTIFICATE-----";
+/// The delay before retrying a failed write of the ConfigMap.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// The number of CA polls between checks that the ConfigMap still exists: about one check a minute.
+const POLLS_PER_RESYNC: usize = 12;
+/// The time for which an expired CA certificate stays in the bundle, in seconds.
+const EXPIRY_GRACE_SECONDS: i64 = 300;
 
-/// See the module.
+/// The client authentication settings that are published to extension API servers.
 #[derive(Debug, Default)]
-pub(crate) struct Trust {
-    /// The authority of clients, PEM.
+pub(crate) struct ClusterAuthenticationInfo {
+    /// The client CA bundle, in PEM.
     pub(crate) client_ca: String,
-    /// The same where it may change.
-    pub(crate) client_cas: Option<watch::Receiver<Arc<str>>>,
-    /// Front proxies, whose authority may change, and what they say.
+    /// The reloadable client CA bundle, which takes precedence over `client_ca`.
+    pub(crate) dynamic_client_ca: Option<watch::Receiver<Arc<str>>>,
+    /// The front proxies with their reloadable CA, and the request headers that they set.
     pub(crate) proxies: Option<(FrontProxies, RequestHeaders)>,
 }
 
-impl Trust {
-    /// Writes it whenever it is not there, or the authorities have changed. There is nothing to write without an authority.
+impl ClusterAuthenticationInfo {
+    /// Writes the ConfigMap whenever it is missing or a CA has changed. Returns if no CA is configured.
     pub(crate) async fn publish(self, registry: Weak<Registry>) {
         let (mut written, mut round) = (Map::new(), 0_usize);
         loop {
-            let own = self.data();
-            let Some(registry) = registry.upgrade().filter(|_| !own.is_empty()) else { return };
-            let is_due = own != written || round.is_multiple_of(ROUNDS);
-            let outcome = if is_due { write(&registry, &own).await } else { Ok(()) };
+            let local = self.data();
+            let Some(registry) = registry.upgrade().filter(|_| !local.is_empty()) else { return };
+            let is_due = local != written || round.is_multiple_of(POLLS_PER_RESYNC);
+            let outcome = if is_due { write(&registry, &local).await } else { Ok(()) };
             drop(registry);
-            let pause = match outcome {
+            let delay = match outcome {
                 Ok(()) => {
-                    (written, round) = (own, round + 1);
-                    EVERY
+                    (written, round) = (local, round + 1);
+                    POLL_INTERVAL
                 }
                 Err(error) => {
                     tracing::warn!(%error, "failed to publish ConfigMap extension-apiserver-authentication");
                     (written, round) = (Map::new(), 0);
-                    RETRY
+                    RETRY_DELAY
                 }
             };
-            tokio::time::sleep(pause).await;
+            tokio::time::sleep(delay).await;
         }
     }
 
-    /// The authority of clients as it is now.
+    /// Returns the current client CA bundle.
     fn client_ca(&self) -> Arc<str> {
-        self.client_cas
+        self.dynamic_client_ca
             .as_ref()
             .map_or_else(|| self.client_ca.as_str().into(), |now| Arc::clone(&now.borrow()))
     }
@@ -92,55 +93,60 @@ impl Trust {
     }
 }
 
-async fn write(registry: &Registry, own: &Map<String, Value>) -> Result<()> {
+async fn write(registry: &Registry, local: &Map<String, Value>) -> Result<()> {
     let Ok(kind) = registry.kind("", "v1", "configmaps") else { return Ok(()) };
-    let subject = Subject::new(&kind, NAMESPACE, NAME, User::server());
+    let subject = RequestSubject::new(&kind, NAMESPACE, NAME, User::server());
     let now = registry.config.clock.now();
-    bootstrap::settle(registry, &subject, |found| completed(found, own, now)).await.map(drop)
+    bootstrap::create_or_update(registry, &subject, |found| merge_config_map(found, local, now))
+        .await
+        .map(drop)
 }
 
-/// The ConfigMap with what this server says besides others.
-fn completed(map: &Value, own: &Map<String, Value>, now: Timestamp) -> Value {
+/// Returns the ConfigMap with this server's data merged into that of other API servers.
+fn merge_config_map(map: &Value, local: &Map<String, Value>, now: Timestamp) -> Value {
     let mut map = if map.is_object() {
         map.clone()
     } else {
         json!({"kind": "ConfigMap", "apiVersion": "v1", "metadata": {"name": NAME, "namespace": NAMESPACE}})
     };
     let data = kube_api_schema::object::field_mut(&mut map, "data");
-    for (key, value) in own {
-        let known = data.get(key).and_then(Value::as_str).unwrap_or_default();
-        let all = joined(known, value.as_str().unwrap_or_default(), now);
+    for (key, value) in local {
+        let existing = data.get(key).and_then(Value::as_str).unwrap_or_default();
+        let all = merge_value(existing, value.as_str().unwrap_or_default(), now);
         data.insert(key.clone(), all.into());
     }
     map
 }
 
-/// What several servers say together: certificates one after another, less those that are good no more, or a list. What a server said before
-/// its authority changed stays, since others may say it still.
-fn joined(known: &str, own: &str, now: Timestamp) -> String {
-    if let Ok(own) = serde_json::from_str::<Vec<String>>(own) {
-        let mut all: Vec<String> = serde_json::from_str(known).unwrap_or_default();
-        let new: Vec<String> = own.into_iter().filter(|name| !all.contains(name)).collect();
+/// Merges this server's value into the existing one: the union of two JSON lists, or of two PEM bundles
+/// without expired certificates. A CA that this server has rotated out stays, since other API servers may
+/// still use it.
+fn merge_value(existing: &str, local: &str, now: Timestamp) -> String {
+    if let Ok(local) = serde_json::from_str::<Vec<String>>(local) {
+        let mut all: Vec<String> = serde_json::from_str(existing).unwrap_or_default();
+        let new: Vec<String> = local.into_iter().filter(|name| !all.contains(name)).collect();
         all.extend(new);
         return json!(all).to_string();
     }
     let mut all: Vec<&str> = Vec::new();
-    let certificates = known.split_inclusive(END).chain(own.split_inclusive(END));
-    // Others may write the same ones without the text that stands before each.
-    for certificate in
-        certificates.filter(|text| text.ends_with(END)).filter_map(|text| text.get(text.rfind(BEGIN)?..))
+    let certificates = existing.split_inclusive(PEM_END).chain(local.split_inclusive(PEM_END));
+    // Compare only the PEM blocks, because other servers may write the same certificates without the
+    // preceding text.
+    for certificate in certificates
+        .filter(|text| text.ends_with(PEM_END))
+        .filter_map(|text| text.get(text.rfind(PEM_BEGIN)?..))
     {
-        if !all.contains(&certificate) && !is_over(certificate, now) {
+        if !all.contains(&certificate) && !is_expired(certificate, now) {
             all.push(certificate);
         }
     }
     all.iter().map(|certificate| format!("{certificate}\n")).collect()
 }
 
-fn is_over(certificate: &str, now: Timestamp) -> bool {
+fn is_expired(certificate: &str, now: Timestamp) -> bool {
     let end = |pem: Pem| Some(pem.parse_x509().ok()?.validity().not_after.timestamp());
     let pem = Pem::iter_from_buffer(certificate.as_bytes()).next().and_then(std::result::Result::ok);
-    pem.and_then(end).is_some_and(|end| end < now.as_second() - LATE)
+    pem.and_then(end).is_some_and(|end| end < now.as_second() - EXPIRY_GRACE_SECONDS)
 }
 
 #[cfg(test)]
@@ -149,10 +155,10 @@ mod tests {
     use kube_api_pki::pki::Pki;
 
     #[test]
-    fn what_several_servers_say_is_joined() {
-        let certificate = |text: &str| format!("{BEGIN}\n{text}\n{END}\n");
+    fn authentication_configmap_merges_values_of_several_servers() {
+        let certificate = |text: &str| format!("{PEM_BEGIN}\n{text}\n{PEM_END}\n");
         let (a, b) = (certificate("a"), certificate("b"));
-        for (known, own, expected) in [
+        for (existing, local, expected) in [
             ("", a.as_str(), a.clone()),
             (&a, &a, a.clone()),
             (&a, &b, format!("{a}{b}")),
@@ -160,16 +166,16 @@ mod tests {
             ("", r#"["x"]"#, r#"["x"]"#.to_owned()),
             (r#"["x"]"#, r#"["x","y"]"#, r#"["x","y"]"#.to_owned()),
         ] {
-            assert_eq!(joined(known, own, Timestamp::UNIX_EPOCH), expected);
+            assert_eq!(merge_value(existing, local, Timestamp::UNIX_EPOCH), expected);
         }
     }
 
     #[test]
-    fn an_authority_that_is_over_goes() {
-        let folder = tempfile::tempdir().unwrap();
+    fn authentication_configmap_drops_expired_ca() {
+        let dir = tempfile::tempdir().unwrap();
         let (now, hour) = (Timestamp::now(), jiff::SignedDuration::from_hours(1));
-        let pki = Pki::open(folder.path(), now).unwrap();
-        assert_eq!(joined(pki.ca_pem(), "", now + hour).trim(), pki.ca_pem().trim());
-        assert_eq!(joined(pki.ca_pem(), "", now + hour * 24 * 365 * 50), "");
+        let pki = Pki::open(dir.path(), now).unwrap();
+        assert_eq!(merge_value(pki.ca_pem(), "", now + hour).trim(), pki.ca_pem().trim());
+        assert_eq!(merge_value(pki.ca_pem(), "", now + hour * 24 * 365 * 50), "");
     }
 }

@@ -1,4 +1,4 @@
-//! The task that follows definitions.
+//! The controller task that watches CRDs.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -6,149 +6,161 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
-use kube_api_kinds::apply::Live;
-use kube_api_kinds::crd::definition::{is_in_condition, precedence};
-use kube_api_kinds::crd::names::Claims;
-use kube_api_kinds::crd::rows::{Rows, basis, rows};
+use kube_api_kinds::apply::LiveObject;
+use kube_api_kinds::crd::crd_kinds::{CrdKinds, build_kinds, kinds_fingerprint};
+use kube_api_kinds::crd::definition::{is_condition_true, version_priority};
+use kube_api_kinds::crd::names::UsedNames;
 use kube_api_kinds::crd::{GROUP, PLURAL, conditions};
-use kube_api_kinds::kinds::{Kind, Part};
+use kube_api_kinds::kinds::{Kind, UpdateTarget};
 use kube_api_schema::Level;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::nesting;
 use kube_api_schema::object::{is_deleting, meta};
-use kube_api_schema::pointer::Reach;
-use kube_api_storage::cache::{Cache, Entry, Filter, Start, Watcher};
+use kube_api_schema::pointer::ValueExt;
+use kube_api_storage::cache::{CacheEntry, ObjectFilter, WatchCache, WatchStart, Watcher};
 use kube_api_storage::request::{ListOptions, Query};
 use kube_api_storage::user::User;
 use serde_json::Value;
 
 use super::cleanup;
-use crate::registry::own_options;
-use crate::registry::{Proposal, Registry, Subject};
+use crate::registry::server_write_options;
+use crate::registry::{ProposedObject, Registry, RequestSubject};
 
-/// How long to wait after something went wrong, and at most if it goes on like that.
-const RETRY: Duration = Duration::from_millis(200);
-const LAST_RETRY: Duration = Duration::from_secs(10);
+/// The initial and maximum backoff after a failure.
+const INITIAL_BACKOFF: Duration = Duration::from_millis(200);
+const MAX_BACKOFF: Duration = Duration::from_secs(10);
 
-/// Serves the definitions that there are, and follows them as long as the registry is there. It does nothing where they are no kind.
+/// Serves the existing CRDs, and watches CRDs until the registry is dropped. Does nothing if the CRD kind is
+/// not served.
 ///
 /// # Errors
-/// When the definitions cannot be read.
+/// Fails if the CRDs cannot be read.
 pub(crate) async fn start(registry: &Arc<Registry>) -> Result<()> {
     let Ok(kind) = registry.kind(GROUP, "v1", PLURAL) else { return Ok(()) };
-    let mut definitions = Definitions { kind, known: BTreeMap::new() };
-    let (cache, filter) = definitions.source(registry)?;
-    cache.wait_own().await?;
+    let mut controller = CrdController { kind, crds: BTreeMap::new() };
+    let (cache, filter) = controller.watch_source(registry)?;
+    cache.wait_for_own_writes().await?;
     let entries = cache.list(&filter, 0).1;
     if !entries.is_empty() {
-        definitions.take(&entries).await;
-        // The rest is written later: a webhook that is asked about it may run in this very cluster.
-        definitions.serve(registry);
+        controller.update_cache(&entries).await;
+        // Status updates are deferred, because an admission webhook for them may run in this same cluster.
+        controller.publish_kinds(registry);
     }
-    tokio::spawn(definitions.follow(Arc::downgrade(registry)));
+    tokio::spawn(controller.run(Arc::downgrade(registry)));
     Ok(())
 }
 
-/// The definitions as they were seen last.
+/// The CRD controller, with the last observed state of every CRD.
 #[derive(Debug)]
-struct Definitions {
+struct CrdController {
     kind: Arc<Kind>,
-    known: BTreeMap<Bytes, Known>,
+    crds: BTreeMap<Bytes, CachedCrd>,
 }
 
-/// A definition without the schemas, which are large, and what it serves.
+/// A CRD without its large schemas, and the kinds that it serves.
 #[derive(Debug)]
-struct Known {
-    /// What it was read from.
-    entry: Weak<Entry>,
-    outline: Value,
+struct CachedCrd {
+    /// The watch cache entry that the CRD was parsed from.
+    entry: Weak<CacheEntry>,
+    summary: Value,
     basis: Value,
-    rows: Arc<Rows>,
+    rows: Arc<CrdKinds>,
 }
 
-impl Definitions {
-    fn source(&self, registry: &Registry) -> Result<(Cache, Filter)> {
+impl CrdController {
+    fn watch_source(&self, registry: &Registry) -> Result<(WatchCache, ObjectFilter)> {
         let everything = ListOptions::parse(&Query::default(), true)?;
         let filter = registry.filter(&self.kind, "", "", &everything)?;
         Ok((registry.cache(&self.kind)?, filter))
     }
 
-    fn subject(&self, name: &str) -> Subject {
-        Subject::new(&self.kind, "", name, User::server())
+    fn subject(&self, name: &str) -> RequestSubject {
+        RequestSubject::new(&self.kind, "", name, User::server())
     }
 
-    /// The status of a definition, which is all that the server itself writes: who is asked about definitions is not asked about that.
-    fn status(&self, name: &str) -> Subject {
-        Subject { subresource: "status".to_owned(), ..self.subject(name) }
+    /// Returns the target for a CRD's `status` subresource. The server writes only through that, so
+    /// admission webhooks for the main resource are not called.
+    fn status_subject(&self, name: &str) -> RequestSubject {
+        RequestSubject { subresource: "status".to_owned(), ..self.subject(name) }
     }
 
-    async fn follow(mut self, registry: Weak<Registry>) {
+    async fn run(mut self, registry: Weak<Registry>) {
         loop {
-            let Some(source) = registry.upgrade().map(|registry| self.source(&registry)) else { return };
-            // Without a source the definitions are served no more.
+            let Some(source) = registry.upgrade().map(|registry| self.watch_source(&registry)) else {
+                return;
+            };
+            // There is no watch cache once the CRD kind is no longer served.
             let Ok((cache, filter)) = source else { return };
             if cache.wait_ready().await.is_ok()
-                && let Ok(watcher) = cache.watch(filter, Start::Current, false)
+                && let Ok(watcher) = cache.watch(filter, WatchStart::Current, false)
             {
                 drop(cache);
-                self.read(&registry, watcher).await;
+                self.process_watch(&registry, watcher).await;
             }
-            tokio::time::sleep(RETRY).await;
+            tokio::time::sleep(INITIAL_BACKOFF).await;
         }
     }
 
-    /// Looks at the definitions whenever one of them changes, until changes may have been missed.
-    async fn read(&mut self, registry: &Weak<Registry>, mut watcher: Watcher) {
+    /// Reconciles on every CRD change, until the watch ends and events may have been missed.
+    async fn process_watch(&mut self, registry: &Weak<Registry>, mut watcher: Watcher) {
         while watcher.next().await.is_some() {
-            let mut pause = RETRY;
+            let mut backoff = INITIAL_BACKOFF;
             loop {
-                // Many changes in a row are looked at once.
+                // Drain pending events, so that a burst causes one reconcile.
                 while let Some(Some(_)) = watcher.next().now_or_never() {}
                 let Some(registry) = registry.upgrade() else { return };
-                let Err(error) = self.round(&registry).await else { break };
+                let Err(error) = self.reconcile(&registry).await else { break };
                 drop(registry);
                 tracing::warn!(%error, "CRD sync failed, retrying");
-                // Whatever changes meanwhile need not wait.
-                if let Ok(None) = tokio::time::timeout(pause, watcher.next()).await {
+                // A new change cuts the backoff short.
+                if let Ok(None) = tokio::time::timeout(backoff, watcher.next()).await {
                     return;
                 }
-                pause = (pause * 2).min(LAST_RETRY);
+                backoff = (backoff * 2).min(MAX_BACKOFF);
             }
         }
     }
 
-    /// Looks at all definitions: gives names, serves those that are established, and cleans up after those that go.
-    async fn round(&mut self, registry: &Arc<Registry>) -> Result<()> {
-        let (cache, filter) = self.source(registry)?;
+    /// Reconciles all CRDs: accepts names, serves the established CRDs, and starts cleanup for terminating ones.
+    async fn reconcile(&mut self, registry: &Arc<Registry>) -> Result<()> {
+        let (cache, filter) = self.watch_source(registry)?;
         let (revision, entries, _) = cache.list(&filter, 0);
-        self.take(&entries).await;
-        self.serve(registry);
+        self.update_cache(&entries).await;
+        self.publish_kinds(registry);
         let (mut has_written, mut outcome) = (false, Ok(()));
-        for settled in self.changes(&registry.config.clock.rfc3339()) {
-            match self.write(registry, &settled).await {
+        for updated in self.status_updates(&registry.config.clock.rfc3339()) {
+            match self.write_status(registry, &updated).await {
                 Ok(()) => has_written = true,
-                // One that cannot be written keeps none of the others.
+                // A failed status write must not block the other CRDs.
                 Err(error) => outcome = Err(error),
             }
         }
-        for known in self.known.values().filter(|known| is_deleting(&known.outline)) {
-            cleanup::begin(registry, self.status(meta(&known.outline, "name")), &known.outline, &known.rows);
+        for cached in self.crds.values().filter(|cached| is_deleting(&cached.summary)) {
+            cleanup::spawn(
+                registry,
+                self.status_subject(meta(&cached.summary, "name")),
+                &cached.summary,
+                &cached.rows,
+            );
         }
-        // What was written comes back and is looked at then.
+        // A status write triggers another reconcile through the watch, so the revision counts as synced only
+        // if nothing was written.
         if !has_written {
-            registry.defined.send_if_modified(|settled| std::mem::replace(settled, revision) != revision);
+            registry
+                .crd_revision
+                .send_if_modified(|updated| std::mem::replace(updated, revision) != revision);
         }
         outcome
     }
 
-    async fn take(&mut self, entries: &[Arc<Entry>]) {
-        let mut before = std::mem::take(&mut self.known);
+    async fn update_cache(&mut self, entries: &[Arc<CacheEntry>]) {
+        let mut before = std::mem::take(&mut self.crds);
         for entry in entries {
-            let known = before.remove(&entry.key);
-            let is_same = known.as_ref().is_some_and(|known| known.entry.as_ptr() == Arc::as_ptr(entry));
-            let next = match known {
-                Some(known) if is_same => known,
-                known => match Known::read(self.kind.level(), entry, known) {
+            let cached = before.remove(&entry.key);
+            let is_same = cached.as_ref().is_some_and(|cached| cached.entry.as_ptr() == Arc::as_ptr(entry));
+            let next = match cached {
+                Some(cached) if is_same => cached,
+                cached => match CachedCrd::parse(self.kind.level(), entry, cached) {
                     Ok(next) => next,
                     Err(error) => {
                         tracing::error!(key = ?entry.key, %error, "skipping malformed CRD");
@@ -156,75 +168,82 @@ impl Definitions {
                     }
                 },
             };
-            self.known.insert(entry.key.clone(), next);
+            self.crds.insert(entry.key.clone(), next);
             if !is_same {
-                // Reading one takes long, and others have something to do too.
+                // Parsing a CRD is slow, so let other tasks run.
                 tokio::task::yield_now().await;
             }
         }
     }
 
-    fn serve(&self, registry: &Registry) {
-        let rows = || self.known.values().map(|known| &known.rows);
+    fn publish_kinds(&self, registry: &Registry) {
+        let rows = || self.crds.values().map(|cached| &cached.rows);
         let mut served: Vec<Arc<Kind>> = rows().flat_map(|rows| &rows.served).cloned().collect();
-        served.sort_by_cached_key(|row| (row.group.clone(), precedence(&row.version), row.plural.clone()));
-        registry.served.define(served, rows().filter_map(|rows| rows.stored.clone()).collect());
+        served.sort_by_cached_key(|row| {
+            (row.group.clone(), version_priority(&row.version), row.plural.clone())
+        });
+        registry
+            .shared_catalog
+            .set_crd_kinds(served, rows().filter_map(|rows| rows.storage.clone()).collect());
     }
 
-    /// The definitions whose status is not as it should be, with the right one.
-    fn changes(&self, now: &str) -> Vec<Value> {
-        let mut settled: BTreeMap<&Bytes, Value> = BTreeMap::new();
-        for (key, known) in self.known.iter().filter(|(_, known)| conditions::is_open(&known.outline)) {
-            let group = known.outline.at("/spec/group");
-            // With those that were settled just now, so that two that come at once do not get the same name.
-            let all = self.known.iter().map(|(key, known)| settled.get(key).unwrap_or(&known.outline));
-            let claims = Claims::of(all.filter(|other| other.at("/spec/group") == group));
-            let mut definition = known.outline.clone();
-            conditions::settle(&mut definition, &claims, now);
-            if definition["status"] != known.outline["status"] {
-                settled.insert(key, definition);
+    /// Returns the CRDs whose status needs an update, with the new status set.
+    fn status_updates(&self, now: &str) -> Vec<Value> {
+        let mut updated: BTreeMap<&Bytes, Value> = BTreeMap::new();
+        for (key, cached) in
+            self.crds.iter().filter(|(_, cached)| conditions::needs_status_update(&cached.summary))
+        {
+            let group = cached.summary.at("/spec/group");
+            // Include the names accepted in this pass, so that two CRDs created together cannot get the same name.
+            let all = self.crds.iter().map(|(key, cached)| updated.get(key).unwrap_or(&cached.summary));
+            let claims = UsedNames::from_crds(all.filter(|other| other.at("/spec/group") == group));
+            let mut crd = cached.summary.clone();
+            conditions::reconcile_status(&mut crd, &claims, now);
+            if crd["status"] != cached.summary["status"] {
+                updated.insert(key, crd);
             }
         }
-        settled.into_values().collect()
+        updated.into_values().collect()
     }
 
-    /// Writes a status, unless the definition has changed meanwhile, and will be looked at again.
-    async fn write(&self, registry: &Registry, settled: &Value) -> Result<()> {
-        let seen = meta(settled, "resourceVersion");
-        let subject = self.status(meta(settled, "name"));
-        let make = |live: &Live| -> Result<Proposal> {
+    /// Writes a CRD's status. Skips the write if the CRD has changed meanwhile, since that triggers another
+    /// reconcile.
+    async fn write_status(&self, registry: &Registry, updated: &Value) -> Result<()> {
+        let observed_version = meta(updated, "resourceVersion");
+        let subject = self.status_subject(meta(updated, "name"));
+        let make = |live: &LiveObject| -> Result<ProposedObject> {
             let current = &live.object;
-            if meta(current, "resourceVersion") != seen {
+            if meta(current, "resourceVersion") != observed_version {
                 return Err(Error::modified(subject.target()));
             }
             let mut object = current.clone();
-            object["status"] = settled["status"].clone();
+            object["status"] = updated["status"].clone();
             Ok(object.into())
         };
-        let options = own_options()?;
-        match registry.change(&subject, Part::Status, &options, make).await {
+        let options = server_write_options()?;
+        match registry.guaranteed_update(&subject, UpdateTarget::Status, &options, make).await {
             Ok(_) | Err(Error::Conflict { .. } | Error::NotFound(_)) => Ok(()),
             Err(error) => Err(error),
         }
     }
 }
 
-impl Known {
-    /// Reads a definition; rows that would be the same stay.
-    fn read(level: Level, entry: &Arc<Entry>, before: Option<Self>) -> Result<Self> {
-        let mut definition = nesting::parse(&entry.bytes()).map_err(Error::internal)?;
-        let basis = basis(&definition);
+impl CachedCrd {
+    /// Parses a CRD, and reuses the previously built kinds if their inputs are unchanged.
+    fn parse(level: Level, entry: &Arc<CacheEntry>, before: Option<Self>) -> Result<Self> {
+        let mut crd = nesting::parse(&entry.bytes()).map_err(Error::internal)?;
+        let basis = kinds_fingerprint(&crd);
         let rows = match before {
             Some(before) if before.basis == basis => before.rows,
-            _ if is_in_condition(&definition, "Established") => {
-                Arc::new(rows(level, &definition, super::conversion::webhook))
+            _ if is_condition_true(&crd, "Established") => {
+                Arc::new(build_kinds(level, &crd, super::conversion::webhook))
             }
             _ => Arc::default(),
         };
-        if let Some(spec) = definition.get_mut("spec").and_then(Value::as_object_mut) {
+        if let Some(spec) = crd.get_mut("spec").and_then(Value::as_object_mut) {
             spec.remove("versions");
         }
-        Ok(Self { entry: Arc::downgrade(entry), outline: definition, basis, rows })
+        Ok(Self { entry: Arc::downgrade(entry), summary: crd, basis, rows })
     }
 }
 
@@ -235,13 +254,14 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn an_unchanged_crd_is_not_parsed_again() {
+    async fn unchanged_crd_is_not_parsed_again() {
         let kind = Kinds::builtin().find(GROUP, "v1", PLURAL).unwrap().clone();
         let stored = Bytes::from(r#"{"metadata":{"name":"as.example.com"}}"#);
-        let at = |revision| [Arc::new(Entry::new(&kind, "/a".into(), stored.clone(), revision).unwrap())];
-        let (mut definitions, first) = (Definitions { kind: kind.clone(), known: BTreeMap::new() }, at(2));
-        // It yields after each that it has parsed.
-        let mut parses = |entries: &[_]| definitions.take(entries).now_or_never().is_none();
+        let at =
+            |revision| [Arc::new(CacheEntry::new(&kind, "/a".into(), stored.clone(), revision).unwrap())];
+        let (mut controller, first) = (CrdController { kind: kind.clone(), crds: BTreeMap::new() }, at(2));
+        // `update_cache` yields after each CRD that it parses.
+        let mut parses = |entries: &[_]| controller.update_cache(entries).now_or_never().is_none();
         assert_eq!([parses(&first), parses(&first), parses(&at(3))], [true, false, true]);
     }
 }

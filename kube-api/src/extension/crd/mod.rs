@@ -1,6 +1,8 @@
-//! Follows CRDs: serves the established ones, calls their conversion webhooks, and deletes the objects of deleted ones.
+//! Watches CRDs: serves the established ones, calls their conversion webhooks, and deletes the custom
+//! resources of terminating ones.
 //!
-//! A client that has written a CRD gets its response once the CRD is served or refused; it need not wait for a condition.
+//! The response to a CRD write is sent only once the CRD is served or rejected, so clients need not wait for
+//! the `Established` condition.
 
 mod cleanup;
 mod conversion;

@@ -4,17 +4,17 @@ use std::time::Duration;
 use async_trait::async_trait;
 use tokio::net::TcpStream;
 
-use super::{Connection, NodeAddress, NodeConnector, unchecked};
+use super::{Connection, NodeAddress, NodeConnector, insecure_tls};
 
-/// How long a pod or Service may take to accept a connection: somebody is waiting to hear of it.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// The timeout for connecting to a pod or Service. It is short because a client is waiting for the result.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Reaches what runs in the cluster over TCP, and no agents of nodes.
+/// A connector that dials pods and Services over TCP, but cannot connect to kubelets.
 #[derive(Debug)]
-pub(crate) struct Direct;
+pub(crate) struct DirectConnector;
 
 #[async_trait]
-impl NodeConnector for Direct {
+impl NodeConnector for DirectConnector {
     async fn connect(&self, node: &NodeAddress) -> std::io::Result<Box<dyn Connection>> {
         Err(std::io::Error::other(format!("no node connector is configured to reach the kubelet at {node}")))
     }
@@ -26,8 +26,8 @@ impl NodeConnector for Direct {
             if !tls {
                 return Ok::<Box<dyn Connection>, std::io::Error>(Box::new(stream));
             }
-            Ok(Box::new(unchecked::encrypt(stream, address.ip()).await?))
+            Ok(Box::new(insecure_tls::connect(stream, address.ip()).await?))
         };
-        tokio::time::timeout(PATIENCE, dialled).await?
+        tokio::time::timeout(CONNECT_TIMEOUT, dialled).await?
     }
 }

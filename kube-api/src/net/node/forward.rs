@@ -14,15 +14,16 @@ use hyper_util::rt::TokioIo;
 use super::upgrade::Upgrade;
 use super::{Connection, NodeAddress, NodeConnector, NodeError, tunnel};
 
-/// A kubelet's response as it arrives.
+/// The streaming body of a kubelet's response.
 pub type NodeBody = UnsyncBoxBody<Bytes, hyper::Error>;
 
-/// Hands `request` on to the kubelet at `node` as `path` (path and query) and returns its response. The caller has authorized the request;
-/// what authenticated it is not passed on. See [the module's documentation](super) for upgrades and redirects.
+/// Proxies `request` to `path` (path and query) on the kubelet at `node`, and returns the response. The
+/// caller must have authorized the request; its credentials are not forwarded. See [the module's
+/// documentation](super) for upgrades and redirects.
 ///
 /// # Errors
-/// [`NodeError`] if the request is for an upgrade that can't be had, the kubelet can't be reached, gives no response or one that must not be
-/// passed on.
+/// Returns [`NodeError`] if the requested upgrade is unsupported, or the kubelet is unreachable, does not
+/// respond, or sends a response that must not be forwarded.
 pub async fn forward<B>(
     connector: &dyn NodeConnector,
     node: &NodeAddress,
@@ -33,27 +34,27 @@ where
     B: http_body::Body<Data = Bytes> + Send + Unpin + 'static,
     B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
 {
-    let upgrade = Upgrade::of(&request).map_err(|why| NodeError::Upgrade { why })?;
+    let upgrade = Upgrade::from_request(&request).map_err(|why| NodeError::Upgrade { why })?;
     let client = hyper::upgrade::on(&mut request);
     let path: PathAndQuery = path.parse().map_err(|_| NodeError::Path { path: path.into() })?;
     let connection = connector
         .connect(node)
         .await
         .map_err(|source| NodeError::Unreachable { node: node.clone(), source })?;
-    let answer = send(connection, node, outgoing(request, path, node, upgrade.as_ref())).await?;
-    let refused = |status| NodeError::Answer { node: node.clone(), status };
-    match (answer.status(), upgrade) {
+    let response = send(connection, node, kubelet_request(request, path, node, upgrade.as_ref())).await?;
+    let invalid_response = |status| NodeError::Answer { node: node.clone(), status };
+    match (response.status(), upgrade) {
         (status @ StatusCode::SWITCHING_PROTOCOLS, Some(upgrade)) => {
-            joined(answer, upgrade, client).ok_or_else(|| refused(status))
+            complete_upgrade(response, upgrade, client).ok_or_else(|| invalid_response(status))
         }
-        (status, _) if status.is_informational() || status.is_redirection() => Err(refused(status)),
-        (status, Some(_)) if status.is_success() => Err(refused(status)),
-        (_, Some(_)) => Ok(explained(answer)),
-        (_, None) => Ok(answer.map(BodyExt::boxed_unsync)),
+        (status, _) if status.is_informational() || status.is_redirection() => Err(invalid_response(status)),
+        (status, Some(_)) if status.is_success() => Err(invalid_response(status)),
+        (_, Some(_)) => Ok(rejected_upgrade_response(response)),
+        (_, None) => Ok(response.map(BodyExt::boxed_unsync)),
     }
 }
 
-/// Sends a request over a connection of its own.
+/// Sends one HTTP/1.1 request over a dedicated connection.
 pub(super) async fn send<B>(
     connection: Box<dyn Connection>,
     node: &NodeAddress,
@@ -70,14 +71,14 @@ where
     sender.send_request(request).await.map_err(broken)
 }
 
-fn outgoing<B>(
+fn kubelet_request<B>(
     request: Request<B>,
     path: PathAndQuery,
     node: &NodeAddress,
     upgrade: Option<&Upgrade>,
 ) -> Request<B> {
     let (mut parts, body) = request.into_parts();
-    drop_identity(&mut parts.headers);
+    strip_identity_headers(&mut parts.headers);
     for name in [COOKIE, CONNECTION] {
         parts.headers.remove(name);
     }
@@ -89,53 +90,55 @@ fn outgoing<B>(
     }
     parts.version = http::Version::HTTP_11;
     parts.uri = Uri::from(path);
-    // The incoming connection's upgrade must not be taken for the outgoing one's.
+    // Clear the extensions, so that the incoming connection's upgrade handle is not mistaken for the outgoing
+    // one's.
     parts.extensions = http::Extensions::new();
     Request::from_parts(parts, body)
 }
 
-/// Takes out what says who asks: that is between the caller and this server.
-pub(crate) fn drop_identity(headers: &mut HeaderMap) {
-    let identity = |name: &HeaderName| {
+/// Removes the authorization, front proxy and impersonation headers, which are meant only for this server.
+pub(crate) fn strip_identity_headers(headers: &mut HeaderMap) {
+    let is_identity_header = |name: &HeaderName| {
         name.as_str().starts_with("x-remote-") || name.as_str().starts_with("impersonate-")
     };
-    let private: Vec<_> = headers.keys().filter(|name| identity(name)).cloned().collect();
+    let private: Vec<_> = headers.keys().filter(|name| is_identity_header(name)).cloned().collect();
     for name in private.iter().chain(&[AUTHORIZATION, PROXY_AUTHORIZATION]) {
         headers.remove(name);
     }
 }
 
-/// Joins both connections once each side has switched protocols, and returns the 101 that makes the client's switch; `None` if the agent
-/// has switched to something else than was asked.
-pub(super) fn joined(
-    mut answer: Response<Incoming>,
+/// Relays between the two connections once both have switched protocols, and returns the 101 response for the
+/// client. Returns `None` if the kubelet switched to a protocol other than the requested one.
+pub(super) fn complete_upgrade(
+    mut response: Response<Incoming>,
     upgrade: Upgrade,
     client: OnUpgrade,
 ) -> Option<Response<NodeBody>> {
-    let agreed = upgrade.agreed(answer.headers())?;
-    let agent = hyper::upgrade::on(&mut answer);
+    let switching = upgrade.switching_response(response.headers())?;
+    let backend = hyper::upgrade::on(&mut response);
     tokio::spawn(async move {
-        let (client, agent) = match tokio::try_join!(client, agent) {
+        let (client, backend) = match tokio::try_join!(client, backend) {
             Ok(both) => both,
             Err(error) => return tracing::debug!(%error, "connection upgrade failed"),
         };
         if let Upgrade::Tunnel(_) = upgrade {
-            return tunnel::carry(client, agent).await;
+            return tunnel::relay_websocket(client, backend).await;
         }
-        let copied = super::relay::relay(TokioIo::new(client), TokioIo::new(agent)).await;
+        let copied = super::relay::relay(TokioIo::new(client), TokioIo::new(backend)).await;
         if let Err(error) = copied {
             tracing::debug!(%error, "failed to relay upgraded connection");
         }
     });
-    Some(agreed.map(|()| Empty::new().map_err(|never| match never {}).boxed_unsync()))
+    Some(switching.map(|()| Empty::new().map_err(|never| match never {}).boxed_unsync()))
 }
 
-/// Why the agent refuses an upgrade: its words and nothing else, and the connection closed behind them.
-pub(super) fn explained(answer: Response<Incoming>) -> Response<NodeBody> {
-    let (mut parts, body) = answer.into_parts();
-    let kind = parts.headers.remove(CONTENT_TYPE);
+/// Builds the response for an upgrade that the kubelet rejected. Keeps only its status, body and content
+/// type, and closes the connection.
+pub(super) fn rejected_upgrade_response(response: Response<Incoming>) -> Response<NodeBody> {
+    let (mut parts, body) = response.into_parts();
+    let content_type = parts.headers.remove(CONTENT_TYPE);
     parts.headers.clear();
-    kind.map(|kind| parts.headers.insert(CONTENT_TYPE, kind));
+    content_type.map(|content_type| parts.headers.insert(CONTENT_TYPE, content_type));
     parts.headers.insert(CONNECTION, HeaderValue::from_static("close"));
     Response::from_parts(parts, body.boxed_unsync())
 }

@@ -8,20 +8,20 @@
 //! connection, so that nothing pipelined behind the request can reach the kubelet: a kubelet's error is returned with
 //! its message, and any other response becomes an error.
 //!
-//! Redirects are neither followed nor returned: a kubelet has no reason to redirect anybody.
+//! Redirects are neither followed nor returned, because a kubelet has no legitimate reason to send one.
 //!
-//! Requests for pods and for other ports of nodes are proxied unchanged, upgrades included, and so are the responses.
-//! They are never sent to an address that means something else here than in the cluster: loopback, link-local,
-//! multicast.
+//! Requests for pods and for other node ports are proxied unchanged, including upgrades, and so are their
+//! responses. They are never sent to loopback, link-local or multicast addresses, which mean something
+//! different on the API server's host than in the cluster.
 
+mod address_filter;
 mod direct;
 mod forward;
-mod pass;
-mod reach;
+mod insecure_tls;
+mod proxy;
 pub(crate) mod relay;
 mod tls;
 mod tunnel;
-mod unchecked;
 mod upgrade;
 
 use std::fmt;
@@ -30,15 +30,15 @@ use std::net::{IpAddr, SocketAddr};
 use async_trait::async_trait;
 use tokio::io::{AsyncRead, AsyncWrite};
 
-pub(crate) use direct::Direct;
-pub(crate) use forward::drop_identity;
+pub(crate) use address_filter::{is_allowed_proxy_target, resolve_proxy_target};
+pub(crate) use direct::DirectConnector;
+pub(crate) use forward::strip_identity_headers;
 pub use forward::{NodeBody, forward};
-pub(crate) use pass::{carry, pass};
-pub(crate) use reach::{is_reachable, reachable};
+pub(crate) use proxy::{proxy_request, proxy_request_with};
 pub use tls::TlsConnector;
-pub(crate) use upgrade::{TOKEN as TOKEN_PROTOCOL, drop_token, is_asked as asks_for_upgrade};
+pub(crate) use upgrade::{TOKEN as TOKEN_PROTOCOL, is_asked as asks_for_upgrade, strip_token_subprotocol};
 
-/// Where a node's kubelet listens.
+/// The address of a node's kubelet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeAddress {
     /// The node's name.
@@ -63,75 +63,77 @@ pub trait Connection: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Connection for T {}
 
-/// Makes connections to kubelets, secured and authenticated as they want it. [`TlsConnector`] dials them; a cluster in one
-/// process can hand out one end of a [`tokio::io::duplex`] instead.
+/// Opens secured, authenticated connections to kubelets. [`TlsConnector`] dials them over the network; a
+/// single-process cluster can return one end of a [`tokio::io::duplex`] instead.
 ///
-/// A connection carries one request. Dropping the future abandons the attempt.
+/// Each connection carries one request. Dropping the future cancels the connection attempt.
 #[async_trait]
 pub trait NodeConnector: Send + Sync + fmt::Debug {
-    /// Connects to the agent at `node`.
+    /// Connects to the kubelet at `node`.
     ///
     /// # Errors
-    /// Any, with a text for the person who asked for the logs.
+    /// Any I/O error. Its message is shown to the API client.
     async fn connect(&self, node: &NodeAddress) -> std::io::Result<Box<dyn Connection>>;
 
-    /// Connects to something that is no agent: a pod, or another port of a node. `tls`: encrypted; nobody knows the certificates of pods, so
-    /// that who answers is not checked. By default there is no way.
+    /// Connects to a target other than a kubelet: a pod, or another port of a node. If `tls` is set, the
+    /// connection is encrypted but the server certificate is not verified, because there is no CA for pods.
+    /// The default implementation always fails.
     ///
     /// # Errors
-    /// Any, with a text for the person who asks.
+    /// Any I/O error. Its message is shown to the API client.
     async fn dial(&self, address: SocketAddr, tls: bool) -> std::io::Result<Box<dyn Connection>> {
         let _ = tls;
         Err(std::io::Error::other(format!("this server has no way to reach {address}")))
     }
 
-    /// The addresses of a host. By default the system is asked.
+    /// Resolves a host name to IP addresses. The default implementation uses the system resolver.
     ///
     /// # Errors
-    /// When there are none.
+    /// Fails if the host name does not resolve.
     async fn resolve(&self, host: &str) -> std::io::Result<Vec<IpAddr>> {
         Ok(tokio::net::lookup_host((host, 0)).await?.map(|address| address.ip()).collect())
     }
 }
 
-/// Why a request could not be handed on.
+/// An error from proxying a request to a kubelet or another backend.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum NodeError {
-    /// The agent could not be reached.
+    /// The kubelet could not be reached.
     #[error("error dialing backend: {node}: {source}")]
     Unreachable {
-        /// Where it should be.
+        /// The address that was dialed.
         node: NodeAddress,
-        /// What the connector said.
+        /// The connector's error.
         source: std::io::Error,
     },
-    /// The agent broke off before it answered.
+    /// The connection to the kubelet failed before a response arrived.
     #[error("error sending request to {node}: {source}")]
     Broken {
-        /// Where it is.
+        /// The kubelet's address.
         node: NodeAddress,
-        /// What happened.
+        /// The underlying HTTP error.
         source: hyper::Error,
     },
-    /// The path is not one that can be sent.
+    /// The request path is not a valid URL path and query.
     #[error("{path:?} is not a path")]
     Path {
-        /// The path.
+        /// The invalid path.
         path: String,
     },
-    /// The client asks for an upgrade that there is none of.
+    /// The client requested an invalid or unsupported protocol upgrade.
     #[error("unable to upgrade: {why}")]
     Upgrade {
-        /// What is wrong with the request.
+        /// The reason why the upgrade request is rejected.
         why: &'static str,
     },
-    /// The agent's answer must not be passed on: a redirect, or an upgrade that was not asked for, or none where one was.
+    /// The kubelet's response must not be forwarded: it is a redirect, an upgrade that was not requested, or
+    /// a success without the requested upgrade.
     #[error("invalid response of {node}: status code {}", status.as_u16())]
     Answer {
-        /// Where it is.
+        /// The kubelet's address.
         node: NodeAddress,
-        /// What it answered.
+        /// The response's status code.
         status: http::StatusCode,
     },
 }

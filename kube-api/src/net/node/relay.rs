@@ -1,5 +1,5 @@
-//! Upgraded connections that end without loss. A socket that is closed answers whatever still comes, as a ping, with a reset, which drops
-//! all that a slow client has not read yet.
+//! Relays upgraded connections and closes them without losing data. A closed socket answers any further data,
+//! such as a ping, with a TCP reset, which discards everything that a slow client has not read yet.
 
 use std::io;
 use std::time::Duration;
@@ -7,31 +7,33 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, copy, sink, split};
 use tokio::time::timeout;
 
-/// How long a client may take to read the rest and hang up; a person may be paging through it.
-const LINGER: Duration = Duration::from_secs(3600);
+/// The time a client has to read the remaining data and close. It is long because a user may be reading in a pager.
+const LINGER_TIMEOUT: Duration = Duration::from_secs(3600);
 
-/// Says that nothing more comes, and keeps the connection until the client hangs up.
+/// Shuts down the write side, then drains the connection until the client closes it.
 pub(crate) async fn linger(mut client: impl AsyncRead + AsyncWrite + Unpin) {
     let drain = async {
         client.shutdown().await?;
         copy(&mut client, &mut sink()).await
     };
-    let _gone = timeout(LINGER, drain).await;
+    let _ignored = timeout(LINGER_TIMEOUT, drain).await;
 }
 
-/// Carries bytes both ways. That the kubelet takes no more, or is gone, keeps nothing from the client that it has sent.
+/// Copies bytes in both directions. The client receives everything that the kubelet sent, even if the kubelet
+/// stops reading or disconnects.
 pub(super) async fn relay(
     client: impl AsyncRead + AsyncWrite,
     kubelet: impl AsyncRead + AsyncWrite,
 ) -> io::Result<()> {
-    let ((mut said, mut to_client), (mut answers, mut to_kubelet)) = (split(client), split(kubelet));
+    let ((mut from_client, mut to_client), (mut from_kubelet, mut to_kubelet)) =
+        (split(client), split(kubelet));
     let up = async {
-        let _unheard = copy(&mut said, &mut to_kubelet).await;
-        let _gone = to_kubelet.shutdown().await;
-        copy(&mut said, &mut sink()).await.map(drop)
+        let _copy_result = copy(&mut from_client, &mut to_kubelet).await;
+        let _ignored = to_kubelet.shutdown().await;
+        copy(&mut from_client, &mut sink()).await.map(drop)
     };
     let down = async {
-        let copied = copy(&mut answers, &mut to_client).await;
+        let copied = copy(&mut from_kubelet, &mut to_client).await;
         to_client.shutdown().await.and(Ok(copied))
     };
     tokio::pin!(up, down);
@@ -42,7 +44,7 @@ pub(super) async fn relay(
         }
         sent = &mut down => {
             let copied = sent?;
-            let _gone = timeout(LINGER, up).await;
+            let _ignored = timeout(LINGER_TIMEOUT, up).await;
             copied.map(drop)
         }
     }
@@ -55,7 +57,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_slow_client_that_pings_gets_everything_from_a_kubelet_that_has_gone() {
+    async fn relay_delivers_all_data_to_slow_client_after_kubelet_closes() {
         let ((mut client, near), (far, mut kubelet)) = (duplex(16), duplex(1000));
         kubelet.write_all(&[7; 1000]).await.unwrap();
         drop(kubelet);

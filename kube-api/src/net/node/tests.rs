@@ -15,15 +15,19 @@ use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 
 use super::*;
 
-type Heads = Arc<Mutex<Vec<String>>>;
+type RequestHeads = Arc<Mutex<Vec<String>>>;
 
-/// An agent in this process: notes the heads it sees, echoes upgraded bytes, and answers `/302` and the like with that status.
+/// An in-process kubelet that records request heads, echoes upgraded streams, and responds to a path like
+/// `/302` with that status.
 #[derive(Debug, Default)]
-struct Agent {
-    heads: Heads,
+struct FakeKubelet {
+    heads: RequestHeads,
 }
 
-async fn agent(heads: Heads, mut request: Request<Incoming>) -> Result<Response<Full<Bytes>>, Infallible> {
+async fn handle_kubelet_request(
+    heads: RequestHeads,
+    mut request: Request<Incoming>,
+) -> Result<Response<Full<Bytes>>, Infallible> {
     heads.lock().unwrap().push(format!("{} {} {:?}", request.method(), request.uri(), request.headers()));
     let mut response = Response::new(Full::from("agent"));
     if let Ok(status) = request.uri().path()[1..].parse::<StatusCode>() {
@@ -47,11 +51,12 @@ async fn agent(heads: Heads, mut request: Request<Incoming>) -> Result<Response<
 }
 
 #[async_trait]
-impl NodeConnector for Agent {
+impl NodeConnector for FakeKubelet {
     async fn connect(&self, _: &NodeAddress) -> std::io::Result<Box<dyn Connection>> {
         let (near, far) = duplex(4096);
         let heads = self.heads.clone();
-        let service = hyper::service::service_fn(move |request| agent(heads.clone(), request));
+        let service =
+            hyper::service::service_fn(move |request| handle_kubelet_request(heads.clone(), request));
         tokio::spawn(
             hyper::server::conn::http1::Builder::new()
                 .serve_connection(TokioIo::new(far), service)
@@ -61,18 +66,18 @@ impl NodeConnector for Agent {
     }
 }
 
-/// The client's end of a server that forwards everything to `agent`.
-fn api(agent: Arc<Agent>) -> DuplexStream {
+/// Starts a server that forwards every request to `kubelet`, and returns the client's end of the connection.
+fn start_proxy(kubelet: Arc<FakeKubelet>) -> DuplexStream {
     let (near, far) = duplex(4096);
     let service = hyper::service::service_fn(move |request: Request<Incoming>| {
-        let agent = agent.clone();
+        let kubelet = kubelet.clone();
         let node = NodeAddress { name: "n".into(), host: "192.0.2.1".into(), port: 10250 };
         async move {
             let path = request.uri().to_string();
             let failed = |error: NodeError| {
                 Response::new(Full::from(error.to_string()).map_err(|e| match e {}).boxed_unsync())
             };
-            Ok::<_, Infallible>(forward(agent.as_ref(), &node, &path, request).await.unwrap_or_else(failed))
+            Ok::<_, Infallible>(forward(kubelet.as_ref(), &node, &path, request).await.unwrap_or_else(failed))
         }
     });
     tokio::spawn(
@@ -85,21 +90,21 @@ fn api(agent: Arc<Agent>) -> DuplexStream {
 
 async fn exchange(client: &mut DuplexStream, request: &str, until: &str) -> String {
     client.write_all(request.as_bytes()).await.unwrap();
-    let mut answer = Vec::new();
-    while !String::from_utf8_lossy(&answer).contains(until) {
-        let n = client.read_buf(&mut answer).await.unwrap();
-        assert!(n > 0, "closed after {:?}", String::from_utf8_lossy(&answer));
+    let mut response = Vec::new();
+    while !String::from_utf8_lossy(&response).contains(until) {
+        let n = client.read_buf(&mut response).await.unwrap();
+        assert!(n > 0, "closed after {:?}", String::from_utf8_lossy(&response));
     }
-    String::from_utf8(answer).unwrap()
+    String::from_utf8(response).unwrap()
 }
 
 #[tokio::test]
-async fn an_upgraded_connection_carries_bytes_both_ways() {
-    let mut client = api(Arc::new(Agent::default()));
+async fn upgraded_connection_relays_bytes_both_ways() {
+    let mut client = start_proxy(Arc::new(FakeKubelet::default()));
     let head =
         "GET /exec/a/b/c?command=sh HTTP/1.1\r\nhost: x\r\nconnection: Upgrade\r\nupgrade: SPDY/3.1\r\n\r\n";
-    let answer = exchange(&mut client, head, "\r\n\r\n").await;
-    assert!(answer.starts_with("HTTP/1.1 101"), "{answer}");
+    let response = exchange(&mut client, head, "\r\n\r\n").await;
+    assert!(response.starts_with("HTTP/1.1 101"), "{response}");
     assert_eq!(exchange(&mut client, "\0\u{1}bytes", "bytes").await, "\0\u{1}bytes");
     client.shutdown().await.unwrap();
     let mut rest = Vec::new();
@@ -107,29 +112,33 @@ async fn an_upgraded_connection_carries_bytes_both_ways() {
     assert!(rest.is_empty());
 }
 
-/// What the client reads until its connection is closed, after a request for an upgrade and another one right behind it.
-async fn upgrade_and_more(agent: &Arc<Agent>, path: &str) -> String {
-    let mut client = api(agent.clone());
+/// Sends an upgrade request with a second request pipelined behind it, and returns everything received until
+/// the connection closes.
+async fn upgrade_with_pipelined_request(kubelet: &Arc<FakeKubelet>, path: &str) -> String {
+    let mut client = start_proxy(kubelet.clone());
     let head = format!("GET {path} HTTP/1.1\r\nhost: x\r\nconnection: Upgrade\r\nupgrade: SPDY/3.1\r\n\r\n");
     client.write_all(format!("{head}GET /second HTTP/1.1\r\nhost: x\r\n\r\n").as_bytes()).await.unwrap();
-    let mut answer = String::new();
-    let read = tokio::time::timeout(Duration::from_secs(10), client.read_to_string(&mut answer)).await;
+    let mut response = String::new();
+    let read = tokio::time::timeout(Duration::from_secs(10), client.read_to_string(&mut response)).await;
     read.expect("the connection is closed").unwrap();
-    answer
+    response
 }
 
 #[tokio::test]
-async fn security_03_a_refused_upgrade_closes_the_connection() {
-    let agent = Arc::new(Agent::default());
-    let answer = upgrade_and_more(&agent, "/403").await;
-    assert!(answer.starts_with("HTTP/1.1 403") && answer.contains("connection: close"), "{answer}");
-    assert!(answer.ends_with("agent") && !answer.contains("set-cookie"), "its words and no more: {answer}");
-    assert_eq!(agent.heads.lock().unwrap().len(), 1, "the second request never reaches the agent");
+async fn security_rejected_upgrade_closes_connection() {
+    let kubelet = Arc::new(FakeKubelet::default());
+    let response = upgrade_with_pipelined_request(&kubelet, "/403").await;
+    assert!(response.starts_with("HTTP/1.1 403") && response.contains("connection: close"), "{response}");
+    assert!(
+        response.ends_with("agent") && !response.contains("set-cookie"),
+        "its words and no more: {response}"
+    );
+    assert_eq!(kubelet.heads.lock().unwrap().len(), 1, "the second request never reaches the agent");
 }
 
 #[tokio::test]
-async fn security_04_a_redirect_is_neither_followed_nor_passed_on() {
-    let agent = Arc::new(Agent::default());
+async fn security_kubelet_redirect_is_not_followed_or_forwarded() {
+    let kubelet = Arc::new(FakeKubelet::default());
     let node = NodeAddress { name: "n".into(), host: "192.0.2.1".into(), port: 10250 };
     let upgrade = [(CONNECTION, "upgrade"), (UPGRADE, "SPDY/3.1")];
     for (path, headers) in [("/302", &[][..]), ("/307", &upgrade), ("/200", &upgrade)] {
@@ -137,20 +146,20 @@ async fn security_04_a_redirect_is_neither_followed_nor_passed_on() {
         for (name, value) in headers {
             request.headers_mut().insert(name, value.parse().unwrap());
         }
-        let error = forward(agent.as_ref(), &node, path, request).await.err().unwrap().to_string();
+        let error = forward(kubelet.as_ref(), &node, path, request).await.err().unwrap().to_string();
         assert_eq!(error, format!("invalid response of 192.0.2.1:10250: status code {}", &path[1..]));
     }
-    assert_eq!(agent.heads.lock().unwrap().len(), 3, "nothing is followed");
+    assert_eq!(kubelet.heads.lock().unwrap().len(), 3, "nothing is followed");
 }
 
 #[tokio::test]
-async fn a_websocket_s_messages_carry_what_the_agent_speaks() {
+async fn websocket_tunnels_spdy_to_kubelet() {
     let mut request = "ws://x/portForward/a/b".into_client_request().unwrap();
     let offered = "SPDY/3.1+portforward.k8s.io";
     request.headers_mut().insert("sec-websocket-protocol", offered.parse().unwrap());
-    let client = api(Arc::new(Agent::default()));
-    let (mut socket, answer) = tokio_tungstenite::client_async(request, client).await.unwrap();
-    assert_eq!(answer.headers()["sec-websocket-protocol"], offered);
+    let client = start_proxy(Arc::new(FakeKubelet::default()));
+    let (mut socket, response) = tokio_tungstenite::client_async(request, client).await.unwrap();
+    assert_eq!(response.headers()["sec-websocket-protocol"], offered);
     socket.send(Message::binary(&b"one "[..])).await.unwrap();
     socket.send(Message::binary(&b"two"[..])).await.unwrap();
     let mut echoed = Vec::new();
@@ -165,12 +174,12 @@ async fn a_websocket_s_messages_carry_what_the_agent_speaks() {
 }
 
 #[tokio::test]
-async fn credentials_stay_behind() {
-    let agent = Arc::new(Agent::default());
-    let mut client = api(agent.clone());
+async fn kubelet_proxy_strips_credential_headers() {
+    let kubelet = Arc::new(FakeKubelet::default());
+    let mut client = start_proxy(kubelet.clone());
     let head = "GET /containerLogs/a/b/c HTTP/1.1\r\nhost: x\r\nauthorization: Bearer secret\r\ncookie: secret\r\nproxy-authorization: secret\r\nx-remote-user: root\r\nimpersonate-user: root\r\naccept: */*\r\n\r\n";
     assert!(exchange(&mut client, head, "agent").await.starts_with("HTTP/1.1 200"));
-    let heads = agent.heads.lock().unwrap().join("");
+    let heads = kubelet.heads.lock().unwrap().join("");
     assert!(heads.starts_with("GET /containerLogs/a/b/c ") && heads.contains("192.0.2.1:10250"), "{heads}");
     for private in ["secret", "x-remote-user", "impersonate-user"] {
         assert!(!heads.contains(private), "{heads}");
@@ -178,19 +187,19 @@ async fn credentials_stay_behind() {
 }
 
 #[derive(Debug)]
-struct Nobody;
+struct RefusingConnector;
 
 #[async_trait]
-impl NodeConnector for Nobody {
+impl NodeConnector for RefusingConnector {
     async fn connect(&self, _: &NodeAddress) -> std::io::Result<Box<dyn Connection>> {
         Err(std::io::ErrorKind::ConnectionRefused.into())
     }
 }
 
 #[tokio::test]
-async fn an_agent_that_is_not_there_is_named() {
+async fn unreachable_kubelet_error_includes_address() {
     let node = NodeAddress { name: "n".into(), host: "::1".into(), port: 10250 };
     let request = Request::new(Full::<Bytes>::default());
-    let error = forward(&Nobody, &node, "/pods", request).await.err().unwrap();
+    let error = forward(&RefusingConnector, &node, "/pods", request).await.err().unwrap();
     assert_eq!(error.to_string(), "error dialing backend: [::1]:10250: connection refused");
 }

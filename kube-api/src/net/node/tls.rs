@@ -10,22 +10,23 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use tokio::net::TcpStream;
 
-use super::{Connection, Direct, NodeAddress, NodeConnector};
+use super::{Connection, DirectConnector, NodeAddress, NodeConnector};
 use crate::net::serve::{IdentityFiles, TlsError};
 
-/// How long an agent may take to accept a connection and prove who it is.
+/// The timeout for the TCP connection and TLS handshake with a kubelet.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Dials kubelets over TCP and TLS, with a client certificate, and checks that their certificate is for the address dialled.
+/// Dials kubelets over TLS with a client certificate, and verifies that their serving certificate matches the
+/// dialed address.
 pub struct TlsConnector {
     tls: tokio_rustls::TlsConnector,
 }
 
 impl TlsConnector {
-    /// A connector that shows `identity` and trusts kubelets whose certificate the CA `ca_pem` signed.
+    /// Creates a connector that presents `identity` and trusts kubelet certificates signed by the CA `ca_pem`.
     ///
     /// # Errors
-    /// [`TlsError`] if the PEM texts are malformed or do not belong together.
+    /// Returns [`TlsError`] if the PEM data is malformed, or the key does not match the certificate.
     pub fn new(identity: &Identity, ca_pem: &str) -> Result<Self, TlsError> {
         let pem = |what| move |_| TlsError::Pem { what };
         let mismatch = |error: rustls::Error| TlsError::Mismatch(error.into());
@@ -46,10 +47,10 @@ impl TlsConnector {
         Ok(Self { tls: Arc::new(config).into() })
     }
 
-    /// Presents the certificate in `files` instead, which may be renewed while the connector is in use.
+    /// Uses the client certificate in `files` instead, which may be renewed while the connector is in use.
     #[must_use]
     pub fn following(self, files: &Arc<IdentityFiles>) -> Self {
-        Self { tls: files.presented_by(rustls::ClientConfig::clone(self.tls.config())).into() }
+        Self { tls: files.apply_to_client_config(rustls::ClientConfig::clone(self.tls.config())).into() }
     }
 }
 
@@ -72,6 +73,6 @@ impl NodeConnector for TlsConnector {
     }
 
     async fn dial(&self, address: SocketAddr, tls: bool) -> std::io::Result<Box<dyn Connection>> {
-        Direct.dial(address, tls).await
+        DirectConnector.dial(address, tls).await
     }
 }

@@ -10,34 +10,35 @@ use tokio_tungstenite::tungstenite::{Message, Utf8Bytes};
 
 use super::relay::linger;
 
-/// The largest message that a client may send, in bytes: the largest frame of SPDY.
-const MAX_MESSAGE: usize = 1 << 24;
-/// Bytes in one message to the client.
-const PIECE: usize = 32 << 10;
+/// The maximum size of a WebSocket message from the client, in bytes. Equal to the maximum SPDY frame size.
+const MAX_MESSAGE_BYTES: usize = 1 << 24;
+/// The read buffer size for one WebSocket message to the client, in bytes.
+const CHUNK_SIZE: usize = 32 << 10;
 
-/// Carries bytes between a client, which has them in the messages of a WebSocket, and an agent, until the agent has no more to say
-/// or the client has gone.
-pub(super) async fn carry(client: Upgraded, agent: Upgraded) {
-    let limits =
-        WebSocketConfig::default().max_message_size(Some(MAX_MESSAGE)).max_frame_size(Some(MAX_MESSAGE));
+/// Relays bytes between a client's WebSocket messages and a kubelet's raw stream, until either side closes.
+pub(super) async fn relay_websocket(client: Upgraded, kubelet: Upgraded) {
+    let limits = WebSocketConfig::default()
+        .max_message_size(Some(MAX_MESSAGE_BYTES))
+        .max_frame_size(Some(MAX_MESSAGE_BYTES));
     let mut socket = WebSocketStream::from_raw_socket(TokioIo::new(client), Role::Server, Some(limits)).await;
-    exchange(&mut socket, agent).await;
-    // A client that has gone already needs no good-bye.
-    let normally = CloseFrame { code: CloseCode::Normal, reason: Utf8Bytes::default() };
-    let _gone = socket.send(Message::Close(Some(normally))).await;
+    copy_bidirectional(&mut socket, kubelet).await;
+    // Sending the close frame fails harmlessly if the client has already disconnected.
+    let close_frame = CloseFrame { code: CloseCode::Normal, reason: Utf8Bytes::default() };
+    let _ignored = socket.send(Message::Close(Some(close_frame))).await;
     linger(socket.get_mut()).await;
 }
 
-async fn exchange(socket: &mut WebSocketStream<TokioIo<Upgraded>>, agent: Upgraded) {
+async fn copy_bidirectional(socket: &mut WebSocketStream<TokioIo<Upgraded>>, kubelet: Upgraded) {
     let (mut sink, mut stream) = socket.split();
-    let (mut from, mut to) = tokio::io::split(TokioIo::new(agent));
+    let (mut reader, mut writer) = tokio::io::split(TokioIo::new(kubelet));
     let up = async {
-        // An agent that takes no more may have sent what is still to be read.
-        let mut is_read = true;
+        // Keep going after a write error, because the kubelet may have sent data that is still unread.
+        let mut is_writable = true;
         while let Some(Ok(message)) = stream.next().await {
             match message {
                 Message::Binary(data) => {
-                    is_read = is_read && to.write_all(&data).await.is_ok() && to.flush().await.is_ok();
+                    is_writable =
+                        is_writable && writer.write_all(&data).await.is_ok() && writer.flush().await.is_ok();
                 }
                 Message::Ping(_) | Message::Pong(_) => {}
                 _ => return,
@@ -47,8 +48,8 @@ async fn exchange(socket: &mut WebSocketStream<TokioIo<Upgraded>>, agent: Upgrad
     let down = async {
         let mut buffer = BytesMut::new();
         loop {
-            buffer.reserve(PIECE);
-            if !from.read_buf(&mut buffer).await.is_ok_and(|read| read > 0)
+            buffer.reserve(CHUNK_SIZE);
+            if !reader.read_buf(&mut buffer).await.is_ok_and(|read| read > 0)
                 || sink.send(Message::Binary(buffer.split().freeze())).await.is_err()
             {
                 return;

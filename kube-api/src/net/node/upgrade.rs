@@ -1,4 +1,5 @@
-//! Requests to turn a connection into something else: what is asked, what is passed on, and whether the agent has agreed.
+//! HTTP protocol upgrades: parses the client's request, rewrites it for the kubelet, and checks the kubelet's
+//! response.
 
 use http::header::{
     CONNECTION, CONTENT_LENGTH, HeaderMap, HeaderName, HeaderValue, SEC_WEBSOCKET_ACCEPT,
@@ -11,43 +12,43 @@ use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 const WEBSOCKET: &str = "websocket";
 const SPDY: &str = "SPDY/3.1";
 
-/// The protocols of streams that a client of SPDY offers, and the one that was chosen.
+/// The header that carries the stream protocols offered by a SPDY client, and the one that the server chose.
 const STREAM_PROTOCOL: HeaderName = HeaderName::from_static("x-stream-protocol-version");
-/// The subprotocol that a browser hides a bearer token in.
+/// The prefix of the WebSocket subprotocol in which a browser passes a bearer token.
 pub(crate) const TOKEN: &str = "base64url.bearer.authorization.k8s.io.";
-/// What the subprotocol of a WebSocket that carries SPDY begins and ends with.
-const TUNNEL: (&str, &str) = ("SPDY/3.1+", ".k8s.io");
+/// The prefix and suffix of a WebSocket subprotocol that tunnels SPDY.
+const TUNNEL_AFFIXES: (&str, &str) = ("SPDY/3.1+", ".k8s.io");
 
-/// What a client wants its connection to become.
+/// The protocol upgrade that a client requested.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Upgrade {
-    /// The same that the agent's connection becomes.
-    Same(&'static str),
-    /// A WebSocket whose messages are the bytes of SPDY, which is what the agent speaks. The accepting key.
+    /// The client's and the kubelet's connections both upgrade to this protocol.
+    Passthrough(&'static str),
+    /// A WebSocket that tunnels SPDY to the kubelet. Holds the `Sec-WebSocket-Accept` value.
     Tunnel(String),
 }
 
-pub(super) fn words<'a>(headers: &'a HeaderMap, name: &HeaderName) -> impl Iterator<Item = &'a str> {
+pub(super) fn header_tokens<'a>(headers: &'a HeaderMap, name: &HeaderName) -> impl Iterator<Item = &'a str> {
     let values = headers.get_all(name).into_iter().filter_map(|value| value.to_str().ok());
-    values.flat_map(|value| value.split(',')).map(str::trim).filter(|word| !word.is_empty())
+    values.flat_map(|value| value.split(',')).map(str::trim).filter(|token| !token.is_empty())
 }
 
-/// Whether a request asks for anything of that kind.
+/// Whether the headers request a protocol upgrade.
 pub(crate) fn is_asked(headers: &HeaderMap) -> bool {
     headers.contains_key(UPGRADE)
-        || words(headers, &CONNECTION).any(|word| word.eq_ignore_ascii_case("upgrade"))
+        || header_tokens(headers, &CONNECTION).any(|token| token.eq_ignore_ascii_case("upgrade"))
 }
 
-/// Takes out the token that a browser hides among the subprotocols of a WebSocket.
-pub(crate) fn drop_token(headers: &mut HeaderMap) {
-    let others = words(headers, &SEC_WEBSOCKET_PROTOCOL).filter(|word| !word.starts_with(TOKEN));
+/// Removes the bearer token that a browser passes among the WebSocket subprotocols.
+pub(crate) fn strip_token_subprotocol(headers: &mut HeaderMap) {
+    let others = header_tokens(headers, &SEC_WEBSOCKET_PROTOCOL).filter(|token| !token.starts_with(TOKEN));
     let others = others.collect::<Vec<_>>().join(", ");
     headers.remove(SEC_WEBSOCKET_PROTOCOL);
-    offer(headers, SEC_WEBSOCKET_PROTOCOL, &others);
+    set_protocols(headers, SEC_WEBSOCKET_PROTOCOL, &others);
 }
 
-/// Offers protocols, if there are any.
-fn offer(headers: &mut HeaderMap, name: HeaderName, protocols: &str) {
+/// Sets the header `name` to `protocols`, unless that is empty.
+fn set_protocols(headers: &mut HeaderMap, name: HeaderName, protocols: &str) {
     if let Ok(value) = HeaderValue::from_str(protocols)
         && !value.is_empty()
     {
@@ -56,113 +57,121 @@ fn offer(headers: &mut HeaderMap, name: HeaderName, protocols: &str) {
 }
 
 impl Upgrade {
-    /// What the client of `request` wants; `None` for an ordinary request.
+    /// Parses the upgrade that `request` asks for. Returns `None` for an ordinary request.
     ///
     /// # Errors
-    /// Why it can't have that.
-    pub(super) fn of<B: http_body::Body>(request: &Request<B>) -> Result<Option<Self>, &'static str> {
+    /// Fails with the reason if the upgrade is invalid or unsupported.
+    pub(super) fn from_request<B: http_body::Body>(
+        request: &Request<B>,
+    ) -> Result<Option<Self>, &'static str> {
         let headers = request.headers();
         if !is_asked(headers) {
             return Ok(None);
         }
-        // What follows the head would reach the agent as part of another protocol.
+        // A request body would reach the kubelet as bytes of the upgraded protocol.
         if !request.body().is_end_stream() {
             return Err("the request has a body");
         }
-        let asked: Vec<&str> = words(headers, &UPGRADE).collect();
-        match asked.as_slice() {
-            [one] if one.eq_ignore_ascii_case(SPDY) => Ok(Some(Self::Same(SPDY))),
-            [one] if one.eq_ignore_ascii_case(WEBSOCKET) => {
-                let is_known = headers.get(SEC_WEBSOCKET_VERSION).is_some_and(|version| version == "13");
-                let key = headers.get(SEC_WEBSOCKET_KEY).filter(|_| is_known);
+        let requested: Vec<&str> = header_tokens(headers, &UPGRADE).collect();
+        match requested.as_slice() {
+            [protocol] if protocol.eq_ignore_ascii_case(SPDY) => Ok(Some(Self::Passthrough(SPDY))),
+            [protocol] if protocol.eq_ignore_ascii_case(WEBSOCKET) => {
+                let is_supported = headers.get(SEC_WEBSOCKET_VERSION).is_some_and(|version| version == "13");
+                let key = headers.get(SEC_WEBSOCKET_KEY).filter(|_| is_supported);
                 let key = key.ok_or("expected a WebSocket of version 13")?;
-                let is_tunnel = request.method() == Method::GET && tunnelled(headers).next().is_some();
+                let is_tunnel =
+                    request.method() == Method::GET && tunneled_protocols(headers).next().is_some();
                 Ok(Some(match is_tunnel {
                     true => Self::Tunnel(derive_accept_key(key.as_bytes())),
-                    false => Self::Same(WEBSOCKET),
+                    false => Self::Passthrough(WEBSOCKET),
                 }))
             }
             _ => Err("expected websocket or SPDY/3.1"),
         }
     }
 
-    /// The protocol, for the request.
-    pub(super) fn name(&self) -> HeaderValue {
+    /// Returns the `Upgrade` header value for the request to the backend.
+    pub(super) fn backend_protocol(&self) -> HeaderValue {
         HeaderValue::from_static(match self {
-            Self::Same(protocol) => protocol,
+            Self::Passthrough(protocol) => protocol,
             Self::Tunnel(_) => SPDY,
         })
     }
 
-    /// The same for something that is no agent, and speaks to the client itself.
-    pub(super) fn direct(self) -> Self {
+    /// Turns a tunnel into a plain WebSocket upgrade, for a backend other than a kubelet that talks to the
+    /// client directly.
+    pub(super) fn without_tunnel(self) -> Self {
         match self {
-            Self::Tunnel(_) => Self::Same(WEBSOCKET),
-            same @ Self::Same(_) => same,
+            Self::Tunnel(_) => Self::Passthrough(WEBSOCKET),
+            same @ Self::Passthrough(_) => same,
         }
     }
 
-    /// Makes the client's request the agent's.
+    /// Rewrites the client's upgrade request for the kubelet.
     pub(super) fn prepare(&self, parts: &mut Parts) {
         let headers = &mut parts.headers;
         match self {
-            Self::Same(_) => drop_token(headers),
+            Self::Passthrough(_) => strip_token_subprotocol(headers),
             Self::Tunnel(_) => {
-                let offered = tunnelled(headers).collect::<Vec<_>>().join(", ");
-                let of_socket = [
+                let offered = tunneled_protocols(headers).collect::<Vec<_>>().join(", ");
+                let websocket_headers = [
                     SEC_WEBSOCKET_KEY,
                     SEC_WEBSOCKET_VERSION,
                     SEC_WEBSOCKET_PROTOCOL,
                     SEC_WEBSOCKET_EXTENSIONS,
                 ];
-                for name in of_socket {
+                for name in websocket_headers {
                     headers.remove(name);
                 }
                 parts.method = Method::POST;
                 headers.insert(UPGRADE, HeaderValue::from_static(SPDY));
                 headers.insert(CONTENT_LENGTH, HeaderValue::from_static("0"));
-                offer(headers, STREAM_PROTOCOL, &offered);
+                set_protocols(headers, STREAM_PROTOCOL, &offered);
             }
         }
         headers.insert(CONNECTION, HeaderValue::from_static("Upgrade"));
     }
 
-    /// The answer that turns the client's connection over, once the agent has turned its own; `None` if it has not.
-    pub(super) fn agreed(&self, agent: &HeaderMap) -> Option<Response<()>> {
+    /// Builds the 101 response for the client from the kubelet's response headers. Returns `None` if the
+    /// kubelet did not switch to the expected protocol.
+    pub(super) fn switching_response(&self, backend_headers: &HeaderMap) -> Option<Response<()>> {
         let expected = match self {
-            Self::Same(protocol) => protocol,
+            Self::Passthrough(protocol) => protocol,
             Self::Tunnel(_) => SPDY,
         };
-        words(agent, &UPGRADE).next().filter(|protocol| protocol.eq_ignore_ascii_case(expected))?;
-        let mut answer = Response::new(());
-        *answer.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
-        let headers = answer.headers_mut();
+        header_tokens(backend_headers, &UPGRADE)
+            .next()
+            .filter(|protocol| protocol.eq_ignore_ascii_case(expected))?;
+        let mut response = Response::new(());
+        *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
+        let headers = response.headers_mut();
         headers.insert(CONNECTION, HeaderValue::from_static("Upgrade"));
         match self {
-            Self::Same(protocol) => {
+            Self::Passthrough(protocol) => {
                 headers.insert(UPGRADE, HeaderValue::from_static(protocol));
                 let chosen =
                     [SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_PROTOCOL, SEC_WEBSOCKET_EXTENSIONS, STREAM_PROTOCOL];
                 for name in chosen {
-                    agent.get(&name).map(|value| headers.insert(name, value.clone()));
+                    backend_headers.get(&name).map(|value| headers.insert(name, value.clone()));
                 }
             }
             Self::Tunnel(accept) => {
                 headers.insert(UPGRADE, HeaderValue::from_static(WEBSOCKET));
                 headers.insert(SEC_WEBSOCKET_ACCEPT, HeaderValue::from_str(accept).ok()?);
-                let protocol = format!("{}{}", TUNNEL.0, agent.get(STREAM_PROTOCOL)?.to_str().ok()?);
+                let protocol =
+                    format!("{}{}", TUNNEL_AFFIXES.0, backend_headers.get(STREAM_PROTOCOL)?.to_str().ok()?);
                 headers.insert(SEC_WEBSOCKET_PROTOCOL, HeaderValue::from_str(&protocol).ok()?);
             }
         }
-        Some(answer)
+        Some(response)
     }
 }
 
-/// The protocols of SPDY's streams that a client offers inside a WebSocket.
-fn tunnelled(headers: &HeaderMap) -> impl Iterator<Item = &str> {
-    words(headers, &SEC_WEBSOCKET_PROTOCOL)
-        .filter(|word| word.ends_with(TUNNEL.1))
-        .filter_map(|word| word.strip_prefix(TUNNEL.0))
+/// Returns the SPDY stream protocols that a client offers as WebSocket subprotocols.
+fn tunneled_protocols(headers: &HeaderMap) -> impl Iterator<Item = &str> {
+    header_tokens(headers, &SEC_WEBSOCKET_PROTOCOL)
+        .filter(|token| token.ends_with(TUNNEL_AFFIXES.1))
+        .filter_map(|token| token.strip_prefix(TUNNEL_AFFIXES.0))
 }
 
 #[cfg(test)]
@@ -178,50 +187,67 @@ mod tests {
         headers.iter().fold(Request::get("/"), with).body(Empty::new()).unwrap()
     }
 
-    const ASKS: (&str, &str) = ("connection", "keep-alive, Upgrade");
-    const SOCKET: [(&str, &str); 2] =
+    const CONNECTION_UPGRADE: (&str, &str) = ("connection", "keep-alive, Upgrade");
+    const WEBSOCKET_HEADERS: [(&str, &str); 2] =
         [("sec-websocket-version", "13"), ("sec-websocket-key", "dGhlIHNhbXBsZSBub25jZQ==")];
 
     #[test]
-    fn security_05_only_known_protocols_are_passed_on() {
+    fn security_upgrade_allows_only_websocket_and_spdy() {
         let check = |headers: &[(&str, &str)], expected| {
-            assert_eq!(Upgrade::of(&request(headers)), expected, "{headers:?}")
+            assert_eq!(Upgrade::from_request(&request(headers)), expected, "{headers:?}")
         };
         let unknown = || Err("expected websocket or SPDY/3.1");
         check(&[("connection", "keep-alive")], Ok(None));
-        check(&[ASKS, ("upgrade", "spdy/3.1")], Ok(Some(Upgrade::Same(SPDY))));
-        check(&[ASKS, ("upgrade", "websocket"), SOCKET[0], SOCKET[1]], Ok(Some(Upgrade::Same(WEBSOCKET))));
-        check(&[ASKS, ("upgrade", "websocket")], Err("expected a WebSocket of version 13"));
-        check(&[ASKS, ("upgrade", "h2c")], unknown());
-        check(&[ASKS, ("upgrade", "websocket, SPDY/3.1"), SOCKET[0], SOCKET[1]], unknown());
-        check(&[ASKS], unknown());
-        let with_body = request(&[ASKS, ("upgrade", "SPDY/3.1")]).map(|_| Full::<Bytes>::from("GET /"));
-        assert_eq!(Upgrade::of(&with_body), Err("the request has a body"));
+        check(&[CONNECTION_UPGRADE, ("upgrade", "spdy/3.1")], Ok(Some(Upgrade::Passthrough(SPDY))));
+        check(
+            &[CONNECTION_UPGRADE, ("upgrade", "websocket"), WEBSOCKET_HEADERS[0], WEBSOCKET_HEADERS[1]],
+            Ok(Some(Upgrade::Passthrough(WEBSOCKET))),
+        );
+        check(&[CONNECTION_UPGRADE, ("upgrade", "websocket")], Err("expected a WebSocket of version 13"));
+        check(&[CONNECTION_UPGRADE, ("upgrade", "h2c")], unknown());
+        check(
+            &[
+                CONNECTION_UPGRADE,
+                ("upgrade", "websocket, SPDY/3.1"),
+                WEBSOCKET_HEADERS[0],
+                WEBSOCKET_HEADERS[1],
+            ],
+            unknown(),
+        );
+        check(&[CONNECTION_UPGRADE], unknown());
+        let with_body =
+            request(&[CONNECTION_UPGRADE, ("upgrade", "SPDY/3.1")]).map(|_| Full::<Bytes>::from("GET /"));
+        assert_eq!(Upgrade::from_request(&with_body), Err("the request has a body"));
     }
 
     #[test]
-    fn security_05_a_token_among_the_subprotocols_stays_behind() {
+    fn security_upgrade_strips_bearer_token_subprotocol() {
         let offered = "base64url.bearer.authorization.k8s.io.c2VjcmV0, v5.channel.k8s.io";
-        let headers =
-            [ASKS, ("upgrade", "websocket"), SOCKET[0], SOCKET[1], ("sec-websocket-protocol", offered)];
+        let headers = [
+            CONNECTION_UPGRADE,
+            ("upgrade", "websocket"),
+            WEBSOCKET_HEADERS[0],
+            WEBSOCKET_HEADERS[1],
+            ("sec-websocket-protocol", offered),
+        ];
         let request = request(&headers);
-        let upgrade = Upgrade::of(&request).unwrap().unwrap();
+        let upgrade = Upgrade::from_request(&request).unwrap().unwrap();
         let mut parts = request.into_parts().0;
         upgrade.prepare(&mut parts);
         assert_eq!(parts.headers["sec-websocket-protocol"], "v5.channel.k8s.io");
     }
 
     #[test]
-    fn a_tunnel_is_a_websocket_to_the_client_and_spdy_to_the_agent() {
+    fn tunnel_upgrade_translates_websocket_handshake_to_spdy() {
         let offered = "SPDY/3.1+portforward.k8s.io, SPDY/3.1+other";
         let request = request(&[
-            ASKS,
+            CONNECTION_UPGRADE,
             ("upgrade", "websocket"),
-            SOCKET[0],
-            SOCKET[1],
+            WEBSOCKET_HEADERS[0],
+            WEBSOCKET_HEADERS[1],
             ("sec-websocket-protocol", offered),
         ]);
-        let upgrade = Upgrade::of(&request).unwrap().unwrap();
+        let upgrade = Upgrade::from_request(&request).unwrap().unwrap();
         let mut parts = request.into_parts().0;
         upgrade.prepare(&mut parts);
         assert_eq!(
@@ -230,16 +256,19 @@ mod tests {
         );
         assert_eq!(parts.headers[STREAM_PROTOCOL], "portforward.k8s.io");
         assert!(!parts.headers.keys().any(|name| name.as_str().starts_with("sec-websocket")), "{parts:?}");
-        let agent = |upgrade: &'static str| {
+        let backend_headers = |upgrade: &'static str| {
             let headers = [(UPGRADE, upgrade), (STREAM_PROTOCOL, "portforward.k8s.io")];
             headers
                 .into_iter()
                 .map(|(name, value)| (name, HeaderValue::from_static(value)))
                 .collect::<HeaderMap>()
         };
-        let answer = upgrade.agreed(&agent("SPDY/3.1")).unwrap();
-        assert_eq!(answer.headers()["sec-websocket-accept"], "s3pPLMBiTxaQ9kYGzzhZRbK+xOo=");
-        assert_eq!(answer.headers()["sec-websocket-protocol"], "SPDY/3.1+portforward.k8s.io");
-        assert!(upgrade.agreed(&agent("websocket")).is_none(), "the agent speaks something else");
+        let response = upgrade.switching_response(&backend_headers("SPDY/3.1")).unwrap();
+        assert_eq!(response.headers()["sec-websocket-accept"], "s3pPLMBiTxaQ9kYGzzhZRbK+xOo=");
+        assert_eq!(response.headers()["sec-websocket-protocol"], "SPDY/3.1+portforward.k8s.io");
+        assert!(
+            upgrade.switching_response(&backend_headers("websocket")).is_none(),
+            "the agent speaks something else"
+        );
     }
 }

@@ -1,15 +1,15 @@
-//! Which addresses may be called.
+//! Restricts the IP addresses that outbound calls may dial, to prevent SSRF.
 
 use std::net::IpAddr;
 
-/// Says why an address may not be called, if so. Link-local ones belong to the machine's surroundings, such as a cloud's metadata, and
-/// nothing listens on the others. `named`: an administrator has written down the host; loopback addresses are for those alone, since
-/// whatever a Service says comes from ordinary users.
-pub(crate) fn refusal(address: IpAddr, named: bool) -> Option<&'static str> {
+/// Returns the reason why an address may not be dialed, if any. Link-local addresses expose services such as
+/// cloud metadata, and unspecified or multicast addresses are not hosts. Loopback is allowed only if
+/// `is_admin_configured` is set, because ordinary users control the addresses of Services.
+pub(crate) fn blocked_address_reason(address: IpAddr, is_admin_configured: bool) -> Option<&'static str> {
     let address = address.to_canonical();
     let link_local = match address {
         IpAddr::V4(address) => address.is_link_local(),
-        // The last is where a cloud has its metadata besides.
+        // `fd00:ec2::/32` contains the IPv6 address of the EC2 metadata service.
         IpAddr::V6(address) => {
             address.segments()[0] & 0xffc0 == 0xfe80 || address.segments()[..2] == [0xfd00, 0x0ec2]
         }
@@ -18,7 +18,7 @@ pub(crate) fn refusal(address: IpAddr, named: bool) -> Option<&'static str> {
         Some("link-local addresses are not allowed")
     } else if address.is_unspecified() || address.is_multicast() {
         Some("the address is none of a host")
-    } else if address.is_loopback() && !named {
+    } else if address.is_loopback() && !is_admin_configured {
         Some("loopback addresses are not allowed")
     } else {
         None
@@ -29,10 +29,10 @@ pub(crate) fn refusal(address: IpAddr, named: bool) -> Option<&'static str> {
 mod tests {
     use super::*;
 
-    /// The address that is checked is the one that is dialled; in this test nothing is.
+    /// In production the checked address is the dialed one. This test dials nothing.
     #[test]
-    fn security_37_addresses_of_the_surroundings_are_not_called() {
-        for (address, named, service) in [
+    fn security_outbound_calls_reject_link_local_and_metadata_addresses() {
+        for (address, is_admin_configured, service) in [
             ("10.96.0.10", true, true),
             ("fd00::10", true, true),
             ("203.0.113.7", true, true),
@@ -49,8 +49,12 @@ mod tests {
             ("ff02::1", false, false),
         ] {
             let parsed: IpAddr = address.parse().unwrap();
-            assert_eq!(refusal(parsed, true).is_none(), named, "{address}, written down");
-            assert_eq!(refusal(parsed, false).is_none(), service, "{address}, of a service");
+            assert_eq!(
+                blocked_address_reason(parsed, true).is_none(),
+                is_admin_configured,
+                "{address}, written down"
+            );
+            assert_eq!(blocked_address_reason(parsed, false).is_none(), service, "{address}, of a service");
         }
     }
 }

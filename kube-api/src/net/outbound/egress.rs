@@ -1,4 +1,4 @@
-//! The proxy that calls to URLs go through.
+//! The optional egress proxy for outbound calls to URLs.
 
 use std::io;
 use std::sync::OnceLock;
@@ -6,9 +6,9 @@ use std::sync::OnceLock;
 use futures::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncWrite};
 
-use super::refusal;
+use super::blocked_address_reason;
 
-/// A connection, direct or through the proxy.
+/// A byte stream, either direct or tunneled through the egress proxy.
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
@@ -18,8 +18,9 @@ type Proxy = Box<dyn Fn(&str, u16) -> Option<Tunnel> + Send + Sync>;
 
 pub(crate) static PROXY: OnceLock<Proxy> = OnceLock::new();
 
-/// A connection through the proxy, if that is the way. An address that may not be called is not handed to it: the direct way refuses that.
+/// Opens a tunnel through the egress proxy, if one applies to the host. A blocked IP address is never sent to
+/// the proxy, so that the direct path can reject it.
 pub(crate) fn tunnel(host: &str, port: u16) -> Option<Tunnel> {
-    let is_refused = host.parse().is_ok_and(|address| refusal(address, false).is_some());
-    PROXY.get().filter(|_| !is_refused)?(host, port)
+    let is_blocked = host.parse().is_ok_and(|address| blocked_address_reason(address, false).is_some());
+    PROXY.get().filter(|_| !is_blocked)?(host, port)
 }

@@ -1,4 +1,4 @@
-//! Servers that a kubeconfig describes.
+//! Loads the target of outbound calls from a kubeconfig file.
 
 use std::path::{Path, PathBuf};
 
@@ -7,51 +7,52 @@ use kube_api_pki::pki::Identity;
 use kube_api_schema::object::text;
 use serde_json::Value;
 
-use super::Target;
+use super::OutboundTarget;
 use super::tls::client_config;
 
-/// What would be ignored otherwise: a call would go elsewhere, trust others or lack credentials.
-const UNKNOWN: [(&str, &[&str]); 2] = [
+/// Unsupported kubeconfig fields. They are rejected, because ignoring them would change a call's destination,
+/// trust or credentials.
+const UNSUPPORTED_FIELDS: [(&str, &[&str]); 2] = [
     ("cluster", &["insecure-skip-tls-verify", "proxy-url", "tls-server-name"]),
     ("user", &["exec", "auth-provider", "username", "as"]),
 ];
 
-/// A part of the current context, with the folder that its files are relative to.
-struct Part<'k> {
+/// The cluster or user entry of the current context, and the directory that its file paths are relative to.
+struct KubeconfigEntry<'k> {
     fields: &'k Value,
-    folder: PathBuf,
+    dir: PathBuf,
 }
 
-impl Target {
-    /// The server of the current context, which the caller shows the credentials of its user.
-    pub(crate) fn of_kubeconfig(path: &Path) -> Result<Self, String> {
+impl OutboundTarget {
+    /// Loads the server and the user credentials of a kubeconfig's current context.
+    pub(crate) fn from_kubeconfig(path: &Path) -> Result<Self, String> {
         let failed = |error: String| format!("{}: {error}", path.display());
         let text = kube_api_compat::text::read(path).map_err(|error| failed(error.to_string()))?;
-        let folder = path.parent().map(Path::to_owned).unwrap_or_default();
-        Self::of_text(&text, folder).map_err(failed)
+        let dir = path.parent().map(Path::to_owned).unwrap_or_default();
+        Self::from_kubeconfig_text(&text, dir).map_err(failed)
     }
 
-    fn of_text(text: &str, folder: PathBuf) -> Result<Self, String> {
+    fn from_kubeconfig_text(text: &str, dir: PathBuf) -> Result<Self, String> {
         let config: Value = kube_api_compat::yaml::from_str(text).map_err(|error| error.to_string())?;
-        let context = entry(&config, "context", self::text(&config, "/current-context"))?;
-        let cluster = entry(&config, "cluster", self::text(context, "/cluster"))?;
+        let context = find_entry(&config, "context", self::text(&config, "/current-context"))?;
+        let cluster = find_entry(&config, "cluster", self::text(context, "/cluster"))?;
         let user = match self::text(context, "/user") {
             "" => &Value::Null,
-            name => entry(&config, "user", name)?,
+            name => find_entry(&config, "user", name)?,
         };
-        for ((kind, names), fields) in UNKNOWN.into_iter().zip([cluster, user]) {
+        for ((kind, names), fields) in UNSUPPORTED_FIELDS.into_iter().zip([cluster, user]) {
             let is_set = |value: &Value| !matches!(value, Value::Null | Value::Bool(false)) && value != "";
             if let Some(name) = names.iter().find(|name| fields.get(**name).is_some_and(is_set)) {
                 return Err(format!("{name} of a {kind} is not supported"));
             }
         }
         let (cluster, user) =
-            (Part { fields: cluster, folder: folder.clone() }, Part { fields: user, folder });
-        let authorities = cluster.pem("certificate-authority")?;
+            (KubeconfigEntry { fields: cluster, dir: dir.clone() }, KubeconfigEntry { fields: user, dir });
+        let ca_pem = cluster.pem("certificate-authority")?;
         let identity = user.pem("client-certificate")?.zip(user.pem("client-key")?);
         let identity = identity.map(|(cert_pem, key_pem)| Identity { cert_pem, key_pem });
-        let tls = client_config(authorities.as_deref(), identity.as_ref())?;
-        let target = Self::named(self::text(cluster.fields, "/server"), tls)?;
+        let tls = client_config(ca_pem.as_deref(), identity.as_ref())?;
+        let target = Self::from_url(self::text(cluster.fields, "/server"), tls)?;
         match user.token()? {
             Some(token) => target.with_token(&token),
             None => Ok(target),
@@ -59,32 +60,32 @@ impl Target {
     }
 }
 
-/// What a kubeconfig calls `name` among its clusters, contexts or users.
-fn entry<'k>(config: &'k Value, kind: &str, name: &str) -> Result<&'k Value, String> {
+/// Finds the cluster, context or user called `name` in a kubeconfig.
+fn find_entry<'k>(config: &'k Value, kind: &str, name: &str) -> Result<&'k Value, String> {
     let entries = config.get(format!("{kind}s")).and_then(Value::as_array).into_iter().flatten();
     let found =
         entries.into_iter().find(|entry| text(entry, "/name") == name).and_then(|entry| entry.get(kind));
     found.ok_or_else(|| format!("there is no {kind} {name:?}"))
 }
 
-impl Part<'_> {
+impl KubeconfigEntry<'_> {
     fn text(&self, name: &str) -> &str {
         self.fields.get(name).and_then(Value::as_str).unwrap_or_default()
     }
 
-    fn file(&self, name: &str) -> Result<Option<String>, String> {
+    fn read_file(&self, name: &str) -> Result<Option<String>, String> {
         let path = self.text(name);
         if path.is_empty() {
             return Ok(None);
         }
-        let path = self.folder.join(path);
+        let path = self.dir.join(path);
         kube_api_compat::text::read(&path).map(Some).map_err(|error| format!("{}: {error}", path.display()))
     }
 
-    /// A PEM text that stands there or in a file.
+    /// Reads PEM data from the inline `<name>-data` field, or else from the file in the field `name`.
     fn pem(&self, name: &str) -> Result<Option<String>, String> {
         match self.text(&format!("{name}-data")) {
-            "" => self.file(name),
+            "" => self.read_file(name),
             data => {
                 let pem = base64::decode(data).ok().and_then(|bytes| String::from_utf8(bytes).ok());
                 pem.map(Some).ok_or_else(|| format!("{name}-data is no text in base64"))
@@ -94,7 +95,7 @@ impl Part<'_> {
 
     fn token(&self) -> Result<Option<String>, String> {
         Ok(match self.text("token") {
-            "" => self.file("tokenFile")?.map(|token| token.trim().to_owned()),
+            "" => self.read_file("tokenFile")?.map(|token| token.trim().to_owned()),
             token => Some(token.to_owned()),
         })
     }
@@ -106,18 +107,18 @@ mod tests {
 
     use super::*;
 
-    fn read(cluster: Value, user: Value) -> Result<Target, String> {
+    fn read(cluster: Value, user: Value) -> Result<OutboundTarget, String> {
         let config = json!({
             "clusters": [{"name": "a", "cluster": {}}, {"name": "c", "cluster": cluster}],
             "users": [{"name": "u", "user": user}],
             "contexts": [{"name": "x", "context": {"cluster": "c", "user": "u"}}],
             "current-context": "x",
         });
-        Target::of_text(&config.to_string(), PathBuf::new())
+        OutboundTarget::from_kubeconfig_text(&config.to_string(), PathBuf::new())
     }
 
     #[test]
-    fn the_current_context_says_whom_to_call() {
+    fn kubeconfig_current_context_selects_server_and_credentials() {
         let server = json!({"server": "https://127.0.0.1:8443/authorize"});
         let target = read(server.clone(), json!({"token": "t"})).unwrap();
         assert_eq!(

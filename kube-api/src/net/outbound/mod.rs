@@ -1,21 +1,23 @@
-//! Calls that the server makes itself: to webhooks, and to those who know users. Aggregated servers are found and trusted in the same way.
+//! Outbound calls from the API server to webhooks and identity providers. Extension API servers use the same
+//! Service resolution and TLS trust.
 //!
-//! Each has a deadline, its answer is bounded, redirects are followed only to https URLs, and what a stranger answers is never written into the log. Where
-//! a call may go is decided by the address that is dialled, not by a name that could mean something else a moment later ([`address`]).
+//! Every call has a deadline and a response size limit. Redirects are followed only to HTTPS URLs, and
+//! response bodies are never logged. Destinations are checked by the IP address that is dialed, not by a host
+//! name that could later resolve differently (see [`address`]).
 
 mod address;
-mod calls;
 mod client;
 pub(crate) mod egress;
 mod kubeconfig;
-mod named;
+mod metrics;
 mod service;
+mod static_url;
 mod target;
 mod tls;
 
-pub(crate) use address::refusal;
-pub(crate) use calls::Calls;
-pub(crate) use client::Client;
-pub(crate) use service::locate;
-pub(crate) use target::Target;
-pub(crate) use tls::{bundle_verifier, client_config, config_with};
+pub(crate) use address::blocked_address_reason;
+pub(crate) use client::OutboundClient;
+pub(crate) use metrics::ClientMetricsCollector;
+pub(crate) use service::resolve_service;
+pub(crate) use target::OutboundTarget;
+pub(crate) use tls::{bundle_verifier, client_config, client_config_with_verifier};

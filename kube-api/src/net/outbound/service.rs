@@ -1,11 +1,11 @@
-//! Where a Service is dialled.
+//! Resolves a Service to the address to dial: its cluster IP, its external name or a ready endpoint.
 
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::object::{list, text};
 use serde_json::Value;
 
-/// Host and port for one of a Service's ports, or in upstream's words why there are none.
-pub(crate) async fn locate(
+/// Resolves a Service port to a host and port. Errors use upstream's messages.
+pub(crate) async fn resolve_service(
     lookup: &dyn Lookup,
     namespace: &str,
     name: &str,
@@ -13,23 +13,26 @@ pub(crate) async fn locate(
 ) -> Result<(String, u16), String> {
     let service = lookup.get("", "services", namespace, name).await.map_err(|error| error.to_string())?;
     let service = service.ok_or_else(|| format!("service {name:?} not found"))?;
-    let known = list(&service, "/spec/ports").iter().find(|known| known["port"] == port);
-    let Some(known) =
-        known.filter(|_| lookup.dials_endpoints() && text(&service, "/spec/type") != "ExternalName")
+    let service_port = list(&service, "/spec/ports").iter().find(|service_port| service_port["port"] == port);
+    let Some(service_port) =
+        service_port.filter(|_| lookup.dials_endpoints() && text(&service, "/spec/type") != "ExternalName")
     else {
-        return super::target::resolve(&service, name, port);
+        return super::target::cluster_address(&service, name, port);
     };
     let slices = lookup
         .list("discovery.k8s.io", "endpointslices", namespace)
         .await
         .map_err(|error| error.to_string())?;
-    let own = slices.iter().filter(|slice| slice["metadata"]["labels"]["kubernetes.io/service-name"] == name);
-    let all = own.flat_map(|slice| ready(slice, text(known, "/name")));
-    all.min_by_key(|_| lookup.suffix()).ok_or_else(|| format!("no endpoints available for service {name:?}"))
+    let service_slices =
+        slices.iter().filter(|slice| slice["metadata"]["labels"]["kubernetes.io/service-name"] == name);
+    let endpoints = service_slices.flat_map(|slice| ready_endpoints(slice, text(service_port, "/name")));
+    endpoints
+        .min_by_key(|_| lookup.suffix())
+        .ok_or_else(|| format!("no endpoints available for service {name:?}"))
 }
 
-fn ready(slice: &Value, port: &str) -> impl Iterator<Item = (String, u16)> {
-    let port = list(slice, "/ports").iter().find(|known| text(known, "/name") == port);
+fn ready_endpoints(slice: &Value, port: &str) -> impl Iterator<Item = (String, u16)> {
+    let port = list(slice, "/ports").iter().find(|service_port| text(service_port, "/name") == port);
     let port = port.and_then(|port| u16::try_from(port["port"].as_u64()?).ok());
     let ready = list(slice, "/endpoints").iter().filter(|endpoint| endpoint["conditions"]["ready"] != false);
     ready.filter_map(move |endpoint| Some((endpoint["addresses"][0].as_str()?.to_owned(), port?)))
@@ -43,10 +46,10 @@ mod tests {
     use serde_json::json;
 
     use crate::Config;
-    use kube_api_storage::services::Services;
+    use kube_api_storage::store_lookup::StoreLookup;
 
     #[tokio::test]
-    async fn an_endpoint_that_is_ready_may_stand_for_its_service() {
+    async fn dial_endpoints_resolves_service_to_ready_endpoint() {
         let store = Arc::new(MemoryStore::new());
         let service = json!({"spec": {"clusterIP": "10.96.0.9", "ports": [{"name": "tls", "port": 443}]}});
         let slice = json!({
@@ -56,8 +59,8 @@ mod tests {
         store.put("/registry/core/services/n/s", service.to_string()).await.unwrap();
         store.put("/registry/discovery.k8s.io/endpointslices/n/s-1", slice.to_string()).await.unwrap();
         for (dial_endpoints, host, port) in [(false, "10.96.0.9", 443), (true, "10.0.0.2", 8443)] {
-            let lookup = Services::new(store.clone(), &Config { dial_endpoints, ..Config::default() });
-            assert_eq!(super::locate(&lookup, "n", "s", 443).await, Ok((host.to_owned(), port)));
+            let lookup = StoreLookup::new(store.clone(), &Config { dial_endpoints, ..Config::default() });
+            assert_eq!(super::resolve_service(&lookup, "n", "s", 443).await, Ok((host.to_owned(), port)));
         }
     }
 }

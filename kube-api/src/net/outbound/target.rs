@@ -1,57 +1,66 @@
-//! Where a call goes: a URL, or a Service of the cluster.
+//! The target of an outbound call: a URL or a Service.
 
 use std::sync::Arc;
 
 use http::{HeaderValue, Uri};
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::object::text;
-use kube_api_schema::pointer::Reach;
+use kube_api_schema::pointer::ValueExt;
 use rustls::ClientConfig;
 use serde_json::Value;
 
-use super::tls::{bundle_verifier, config_with};
+use super::tls::{bundle_verifier, client_config_with_verifier};
 
-/// What a `clientConfig` says.
+/// The destination, TLS settings and credentials of an outbound call, as in a webhook's `clientConfig`.
 #[derive(Debug, Clone)]
-pub(crate) struct Target {
-    /// The address as errors show it.
+pub(crate) struct OutboundTarget {
+    /// The URL, as shown in error messages.
     pub(crate) url: String,
-    /// The host as its certificate names it.
+    /// The host name that the serving certificate must match.
     pub(super) host: String,
     pub(super) port: u16,
     pub(super) path: String,
-    /// Name and namespace, if it is a Service.
+    /// The name and namespace of the Service, if the target is one.
     service: Option<(String, String)>,
     pub(super) tls: Arc<ClientConfig>,
-    /// Credentials besides a certificate.
+    /// The `Authorization` header to send, if any.
     pub(super) authorization: Option<HeaderValue>,
-    /// Whether somebody else than an administrator has named the host.
-    is_hearsay: bool,
+    /// Whether the host came from a remote server's response rather than from an administrator.
+    is_untrusted_host: bool,
 }
 
-impl Target {
-    /// Reads a `clientConfig`.
+impl OutboundTarget {
+    /// Parses a webhook's `clientConfig`.
     pub(crate) fn new(config: &Value) -> Result<Self, String> {
-        let tls = config_with(bundle_verifier(text(config, "/caBundle"))?, None)?;
+        let tls = client_config_with_verifier(bundle_verifier(text(config, "/caBundle"))?, None)?;
         if let Some(service) = config.get("service").filter(|service| service.is_object()) {
-            let part = |key: &str| service.get(key).and_then(Value::as_str).unwrap_or_default().to_owned();
+            let field = |key: &str| service.get(key).and_then(Value::as_str).unwrap_or_default().to_owned();
             let port = service.get("port").and_then(Value::as_u64).and_then(|port| u16::try_from(port).ok());
-            let (name, namespace, port) = (part("name"), part("namespace"), port.unwrap_or(443));
+            let (name, namespace, port) = (field("name"), field("namespace"), port.unwrap_or(443));
             let host = format!("{name}.{namespace}.svc");
-            let path = format!("/{}", part("path").trim_start_matches('/'));
+            let path = format!("/{}", field("path").trim_start_matches('/'));
             let url = format!("https://{host}:{port}{path}");
             let service = Some((name, namespace));
-            return Ok(Self { url, host, port, path, service, tls, authorization: None, is_hearsay: false });
+            return Ok(Self {
+                url,
+                host,
+                port,
+                path,
+                service,
+                tls,
+                authorization: None,
+                is_untrusted_host: false,
+            });
         }
         let url = config.get("url").and_then(Value::as_str).unwrap_or_default();
         if url.is_empty() {
             return Err("webhook configuration must have either service or URL".to_owned());
         }
-        Self::named(url, tls).map_err(|error| format!("Unparsable URL: {error}"))
+        Self::from_url(url, tls).map_err(|error| format!("Unparsable URL: {error}"))
     }
 
-    /// An https URL that an administrator has written down.
-    pub(crate) fn named(url: &str, tls: Arc<ClientConfig>) -> Result<Self, String> {
+    /// Creates a target for an HTTPS URL that an administrator configured.
+    pub(crate) fn from_url(url: &str, tls: Arc<ClientConfig>) -> Result<Self, String> {
         let parsed: Uri = url.parse().map_err(|error: http::uri::InvalidUri| error.to_string())?;
         let host = parsed.host().unwrap_or_default().trim_matches(['[', ']']).to_owned();
         if parsed.scheme_str() != Some("https") || host.is_empty() {
@@ -59,35 +68,38 @@ impl Target {
         }
         let path = parsed.path_and_query().map(ToString::to_string).unwrap_or_default();
         let (url, port) = (url.to_owned(), parsed.port_u16().unwrap_or(443));
-        Ok(Self { url, host, port, path, service: None, tls, authorization: None, is_hearsay: false })
+        Ok(Self { url, host, port, path, service: None, tls, authorization: None, is_untrusted_host: false })
     }
 
-    /// An https URL that this target has named. On the same host it is as good as if an administrator had.
-    pub(crate) fn referred(&self, url: &str) -> Result<Self, String> {
-        let target = Self::named(url, Arc::clone(&self.tls))?;
-        Ok(Self { is_hearsay: self.is_hearsay || target.host != self.host, ..target })
+    /// Creates a target for an HTTPS URL that this target's server returned. The URL keeps this target's
+    /// trust only if the host is the same.
+    pub(crate) fn for_referenced_url(&self, url: &str) -> Result<Self, String> {
+        let target = Self::from_url(url, Arc::clone(&self.tls))?;
+        Ok(Self { is_untrusted_host: self.is_untrusted_host || target.host != self.host, ..target })
     }
 
-    /// Where a `Location` leads. Only the same host and port stay a Service and get the credentials.
+    /// Resolves a redirect's `Location`. The result keeps the Service and the credentials only if the host
+    /// and port are unchanged.
     pub(super) fn redirected(&self, location: &str) -> Result<Self, String> {
-        let (here, path) = (self.authority(), self.path_or_root().split('?').next().unwrap_or_default());
+        let (authority, path) = (self.authority(), self.path_or_root().split('?').next().unwrap_or_default());
         let location = location.split('#').next().unwrap_or_default();
         let url = match location.split_once(['/', '?']) {
             Some((scheme, _)) if scheme.ends_with(':') => location.to_owned(),
             _ if location.starts_with("//") => format!("https:{location}"),
-            _ if location.starts_with('/') => format!("https://{here}{location}"),
-            _ if location.starts_with('?') => format!("https://{here}{path}{location}"),
-            _ => format!("https://{here}{}/{location}", path.rsplit_once('/').unwrap_or_default().0),
+            _ if location.starts_with('/') => format!("https://{authority}{location}"),
+            _ if location.starts_with('?') => format!("https://{authority}{path}{location}"),
+            _ => format!("https://{authority}{}/{location}", path.rsplit_once('/').unwrap_or_default().0),
         };
-        let next = self.referred(&url).map_err(|_| "redirected to something that is no https URL")?;
-        Ok(if next.authority() == here {
+        let next =
+            self.for_referenced_url(&url).map_err(|_| "redirected to something that is no https URL")?;
+        Ok(if next.authority() == authority {
             Self { url: next.url, path: next.path, ..self.clone() }
         } else {
             next
         })
     }
 
-    /// The same with a bearer token.
+    /// Adds a bearer token to the target's credentials.
     pub(crate) fn with_token(self, token: &str) -> Result<Self, String> {
         let mut header =
             HeaderValue::from_str(&format!("Bearer {token}")).map_err(|_| "the token cannot be sent")?;
@@ -95,7 +107,7 @@ impl Target {
         Ok(Self { authorization: Some(header), ..self })
     }
 
-    /// Host and port as requests name them.
+    /// Returns the host and port for the `Host` header.
     pub(super) fn authority(&self) -> String {
         let host = if self.host.contains(':') { format!("[{}]", self.host) } else { self.host.clone() };
         if self.port == 443 { host } else { format!("{host}:{}", self.port) }
@@ -105,24 +117,24 @@ impl Target {
         if self.path.is_empty() { "/" } else { &self.path }
     }
 
-    /// Whether an administrator has written the host down.
-    pub(super) fn is_named(&self) -> bool {
-        self.service.is_none() && !self.is_hearsay
+    /// Whether the host is from a URL that an administrator configured.
+    pub(super) fn is_admin_configured(&self) -> bool {
+        self.service.is_none() && !self.is_untrusted_host
     }
 
     pub(super) fn is_service(&self) -> bool {
         self.service.is_some()
     }
 
-    /// Host and port to dial: those of the Service, if it is one.
-    pub(super) async fn place(&self, lookup: &dyn Lookup) -> Result<(String, u16), String> {
+    /// Returns the host and port to dial, resolving the Service if the target is one.
+    pub(super) async fn dial_address(&self, lookup: &dyn Lookup) -> Result<(String, u16), String> {
         let Some((name, namespace)) = &self.service else { return Ok((self.host.clone(), self.port)) };
-        super::locate(lookup, namespace, name, self.port).await
+        super::resolve_service(lookup, namespace, name, self.port).await
     }
 }
 
-/// The address of a Service for one of its ports, in upstream's words if there is none.
-pub(crate) fn resolve(service: &Value, name: &str, port: u16) -> Result<(String, u16), String> {
+/// Returns the cluster IP or external name of a Service, with the port. Errors use upstream's messages.
+pub(crate) fn cluster_address(service: &Value, name: &str, port: u16) -> Result<(String, u16), String> {
     let kind = text(service, "/spec/type");
     if kind == "ExternalName" {
         return Ok((text(service, "/spec/externalName").to_owned(), port));
@@ -144,7 +156,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_service_is_called_at_its_address() {
+    fn service_resolves_to_cluster_ip_or_external_name() {
         let service = |spec: Value| json!({"spec": spec});
         let ports = json!([{"port": 443}, {"port": 8443}]);
         for (spec, port, expected) in [
@@ -165,15 +177,16 @@ mod tests {
                 "hooks.example.com:443",
             ),
         ] {
-            let found = resolve(&service(spec), "hook", port).map(|(host, port)| format!("{host}:{port}"));
+            let found =
+                cluster_address(&service(spec), "hook", port).map(|(host, port)| format!("{host}:{port}"));
             assert_eq!(found.unwrap_or_else(|error| error), expected);
         }
     }
 
     #[test]
-    fn a_redirect_takes_nothing_along_to_another_host() {
+    fn redirect_to_other_host_drops_credentials() {
         let service = json!({"service": {"name": "a", "namespace": "n", "path": "/x/y"}});
-        let first = Target::new(&service).unwrap().with_token("t").unwrap();
+        let first = OutboundTarget::new(&service).unwrap().with_token("t").unwrap();
         for (location, url, is_same) in [
             ("/z?q=/1#f", "https://a.n.svc/z?q=/1", true),
             ("z", "https://a.n.svc/x/z", true),
@@ -186,14 +199,14 @@ mod tests {
                 (next.url.as_str(), next.is_service(), next.authorization.is_some()),
                 (url, is_same, is_same)
             );
-            assert!(!next.redirected("/again").unwrap().is_named(), "{location}");
+            assert!(!next.redirected("/again").unwrap().is_admin_configured(), "{location}");
         }
         assert!(first.redirected("http://a.n.svc/z").is_err());
     }
 
     #[test]
-    fn client_configurations_are_read() {
-        let read = |config: Value| Target::new(&config);
+    fn webhook_client_config_is_parsed_and_validated() {
+        let read = |config: Value| OutboundTarget::new(&config);
         let service = read(json!({"service": {"name": "a", "namespace": "n", "path": "/x"}})).unwrap();
         assert_eq!(service.url, "https://a.n.svc:443/x");
         let plain = read(json!({"url": "https://[::1]:8443/x"})).unwrap();

@@ -5,49 +5,53 @@ use tokio::sync::watch;
 
 use super::FrontProxies;
 
-/// Limits that keep one client from taking everything.
+/// Connection limits, timeouts and TLS settings. The limits keep one client from exhausting the server.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct ServeConfig {
-    /// Connections at once. When there are so many, one without a request gives up its place to the next; more wait in the kernel's
-    /// queue while every one has a request. Default: 30,000, which is six for each of 5,000 nodes.
+    /// The maximum number of open connections. At the limit, an idle connection is closed to admit a new one;
+    /// if none is idle, new connections wait in the kernel's backlog. Default: 30,000, which is six for each
+    /// of 5,000 nodes.
     pub max_connections: usize,
-    /// Connections at once from one address, or from one /64 of IPv6. The next one takes the place of one without a request, and is
-    /// closed while every one has a request. Raise it where many clients come through one address. Default: 2,500.
+    /// The maximum number of open connections per IPv4 address or IPv6 /64. At the limit, a new connection
+    /// replaces an idle one, or is closed if none is idle. Raise the limit if many clients share one address.
+    /// Default: 2,500.
     pub max_connections_per_peer: usize,
-    /// The longest a TLS handshake may take. Default: 10 seconds.
+    /// The timeout for the TLS handshake. Default: 10 seconds.
     pub handshake_timeout: Duration,
-    /// The longest a client may take, once connected, to send its first request's head. Default: 30 seconds.
+    /// The timeout for a connected client to send the headers of its first request. Default: 30 seconds.
     pub header_timeout: Duration,
-    /// How long a connection stays without a request: from the end of an answer until the next head is there as a whole. A watch, a log
-    /// that is followed and an exec session last as long as they last; an answer that has an end is over when the client reads nothing of
-    /// it for so long. Default: 90 seconds, as upstream.
+    /// The idle timeout, measured from the end of a response until the next request's headers are complete.
+    /// Watches, followed logs and exec sessions are exempt. A finite response is aborted if the client reads
+    /// none of it for this long. Default: 90 seconds, as upstream.
     pub idle_timeout: Duration,
-    /// The largest head of a request, in bytes (HTTP/1.1 and HTTP/2); at least 8 KiB. The address in it is at most 64 KiB long whatever
-    /// this says. Default: 1 MiB, as upstream.
+    /// The maximum size of a request's headers in bytes, for HTTP/1.1 and HTTP/2; at least 8 KiB. The URL is
+    /// limited to 64 KiB regardless. Default: 1 MiB, as upstream.
     pub max_header_bytes: u32,
-    /// Requests in flight on one HTTP/2 connection. Default: 250.
+    /// The maximum number of in-flight requests on one HTTP/2 connection. Default: 250.
     pub max_concurrent_streams: u32,
-    /// A silent HTTP/2 client is asked so often whether it is there, also during a watch. Default: 30 seconds.
+    /// The interval between pings to a silent HTTP/2 client, also during a watch. Default: 30 seconds.
     pub ping_interval: Duration,
-    /// The longest it may take to say so. Default: 20 seconds.
+    /// The timeout for the response to an HTTP/2 ping. Default: 20 seconds.
     pub ping_timeout: Duration,
-    /// A silent TCP connection is asked so often whether the other end is there. Default: 30 seconds.
+    /// The interval between TCP keepalive probes on a silent connection. Default: 30 seconds.
     pub tcp_keepalive: Duration,
-    /// How long connections may finish their requests after the shutdown. Default: 2 seconds; watches are cut then.
+    /// The grace period for in-flight requests after shutdown, after which watches are terminated. Default: 2
+    /// seconds.
     pub drain: Duration,
-    /// Those who may say in headers for whom their requests are; the service decides what it believes. Their clients need the TLS
-    /// configuration of [`FrontProxies::tls_config`]. Default: nobody.
+    /// The front proxies, which may pass the user's identity in request headers; the service decides which
+    /// headers to trust. Requires the TLS configuration from [`FrontProxies::tls_config`]. Default: none.
     pub front_proxies: Option<FrontProxies>,
-    /// The TLS configuration of new connections at any time, in the place of the one that [`super::serve`] is given; [`super::TlsFiles`]
-    /// has one. Default: none.
+    /// A reloadable TLS configuration for new connections, which overrides the one passed to
+    /// [`super::serve`]. [`super::TlsFiles`] provides one. Default: none.
     pub tls: Option<watch::Receiver<Arc<rustls::ServerConfig>>>,
-    /// The client CA at any time, PEM, for [`Builder::client_authorities`](crate::Builder::client_authorities); it has no effect on
-    /// connections. [`super::TlsFiles`] has one. Default: none.
+    /// The reloadable client CA in PEM, for
+    /// [`Builder::client_authorities`](crate::Builder::client_authorities). It has no effect on connections.
+    /// [`super::TlsFiles`] provides one. Default: none.
     pub client_ca: Option<watch::Receiver<Arc<str>>>,
 }
 
-// What its channels hold is replaced as a whole, so that no panic leaves half of it.
+// The values in the watch channels are replaced atomically, so a panic cannot leave them half updated.
 impl std::panic::UnwindSafe for ServeConfig {}
 impl std::panic::RefUnwindSafe for ServeConfig {}
 

@@ -1,4 +1,4 @@
-//! One connection, from its first byte to its last.
+//! Serves one connection, from the TLS handshake until it closes.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -17,74 +17,81 @@ use tokio_util::sync::CancellationToken;
 use tower::Service;
 use tower::util::BoxCloneSyncService;
 
-use super::clients::{self, Accepted};
-use super::flight::Flight;
-use super::long_url::LongUrls;
-use super::pace::Streams;
-use super::seats::{Seat, Taken};
-use super::{ClientCertificate, Credential, Failure, FrontProxy, ServeConfig};
+use super::client_auth::{self, AcceptedTls};
+use super::in_flight::InFlightRequest;
+use super::limiter::{ConnectionPermit, ConnectionState};
+use super::long_url::LongUrlStream;
+use super::stall::StreamExecutor;
+use super::{BoxError, CertificateInfo, ClientCertificate, FrontProxyCertificate, ServeConfig};
 
-/// Any service, so that HTTP and TLS are compiled here, once, and not for each service where it is used.
-pub(super) type Served =
-    BoxCloneSyncService<Request<Incoming>, Response<UnsyncBoxBody<Bytes, Failure>>, Infallible>;
+/// A type-erased service, so that the HTTP and TLS code is compiled once here rather than for each service type.
+pub(super) type BoxedService =
+    BoxCloneSyncService<Request<Incoming>, Response<UnsyncBoxBody<Bytes, BoxError>>, Infallible>;
 
-/// What all connections of a server share.
-pub(super) struct Server {
+/// The state shared by all connections of a server.
+pub(super) struct ConnectionServer {
     pub(super) tls: Arc<rustls::ServerConfig>,
-    pub(super) http: auto::Builder<Streams>,
-    pub(super) service: Served,
+    pub(super) http: auto::Builder<StreamExecutor>,
+    pub(super) service: BoxedService,
     pub(super) config: ServeConfig,
     pub(super) shutdown: CancellationToken,
 }
 
-/// The limits of HTTP itself. Of frames that only keep a server busy (streams that are reset before anybody looked at them, heads in
-/// endless parts) h2 keeps count by itself and ends the connection.
-pub(super) fn http(config: &ServeConfig) -> auto::Builder<Streams> {
-    /// What a client may send of one body, and of all, before somebody reads it: as upstream has it for one, and less for all.
-    const WINDOWS: (u32, u32) = (256 * 1024, 1024 * 1024);
-    /// What waits for a client that does not read, for each stream.
-    const UNREAD: usize = 64 * 1024;
-    let mut http = auto::Builder::new(Streams { unread: config.idle_timeout });
-    let max_head = config.max_header_bytes.max(8 * 1024);
-    // `Seat::idle` has the times of heads, since the time between two requests is not that of a head.
+/// Builds the HTTP server with its protocol limits. The h2 crate itself counts abusive frames (rapid resets,
+/// `CONTINUATION` floods) and closes the connection.
+pub(super) fn http(config: &ServeConfig) -> auto::Builder<StreamExecutor> {
+    /// The HTTP/2 receive windows per stream and per connection. The stream window matches upstream's, and
+    /// the connection window is smaller.
+    const RECEIVE_WINDOWS: (u32, u32) = (256 * 1024, 1024 * 1024);
+    /// The maximum bytes buffered per stream for a client that is not reading.
+    const MAX_SEND_BUFFER: usize = 64 * 1024;
+    let mut http = auto::Builder::new(StreamExecutor { stall_timeout: config.idle_timeout });
+    let max_header_bytes = config.max_header_bytes.max(8 * 1024);
+    // `ConnectionState::idle_timeout` enforces the header timeout, because hyper's would also count the idle
+    // time between requests.
     let http1 = &mut http.http1();
     http1.timer(TokioTimer::new()).header_read_timeout(None);
-    http1.max_buf_size(usize::try_from(max_head).unwrap_or(usize::MAX));
+    http1.max_buf_size(usize::try_from(max_header_bytes).unwrap_or(usize::MAX));
     http.http2()
         .timer(TokioTimer::new())
         .max_concurrent_streams(config.max_concurrent_streams)
-        .max_header_list_size(max_head)
-        .initial_stream_window_size(WINDOWS.0)
-        .initial_connection_window_size(WINDOWS.1)
-        .max_send_buf_size(UNREAD)
+        .max_header_list_size(max_header_bytes)
+        .initial_stream_window_size(RECEIVE_WINDOWS.0)
+        .initial_connection_window_size(RECEIVE_WINDOWS.1)
+        .max_send_buf_size(MAX_SEND_BUFFER)
         .keep_alive_interval(config.ping_interval)
         .keep_alive_timeout(config.ping_timeout);
     http
 }
 
-impl Server {
-    /// Serves a connection until one side ends it, it is idle, its place is wanted, or the server stops.
-    pub(super) async fn connection(&self, stream: TcpStream, peer: SocketAddr, taken: Taken) {
-        let served = async {
+impl ConnectionServer {
+    /// Serves a connection until either side closes it, it times out idle, it is evicted, or the server shuts down.
+    pub(super) async fn serve_connection(
+        &self,
+        stream: TcpStream,
+        peer: SocketAddr,
+        permit: ConnectionPermit,
+    ) {
+        let serving = async {
             if let Some(stream) = self.handshake(stream, peer).await {
-                self.http(stream, peer, &taken.seat).await;
+                self.http(stream, peer, &permit.state).await;
             }
         };
-        if taken.seat.wanted.run_until_cancelled(served).await.is_none() {
+        if permit.state.evicted.run_until_cancelled(serving).await.is_none() {
             tracing::debug!(%peer, "closed idle connection to make room for a new one");
         }
     }
 
-    async fn handshake(&self, stream: TcpStream, peer: SocketAddr) -> Option<Accepted> {
-        // Small answers must not wait for an acknowledgement of the one before.
+    async fn handshake(&self, stream: TcpStream, peer: SocketAddr) -> Option<AcceptedTls> {
+        // Disable Nagle's algorithm, so that small responses do not wait for the previous ACK.
         let _ = stream.set_nodelay(true);
-        let every = self.config.tcp_keepalive;
-        let keepalive = TcpKeepalive::new().with_time(every).with_interval(every);
+        let interval = self.config.tcp_keepalive;
+        let keepalive = TcpKeepalive::new().with_time(interval).with_interval(interval);
         if let Err(error) = SockRef::from(&stream).set_tcp_keepalive(&keepalive) {
             tracing::debug!(%peer, %error, "failed to enable TCP keepalive");
         }
-        let newest = self.config.tls.as_ref().map(|tls| tls.borrow().clone());
-        let accepting = clients::accept(newest.unwrap_or_else(|| Arc::clone(&self.tls)), stream);
+        let reloaded = self.config.tls.as_ref().map(|tls| tls.borrow().clone());
+        let accepting = client_auth::accept(reloaded.unwrap_or_else(|| Arc::clone(&self.tls)), stream);
         let accepted = tokio::time::timeout(self.config.handshake_timeout, accepting);
         match self.shutdown.run_until_cancelled(accepted).await? {
             Ok(Ok(stream)) => return Some(stream),
@@ -94,46 +101,47 @@ impl Server {
         None
     }
 
-    async fn http(&self, (stream, rejected): Accepted, peer: SocketAddr, seat: &Arc<Seat>) {
+    async fn http(&self, (stream, rejected): AcceptedTls, peer: SocketAddr, state: &Arc<ConnectionState>) {
         let chain = stream.get_ref().1.peer_certificates().filter(|_| rejected.is_none()).unwrap_or_default();
         let certificate = chain.first().and_then(|der| ClientCertificate::parse(der));
-        let credential = chain.first().and_then(|der| Credential::of(der));
-        let is_proxy = self.config.front_proxies.as_ref().is_some_and(|proxies| proxies.vouch_for(chain));
+        let credential = chain.first().and_then(|der| CertificateInfo::from_der(der));
+        let is_proxy =
+            self.config.front_proxies.as_ref().is_some_and(|proxies| proxies.is_front_proxy(chain));
         let service = hyper::service::service_fn(|mut request: Request<Incoming>| {
             request.extensions_mut().insert(peer);
             credential.clone().map(|credential| request.extensions_mut().insert(credential));
             rejected.clone().map(|rejected| request.extensions_mut().insert(rejected));
             match certificate.clone() {
-                Some(proxy) if is_proxy => _ = request.extensions_mut().insert(FrontProxy(proxy)),
+                Some(proxy) if is_proxy => _ = request.extensions_mut().insert(FrontProxyCertificate(proxy)),
                 Some(client) => _ = request.extensions_mut().insert(client),
                 None => {}
             }
-            let (mut service, flight) = (self.service.clone(), Flight::begin(seat));
+            let (mut service, in_flight) = (self.service.clone(), InFlightRequest::begin(state));
             async move {
                 std::future::poll_fn(|cx| service.poll_ready(cx)).await?;
                 let response = service.call(request).await?;
-                Ok::<_, Infallible>(response.map(|body| flight.carry(body)))
+                Ok::<_, Infallible>(response.map(|body| in_flight.track_body(body)))
             }
         });
         let protocol = stream.get_ref().1.alpn_protocol().map(<[u8]>::to_vec);
-        let stream = LongUrls::new(stream, protocol.as_deref());
+        let stream = LongUrlStream::new(stream, protocol.as_deref());
         let mut connection = pin!(self.http.serve_connection_with_upgrades(TokioIo::new(stream), service));
         let config = &self.config;
         tokio::select! {
             biased;
-            done = connection.as_mut() => return ended(peer, done),
-            () = seat.idle(config.header_timeout, config.idle_timeout) => tracing::debug!(%peer, "closing idle connection"),
+            result = connection.as_mut() => return log_connection_error(peer, result),
+            () = state.idle_timeout(config.header_timeout, config.idle_timeout) => tracing::debug!(%peer, "closing idle connection"),
             () = self.shutdown.cancelled() => {}
         }
         connection.as_mut().graceful_shutdown();
-        if let Ok(done) = tokio::time::timeout(config.drain, connection).await {
-            ended(peer, done);
+        if let Ok(result) = tokio::time::timeout(config.drain, connection).await {
+            log_connection_error(peer, result);
         }
     }
 }
 
-fn ended(peer: SocketAddr, done: Result<(), Failure>) {
-    if let Err(error) = done {
+fn log_connection_error(peer: SocketAddr, result: Result<(), BoxError>) {
+    if let Err(error) = result {
         tracing::debug!(%peer, %error, "connection failed");
     }
 }

@@ -6,22 +6,23 @@ use prometheus_client::registry::Registry;
 /// The content type of [`metrics_text`].
 pub const METRICS_CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// A `/metrics` page as Kubernetes' components serve it. The registry's own encoder writes OpenMetrics, which Go's text parser reads
-/// without the types of counters, or not at all.
+/// Renders a `/metrics` page in the format that Kubernetes components serve. The registry's own encoder
+/// writes OpenMetrics, which Go's text parser either rejects or reads without the counter types.
 pub fn metrics_text(registry: &Registry) -> String {
-    let mut open = String::new();
-    // Writing to a String does not fail.
-    let _ = encode(&mut open, registry);
-    from_open_metrics(&open)
+    let mut open_metrics = String::new();
+    // Writing to a `String` cannot fail.
+    let _ = encode(&mut open_metrics, registry);
+    from_open_metrics(&open_metrics)
 }
 
-/// Only descriptors differ: the text format names a family as its samples are named, and has fewer types.
-fn from_open_metrics(open: &str) -> String {
-    let (mut text, mut help) = (String::with_capacity(open.len()), "");
-    for line in open.lines() {
+/// Converts OpenMetrics to the Prometheus text format. Only the descriptors differ: the text format names a
+/// family like its samples, and has fewer types.
+fn from_open_metrics(open_metrics: &str) -> String {
+    let (mut text, mut help) = (String::with_capacity(open_metrics.len()), "");
+    for line in open_metrics.lines() {
         let descriptor = |prefix: &str| line.strip_prefix(prefix)?.split_once(' ');
-        if let Some((_, said)) = descriptor("# HELP ") {
-            help = said;
+        if let Some((_, description)) = descriptor("# HELP ") {
+            help = description;
         } else if let Some((name, kind)) = descriptor("# TYPE ") {
             let (suffix, kind) = match kind {
                 "counter" => ("_total", kind),
@@ -41,9 +42,9 @@ fn from_open_metrics(open: &str) -> String {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn families_are_named_as_their_samples() {
-        let open = "# HELP a As.\n# TYPE a counter\na_total 1\n# HELP b Bs.\n# TYPE b unknown\nb{c=\"d\"} 2\n# EOF\n";
+    fn prometheus_text_names_families_like_their_samples() {
+        let open_metrics = "# HELP a As.\n# TYPE a counter\na_total 1\n# HELP b Bs.\n# TYPE b unknown\nb{c=\"d\"} 2\n# EOF\n";
         let text = "# HELP a_total As.\n# TYPE a_total counter\na_total 1\n# HELP b Bs.\n# TYPE b untyped\nb{c=\"d\"} 2\n# EOF\n";
-        assert_eq!(super::from_open_metrics(open), text);
+        assert_eq!(super::from_open_metrics(open_metrics), text);
     }
 }

@@ -1,50 +1,51 @@
-//! TLS from files that may change while it is used.
+//! A serving TLS configuration that is reloaded when its files change.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use kube_api_pki::pki::Identity;
-use kube_api_storage::reload::EVERY;
+use kube_api_storage::reload::POLL_INTERVAL;
 use tokio::sync::watch;
 
 use super::{FrontProxies, ServeConfig, TlsError, TlsLimits};
 
-/// Where a server's certificate and the CAs of its clients are, PEM. New connections get what the files say at the moment, a few seconds
-/// later; files that do not fit together leave everything as it was.
+/// The paths of the serving certificate, its key and the client CAs, all in PEM. New connections pick up
+/// changed files within a few seconds. If the files are inconsistent, the previous configuration stays in
+/// use.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct TlsFiles {
     /// The serving certificate.
     pub certificate: PathBuf,
-    /// Its private key.
+    /// The serving certificate's private key.
     pub key: PathBuf,
-    /// The client CA.
+    /// The CA bundle for client certificates.
     pub client_ca: PathBuf,
-    /// The front proxy CA. Default: there are none.
+    /// The front proxy CA. Default: none.
     pub proxies_ca: Option<PathBuf>,
-    /// What clients may use. Default: all that is safe.
+    /// The allowed TLS versions and cipher suites. Default: all secure ones.
     pub limits: TlsLimits,
 }
 
-/// What the files said last, with those that are there.
-type Texts = [Result<String, String>; 4];
+/// The contents or read errors of the certificate, key, client CA and front proxy CA files.
+type FileContents = [Result<String, String>; 4];
 
-/// Those who want to know what has changed: how to serve, and the authority of clients.
-type Listeners = (watch::Sender<Arc<rustls::ServerConfig>>, watch::Sender<Arc<str>>);
+/// The channels that publish the reloaded TLS configuration and client CA.
+type ReloadSenders = (watch::Sender<Arc<rustls::ServerConfig>>, watch::Sender<Arc<str>>);
 
-/// What the files come to.
-type Served = (Arc<rustls::ServerConfig>, Option<FrontProxies>);
+/// The TLS configuration and the front proxies built from the files.
+type LoadedTls = (Arc<rustls::ServerConfig>, Option<FrontProxies>);
 
 pub(super) fn read(path: &Path) -> Result<String, String> {
     kube_api_compat::text::read(path).map_err(|error| format!("{}: {error}", path.display()))
 }
 
-fn authority([_, _, client_ca, _]: &Texts) -> Arc<str> {
+fn client_ca_pem([_, _, client_ca, _]: &FileContents) -> Arc<str> {
     client_ca.as_deref().unwrap_or_default().into()
 }
 
 impl TlsFiles {
-    /// A server with this identity, for clients of this CA.
+    /// Creates the file set for a serving certificate, its key and a client CA.
     pub fn new(
         certificate: impl Into<PathBuf>,
         key: impl Into<PathBuf>,
@@ -54,65 +55,71 @@ impl TlsFiles {
         Self { certificate, key, client_ca, proxies_ca: None, limits: TlsLimits::default() }
     }
 
-    /// Reads the files, and from now on again whenever they change: `config` gets the front proxies and the TLS of each moment, the caller
-    /// that of this one, for [`super::serve`]. Must be called within a tokio runtime.
+    /// Loads the files and reloads them whenever they change. Sets the front proxies and the reloadable TLS
+    /// settings in `config`, and returns the initial TLS configuration for [`super::serve`]. Must be called
+    /// within a tokio runtime.
     ///
     /// # Errors
-    /// What is wrong with the files, for people.
+    /// Returns a human-readable message if the files are unreadable or invalid.
     pub fn follow(self, config: &mut ServeConfig) -> Result<Arc<rustls::ServerConfig>, String> {
-        let texts = self.texts();
-        let (tls, proxies) = self.served(&texts)?;
+        let contents = self.read_files();
+        let (tls, proxies) = self.load(&contents)?;
         let (sender, receiver) = watch::channel(Arc::clone(&tls));
-        let (authorities, authority) = watch::channel(authority(&texts));
-        (config.tls, config.client_ca) = (Some(receiver), Some(authority));
+        let (ca_sender, ca_receiver) = watch::channel(client_ca_pem(&contents));
+        (config.tls, config.client_ca) = (Some(receiver), Some(ca_receiver));
         config.front_proxies.clone_from(&proxies);
-        tokio::spawn(self.keep(texts, (sender, authorities), proxies));
+        tokio::spawn(self.reload_loop(contents, (sender, ca_sender), proxies));
         Ok(tls)
     }
 
-    fn texts(&self) -> Texts {
+    fn read_files(&self) -> FileContents {
         let proxies = self.proxies_ca.as_deref().map_or_else(|| Ok(String::new()), read);
         [read(&self.certificate), read(&self.key), read(&self.client_ca), proxies]
     }
 
-    fn served(&self, texts: &Texts) -> Result<Served, String> {
-        let [cert_pem, key_pem, client_ca, proxies_ca] = texts.clone();
+    fn load(&self, contents: &FileContents) -> Result<LoadedTls, String> {
+        let [cert_pem, key_pem, client_ca, proxies_ca] = contents.clone();
         let (identity, client_ca) = (Identity { cert_pem: cert_pem?, key_pem: key_pem? }, client_ca?);
         let proxies_ca = proxies_ca?;
-        let made = || -> Result<Served, TlsError> {
+        let build = || -> Result<LoadedTls, TlsError> {
             if self.proxies_ca.is_none() {
                 return Ok((self.limits.config(&identity, &client_ca)?, None));
             }
             let proxies = FrontProxies::new(&proxies_ca, &client_ca)?;
-            Ok((self.limits.config(&identity, &proxies.authorities())?, Some(proxies)))
+            Ok((self.limits.config(&identity, &proxies.combined_ca_pem())?, Some(proxies)))
         };
-        made().map_err(|error| {
+        build().map_err(|error| {
             let cause = std::error::Error::source(&error).map(|cause| format!(": {cause}"));
             format!("{error}{}", cause.unwrap_or_default())
         })
     }
 
-    /// Takes over what the files say for as long as somebody serves with them.
-    async fn keep(self, mut known: Texts, (sender, authorities): Listeners, proxies: Option<FrontProxies>) {
-        let mut ticks = tokio::time::interval(EVERY);
+    /// Polls the files and publishes changes, for as long as a server uses the configuration.
+    async fn reload_loop(
+        self,
+        mut previous: FileContents,
+        (sender, ca_sender): ReloadSenders,
+        proxies: Option<FrontProxies>,
+    ) {
+        let mut ticks = tokio::time::interval(POLL_INTERVAL);
         while !sender.is_closed() {
             ticks.tick().await;
-            let texts = self.texts();
-            if texts == known {
+            let contents = self.read_files();
+            if contents == previous {
                 continue;
             }
-            match self.served(&texts) {
+            match self.load(&contents) {
                 Ok((tls, newer)) => {
-                    proxies.iter().zip(&newer).for_each(|(proxies, newer)| proxies.become_like(newer));
+                    proxies.iter().zip(&newer).for_each(|(proxies, newer)| proxies.update_from(newer));
                     sender.send_replace(tls);
-                    authorities.send_replace(authority(&texts));
+                    ca_sender.send_replace(client_ca_pem(&contents));
                     tracing::info!(certificate = %self.certificate.display(), "reloaded serving certificate and client CAs");
                 }
                 Err(error) => {
                     tracing::error!(%error, "certificate reload failed, keeping the previous certificates")
                 }
             }
-            known = texts;
+            previous = contents;
         }
     }
 }
@@ -123,10 +130,10 @@ mod tests {
     use kube_api_pki::pki::Pki;
 
     #[tokio::test(start_paused = true)]
-    async fn files_that_fit_take_effect_and_others_do_not() {
-        let folder = tempfile::tempdir().unwrap();
-        let pki = Pki::open(folder.path().join("pki"), jiff::Timestamp::now()).unwrap();
-        let path = |name: &str| folder.path().join(name);
+    async fn tls_reload_applies_valid_files_and_ignores_invalid_ones() {
+        let dir = tempfile::tempdir().unwrap();
+        let pki = Pki::open(dir.path().join("pki"), jiff::Timestamp::now()).unwrap();
+        let path = |name: &str| dir.path().join(name);
         let write = |name: &str, text: &str| std::fs::write(path(name), text).unwrap();
         let [one, two] = ["one", "two"].map(|name| pki.server(name, name, &["localhost"], &[]).unwrap());
         write("crt", &one.cert_pem);
@@ -136,7 +143,7 @@ mod tests {
             (ServeConfig::default(), TlsFiles::new(path("crt"), path("key"), path("ca")));
         let first = files.follow(&mut config).unwrap();
         let now = async || {
-            tokio::time::sleep(3 * EVERY).await;
+            tokio::time::sleep(3 * POLL_INTERVAL).await;
             Arc::clone(&config.tls.as_ref().unwrap().borrow())
         };
         assert!(Arc::ptr_eq(&now().await, &first), "nothing has changed");
@@ -150,10 +157,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn front_proxies_need_an_authority_of_their_own() {
-        let folder = tempfile::tempdir().unwrap();
-        let pki = Pki::open(folder.path(), jiff::Timestamp::now()).unwrap();
-        let path = |name: &str| folder.path().join(name);
+    async fn front_proxy_ca_must_differ_from_client_ca() {
+        let dir = tempfile::tempdir().unwrap();
+        let pki = Pki::open(dir.path(), jiff::Timestamp::now()).unwrap();
+        let path = |name: &str| dir.path().join(name);
         let identity = pki.server("one", "one", &["localhost"], &[]).unwrap();
         for (name, text) in [("c", identity.cert_pem.as_str()), ("k", &identity.key_pem), ("a", pki.ca_pem())]
         {

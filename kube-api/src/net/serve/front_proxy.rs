@@ -10,13 +10,13 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 use super::tls::{certificates, verifier};
 use super::{TlsError, tls_config};
 
-/// Front proxies: clients that have found out themselves for whom a request is, and say so in its headers. They have certificates of an
-/// CA of their own, whose certificates make nobody a user.
+/// The trusted front proxies, which authenticate users themselves and pass their identity in request headers.
+/// Their certificates come from a separate CA and never authenticate as a user.
 #[derive(Clone)]
-pub struct FrontProxies(Arc<RwLock<Authorities>>);
+pub struct FrontProxies(Arc<RwLock<CaBundles>>);
 
 #[derive(Clone)]
-struct Authorities {
+struct CaBundles {
     ca_pem: Arc<str>,
     client_ca_pem: Arc<str>,
     verifier: Verifier,
@@ -29,39 +29,43 @@ impl fmt::Debug for FrontProxies {
 }
 
 impl FrontProxies {
-    /// Those of the CA `ca_pem`, beside the clients of `client_ca_pem`.
+    /// Trusts front proxies signed by the CA `ca_pem`, alongside ordinary clients signed by `client_ca_pem`.
     ///
     /// # Errors
-    /// [`TlsError`] if a text is malformed, or both have a CA in common: then every client could pass for a proxy.
+    /// Returns [`TlsError`] if the PEM data is malformed, or if both bundles share a CA, which would let any
+    /// client pose as a proxy.
     pub fn new(ca_pem: &str, client_ca_pem: &str) -> Result<Self, TlsError> {
         let proxies = certificates(ca_pem, "the authority of front proxies")?;
         let clients = certificates(client_ca_pem, "the client CA")?;
-        let keys: Vec<Vec<u8>> = clients.iter().filter_map(|certificate| key(certificate)).collect();
-        if proxies.iter().any(|certificate| key(certificate).is_none_or(|key| keys.contains(&key))) {
+        let keys: Vec<Vec<u8>> =
+            clients.iter().filter_map(|certificate| public_key_der(certificate)).collect();
+        if proxies.iter().any(|certificate| public_key_der(certificate).is_none_or(|key| keys.contains(&key)))
+        {
             return Err(TlsError::SharedAuthority);
         }
         let verifier = verifier(proxies)?;
-        let now = Authorities { ca_pem: ca_pem.into(), client_ca_pem: client_ca_pem.into(), verifier };
-        Ok(Self(Arc::new(RwLock::new(now))))
+        let bundles = CaBundles { ca_pem: ca_pem.into(), client_ca_pem: client_ca_pem.into(), verifier };
+        Ok(Self(Arc::new(RwLock::new(bundles))))
     }
 
-    /// A server's TLS configuration, as [`tls_config`] has it, for clients and front proxies. Whoever serves with it has to name these proxies
-    /// in [`super::ServeConfig::front_proxies`], since they would count as clients otherwise.
+    /// Builds a serving TLS configuration like [`tls_config`] that accepts both clients and front proxies.
+    /// The server must also set [`super::ServeConfig::front_proxies`], or the proxies would authenticate as
+    /// ordinary clients.
     ///
     /// # Errors
-    /// [`TlsError`] if the identity is malformed.
+    /// Returns [`TlsError`] if the identity is malformed.
     pub fn tls_config(&self, identity: &Identity) -> Result<Arc<rustls::ServerConfig>, TlsError> {
-        tls_config(identity, &self.authorities())
+        tls_config(identity, &self.combined_ca_pem())
     }
 
-    /// Those of clients and of front proxies, PEM.
-    pub(super) fn authorities(&self) -> String {
-        let now = self.0.read();
-        format!("{}\n{}", now.client_ca_pem, now.ca_pem)
+    /// Returns the client CA and the front proxy CA as one PEM bundle.
+    pub(super) fn combined_ca_pem(&self) -> String {
+        let bundles = self.0.read();
+        format!("{}\n{}", bundles.client_ca_pem, bundles.ca_pem)
     }
 
-    /// All copies of this become what `other` is.
-    pub(super) fn become_like(&self, other: &Self) {
+    /// Replaces the CAs of this value and all its clones with those of `other`.
+    pub(super) fn update_from(&self, other: &Self) {
         let other = other.0.read().clone();
         *self.0.write() = other;
     }
@@ -70,16 +74,16 @@ impl FrontProxies {
         Arc::clone(&self.0.read().ca_pem)
     }
 
-    /// Whether a client is one of them.
-    pub(super) fn vouch_for(&self, chain: &[CertificateDer<'_>]) -> bool {
-        let Some((leaf, others)) = chain.split_first() else { return false };
+    /// Whether a client's certificate chain is signed by the front proxy CA.
+    pub(super) fn is_front_proxy(&self, chain: &[CertificateDer<'_>]) -> bool {
+        let Some((leaf, intermediates)) = chain.split_first() else { return false };
         let verifier = self.0.read().verifier.clone();
-        verifier.verify_client(leaf, others, UnixTime::now()).is_ok()
+        verifier.verify_client(leaf, intermediates, UnixTime::now()).is_ok()
     }
 }
 
-/// The public key: an authority that was made again over the same key is the same.
-fn key(certificate: &[u8]) -> Option<Vec<u8>> {
+/// Returns a certificate's public key, which identifies a CA even if its certificate was reissued.
+fn public_key_der(certificate: &[u8]) -> Option<Vec<u8>> {
     let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
     Some(certificate.public_key().raw.to_vec())
 }

@@ -1,4 +1,4 @@
-//! A certificate in files that may be renewed while it is used.
+//! A certificate and key that are reloaded from their files when renewed.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -14,29 +14,30 @@ use rustls::{ClientConfig, SignatureScheme};
 
 use super::tls::certificates;
 
-type Modified = [Option<SystemTime>; 2];
+type ModifiedTimes = [Option<SystemTime>; 2];
 
-/// A certificate and its key, PEM, for a client or a server. Each handshake gets what the files hold at that moment; while they do
-/// not fit together, it gets the last pair that did.
+/// A reloadable PEM certificate and key, for a client or a server. Each handshake uses the current files.
+/// While the key does not match the certificate, the last valid pair is used.
 #[derive(Debug)]
 pub struct IdentityFiles {
     files: [PathBuf; 2],
-    loaded: Mutex<(Modified, Arc<CertifiedKey>)>,
+    loaded: Mutex<(ModifiedTimes, Arc<CertifiedKey>)>,
 }
 
 impl IdentityFiles {
-    /// Reads the files.
+    /// Loads the certificate and key files.
     ///
     /// # Errors
-    /// What is wrong with them, for people.
+    /// Returns a human-readable message if the files are unreadable or invalid.
     pub fn open(certificate: impl Into<PathBuf>, key: impl Into<PathBuf>) -> Result<Arc<Self>, String> {
         let files = [certificate.into(), key.into()];
         let loaded = Mutex::new((modified(&files), load(&files)?));
         Ok(Arc::new(Self { files, loaded }))
     }
 
-    /// `config` with this client certificate. Sessions are not resumed: they would carry the old one for ever.
-    pub(crate) fn presented_by(self: &Arc<Self>, mut config: ClientConfig) -> Arc<ClientConfig> {
+    /// Sets this client certificate on `config`. Disables session resumption, which would keep an old
+    /// certificate in use indefinitely.
+    pub(crate) fn apply_to_client_config(self: &Arc<Self>, mut config: ClientConfig) -> Arc<ClientConfig> {
         (config.client_auth_cert_resolver, config.resumption) = (self.clone(), Resumption::disabled());
         Arc::new(config)
     }
@@ -71,7 +72,7 @@ impl ResolvesClientCert for IdentityFiles {
     }
 }
 
-fn modified(files: &[PathBuf; 2]) -> Modified {
+fn modified(files: &[PathBuf; 2]) -> ModifiedTimes {
     files.each_ref().map(|file| file.metadata().and_then(|file| file.modified()).ok())
 }
 
@@ -92,17 +93,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_renewed_pair_is_used_and_half_of_one_is_not() {
-        let folder = tempfile::tempdir().unwrap();
-        let pki = Pki::open(folder.path(), jiff::Timestamp::now()).unwrap();
+    fn certificate_reload_waits_for_matching_key() {
+        let dir = tempfile::tempdir().unwrap();
+        let pki = Pki::open(dir.path(), jiff::Timestamp::now()).unwrap();
         let [_, new] = ["a", "b"].map(|name| pki.client(name, &Subject::new(name)).unwrap());
-        let files = IdentityFiles::open(folder.path().join("a.crt"), folder.path().join("a.key")).unwrap();
+        let files = IdentityFiles::open(dir.path().join("a.crt"), dir.path().join("a.key")).unwrap();
         let replace = |name: &str, text: &str| {
-            std::fs::write(folder.path().join(name), text).unwrap();
-            std::fs::File::open(folder.path().join(name))
-                .unwrap()
-                .set_modified(SystemTime::UNIX_EPOCH)
-                .unwrap();
+            std::fs::write(dir.path().join(name), text).unwrap();
+            std::fs::File::open(dir.path().join(name)).unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();
             files.current().cert.clone()
         };
         let first = files.current().cert.clone();

@@ -1,8 +1,9 @@
 //! Status 414 for HTTP/2 requests whose URL is longer than the 65,534 bytes that `http::Uri` can hold.
 //!
-//! h2 resets such a stream with `PROTOCOL_ERROR` before any service sees it, which Go's client takes for a reason to try again, for a
-//! minute and without a word. A limit of 64 KiB on all headers would avoid that, but lock out users with many impersonated groups. So
-//! frames are followed here, and that reset of a request with a large head becomes a response.
+//! The h2 crate resets such a stream with `PROTOCOL_ERROR` before any service sees it, which makes Go's
+//! client retry silently for a minute. A 64 KiB limit on all headers would avoid that, but would lock out
+//! users with many impersonated groups. This module therefore tracks frames, and replaces the reset of a
+//! request with large headers by a 414 response.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
@@ -11,65 +12,67 @@ use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// What a client sends before its first frame, and the head of every frame, in bytes.
-const PREFACE: usize = 24;
-const HEAD: usize = 9;
+/// The lengths of the HTTP/2 client preface and of a frame header, in bytes.
+const PREFACE_LEN: usize = 24;
+const FRAME_HEADER_LEN: usize = 9;
 const CONTINUATION: u8 = 9;
-/// A `RST_STREAM` frame before its stream's ID, and `PROTOCOL_ERROR` after it.
-const RESET: [u8; 5] = [0, 0, 4, 3, 0];
+/// The bytes of a `RST_STREAM` frame before the stream ID, and the `PROTOCOL_ERROR` code that follows the ID.
+const RST_STREAM_PREFIX: [u8; 5] = [0, 0, 4, 3, 0];
 const PROTOCOL_ERROR: [u8; 4] = [0, 0, 0, 1];
-/// How many streams with large heads are remembered.
-const MAX_LARGE: usize = 16;
+/// The maximum number of tracked streams with large headers.
+const MAX_TRACKED_STREAMS: usize = 16;
 
 type StreamId = [u8; 4];
 
-/// A place in a sequence of frames.
+/// The parser position in a sequence of HTTP/2 frames.
 #[derive(Default)]
-struct Position {
-    head: Vec<u8>,
-    /// What is left of the current frame's payload.
-    payload: usize,
+struct FrameCursor {
+    header: Vec<u8>,
+    /// The remaining bytes of the current frame's payload.
+    payload_left: usize,
 }
 
-impl Position {
-    /// Passes over bytes, and names the type and stream of each frame that begins.
-    fn advance(&mut self, mut bytes: &[u8], mut found: impl FnMut(u8, StreamId)) {
+impl FrameCursor {
+    /// Consumes `bytes`, and calls `on_frame` with the type and stream ID of each frame that starts.
+    fn advance(&mut self, mut bytes: &[u8], mut on_frame: impl FnMut(u8, StreamId)) {
         while !bytes.is_empty() {
-            let (taken, rest) = bytes.split_at(self.wanted().min(bytes.len()));
-            match self.payload {
-                0 => self.head.extend(taken),
-                _ => self.payload -= taken.len(),
+            let (taken, rest) = bytes.split_at(self.remaining().min(bytes.len()));
+            match self.payload_left {
+                0 => self.header.extend(taken),
+                _ => self.payload_left -= taken.len(),
             }
-            if let [high, middle, low, kind, _, a, b, c, d] = self.head[..] {
-                self.payload = usize::from(high) << 16 | usize::from(middle) << 8 | usize::from(low);
-                self.head.clear();
-                found(kind, [a, b, c, d]);
+            if let [high, middle, low, kind, _, a, b, c, d] = self.header[..] {
+                self.payload_left = usize::from(high) << 16 | usize::from(middle) << 8 | usize::from(low);
+                self.header.clear();
+                on_frame(kind, [a, b, c, d]);
             }
             bytes = rest;
         }
     }
 
-    /// The bytes up to the end of the current head or payload.
-    fn wanted(&self) -> usize {
-        if self.payload == 0 { HEAD - self.head.len() } else { self.payload }
+    /// Returns the number of bytes left in the current frame header or payload.
+    fn remaining(&self) -> usize {
+        if self.payload_left == 0 { FRAME_HEADER_LEN - self.header.len() } else { self.payload_left }
     }
 }
 
-/// A connection; one that does not speak HTTP/2 is passed through.
-pub(super) struct LongUrls<S> {
+/// A stream wrapper that turns HTTP/2 resets for overlong URLs into 414 responses. Other protocols pass
+/// through unchanged.
+pub(super) struct LongUrlStream<S> {
     stream: S,
     is_http2: bool,
-    read: Position,
-    written: Position,
-    /// Unanswered streams whose head did not fit into one frame.
+    read: FrameCursor,
+    written: FrameCursor,
+    /// The unanswered streams whose headers needed a `CONTINUATION` frame.
     large: VecDeque<StreamId>,
-    /// What is left to write of a response.
+    /// The unwritten bytes of an injected response.
     pending: Vec<u8>,
 }
 
-impl<S: AsyncWrite + Unpin> LongUrls<S> {
+impl<S: AsyncWrite + Unpin> LongUrlStream<S> {
     pub(super) fn new(stream: S, protocol: Option<&[u8]>) -> Self {
-        let (read, written) = (Position { payload: PREFACE, ..Position::default() }, Position::default());
+        let (read, written) =
+            (FrameCursor { payload_left: PREFACE_LEN, ..FrameCursor::default() }, FrameCursor::default());
         let is_http2 = protocol == Some(b"h2");
         Self { stream, is_http2, read, written, large: VecDeque::new(), pending: Vec::new() }
     }
@@ -84,14 +87,14 @@ impl<S: AsyncWrite + Unpin> LongUrls<S> {
         Poll::Ready(Ok(()))
     }
 
-    /// The large stream that the next frame resets, if it does.
-    fn reset(&self, next: &[u8]) -> Option<StreamId> {
-        let (id, cause) = next.strip_prefix(&RESET)?.split_first_chunk()?;
-        let is_next = self.written.payload == 0 && self.written.head.is_empty();
+    /// Returns the stream ID if the next frame resets a tracked stream with `PROTOCOL_ERROR`.
+    fn reset_stream_id(&self, next: &[u8]) -> Option<StreamId> {
+        let (id, cause) = next.strip_prefix(&RST_STREAM_PREFIX)?.split_first_chunk()?;
+        let is_next = self.written.payload_left == 0 && self.written.header.is_empty();
         (is_next && cause.starts_with(&PROTOCOL_ERROR) && self.large.contains(id)).then_some(*id)
     }
 
-    fn wrote(&mut self, slices: &[IoSlice<'_>], mut length: usize) {
+    fn record_written(&mut self, slices: &[IoSlice<'_>], mut length: usize) {
         for slice in slices {
             let taken = length.min(slice.len());
             self.written.advance(&slice[..taken], |_, id| self.large.retain(|large| *large != id));
@@ -100,12 +103,13 @@ impl<S: AsyncWrite + Unpin> LongUrls<S> {
     }
 }
 
-/// `HEADERS` that end the stream, with a literal `:status` that leaves HPACK's table alone, and a reset without an error.
-fn response(id: StreamId) -> Vec<u8> {
-    [&[0, 0, 5, 1, 5][..], &id, b"\x08\x03414", &RESET, &id, &[0; 4]].concat()
+/// Encodes a 414 response: a `HEADERS` frame that ends the stream, with a literal `:status` that leaves the
+/// HPACK table unchanged, then a `RST_STREAM` with `NO_ERROR`.
+fn uri_too_long_frames(id: StreamId) -> Vec<u8> {
+    [&[0, 0, 5, 1, 5][..], &id, b"\x08\x03414", &RST_STREAM_PREFIX, &id, &[0; 4]].concat()
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for LongUrls<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for LongUrlStream<S> {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let (Self { stream, is_http2, read, large, .. }, before) = (self.get_mut(), buf.filled().len());
         ready!(Pin::new(stream).poll_read(cx, buf))?;
@@ -113,7 +117,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for LongUrls<S> {
             read.advance(&buf.filled()[before..], |kind, id| {
                 if kind == CONTINUATION && large.front() != Some(&id) {
                     large.push_front(id);
-                    large.truncate(MAX_LARGE);
+                    large.truncate(MAX_TRACKED_STREAMS);
                 }
             });
         }
@@ -121,7 +125,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for LongUrls<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for LongUrls<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for LongUrlStream<S> {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         self.poll_write_vectored(cx, &[IoSlice::new(bytes)])
     }
@@ -134,17 +138,19 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for LongUrls<S> {
         let this = self.get_mut();
         ready!(this.poll_pending(cx))?;
         let next = slices.iter().find(|slice| !slice.is_empty()).map_or(&[][..], |slice| slice);
-        let length = if let Some(id) = this.reset(next) {
-            this.pending = response(id);
-            HEAD + PROTOCOL_ERROR.len()
+        let length = if let Some(id) = this.reset_stream_id(next) {
+            this.pending = uri_too_long_frames(id);
+            FRAME_HEADER_LEN + PROTOCOL_ERROR.len()
         } else if this.large.is_empty() {
             ready!(Pin::new(&mut this.stream).poll_write_vectored(cx, slices))?
         } else {
-            // Piece by piece, so that the reset will be at the start of a write.
-            ready!(Pin::new(&mut this.stream).poll_write(cx, &next[..this.written.wanted().min(next.len())]))?
+            // Write one frame header or payload at a time, so that a reset always starts a write.
+            ready!(
+                Pin::new(&mut this.stream).poll_write(cx, &next[..this.written.remaining().min(next.len())])
+            )?
         };
         if this.is_http2 {
-            this.wrote(slices, length);
+            this.record_written(slices, length);
         }
         Poll::Ready(Ok(length))
     }

@@ -1,4 +1,5 @@
-//! The glue between a listener and a service: TLS, HTTP/1.1 and HTTP/2, upgrades, limits, graceful shutdown.
+//! Serves a tower service on a TCP listener, with TLS, HTTP/1.1 and HTTP/2, upgrades, connection limits and
+//! graceful shutdown.
 //!
 //! The caller owns the listener and decides when to stop. A client that presents a certificate from the configured CA
 //! reaches the service with a [`ClientCertificate`] among the request's extensions; a client with any other certificate,
@@ -10,18 +11,18 @@
 //! toward the limit.
 
 mod certificate;
-mod clients;
+mod client_auth;
+mod coalesce;
 mod config;
 mod connection;
 mod exposition;
 mod files;
-mod flight;
 mod front_proxy;
-mod gather;
 mod identity_files;
+mod in_flight;
+mod limiter;
 mod long_url;
-mod pace;
-mod seats;
+mod stall;
 mod tls;
 
 use std::convert::Infallible;
@@ -42,8 +43,8 @@ use tower::util::BoxCloneSyncService;
 use tower::{Service, ServiceExt};
 
 pub use certificate::ClientCertificate;
-pub(crate) use certificate::{Credential, FrontProxy};
-pub(crate) use clients::RejectedCertificate;
+pub(crate) use certificate::{CertificateInfo, FrontProxyCertificate};
+pub(crate) use client_auth::RejectedCertificate;
 pub use config::ServeConfig;
 pub use exposition::{METRICS_CONTENT_TYPE, metrics_text};
 pub use files::TlsFiles;
@@ -51,12 +52,13 @@ pub use front_proxy::FrontProxies;
 pub use identity_files::IdentityFiles;
 pub use tls::{TlsError, TlsLimits, tls_config, tls_config_with};
 
-use connection::Server;
-use seats::Seats;
+use connection::ConnectionServer;
+use limiter::ConnectionLimiter;
 
-type Failure = Box<dyn std::error::Error + Send + Sync>;
+type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
-/// Serves `service` on `listener` over TLS until `shutdown`, then lets requests in flight finish for a while.
+/// Serves `service` on `listener` over TLS until `shutdown` is cancelled, then gives in-flight requests a
+/// grace period to finish.
 pub fn serve<S, B>(
     listener: TcpListener,
     tls: Arc<rustls::ServerConfig>,
@@ -68,33 +70,35 @@ where
     S: Service<Request<Incoming>, Response = Response<B>, Error = Infallible> + Clone + Send + Sync + 'static,
     S::Future: Send + 'static,
     B: http_body::Body<Data = Bytes> + Send + 'static,
-    B::Error: Into<Failure>,
+    B::Error: Into<BoxError>,
 {
     let service =
         service.map_response(|response| response.map(|body| body.map_err(Into::into).boxed_unsync()));
     let service = BoxCloneSyncService::new(service);
     let http = connection::http(&config);
-    boxed(listener, Server { tls, http, service, config, shutdown })
+    boxed_accept_loop(listener, ConnectionServer { tls, http, service, config, shutdown })
 }
 
-/// Not in `serve`, whose code belongs to whoever calls it.
-fn boxed(listener: TcpListener, server: Server) -> BoxFuture<'static, ()> {
-    Box::pin(connections(listener, Arc::new(server)))
+/// Separate from the generic `serve`, so that the accept loop is compiled in this crate rather than in each
+/// caller's.
+fn boxed_accept_loop(listener: TcpListener, server: ConnectionServer) -> BoxFuture<'static, ()> {
+    Box::pin(accept_loop(listener, Arc::new(server)))
 }
 
-async fn connections(listener: TcpListener, server: Arc<Server>) {
-    // `TcpListener::bind` gives a backlog of 128, and after a restart all nodes come at once. The kernel caps it at `somaxconn`.
+async fn accept_loop(listener: TcpListener, server: Arc<ConnectionServer>) {
+    // `TcpListener::bind` sets a backlog of 128, too small when all nodes reconnect after a restart. The
+    // kernel caps the value at `somaxconn`.
     if let Err(error) = socket2::SockRef::from(&listener).listen(i32::MAX) {
         tracing::warn!(%error, "failed to raise the listen backlog");
     }
     let config = &server.config;
-    let seats = Seats::new(config.max_connections, config.max_connections_per_peer);
+    let limiter = ConnectionLimiter::new(config.max_connections, config.max_connections_per_peer);
     let tasks = TaskTracker::new();
     let accepting = async {
         let mut refusing = false;
         loop {
-            let (stream, peer) = accept(&listener, &seats).await;
-            let Some(taken) = seats.take(peer.ip()).await else {
+            let (stream, peer) = accept(&listener, &limiter).await;
+            let Some(permit) = limiter.acquire(peer.ip()).await else {
                 if !std::mem::replace(&mut refusing, true) {
                     tracing::warn!(%peer, "refusing connections: too many active connections from this address");
                 }
@@ -102,7 +106,7 @@ async fn connections(listener: TcpListener, server: Arc<Server>) {
             };
             refusing = false;
             let server = Arc::clone(&server);
-            tasks.spawn(async move { server.connection(stream, peer, taken).await });
+            tasks.spawn(async move { server.serve_connection(stream, peer, permit).await });
         }
     };
     server.shutdown.run_until_cancelled(accepting).await;
@@ -111,15 +115,16 @@ async fn connections(listener: TcpListener, server: Arc<Server>) {
     let _ = tokio::time::timeout(config.drain, tasks.wait()).await;
 }
 
-async fn accept(listener: &TcpListener, seats: &Seats) -> (TcpStream, SocketAddr) {
+async fn accept(listener: &TcpListener, limiter: &ConnectionLimiter) -> (TcpStream, SocketAddr) {
     loop {
         match listener.accept().await {
             Ok(accepted) => return accepted,
             Err(error) => {
-                // Out of file descriptors, or the client is gone already: neither is a reason to stop, the first one to pause.
+                // Either file descriptors ran out or the client already disconnected. Neither is fatal, but
+                // the first calls for a pause.
                 tracing::warn!(%error, "failed to accept connection");
                 if error.kind() != ErrorKind::ConnectionAborted {
-                    seats.spare_one();
+                    limiter.evict_idle();
                 }
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }

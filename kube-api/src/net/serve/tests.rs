@@ -10,9 +10,9 @@ use tokio_rustls::client::TlsStream;
 
 use super::*;
 
-type Outcome<T> = Result<T, Box<dyn std::error::Error>>;
+type TestResult<T> = Result<T, Box<dyn std::error::Error>>;
 
-/// Serves a service on some port.
+/// Serves `service` over TLS on an ephemeral loopback port.
 async fn start<S, B>(
     pki: &Pki,
     service: S,
@@ -22,30 +22,30 @@ where
     S: Service<Request<Incoming>, Response = Response<B>, Error = Infallible> + Clone + Send + Sync + 'static,
     S::Future: Send + 'static,
     B: http_body::Body<Data = Bytes> + Send + 'static,
-    B::Error: Into<Failure>,
+    B::Error: Into<BoxError>,
 {
     let identity = pki.server("server", "server", &["localhost"], &[]).unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let (address, shutdown) = (listener.local_addr().unwrap(), CancellationToken::new());
     let tls = tls_config(&identity, pki.ca_pem()).unwrap();
-    let served = tokio::spawn(serve(listener, tls, service, config, shutdown.clone()));
-    (address, shutdown, served)
+    let server_task = tokio::spawn(serve(listener, tls, service, config, shutdown.clone()));
+    (address, shutdown, server_task)
 }
 
-/// Answers with the client's name, or `anonymous`.
-async fn name_of(request: Request<Incoming>) -> Result<Response<Full<Bytes>>, Infallible> {
+/// Responds with the client certificate's common name, or `anonymous`.
+async fn respond_with_client_name(request: Request<Incoming>) -> Result<Response<Full<Bytes>>, Infallible> {
     let certificate = request.extensions().get::<ClientCertificate>();
     let name = certificate.map_or("anonymous", |c| &c.common_name).to_owned();
     Ok(Response::new(Full::from(name)))
 }
 
-/// A connection that speaks one protocol.
+/// Opens a TLS connection that offers a single ALPN protocol.
 async fn connect(
     address: SocketAddr,
     ca_pem: &str,
     client: Option<&Identity>,
     protocol: &[u8],
-) -> Outcome<TlsStream<TcpStream>> {
+) -> TestResult<TlsStream<TcpStream>> {
     let mut roots = rustls::RootCertStore::empty();
     roots.add(CertificateDer::from_pem_slice(ca_pem.as_bytes())?)?;
     let provider = Arc::new(rustls::crypto::ring::default_provider());
@@ -64,7 +64,7 @@ async fn connect(
     Ok(connector.connect(ServerName::try_from("localhost")?, TcpStream::connect(address).await?).await?)
 }
 
-async fn get(address: SocketAddr, ca_pem: &str, client: Option<&Identity>) -> Outcome<String> {
+async fn get(address: SocketAddr, ca_pem: &str, client: Option<&Identity>) -> TestResult<String> {
     let stream = connect(address, ca_pem, client, b"http/1.1").await?;
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
     tokio::spawn(connection);
@@ -74,15 +74,16 @@ async fn get(address: SocketAddr, ca_pem: &str, client: Option<&Identity>) -> Ou
 }
 
 fn pki(dir: &std::path::Path) -> Pki {
-    // Certificates are checked against the machine's clock by TLS itself.
+    // Use the real time, because TLS validates certificates against the system clock.
     Pki::open(dir, jiff::Timestamp::now()).unwrap()
 }
 
 #[tokio::test]
-async fn clients_are_who_their_certificate_says() {
+async fn client_certificate_from_trusted_ca_identifies_user() {
     let (dir, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (pki, other) = (pki(dir.path()), pki(other.path()));
-    let (address, shutdown, served) = start(&pki, tower::service_fn(name_of), ServeConfig::default()).await;
+    let (address, shutdown, server_task) =
+        start(&pki, tower::service_fn(respond_with_client_name), ServeConfig::default()).await;
     let alice = pki.client("alice", &Subject::new("alice").organization("people")).unwrap();
     assert_eq!(get(address, pki.ca_pem(), Some(&alice)).await.unwrap(), "alice");
     assert_eq!(get(address, pki.ca_pem(), None).await.unwrap(), "anonymous");
@@ -90,26 +91,26 @@ async fn clients_are_who_their_certificate_says() {
     assert_eq!(get(address, pki.ca_pem(), Some(&mallory)).await.unwrap(), "anonymous");
     assert!(get(address, other.ca_pem(), None).await.is_err(), "the server proves who it is");
     shutdown.cancel();
-    served.await.unwrap();
+    server_task.await.unwrap();
     assert!(TcpStream::connect(address).await.is_err(), "nobody listens after the shutdown");
 }
 #[test]
-fn parts_that_do_not_fit_are_refused() {
+fn tls_config_rejects_mismatched_key_and_invalid_pem() {
     let dir = tempfile::tempdir().unwrap();
     let pki = pki(dir.path());
     let one = pki.server("one", "one", &["localhost"], &[]).unwrap();
     let two = pki.server("two", "two", &["localhost"], &[]).unwrap();
-    let crossed = Identity { cert_pem: one.cert_pem, key_pem: two.key_pem };
-    assert!(matches!(tls_config(&crossed, pki.ca_pem()), Err(TlsError::Mismatch(_))));
-    assert!(matches!(tls_config(&two_named("x"), pki.ca_pem()), Err(TlsError::Pem { .. })));
+    let mismatched = Identity { cert_pem: one.cert_pem, key_pem: two.key_pem };
+    assert!(matches!(tls_config(&mismatched, pki.ca_pem()), Err(TlsError::Mismatch(_))));
+    assert!(matches!(tls_config(&invalid_identity("x"), pki.ca_pem()), Err(TlsError::Pem { .. })));
 }
 
-fn two_named(text: &str) -> Identity {
+fn invalid_identity(text: &str) -> Identity {
     Identity { cert_pem: text.into(), key_pem: text.into() }
 }
 
 #[tokio::test]
-async fn a_foreign_certificate_ends_the_handshake_where_nobody_would_hear_of_it() {
+async fn untrusted_client_certificate_fails_handshake_if_rejection_is_unreportable() {
     let (dir, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (pki, mallory) = (pki(dir.path()), pki(other.path()).client("m", &Subject::new("m")).unwrap());
     let tls = tls_config(&pki.server("s", "s", &["localhost"], &[]).unwrap(), pki.ca_pem()).unwrap();
@@ -121,6 +122,6 @@ async fn a_foreign_certificate_ends_the_handshake_where_nobody_would_hear_of_it(
     let own_server = async { tokio_rustls::TlsAcceptor::from(tls).accept(next().await).await };
     assert!(tokio::join!(own_server, client()).0.is_err());
     assert!(
-        tokio::join!(async { clients::accept(resuming.into(), next().await).await }, client()).0.is_err()
+        tokio::join!(async { client_auth::accept(resuming.into(), next().await).await }, client()).0.is_err()
     );
 }

@@ -10,53 +10,53 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::TLS13;
 use rustls::{SupportedCipherSuite, SupportedProtocolVersion};
 
-use super::clients::Clients;
+use super::client_auth::OptionalClientVerifier;
 
-/// Why a TLS configuration could not be made.
+/// An error from building a TLS configuration.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TlsError {
-    /// A certificate or key is not PEM.
+    /// A certificate or key is not valid PEM.
     #[error("{what} is not PEM")]
     Pem {
-        /// Which one.
+        /// The name of the malformed certificate or key.
         what: &'static str,
     },
-    /// Whoever has a certificate as a client could pass for a front proxy.
+    /// The front proxy CA and the client CA overlap, so any client could pose as a front proxy.
     #[error("the front proxy CA must differ from the client CA")]
     SharedAuthority,
-    /// The parts do not fit together.
+    /// The certificate, its key and the client CA do not form a valid configuration.
     #[error("the certificate, its key and the client CA do not form a valid TLS configuration")]
     Mismatch(#[source] Box<dyn std::error::Error + Send + Sync>),
 }
 
-/// A server's TLS configuration: its identity, and the CA (PEM) of client certificates, which stay optional. Offers HTTP/2
-/// and HTTP/1.1.
+/// Builds a serving TLS configuration from an identity and the PEM CA for optional client certificates.
+/// Offers HTTP/2 and HTTP/1.1.
 ///
 /// # Errors
-/// [`TlsError`] if the PEM texts are malformed or do not belong together.
+/// Returns [`TlsError`] if the PEM data is malformed, or the key does not match the certificate.
 pub fn tls_config(identity: &Identity, client_ca_pem: &str) -> Result<Arc<rustls::ServerConfig>, TlsError> {
     TlsLimits::default().config(identity, client_ca_pem)
 }
 
-static NEWEST: &[&SupportedProtocolVersion] = &[&TLS13];
+static TLS13_ONLY: &[&SupportedProtocolVersion] = &[&TLS13];
 
-/// What clients may use of TLS.
+/// The TLS versions and cipher suites that clients may use.
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct TlsLimits {
-    /// TLS 1.3 alone. Default: 1.2 will do.
+    /// Whether to require TLS 1.3. Default: TLS 1.2 is also accepted.
     pub only_newest: bool,
-    /// Cipher suites for TLS 1.2, as their registry names them (`TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256`). Default: none, which allows all
-    /// that are safe; others never are used.
+    /// The allowed TLS 1.2 cipher suites, by IANA name (`TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256`). Default:
+    /// empty, which allows all secure suites. Insecure suites are never used.
     pub cipher_suites: Vec<String>,
 }
 
 impl TlsLimits {
-    /// [`tls_config`] for clients who keep to these limits.
+    /// Builds a configuration like [`tls_config`], restricted to these versions and cipher suites.
     ///
     /// # Errors
-    /// As that.
+    /// Returns [`TlsError`] if the PEM data is malformed, or the key does not match the certificate.
     pub fn config(
         &self,
         identity: &Identity,
@@ -66,39 +66,41 @@ impl TlsLimits {
         let key = PrivateKeyDer::from_pem_slice(identity.key_pem.as_bytes())
             .map_err(|_| TlsError::Pem { what: "the serving key" })?;
         let certified = CertifiedKey::from_der(certs, key, &default_provider()).map_err(mismatch)?;
-        limited(Arc::new(SingleCertAndKey::from(certified)), client_ca_pem, self)
+        build_server_config(Arc::new(SingleCertAndKey::from(certified)), client_ca_pem, self)
     }
 
     fn versions(&self) -> &'static [&'static SupportedProtocolVersion] {
-        if self.only_newest { NEWEST } else { rustls::DEFAULT_VERSIONS }
+        if self.only_newest { TLS13_ONLY } else { rustls::DEFAULT_VERSIONS }
     }
 
-    fn allow(&self, suite: &SupportedCipherSuite) -> bool {
+    fn allows_suite(&self, suite: &SupportedCipherSuite) -> bool {
         let is_named = |name: &String| *name == format!("{:?}", suite.suite());
         self.cipher_suites.is_empty() || suite.tls13().is_some() || self.cipher_suites.iter().any(is_named)
     }
 }
 
-/// [`tls_config`] for a server whose certificate changes while it runs: `certificates` is asked at each handshake.
+/// Builds a configuration like [`tls_config`] for a serving certificate that changes at runtime.
+/// `certificates` is queried on each handshake.
 ///
 /// # Errors
-/// [`TlsError`] if the CA is malformed.
+/// Returns [`TlsError`] if the CA is malformed.
 pub fn tls_config_with(
     certificates: Arc<dyn ResolvesServerCert>,
     client_ca_pem: &str,
 ) -> Result<Arc<rustls::ServerConfig>, TlsError> {
-    limited(certificates, client_ca_pem, &TlsLimits::default())
+    build_server_config(certificates, client_ca_pem, &TlsLimits::default())
 }
 
-fn limited(
+fn build_server_config(
     certificates: Arc<dyn ResolvesServerCert>,
     client_ca_pem: &str,
     limits: &TlsLimits,
 ) -> Result<Arc<rustls::ServerConfig>, TlsError> {
-    let verifier = Arc::new(Clients(verifier(self::certificates(client_ca_pem, "the client CA")?)?));
-    // The provider is named, never a process-wide default: a library must not choose for its user.
+    let verifier =
+        Arc::new(OptionalClientVerifier(verifier(self::certificates(client_ca_pem, "the client CA")?)?));
+    // Select the crypto provider explicitly: a library must not set or rely on the process-wide default.
     let mut provider = default_provider();
-    provider.cipher_suites.retain(|suite| limits.allow(suite));
+    provider.cipher_suites.retain(|suite| limits.allows_suite(suite));
     let provider = Arc::new(provider);
     let builder =
         rustls::ServerConfig::builder_with_provider(provider).with_protocol_versions(limits.versions());
@@ -109,7 +111,7 @@ fn limited(
     Ok(Arc::new(config))
 }
 
-/// Trusts these certificates, of which none may be malformed.
+/// Builds a verifier that trusts these CA certificates. Fails if any of them is malformed.
 pub(super) fn verifier(trusted: Vec<CertificateDer<'static>>) -> Result<Verifier, TlsError> {
     let (count, verifier) = (trusted.len(), Verifier::new(trusted));
     if verifier.subjects().len() == count { Ok(verifier) } else { Err(mismatch("malformed CA certificate")) }

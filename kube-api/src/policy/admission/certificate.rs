@@ -1,4 +1,5 @@
-//! `CertificateSubjectRestriction`, and the times in what is said about a request for a certificate.
+//! The `CertificateSubjectRestriction` admission plugin, and the timestamps of CertificateSigningRequest
+//! conditions.
 
 use async_trait::async_trait;
 use base64::Engine;
@@ -7,7 +8,7 @@ use kube_api_clock::Clock;
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::text;
-use kube_api_schema::pointer::Reach;
+use kube_api_schema::pointer::ValueExt;
 use serde_json::Value;
 use x509_parser::certification_request::X509CertificationRequest;
 use x509_parser::prelude::FromDer;
@@ -18,7 +19,7 @@ const PLURAL: &str = "certificatesigningrequests";
 const SIGNER: &str = "kubernetes.io/kube-apiserver-client";
 const MASTERS: &str = "system:masters";
 
-/// Nobody gets a certificate of those who may do everything.
+/// Rejects CSRs for API server client certificates in the `system:masters` group.
 #[derive(Debug)]
 pub(super) struct CertificateSubjectRestriction;
 
@@ -45,7 +46,7 @@ impl Admission for CertificateSubjectRestriction {
     }
 }
 
-/// The groups that a request in PEM, as base64, asks for.
+/// Returns the organizations (groups) in the subject of a base64-encoded PEM CSR.
 fn organizations(request: &str) -> impl Iterator<Item = String> {
     let bytes = STANDARD.decode(request).unwrap_or_default();
     let pem = x509_parser::pem::parse_x509_pem(&bytes).ok().map(|(_, pem)| pem.contents).unwrap_or_default();
@@ -57,7 +58,8 @@ fn organizations(request: &str) -> impl Iterator<Item = String> {
     names.unwrap_or_default().into_iter()
 }
 
-/// Part of upstream's strategy of the kind, and no plugin; it is here because it knows the time.
+/// Fills in the timestamps of new CSR conditions. Upstream does this in the CSR strategy; here it is an
+/// admission plugin because it needs the clock.
 #[derive(Debug)]
 pub(super) struct ConditionTimes(pub(super) Clock);
 
@@ -78,17 +80,19 @@ impl Admission for ConditionTimes {
     ) -> Result<()> {
         let before = old.and_then(|old| old.at("/status/conditions")).and_then(Value::as_array);
         let list = object.pointer_mut("/status/conditions").and_then(Value::as_array_mut);
-        // What was stored without them stays as it is, since decisions never change.
-        let is_new =
-            |condition: &&mut Value| !before.into_iter().flatten().any(|known| is_same(known, condition));
+        // Leave stored conditions without timestamps unchanged, because approval conditions are immutable.
+        let is_new = |condition: &&mut Value| {
+            !before.into_iter().flatten().any(|existing| conditions_equal(existing, condition))
+        };
         let new = list.into_iter().flatten().filter(is_new);
         for condition in new.filter_map(Value::as_object_mut) {
             let now = Value::from(self.0.rfc3339());
-            let is_alike =
+            let has_same_status =
                 |other: &&Value| ["type", "status"].iter().all(|key| other.get(*key) == condition.get(*key));
-            let known = before.into_iter().flatten().find(is_alike);
-            let since =
-                known.and_then(|known| known.get("lastTransitionTime")).filter(|time| !time.is_null());
+            let existing = before.into_iter().flatten().find(has_same_status);
+            let since = existing
+                .and_then(|existing| existing.get("lastTransitionTime"))
+                .filter(|time| !time.is_null());
             let since = since.unwrap_or(&now).clone();
             for (key, time) in [("lastUpdateTime", now), ("lastTransitionTime", since)] {
                 if condition.get(key).is_none_or(Value::is_null) {
@@ -100,11 +104,11 @@ impl Admission for ConditionTimes {
     }
 }
 
-/// Whether two conditions say the same; `null` says nothing.
-fn is_same(one: &Value, other: &Value) -> bool {
-    let within = |a: &Value, b: &Value| {
-        let mut said = a.as_object().into_iter().flatten().filter(|(_, value)| !value.is_null());
-        said.all(|(key, value)| b.get(key) == Some(value))
+/// Whether two conditions are equal, treating `null` fields as absent.
+fn conditions_equal(one: &Value, other: &Value) -> bool {
+    let is_subset = |a: &Value, b: &Value| {
+        let mut fields = a.as_object().into_iter().flatten().filter(|(_, value)| !value.is_null());
+        fields.all(|(key, value)| b.get(key) == Some(value))
     };
-    within(one, other) && within(other, one)
+    is_subset(one, other) && is_subset(other, one)
 }

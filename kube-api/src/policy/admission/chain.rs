@@ -1,172 +1,189 @@
-//! The steps that objects of the cluster describe, and a write's way through all steps.
+//! The admission chain, and the setup of its dynamic plugins: webhooks and admission policies.
 
 use std::ops::Range;
 use std::sync::Arc;
 
+use kube_api_kinds::admission_context;
 use kube_api_kinds::lookup::Lookup;
-use kube_api_kinds::notes;
 use kube_api_schema::error::Result;
 use serde_json::Value;
 
-use super::phase::{Phase, Reviews};
-use super::policy::{self, MutatingPolicies, Policies, ValidatingPolicies};
-use super::webhook::{self, Asking, MutatingWebhooks, ValidatingWebhooks};
-use super::{Admission, CONNECT, Review, Shown, action};
+use super::policy::{self, MutatingPolicies, PolicySource, ValidatingPolicies};
+use super::timing::{AdmissionTimings, Phase};
+use super::webhook::{self, MutatingWebhooks, ValidatingWebhooks, WebhookSource};
+use super::{Admission, CONNECT, ExternalView, Review, operation_name};
 use crate::catalog::Reader;
 use crate::catalog::view::KindName;
 use crate::policy::auth::Authorizer;
 
-/// What describes steps.
-const KINDS: [&[KindName]; 4] =
+/// The kinds that configure dynamic admission.
+const CONFIGURATION_KINDS: [&[KindName]; 4] =
     [policy::MUTATING, webhook::MUTATING, policy::VALIDATING, webhook::VALIDATING];
 
-/// Adds the steps that objects of the cluster describe, in upstream's order: after those that every server has.
+/// Appends the webhook and policy plugins to the chain, after the built-in plugins and in upstream's order.
 ///
 /// # Errors
-/// When these objects cannot be read.
-pub(crate) async fn start(
-    chain: &mut Chain,
+/// Fails if the webhook and policy configurations cannot be read.
+pub(crate) async fn add_dynamic_plugins(
+    chain: &mut AdmissionChain,
     reader: &Reader,
     authorizer: &Arc<dyn Authorizer>,
 ) -> Result<()> {
-    // A view waits for its caches, however long the store is gone.
-    for kinds in KINDS {
+    // Check the watch caches first, because a view would wait forever for an unavailable store.
+    for kinds in CONFIGURATION_KINDS {
         for name in kinds {
-            if let Some((cache, _)) = reader.source(*name) {
+            if let Some((cache, _)) = reader.watch_source(*name) {
                 cache.wait_ready().await?;
             }
         }
     }
     let authorizer = || Arc::clone(authorizer);
-    let [of_mutations, of_mutating, of_validations, of_validating] =
-        std::array::from_fn(|_| chain.reviews.counts.clone());
-    let view = reader.view(policy::MUTATING, move |all| policy::mutations(all, &of_mutations));
-    let mutating_policies = MutatingPolicies(Policies { view, authorizer: authorizer() });
-    let hooks =
-        reader.view(webhook::MUTATING, move |all| webhook::hooks(all, webhook::MUTATING[0], &of_mutating));
-    let mutating = MutatingWebhooks(Asking { hooks, authorizer: authorizer() });
-    let view = reader.view(policy::VALIDATING, move |all| policy::validations(all, &of_validations));
-    let validating_policies = ValidatingPolicies(Policies { view, authorizer: authorizer() });
-    let hooks = reader
-        .view(webhook::VALIDATING, move |all| webhook::hooks(all, webhook::VALIDATING[0], &of_validating));
-    let validating = ValidatingWebhooks(Asking { hooks, authorizer: authorizer() });
-    // A server that begins does not forget what was forbidden before.
+    let [
+        mutating_policy_metrics,
+        mutating_webhook_metrics,
+        validating_policy_metrics,
+        validating_webhook_metrics,
+    ] = std::array::from_fn(|_| chain.timings.metrics.clone());
+    let view =
+        reader.view(policy::MUTATING, move |all| policy::compile_mutating(all, &mutating_policy_metrics));
+    let mutating_policies = MutatingPolicies(PolicySource { view, authorizer: authorizer() });
+    let hooks = reader.view(webhook::MUTATING, move |all| {
+        webhook::compile_webhooks(all, webhook::MUTATING[0], &mutating_webhook_metrics)
+    });
+    let mutating = MutatingWebhooks(WebhookSource { hooks, authorizer: authorizer() });
+    let view = reader
+        .view(policy::VALIDATING, move |all| policy::compile_validating(all, &validating_policy_metrics));
+    let validating_policies = ValidatingPolicies(PolicySource { view, authorizer: authorizer() });
+    let hooks = reader.view(webhook::VALIDATING, move |all| {
+        webhook::compile_webhooks(all, webhook::VALIDATING[0], &validating_webhook_metrics)
+    });
+    let validating = ValidatingWebhooks(WebhookSource { hooks, authorizer: authorizer() });
+    // Wait for the initial lists, so that a restarted server enforces existing webhooks and policies from its
+    // first request.
     mutating_policies.0.view.ready().await;
     mutating.0.hooks.ready().await;
     validating_policies.0.view.ready().await;
     validating.0.hooks.ready().await;
-    let steps: [Arc<dyn Admission>; 4] = [
+    let plugins: [Arc<dyn Admission>; 4] = [
         Arc::new(mutating_policies),
         Arc::new(mutating),
         Arc::new(validating_policies),
         Arc::new(validating),
     ];
-    chain.outside = chain.steps.len()..chain.steps.len() + steps.len();
-    chain.steps.extend(steps);
+    chain.dynamic_plugins = chain.plugins.len()..chain.plugins.len() + plugins.len();
+    chain.plugins.extend(plugins);
     Ok(())
 }
 
 /// The admission plugins of a server, in order.
 #[derive(Debug)]
-pub(crate) struct Chain {
-    pub(crate) steps: Vec<Arc<dyn Admission>>,
-    /// The places of webhooks and policies among them.
-    outside: Range<usize>,
+pub(crate) struct AdmissionChain {
+    pub(crate) plugins: Vec<Arc<dyn Admission>>,
+    /// The index range of the webhook and policy plugins in the chain.
+    dynamic_plugins: Range<usize>,
     /// Whether ResourceQuotas are enforced.
     pub(crate) has_quotas: bool,
-    pub(crate) reviews: Reviews,
+    pub(crate) timings: AdmissionTimings,
 }
 
-impl Chain {
-    pub(crate) fn new(steps: Vec<Arc<dyn Admission>>) -> Self {
-        Self { steps, outside: 0..0, has_quotas: true, reviews: Reviews::default() }
+impl AdmissionChain {
+    pub(crate) fn new(plugins: Vec<Arc<dyn Admission>>) -> Self {
+        Self { plugins, dynamic_plugins: 0..0, has_quotas: true, timings: AdmissionTimings::default() }
     }
 
-    /// The steps that a write concerns, with their places.
-    fn steps(&self, review: &Review<'_>) -> impl Iterator<Item = (usize, &Arc<dyn Admission>)> {
-        self.steps.iter().enumerate().filter(move |(_, step)| step.handles(review))
+    /// Returns the plugins that handle a request, with their indexes.
+    fn plugins(&self, review: &Review<'_>) -> impl Iterator<Item = (usize, &Arc<dyn Admission>)> {
+        self.plugins.iter().enumerate().filter(move |(_, plugin)| plugin.handles(review))
     }
 
-    /// Lets every step refuse a connection.
+    /// Runs admission for a `CONNECT` request, which any plugin may reject.
     pub(crate) async fn connect(
         &self,
         lookup: &dyn Lookup,
         review: &Review<'_>,
         options: &Value,
     ) -> Result<()> {
-        let mut watch = self.reviews.phase(Phase::Validate, CONNECT);
-        for (at, step) in self.steps(review) {
-            watch.step(at, step.connect(review, options, lookup).await)?;
+        let mut timer = self.timings.start_phase(Phase::Validate, CONNECT);
+        for (index, plugin) in self.plugins(review) {
+            timer.record_plugin(index, plugin.connect(review, options, lookup).await)?;
         }
-        watch.end();
+        timer.finish();
         Ok(())
     }
 
-    /// Lets every step change the object, and once more if one has changed it that others should have seen.
+    /// Runs the mutating plugins, and runs them once more if a mutation requires reinvocation.
     pub(crate) async fn admit(
         &self,
         lookup: &dyn Lookup,
         review: &Review<'_>,
         object: &mut Value,
         old: Option<&Value>,
-        shown: &mut Shown<'_>,
+        shown: &mut ExternalView<'_>,
     ) -> Result<()> {
-        notes::round(|round| *round = notes::Round::default());
-        self.mutate(lookup, review, object, old, shown).await?;
-        let again = notes::round(|round| {
-            round.is_second = true;
-            round.again
+        admission_context::with_reinvocation(|round| {
+            *round = admission_context::ReinvocationContext::default()
         });
-        if again { self.mutate(lookup, review, object, old, shown).await } else { Ok(()) }
+        self.run_mutating_pass(lookup, review, object, old, shown).await?;
+        let should_reinvoke = admission_context::with_reinvocation(|round| {
+            round.is_reinvocation = true;
+            round.should_reinvoke
+        });
+        if should_reinvoke {
+            self.run_mutating_pass(lookup, review, object, old, shown).await
+        } else {
+            Ok(())
+        }
     }
 
-    async fn mutate(
+    async fn run_mutating_pass(
         &self,
         lookup: &dyn Lookup,
         review: &Review<'_>,
         object: &mut Value,
         old: Option<&Value>,
-        shown: &mut Shown<'_>,
+        shown: &mut ExternalView<'_>,
     ) -> Result<()> {
-        let mut watch = self.reviews.phase(Phase::Admit, action(review.operation));
-        for (at, step) in self.steps(review) {
-            let outcome = match self.outside.contains(&at) {
-                true => Box::pin(shown.admit(&**step, review, (object, old), lookup)).await,
-                false => step.admit(review, object, old, lookup).await,
+        let mut timer = self.timings.start_phase(Phase::Admit, operation_name(review.operation));
+        for (index, plugin) in self.plugins(review) {
+            let outcome = match self.dynamic_plugins.contains(&index) {
+                true => Box::pin(shown.admit(&**plugin, review, (object, old), lookup)).await,
+                false => plugin.admit(review, object, old, lookup).await,
             };
-            watch.step(at, outcome)?;
+            timer.record_plugin(index, outcome)?;
         }
-        watch.end();
+        timer.finish();
         Ok(())
     }
 
-    /// Lets every step refuse.
-    pub(crate) async fn check(
+    /// Runs the validating plugins, any of which may reject the request.
+    pub(crate) async fn validate(
         &self,
         lookup: &dyn Lookup,
         review: &Review<'_>,
         object: Option<&Value>,
         old: Option<&Value>,
-        shown: &Shown<'_>,
+        shown: &ExternalView<'_>,
     ) -> Result<()> {
         if object.is_none() {
-            // With this a deletion begins, as other writes do with `admit`.
-            notes::round(|round| *round = notes::Round::default());
+            // A delete skips `admit`, so reset the reinvocation state here.
+            admission_context::with_reinvocation(|round| {
+                *round = admission_context::ReinvocationContext::default()
+            });
         }
-        let mut watch = self.reviews.phase(Phase::Validate, action(review.operation));
-        for (at, step) in self.steps(review) {
-            let outcome = match self.outside.contains(&at) {
-                true => Box::pin(shown.validate(&**step, review, (object, old), lookup)).await,
-                false => step.validate(review, object, old, lookup).await,
+        let mut timer = self.timings.start_phase(Phase::Validate, operation_name(review.operation));
+        for (index, plugin) in self.plugins(review) {
+            let outcome = match self.dynamic_plugins.contains(&index) {
+                true => Box::pin(shown.validate(&**plugin, review, (object, old), lookup)).await,
+                false => plugin.validate(review, object, old, lookup).await,
             };
-            watch.step(at, outcome)?;
+            timer.record_plugin(index, outcome)?;
         }
-        watch.end();
+        timer.finish();
         Ok(())
     }
 
-    /// What every step has to tell the author of a write that is about to happen.
-    pub(crate) async fn advice(
+    /// Collects the plugins' warnings for a write that is about to be stored.
+    pub(crate) async fn warnings(
         &self,
         lookup: &dyn Lookup,
         review: &Review<'_>,
@@ -174,8 +191,8 @@ impl Chain {
         old: Option<&Value>,
     ) -> Result<Vec<String>> {
         let mut warnings = Vec::new();
-        for (_, step) in self.steps(review) {
-            warnings.extend(step.warnings(review, object, old, lookup).await?);
+        for (_, plugin) in self.plugins(review) {
+            warnings.extend(plugin.warnings(review, object, old, lookup).await?);
         }
         Ok(warnings)
     }
@@ -196,49 +213,54 @@ mod tests {
     use kube_api_kinds::kinds::Kinds;
     use kube_api_storage::config::Config;
 
-    /// A store that cannot be reached.
+    /// A store that fails every call as unavailable.
     #[derive(Debug)]
-    struct Gone;
+    struct UnavailableStore;
 
-    fn gone<T>() -> Stored<T> {
+    fn unavailable<T>() -> Stored<T> {
         Err(StoreError::Unavailable { reason: "gone".into() })
     }
 
     #[async_trait]
-    impl Store for Gone {
+    impl Store for UnavailableStore {
         async fn range(&self, _: RangeRequest) -> Stored<RangeResponse> {
-            gone()
+            unavailable()
         }
 
         async fn txn(&self, _: TxnRequest) -> Stored<TxnResponse> {
-            gone()
+            unavailable()
         }
 
         async fn watch(&self, _: WatchRequest) -> Stored<WatchStream> {
-            gone()
+            unavailable()
         }
 
         async fn compact(&self, _: Revision) -> Stored<()> {
-            gone()
+            unavailable()
         }
 
         async fn lease(&self, _: LeaseRequest) -> Stored<LeaseResponse> {
-            gone()
+            unavailable()
         }
 
         async fn status(&self) -> Stored<StoreStatus> {
-            gone()
+            unavailable()
         }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_start_without_a_store_ends() {
+    async fn admission_startup_fails_when_store_is_unavailable() {
         let kinds = Arc::clone(Kinds::builtin());
-        let (mut chain, reader) =
-            (Chain::new(Vec::new()), Reader::start(Arc::new(Gone), kinds, Config::default()));
+        let (mut chain, reader) = (
+            AdmissionChain::new(Vec::new()),
+            Reader::start(Arc::new(UnavailableStore), kinds, Config::default()),
+        );
         let authorizer: Arc<dyn Authorizer> = Arc::new(SystemAuthorizer);
-        let started =
-            tokio::time::timeout(Duration::from_secs(60), start(&mut chain, &reader, &authorizer)).await;
+        let started = tokio::time::timeout(
+            Duration::from_secs(60),
+            add_dynamic_plugins(&mut chain, &reader, &authorizer),
+        )
+        .await;
         assert!(matches!(started, Ok(Err(crate::Error::Unavailable(_)))), "{started:?}");
     }
 }

@@ -1,4 +1,5 @@
-//! PersistentVolumeClaimResize: only claims grow whose class allows it.
+//! The `PersistentVolumeClaimResize` admission plugin: a PVC may grow only if its StorageClass allows volume
+//! expansion.
 
 use async_trait::async_trait;
 use kube_api_kinds::lookup::Lookup;
@@ -9,25 +10,25 @@ use serde_json::Value;
 use super::{Admission, Operation, Review};
 use crate::quantity::Quantity;
 
-const CLASS: &str = "/metadata/annotations/volume.beta.kubernetes.io~1storage-class";
+const BETA_CLASS_ANNOTATION: &str = "/metadata/annotations/volume.beta.kubernetes.io~1storage-class";
 
 #[derive(Debug)]
-pub(super) struct ClaimResize;
+pub(super) struct PersistentVolumeClaimResize;
 
-fn size(claim: &Value) -> i128 {
+fn requested_size(claim: &Value) -> i128 {
     let size = text(claim, "/spec/resources/requests/storage").parse::<Quantity>();
     size.map(Quantity::nanos).unwrap_or_default()
 }
 
-fn class(claim: &Value) -> &str {
-    match text(claim, CLASS) {
+fn storage_class_name(claim: &Value) -> &str {
+    match text(claim, BETA_CLASS_ANNOTATION) {
         "" => text(claim, "/spec/storageClassName"),
         annotated => annotated,
     }
 }
 
 #[async_trait]
-impl Admission for ClaimResize {
+impl Admission for PersistentVolumeClaimResize {
     fn name(&self) -> &str {
         "PersistentVolumeClaimResize"
     }
@@ -44,15 +45,15 @@ impl Admission for ClaimResize {
         lookup: &dyn Lookup,
     ) -> Result<()> {
         let (Some(new), Some(old)) = (object, old) else { return Ok(()) };
-        if size(new) <= size(old) {
+        if requested_size(new) <= requested_size(old) {
             return Ok(());
         }
         let refuse = |detail: &str| Err(Error::forbidden(review.target(), detail));
         if text(old, "/status/phase") != "Bound" {
             return refuse("Only bound persistent volume claims can be expanded");
         }
-        let name = class(new);
-        let class = match name == class(old) && !name.is_empty() {
+        let name = storage_class_name(new);
+        let class = match name == storage_class_name(old) && !name.is_empty() {
             true => lookup.get("storage.k8s.io", "storageclasses", "", name).await?,
             false => None,
         };

@@ -1,4 +1,5 @@
-//! Who may write which part of a ResourceClaim's status, from 1.36 on: a driver must not allocate, nor speak for another driver.
+//! Fine-grained authorization of ResourceClaim status updates, from 1.36 on: a driver may neither allocate a
+//! claim nor write another driver's device status.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,7 +10,7 @@ use kube_api_schema::Level;
 use kube_api_schema::error::Result;
 use kube_api_schema::field::FieldError;
 use kube_api_schema::object::{list, text};
-use kube_api_schema::pointer::Reach;
+use kube_api_schema::pointer::ValueExt;
 use serde_json::{Value, json};
 
 use super::{Admission, Review};
@@ -17,7 +18,7 @@ use crate::policy::auth::{Authorizer, Question, associated_node};
 
 const GROUP: &str = "resource.k8s.io";
 
-/// Upstream has this in its validation, so it cannot be disabled.
+/// Authorizes ResourceClaim status changes. Upstream does this in validation, so the plugin cannot be disabled.
 #[derive(Debug)]
 pub(super) struct ClaimStatusRights(pub(super) Arc<dyn Authorizer>);
 
@@ -35,21 +36,22 @@ impl Admission for ClaimStatusRights {
         _lookup: &dyn Lookup,
     ) -> Result<()> {
         let Some((new, old)) = object.zip(old) else { return Ok(()) };
-        let binds =
-            ["/status/allocation", "/status/reservedFor"].iter().any(|part| new.at(part) != old.at(part));
-        if binds && !self.may(review, &[""], "binding", ("", "")).await {
-            let why = "changing status.allocation or status.reservedFor requires permission to update resourceclaims/binding";
-            return Err(review.invalid(FieldError::forbidden("status.allocation", why)));
+        let changes_binding = ["/status/allocation", "/status/reservedFor"]
+            .iter()
+            .any(|pointer| new.at(pointer) != old.at(pointer));
+        if changes_binding && !self.is_authorized(review, &[""], "binding", ("", "")).await {
+            let detail = "changing status.allocation or status.reservedFor requires permission to update resourceclaims/binding";
+            return Err(review.invalid(FieldError::forbidden("status.allocation", detail)));
         }
-        let is_local = associated_node(review.user).is_some_and(|node| is_on(new, node));
+        let is_local = associated_node(review.user).is_some_and(|node| is_allocated_on_node(new, node));
         let prefixes = &["associated-node:", "arbitrary-node:"][usize::from(!is_local)..];
-        for driver in drivers(new, old) {
-            if !self.may(review, prefixes, "driver", (review.namespace, driver)).await {
-                let why = format!(
+        for driver in changed_drivers(new, old) {
+            if !self.is_authorized(review, prefixes, "driver", (review.namespace, driver)).await {
+                let detail = format!(
                     "changing status.devices requires {}update on resourceclaims/driver {driver:?}",
                     prefixes[0]
                 );
-                return Err(review.invalid(FieldError::forbidden("status.devices", why)));
+                return Err(review.invalid(FieldError::forbidden("status.devices", detail)));
             }
         }
         Ok(())
@@ -57,24 +59,25 @@ impl Admission for ClaimStatusRights {
 }
 
 impl ClaimStatusRights {
-    /// A review does not say whether the write is a patch, and the two verbs can do the same.
-    async fn may(
+    /// Whether the user may `update` or `patch` the subresource. Either verb is enough, because admission
+    /// cannot tell the two apart and they are equally powerful.
+    async fn is_authorized(
         &self,
         review: &Review<'_>,
         prefixes: &[&str],
-        part: &str,
+        subresource: &str,
         (namespace, name): (&str, &str),
     ) -> bool {
         for prefix in prefixes {
             for verb in ["update", "patch"].map(|verb| format!("{prefix}{verb}")) {
-                let question = Question::of_resource(
+                let attributes = Question::of_resource(
                     review.user,
                     &verb,
-                    [GROUP, "resourceclaims", part],
+                    [GROUP, "resourceclaims", subresource],
                     namespace,
                     name,
                 );
-                if self.0.judge(&question).await.is_allowed() {
+                if self.0.judge(&attributes).await.is_allowed() {
                     return true;
                 }
             }
@@ -83,17 +86,21 @@ impl ClaimStatusRights {
     }
 }
 
-fn is_on(claim: &Value, node: &str) -> bool {
+fn is_allocated_on_node(claim: &Value, node: &str) -> bool {
     let terms = json!([{"matchFields": [{"key": "metadata.name", "operator": "In", "values": [node]}]}]);
     claim.at("/status/allocation/nodeSelector/nodeSelectorTerms") == Some(&terms)
 }
 
-/// The drivers whose entries change. Those of a claim that is deallocated go by themselves.
-fn drivers<'v>(new: &'v Value, old: &'v Value) -> BTreeSet<&'v str> {
-    let [now, then] = [new, old].map(|claim| list(claim, "/status/devices"));
-    let removed = then.iter().filter(|entry| new.at("/status/allocation").is_some() && !now.contains(entry));
-    now.iter()
-        .filter(|entry| !then.contains(entry))
+/// Returns the drivers whose `status.devices` entries change. Entries removed by deallocating the claim do
+/// not count.
+fn changed_drivers<'v>(new: &'v Value, old: &'v Value) -> BTreeSet<&'v str> {
+    let [new_devices, old_devices] = [new, old].map(|claim| list(claim, "/status/devices"));
+    let removed = old_devices
+        .iter()
+        .filter(|entry| new.at("/status/allocation").is_some() && !new_devices.contains(entry));
+    new_devices
+        .iter()
+        .filter(|entry| !old_devices.contains(entry))
         .chain(removed)
         .map(|entry| text(entry, "/driver"))
         .collect()

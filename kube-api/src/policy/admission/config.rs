@@ -1,33 +1,35 @@
-//! Settings of admission.
+//! Admission plugin configuration.
 
 use kube_api_schema::error::{Error, Result};
 
 use super::optional;
 
-/// Upstream's plugins that are on unless somebody disables them. Steps under other names are part of what a kind is.
-const ON: &str = "CertificateApproval CertificateSigning CertificateSubjectRestriction ClusterTrustBundleAttest \
+/// The upstream plugins that are enabled by default. Plugins with other names implement a kind's own
+/// semantics and cannot be disabled.
+const DEFAULT_PLUGINS: &str = "CertificateApproval CertificateSigning CertificateSubjectRestriction ClusterTrustBundleAttest \
     DefaultIngressClass DefaultStorageClass DefaultTolerationSeconds LimitRanger MutatingAdmissionPolicy \
     MutatingAdmissionWebhook NamespaceLifecycle NodeRestriction PersistentVolumeClaimResize PodSecurity \
     PodTopologyLabels Priority ResourceQuota RuntimeClass ServiceAccount StorageObjectInUseProtection \
     NodeDeclaredFeatureValidator PodResizeValidator TaintNodesByCondition ValidatingAdmissionPolicy ValidatingAdmissionWebhook";
-/// Upstream's plugins that are off there and absent here.
-const ABSENT: &str = "AlwaysAdmit AlwaysDeny EventRateLimit ImagePolicyWebhook NamespaceAutoProvision NamespaceExists \
+/// The upstream plugins that are disabled by default and not implemented here.
+const UNIMPLEMENTED_PLUGINS: &str = "AlwaysAdmit AlwaysDeny EventRateLimit ImagePolicyWebhook NamespaceAutoProvision NamespaceExists \
     OwnerReferencesPermissionEnforcement PodNodeSelector PodTolerationRestriction";
 
-/// Which of upstream's admission plugins a server has, under upstream's names.
+/// Selects and configures the admission plugins, by their upstream names.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct AdmissionConfig {
-    /// Plugins beside those that an upstream server has by default (and `NodeRestriction`, which comes with the node authorizer):
-    /// `AlwaysPullImages`, `DenyServiceExternalIPs`, `ExtendedResourceToleration`, `LimitPodHardAntiAffinityTopology`. Default: none.
+    /// The plugins to enable in addition to upstream's defaults (and `NodeRestriction`, which comes with the
+    /// node authorizer): `AlwaysPullImages`, `DenyServiceExternalIPs`, `ExtendedResourceToleration`,
+    /// `LimitPodHardAntiAffinityTopology`. Default: none.
     pub enable: Vec<String>,
-    /// Plugins to do without. Objects need a namespace that exists even without `NamespaceLifecycle`. Default: none.
+    /// The plugins to disable. An object's namespace must exist even without `NamespaceLifecycle`. Default: none.
     pub disable: Vec<String>,
-    /// Whether containers may be privileged. Default: yes.
+    /// Whether containers may be privileged. Default: true.
     pub allow_privileged: bool,
-    /// Seconds that a pod stays on a node that is not ready, unless it says otherwise. Default: 300.
+    /// The default `tolerationSeconds` of pods for the `not-ready` node taint. Default: 300.
     pub not_ready_seconds: i64,
-    /// Seconds that a pod tolerates an unreachable node, unless it says otherwise. Default: 300.
+    /// The default `tolerationSeconds` of pods for the `unreachable` node taint. Default: 300.
     pub unreachable_seconds: i64,
 }
 
@@ -39,28 +41,31 @@ impl Default for AdmissionConfig {
 }
 
 impl AdmissionConfig {
-    /// Whether the settings can be kept to.
+    /// Validates the plugin names in `enable` and `disable`.
     ///
     /// # Errors
-    /// [`Error::BadRequest`] names the plugin that is unknown, or both enabled and disabled.
+    /// Returns [`Error::BadRequest`] naming a plugin that is unknown, not implemented, or both enabled and
+    /// disabled.
     pub fn validate(&self) -> Result<()> {
-        let among = |names: &str, name: &str| names.split_whitespace().any(|known| known == name);
+        let is_listed = |names: &str, name: &str| names.split_whitespace().any(|known| known == name);
         for name in self.enable.iter().chain(&self.disable) {
-            let is_wanted = self.enable.contains(name);
-            let fault = match among(ABSENT, name) {
-                _ if is_wanted && self.disables(name) => "is both enabled and disabled",
-                true if is_wanted => {
+            let is_enabled = self.enable.contains(name);
+            let problem = match is_listed(UNIMPLEMENTED_PLUGINS, name) {
+                _ if is_enabled && self.is_disabled(name) => "is both enabled and disabled",
+                true if is_enabled => {
                     "is not in this server; a ValidatingAdmissionPolicy or a webhook can take its place"
                 }
-                false if !among(ON, name) && !optional::has(name) => "is unknown",
+                false if !is_listed(DEFAULT_PLUGINS, name) && !optional::is_optional_plugin(name) => {
+                    "is unknown"
+                }
                 _ => continue,
             };
-            return Err(Error::bad_request(format!("admission plugin {name:?} {fault}")));
+            return Err(Error::bad_request(format!("admission plugin {name:?} {problem}")));
         }
         Ok(())
     }
 
-    pub(super) fn disables(&self, name: &str) -> bool {
+    pub(super) fn is_disabled(&self, name: &str) -> bool {
         self.disable.iter().any(|disabled| disabled == name)
     }
 }

@@ -1,4 +1,5 @@
-//! DefaultStorageClass and DefaultIngressClass: who names no class gets the cluster's.
+//! The `DefaultStorageClass` and `DefaultIngressClass` admission plugins, which assign the cluster's default
+//! class to objects that name none.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -7,34 +8,34 @@ use async_trait::async_trait;
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::Result;
 use kube_api_schema::object::{meta, text};
-use kube_api_schema::pointer::Reach;
+use kube_api_schema::pointer::ValueExt;
 use serde_json::Value;
 
 use super::{Admission, Operation, Review};
 
-/// A kind whose objects belong to classes.
+/// An admission plugin that sets the default class on new PVCs or Ingresses.
 #[derive(Debug)]
 pub(super) struct DefaultClass {
     name: &'static str,
-    /// The kind.
-    of: (&'static str, &'static str),
-    /// The kind of its classes.
-    classes: (&'static str, &'static str),
-    /// The field that names a class.
+    /// The group and resource of the objects to default.
+    resource: (&'static str, &'static str),
+    /// The group and resource of the class objects.
+    class_resource: (&'static str, &'static str),
+    /// The `spec` field that names the class.
     field: &'static str,
-    /// The annotation that did so before.
-    annotation: &'static str,
+    /// The deprecated annotation that names the class.
+    legacy_annotation: &'static str,
     /// Annotations that mark a class as the default.
-    marks: &'static [&'static str],
+    default_annotations: &'static [&'static str],
 }
 
 pub(super) const STORAGE: DefaultClass = DefaultClass {
     name: "DefaultStorageClass",
-    of: ("", "persistentvolumeclaims"),
-    classes: ("storage.k8s.io", "storageclasses"),
+    resource: ("", "persistentvolumeclaims"),
+    class_resource: ("storage.k8s.io", "storageclasses"),
     field: "storageClassName",
-    annotation: "volume.beta.kubernetes.io/storage-class",
-    marks: &[
+    legacy_annotation: "volume.beta.kubernetes.io/storage-class",
+    default_annotations: &[
         "storageclass.kubernetes.io/is-default-class",
         "storageclass.beta.kubernetes.io/is-default-class",
     ],
@@ -42,11 +43,11 @@ pub(super) const STORAGE: DefaultClass = DefaultClass {
 
 pub(super) const INGRESS: DefaultClass = DefaultClass {
     name: "DefaultIngressClass",
-    of: ("networking.k8s.io", "ingresses"),
-    classes: ("networking.k8s.io", "ingressclasses"),
+    resource: ("networking.k8s.io", "ingresses"),
+    class_resource: ("networking.k8s.io", "ingressclasses"),
     field: "ingressClassName",
-    annotation: "kubernetes.io/ingress.class",
-    marks: &["ingressclass.kubernetes.io/is-default-class"],
+    legacy_annotation: "kubernetes.io/ingress.class",
+    default_annotations: &["ingressclass.kubernetes.io/is-default-class"],
 };
 
 #[async_trait]
@@ -56,7 +57,7 @@ impl Admission for DefaultClass {
     }
 
     fn handles(&self, review: &Review<'_>) -> bool {
-        review.is(Operation::Create, self.of.0, self.of.1)
+        review.is(Operation::Create, self.resource.0, self.resource.1)
     }
 
     async fn admit(
@@ -67,13 +68,14 @@ impl Admission for DefaultClass {
         lookup: &dyn Lookup,
     ) -> Result<()> {
         let annotations = object.at("/metadata/annotations");
-        let told = annotations.is_some_and(|annotations| annotations.get(self.annotation).is_some());
+        let has_annotation =
+            annotations.is_some_and(|annotations| annotations.get(self.legacy_annotation).is_some());
         let Some(spec) = object.get_mut("spec").and_then(Value::as_object_mut) else { return Ok(()) };
-        if told || spec.get(self.field).is_some_and(|class| !class.is_null()) {
+        if has_annotation || spec.get(self.field).is_some_and(|class| !class.is_null()) {
             return Ok(());
         }
-        let classes = lookup.list(self.classes.0, self.classes.1, "").await?;
-        if let Some(class) = newest(classes.iter().filter(|class| self.marked(class))) {
+        let classes = lookup.list(self.class_resource.0, self.class_resource.1, "").await?;
+        if let Some(class) = newest(classes.iter().filter(|class| self.is_default(class))) {
             spec.insert(self.field.to_owned(), meta(class, "name").into());
         }
         Ok(())
@@ -81,13 +83,14 @@ impl Admission for DefaultClass {
 }
 
 impl DefaultClass {
-    fn marked(&self, class: &Value) -> bool {
+    fn is_default(&self, class: &Value) -> bool {
         let annotations = class.at("/metadata/annotations").unwrap_or(&Value::Null);
-        self.marks.iter().any(|mark| annotations.get(*mark).is_some_and(|value| value == "true"))
+        self.default_annotations.iter().any(|key| annotations.get(*key).is_some_and(|value| value == "true"))
     }
 }
 
-/// Of several defaults the newest counts, so that a cluster can move on to another; of those the first by name.
+/// Picks the newest of several default classes, so that a cluster can migrate to a new default. Ties go to
+/// the first name.
 fn newest<'c>(classes: impl Iterator<Item = &'c Arc<Value>>) -> Option<&'c Value> {
     let age = |class: &&Arc<Value>| Reverse(text(class, "/metadata/creationTimestamp").to_owned());
     classes.min_by_key(|class| (age(class), meta(class, "name").to_owned())).map(Arc::as_ref)
@@ -100,9 +103,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_newest_default_counts() {
-        let class =
-            |name: &str, made: &str| Arc::new(json!({"metadata": {"name": name, "creationTimestamp": made}}));
+    fn default_class_picks_newest_then_first_by_name() {
+        let class = |name: &str, created: &str| {
+            Arc::new(json!({"metadata": {"name": name, "creationTimestamp": created}}))
+        };
         let classes = [class("b", "2026-01-02"), class("a", "2026-01-01"), class("c", "2026-01-02")];
         assert_eq!(newest(classes.iter()).map(|class| meta(class, "name")), Some("b"));
     }

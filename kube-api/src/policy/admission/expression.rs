@@ -1,25 +1,29 @@
-//! What expressions of webhooks and policies speak of, and how they are evaluated.
+//! The CEL environment for webhook match conditions and admission policies, and the evaluation of their
+//! expressions.
 
 use std::sync::Arc;
 
-use kube_api_cel::{Environment, Failure, Program, Question, Ruling, Rulings, Scope, Type, Value as Cel};
+use kube_api_cel::{
+    AuthorizerCheck, AuthorizerDecision, AuthorizerDecisions, Environment, Failure, Program, Scope, Type,
+    Value as Cel,
+};
 use kube_api_schema::error::Result;
-use kube_api_schema::pointer::Reach;
+use kube_api_schema::pointer::ValueExt;
 use kube_api_storage::user::User;
 use serde_json::{Value, json};
 
-use super::matching::{self, Matched, Write};
+use super::matching::{self, AdmissionAttributes, MatchedVersion};
 use crate::policy::auth;
 use crate::policy::auth::Authorizer;
 
-/// What all expressions of one kind may cost together for one write, as upstream.
-pub(super) const BUDGET: u64 = 10_000_000;
-const BUDGET_OF_CONDITIONS: u64 = 2_500_000;
+/// The CEL cost budgets per request, for policy expressions and for match conditions. Both match upstream's.
+pub(super) const COST_BUDGET: u64 = 10_000_000;
+const MATCH_CONDITIONS_COST_BUDGET: u64 = 2_500_000;
 const OUT_OF_BUDGET: &str =
     "validation failed due to running out of cost budget, no further validation rules will be run";
 
-/// The variables that expressions have: those of parameters only where there can be some.
-pub(super) fn environment(params: bool) -> Environment {
+/// Builds the CEL environment. Declares the `params` variable only if `has_params` is set.
+pub(super) fn environment(has_params: bool) -> Environment {
     let text = Type::text;
     let named = |name, last| Type::object(name, [("group", text()), ("version", text()), (last, text())]);
     let kind = || named("kubernetes.GroupVersionKind", "kind");
@@ -54,13 +58,13 @@ pub(super) fn environment(params: bool) -> Environment {
         .with("object", Type::dynamic())
         .with("oldObject", Type::dynamic())
         .with("request", request)
-        .with("namespaceObject", namespace())
+        .with("namespaceObject", namespace_type())
         .with("authorizer", Type::authorizer())
         .with("authorizer.requestResource", Type::resource_check());
-    if params { environment.with("params", Type::dynamic()) } else { environment }
+    if has_params { environment.with("params", Type::dynamic()) } else { environment }
 }
 
-fn namespace() -> Type {
+fn namespace_type() -> Type {
     let text = Type::text;
     let metadata = Type::object(
         "kubernetes.NamespaceMetadata",
@@ -85,31 +89,33 @@ fn namespace() -> Type {
     Type::object("kubernetes.Namespace", [("metadata", metadata), ("spec", spec), ("status", status)])
 }
 
-/// What a webhook or an expression is told of a write.
-pub(super) fn request(write: &Write<'_>, matched: &Matched) -> Value {
-    let review = write.review;
-    let (own, kind) = (review.kind, matched.kind(review.kind));
+/// Builds the `AdmissionRequest` that a webhook or a CEL expression receives.
+pub(super) fn admission_request(attrs: &AdmissionAttributes<'_>, matched: &MatchedVersion) -> Value {
+    let review = attrs.review;
+    let (request_kind, kind) = (review.kind, matched.kind(review.kind));
     let name = |kind: &kube_api_kinds::kinds::Kind| match kind
         .subresource(review.subresource)
-        .filter(|part| part.kind != kind.kind)
+        .filter(|subresource| subresource.kind != kind.kind)
     {
-        Some(part) => json!({"group": part.group, "version": part.version, "kind": part.kind}),
+        Some(subresource) => {
+            json!({"group": subresource.group, "version": subresource.version, "kind": subresource.kind})
+        }
         None => json!({"group": kind.group, "version": kind.version, "kind": kind.kind}),
     };
-    let resource = |kind: &kube_api_kinds::kinds::Kind| json!({"group": kind.group, "version": kind.version, "resource": matching::resource(review, kind)});
-    let options = match write.action.0 {
+    let resource = |kind: &kube_api_kinds::kinds::Kind| json!({"group": kind.group, "version": kind.version, "resource": matching::resource_name(review, kind)});
+    let options = match attrs.operation.0 {
         "CREATE" => Some("CreateOptions"),
         "UPDATE" => Some("UpdateOptions"),
         "DELETE" => Some("DeleteOptions"),
         _ => None,
     };
     let mut request = json!({
-        "kind": name(kind), "resource": resource(kind), "requestKind": name(own), "requestResource": resource(own),
-        "name": review.name, "operation": write.action.0, "userInfo": user(review.user), "dryRun": review.dry_run,
-        "options": options.map(|kind| kube_api_kinds::notes::options(kind, review.dry_run)),
+        "kind": name(kind), "resource": resource(kind), "requestKind": name(request_kind), "requestResource": resource(request_kind),
+        "name": review.name, "operation": attrs.operation.0, "userInfo": user_info(review.user), "dryRun": review.dry_run,
+        "options": options.map(|kind| kube_api_kinds::admission_context::options(kind, review.dry_run)),
     });
     for (keys, text) in [
-        (&["namespace"][..], write.namespace()),
+        (&["namespace"][..], attrs.namespace()),
         (&["subResource", "requestSubResource"], review.subresource),
     ] {
         for key in keys.iter().filter(|_| !text.is_empty()) {
@@ -119,7 +125,7 @@ pub(super) fn request(write: &Write<'_>, matched: &Matched) -> Value {
     request
 }
 
-fn user(user: &User) -> Value {
+fn user_info(user: &User) -> Value {
     let mut info = json!({"username": user.name, "groups": user.groups});
     if !user.uid.is_empty() {
         info["uid"] = user.uid.as_str().into();
@@ -130,9 +136,9 @@ fn user(user: &User) -> Value {
     info
 }
 
-/// The data that expressions are about.
+/// The values of the CEL variables for one evaluation.
 #[derive(Debug, Default)]
-pub(super) struct Data {
+pub(super) struct CelInputs {
     pub(super) object: Value,
     pub(super) old: Value,
     pub(super) request: Value,
@@ -140,141 +146,156 @@ pub(super) struct Data {
     pub(super) params: Value,
 }
 
-impl Data {
-    /// That of a write as it was matched, without parameters.
-    pub(super) async fn new(write: &Write<'_>, matched: &Matched) -> Result<Self> {
-        let inside = !write.review.namespace.is_empty();
-        let namespace =
-            if inside { super::namespace::read(write.review.namespace, write.lookup).await? } else { None };
+impl CelInputs {
+    /// Builds the CEL inputs for a request in its matched version, with `params` set to `null`.
+    pub(super) async fn new(attrs: &AdmissionAttributes<'_>, matched: &MatchedVersion) -> Result<Self> {
+        let is_namespaced = !attrs.review.namespace.is_empty();
+        let namespace = if is_namespaced {
+            super::namespace::read(attrs.review.namespace, attrs.lookup).await?
+        } else {
+            None
+        };
         Ok(Self {
-            object: matched.convert(write, write.object).await?,
-            old: matched.convert(write, write.old).await?,
-            request: request(write, matched),
+            object: matched.convert(attrs, attrs.object).await?,
+            old: matched.convert(attrs, attrs.old).await?,
+            request: admission_request(attrs, matched),
             namespace: namespace.unwrap_or_default(),
             params: Value::Null,
         })
     }
 
-    /// The values of the environment's variables.
-    fn scope<'d>(&'d self, environment: &'d Environment, rulings: &'d Rulings) -> Scope<'d> {
+    /// Binds the inputs to the environment's variables.
+    fn scope<'d>(&'d self, environment: &'d Environment, rulings: &'d AuthorizerDecisions) -> Scope<'d> {
         let text =
             |pointer: &str| self.request.at(pointer).and_then(Value::as_str).unwrap_or_default().to_owned();
-        let mut question = Question::default();
-        question.group = text("/requestResource/group");
-        question.resource = text("/requestResource/resource");
-        question.subresource = text("/requestSubResource");
-        question.namespace = text("/namespace");
-        question.name = text("/name");
+        let mut check = AuthorizerCheck::default();
+        check.group = text("/requestResource/group");
+        check.resource = text("/requestResource/resource");
+        check.subresource = text("/requestSubResource");
+        check.namespace = text("/namespace");
+        check.name = text("/name");
         let values = vec![
             Cel::json(&self.object),
             Cel::json(&self.old),
             Cel::json(&self.request),
             Cel::json(&self.namespace),
             Cel::authorizer(),
-            Cel::resource_check(question),
+            Cel::resource_check(check),
             Cel::json(&self.params),
         ];
         Scope::new(environment, values).with_rulings(rulings)
     }
 }
 
-/// An expression, or why it cannot be used.
-pub(super) type Compiled = Result<Program, String>;
+/// A compiled CEL program, or its compilation error.
+pub(super) type CompiledExpression = Result<Program, String>;
 
-/// Compiles an expression whose value has to be of a type that `fits`, which is called `wanted`.
+/// Compiles an expression and checks its result type with `accepts_type`. `expected_type` names the type in
+/// the error message.
 pub(super) fn compile(
     environment: &Environment,
     text: &str,
-    wanted: &str,
-    fits: fn(&Type) -> bool,
-) -> Compiled {
+    expected_type: &str,
+    accepts_type: fn(&Type) -> bool,
+) -> CompiledExpression {
     let program = environment.compile(text).map_err(|error| format!("compilation failed: {error}"))?;
-    let found = program.result();
-    if found.is_dynamic() || fits(found) {
+    let result_type = program.result();
+    if result_type.is_dynamic() || accepts_type(result_type) {
         return Ok(program);
     }
-    Err(format!("must evaluate to {wanted} but got {found}"))
+    Err(format!("must evaluate to {expected_type} but got {result_type}"))
 }
 
-/// The expressions of one condition, policy or patch, evaluated one after another within one budget.
+/// Evaluates the expressions of one set of match conditions, one policy or one mutation, under a shared cost
+/// budget.
 pub(super) struct Evaluation<'d> {
     scope: Scope<'d>,
     pub(super) budget: u64,
 }
 
-/// Why an evaluation ends before its expressions do.
+/// The reason why an evaluation stopped early.
 #[derive(Debug)]
-pub(super) enum Stop {
-    /// The budget is used up.
-    Budget(String),
-    /// A right has to be looked up first.
-    Ask(Box<Question>),
+pub(super) enum EvalInterrupt {
+    /// The cost budget is exhausted.
+    OutOfBudget(String),
+    /// An expression needs an authorization decision that is not cached yet.
+    NeedsAuthorization(Box<AuthorizerCheck>),
 }
 
 impl<'d> Evaluation<'d> {
-    /// The value of an expression, or why it has none.
-    pub(super) fn value(&mut self, text: &str, program: &Compiled) -> Result<Result<Cel<'d>, String>, Stop> {
+    /// Evaluates one expression. The inner `Err` is its compilation or runtime error.
+    pub(super) fn evaluate(
+        &mut self,
+        text: &str,
+        program: &CompiledExpression,
+    ) -> Result<Result<Cel<'d>, String>, EvalInterrupt> {
         let program = match program {
             Ok(program) => program,
             Err(error) => return Ok(Err(format!("compilation error: {error}"))),
         };
         match self.scope.evaluate(program, &mut self.budget) {
             Ok(value) => Ok(Ok(value)),
-            Err(Failure::Unanswered(question)) => Err(Stop::Ask(question)),
-            Err(Failure::TooDear) if self.budget == 0 => Err(Stop::Budget(OUT_OF_BUDGET.to_owned())),
+            Err(Failure::Unanswered(check)) => Err(EvalInterrupt::NeedsAuthorization(check)),
+            Err(Failure::TooDear) if self.budget == 0 => {
+                Err(EvalInterrupt::OutOfBudget(OUT_OF_BUDGET.to_owned()))
+            }
             Err(failure) => Ok(Err(format!("expression '{text}' resulted in error: {failure}"))),
         }
     }
 }
 
-/// Does work with expressions, again and again until every right that they ask for has been looked up.
-pub(super) async fn evaluated<T>(
+/// Runs `evaluate`, and reruns it after resolving each `authorizer` check that it needs, until it completes.
+pub(super) async fn evaluate_with_authorizer<T>(
     authorizer: &dyn Authorizer,
     user: &User,
     environment: &Environment,
-    data: &Data,
+    inputs: &CelInputs,
     budget: u64,
-    mut work: impl FnMut(&mut Evaluation<'_>) -> Result<T, Stop>,
+    mut evaluate: impl FnMut(&mut Evaluation<'_>) -> Result<T, EvalInterrupt>,
 ) -> Result<T, String> {
-    let mut rulings = Rulings::new();
+    let mut rulings = AuthorizerDecisions::new();
     loop {
-        let mut evaluation = Evaluation { scope: data.scope(environment, &rulings), budget };
-        match work(&mut evaluation) {
+        let mut evaluation = Evaluation { scope: inputs.scope(environment, &rulings), budget };
+        match evaluate(&mut evaluation) {
             Ok(done) => return Ok(done),
-            Err(Stop::Budget(text)) => return Err(text),
-            Err(Stop::Ask(question)) => {
+            Err(EvalInterrupt::OutOfBudget(text)) => return Err(text),
+            Err(EvalInterrupt::NeedsAuthorization(check)) => {
                 drop(evaluation);
-                let ruling = ruling(authorizer, user, &question).await;
-                rulings.insert(*question, Arc::new(ruling));
+                let ruling = authorize_check(authorizer, user, &check).await;
+                rulings.insert(*check, Arc::new(ruling));
             }
         }
     }
 }
 
-async fn ruling(authorizer: &dyn Authorizer, user: &User, question: &Question) -> Ruling {
-    let user = match &question.service_account {
+async fn authorize_check(
+    authorizer: &dyn Authorizer,
+    user: &User,
+    check: &AuthorizerCheck,
+) -> AuthorizerDecision {
+    let user = match &check.service_account {
         None => user.clone(),
         Some((namespace, name)) => User::new(
             format!("system:serviceaccount:{namespace}:{name}"),
             ["system:serviceaccounts".to_owned(), format!("system:serviceaccounts:{namespace}")],
         ),
     };
-    let Question { verb, group, resource, subresource, namespace, name, path, .. } = question;
-    let asked = if path.is_empty() {
+    let AuthorizerCheck { verb, group, resource, subresource, namespace, name, path, .. } = check;
+    let attributes = if path.is_empty() {
         let resource = [group, resource, subresource].map(String::as_str);
         auth::Question::of_resource(&user, verb, resource, namespace, name)
     } else {
         auth::Question::of_path(&user, verb, path)
     };
-    let verdict = authorizer.judge(&asked).await;
-    Ruling::new(verdict.is_allowed(), verdict.reason())
+    let decision = authorizer.judge(&attributes).await;
+    AuthorizerDecision::new(decision.is_allowed(), decision.reason())
 }
 
-/// Conditions that must all hold before a webhook or a policy is asked.
+/// The `matchConditions` that must all be true for a webhook or policy to apply.
 #[derive(Debug)]
-pub(super) struct Conditions(Vec<(String, Compiled)>);
+pub(super) struct MatchConditions(Vec<(String, CompiledExpression)>);
 
-impl Conditions {
+impl MatchConditions {
     pub(super) fn new(environment: &Environment, list: Option<&Value>) -> Self {
         let list = list.and_then(Value::as_array).into_iter().flatten();
         let texts = list.filter_map(|condition| condition.get("expression")?.as_str());
@@ -285,18 +306,18 @@ impl Conditions {
         self.0.is_empty()
     }
 
-    /// Whether all hold. One that does not counts more than errors.
-    pub(super) async fn hold(
+    /// Returns whether all conditions are true. A false condition takes precedence over errors.
+    pub(super) async fn all_match(
         &self,
         authorizer: &dyn Authorizer,
         user: &User,
         environment: &Environment,
-        data: &Data,
+        inputs: &CelInputs,
     ) -> Result<bool, String> {
         let all = |evaluation: &mut Evaluation<'_>| {
             let mut errors = Vec::new();
             for (text, program) in &self.0 {
-                match evaluation.value(text, program)? {
+                match evaluation.evaluate(text, program)? {
                     Ok(Cel::Bool(false)) => return Ok(Ok(false)),
                     Ok(_) => {}
                     Err(error) => errors.push(error),
@@ -308,6 +329,7 @@ impl Conditions {
                 errors => Err(format!("[{}]", errors.join(", "))),
             })
         };
-        evaluated(authorizer, user, environment, data, BUDGET_OF_CONDITIONS, all).await?
+        evaluate_with_authorizer(authorizer, user, environment, inputs, MATCH_CONDITIONS_COST_BUDGET, all)
+            .await?
     }
 }

@@ -1,8 +1,9 @@
-//! Who may have a Service answer at addresses outside the cluster.
+//! Restricts who may add `externalIPs` to a Service.
 //!
-//! Whoever makes a Service could otherwise take the traffic of everybody else for any address (CVE-2020-8554). Upstream has a plugin against
-//! that which refuses everybody and is off; here the right is that of who says where a load balancer listens: to update `services/status`.
-//! Administrators and the controllers of clouds have it, ordinary roles have not.
+//! Otherwise any user who can create a Service could intercept cluster traffic to any address
+//! (CVE-2020-8554). Upstream's plugin against this denies all users and is disabled by default. Here the user
+//! needs permission to update `services/status`, which already controls load balancer addresses.
+//! Administrators and cloud controllers have that permission, and ordinary roles do not.
 
 use std::sync::Arc;
 
@@ -18,10 +19,10 @@ use crate::policy::auth::{Authorizer, Question};
 #[derive(Debug)]
 pub(super) struct ServiceExternalIps(pub(super) Arc<dyn Authorizer>);
 
-/// What to tell somebody who adds an address.
-pub(super) fn refusal(new: &Value, old: &Value) -> Option<String> {
-    let [new, known] = [new, old].map(|service| list(service, "/spec/externalIPs"));
-    let adds = new.iter().any(|address| !known.contains(address));
+/// Returns the denial message if the request adds an external IP.
+pub(super) fn deny_new_external_ips(new: &Value, old: &Value) -> Option<String> {
+    let [new, existing] = [new, old].map(|service| list(service, "/spec/externalIPs"));
+    let adds = new.iter().any(|address| !existing.contains(address));
     adds.then(|| "Use of external IPs is denied by admission control".to_owned())
 }
 
@@ -38,12 +39,12 @@ impl Admission for ServiceExternalIps {
         old: Option<&Value>,
         _lookup: &dyn Lookup,
     ) -> Result<()> {
-        let Some(detail) = refusal(object.unwrap_or_default(), old.unwrap_or_default()) else {
+        let Some(detail) = deny_new_external_ips(object.unwrap_or_default(), old.unwrap_or_default()) else {
             return Ok(());
         };
         let status = ["", "services", "status"];
-        let question = Question::of_resource(review.user, "update", status, review.namespace, review.name);
-        if self.0.judge(&question).await.is_allowed() {
+        let attributes = Question::of_resource(review.user, "update", status, review.namespace, review.name);
+        if self.0.judge(&attributes).await.is_allowed() {
             return Ok(());
         }
         Err(Error::forbidden(review.target(), detail))

@@ -1,4 +1,5 @@
-//! Objects as a webhook or policy sees them: in the version that its rules name, and as what the client sent to a subresource.
+//! Converts objects to the form that a webhook or policy sees: the API version that its rules matched, and
+//! the subresource's own kind.
 
 use std::sync::Arc;
 
@@ -10,56 +11,73 @@ use kube_api_schema::error::{Error, Result};
 use kube_api_schema::schema::{FieldValidation, SchemaRef};
 use serde_json::Value;
 
-use super::matching::Write;
+use super::matching::AdmissionAttributes;
 
-/// The kind as which a write matches, if that is not its own: another version of it.
+/// The equivalent API version that a request matched, or `None` if it matched in its own version.
 #[derive(Debug, Clone)]
-pub(super) struct Matched(pub(super) Option<Arc<Kind>>);
+pub(super) struct MatchedVersion(pub(super) Option<Arc<Kind>>);
 
-impl Matched {
-    /// The kind that rules matched.
-    pub(super) fn kind<'k>(&'k self, own: &'k Kind) -> &'k Kind {
-        self.0.as_deref().unwrap_or(own)
+impl MatchedVersion {
+    /// Returns the kind that the rules matched.
+    pub(super) fn kind<'k>(&'k self, request_kind: &'k Kind) -> &'k Kind {
+        self.0.as_deref().unwrap_or(request_kind)
     }
 
-    /// That of what [`Matched::convert`] shows.
-    pub(super) fn schema(&self, write: &Write<'_>) -> SchemaRef {
-        let kind = self.kind(write.review.kind);
-        part_schema(write).or_else(|| kind.strategy.merged_as()).unwrap_or_else(|| kind.schema.clone())
+    /// Returns the schema of the objects that [`MatchedVersion::convert`] produces.
+    pub(super) fn schema(&self, attrs: &AdmissionAttributes<'_>) -> SchemaRef {
+        let kind = self.kind(attrs.review.kind);
+        subresource_schema(attrs).or_else(|| kind.strategy.merged_as()).unwrap_or_else(|| kind.schema.clone())
     }
 
-    /// An object of a write as it is shown; nothing stays nothing.
-    pub(super) async fn convert(&self, write: &Write<'_>, object: Option<&Value>) -> Result<Value> {
-        let own = write.review.kind;
+    /// Converts a request's object to the matched version. A missing object becomes `null`.
+    pub(super) async fn convert(
+        &self,
+        attrs: &AdmissionAttributes<'_>,
+        object: Option<&Value>,
+    ) -> Result<Value> {
+        let request_kind = attrs.review.kind;
         match (&self.0, object) {
-            (_, Some(object)) if write.review.subresource == "scale" => Ok(scale::scale(own, object)),
-            (Some(other), Some(object)) => convert::between(own, other, object.clone(), write.lookup).await,
+            (_, Some(object)) if attrs.review.subresource == "scale" => {
+                Ok(scale::to_scale(request_kind, object))
+            }
+            (Some(other), Some(object)) => {
+                convert::convert_between(request_kind, other, object.clone(), attrs.lookup).await
+            }
             _ => Ok(object.cloned().unwrap_or_default()),
         }
     }
 
-    /// The way back for what was changed outside: in the shape of the write's own kind, with defaults.
-    pub(super) async fn restore(&self, write: &Write<'_>, mut object: Value) -> Result<Value> {
-        let (own, part) = (write.review.kind, part_schema(write));
-        if let (Some(other), None) = (&self.0, &part) {
-            object = convert::between(other, own, object, write.lookup).await?;
+    /// Converts an object mutated by a webhook or policy back to the request's own kind, then prunes and
+    /// defaults it.
+    pub(super) async fn convert_back(
+        &self,
+        attrs: &AdmissionAttributes<'_>,
+        mut object: Value,
+    ) -> Result<Value> {
+        let (request_kind, sub_schema) = (attrs.review.kind, subresource_schema(attrs));
+        if let (Some(other), None) = (&self.0, &sub_schema) {
+            object = convert::convert_between(other, request_kind, object, attrs.lookup).await?;
         }
-        let schema = part.as_ref().unwrap_or(&own.schema);
-        let checked = budget::growing(|| schema.check(&mut object, &[], FieldValidation::Ignore))?;
-        checked.map_err(|error| Error::internal(error.for_kind(&own.kind, &own.version)))?;
-        if write.review.subresource == "scale" {
-            return Ok(scale::scaled(own, write.object.unwrap_or_default(), &object));
+        let schema = sub_schema.as_ref().unwrap_or(&request_kind.schema);
+        let checked =
+            budget::with_default_budget(|| schema.check(&mut object, &[], FieldValidation::Ignore))?;
+        checked
+            .map_err(|error| Error::internal(error.for_kind(&request_kind.kind, &request_kind.version)))?;
+        if attrs.review.subresource == "scale" {
+            return Ok(scale::with_scale(request_kind, attrs.object.unwrap_or_default(), &object));
         }
-        if part.is_none() {
-            own.strategy.prune(&mut object);
-            budget::growing(|| own.default(&mut object))?;
+        if sub_schema.is_none() {
+            request_kind.strategy.prune(&mut object);
+            budget::with_default_budget(|| request_kind.default(&mut object))?;
         }
         Ok(object)
     }
 }
 
-/// That of a subresource which takes objects of its own.
-fn part_schema(write: &Write<'_>) -> Option<SchemaRef> {
-    let kind = write.review.kind;
-    kind.subresource(write.review.subresource).filter(|part| part.kind != kind.kind)?.schema(kind.level())
+/// Returns the schema of the request's subresource, if that has its own kind.
+fn subresource_schema(attrs: &AdmissionAttributes<'_>) -> Option<SchemaRef> {
+    let kind = attrs.review.kind;
+    kind.subresource(attrs.review.subresource)
+        .filter(|subresource| subresource.kind != kind.kind)?
+        .schema(kind.level())
 }

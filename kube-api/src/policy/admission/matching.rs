@@ -1,45 +1,45 @@
-//! Which writes webhooks and policies are about.
+//! Matches requests against the rules and selectors of admission webhooks, policies and bindings.
 
 use std::sync::Arc;
 
+use kube_api_kinds::admission_context;
 use kube_api_kinds::kinds::Kind;
 use kube_api_kinds::lookup::Lookup;
-use kube_api_kinds::notes;
 use kube_api_schema::error::{Error, Result, Target};
-use kube_api_schema::pointer::Reach;
+use kube_api_schema::pointer::ValueExt;
 use kube_api_schema::selector::LabelSelector;
 use serde_json::Value;
 
-pub(super) use super::matched::Matched;
+pub(super) use super::matched::MatchedVersion;
 use super::{Review, namespace};
 
-/// What a write does, in the words of rules.
+/// An admission operation as rules spell it: `CREATE`, `UPDATE`, `DELETE` or `CONNECT`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Action(pub(super) &'static str);
+pub(super) struct OperationName(pub(super) &'static str);
 
-/// A write as webhooks and policies see it.
+/// The attributes of a request, as seen by webhooks and policies.
 #[derive(Clone, Copy)]
-pub(super) struct Write<'w> {
+pub(super) struct AdmissionAttributes<'w> {
     pub(super) review: &'w Review<'w>,
-    pub(super) action: Action,
+    pub(super) operation: OperationName,
     pub(super) object: Option<&'w Value>,
     pub(super) old: Option<&'w Value>,
     pub(super) lookup: &'w dyn Lookup,
 }
 
-/// The condition of a webhook, a policy or a binding.
+/// The rules and selectors of a webhook, a policy or a binding.
 #[derive(Debug)]
-pub(super) struct Matching {
-    namespaces: Result<LabelSelector, String>,
-    objects: Result<LabelSelector, String>,
-    rules: Vec<Rule>,
-    excluded: Vec<Rule>,
-    /// Whether other versions of the same object count.
+pub(super) struct RequestMatcher {
+    namespace_selector: Result<LabelSelector, String>,
+    object_selector: Result<LabelSelector, String>,
+    rules: Vec<ResourceRule>,
+    excluded: Vec<ResourceRule>,
+    /// Whether `matchPolicy` is `Equivalent`, so that other API versions of the resource also match.
     equivalent: bool,
 }
 
 #[derive(Debug)]
-struct Rule {
+struct ResourceRule {
     operations: Vec<String>,
     groups: Vec<String>,
     versions: Vec<String>,
@@ -48,62 +48,62 @@ struct Rule {
     names: Vec<String>,
 }
 
-fn texts(value: &Value, key: &str) -> Vec<String> {
+fn string_list(value: &Value, key: &str) -> Vec<String> {
     let list = value.get(key).and_then(Value::as_array).into_iter().flatten();
     list.filter_map(|text| Some(text.as_str()?.to_owned())).collect()
 }
 
-fn rules(value: &Value, key: &str) -> Vec<Rule> {
+fn parse_rules(value: &Value, key: &str) -> Vec<ResourceRule> {
     let list = value.get(key).and_then(Value::as_array).into_iter().flatten();
-    let rule = |rule: &Value| Rule {
-        operations: texts(rule, "operations"),
-        groups: texts(rule, "apiGroups"),
-        versions: texts(rule, "apiVersions"),
-        resources: texts(rule, "resources"),
+    let rule = |rule: &Value| ResourceRule {
+        operations: string_list(rule, "operations"),
+        groups: string_list(rule, "apiGroups"),
+        versions: string_list(rule, "apiVersions"),
+        resources: string_list(rule, "resources"),
         scope: rule.get("scope").and_then(Value::as_str).unwrap_or("*").to_owned(),
-        names: texts(rule, "resourceNames"),
+        names: string_list(rule, "resourceNames"),
     };
     list.map(rule).collect()
 }
 
-fn has(list: &[String], wanted: &str) -> bool {
-    list.iter().any(|item| item == "*" || item == wanted)
+fn matches_or_wildcard(list: &[String], value: &str) -> bool {
+    list.iter().any(|item| item == "*" || item == value)
 }
 
-impl Rule {
-    /// Whether it is about what happens, and to which part, whatever the kind.
-    fn is_about(&self, write: &Write<'_>) -> bool {
-        let part = write.review.subresource;
+impl ResourceRule {
+    /// Whether the rule matches the request's operation and subresource, ignoring the resource.
+    fn matches_operation_and_subresource(&self, attrs: &AdmissionAttributes<'_>) -> bool {
+        let subresource = attrs.review.subresource;
         let fits = |pattern: &String| {
             let sub = pattern.split_once('/').map_or("", |(_, sub)| sub);
-            sub == "*" || sub == part
+            sub == "*" || sub == subresource
         };
-        has(&self.operations, write.action.0) && self.resources.iter().any(fits)
+        matches_or_wildcard(&self.operations, attrs.operation.0) && self.resources.iter().any(fits)
     }
 
-    fn matches(&self, write: &Write<'_>, kind: &Kind) -> bool {
-        let (plural, part) = (resource(write.review, kind), write.review.subresource);
+    fn matches(&self, attrs: &AdmissionAttributes<'_>, kind: &Kind) -> bool {
+        let (plural, subresource) = (resource_name(attrs.review, kind), attrs.review.subresource);
         let resource = |pattern: &String| {
             let (resource, sub) = pattern.split_once('/').unwrap_or((pattern, ""));
-            (resource == "*" || resource == plural) && (sub == "*" || sub == part)
+            (resource == "*" || resource == plural) && (sub == "*" || sub == subresource)
         };
-        let namespaced = !write.review.namespace.is_empty() && !is_namespace(kind);
+        let namespaced = !attrs.review.namespace.is_empty() && !is_namespace(kind);
         let scope = match self.scope.as_str() {
             "Namespaced" => namespaced,
             "Cluster" => !namespaced,
             _ => true,
         };
         scope
-            && has(&self.operations, write.action.0)
-            && has(&self.groups, &kind.group)
-            && has(&self.versions, &kind.version)
+            && matches_or_wildcard(&self.operations, attrs.operation.0)
+            && matches_or_wildcard(&self.groups, &kind.group)
+            && matches_or_wildcard(&self.versions, &kind.version)
             && self.resources.iter().any(resource)
-            && (self.names.is_empty() || self.names.iter().any(|name| name == write.review.name))
+            && (self.names.is_empty() || self.names.iter().any(|name| name == attrs.review.name))
     }
 }
 
-/// What the resource of a write is called: a binding is sent to the pod.
-pub(super) fn resource<'k>(review: &Review<'_>, kind: &'k Kind) -> &'k str {
+/// Returns the resource name that rules match against. A binding counts as a request to `pods`.
+pub(super) fn resource_name<'k>(review: &Review<'_>, kind: &'k Kind) -> &'k str {
     if review.subresource == "binding" { "pods" } else { kind.plural.as_ref() }
 }
 
@@ -111,8 +111,8 @@ fn is_namespace(kind: &Kind) -> bool {
     kind.group.is_empty() && kind.plural == "namespaces"
 }
 
-impl Write<'_> {
-    /// The namespace that the write is in; a namespace is in itself.
+impl AdmissionAttributes<'_> {
+    /// Returns the request's namespace. For a Namespace object, that is its own name.
     pub(super) fn namespace(&self) -> &str {
         if is_namespace(self.review.kind) { self.review.name } else { self.review.namespace }
     }
@@ -131,34 +131,35 @@ impl Write<'_> {
         namespace.map(|namespace| labels(&namespace)).ok_or_else(missing)
     }
 
-    fn has_labels(&self, selector: &LabelSelector) -> bool {
+    fn matches_object_selector(&self, selector: &LabelSelector) -> bool {
         let labels =
             |object: &Value| selector.matches_object(object.at("/metadata/labels").unwrap_or(&Value::Null));
         self.object.is_some_and(labels) || self.old.is_some_and(labels)
     }
 
-    /// Other versions of the same objects.
-    fn versions(&self) -> Vec<Arc<Kind>> {
-        let own = self.review.kind;
+    /// Returns the other API versions that share the resource's storage.
+    fn equivalent_versions(&self) -> Vec<Arc<Kind>> {
+        let request_kind = self.review.kind;
         let Some(kinds) = self.lookup.kinds() else { return Vec::new() };
         let same = kinds.iter().filter(|kind| {
-            kind.storage == own.storage && (&kind.group, &kind.version) != (&own.group, &own.version)
+            kind.storage == request_kind.storage
+                && (&kind.group, &kind.version) != (&request_kind.group, &request_kind.version)
         });
         same.cloned().collect()
     }
 
-    fn matched(&self, rules: &[Rule], versions: &[Arc<Kind>]) -> Option<Matched> {
+    fn match_rules(&self, rules: &[ResourceRule], versions: &[Arc<Kind>]) -> Option<MatchedVersion> {
         if rules.iter().any(|rule| rule.matches(self, self.review.kind)) {
-            return Some(Matched(None));
+            return Some(MatchedVersion(None));
         }
         let mut pairs = rules.iter().flat_map(|rule| versions.iter().map(move |kind| (rule, kind)));
         let found = pairs.find(|(rule, kind)| rule.matches(self, kind));
-        found.map(|(_, kind)| Matched(Some(Arc::clone(kind))))
+        found.map(|(_, kind)| MatchedVersion(Some(Arc::clone(kind))))
     }
 }
 
-impl Matching {
-    /// Reads the condition of a webhook (`rules`) or of a policy or binding (`resourceRules`).
+impl RequestMatcher {
+    /// Parses the match criteria of a webhook (`rules`) or of a policy or binding (`resourceRules`).
     pub(super) fn new(value: &Value) -> Self {
         let selector = |key: &str| match value.get(key) {
             Some(selector) if !selector.is_null() => {
@@ -166,42 +167,51 @@ impl Matching {
             }
             _ => Ok(LabelSelector::from_map([])),
         };
-        let mut included = rules(value, "rules");
-        included.extend(rules(value, "resourceRules"));
+        let mut included = parse_rules(value, "rules");
+        included.extend(parse_rules(value, "resourceRules"));
         Self {
-            namespaces: selector("namespaceSelector"),
-            objects: selector("objectSelector"),
+            namespace_selector: selector("namespaceSelector"),
+            object_selector: selector("objectSelector"),
             rules: included,
-            excluded: rules(value, "excludeResourceRules"),
+            excluded: parse_rules(value, "excludeResourceRules"),
             equivalent: value.get("matchPolicy").is_none_or(|policy| policy != "Exact"),
         }
     }
 
-    /// As what a write matches, if it does. `open`: without rules everything does, as with bindings.
+    /// Returns the version in which the request matches, if any. If `empty_matches_all` is set, as for
+    /// bindings, an empty rule list matches every request.
     ///
     /// # Errors
-    /// When it cannot be found out although the rest matches.
-    pub(super) async fn matches(&self, write: &Write<'_>, open: bool) -> Result<Option<Matched>> {
-        let everything = open && self.rules.is_empty();
-        // Most writes are of a status, which few ask about: other versions need not be looked for.
-        if (!everything && !self.rules.iter().any(|rule| rule.is_about(write))) || notes::is_decided() {
+    /// Fails if the rules match but a selector cannot be evaluated.
+    pub(super) async fn matches(
+        &self,
+        attrs: &AdmissionAttributes<'_>,
+        empty_matches_all: bool,
+    ) -> Result<Option<MatchedVersion>> {
+        let matches_all = empty_matches_all && self.rules.is_empty();
+        // Fast path: most writes are status updates, which few rules match, so skip the search for equivalent
+        // versions.
+        if (!matches_all && !self.rules.iter().any(|rule| rule.matches_operation_and_subresource(attrs)))
+            || admission_context::is_admitted()
+        {
             return Ok(None);
         }
-        let versions = if self.equivalent { write.versions() } else { Vec::new() };
-        if write.matched(&self.excluded, &versions).is_some() {
+        let versions = if self.equivalent { attrs.equivalent_versions() } else { Vec::new() };
+        if attrs.match_rules(&self.excluded, &versions).is_some() {
             return Ok(None);
         }
-        let matched = if everything { Some(Matched(None)) } else { write.matched(&self.rules, &versions) };
+        let matched =
+            if matches_all { Some(MatchedVersion(None)) } else { attrs.match_rules(&self.rules, &versions) };
         let Some(matched) = matched else { return Ok(None) };
-        let objects = self.objects.as_ref().map_err(Error::internal)?;
-        if !objects.is_empty() && !write.has_labels(objects) {
+        let objects = self.object_selector.as_ref().map_err(Error::internal)?;
+        if !objects.is_empty() && !attrs.matches_object_selector(objects) {
             return Ok(None);
         }
-        let namespaces = self.namespaces.as_ref().map_err(Error::internal)?;
-        if write.namespace().is_empty() || namespaces.is_empty() {
+        let namespaces = self.namespace_selector.as_ref().map_err(Error::internal)?;
+        if attrs.namespace().is_empty() || namespaces.is_empty() {
             return Ok(Some(matched));
         }
-        let labels = write.namespace_labels().await?;
+        let labels = attrs.namespace_labels().await?;
         Ok(namespaces.matches_object(&labels).then_some(matched))
     }
 }

@@ -7,23 +7,23 @@
 mod admin_access;
 mod certificate;
 mod chain;
+mod chain_builder;
 mod claim_resize;
 mod claim_status;
 mod config;
-mod counts;
 mod default_class;
 mod expression;
 mod external_ips;
+mod external_view;
 mod limit_range;
-mod lineup;
 mod matched;
 mod matching;
-mod mountable;
+mod metrics;
+mod mountable_secrets;
 mod namespace;
 mod node_restriction;
 mod node_taint;
 mod optional;
-mod phase;
 mod pod_certificate;
 mod pod_defaults;
 mod pod_resize;
@@ -36,9 +36,9 @@ mod registration;
 mod requester;
 mod runtime_class;
 mod service_account;
-mod shown;
 mod signer;
 mod taint_time;
+mod timing;
 mod tolerations;
 mod topology_labels;
 mod webhook;
@@ -52,60 +52,60 @@ use kube_api_schema::field::FieldError;
 use kube_api_storage::user::User;
 use serde_json::Value;
 
-pub(crate) use chain::Chain;
+pub(crate) use chain::AdmissionChain;
+pub(crate) use chain_builder::AdmissionChainBuilder;
 pub use config::AdmissionConfig;
-pub(crate) use counts::Counts;
+pub(crate) use external_view::ExternalView;
+pub use kube_api_kinds::admission_context::AuditAnnotations;
 pub use kube_api_kinds::lookup::{Lookup, Webhook};
-pub use kube_api_kinds::notes::AuditAnnotations;
 pub(crate) use kube_api_values::totals;
-pub(crate) use lineup::Lineup;
-pub(crate) use namespace::stays;
+pub(crate) use metrics::AdmissionMetrics;
+pub(crate) use namespace::ensure_not_terminating;
 pub(crate) use node_restriction::NodeRestriction;
 pub use pod_security::PodSecurityConfig;
-pub(crate) use shown::Shown;
 
-/// What a write does.
+/// The operation of a request under admission.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Operation {
-    /// A new object.
+    /// Creates an object.
     Create,
-    /// A changed object.
+    /// Updates or patches an object.
     Update,
-    /// An object that goes.
+    /// Deletes an object.
     Delete,
 }
 
-/// What rules of webhooks and policies call a write, or a connection to something that runs.
-fn action(operation: Operation) -> matching::Action {
-    matching::Action(match operation {
+/// Returns the name of an operation as webhook and policy rules spell it.
+fn operation_name(operation: Operation) -> matching::OperationName {
+    matching::OperationName(match operation {
         Operation::Create => "CREATE",
         Operation::Update => "UPDATE",
         Operation::Delete => "DELETE",
     })
 }
-const CONNECT: matching::Action = matching::Action("CONNECT");
+const CONNECT: matching::OperationName = matching::OperationName("CONNECT");
 
-/// A write under review.
+/// The attributes of a write request under admission.
 #[derive(Debug)]
 pub struct Review<'a> {
-    /// What it does.
+    /// The operation: create, update or delete.
     pub operation: Operation,
-    /// Of which kind the object is.
+    /// The kind of the object.
     pub kind: &'a Kind,
-    /// Where it lies; empty for none.
+    /// The object's namespace, or empty if it is cluster-scoped.
     pub namespace: &'a str,
-    /// Its name.
+    /// The object's name.
     pub name: &'a str,
-    /// Which part of it is written; empty for the whole.
+    /// The subresource being written, or empty for the main resource.
     pub subresource: &'a str,
-    /// Who writes.
+    /// The user who made the request.
     pub user: &'a User,
-    /// Whether nothing is really written.
+    /// Whether the request is a dry run, which persists nothing.
     pub dry_run: bool,
 }
 
 impl Review<'_> {
-    /// Whether this writes objects of this resource as a whole.
+    /// Whether the request is `operation` on this resource itself, not on a subresource.
     pub fn is(&self, operation: Operation, group: &str, plural: &str) -> bool {
         self.operation == operation
             && self.kind.group == group
@@ -113,42 +113,43 @@ impl Review<'_> {
             && self.subresource.is_empty()
     }
 
-    /// Whether this writes the status of an object of this resource.
+    /// Whether the request writes the `status` subresource of this resource.
     fn is_status(&self, group: &str, plural: &str) -> bool {
         self.subresource == "status" && self.kind.plural == plural && self.kind.group == group
     }
 
-    /// The refusal of a step that is a part of validation upstream.
+    /// Builds an `Invalid` error, for plugins whose check is part of validation upstream.
     fn invalid(&self, error: FieldError) -> Error {
         let (kind, group) = (self.kind.kind.to_string(), self.kind.group.to_string());
         Error::Invalid { kind, group, name: self.name.to_owned(), errors: vec![error] }
     }
 
-    /// How errors name the object.
+    /// Returns the group, resource and name that identify the object in errors.
     pub fn target(&self) -> Target {
         Target::new(self.kind.group.as_ref(), self.kind.plural.as_ref(), self.name)
     }
 }
 
-/// One step. By default it handles every write and does nothing.
+/// An admission plugin. By default it handles every request and does nothing.
 #[async_trait]
 pub trait Admission: Send + Sync + Debug + 'static {
-    /// What metrics and [`crate::Builder::admission_before`] call the step. Default: the name of its type.
+    /// The plugin's name in metrics and for [`crate::Builder::admission_before`]. Defaults to the name of the
+    /// implementing type.
     fn name(&self) -> &str {
         let name = std::any::type_name::<Self>();
         let name = name.split('<').next().unwrap_or(name);
         name.rsplit("::").next().unwrap_or(name)
     }
 
-    /// Whether this write concerns the step; the other methods are called only if it does.
+    /// Whether the plugin applies to this request. The other methods are called only if it does.
     fn handles(&self, _review: &Review<'_>) -> bool {
         true
     }
 
-    /// Changes a new object, or refuses it early.
+    /// Mutates the new object, or rejects the request before validation.
     ///
     /// # Errors
-    /// Usually [`crate::Error::Forbidden`].
+    /// Rejects the request, usually with [`crate::Error::Forbidden`].
     async fn admit(
         &self,
         _review: &Review<'_>,
@@ -159,10 +160,10 @@ pub trait Admission: Send + Sync + Debug + 'static {
         Ok(())
     }
 
-    /// Refuses a write; the object is as it will be stored, `None` for a delete.
+    /// Validates a write. The object is in its final form, or `None` for a delete.
     ///
     /// # Errors
-    /// Usually [`crate::Error::Forbidden`].
+    /// Rejects the request, usually with [`crate::Error::Forbidden`].
     async fn validate(
         &self,
         _review: &Review<'_>,
@@ -173,10 +174,10 @@ pub trait Admission: Send + Sync + Debug + 'static {
         Ok(())
     }
 
-    /// What to tell the author of a write that nobody refuses.
+    /// Returns warnings for the client, for a write that all plugins have admitted.
     ///
     /// # Errors
-    /// Only what keeps the step from looking; the write fails with it.
+    /// Fails only if the plugin cannot run its check. The write then fails with that error.
     async fn warnings(
         &self,
         _review: &Review<'_>,
@@ -187,10 +188,11 @@ pub trait Admission: Send + Sync + Debug + 'static {
         Ok(Vec::new())
     }
 
-    /// Refuses a connection to a running pod (exec, attach, port-forward), which `options` describe; the review's operation means nothing then.
+    /// Validates a connection to a running pod (exec, attach, port-forward), described by `options`. The
+    /// review's `operation` is meaningless here.
     ///
     /// # Errors
-    /// Usually [`crate::Error::Forbidden`].
+    /// Rejects the request, usually with [`crate::Error::Forbidden`].
     async fn connect(&self, _review: &Review<'_>, _options: &Value, _lookup: &dyn Lookup) -> Result<()> {
         Ok(())
     }

@@ -1,10 +1,11 @@
-//! NamespaceLifecycle: objects are created only in namespaces that exist and stay.
+//! The `NamespaceLifecycle` admission plugin: objects can be created only in namespaces that exist and are
+//! not terminating.
 
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use kube_api_kinds::admission_context;
 use kube_api_kinds::lookup::Lookup;
-use kube_api_kinds::notes;
 use kube_api_schema::error::{Error, Result, Target};
 use kube_api_schema::object::{is_deleting, meta, text};
 use serde_json::Value;
@@ -12,21 +13,21 @@ use serde_json::Value;
 use super::{Admission, Operation, Review};
 
 /// Namespaces that cannot be deleted.
-const IMMORTAL: [&str; 3] = ["default", "kube-system", "kube-public"];
+const IMMORTAL_NAMESPACES: [&str; 3] = ["default", "kube-system", "kube-public"];
 
-/// The namespace of this name. Several steps want it for every write, which reads it once, so that all decide by the same.
+/// Returns a Namespace, cached for the current request so that all plugins share one read and see the same state.
 pub(super) async fn read(name: &str, lookup: &dyn Lookup) -> Result<Option<Arc<Value>>> {
-    let known = notes::round(|round| round.namespace.clone());
-    if let Some(known) = known.filter(|known| meta(known, "name") == name) {
-        return Ok(Some(known));
+    let cached = admission_context::with_reinvocation(|round| round.namespace.clone());
+    if let Some(cached) = cached.filter(|cached| meta(cached, "name") == name) {
+        return Ok(Some(cached));
     }
     let found = lookup.get("", "namespaces", "", name).await?;
-    notes::round(|round| round.namespace.clone_from(&found));
+    admission_context::with_reinvocation(|round| round.namespace.clone_from(&found));
     Ok(found)
 }
 
-/// Refuses what is new in a namespace that ends.
-pub(crate) fn stays(namespace: &Value, target: Target) -> Result<()> {
+/// Rejects the creation of an object in a terminating namespace.
+pub(crate) fn ensure_not_terminating(namespace: &Value, target: Target) -> Result<()> {
     if !is_deleting(namespace) && text(namespace, "/status/phase") != "Terminating" {
         return Ok(());
     }
@@ -57,7 +58,7 @@ impl Admission for NamespaceLifecycle {
             }
             return Err(Error::NotFound(Target::new("", "namespaces", name)));
         };
-        stays(&namespace, review.target())
+        ensure_not_terminating(&namespace, review.target())
     }
 
     async fn validate(
@@ -67,7 +68,7 @@ impl Admission for NamespaceLifecycle {
         _old: Option<&Value>,
         _lookup: &dyn Lookup,
     ) -> Result<()> {
-        if review.is(Operation::Delete, "", "namespaces") && IMMORTAL.contains(&review.name) {
+        if review.is(Operation::Delete, "", "namespaces") && IMMORTAL_NAMESPACES.contains(&review.name) {
             return Err(Error::forbidden(review.target(), "this namespace may not be deleted"));
         }
         Ok(())
@@ -82,12 +83,12 @@ mod tests {
 
     use super::*;
 
-    /// Has every namespace, and counts how often it is asked.
+    /// A `Lookup` that finds every namespace and counts its reads.
     #[derive(Default)]
-    struct Cluster(AtomicUsize);
+    struct CountingLookup(AtomicUsize);
 
     #[async_trait]
-    impl Lookup for Cluster {
+    impl Lookup for CountingLookup {
         async fn get(&self, _: &str, _: &str, _: &str, name: &str) -> Result<Option<Arc<Value>>> {
             self.0.fetch_add(1, Ordering::Relaxed);
             Ok(Some(Arc::new(json!({"metadata": {"name": name}}))))
@@ -103,18 +104,20 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_write_reads_its_namespace_once() {
-        let cluster = Cluster::default();
+    async fn admission_reads_namespace_once_per_request() {
+        let lookup = CountingLookup::default();
         let steps = async {
             for (name, reads) in [("a", 1), ("a", 1), ("b", 2)] {
-                let found = read(name, &cluster).await.unwrap().unwrap();
-                assert_eq!((meta(&found, "name"), cluster.0.load(Ordering::Relaxed)), (name, reads));
+                let found = read(name, &lookup).await.unwrap().unwrap();
+                assert_eq!((meta(&found, "name"), lookup.0.load(Ordering::Relaxed)), (name, reads));
             }
-            // So does the next one.
-            notes::round(|round| *round = notes::Round::default());
-            read("b", &cluster).await.unwrap();
+            // The next request reads the namespace again.
+            admission_context::with_reinvocation(|round| {
+                *round = admission_context::ReinvocationContext::default()
+            });
+            read("b", &lookup).await.unwrap();
         };
-        notes::gathered(steps).await;
-        assert_eq!(cluster.0.load(Ordering::Relaxed), 3);
+        admission_context::collect_during(steps).await;
+        assert_eq!(lookup.0.load(Ordering::Relaxed), 3);
     }
 }

@@ -1,4 +1,5 @@
-//! TaintNodesByCondition: a new node takes no pods until it is ready.
+//! The `TaintNodesByCondition` admission plugin: taints a new node as `not-ready`, so that no pods are
+//! scheduled until it is ready.
 
 use async_trait::async_trait;
 use kube_api_kinds::lookup::Lookup;

@@ -1,4 +1,4 @@
-//! Plugins that are off by default, each a function of the object alone.
+//! Admission plugins that are disabled by default and depend only on the object.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -8,47 +8,62 @@ use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::field::FieldError;
 use kube_api_schema::object::{field_mut, list, text};
-use kube_api_schema::pointer::Reach;
+use kube_api_schema::pointer::ValueExt;
 use serde_json::{Value, json};
 
 use super::{Admission, AdmissionConfig, Review, pod_security};
 
-/// The object that is replaced is `null` where there is none.
+/// A plugin defined by a mutate and a validate function. Both take the new object and the old one, which is
+/// `null` on create.
 #[derive(Debug, Clone, Copy)]
-struct Plugin {
+struct OptionalPlugin {
     name: &'static str,
     plural: &'static str,
-    change: fn(&mut Value, &Value),
-    refusal: fn(&Value, &Value) -> Option<String>,
+    mutate: fn(&mut Value, &Value),
+    validate_object: fn(&Value, &Value) -> Option<String>,
 }
 
-const OF_PODS: Plugin = Plugin { name: "", plural: "pods", change: |_, _| {}, refusal: |_, _| None };
-const PLUGINS: [Plugin; 4] = [
-    Plugin { name: "LimitPodHardAntiAffinityTopology", refusal: wide_anti_affinity, ..OF_PODS },
-    Plugin { name: "AlwaysPullImages", change: pull_always, refusal: lazy_pull, ..OF_PODS },
-    Plugin { name: "ExtendedResourceToleration", change: tolerate_resources, ..OF_PODS },
-    Plugin {
+const POD_PLUGIN_DEFAULTS: OptionalPlugin =
+    OptionalPlugin { name: "", plural: "pods", mutate: |_, _| {}, validate_object: |_, _| None };
+const PLUGINS: [OptionalPlugin; 4] = [
+    OptionalPlugin {
+        name: "LimitPodHardAntiAffinityTopology",
+        validate_object: require_hostname_anti_affinity,
+        ..POD_PLUGIN_DEFAULTS
+    },
+    OptionalPlugin {
+        name: "AlwaysPullImages",
+        mutate: set_pull_always,
+        validate_object: require_pull_always,
+        ..POD_PLUGIN_DEFAULTS
+    },
+    OptionalPlugin {
+        name: "ExtendedResourceToleration",
+        mutate: add_extended_resource_tolerations,
+        ..POD_PLUGIN_DEFAULTS
+    },
+    OptionalPlugin {
         name: "DenyServiceExternalIPs",
         plural: "services",
-        refusal: super::external_ips::refusal,
-        ..OF_PODS
+        validate_object: super::external_ips::deny_new_external_ips,
+        ..POD_PLUGIN_DEFAULTS
     },
 ];
 const CONTAINERS: [&str; 3] = ["initContainers", "containers", "ephemeralContainers"];
 
-pub(super) fn has(name: &str) -> bool {
+pub(super) fn is_optional_plugin(name: &str) -> bool {
     PLUGINS.iter().any(|plugin| plugin.name == name)
 }
 
-/// Those that the settings ask for.
-pub(super) fn steps(config: &AdmissionConfig) -> impl Iterator<Item = Arc<dyn Admission>> {
-    let wanted = PLUGINS.into_iter().filter(|plugin| config.enable.iter().any(|name| name == plugin.name));
+/// Returns the optional plugins that the configuration enables.
+pub(super) fn enabled_plugins(config: &AdmissionConfig) -> impl Iterator<Item = Arc<dyn Admission>> {
+    let enabled = PLUGINS.into_iter().filter(|plugin| config.enable.iter().any(|name| name == plugin.name));
     let unprivileged = (!config.allow_privileged).then(|| Arc::new(Unprivileged) as _);
-    wanted.map(|plugin| Arc::new(plugin) as _).chain(unprivileged)
+    enabled.map(|plugin| Arc::new(plugin) as _).chain(unprivileged)
 }
 
 #[async_trait]
-impl Admission for Plugin {
+impl Admission for OptionalPlugin {
     fn name(&self) -> &str {
         self.name
     }
@@ -66,7 +81,7 @@ impl Admission for Plugin {
         old: Option<&Value>,
         _: &dyn Lookup,
     ) -> Result<()> {
-        (self.change)(new, old.unwrap_or_default());
+        (self.mutate)(new, old.unwrap_or_default());
         Ok(())
     }
 
@@ -77,55 +92,62 @@ impl Admission for Plugin {
         old: Option<&Value>,
         _: &dyn Lookup,
     ) -> Result<()> {
-        let refusal = new.and_then(|new| (self.refusal)(new, old.unwrap_or_default()));
-        refusal.map_or(Ok(()), |detail| Err(Error::forbidden(review.target(), detail)))
+        let denial = new.and_then(|new| (self.validate_object)(new, old.unwrap_or_default()));
+        denial.map_or(Ok(()), |detail| Err(Error::forbidden(review.target(), detail)))
     }
 }
 
-/// All containers of a pod, with the list and the place of each.
+/// Iterates over all containers of a pod, each with its list field and index.
 fn containers(pod: &Value) -> impl Iterator<Item = (&'static str, usize, &Value)> {
-    CONTAINERS
-        .into_iter()
-        .flat_map(|of| list(&pod["spec"][of], "").iter().enumerate().map(move |(at, one)| (of, at, one)))
+    CONTAINERS.into_iter().flat_map(|field| {
+        list(&pod["spec"][field], "")
+            .iter()
+            .enumerate()
+            .map(move |(index, container)| (field, index, container))
+    })
 }
 
-/// Containers with a new image that a node might take from what it has.
-fn unpulled(pod: &Value, old: &Value) -> Vec<(&'static str, usize)> {
-    let new = containers(pod).filter(|(of, at, one)| one["image"] != old["spec"][*of][*at]["image"]);
-    new.filter(|(.., one)| one["imagePullPolicy"] != "Always").map(|(of, at, _)| (of, at)).collect()
+/// Returns the containers with a new image whose `imagePullPolicy` is not `Always`.
+fn containers_without_pull_always(pod: &Value, old: &Value) -> Vec<(&'static str, usize)> {
+    let new = containers(pod)
+        .filter(|(field, index, container)| container["image"] != old["spec"][*field][*index]["image"]);
+    new.filter(|(.., container)| container["imagePullPolicy"] != "Always")
+        .map(|(field, index, _)| (field, index))
+        .collect()
 }
 
-fn pull_always(pod: &mut Value, old: &Value) {
-    for (of, at) in unpulled(pod, old) {
-        pod["spec"][of][at]["imagePullPolicy"] = "Always".into();
+fn set_pull_always(pod: &mut Value, old: &Value) {
+    for (field, index) in containers_without_pull_always(pod, old) {
+        pod["spec"][field][index]["imagePullPolicy"] = "Always".into();
     }
 }
 
-fn lazy_pull(pod: &Value, old: &Value) -> Option<String> {
-    let (of, at) = *unpulled(pod, old).first()?;
-    let policy = text(&pod["spec"][of][at], "/imagePullPolicy");
+fn require_pull_always(pod: &Value, old: &Value) -> Option<String> {
+    let (field, index) = *containers_without_pull_always(pod, old).first()?;
+    let policy = text(&pod["spec"][field][index], "/imagePullPolicy");
     Some(
-        FieldError::not_supported(format!("spec.{of}[{at}].imagePullPolicy"), policy, &["Always"])
+        FieldError::not_supported(format!("spec.{field}[{index}].imagePullPolicy"), policy, &["Always"])
             .to_string(),
     )
 }
 
-fn tolerate_resources(pod: &mut Value, _: &Value) {
+fn add_extended_resource_tolerations(pod: &mut Value, _: &Value) {
     let names = containers(pod)
-        .filter_map(|(.., one)| one["resources"]["requests"].as_object())
+        .filter_map(|(.., entry)| entry["resources"]["requests"].as_object())
         .flat_map(|all| all.keys());
     let extended: BTreeSet<_> =
         names.filter(|name| name.contains('/') && !name.contains("kubernetes.io/")).collect();
-    let wanted =
+    let desired =
         extended.into_iter().map(|key| json!({"key": key, "operator": "Exists", "effect": "NoSchedule"}));
-    let known = list(pod, "/spec/tolerations");
-    let all: Vec<Value> = known.iter().cloned().chain(wanted.filter(|one| !known.contains(one))).collect();
+    let existing = list(pod, "/spec/tolerations");
+    let all: Vec<Value> =
+        existing.iter().cloned().chain(desired.filter(|entry| !existing.contains(entry))).collect();
     if !all.is_empty() {
         field_mut(pod, "spec").insert("tolerations".to_owned(), all.into());
     }
 }
 
-fn wide_anti_affinity(pod: &Value, old: &Value) -> Option<String> {
+fn require_hostname_anti_affinity(pod: &Value, old: &Value) -> Option<String> {
     const HOST: &str = "kubernetes.io/hostname";
     let terms = list(pod, "/spec/affinity/podAntiAffinity/requiredDuringSchedulingIgnoredDuringExecution");
     let key =
@@ -135,7 +157,7 @@ fn wide_anti_affinity(pod: &Value, old: &Value) -> Option<String> {
     ))
 }
 
-/// Refuses containers that become privileged, in pods and in what makes pods.
+/// Rejects newly privileged containers in pods and pod templates.
 #[derive(Debug)]
 struct Unprivileged;
 
@@ -148,13 +170,15 @@ impl Admission for Unprivileged {
         old: Option<&Value>,
         _: &dyn Lookup,
     ) -> Result<()> {
-        let Some(place) = pod_security::pod_place(review) else { return Ok(()) };
+        let Some(pointer) = pod_security::pod_pointer(review) else { return Ok(()) };
         let [pod, old] =
-            [new, old].map(|object| object.and_then(|object| object.at(place)).unwrap_or_default());
-        let is_privileged = |one: &Value| one["securityContext"]["privileged"] == true;
-        let found =
-            containers(pod).filter(|(of, at, one)| is_privileged(one) && *one != &old["spec"][*of][*at]);
-        let paths = found.map(|(of, at, _)| format!("{place}/spec/{of}[{at}]/securityContext/privileged"));
+            [new, old].map(|object| object.and_then(|object| object.at(pointer)).unwrap_or_default());
+        let is_privileged = |container: &Value| container["securityContext"]["privileged"] == true;
+        let found = containers(pod).filter(|(field, index, container)| {
+            is_privileged(container) && *container != &old["spec"][*field][*index]
+        });
+        let paths = found
+            .map(|(field, index, _)| format!("{pointer}/spec/{field}[{index}]/securityContext/privileged"));
         let errors = paths
             .map(|path| FieldError::forbidden(path[1..].replace('/', "."), "disallowed by cluster policy"));
         let errors: Vec<_> = errors.collect();

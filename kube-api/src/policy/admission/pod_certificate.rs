@@ -1,4 +1,5 @@
-//! Who may answer a PodCertificateRequest, and when.
+//! Checks PodCertificateRequest status updates: the user needs the `sign` permission, and `notBefore` must be
+//! close to the current time.
 
 use std::sync::Arc;
 
@@ -14,9 +15,10 @@ use serde_json::Value;
 use super::{Admission, Review, signer};
 use crate::policy::auth::Authorizer;
 
-const SKEW: SignedDuration = SignedDuration::from_mins(5);
+const MAX_CLOCK_SKEW: SignedDuration = SignedDuration::from_mins(5);
 
-/// Upstream has this in its validation, so it cannot be disabled.
+/// Authorizes the signing of PodCertificateRequests. Upstream does this in validation, so the plugin cannot
+/// be disabled.
 #[derive(Debug)]
 pub(super) struct PodCertificateSigning(pub(super) Arc<dyn Authorizer>, pub(super) Clock);
 
@@ -37,13 +39,17 @@ impl Admission for PodCertificateSigning {
             return Ok(());
         };
         let (name, start) = (text(old, "/spec/signerName"), text(new, "/status/notBefore"));
-        if !signer::may(&*self.0, review.user, "sign", name).await {
-            let why = format!("User {:?} is not permitted to \"sign\" for signer {name:?}", review.user.name);
-            return Err(review.invalid(FieldError::forbidden("spec.signerName", why)));
+        if !signer::is_authorized_for_signer(&*self.0, review.user, "sign", name).await {
+            let detail =
+                format!("User {:?} is not permitted to \"sign\" for signer {name:?}", review.user.name);
+            return Err(review.invalid(FieldError::forbidden("spec.signerName", detail)));
         }
-        if start.parse().is_ok_and(|start: Timestamp| start.duration_since(self.1.now()).abs() > SKEW) {
-            let why = "must be set to within 5 minutes of kube-apiserver's current time";
-            return Err(review.invalid(FieldError::invalid("status.notBefore", start, why)));
+        if start
+            .parse()
+            .is_ok_and(|start: Timestamp| start.duration_since(self.1.now()).abs() > MAX_CLOCK_SKEW)
+        {
+            let detail = "must be set to within 5 minutes of kube-apiserver's current time";
+            return Err(review.invalid(FieldError::invalid("status.notBefore", start, detail)));
         }
         Ok(())
     }

@@ -1,4 +1,5 @@
-//! DefaultTolerationSeconds: how long a pod stays on a node that fails.
+//! The `DefaultTolerationSeconds` admission plugin, which sets how long a pod tolerates a not-ready or
+//! unreachable node.
 
 use async_trait::async_trait;
 use kube_api_kinds::lookup::Lookup;
@@ -9,7 +10,7 @@ use super::{Admission, Operation, Review};
 
 const TAINTS: [&str; 2] = ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"];
 
-/// With the seconds for each of the taints.
+/// The plugin, with the default `tolerationSeconds` for the `not-ready` and `unreachable` taints.
 #[derive(Debug)]
 pub(super) struct DefaultTolerationSeconds(pub(super) [i64; 2]);
 
@@ -30,7 +31,7 @@ impl Admission for DefaultTolerationSeconds {
         let tolerations = spec.entry("tolerations").or_insert_with(|| json!([]));
         let Some(tolerations) = tolerations.as_array_mut() else { return Ok(()) };
         for (key, seconds) in TAINTS.into_iter().zip(self.0) {
-            if !tolerations.iter().any(|t| covers(t, key)) {
+            if !tolerations.iter().any(|t| tolerates(t, key)) {
                 tolerations.push(json!({
                     "key": key, "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": seconds,
                 }));
@@ -40,10 +41,10 @@ impl Admission for DefaultTolerationSeconds {
     }
 }
 
-fn covers(toleration: &Value, key: &str) -> bool {
-    let empty = |field: &str, also: &str| {
+fn tolerates(toleration: &Value, key: &str) -> bool {
+    let is_empty_or = |field: &str, also: &str| {
         let value = toleration[field].as_str().unwrap_or_default();
         value.is_empty() || value == also
     };
-    empty("key", key) && empty("effect", "NoExecute")
+    is_empty_or("key", key) && is_empty_or("effect", "NoExecute")
 }

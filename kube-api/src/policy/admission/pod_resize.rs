@@ -1,4 +1,5 @@
-//! `PodResizeValidator` and `NodeDeclaredFeatureValidator`: from 1.36 on a resize that the pod's node cannot do is refused at once.
+//! The `PodResizeValidator` and `NodeDeclaredFeatureValidator` admission plugins, which from 1.36 on reject a
+//! resize that the pod's node cannot perform.
 
 use std::sync::Arc;
 
@@ -7,22 +8,25 @@ use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::Level;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::{list, text};
-use kube_api_schema::pointer::Reach;
+use kube_api_schema::pointer::ValueExt;
 use serde_json::Value;
 
 use super::{Admission, Review, totals};
 
-/// A plugin's name, and its objection to a resize: from the new pod, the old one and their node.
+/// A resize plugin: its name, and a function from the new pod, the old pod and the node to a denial message.
 #[derive(Debug)]
-pub(super) struct Resize(&'static str, fn(&Value, &Value, &Value) -> Option<String>);
+pub(super) struct ResizePlugin(&'static str, fn(&Value, &Value, &Value) -> Option<String>);
 
-pub(super) fn steps() -> [Arc<dyn Admission>; 2] {
-    [Resize("NodeDeclaredFeatureValidator", undeclared), Resize("PodResizeValidator", infeasible)]
-        .map(|step| Arc::new(step) as _)
+pub(super) fn plugins() -> [Arc<dyn Admission>; 2] {
+    [
+        ResizePlugin("NodeDeclaredFeatureValidator", check_declared_features),
+        ResizePlugin("PodResizeValidator", check_feasibility),
+    ]
+    .map(|plugin| Arc::new(plugin) as _)
 }
 
 #[async_trait]
-impl Admission for Resize {
+impl Admission for ResizePlugin {
     fn name(&self) -> &str {
         self.0
     }
@@ -43,20 +47,20 @@ impl Admission for Resize {
             return Ok(());
         };
         let name = text(new, "/spec/nodeName");
-        let objection = match lookup.get("", "nodes", "", name).await? {
+        let denial = match lookup.get("", "nodes", "", name).await? {
             Some(node) => (self.1)(new, old, &node),
             None => Some(format!("node {name:?} not found")),
         };
-        objection.map_or(Ok(()), |why| Err(Error::forbidden(review.target(), why)))
+        denial.map_or(Ok(()), |detail| Err(Error::forbidden(review.target(), detail)))
     }
 }
 
-fn undeclared(new: &Value, old: &Value, node: &Value) -> Option<String> {
+fn check_declared_features(new: &Value, old: &Value, node: &Value) -> Option<String> {
     let mut pairs = list(new, "/spec/initContainers").iter().zip(list(old, "/spec/initContainers"));
-    let of_init = pairs.any(|(now, then)| now != then && then["restartPolicy"] != "Always");
+    let resizes_init_container = pairs.any(|(now, then)| now != then && then["restartPolicy"] != "Always");
     let needed = [
         ("InPlacePodLevelResourcesVerticalScaling", new.at("/spec/resources").is_some()),
-        ("InPlacePodVerticalScalingInitContainers", of_init),
+        ("InPlacePodVerticalScalingInitContainers", resizes_init_container),
     ];
     let is_declared = |name: &str| list(node, "/status/declaredFeatures").iter().any(|it| it == name);
     let (name, _) = needed.into_iter().find(|(name, is_needed)| *is_needed && !is_declared(name))?;
@@ -66,16 +70,16 @@ fn undeclared(new: &Value, old: &Value, node: &Value) -> Option<String> {
     ))
 }
 
-fn infeasible(new: &Value, _old: &Value, node: &Value) -> Option<String> {
+fn check_feasibility(new: &Value, _old: &Value, node: &Value) -> Option<String> {
     if node["metadata"]["labels"]["kubernetes.io/os"].as_str().is_some_and(|os| os != "linux") {
         return Some("pod resize is only supported on linux nodes".to_owned());
     }
-    let (asked, room) =
+    let (requested, allocatable) =
         (totals::of_pod(&new["spec"], "requests"), totals::amounts(&node["status"]["allocatable"]));
     ["cpu", "memory"].into_iter().find_map(|name| {
-        let amounts = [asked.get(name)?, room.get(name)?];
-        let [asked, room] = amounts.map(|amount| if name == "cpu" { amount.millis() } else { amount.value() });
-        let why = || format!("node didn't have enough allocatable resources: {name}, requested: {asked}, allocatable: {room}");
-        (asked > room).then(why)
+        let amounts = [requested.get(name)?, allocatable.get(name)?];
+        let [requested, allocatable] = amounts.map(|amount| if name == "cpu" { amount.millis() } else { amount.value() });
+        let detail = || format!("node didn't have enough allocatable resources: {name}, requested: {requested}, allocatable: {allocatable}");
+        (requested > allocatable).then(detail)
     })
 }

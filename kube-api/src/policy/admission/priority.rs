@@ -1,4 +1,5 @@
-//! Priority: a pod has that of its class, and one class at most is the default.
+//! The `Priority` admission plugin: sets a pod's priority from its PriorityClass, and allows at most one
+//! default class.
 
 use std::sync::Arc;
 
@@ -13,7 +14,7 @@ use super::{Admission, Operation, Review};
 #[derive(Debug)]
 pub(super) struct Priority;
 
-fn is_class(review: &Review<'_>) -> bool {
+fn is_priority_class(review: &Review<'_>) -> bool {
     review.is(review.operation, "scheduling.k8s.io", "priorityclasses")
 }
 
@@ -22,7 +23,7 @@ impl Admission for Priority {
     fn handles(&self, review: &Review<'_>) -> bool {
         review.is(Operation::Create, "", "pods")
             || review.is(Operation::Update, "", "pods")
-            || is_class(review)
+            || is_priority_class(review)
     }
 
     async fn admit(
@@ -33,15 +34,15 @@ impl Admission for Priority {
         lookup: &dyn Lookup,
     ) -> Result<()> {
         let class = match (old, text(pod, "/spec/priorityClassName")) {
-            _ if is_class(review) => return Ok(()),
+            _ if is_priority_class(review) => return Ok(()),
             (Some(old), _) => {
-                keep(pod, old);
+                preserve_priority(pod, old);
                 return Ok(());
             }
             (None, "") => default_class(lookup).await?,
-            (None, named) => class(review, lookup, named).await?,
+            (None, named) => get_priority_class(review, lookup, named).await?,
         };
-        rank(pod, class.as_deref().unwrap_or_default())
+        set_priority(pod, class.as_deref().unwrap_or_default())
             .map_err(|detail| Error::forbidden(review.target(), detail))
     }
 
@@ -71,8 +72,8 @@ impl Admission for Priority {
     }
 }
 
-/// Who sends a pod's manifest again need not repeat what came from here.
-fn keep(pod: &mut Value, old: &Value) {
+/// Keeps the stored `priority` and `preemptionPolicy` if an update omits them, so that a manifest can be reapplied.
+fn preserve_priority(pod: &mut Value, old: &Value) {
     for key in ["priority", "preemptionPolicy"] {
         if let (None, Some(value)) = (pod["spec"].get(key), old["spec"].get(key)) {
             field_mut(pod, "spec").insert(key.to_owned(), value.clone());
@@ -80,19 +81,19 @@ fn keep(pod: &mut Value, old: &Value) {
     }
 }
 
-/// Gives a pod what its class says, which is `null` if it has none.
-fn rank(pod: &mut Value, class: &Value) -> Result<(), String> {
+/// Sets a pod's priority and preemption policy from its PriorityClass, which is `null` if it has none.
+fn set_priority(pod: &mut Value, class: &Value) -> Result<(), String> {
     let value = Value::from(class["value"].as_i64().unwrap_or(0));
     let policy = Value::from(class["preemptionPolicy"].as_str().unwrap_or("PreemptLowerPriority"));
     let spec = field_mut(pod, "spec");
-    for (key, called, value) in [
+    for (key, description, value) in [
         ("priority", "integer value of priority", value),
         ("preemptionPolicy", "string value of PreemptionPolicy", policy),
     ] {
         if let Some(given) = spec.get(key).filter(|given| **given != value) {
             let [given, value] = [given, &value].map(|value| value.to_string().replace('"', ""));
             return Err(format!(
-                "the {called} ({given}) must not be provided in pod spec; priority admission controller computed {value} from the given PriorityClass name"
+                "the {description} ({given}) must not be provided in pod spec; priority admission controller computed {value} from the given PriorityClass name"
             ));
         }
         spec.insert(key.to_owned(), value);
@@ -103,7 +104,11 @@ fn rank(pod: &mut Value, class: &Value) -> Result<(), String> {
     Ok(())
 }
 
-async fn class(review: &Review<'_>, lookup: &dyn Lookup, name: &str) -> Result<Option<Arc<Value>>> {
+async fn get_priority_class(
+    review: &Review<'_>,
+    lookup: &dyn Lookup,
+    name: &str,
+) -> Result<Option<Arc<Value>>> {
     let class = lookup.get("scheduling.k8s.io", "priorityclasses", "", name).await?;
     let missing =
         || Error::forbidden(review.target(), format!("no PriorityClass with name {name} was found"));

@@ -1,4 +1,5 @@
-//! StorageObjectInUseProtection: volumes and claims stay until nobody uses them.
+//! The `StorageObjectInUseProtection` admission plugin, which adds finalizers that keep PVs, PVCs and
+//! VolumeAttributesClasses while they are in use.
 
 use async_trait::async_trait;
 use kube_api_kinds::lookup::Lookup;
@@ -7,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::{Admission, Operation, Review};
 
-/// What a controller removes once the object is unused.
+/// The protection finalizer of each resource. A controller removes it once the object is unused.
 const FINALIZERS: [(&str, &str, &str); 3] = [
     ("", "persistentvolumes", "kubernetes.io/pv-protection"),
     ("", "persistentvolumeclaims", "kubernetes.io/pvc-protection"),
@@ -39,7 +40,7 @@ impl Admission for StorageObjectInUseProtection {
         if let (Some(finalizer), Some(metadata)) = (finalizer(review), metadata) {
             let list = metadata.entry("finalizers").or_insert_with(|| json!([]));
             match list.as_array_mut() {
-                Some(list) if list.iter().any(|known| known == finalizer) => {}
+                Some(list) if list.iter().any(|existing| existing == finalizer) => {}
                 Some(list) => list.push(finalizer.into()),
                 None => *list = json!([finalizer]),
             }

@@ -1,4 +1,5 @@
-//! Expressions of webhooks and policies must make sense when they are written.
+//! Compiles the CEL expressions of webhook configurations and admission policies when they are written, and
+//! rejects invalid ones.
 
 use async_trait::async_trait;
 use kube_api_cel::{Environment, Type};
@@ -12,15 +13,17 @@ use super::expression::{compile, environment};
 use super::webhook::GROUP;
 use super::{Admission, Operation, Review};
 
-/// Not a plugin of upstream, but part of how it validates these kinds; it is here because the variables of expressions are.
+/// Validates the CEL expressions of `admissionregistration.k8s.io` objects. Upstream does this in validation;
+/// here it is an admission plugin because the CEL variables are defined with admission.
 #[derive(Debug)]
 pub(super) struct Expressions;
 
-/// A field with an expression: where it is below its parent, the type it must have in words, and whether one is it.
-type Field = (&'static str, &'static str, fn(&Type) -> bool);
+/// A field that holds a CEL expression: its relative path, the name of its required type, and a check for
+/// that type.
+type ExpressionField = (&'static str, &'static str, fn(&Type) -> bool);
 
-const CONDITION: Field = ("expression", "bool", Type::is_bool);
-const POLICY: &[(&str, Field)] = &[
+const CONDITION: ExpressionField = ("expression", "bool", Type::is_bool);
+const POLICY_FIELDS: &[(&str, ExpressionField)] = &[
     ("validations", CONDITION),
     ("validations", ("messageExpression", "string", Type::is_text)),
     ("auditAnnotations", ("valueExpression", "string", |_| true)),
@@ -41,10 +44,10 @@ impl Admission for Expressions {
         old: Option<&Value>,
         _lookup: &dyn Lookup,
     ) -> Result<()> {
-        // What was stored before may stay as it is.
+        // Skip unchanged objects, so that expressions that are already stored stay accepted.
         let same = |key: &str| old.is_some_and(|old| object.is_some_and(|new| new.get(key) == old.get(key)));
         let Some(object) = object.filter(|_| !(same("spec") && same("webhooks"))) else { return Ok(()) };
-        let errors = complaints(object);
+        let errors = expression_errors(object);
         if errors.is_empty() {
             return Ok(());
         }
@@ -57,49 +60,56 @@ fn items<'v>(value: &'v Value, key: &str) -> impl Iterator<Item = (usize, &'v Va
     value.get(key).and_then(Value::as_array).into_iter().flatten().enumerate()
 }
 
-/// What is wrong with the expressions of a configuration or a policy.
-fn complaints(object: &Value) -> Vec<FieldError> {
+/// Returns the errors in the CEL expressions of a webhook configuration or an admission policy.
+fn expression_errors(object: &Value) -> Vec<FieldError> {
     let mut errors = Vec::new();
-    let plain = environment(false);
-    for (at, webhook) in items(object, "webhooks") {
-        each(&plain, webhook, &format!("webhooks[{at}]"), "matchConditions", CONDITION, &mut errors);
+    let webhook_environment = environment(false);
+    for (index, webhook) in items(object, "webhooks") {
+        check_list_field(
+            &webhook_environment,
+            webhook,
+            &format!("webhooks[{index}]"),
+            "matchConditions",
+            CONDITION,
+            &mut errors,
+        );
     }
     let Some(spec) = object.get("spec") else { return errors };
     let mut environment = environment(spec.get("paramKind").is_some_and(Value::is_object));
     if spec.get("mutations").is_some() {
         environment = environment.with_patches();
     }
-    each(&environment, spec, "spec", "matchConditions", CONDITION, &mut errors);
-    for (at, variable) in items(spec, "variables") {
+    check_list_field(&environment, spec, "spec", "matchConditions", CONDITION, &mut errors);
+    for (index, variable) in items(spec, "variables") {
         let expression = text(variable, "/expression");
         if let Err(error) = environment.define(text(variable, "/name"), expression) {
-            let path = format!("spec.variables[{at}].expression");
+            let path = format!("spec.variables[{index}].expression");
             errors.push(FieldError::invalid(path, expression, format!("compilation failed: {error}")));
         }
     }
-    for (list, field) in POLICY {
-        each(&environment, spec, "spec", list, *field, &mut errors);
+    for (list, field) in POLICY_FIELDS {
+        check_list_field(&environment, spec, "spec", list, *field, &mut errors);
     }
     errors
 }
 
-/// Compiles one field of every element of a list.
-fn each(
+/// Compiles one expression field of every element of a list, and collects the errors.
+fn check_list_field(
     environment: &Environment,
     parent: &Value,
     path: &str,
     list: &str,
-    (field, wanted, fits): Field,
+    (field, wanted, accepts_type): ExpressionField,
     errors: &mut Vec<FieldError>,
 ) {
     let pointer = format!("/{}", field.replace('.', "/"));
-    for (at, item) in items(parent, list) {
+    for (index, item) in items(parent, list) {
         let expression = text(item, &pointer);
         if expression.trim().is_empty() {
             continue;
         }
-        if let Err(error) = compile(environment, expression, wanted, fits) {
-            errors.push(FieldError::invalid(format!("{path}.{list}[{at}].{field}"), expression, error));
+        if let Err(error) = compile(environment, expression, wanted, accepts_type) {
+            errors.push(FieldError::invalid(format!("{path}.{list}[{index}].{field}"), expression, error));
         }
     }
 }
@@ -111,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn expressions_that_make_no_sense_are_named() {
+    fn invalid_cel_expressions_are_reported_with_field_path() {
         let conditions = |expression: &str| json!([{"name": "a", "expression": expression}]);
         for (object, expected) in [
             (json!({"webhooks": [{"matchConditions": conditions("object.x == 1")}]}), ""),
@@ -133,7 +143,7 @@ mod tests {
                 "spec.mutations[1].applyConfiguration.expression: Invalid value: \"1\": must evaluate to Object but got int",
             ),
         ] {
-            let found = complaints(&object).first().map(ToString::to_string).unwrap_or_default();
+            let found = expression_errors(&object).first().map(ToString::to_string).unwrap_or_default();
             assert!(found.starts_with(expected) && found.is_empty() == expected.is_empty(), "{found}");
         }
     }

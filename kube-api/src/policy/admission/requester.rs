@@ -1,4 +1,5 @@
-//! Who asks for a certificate: signers rely on it, so the request's author does not get to say it.
+//! Records the requesting user in a CertificateSigningRequest. Signers rely on these fields, so the client
+//! cannot set them.
 
 use async_trait::async_trait;
 use kube_api_kinds::lookup::Lookup;
@@ -7,17 +8,19 @@ use serde_json::{Value, json};
 
 use super::{Admission, Operation, Review};
 
-const FIELDS: [&str; 4] = ["username", "uid", "groups", "extra"];
+const USER_FIELDS: [&str; 4] = ["username", "uid", "groups", "extra"];
 
-/// Part of upstream's strategy of the kind, and no plugin; it is here because it knows the user.
+/// Sets the user fields of a CSR's `spec`. Upstream does this in the CSR strategy; here it is an admission
+/// plugin because it needs the user.
 #[derive(Debug)]
 pub(super) struct CertificateRequester;
 
 #[async_trait]
 impl Admission for CertificateRequester {
     fn handles(&self, review: &Review<'_>) -> bool {
-        let written = |operation| review.is(operation, "certificates.k8s.io", "certificatesigningrequests");
-        written(Operation::Create) || written(Operation::Update)
+        let is_csr_write =
+            |operation| review.is(operation, "certificates.k8s.io", "certificatesigningrequests");
+        is_csr_write(Operation::Create) || is_csr_write(Operation::Update)
     }
 
     async fn admit(
@@ -29,11 +32,11 @@ impl Admission for CertificateRequester {
     ) -> Result<()> {
         let Some(spec) = object.get_mut("spec").and_then(Value::as_object_mut) else { return Ok(()) };
         let user = review.user;
-        let asked =
+        let requester =
             json!({"username": user.name, "uid": user.uid, "groups": user.groups, "extra": user.extra});
-        let told = old.and_then(|old| old.get("spec")).unwrap_or(&asked);
-        for field in FIELDS {
-            let value = told
+        let source = old.and_then(|old| old.get("spec")).unwrap_or(&requester);
+        for field in USER_FIELDS {
+            let value = source
                 .get(field)
                 .filter(|value| **value != "" && !value.as_object().is_some_and(serde_json::Map::is_empty));
             match value {

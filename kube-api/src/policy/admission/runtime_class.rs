@@ -1,4 +1,5 @@
-//! RuntimeClass: what a pod costs and where it may run because of the runtime it asks for.
+//! The `RuntimeClass` admission plugin, which applies a RuntimeClass's overhead and scheduling constraints to
+//! a pod.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,14 +7,15 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::{Error, Result};
-use kube_api_schema::pointer::Reach;
+use kube_api_schema::pointer::ValueExt;
 use serde_json::{Map, Value};
 
 use super::{Admission, Operation, Review, tolerations};
 use crate::quantity::Quantity;
 
-const MISMATCH: &str = "pod rejected: Pod's Overhead doesn't match RuntimeClass's defined Overhead";
-const UNFOUNDED: &str = "pod rejected: Pod Overhead set without corresponding RuntimeClass defined Overhead";
+const OVERHEAD_MISMATCH: &str = "pod rejected: Pod's Overhead doesn't match RuntimeClass's defined Overhead";
+const UNEXPECTED_OVERHEAD: &str =
+    "pod rejected: Pod Overhead set without corresponding RuntimeClass defined Overhead";
 
 #[derive(Debug)]
 pub(super) struct RuntimeClass;
@@ -31,10 +33,10 @@ impl Admission for RuntimeClass {
         _old: Option<&Value>,
         lookup: &dyn Lookup,
     ) -> Result<()> {
-        let Some(class) = class_of(review, object, lookup).await? else { return Ok(()) };
+        let Some(class) = get_runtime_class(review, object, lookup).await? else { return Ok(()) };
         let Some(spec) = object.get_mut("spec").and_then(Value::as_object_mut) else { return Ok(()) };
-        let decided = set_overhead(spec, &class).and_then(|()| set_scheduling(spec, &class));
-        decided.map_err(|detail| Error::forbidden(review.target(), detail))
+        let result = set_overhead(spec, &class).and_then(|()| set_scheduling(spec, &class));
+        result.map_err(|detail| Error::forbidden(review.target(), detail))
     }
 
     async fn validate(
@@ -45,33 +47,37 @@ impl Admission for RuntimeClass {
         lookup: &dyn Lookup,
     ) -> Result<()> {
         let Some(object) = object else { return Ok(()) };
-        let class = class_of(review, object, lookup).await?;
+        let class = get_runtime_class(review, object, lookup).await?;
         let given = object.at("/spec/overhead");
         let detail = match class.as_ref().and_then(|class| class.get("overhead")) {
-            Some(overhead) if amounts(overhead.get("podFixed")) != amounts(given) => MISMATCH,
-            None if given.is_some() => UNFOUNDED,
+            Some(overhead) if amounts(overhead.get("podFixed")) != amounts(given) => OVERHEAD_MISMATCH,
+            None if given.is_some() => UNEXPECTED_OVERHEAD,
             _ => return Ok(()),
         };
         Err(Error::forbidden(review.target(), detail))
     }
 }
 
-/// The class that a pod names.
-async fn class_of(review: &Review<'_>, pod: &Value, lookup: &dyn Lookup) -> Result<Option<Arc<Value>>> {
+/// Returns the RuntimeClass that a pod names, and rejects the pod if the class does not exist.
+async fn get_runtime_class(
+    review: &Review<'_>,
+    pod: &Value,
+    lookup: &dyn Lookup,
+) -> Result<Option<Arc<Value>>> {
     let Some(name) = pod.at("/spec/runtimeClassName").and_then(Value::as_str) else { return Ok(None) };
     let class = lookup.get("node.k8s.io", "runtimeclasses", "", name).await?;
     let detail = || format!("pod rejected: RuntimeClass {name:?} not found");
     class.ok_or_else(|| Error::forbidden(review.target(), detail())).map(Some)
 }
 
-/// Or else the reason to refuse the pod.
-type Decided = Result<(), String>;
+/// Success, or the message with which the pod is rejected.
+type AdmitResult = Result<(), String>;
 
-fn set_overhead(spec: &mut Map<String, Value>, class: &Value) -> Decided {
+fn set_overhead(spec: &mut Map<String, Value>, class: &Value) -> AdmitResult {
     let Some(overhead) = class.get("overhead") else { return Ok(()) };
     let (fixed, given) = (overhead.get("podFixed"), amounts(spec.get("overhead")));
     if !given.is_empty() && given != amounts(fixed) {
-        return Err(MISMATCH.to_owned());
+        return Err(OVERHEAD_MISMATCH.to_owned());
     }
     match fixed {
         Some(fixed) => spec.insert("overhead".to_owned(), fixed.clone()),
@@ -80,17 +86,17 @@ fn set_overhead(spec: &mut Map<String, Value>, class: &Value) -> Decided {
     Ok(())
 }
 
-/// Amounts are the same however they are written.
+/// Parses a resource list, so that quantities compare by value rather than by spelling.
 fn amounts(list: Option<&Value>) -> BTreeMap<&str, Option<Quantity>> {
     let parse = |amount: &Value| amount.as_str().and_then(|amount| amount.parse().ok());
     let list = list.and_then(Value::as_object).into_iter().flatten();
     list.map(|(resource, amount)| (resource.as_str(), parse(amount))).collect()
 }
 
-fn set_scheduling(spec: &mut Map<String, Value>, class: &Value) -> Decided {
+fn set_scheduling(spec: &mut Map<String, Value>, class: &Value) -> AdmitResult {
     let Some(scheduling) = class.get("scheduling") else { return Ok(()) };
     if let Some(selector) = scheduling.get("nodeSelector").and_then(Value::as_object) {
-        narrow(spec, selector)?;
+        merge_node_selector(spec, selector)?;
     }
     let list = |value: Option<&Value>| value.and_then(Value::as_array).cloned().unwrap_or_default();
     let merged = tolerations::merge(list(spec.get("tolerations")), list(scheduling.get("tolerations")));
@@ -100,22 +106,22 @@ fn set_scheduling(spec: &mut Map<String, Value>, class: &Value) -> Decided {
     Ok(())
 }
 
-fn narrow(spec: &mut Map<String, Value>, selector: &Map<String, Value>) -> Decided {
+fn merge_node_selector(spec: &mut Map<String, Value>, selector: &Map<String, Value>) -> AdmitResult {
     if selector.is_empty() {
         return Ok(());
     }
-    let own = spec.entry("nodeSelector").or_insert_with(|| Map::new().into());
-    let Some(own) = own.as_object_mut() else { return Ok(()) };
+    let pod_selector = spec.entry("nodeSelector").or_insert_with(|| Map::new().into());
+    let Some(pod_selector) = pod_selector.as_object_mut() else { return Ok(()) };
     let plain = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     for (key, value) in selector {
-        if let Some(given) = own.get(key).filter(|given| *given != value) {
+        if let Some(given) = pod_selector.get(key).filter(|given| *given != value) {
             return Err(format!(
                 "conflict: runtimeClass.scheduling.nodeSelector[{key}] = {}; pod.spec.nodeSelector[{key}] = {}",
                 plain(value),
                 plain(given)
             ));
         }
-        own.insert(key.clone(), value.clone());
+        pod_selector.insert(key.clone(), value.clone());
     }
     Ok(())
 }

@@ -1,4 +1,5 @@
-//! ServiceAccount: every pod acts as an account of its namespace and finds the account's token in a volume.
+//! The `ServiceAccount` admission plugin: assigns each pod a ServiceAccount from its namespace, and mounts
+//! the account's token as a projected volume.
 
 use std::sync::Arc;
 
@@ -6,24 +7,25 @@ use async_trait::async_trait;
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::{list, text};
-use kube_api_schema::pointer::Reach;
+use kube_api_schema::pointer::ValueExt;
 use serde_json::{Value, json};
 
-use super::{Admission, Operation, Review, mountable};
+use super::{Admission, Operation, Review, mountable_secrets};
 
 const MOUNT_PATH: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
-const VOLUME: &str = "kube-api-access-";
+const VOLUME_NAME_PREFIX: &str = "kube-api-access-";
 
 #[derive(Debug)]
 pub(super) struct ServiceAccount {
-    /// A server that issues no tokens, as one in a test, does not wait for the controller that makes the account `default`.
+    /// Whether the server issues service account tokens. If not, as in tests, pods are admitted without
+    /// waiting for the `default` ServiceAccount.
     pub(super) has_tokens: bool,
 }
 
 #[async_trait]
 impl Admission for ServiceAccount {
     fn handles(&self, review: &Review<'_>) -> bool {
-        review.is(Operation::Create, "", "pods") || debugs(review)
+        review.is(Operation::Create, "", "pods") || is_ephemeral_containers_update(review)
     }
 
     async fn admit(
@@ -33,15 +35,15 @@ impl Admission for ServiceAccount {
         _old: Option<&Value>,
         lookup: &dyn Lookup,
     ) -> Result<()> {
-        if debugs(review) {
+        if is_ephemeral_containers_update(review) {
             return Ok(());
         }
         if is_mirror(object) {
-            return mirror(review, object);
+            return validate_mirror_pod(review, object);
         }
         let given = text(object, "/spec/serviceAccountName");
         let name = if given.is_empty() { "default" } else { given }.to_owned();
-        let account = self.account(review, &name, lookup).await?;
+        let account = self.get_account(review, &name, lookup).await?;
         let Some(spec) = object.get_mut("spec").filter(|s| s.is_object()) else { return Ok(()) };
         spec["serviceAccountName"] = name.as_str().into();
         spec["serviceAccount"] = name.as_str().into();
@@ -49,16 +51,20 @@ impl Admission for ServiceAccount {
         if let (None, Some(secrets)) = (spec.field("imagePullSecrets"), secrets) {
             spec["imagePullSecrets"] = secrets.clone();
         }
-        let wants = |object: &Value| object.field("automountServiceAccountToken").and_then(Value::as_bool);
-        if wants(spec).or(wants(&account)).unwrap_or(true) {
+        let automount =
+            |object: &Value| object.field("automountServiceAccountToken").and_then(Value::as_bool);
+        if automount(spec).or(automount(&account)).unwrap_or(true) {
             let mut names = list(spec, "/volumes").iter().map(|volume| text(volume, "/name"));
-            let known = names.find(|name| name.starts_with(VOLUME)).map(str::to_owned);
-            mount_token(spec, &known.unwrap_or_else(|| format!("{VOLUME}{}", lookup.suffix())));
+            let existing = names.find(|name| name.starts_with(VOLUME_NAME_PREFIX)).map(str::to_owned);
+            mount_token(
+                spec,
+                &existing.unwrap_or_else(|| format!("{VOLUME_NAME_PREFIX}{}", lookup.suffix())),
+            );
         }
         Ok(())
     }
 
-    /// A pod has the secrets of its account alone, if the account wants that.
+    /// Limits a pod to its ServiceAccount's mountable secrets, if the account enforces them.
     async fn validate(
         &self,
         review: &Review<'_>,
@@ -66,11 +72,11 @@ impl Admission for ServiceAccount {
         _old: Option<&Value>,
         lookup: &dyn Lookup,
     ) -> Result<()> {
-        let own = |pod: &&Value| !is_mirror(pod) && mountable::uses_secrets(pod);
-        let Some(pod) = object.filter(own) else { return Ok(()) };
-        let account = self.account(review, text(pod, "/spec/serviceAccountName"), lookup).await?;
-        let refusal = mountable::refusal(&account, pod, debugs(review));
-        refusal.map_or(Ok(()), |detail| Err(Error::forbidden(review.target(), detail)))
+        let needs_check = |pod: &&Value| !is_mirror(pod) && mountable_secrets::uses_secrets(pod);
+        let Some(pod) = object.filter(needs_check) else { return Ok(()) };
+        let account = self.get_account(review, text(pod, "/spec/serviceAccountName"), lookup).await?;
+        let denial = mountable_secrets::denial_reason(&account, pod, is_ephemeral_containers_update(review));
+        denial.map_or(Ok(()), |detail| Err(Error::forbidden(review.target(), detail)))
     }
 }
 
@@ -78,14 +84,14 @@ fn is_mirror(pod: &Value) -> bool {
     pod["metadata"]["annotations"].get("kubernetes.io/config.mirror").is_some()
 }
 
-/// Whether containers come to a pod that runs.
-fn debugs(review: &Review<'_>) -> bool {
+/// Whether the request updates a pod's `ephemeralcontainers` subresource.
+fn is_ephemeral_containers_update(review: &Review<'_>) -> bool {
     let is_pod = review.kind.group.is_empty() && review.kind.plural == "pods";
     is_pod && review.operation == Operation::Update && review.subresource == "ephemeralcontainers"
 }
 
 impl ServiceAccount {
-    async fn account(&self, review: &Review<'_>, name: &str, lookup: &dyn Lookup) -> Result<Arc<Value>> {
+    async fn get_account(&self, review: &Review<'_>, name: &str, lookup: &dyn Lookup) -> Result<Arc<Value>> {
         let namespace = review.namespace;
         match lookup.get("", "serviceaccounts", namespace, name).await? {
             Some(account) => Ok(account),
@@ -102,14 +108,14 @@ impl ServiceAccount {
     }
 }
 
-/// What a node runs by itself must not reach for anything in the cluster.
-fn mirror(review: &Review<'_>, object: &Value) -> Result<()> {
+/// Rejects a mirror pod that references a ServiceAccount, Secret, token projection or ResourceClaim.
+fn validate_mirror_pod(review: &Review<'_>, object: &Value) -> Result<()> {
     let refuse =
         |what: &str| Err(Error::forbidden(review.target(), format!("a mirror pod may not reference {what}")));
     if !text(object, "/spec/serviceAccountName").is_empty() {
         return refuse("service accounts");
     }
-    if mountable::uses_secrets(object) {
+    if mountable_secrets::uses_secrets(object) {
         return refuse("secrets");
     }
     let volumes = object.at("/spec/volumes").and_then(Value::as_array).into_iter().flatten();
@@ -140,7 +146,7 @@ fn mount_token(spec: &mut Value, volume: &str) {
     }
     let Some(map) = spec.as_object_mut().filter(|_| used) else { return };
     if let Some(volumes) = map.entry("volumes").or_insert_with(|| json!([])).as_array_mut()
-        && !volumes.iter().any(|known| known["name"] == volume)
+        && !volumes.iter().any(|existing| existing["name"] == volume)
     {
         volumes.push(json!({"name": volume, "projected": {"defaultMode": 420, "sources": [
             {"serviceAccountToken": {"expirationSeconds": 3607, "path": "token"}},

@@ -1,4 +1,5 @@
-//! `CertificateApproval`, `CertificateSigning` and `ClusterTrustBundleAttest`: who may speak for a signer of certificates.
+//! The `CertificateApproval`, `CertificateSigning` and `ClusterTrustBundleAttest` admission plugins, which
+//! check a user's permissions on a certificate signer.
 
 use std::sync::Arc;
 
@@ -6,7 +7,7 @@ use async_trait::async_trait;
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::text;
-use kube_api_schema::pointer::Reach;
+use kube_api_schema::pointer::ValueExt;
 use kube_api_storage::user::User;
 use serde_json::Value;
 
@@ -15,25 +16,25 @@ use crate::policy::auth::{Authorizer, Question};
 
 const GROUP: &str = "certificates.k8s.io";
 
-/// The plugin for one verb.
+/// An admission plugin that checks one verb on the `signers` resource.
 #[derive(Debug)]
-struct SignerRights {
+struct SignerAuthorization {
     name: &'static str,
     verb: &'static str,
     authorizer: Arc<dyn Authorizer>,
 }
 
-pub(super) fn steps(authorizer: &Arc<dyn Authorizer>) -> [Arc<dyn Admission>; 3] {
+pub(super) fn plugins(authorizer: &Arc<dyn Authorizer>) -> [Arc<dyn Admission>; 3] {
     [
         ("CertificateApproval", "approve"),
         ("CertificateSigning", "sign"),
         ("ClusterTrustBundleAttest", "attest"),
     ]
-    .map(|(name, verb)| Arc::new(SignerRights { name, verb, authorizer: Arc::clone(authorizer) }) as _)
+    .map(|(name, verb)| Arc::new(SignerAuthorization { name, verb, authorizer: Arc::clone(authorizer) }) as _)
 }
 
-/// What a write does for a signer: the verb, and what it is called in refusals.
-fn act(review: &Review<'_>) -> Option<(&'static str, &'static str)> {
+/// Returns the signer verb that a request needs, and its wording for the denial message.
+fn required_verb(review: &Review<'_>) -> Option<(&'static str, &'static str)> {
     if review.kind.group != GROUP || review.operation == Operation::Delete {
         return None;
     }
@@ -48,13 +49,13 @@ fn act(review: &Review<'_>) -> Option<(&'static str, &'static str)> {
 }
 
 #[async_trait]
-impl Admission for SignerRights {
+impl Admission for SignerAuthorization {
     fn name(&self) -> &str {
         self.name
     }
 
     fn handles(&self, review: &Review<'_>) -> bool {
-        act(review).is_some_and(|(verb, _)| verb == self.verb)
+        required_verb(review).is_some_and(|(verb, _)| verb == self.verb)
     }
 
     async fn validate(
@@ -64,31 +65,42 @@ impl Admission for SignerRights {
         old: Option<&Value>,
         _lookup: &dyn Lookup,
     ) -> Result<()> {
-        let (Some((verb, what)), Some(object)) = (act(review), object) else { return Ok(()) };
-        if verb == "sign" && old.is_some_and(|old| said(old) == said(object)) {
+        let (Some((verb, description)), Some(object)) = (required_verb(review), object) else {
+            return Ok(());
+        };
+        if verb == "sign" && old.is_some_and(|old| signer_fields(old) == signer_fields(object)) {
             return Ok(());
         }
-        // A request keeps its signer, whatever the client says.
+        // Take a CSR's signer from the stored object, so that the client cannot substitute another.
         let signer = text(if verb == "attest" { object } else { old.unwrap_or(object) }, "/spec/signerName");
-        if (verb == "attest" && signer.is_empty()) || may(&*self.authorizer, review.user, verb, signer).await
+        if (verb == "attest" && signer.is_empty())
+            || is_authorized_for_signer(&*self.authorizer, review.user, verb, signer).await
         {
             return Ok(());
         }
-        Err(Error::forbidden(review.target(), format!("user not permitted to {what} signerName {signer:?}")))
+        Err(Error::forbidden(
+            review.target(),
+            format!("user not permitted to {description} signerName {signer:?}"),
+        ))
     }
 }
 
-/// What signers say about a request.
-fn said(request: &Value) -> [Option<&Value>; 2] {
-    ["/status/certificate", "/status/conditions"].map(|part| request.at(part))
+/// Returns the CSR status fields that a signer sets: the certificate and the conditions.
+fn signer_fields(request: &Value) -> [Option<&Value>; 2] {
+    ["/status/certificate", "/status/conditions"].map(|pointer| request.at(pointer))
 }
 
-/// Whether somebody has a right on a signer, by its name or as one of its domain.
-pub(super) async fn may(authorizer: &dyn Authorizer, user: &User, verb: &str, signer: &str) -> bool {
+/// Whether a user may perform `verb` on a signer, by its exact name or by the wildcard `DOMAIN/*`.
+pub(super) async fn is_authorized_for_signer(
+    authorizer: &dyn Authorizer,
+    user: &User,
+    verb: &str,
+    signer: &str,
+) -> bool {
     let domain = signer.split('/').next().unwrap_or_default();
     for name in [signer.to_owned(), format!("{domain}/*")] {
-        let question = Question::of_resource(user, verb, [GROUP, "signers", ""], "", &name);
-        if authorizer.judge(&question).await.is_allowed() {
+        let attributes = Question::of_resource(user, verb, [GROUP, "signers", ""], "", &name);
+        if authorizer.judge(&attributes).await.is_allowed() {
             return true;
         }
     }

@@ -1,4 +1,4 @@
-//! When a device got its taint, from which tolerations count their seconds.
+//! Defaults `timeAdded` on device taints, the time from which `tolerationSeconds` is counted.
 
 use async_trait::async_trait;
 use kube_api_clock::Clock;
@@ -9,9 +9,10 @@ use serde_json::Value;
 
 use super::{Admission, Review};
 
-const TIME: &str = "timeAdded";
+const TIME_ADDED: &str = "timeAdded";
 
-/// A default of upstream's from 1.36 on, which is here because it needs the clock.
+/// Sets `timeAdded` on device taints from 1.36 on. Upstream does this in defaulting; here it is an admission
+/// plugin because it needs the clock.
 #[derive(Debug)]
 pub(super) struct DeviceTaintTimes(pub(super) Clock);
 
@@ -33,26 +34,28 @@ impl Admission for DeviceTaintTimes {
     ) -> Result<()> {
         let (now, old) = (Value::from(self.0.rfc3339()), &old.unwrap_or_default()["spec"]);
         if let Some(taint) = object.pointer_mut("/spec/taint") {
-            stamp(taint, &old["taint"], &now);
+            default_time_added(taint, &old["taint"], &now);
         }
         for device in object.pointer_mut("/spec/devices").and_then(Value::as_array_mut).into_iter().flatten()
         {
             let before =
                 old["devices"].as_array().into_iter().flatten().find(|it| it["name"] == device["name"]);
-            let known = before.and_then(|it| it["taints"].as_array()).map_or(&[][..], Vec::as_slice);
+            let old_taints = before.and_then(|it| it["taints"].as_array()).map_or(&[][..], Vec::as_slice);
             for taint in device.get_mut("taints").and_then(Value::as_array_mut).into_iter().flatten() {
                 let same =
-                    known.iter().find(|it| it["key"] == taint["key"] && it["effect"] == taint["effect"]);
-                stamp(taint, same.unwrap_or_default(), &now);
+                    old_taints.iter().find(|it| it["key"] == taint["key"] && it["effect"] == taint["effect"]);
+                default_time_added(taint, same.unwrap_or_default(), &now);
             }
         }
         Ok(())
     }
 }
 
-/// A time that the writer has not chosen is the old one, or with another effect the present.
-fn stamp(taint: &mut Value, old: &Value, now: &Value) {
-    if taint.is_object() && (taint[TIME].is_null() || taint[TIME] == old[TIME]) {
-        taint[TIME] = old.get(TIME).filter(|_| taint["effect"] == old["effect"]).unwrap_or(now).clone();
+/// Defaults `timeAdded` unless the client changed it. Keeps the old time if the effect is unchanged, and
+/// otherwise uses `now`.
+fn default_time_added(taint: &mut Value, old: &Value, now: &Value) {
+    if taint.is_object() && (taint[TIME_ADDED].is_null() || taint[TIME_ADDED] == old[TIME_ADDED]) {
+        taint[TIME_ADDED] =
+            old.get(TIME_ADDED).filter(|_| taint["effect"] == old["effect"]).unwrap_or(now).clone();
     }
 }

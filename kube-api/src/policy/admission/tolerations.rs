@@ -1,15 +1,16 @@
-//! Two lists of tolerations in one.
+//! Merges two lists of tolerations.
 
 use serde_json::Value;
 
-/// All of them but those that others make redundant; of equal ones the first stays.
+/// Concatenates the lists, and drops each toleration that another one makes redundant. Of equal tolerations,
+/// the first is kept.
 pub(super) fn merge(mut first: Vec<Value>, second: Vec<Value>) -> Vec<Value> {
     first.extend(second);
     let mut merged: Vec<Value> = Vec::new();
     for (at, toleration) in first.iter().enumerate() {
-        let mut later = first.iter().skip(at + 1).filter(|other| !same(other, toleration));
-        let redundant = merged.iter().any(|other| covers(other, toleration))
-            || later.any(|other| covers(other, toleration));
+        let mut later = first.iter().skip(at + 1).filter(|other| !is_equal(other, toleration));
+        let redundant = merged.iter().any(|other| is_superset(other, toleration))
+            || later.any(|other| is_superset(other, toleration));
         if !redundant {
             merged.push(toleration.clone());
         }
@@ -25,17 +26,17 @@ fn seconds(toleration: &Value) -> Option<i64> {
     toleration.get("tolerationSeconds").and_then(Value::as_i64)
 }
 
-fn same(a: &Value, b: &Value) -> bool {
+fn is_equal(a: &Value, b: &Value) -> bool {
     seconds(a) == seconds(b)
         && ["key", "operator", "value", "effect"].iter().all(|key| text(a, key) == text(b, key))
 }
 
-/// Whether whatever `narrow` tolerates is tolerated by `wide`, for as long at least.
-fn covers(wide: &Value, narrow: &Value) -> bool {
+/// Whether `wide` tolerates every taint that `narrow` does, for at least as long.
+fn is_superset(wide: &Value, narrow: &Value) -> bool {
     let equal = |key: &str| text(wide, key) == text(narrow, key);
     let empty = |key: &str| text(wide, key).is_empty();
     let every_key = empty("key") && text(wide, "operator") == "Exists";
-    let lasts = match (text(wide, "effect"), seconds(wide)) {
+    let lasts_as_long = match (text(wide, "effect"), seconds(wide)) {
         ("NoExecute", Some(most)) => seconds(narrow).is_some_and(|seconds| seconds <= most),
         _ => true,
     };
@@ -44,8 +45,8 @@ fn covers(wide: &Value, narrow: &Value) -> bool {
         "Exists" => true,
         _ => false,
     };
-    same(wide, narrow)
-        || ((equal("key") || every_key) && (equal("effect") || empty("effect")) && lasts && values)
+    is_equal(wide, narrow)
+        || ((equal("key") || every_key) && (equal("effect") || empty("effect")) && lasts_as_long && values)
 }
 
 #[cfg(test)]
@@ -55,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_widest_stay() {
+    fn toleration_merge_drops_redundant_entries() {
         let one = |key: &str, operator: &str, value: &str, effect: &str| json!({"key": key, "operator": operator, "value": value, "effect": effect});
         let all = json!({"operator": "Exists"});
         let (exists, equal) = (one("a", "Exists", "", "NoSchedule"), one("a", "Equal", "1", "NoSchedule"));

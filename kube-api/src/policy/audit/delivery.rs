@@ -1,22 +1,22 @@
-//! How events get where they belong.
+//! Settings for delivering audit events to a backend: mode, batching, throttling and truncation.
 
 use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-/// When events are handed on, under the names of upstream's flags `--audit-…-mode`.
+/// The delivery mode of an audit backend, as in upstream's `--audit-log-mode` and `--audit-webhook-mode`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum DeliveryMode {
-    /// `batch`: they wait in a queue, and no request waits for them.
+    /// `batch`: events are buffered and sent asynchronously, so requests never wait for them.
     Batch,
-    /// `blocking`: an answer waits for its events, and is given also if they are lost.
+    /// `blocking`: a response waits for its events, and is sent even if they cannot be delivered.
     Blocking,
-    /// `blocking-strict`: the same, but a request whose first event is lost is refused.
+    /// `blocking-strict`: like `blocking`, but a request fails if its `RequestReceived` event cannot be delivered.
     BlockingStrict,
 }
 
-/// Another word than the name of a mode.
+/// The error for a string that is not the name of a delivery mode.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("invalid audit mode {0:?}, allowed modes are batch, blocking and blocking-strict")]
 pub struct UnknownDelivery(String);
@@ -42,69 +42,71 @@ impl fmt::Display for DeliveryMode {
     }
 }
 
-/// How often batches are handed on.
+/// A rate limit for batches of audit events.
 #[derive(Debug, Clone, Copy, PartialEq)]
 #[non_exhaustive]
 pub struct Throttle {
-    /// Batches a second.
+    /// The average number of batches per second (QPS).
     pub per_second: f64,
-    /// Batches at once after a pause.
+    /// The maximum number of batches sent at once after an idle period.
     pub burst: u32,
 }
 
 impl Throttle {
-    /// So many batches a second, and so many at once after a pause.
+    /// Creates a rate limit from a QPS and a burst size.
     pub fn new(per_second: f64, burst: u32) -> Self {
         Self { per_second, burst }
     }
 }
 
-/// What is done about large events.
+/// Size limits for audit events and batches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Truncation {
-    /// Bytes of an event; a larger one loses the bodies of request and answer, and is lost if it is still too large.
+    /// The maximum size of an event, in bytes. A larger event loses its request and response bodies, and is
+    /// dropped if it is still too large.
     pub event_bytes: usize,
-    /// Bytes of a batch.
+    /// The maximum size of a batch, in bytes.
     pub batch_bytes: usize,
 }
 
 impl Truncation {
-    /// At most so many bytes of an event and of a batch.
+    /// Creates size limits for an event and for a batch, in bytes.
     pub fn new(event_bytes: usize, batch_bytes: usize) -> Self {
         Self { event_bytes, batch_bytes }
     }
 }
 
-/// Upstream's limits: 100 KiB and 10 MiB.
+/// Upstream's limits: 100 KiB per event and 10 MiB per batch.
 impl Default for Truncation {
     fn default() -> Self {
         Self::new(100 * 1024, 10 * 1024 * 1024)
     }
 }
 
-/// How events are handed on. What is about batches means nothing in the blocking modes.
+/// The delivery settings of an audit backend. The batch settings are ignored in the blocking modes.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Delivery {
-    /// Whether requests wait for it.
+    /// Whether events are batched or block the request.
     pub mode: DeliveryMode,
-    /// Events that may wait; what comes when there are so many is lost. Default: 10,000.
+    /// The maximum number of buffered events. Further events are dropped. Default: 10,000.
     pub buffer_events: usize,
-    /// Bytes that they may have together. Default: 64 MiB.
+    /// The maximum total size of buffered events, in bytes. Default: 64 MiB.
     pub buffer_bytes: usize,
-    /// Events in a batch.
+    /// The maximum number of events in a batch.
     pub batch_events: usize,
-    /// How long a batch waits for more events.
+    /// The maximum time that an incomplete batch waits for more events.
     pub batch_wait: Duration,
-    /// How fast batches follow each other; `None`: as they come.
+    /// The rate limit for batches, or `None` for no limit.
     pub throttle: Option<Throttle>,
-    /// Limits of events and batches; `None`: none but that of the buffer. Default: none, as upstream.
+    /// The size limits for events and batches, or `None` for no limit other than the buffer's. Default: none,
+    /// as upstream.
     pub truncation: Option<Truncation>,
 }
 
 impl Delivery {
-    /// What upstream does for a log: every answer waits until its events are written.
+    /// Returns upstream's defaults for the log backend: every response blocks until its events are written.
     pub fn to_log() -> Self {
         Self {
             mode: DeliveryMode::Blocking,
@@ -117,7 +119,8 @@ impl Delivery {
         }
     }
 
-    /// What upstream does for a webhook: up to 400 events at a time, twice a minute at least and ten times a second at most.
+    /// Returns upstream's defaults for the webhook backend: batches of up to 400 events, sent after at most
+    /// 30 seconds and throttled to 10 per second.
     pub fn to_webhook() -> Self {
         Self {
             mode: DeliveryMode::Batch,
@@ -128,10 +131,10 @@ impl Delivery {
         }
     }
 
-    /// Whether the settings make sense together.
+    /// Validates the delivery settings.
     ///
     /// # Errors
-    /// What does not, in upstream's words.
+    /// Returns upstream's message for the first invalid setting.
     pub fn validate(&self) -> Result<(), String> {
         if let Some(Truncation { event_bytes, batch_bytes }) = self.truncation {
             if event_bytes == 0 {
@@ -149,14 +152,14 @@ impl Delivery {
             return Ok(());
         }
         let (qps, burst) = self.throttle.map_or((1.0, 1), |throttle| (throttle.per_second, throttle.burst));
-        let wrong = [
+        let invalid = [
             ("buffer size", self.buffer_events == 0 || self.buffer_bytes == 0),
             ("max batch size", self.batch_events == 0),
             ("throttle QPS", !(qps > 0.0 && qps.is_finite())),
             ("throttle burst", burst == 0),
         ];
-        match wrong.iter().find(|(_, wrong)| *wrong) {
-            Some((what, _)) => Err(format!("invalid audit batch {what}, must be a positive number")),
+        match invalid.iter().find(|(_, invalid)| *invalid) {
+            Some((setting, _)) => Err(format!("invalid audit batch {setting}, must be a positive number")),
             None => Ok(()),
         }
     }

@@ -1,4 +1,4 @@
-//! What an audit log says about a request.
+//! The audit event types of `audit.k8s.io/v1`.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -10,133 +10,133 @@ use kube_api_storage::user::User;
 use serde::{Serialize, Serializer};
 use serde_json::Value;
 
-/// How much is told about a request.
+/// The audit level, which sets how much of a request is recorded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 #[non_exhaustive]
 pub enum Level {
-    /// Nothing.
+    /// Records no events.
     None,
-    /// Who, when, what about, and how it ended.
+    /// Records request metadata (user, time, resource, verb and response status), but no bodies.
     Metadata,
-    /// And the body of the request.
+    /// Records the metadata and the request body.
     Request,
-    /// And that of the answer.
+    /// Records the metadata and both the request and the response body.
     RequestResponse,
 }
 
-/// How far a request is.
+/// The stage of request handling at which an audit event is generated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize)]
 #[non_exhaustive]
 pub enum Stage {
-    /// It is known who asks for what, and nothing was done yet.
+    /// The request has been received and authenticated, but not yet handled.
     RequestReceived,
-    /// The answer to a long request (a watch, a log that is followed) begins.
+    /// The response to a long-running request, such as a watch or a followed log, has started.
     ResponseStarted,
-    /// The answer is complete.
+    /// The response is complete.
     ResponseComplete,
-    /// The server has failed over it.
+    /// The handler panicked.
     Panic,
 }
 
-/// One event, of the kind `Event` in `audit.k8s.io/v1`.
+/// An audit event: the kind `Event` in `audit.k8s.io/v1`.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct Event {
-    /// How much it tells.
+    /// The audit level at which the event was generated.
     pub level: Level,
     /// The audit ID, shared by all events of one request and sent in the `Audit-Id` response header.
     #[serde(rename = "auditID")]
     pub audit_id: String,
-    /// When in the request's life it was made.
+    /// The request stage at which the event was generated.
     pub stage: Stage,
-    /// Path and parameters as the client has sent them.
+    /// The request's path and query, as sent by the client.
     #[serde(rename = "requestURI")]
     pub request_uri: String,
-    /// What the client wants to do, in the words of rules; the method in lower case for what is no resource.
+    /// The Kubernetes verb, or the lower-case HTTP method for a non-resource request.
     pub verb: String,
-    /// Who asks.
+    /// The authenticated user.
     #[serde(serialize_with = "user")]
     pub user: User,
-    /// For whom they ask, if for somebody else.
+    /// The impersonated user, if any.
     #[serde(serialize_with = "acting", skip_serializing_if = "Option::is_none")]
     pub impersonated_user: Option<User>,
-    /// The verb of the constrained impersonation that has allowed that, such as `impersonate:user-info`.
+    /// The constrained impersonation verb that allowed the impersonation, such as `impersonate:user-info`.
     #[serde(
         rename = "authenticationMetadata",
         serialize_with = "constrained",
         skip_serializing_if = "Option::is_none"
     )]
     pub impersonation_constraint: Option<String>,
-    /// Where the request comes from: what proxies have said, and the other end of the connection last.
+    /// The source IPs: those reported by proxy headers first, and the connection's peer address last.
     #[serde(rename = "sourceIPs", skip_serializing_if = "Vec::is_empty")]
     pub source_ips: Vec<IpAddr>,
-    /// What the client calls itself; not to be trusted.
+    /// The client's `User-Agent` header, which is untrusted.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub user_agent: String,
-    /// What the request is about, if it is a resource.
+    /// The object or collection that the request targets, for a resource request.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub object_ref: Option<ObjectReference>,
-    /// How it ended.
+    /// The status of the response.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub response_status: Option<ResponseStatus>,
-    /// The request's body.
+    /// The request body.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub request_object: Option<Value>,
-    /// The answer's body.
+    /// The response body.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub response_object: Option<Value>,
-    /// When the request came.
+    /// The time when the request arrived.
     #[serde(serialize_with = "micros")]
     pub request_received_timestamp: Timestamp,
-    /// When the stage began.
+    /// The time when the request reached this stage.
     #[serde(serialize_with = "micros")]
     pub stage_timestamp: Timestamp,
-    /// What authorization and admission add.
+    /// The annotations added by authorization and admission.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub annotations: BTreeMap<String, String>,
 }
 
-/// The object or collection that a request is about. What is not known is empty.
+/// The object or collection that a request targets. Unknown fields are empty.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct ObjectReference {
-    /// Plural of the kind.
+    /// The plural resource name.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub resource: String,
-    /// Where it is.
+    /// The object's namespace.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub namespace: String,
-    /// Its name.
+    /// The object's name.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub name: String,
-    /// The uid that the client has sent.
+    /// The UID in the request body.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub uid: String,
-    /// The group; empty for the core group.
+    /// The API group, or empty for the core group.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub api_group: String,
-    /// The version of the group.
+    /// The API version within the group.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub api_version: String,
-    /// The version of the object that the client has sent.
+    /// The resourceVersion in the request body.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub resource_version: String,
-    /// The part of the object.
+    /// The subresource, if any.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub subresource: String,
 }
 
-/// How a request ended.
+/// The response status recorded in an audit event.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 #[non_exhaustive]
 pub struct ResponseStatus {
-    pub(super) metadata: Nothing,
-    /// `Success` or `Failure`, if the answer says so.
+    pub(super) metadata: EmptyMetadata,
+    /// `Success` or `Failure`, if the response is a `Status`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub status: String,
-    /// What went wrong, for people.
+    /// A human-readable description of the failure.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub message: String,
     /// The machine-readable reason for the failure.
@@ -145,22 +145,22 @@ pub struct ResponseStatus {
     /// The details of the failure.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub details: Option<Value>,
-    /// The HTTP status code; 0 before there is one.
+    /// The HTTP status code, or 0 before a response exists.
     #[serde(skip_serializing_if = "is_zero")]
     pub code: u16,
 }
 
-/// The metadata of a `Status`, which has none.
+/// The always empty `metadata` of a `Status`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
-pub(super) struct Nothing {}
+pub(super) struct EmptyMetadata {}
 
 impl ResponseStatus {
-    /// A code, and what a `Status` says besides.
+    /// Builds a response status from an HTTP code and an optional `Status` body.
     pub(super) fn new(code: u16, status: Option<&Value>) -> Self {
         let Some(status) = status else { return Self { code, ..Self::default() } };
-        let part = |pointer| text(status, pointer).to_owned();
+        let field = |pointer| text(status, pointer).to_owned();
         let details = status.get("details").filter(|details| details.is_object()).cloned();
-        let (status, message, reason) = (part("/status"), part("/message"), part("/reason"));
+        let (status, message, reason) = (field("/status"), field("/message"), field("/reason"));
         Self { status, message, reason, details, code, ..Self::default() }
     }
 }
@@ -170,12 +170,12 @@ fn constrained<S: Serializer>(verb: &Option<String>, serializer: S) -> Result<S:
 }
 
 impl Event {
-    /// The event as JSON, in one line.
+    /// Serializes the event as a single line of JSON.
     pub fn to_json(&self) -> Bytes {
         const HEAD: &[u8] = br#"{"kind":"Event","apiVersion":"audit.k8s.io/v1""#;
         let mut out = Vec::with_capacity(1024);
         out.extend_from_slice(HEAD);
-        // All keys are texts, and writing to a Vec does not fail.
+        // Serialization cannot fail: all keys are strings, and the output is a `Vec`.
         let _ = serde_json::to_writer(&mut out, self);
         if let Some(open) = out.get_mut(HEAD.len()) {
             *open = b',';
@@ -186,7 +186,7 @@ impl Event {
 
 fn user<S: Serializer>(user: &User, serializer: S) -> Result<S::Ok, S::Error> {
     #[derive(Serialize)]
-    struct Info<'u> {
+    struct UserInfo<'u> {
         #[serde(skip_serializing_if = "str::is_empty")]
         username: &'u str,
         #[serde(skip_serializing_if = "str::is_empty")]
@@ -196,13 +196,13 @@ fn user<S: Serializer>(user: &User, serializer: S) -> Result<S::Ok, S::Error> {
         #[serde(skip_serializing_if = "BTreeMap::is_empty")]
         extra: &'u BTreeMap<String, Vec<String>>,
     }
-    Info { username: &user.name, uid: &user.uid, groups: &user.groups, extra: &user.extra }
+    UserInfo { username: &user.name, uid: &user.uid, groups: &user.groups, extra: &user.extra }
         .serialize(serializer)
 }
 
-fn acting<S: Serializer>(somebody: &Option<User>, serializer: S) -> Result<S::Ok, S::Error> {
-    match somebody {
-        Some(somebody) => user(somebody, serializer),
+fn acting<S: Serializer>(impersonated: &Option<User>, serializer: S) -> Result<S::Ok, S::Error> {
+    match impersonated {
+        Some(impersonated) => user(impersonated, serializer),
         None => serializer.serialize_none(),
     }
 }

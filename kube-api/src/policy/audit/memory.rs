@@ -1,4 +1,4 @@
-//! Events in memory.
+//! An in-memory audit sink.
 
 use std::collections::VecDeque;
 
@@ -7,15 +7,14 @@ use parking_lot::Mutex;
 
 use super::{AuditError, AuditSink, Event};
 
-/// How many events are kept.
-const KEPT: usize = 1_000;
+const MAX_EVENTS: usize = 1_000;
 
-/// Keeps the last 1,000 events, for tests.
+/// An audit sink that keeps the last 1,000 events in memory, for tests.
 #[derive(Debug, Default)]
 pub struct MemorySink(Mutex<VecDeque<Event>>);
 
 impl MemorySink {
-    /// The events since this was last asked, in the order that they came in.
+    /// Removes and returns the recorded events, oldest first.
     pub fn take(&self) -> Vec<Event> {
         self.0.lock().drain(..).collect()
     }
@@ -25,7 +24,7 @@ impl MemorySink {
 impl AuditSink for MemorySink {
     async fn record(&self, event: &Event) -> Result<(), AuditError> {
         let mut events = self.0.lock();
-        if events.len() == KEPT {
+        if events.len() == MAX_EVENTS {
             events.pop_front();
         }
         events.push_back(event.clone());

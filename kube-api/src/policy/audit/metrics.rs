@@ -1,4 +1,4 @@
-//! What is counted about audit events.
+//! Prometheus metrics for audit logging.
 
 use std::sync::Arc;
 
@@ -12,19 +12,20 @@ use prometheus_client::registry::Registry;
 
 use super::{AuditSink, Level};
 
-/// See the module.
+/// The counters for audit events, audit levels and rejected requests.
 #[derive(Debug, Default)]
 pub(crate) struct AuditMetrics {
-    /// Events that were made.
+    /// The number of audit events generated.
     pub(super) events: Counter,
-    /// Requests by the level that the policy has for them.
+    /// The number of requests, by the audit level that the policy assigned.
     pub(super) levels: Family<[(&'static str, &'static str); 1], Counter>,
-    /// Requests that were refused since their first event was lost.
+    /// The number of requests rejected because their first audit event could not be recorded.
     pub(super) rejected: Counter,
 }
 
 impl AuditMetrics {
-    /// Counters that a registry shows, with what this sink has lost.
+    /// Creates the counters and registers them, along with a collector for the sink's dropped events and
+    /// queue size.
     pub(crate) fn register(registry: &mut Registry, sink: &Arc<dyn AuditSink>) -> Self {
         let metrics = Self::default();
         let help = "Counter of audit events generated and sent to the audit backend";
@@ -33,11 +34,11 @@ impl AuditMetrics {
         registry.register("apiserver_audit_level", help, metrics.levels.clone());
         let help = "Counter of apiserver requests rejected due to an error in audit logging backend";
         registry.register("apiserver_audit_requests_rejected", help, metrics.rejected.clone());
-        registry.register_collector(Box::new(Lost(Arc::clone(sink))));
+        registry.register_collector(Box::new(SinkCollector(Arc::clone(sink))));
         metrics
     }
 
-    pub(super) fn level(&self, level: Level) {
+    pub(super) fn record_level(&self, level: Level) {
         let name = match level {
             Level::None => "None",
             Level::Metadata => "Metadata",
@@ -48,25 +49,25 @@ impl AuditMetrics {
     }
 }
 
-/// Asks a sink whenever somebody reads.
+/// A collector that reads a sink's dropped events and queue size on each scrape.
 #[derive(Debug)]
-struct Lost(Arc<dyn AuditSink>);
+struct SinkCollector(Arc<dyn AuditSink>);
 
-impl Collector for Lost {
+impl Collector for SinkCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), std::fmt::Error> {
         let help = "Counter of audit events that failed to be audited properly. Plugin identifies the plugin affected by the error";
         let mut family =
             encoder.encode_descriptor("apiserver_audit_error", help, None, MetricType::Counter)?;
-        for (part, lost) in self.0.lost() {
-            let labels = [("plugin", part)];
+        for (plugin, lost) in self.0.lost() {
+            let labels = [("plugin", plugin)];
             ConstCounter::new(lost).encode(family.encode_family(&labels)?)?;
         }
         let (name, help) =
             ("apiserver_audit_queue_bytes", "Audit events that wait or are on their way, in bytes");
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
-        for (part, bytes) in self.0.waiting() {
+        for (plugin, bytes) in self.0.waiting() {
             ConstGauge::new(i64::try_from(bytes).unwrap_or(i64::MAX))
-                .encode(family.encode_family(&[("plugin", part)])?)?;
+                .encode(family.encode_family(&[("plugin", plugin)])?)?;
         }
         Ok(())
     }

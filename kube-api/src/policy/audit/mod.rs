@@ -25,9 +25,9 @@
 //! - An event is emitted when a request is received, when the response to a long-running request starts, and when a
 //!   response is complete, even if the client has disconnected. A session over an upgraded connection is logged as
 //!   complete once it has started.
-//! - Requests that fail authentication are logged too, with what they attempted.
-//! - Lost events are counted (`apiserver_audit_error_total`) and reported in the server's own log, without their
-//!   content.
+//! - Requests that fail authentication are logged too, with the authentication methods that they attempted.
+//! - Dropped events are counted (`apiserver_audit_error_total`) and reported in the server's own log, without
+//!   their content.
 //! - Events contain no secrets, whatever the policy says: those about Secrets, tokens and token reviews have the level
 //!   `Metadata` at most, and an access token in a URL is omitted. Upstream logs them if the policy says so.
 //! - Buffers are bounded in bytes ([`Delivery`]), and so is the part of a response that an event holds.
@@ -35,13 +35,13 @@
 //! # Limits
 //! - In a webhook's kubeconfig, a proxy, a TLS server name and an exec credential plugin are ignored.
 
+mod backend;
 mod delivery;
+mod dropped;
 mod event;
 mod log;
-mod losses;
 mod memory;
 mod metrics;
-mod outlet;
 mod policy;
 mod queue;
 mod rule;
@@ -60,4 +60,4 @@ pub use policy::{Policy, PolicyError};
 pub use sink::{AuditError, AuditSink};
 pub use webhook::{WebhookConfig, webhook};
 
-pub(crate) use trail::{Auditing, Trail};
+pub(crate) use trail::{AuditContext, Auditor};

@@ -1,4 +1,4 @@
-//! Which requests are told about, and how much.
+//! The audit policy, which selects the requests to record and their audit level.
 
 use kube_api_schema::decode::{MediaType, decode};
 use kube_api_schema::field::FieldError;
@@ -7,37 +7,38 @@ use kube_api_storage::request::RequestInfo;
 use kube_api_storage::user::User;
 use serde_json::Value;
 
-use super::rule::{self, Rule, stages};
+use super::rule::{self, AuditRule, parse_omit_stages};
 use super::{Level, Stage};
 use crate::policy::auth::Attributes;
 
-/// Why a file is no audit policy, in upstream's words.
+/// An invalid audit policy, with upstream's error message.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct PolicyError(String);
 
-/// A `Policy` of `audit.k8s.io/v1`: the first rule that matches a request decides, and what no rule matches is not told about.
+/// An `audit.k8s.io/v1` `Policy`. The first rule that matches a request sets its level, and a request that
+/// matches no rule is not recorded.
 #[derive(Debug, Clone)]
 pub struct Policy {
-    rules: Vec<Rule>,
+    rules: Vec<AuditRule>,
 }
 
-/// What is told about one request.
+/// The audit level and omissions that the policy assigns to one request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Scope {
+pub(super) struct RequestAuditConfig {
     pub(super) level: Level,
-    /// A bit for each stage that makes no event.
-    pub(super) omitted: u8,
+    /// A bit mask of the stages that generate no event.
+    pub(super) omitted_stages: u8,
     pub(super) omits_managed_fields: bool,
 }
 
-impl Scope {
-    pub(super) fn has(self, stage: Stage) -> bool {
-        self.omitted & bit(stage) == 0
+impl RequestAuditConfig {
+    pub(super) fn records_stage(self, stage: Stage) -> bool {
+        self.omitted_stages & stage_bit(stage) == 0
     }
 }
 
-pub(super) fn bit(stage: Stage) -> u8 {
+pub(super) fn stage_bit(stage: Stage) -> u8 {
     match stage {
         Stage::RequestReceived => 1,
         Stage::ResponseStarted => 2,
@@ -47,15 +48,15 @@ pub(super) fn bit(stage: Stage) -> u8 {
 }
 
 impl Policy {
-    /// Everything at one level, but for the stage `RequestReceived`.
+    /// Creates a policy that records every request at `level`, omitting the `RequestReceived` stage.
     pub fn everything(level: Level) -> Self {
-        Self { rules: vec![Rule::everything(level, bit(Stage::RequestReceived))] }
+        Self { rules: vec![AuditRule::everything(level, stage_bit(Stage::RequestReceived))] }
     }
 
-    /// Reads a file, YAML or JSON.
+    /// Parses a policy from YAML or JSON.
     ///
     /// # Errors
-    /// If it is no policy, or one that makes no sense.
+    /// Fails if the text is not a valid audit policy.
     pub fn from_yaml(text: &str) -> Result<Self, PolicyError> {
         let decoded = decode(text.as_bytes(), MediaType::Yaml);
         let value = decoded.map_err(|error| PolicyError(format!("failed decoding: {error}")))?.value;
@@ -69,11 +70,14 @@ impl Policy {
             return Err(PolicyError(found));
         }
         let mut errors = Vec::new();
-        let omitted = stages(&mut errors, policy, "omitStages");
-        let omits = policy.get("omitManagedFields").is_some_and(|omits| *omits == true);
+        let omitted_stages = parse_omit_stages(&mut errors, policy, "omitStages");
+        let omits_managed_fields =
+            policy.get("omitManagedFields").is_some_and(|omits_managed_fields| *omits_managed_fields == true);
         let rules = policy.get("rules").and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default();
-        let read = |(at, rule)| rule::read(&mut errors, rule, &format!("rules[{at}]"), (omitted, omits));
-        let rules: Vec<Rule> = rules.iter().enumerate().map(read).collect();
+        let read = |(at, rule)| {
+            rule::parse(&mut errors, rule, &format!("rules[{at}]"), (omitted_stages, omits_managed_fields))
+        };
+        let rules: Vec<AuditRule> = rules.iter().enumerate().map(read).collect();
         let lines: Vec<String> = errors.iter().map(FieldError::to_string).collect();
         match lines.as_slice() {
             [] if rules.is_empty() => Err(PolicyError("loaded illegal policy with 0 rules".to_owned())),
@@ -83,24 +87,26 @@ impl Policy {
         }
     }
 
-    /// How much is told about a request.
+    /// Returns the audit level for a request.
     pub fn level(&self, attributes: &Attributes) -> Level {
-        self.scope(&attributes.user, &attributes.info).level
+        self.audit_config(&attributes.user, &attributes.info).level
     }
 
-    pub(super) fn scope(&self, user: &User, info: &RequestInfo) -> Scope {
+    pub(super) fn audit_config(&self, user: &User, info: &RequestInfo) -> RequestAuditConfig {
         let rule = self.rules.iter().find(|rule| rule.matches(user, info));
-        let mut scope = rule
-            .map_or(Scope { level: Level::None, omitted: 0, omits_managed_fields: false }, |rule| rule.scope);
-        if is_secret(info) {
+        let mut scope = rule.map_or(
+            RequestAuditConfig { level: Level::None, omitted_stages: 0, omits_managed_fields: false },
+            |rule| rule.config,
+        );
+        if has_sensitive_body(info) {
             scope.level = scope.level.min(Level::Metadata);
         }
         scope
     }
 }
 
-/// Whether bodies of such requests, or their answers, have what nobody else may know.
-fn is_secret(info: &RequestInfo) -> bool {
+/// Whether the request or response bodies contain credentials: Secrets, service account tokens or TokenReviews.
+fn has_sensitive_body(info: &RequestInfo) -> bool {
     matches!(
         (info.group.as_str(), info.resource.as_str(), info.subresource.as_str()),
         ("", "secrets", _) | ("", "serviceaccounts", "token") | ("authentication.k8s.io", "tokenreviews", _)

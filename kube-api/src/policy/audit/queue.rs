@@ -1,4 +1,4 @@
-//! Events that wait until there are enough for a batch.
+//! Buffers audit events and sends them in batches.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,105 +7,117 @@ use bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use super::losses::Losses;
-use super::outlet::Outlet;
+use super::backend::AuditBackend;
+use super::dropped::DroppedEvents;
 use super::{Delivery, Throttle};
 
-/// Nothing waits longer than this, whatever the settings say.
-const LONGEST: Duration = Duration::from_secs(3600);
+/// The upper bound on the batch wait and the throttle interval, whatever the settings.
+const MAX_WAIT: Duration = Duration::from_secs(3600);
 
-/// A queue with a budget in bytes, which what is on its way counts against, too.
+/// An event queue with a budget in bytes, which also counts the batches in flight.
 #[derive(Debug)]
-pub(super) struct Queue {
-    sender: mpsc::Sender<Item>,
-    room: Arc<Semaphore>,
-    /// All the room that there is, in bytes.
-    size: usize,
+pub(super) struct BatchQueue {
+    sender: mpsc::Sender<QueueItem>,
+    budget: Arc<Semaphore>,
+    /// The total budget, in bytes.
+    capacity_bytes: usize,
 }
 
 #[derive(Debug)]
-enum Item {
-    Event(Line),
-    /// Says when all before it is gone.
+enum QueueItem {
+    Event(QueuedEvent),
+    /// A marker that is acknowledged once all earlier events have been sent.
     Flush(oneshot::Sender<()>),
 }
 
 #[derive(Debug)]
-struct Line {
+struct QueuedEvent {
     bytes: Bytes,
-    _room: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
-impl Queue {
-    /// Begins to hand on what comes, until the queue is gone and empty.
-    pub(super) fn start(outlet: Arc<dyn Outlet>, delivery: &Delivery, losses: Arc<Losses>) -> Self {
+impl BatchQueue {
+    /// Spawns the worker, which sends batches until the queue is dropped and drained.
+    pub(super) fn start(
+        backend: Arc<dyn AuditBackend>,
+        delivery: &Delivery,
+        dropped: Arc<DroppedEvents>,
+    ) -> Self {
         let (sender, receiver) = mpsc::channel(delivery.buffer_events.max(1));
         let size = delivery.buffer_bytes.min(Semaphore::MAX_PERMITS);
-        let room = Arc::new(Semaphore::new(size));
-        let places = outlet.at_once();
-        let ways = Arc::new(Semaphore::new(places));
-        let pace = delivery.throttle.map(Pace::new);
-        let worker = Worker { receiver, outlet, delivery: delivery.clone(), losses, ways, places, pace };
+        let budget = Arc::new(Semaphore::new(size));
+        let max_in_flight = backend.max_in_flight();
+        let in_flight = Arc::new(Semaphore::new(max_in_flight));
+        let rate_limiter = delivery.throttle.map(BatchRateLimiter::new);
+        let worker = BatchWorker {
+            receiver,
+            backend,
+            delivery: delivery.clone(),
+            dropped,
+            in_flight,
+            max_in_flight,
+            rate_limiter,
+        };
         tokio::spawn(worker.run());
-        Self { sender, room, size }
+        Self { sender, budget, capacity_bytes: size }
     }
 
-    /// Takes an event at once, or says why there is no room.
+    /// Enqueues an event without waiting. Fails if the buffer is full.
     pub(super) fn push(&self, bytes: Bytes) -> Result<(), &'static str> {
         let full = "audit buffer queue blocked";
         let size = u32::try_from(bytes.len()).map_err(|_| full)?;
-        let room = Arc::clone(&self.room).try_acquire_many_owned(size).map_err(|_| full)?;
-        self.sender.try_send(Item::Event(Line { bytes, _room: room })).map_err(|_| full)
+        let permit = Arc::clone(&self.budget).try_acquire_many_owned(size).map_err(|_| full)?;
+        self.sender.try_send(QueueItem::Event(QueuedEvent { bytes, _permit: permit })).map_err(|_| full)
     }
 
-    /// Bytes that wait or are on their way.
+    /// Returns the size of the queued and in-flight events, in bytes.
     pub(super) fn bytes(&self) -> usize {
-        self.size.saturating_sub(self.room.available_permits())
+        self.capacity_bytes.saturating_sub(self.budget.available_permits())
     }
 
     pub(super) async fn flush(&self) {
-        let (done, gone) = oneshot::channel();
-        if self.sender.send(Item::Flush(done)).await.is_ok() {
-            // An error says that the runtime ends.
-            let _ = gone.await;
+        let (done, flushed) = oneshot::channel();
+        if self.sender.send(QueueItem::Flush(done)).await.is_ok() {
+            // An error means that the runtime is shutting down.
+            let _ = flushed.await;
         }
     }
 }
 
-struct Worker {
-    receiver: mpsc::Receiver<Item>,
-    outlet: Arc<dyn Outlet>,
+struct BatchWorker {
+    receiver: mpsc::Receiver<QueueItem>,
+    backend: Arc<dyn AuditBackend>,
     delivery: Delivery,
-    losses: Arc<Losses>,
-    /// A permit for each batch that may be on its way.
-    ways: Arc<Semaphore>,
-    places: usize,
-    pace: Option<Pace>,
+    dropped: Arc<DroppedEvents>,
+    /// One permit for each batch that may be in flight.
+    in_flight: Arc<Semaphore>,
+    max_in_flight: usize,
+    rate_limiter: Option<BatchRateLimiter>,
 }
 
-impl Worker {
+impl BatchWorker {
     async fn run(mut self) {
         while let Some(first) = self.receiver.recv().await {
-            let (batch, asked) = self.collect(first).await;
-            for part in self.parts(batch) {
+            let (batch, flush_done) = self.collect_batch(first).await;
+            for part in self.split_batch(batch) {
                 self.send(part).await;
             }
-            if let Some(asked) = asked {
-                let all = u32::try_from(self.places).unwrap_or(u32::MAX);
-                let _ = self.ways.acquire_many(all).await;
-                let _ = asked.send(());
+            if let Some(flush_done) = flush_done {
+                let all = u32::try_from(self.max_in_flight).unwrap_or(u32::MAX);
+                let _ = self.in_flight.acquire_many(all).await;
+                let _ = flush_done.send(());
             }
         }
     }
 
-    /// A batch that begins with this, and who wants to know when it is gone.
-    async fn collect(&mut self, first: Item) -> (Vec<Line>, Option<oneshot::Sender<()>>) {
-        let deadline = Instant::now() + self.delivery.batch_wait.min(LONGEST);
+    /// Collects a batch that starts with `first`. Also returns the flush request that ended the batch, if any.
+    async fn collect_batch(&mut self, first: QueueItem) -> (Vec<QueuedEvent>, Option<oneshot::Sender<()>>) {
+        let deadline = Instant::now() + self.delivery.batch_wait.min(MAX_WAIT);
         let (mut batch, mut next) = (Vec::new(), Some(first));
         while let Some(item) = next {
             match item {
-                Item::Event(line) => batch.push(line),
-                Item::Flush(asked) => return (batch, Some(asked)),
+                QueueItem::Event(line) => batch.push(line),
+                QueueItem::Flush(flush_done) => return (batch, Some(flush_done)),
             }
             if batch.len() >= self.delivery.batch_events {
                 break;
@@ -115,10 +127,10 @@ impl Worker {
         (batch, None)
     }
 
-    /// The same in batches that are not too large.
-    fn parts(&self, batch: Vec<Line>) -> Vec<Vec<Line>> {
+    /// Splits a batch so that each part fits the batch size limit.
+    fn split_batch(&self, batch: Vec<QueuedEvent>) -> Vec<Vec<QueuedEvent>> {
         let limit = self.delivery.truncation.map_or(usize::MAX, |limits| limits.batch_bytes);
-        let (mut parts, mut size) = (Vec::<Vec<Line>>::new(), 0);
+        let (mut parts, mut size) = (Vec::<Vec<QueuedEvent>>::new(), 0);
         for line in batch {
             size += line.bytes.len();
             match parts.last_mut() {
@@ -132,44 +144,45 @@ impl Worker {
         parts
     }
 
-    async fn send(&mut self, batch: Vec<Line>) {
-        if let Some(pace) = &mut self.pace {
-            pace.wait().await;
+    async fn send(&mut self, batch: Vec<QueuedEvent>) {
+        if let Some(rate_limiter) = &mut self.rate_limiter {
+            rate_limiter.wait().await;
         }
-        let Ok(way) = Arc::clone(&self.ways).acquire_owned().await else { return };
-        let (outlet, losses) = (Arc::clone(&self.outlet), Arc::clone(&self.losses));
+        let Ok(permit) = Arc::clone(&self.in_flight).acquire_owned().await else { return };
+        let (backend, dropped) = (Arc::clone(&self.backend), Arc::clone(&self.dropped));
         let delivery = async move {
             let lines: Vec<Bytes> = batch.iter().map(|line| line.bytes.clone()).collect();
-            if let Err(why) = outlet.deliver(&lines).await {
-                losses.add(outlet.name(), lines.len(), &why);
+            if let Err(reason) = backend.deliver(&lines).await {
+                dropped.add(backend.name(), lines.len(), &reason);
             }
-            drop((batch, way));
+            drop((batch, permit));
         };
-        if self.places == 1 { delivery.await } else { drop(tokio::spawn(delivery)) }
+        if self.max_in_flight == 1 { delivery.await } else { drop(tokio::spawn(delivery)) }
     }
 }
 
-/// Keeps batches apart.
-struct Pace {
-    every: Duration,
-    /// How far ahead of its time a batch may be.
-    ahead: Duration,
-    /// When the next one is due.
-    due: Instant,
+/// A rate limiter that spaces out batches and allows bursts.
+struct BatchRateLimiter {
+    interval: Duration,
+    /// The burst allowance: the time by which a batch may be ahead of schedule.
+    burst_allowance: Duration,
+    /// The scheduled time of the next batch.
+    next_at: Instant,
 }
 
-impl Pace {
+impl BatchRateLimiter {
     fn new(throttle: Throttle) -> Self {
-        let every = Duration::try_from_secs_f64(1.0 / throttle.per_second).unwrap_or(LONGEST).min(LONGEST);
-        let ahead = every.saturating_mul(throttle.burst.saturating_sub(1));
-        Self { every, ahead, due: Instant::now() }
+        let interval =
+            Duration::try_from_secs_f64(1.0 / throttle.per_second).unwrap_or(MAX_WAIT).min(MAX_WAIT);
+        let burst_allowance = interval.saturating_mul(throttle.burst.saturating_sub(1));
+        Self { interval, burst_allowance, next_at: Instant::now() }
     }
 
     async fn wait(&mut self) {
-        self.due = self.due.max(Instant::now());
-        if let Some(early) = self.due.checked_sub(self.ahead) {
+        self.next_at = self.next_at.max(Instant::now());
+        if let Some(early) = self.next_at.checked_sub(self.burst_allowance) {
             sleep_until(early).await;
         }
-        self.due += self.every;
+        self.next_at += self.interval;
     }
 }

@@ -1,4 +1,4 @@
-//! One rule of a policy.
+//! Parses, validates and matches one rule of an audit policy.
 
 use kube_api_schema::field::FieldError;
 use kube_api_schema::names;
@@ -7,7 +7,7 @@ use kube_api_storage::request::RequestInfo;
 use kube_api_storage::user::User;
 use serde_json::Value;
 
-use super::policy::{Scope, bit};
+use super::policy::{RequestAuditConfig, stage_bit};
 use super::{Level, Stage};
 
 const LEVELS: [(&str, Level); 4] = [
@@ -22,7 +22,7 @@ const STAGES: [(&str, Stage); 4] = [
     ("ResponseComplete", Stage::ResponseComplete),
     ("Panic", Stage::Panic),
 ];
-const FIELDS: [&str; 9] = [
+const KNOWN_FIELDS: [&str; 9] = [
     "level",
     "users",
     "userGroups",
@@ -34,36 +34,36 @@ const FIELDS: [&str; 9] = [
     "omitManagedFields",
 ];
 
-/// Requests, and what is told about them. An empty list matches everything.
+/// An audit policy rule: the requests that it matches, and their audit level. An empty list matches everything.
 #[derive(Debug, Clone)]
-pub(super) struct Rule {
-    pub(super) scope: Scope,
+pub(super) struct AuditRule {
+    pub(super) config: RequestAuditConfig,
     users: Vec<String>,
     groups: Vec<String>,
     verbs: Vec<String>,
     namespaces: Vec<String>,
-    resources: Vec<Resources>,
+    resources: Vec<GroupResources>,
     urls: Vec<String>,
 }
 
 #[derive(Debug, Clone)]
-struct Resources {
+struct GroupResources {
     group: String,
     resources: Vec<String>,
     names: Vec<String>,
 }
 
-fn list(of: &Value, key: &str) -> Vec<String> {
-    let items = of.get(key).and_then(Value::as_array).into_iter().flatten();
+fn list(parent: &Value, key: &str) -> Vec<String> {
+    let items = parent.get(key).and_then(Value::as_array).into_iter().flatten();
     items.map(|item| item.as_str().map_or_else(|| item.to_string(), str::to_owned)).collect()
 }
 
-/// The bits of the stages that a list names.
-pub(super) fn stages(errors: &mut Vec<FieldError>, of: &Value, path: &str) -> u8 {
+/// Parses `omitStages` into a bit mask.
+pub(super) fn parse_omit_stages(errors: &mut Vec<FieldError>, parent: &Value, path: &str) -> u8 {
     let mut bits = 0;
-    for (at, name) in list(of, "omitStages").into_iter().enumerate() {
+    for (at, name) in list(parent, "omitStages").into_iter().enumerate() {
         match STAGES.iter().find(|(known, _)| *known == name) {
-            Some((_, stage)) => bits |= bit(*stage),
+            Some((_, stage)) => bits |= stage_bit(*stage),
             None => {
                 let detail = format!("allowed stages are {}", STAGES.map(|(known, _)| known).join(","));
                 errors.push(FieldError::invalid(format!("{path}[{at}]"), name, detail));
@@ -73,7 +73,7 @@ pub(super) fn stages(errors: &mut Vec<FieldError>, of: &Value, path: &str) -> u8
     bits
 }
 
-fn level(errors: &mut Vec<FieldError>, rule: &Value, path: &str) -> Level {
+fn parse_level(errors: &mut Vec<FieldError>, rule: &Value, path: &str) -> Level {
     let (name, path) = (text(rule, "/level"), format!("{path}.level"));
     if let Some((_, level)) = LEVELS.iter().find(|(known, _)| *known == name) {
         return *level;
@@ -85,23 +85,32 @@ fn level(errors: &mut Vec<FieldError>, rule: &Value, path: &str) -> Level {
     Level::None
 }
 
-/// Reads a rule; `defaults` are the policy's omitted stages and whether it omits managed fields.
-pub(super) fn read(errors: &mut Vec<FieldError>, rule: &Value, path: &str, defaults: (u8, bool)) -> Rule {
-    let unknown = |key: &&String| !FIELDS.contains(&key.as_str());
+/// Parses a rule. `defaults` holds the policy-wide `omitStages` and `omitManagedFields`.
+pub(super) fn parse(
+    errors: &mut Vec<FieldError>,
+    rule: &Value,
+    path: &str,
+    defaults: (u8, bool),
+) -> AuditRule {
+    let unknown = |key: &&String| !KNOWN_FIELDS.contains(&key.as_str());
     if let Some(field) = rule.as_object().and_then(|rule| rule.keys().find(unknown)) {
         tracing::warn!(path, field, "unknown field in audit policy");
     }
-    let omitted = defaults.0 | stages(errors, rule, &format!("{path}.omitStages"));
+    let omitted = defaults.0 | parse_omit_stages(errors, rule, &format!("{path}.omitStages"));
     let omits = rule.get("omitManagedFields").and_then(Value::as_bool).unwrap_or(defaults.1);
-    let scope = Scope { level: level(errors, rule, path), omitted, omits_managed_fields: omits };
+    let config = RequestAuditConfig {
+        level: parse_level(errors, rule, path),
+        omitted_stages: omitted,
+        omits_managed_fields: omits,
+    };
     let resources = rule.get("resources").and_then(Value::as_array).into_iter().flatten();
-    let resources = resources.map(|of| Resources {
-        group: text(of, "/group").to_owned(),
-        resources: list(of, "resources"),
-        names: list(of, "resourceNames"),
+    let resources = resources.map(|entry| GroupResources {
+        group: text(entry, "/group").to_owned(),
+        resources: list(entry, "resources"),
+        names: list(entry, "resourceNames"),
     });
-    let rule = Rule {
-        scope,
+    let rule = AuditRule {
+        config,
         users: list(rule, "users"),
         groups: list(rule, "userGroups"),
         verbs: list(rule, "verbs"),
@@ -109,39 +118,39 @@ pub(super) fn read(errors: &mut Vec<FieldError>, rule: &Value, path: &str, defau
         resources: resources.collect(),
         urls: list(rule, "nonResourceURLs"),
     };
-    rule.check(errors, path);
+    rule.validate(errors, path);
     rule
 }
 
-impl Rule {
+impl AuditRule {
     pub(super) fn everything(level: Level, omitted: u8) -> Self {
-        let scope = Scope { level, omitted, omits_managed_fields: false };
+        let config = RequestAuditConfig { level, omitted_stages: omitted, omits_managed_fields: false };
         let (users, groups, verbs, namespaces) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
-        Self { scope, users, groups, verbs, namespaces, resources: Vec::new(), urls: Vec::new() }
+        Self { config, users, groups, verbs, namespaces, resources: Vec::new(), urls: Vec::new() }
     }
 
-    fn check(&self, errors: &mut Vec<FieldError>, path: &str) {
+    fn validate(&self, errors: &mut Vec<FieldError>, path: &str) {
         let at = format!("{path}.nonResourceURLs");
-        for (place, url) in self.urls.iter().enumerate().filter(|(_, url)| *url != "*") {
-            let mut refuse =
-                |detail| errors.push(FieldError::invalid(format!("{at}[{place}]"), url.as_str(), detail));
+        for (index, url) in self.urls.iter().enumerate().filter(|(_, url)| *url != "*") {
+            let mut add_error =
+                |detail| errors.push(FieldError::invalid(format!("{at}[{index}]"), url.as_str(), detail));
             if !url.starts_with('/') {
-                refuse("non-resource URL rules must begin with a '/' character");
+                add_error("non-resource URL rules must begin with a '/' character");
             }
             if url.find('*').is_some_and(|star| star + 1 < url.len()) {
-                refuse("non-resource URL wildcards '*' must be the final character of the rule");
+                add_error("non-resource URL wildcards '*' must be the final character of the rule");
             }
         }
-        for of in &self.resources {
-            let complaints = names::dns1123_subdomain(&of.group);
-            if !matches!(of.group.as_str(), "" | "*") && !complaints.is_empty() {
+        for entry in &self.resources {
+            let group_errors = names::dns1123_subdomain(&entry.group);
+            if !matches!(entry.group.as_str(), "" | "*") && !group_errors.is_empty() {
                 let path = format!("{path}.resources.group");
-                errors.push(FieldError::invalid(path, of.group.as_str(), complaints.join(",")));
+                errors.push(FieldError::invalid(path, entry.group.as_str(), group_errors.join(",")));
             }
-            if !of.names.is_empty() && of.resources.is_empty() {
+            if !entry.names.is_empty() && entry.resources.is_empty() {
                 let path = format!("{path}.resources.resourceNames");
                 let detail = "using resourceNames requires at least one resource";
-                errors.push(FieldError::invalid(path, of.names.clone(), detail));
+                errors.push(FieldError::invalid(path, entry.names.clone(), detail));
             }
         }
         let is_about_resources = !self.resources.is_empty() || !self.namespaces.is_empty();
@@ -152,7 +161,7 @@ impl Rule {
     }
 
     pub(super) fn matches(&self, user: &User, info: &RequestInfo) -> bool {
-        let has = |list: &[String], wanted: &str| list.is_empty() || list.iter().any(|item| item == wanted);
+        let has = |list: &[String], value: &str| list.is_empty() || list.iter().any(|item| item == value);
         if !has(&self.users, &user.name)
             || !(self.groups.is_empty() || user.groups.iter().any(|group| self.groups.contains(group)))
             || !has(&self.verbs, info.verb.as_str())
@@ -162,31 +171,34 @@ impl Rule {
         if !self.namespaces.is_empty() || !self.resources.is_empty() {
             return info.is_resource
                 && has(&self.namespaces, &info.namespace)
-                && (self.resources.is_empty() || self.resources.iter().any(|of| of.matches(info)));
+                && (self.resources.is_empty() || self.resources.iter().any(|entry| entry.matches(info)));
         }
-        self.urls.is_empty() || !info.is_resource && self.urls.iter().any(|url| covers(url, &info.path))
+        self.urls.is_empty() || !info.is_resource && self.urls.iter().any(|url| path_matches(url, &info.path))
     }
 }
 
-fn covers(rule: &str, path: &str) -> bool {
+fn path_matches(rule: &str, path: &str) -> bool {
     rule == path || rule.strip_suffix('*').is_some_and(|start| path.starts_with(start))
 }
 
-impl Resources {
+impl GroupResources {
     fn matches(&self, info: &RequestInfo) -> bool {
         let named = self.names.is_empty() || self.names.contains(&info.name);
         (self.group == info.group || self.group == "*")
             && (self.resources.is_empty()
-                || named && self.resources.iter().any(|rule| is_resource(rule, info)))
+                || named && self.resources.iter().any(|rule| resource_matches(rule, info)))
     }
 }
 
-/// Whether a rule's resource is this one: `pods`, `pods/log`, `pods/*`, `*/scale` or `*`.
-fn is_resource(rule: &str, info: &RequestInfo) -> bool {
+/// Whether a rule's resource pattern matches the request. Patterns look like `pods`, `pods/log`, `pods/*`,
+/// `*/scale` or `*`.
+fn resource_matches(rule: &str, info: &RequestInfo) -> bool {
     match rule.split_once('/') {
         None => rule == "*" || info.subresource.is_empty() && rule == info.resource,
-        // As upstream: the resource itself, too.
-        Some((of, "*")) => of == info.resource,
-        Some((of, part)) => part == info.subresource && (of == "*" || of == info.resource),
+        // As upstream, `pods/*` also matches `pods` itself.
+        Some((resource, "*")) => resource == info.resource,
+        Some((resource, subresource)) => {
+            subresource == info.subresource && (resource == "*" || resource == info.resource)
+        }
     }
 }

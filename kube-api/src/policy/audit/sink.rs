@@ -1,4 +1,4 @@
-//! Where events go.
+//! The trait for destinations of audit events.
 
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -7,44 +7,46 @@ use async_trait::async_trait;
 
 use super::Event;
 
-/// An event was not kept.
+/// An error from creating an audit sink or recording an event.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct AuditError(pub String);
 
-/// Takes audit events.
+/// A destination for audit events.
 ///
-/// Requests wait until [`AuditSink::record`] returns: what takes long belongs into a queue that is bounded in bytes. Events of one request
-/// come in order, those of several at the same time. A request whose client has gone ends its call early or not at all; its last event may
-/// then come twice.
+/// Requests wait until [`AuditSink::record`] returns, so slow work belongs in a queue that is bounded in
+/// bytes. The events of one request arrive in order, and those of different requests concurrently. If a
+/// client disconnects, its call may be cancelled, and the request's last event may then be recorded twice.
 #[async_trait]
 pub trait AuditSink: Send + Sync + Debug + 'static {
-    /// Takes an event.
+    /// Records an event.
     ///
     /// # Errors
-    /// The event is lost. If the request has only just been received, it is refused then; so a sink that would rather let requests pass
-    /// counts the loss ([`AuditSink::lost`]) and says that all is well.
+    /// The event is lost. At the `RequestReceived` stage, an error also fails the request. A sink that should
+    /// never fail requests counts the loss in [`AuditSink::lost`] and returns `Ok`.
     async fn record(&self, event: &Event) -> Result<(), AuditError>;
 
-    /// Waits until whatever was taken is where it belongs. Whoever ends a server calls it last. By default nothing waits.
+    /// Waits until all recorded events are delivered. Call it last when shutting down a server. The default
+    /// returns immediately.
     async fn flush(&self) {}
 
-    /// How many events were lost so far, by the name of the part that has lost them, for `apiserver_audit_error_total`. By default none.
+    /// Returns the number of events dropped so far, by the name of the component that dropped them, for
+    /// `apiserver_audit_error_total`. Empty by default.
     fn lost(&self) -> Vec<(&'static str, u64)> {
         Vec::new()
     }
 
-    /// How many bytes of events wait, by the name of the part that keeps them. By default none.
+    /// Returns the bytes of buffered events, by the name of the component that holds them. Empty by default.
     fn waiting(&self) -> Vec<(&'static str, u64)> {
         Vec::new()
     }
 }
 
-/// Adds numbers up that are of the same part.
-fn sums(all: impl Iterator<Item = (&'static str, u64)>) -> Vec<(&'static str, u64)> {
+/// Sums the counts that have the same component name.
+fn sum_by_name(all: impl Iterator<Item = (&'static str, u64)>) -> Vec<(&'static str, u64)> {
     let mut sums: Vec<(&'static str, u64)> = Vec::new();
     for (name, number) in all {
-        match sums.iter_mut().find(|(known, _)| *known == name) {
+        match sums.iter_mut().find(|(existing, _)| *existing == name) {
             Some((_, sum)) => *sum += number,
             None => sums.push((name, number)),
         }
@@ -52,7 +54,7 @@ fn sums(all: impl Iterator<Item = (&'static str, u64)>) -> Vec<(&'static str, u6
     sums
 }
 
-/// Several sinks, each of which gets every event.
+/// A union of sinks, each of which receives every event.
 #[async_trait]
 impl AuditSink for Vec<Arc<dyn AuditSink>> {
     async fn record(&self, event: &Event) -> Result<(), AuditError> {
@@ -70,10 +72,10 @@ impl AuditSink for Vec<Arc<dyn AuditSink>> {
     }
 
     fn lost(&self) -> Vec<(&'static str, u64)> {
-        sums(self.iter().flat_map(|sink| sink.lost()))
+        sum_by_name(self.iter().flat_map(|sink| sink.lost()))
     }
 
     fn waiting(&self) -> Vec<(&'static str, u64)> {
-        sums(self.iter().flat_map(|sink| sink.waiting()))
+        sum_by_name(self.iter().flat_map(|sink| sink.waiting()))
     }
 }

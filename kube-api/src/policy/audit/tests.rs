@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::sync::Notify;
 
-use super::outlet::{Channel, Outlet};
+use super::backend::{AuditBackend, BackendSink};
 use super::*;
 use crate::policy::auth::Attributes;
 
@@ -19,7 +19,7 @@ fn policy(rules: &str) -> Result<Policy, String> {
     Policy::from_yaml(&text).map_err(|error| error.to_string())
 }
 
-/// The level of a request by ann, who is in the group `people`.
+/// Returns the audit level of a request by the user `ann` in the group `people`.
 fn level(policy: &Policy, method: &str, target: &str) -> Level {
     let (path, query) = target.split_once('?').unwrap_or((target, ""));
     let method = Method::from_bytes(method.as_bytes()).unwrap();
@@ -28,7 +28,7 @@ fn level(policy: &Policy, method: &str, target: &str) -> Level {
 }
 
 #[test]
-fn the_first_rule_that_matches_decides() {
+fn audit_policy_first_matching_rule_sets_level() {
     use Level::{Metadata, None, Request, RequestResponse};
     let policy = policy(
         r#"
@@ -58,7 +58,7 @@ rules:
         ("GET", "/api/v1/namespaces/a/pods/b/log", Metadata),
         ("GET", "/api/v1/nodes/b", Metadata),
         ("PATCH", "/api/v1/nodes/b/status", Metadata),
-        // What they hold is in no log, whatever a rule says.
+        // Secrets and tokens are capped at `Metadata`, whatever the rule says.
         ("GET", "/api/v1/namespaces/a/secrets", Metadata),
         ("POST", "/api/v1/namespaces/a/serviceaccounts/b/token", Metadata),
     ] {
@@ -67,8 +67,8 @@ rules:
 }
 
 #[test]
-fn what_is_wrong_with_a_policy_is_said() {
-    for (rules, complaint) in [
+fn audit_policy_validation_reports_field_errors() {
+    for (rules, expected_error) in [
         ("rules: []", "loaded illegal policy with 0 rules"),
         ("rules: [{users: [a]}]", "rules[0].level: Required value"),
         (
@@ -83,7 +83,7 @@ fn what_is_wrong_with_a_policy_is_said() {
         ("omitStages: [Late]\nrules: [{level: None}]", "allowed stages are RequestReceived,ResponseStarted"),
     ] {
         let error = policy(rules).unwrap_err();
-        assert!(error.contains(complaint), "{rules}: {error}");
+        assert!(error.contains(expected_error), "{rules}: {error}");
     }
     assert!(
         Policy::from_yaml("{kind: Policy, apiVersion: audit.k8s.io/v2, rules: [{level: None}]}").is_err()
@@ -100,7 +100,7 @@ fn event() -> Event {
 }
 
 #[test]
-fn an_event_is_a_line_of_json() {
+fn audit_event_serializes_to_single_json_line() {
     let event = Event { response_status: Some(ResponseStatus::new(200, None)), ..event() };
     let text = String::from_utf8(event.to_json().to_vec()).unwrap();
     assert!(
@@ -118,16 +118,16 @@ fn an_event_is_a_line_of_json() {
     assert_eq!(serde_json::from_str::<Value>(&text).unwrap(), expected);
 }
 
-/// Takes batches when it is let, and refuses those that it is told to.
+/// A backend that delivers a batch only when `gate` is notified, or always fails if `is_broken` is set.
 #[derive(Debug, Default)]
-struct Slow {
+struct GatedBackend {
     gate: Notify,
     batches: Mutex<Vec<usize>>,
     is_broken: bool,
 }
 
 #[async_trait]
-impl Outlet for Slow {
+impl AuditBackend for GatedBackend {
     fn name(&self) -> &'static str {
         "slow"
     }
@@ -143,66 +143,66 @@ impl Outlet for Slow {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_queue_takes_what_has_room_and_counts_the_rest() {
+async fn audit_queue_drops_and_counts_events_over_budget() {
     let size = event().to_json().len();
-    let slow = Arc::new(Slow::default());
+    let backend = Arc::new(GatedBackend::default());
     let delivery =
         Delivery { buffer_bytes: 5 * size, batch_events: 2, throttle: None, ..Delivery::to_webhook() };
-    let channel = Channel::new(slow.clone(), &delivery);
+    let sink = BackendSink::new(backend.clone(), &delivery);
     for _ in 0..7 {
-        channel.record(&event()).await.unwrap();
+        sink.record(&event()).await.unwrap();
     }
-    assert_eq!(channel.lost(), [("buffered", 2)]);
+    assert_eq!(sink.lost(), [("buffered", 2)]);
     let all = async {
         for _ in 0..3 {
-            slow.gate.notify_one();
+            backend.gate.notify_one();
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
     };
-    tokio::join!(channel.flush(), all);
-    assert_eq!(*slow.batches.lock(), [2, 2, 1]);
-    channel.record(&event()).await.unwrap();
-    assert_eq!(channel.lost(), [("buffered", 2)], "there is room again");
+    tokio::join!(sink.flush(), all);
+    assert_eq!(*backend.batches.lock(), [2, 2, 1]);
+    sink.record(&event()).await.unwrap();
+    assert_eq!(sink.lost(), [("buffered", 2)], "there is room again");
 }
 
 #[tokio::test(start_paused = true)]
-async fn batches_keep_apart() {
-    let broken = Arc::new(Slow { is_broken: true, ..Slow::default() });
+async fn audit_batches_are_throttled() {
+    let broken = Arc::new(GatedBackend { is_broken: true, ..GatedBackend::default() });
     let delivery =
         Delivery { batch_events: 1, throttle: Some(Throttle::new(1.0, 2)), ..Delivery::to_webhook() };
-    let channel = Channel::new(broken, &delivery);
+    let sink = BackendSink::new(broken, &delivery);
     let started = tokio::time::Instant::now();
     for _ in 0..4 {
-        channel.record(&event()).await.unwrap();
+        sink.record(&event()).await.unwrap();
     }
-    channel.flush().await;
-    assert_eq!(channel.lost(), [("slow", 4)]);
+    sink.flush().await;
+    assert_eq!(sink.lost(), [("slow", 4)]);
     assert_eq!(started.elapsed().as_secs(), 2, "two at once, then one a second");
 }
 
 #[tokio::test]
-async fn a_loss_is_what_its_mode_makes_of_it() {
-    let broken = || Arc::new(Slow { is_broken: true, ..Slow::default() });
-    for (mode, refuses) in [(DeliveryMode::Blocking, false), (DeliveryMode::BlockingStrict, true)] {
-        let channel = Channel::new(broken(), &Delivery { mode, ..Delivery::to_log() });
-        assert_eq!(channel.record(&event()).await.is_err(), refuses, "{mode}");
-        assert_eq!(channel.lost(), [("slow", 1)]);
+async fn audit_delivery_failure_is_error_only_in_strict_mode() {
+    let broken = || Arc::new(GatedBackend { is_broken: true, ..GatedBackend::default() });
+    for (mode, expect_error) in [(DeliveryMode::Blocking, false), (DeliveryMode::BlockingStrict, true)] {
+        let sink = BackendSink::new(broken(), &Delivery { mode, ..Delivery::to_log() });
+        assert_eq!(sink.record(&event()).await.is_err(), expect_error, "{mode}");
+        assert_eq!(sink.lost(), [("slow", 1)]);
         assert_eq!(mode.to_string().parse(), Ok(mode));
     }
 }
 
 #[tokio::test]
-async fn large_events_lose_their_bodies_first() {
-    let slow = Arc::new(Slow::default());
+async fn audit_truncation_strips_bodies_before_dropping_event() {
+    let backend = Arc::new(GatedBackend::default());
     let truncation = Some(Truncation::new(1_000, 10_000));
-    let channel = Channel::new(slow.clone(), &Delivery { truncation, ..Delivery::to_log() });
+    let sink = BackendSink::new(backend.clone(), &Delivery { truncation, ..Delivery::to_log() });
     let large = Event { level: Level::Request, request_object: Some("x".repeat(2_000).into()), ..event() };
-    slow.gate.notify_one();
-    channel.record(&large).await.unwrap();
-    assert_eq!(slow.batches.lock().len(), 1);
+    backend.gate.notify_one();
+    sink.record(&large).await.unwrap();
+    assert_eq!(backend.batches.lock().len(), 1);
     let too_large = Event { user_agent: "x".repeat(2_000), ..large };
-    channel.record(&too_large).await.unwrap();
-    assert_eq!((slow.batches.lock().len(), channel.lost()), (1, vec![("truncate", 1)]));
+    sink.record(&too_large).await.unwrap();
+    assert_eq!((backend.batches.lock().len(), sink.lost()), (1, vec![("truncate", 1)]));
     assert!(Delivery { truncation: Some(Truncation::new(2, 1)), ..Delivery::to_log() }.validate().is_err());
     assert!(Delivery { batch_events: 0, ..Delivery::to_webhook() }.validate().is_err());
 }

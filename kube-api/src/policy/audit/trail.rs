@@ -1,4 +1,4 @@
-//! The events of one request.
+//! Builds and records the audit events of one request.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -15,44 +15,45 @@ use prometheus_client::registry::Registry;
 use tokio::runtime::Handle;
 
 use super::metrics::AuditMetrics;
-use super::policy::Scope;
+use super::policy::RequestAuditConfig;
 use super::{AuditSink, Event, Level, Policy, ResponseStatus, Stage};
 use crate::policy::admission::AuditAnnotations;
 use crate::policy::auth::{Question, Verdict};
 
 mod object;
-mod sender;
+mod request_head;
 
 #[cfg(test)]
-pub(super) use sender::event;
+pub(super) use request_head::event;
 
-/// Bytes of an answer's body that an event has, and of one that only says how a request ended.
-const MAX_OBJECT: usize = 3 * 1024 * 1024;
-const MAX_STATUS: usize = 64 * 1024;
+/// The maximum bytes of a response body to capture: for a full response object, and for a `Status` only.
+const MAX_OBJECT_BYTES: usize = 3 * 1024 * 1024;
+const MAX_STATUS_BYTES: usize = 64 * 1024;
 
-/// What a server does about audit.
+/// A server's audit policy, sink and metrics.
 #[derive(Debug)]
-pub(crate) struct Auditing {
+pub(crate) struct Auditor {
     policy: Policy,
     sink: Arc<dyn AuditSink>,
     metrics: AuditMetrics,
     clock: Clock,
 }
 
-/// What is known of a request so far; nothing if nobody wants to know. One that is dropped before its end says so.
+/// The audit state of one request, empty if the request is not audited. Dropping it early still records the
+/// final event.
 #[derive(Debug, Default)]
-pub(crate) struct Trail(Option<Box<Open>>);
+pub(crate) struct AuditContext(Option<Box<ActiveAudit>>);
 
 #[derive(Debug)]
-struct Open {
-    auditing: Arc<Auditing>,
+struct ActiveAudit {
+    auditor: Arc<Auditor>,
     event: Event,
-    scope: Scope,
-    /// Whether it is known who asks.
-    is_known: bool,
+    config: RequestAuditConfig,
+    /// Whether the request was authenticated.
+    is_authenticated: bool,
 }
 
-impl Auditing {
+impl Auditor {
     pub(crate) fn new(
         policy: Policy,
         sink: Arc<dyn AuditSink>,
@@ -63,70 +64,80 @@ impl Auditing {
         Self { policy, sink, metrics, clock }
     }
 
-    /// Begins with what a request says, and who sends it if that is known.
+    /// Starts auditing a request, given its head and its authentication result.
     ///
     /// # Errors
-    /// The request must not go on, since nobody would know of it.
+    /// Fails if the first event cannot be recorded. The request must then be rejected, because it would go
+    /// unaudited.
     pub(crate) async fn begin(
         self: &Arc<Self>,
         id: &str,
         parts: &Parts,
         info: Option<&RequestInfo>,
         user: Result<&User, &Error>,
-    ) -> Result<Trail> {
+    ) -> Result<AuditContext> {
         let sender = user.ok().cloned().unwrap_or_default();
         let method = || parts.method.as_str().to_ascii_lowercase();
-        let plain = || Cow::Owned(Question::of_path(&sender, &method(), parts.uri.path()).attributes.info);
-        let info = info.map_or_else(plain, Cow::Borrowed);
-        let scope = self.policy.scope(&sender, &info);
-        self.metrics.level(scope.level);
-        if scope.level == Level::None {
-            return Ok(Trail::default());
+        let non_resource_info =
+            || Cow::Owned(Question::of_path(&sender, &method(), parts.uri.path()).attributes.info);
+        let info = info.map_or_else(non_resource_info, Cow::Borrowed);
+        let config = self.policy.audit_config(&sender, &info);
+        self.metrics.record_level(config.level);
+        if config.level == Level::None {
+            return Ok(AuditContext::default());
         }
-        let mut event = sender::event(id, parts, &info, self.clock.now());
-        (event.level, event.user) = (scope.level, sender);
-        let mut open = Box::new(Open { auditing: Arc::clone(self), event, scope, is_known: user.is_ok() });
+        let mut event = request_head::event(id, parts, &info, self.clock.now());
+        (event.level, event.user) = (config.level, sender);
+        let mut active = Box::new(ActiveAudit {
+            auditor: Arc::clone(self),
+            event,
+            config,
+            is_authenticated: user.is_ok(),
+        });
         if user.is_err() {
-            // What was received is not told apart, since it is answered at once.
-            let message = sender::attempts(parts);
-            open.event.response_status = Some(ResponseStatus { message, ..ResponseStatus::default() });
-        } else if let Err(error) = open.make(Stage::RequestReceived).await {
+            // An unauthenticated request gets its response immediately, so it has no separate
+            // `RequestReceived` event.
+            let message = request_head::failed_authentication_message(parts);
+            active.event.response_status = Some(ResponseStatus { message, ..ResponseStatus::default() });
+        } else if let Err(error) = active.emit(Stage::RequestReceived).await {
             self.metrics.rejected.inc();
             tracing::error!(%error, "rejecting request: failed to record its audit event");
             return Err(Error::internal("failed to store audit event"));
         }
-        Ok(Trail(Some(open)))
+        Ok(AuditContext(Some(active)))
     }
 }
 
-impl Open {
-    async fn make(&mut self, stage: Stage) -> Result<(), super::AuditError> {
-        if !self.scope.has(stage) {
+impl ActiveAudit {
+    async fn emit(&mut self, stage: Stage) -> Result<(), super::AuditError> {
+        if !self.config.records_stage(stage) {
             return Ok(());
         }
         let event = &mut self.event;
         event.stage = stage;
         event.stage_timestamp = match stage {
             Stage::RequestReceived => event.request_received_timestamp,
-            _ => self.auditing.clock.now(),
+            _ => self.auditor.clock.now(),
         };
-        self.auditing.metrics.events.inc();
-        self.auditing.sink.record(event).await
+        self.auditor.metrics.events.inc();
+        self.auditor.sink.record(event).await
     }
 
-    /// Takes over how the request ended, and the answer's body if that is wanted.
-    async fn answer(&mut self, response: Response<Body>) -> Response<Body> {
+    /// Captures the response status, and the response body if the audit level includes it.
+    async fn capture_response(&mut self, response: Response<Body>) -> Response<Body> {
         let (mut parts, body) = response.into_parts();
-        let whole = self.scope.level == Level::RequestResponse;
-        let ended = !parts.status.is_success() || self.event.verb == Verb::Delete.as_str();
-        let limit = if whole { MAX_OBJECT } else { MAX_STATUS };
-        let (body, seen) = if whole || ended { body.seen(limit) } else { (body, None) };
-        let is_cut = whole && seen.is_none() && http_body::Body::size_hint(&body).upper().is_some();
-        // What begins so is an object from the store.
-        let object = match seen
-            .filter(|seen| whole || !parts.status.is_success() || !seen.starts_with(b"{\"kind\":"))
-        {
-            Some(seen) => object::decoded(&parts.headers, &seen).await,
+        let captures_body = self.config.level == Level::RequestResponse;
+        let may_be_status = !parts.status.is_success() || self.event.verb == Verb::Delete.as_str();
+        let limit = if captures_body { MAX_OBJECT_BYTES } else { MAX_STATUS_BYTES };
+        let (body, captured) = if captures_body || may_be_status { body.peek(limit) } else { (body, None) };
+        let is_truncated =
+            captures_body && captured.is_none() && http_body::Body::size_hint(&body).upper().is_some();
+        // A successful response that starts with `{"kind":` is a stored object, not a `Status`, and need not
+        // be decoded.
+        let object = match captured.filter(|captured| {
+            captures_body || !parts.status.is_success() || !captured.starts_with(b"{\"kind\":")
+        }) {
+            Some(captured) => object::decode_response(&parts.headers, &captured).await,
             None => None,
         };
         let status = object.as_ref().filter(|object| object["kind"] == "Status");
@@ -138,80 +149,85 @@ impl Open {
         if let Some(AuditAnnotations(annotations)) = parts.extensions.get_mut() {
             self.event.annotations.append(&mut annotations.clone());
         }
-        if is_cut {
+        if is_truncated {
             self.event.annotations.insert("audit.k8s.io/truncated".to_owned(), "true".to_owned());
         }
-        let object = object.filter(|_| whole && self.event.object_ref.is_some());
+        let object = object.filter(|_| captures_body && self.event.object_ref.is_some());
         self.event.response_object =
-            object.map(|object| object::shown(object, self.scope.omits_managed_fields));
+            object.map(|object| object::prepare_for_audit(object, self.config.omits_managed_fields));
         Response::from_parts(parts, body)
     }
 }
 
-impl Trail {
-    /// The request is made for somebody else.
-    pub(crate) fn acts_as(&mut self, user: &User, constraint: Option<String>) {
-        if let Some(open) = &mut self.0 {
-            open.event.impersonated_user = Some(user.clone());
-            open.event.impersonation_constraint = constraint;
+impl AuditContext {
+    /// Records the impersonated user.
+    pub(crate) fn record_impersonation(&mut self, user: &User, constraint: Option<String>) {
+        if let Some(active) = &mut self.0 {
+            active.event.impersonated_user = Some(user.clone());
+            active.event.impersonation_constraint = constraint;
         }
     }
 
-    /// An authorizer has decided.
-    pub(crate) fn judged(&mut self, verdict: &Verdict) {
-        let Some(open) = &mut self.0 else { return };
+    /// Records the authorization decision and its reason as annotations.
+    pub(crate) fn record_authorization(&mut self, verdict: &Verdict) {
+        let Some(active) = &mut self.0 else { return };
         let decision = if verdict.is_allowed() { "allow" } else { "forbid" };
         for (key, value) in [("decision", decision), ("reason", verdict.reason())] {
-            open.event.annotations.insert(format!("authorization.k8s.io/{key}"), value.to_owned());
+            active.event.annotations.insert(format!("authorization.k8s.io/{key}"), value.to_owned());
         }
     }
 
-    /// Whether an event has the answer's body, which is to be readable then.
-    pub(crate) fn wants_answer(&self) -> bool {
-        self.0.as_ref().is_some_and(|open| open.scope.level == Level::RequestResponse)
+    /// Whether the event includes the response body, which must then be in a readable encoding.
+    pub(crate) fn needs_response_body(&self) -> bool {
+        self.0.as_ref().is_some_and(|active| active.config.level == Level::RequestResponse)
     }
 
-    /// The body is there.
-    pub(crate) async fn asked(&mut self, parts: &Parts, body: &Bytes) {
-        if let Some(open) = &mut self.0 {
-            object::asked(&mut open.event, &parts.headers, body, open.scope).await;
+    /// Records the request body.
+    pub(crate) async fn record_request_body(&mut self, parts: &Parts, body: &Bytes) {
+        if let Some(active) = &mut self.0 {
+            object::record_request_body(&mut active.event, &parts.headers, body, active.config).await;
         }
     }
 
-    /// There is an answer. One that `lasts` ends later.
-    pub(crate) async fn answered(mut self, response: Response<Body>, lasts: bool) -> Response<Body> {
-        let Some(open) = &mut self.0 else { return response };
-        let response = open.answer(response).await;
-        // What is lost is said by the sink, and the answer is given all the same.
-        if !open.is_known {
-            let _ = open.make(Stage::ResponseStarted).await;
-        } else if lasts {
-            let _ = open.make(Stage::ResponseStarted).await;
-            return response.map(|body| body.holding(Some(self)));
+    /// Records the response. For a long-running request, the `ResponseComplete` event follows when the body ends.
+    pub(crate) async fn record_response(
+        mut self,
+        response: Response<Body>,
+        is_long_running: bool,
+    ) -> Response<Body> {
+        let Some(active) = &mut self.0 else { return response };
+        let response = active.capture_response(response).await;
+        // Ignore errors: the sink reports lost events itself, and the response is sent regardless.
+        if !active.is_authenticated {
+            let _ = active.emit(Stage::ResponseStarted).await;
+        } else if is_long_running {
+            let _ = active.emit(Stage::ResponseStarted).await;
+            return response.map(|body| body.with_guard(Some(self)));
         } else {
-            let _ = open.make(Stage::ResponseComplete).await;
+            let _ = active.emit(Stage::ResponseComplete).await;
         }
         self.0 = None;
         response
     }
 }
 
-/// Says how a request has ended whose answer is complete, or whose client has gone.
-impl Drop for Trail {
+/// Records the final event of a request whose response has ended, whose client has disconnected, or whose
+/// handler panicked.
+impl Drop for AuditContext {
     fn drop(&mut self) {
-        let Some(mut open) = self.0.take() else { return };
+        let Some(mut active) = self.0.take() else { return };
         let panics = std::thread::panicking();
-        let early = |code, message: &str| {
+        let status_with = |code, message: &str| {
             let status = ResponseStatus { code, ..ResponseStatus::default() };
             ResponseStatus { message: message.to_owned(), ..status }
         };
         if panics {
-            open.event.response_status = Some(early(500, "APIServer panic'd"));
+            active.event.response_status = Some(status_with(500, "APIServer panic'd"));
         }
-        open.event.response_status.get_or_insert_with(|| early(200, "Connection closed early"));
+        active.event.response_status.get_or_insert_with(|| status_with(200, "Connection closed early"));
         let stage = if panics { Stage::Panic } else { Stage::ResponseComplete };
         match Handle::try_current() {
-            Ok(runtime) => drop(runtime.spawn(async move { open.make(stage).await })),
+            Ok(runtime) => drop(runtime.spawn(async move { active.emit(stage).await })),
             Err(_) => tracing::error!("dropping audit event: server has shut down"),
         }
     }

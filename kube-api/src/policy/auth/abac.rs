@@ -1,4 +1,4 @@
-//! Rights that a file lists, one rule a line.
+//! The ABAC authorizer, which reads a policy file with one rule per line.
 
 use std::sync::Arc;
 
@@ -15,19 +15,19 @@ use super::{Attributes, Authorizer, Decision, PolicyRule, Question, RuleList, Ve
 
 const VERSION: &str = "abac.authorization.kubernetes.io/v1beta1";
 
-/// The authorizer of `--authorization-mode=ABAC`: what the lines of a policy file allow.
+/// The authorizer for `--authorization-mode=ABAC`, which allows a request if any line of its policy file matches.
 /// ```
 /// let line = r#"{"apiVersion": "abac.authorization.kubernetes.io/v1beta1", "kind": "Policy",
 ///     "spec": {"user": "ann", "namespace": "shop", "resource": "pods", "apiGroup": "*", "readonly": true}}"#;
 /// assert!(kube_api::auth::AbacAuthorizer::from_lines(&line.replace('\n', " ")).is_ok());
 /// ```
 #[derive(Debug)]
-pub struct AbacAuthorizer(Vec<Rule>);
+pub struct AbacAuthorizer(Vec<AbacRule>);
 
-/// One rule; `*` is any, and an empty text matches nothing that has one.
+/// One ABAC rule. `*` matches any value, and an empty field matches only an empty value.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-struct Rule {
+struct AbacRule {
     user: String,
     group: String,
     readonly: bool,
@@ -38,28 +38,31 @@ struct Rule {
 }
 
 impl AbacAuthorizer {
-    /// Reads a file: an object of the kind `Policy` in each line. Empty lines and those that begin with `#` say nothing.
+    /// Parses a policy file with one `Policy` object per line. Blank lines and lines that start with `#` are
+    /// ignored.
     ///
     /// # Errors
-    /// The first line that makes no sense.
+    /// Fails on the first invalid line.
     pub fn from_lines(lines: &str) -> Result<Self, ConfigurationError> {
         let lines = (1..).zip(lines.lines());
-        let said = lines.filter(|(_, line)| !line.trim().is_empty() && !line.trim_start().starts_with('#'));
+        let rule_lines =
+            lines.filter(|(_, line)| !line.trim().is_empty() && !line.trim_start().starts_with('#'));
         let read = |(at, line): (usize, &str)| {
-            Rule::read(line).map_err(|error| ConfigurationError::Shape(format!("line {at}: {line}: {error}")))
+            AbacRule::parse(line)
+                .map_err(|error| ConfigurationError::Shape(format!("line {at}: {line}: {error}")))
         };
-        said.map(read).collect::<Result<_, _>>().map(Self)
+        rule_lines.map(read).collect::<Result<_, _>>().map(Self)
     }
 }
 
-impl Rule {
-    fn read(line: &str) -> Result<Self, String> {
+impl AbacRule {
+    fn parse(line: &str) -> Result<Self, String> {
         let policy: Value = serde_json::from_str(line).map_err(|error| error.to_string())?;
         let (version, kind) = (text(&policy, "/apiVersion"), text(&policy, "/kind"));
         let parse = |spec: &Value| Self::deserialize(spec).map_err(|error| error.to_string());
         let mut rule = match (version, kind) {
             (VERSION, "Policy") => parse(policy.get("spec").unwrap_or(&Value::Null))?,
-            ("", _) => parse(&policy)?.without_version(),
+            ("", _) => parse(&policy)?.convert_unversioned(),
             _ => return Err(format!("no kind {kind:?} is registered for version {version:?}")),
         };
         if rule.user == "*" || rule.group == "*" {
@@ -68,8 +71,8 @@ impl Rule {
         Ok(rule)
     }
 
-    /// Without a version, what is left out is any.
-    fn without_version(mut self) -> Self {
+    /// Converts an unversioned rule, in which an omitted field matches everything.
+    fn convert_unversioned(mut self) -> Self {
         let any = || "*".to_owned();
         if self.user.is_empty() && self.group.is_empty() {
             self.group = any();
@@ -86,7 +89,7 @@ impl Rule {
         self
     }
 
-    fn is_about(&self, user: &User) -> bool {
+    fn matches_subject(&self, user: &User) -> bool {
         let (by_name, by_group) = (!self.user.is_empty(), !self.group.is_empty());
         (by_name || by_group)
             && (!by_name || self.user == user.name)
@@ -94,17 +97,18 @@ impl Rule {
     }
 
     fn allows(&self, info: &RequestInfo) -> bool {
-        let is = |rule: &str, given: &str| rule == "*" || rule == given;
+        let field_matches = |rule: &str, given: &str| rule == "*" || rule == given;
         if self.readonly && !matches!(info.verb.as_str(), "get" | "list" | "watch") {
             return false;
         }
         if info.is_resource {
-            return is(&self.namespace, &info.namespace)
-                && is(&self.resource, &info.resource)
-                && is(&self.api_group, &info.group);
+            return field_matches(&self.namespace, &info.namespace)
+                && field_matches(&self.resource, &info.resource)
+                && field_matches(&self.api_group, &info.group);
         }
         let path = &self.non_resource_path;
-        is(path, &info.path) || path.ends_with('*') && info.path.starts_with(path.trim_end_matches('*'))
+        field_matches(path, &info.path)
+            || path.ends_with('*') && info.path.starts_with(path.trim_end_matches('*'))
     }
 
     fn verbs(&self) -> &'static [&'static str] {
@@ -120,16 +124,16 @@ impl Authorizer for AbacAuthorizer {
 
     async fn judge(&self, question: &Question) -> Verdict {
         let Attributes { user, info } = &question.attributes;
-        match self.0.iter().any(|rule| rule.is_about(user) && rule.allows(info)) {
+        match self.0.iter().any(|rule| rule.matches_subject(user) && rule.allows(info)) {
             true => Verdict::Allow(Arc::default()),
             false => Verdict::NoOpinion("No policy matched.".into()),
         }
     }
 
     async fn rules(&self, user: &User, namespace: &str) -> RuleList {
-        let is_here = |rule: &&Rule| rule.namespace == "*" || rule.namespace == namespace;
+        let in_namespace = |rule: &&AbacRule| rule.namespace == "*" || rule.namespace == namespace;
         let mut rules = Vec::new();
-        for rule in self.0.iter().filter(|rule| rule.is_about(user)).filter(is_here) {
+        for rule in self.0.iter().filter(|rule| rule.matches_subject(user)).filter(in_namespace) {
             let verbs = rule.verbs().iter().copied();
             if !rule.resource.is_empty() {
                 rules.push(PolicyRule::new(verbs.clone(), [&rule.api_group], [&rule.resource]));
@@ -155,7 +159,7 @@ mod tests {
 "##;
 
     #[tokio::test]
-    async fn security_a_line_allows_what_it_says_and_no_more() {
+    async fn security_abac_allows_only_matching_requests() {
         let policy = AbacAuthorizer::from_lines(POLICY).unwrap();
         let (ann, dev, old) = (User::new("ann", ["x"]), User::new("bob", ["dev"]), User::new("old", ["x"]));
         let pods = ["", "pods", ""];
@@ -189,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_that_makes_no_sense_is_named() {
+    fn abac_parse_error_names_invalid_line() {
         for (line, reason) in [
             ("\nuser: ann", "line 2: user: ann"),
             (r#"{"apiVersion":"v1","kind":"Pod"}"#, "no kind \"Pod\" is registered for version \"v1\""),

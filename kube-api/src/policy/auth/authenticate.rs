@@ -1,4 +1,4 @@
-//! From a request to a user.
+//! Authenticates a request as a user.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -12,30 +12,31 @@ use kube_api_storage::user::InProcess;
 use kube_api_storage::user::User;
 use serde_json::Value;
 
-use super::account::{Accepted, Tokens};
+use super::account::{AuthenticatedToken, ServiceAccountAuthenticator};
 use super::bearer::BootstrapTokens;
-use super::credential::bearer;
+use super::credential::bearer_token;
 use super::{Anonymous, Authentication, AuthenticationFile, RequestHeaders, TokenAuthenticator};
 use crate::catalog::Reader;
-use crate::net::serve::{ClientCertificate, Credential, FrontProxy, RejectedCertificate};
+use crate::net::serve::{CertificateInfo, ClientCertificate, FrontProxyCertificate, RejectedCertificate};
 use crate::policy::admission::AuditAnnotations;
 
-/// What authentication needs of a server: reads, and the one write that records the use of a legacy token.
+/// The storage access that authentication needs: reads, and the one write that records the use of a legacy token.
 #[async_trait]
-pub(crate) trait Objects: Deref<Target = Reader> + Sync {
+pub(crate) trait AuthnStorage: Deref<Target = Reader> + Sync {
     /// Applies a JSON merge patch to a Secret, as the server itself.
     async fn patch_secret(&self, namespace: &str, name: &str, patch: Value) -> Result<()>;
 }
 
-/// Tries, in this order: the caller in this process, whom a front proxy names, the client's certificate, the bearer token.
+/// The request authenticator. Tries, in order: an in-process caller, front proxy headers, the client
+/// certificate and the bearer token.
 #[derive(Debug)]
 pub(crate) struct Authenticator {
-    pub(crate) tokens: Option<Tokens>,
+    pub(crate) tokens: Option<ServiceAccountAuthenticator>,
     pub(crate) headers: RequestHeaders,
-    /// Who else knows tokens.
-    others: Vec<Arc<dyn TokenAuthenticator>>,
+    /// The authenticators for bearer tokens other than service account tokens.
+    token_authenticators: Vec<Arc<dyn TokenAuthenticator>>,
     anonymous: Anonymous,
-    /// The server's own audiences.
+    /// The API server's own audiences.
     audiences: Vec<String>,
 }
 
@@ -45,84 +46,91 @@ impl Authenticator {
         settings: Authentication,
         headers: RequestHeaders,
     ) -> Result<Self> {
-        let Authentication { anonymous, bootstrap_tokens, service_accounts, tokens: own, file } = settings;
-        let mut others: Vec<Arc<dyn TokenAuthenticator>> = Vec::new();
+        let Authentication { anonymous, bootstrap_tokens, service_accounts, tokens: custom, file } = settings;
+        let mut token_authenticators: Vec<Arc<dyn TokenAuthenticator>> = Vec::new();
         if bootstrap_tokens {
-            others.push(Arc::new(BootstrapTokens::follow(reader).await?));
+            token_authenticators.push(Arc::new(BootstrapTokens::start(reader).await?));
         }
-        others.extend(own);
-        others.extend(file.map(AuthenticationFile::follow));
-        let tokens = Tokens::new(&reader.config, service_accounts)?;
-        Ok(Self { tokens, headers, others, anonymous, audiences: reader.config.audiences.clone() })
+        token_authenticators.extend(custom);
+        token_authenticators.extend(file.map(AuthenticationFile::into_authenticator));
+        let tokens = ServiceAccountAuthenticator::new(&reader.config, service_accounts)?;
+        Ok(Self {
+            tokens,
+            headers,
+            token_authenticators,
+            anonymous,
+            audiences: reader.config.audiences.clone(),
+        })
     }
 
-    /// Who sends a request. What the audit event should say about that is left among its extensions; the token is taken out, so that nobody
-    /// behind this server sees it.
-    pub(crate) async fn authenticate(&self, parts: &mut Parts, objects: &dyn Objects) -> Result<User> {
+    /// Authenticates a request. Adds any audit annotations to its extensions, and removes the `Authorization`
+    /// header so that no backend sees the token.
+    pub(crate) async fn authenticate(&self, parts: &mut Parts, objects: &dyn AuthnStorage) -> Result<User> {
         if let Some(InProcess(user)) = parts.extensions.get() {
             return Ok(user.clone());
         }
-        if let Some(FrontProxy(proxy)) = parts.extensions.get() {
+        if let Some(FrontProxyCertificate(proxy)) = parts.extensions.get() {
             return self.headers.user(&proxy.common_name, &parts.headers).ok_or(Error::Unauthorized);
         }
         if let Some(certificate) = parts.extensions.get::<ClientCertificate>() {
             let mut user =
                 User::new(certificate.common_name.clone(), certificate.organizations.iter().cloned());
-            if let Some(Credential { id, .. }) = parts.extensions.get() {
+            if let Some(CertificateInfo { id, .. }) = parts.extensions.get() {
                 user.extra
                     .insert("authentication.kubernetes.io/credential-id".to_owned(), vec![id.to_string()]);
             }
             return Ok(user);
         }
-        let Some(token) = bearer(&parts.headers) else { return self.anonymous(parts) };
-        let accepted = Box::pin(self.token(&token, &[], objects)).await?.map_err(|reason| {
+        let Some(token) = bearer_token(&parts.headers) else { return self.anonymous(parts) };
+        let accepted = Box::pin(self.authenticate_token(&token, &[], objects)).await?.map_err(|reason| {
             tracing::debug!(%reason, "bearer token authentication failed");
             Error::Unauthorized
         })?;
         parts.headers.remove(AUTHORIZATION);
-        if !accepted.notes.is_empty() {
-            parts.extensions.insert(AuditAnnotations(accepted.notes));
+        if !accepted.audit_annotations.is_empty() {
+            parts.extensions.insert(AuditAnnotations(accepted.audit_annotations));
         }
         Ok(accepted.owner.user)
     }
 
-    /// A client with bad credentials is not anonymous.
+    /// Authenticates a request as anonymous, if that is allowed. A client with a rejected certificate fails
+    /// instead.
     fn anonymous(&self, parts: &Parts) -> Result<User> {
         if let Some(RejectedCertificate(reason)) = parts.extensions.get() {
             tracing::debug!(%reason, "client certificate authentication failed");
             return Err(Error::Unauthorized);
         }
-        let is_welcome = match &self.anonymous {
+        let is_allowed = match &self.anonymous {
             Anonymous::Everywhere => true,
-            Anonymous::Paths(paths) => paths.iter().any(|welcome| welcome == parts.uri.path()),
+            Anonymous::Paths(paths) => paths.iter().any(|path| path == parts.uri.path()),
             Anonymous::Nowhere => false,
         };
-        if is_welcome { Ok(User::anonymous()) } else { Err(Error::Unauthorized) }
+        if is_allowed { Ok(User::anonymous()) } else { Err(Error::Unauthorized) }
     }
 
-    /// The owner of a token and the audiences, among those asked for, that it is meant for; without any, those of the server. Or why it is
-    /// nobody's.
-    pub(crate) async fn token(
+    /// Authenticates a bearer token for `audiences`, which default to the server's own. Returns its owner and
+    /// valid audiences, or the reason why it is rejected.
+    pub(crate) async fn authenticate_token(
         &self,
         token: &str,
         audiences: &[String],
-        objects: &dyn Objects,
-    ) -> Result<Result<Accepted, String>> {
-        let wanted = if audiences.is_empty() { &self.audiences } else { audiences };
+        objects: &dyn AuthnStorage,
+    ) -> Result<Result<AuthenticatedToken, String>> {
+        let requested = if audiences.is_empty() { &self.audiences } else { audiences };
         let mut reasons = Vec::new();
         if let Some(tokens) = &self.tokens {
-            match tokens.owner(token, wanted, objects).await? {
+            match tokens.authenticate(token, requested, objects).await? {
                 Ok(Some(accepted)) => return Ok(Ok(accepted)),
                 Ok(None) => {}
                 Err(reason) => reasons.push(reason.to_string()),
             }
         }
-        for other in &self.others {
-            match other.authenticate(token, wanted).await {
-                Ok(Some(owner)) => match self.shared(owner.audiences.as_ref(), wanted) {
-                    Some(shared) => {
-                        let owner = owner.with_audiences(shared);
-                        return Ok(Ok(Accepted::from(authenticated(owner))));
+        for authenticator in &self.token_authenticators {
+            match authenticator.authenticate(token, requested).await {
+                Ok(Some(owner)) => match self.intersect_audiences(owner.audiences.as_ref(), requested) {
+                    Some(valid_audiences) => {
+                        let owner = owner.with_audiences(valid_audiences);
+                        return Ok(Ok(AuthenticatedToken::from(with_authenticated_group(owner))));
                     }
                     None => {
                         reasons.push("the token's audiences do not match the requested audiences".to_owned())
@@ -139,17 +147,22 @@ impl Authenticator {
         }))
     }
 
-    /// Which of the wanted audiences a token is good for that is meant for these; `None` if there is none.
-    fn shared(&self, meant: Option<&Vec<String>>, wanted: &[String]) -> Option<Vec<String>> {
-        let meant = meant.unwrap_or(&self.audiences);
-        let shared: Vec<String> =
-            wanted.iter().filter(|audience| meant.contains(audience)).cloned().collect();
-        (wanted.is_empty() || !shared.is_empty()).then_some(shared)
+    /// Intersects the requested audiences with the token's, which default to the server's own. Returns `None`
+    /// if they do not overlap.
+    fn intersect_audiences(
+        &self,
+        token_audiences: Option<&Vec<String>>,
+        requested: &[String],
+    ) -> Option<Vec<String>> {
+        let token_audiences = token_audiences.unwrap_or(&self.audiences);
+        let valid_audiences: Vec<String> =
+            requested.iter().filter(|audience| token_audiences.contains(audience)).cloned().collect();
+        (requested.is_empty() || !valid_audiences.is_empty()).then_some(valid_audiences)
     }
 }
 
-/// The same owner as one who has shown who they are.
-fn authenticated(mut owner: super::TokenOwner) -> super::TokenOwner {
+/// Adds the group `system:authenticated` to a token's owner, unless the owner is explicitly unauthenticated.
+fn with_authenticated_group(mut owner: super::TokenOwner) -> super::TokenOwner {
     let groups = &mut owner.user.groups;
     if !groups.iter().any(|group| group == AUTHENTICATED || group == "system:unauthenticated") {
         groups.push(AUTHENTICATED.to_owned());

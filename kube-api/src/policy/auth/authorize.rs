@@ -1,4 +1,4 @@
-//! The authorizer seam.
+//! The [`Authorizer`] trait and the default authorizer.
 
 use std::fmt::Debug;
 
@@ -9,28 +9,29 @@ use kube_api_storage::user::User;
 
 use super::{Question, RuleList, Verdict, rules};
 
-/// What somebody wants to do.
+/// The attributes of a request that authorization is based on.
 #[derive(Debug, Clone)]
 pub struct Attributes {
-    /// Who.
+    /// The user who makes the request.
     pub user: User,
-    /// What.
+    /// The request's verb, and its resource or path.
     pub info: RequestInfo,
 }
 
-/// What an authorizer says.
+/// An authorizer's decision on a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Decision {
-    /// Yes.
+    /// The request is allowed.
     Allow,
-    /// Nothing known; nobody else saying yes means no. With a reason for people, may be empty.
+    /// The authorizer has no opinion, so the request is denied unless another one allows it. Holds a
+    /// human-readable reason, which may be empty.
     NoOpinion(String),
 }
 
-/// Decides who may do what. A call is made for every request, also while others wait: it must not block.
+/// Decides whether a user may perform a request. Called concurrently for every request, so it must not block.
 #[async_trait]
 pub trait Authorizer: Send + Sync + Debug + 'static {
-    /// Decides on one request.
+    /// Authorizes one request.
     async fn authorize(&self, attributes: &Attributes) -> Decision;
 
     /// Authorizes a request, for authorizers that can deny, give a reason for allowing, or inspect selectors. This is
@@ -39,7 +40,8 @@ pub trait Authorizer: Send + Sync + Debug + 'static {
         self.authorize(&question.attributes).await.into()
     }
 
-    /// What somebody may do in a namespace and in the whole cluster. By default it is only found out whether that is everything.
+    /// Lists a user's permissions in a namespace and cluster-wide. The default detects only whether the user
+    /// may do everything, and otherwise returns an incomplete list.
     async fn rules(&self, user: &User, namespace: &str) -> RuleList {
         let everything = Question::of_resource(user, "*", ["*", "*", ""], namespace, "");
         if self.judge(&everything).await.is_allowed() {
@@ -49,23 +51,27 @@ pub trait Authorizer: Send + Sync + Debug + 'static {
     }
 }
 
-/// Knows the cluster's own parts and nobody else, by their exact names. The group `system:masters` and the users
-/// `system:kube-controller-manager` and `system:kube-scheduler` may do everything, `system:kube-proxy` may follow Services and their
-/// endpoints and read nodes by name. `system:node:NAME` in the group `system:nodes` may do what a kubelet does, and write no
-/// other node, nor its Lease; which pods and Secrets belong to the node is not looked at. Everybody may ask for health, version and about
-/// themselves. Service accounts may do no more than that: who needs more brings an [`Authorizer`].
+/// A fixed authorizer that knows only the cluster's own components, by their exact names. The group
+/// `system:masters` and the users `system:kube-controller-manager` and `system:kube-scheduler` may do
+/// everything. `system:kube-proxy` may watch Services and their endpoints, and get nodes by name.
+/// `system:node:NAME` in the group `system:nodes` has a kubelet's permissions and may not write another Node
+/// or its Lease; whether pods and Secrets belong to the node is not checked. All users may read the health
+/// and version endpoints, and authenticated users may use discovery and self reviews. Service accounts get
+/// nothing more; for further permissions, provide an [`Authorizer`].
 #[derive(Debug, Clone, Copy, Default)]
 pub struct SystemAuthorizer;
 
-const PUBLIC: [&str; 4] = ["/healthz", "/livez", "/readyz", "/version"];
+const PUBLIC_PATHS: [&str; 4] = ["/healthz", "/livez", "/readyz", "/version"];
 const SELF_REVIEWS: [&str; 3] = ["selfsubjectaccessreviews", "selfsubjectrulesreviews", "selfsubjectreviews"];
 
 #[async_trait]
 impl Authorizer for SystemAuthorizer {
     async fn authorize(&self, attributes: &Attributes) -> Decision {
         let Attributes { user, info } = attributes;
-        let is_task = user.is_in("system:masters") || rules::allow(&user.name, &user.groups, info);
-        if is_task || is_public(info) || (user.is_in(kube_api_storage::user::AUTHENTICATED) && is_basic(info))
+        let is_system_request = user.is_in("system:masters") || rules::allow(&user.name, &user.groups, info);
+        if is_system_request
+            || is_public(info)
+            || (user.is_in(kube_api_storage::user::AUTHENTICATED) && is_discovery_or_self_review(info))
         {
             return Decision::Allow;
         }
@@ -74,14 +80,16 @@ impl Authorizer for SystemAuthorizer {
 }
 
 fn is_public(info: &RequestInfo) -> bool {
-    let below = |root: &str| {
+    let is_under = |root: &str| {
         info.path.strip_prefix(root).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
     };
-    !info.is_resource && info.verb == Verb::Http("get".to_owned()) && PUBLIC.iter().any(|root| below(root))
+    !info.is_resource
+        && info.verb == Verb::Http("get".to_owned())
+        && PUBLIC_PATHS.iter().any(|root| is_under(root))
 }
 
-/// What every authenticated user may: discovery and questions about itself.
-fn is_basic(info: &RequestInfo) -> bool {
+/// Whether the request is one that every authenticated user may make: discovery or a self review.
+fn is_discovery_or_self_review(info: &RequestInfo) -> bool {
     if info.is_resource {
         return info.verb == Verb::Create && SELF_REVIEWS.contains(&info.resource.as_str());
     }
@@ -93,8 +101,8 @@ fn is_basic(info: &RequestInfo) -> bool {
 }
 
 impl Attributes {
-    /// The refusal, in upstream's words.
-    pub(crate) fn refusal(&self, reason: &str) -> Error {
+    /// Builds the `Forbidden` error for a denied request, with upstream's message.
+    pub(crate) fn forbidden_error(&self, reason: &str) -> Error {
         let Self { user, info } = self;
         if !info.is_resource {
             let (user, verb, path) = (user.name.clone(), info.verb.as_str().to_owned(), info.path.clone());
@@ -104,12 +112,12 @@ impl Attributes {
             "" => info.resource.clone(),
             sub => format!("{}/{sub}", info.resource),
         };
-        let place = match info.namespace.as_str() {
+        let scope = match info.namespace.as_str() {
             "" => "at the cluster scope".to_owned(),
             namespace => format!("in the namespace {namespace:?}"),
         };
         let mut detail = format!(
-            "User {:?} cannot {} resource {resource:?} in API group {:?} {place}",
+            "User {:?} cannot {} resource {resource:?} in API group {:?} {scope}",
             user.name,
             info.verb.as_str(),
             info.group

@@ -1,4 +1,4 @@
-//! Several authorizers as one, and the simplest ones.
+//! The union authorizer, the authorization modes, and the trivial authorizers.
 
 use std::fmt;
 use std::str::FromStr;
@@ -9,21 +9,21 @@ use kube_api_storage::user::User;
 
 use super::{Attributes, Authorizer, Decision, Question, RuleList, Verdict};
 
-/// An authorizer that the server brings along, under the name that upstream's flag `--authorization-mode` knows.
+/// A built-in authorizer, by its name in upstream's `--authorization-mode`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum AuthorizationMode {
-    /// `Node`: what the agents of nodes may do, each for its own node and what the pods there refer to.
+    /// `Node`: authorizes each kubelet for its own node and for the objects that the node's pods reference.
     Node,
-    /// `RBAC`: what Roles, ClusterRoles and their bindings say.
+    /// `RBAC`: authorizes by Roles, ClusterRoles and their bindings.
     Rbac,
-    /// `AlwaysAllow`: everybody may do everything.
+    /// `AlwaysAllow`: allows every request.
     AlwaysAllow,
-    /// `AlwaysDeny`: nobody but the group `system:masters` may do anything.
+    /// `AlwaysDeny`: allows no request, except from the group `system:masters`.
     AlwaysDeny,
 }
 
-/// Another word than the name of a mode.
+/// The error for a string that is not the name of an authorization mode.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("unknown authorization mode {0:?}: expected Node, RBAC, AlwaysAllow or AlwaysDeny")]
 pub struct UnknownMode(String);
@@ -45,11 +45,11 @@ impl FromStr for AuthorizationMode {
 }
 
 impl AuthorizationMode {
-    /// The authorizer of a mode that needs to know nothing of the cluster.
-    pub(super) fn at_any_time(self) -> Option<Arc<dyn Authorizer>> {
+    /// Returns the authorizer for a mode that needs no cluster state.
+    pub(super) fn stateless_authorizer(self) -> Option<Arc<dyn Authorizer>> {
         match self {
-            Self::AlwaysAllow => Some(Arc::new(Always::Allow)),
-            Self::AlwaysDeny => Some(Arc::new(Always::Deny)),
+            Self::AlwaysAllow => Some(Arc::new(ConstantAuthorizer::Allow)),
+            Self::AlwaysDeny => Some(Arc::new(ConstantAuthorizer::Deny)),
             Self::Node | Self::Rbac => None,
         }
     }
@@ -61,12 +61,12 @@ impl fmt::Display for AuthorizationMode {
     }
 }
 
-/// Asks one after another until somebody says yes or no. Their reasons are told together, a line each.
+/// Tries authorizers in order until one allows or denies. If none does, their reasons are joined, one per line.
 #[derive(Debug)]
-pub(crate) struct Chain(pub(crate) Vec<Arc<dyn Authorizer>>);
+pub(crate) struct UnionAuthorizer(pub(crate) Vec<Arc<dyn Authorizer>>);
 
 #[async_trait]
-impl Authorizer for Chain {
+impl Authorizer for UnionAuthorizer {
     async fn authorize(&self, attributes: &Attributes) -> Decision {
         self.judge(&Question::new(attributes.clone())).await.into()
     }
@@ -100,12 +100,12 @@ impl Authorizer for Chain {
     }
 }
 
-/// Lets the members of `system:masters` do everything, since the server's own callers are among them.
+/// Allows every request from the group `system:masters`, which includes the server's own internal clients.
 #[derive(Debug)]
-pub(crate) struct Masters;
+pub(crate) struct PrivilegedGroupAuthorizer;
 
 #[async_trait]
-impl Authorizer for Masters {
+impl Authorizer for PrivilegedGroupAuthorizer {
     async fn authorize(&self, attributes: &Attributes) -> Decision {
         match attributes.user.is_in("system:masters") {
             true => Decision::Allow,
@@ -113,21 +113,21 @@ impl Authorizer for Masters {
         }
     }
 
-    /// Their rights are listed by whoever else grants them.
+    /// Returns no rules, and leaves listing this group's permissions to the other authorizers.
     async fn rules(&self, _user: &User, _namespace: &str) -> RuleList {
         RuleList::default()
     }
 }
 
-/// Says the same to everybody.
+/// An authorizer that gives the same decision for every request.
 #[derive(Debug)]
-pub(crate) enum Always {
+pub(crate) enum ConstantAuthorizer {
     Allow,
     Deny,
 }
 
 #[async_trait]
-impl Authorizer for Always {
+impl Authorizer for ConstantAuthorizer {
     async fn authorize(&self, _attributes: &Attributes) -> Decision {
         match self {
             Self::Allow => Decision::Allow,
@@ -147,12 +147,12 @@ impl Authorizer for Always {
 mod tests {
     use super::*;
 
-    /// Says what it is told to.
+    /// An authorizer that returns a fixed verdict.
     #[derive(Debug)]
-    struct Says(Verdict);
+    struct FixedAuthorizer(Verdict);
 
     #[async_trait]
-    impl Authorizer for Says {
+    impl Authorizer for FixedAuthorizer {
         async fn authorize(&self, _attributes: &Attributes) -> Decision {
             self.0.clone().into()
         }
@@ -163,24 +163,25 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_first_who_knows_decides() {
-        let (yes, no) = (Verdict::Allow("a".into()), Verdict::Deny("b".into()));
-        let nothing = |reason: &str| Verdict::NoOpinion(reason.into());
+    async fn union_authorizer_returns_first_allow_or_deny() {
+        let (allow, deny) = (Verdict::Allow("a".into()), Verdict::Deny("b".into()));
+        let no_opinion = |reason: &str| Verdict::NoOpinion(reason.into());
         let cases = [
-            (vec![], nothing("")),
-            (vec![nothing("x"), nothing(""), nothing("y")], nothing("x\ny")),
-            (vec![nothing("x"), yes.clone(), no.clone()], yes.clone()),
-            (vec![nothing("x"), no.clone(), yes], no),
+            (vec![], no_opinion("")),
+            (vec![no_opinion("x"), no_opinion(""), no_opinion("y")], no_opinion("x\ny")),
+            (vec![no_opinion("x"), allow.clone(), deny.clone()], allow.clone()),
+            (vec![no_opinion("x"), deny.clone(), allow], deny),
         ];
         let question = Question::of_path(&User::anonymous(), "get", "/");
         for (verdicts, expected) in cases {
-            let chain = verdicts.into_iter().map(|verdict| Arc::new(Says(verdict)) as Arc<dyn Authorizer>);
-            assert_eq!(Chain(chain.collect()).judge(&question).await, expected);
+            let chain =
+                verdicts.into_iter().map(|verdict| Arc::new(FixedAuthorizer(verdict)) as Arc<dyn Authorizer>);
+            assert_eq!(UnionAuthorizer(chain.collect()).judge(&question).await, expected);
         }
     }
 
     #[test]
-    fn modes_have_upstream_s_names() {
+    fn authorization_mode_names_match_upstream() {
         for name in ["Node", "RBAC", "AlwaysAllow", "AlwaysDeny"] {
             assert_eq!(name.parse::<AuthorizationMode>().unwrap().to_string(), name);
         }

@@ -1,4 +1,4 @@
-//! Files of the group `apiserver.config.k8s.io`.
+//! Parses configuration files of the API group `apiserver.config.k8s.io`.
 
 use kube_api_compat::yaml::Document;
 use kube_api_schema::field::FieldError;
@@ -6,17 +6,17 @@ use kube_api_schema::object::text;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-/// Why a configuration cannot be used.
+/// An error in an authentication or authorization configuration.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConfigurationError {
-    /// It is of another kind or version, or not in the shape of its kind.
+    /// The file has the wrong kind or version, or does not match its kind's schema.
     #[error("{0}")]
     Shape(String),
-    /// Some of its fields make no sense.
+    /// Some fields failed validation.
     #[error("invalid configuration: {}", listed(.0))]
     Fields(Vec<FieldError>),
-    /// The connection that it describes cannot be made.
+    /// A client for the configured connection could not be created.
     #[error("{0}")]
     Connection(String),
 }
@@ -34,8 +34,9 @@ fn listed(errors: &[FieldError]) -> String {
 const VERSIONS: [&str; 3] =
     ["apiserver.config.k8s.io/v1", "apiserver.config.k8s.io/v1beta1", "apiserver.config.k8s.io/v1alpha1"];
 
-/// Reads a file of a kind; fields that the kind does not have are refused, since they would be overlooked otherwise.
-pub(super) fn read<T: DeserializeOwned>(yaml: &str, kind: &str) -> Result<T, ConfigurationError> {
+/// Parses a configuration file of the given kind. Unknown fields are rejected, so that mistakes are not
+/// silently ignored.
+pub(super) fn parse_config<T: DeserializeOwned>(yaml: &str, kind: &str) -> Result<T, ConfigurationError> {
     let shape = |error: &dyn std::fmt::Display| ConfigurationError::Shape(format!("{kind}: {error}"));
     let document = Document::parse(yaml).and_then(Document::strict).map_err(|error| shape(&error))?;
     let value: Value = document.decode().map_err(|error| shape(&error))?;
@@ -46,7 +47,7 @@ pub(super) fn read<T: DeserializeOwned>(yaml: &str, kind: &str) -> Result<T, Con
     document.without(&["kind", "apiVersion"]).decode().map_err(|error| shape(&error))
 }
 
-/// Keeps what went well; the rest is added to the errors.
-pub(super) fn sort<T>(result: Result<T, FieldError>, errors: &mut Vec<FieldError>) -> Option<T> {
+/// Returns the `Ok` value, or pushes the error onto `errors`.
+pub(super) fn ok_or_collect<T>(result: Result<T, FieldError>, errors: &mut Vec<FieldError>) -> Option<T> {
     result.map_err(|error| errors.push(error)).ok()
 }

@@ -1,4 +1,4 @@
-//! Where a request has its bearer token.
+//! Extracts the bearer token from a request.
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -7,9 +7,10 @@ use http::header::{AUTHORIZATION, SEC_WEBSOCKET_PROTOCOL, UPGRADE};
 
 use crate::net::node::TOKEN_PROTOCOL;
 
-/// The bearer token of a request, or else that which a browser hides among the subprotocols of a WebSocket, since it can set no other header.
-/// One that cannot be read is empty, and so nobody's. Other credentials count as none, as upstream.
-pub(super) fn bearer(headers: &HeaderMap) -> Option<String> {
+/// Returns the bearer token from the `Authorization` header, or else from a WebSocket subprotocol, the only
+/// header that a browser can set. An undecodable token becomes an empty one, which fails authentication.
+/// Other schemes count as no credentials, as upstream.
+pub(super) fn bearer_token(headers: &HeaderMap) -> Option<String> {
     if let Some(header) = headers.get(AUTHORIZATION) {
         let Ok(header) = header.to_str() else { return Some(String::new()) };
         let mut parts = header.trim().split(' ');
@@ -19,14 +20,15 @@ pub(super) fn bearer(headers: &HeaderMap) -> Option<String> {
             return Some(token.to_owned());
         }
     }
-    hidden(headers)
+    websocket_token(headers)
 }
 
-fn hidden(headers: &HeaderMap) -> Option<String> {
-    let is_socket = headers.get(UPGRADE)?.as_bytes().eq_ignore_ascii_case(b"websocket");
-    let offers = headers.get_all(SEC_WEBSOCKET_PROTOCOL).into_iter().filter_map(|value| value.to_str().ok());
-    let mut offers = offers.flat_map(|value| value.split(',')).map(str::trim);
-    let token = offers.find_map(|offer| offer.strip_prefix(TOKEN_PROTOCOL)).filter(|_| is_socket)?;
+fn websocket_token(headers: &HeaderMap) -> Option<String> {
+    let is_websocket = headers.get(UPGRADE)?.as_bytes().eq_ignore_ascii_case(b"websocket");
+    let protocols =
+        headers.get_all(SEC_WEBSOCKET_PROTOCOL).into_iter().filter_map(|value| value.to_str().ok());
+    let mut protocols = protocols.flat_map(|value| value.split(',')).map(str::trim);
+    let token = protocols.find_map(|offer| offer.strip_prefix(TOKEN_PROTOCOL)).filter(|_| is_websocket)?;
     let token = URL_SAFE_NO_PAD.decode(token).ok().and_then(|bytes| String::from_utf8(bytes).ok());
     Some(token.unwrap_or_default())
 }
@@ -38,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tokens_stand_in_two_places() {
+    fn bearer_token_is_read_from_header_or_websocket_subprotocol() {
         let socket = "base64url.bearer.authorization.k8s.io.dG9rZW4, v5.channel.k8s.io";
         for (authorization, upgrade, protocol, expected) in [
             ("", "", "", None),
@@ -60,7 +62,7 @@ mod tests {
                     headers.insert(name, HeaderValue::from_bytes(value.as_bytes()).unwrap());
                 }
             }
-            assert_eq!(bearer(&headers).as_deref(), expected, "{authorization} {protocol}");
+            assert_eq!(bearer_token(&headers).as_deref(), expected, "{authorization} {protocol}");
         }
     }
 }

@@ -1,9 +1,9 @@
-//! Expressions in files of an administrator's.
+//! CEL expressions in authentication and authorization configuration files.
 
 use kube_api_cel::{Environment, MAX_COST, Program, Scope, Type, Value as Cel};
 use kube_api_schema::field::FieldError;
 
-/// An expression with its text.
+/// A compiled CEL expression with its source text.
 #[derive(Debug)]
 pub(super) struct Expression {
     pub(super) text: String,
@@ -11,7 +11,7 @@ pub(super) struct Expression {
 }
 
 impl Expression {
-    /// Compiles a text that stands at `path`.
+    /// Compiles `text`, and reports errors at the field `path`.
     pub(super) fn new(environment: &Environment, path: &str, text: &str) -> Result<Self, FieldError> {
         let program = environment.compile(text);
         let program = program
@@ -19,23 +19,23 @@ impl Expression {
         Ok(Self { text: text.to_owned(), program })
     }
 
-    /// The same for one that has to say whether something holds.
+    /// Compiles an expression that must evaluate to a bool.
     pub(super) fn condition(environment: &Environment, path: &str, text: &str) -> Result<Self, FieldError> {
         let condition = Self::new(environment, path, text)?;
-        let found = condition.program.result();
-        if found.is_dynamic() || Type::is_bool(found) {
+        let result_type = condition.program.result();
+        if result_type.is_dynamic() || Type::is_bool(result_type) {
             return Ok(condition);
         }
-        Err(FieldError::invalid(path, text, format!("must evaluate to bool but got {found}")))
+        Err(FieldError::invalid(path, text, format!("must evaluate to bool but got {result_type}")))
     }
 
-    pub(super) fn value<'d>(&self, scope: &mut Scope<'d>) -> Result<Cel<'d>, String> {
+    pub(super) fn evaluate<'d>(&self, scope: &mut Scope<'d>) -> Result<Cel<'d>, String> {
         let value = scope.evaluate(&self.program, &mut MAX_COST.clone());
         value.map_err(|failure| format!("expression '{}' resulted in error: {failure}", self.text))
     }
 
-    pub(super) fn holds(&self, scope: &mut Scope<'_>) -> Result<bool, String> {
-        match self.value(scope)? {
+    pub(super) fn evaluate_bool(&self, scope: &mut Scope<'_>) -> Result<bool, String> {
+        match self.evaluate(scope)? {
             Cel::Bool(holds) => Ok(holds),
             other => Err(format!("expression '{}' gave a {} and no bool", self.text, other.type_name())),
         }

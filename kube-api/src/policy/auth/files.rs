@@ -1,4 +1,4 @@
-//! Who is recognized and who decides, by files that may change while the server runs.
+//! Authentication and authorization configuration files that are reloaded while the server runs.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -7,34 +7,34 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use kube_api_clock::Clock;
 use kube_api_pki::token::TokenError;
-use kube_api_storage::reload::{Reloads, Watched};
+use kube_api_storage::reload::{ReloadMetrics, WatchedFile};
 use kube_api_storage::user::User;
 use parking_lot::RwLock;
 
-use super::chain::Chain;
+use super::chain::UnionAuthorizer;
 use super::{
     Anonymous, Attributes, AuthenticationConfiguration, AuthorizationConfiguration, AuthorizationMode,
     AuthorizationStep, Authorizer, Decision, OidcUsers, Question, RuleList, TokenAuthenticator, TokenOwner,
     Verdict,
 };
 
-/// The file of `--authentication-config`, for [`Authentication::file`](super::Authentication::file). Its providers may change while the server
-/// runs, and who may come without credentials may not, as upstream.
+/// The `--authentication-config` file, for [`Authentication::file`](super::Authentication::file). Its JWT
+/// providers are reloaded when it changes. As upstream, its anonymous settings must not change.
 #[derive(Debug, Clone)]
 pub struct AuthenticationFile {
-    watched: Watched,
-    own: Vec<String>,
-    users: Arc<Users>,
-    /// Who may come without credentials, if the file says so.
+    watched: WatchedFile,
+    disallowed_issuers: Vec<String>,
+    users: Arc<ReloadableOidcUsers>,
+    /// The anonymous authentication settings, if the file has them.
     pub anonymous: Option<Anonymous>,
 }
 
-/// Those whom the file knows at the moment.
+/// A token authenticator for the OIDC providers that the file currently configures.
 #[derive(Debug)]
-struct Users(RwLock<Arc<OidcUsers>>);
+struct ReloadableOidcUsers(RwLock<Arc<OidcUsers>>);
 
 #[async_trait]
-impl TokenAuthenticator for Users {
+impl TokenAuthenticator for ReloadableOidcUsers {
     async fn authenticate(
         &self,
         token: &str,
@@ -46,127 +46,135 @@ impl TokenAuthenticator for Users {
 }
 
 impl AuthenticationFile {
-    /// Reads the file. `own` are the issuers of this server's service account tokens, which no provider may be.
+    /// Loads the file. `own` lists this server's service account token issuers, which no
+    /// provider may use.
     ///
     /// # Errors
-    /// What is wrong with the file, for people.
+    /// Returns a human-readable message if the file is unreadable or invalid.
     pub fn open(path: impl Into<PathBuf>, own: &[String]) -> Result<Self, String> {
-        let watched = Watched::open(path.into(), "authentication")?;
-        let read = AuthenticationConfiguration::from_yaml(watched.text(), own, Clock::system());
-        let AuthenticationConfiguration { users, anonymous } = read.map_err(|error| watched.named(error))?;
-        Ok(Self { watched, own: own.to_vec(), users: Arc::new(Users(RwLock::new(users.into()))), anonymous })
+        let watched = WatchedFile::open(path.into(), "authentication")?;
+        let parsed = AuthenticationConfiguration::from_yaml(watched.text(), own, Clock::system());
+        let AuthenticationConfiguration { users, anonymous } =
+            parsed.map_err(|error| watched.format_error(error))?;
+        Ok(Self {
+            watched,
+            disallowed_issuers: own.to_vec(),
+            users: Arc::new(ReloadableOidcUsers(RwLock::new(users.into()))),
+            anonymous,
+        })
     }
 
-    pub(crate) fn reloads(&self) -> Arc<Reloads> {
+    pub(crate) fn reloads(&self) -> Arc<ReloadMetrics> {
         self.watched.reloads()
     }
 
-    /// Those whom the file knows, from now on at any time.
-    pub(super) fn follow(self) -> Arc<dyn TokenAuthenticator> {
-        let Self { watched, own, users, anonymous } = self;
-        let take = move |users: &Users, text: &str| {
-            let read = AuthenticationConfiguration::from_yaml(text, &own, Clock::system());
-            let read = read.map_err(|error| error.to_string())?;
-            if read.anonymous != anonymous {
+    /// Starts watching the file, and returns an authenticator that follows its changes.
+    pub(super) fn into_authenticator(self) -> Arc<dyn TokenAuthenticator> {
+        let Self { watched, disallowed_issuers, users, anonymous } = self;
+        let reload = move |users: &ReloadableOidcUsers, text: &str| {
+            let parsed = AuthenticationConfiguration::from_yaml(text, &disallowed_issuers, Clock::system());
+            let parsed = parsed.map_err(|error| error.to_string())?;
+            if parsed.anonymous != anonymous {
                 return Err("anonymous: Forbidden: changed from initial configuration file".to_owned());
             }
-            *users.0.write() = Arc::new(read.users);
+            *users.0.write() = Arc::new(parsed.users);
             Ok(())
         };
-        tokio::spawn(watched.follow(Arc::downgrade(&users), take));
+        tokio::spawn(watched.run(Arc::downgrade(&users), reload));
         users
     }
 }
 
-/// The file of `--authorization-config`, for [`Builder::authorization_file`](crate::Builder::authorization_file).
+/// The `--authorization-config` file, for [`Builder::authorization_file`](crate::Builder::authorization_file).
 #[derive(Debug)]
 pub struct AuthorizationFile {
-    watched: Watched,
-    /// Those who decide at the start. What a server has to follow the cluster for ([`AuthorizationMode::Node`], [`AuthorizationMode::Rbac`])
-    /// can only come back later if it is among them.
+    watched: WatchedFile,
+    /// The initial authorizers. A reload can enable a mode that watches cluster state
+    /// ([`AuthorizationMode::Node`], [`AuthorizationMode::Rbac`]) only if it is listed here.
     pub authorizers: Vec<AuthorizationStep>,
 }
 
 impl AuthorizationFile {
-    /// Reads the file, and the kubeconfigs that it names.
+    /// Loads the file and the kubeconfigs that it references.
     ///
     /// # Errors
-    /// What is wrong with the file, for people.
+    /// Returns a human-readable message if the file is unreadable or invalid.
     pub fn open(path: impl Into<PathBuf>) -> Result<Self, String> {
-        let watched = Watched::open(path.into(), "authorization")?;
-        let read = AuthorizationConfiguration::from_yaml(watched.text());
-        let authorizers = read.map_err(|error| watched.named(error))?.authorizers;
+        let watched = WatchedFile::open(path.into(), "authorization")?;
+        let parsed = AuthorizationConfiguration::from_yaml(watched.text());
+        let authorizers = parsed.map_err(|error| watched.format_error(error))?.authorizers;
         Ok(Self { watched, authorizers })
     }
 
-    pub(crate) fn watched(self) -> Watched {
+    pub(crate) fn watched(self) -> WatchedFile {
         self.watched
     }
 }
 
-/// The authorizers that a server has started, by the name of their mode.
-pub(super) type Started = Vec<(AuthorizationMode, Arc<dyn Authorizer>)>;
+/// The authorizers that the server created at startup, by mode.
+pub(super) type StartedAuthorizers = Vec<(AuthorizationMode, Arc<dyn Authorizer>)>;
 
-/// Authorizers that may become others. `first` are always asked before them.
-pub(super) struct Changing {
+/// An authorizer chain that is rebuilt when its configuration file changes. The authorizers in `first` always
+/// run before the configured ones.
+pub(super) struct ReloadableAuthorizer {
     first: Vec<Arc<dyn Authorizer>>,
-    started: Started,
-    now: RwLock<Arc<Chain>>,
+    started: StartedAuthorizers,
+    current: RwLock<Arc<UnionAuthorizer>>,
 }
 
-impl Changing {
-    /// Asks `now`, and follows the file from now on.
-    pub(super) fn follow(
-        watched: Watched,
+impl ReloadableAuthorizer {
+    /// Starts with the chain `current`, and reloads it whenever the file changes.
+    pub(super) fn start(
+        watched: WatchedFile,
         first: Vec<Arc<dyn Authorizer>>,
-        started: Started,
-        now: Chain,
+        started: StartedAuthorizers,
+        current: UnionAuthorizer,
     ) -> Arc<dyn Authorizer> {
-        let changing = Arc::new(Self { first, started, now: RwLock::new(Arc::new(now)) });
-        tokio::spawn(watched.follow(Arc::downgrade(&changing), Self::take));
-        changing
+        let authorizer = Arc::new(Self { first, started, current: RwLock::new(Arc::new(current)) });
+        tokio::spawn(watched.run(Arc::downgrade(&authorizer), Self::reload));
+        authorizer
     }
 
-    fn take(&self, text: &str) -> Result<(), String> {
-        let read = AuthorizationConfiguration::from_yaml(text).map_err(|error| error.to_string())?;
+    fn reload(&self, text: &str) -> Result<(), String> {
+        let parsed = AuthorizationConfiguration::from_yaml(text).map_err(|error| error.to_string())?;
         let mut chain = self.first.clone();
-        for step in read.authorizers {
+        for step in parsed.authorizers {
             chain.push(match step {
-                AuthorizationStep::Own(own) => own,
+                AuthorizationStep::Own(custom) => custom,
                 AuthorizationStep::Mode(mode) => match self.started.iter().find(|(known, _)| *known == mode) {
                     Some((_, started)) => Arc::clone(started),
-                    None => mode.at_any_time().ok_or_else(|| {
+                    None => mode.stateless_authorizer().ok_or_else(|| {
                         format!("authorizer type {mode} is not allowed if it was not enabled at initial server startup")
                     })?,
                 },
             });
         }
-        *self.now.write() = Arc::new(Chain(chain));
+        *self.current.write() = Arc::new(UnionAuthorizer(chain));
         Ok(())
     }
 
-    fn now(&self) -> Arc<Chain> {
-        Arc::clone(&self.now.read())
+    fn current(&self) -> Arc<UnionAuthorizer> {
+        Arc::clone(&self.current.read())
     }
 }
 
-impl fmt::Debug for Changing {
+impl fmt::Debug for ReloadableAuthorizer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Changing").field(&self.now()).finish()
+        f.debug_tuple("ReloadableAuthorizer").field(&self.current()).finish()
     }
 }
 
 #[async_trait]
-impl Authorizer for Changing {
+impl Authorizer for ReloadableAuthorizer {
     async fn authorize(&self, attributes: &Attributes) -> Decision {
-        self.now().authorize(attributes).await
+        self.current().authorize(attributes).await
     }
 
     async fn judge(&self, question: &Question) -> Verdict {
-        self.now().judge(question).await
+        self.current().judge(question).await
     }
 
     async fn rules(&self, user: &User, namespace: &str) -> RuleList {
-        self.now().rules(user, namespace).await
+        self.current().rules(user, namespace).await
     }
 }

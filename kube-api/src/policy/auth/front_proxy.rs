@@ -5,19 +5,20 @@ use kube_api_storage::request::unescape;
 use kube_api_storage::user::AUTHENTICATED;
 use kube_api_storage::user::User;
 
-/// The headers in which front proxies say for whom a request is, and whose count.
+/// The headers in which front proxies pass the user's identity, and the proxies that are trusted to set them.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct RequestHeaders {
-    /// Common names of the proxies' certificates. Default: none, which allows all that their CA signed.
+    /// The allowed common names of front proxy certificates. Default: empty, which allows every certificate
+    /// signed by the front proxy CA.
     pub allowed_names: Vec<String>,
-    /// Headers with the user's name; the first that there is counts. Default: `X-Remote-User`.
+    /// The headers that carry the user name. The first one present wins. Default: `X-Remote-User`.
     pub username: Vec<String>,
-    /// Headers with the user's uid; the first that there is counts. Default: `X-Remote-Uid`.
+    /// The headers that carry the user's UID. The first one present wins. Default: `X-Remote-Uid`.
     pub uid: Vec<String>,
-    /// Headers with groups, which all count. Default: `X-Remote-Group`.
+    /// The headers that carry groups. All their values are used. Default: `X-Remote-Group`.
     pub group: Vec<String>,
-    /// What headers with everything else begin with. Default: `X-Remote-Extra-`.
+    /// The prefixes of the headers that carry the user's `extra` fields. Default: `X-Remote-Extra-`.
     pub extra_prefixes: Vec<String>,
 }
 
@@ -35,33 +36,35 @@ impl Default for RequestHeaders {
 }
 
 impl RequestHeaders {
-    /// The user that the proxy of this name speaks of; `None` if it may not, or names nobody.
+    /// Returns the user in the headers from the front proxy named `proxy`. Returns `None` if that proxy is
+    /// not allowed or names no user.
     pub(crate) fn user(&self, proxy: &str, headers: &HeaderMap) -> Option<User> {
         if !self.allowed_names.is_empty() && !self.allowed_names.iter().any(|name| name == proxy) {
             tracing::warn!(proxy, "rejected front proxy: name is not in the allowed names");
             return None;
         }
-        let all = |names: &[String]| -> Option<Vec<String>> {
+        let header_values = |names: &[String]| -> Option<Vec<String>> {
             let values = names.iter().flat_map(|name| headers.get_all(name.as_str()));
             let texts = values.map(|value| Some(std::str::from_utf8(value.as_bytes()).ok()?.to_owned()));
             texts.filter(|text| text.as_ref().is_none_or(|text| !text.is_empty())).collect()
         };
-        let name = all(&self.username)?.into_iter().next()?;
-        let mut groups = all(&self.group)?;
-        let is_known = groups.iter().any(|group| group == AUTHENTICATED || group == "system:unauthenticated");
-        if !is_known && name != "system:anonymous" {
+        let name = header_values(&self.username)?.into_iter().next()?;
+        let mut groups = header_values(&self.group)?;
+        let has_authn_group =
+            groups.iter().any(|group| group == AUTHENTICATED || group == "system:unauthenticated");
+        if !has_authn_group && name != "system:anonymous" {
             groups.push(AUTHENTICATED.to_owned());
         }
-        let uid = all(&self.uid)?.into_iter().next().unwrap_or_default();
+        let uid = header_values(&self.uid)?.into_iter().next().unwrap_or_default();
         let mut extra: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for (header, key) in headers.keys().filter_map(|header| Some((header, self.extra_key(header)?))) {
             let key = unescape(key, false).unwrap_or_else(|| key.to_owned()).to_lowercase();
-            extra.entry(key).or_default().extend(all(&[header.as_str().to_owned()])?);
+            extra.entry(key).or_default().extend(header_values(&[header.as_str().to_owned()])?);
         }
         Some(User { name, uid, groups, extra })
     }
 
-    /// What a header is about, if it is one of the others. Names of headers are in lower case.
+    /// Returns the `extra` key of a header that has one of the extra prefixes. Header names are in lower case.
     fn extra_key<'h>(&self, header: &'h HeaderName) -> Option<&'h str> {
         let mut prefixes = self.extra_prefixes.iter();
         prefixes.find_map(|prefix| {
@@ -70,8 +73,8 @@ impl RequestHeaders {
         })
     }
 
-    /// Takes out all of them, so that nobody behind this server believes them.
-    pub(crate) fn forget(&self, headers: &mut HeaderMap) {
+    /// Removes all identity headers, so that no backend behind this server trusts them.
+    pub(crate) fn strip(&self, headers: &mut HeaderMap) {
         for name in self.username.iter().chain(&self.uid).chain(&self.group) {
             headers.remove(name.as_str());
         }
@@ -96,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn a_proxy_says_who_it_is() {
+    fn front_proxy_headers_authenticate_user_and_are_stripped() {
         let mut given = headers(&[
             ("x-remote-user", "ann"),
             ("x-remote-group", "a"),
@@ -108,12 +111,12 @@ mod tests {
         let user = rules.user("anybody", &given).unwrap();
         assert_eq!((user.name.as_str(), user.groups.join(" ")), ("ann", format!("a b {AUTHENTICATED}")));
         assert_eq!(user.extra["example.com/scopes"], ["x"]);
-        rules.forget(&mut given);
+        rules.strip(&mut given);
         assert_eq!(given.len(), 1);
     }
 
     #[test]
-    fn security_06_not_everybody_is_believed() {
+    fn security_front_proxy_requires_allowed_name_and_username() {
         let rules = RequestHeaders { allowed_names: vec!["front".to_owned()], ..RequestHeaders::default() };
         let given = headers(&[("x-remote-user", "ann")]);
         assert!(rules.user("front", &given).is_some());

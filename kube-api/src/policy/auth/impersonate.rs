@@ -1,4 +1,4 @@
-//! Requests on behalf of somebody else.
+//! User impersonation through the `Impersonate-*` headers.
 
 mod constrained;
 
@@ -14,130 +14,138 @@ use kube_api_storage::user::User;
 use super::{Authorizer, Question};
 pub(crate) use constrained::associated_node;
 
-const PREFIX: &str = "impersonate-";
-const EXTRA: &str = "impersonate-extra-";
+const HEADER_PREFIX: &str = "impersonate-";
+const EXTRA_HEADER_PREFIX: &str = "impersonate-extra-";
 const ANONYMOUS: &str = "system:anonymous";
 const UNAUTHENTICATED: &str = "system:unauthenticated";
-const AUTHENTICATION: &str = "authentication.k8s.io";
+const AUTHENTICATION_GROUP: &str = "authentication.k8s.io";
 
-/// Whom a request wants to act as.
+/// The identity that a request asks to impersonate.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Wanted {
+struct ImpersonationRequest {
     user: String,
     groups: Vec<String>,
     uid: String,
     extra: BTreeMap<String, Vec<String>>,
 }
 
-/// The user that a request is made for: the caller, or whom the headers name if the caller may impersonate all that they name. The
-/// headers are taken out, so that nobody behind this server follows them again.
+/// Returns the effective user of a request: the caller, or the identity in the impersonation headers if the
+/// caller may impersonate every part of it. Removes the headers, so that no backend applies them again.
 ///
-/// With the caller's `request`, constrained permissions are tried first; the verb of the one that holds is returned too.
+/// If the caller's `request` is given, constrained impersonation is tried first, and the verb that allowed it
+/// is also returned.
 pub(crate) async fn impersonate(
     headers: &mut HeaderMap,
     caller: User,
     request: Option<Question>,
     authorizer: &dyn Authorizer,
 ) -> Result<(User, Option<String>)> {
-    let Some(mut wanted) = Wanted::take(headers)? else { return Ok((caller, None)) };
+    let Some(mut requested) = ImpersonationRequest::take_from_headers(headers)? else {
+        return Ok((caller, None));
+    };
     let constraint = match request {
-        Some(request) => wanted.constraint(&request, authorizer).await,
+        Some(request) => requested.authorize_constrained(&request, authorizer).await,
         None => None,
     };
     if constraint.is_none() {
-        first_refusal(wanted.questions(&caller), authorizer).await?;
-    } else if wanted.node().is_some() {
-        wanted.groups = vec!["system:nodes".to_owned()];
+        authorize_all(requested.required_checks(&caller), authorizer).await?;
+    } else if requested.node_name().is_some() {
+        requested.groups = vec!["system:nodes".to_owned()];
     }
-    let user = wanted.user();
+    let user = requested.user();
     tracing::debug!(caller = caller.name, user = user.name, groups = ?user.groups, "impersonating user");
     Ok((user, constraint))
 }
 
-async fn first_refusal(questions: Vec<Question>, authorizer: &dyn Authorizer) -> Result<()> {
-    for question in questions {
-        let verdict = authorizer.judge(&question).await;
+async fn authorize_all(checks: Vec<Question>, authorizer: &dyn Authorizer) -> Result<()> {
+    for check in checks {
+        let verdict = authorizer.judge(&check).await;
         if !verdict.is_allowed() {
-            return Err(question.attributes.refusal(verdict.reason()));
+            return Err(check.attributes.forbidden_error(verdict.reason()));
         }
     }
     Ok(())
 }
 
-/// Namespace and name of a service account's user name.
-fn account(user: &str) -> Option<(&str, &str)> {
+/// Splits a service account's user name into its namespace and name.
+fn parse_service_account(user: &str) -> Option<(&str, &str)> {
     let (namespace, name) = user.strip_prefix("system:serviceaccount:")?.split_once(':')?;
     let is_valid = names::dns1123_label(namespace).is_empty() && names::dns1123_subdomain(name).is_empty();
     is_valid.then_some((namespace, name))
 }
 
-impl Wanted {
-    /// What the headers say, which are removed.
-    fn take(headers: &mut HeaderMap) -> Result<Option<Self>> {
-        // Names of headers are in lower case by now, however they were sent.
-        let is_ours = |name: &&http::HeaderName| name.as_str().starts_with(PREFIX);
-        let names: Vec<_> = headers.keys().filter(is_ours).cloned().collect();
+impl ImpersonationRequest {
+    /// Parses and removes the impersonation headers.
+    fn take_from_headers(headers: &mut HeaderMap) -> Result<Option<Self>> {
+        // Header names are already in lower case here, however the client sent them.
+        let is_impersonation_header = |name: &&http::HeaderName| name.as_str().starts_with(HEADER_PREFIX);
+        let names: Vec<_> = headers.keys().filter(is_impersonation_header).cloned().collect();
         if names.is_empty() {
             return Ok(None);
         }
-        let mut wanted = Self::default();
+        let mut requested = Self::default();
         for name in names {
             let values = headers.get_all(&name).iter().map(|value| std::str::from_utf8(value.as_bytes()));
             let values: Result<Vec<&str>, _> = values.collect();
             let values = values.map_err(|_| Error::bad_request(format!("the header {name} is no text")))?;
-            wanted.set(name.as_str(), values.into_iter().map(str::to_owned).collect())?;
+            requested.set_from_header(name.as_str(), values.into_iter().map(str::to_owned).collect())?;
             headers.remove(name);
         }
-        if wanted.user.is_empty() {
+        if requested.user.is_empty() {
             return Err(Error::internal("requested groups, extras or a uid without impersonating a user"));
         }
-        Ok(Some(wanted))
+        Ok(Some(requested))
     }
 
-    fn set(&mut self, header: &str, mut values: Vec<String>) -> Result<()> {
-        match (header, header.strip_prefix(EXTRA)) {
+    fn set_from_header(&mut self, header: &str, mut values: Vec<String>) -> Result<()> {
+        match (header, header.strip_prefix(EXTRA_HEADER_PREFIX)) {
             ("impersonate-user", _) => self.user = values.swap_remove(0),
             ("impersonate-uid", _) => self.uid = values.swap_remove(0),
             ("impersonate-group", _) => self.groups = values,
             (_, Some(key)) => {
                 _ = self.extra.insert(unescape(key, false).unwrap_or_else(|| key.to_owned()), values);
             }
-            // To go on with what was understood might do more than was asked for.
+            // Reject unknown headers, because ignoring one could grant more than the client asked for.
             _ => return Err(Error::bad_request(format!("unknown impersonation header {header:?}"))),
         }
         Ok(())
     }
 
-    /// Everything that the caller must be allowed to, in upstream's order.
-    fn questions(&self, caller: &User) -> Vec<Question> {
-        let (resource, namespace, name) = match account(&self.user) {
+    /// Returns all the authorization checks that the caller must pass, in upstream's order.
+    fn required_checks(&self, caller: &User) -> Vec<Question> {
+        let (resource, namespace, name) = match parse_service_account(&self.user) {
             Some((namespace, name)) => ("serviceaccounts", namespace, name),
             None => ("users", "", self.user.as_str()),
         };
         let identity = Question::of_resource(caller, "impersonate", ["", resource, ""], namespace, name);
-        [vec![identity], self.details(caller, "impersonate", "")].concat()
+        [vec![identity], self.attribute_checks(caller, "impersonate", "")].concat()
     }
 
-    /// The questions about all but the name. `groups_in` is the API group of the resource `groups`.
-    fn details(&self, caller: &User, verb: &str, groups_in: &str) -> Vec<Question> {
-        let ask = |resource: [&str; 3], name: &str| Question::of_resource(caller, verb, resource, "", name);
-        let mut questions =
-            Vec::from_iter(self.groups.iter().map(|group| ask([groups_in, "groups", ""], group)));
+    /// Returns the authorization checks for the groups, extras and UID. `groups_api_group` is the API group
+    /// of the `groups` resource.
+    fn attribute_checks(&self, caller: &User, verb: &str, groups_api_group: &str) -> Vec<Question> {
+        let check_for =
+            |resource: [&str; 3], name: &str| Question::of_resource(caller, verb, resource, "", name);
+        let mut checks = Vec::from_iter(
+            self.groups.iter().map(|group| check_for([groups_api_group, "groups", ""], group)),
+        );
         for (key, values) in &self.extra {
-            questions.extend(values.iter().map(|value| ask([AUTHENTICATION, "userextras", key], value)));
+            checks.extend(
+                values.iter().map(|value| check_for([AUTHENTICATION_GROUP, "userextras", key], value)),
+            );
         }
         if !self.uid.is_empty() {
-            questions.push(ask([AUTHENTICATION, "uids", ""], &self.uid));
+            checks.push(check_for([AUTHENTICATION_GROUP, "uids", ""], &self.uid));
         }
-        questions
+        checks
     }
 
     fn user(self) -> User {
         let Self { user: name, mut groups, uid, extra } = self;
-        if let (true, Some((namespace, _))) = (groups.is_empty(), account(&name)) {
+        if let (true, Some((namespace, _))) = (groups.is_empty(), parse_service_account(&name)) {
             groups = vec!["system:serviceaccounts".to_owned(), format!("system:serviceaccounts:{namespace}")];
         }
-        let is_in = |group: &str| groups.iter().any(|known| known == group);
+        let is_in = |group: &str| groups.iter().any(|existing| existing == group);
         let implied = if name == ANONYMOUS { UNAUTHENTICATED } else { AUTHENTICATED };
         if !is_in(UNAUTHENTICATED) && !is_in(implied) {
             groups.push(implied.to_owned());
@@ -163,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn the_headers_say_who_it_is() {
+    fn impersonation_headers_set_user_groups_and_extra() {
         let extra = ("Impersonate-Extra-example.com%2fscopes", "a");
         let cases: [(&[_], &str, &[&str]); 6] = [
             (&[("Impersonate-User", "é")], "é", &["system:authenticated"]),
@@ -191,7 +199,7 @@ mod tests {
         ];
         for (given, name, groups) in cases {
             let mut headers = headers(given);
-            let user = Wanted::take(&mut headers).unwrap().unwrap().user();
+            let user = ImpersonationRequest::take_from_headers(&mut headers).unwrap().unwrap().user();
             assert_eq!(
                 (user.name.as_str(), user.groups),
                 (name, groups.iter().map(|g| (*g).to_owned()).collect())
@@ -200,11 +208,11 @@ mod tests {
             let scopes = given.contains(&extra).then(|| vec!["a".to_owned()]);
             assert_eq!(user.extra.get("example.com/scopes"), scopes.as_ref());
         }
-        assert_eq!(Wanted::take(&mut headers(&[])).unwrap(), None);
+        assert_eq!(ImpersonationRequest::take_from_headers(&mut headers(&[])).unwrap(), None);
     }
 
     #[test]
-    fn nobody_is_half_somebody_else() {
+    fn impersonation_rejects_missing_user_and_unknown_headers() {
         let user = ("Impersonate-User", "a");
         for (given, code) in [
             (vec![("Impersonate-Group", "g")], 500),
@@ -212,7 +220,11 @@ mod tests {
             (vec![("Impersonate-User", "")], 500),
             (vec![user, ("Impersonate-Whatever", "x")], 400),
         ] {
-            assert_eq!(Wanted::take(&mut headers(&given)).unwrap_err().code().as_u16(), code, "{given:?}");
+            assert_eq!(
+                ImpersonationRequest::take_from_headers(&mut headers(&given)).unwrap_err().code().as_u16(),
+                code,
+                "{given:?}"
+            );
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Authentication and authorization.
 //!
-//! An [`Authorizer`] decides on every request. The default is the [`SystemAuthorizer`], which knows the cluster's own
-//! components; [`crate::Builder::authorization`] enables upstream's authorizers:
+//! An [`Authorizer`] authorizes every request. The default is the [`SystemAuthorizer`], which knows the
+//! cluster's own components; [`crate::Builder::authorization`] enables upstream's authorizers:
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -31,14 +31,14 @@
 //! - A change to a role or binding takes effect within milliseconds, without a restart.
 //! - With RBAC, users cannot grant permissions they do not hold, unless they may `escalate` or `bind`. This server
 //!   fills in aggregated ClusterRoles.
-//! - With the node authorizer, a kubelet's writes are checked as well.
+//! - With the node authorizer, the `NodeRestriction` admission plugin also checks a kubelet's writes.
 //!
 //! # Limits
 //! - [`AuthenticationFile`] and [`AuthorizationFile`] are reloaded when they change, along with the kubeconfigs they
 //!   name; other token and policy files are read once, at startup.
 //! - Webhooks are called over HTTPS, and their certificates are always verified; a kubeconfig that asks for a proxy or
 //!   an exec credential plugin is rejected.
-//! - An OIDC provider's keys are fetched again after an hour, and stay good while it is down.
+//! - An OIDC provider's keys are refetched after an hour, and stay valid while the provider is down.
 //! - Authorizers see field selectors, but not label selectors.
 
 mod abac;
@@ -81,9 +81,9 @@ pub use webhook::{
     WebhookSettings,
 };
 
-pub(crate) use account::Tokens;
-pub(crate) use authenticate::{Authenticator, Objects};
+pub(crate) use account::ServiceAccountAuthenticator;
+pub(crate) use authenticate::{Authenticator, AuthnStorage};
 pub(crate) use impersonate::{associated_node, impersonate};
-pub(crate) use node::{What, node_of, of_pod};
+pub(crate) use node::{VertexType, node_identity, visit_pod_references};
 pub(crate) use start::start;
-pub(crate) use step::has;
+pub(crate) use step::has_mode;

@@ -1,4 +1,4 @@
-//! Questions to authorizers and their answers.
+//! Authorization requests, verdicts and rule lists.
 
 use std::sync::Arc;
 
@@ -8,23 +8,24 @@ use kube_api_storage::user::User;
 
 use super::{Attributes, Decision, PolicyRule};
 
-/// What somebody wants to do, with what only some authorizers look at.
+/// An authorization request: the request's attributes, and the field selector that some authorizers inspect.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Question {
-    /// Who wants what.
+    /// The user, verb, and resource or path of the request.
     pub attributes: Attributes,
-    /// What a list or a watch is limited to.
+    /// The field selector of a list or watch.
     pub fields: FieldSelector,
 }
 
 impl Question {
-    /// A question about everything that the attributes say.
+    /// Creates an authorization request without a field selector.
     pub fn new(attributes: Attributes) -> Self {
         Self { attributes, fields: FieldSelector::default() }
     }
 
-    /// Whether somebody may use `verb` on a resource, given as group, resource and subresource. Empty texts stand for none.
+    /// Creates an authorization request for `verb` on a resource, given as group, resource and subresource.
+    /// Empty strings mean unset.
     pub fn of_resource(user: &User, verb: &str, resource: [&str; 3], namespace: &str, name: &str) -> Self {
         let [group, resource, subresource] = resource.map(str::to_owned);
         let info = RequestInfo {
@@ -34,19 +35,19 @@ impl Question {
             subresource,
             namespace: namespace.to_owned(),
             name: name.to_owned(),
-            ..nothing(verb_of(verb))
+            ..empty_request_info(parse_verb(verb))
         };
         Self::new(Attributes { user: user.clone(), info })
     }
 
-    /// Whether somebody may use `verb`, a method in lower case, on a path that is no resource.
+    /// Creates an authorization request for a non-resource path. `verb` is a lower-case HTTP method.
     pub fn of_path(user: &User, verb: &str, path: &str) -> Self {
-        let info = RequestInfo { path: path.to_owned(), ..nothing(Verb::Http(verb.to_owned())) };
+        let info = RequestInfo { path: path.to_owned(), ..empty_request_info(Verb::Http(verb.to_owned())) };
         Self::new(Attributes { user: user.clone(), info })
     }
 }
 
-fn nothing(verb: Verb) -> RequestInfo {
+fn empty_request_info(verb: Verb) -> RequestInfo {
     RequestInfo {
         verb,
         path: String::new(),
@@ -61,9 +62,9 @@ fn nothing(verb: Verb) -> RequestInfo {
     }
 }
 
-/// The verb of a word; rules know more of them than requests do.
-fn verb_of(word: &str) -> Verb {
-    match word {
+/// Parses a verb. Authorization also has custom verbs, such as `impersonate`, which become `Verb::Http`.
+fn parse_verb(verb: &str) -> Verb {
+    match verb {
         "get" => Verb::Get,
         "list" => Verb::List,
         "watch" => Verb::Watch,
@@ -76,25 +77,25 @@ fn verb_of(word: &str) -> Verb {
     }
 }
 
-/// An authorizer's answer, with a reason for people that may be empty.
+/// An authorizer's decision, with a human-readable reason that may be empty.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Verdict {
-    /// Yes.
+    /// The request is allowed.
     Allow(Arc<str>),
-    /// No, whatever others say.
+    /// The request is denied, and later authorizers are not consulted.
     Deny(Arc<str>),
-    /// Nothing known; nobody else saying yes means no.
+    /// The authorizer has no opinion, so the request is denied unless another one allows it.
     NoOpinion(Arc<str>),
 }
 
 impl Verdict {
-    /// Whether it is a yes.
+    /// Whether the request is allowed.
     pub fn is_allowed(&self) -> bool {
         matches!(self, Self::Allow(_))
     }
 
-    /// Why.
+    /// Returns the reason for the decision.
     pub fn reason(&self) -> &str {
         match self {
             Self::Allow(reason) | Self::Deny(reason) | Self::NoOpinion(reason) => reason,
@@ -111,7 +112,8 @@ impl From<Decision> for Verdict {
     }
 }
 
-/// A denial becomes an opinion that others may overrule, since a decision knows no other: who asks several authorizers asks for verdicts.
+/// Converts `Deny` to `NoOpinion`, because a `Decision` cannot express a denial. Code that combines
+/// authorizers must use verdicts.
 impl From<Verdict> for Decision {
     fn from(verdict: Verdict) -> Self {
         match verdict {
@@ -121,25 +123,25 @@ impl From<Verdict> for Decision {
     }
 }
 
-/// What somebody may do, as far as it can be listed.
+/// A user's permissions, as far as they can be listed.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RuleList {
-    /// The rules.
+    /// The rules that apply to the user.
     pub rules: Vec<PolicyRule>,
-    /// Whether there may be more.
+    /// Whether the user may have permissions beyond the listed rules.
     pub is_incomplete: bool,
-    /// What went wrong with listing them; empty when nothing did.
+    /// The error from listing the rules, or empty if there was none.
     pub error: String,
 }
 
 impl RuleList {
-    /// A list of these rules.
+    /// Creates a complete list of these rules.
     pub fn new(rules: impl IntoIterator<Item = PolicyRule>) -> Self {
         Self { rules: rules.into_iter().collect(), ..Self::default() }
     }
 
-    /// Everything.
+    /// Returns a list that allows every verb on every resource and URL.
     pub fn everything() -> Self {
         Self::new([PolicyRule::new(["*"], ["*"], ["*"]), PolicyRule::of_urls(["*"], ["*"])])
     }

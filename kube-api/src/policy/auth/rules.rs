@@ -1,100 +1,100 @@
-//! What the cluster's own parts may do, as tables.
+//! Static permission tables for the system components.
 
 use kube_api_storage::request::RequestInfo;
 
-/// The parts that may do everything.
-const ALL_POWERFUL: [&str; 2] = ["system:kube-controller-manager", "system:kube-scheduler"];
+/// The components that are allowed every request.
+const UNRESTRICTED_USERS: [&str; 2] = ["system:kube-controller-manager", "system:kube-scheduler"];
 
-/// Which objects a rule is about, as far as the address tells.
+/// The object names that a rule matches, judged by the request URL.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Which {
-    /// Any, and whole collections.
+enum NameScope {
+    /// Any object, and whole collections.
     Any,
-    /// One of a given name.
+    /// Any single object addressed by name.
     Named,
-    /// The one that is called as the node.
-    Own,
+    /// Only the object that has the node's name.
+    OwnNode,
 }
 
-/// Verbs, API group, resource or `resource/part`, and which.
-type Rule = (&'static [&'static str], &'static str, &'static str, Which);
+/// A static rule: verbs, API group, `resource` or `resource/subresource`, and name scope.
+type StaticRule = (&'static [&'static str], &'static str, &'static str, NameScope);
 
 const READ: &[&str] = &["get", "list", "watch"];
-const FOLLOW: &[&str] = &["list", "watch"];
+const LIST_WATCH: &[&str] = &["list", "watch"];
 const CREATE: &[&str] = &["create"];
-const CHANGE: &[&str] = &["patch", "update"];
+const UPDATE: &[&str] = &["patch", "update"];
 
-/// What the agent of a node asks for.
-const NODE: &[Rule] = &[
-    (CREATE, "", "nodes", Which::Any),
-    (READ, "", "nodes", Which::Own),
-    (CHANGE, "", "nodes", Which::Own),
-    (CHANGE, "", "nodes/status", Which::Own),
-    (CREATE, "coordination.k8s.io", "leases", Which::Any),
-    (READ, "coordination.k8s.io", "leases", Which::Own),
-    (CHANGE, "coordination.k8s.io", "leases", Which::Own),
-    (READ, "", "pods", Which::Any),
-    // Mirrors of static pods, and pods of which nothing runs any more.
-    (&["create", "delete"], "", "pods", Which::Any),
-    (CHANGE, "", "pods/status", Which::Named),
-    (&["create", "patch"], "", "events", Which::Any),
-    // What pods refer to.
-    (READ, "", "configmaps", Which::Named),
-    (READ, "", "secrets", Which::Named),
-    (CREATE, "", "serviceaccounts/token", Which::Named),
-    (&["get"], "", "persistentvolumeclaims", Which::Named),
-    (&["get"], "", "persistentvolumes", Which::Named),
-    (FOLLOW, "", "services", Which::Any),
-    (READ, "node.k8s.io", "runtimeclasses", Which::Any),
-    (READ, "certificates.k8s.io", "clustertrustbundles", Which::Any),
-    // What a stock kubelet does not start without, or judges its own callers by.
-    (&["patch"], "", "persistentvolumeclaims/status", Which::Named),
-    (&["get"], "storage.k8s.io", "volumeattachments", Which::Named),
-    (READ, "storage.k8s.io", "csidrivers", Which::Any),
-    (CREATE, "storage.k8s.io", "csinodes", Which::Any),
-    (&["get", "patch", "update"], "storage.k8s.io", "csinodes", Which::Own),
-    (CREATE, "authentication.k8s.io", "tokenreviews", Which::Any),
-    (CREATE, "authorization.k8s.io", "subjectaccessreviews", Which::Any),
+/// The kubelet's permissions.
+const KUBELET_RULES: &[StaticRule] = &[
+    (CREATE, "", "nodes", NameScope::Any),
+    (READ, "", "nodes", NameScope::OwnNode),
+    (UPDATE, "", "nodes", NameScope::OwnNode),
+    (UPDATE, "", "nodes/status", NameScope::OwnNode),
+    (CREATE, "coordination.k8s.io", "leases", NameScope::Any),
+    (READ, "coordination.k8s.io", "leases", NameScope::OwnNode),
+    (UPDATE, "coordination.k8s.io", "leases", NameScope::OwnNode),
+    (READ, "", "pods", NameScope::Any),
+    // For mirror pods, and for deleting pods that have terminated.
+    (&["create", "delete"], "", "pods", NameScope::Any),
+    (UPDATE, "", "pods/status", NameScope::Named),
+    (&["create", "patch"], "", "events", NameScope::Any),
+    // Objects referenced by pods.
+    (READ, "", "configmaps", NameScope::Named),
+    (READ, "", "secrets", NameScope::Named),
+    (CREATE, "", "serviceaccounts/token", NameScope::Named),
+    (&["get"], "", "persistentvolumeclaims", NameScope::Named),
+    (&["get"], "", "persistentvolumes", NameScope::Named),
+    (LIST_WATCH, "", "services", NameScope::Any),
+    (READ, "node.k8s.io", "runtimeclasses", NameScope::Any),
+    (READ, "certificates.k8s.io", "clustertrustbundles", NameScope::Any),
+    // The upstream kubelet needs these to start, and to authenticate and authorize its own clients.
+    (&["patch"], "", "persistentvolumeclaims/status", NameScope::Named),
+    (&["get"], "storage.k8s.io", "volumeattachments", NameScope::Named),
+    (READ, "storage.k8s.io", "csidrivers", NameScope::Any),
+    (CREATE, "storage.k8s.io", "csinodes", NameScope::Any),
+    (&["get", "patch", "update"], "storage.k8s.io", "csinodes", NameScope::OwnNode),
+    (CREATE, "authentication.k8s.io", "tokenreviews", NameScope::Any),
+    (CREATE, "authorization.k8s.io", "subjectaccessreviews", NameScope::Any),
 ];
 
-/// What the service proxy asks for; a stock one also wants to know its node.
-const PROXY: &[Rule] = &[
-    (FOLLOW, "", "services", Which::Any),
-    (FOLLOW, "discovery.k8s.io", "endpointslices", Which::Any),
-    (FOLLOW, "networking.k8s.io", "servicecidrs", Which::Any),
-    (READ, "", "nodes", Which::Named),
-    (&["create", "patch"], "events.k8s.io", "events", Which::Any),
+/// The permissions of kube-proxy. The upstream kube-proxy also reads its Node.
+const KUBE_PROXY_RULES: &[StaticRule] = &[
+    (LIST_WATCH, "", "services", NameScope::Any),
+    (LIST_WATCH, "discovery.k8s.io", "endpointslices", NameScope::Any),
+    (LIST_WATCH, "networking.k8s.io", "servicecidrs", NameScope::Any),
+    (READ, "", "nodes", NameScope::Named),
+    (&["create", "patch"], "events.k8s.io", "events", NameScope::Any),
 ];
 
-/// Where the leases of nodes are.
-const LEASES: &str = "kube-node-lease";
+/// The namespace of node leases.
+const NODE_LEASE_NAMESPACE: &str = "kube-node-lease";
 
-/// Whether a user, in these groups, is one of the cluster's parts and this is among its tasks.
+/// Whether the user is a system component whose static rules allow the request.
 pub(super) fn allow(user: &str, groups: &[String], info: &RequestInfo) -> bool {
-    if ALL_POWERFUL.contains(&user) {
+    if UNRESTRICTED_USERS.contains(&user) {
         return true;
     }
     let is_node = groups.iter().any(|group| group == "system:nodes");
     match user.strip_prefix("system:node:") {
-        Some(node) if is_node && !node.is_empty() => permits(NODE, info, node),
-        _ => user == "system:kube-proxy" && permits(PROXY, info, ""),
+        Some(node) if is_node && !node.is_empty() => permits(KUBELET_RULES, info, node),
+        _ => user == "system:kube-proxy" && permits(KUBE_PROXY_RULES, info, ""),
     }
 }
 
-fn permits(rules: &[Rule], info: &RequestInfo, node: &str) -> bool {
-    let fits = |(verbs, group, resource, which): &Rule| {
-        let (resource, part) = resource.split_once('/').unwrap_or((resource, ""));
+fn permits(rules: &[StaticRule], info: &RequestInfo, node: &str) -> bool {
+    let matches_rule = |(verbs, group, resource, scope): &StaticRule| {
+        let (resource, subresource) = resource.split_once('/').unwrap_or((resource, ""));
         verbs.contains(&info.verb.as_str())
-            && (*group, resource, part)
+            && (*group, resource, subresource)
                 == (info.group.as_str(), info.resource.as_str(), info.subresource.as_str())
-            && match which {
-                Which::Any => true,
-                Which::Named => !info.name.is_empty(),
-                Which::Own => info.name == node,
+            && match scope {
+                NameScope::Any => true,
+                NameScope::Named => !info.name.is_empty(),
+                NameScope::OwnNode => info.name == node,
             }
     };
-    let is_astray = info.resource == "leases" && info.namespace != LEASES;
-    info.is_resource && !is_astray && rules.iter().any(fits)
+    let is_foreign_lease = info.resource == "leases" && info.namespace != NODE_LEASE_NAMESPACE;
+    info.is_resource && !is_foreign_lease && rules.iter().any(matches_rule)
 }
 
 #[cfg(test)]
@@ -110,7 +110,7 @@ mod tests {
             let (path, query) = target.split_once('?').unwrap_or((target, ""));
             let method = Method::from_bytes(method.as_bytes()).unwrap();
             let mut info = RequestInfo::parse(&method, path, query).unwrap();
-            // As the server reads it from a field selector.
+            // The server takes the name from the field selector in the same way.
             if let Some((_, name)) = query.split_once("metadata.name=") {
                 info.name = name.to_owned();
             }
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_node_may_do_what_its_agent_does() {
+    async fn system_authorizer_allows_only_kubelet_requests_for_nodes() {
         let (core, pod) = ("/api/v1", "/api/v1/namespaces/a/pods/p");
         let lease = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases";
         let cases = [
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_stock_kubelet_starts() {
+    async fn system_authorizer_allows_upstream_kubelet_startup_requests() {
         let cases = [
             ("GET", "/apis/storage.k8s.io/v1/csidrivers", true),
             ("POST", "/apis/storage.k8s.io/v1/csinodes", true),
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nobody_is_somebody_by_half_a_name() {
+    async fn system_authorizer_rejects_partially_matching_identities() {
         let pods = ("GET", "/api/v1/pods", false);
         for (name, groups) in [
             ("system:node:n", &[][..]),
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_other_parts_have_their_tasks() {
+    async fn system_authorizer_allows_control_plane_and_kube_proxy() {
         let (secrets, metrics) = (("GET", "/api/v1/secrets", true), ("GET", "/metrics", true));
         for name in ["system:kube-controller-manager", "system:kube-scheduler"] {
             check(name, &[], &[secrets, metrics]).await;

@@ -1,56 +1,59 @@
-//! How callers are recognized, beyond certificates and the service accounts' own key.
+//! Authentication settings, apart from client certificates and the service account signing key.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::{AuthenticationFile, TokenAuthenticator};
 
-/// Whom a server recognizes. By default these are the holders of client certificates and of service account tokens that this server
-/// signed; everybody else is `system:anonymous`.
+/// The server's authentication settings. By default it accepts client certificates and the service account
+/// tokens that it signed, and treats requests without credentials as `system:anonymous`.
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct Authentication {
-    /// Who may come without credentials. Default: everybody.
+    /// The paths on which anonymous requests are accepted. Default: all.
     pub anonymous: Anonymous,
-    /// Whether Secrets of the type `bootstrap.kubernetes.io/token` in `kube-system` are credentials, with which new nodes ask for a
-    /// certificate. Default: no.
+    /// Whether to accept bootstrap tokens (Secrets of type `bootstrap.kubernetes.io/token` in `kube-system`),
+    /// which new nodes use to request a certificate. Default: `false`.
     pub bootstrap_tokens: bool,
-    /// What is accepted as a service account's token, and how long new ones live.
+    /// Validation and lifetime settings for service account tokens.
     pub service_accounts: ServiceAccountTokens,
-    /// Who else is asked whose a token is, one after another until somebody knows: those who answer at once belong first. Default: nobody.
+    /// Additional token authenticators, tried in order until one recognizes the token. Put those that respond
+    /// immediately first. Default: none.
     pub tokens: Vec<Arc<dyn TokenAuthenticator>>,
-    /// Providers whose users are recognized after those, by a file that may change. Default: none.
+    /// A reloadable configuration file with JWT authenticators, tried after `tokens`. Default: none.
     pub file: Option<AuthenticationFile>,
 }
 
-/// Who is let in without credentials, as `system:anonymous`. What they may do is still for roles to say.
+/// Controls where requests without credentials are authenticated as `system:anonymous`. Authorization still
+/// applies to them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Anonymous {
-    /// Everybody.
+    /// Accepts anonymous requests on every path.
     #[default]
     Everywhere,
-    /// Whoever asks for one of these paths, such as `/readyz`.
+    /// Accepts anonymous requests only on these paths, such as `/readyz`.
     Paths(Vec<String>),
-    /// Nobody.
+    /// Rejects all anonymous requests.
     Nowhere,
 }
 
-/// Tokens of service accounts, beyond what [`Config`](crate::Config) says of them.
+/// Service account token settings in addition to those in [`Config`](crate::Config).
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct ServiceAccountTokens {
-    /// Keys that tokens may have been signed with besides [`Config::service_account_key`](crate::Config::service_account_key): PEM texts with
-    /// public or private ones or certificates. Default: none.
+    /// Verification keys in addition to [`Config::service_account_key`](crate::Config::service_account_key),
+    /// as PEM public keys, private keys or certificates. Default: none.
     pub keys: Vec<String>,
-    /// Issuers that tokens may name besides [`Config::issuer`](crate::Config::issuer). Default: none.
+    /// Accepted issuers in addition to [`Config::issuer`](crate::Config::issuer). Default: none.
     pub issuers: Vec<String>,
-    /// The longest that a new token lives, whatever is asked for; from 1 h. Default: 2^32 s.
+    /// The maximum lifetime of a new token, regardless of the requested expiration. At least 1 h. Default: 2^32 s.
     pub longest: Duration,
-    /// Whether the tokens that pods get unasked live for a year, so that programs which read theirs only once keep working. After an hour their
-    /// use leaves a warning in the audit event. Default: yes.
+    /// Whether to extend automatically mounted pod tokens to one year, so that clients that never reload
+    /// their token keep working. Using such a token after one hour adds a warning to the audit event.
+    /// Default: `true`.
     pub extended: bool,
-    /// Where others find the public keys (an https URL). Default: at the advertised address of this server.
+    /// The HTTPS URL at which the public keys (JWKS) are published. Default: this server's advertised address.
     pub jwks_uri: Option<String>,
 }
 

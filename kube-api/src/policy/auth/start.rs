@@ -1,68 +1,68 @@
-//! Putting the server's authorizer together.
+//! Builds the server's authorizer chain.
 
 use std::sync::Arc;
 
 use kube_api_schema::error::Result;
-use kube_api_storage::reload::Watched;
+use kube_api_storage::reload::WatchedFile;
 
-use super::chain::{Always, Chain, Masters};
-use super::files::Changing;
+use super::chain::{ConstantAuthorizer, PrivilegedGroupAuthorizer, UnionAuthorizer};
+use super::files::ReloadableAuthorizer;
 use super::node::NodeAuthorizer;
-use super::rbac::{self, NoEscalation, Rbac, Rights};
-use super::step::has;
+use super::rbac::{self, NoEscalation, RbacAuthorizer, RbacIndex};
+use super::step::has_mode;
 use super::{AuthorizationMode, AuthorizationStep, Authorizer, SystemAuthorizer};
 use crate::catalog::Reader;
 use crate::policy::admission;
 use crate::policy::admission::NodeRestriction;
 
-/// The authorizer of these steps, after `own` if there is one. For [`AuthorizationMode::Rbac`] writes are
-/// kept from granting more than their authors have; for [`AuthorizationMode::Node`] nodes are kept from writing what is not
-/// theirs. With a file, the steps are those that it says at the moment.
+/// Builds the authorizer chain from `steps`, preceded by `custom` if given. Adds the privilege escalation
+/// check to admission for [`AuthorizationMode::Rbac`], and NodeRestriction for [`AuthorizationMode::Node`].
+/// With a configuration file, the chain follows the file's current contents.
 pub(crate) async fn start(
-    admission: &mut admission::Chain,
+    admission: &mut admission::AdmissionChain,
     reader: &Reader,
     steps: &[AuthorizationStep],
-    own: Option<Arc<dyn Authorizer>>,
-    file: Option<Watched>,
+    custom: Option<Arc<dyn Authorizer>>,
+    file: Option<WatchedFile>,
 ) -> Result<Arc<dyn Authorizer>> {
     if steps.is_empty() {
-        return Ok(own.unwrap_or_else(|| Arc::new(SystemAuthorizer)));
+        return Ok(custom.unwrap_or_else(|| Arc::new(SystemAuthorizer)));
     }
-    let mut chain: Vec<Arc<dyn Authorizer>> = vec![Arc::new(Masters)];
-    chain.extend(own);
-    let (first, mut started) = (chain.clone(), Vec::new());
-    let mut rights = None;
+    let mut chain: Vec<Arc<dyn Authorizer>> = vec![Arc::new(PrivilegedGroupAuthorizer)];
+    chain.extend(custom);
+    let (fixed_prefix, mut started) = (chain.clone(), Vec::new());
+    let mut rbac_index = None;
     for step in steps {
         let mode = match step {
             AuthorizationStep::Mode(mode) => mode,
-            AuthorizationStep::Own(own) => {
-                chain.push(Arc::clone(own));
+            AuthorizationStep::Own(custom) => {
+                chain.push(Arc::clone(custom));
                 continue;
             }
         };
         let authorizer: Arc<dyn Authorizer> = match mode {
             AuthorizationMode::Node => Arc::new(NodeAuthorizer::new(reader)),
             AuthorizationMode::Rbac => {
-                let view = reader.fresh_view(rbac::KINDS, Rights::new).await?;
-                rights = Some(view.clone());
-                Arc::new(Rbac(view))
+                let view = reader.synced_view(rbac::KINDS, RbacIndex::new).await?;
+                rbac_index = Some(view.clone());
+                Arc::new(RbacAuthorizer(view))
             }
-            AuthorizationMode::AlwaysAllow => Arc::new(Always::Allow),
-            AuthorizationMode::AlwaysDeny => Arc::new(Always::Deny),
+            AuthorizationMode::AlwaysAllow => Arc::new(ConstantAuthorizer::Allow),
+            AuthorizationMode::AlwaysDeny => Arc::new(ConstantAuthorizer::Deny),
         };
         started.push((*mode, Arc::clone(&authorizer)));
         chain.push(authorizer);
     }
     let authorizer: Arc<dyn Authorizer> = match file {
-        None => Arc::new(Chain(chain)),
-        Some(file) => Changing::follow(file, first, started, Chain(chain)),
+        None => Arc::new(UnionAuthorizer(chain)),
+        Some(file) => ReloadableAuthorizer::start(file, fixed_prefix, started, UnionAuthorizer(chain)),
     };
-    if has(steps, AuthorizationMode::Node) {
-        // First, since it looks at what the node has sent and not at what others make of it.
-        admission.steps.insert(0, Arc::new(NodeRestriction { authorizer: Arc::clone(&authorizer) }));
+    if has_mode(steps, AuthorizationMode::Node) {
+        // NodeRestriction runs first, so that it sees the node's object before other plugins mutate it.
+        admission.plugins.insert(0, Arc::new(NodeRestriction { authorizer: Arc::clone(&authorizer) }));
     }
-    if let Some(rights) = rights {
-        admission.steps.push(Arc::new(NoEscalation { authorizer: Arc::clone(&authorizer), rights }));
+    if let Some(rbac_index) = rbac_index {
+        admission.plugins.push(Arc::new(NoEscalation { authorizer: Arc::clone(&authorizer), rbac_index }));
     }
     Ok(authorizer)
 }

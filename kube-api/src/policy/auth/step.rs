@@ -2,13 +2,13 @@ use std::sync::Arc;
 
 use super::{AuthorizationMode, Authorizer};
 
-/// One of those who decide, in their order.
+/// One entry in the ordered authorizer chain.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub enum AuthorizationStep {
-    /// One that the server brings along.
+    /// A built-in authorization mode.
     Mode(AuthorizationMode),
-    /// A program's own, or a [`WebhookAuthorizer`](super::WebhookAuthorizer).
+    /// A custom authorizer, or a [`WebhookAuthorizer`](super::WebhookAuthorizer).
     Own(Arc<dyn Authorizer>),
 }
 
@@ -19,12 +19,12 @@ impl From<AuthorizationMode> for AuthorizationStep {
 }
 
 impl From<Arc<dyn Authorizer>> for AuthorizationStep {
-    fn from(own: Arc<dyn Authorizer>) -> Self {
-        Self::Own(own)
+    fn from(authorizer: Arc<dyn Authorizer>) -> Self {
+        Self::Own(authorizer)
     }
 }
 
-/// Whether one of the steps is this mode.
-pub(crate) fn has(steps: &[AuthorizationStep], wanted: AuthorizationMode) -> bool {
-    steps.iter().any(|step| matches!(step, AuthorizationStep::Mode(mode) if *mode == wanted))
+/// Whether the authorizer chain contains the given mode.
+pub(crate) fn has_mode(steps: &[AuthorizationStep], expected: AuthorizationMode) -> bool {
+    steps.iter().any(|step| matches!(step, AuthorizationStep::Mode(mode) if *mode == expected))
 }

@@ -1,67 +1,68 @@
-//! Who lends places to whom.
+//! Seat borrowing between priority levels.
 
-use super::demand::Seen;
+use super::demand::DemandStats;
 
-/// How much of the earlier demand is remembered each time: half of it after five minutes.
-const MEMORY: f64 = 0.977;
-/// A level that wants nothing gets a little of what nobody wants.
-const LEAST: f64 = 0.001;
+/// The decay factor of smoothed demand per adjustment period. The half-life is five minutes.
+const SMOOTHING_COEFFICIENT: f64 = 0.977;
+/// The minimum target, so that an idle priority level still gets some of the unused seats.
+const MIN_TARGET: f64 = 0.001;
 
-/// What a level may have, and what it could use.
+/// A priority level's seat bounds and demand: the input of seat allocation.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(super) struct Claim {
-    /// Its share of the server's places.
+pub(super) struct SeatClaim {
+    /// The level's nominal share of the server's seats.
     pub(super) nominal: u32,
-    /// What it never lends.
+    /// The seats that the level never lends.
     pub(super) lower: u32,
-    /// With all that it may borrow.
+    /// The nominal seats plus the borrowing limit.
     pub(super) upper: u32,
-    pub(super) seen: Seen,
-    /// Its demand without peaks that are long over.
+    pub(super) demand: DemandStats,
+    /// The smoothed seat demand, in which old peaks have decayed.
     pub(super) smoothed: f64,
 }
 
-/// The places of levels by their shares. Rounded up, so that each has one; together they may be a few more than there are.
-pub(super) fn nominal(total: u32, shares: u32, all: u64) -> u32 {
-    let part = (u64::from(total) * u64::from(shares)).div_ceil(all.max(1));
+/// Computes a level's nominal seats from its shares. Rounds up so that each level gets a seat, so the sum may
+/// slightly exceed `total`.
+pub(super) fn nominal_seats(total: u32, shares: u32, total_shares: u64) -> u32 {
+    let part = (u64::from(total) * u64::from(shares)).div_ceil(total_shares.max(1));
     u32::try_from(part).unwrap_or(u32::MAX)
 }
 
-/// A part of a number, in percent.
-pub(super) fn percent(of: u32, percent: u32) -> u32 {
-    let part = (u64::from(of) * u64::from(percent) + 50) / 100;
+/// Returns a percentage of a value, rounded to the nearest integer.
+pub(super) fn percent_of(value: u32, percent: u32) -> u32 {
+    let part = (u64::from(value) * u64::from(percent) + 50) / 100;
     u32::try_from(part).unwrap_or(u32::MAX)
 }
 
-/// Remembers a demand.
-pub(super) fn smooth(before: f64, seen: Seen) -> f64 {
-    let envelope = seen.average + seen.deviation;
-    envelope.max(MEMORY * before + (1.0 - MEMORY) * envelope)
+/// Updates the smoothed demand with the statistics of the last period.
+pub(super) fn smooth(previous: f64, demand: DemandStats) -> f64 {
+    let envelope = demand.average + demand.deviation;
+    envelope.max(SMOOTHING_COEFFICIENT * previous + (1.0 - SMOOTHING_COEFFICIENT) * envelope)
 }
 
-impl Claim {
-    /// What it keeps as long as it uses it.
-    fn least(&self) -> f64 {
-        f64::from(self.nominal).min(self.seen.highest).max(self.lower.into())
+impl SeatClaim {
+    /// Returns the seats that the level keeps: its peak demand, clamped between `lower` and `nominal`.
+    fn min_seats(&self) -> f64 {
+        f64::from(self.nominal).min(self.demand.max).max(self.lower.into())
     }
 
     fn target(&self) -> f64 {
-        self.smoothed.max(self.least()).max(LEAST)
+        self.smoothed.max(self.min_seats()).max(MIN_TARGET)
     }
 
-    fn at(&self, proportion: f64) -> f64 {
-        (self.target() * proportion).max(self.least()).min(f64::from(self.upper).max(self.least()))
+    fn seats_at(&self, proportion: f64) -> f64 {
+        (self.target() * proportion).max(self.min_seats()).min(f64::from(self.upper).max(self.min_seats()))
     }
 }
 
-/// Gives every level the same proportion of what it wants, within what it may have, so that all places are given away.
-pub(super) fn share(total: u32, claims: &[Claim]) -> Vec<u32> {
+/// Allocates all seats, giving each level the same proportion of its target within its bounds.
+pub(super) fn allocate_seats(total: u32, claims: &[SeatClaim]) -> Vec<u32> {
     let total = f64::from(total);
-    let sum = |proportion: f64| claims.iter().map(|claim| claim.at(proportion)).sum::<f64>();
-    let mut bounds = (0.0, total / LEAST);
+    let sum = |proportion: f64| claims.iter().map(|claim| claim.seats_at(proportion)).sum::<f64>();
+    let mut bounds = (0.0, total / MIN_TARGET);
     for _ in 0..64 {
         let middle = f64::midpoint(bounds.0, bounds.1);
         if sum(middle) < total { bounds.0 = middle } else { bounds.1 = middle }
     }
-    claims.iter().map(|claim| claim.at(bounds.1).round() as u32).collect()
+    claims.iter().map(|claim| claim.seats_at(bounds.1).round() as u32).collect()
 }

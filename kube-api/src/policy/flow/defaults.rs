@@ -1,22 +1,22 @@
-//! The objects that every cluster has, as upstream defines them.
+//! The default FlowSchemas and PriorityLevelConfigurations, matching upstream's.
 
 use serde_json::{Value, json};
 
 use super::{GROUP, LEVELS, SCHEMAS};
 use crate::catalog::view::KindName;
 
-/// An object that every cluster has.
+/// A default FlowSchema or PriorityLevelConfiguration.
 #[derive(Debug)]
-pub(super) struct Default {
+pub(super) struct BootstrapFlowObject {
     pub(super) kind: KindName,
     pub(super) name: &'static str,
-    /// Whether nobody may change what it says.
+    /// Whether the object is mandatory, so that its spec cannot be changed.
     pub(super) is_mandatory: bool,
     pub(super) object: Value,
 }
 
-/// Levels that queue: name, shares, percent that may be lent, and queues, cards in a hand and requests in a queue.
-const QUEUING: [(&str, u32, u32, [u32; 3]); 6] = [
+/// The queuing priority levels: name, shares, lendable percent, and `[queues, handSize, queueLengthLimit]`.
+const QUEUING_LEVELS: [(&str, u32, u32, [u32; 3]); 6] = [
     ("system", 30, 33, [64, 6, 50]),
     ("node-high", 40, 25, [64, 6, 50]),
     ("leader-election", 10, 0, [16, 4, 50]),
@@ -25,45 +25,53 @@ const QUEUING: [(&str, u32, u32, [u32; 3]); 6] = [
     ("global-default", 20, 50, [128, 6, 50]),
 ];
 
-const EVERYBODY: &[&str] = &["group system:unauthenticated", "group system:authenticated"];
+const ALL_USERS: &[&str] = &["group system:unauthenticated", "group system:authenticated"];
 const SYSTEM_ACCOUNTS: &str = "account kube-system/*";
-const MANAGER: &str = "user system:kube-controller-manager";
+const CONTROLLER_MANAGER: &str = "user system:kube-controller-manager";
 const SCHEDULER: &str = "user system:kube-scheduler";
 
-/// What a schema is about.
+/// The requests that a default FlowSchema matches.
 #[derive(Clone, Copy)]
-enum About {
+enum MatchedRequests {
     Everything,
     Probes,
-    Election,
+    LeaderElection,
     Nodes,
 }
 
-/// Name, level, precedence, what tells flows apart, whose requests, and which.
-type Line = (&'static str, &'static str, u32, &'static str, &'static [&'static str], About);
+/// A default FlowSchema: name, priority level, precedence, distinguisher method, subjects and matched requests.
+type FlowSchemaRow =
+    (&'static str, &'static str, u32, &'static str, &'static [&'static str], MatchedRequests);
 
-const FLOWS: [Line; 11] = [
-    ("exempt", "exempt", 1, "", &["group system:masters"], About::Everything),
-    ("probes", "exempt", 2, "", EVERYBODY, About::Probes),
+const FLOW_SCHEMAS: [FlowSchemaRow; 11] = [
+    ("exempt", "exempt", 1, "", &["group system:masters"], MatchedRequests::Everything),
+    ("probes", "exempt", 2, "", ALL_USERS, MatchedRequests::Probes),
     (
         "system-leader-election",
         "leader-election",
         100,
         "ByUser",
-        &[MANAGER, SCHEDULER, SYSTEM_ACCOUNTS],
-        About::Election,
+        &[CONTROLLER_MANAGER, SCHEDULER, SYSTEM_ACCOUNTS],
+        MatchedRequests::LeaderElection,
     ),
-    ("system-node-high", "node-high", 400, "ByUser", &["group system:nodes"], About::Nodes),
-    ("system-nodes", "system", 500, "ByUser", &["group system:nodes"], About::Everything),
-    ("kube-controller-manager", "workload-high", 800, "ByNamespace", &[MANAGER], About::Everything),
-    ("kube-scheduler", "workload-high", 800, "ByNamespace", &[SCHEDULER], About::Everything),
+    ("system-node-high", "node-high", 400, "ByUser", &["group system:nodes"], MatchedRequests::Nodes),
+    ("system-nodes", "system", 500, "ByUser", &["group system:nodes"], MatchedRequests::Everything),
+    (
+        "kube-controller-manager",
+        "workload-high",
+        800,
+        "ByNamespace",
+        &[CONTROLLER_MANAGER],
+        MatchedRequests::Everything,
+    ),
+    ("kube-scheduler", "workload-high", 800, "ByNamespace", &[SCHEDULER], MatchedRequests::Everything),
     (
         "kube-system-service-accounts",
         "workload-high",
         900,
         "ByNamespace",
         &[SYSTEM_ACCOUNTS],
-        About::Everything,
+        MatchedRequests::Everything,
     ),
     (
         "service-accounts",
@@ -71,22 +79,22 @@ const FLOWS: [Line; 11] = [
         9000,
         "ByUser",
         &["group system:serviceaccounts"],
-        About::Everything,
+        MatchedRequests::Everything,
     ),
-    ("global-default", "global-default", 9900, "ByUser", EVERYBODY, About::Everything),
-    ("catch-all", "catch-all", 10_000, "ByUser", EVERYBODY, About::Everything),
+    ("global-default", "global-default", 9900, "ByUser", ALL_USERS, MatchedRequests::Everything),
+    ("catch-all", "catch-all", 10_000, "ByUser", ALL_USERS, MatchedRequests::Everything),
 ];
 
-/// All of them.
-pub(super) fn defaults() -> Vec<Default> {
+/// Returns all default priority levels and FlowSchemas.
+pub(super) fn defaults() -> Vec<BootstrapFlowObject> {
     let exempt = json!({"type": "Exempt", "exempt": {"nominalConcurrencyShares": 0, "lendablePercent": 0}});
     let reject = json!({"type": "Reject"});
     let mut defaults = vec![level("exempt", &exempt), level("catch-all", &limited(5, 0, &reject))];
-    defaults.extend(QUEUING.map(|(name, shares, lendable, [queues, hand, length])| {
+    defaults.extend(QUEUING_LEVELS.map(|(name, shares, lendable, [queues, hand, length])| {
         let queuing = json!({"queues": queues, "handSize": hand, "queueLengthLimit": length});
         level(name, &limited(shares, lendable, &json!({"type": "Queue", "queuing": queuing})))
     }));
-    defaults.extend(FLOWS.map(schema));
+    defaults.extend(FLOW_SCHEMAS.map(schema));
     defaults
 }
 
@@ -96,28 +104,28 @@ fn limited(shares: u32, lendable: u32, response: &Value) -> Value {
     json!({"type": "Limited", "limited": limited})
 }
 
-fn level(name: &'static str, spec: &Value) -> Default {
+fn level(name: &'static str, spec: &Value) -> BootstrapFlowObject {
     object(LEVELS, "PriorityLevelConfiguration", name, spec)
 }
 
-fn schema((name, level, precedence, by, subjects, about): Line) -> Default {
-    let mut rule = rules(about);
+fn schema((name, level, precedence, distinguisher, subjects, matched): FlowSchemaRow) -> BootstrapFlowObject {
+    let mut rule = rules(matched);
     rule["subjects"] = subjects.iter().map(|subject| self::subject(subject)).collect();
     let mut spec = json!({
         "priorityLevelConfiguration": {"name": level}, "matchingPrecedence": precedence, "rules": [rule],
     });
-    if !by.is_empty() {
-        spec["distinguisherMethod"] = json!({"type": by});
+    if !distinguisher.is_empty() {
+        spec["distinguisherMethod"] = json!({"type": distinguisher});
     }
     object(SCHEMAS, "FlowSchema", name, &spec)
 }
 
-fn object(kind: KindName, called: &str, name: &'static str, spec: &Value) -> Default {
+fn object(kind: KindName, kind_name: &str, name: &'static str, spec: &Value) -> BootstrapFlowObject {
     let object = json!({
-        "apiVersion": format!("{GROUP}/v1"), "kind": called, "spec": spec,
+        "apiVersion": format!("{GROUP}/v1"), "kind": kind_name, "spec": spec,
         "metadata": {"name": name, "annotations": {"apf.kubernetes.io/autoupdate-spec": "true"}},
     });
-    Default { kind, name, is_mandatory: matches!(name, "exempt" | "catch-all"), object }
+    BootstrapFlowObject { kind, name, is_mandatory: matches!(name, "exempt" | "catch-all"), object }
 }
 
 fn subject(text: &str) -> Value {
@@ -131,18 +139,18 @@ fn subject(text: &str) -> Value {
     }
 }
 
-fn rules(about: About) -> Value {
+fn rules(matched: MatchedRequests) -> Value {
     let leases = |verbs: &[&str]| json!({"verbs": verbs, "apiGroups": ["coordination.k8s.io"], "resources": ["leases"], "namespaces": ["*"]});
-    match about {
-        About::Everything => json!({
+    match matched {
+        MatchedRequests::Everything => json!({
             "resourceRules": [{"verbs": ["*"], "apiGroups": ["*"], "resources": ["*"], "clusterScope": true, "namespaces": ["*"]}],
             "nonResourceRules": [{"verbs": ["*"], "nonResourceURLs": ["*"]}],
         }),
-        About::Probes => {
+        MatchedRequests::Probes => {
             json!({"nonResourceRules": [{"verbs": ["get"], "nonResourceURLs": ["/healthz", "/readyz", "/livez"]}]})
         }
-        About::Election => json!({"resourceRules": [leases(&["get", "create", "update"])]}),
-        About::Nodes => json!({"resourceRules": [
+        MatchedRequests::LeaderElection => json!({"resourceRules": [leases(&["get", "create", "update"])]}),
+        MatchedRequests::Nodes => json!({"resourceRules": [
             {"verbs": ["*"], "apiGroups": [""], "resources": ["nodes", "nodes/status"], "clusterScope": true, "namespaces": ["*"]},
             leases(&["*"]),
         ]}),

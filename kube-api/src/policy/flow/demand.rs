@@ -1,59 +1,59 @@
-//! How many places a level could have used lately.
+//! Tracks the recent seat demand of a priority level.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Adds up a number over time.
+/// Integrates seat demand over time.
 #[derive(Debug, Clone)]
-pub(super) struct Demand {
-    now: Instant,
+pub(super) struct DemandIntegrator {
+    updated_at: Instant,
     value: f64,
     seconds: f64,
-    /// Of the value, and of its square, each times the seconds that it lasted.
+    /// The time integrals of the value and of its square.
     sums: (f64, f64),
-    highest: f64,
+    max: f64,
 }
 
-/// What a number was like for a while.
+/// Time-weighted statistics of seat demand over one period.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
-pub(super) struct Seen {
+pub(super) struct DemandStats {
     pub(super) average: f64,
     /// The standard deviation.
     pub(super) deviation: f64,
-    pub(super) highest: f64,
+    pub(super) max: f64,
 }
 
-impl Demand {
+impl DemandIntegrator {
     pub(super) fn new(now: Instant) -> Self {
-        Self { now, value: 0.0, seconds: 0.0, sums: (0.0, 0.0), highest: 0.0 }
+        Self { updated_at: now, value: 0.0, seconds: 0.0, sums: (0.0, 0.0), max: 0.0 }
     }
 
     pub(super) fn set(&mut self, value: u32, now: Instant) {
         self.advance(now);
         self.value = value.into();
-        self.highest = self.highest.max(self.value);
+        self.max = self.max.max(self.value);
     }
 
     fn advance(&mut self, now: Instant) {
-        let passed: Duration = now.saturating_duration_since(self.now);
-        self.now = self.now.max(now);
-        let seconds = passed.as_secs_f64();
+        let elapsed: Duration = now.saturating_duration_since(self.updated_at);
+        self.updated_at = self.updated_at.max(now);
+        let seconds = elapsed.as_secs_f64();
         self.seconds += seconds;
         self.sums.0 += self.value * seconds;
         self.sums.1 += self.value * self.value * seconds;
     }
 
-    /// What it was like since this was last asked.
-    pub(super) fn take(&mut self, now: Instant) -> Seen {
+    /// Returns the statistics since the previous call and starts a new period.
+    pub(super) fn take(&mut self, now: Instant) -> DemandStats {
         self.advance(now);
-        let seen = if self.seconds > 0.0 {
+        let stats = if self.seconds > 0.0 {
             let (average, square) = (self.sums.0 / self.seconds, self.sums.1 / self.seconds);
-            Seen { average, deviation: (square - average * average).max(0.0).sqrt(), highest: self.highest }
+            DemandStats { average, deviation: (square - average * average).max(0.0).sqrt(), max: self.max }
         } else {
-            Seen { highest: self.highest, ..Seen::default() }
+            DemandStats { max: self.max, ..DemandStats::default() }
         };
-        (self.seconds, self.sums, self.highest) = (0.0, (0.0, 0.0), self.value);
-        seen
+        (self.seconds, self.sums, self.max) = (0.0, (0.0, 0.0), self.value);
+        stats
     }
 }

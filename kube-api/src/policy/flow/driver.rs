@@ -1,105 +1,111 @@
-//! Priority and fairness of a running server.
+//! Runs API Priority and Fairness (APF) in the server.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use kube_api_schema::error::{Error, Result};
-use kube_api_storage::cache::Sizes;
+use kube_api_storage::cache::CacheStats;
 use kube_api_storage::config::Config;
 use kube_api_storage::request::{Query, RequestInfo, Verb};
 use kube_api_storage::user::User;
 
-use super::due::Due;
-use super::level::Levels;
-use super::metrics::Shown;
-use super::plan::{Plan, Schema};
-use super::seat::Seat;
+use super::level::PriorityLevels;
+use super::metrics::FlowMetricsCollector;
+use super::plan::{CompiledFlowConfig, CompiledFlowSchema};
+use super::reconcile::PendingFlowWrite;
+use super::seat::SeatGuard;
 use super::{GROUP, KINDS};
 use crate::catalog::Reader;
-use crate::catalog::view::{Objects, View};
+use crate::catalog::view::{View, ViewObjects};
 
-/// As good as any number of places, and sums of it are still numbers.
-const ANY: u32 = u32::MAX / 1024;
-/// How often places are lent anew.
-const REBALANCE: Duration = Duration::from_secs(10);
-/// The longest that a request waits for a place.
-const PATIENCE: Duration = Duration::from_secs(60);
-/// What a list may take of memory at once, and what of it makes one place, in bytes. Longer ones are put together while they are read.
-const LIST: usize = 1_000_000;
-const SEAT: usize = 100_000;
+/// An effectively unlimited seat count, small enough that sums do not overflow.
+const UNLIMITED_SEATS: u32 = u32::MAX / 1024;
+/// The interval at which borrowed seats are reallocated.
+const REBALANCE_INTERVAL: Duration = Duration::from_secs(10);
+/// The maximum time that a request waits in a queue.
+const MAX_QUEUE_WAIT: Duration = Duration::from_secs(60);
+/// The memory that a list holds at once, and the memory per seat, in bytes. Larger lists are encoded while
+/// the client reads them.
+const MAX_LIST_BYTES: usize = 1_000_000;
+const BYTES_PER_SEAT: usize = 100_000;
 
-/// See the module.
+/// The API Priority and Fairness controller of a server.
 #[derive(Debug)]
-pub(crate) struct Flow {
-    pub(crate) view: View<Plan>,
-    patience: Duration,
+pub(crate) struct FlowController {
+    pub(crate) view: View<CompiledFlowConfig>,
+    queue_timeout: Duration,
 }
 
-impl Flow {
-    /// Makes the objects that every cluster has, and begins to follow all of them.
+impl FlowController {
+    /// Creates the default FlowSchemas and priority levels, and starts watching both resources.
     pub(crate) async fn start<W: Future<Output = ()>>(
         reader: &Reader,
-        write: impl FnOnce(Vec<Due>) -> W,
+        write: impl FnOnce(Vec<PendingFlowWrite>) -> W,
     ) -> Result<Self> {
         let Config { max_requests_inflight, max_mutating_requests_inflight, request_timeout, .. } =
             &reader.config;
         let total = max_requests_inflight.saturating_add(*max_mutating_requests_inflight);
-        let total = u32::try_from(total).ok().filter(|total| *total > 0).unwrap_or(ANY).min(ANY);
-        let levels = Arc::new(Levels::new(total));
+        let total = u32::try_from(total)
+            .ok()
+            .filter(|total| *total > 0)
+            .unwrap_or(UNLIMITED_SEATS)
+            .min(UNLIMITED_SEATS);
+        let levels = Arc::new(PriorityLevels::new(total));
         let serves = KINDS.iter().all(|(_, plural)| reader.kind(GROUP, "v1", plural).is_ok());
         let shared = Arc::clone(&levels);
-        let compile = move |objects: &Objects| {
-            let plan = Plan::new(objects, &shared);
-            // A platform without these kinds goes by what they would say by default.
-            if serves { plan } else { Plan { due: Vec::new(), ..plan } }
+        let compile = move |objects: &ViewObjects| {
+            let plan = CompiledFlowConfig::new(objects, &shared);
+            // If the server does not serve these resources, the defaults apply without being stored.
+            if serves { plan } else { CompiledFlowConfig { pending_writes: Vec::new(), ..plan } }
         };
-        let mut view = reader.fresh_view(KINDS, compile.clone()).await?;
-        let due = view.get().due.clone();
-        if !due.is_empty() {
-            write(due).await;
-            // The first request finds what was written.
-            view = reader.fresh_view(KINDS, compile).await?;
+        let mut view = reader.synced_view(KINDS, compile.clone()).await?;
+        let pending = view.get().pending_writes.clone();
+        if !pending.is_empty() {
+            write(pending).await;
+            // Refresh the view, so that the first request sees the new objects.
+            view = reader.synced_view(KINDS, compile).await?;
         }
         let stop = reader.stop.clone();
-        tokio::spawn(async move { stop.run_until_cancelled(rebalancing(levels)).await });
-        Ok(Self { view, patience: PATIENCE.min(*request_timeout / 4) })
+        tokio::spawn(async move { stop.run_until_cancelled(rebalance_loop(levels)).await });
+        Ok(Self { view, queue_timeout: MAX_QUEUE_WAIT.min(*request_timeout / 4) })
     }
 
-    /// Shows what is counted.
-    pub(crate) fn register(&self, registry: &mut prometheus_client::registry::Registry) {
-        registry.register_collector(Box::new(Shown(self.view.clone())));
+    /// Registers the APF metrics.
+    pub(crate) fn register_metrics(&self, registry: &mut prometheus_client::registry::Registry) {
+        registry.register_collector(Box::new(FlowMetricsCollector(self.view.clone())));
     }
 
-    /// What a request belongs to.
-    pub(crate) fn schema(&self, user: &User, info: &RequestInfo) -> Option<Arc<Schema>> {
-        self.view.get().schema(user, info).cloned()
+    /// Returns the FlowSchema that matches a request.
+    pub(crate) fn matching_schema(&self, user: &User, info: &RequestInfo) -> Option<Arc<CompiledFlowSchema>> {
+        self.view.get().matching_schema(user, info).cloned()
     }
 
-    /// Waits for the places that a request needs.
+    /// Waits for the seats that a request needs.
     ///
     /// # Errors
-    /// There are too many, and this one is to come again later.
-    pub(crate) async fn enter(
+    /// Fails if the priority level is overloaded and the client should retry later.
+    pub(crate) async fn acquire(
         &self,
-        schema: &Arc<Schema>,
+        schema: &Arc<CompiledFlowSchema>,
         reader: &Reader,
         (user, info): (&User, &RequestInfo),
         query: &str,
-    ) -> Result<Seat> {
-        let seats = width(reader, info, query).min(schema.level.share().widest).max(1);
-        let reads = match &info.verb {
+    ) -> Result<SeatGuard> {
+        let seats =
+            estimate_seats(reader, info, query).min(schema.level.allocation().max_request_seats).max(1);
+        let is_read_only = match &info.verb {
             Verb::Get | Verb::List | Verb::Watch => true,
             Verb::Http(method) => matches!(method.as_str(), "get" | "head"),
             _ => false,
         };
-        let wanted = (seats, schema.flow(user, info));
-        let entered = schema.level.enter(schema, wanted, !reads, self.patience).await;
-        entered.map_err(|retry_after| Error::Overloaded { retry_after })
+        let seats_and_flow = (seats, schema.flow_hash(user, info));
+        let acquired = schema.level.acquire(schema, seats_and_flow, !is_read_only, self.queue_timeout).await;
+        acquired.map_err(|retry_after| Error::Overloaded { retry_after })
     }
 }
 
-/// The places that a request takes: one, but for long lists.
-fn width(reader: &Reader, info: &RequestInfo, query: &str) -> u32 {
+/// Estimates the seats that a request occupies: one, or more for a large list.
+fn estimate_seats(reader: &Reader, info: &RequestInfo, query: &str) -> u32 {
     let is_list = match info.verb {
         Verb::List => true,
         Verb::Watch => Query::parse(query).flag("sendInitialEvents"),
@@ -110,17 +116,17 @@ fn width(reader: &Reader, info: &RequestInfo, query: &str) -> u32 {
     }
     let kind = reader.kind(&info.group, &info.version, &info.resource);
     let Ok(cache) = kind.and_then(|kind| reader.cache(&kind)) else { return 1 };
-    let Sizes { objects, bytes, .. } = cache.sizes();
+    let CacheStats { objects, bytes, .. } = cache.stats();
     let limit =
         Query::parse(query).get("limit").and_then(|limit| limit.parse().ok()).filter(|limit| *limit > 0);
-    let part = limit.unwrap_or(objects).min(objects);
-    let bytes = (bytes / objects.max(1)).saturating_mul(part).min(LIST);
-    u32::try_from(bytes.div_ceil(SEAT)).unwrap_or(1)
+    let returned = limit.unwrap_or(objects).min(objects);
+    let bytes = (bytes / objects.max(1)).saturating_mul(returned).min(MAX_LIST_BYTES);
+    u32::try_from(bytes.div_ceil(BYTES_PER_SEAT)).unwrap_or(1)
 }
 
-async fn rebalancing(levels: Arc<Levels>) {
+async fn rebalance_loop(levels: Arc<PriorityLevels>) {
     loop {
-        tokio::time::sleep(REBALANCE).await;
+        tokio::time::sleep(REBALANCE_INTERVAL).await;
         levels.rebalance();
     }
 }

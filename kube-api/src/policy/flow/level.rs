@@ -1,4 +1,4 @@
-//! Levels of priority, and the places that they have.
+//! Priority levels and their seats.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -12,258 +12,265 @@ use serde_json::Value;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::borrow::{self, Claim, nominal, percent, smooth};
-use super::demand::Seen;
-use super::metrics::Counts;
-use super::plan::{Schema, uid};
-use super::queues::{Limits, Queues, Ticket, Verdict};
-use super::retry::Retry;
-use super::seat::{Seat, Waiting};
+use super::borrow::{self, SeatClaim, nominal_seats, percent_of, smooth};
+use super::demand::DemandStats;
+use super::metrics::FlowSchemaMetrics;
+use super::plan::{CompiledFlowSchema, uid_header};
+use super::queues::{ExecutionTicket, QueueDecision, QueueSet, QueueSetLimits};
+use super::retry::RetryAfterTracker;
+use super::seat::{QueueGuard, SeatGuard};
 
-/// Queues of a level beyond these take memory and keep nobody apart any better.
-const MOST_QUEUES: u64 = 4096;
-/// The most places that one request may want, and the most of its level's in percent.
-const WIDEST: (u32, u32) = (10, 15);
+/// The cap on queues per priority level. More would cost memory without isolating flows any better.
+const MAX_QUEUES: u64 = 4096;
+/// The seat limit for one request: as an absolute number, and as a percentage of the level's seats.
+const MAX_REQUEST_SEATS: (u32, u32) = (10, 15);
 
-/// What a `PriorityLevelConfiguration` says.
+/// The parsed spec of a `PriorityLevelConfiguration`.
 #[derive(Debug)]
-pub(super) struct Spec {
+pub(super) struct PriorityLevelSpec {
     name: String,
     uid: HeaderValue,
     is_exempt: bool,
     shares: u32,
-    /// Of its places, in percent.
-    lendable: u32,
-    borrowing: Option<u32>,
-    /// Queues, cards in a hand, requests in a queue.
+    /// The percentage of seats that may be lent.
+    lendable_percent: u32,
+    borrowing_limit_percent: Option<u32>,
+    /// `[queues, handSize, queueLengthLimit]`.
     queuing: [usize; 3],
 }
 
-impl Spec {
-    pub(super) fn read(level: &Value) -> Result<Self, Infallible> {
+impl PriorityLevelSpec {
+    pub(super) fn parse(level: &Value) -> Result<Self, Infallible> {
         let is_exempt = text(level, "/spec/type") == "Exempt";
         let limited = &level["spec"][if is_exempt { "exempt" } else { "limited" }];
         let number = |value: &Value| value.as_u64().map(|number| u32::try_from(number).unwrap_or(u32::MAX));
         let of = |key: &str| number(&limited[key]);
         let queuing = &limited["limitResponse"]["queuing"];
         let queuing = ["queues", "handSize", "queueLengthLimit"].map(|key| {
-            usize::try_from(queuing[key].as_u64().unwrap_or_default().min(MOST_QUEUES)).unwrap_or_default()
+            usize::try_from(queuing[key].as_u64().unwrap_or_default().min(MAX_QUEUES)).unwrap_or_default()
         });
         Ok(Self {
             name: meta(level, "name").to_owned(),
-            uid: uid(level),
+            uid: uid_header(level),
             is_exempt,
             shares: of("nominalConcurrencyShares").unwrap_or(if is_exempt { 0 } else { 30 }),
-            lendable: of("lendablePercent").unwrap_or_default().min(100),
-            borrowing: of("borrowingLimitPercent"),
+            lendable_percent: of("lendablePercent").unwrap_or_default().min(100),
+            borrowing_limit_percent: of("borrowingLimitPercent"),
             queuing,
         })
     }
 }
 
-/// All levels, which share the server's places.
+/// All priority levels, which share the server's seats.
 #[derive(Debug)]
-pub(super) struct Levels {
+pub(super) struct PriorityLevels {
     total: u32,
-    known: Mutex<Vec<Arc<Level>>>,
+    levels: Mutex<Vec<Arc<PriorityLevel>>>,
 }
 
-impl Levels {
+impl PriorityLevels {
     pub(super) fn new(total: u32) -> Self {
-        Self { total, known: Mutex::default() }
+        Self { total, levels: Mutex::default() }
     }
 
-    /// Takes over what the objects say. A level that is gone goes on with the places that it has until nobody waits there.
-    pub(super) fn settle(&self, specs: Vec<Spec>) -> Vec<(Arc<Level>, HeaderValue)> {
-        let all = specs.iter().map(|spec| u64::from(spec.shares)).sum();
-        let mut known = self.known.lock();
-        let settle = |spec: Spec| {
-            let same = known.iter().find(|level| level.name == spec.name).cloned();
-            let level = same.unwrap_or_else(|| Arc::new(Level::new(&spec)));
-            level.configure(&spec, nominal(self.total, spec.shares, all), self.total);
+    /// Applies the configured specs. A deleted level keeps its seats until its queues have drained.
+    pub(super) fn apply_specs(
+        &self,
+        specs: Vec<PriorityLevelSpec>,
+    ) -> Vec<(Arc<PriorityLevel>, HeaderValue)> {
+        let total_shares = specs.iter().map(|spec| u64::from(spec.shares)).sum();
+        let mut current = self.levels.lock();
+        let settle = |spec: PriorityLevelSpec| {
+            let same = current.iter().find(|level| level.name == spec.name).cloned();
+            let level = same.unwrap_or_else(|| Arc::new(PriorityLevel::new(&spec)));
+            level.configure(&spec, nominal_seats(self.total, spec.shares, total_shares), self.total);
             (level, spec.uid)
         };
         let levels: Vec<_> = specs.into_iter().map(settle).collect();
-        *known = levels.iter().map(|(level, _)| Arc::clone(level)).collect();
-        drop(known);
+        *current = levels.iter().map(|(level, _)| Arc::clone(level)).collect();
+        drop(current);
         self.rebalance();
         levels
     }
 
-    /// Lends places of levels that do not need them to those that do.
+    /// Lends the unused seats of idle levels to busy levels.
     pub(super) fn rebalance(&self) {
-        let (levels, now) = (self.known.lock().clone(), Instant::now());
+        let (levels, now) = (self.levels.lock().clone(), Instant::now());
         let claims = levels.iter().map(|level| (level, level.claim(now)));
-        let (exempt, limited): (Vec<_>, Vec<_>) = claims.partition(|(level, _)| level.share().is_exempt);
-        let places: u32 = levels.iter().map(|level| level.share().nominal).sum();
-        let used: f64 = exempt.iter().map(|(_, claim)| claim.seen.highest.max(claim.lower.into())).sum();
+        let (exempt, limited): (Vec<_>, Vec<_>) = claims.partition(|(level, _)| level.allocation().is_exempt);
+        let seats: u32 = levels.iter().map(|level| level.allocation().nominal).sum();
+        let used: f64 = exempt.iter().map(|(_, claim)| claim.demand.max.max(claim.lower.into())).sum();
         #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a number of places")]
-        let left = places.saturating_sub(used as u32);
-        let claims: Vec<Claim> = limited.iter().map(|(_, claim)| *claim).collect();
-        for ((level, claim), places) in limited.into_iter().zip(borrow::share(left, &claims)) {
-            level.set_places(places.max(claim.nominal.min(1)), now);
+        let left = seats.saturating_sub(used as u32);
+        let claims: Vec<SeatClaim> = limited.iter().map(|(_, claim)| *claim).collect();
+        for ((level, claim), seats) in limited.into_iter().zip(borrow::allocate_seats(left, &claims)) {
+            level.set_seats(seats.max(claim.nominal.min(1)), now);
         }
     }
 }
 
-/// What a level may have and has.
+/// A priority level's seat limits, current allocation and demand.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Share {
+pub(super) struct SeatAllocation {
     pub(super) is_exempt: bool,
     pub(super) nominal: u32,
     pub(super) lower: u32,
     pub(super) upper: u32,
     pub(super) current: u32,
     pub(super) smoothed: f64,
-    pub(super) seen: Seen,
-    /// The most places that one request may have.
-    pub(super) widest: u32,
+    pub(super) demand: DemandStats,
+    /// The maximum number of seats for one request.
+    pub(super) max_request_seats: u32,
 }
 
-/// Wakes somebody who waits.
+/// The handle that wakes a queued request with its seats.
 #[derive(Debug)]
-pub(super) struct Wake {
-    schema: Arc<Schema>,
-    changes: bool,
-    sender: oneshot::Sender<Seat>,
+pub(super) struct QueuedRequest {
+    schema: Arc<CompiledFlowSchema>,
+    is_mutating: bool,
+    sender: oneshot::Sender<SeatGuard>,
 }
 
-/// A level of priority.
+/// An APF priority level.
 #[derive(Debug)]
-pub(super) struct Level {
+pub(super) struct PriorityLevel {
     pub(super) name: String,
-    queues: Mutex<Queues<Wake>>,
-    share: Mutex<Share>,
-    retry: Mutex<Retry>,
-    since: Instant,
-    /// By schema.
-    counts: Mutex<BTreeMap<String, Arc<Counts>>>,
+    queues: Mutex<QueueSet<QueuedRequest>>,
+    allocation: Mutex<SeatAllocation>,
+    retry: Mutex<RetryAfterTracker>,
+    created_at: Instant,
+    /// Metrics by FlowSchema name.
+    schema_metrics: Mutex<BTreeMap<String, Arc<FlowSchemaMetrics>>>,
 }
 
-impl Level {
-    fn new(spec: &Spec) -> Self {
+impl PriorityLevel {
+    fn new(spec: &PriorityLevelSpec) -> Self {
         let now = Instant::now();
-        let limits = Limits { seats: Some(0), queues: 0, hand: 0, length: 0 };
+        let limits = QueueSetLimits { seats: Some(0), queues: 0, hand_size: 0, queue_length_limit: 0 };
         Self {
             name: spec.name.clone(),
-            queues: Mutex::new(Queues::new(limits, now)),
-            share: Mutex::default(),
+            queues: Mutex::new(QueueSet::new(limits, now)),
+            allocation: Mutex::default(),
             retry: Mutex::default(),
-            since: now,
-            counts: Mutex::default(),
+            created_at: now,
+            schema_metrics: Mutex::default(),
         }
     }
 
-    fn configure(&self, spec: &Spec, nominal: u32, total: u32) {
-        let borrowing = spec.borrowing.map_or(total, |part| percent(nominal, part));
+    fn configure(&self, spec: &PriorityLevelSpec, nominal: u32, total: u32) {
+        let borrowing = spec.borrowing_limit_percent.map_or(total, |part| percent_of(nominal, part));
         let [queues, hand, length] = spec.queuing;
         let part = match u32::try_from(hand) {
-            Ok(hand) if hand > 0 => percent(nominal, WIDEST.1).min(nominal / hand),
-            _ => WIDEST.0,
+            Ok(hand) if hand > 0 => percent_of(nominal, MAX_REQUEST_SEATS.1).min(nominal / hand),
+            _ => MAX_REQUEST_SEATS.0,
         };
         let current = {
-            let mut share = self.share.lock();
-            share.is_exempt = spec.is_exempt;
-            share.nominal = nominal;
-            share.lower = nominal - percent(nominal, spec.lendable);
-            share.upper = nominal.saturating_add(borrowing);
-            share.widest = part.clamp(1, WIDEST.0);
-            share.current
+            let mut allocation = self.allocation.lock();
+            allocation.is_exempt = spec.is_exempt;
+            allocation.nominal = nominal;
+            allocation.lower = nominal - percent_of(nominal, spec.lendable_percent);
+            allocation.upper = nominal.saturating_add(borrowing);
+            allocation.max_request_seats = part.clamp(1, MAX_REQUEST_SEATS.0);
+            allocation.current
         };
         let seats = (!spec.is_exempt).then_some(current);
-        self.queues.lock().limit(Limits { seats, queues, hand, length }, Instant::now());
+        self.queues.lock().set_limits(
+            QueueSetLimits { seats, queues, hand_size: hand, queue_length_limit: length },
+            Instant::now(),
+        );
     }
 
-    pub(super) fn share(&self) -> Share {
-        *self.share.lock()
+    pub(super) fn allocation(&self) -> SeatAllocation {
+        *self.allocation.lock()
     }
 
-    fn claim(&self, now: Instant) -> Claim {
-        let seen = self.queues.lock().demand.take(now);
-        let mut share = self.share.lock();
-        share.smoothed = smooth(share.smoothed, seen);
-        share.seen = seen;
-        let Share { nominal, lower, upper, smoothed, .. } = *share;
-        Claim { nominal, lower, upper, seen, smoothed }
+    fn claim(&self, now: Instant) -> SeatClaim {
+        let demand = self.queues.lock().demand.take(now);
+        let mut allocation = self.allocation.lock();
+        allocation.smoothed = smooth(allocation.smoothed, demand);
+        allocation.demand = demand;
+        let SeatAllocation { nominal, lower, upper, smoothed, .. } = *allocation;
+        SeatClaim { nominal, lower, upper, demand, smoothed }
     }
 
-    fn set_places(&self, places: u32, now: Instant) {
-        self.share.lock().current = places;
+    fn set_seats(&self, seats: u32, now: Instant) {
+        self.allocation.lock().current = seats;
         {
             let mut queues = self.queues.lock();
             let limits = queues.limits();
-            queues.limit(Limits { seats: Some(places), ..limits }, now);
+            queues.set_limits(QueueSetLimits { seats: Some(seats), ..limits }, now);
         }
-        self.pass_on();
+        self.dispatch();
     }
 
-    /// The counters of a schema's requests here. Those of schemas that are gone are forgotten.
-    pub(super) fn counts(&self, schema: &str) -> Arc<Counts> {
-        let mut counts = self.counts.lock();
+    /// Returns a FlowSchema's metrics at this level, and drops those of deleted FlowSchemas.
+    pub(super) fn schema_metrics(&self, schema: &str) -> Arc<FlowSchemaMetrics> {
+        let mut counts = self.schema_metrics.lock();
         counts.retain(|_, counts| Arc::strong_count(counts) > 1);
         Arc::clone(counts.entry(schema.to_owned()).or_default())
     }
 
-    /// Gives a request of a schema its places, at once if there are some; otherwise it waits. An error says after how many seconds to come
-    /// again.
-    pub(super) async fn enter(
+    /// Acquires seats for a request, queuing it if none are free. The error is the `Retry-After` value in seconds.
+    pub(super) async fn acquire(
         &self,
-        schema: &Arc<Schema>,
+        schema: &Arc<CompiledFlowSchema>,
         (seats, flow): (u32, u64),
-        changes: bool,
-        patience: Duration,
-    ) -> Result<Seat, u32> {
-        let (waiting, woken) = {
+        is_mutating: bool,
+        timeout: Duration,
+    ) -> Result<SeatGuard, u32> {
+        let (waiting, receiver) = {
             let mut queues = self.queues.lock();
             match queues.arrive(seats, flow, Instant::now()) {
-                Verdict::Serve(ticket) => return Ok(Seat::new(Arc::clone(schema), ticket, changes)),
-                Verdict::Refuse(why) => {
-                    drop(queues);
-                    return Err(self.refuse(schema, why));
+                QueueDecision::Serve(ticket) => {
+                    return Ok(SeatGuard::new(Arc::clone(schema), ticket, is_mutating));
                 }
-                Verdict::Wait(queue) => {
-                    let (sender, woken) = oneshot::channel();
-                    let wake = Wake { schema: Arc::clone(schema), changes, sender };
-                    let id = queues.wait(queue, seats, wake);
-                    (Waiting::new(schema, (queue, id), changes), woken)
+                QueueDecision::Refuse(reason) => {
+                    drop(queues);
+                    return Err(self.reject(schema, reason));
+                }
+                QueueDecision::Wait(queue) => {
+                    let (sender, receiver) = oneshot::channel();
+                    let wake = QueuedRequest { schema: Arc::clone(schema), is_mutating, sender };
+                    let id = queues.enqueue(queue, seats, wake);
+                    (QueueGuard::new(schema, (queue, id), is_mutating), receiver)
                 }
             }
         };
-        self.pass_on();
-        let seat = tokio::time::timeout(patience, woken).await;
-        waiting.ended(seat.is_ok());
+        self.dispatch();
+        let seat = tokio::time::timeout(timeout, receiver).await;
+        waiting.finish(seat.is_ok());
         match seat {
             Ok(Ok(seat)) => Ok(seat),
-            _ => Err(self.refuse(schema, "time-out")),
+            _ => Err(self.reject(schema, "time-out")),
         }
     }
 
-    fn refuse(&self, schema: &Schema, why: &'static str) -> u32 {
-        schema.counts.refused(why);
-        self.retry.lock().refuse(self.since.elapsed().as_secs())
+    fn reject(&self, schema: &CompiledFlowSchema, reason: &'static str) -> u32 {
+        schema.metrics.rejected(reason);
+        self.retry.lock().record_rejection(self.created_at.elapsed().as_secs())
     }
 
-    /// Somebody does not wait any longer.
-    pub(super) fn leave(&self, (queue, id): (usize, u64)) {
-        // What wakes them is dropped after the lock: it holds a schema.
-        let left = self.queues.lock().leave(queue, id, Instant::now());
+    /// Removes a request that stopped waiting from its queue.
+    pub(super) fn cancel(&self, (queue, id): (usize, u64)) {
+        // Drop the waker after releasing the lock, because it holds a FlowSchema.
+        let left = self.queues.lock().cancel(queue, id, Instant::now());
         if left.is_some() {
-            self.pass_on();
+            self.dispatch();
         }
     }
 
-    /// A request was served.
-    pub(super) fn finish(&self, ticket: Ticket) {
+    /// Releases the seats of a finished request.
+    pub(super) fn finish(&self, ticket: ExecutionTicket) {
         self.queues.lock().finish(ticket, Instant::now());
-        self.pass_on();
+        self.dispatch();
     }
 
-    /// Wakes those who have a place now. One who has gone meanwhile gives it back.
-    fn pass_on(&self) {
+    /// Dispatches queued requests while seats are free. A cancelled request releases its seats again.
+    fn dispatch(&self) {
         loop {
-            let next = self.queues.lock().next();
-            let Some((Wake { schema, changes, sender }, ticket)) = next else { return };
-            drop(sender.send(Seat::new(schema, ticket, changes)));
+            let next = self.queues.lock().dispatch_next();
+            let Some((QueuedRequest { schema, is_mutating, sender }, ticket)) = next else { return };
+            drop(sender.send(SeatGuard::new(schema, ticket, is_mutating)));
         }
     }
 }

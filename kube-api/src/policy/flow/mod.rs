@@ -1,23 +1,24 @@
-//! Priority and fairness: who is answered when there are more requests than the server can answer at once.
+//! API Priority and Fairness (APF): decides which requests run when the server is overloaded.
 //!
-//! `FlowSchema`s sort requests into levels of priority, and `PriorityLevelConfiguration`s share the server's places among these. A level
-//! that has nothing to do lends its places. A request that finds no place waits in one of the level's queues, which take turns, so that
-//! nobody keeps out others of the same level however much they ask for; which queues somebody may use is dealt out by who they are.
+//! `FlowSchema`s classify requests into priority levels, and `PriorityLevelConfiguration`s divide the
+//! server's seats among those levels. An idle level lends its seats. A request that gets no seat waits in one
+//! of the level's queues. The queues are served fairly, so that a busy flow cannot starve others at the same
+//! level, and shuffle sharding assigns each flow its queues.
 //!
-//! [`queues`] decides who is next, [`borrow`] who lends to whom, [`due`] what has to be done about the stored objects: all of them from
-//! values to values. [`driver`] feeds them.
+//! [`queues`] picks the next request, [`borrow`] allocates borrowed seats, and [`reconcile`] computes the
+//! writes to stored objects. All three are pure, and [`driver`] runs them.
 //!
-//! Where it differs from upstream: a write keeps no place for those who watch its object, since telling them takes next to nothing here.
+//! Unlike upstream, a write holds no extra seats for notifying watchers, because that costs almost nothing here.
 
 mod borrow;
 mod defaults;
 mod demand;
 mod driver;
-pub(crate) mod due;
 mod level;
 mod metrics;
 mod plan;
 mod queues;
+pub(crate) mod reconcile;
 mod retry;
 mod rule;
 mod seat;
@@ -25,9 +26,9 @@ mod seat;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use driver::Flow;
-pub(crate) use plan::{Plan, Schema};
-pub(crate) use seat::Seat;
+pub(crate) use driver::FlowController;
+pub(crate) use plan::{CompiledFlowConfig, CompiledFlowSchema};
+pub(crate) use seat::SeatGuard;
 
 use crate::catalog::view::KindName;
 

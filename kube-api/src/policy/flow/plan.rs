@@ -1,4 +1,4 @@
-//! What the stored objects mean.
+//! Compiles the stored FlowSchemas and priority levels.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
@@ -11,36 +11,36 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::defaults::defaults;
-use super::due::{Due, due};
-use super::level::{Level, Levels, Spec};
-use super::metrics::Counts;
-use super::rule::Rule;
+use super::level::{PriorityLevel, PriorityLevelSpec, PriorityLevels};
+use super::metrics::FlowSchemaMetrics;
+use super::reconcile::{PendingFlowWrite, pending_writes};
+use super::rule::PolicyRulesWithSubjects;
 use super::{GROUP, LEVELS, SCHEMAS};
-use crate::catalog::view::Objects;
+use crate::catalog::view::ViewObjects;
 
-/// Schemas in the order in which they are asked, and what has to be done about their objects.
+/// The FlowSchemas in matching order, and the pending writes to the stored objects.
 #[derive(Debug)]
-pub(crate) struct Plan {
-    pub(super) schemas: Vec<Arc<Schema>>,
-    pub(crate) due: Vec<Due>,
+pub(crate) struct CompiledFlowConfig {
+    pub(super) schemas: Vec<Arc<CompiledFlowSchema>>,
+    pub(crate) pending_writes: Vec<PendingFlowWrite>,
 }
 
-/// Requests of one kind, and the level that they have.
+/// A compiled FlowSchema with its priority level.
 #[derive(Debug)]
-pub(crate) struct Schema {
+pub(crate) struct CompiledFlowSchema {
     pub(super) name: String,
     precedence: i64,
-    by: By,
-    rules: Vec<Rule>,
-    pub(super) level: Arc<Level>,
-    pub(super) counts: Arc<Counts>,
-    /// The uids of the schema and of the level, as answers carry them.
+    distinguisher: FlowDistinguisher,
+    rules: Vec<PolicyRulesWithSubjects>,
+    pub(super) level: Arc<PriorityLevel>,
+    pub(super) metrics: Arc<FlowSchemaMetrics>,
+    /// The UIDs of the FlowSchema and the priority level, as response header values.
     pub(crate) uids: [HeaderValue; 2],
 }
 
-/// What tells flows of one schema apart.
+/// The `distinguisherMethod`, which splits a FlowSchema's requests into flows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum By {
+enum FlowDistinguisher {
     Nothing,
     User,
     Namespace,
@@ -51,73 +51,81 @@ enum By {
 struct SchemaSpec {
     #[serde(default)]
     matching_precedence: i64,
-    rules: Option<Vec<Rule>>,
+    rules: Option<Vec<PolicyRulesWithSubjects>>,
 }
 
-impl Plan {
-    /// Compiles all objects; those that nobody may do without are there also when they are missing.
-    pub(super) fn new(objects: &Objects, levels: &Levels) -> Self {
+impl CompiledFlowConfig {
+    /// Compiles all objects, and adds the mandatory ones if they are not stored.
+    pub(super) fn new(objects: &ViewObjects, levels: &PriorityLevels) -> Self {
         let defaults = defaults();
         let missing = |kind: crate::catalog::view::KindName| {
             let stored =
-                move |name: &str| objects.of(kind.0, kind.1).any(|object| meta(object, "name") == name);
-            let needed = defaults.iter().filter(move |made| made.is_mandatory && made.kind == kind);
-            needed.filter(move |made| !stored(made.name)).map(|made| &made.object)
+                move |name: &str| objects.list(kind.0, kind.1).any(|object| meta(object, "name") == name);
+            let needed = defaults.iter().filter(move |default| default.is_mandatory && default.kind == kind);
+            needed.filter(move |default| !stored(default.name)).map(|default| &default.object)
         };
         let specs = objects
-            .read(GROUP, LEVELS.1, Spec::read)
-            .chain(missing(LEVELS).filter_map(|made| Spec::read(made).ok()));
-        let levels = levels.settle(specs.collect());
-        let read = |object: &Value| Schema::read(object, &levels);
-        let schemas =
-            objects.read(GROUP, SCHEMAS.1, read).chain(missing(SCHEMAS).filter_map(|made| read(made).ok()));
-        let mut schemas: Vec<Arc<Schema>> = schemas.flatten().map(Arc::new).collect();
+            .parse_each(GROUP, LEVELS.1, PriorityLevelSpec::parse)
+            .chain(missing(LEVELS).filter_map(|default| PriorityLevelSpec::parse(default).ok()));
+        let levels = levels.apply_specs(specs.collect());
+        let read = |object: &Value| CompiledFlowSchema::compile(object, &levels);
+        let schemas = objects
+            .parse_each(GROUP, SCHEMAS.1, read)
+            .chain(missing(SCHEMAS).filter_map(|default| read(default).ok()));
+        let mut schemas: Vec<Arc<CompiledFlowSchema>> = schemas.flatten().map(Arc::new).collect();
         schemas.sort_by(|a, b| (a.precedence, &a.name).cmp(&(b.precedence, &b.name)));
-        Self { schemas, due: due(objects) }
+        Self { schemas, pending_writes: pending_writes(objects) }
     }
 
-    /// The schema of a request. The last one catches whatever no other wants.
-    pub(super) fn schema(&self, user: &User, info: &RequestInfo) -> Option<&Arc<Schema>> {
+    /// Returns the first FlowSchema that matches a request, or `catch-all`.
+    pub(super) fn matching_schema(
+        &self,
+        user: &User,
+        info: &RequestInfo,
+    ) -> Option<&Arc<CompiledFlowSchema>> {
         let matching =
             self.schemas.iter().find(|schema| schema.rules.iter().any(|rule| rule.matches(user, info)));
         matching.or_else(|| self.schemas.iter().rfind(|schema| schema.name == "catch-all"))
     }
 }
 
-impl Schema {
-    /// `None`: its level does not exist.
-    fn read(object: &Value, levels: &[(Arc<Level>, HeaderValue)]) -> Result<Option<Self>, serde_json::Error> {
-        let wanted = text(object, "/spec/priorityLevelConfiguration/name");
-        let Some((level, level_uid)) = levels.iter().find(|(level, _)| level.name == wanted) else {
+impl CompiledFlowSchema {
+    /// Compiles a FlowSchema. Returns `None` if its priority level does not exist.
+    fn compile(
+        object: &Value,
+        levels: &[(Arc<PriorityLevel>, HeaderValue)],
+    ) -> Result<Option<Self>, serde_json::Error> {
+        let level_name = text(object, "/spec/priorityLevelConfiguration/name");
+        let Some((level, level_uid)) = levels.iter().find(|(level, _)| level.name == level_name) else {
             return Ok(None);
         };
         let spec = SchemaSpec::deserialize(&object["spec"])?;
         let name = meta(object, "name").to_owned();
-        let by = match text(object, "/spec/distinguisherMethod/type") {
-            "ByUser" => By::User,
-            "ByNamespace" => By::Namespace,
-            _ => By::Nothing,
+        let distinguisher = match text(object, "/spec/distinguisherMethod/type") {
+            "ByUser" => FlowDistinguisher::User,
+            "ByNamespace" => FlowDistinguisher::Namespace,
+            _ => FlowDistinguisher::Nothing,
         };
-        let counts = level.counts(&name);
-        let uids = [uid(object), level_uid.clone()];
+        let metrics = level.schema_metrics(&name);
+        let uids = [uid_header(object), level_uid.clone()];
         let (precedence, rules) = (spec.matching_precedence, spec.rules.unwrap_or_default());
-        Ok(Some(Self { name, precedence, by, rules, level: Arc::clone(level), counts, uids }))
+        Ok(Some(Self { name, precedence, distinguisher, rules, level: Arc::clone(level), metrics, uids }))
     }
 
-    /// A hash of whose request it is.
-    pub(super) fn flow(&self, user: &User, info: &RequestInfo) -> u64 {
-        let whose = match self.by {
-            By::Nothing => "",
-            By::User => user.name.as_str(),
-            By::Namespace => info.namespace.as_str(),
+    /// Hashes the FlowSchema name and the flow distinguisher of a request.
+    pub(super) fn flow_hash(&self, user: &User, info: &RequestInfo) -> u64 {
+        let distinguisher = match self.distinguisher {
+            FlowDistinguisher::Nothing => "",
+            FlowDistinguisher::User => user.name.as_str(),
+            FlowDistinguisher::Namespace => info.namespace.as_str(),
         };
         let mut hasher = DefaultHasher::new();
-        (self.name.as_str(), whose).hash(&mut hasher);
+        (self.name.as_str(), distinguisher).hash(&mut hasher);
         hasher.finish()
     }
 }
 
-/// An object's uid as a header; empty for one that is not stored.
-pub(super) fn uid(object: &Value) -> HeaderValue {
+/// Returns an object's UID as a header value, which is empty if the object is not stored.
+pub(super) fn uid_header(object: &Value) -> HeaderValue {
     HeaderValue::from_str(meta(object, "uid")).unwrap_or_else(|_| HeaderValue::from_static(""))
 }

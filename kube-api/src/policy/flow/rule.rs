@@ -1,37 +1,37 @@
-//! Which requests a flow schema is about.
+//! Matches requests against the rules of a FlowSchema.
 
 use kube_api_storage::request::RequestInfo;
 use kube_api_storage::user::User;
 use serde::{Deserialize, Deserializer};
 
-/// A list that may be absent or `null`.
+/// Deserializes a list, treating `null` as empty.
 fn list<'de, D: Deserializer<'de>, T: Deserialize<'de>>(deserializer: D) -> Result<Vec<T>, D::Error> {
     Ok(Option::deserialize(deserializer)?.unwrap_or_default())
 }
 
-/// Somebody who wants something.
+/// A FlowSchema rule: subjects with resource and non-resource rules.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Rule {
+pub(super) struct PolicyRulesWithSubjects {
     #[serde(default, deserialize_with = "list")]
     subjects: Vec<Subject>,
     #[serde(default, deserialize_with = "list")]
-    resource_rules: Vec<Resources>,
+    resource_rules: Vec<ResourcePolicyRule>,
     #[serde(default, deserialize_with = "list")]
-    non_resource_rules: Vec<Addresses>,
+    non_resource_rules: Vec<NonResourcePolicyRule>,
 }
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Subject {
     kind: String,
-    user: Option<Named>,
-    group: Option<Named>,
-    service_account: Option<Named>,
+    user: Option<SubjectName>,
+    group: Option<SubjectName>,
+    service_account: Option<SubjectName>,
 }
 
 #[derive(Debug, Deserialize)]
-struct Named {
+struct SubjectName {
     name: String,
     #[serde(default)]
     namespace: String,
@@ -39,7 +39,7 @@ struct Named {
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Resources {
+struct ResourcePolicyRule {
     #[serde(default, deserialize_with = "list")]
     verbs: Vec<String>,
     #[serde(default, deserialize_with = "list")]
@@ -53,20 +53,20 @@ struct Resources {
 }
 
 #[derive(Debug, Deserialize)]
-struct Addresses {
+struct NonResourcePolicyRule {
     #[serde(default, deserialize_with = "list")]
     verbs: Vec<String>,
     #[serde(default, deserialize_with = "list", rename = "nonResourceURLs")]
     urls: Vec<String>,
 }
 
-fn has(list: &[String], wanted: &str) -> bool {
-    list.iter().any(|item| item == "*" || item == wanted)
+fn contains_or_wildcard(list: &[String], value: &str) -> bool {
+    list.iter().any(|item| item == "*" || item == value)
 }
 
-impl Rule {
+impl PolicyRulesWithSubjects {
     pub(super) fn matches(&self, user: &User, info: &RequestInfo) -> bool {
-        self.subjects.iter().any(|subject| subject.is(user))
+        self.subjects.iter().any(|subject| subject.matches(user))
             && match info.is_resource {
                 true => self.resource_rules.iter().any(|rule| rule.matches(info)),
                 false => self.non_resource_rules.iter().any(|rule| rule.matches(info)),
@@ -75,7 +75,7 @@ impl Rule {
 }
 
 impl Subject {
-    fn is(&self, user: &User) -> bool {
+    fn matches(&self, user: &User) -> bool {
         match (self.kind.as_str(), &self.user, &self.group, &self.service_account) {
             ("User", Some(named), ..) => named.name == "*" || named.name == user.name,
             ("Group", _, Some(named), _) => named.name == "*" || user.is_in(&named.name),
@@ -91,34 +91,34 @@ impl Subject {
     }
 }
 
-impl Resources {
+impl ResourcePolicyRule {
     fn matches(&self, info: &RequestInfo) -> bool {
         let is_resource = |rule: &String| match rule.split_once('/') {
             _ if rule == "*" => true,
             None => info.subresource.is_empty() && *rule == info.resource,
-            Some((of, part)) => part == info.subresource && of == info.resource,
+            Some((resource, subresource)) => subresource == info.subresource && resource == info.resource,
         };
         let in_scope = if info.namespace.is_empty() {
             self.cluster_scope
         } else {
-            has(&self.namespaces, &info.namespace)
+            contains_or_wildcard(&self.namespaces, &info.namespace)
         };
         in_scope
-            && has(&self.verbs, info.verb.as_str())
-            && has(&self.api_groups, &info.group)
+            && contains_or_wildcard(&self.verbs, info.verb.as_str())
+            && contains_or_wildcard(&self.api_groups, &info.group)
             && self.resources.iter().any(is_resource)
     }
 }
 
-impl Addresses {
+impl NonResourcePolicyRule {
     fn matches(&self, info: &RequestInfo) -> bool {
-        // What begins with a rule's address lies below it, with or without a star.
+        // A rule's URL also matches the paths below it, with or without a trailing `*`.
         let covers = |url: &String| {
             let root = url.trim_end_matches('*').trim_end_matches('/');
             url == "*"
                 || *url == info.path
                 || info.path.strip_prefix(root).is_some_and(|rest| rest.starts_with('/'))
         };
-        has(&self.verbs, info.verb.as_str()) && self.urls.iter().any(covers)
+        contains_or_wildcard(&self.verbs, info.verb.as_str()) && self.urls.iter().any(covers)
     }
 }

@@ -1,60 +1,59 @@
-//! What a request holds while it is served, and while it waits.
+//! RAII guards for executing and queued requests.
 
 use std::sync::Arc;
 
 use tokio::time::Instant;
 
-use super::plan::Schema;
-use super::queues::Ticket;
+use super::plan::CompiledFlowSchema;
+use super::queues::ExecutionTicket;
 
-/// The places of a request that is served, until this is dropped.
+/// Holds the seats of an executing request and releases them on drop.
 #[derive(Debug)]
-pub(crate) struct Seat {
-    schema: Arc<Schema>,
-    ticket: Ticket,
-    /// Whether it is one that changes something.
-    changes: bool,
-    since: Instant,
+pub(crate) struct SeatGuard {
+    schema: Arc<CompiledFlowSchema>,
+    ticket: ExecutionTicket,
+    is_mutating: bool,
+    started_at: Instant,
 }
 
-impl Seat {
-    pub(super) fn new(schema: Arc<Schema>, ticket: Ticket, changes: bool) -> Self {
-        schema.counts.serves(changes, ticket.seats);
-        Self { schema, ticket, changes, since: Instant::now() }
+impl SeatGuard {
+    pub(super) fn new(schema: Arc<CompiledFlowSchema>, ticket: ExecutionTicket, is_mutating: bool) -> Self {
+        schema.metrics.record_dispatch(is_mutating, ticket.seats);
+        Self { schema, ticket, is_mutating, started_at: Instant::now() }
     }
 }
 
-impl Drop for Seat {
+impl Drop for SeatGuard {
     fn drop(&mut self) {
-        self.schema.counts.served(self.changes, self.ticket.seats, self.since.elapsed());
+        self.schema.metrics.record_finish(self.is_mutating, self.ticket.seats, self.started_at.elapsed());
         self.schema.level.finish(self.ticket);
     }
 }
 
-/// A place in a queue, which is given up with this.
+/// Holds a request's position in a queue and removes the request on drop.
 #[derive(Debug)]
-pub(super) struct Waiting {
-    schema: Arc<Schema>,
-    place: (usize, u64),
-    changes: bool,
-    since: Instant,
+pub(super) struct QueueGuard {
+    schema: Arc<CompiledFlowSchema>,
+    position: (usize, u64),
+    is_mutating: bool,
+    enqueued_at: Instant,
 }
 
-impl Waiting {
-    pub(super) fn new(schema: &Arc<Schema>, place: (usize, u64), changes: bool) -> Self {
-        schema.counts.waits(changes, 1);
-        Self { schema: Arc::clone(schema), place, changes, since: Instant::now() }
+impl QueueGuard {
+    pub(super) fn new(schema: &Arc<CompiledFlowSchema>, position: (usize, u64), is_mutating: bool) -> Self {
+        schema.metrics.waits(is_mutating, 1);
+        Self { schema: Arc::clone(schema), position, is_mutating, enqueued_at: Instant::now() }
     }
 
-    /// It is over: with a place or without one.
-    pub(super) fn ended(self, is_served: bool) {
-        self.schema.counts.waited(is_served, self.since.elapsed());
+    /// Records the queue wait time and whether the request got its seats.
+    pub(super) fn finish(self, is_served: bool) {
+        self.schema.metrics.record_wait(is_served, self.enqueued_at.elapsed());
     }
 }
 
-impl Drop for Waiting {
+impl Drop for QueueGuard {
     fn drop(&mut self) {
-        self.schema.counts.waits(self.changes, -1);
-        self.schema.level.leave(self.place);
+        self.schema.metrics.waits(self.is_mutating, -1);
+        self.schema.level.cancel(self.position);
     }
 }

@@ -8,21 +8,21 @@ use kube_api_storage::user::User;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use super::borrow::{Claim, share};
+use super::borrow::{SeatClaim, allocate_seats};
 use super::defaults::defaults;
-use super::demand::Seen;
-use super::due::{Change, due, with_condition};
-use super::level::Levels;
-use super::plan::Plan;
-use super::queues::{Limits, Queues, Ticket, Verdict};
-use super::retry::Retry;
+use super::demand::DemandStats;
+use super::level::PriorityLevels;
+use super::plan::CompiledFlowConfig;
+use super::queues::{ExecutionTicket, QueueDecision, QueueSet, QueueSetLimits};
+use super::reconcile::{FlowObjectChange, pending_writes, with_dangling_condition};
+use super::retry::RetryAfterTracker;
 use super::*;
-use crate::catalog::view::Objects;
+use crate::catalog::view::ViewObjects;
 
-/// The objects that every cluster has, and these.
-fn objects(more: &[(KindName, Value)]) -> Objects {
-    let mut objects = Objects::new(KINDS);
-    let defaults = defaults().into_iter().map(|made| (made.kind, made.object));
+/// Returns the default APF objects plus `more`.
+fn objects(more: &[(KindName, Value)]) -> ViewObjects {
+    let mut objects = ViewObjects::new(KINDS);
+    let defaults = defaults().into_iter().map(|default| (default.kind, default.object));
     defaults.chain(more.iter().cloned()).for_each(|(kind, object)| objects.add(kind, object));
     objects
 }
@@ -33,7 +33,7 @@ fn info(method: &str, target: &str) -> RequestInfo {
 }
 
 #[tokio::test]
-async fn requests_belong_to_the_first_schema_that_wants_them() {
+async fn apf_classifies_request_by_first_matching_flow_schema() {
     let own = json!({"metadata": {"name": "own"}, "spec": {
     "matchingPrecedence": 9000, "priorityLevelConfiguration": {"name": "system"}, "rules": [{
         "subjects": [{"kind": "User", "user": {"name": "ann"}}],
@@ -41,7 +41,8 @@ async fn requests_belong_to_the_first_schema_that_wants_them() {
     }]}});
     let lost = json!({"metadata": {"name": "lost"}, "spec": {
         "matchingPrecedence": 2, "priorityLevelConfiguration": {"name": "gone"}, "rules": []}});
-    let plan = Plan::new(&objects(&[(SCHEMAS, own), (SCHEMAS, lost)]), &Levels::new(600));
+    let plan =
+        CompiledFlowConfig::new(&objects(&[(SCHEMAS, own), (SCHEMAS, lost)]), &PriorityLevels::new(600));
     let account = User::new("system:serviceaccount:kube-system:dns", ["system:serviceaccounts"]);
     let node = User::new("system:node:a", ["system:nodes"]);
     let manager = User::new("system:kube-controller-manager", [""; 0]);
@@ -61,93 +62,102 @@ async fn requests_belong_to_the_first_schema_that_wants_them() {
         (&ann, "GET", "/api/v1/namespaces/b/pods/b", "global-default"),
         (&User::default(), "GET", "/api/v1/pods", "catch-all"),
     ] {
-        let found = plan.schema(user, &info(method, target)).unwrap();
+        let found = plan.matching_schema(user, &info(method, target)).unwrap();
         assert_eq!(found.name, schema, "{} {method} {target}", user.name);
     }
-    let places = |name: &str| plan.schemas.iter().find(|schema| schema.name == name).unwrap().level.share();
-    let system = places("system-nodes");
+    let allocation =
+        |name: &str| plan.schemas.iter().find(|schema| schema.name == name).unwrap().level.allocation();
+    let system = allocation("system-nodes");
     assert_eq!(
-        (system.nominal, system.lower, places("exempt").nominal),
+        (system.nominal, system.lower, allocation("exempt").nominal),
         (74, 50, 0),
         "as a stock server has them"
     );
 }
 
 #[tokio::test]
-async fn nobody_does_without_the_mandatory_objects() {
-    let plan = Plan::new(&Objects::new(KINDS), &Levels::new(600));
+async fn apf_adds_mandatory_objects_when_missing() {
+    let plan = CompiledFlowConfig::new(&ViewObjects::new(KINDS), &PriorityLevels::new(600));
     let names: Vec<&str> = plan.schemas.iter().map(|schema| schema.name.as_str()).collect();
     assert_eq!(names, ["exempt", "catch-all"]);
-    assert_eq!(plan.due.iter().filter(|due| matches!(due.change, Change::Create(_))).count(), 19);
+    assert_eq!(
+        plan.pending_writes.iter().filter(|due| matches!(due.change, FlowObjectChange::Create(_))).count(),
+        19
+    );
 }
 
 #[test]
-fn stored_objects_are_kept_as_they_should_be() {
+fn apf_reconciles_default_objects_unless_opted_out() {
     let changed = |name: &str, kind: KindName, change: &dyn Fn(&mut Value)| {
-        let mut all = Objects::new(KINDS);
-        for made in defaults() {
-            let mut object = made.object;
-            if made.kind == SCHEMAS {
-                let condition =
-                    due(&objects(&[])).into_iter().find(|due| due.kind == SCHEMAS && due.name == made.name);
-                let Some(Change::Condition(condition)) = condition.map(|due| due.change) else {
-                    panic!("{}", made.name)
+        let mut all = ViewObjects::new(KINDS);
+        for default in defaults() {
+            let mut object = default.object;
+            if default.kind == SCHEMAS {
+                let condition = pending_writes(&objects(&[]))
+                    .into_iter()
+                    .find(|due| due.kind == SCHEMAS && due.name == default.name);
+                let Some(FlowObjectChange::Condition(condition)) = condition.map(|due| due.change) else {
+                    panic!("{}", default.name)
                 };
-                object = with_condition(object, &condition, "2026-01-01T00:00:00Z");
+                object = with_dangling_condition(object, &condition, "2026-01-01T00:00:00Z");
             }
-            if (made.name, made.kind) == (name, kind) {
+            if (default.name, default.kind) == (name, kind) {
                 change(&mut object);
             }
-            all.add(made.kind, object);
+            all.add(default.kind, object);
         }
-        due(&all)
+        pending_writes(&all)
     };
     let no_change = |_: &mut Value| ();
     assert_eq!(changed("", LEVELS, &no_change), []);
-    // What is mandatory is put back, and so is what nobody claims for themselves.
+    // Mandatory objects are restored, and so are other defaults without the opt-out annotation.
     let precedence = |object: &mut Value| object["spec"]["matchingPrecedence"] = 7.into();
     for name in ["catch-all", "service-accounts"] {
         assert_eq!(changed(name, SCHEMAS, &precedence).len(), 1, "{name}");
     }
-    let mine = |object: &mut Value| {
+    let opt_out = |object: &mut Value| {
         precedence(object);
         object["metadata"]["annotations"] = json!({"apf.kubernetes.io/autoupdate-spec": "false"});
     };
-    assert_eq!(changed("service-accounts", SCHEMAS, &mine), []);
+    assert_eq!(changed("service-accounts", SCHEMAS, &opt_out), []);
     let lends = |object: &mut Value| object["spec"]["exempt"]["lendablePercent"] = 50.into();
     assert_eq!(changed("exempt", LEVELS, &lends), [], "how much it has is for administrators to say");
     let dangles = |object: &mut Value| object["spec"]["priorityLevelConfiguration"]["name"] = "x".into();
     let due = changed("global-default", SCHEMAS, &dangles);
     assert!(
-        due.iter().any(|due| matches!(&due.change, Change::Condition(is) if is["status"] == "True")),
+        due.iter()
+            .any(|due| matches!(&due.change, FlowObjectChange::Condition(is) if is["status"] == "True")),
         "{due:?}"
     );
 }
 
-/// Two queues, of which everybody uses one, and so many places.
-fn queues(seats: u32, length: usize) -> Queues<&'static str> {
-    Queues::new(Limits { seats: Some(seats), queues: 2, hand: 1, length }, Instant::now())
+/// Returns a queue set with two queues and a hand size of one.
+fn queues(seats: u32, length: usize) -> QueueSet<&'static str> {
+    QueueSet::new(
+        QueueSetLimits { seats: Some(seats), queues: 2, hand_size: 1, queue_length_limit: length },
+        Instant::now(),
+    )
 }
 
-fn serve(verdict: Verdict) -> Ticket {
-    let Verdict::Serve(ticket) = verdict else { panic!("{verdict:?}") };
+fn expect_ticket(verdict: QueueDecision) -> ExecutionTicket {
+    let QueueDecision::Serve(ticket) = verdict else { panic!("{verdict:?}") };
     ticket
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_asks_for_much_keeps_nobody_out() {
+async fn fair_queuing_prevents_starvation_by_busy_flow() {
     let mut queues = queues(1, 10);
-    let mut running = serve(queues.arrive(1, 0, Instant::now()));
-    // Flow 0 asks for all it can, and flow 1 comes later.
+    let mut running = expect_ticket(queues.arrive(1, 0, Instant::now()));
+    // Flow 0 floods its queue before flow 1 arrives.
     for (flow, name) in [(0, "many"), (0, "many"), (0, "many"), (1, "one"), (1, "one")] {
-        let Verdict::Wait(queue) = queues.arrive(1, flow, Instant::now()) else { panic!("{name}") };
-        queues.wait(queue, 1, name);
+        let QueueDecision::Wait(queue) = queues.arrive(1, flow, Instant::now()) else { panic!("{name}") };
+        queues.enqueue(queue, 1, name);
     }
     let mut order = Vec::new();
     loop {
         tokio::time::advance(Duration::from_secs(1)).await;
         queues.finish(running, Instant::now());
-        let Some((name, ticket)) = queues.next() else { break };
+        let Some((name, ticket)) = queues.dispatch_next() else { break };
         order.push(name);
         running = ticket;
     }
@@ -156,64 +166,65 @@ async fn who_asks_for_much_keeps_nobody_out() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn queues_have_an_end() {
+async fn fair_queuing_enforces_queue_length_and_concurrency_limits() {
     let now = Instant::now();
     let mut queues = queues(2, 1);
-    let wide = serve(queues.arrive(5, 0, now));
-    assert_eq!(queues.arrive(1, 0, now), Verdict::Wait(0), "who wants more than there is has it all");
-    let first = queues.wait(0, 1, "first");
-    assert_eq!(queues.arrive(1, 0, now), Verdict::Refuse("queue-full"));
-    assert_eq!(queues.arrive(1, 1, now), Verdict::Wait(1), "others have a queue of their own");
-    queues.wait(1, 5, "wide");
-    assert_eq!((queues.leave(0, first, now), queues.leave(0, first, now)), (Some("first"), None));
+    let wide = expect_ticket(queues.arrive(5, 0, now));
+    assert_eq!(queues.arrive(1, 0, now), QueueDecision::Wait(0), "who wants more than there is has it all");
+    let first = queues.enqueue(0, 1, "first");
+    assert_eq!(queues.arrive(1, 0, now), QueueDecision::Refuse("queue-full"));
+    assert_eq!(queues.arrive(1, 1, now), QueueDecision::Wait(1), "others have a queue of their own");
+    queues.enqueue(1, 5, "wide");
+    assert_eq!((queues.cancel(0, first, now), queues.cancel(0, first, now)), (Some("first"), None));
     queues.finish(wide, now);
-    assert_eq!(queues.next().map(|(name, _)| name), Some("wide"));
-    assert!(queues.next().is_none());
-    queues.limit(Limits { seats: Some(1), queues: 0, hand: 0, length: 0 }, now);
-    assert_eq!(queues.arrive(1, 0, now), Verdict::Refuse("concurrency-limit"));
-    queues.limit(Limits { seats: None, queues: 0, hand: 0, length: 0 }, now);
-    serve(queues.arrive(1, 0, now));
+    assert_eq!(queues.dispatch_next().map(|(name, _)| name), Some("wide"));
+    assert!(queues.dispatch_next().is_none());
+    queues.set_limits(QueueSetLimits { seats: Some(1), queues: 0, hand_size: 0, queue_length_limit: 0 }, now);
+    assert_eq!(queues.arrive(1, 0, now), QueueDecision::Refuse("concurrency-limit"));
+    queues.set_limits(QueueSetLimits { seats: None, queues: 0, hand_size: 0, queue_length_limit: 0 }, now);
+    expect_ticket(queues.arrive(1, 0, now));
 }
 
 #[test]
-fn places_go_where_they_are_needed() {
-    let claim = |nominal: u32, lower: u32, upper: u32, demand: f64| Claim {
+fn apf_lends_idle_seats_to_busy_priority_levels() {
+    let claim = |nominal: u32, lower: u32, upper: u32, demand: f64| SeatClaim {
         nominal,
         lower,
         upper,
         smoothed: demand,
-        seen: Seen { average: demand, deviation: 0.0, highest: demand },
+        demand: DemandStats { average: demand, deviation: 0.0, max: demand },
     };
-    // A level with much to do borrows what the idle one lends, up to its limit.
-    assert_eq!(share(100, &[claim(50, 10, 150, 0.0), claim(50, 50, 150, 200.0)]), [10, 90]);
-    assert_eq!(share(100, &[claim(50, 10, 150, 0.0), claim(50, 50, 60, 200.0)]), [40, 60]);
-    // Nobody lends what they use.
-    assert_eq!(share(100, &[claim(50, 10, 150, 50.0), claim(50, 10, 150, 500.0)]), [50, 50]);
-    assert_eq!(share(100, &[claim(50, 0, 150, 30.0), claim(50, 0, 150, 30.0)]), [50, 50]);
+    // A busy level borrows the idle level's lendable seats, up to its borrowing limit.
+    assert_eq!(allocate_seats(100, &[claim(50, 10, 150, 0.0), claim(50, 50, 150, 200.0)]), [10, 90]);
+    assert_eq!(allocate_seats(100, &[claim(50, 10, 150, 0.0), claim(50, 50, 60, 200.0)]), [40, 60]);
+    // Seats that are in use are not lent.
+    assert_eq!(allocate_seats(100, &[claim(50, 10, 150, 50.0), claim(50, 10, 150, 500.0)]), [50, 50]);
+    assert_eq!(allocate_seats(100, &[claim(50, 0, 150, 30.0), claim(50, 0, 150, 30.0)]), [50, 50]);
 }
 
 #[test]
-fn those_who_are_refused_stay_away_longer_and_longer() {
-    let mut retry = Retry::default();
-    assert_eq!((0..10).map(|_| retry.refuse(1)).max(), Some(1));
-    assert_eq!((0..10).map(|_| retry.refuse(2)).max(), Some(2));
+fn apf_retry_after_adapts_to_rejection_rate() {
+    let mut retry = RetryAfterTracker::default();
+    assert_eq!((0..10).map(|_| retry.record_rejection(1)).max(), Some(1));
+    assert_eq!((0..10).map(|_| retry.record_rejection(2)).max(), Some(2));
     let long: BTreeSet<u32> =
-        (3..200).flat_map(|at| (0..200).map(move |_| at)).map(|at| retry.refuse(at)).collect();
+        (3..200).flat_map(|at| (0..200).map(move |_| at)).map(|at| retry.record_rejection(at)).collect();
     assert_eq!(long.last(), Some(&32));
-    let after: Vec<u32> = (0..40).map(|at| retry.refuse(1_000 + 50 * at)).collect();
+    let after: Vec<u32> = (0..40).map(|at| retry.record_rejection(1_000 + 50 * at)).collect();
     assert_eq!(after.last(), Some(&1));
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_place_is_free_again_when_it_is_dropped() {
+async fn apf_releases_seat_on_drop() {
     let level = json!({"metadata": {"name": "small"}, "spec": {"type": "Limited", "limited": {
         "nominalConcurrencyShares": 1, "borrowingLimitPercent": 0, "limitResponse": {
             "type": "Queue", "queuing": {"queues": 1, "handSize": 1, "queueLengthLimit": 1}}}}});
     let schema = json!({"metadata": {"name": "small"}, "spec": {
         "matchingPrecedence": 1, "priorityLevelConfiguration": {"name": "small"}, "rules": []}});
-    let plan = Plan::new(&objects(&[(LEVELS, level), (SCHEMAS, schema)]), &Levels::new(1));
+    let plan =
+        CompiledFlowConfig::new(&objects(&[(LEVELS, level), (SCHEMAS, schema)]), &PriorityLevels::new(1));
     let schema = Arc::clone(plan.schemas.iter().find(|schema| schema.name == "small").unwrap());
-    let enter = || schema.level.enter(&schema, (1, 0), true, Duration::from_secs(15));
+    let enter = || schema.level.acquire(&schema, (1, 0), true, Duration::from_secs(15));
     let first = enter().await.unwrap();
     let mut second = Box::pin(enter());
     assert!(futures::poll!(second.as_mut()).is_pending());
@@ -223,7 +234,7 @@ async fn a_place_is_free_again_when_it_is_dropped() {
     let started = Instant::now();
     assert!(enter().await.is_err());
     assert_eq!(started.elapsed().as_secs(), 15, "nobody waits for ever");
-    // Who leaves takes no place with them.
+    // A cancelled request leaks no seat.
     let mut third = Box::pin(enter());
     assert!(futures::poll!(third.as_mut()).is_pending());
     drop(third);

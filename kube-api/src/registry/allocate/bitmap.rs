@@ -1,34 +1,40 @@
-//! Node ports in a stock cluster's store, where kube-apiservers allocate them too.
+//! NodePort allocation in the bitmap that is shared with upstream kube-apiservers on the same store.
 
 use kube_api_schema::error::Result;
 use kube_api_storage::stock::NodePorts;
 
-use super::records::Holder;
-use super::share::Share;
+use super::allocation::Allocation;
+use super::records::OwningService;
 use crate::registry::Registry;
 
 impl Registry {
-    /// The port, if the share is one and is recorded in the bitmap.
-    pub(super) fn in_bitmap(&self, share: Share) -> Option<i64> {
-        match share {
-            Share::Port(port) if self.pool.has_bitmap => Some(port),
+    /// Returns the port if the allocation is a NodePort and the bitmap is in use.
+    pub(super) fn bitmap_port(&self, allocation: Allocation) -> Option<i64> {
+        match allocation {
+            Allocation::Port(port) if self.pool.has_bitmap => Some(port),
             _ => None,
         }
     }
 
-    pub(super) async fn bitmap(&self) -> Result<NodePorts> {
+    pub(super) async fn read_node_port_bitmap(&self) -> Result<NodePorts> {
         NodePorts::read(&*self.store, &self.pool.ports).await
     }
 
-    /// `false`: somebody has it.
-    pub(super) async fn set_bit(&self, port: i64) -> Result<bool> {
+    /// Marks a NodePort as allocated. Returns `false` if it already was.
+    pub(super) async fn allocate_bitmap_port(&self, port: i64) -> Result<bool> {
         NodePorts::set(&*self.store, &self.pool.ports, port, true).await
     }
 
-    /// Releases a port unless the stored Service has it.
-    pub(super) async fn clear_bit(&self, port: i64, [namespace, name]: Holder<'_>) -> Result<()> {
+    /// Releases a NodePort unless the stored Service still uses it.
+    pub(super) async fn release_bitmap_port(
+        &self,
+        port: i64,
+        [namespace, name]: OwningService<'_>,
+    ) -> Result<()> {
         let service = self.lookup("", "services", namespace, name).await?;
-        if service.is_none_or(|service| !Share::all_of(&service).contains(&Share::Port(port))) {
+        if service
+            .is_none_or(|service| !Allocation::all_in_service(&service).contains(&Allocation::Port(port)))
+        {
             NodePorts::set(&*self.store, &self.pool.ports, port, false).await?;
         }
         Ok(())

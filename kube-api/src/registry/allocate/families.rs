@@ -1,10 +1,10 @@
-//! Which families of addresses a service has.
+//! Defaults and validates the IP families of a Service.
 
-use kube_api_kinds::kinds::needs;
+use kube_api_kinds::kinds::service_needs;
 use kube_api_schema::field::FieldError;
 use serde_json::{Map, Value, json};
 
-use super::share::family;
+use super::allocation::family;
 
 const SINGLE: &str = "SingleStack";
 const PREFER: &str = "PreferDualStack";
@@ -18,59 +18,67 @@ fn policy(spec: &Value) -> &str {
     spec.get("ipFamilyPolicy").and_then(Value::as_str).unwrap_or_default()
 }
 
-fn other(family: &str) -> &'static str {
+fn other_family(family: &str) -> &'static str {
     if family == "IPv4" { "IPv6" } else { "IPv4" }
 }
 
-/// Completes the families and their policy. `cluster`: the families that the cluster has, its first one first.
-pub(super) fn complete(
+/// Fills in `ipFamilies` and `ipFamilyPolicy`. `cluster` lists the cluster's IP families, primary first.
+pub(super) fn init_ip_families(
     spec: &mut Value,
     old: Option<&Value>,
     cluster: &[&str],
 ) -> Result<(), Vec<FieldError>> {
-    let old = old.filter(|old| needs::address(old));
-    if !needs::address(spec) || old.is_some_and(|old| stays(spec, old)) {
+    let old = old.filter(|old| service_needs::needs_cluster_ip(old));
+    if !service_needs::needs_cluster_ip(spec)
+        || old.is_some_and(|old| is_unchanged_prefer_dual_stack(spec, old))
+    {
         return Ok(());
     }
-    let usual = if is_free(spec) { REQUIRE } else { SINGLE };
-    let said = [policy(spec), old.map_or("", policy)].into_iter().find(|said| !said.is_empty());
-    let wanted = said.unwrap_or(usual).to_owned();
-    let mut errors = old.map(|old| narrow(spec, old, &wanted)).unwrap_or_default();
-    let families = families(spec, &wanted, cluster, &mut errors);
+    let default_policy = if is_headless_without_selector(spec) { REQUIRE } else { SINGLE };
+    let explicit = [policy(spec), old.map_or("", policy)].into_iter().find(|explicit| !explicit.is_empty());
+    let desired_policy = explicit.unwrap_or(default_policy).to_owned();
+    let mut errors = old.map(|old| drop_secondary_family(spec, old, &desired_policy)).unwrap_or_default();
+    let families = resolve_families(spec, &desired_policy, cluster, &mut errors);
     let Some(spec) = spec.as_object_mut() else { return Ok(()) };
     if errors.is_empty() {
-        set(spec, &wanted, &families);
-    } else if !old.is_some_and(|old| keep(spec, old)) {
+        set_families(spec, &desired_policy, &families);
+    } else if !old.is_some_and(|old| keep_stored_families(spec, old)) {
         return Err(errors);
     }
     Ok(())
 }
 
-/// Who has no address and brings the endpoints may bring them of any family.
-fn is_free(spec: &Value) -> bool {
+/// Whether the Service is headless and has no selector. Its manually managed endpoints may be of any IP family.
+fn is_headless_without_selector(spec: &Value) -> bool {
     strings(spec, "clusterIPs").first() == Some(&"None")
         && spec["selector"].as_object().is_none_or(Map::is_empty)
 }
 
-/// The second family goes when the policy says so, and only then.
-fn narrow(spec: &mut Value, old: &Value, wanted: &str) -> Vec<FieldError> {
+/// Drops the secondary IP family when the policy is `SingleStack`, and rejects dropping it under any other policy.
+fn drop_secondary_family(spec: &mut Value, old: &Value, desired_policy: &str) -> Vec<FieldError> {
     let mut errors = Vec::new();
-    for (key, called) in [("clusterIPs", "cluster IP"), ("ipFamilies", "IP family")] {
-        let (now, then) = (strings(spec, key), strings(old, key));
-        if wanted != SINGLE && (1..then.len()).contains(&now.len()) {
-            let detail = format!("must be 'SingleStack' to release the secondary {called}");
-            errors.push(FieldError::invalid("spec.ipFamilyPolicy", wanted, detail));
-        } else if wanted == SINGLE && now == then {
+    for (key, label) in [("clusterIPs", "cluster IP"), ("ipFamilies", "IP family")] {
+        let (new_values, old_values) = (strings(spec, key), strings(old, key));
+        if desired_policy != SINGLE && (1..old_values.len()).contains(&new_values.len()) {
+            let detail = format!("must be 'SingleStack' to release the secondary {label}");
+            errors.push(FieldError::invalid("spec.ipFamilyPolicy", desired_policy, detail));
+        } else if desired_policy == SINGLE && new_values == old_values {
             spec.get_mut(key).and_then(Value::as_array_mut).into_iter().for_each(|list| list.truncate(1));
         }
     }
     errors
 }
 
-/// Those that are named, those of further addresses, and those that the policy asks for.
-fn families(spec: &Value, wanted: &str, cluster: &[&str], errors: &mut Vec<FieldError>) -> Vec<String> {
+/// Returns the Service's IP families: those listed, those of additional ClusterIPs, and the second one if the
+/// policy asks for dual-stack.
+fn resolve_families(
+    spec: &Value,
+    desired_policy: &str,
+    cluster: &[&str],
+    errors: &mut Vec<FieldError>,
+) -> Vec<String> {
     let mut families = strings(spec, "ipFamilies");
-    errors.extend(conflicts(spec, wanted, families.len()));
+    errors.extend(single_stack_conflicts(spec, desired_policy, families.len()));
     let addresses = strings(spec, "clusterIPs").into_iter().enumerate().skip(families.len());
     for (at, family) in addresses.filter_map(|(at, address)| Some((at, family(address.parse().ok()?)))) {
         if !cluster.contains(&family) {
@@ -86,57 +94,62 @@ fn families(spec: &Value, wanted: &str, cluster: &[&str], errors: &mut Vec<Field
     if families.is_empty() {
         families.extend(cluster.first());
     }
-    if errors.is_empty() && !is_free(spec) {
-        *errors = unavailable(wanted, &families, cluster);
+    if errors.is_empty() && !is_headless_without_selector(spec) {
+        *errors = unsupported_families(desired_policy, &families, cluster);
     }
-    if let ([only], true) = (&families[..], wanted != SINGLE && (is_free(spec) || cluster.len() > 1)) {
-        families.push(other(only));
+    if let ([only], true) =
+        (&families[..], desired_policy != SINGLE && (is_headless_without_selector(spec) || cluster.len() > 1))
+    {
+        families.push(other_family(only));
     }
     families.into_iter().map(str::to_owned).collect()
 }
 
-/// What an earlier version stored stays as long as nobody changes it, whatever the cluster has. Answers whether nobody does.
-fn keep(spec: &mut Map<String, Value>, old: &Value) -> bool {
+/// Keeps the IP family fields that an older version stored if the update leaves them unchanged, even if the
+/// cluster does not support them. Returns whether they are unchanged.
+fn keep_stored_families(spec: &mut Map<String, Value>, old: &Value) -> bool {
     const FIELDS: [&str; 3] = ["ipFamilyPolicy", "ipFamilies", "clusterIPs"];
-    let kept = FIELDS.iter().all(|key| spec.get(*key).is_none_or(|value| Some(value) == old.get(*key)));
-    for key in FIELDS.into_iter().filter(|_| kept) {
+    let is_unchanged =
+        FIELDS.iter().all(|key| spec.get(*key).is_none_or(|value| Some(value) == old.get(*key)));
+    for key in FIELDS.into_iter().filter(|_| is_unchanged) {
         if let Some(value) = old.get(key) {
             spec.insert(key.to_owned(), value.clone());
         }
     }
-    kept
+    is_unchanged
 }
 
-/// A service that would take both families is not changed because the cluster was.
-fn stays(spec: &Value, old: &Value) -> bool {
+/// Whether a `PreferDualStack` Service is unchanged. Such a Service keeps its families when the cluster's
+/// families change.
+fn is_unchanged_prefer_dual_stack(spec: &Value, old: &Value) -> bool {
     let same = |key: &str| spec.get(key) == old.get(key);
     policy(spec) == PREFER && ["ipFamilyPolicy", "type", "clusterIPs", "ipFamilies"].into_iter().all(same)
 }
 
-fn set(spec: &mut Map<String, Value>, policy: &str, families: &[String]) {
+fn set_families(spec: &mut Map<String, Value>, policy: &str, families: &[String]) {
     spec.insert("ipFamilyPolicy".to_owned(), policy.into());
     spec.insert("ipFamilies".to_owned(), json!(families));
 }
 
-fn conflicts(spec: &Value, wanted: &str, families: usize) -> Vec<FieldError> {
+fn single_stack_conflicts(spec: &Value, desired_policy: &str, families: usize) -> Vec<FieldError> {
     let mut errors = Vec::new();
-    for (count, called) in [(strings(spec, "clusterIPs").len(), "cluster IPs"), (families, "IP families")] {
-        if wanted == SINGLE && count == 2 {
+    for (count, label) in [(strings(spec, "clusterIPs").len(), "cluster IPs"), (families, "IP families")] {
+        if desired_policy == SINGLE && count == 2 {
             let detail = format!(
-                "must be 'RequireDualStack' or 'PreferDualStack' when multiple {called} are specified"
+                "must be 'RequireDualStack' or 'PreferDualStack' when multiple {label} are specified"
             );
-            errors.push(FieldError::invalid("spec.ipFamilyPolicy", wanted, detail));
+            errors.push(FieldError::invalid("spec.ipFamilyPolicy", desired_policy, detail));
         }
     }
     errors
 }
 
-/// What the cluster does not have.
-fn unavailable(wanted: &str, families: &[&str], cluster: &[&str]) -> Vec<FieldError> {
+/// Returns errors for a policy or IP families that the cluster does not support.
+fn unsupported_families(desired_policy: &str, families: &[&str], cluster: &[&str]) -> Vec<FieldError> {
     let mut errors = Vec::new();
-    if wanted == REQUIRE && cluster.len() < 2 {
+    if desired_policy == REQUIRE && cluster.len() < 2 {
         let detail = "this cluster is not configured for dual-stack services";
-        errors.push(FieldError::invalid("spec.ipFamilyPolicy", wanted, detail));
+        errors.push(FieldError::invalid("spec.ipFamilyPolicy", desired_policy, detail));
     }
     for (at, given) in families.iter().enumerate().filter(|(_, given)| !cluster.contains(given)) {
         let path = format!("spec.ipFamilies[{at}]");

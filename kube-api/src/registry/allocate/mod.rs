@@ -1,16 +1,17 @@
-//! Addresses and ports of services.
+//! ClusterIP and NodePort allocation for Services.
 //!
-//! The store says who has what: each address and each port of the nodes has a record there, which is made before its service is written
-//! and deleted afterwards. So any number of servers over one store never give one to two services. [`wishes`] and [`pool`] decide;
-//! [`claim`] and [`records`] ask the store. In a stock cluster's store ports have a [`bitmap`] in place of records.
+//! The store is the source of truth. Each allocated IP and NodePort has a record, which is created before the
+//! Service is written and deleted after it. API servers that share a store therefore never give one value to
+//! two Services. [`slot`] and [`pool`] make the decisions, and [`transaction`] and [`records`] access the
+//! store. In a store shared with upstream, NodePorts use a [`bitmap`] instead of records.
 
+mod allocation;
 mod bitmap;
-mod claim;
 mod families;
 mod pool;
 mod ranges;
 mod records;
-mod share;
-mod wishes;
+mod slot;
+mod transaction;
 
-pub(crate) use pool::Pool;
+pub(crate) use pool::AllocationPool;

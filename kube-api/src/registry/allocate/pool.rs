@@ -1,4 +1,4 @@
-//! Which addresses and ports there are, and in which order they are tried.
+//! The ClusterIP and NodePort ranges, and the order in which their values are tried.
 
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
@@ -8,25 +8,25 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use ipnet::IpNet;
 use kube_api_storage::config::Config;
 
-use super::share::{Share, family};
+use super::allocation::{Allocation, family};
 use crate::catalog::view::View;
 
-/// See the module.
+/// The ClusterIPs and NodePorts available for allocation.
 #[derive(Debug)]
-pub(crate) struct Pool {
-    /// The ranges of the settings, that of the cluster's first family first.
+pub(crate) struct AllocationPool {
+    /// The configured service CIDRs, primary IP family first.
     pub(crate) cidrs: Vec<IpNet>,
     pub(super) ports: RangeInclusive<u16>,
-    /// Whether ports are recorded in a stock cluster's bitmap.
+    /// Whether NodePorts are recorded in upstream's allocation bitmap.
     pub(crate) has_bitmap: bool,
-    /// The ranges that objects say there are.
+    /// The CIDRs from `ServiceCIDR` objects.
     pub(super) ranges: OnceLock<View<Vec<IpNet>>>,
-    /// How many have been tried, of addresses and of ports. A search goes on from there, so that what was just given back rests, and
-    /// searches at the same time begin apart.
-    tried: [AtomicU64; 2],
+    /// Search cursors for IPs and for ports. Each search resumes at the cursor, so that a released value is
+    /// not reused at once and concurrent searches start at different values.
+    cursors: [AtomicU64; 2],
 }
 
-impl Pool {
+impl AllocationPool {
     pub(crate) fn new(config: &Config) -> Self {
         let cidrs = std::iter::once(config.service_cidr).chain(config.secondary_service_cidr);
         let cidrs = cidrs.map(|range| range.trunc()).collect();
@@ -35,12 +35,12 @@ impl Pool {
             ports: config.node_ports.clone(),
             has_bitmap: false,
             ranges: OnceLock::new(),
-            tried: Default::default(),
+            cursors: Default::default(),
         }
     }
 
-    /// The address of the Service `kubernetes`.
-    pub(crate) fn first(&self) -> Option<IpAddr> {
+    /// Returns the ClusterIP of the `kubernetes` Service.
+    pub(crate) fn kubernetes_service_ip(&self) -> Option<IpAddr> {
         self.cidrs.first().map(|range| address_at(*range, 1))
     }
 
@@ -48,55 +48,64 @@ impl Pool {
         self.cidrs.iter().map(|range| family(range.addr())).collect()
     }
 
-    /// All ranges, those of the settings first.
+    /// Returns all service CIDRs, the configured ones first.
     fn all_ranges(&self) -> Vec<IpNet> {
         let more = self.ranges.get().map(View::get).unwrap_or_default();
         self.cidrs.iter().chain(more.iter().filter(|range| !self.cidrs.contains(range))).copied().collect()
     }
 
-    /// Why nobody can have this, if that is so.
-    pub(super) fn lacks(&self, share: Share) -> Option<String> {
+    /// Returns an error message if the IP or port is outside the allocatable ranges.
+    pub(super) fn out_of_range_reason(&self, allocation: Allocation) -> Option<String> {
         let (low, high) = (self.ports.start(), self.ports.end());
-        match share {
-            Share::Address(address) if self.all_ranges().iter().any(|range| holds(range, address)) => None,
-            Share::Address(_) => Some("the provided network does not match the current range".to_owned()),
-            Share::Port(port) if port.try_into().is_ok_and(|port: u16| self.ports.contains(&port)) => None,
-            Share::Port(_) => Some(format!(
+        match allocation {
+            Allocation::Address(address)
+                if self.all_ranges().iter().any(|range| is_allocatable(range, address)) =>
+            {
+                None
+            }
+            Allocation::Address(_) => {
+                Some("the provided network does not match the current range".to_owned())
+            }
+            Allocation::Port(port) if port.try_into().is_ok_and(|port: u16| self.ports.contains(&port)) => {
+                None
+            }
+            Allocation::Port(_) => Some(format!(
                 "provided port is not in the valid range. The range of valid ports is {low}-{high}"
             )),
         }
     }
 
-    /// Every address of a family, range by range.
-    pub(super) fn addresses(&self, of: String) -> impl Iterator<Item = Share> + Send {
-        let ranges = self.all_ranges().into_iter().filter(move |range| family(range.addr()) == of);
+    /// Iterates over all allocatable IPs of a family, one CIDR after another.
+    pub(super) fn addresses(&self, ip_family: String) -> impl Iterator<Item = Allocation> + Send {
+        let ranges = self.all_ranges().into_iter().filter(move |range| family(range.addr()) == ip_family);
         ranges.flat_map(|range| {
             let size = 1_u64 << (range.max_prefix_len() - range.prefix_len()).min(32);
-            let offsets = order(size, (size / 16).clamp(16, 256), &self.tried[0]);
+            let offsets = allocation_order(size, (size / 16).clamp(16, 256), &self.cursors[0]);
             let all = offsets.map(move |offset| address_at(range, offset));
-            all.filter(move |address| holds(&range, *address)).map(Share::Address)
+            all.filter(move |address| is_allocatable(&range, *address)).map(Allocation::Address)
         })
     }
 
-    /// Every port.
-    pub(super) fn ports(&self) -> impl Iterator<Item = Share> + Send {
+    /// Iterates over all NodePorts in allocation order.
+    pub(super) fn ports(&self) -> impl Iterator<Item = Allocation> + Send {
         let size = self.ports.len() as u64;
-        let offsets = order(size, (size / 32).clamp(16, 128), &self.tried[1]);
+        let offsets = allocation_order(size, (size / 32).clamp(16, 128), &self.cursors[1]);
         offsets
             .filter_map(|offset| self.ports.clone().nth(offset.try_into().ok()?))
-            .map(|port| Share::Port(port.into()))
+            .map(|port| Allocation::Port(port.into()))
     }
 }
 
-/// Each number below `size` once. The `lower` ones come last: they are left to those who choose for themselves.
-fn order(size: u64, lower: u64, tried: &AtomicU64) -> impl Iterator<Item = u64> + Send {
-    let (lower, start) = (lower.min(size / 2), tried.load(Ordering::Relaxed));
+/// Yields each offset below `size` once. The first `lower` offsets come last, because that band is reserved
+/// for static allocation.
+fn allocation_order(size: u64, lower: u64, cursor: &AtomicU64) -> impl Iterator<Item = u64> + Send {
+    let (lower, start) = (lower.min(size / 2), cursor.load(Ordering::Relaxed));
     let upper = (0..size - lower).map(move |step| lower + start.wrapping_add(step) % (size - lower));
-    upper.inspect(|_| _ = tried.fetch_add(1, Ordering::Relaxed)).chain(0..lower)
+    upper.inspect(|_| _ = cursor.fetch_add(1, Ordering::Relaxed)).chain(0..lower)
 }
 
-/// The first address of a range is nobody's, and neither is the one that IPv4 broadcasts to.
-fn holds(range: &IpNet, address: IpAddr) -> bool {
+/// Whether an IP is allocatable in a CIDR. The network address and the IPv4 broadcast address are not.
+fn is_allocatable(range: &IpNet, address: IpAddr) -> bool {
     range.contains(&address)
         && address != range.network()
         && (address.is_ipv6() || address != range.broadcast())
@@ -114,9 +123,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_address_is_tried_once_and_the_lower_ones_last() {
-        let pool = Pool::new(&Config { service_cidr: "10.0.0.0/29".parse().unwrap(), ..Config::default() });
-        let all = || pool.addresses("IPv4".into()).map(Share::name);
+    fn cluster_ip_pool_yields_static_band_last() {
+        let pool = AllocationPool::new(&Config {
+            service_cidr: "10.0.0.0/29".parse().unwrap(),
+            ..Config::default()
+        });
+        let all = || pool.addresses("IPv4".into()).map(Allocation::name);
         assert_eq!(all().next().unwrap(), "10.0.0.4");
         assert_eq!(all().collect::<Vec<_>>(), [5, 6, 4, 1, 2, 3].map(|last| format!("10.0.0.{last}")));
         assert_eq!(pool.addresses("IPv6".into()).count(), 0);

@@ -1,4 +1,5 @@
-//! Who has a share, as the store knows it. The record of an address is its `IPAddress`; that of a port looks alike and is not served.
+//! Allocation records in the store. The record of a ClusterIP is its `IPAddress` object. A NodePort record
+//! has the same shape but is not served.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,118 +12,141 @@ use kube_api_schema::object::{meta, text};
 use kube_store::{KeyValue, PutRequest, RangeContent, RangeRequest, Revision, StoreExt, Swap};
 use serde_json::{Value, json};
 
+use super::allocation::{Allocation, family};
 use super::ranges::{RANGE_KINDS, usable_ranges};
-use super::share::{Share, family};
 use crate::registry::Registry;
 
-const ADDRESSES: &str = "/registry/networking.k8s.io/ipaddresses/";
-/// No group has such a name, since those of definitions have a dot.
-const PORTS: &str = "/registry/ranges/nodeports/";
-const MANAGER: (&str, &str) = ("ipaddress.kubernetes.io/managed-by", "ipallocator.k8s.io");
-/// For how many seconds a record may be there before its service is, unless requests may take longer.
-const AHEAD: u64 = 60;
+const IP_RECORD_PREFIX: &str = "/registry/networking.k8s.io/ipaddresses/";
+/// This prefix cannot collide with an API group, because CRD groups contain a dot.
+const PORT_RECORD_PREFIX: &str = "/registry/ranges/nodeports/";
+const MANAGED_BY_LABEL: (&str, &str) = ("ipaddress.kubernetes.io/managed-by", "ipallocator.k8s.io");
+/// The time, in seconds, for which a record may exist before its Service does. A longer request timeout
+/// overrides it.
+const RECORD_GRACE_SECS: u64 = 60;
 
-/// Namespace and name of a service. Both are empty where several stored services have one share.
-pub(super) type Holder<'h> = [&'h str; 2];
+/// The namespace and name of the owning Service. Both are empty if several stored Services use the same value.
+pub(super) type OwningService<'h> = [&'h str; 2];
 
-pub(super) fn key(share: Share) -> Bytes {
-    let folder = if matches!(share, Share::Address(_)) { ADDRESSES } else { PORTS };
-    format!("{folder}{}", share.name()).into()
+pub(super) fn record_key(allocation: Allocation) -> Bytes {
+    let prefix =
+        if matches!(allocation, Allocation::Address(_)) { IP_RECORD_PREFIX } else { PORT_RECORD_PREFIX };
+    format!("{prefix}{}", allocation.name()).into()
 }
 
-/// See the module.
-pub(super) struct Record {
-    share: Share,
+/// The stored record of one allocated ClusterIP or NodePort.
+pub(super) struct AllocationRecord {
+    allocation: Allocation,
     revision: Revision,
     object: Value,
 }
 
-impl Record {
-    fn read(found: &KeyValue) -> Option<Self> {
+impl AllocationRecord {
+    fn decode(found: &KeyValue) -> Option<Self> {
         let object = object::decode(&found.value, found.mod_revision).ok()?;
-        Some(Self { share: Share::named(meta(&object, "name"))?, revision: found.mod_revision, object })
+        Some(Self {
+            allocation: Allocation::from_record_name(meta(&object, "name"))?,
+            revision: found.mod_revision,
+            object,
+        })
     }
 
-    pub(super) fn holder(&self) -> Holder<'_> {
+    pub(super) fn owner(&self) -> OwningService<'_> {
         ["/spec/parentRef/namespace", "/spec/parentRef/name"].map(|field| text(&self.object, field))
     }
 }
 
 impl Registry {
-    /// Makes the records that stored services lack, deletes those that were left behind, and follows the ranges.
-    pub(crate) async fn take_stock(&self) -> Result<()> {
-        let services = self.at_hand(("", "services"));
-        let (services, addresses, ports) =
-            tokio::try_join!(services, self.records(ADDRESSES), self.records(PORTS))?;
-        let mut held: BTreeMap<Share, Holder<'_>> = BTreeMap::new();
+    /// Creates the missing records of stored Services, deletes leaked records, and starts watching `ServiceCIDR`s.
+    pub(crate) async fn repair_allocations(&self) -> Result<()> {
+        let services = self.list_synced(("", "services"));
+        let (services, addresses, ports) = tokio::try_join!(
+            services,
+            self.list_allocation_records(IP_RECORD_PREFIX),
+            self.list_allocation_records(PORT_RECORD_PREFIX)
+        )?;
+        let mut owners: BTreeMap<Allocation, OwningService<'_>> = BTreeMap::new();
         for service in &services {
-            let holder = [meta(service, "namespace"), meta(service, "name")];
-            for share in Share::all_of(service) {
-                held.entry(share).and_modify(|several| *several = ["", ""]).or_insert(holder);
+            let owner = [meta(service, "namespace"), meta(service, "name")];
+            for allocation in Allocation::all_in_service(service) {
+                owners.entry(allocation).and_modify(|several| *several = ["", ""]).or_insert(owner);
             }
         }
         for record in addresses.iter().chain(&ports) {
-            if held.remove(&record.share).is_none() && self.is_settled(record) {
-                self.erase(record).await?;
+            if owners.remove(&record.allocation).is_none() && self.is_past_grace_period(record) {
+                self.delete_unused_record(record).await?;
             }
         }
-        for some in Vec::from_iter(held).chunks(64) {
-            try_join_all(some.iter().map(|(share, holder)| self.write_record(*share, *holder))).await?;
+        for batch in Vec::from_iter(owners).chunks(64) {
+            try_join_all(
+                batch.iter().map(|(allocation, owner)| self.create_allocation_record(*allocation, *owner)),
+            )
+            .await?;
         }
-        // Nobody begins twice.
-        let _ = self.pool.ranges.set(self.fresh_view(RANGE_KINDS, usable_ranges).await?);
+        // This runs only once, so the cell is still empty.
+        let _ = self.pool.ranges.set(self.synced_view(RANGE_KINDS, usable_ranges).await?);
         Ok(())
     }
 
-    async fn records(&self, folder: &'static str) -> Result<Vec<Record>> {
-        Ok(self.store.list(folder).await?.kvs.iter().filter_map(Record::read).collect())
+    async fn list_allocation_records(&self, prefix: &'static str) -> Result<Vec<AllocationRecord>> {
+        Ok(self.store.list(prefix).await?.kvs.iter().filter_map(AllocationRecord::decode).collect())
     }
 
-    pub(super) async fn record(&self, share: Share) -> Result<Option<Record>> {
-        Ok(self.store.get(key(share)).await?.as_ref().and_then(Record::read))
+    pub(super) async fn get_allocation_record(
+        &self,
+        allocation: Allocation,
+    ) -> Result<Option<AllocationRecord>> {
+        Ok(self.store.get(record_key(allocation)).await?.as_ref().and_then(AllocationRecord::decode))
     }
 
-    /// The keys of all records of ports.
+    /// Returns the keys of all NodePort records.
     pub(super) async fn port_keys(&self) -> Result<BTreeSet<Bytes>> {
-        let request = RangeRequest { content: RangeContent::KeysOnly, ..RangeRequest::prefix(PORTS) };
+        let request =
+            RangeRequest { content: RangeContent::KeysOnly, ..RangeRequest::prefix(PORT_RECORD_PREFIX) };
         Ok(self.store.range(request).await?.kvs.into_iter().map(|found| found.key).collect())
     }
 
-    /// Makes a record; `false`: there is one.
-    pub(super) async fn write_record(&self, share: Share, [namespace, name]: Holder<'_>) -> Result<bool> {
-        if let Some(port) = self.in_bitmap(share) {
-            return self.set_bit(port).await;
+    /// Creates an allocation record. Returns `false` if it already exists.
+    pub(super) async fn create_allocation_record(
+        &self,
+        allocation: Allocation,
+        [namespace, name]: OwningService<'_>,
+    ) -> Result<bool> {
+        if let Some(port) = self.bitmap_port(allocation) {
+            return self.allocate_bitmap_port(port).await;
         }
         let mut record = json!({
             "metadata": {
-                "name": share.name(), "uid": self.uid(), "creationTimestamp": self.config.clock.rfc3339(),
-                "labels": {MANAGER.0: MANAGER.1},
+                "name": allocation.name(), "uid": self.uid(), "creationTimestamp": self.config.clock.rfc3339(),
+                "labels": {MANAGED_BY_LABEL.0: MANAGED_BY_LABEL.1},
             },
             "spec": {"parentRef": {"group": "", "resource": "services", "namespace": namespace, "name": name}},
         });
-        if let Share::Address(address) = share {
+        if let Allocation::Address(address) = allocation {
             (record["kind"], record["apiVersion"]) = ("IPAddress".into(), "networking.k8s.io/v1".into());
             record["metadata"]["labels"]["ipaddress.kubernetes.io/ip-family"] = family(address).into();
         }
-        let put = PutRequest::new(key(share), object::encode(&record)?);
+        let put = PutRequest::new(record_key(allocation), object::encode(&record)?);
         Ok(matches!(self.store.put_if(put, 0).await?, Swap::Done(_)))
     }
 
-    /// Whether a server has made a record so long ago that none is about to write its service.
-    pub(super) fn is_settled(&self, record: &Record) -> bool {
-        let ahead = self.config.request_timeout.as_secs().max(AHEAD);
-        let made = meta(&record.object, "creationTimestamp").parse::<Timestamp>().unwrap_or_default();
-        let age = u64::try_from(self.config.clock.now().as_second() - made.as_second()).unwrap_or(0);
-        age > ahead && record.object["metadata"]["labels"][MANAGER.0] == MANAGER.1
+    /// Whether the allocator created the record so long ago that no write of its Service can still be in flight.
+    pub(super) fn is_past_grace_period(&self, record: &AllocationRecord) -> bool {
+        let grace_secs = self.config.request_timeout.as_secs().max(RECORD_GRACE_SECS);
+        let created = meta(&record.object, "creationTimestamp").parse::<Timestamp>().unwrap_or_default();
+        let age = u64::try_from(self.config.clock.now().as_second() - created.as_second()).unwrap_or(0);
+        age > grace_secs && record.object["metadata"]["labels"][MANAGED_BY_LABEL.0] == MANAGED_BY_LABEL.1
     }
 
-    /// Deletes a record unless its service has the share; answers whether it did.
-    pub(super) async fn erase(&self, record: &Record) -> Result<bool> {
-        let [namespace, name] = record.holder();
+    /// Deletes a record unless its Service still uses the value. Returns whether it was deleted.
+    pub(super) async fn delete_unused_record(&self, record: &AllocationRecord) -> Result<bool> {
+        let [namespace, name] = record.owner();
         let service = self.lookup("", "services", namespace, name).await?;
-        if service.is_some_and(|service| Share::all_of(&service).contains(&record.share)) {
+        if service.is_some_and(|service| Allocation::all_in_service(&service).contains(&record.allocation)) {
             return Ok(false);
         }
-        Ok(matches!(self.store.delete_if(key(record.share), record.revision).await?, Swap::Done(_)))
+        Ok(matches!(
+            self.store.delete_if(record_key(record.allocation), record.revision).await?,
+            Swap::Done(_)
+        ))
     }
 }

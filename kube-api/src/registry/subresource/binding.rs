@@ -1,4 +1,4 @@
-//! `pods/binding`: a scheduler's decision.
+//! The `pods/binding` subresource, which assigns a pod to a node.
 
 use std::collections::BTreeMap;
 
@@ -7,44 +7,50 @@ use kube_api_schema::error::Result;
 use kube_api_schema::field::FieldError;
 use kube_api_schema::names;
 use kube_api_schema::object::{meta, text};
-use kube_api_schema::pointer::Reach;
+use kube_api_schema::pointer::ValueExt;
 use kube_api_storage::request::WriteOptions;
 use serde_json::Value;
 
-use super::{Output, done};
-use crate::policy::admission::{Operation, Review, Shown};
-use crate::registry::{Assignment, Form, Registry, Subject};
+use super::{SubresourceResponse, created_status};
+use crate::policy::admission::{ExternalView, Operation, Review};
+use crate::registry::{BodyType, PodBinding, Registry, RequestSubject};
 
 pub(super) async fn bind(
     registry: &Registry,
-    subject: &Subject,
-    form: &Form<'_>,
+    subject: &RequestSubject,
+    body_type: &BodyType<'_>,
     mut binding: Value,
     options: &WriteOptions,
-) -> Result<Output> {
+) -> Result<SubresourceResponse> {
     let catalog = registry.catalog();
     let kind = catalog.kinds.by_kind("", "v1", "Binding").unwrap_or(&subject.kind);
     let review = Review { kind, ..subject.review(Operation::Create, options.dry_run) };
-    registry.admission.admit(&*registry.reader, &review, &mut binding, None, &mut Shown::default()).await?;
-    form.invalid(&subject.name, validate(&binding))?;
-    registry.admission.check(&*registry.reader, &review, Some(&binding), None, &Shown::default()).await?;
-    let assignment = Assignment {
+    registry
+        .admission
+        .admit(&*registry.reader, &review, &mut binding, None, &mut ExternalView::default())
+        .await?;
+    body_type.fail_if_invalid(&subject.name, validate(&binding))?;
+    registry
+        .admission
+        .validate(&*registry.reader, &review, Some(&binding), None, &ExternalView::default())
+        .await?;
+    let pod_binding = PodBinding {
         node: text(&binding, "/target/name").to_owned(),
         uid: meta(&binding, "uid").to_owned(),
-        version: meta(&binding, "resourceVersion").to_owned(),
-        labels: texts(&binding, "/metadata/labels"),
-        annotations: texts(&binding, "/metadata/annotations"),
+        resource_version: meta(&binding, "resourceVersion").to_owned(),
+        labels: string_map(&binding, "/metadata/labels"),
+        annotations: string_map(&binding, "/metadata/annotations"),
     };
-    registry.assign(subject, &assignment, options).await?;
-    Ok(done())
+    registry.bind_pod(subject, &pod_binding, options).await?;
+    Ok(created_status())
 }
 
-fn texts(binding: &Value, pointer: &str) -> BTreeMap<String, String> {
+fn string_map(binding: &Value, pointer: &str) -> BTreeMap<String, String> {
     let map = binding.pointer(pointer).and_then(Value::as_object).into_iter().flatten();
     map.filter_map(|(key, value)| Some((key.clone(), value.as_str()?.to_owned()))).collect()
 }
 
-/// What the pod would be refused for later is refused here.
+/// Validates the Binding, so that it cannot make the pod invalid.
 fn validate(binding: &Value) -> Vec<FieldError> {
     let mut errors = Vec::new();
     match text(binding, "/target/kind") {
@@ -54,11 +60,12 @@ fn validate(binding: &Value) -> Vec<FieldError> {
     match text(binding, "/target/name") {
         "" => errors.push(FieldError::required("target.name", "")),
         node => {
-            let complaints = names::dns1123_subdomain(node).into_iter();
-            errors.extend(complaints.map(|c| FieldError::invalid("target.name", node, c)));
+            let messages = names::dns1123_subdomain(node).into_iter();
+            errors.extend(messages.map(|c| FieldError::invalid("target.name", node, c)));
         }
     }
-    errors.extend(metadata::labels(binding.at("/metadata/labels"), "metadata.labels"));
-    errors.extend(metadata::annotations(binding.at("/metadata/annotations"), "metadata.annotations"));
+    errors.extend(metadata::validate_labels(binding.at("/metadata/labels"), "metadata.labels"));
+    errors
+        .extend(metadata::validate_annotations(binding.at("/metadata/annotations"), "metadata.annotations"));
     errors
 }

@@ -1,15 +1,15 @@
-//! What a disruption budget says about the eviction of a pod.
+//! Checks a pod eviction against a PodDisruptionBudget (PDB).
 
 use kube_api_schema::error::{Error, Result, Target};
 use kube_api_schema::object::{field_mut, meta, text};
-use kube_api_schema::pointer::Reach;
+use kube_api_schema::pointer::ValueExt;
 use kube_api_schema::selector::LabelSelector;
 use serde_json::{Value, json};
 
-/// So many evictions may wait until a controller has seen them.
-const MAX_UNSEEN: usize = 2000;
+/// The maximum size of `status.disruptedPods`: evictions that the disruption controller has not observed yet.
+const MAX_DISRUPTED_PODS: usize = 2000;
 
-fn number(budget: &Value, key: &str) -> i64 {
+fn status_int(budget: &Value, key: &str) -> i64 {
     budget.get("status").and_then(|status| status.get(key)).and_then(Value::as_i64).unwrap_or_default()
 }
 
@@ -18,50 +18,51 @@ fn condition<'v>(object: &'v Value, ty: &str) -> Option<&'v Value> {
     list.iter().find(|condition| condition["type"] == ty)
 }
 
-/// Whether a budget is about a pod. Without a selector it is about none.
-pub(super) fn covers(budget: &Value, pod: &Value) -> bool {
+/// Whether a PDB selects a pod. A PDB without a selector selects no pods.
+pub(super) fn selects_pod(budget: &Value, pod: &Value) -> bool {
     let labels = pod.at("/metadata/labels").unwrap_or(&Value::Null);
     let selector = budget.at("/spec/selector").filter(|selector| !selector.is_null());
     let selector = selector.and_then(|selector| LabelSelector::from_object(selector).ok());
     selector.is_some_and(|selector| selector.matches_object(labels))
 }
 
-/// Whether a pod may go without being asked for: it is not ready, and its budget does not mind.
-pub(super) fn is_free(budget: &Value, pod: &Value) -> bool {
+/// Whether an unready pod may be evicted without consuming a disruption from its PDB.
+pub(super) fn can_evict_unhealthy(budget: &Value, pod: &Value) -> bool {
     let is_ready = condition(pod, "Ready").is_some_and(|ready| ready["status"] == "True");
-    let wanted = number(budget, "desiredHealthy");
+    let desired = status_int(budget, "desiredHealthy");
     let always = text(budget, "/spec/unhealthyPodEvictionPolicy") == "AlwaysAllow";
-    !is_ready && (always || (number(budget, "currentHealthy") >= wanted && wanted > 0))
+    !is_ready && (always || (status_int(budget, "currentHealthy") >= desired && desired > 0))
 }
 
-fn refused(message: String, retry_after: u32) -> Error {
+fn disruption_error(message: String, retry_after: u32) -> Error {
     Error::Disruption { message, retry_after }
 }
 
-/// The refusal of a budget that is not up to date.
-pub(super) fn unsettled(name: &str) -> Error {
-    refused(format!("The disruption budget {name} is still being processed by the server."), 10)
+/// Returns the error for a PDB whose status is out of date.
+pub(super) fn stale_budget_error(name: &str) -> Error {
+    disruption_error(format!("The disruption budget {name} is still being processed by the server."), 10)
 }
 
-/// The budget with one disruption less, which `pod` takes `now`.
-pub(super) fn take(budget: &Value, pod: &str, now: &str) -> Result<Value> {
+/// Returns the PDB with `disruptionsAllowed` decremented and `pod` recorded in `disruptedPods`.
+pub(super) fn check_and_decrement(budget: &Value, pod: &str, now: &str) -> Result<Value> {
     let name = meta(budget, "name");
     let generation = budget.at("/metadata/generation").and_then(Value::as_i64).unwrap_or_default();
-    let allowed = number(budget, "disruptionsAllowed");
-    let unseen = budget.at("/status/disruptedPods").and_then(Value::as_object).map_or(0, |map| map.len());
+    let allowed = status_int(budget, "disruptionsAllowed");
+    let disrupted_pods =
+        budget.at("/status/disruptedPods").and_then(Value::as_object).map_or(0, |map| map.len());
     let target = || Target::new("policy", "poddisruptionbudget", name);
-    if number(budget, "observedGeneration") < generation {
-        return Err(unsettled(name));
+    if status_int(budget, "observedGeneration") < generation {
+        return Err(stale_budget_error(name));
     }
     if allowed < 0 {
         return Err(Error::forbidden(target(), "pdb disruptions allowed is negative"));
     }
-    if unseen > MAX_UNSEEN {
+    if disrupted_pods > MAX_DISRUPTED_PODS {
         let detail = "DisruptedPods map too big - too many evictions not confirmed by PDB controller";
         return Err(Error::forbidden(target(), detail));
     }
     if allowed == 0 {
-        return Err(refused(reason(budget, name), 0));
+        return Err(disruption_error(rejection_message(budget, name), 0));
     }
     let mut budget = budget.clone();
     let status = field_mut(&mut budget, "status");
@@ -69,8 +70,8 @@ pub(super) fn take(budget: &Value, pod: &str, now: &str) -> Result<Value> {
     kube_api_schema::object::map_mut(status.entry("disruptedPods").or_insert(Value::Null))
         .insert(pod.to_owned(), now.into());
     if allowed == 1 {
-        let observed = number(&budget, "observedGeneration");
-        set(
+        let observed = status_int(&budget, "observedGeneration");
+        set_condition(
             &mut budget,
             "DisruptionAllowed",
             json!({"status": "False", "reason": "InsufficientPods", "message": "", "observedGeneration": observed}),
@@ -80,42 +81,43 @@ pub(super) fn take(budget: &Value, pod: &str, now: &str) -> Result<Value> {
     Ok(budget)
 }
 
-/// Why a budget allows nothing.
-fn reason(budget: &Value, name: &str) -> String {
-    let (healthy, wanted) = (number(budget, "currentHealthy"), number(budget, "desiredHealthy"));
-    let refusal = condition(budget, "DisruptionAllowed")
+/// Explains why a PDB allows no disruptions.
+fn rejection_message(budget: &Value, name: &str) -> String {
+    let (healthy, desired) = (status_int(budget, "currentHealthy"), status_int(budget, "desiredHealthy"));
+    let disallowed = condition(budget, "DisruptionAllowed")
         .filter(|condition| condition["status"] == "False" && !text(condition, "/message").is_empty());
-    let (why, said) =
-        refusal.map_or(("", ""), |refusal| (text(refusal, "/reason"), text(refusal, "/message")));
-    let nothing = format!("The disruption budget {name} does not allow evicting pods currently");
-    match why {
-        "SyncFailed" => format!("{nothing} because it failed sync: {said}"),
-        _ if healthy <= wanted => {
-            format!("The disruption budget {name} needs {wanted} healthy pods and has {healthy} currently")
+    let (condition_reason, message) =
+        disallowed.map_or(("", ""), |disallowed| (text(disallowed, "/reason"), text(disallowed, "/message")));
+    let prefix = format!("The disruption budget {name} does not allow evicting pods currently");
+    match condition_reason {
+        "SyncFailed" => format!("{prefix} because it failed sync: {message}"),
+        _ if healthy <= desired => {
+            format!("The disruption budget {name} needs {desired} healthy pods and has {healthy} currently")
         }
-        _ if refusal.is_some() => format!("{nothing} ({why}): {said}"),
-        _ => nothing,
+        _ if disallowed.is_some() => format!("{prefix} ({condition_reason}): {message}"),
+        _ => prefix,
     }
 }
 
-/// The pod with the condition that says that it is evicted.
-pub(super) fn mark(pod: &Value, now: &str) -> Value {
+/// Returns the pod with the `DisruptionTarget` condition for an eviction.
+pub(super) fn with_disruption_target(pod: &Value, now: &str) -> Value {
     let mut pod = pod.clone();
     let condition =
         json!({"status": "True", "reason": "EvictionByEvictionAPI", "message": "Eviction API: evicting"});
-    set(&mut pod, "DisruptionTarget", condition, now);
+    set_condition(&mut pod, "DisruptionTarget", condition, now);
     pod
 }
 
-/// Sets a condition; its time stays if its status does.
-fn set(object: &mut Value, ty: &str, mut new: Value, now: &str) {
-    let known = condition(object, ty).filter(|known| known["status"] == new["status"]);
-    new["lastTransitionTime"] = known.map_or_else(|| now.into(), |known| known["lastTransitionTime"].clone());
+/// Sets a condition, keeping `lastTransitionTime` if the status is unchanged.
+fn set_condition(object: &mut Value, ty: &str, mut new: Value, now: &str) {
+    let existing = condition(object, ty).filter(|existing| existing["status"] == new["status"]);
+    new["lastTransitionTime"] =
+        existing.map_or_else(|| now.into(), |existing| existing["lastTransitionTime"].clone());
     new["type"] = ty.into();
     let list = field_mut(object, "status").entry("conditions").or_insert(Value::Null);
     match list {
         Value::Array(list) => match list.iter_mut().find(|condition| condition["type"] == ty) {
-            Some(known) => *known = new,
+            Some(existing) => *existing = new,
             None => list.push(new),
         },
         other => *other = json!([new]),
@@ -132,23 +134,23 @@ mod tests {
 
     #[track_caller]
     fn check(status: Value, expected: &str) {
-        let error = take(&budget(status), "p", "now").unwrap_err();
+        let error = check_and_decrement(&budget(status), "p", "now").unwrap_err();
         let causes = error.status()["details"]["causes"].clone();
         assert_eq!((error.code().as_u16(), causes[0]["reason"].as_str()), (429, Some("DisruptionBudget")));
         assert_eq!(causes[0]["message"], expected);
     }
 
     #[test]
-    fn a_budget_gives_away_what_it_has() {
+    fn eviction_decrements_pdb_disruptions_allowed() {
         let status = json!({"observedGeneration": 2, "disruptionsAllowed": 1, "currentHealthy": 3, "desiredHealthy": 2});
-        let taken = take(&budget(status), "p", "now").unwrap();
+        let taken = check_and_decrement(&budget(status), "p", "now").unwrap();
         assert_eq!(taken["status"]["disruptionsAllowed"], 0);
         assert_eq!(taken["status"]["disruptedPods"], json!({"p": "now"}));
         assert_eq!(condition(&taken, "DisruptionAllowed").unwrap()["reason"], "InsufficientPods");
     }
 
     #[test]
-    fn a_budget_says_why_it_gives_nothing() {
+    fn pdb_rejection_explains_cause() {
         check(
             json!({"observedGeneration": 1}),
             "The disruption budget b is still being processed by the server.",
@@ -170,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn unhealthy_pods_go_when_the_budget_does_not_need_them() {
+    fn unready_pod_eviction_follows_unhealthy_pod_policy() {
         let pod = |ready: &str| json!({"status": {"conditions": [{"type": "Ready", "status": ready}]}});
         let enough = json!({"status": {"currentHealthy": 2, "desiredHealthy": 2}});
         let few = json!({"status": {"currentHealthy": 1, "desiredHealthy": 2}});
@@ -181,7 +183,7 @@ mod tests {
             (&few, "False", false),
             (&always, "False", true),
         ] {
-            assert_eq!(is_free(budget, &pod(ready)), free, "{budget} {ready}");
+            assert_eq!(can_evict_unhealthy(budget, &pod(ready)), free, "{budget} {ready}");
         }
     }
 }

@@ -1,99 +1,112 @@
-//! `pods/eviction`: a delete that asks the pod's disruption budget first.
+//! The `pods/eviction` subresource: deletes a pod if its PodDisruptionBudget allows it.
 
 use std::sync::Arc;
 
-use kube_api_kinds::apply::Live;
-use kube_api_kinds::kinds::Part;
-use kube_api_kinds::notes;
+use kube_api_kinds::admission_context;
+use kube_api_kinds::apply::LiveObject;
+use kube_api_kinds::kinds::UpdateTarget;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::{is_deleting, meta, text};
 use kube_api_storage::request::{DeleteOptions, Query, WriteOptions};
 use kube_api_storage::user::User;
 use serde_json::{Value, json};
 
-use super::{Output, disruption, done};
-use crate::policy::admission::{Operation, Shown};
-use crate::registry::{Proposal, Registry, Subject};
+use super::{SubresourceResponse, created_status, disruption};
+use crate::policy::admission::{ExternalView, Operation};
+use crate::registry::{ProposedObject, Registry, RequestSubject};
 
-/// How often an eviction is tried again when somebody else was faster.
-const ATTEMPTS: usize = 20;
+/// The maximum number of attempts on write conflicts.
+const MAX_ATTEMPTS: usize = 20;
 
 pub(super) async fn evict(
     registry: &Registry,
-    subject: &Subject,
+    subject: &RequestSubject,
     mut eviction: Value,
     options: &WriteOptions,
-) -> Result<Output> {
-    // Before a budget gives anything away.
+) -> Result<SubresourceResponse> {
+    // Run admission before the PDB is decremented.
     let review = subject.review(Operation::Create, options.dry_run);
-    registry.admission.admit(&*registry.reader, &review, &mut eviction, None, &mut Shown::default()).await?;
-    registry.admission.check(&*registry.reader, &review, Some(&eviction), None, &Shown::default()).await?;
-    notes::decide();
+    registry
+        .admission
+        .admit(&*registry.reader, &review, &mut eviction, None, &mut ExternalView::default())
+        .await?;
+    registry
+        .admission
+        .validate(&*registry.reader, &review, Some(&eviction), None, &ExternalView::default())
+        .await?;
+    admission_context::mark_admitted();
     let body = eviction.get("deleteOptions").filter(|o| !o.is_null());
     let mut deletion = DeleteOptions::parse(&Query::default(), body)?;
     deletion.dry_run |= options.dry_run;
     let options = WriteOptions { dry_run: deletion.dry_run, ..options.clone() };
-    for _ in 0..ATTEMPTS {
+    for _ in 0..MAX_ATTEMPTS {
         let pod = registry.get(subject).await?.value(&subject.kind)?;
-        if counts(&pod) {
-            return protected(registry, subject, &pod, deletion, &options).await;
+        if is_subject_to_pdb(&pod) {
+            return evict_with_pdb(registry, subject, &pod, deletion, &options).await;
         }
-        // Should it begin to count meanwhile, its budget must be asked after all.
+        // Pin the resourceVersion: if the pod starts running meanwhile, its PDB must be checked.
         let is_pending = text(&pod, "/status/phase") == "Pending" && !is_deleting(&pod);
         let version = is_pending.then(|| meta(&pod, "resourceVersion").to_owned());
         let attempt = DeleteOptions { version: deletion.version.clone().or(version), ..deletion.clone() };
-        match delete(registry, subject, attempt, &options).await {
+        match mark_and_delete(registry, subject, attempt, &options).await {
             Err(Error::Conflict { .. }) if deletion.version.is_none() => {}
-            result => return result.map(|()| done()),
+            result => return result.map(|()| created_status()),
         }
     }
     Err(Error::modified(subject.target()))
 }
 
-/// Whether a budget counts the pod: it has begun, and has not ended.
-fn counts(pod: &Value) -> bool {
+/// Whether PDBs apply to the pod: it has started, and is neither finished nor terminating.
+fn is_subject_to_pdb(pod: &Value) -> bool {
     !matches!(text(pod, "/status/phase"), "Succeeded" | "Failed" | "Pending") && !is_deleting(pod)
 }
 
-async fn protected(
+async fn evict_with_pdb(
     registry: &Registry,
-    subject: &Subject,
+    subject: &RequestSubject,
     pod: &Value,
     mut deletion: DeleteOptions,
     options: &WriteOptions,
-) -> Result<Output> {
-    let budgets = registry.all("policy", "poddisruptionbudgets", &subject.namespace).await?;
+) -> Result<SubresourceResponse> {
+    let budgets = registry.list_from_store("policy", "poddisruptionbudgets", &subject.namespace).await?;
     let budgets: Vec<Arc<Value>> =
-        budgets.into_iter().filter(|budget| disruption::covers(budget, pod)).collect();
-    let mut unasked = None;
+        budgets.into_iter().filter(|budget| disruption::selects_pod(budget, pod)).collect();
+    let mut skipped_budget = None;
     match budgets.as_slice() {
         [] => {}
-        [budget] if disruption::is_free(budget, pod) => {
-            // Only as it was seen: should it become healthy, it counts.
+        [budget] if disruption::can_evict_unhealthy(budget, pod) => {
+            // Pin the resourceVersion: if the pod becomes ready meanwhile, it counts against the PDB.
             if deletion.version.is_none() {
                 deletion.version = Some(meta(pod, "resourceVersion").to_owned());
-                unasked = Some(meta(budget, "name"));
+                skipped_budget = Some(meta(budget, "name"));
             }
         }
-        [budget] => reserve(registry, subject, meta(budget, "name"), options).await?,
-        _ => return Ok(several()),
+        [budget] => consume_disruption(registry, subject, meta(budget, "name"), options).await?,
+        _ => return Ok(multiple_pdbs_response()),
     }
-    match (delete(registry, subject, deletion, options).await, unasked) {
-        (Err(Error::Conflict { .. }), Some(budget)) => Err(disruption::unsettled(budget)),
-        (result, _) => result.map(|()| done()),
+    match (mark_and_delete(registry, subject, deletion, options).await, skipped_budget) {
+        (Err(Error::Conflict { .. }), Some(budget)) => Err(disruption::stale_budget_error(budget)),
+        (result, _) => result.map(|()| created_status()),
     }
 }
 
-/// Takes one of the disruptions that a budget allows.
-async fn reserve(registry: &Registry, pod: &Subject, name: &str, options: &WriteOptions) -> Result<()> {
+/// Consumes one allowed disruption from a PDB.
+async fn consume_disruption(
+    registry: &Registry,
+    pod: &RequestSubject,
+    name: &str,
+    options: &WriteOptions,
+) -> Result<()> {
     let kind = registry.kind("policy", "v1", "poddisruptionbudgets")?;
     let server = User::server();
-    let mut budget = Subject::new(&kind, &pod.namespace, name, server);
+    let mut budget = RequestSubject::new(&kind, &pod.namespace, name, server);
     "status".clone_into(&mut budget.subresource);
     let now = registry.config.clock.rfc3339();
-    for _ in 0..ATTEMPTS {
-        let take = |live: &Live| disruption::take(&live.object, &pod.name, &now).map(Proposal::from);
-        match registry.change(&budget, Part::Status, options, take).await {
+    for _ in 0..MAX_ATTEMPTS {
+        let take = |live: &LiveObject| {
+            disruption::check_and_decrement(&live.object, &pod.name, &now).map(ProposedObject::from)
+        };
+        match registry.guaranteed_update(&budget, UpdateTarget::Status, options, take).await {
             Err(Error::Conflict { .. }) => {}
             result => return result.map(drop),
         }
@@ -102,10 +115,10 @@ async fn reserve(registry: &Registry, pod: &Subject, name: &str, options: &Write
     Err(Error::Timeout { message, retry_after: 10, too_large_version: false })
 }
 
-/// Says in the pod's status why it goes, and deletes it.
-async fn delete(
+/// Adds the `DisruptionTarget` condition to the pod and deletes it.
+async fn mark_and_delete(
     registry: &Registry,
-    subject: &Subject,
+    subject: &RequestSubject,
     mut deletion: DeleteOptions,
     options: &WriteOptions,
 ) -> Result<()> {
@@ -113,16 +126,18 @@ async fn delete(
         let now = registry.config.clock.rfc3339();
         let mut status = subject.clone();
         "status".clone_into(&mut status.subresource);
-        let mark = |live: &Live| {
+        let mark = |live: &LiveObject| {
             let current = &live.object;
-            let wanted = [("uid", &deletion.uid), ("resourceVersion", &deletion.version)];
-            match wanted.iter().find(|(key, wanted)| wanted.as_ref().is_some_and(|w| w != meta(current, key)))
+            let expected = [("uid", &deletion.uid), ("resourceVersion", &deletion.version)];
+            match expected
+                .iter()
+                .find(|(key, expected)| expected.as_ref().is_some_and(|w| w != meta(current, key)))
             {
                 Some(_) => Err(Error::modified(subject.target())),
-                None => Ok(disruption::mark(current, &now).into()),
+                None => Ok(disruption::with_disruption_target(current, &now).into()),
             }
         };
-        let marked = registry.change(&status, Part::Status, options, mark).await?;
+        let marked = registry.guaranteed_update(&status, UpdateTarget::Status, options, mark).await?;
         if deletion.version.is_some() {
             deletion.version = Some(marked.revision.to_string());
         }
@@ -130,12 +145,12 @@ async fn delete(
     registry.delete(subject, &deletion).await.map(drop)
 }
 
-/// Upstream answers this as something that was created, too.
-fn several() -> Output {
+/// The response for a pod with several PDBs. As upstream does, the server sends it with 201 Created.
+fn multiple_pdbs_response() -> SubresourceResponse {
     let message =
         "This pod has more than one PodDisruptionBudget, which the eviction subresource does not support.";
     let value = json!({
         "kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Failure", "message": message, "code": 500,
     });
-    Output { value, created: true, warnings: Vec::new() }
+    SubresourceResponse { value, created: true, warnings: Vec::new() }
 }

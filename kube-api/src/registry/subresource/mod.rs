@@ -1,7 +1,9 @@
-//! Subresources that take objects of their own: a `Binding`, a `Scale`, an `Eviction`, a `TokenRequest`. Each body goes the way of every
-//! other (right kind, right shape, checked), and what it does to the parent ends in the registry's one path for changes.
+//! Subresources with their own body kind: `Binding`, `Scale`, `Eviction` and `TokenRequest`. Their bodies
+//! pass the usual kind and schema checks, and changes to the parent object go through the registry's common
+//! update path.
 //!
-//! Subresources that take the parent are parts of it ([`kube_api_kinds::kinds::Part`]), and no business of this module.
+//! Subresources whose body is the parent object, such as `status`, are handled elsewhere
+//! ([`kube_api_kinds::kinds::KubeconfigEntry`]).
 
 mod binding;
 mod disruption;
@@ -17,44 +19,46 @@ use kube_api_storage::request::{Verb, WriteOptions};
 use serde_json::Value;
 
 use crate::policy::auth::Authenticator;
-use crate::registry::{Form, PatchType, Proposal, Registry, Subject, address};
+use crate::registry::{
+    BodyType, PatchType, ProposedObject, Registry, RequestSubject, ensure_name_matches_url,
+};
 
-/// What a request brings.
+/// The body of a subresource request.
 #[derive(Debug)]
-pub(crate) enum Input {
-    Nothing,
+pub(crate) enum SubresourceBody {
+    Empty,
     Object(Decoded),
     Patch(PatchType, Bytes),
 }
 
-/// What it gets.
+/// The response to a subresource request.
 #[derive(Debug)]
-pub(crate) struct Output {
+pub(crate) struct SubresourceResponse {
     pub(crate) value: Value,
     pub(crate) created: bool,
     pub(crate) warnings: Vec<String>,
 }
 
-/// Carries out a request for a subresource that is no part of its object.
+/// Handles a request for a subresource with its own body kind.
 pub(crate) async fn handle(
     registry: &Registry,
     authenticator: &Authenticator,
-    subject: &Subject,
+    subject: &RequestSubject,
     verb: &Verb,
-    input: Input,
+    input: SubresourceBody,
     options: &WriteOptions,
-) -> Result<Output> {
-    let part = subject.kind.subresource(&subject.subresource).ok_or(Error::UnknownResource)?;
-    if !part.verbs.iter().any(|v| v == verb.as_str()) {
+) -> Result<SubresourceResponse> {
+    let subresource = subject.kind.subresource(&subject.subresource).ok_or(Error::UnknownResource)?;
+    if !subresource.verbs.iter().any(|v| v == verb.as_str()) {
         return Err(Error::MethodNotAllowed);
     }
-    let form = Form::of_part(part)?;
+    let body_type = BodyType::for_subresource(subresource)?;
     let body = match input {
         input if subject.subresource == "scale" => {
-            return scale::handle(registry, subject, &form, input, options).await;
+            return scale::handle(registry, subject, &body_type, input, options).await;
         }
-        Input::Object(mut body) => {
-            // The one object that is taken in a version which is served no more.
+        SubresourceBody::Object(mut body) => {
+            // `Eviction` is the only kind that is accepted in an API version that is no longer served.
             if body.value.get("apiVersion").is_some_and(|version| version == "policy/v1beta1") {
                 body.value["apiVersion"] = "policy/v1".into();
             }
@@ -62,37 +66,37 @@ pub(crate) async fn handle(
         }
         _ => return Err(Error::MethodNotAllowed),
     };
-    let (object, warnings) = checked(subject, &form, body.into(), options)?;
+    let (object, warnings) = check_body(subject, &body_type, body.into(), options)?;
     let output = match (subject.kind.plural.as_ref(), subject.subresource.as_str()) {
-        ("pods", "binding") => binding::bind(registry, subject, &form, object, options).await,
+        ("pods", "binding") => binding::bind(registry, subject, &body_type, object, options).await,
         ("pods", "eviction") => eviction::evict(registry, subject, object, options).await,
         ("serviceaccounts", "token") => {
-            token_request::issue(registry, authenticator, subject, &form, object, options).await
+            token_request::issue(registry, authenticator, subject, &body_type, object, options).await
         }
         _ => Err(Error::MethodNotAllowed),
     };
-    output.map(|output| Output { warnings, ..output })
+    output.map(|output| SubresourceResponse { warnings, ..output })
 }
 
-/// A proposal in the shape of its kind, about the object that the address names; and warnings.
-fn checked(
-    subject: &Subject,
-    form: &Form<'_>,
-    proposal: Proposal,
+/// Checks a body against its schema and the name in the URL. Returns it with warnings.
+fn check_body(
+    subject: &RequestSubject,
+    body_type: &BodyType<'_>,
+    proposal: ProposedObject,
     options: &WriteOptions,
 ) -> Result<(Value, Vec<String>)> {
-    let (mut object, warnings) = form.shape(proposal, options)?;
-    address(subject, &mut object)?;
+    let (mut object, warnings) = body_type.normalize(proposal, options)?;
+    ensure_name_matches_url(subject, &mut object)?;
     let map = map_mut(&mut object);
-    map.insert("kind".to_owned(), form.kind.into());
-    map.insert("apiVersion".to_owned(), form.api_version().into());
+    map.insert("kind".to_owned(), body_type.kind.into());
+    map.insert("apiVersion".to_owned(), body_type.api_version().into());
     Ok((object, warnings))
 }
 
-/// The answer to a write that clients expect from `binding` and `eviction`.
-fn done() -> Output {
+/// Returns the success `Status` that clients expect from `binding` and `eviction`.
+fn created_status() -> SubresourceResponse {
     let value = serde_json::json!({
         "kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "code": 201,
     });
-    Output { value, created: true, warnings: Vec::new() }
+    SubresourceResponse { value, created: true, warnings: Vec::new() }
 }

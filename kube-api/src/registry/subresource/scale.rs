@@ -1,87 +1,94 @@
-//! `scale`: the number of replicas of anything that has one, as an `autoscaling/v1` Scale.
+//! The `scale` subresource: exposes a resource's replica count as an `autoscaling/v1` Scale.
 
-use kube_api_kinds::apply::Live;
-use kube_api_kinds::kinds::Part;
-use kube_api_kinds::kinds::scale::{scale, scaled, set};
+use kube_api_kinds::apply::LiveObject;
+use kube_api_kinds::kinds::UpdateTarget;
+use kube_api_kinds::kinds::scale::{set_replicas, to_scale, with_scale};
 use kube_api_schema::error::Result;
 use kube_api_schema::field::FieldError;
 use kube_api_schema::object::{field_mut, meta};
-use kube_api_schema::pointer::Reach;
+use kube_api_schema::pointer::ValueExt;
 use kube_api_storage::request::WriteOptions;
 use serde_json::{Value, json};
 
-use super::{Input, Output, checked};
-use crate::registry::{Configuration, Form, PatchType, Proposal, Registry, Subject, apply_patch};
+use super::{SubresourceBody, SubresourceResponse, check_body};
+use crate::registry::{
+    ApplyConfiguration, BodyType, PatchType, ProposedObject, Registry, RequestSubject, apply_patch,
+};
 
 pub(super) async fn handle(
     registry: &Registry,
-    subject: &Subject,
-    form: &Form<'_>,
-    input: Input,
+    subject: &RequestSubject,
+    body_type: &BodyType<'_>,
+    input: SubresourceBody,
     options: &WriteOptions,
-) -> Result<Output> {
-    let answer = |object: &Value, warnings| {
-        let mut value = scale(&subject.kind, object);
-        form.schema.mend(&mut value);
-        Output { value, created: false, warnings }
+) -> Result<SubresourceResponse> {
+    let respond = |object: &Value, warnings| {
+        let mut value = to_scale(&subject.kind, object);
+        body_type.schema.coerce(&mut value);
+        SubresourceResponse { value, created: false, warnings }
     };
-    if let Input::Nothing = input {
+    if let SubresourceBody::Empty = input {
         let current = registry.get(subject).await?.value(&subject.kind)?;
-        return Ok(answer(&current, Vec::new()));
+        return Ok(respond(&current, Vec::new()));
     }
     let mut warnings = Vec::new();
-    let make = |live: &Live| -> Result<Proposal> {
+    let make = |live: &LiveObject| -> Result<ProposedObject> {
         let current = &live.object;
-        let wanted = match &input {
-            Input::Patch(PatchType::Apply, body) => {
-                let config = Configuration::read(form, body, options)?;
+        let desired = match &input {
+            SubresourceBody::Patch(PatchType::Apply, body) => {
+                let config = ApplyConfiguration::decode(body_type, body, options)?;
                 warnings = config.warnings;
-                return applied(registry, subject, form, live, &config.value, options);
+                return apply_scale(registry, subject, body_type, live, &config.value, options);
             }
-            Input::Nothing => scale(&subject.kind, current).into(),
-            Input::Object(body) => body.clone().into(),
-            Input::Patch(patch_type, patch) => {
-                apply_patch(form, &subject.name, &scale(&subject.kind, current), *patch_type, patch)?
+            SubresourceBody::Empty => to_scale(&subject.kind, current).into(),
+            SubresourceBody::Object(body) => body.clone().into(),
+            SubresourceBody::Patch(patch_type, patch) => {
+                apply_patch(body_type, &subject.name, &to_scale(&subject.kind, current), *patch_type, patch)?
             }
         };
-        let (wanted, found) = checked(subject, form, wanted, options)?;
-        warnings = found;
-        replicas(subject, form, current, &wanted).map(Into::into)
+        let (desired, schema_warnings) = check_body(subject, body_type, desired, options)?;
+        warnings = schema_warnings;
+        with_replicas(subject, body_type, current, &desired).map(Into::into)
     };
-    let written = registry.change(subject, Part::Whole, options, make).await?;
+    let written = registry.guaranteed_update(subject, UpdateTarget::MainResource, options, make).await?;
     warnings.extend_from_slice(&written.warnings);
-    Ok(answer(&written.object(), warnings))
+    Ok(respond(&written.object(), warnings))
 }
 
-/// The object after somebody applied a Scale, who owns the number of replicas then.
-fn applied(
+/// Applies a Scale with server-side apply, making the applier a manager of the parent's replicas field.
+fn apply_scale(
     registry: &Registry,
-    subject: &Subject,
-    form: &Form<'_>,
-    live: &Live,
+    subject: &RequestSubject,
+    body_type: &BodyType<'_>,
+    live: &LiveObject,
     scale: &Value,
     options: &WriteOptions,
-) -> Result<Proposal> {
-    // It is checked as any other, though only what it says is applied.
-    replicas(subject, form, &live.object, scale)?;
+) -> Result<ProposedObject> {
+    // Validate the Scale as usual, although only the fields that it sets are applied.
+    with_replicas(subject, body_type, &live.object, scale)?;
     let mut config = json!({"metadata": {"name": subject.name, "namespace": subject.namespace}});
     if let Some(count) = scale.at("/spec/replicas").and_then(Value::as_i64) {
-        set(&mut config, &subject.kind.strategy.scale().spec, count);
+        set_replicas(&mut config, &subject.kind.strategy.scale().spec, count);
     }
-    registry.applied(subject, Part::Whole, Some(live), &config, options)
+    registry.merge_applied(subject, UpdateTarget::MainResource, Some(live), &config, options)
 }
 
-/// The object with the replicas that the Scale wants.
-fn replicas(subject: &Subject, form: &Form<'_>, current: &Value, wanted: &Value) -> Result<Value> {
-    let count = wanted.at("/spec/replicas").and_then(Value::as_i64).unwrap_or(0);
+/// Returns the parent object with the Scale's replica count and preconditions.
+fn with_replicas(
+    subject: &RequestSubject,
+    body_type: &BodyType<'_>,
+    current: &Value,
+    desired: &Value,
+) -> Result<Value> {
+    let count = desired.at("/spec/replicas").and_then(Value::as_i64).unwrap_or(0);
     if count < 0 {
         let error = FieldError::invalid("spec.replicas", count, "must be greater than or equal to 0");
-        form.invalid(&subject.name, vec![error])?;
+        body_type.fail_if_invalid(&subject.name, vec![error])?;
     }
-    let mut object = scaled(&subject.kind, current, wanted);
+    let mut object = with_scale(&subject.kind, current, desired);
     let metadata = field_mut(&mut object, "metadata");
     for key in ["resourceVersion", "uid"] {
-        let given = meta(wanted, key);
+        let given = meta(desired, key);
         if !given.is_empty() {
             metadata.insert(key.to_owned(), given.into());
         }

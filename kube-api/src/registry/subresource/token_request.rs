@@ -1,36 +1,37 @@
-//! `serviceaccounts/token`: tokens for an account, bound to what they are made for.
+//! The `serviceaccounts/token` subresource: issues service account tokens, optionally bound to an object.
 
 use jiff::Timestamp;
-use kube_api_kinds::notes;
+use kube_api_kinds::admission_context;
 use kube_api_pki::token::{Audiences, Bound, Claims, Kubernetes};
 use kube_api_schema::error::{Error, Result, Target};
 use kube_api_schema::field::FieldError;
 use kube_api_schema::object::{field_mut, meta, set_meta, text};
-use kube_api_schema::pointer::Reach;
+use kube_api_schema::pointer::ValueExt;
 use kube_api_storage::request::WriteOptions;
 use serde_json::{Map, Value, json};
 
-use super::Output;
-use crate::policy::admission::{Operation, Shown};
-use crate::policy::auth::{Authenticator, Tokens};
-use crate::registry::{Form, Registry, Subject};
+use super::SubresourceResponse;
+use crate::policy::admission::{ExternalView, Operation};
+use crate::policy::auth::{Authenticator, ServiceAccountAuthenticator};
+use crate::registry::{BodyType, Registry, RequestSubject};
 
-/// Seconds: what is asked for when nothing is, the least, and the most.
+/// The default, minimum and maximum `expirationSeconds`.
 const DEFAULT_TTL: i64 = 3600;
 const MIN_TTL: i64 = 600;
 const MAX_TTL: i64 = 1 << 32;
-/// What a pod asks for that was given a token unasked, and how long that lives instead: its program may read it only once.
-const UNASKED_TTL: i64 = 3607;
+/// The `expirationSeconds` of an automatically mounted pod token, and its extended lifetime, since the client
+/// may never reload it.
+const AUTOMOUNT_TTL: i64 = 3607;
 const EXTENDED_TTL: i64 = 365 * 24 * 3600;
 
 pub(super) async fn issue(
     registry: &Registry,
     authenticator: &Authenticator,
-    subject: &Subject,
-    form: &Form<'_>,
+    subject: &RequestSubject,
+    body_type: &BodyType<'_>,
     mut request: Value,
     options: &WriteOptions,
-) -> Result<Output> {
+) -> Result<SubresourceResponse> {
     let unavailable = || Error::Unavailable("this server has no key to sign tokens".to_owned());
     let tokens = authenticator.tokens.as_ref().ok_or_else(unavailable)?;
     let signer = tokens.signer.as_ref().ok_or_else(unavailable)?;
@@ -38,49 +39,55 @@ pub(super) async fn issue(
     let uid = meta(&account, "uid");
     check_uid(subject, meta(&request, "uid"), uid)?;
     let review = subject.review(Operation::Create, options.dry_run);
-    registry.admission.admit(&*registry.reader, &review, &mut request, None, &mut Shown::default()).await?;
-    complete(&mut request, uid, tokens);
-    let seconds = seconds(&request);
-    check_ttl(subject, form, seconds)?;
-    registry.admission.check(&*registry.reader, &review, Some(&request), None, &Shown::default()).await?;
+    registry
+        .admission
+        .admit(&*registry.reader, &review, &mut request, None, &mut ExternalView::default())
+        .await?;
+    set_defaults(&mut request, uid, tokens);
+    let seconds = expiration_seconds(&request);
+    check_ttl(subject, body_type, seconds)?;
+    registry
+        .admission
+        .validate(&*registry.reader, &review, Some(&request), None, &ExternalView::default())
+        .await?;
     let mut kubernetes = Kubernetes {
         namespace: subject.namespace.clone(),
         serviceaccount: Bound { name: subject.name.clone(), uid: uid.to_owned() },
         ..Kubernetes::default()
     };
     if let Some(reference) = request.at("/spec/boundObjectRef").filter(|reference| !reference.is_null()) {
-        bind(registry, subject, reference, &mut kubernetes).await?;
+        bind_to_object(registry, subject, reference, &mut kubernetes).await?;
     }
-    let seconds = shortened(seconds, tokens);
-    let (now, lives) = (registry.config.clock.now(), lives(&request, seconds, tokens));
+    let seconds = cap_expiration(seconds, tokens);
+    let (now, lifetime) = (registry.config.clock.now(), actual_lifetime(&request, seconds, tokens));
     let start = now.as_second();
-    kubernetes.warn_after = (lives > seconds).then_some(start + seconds);
+    kubernetes.warn_after = (lifetime > seconds).then_some(start + seconds);
     let claims = Claims {
         iss: String::new(),
         sub: format!("system:serviceaccount:{}:{}", subject.namespace, subject.name),
         aud: Audiences(audiences(&request)),
-        exp: start + lives,
+        exp: start + lifetime,
         nbf: start,
         iat: start,
         jti: registry.uid(),
         kubernetes,
     };
     let token = signer.sign(&claims).map_err(Error::internal)?;
-    notes::annotate(
+    admission_context::annotate(
         "authentication.kubernetes.io/issued-credential-id".to_owned(),
         format!("JTI={}", claims.jti),
     );
-    fill(&mut request, token, seconds, now);
-    Ok(Output { value: request, created: true, warnings: Vec::new() })
+    set_token_status(&mut request, token, seconds, now);
+    Ok(SubresourceResponse { value: request, created: true, warnings: Vec::new() })
 }
 
-/// Whoever names the account by its identity wants no other of its name.
-fn check_uid(subject: &Subject, wanted: &str, uid: &str) -> Result<()> {
-    if wanted.is_empty() || wanted == uid {
+/// Rejects a request whose UID differs from the ServiceAccount's.
+fn check_uid(subject: &RequestSubject, expected: &str, uid: &str) -> Result<()> {
+    if expected.is_empty() || expected == uid {
         return Ok(());
     }
     let detail = format!(
-        "the UID in the token request ({wanted}) does not match the UID of the service account ({uid})"
+        "the UID in the token request ({expected}) does not match the UID of the service account ({uid})"
     );
     Err(Error::Conflict {
         target: Target::new("authentication.k8s.io", "TokenRequest", &subject.name),
@@ -88,8 +95,8 @@ fn check_uid(subject: &Subject, wanted: &str, uid: &str) -> Result<()> {
     })
 }
 
-/// Fills in what was not asked for.
-fn complete(request: &mut Value, uid: &str, tokens: &Tokens) {
+/// Fills in the UID and the default audiences.
+fn set_defaults(request: &mut Value, uid: &str, tokens: &ServiceAccountAuthenticator) {
     set_meta(request, "uid", uid);
     let spec = field_mut(request, "spec");
     if spec.get("audiences").and_then(Value::as_array).is_none_or(Vec::is_empty) {
@@ -97,11 +104,11 @@ fn complete(request: &mut Value, uid: &str, tokens: &Tokens) {
     }
 }
 
-fn seconds(request: &Value) -> i64 {
+fn expiration_seconds(request: &Value) -> i64 {
     request.at("/spec/expirationSeconds").and_then(Value::as_i64).unwrap_or(DEFAULT_TTL)
 }
 
-fn check_ttl(subject: &Subject, form: &Form<'_>, seconds: i64) -> Result<()> {
+fn check_ttl(subject: &RequestSubject, body_type: &BodyType<'_>, seconds: i64) -> Result<()> {
     let path = "spec.expirationSeconds";
     let error = match seconds {
         s if s < MIN_TTL => FieldError::invalid(path, s, "may not specify a duration less than 10 minutes"),
@@ -110,16 +117,18 @@ fn check_ttl(subject: &Subject, form: &Form<'_>, seconds: i64) -> Result<()> {
         }
         _ => return Ok(()),
     };
-    form.invalid(&subject.name, vec![error])
+    body_type.fail_if_invalid(&subject.name, vec![error])
 }
 
-/// What is left of a wish for a long life; who gets less is told.
-fn shortened(seconds: i64, tokens: &Tokens) -> i64 {
-    let longest = i64::try_from(tokens.settings.longest.as_secs()).unwrap_or(MAX_TTL);
-    if seconds > longest {
-        notes::warn(format!("requested expiration of {seconds} seconds shortened to {longest} seconds"));
+/// Caps the requested lifetime at the configured maximum, with a warning to the client.
+fn cap_expiration(seconds: i64, tokens: &ServiceAccountAuthenticator) -> i64 {
+    let max = i64::try_from(tokens.settings.longest.as_secs()).unwrap_or(MAX_TTL);
+    if seconds > max {
+        admission_context::warn(format!(
+            "requested expiration of {seconds} seconds shortened to {max} seconds"
+        ));
     }
-    seconds.min(longest)
+    seconds.min(max)
 }
 
 fn audiences(request: &Value) -> Vec<String> {
@@ -127,16 +136,18 @@ fn audiences(request: &Value) -> Vec<String> {
     audiences.filter_map(|audience| audience.as_str().map(str::to_owned)).collect()
 }
 
-/// For how many seconds a token is good. One that a pod got unasked, for this server, lives longer than it seems to.
-fn lives(request: &Value, seconds: i64, tokens: &Tokens) -> i64 {
-    let is_ours = audiences(request).iter().all(|audience| tokens.audiences.contains(audience));
-    let is_pods = text(request, "/spec/boundObjectRef/kind") == "Pod";
-    let is_extended = tokens.settings.extended && is_pods && is_ours && seconds == UNASKED_TTL;
+/// Returns the token's actual lifetime in seconds. An automatically mounted pod token for this server
+/// outlives its reported expiration.
+fn actual_lifetime(request: &Value, seconds: i64, tokens: &ServiceAccountAuthenticator) -> i64 {
+    let is_for_api_server = audiences(request).iter().all(|audience| tokens.audiences.contains(audience));
+    let is_pod_bound = text(request, "/spec/boundObjectRef/kind") == "Pod";
+    let is_extended =
+        tokens.settings.extended && is_pod_bound && is_for_api_server && seconds == AUTOMOUNT_TTL;
     if is_extended { EXTENDED_TTL } else { seconds }
 }
 
-/// Makes the request its own answer.
-fn fill(request: &mut Value, token: String, seconds: i64, now: Timestamp) {
+/// Turns the `TokenRequest` into the response by setting its status.
+fn set_token_status(request: &mut Value, token: String, seconds: i64, now: Timestamp) {
     let time = |at: i64| Timestamp::from_second(at).unwrap_or(Timestamp::MAX).to_string();
     set_meta(request, "creationTimestamp", time(now.as_second()));
     field_mut(request, "spec").insert("expirationSeconds".to_owned(), seconds.into());
@@ -145,9 +156,9 @@ fn fill(request: &mut Value, token: String, seconds: i64, now: Timestamp) {
         Map::from_iter([("token".to_owned(), token.into()), ("expirationTimestamp".to_owned(), end.into())]);
 }
 
-async fn bind(
+async fn bind_to_object(
     registry: &Registry,
-    subject: &Subject,
+    subject: &RequestSubject,
     reference: &Value,
     claims: &mut Kubernetes,
 ) -> Result<()> {
@@ -173,10 +184,10 @@ async fn bind(
         );
         return Err(Error::bad_request(message));
     }
-    let (wanted, uid) = (text(reference, "/uid"), meta(&object, "uid"));
-    if !wanted.is_empty() && wanted != uid {
+    let (expected, uid) = (text(reference, "/uid"), meta(&object, "uid"));
+    if !expected.is_empty() && expected != uid {
         let detail = format!(
-            "the UID in the bound object reference ({wanted}) does not match the UID in record. The object might have been deleted and then recreated"
+            "the UID in the bound object reference ({expected}) does not match the UID in record. The object might have been deleted and then recreated"
         );
         return Err(Error::Conflict { target: Target::new("", kind, name), detail });
     }
@@ -184,7 +195,7 @@ async fn bind(
     match kind {
         "Pod" => {
             claims.pod = bound;
-            claims.node = node(registry, text(&object, "/spec/nodeName")).await?;
+            claims.node = node_claim(registry, text(&object, "/spec/nodeName")).await?;
         }
         "Secret" => claims.secret = bound,
         _ => claims.node = bound,
@@ -192,8 +203,8 @@ async fn bind(
     Ok(())
 }
 
-/// The node that a pod is on, by its name alone if there is no such node yet.
-async fn node(registry: &Registry, name: &str) -> Result<Option<Bound>> {
+/// Returns the claim for a pod's node. The UID is empty if the Node does not exist yet.
+async fn node_claim(registry: &Registry, name: &str) -> Result<Option<Bound>> {
     if name.is_empty() {
         return Ok(None);
     }

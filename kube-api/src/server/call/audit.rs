@@ -1,14 +1,14 @@
-//! The audit log learns of a request, also of one whose sender is unknown.
+//! The audit filter: starts the audit event for a request, even an unauthenticated one.
 
 use kube_api_schema::error::Result;
 
-use super::{Arrival, Inner};
+use super::{IncomingRequest, Inner};
 
-pub(super) async fn step(server: &Inner, arrival: &mut Arrival<'_>) -> Result<()> {
+pub(super) async fn step(server: &Inner, incoming: &mut IncomingRequest<'_>) -> Result<()> {
     let Some(auditing) = &server.audit else { return Ok(()) };
-    let Arrival { parts, info, user, record, .. } = arrival;
+    let IncomingRequest { parts, info, user, record, .. } = incoming;
     record.trail = auditing.begin(&record.audit_id, parts, info.as_ref().ok(), user.as_ref()).await?;
-    if record.trail.wants_answer() {
+    if record.trail.needs_response_body() {
         parts.headers.remove(http::header::ACCEPT_ENCODING);
     }
     Ok(())

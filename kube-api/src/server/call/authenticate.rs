@@ -1,16 +1,16 @@
-//! Who sends a request.
+//! The authentication filter.
 
 use kube_api_schema::error::Result;
 
-use super::{Arrival, Inner};
-use crate::net::serve::Credential;
+use super::{IncomingRequest, Inner};
+use crate::net::serve::CertificateInfo;
 
-pub(super) async fn step(server: &Inner, arrival: &mut Arrival<'_>) -> Result<()> {
-    if let Some(Credential { end, .. }) = arrival.parts.extensions.get() {
-        server.metrics.certificate(end - server.registry.config.clock.now().as_second());
+pub(super) async fn step(server: &Inner, incoming: &mut IncomingRequest<'_>) -> Result<()> {
+    if let Some(CertificateInfo { not_after: end, .. }) = incoming.parts.extensions.get() {
+        server.metrics.observe_certificate_lifetime(end - server.registry.config.clock.now().as_second());
     }
-    arrival.user = server.authenticator.authenticate(&mut arrival.parts, &*server.registry).await;
-    // What front proxies say has been read, and nobody behind this server is to believe it.
-    server.authenticator.headers.forget(&mut arrival.parts.headers);
+    incoming.user = server.authenticator.authenticate(&mut incoming.parts, &*server.registry).await;
+    // Strip the front proxy's identity headers once they are read, so that no backend trusts them.
+    server.authenticator.headers.strip(&mut incoming.parts.headers);
     Ok(())
 }

@@ -1,28 +1,28 @@
-//! Whether the sender may.
+//! The authorization filter.
 
 use kube_api_schema::error::Result;
 
-use super::arrival::take;
-use super::{Arrival, Inner};
+use super::context::take;
+use super::{IncomingRequest, Inner};
 use crate::policy::auth::{Attributes, Question, Verdict};
 
-pub(super) async fn step(server: &Inner, arrival: &mut Arrival<'_>) -> Result<()> {
-    let attributes = Attributes { user: take(&mut arrival.user)?, info: take(&mut arrival.info)? };
-    let question = Question { fields: std::mem::take(&mut arrival.fields), ..Question::new(attributes) };
-    let verdict = server.authorizer.judge(&question).await;
-    arrival.record.trail.judged(&verdict);
-    allowed(&question, &verdict)?;
-    (arrival.user, arrival.info) = (Ok(question.attributes.user), Ok(question.attributes.info));
+pub(super) async fn step(server: &Inner, incoming: &mut IncomingRequest<'_>) -> Result<()> {
+    let attributes = Attributes { user: take(&mut incoming.user)?, info: take(&mut incoming.info)? };
+    let request = Question { fields: std::mem::take(&mut incoming.fields), ..Question::new(attributes) };
+    let verdict = server.authorizer.judge(&request).await;
+    incoming.record.trail.record_authorization(&verdict);
+    ensure_allowed(&request, &verdict)?;
+    (incoming.user, incoming.info) = (Ok(request.attributes.user), Ok(request.attributes.info));
     Ok(())
 }
 
 impl Inner {
-    /// Asks for a further right of a request that is under way.
-    pub(in crate::server) async fn authorize(&self, question: &Question) -> Result<()> {
-        allowed(question, &self.authorizer.judge(question).await)
+    /// Runs an additional authorization check for a request in progress.
+    pub(in crate::server) async fn authorize(&self, request: &Question) -> Result<()> {
+        ensure_allowed(request, &self.authorizer.judge(request).await)
     }
 }
 
-fn allowed(question: &Question, verdict: &Verdict) -> Result<()> {
-    if verdict.is_allowed() { Ok(()) } else { Err(question.attributes.refusal(verdict.reason())) }
+fn ensure_allowed(request: &Question, verdict: &Verdict) -> Result<()> {
+    if verdict.is_allowed() { Ok(()) } else { Err(request.attributes.forbidden_error(verdict.reason())) }
 }

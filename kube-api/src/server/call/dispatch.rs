@@ -1,69 +1,76 @@
-//! A request that this server answers itself: what the client reads, the work, and encoding as the last step.
+//! Handles requests that this server serves itself: content negotiation, the handler, and response encoding.
 
 use bytes::Bytes;
 use http::{HeaderValue, Response};
-use kube_api_kinds::notes;
+use kube_api_kinds::admission_context;
 use kube_api_schema::error::Result;
 use kube_api_schema::protobuf;
 use kube_api_storage::body::Body;
 use kube_api_storage::encode;
-use kube_api_storage::request::{Accept, Offer, RequestInfo};
+use kube_api_storage::request::{NegotiatedEncoding, RequestInfo, SupportedEncodings};
 
-use super::{Call, Inner};
+use super::{ApiRequest, Inner};
 use crate::policy::admission::AuditAnnotations;
-use crate::server::answer;
+use crate::server::respond;
 
 impl Inner {
-    /// In which formats an answer can be had.
-    fn offer(&self, info: &RequestInfo) -> Offer {
+    /// Returns the response formats available for a request.
+    fn offered_formats(&self, info: &RequestInfo) -> SupportedEncodings {
         let cbor = self.registry.config.cbor;
         let Ok(kind) = self.registry.kind(&info.group, &info.version, &info.resource) else {
-            return Offer { protobuf: true, cbor, forms: true };
+            return SupportedEncodings { protobuf: true, cbor, table_and_metadata: true };
         };
-        let mut answers = kind.answers(&info.subresource).into_iter();
-        let protobuf = answers.any(|(version, kind)| protobuf::knows(&version, kind));
-        // Questions have neither columns nor metadata.
-        Offer { protobuf, cbor, forms: !kind.is_virtual || kind.has_verb("list") }
+        let mut response_kinds = kind.response_type(&info.subresource).into_iter();
+        let protobuf = response_kinds.any(|(version, kind)| protobuf::supports_kind(&version, kind));
+        // Review kinds have no Table or PartialObjectMetadata representation.
+        SupportedEncodings { protobuf, cbor, table_and_metadata: !kind.is_virtual || kind.has_verb("list") }
     }
 
-    /// The last step of an answer: its format, and whether it is compressed.
-    fn finished(&self, accept: Accept, response: Response<Body>) -> Response<Body> {
-        let response = encode::answer(accept.format, response);
-        if accept.gzip { answer::compress(response, self.registry.config.gzip_from_bytes) } else { response }
+    /// Encodes a response in the negotiated format, and compresses it if the client accepts gzip.
+    fn encode_response(&self, accept: NegotiatedEncoding, response: Response<Body>) -> Response<Body> {
+        let response = encode::encode_response(accept.format, response);
+        if accept.gzip { respond::compress(response, self.registry.config.gzip_from_bytes) } else { response }
     }
 
-    pub(super) async fn dispatch(&self, call: &mut Call, body: Bytes) -> Result<Response<Body>> {
+    pub(super) async fn dispatch(&self, call: &mut ApiRequest, body: Bytes) -> Result<Response<Body>> {
         if !call.info.is_resource {
-            return Box::pin(self.document(call)).await;
+            return Box::pin(self.serve_non_resource(call)).await;
         }
-        call.offer = self.offer(&call.info);
-        call.accept = Accept::parse(&call.parts.headers, call.offer)?;
-        let known = call.parts.extensions.remove::<AuditAnnotations>();
+        call.offer = self.offered_formats(&call.info);
+        call.accept = NegotiatedEncoding::parse(&call.parts.headers, call.offer)?;
+        let initial = call.parts.extensions.remove::<AuditAnnotations>();
         let call = &*call;
-        let work =
-            async { self.resource(call, body).await.map(|response| self.finished(call.accept, response)) };
-        self.noted(call.parts.headers.get(http::header::ACCEPT), known, std::pin::pin!(work)).await
+        let handler = async {
+            self.handle_resource(call, body).await.map(|response| self.encode_response(call.accept, response))
+        };
+        self.with_admission_notes(
+            call.parts.headers.get(http::header::ACCEPT),
+            initial,
+            std::pin::pin!(handler),
+        )
+        .await
     }
 
-    /// Does the work of a request, and adds to its answer what admission has to say, and what was `known` before.
-    pub(in crate::server) async fn noted(
+    /// Runs a handler and attaches the warnings and audit annotations from admission to its response,
+    /// together with the `initial` annotations.
+    pub(in crate::server) async fn with_admission_notes(
         &self,
         accept: Option<&HeaderValue>,
-        known: Option<AuditAnnotations>,
-        work: impl Future<Output = Result<Response<Body>>>,
+        initial: Option<AuditAnnotations>,
+        handler: impl Future<Output = Result<Response<Body>>>,
     ) -> Result<Response<Body>> {
-        let work = async {
-            let known = known.unwrap_or_default().0;
-            known.into_iter().for_each(|(key, value)| notes::annotate(key, value));
-            work.await
+        let handler = async {
+            let initial = initial.unwrap_or_default().0;
+            initial.into_iter().for_each(|(key, value)| admission_context::annotate(key, value));
+            handler.await
         };
-        let (answered, notes) = notes::gathered(work).await;
-        let mut response = match answered {
+        let (result, notes) = admission_context::collect_during(handler).await;
+        let mut response = match result {
             Err(error) if notes.is_empty() => return Err(error),
-            Err(error) => self.refusal(&error, accept),
+            Err(error) => self.error_response(&error, accept),
             Ok(response) => response,
         };
-        answer::warn(&mut response, &notes.warnings);
+        respond::add_warnings(&mut response, &notes.warnings);
         response.extensions_mut().insert(notes.annotations);
         Ok(response)
     }

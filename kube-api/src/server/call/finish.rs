@@ -1,4 +1,4 @@
-//! What every answer gets, and who learns of it.
+//! Finalizes every response: adds the common headers, and records audit events and metrics.
 
 use http::{HeaderMap, HeaderName, HeaderValue, Response};
 use kube_api_schema::error::{Error, Result};
@@ -6,12 +6,12 @@ use kube_api_storage::body::Body;
 use kube_api_storage::encode;
 use kube_api_storage::request::error_format;
 
-use super::{Inner, Record};
+use super::{Inner, RequestRecord};
 use crate::server::metrics;
-use crate::server::{answer, inflight};
+use crate::server::{inflight, respond};
 
-/// What tells a client which schema and level of priority its request belongs to.
-const PRIORITY: [HeaderName; 2] = [
+/// The response headers with the UIDs of the request's FlowSchema and priority level.
+const APF_HEADERS: [HeaderName; 2] = [
     HeaderName::from_static("x-kubernetes-pf-flowschema-uid"),
     HeaderName::from_static("x-kubernetes-pf-prioritylevel-uid"),
 ];
@@ -19,32 +19,46 @@ const PRIORITY: [HeaderName; 2] = [
 const AUDIT_ID: HeaderName = HeaderName::from_static("audit-id");
 
 impl Inner {
-    pub(super) async fn finish(&self, mut record: Record, result: Result<Response<Body>>) -> Response<Body> {
-        let ended = result.as_ref().is_err_and(is_given_up);
-        let response = result.unwrap_or_else(|error| self.refusal(&error, record.accept.as_ref()));
-        let lasts = record.label.as_ref().is_some_and(inflight::lasts);
-        let mut response = std::mem::take(&mut record.trail).answered(response, lasts).await;
+    pub(super) async fn finish(
+        &self,
+        mut record: RequestRecord,
+        result: Result<Response<Body>>,
+    ) -> Response<Body> {
+        let is_terminated = result.as_ref().is_err_and(is_terminated_by_server);
+        let response = result.unwrap_or_else(|error| self.error_response(&error, record.accept.as_ref()));
+        let is_long_running = record.request_info.as_ref().is_some_and(inflight::is_long_running);
+        let mut response = std::mem::take(&mut record.trail).record_response(response, is_long_running).await;
         if record.method == http::Method::HEAD {
             *response.body_mut() = Body::empty();
         }
-        sign(response.headers_mut(), &record);
-        let Record { label, method, is_dry_run, started, waited, .. } = record;
+        add_common_headers(response.headers_mut(), &record);
+        let RequestRecord { request_info: label, method, is_dry_run, started, queue_wait: waited, .. } =
+            record;
         let target =
-            metrics::Target::new(&self.registry.catalog().kinds, label.as_ref(), &method, is_dry_run);
+            metrics::RequestLabels::new(&self.registry.catalog().kinds, label.as_ref(), &method, is_dry_run);
         let (code, took) = (response.status(), started.elapsed());
-        let lasts = lasts && code.is_success();
-        let sent = self.metrics.observe(target, metrics::Outcome { code, took, waited, ended, lasts });
-        response.map(|body| body.counted(sent))
+        let is_long_running = is_long_running && code.is_success();
+        let sent = self.metrics.observe(
+            target,
+            metrics::RequestOutcome {
+                code,
+                duration: took,
+                queue_wait: waited,
+                is_terminated,
+                is_long_running,
+            },
+        );
+        response.map(|body| body.with_observer(sent))
     }
 
-    /// An error in a format that the client reads.
-    pub(super) fn refusal(&self, error: &Error, accept: Option<&HeaderValue>) -> Response<Body> {
-        encode::answer(error_format(accept, self.registry.config.cbor), answer::error(error))
+    /// Encodes an error in a format that the client accepts.
+    pub(super) fn error_response(&self, error: &Error, accept: Option<&HeaderValue>) -> Response<Body> {
+        encode::encode_response(error_format(accept, self.registry.config.cbor), respond::error(error))
     }
 }
 
-/// Whether the server ended a request to protect itself.
-fn is_given_up(error: &Error) -> bool {
+/// Whether the server terminated the request in self-defense, because of overload or a timeout.
+fn is_terminated_by_server(error: &Error) -> bool {
     matches!(
         error,
         Error::TooManyRequests(_)
@@ -53,8 +67,9 @@ fn is_given_up(error: &Error) -> bool {
     )
 }
 
-fn sign(headers: &mut HeaderMap, record: &Record) {
-    for (name, uid) in PRIORITY.into_iter().zip(record.schema.iter().flat_map(|schema| &schema.uids)) {
+fn add_common_headers(headers: &mut HeaderMap, record: &RequestRecord) {
+    for (name, uid) in APF_HEADERS.into_iter().zip(record.flow_schema.iter().flat_map(|schema| &schema.uids))
+    {
         headers.insert(name, uid.clone());
     }
     if let Ok(id) = HeaderValue::from_str(&record.audit_id) {

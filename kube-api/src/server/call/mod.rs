@@ -1,10 +1,10 @@
-//! One request, from its head to its answer. [`Inner::steps`] lists what happens before it is routed: each step is a file, looks at the
-//! [`Arrival`], adds to it, and may refuse it.
+//! The request handler chain. [`Inner::run_filters`] lists the filters that run before routing. Each filter
+//! has its own file, reads and extends the [`IncomingRequest`], and may reject it.
 
-mod arrival;
 mod audit;
 mod authenticate;
 mod authorize;
+mod context;
 mod dispatch;
 mod finish;
 mod impersonate;
@@ -20,27 +20,27 @@ use http::{Request, Response};
 use http_body_util::combinators::UnsyncBoxBody;
 use kube_api_schema::error::{Error, Result};
 use kube_api_storage::body::Body;
-use kube_api_storage::request::{Accept, Offer, Query, RequestInfo};
+use kube_api_storage::request::{NegotiatedEncoding, Query, RequestInfo, SupportedEncodings};
 use kube_api_storage::user::User;
 
 use super::{Inner, ResponseFuture};
-use arrival::{Arrival, Record};
-use unread::Unread;
+use context::{IncomingRequest, RequestRecord};
+use unread::UnreadBody;
 
-/// A request's body, whatever its type was; of an error only the text is kept.
-pub(super) type Incoming = UnsyncBoxBody<Bytes, String>;
+/// A type-erased request body, whose errors are reduced to their message.
+pub(super) type RequestBody = UnsyncBoxBody<Bytes, String>;
 
-/// A request whose sender is known and may send it.
+/// An authenticated and authorized request.
 #[derive(Debug)]
-pub(super) struct Call {
+pub(super) struct ApiRequest {
     pub(super) info: RequestInfo,
     pub(super) user: User,
-    pub(super) accept: Accept,
-    pub(super) offer: Offer,
+    pub(super) accept: NegotiatedEncoding,
+    pub(super) offer: SupportedEncodings,
     pub(super) parts: Parts,
 }
 
-impl Call {
+impl ApiRequest {
     pub(super) fn query(&self) -> Query<'_> {
         Query::parse(self.parts.uri.query().unwrap_or_default())
     }
@@ -52,28 +52,33 @@ impl Call {
 }
 
 impl Inner {
-    /// The code of an async function belongs to whoever polls it: boxed in a function without parameters it is compiled here, once.
-    pub(super) fn answered(self: Arc<Self>, request: Request<Incoming>) -> ResponseFuture {
+    /// Handles one request. An async function is compiled in the crate that polls it, so boxing it in this
+    /// non-generic function compiles it only once.
+    pub(super) fn handle_request(self: Arc<Self>, request: Request<RequestBody>) -> ResponseFuture {
         Box::pin(async move {
             let (parts, body) = request.into_parts();
-            let (body, unread) = Unread::watch(&parts, body);
-            let mut record = Record::new(&self, &parts);
-            let result = self.steps(Arrival::new(parts, &mut record), body).await;
+            let (body, unread) = UnreadBody::track(&parts, body);
+            let mut record = RequestRecord::new(&self, &parts);
+            let result = self.run_filters(IncomingRequest::new(parts, &mut record), body).await;
             let mut response = self.finish(record, result).await;
             if let Some(unread) = unread {
-                unread.settle(&mut response).await;
+                unread.drain_or_close(&mut response).await;
             }
             Ok(response)
         })
     }
 
-    async fn steps(self: &Arc<Self>, mut arrival: Arrival<'_>, body: Incoming) -> Result<Response<Body>> {
-        authenticate::step(self, &mut arrival).await?;
-        audit::step(self, &mut arrival).await?;
-        impersonate::step(self, &mut arrival).await?;
-        queue::step(self, &mut arrival).await?;
-        authorize::step(self, &mut arrival).await?;
-        self.route(arrival, body).await
+    async fn run_filters(
+        self: &Arc<Self>,
+        mut incoming: IncomingRequest<'_>,
+        body: RequestBody,
+    ) -> Result<Response<Body>> {
+        authenticate::step(self, &mut incoming).await?;
+        audit::step(self, &mut incoming).await?;
+        impersonate::step(self, &mut incoming).await?;
+        queue::step(self, &mut incoming).await?;
+        authorize::step(self, &mut incoming).await?;
+        self.route(incoming, body).await
     }
 }
 

@@ -1,4 +1,4 @@
-//! Who answers a request: a node, an aggregated server, or this one.
+//! Routes a request to a kubelet, an aggregated API server or the local handlers.
 
 use std::sync::Arc;
 
@@ -9,71 +9,80 @@ use http::{HeaderValue, Response};
 use http_body_util::{BodyExt, Limited};
 use kube_api_schema::error::{Error, Result};
 use kube_api_storage::body::Body;
-use kube_api_storage::request::{Accept, Offer, Verb};
+use kube_api_storage::request::{NegotiatedEncoding, SupportedEncodings, Verb};
 
-use super::{Arrival, Call, Incoming, Inner, timed_out};
-use crate::server::socket::{Socket, WATCHES};
+use super::{ApiRequest, IncomingRequest, Inner, RequestBody, timed_out};
+use crate::server::websocket::{WATCHES, WebSocketUpgrade};
 use crate::server::{heavy, node};
 
 impl Inner {
     pub(super) async fn route(
         self: &Arc<Self>,
-        arrival: Arrival<'_>,
-        body: Incoming,
+        incoming: IncomingRequest<'_>,
+        body: RequestBody,
     ) -> Result<Response<Body>> {
-        let Arrival { parts, info, user, record, places: (permit, seat), .. } = arrival;
-        let mut call =
-            Call { info: info?, user: user?, accept: Accept::default(), offer: Offer::default(), parts };
+        let IncomingRequest { parts, info, user, record, permits: (permit, seat), .. } = incoming;
+        let mut call = ApiRequest {
+            info: info?,
+            user: user?,
+            accept: NegotiatedEncoding::default(),
+            offer: SupportedEncodings::default(),
+            parts,
+        };
         if node::is_for_node(&call.info) {
             return Box::pin(self.node_request(call, body)).await;
         }
-        if let Some(api) = self.registry.catalog().apis.of(&call.info).cloned() {
-            // Both servers' events tell of the same request.
+        if let Some(api) = self.registry.catalog().apis.for_request(&call.info).cloned() {
+            // Forward the audit ID, so that both servers' audit events can be correlated.
             if let Ok(id) = HeaderValue::from_str(&record.audit_id) {
                 call.parts.headers.insert("audit-id", id);
             }
-            return Box::pin(self.relay(&api, call, body, (permit, seat))).await;
+            return Box::pin(self.proxy_to_aggregated(&api, call, body, (permit, seat))).await;
         }
-        let bytes = self.read(&call, body).await?;
-        record.trail.asked(&call.parts, &bytes).await;
+        let bytes = self.read_body(&call, body).await?;
+        record.trail.record_request_body(&call.parts, &bytes).await;
         if call.info.verb == Verb::Watch {
-            // It has its places only until it has begun.
+            // A watch holds its seats only until it has started.
             return Box::pin(self.begin_watch(call)).await;
         }
         let response = if heavy::is_heavy(&self.registry, &call, bytes.len()) {
-            let (this, patience) = (Arc::clone(self), self.registry.config.request_timeout);
-            Box::pin(self.heavy.run(patience, async move { this.in_time(&mut call, bytes).await })).await?
+            let (this, timeout) = (Arc::clone(self), self.registry.config.request_timeout);
+            Box::pin(
+                self.heavy_pool
+                    .run(timeout, async move { this.dispatch_with_timeout(&mut call, bytes).await }),
+            )
+            .await?
         } else {
-            self.in_time(&mut call, bytes).await?
+            self.dispatch_with_timeout(&mut call, bytes).await?
         };
-        Ok(response.map(|body| body.with_permit(permit).holding(seat)))
+        Ok(response.map(|body| body.with_permit(permit).with_guard(seat)))
     }
 
-    async fn begin_watch(&self, mut call: Call) -> Result<Response<Body>> {
+    async fn begin_watch(&self, mut call: ApiRequest) -> Result<Response<Body>> {
         let wants_socket = call
             .parts
             .headers
             .get(UPGRADE)
             .is_some_and(|to| to.as_bytes().eq_ignore_ascii_case(b"websocket"));
-        let socket = wants_socket.then(|| Socket::take(&mut call.parts, WATCHES)).transpose()?;
-        let response = self.closing.until_over(self.dispatch(&mut call, Bytes::new()).await?);
+        let socket = wants_socket.then(|| WebSocketUpgrade::take(&mut call.parts, WATCHES)).transpose()?;
+        let response = self.shutdown.end_if_shut_down(self.dispatch(&mut call, Bytes::new()).await?);
         Ok(match socket.filter(|_| response.status().is_success()) {
             Some(socket) => socket.send(response.into_body().into_data_stream().map(|Ok(event)| event)),
             None => response,
         })
     }
 
-    /// A client may have less patience than the server.
-    async fn in_time(&self, call: &mut Call, body: Bytes) -> Result<Response<Body>> {
-        let longest = self.registry.config.request_timeout;
-        let limit = call.query().timeout()?.map_or(longest, |wanted| wanted.min(longest));
+    /// Dispatches a request with a timeout: the server's, or the client's `timeout` parameter if that is shorter.
+    async fn dispatch_with_timeout(&self, call: &mut ApiRequest, body: Bytes) -> Result<Response<Body>> {
+        let max = self.registry.config.request_timeout;
+        let limit = call.query().timeout()?.map_or(max, |requested| requested.min(max));
         let work = std::pin::pin!(self.dispatch(call, body));
         tokio::time::timeout(limit, work).await.unwrap_or_else(|_| Err(timed_out()))
     }
 
-    /// The request's body. That of a question is left unread: nobody wants it, and who announces one and sends none would keep a place
-    /// of those that count.
-    pub(in crate::server) async fn read(&self, call: &Call, body: Incoming) -> Result<Bytes> {
+    /// Reads the request body. The body of a read-only request is skipped, since a client that announced one
+    /// and never sent it would hold an in-flight slot.
+    pub(in crate::server) async fn read_body(&self, call: &ApiRequest, body: RequestBody) -> Result<Bytes> {
         if matches!(call.info.verb, Verb::Get | Verb::List | Verb::Watch | Verb::Http(_)) {
             return Ok(Bytes::new());
         }

@@ -1,5 +1,5 @@
-//! Request bodies that nobody read to the end. Over HTTP/1.1 the next request stands behind them, and hyper closes the connection
-//! without a word unless all of the body has arrived already.
+//! Drains unread request bodies. On HTTP/1.1 an unread body blocks the next request, and hyper silently
+//! closes the connection unless the whole body has already arrived.
 
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -15,45 +15,46 @@ use http_body::{Body, Frame, SizeHint};
 use http_body_util::{BodyExt, Limited};
 use parking_lot::Mutex;
 
-use super::Incoming;
+use super::RequestBody;
 
-/// How much is read to save a connection, as in Go, and for how long.
-const MAX_BYTES: usize = 256 << 10;
-const PATIENCE: Duration = Duration::from_millis(500);
+/// The limits on draining a body to keep the connection alive: bytes (the same as Go's) and time.
+const MAX_DRAIN_BYTES: usize = 256 << 10;
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Where the rest of a body ends up when its reader drops it.
-pub(super) struct Unread {
-    rest: Arc<Mutex<Option<Incoming>>>,
-    /// Reading would invite a client that sent `Expect: 100-continue` to send what is refused.
-    is_waiting: bool,
+/// Receives the unread remainder of a request body when the handler drops it.
+pub(super) struct UnreadBody {
+    rest: Arc<Mutex<Option<RequestBody>>>,
+    /// Whether the client sent `Expect: 100-continue`. Reading would make it send a body that is already rejected.
+    expects_continue: bool,
 }
 
-impl Unread {
-    /// Watches the body, if it shares a connection with later requests.
-    pub(super) fn watch(parts: &Parts, body: Incoming) -> (Incoming, Option<Self>) {
+impl UnreadBody {
+    /// Wraps the body for tracking if its connection will be reused for later requests.
+    pub(super) fn track(parts: &Parts, body: RequestBody) -> (RequestBody, Option<Self>) {
         if parts.version != Version::HTTP_11
             || body.is_end_stream()
             || parts.extensions.get::<SocketAddr>().is_none()
         {
             return (body, None);
         }
-        let unread = Self { rest: Arc::default(), is_waiting: parts.headers.contains_key(EXPECT) };
-        (Watched { body: Some(body), rest: Arc::clone(&unread.rest) }.boxed_unsync(), Some(unread))
+        let unread = Self { rest: Arc::default(), expects_continue: parts.headers.contains_key(EXPECT) };
+        (TrackedBody { body: Some(body), rest: Arc::clone(&unread.rest) }.boxed_unsync(), Some(unread))
     }
 
-    /// Reads the rest, or tells the client that the connection ends.
-    pub(super) async fn settle<B>(self, response: &mut Response<B>) {
+    /// Drains the remainder, or sets `Connection: close` on the response.
+    pub(super) async fn drain_or_close<B>(self, response: &mut Response<B>) {
         let Some(rest) = self.rest.lock().take() else { return };
-        let is_worth = !self.is_waiting && rest.size_hint().lower() <= MAX_BYTES as u64;
-        let is_drained = is_worth && tokio::time::timeout(PATIENCE, drain(rest)).await.unwrap_or_default();
+        let should_drain = !self.expects_continue && rest.size_hint().lower() <= MAX_DRAIN_BYTES as u64;
+        let is_drained =
+            should_drain && tokio::time::timeout(DRAIN_TIMEOUT, drain(rest)).await.unwrap_or_default();
         if !is_drained && response.status() != StatusCode::SWITCHING_PROTOCOLS {
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }
     }
 }
 
-async fn drain(rest: Incoming) -> bool {
-    let mut rest = Limited::new(rest, MAX_BYTES);
+async fn drain(rest: RequestBody) -> bool {
+    let mut rest = Limited::new(rest, MAX_DRAIN_BYTES);
     while let Some(frame) = rest.frame().await {
         if frame.is_err() {
             return false;
@@ -62,13 +63,13 @@ async fn drain(rest: Incoming) -> bool {
     true
 }
 
-struct Watched {
-    /// `None` after its end.
-    body: Option<Incoming>,
-    rest: Arc<Mutex<Option<Incoming>>>,
+struct TrackedBody {
+    /// The inner body, or `None` after it has ended.
+    body: Option<RequestBody>,
+    rest: Arc<Mutex<Option<RequestBody>>>,
 }
 
-impl Body for Watched {
+impl Body for TrackedBody {
     type Data = Bytes;
     type Error = String;
 
@@ -92,7 +93,7 @@ impl Body for Watched {
     }
 }
 
-impl Drop for Watched {
+impl Drop for TrackedBody {
     fn drop(&mut self) {
         *self.rest.lock() = self.body.take().filter(|body| !body.is_end_stream());
     }

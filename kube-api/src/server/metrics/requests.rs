@@ -1,4 +1,4 @@
-//! What is counted of requests, by what they are about.
+//! Request metrics, grouped by label set.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -6,8 +6,9 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use http::StatusCode;
-use kube_api_storage::metrics::spread::{
-    ANSWERS, EVENTS, LIFETIMES, MICRO, OBJECTIVES, SECONDS, Spread, WHOLE,
+use kube_api_storage::metrics::histogram::{
+    AtomicHistogram, CERT_EXPIRY_BUCKETS, MICROSECOND_SCALE, REQUEST_DURATION_BUCKETS, RESPONSE_SIZE_BUCKETS,
+    SLO_DURATION_BUCKETS, UNIT_SCALE, WATCH_EVENT_SIZE_BUCKETS,
 };
 use parking_lot::{Mutex, RwLock};
 use prometheus_client::collector::Collector;
@@ -16,175 +17,180 @@ use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 
-use super::Target;
+use super::RequestLabels;
 
-/// All requests so far.
+/// The metrics of all requests.
 #[derive(Debug, Clone)]
-pub(super) struct Requests {
-    seen: Arc<RwLock<HashMap<Target, Arc<Seen>>>>,
-    /// How long certificates of clients are still good.
-    certificates: Arc<Spread>,
+pub(super) struct RequestMetrics {
+    series: Arc<RwLock<HashMap<RequestLabels, Arc<RequestSeries>>>>,
+    /// The remaining lifetimes of client certificates.
+    certificates: Arc<AtomicHistogram>,
 }
 
-impl Default for Requests {
+impl Default for RequestMetrics {
     fn default() -> Self {
-        Self { seen: Arc::default(), certificates: Arc::new(Spread::new(LIFETIMES, WHOLE)) }
+        Self {
+            series: Arc::default(),
+            certificates: Arc::new(AtomicHistogram::new(CERT_EXPIRY_BUCKETS, UNIT_SCALE)),
+        }
     }
 }
 
-/// Those about one target.
+/// The metrics of the requests with one label set.
 #[derive(Debug)]
-pub(super) struct Seen {
-    /// By status; 0 for numbers that are none.
+pub(super) struct RequestSeries {
+    /// Request counts by status code. Nonstandard codes count as 0.
     codes: Mutex<BTreeMap<u16, u64>>,
-    /// Refused or given up by this server to protect itself, by status.
-    ended: Mutex<BTreeMap<u16, u64>>,
-    durations: Spread,
-    /// Without the time that others took.
-    own: Spread,
-    sizes: Spread,
-    /// Events of watches.
-    events: Spread,
-    running: AtomicI64,
+    /// Counts of requests that the server terminated in self-defense, by status code.
+    terminations: Mutex<BTreeMap<u16, u64>>,
+    durations: AtomicHistogram,
+    /// Request durations without the queue wait time.
+    sli_durations: AtomicHistogram,
+    sizes: AtomicHistogram,
+    /// The sizes of watch events.
+    events: AtomicHistogram,
+    long_running: AtomicI64,
 }
 
-impl Seen {
+impl RequestSeries {
     fn new() -> Self {
         Self {
             codes: Mutex::default(),
-            // From zero, so that dashboards have the series and `rate` sees the first one.
-            ended: Mutex::new(BTreeMap::from([(StatusCode::TOO_MANY_REQUESTS.as_u16(), 0)])),
-            durations: Spread::new(SECONDS, MICRO),
-            own: Spread::new(OBJECTIVES, MICRO),
-            sizes: Spread::new(ANSWERS, WHOLE),
-            events: Spread::new(EVENTS, WHOLE),
-            running: AtomicI64::default(),
+            // Start the series at zero, so that dashboards have it and `rate` sees the first increment.
+            terminations: Mutex::new(BTreeMap::from([(StatusCode::TOO_MANY_REQUESTS.as_u16(), 0)])),
+            durations: AtomicHistogram::new(REQUEST_DURATION_BUCKETS, MICROSECOND_SCALE),
+            sli_durations: AtomicHistogram::new(SLO_DURATION_BUCKETS, MICROSECOND_SCALE),
+            sizes: AtomicHistogram::new(RESPONSE_SIZE_BUCKETS, UNIT_SCALE),
+            events: AtomicHistogram::new(WATCH_EVENT_SIZE_BUCKETS, UNIT_SCALE),
+            long_running: AtomicI64::default(),
         }
     }
 }
 
-/// How a request went.
+/// The status and timing of a completed request.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Outcome {
+pub(crate) struct RequestOutcome {
     pub(crate) code: StatusCode,
-    pub(crate) took: Duration,
-    /// Of that, in queues.
-    pub(crate) waited: Duration,
-    /// Whether this server refused or gave it up to protect itself.
-    pub(crate) ended: bool,
-    /// Whether the answer goes on for as long as somebody listens.
-    pub(crate) lasts: bool,
+    pub(crate) duration: Duration,
+    /// The part of `duration` spent in APF queues.
+    pub(crate) queue_wait: Duration,
+    /// Whether the server terminated the request in self-defense.
+    pub(crate) is_terminated: bool,
+    /// Whether the request is long-running, such as a watch.
+    pub(crate) is_long_running: bool,
 }
 
-impl Requests {
-    fn seen(&self, target: Target) -> Arc<Seen> {
-        if let Some(seen) = self.seen.read().get(&target) {
-            return Arc::clone(seen);
+impl RequestMetrics {
+    fn series(&self, target: RequestLabels) -> Arc<RequestSeries> {
+        if let Some(series) = self.series.read().get(&target) {
+            return Arc::clone(series);
         }
-        Arc::clone(self.seen.write().entry(target).or_insert_with(|| Arc::new(Seen::new())))
+        Arc::clone(self.series.write().entry(target).or_insert_with(|| Arc::new(RequestSeries::new())))
     }
 
-    /// Forgets the targets that do not stay.
-    pub(super) fn retain(&self, stays: impl Fn(&Target) -> bool) {
-        self.seen.write().retain(|target, _| stays(target));
+    /// Drops the series for which `should_keep` returns `false`.
+    pub(super) fn retain(&self, should_keep: impl Fn(&RequestLabels) -> bool) {
+        self.series.write().retain(|target, _| should_keep(target));
     }
 
-    /// Counts a client's certificate that is good for so many seconds.
+    /// Records the remaining lifetime of a client certificate, in seconds.
     #[expect(clippy::cast_precision_loss, reason = "times are sorted into classes")]
-    pub(super) fn certificate(&self, seconds: i64) {
+    pub(super) fn observe_certificate_lifetime(&self, seconds: i64) {
         self.certificates.observe(seconds.max(0) as f64);
     }
 
-    /// Counts a request, and from now on its answer.
-    pub(super) fn observe(&self, target: Target, outcome: Outcome) -> Sent {
-        let seen = self.seen(target);
+    /// Records a request and returns the observer for its response body.
+    pub(super) fn observe(&self, target: RequestLabels, outcome: RequestOutcome) -> ResponseObserver {
+        let series = self.series(target);
         let code = outcome.code;
-        // What an agent answers is handed on, whatever number it is.
+        // A kubelet's status code is passed through, so it may be nonstandard.
         let code = code.canonical_reason().map_or(0, |_| code.as_u16());
-        *seen.codes.lock().entry(code).or_default() += 1;
-        if outcome.ended {
-            *seen.ended.lock().entry(code).or_default() += 1;
+        *series.codes.lock().entry(code).or_default() += 1;
+        if outcome.is_terminated {
+            *series.terminations.lock().entry(code).or_default() += 1;
         }
-        seen.durations.observe(outcome.took.as_secs_f64());
-        if !outcome.lasts {
-            seen.own.observe(outcome.took.saturating_sub(outcome.waited).as_secs_f64());
+        series.durations.observe(outcome.duration.as_secs_f64());
+        if !outcome.is_long_running {
+            series.sli_durations.observe(outcome.duration.saturating_sub(outcome.queue_wait).as_secs_f64());
         }
-        seen.running.fetch_add(i64::from(outcome.lasts), Relaxed);
-        Sent { seen, bytes: AtomicU64::default(), lasts: outcome.lasts }
+        series.long_running.fetch_add(i64::from(outcome.is_long_running), Relaxed);
+        ResponseObserver { series, bytes: AtomicU64::default(), is_long_running: outcome.is_long_running }
     }
 }
 
-/// An answer that is being sent.
+/// Records metrics for a response while its body is being sent.
 #[derive(Debug)]
-pub(crate) struct Sent {
-    seen: Arc<Seen>,
+pub(crate) struct ResponseObserver {
+    series: Arc<RequestSeries>,
     bytes: AtomicU64,
-    lasts: bool,
+    is_long_running: bool,
 }
 
-impl kube_api_storage::body::Observer for Sent {
+impl kube_api_storage::body::BodyObserver for ResponseObserver {
     #[expect(clippy::cast_precision_loss, reason = "sizes are sorted into classes")]
-    fn piece(&self, size: usize) {
-        match self.lasts {
-            true => self.seen.events.observe(size as f64),
+    fn on_chunk(&self, size: usize) {
+        match self.is_long_running {
+            true => self.series.events.observe(size as f64),
             false => _ = self.bytes.fetch_add(size as u64, Relaxed),
         }
     }
 }
 
-impl Drop for Sent {
+impl Drop for ResponseObserver {
     #[expect(clippy::cast_precision_loss, reason = "sizes are sorted into classes")]
     fn drop(&mut self) {
-        match self.lasts {
-            true => _ = self.seen.running.fetch_sub(1, Relaxed),
-            false => self.seen.sizes.observe(self.bytes.load(Relaxed) as f64),
+        match self.is_long_running {
+            true => _ = self.series.long_running.fetch_sub(1, Relaxed),
+            false => self.series.sizes.observe(self.bytes.load(Relaxed) as f64),
         }
     }
 }
 
-/// Name, help, and what is read.
-type Line<T> = (&'static str, &'static str, fn(&Seen) -> &T);
+/// A metric definition: name, help text and getter.
+type MetricDef<T> = (&'static str, &'static str, fn(&RequestSeries) -> &T);
 
-const CODES: [Line<Mutex<BTreeMap<u16, u64>>>; 2] = [
+const CODE_COUNTERS: [MetricDef<Mutex<BTreeMap<u16, u64>>>; 2] = [
     ("apiserver_request", "Counter of apiserver requests", |seen| &seen.codes),
     (
         "apiserver_request_terminations",
         "Number of requests which apiserver terminated in self-defense",
-        |seen| &seen.ended,
+        |seen| &seen.terminations,
     ),
 ];
 
-const OWN: &str =
+const SLI_HELP: &str =
     "Response latency distribution (not counting priority & fairness queue wait times) in seconds";
-const SPREADS: [Line<Spread>; 4] = [
+const HISTOGRAMS: [MetricDef<AtomicHistogram>; 4] = [
     ("apiserver_request_duration_seconds", "Response latency distribution in seconds", |seen| {
         &seen.durations
     }),
-    ("apiserver_request_sli_duration_seconds", OWN, |seen| &seen.own),
-    ("apiserver_request_slo_duration_seconds", OWN, |seen| &seen.own),
+    ("apiserver_request_sli_duration_seconds", SLI_HELP, |seen| &seen.sli_durations),
+    ("apiserver_request_slo_duration_seconds", SLI_HELP, |seen| &seen.sli_durations),
     ("apiserver_response_sizes", "Response size distribution in bytes", |seen| &seen.sizes),
 ];
 
-impl Collector for Requests {
+impl Collector for RequestMetrics {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> std::fmt::Result {
-        let all: Vec<(Target, Arc<Seen>)> =
-            self.seen.read().iter().map(|(target, seen)| (target.clone(), Arc::clone(seen))).collect();
-        for (name, help, read) in CODES {
+        let all: Vec<(RequestLabels, Arc<RequestSeries>)> =
+            self.series.read().iter().map(|(target, series)| (target.clone(), Arc::clone(series))).collect();
+        for (name, help, read) in CODE_COUNTERS {
             let mut family = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
-            for (target, seen) in &all {
-                for (code, count) in read(seen).lock().iter() {
+            for (target, series) in &all {
+                for (code, count) in read(series).lock().iter() {
                     let code = if *code == 0 { "other".to_owned() } else { code.to_string() };
-                    let [verb, dry_run, group, version, resource, part, scope, component] = target.labels();
+                    let [verb, dry_run, group, version, resource, subresource, scope, component] =
+                        target.labels();
                     let code = ("code", code.as_str());
-                    let labels = [verb, dry_run, group, version, resource, part, scope, component, code];
+                    let labels =
+                        [verb, dry_run, group, version, resource, subresource, scope, component, code];
                     ConstCounter::new(*count).encode(family.encode_family(&labels)?)?;
                 }
             }
         }
-        for (name, help, read) in SPREADS {
+        for (name, help, read) in HISTOGRAMS {
             let mut family = encoder.encode_descriptor(name, help, None, MetricType::Histogram)?;
-            for (target, seen) in all.iter().filter(|(_, seen)| read(seen).count() > 0) {
-                read(seen).encode(family.encode_family(&target.labels())?)?;
+            for (target, series) in all.iter().filter(|(_, series)| read(series).count() > 0) {
+                read(series).encode(family.encode_family(&target.labels())?)?;
             }
         }
         let (name, help) = (
@@ -192,23 +198,26 @@ impl Collector for Requests {
             "Distribution of the remaining lifetime on the certificate used to authenticate a request",
         );
         self.certificates.encode(encoder.encode_descriptor(name, help, None, MetricType::Histogram)?)?;
-        watches(&mut encoder, &all)
+        encode_watch_metrics(&mut encoder, &all)
     }
 }
 
-fn watches(encoder: &mut DescriptorEncoder<'_>, all: &[(Target, Arc<Seen>)]) -> std::fmt::Result {
+fn encode_watch_metrics(
+    encoder: &mut DescriptorEncoder<'_>,
+    all: &[(RequestLabels, Arc<RequestSeries>)],
+) -> std::fmt::Result {
     let (name, help) = ("apiserver_longrunning_requests", "Number of active long-running requests");
     let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
-    for (target, seen) in
-        all.iter().filter(|(target, seen)| target.is_watch() || seen.running.load(Relaxed) != 0)
+    for (target, series) in
+        all.iter().filter(|(target, series)| target.is_watch() || series.long_running.load(Relaxed) != 0)
     {
-        ConstGauge::new(seen.running.load(Relaxed)).encode(family.encode_family(&target.labels())?)?;
+        ConstGauge::new(series.long_running.load(Relaxed)).encode(family.encode_family(&target.labels())?)?;
     }
-    // Watches of a kind, whatever they are limited to.
-    let mut kinds: BTreeMap<[(&str, &str); 3], Vec<&Spread>> = BTreeMap::new();
-    for (target, seen) in all.iter().filter(|(target, _)| target.is_watch()) {
+    // Group watches by resource, regardless of scope.
+    let mut kinds: BTreeMap<[(&str, &str); 3], Vec<&AtomicHistogram>> = BTreeMap::new();
+    for (target, series) in all.iter().filter(|(target, _)| target.is_watch()) {
         let [_, _, group, version, resource, ..] = target.labels();
-        kinds.entry([group, version, resource]).or_default().push(&seen.events);
+        kinds.entry([group, version, resource]).or_default().push(&series.events);
     }
     let (name, help) = ("apiserver_watch_events", "Number of events sent in watch clients");
     let mut family = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
@@ -219,7 +228,7 @@ fn watches(encoder: &mut DescriptorEncoder<'_>, all: &[(Target, Arc<Seen>)]) -> 
     let (name, help) = ("apiserver_watch_events_sizes", "Watch event size distribution in bytes");
     let mut family = encoder.encode_descriptor(name, help, None, MetricType::Histogram)?;
     for (labels, events) in &kinds {
-        Spread::sum(events.iter().copied()).encode(family.encode_family(labels)?)?;
+        AtomicHistogram::merge_event_sizes(events.iter().copied()).encode(family.encode_family(labels)?)?;
     }
     Ok(())
 }

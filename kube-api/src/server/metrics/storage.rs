@@ -1,11 +1,11 @@
-//! How much is stored and cached, looked up whenever somebody reads.
+//! Object count and watch cache metrics, computed on each scrape.
 
 use std::sync::Arc;
 
 use kube_api_schema::nesting;
 use kube_api_schema::object::meta;
-use kube_api_schema::pointer::Reach;
-use kube_api_storage::cache::{Cache, Sizes};
+use kube_api_schema::pointer::ValueExt;
+use kube_api_storage::cache::{CacheStats, WatchCache};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::MetricType;
@@ -15,21 +15,23 @@ use serde_json::Value;
 
 use crate::registry::Registry;
 
-/// See the module.
+/// Collects the object count, watch cache and APIService availability metrics.
 #[derive(Debug)]
-pub(super) struct Storage(pub(super) Arc<Registry>);
+pub(super) struct StorageCollector(pub(super) Arc<Registry>);
 
-/// Name, help and value.
-type Line<N> = (&'static str, &'static str, fn(&Sizes) -> N);
+/// A metric definition: name, help text and value getter.
+type MetricDef<N> = (&'static str, &'static str, fn(&CacheStats) -> N);
 
-fn number(size: usize) -> i64 {
+fn saturating_i64(size: usize) -> i64 {
     i64::try_from(size).unwrap_or(i64::MAX)
 }
 
-const GAUGES: [Line<i64>; 5] = [
-    ("apiserver_resource_objects", "Number of stored objects split by kind", |sizes| number(sizes.objects)),
+const GAUGES: [MetricDef<i64>; 5] = [
+    ("apiserver_resource_objects", "Number of stored objects split by kind", |sizes| {
+        saturating_i64(sizes.objects)
+    }),
     ("apiserver_resource_size_estimate_bytes", "Size of stored objects, as clients read them", |sizes| {
-        number(sizes.bytes)
+        saturating_i64(sizes.bytes)
     }),
     ("apiserver_watch_cache_resource_version", "Current resource version of watch cache", |sizes| {
         sizes.revision
@@ -37,34 +39,36 @@ const GAUGES: [Line<i64>; 5] = [
     (
         "apiserver_watch_cache_history_bytes",
         "Recent changes that a watch can start from, in bytes",
-        |sizes| number(sizes.history),
+        |sizes| saturating_i64(sizes.history),
     ),
-    ("apiserver_watch_cache_watchers", "Watches that are open", |sizes| number(sizes.watchers)),
+    ("apiserver_watch_cache_watchers", "Watches that are open", |sizes| saturating_i64(sizes.watchers)),
 ];
 
-const COUNTERS: [Line<u64>; 5] = [
+const COUNTERS: [MetricDef<u64>; 5] = [
     ("apiserver_watch_cache_events_received", "Events received in watch cache", |sizes| sizes.counts.changes),
     ("apiserver_watch_cache_events_dispatched", "Events dispatched in watch cache", |sizes| {
         sizes.counts.changes
     }),
     ("apiserver_watch_cache_initializations", "Watch cache initializations", |sizes| sizes.counts.lists),
-    ("apiserver_init_events", "Events that watches began with", |sizes| sizes.counts.initial),
-    ("apiserver_terminated_watchers", "Watchers closed due to unresponsiveness", |sizes| sizes.counts.cut),
+    ("apiserver_init_events", "Events that watches began with", |sizes| sizes.counts.initial_events),
+    ("apiserver_terminated_watchers", "Watchers closed due to unresponsiveness", |sizes| {
+        sizes.counts.terminated_watchers
+    }),
 ];
 
-/// Group and plural of a resource with its cache.
-type Cached<'c> = (&'c str, &'c str, &'c Cache);
+/// A resource's group, plural and watch cache.
+type ResourceCache<'c> = (&'c str, &'c str, &'c WatchCache);
 
-fn labels<'c>((group, plural, _): &Cached<'c>) -> [(&'static str, &'c str); 2] {
+fn labels<'c>((group, plural, _): &ResourceCache<'c>) -> [(&'static str, &'c str); 2] {
     [("group", *group), ("resource", *plural)]
 }
 
-impl Collector for Storage {
+impl Collector for StorageCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> std::fmt::Result {
         let catalog = self.0.catalog();
-        let mut all: Vec<Cached<'_>> = catalog.caches().collect();
+        let mut all: Vec<ResourceCache<'_>> = catalog.caches().collect();
         all.sort_unstable_by_key(|(group, plural, _)| (*group, *plural));
-        let sizes: Vec<Sizes> = all.iter().map(|(.., cache)| cache.sizes()).collect();
+        let sizes: Vec<CacheStats> = all.iter().map(|(.., cache)| cache.stats()).collect();
         for (name, help, read) in GAUGES {
             let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
             for (cached, sizes) in all.iter().zip(&sizes) {
@@ -81,7 +85,7 @@ impl Collector for Storage {
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
         for ((group, plural, _), sizes) in all.iter().zip(&sizes) {
             let resource = if group.is_empty() { (*plural).to_owned() } else { format!("{plural}.{group}") };
-            ConstGauge::new(number(sizes.objects))
+            ConstGauge::new(saturating_i64(sizes.objects))
                 .encode(family.encode_family(&[("resource", resource)])?)?;
         }
         let (name, help) = (
@@ -89,25 +93,25 @@ impl Collector for Storage {
             "Recent changes that are kept in other formats than JSON, in bytes",
         );
         let family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
-        ConstGauge::new(number(self.0.frames.bytes())).encode(family)?;
-        waits(&mut encoder, &all)?;
-        self.unavailable(&mut encoder)
+        ConstGauge::new(saturating_i64(self.0.frames.bytes())).encode(family)?;
+        encode_cache_waits(&mut encoder, &all)?;
+        self.encode_unavailable_apiservices(&mut encoder)
     }
 }
 
-/// What waits for watchers, and how long readers do.
-fn waits(encoder: &mut DescriptorEncoder<'_>, all: &[Cached<'_>]) -> std::fmt::Result {
+/// Encodes the bytes queued for watchers, and the time that reads wait for a fresh cache.
+fn encode_cache_waits(encoder: &mut DescriptorEncoder<'_>, all: &[ResourceCache<'_>]) -> std::fmt::Result {
     let (name, help) = ("apiserver_watch_cache_queue_bytes", "Changes that wait for watchers, in bytes");
     let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
     for cached in all {
-        let (queued, _) = cached.2.waits();
-        ConstGauge::new(number(queued)).encode(family.encode_family(&labels(cached))?)?;
+        let (queued, _) = cached.2.wait_metrics();
+        ConstGauge::new(saturating_i64(queued)).encode(family.encode_family(&labels(cached))?)?;
     }
     let (name, help) =
         ("apiserver_watch_cache_read_wait_seconds", "Time spent waiting for a watch cache to become fresh");
     let mut family = encoder.encode_descriptor(name, help, None, MetricType::Histogram)?;
     for cached in all {
-        let (_, waits) = cached.2.waits();
+        let (_, waits) = cached.2.wait_metrics();
         if waits.count() > 0 {
             waits.encode(family.encode_family(&labels(cached))?)?;
         }
@@ -115,24 +119,25 @@ fn waits(encoder: &mut DescriptorEncoder<'_>, all: &[Cached<'_>]) -> std::fmt::R
     Ok(())
 }
 
-impl Storage {
-    /// Which API services have nobody to answer.
-    fn unavailable(&self, encoder: &mut DescriptorEncoder<'_>) -> std::fmt::Result {
+impl StorageCollector {
+    /// Encodes the availability of each APIService.
+    fn encode_unavailable_apiservices(&self, encoder: &mut DescriptorEncoder<'_>) -> std::fmt::Result {
         let (name, help) = (
             "aggregator_unavailable_apiservice",
             "Gauge of APIServices which are marked as unavailable broken down by APIService name",
         );
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
-        let Some((cache, filter)) = self.0.source(("apiregistration.k8s.io", "apiservices")) else {
+        let Some((cache, filter)) = self.0.watch_source(("apiregistration.k8s.io", "apiservices")) else {
             return Ok(());
         };
         for entry in cache.list(&filter, 0).1 {
             let Ok(service) = nesting::parse(&entry.bytes()) else { continue };
             let conditions = service.at("/status/conditions").and_then(Value::as_array);
-            let is_gone = |one: &Value| one["type"] == "Available" && one["status"] == "False";
-            let gone = conditions.into_iter().flatten().any(is_gone);
+            let is_unavailable =
+                |condition: &Value| condition["type"] == "Available" && condition["status"] == "False";
+            let unavailable = conditions.into_iter().flatten().any(is_unavailable);
             let labels = [("name", meta(&service, "name"))];
-            ConstGauge::new(i64::from(gone)).encode(family.encode_family(&labels)?)?;
+            ConstGauge::new(i64::from(unavailable)).encode(family.encode_family(&labels)?)?;
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! A store whose calls are counted, under upstream's names for those to etcd.
+//! Store request metrics, under the names of upstream's etcd metrics.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use kube_api_storage::metrics::spread::{MICRO, SECONDS, Spread};
+use kube_api_storage::metrics::histogram::{AtomicHistogram, MICROSECOND_SCALE, REQUEST_DURATION_BUCKETS};
 use kube_store::{
     KeyRange, LeaseRequest, LeaseResponse, Op, RangeRequest, RangeResponse, Result, Revision, Store,
     StoreStatus, TxnRequest, TxnResponse, WatchRequest, WatchStream,
@@ -19,83 +19,86 @@ use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use tokio::time::Instant;
 
-/// Counts what goes to another store.
+/// A store wrapper that records request metrics.
 #[derive(Debug)]
 pub(crate) struct MeasuredStore {
     inner: Arc<dyn Store>,
-    calls: Calls,
+    metrics: StoreMetrics,
 }
 
-/// What a call does.
+/// The values of the `operation` label.
 const OPERATIONS: [&str; 5] = ["get", "list", "create", "update", "delete"];
 
-/// Calls by resource: group and plural as keys have them; and how many bytes the store had on disk when it was asked last, which every look at
-/// the server's health does.
+/// Store request metrics by `group/plural` key prefix, and the store's size on disk as of the last status
+/// call. Every health check makes such a call.
 #[derive(Debug, Default, Clone)]
-pub(crate) struct Calls(Arc<RwLock<HashMap<Box<str>, Arc<OfResource>>>>, Arc<AtomicU64>);
+pub(crate) struct StoreMetrics(Arc<RwLock<HashMap<Box<str>, Arc<ResourceMetrics>>>>, Arc<AtomicU64>);
 
-/// One for each operation.
-type OfResource = [Call; OPERATIONS.len()];
+/// The metrics of one resource, indexed by operation.
+type ResourceMetrics = [OperationMetrics; OPERATIONS.len()];
 
 #[derive(Debug)]
-struct Call {
-    durations: Spread,
+struct OperationMetrics {
+    durations: AtomicHistogram,
     errors: AtomicU64,
 }
 
-/// `apps/deployments` of a key that is an object's; everything else is one thing.
-fn resource(key: &[u8]) -> &str {
+/// Returns the resource of an object key, such as `apps/deployments`, or `other` for any other key.
+fn resource_of_key(key: &[u8]) -> &str {
     let rest = key.strip_prefix(b"/registry/").and_then(|rest| std::str::from_utf8(rest).ok());
     let end = |rest: &str| rest.match_indices('/').nth(1).map(|(at, _)| at);
     rest.and_then(|rest| rest.get(..end(rest)?)).unwrap_or("other")
 }
 
-impl Calls {
-    fn of(&self, resource: &str) -> Arc<OfResource> {
+impl StoreMetrics {
+    fn for_resource(&self, resource: &str) -> Arc<ResourceMetrics> {
         if let Some(calls) = self.0.read().get(resource) {
             return Arc::clone(calls);
         }
         let new = || {
-            OPERATIONS.map(|_| Call { durations: Spread::new(SECONDS, MICRO), errors: AtomicU64::default() })
+            OPERATIONS.map(|_| OperationMetrics {
+                durations: AtomicHistogram::new(REQUEST_DURATION_BUCKETS, MICROSECOND_SCALE),
+                errors: AtomicU64::default(),
+            })
         };
         Arc::clone(self.0.write().entry(resource.into()).or_insert_with(|| Arc::new(new())))
     }
 
-    /// Forgets the resources that do not stay; `stays` gets a group and a plural.
-    pub(super) fn retain(&self, stays: impl Fn(&str, &str) -> bool) {
+    /// Drops the series of resources for which `should_keep(group, plural)` returns `false`.
+    pub(super) fn retain(&self, should_keep: impl Fn(&str, &str) -> bool) {
         self.0.write().retain(|resource, _| match resource.split_once('/') {
-            Some((group, plural)) => stays(group, plural),
+            Some((group, plural)) => should_keep(group, plural),
             None => true,
         });
     }
 
-    async fn count<T>(
+    async fn measure<T>(
         &self,
         key: &[u8],
         operation: usize,
         call: impl Future<Output = Result<T>>,
     ) -> Result<T> {
         let started = Instant::now();
-        let answer = call.await;
-        let calls = self.of(resource(key));
+        let result = call.await;
+        let calls = self.for_resource(resource_of_key(key));
         if let Some(call) = calls.get(operation) {
             call.durations.observe(started.elapsed().as_secs_f64());
-            call.errors.fetch_add(u64::from(answer.is_err()), Relaxed);
+            call.errors.fetch_add(u64::from(result.is_err()), Relaxed);
         }
-        answer
+        result
     }
 }
 
 impl MeasuredStore {
-    /// The store and what is counted of it.
-    pub(crate) fn over(inner: Arc<dyn Store>) -> (Arc<dyn Store>, Calls) {
-        let calls = Calls::default();
-        (Arc::new(Self { inner, calls: calls.clone() }), calls)
+    /// Wraps a store, and returns the wrapper with its metrics.
+    pub(crate) fn wrap(inner: Arc<dyn Store>) -> (Arc<dyn Store>, StoreMetrics) {
+        let calls = StoreMetrics::default();
+        (Arc::new(Self { inner, metrics: calls.clone() }), calls)
     }
 }
 
-/// What a transaction does, by the first thing that it changes.
-fn operation(request: &TxnRequest) -> (Bytes, usize) {
+/// Classifies a transaction by its first write. Returns the key and the index into `OPERATIONS`.
+fn classify_txn(request: &TxnRequest) -> (Bytes, usize) {
     let is_new = || {
         let absent = |compare: &kube_store::Compare| {
             matches!(
@@ -120,12 +123,12 @@ impl Store for MeasuredStore {
     async fn range(&self, request: RangeRequest) -> Result<RangeResponse> {
         let key = request.range.start();
         let operation = usize::from(!matches!(request.range, KeyRange::Key(_)));
-        self.calls.count(&key, operation, self.inner.range(request)).await
+        self.metrics.measure(&key, operation, self.inner.range(request)).await
     }
 
     async fn txn(&self, request: TxnRequest) -> Result<TxnResponse> {
-        let (key, operation) = operation(&request);
-        self.calls.count(&key, operation, self.inner.txn(request)).await
+        let (key, operation) = classify_txn(&request);
+        self.metrics.measure(&key, operation, self.inner.txn(request)).await
     }
 
     async fn watch(&self, request: WatchRequest) -> Result<WatchStream> {
@@ -150,35 +153,35 @@ impl Store for MeasuredStore {
 
     async fn status(&self) -> Result<StoreStatus> {
         let status = self.inner.status().await;
-        status.inspect(|status| self.calls.1.store(status.bytes_on_disk, Relaxed))
+        status.inspect(|status| self.metrics.1.store(status.bytes_on_disk, Relaxed))
     }
 }
 
-/// Name, help and value.
-type Line = (&'static str, &'static str, fn(&Call) -> u64);
+/// A counter definition: name, help text and value getter.
+type CounterDef = (&'static str, &'static str, fn(&OperationMetrics) -> u64);
 
-impl Collector for Calls {
+impl Collector for StoreMetrics {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> std::fmt::Result {
-        let mut all: Vec<(Box<str>, Arc<OfResource>)> =
+        let mut all: Vec<(Box<str>, Arc<ResourceMetrics>)> =
             self.0.read().iter().map(|(resource, calls)| (resource.clone(), Arc::clone(calls))).collect();
         all.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
-        let made = || {
+        let observed = || {
             let each = |(resource, calls)| {
                 OPERATIONS.iter().zip(calls).map(move |(name, call)| (resource, *name, call))
             };
             let all = all.iter().map(|(resource, calls)| (&**resource, &**calls)).flat_map(each);
-            all.filter(|(_, _, call): &(&str, &str, &Call)| call.durations.count() > 0)
+            all.filter(|(_, _, call): &(&str, &str, &OperationMetrics)| call.durations.count() > 0)
         };
         let (name, help) = (
             "etcd_request_duration_seconds",
             "Etcd request latency in seconds for each operation and object type",
         );
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Histogram)?;
-        for (resource, operation, call) in made() {
+        for (resource, operation, call) in observed() {
             let labels = [("operation", operation), ("type", resource)];
             call.durations.encode(family.encode_family(&labels)?)?;
         }
-        let lines: [Line; 2] = [
+        let lines: [CounterDef; 2] = [
             ("etcd_requests", "Etcd request counts for each operation and object type", |call| {
                 call.durations.count()
             }),
@@ -190,7 +193,7 @@ impl Collector for Calls {
         ];
         for (name, help, read) in lines {
             let mut family = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
-            for (resource, operation, call) in made() {
+            for (resource, operation, call) in observed() {
                 let labels = [("operation", operation), ("type", resource)];
                 ConstCounter::new(read(call)).encode(family.encode_family(&labels)?)?;
             }
@@ -212,8 +215,8 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn calls_are_counted_by_what_they_are_about() {
-        let (store, calls) = MeasuredStore::over(Arc::new(MemoryStore::new()));
+    async fn store_metrics_are_labeled_by_operation_and_resource() {
+        let (store, calls) = MeasuredStore::wrap(Arc::new(MemoryStore::new()));
         let key = "/registry/apps/deployments/a/b";
         store.create_if_absent(key, "1").await.unwrap();
         store.put(key, "2").await.unwrap();

@@ -1,30 +1,30 @@
-//! Where on an agent a request to a part of a pod goes.
+//! Maps pod subresource requests to kubelet API paths.
 
 use std::fmt::Write;
 
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::field::FieldError;
 use kube_api_schema::object::text;
-use kube_api_schema::pointer::Reach;
+use kube_api_schema::pointer::ValueExt;
 use kube_api_storage::request::{Query, RequestInfo};
 use serde_json::Value;
 
-/// The path and the query on the agent.
-pub(super) fn agent_path(info: &RequestInfo, pod: &Value, query: &Query<'_>) -> Result<String> {
+/// Returns the kubelet path and query for a request.
+pub(super) fn kubelet_path(info: &RequestInfo, pod: &Value, query: &Query<'_>) -> Result<String> {
     let (namespace, name) = (&info.namespace, &info.name);
     if info.subresource == "portforward" {
         let ports = query.all("ports").collect::<Vec<_>>().join(",");
         let mut path = format!("/portForward/{namespace}/{name}");
         if !ports.is_empty() {
             path.push_str("?port=");
-            escape(&ports, &mut path);
+            percent_encode(&ports, &mut path);
         }
         return Ok(path);
     }
-    let container = container(pod, name, query.text("container"))?;
+    let container = resolve_container(pod, name, query.text("container"))?;
     match info.subresource.as_str() {
         "log" => {
-            check_log(name, query)?;
+            validate_log_options(name, query)?;
             let names = [
                 "follow",
                 "previous",
@@ -42,18 +42,18 @@ pub(super) fn agent_path(info: &RequestInfo, pod: &Value, query: &Query<'_>) -> 
                 return Err(Error::bad_request("you must specify at least one command for the container"));
             }
             let path = format!("/{session}/{namespace}/{name}/{container}");
-            // The agent's own parameters differ in name from the API's.
+            // The kubelet's parameter names differ from the API's.
             let mut path = path + "?";
-            for (ours, theirs) in
+            for (api_name, kubelet_name) in
                 [("stdin", "input"), ("stdout", "output"), ("stderr", "error"), ("tty", "tty")]
             {
-                if query.flag(ours) {
-                    path.push_str(&format!("{theirs}=1&"));
+                if query.flag(api_name) {
+                    path.push_str(&format!("{kubelet_name}=1&"));
                 }
             }
             for command in query.all("command") {
                 path.push_str("command=");
-                escape(command, &mut path);
+                percent_encode(command, &mut path);
                 path.push('&');
             }
             Ok(path.trim_end_matches(['&', '?']).to_owned())
@@ -61,14 +61,14 @@ pub(super) fn agent_path(info: &RequestInfo, pod: &Value, query: &Query<'_>) -> 
     }
 }
 
-fn check_log(pod: &str, query: &Query<'_>) -> Result<()> {
+fn validate_log_options(pod: &str, query: &Query<'_>) -> Result<()> {
     let mut errors = Vec::new();
-    for (name, least, bound) in
+    for (name, min, bound) in
         [("tailLines", 0, "or equal to 0"), ("limitBytes", 1, "0"), ("sinceSeconds", 1, "0")]
     {
-        let wrong = query.number(name)?.filter(|number| *number < least);
+        let invalid = query.number(name)?.filter(|number| *number < min);
         errors.extend(
-            wrong.map(|number| FieldError::invalid(name, number, format!("must be greater than {bound}"))),
+            invalid.map(|number| FieldError::invalid(name, number, format!("must be greater than {bound}"))),
         );
     }
     if errors.is_empty() {
@@ -89,36 +89,36 @@ fn with_query(mut path: String, query: &Query<'_>, names: &[&str]) -> String {
             path.push(separator);
             path.push_str(name);
             path.push('=');
-            escape(value, &mut path);
+            percent_encode(value, &mut path);
             separator = '&';
         }
     }
     path
 }
 
-fn escape(text: &str, out: &mut String) {
+fn percent_encode(text: &str, out: &mut String) {
     for byte in text.bytes() {
         if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
             out.push(char::from(byte));
         } else {
-            // Writing to a String does not fail.
+            // Writing to a `String` cannot fail.
             let _ = write!(out, "%{byte:02X}");
         }
     }
 }
 
-/// The container meant: the one named, the annotated default, or the only one.
-fn container(pod: &Value, pod_name: &str, asked: &str) -> Result<String> {
+/// Resolves the target container: the requested one, the annotated default, or the pod's only container.
+fn resolve_container(pod: &Value, pod_name: &str, requested: &str) -> Result<String> {
     let lists = ["containers", "initContainers", "ephemeralContainers"];
     let names_of = |list: &str| -> Vec<&str> {
         let containers = pod.at(&format!("/spec/{list}")).and_then(Value::as_array);
         containers.into_iter().flatten().filter_map(|c| c["name"].as_str()).collect()
     };
-    if !asked.is_empty() {
-        if lists.iter().any(|list| names_of(list).contains(&asked)) {
-            return Ok(asked.to_owned());
+    if !requested.is_empty() {
+        if lists.iter().any(|list| names_of(list).contains(&requested)) {
+            return Ok(requested.to_owned());
         }
-        return Err(Error::bad_request(format!("container {asked} is not valid for pod {pod_name}")));
+        return Err(Error::bad_request(format!("container {requested} is not valid for pod {pod_name}")));
     }
     let annotated = text(pod, "/metadata/annotations/kubectl.kubernetes.io~1default-container");
     let containers = names_of("containers");
@@ -149,7 +149,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parameters_have_the_agent_s_names() {
+    fn kubelet_path_translates_query_parameters() {
         let pod = json!({"spec": {"containers": [{"name": "c"}]}});
         let cases = [
             ("portforward", "", "/portForward/n/p"),
@@ -161,7 +161,7 @@ mod tests {
         for (part, query, expected) in cases {
             let info =
                 RequestInfo::parse(&Method::GET, &format!("/api/v1/namespaces/n/pods/p/{part}"), query);
-            let path = agent_path(&info.unwrap(), &pod, &Query::parse(query));
+            let path = kubelet_path(&info.unwrap(), &pod, &Query::parse(query));
             assert_eq!(path.unwrap(), expected, "{part} {query}");
         }
     }

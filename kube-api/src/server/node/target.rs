@@ -1,22 +1,22 @@
-//! What `NAME`, `NAME:PORT` and `SCHEME:NAME:PORT` mean in the address of a proxy.
+//! Parses the `NAME`, `NAME:PORT` and `SCHEME:NAME:PORT` forms in a proxy URL.
 
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::{meta, text};
-use kube_api_schema::pointer::Reach;
+use kube_api_schema::pointer::ValueExt;
 use serde_json::Value;
 
-/// Something that a request is passed on to.
+/// The scheme, name and port of a proxy target.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Target<'t> {
+pub(super) struct ProxyTarget<'t> {
     pub(super) tls: bool,
     pub(super) name: &'t str,
-    /// A number or a name; may be empty.
+    /// A port number or name. May be empty.
     pub(super) port: &'t str,
 }
 
-impl<'t> Target<'t> {
-    /// `what` is the kind of thing, for the refusal.
-    pub(super) fn parse(id: &'t str, what: &str) -> Result<Self> {
+impl<'t> ProxyTarget<'t> {
+    /// Parses a proxy target. `resource` names its kind in the error message.
+    pub(super) fn parse(id: &'t str, resource: &str) -> Result<Self> {
         let parts: Vec<&str> = id.split(':').collect();
         let (scheme, name, port) = match parts.as_slice() {
             [name] => ("", *name, ""),
@@ -25,30 +25,30 @@ impl<'t> Target<'t> {
             _ => ("", "", ""),
         };
         if name.is_empty() || !matches!(scheme, "" | "http" | "https") {
-            return Err(Error::bad_request(format!("invalid {what} request {id:?}")));
+            return Err(Error::bad_request(format!("invalid {resource} request {id:?}")));
         }
         Ok(Self { tls: scheme == "https", name, port })
     }
 
-    /// The port as a number; without one that of the scheme.
-    pub(super) fn number(&self, port: &str) -> Result<u16> {
-        let usual = if self.tls { 443 } else { 80 };
+    /// Parses a port number, defaulting to the scheme's port if it is empty.
+    pub(super) fn port_number(&self, port: &str) -> Result<u16> {
+        let default_port = if self.tls { 443 } else { 80 };
         if port.is_empty() {
-            return Ok(usual);
+            return Ok(default_port);
         }
         let unknown = || Error::Unavailable(format!("error trying to reach service: unknown port {port:?}"));
         port.parse().ok().filter(|port| *port > 0).ok_or_else(unknown)
     }
 }
 
-/// The first port that a pod's containers name.
+/// Returns the first container port that a pod declares.
 pub(super) fn first_port(pod: &Value) -> String {
     let containers = pod.at("/spec/containers").and_then(Value::as_array).into_iter().flatten();
     let mut ports = containers.filter_map(|container| container.at("/ports/0/containerPort")?.as_u64());
     ports.next().map(|port| port.to_string()).unwrap_or_default()
 }
 
-/// The name of the port that a service has under a number or name.
+/// Resolves a Service port number to the port's name. A name is returned unchanged.
 pub(super) fn port_name(service: &Value, port: &str) -> Result<String> {
     let Ok(number) = port.parse::<u64>() else { return Ok(port.to_owned()) };
     let ports = service.at("/spec/ports").and_then(Value::as_array);
@@ -59,13 +59,13 @@ pub(super) fn port_name(service: &Value, port: &str) -> Result<String> {
     })
 }
 
-/// The pods behind a port of this name, as their names, and the addresses and ports where they listen.
-pub(super) fn endpoints(endpoints: &Value, port: &str) -> Vec<(String, String, u16)> {
+/// Returns the pod name, IP and port number of each endpoint behind a named port.
+pub(super) fn pod_endpoints(endpoints: &Value, port: &str) -> Vec<(String, String, u16)> {
     let list = |of: &Value, key: &str| of.get(key).and_then(Value::as_array).cloned().unwrap_or_default();
     let mut found = Vec::new();
     for subset in list(endpoints, "subsets") {
         let ports = list(&subset, "ports");
-        let number = ports.iter().find(|known| text(known, "/name") == port);
+        let number = ports.iter().find(|candidate| text(candidate, "/name") == port);
         let number = number.and_then(|port| u16::try_from(port["port"].as_u64()?).ok());
         let Some(number) = number else { continue };
         for address in list(&subset, "addresses").iter().filter(|a| text(a, "/targetRef/kind") == "Pod") {
@@ -83,8 +83,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_come_with_schemes_and_ports() {
-        let target = |tls, name, port| Target { tls, name, port };
+    fn proxy_target_parses_scheme_name_and_port() {
+        let target = |tls, name, port| ProxyTarget { tls, name, port };
         for (id, expected) in [
             ("a", target(false, "a", "")),
             ("a:http", target(false, "a", "http")),
@@ -92,18 +92,18 @@ mod tests {
             ("https:a:", target(true, "a", "")),
             ("http:a:80", target(false, "a", "80")),
         ] {
-            assert_eq!(Target::parse(id, "pod").unwrap(), expected, "{id}");
+            assert_eq!(ProxyTarget::parse(id, "pod").unwrap(), expected, "{id}");
         }
         for id in ["", ":80", "ftp:a:1", "a:b:c:d"] {
-            let error = Target::parse(id, "pod").unwrap_err();
+            let error = ProxyTarget::parse(id, "pod").unwrap_err();
             assert_eq!(error.to_string(), format!("invalid pod request {id:?}"));
         }
-        assert_eq!(target(true, "a", "").number("").unwrap(), 443);
-        assert_eq!(target(true, "a", "").number("0").unwrap_err().code(), 503);
+        assert_eq!(target(true, "a", "").port_number("").unwrap(), 443);
+        assert_eq!(target(true, "a", "").port_number("0").unwrap_err().code(), 503);
     }
 
     #[test]
-    fn a_service_is_reached_by_the_name_of_its_port() {
+    fn service_proxy_resolves_port_name_to_pod_endpoints() {
         let service = json!({"metadata": {"name": "s"}, "spec": {"ports": [{"port": 80, "name": "web"}, {"port": 81}]}});
         assert_eq!(port_name(&service, "80").unwrap(), "web");
         assert_eq!(port_name(&service, "81").unwrap(), "");
@@ -113,7 +113,7 @@ mod tests {
         let pod = |name: &str, ip: &str| json!({"ip": ip, "targetRef": {"kind": "Pod", "name": name}});
         let subset = json!({"addresses": [pod("p", "10.0.0.1"), {"ip": "10.0.0.2"}], "ports": [{"port": 8080, "name": "web"}]});
         let known = json!({"subsets": [subset]});
-        assert_eq!(endpoints(&known, "web"), [("p".to_owned(), "10.0.0.1".to_owned(), 8080)]);
-        assert!(endpoints(&known, "").is_empty());
+        assert_eq!(pod_endpoints(&known, "web"), [("p".to_owned(), "10.0.0.1".to_owned(), 8080)]);
+        assert!(pod_endpoints(&known, "").is_empty());
     }
 }

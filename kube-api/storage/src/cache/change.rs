@@ -1,4 +1,4 @@
-//! Changes in the cache.
+//! Object changes in the watch cache, and the watch events made from them.
 
 use std::sync::{Arc, OnceLock};
 
@@ -6,9 +6,9 @@ use bytes::Bytes;
 use kube_api_schema::error::{Error, Result};
 use kube_store::{Event, EventKind, KeyValue, Revision};
 
-use super::entry::Entry;
+use super::entry::CacheEntry;
 
-/// What happened to an object, as a watcher sees it.
+/// The type of a watch event: `ADDED`, `MODIFIED` or `DELETED`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum ChangeKind {
     Added,
@@ -34,71 +34,78 @@ impl ChangeKind {
     }
 }
 
-/// What watchers are told of an object, shared by all who are told the same.
+/// A watch event, shared by all watchers that receive it so that it is encoded only once.
 #[derive(Debug)]
-pub struct Told {
+pub struct SharedWatchEvent {
     pub kind: ChangeKind,
-    pub entry: Arc<Entry>,
-    line: OnceLock<Bytes>,
+    pub entry: Arc<CacheEntry>,
+    json_line: OnceLock<Bytes>,
 }
 
-impl Told {
-    pub fn new(kind: ChangeKind, entry: Arc<Entry>) -> Self {
-        Self { kind, entry, line: OnceLock::new() }
+impl SharedWatchEvent {
+    pub fn new(kind: ChangeKind, entry: Arc<CacheEntry>) -> Self {
+        Self { kind, entry, json_line: OnceLock::new() }
     }
 
-    /// The line of a watch in JSON.
-    pub fn line(&self) -> Bytes {
-        self.line.get_or_init(|| self.entry.object().between(self.kind.prefix(), b"}\n")).clone()
+    /// Returns the event as one line of a JSON watch stream.
+    pub fn json_line(&self) -> Bytes {
+        self.json_line.get_or_init(|| self.entry.object().with_affixes(self.kind.prefix(), b"}\n")).clone()
     }
 }
 
-/// A change of one object.
+/// A change of one object in the watch cache.
 #[derive(Debug, Clone)]
-pub struct Change {
+pub struct ObjectChange {
     pub revision: Revision,
     pub kind: ChangeKind,
-    /// The object after it; for a deletion its last state with the revision of the deletion.
-    pub entry: Arc<Entry>,
-    pub(crate) previous: Option<Arc<Entry>>,
+    /// The object after the change. For a delete, its last state with the revision of the delete.
+    pub entry: Arc<CacheEntry>,
+    pub(crate) previous: Option<Arc<CacheEntry>>,
 }
 
-impl Change {
-    /// The change that an event of the store is; none if it is about something that cannot be `read`.
-    pub(super) fn of(
+impl ObjectChange {
+    /// Builds a change from a store event. Returns `None` if `read` cannot decode the object, or a deleted
+    /// object was not cached.
+    pub(super) fn from_event(
         event: Event,
         revision: Revision,
-        previous: Option<Arc<Entry>>,
-        read: impl Fn(KeyValue) -> Option<Arc<Entry>>,
+        previous: Option<Arc<CacheEntry>>,
+        read: impl Fn(KeyValue) -> Option<Arc<CacheEntry>>,
     ) -> Option<Self> {
         let put = || read(KeyValue { mod_revision: revision, ..event.kv });
         let (kind, entry) = match (event.kind, &previous) {
-            (EventKind::Delete, last) => (ChangeKind::Deleted, Arc::new(last.as_ref()?.redated(revision))),
+            (EventKind::Delete, last) => {
+                (ChangeKind::Deleted, Arc::new(last.as_ref()?.with_revision(revision)))
+            }
             (EventKind::Put, None) => (ChangeKind::Added, put()?),
             (EventKind::Put, Some(_)) => (ChangeKind::Modified, put()?),
         };
         Some(Self { revision, kind, entry, previous })
     }
 
-    /// The same by what the store says of the object before it.
-    pub(super) fn told_by(
+    /// Builds a change from a store event, taking the previous object from the event's `prev` instead of the cache.
+    pub(super) fn from_event_with_prev(
         mut event: Event,
         revision: Revision,
-        read: impl Fn(KeyValue) -> Option<Arc<Entry>>,
+        read: impl Fn(KeyValue) -> Option<Arc<CacheEntry>>,
     ) -> Result<Option<Self>> {
         let is_new = event.kind == EventKind::Put && event.kv.version == 1;
         let previous = event.prev.take().and_then(&read);
         if previous.is_none() && !is_new {
             return Err(Error::Expired(format!("what revision {revision} replaced is gone or unreadable")));
         }
-        Ok(Self::of(event, revision, previous, read))
+        Ok(Self::from_event(event, revision, previous, read))
     }
 
-    /// What somebody gets who sees it as `view`. An object that leaves a filter is reported as it was when it was last inside, with the
-    /// revision of the change.
-    pub(super) fn told(&self, view: ChangeKind) -> Arc<Told> {
-        let left = view == ChangeKind::Deleted && self.kind != ChangeKind::Deleted;
-        let entry = self.previous.as_ref().filter(|_| left).map(|last| Arc::new(last.redated(self.revision)));
-        Arc::new(Told::new(view, entry.unwrap_or_else(|| Arc::clone(&self.entry))))
+    /// Builds the watch event for a watcher that sees this change as `view`. An object that stops matching a
+    /// filter is reported in its last matching state, with the revision of the change.
+    pub(super) fn to_watch_event(&self, view: ChangeKind) -> Arc<SharedWatchEvent> {
+        let left_filter = view == ChangeKind::Deleted && self.kind != ChangeKind::Deleted;
+        let entry = self
+            .previous
+            .as_ref()
+            .filter(|_| left_filter)
+            .map(|last| Arc::new(last.with_revision(self.revision)));
+        Arc::new(SharedWatchEvent::new(view, entry.unwrap_or_else(|| Arc::clone(&self.entry))))
     }
 }

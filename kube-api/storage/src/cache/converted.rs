@@ -1,8 +1,9 @@
-//! The objects of a watch cache in another version, for kinds whose versions only a converter knows.
+//! A watch cache in another API version, for kinds that need a converter such as a conversion webhook.
 //!
-//! A task follows the first cache. What changed goes to the converter together, in the order in which it changed, and shows when it comes back;
-//! the first cache goes on meanwhile, and forgets this one if it stays too far behind. As long as the converter fails, whoever waits for news gets its
-//! error, and makes the task try again at once. An object that did not change is not converted again.
+//! A task watches the source cache and converts changes in batches, in order. They become visible once
+//! converted. The source cache does not wait, and terminates this watch if it falls too far behind. While the
+//! converter fails, readers that wait for a revision get its error and trigger an immediate retry. Unchanged
+//! objects are not converted again.
 
 #[cfg(test)]
 mod tests;
@@ -25,50 +26,50 @@ use tokio::sync::Notify;
 use tokio::sync::mpsc::error::TryRecvError;
 use tokio_util::sync::CancellationToken;
 
-use super::change::{Change, ChangeKind};
-use super::driver::{Cache, Shared};
-use super::entry::Entry;
-use super::filter::Filter;
-use super::state::Start;
-use super::watcher::{Delivery, Watcher};
+use super::change::{ChangeKind, ObjectChange};
+use super::entry::CacheEntry;
+use super::filter::ObjectFilter;
+use super::handle::{CacheInner, WatchCache};
+use super::state::WatchStart;
+use super::watcher::{WatchMessage, Watcher};
 use crate::config::Config;
-use crate::services::Services;
+use crate::store_lookup::StoreLookup;
 
-/// How long a reader waits for what is being converted: somewhat longer than a converter may take.
-const CONVERTED_WITHIN: Duration = Duration::from_secs(35);
-/// How long to wait after a failure if nobody asks, and at most if it goes on like that.
-const RETRY: Duration = Duration::from_millis(200);
-const LAST_RETRY: Duration = Duration::from_secs(10);
-/// How many objects are decoded at the same time.
-const TOGETHER: usize = 500;
+/// How long a reader waits for a conversion. Slightly longer than a converter's own timeout.
+const CONVERSION_TIMEOUT: Duration = Duration::from_secs(35);
+/// The initial and maximum backoff after a failed conversion, unless a reader triggers a retry.
+const INITIAL_BACKOFF: Duration = Duration::from_millis(200);
+const MAX_BACKOFF: Duration = Duration::from_secs(10);
+/// The maximum number of objects that are decoded and converted in one batch.
+const BATCH_SIZE: usize = 500;
 
-/// What such a cache is made of.
+/// The source cache and the converter that feed a converted cache.
 #[derive(Debug)]
-pub(super) struct Source {
-    cache: Cache,
+pub(super) struct ConversionSource {
+    cache: WatchCache,
     converter: Arc<dyn Converter>,
-    services: Arc<Services>,
-    /// Somebody waits for what could not be converted.
-    again: Notify,
+    services: Arc<StoreLookup>,
+    /// Notified by a waiting reader to retry a failed conversion immediately.
+    retry: Notify,
 }
 
-/// An object that changed, and how.
-type Changed = (ChangeKind, Arc<Entry>);
+/// A changed object and the type of its change.
+type PendingChange = (ChangeKind, Arc<CacheEntry>);
 
-impl Cache {
-    /// Begins to show these objects in the version of `kind`, until `stop`.
-    pub fn converted(
+impl WatchCache {
+    /// Starts a cache of the same objects in the API version of `kind`, which runs until `stop` is cancelled.
+    pub fn start_converted(
         &self,
         kind: &Kind,
-        (converter, services): (Arc<dyn Converter>, Arc<Services>),
+        (converter, services): (Arc<dyn Converter>, Arc<StoreLookup>),
         config: &Config,
         stop: CancellationToken,
     ) -> Self {
-        // With the same index, so that what is the same in both versions is kept once.
+        // Use the same selectable fields, so that an object that is identical in both versions can share its entry.
         let kind = Arc::new(Kind { fields: self.kind().fields.clone(), ..kind.clone() });
-        let source = Source { cache: self.clone(), converter, services, again: Notify::new() };
+        let source = ConversionSource { cache: self.clone(), converter, services, retry: Notify::new() };
         let (prefix, store) = (self.0.prefix.clone(), Arc::clone(&self.0.store));
-        let shared = Arc::new(Shared::new(kind, prefix, store, config, stop.clone(), Some(source)));
+        let shared = Arc::new(CacheInner::new(kind, prefix, store, config, stop.clone(), Some(source)));
         let task = Arc::clone(&shared);
         tokio::spawn(async move {
             if let Some(source) = &task.source {
@@ -79,19 +80,19 @@ impl Cache {
     }
 }
 
-impl Source {
-    /// Waits until everything up to a revision is converted, or could not be.
-    pub(super) async fn wait_for(&self, shared: &Shared, revision: Revision) -> Result<()> {
-        // Boxed, since one cache waits for another.
+impl ConversionSource {
+    /// Waits until all changes up to `revision` are converted, or a conversion fails.
+    pub(super) async fn wait_for(&self, shared: &CacheInner, revision: Revision) -> Result<()> {
+        // Boxed because the call is recursive: one cache waits for another.
         Box::pin(async move {
             self.cache.wait_ready().await?;
             self.cache.wait_for(revision).await
         })
         .await?;
-        let shows = shared.shows(revision);
-        self.again.notify_one();
-        let shown = tokio::time::timeout(CONVERTED_WITHIN, shows).await;
-        shown.unwrap_or_else(|_| {
+        let reached = shared.wait_for_revision(revision);
+        self.retry.notify_one();
+        let result = tokio::time::timeout(CONVERSION_TIMEOUT, reached).await;
+        result.unwrap_or_else(|_| {
             let kind = &shared.kind;
             let reason = format!("conversion to {}, Kind={} takes too long", kind.api_version(), kind.kind);
             Err(Error::Conversion(reason))
@@ -99,138 +100,154 @@ impl Source {
     }
 }
 
-impl Shared {
-    async fn follow_source(&self, source: &Source) {
-        let mut pause = RETRY;
+impl CacheInner {
+    async fn follow_source(&self, source: &ConversionSource) {
+        let mut backoff = INITIAL_BACKOFF;
         loop {
-            match self.begin(source).await {
-                Ok(()) => pause = RETRY,
+            match self.list_and_convert(source).await {
+                Ok(()) => backoff = INITIAL_BACKOFF,
                 Err(error) => {
                     tracing::warn!(kind = %self.kind.kind, version = %self.kind.version, %error, "watch cache conversion failed");
-                    self.trouble.send_replace(Some(error));
-                    // An error says that the time is over, and nobody has asked.
-                    _ = tokio::time::timeout(pause, source.again.notified()).await;
-                    pause = (pause * 2).min(LAST_RETRY);
+                    self.last_error.send_replace(Some(error));
+                    // A timeout only means that the backoff elapsed without a reader asking for a retry.
+                    _ = tokio::time::timeout(backoff, source.retry.notified()).await;
+                    backoff = (backoff * 2).min(MAX_BACKOFF);
                 }
             }
         }
     }
 
-    /// Converts what there is, and then what comes, until changes may have been missed.
-    async fn begin(&self, source: &Source) -> Result<()> {
+    /// Converts all current objects and then follows changes, until the source watch ends and changes may
+    /// have been missed.
+    async fn list_and_convert(&self, source: &ConversionSource) -> Result<()> {
         source.cache.wait_ready().await?;
-        let everything = Filter {
+        let everything = ObjectFilter {
             kind: Arc::clone(source.cache.kind()),
             prefix: self.prefix.clone(),
             labels: LabelSelector::default(),
             fields: FieldSelector::default(),
         };
-        let mut watcher = source.cache.watch(everything, Start::Current, false)?;
-        let initial: Vec<Changed> = std::iter::from_fn(|| watcher.initial()).filter_map(changed).collect();
-        let entries = self.convert_new(source, initial).await?;
+        let mut watcher = source.cache.watch(everything, WatchStart::Current, false)?;
+        let initial: Vec<PendingChange> =
+            std::iter::from_fn(|| watcher.next_initial()).filter_map(as_pending_change).collect();
+        let entries = self.convert_uncached(source, initial).await?;
         let revision = watcher.revision.max(1);
         self.state.lock().reset(revision, entries);
-        self.announce(revision);
-        self.go_on(source, watcher).await
+        self.publish_revision(revision);
+        self.convert_changes(source, watcher).await
     }
 
-    /// Converts what is not here already.
-    async fn convert_new(&self, source: &Source, entries: Vec<Changed>) -> Result<Vec<Arc<Entry>>> {
-        let known = |(_, entry): &Changed| {
-            self.state.lock().get(&entry.key).filter(|known| known.revision() == entry.revision()).cloned()
+    /// Converts the entries that are not already cached at the same revision, and reuses the others.
+    async fn convert_uncached(
+        &self,
+        source: &ConversionSource,
+        entries: Vec<PendingChange>,
+    ) -> Result<Vec<Arc<CacheEntry>>> {
+        let cached = |(_, entry): &PendingChange| {
+            self.state.lock().get(&entry.key).filter(|cached| cached.revision() == entry.revision()).cloned()
         };
-        let known: Vec<Option<Arc<Entry>>> = entries.iter().map(known).collect();
-        let new = entries.into_iter().zip(&known).filter(|(_, known)| known.is_none());
-        let new: Vec<Changed> = new.map(|(entry, _)| entry).collect();
+        let cached: Vec<Option<Arc<CacheEntry>>> = entries.iter().map(cached).collect();
+        let new = entries.into_iter().zip(&cached).filter(|(_, cached)| cached.is_none());
+        let new: Vec<PendingChange> = new.map(|(entry, _)| entry).collect();
         let mut converted = self.convert(source, &new).await?.into_iter();
-        Ok(known.into_iter().filter_map(|known| known.or_else(|| converted.next())).collect())
+        Ok(cached.into_iter().filter_map(|cached| cached.or_else(|| converted.next())).collect())
     }
 
-    async fn go_on(&self, source: &Source, mut watcher: Watcher) -> Result<()> {
+    async fn convert_changes(&self, source: &ConversionSource, mut watcher: Watcher) -> Result<()> {
         let mut revisions = source.cache.0.revision.subscribe();
         let mut bookmarks = tokio::time::interval(self.bookmark_interval);
-        let (mut waiting, mut is_due) = (VecDeque::new(), false);
+        let (mut pending, mut is_bookmark_due) = (VecDeque::new(), false);
         loop {
-            // What changed up to this revision is in the queue by now, and complete.
+            // All changes up to this revision are already in the watcher's queue.
             let revision = *revisions.borrow_and_update();
-            if !take(&mut watcher, &mut waiting) {
+            if !drain_watcher(&mut watcher, &mut pending) {
                 return Ok(());
             }
-            let complete = waiting.partition_point(|(_, entry): &Changed| entry.revision() <= revision);
-            let changes: Vec<Changed> = waiting.drain(..complete).collect();
-            self.show(source, changes, revision).await?;
-            if std::mem::take(&mut is_due) {
+            let complete = pending.partition_point(|(_, entry): &PendingChange| entry.revision() <= revision);
+            let changes: Vec<PendingChange> = pending.drain(..complete).collect();
+            self.convert_and_apply(source, changes, revision).await?;
+            if std::mem::take(&mut is_bookmark_due) {
                 self.state.lock().bookmark();
             }
             tokio::select! {
                 changed = revisions.changed() => changed.map_err(Error::internal)?,
                 _ = bookmarks.tick() => {
-                    is_due = true;
-                    self.state.lock().age(tokio::time::Instant::now());
+                    is_bookmark_due = true;
+                    self.state.lock().evict_old_changes(tokio::time::Instant::now());
                     source.cache.0.request_progress();
                 }
             }
         }
     }
 
-    /// Shows changes as soon as all of them are converted.
-    async fn show(&self, source: &Source, changes: Vec<Changed>, revision: Revision) -> Result<()> {
-        let goes = |(change, _): &&Changed| *change == ChangeKind::Deleted;
-        let new: Vec<Changed> = changes.iter().filter(|change| !goes(change)).cloned().collect();
+    /// Converts a batch of changes, and applies them together once all are converted.
+    async fn convert_and_apply(
+        &self,
+        source: &ConversionSource,
+        changes: Vec<PendingChange>,
+        revision: Revision,
+    ) -> Result<()> {
+        let is_delete = |(change, _): &&PendingChange| *change == ChangeKind::Deleted;
+        let new: Vec<PendingChange> = changes.iter().filter(|change| !is_delete(change)).cloned().collect();
         let mut converted = self.convert(source, &new).await?.into_iter();
         let mut state = self.state.lock();
         for (kind, entry) in changes {
             let previous = state.get(&entry.key).cloned();
             let next = match (kind, &previous) {
-                (ChangeKind::Deleted, Some(last)) => Some(Arc::new(last.redated(entry.revision()))),
+                (ChangeKind::Deleted, Some(last)) => Some(Arc::new(last.with_revision(entry.revision()))),
                 (ChangeKind::Deleted, None) => None,
                 _ => converted.next(),
             };
             if let Some(next) = next {
-                let change = Change { revision: entry.revision(), kind, entry: next, previous };
-                state.apply(change, self.ring_bytes);
+                let change = ObjectChange { revision: entry.revision(), kind, entry: next, previous };
+                state.apply(change, self.history_bytes);
             }
         }
-        state.progress(revision);
+        state.advance_to(revision);
         drop(state);
-        self.announce(revision);
+        self.publish_revision(revision);
         Ok(())
     }
 
-    async fn convert(&self, source: &Source, entries: &[Changed]) -> Result<Vec<Arc<Entry>>> {
+    async fn convert(
+        &self,
+        source: &ConversionSource,
+        entries: &[PendingChange],
+    ) -> Result<Vec<Arc<CacheEntry>>> {
         let version = self.kind.api_version();
         let mut converted = Vec::with_capacity(entries.len());
-        for some in entries.chunks(TOGETHER) {
-            let decode = |(_, entry): &Changed| nesting::parse(&entry.bytes()).map_err(Error::internal);
-            let objects: Vec<Value> = some.iter().map(decode).collect::<Result<_>>()?;
-            let objects = convert::all(&*source.converter, objects, &version, &*source.services).await?;
-            for ((_, entry), object) in some.iter().zip(&objects) {
-                converted.push(self.entry_of(entry, object::encode(object)?)?);
+        for batch in entries.chunks(BATCH_SIZE) {
+            let decode = |(_, entry): &PendingChange| nesting::parse(&entry.bytes()).map_err(Error::internal);
+            let objects: Vec<Value> = batch.iter().map(decode).collect::<Result<_>>()?;
+            let objects =
+                convert::convert_all(&*source.converter, objects, &version, &*source.services).await?;
+            for ((_, entry), object) in batch.iter().zip(&objects) {
+                converted.push(self.converted_entry(entry, object::encode(object)?)?);
             }
         }
         Ok(converted)
     }
 
-    fn entry_of(&self, entry: &Arc<Entry>, converted: Bytes) -> Result<Arc<Entry>> {
+    fn converted_entry(&self, entry: &Arc<CacheEntry>, converted: Bytes) -> Result<Arc<CacheEntry>> {
         if converted == entry.object().stored {
             return Ok(Arc::clone(entry));
         }
-        Entry::new(&self.kind, entry.key.clone(), converted, entry.revision()).map(Arc::new)
+        CacheEntry::new(&self.kind, entry.key.clone(), converted, entry.revision()).map(Arc::new)
     }
 }
 
-fn changed(delivery: Delivery) -> Option<Changed> {
+fn as_pending_change(delivery: WatchMessage) -> Option<PendingChange> {
     match delivery {
-        Delivery::Change(told) => Some((told.kind, Arc::clone(&told.entry))),
-        Delivery::Bookmark(_) => None,
+        WatchMessage::Change(event) => Some((event.kind, Arc::clone(&event.entry))),
+        WatchMessage::Bookmark(_) => None,
     }
 }
 
-/// Takes over what has come; `false` when there may be more that is lost.
-fn take(watcher: &mut Watcher, waiting: &mut VecDeque<Changed>) -> bool {
+/// Moves all queued changes into `pending`. Returns false if the watch has ended, so that changes may be lost.
+fn drain_watcher(watcher: &mut Watcher, pending: &mut VecDeque<PendingChange>) -> bool {
     loop {
-        match watcher.waiting() {
-            Ok(delivery) => waiting.extend(changed(delivery)),
+        match watcher.try_next() {
+            Ok(delivery) => pending.extend(as_pending_change(delivery)),
             Err(error) => return error == TryRecvError::Empty,
         }
     }

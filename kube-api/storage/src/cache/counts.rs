@@ -1,12 +1,12 @@
-/// What has happened in a cache since it was made.
+/// Counters of a watch cache since its creation.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Counts {
-    /// Changes that the store has brought; each is handed on at once.
+pub struct CacheCounters {
+    /// The number of changes received from the store, each of which is dispatched immediately.
     pub changes: u64,
-    /// How often everything was listed.
+    /// The number of full lists from the store.
     pub lists: u64,
-    /// Objects that watches began with.
-    pub initial: u64,
-    /// Watchers that did not keep up.
-    pub cut: u64,
+    /// The number of initial events sent to new watchers.
+    pub initial_events: u64,
+    /// The number of watchers that were terminated for falling behind.
+    pub terminated_watchers: u64,
 }

@@ -1,134 +1,145 @@
-//! Objects in the cache.
+//! An object in the watch cache.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use kube_api_kinds::kinds::Kind;
-use kube_api_schema::dated::Dated;
+use kube_api_schema::chunked::ChunkItem;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object;
-use kube_api_schema::pieces::Item;
+use kube_api_schema::versioned_object::VersionedObject;
 use kube_store::{Packed, Packer, Revision};
 use parking_lot::Mutex;
 use serde_json::{Map, Value};
 
-use super::selectable::Selectable;
-use crate::encode::Lengths;
+use super::selectable::SelectableAttributes;
+use crate::encode::ProtobufLengths;
 
-/// One version of one object.
+/// One revision of one cached object, with its selectable labels and fields.
 #[derive(Debug)]
-pub struct Entry {
+pub struct CacheEntry {
     pub key: Bytes,
-    form: Form,
-    index: Selectable,
-    /// The same in other versions, as far as somebody asked for them.
-    others: Mutex<Vec<(String, Arc<Self>)>>,
-    pub(crate) lengths: Lengths,
+    data: EntryData,
+    index: SelectableAttributes,
+    /// This object in other API versions, converted on demand.
+    other_versions: Mutex<Vec<(String, Arc<Self>)>>,
+    pub(crate) lengths: ProtobufLengths,
 }
 
 #[derive(Debug)]
-enum Form {
-    Whole(Dated),
-    /// With its revision, and how many bytes a client reads.
+enum EntryData {
+    Uncompressed(VersionedObject),
+    /// A compressed object, with its revision and its length as served to clients.
     Packed(Packed, Revision, usize),
 }
 
-impl Entry {
+impl CacheEntry {
     pub fn new(kind: &Kind, key: Bytes, mut stored: Bytes, revision: Revision) -> Result<Self> {
-        // What only a converter can read comes as it is wanted.
+        // Objects of a kind with a converter are already in the required version.
         if kind.converts() && kind.strategy.converter().is_none() {
-            stored = rewritten(kind, &stored, revision)?;
+            stored = convert_from_storage(kind, &stored, revision)?;
         }
-        let index = Selectable::read(kind, &stored)
+        let index = SelectableAttributes::from_stored(kind, &stored)
             .map_err(|error| Error::internal(format!("stored object: {error}")))?;
-        Ok(Self::of(key, Dated::new(stored, revision), index))
+        Ok(Self::from_object(key, VersionedObject::new(stored, revision), index))
     }
 
-    fn of(key: Bytes, object: Dated, index: Selectable) -> Self {
-        Self::in_form(key, Form::Whole(object), index)
+    fn from_object(key: Bytes, object: VersionedObject, index: SelectableAttributes) -> Self {
+        Self::from_data(key, EntryData::Uncompressed(object), index)
     }
 
-    fn in_form(key: Bytes, form: Form, index: Selectable) -> Self {
-        Self { key, form, index, others: Mutex::default(), lengths: Lengths::default() }
+    fn from_data(key: Bytes, data: EntryData, index: SelectableAttributes) -> Self {
+        Self { key, data, index, other_versions: Mutex::default(), lengths: ProtobufLengths::default() }
     }
 
-    /// The same in less room, if it is like another.
+    /// Returns a compressed copy of the entry, or `None` if it is not similar enough to other objects.
     pub(super) fn packed(&self, packer: &mut Packer) -> Option<Self> {
-        let Form::Whole(object) = &self.form else { return None };
-        let form = Form::Packed(packer.pack(&self.key, &object.stored)?, object.revision, object.length());
-        Some(Self::in_form(self.key.clone(), form, self.index.clone()))
+        let EntryData::Uncompressed(object) = &self.data else { return None };
+        let data =
+            EntryData::Packed(packer.pack(&self.key, &object.stored)?, object.revision, object.length());
+        Some(Self::from_data(self.key.clone(), data, self.index.clone()))
     }
 
-    /// The object. One that is packed is unpacked for each caller.
-    pub fn object(&self) -> Dated {
-        match &self.form {
-            Form::Whole(object) => object.clone(),
-            Form::Packed(packed, revision, _) => Dated::new(packed.unpack(), *revision),
+    /// Returns the object. A compressed entry is decompressed on every call.
+    pub fn object(&self) -> VersionedObject {
+        match &self.data {
+            EntryData::Uncompressed(object) => object.clone(),
+            EntryData::Packed(packed, revision, _) => VersionedObject::new(packed.unpack(), *revision),
         }
     }
 
-    /// The object as `kind` serves it, which may be another version than the stored one. It is rewritten once, whoever asks.
-    pub fn served(self: &Arc<Self>, kind: &Kind) -> Result<Arc<Self>> {
+    /// Returns the entry in the API version of `kind`, which may differ from the storage version. Each
+    /// conversion is done once and cached.
+    pub fn in_version_of(self: &Arc<Self>, kind: &Kind) -> Result<Arc<Self>> {
         if kind.is_cached() {
             return Ok(Arc::clone(self));
         }
         let version = kind.api_version();
-        let mut others = self.others.lock();
-        if let Some((_, known)) = others.iter().find(|(known, _)| *known == version) {
+        let mut other_versions = self.other_versions.lock();
+        if let Some((_, known)) = other_versions.iter().find(|(known, _)| *known == version) {
             return Ok(Arc::clone(known));
         }
-        let object = Dated::new(rewritten(kind, &self.object().stored, self.revision())?, self.revision());
-        let other = Arc::new(Self::of(self.key.clone(), object, self.index.clone()));
-        others.push((version, Arc::clone(&other)));
+        let object = VersionedObject::new(
+            convert_from_storage(kind, &self.object().stored, self.revision())?,
+            self.revision(),
+        );
+        let other = Arc::new(Self::from_object(self.key.clone(), object, self.index.clone()));
+        other_versions.push((version, Arc::clone(&other)));
         Ok(other)
     }
 
-    /// The same object as it is deleted at a later revision.
-    pub(super) fn redated(&self, revision: Revision) -> Self {
-        Self::of(self.key.clone(), Dated::new(self.object().stored, revision), self.index.clone())
+    /// Returns a copy of the entry with a later revision, for reporting its deletion.
+    pub(super) fn with_revision(&self, revision: Revision) -> Self {
+        Self::from_object(
+            self.key.clone(),
+            VersionedObject::new(self.object().stored, revision),
+            self.index.clone(),
+        )
     }
 
     pub fn revision(&self) -> Revision {
-        match &self.form {
-            Form::Whole(Dated { revision, .. }) | Form::Packed(_, revision, _) => *revision,
+        match &self.data {
+            EntryData::Uncompressed(VersionedObject { revision, .. }) | EntryData::Packed(_, revision, _) => {
+                *revision
+            }
         }
     }
 
-    /// A copy of the bytes that a client reads.
+    /// Returns a copy of the object's JSON as served to clients.
     pub fn bytes(&self) -> Bytes {
         self.object().bytes()
     }
 
-    /// How many they are.
+    /// Returns the length of the object's JSON as served to clients, in bytes.
     pub fn length(&self) -> usize {
-        match &self.form {
-            Form::Whole(object) => object.length(),
-            Form::Packed(.., length) => *length,
+        match &self.data {
+            EntryData::Uncompressed(object) => object.length(),
+            EntryData::Packed(.., length) => *length,
         }
     }
 
-    /// The object's labels, which nobody has to decode.
+    /// Returns the object's labels without decoding the object.
     pub fn labels(&self) -> Map<String, Value> {
         self.index.labels().map(|(key, value)| (key.to_owned(), value.into())).collect()
     }
 
-    /// The value of a label.
+    /// Returns the value of a label.
     pub(super) fn label(&self, key: &str) -> Option<&str> {
         self.index.labels().find(|(known, _)| *known == key).map(|(_, value)| value)
     }
 
-    /// What a selector finds in a field.
+    /// Returns the value of a field for field selectors.
     pub(super) fn field(&self, kind: &Kind, name: &str) -> &str {
         self.index.field(kind, name)
     }
 
-    /// About what this takes in memory while it is whole.
+    /// Estimates the memory usage of the uncompressed entry, in bytes.
     pub fn size(&self) -> usize {
         self.length() + 300
     }
 }
 
-fn rewritten(kind: &Kind, stored: &[u8], revision: Revision) -> Result<Bytes> {
+fn convert_from_storage(kind: &Kind, stored: &[u8], revision: Revision) -> Result<Bytes> {
     let mut value = object::decode(stored, revision)?;
     kind.from_storage(&mut value);
     object::encode(&value)

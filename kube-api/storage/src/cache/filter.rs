@@ -1,4 +1,4 @@
-//! Which objects of a cache somebody wants.
+//! Selects cached objects for a list or watch.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -8,44 +8,47 @@ use kube_api_kinds::kinds::Kind;
 use kube_api_schema::selector::{FieldSelector, LabelSelector};
 use memchr::memmem::Finder;
 
-use super::change::{Change, ChangeKind};
-use super::entry::Entry;
+use super::change::{ChangeKind, ObjectChange};
+use super::entry::CacheEntry;
 
-/// See the module.
+/// A key prefix, label selector and field selector that together select cached objects.
 #[derive(Debug, Clone)]
-pub struct Filter {
-    /// The row that the cache reads objects by.
+pub struct ObjectFilter {
+    /// The kind that the cache uses to decode and select objects.
     pub kind: Arc<Kind>,
-    /// Key prefix: the kind's, or that of one namespace.
+    /// The key prefix of the whole resource, or of one namespace.
     pub prefix: Bytes,
     pub labels: LabelSelector,
     pub fields: FieldSelector,
 }
 
-impl Filter {
-    pub fn matches(&self, entry: &Entry) -> bool {
+impl ObjectFilter {
+    pub fn matches(&self, entry: &CacheEntry) -> bool {
         entry.key.starts_with(&self.prefix)
             && (self.labels.is_empty() || self.labels.matches(|key| entry.label(key)))
             && (self.fields.is_empty()
                 || self.fields.matches(|name| Cow::Borrowed(entry.field(&self.kind, name))))
     }
 
-    /// Tells stored events that cannot match without reading them: `kubectl describe` asks for those of one object among all.
-    pub fn sieve(&self) -> impl Fn(&[u8]) -> bool {
-        // The fields of events are texts, and such a one stands as it is in JSON, unless letters are given by their numbers.
+    /// Returns a cheap substring test that rules out stored Events without decoding them. `kubectl describe`
+    /// selects one object's Events among all.
+    pub fn prefilter(&self) -> impl Fn(&[u8]) -> bool {
+        // Event fields are strings, and a plain string appears verbatim in JSON unless it uses `\u` escapes.
         let is_plain =
             |text: &str| text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._:".contains(&byte));
-        let wanted = self.fields.requirements.iter().filter(|_| self.kind.strategy.lifecycle().expires);
-        let words: Vec<_> = wanted
-            .filter(|one| one.equal && is_plain(&one.value))
-            .map(|one| Finder::new(&one.value))
+        let requirements = self.fields.requirements.iter().filter(|_| self.kind.strategy.lifecycle().expires);
+        let needles: Vec<_> = requirements
+            .filter(|requirement| requirement.equal && is_plain(&requirement.value))
+            .map(|requirement| Finder::new(&requirement.value))
             .collect();
         let escape = Finder::new("\\u");
-        move |stored| words.iter().all(|word| word.find(stored).is_some()) || escape.find(stored).is_some()
+        move |stored| {
+            needles.iter().all(|needle| needle.find(stored).is_some()) || escape.find(stored).is_some()
+        }
     }
 
-    /// What a change means to somebody who only knows the objects of this filter.
-    pub fn view(&self, change: &Change) -> Option<ChangeKind> {
+    /// Returns the event type that a watcher with this filter sees for a change, if any.
+    pub fn event_type(&self, change: &ObjectChange) -> Option<ChangeKind> {
         let before = change.previous.as_ref().is_some_and(|p| self.matches(p));
         let after = change.kind != ChangeKind::Deleted && self.matches(&change.entry);
         match (before, after) {
@@ -56,14 +59,14 @@ impl Filter {
         }
     }
 
-    /// A field and the one value that it must have.
+    /// Returns the field and value of the first equality requirement in the field selector.
     pub(super) fn exact_field(&self) -> Option<(&str, &str)> {
-        let exact = self.fields.requirements.iter().find(|wanted| wanted.equal)?;
+        let exact = self.fields.requirements.iter().find(|requirement| requirement.equal)?;
         Some((&exact.field, &exact.value))
     }
 
-    /// Whether both select the same objects of one cache.
-    pub(super) fn is(&self, other: &Self) -> bool {
+    /// Returns whether both filters select the same objects of one cache.
+    pub(super) fn is_equivalent(&self, other: &Self) -> bool {
         (&self.prefix, &self.labels, &self.fields) == (&other.prefix, &other.labels, &other.fields)
     }
 }

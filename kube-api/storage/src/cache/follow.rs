@@ -1,4 +1,4 @@
-//! The task that follows the store.
+//! The task that keeps the cache in sync by listing and watching the store, like upstream's reflector.
 
 #[cfg(test)]
 mod tests;
@@ -13,78 +13,83 @@ use kube_store::{
 };
 use tokio::time::Instant;
 
-use super::change::Change;
-use super::driver::Shared;
-use super::entry::Entry;
+use super::change::ObjectChange;
+use super::entry::CacheEntry;
+use super::handle::CacheInner;
 
-/// How long to wait before the store is asked again, at first and at most.
-const RETRY: Duration = Duration::from_millis(100);
-const LAST_RETRY: Duration = Duration::from_secs(1);
+/// The initial and maximum backoff before reconnecting to the store.
+const INITIAL_BACKOFF: Duration = Duration::from_millis(100);
+const MAX_BACKOFF: Duration = Duration::from_secs(1);
 
-impl Shared {
-    pub(super) async fn follow(&self) {
-        let (mut pause, mut spent, mut told) = (RETRY, 0, String::new());
+impl CacheInner {
+    pub(super) async fn run_reflector(&self) {
+        let (mut backoff, mut last_resumed, mut last_logged) = (INITIAL_BACKOFF, 0, String::new());
         loop {
-            let followed = self.follow_once(&mut spent).await;
-            if self.state.lock().lose() {
-                (pause, told) = (RETRY, String::new());
+            let result = self.list_and_watch(&mut last_resumed).await;
+            if self.state.lock().mark_disconnected() {
+                (backoff, last_logged) = (INITIAL_BACKOFF, String::new());
             }
-            if let Err(error) = followed {
-                self.complain(error, &mut told);
+            if let Err(error) = result {
+                self.report_error(error, &mut last_logged);
             }
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(LAST_RETRY);
+            tokio::time::sleep(backoff).await;
+            backoff = (backoff * 2).min(MAX_BACKOFF);
         }
     }
 
-    /// Names an error in the log unless it is the one that was `told` last, and to readers if waiting does not help.
-    fn complain(&self, error: Error, told: &mut String) {
-        if std::mem::replace(told, error.to_string()) != *told {
+    /// Logs an error unless it repeats the previous one, and passes it to waiting readers if a retry will not help.
+    fn report_error(&self, error: Error, last_logged: &mut String) {
+        if std::mem::replace(last_logged, error.to_string()) != *last_logged {
             tracing::warn!(kind = %self.kind.kind, %error, "watch cache lost its connection to the store, retrying");
         }
         if matches!(error, Error::Unreadable(_)) {
-            self.trouble.send_replace(Some(error));
+            self.last_error.send_replace(Some(error));
         }
     }
 
-    /// `spent` is the revision that was resumed from last. That is done once, since what the watch has ended with may come again.
-    async fn follow_once(&self, spent: &mut Revision) -> Result<()> {
+    /// Resumes or relists, and then watches until the stream ends. `last_resumed` ensures that each revision
+    /// is resumed only once, because the same error might recur.
+    async fn list_and_watch(&self, last_resumed: &mut Revision) -> Result<()> {
         let revision = self.state.lock().revision;
-        let resumed = if revision == *spent { None } else { self.resume(revision).await? };
-        *spent = revision;
-        let (stream, known) = match resumed {
+        let resumed = if revision == *last_resumed { None } else { self.resume(revision).await? };
+        *last_resumed = revision;
+        let (stream, start_revision) = match resumed {
             Some(stream) => (stream, revision),
-            None => self.list().await?,
+            None => self.relist().await?,
         };
         *self.progress.lock() = Some(stream.progress());
         let revision = self.state.lock().revision;
         self.revision.send_replace(revision);
-        self.read(stream, known).await
+        self.process_watch(stream, start_revision).await
     }
 
-    fn watching(&self) -> WatchRequest {
-        WatchRequest { prev_kv: self.is_hollow, ..WatchRequest::prefix(self.prefix.clone()).with_progress() }
+    fn watch_request(&self) -> WatchRequest {
+        WatchRequest {
+            prev_kv: self.is_history_only,
+            ..WatchRequest::prefix(self.prefix.clone()).with_progress()
+        }
     }
 
-    /// Reads from the store. One that is behind what this server has written was restored from a backup, and those writes are gone.
+    /// Reads a range from the store. If the store is behind this server's writes, it was restored from a
+    /// backup, and the pending writes are discarded.
     async fn range(&self, request: RangeRequest) -> Result<RangeResponse> {
-        let written = self.state.lock().ahead.last();
+        let written = self.state.lock().pending_writes.newest_revision();
         let range = self.store.range(request).await?;
         if range.revision < written {
-            self.state.lock().ahead.forget(range.revision);
+            self.state.lock().pending_writes.discard_all(range.revision);
         }
         Ok(range)
     }
 
-    /// Goes on where the last watch ended, so that no client has to list again. `None`: the store has forgotten that revision, or had other
-    /// objects then, as one that was restored from a backup.
+    /// Resumes the watch where the last one ended, so that clients need not relist. Returns `None` if the
+    /// store has compacted that revision or held different objects at it, as after a restore from backup.
     async fn resume(&self, revision: Revision) -> Result<Option<WatchStream>> {
         let all = RangeRequest::prefix(self.prefix.clone());
         let then = RangeRequest { revision: Some(revision), content: RangeContent::KeysOnly, ..all };
         match self.range(then).await {
-            Ok(then) if self.state.lock().has_just(&then.kvs) => {
-                let stream = self.store.watch(self.watching().from_revision(revision + 1)).await?;
-                self.state.lock().follow();
+            Ok(then) if self.state.lock().matches_exactly(&then.kvs) => {
+                let stream = self.store.watch(self.watch_request().from_revision(revision + 1)).await?;
+                self.state.lock().mark_connected();
                 Ok(Some(stream))
             }
             Err(error @ Error::Unavailable(_)) => Err(error),
@@ -92,71 +97,75 @@ impl Shared {
         }
     }
 
-    /// Begins anew: a watch, and the revision of the list.
-    async fn list(&self) -> Result<(WatchStream, Revision)> {
-        // Both at once, since a start waits for many of them: what the list has already is skipped in the watch.
+    /// Relists all objects, and returns a new watch and the revision of the list.
+    async fn relist(&self) -> Result<(WatchStream, Revision)> {
+        // List and watch concurrently, because startup waits for many caches. Events that the list already
+        // covers are skipped.
         let (list, watch) =
-            (self.range(RangeRequest::prefix(self.prefix.clone())), self.store.watch(self.watching()));
+            (self.range(RangeRequest::prefix(self.prefix.clone())), self.store.watch(self.watch_request()));
         let (range, mut stream) = tokio::try_join!(list, watch.map_err(Error::from))?;
         if range.revision < stream.revision() {
-            stream = self.store.watch(self.watching().from_revision(range.revision + 1)).await?;
+            stream = self.store.watch(self.watch_request().from_revision(range.revision + 1)).await?;
         }
         self.undecodable.lock().clear();
-        let entries: Vec<Arc<Entry>> = range.kvs.into_iter().filter_map(|kv| self.entry(kv)).collect();
-        // The revision of an empty store is 0 in some stores; the readers' "ready" is 1.
+        let entries: Vec<Arc<CacheEntry>> =
+            range.kvs.into_iter().filter_map(|kv| self.decode_entry(kv)).collect();
+        // Some stores report revision 0 when empty, but readers treat 1 as ready.
         self.state.lock().reset(range.revision.max(1), entries);
         Ok((stream, range.revision))
     }
 
-    async fn read(&self, mut stream: WatchStream, listed: Revision) -> Result<()> {
+    async fn process_watch(&self, mut stream: WatchStream, listed: Revision) -> Result<()> {
         let mut bookmarks = tokio::time::interval(self.bookmark_interval);
         let progress = stream.progress();
-        let mut due = false;
+        let mut is_bookmark_due = false;
         loop {
             tokio::select! {
                 response = stream.next() => match response {
                     Some(response) => {
                         let response = response?;
                         if response.revision > listed || response.events.is_empty() {
-                            self.take(response, &mut due)?;
+                            self.apply_response(response, &mut is_bookmark_due)?;
                         }
                     }
                     None => return Ok(()),
                 },
                 _ = bookmarks.tick() => {
-                    due = true;
-                    self.state.lock().age(Instant::now());
+                    is_bookmark_due = true;
+                    self.state.lock().evict_old_changes(Instant::now());
                     progress.request();
                 }
             }
         }
     }
 
-    fn take(&self, response: WatchResponse, due: &mut bool) -> Result<()> {
+    fn apply_response(&self, response: WatchResponse, is_bookmark_due: &mut bool) -> Result<()> {
         let mut state = self.state.lock();
         for event in response.events {
             self.undecodable.lock().remove(&event.kv.key);
-            let change = match self.is_hollow {
-                true => Change::told_by(event, response.revision, |kv| self.entry(kv))?,
+            let change = match self.is_history_only {
+                true => {
+                    ObjectChange::from_event_with_prev(event, response.revision, |kv| self.decode_entry(kv))?
+                }
                 false => {
                     let previous = state.get(&event.kv.key).cloned();
-                    Change::of(event, response.revision, previous, |kv| self.entry(kv))
+                    ObjectChange::from_event(event, response.revision, previous, |kv| self.decode_entry(kv))
                 }
             };
-            change.into_iter().for_each(|change| state.apply(change, self.ring_bytes));
+            change.into_iter().for_each(|change| state.apply(change, self.history_bytes));
         }
-        state.progress(response.revision);
-        if std::mem::take(due) {
+        state.advance_to(response.revision);
+        if std::mem::take(is_bookmark_due) {
             state.bookmark();
         }
         let revision = state.revision;
         drop(state);
-        self.announce(revision);
+        self.publish_revision(revision);
         Ok(())
     }
 
-    fn entry(&self, KeyValue { key, value, mod_revision, .. }: KeyValue) -> Option<Arc<Entry>> {
-        let entry = Entry::new(&self.kind, key.clone(), value, mod_revision).map(Arc::new);
+    fn decode_entry(&self, KeyValue { key, value, mod_revision, .. }: KeyValue) -> Option<Arc<CacheEntry>> {
+        let entry = CacheEntry::new(&self.kind, key.clone(), value, mod_revision).map(Arc::new);
         if let Err(error) = &entry {
             tracing::error!(?key, %error, "failed to decode stored object");
             self.undecodable.lock().insert(key);

@@ -1,4 +1,4 @@
-//! The recent changes of a kind, from which a watch can start in the past.
+//! The recent changes of a resource, which let a watch start from a past resourceVersion.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -7,71 +7,82 @@ use kube_api_schema::error::{Error, Result};
 use kube_store::Revision;
 use tokio::time::Instant;
 
-use super::change::Change;
+use super::change::ObjectChange;
 
-/// How long a change is kept at least while there is room, which is as long as a store keeps it.
-const KEPT: Duration = Duration::from_secs(300);
-/// So many are kept however old they are, as upstream.
-const LAST: usize = 100;
+/// The minimum time that a change is kept if the byte limit allows. Matches how long a store keeps revisions
+/// before compaction.
+const MIN_RETENTION: Duration = Duration::from_secs(300);
+/// The number of most recent changes that are kept regardless of age, as upstream.
+const MIN_CHANGES: usize = 100;
 
 #[derive(Debug, Default)]
-pub(super) struct History {
-    changes: VecDeque<Change>,
+pub(super) struct ChangeHistory {
+    changes: VecDeque<ObjectChange>,
     pub(super) bytes: usize,
-    /// Changes up to this one are forgotten.
-    forgotten: Revision,
-    /// A moment, and how far the changes were then.
-    mark: Option<(Instant, Revision)>,
+    /// Changes up to this revision have been evicted.
+    evicted_through: Revision,
+    /// A point in time, and the latest revision at that time, used to age out changes.
+    checkpoint: Option<(Instant, Revision)>,
 }
 
-impl History {
-    /// One that knows nothing up to a revision.
-    pub(super) fn after(revision: Revision) -> Self {
-        Self { forgotten: revision, ..Self::default() }
+impl ChangeHistory {
+    /// Creates an empty history that starts after `revision`.
+    pub(super) fn starting_after(revision: Revision) -> Self {
+        Self { evicted_through: revision, ..Self::default() }
     }
 
-    /// Adds a change, and hands on those that it pushes out.
-    pub(super) fn push(&mut self, change: Change, budget: usize, mut forgotten: impl FnMut(Change)) {
+    /// Appends a change, and passes the changes that are evicted to stay within `budget` to `on_evict`.
+    pub(super) fn push(
+        &mut self,
+        change: ObjectChange,
+        budget: usize,
+        mut on_evict: impl FnMut(ObjectChange),
+    ) {
         self.bytes += change.entry.size();
         self.changes.push_back(change);
         while self.bytes > budget && self.changes.len() > 1 {
-            self.forget(&mut forgotten);
+            self.evict_oldest(&mut on_evict);
         }
     }
 
-    /// Forgets what is old. The last changes of a burst lie all over the memory that it took, none of which could be given back.
-    pub(super) fn age(&mut self, now: Instant, mut forgotten: impl FnMut(Change)) {
-        if let Some((since, old)) = self.mark {
-            if now < since + KEPT {
+    /// Evicts old changes. Otherwise the last changes of a burst, scattered over the memory that it used,
+    /// would keep that memory from being released.
+    pub(super) fn evict_old(&mut self, now: Instant, mut on_evict: impl FnMut(ObjectChange)) {
+        if let Some((since, old)) = self.checkpoint {
+            if now < since + MIN_RETENTION {
                 return;
             }
-            while self.changes.len() > LAST && self.changes.front().is_some_and(|first| first.revision <= old)
+            while self.changes.len() > MIN_CHANGES
+                && self.changes.front().is_some_and(|first| first.revision <= old)
             {
-                self.forget(&mut forgotten);
+                self.evict_oldest(&mut on_evict);
             }
             self.changes.shrink_to(2 * self.changes.len());
         }
-        self.mark = self.changes.back().map(|last| (now, last.revision));
+        self.checkpoint = self.changes.back().map(|last| (now, last.revision));
     }
 
-    /// The revision of the last change.
-    pub(super) fn last(&self) -> Option<Revision> {
+    /// Returns the revision of the latest change.
+    pub(super) fn last_revision(&self) -> Option<Revision> {
         self.changes.back().map(|change| change.revision)
     }
 
-    /// All changes after a revision.
-    pub(super) fn since(&self, revision: Revision) -> Result<impl Iterator<Item = &Change>> {
-        if revision < self.forgotten {
-            return Err(Error::Expired(format!("too old resource version: {revision} ({})", self.forgotten)));
+    /// Returns all changes after `revision`, or `Expired` if some were evicted.
+    pub(super) fn since(&self, revision: Revision) -> Result<impl Iterator<Item = &ObjectChange>> {
+        if revision < self.evicted_through {
+            return Err(Error::Expired(format!(
+                "too old resource version: {revision} ({})",
+                self.evicted_through
+            )));
         }
         Ok(self.changes.range(self.changes.partition_point(|change| change.revision <= revision)..))
     }
 
-    fn forget(&mut self, forgotten: &mut impl FnMut(Change)) {
+    fn evict_oldest(&mut self, on_evict: &mut impl FnMut(ObjectChange)) {
         if let Some(oldest) = self.changes.pop_front() {
             self.bytes = self.bytes.saturating_sub(oldest.entry.size());
-            self.forgotten = oldest.revision;
-            forgotten(oldest);
+            self.evicted_through = oldest.revision;
+            on_evict(oldest);
         }
     }
 }

@@ -1,45 +1,49 @@
-//! The watch cache of one stored resource, shared by all versions that it is served in.
+//! The watch cache of one stored resource, shared by all API versions that it is served in.
 //!
-//! A task follows the store, and after a lost connection goes on where it was; objects are kept in the order of their keys as their stored bytes, with a small index;
-//! changes of the last five to ten minutes are kept within a budget in bytes, so that a watch can start in the past. Watchers who want the same share
-//! one queue (`audience`). A watcher that does not read is cut when its queue is full; it is never waited for.
+//! A task lists and watches the store, and resumes where it left off after a lost connection. Objects are
+//! kept in key order as their stored bytes, with a small index. Changes of the last five to ten minutes are
+//! kept within a byte limit, so that a watch can start from a past resourceVersion. Watchers with the same
+//! filter share one queue (`dispatcher`). A slow watcher is terminated when its queue is full, and never
+//! blocks the cache.
 //!
-//! Events outnumber all else and are seldom read, so their cache is hollow: it holds no objects, and lists come from the store. That one, and one
-//! that packs its objects, keeps only the latest changes and reads the others from the store (`past`).
-//! What is read so is shared by all who hold it at a time (`lent`).
+//! Events are the most numerous objects and are rarely read, so their cache is history-only: it holds no
+//! objects, and lists go to the store. Such a cache, like one that compresses its objects, keeps only the
+//! latest changes and replays older ones from the store (`replay`). Objects that are read from the store are
+//! shared among concurrent readers (`weak_entries`).
 //!
-//! Objects are kept in the version that they are stored in. Whoever wants another one has them rewritten, once for all who do; where only a
-//! converter can do that, each version has a cache of its own, which follows the first (`converted`).
+//! Objects are cached in their storage version. Other API versions are converted on demand, once for all
+//! readers. If conversion needs a converter, each version has its own cache that watches the first one
+//! (`converted`).
 
-mod ahead;
-mod audience;
+mod broadcast_queue;
+mod cache_kind;
 mod change;
 mod converted;
 mod counts;
-mod driver;
+mod dispatcher;
 mod entry;
-mod feed;
-mod fields;
+mod extract;
+mod field_index;
 mod filter;
 mod follow;
+mod handle;
 mod history;
-mod lent;
-mod own;
-mod past;
-mod pick;
-mod reader;
+mod own_writes;
+mod pending_writes;
+mod replay;
 mod selectable;
 mod state;
-mod tally;
+mod totals;
 mod watcher;
+mod weak_entries;
 
 #[cfg(test)]
 mod tests;
 
-pub use change::{ChangeKind, Told};
-pub use driver::Cache;
-pub use entry::Entry;
-pub use filter::Filter;
-pub use reader::{index, reader};
-pub use state::{Sizes, Start};
-pub use watcher::{Delivery, Watcher};
+pub use cache_kind::{cache_field_name, kind_for_cache};
+pub use change::{ChangeKind, SharedWatchEvent};
+pub use entry::CacheEntry;
+pub use filter::ObjectFilter;
+pub use handle::WatchCache;
+pub use state::{CacheStats, WatchStart};
+pub use watcher::{WatchMessage, Watcher};

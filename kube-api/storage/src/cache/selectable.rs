@@ -1,43 +1,46 @@
-//! What selectors can ask of an object, in two allocations.
+//! The labels and fields of an object that selectors can match, stored in two allocations.
 
 use kube_api_kinds::kinds::{Kind, SelectableField};
 use serde_json::Value;
 
-use super::pick::pick;
+use super::extract::extract_values;
 
-/// What every kind is indexed by.
-const META: [&str; 3] = ["/metadata/labels", "/metadata/namespace", "/metadata/name"];
+/// JSON pointers to the metadata that is selectable for every kind.
+const METADATA_POINTERS: [&str; 3] = ["/metadata/labels", "/metadata/namespace", "/metadata/name"];
 
-/// Texts one behind the other: namespace, name, the selectable fields in the order of the kind's row, and the key and the value of each
-/// label.
+/// An object's selectable strings, concatenated: namespace, name, the kind's selectable fields in order, and
+/// then each label's key and value.
 #[derive(Debug, Clone)]
-pub(super) struct Selectable {
+pub(super) struct SelectableAttributes {
     texts: Box<str>,
     ends: Box<[u32]>,
     first_label: usize,
 }
 
-impl Selectable {
-    pub(super) fn read(kind: &Kind, stored: &[u8]) -> serde_json::Result<Self> {
+impl SelectableAttributes {
+    pub(super) fn from_stored(kind: &Kind, stored: &[u8]) -> serde_json::Result<Self> {
         let fields = kind.fields.iter().map(|field| field.pointer.as_ref());
-        let stand_ins = kind.fields.iter().filter_map(SelectableField::stand_in);
-        let pointers: Vec<_> = META.into_iter().chain(fields).chain(stand_ins).collect();
-        let mut picked = pick(stored, &pointers)?.into_iter();
+        let fallbacks = kind.fields.iter().filter_map(SelectableField::fallback_pointer);
+        let pointers: Vec<_> = METADATA_POINTERS.into_iter().chain(fields).chain(fallbacks).collect();
+        let mut picked = extract_values(stored, &pointers)?.into_iter();
         let labels = picked.next().unwrap_or_default();
-        let mut next = |absent| text(picked.next().unwrap_or_default(), absent);
-        let absent = kind.fields.iter().map(|field| field.stand_in().map_or(&*field.absent, |_| ""));
-        let mut own: Vec<String> = ["", ""].into_iter().chain(absent).map(&mut next).collect();
-        for (value, field) in own.iter_mut().skip(2).zip(&kind.fields) {
-            if let Some(other) = field.stand_in().map(|_| next("")).filter(|_| value.is_empty()) {
+        let mut next = |absent| selector_string(picked.next().unwrap_or_default(), absent);
+        let absent = kind.fields.iter().map(|field| field.fallback_pointer().map_or(&*field.absent, |_| ""));
+        let mut values: Vec<String> = ["", ""].into_iter().chain(absent).map(&mut next).collect();
+        for (value, field) in values.iter_mut().skip(2).zip(&kind.fields) {
+            if let Some(other) = field.fallback_pointer().map(|_| next("")).filter(|_| value.is_empty()) {
                 *value = other;
             }
         }
         let labels = labels.as_object().into_iter().flatten();
         let labels = labels.filter_map(|(key, value)| Some([key.as_str(), value.as_str()?])).flatten();
-        Ok(Self::of(&own.iter().map(String::as_str).chain(labels).collect::<Vec<_>>(), own.len()))
+        Ok(Self::from_strings(
+            &values.iter().map(String::as_str).chain(labels).collect::<Vec<_>>(),
+            values.len(),
+        ))
     }
 
-    fn of(texts: &[&str], first_label: usize) -> Self {
+    fn from_strings(texts: &[&str], first_label: usize) -> Self {
         let mut end = 0;
         let ends = texts.iter().map(|text| {
             end += text.len();
@@ -64,8 +67,8 @@ impl Selectable {
     }
 }
 
-/// A value as selectors compare it.
-fn text(value: Value, absent: &str) -> String {
+/// Converts a JSON value to the string that field selectors compare.
+fn selector_string(value: Value, absent: &str) -> String {
     match value {
         Value::String(text) => text,
         Value::Null => absent.into(),

@@ -1,4 +1,4 @@
-//! The pure part: objects, history, watchers.
+//! The watch cache's state, without I/O: objects, change history and watchers.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
@@ -6,168 +6,171 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
-use kube_api_schema::dated::Dated;
 use kube_api_schema::error::{Error, Result};
+use kube_api_schema::versioned_object::VersionedObject;
 use kube_store::{KeyValue, Packer, Revision};
 use tokio::time::Instant;
 
-use super::ahead::Ahead;
-use super::audience::Audience;
-use super::change::{Change, ChangeKind};
-use super::counts::Counts;
-use super::entry::Entry;
-use super::feed::Queue;
-use super::fields::Fields;
-use super::filter::Filter;
-use super::history::History;
-use super::lent::Lent;
-use super::past::AT_HAND;
-use super::tally::Tally;
-use super::watcher::{Delivery, Watcher};
+use super::broadcast_queue::QueueLimits;
+use super::change::{ChangeKind, ObjectChange};
+use super::counts::CacheCounters;
+use super::dispatcher::WatchDispatcher;
+use super::entry::CacheEntry;
+use super::field_index::FieldIndexes;
+use super::filter::ObjectFilter;
+use super::history::ChangeHistory;
+use super::pending_writes::PendingWrites;
+use super::replay::IN_MEMORY_HISTORY_DIVISOR;
+use super::totals::ObjectTotals;
+use super::watcher::{WatchMessage, Watcher};
+use super::weak_entries::WeakEntries;
 
-/// Where a watch begins.
+/// The starting point of a watch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Start {
-    /// With the objects there are.
+pub enum WatchStart {
+    /// Send an `ADDED` event for each existing object, and then later changes.
     Current,
-    /// After this revision.
+    /// Send the changes after this revision.
     After(Revision),
-    /// With what comes next.
+    /// Send only future changes.
     Now,
 }
 
-/// How much a cache holds.
+/// The sizes and counters of a watch cache.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Sizes {
+pub struct CacheStats {
     pub objects: usize,
-    /// Of the objects as clients read them, and of recent changes.
+    /// The size in bytes of the objects as served to clients, and of the change history.
     pub bytes: usize,
     pub history: usize,
     pub watchers: usize,
-    /// 0 before the first list is there.
+    /// The cache's revision, which is 0 before the initial list.
     pub revision: Revision,
-    pub counts: Counts,
+    pub counts: CacheCounters,
 }
 
-/// The objects of one kind at a revision, and how they came to be.
+/// The objects of one resource at a revision, with their recent changes and watchers.
 #[derive(Debug, Default)]
-pub(crate) struct State {
+pub(crate) struct CacheState {
     pub(super) revision: Revision,
-    objects: BTreeMap<Bytes, Arc<Entry>>,
-    fields: Fields,
-    /// Whether `objects` stays empty.
-    is_hollow: bool,
-    tally: Tally,
-    /// For objects whose last change is forgotten, if they are packed.
+    objects: BTreeMap<Bytes, Arc<CacheEntry>>,
+    fields: FieldIndexes,
+    /// Whether the cache keeps only changes, so that `objects` stays empty.
+    is_history_only: bool,
+    totals: ObjectTotals,
+    /// Compresses objects whose last change has left the history. `None` if compression is disabled.
     packer: Option<Packer>,
-    pub(super) history: History,
-    pub(super) lent: Lent,
-    audience: Audience,
-    /// How many of them wanted the last change.
-    crowd: Arc<AtomicUsize>,
-    pub(super) ahead: Ahead,
-    /// Whether a watch of the store brings what changes.
-    is_followed: bool,
-    has_ended: bool,
-    counts: Counts,
+    pub(super) history: ChangeHistory,
+    pub(super) weak_entries: WeakEntries,
+    dispatcher: WatchDispatcher,
+    /// The number of watchers that received the last change.
+    last_fanout: Arc<AtomicUsize>,
+    pub(super) pending_writes: PendingWrites,
+    /// Whether a watch on the store is currently delivering changes.
+    is_connected: bool,
+    is_stopped: bool,
+    counts: CacheCounters,
 }
 
-impl State {
-    pub(super) fn new(is_hollow: bool, packs: bool) -> Self {
-        Self { is_hollow, packer: packs.then(Packer::default), ..Self::default() }
+impl CacheState {
+    pub(super) fn new(is_history_only: bool, packs: bool) -> Self {
+        Self { is_history_only, packer: packs.then(Packer::default), ..Self::default() }
     }
 
-    /// Forgets everything and begins no watch any more.
-    pub(super) fn end(&mut self) {
-        *self = Self { revision: self.revision, has_ended: true, ..Self::default() };
+    /// Drops all state and rejects new watches.
+    pub(super) fn stop(&mut self) {
+        *self = Self { revision: self.revision, is_stopped: true, ..Self::default() };
     }
 
-    /// Refuses when it has ended: there are no objects then, which says nothing about those in the store.
-    pub(super) fn goes_on(&self) -> Result<()> {
-        if self.has_ended {
-            // Who asks again finds what came instead, or that there is nothing.
+    /// Fails if the cache has stopped. It is then empty, regardless of what the store holds.
+    pub(super) fn ensure_running(&self) -> Result<()> {
+        if self.is_stopped {
+            // On retry, the client finds the replacement resource, or learns that it was removed.
             let message = "the resource was changed meanwhile, please try again";
             return Err(Error::Unavailable(message.to_owned()));
         }
         Ok(())
     }
 
-    /// Begins anew from a list; whoever watched is cut, since changes may have been missed.
-    pub(super) fn reset(&mut self, revision: Revision, entries: impl IntoIterator<Item = Arc<Entry>>) {
-        (self.tally, self.fields) = Default::default();
-        let kept = entries.into_iter().inspect(|entry| self.tally.add(entry)).filter(|_| !self.is_hollow);
-        let mut packed = |entry: &Entry| entry.packed(self.packer.as_mut()?).map(Arc::new);
+    /// Replaces the contents with a fresh list. Terminates all watchers, since they may have missed changes.
+    pub(super) fn reset(&mut self, revision: Revision, entries: impl IntoIterator<Item = Arc<CacheEntry>>) {
+        (self.totals, self.fields) = Default::default();
+        let kept =
+            entries.into_iter().inspect(|entry| self.totals.add(entry)).filter(|_| !self.is_history_only);
+        let mut packed = |entry: &CacheEntry| entry.packed(self.packer.as_mut()?).map(Arc::new);
         self.objects = kept.map(|entry| (entry.key.clone(), packed(&entry).unwrap_or(entry))).collect();
-        self.cut();
+        self.terminate_watchers();
         self.counts.lists += 1;
-        (self.revision, self.history) = (revision, History::after(revision));
-        self.ahead.reached(revision);
-        self.follow();
+        (self.revision, self.history) = (revision, ChangeHistory::starting_after(revision));
+        self.pending_writes.advance_to(revision);
+        self.mark_connected();
     }
 
-    /// Nothing tells what changes from now on: what is here may get as old as it likes. Says whether something did.
-    pub(super) fn lose(&mut self) -> bool {
-        std::mem::take(&mut self.is_followed)
+    /// Marks the store's watch as disconnected, so the cache may become arbitrarily stale. Returns whether it
+    /// was connected.
+    pub(super) fn mark_disconnected(&mut self) -> bool {
+        std::mem::take(&mut self.is_connected)
     }
 
-    /// A watch tells what changes from now on.
-    pub(super) fn follow(&mut self) {
-        self.is_followed = true;
+    /// Marks the store's watch as connected.
+    pub(super) fn mark_connected(&mut self) {
+        self.is_connected = true;
     }
 
-    /// Whether these versions of these objects are all that is here.
-    pub(super) fn has_just(&self, objects: &[KeyValue]) -> bool {
-        let here = self.objects.iter().map(|(key, entry)| (key, entry.revision()));
-        let there = objects.iter().map(|object| (&object.key, object.mod_revision));
-        if self.is_hollow { self.tally.fits(objects) } else { here.eq(there) }
+    /// Returns whether the cache holds exactly these keys at these revisions.
+    pub(super) fn matches_exactly(&self, objects: &[KeyValue]) -> bool {
+        let cached = self.objects.iter().map(|(key, entry)| (key, entry.revision()));
+        let stored = objects.iter().map(|object| (&object.key, object.mod_revision));
+        if self.is_history_only { self.totals.matches(objects) } else { cached.eq(stored) }
     }
 
-    pub(super) fn get(&self, key: &[u8]) -> Option<&Arc<Entry>> {
+    pub(super) fn get(&self, key: &[u8]) -> Option<&Arc<CacheEntry>> {
         self.objects.get(key)
     }
 
-    /// The same, unless the store has been lost.
-    pub(super) fn newest(&self, key: &[u8]) -> Option<&Arc<Entry>> {
-        self.get(key).filter(|_| self.is_followed)
+    /// Returns the entry for `key`, or `None` while the store's watch is disconnected.
+    pub(super) fn get_latest(&self, key: &[u8]) -> Option<&Arc<CacheEntry>> {
+        self.get(key).filter(|_| self.is_connected)
     }
 
-    pub(super) fn may_have(&self, prefix: &[u8]) -> bool {
+    pub(super) fn may_contain_prefix(&self, prefix: &[u8]) -> bool {
         let mut from = self.objects.range::<[u8], _>((Bound::Included(prefix), Bound::Unbounded));
         self.revision == 0
-            || !self.ahead.is_whole(self.revision)
-            || self.ahead.touches(prefix)
+            || !self.pending_writes.is_complete(self.revision)
+            || self.pending_writes.contains_prefix(prefix)
             || from.next().is_some_and(|(key, _)| key.starts_with(prefix))
     }
 
-    /// Takes a write of this server into account, unless it shows already.
-    pub(super) fn wrote(&mut self, key: Bytes, revision: Revision, stored: Option<Bytes>) {
-        if revision > self.revision && !self.has_ended {
-            self.ahead.wrote(key, revision, stored);
+    /// Records a write of this server, unless the cache has already seen it.
+    pub(super) fn record_write(&mut self, key: Bytes, revision: Revision, stored: Option<Bytes>) {
+        if revision > self.revision && !self.is_stopped {
+            self.pending_writes.record(key, revision, stored);
         }
     }
 
-    /// Whether everything that this server has written is here.
-    fn is_whole(&self) -> bool {
-        self.is_followed && self.ahead.is_whole(self.revision)
+    /// Returns whether the cache and its pending writes cover all of this server's writes.
+    fn covers_own_writes(&self) -> bool {
+        self.is_connected && self.pending_writes.is_complete(self.revision)
     }
 
-    /// Whether the watch has brought everything that this server has written.
-    pub(super) fn shows_own(&self) -> bool {
-        self.is_whole() && !self.ahead.touches(b"")
+    /// Returns whether the store's watch has delivered all of this server's writes.
+    pub(super) fn has_seen_own_writes(&self) -> bool {
+        self.covers_own_writes() && !self.pending_writes.contains_prefix(b"")
     }
 
-    /// The object with everything that this server has written; `None`: it is not here.
-    pub(super) fn near(&self, key: &[u8]) -> Option<Dated> {
-        if !self.is_whole() {
+    /// Returns an object, reflecting all of this server's writes, or `None` if it is absent or the cache
+    /// cannot tell.
+    pub(super) fn get_with_own_writes(&self, key: &[u8]) -> Option<VersionedObject> {
+        if !self.covers_own_writes() {
             return None;
         }
-        let shown = || self.objects.get(key).map(|entry| entry.object());
-        self.ahead.get(key).unwrap_or_else(shown)
+        let cached = || self.objects.get(key).map(|entry| entry.object());
+        self.pending_writes.get(key).unwrap_or_else(cached)
     }
 
-    /// All objects below a prefix with their keys; `None`: some may be missing.
-    pub(super) fn all_near(&self, prefix: &Bytes) -> Option<Vec<(Bytes, Dated)>> {
-        if !self.is_whole() || self.ahead.touches(prefix) {
+    /// Returns all keys and objects under `prefix`, or `None` if some may be missing.
+    pub(super) fn list_with_own_writes(&self, prefix: &Bytes) -> Option<Vec<(Bytes, VersionedObject)>> {
+        if !self.covers_own_writes() || self.pending_writes.contains_prefix(prefix) {
             return None;
         }
         let from = (Bound::Included(prefix.clone()), Bound::Unbounded);
@@ -175,68 +178,68 @@ impl State {
         Some(range.map(|(key, e)| (key.clone(), e.object())).collect())
     }
 
-    pub(super) fn apply(&mut self, change: Change, budget: usize) {
+    pub(super) fn apply(&mut self, change: ObjectChange, budget: usize) {
         let after = (change.kind != ChangeKind::Deleted).then_some(&change.entry);
         let before = match after {
-            _ if self.is_hollow => change.previous.clone(),
+            _ if self.is_history_only => change.previous.clone(),
             Some(entry) => self.objects.insert(entry.key.clone(), Arc::clone(entry)),
             None => self.objects.remove(&change.entry.key),
         };
         self.fields.replace(before.as_ref(), after);
-        before.inspect(|entry| self.tally.remove(entry));
-        after.inspect(|entry| self.tally.add(entry));
+        before.inspect(|entry| self.totals.remove(entry));
+        after.inspect(|entry| self.totals.add(entry));
         self.revision = change.revision;
         self.counts.changes += 1;
-        let reach = self.audience.tell(&change);
-        self.counts.cut += reach.cut as u64;
-        self.crowd.store(reach.told, Ordering::Relaxed);
-        let budget = budget.max(self.held() / AT_HAND);
-        self.history.push(change, budget, packing(&mut self.objects, &mut self.packer));
+        let dispatched = self.dispatcher.dispatch(&change);
+        self.counts.terminated_watchers += dispatched.terminated as u64;
+        self.last_fanout.store(dispatched.notified, Ordering::Relaxed);
+        let budget = budget.max(self.cached_bytes() / IN_MEMORY_HISTORY_DIVISOR);
+        self.history.push(change, budget, compress_on_evict(&mut self.objects, &mut self.packer));
     }
 
-    /// The bytes that a list of everything takes from here. The longer that takes, the further back its watch has to start.
-    pub(super) fn held(&self) -> usize {
-        if self.is_hollow { 0 } else { self.tally.bytes }
+    /// Returns the size in bytes of a full list from this cache. The longer a list takes, the further back
+    /// the following watch must start.
+    pub(super) fn cached_bytes(&self) -> usize {
+        if self.is_history_only { 0 } else { self.totals.bytes }
     }
 
-    /// Forgets the changes that are old.
-    pub(super) fn age(&mut self, now: Instant) {
-        self.history.age(now, packing(&mut self.objects, &mut self.packer));
-        self.lent.sweep();
+    /// Evicts old changes from the history.
+    pub(super) fn evict_old_changes(&mut self, now: Instant) {
+        self.history.evict_old(now, compress_on_evict(&mut self.objects, &mut self.packer));
+        self.weak_entries.sweep();
     }
 
-    /// How much there is.
-    pub(super) fn sizes(&self) -> Sizes {
-        let (objects, watchers) = (self.tally.objects, self.audience.watchers());
+    pub(super) fn stats(&self) -> CacheStats {
+        let (objects, watchers) = (self.totals.objects, self.dispatcher.watchers());
         let (bytes, history, revision, counts) =
-            (self.tally.bytes, self.history.bytes, self.revision, self.counts);
-        Sizes { objects, bytes, history, watchers, revision, counts }
+            (self.totals.bytes, self.history.bytes, self.revision, self.counts);
+        CacheStats { objects, bytes, history, watchers, revision, counts }
     }
 
-    /// Bytes that wait for watchers.
-    pub(super) fn queued(&self) -> usize {
-        self.audience.queued()
+    /// Returns the number of bytes queued for watchers.
+    pub(super) fn queued_bytes(&self) -> usize {
+        self.dispatcher.queued_bytes()
     }
 
-    /// Ends all watches. Who still wants to know begins again.
-    pub(super) fn cut(&mut self) {
-        self.audience = Audience::default();
+    /// Terminates all watches. Clients have to start new ones.
+    pub(super) fn terminate_watchers(&mut self) {
+        self.dispatcher = WatchDispatcher::default();
     }
 
-    /// Everything up to this revision is known.
-    pub(super) fn progress(&mut self, revision: Revision) {
+    /// Advances the cache's revision after a progress notification or a batch of changes.
+    pub(super) fn advance_to(&mut self, revision: Revision) {
         self.revision = self.revision.max(revision);
-        self.ahead.reached(self.revision);
+        self.pending_writes.advance_to(self.revision);
     }
 
-    /// Tells the watchers that asked for it how far they are.
+    /// Sends a bookmark with the current revision to the watchers that requested bookmarks.
     pub(super) fn bookmark(&mut self) {
-        self.counts.cut += self.audience.bookmark(self.revision).cut as u64;
+        self.counts.terminated_watchers += self.dispatcher.bookmark(self.revision).terminated as u64;
     }
 
-    /// The objects that match, after a key, up to a limit; and whether there are more. The count of the rest is exact
-    /// only for filters without selectors.
-    pub(super) fn list(&mut self, filter: &Filter, limit: usize) -> (Vec<Arc<Entry>>, usize) {
+    /// Returns up to `limit` matching objects, and the number of remaining matches. That number is exact only
+    /// for filters without selectors.
+    pub(super) fn list(&mut self, filter: &ObjectFilter, limit: usize) -> (Vec<Arc<CacheEntry>>, usize) {
         if let Some(keys) = self.fields.candidates(filter, self.objects.values()) {
             return page(keys.filter_map(|key| self.objects.get(key)), filter, limit);
         }
@@ -246,35 +249,36 @@ impl State {
 
     pub(super) fn watch(
         &mut self,
-        filter: Filter,
-        start: Start,
+        filter: ObjectFilter,
+        start: WatchStart,
         bookmarks: bool,
-        queue: Queue,
+        queue: QueueLimits,
     ) -> Result<Watcher> {
-        self.goes_on()?;
+        self.ensure_running()?;
         let (initial, after) = match start {
-            Start::Current => {
-                (self.list(&filter, 0).0.into_iter().map(Delivery::added).collect(), self.revision)
+            WatchStart::Current => {
+                (self.list(&filter, 0).0.into_iter().map(WatchMessage::added).collect(), self.revision)
             }
-            Start::Now => (VecDeque::new(), self.revision),
-            Start::After(revision) => {
+            WatchStart::Now => (VecDeque::new(), self.revision),
+            WatchStart::After(revision) => {
                 let missed = self.history.since(revision)?;
-                let missed = missed.filter_map(|c| Some(Delivery::Change(c.told(filter.view(c)?))));
+                let missed = missed
+                    .filter_map(|c| Some(WatchMessage::Change(c.to_watch_event(filter.event_type(c)?))));
                 (missed.collect(), revision.max(self.revision))
             }
         };
-        self.counts.initial += initial.len() as u64;
-        let source = self.audience.source(filter, bookmarks, queue);
-        Ok(Watcher::new([self.revision, after], initial, source, Arc::clone(&self.crowd)))
+        self.counts.initial_events += initial.len() as u64;
+        let source = self.dispatcher.channel_for(filter, bookmarks, queue);
+        Ok(Watcher::new([self.revision, after], initial, source, Arc::clone(&self.last_fanout)))
     }
 }
 
-/// `candidates` are in the order of their keys, from the filter's prefix on.
+/// Collects one page of matches. `candidates` must be sorted by key, starting at the filter's prefix.
 fn page<'a>(
-    candidates: impl Iterator<Item = &'a Arc<Entry>>,
-    filter: &Filter,
+    candidates: impl Iterator<Item = &'a Arc<CacheEntry>>,
+    filter: &ObjectFilter,
     limit: usize,
-) -> (Vec<Arc<Entry>>, usize) {
+) -> (Vec<Arc<CacheEntry>>, usize) {
     let below = candidates.take_while(|entry| entry.key.starts_with(&filter.prefix));
     let mut matching = below.filter(|entry| filter.matches(entry));
     let page = matching.by_ref().take(if limit == 0 { usize::MAX } else { limit }).cloned().collect();
@@ -282,9 +286,12 @@ fn page<'a>(
     (page, if limit == 0 { 0 } else { matching.take(if is_exact { usize::MAX } else { 1 }).count() })
 }
 
-/// Packs the object of a change that is forgotten, unless it has changed again.
-fn packing(objects: &mut BTreeMap<Bytes, Arc<Entry>>, packer: &mut Option<Packer>) -> impl FnMut(Change) {
-    move |Change { entry, .. }| {
+/// Returns a callback that compresses the object of an evicted change, unless the object has changed again.
+fn compress_on_evict(
+    objects: &mut BTreeMap<Bytes, Arc<CacheEntry>>,
+    packer: &mut Option<Packer>,
+) -> impl FnMut(ObjectChange) {
+    move |ObjectChange { entry, .. }| {
         if let Some(packer) = packer
             && let Some(kept) = objects.get_mut(&entry.key).filter(|kept| Arc::ptr_eq(kept, &entry))
             && let Some(packed) = entry.packed(packer)

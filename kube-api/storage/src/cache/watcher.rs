@@ -1,4 +1,4 @@
-//! One watcher's end.
+//! The receiving end of a watch on the cache.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -12,84 +12,84 @@ use tokio::sync::Notify;
 use tokio::sync::mpsc::error::TryRecvError;
 use tokio::time::sleep;
 
-use super::change::{ChangeKind, Told};
-use super::entry::Entry;
-use super::feed::{Feed, Place};
+use super::broadcast_queue::{BroadcastQueue, ReadCursor};
+use super::change::{ChangeKind, SharedWatchEvent};
+use super::entry::CacheEntry;
 
-/// About what it takes to send something to one watcher.
-const SENDING: Duration = Duration::from_micros(20);
-/// For how many rounds of sending to all of them watchers rest while changes keep coming.
-const REST: u32 = 3;
+/// The estimated time to send one batch to one watcher.
+const SEND_COST_PER_WATCHER: Duration = Duration::from_micros(20);
+/// While changes keep arriving, watchers delay for this many additional rounds of sending to all watchers.
+const BUSY_DELAY_ROUNDS: u32 = 3;
 
-/// What a watcher gets.
+/// A message to a watcher: a watch event or a bookmark.
 #[derive(Debug, Clone)]
-pub enum Delivery {
-    /// An object came, changed or went.
-    Change(Arc<Told>),
-    /// Nothing up to this revision is missing.
+pub enum WatchMessage {
+    /// An object was added, modified or deleted.
+    Change(Arc<SharedWatchEvent>),
+    /// All changes up to this revision have been delivered.
     Bookmark(Revision),
 }
 
-impl Delivery {
-    /// An object that is there when a watch begins.
-    pub fn added(entry: Arc<Entry>) -> Self {
-        Self::Change(Arc::new(Told::new(ChangeKind::Added, entry)))
+impl WatchMessage {
+    /// Creates the synthetic `ADDED` event for an object that exists when a watch starts.
+    pub fn added(entry: Arc<CacheEntry>) -> Self {
+        Self::Change(Arc::new(SharedWatchEvent::new(ChangeKind::Added, entry)))
     }
 
     pub(super) fn revision(&self) -> Revision {
         match self {
-            Self::Change(told) => told.entry.revision(),
+            Self::Change(event) => event.entry.revision(),
             Self::Bookmark(revision) => *revision,
         }
     }
 
-    /// About what it keeps in memory.
+    /// Estimates the memory that this message keeps alive, in bytes.
     pub(super) fn size(&self) -> usize {
-        if let Self::Change(told) = self { told.entry.size() } else { size_of::<Self>() }
+        if let Self::Change(event) = self { event.entry.size() } else { size_of::<Self>() }
     }
 }
 
-/// What watchers of the same objects share with the cache.
+/// The queue and wakeup signal that the cache shares with all watchers of one filter.
 #[derive(Debug, Default)]
-pub(super) struct Source {
-    pub(super) feed: Mutex<Feed>,
-    pub(super) news: Notify,
+pub(super) struct WatchChannel {
+    pub(super) queue: Mutex<BroadcastQueue>,
+    pub(super) notify: Notify,
 }
 
-/// A queue of deliveries: first what there is, then what comes.
+/// A watch on the cache, which yields its initial events and then later changes.
 #[derive(Debug)]
 pub struct Watcher {
-    /// Revision of the initial deliveries.
+    /// The revision of the initial events.
     pub revision: Revision,
-    initial: VecDeque<Delivery>,
-    /// What comes is told if it is later than this.
+    initial: VecDeque<WatchMessage>,
+    /// Only changes after this revision are delivered.
     after: Revision,
-    source: Arc<Source>,
-    /// `None`: nothing more comes from there.
-    place: Option<Place>,
-    taken: VecDeque<Delivery>,
-    /// How many watchers got the last change.
-    crowd: Arc<AtomicUsize>,
+    channel: Arc<WatchChannel>,
+    /// The position in the shared queue, or `None` once the watch has ended.
+    cursor: Option<ReadCursor>,
+    buffered: VecDeque<WatchMessage>,
+    /// The number of watchers that received the last change.
+    last_fanout: Arc<AtomicUsize>,
 }
 
 impl Watcher {
     pub(super) fn new(
         [revision, after]: [Revision; 2],
-        initial: VecDeque<Delivery>,
-        source: Arc<Source>,
-        crowd: Arc<AtomicUsize>,
+        initial: VecDeque<WatchMessage>,
+        channel: Arc<WatchChannel>,
+        last_fanout: Arc<AtomicUsize>,
     ) -> Self {
-        let place = Some(source.feed.lock().join());
-        Self { revision, initial, after, source, place, taken: VecDeque::new(), crowd }
+        let cursor = Some(channel.queue.lock().join());
+        Self { revision, initial, after, channel, cursor, buffered: VecDeque::new(), last_fanout }
     }
 
-    /// Puts these in the place of the initial deliveries.
-    pub fn begin_with(&mut self, initial: VecDeque<Delivery>) {
+    /// Replaces the initial events.
+    pub fn set_initial(&mut self, initial: VecDeque<WatchMessage>) {
         self.initial = initial;
     }
 
-    /// The next of the initial deliveries.
-    pub fn initial(&mut self) -> Option<Delivery> {
+    /// Returns the next initial event, if any remain.
+    pub fn next_initial(&mut self) -> Option<WatchMessage> {
         let next = self.initial.pop_front();
         if next.is_none() {
             self.initial.shrink_to_fit();
@@ -97,50 +97,52 @@ impl Watcher {
         next
     }
 
-    /// What has come already.
-    pub fn waiting(&mut self) -> Result<Delivery, TryRecvError> {
+    /// Returns the next queued message without waiting.
+    pub fn try_next(&mut self) -> Result<WatchMessage, TryRecvError> {
         loop {
-            match self.taken.pop_front() {
-                Some(delivery) if delivery.revision() > self.after => return Ok(delivery),
+            match self.buffered.pop_front() {
+                Some(message) if message.revision() > self.after => return Ok(message),
                 Some(_) => continue,
                 None => {}
             }
-            let place = self.place.ok_or(TryRecvError::Disconnected)?;
-            self.place = self.source.feed.lock().read(place, &mut self.taken);
-            if self.place == Some(place) {
+            let cursor = self.cursor.ok_or(TryRecvError::Disconnected)?;
+            self.cursor = self.channel.queue.lock().read(cursor, &mut self.buffered);
+            if self.cursor == Some(cursor) {
                 return Err(TryRecvError::Empty);
             }
         }
     }
 
-    /// Lets changes gather after some were sent. Each sending is a system call for each watcher, so thousands of them would leave writers
-    /// no time; a few dozen never rest, and nobody does before the first change after a quiet time.
-    pub async fn rest(&self) {
-        let crowd = self.crowd.load(Ordering::Relaxed).min(10_000);
-        if crowd < 100 {
+    /// Sleeps after a send so that changes are batched. Every send costs one system call per watcher, so
+    /// thousands of watchers would starve writers. There is no delay with fewer than 100 watchers, nor before
+    /// the first change after an idle period.
+    pub async fn batching_delay(&self) {
+        let last_fanout = self.last_fanout.load(Ordering::Relaxed).min(10_000);
+        if last_fanout < 100 {
             return;
         }
-        let round = SENDING * u32::try_from(crowd / Handle::current().metrics().num_workers()).unwrap_or(0);
+        let round = SEND_COST_PER_WATCHER
+            * u32::try_from(last_fanout / Handle::current().metrics().num_workers()).unwrap_or(0);
         sleep(round).await;
-        // Changes come faster than rounds could bring them one by one.
-        if self.place.is_some_and(|place| self.source.feed.lock().after(place) > 1) {
-            sleep(round * REST).await;
+        // Changes are arriving faster than they could be sent one per round.
+        if self.cursor.is_some_and(|cursor| self.channel.queue.lock().pending_count(cursor) > 1) {
+            sleep(round * BUSY_DELAY_ROUNDS).await;
         }
     }
 
-    /// What comes next; `None` when the watcher was cut.
-    pub async fn next(&mut self) -> Option<Delivery> {
+    /// Waits for the next message. Returns `None` if the watch was terminated.
+    pub async fn next(&mut self) -> Option<WatchMessage> {
         tokio::task::coop::consume_budget().await;
-        if let Some(delivery) = self.initial() {
-            return Some(delivery);
+        if let Some(message) = self.next_initial() {
+            return Some(message);
         }
-        let source = Arc::clone(&self.source);
+        let channel = Arc::clone(&self.channel);
         loop {
-            // Before the look, so that nothing comes in between.
-            let news = source.news.notified();
-            match self.waiting() {
-                Err(TryRecvError::Empty) => news.await,
-                delivery => return delivery.ok(),
+            // Register before checking the queue, so that no notification is missed.
+            let notified = channel.notify.notified();
+            match self.try_next() {
+                Err(TryRecvError::Empty) => notified.await,
+                message => return message.ok(),
             }
         }
     }
@@ -148,8 +150,8 @@ impl Watcher {
 
 impl Drop for Watcher {
     fn drop(&mut self) {
-        if let Some(place) = self.place {
-            self.source.feed.lock().leave(place);
+        if let Some(cursor) = self.cursor {
+            self.channel.queue.lock().leave(cursor);
         }
     }
 }

@@ -1,10 +1,10 @@
-//! The formats and how one document is written in each.
+//! The response formats, and the encoding of a single document in each.
 
 use bytes::Bytes;
 use kube_api_schema::protobuf;
 use serde_json::{Value, json};
 
-/// How an answer is written.
+/// The wire format of a response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub enum Format {
     #[default]
@@ -14,14 +14,14 @@ pub enum Format {
     Cbor,
 }
 
-/// CBOR that says what it is.
-pub(super) const CBOR: &[u8] = &[0xd9, 0xd9, 0xf7];
+/// The self-described CBOR tag, which starts every CBOR document.
+pub(super) const CBOR_MAGIC: &[u8] = &[0xd9, 0xd9, 0xf7];
 
 impl Format {
-    /// In the order in which they are offered to whoever takes anything.
+    /// All formats, in order of preference for a client that accepts any.
     pub const ALL: [Self; 4] = [Self::Json, Self::Yaml, Self::Protobuf, Self::Cbor];
 
-    /// The media type.
+    /// Returns the format's media type.
     pub fn media_type(self) -> &'static str {
         match self {
             Self::Json => "application/json",
@@ -31,7 +31,7 @@ impl Format {
         }
     }
 
-    /// The media type of a watch; YAML has none.
+    /// Returns the media type of a watch stream, or `None` for YAML, which cannot be streamed.
     pub fn stream_type(self) -> Option<&'static str> {
         match self {
             Self::Json => Some("application/json"),
@@ -41,24 +41,24 @@ impl Format {
         }
     }
 
-    /// One document; `None` if its kind cannot be written like this.
+    /// Encodes one document. Returns `None` if its kind cannot be encoded in this format.
     pub fn encode(self, value: &Value) -> Option<Bytes> {
         match self {
             Self::Json => Some(value.to_string().into()),
             Self::Yaml => serde_saphyr::to_string(value).ok().map(Bytes::from),
             Self::Protobuf => protobuf::encode(value).map(Bytes::from),
             Self::Cbor => {
-                let mut out = CBOR.to_vec();
+                let mut out = CBOR_MAGIC.to_vec();
                 ciborium::into_writer(value, &mut out).ok()?;
                 Some(out.into())
             }
         }
     }
 
-    /// An event of a watch with all that parts it from the next.
-    pub fn event(self, name: &str, object: &Value) -> Option<Bytes> {
+    /// Encodes a watch event, including its framing.
+    pub fn encode_watch_event(self, name: &str, object: &Value) -> Option<Bytes> {
         match self {
-            Self::Protobuf => Some(protobuf::event(name, &protobuf::encode(object)?).into()),
+            Self::Protobuf => Some(protobuf::encode_watch_event(name, &protobuf::encode(object)?).into()),
             Self::Cbor => self.encode(&json!({"type": name, "object": object})),
             Self::Json | Self::Yaml => {
                 let mut line = json!({"type": name, "object": object}).to_string();

@@ -1,24 +1,25 @@
-//! How long objects are in protobuf, which says the length of a list before its items.
+//! Caches the protobuf length of objects, because a protobuf list states its length before its items.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use crate::request::Form;
+use crate::request::Representation;
 
-/// The lengths of one object, as far as somebody asked for them: as it is, and of its metadata.
+/// The lazily computed protobuf lengths of one object: in full, and as metadata only.
 #[derive(Debug, Default)]
-pub(crate) struct Lengths([AtomicU32; 2]);
+pub(crate) struct ProtobufLengths([AtomicU32; 2]);
 
-impl Lengths {
-    /// The length in this form, which `measure` finds out once.
-    pub(super) fn of(&self, form: Form, measure: impl FnOnce() -> usize) -> u64 {
+impl ProtobufLengths {
+    /// Returns the length in the given form, calling `measure` on first use.
+    pub(super) fn get_or_measure(&self, form: Representation, measure: impl FnOnce() -> usize) -> u64 {
         let [whole, metadata] = &self.0;
-        let known = if form == Form::Metadata { metadata } else { whole };
-        let length = match known.load(Ordering::Relaxed) {
-            // Nothing takes no bytes at all in a list: nobody asked yet, or it cannot be read.
+        let cached = if form == Representation::Metadata { metadata } else { whole };
+        let length = match cached.load(Ordering::Relaxed) {
+            // No list item is empty, so 0 means that the length is not computed yet or that the object is
+            // unreadable.
             0 => u32::try_from(measure()).unwrap_or(u32::MAX),
             length => length,
         };
-        known.store(length, Ordering::Relaxed);
+        cached.store(length, Ordering::Relaxed);
         length.into()
     }
 }

@@ -1,97 +1,103 @@
-//! Pages of a collection, put together while they are read.
+//! Encodes list responses lazily, as the client reads them.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kube_api_schema::chunked::ChunkedList;
 use kube_api_schema::nesting;
-use kube_api_schema::pieces::List;
 use kube_api_schema::protobuf;
 use serde_json::{Map, Value};
 
 use super::Format;
-use super::format::CBOR;
+use super::format::CBOR_MAGIC;
 use crate::body::Body;
-use crate::cache::Entry;
-use crate::request::Form;
+use crate::cache::CacheEntry;
+use crate::request::Representation;
 
-/// How many objects are measured before others have their turn.
-const TURN: usize = 64;
-/// How many bytes of the items that had to be encoded to be measured are kept for the answer: a page of 500 pods.
-const KEPT: u64 = 4 << 20;
+/// The number of objects that are measured before yielding to other tasks.
+const YIELD_INTERVAL: usize = 64;
+/// The byte limit for items that were encoded during measuring and are reused for the response. Fits a page
+/// of 500 pods.
+const MAX_REUSED_BYTES: u64 = 4 << 20;
 
-/// What a list says beside its items.
+/// The parts of a list response other than its items.
 #[derive(Debug)]
-pub struct Heading {
-    pub form: Form,
-    /// An object.
+pub struct ListHeader {
+    pub form: Representation,
+    /// The list's other top-level fields, as a JSON object.
     pub fields: Value,
-    /// The name of the field with the items.
-    pub items: &'static str,
+    /// The name of the field that holds the items.
+    pub items_field: &'static str,
 }
 
-/// A page in this format. `shape` makes an item of an object.
-pub async fn list(
+/// Encodes one page of a list in `format`. `to_item` converts an object into a list item.
+pub async fn encode_list(
     format: Format,
-    heading: Heading,
-    entries: Vec<Arc<Entry>>,
-    shape: impl Fn(Value) -> Value + Send + 'static,
+    header: ListHeader,
+    entries: Vec<Arc<CacheEntry>>,
+    to_item: impl Fn(Value) -> Value + Send + 'static,
 ) -> Body {
     if format == Format::Protobuf {
-        return protobuf_list(&heading, entries, shape).await;
+        return protobuf_list(&header, entries, to_item).await;
     }
     let count = entries.len();
-    let items = entries.into_iter().map(move |entry| read(&entry).map(&shape).unwrap_or_default());
-    let Heading { fields, items: name, .. } = heading;
+    let items = entries.into_iter().map(move |entry| parse_entry(&entry).map(&to_item).unwrap_or_default());
+    let ListHeader { fields, items_field: name, .. } = header;
     match format {
         Format::Yaml => {
-            let (head, tail) = yaml_around(&fields, name, count);
-            Body::made(List::between(head, b"", items.map(|item| yaml_item(&item)), tail), None)
+            let (head, tail) = yaml_head_and_tail(&fields, name, count);
+            Body::lazy(ChunkedList::with_separator(head, b"", items.map(|item| yaml_item(&item)), tail), None)
         }
         Format::Cbor => {
             let head = cbor_head(&fields, name, count);
-            Body::made(List::between(head, b"", items.map(|item| cbor(&item)), Bytes::new()), None)
+            Body::lazy(
+                ChunkedList::with_separator(head, b"", items.map(|item| cbor(&item)), Bytes::new()),
+                None,
+            )
         }
         Format::Json | Format::Protobuf => {
-            Body::made(List::new(&fields, name, items.map(|item| Bytes::from(item.to_string()))), None)
+            Body::lazy(ChunkedList::new(&fields, name, items.map(|item| Bytes::from(item.to_string()))), None)
         }
     }
 }
 
-/// What is in the cache was read as JSON before.
-fn read(entry: &Entry) -> Option<Value> {
+/// Parses a cached object, which is known to be valid JSON.
+fn parse_entry(entry: &CacheEntry) -> Option<Value> {
     nesting::parse(&entry.bytes()).ok()
 }
 
 async fn protobuf_list(
-    heading: &Heading,
-    entries: Vec<Arc<Entry>>,
-    shape: impl Fn(Value) -> Value + Send + 'static,
+    header: &ListHeader,
+    entries: Vec<Arc<CacheEntry>>,
+    to_item: impl Fn(Value) -> Value + Send + 'static,
 ) -> Body {
-    let Some(list) = protobuf::List::new(&heading.fields) else { return Body::empty() };
-    let item = move |entry: &Entry| read(entry).map(|object| list.item(&shape(object))).unwrap_or_default();
+    let Some(list) = protobuf::ListEncoder::new(&header.fields) else { return Body::empty() };
+    let item = move |entry: &CacheEntry| {
+        parse_entry(entry).map(|object| list.encode_item(&to_item(object))).unwrap_or_default()
+    };
     let (mut length, mut kept) = (0, Vec::new());
     for (at, entry) in entries.iter().enumerate() {
         let mut encoded = None;
-        length += entry.lengths.of(heading.form, || encoded.insert(item(entry)).len());
-        if length <= KEPT {
+        length += entry.lengths.get_or_measure(header.form, || encoded.insert(item(entry)).len());
+        if length <= MAX_REUSED_BYTES {
             kept.push(encoded);
         }
-        if at % TURN == TURN - 1 {
+        if at % YIELD_INTERVAL == YIELD_INTERVAL - 1 {
             tokio::task::yield_now().await;
         }
     }
-    let head = list.head(&heading.fields, length);
-    let size = (head.len() + protobuf::List::TAIL.len()) as u64 + length;
+    let head = list.encode_head(&header.fields, length);
+    let size = (head.len() + protobuf::ListEncoder::TAIL.len()) as u64 + length;
     let mut kept = kept.into_iter();
     let items = entries
         .into_iter()
         .map(move |entry| Bytes::from(kept.next().flatten().unwrap_or_else(|| item(&entry))));
-    let tail = Bytes::from_static(protobuf::List::TAIL);
-    Body::made(List::between(head, b"", items, tail), Some(size))
+    let tail = Bytes::from_static(protobuf::ListEncoder::TAIL);
+    Body::lazy(ChunkedList::with_separator(head, b"", items, tail), Some(size))
 }
 
-/// The fields before the items and those after them, as all are in the order of their names.
-fn yaml_around(fields: &Value, name: &str, count: usize) -> (Vec<u8>, Bytes) {
+/// Encodes the YAML fields that come before and after the items, since keys are sorted by name.
+fn yaml_head_and_tail(fields: &Value, name: &str, count: usize) -> (Vec<u8>, Bytes) {
     let fields = fields.as_object().into_iter().flatten().map(|(key, value)| (key.clone(), value.clone()));
     let (before, after): (Map<_, _>, Map<_, _>) = fields.partition(|(key, _)| key.as_str() < name);
     let text = |fields: Map<String, Value>| match fields.is_empty() {
@@ -124,16 +130,16 @@ fn yaml_item(item: &Value) -> Bytes {
 
 fn cbor(value: &Value) -> Bytes {
     let mut out = Vec::new();
-    // Writing to a Vec does not fail.
+    // Writing to a `Vec` cannot fail.
     ciborium::into_writer(value, &mut out).unwrap_or_default();
     out.into()
 }
 
-/// A map whose last field is the list of items, which follow.
+/// Encodes the start of a CBOR map, up to the header of its last field, the items array.
 fn cbor_head(fields: &Value, name: &str, count: usize) -> Vec<u8> {
     let empty = Map::new();
     let fields = fields.as_object().unwrap_or(&empty);
-    let mut out = CBOR.to_vec();
+    let mut out = CBOR_MAGIC.to_vec();
     out.push(0xb8);
     out.push(u8::try_from(fields.len() + 1).unwrap_or(u8::MAX));
     for (key, value) in fields {

@@ -1,19 +1,20 @@
-//! The last step of an answer: objects, which are JSON until here, in the format that the client asked for.
+//! Encodes responses in the format that the client requested. Until this last step, objects are JSON.
 //!
-//! JSON itself passes through as the bytes that it is. Ordinary answers are rewritten whole ([`answer()`]), pages of a collection item by
-//! item while they are read (`list`), and changes once for all who watch in the same format ([`Frames`]).
+//! JSON passes through unchanged. Ordinary responses are re-encoded as a whole ([`encode_response`]), lists
+//! item by item as the client reads (`list`), and watch events once for all watchers of the same format
+//! ([`WatchFrameCache`]).
 
-mod answer;
 mod format;
 mod frames;
 mod lengths;
 mod list;
+mod response;
 
 #[cfg(test)]
 mod tests;
 
-pub use answer::answer;
 pub use format::Format;
-pub use frames::Frames;
-pub(crate) use lengths::Lengths;
-pub use list::{Heading, list};
+pub use frames::WatchFrameCache;
+pub(crate) use lengths::ProtobufLengths;
+pub use list::{ListHeader, encode_list};
+pub use response::encode_response;

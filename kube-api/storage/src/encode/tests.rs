@@ -18,7 +18,7 @@ fn response(value: &Value) -> http::Response<Body> {
 }
 
 #[tokio::test]
-async fn an_answer_is_the_same_in_every_format() {
+async fn response_round_trips_in_yaml_protobuf_and_cbor() {
     let object = json!({
         "apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a", "labels": {"b": "yes", "c": "1"}},
         "data": {"text": "one\n\n  two: [\nthree\n", "empty": "", "number": "0x10"},
@@ -29,17 +29,17 @@ async fn an_answer_is_the_same_in_every_format() {
         (Format::Cbor, MediaType::Cbor),
     ];
     for (format, media) in formats {
-        let answer = answer(format, response(&object));
-        assert_eq!(answer.headers()[CONTENT_TYPE], format.media_type());
-        assert_eq!(answer.status(), StatusCode::CREATED);
-        assert_eq!(decode(&bytes(answer.into_body()).await, media).unwrap().value, object, "{format:?}");
+        let encoded = encode_response(format, response(&object));
+        assert_eq!(encoded.headers()[CONTENT_TYPE], format.media_type());
+        assert_eq!(encoded.status(), StatusCode::CREATED);
+        assert_eq!(decode(&bytes(encoded.into_body()).await, media).unwrap().value, object, "{format:?}");
     }
 }
 
 #[tokio::test]
-async fn what_has_no_message_stays_json() {
+async fn response_without_protobuf_message_stays_json() {
     let object = json!({"apiVersion": "example.com/v1", "kind": "Thing"});
-    let answer = answer(Format::Protobuf, response(&object));
-    assert_eq!(answer.headers()[CONTENT_TYPE], "application/json");
-    assert_eq!(bytes(answer.into_body()).await, object.to_string().into_bytes());
+    let encoded = encode_response(Format::Protobuf, response(&object));
+    assert_eq!(encoded.headers()[CONTENT_TYPE], "application/json");
+    assert_eq!(bytes(encoded.into_body()).await, object.to_string().into_bytes());
 }

@@ -1,4 +1,4 @@
-//! The file: an `EncryptionConfiguration`.
+//! Parses the `EncryptionConfiguration` file.
 
 use kube_api_schema::decode;
 use kube_api_schema::decode::MediaType;
@@ -6,59 +6,59 @@ use serde::Deserialize;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub(super) struct Configuration {
+pub(super) struct EncryptionConfiguration {
     api_version: String,
     kind: String,
     #[serde(default)]
-    pub(super) resources: Vec<Resources>,
+    pub(super) resources: Vec<ResourceConfiguration>,
 }
 
-/// Some resources, and who encrypts them.
+/// A list of resources and the providers that encrypt them.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Resources {
+pub(super) struct ResourceConfiguration {
     #[serde(default)]
     pub(super) resources: Vec<String>,
     #[serde(default)]
-    pub(super) providers: Vec<Provider>,
+    pub(super) providers: Vec<ProviderConfiguration>,
 }
 
-/// Exactly one of these.
+/// One entry of `providers`. Exactly one field must be set.
 #[derive(Deserialize, Default)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Provider {
-    pub(super) aesgcm: Option<Keys>,
-    pub(super) aescbc: Option<Keys>,
-    pub(super) secretbox: Option<Keys>,
-    pub(super) identity: Option<Identity>,
-    pub(super) kms: Option<Service>,
+pub(super) struct ProviderConfiguration {
+    pub(super) aesgcm: Option<KeysConfiguration>,
+    pub(super) aescbc: Option<KeysConfiguration>,
+    pub(super) secretbox: Option<KeysConfiguration>,
+    pub(super) identity: Option<IdentityConfiguration>,
+    pub(super) kms: Option<KmsConfiguration>,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Identity {}
+pub(super) struct IdentityConfiguration {}
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Keys {
+pub(super) struct KeysConfiguration {
     #[serde(default)]
-    pub(super) keys: Vec<Key>,
+    pub(super) keys: Vec<KeyConfiguration>,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Key {
+pub(super) struct KeyConfiguration {
     #[serde(default)]
     pub(super) name: String,
-    /// In base64.
+    /// The base64-encoded key.
     #[serde(default)]
     pub(super) secret: String,
 }
 
-/// A key management service.
+/// The configuration of a KMS provider.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub(super) struct Service {
+pub(super) struct KmsConfiguration {
     #[serde(default = "v1")]
     pub(super) api_version: String,
     #[serde(default)]
@@ -78,22 +78,22 @@ fn three_seconds() -> String {
     "3s".to_owned()
 }
 
-impl Configuration {
+impl EncryptionConfiguration {
     pub(super) fn parse(text: &[u8]) -> Result<Self, String> {
-        let wrong = |error: &dyn std::fmt::Display| {
+        let parse_error = |error: &dyn std::fmt::Display| {
             format!(
                 "error while parsing file: error decoding encryption provider configuration file: {error}"
             )
         };
-        let decoded = decode::decode(text, MediaType::Yaml).map_err(|error| wrong(&error))?;
-        if let Some(twice) = decoded.duplicates.first() {
-            return Err(wrong(&format!("key {twice:?} already set in map")));
+        let decoded = decode::decode(text, MediaType::Yaml).map_err(|error| parse_error(&error))?;
+        if let Some(duplicate) = decoded.duplicates.first() {
+            return Err(parse_error(&format!("key {duplicate:?} already set in map")));
         }
-        let found: Self = serde_json::from_value(decoded.value).map_err(|error| wrong(&error))?;
-        if found.api_version != "apiserver.config.k8s.io/v1" || found.kind != "EncryptionConfiguration" {
-            let (version, kind) = (&found.api_version, &found.kind);
-            return Err(wrong(&format!("no kind {kind:?} is registered for version {version:?}")));
+        let config: Self = serde_json::from_value(decoded.value).map_err(|error| parse_error(&error))?;
+        if config.api_version != "apiserver.config.k8s.io/v1" || config.kind != "EncryptionConfiguration" {
+            let (version, kind) = (&config.api_version, &config.kind);
+            return Err(parse_error(&format!("no kind {kind:?} is registered for version {version:?}")));
         }
-        Ok(found)
+        Ok(config)
     }
 }

@@ -1,7 +1,8 @@
-//! Encryption at rest: what an `EncryptionConfiguration` says about objects in the store.
+//! Encryption at rest, configured by an `EncryptionConfiguration` file.
 //!
-//! Values are encrypted on their way into the store and decrypted on their way out; nothing else knows of it. They look as upstream writes them, with
-//! the same prefixes and authenticated data (the key in the store), so that either server reads what the other has written there.
+//! Values are encrypted on their way into the store and decrypted on their way out, transparently to all
+//! other code. The format matches upstream's, with the same prefixes and authenticated data (the storage
+//! key), so each server can read what the other wrote.
 //!
 //! # Rules
 //! - The first provider of a resource encrypts, and all of them decrypt. To rotate to a new key, put it first; to
@@ -16,12 +17,12 @@
 
 mod aes;
 mod chain;
-mod check;
 mod config;
 mod kms;
 mod rules;
 mod secretbox;
 mod store;
+mod validation;
 
 #[cfg(test)]
 mod tests;
@@ -34,23 +35,23 @@ use kube_api_schema::error::{Error, Result};
 use parking_lot::RwLock;
 use sha2::{Digest, Sha256};
 
-use crate::reload::Reloads;
-use rules::Rules;
+use crate::reload::ReloadMetrics;
+use rules::EncryptionRules;
 
-pub(crate) use chain::ENCRYPTED;
+pub(crate) use chain::ENCRYPTED_PREFIX;
 #[doc(hidden)]
 pub use store::EncryptedStore;
 
-/// How often a file is looked at that may change.
-const POLL: Duration = Duration::from_secs(60);
+/// The default interval for polling the configuration file for changes.
+const RELOAD_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Encrypts with one key, or decrypts. `place` is where the value lies.
+/// Encrypts and decrypts with a single key. `aad` is the storage key, as additional authenticated data.
 trait Cipher: Send + Sync {
-    fn seal(&self, data: &[u8], place: &[u8]) -> Result<Vec<u8>, String>;
-    fn open(&self, data: &[u8], place: &[u8]) -> Result<Vec<u8>, String>;
+    fn seal(&self, data: &[u8], aad: &[u8]) -> Result<Vec<u8>, String>;
+    fn open(&self, data: &[u8], aad: &[u8]) -> Result<Vec<u8>, String>;
 }
 
-/// What a file says about encrypting objects, see [the module](self). Cheap to clone.
+/// A loaded `EncryptionConfiguration`; see [the module](self). Cheap to clone.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -73,86 +74,89 @@ trait Cipher: Send + Sync {
 /// # }
 /// ```
 #[derive(Debug, Clone)]
-pub struct Encryption(Arc<Shared>, Option<crate::stock::Keys>);
+pub struct Encryption(Arc<EncryptionState>, Option<crate::stock::UpstreamKeys>);
 
 #[derive(Debug)]
-struct Shared {
+struct EncryptionState {
     path: PathBuf,
-    now: RwLock<(Arc<Rules>, Hash)>,
-    reloads: Arc<Reloads>,
+    current: RwLock<(Arc<EncryptionRules>, ConfigHash)>,
+    reloads: Arc<ReloadMetrics>,
 }
 
-/// Of the file, so that nobody keeps the keys in it.
-type Hash = [u8; 32];
+/// A hash of the configuration file, which detects changes without retaining the keys in it.
+type ConfigHash = [u8; 32];
 
 impl Encryption {
-    /// Reads a file. Must be called within a tokio runtime.
+    /// Loads an `EncryptionConfiguration` file. Must be called within a tokio runtime.
     ///
     /// # Errors
-    /// [`Error::BadRequest`] says what is wrong with the file.
+    /// Returns [`Error::BadRequest`] if the file is unreadable or invalid.
     pub async fn open(path: impl Into<PathBuf>) -> Result<Self> {
         let path = path.into();
-        let (text, hash) = read(&path).await?;
-        let rules = Rules::read(&text).await.map_err(Error::bad_request)?;
-        let reloads = Arc::new(Reloads::new("encryption", &text));
-        Ok(Self(Arc::new(Shared { path, now: RwLock::new((Arc::new(rules), hash)), reloads }), None))
+        let (text, hash) = read_config_file(&path).await?;
+        let rules = EncryptionRules::from_config(&text).await.map_err(Error::bad_request)?;
+        let reloads = Arc::new(ReloadMetrics::new("encryption", &text));
+        Ok(Self(
+            Arc::new(EncryptionState { path, current: RwLock::new((Arc::new(rules), hash)), reloads }),
+            None,
+        ))
     }
 
-    /// From now on the file is looked at every minute, and what it says takes effect if it makes sense. Must be called within a tokio runtime.
+    /// Polls the file every minute, and applies changes if they are valid. Must be called within a tokio runtime.
     #[must_use]
     pub fn reloading(self) -> Self {
-        self.reloading_every(POLL)
+        self.reloading_every(RELOAD_INTERVAL)
     }
 
     /// Reloads the file as [`reloading`](Self::reloading) does, at this interval.
     #[must_use]
     pub fn reloading_every(self, interval: Duration) -> Self {
-        tokio::spawn(follow(Arc::downgrade(&self.0), interval));
+        tokio::spawn(reload_loop(Arc::downgrade(&self.0), interval));
         self
     }
 
-    /// The same providers, which authenticate these keys in place of the server's own.
+    /// Returns the same providers, but authenticating upstream's storage keys instead of this server's own.
     #[doc(hidden)]
     #[must_use]
-    pub fn with_keys(self, keys: Option<crate::stock::Keys>) -> Self {
+    pub fn with_keys(self, keys: Option<crate::stock::UpstreamKeys>) -> Self {
         Self(self.0, keys)
     }
 
-    fn rules(&self) -> Arc<Rules> {
-        Arc::clone(&self.0.now.read().0)
+    fn rules(&self) -> Arc<EncryptionRules> {
+        Arc::clone(&self.0.current.read().0)
     }
 
-    /// What became of changes of the file.
+    /// Returns the reload metrics of the configuration file.
     #[doc(hidden)]
-    pub fn reloads(&self) -> Arc<Reloads> {
+    pub fn reloads(&self) -> Arc<ReloadMetrics> {
         Arc::clone(&self.0.reloads)
     }
 
-    /// Whether every KMS provider can be used; `None`: there is none.
+    /// Returns whether every KMS provider is healthy, or `None` if there are none.
     #[doc(hidden)]
     pub fn health(&self) -> Option<bool> {
         self.rules().health()
     }
 }
 
-impl Shared {
-    /// Takes over what the file says now. Whether it says something else than before.
+impl EncryptionState {
+    /// Reloads the configuration file, and returns whether it had changed.
     async fn reload(&self) -> Result<bool> {
-        let (text, hash) = read(&self.path).await?;
-        if hash == self.now.read().1 {
+        let (text, hash) = read_config_file(&self.path).await?;
+        if hash == self.current.read().1 {
             return Ok(false);
         }
-        let rules = Rules::read(&text).await.map_err(Error::bad_request)?;
+        let rules = EncryptionRules::from_config(&text).await.map_err(Error::bad_request)?;
         if rules.health() == Some(false) {
             return Err(Error::Unavailable("KMS provider is unhealthy".to_owned()));
         }
-        *self.now.write() = (Arc::new(rules), hash);
-        self.reloads.count(Some(&text));
+        *self.current.write() = (Arc::new(rules), hash);
+        self.reloads.record(Some(&text));
         Ok(true)
     }
 }
 
-async fn follow(shared: Weak<Shared>, interval: Duration) {
+async fn reload_loop(shared: Weak<EncryptionState>, interval: Duration) {
     loop {
         tokio::time::sleep(interval).await;
         let Some(shared) = shared.upgrade() else { return };
@@ -162,14 +166,14 @@ async fn follow(shared: Weak<Shared>, interval: Duration) {
             }
             Ok(false) => {}
             Err(error) => {
-                shared.reloads.count(None);
+                shared.reloads.record(None);
                 tracing::error!(path = %shared.path.display(), %error, "encryption configuration reload failed, keeping the previous one");
             }
         }
     }
 }
 
-async fn read(path: &PathBuf) -> Result<(Vec<u8>, Hash)> {
+async fn read_config_file(path: &PathBuf) -> Result<(Vec<u8>, ConfigHash)> {
     let shown = path.display().to_string();
     let text = tokio::fs::read(path).await.map(kube_api_compat::text::to_utf8).map_err(|error| {
         Error::bad_request(format!("error reading encryption provider configuration file {shown:?}: {error}"))
@@ -182,8 +186,8 @@ async fn read(path: &PathBuf) -> Result<(Vec<u8>, Hash)> {
     Ok((text, hash))
 }
 
-/// Bytes that nobody can guess.
-fn random<const N: usize>() -> Result<[u8; N], String> {
+/// Returns cryptographically secure random bytes.
+fn random_bytes<const N: usize>() -> Result<[u8; N], String> {
     use ring::rand::{SecureRandom, SystemRandom};
     let mut bytes = [0; N];
     SystemRandom::new().fill(&mut bytes).map_err(|_| "unable to read sufficient random bytes".to_owned())?;

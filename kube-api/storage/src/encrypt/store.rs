@@ -1,4 +1,4 @@
-//! A store whose values are encrypted.
+//! A store wrapper that encrypts values at rest.
 
 use std::sync::Arc;
 
@@ -13,10 +13,11 @@ use kube_store::{
 };
 
 use super::Encryption;
-use super::chain::{Opened, plain};
+use super::chain::{Decrypted, read_unencrypted};
 use crate::stock::Translation;
 
-/// Encrypts what goes into another store, and decrypts what comes out of it. Nobody can compare values: the same object looks different each time.
+/// Wraps another store, encrypting writes and decrypting reads. Values cannot be compared in transactions,
+/// because the same object encrypts differently each time.
 #[derive(Debug)]
 #[doc(hidden)]
 pub struct EncryptedStore {
@@ -24,31 +25,33 @@ pub struct EncryptedStore {
     encryption: Encryption,
 }
 
-/// Stored data that nobody can read.
+/// Builds the error for stored data that cannot be decrypted.
 fn corrupt(what: String) -> Error {
     Error::Corrupt { what }
 }
 
 impl Encryption {
-    /// The key as it is in the store, which a sealed value is bound to.
-    fn place(&self, key: &Bytes) -> Bytes {
+    /// Returns the key as it appears in the underlying store, which an encrypted value is bound to.
+    fn storage_key(&self, key: &Bytes) -> Bytes {
         self.1.as_ref().map_or_else(|| key.clone(), |keys| keys.key(key))
     }
 
-    async fn open_value(&self, key: &Bytes, value: &Bytes) -> Result<Opened, String> {
-        match self.rules().of(key) {
-            Some(chain) => chain.open(value, &self.place(key)).await,
-            None => plain(value),
+    async fn decrypt_value(&self, key: &Bytes, value: &Bytes) -> Result<Decrypted, String> {
+        match self.rules().chain_for_key(key) {
+            Some(chain) => chain.decrypt(value, &self.storage_key(key)).await,
+            None => read_unencrypted(value),
         }
     }
 
-    /// Whether the key of a stored value is there. That of a KMS which is away is presumed: it often runs in a pod of this cluster.
-    pub(crate) async fn try_key(&self, found: &KeyValue) -> Result<(), String> {
-        if self.rules().of(&found.key).is_some_and(|chain| chain.waits_for_service(&found.value)) {
+    /// Checks that a stored value can be decrypted. An unreachable KMS plugin is assumed to have the key,
+    /// since it often runs in a pod of this cluster.
+    pub(crate) async fn check_decryptable(&self, found: &KeyValue) -> Result<(), String> {
+        if self.rules().chain_for_key(&found.key).is_some_and(|chain| chain.needs_unhealthy_kms(&found.value))
+        {
             return Ok(());
         }
-        // `aescbc` with a wrong key makes noise, and does not always notice.
-        let (plain, _) = self.open_value(&found.key, &found.value).await?;
+        // With a wrong key, `aescbc` may return garbage instead of an error.
+        let (plain, _) = self.decrypt_value(&found.key, &found.value).await?;
         let is_json = serde_json::from_slice::<serde::de::IgnoredAny>(&plain).is_ok();
         if is_json || plain == found.value || (self.1.is_some() && plain.starts_with(b"k8s\0")) {
             Ok(())
@@ -58,14 +61,14 @@ impl Encryption {
     }
 
     async fn decrypt(&self, kv: &mut KeyValue) -> Result<(), String> {
-        // Keys without values, and those that are gone.
+        // Keys-only results and delete events have no value.
         if !kv.value.is_empty() {
-            kv.value = self.open_value(&kv.key, &kv.value).await?.0;
+            kv.value = self.decrypt_value(&kv.key, &kv.value).await?.0;
         }
         Ok(())
     }
 
-    /// The same with an error that names the key among others.
+    /// Decrypts several values. The error names the key that failed.
     async fn decrypt_all(&self, kvs: impl IntoIterator<Item = &mut KeyValue> + Send) -> Result<()> {
         for kv in kvs.into_iter().collect::<Vec<_>>() {
             if let Err(reason) = self.decrypt(kv).await {
@@ -80,9 +83,10 @@ impl Encryption {
         for op in txn.success.iter_mut().chain(&mut txn.failure) {
             match op {
                 Op::Put(put) if !put.ignore_value => {
-                    if let Some(chain) = self.rules().of(&put.key) {
+                    if let Some(chain) = self.rules().chain_for_key(&put.key) {
                         let unavailable = |reason| Error::Unavailable { reason };
-                        put.value = chain.seal(&put.value, &self.place(&put.key)).map_err(unavailable)?;
+                        put.value =
+                            chain.encrypt(&put.value, &self.storage_key(&put.key)).map_err(unavailable)?;
                     }
                 }
                 Op::Txn(inner) => self.encrypt(inner)?,
@@ -92,7 +96,7 @@ impl Encryption {
         Ok(())
     }
 
-    /// Decrypts what a transaction has read. Boxed, since one may hold another.
+    /// Decrypts the values in a transaction's response. Boxed because transactions can be nested.
     fn decrypt_results<'r>(&'r self, response: &'r mut TxnResponse) -> BoxFuture<'r, Result<()>> {
         Box::pin(async move {
             for result in &mut response.results {
@@ -122,7 +126,7 @@ impl EncryptedStore {
         Self { inner, encryption }
     }
 
-    /// Where what is encrypted goes.
+    /// Returns the underlying store, which holds the encrypted values.
     #[doc(hidden)]
     pub fn inner(&self) -> &Arc<dyn Store> {
         &self.inner
@@ -133,11 +137,12 @@ impl EncryptedStore {
         &self.encryption
     }
 
-    /// Whether a value would be encrypted otherwise today, so that it is worth writing although it does not change.
+    /// Returns whether a stored value is not encrypted with the current write key, so that even an unchanged
+    /// object should be rewritten.
     #[doc(hidden)]
     pub async fn is_stale(&self, key: &Bytes) -> Result<bool> {
         let Some(found) = self.inner.get(key.clone()).await? else { return Ok(false) };
-        Ok(self.encryption.open_value(key, &found.value).await.map_err(corrupt)?.1)
+        Ok(self.encryption.decrypt_value(key, &found.value).await.map_err(corrupt)?.1)
     }
 }
 
@@ -147,10 +152,10 @@ impl Store for EncryptedStore {
         if request.content != RangeContent::KeysAndValues {
             return self.inner.range(request).await;
         }
-        let is_one = matches!(request.range, KeyRange::Key(_));
+        let is_single_key = matches!(request.range, KeyRange::Key(_));
         let mut response = self.inner.range(request).await?;
         match response.kvs.as_mut_slice() {
-            [one] if is_one => self.encryption.decrypt(one).await.map_err(corrupt)?,
+            [one] if is_single_key => self.encryption.decrypt(one).await.map_err(corrupt)?,
             several => self.encryption.decrypt_all(several).await?,
         }
         Ok(response)
@@ -167,7 +172,7 @@ impl Store for EncryptedStore {
         let stream = self.inner.watch(request).await?;
         let (revision, progress) = (stream.revision(), stream.progress());
         let encryption = self.encryption.clone();
-        // It ends after an error, as every watch does.
+        // Like any watch, the stream ends after an error.
         let decrypted = futures::stream::unfold(Some(stream), move |stream| {
             let encryption = encryption.clone();
             async move {

@@ -1,4 +1,5 @@
-//! Metrics by labels that name what the cluster's objects name: webhooks, policies, hosts.
+//! Metric families with bounded cardinality, for label values that come from cluster objects, such as the
+//! names of webhooks, policies and hosts.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,49 +9,49 @@ use parking_lot::Mutex;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric, MetricEncoder};
 use prometheus_client::metrics::MetricType;
 
-/// How many rows a metric has at most. What comes later is counted as one, whatever it is called.
-const MOST: usize = 1024;
-const OTHER: &str = "other";
+/// The maximum number of series per metric. Further label combinations are all counted under `other`.
+const MAX_SERIES: usize = 1024;
+const OVERFLOW_LABEL: &str = "other";
 
-type Rows<const N: usize, M> = BTreeMap<[String; N], Arc<M>>;
+type SeriesMap<const N: usize, M> = BTreeMap<[String; N], Arc<M>>;
 
-/// One metric with a row for each combination of labels. Clones share the rows.
+/// A metric with one series per combination of label values. Clones share the series.
 #[derive(Debug)]
-pub struct Family<const N: usize, M> {
+pub struct BoundedFamily<const N: usize, M> {
     name: &'static str,
     help: &'static str,
     labels: [&'static str; N],
     make: fn() -> M,
-    rows: Arc<Mutex<Rows<N, M>>>,
+    series: Arc<Mutex<SeriesMap<N, M>>>,
 }
 
-impl<const N: usize, M> Clone for Family<N, M> {
+impl<const N: usize, M> Clone for BoundedFamily<N, M> {
     fn clone(&self) -> Self {
-        let Self { name, help, labels, make, rows } = self;
-        Self { name, help, labels: *labels, make: *make, rows: Arc::clone(rows) }
+        let Self { name, help, labels, make, series } = self;
+        Self { name, help, labels: *labels, make: *make, series: Arc::clone(series) }
     }
 }
 
-impl<const N: usize, M: EncodeMetric> Family<N, M> {
-    /// A name without the `_total` of counters, which the encoder adds.
+impl<const N: usize, M: EncodeMetric> BoundedFamily<N, M> {
+    /// Creates a family. For a counter, `name` omits the `_total` suffix, which the encoder adds.
     pub fn new(name: &'static str, help: &'static str, labels: [&'static str; N], make: fn() -> M) -> Self {
-        Self { name, help, labels, make, rows: Arc::default() }
+        Self { name, help, labels, make, series: Arc::default() }
     }
 
-    /// The row of these values.
-    pub fn of(&self, values: [&str; N]) -> Arc<M> {
-        let mut rows = self.rows.lock();
+    /// Returns the series for these label values, creating it if needed.
+    pub fn with_label_values(&self, values: [&str; N]) -> Arc<M> {
+        let mut series = self.series.lock();
         let mut values = values.map(str::to_owned);
-        if rows.len() >= MOST && !rows.contains_key(&values) {
-            values = values.map(|_| OTHER.to_owned());
+        if series.len() >= MAX_SERIES && !series.contains_key(&values) {
+            values = values.map(|_| OVERFLOW_LABEL.to_owned());
         }
-        Arc::clone(rows.entry(values).or_insert_with(|| Arc::new((self.make)())))
+        Arc::clone(series.entry(values).or_insert_with(|| Arc::new((self.make)())))
     }
 
     pub fn encode(&self, encoder: &mut DescriptorEncoder<'_>) -> std::fmt::Result {
         let ty = (self.make)().metric_type();
         let mut family = encoder.encode_descriptor(self.name, self.help, None, ty)?;
-        for (values, metric) in self.rows.lock().iter() {
+        for (values, metric) in self.series.lock().iter() {
             let labels: Vec<(&str, &str)> =
                 self.labels.iter().zip(values).map(|(label, value)| (*label, value.as_str())).collect();
             metric.encode(family.encode_family(&labels)?)?;
@@ -59,18 +60,18 @@ impl<const N: usize, M: EncodeMetric> Family<N, M> {
     }
 }
 
-/// A counter whose name in upstream has no `_total`. The format insists on that for counters, so this is of no type, as which it can be read
-/// in the same way.
+/// A counter whose upstream name lacks the `_total` suffix. OpenMetrics requires that suffix for counters, so
+/// this is exposed with type `unknown`, which can be queried in the same way.
 #[derive(Debug, Default)]
-pub struct Plain(AtomicI64);
+pub struct UntypedCounter(AtomicI64);
 
-impl Plain {
+impl UntypedCounter {
     pub fn inc(&self) {
         self.0.fetch_add(1, Relaxed);
     }
 }
 
-impl EncodeMetric for Plain {
+impl EncodeMetric for UntypedCounter {
     fn encode(&self, mut encoder: MetricEncoder<'_>) -> std::fmt::Result {
         encoder.encode_gauge(&self.0.load(Relaxed))
     }
@@ -85,13 +86,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rows_have_an_end() {
-        let family = Family::new("a", "b", ["c"], Plain::default);
-        for name in 0..3 * MOST {
-            family.of([&name.to_string()]).inc();
+    fn metric_family_cardinality_is_bounded() {
+        let family = BoundedFamily::new("a", "b", ["c"], UntypedCounter::default);
+        for name in 0..3 * MAX_SERIES {
+            family.with_label_values([&name.to_string()]).inc();
         }
-        let rows = family.rows.lock();
-        assert_eq!(rows.len(), MOST + 1);
-        assert_eq!(rows[&[OTHER.to_owned()]].0.load(Relaxed), 2 * MOST as i64);
+        let series = family.series.lock();
+        assert_eq!(series.len(), MAX_SERIES + 1);
+        assert_eq!(series[&[OVERFLOW_LABEL.to_owned()]].0.load(Relaxed), 2 * MAX_SERIES as i64);
     }
 }

@@ -1,4 +1,4 @@
-//! Histograms and labelled families that cost little on the request path.
+//! Low-overhead histograms and labelled metric families for the request path.
 
 pub mod family;
-pub mod spread;
+pub mod histogram;

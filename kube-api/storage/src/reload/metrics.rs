@@ -1,4 +1,4 @@
-//! What became of changes of configuration files, under upstream's names.
+//! Metrics for reloads of configuration files, under upstream's names.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
@@ -15,13 +15,13 @@ use sha2::{Digest, Sha256};
 
 const STATUS: [&str; 2] = ["success", "failure"];
 
-/// Of one file. In pairs: changes that took effect, and others.
+/// The reload metrics of one configuration file. Each array holds successes, then failures.
 #[derive(Debug)]
-pub struct Reloads {
+pub struct ReloadMetrics {
     subject: &'static str,
     counts: [AtomicU64; 2],
-    /// In seconds since 1970; 0 for never.
-    last: [AtomicI64; 2],
+    /// The Unix time of the last success and the last failure, or 0 for never.
+    last_timestamps: [AtomicI64; 2],
     hash: Mutex<String>,
 }
 
@@ -29,20 +29,25 @@ fn hash(text: &[u8]) -> String {
     Sha256::digest(text).iter().fold("sha256:".to_owned(), |text, byte| format!("{text}{byte:02x}"))
 }
 
-impl Reloads {
+impl ReloadMetrics {
     pub fn new(subject: &'static str, text: &[u8]) -> Self {
-        Self { subject, counts: Default::default(), last: Default::default(), hash: hash(text).into() }
+        Self {
+            subject,
+            counts: Default::default(),
+            last_timestamps: Default::default(),
+            hash: hash(text).into(),
+        }
     }
 
     pub(super) fn subject(&self) -> &'static str {
         self.subject
     }
 
-    /// Counts a change, of which `text` took effect.
-    pub fn count(&self, text: Option<&[u8]>) {
+    /// Records a reload: a success with the applied `text`, or a failure if it is `None`.
+    pub fn record(&self, text: Option<&[u8]>) {
         let at = usize::from(text.is_none());
         self.counts[at].fetch_add(1, Relaxed);
-        self.last[at].store(Timestamp::now().as_second(), Relaxed);
+        self.last_timestamps[at].store(Timestamp::now().as_second(), Relaxed);
         if let Some(text) = text {
             *self.hash.lock() = hash(text);
         }
@@ -54,19 +59,19 @@ impl Reloads {
     }
 }
 
-/// Shows what became of these.
-pub fn register(registry: &mut Registry, files: impl IntoIterator<Item = Arc<Reloads>>) {
+/// Registers the reload metrics of the given files.
+pub fn register(registry: &mut Registry, files: impl IntoIterator<Item = Arc<ReloadMetrics>>) {
     for file in files {
-        registry.register_collector(Box::new(Shown(file)));
+        registry.register_collector(Box::new(ReloadCollector(file)));
     }
 }
 
 #[derive(Debug)]
-struct Shown(Arc<Reloads>);
+struct ReloadCollector(Arc<ReloadMetrics>);
 
-impl Collector for Shown {
+impl Collector for ReloadCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> std::fmt::Result {
-        let Reloads { subject, counts, last, hash } = &*self.0;
+        let ReloadMetrics { subject, counts, last_timestamps: last, hash } = &*self.0;
         let name = |name: &str| format!("apiserver_{subject}_config_controller_{name}");
         let names = ["automatic_reloads", "automatic_reload_last_timestamp_seconds", "last_config_info"];
         let [reloads, timestamps, info] = names.map(name);

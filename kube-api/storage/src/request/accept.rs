@@ -1,4 +1,4 @@
-//! What the client accepts.
+//! Content negotiation with the `Accept` and `Accept-Encoding` headers.
 
 use http::header::{ACCEPT, ACCEPT_ENCODING};
 use http::{HeaderMap, HeaderValue};
@@ -6,66 +6,66 @@ use kube_api_schema::error::{Error, Result};
 
 use crate::encode::Format;
 
-/// In which shape objects are answered.
+/// The representation of objects in a response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 #[doc(hidden)]
-pub enum Form {
-    /// As they are.
+pub enum Representation {
+    /// The full object.
     #[default]
     Object,
-    /// As a `meta.k8s.io` Table.
+    /// A `meta.k8s.io` Table.
     Table,
-    /// Only their metadata.
+    /// Only the metadata (`PartialObjectMetadata`).
     Metadata,
 }
 
-/// How the answer has to look.
+/// The negotiated representation, format and compression of a response.
 #[derive(Debug, Clone, Copy, Default)]
 #[doc(hidden)]
-pub struct Accept {
+pub struct NegotiatedEncoding {
     #[doc(hidden)]
-    pub form: Form,
+    pub form: Representation,
     #[doc(hidden)]
     pub format: Format,
     #[doc(hidden)]
     pub gzip: bool,
-    /// Whether tables and metadata are wanted as `meta.k8s.io/v1beta1`.
+    /// Whether the client requested a Table or metadata as `meta.k8s.io/v1beta1`.
     #[doc(hidden)]
     pub beta: bool,
 }
 
-/// What can be had at an address, beside JSON and YAML.
+/// The formats and representations that an endpoint supports besides JSON and YAML.
 #[derive(Debug, Clone, Copy, Default)]
 #[doc(hidden)]
-pub struct Offer {
-    /// Objects as they are in protobuf, which has messages for built-in kinds alone.
+pub struct SupportedEncodings {
+    /// Whether full objects are available as protobuf, which is true only for built-in kinds.
     #[doc(hidden)]
     pub protobuf: bool,
     #[doc(hidden)]
     pub cbor: bool,
-    /// Tables and metadata.
+    /// Whether the Table and `PartialObjectMetadata` representations are available.
     #[doc(hidden)]
-    pub forms: bool,
+    pub table_and_metadata: bool,
 }
 
-impl Offer {
-    /// Documents that are no objects of a kind: discovery, errors.
+impl SupportedEncodings {
+    /// Returns the supported formats for documents that are not resource objects, such as discovery and errors.
     #[doc(hidden)]
-    pub fn documents(cbor: bool) -> Self {
-        Self { protobuf: true, cbor, forms: false }
+    pub fn for_documents(cbor: bool) -> Self {
+        Self { protobuf: true, cbor, table_and_metadata: false }
     }
 
-    fn has(self, form: Form, format: Format) -> bool {
+    fn supports(self, form: Representation, format: Format) -> bool {
         match (form, format) {
-            (Form::Table | Form::Metadata, _) if !self.forms => false,
-            (Form::Object, Format::Protobuf) => self.protobuf,
-            (Form::Table, Format::Protobuf | Format::Cbor) => false,
+            (Representation::Table | Representation::Metadata, _) if !self.table_and_metadata => false,
+            (Representation::Object, Format::Protobuf) => self.protobuf,
+            (Representation::Table, Format::Protobuf | Format::Cbor) => false,
             (_, Format::Cbor) => self.cbor,
             _ => true,
         }
     }
 
-    /// The media types as errors list them.
+    /// Returns the supported media types, as listed in error messages.
     #[doc(hidden)]
     pub fn media_types(self) -> String {
         let offered = |format: &Format| match format {
@@ -78,60 +78,61 @@ impl Offer {
     }
 }
 
-impl Accept {
-    /// The first of the client's wishes, by weight, that can be fulfilled.
+impl NegotiatedEncoding {
+    /// Selects the supported media type that the client prefers most, by quality value.
     #[doc(hidden)]
-    pub fn parse(headers: &HeaderMap, offer: Offer) -> Result<Self> {
+    pub fn parse(headers: &HeaderMap, supported: SupportedEncodings) -> Result<Self> {
         let gzip = accepts_gzip(headers);
-        let wishes = wishes(values(headers, ACCEPT));
-        if wishes.is_empty() {
+        let ranges = sort_by_preference(values(headers, ACCEPT));
+        if ranges.is_empty() {
             return Ok(Self { gzip, ..Self::default() });
         }
-        let found = wishes.iter().find_map(|wish| Some((look(wish, offer)?, is_beta(wish))));
+        let found = ranges.iter().find_map(|range| Some((negotiate(range, supported)?, is_beta(range))));
         let ((form, format), beta) = found.ok_or_else(|| {
-            // The metadata of every object can be had in protobuf.
-            Error::NotAcceptable(Offer { protobuf: true, ..offer }.media_types())
+            // The metadata of any object is available as protobuf.
+            Error::NotAcceptable(SupportedEncodings { protobuf: true, ..supported }.media_types())
         })?;
         Ok(Self { form, format, gzip, beta })
     }
 }
 
-/// The format of an error for a client with this header. Who accepts none of the formats gets JSON.
+/// Returns the format of an error response for this `Accept` header. Falls back to JSON if no
+/// format is acceptable.
 #[doc(hidden)]
 pub fn error_format(accept: Option<&HeaderValue>, cbor: bool) -> Format {
     let lines = accept.and_then(|line| line.to_str().ok()).into_iter();
-    let wishes = wishes(lines.flat_map(items));
-    let found = wishes.iter().find_map(|wish| look(wish, Offer::documents(cbor)));
+    let ranges = sort_by_preference(lines.flat_map(items));
+    let found = ranges.iter().find_map(|range| negotiate(range, SupportedEncodings::for_documents(cbor)));
     found.map_or(Format::Json, |(_, format)| format)
 }
 
-/// The wishes by weight; of the same weight, those that name a type come before those that take any.
-fn wishes<'h>(values: impl Iterator<Item = &'h str>) -> Vec<&'h str> {
-    let mut wishes: Vec<(f32, &str)> = values.map(|wish| (weight(wish), wish)).collect();
-    let takes_any = |wish: &str| essence(wish).matches('*').count();
-    wishes.sort_by(|a, b| b.0.total_cmp(&a.0).then(takes_any(a.1).cmp(&takes_any(b.1))));
-    wishes.into_iter().map(|(_, wish)| wish).collect()
+/// Sorts media ranges by descending quality value. For equal values, specific types come before wildcards.
+fn sort_by_preference<'h>(values: impl Iterator<Item = &'h str>) -> Vec<&'h str> {
+    let mut ranges: Vec<(f32, &str)> = values.map(|range| (quality(range), range)).collect();
+    let wildcards = |range: &str| essence(range).matches('*').count();
+    ranges.sort_by(|a, b| b.0.total_cmp(&a.0).then(wildcards(a.1).cmp(&wildcards(b.1))));
+    ranges.into_iter().map(|(_, range)| range).collect()
 }
 
-/// Whether the answer may be compressed.
+/// Returns whether the client accepts a gzip-compressed response.
 #[doc(hidden)]
 pub fn accepts_gzip(headers: &HeaderMap) -> bool {
     values(headers, ACCEPT_ENCODING).any(|e| e.trim().split(';').next() == Some("gzip"))
 }
 
-/// Which of these media types the client wants most; `None` for none of them.
+/// Returns the index of the media type that the client prefers, or `None` if it accepts none of them.
 #[doc(hidden)]
-pub fn preferred(headers: &HeaderMap, types: &[&str]) -> Option<usize> {
-    let wishes = wishes(values(headers, ACCEPT));
-    if wishes.is_empty() {
+pub fn preferred_media_type(headers: &HeaderMap, types: &[&str]) -> Option<usize> {
+    let ranges = sort_by_preference(values(headers, ACCEPT));
+    if ranges.is_empty() {
         return Some(0);
     }
-    wishes.iter().find_map(|wish| {
-        let wish = essence(wish);
-        if matches!(wish, "*/*" | "application/*") {
+    ranges.iter().find_map(|range| {
+        let range = essence(range);
+        if matches!(range, "*/*" | "application/*") {
             Some(0)
         } else {
-            types.iter().position(|ty| *ty == wish)
+            types.iter().position(|ty| *ty == range)
         }
     })
 }
@@ -145,44 +146,45 @@ fn items(line: &str) -> impl Iterator<Item = &str> {
     line.split(',').map(str::trim).filter(|item| !item.is_empty())
 }
 
-/// The media type of a wish.
-fn essence(wish: &str) -> &str {
-    wish.split(';').next().unwrap_or_default().trim()
+/// Returns a media range without its parameters.
+fn essence(range: &str) -> &str {
+    range.split(';').next().unwrap_or_default().trim()
 }
 
-fn parameters(wish: &str) -> impl Iterator<Item = (&str, &str)> {
-    wish.split(';').skip(1).filter_map(|p| p.trim().split_once('='))
+fn parameters(range: &str) -> impl Iterator<Item = (&str, &str)> {
+    range.split(';').skip(1).filter_map(|p| p.trim().split_once('='))
 }
 
-fn weight(wish: &str) -> f32 {
-    parameters(wish).find(|(k, _)| *k == "q").and_then(|(_, q)| q.parse().ok()).unwrap_or(1.0)
+fn quality(range: &str) -> f32 {
+    parameters(range).find(|(k, _)| *k == "q").and_then(|(_, q)| q.parse().ok()).unwrap_or(1.0)
 }
 
-/// The shape and format that a wish is about, if it is offered.
-fn look(wish: &str, offer: Offer) -> Option<(Form, Format)> {
-    let (essence, form) = (essence(wish), form(wish)?);
-    let is_stream = parameters(wish).any(|(key, value)| key == "stream" && !value.is_empty());
+/// Returns the representation and format that a media range selects, if the endpoint supports them.
+fn negotiate(range: &str, supported: SupportedEncodings) -> Option<(Representation, Format)> {
+    let (essence, form) = (essence(range), requested_representation(range)?);
+    let is_stream = parameters(range).any(|(key, value)| key == "stream" && !value.is_empty());
     let matches = |format: &Format| {
-        let is_it = matches!(essence, "*/*" | "application/*") || essence == format.media_type();
-        // The protobuf messages of `v1beta1` are not known here.
-        let is_it = is_it && !(is_beta(wish) && *format == Format::Protobuf);
-        is_it && offer.has(form, *format) && !(is_stream && format.stream_type().is_none())
+        let is_match = matches!(essence, "*/*" | "application/*") || essence == format.media_type();
+        // The protobuf table has no messages for `meta.k8s.io/v1beta1`.
+        let is_match = is_match && !(is_beta(range) && *format == Format::Protobuf);
+        is_match && supported.supports(form, *format) && !(is_stream && format.stream_type().is_none())
     };
     Format::ALL.into_iter().find(matches).map(|format| (form, format))
 }
 
-fn form(wish: &str) -> Option<Form> {
-    let parameter = |name: &str| parameters(wish).find(|(k, _)| *k == name).map_or("", |(_, v)| v);
+fn requested_representation(range: &str) -> Option<Representation> {
+    let parameter = |name: &str| parameters(range).find(|(k, _)| *k == name).map_or("", |(_, v)| v);
     match (parameter("as"), parameter("g"), parameter("v")) {
-        ("", ..) => Some(Form::Object),
-        ("Table", "meta.k8s.io", "v1" | "v1beta1") => Some(Form::Table),
+        ("", ..) => Some(Representation::Object),
+        ("Table", "meta.k8s.io", "v1" | "v1beta1") => Some(Representation::Table),
         ("PartialObjectMetadata" | "PartialObjectMetadataList", "meta.k8s.io", "v1" | "v1beta1") => {
-            Some(Form::Metadata)
+            Some(Representation::Metadata)
         }
         _ => None,
     }
 }
 
-fn is_beta(wish: &str) -> bool {
-    parameters(wish).any(|parameter| parameter == ("v", "v1beta1")) && form(wish) != Some(Form::Object)
+fn is_beta(range: &str) -> bool {
+    parameters(range).any(|parameter| parameter == ("v", "v1beta1"))
+        && requested_representation(range) != Some(Representation::Object)
 }

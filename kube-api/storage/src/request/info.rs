@@ -1,11 +1,11 @@
-//! Addresses.
+//! Parses request URLs into a `RequestInfo`.
 
 use http::Method;
 use kube_api_schema::error::{Error, Result};
 
 use super::query::Query;
 
-/// What a request wants to do, as authorization sees it.
+/// The verb of an API request, as used for authorization.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Verb {
@@ -13,24 +13,24 @@ pub enum Verb {
     Get,
     /// Read a collection.
     List,
-    /// Follow a collection.
+    /// Watch a collection.
     Watch,
     /// Create an object.
     Create,
     /// Replace an object.
     Update,
-    /// Change an object.
+    /// Patch an object.
     Patch,
     /// Delete an object.
     Delete,
     /// Delete a collection.
     DeleteCollection,
-    /// A method on a path that is no resource, in lower case.
+    /// The lowercase HTTP method of a request for a non-resource URL.
     Http(String),
 }
 
 impl Verb {
-    /// The word of rules and messages.
+    /// Returns the verb as it appears in RBAC rules and error messages.
     pub fn as_str(&self) -> &str {
         match self {
             Self::Get => "get",
@@ -46,14 +46,14 @@ impl Verb {
     }
 }
 
-/// A request's address, taken apart by the fixed grammar of Kubernetes' URLs.
+/// The attributes of a request, parsed from its method and URL, like upstream's `RequestInfo`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RequestInfo {
-    /// What to do.
+    /// The request's verb.
     pub verb: Verb,
-    /// The path as given.
+    /// The unmodified URL path.
     pub path: String,
-    /// Whether it addresses a resource; otherwise only verb and path mean something.
+    /// Whether this is a resource request. If not, only `verb` and `path` are meaningful.
     pub is_resource: bool,
     /// API group; empty for the core group.
     pub group: String,
@@ -65,27 +65,28 @@ pub struct RequestInfo {
     pub namespace: String,
     /// Object name; empty for collections.
     pub name: String,
-    /// Part of the object.
+    /// The subresource, such as `status` or `scale`; empty if there is none.
     pub subresource: String,
-    /// What follows the subresource (`proxy`).
+    /// The remaining path after the subresource, as used by `proxy`.
     pub rest: String,
 }
 
 impl RequestInfo {
-    /// Takes an address apart.
+    /// Parses a request's method, path and query string.
     ///
     /// # Errors
-    /// [`Error::BadRequest`] when a part could not be a name: escapes that are no UTF-8, `..`, slashes, control characters.
+    /// Returns [`Error::BadRequest`] if a path segment is not a valid name: it has escapes that are not
+    /// UTF-8, is `..`, or contains slashes or control characters.
     pub fn parse(method: &Method, path: &str, query: &str) -> Result<Self> {
         let mut info = Self::non_resource(method, path);
         let segments: Vec<&str> = path.split('/').filter(|s| !s.is_empty()).collect();
         let rest = match segments.as_slice() {
             ["api", version, rest @ ..] if !rest.is_empty() => {
-                info.version = segment(version)?;
+                info.version = decode_segment(version)?;
                 rest
             }
             ["apis", group, version, rest @ ..] if !rest.is_empty() => {
-                (info.group, info.version) = (segment(group)?, segment(version)?);
+                (info.group, info.version) = (decode_segment(group)?, decode_segment(version)?);
                 rest
             }
             _ => return Ok(info),
@@ -95,8 +96,8 @@ impl RequestInfo {
             ["watch", rest @ ..] if !rest.is_empty() => (rest, true),
             _ => (rest, false),
         };
-        info.resource_parts(rest)?;
-        info.verb = verb(method, &info, &Query::parse(query), watching)?;
+        info.parse_resource_path(rest)?;
+        info.verb = resolve_verb(method, &info, &Query::parse(query), watching)?;
         Ok(info)
     }
 
@@ -115,53 +116,54 @@ impl RequestInfo {
         }
     }
 
-    fn resource_parts(&mut self, rest: &[&str]) -> Result<()> {
+    fn parse_resource_path(&mut self, rest: &[&str]) -> Result<()> {
         let rest = match rest {
             ["namespaces", name, sub @ ("status" | "finalize")] => {
                 (self.resource, self.subresource) = ("namespaces".to_owned(), (*sub).to_owned());
-                self.name = segment(name)?;
+                self.name = decode_segment(name)?;
                 self.namespace = self.name.clone();
                 return Ok(());
             }
             ["namespaces", name] => {
                 self.resource = "namespaces".to_owned();
-                self.name = segment(name)?;
+                self.name = decode_segment(name)?;
                 self.namespace = self.name.clone();
                 return Ok(());
             }
             ["namespaces", namespace, rest @ ..] => {
-                self.namespace = segment(namespace)?;
+                self.namespace = decode_segment(namespace)?;
                 rest
             }
             _ => rest,
         };
         let mut parts = rest.iter();
-        self.resource = parts.next().map_or(Ok(String::new()), |s| segment(s))?;
+        self.resource = parts.next().map_or(Ok(String::new()), |s| decode_segment(s))?;
         if self.resource.is_empty() {
             self.resource = "namespaces".to_owned();
         }
-        self.name = parts.next().map_or(Ok(String::new()), |s| segment(s))?;
-        self.subresource = parts.next().map_or(Ok(String::new()), |s| segment(s))?;
+        self.name = parts.next().map_or(Ok(String::new()), |s| decode_segment(s))?;
+        self.subresource = parts.next().map_or(Ok(String::new()), |s| decode_segment(s))?;
         self.rest = parts.copied().collect::<Vec<_>>().join("/");
         Ok(())
     }
 
-    /// The namespace of the objects meant; a namespace itself lies in none.
+    /// Returns the namespace of the requested objects. Empty for a Namespace object, which is cluster-scoped.
     #[doc(hidden)]
     pub fn object_namespace(&self) -> &str {
         if self.group.is_empty() && self.resource == "namespaces" { "" } else { &self.namespace }
     }
 }
 
-/// A whole exec session is more than reading, whatever the method of its handshake says.
-fn is_session(info: &RequestInfo) -> bool {
+/// Returns whether this is an `exec`, `attach` or `portforward` request. These are authorized as `create`,
+/// even if the handshake uses GET.
+fn is_streaming_subresource(info: &RequestInfo) -> bool {
     info.resource == "pods" && matches!(info.subresource.as_str(), "exec" | "attach" | "portforward")
 }
 
-fn verb(method: &Method, info: &RequestInfo, query: &Query<'_>, watching: bool) -> Result<Verb> {
+fn resolve_verb(method: &Method, info: &RequestInfo, query: &Query<'_>, watching: bool) -> Result<Verb> {
     let collection = info.name.is_empty();
     Ok(match *method {
-        Method::GET | Method::POST if is_session(info) => Verb::Create,
+        Method::GET | Method::POST if is_streaming_subresource(info) => Verb::Create,
         Method::GET | Method::HEAD if watching => Verb::Watch,
         Method::GET | Method::HEAD if collection && query.flag("watch") => Verb::Watch,
         Method::GET | Method::HEAD if collection => Verb::List,
@@ -171,14 +173,14 @@ fn verb(method: &Method, info: &RequestInfo, query: &Query<'_>, watching: bool) 
         Method::PATCH => Verb::Patch,
         Method::DELETE if collection => Verb::DeleteCollection,
         Method::DELETE => Verb::Delete,
-        // Rules have no word for it, so that it takes one for everything.
+        // RBAC has no verb for OPTIONS, so only a wildcard rule allows it.
         Method::OPTIONS if info.subresource == "proxy" => Verb::Http(String::new()),
         _ => return Err(Error::MethodNotAllowed),
     })
 }
 
-/// One part of a path, unescaped, which can never reach beyond itself in a store key.
-fn segment(text: &str) -> Result<String> {
+/// Unescapes and validates a path segment, so that it cannot escape its position in a storage key.
+fn decode_segment(text: &str) -> Result<String> {
     let decoded =
         unescape(text, false).ok_or_else(|| Error::bad_request(format!("invalid URL escape in {text:?}")))?;
     let bad = decoded == "."
@@ -191,15 +193,15 @@ fn segment(text: &str) -> Result<String> {
     Ok(decoded)
 }
 
-/// Undoes percent escapes. `None`: malformed or no UTF-8.
+/// Percent-decodes a string. Returns `None` if an escape is malformed or the result is not UTF-8.
 #[doc(hidden)]
-pub fn unescape(text: &str, plus: bool) -> Option<String> {
+pub fn unescape(text: &str, plus_as_space: bool) -> Option<String> {
     let mut bytes = text.bytes();
     let mut out = Vec::with_capacity(text.len());
     while let Some(byte) = bytes.next() {
         out.push(match byte {
             b'%' => hex(bytes.next()?)? << 4 | hex(bytes.next()?)?,
-            b'+' if plus => b' ',
+            b'+' if plus_as_space => b' ',
             other => other,
         });
     }

@@ -1,4 +1,4 @@
-//! Options of requests for collections.
+//! Parses the options of list, watch and deletecollection requests.
 
 use std::time::Duration;
 
@@ -7,25 +7,25 @@ use kube_api_schema::field::FieldError;
 use kube_api_schema::selector::{FieldSelector, LabelSelector};
 use kube_store::Revision;
 
-use super::query::{Query, invalid};
+use super::query::{Query, ensure_valid_options};
 
-const MATCH: &str = "resourceVersionMatch";
+const VERSION_MATCH_PARAM: &str = "resourceVersionMatch";
 
-/// Which revision a list has to show.
+/// The consistency that a list requires, from `resourceVersion` and `resourceVersionMatch`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[doc(hidden)]
 pub enum VersionMatch {
-    /// The newest there is.
+    /// The most recent revision (a consistent read).
     Latest,
-    /// Whatever is at hand.
+    /// Any revision, possibly stale (`resourceVersion=0`).
     Any,
-    /// This one or a newer one.
+    /// This revision or a newer one.
     NotOlderThan(Revision),
-    /// This one.
+    /// Exactly this revision.
     Exact(Revision),
 }
 
-/// Parameters of list, watch and deletecollection.
+/// The query parameters of a list, watch or deletecollection request.
 #[derive(Debug, Clone)]
 #[doc(hidden)]
 pub struct ListOptions {
@@ -50,13 +50,13 @@ pub struct ListOptions {
 impl ListOptions {
     #[doc(hidden)]
     pub fn parse(query: &Query<'_>, watch: bool) -> Result<Self> {
-        invalid("ListOptions", complaints(query, watch))?;
+        ensure_valid_options("ListOptions", validate_list_options(query, watch))?;
         let limit = usize::try_from(query.number("limit")?.unwrap_or(0)).unwrap_or(0);
         let seconds = query.number("timeoutSeconds")?.and_then(|s| u64::try_from(s).ok()).filter(|s| *s > 0);
         Ok(Self {
-            labels: labels(query.text("labelSelector"))?,
+            labels: parse_label_selector(query.text("labelSelector"))?,
             fields: FieldSelector::parse(query.text("fieldSelector")).map_err(Error::bad_request)?,
-            version: version(query, !watch && limit > 0)?,
+            version: parse_version_match(query, !watch && limit > 0)?,
             limit,
             continue_token: query.text("continue").to_owned(),
             timeout: seconds.map(|s| Duration::from_secs(s.min(86_400))),
@@ -66,38 +66,41 @@ impl ListOptions {
     }
 }
 
-fn labels(text: &str) -> Result<LabelSelector> {
-    const UNABLE: &str = "unable to parse requirement: ";
-    LabelSelector::parse(text)
-        .map_err(|error| Error::BadRequest([UNABLE, error.to_string().trim_start_matches(UNABLE)].concat()))
+fn parse_label_selector(text: &str) -> Result<LabelSelector> {
+    const ERROR_PREFIX: &str = "unable to parse requirement: ";
+    LabelSelector::parse(text).map_err(|error| {
+        Error::BadRequest([ERROR_PREFIX, error.to_string().trim_start_matches(ERROR_PREFIX)].concat())
+    })
 }
 
-fn complaints(query: &Query<'_>, watch: bool) -> Vec<FieldError> {
-    let [rule, version, token] = [MATCH, "resourceVersion", "continue"].map(|name| query.text(name));
+fn validate_list_options(query: &Query<'_>, watch: bool) -> Vec<FieldError> {
+    let [rule, version, token] =
+        [VERSION_MATCH_PARAM, "resourceVersion", "continue"].map(|name| query.text(name));
     let (has_rule, initial) = (!rule.is_empty(), query.get("sendInitialEvents").is_some());
     #[rustfmt::skip]
-    let faults = [
-        (watch && initial && rule != "NotOlderThan", MATCH, "sendInitialEvents requires setting resourceVersionMatch to NotOlderThan"),
-        (watch && has_rule && !initial, MATCH, "resourceVersionMatch is forbidden for watch unless sendInitialEvents is provided"),
-        (!watch && has_rule && version.is_empty(), MATCH, "resourceVersionMatch is forbidden unless resourceVersion is provided"),
-        (has_rule && !token.is_empty(), MATCH, "resourceVersionMatch is forbidden when continue is provided"),
-        (!watch && (rule, version) == ("Exact", "0"), MATCH, "resourceVersionMatch \"exact\" is forbidden for resourceVersion \"0\""),
+    let checks = [
+        (watch && initial && rule != "NotOlderThan", VERSION_MATCH_PARAM, "sendInitialEvents requires setting resourceVersionMatch to NotOlderThan"),
+        (watch && has_rule && !initial, VERSION_MATCH_PARAM, "resourceVersionMatch is forbidden for watch unless sendInitialEvents is provided"),
+        (!watch && has_rule && version.is_empty(), VERSION_MATCH_PARAM, "resourceVersionMatch is forbidden unless resourceVersion is provided"),
+        (has_rule && !token.is_empty(), VERSION_MATCH_PARAM, "resourceVersionMatch is forbidden when continue is provided"),
+        (!watch && (rule, version) == ("Exact", "0"), VERSION_MATCH_PARAM, "resourceVersionMatch \"exact\" is forbidden for resourceVersion \"0\""),
         (!watch && initial, "sendInitialEvents", "sendInitialEvents is forbidden for list"),
     ];
     let rules: &[&str] = if watch { &["NotOlderThan"] } else { &["Exact", "NotOlderThan", ""] };
-    let unknown = (has_rule && !rules.contains(&rule)).then(|| FieldError::not_supported(MATCH, rule, rules));
-    let found = faults.into_iter().filter(|(holds, ..)| *holds);
+    let unknown = (has_rule && !rules.contains(&rule))
+        .then(|| FieldError::not_supported(VERSION_MATCH_PARAM, rule, rules));
+    let found = checks.into_iter().filter(|(holds, ..)| *holds);
     found.map(|(_, path, detail)| FieldError::forbidden(path, detail)).chain(unknown).collect()
 }
 
-fn version(query: &Query<'_>, is_page: bool) -> Result<VersionMatch> {
-    match (query.revision()?, query.text(MATCH)) {
+fn parse_version_match(query: &Query<'_>, is_paginated: bool) -> Result<VersionMatch> {
+    match (query.revision()?, query.text(VERSION_MATCH_PARAM)) {
         (None, _) => Ok(VersionMatch::Latest),
         (Some(0), _) => Ok(VersionMatch::Any),
         _ if !query.text("continue").is_empty() => {
             Err(Error::bad_request("specifying resource version is not allowed when using continue"))
         }
-        (Some(revision), rule) if rule == "Exact" || (rule.is_empty() && is_page) => {
+        (Some(revision), rule) if rule == "Exact" || (rule.is_empty() && is_paginated) => {
             Ok(VersionMatch::Exact(revision))
         }
         (Some(revision), _) => Ok(VersionMatch::NotOlderThan(revision)),

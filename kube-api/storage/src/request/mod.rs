@@ -12,7 +12,9 @@ mod tests;
 pub use info::{RequestInfo, Verb};
 
 #[doc(hidden)]
-pub use accept::{Accept, Form, Offer, accepts_gzip, error_format, preferred};
+pub use accept::{
+    NegotiatedEncoding, Representation, SupportedEncodings, accepts_gzip, error_format, preferred_media_type,
+};
 #[doc(hidden)]
 pub use info::unescape;
 #[doc(hidden)]

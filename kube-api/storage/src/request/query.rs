@@ -1,4 +1,4 @@
-//! Parameters.
+//! Parses URL query parameters.
 
 use std::borrow::Cow;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use kube_store::Revision;
 
 use super::info::unescape;
 
-/// The parameters of a URL, unescaped.
+/// The percent-decoded query parameters of a URL.
 #[derive(Debug, Default)]
 #[doc(hidden)]
 pub struct Query<'q>(Vec<(Cow<'q, str>, String)>);
@@ -39,28 +39,28 @@ impl<'q> Query<'q> {
         self.get(name).unwrap_or_default()
     }
 
-    /// A switch, on unless it says `false` or `0`, as upstream reads them.
+    /// Reads a boolean parameter as upstream does: true if present, unless it is `false` or `0`.
     #[doc(hidden)]
     pub fn flag(&self, name: &str) -> bool {
         self.get(name).is_some_and(|v| !matches!(v.to_ascii_lowercase().as_str(), "false" | "0"))
     }
 
-    /// How long the client waits, if it says so.
+    /// Parses the `timeout` parameter, if the client set one.
     #[doc(hidden)]
     pub fn timeout(&self) -> Result<Option<Duration>> {
         let Some(text) = self.get("timeout").filter(|text| !matches!(*text, "" | "0")) else {
             return Ok(None);
         };
-        let wrong = |_| {
+        let to_error = |_| {
             Error::bad_request(format!(
                 "invalid timeout specified in the request URL - time: invalid duration {text:?}"
             ))
         };
-        let timeout: jiff::SignedDuration = text.parse().map_err(wrong)?;
+        let timeout: jiff::SignedDuration = text.parse().map_err(to_error)?;
         Ok(timeout.is_positive().then(|| timeout.unsigned_abs()))
     }
 
-    /// The `resourceVersion`, if there is one.
+    /// Parses the `resourceVersion` parameter, if the client set one.
     #[doc(hidden)]
     pub fn revision(&self) -> Result<Option<Revision>> {
         let Some(text) = self.get("resourceVersion").filter(|text| !text.is_empty()) else { return Ok(None) };
@@ -73,13 +73,13 @@ impl<'q> Query<'q> {
     #[doc(hidden)]
     pub fn number(&self, name: &str) -> Result<Option<i64>> {
         let Some(text) = self.get(name).filter(|t| !t.is_empty()) else { return Ok(None) };
-        let wrong = |_| Error::bad_request(format!("strconv.ParseInt: parsing {text:?}: invalid syntax"));
-        text.parse().map(Some).map_err(wrong)
+        let to_error = |_| Error::bad_request(format!("strconv.ParseInt: parsing {text:?}: invalid syntax"));
+        text.parse().map(Some).map_err(to_error)
     }
 }
 
-/// The error for what is wrong with options of this kind, if anything is.
-pub(super) fn invalid(kind: &str, errors: Vec<FieldError>) -> Result<()> {
+/// Returns an `Invalid` error for options of the given kind, unless `errors` is empty.
+pub(super) fn ensure_valid_options(kind: &str, errors: Vec<FieldError>) -> Result<()> {
     if errors.is_empty() {
         return Ok(());
     }

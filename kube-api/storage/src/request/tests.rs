@@ -9,7 +9,7 @@ fn parse(method: Method, target: &str) -> kube_api_schema::error::Result<Request
 }
 
 #[test]
-fn addresses_are_taken_apart() {
+fn request_info_parses_resource_urls() {
     let cases = [
         (Method::GET, "/api/v1/pods", "list", ["", "v1", "pods", "", "", ""]),
         (Method::GET, "/api/v1/namespaces/a/pods?watch=true", "watch", ["", "v1", "pods", "a", "", ""]),
@@ -47,19 +47,19 @@ fn addresses_are_taken_apart() {
 }
 
 #[test]
-fn names_cannot_leave_their_place() {
+fn request_info_rejects_path_traversal_in_names() {
     for name in ["..", "%2e%2e", "a%2fb", "a%00b", ".", "%ff", "%zz", "a%5cb"] {
         assert!(parse(Method::GET, &format!("/api/v1/namespaces/x/pods/{name}")).is_err(), "{name}");
     }
 }
 
 #[test]
-fn answers_are_what_the_client_prefers_of_what_there_is() {
-    use Form::{Metadata, Object, Table};
+fn accept_header_selects_preferred_supported_format() {
     use Format::{Cbor, Json, Protobuf, Yaml};
+    use Representation::{Metadata, Object, Table};
     const PROTOBUF: &str = "application/vnd.kubernetes.protobuf";
-    let built_in = Offer { protobuf: true, cbor: false, forms: true };
-    let custom = Offer { protobuf: false, cbor: true, forms: true };
+    let built_in = SupportedEncodings { protobuf: true, cbor: false, table_and_metadata: true };
+    let custom = SupportedEncodings { protobuf: false, cbor: true, table_and_metadata: true };
     let cases = [
         ("", Some((Object, Json)), Some((Object, Json))),
         ("*/*", Some((Object, Json)), Some((Object, Json))),
@@ -84,7 +84,8 @@ fn answers_are_what_the_client_prefers_of_what_there_is() {
         let mut headers = http::HeaderMap::new();
         headers.insert(http::header::ACCEPT, header.parse().unwrap());
         for (offer, expected) in [(built_in, of_built_in), (custom, of_custom)] {
-            let accept = Accept::parse(&headers, offer).ok().map(|accept| (accept.form, accept.format));
+            let accept =
+                NegotiatedEncoding::parse(&headers, offer).ok().map(|accept| (accept.form, accept.format));
             assert_eq!(accept, expected, "{header} {offer:?}");
         }
     }

@@ -1,13 +1,13 @@
-//! Options of requests that change something.
+//! Parses the options of create, update, patch and delete requests.
 
 use kube_api_schema::error::Result;
 use kube_api_schema::field::FieldError;
 use kube_api_schema::schema::FieldValidation;
 use serde_json::Value;
 
-use super::query::{Query, invalid};
+use super::query::{Query, ensure_valid_options};
 
-/// Parameters of every write.
+/// The query parameters of a create, update or patch request.
 #[derive(Debug, Clone)]
 #[doc(hidden)]
 pub struct WriteOptions {
@@ -15,10 +15,10 @@ pub struct WriteOptions {
     pub dry_run: bool,
     #[doc(hidden)]
     pub validation: FieldValidation,
-    /// Who is to own the fields; empty if nobody says so.
+    /// The `fieldManager` parameter, or an empty string if it is unset.
     #[doc(hidden)]
     pub manager: String,
-    /// Whether an applied configuration takes fields from others.
+    /// Whether a server-side apply takes over conflicting fields from other managers.
     #[doc(hidden)]
     pub force: bool,
 }
@@ -26,13 +26,14 @@ pub struct WriteOptions {
 impl WriteOptions {
     #[doc(hidden)]
     pub fn parse(query: &Query<'_>) -> Result<Self> {
-        Self::of_kind("CreateOptions", query, Vec::new())
+        Self::parse_as("CreateOptions", query, Vec::new())
     }
 
-    /// `errors`: what else is wrong with them.
+    /// Parses the options as the given kind, such as `PatchOptions`. `errors` are validation errors that the
+    /// caller has already found.
     #[doc(hidden)]
-    pub fn of_kind(kind: &str, query: &Query<'_>, mut errors: Vec<FieldError>) -> Result<Self> {
-        let dry_run = dry_run(query.all("dryRun"), &mut errors);
+    pub fn parse_as(kind: &str, query: &Query<'_>, mut errors: Vec<FieldError>) -> Result<Self> {
+        let dry_run = parse_dry_run(query.all("dryRun"), &mut errors);
         let text = query.text("fieldValidation");
         let validation = FieldValidation::from_parameter(text).unwrap_or_else(|| {
             errors.push(FieldError::not_supported(
@@ -42,13 +43,13 @@ impl WriteOptions {
             ));
             FieldValidation::Strict
         });
-        invalid(kind, errors)?;
+        ensure_valid_options(kind, errors)?;
         let (manager, force) = (query.text("fieldManager").to_owned(), query.flag("force"));
         Ok(Self { dry_run, validation, manager, force })
     }
 }
 
-fn dry_run<'a>(values: impl Iterator<Item = &'a str>, errors: &mut Vec<FieldError>) -> bool {
+fn parse_dry_run<'a>(values: impl Iterator<Item = &'a str>, errors: &mut Vec<FieldError>) -> bool {
     let values: Vec<&str> = values.collect();
     if values.iter().any(|value| *value != "All") {
         errors.push(FieldError::not_supported("dryRun", values.clone(), &["All"]));
@@ -56,7 +57,7 @@ fn dry_run<'a>(values: impl Iterator<Item = &'a str>, errors: &mut Vec<FieldErro
     !values.is_empty()
 }
 
-/// What a delete asks for, from the body or the parameters.
+/// The options of a delete request, from its body or its query parameters.
 #[derive(Debug, Clone, Default)]
 #[doc(hidden)]
 pub struct DeleteOptions {
@@ -72,9 +73,10 @@ pub struct DeleteOptions {
     pub version: Option<String>,
     #[doc(hidden)]
     pub dry_run: bool,
-    /// Whether the server itself deletes what nobody may keep, so that no admission step is asked. No client can say so.
+    /// Whether admission is skipped, because the server itself deletes an object that must not remain.
+    /// Clients cannot set this.
     #[doc(hidden)]
-    pub goes_unasked: bool,
+    pub skip_admission: bool,
 }
 
 impl DeleteOptions {
@@ -84,8 +86,8 @@ impl DeleteOptions {
             |pointer: &str| body.and_then(|b| b.pointer(pointer)).and_then(Value::as_str).map(str::to_owned);
         let in_query = |name: &str| query.get(name).filter(|t| !t.is_empty());
         let grace = body.and_then(|b| b.get("gracePeriodSeconds")).and_then(Value::as_i64);
-        let named = body.and_then(|b| b.get("dryRun")).and_then(Value::as_array);
-        let named = named.into_iter().flatten().filter_map(Value::as_str);
+        let body_dry_run = body.and_then(|b| b.get("dryRun")).and_then(Value::as_array);
+        let body_dry_run = body_dry_run.into_iter().flatten().filter_map(Value::as_str);
         let mut errors = Vec::new();
         let options = Self {
             grace: grace.or(query.number("gracePeriodSeconds")?),
@@ -96,15 +98,15 @@ impl DeleteOptions {
                 .or(in_query("orphanDependents").map(|_| query.flag("orphanDependents"))),
             uid: text("/preconditions/uid"),
             version: text("/preconditions/resourceVersion"),
-            dry_run: dry_run(query.all("dryRun").chain(named), &mut errors),
-            goes_unasked: false,
+            dry_run: parse_dry_run(query.all("dryRun").chain(body_dry_run), &mut errors),
+            skip_admission: false,
         };
-        errors.extend(options.complaint());
-        invalid("DeleteOptions", errors)?;
+        errors.extend(options.validate_propagation());
+        ensure_valid_options("DeleteOptions", errors)?;
         Ok(options)
     }
 
-    fn complaint(&self) -> Option<FieldError> {
+    fn validate_propagation(&self) -> Option<FieldError> {
         const POLICIES: [&str; 4] = ["Foreground", "Background", "Orphan", "nil"];
         let (path, policy) = ("propagationPolicy", self.propagation.as_deref()?);
         if self.orphan.is_some() {

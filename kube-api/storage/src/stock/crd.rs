@@ -1,16 +1,17 @@
-//! Upstream still stores CRDs as `v1beta1`. It reads `v1` too, so nothing is converted back.
+//! Converts CRDs from `v1beta1`, in which upstream still stores them. Upstream also reads `v1`, so they are
+//! never converted back.
 
 use serde_json::{Map, Value, json};
 
-/// What `v1beta1` says once for all versions where they agree, and its name in a version.
-const SHARED: [(&str, &str); 4] = [
+/// Fields that `v1beta1` sets once at the top level if all versions agree, each with its per-version name in `v1`.
+const TOP_LEVEL_FIELDS: [(&str, &str); 4] = [
     ("validation", "schema"),
     ("subresources", "subresources"),
     ("additionalPrinterColumns", "additionalPrinterColumns"),
     ("selectableFields", "selectableFields"),
 ];
 
-/// Converts a CRD of `v1beta1`; other objects stay as they are.
+/// Converts a `v1beta1` CRD to `v1`. Other objects are left unchanged.
 pub(super) fn to_v1(object: &mut Value) {
     if object["apiVersion"] != "apiextensions.k8s.io/v1beta1" {
         return;
@@ -18,8 +19,9 @@ pub(super) fn to_v1(object: &mut Value) {
     object["apiVersion"] = "apiextensions.k8s.io/v1".into();
     let Some(spec) = object["spec"].as_object_mut() else { return };
     spec.remove("version");
-    let shared =
-        Map::from_iter(SHARED.iter().filter_map(|(old, new)| Some(((*new).to_owned(), spec.remove(*old)?))));
+    let shared = Map::from_iter(
+        TOP_LEVEL_FIELDS.iter().filter_map(|(old, new)| Some(((*new).to_owned(), spec.remove(*old)?))),
+    );
     for version in objects(spec.get_mut("versions")) {
         version.extend(shared.clone());
         for column in objects(version.get_mut("additionalPrinterColumns")) {

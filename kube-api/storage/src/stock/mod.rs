@@ -1,16 +1,18 @@
-//! A stock cluster's store: upstream's keys and encodings, so that a kube-apiserver can run beside this server, or after it.
+//! Compatibility with an upstream cluster's store. Uses upstream's keys and encodings, so that a
+//! kube-apiserver can run alongside this server or take over from it.
 //!
-//! The layers above see their own keys and JSON. Encryption lies between the two translations, since it seals protobuf under upstream's keys:
+//! Higher layers see only their own keys and JSON. Encryption sits between the two translations, because it
+//! must encrypt protobuf and authenticate upstream's keys:
 //!
 //! | layer | translates |
 //! |---|---|
-//! | [`Values`] | JSON to protobuf, and the versions that upstream stores |
-//! | `EncryptedStore` | as always, but authenticates upstream's key |
-//! | [`Keys`] | `/registry/core/nodes/` to `/registry/minions/` |
+//! | [`Values`] | JSON to protobuf, and objects to upstream's storage versions |
+//! | `EncryptedStore` | encrypts as usual, but authenticates upstream's key |
+//! | [`UpstreamKeys`] | `/registry/core/nodes/` to `/registry/minions/` |
 
 mod crd;
 mod keys;
-mod ports;
+mod node_ports;
 #[cfg(test)]
 mod tests;
 mod translated;
@@ -20,8 +22,8 @@ use bytes::Bytes;
 use kube_api_schema::error::Result;
 use kube_store::{Store, StoreExt};
 
-pub use keys::Keys;
-pub use ports::NodePorts;
+pub use keys::UpstreamKeys;
+pub use node_ports::NodePorts;
 pub use translated::Translation;
 pub use values::Values;
 pub(crate) use values::decode;
@@ -29,9 +31,10 @@ pub(crate) use values::decode;
 /// Upstream's default `--etcd-prefix`.
 pub const PREFIX: &str = "/registry";
 
-/// The value of one of this server's keys, also from a stock cluster's store, before a server runs. An encrypted one stays encrypted.
+/// Reads one of this server's keys before the server starts, translating it if the store holds an upstream
+/// cluster. Encrypted values are not decrypted.
 pub async fn peek(store: &dyn Store, key: String) -> Result<Option<Bytes>> {
-    let Some(keys) = Keys::detect(store, PREFIX).await? else {
+    let Some(keys) = UpstreamKeys::detect(store, PREFIX).await? else {
         return Ok(store.get(key).await?.map(|found| found.value));
     };
     Ok(store.get(keys.key(&key.into())).await?.map(|mut found| {

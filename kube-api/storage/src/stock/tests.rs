@@ -6,19 +6,19 @@ use serde_json::{Value, json};
 
 use super::*;
 
-/// A stock cluster's store below `/k`, and the view of it.
+/// Returns a raw store in upstream's layout under the prefix `/k`, and the translated view of that store.
 async fn stores() -> (Arc<dyn Store>, Arc<dyn Store>) {
     let raw: Arc<dyn Store> = Arc::new(MemoryStore::new());
-    assert!(Keys::detect(&*raw, "/k").await.unwrap().is_none());
+    assert!(UpstreamKeys::detect(&*raw, "/k").await.unwrap().is_none());
     raw.put("/k/namespaces/default", "{}").await.unwrap();
-    let keys = Keys::detect(&*raw, "/k").await.unwrap().unwrap();
+    let keys = UpstreamKeys::detect(&*raw, "/k").await.unwrap().unwrap();
     (raw.clone(), Values::default().over(keys.over(raw)))
 }
 
 #[tokio::test]
-async fn objects_lie_where_upstream_looks_and_in_its_encoding() {
+async fn objects_use_upstream_keys_and_encoding() {
     let (raw, view) = stores().await;
-    for (ours, theirs, version, kind, begins) in [
+    for (native_key, upstream_key, version, kind, value_prefix) in [
         ("core/nodes/n0", "minions/n0", "v1", "Node", "k8s\0"),
         ("core/services/a/b", "services/specs/a/b", "v1", "Service", "k8s\0"),
         ("core/endpoints/a/b", "services/endpoints/a/b", "v1", "Endpoints", "k8s\0"),
@@ -26,16 +26,21 @@ async fn objects_lie_where_upstream_looks_and_in_its_encoding() {
         ("a.example/pods/a/b", "a.example/pods/a/b", "a.example/v1", "Pod", "{"),
     ] {
         let (key, object) = (
-            format!("/registry/{ours}"),
+            format!("/registry/{native_key}"),
             json!({"apiVersion": version, "kind": kind, "metadata": {"name": "b"}}),
         );
         view.put(key.clone(), object.to_string()).await.unwrap();
         assert!(
-            raw.get(format!("/k/{theirs}")).await.unwrap().unwrap().value.starts_with(begins.as_bytes()),
-            "{ours}"
+            raw.get(format!("/k/{upstream_key}"))
+                .await
+                .unwrap()
+                .unwrap()
+                .value
+                .starts_with(value_prefix.as_bytes()),
+            "{native_key}"
         );
-        let folder = key.split('/').take(4).collect::<Vec<_>>().join("/");
-        let range = kube_store::KeyRange::Range(format!("{folder}/").into(), format!("{folder}0").into());
+        let prefix = key.split('/').take(4).collect::<Vec<_>>().join("/");
+        let range = kube_store::KeyRange::Range(format!("{prefix}/").into(), format!("{prefix}0").into());
         let [found] = view.range(kube_store::RangeRequest::new(range)).await.unwrap().kvs.try_into().unwrap();
         assert!(
             found.key == key && found.value.starts_with(format!("{{\"kind\":\"{kind}\"").as_bytes()),
@@ -45,7 +50,7 @@ async fn objects_lie_where_upstream_looks_and_in_its_encoding() {
 }
 
 #[tokio::test]
-async fn a_write_that_would_drop_a_field_is_refused() {
+async fn write_that_would_drop_unknown_field_is_rejected() {
     let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "b"}});
     let with = |field: &[u8]| {
         let head = b"k8s\0\x0a\x0f\x0a\x02v1\x12\x09ConfigMap\x12";
@@ -71,7 +76,7 @@ async fn a_write_that_would_drop_a_field_is_refused() {
 }
 
 #[test]
-fn a_crd_of_v1beta1_says_the_same_in_each_version() {
+fn v1beta1_crd_conversion_copies_shared_fields_to_each_version() {
     let schema = json!({"openAPIV3Schema": {"type": "object"}});
     let mut stored = json!({"apiVersion": "apiextensions.k8s.io/v1beta1", "spec": {"version": "v1", "validation": schema,
         "additionalPrinterColumns": [{"JSONPath": ".a"}], "versions": [{"name": "v1"}, {"name": "v2"}],
@@ -87,12 +92,12 @@ fn a_crd_of_v1beta1_says_the_same_in_each_version() {
 }
 
 #[tokio::test]
-async fn node_ports_are_bits_of_one_number() {
+async fn node_port_allocation_updates_upstream_bitmap() {
     let ((raw, view), range) = (stores().await, 30000..=32767);
     raw.put("/k/ranges/servicenodeports", &b"k8s\0\x12\x11\x12\x0b31000-31999\x1a\x02\x02\x01"[..])
         .await
         .unwrap();
-    for (port, is_taken, changes) in [
+    for (port, is_allocated, changes) in [
         (31000, true, false),
         (31009, true, false),
         (30999, true, false),
@@ -101,6 +106,6 @@ async fn node_ports_are_bits_of_one_number() {
         (31009, true, true),
         (31999, true, false),
     ] {
-        assert_eq!(NodePorts::set(&*view, &range, port, is_taken).await.unwrap(), changes, "{port}");
+        assert_eq!(NodePorts::set(&*view, &range, port, is_allocated).await.unwrap(), changes, "{port}");
     }
 }

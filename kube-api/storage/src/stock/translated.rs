@@ -1,4 +1,4 @@
-//! A store seen through a translation of its keys or values.
+//! A store wrapper that translates keys or values.
 
 use std::sync::Arc;
 
@@ -11,95 +11,95 @@ use kube_store::{
     WatchResponse, WatchStream,
 };
 
-/// What differs between a store and the view of it.
+/// Maps keys and values between an underlying store and its translated view.
 pub trait Translation: std::fmt::Debug + Send + Sync + Sized + 'static {
-    /// The store's key, or end of a range, for the view's.
+    /// Maps a key or range bound of the view to the underlying store's key.
     fn key(&self, key: &Bytes) -> Bytes {
         key.clone()
     }
 
-    /// Translates the value of a put that happens under these conditions.
+    /// Translates the value of a put. `compares` are the conditions of the enclosing transaction.
     fn write(&self, _put: &mut PutRequest, _compares: &[Compare]) -> Result<()> {
         Ok(())
     }
 
-    /// Translates what was read.
-    fn read(&self, found: &mut KeyValue);
+    /// Translates a key-value pair read from the underlying store.
+    fn read(&self, kv: &mut KeyValue);
 
-    /// The view of a store.
+    /// Wraps `inner` in a store that applies this translation.
     fn over(self, inner: Arc<dyn Store>) -> Arc<dyn Store> {
-        Arc::new(Translated { inner, translation: Arc::new(self) })
+        Arc::new(TranslatedStore { inner, translation: Arc::new(self) })
     }
 }
 
 #[derive(Debug)]
-struct Translated<T> {
+struct TranslatedStore<T> {
     inner: Arc<dyn Store>,
     translation: Arc<T>,
 }
 
-impl<T: Translation> Translated<T> {
-    fn place(&self, range: &mut KeyRange) {
-        let place = |key: &mut Bytes| *key = self.translation.key(key);
+impl<T: Translation> TranslatedStore<T> {
+    fn translate_range(&self, range: &mut KeyRange) {
+        let translate = |key: &mut Bytes| *key = self.translation.key(key);
         match range {
-            KeyRange::Key(key) | KeyRange::Prefix(key) | KeyRange::From(key) => place(key),
-            KeyRange::Range(start, end) => [start, end].into_iter().for_each(place),
+            KeyRange::Key(key) | KeyRange::Prefix(key) | KeyRange::From(key) => translate(key),
+            KeyRange::Range(start, end) => [start, end].into_iter().for_each(translate),
             KeyRange::All => {}
         }
     }
 
-    fn place_txn(&self, txn: &mut TxnRequest) -> Result<()> {
+    fn translate_txn(&self, txn: &mut TxnRequest) -> Result<()> {
         for op in txn.success.iter_mut().chain(&mut txn.failure) {
             match op {
-                Op::Range(range) => self.place(&mut range.range),
-                Op::Delete(delete) => self.place(&mut delete.range),
-                Op::Txn(inner) => self.place_txn(inner)?,
+                Op::Range(range) => self.translate_range(&mut range.range),
+                Op::Delete(delete) => self.translate_range(&mut delete.range),
+                Op::Txn(inner) => self.translate_txn(inner)?,
                 Op::Put(put) => {
                     self.translation.write(put, &txn.compares)?;
                     put.key = self.translation.key(&put.key);
                 }
             }
         }
-        txn.compares.iter_mut().for_each(|compare| self.place(&mut compare.range));
+        txn.compares.iter_mut().for_each(|compare| self.translate_range(&mut compare.range));
         Ok(())
     }
 
-    fn read_results(&self, response: &mut TxnResponse) {
-        let read = |found| self.translation.read(found);
+    fn translate_results(&self, response: &mut TxnResponse) {
+        let read = |kv| self.translation.read(kv);
         for result in &mut response.results {
             match result {
                 OpResult::Range(range) => range.kvs.iter_mut().for_each(read),
                 OpResult::Put(put) => put.prev.iter_mut().for_each(read),
                 OpResult::Delete(delete) => delete.prev.iter_mut().for_each(read),
-                OpResult::Txn(inner) => self.read_results(inner),
+                OpResult::Txn(inner) => self.translate_results(inner),
             }
         }
     }
 }
 
 #[async_trait]
-impl<T: Translation> Store for Translated<T> {
+impl<T: Translation> Store for TranslatedStore<T> {
     async fn range(&self, mut request: RangeRequest) -> Result<RangeResponse> {
-        self.place(&mut request.range);
+        self.translate_range(&mut request.range);
         let mut response = self.inner.range(request).await?;
-        response.kvs.iter_mut().for_each(|found| self.translation.read(found));
+        response.kvs.iter_mut().for_each(|kv| self.translation.read(kv));
         Ok(response)
     }
 
     async fn txn(&self, mut request: TxnRequest) -> Result<TxnResponse> {
-        self.place_txn(&mut request)?;
+        self.translate_txn(&mut request)?;
         let mut response = self.inner.txn(request).await?;
-        self.read_results(&mut response);
+        self.translate_results(&mut response);
         Ok(response)
     }
 
     async fn watch(&self, mut request: WatchRequest) -> Result<WatchStream> {
-        self.place(&mut request.range);
+        self.translate_range(&mut request.range);
         let (stream, translation) = (self.inner.watch(request).await?, Arc::clone(&self.translation));
         let read = move |mut response: WatchResponse| {
-            let found =
+            let kv =
                 response.events.iter_mut().flat_map(|event| event.prev.iter_mut().chain([&mut event.kv]));
-            found.for_each(|found| translation.read(found));
+            kv.for_each(|kv| translation.read(kv));
             response
         };
         Ok(WatchStream::new(

@@ -1,4 +1,4 @@
-//! Upstream's values: protobuf for built-in kinds, and JSON in Go's order for the rest.
+//! Upstream's storage encoding: protobuf for built-in kinds, and JSON in Go's field order for all others.
 
 use std::collections::HashMap;
 
@@ -11,25 +11,27 @@ use kube_api_schema::{object, protobuf};
 use kube_store::{Compare, CompareTarget, Error, KeyRange, KeyValue, PutRequest, Result, Revision};
 use parking_lot::Mutex;
 
-use super::keys::{is_built_in, is_object};
+use super::keys::{is_built_in, is_object_key};
 use super::{Translation, crd};
 
-/// Translates values, and refuses the writes that would lose a newer Kubernetes' fields.
+/// Translates values to and from upstream's encoding, and rejects writes that would drop fields set by a
+/// newer Kubernetes.
 #[derive(Debug, Default)]
 pub struct Values {
     level: Level,
-    /// The objects that have such a field: at which revision, and which field.
-    newer: Mutex<HashMap<Bytes, (Revision, String)>>,
+    /// The keys of objects with an unknown field, each with the revision read and the name of the field.
+    unknown_fields: Mutex<HashMap<Bytes, (Revision, String)>>,
 }
 
 impl Values {
     pub fn new(level: Level) -> Self {
-        Self { level, newer: Mutex::default() }
+        Self { level, unknown_fields: Mutex::default() }
     }
 }
 
-/// For a release after a kind became GA, upstream still stores its last beta, whose fields are the same.
-fn alias<'v>(version: &'v str, kind: &str) -> &'v str {
+/// Maps a pre-GA API version to the GA version with the same fields. Upstream still stores the last beta for
+/// one release after GA.
+fn ga_version<'v>(version: &'v str, kind: &str) -> &'v str {
     match (version, kind) {
         ("resource.k8s.io/v1beta2", _) | ("resource.k8s.io/v1alpha3", "DeviceTaintRule") => {
             "resource.k8s.io/v1"
@@ -45,31 +47,35 @@ fn alias<'v>(version: &'v str, kind: &str) -> &'v str {
     }
 }
 
-/// An object as this server would have stored it, and the first field that it does not know. `None` if the key is not an object's.
-pub(crate) fn decode(level: Level, found: &KeyValue) -> Result<Option<(Bytes, Option<String>)>, String> {
-    if found.value.is_empty() || !is_object(&found.key) {
+/// Decodes an object from upstream's encoding into this server's storage form, and returns it with its first
+/// unknown field. Returns `None` if the key does not hold an object.
+pub(crate) fn decode(level: Level, kv: &KeyValue) -> Result<Option<(Bytes, Option<String>)>, String> {
+    if kv.value.is_empty() || !is_object_key(&kv.key) {
         return Ok(None);
     }
-    let (mut object, mut unknown) = match found.value.first() {
-        Some(b'{') => (nesting::parse(&found.value).map_err(|error| error.to_string())?, None),
-        _ => (protobuf::decode_as(&found.value, alias)?, protobuf::unknown_field(level, &found.value, alias)),
+    let (mut object, mut unknown) = match kv.value.first() {
+        Some(b'{') => (nesting::parse(&kv.value).map_err(|error| error.to_string())?, None),
+        _ => (
+            protobuf::decode_as(&kv.value, ga_version)?,
+            protobuf::unknown_field(level, &kv.value, ga_version),
+        ),
     };
     crd::to_v1(&mut object);
     let (version, name) = (text(&object, "/apiVersion"), text(&object, "/kind"));
-    let version = alias(version, name).to_owned();
-    // A stock cluster may have kinds that its level here does not serve.
+    let version = ga_version(version, name).to_owned();
+    // An upstream cluster may hold kinds that are not served at the configured API level.
     match [level, Level::LATEST].into_iter().find_map(|level| Kinds::at(level).of_object(&version, name)) {
         Some(kind) => {
             object["apiVersion"] = version.into();
-            if found.value.starts_with(b"{") {
-                unknown = protobuf::unknown_key(level, &object);
+            if kv.value.starts_with(b"{") {
+                unknown = protobuf::unknown_json_field(level, &object);
             }
-            // As upstream does when it reads: the object may be older than a default.
+            // Apply defaults on read, as upstream does: the object may predate a default.
             kind.default(&mut object);
-            kind.schema.mend(&mut object);
+            kind.schema.coerce(&mut object);
             kind.to_storage(&mut object);
         }
-        None if is_built_in(&found.key) => {
+        None if is_built_in(&kv.key) => {
             return Err(format!("no kind {name:?} is registered for version {version:?}"));
         }
         None => {}
@@ -78,26 +84,27 @@ pub(crate) fn decode(level: Level, found: &KeyValue) -> Result<Option<(Bytes, Op
 }
 
 impl Translation for Values {
-    /// What cannot be decoded stays as it is, for the watch cache to name and skip.
-    fn read(&self, found: &mut KeyValue) {
-        let (decoded, revision) = (decode(self.level, found).ok().flatten(), found.mod_revision);
-        let (value, unknown) = decoded.unwrap_or((found.value.clone(), None));
-        let mut newer = self.newer.lock();
-        if newer.get(&found.key).is_none_or(|(known, _)| *known < revision) {
+    /// Leaves undecodable values unchanged, so that the watch cache reports and skips them.
+    fn read(&self, kv: &mut KeyValue) {
+        let (decoded, revision) = (decode(self.level, kv).ok().flatten(), kv.mod_revision);
+        let (value, unknown) = decoded.unwrap_or((kv.value.clone(), None));
+        let mut unknown_fields = self.unknown_fields.lock();
+        if unknown_fields.get(&kv.key).is_none_or(|(cached_revision, _)| *cached_revision < revision) {
             match unknown {
-                Some(field) => newer.insert(found.key.clone(), (revision, field)),
-                None => newer.remove(&found.key),
+                Some(field) => unknown_fields.insert(kv.key.clone(), (revision, field)),
+                None => unknown_fields.remove(&kv.key),
             };
         }
-        found.value = value;
+        kv.value = value;
     }
 
     fn write(&self, put: &mut PutRequest, compares: &[Compare]) -> Result<()> {
         let replaces = |revision| {
-            let is_it = |it: &Compare| matches!(&it.range, KeyRange::Key(key) if *key == put.key);
-            compares.iter().any(|it| is_it(it) && it.target == CompareTarget::ModRevision(revision))
+            let is_same_key = |it: &Compare| matches!(&it.range, KeyRange::Key(key) if *key == put.key);
+            compares.iter().any(|it| is_same_key(it) && it.target == CompareTarget::ModRevision(revision))
         };
-        if let Some((_, field)) = self.newer.lock().get(&put.key).filter(|(revision, _)| replaces(*revision))
+        if let Some((_, field)) =
+            self.unknown_fields.lock().get(&put.key).filter(|(revision, _)| replaces(*revision))
         {
             let what = format!(
                 "a newer Kubernetes has set {field}, which this server would drop; write this object through that one"
@@ -105,7 +112,7 @@ impl Translation for Values {
             return Err(Error::Corrupt { what });
         }
         let object = is_built_in(&put.key).then(|| nesting::parse(&put.value).ok()).flatten();
-        // Upstream reads JSON too, should a kind have no message.
+        // A kind without a protobuf message stays JSON, which upstream also reads.
         if let Some(message) = object.as_ref().and_then(protobuf::encode) {
             put.value = message.into();
         }

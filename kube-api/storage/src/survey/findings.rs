@@ -1,4 +1,4 @@
-//! What keys and values say about who has written them.
+//! Classifies stored keys and values by the kind of server that wrote them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,39 +7,43 @@ use kube_api_kinds::kinds::Kinds;
 use kube_api_schema::Level;
 use kube_store::KeyValue;
 
-use crate::encrypt::ENCRYPTED;
+use crate::encrypt::ENCRYPTED_PREFIX;
 use crate::stock::Translation;
 
-/// Folders that a stock server calls otherwise than their resource.
-const STOCK: [&str; 4] = ["minions", "controllers", "ingress", "podsecuritypolicy"];
-/// Folders that hold no objects, and that a stock server has too, or kine; and that of the level.
-const SHARED: [&str; 5] = ["health", "level", "masterleases", "peerserverleases", "ranges"];
-/// How values in protobuf and in CBOR begin.
-const BINARY: [&[u8]; 2] = [b"k8s\0", b"\xd9\xd9\xf7"];
+/// Key directories that upstream names differently from their resource.
+const UPSTREAM_RENAMED_DIRS: [&str; 4] = ["minions", "controllers", "ingress", "podsecuritypolicy"];
+/// Key directories that hold no objects: those that upstream or kine also use, and `level` for the API level.
+const NON_OBJECT_DIRS: [&str; 5] = ["health", "level", "masterleases", "peerserverleases", "ranges"];
+/// The magic prefixes of protobuf and CBOR values.
+const BINARY_MAGIC: [&[u8]; 2] = [b"k8s\0", b"\xd9\xd9\xf7"];
 
-/// The folders right below `/registry/`. Ours are API groups; a stock server's are resources, or groups with a dot.
+/// The key directories directly under `/registry/`. This server uses API groups; upstream uses resource
+/// names, or groups that contain a dot.
 #[derive(Debug)]
-pub(super) struct Layout<'k> {
-    own: BTreeSet<&'k str>,
-    stock: BTreeSet<&'k str>,
+pub(super) struct KeyLayout<'k> {
+    native: BTreeSet<&'k str>,
+    upstream: BTreeSet<&'k str>,
 }
 
-impl<'k> Layout<'k> {
-    pub(super) fn of(kinds: &'k Kinds) -> Self {
+impl<'k> KeyLayout<'k> {
+    pub(super) fn new(kinds: &'k Kinds) -> Self {
         let groups = kinds.iter().chain(Kinds::builtin().iter()).map(|kind| &*kind.storage.group);
         let resources = Kinds::builtin().iter().map(|kind| &*kind.plural);
-        Self { own: groups.chain(["core"]).collect(), stock: resources.chain(STOCK).collect() }
+        Self {
+            native: groups.chain(["core"]).collect(),
+            upstream: resources.chain(UPSTREAM_RENAMED_DIRS).collect(),
+        }
     }
 }
 
-/// How many keys of a sort there are, and the first.
+/// The number of keys in a category, with the first key as an example.
 #[derive(Debug, Default)]
-struct Keys {
+struct KeyCount {
     count: usize,
     first: Bytes,
 }
 
-impl Keys {
+impl KeyCount {
     fn add(&mut self, key: &Bytes) {
         if self.count == 0 {
             self.first = key.clone();
@@ -48,101 +52,113 @@ impl Keys {
     }
 }
 
-impl std::fmt::Display for Keys {
+impl std::fmt::Display for KeyCount {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{} key(s) such as {}", self.count, self.first.escape_ascii())
     }
 }
 
-/// The folder of a resource, and what stands before its values: provider and name of the encryption key, or nothing.
-pub(super) type Class = (Bytes, Bytes);
+/// A resource's key prefix, and the encryption prefix of its values (provider and key name, or empty if
+/// unencrypted).
+pub(super) type EncryptionClass = (Bytes, Bytes);
 
-/// See the module.
+/// The results of the startup scan of the store.
 #[derive(Debug, Default)]
-pub(super) struct Findings {
-    has_own: bool,
-    stock: Keys,
-    unknown: Keys,
-    binary: Keys,
-    /// Of a stock cluster, with the first one's error.
-    undecodable: (Keys, String),
-    /// Classes of which one value could be read; that another cannot is damage, not a missing key.
-    proven: BTreeSet<Class>,
-    undecryptable: BTreeMap<Class, (Keys, String)>,
+pub(super) struct ScanFindings {
+    has_native: bool,
+    upstream: KeyCount,
+    unknown: KeyCount,
+    binary: KeyCount,
+    /// The keys of an upstream cluster that failed to decode, with the first error.
+    undecodable: (KeyCount, String),
+    /// Encryption classes with at least one readable value. An unreadable value in such a class is corrupt;
+    /// its encryption key is not missing.
+    verified: BTreeSet<EncryptionClass>,
+    undecryptable: BTreeMap<EncryptionClass, (KeyCount, String)>,
 }
 
-impl Findings {
-    /// Notes a key; whether it looks like one of our objects.
-    pub(super) fn place(&mut self, layout: &Layout<'_>, found: &KeyValue) -> bool {
-        let folder = found.key.split(|byte| *byte == b'/').nth(2).unwrap_or_default();
-        let folder = std::str::from_utf8(folder).unwrap_or_default();
-        let is_own = layout.own.contains(folder) || folder.contains('.');
-        match folder {
-            _ if is_own && BINARY.iter().any(|magic| found.value.starts_with(magic)) => {
-                self.binary.add(&found.key)
+impl ScanFindings {
+    /// Classifies and records a key. Returns whether the key looks like an object in this server's layout.
+    pub(super) fn classify(&mut self, layout: &KeyLayout<'_>, kv: &KeyValue) -> bool {
+        let dir = kv.key.split(|byte| *byte == b'/').nth(2).unwrap_or_default();
+        let dir = std::str::from_utf8(dir).unwrap_or_default();
+        let is_native = layout.native.contains(dir) || dir.contains('.');
+        match dir {
+            _ if is_native && BINARY_MAGIC.iter().any(|magic| kv.value.starts_with(magic)) => {
+                self.binary.add(&kv.key)
             }
-            _ if is_own => {
-                self.has_own |= !folder.contains('.');
+            _ if is_native => {
+                self.has_native |= !dir.contains('.');
                 return true;
             }
-            _ if SHARED.contains(&folder) => {}
-            _ if layout.stock.contains(folder) => self.stock.add(&found.key),
-            _ => self.unknown.add(&found.key),
+            _ if NON_OBJECT_DIRS.contains(&dir) => {}
+            _ if layout.upstream.contains(dir) => self.upstream.add(&kv.key),
+            _ => self.unknown.add(&kv.key),
         }
         false
     }
 
-    /// Notes a stock cluster's key; whether its value is encrypted or an object.
-    pub(super) fn decode(&mut self, keys: &impl Translation, found: &KeyValue) -> bool {
-        match crate::stock::decode(Level::default(), found) {
-            _ if found.value.starts_with(ENCRYPTED) => true,
+    /// Decodes a value of an upstream cluster and records any failure. Returns whether the value is encrypted
+    /// or a valid object.
+    pub(super) fn decode(&mut self, keys: &impl Translation, kv: &KeyValue) -> bool {
+        match crate::stock::decode(Level::default(), kv) {
+            _ if kv.value.starts_with(ENCRYPTED_PREFIX) => true,
             Ok(object) => object.is_some(),
-            Err(why) => {
+            Err(error) => {
                 if self.undecodable.0.count == 0 {
-                    self.undecodable.1 = why;
+                    self.undecodable.1 = error;
                 }
-                self.undecodable.0.add(&keys.key(&found.key));
+                self.undecodable.0.add(&keys.key(&kv.key));
                 false
             }
         }
     }
 
-    /// The class of a value, if none of that class was read yet. What is neither an object nor encrypted is damaged, and has none.
-    pub(super) fn unproven(&self, found: &KeyValue) -> Option<Class> {
+    /// Returns the encryption class of a value, unless a value of that class has already been read. A value
+    /// that is neither an object nor encrypted is corrupt and has no class.
+    pub(super) fn unverified_class(&self, kv: &KeyValue) -> Option<EncryptionClass> {
         let through = |bytes: &Bytes, separator: u8, count: usize| {
             let mut ends = bytes.iter().enumerate().filter(|(_, byte)| **byte == separator);
             ends.nth(count - 1).map(|(at, _)| bytes.slice(..=at))
         };
-        let prefix = match found.value.first() {
+        let prefix = match kv.value.first() {
             Some(b'{') => Bytes::new(),
-            _ if found.value.starts_with(BINARY[0]) => Bytes::new(),
-            _ => through(&found.value, b':', 5).filter(|prefix| prefix.starts_with(ENCRYPTED))?,
+            _ if kv.value.starts_with(BINARY_MAGIC[0]) => Bytes::new(),
+            _ => through(&kv.value, b':', 5).filter(|prefix| prefix.starts_with(ENCRYPTED_PREFIX))?,
         };
-        Some((through(&found.key, b'/', 4)?, prefix)).filter(|class| !self.proven.contains(class))
+        Some((through(&kv.key, b'/', 4)?, prefix)).filter(|class| !self.verified.contains(class))
     }
 
-    pub(super) fn tried(&mut self, class: Class, found: &KeyValue, outcome: Result<(), String>) {
+    pub(super) fn record_decryption(
+        &mut self,
+        class: EncryptionClass,
+        kv: &KeyValue,
+        outcome: Result<(), String>,
+    ) {
         match outcome {
             Ok(()) => {
                 self.undecryptable.remove(&class);
-                self.proven.insert(class);
+                self.verified.insert(class);
             }
-            Err(why) => self.undecryptable.entry(class).or_insert((Keys::default(), why)).0.add(&found.key),
+            Err(error) => {
+                self.undecryptable.entry(class).or_insert((KeyCount::default(), error)).0.add(&kv.key)
+            }
         }
     }
 
-    /// Why the server must not start. One odd value, and keys that are nobody's, do not keep it from its own objects.
-    pub(super) fn refusal(&self) -> Option<String> {
+    /// Returns the reason why the server must not start, if any. In a store with this server's objects,
+    /// unknown keys and a single binary value are tolerated.
+    pub(super) fn startup_error(&self) -> Option<String> {
         let found = if self.undecodable.0.count > 0 {
             format!("a stock Kubernetes cluster's objects ({}: {})", self.undecodable.0, self.undecodable.1)
-        } else if self.stock.count > 0 {
-            format!("a stock Kubernetes cluster's objects without its namespaces ({})", self.stock)
-        } else if self.binary.count > usize::from(self.has_own) {
+        } else if self.upstream.count > 0 {
+            format!("a stock Kubernetes cluster's objects without its namespaces ({})", self.upstream)
+        } else if self.binary.count > usize::from(self.has_native) {
             format!("objects in protobuf or CBOR, as a stock kube-apiserver writes them ({})", self.binary)
-        } else if self.unknown.count > 0 && !self.has_own {
+        } else if self.unknown.count > 0 && !self.has_native {
             format!("keys in an unknown layout ({})", self.unknown)
         } else {
-            return self.missing_key();
+            return self.missing_key_error();
         };
         Some(format!(
             "the store holds {found}, which this server cannot read; nothing was written. \
@@ -150,8 +166,8 @@ impl Findings {
         ))
     }
 
-    fn missing_key(&self) -> Option<String> {
-        let ((_, prefix), (keys, why)) = self.undecryptable.first_key_value()?;
+    fn missing_key_error(&self) -> Option<String> {
+        let ((_, prefix), (keys, error)) = self.undecryptable.first_key_value()?;
         let (found, remedy) = match prefix.is_empty() {
             true => (
                 "unencrypted objects".to_owned(),
@@ -164,7 +180,7 @@ impl Findings {
             ),
         };
         Some(format!(
-            "the store holds {found} ({keys}) that this server cannot read: {why}; nothing was written. {remedy}"
+            "the store holds {found} ({keys}) that this server cannot read: {error}; nothing was written. {remedy}"
         ))
     }
 }

@@ -1,5 +1,5 @@
-//! A look at everything in the store before the first write. A server that saw only part of a cluster would take the rest for
-//! deleted, and the garbage collector would delete its dependents.
+//! Scans the whole store at startup, before the first write. A server that could read only part of a cluster
+//! would treat the other objects as deleted, and the garbage collector would delete their dependents.
 
 mod findings;
 
@@ -8,63 +8,65 @@ use kube_api_kinds::kinds::Kinds;
 use kube_api_schema::error::{Error, Result};
 use kube_store::{KeyRange, KeyValue, RangeRequest, Store};
 
-use crate::encrypt::{ENCRYPTED, Encryption};
-use crate::stock::Keys;
-use findings::{Findings, Layout};
+use crate::encrypt::{ENCRYPTED_PREFIX, Encryption};
+use crate::stock::UpstreamKeys;
+use findings::{KeyLayout, ScanFindings};
 
-const FIRST: &[u8] = b"/registry/";
-const END: &[u8] = b"/registry0";
-/// Keys that are read at once.
-const PAGE: usize = 4000;
-/// Events may be most of a store, and expire: one page of them is enough.
-const EVENTS: (&[u8], &[u8]) = (b"/registry/core/events/", b"/registry/core/events0");
+const REGISTRY_START: &[u8] = b"/registry/";
+const REGISTRY_END: &[u8] = b"/registry0";
+/// The number of keys per range request.
+const PAGE_SIZE: usize = 4000;
+/// The key range of Events. They can fill most of a store and they expire, so only one page of them is scanned.
+const EVENTS_RANGE: (&[u8], &[u8]) = (b"/registry/core/events/", b"/registry/core/events0");
 
-/// What the server can read.
+/// A startup check that the server can read the store, given its kinds and encryption keys.
 #[derive(Debug)]
-pub struct Survey<'s> {
+pub struct StartupScan<'s> {
     pub kinds: &'s Kinds,
     pub encryption: Option<&'s Encryption>,
-    /// Whether objects that cannot be decrypted are a reason not to start.
+    /// Whether undecryptable objects prevent startup.
     pub requires_keys: bool,
-    /// The keys through which a stock cluster's store is seen.
-    pub stock: Option<&'s Keys>,
+    /// The key translation, if the store has upstream's layout.
+    pub stock: Option<&'s UpstreamKeys>,
 }
 
-impl Survey<'_> {
-    /// Refuses a store with data that the server cannot read whole. Damaged objects are left to the caches, which name and skip them.
+impl StartupScan<'_> {
+    /// Fails if the store holds data that the server cannot read completely. Corrupt objects are left to the
+    /// watch caches, which report and skip them.
     pub async fn check(&self, store: &dyn Store) -> Result<()> {
-        let (layout, mut findings) = (Layout::of(self.kinds), Findings::default());
-        let mut from = Bytes::from_static(FIRST);
+        let (layout, mut findings) = (KeyLayout::new(self.kinds), ScanFindings::default());
+        let mut from = Bytes::from_static(REGISTRY_START);
         loop {
-            let range = KeyRange::Range(from, Bytes::from_static(END));
-            let page = store.range(RangeRequest::new(range).with_limit(PAGE)).await?.kvs;
-            for found in &page {
+            let range = KeyRange::Range(from, Bytes::from_static(REGISTRY_END));
+            let page = store.range(RangeRequest::new(range).with_limit(PAGE_SIZE)).await?.kvs;
+            for kv in &page {
                 let is_object = match self.stock {
-                    Some(keys) => findings.decode(keys, found),
-                    None => findings.place(&layout, found),
+                    Some(keys) => findings.decode(keys, kv),
+                    None => findings.classify(&layout, kv),
                 };
                 if is_object && self.requires_keys {
-                    self.decrypt(found, &mut findings).await;
+                    self.try_decrypt(kv, &mut findings).await;
                 }
             }
-            from = match page.last().filter(|_| page.len() == PAGE) {
-                Some(last) if last.key.starts_with(EVENTS.0) => Bytes::from_static(EVENTS.1),
+            from = match page.last().filter(|_| page.len() == PAGE_SIZE) {
+                Some(last) if last.key.starts_with(EVENTS_RANGE.0) => Bytes::from_static(EVENTS_RANGE.1),
                 Some(last) => [&last.key, &[0][..]].concat().into(),
-                None => return findings.refusal().map_or(Ok(()), |why| Err(Error::Unavailable(why))),
+                None => return findings.startup_error().map_or(Ok(()), |why| Err(Error::Unavailable(why))),
             };
         }
     }
 
-    /// Tries a value, unless another one of its resource has shown that its key is there.
-    async fn decrypt(&self, found: &KeyValue, findings: &mut Findings) {
-        if self.encryption.is_none() && !found.value.starts_with(ENCRYPTED) {
+    /// Tries to decrypt a value, unless another value of the same resource has already shown that the
+    /// encryption key is available.
+    async fn try_decrypt(&self, kv: &KeyValue, findings: &mut ScanFindings) {
+        if self.encryption.is_none() && !kv.value.starts_with(ENCRYPTED_PREFIX) {
             return;
         }
-        let Some(class) = findings.unproven(found) else { return };
+        let Some(class) = findings.unverified_class(kv) else { return };
         let outcome = match self.encryption {
-            Some(encryption) => encryption.try_key(found).await,
+            Some(encryption) => encryption.check_decryptable(kv).await,
             None => Err("no encryption configuration was given".to_owned()),
         };
-        findings.tried(class, found, outcome);
+        findings.record_decryption(class, kv, outcome);
     }
 }

@@ -1,4 +1,4 @@
-//! What is written down while credentials are shown.
+//! Checks that credentials never reach the logs.
 
 use std::fmt::{Debug, Write};
 use std::sync::{Arc, Mutex};
@@ -11,20 +11,20 @@ use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Metadata, Subscriber};
 
-use super::{ACCOUNTS, reviewed, whoami};
-use crate::raw::Admin;
+use super::{ACCOUNTS, token_review_status, whoami};
+use crate::raw::AdminFixture;
 
-/// Everything that is logged, at every level.
+/// A tracing subscriber that captures all output at every level.
 #[derive(Clone, Default)]
-struct Log(Arc<Mutex<String>>);
+struct LogCapture(Arc<Mutex<String>>);
 
-impl Visit for &Log {
+impl Visit for &LogCapture {
     fn record_debug(&mut self, field: &Field, value: &dyn Debug) {
         writeln!(self.0.lock().unwrap(), "{field}={value:?}").unwrap();
     }
 }
 
-impl Subscriber for Log {
+impl Subscriber for LogCapture {
     fn enabled(&self, _: &Metadata<'_>) -> bool {
         true
     }
@@ -50,10 +50,10 @@ impl Subscriber for Log {
 }
 
 #[tokio::test]
-async fn security_15_no_secret_is_logged() {
-    let log = Log::default();
-    // With only one subscriber, the thread that comes to a line first decides for all whether it is logged.
-    let _second = tracing::Dispatch::new(Log::default());
+async fn security_credentials_are_never_logged() {
+    let log = LogCapture::default();
+    // With a single subscriber, the first thread to reach a callsite decides for all threads whether it is enabled.
+    let _second = tracing::Dispatch::new(LogCapture::default());
     let _logging = tracing::subscriber::set_default(log.clone());
     let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap().serialize_pem();
     let mut authentication = Authentication::default();
@@ -63,25 +63,25 @@ async fn security_15_no_secret_is_logged() {
     let server =
         ApiServer::builder(Arc::new(MemoryStore::new())).config(config).authentication(authentication);
     let server = server.build().await.unwrap();
-    let admin = Admin { service: server.as_user(User::admin()), server };
+    let admin = AdminFixture { service: server.as_user(User::admin()), server };
     admin.post(ACCOUNTS, json!({"metadata": {"name": "default"}})).await.ok();
     let request = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": {}});
-    let answer = admin.post(&format!("{ACCOUNTS}/default/token"), request).await.ok();
-    let token = answer["status"]["token"].as_str().unwrap();
+    let response = admin.post(&format!("{ACCOUNTS}/default/token"), request).await.ok();
+    let token = response["status"]["token"].as_str().unwrap();
     let data = json!({"token-id": "abcdef", "token-secret": "0123456789abcdef", "usage-bootstrap-authentication": "no"});
     let secret = json!({"metadata": {"name": "bootstrap-token-abcdef"}, "type": "bootstrap.kubernetes.io/token", "stringData": data});
     admin.post("/api/v1/namespaces/kube-system/secrets", secret).await.ok();
     let (head, signature) = token.rsplit_once('.').unwrap();
     let forged = format!("{head}x.{signature}");
-    for (shown, code) in [
+    for (presented, code) in [
         ("known-s3cret", 201),
         ("wrong-s3cret", 401),
         (token, 201),
         (&forged, 401),
         ("abcdef.0123456789abcdef", 401),
     ] {
-        assert_eq!(whoami(&admin.server, shown).await.code, code, "{shown}");
-        reviewed(&admin.server, shown, &[]).await;
+        assert_eq!(whoami(&admin.server, presented).await.code, code, "{presented}");
+        token_review_status(&admin.server, presented, &[]).await;
     }
     let logged = log.0.lock().unwrap().clone();
     assert!(logged.contains("bearer token authentication failed"), "{logged}");

@@ -1,4 +1,4 @@
-//! Who shows what, and is let in.
+//! Authentication with each type of credential.
 
 use http::Request;
 use http_body_util::Full;
@@ -6,20 +6,20 @@ use kube_api::ApiServer;
 use serde_json::{Value, json};
 use tower::ServiceExt;
 
-use crate::raw::{Answer, collect};
+use crate::raw::{TestResponse, collect};
 
 mod accounts;
+mod bootstrap_and_static;
 mod logs;
 mod loopback;
-mod newcomers;
 mod providers;
 mod webhooks;
 
 const ACCOUNTS: &str = "/api/v1/namespaces/default/serviceaccounts";
 const PODS: &str = "/api/v1/namespaces/default/pods";
 
-/// A request from outside, with a bearer token unless that is empty.
-async fn send(server: &ApiServer, token: &str, method: &str, target: &str, body: Value) -> Answer {
+/// Sends a request as an external client, with a bearer token unless `token` is empty.
+async fn send(server: &ApiServer, token: &str, method: &str, target: &str, body: Value) -> TestResponse {
     let mut request =
         Request::builder().method(method).uri(target).header("content-type", "application/json");
     if !token.is_empty() {
@@ -30,21 +30,21 @@ async fn send(server: &ApiServer, token: &str, method: &str, target: &str, body:
     collect(server.clone().oneshot(request).await.unwrap()).await
 }
 
-/// Whom the server takes the holder of a token for.
-async fn whoami(server: &ApiServer, token: &str) -> Answer {
+/// Sends a `SelfSubjectReview` with a bearer token.
+async fn whoami(server: &ApiServer, token: &str) -> TestResponse {
     let review = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "SelfSubjectReview"});
     send(server, token, "POST", "/apis/authentication.k8s.io/v1/selfsubjectreviews", review).await
 }
 
-/// The name and the groups.
+/// Extracts the username and groups from a `SelfSubjectReview` response.
 #[track_caller]
-fn user(answer: &Answer) -> (String, Vec<String>) {
-    let user = answer.ok()["status"]["userInfo"].take();
+fn name_and_groups(response: &TestResponse) -> (String, Vec<String>) {
+    let user = response.ok()["status"]["userInfo"].take();
     (user["username"].as_str().unwrap().to_owned(), serde_json::from_value(user["groups"].clone()).unwrap())
 }
 
-/// What a server that may review tokens is told of one.
-async fn reviewed(server: &ApiServer, token: &str, audiences: &[&str]) -> Value {
+/// Sends a `TokenReview` as an administrator and returns its status.
+async fn token_review_status(server: &ApiServer, token: &str, audiences: &[&str]) -> Value {
     let spec = json!({"token": token, "audiences": audiences});
     let review = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "spec": spec});
     let request = Request::post("/apis/authentication.k8s.io/v1/tokenreviews")

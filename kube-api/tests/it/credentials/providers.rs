@@ -1,4 +1,4 @@
-//! Users of an OpenID Connect provider.
+//! OpenID Connect (OIDC) authentication.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -13,20 +13,20 @@ use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair};
 use serde_json::{Value, json};
 use test_support::Deadline;
 
-use super::loopback::Loopback;
-use super::{user, whoami};
+use super::loopback::FakeAuthServer;
+use super::{name_and_groups, whoami};
 
-const CONFIGURATION: &str = "/.well-known/openid-configuration";
+const DISCOVERY_PATH: &str = "/.well-known/openid-configuration";
 
 fn key() -> String {
     rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap().serialize_pem()
 }
 
-/// A provider whose keys are at `/keys`.
-async fn provider(key: &str) -> Loopback {
+/// Starts an OIDC provider that serves its JWKS at `/keys`.
+async fn provider(key: &str) -> FakeAuthServer {
     let keys = Signer::from_pem(key, "").unwrap().jwks();
-    Loopback::start(move |own, path, _| match path {
-        CONFIGURATION => (200, json!({"issuer": own, "jwks_uri": format!("{own}/keys")})),
+    FakeAuthServer::start(move |base_url, path, _| match path {
+        DISCOVERY_PATH => (200, json!({"issuer": base_url, "jwks_uri": format!("{base_url}/keys")})),
         "/keys" => (200, keys.clone()),
         _ => (404, json!({})),
     })
@@ -43,8 +43,8 @@ async fn server(authentication: Authentication) -> ApiServer {
     ApiServer::builder(Arc::new(MemoryStore::new())).authentication(authentication).build().await.unwrap()
 }
 
-/// A server that trusts one provider, whose configuration is changed by `more`.
-async fn trusting(provider: &Loopback, more: Value) -> ApiServer {
+/// Starts an API server that trusts one provider. `more` overrides fields of the issuer configuration.
+async fn server_trusting(provider: &FakeAuthServer, more: Value) -> ApiServer {
     let mut jwt = json!({
         "issuer": {"url": provider.url, "certificateAuthority": provider.ca_pem, "audiences": ["kubernetes"]},
         "claimMappings": {
@@ -64,59 +64,62 @@ async fn trusting(provider: &Loopback, more: Value) -> ApiServer {
 }
 
 #[tokio::test]
-async fn a_provider_vouches_for_its_users() {
+async fn oidc_maps_valid_token_to_user_and_rejects_invalid() {
     let (key, other) = (key(), key());
     let provider = provider(&key).await;
-    let server = trusting(&provider, json!({})).await;
+    let server = server_trusting(&provider, json!({})).await;
     let sign = |key: &str, claims: &Claims| {
         Signer::from_pem(key, provider.url.as_str()).unwrap().sign(claims).unwrap()
     };
     for _ in 0..3 {
-        let (name, groups) = user(&whoami(&server, &sign(&key, &claims("ann", &["kubernetes", "x"]))).await);
+        let (name, groups) =
+            name_and_groups(&whoami(&server, &sign(&key, &claims("ann", &["kubernetes", "x"]))).await);
         assert_eq!(name, "oidc:ann");
         assert_eq!(groups, ["for:kubernetes", "for:x", "system:authenticated"]);
     }
     let ann = claims("ann", &["kubernetes"]);
-    for (what, token) in [
+    for (case, token) in [
         ("another key", sign(&other, &ann)),
         ("another audience", sign(&key, &claims("ann", &["x"]))),
         ("expired", sign(&key, &Claims { exp: 1, ..ann.clone() })),
         ("another issuer", Signer::from_pem(&key, "https://other").unwrap().sign(&ann).unwrap()),
         ("refused by a rule", sign(&key, &claims("eve", &["kubernetes"]))),
     ] {
-        assert_eq!(whoami(&server, &token).await.code, 401, "{what}");
+        assert_eq!(whoami(&server, &token).await.code, 401, "{case}");
     }
     assert_eq!(
-        (provider.count(CONFIGURATION), provider.count("/keys")),
+        (provider.count(DISCOVERY_PATH), provider.count("/keys")),
         (1, 1),
         "asked once, whatever comes"
     );
 }
 
 #[tokio::test]
-async fn a_provider_leads_nowhere_else() {
+async fn oidc_discovery_never_contacts_other_hosts() {
     let key = key();
-    let provider = Loopback::start(|own, path, _| match path {
-        "/moved" => (302, (own.replace("127.0.0.1", "localhost") + "/there").into()),
-        "/false" => (200, json!({"issuer": "https://other", "jwks_uri": format!("{own}/there")})),
-        // A host that only the provider names is none of this machine's.
-        "/inside" => {
-            (200, json!({"issuer": own, "jwks_uri": own.replace("127.0.0.1", "localhost") + "/there"}))
-        }
+    let provider = FakeAuthServer::start(|base_url, path, _| match path {
+        "/moved" => (302, (base_url.replace("127.0.0.1", "localhost") + "/there").into()),
+        "/false" => (200, json!({"issuer": "https://other", "jwks_uri": format!("{base_url}/there")})),
+        // A host that only the discovery document names must not be a local address.
+        "/inside" => (
+            200,
+            json!({"issuer": base_url, "jwks_uri": base_url.replace("127.0.0.1", "localhost") + "/there"}),
+        ),
         _ => (200, json!({"keys": []})),
     })
     .await;
     let token =
         Signer::from_pem(&key, provider.url.as_str()).unwrap().sign(&claims("ann", &["kubernetes"])).unwrap();
     for path in ["/moved", "/false", "/inside"] {
-        let server = trusting(&provider, json!({"discoveryURL": format!("{}{path}", provider.url)})).await;
+        let server =
+            server_trusting(&provider, json!({"discoveryURL": format!("{}{path}", provider.url)})).await;
         assert_eq!(whoami(&server, &token).await.code, 401, "{path}");
         assert_eq!((provider.count(path), provider.count("/there")), (1, 0), "{path}");
     }
 }
 
 #[tokio::test]
-async fn flags_describe_one_provider() {
+async fn oidc_flags_configure_provider_and_signing_algorithms() {
     let key = key();
     let provider = provider(&key).await;
     for (algorithm, code) in [("RS256", 401), ("ES256", 201)] {
@@ -127,15 +130,15 @@ async fn flags_describe_one_provider() {
         authentication.tokens.push(Arc::new(classic.users(&[], Clock::system()).unwrap()));
         let server = server(authentication).await;
         let signer = Signer::from_pem(&key, provider.url.as_str()).unwrap();
-        let answer = whoami(&server, &signer.sign(&claims("ann", &["kubernetes"])).unwrap()).await;
-        assert_eq!(answer.code, code, "{algorithm}");
+        let response = whoami(&server, &signer.sign(&claims("ann", &["kubernetes"])).unwrap()).await;
+        assert_eq!(response.code, code, "{algorithm}");
         if code == 201 {
-            assert_eq!(user(&answer).0, format!("{}#ann", provider.url));
+            assert_eq!(name_and_groups(&response).0, format!("{}#ann", provider.url));
         }
     }
 }
 
-/// A token of an issuer for Ann, with further claims.
+/// Signs a token from `issuer` for the user `ann`, with extra claims.
 fn token(key: &str, issuer: &str, more: Value) -> String {
     let signer = Signer::from_pem(key, issuer).unwrap();
     let mut claims = json!({"iss": issuer, "sub": "ann", "aud": "kubernetes", "exp": Clock::system().now().as_second() + 86_400});
@@ -149,16 +152,16 @@ fn token(key: &str, issuer: &str, more: Value) -> String {
 }
 
 #[tokio::test]
-async fn groups_may_be_a_distributed_claim() {
+async fn oidc_resolves_groups_from_distributed_claim() {
     let (key, other) = (key(), key());
     let (own_key, keys) = (key.clone(), Signer::from_pem(&key, "").unwrap().jwks());
-    let provider = Loopback::start(move |own, path, _| match path {
-        CONFIGURATION => (200, json!({"issuer": own, "jwks_uri": format!("{own}/moved")})),
+    let provider = FakeAuthServer::start(move |base_url, path, _| match path {
+        DISCOVERY_PATH => (200, json!({"issuer": base_url, "jwks_uri": format!("{base_url}/moved")})),
         "/moved" => (302, "/keys".into()),
         "/keys" => (200, keys.clone()),
-        "/good" => (200, token(&own_key, own, json!({"groups": ["far"]})).into()),
-        "/forged" => (200, token(&other, own, json!({"groups": ["far"]})).into()),
-        "/for-others" => (200, token(&own_key, own, json!({"groups": ["far"], "aud": "x"})).into()),
+        "/good" => (200, token(&own_key, base_url, json!({"groups": ["far"]})).into()),
+        "/forged" => (200, token(&other, base_url, json!({"groups": ["far"]})).into()),
+        "/for-others" => (200, token(&own_key, base_url, json!({"groups": ["far"], "aud": "x"})).into()),
         _ => (404, json!({})),
     })
     .await;
@@ -172,33 +175,34 @@ async fn groups_may_be_a_distributed_claim() {
         let source = json!({"endpoint": format!("{}{path}", provider.url), "access_token": "t"});
         token(&key, &provider.url, json!({"_claim_names": {"groups": "s"}, "_claim_sources": {"s": source}}))
     };
-    assert_eq!(user(&whoami(&server, &from("/good")).await).1, ["far", "system:authenticated"]);
+    assert_eq!(name_and_groups(&whoami(&server, &from("/good")).await).1, ["far", "system:authenticated"]);
     for path in ["/forged", "/for-others", "/missing"] {
         assert_eq!(whoami(&server, &from(path)).await.code, 401, "{path}");
     }
 }
 
 #[tokio::test]
-async fn keys_outlast_an_outage_but_not_their_withdrawal() {
+async fn oidc_keys_survive_outage_but_not_removal() {
     let key = key();
     let published = Arc::new(Mutex::new((200, Signer::from_pem(&key, "").unwrap().jwks())));
     let keys = Arc::clone(&published);
-    let provider = Loopback::start(move |own, path, _| match path {
-        CONFIGURATION => (200, json!({"issuer": own, "jwks_uri": format!("{own}/keys")})),
+    let provider = FakeAuthServer::start(move |base_url, path, _| match path {
+        DISCOVERY_PATH => (200, json!({"issuer": base_url, "jwks_uri": format!("{base_url}/keys")})),
         _ => keys.lock().unwrap().clone(),
     })
     .await;
-    let (server, token) = (trusting(&provider, json!({})).await, token(&key, &provider.url, json!({})));
+    let (server, token) =
+        (server_trusting(&provider, json!({})).await, token(&key, &provider.url, json!({})));
     assert_eq!(whoami(&server, &token).await.code, 201);
-    let later = async |answer| {
-        *published.lock().unwrap() = answer;
+    let publish_and_advance = async |response| {
+        *published.lock().unwrap() = response;
         tokio::time::pause();
         tokio::time::advance(Duration::from_secs(7200)).await;
         tokio::time::resume();
     };
-    later((503, json!({}))).await;
+    publish_and_advance((503, json!({}))).await;
     assert_eq!((whoami(&server, &token).await.code, provider.count("/keys")), (201, 2));
-    later((200, json!({"keys": []}))).await;
+    publish_and_advance((200, json!({"keys": []}))).await;
     let deadline = Deadline::start();
     while whoami(&server, &token).await.code != 401 {
         deadline.sleep(Duration::from_millis(5)).await;

@@ -1,4 +1,4 @@
-//! Clients of HTTP/2 that send what is no request, over TLS on loopback.
+//! HTTP/2 frame floods, over TLS on loopback.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
@@ -18,17 +18,17 @@ const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 const SETTINGS: u8 = 4;
 const PING: u8 = 6;
 const CONTINUATION: u8 = 9;
-/// Longer than anything here takes, on a machine that is busy with other things.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// A generous timeout, which allows for a heavily loaded machine.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-struct Served {
+struct TlsServerFixture {
     address: SocketAddr,
     pki: Pki,
     _stop: DropGuard,
     _dir: tempfile::TempDir,
 }
 
-impl Served {
+impl TlsServerFixture {
     async fn start(config: ServeConfig) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let pki = Pki::open(dir.path(), jiff::Timestamp::now()).unwrap();
@@ -46,11 +46,11 @@ impl Served {
         connector.connect(ServerName::try_from("localhost").unwrap(), stream).await.unwrap()
     }
 
-    async fn answers(&self) {
+    async fn assert_responsive(&self) {
         let mut stream = self.connect(b"http/1.1").await;
         stream.write_all(b"GET /version HTTP/1.1\r\nhost: localhost\r\n\r\n").await.unwrap();
         let mut head = [0; 12];
-        tokio::time::timeout(PATIENCE, stream.read_exact(&mut head)).await.unwrap().unwrap();
+        tokio::time::timeout(TIMEOUT, stream.read_exact(&mut head)).await.unwrap().unwrap();
         assert_eq!(&head, b"HTTP/1.1 200");
     }
 }
@@ -60,41 +60,43 @@ fn frame(kind: u8, flags: u8, stream: u8, payload: &[u8]) -> Vec<u8> {
     [&[0, high, low, kind, flags, 0, 0, 0, stream], payload].concat()
 }
 
-/// Sends the same again and again, and reads nothing, until nobody takes it: how much was sent.
-async fn flood(mut stream: TlsStream<TcpStream>, frames: &[u8], most: usize) -> usize {
+/// Sends the same frames repeatedly without reading, until the write fails or `max_bytes` is reached. Returns
+/// the number of bytes sent.
+async fn flood(mut stream: TlsStream<TcpStream>, frames: &[u8], max_bytes: usize) -> usize {
     let mut sent = 0;
-    while sent < most && stream.write_all(frames).await.is_ok() {
+    while sent < max_bytes && stream.write_all(frames).await.is_ok() {
         sent += frames.len();
     }
     sent
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn security_20_a_head_ends_or_its_connection_does() {
-    let served = Served::start(ServeConfig::default()).await;
-    let mut stream = served.connect(b"h2").await;
-    // GET, https, the root; more is to come.
+async fn security_continuation_flood_closes_connection() {
+    let fixture = TlsServerFixture::start(ServeConfig::default()).await;
+    let mut stream = fixture.connect(b"h2").await;
+    // A HEADERS frame for `GET /` over HTTPS, without `END_HEADERS`.
     stream.write_all(&[PREFACE, &frame(1, 1, 1, &[0x82, 0x87, 0x84])].concat()).await.unwrap();
     let more = frame(CONTINUATION, 0, 1, &b"\x00\x01a\x01b".repeat(3000));
-    let most = 32 << 20;
-    let sent = tokio::time::timeout(PATIENCE, flood(stream, &more, most)).await.unwrap();
-    assert!(sent < most, "{sent} bytes of a head were taken");
-    served.answers().await;
+    let max_bytes = 32 << 20;
+    let sent = tokio::time::timeout(TIMEOUT, flood(stream, &more, max_bytes)).await.unwrap();
+    assert!(sent < max_bytes, "{sent} bytes of a head were taken");
+    fixture.assert_responsive().await;
 }
 
-/// Settings and pings want answers, which nobody reads here, and are no requests.
+/// SETTINGS and PING frames demand acknowledgements, which this client never reads, and they do not count as
+/// requests.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn security_20_who_asks_for_nothing_goes() {
+async fn security_settings_and_ping_floods_close_connection() {
     let mut config = ServeConfig::default();
     config.header_timeout = Duration::from_millis(500);
-    let served = Served::start(config).await;
+    let fixture = TlsServerFixture::start(config).await;
     for more in [frame(SETTINGS, 0, 0, &[]), frame(PING, 0, 0, &[0; 8])] {
-        let mut stream = served.connect(b"h2").await;
+        let mut stream = fixture.connect(b"h2").await;
         stream.write_all(PREFACE).await.unwrap();
-        let (frames, most) = (more.repeat(100), usize::MAX);
-        let flooding = tokio::spawn(async move { flood(stream, &frames, most).await });
-        served.answers().await;
-        tokio::time::timeout(PATIENCE, flooding).await.expect("the connection ends").unwrap();
+        let (frames, max_bytes) = (more.repeat(100), usize::MAX);
+        let flooding = tokio::spawn(async move { flood(stream, &frames, max_bytes).await });
+        fixture.assert_responsive().await;
+        tokio::time::timeout(TIMEOUT, flooding).await.expect("the connection ends").unwrap();
     }
-    served.answers().await;
+    fixture.assert_responsive().await;
 }

@@ -1,32 +1,33 @@
-//! Tests that something is refused, each after a public finding about Kubernetes. They have a number in their names, and are beside what they
-//! test. These are the API server's; those of containers, volumes and files are in kube-node and the examples:
+//! Security regression tests, each based on a published Kubernetes vulnerability or audit finding. Their
+//! names carry a case number, and they live next to the code that they test. This table lists the API
+//! server's cases. Those for containers, volumes and files are in kube-node and the examples:
 //!
-//! | number | what fails closed | tests `security_NN_…` |
+//! | case | what must fail closed | location of the `security_NN_…` tests |
 //! |---|---|---|
-//! | 1 | exec, attach and port-forward with `get` alone | `rights::verbs` |
-//! | 2 | the same through `nodes/proxy` | here, `sessions`; the agent itself answers nobody but the API server: kube-node, `it::server::refusals` |
-//! | 3 | a second request behind a refused upgrade | `node::tests`; kube-node, `it::server::refusals` |
-//! | 4 | redirects of agents, aggregated servers and webhooks | `node::tests`, `it::behind`, `it::webhooks` |
-//! | 5 | unknown protocols, tokens that travel on | `node::upgrade`, `server::aggregated`; there are no cookies |
-//! | 6 | headers of front proxies from others | `it::front_proxy`, `auth::front_proxy`, `it::behind` |
-//! | 7, 8 | impersonation; granting more than one has | `rights::acting` |
-//! | 9, 10, 11, 22 | addresses, names and tokens that lead elsewhere | here, `places` |
-//! | 12, 13 | watches; parts of objects | `rights::verbs` |
-//! | 14, 15 | tokens | `credentials::accounts`, `credentials::logs`, `auth::bearer`, `it::audit` |
-//! | 16 | what an audit log misses | `it::audit` |
-//! | 17, 18, 21 | bodies, patches and numbers that are too much | here, `bodies` |
-//! | 19 | labels of metrics from clients | `metrics` |
-//! | 20 | floods over HTTP/2 | here, `floods`, and `serve::tests::limits` |
-//! | 23, 26, 27 | pods' secrets, endpoints, external addresses | here, `objects` |
-//! | 24 | webhooks that see too little, or are silent | `it::webhooks` |
-//! | 25 | the pod security standards | `admission::pod_security::tests` |
-//! | 28 | pods without their network policies | kube-ctrl, `namespace::tests::pods_go_first_…` |
-//! | 29, 30, 31 | what a node may do | `rights::nodes`, `admission::node_restriction::tests` |
-//! | 32 | certificates for nodes | `credentials::newcomers`; kube-ctrl, `certificates::tests` |
-//! | 37 | calls to addresses of the surroundings | `node::reach`, `outbound::address` |
+//! | 1 | exec, attach and port-forward with only the `get` verb | `authorization::verbs` |
+//! | 2 | exec, attach and port-forward through `nodes/proxy` | `node_proxy` here; kube-node's `it::server::refusals` checks that the kubelet serves only the API server |
+//! | 3 | a request smuggled after a failed upgrade | `node::tests`; kube-node, `it::server::refusals` |
+//! | 4 | redirects from kubelets, aggregated API servers and webhooks | `node::tests`, `it::remote_aggregated`, `it::webhooks` |
+//! | 5 | unknown upgrade protocols, and bearer tokens forwarded to backends | `node::upgrade`, `server::aggregated`; the server uses no cookies |
+//! | 6 | front proxy headers from untrusted clients | `it::front_proxy`, `auth::front_proxy`, `it::remote_aggregated` |
+//! | 7, 8 | impersonation; RBAC privilege escalation | `authorization::escalation` |
+//! | 9, 10, 11, 22 | URLs, names and continue tokens that reach other objects | `traversal` here |
+//! | 12, 13 | authorization of watches and subresources | `authorization::verbs` |
+//! | 14, 15 | forged, revoked and leaked tokens | `credentials::accounts`, `credentials::logs`, `auth::bearer`, `it::audit` |
+//! | 16 | gaps in the audit log | `it::audit` |
+//! | 17, 18, 21 | oversized bodies, amplifying patches and out-of-range numbers | `bodies` here |
+//! | 19 | client-controlled metric labels | `metrics` |
+//! | 20 | HTTP/2 floods | `floods` here, and `serve::tests::limits` |
+//! | 23, 26, 27 | pod access to Secrets, endpoint addresses, `externalIPs` | `objects` here |
+//! | 24 | admission webhooks that miss a change or do not respond | `it::webhooks` |
+//! | 25 | Pod Security Standards violations | `admission::pod_security::tests` |
+//! | 28 | pods that outlive their NetworkPolicies during namespace deletion | kube-ctrl, `namespace::tests` |
+//! | 29, 30, 31 | kubelet access beyond its own node | `authorization::nodes`, `admission::node_restriction::tests` |
+//! | 32 | self-approval of node certificates | `credentials::bootstrap_and_static`; kube-ctrl, `certificates::tests` |
+//! | 37 | SSRF: outbound requests to loopback, link-local or cloud metadata addresses | `node::reach`, `outbound::address` |
 
 mod bodies;
 mod floods;
+mod node_proxy;
 mod objects;
-mod places;
-mod sessions;
+mod traversal;

@@ -1,9 +1,9 @@
-//! Objects that reach for more than their authors may have.
+//! Objects that try to gain more access than their authors have.
 
 use serde_json::{Value, json};
 
+use crate::authorization::{admin as boss, caller, grant, server};
 use crate::raw::admin;
-use crate::rights::{admin as boss, caller, grant, server};
 
 const CORE: &str = "/api/v1/namespaces/default";
 
@@ -15,9 +15,9 @@ fn container(name: &str, more: &Value) -> Value {
     container
 }
 
-/// Every way to a secret is the same to an account that limits them, whichever container it is in.
+/// `enforce-mountable-secrets` applies to every kind of Secret reference in every kind of container.
 #[tokio::test]
-async fn security_23_no_container_has_more_than_its_account() {
+async fn security_mountable_secrets_are_enforced_for_all_containers() {
     let admin = admin().await;
     let only = json!({"kubernetes.io/enforce-mountable-secrets": "true"});
     let account =
@@ -34,7 +34,7 @@ async fn security_23_no_container_has_more_than_its_account() {
     };
     let volume = json!({"volumes": [{"name": "v", "secret": {"secretName": "theirs"}}]});
     let pulls = json!({"imagePullSecrets": [{"name": "theirs"}]});
-    for (object, who) in [
+    for (object, expected) in [
         (pod(&variable("theirs"), &plain, json!({})), "init container init with envVar E referencing"),
         (pod(&all("theirs"), &plain, json!({})), "init container init with envFrom referencing"),
         (pod(&plain, &variable("theirs"), json!({})), "container main with envVar E referencing"),
@@ -43,7 +43,7 @@ async fn security_23_no_container_has_more_than_its_account() {
         (pod(&plain, &plain, pulls), "imagePullSecrets[0].name=\"theirs\" is not allowed"),
     ] {
         let (code, _, message) = admin.post(&pods, object).await.status();
-        assert!(code == 403 && message.contains(who), "{message}");
+        assert!(code == 403 && message.contains(expected), "{message}");
     }
     admin.post(&pods, pod(&variable("mine"), &all("mine"), json!({}))).await.ok();
     let target = format!("{pods}/a/ephemeralcontainers");
@@ -54,9 +54,9 @@ async fn security_23_no_container_has_more_than_its_account() {
     }
 }
 
-/// A standard counts for whoever is added to a pod later, too.
+/// Pod Security also applies to ephemeral containers that are added later.
 #[tokio::test]
-async fn security_23_no_container_is_outside_of_the_standard() {
+async fn security_pod_security_covers_init_and_ephemeral_containers() {
     let admin = admin().await;
     admin.post(&format!("{CORE}/serviceaccounts"), json!({"metadata": {"name": "default"}})).await.ok();
     let labels = json!({"metadata": {"labels": {"pod-security.kubernetes.io/enforce": "baseline"}}});
@@ -72,14 +72,14 @@ async fn security_23_no_container_is_outside_of_the_standard() {
     assert_eq!(admin.post(&pods, pod(&plain, &bad)).await.code, 403);
     admin.post(&pods, pod(&plain, &plain)).await.ok();
     let debugger = json!({"spec": {"ephemeralContainers": [container("debugger", &bad)]}});
-    let answer =
+    let response =
         admin.patch(&format!("{pods}/a/ephemeralcontainers"), "strategic-merge-patch", debugger).await;
-    assert_eq!(answer.code, 403, "{answer:?}");
+    assert_eq!(response.code, 403, "{response:?}");
 }
 
-/// Whatever proxies traffic to these addresses would reach the node itself, or its cloud.
+/// Proxying to these addresses would reach the node itself or the cloud metadata service.
 #[tokio::test]
-async fn security_26_endpoints_are_elsewhere() {
+async fn security_endpoints_reject_loopback_and_link_local_addresses() {
     let admin = admin().await;
     for (address, family) in [
         ("127.0.0.1", "IPv4"),
@@ -97,34 +97,35 @@ async fn security_26_endpoints_are_elsewhere() {
     ] {
         let subsets = json!([{"addresses": [{"ip": address}], "ports": [{"port": 80}]}]);
         let endpoints = json!({"metadata": {"name": "a"}, "subsets": subsets});
-        let answer = admin.post(&format!("{CORE}/endpoints"), endpoints).await;
-        assert_eq!(answer.code, 422, "{address}: {answer:?}");
+        let response = admin.post(&format!("{CORE}/endpoints"), endpoints).await;
+        assert_eq!(response.code, 422, "{address}: {response:?}");
         let slice = json!({"metadata": {"name": "a"}, "addressType": family, "endpoints": [{"addresses": [address]}]});
         let slices = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices";
-        let answer = admin.post(slices, slice).await;
-        assert_eq!(answer.code, 422, "{address}: {answer:?}");
+        let response = admin.post(slices, slice).await;
+        assert_eq!(response.code, 422, "{address}: {response:?}");
     }
 }
 
 #[tokio::test]
-async fn security_27_nobody_draws_the_traffic_of_others() {
+async fn security_external_ips_need_service_status_permission() {
     let server = server().await;
     let verbs = ["get", "create", "update", "patch"];
     let of_services = json!({"verbs": verbs, "apiGroups": [""], "resources": ["services"]});
     let of_status = json!({"verbs": verbs, "apiGroups": [""], "resources": ["services", "services/status"]});
     grant(&server, "ann", json!([of_services])).await;
     grant(&server, "cloud", json!([of_status])).await;
-    let (ann, cloud, boss) = (caller(&server, "ann", &[]), caller(&server, "cloud", &[]), boss(&server));
+    let (ann, cloud, admin_caller) =
+        (caller(&server, "ann", &[]), caller(&server, "cloud", &[]), boss(&server));
     let services = format!("{CORE}/services");
     let service = |name: &str, ips: &[&str]| {
         let spec = json!({"externalIPs": ips, "ports": [{"port": 80}]});
         json!({"metadata": {"name": name}, "spec": spec, "status": {"loadBalancer": {"ingress": [{"ip": "192.0.2.7"}]}}})
     };
     let status = ann.send("POST", &services, service("a", &["192.0.2.1"])).await.status();
-    let words = "services \"a\" is forbidden: Use of external IPs is denied by admission control";
-    assert_eq!(status, (403, "Forbidden".to_owned(), words.to_owned()));
-    let made = ann.send("POST", &services, service("a", &[])).await.ok();
-    assert_eq!(made["status"], json!({"loadBalancer": {}}), "nobody balances it yet");
+    let expected = "services \"a\" is forbidden: Use of external IPs is denied by admission control";
+    assert_eq!(status, (403, "Forbidden".to_owned(), expected.to_owned()));
+    let created = ann.send("POST", &services, service("a", &[])).await.ok();
+    assert_eq!(created["status"], json!({"loadBalancer": {}}), "nobody balances it yet");
     let ips = |ips: &[&str]| json!({"spec": {"externalIPs": ips}});
     let target = format!("{services}/a");
     assert_eq!(ann.send("PATCH", &target, ips(&["192.0.2.1"])).await.code, 403);
@@ -132,10 +133,10 @@ async fn security_27_nobody_draws_the_traffic_of_others() {
     assert_eq!(ann.send("PATCH", &format!("{target}/status"), ingress.clone()).await.code, 403);
     ann.send("PATCH", &target, ingress).await.ok();
     assert_eq!(ann.get(&target).await.ok()["status"], json!({"loadBalancer": {}}));
-    // Who says where load balancers listen may say it, and others keep what is there.
+    // Only users who may write `services/status` can add `externalIPs`. Others may keep or remove existing ones.
     cloud.send("PATCH", &target, ips(&["192.0.2.1", "192.0.2.2"])).await.ok();
     ann.send("PATCH", &target, json!({"metadata": {"labels": {"a": "b"}}})).await.ok();
     assert_eq!(ann.send("PATCH", &target, ips(&["192.0.2.1", "192.0.2.3"])).await.code, 403);
     ann.send("PATCH", &target, ips(&["192.0.2.1"])).await.ok();
-    boss.send("POST", &services, service("b", &["192.0.2.1"])).await.ok();
+    admin_caller.send("POST", &services, service("b", &["192.0.2.1"])).await.ok();
 }

@@ -1,4 +1,4 @@
-//! Which objects a quota with scopes is about.
+//! Matches objects against the scopes of a `ResourceQuota`.
 
 use serde_json::Value;
 
@@ -10,44 +10,45 @@ pub fn is_about(spec: &Value, group: &str, plural: &str, object: &Value) -> bool
     let plain = list(&spec["scopes"]).into_iter().map(|scope| serde_json::json!({"scopeName": scope}));
     let mut scopes = plain.chain(list(&spec["scopeSelector"]["matchExpressions"]));
     scopes.all(|scope| match (group, plural) {
-        ("", "pods") => fits_pod(&scope, object),
+        ("", "pods") => pod_matches_scope(&scope, object),
         ("", "persistentvolumeclaims") => {
-            scope["scopeName"] == "VolumeAttributesClass" && selects(&scope, &classes(object))
+            scope["scopeName"] == "VolumeAttributesClass"
+                && matches_requirement(&scope, &volume_attributes_classes(object))
         }
         _ => false,
     })
 }
 
-fn fits_pod(scope: &Value, pod: &Value) -> bool {
+fn pod_matches_scope(scope: &Value, pod: &Value) -> bool {
     let spec = &pod["spec"];
-    let ends = || spec["activeDeadlineSeconds"].as_i64().is_some_and(|seconds| seconds >= 0);
+    let has_deadline = || spec["activeDeadlineSeconds"].as_i64().is_some_and(|seconds| seconds >= 0);
     match scope["scopeName"].as_str().unwrap_or_default() {
-        "Terminating" => ends(),
-        "NotTerminating" => !ends(),
+        "Terminating" => has_deadline(),
+        "NotTerminating" => !has_deadline(),
         "BestEffort" => is_best_effort(pod),
         "NotBestEffort" => !is_best_effort(pod),
-        "PriorityClass" => selects(scope, &names([&spec["priorityClassName"]])),
-        "CrossNamespacePodAffinity" => looks_elsewhere(&spec["affinity"]),
+        "PriorityClass" => matches_requirement(scope, &non_empty_names([&spec["priorityClassName"]])),
+        "CrossNamespacePodAffinity" => uses_cross_namespace_affinity(&spec["affinity"]),
         _ => false,
     }
 }
 
-fn names<const N: usize>(values: [&Value; N]) -> Vec<&str> {
+fn non_empty_names<const N: usize>(values: [&Value; N]) -> Vec<&str> {
     values.into_iter().filter_map(Value::as_str).filter(|name| !name.is_empty()).collect()
 }
 
-/// The attributes that a claim's volume has or shall have.
-fn classes(claim: &Value) -> Vec<&str> {
+/// Returns the requested, current and target `VolumeAttributesClass` names of a PVC.
+fn volume_attributes_classes(claim: &Value) -> Vec<&str> {
     let status = &claim["status"];
-    names([
+    non_empty_names([
         &claim["spec"]["volumeAttributesClassName"],
         &status["currentVolumeAttributesClassName"],
         &status["modifyVolumeStatus"]["targetVolumeAttributesClassName"],
     ])
 }
 
-/// Whether a requirement is met by one of the names that an object has.
-fn selects(scope: &Value, names: &[&str]) -> bool {
+/// Whether any of an object's class names satisfies a scope selector requirement.
+fn matches_requirement(scope: &Value, names: &[&str]) -> bool {
     let is_listed = |name: &&str| scope["values"].as_array().is_some_and(|all| all.iter().any(|v| v == name));
     match scope["operator"].as_str().unwrap_or("Exists") {
         "In" => names.iter().any(is_listed),
@@ -57,28 +58,29 @@ fn selects(scope: &Value, names: &[&str]) -> bool {
     }
 }
 
-/// Whether no container asks for processor or memory. Who has stored the pod has said so already.
+/// Whether a pod's QoS class is `BestEffort`. Uses `status.qosClass` if set, and otherwise checks for CPU and
+/// memory requests and limits.
 fn is_best_effort(pod: &Value) -> bool {
     if let Some(class) = pod["status"]["qosClass"].as_str().filter(|class| !class.is_empty()) {
         return class == "BestEffort";
     }
-    let asks = |field: &str| {
+    let has_cpu_or_memory = |field: &str| {
         let amounts = crate::totals::of_pod(&pod["spec"], field);
         ["cpu", "memory"].iter().any(|name| amounts.get(*name).is_some_and(|amount| amount.nanos() != 0))
     };
-    !asks("requests") && !asks("limits")
+    !has_cpu_or_memory("requests") && !has_cpu_or_memory("limits")
 }
 
-/// Whether a term about other pods names other namespaces.
-fn looks_elsewhere(affinity: &Value) -> bool {
-    let elsewhere = |term: &Value| {
+/// Whether a pod affinity or anti-affinity term sets `namespaces` or `namespaceSelector`.
+fn uses_cross_namespace_affinity(affinity: &Value) -> bool {
+    let is_cross_namespace = |term: &Value| {
         let named = term["namespaces"].as_array().is_some_and(|names| !names.is_empty());
         named || !term["namespaceSelector"].is_null()
     };
     ["podAffinity", "podAntiAffinity"].iter().any(|kind| {
         let list = |field: &str| affinity[kind][field].as_array().into_iter().flatten();
-        list("requiredDuringSchedulingIgnoredDuringExecution").any(elsewhere)
+        list("requiredDuringSchedulingIgnoredDuringExecution").any(is_cross_namespace)
             || list("preferredDuringSchedulingIgnoredDuringExecution")
-                .any(|weighted| elsewhere(&weighted["podAffinityTerm"]))
+                .any(|weighted| is_cross_namespace(&weighted["podAffinityTerm"]))
     })
 }

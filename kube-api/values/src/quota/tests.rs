@@ -2,23 +2,23 @@ use serde_json::{Value, json};
 
 use super::*;
 
-fn shown(group: &str, plural: &str, object: &Value) -> String {
+fn format_usage(group: &str, plural: &str, object: &Value) -> String {
     let all = usage(group, plural, object).into_iter().map(|(name, amount)| format!("{name}={amount}"));
     all.collect::<Vec<_>>().join(" ")
 }
 
 #[test]
-fn every_kind_takes_its_own() {
+fn quota_usage_is_computed_per_kind() {
     let resources =
         json!({"requests": {"cpu": "500m", "memory": "1Gi", "x.y/gpu": "2"}, "limits": {"cpu": "1"}});
     let pod = json!({"spec": {"containers": [{"resources": resources}]}});
     assert_eq!(
-        shown("", "pods", &pod),
+        format_usage("", "pods", &pod),
         "count/pods=1 cpu=500m limits.cpu=1 memory=1Gi pods=1 requests.cpu=500m requests.memory=1Gi requests.x.y/gpu=2"
     );
-    let ended = json!({"spec": pod["spec"], "status": {"phase": "Succeeded"}});
-    assert_eq!(shown("", "pods", &ended), "count/pods=1");
-    let service = |spec: Value| shown("", "services", &json!({"spec": spec}));
+    let succeeded = json!({"spec": pod["spec"], "status": {"phase": "Succeeded"}});
+    assert_eq!(format_usage("", "pods", &succeeded), "count/pods=1");
+    let service = |spec: Value| format_usage("", "services", &json!({"spec": spec}));
     let ports = json!([{"port": 80}, {"port": 81, "nodePort": 30_000}]);
     for (spec, balancers, node_ports) in [
         (json!({"ports": ports}), 0, 0),
@@ -34,7 +34,7 @@ fn every_kind_takes_its_own() {
     let claim = json!({"spec": {"storageClassName": "fast", "resources": {"requests": {"storage": "1Gi"}}},
         "status": {"allocatedResources": {"storage": "2Gi"}}});
     assert_eq!(
-        shown("", "persistentvolumeclaims", &claim),
+        format_usage("", "persistentvolumeclaims", &claim),
         "count/persistentvolumeclaims=1 fast.storageclass.storage.k8s.io/persistentvolumeclaims=1 \
          fast.storageclass.storage.k8s.io/requests.storage=2Gi persistentvolumeclaims=1 requests.storage=2Gi"
     );
@@ -42,16 +42,20 @@ fn every_kind_takes_its_own() {
         json!([{"deviceClassName": "a", "count": 3}, {"deviceClassName": "a"}, {"deviceClassName": "b"}]);
     let requests = json!([{"firstAvailable": either}, {"exactly": {"deviceClassName": "b"}}]);
     assert_eq!(
-        shown("resource.k8s.io", "resourceclaims", &json!({"spec": {"devices": {"requests": requests}}})),
+        format_usage(
+            "resource.k8s.io",
+            "resourceclaims",
+            &json!({"spec": {"devices": {"requests": requests}}})
+        ),
         "a.deviceclass.resource.k8s.io/devices=3 b.deviceclass.resource.k8s.io/devices=2 \
          count/resourceclaims.resource.k8s.io=1"
     );
-    assert_eq!(shown("", "secrets", &json!({})), "count/secrets=1 secrets=1");
-    assert_eq!(shown("example.com", "widgets", &json!({})), "count/widgets.example.com=1");
+    assert_eq!(format_usage("", "secrets", &json!({})), "count/secrets=1 secrets=1");
+    assert_eq!(format_usage("example.com", "widgets", &json!({})), "count/widgets.example.com=1");
 }
 
 #[test]
-fn every_name_leads_to_its_kind() {
+fn quota_resource_names_map_to_their_kind() {
     for (name, kind) in [
         ("cpu", ("", "pods")),
         ("requests.x.y/gpu", ("", "pods")),
@@ -67,7 +71,7 @@ fn every_name_leads_to_its_kind() {
 }
 
 #[test]
-fn scopes_choose_pods() {
+fn quota_scopes_match_pods() {
     let plain = |scope: &str| json!({"scopes": [scope]});
     let class = |operator: &str, values: Value| {
         let one = json!({"scopeName": "PriorityClass", "operator": operator, "values": values});
@@ -77,7 +81,7 @@ fn scopes_choose_pods() {
     let busy = json!({"spec": {"activeDeadlineSeconds": 5, "priorityClassName": "high",
         "containers": [{"resources": {"limits": {"cpu": "1"}}}],
         "affinity": {"podAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [{"namespaces": ["x"]}]}}}});
-    for (spec, of_empty, of_busy) in [
+    for (spec, matches_empty, matches_busy) in [
         (json!({}), true, true),
         (plain("Terminating"), false, true),
         (plain("NotTerminating"), true, false),
@@ -92,17 +96,17 @@ fn scopes_choose_pods() {
         (class("NotIn", json!(["high"])), true, false),
     ] {
         let found = (is_about(&spec, "", "pods", &empty), is_about(&spec, "", "pods", &busy));
-        assert_eq!(found, (of_empty, of_busy), "{spec}");
+        assert_eq!(found, (matches_empty, matches_busy), "{spec}");
         assert_eq!(is_about(&spec, "", "services", &json!({})), spec == json!({}), "{spec}");
     }
 }
 
 #[test]
-fn a_pod_holds_what_its_node_has_not_taken_back() {
+fn quota_usage_accounts_for_pending_pod_resize() {
     let container = |cpu: &str| json!([{"name": "a", "resources": {"requests": {"cpu": cpu}}}]);
-    for (wanted, reason, counted) in [("1", "", "2"), ("3", "Deferred", "3"), ("3", "Infeasible", "2")] {
+    for (desired, reason, counted) in [("1", "", "2"), ("3", "Deferred", "3"), ("3", "Infeasible", "2")] {
         let status = json!({"containerStatuses": container("2"), "conditions": [{"type": "PodResizePending", "reason": reason}]});
-        let pod = json!({"spec": {"containers": container(wanted)}, "status": status});
+        let pod = json!({"spec": {"containers": container(desired)}, "status": status});
         assert_eq!(usage("", "pods", &pod)["cpu"].to_string(), counted);
     }
 }

@@ -1,4 +1,4 @@
-//! How the needs of a pod's containers add up, in whichever type they are counted.
+//! Sums the resource requirements of a pod's containers, generic over the amount type.
 
 /// A container's resource requirement: a number, or several resources.
 pub trait Need: Default {

@@ -1,49 +1,54 @@
-//! Events as the API has them.
+//! Serializes events for the core `v1` and the `events.k8s.io/v1` API.
 
-use super::Happening;
-use super::memory::Entry;
+use super::EventRecord;
+use super::correlator::CorrelatedEvent;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::ObjectReference;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{MicroTime, Time};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-/// Longest note of an event in a series, in bytes.
-const MAX_NOTE: usize = 1024;
+/// The maximum length of the `note` of an `events.k8s.io` event, in bytes.
+const MAX_NOTE_BYTES: usize = 1024;
 
-/// Which of the API's two forms events are written in.
+/// The API that events are written to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Form {
-    /// `v1`, with a count.
-    Counted,
-    /// `events.k8s.io/v1`, with a series.
+pub(super) enum EventApi {
+    /// The core `v1` API, where repeats increment `count`.
+    CoreEvent,
+    /// The `events.k8s.io/v1` API, where repeats update `series`.
     Series,
 }
 
-impl Form {
-    /// Where events of a namespace are.
+impl EventApi {
+    /// Returns the URL path of a namespace's events.
     pub(super) fn path(self, namespace: &str) -> String {
         match self {
-            Self::Counted => format!("/api/v1/namespaces/{namespace}/events"),
+            Self::CoreEvent => format!("/api/v1/namespaces/{namespace}/events"),
             Self::Series => format!("/apis/events.k8s.io/v1/namespaces/{namespace}/events"),
         }
     }
 
-    /// The text of an event that does not exist yet.
-    pub(super) fn object(self, happening: &Happening, entry: &Entry) -> serde_json::Result<Vec<u8>> {
+    /// Serializes the request body that creates an event.
+    pub(super) fn create_body(
+        self,
+        event: &EventRecord,
+        entry: &CorrelatedEvent,
+    ) -> serde_json::Result<Vec<u8>> {
         match self {
-            Self::Counted => serde_json::to_vec(&counted(happening, entry)),
-            Self::Series => serde_json::to_vec(&in_series(happening, entry)),
+            Self::CoreEvent => serde_json::to_vec(&core_event(event, entry)),
+            Self::Series => serde_json::to_vec(&series_event(event, entry)),
         }
     }
 
-    /// What has changed about one that does.
-    pub(super) fn change(self, happening: &Happening, entry: &Entry) -> Value {
+    /// Returns the merge patch that updates an existing event for a repeat.
+    pub(super) fn repeat_patch(self, event: &EventRecord, entry: &CorrelatedEvent) -> Value {
         match self {
-            Self::Counted => {
-                let mut change = json!({"count": entry.count, "lastTimestamp": seconds(entry.last)});
+            Self::CoreEvent => {
+                let mut change =
+                    json!({"count": entry.count, "lastTimestamp": truncate_to_seconds(entry.last)});
                 if entry.combined {
-                    change["message"] = message(happening, entry).into();
+                    change["message"] = message(event, entry).into();
                 }
                 change
             }
@@ -54,23 +59,23 @@ impl Form {
     }
 }
 
-fn message(happening: &Happening, entry: &Entry) -> String {
+fn message(event: &EventRecord, entry: &CorrelatedEvent) -> String {
     let prefix = if entry.combined { "(combined from similar events): " } else { "" };
-    format!("{prefix}{}", happening.message)
+    format!("{prefix}{}", event.message)
 }
 
-/// Times of this form have no fractions.
-fn seconds(at: Timestamp) -> Time {
+/// Truncates a time to whole seconds, the precision of core `v1` events.
+fn truncate_to_seconds(at: Timestamp) -> Time {
     Time(Timestamp::from_second(at.as_second()).unwrap_or(at))
 }
 
-/// A `v1` event. It borrows its words, for each pod's start brings four.
+/// A core `v1` Event for serialization. It borrows its strings, since every pod start produces four events.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Counted<'a> {
+struct CoreEvent<'a> {
     api_version: &'a str,
     kind: &'a str,
-    metadata: Metadata<'a>,
+    metadata: EventMetadata<'a>,
     involved_object: &'a ObjectReference,
     r#type: &'a str,
     reason: &'a str,
@@ -78,70 +83,70 @@ struct Counted<'a> {
     count: i32,
     first_timestamp: Time,
     last_timestamp: Time,
-    source: Teller<'a>,
+    source: EventSource<'a>,
     reporting_component: &'a str,
     reporting_instance: &'a str,
 }
 
 #[derive(Serialize)]
-struct Metadata<'a> {
+struct EventMetadata<'a> {
     name: &'a str,
     namespace: &'a str,
 }
 
 #[derive(Serialize)]
-struct Teller<'a> {
+struct EventSource<'a> {
     component: &'a str,
     #[serde(skip_serializing_if = "str::is_empty")]
     host: &'a str,
 }
 
-fn counted<'a>(happening: &'a Happening, entry: &'a Entry) -> Counted<'a> {
-    let Happening { component, instance, .. } = happening;
-    Counted {
+fn core_event<'a>(event: &'a EventRecord, entry: &'a CorrelatedEvent) -> CoreEvent<'a> {
+    let EventRecord { component, instance, .. } = event;
+    CoreEvent {
         api_version: "v1",
         kind: "Event",
-        metadata: Metadata { name: &entry.name, namespace: happening.namespace() },
-        involved_object: &happening.about,
-        r#type: happening.severity.as_str(),
-        reason: &happening.reason,
-        message: message(happening, entry),
+        metadata: EventMetadata { name: &entry.name, namespace: event.namespace() },
+        involved_object: &event.about,
+        r#type: event.severity.as_str(),
+        reason: &event.reason,
+        message: message(event, entry),
         count: entry.count,
-        first_timestamp: seconds(entry.first),
-        last_timestamp: seconds(entry.last),
-        source: Teller { component, host: instance },
+        first_timestamp: truncate_to_seconds(entry.first),
+        last_timestamp: truncate_to_seconds(entry.last),
+        source: EventSource { component, host: instance },
         reporting_component: component,
         reporting_instance: instance,
     }
 }
 
-fn in_series(happening: &Happening, entry: &Entry) -> Value {
+fn series_event(record: &EventRecord, entry: &CorrelatedEvent) -> Value {
     let mut event = json!({
         "apiVersion": "events.k8s.io/v1",
         "kind": "Event",
-        "metadata": {"name": entry.name, "namespace": happening.namespace()},
-        "action": happening.action,
+        "metadata": {"name": entry.name, "namespace": record.namespace()},
+        "action": record.action,
         "eventTime": MicroTime(entry.first),
-        "note": truncate(&happening.message),
-        "reason": happening.reason,
-        "regarding": happening.about,
-        "related": happening.related,
-        "reportingController": happening.component,
-        "reportingInstance": happening.instance,
-        "type": happening.severity.as_str(),
+        "note": truncate(&record.message),
+        "reason": record.reason,
+        "regarding": record.about,
+        "related": record.related,
+        "reportingController": record.component,
+        "reportingInstance": record.instance,
+        "type": record.severity.as_str(),
     });
     if entry.count > 1 {
-        event["series"] = Form::Series.change(happening, entry)["series"].take();
+        event["series"] = EventApi::Series.repeat_patch(record, entry)["series"].take();
     }
     event
 }
 
-/// Cuts a note to the length that the API accepts.
+/// Truncates a note to the length that the API accepts.
 fn truncate(note: &str) -> String {
     const SUFFIX: &str = " ...";
-    if note.len() <= MAX_NOTE {
+    if note.len() <= MAX_NOTE_BYTES {
         return note.to_owned();
     }
-    let end = (0..=MAX_NOTE - SUFFIX.len()).rev().find(|end| note.is_char_boundary(*end));
+    let end = (0..=MAX_NOTE_BYTES - SUFFIX.len()).rev().find(|end| note.is_char_boundary(*end));
     format!("{}{SUFFIX}", &note[..end.unwrap_or_default()])
 }

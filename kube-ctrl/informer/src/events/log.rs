@@ -1,8 +1,8 @@
-//! Writes events.
+//! Writes Kubernetes Events to the API server.
 
-use super::Happening;
-use super::form::Form;
-use super::memory::{Entry, Memory};
+use super::EventRecord;
+use super::correlator::{CorrelatedEvent, Correlator};
+use super::form::EventApi;
 use crate::Clock;
 use kube::Client;
 use kube::api::{Patch, PatchParams, PostParams};
@@ -16,64 +16,64 @@ use tokio::time::Instant;
 pub struct EventLog {
     client: Client,
     clock: Clock,
-    form: Form,
-    memory: Mutex<Memory>,
+    api: EventApi,
+    correlator: Mutex<Correlator>,
 }
 
 impl fmt::Debug for EventLog {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("EventLog").field("form", &self.form).finish_non_exhaustive()
+        f.debug_struct("EventLog").field("api", &self.api).finish_non_exhaustive()
     }
 }
 
 impl EventLog {
     /// Writes core `v1` events, rate-limited per object.
     pub fn counted(client: Client, clock: Clock) -> Self {
-        Self { client, clock, form: Form::Counted, memory: Mutex::default() }
+        Self { client, clock, api: EventApi::CoreEvent, correlator: Mutex::default() }
     }
 
     /// Writes `events.k8s.io/v1` events and series, without a rate limit.
     pub fn in_series(client: Client, clock: Clock) -> Self {
-        Self { form: Form::Series, ..Self::counted(client, clock) }
+        Self { api: EventApi::Series, ..Self::counted(client, clock) }
     }
 
     /// Creates an event, increments the count of an identical one, or drops it if rate-limited.
     ///
     /// # Errors
-    /// If the API server is unreachable or rejects it. The event is still counted, and the next identical one is
-    /// created anew if necessary.
-    pub async fn write(&self, happening: &Happening) -> kube::Result<()> {
-        match self.note(happening) {
-            Some(entry) => self.send(happening, &entry).await,
+    /// Fails if the API server is unreachable or rejects the event. The event is still counted, and the next
+    /// identical event is created anew if necessary.
+    pub async fn write(&self, event: &EventRecord) -> kube::Result<()> {
+        match self.correlate(event) {
+            Some(entry) => self.send(event, &entry).await,
             None => Ok(()),
         }
     }
 
-    /// Decides how an event is written; nothing for one that is not.
-    pub(super) fn note(&self, happening: &Happening) -> Option<Entry> {
-        let (mut memory, now) =
-            (self.memory.lock(), self.clock.at(happening.at.unwrap_or_else(Instant::now)));
-        match self.form {
-            Form::Counted => memory.count(happening, now),
-            Form::Series => Some(memory.count_in_series(happening, now)),
+    /// Correlates an event with earlier events. Returns `None` if it is rate-limited.
+    pub(super) fn correlate(&self, event: &EventRecord) -> Option<CorrelatedEvent> {
+        let (mut correlator, now) =
+            (self.correlator.lock(), self.clock.at(event.at.unwrap_or_else(Instant::now)));
+        match self.api {
+            EventApi::CoreEvent => correlator.count(event, now),
+            EventApi::Series => Some(correlator.count_in_series(event, now)),
         }
     }
 
-    pub(super) async fn send(&self, happening: &Happening, entry: &Entry) -> kube::Result<()> {
-        let path = Request::new(self.form.path(happening.namespace()));
+    pub(super) async fn send(&self, event: &EventRecord, entry: &CorrelatedEvent) -> kube::Result<()> {
+        let path = Request::new(self.api.path(event.namespace()));
         if entry.count > 1 {
-            let change = Patch::Merge(self.form.change(happening, entry));
-            match self.tell(path.patch(&entry.name, &PatchParams::default(), &change)).await {
-                // It has expired, or was never written.
+            let change = Patch::Merge(self.api.repeat_patch(event, entry));
+            match self.execute(path.patch(&entry.name, &PatchParams::default(), &change)).await {
+                // The event has expired or was never written, so create it.
                 Err(kube::Error::Api(status)) if status.code == 404 => {}
                 outcome => return outcome,
             }
         }
-        let object = self.form.object(happening, entry).map_err(kube::Error::SerdeError)?;
-        self.tell(path.create(&PostParams::default(), object)).await
+        let object = self.api.create_body(event, entry).map_err(kube::Error::SerdeError)?;
+        self.execute(path.create(&PostParams::default(), object)).await
     }
 
-    async fn tell(
+    async fn execute(
         &self,
         request: Result<http::Request<Vec<u8>>, kube::core::request::Error>,
     ) -> kube::Result<()> {

@@ -5,12 +5,12 @@
 //! one. Per component and object, the rate limit is a burst of 25 events and then one every five minutes; the rest are
 //! dropped. [`EventLog::in_series`] writes them as schedulers do; a series ends after six minutes without a repeat.
 //!
-//! The caches for this are bounded: each keeps the latest 3,072 to 4,096 entries, as hashes.
+//! The correlation caches are bounded: each keeps the 3,072 to 4,096 most recently used entries, keyed by hash.
 
+mod correlator;
 mod form;
-mod latest;
 mod log;
-mod memory;
+mod lru;
 mod recorder;
 #[cfg(test)]
 mod tests;
@@ -26,8 +26,8 @@ pub use recorder::{EventWriter, Recorder};
 #[doc(alias = "Event")]
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
-pub struct Happening {
-    /// The object that it is about.
+pub struct EventRecord {
+    /// The object that the event is about.
     pub about: ObjectReference,
     /// A secondary object. Written only to `events.k8s.io` events.
     pub related: Option<ObjectReference>,
@@ -44,17 +44,21 @@ pub struct Happening {
     pub component: Cow<'static, str>,
     /// The reporting instance, such as the node's name; empty if there is only one.
     pub instance: Cow<'static, str>,
-    /// When it happened, if that is not when it is recorded or written.
+    /// The time of the occurrence, if it differs from the time at which the event is recorded or written.
     pub at: Option<Instant>,
 }
 
-/// An event's type.
+#[doc(hidden)]
+#[deprecated(note = "renamed to `EventRecord`")]
+pub use self::EventRecord as Happening;
+
+/// The type of a Kubernetes Event.
 #[doc(alias = "EventType")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Severity {
-    /// All is well.
+    /// An informational event about normal operation.
     Normal,
-    /// Somebody should look.
+    /// An event about a problem that may need attention.
     Warning,
 }
 
@@ -68,7 +72,7 @@ impl Severity {
     }
 }
 
-impl Happening {
+impl EventRecord {
     /// Creates an event that a component reports about an object.
     pub fn new(
         component: impl Into<Cow<'static, str>>,
@@ -90,7 +94,7 @@ impl Happening {
         }
     }
 
-    /// Where its event is kept: with the object, or in `default` where that has no namespace.
+    /// Returns the Event's namespace: the involved object's, or `default` for a cluster-scoped object.
     fn namespace(&self) -> &str {
         self.about.namespace.as_deref().filter(|namespace| !namespace.is_empty()).unwrap_or("default")
     }

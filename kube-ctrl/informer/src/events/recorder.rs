@@ -1,6 +1,6 @@
-//! Recording without waiting.
+//! Non-blocking event recording with a background writer.
 
-use super::{EventLog, Happening};
+use super::{EventLog, EventRecord};
 use crate::{Clock, seed_for};
 use kube::Client;
 use std::time::Duration;
@@ -8,59 +8,62 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// Events waiting to be written; more are dropped, as events are advice and must never hold up work.
-const WAITING: usize = 1000;
-/// Longest message that may wait, in bytes; the rest of a longer one is cut off.
+/// The capacity of the event queue. Further events are dropped, since events are best-effort and must never
+/// block work.
+const QUEUE_CAPACITY: usize = 1000;
+/// The maximum length of a queued message, in bytes. Longer messages are truncated.
 const MAX_MESSAGE: usize = 16 << 10;
-/// How often an event is tried that does not reach the server.
-const TRIES: u32 = 12;
-/// The pause between tries; the first is shorter, as chance has it.
-const PAUSE: Duration = Duration::from_secs(10);
-/// How long events are still written after the shutdown.
-const LAST: Duration = Duration::from_secs(5);
+/// The maximum number of attempts to send an event while the API server is unreachable.
+const MAX_ATTEMPTS: u32 = 12;
+/// The delay between attempts. The first delay is a random fraction of it.
+const RETRY_DELAY: Duration = Duration::from_secs(10);
+/// The time allowed for flushing queued events at shutdown.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// An event recorder. Recording never blocks. Cheap to clone.
 #[doc(alias = "EventRecorder")]
 #[derive(Clone, Debug)]
 pub struct Recorder {
-    /// A channel has room for 32 from the start, and every node has one.
-    sender: mpsc::Sender<Box<Happening>>,
+    /// Events are boxed because a channel preallocates 32 slots, and every node has a recorder.
+    sender: mpsc::Sender<Box<EventRecord>>,
 }
 
 /// Writes a [`Recorder`]'s events to the API server. The caller must run it.
 #[derive(Debug)]
 pub struct EventWriter {
     log: EventLog,
-    receiver: mpsc::Receiver<Box<Happening>>,
+    receiver: mpsc::Receiver<Box<EventRecord>>,
 }
 
 impl Recorder {
-    /// A recorder and the writer that must run for its events to be written, in the form of [`EventLog::counted`].
+    /// Creates a recorder and the writer that must run to send its events, as core `v1` events like
+    /// [`EventLog::counted`].
     pub fn new(client: Client, clock: Clock) -> (Self, EventWriter) {
-        let (sender, receiver) = mpsc::channel(WAITING);
+        let (sender, receiver) = mpsc::channel(QUEUE_CAPACITY);
         (Self { sender }, EventWriter { log: EventLog::counted(client, clock), receiver })
     }
 
-    /// Records an event.
-    pub fn record(&self, mut happening: Happening) {
-        happening.at.get_or_insert_with(Instant::now);
-        happening.message.truncate(happening.message.floor_char_boundary(MAX_MESSAGE));
-        if let Err(error) = self.sender.try_send(Box::new(happening)) {
+    /// Queues an event for writing, or drops it if the queue is full.
+    pub fn record(&self, mut event: EventRecord) {
+        event.at.get_or_insert_with(Instant::now);
+        event.message.truncate(event.message.floor_char_boundary(MAX_MESSAGE));
+        if let Err(error) = self.sender.try_send(Box::new(event)) {
             tracing::debug!(%error, "failed to queue event, dropping it");
         }
     }
 }
 
 impl EventWriter {
-    /// Writes events until `shutdown`; those waiting then are still tried once, for five seconds in all.
+    /// Writes events until `shutdown`. Events still queued then get one attempt each, for at most five
+    /// seconds in total.
     pub async fn run(mut self, shutdown: CancellationToken) {
-        let over = async {
+        let flush_deadline = async {
             shutdown.cancelled().await;
-            tokio::time::sleep(LAST).await;
+            tokio::time::sleep(FLUSH_TIMEOUT).await;
         };
         tokio::select! {
             () = self.write_all(&shutdown) => {}
-            () = over => tracing::debug!("event flush timed out at shutdown, dropping queued events"),
+            () = flush_deadline => tracing::debug!("event flush timed out at shutdown, dropping queued events"),
         }
     }
 
@@ -71,23 +74,23 @@ impl EventWriter {
                 next = self.receiver.recv() => next,
                 () = shutdown.cancelled() => return,
             };
-            let Some(happening) = next else { return };
-            self.write(&happening, shutdown).await;
+            let Some(event) = next else { return };
+            self.write(&event, shutdown).await;
         }
     }
 
-    async fn write(&self, happening: &Happening, shutdown: &CancellationToken) {
-        let Some(entry) = self.log.note(happening) else { return };
-        let mut pause = PAUSE.mul_f64(fastrand::Rng::with_seed(seed_for(&entry.name)).f64());
-        for _ in 0..TRIES {
-            let Err(error) = self.log.send(happening, &entry).await else { return };
-            tracing::debug!(%error, reason = %happening.reason, "failed to write event");
-            // What a server has refused it will refuse again.
-            let is_refused = matches!(error, kube::Error::Api(_) | kube::Error::BuildRequest(_));
-            if is_refused || shutdown.run_until_cancelled(tokio::time::sleep(pause)).await.is_none() {
+    async fn write(&self, event: &EventRecord, shutdown: &CancellationToken) {
+        let Some(entry) = self.log.correlate(event) else { return };
+        let mut delay = RETRY_DELAY.mul_f64(fastrand::Rng::with_seed(seed_for(&entry.name)).f64());
+        for _ in 0..MAX_ATTEMPTS {
+            let Err(error) = self.log.send(event, &entry).await else { return };
+            tracing::debug!(%error, reason = %event.reason, "failed to write event");
+            // Do not retry a request that the API server has rejected.
+            let is_rejected = matches!(error, kube::Error::Api(_) | kube::Error::BuildRequest(_));
+            if is_rejected || shutdown.run_until_cancelled(tokio::time::sleep(delay)).await.is_none() {
                 return;
             }
-            pause = PAUSE;
+            delay = RETRY_DELAY;
         }
     }
 }

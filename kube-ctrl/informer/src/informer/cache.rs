@@ -1,61 +1,61 @@
-//! What the clones of an informer share, without the type of its objects.
+//! The type-erased state that all clones of an informer share.
 
 use parking_lot::RwLock;
 use std::sync::Arc;
 use tokio::sync::watch;
 
-use super::object::{Change, Object};
-use super::state::State;
+use super::object::{CachedObject, Change};
+use super::state::CacheState;
 use crate::Unreadable;
 
-type Handler = Box<dyn Fn(&Change) + Send + Sync>;
-type OddHandler = Box<dyn Fn(&Unreadable, bool) + Send + Sync>;
+type ChangeHandler = Box<dyn Fn(&Change) + Send + Sync>;
+type UnreadableHandler = Box<dyn Fn(&Unreadable, bool) + Send + Sync>;
 
-pub(super) struct Cache {
-    pub(super) state: RwLock<State>,
-    pub(super) handlers: RwLock<Vec<Handler>>,
-    pub(super) odd_handlers: RwLock<Vec<OddHandler>>,
-    pub(super) progress: watch::Sender<Progress>,
+pub(super) struct SharedCache {
+    pub(super) state: RwLock<CacheState>,
+    pub(super) handlers: RwLock<Vec<ChangeHandler>>,
+    pub(super) unreadable_handlers: RwLock<Vec<UnreadableHandler>>,
+    pub(super) progress: watch::Sender<SyncStatus>,
 }
 
-/// How far the first list is.
+/// The sync status of the initial list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Progress {
+pub(super) enum SyncStatus {
     Waiting,
-    /// The server does not have the kind.
+    /// The API server does not serve the kind.
     Absent,
     Synced,
 }
 
-impl Cache {
+impl SharedCache {
     pub(super) fn new() -> Arc<Self> {
         Arc::new(Self {
             state: RwLock::default(),
             handlers: RwLock::default(),
-            odd_handlers: RwLock::default(),
-            progress: watch::channel(Progress::Waiting).0,
+            unreadable_handlers: RwLock::default(),
+            progress: watch::channel(SyncStatus::Waiting).0,
         })
     }
 
-    pub(super) fn list(&self) -> Vec<Arc<dyn Object>> {
+    pub(super) fn list(&self) -> Vec<Arc<dyn CachedObject>> {
         self.state.read().all().collect()
     }
 
-    pub(super) fn within(&self, namespace: &str) -> Vec<Arc<dyn Object>> {
-        self.state.read().within(namespace).collect()
+    pub(super) fn in_namespace(&self, namespace: &str) -> Vec<Arc<dyn CachedObject>> {
+        self.state.read().in_namespace(namespace).collect()
     }
 
     pub(super) fn is_synced(&self) -> bool {
-        *self.progress.borrow() == Progress::Synced
+        *self.progress.borrow() == SyncStatus::Synced
     }
 
-    pub(super) async fn until(&self, holds: fn(&Progress) -> bool) {
-        // The sender is ours, so this can't fail.
-        let _ = self.progress.subscribe().wait_for(holds).await;
+    pub(super) async fn wait_until(&self, predicate: fn(&SyncStatus) -> bool) {
+        // This cannot fail, since `self` owns the sender.
+        let _ = self.progress.subscribe().wait_for(predicate).await;
     }
 
     pub(super) fn resync(&self) {
-        let same = |object: Arc<dyn Object>| Change { old: Some(object.clone()), new: Some(object) };
+        let same = |object: Arc<dyn CachedObject>| Change { old: Some(object.clone()), new: Some(object) };
         self.publish(&Vec::from_iter(self.list().into_iter().map(same)));
     }
 
@@ -64,8 +64,8 @@ impl Cache {
         changes.iter().for_each(|change| handlers.iter().for_each(|handler| handler(change)));
     }
 
-    pub(super) fn publish_odd(&self, objects: &[Arc<Unreadable>], are_gone: bool) {
-        let handlers = self.odd_handlers.read();
-        objects.iter().for_each(|object| handlers.iter().for_each(|handler| handler(object, are_gone)));
+    pub(super) fn publish_unreadable(&self, objects: &[Arc<Unreadable>], deleted: bool) {
+        let handlers = self.unreadable_handlers.read();
+        objects.iter().for_each(|object| handlers.iter().for_each(|handler| handler(object, deleted)));
     }
 }

@@ -1,62 +1,62 @@
-//! Keeps a cache equal to what a source tells.
+//! Keeps a cache in sync with a source's list and watch events.
 
-use super::cache::{Cache, Progress};
-use super::listing::{Listing, Read};
+use super::cache::{SharedCache, SyncStatus};
+use super::listing::{DecodeFn, PendingList};
 use super::state::revision;
 use crate::Source;
-use crate::follower::{Follower, Told};
+use crate::reflector::{RawEvent, Reflector};
 use futures::future::BoxFuture;
 use std::ops::Range;
 use std::sync::Arc;
 
-impl Cache {
-    pub(super) fn run(self: &Arc<Self>, source: Source, read: Read) -> BoxFuture<'_, ()> {
-        // An async function is compiled wherever it is polled; boxed, it is compiled here.
+impl SharedCache {
+    pub(super) fn run(self: &Arc<Self>, source: Source, read: DecodeFn) -> BoxFuture<'_, ()> {
+        // An async function is compiled in every crate that polls it. Boxing compiles it once, here.
         Box::pin(self.follow(source, read))
     }
 
-    async fn follow(self: &Arc<Self>, source: Source, read: Read) {
+    async fn follow(self: &Arc<Self>, source: Source, read: DecodeFn) {
         let decoders = source.decoders();
-        let (mut follower, mut list) = (Follower::new(source), None::<Listing>);
+        let (mut reflector, mut list) = (Reflector::new(source), None::<PendingList>);
         loop {
-            match (follower.next().await, &mut list) {
-                (Told::Begun, list) => *list = Some(Listing::new(decoders.clone())),
-                (Told::There(at), Some(list)) => list.add(self, &read, &mut follower, at).await,
-                (Told::There(at), None) => self.watched(&mut follower, &at, &read),
-                (Told::Gone(at), _) => self.forget(&follower.gone(&at)),
-                (Told::Listed(version), list) => {
+            match (reflector.next().await, &mut list) {
+                (RawEvent::ListStarted, list) => *list = Some(PendingList::new(decoders.clone())),
+                (RawEvent::Applied(at), Some(list)) => list.add_page(self, &read, &mut reflector, at).await,
+                (RawEvent::Applied(at), None) => self.apply_watch_event(&mut reflector, &at, &read),
+                (RawEvent::Deleted(at), _) => self.apply_deletion(&reflector.advance_past_deleted(&at)),
+                (RawEvent::Listed(version), list) => {
                     let Some(mut list) = list.take() else { continue };
-                    list.leave(0, &mut follower).await;
-                    self.take_list(list.items, &list.unreadable, revision(Some(&version)));
+                    list.drain_to(0, &mut reflector).await;
+                    self.apply_list(list.items, &list.unreadable, revision(Some(&version)));
                 }
-                (Told::Passed(version), _) => self.progress(revision(Some(&version))),
-                // What is in the cache stays: a server that starts may not know all its kinds yet.
-                (Told::Absent, _) => self.miss(),
+                (RawEvent::Bookmark(version), _) => self.progress(revision(Some(&version))),
+                // Keep the cached objects: a starting API server may not serve all its kinds yet.
+                (RawEvent::Absent, _) => self.mark_absent(),
             }
         }
     }
 
-    /// Takes an object of a watch, which the answer to a write of ours may have brought already.
-    fn watched(&self, follower: &mut Follower, at: &Range<usize>, read: &Read) {
-        let head = follower.passed(at);
-        if self.covering(&head).is_some() {
+    /// Applies an object from the watch, without decoding it if a write response has already cached that version.
+    fn apply_watch_event(&self, reflector: &mut Reflector, at: &Range<usize>, read: &DecodeFn) {
+        let head = reflector.advance_past(at);
+        if self.get_if_current(&head).is_some() {
             self.state.write().forget_unreadable(|| head.key());
             return self.progress(revision(Some(&head.version)));
         }
-        match read(follower.text(at)) {
+        match read(reflector.text(at)) {
             Ok(object) => self.apply(object),
-            Err(error) => self.keep(Arc::new(follower.unreadable(at, &*error))),
+            Err(error) => self.mark_unreadable(Arc::new(reflector.unreadable(at, &*error))),
         }
     }
 
-    /// Takes note that the server does not have the kind.
-    fn miss(&self) {
+    /// Records that the API server does not serve the kind, unless the cache has already synced.
+    fn mark_absent(&self) {
         self.progress.send_if_modified(|progress| {
-            let waits = *progress == Progress::Waiting;
-            if waits {
-                *progress = Progress::Absent;
+            let is_waiting = *progress == SyncStatus::Waiting;
+            if is_waiting {
+                *progress = SyncStatus::Absent;
             }
-            waits
+            is_waiting
         });
     }
 }

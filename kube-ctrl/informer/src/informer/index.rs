@@ -1,73 +1,79 @@
-//! Objects by words that a function finds in them.
+//! A secondary index of cached objects, by keys that a function extracts.
 
-use super::object::Object;
-use super::state::{Name, Place};
+use super::object::CachedObject;
+use super::state::{ObjectSlot, StoreKey};
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-/// Maps an object to the words it is found under.
-pub(super) type Words = Box<dyn Fn(&dyn Object) -> Vec<String> + Send + Sync>;
+/// Maps an object to its index keys.
+pub(super) type DynIndexFn = Box<dyn Fn(&dyn CachedObject) -> Vec<String> + Send + Sync>;
 
 pub(super) struct Index {
     pub(super) name: &'static str,
-    words: Words,
-    entries: HashMap<String, Found>,
+    index_fn: DynIndexFn,
+    entries: HashMap<String, IndexBucket>,
 }
 
-/// What is under a word. Under most words there is one object, which needs no tree.
-enum Found {
-    One(Name, Place),
-    Many(BTreeMap<Name, Place>),
+/// The objects under one index key. Most keys have a single object, which needs no tree.
+enum IndexBucket {
+    One(StoreKey, ObjectSlot),
+    Many(BTreeMap<StoreKey, ObjectSlot>),
 }
 
 impl Index {
-    pub(super) fn new(name: &'static str, words: Words) -> Self {
-        Self { name, words, entries: HashMap::new() }
+    pub(super) fn new(name: &'static str, index_fn: DynIndexFn) -> Self {
+        Self { name, index_fn, entries: HashMap::new() }
     }
 
-    pub(super) fn get(&self, word: &str) -> Vec<Arc<dyn Object>> {
-        match self.entries.get(word) {
+    pub(super) fn get(&self, key: &str) -> Vec<Arc<dyn CachedObject>> {
+        match self.entries.get(key) {
             None => Vec::new(),
-            Some(Found::One(_, place)) => vec![place.read().clone()],
-            Some(Found::Many(all)) => all.values().map(|place| place.read().clone()).collect(),
+            Some(IndexBucket::One(_, slot)) => vec![slot.read().clone()],
+            Some(IndexBucket::Many(all)) => all.values().map(|slot| slot.read().clone()).collect(),
         }
     }
 
-    pub(super) fn count(&self, word: &str) -> usize {
-        match self.entries.get(word) {
+    pub(super) fn count(&self, key: &str) -> usize {
+        match self.entries.get(key) {
             None => 0,
-            Some(Found::One(..)) => 1,
-            Some(Found::Many(all)) => all.len(),
+            Some(IndexBucket::One(..)) => 1,
+            Some(IndexBucket::Many(all)) => all.len(),
         }
     }
 
-    /// Takes note of what an object has become. Most changes leave its words as they were.
-    pub(super) fn replace(&mut self, name: &Name, place: &Place, versions: [Option<&dyn Object>; 2]) {
-        let [before, after] = versions.map(|object| object.map(&self.words).unwrap_or_default());
+    /// Updates the index for a changed object. Most changes leave its index keys as they were.
+    pub(super) fn replace(
+        &mut self,
+        name: &StoreKey,
+        slot: &ObjectSlot,
+        versions: [Option<&dyn CachedObject>; 2],
+    ) {
+        let [before, after] = versions.map(|object| object.map(&self.index_fn).unwrap_or_default());
         if before != after {
-            before.into_iter().for_each(|word| self.remove(name, word));
-            after.into_iter().for_each(|word| self.insert(name.clone(), place.clone(), word));
+            before.into_iter().for_each(|key| self.remove(name, key));
+            after.into_iter().for_each(|key| self.insert(name.clone(), slot.clone(), key));
         }
     }
 
-    fn insert(&mut self, name: Name, place: Place, word: String) {
-        match self.entries.entry(word) {
-            Entry::Vacant(entry) => _ = entry.insert(Found::One(name, place)),
+    fn insert(&mut self, name: StoreKey, slot: ObjectSlot, key: String) {
+        match self.entries.entry(key) {
+            Entry::Vacant(entry) => _ = entry.insert(IndexBucket::One(name, slot)),
             Entry::Occupied(mut entry) => match entry.get_mut() {
-                Found::One(only, its) => {
-                    *entry.get_mut() = Found::Many([(only.clone(), its.clone()), (name, place)].into())
+                IndexBucket::One(only, existing_slot) => {
+                    *entry.get_mut() =
+                        IndexBucket::Many([(only.clone(), existing_slot.clone()), (name, slot)].into())
                 }
-                Found::Many(all) => _ = all.insert(name, place),
+                IndexBucket::Many(all) => _ = all.insert(name, slot),
             },
         }
     }
 
-    fn remove(&mut self, name: &Name, word: String) {
-        let Entry::Occupied(mut entry) = self.entries.entry(word) else { return };
+    fn remove(&mut self, name: &StoreKey, key: String) {
+        let Entry::Occupied(mut entry) = self.entries.entry(key) else { return };
         let was_last = match entry.get_mut() {
-            Found::One(only, _) => only == name,
-            Found::Many(all) => all.remove(name).is_some() && all.is_empty(),
+            IndexBucket::One(only, _) => only == name,
+            IndexBucket::Many(all) => all.remove(name).is_some() && all.is_empty(),
         };
         if was_last {
             entry.remove();

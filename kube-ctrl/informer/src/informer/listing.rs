@@ -1,4 +1,4 @@
-//! A list while it comes: its pages are decoded side by side, which is most of what a start takes.
+//! Collects a paginated list and decodes its pages in parallel. Decoding dominates startup time.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -7,88 +7,91 @@ use std::sync::Arc;
 use tokio::runtime::Handle;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::cache::Cache;
-use super::object::Object;
-use crate::follower::Follower;
+use super::cache::SharedCache;
+use super::object::CachedObject;
+use crate::reflector::Reflector;
 use crate::{Head, ReadError, Unreadable};
 
-/// The most pages that are decoded while the next one comes; each holds its text meanwhile. They come one after the other, so that more would only wait.
-const AT_ONCE: usize = 4;
+/// The maximum number of pages decoded while the next one is fetched; each holds its JSON meanwhile. Pages
+/// arrive sequentially, so more would only wait.
+const MAX_PARALLEL_PAGES: usize = 4;
 
-/// Makes an object of its text.
-pub(super) type Read = Arc<dyn Fn(&str) -> Result<Arc<dyn Object>, ReadError> + Send + Sync>;
+/// Decodes an object from its JSON.
+pub(super) type DecodeFn = Arc<dyn Fn(&str) -> Result<Arc<dyn CachedObject>, ReadError> + Send + Sync>;
 
-/// What a list has named so far. Each object has a place of its own: a list of the objects themselves would need the memory of all of them
-/// once more.
-pub(super) struct Listing {
-    pub(super) items: Vec<Arc<dyn Object>>,
+/// The objects of a list received so far. Each is allocated separately, since a `Vec` of the objects
+/// themselves would double the memory use.
+pub(super) struct PendingList {
+    pub(super) items: Vec<Arc<dyn CachedObject>>,
     pub(super) unreadable: Vec<Arc<Unreadable>>,
-    pages: VecDeque<AbortOnDropHandle<Decoded>>,
+    pages: VecDeque<AbortOnDropHandle<DecodedPage>>,
     decoders: Handle,
 }
 
-/// A page that has been read.
-struct Decoded {
+/// A decoded list page.
+struct DecodedPage {
     text: String,
-    items: Vec<Arc<dyn Object>>,
+    items: Vec<Arc<dyn CachedObject>>,
     unreadable: Vec<(Range<usize>, ReadError)>,
 }
 
-impl Listing {
+impl PendingList {
     pub(super) fn new(decoders: Handle) -> Self {
         Self { items: Vec::new(), unreadable: Vec::new(), pages: VecDeque::new(), decoders }
     }
 
-    /// Takes the page that has come, of which `first` was told. Returns when no page waits for a thread.
-    pub(super) async fn add(
+    /// Starts decoding the current page, whose first item is at `first`. Returns once no page is waiting for
+    /// a thread.
+    pub(super) async fn add_page(
         &mut self,
-        cache: &Arc<Cache>,
-        read: &Read,
-        follower: &mut Follower,
+        cache: &Arc<SharedCache>,
+        read: &DecodeFn,
+        reflector: &mut Reflector,
         first: Range<usize>,
     ) {
-        let (text, rest) = follower.take_page();
-        let page = decode(cache.clone(), Arc::clone(read), text, std::iter::once(first).chain(rest));
+        let (text, rest) = reflector.take_page();
+        let page = decode_page(cache.clone(), Arc::clone(read), text, std::iter::once(first).chain(rest));
         self.pages.push_back(AbortOnDropHandle::new(self.decoders.spawn(page)));
-        self.leave(self.decoders.metrics().num_workers().min(AT_ONCE), follower).await;
+        self.drain_to(self.decoders.metrics().num_workers().min(MAX_PARALLEL_PAGES), reflector).await;
     }
 
-    /// Waits until no more than so many pages are being decoded.
-    pub(super) async fn leave(&mut self, count: usize, follower: &mut Follower) {
+    /// Waits until at most `count` pages are being decoded.
+    pub(super) async fn drain_to(&mut self, count: usize, reflector: &mut Reflector) {
         while self.pages.len() > count
             && let Some(page) = self.pages.pop_front()
         {
-            let Decoded { text, items, unreadable } = match page.await {
+            let DecodedPage { text, items, unreadable } = match page.await {
                 Ok(page) => page,
                 Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
-                // The runtime ends. Without this page its objects would count as gone.
+                // The runtime is shutting down. Never complete the list, or this page's objects would count
+                // as deleted.
                 Err(_) => std::future::pending().await,
             };
             self.items.extend(items);
-            follower.return_page(text);
+            reflector.return_page(text);
             self.unreadable
-                .extend(unreadable.iter().map(|(at, error)| Arc::new(follower.unreadable(at, &**error))));
+                .extend(unreadable.iter().map(|(at, error)| Arc::new(reflector.unreadable(at, &**error))));
         }
     }
 }
 
-/// Every list but the first has mostly versions that are known.
-async fn decode(
-    cache: Arc<Cache>,
-    read: Read,
+/// Decodes a page, reusing cached objects. On a relist most versions are already cached.
+async fn decode_page(
+    cache: Arc<SharedCache>,
+    read: DecodeFn,
     text: String,
-    places: impl Iterator<Item = Range<usize>>,
-) -> Decoded {
+    ranges: impl Iterator<Item = Range<usize>>,
+) -> DecodedPage {
     let (mut items, mut unreadable) = (Vec::new(), Vec::new());
-    for at in places {
-        // A page takes long, and others have something to do too.
+    for at in ranges {
+        // Decoding a page takes long, so yield to other tasks.
         tokio::task::coop::consume_budget().await;
         let object = text.get(at.clone()).unwrap_or_default();
-        let known = cache.is_synced().then(|| cache.covering(&Head::of(object))).flatten();
-        match known.map_or_else(|| read(object), Ok) {
+        let cached = cache.is_synced().then(|| cache.get_if_current(&Head::of(object))).flatten();
+        match cached.map_or_else(|| read(object), Ok) {
             Ok(object) => items.push(object),
             Err(error) => unreadable.push((at, error)),
         }
     }
-    Decoded { text, items, unreadable }
+    DecodedPage { text, items, unreadable }
 }

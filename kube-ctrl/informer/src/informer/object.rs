@@ -1,4 +1,5 @@
-//! Cached objects without their type. A controller manager watches some sixty kinds: a cache that is generic over them is compiled sixty times.
+//! Type-erased cached objects. A controller manager watches about sixty kinds, and a generic cache would be
+//! compiled once for each.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use std::any::Any;
@@ -8,18 +9,18 @@ use super::Cached;
 use super::state::revision;
 use crate::Key;
 
-/// An object of any kind.
-pub(super) trait Object: Any + Send + Sync {
+/// A cached object of any kind.
+pub(super) trait CachedObject: Any + Send + Sync {
     fn metadata(&self) -> &ObjectMeta;
 }
 
-impl<K: Cached> Object for K {
+impl<K: Cached> CachedObject for K {
     fn metadata(&self) -> &ObjectMeta {
         self.meta()
     }
 }
 
-impl dyn Object {
+impl dyn CachedObject {
     pub(super) fn revision(&self) -> u64 {
         revision(self.metadata().resource_version.as_deref())
     }
@@ -34,17 +35,17 @@ impl dyn Object {
     }
 }
 
-/// [`Change`](super::Change) without the type.
+/// A type-erased [`Change`](super::Change).
 pub(super) struct Change {
-    pub(super) old: Option<Arc<dyn Object>>,
-    pub(super) new: Option<Arc<dyn Object>>,
+    pub(super) old: Option<Arc<dyn CachedObject>>,
+    pub(super) new: Option<Arc<dyn CachedObject>>,
 }
 
-/// The object with its type. An informer puts only its own into its cache, so this is never `None`.
-pub(super) fn typed<K: Cached>(object: Arc<dyn Object>) -> Option<Arc<K>> {
+/// Downcasts a cached object. An informer caches only its own type, so this never returns `None`.
+pub(super) fn downcast<K: Cached>(object: Arc<dyn CachedObject>) -> Option<Arc<K>> {
     (object as Arc<dyn Any + Send + Sync>).downcast().ok()
 }
 
-pub(super) fn typed_ref<K: Cached>(object: &dyn Object) -> Option<&K> {
+pub(super) fn downcast_ref<K: Cached>(object: &dyn CachedObject) -> Option<&K> {
     (object as &dyn Any).downcast_ref()
 }

@@ -1,7 +1,7 @@
-//! What an informer holds, without its locks.
+//! The contents of an informer's cache, without locking.
 
-use super::index::{Index, Words};
-use super::object::{Change, Object};
+use super::index::{DynIndexFn, Index};
+use super::object::{CachedObject, Change};
 use crate::{Key, Unreadable};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::Resource;
@@ -11,33 +11,34 @@ use std::collections::{BTreeMap, HashSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
-/// Namespace and name in one text, which is ordered as keys are and compared in one step. Indexes share it.
-pub(super) type Name = Arc<str>;
-/// Where an object's newest version is. Indexes share it, so that they need neither a search to answer nor a change for each version.
-pub(super) type Place = Arc<RwLock<Arc<dyn Object>>>;
+/// A namespace and name in one string, which sorts like a `Key` and compares in one step. Indexes share it.
+pub(super) type StoreKey = Arc<str>;
+/// The slot that holds an object's latest version. Indexes share it, so they need neither a lookup per query
+/// nor an update per version.
+pub(super) type ObjectSlot = Arc<RwLock<Arc<dyn CachedObject>>>;
 
-/// The objects of one kind, as far as they are known.
+/// The cached objects of one kind, with their indexes.
 #[derive(Default)]
-pub(super) struct State {
-    objects: BTreeMap<Name, Place>,
-    /// Objects whose newest version could not be read.
+pub(super) struct CacheState {
+    objects: BTreeMap<StoreKey, ObjectSlot>,
+    /// The objects whose latest version could not be decoded.
     pub(super) unreadable: BTreeMap<Key, Arc<Unreadable>>,
     indexes: Vec<Index>,
-    /// The newest revision the watch has delivered or announced.
+    /// The latest revision that the watch has delivered, in an event or a bookmark.
     pub(super) revision: u64,
-    /// Objects we have deleted whose deletion the watch has not delivered yet.
+    /// The UIDs of objects that this client has deleted and whose deletion the watch has not delivered yet.
     pub(super) deleted: HashSet<String>,
 }
 
-pub(super) fn name(namespace: &str, name: &str) -> String {
+pub(super) fn store_key(namespace: &str, name: &str) -> String {
     String::with_capacity(namespace.len() + 1 + name.len()) + namespace + "\0" + name
 }
 
-pub(super) fn name_of(meta: &ObjectMeta) -> String {
-    name(meta.namespace.as_deref().unwrap_or_default(), meta.name.as_deref().unwrap_or_default())
+pub(super) fn store_key_of(meta: &ObjectMeta) -> String {
+    store_key(meta.namespace.as_deref().unwrap_or_default(), meta.name.as_deref().unwrap_or_default())
 }
 
-/// The resource version as a number (comparable since Kubernetes 1.35), or 0 if it is not one.
+/// Returns an object's resourceVersion as a number (comparable since Kubernetes 1.35), or 0 if it is not numeric.
 pub fn revision_of<K: Resource>(object: &K) -> u64 {
     revision(object.meta().resource_version.as_deref())
 }
@@ -46,88 +47,92 @@ pub(super) fn revision(version: Option<&str>) -> u64 {
     version.and_then(|version| version.parse().ok()).unwrap_or(0)
 }
 
-impl State {
-    pub(super) fn get(&self, name: &str) -> Option<Arc<dyn Object>> {
-        self.objects.get(name).map(|place| place.read().clone())
+impl CacheState {
+    pub(super) fn get(&self, name: &str) -> Option<Arc<dyn CachedObject>> {
+        self.objects.get(name).map(|slot| slot.read().clone())
     }
 
-    pub(super) fn all(&self) -> impl ExactSizeIterator<Item = Arc<dyn Object>> {
-        self.objects.values().map(|place| place.read().clone())
+    pub(super) fn all(&self) -> impl ExactSizeIterator<Item = Arc<dyn CachedObject>> {
+        self.objects.values().map(|slot| slot.read().clone())
     }
 
-    pub(super) fn within(&self, namespace: &str) -> impl Iterator<Item = Arc<dyn Object>> {
-        // Most kinds have no objects, and are asked at each change of a pod.
+    pub(super) fn in_namespace(&self, namespace: &str) -> impl Iterator<Item = Arc<dyn CachedObject>> {
+        // Fast path: most kinds have no objects, yet are queried on every pod change.
         let found = (!self.objects.is_empty()).then(|| {
-            let (first, end) = (name(namespace, ""), [namespace, "\u{1}"].concat());
+            let (first, end) = (store_key(namespace, ""), [namespace, "\u{1}"].concat());
             self.objects.range::<str, _>((Bound::Included(&*first), Bound::Excluded(&*end)))
         });
-        found.unwrap_or_default().map(|(_, place)| place.read().clone())
+        found.unwrap_or_default().map(|(_, slot)| slot.read().clone())
     }
 
-    /// The objects under a word of an index.
-    pub(super) fn indexed(&self, index: &str, word: &str) -> Vec<Arc<dyn Object>> {
-        self.indexes.iter().find(|known| known.name == index).map(|index| index.get(word)).unwrap_or_default()
+    /// Returns the objects under an index key.
+    pub(super) fn indexed(&self, index: &str, key: &str) -> Vec<Arc<dyn CachedObject>> {
+        self.indexes
+            .iter()
+            .find(|existing| existing.name == index)
+            .map(|index| index.get(key))
+            .unwrap_or_default()
     }
 
-    pub(super) fn count(&self, index: &str, word: &str) -> usize {
-        self.indexes.iter().find(|known| known.name == index).map_or(0, |index| index.count(word))
+    pub(super) fn count(&self, index: &str, key: &str) -> usize {
+        self.indexes.iter().find(|existing| existing.name == index).map_or(0, |index| index.count(key))
     }
 
-    /// The objects under the word that has the fewest.
-    pub(super) fn rarest(&self, index: &str, words: &[String]) -> Vec<Arc<dyn Object>> {
-        let index = self.indexes.iter().find(|known| known.name == index);
-        let rarest = |index: &Index| Some(index.get(words.iter().min_by_key(|word| index.count(word))?));
+    /// Returns the objects under whichever of the index keys has the fewest.
+    pub(super) fn rarest(&self, index: &str, keys: &[String]) -> Vec<Arc<dyn CachedObject>> {
+        let index = self.indexes.iter().find(|existing| existing.name == index);
+        let rarest = |index: &Index| Some(index.get(keys.iter().min_by_key(|key| index.count(key))?));
         index.and_then(rarest).unwrap_or_default()
     }
 
-    /// Adds an index, unless there is one of that name.
-    pub(super) fn index(&mut self, name: &'static str, words: Words) {
+    /// Adds an index, unless an index with this name exists.
+    pub(super) fn index(&mut self, name: &'static str, index_fn: DynIndexFn) {
         if self.indexes.iter().all(|index| index.name != name) {
-            let mut index = Index::new(name, words);
+            let mut index = Index::new(name, index_fn);
             self.objects
                 .iter()
-                .for_each(|(name, place)| index.replace(name, place, [None, Some(&**place.read())]));
+                .for_each(|(name, slot)| index.replace(name, slot, [None, Some(&**slot.read())]));
             self.indexes.push(index);
         }
     }
 
-    /// Takes a version of an object, unless one is known that is at least as new.
-    pub(super) fn insert(&mut self, new: Arc<dyn Object>) -> Option<Change> {
-        let (name, place, old) = match self.objects.entry(name_of(new.metadata()).into()) {
+    /// Inserts or updates an object, unless the cached version is at least as new.
+    pub(super) fn insert(&mut self, new: Arc<dyn CachedObject>) -> Option<Change> {
+        let (name, slot, old) = match self.objects.entry(store_key_of(new.metadata()).into()) {
             Entry::Vacant(entry) => {
                 (entry.key().clone(), entry.insert(Arc::new(RwLock::new(new.clone()))), None)
             }
-            Entry::Occupied(entry) if covers(&**entry.get().read(), new.revision()) => return None,
+            Entry::Occupied(entry) if is_at_least(&**entry.get().read(), new.revision()) => return None,
             Entry::Occupied(entry) => {
                 let old = std::mem::replace(&mut *entry.get().write(), new.clone());
                 (entry.key().clone(), entry.into_mut(), Some(old))
             }
         };
         let versions = [old.as_deref(), Some(&*new)];
-        self.indexes.iter_mut().for_each(|index| index.replace(&name, place, versions));
+        self.indexes.iter_mut().for_each(|index| index.replace(&name, slot, versions));
         self.forget_unreadable(|| new.key());
         Some(Change { old, new: Some(new) })
     }
 
-    /// Takes out the object of a name if its uid `is_meant`.
-    pub(super) fn remove(&mut self, name: &str, is_meant: impl Fn(&str) -> bool) -> Option<Change> {
-        let (name, place) = self.objects.remove_entry(name)?;
-        let old = place.read().clone();
-        if !is_meant(old.uid()) {
-            self.objects.insert(name, place);
+    /// Removes the object with this name if its UID satisfies `uid_matches`.
+    pub(super) fn remove(&mut self, name: &str, uid_matches: impl Fn(&str) -> bool) -> Option<Change> {
+        let (name, slot) = self.objects.remove_entry(name)?;
+        let old = slot.read().clone();
+        if !uid_matches(old.uid()) {
+            self.objects.insert(name, slot);
             return None;
         }
-        self.indexes.iter_mut().for_each(|index| index.replace(&name, &place, [Some(&*old), None]));
+        self.indexes.iter_mut().for_each(|index| index.replace(&name, &slot, [Some(&*old), None]));
         Some(Change { old: Some(old), new: None })
     }
 
-    /// Hardly ever is there anything to make a key for.
+    /// Removes and returns an undecodable object. `key` is lazy because there are rarely any.
     pub(super) fn forget_unreadable(&mut self, key: impl FnOnce() -> Key) -> Option<Arc<Unreadable>> {
         if self.unreadable.is_empty() { None } else { self.unreadable.remove(&key()) }
     }
 }
 
-/// Whether a version of an object is of this revision or a later one.
-pub(super) fn covers(known: &dyn Object, revision: u64) -> bool {
-    revision > 0 && known.revision() >= revision
+/// Whether a cached object's resourceVersion is at least `revision`.
+pub(super) fn is_at_least(cached: &dyn CachedObject, revision: u64) -> bool {
+    revision > 0 && cached.revision() >= revision
 }

@@ -11,7 +11,7 @@ use crate::Clock;
 use k8s_openapi::api::coordination::v1::Lease;
 use kube::api::{Api, PostParams};
 use kube::{Client, ResourceExt};
-use plan::{Seen, Step};
+use plan::{LeaseAction, ObservedLease};
 use std::fmt;
 use std::future::Future;
 use std::time::Duration;
@@ -31,23 +31,23 @@ use tokio_util::sync::CancellationToken;
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Candidate {
-    /// The namespace of the lease. Default: `kube-system`.
+    /// The namespace of the Lease. Default: `kube-system`.
     pub namespace: String,
-    /// The name of the lease.
+    /// The name of the Lease.
     pub name: String,
     /// The candidate's holder identity; must be unique.
     pub identity: String,
-    /// How long others wait after the last renewal they saw. Default: 15 s.
+    /// How long other candidates wait after the last renewal they observed before taking over. Default: 15 s.
     pub lease_duration: Duration,
     /// How long the leader tries to renew before it gives up. Default: 10 s.
     pub renew_deadline: Duration,
-    /// The interval between attempts. Default: 2 s.
+    /// The interval between attempts to acquire or renew the Lease. Default: 2 s.
     pub retry_period: Duration,
-    /// The wall clock that times in the lease come from. Default: the machine's.
+    /// The wall clock for the timestamps in the Lease. Default: the system clock.
     pub clock: Clock,
 }
 
-/// Why a leader election configuration is invalid.
+/// The error for an invalid leader election configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Invalid(pub &'static str);
@@ -74,10 +74,10 @@ impl Candidate {
         }
     }
 
-    /// Checks that the times leave room for retries.
+    /// Checks that the identity is set and that the durations leave room for retries.
     ///
     /// # Errors
-    /// [`Invalid`] says what is wrong.
+    /// Returns [`Invalid`] with a description of the problem.
     pub fn validate(&self) -> Result<(), Invalid> {
         if self.identity.is_empty() {
             return Err(Invalid("the leader election identity is empty"));
@@ -95,14 +95,15 @@ impl Candidate {
     }
 }
 
-/// How a leadership ended.
+/// The reason why leadership ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ended {
-    /// The caller asked for it; the lease was released.
+    /// The caller requested shutdown; the Lease was released.
     Shutdown,
-    /// The work ended by itself; the lease was released.
+    /// The leader's work returned; the Lease was released.
     Finished,
-    /// The lease could not be renewed in time. Somebody else may lead now: the program should exit or ask again.
+    /// The Lease could not be renewed in time. Another candidate may be the leader, so the process should
+    /// exit or run for election again.
     Lost,
 }
 
@@ -113,7 +114,7 @@ pub enum Ended {
 /// another candidate can take over without waiting.
 ///
 /// # Errors
-/// [`Invalid`] only; an unreachable API server is retried.
+/// Returns [`Invalid`] for a bad configuration. An unreachable API server is retried instead of reported.
 pub async fn run<F, W>(
     client: Client,
     candidate: Candidate,
@@ -144,7 +145,7 @@ where
         let _ = tokio::time::timeout(elector.candidate.retry_period, &mut work).await;
     }
     if ended != Ended::Lost {
-        // An API server that does not answer must not hold up the exit: the Lease then expires by itself.
+        // An unresponsive API server must not delay the exit. The Lease then expires by itself.
         let _ = tokio::time::timeout(elector.candidate.retry_period, elector.release()).await;
     }
     Ok(ended)
@@ -153,27 +154,27 @@ where
 struct Elector {
     api: Api<Lease>,
     candidate: Candidate,
-    seen: Option<Seen>,
+    observed: Option<ObservedLease>,
 }
 
 impl Elector {
     fn new(client: Client, candidate: Candidate) -> Self {
-        Self { api: Api::namespaced(client, &candidate.namespace), candidate, seen: None }
+        Self { api: Api::namespaced(client, &candidate.namespace), candidate, observed: None }
     }
 
     async fn acquire(&mut self) {
-        while !self.attempt().await {
+        while !self.try_acquire_or_renew().await {
             tokio::time::sleep(self.candidate.retry_period).await;
         }
     }
 
-    /// Renews until it has failed for the renew deadline.
+    /// Keeps renewing the Lease, and returns once renewal has failed for the renew deadline.
     async fn renew(&mut self) {
         let mut renewed = Instant::now();
         loop {
             tokio::time::sleep(self.candidate.retry_period).await;
-            let left = self.candidate.renew_deadline.saturating_sub(renewed.elapsed());
-            match tokio::time::timeout(left, self.attempt()).await {
+            let remaining = self.candidate.renew_deadline.saturating_sub(renewed.elapsed());
+            match tokio::time::timeout(remaining, self.try_acquire_or_renew()).await {
                 Ok(true) => renewed = Instant::now(),
                 Ok(false) if renewed.elapsed() < self.candidate.renew_deadline => {}
                 Ok(false) | Err(_) => return,
@@ -181,8 +182,8 @@ impl Elector {
         }
     }
 
-    /// One try to take or renew the lease; whether it is ours now.
-    async fn attempt(&mut self) -> bool {
+    /// Makes one attempt to acquire or renew the Lease, and returns whether this candidate holds it.
+    async fn try_acquire_or_renew(&mut self) -> bool {
         match self.try_once().await {
             Ok(held) => held,
             Err(error) => {
@@ -194,16 +195,19 @@ impl Elector {
 
     async fn try_once(&mut self) -> kube::Result<bool> {
         let lease = self.api.get_opt(&self.candidate.name).await?;
-        self.seen = plan::observe(self.seen.take(), lease.as_ref(), Instant::now());
+        self.observed = plan::observe(self.observed.take(), lease.as_ref(), Instant::now());
         let now = self.candidate.clock.now();
-        let written = match plan::step(&self.candidate, lease, self.seen.as_ref(), Instant::now(), now) {
-            Step::Wait => return Ok(false),
-            Step::Create(lease) => self.api.create(&PostParams::default(), &lease).await,
-            Step::Replace(lease) => self.api.replace(&lease.name_any(), &PostParams::default(), &lease).await,
-        };
+        let written =
+            match plan::next_action(&self.candidate, lease, self.observed.as_ref(), Instant::now(), now) {
+                LeaseAction::Wait => return Ok(false),
+                LeaseAction::Create(lease) => self.api.create(&PostParams::default(), &lease).await,
+                LeaseAction::Replace(lease) => {
+                    self.api.replace(&lease.name_any(), &PostParams::default(), &lease).await
+                }
+            };
         match written {
             Ok(lease) => {
-                self.seen = plan::observe(self.seen.take(), Some(&lease), Instant::now());
+                self.observed = plan::observe(self.observed.take(), Some(&lease), Instant::now());
                 Ok(true)
             }
             Err(error) => Err(error),

@@ -1,4 +1,4 @@
-//! What a candidate does with a lease it has read.
+//! Decides how a leader election candidate acts on the Lease it has read.
 
 use super::Candidate;
 use jiff::Timestamp;
@@ -8,67 +8,71 @@ use kube::api::ObjectMeta;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The lease as it was last seen to change.
+/// A Lease's spec and the local time at which it was last observed to change.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Seen {
+pub(super) struct ObservedLease {
     spec: LeaseSpec,
     at: Instant,
 }
 
-/// What to do next.
+/// A candidate's next action on the Lease.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum Step {
-    /// Somebody else holds it.
+pub(super) enum LeaseAction {
+    /// Another candidate holds the Lease.
     Wait,
-    /// There is none: make it ours.
+    /// The Lease does not exist, so create it as its holder.
     Create(Lease),
-    /// It is free, expired or ours: take or renew it.
+    /// The Lease is free, expired or held by this candidate, so acquire or renew it.
     Replace(Lease),
 }
 
-/// Notes when the lease changed, on our own clock.
-pub(super) fn observe(seen: Option<Seen>, lease: Option<&Lease>, now: Instant) -> Option<Seen> {
+/// Records the time at which the Lease last changed, on the local monotonic clock.
+pub(super) fn observe(
+    observed: Option<ObservedLease>,
+    lease: Option<&Lease>,
+    now: Instant,
+) -> Option<ObservedLease> {
     let spec = lease?.spec.clone().unwrap_or_default();
-    match seen {
-        Some(seen) if seen.spec == spec => Some(seen),
-        _ => Some(Seen { spec, at: now }),
+    match observed {
+        Some(observed) if observed.spec == spec => Some(observed),
+        _ => Some(ObservedLease { spec, at: now }),
     }
 }
 
-pub(super) fn step(
+pub(super) fn next_action(
     candidate: &Candidate,
     lease: Option<Lease>,
-    seen: Option<&Seen>,
+    observed: Option<&ObservedLease>,
     instant: Instant,
     now: Timestamp,
-) -> Step {
+) -> LeaseAction {
     let Some(mut lease) = lease else {
         let metadata = ObjectMeta {
             name: Some(candidate.name.clone()),
             namespace: Some(candidate.namespace.clone()),
             ..ObjectMeta::default()
         };
-        return Step::Create(Lease { metadata, spec: Some(held(candidate, now, now, 0)) });
+        return LeaseAction::Create(Lease { metadata, spec: Some(held_spec(candidate, now, now, 0)) });
     };
     let spec = lease.spec.clone().unwrap_or_default();
     let holder = spec.holder_identity.as_deref().unwrap_or_default();
     let transitions = spec.lease_transitions.unwrap_or(0);
-    let fresh = seen.is_some_and(|seen| instant < seen.at + duration(&spec));
+    let fresh = observed.is_some_and(|observed| instant < observed.at + duration(&spec));
     let acquired = spec.acquire_time.as_ref().map_or(now, |time| time.0);
     lease.spec = Some(match holder {
-        ours if ours == candidate.identity => held(candidate, acquired, now, transitions),
-        "" => held(candidate, now, now, transitions + 1),
-        _ if fresh => return Step::Wait,
-        _ => held(candidate, now, now, transitions + 1),
+        ours if ours == candidate.identity => held_spec(candidate, acquired, now, transitions),
+        "" => held_spec(candidate, now, now, transitions + 1),
+        _ if fresh => return LeaseAction::Wait,
+        _ => held_spec(candidate, now, now, transitions + 1),
     });
-    Step::Replace(lease)
+    LeaseAction::Replace(lease)
 }
 
 fn duration(spec: &LeaseSpec) -> Duration {
     Duration::from_secs(spec.lease_duration_seconds.and_then(|seconds| seconds.try_into().ok()).unwrap_or(0))
 }
 
-fn held(candidate: &Candidate, acquired: Timestamp, renewed: Timestamp, transitions: i32) -> LeaseSpec {
+fn held_spec(candidate: &Candidate, acquired: Timestamp, renewed: Timestamp, transitions: i32) -> LeaseSpec {
     LeaseSpec {
         holder_identity: Some(candidate.identity.clone()),
         lease_duration_seconds: Some(i32::try_from(candidate.lease_duration.as_secs()).unwrap_or(i32::MAX)),
@@ -79,7 +83,7 @@ fn held(candidate: &Candidate, acquired: Timestamp, renewed: Timestamp, transiti
     }
 }
 
-/// The lease given back, if it is ours.
+/// Returns the Lease with its holder cleared, or `None` if this candidate does not hold it.
 pub(super) fn released(candidate: &Candidate, mut lease: Lease, now: Timestamp) -> Option<Lease> {
     let spec = lease.spec.as_mut()?;
     if spec.holder_identity.as_deref() != Some(candidate.identity.as_str()) {
@@ -88,7 +92,7 @@ pub(super) fn released(candidate: &Candidate, mut lease: Lease, now: Timestamp) 
     *spec = LeaseSpec {
         holder_identity: Some(String::new()),
         lease_duration_seconds: Some(1),
-        ..held(candidate, now, now, spec.lease_transitions.unwrap_or(0))
+        ..held_spec(candidate, now, now, spec.lease_transitions.unwrap_or(0))
     };
     Some(lease)
 }

@@ -1,5 +1,5 @@
 use super::Candidate;
-use super::plan::{Step, observe, released, step};
+use super::plan::{LeaseAction, next_action, observe, released};
 use jiff::Timestamp;
 use k8s_openapi::api::coordination::v1::Lease;
 use serde_json::json;
@@ -24,19 +24,19 @@ fn lease(holder: &str) -> Lease {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lease_is_taken_when_it_is_free_ours_or_long_unchanged() {
+async fn lease_is_acquired_when_free_own_or_expired() {
     let start = Instant::now();
     let check = |holder: &str, waited: u64, expected: Option<(i64, i32)>| {
-        let seen = observe(None, Some(&lease(holder)), start);
-        let found = step(
+        let observed = observe(None, Some(&lease(holder)), start);
+        let found = next_action(
             &candidate(),
             Some(lease(holder)),
-            seen.as_ref(),
+            observed.as_ref(),
             start + Duration::from_secs(waited),
             at(60),
         );
         let found = match found {
-            Step::Replace(lease) => {
+            LeaseAction::Replace(lease) => {
                 let spec = lease.spec.unwrap();
                 assert_eq!(spec.holder_identity.as_deref(), Some("me"));
                 assert_eq!(spec.renew_time.unwrap().0, at(60));
@@ -45,8 +45,8 @@ async fn a_lease_is_taken_when_it_is_free_ours_or_long_unchanged() {
                     spec.lease_transitions.unwrap(),
                 ))
             }
-            Step::Wait => None,
-            Step::Create(_) => panic!("it exists"),
+            LeaseAction::Wait => None,
+            LeaseAction::Create(_) => panic!("it exists"),
         };
         assert_eq!(found, expected, "{holder} {waited}");
     };
@@ -57,26 +57,27 @@ async fn a_lease_is_taken_when_it_is_free_ours_or_long_unchanged() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_renewal_starts_the_wait_anew() {
+async fn lease_renewal_restarts_expiry_timer() {
     let start = Instant::now();
-    let seen = observe(None, Some(&lease("other")), start);
+    let observed = observe(None, Some(&lease("other")), start);
     let mut renewed = lease("other");
     renewed.spec.as_mut().unwrap().lease_transitions = Some(9);
     let later = start + Duration::from_secs(14);
-    let seen = observe(seen, Some(&renewed), later);
-    let found = step(&candidate(), Some(renewed), seen.as_ref(), later + Duration::from_secs(14), at(60));
-    assert_eq!(found, Step::Wait);
+    let observed = observe(observed, Some(&renewed), later);
+    let found =
+        next_action(&candidate(), Some(renewed), observed.as_ref(), later + Duration::from_secs(14), at(60));
+    assert_eq!(found, LeaseAction::Wait);
 }
 
 #[test]
-fn only_ours_is_given_back() {
+fn only_holder_releases_lease() {
     assert_eq!(released(&candidate(), lease("other"), at(60)), None);
     let spec = released(&candidate(), lease("me"), at(60)).unwrap().spec.unwrap();
     assert_eq!((spec.holder_identity.as_deref(), spec.lease_duration_seconds), (Some(""), Some(1)));
 }
 
 #[test]
-fn times_must_leave_room() {
+fn leader_election_config_validates_durations_and_identity() {
     let check = |lease, renew, retry, valid: bool| {
         let seconds = Duration::from_secs;
         let (lease_duration, renew_deadline, retry_period) = (seconds(lease), seconds(renew), seconds(retry));

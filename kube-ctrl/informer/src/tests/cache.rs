@@ -1,4 +1,4 @@
-//! What an informer holds.
+//! Tests for the informer cache.
 
 use proptest::prelude::*;
 use test_support::Deadline;
@@ -21,7 +21,7 @@ fn names(informer: &Informer<Pod>) -> Vec<String> {
 }
 
 #[test]
-fn own_writes_are_visible_at_once_and_stay() {
+fn own_write_is_visible_and_survives_stale_list() {
     let informer = Informer::default();
     informer.replace(vec![pod("a", "1", 3)], 5);
     informer.absorb(pod("b", "2", 6));
@@ -33,7 +33,7 @@ fn own_writes_are_visible_at_once_and_stay() {
 }
 
 #[test]
-fn an_answer_that_comes_late_raises_no_ghost() {
+fn late_write_response_does_not_resurrect_deleted_object() {
     let informer = Informer::default();
     informer.replace(vec![], 5);
     informer.apply(pod("a", "1", 6));
@@ -43,7 +43,7 @@ fn an_answer_that_comes_late_raises_no_ghost() {
 }
 
 #[test]
-fn own_deletions_are_not_undone_by_older_events() {
+fn own_deletion_is_not_undone_by_stale_watch_event() {
     let informer = Informer::default();
     informer.replace(vec![pod("a", "1", 3)], 5);
     informer.absorb_deleted(&key("a"), "1");
@@ -55,7 +55,7 @@ fn own_deletions_are_not_undone_by_older_events() {
 }
 
 #[test]
-fn indexes_follow_changes() {
+fn index_tracks_updates_and_deletions() {
     let informer = Informer::<Pod>::default();
     informer.index("uid", |pod| pod.metadata.uid.clone().into_iter().collect());
     informer.apply(pod("a", "1", 1));
@@ -67,26 +67,26 @@ fn indexes_follow_changes() {
 }
 
 #[test]
-fn the_rarest_index_key_gives_the_candidates() {
+fn by_rarest_uses_index_key_with_fewest_objects() {
     let informer = Informer::<Pod>::default();
     informer.index("uid", |pod| pod.metadata.uid.clone().into_iter().collect());
     informer.replace(vec![pod("a", "1", 1), pod("b", "1", 2), pod("c", "2", 3)], 3);
-    let count = |words: [&str; 2]| informer.by_rarest("uid", &words.map(String::from)).len();
+    let count = |index_keys: [&str; 2]| informer.by_rarest("uid", &index_keys.map(String::from)).len();
     assert_eq!([["1", "1"], ["1", "2"], ["1", "3"]].map(count), [2, 1, 0]);
 }
 
 proptest! {
-    /// Whatever the order in which the answers to our creates and the watch's events arrive, every pod is counted
-    /// exactly once as soon as its create was answered: a set can therefore never create too many.
+    /// For any interleaving of create responses and watch events, each pod is counted exactly once as soon as
+    /// its create has returned. A ReplicaSet therefore never creates too many pods.
     #[test]
-    fn creations_are_never_forgotten(delivered in proptest::collection::vec(0usize..8, 0..16)) {
+    fn created_pods_are_counted_once_in_any_event_order(delivered in proptest::collection::vec(0usize..8, 0..16)) {
         let informer = Informer::default();
         informer.replace(vec![], 0);
         let (mut answered, mut watched) = (0u64, 0u64);
         for step in delivered {
             if step % 2 == 0 || watched == answered {
                 answered += 1;
-                // Sometimes the watch is faster than the answer.
+                // Sometimes the watch event arrives before the create response.
                 if step == 4 {
                     while watched < answered {
                         watched += 1;
@@ -103,16 +103,16 @@ proptest! {
     }
 }
 
-/// Follows until the script is at its end.
-async fn followed(script: Vec<Answer>) -> Informer<Pod> {
-    followed_by(Informer::default(), script).await
+/// Runs an informer until it has consumed all scripted responses.
+async fn run_script(script: Vec<ScriptedResponse>) -> Informer<Pod> {
+    run_script_with(Informer::default(), script).await
 }
 
-async fn followed_by(informer: Informer<Pod>, script: Vec<Answer>) -> Informer<Pod> {
-    let (source, asked) = source(script.clone());
+async fn run_script_with(informer: Informer<Pod>, script: Vec<ScriptedResponse>) -> Informer<Pod> {
+    let (source, requests) = source(script.clone());
     let done = async {
         let deadline = Deadline::start();
-        while asked.lock().len() <= script.len() {
+        while requests.lock().len() <= script.len() {
             deadline.sleep(std::time::Duration::from_millis(1)).await;
         }
     };
@@ -128,14 +128,14 @@ fn unreadable(informer: &Informer<Pod>) -> Vec<String> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_cannot_be_read_stays_as_it_was_until_it_is_gone() {
-    let known = || {
+async fn undecodable_object_keeps_last_version_until_deleted() {
+    let initial_script = || {
         vec![
-            list("5", "", &[super::pod("a", "3"), odd("x", "4")]),
-            watch(&[("MODIFIED", odd("a", "6")), ("ADDED", super::pod("b", "7"))]),
+            list("5", "", &[super::pod("a", "3"), malformed_pod("x", "4")]),
+            watch(&[("MODIFIED", malformed_pod("a", "6")), ("ADDED", super::pod("b", "7"))]),
         ]
     };
-    let informer = followed(known()).await;
+    let informer = run_script(initial_script()).await;
     assert!(informer.is_synced());
     assert_eq!(
         (names(&informer), unreadable(&informer)),
@@ -143,25 +143,25 @@ async fn what_cannot_be_read_stays_as_it_was_until_it_is_gone() {
     );
     assert_eq!(informer.get(&key("a")).unwrap().metadata.resource_version.as_deref(), Some("3"));
 
-    let relisted = [watch(&[("ERROR", json!({"code": 410}))]), list("9", "", &[odd("a", "6")])];
-    let informer = followed(known().into_iter().chain(relisted).collect()).await;
+    let relisted = [watch(&[("ERROR", json!({"code": 410}))]), list("9", "", &[malformed_pod("a", "6")])];
+    let informer = run_script(initial_script().into_iter().chain(relisted).collect()).await;
     assert_eq!((names(&informer), unreadable(&informer)), (vec!["a".into()], vec!["ns/a".into()]));
 
-    let mut successor = odd("a", "8");
+    let mut successor = malformed_pod("a", "8");
     successor["metadata"]["uid"] = "another".into();
-    for end in [("DELETED", odd("a", "8")), ("MODIFIED", successor)] {
-        let informer = followed(known().into_iter().chain([watch(&[end])]).collect()).await;
+    for end in [("DELETED", malformed_pod("a", "8")), ("MODIFIED", successor)] {
+        let informer = run_script(initial_script().into_iter().chain([watch(&[end])]).collect()).await;
         assert_eq!(names(&informer), ["b"]);
     }
-    let healed = watch(&[("MODIFIED", super::pod("a", "8"))]);
-    let informer = followed(known().into_iter().chain([healed]).collect()).await;
+    let repaired = watch(&[("MODIFIED", super::pod("a", "8"))]);
+    let informer = run_script(initial_script().into_iter().chain([repaired]).collect()).await;
     assert_eq!(unreadable(&informer), ["ns/x"]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_cannot_be_read_is_told_of_all_the_same() {
-    let (informer, told) = (Informer::default(), Arc::new(Mutex::new(Vec::new())));
-    let log = told.clone();
+async fn undecodable_object_triggers_unreadable_handler() {
+    let (informer, notifications) = (Informer::default(), Arc::new(Mutex::new(Vec::new())));
+    let log = notifications.clone();
     informer.on_unreadable(move |object, is_gone| {
         log.lock().push(format!(
             "{}{}",
@@ -169,24 +169,32 @@ async fn what_cannot_be_read_is_told_of_all_the_same() {
             object.metadata.name.as_deref().unwrap()
         ));
     });
-    let watched = [("MODIFIED", odd("a", "6")), ("DELETED", odd("a", "7")), ("ERROR", json!({"code": 410}))];
-    let script = vec![list("5", "", &[odd("a", "3"), odd("b", "4")]), watch(&watched), list("9", "", &[])];
-    followed_by(informer, script).await;
-    assert_eq!(*told.lock(), ["?a", "?b", "?a", "-a", "-b"]);
+    let watched = [
+        ("MODIFIED", malformed_pod("a", "6")),
+        ("DELETED", malformed_pod("a", "7")),
+        ("ERROR", json!({"code": 410})),
+    ];
+    let script = vec![
+        list("5", "", &[malformed_pod("a", "3"), malformed_pod("b", "4")]),
+        watch(&watched),
+        list("9", "", &[]),
+    ];
+    run_script_with(informer, script).await;
+    assert_eq!(*notifications.lock(), ["?a", "?b", "?a", "-a", "-b"]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_object_that_our_own_write_has_healed_can_be_read() {
+async fn own_write_clears_undecodable_state() {
     let informer = Informer::default();
     informer.absorb(pod("a", "a", 7));
-    let watched = watch(&[("ADDED", odd("a", "6")), ("MODIFIED", super::pod("a", "7"))]);
-    let informer = followed_by(informer, vec![list("5", "", &[]), watched]).await;
+    let watched = watch(&[("ADDED", malformed_pod("a", "6")), ("MODIFIED", super::pod("a", "7"))]);
+    let informer = run_script_with(informer, vec![list("5", "", &[]), watched]).await;
     assert_eq!((names(&informer), unreadable(&informer)), (vec!["a".into()], vec![]));
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_asks_for_metadata_has_every_object() {
-    let mut bad = odd("a", "3");
+async fn metadata_informer_caches_malformed_objects() {
+    let mut bad = malformed_pod("a", "3");
     bad["metadata"]["labels"] = json!({"a": 1});
     let (source, _) = source(vec![list("5", "", &[bad])]);
     let informer = Informer::default();
@@ -198,7 +206,7 @@ async fn who_asks_for_metadata_has_every_object() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_kind_that_is_not_there_settles_the_cache_without_filling_it() {
+async fn unserved_kind_settles_informer_without_syncing() {
     let (source, _) = source(vec![failure(404), list("5", "", &[])]);
     let informer = Informer::<Pod>::default();
     tokio::select! {
@@ -209,7 +217,7 @@ async fn a_kind_that_is_not_there_settles_the_cache_without_filling_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn no_version_is_decoded_twice() {
+async fn informer_decodes_each_version_once() {
     static READ: parking_lot::Mutex<Vec<String>> = parking_lot::Mutex::new(Vec::new());
     fn read(text: &str) -> Result<Pod, crate::ReadError> {
         READ.lock().push(crate::Head::of(text).version.into());
@@ -228,19 +236,19 @@ async fn no_version_is_decoded_twice() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn pages_that_are_decoded_side_by_side_are_all_there_and_the_watch_begins_after_them() {
+async fn parallel_page_decoding_completes_before_watch_starts() {
     let page = |number: usize| {
         let pods = (0..20).map(|at| super::pod(&format!("{number}-{at}"), "3"));
-        let items: Vec<_> = pods.chain([odd(&format!("odd-{number}"), "2")]).collect();
+        let items: Vec<_> = pods.chain([malformed_pod(&format!("odd-{number}"), "2")]).collect();
         list("5", "more", &items)
     };
-    let given_up = [list("4", "more", &[super::pod("old", "1")]), failure(410)];
-    let (source, asked) =
-        source(given_up.into_iter().chain((0..9).map(page)).chain([list("5", "", &[])]).collect());
+    let aborted_list = [list("4", "more", &[super::pod("old", "1")]), failure(410)];
+    let (source, requests) =
+        source(aborted_list.into_iter().chain((0..9).map(page)).chain([list("5", "", &[])]).collect());
     let informer = Informer::<Pod>::default();
     let watches = async {
         let deadline = Deadline::start();
-        while !asked.lock().last().is_some_and(|uri| uri.contains("watch=true")) {
+        while !requests.lock().last().is_some_and(|uri| uri.contains("watch=true")) {
             deadline.sleep(std::time::Duration::from_millis(1)).await;
         }
     };
@@ -250,11 +258,11 @@ async fn pages_that_are_decoded_side_by_side_are_all_there_and_the_watch_begins_
     }
     assert_eq!((informer.list().len(), informer.get(&key("old"))), (180, None));
     assert_eq!(unreadable(&informer), Vec::from_iter((0..9).map(|number| format!("ns/odd-{number}"))));
-    assert!(asked.lock().last().unwrap().ends_with("resourceVersion=5"), "{asked:?}");
+    assert!(requests.lock().last().unwrap().ends_with("resourceVersion=5"), "{requests:?}");
 }
 
 #[tokio::test]
-async fn lists_are_decoded_where_the_source_says() {
+async fn list_is_decoded_on_configured_runtime() {
     fn named(text: &str) -> Result<Pod, crate::ReadError> {
         let mut pod: Pod = serde_json::from_str(text)?;
         pod.metadata.generate_name = std::thread::current().name().map(str::to_owned);

@@ -1,4 +1,4 @@
-//! What a source tells.
+//! Tests for the event stream of the list-and-watch loop.
 
 use std::time::Duration;
 
@@ -8,16 +8,16 @@ use tokio::time::Instant;
 use super::*;
 use crate::decode;
 
-/// The first things that are told about pods, and the requests that were made for them.
-async fn told(script: Vec<Answer>, number: usize) -> (Vec<String>, Vec<String>) {
-    let (source, asked) = source(script);
-    let told = source.events(decode::<Pod>).take(number).map(word).collect().await;
-    let asked = asked.lock().clone();
-    (told, asked)
+/// Returns the first `number` pod events for a scripted API server, and the request URIs.
+async fn collect_events(script: Vec<ScriptedResponse>, number: usize) -> (Vec<String>, Vec<String>) {
+    let (source, requests) = source(script);
+    let events = source.events(decode::<Pod>).take(number).map(describe_event).collect().await;
+    let requests = requests.lock().clone();
+    (events, requests)
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_watch_goes_on_from_the_last_version_until_that_is_too_old() {
+async fn watch_resumes_from_last_version_and_relists_on_410() {
     let script = vec![
         list("5", "more", &[pod("a", "3")]),
         list("5", "", &[pod("b", "4")]),
@@ -30,49 +30,49 @@ async fn a_watch_goes_on_from_the_last_version_until_that_is_too_old() {
         list("12", "", &[pod("c", "6")]),
         watch(&[("MODIFIED", pod("c", "13"))]),
     ];
-    let (told, asked) = told(script, 11).await;
+    let (events, requests) = collect_events(script, 11).await;
     let expected = ["begun", "+ns/a", "+ns/b", "listed 5", "+ns/c", "-ns/b", "passed 9"];
-    assert_eq!(told[..7], expected);
-    assert_eq!(told[7..], ["begun", "+ns/c", "listed 12", "+ns/c"]);
-    let versions: Vec<_> = asked.iter().filter_map(|uri| uri.split("resourceVersion=").nth(1)).collect();
-    assert_eq!(versions, ["5", "9", "12"], "{asked:?}");
-    assert!(asked[1].contains("continue=more"), "{asked:?}");
+    assert_eq!(events[..7], expected);
+    assert_eq!(events[7..], ["begun", "+ns/c", "listed 12", "+ns/c"]);
+    let versions: Vec<_> = requests.iter().filter_map(|uri| uri.split("resourceVersion=").nth(1)).collect();
+    assert_eq!(versions, ["5", "9", "12"], "{requests:?}");
+    assert!(requests[1].contains("continue=more"), "{requests:?}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_object_that_makes_no_sense_hides_no_other() {
+async fn undecodable_object_does_not_hide_other_objects() {
     let script = vec![
-        list("5", "", &[odd("x", "3"), pod("a", "4")]),
-        watch(&[("MODIFIED", odd("a", "6"))]),
+        list("5", "", &[malformed_pod("x", "3"), pod("a", "4")]),
+        watch(&[("MODIFIED", malformed_pod("a", "6"))]),
         watch(&[("ADDED", pod("b", "7"))]),
     ];
-    let (told, asked) = told(script, 6).await;
-    assert_eq!(told, ["begun", "?ns/x", "+ns/a", "listed 5", "?ns/a", "+ns/b"]);
-    assert!(asked[2].ends_with("resourceVersion=6"), "it does not come again: {asked:?}");
+    let (events, requests) = collect_events(script, 6).await;
+    assert_eq!(events, ["begun", "?ns/x", "+ns/a", "listed 5", "?ns/a", "+ns/b"]);
+    assert!(requests[2].ends_with("resourceVersion=6"), "it does not come again: {requests:?}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_kind_that_is_not_there_is_said_once_and_asked_for_again() {
+async fn unserved_kind_is_reported_once_and_retried() {
     let script = vec![failure(404), failure(404), list("1", "", &[]), failure(404), failure(404)];
-    let (told, _) = told(script, 5).await;
-    assert_eq!(told, ["begun", "absent", "listed 1", "begun", "absent"]);
+    let (events, _) = collect_events(script, 5).await;
+    assert_eq!(events, ["begun", "absent", "listed 1", "begun", "absent"]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_kind_of_an_unstable_version_may_be_forbidden() {
+async fn forbidden_alpha_or_beta_kind_counts_as_absent() {
     for (path, expected) in [
         ("/apis/g/v1alpha1/things", "absent"),
         ("/apis/g/v1beta1/things", "absent"),
         ("/apis/g/v1/things", "listed 1"),
     ] {
-        let (client, _) = serving(vec![failure(403), list("1", "", &[])]);
-        let told = Source::new(client, path, 1).events(decode::<Pod>).take(2).map(word);
-        assert_eq!(told.collect::<Vec<_>>().await, ["begun", expected], "{path}");
+        let (client, _) = scripted_client(vec![failure(403), list("1", "", &[])]);
+        let events = Source::new(client, path, 1).events(decode::<Pod>).take(2).map(describe_event);
+        assert_eq!(events.collect::<Vec<_>>().await, ["begun", expected], "{path}");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_list_whose_pages_take_too_long_comes_in_one_piece() {
+async fn expired_continue_token_falls_back_to_unpaginated_list() {
     let script = vec![
         list("5", "more", &[pod("a", "3")]),
         failure(410),
@@ -80,38 +80,38 @@ async fn a_list_whose_pages_take_too_long_comes_in_one_piece() {
         watch(&[("ERROR", json!({"code": 410}))]),
         list("12", "", &[]),
     ];
-    let (told, asked) = told(script, 7).await;
-    assert_eq!(told, ["begun", "+ns/a", "begun", "+ns/b", "listed 9", "begun", "listed 12"]);
-    let in_pages: Vec<_> = [0, 2, 4].map(|list: usize| asked[list].contains("limit=500")).into();
-    assert_eq!(in_pages, [true, false, true], "{asked:?}");
+    let (events, requests) = collect_events(script, 7).await;
+    assert_eq!(events, ["begun", "+ns/a", "begun", "+ns/b", "listed 9", "begun", "listed 12"]);
+    let paginated: Vec<_> = [0, 2, 4].map(|list: usize| requests[list].contains("limit=500")).into();
+    assert_eq!(paginated, [true, false, true], "{requests:?}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_token_that_is_not_taken_any_more_begins_the_list_anew() {
+async fn rejected_continue_token_restarts_list() {
     let script = vec![list("5", "more", &[pod("a", "3")]), failure(400), list("9", "", &[pod("b", "4")])];
-    let (told, asked) = told(script, 5).await;
-    assert_eq!(told, ["begun", "+ns/a", "begun", "+ns/b", "listed 9"]);
-    assert!(!asked[2].contains("continue"), "{asked:?}");
+    let (events, requests) = collect_events(script, 5).await;
+    assert_eq!(events, ["begun", "+ns/a", "begun", "+ns/b", "listed 9"]);
+    assert!(!requests[2].contains("continue"), "{requests:?}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_server_that_forgets_quickly_is_not_asked_for_lists_without_pause() {
+async fn repeated_410_relists_with_minimum_backoff() {
     let start = Instant::now();
-    let forgotten = watch(&[("ADDED", pod("a", "6")), ("ERROR", json!({"code": 410}))]);
-    let script = std::iter::repeat_n([list("5", "", &[]), forgotten], 10).flatten().collect();
-    assert_eq!(told(script, 30).await.0[27..], ["begun", "listed 5", "+ns/a"]);
+    let expired = watch(&[("ADDED", pod("a", "6")), ("ERROR", json!({"code": 410}))]);
+    let script = std::iter::repeat_n([list("5", "", &[]), expired], 10).flatten().collect();
+    assert_eq!(collect_events(script, 30).await.0[27..], ["begun", "listed 5", "+ns/a"]);
     assert!(start.elapsed() >= Duration::from_secs(9), "{:?}", start.elapsed());
 }
 
 #[tokio::test]
-async fn what_one_client_watches_does_not_end_together() {
+async fn watch_jitter_differs_between_sources_of_one_client() {
     let (pods, _) = source(vec![]);
-    let of_a_node = pods.clone().fields("spec.nodeName=n1");
-    assert_ne!(pods.random().u64(..), of_a_node.random().u64(..));
+    let node_pods = pods.clone().fields("spec.nodeName=n1");
+    assert_ne!(pods.random().u64(..), node_pods.random().u64(..));
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_page_that_fails_is_asked_for_again() {
+async fn failed_list_page_is_retried() {
     let script = vec![
         failure(403),
         list("5", "more", &[pod("a", "3")]),
@@ -121,28 +121,28 @@ async fn a_page_that_fails_is_asked_for_again() {
         failure(400),
         list("7", "", &[]),
     ];
-    let (told, asked) = told(script, 5).await;
-    assert_eq!(told, ["begun", "+ns/a", "listed 5", "begun", "listed 7"]);
-    assert_eq!(asked[2], asked[3]);
+    let (events, requests) = collect_events(script, 5).await;
+    assert_eq!(events, ["begun", "+ns/a", "listed 5", "begun", "listed 7"]);
+    assert_eq!(requests[2], requests[3]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn failures_are_retried_ever_more_rarely() {
+async fn list_failures_back_off_exponentially() {
     let start = Instant::now();
     let mut script = vec![failure(500); 12];
     script.push(list("1", "", &[]));
-    told(script, 2).await;
-    // 50 ms doubled nine times is 25.6 s, and the rest is 30 s each; at most twice as long with what spreads them.
+    collect_events(script, 2).await;
+    // 50 ms doubled nine times is 25.6 s, and later delays are 30 s each. Jitter at most doubles the total.
     let waited = start.elapsed();
     assert!(waited > Duration::from_secs(100) && waited < Duration::from_secs(250), "{waited:?}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_connection_that_died_is_noticed() {
-    let (source, asked) = source(vec![list("5", "", &[])]);
+async fn dead_watch_connection_times_out_and_reconnects() {
+    let (source, requests) = source(vec![list("5", "", &[])]);
     let mut events = source.events(decode::<Pod>);
     events.next().await;
     events.next().await;
     let _ = tokio::time::timeout(Duration::from_secs(700), events.next()).await;
-    assert_eq!(asked.lock().len(), 4, "three watches in 700 s: {:?}", asked.lock());
+    assert_eq!(requests.lock().len(), 4, "three watches in 700 s: {:?}", requests.lock());
 }

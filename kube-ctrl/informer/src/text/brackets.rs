@@ -1,35 +1,37 @@
-//! Finds the bracket that closes another one, in blocks with a bit for each byte: a branch for each byte is what makes parsers slow.
+//! Finds the matching bracket in JSON using one bitmask per 64-byte block, which avoids the per-byte branches
+//! that slow parsers down.
 
-const BLOCK: usize = 64;
+const BLOCK_SIZE: usize = 64;
 
-/// What earlier blocks mean for the next one.
+/// The scanner state that carries over from one block to the next.
 #[derive(Default)]
-struct Carry {
+struct BlockCarry {
     depth: u32,
-    /// All bits if a string goes on.
+    /// All ones if the previous block ended inside a string.
     quoted: u64,
-    /// The lowest bit if the first byte follows a backslash.
+    /// The lowest bit is set if the block's first byte is escaped by a backslash.
     escaped: u64,
 }
 
-/// The length of the list or object that a text begins with; none if it does not end.
+/// Returns the length of the JSON array or object at the start of `text`, or `None` if it is unterminated.
 pub(super) fn length(text: &[u8]) -> Option<usize> {
-    let ((blocks, rest), mut carry) = (text.as_chunks::<BLOCK>(), Carry::default());
-    let within = blocks.iter().enumerate().find_map(|(at, block)| Some(at * BLOCK + carry.end(block)?));
+    let ((blocks, rest), mut carry) = (text.as_chunks::<BLOCK_SIZE>(), BlockCarry::default());
+    let within =
+        blocks.iter().enumerate().find_map(|(at, block)| Some(at * BLOCK_SIZE + carry.find_end(block)?));
     within.or_else(|| {
-        let mut last = [b' '; BLOCK];
+        let mut last = [b' '; BLOCK_SIZE];
         last[..rest.len()].copy_from_slice(rest);
-        Some(blocks.len() * BLOCK + carry.end(&last)?)
+        Some(blocks.len() * BLOCK_SIZE + carry.find_end(&last)?)
     })
 }
 
-impl Carry {
-    /// How much of a block there is up to the end, if that is in it.
-    fn end(&mut self, block: &[u8; BLOCK]) -> Option<usize> {
-        let outside = !self.strings(block);
-        // Square and curly brackets differ in this bit alone.
-        let opening = bits(block, |byte| byte | 0x20 == b'{') & outside;
-        let mut brackets = opening | (bits(block, |byte| byte | 0x20 == b'}') & outside);
+impl BlockCarry {
+    /// Scans a block, and returns the offset just past the matching bracket if the block contains it.
+    fn find_end(&mut self, block: &[u8; BLOCK_SIZE]) -> Option<usize> {
+        let outside = !self.string_mask(block);
+        // Square and curly brackets differ only in bit `0x20`.
+        let opening = bitmask(block, |byte| byte | 0x20 == b'{') & outside;
+        let mut brackets = opening | (bitmask(block, |byte| byte | 0x20 == b'}') & outside);
         while brackets != 0 {
             let at = brackets.trailing_zeros();
             self.depth = (self.depth + 2 * u32::from((opening >> at) & 1 == 1)).saturating_sub(1);
@@ -41,29 +43,29 @@ impl Carry {
         None
     }
 
-    /// The bytes that are in strings: those after an odd number of quotes.
-    fn strings(&mut self, block: &[u8; BLOCK]) -> u64 {
+    /// Returns the mask of the bytes inside strings, which follow an odd number of unescaped quotes.
+    fn string_mask(&mut self, block: &[u8; BLOCK_SIZE]) -> u64 {
         let mut escaped = std::mem::take(&mut self.escaped);
-        let mut backslashes = bits(block, |byte| byte == b'\\') & !escaped;
+        let mut backslashes = bitmask(block, |byte| byte == b'\\') & !escaped;
         while backslashes != 0 {
             let first = 1 << backslashes.trailing_zeros();
             (escaped, self.escaped) = (escaped | (first << 1), first >> 63);
             backslashes &= !(first | (first << 1));
         }
-        let quotes = bits(block, |byte| byte == b'"') & !escaped;
+        let quotes = bitmask(block, |byte| byte == b'"') & !escaped;
         let inside = [1, 2, 4, 8, 16, 32].iter().fold(quotes, |odd, by| odd ^ (odd << by)) ^ self.quoted;
         self.quoted = (inside >> 63).wrapping_neg();
         inside
     }
 }
 
-/// A bit for each byte that is so. Compilers make vector instructions of the first loop as long as they cannot mix it with the second, where
-/// a product moves eight of its results into a byte.
+/// Returns the mask of the bytes that satisfy `predicate`. The first loop vectorizes only if the compiler
+/// cannot fuse it with the second, where a multiplication packs eight flags into a byte.
 #[inline(always)]
-fn bits(block: &[u8; BLOCK], is: impl Fn(u8) -> bool) -> u64 {
+fn bitmask(block: &[u8; BLOCK_SIZE], predicate: impl Fn(u8) -> bool) -> u64 {
     let (mut flags, mut all) = (*block, 0);
     for flag in &mut flags {
-        *flag = u8::from(is(*flag));
+        *flag = u8::from(predicate(*flag));
     }
     for eight in std::hint::black_box(&flags).as_chunks().0 {
         all = (all >> 8) | (u64::from_le_bytes(*eight).wrapping_mul(0x0102_0408_1020_4080) & (0xff << 56));

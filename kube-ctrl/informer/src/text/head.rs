@@ -1,21 +1,21 @@
-//! Which version of which object a text is.
+//! Extracts an object's identity and resourceVersion from raw JSON.
 
 use std::borrow::Cow;
 
-use super::Scan;
+use super::JsonScanner;
 use crate::Key;
 
 /// The identity and resource version in an object's JSON. Fields that are missing or not strings are empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Head<'a> {
-    /// `metadata.namespace`.
+    /// The object's `metadata.namespace`.
     pub namespace: Cow<'a, str>,
-    /// `metadata.name`.
+    /// The object's `metadata.name`.
     pub name: Cow<'a, str>,
-    /// `metadata.uid`.
+    /// The object's `metadata.uid`.
     pub uid: Cow<'a, str>,
-    /// `metadata.resourceVersion`.
+    /// The object's `metadata.resourceVersion`.
     pub version: Cow<'a, str>,
 }
 
@@ -23,31 +23,31 @@ impl<'a> Head<'a> {
     /// Extracts the fields from an object's JSON, scanning no further than necessary.
     pub fn of(text: &'a str) -> Self {
         let mut head = Self::default();
-        Scan::new(text).members(|scan, name| match name {
-            "metadata" => scan.members(|scan, name| head.take(scan, name)).and(None),
-            _ => scan.place().map(drop),
+        JsonScanner::new(text).members(|scan, name| match name {
+            "metadata" => scan.members(|scan, name| head.read_field(scan, name)).and(None),
+            _ => scan.skip_value().map(drop),
         });
         head
     }
 
-    /// Its namespace and name.
+    /// Returns the object's namespace and name.
     pub fn key(&self) -> Key {
         Key::new(&*self.namespace, &*self.name)
     }
 
-    /// Passes a field of the metadata; answers nothing once all is known.
-    fn take(&mut self, scan: &mut Scan<'a>, name: &str) -> Option<()> {
+    /// Consumes one metadata field. Returns `None` to stop the scan once all four fields are found.
+    fn read_field(&mut self, scan: &mut JsonScanner<'a>, name: &str) -> Option<()> {
         let field = match name {
             "namespace" => &mut self.namespace,
             "name" => &mut self.name,
             "uid" => &mut self.uid,
             "resourceVersion" => &mut self.version,
-            _ => return scan.place().map(drop),
+            _ => return scan.skip_value().map(drop),
         };
         *field = scan.string().unwrap_or_default();
         [&self.namespace, &self.name, &self.uid, &self.version]
             .iter()
-            .any(|known| known.is_empty())
+            .any(|value| value.is_empty())
             .then_some(())
     }
 }

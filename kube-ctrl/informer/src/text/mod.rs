@@ -1,12 +1,12 @@
-//! What can be had of an object's JSON without decoding it, which costs ten times as much.
+//! Inspects and filters an object's raw JSON without decoding it, which would cost ten times as much.
 
 mod brackets;
 mod head;
+mod projection;
 mod scan;
-mod sieve;
 #[cfg(test)]
 mod tests;
 
 pub use head::Head;
-pub(crate) use scan::Scan;
-pub use sieve::Sieve;
+pub use projection::JsonProjection;
+pub(crate) use scan::JsonScanner;

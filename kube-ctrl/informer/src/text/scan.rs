@@ -1,22 +1,22 @@
-//! A walk through JSON that says where values are, and not whether they make sense.
+//! A JSON scanner that locates values without validating them.
 
 use std::borrow::Cow;
 use std::ops::Range;
 
 use super::brackets;
 
-/// A place in a text. Every method answers nothing where the text is not what it expects.
-pub(crate) struct Scan<'a> {
+/// A cursor in JSON text. Every method returns `None` on unexpected input.
+pub(crate) struct JsonScanner<'a> {
     text: &'a str,
     at: usize,
 }
 
-impl<'a> Scan<'a> {
+impl<'a> JsonScanner<'a> {
     pub(crate) fn new(text: &'a str) -> Self {
         Self { text, at: 0 }
     }
 
-    /// The first byte of what comes next.
+    /// Skips whitespace and returns the next byte without consuming it.
     #[inline]
     pub(crate) fn peek(&mut self) -> Option<u8> {
         loop {
@@ -28,22 +28,22 @@ impl<'a> Scan<'a> {
         }
     }
 
-    /// Goes through an object. `each` gets each name as it is written, and has to pass its value.
+    /// Iterates over an object's members. `each` receives each name without unescaping, and must consume the value.
     pub(crate) fn members(&mut self, mut each: impl FnMut(&mut Self, &'a str) -> Option<()>) -> Option<()> {
-        self.between(*b"{}", |scan| {
+        self.delimited(*b"{}", |scan| {
             let name = unquoted(scan.value()?)?;
-            scan.pass(b':')?;
+            scan.consume(b':')?;
             each(scan, name)
         })
     }
 
-    /// Goes through a list. `each` has to pass each value.
+    /// Iterates over an array's items. `each` must consume each value.
     pub(crate) fn items(&mut self, each: impl FnMut(&mut Self) -> Option<()>) -> Option<()> {
-        self.between(*b"[]", each)
+        self.delimited(*b"[]", each)
     }
 
-    /// Passes a value, and says where it is.
-    pub(crate) fn place(&mut self) -> Option<Range<usize>> {
+    /// Skips a value and returns its byte range.
+    pub(crate) fn skip_value(&mut self) -> Option<Range<usize>> {
         let (first, begin) = (self.peek()?, self.at);
         let rest = self.text.as_bytes().get(begin..)?;
         self.at += match first {
@@ -54,13 +54,13 @@ impl<'a> Scan<'a> {
         (self.at > begin).then_some(begin..self.at)
     }
 
-    /// Passes a value, and answers its text.
+    /// Consumes a value and returns its raw JSON.
     #[inline]
     pub(crate) fn value(&mut self) -> Option<&'a str> {
-        self.text.get(self.place()?)
+        self.text.get(self.skip_value()?)
     }
 
-    /// Passes a string, and answers what it says.
+    /// Consumes a string and returns its unescaped content.
     pub(crate) fn string(&mut self) -> Option<Cow<'a, str>> {
         match self.value()? {
             escaped if escaped.contains('\\') => serde_json::from_str(escaped).ok(),
@@ -68,22 +68,22 @@ impl<'a> Scan<'a> {
         }
     }
 
-    fn between(
+    fn delimited(
         &mut self,
         [open, close]: [u8; 2],
         mut each: impl FnMut(&mut Self) -> Option<()>,
     ) -> Option<()> {
-        self.pass(open)?;
-        let mut goes_on = self.peek()? != close;
-        while goes_on {
+        self.consume(open)?;
+        let mut has_more = self.peek()? != close;
+        while has_more {
             each(self)?;
-            goes_on = self.pass(b',').is_some();
+            has_more = self.consume(b',').is_some();
         }
-        self.pass(close)
+        self.consume(close)
     }
 
     #[inline]
-    fn pass(&mut self, byte: u8) -> Option<()> {
+    fn consume(&mut self, byte: u8) -> Option<()> {
         (self.peek()? == byte).then(|| self.at += 1)
     }
 }
@@ -93,11 +93,11 @@ fn unquoted(text: &str) -> Option<&str> {
     matches!(text.as_bytes(), [b'"', .., b'"']).then(|| &text[1..text.len() - 1])
 }
 
-/// The length of the string that a text begins with, with its quotes.
+/// Returns the length of the JSON string at the start of `text`, including its quotes.
 fn string_length(text: &[u8]) -> Option<usize> {
     let mut at = 1;
     loop {
-        at += text.get(at..)?.first_chunk().map_or(0, plain);
+        at += text.get(at..)?.first_chunk().map_or(0, plain_prefix_len);
         match text.get(at)? {
             b'"' => return Some(at + 1),
             b'\\' => at += 2,
@@ -106,12 +106,12 @@ fn string_length(text: &[u8]) -> Option<usize> {
     }
 }
 
-/// How many of these bytes come before a quote or a backslash.
-fn plain(bytes: &[u8; 16]) -> usize {
+/// Returns the number of bytes before the first quote or backslash.
+fn plain_prefix_len(bytes: &[u8; 16]) -> usize {
     const ONES: u128 = u128::MAX / 0xff;
     let equal = |byte: u8| {
         let rest = u128::from_le_bytes(*bytes) ^ (ONES * u128::from(byte));
-        // Only a byte that is zero gains its highest bit by losing one.
+        // Subtracting one sets a previously clear high bit only in a zero byte.
         rest.wrapping_sub(ONES) & !rest & (ONES << 7)
     };
     (equal(b'"') | equal(b'\\')).trailing_zeros() as usize / 8

@@ -1,14 +1,14 @@
-//! Names and addresses that no node may serve under.
+//! DNS names and IP addresses that are never auto-approved in a kubelet serving certificate.
 
 use std::net::IpAddr;
 
 use ipnet::IpNet;
 
-/// DNS names, wildcards such as `*.example.test`, IP addresses and CIDRs.
+/// Reserved DNS names, wildcards such as `*.example.test`, IP addresses and CIDRs.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Reserved(pub(super) Vec<String>);
+pub(super) struct ReservedNames(pub(super) Vec<String>);
 
-impl Reserved {
+impl ReservedNames {
     pub(super) fn has_name(&self, name: &str) -> bool {
         let name = name.trim_end_matches('.');
         let wildcard = name.split_once('.').map(|(_, parent)| format!("*.{parent}"));
@@ -19,7 +19,7 @@ impl Reserved {
     }
 
     pub(super) fn has_ip(&self, ip: IpAddr) -> bool {
-        let range = |entry: &String| entry.parse().ok().or_else(|| super::read(entry).map(IpNet::from));
+        let range = |entry: &String| entry.parse().ok().or_else(|| super::parse_ip(entry).map(IpNet::from));
         self.0.iter().filter_map(range).any(|range| range.contains(&ip))
     }
 }

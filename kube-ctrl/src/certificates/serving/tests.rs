@@ -5,7 +5,7 @@ use serde_json::from_value;
 
 const USAGES: [&str; 2] = ["digital signature", "server auth"];
 
-/// A request of the node `two` for a certificate with these names and addresses.
+/// Builds a serving CSR from the node `two` with these SANs.
 fn csr(common_name: &str, names: &[&str]) -> Csr {
     let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
     let mut params = CertificateParams::new(names).unwrap();
@@ -19,28 +19,29 @@ fn csr(common_name: &str, names: &[&str]) -> Csr {
     from_value(json!({"metadata": {"name": "r"}, "spec": spec})).unwrap()
 }
 
-/// A node with addresses, each an IP of the machine or written as `TYPE=ADDRESS`.
-fn node(name: &str, made: &str, addresses: &[&str]) -> Arc<Node> {
+/// Builds a Node. Each address is either an `InternalIP` or written as `TYPE=ADDRESS`.
+fn node(name: &str, created: &str, addresses: &[&str]) -> Arc<Node> {
     let typed = |text: &&str| {
         let (type_, address) = text.split_once('=').unwrap_or(("InternalIP", text));
         json!({"type": type_, "address": address})
     };
     let addresses: Vec<_> = addresses.iter().map(typed).collect();
-    let metadata = json!({"name": name, "creationTimestamp": made});
+    let metadata = json!({"name": name, "creationTimestamp": created});
     Arc::new(from_value(json!({"metadata": metadata, "status": {"addresses": addresses}})).unwrap())
 }
 
-/// Compares why a request of `node` waits for a person.
+/// Asserts the reason why a CSR from `node` needs manual approval, or that there is none.
 #[track_caller]
 fn check(
     (common_name, names): (&str, &[&str]),
     node: &Node,
-    holders: Holders<'_>,
+    owners: AddressOwners<'_>,
     servers: &[&str],
     expected: Option<&str>,
 ) {
-    let servers = servers.iter().filter_map(|ip| read(ip)).collect();
-    let found = refusal(&csr(common_name, names), node, holders, &servers, &Reserved::default());
+    let servers = servers.iter().filter_map(|ip| parse_ip(ip)).collect();
+    let found =
+        manual_approval_reason(&csr(common_name, names), node, owners, &servers, &ReservedNames::default());
     let is_expected = match (&found, expected) {
         (Some(found), Some(expected)) => found.contains(expected),
         (found, expected) => found.is_none() && expected.is_none(),
@@ -49,13 +50,13 @@ fn check(
 }
 
 #[test]
-fn security_32_a_node_serves_as_itself_only() {
-    // The second node says that it has the address of another one, and loopback.
+fn security_serving_csr_is_limited_to_own_addresses() {
+    // Node `two` also reports another node's IP and the loopback address.
     let two = node("two", "2026-01-02T00:00:00Z", &["192.0.2.2", "192.0.2.3", "127.0.0.1"]);
     let nodes = [two.clone(), node("three", "2026-01-01T00:00:00Z", &["192.0.2.3"])];
-    let holders = Holders { nodes: &nodes, services: &[] };
+    let owners = AddressOwners { nodes: &nodes, services: &[] };
     let check = |common_name: &str, names: &[&str], expected: Option<&str>| {
-        check((common_name, names), &two, holders, &["10.96.0.1", "192.0.2.1"], expected);
+        check((common_name, names), &two, owners, &["10.96.0.1", "192.0.2.1"], expected);
     };
     check("system:node:two", &["two", "192.0.2.2"], None);
     check("system:node:two", &["192.0.2.2"], None);
@@ -70,20 +71,20 @@ fn security_32_a_node_serves_as_itself_only() {
 }
 
 #[test]
-fn security_32_a_node_serves_as_no_load_balancer() {
+fn security_serving_csr_rejects_load_balancer_addresses() {
     let balancer = json!({"ingress": [{"ip": "203.0.113.7"}, {"hostname": "two.balancers.example"}]});
     let service = json!({"metadata": {"name": "web", "namespace": "shop"}, "spec": {"type": "LoadBalancer"}, "status": {"loadBalancer": balancer}});
     let services = [Arc::new(from_value(service).unwrap())];
-    let said = [
+    let addresses = [
         "192.0.2.2",
         "ExternalIP=203.0.113.7",
         "ExternalIP=203.0.113.8",
         "ExternalDNS=two.balancers.example",
     ];
-    let two = node("two", "2026-01-02T00:00:00Z", &said);
-    let check = |asked: &str, expected: Option<&str>| {
-        let holders = Holders { nodes: &[], services: &services };
-        check(("system:node:two", &["two", asked]), &two, holders, &[], expected);
+    let two = node("two", "2026-01-02T00:00:00Z", &addresses);
+    let check = |requested: &str, expected: Option<&str>| {
+        let owners = AddressOwners { nodes: &[], services: &services };
+        check(("system:node:two", &["two", requested]), &two, owners, &[], expected);
     };
     check("203.0.113.8", None);
     check("203.0.113.7", Some("203.0.113.7 is the load balancer address of Service shop/web"));
@@ -92,8 +93,8 @@ fn security_32_a_node_serves_as_no_load_balancer() {
 }
 
 #[test]
-fn names_count_as_far_as_they_continue_the_nodes_own() {
-    let said = [
+fn serving_csr_dns_names_must_extend_node_name() {
+    let addresses = [
         "Hostname=two.example",
         "InternalDNS=api.example",
         "InternalDNS=two.shop.svc.cluster.local",
@@ -101,11 +102,11 @@ fn names_count_as_far_as_they_continue_the_nodes_own() {
         "Hostname=192.0.2.9",
         "VirtualIP=192.0.2.8",
     ];
-    let two = node("two", "2026-01-02T00:00:00Z", &said);
+    let two = node("two", "2026-01-02T00:00:00Z", &addresses);
     let nodes = [two.clone(), node("two.a.example", "2026-01-03T00:00:00Z", &["Hostname=two"])];
-    let check = |asked: &str, expected: Option<&str>| {
-        let holders = Holders { nodes: &nodes, services: &[] };
-        check(("system:node:two", &["two", asked]), &two, holders, &[], expected);
+    let check = |requested: &str, expected: Option<&str>| {
+        let owners = AddressOwners { nodes: &nodes, services: &[] };
+        check(("system:node:two", &["two", requested]), &two, owners, &[], expected);
     };
     check("two.example", None);
     check("192.0.2.9", None);
@@ -117,14 +118,14 @@ fn names_count_as_far_as_they_continue_the_nodes_own() {
 }
 
 #[test]
-fn security_32_nobody_passes_for_the_api_server() {
+fn security_serving_csr_cannot_impersonate_api_server() {
     for address in ["192.0.2.2", "::ffff:192.0.2.2"] {
         let two = node("two", "2026-01-02T00:00:00Z", &[address]);
-        let holders = Holders { nodes: &[], services: &[] };
+        let owners = AddressOwners { nodes: &[], services: &[] };
         check(
             ("system:node:two", &["two"]),
             &two,
-            holders,
+            owners,
             &["192.0.2.2"],
             Some("the API server is at 192.0.2.2"),
         );
@@ -132,13 +133,18 @@ fn security_32_nobody_passes_for_the_api_server() {
     let mut other = csr("system:node:kubernetes", &["kubernetes"]);
     other.spec.username = Some("system:node:kubernetes".into());
     let node = node("kubernetes", "2026-01-02T00:00:00Z", &["192.0.2.9"]);
-    let found =
-        refusal(&other, &node, Holders { nodes: &[], services: &[] }, &BTreeSet::new(), &Reserved::default());
+    let found = manual_approval_reason(
+        &other,
+        &node,
+        AddressOwners { nodes: &[], services: &[] },
+        &BTreeSet::new(),
+        &ReservedNames::default(),
+    );
     assert!(found.is_some_and(|why| why.contains("own name")));
 }
 
 #[test]
-fn serving_certificate_for_a_reserved_name_needs_manual_approval() {
+fn serving_csr_for_reserved_name_needs_manual_approval() {
     let addresses = [
         "192.0.2.2",
         "192.0.2.101",
@@ -149,12 +155,19 @@ fn serving_certificate_for_a_reserved_name_needs_manual_approval() {
     ];
     let two = node("two", "2026-01-02T00:00:00Z", &addresses);
     let reserved =
-        Reserved(["192.0.2.101", "10.96.0.0/12", "TWO.api.test", "*.lb.test"].map(String::from).into());
-    let is_approved = |asked: &&str| {
-        let request = csr("system:node:two", &["two", asked]);
-        refusal(&request, &two, Holders { nodes: &[], services: &[] }, &BTreeSet::new(), &reserved).is_none()
+        ReservedNames(["192.0.2.101", "10.96.0.0/12", "TWO.api.test", "*.lb.test"].map(String::from).into());
+    let is_approved = |requested: &&str| {
+        let request = csr("system:node:two", &["two", requested]);
+        manual_approval_reason(
+            &request,
+            &two,
+            AddressOwners { nodes: &[], services: &[] },
+            &BTreeSet::new(),
+            &reserved,
+        )
+        .is_none()
     };
-    let asked = [
+    let requested = [
         "192.0.2.2",
         "192.0.2.101",
         "::ffff:192.0.2.101",
@@ -163,13 +176,13 @@ fn serving_certificate_for_a_reserved_name_needs_manual_approval() {
         "two.lb.test",
         "two.lan",
     ];
-    assert_eq!(Vec::from_iter(asked.into_iter().filter(is_approved)), ["192.0.2.2", "two.lan"]);
+    assert_eq!(Vec::from_iter(requested.into_iter().filter(is_approved)), ["192.0.2.2", "two.lan"]);
 }
 
 #[test]
-fn only_nodes_are_answered() {
+fn serving_csr_requester_must_be_in_nodes_group() {
     let mut request = csr("system:node:two", &["two"]);
-    assert_eq!(requester(&request), Some("two"));
+    assert_eq!(requesting_node(&request), Some("two"));
     request.spec.groups = Some(vec!["system:authenticated".into()]);
-    assert_eq!(requester(&request), None);
+    assert_eq!(requesting_node(&request), None);
 }

@@ -1,4 +1,4 @@
-//! Load balancers of services.
+//! Provisions cloud load balancers for Services of type `LoadBalancer`.
 
 mod plan;
 
@@ -12,16 +12,16 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-pub(super) use plan::steps;
+pub(super) use plan::plan_service;
 
-/// Keeps a service until its load balancer is gone.
+/// The finalizer that keeps a Service until its load balancer is deleted.
 pub(super) const FINALIZER: &str = "service.kubernetes.io/load-balancer-cleanup";
-/// On a node: load balancers lead elsewhere.
-const EXCLUDED: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
-/// On a node that an autoscaler will take away.
-const LEAVING: &str = "ToBeDeletedByClusterAutoscaler";
-/// The first retry after a failure of the cloud, and the last: each comes after twice as long.
-const RETRY: [Duration; 2] = [Duration::from_secs(5), Duration::from_secs(300)];
+/// The node label that excludes a node from load balancer backends.
+const EXCLUDE_LABEL: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
+/// The taint on a node that the cluster autoscaler is about to delete.
+const TO_BE_DELETED_TAINT: &str = "ToBeDeletedByClusterAutoscaler";
+/// The initial and maximum delay of the exponential backoff after a cloud provider error.
+const RETRY_DELAY_BOUNDS: [Duration; 2] = [Duration::from_secs(5), Duration::from_secs(300)];
 
 /// The controller `service-lb-controller`: provisions a cloud load balancer for each Service of type `LoadBalancer`
 /// that has no `loadBalancerClass`.
@@ -30,19 +30,19 @@ pub struct ServiceController {
     services: Informer<Service>,
     nodes: Informer<Node>,
     cloud: Arc<dyn CloudProvider>,
-    memory: Mutex<HashMap<Key, Known>>,
+    cache: Mutex<HashMap<Key, CachedLoadBalancer>>,
 }
 
-/// What a load balancer was last made from, and how often that has failed since.
+/// The last successfully applied inputs of a load balancer, and the number of failures since then.
 #[derive(Debug, Default)]
-struct Known {
-    made: Option<Wanted>,
+struct CachedLoadBalancer {
+    applied: Option<LoadBalancerInputs>,
     failures: u32,
 }
 
-/// All that a load balancer depends on.
+/// The inputs that determine a load balancer's configuration.
 #[derive(Clone, Debug, PartialEq)]
-struct Wanted {
+struct LoadBalancerInputs {
     uid: Option<String>,
     spec: Option<ServiceSpec>,
     annotations: Option<BTreeMap<String, String>>,
@@ -57,7 +57,7 @@ pub enum View {
     Unprotected(Arc<Service>),
     /// The cloud provider was asked to ensure the load balancer.
     Balanced {
-        /// The service.
+        /// The Service that owns the load balancer.
         service: Arc<Service>,
         /// The load balancer's status, or the provider's error.
         answer: std::result::Result<LoadBalancerStatus, CloudError>,
@@ -70,7 +70,7 @@ pub enum View {
     },
     /// The cloud provider was asked to delete the load balancer.
     Removed {
-        /// The service.
+        /// The Service whose load balancer is being deleted.
         service: Arc<Service>,
         /// The result of the deletion.
         answer: std::result::Result<(), CloudError>,
@@ -79,7 +79,7 @@ pub enum View {
     },
 }
 
-fn wants(service: &Service) -> bool {
+fn wants_load_balancer(service: &Service) -> bool {
     let spec = service.spec.as_ref();
     service.metadata.deletion_timestamp.is_none()
         && spec.is_some_and(|spec| {
@@ -87,58 +87,62 @@ fn wants(service: &Service) -> bool {
         })
 }
 
-fn is_protected(service: &Service) -> bool {
+fn has_finalizer(service: &Service) -> bool {
     service.metadata.finalizers.iter().flatten().any(|name| name == FINALIZER)
 }
 
-/// Whether load balancers lead to a node. One that is not ready stays: they see themselves who answers.
-fn is_target(node: &Node) -> bool {
+/// Whether a node is a load balancer backend. Nodes that are not ready stay included, since load balancers do
+/// their own health checks.
+fn is_backend_node(node: &Node) -> bool {
     let labels = node.metadata.labels.as_ref();
-    let excluded = labels.is_some_and(|labels| labels.contains_key(EXCLUDED));
-    let leaving = crate::nodelifecycle::taints(node).iter().any(|taint| taint.key == LEAVING);
-    !excluded && !leaving && node.metadata.deletion_timestamp.is_none()
+    let excluded = labels.is_some_and(|labels| labels.contains_key(EXCLUDE_LABEL));
+    let is_to_be_deleted =
+        crate::nodelifecycle::taints(node).iter().any(|taint| taint.key == TO_BE_DELETED_TAINT);
+    !excluded && !is_to_be_deleted && node.metadata.deletion_timestamp.is_none()
 }
 
 impl ServiceController {
-    /// A controller for the load balancers of a cloud.
+    /// Creates the controller for a cloud provider's load balancers.
     pub fn new(informers: &Arc<Informers>, cloud: Arc<dyn CloudProvider>) -> Self {
-        Self { services: informers.get(), nodes: informers.get(), cloud, memory: Mutex::default() }
+        Self { services: informers.get(), nodes: informers.get(), cloud, cache: Mutex::default() }
     }
 
-    /// Takes note of an answer of the cloud; when to ask again after a failure.
-    fn remember<T>(
+    /// Records the result of a cloud provider call, and returns the retry delay to use if it failed.
+    fn record_result<T>(
         &self,
         key: &Key,
-        wanted: Option<Wanted>,
-        answer: &std::result::Result<T, CloudError>,
+        desired: Option<LoadBalancerInputs>,
+        result: &std::result::Result<T, CloudError>,
     ) -> Duration {
-        let mut memory = self.memory.lock();
-        let known = memory.entry(key.clone()).or_default();
-        match answer {
+        let mut cache = self.cache.lock();
+        let cached = cache.entry(key.clone()).or_default();
+        match result {
             Err(CloudError::NotYet(_, after)) => return *after,
-            Err(CloudError::Failed(_)) => known.failures += 1,
-            _ => *known = Known { made: wanted, failures: 0 },
+            Err(CloudError::Failed(_)) => cached.failures += 1,
+            _ => *cached = CachedLoadBalancer { applied: desired, failures: 0 },
         }
-        let [first, last] = RETRY;
-        first.saturating_mul(1 << known.failures.saturating_sub(1).min(10)).min(last)
+        let [first, last] = RETRY_DELAY_BOUNDS;
+        first.saturating_mul(1 << cached.failures.saturating_sub(1).min(10)).min(last)
     }
 
-    async fn balance(&self, key: &Key, service: Arc<Service>) -> Option<View> {
-        let nodes: Vec<Arc<Node>> = self.nodes.list().into_iter().filter(|node| is_target(node)).collect();
-        let wanted = Wanted {
+    async fn ensure_load_balancer(&self, key: &Key, service: Arc<Service>) -> Option<View> {
+        let nodes: Vec<Arc<Node>> =
+            self.nodes.list().into_iter().filter(|node| is_backend_node(node)).collect();
+        let desired = LoadBalancerInputs {
             uid: service.metadata.uid.clone(),
             spec: service.spec.clone(),
             annotations: service.metadata.annotations.clone(),
             nodes: nodes.iter().filter_map(|node| node.metadata.name.clone()).collect(),
         };
-        let made = self.memory.lock().get(key).and_then(|known| known.made.clone());
-        if made.as_ref() == Some(&wanted) {
+        let applied = self.cache.lock().get(key).and_then(|cached| cached.applied.clone());
+        if applied.as_ref() == Some(&desired) {
             return None;
         }
-        let is_update = made.is_some_and(|made| Wanted { nodes: wanted.nodes.clone(), ..made } == wanted);
-        let answer = self.cloud.load_balancers()?.ensure(&service, &nodes).await;
-        let retry = self.remember(key, Some(wanted), &answer);
-        Some(View::Balanced { service, answer, has_nodes: !nodes.is_empty(), is_update, retry })
+        let is_update = applied
+            .is_some_and(|applied| LoadBalancerInputs { nodes: desired.nodes.clone(), ..applied } == desired);
+        let result = self.cloud.load_balancers()?.ensure(&service, &nodes).await;
+        let retry = self.record_result(key, Some(desired), &result);
+        Some(View::Balanced { service, answer: result, has_nodes: !nodes.is_empty(), is_update, retry })
     }
 }
 
@@ -153,33 +157,34 @@ impl Reconcile for ServiceController {
         wiring.primary::<Service>();
         let services = self.services.clone();
         wiring.watch::<Node>(move |change| {
-            let target = |node: &Option<Arc<Node>>| node.as_ref().is_some_and(|node| is_target(node));
+            let target = |node: &Option<Arc<Node>>| node.as_ref().is_some_and(|node| is_backend_node(node));
             if target(&change.old) == target(&change.new) {
                 return Vec::new();
             }
-            let balanced = services.list().into_iter().filter(|service| wants(service));
+            let balanced = services.list().into_iter().filter(|service| wants_load_balancer(service));
             balanced.map(|service| Key::of(service.as_ref())).collect()
         });
     }
 
-    /// Asks the cloud, too, but only for what has changed since it last did what it was asked for.
+    /// Reads the Service and also calls the cloud provider, but only if the inputs changed since the last
+    /// successful call.
     async fn observe(&self, key: &Key) -> Result<Option<View>> {
         let Some(service) = self.services.get(key) else {
-            self.memory.lock().remove(key);
+            self.cache.lock().remove(key);
             return Ok(None);
         };
-        Ok(match (wants(&service), is_protected(&service)) {
+        Ok(match (wants_load_balancer(&service), has_finalizer(&service)) {
             (false, false) => None,
             (true, false) if self.cloud.load_balancers().is_some_and(|all| all.is_elsewhere(&service)) => {
                 None
             }
             (true, false) => Some(View::Unprotected(service)),
-            (true, true) => self.balance(key, service).await,
+            (true, true) => self.ensure_load_balancer(key, service).await,
             (false, true) => match self.cloud.load_balancers() {
                 Some(balancers) => {
-                    let answer = balancers.remove(&service).await;
-                    let retry = self.remember(key, None, &answer);
-                    Some(View::Removed { service, answer, retry })
+                    let result = balancers.remove(&service).await;
+                    let retry = self.record_result(key, None, &result);
+                    Some(View::Removed { service, answer: result, retry })
                 }
                 None => None,
             },
@@ -187,13 +192,14 @@ impl Reconcile for ServiceController {
     }
 
     fn plan(&self, view: &View, _: Timestamp) -> Plan {
-        steps(view)
+        plan_service(view)
     }
 
-    /// What the cloud has said and the service does not say yet has to be asked for again.
+    /// Drops the cached inputs if the Service's status could not be written, so that the retry calls the
+    /// cloud provider again.
     fn report(&self, view: &View, outcome: &Result<()>, _: Timestamp) -> Plan {
         if let (View::Balanced { service, answer: Ok(_), .. }, Err(_)) = (view, outcome) {
-            self.memory.lock().remove(&Key::of(service.as_ref()));
+            self.cache.lock().remove(&Key::of(service.as_ref()));
         }
         Plan::nothing()
     }

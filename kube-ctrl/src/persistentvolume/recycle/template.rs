@@ -1,9 +1,9 @@
-//! What the pod that empties a volume is made of.
+//! Templates for recycler pods.
 
 use crate::{Error, Result};
 use k8s_openapi::api::core::v1::{Container, PersistentVolume, Pod, PodSpec, Volume, VolumeMount};
 
-const FOLDER: &str = "/scrub";
+const SCRUB_DIR: &str = "/scrub";
 
 /// Custom recycler pod templates. The pod's first volume is replaced by the one to scrub, and its name by
 /// `recycler-for-VOLUME`. Unless the template says otherwise, it runs once, in the namespace `default`, on a node that
@@ -11,9 +11,9 @@ const FOLDER: &str = "/scrub";
 #[derive(Clone, Debug, Default, PartialEq)]
 #[non_exhaustive]
 pub struct RecyclerTemplates {
-    /// For `hostPath` volumes.
+    /// The recycler pod template for `hostPath` volumes.
     pub host_path: Option<Pod>,
-    /// For NFS shares.
+    /// The recycler pod template for NFS volumes.
     pub nfs: Option<Pod>,
 }
 
@@ -32,41 +32,41 @@ impl RecyclerTemplates {
     }
 }
 
-/// A template for each kind of volume.
+/// The recycler pod template for each volume type, with defaults applied.
 #[derive(Clone, Debug)]
-pub(super) struct Templates {
+pub(super) struct ResolvedTemplates {
     host_path: Pod,
     nfs: Pod,
 }
 
-impl Templates {
-    pub(super) fn new(given: &RecyclerTemplates, image: &str) -> Self {
-        let complete = |given: &Option<Pod>| {
-            let mut pod = given.clone().unwrap_or_else(|| finding(image));
+impl ResolvedTemplates {
+    pub(super) fn new(custom: &RecyclerTemplates, image: &str) -> Self {
+        let complete = |custom: &Option<Pod>| {
+            let mut pod = custom.clone().unwrap_or_else(|| default_template(image));
             pod.metadata.namespace.get_or_insert_with(|| "default".into());
             pod.spec.get_or_insert_default().restart_policy.get_or_insert_with(|| "Never".into());
             pod
         };
-        Self { host_path: complete(&given.host_path), nfs: complete(&given.nfs) }
+        Self { host_path: complete(&custom.host_path), nfs: complete(&custom.nfs) }
     }
 
-    pub(super) fn of(&self, volume: &PersistentVolume) -> &Pod {
+    pub(super) fn for_volume(&self, volume: &PersistentVolume) -> &Pod {
         if volume.spec.as_ref().is_some_and(|spec| spec.nfs.is_some()) { &self.nfs } else { &self.host_path }
     }
 
-    /// Where the pods are.
+    /// Returns the namespaces in which recycler pods run.
     pub(super) fn namespaces(&self) -> [String; 2] {
         [&self.host_path, &self.nfs].map(|pod| pod.metadata.namespace.clone().unwrap_or_default())
     }
 }
 
-/// The pod whose `find` removes everything.
-fn finding(image: &str) -> Pod {
-    let mount = VolumeMount { name: "vol".into(), mount_path: FOLDER.into(), ..VolumeMount::default() };
+/// Builds the default recycler pod, which deletes the volume's content with `find`.
+fn default_template(image: &str) -> Pod {
+    let mount = VolumeMount { name: "vol".into(), mount_path: SCRUB_DIR.into(), ..VolumeMount::default() };
     let container = Container {
         name: "pv-recycler".into(),
         image: Some(image.into()),
-        command: Some(["find", FOLDER, "-mindepth", "1", "-delete"].map(String::from).into()),
+        command: Some(["find", SCRUB_DIR, "-mindepth", "1", "-delete"].map(String::from).into()),
         volume_mounts: Some(vec![mount]),
         ..Container::default()
     };

@@ -7,27 +7,30 @@ fn volume(phase: &str, claim: &str) -> Option<Arc<PersistentVolume>> {
     let spec = json!({"hostPath": {"path": "/data"}, "persistentVolumeReclaimPolicy": "Recycle",
         "claimRef": {"namespace": "ns", "name": "data", "uid": claim}});
     let volume = json!({"metadata": {"name": "v", "uid": "v"}, "spec": spec, "status": {"phase": phase}});
-    Some(Arc::new(serde_json::from_value(volume).unwrap())).filter(|volume| is_due(volume))
+    Some(Arc::new(serde_json::from_value(volume).unwrap())).filter(|volume| needs_recycling(volume))
 }
 
-fn steps(volume: Option<Arc<PersistentVolume>>, pod: Option<Pod>, users: &[&str]) -> Vec<Action> {
+fn plan_actions(volume: Option<Arc<PersistentVolume>>, pod: Option<Pod>, users: &[&str]) -> Vec<Action> {
     let users = users.iter().map(ToString::to_string).collect();
-    plan::plan(&RecycleView { volume, pod, users }, &Templates::new(&RecyclerTemplates::default(), "image"))
-        .actions
+    plan::plan(
+        &RecycleView { volume, pod, users },
+        &ResolvedTemplates::new(&RecyclerTemplates::default(), "image"),
+    )
+    .actions
 }
 
-/// The pod that is made after a claim, in a phase.
+/// Returns the recycler pod planned for a PV released by the PVC with this UID, in the given pod phase.
 fn pod(claim: &str, phase: &str) -> Option<Pod> {
-    let made = steps(volume("Released", claim), None, &[]);
-    let [Action::Ensure(made)] = &made[..] else { panic!("{made:?}") };
+    let created = plan_actions(volume("Released", claim), None, &[]);
+    let [Action::Ensure(created)] = &created[..] else { panic!("{created:?}") };
     Some(Pod {
         status: serde_json::from_value(json!({"phase": phase})).unwrap(),
-        ..made.get::<Pod>()?.clone()
+        ..created.get::<Pod>()?.clone()
     })
 }
 
-fn words(actions: Vec<Action>) -> String {
-    let word = |action: Action| match action {
+fn summarize(actions: Vec<Action>) -> String {
+    let describe = |action: Action| match action {
         Action::Ensure(_) => "start".to_owned(),
         Action::Delete(_) => "delete".to_owned(),
         Action::Update(Object::PersistentVolume(_)) => "free".to_owned(),
@@ -35,14 +38,14 @@ fn words(actions: Vec<Action>) -> String {
         Action::Event(note) => note.reason.to_owned(),
         other => panic!("{other:?}"),
     };
-    actions.into_iter().map(word).collect::<Vec<_>>().join(" ")
+    actions.into_iter().map(describe).collect::<Vec<_>>().join(" ")
 }
 
 #[test]
-fn a_volume_is_free_when_its_own_pod_has_emptied_it() {
+fn recycled_pv_becomes_available_only_after_matching_pod_succeeds() {
     let mut idle = pod("a", "Succeeded");
     idle.as_mut().unwrap().spec.as_mut().unwrap().containers[0].command = Some(vec!["true".into()]);
-    let strange = pod("a", "Running").map(|pod| Pod { metadata: Default::default(), ..pod });
+    let unrelated = pod("a", "Running").map(|pod| Pod { metadata: Default::default(), ..pod });
     for (phase, pod, expected) in [
         ("Bound", None, ""),
         ("Released", None, "start"),
@@ -54,19 +57,23 @@ fn a_volume_is_free_when_its_own_pod_has_emptied_it() {
         ("Released", pod("earlier", "Succeeded"), "delete"),
         ("Released", idle, "delete"),
         ("Available", pod("a", "Succeeded"), "delete"),
-        ("Available", strange, ""),
+        ("Available", unrelated, ""),
     ] {
-        assert_eq!(words(steps(volume(phase, "a"), pod.clone(), &[])), expected, "{phase} {pod:?}");
+        assert_eq!(
+            summarize(plan_actions(volume(phase, "a"), pod.clone(), &[])),
+            expected,
+            "{phase} {pod:?}"
+        );
     }
 }
 
 #[test]
-fn what_a_pod_still_uses_is_not_emptied() {
-    assert_eq!(words(steps(volume("Released", "a"), None, &["ns/user"])), "VolumeFailedRecycle");
+fn recycler_skips_pv_still_used_by_pods() {
+    assert_eq!(summarize(plan_actions(volume("Released", "a"), None, &["ns/user"])), "VolumeFailedRecycle");
 }
 
 #[test]
-fn a_template_gets_the_volume_and_the_name() {
+fn recycler_template_gets_pv_source_and_pod_name() {
     let template = |volume: &str| {
         let container = json!({"name": "wipe", "args": [], "volumeMounts": [{"name": "disk", "mountPath": "/d", "readOnly": false}]});
         let metadata = json!({"generateName": "wipe-", "namespace": "storage", "labels": {"a": "b"}});
@@ -76,16 +83,19 @@ fn a_template_gets_the_volume_and_the_name() {
     };
     assert!(template("disk").validate().is_ok() && template("other").validate().is_err());
     let view = RecycleView { volume: volume("Released", "a"), pod: None, users: Vec::new() };
-    let made = plan::plan(&view, &Templates::new(&template("disk"), "image")).actions;
-    let [Action::Ensure(made)] = &made[..] else { panic!("{made:?}") };
-    let mut made = json!(made.get::<Pod>().unwrap());
+    let created = plan::plan(&view, &ResolvedTemplates::new(&template("disk"), "image")).actions;
+    let [Action::Ensure(created)] = &created[..] else { panic!("{created:?}") };
+    let mut created = json!(created.get::<Pod>().unwrap());
     let metadata = json!({"name": "recycler-for-v", "namespace": "storage", "labels": {"a": "b"},
         "annotations": {"pv.kubernetes.io/recycled-claim": "a"}});
-    assert_eq!(made["metadata"], metadata);
-    assert_eq!(made["spec"]["volumes"], json!([{"name": "disk", "hostPath": {"path": "/data"}}]));
-    assert_eq!(made["spec"]["restartPolicy"], "Never");
-    made["spec"]["containers"] =
+    assert_eq!(created["metadata"], metadata);
+    assert_eq!(created["spec"]["volumes"], json!([{"name": "disk", "hostPath": {"path": "/data"}}]));
+    assert_eq!(created["spec"]["restartPolicy"], "Never");
+    created["spec"]["containers"] =
         json!([{"name": "wipe", "volumeMounts": [{"name": "disk", "mountPath": "/d"}]}]);
-    let stored = RecycleView { pod: serde_json::from_value(made).unwrap(), ..view };
-    assert_eq!(words(plan::plan(&stored, &Templates::new(&template("disk"), "image")).actions), "");
+    let stored = RecycleView { pod: serde_json::from_value(created).unwrap(), ..view };
+    assert_eq!(
+        summarize(plan::plan(&stored, &ResolvedTemplates::new(&template("disk"), "image")).actions),
+        ""
+    );
 }

@@ -1,4 +1,5 @@
-//! An API server and all controllers, which act as their accounts, and what each of them has written.
+//! A simulated control plane: an API server and all controllers under their service accounts, with their
+//! writes counted.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,15 +17,15 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::Failure;
 
-/// How often something was written, by who did it and what it was: `deployment-controller POST replicasets`.
-pub(super) type Written = BTreeMap<String, u64>;
+/// Write request counts, keyed by client, method and resource, such as `deployment-controller POST replicasets`.
+pub(super) type WriteCounts = BTreeMap<String, u64>;
 
-/// Everything of a cluster but its nodes. It ends with the value.
+/// The API server and the controllers of a simulated cluster. Dropping it stops the controllers.
 pub(super) struct ControlPlane {
     pub(super) admin: Client,
     pub(super) clock: Clock,
-    written: Arc<Mutex<Written>>,
-    _end: DropGuard,
+    write_counts: Arc<Mutex<WriteCounts>>,
+    _shutdown_guard: DropGuard,
 }
 
 impl ControlPlane {
@@ -33,23 +34,23 @@ impl ControlPlane {
             clock: kube_api::Clock::starting_at(clock.now()),
             seed: Some(seed),
             advertise_address: [192, 0, 2, 1].into(),
-            // Watches are told of the time that passes less often.
+            // Send watch bookmarks less often than by default.
             bookmark_interval: Duration::from_secs(600),
             ..kube_api::Config::default()
         };
         let builder = ApiServer::builder(Arc::new(MemoryStore::new())).config(config);
         let server = builder.authorization([AuthorizationMode::Rbac]).build().await?;
-        let (written, shutdown) = (Arc::<Mutex<Written>>::default(), CancellationToken::new());
-        let manager = client(&server, "system:kube-controller-manager", &[], written.clone());
-        let controllers = ControllerManager::new(manager, controllers(clock, seed)).acting_as({
-            let (server, written) = (server.clone(), written.clone());
+        let (write_counts, shutdown) = (Arc::<Mutex<WriteCounts>>::default(), CancellationToken::new());
+        let manager = counting_client(&server, "system:kube-controller-manager", &[], write_counts.clone());
+        let controllers = ControllerManager::new(manager, controller_config(clock, seed)).acting_as({
+            let (server, write_counts) = (server.clone(), write_counts.clone());
             move |name| {
                 let groups = ["system:serviceaccounts", "system:serviceaccounts:kube-system"];
-                client(
+                counting_client(
                     &server,
                     &format!("system:serviceaccount:kube-system:{name}"),
                     &groups,
-                    written.clone(),
+                    write_counts.clone(),
                 )
             }
         });
@@ -57,17 +58,18 @@ impl ControlPlane {
         tokio::spawn(controllers.run(shutdown.clone()));
         ready.wait_for(|ready| *ready).await?;
         let admin = Client::new(server.as_user(User::admin()), "default");
-        Ok(Self { admin, clock, written, _end: shutdown.drop_guard() })
+        Ok(Self { admin, clock, write_counts, _shutdown_guard: shutdown.drop_guard() })
     }
 
-    /// What controllers have written by now.
-    pub(super) fn written(&self) -> Written {
-        self.written.lock().clone()
+    /// Returns the controllers' write counts so far.
+    pub(super) fn write_counts(&self) -> WriteCounts {
+        self.write_counts.lock().clone()
     }
 }
 
-/// Nodes are heard of every two minutes here, so that a day is not made of heartbeats alone.
-fn controllers(clock: Clock, seed: u64) -> Config {
+/// Returns the controller configuration. Nodes send a heartbeat only every two minutes, so that heartbeats do
+/// not dominate the simulation.
+fn controller_config(clock: Clock, seed: u64) -> Config {
     Config {
         clock,
         seed,
@@ -77,14 +79,19 @@ fn controllers(clock: Clock, seed: u64) -> Config {
     }
 }
 
-/// A client whose writes are counted.
-fn client(server: &ApiServer, user: &str, groups: &[&str], written: Arc<Mutex<Written>>) -> Client {
+/// Creates a client that counts its write requests.
+fn counting_client(
+    server: &ApiServer,
+    user: &str,
+    groups: &[&str],
+    write_counts: Arc<Mutex<WriteCounts>>,
+) -> Client {
     let name = user.rsplit(':').next().unwrap_or_default().to_owned();
     let client = Client::new(server.as_user(User::new(user, groups.iter().copied())), "default");
     let counting = move |request: Request<Body>| {
         if request.method() != Method::GET {
-            let what = format!("{name} {} {}", request.method(), resource(request.uri().path()));
-            *written.lock().entry(what).or_default() += 1;
+            let key = format!("{name} {} {}", request.method(), resource(request.uri().path()));
+            *write_counts.lock().entry(key).or_default() += 1;
         }
         let client = client.clone();
         async move { client.send(request).await }
@@ -92,7 +99,7 @@ fn client(server: &ApiServer, user: &str, groups: &[&str], written: Arc<Mutex<Wr
     Client::new(tower::service_fn(counting), "default")
 }
 
-/// The resource that a path is about, and the subresource.
+/// Extracts `resource` or `resource/subresource` from a request path.
 fn resource(path: &str) -> String {
     let parts: Vec<&str> = path.trim_matches('/').split('/').collect();
     let rest = parts.get(if parts[0] == "api" { 2 } else { 3 }..).unwrap_or_default();
@@ -109,7 +116,7 @@ fn resource(path: &str) -> String {
 
 #[cfg(test)]
 #[test]
-fn a_path_is_about_a_resource() {
+fn resource_is_parsed_from_request_path() {
     let check = |path, expected| assert_eq!(resource(path), expected, "{path}");
     check("/api/v1/nodes/a/status", "nodes/status");
     check("/api/v1/namespaces/a", "namespaces");

@@ -1,10 +1,10 @@
-//! Days of a cluster in which much happens: its controllers and its API server, machines that are simulated, one thread, and a clock that
-//! jumps to whatever comes next.
+//! Simulates a day in a busy cluster: the real controllers and API server with simulated nodes, on one thread
+//! with paused tokio time.
 
 mod control_plane;
-mod evening;
-mod life;
-mod machines;
+mod nodes;
+mod outcome;
+mod simulation;
 mod workloads;
 
 use std::sync::Arc;
@@ -14,48 +14,49 @@ use kube_ctrl::Clock;
 use tokio::time::{Instant, sleep_until};
 
 use control_plane::ControlPlane;
-use evening::Evening;
-use life::Day;
+use outcome::SimulationOutcome;
+use simulation::Simulation;
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 const HOUR: Duration = Duration::from_secs(3600);
-/// How long things may take to end once nothing new happens: what hangs on a node that was silent ends with the node's return.
-const REST: Duration = Duration::from_secs(900);
+/// The time allowed for convergence after the last change. Work that is stuck on an unreachable node finishes
+/// when the node returns.
+const SETTLE_TIME: Duration = Duration::from_secs(900);
 
-/// How long a day is, and what there is in it.
+/// The duration of a simulation and the size of its cluster.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Size {
-    /// Hours of the day, of which the last one is quiet.
+pub(crate) struct SimulationSize {
+    /// The number of simulated hours. The last hour has no rollouts or disruptions.
     pub(crate) hours: u32,
-    /// Deployments of one to three pods.
+    /// The number of Deployments, each with one to three replicas.
     pub(crate) deployments: usize,
-    /// StatefulSets of one or two pods.
+    /// The number of StatefulSets, each with one or two replicas.
     pub(crate) stateful_sets: usize,
-    /// CronJobs that are due every six hours.
+    /// The number of CronJobs, each scheduled every six hours.
     pub(crate) cron_jobs: usize,
-    /// Nodes, of which one at a time may be silent or drained.
+    /// The number of nodes. At most one at a time is unreachable or being drained.
     pub(crate) nodes: u16,
 }
 
-/// One day, from its first hour to the quiet one that follows it.
-pub(crate) fn live_a_day(seed: u64, size: &Size) -> Result<Evening, Failure> {
+/// Runs one simulation, including a final idle hour, and verifies its outcome.
+pub(crate) fn simulate_day(seed: u64, size: &SimulationSize) -> Result<SimulationOutcome, Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().start_paused(true).build()?;
-    runtime.block_on(live(seed, *size))
+    runtime.block_on(simulate(seed, *size))
 }
 
-async fn live(seed: u64, size: Size) -> Result<Evening, Failure> {
+async fn simulate(seed: u64, size: SimulationSize) -> Result<SimulationOutcome, Failure> {
     let (begin, clock) = (Instant::now(), Clock::anchored("2026-01-01T00:00:00Z".parse()?));
     let control_plane = ControlPlane::start(clock, seed).await?;
-    let day = Arc::new(Day::begin(control_plane, size, seed).await?);
-    day.furnish().await?;
+    let day = Arc::new(Simulation::start(control_plane, size, seed).await?);
+    day.create_workloads().await?;
     for hour in 0..size.hours - 1 {
-        day.hour(hour).await?;
+        day.run_hour(hour).await?;
         sleep_until(begin + HOUR * (hour + 1)).await;
     }
-    // Half a minute later than the last run of the day may be due.
+    // Wait until 30 s after the latest time at which a CronJob can be due.
     sleep_until(begin + HOUR * size.hours + Duration::from_secs(30)).await;
-    day.suspend().await?;
-    tokio::time::sleep(REST).await;
-    evening::look(&day).await
+    day.suspend_cron_jobs().await?;
+    tokio::time::sleep(SETTLE_TIME).await;
+    outcome::verify(&day).await
 }

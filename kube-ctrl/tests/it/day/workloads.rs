@@ -1,4 +1,4 @@
-//! What runs in the cluster.
+//! Manifests for the simulation's workloads.
 
 use serde_json::{Value, json};
 
@@ -11,12 +11,12 @@ fn template(name: &str, restart: &str) -> Value {
     json!({"metadata": {"labels": {"app": name}}, "spec": {"restartPolicy": restart, "containers": [container]}})
 }
 
-/// The image of a version.
+/// Returns the container image for a version.
 pub(super) fn image(version: u32) -> String {
     format!("registry.example.com/demo:{version}")
 }
 
-/// Asks for another version.
+/// Returns a patch that updates the container image to a version.
 pub(super) fn update(version: u32) -> Value {
     json!({"spec": {"template": {"spec": {"containers": [{"name": "c", "image": image(version)}]}}}})
 }
@@ -34,7 +34,7 @@ pub(super) fn stateful_set(name: &str, replicas: usize) -> Value {
     json!({"metadata": {"name": name}, "spec": spec})
 }
 
-/// One pod at a time may be taken away.
+/// Returns a PodDisruptionBudget with `maxUnavailable: 1`.
 pub(super) fn budget(name: &str) -> Value {
     json!({"metadata": {"name": name}, "spec": {"maxUnavailable": 1, "selector": selector(name)}})
 }
@@ -43,7 +43,7 @@ pub(super) fn service(name: &str) -> Value {
     json!({"metadata": {"name": name}, "spec": {"selector": {"app": name}, "ports": [{"port": 80}]}})
 }
 
-/// One that is due every six hours, for the first time at this hour and minute.
+/// Returns a CronJob that runs every six hours, starting at `hour` and `minute`.
 pub(super) fn cron_job(name: &str, hour: u32, minute: u32) -> Value {
     let job = json!({"spec": {"template": template(name, "Never")}});
     let spec = json!({"schedule": format!("{minute} {hour}-23/6 * * *"), "jobTemplate": job,

@@ -1,14 +1,14 @@
-//! What the annotations of ingress controllers mean here.
+//! Classifies the annotations of known ingress controllers.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 use crate::tuning::ANNOTATIONS as TUNING;
 
 /// The prefix of ingress-nginx's annotations.
-pub(crate) const NGINX: &str = "nginx.ingress.kubernetes.io/";
+pub(crate) const NGINX_PREFIX: &str = "nginx.ingress.kubernetes.io/";
 
-/// Those of ingress-nginx that a [`Guard`](super::Guard) reads.
-const HONOURED: [&str; 13] = [
+/// The ingress-nginx annotations that an [`AccessGuard`](super::AccessGuard) implements.
+const SUPPORTED_ACCESS: [&str; 13] = [
     "auth-url",
     "auth-method",
     "auth-signin",
@@ -24,8 +24,8 @@ const HONOURED: [&str; 13] = [
     "denylist-source-range",
 ];
 
-/// A part of the prefix of an ingress controller's annotations.
-const CONTROLLERS: [&str; 22] = [
+/// Substrings that identify the annotation prefix of an ingress controller.
+const CONTROLLER_KEYWORDS: [&str; 22] = [
     "ingress",
     "nginx",
     "traefik",
@@ -50,8 +50,9 @@ const CONTROLLERS: [&str; 22] = [
     "networking.gke.io",
 ];
 
-/// A part of the name of an annotation that decides who gets in, or that can: snippets, middlewares and plugins are any code.
-const ACCESS: [&str; 49] = [
+/// Substrings of annotation names that control access, or can: snippets, middlewares and plugins may run
+/// arbitrary code.
+const ACCESS_KEYWORDS: [&str; 49] = [
     "auth",
     "jwt",
     "oidc",
@@ -103,68 +104,80 @@ const ACCESS: [&str; 49] = [
     "entry-points",
 ];
 
-/// How names begin that only sound like these.
-const HARMLESS: [&str; 6] =
+/// Prefixes of annotation names that match `ACCESS_KEYWORDS` but do not control access.
+const NON_ACCESS_PREFIXES: [&str; 6] =
     ["cors-", "limit-", "enable-global-auth", "auth-cache-", "auth-keepalive", "proxy-ssl-verify-depth"];
 
-/// Whole prefixes of which every annotation is about access.
+/// Annotation prefixes under which every annotation controls access.
 const ACCESS_PREFIXES: [&str; 3] = ["ingress.pomerium.io", "plugins.konghq.com", "configuration.konghq.com"];
 
-/// What an annotation asks for.
+/// The classification of an Ingress annotation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Meaning {
-    /// It is no ingress controller's, or asks for nothing.
-    Nothing,
-    /// One of [`HONOURED`].
-    Honoured,
-    /// It is not about access, and the module `tuning` reads it.
+pub(super) enum AnnotationKind {
+    /// Not an ingress controller's annotation, or one that requests nothing.
+    Irrelevant,
+    /// An implemented access annotation, one of [`SUPPORTED_ACCESS`].
+    SupportedAccess,
+    /// An annotation unrelated to access, which the `tuning` module implements.
     Tuning,
-    /// Plain HTTP is redirected, for the hosts that `spec.tls` names.
+    /// Redirects HTTP to HTTPS for the hosts listed in `spec.tls`.
     RedirectWithTls,
-    /// Plain HTTP is redirected.
+    /// Redirects HTTP to HTTPS for all hosts.
     Redirect,
-    /// It restricts access in a way that is not implemented.
-    Unsupported,
-    /// It is about something else than access, and not implemented.
+    /// An annotation that restricts access in a way that is not implemented.
+    UnsupportedAccess,
+    /// An annotation that is unrelated to access and not implemented.
     Ignored,
 }
 
-pub(super) fn meaning(key: &str, value: &str) -> Meaning {
+pub(super) fn classify_annotation(key: &str, value: &str) -> AnnotationKind {
     let (key, value) = (key.to_ascii_lowercase(), value.trim().to_ascii_lowercase());
-    // Traefik 1 had keys without a slash.
+    // Traefik 1 used annotation keys without a slash.
     let (prefix, name) = key.split_once('/').or_else(|| key.split_once('.')).unwrap_or(("", &key));
     let is_off = matches!(value.as_str(), "false" | "off");
     match (name, value.as_str()) {
-        ("ingress.allow-http", _) if is_off => Meaning::Redirect,
-        _ if !CONTROLLERS.iter().any(|part| prefix.contains(part)) => Meaning::Nothing,
-        _ if key.strip_prefix(NGINX).is_some_and(|name| HONOURED.contains(&name)) => Meaning::Honoured,
-        _ if key.strip_prefix(NGINX).is_some_and(|name| TUNING.contains(&name)) => Meaning::Tuning,
-        ("ssl-redirect" | "force-ssl-redirect" | "redirect-to-https" | "router.tls", _) if is_off => {
-            Meaning::Nothing
+        ("ingress.allow-http", _) if is_off => AnnotationKind::Redirect,
+        _ if !CONTROLLER_KEYWORDS.iter().any(|part| prefix.contains(part)) => AnnotationKind::Irrelevant,
+        _ if key.strip_prefix(NGINX_PREFIX).is_some_and(|name| SUPPORTED_ACCESS.contains(&name)) => {
+            AnnotationKind::SupportedAccess
         }
-        ("ssl-redirect", _) if !prefix.starts_with("alb.") => Meaning::RedirectWithTls,
+        _ if key.strip_prefix(NGINX_PREFIX).is_some_and(|name| TUNING.contains(&name)) => {
+            AnnotationKind::Tuning
+        }
+        ("ssl-redirect" | "force-ssl-redirect" | "redirect-to-https" | "router.tls", _) if is_off => {
+            AnnotationKind::Irrelevant
+        }
+        ("ssl-redirect", _) if !prefix.starts_with("alb.") => AnnotationKind::RedirectWithTls,
         ("ssl-redirect" | "force-ssl-redirect" | "redirect-to-https" | "router.tls", _)
         | ("router.entrypoints", "websecure")
         | ("protocols", "https" | "grpcs")
-        | ("force-https", "true" | "enabled") => Meaning::Redirect,
+        | ("force-https", "true" | "enabled") => AnnotationKind::Redirect,
         ("router.entrypoints", ports) if ports.split(',').any(|port| port.trim() == "web") => {
-            Meaning::Nothing
+            AnnotationKind::Irrelevant
         }
-        // An internal load balancer; a canary, which has the guards of another Ingress.
-        ("scheme", "internal") | ("canary" | "use-private-ip", "true") => Meaning::Unsupported,
-        _ if ACCESS_PREFIXES.contains(&prefix) => Meaning::Unsupported,
-        _ if is_off || value.is_empty() || HARMLESS.iter().any(|start| name.starts_with(start)) => {
-            Meaning::Ignored
+        // An internal load balancer restricts access, and a canary inherits the access rules of another Ingress.
+        ("scheme", "internal") | ("canary" | "use-private-ip", "true") => AnnotationKind::UnsupportedAccess,
+        _ if ACCESS_PREFIXES.contains(&prefix) => AnnotationKind::UnsupportedAccess,
+        _ if is_off
+            || value.is_empty()
+            || NON_ACCESS_PREFIXES.iter().any(|start| name.starts_with(start)) =>
+        {
+            AnnotationKind::Ignored
         }
-        _ if ACCESS.iter().any(|part| name.contains(part)) => Meaning::Unsupported,
-        _ => Meaning::Ignored,
+        _ if ACCESS_KEYWORDS.iter().any(|part| name.contains(part)) => AnnotationKind::UnsupportedAccess,
+        _ => AnnotationKind::Ignored,
     }
 }
 
-/// An annotation that restricts access to an object of the Gateway API, where none is honoured.
-pub(crate) fn restricting(metadata: &ObjectMeta) -> Option<&str> {
+/// Returns the first access-restricting annotation of a Gateway API object, where such annotations are not
+/// supported.
+pub(crate) fn find_access_annotation(metadata: &ObjectMeta) -> Option<&str> {
     let mut all = metadata.annotations.iter().flatten();
-    let found =
-        all.find(|(key, value)| matches!(meaning(key, value), Meaning::Honoured | Meaning::Unsupported));
+    let found = all.find(|(key, value)| {
+        matches!(
+            classify_annotation(key, value),
+            AnnotationKind::SupportedAccess | AnnotationKind::UnsupportedAccess
+        )
+    });
     found.map(|(key, _)| key.as_str())
 }

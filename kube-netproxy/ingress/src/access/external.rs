@@ -1,4 +1,4 @@
-//! External authentication: another server is asked about every request.
+//! External authentication (`auth-url`): every request is checked with a subrequest to an authentication server.
 
 use std::time::Duration;
 
@@ -8,136 +8,151 @@ use hyper::body::Incoming;
 use k8s_openapi::api::networking::v1::Ingress;
 
 use super::auth_server::AuthServer;
-use super::read::{Lookups, invalid, value};
-use crate::forward::{Answer, say};
-use crate::head::{prepare, strip, translate};
+use super::read::{IngressLookups, invalid_annotation, nginx_annotation};
+use crate::client_info::ClientInfo;
+use crate::forward::{ProxyResponse, text_response};
+use crate::headers::{convert_http_version, set_forwarding_headers, strip_hop_by_hop};
 use crate::problems::Problem;
-use crate::tuning::{Template, Variables, redirect};
-use crate::upstream::Sent;
-use crate::visitor::Visitor;
+use crate::tuning::{Template, TemplateVariables, redirect_response};
+use crate::upstream::UpstreamBody;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const AUTH_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What `auth-url` and its companions say.
+/// The external authentication settings from `auth-url` and related annotations.
 #[derive(Debug)]
-pub(crate) struct External {
+pub(crate) struct ExternalAuth {
     url: Template,
     server: AuthServer,
     method: Method,
     sign_in: Option<Template>,
-    /// The headers of a good answer that go to the backend.
+    /// The headers that are copied from a successful auth response to the backend request
+    /// (`auth-response-headers`).
     headers: Vec<HeaderName>,
 }
 
-impl External {
-    pub(super) fn read(
+impl ExternalAuth {
+    pub(super) fn from_annotations(
         ingress: &Ingress,
-        lookups: &Lookups<'_>,
+        lookups: &IngressLookups<'_>,
         problems: &mut Vec<Problem>,
     ) -> Result<Option<Self>, Problem> {
-        let Some(url) = value(ingress, "auth-url") else {
-            let stray = ["auth-signin", "auth-response-headers"]
+        let Some(url) = nginx_annotation(ingress, "auth-url") else {
+            let orphaned = ["auth-signin", "auth-response-headers"]
                 .into_iter()
-                .find(|name| value(ingress, name).is_some());
-            return stray.map_or(Ok(None), |name| Err(invalid(name, "needs auth-url")));
+                .find(|name| nginx_annotation(ingress, name).is_some());
+            return orphaned.map_or(Ok(None), |name| Err(invalid_annotation(name, "needs auth-url")));
         };
-        let (url, example) = checked_url(url, ingress).map_err(|why| invalid("auth-url", why))?;
-        let method = value(ingress, "auth-method").unwrap_or("GET").parse();
-        let headers = value(ingress, "auth-response-headers").unwrap_or_default().split(',').map(str::trim);
+        let (url, example) =
+            parse_auth_url(url, ingress).map_err(|why| invalid_annotation("auth-url", why))?;
+        let method = nginx_annotation(ingress, "auth-method").unwrap_or("GET").parse();
+        let headers =
+            nginx_annotation(ingress, "auth-response-headers").unwrap_or_default().split(',').map(str::trim);
         let headers: Result<_, _> = headers.filter(|name| !name.is_empty()).map(str::parse).collect();
         Ok(Some(Self {
             url,
             server: AuthServer::new(&example, ingress, lookups, problems),
-            method: method.map_err(|error| invalid("auth-method", error))?,
-            sign_in: sign_in(ingress).transpose().map_err(|why| invalid("auth-signin", why))?,
-            headers: headers.map_err(|error| invalid("auth-response-headers", error))?,
+            method: method.map_err(|error| invalid_annotation("auth-method", error))?,
+            sign_in: parse_sign_in_url(ingress)
+                .transpose()
+                .map_err(|why| invalid_annotation("auth-signin", why))?,
+            headers: headers.map_err(|error| invalid_annotation("auth-response-headers", error))?,
         }))
     }
 
-    /// Removes what only the server may say, and with it the client's means to have that dropped as hop-by-hop.
-    pub(crate) fn strip(&self, headers: &mut HeaderMap) {
-        // Backends in the manner of CGI take an underscore for a hyphen.
-        let plain = |name: &HeaderName| name.as_str().replace('_', "-");
-        let is_reserved = |name: &&HeaderName| self.headers.iter().any(|own| plain(own) == plain(name));
+    /// Removes client-supplied copies of the `auth-response-headers`. Also resets `Connection`, so that
+    /// the client cannot have those headers dropped as hop-by-hop.
+    pub(crate) fn strip_reserved_headers(&self, headers: &mut HeaderMap) {
+        // CGI-style backends treat `_` and `-` in header names as the same character.
+        let normalize = |name: &HeaderName| name.as_str().replace('_', "-");
+        let is_reserved =
+            |name: &&HeaderName| self.headers.iter().any(|reserved| normalize(reserved) == normalize(name));
         let forged: Vec<_> = headers.keys().filter(is_reserved).cloned().collect();
         forged.iter().for_each(|name| _ = headers.remove(name));
         let options = headers.get_all("connection").iter().filter_map(|line| line.to_str().ok());
-        let is_upgrade =
-            options.flat_map(|line| line.split(',')).any(|one| one.trim().eq_ignore_ascii_case("upgrade"));
+        let is_upgrade = options
+            .flat_map(|line| line.split(','))
+            .any(|option| option.trim().eq_ignore_ascii_case("upgrade"));
         headers.remove("connection");
         headers.extend(is_upgrade.then(|| (http::header::CONNECTION, HeaderValue::from_static("upgrade"))));
     }
 
-    /// Asks the server; the cookies that it sets, or the answer for a client that it turns away.
-    pub(crate) async fn admit(
+    /// Sends the auth subrequest. Returns the auth server's `Set-Cookie` headers on success, or the response
+    /// for a rejected client.
+    pub(crate) async fn authenticate(
         &self,
-        visitor: &Visitor,
+        visitor: &ClientInfo,
         named: &HeaderValue,
         request: &mut Request<Incoming>,
-    ) -> Result<HeaderMap, Box<Answer>> {
-        self.strip(request.headers_mut());
-        let (uri, seen) = (request.uri().clone(), (request.method().clone(), request.headers().clone()));
-        let variables = Variables::of(visitor, named, &uri);
-        let said = tokio::time::timeout(PATIENCE, self.ask(visitor, named, &variables, seen)).await;
-        let failed = || say(StatusCode::INTERNAL_SERVER_ERROR, "external authentication failed");
-        let (said, _) = said.ok().flatten().ok_or_else(failed)?.into_parts();
-        let only = |names: &[HeaderName]| -> HeaderMap {
-            let named = said.headers.iter().filter(|(name, _)| names.contains(name));
+    ) -> Result<HeaderMap, Box<ProxyResponse>> {
+        self.strip_reserved_headers(request.headers_mut());
+        let (uri, original) = (request.uri().clone(), (request.method().clone(), request.headers().clone()));
+        let variables = TemplateVariables::from_request(visitor, named, &uri);
+        let auth_response =
+            tokio::time::timeout(AUTH_TIMEOUT, self.send_subrequest(visitor, named, &variables, original))
+                .await;
+        let failed = || text_response(StatusCode::INTERNAL_SERVER_ERROR, "external authentication failed");
+        let (auth_response, _) = auth_response.ok().flatten().ok_or_else(failed)?.into_parts();
+        let select_headers = |names: &[HeaderName]| -> HeaderMap {
+            let named = auth_response.headers.iter().filter(|(name, _)| names.contains(name));
             named.map(|(name, value)| (name.clone(), value.clone())).collect()
         };
-        let mut refusal = match (said.status, &self.sign_in) {
+        let mut refusal = match (auth_response.status, &self.sign_in) {
             (status, _) if status.is_success() => {
-                request.headers_mut().extend(only(&self.headers));
-                return Ok(only(&[SET_COOKIE]));
+                request.headers_mut().extend(select_headers(&self.headers));
+                return Ok(select_headers(&[SET_COOKIE]));
             }
             (StatusCode::UNAUTHORIZED, Some(sign_in)) => {
-                redirect(StatusCode::FOUND, &sign_in.expand(&variables))
+                redirect_response(StatusCode::FOUND, &sign_in.expand(&variables))
             }
-            (StatusCode::UNAUTHORIZED, None) => say(said.status, "authentication required"),
-            (StatusCode::FORBIDDEN, _) => say(said.status, "access denied"),
+            (StatusCode::UNAUTHORIZED, None) => {
+                text_response(auth_response.status, "authentication required")
+            }
+            (StatusCode::FORBIDDEN, _) => text_response(auth_response.status, "access denied"),
             _ => return Err(failed().into()),
         };
-        refusal.headers_mut().extend(only(&[SET_COOKIE, WWW_AUTHENTICATE]));
+        refusal.headers_mut().extend(select_headers(&[SET_COOKIE, WWW_AUTHENTICATE]));
         Err(refusal.into())
     }
 
-    async fn ask(
+    async fn send_subrequest(
         &self,
-        visitor: &Visitor,
-        named: &HeaderValue,
-        variables: &Variables<'_>,
+        visitor: &ClientInfo,
+        host_header: &HeaderValue,
+        variables: &TemplateVariables<'_>,
         (method, headers): (Method, HeaderMap),
     ) -> Option<Response<Incoming>> {
         let url: Uri = self.url.expand(variables).parse().ok()?;
         let (mut head, ()) = Request::new(()).into_parts();
         (head.method, head.uri, head.headers) = (self.method.clone(), url.clone(), headers);
-        prepare(&mut head.headers, visitor, named);
+        set_forwarding_headers(&mut head.headers, visitor, host_header);
         [CONTENT_LENGTH, EXPECT].iter().for_each(|name| _ = head.headers.remove(name));
         head.headers.insert(HOST, url.authority()?.as_str().parse().ok()?);
         head.headers.insert("x-original-url", variables.url().parse().ok()?);
         head.headers.insert("x-original-method", method.as_str().parse().ok()?);
         head.headers.insert("x-auth-request-redirect", variables.request_uri.parse().ok()?);
         let backend = self.server.backend(&url).await?;
-        translate(&mut head, backend.http2)?;
-        let mut said = visitor.pool.send(&backend, Request::from_parts(head, Sent::default())).await?;
-        strip(said.headers_mut());
-        Some(said)
+        convert_http_version(&mut head, backend.http2)?;
+        let mut auth_response =
+            visitor.pool.send(&backend, Request::from_parts(head, UpstreamBody::default())).await?;
+        strip_hop_by_hop(auth_response.headers_mut());
+        Some(auth_response)
     }
 }
 
-/// The URL, and an example of it. Whoever could choose the server's name would be authenticated by their own.
-fn checked_url(text: &str, ingress: &Ingress) -> Result<(Template, Uri), String> {
+/// Parses `auth-url`, and returns the template with a sample expansion. Rejects a URL whose host a client
+/// could choose, since the client could then authenticate against its own server.
+fn parse_auth_url(text: &str, ingress: &Ingress) -> Result<(Template, Uri), String> {
     let url = Template::parse(text)?;
     let example = |host: &str, request_uri| {
-        let variables = Variables { scheme: "http", http_host: host, request_uri, captures: &[] };
+        let variables = TemplateVariables { scheme: "http", http_host: host, request_uri, captures: &[] };
         url.expand(&variables)
             .parse::<Uri>()
             .ok()
             .filter(|url| matches!(url.scheme_str(), Some("http" | "https")))
     };
-    let one = example("a", "/a").ok_or("expected an http or https URL")?;
+    let sample = example("a", "/a").ok_or("expected an http or https URL")?;
     let varies = |host, request_uri| {
-        example(host, request_uri).is_none_or(|other| other.authority() != one.authority())
+        example(host, request_uri).is_none_or(|other| other.authority() != sample.authority())
     };
     let rules = ingress.spec.as_ref().and_then(|spec| spec.rules.as_deref()).unwrap_or_default();
     let is_exact = |host: &str| !host.is_empty() && !host.starts_with('*');
@@ -148,21 +163,23 @@ fn checked_url(text: &str, ingress: &Ingress) -> Result<(Template, Uri), String>
             Err("the server's name may vary only by $host, and only if every rule has an exact host"
                 .to_owned())
         }
-        false => Ok((url, one)),
+        false => Ok((url, sample)),
     }
 }
 
-/// With the page to come back to, unless it names one.
-fn sign_in(ingress: &Ingress) -> Option<Result<Template, String>> {
-    let (url, parameter) =
-        (value(ingress, "auth-signin")?, value(ingress, "auth-signin-redirect-param").unwrap_or("rd"));
+/// Parses `auth-signin`, appending the redirect parameter with the original URL unless the query already has it.
+fn parse_sign_in_url(ingress: &Ingress) -> Option<Result<Template, String>> {
+    let (url, parameter) = (
+        nginx_annotation(ingress, "auth-signin")?,
+        nginx_annotation(ingress, "auth-signin-redirect-param").unwrap_or("rd"),
+    );
     Some(match url.split_once('?') {
         Some((_, query)) if query.split('&').any(|pair| pair.split('=').next() == Some(parameter)) => {
             Template::parse(url)
         }
         query => {
-            let joint = if query.is_some() { '&' } else { '?' };
-            Template::parse(&format!("{url}{joint}{parameter}=$scheme://$http_host$escaped_request_uri"))
+            let separator = if query.is_some() { '&' } else { '?' };
+            Template::parse(&format!("{url}{separator}{parameter}=$scheme://$http_host$escaped_request_uri"))
         }
     })
 }

@@ -1,4 +1,4 @@
-//! Who may use the routes of one Ingress.
+//! Access control for the routes of one Ingress.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -6,91 +6,92 @@ use std::sync::Arc;
 use http::HeaderValue;
 use ipnet::IpNet;
 
-use super::external::External;
-use super::users::Users;
-use crate::gateway::names;
+use super::external::ExternalAuth;
+use super::users::BasicAuthUsers;
+use crate::gateway::matching_host_keys;
 
-/// What the access annotations of an Ingress demand.
+/// The access rules from an Ingress's annotations.
 #[derive(Debug, Default)]
-pub(crate) struct Guard {
-    /// One of them cannot be honoured, so nobody gets in.
-    pub(crate) is_closed: bool,
-    /// Hosts for which plain HTTP is redirected, as tables write them.
+pub(crate) struct AccessGuard {
+    /// Whether all requests are denied, because an access annotation is unsupported or invalid (fail closed).
+    pub(crate) deny_all: bool,
+    /// Hosts for which HTTP is redirected to HTTPS, in the routing table's key format.
     pub(super) https_only: Vec<String>,
     pub(super) allow: Option<Vec<IpNet>>,
     pub(super) deny: Vec<IpNet>,
-    pub(super) basic: Option<Basic>,
-    pub(crate) external: Option<External>,
-    /// An allowed address or a password is enough.
-    pub(super) is_either: bool,
+    pub(super) basic: Option<BasicAuth>,
+    pub(crate) external: Option<ExternalAuth>,
+    /// `satisfy: any`: either an allowed source address or successful authentication is sufficient.
+    pub(super) satisfy_any: bool,
 }
 
-/// Basic authentication.
+/// HTTP Basic authentication settings.
 #[derive(Debug)]
-pub(super) struct Basic {
-    /// The header `WWW-Authenticate`.
+pub(super) struct BasicAuth {
+    /// The value of the `WWW-Authenticate` header.
     pub(super) challenge: HeaderValue,
-    pub(super) users: Arc<Users>,
+    pub(super) users: Arc<BasicAuthUsers>,
 }
 
-/// A request, as far as a guard looks at it.
+/// The parts of a request that access control checks.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Request<'r> {
-    /// The peer of the connection; what a header says about the client does not count.
+pub(crate) struct AccessRequest<'r> {
+    /// The connection's peer address. Headers such as `X-Forwarded-For` are not trusted.
     pub(crate) client: IpAddr,
     pub(crate) host: &'r str,
     pub(crate) is_encrypted: bool,
     pub(crate) authorization: Option<&'r HeaderValue>,
 }
 
-/// Why a request is not forwarded.
+/// The reason why access control denies a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Refusal {
-    Closed,
-    PlainHttp,
+pub(crate) enum AccessDenied {
+    Misconfigured,
+    HttpsRequired,
     Forbidden,
-    /// With the challenge.
+    /// Credentials are missing or wrong. Holds the `WWW-Authenticate` challenge.
     Unauthorized(HeaderValue),
 }
 
-impl Guard {
+impl AccessGuard {
     pub(crate) fn is_open(&self) -> bool {
-        !self.restricts() && self.https_only.is_empty()
+        !self.is_restricted() && self.https_only.is_empty()
     }
 
-    /// Whether it keeps somebody out, over HTTPS too.
-    pub(crate) fn restricts(&self) -> bool {
-        self.is_closed || self.allow.is_some() || !self.deny.is_empty() || self.authenticates()
+    /// Whether the guard restricts access, apart from redirecting to HTTPS.
+    pub(crate) fn is_restricted(&self) -> bool {
+        self.deny_all || self.allow.is_some() || !self.deny.is_empty() || self.requires_auth()
     }
 
-    fn authenticates(&self) -> bool {
+    fn requires_auth(&self) -> bool {
         self.basic.is_some() || self.external.is_some()
     }
 
-    /// Whether a client that was [admitted](Self::admit) needs no external authentication.
-    pub(crate) fn trusts(&self, client: IpAddr) -> bool {
-        self.is_either && self.allow.iter().flatten().any(|range| range.contains(&client.to_canonical()))
+    /// Whether a client that was [admitted](Self::authenticate) may skip external authentication.
+    pub(crate) fn skips_external_auth(&self, client: IpAddr) -> bool {
+        self.satisfy_any && self.allow.iter().flatten().any(|range| range.contains(&client.to_canonical()))
     }
 
-    /// Whether the header `Authorization` is for the proxy, and not for the backend.
-    pub(crate) fn takes_password(&self) -> bool {
+    /// Whether the proxy consumes the `Authorization` header, which is then not meant for the backend.
+    pub(crate) fn has_basic_auth(&self) -> bool {
         self.basic.is_some()
     }
 
-    /// The redirect comes first, so that nobody is asked for a password in plain text. External authentication is left to the caller.
-    pub(crate) async fn admit(&self, request: Request<'_>) -> Result<(), Refusal> {
+    /// Checks a request against the access rules. The HTTPS redirect comes first, so that passwords are never
+    /// requested over plain HTTP. External authentication is left to the caller.
+    pub(crate) async fn admit(&self, request: AccessRequest<'_>) -> Result<(), AccessDenied> {
         let client = request.client.to_canonical();
         let is_in = |ranges: &[IpNet]| ranges.iter().any(|range| range.contains(&client));
         let is_https_only =
-            || names(request.host).any(|name| self.https_only.iter().any(|host| host == name));
+            || matching_host_keys(request.host).any(|name| self.https_only.iter().any(|host| host == name));
         match (self.allow.as_deref().map(is_in), &self.basic) {
-            _ if self.is_closed => Err(Refusal::Closed),
-            _ if !request.is_encrypted && is_https_only() => Err(Refusal::PlainHttp),
-            _ if is_in(&self.deny) => Err(Refusal::Forbidden),
-            (Some(true), _) if self.is_either => Ok(()),
-            (Some(false), _) if !self.authenticates() || !self.is_either => Err(Refusal::Forbidden),
-            (_, Some(basic)) if !basic.users.admit(request.authorization).await => {
-                Err(Refusal::Unauthorized(basic.challenge.clone()))
+            _ if self.deny_all => Err(AccessDenied::Misconfigured),
+            _ if !request.is_encrypted && is_https_only() => Err(AccessDenied::HttpsRequired),
+            _ if is_in(&self.deny) => Err(AccessDenied::Forbidden),
+            (Some(true), _) if self.satisfy_any => Ok(()),
+            (Some(false), _) if !self.requires_auth() || !self.satisfy_any => Err(AccessDenied::Forbidden),
+            (_, Some(basic)) if !basic.users.authenticate(request.authorization).await => {
+                Err(AccessDenied::Unauthorized(basic.challenge.clone()))
             }
             _ => Ok(()),
         }

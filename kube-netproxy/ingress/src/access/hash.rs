@@ -1,4 +1,4 @@
-//! Password hashes, as `htpasswd` and `openssl passwd` write them.
+//! Verifies password hashes in the formats of `htpasswd` and `openssl passwd`.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -7,13 +7,13 @@ use sha_crypt::{PasswordVerifier, ShaCrypt};
 
 use super::md5_crypt::md5_crypt;
 
-/// Whoever writes a Secret must not keep a thread for more than about a second a request.
+/// Cost limits, so that a Secret's author cannot make one request occupy a thread for more than about a second.
 const MAX_BCRYPT_COST: u32 = 14;
 const MAX_SHA_ROUNDS: u32 = 1_000_000;
 
-/// See the module.
+/// A parsed password hash from an htpasswd entry.
 #[derive(Clone)]
-pub(super) enum Hash {
+pub(super) enum PasswordHash {
     Bcrypt(String),
     ShaCrypt(String),
     Md5Crypt { magic: &'static str, salt: String, sum: String },
@@ -21,8 +21,8 @@ pub(super) enum Hash {
     Plain(String),
 }
 
-impl Hash {
-    /// None for another scheme, as DES `crypt`.
+impl PasswordHash {
+    /// Parses a hash. Returns `None` for an unsupported scheme, such as DES `crypt`, or an excessive cost.
     pub(super) fn parse(text: &str) -> Option<Self> {
         if let Some(encoded) = text.strip_prefix("{SHA}").or_else(|| text.strip_prefix("{SSHA}")) {
             let bytes = STANDARD.decode(encoded).ok()?;
@@ -34,7 +34,7 @@ impl Hash {
         }
         let mut fields = text.strip_prefix('$')?.splitn(3, '$');
         let (scheme, first, rest) = (fields.next()?, fields.next()?, fields.next()?);
-        let within = |number: &str, most| number.parse::<u32>().is_ok_and(|number| number <= most);
+        let within = |number: &str, max| number.parse::<u32>().is_ok_and(|number| number <= max);
         let md5 = |magic| Self::Md5Crypt { magic, salt: first.to_owned(), sum: rest.to_owned() };
         match scheme {
             "2a" | "2b" | "2y" if within(first, MAX_BCRYPT_COST) => Some(Self::Bcrypt(text.to_owned())),
@@ -49,23 +49,23 @@ impl Hash {
         }
     }
 
-    /// Blocks.
-    pub(super) fn is_of(&self, password: &[u8]) -> bool {
+    /// Verifies `password` against the hash. This is CPU-bound and blocks the thread.
+    pub(super) fn verify(&self, password: &[u8]) -> bool {
         match self {
             Self::Bcrypt(hash) => bcrypt::verify(password, hash).unwrap_or(false),
             Self::ShaCrypt(hash) => ShaCrypt::default().verify_password(password, hash.as_str()).is_ok(),
             Self::Md5Crypt { magic, salt, sum } => {
-                is_same(md5_crypt(password, magic, salt.as_bytes()).as_bytes(), sum.as_bytes())
+                timing_safe_eq(md5_crypt(password, magic, salt.as_bytes()).as_bytes(), sum.as_bytes())
             }
             Self::Sha1 { sum, salt } => {
-                is_same(digest(&SHA1_FOR_LEGACY_USE_ONLY, &[password, salt].concat()).as_ref(), sum)
+                timing_safe_eq(digest(&SHA1_FOR_LEGACY_USE_ONLY, &[password, salt].concat()).as_ref(), sum)
             }
-            Self::Plain(plain) => is_same(password, plain.as_bytes()),
+            Self::Plain(plain) => timing_safe_eq(password, plain.as_bytes()),
         }
     }
 }
 
-/// Compares digests, so that the time tells nothing about where the two differ.
-fn is_same(one: &[u8], other: &[u8]) -> bool {
+/// Compares two byte strings by their digests, so that timing does not reveal where they differ.
+fn timing_safe_eq(one: &[u8], other: &[u8]) -> bool {
     digest(&SHA256, one).as_ref() == digest(&SHA256, other).as_ref()
 }

@@ -1,13 +1,13 @@
-//! MD5-crypt, which as `apr1` is the default of `htpasswd`. No maintained crate has it.
+//! MD5-crypt, whose `apr1` variant is the default of `htpasswd`. No maintained crate implements it.
 
 use md5::{Digest, Md5};
 
 const ROUNDS: usize = 1000;
 const ALPHABET: &[u8; 64] = b"./0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
-/// The bytes of the digest in the groups in which they are written.
+/// The order and grouping in which the digest's bytes are encoded.
 const GROUPS: [&[usize]; 6] = [&[0, 6, 12], &[1, 7, 13], &[2, 8, 14], &[3, 9, 15], &[4, 10, 5], &[11]];
 
-/// What follows the salt in a hash.
+/// Computes the encoded MD5-crypt checksum, the part of a hash after the salt.
 pub(super) fn md5_crypt(password: &[u8], magic: &str, salt: &[u8]) -> String {
     let salt = salt.get(..8).unwrap_or(salt);
     let alternate = md5(&[password, salt, password]);
@@ -21,11 +21,11 @@ pub(super) fn md5_crypt(password: &[u8], magic: &str, salt: &[u8]) -> String {
         let (head, tail) = if round % 2 == 1 { (password, &sum[..]) } else { (&sum[..], password) };
         sum = md5(&[head, unless(3, salt), unless(7, password), tail]);
     }
-    let written = GROUPS.iter().flat_map(|group| {
-        let number = group.iter().fold(0, |number, at| number << 8 | usize::from(sum[*at]));
+    let encoded = GROUPS.iter().flat_map(|group| {
+        let number = group.iter().fold(0, |number, index| number << 8 | usize::from(sum[*index]));
         (0..=group.len()).map(move |digit| char::from(ALPHABET[number >> (6 * digit) & 63]))
     });
-    written.collect()
+    encoded.collect()
 }
 
 fn md5(parts: &[&[u8]]) -> [u8; 16] {

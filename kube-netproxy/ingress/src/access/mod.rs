@@ -1,6 +1,8 @@
-//! Access annotations: each is honoured, or the routes of its Ingress are not served.
+//! Access control annotations. They fail closed: if one cannot be enforced, the routes of its Ingress are not
+//! served.
 //!
-//! `annotations` says what an annotation means, `read` makes a [`Guard`] of all that an Ingress has, and `guard` judges a request by it.
+//! `annotations` classifies each annotation, `read` builds an [`AccessGuard`] from an Ingress's annotations,
+//! and `guard` checks requests against it.
 
 mod annotations;
 mod auth_server;
@@ -15,8 +17,10 @@ mod tests;
 mod users;
 mod watches;
 
-pub(crate) use annotations::{NGINX, restricting};
-pub(crate) use guard::{Guard, Refusal, Request};
-pub(crate) use path::{pattern_prefix, readings};
-pub(crate) use read::{Lookup, Lookups, auth_secret, invalid, read, value};
-pub(crate) use watches::AuthSecrets;
+pub(crate) use annotations::{NGINX_PREFIX, find_access_annotation};
+pub(crate) use guard::{AccessDenied, AccessGuard, AccessRequest};
+pub(crate) use path::{path_interpretations, regex_literal_prefix};
+pub(crate) use read::{
+    IngressLookups, UsersLookup, auth_secret, build_guard, invalid_annotation, nginx_annotation,
+};
+pub(crate) use watches::SecretWatches;

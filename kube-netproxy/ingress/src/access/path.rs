@@ -1,25 +1,29 @@
-//! Paths that a backend may read otherwise than the proxy does.
+//! Path normalization, for request paths that a backend may interpret differently than the proxy.
 
-/// What a backend may take a path for, if that is not the path itself: `//admin`, `/%61dmin` and `/public/../admin` are `/admin` to
-/// most servers, and must not get past its guard by a wider rule.
-pub(crate) fn readings(path: &str) -> Vec<String> {
+/// Returns the alternative interpretations that a backend may give to `path`. Most servers treat `//admin`,
+/// `/%61dmin` and `/public/../admin` as `/admin`, so these must not bypass its access rules by matching a
+/// broader route.
+pub(crate) fn path_interpretations(path: &str) -> Vec<String> {
     if !path.contains(['%', '\\', ';']) && !path.contains("//") && !path.contains("/.") {
         return Vec::new();
     }
-    let decoded = decode(path);
+    let decoded = percent_decode(path);
     let mut all = vec![decoded.clone()];
-    // Only some servers end a segment at an encoded slash or a backslash, or drop its `;parameters`.
-    let bare = |segment: &str| segment.split(';').next().unwrap_or_default().to_owned();
+    // Only some servers split segments at an encoded slash or a backslash, or strip `;parameters`.
+    let strip_parameters = |segment: &str| segment.split(';').next().unwrap_or_default().to_owned();
     let splits: [Vec<String>; 3] = [
-        path.split('/').map(decode).collect(),
+        path.split('/').map(percent_decode).collect(),
         decoded.split('/').map(str::to_owned).collect(),
-        decoded.split(['/', '\\']).map(bare).collect(),
+        decoded.split(['/', '\\']).map(strip_parameters).collect(),
     ];
     for segments in &splits {
         let merged = || segments.iter().map(String::as_str).filter(|segment| !segment.is_empty());
         let end = if decoded.ends_with('/') { "/" } else { "" };
-        let unmerged = resolve(segments.iter().skip(1).map(String::as_str));
-        all.extend([merged().collect(), resolve(merged())].map(|kept| format!("/{}{end}", kept.join("/"))));
+        let unmerged = remove_dot_segments(segments.iter().skip(1).map(String::as_str));
+        all.extend(
+            [merged().collect(), remove_dot_segments(merged())]
+                .map(|kept| format!("/{}{end}", kept.join("/"))),
+        );
         all.push(format!("/{}", unmerged.join("/")));
     }
     all.sort_unstable();
@@ -27,19 +31,20 @@ pub(crate) fn readings(path: &str) -> Vec<String> {
     all
 }
 
-/// What all paths begin with that a path of ingress-nginx's `use-regex` matches; none if it is no pattern.
-pub(crate) fn pattern_prefix(path: &str) -> Option<&str> {
-    let at = path.find(['(', '[', '{', '*', '+', '?', '|', '^', '$', '\\'])?;
-    let (literal, rest) = path.split_at(at);
+/// Returns the literal prefix of all paths that an ingress-nginx `use-regex` path matches, or `None` if the
+/// path is not a regex.
+pub(crate) fn regex_literal_prefix(path: &str) -> Option<&str> {
+    let index = path.find(['(', '[', '{', '*', '+', '?', '|', '^', '$', '\\'])?;
+    let (literal, rest) = path.split_at(index);
     let is_alternative = rest.contains('|') && !rest.contains('(');
     let literal = literal.split('.').next().unwrap_or_default();
-    // The character before these may be left out.
-    let is_optional = literal.len() == at && rest.starts_with(['*', '?', '{']);
+    // The quantifiers `*`, `?` and `{` can make the preceding character optional.
+    let is_optional = literal.len() == index && rest.starts_with(['*', '?', '{']);
     let length = if is_alternative { 0 } else { literal.len().saturating_sub(usize::from(is_optional)) };
     literal.get(..literal.floor_char_boundary(length))
 }
 
-fn resolve<'s>(segments: impl Iterator<Item = &'s str>) -> Vec<&'s str> {
+fn remove_dot_segments<'s>(segments: impl Iterator<Item = &'s str>) -> Vec<&'s str> {
     let mut kept = Vec::new();
     for segment in segments {
         match segment {
@@ -51,7 +56,7 @@ fn resolve<'s>(segments: impl Iterator<Item = &'s str>) -> Vec<&'s str> {
     kept
 }
 
-fn decode(text: &str) -> String {
-    // A plus is a space in queries only.
+fn percent_decode(text: &str) -> String {
+    // `+` means a space only in query strings, so keep it literal.
     crate::gateway::form_decoded(&text.replace('+', "%2B"))
 }

@@ -1,4 +1,4 @@
-//! From the annotations of an Ingress to its guard, and to what its owner is told.
+//! Builds an Ingress's access guard from its annotations, and collects the problems to report.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -9,152 +9,171 @@ use k8s_openapi::api::networking::v1::Ingress;
 use kube::ResourceExt;
 use kube_ctrl_informer::Key;
 
-use super::annotations::{Meaning, NGINX, meaning};
-use super::external::External;
-use super::guard::{Basic, Guard};
-use super::users::{Layout, Users};
-use crate::Found;
-use crate::destinations::Destinations;
-use crate::gateway::written;
+use super::annotations::{AnnotationKind, NGINX_PREFIX, classify_annotation};
+use super::external::ExternalAuth;
+use super::guard::{AccessGuard, BasicAuth};
+use super::users::{AuthSecretFormat, BasicAuthUsers};
+use crate::ServiceWithSlices;
+use crate::destinations::DestinationChecker;
+use crate::gateway::host_key;
 use crate::problems::Problem;
-use crate::routes::class_of;
+use crate::routes::ingress_class;
 
-/// The users in a Secret; none if there is no such Secret.
-pub(crate) type Lookup<'l> = &'l dyn Fn(&Key, Layout) -> Option<Arc<Users>>;
+/// Looks up the basic auth users in a Secret. Returns `None` if the Secret does not exist.
+pub(crate) type UsersLookup<'l> = &'l dyn Fn(&Key, AuthSecretFormat) -> Option<Arc<BasicAuthUsers>>;
 
-/// The objects that an Ingress refers to.
-pub(crate) struct Lookups<'l> {
-    /// A Service, by namespace and name.
-    pub(crate) find: &'l dyn Fn(&str, &str) -> Found,
-    pub(crate) users: Lookup<'l>,
-    pub(crate) destinations: &'l Arc<Destinations>,
+/// Lookup functions for the objects that an Ingress refers to.
+pub(crate) struct IngressLookups<'l> {
+    /// Looks up a Service and its EndpointSlices by namespace and name.
+    pub(crate) find: &'l dyn Fn(&str, &str) -> ServiceWithSlices,
+    pub(crate) users: UsersLookup<'l>,
+    pub(crate) destinations: &'l Arc<DestinationChecker>,
 }
 
-/// The guard of an Ingress; none if everybody may use it.
-pub(crate) fn read(
+/// Builds the access guard of an Ingress. Returns `None` if access is unrestricted.
+pub(crate) fn build_guard(
     ingress: &Ingress,
-    lookups: &Lookups<'_>,
+    lookups: &IngressLookups<'_>,
     problems: &mut Vec<Problem>,
-) -> Option<Arc<Guard>> {
-    let those = |wanted: Meaning| {
-        let found = ingress.annotations().iter().filter(|(key, value)| meaning(key, value) == wanted);
+) -> Option<Arc<AccessGuard>> {
+    let keys_of_kind = |kind: AnnotationKind| {
+        let found =
+            ingress.annotations().iter().filter(|(key, value)| classify_annotation(key, value) == kind);
         Some(found.map(|(key, _)| key.as_str()).collect::<Vec<_>>().join(", "))
             .filter(|keys| !keys.is_empty())
     };
-    problems.extend(those(Meaning::Ignored).map(|keys| {
+    problems.extend(keys_of_kind(AnnotationKind::Ignored).map(|keys| {
         Problem::new("IgnoredAnnotation", format!("annotations that have no effect here: {keys}"))
     }));
-    let guard = match those(Meaning::Unsupported) {
+    let guard = match keys_of_kind(AnnotationKind::UnsupportedAccess) {
         Some(keys) => {
             Err(Problem::new("UnsupportedAnnotation", format!("unsupported access annotations: {keys}")))
         }
-        None => honoured(ingress, lookups.users, problems)
+        None => parse_access_annotations(ingress, lookups.users, problems)
             .and_then(|guard| with_external(guard, ingress, lookups, problems)),
     };
-    let mut guard = guard.unwrap_or_else(|why| {
-        problems.push(Problem::new(why.reason, format!("not served: {}", why.message)));
-        Guard { is_closed: true, ..Guard::default() }
+    let mut guard = guard.unwrap_or_else(|cause| {
+        problems.push(Problem::new(cause.reason, format!("not served: {}", cause.message)));
+        AccessGuard { deny_all: true, ..AccessGuard::default() }
     });
-    if those(Meaning::Redirect).is_some() {
+    if keys_of_kind(AnnotationKind::Redirect).is_some() {
         guard.https_only = vec![String::new()];
-    } else if those(Meaning::RedirectWithTls).is_some() || redirects_by_default(ingress) {
+    } else if keys_of_kind(AnnotationKind::RedirectWithTls).is_some() || redirects_by_default(ingress) {
         guard.https_only = tls_hosts(ingress);
     }
     (!guard.is_open()).then(|| Arc::new(guard))
 }
 
-/// As ingress-nginx does, for those who ask for it by its class.
+/// Whether TLS hosts redirect to HTTPS by default, as ingress-nginx does. Applies only to the class `nginx`.
 fn redirects_by_default(ingress: &Ingress) -> bool {
-    class_of(ingress) == Some("nginx") && value(ingress, "ssl-redirect").is_none()
+    ingress_class(ingress) == Some("nginx") && nginx_annotation(ingress, "ssl-redirect").is_none()
 }
 
 fn with_external(
-    guard: Guard,
+    guard: AccessGuard,
     ingress: &Ingress,
-    lookups: &Lookups<'_>,
+    lookups: &IngressLookups<'_>,
     problems: &mut Vec<Problem>,
-) -> Result<Guard, Problem> {
-    let external = External::read(ingress, lookups, problems)?;
-    if external.is_some() && guard.basic.is_some() && guard.is_either {
-        return Err(invalid("satisfy", "any is not supported with both auth-url and auth-type"));
+) -> Result<AccessGuard, Problem> {
+    let external = ExternalAuth::from_annotations(ingress, lookups, problems)?;
+    if external.is_some() && guard.basic.is_some() && guard.satisfy_any {
+        return Err(invalid_annotation("satisfy", "any is not supported with both auth-url and auth-type"));
     }
-    Ok(Guard { external, ..guard })
+    Ok(AccessGuard { external, ..guard })
 }
 
-/// The Secret with an Ingress's users. One of another namespace is refused, as ingress-nginx does by default.
+/// Returns the key of the Ingress's `auth-secret`. A Secret in another namespace is rejected, as
+/// ingress-nginx does by default.
 pub(crate) fn auth_secret(ingress: &Ingress) -> Option<Key> {
-    let (own, named) = (ingress.namespace().unwrap_or_default(), value(ingress, "auth-secret")?);
-    let (namespace, name) = named.split_once('/').unwrap_or((&own, named));
+    let (own_namespace, reference) =
+        (ingress.namespace().unwrap_or_default(), nginx_annotation(ingress, "auth-secret")?);
+    let (namespace, name) = reference.split_once('/').unwrap_or((&own_namespace, reference));
     let is_name = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '.';
-    (namespace == own && !name.is_empty() && name.chars().all(is_name)).then(|| Key::new(namespace, name))
+    (namespace == own_namespace && !name.is_empty() && name.chars().all(is_name))
+        .then(|| Key::new(namespace, name))
 }
 
-/// The value of one of ingress-nginx's annotations.
-pub(crate) fn value<'i>(ingress: &'i Ingress, name: &str) -> Option<&'i str> {
-    let wanted = format!("{NGINX}{name}");
-    let found = ingress.annotations().iter().find(|(key, _)| key.eq_ignore_ascii_case(&wanted));
+/// Returns the trimmed value of an ingress-nginx annotation, matching the key case-insensitively.
+pub(crate) fn nginx_annotation<'i>(ingress: &'i Ingress, name: &str) -> Option<&'i str> {
+    let full_key = format!("{NGINX_PREFIX}{name}");
+    let found = ingress.annotations().iter().find(|(key, _)| key.eq_ignore_ascii_case(&full_key));
     found.map(|(_, value)| value.trim())
 }
 
-pub(crate) fn invalid(name: &str, why: impl std::fmt::Display) -> Problem {
-    Problem::new("InvalidAnnotation", format!("{NGINX}{name}: {why}"))
+pub(crate) fn invalid_annotation(name: &str, cause: impl std::fmt::Display) -> Problem {
+    Problem::new("InvalidAnnotation", format!("{NGINX_PREFIX}{name}: {cause}"))
 }
 
-fn honoured(ingress: &Ingress, users: Lookup<'_>, problems: &mut Vec<Problem>) -> Result<Guard, Problem> {
-    let is_either = match value(ingress, "satisfy") {
+fn parse_access_annotations(
+    ingress: &Ingress,
+    users: UsersLookup<'_>,
+    problems: &mut Vec<Problem>,
+) -> Result<AccessGuard, Problem> {
+    let satisfy_any = match nginx_annotation(ingress, "satisfy") {
         None | Some("all") => false,
         Some("any") => true,
-        Some(other) => return Err(invalid("satisfy", format_args!("{other:?} is neither all nor any"))),
+        Some(other) => {
+            return Err(invalid_annotation("satisfy", format_args!("{other:?} is neither all nor any")));
+        }
     };
-    let (allow, older) =
-        (ranges(ingress, "allowlist-source-range")?, ranges(ingress, "whitelist-source-range")?);
-    let deny = ranges(ingress, "denylist-source-range")?.unwrap_or_default();
-    let has_auth = ["auth-type", "auth-secret"].iter().any(|name| value(ingress, name).is_some());
-    let basic = has_auth.then(|| basic(ingress, users, problems)).transpose()?;
-    Ok(Guard { allow: allow.or(older), deny, basic, is_either, ..Guard::default() })
+    let (allow, whitelist) = (
+        parse_source_ranges(ingress, "allowlist-source-range")?,
+        parse_source_ranges(ingress, "whitelist-source-range")?,
+    );
+    let deny = parse_source_ranges(ingress, "denylist-source-range")?.unwrap_or_default();
+    let has_auth = ["auth-type", "auth-secret"].iter().any(|name| nginx_annotation(ingress, name).is_some());
+    let basic = has_auth.then(|| parse_basic_auth(ingress, users, problems)).transpose()?;
+    Ok(AccessGuard { allow: allow.or(whitelist), deny, basic, satisfy_any, ..AccessGuard::default() })
 }
 
-fn ranges(ingress: &Ingress, name: &str) -> Result<Option<Vec<IpNet>>, Problem> {
+fn parse_source_ranges(ingress: &Ingress, name: &str) -> Result<Option<Vec<IpNet>>, Problem> {
     let range = |text: &str| {
         let range = text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
-        range.map_err(|_| invalid(name, format_args!("{text:?} is not an IP address or CIDR")))
+        range.map_err(|_| invalid_annotation(name, format_args!("{text:?} is not an IP address or CIDR")))
     };
     let list = |text: &str| text.trim_end_matches(',').split(',').map(str::trim).map(range).collect();
-    value(ingress, name).map(list).transpose()
+    nginx_annotation(ingress, name).map(list).transpose()
 }
 
-fn basic(ingress: &Ingress, users: Lookup<'_>, problems: &mut Vec<Problem>) -> Result<Basic, Problem> {
-    if value(ingress, "auth-type") != Some("basic") {
-        return Err(invalid("auth-type", "only basic is supported"));
+fn parse_basic_auth(
+    ingress: &Ingress,
+    users: UsersLookup<'_>,
+    problems: &mut Vec<Problem>,
+) -> Result<BasicAuth, Problem> {
+    if nginx_annotation(ingress, "auth-type") != Some("basic") {
+        return Err(invalid_annotation("auth-type", "only basic is supported"));
     }
-    let layout = match value(ingress, "auth-secret-type") {
-        None | Some("auth-file") => Layout::File,
-        Some("auth-map") => Layout::Map,
-        Some(_) => return Err(invalid("auth-secret-type", "must be auth-file or auth-map")),
+    let layout = match nginx_annotation(ingress, "auth-secret-type") {
+        None | Some("auth-file") => AuthSecretFormat::File,
+        Some("auth-map") => AuthSecretFormat::Map,
+        Some(_) => return Err(invalid_annotation("auth-secret-type", "must be auth-file or auth-map")),
     };
-    let key =
-        auth_secret(ingress).ok_or_else(|| invalid("auth-secret", "must name a Secret of this namespace"))?;
-    let about = |what: &str| format!("{NGINX}auth-secret: Secret {key} {what}");
-    let users = users(&key, layout).ok_or_else(|| Problem::new("SecretNotFound", about("not found")))?;
+    let key = auth_secret(ingress)
+        .ok_or_else(|| invalid_annotation("auth-secret", "must name a Secret of this namespace"))?;
+    let describe = |detail: &str| format!("{NGINX_PREFIX}auth-secret: Secret {key} {detail}");
+    let users = users(&key, layout).ok_or_else(|| Problem::new("SecretNotFound", describe("not found")))?;
     if users.is_empty() {
-        let what = "has no user with a supported hash (an auth-file is under the key auth)";
-        return Err(Problem::new("InvalidSecret", about(what)));
+        let detail = "has no user with a supported hash (an auth-file is under the key auth)";
+        return Err(Problem::new("InvalidSecret", describe(detail)));
     }
     if users.unusable > 0 {
-        let what = format!("has {} entries with an unsupported hash, which are locked out", users.unusable);
-        problems.push(Problem::new("InvalidSecret", about(&what)));
+        let detail = format!("has {} entries with an unsupported hash, which are locked out", users.unusable);
+        problems.push(Problem::new("InvalidSecret", describe(&detail)));
     }
-    let realm = value(ingress, "auth-realm").unwrap_or_default().replace('\\', "\\\\").replace('"', "\\\"");
+    let realm = nginx_annotation(ingress, "auth-realm")
+        .unwrap_or_default()
+        .replace('\\', "\\\\")
+        .replace('"', "\\\"");
     let challenge = HeaderValue::from_bytes(format!("Basic realm=\"{realm}\"").as_bytes());
-    Ok(Basic { challenge: challenge.map_err(|error| invalid("auth-realm", error))?, users })
+    Ok(BasicAuth { challenge: challenge.map_err(|error| invalid_annotation("auth-realm", error))?, users })
 }
 
-/// An entry without hosts is for all of them.
+/// Returns the hosts in `spec.tls`. An entry without hosts covers all hosts.
 fn tls_hosts(ingress: &Ingress) -> Vec<String> {
     let entries = ingress.spec.iter().flat_map(|spec| spec.tls.iter().flatten());
     let hosts = entries.flat_map(|tls| match tls.hosts.as_deref() {
         None | Some([]) => vec![String::new()],
-        Some(hosts) => hosts.iter().map(|host| written(host)).collect(),
+        Some(hosts) => hosts.iter().map(|host| host_key(host)).collect(),
     });
     hosts.collect()
 }

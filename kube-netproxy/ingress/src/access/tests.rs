@@ -7,13 +7,13 @@ use http::HeaderValue;
 use k8s_openapi::api::networking::v1::Ingress;
 use serde_json::{Value, json};
 
-use super::annotations::{Meaning, NGINX, meaning};
-use super::hash::Hash;
-use super::users::{Layout, Users};
-use super::{Refusal, Request, pattern_prefix};
+use super::annotations::{AnnotationKind, NGINX_PREFIX, classify_annotation};
+use super::hash::PasswordHash;
+use super::users::{AuthSecretFormat, BasicAuthUsers};
+use super::{AccessDenied, AccessRequest, regex_literal_prefix};
 use crate::{Config, Routes};
 
-/// "open sesame", as `htpasswd` and `openssl passwd` have hashed it.
+/// Hashes of "open sesame" from `htpasswd` and `openssl passwd`.
 const HASHES: [&str; 7] = [
     "$apr1$86brKgWW$tR0YvJ7P2VW6pGKibbJvr.",
     "$2y$05$U1Wk837bXQneZDP8qR9mR.7fcA.2MzZ7XWIDaauoIKVYnKY4ddAj2",
@@ -25,7 +25,7 @@ const HASHES: [&str; 7] = [
 ];
 
 fn ingress(path: &str, annotations: &[(&str, &str)]) -> Arc<Ingress> {
-    let key = |key: &str| if key.contains('/') { key.to_owned() } else { format!("{NGINX}{key}") };
+    let key = |key: &str| if key.contains('/') { key.to_owned() } else { format!("{NGINX_PREFIX}{key}") };
     let annotations: Value = annotations.iter().map(|(name, value)| (key(name), json!(value))).collect();
     let backend = json!({"service": {"name": "web", "port": {"number": 80}}});
     let rule = json!({"host": "a.test", "http": {"paths": [{"path": path, "pathType": "Prefix", "backend": backend}]}});
@@ -33,7 +33,7 @@ fn ingress(path: &str, annotations: &[(&str, &str)]) -> Arc<Ingress> {
     Arc::new(serde_json::from_value(json!({"metadata": metadata, "spec": {"rules": [rule]}})).unwrap())
 }
 
-fn find(_: &str, _: &str) -> crate::Found {
+fn find_service(_: &str, _: &str) -> crate::ServiceWithSlices {
     let service = json!({"spec": {"ports": [{"port": 80}]}});
     let slice = json!({"metadata": {}, "addressType": "IPv4", "ports": [{"port": 80}], "endpoints": [{"addresses": ["10.0.0.1"]}]});
     (
@@ -42,83 +42,86 @@ fn find(_: &str, _: &str) -> crate::Found {
     )
 }
 
-/// An open rule for `/` and a guarded one; what is told about the second. The Secret `users` has `ann`.
-fn beside_open(path: &str, annotations: &[(&str, &str)]) -> (Routes, String) {
+/// Builds routes from an open Ingress for `/` and an annotated Ingress for `path`, and also returns the
+/// latter's problems. The Secret `users` contains the user `ann`.
+fn build_with_open_root(path: &str, annotations: &[(&str, &str)]) -> (Routes, String) {
     let file = format!("\u{feff}# users\r\nann:{}:Ann\r\n", HASHES[0]);
     let data = json!({"auth": STANDARD.encode(file), "bob": STANDARD.encode(format!("{}\n", HASHES[2]))});
     let secret = serde_json::from_value(json!({"data": data})).unwrap();
-    let users = |key: &kube_ctrl_informer::Key, layout: Layout| {
-        (key.name == "users").then(|| Arc::new(Users::of(&secret, layout)))
+    let users = |key: &kube_ctrl_informer::Key, layout: AuthSecretFormat| {
+        (key.name == "users").then(|| Arc::new(BasicAuthUsers::from_secret(&secret, layout)))
     };
-    let (routes, problems) = Routes::build(&[ingress("/", &[]), ingress(path, annotations)], &find, &users);
+    let (routes, problems) =
+        Routes::build(&[ingress("/", &[]), ingress(path, annotations)], &find_service, &users);
     (routes, problems[1].iter().map(|problem| format!("{}: {}\n", problem.reason, problem.message)).collect())
 }
 
-async fn status(routes: &Routes, path: &str, client: &str, credentials: &str) -> u16 {
+async fn access_status(routes: &Routes, path: &str, client: &str, credentials: &str) -> u16 {
     let header = HeaderValue::from_str(&format!("Basic {}", STANDARD.encode(credentials))).unwrap();
     let (client, authorization) = (client.parse().unwrap(), (!credentials.is_empty()).then_some(&header));
     for guard in routes.guards("a.test", path) {
-        match guard.admit(Request { client, host: "a.test", is_encrypted: false, authorization }).await {
+        match guard.admit(AccessRequest { client, host: "a.test", is_encrypted: false, authorization }).await
+        {
             Ok(()) => {}
-            Err(Refusal::PlainHttp) => return 308,
-            Err(Refusal::Unauthorized(_)) => return 401,
-            Err(Refusal::Forbidden) => return 403,
-            Err(Refusal::Closed) => return 503,
+            Err(AccessDenied::HttpsRequired) => return 308,
+            Err(AccessDenied::Unauthorized(_)) => return 401,
+            Err(AccessDenied::Forbidden) => return 403,
+            Err(AccessDenied::Misconfigured) => return 503,
         }
     }
     200
 }
 
 #[test]
-fn hashes_are_those_of_htpasswd() {
+fn password_hashes_verify_htpasswd_formats() {
     for text in HASHES {
-        let hash = Hash::parse(text).unwrap();
-        assert!(hash.is_of(b"open sesame") && !hash.is_of(b"open sesam") && !hash.is_of(b""), "{text}");
+        let hash = PasswordHash::parse(text).unwrap();
+        assert!(hash.verify(b"open sesame") && !hash.verify(b"open sesam") && !hash.verify(b""), "{text}");
     }
-    assert!(Hash::parse("$apr1$B02UI5cr$0yh/SPtj0Ij6Dw7myJRr00").unwrap().is_of(&[b'x'; 37]));
+    assert!(PasswordHash::parse("$apr1$B02UI5cr$0yh/SPtj0Ij6Dw7myJRr00").unwrap().verify(&[b'x'; 37]));
     for unusable in ["", "open sesame", "rqXexS6ZhobKA", "$2y$31$x", "$6$rounds=999999999$a$b", "{SHA}"] {
-        assert!(Hash::parse(unusable).is_none(), "{unusable}");
+        assert!(PasswordHash::parse(unusable).is_none(), "{unusable}");
     }
 }
 
 #[tokio::test]
-async fn passwords_and_addresses_are_checked() {
+async fn basic_auth_and_source_ranges_are_enforced() {
     let (basic, secret) = (("auth-type", "basic"), ("auth-secret", "shop/users"));
     let (allow, deny) =
         (("whitelist-source-range", "192.0.2.0/24, 2001:db8::1"), ("denylist-source-range", "192.0.2.7"));
-    let (near, far, ann) = ("::ffff:192.0.2.1", "198.51.100.1", "ann:open sesame");
+    let (allowed_ip, other_ip, ann) = ("::ffff:192.0.2.1", "198.51.100.1", "ann:open sesame");
     for (annotations, client, credentials, expected) in [
-        (&[basic, secret][..], far, ann, 200),
-        (&[basic, secret], far, "", 401),
-        (&[basic, secret], far, "ann:open", 401),
-        (&[basic, secret], far, "bob:open sesame", 401),
-        (&[basic, secret, ("auth-secret-type", "auth-map")], far, "bob:open sesame", 200),
-        (&[allow], near, "", 200),
+        (&[basic, secret][..], other_ip, ann, 200),
+        (&[basic, secret], other_ip, "", 401),
+        (&[basic, secret], other_ip, "ann:open", 401),
+        (&[basic, secret], other_ip, "bob:open sesame", 401),
+        (&[basic, secret, ("auth-secret-type", "auth-map")], other_ip, "bob:open sesame", 200),
+        (&[allow], allowed_ip, "", 200),
         (&[allow], "2001:db8::1", "", 200),
-        (&[allow], far, "", 403),
+        (&[allow], other_ip, "", 403),
         (&[allow, deny], "192.0.2.7", "", 403),
-        (&[deny], far, "", 200),
-        (&[("NGINX.ingress.kubernetes.io/Denylist-Source-Range", far)], far, "", 403),
-        (&[allow, basic, secret], near, "", 401),
-        (&[allow, basic, secret], far, ann, 403),
-        (&[allow, basic, secret, ("satisfy", "any")], near, "", 200),
-        (&[allow, basic, secret, ("satisfy", "any")], far, ann, 200),
-        (&[allow, basic, secret, ("satisfy", "any")], far, "", 401),
-        (&[basic, secret, ("force-ssl-redirect", "true")], far, "", 308),
-        (&[("ssl-redirect", "true")], far, "", 200),
+        (&[deny], other_ip, "", 200),
+        (&[("NGINX.ingress.kubernetes.io/Denylist-Source-Range", other_ip)], other_ip, "", 403),
+        (&[allow, basic, secret], allowed_ip, "", 401),
+        (&[allow, basic, secret], other_ip, ann, 403),
+        (&[allow, basic, secret, ("satisfy", "any")], allowed_ip, "", 200),
+        (&[allow, basic, secret, ("satisfy", "any")], other_ip, ann, 200),
+        (&[allow, basic, secret, ("satisfy", "any")], other_ip, "", 401),
+        (&[basic, secret, ("force-ssl-redirect", "true")], other_ip, "", 308),
+        (&[("ssl-redirect", "true")], other_ip, "", 200),
     ] {
-        let (routes, _) = beside_open("/admin", annotations);
+        let (routes, _) = build_with_open_root("/admin", annotations);
         assert_eq!(
-            status(&routes, "/admin", client, credentials).await,
+            access_status(&routes, "/admin", client, credentials).await,
             expected,
             "{annotations:?} {client}"
         );
-        assert_eq!(status(&routes, "/other", client, "").await, 200);
+        assert_eq!(access_status(&routes, "/other", client, "").await, 200);
     }
 }
 
 #[tokio::test]
-async fn what_cannot_be_honoured_closes_the_route_and_is_named() {
+async fn unsupported_access_annotation_fails_closed_and_is_reported() {
     for annotations in [
         &[("auth-url", "auth.test")][..],
         &[("auth-url", "http://$cookie_server/")],
@@ -141,38 +144,42 @@ async fn what_cannot_be_honoured_closes_the_route_and_is_named() {
         &[("alb.ingress.kubernetes.io/inbound-cidrs", "192.0.2.0/24")],
         &[("ingress.pomerium.io/allowed_users", "ann")],
     ] {
-        let (routes, told) = beside_open("/admin", annotations);
-        assert_eq!(status(&routes, "/admin/x", "192.0.2.1", "ann:open sesame").await, 503, "{annotations:?}");
-        assert!(told.contains("not served") && told.contains(annotations[0].0), "{told}");
+        let (routes, reported) = build_with_open_root("/admin", annotations);
+        assert_eq!(
+            access_status(&routes, "/admin/x", "192.0.2.1", "ann:open sesame").await,
+            503,
+            "{annotations:?}"
+        );
+        assert!(reported.contains("not served") && reported.contains(annotations[0].0), "{reported}");
     }
 }
 
 #[test]
-fn other_annotations_keep_nobody_out() {
+fn non_access_annotations_do_not_restrict_access() {
     for (key, value, expected) in [
-        ("nginx.ingress.kubernetes.io/proxy-body-size", "8m", Meaning::Tuning),
-        ("nginx.ingress.kubernetes.io/cors-allow-methods", "GET", Meaning::Tuning),
-        ("nginx.ingress.kubernetes.io/enable-modsecurity", "false", Meaning::Ignored),
-        ("nginx.ingress.kubernetes.io/ssl-redirect", "false", Meaning::Nothing),
-        ("traefik.ingress.kubernetes.io/router.entrypoints", "web, websecure", Meaning::Nothing),
-        ("traefik.ingress.kubernetes.io/router.entrypoints", "websecure", Meaning::Redirect),
-        ("kubernetes.io/ingress.class", "nginx", Meaning::Nothing),
-        ("cert-manager.io/cluster-issuer", "a", Meaning::Nothing),
-        ("example.com/author", "ann", Meaning::Nothing),
+        ("nginx.ingress.kubernetes.io/proxy-body-size", "8m", AnnotationKind::Tuning),
+        ("nginx.ingress.kubernetes.io/cors-allow-methods", "GET", AnnotationKind::Tuning),
+        ("nginx.ingress.kubernetes.io/enable-modsecurity", "false", AnnotationKind::Ignored),
+        ("nginx.ingress.kubernetes.io/ssl-redirect", "false", AnnotationKind::Irrelevant),
+        ("traefik.ingress.kubernetes.io/router.entrypoints", "web, websecure", AnnotationKind::Irrelevant),
+        ("traefik.ingress.kubernetes.io/router.entrypoints", "websecure", AnnotationKind::Redirect),
+        ("kubernetes.io/ingress.class", "nginx", AnnotationKind::Irrelevant),
+        ("cert-manager.io/cluster-issuer", "a", AnnotationKind::Irrelevant),
+        ("example.com/author", "ann", AnnotationKind::Irrelevant),
     ] {
-        assert_eq!(meaning(key, value), expected, "{key}");
+        assert_eq!(classify_annotation(key, value), expected, "{key}");
     }
-    let (_, told) = beside_open("/admin", &[("limit-rps", "1")]);
-    assert!(told.starts_with("IgnoredAnnotation") && told.contains("limit-rps"), "{told}");
-    assert!(beside_open("/", &[("auth-url", "x")]).1.contains("RuleConflict"));
+    let (_, reported) = build_with_open_root("/admin", &[("limit-rps", "1")]);
+    assert!(reported.starts_with("IgnoredAnnotation") && reported.contains("limit-rps"), "{reported}");
+    assert!(build_with_open_root("/", &[("auth-url", "x")]).1.contains("RuleConflict"));
 }
 
 #[test]
-fn no_spelling_of_a_path_gets_past_its_guard() {
+fn path_normalization_cannot_bypass_access_rules() {
     let allow = [("allowlist-source-range", "192.0.2.1")];
-    let asked = |routes: &Routes, path| status(routes, path, "198.51.100.1", "").now_or_never();
+    let status_of = |routes: &Routes, path| access_status(routes, path, "198.51.100.1", "").now_or_never();
     for rule in ["/admin", "/admin(/|$)(.*)"] {
-        let (routes, _) = beside_open(rule, &allow);
+        let (routes, _) = build_with_open_root(rule, &allow);
         for path in [
             "/admin/",
             "//admin",
@@ -185,20 +192,21 @@ fn no_spelling_of_a_path_gets_past_its_guard() {
             "/x/..;/admin",
             "/a%2fb/../admin",
         ] {
-            assert_eq!(asked(&routes, path), Some(403), "{rule} {path}");
+            assert_eq!(status_of(&routes, path), Some(403), "{rule} {path}");
         }
-        assert_eq!(asked(&routes, "/.well-known/a%20b"), Some(200));
+        assert_eq!(status_of(&routes, "/.well-known/a%20b"), Some(200));
     }
     let longer = [ingress("/.well-known/acme", &[]), ingress("/(.*)", &allow)];
-    let (routes, _) = Routes::build(&longer, &find, &|_, _| None);
-    assert_eq!(["/.well-known/acme", "/x"].map(|path| asked(&routes, path)), [Some(200), Some(403)]);
-    let prefixes = ["/a.txt", "/a/.*", "/ab?", "/a|/b"].map(pattern_prefix);
+    let (routes, _) = Routes::build(&longer, &find_service, &|_, _| None);
+    assert_eq!(["/.well-known/acme", "/x"].map(|path| status_of(&routes, path)), [Some(200), Some(403)]);
+    let prefixes = ["/a.txt", "/a/.*", "/ab?", "/a|/b"].map(regex_literal_prefix);
     assert_eq!(prefixes, [None, Some("/a/"), Some("/a"), Some("")]);
 }
 
 #[test]
-fn a_program_that_only_asks_for_backends_does_not_fail_open() {
+fn public_routes_api_fails_closed_for_guarded_paths() {
     let ingresses = [ingress("/", &[]), ingress("/admin", &[("allowlist-source-range", "192.0.2.1")])];
-    let routes = Routes::new(&ingresses, &[], &Config { classless: true, ..Config::default() }, &find);
+    let routes =
+        Routes::new(&ingresses, &[], &Config { classless: true, ..Config::default() }, &find_service);
     assert_eq!(["/", "/admin"].map(|path| routes.find("a.test", path).unwrap().endpoints.len()), [1, 0]);
 }

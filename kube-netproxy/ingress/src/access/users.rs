@@ -1,4 +1,4 @@
-//! The users of basic authentication.
+//! The user database for HTTP Basic authentication.
 
 use std::collections::{HashMap, HashSet};
 
@@ -10,67 +10,68 @@ use parking_lot::Mutex;
 use ring::digest::{SHA256, digest};
 use tokio::sync::Semaphore;
 
-use super::hash::Hash;
+use super::hash::PasswordHash;
 
-/// Right credentials that are remembered, as digests; then all are forgotten.
-const REMEMBERED: usize = 1024;
-/// Longer passwords are wrong: the time for some hashes grows with the square of the length.
-const MAX_PASSWORD: usize = 256;
+/// Maximum number of verified credentials to cache, as digests. The cache is cleared when it is full.
+const MAX_CACHED_CREDENTIALS: usize = 1024;
+/// Longer passwords are rejected, because some hashes take time quadratic in the password length.
+const MAX_PASSWORD_LEN: usize = 256;
 
-/// How a Secret holds users.
+/// The format of a basic auth Secret (`auth-secret-type`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(crate) enum Layout {
+pub(crate) enum AuthSecretFormat {
     /// An htpasswd file under the key `auth`.
     File,
-    /// A key for each user, with the hash.
+    /// One key per user, with the password hash as its value.
     Map,
 }
 
-/// The users of one version of a Secret.
-pub(crate) struct Users {
-    hashes: HashMap<Vec<u8>, Hash>,
-    /// Entries that are no user with a supported hash.
+/// The basic auth users parsed from one version of a Secret.
+pub(crate) struct BasicAuthUsers {
+    hashes: HashMap<Vec<u8>, PasswordHash>,
+    /// Number of entries that are malformed or use an unsupported hash.
     pub(super) unusable: usize,
     verified: Mutex<HashSet<Vec<u8>>>,
-    /// Hashes are slow on purpose: whoever guesses gets one thread for each Secret.
-    turn: std::sync::Arc<Semaphore>,
+    /// Allows one hash computation at a time per Secret. Hashes are slow by design, so password guessing must
+    /// not occupy more threads.
+    hash_permit: std::sync::Arc<Semaphore>,
 }
 
-impl std::fmt::Debug for Users {
+impl std::fmt::Debug for BasicAuthUsers {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Users").field("count", &self.hashes.len()).finish_non_exhaustive()
+        f.debug_struct("BasicAuthUsers").field("count", &self.hashes.len()).finish_non_exhaustive()
     }
 }
 
-impl Users {
-    pub(super) fn of(secret: &Secret, layout: Layout) -> Self {
+impl BasicAuthUsers {
+    pub(super) fn from_secret(secret: &Secret, secret_format: AuthSecretFormat) -> Self {
         let data = secret.data.iter().flatten().map(|(key, value)| (key, String::from_utf8_lossy(&value.0)));
         let clean = |text: &str| text.trim_start_matches('\u{feff}').trim().to_owned();
-        let lines: Vec<String> = match layout {
-            Layout::Map => data.map(|(user, hash)| format!("{user}:{}", clean(&hash))).collect(),
-            Layout::File => {
+        let lines: Vec<String> = match secret_format {
+            AuthSecretFormat::Map => data.map(|(user, hash)| format!("{user}:{}", clean(&hash))).collect(),
+            AuthSecretFormat::File => {
                 let file = data.filter(|(key, _)| *key == "auth");
                 file.flat_map(|(_, file)| file.lines().map(clean).collect::<Vec<_>>()).collect()
             }
         };
         let (mut hashes, mut unusable) = (HashMap::new(), 0);
         for line in lines.iter().filter(|line| !line.is_empty() && !line.starts_with('#')) {
-            // A third field is a comment.
+            // An optional third field is a comment.
             let mut fields = line.split(':');
-            match fields.next().zip(fields.next().and_then(Hash::parse)) {
+            match fields.next().zip(fields.next().and_then(PasswordHash::parse)) {
                 Some((user, hash)) => _ = hashes.entry(user.into()).or_insert(hash),
                 None => unusable += 1,
             }
         }
-        Self { hashes, unusable, verified: Mutex::default(), turn: Semaphore::new(1).into() }
+        Self { hashes, unusable, verified: Mutex::default(), hash_permit: Semaphore::new(1).into() }
     }
 
     pub(super) fn is_empty(&self) -> bool {
         self.hashes.is_empty()
     }
 
-    /// Whether a header `Authorization` names a user with the right password.
-    pub(super) async fn admit(&self, header: Option<&HeaderValue>) -> bool {
+    /// Whether the `Authorization` header holds a known user and the correct password.
+    pub(super) async fn authenticate(&self, header: Option<&HeaderValue>) -> bool {
         self.verify(header).await.is_some()
     }
 
@@ -78,28 +79,29 @@ impl Users {
         let (scheme, encoded) = header?.to_str().ok()?.split_once(' ')?;
         let credentials =
             STANDARD.decode(encoded.trim()).ok().filter(|_| scheme.eq_ignore_ascii_case("basic"))?;
-        let seen = digest(&SHA256, &credentials).as_ref().to_vec();
-        if self.verified.lock().contains(&seen) {
+        let fingerprint = digest(&SHA256, &credentials).as_ref().to_vec();
+        if self.verified.lock().contains(&fingerprint) {
             return Some(());
         }
         let mut parts = credentials.splitn(2, |byte| *byte == b':');
         let hash = self.hashes.get(parts.next()?)?.clone();
-        let password = parts.next().filter(|password| password.len() <= MAX_PASSWORD)?.to_vec();
-        let turn = self.turn.clone().acquire_owned().await.ok()?;
-        // A browser sends many requests at once, and the first may have been verified meanwhile.
-        if self.verified.lock().contains(&seen) {
+        let password = parts.next().filter(|password| password.len() <= MAX_PASSWORD_LEN)?.to_vec();
+        let permit = self.hash_permit.clone().acquire_owned().await.ok()?;
+        // Check the cache again: browsers send parallel requests, and one may have been verified while this
+        // one waited.
+        if self.verified.lock().contains(&fingerprint) {
             return Some(());
         }
-        let (is_right, _turn) =
-            tokio::task::spawn_blocking(move || (hash.is_of(&password), turn)).await.ok()?;
-        is_right.then(|| self.remember(seen))
+        let (is_valid, _permit) =
+            tokio::task::spawn_blocking(move || (hash.verify(&password), permit)).await.ok()?;
+        is_valid.then(|| self.cache_verified(fingerprint))
     }
 
-    fn remember(&self, seen: Vec<u8>) {
+    fn cache_verified(&self, fingerprint: Vec<u8>) {
         let mut verified = self.verified.lock();
-        if verified.len() >= REMEMBERED {
+        if verified.len() >= MAX_CACHED_CREDENTIALS {
             verified.clear();
         }
-        verified.insert(seen);
+        verified.insert(fingerprint);
     }
 }

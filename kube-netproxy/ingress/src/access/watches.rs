@@ -1,5 +1,6 @@
-//! Secrets with a watch each. Those for basic authentication have no type of their own, so one watch for all would keep every Secret of
-//! the cluster in memory; and a proxy on a worker may not read the TLS Secrets that it does not serve.
+//! Watches individual Secrets by name. Basic auth Secrets have no dedicated type, so a single watch would
+//! cache every Secret in the cluster. Also, a proxy on a worker node may read only the TLS Secrets that it
+//! serves.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -12,63 +13,64 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::users::{Layout, Users};
+use super::users::{AuthSecretFormat, BasicAuthUsers};
 
-/// How long routes wait for a new watch. Until it has listed, its Secret counts as missing.
-const PATIENCE: Duration = Duration::from_secs(2);
+/// How long a route rebuild waits for a new watch to sync. Until it has synced, its Secret counts as missing.
+const SYNC_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// See the module.
+/// A set of Secret watches, one per Secret name.
 #[derive(Default)]
-pub(crate) struct AuthSecrets(HashMap<Key, Watch>);
+pub(crate) struct SecretWatches(HashMap<Key, SecretWatch>);
 
-/// Users with the version of the Secret that they are of.
-type Read = (Arc<Secret>, Arc<Users>);
+/// A version of a Secret and the users parsed from it.
+type ParsedUsers = (Arc<Secret>, Arc<BasicAuthUsers>);
 
-struct Watch {
+struct SecretWatch {
     secret: Arc<Informer<Secret>>,
-    read: Mutex<HashMap<Layout, Read>>,
+    parsed: Mutex<HashMap<AuthSecretFormat, ParsedUsers>>,
     _task: AbortOnDropHandle<()>,
 }
 
-impl AuthSecrets {
-    /// Watches these Secrets and no others.
-    pub(crate) async fn watch(&mut self, wanted: BTreeSet<Key>, client: &Client, changed: &Arc<Notify>) {
-        self.0.retain(|key, _| wanted.contains(key));
+impl SecretWatches {
+    /// Starts watches for the `desired` Secrets and stops all others.
+    pub(crate) async fn watch(&mut self, desired: BTreeSet<Key>, client: &Client, changed: &Arc<Notify>) {
+        self.0.retain(|key, _| desired.contains(key));
         let mut fresh = Vec::new();
-        for key in wanted {
+        for key in desired {
             self.0.entry(key).or_insert_with_key(|key| {
-                let watch = Watch::start(key, client, changed.clone());
+                let watch = SecretWatch::start(key, client, changed.clone());
                 fresh.push(watch.secret.clone());
                 watch
             });
         }
         let listed = futures::future::join_all(fresh.iter().map(|secret| secret.settled()));
-        let _ = tokio::time::timeout(PATIENCE, listed).await;
+        let _ = tokio::time::timeout(SYNC_TIMEOUT, listed).await;
     }
 
     pub(crate) fn get(&self, key: &Key) -> Option<Arc<Secret>> {
         self.0.get(key)?.secret.get(key)
     }
 
-    /// The same users for as long as the Secret is the same, with the passwords that they have verified.
-    pub(crate) fn users(&self, key: &Key, layout: Layout) -> Option<Arc<Users>> {
+    /// Returns the Secret's users. They are cached, along with their verified credentials, until the Secret
+    /// changes.
+    pub(crate) fn users(&self, key: &Key, secret_format: AuthSecretFormat) -> Option<Arc<BasicAuthUsers>> {
         let watch = self.0.get(key)?;
-        let (secret, mut read) = (watch.secret.get(key)?, watch.read.lock());
-        read.retain(|_, (of, _)| Arc::ptr_eq(of, &secret));
-        let make = || (secret.clone(), Arc::new(Users::of(&secret, layout)));
-        Some(read.entry(layout).or_insert_with(make).1.clone())
+        let (secret, mut parsed) = (watch.secret.get(key)?, watch.parsed.lock());
+        parsed.retain(|_, (source, _)| Arc::ptr_eq(source, &secret));
+        let make = || (secret.clone(), Arc::new(BasicAuthUsers::from_secret(&secret, secret_format)));
+        Some(parsed.entry(secret_format).or_insert_with(make).1.clone())
     }
 }
 
-impl Watch {
+impl SecretWatch {
     fn start(key: &Key, client: &Client, changed: Arc<Notify>) -> Self {
         let path = format!("/api/v1/namespaces/{}/secrets", key.namespace);
         let source = Source::new(client.clone(), path, seed_for(&key.name));
         let source = source.fields(format!("metadata.name={}", key.name));
         let secret = Arc::new(Informer::<Secret>::default());
         secret.on_change(move |_| changed.notify_one());
-        let followed = secret.clone();
-        let task = tokio::spawn(async move { followed.follow(source, decode::<Secret>).await });
-        Self { secret, read: Mutex::default(), _task: AbortOnDropHandle::new(task) }
+        let informer = secret.clone();
+        let task = tokio::spawn(async move { informer.follow(source, decode::<Secret>).await });
+        Self { secret, parsed: Mutex::default(), _task: AbortOnDropHandle::new(task) }
     }
 }

@@ -1,8 +1,8 @@
-//! Addresses that lead to this machine or its link.
+//! Classifies addresses that belong to this host or its local link.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
 
-/// Whether an address is loopback, link-local, or no single host's.
+/// Whether an address is loopback, link-local, unspecified, multicast or broadcast.
 pub(super) fn is_special(ip: IpAddr) -> bool {
     let is_on_link = match ip {
         IpAddr::V4(ip) => ip.is_link_local() || ip.is_broadcast() || ip.octets()[0] == 0,
@@ -11,14 +11,14 @@ pub(super) fn is_special(ip: IpAddr) -> bool {
     is_on_link || ip.is_loopback() || ip.is_unspecified() || ip.is_multicast()
 }
 
-/// Whether an interface of this machine has the address. No packet is sent.
+/// Whether the address is assigned to an interface of this host. No packet is sent.
 pub(super) fn is_local(ip: IpAddr) -> bool {
     let (any, unassigned): (IpAddr, IpAddr) = match ip {
         IpAddr::V4(_) => (Ipv4Addr::UNSPECIFIED.into(), Ipv4Addr::new(203, 0, 113, 254).into()),
         IpAddr::V6(_) => (Ipv6Addr::UNSPECIFIED.into(), Ipv6Addr::new(0x100, 0, 0, 0, 0, 0, 0, 1).into()),
     };
     let can_bind = |ip| UdpSocket::bind((ip, 0)).is_ok();
-    // With `ip_nonlocal_bind` every address can be bound. The source address of the route then tells.
+    // With `ip_nonlocal_bind` any address can be bound, so also compare the source address of the route to it.
     let source = || {
         let socket = UdpSocket::bind((any, 0))?;
         socket.connect((ip, 1))?;

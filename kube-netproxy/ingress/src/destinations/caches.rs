@@ -1,4 +1,4 @@
-//! The informers that destinations are checked against.
+//! The informer caches that destination checks read.
 
 use k8s_openapi::api::core::v1::{Namespace, Service};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
@@ -6,21 +6,22 @@ use k8s_openapi::api::networking::v1::NetworkPolicy;
 use kube::ResourceExt;
 use kube_ctrl_informer::{Informer, Key};
 
-use crate::Found;
+use crate::ServiceWithSlices;
 
-/// The index of slices by `namespace/service`.
+/// Name of the index of EndpointSlices by `namespace/service`.
 const BY_SERVICE: &str = "service";
 
-/// The objects that say what is behind an address.
+/// Informers for the Services, EndpointSlices, Namespaces and NetworkPolicies that determine what an address
+/// belongs to.
 #[derive(Debug, Clone)]
-pub(crate) struct Caches {
+pub(crate) struct DestinationCaches {
     pub(crate) services: Informer<Service>,
     pub(crate) slices: Informer<EndpointSlice>,
     pub(crate) namespaces: Informer<Namespace>,
     pub(crate) policies: Informer<NetworkPolicy>,
 }
 
-impl Default for Caches {
+impl Default for DestinationCaches {
     fn default() -> Self {
         let slices = Informer::<EndpointSlice>::default();
         slices.index(BY_SERVICE, |slice| {
@@ -37,8 +38,8 @@ impl Default for Caches {
     }
 }
 
-impl Caches {
-    pub(crate) fn find(&self, namespace: &str, name: &str) -> Found {
+impl DestinationCaches {
+    pub(crate) fn find(&self, namespace: &str, name: &str) -> ServiceWithSlices {
         let slices = self.slices.by_index(BY_SERVICE, &format!("{namespace}/{name}"));
         (self.services.get(&Key::new(namespace, name)), slices)
     }

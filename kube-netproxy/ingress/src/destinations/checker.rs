@@ -1,4 +1,4 @@
-//! Decides whether a namespace may have the proxy connect to an address.
+//! Decides whether a namespace may direct the proxy to an address.
 
 use std::collections::HashSet;
 use std::net::{IpAddr, SocketAddr};
@@ -10,17 +10,17 @@ use k8s_openapi::api::discovery::v1::Endpoint;
 use kube::ResourceExt;
 use kube_ctrl_informer::{Field, Key};
 
-use super::Caches;
+use super::DestinationCaches;
 use super::address::{is_local, is_special};
-use super::index::{Index, addresses, has_selector, is_hand_written};
-use super::policy::{Client, Pods, admits};
-use crate::gateway::Ports;
-use crate::{Config, Found};
+use super::index::{ServiceIndex, endpoint_ips, has_selector, is_manually_managed};
+use super::policy::{PolicyClient, TargetPods, policies_admit};
+use crate::gateway::SharedPorts;
+use crate::{Config, ServiceWithSlices};
 
-/// The Services whose hand-written endpoints are nodes.
-const ON_NODES: [(&str, &str); 3] =
+/// The Services whose manually managed endpoints are node addresses.
+const NODE_BACKED_SERVICES: [(&str, &str); 3] =
     [("default", "kubernetes"), ("kube-system", "cluster-ingress"), ("kube-system", "kube-dns")];
-/// The namespace and labels by which policies select the proxy, as they do in egress rules.
+/// The namespace and labels that NetworkPolicies use to select the proxy, as in egress rules.
 const PROXY_NAMESPACE: &str = "kube-system";
 const PROXY_LABELS: [(&str, &str); 3] = [
     ("k8s-app", "ingress"),
@@ -28,9 +28,9 @@ const PROXY_LABELS: [(&str, &str); 3] = [
     ("app.kubernetes.io/component", "controller"),
 ];
 
-/// Why the proxy does not connect to an address.
+/// The reason why the proxy may not connect to an address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Refused {
+pub(crate) enum DestinationDenied {
     #[error("it is a loopback, link-local or multicast address")]
     Special,
     #[error("it is an address of a node")]
@@ -41,25 +41,26 @@ pub(crate) enum Refused {
     Isolated,
 }
 
-/// The checks for one generation of routes.
+/// Checks backend and `auth-url` destinations. One instance is created per route rebuild.
 #[derive(Debug, Default)]
-pub(crate) struct Destinations {
-    caches: Caches,
+pub(crate) struct DestinationChecker {
+    caches: DestinationCaches,
     checks_policies: bool,
     cluster_networks: Vec<IpNet>,
     own_addresses: Vec<IpAddr>,
-    own_ports: Ports,
+    own_ports: SharedPorts,
     nodes: HashSet<IpAddr>,
-    /// Built on first use: most clusters have no address to check.
-    index: OnceLock<Index>,
+    /// Built on first use, since most clusters have no address to check.
+    index: OnceLock<ServiceIndex>,
 }
 
-impl Destinations {
-    pub(crate) fn new(caches: Caches, config: &Config, own_ports: Ports) -> Self {
+impl DestinationChecker {
+    pub(crate) fn new(caches: DestinationCaches, config: &Config, own_ports: SharedPorts) -> Self {
         let own_addresses: Vec<_> = config.addresses.iter().copied().chain(config.gateway_endpoint).collect();
         let mut nodes: HashSet<_> = config.gateway_endpoint.into_iter().collect();
-        for slice in ON_NODES.iter().flat_map(|(namespace, name)| caches.find(namespace, name).1) {
-            nodes.extend(addresses(&slice).filter(|_| is_hand_written(&slice)));
+        for slice in NODE_BACKED_SERVICES.iter().flat_map(|(namespace, name)| caches.find(namespace, name).1)
+        {
+            nodes.extend(endpoint_ips(&slice).filter(|_| is_manually_managed(&slice)));
         }
         let (checks_policies, cluster_networks) = (config.network_policies, config.cluster_networks.clone());
         Self {
@@ -73,10 +74,10 @@ impl Destinations {
         }
     }
 
-    /// Looks up a Service, without the hand-written endpoints that lead to isolated pods of other namespaces.
-    pub(crate) fn find(&self, namespace: &str, name: &str) -> Found {
+    /// Looks up a Service, omitting manually managed endpoints that point to isolated pods of other namespaces.
+    pub(crate) fn find(&self, namespace: &str, name: &str) -> ServiceWithSlices {
         let (service, mut slices) = self.caches.find(namespace, name);
-        for slice in slices.iter_mut().filter(|slice| self.may_isolate() && is_hand_written(slice)) {
+        for slice in slices.iter_mut().filter(|slice| self.may_isolate() && is_manually_managed(slice)) {
             let ports: Vec<u16> =
                 slice.ports.iter().flatten().filter_map(|port| port.port?.try_into().ok()).collect();
             let is_allowed = |endpoint: &Endpoint| {
@@ -92,75 +93,88 @@ impl Destinations {
         (service, slices)
     }
 
-    /// Checks an endpoint of a Service that an object of `namespace` names.
+    /// Checks an endpoint of a Service that an object in `namespace` refers to.
     pub(crate) fn check_endpoint(
         &self,
         namespace: &str,
         service: &Service,
         endpoint: SocketAddr,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), DestinationDenied> {
         match () {
             () if service.metadata.namespace.as_deref() == Some(namespace) => Ok(()),
             () if !has_selector(service) => self.check_address(namespace, endpoint),
             () if !self.may_isolate()
-                || self.index().pods(endpoint).any(|pods| self.admit(namespace, &pods)) =>
+                || self.index().pods(endpoint).any(|pods| self.policies_allow(namespace, &pods)) =>
             {
                 Ok(())
             }
-            () => Err(Refused::Isolated),
+            () => Err(DestinationDenied::Isolated),
         }
     }
 
-    /// Checks an address that an object of `namespace` has chosen freely. Of a node only the proxy's own ports are allowed.
-    pub(crate) fn check_address(&self, namespace: &str, mut address: SocketAddr) -> Result<(), Refused> {
+    /// Checks an arbitrary address chosen by an object in `namespace`. On a node, only the proxy's own ports
+    /// are allowed.
+    pub(crate) fn check_address(
+        &self,
+        namespace: &str,
+        mut address: SocketAddr,
+    ) -> Result<(), DestinationDenied> {
         address.set_ip(address.ip().to_canonical());
-        let (ip, Ports { http, https }) = (address.ip(), self.own_ports);
+        let (ip, SharedPorts { http, https }) = (address.ip(), self.own_ports);
         let is_internal = || self.cluster_networks.iter().any(|range| range.contains(&ip));
         match () {
-            () if is_special(ip) => Err(Refused::Special),
+            () if is_special(ip) => Err(DestinationDenied::Special),
             () if self.nodes.contains(&ip) || is_local(ip) => {
-                [http, https].contains(&Some(address.port())).then_some(()).ok_or(Refused::Node)
+                [http, https].contains(&Some(address.port())).then_some(()).ok_or(DestinationDenied::Node)
             }
-            () if is_internal() && self.index().pods(address).next().is_none() => Err(Refused::Internal),
+            () if is_internal() && self.index().pods(address).next().is_none() => {
+                Err(DestinationDenied::Internal)
+            }
             () => self.check_pods(namespace, address),
         }
     }
 
-    /// Each Service's view of the pods is cautious, so one that admits the client is proof.
-    fn check_pods(&self, namespace: &str, address: SocketAddr) -> Result<(), Refused> {
+    /// Checks the NetworkPolicies of the pods behind an address. The evaluation per Service is conservative,
+    /// so one Service that admits the client is sufficient.
+    fn check_pods(&self, namespace: &str, address: SocketAddr) -> Result<(), DestinationDenied> {
         let mut views = self.index().pods(address).peekable();
-        let is_allowed = views.peek().is_none() || views.any(|pods| self.admit(namespace, &pods));
-        is_allowed.then_some(()).ok_or(Refused::Isolated)
+        let is_allowed = views.peek().is_none() || views.any(|pods| self.policies_allow(namespace, &pods));
+        is_allowed.then_some(()).ok_or(DestinationDenied::Isolated)
     }
 
-    fn admit(&self, namespace: &str, pods: &Pods<'_>) -> bool {
+    fn policies_allow(&self, namespace: &str, pods: &TargetPods<'_>) -> bool {
         if pods.namespace == namespace || !self.may_isolate() {
             return true;
         }
         let labels =
             PROXY_LABELS.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
-        let proxy =
-            Client { labels: Some(labels), addresses: &self.own_addresses, ..self.client(PROXY_NAMESPACE) };
+        let proxy = PolicyClient {
+            labels: Some(labels),
+            addresses: &self.own_addresses,
+            ..self.policy_client(PROXY_NAMESPACE)
+        };
         let policies = self.caches.policies.in_namespace(pods.namespace);
         self.caches.policies.is_synced()
-            && [self.client(namespace), proxy].iter().any(|client| admits(&policies, pods, client))
+            && [self.policy_client(namespace), proxy]
+                .iter()
+                .any(|client| policies_admit(&policies, pods, client))
     }
 
-    fn client<'a>(&self, namespace: &'a str) -> Client<'a> {
-        let known = self.caches.namespaces.get(&Key::cluster(namespace));
-        let namespace_labels = known.map(|namespace| namespace.labels().clone()).unwrap_or_default();
-        Client { namespace, namespace_labels, labels: None, addresses: &[] }
+    fn policy_client<'a>(&self, namespace: &'a str) -> PolicyClient<'a> {
+        let cached = self.caches.namespaces.get(&Key::cluster(namespace));
+        let namespace_labels = cached.map(|namespace| namespace.labels().clone()).unwrap_or_default();
+        PolicyClient { namespace, namespace_labels, labels: None, addresses: &[] }
     }
 
-    /// Until the policies are listed, any pod may be isolated.
+    /// Whether NetworkPolicies may isolate any pod. This is assumed until the policies have synced.
     fn may_isolate(&self) -> bool {
         self.checks_policies && (!self.caches.policies.is_synced() || self.caches.policies.count() > 0)
     }
 
-    fn index(&self) -> &Index {
+    fn index(&self) -> &ServiceIndex {
         let find = |service: Arc<Service>| {
             self.caches.find(&service.namespace().unwrap_or_default(), &service.name_any())
         };
-        self.index.get_or_init(|| Index::new(self.caches.services.list().into_iter().map(find)))
+        self.index.get_or_init(|| ServiceIndex::new(self.caches.services.list().into_iter().map(find)))
     }
 }

@@ -1,4 +1,4 @@
-//! Finds the Services behind an address.
+//! Finds the Services that an IP address belongs to.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
@@ -10,56 +10,63 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::ResourceExt;
 use kube_ctrl_informer::Field;
 
-use super::policy::Pods;
-use crate::Found;
+use super::policy::TargetPods;
+use crate::ServiceWithSlices;
 
-/// The Services that select pods, by their own addresses and those of their pods.
+/// Services with a selector, indexed by their own IPs and their pods' IPs.
 #[derive(Debug, Default)]
-pub(super) struct Index(HashMap<IpAddr, Vec<Arc<Selecting>>>);
+pub(super) struct ServiceIndex(HashMap<IpAddr, Vec<Arc<IndexedService>>>);
 
 #[derive(Debug)]
-struct Selecting {
+struct IndexedService {
     service: Arc<Service>,
     slices: Vec<Arc<EndpointSlice>>,
 }
 
-impl Index {
-    pub(super) fn new(services: impl Iterator<Item = Found>) -> Self {
+impl ServiceIndex {
+    pub(super) fn new(services: impl Iterator<Item = ServiceWithSlices>) -> Self {
         let mut index = Self::default();
         for (service, mut slices) in services {
             let Some(service) = service.filter(|service| has_selector(service)) else { continue };
-            slices.retain(|slice| !is_hand_written(slice));
-            let selecting = Arc::new(Selecting { service, slices });
-            for ip in frontends(&selecting.service)
-                .chain(selecting.slices.iter().flat_map(|slice| addresses(slice)))
+            slices.retain(|slice| !is_manually_managed(slice));
+            let indexed = Arc::new(IndexedService { service, slices });
+            for ip in service_ips(&indexed.service)
+                .chain(indexed.slices.iter().flat_map(|slice| endpoint_ips(slice)))
             {
-                index.0.entry(ip).or_default().push(selecting.clone());
+                index.0.entry(ip).or_default().push(indexed.clone());
             }
         }
         index
     }
 
-    /// The pods that an address leads to, as each Service knows them.
-    pub(super) fn pods(&self, address: SocketAddr) -> impl Iterator<Item = Pods<'_>> {
-        self.0.get(&address.ip()).into_iter().flatten().filter_map(move |selecting| selecting.pods(address))
+    /// Returns the pods that an address leads to, as described by each matching Service.
+    pub(super) fn pods(&self, address: SocketAddr) -> impl Iterator<Item = TargetPods<'_>> {
+        self.0.get(&address.ip()).into_iter().flatten().filter_map(move |indexed| indexed.pods(address))
     }
 }
 
-impl Selecting {
-    fn pods(&self, address: SocketAddr) -> Option<Pods<'_>> {
-        let (spec, asked) = (self.service.spec.as_ref()?, i32::from(address.port()));
-        let mut ports =
-            spec.ports.iter().flatten().filter(|port| port.protocol.as_deref().is_none_or(|is| is == "TCP"));
-        let (service_port, port) = match frontends(&self.service).any(|ip| ip == address.ip()) {
-            true => ports.find(|port| port.port == asked).map(|port| (Some(port), self.target_port(port)))?,
-            false => (ports.find(|port| self.target_port(port) == Some(asked)), Some(asked)),
+impl IndexedService {
+    fn pods(&self, address: SocketAddr) -> Option<TargetPods<'_>> {
+        let (spec, requested_port) = (self.service.spec.as_ref()?, i32::from(address.port()));
+        let mut ports = spec
+            .ports
+            .iter()
+            .flatten()
+            .filter(|port| port.protocol.as_deref().is_none_or(|protocol| protocol == "TCP"));
+        let (service_port, port) = match service_ips(&self.service).any(|ip| ip == address.ip()) {
+            true => ports
+                .find(|port| port.port == requested_port)
+                .map(|port| (Some(port), self.target_port(port)))?,
+            false => {
+                (ports.find(|port| self.target_port(port) == Some(requested_port)), Some(requested_port))
+            }
         };
         let port_name = service_port.and_then(|port| match port.target_port.as_ref()? {
             IntOrString::String(name) => Some(name.as_str()),
             IntOrString::Int(_) => None,
         });
         let namespace = self.service.metadata.namespace.as_deref()?;
-        Some(Pods { namespace, labels: spec.selector.as_ref()?, port, port_name })
+        Some(TargetPods { namespace, labels: spec.selector.as_ref()?, port, port_name })
     }
 
     fn target_port(&self, port: &ServicePort) -> Option<i32> {
@@ -73,21 +80,21 @@ pub(super) fn has_selector(service: &Service) -> bool {
     service.spec.as_ref().and_then(|spec| spec.selector.as_ref()).is_some_and(|selector| !selector.is_empty())
 }
 
-/// Whether a slice is not managed by the EndpointSlice controller.
-pub(super) fn is_hand_written(slice: &EndpointSlice) -> bool {
+/// Whether an EndpointSlice is managed by something other than the EndpointSlice controller.
+pub(super) fn is_manually_managed(slice: &EndpointSlice) -> bool {
     let manager = slice.labels().get("endpointslice.kubernetes.io/managed-by");
     manager.is_none_or(|manager| manager != "endpointslice-controller.k8s.io")
 }
 
-pub(super) fn addresses(slice: &EndpointSlice) -> impl Iterator<Item = IpAddr> {
+pub(super) fn endpoint_ips(slice: &EndpointSlice) -> impl Iterator<Item = IpAddr> {
     slice.endpoints.items().iter().filter_map(|endpoint| endpoint.addresses.first()?.parse().ok())
 }
 
-/// Cluster IPs, external IPs and those of the load balancer.
-fn frontends(service: &Service) -> impl Iterator<Item = IpAddr> {
-    let own =
+/// Returns a Service's cluster IPs, external IPs and load balancer IPs.
+fn service_ips(service: &Service) -> impl Iterator<Item = IpAddr> {
+    let spec_ips =
         service.spec.iter().flat_map(|spec| spec.cluster_ips.iter().chain(&spec.external_ips).flatten());
     let balancer = service.status.as_ref().and_then(|status| status.load_balancer.as_ref()?.ingress.as_ref());
-    let balanced = balancer.into_iter().flatten().filter_map(|point| point.ip.as_ref());
-    own.chain(balanced).filter_map(|ip| ip.parse().ok())
+    let balancer_ips = balancer.into_iter().flatten().filter_map(|ingress| ingress.ip.as_ref());
+    spec_ips.chain(balancer_ips).filter_map(|ip| ip.parse().ok())
 }

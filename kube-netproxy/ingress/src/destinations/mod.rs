@@ -1,7 +1,8 @@
-//! Where the objects of a namespace may send the proxy.
+//! Restricts the addresses that a namespace's objects can make the proxy connect to.
 //!
-//! The proxy has the node's network, and a node reaches its pods whatever their NetworkPolicies say. So it checks the addresses that
-//! tenants choose, in `auth-url` and in hand-written EndpointSlices, against the policies itself.
+//! The proxy runs in the node's network, and a node can reach its pods regardless of NetworkPolicies. The
+//! proxy therefore evaluates the policies itself for tenant-chosen addresses, in `auth-url` and in manually
+//! managed EndpointSlices.
 
 mod address;
 mod caches;
@@ -11,5 +12,5 @@ mod policy;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use caches::Caches;
-pub(crate) use checker::{Destinations, Refused};
+pub(crate) use caches::DestinationCaches;
+pub(crate) use checker::{DestinationChecker, DestinationDenied};

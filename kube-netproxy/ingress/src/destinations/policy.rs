@@ -1,7 +1,8 @@
 //! Evaluates the ingress rules of NetworkPolicies for the pods of a Service.
 //!
-//! The proxy does not watch pods, so of their labels it knows only the Service's selector. A policy isolates them unless those labels
-//! rule it out, and admits a client only if those labels prove that it selects them.
+//! The proxy does not watch pods, so it knows only the labels in the Service's selector. A policy counts as
+//! isolating the pods unless those labels rule that out, and admits a client only if those labels prove that
+//! the policy selects the pods.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -17,31 +18,35 @@ use kube::core::{Selector, SelectorExt};
 
 pub(super) type Labels = BTreeMap<String, String>;
 
-/// One port of the pods of a Service.
+/// The pods behind a Service, and the target port on them.
 #[derive(Debug)]
-pub(super) struct Pods<'a> {
+pub(super) struct TargetPods<'a> {
     pub(super) namespace: &'a str,
     pub(super) labels: &'a Labels,
     pub(super) port: Option<i32>,
     pub(super) port_name: Option<&'a str>,
 }
 
-/// A client of another namespace, as policies see it.
+/// A client in another namespace, as NetworkPolicies see it.
 #[derive(Debug)]
-pub(super) struct Client<'a> {
+pub(super) struct PolicyClient<'a> {
     pub(super) namespace: &'a str,
     pub(super) namespace_labels: Labels,
-    /// `None` stands for every pod of the namespace.
+    /// The client pod's labels. `None` stands for every pod of the namespace.
     pub(super) labels: Option<Labels>,
     pub(super) addresses: &'a [IpAddr],
 }
 
-/// Whether the policies of the pods' namespace let the client connect.
-pub(super) fn admits(policies: &[Arc<NetworkPolicy>], pods: &Pods<'_>, client: &Client<'_>) -> bool {
+/// Whether the NetworkPolicies of the pods' namespace allow the client to connect.
+pub(super) fn policies_admit(
+    policies: &[Arc<NetworkPolicy>],
+    pods: &TargetPods<'_>,
+    client: &PolicyClient<'_>,
+) -> bool {
     let specs = policies.iter().filter_map(|policy| policy.spec.as_ref()).filter(|spec| covers_ingress(spec));
     let mut isolating = specs.filter(|spec| may_select(spec.pod_selector.as_ref(), pods.labels)).peekable();
     let allows = |spec: &NetworkPolicySpec| {
-        surely_selects(spec.pod_selector.as_ref(), pods.labels)
+        definitely_selects(spec.pod_selector.as_ref(), pods.labels)
             && spec.ingress.iter().flatten().any(|rule| rule_allows(rule, pods, client))
     };
     isolating.peek().is_none() || isolating.any(allows)
@@ -49,28 +54,28 @@ pub(super) fn admits(policies: &[Arc<NetworkPolicy>], pods: &Pods<'_>, client: &
 
 fn covers_ingress(spec: &NetworkPolicySpec) -> bool {
     let types = spec.policy_types.as_deref().unwrap_or_default();
-    types.is_empty() || types.iter().any(|one| one == "Ingress")
+    types.is_empty() || types.iter().any(|policy_type| policy_type == "Ingress")
 }
 
-fn rule_allows(rule: &NetworkPolicyIngressRule, pods: &Pods<'_>, client: &Client<'_>) -> bool {
+fn rule_allows(rule: &NetworkPolicyIngressRule, pods: &TargetPods<'_>, client: &PolicyClient<'_>) -> bool {
     let (ports, peers) =
         (rule.ports.as_deref().unwrap_or_default(), rule.from.as_deref().unwrap_or_default());
     (ports.is_empty() || ports.iter().any(|port| port_matches(port, pods)))
         && (peers.is_empty() || peers.iter().any(|peer| peer_matches(peer, pods, client)))
 }
 
-fn port_matches(wanted: &NetworkPolicyPort, pods: &Pods<'_>) -> bool {
-    let is_port = match &wanted.port {
+fn port_matches(rule_port: &NetworkPolicyPort, pods: &TargetPods<'_>) -> bool {
+    let is_port = match &rule_port.port {
         None => true,
         Some(IntOrString::String(name)) => pods.port_name == Some(name),
         Some(IntOrString::Int(first)) => {
-            pods.port.is_some_and(|port| (*first..=wanted.end_port.unwrap_or(*first)).contains(&port))
+            pods.port.is_some_and(|port| (*first..=rule_port.end_port.unwrap_or(*first)).contains(&port))
         }
     };
-    is_port && wanted.protocol.as_deref().is_none_or(|protocol| protocol == "TCP")
+    is_port && rule_port.protocol.as_deref().is_none_or(|protocol| protocol == "TCP")
 }
 
-fn peer_matches(peer: &NetworkPolicyPeer, pods: &Pods<'_>, client: &Client<'_>) -> bool {
+fn peer_matches(peer: &NetworkPolicyPeer, pods: &TargetPods<'_>, client: &PolicyClient<'_>) -> bool {
     if let Some(block) = &peer.ip_block {
         return client.addresses.iter().any(|ip| block_contains(block, ip));
     }
@@ -80,7 +85,7 @@ fn peer_matches(peer: &NetworkPolicyPeer, pods: &Pods<'_>, client: &Client<'_>) 
     };
     let is_pod = |selector: &LabelSelector| match &client.labels {
         Some(labels) => matches(selector.clone(), labels),
-        None => surely_selects(Some(selector), &Labels::new()),
+        None => definitely_selects(Some(selector), &Labels::new()),
     };
     is_namespace && peer.pod_selector.as_ref().is_none_or(is_pod)
 }
@@ -94,20 +99,26 @@ fn matches(selector: LabelSelector, labels: &Labels) -> bool {
     Selector::try_from(selector).is_ok_and(|selector| selector.matches(labels))
 }
 
-fn may_select(selector: Option<&LabelSelector>, known: &Labels) -> bool {
-    selector.is_none_or(|selector| matches(restricted_to(selector, known), known))
+fn may_select(selector: Option<&LabelSelector>, known_labels: &Labels) -> bool {
+    selector.is_none_or(|selector| matches(restricted_to(selector, known_labels), known_labels))
 }
 
-fn surely_selects(selector: Option<&LabelSelector>, known: &Labels) -> bool {
+fn definitely_selects(selector: Option<&LabelSelector>, known_labels: &Labels) -> bool {
     selector.is_none_or(|selector| {
-        restricted_to(selector, known) == *selector && matches(selector.clone(), known)
+        restricted_to(selector, known_labels) == *selector && matches(selector.clone(), known_labels)
     })
 }
 
-/// The selector without its requirements on other keys.
-fn restricted_to(selector: &LabelSelector, known: &Labels) -> LabelSelector {
+/// Returns the selector with only the requirements on keys in `known_labels`.
+fn restricted_to(selector: &LabelSelector, known_labels: &Labels) -> LabelSelector {
     let mut selector = selector.clone();
-    selector.match_labels.iter_mut().for_each(|labels| labels.retain(|key, _| known.contains_key(key)));
-    selector.match_expressions.iter_mut().for_each(|all| all.retain(|one| known.contains_key(&one.key)));
+    selector
+        .match_labels
+        .iter_mut()
+        .for_each(|labels| labels.retain(|key, _| known_labels.contains_key(key)));
+    selector
+        .match_expressions
+        .iter_mut()
+        .for_each(|all| all.retain(|requirement| known_labels.contains_key(&requirement.key)));
     selector
 }

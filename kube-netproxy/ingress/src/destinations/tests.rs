@@ -1,4 +1,4 @@
-//! No test here connects to the addresses that it checks.
+//! Tests of the destination checks. No test connects to the addresses that it checks.
 
 use std::sync::Arc;
 
@@ -6,14 +6,14 @@ use k8s_openapi::api::networking::v1::{IngressServiceBackend, ServiceBackendPort
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::{Caches, Destinations, Refused};
-use crate::gateway::Ports;
+use super::{DestinationCaches, DestinationChecker, DestinationDenied};
+use crate::gateway::SharedPorts;
 use crate::{Backend, Config};
 
 const POD: &str = "10.244.7.5:8080";
 const NODE: &str = "198.51.100.7";
 
-fn read<T: DeserializeOwned>(value: Value) -> T {
+fn from_json<T: DeserializeOwned>(value: Value) -> T {
     serde_json::from_value(value).unwrap()
 }
 
@@ -27,23 +27,27 @@ fn slice(namespace: &str, service: &str, address: &str) -> Value {
     json!({"metadata": metadata, "addressType": "IPv4", "ports": [{"port": 8080}], "endpoints": [{"addresses": [address]}]})
 }
 
-/// `bank/web` selects one pod, and `team/own` has this hand-written slice. `policies` are those of `bank`, once they are listed.
-fn destinations(policies: Option<&[Value]>, own: Value) -> Destinations {
-    let caches = Caches::default();
+/// Builds a checker where `bank/web` selects one pod and `team/own` has the manually managed slice `own`.
+/// `policies` are the NetworkPolicies of `bank`, or `None` if they have not synced.
+fn checker(policies: Option<&[Value]>, own: Value) -> DestinationChecker {
+    let caches = DestinationCaches::default();
     let ports = json!([{"port": 80, "targetPort": "http"}]);
     let web = json!({"metadata": metadata("bank", "web"), "spec": {"selector": {"app": "web"}, "ports": ports, "clusterIPs": ["10.96.0.9"]},
         "status": {"loadBalancer": {"ingress": [{"ip": "198.51.100.80"}]}}});
     let bare = |namespace, name| json!({"metadata": metadata(namespace, name), "spec": {"ports": ports}});
-    caches.services.replace([web, bare("team", "own"), bare("default", "kubernetes")].map(read).into(), 1);
+    caches
+        .services
+        .replace([web, bare("team", "own"), bare("default", "kubernetes")].map(from_json).into(), 1);
     let mut managed = slice("bank", "web", "10.244.7.5");
     managed["metadata"]["labels"]["endpointslice.kubernetes.io/managed-by"] =
         "endpointslice-controller.k8s.io".into();
-    caches.slices.replace([managed, own, slice("default", "kubernetes", NODE)].map(read).into(), 1);
-    let namespace = |name| read(json!({"metadata": {"name": name, "uid": name, "labels": {"name": name}}}));
+    caches.slices.replace([managed, own, slice("default", "kubernetes", NODE)].map(from_json).into(), 1);
+    let namespace =
+        |name| from_json(json!({"metadata": {"name": name, "uid": name, "labels": {"name": name}}}));
     caches.namespaces.replace(["team", "kube-system"].map(namespace).into(), 1);
     if let Some(policies) = policies {
-        let policy = |(at, spec): (usize, &Value)| {
-            read(json!({"metadata": metadata("bank", &at.to_string()), "spec": spec}))
+        let policy = |(index, spec): (usize, &Value)| {
+            from_json(json!({"metadata": metadata("bank", &index.to_string()), "spec": spec}))
         };
         caches.policies.replace(policies.iter().enumerate().map(policy).collect(), 1);
     }
@@ -53,20 +57,20 @@ fn destinations(policies: Option<&[Value]>, own: Value) -> Destinations {
         gateway_endpoint: NODE.parse().ok(),
         ..Config::default()
     };
-    Destinations::new(caches, &config, Ports { http: Some(80), https: Some(443) })
+    DestinationChecker::new(caches, &config, SharedPorts { http: Some(80), https: Some(443) })
 }
 
-fn with_policies(policies: Option<&[Value]>) -> Destinations {
-    destinations(policies, slice("team", "own", "10.244.7.5"))
+fn with_policies(policies: Option<&[Value]>) -> DestinationChecker {
+    checker(policies, slice("team", "own", "10.244.7.5"))
 }
 
 fn check_service(
-    destinations: &Destinations,
+    destinations: &DestinationChecker,
     from: &str,
     namespace: &str,
     name: &str,
     endpoint: &str,
-) -> Result<(), Refused> {
+) -> Result<(), DestinationDenied> {
     destinations.check_endpoint(
         from,
         &destinations.find(namespace, name).0.unwrap(),
@@ -74,15 +78,15 @@ fn check_service(
     )
 }
 
-fn own_endpoints(destinations: &Destinations) -> usize {
+fn own_endpoint_count(destinations: &DestinationChecker) -> usize {
     let (service, slices) = destinations.find("team", "own");
     let port = Some(ServiceBackendPort { number: Some(80), name: None });
-    let wanted = IngressServiceBackend { name: "own".into(), port };
-    Backend::of("team", &wanted, service.as_ref().map(Arc::as_ref), &slices).endpoints.len()
+    let reference = IngressServiceBackend { name: "own".into(), port };
+    Backend::from_service("team", &reference, service.as_ref().map(Arc::as_ref), &slices).endpoints.len()
 }
 
 #[test]
-fn network_policies_decide_for_every_address_of_a_pod() {
+fn network_policies_apply_to_pod_and_service_addresses() {
     let from = |peer: Value| json!({"podSelector": {}, "ingress": [{"from": [peer]}]});
     let to = |port: Value| json!({"podSelector": {}, "ingress": [{"ports": [port]}]});
     let [team, system] = ["team", "kube-system"].map(|name| json!({"matchLabels": {"name": name}}));
@@ -113,7 +117,7 @@ fn network_policies_decide_for_every_address_of_a_pod() {
         (vec![to(json!({"port": 8080, "protocol": "UDP"}))], false),
     ] {
         let (destinations, expected) =
-            (with_policies(Some(&policies)), is_admitted.then_some(()).ok_or(Refused::Isolated));
+            (with_policies(Some(&policies)), is_admitted.then_some(()).ok_or(DestinationDenied::Isolated));
         assert_eq!(check_service(&destinations, "team", "bank", "web", POD), expected, "{policies:?}");
         assert_eq!(check_service(&destinations, "bank", "bank", "web", POD), Ok(()));
         for address in [POD, "[::ffff:10.244.7.5]:8080", "10.96.0.9:80", "198.51.100.80:80"] {
@@ -123,48 +127,48 @@ fn network_policies_decide_for_every_address_of_a_pod() {
                 "{address} {policies:?}"
             );
         }
-        assert_eq!(own_endpoints(&destinations), usize::from(is_admitted), "{policies:?}");
+        assert_eq!(own_endpoint_count(&destinations), usize::from(is_admitted), "{policies:?}");
     }
 }
 
 #[test]
-fn other_namespaces_are_refused_until_policies_are_listed() {
+fn cross_namespace_destinations_are_denied_until_policies_sync() {
     let destinations = with_policies(None);
-    assert_eq!(check_service(&destinations, "team", "bank", "web", POD), Err(Refused::Isolated));
+    assert_eq!(check_service(&destinations, "team", "bank", "web", POD), Err(DestinationDenied::Isolated));
     assert_eq!(check_service(&destinations, "bank", "bank", "web", POD), Ok(()));
 }
 
 #[test]
-fn nodes_and_unknown_cluster_addresses_are_refused() {
+fn node_and_unknown_cluster_addresses_are_denied() {
     let destinations = with_policies(Some(&[]));
     for (address, expected) in [
-        ("127.0.0.1:80", Err(Refused::Special)),
-        ("[::ffff:127.0.0.1]:80", Err(Refused::Special)),
-        ("0.0.0.0:80", Err(Refused::Special)),
-        ("169.254.0.1:80", Err(Refused::Special)),
-        ("[fe80::1]:80", Err(Refused::Special)),
-        ("198.51.100.7:10250", Err(Refused::Node)),
+        ("127.0.0.1:80", Err(DestinationDenied::Special)),
+        ("[::ffff:127.0.0.1]:80", Err(DestinationDenied::Special)),
+        ("0.0.0.0:80", Err(DestinationDenied::Special)),
+        ("169.254.0.1:80", Err(DestinationDenied::Special)),
+        ("[fe80::1]:80", Err(DestinationDenied::Special)),
+        ("198.51.100.7:10250", Err(DestinationDenied::Node)),
         ("198.51.100.7:443", Ok(())),
-        ("10.244.7.6:80", Err(Refused::Internal)),
-        ("10.96.7.1:443", Err(Refused::Internal)),
+        ("10.244.7.6:80", Err(DestinationDenied::Internal)),
+        ("10.96.7.1:443", Err(DestinationDenied::Internal)),
         ("198.51.100.99:8443", Ok(())),
     ] {
         assert_eq!(destinations.check_address("team", address.parse().unwrap()), expected, "{address}");
     }
     assert_eq!(
         check_service(&destinations, "team", "default", "kubernetes", "198.51.100.7:8080"),
-        Err(Refused::Node)
+        Err(DestinationDenied::Node)
     );
     assert!(super::address::is_local([127, 0, 0, 1].into()));
 }
 
 #[test]
-fn endpoints_cannot_disguise_loopback() {
+fn loopback_endpoints_as_fqdn_or_mapped_address_are_ignored() {
     for (kind, address, expected) in
         [("FQDN", "127.0.0.1", 0), ("IPv6", "::ffff:127.0.0.1", 0), ("IPv4", NODE, 1)]
     {
         let mut own = slice("team", "own", address);
         own["addressType"] = kind.into();
-        assert_eq!(own_endpoints(&destinations(Some(&[]), own)), expected, "{address}");
+        assert_eq!(own_endpoint_count(&checker(Some(&[]), own)), expected, "{address}");
     }
 }

@@ -1,4 +1,4 @@
-//! What follows from each change in the cluster: new routes, and writes.
+//! The reconcile loop: rebuilds the routes after each cluster change, and writes statuses.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -16,153 +16,169 @@ use tokio::sync::Notify;
 
 use super::IngressProxy;
 use crate::Peers;
-use crate::access::{AuthSecrets, Lookups, auth_secret};
-use crate::certificates::Selection;
-use crate::destinations::Destinations;
-use crate::doors::Doors;
-use crate::gateway::{Plan, Ports};
-use crate::listen::Server;
-use crate::ownership::{Owners, ingress_claims};
-use crate::problems::{AGAIN, Problem, Reporter, missing_certificates};
-use crate::routes::{Routes, served};
-use crate::secrets::Read;
-use crate::tuning::PathPatterns;
-use crate::world::{Known, World};
-use crate::writer::Writer;
+use crate::access::{IngressLookups, SecretWatches, auth_secret};
+use crate::certificates::CertificateSource;
+use crate::cluster_state::{ClusterState, GatewayCache};
+use crate::destinations::DestinationChecker;
+use crate::gateway::{GatewayPlan, SharedPorts};
+use crate::gateway_listeners::GatewayListeners;
+use crate::listen::ProxyServer;
+use crate::ownership::{HostOwners, ingress_claims};
+use crate::problems::{Problem, ProblemReporter, REPORT_INTERVAL, missing_certificates};
+use crate::routes::{Routes, served_ingresses};
+use crate::secrets::CertificateCache;
+use crate::tuning::PathRegexCache;
+use crate::writer::ApiWriter;
 
-/// Changes within this time are taken in together.
-const GATHER: Duration = Duration::from_millis(10);
-/// When a status that could not be written is tried again.
-const RETRY: Duration = Duration::from_secs(5);
+/// Debounce delay: changes within this time are handled in one rebuild.
+const DEBOUNCE: Duration = Duration::from_millis(10);
+/// Delay before a failed write is retried.
+const RETRY_DELAY: Duration = Duration::from_secs(5);
 
-/// What is kept from one change to the next.
+/// State that is kept between route rebuilds.
 struct Rebuilder<'r> {
     proxy: &'r IngressProxy,
-    world: &'r World,
-    server: &'r Arc<Server>,
-    ports: Ports,
-    read: Read,
-    known: Known,
-    patterns: PathPatterns,
-    secrets: AuthSecrets,
-    /// The TLS Secrets that were looked for last time.
-    certificates: BTreeSet<Key>,
-    doors: Option<Doors>,
+    state: &'r ClusterState,
+    server: &'r Arc<ProxyServer>,
+    ports: SharedPorts,
+    ingress_certificates: CertificateCache,
+    gateway_cache: GatewayCache,
+    patterns: PathRegexCache,
+    secrets: SecretWatches,
+    /// The TLS Secrets that the previous rebuild looked up.
+    tls_secret_keys: BTreeSet<Key>,
+    gateway_listeners: Option<GatewayListeners>,
 }
 
 impl IngressProxy {
-    /// Has no end.
+    /// Runs the reconcile loop. Never returns.
     pub(super) async fn rebuild(
         &self,
-        world: &World,
+        state: &ClusterState,
         changed: &Arc<Notify>,
-        server: &Arc<Server>,
-        ports: Ports,
-        mut reporter: Reporter,
+        server: &Arc<ProxyServer>,
+        ports: SharedPorts,
+        mut reporter: ProblemReporter,
     ) {
-        world.settled(&self.config).await;
-        let (read, known, patterns, secrets, certificates) = Default::default();
-        let doors = self.config.gateway_endpoint.map(|ip| Doors::new(server.clone(), ip));
+        state.wait_for_sync(&self.config).await;
+        let (ingress_certificates, gateway_cache, patterns, secrets, tls_secret_keys) = Default::default();
+        let gateway_listeners =
+            self.config.gateway_endpoint.map(|ip| GatewayListeners::new(server.clone(), ip));
         let mut this = Rebuilder {
             proxy: self,
-            world,
+            state,
             server,
             ports,
-            read,
-            known,
+            ingress_certificates,
+            gateway_cache,
             patterns,
             secrets,
-            certificates,
-            doors,
+            tls_secret_keys,
+            gateway_listeners,
         };
-        let mut following = self.peers.clone();
+        let mut peers_rx = self.peers.clone();
         loop {
-            let peers = following.as_mut().map(|peers| peers.borrow_and_update().clone());
-            let ours = served(&world.ingresses.list(), &world.classes.list(), &self.config);
-            let (plan, problems) = this.serve(&ours, peers.as_ref(), changed).await;
+            let peers = peers_rx.as_mut().map(|peers| peers.borrow_and_update().clone());
+            let ingresses = served_ingresses(&state.ingresses.list(), &state.classes.list(), &self.config);
+            let (plan, problems) = this.install_routes(&ingresses, peers.as_ref(), changed).await;
             self.ready.send_replace(true);
-            let worked = if peers.as_ref().is_none_or(|peers| peers.leads) {
+            let succeeded = if peers.as_ref().is_none_or(|peers| peers.leads) {
                 reporter.report(problems);
-                this.write(&ours, &plan, peers.as_ref()).await
+                this.write(&ingresses, &plan, peers.as_ref()).await
             } else {
-                OptionFuture::from(this.doors.as_mut().map(|doors| doors.follow(&plan.fronts))).await
+                OptionFuture::from(
+                    this.gateway_listeners
+                        .as_mut()
+                        .map(|gateway_listeners| gateway_listeners.follow_leader(&plan.services)),
+                )
+                .await
                     != Some(false)
             };
             tokio::select! {
                 () = changed.notified() => {}
-                Some(Ok(())) = OptionFuture::from(following.as_mut().map(|peers| peers.changed())) => {}
-                () = tokio::time::sleep(if worked { AGAIN } else { RETRY }) => {}
+                Some(Ok(())) = OptionFuture::from(peers_rx.as_mut().map(|peers| peers.changed())) => {}
+                () = tokio::time::sleep(if succeeded { REPORT_INTERVAL } else { RETRY_DELAY }) => {}
             }
-            tokio::time::sleep(GATHER).await;
+            tokio::time::sleep(DEBOUNCE).await;
         }
     }
 }
 
 impl Rebuilder<'_> {
-    /// Puts routes and certificates in force; what is left to write, and the events to record.
-    async fn serve(
+    /// Installs the new routes and certificates. Returns the plan with the pending writes, and the problems
+    /// to report as Events.
+    async fn install_routes(
         &mut self,
-        ours: &[Arc<Ingress>],
+        ingresses: &[Arc<Ingress>],
         peers: Option<&Peers>,
         changed: &Arc<Notify>,
-    ) -> (Plan, Vec<(ObjectReference, Problem)>) {
-        let (proxy, world, by_name) = (self.proxy, self.world, self.proxy.config.secrets_by_name);
-        let mut used: BTreeSet<_> = ours.iter().filter_map(|one| auth_secret(one)).collect();
-        let watched = used.iter().chain(self.certificates.iter().filter(|_| by_name)).cloned().collect();
+    ) -> (GatewayPlan, Vec<(ObjectReference, Problem)>) {
+        let (proxy, state, by_name) = (self.proxy, self.state, self.proxy.config.secrets_by_name);
+        let mut used: BTreeSet<_> = ingresses.iter().filter_map(|item| auth_secret(item)).collect();
+        let watched = used.iter().chain(self.tls_secret_keys.iter().filter(|_| by_name)).cloned().collect();
         self.secrets.watch(watched, &proxy.client, changed).await;
-        let (secrets, asked) = (&self.secrets, RefCell::new(BTreeSet::new()));
+        let (secrets, requested) = (&self.secrets, RefCell::new(BTreeSet::new()));
         let certificate = |key: &Key| {
-            asked.borrow_mut().insert(key.clone());
-            let found = if by_name { secrets.get(key) } else { world.secrets.get(key) };
+            requested.borrow_mut().insert(key.clone());
+            let found = if by_name { secrets.get(key) } else { state.secrets.get(key) };
             found.filter(|secret| secret.type_.as_deref() == Some("kubernetes.io/tls"))
         };
-        let destinations = Arc::new(Destinations::new(world.caches.clone(), &proxy.config, self.ports));
+        let destinations = Arc::new(DestinationChecker::new(state.caches.clone(), &proxy.config, self.ports));
         let find = |namespace: &str, name: &str| destinations.find(namespace, name);
         let users = |key: &Key, layout| secrets.users(key, layout);
         let (routes, mut problems) = Routes::build_with(
-            ours,
-            &Lookups { find: &find, users: &users, destinations: &destinations },
+            ingresses,
+            &IngressLookups { find: &find, users: &users, destinations: &destinations },
             &mut self.patterns,
         );
-        for (ingress, problems) in ours.iter().zip(&mut problems) {
+        for (ingress, problems) in ingresses.iter().zip(&mut problems) {
             problems.extend(missing_certificates(ingress, |key| certificate(key).is_some()));
         }
         let addresses = peers.map_or_else(|| proxy.config.addresses.clone(), Peers::addresses);
-        let mut plan =
-            world.plan(&proxy.config, (self.ports, &addresses), &destinations, &certificate, &mut self.known);
-        plan.claims.extend(ours.iter().flat_map(|ingress| ingress_claims(ingress)));
-        plan.certificates.extend(self.read.hosts(ours, &certificate));
-        let owners = Arc::new(Owners::new(take(&mut plan.claims), take(&mut plan.certificates)));
-        proxy.certificates.replace(Selection::Shared(owners.clone()));
-        *self.server.forwarder.rules.write() = (take(&mut plan.tables), routes.owned_by(owners.clone()));
-        let asked = asked.take();
-        used.extend(asked.iter().filter(|key| certificate(key).is_some()).cloned());
-        proxy.secrets.send_if_modified(|known| std::mem::replace(known, used) != *known);
-        if std::mem::replace(&mut self.certificates, asked) != self.certificates && by_name {
+        let mut plan = state.plan_gateways(
+            &proxy.config,
+            (self.ports, &addresses),
+            &destinations,
+            &certificate,
+            &mut self.gateway_cache,
+        );
+        plan.claims.extend(ingresses.iter().flat_map(|ingress| ingress_claims(ingress)));
+        plan.certificates.extend(self.ingress_certificates.for_ingresses(ingresses, &certificate));
+        let owners = Arc::new(HostOwners::new(take(&mut plan.claims), take(&mut plan.certificates)));
+        proxy.certificates.replace(CertificateSource::Shared(owners.clone()));
+        *self.server.forwarder.rules.write() = (take(&mut plan.tables), routes.with_owners(owners.clone()));
+        let requested = requested.take();
+        used.extend(requested.iter().filter(|key| certificate(key).is_some()).cloned());
+        proxy.secrets.send_if_modified(|published| std::mem::replace(published, used) != *published);
+        if std::mem::replace(&mut self.tls_secret_keys, requested) != self.tls_secret_keys && by_name {
             changed.notify_one();
         }
-        (plan, per_object(ours, problems).chain(owners.conflicts()).collect())
+        (plan, problems_by_object(ingresses, problems).chain(owners.conflicts()).collect())
     }
 
-    /// Says whether all writes worked.
-    async fn write(&mut self, ours: &[Arc<Ingress>], plan: &Plan, peers: Option<&Peers>) -> bool {
-        let (config, writer) = (&self.proxy.config, Writer(self.proxy.client.clone()));
-        let mut worked = true;
-        if let Some((doors, ip)) = self.doors.as_mut().zip(config.gateway_endpoint) {
-            let alone = || json!([{"addresses": [ip], "conditions": {"ready": true}}]);
-            let endpoints = peers.map_or_else(alone, |peers| peers.endpoints(ip));
-            worked =
-                doors.keep(&plan.fronts, &self.world.caches.services.list(), (&endpoints, &writer)).await;
+    /// Writes Gateway Services, EndpointSlices and statuses. Returns whether all writes succeeded.
+    async fn write(&mut self, ingresses: &[Arc<Ingress>], plan: &GatewayPlan, peers: Option<&Peers>) -> bool {
+        let (config, writer) = (&self.proxy.config, ApiWriter(self.proxy.client.clone()));
+        let mut succeeded = true;
+        if let Some((gateway_listeners, ip)) = self.gateway_listeners.as_mut().zip(config.gateway_endpoint) {
+            let own_endpoint = || json!([{"addresses": [ip], "conditions": {"ready": true}}]);
+            let endpoints = peers.map_or_else(own_endpoint, |peers| peers.endpoints(ip));
+            succeeded = gateway_listeners
+                .reconcile(&plan.services, &self.state.caches.services.list(), (&endpoints, &writer))
+                .await;
             if config.announce {
-                worked &= doors.announce(self.ports, self.world, (&endpoints, &writer)).await;
+                succeeded &=
+                    gateway_listeners.publish_sockets(self.ports, self.state, (&endpoints, &writer)).await;
             }
         }
         let addresses = peers.map_or_else(|| config.addresses.clone(), Peers::addresses);
-        worked & writer.tell(ours, &addresses).await & writer.write(&plan.statuses).await
+        succeeded
+            & writer.update_ingress_statuses(ingresses, &addresses).await
+            & writer.update_gateway_statuses(&plan.statuses).await
     }
 }
 
-fn per_object(
+fn problems_by_object(
     ingresses: &[Arc<Ingress>],
     problems: Vec<Vec<Problem>>,
 ) -> impl Iterator<Item = (ObjectReference, Problem)> {

@@ -1,122 +1,130 @@
-//! What a rule does with a request.
+//! The action of a Gateway route rule: filters, weighted backends and timeouts.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use super::filter::{Edits, PathEdit, Redirect, Unsupported};
+use super::filter::{HeaderEdits, PathRewrite, RedirectFilter, RuleError};
 use super::objects::{BackendRef, Filter, Fraction, HttpRule, RequestMirror};
 use crate::Backend;
 
-/// What a rule does with a request.
+/// The compiled filters, backends and timeouts of a route rule.
 #[derive(Debug, Default)]
-pub(super) struct Action {
-    pub(super) redirect: Option<Redirect>,
-    /// The host that endpoints are told.
+pub(super) struct RuleAction {
+    pub(super) redirect: Option<RedirectFilter>,
+    /// The `Host` header to send to endpoints, from a `URLRewrite` filter.
     pub(super) host: Option<String>,
-    pub(super) path: Option<PathEdit>,
-    pub(super) edits: FilterEdits,
+    pub(super) path: Option<PathRewrite>,
+    pub(super) edits: HeaderFilters,
     pub(super) mirrors: Vec<Mirror>,
-    pub(super) targets: Vec<Target>,
-    /// The whole request may take so long, or each attempt; none for ever.
-    pub(super) limits: Limits,
-    /// Failures are said as gRPC's clients understand them.
+    pub(super) backends: Vec<WeightedBackend>,
+    /// The timeouts for the whole request and for each backend attempt.
+    pub(super) timeouts: RuleTimeouts,
+    /// Whether the rule belongs to a GRPCRoute, so that failures use status codes that gRPC clients understand.
     pub(super) is_grpc: bool,
-    /// It stands in for one that cannot be done, and that may have been there to keep somebody out.
-    pub(super) is_closed: bool,
-    turn: AtomicU32,
+    /// Whether this action fails all requests in place of an unsupported rule, which may have been meant to
+    /// restrict access.
+    pub(super) fails_closed: bool,
+    counter: AtomicU32,
 }
 
-/// Changes of headers on both ways.
+/// Request and response header modifications.
 #[derive(Debug, Clone, Default)]
-pub(super) struct FilterEdits {
-    pub(super) request: Edits,
-    pub(super) response: Edits,
+pub(super) struct HeaderFilters {
+    pub(super) request: HeaderEdits,
+    pub(super) response: HeaderEdits,
 }
 
-/// Times that a rule sets.
+/// A rule's `timeouts.request` and `timeouts.backendRequest`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Limits {
+pub(super) struct RuleTimeouts {
     pub(super) request: Option<Duration>,
     pub(super) attempt: Option<Duration>,
 }
 
-/// Where requests go, and how many of them.
+/// A backend of a rule, with its weight and header filters.
 #[derive(Debug)]
-pub(super) struct Target {
-    /// None if the reference leads nowhere; its share of the requests fails.
+pub(super) struct WeightedBackend {
+    /// The backend, or `None` if the reference is invalid, in which case its share of the requests fails.
     pub(super) backend: Option<Arc<Backend>>,
     weight: u64,
-    pub(super) edits: FilterEdits,
+    pub(super) edits: HeaderFilters,
 }
 
-/// Where copies go, and of how many requests.
+/// The backend of a `RequestMirror` filter, and the fraction of requests to mirror.
 #[derive(Debug)]
 pub(super) struct Mirror {
     pub(super) backend: Arc<Backend>,
     share: (u32, u32),
-    turn: AtomicU32,
+    counter: AtomicU32,
 }
 
-/// Multiples of it, taken as parts of 2³², fall evenly between each other: so few requests already go where their shares say.
-const GOLDEN: u32 = 0x9e37_79b9;
+/// 2³² divided by the golden ratio. Its multiples modulo 2³² are evenly spread, so even a few requests are
+/// split according to the weights.
+const GOLDEN_RATIO_STEP: u32 = 0x9e37_79b9;
 
-fn next(turn: &AtomicU32) -> u64 {
-    turn.fetch_add(GOLDEN, Ordering::Relaxed).into()
+fn next_sample(counter: &AtomicU32) -> u64 {
+    counter.fetch_add(GOLDEN_RATIO_STEP, Ordering::Relaxed).into()
 }
 
-/// Finds the backend of a reference.
-pub(super) type Resolve<'a> = &'a mut dyn FnMut(&BackendRef) -> Option<Arc<Backend>>;
+/// Resolves a `backendRef` to its backend.
+pub(super) type ResolveBackend<'a> = &'a mut dyn FnMut(&BackendRef) -> Option<Arc<Backend>>;
 
-impl Action {
-    /// One without targets, whose requests fail.
-    pub(super) fn closed(is_grpc: bool) -> Self {
-        Self { is_grpc, is_closed: true, ..Self::default() }
+impl RuleAction {
+    /// Creates an action without backends, which fails all requests.
+    pub(super) fn fail_closed(is_grpc: bool) -> Self {
+        Self { is_grpc, fails_closed: true, ..Self::default() }
     }
 
-    pub(super) fn new(rule: &HttpRule, is_grpc: bool, resolve: Resolve<'_>) -> Result<Self, Unsupported> {
+    pub(super) fn new(
+        rule: &HttpRule,
+        is_grpc: bool,
+        resolve: ResolveBackend<'_>,
+    ) -> Result<Self, RuleError> {
         let mut action = Self { is_grpc, ..Self::default() };
         for filter in &rule.filters {
-            action.filter(filter, resolve)?;
+            action.add_filter(filter, resolve)?;
         }
-        for wanted in &rule.backend_refs {
-            let mut edits = FilterEdits::default();
-            wanted.filters.iter().try_for_each(|filter| edits.filter(filter))?;
-            let weight = wanted.weight.unwrap_or(1).into();
-            action.targets.push(Target { backend: resolve(wanted), weight, edits });
+        for spec in &rule.backend_refs {
+            let mut edits = HeaderFilters::default();
+            spec.filters.iter().try_for_each(|filter| edits.add_filter(filter))?;
+            let weight = spec.weight.unwrap_or(1).into();
+            action.backends.push(WeightedBackend { backend: resolve(spec), weight, edits });
         }
-        let time = |text: &Option<String>| text.as_deref().map(duration).transpose();
+        let time = |text: &Option<String>| text.as_deref().map(parse_duration).transpose();
         let (request, attempt) = (time(&rule.timeouts.request)?, time(&rule.timeouts.backend_request)?);
-        action.limits = Limits { request, attempt };
+        action.timeouts = RuleTimeouts { request, attempt };
         Ok(action)
     }
 
-    fn filter(&mut self, filter: &Filter, resolve: Resolve<'_>) -> Result<(), Unsupported> {
+    fn add_filter(&mut self, filter: &Filter, resolve: ResolveBackend<'_>) -> Result<(), RuleError> {
         match filter.kind.as_str() {
             "RequestRedirect" => {
-                self.redirect = filter.request_redirect.as_ref().map(Redirect::of).transpose()?;
+                self.redirect =
+                    filter.request_redirect.as_ref().map(RedirectFilter::from_spec).transpose()?;
             }
             "URLRewrite" => {
                 let rewrite = filter.url_rewrite.clone().unwrap_or_default();
-                (self.host, self.path) = (rewrite.hostname, rewrite.path.as_ref().and_then(PathEdit::of));
+                (self.host, self.path) =
+                    (rewrite.hostname, rewrite.path.as_ref().and_then(PathRewrite::from_modifier));
             }
             "RequestMirror" => {
                 let mirror = filter.request_mirror.clone().unwrap_or_default();
                 let backend = resolve(&mirror.backend_ref);
                 self.mirrors.extend(backend.map(|backend| Mirror::new(backend, &mirror)));
             }
-            _ => self.edits.filter(filter)?,
+            _ => self.edits.add_filter(filter)?,
         }
         Ok(())
     }
 
-    /// Where the next request goes; none if no target takes any.
-    pub(super) fn target(&self) -> Option<&Target> {
-        let total: u64 = self.targets.iter().map(|target| target.weight).sum();
-        let mut at = (next(&self.turn) * total) >> 32;
-        self.targets.iter().find(|target| match at.checked_sub(target.weight) {
+    /// Picks the backend for the next request by weight. Returns `None` if the total weight is zero.
+    pub(super) fn pick_backend(&self) -> Option<&WeightedBackend> {
+        let total: u64 = self.backends.iter().map(|target| target.weight).sum();
+        let mut position = (next_sample(&self.counter) * total) >> 32;
+        self.backends.iter().find(|target| match position.checked_sub(target.weight) {
             Some(rest) => {
-                at = rest;
+                position = rest;
                 false
             }
             None => true,
@@ -124,14 +132,16 @@ impl Action {
     }
 }
 
-impl FilterEdits {
-    fn filter(&mut self, filter: &Filter) -> Result<(), Unsupported> {
+impl HeaderFilters {
+    fn add_filter(&mut self, filter: &Filter) -> Result<(), RuleError> {
         match filter.kind.as_str() {
             "RequestHeaderModifier" => {
-                self.request = Edits::of(&filter.request_header_modifier.clone().unwrap_or_default())?;
+                self.request =
+                    HeaderEdits::from_modifier(&filter.request_header_modifier.clone().unwrap_or_default())?;
             }
             "ResponseHeaderModifier" => {
-                self.response = Edits::of(&filter.response_header_modifier.clone().unwrap_or_default())?;
+                self.response =
+                    HeaderEdits::from_modifier(&filter.response_header_modifier.clone().unwrap_or_default())?;
             }
             other => return Err(format!("filter {other} is not supported")),
         }
@@ -140,25 +150,25 @@ impl FilterEdits {
 }
 
 impl Mirror {
-    fn new(backend: Arc<Backend>, wanted: &RequestMirror) -> Self {
+    fn new(backend: Arc<Backend>, spec: &RequestMirror) -> Self {
         let fraction = |fraction: Fraction| (fraction.numerator, fraction.denominator.unwrap_or(100));
-        let share = wanted.fraction.map(fraction).or_else(|| Some((wanted.percent?, 100)));
-        Self { backend, share: share.unwrap_or((1, 1)), turn: AtomicU32::new(0) }
+        let share = spec.fraction.map(fraction).or_else(|| Some((spec.percent?, 100)));
+        Self { backend, share: share.unwrap_or((1, 1)), counter: AtomicU32::new(0) }
     }
 
-    /// Whether it gets a copy of the next request.
-    pub(super) fn wants_next(&self) -> bool {
-        let (some, all) = self.share;
-        (next(&self.turn) * u64::from(all)) >> 32 < u64::from(some)
+    /// Whether the next request should be mirrored.
+    pub(super) fn should_mirror(&self) -> bool {
+        let (numerator, denominator) = self.share;
+        (next_sample(&self.counter) * u64::from(denominator)) >> 32 < u64::from(numerator)
     }
 }
 
-/// A time as the Gateway API writes it: `1h30m`, `500ms`.
-fn duration(text: &str) -> Result<Duration, Unsupported> {
-    let wrong = || format!("invalid duration {text:?}");
+/// Parses a Gateway API duration, such as `1h30m` or `500ms`.
+fn parse_duration(text: &str) -> Result<Duration, RuleError> {
+    let invalid = || format!("invalid duration {text:?}");
     let (mut rest, mut total) = (text, Duration::ZERO);
     while !rest.is_empty() {
-        let digits = rest.find(|c: char| !c.is_ascii_digit()).ok_or_else(wrong)?;
+        let digits = rest.find(|c: char| !c.is_ascii_digit()).ok_or_else(invalid)?;
         let (number, unit) = rest.split_at(digits);
         let letters = unit.find(|c: char| c.is_ascii_digit()).unwrap_or(unit.len());
         let milliseconds = match unit.get(..letters) {
@@ -166,9 +176,9 @@ fn duration(text: &str) -> Result<Duration, Unsupported> {
             Some("m") => 60_000,
             Some("s") => 1_000,
             Some("ms") => 1,
-            _ => return Err(wrong()),
+            _ => return Err(invalid()),
         };
-        let number: u32 = number.parse().map_err(|_| wrong())?;
+        let number: u32 = number.parse().map_err(|_| invalid())?;
         total += Duration::from_millis(u64::from(number) * milliseconds);
         rest = unit.get(letters..).unwrap_or_default();
     }

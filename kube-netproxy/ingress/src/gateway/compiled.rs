@@ -1,89 +1,96 @@
-//! From a route to its rules.
+//! Compiles an HTTPRoute or GRPCRoute into rules.
 
 use std::sync::Arc;
 
 use k8s_openapi::api::networking::v1::{IngressServiceBackend, ServiceBackendPort};
 
-use super::action::Action;
-use super::grants::{Referrer, permits};
+use super::action::RuleAction;
+use super::grants::{Referrer, is_reference_permitted};
 use super::objects::{BackendRef, HttpMatch};
-use super::plan::Scene;
-use super::route::Route;
-use super::rule::Rule;
+use super::plan::PlanInput;
+use super::route::GatewayRoute;
+use super::rule::RouteRule;
 use super::status::Condition;
 use crate::Backend;
-use crate::access::restricting;
+use crate::access::find_access_annotation;
 
-/// A route's rules, and what is said about them wherever they attach.
-pub(super) struct Compiled {
-    pub(super) rules: Vec<Arc<Rule>>,
-    /// Why the route cannot be accepted by anybody.
+/// A route's compiled rules, and the status conditions that hold for all of its parents.
+pub(super) struct CompiledRoute {
+    pub(super) rules: Vec<Arc<RouteRule>>,
+    /// A false `Accepted` condition, if all rules are invalid and so no parent can accept the route.
     pub(super) accepted: Option<Condition>,
     pub(super) resolved: Condition,
-    pub(super) partial: Option<Condition>,
+    pub(super) partially_invalid: Option<Condition>,
 }
 
-impl Compiled {
-    pub(super) fn new(route: &Route, scene: &Scene<'_>) -> Self {
+impl CompiledRoute {
+    pub(super) fn new(route: &GatewayRoute, input: &PlanInput<'_>) -> Self {
         let (mut rules, mut dropped, mut resolved) = (Vec::new(), Vec::new(), None::<Condition>);
-        for (at, wanted) in route.rules.iter().enumerate() {
+        for (index, rule_spec) in route.rules.iter().enumerate() {
             let mut resolve = |reference: &BackendRef| {
-                let found = backend(route, reference, scene);
+                let found = resolve_backend(route, reference, input);
                 found.map_err(|condition| _ = resolved.get_or_insert(condition)).ok()
             };
-            let action = match restricting(&route.metadata) {
+            let action = match find_access_annotation(&route.metadata) {
                 Some(key) => Err(format!("annotation {key} is not supported")),
-                None => Action::new(wanted, route.is_grpc(), &mut resolve),
+                None => RuleAction::new(rule_spec, route.is_grpc(), &mut resolve),
             };
             let mut reason = action.as_ref().err().cloned();
-            // Without the rule its requests would go to a wider one, past the filter that was to check them.
-            let action = Arc::new(action.unwrap_or_else(|_| Action::closed(route.is_grpc())));
+            // Fail closed: without this rule, its requests would match a broader rule and bypass the filter
+            // meant to check them.
+            let action = Arc::new(action.unwrap_or_else(|_| RuleAction::fail_closed(route.is_grpc())));
             let everything = [HttpMatch::default()];
-            let matches = if wanted.matches.is_empty() { &everything[..] } else { &wanted.matches };
-            let compiled = matches.iter().map(|one| Rule::new(one, &action, scene.pattern).map(Arc::new));
+            let matches = if rule_spec.matches.is_empty() { &everything[..] } else { &rule_spec.matches };
+            let compiled = matches
+                .iter()
+                .map(|rule_match| RouteRule::new(rule_match, &action, input.pattern).map(Arc::new));
             match compiled.collect::<Result<Vec<_>, _>>() {
                 Ok(compiled) => rules.extend(compiled),
-                Err(why) => _ = reason.get_or_insert(why),
+                Err(message) => _ = reason.get_or_insert(message),
             }
-            dropped.extend(reason.map(|reason| format!("rule {at}: {reason}")));
+            dropped.extend(reason.map(|reason| format!("rule {index}: {reason}")));
         }
-        let why = format!("Dropped Rule: {}", dropped.join("; "));
-        let none_is_left = dropped.len() == route.rules.len() && !dropped.is_empty();
-        let partial = (!dropped.is_empty() && !none_is_left).then(|| Condition {
+        let message = format!("Dropped Rule: {}", dropped.join("; "));
+        let all_dropped = dropped.len() == route.rules.len() && !dropped.is_empty();
+        let partial = (!dropped.is_empty() && !all_dropped).then(|| Condition {
             kind: "PartiallyInvalid",
-            holds: true,
+            is_true: true,
             reason: "UnsupportedValue",
-            message: why.clone(),
+            message: message.clone(),
         });
-        let accepted = none_is_left.then(|| Condition::no("Accepted", "UnsupportedValue", why));
-        let resolved = resolved.unwrap_or_else(|| Condition::yes("ResolvedRefs"));
-        Self { rules, accepted, resolved, partial }
+        let accepted = all_dropped.then(|| Condition::new_false("Accepted", "UnsupportedValue", message));
+        let resolved = resolved.unwrap_or_else(|| Condition::new_true("ResolvedRefs"));
+        Self { rules, accepted, resolved, partially_invalid: partial }
     }
 }
 
-/// The endpoints that a route's reference stands for.
-fn backend(route: &Route, reference: &BackendRef, scene: &Scene<'_>) -> Result<Arc<Backend>, Condition> {
-    let no = |reason, message| Condition::no("ResolvedRefs", reason, message);
+/// Resolves a route's `backendRef` to its endpoints, or returns a false `ResolvedRefs` condition.
+fn resolve_backend(
+    route: &GatewayRoute,
+    reference: &BackendRef,
+    input: &PlanInput<'_>,
+) -> Result<Arc<Backend>, Condition> {
+    let unresolved = |reason, message| Condition::new_false("ResolvedRefs", reason, message);
     let object = &reference.object;
     let namespace = object.namespace.as_deref().unwrap_or(route.namespace());
     let (kind, name) = (object.kind.as_deref().unwrap_or("Service"), object.name.as_str());
     if kind != "Service" || !object.group.as_deref().unwrap_or_default().is_empty() {
-        return Err(no("InvalidKind", format!("{kind} {name}: only Service backends are supported")));
+        return Err(unresolved("InvalidKind", format!("{kind} {name}: only Service backends are supported")));
     }
     let from = Referrer { kind: route.kind, namespace: route.namespace() };
-    if !permits(&scene.grants, from, kind, namespace, name) {
-        return Err(no(
+    if !is_reference_permitted(&input.grants, from, kind, namespace, name) {
+        return Err(unresolved(
             "RefNotPermitted",
             format!("no ReferenceGrant permits the reference to Service {namespace}/{name}"),
         ));
     }
-    let (service, slices) = (scene.find)(namespace, name);
+    let (service, slices) = (input.find)(namespace, name);
     let Some(service) = service else {
-        return Err(no("BackendNotFound", format!("Service {namespace}/{name} not found")));
+        return Err(unresolved("BackendNotFound", format!("Service {namespace}/{name} not found")));
     };
     let port = ServiceBackendPort { number: reference.port, name: None };
-    let wanted = IngressServiceBackend { name: name.to_owned(), port: Some(port) };
-    let mut backend = Backend::of(namespace, &wanted, Some(&service), &slices);
+    let service_backend = IngressServiceBackend { name: name.to_owned(), port: Some(port) };
+    let mut backend = Backend::from_service(namespace, &service_backend, Some(&service), &slices);
     backend.http2 |= route.is_grpc();
     Ok(Arc::new(backend))
 }

@@ -1,35 +1,35 @@
-//! What rules change in requests and answers.
+//! Route filters: header modifiers, path rewrites and redirects.
 
 use http::header::{HeaderMap, HeaderName, HeaderValue};
 use http::{StatusCode, Uri};
 
-use super::objects::{HeaderModifier, PathModifier, RequestRedirect, Typed};
+use super::objects::{HeaderModifier, PathModifier, RequestRedirect, TypedValue};
 
-/// Why a rule cannot be served.
-pub(super) type Unsupported = String;
+/// An error message that explains why a rule is unsupported or invalid.
+pub(super) type RuleError = String;
 
-/// Changes of headers.
+/// The headers to set, add and remove, from a header modifier filter.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Edits {
+pub(crate) struct HeaderEdits {
     set: Vec<(HeaderName, HeaderValue)>,
     add: Vec<(HeaderName, HeaderValue)>,
     remove: Vec<HeaderName>,
 }
 
-impl Edits {
-    pub(super) fn of(modifier: &HeaderModifier) -> Result<Self, Unsupported> {
+impl HeaderEdits {
+    pub(super) fn from_modifier(modifier: &HeaderModifier) -> Result<Self, RuleError> {
         let name =
             |name: &str| name.parse::<HeaderName>().map_err(|_| format!("invalid header name {name:?}"));
-        let pair = |header: &Typed| {
+        let pair = |header: &TypedValue| {
             let value = HeaderValue::from_str(header.value.as_deref().unwrap_or_default());
-            Ok::<_, Unsupported>((
+            Ok::<_, RuleError>((
                 name(&header.name)?,
                 value.map_err(|_| format!("invalid value for header {:?}", header.name))?,
             ))
         };
         Ok(Self {
-            set: modifier.set.iter().map(pair).collect::<Result<_, Unsupported>>()?,
-            add: modifier.add.iter().map(pair).collect::<Result<_, Unsupported>>()?,
+            set: modifier.set.iter().map(pair).collect::<Result<_, RuleError>>()?,
+            add: modifier.add.iter().map(pair).collect::<Result<_, RuleError>>()?,
             remove: modifier.remove.iter().map(|header| name(header)).collect::<Result<_, _>>()?,
         })
     }
@@ -47,73 +47,75 @@ impl Edits {
     }
 }
 
-/// Another path.
+/// The path modifier of a `URLRewrite` or `RequestRedirect` filter.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum PathEdit {
-    /// In place of all of it.
+pub(super) enum PathRewrite {
+    /// Replaces the whole path (`ReplaceFullPath`).
     Full(String),
-    /// In place of the prefix that matched.
+    /// Replaces the matched prefix (`ReplacePrefixMatch`).
     Prefix(String),
 }
 
-impl PathEdit {
-    pub(super) fn of(modifier: &PathModifier) -> Option<Self> {
+impl PathRewrite {
+    pub(super) fn from_modifier(modifier: &PathModifier) -> Option<Self> {
         let full = modifier.replace_full_path.clone().map(Self::Full);
         full.or_else(|| modifier.replace_prefix_match.clone().map(Self::Prefix))
     }
 
-    /// The path after the change. Prefixes are whole elements, so a slash at the end of either says nothing.
+    /// Returns the rewritten path. Prefixes match whole segments, so a trailing slash on the prefix or its
+    /// replacement is ignored.
     pub(super) fn apply(&self, path: &str, prefix: &str) -> String {
         let edited = match self {
             Self::Full(full) => full.clone(),
-            Self::Prefix(other) => {
+            Self::Prefix(replacement) => {
                 let rest = path.strip_prefix(prefix.trim_end_matches('/')).unwrap_or(path);
-                format!("{}{rest}", other.trim_end_matches('/'))
+                format!("{}{rest}", replacement.trim_end_matches('/'))
             }
         };
         if edited.starts_with('/') { edited } else { format!("/{edited}") }
     }
 }
 
-/// Where clients are sent instead.
+/// A compiled `RequestRedirect` filter.
 #[derive(Debug, Clone)]
-pub(super) struct Redirect {
+pub(super) struct RedirectFilter {
     scheme: Option<String>,
     hostname: Option<String>,
-    path: Option<PathEdit>,
+    path: Option<PathRewrite>,
     port: Option<u16>,
     pub(super) status: StatusCode,
 }
 
-/// How a client came.
+/// The scheme, host and port of the original request.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Origin<'a> {
+pub(super) struct RequestOrigin<'a> {
     pub(super) scheme: &'a str,
-    /// Without a port.
+    /// The requested host, without a port.
     pub(super) host: &'a str,
-    /// The listener's.
+    /// The listener's port.
     pub(super) port: u16,
 }
 
-impl Redirect {
-    pub(super) fn of(wanted: &RequestRedirect) -> Result<Self, Unsupported> {
-        let code = wanted.status_code.unwrap_or(302);
+impl RedirectFilter {
+    pub(super) fn from_spec(spec: &RequestRedirect) -> Result<Self, RuleError> {
+        let code = spec.status_code.unwrap_or(302);
         let status = StatusCode::from_u16(code).ok().filter(StatusCode::is_redirection);
         Ok(Self {
-            scheme: wanted.scheme.clone(),
-            hostname: wanted.hostname.clone(),
-            path: wanted.path.as_ref().and_then(PathEdit::of),
-            port: wanted.port,
+            scheme: spec.scheme.clone(),
+            hostname: spec.hostname.clone(),
+            path: spec.path.as_ref().and_then(PathRewrite::from_modifier),
+            port: spec.port,
             status: status.ok_or_else(|| format!("{code} is not a redirect status code"))?,
         })
     }
 
-    /// The address for a request. A scheme brings its own port; without one it stays as it is.
-    pub(super) fn location(&self, origin: Origin<'_>, uri: &Uri, prefix: &str) -> String {
+    /// Builds the `Location` URL for a request. Without an explicit port, a scheme set by the filter implies
+    /// its default port; otherwise the listener's port is kept.
+    pub(super) fn location(&self, origin: RequestOrigin<'_>, uri: &Uri, prefix: &str) -> String {
         let scheme = self.scheme.as_deref().unwrap_or(origin.scheme);
-        let usual = if scheme == "https" { 443 } else { 80 };
-        let port = self.port.unwrap_or(if self.scheme.is_some() { usual } else { origin.port });
-        let port = if port == usual { String::new() } else { format!(":{port}") };
+        let default_port = if scheme == "https" { 443 } else { 80 };
+        let port = self.port.unwrap_or(if self.scheme.is_some() { default_port } else { origin.port });
+        let port = if port == default_port { String::new() } else { format!(":{port}") };
         let host = self.hostname.as_deref().unwrap_or(origin.host);
         let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
         let path =
@@ -123,7 +125,7 @@ impl Redirect {
     }
 }
 
-/// The same address with another path.
+/// Returns `uri` with its path replaced, keeping the query.
 pub(super) fn with_path(uri: &Uri, path: &str) -> Option<Uri> {
     let text = match uri.query() {
         Some(query) => format!("{path}?{query}"),

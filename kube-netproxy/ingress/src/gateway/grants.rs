@@ -1,19 +1,20 @@
-//! Who may name objects of other namespaces.
+//! Evaluates ReferenceGrants for cross-namespace references.
 
 use std::sync::Arc;
 
-use super::objects::{GROUP, GrantSpec, Object, Reference};
+use super::objects::{GROUP, GatewayApiObject, GrantSpec, Reference};
 
-/// Somebody who names an object.
+/// The kind and namespace of the object that makes a reference.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Referrer<'a> {
     pub(super) kind: &'a str,
     pub(super) namespace: &'a str,
 }
 
-/// Whether an object may be named: in its own namespace by everybody, from others if a grant beside the object says so.
-pub(super) fn permits(
-    grants: &[Arc<Object<GrantSpec>>],
+/// Whether a reference is allowed: always within a namespace, and across namespaces if a ReferenceGrant in
+/// the target's namespace permits it.
+pub(super) fn is_reference_permitted(
+    grants: &[Arc<GatewayApiObject<GrantSpec>>],
     from: Referrer<'_>,
     kind: &str,
     namespace: &str,

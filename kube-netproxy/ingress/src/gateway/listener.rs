@@ -1,4 +1,4 @@
-//! What a Gateway's listeners can do, and which routes they take.
+//! Validates a Gateway's listeners, and determines which routes they allow.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -8,81 +8,100 @@ use kube_ctrl_informer::Key;
 use rustls::sign::CertifiedKey;
 use serde_json::{Value, json};
 
-use super::grants::{Referrer, permits};
-use super::objects::{GROUP, GatewaySpec, GrpcRouteSpec, HttpRouteSpec, Listener, Object, Spec};
-use super::plan::Scene;
-use super::ports::{conflict, doors, speaks_http};
-use super::route::Route;
-use super::status::{Condition, Occasion};
-use super::table::{Door, written};
-use crate::access::restricting;
+use super::grants::{Referrer, is_reference_permitted};
+use super::objects::{
+    GROUP, GatewayApiObject, GatewayApiSpec, GatewaySpec, GrpcRouteSpec, HttpRouteSpec, Listener,
+};
+use super::plan::PlanInput;
+use super::ports::{conflict_condition, is_http, listener_keys_for};
+use super::route::GatewayRoute;
+use super::status::{Condition, ConditionContext};
+use super::table::{ListenerKey, host_key};
+use crate::access::find_access_annotation;
 
-/// A listener that has been looked at.
+/// A Gateway listener after validation, with its sockets, certificates and conditions.
 #[derive(Debug)]
-pub(super) struct Judged<'a> {
-    pub(super) wanted: &'a Listener,
-    /// The host as tables write it.
+pub(super) struct ValidatedListener<'a> {
+    pub(super) spec: &'a Listener,
+    /// The listener's hostname, in the routing table's key format.
     pub(super) host: String,
-    pub(super) doors: Vec<Door>,
+    pub(super) listener_keys: Vec<ListenerKey>,
     pub(super) certificates: Vec<Arc<CertifiedKey>>,
-    /// Routes by kind and name: one may name a listener twice.
+    /// The attached routes, by kind and name. A set, because a route may refer to the same listener twice.
     pub(super) attached: BTreeSet<(&'static str, String)>,
-    /// It restricts access in a way that is not implemented, and keeps its hosts from other listeners.
-    pub(super) is_closed: bool,
+    /// Whether the listener restricts access in an unsupported way. It then fails all requests for its hosts,
+    /// so that other listeners do not serve them.
+    pub(super) fails_closed: bool,
     kinds: Vec<&'static str>,
     conditions: Vec<Condition>,
 }
 
-const KINDS: [&str; 2] = [HttpRouteSpec::KIND, GrpcRouteSpec::KIND];
+const ROUTE_KINDS: [&str; 2] = [HttpRouteSpec::KIND, GrpcRouteSpec::KIND];
 
-impl<'a> Judged<'a> {
-    /// `own` names the Gateway if it has an address of its own.
+impl<'a> ValidatedListener<'a> {
+    /// Validates a listener. `dedicated` is the Gateway's key if it has a dedicated address.
     pub(super) fn new(
-        gateway: &'a Object<GatewaySpec>,
-        wanted: &'a Listener,
-        own: Option<&Key>,
-        scene: &Scene<'_>,
+        gateway: &'a GatewayApiObject<GatewaySpec>,
+        spec: &'a Listener,
+        dedicated: Option<&Key>,
+        input: &PlanInput<'_>,
     ) -> Self {
-        let is_encrypted = wanted.protocol == "HTTPS";
-        let ((kinds, wrong_kind), conflict) = (kinds(wanted), conflict(&gateway.spec, wanted));
+        let is_encrypted = spec.protocol == "HTTPS";
+        let ((kinds, wrong_kind), conflict) =
+            (supported_kinds(spec), conflict_condition(&gateway.spec, spec));
         let (certificates, unresolved) =
-            if is_encrypted { certificates(gateway, wanted, scene) } else { (Vec::new(), None) };
-        let (doors, accepted) = match doors(wanted, own, scene.ports) {
-            Ok(_) if conflict.holds || gateway.spec.has_parameters() => {
-                (Vec::new(), Condition::yes("Accepted"))
+            if is_encrypted { resolve_certificates(gateway, spec, input) } else { (Vec::new(), None) };
+        let (listener_keys, accepted) = match listener_keys_for(spec, dedicated, input.ports) {
+            Ok(_) if conflict.is_true || gateway.spec.has_parameters() => {
+                (Vec::new(), Condition::new_true("Accepted"))
             }
-            Ok(doors) => (doors, Condition::yes("Accepted")),
+            Ok(listener_keys) => (listener_keys, Condition::new_true("Accepted")),
             Err(refused) => (Vec::new(), refused),
         };
-        let restriction = restriction(gateway, wanted).filter(|_| accepted.holds);
-        let is_closed = restriction.is_some();
+        let restriction = unsupported_restriction(gateway, spec).filter(|_| accepted.is_true);
+        let fails_closed = restriction.is_some();
         let unsupported =
-            |what| Condition::no("Accepted", "UnsupportedValue", format!("{what} is not supported"));
+            |what| Condition::new_false("Accepted", "UnsupportedValue", format!("{what} is not supported"));
         let accepted = restriction.map_or(accepted, unsupported);
-        let resolved = wrong_kind.or(unresolved).unwrap_or_else(|| Condition::yes("ResolvedRefs"));
-        // Without a certificate nobody can be served; of several, some may be missing.
-        let works = !is_closed && !doors.is_empty() && (!is_encrypted || !certificates.is_empty());
-        let programmed = match works {
-            true => Condition::yes("Programmed"),
-            false => Condition::no("Programmed", "Invalid", "see the other conditions"),
+        let resolved = wrong_kind.or(unresolved).unwrap_or_else(|| Condition::new_true("ResolvedRefs"));
+        // An HTTPS listener needs at least one valid certificate; other `certificateRefs` may be missing.
+        let is_servable =
+            !fails_closed && !listener_keys.is_empty() && (!is_encrypted || !certificates.is_empty());
+        let programmed = match is_servable {
+            true => Condition::new_true("Programmed"),
+            false => Condition::new_false("Programmed", "Invalid", "see the other conditions"),
         };
         let conditions = vec![accepted, conflict, resolved, programmed];
-        let host = written(wanted.hostname.as_deref().unwrap_or_default());
-        Self { wanted, host, doors, certificates, attached: BTreeSet::new(), is_closed, kinds, conditions }
+        let host = host_key(spec.hostname.as_deref().unwrap_or_default());
+        Self {
+            spec,
+            host,
+            listener_keys,
+            certificates,
+            attached: BTreeSet::new(),
+            fails_closed,
+            kinds,
+            conditions,
+        }
     }
 
     pub(super) fn is_programmed(&self) -> bool {
-        self.conditions.iter().any(|condition| condition.kind == "Programmed" && condition.holds)
+        self.conditions.iter().any(|condition| condition.kind == "Programmed" && condition.is_true)
     }
 
-    /// Whether routes of this kind and namespace may attach.
-    pub(super) fn allows(&self, gateway: &Object<GatewaySpec>, route: &Route, scene: &Scene<'_>) -> bool {
-        let namespaces = &self.wanted.allowed_routes.namespaces;
+    /// Whether `allowedRoutes` permits a route of this kind and namespace to attach.
+    pub(super) fn allows(
+        &self,
+        gateway: &GatewayApiObject<GatewaySpec>,
+        route: &GatewayRoute,
+        input: &PlanInput<'_>,
+    ) -> bool {
+        let namespaces = &self.spec.allowed_routes.namespaces;
         let is_allowed = match namespaces.from.as_deref() {
             Some("All") => true,
             Some("Selector") => {
                 let selector = namespaces.selector.clone().map(Selector::try_from);
-                let labels: BTreeMap<_, _> = (scene.labels)(route.namespace());
+                let labels: BTreeMap<_, _> = (input.labels)(route.namespace());
                 selector.is_some_and(|selector| selector.is_ok_and(|selector| selector.matches(&labels)))
             }
             None | Some("Same") => gateway.metadata.namespace.as_deref() == Some(route.namespace()),
@@ -91,73 +110,85 @@ impl<'a> Judged<'a> {
         is_allowed && self.kinds.contains(&route.kind)
     }
 
-    pub(super) fn status(&self, occasion: Occasion, before: &Value) -> Value {
-        let old =
-            before.as_array().into_iter().flatten().find(|old| old["name"] == self.wanted.name.as_str());
+    pub(super) fn status(&self, condition_context: ConditionContext, before: &Value) -> Value {
+        let old = before.as_array().into_iter().flatten().find(|old| old["name"] == self.spec.name.as_str());
         let kinds: Vec<_> = self.kinds.iter().map(|kind| json!({"group": GROUP, "kind": kind})).collect();
-        json!({"name": self.wanted.name, "supportedKinds": kinds, "attachedRoutes": self.attached.len(),
-            "conditions": occasion.conditions(&self.conditions, &old.map_or(Value::Null, |old| old["conditions"].clone()))})
+        json!({"name": self.spec.name, "supportedKinds": kinds, "attachedRoutes": self.attached.len(),
+            "conditions": condition_context.conditions(&self.conditions, &old.map_or(Value::Null, |old| old["conditions"].clone()))})
     }
 }
 
-/// What a listener is to demand of clients.
-fn restriction<'g>(gateway: &'g Object<GatewaySpec>, wanted: &Listener) -> Option<&'g str> {
-    let own = wanted.tls.as_ref().is_some_and(|tls| !tls.frontend_validation.is_null());
-    let certificates = wanted.protocol == "HTTPS" && (own || gateway.spec.validates_clients(wanted.port));
-    certificates.then_some("validation of client certificates").or_else(|| restricting(&gateway.metadata))
+/// Returns the unsupported access restriction that a listener requests, if any: client certificate validation
+/// or an access annotation.
+fn unsupported_restriction<'g>(
+    gateway: &'g GatewayApiObject<GatewaySpec>,
+    spec: &Listener,
+) -> Option<&'g str> {
+    let listener_validates = spec.tls.as_ref().is_some_and(|tls| !tls.frontend_validation.is_null());
+    let certificates =
+        spec.protocol == "HTTPS" && (listener_validates || gateway.spec.validates_clients(spec.port));
+    certificates
+        .then_some("validation of client certificates")
+        .or_else(|| find_access_annotation(&gateway.metadata))
 }
 
-/// The kinds of routes that a listener takes, and whether it wants others too.
-fn kinds(wanted: &Listener) -> (Vec<&'static str>, Option<Condition>) {
-    let named = &wanted.allowed_routes.kinds;
-    if !speaks_http(wanted) {
+/// Returns the route kinds that a listener supports, and an `InvalidRouteKinds` condition if it also lists others.
+fn supported_kinds(spec: &Listener) -> (Vec<&'static str>, Option<Condition>) {
+    let listed = &spec.allowed_routes.kinds;
+    if !is_http(spec) {
         return (Vec::new(), None);
     }
-    if named.is_empty() {
-        return (KINDS.into(), None);
+    if listed.is_empty() {
+        return (ROUTE_KINDS.into(), None);
     }
-    let find = |route: &super::objects::Route| {
+    let find = |route: &super::objects::RouteGroupKind| {
         let ours = route.group.as_deref().is_none_or(|group| group == GROUP);
-        KINDS.into_iter().find(|kind| ours && *kind == route.kind)
+        ROUTE_KINDS.into_iter().find(|kind| ours && *kind == route.kind)
     };
-    let known: Vec<_> = named.iter().filter_map(find).collect();
-    let wrong = (known.len() < named.len()).then(|| {
-        Condition::no("ResolvedRefs", "InvalidRouteKinds", "only HTTPRoutes and GRPCRoutes are supported")
+    let supported: Vec<_> = listed.iter().filter_map(find).collect();
+    let invalid_ref = (supported.len() < listed.len()).then(|| {
+        Condition::new_false(
+            "ResolvedRefs",
+            "InvalidRouteKinds",
+            "only HTTPRoutes and GRPCRoutes are supported",
+        )
     });
-    (known, wrong)
+    (supported, invalid_ref)
 }
 
-/// The certificates of a listener, and why one of them is missing.
-fn certificates(
-    gateway: &Object<GatewaySpec>,
-    wanted: &Listener,
-    scene: &Scene<'_>,
+/// Returns a listener's valid certificates, and a false `ResolvedRefs` condition for the first invalid reference.
+fn resolve_certificates(
+    gateway: &GatewayApiObject<GatewaySpec>,
+    spec: &Listener,
+    input: &PlanInput<'_>,
 ) -> (Vec<Arc<CertifiedKey>>, Option<Condition>) {
-    let own = gateway.metadata.namespace.as_deref().unwrap_or_default();
-    let invalid = |message: String| Condition::no("ResolvedRefs", "InvalidCertificateRef", message);
-    let (mut found, mut wrong) = (Vec::new(), None);
-    for reference in wanted.tls.iter().flat_map(|tls| &tls.certificate_refs) {
-        let key = Key::new(reference.namespace.as_deref().unwrap_or(own), &reference.name);
+    let gateway_namespace = gateway.metadata.namespace.as_deref().unwrap_or_default();
+    let invalid = |message: String| Condition::new_false("ResolvedRefs", "InvalidCertificateRef", message);
+    let (mut found, mut invalid_ref) = (Vec::new(), None);
+    for reference in spec.tls.iter().flat_map(|tls| &tls.certificate_refs) {
+        let key = Key::new(reference.namespace.as_deref().unwrap_or(gateway_namespace), &reference.name);
         let is_secret = reference.group.as_deref().unwrap_or_default().is_empty()
             && reference.kind.as_deref().unwrap_or("Secret") == "Secret";
-        let from = Referrer { kind: GatewaySpec::KIND, namespace: own };
-        let complaint = match (scene.certificate)(&key) {
+        let from = Referrer { kind: GatewaySpec::KIND, namespace: gateway_namespace };
+        let failure = match (input.certificate)(&key) {
             _ if !is_secret => invalid("certificateRefs must refer to Secrets".into()),
-            _ if !permits(&scene.grants, from, "Secret", &key.namespace, &key.name) => Condition::no(
-                "ResolvedRefs",
-                "RefNotPermitted",
-                format!("no ReferenceGrant permits the reference to Secret {key}"),
-            ),
+            _ if !is_reference_permitted(&input.grants, from, "Secret", &key.namespace, &key.name) => {
+                Condition::new_false(
+                    "ResolvedRefs",
+                    "RefNotPermitted",
+                    format!("no ReferenceGrant permits the reference to Secret {key}"),
+                )
+            }
             None => invalid(format!("Secret {key} has no valid certificate")),
             Some(certificate) => {
                 found.push(certificate);
                 continue;
             }
         };
-        wrong = wrong.or(Some(complaint));
+        invalid_ref = invalid_ref.or(Some(failure));
     }
-    if found.is_empty() && wrong.is_none() {
-        wrong = Some(invalid("listener has no certificateRefs".into()));
+    if found.is_empty() && invalid_ref.is_none() {
+        invalid_ref = Some(invalid("listener has no certificateRefs".into()));
     }
-    (found, wrong)
+    (found, invalid_ref)
 }

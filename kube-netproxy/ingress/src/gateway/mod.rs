@@ -1,17 +1,16 @@
 //! The Gateway API: Gateways and the routes that attach to them.
 //!
-//! `plan` is a pure function from the cluster's objects to what is served and what is said about it. `table` finds the rule that takes a
-//! request, `serve` does what the rule says.
+//! `plan` is a pure function from the cluster's objects to routing tables and status updates. `table` finds
+//! the rule that matches a request, and `serve` executes that rule.
 
 mod action;
 mod attach;
 mod compiled;
-mod copy;
-mod definitions;
+mod crds;
 mod filter;
-mod front;
 mod grants;
 mod listener;
+mod managed;
 mod objects;
 mod pattern;
 mod plan;
@@ -19,21 +18,22 @@ mod ports;
 mod route;
 mod rule;
 mod serve;
-mod served;
+mod service;
 mod status;
 mod table;
+mod tee;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use copy::{Copier, Tee};
-pub use definitions::{definitions, gateway_class};
-pub(crate) use filter::Edits;
-pub(crate) use front::{Front, MANAGER};
-pub(crate) use objects::{ClassSpec, GatewaySpec, GrantSpec, GrpcRouteSpec, HttpRouteSpec, Object};
-pub(crate) use pattern::Patterns;
-pub(crate) use plan::{Plan, Scene, plan};
-pub(crate) use ports::Ports;
-pub(crate) use route::Route;
-pub(crate) use rule::{Asked, Rule, decode as form_decoded};
-pub(crate) use status::Write;
-pub(crate) use table::{Door, Tables, names, written};
+pub use crds::{definitions, gateway_class};
+pub(crate) use filter::HeaderEdits;
+pub(crate) use objects::{ClassSpec, GatewayApiObject, GatewaySpec, GrantSpec, GrpcRouteSpec, HttpRouteSpec};
+pub(crate) use pattern::RegexCache;
+pub(crate) use plan::{GatewayPlan, PlanInput, build_plan};
+pub(crate) use ports::SharedPorts;
+pub(crate) use route::GatewayRoute;
+pub(crate) use rule::{RequestAttributes, RouteRule, decode as form_decoded};
+pub(crate) use service::{FIELD_MANAGER, GatewayService};
+pub(crate) use status::StatusUpdate;
+pub(crate) use table::{GatewayTables, ListenerKey, host_key, matching_host_keys};
+pub(crate) use tee::{MirrorSender, TeeBody};

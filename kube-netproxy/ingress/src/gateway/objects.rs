@@ -1,4 +1,4 @@
-//! The kinds of the Gateway API, as far as they are read here.
+//! Gateway API types, limited to the fields that this proxy reads.
 
 use std::borrow::Cow;
 use std::fmt::Debug;
@@ -10,21 +10,23 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-/// The group of all kinds.
+/// The Gateway API's API group.
 pub(crate) const GROUP: &str = "gateway.networking.k8s.io";
 
-/// What a kind's objects want, and what the kind is called.
-pub(crate) trait Spec: Debug + Clone + Default + DeserializeOwned + Send + Sync + 'static {
+/// The `spec` of a Gateway API kind, with the kind's names.
+pub(crate) trait GatewayApiSpec:
+    Debug + Clone + Default + DeserializeOwned + Send + Sync + 'static
+{
     const KIND: &'static str;
     const PLURAL: &'static str;
-    /// The oldest version that everybody serves who has the kind.
+    /// The oldest API version that every installation of this kind serves.
     const VERSION: &'static str = "v1";
 }
 
-/// An object of one of the kinds.
+/// A Gateway API object with a typed `spec` and an untyped `status`.
 #[derive(Debug, Clone, Deserialize)]
-#[serde(bound = "S: Spec")]
-pub(crate) struct Object<S> {
+#[serde(bound = "S: GatewayApiSpec")]
+pub(crate) struct GatewayApiObject<S> {
     #[serde(default)]
     pub(crate) metadata: ObjectMeta,
     #[serde(default)]
@@ -33,7 +35,7 @@ pub(crate) struct Object<S> {
     pub(crate) status: Value,
 }
 
-impl<S: Spec> Resource for Object<S> {
+impl<S: GatewayApiSpec> Resource for GatewayApiObject<S> {
     type DynamicType = ();
     type Scope = NamespaceResourceScope;
 
@@ -62,10 +64,10 @@ impl<S: Spec> Resource for Object<S> {
     }
 }
 
-/// Gives specs their names.
+/// Implements `GatewayApiSpec` for each spec type, with its kind, plural and version.
 macro_rules! kinds {
     ($($spec:ident: $kind:literal, $plural:literal, $version:literal;)*) => {
-        $(impl Spec for $spec {
+        $(impl GatewayApiSpec for $spec {
             const KIND: &'static str = $kind;
             const PLURAL: &'static str = $plural;
             const VERSION: &'static str = $version;
@@ -99,11 +101,12 @@ pub(crate) struct GatewaySpec {
 }
 
 impl GatewaySpec {
-    /// Whether `tls.frontend` asks for client certificates on a port.
+    /// Whether `tls.frontend` requires client certificates on `port`.
     pub(crate) fn validates_clients(&self, port: u32) -> bool {
         let frontend = &self.tls["frontend"];
-        let own = frontend["perPort"].as_array().into_iter().flatten().find(|one| one["port"] == port);
-        !own.map_or(&frontend["default"], |own| &own["tls"])["validation"].is_null()
+        let per_port =
+            frontend["perPort"].as_array().into_iter().flatten().find(|entry| entry["port"] == port);
+        !per_port.map_or(&frontend["default"], |per_port| &per_port["tls"])["validation"].is_null()
     }
 
     pub(crate) fn has_parameters(&self) -> bool {
@@ -140,7 +143,7 @@ pub(crate) struct Tls {
 #[serde(default)]
 pub(crate) struct AllowedRoutes {
     pub(crate) namespaces: AllowedNamespaces,
-    pub(crate) kinds: Vec<Route>,
+    pub(crate) kinds: Vec<RouteGroupKind>,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
@@ -150,15 +153,15 @@ pub(crate) struct AllowedNamespaces {
     pub(crate) selector: Option<LabelSelector>,
 }
 
-/// A kind of routes.
+/// An entry of a listener's `allowedRoutes.kinds`.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
-pub(crate) struct Route {
+pub(crate) struct RouteGroupKind {
     pub(crate) group: Option<String>,
     pub(crate) kind: String,
 }
 
-/// An object that another one names.
+/// A reference to another object, by group, kind, namespace and name.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct Reference {
@@ -168,10 +171,10 @@ pub(crate) struct Reference {
     pub(crate) namespace: Option<String>,
 }
 
-/// What a route wants to attach to.
+/// A route's reference to a parent Gateway or one of its listeners.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub(crate) struct Parent {
+pub(crate) struct ParentReference {
     pub(crate) section_name: Option<String>,
     pub(crate) port: Option<u32>,
     #[serde(flatten)]
@@ -181,7 +184,7 @@ pub(crate) struct Parent {
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct HttpRouteSpec {
-    /// As they are written, since statuses repeat them.
+    /// Kept as raw JSON, because the route's status must repeat each `parentRef` unchanged.
     pub(crate) parent_refs: Vec<Value>,
     pub(crate) hostnames: Vec<String>,
     pub(crate) rules: Vec<HttpRule>,
@@ -199,16 +202,16 @@ pub(crate) struct HttpRule {
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct HttpMatch {
-    pub(crate) path: Option<Typed>,
-    pub(crate) headers: Vec<Typed>,
-    pub(crate) query_params: Vec<Typed>,
+    pub(crate) path: Option<TypedValue>,
+    pub(crate) headers: Vec<TypedValue>,
+    pub(crate) query_params: Vec<TypedValue>,
     pub(crate) method: Option<String>,
 }
 
-/// A value, how it is compared, and whose it is.
+/// A name and value with an optional match type, used for path, header and query matches and for header modifiers.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
-pub(crate) struct Typed {
+pub(crate) struct TypedValue {
     #[serde(rename = "type")]
     pub(crate) kind: Option<String>,
     pub(crate) name: String,
@@ -247,8 +250,8 @@ pub(crate) struct Filter {
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct HeaderModifier {
-    pub(crate) set: Vec<Typed>,
-    pub(crate) add: Vec<Typed>,
+    pub(crate) set: Vec<TypedValue>,
+    pub(crate) add: Vec<TypedValue>,
     pub(crate) remove: Vec<String>,
 }
 
@@ -310,7 +313,7 @@ pub(crate) struct GrpcRule {
 #[serde(default)]
 pub(crate) struct GrpcMatch {
     pub(crate) method: GrpcMethod,
-    pub(crate) headers: Vec<Typed>,
+    pub(crate) headers: Vec<TypedValue>,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
@@ -325,8 +328,8 @@ pub(crate) struct GrpcMethod {
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct GrantSpec {
-    /// Who may name.
+    /// The kinds and namespaces that may make references.
     pub(crate) from: Vec<Reference>,
-    /// What may be named; with an empty name all objects of the kind.
+    /// The objects that may be referenced. An empty name means all objects of the kind.
     pub(crate) to: Vec<Reference>,
 }

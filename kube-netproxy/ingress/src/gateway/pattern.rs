@@ -1,54 +1,55 @@
-//! Regular expressions of rules, in the syntax of Go and RE2 as other Gateways take them.
+//! Regular expressions in route rules, in the Go/RE2 syntax that other Gateway implementations accept.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
 use kube_api_compat::regexp;
 
-use super::filter::Unsupported;
+use super::filter::RuleError;
 
-/// How rules name this way to compare.
-pub(super) const REGULAR: &str = "RegularExpression";
-/// Characters and operators with all repetitions written out, which take about 100 bytes each. No text makes one slower than linear.
-const SIZE: usize = 2_500;
+/// The match type for regular expressions.
+pub(super) const REGULAR_EXPRESSION: &str = "RegularExpression";
+/// Maximum size of an expression, in characters and operators with repetitions expanded; each takes about 100
+/// bytes. Matching always takes linear time.
+const MAX_REGEX_SIZE: usize = 2_500;
 
-/// Shared, so that its automaton is built once.
+/// A shared compiled expression, so that its automaton is built only once.
 pub(super) type Regex = Arc<regexp::Regex>;
 
-/// Gives the expression that a text stands for.
-pub(super) type Compile<'a> = &'a dyn Fn(&str) -> Result<Regex, Unsupported>;
+/// Compiles a regular expression, or returns it from a cache.
+pub(super) type CompileRegex<'a> = &'a dyn Fn(&str) -> Result<Regex, RuleError>;
 
-/// Expressions that are in use, since rules are worked out anew at every change.
+/// Caches the compiled expressions in use, since rules are rebuilt on every change.
 #[derive(Debug, Default)]
-pub(crate) struct Patterns {
-    used: HashMap<String, Regex>,
-    before: HashMap<String, Regex>,
+pub(crate) struct RegexCache {
+    current: HashMap<String, Regex>,
+    previous: HashMap<String, Regex>,
 }
 
-impl Patterns {
-    /// Begins anew: what is not asked for until the next time is forgotten then.
-    pub(crate) fn turn(&mut self) {
-        self.before = std::mem::take(&mut self.used);
+impl RegexCache {
+    /// Starts a new generation. Expressions that are not requested before the next call are evicted then.
+    pub(crate) fn next_generation(&mut self) {
+        self.previous = std::mem::take(&mut self.current);
     }
 
-    /// An expression that is compared with whole values.
-    pub(crate) fn get(&mut self, text: &str) -> Result<Regex, Unsupported> {
-        if let Some(known) = self.used.get(text) {
-            return Ok(known.clone());
+    /// Returns the compiled expression for `text`, anchored to match whole values.
+    pub(crate) fn get(&mut self, text: &str) -> Result<Regex, RuleError> {
+        if let Some(cached) = self.current.get(text) {
+            return Ok(cached.clone());
         }
-        let made = self.before.remove(text).map_or_else(|| compile(text), Ok)?;
-        self.used.insert(text.to_owned(), made.clone());
-        Ok(made)
+        let compiled = self.previous.remove(text).map_or_else(|| compile(text), Ok)?;
+        self.current.insert(text.to_owned(), compiled.clone());
+        Ok(compiled)
     }
 }
 
-fn compile(text: &str) -> Result<Regex, Unsupported> {
+fn compile(text: &str) -> Result<Regex, RuleError> {
     let build = |text: &str| match regexp::Regex::new(text) {
-        Ok(regex) if regex.size() <= SIZE => Ok(Arc::new(regex)),
+        Ok(regex) if regex.size() <= MAX_REGEX_SIZE => Ok(Arc::new(regex)),
         Ok(_) => Err("invalid or unsupported regular expression: it is too large".to_owned()),
         Err(error) => Err(format!("invalid or unsupported regular expression: {error}")),
     };
-    // Alone first: a parenthesis too many would end the group around it.
+    // Compile the bare expression first: an unbalanced parenthesis could otherwise close the anchoring group.
     build(text)?;
     build(&format!("^(?:{text})$"))
 }
@@ -58,8 +59,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whole_values_are_compared_within_bounds() {
-        let mut patterns = Patterns::default();
+    fn regex_cache_anchors_limits_and_evicts_expressions() {
+        let mut patterns = RegexCache::default();
         for (text, value, matches) in [
             ("a|b+", "bb", true),
             ("a|b+", "ab", false),
@@ -70,12 +71,12 @@ mod tests {
         ] {
             assert_eq!(patterns.get(text).unwrap().is_match(value), matches, "{text} {value}");
         }
-        for wrong in ["(", "a)|(?:b", "(?:a{1000}){1000}"] {
-            assert!(patterns.get(wrong).is_err(), "{wrong}");
+        for invalid in ["(", "a)|(?:b", "(?:a{1000}){1000}"] {
+            assert!(patterns.get(invalid).is_err(), "{invalid}");
         }
-        patterns.turn();
+        patterns.next_generation();
         patterns.get("a.*").unwrap();
-        patterns.turn();
-        assert_eq!(patterns.before.len(), 1, "the others are forgotten");
+        patterns.next_generation();
+        assert_eq!(patterns.previous.len(), 1, "the others are forgotten");
     }
 }

@@ -1,4 +1,4 @@
-//! From the cluster's objects to what is served, and what is said about it: a pure function.
+//! Computes routing tables and status updates from the Gateway API objects, as a pure function.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -9,93 +9,97 @@ use kube_ctrl_informer::Key;
 use rustls::sign::CertifiedKey;
 use serde_json::json;
 
-use super::attach::attach;
-use super::front::Front;
-use super::objects::{ClassSpec, GatewaySpec, GrantSpec, Object};
-use super::pattern::Compile;
-use super::ports::Ports;
-use super::route::Route;
-use super::served::Served;
-use super::status::{Condition, Occasion, Write};
-use super::table::Tables;
-use crate::Found;
-use crate::ownership::{Certificate, Claim};
+use super::attach::attach_route;
+use super::managed::ManagedGateway;
+use super::objects::{ClassSpec, GatewayApiObject, GatewaySpec, GrantSpec};
+use super::pattern::CompileRegex;
+use super::ports::SharedPorts;
+use super::route::GatewayRoute;
+use super::service::GatewayService;
+use super::status::{Condition, ConditionContext, StatusUpdate};
+use super::table::GatewayTables;
+use crate::ServiceWithSlices;
+use crate::ownership::{ClaimedCertificate, HostClaim};
 
-/// Everything that counts.
-pub(crate) struct Scene<'a> {
+/// The inputs for planning: the cluster's objects, the proxy's settings and lookup functions.
+pub(crate) struct PlanInput<'a> {
     pub(crate) controller: &'a str,
     pub(crate) addresses: &'a [IpAddr],
-    pub(crate) ports: Ports,
-    /// Whether Gateways get addresses of their own.
-    pub(crate) has_fronts: bool,
+    pub(crate) ports: SharedPorts,
+    /// Whether Gateways get dedicated addresses.
+    pub(crate) dedicated_addresses: bool,
     pub(crate) now: Timestamp,
-    pub(crate) classes: Vec<Arc<Object<ClassSpec>>>,
-    pub(crate) gateways: Vec<Arc<Object<GatewaySpec>>>,
-    pub(crate) routes: Vec<Route>,
-    pub(crate) grants: Vec<Arc<Object<GrantSpec>>>,
-    /// The labels of a namespace.
+    pub(crate) classes: Vec<Arc<GatewayApiObject<ClassSpec>>>,
+    pub(crate) gateways: Vec<Arc<GatewayApiObject<GatewaySpec>>>,
+    pub(crate) routes: Vec<GatewayRoute>,
+    pub(crate) grants: Vec<Arc<GatewayApiObject<GrantSpec>>>,
+    /// Looks up the labels of a namespace.
     pub(crate) labels: &'a dyn Fn(&str) -> BTreeMap<String, String>,
-    /// A Service, by namespace and name.
-    pub(crate) find: &'a dyn Fn(&str, &str) -> Found,
-    /// What the text of a regular expression stands for.
-    pub(crate) pattern: Compile<'a>,
-    /// What a Secret holds.
+    /// Looks up a Service and its EndpointSlices by namespace and name.
+    pub(crate) find: &'a dyn Fn(&str, &str) -> ServiceWithSlices,
+    /// Compiles a regular expression.
+    pub(crate) pattern: CompileRegex<'a>,
+    /// Looks up the certificate in a TLS Secret.
     pub(crate) certificate: &'a dyn Fn(&Key) -> Option<Arc<CertifiedKey>>,
 }
 
-/// What follows.
+/// The result of planning: routing tables, host claims, certificates, status updates and Gateway Services.
 #[derive(Debug, Default)]
-pub(crate) struct Plan {
-    pub(crate) tables: Tables,
-    /// The hosts of listeners and routes on the shared sockets.
-    pub(crate) claims: Vec<Claim>,
-    /// The certificates of listeners on the shared socket.
-    pub(crate) certificates: Vec<Certificate>,
-    pub(crate) statuses: Vec<Write>,
-    pub(crate) fronts: Vec<Front>,
+pub(crate) struct GatewayPlan {
+    pub(crate) tables: GatewayTables,
+    /// The hosts that listeners and routes claim on the shared sockets.
+    pub(crate) claims: Vec<HostClaim>,
+    /// The certificates of listeners on the shared HTTPS socket.
+    pub(crate) certificates: Vec<ClaimedCertificate>,
+    pub(crate) statuses: Vec<StatusUpdate>,
+    pub(crate) services: Vec<GatewayService>,
 }
 
-impl Scene<'_> {
-    pub(super) fn occasion(&self, generation: Option<i64>) -> Occasion {
-        Occasion { now: self.now, generation }
+impl PlanInput<'_> {
+    pub(super) fn condition_context(&self, generation: Option<i64>) -> ConditionContext {
+        ConditionContext { now: self.now, generation }
     }
 }
 
-/// Works out everything anew.
-pub(crate) fn plan(scene: &Scene<'_>) -> Plan {
-    let mut plan = Plan::default();
-    let ours = |class: &&Arc<Object<ClassSpec>>| class.spec.controller_name == scene.controller;
-    let classes: Vec<_> = scene.classes.iter().filter(ours).collect();
-    plan.statuses.extend(classes.iter().filter_map(|class| class_status(class, scene)));
-    let is_served = |gateway: &&Arc<Object<GatewaySpec>>| {
+/// Computes the complete plan from scratch.
+pub(crate) fn build_plan(input: &PlanInput<'_>) -> GatewayPlan {
+    let mut plan = GatewayPlan::default();
+    let is_ours = |class: &&Arc<GatewayApiObject<ClassSpec>>| class.spec.controller_name == input.controller;
+    let classes: Vec<_> = input.classes.iter().filter(is_ours).collect();
+    plan.statuses.extend(classes.iter().filter_map(|class| class_status(class, input)));
+    let is_served = |gateway: &&Arc<GatewayApiObject<GatewaySpec>>| {
         let name = Some(gateway.spec.gateway_class_name.as_str());
-        classes.iter().any(|class| class.metadata.name.as_deref() == name && supports(class))
+        classes.iter().any(|class| class.metadata.name.as_deref() == name && is_supported(class))
     };
-    let mut served: Vec<_> =
-        scene.gateways.iter().filter(is_served).map(|one| Served::new(one, scene)).collect();
-    served.iter_mut().for_each(|served| served.listen(&mut plan));
-    let mut routes: Vec<_> = scene.routes.iter().collect();
+    let mut managed: Vec<_> =
+        input.gateways.iter().filter(is_served).map(|gateway| ManagedGateway::new(gateway, input)).collect();
+    managed.iter_mut().for_each(|managed| managed.register_listeners(&mut plan));
+    let mut routes: Vec<_> = input.routes.iter().collect();
     routes.sort_by_key(|route| (route.metadata.creation_timestamp.clone(), route.name()));
     for route in routes {
-        let status = attach(route, &mut served, scene, &mut plan);
+        let status = attach_route(route, &mut managed, input, &mut plan);
         plan.statuses.extend(status);
     }
-    plan.statuses.extend(served.iter().filter_map(|served| served.status(scene)));
-    plan.fronts
-        .extend(served.into_iter().filter_map(|served| served.front).filter(|front| !front.doors.is_empty()));
+    plan.statuses.extend(managed.iter().filter_map(|managed| managed.status(input)));
+    plan.services.extend(
+        managed
+            .into_iter()
+            .filter_map(|managed| managed.service)
+            .filter(|service| !service.listeners.is_empty()),
+    );
     plan
 }
 
-fn supports(class: &Object<ClassSpec>) -> bool {
+fn is_supported(class: &GatewayApiObject<ClassSpec>) -> bool {
     class.spec.parameters_ref.is_none()
 }
 
-fn class_status(class: &Object<ClassSpec>, scene: &Scene<'_>) -> Option<Write> {
-    let accepted = match supports(class) {
-        true => Condition::yes("Accepted"),
-        false => Condition::no("Accepted", "InvalidParameters", "parametersRef is not supported"),
+fn class_status(class: &GatewayApiObject<ClassSpec>, input: &PlanInput<'_>) -> Option<StatusUpdate> {
+    let accepted = match is_supported(class) {
+        true => Condition::new_true("Accepted"),
+        false => Condition::new_false("Accepted", "InvalidParameters", "parametersRef is not supported"),
     };
-    let said = scene.occasion(class.metadata.generation);
-    let conditions = said.conditions(&[accepted], &class.status["conditions"]);
-    Write::new::<ClassSpec>(&class.metadata, &class.status, json!({"conditions": conditions}))
+    let condition_context = input.condition_context(class.metadata.generation);
+    let conditions = condition_context.conditions(&[accepted], &class.status["conditions"]);
+    StatusUpdate::new::<ClassSpec>(&class.metadata, &class.status, json!({"conditions": conditions}))
 }

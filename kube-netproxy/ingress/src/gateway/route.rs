@@ -1,21 +1,21 @@
-//! Routes of both kinds in one form.
+//! A common representation of HTTPRoutes and GRPCRoutes.
 
 use k8s_openapi::api::core::v1::ObjectReference;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::Value;
 
 use super::objects::{
-    GROUP, GrpcMatch, GrpcRouteSpec, GrpcRule, HttpMatch, HttpRouteSpec, HttpRule, Object, Spec, Timeouts,
-    Typed,
+    GROUP, GatewayApiObject, GatewayApiSpec, GrpcMatch, GrpcRouteSpec, GrpcRule, HttpMatch, HttpRouteSpec,
+    HttpRule, Timeouts, TypedValue,
 };
-use super::pattern::REGULAR;
+use super::pattern::REGULAR_EXPRESSION;
 
-/// How a path is compared that names a method of any gRPC service.
-pub(super) const METHOD: &str = "Method";
+/// An internal path match type that matches a method name in any gRPC service.
+pub(super) const GRPC_METHOD_MATCH: &str = "Method";
 
-/// A route of either kind.
+/// An HTTPRoute, or a GRPCRoute converted to HTTP rules.
 #[derive(Debug, Clone)]
-pub(crate) struct Route {
+pub(crate) struct GatewayRoute {
     pub(super) kind: &'static str,
     pub(super) metadata: ObjectMeta,
     pub(super) status: Value,
@@ -24,12 +24,12 @@ pub(crate) struct Route {
     pub(super) rules: Vec<HttpRule>,
 }
 
-impl Route {
+impl GatewayRoute {
     pub(super) fn namespace(&self) -> &str {
         self.metadata.namespace.as_deref().unwrap_or_default()
     }
 
-    /// `namespace/name`.
+    /// Returns the route's `namespace/name`.
     pub(super) fn name(&self) -> String {
         format!("{}/{}", self.namespace(), self.metadata.name.as_deref().unwrap_or_default())
     }
@@ -50,8 +50,8 @@ impl Route {
     }
 }
 
-impl From<&Object<HttpRouteSpec>> for Route {
-    fn from(route: &Object<HttpRouteSpec>) -> Self {
+impl From<&GatewayApiObject<HttpRouteSpec>> for GatewayRoute {
+    fn from(route: &GatewayApiObject<HttpRouteSpec>) -> Self {
         Self {
             kind: HttpRouteSpec::KIND,
             metadata: route.metadata.clone(),
@@ -63,8 +63,8 @@ impl From<&Object<HttpRouteSpec>> for Route {
     }
 }
 
-impl From<&Object<GrpcRouteSpec>> for Route {
-    fn from(route: &Object<GrpcRouteSpec>) -> Self {
+impl From<&GatewayApiObject<GrpcRouteSpec>> for GatewayRoute {
+    fn from(route: &GatewayApiObject<GrpcRouteSpec>) -> Self {
         Self {
             kind: GrpcRouteSpec::KIND,
             metadata: route.metadata.clone(),
@@ -85,22 +85,22 @@ fn http_rule(rule: &GrpcRule) -> HttpRule {
     }
 }
 
-/// A method of a service is a path.
-fn http_match(wanted: &GrpcMatch) -> HttpMatch {
-    let method = &wanted.method;
+/// Converts a gRPC match to an HTTP match on the path `/service/method`.
+fn http_match(grpc_match: &GrpcMatch) -> HttpMatch {
+    let method = &grpc_match.method;
     let typed = |kind: &str, value: String| {
         let kind = method.kind.clone().filter(|kind| kind != "Exact").unwrap_or_else(|| kind.to_owned());
-        Some(Typed { kind: Some(kind), name: String::new(), value: Some(value) })
+        Some(TypedValue { kind: Some(kind), name: String::new(), value: Some(value) })
     };
     let any = |part: &Option<String>| format!("(?:{})", part.as_deref().unwrap_or("[^/]+"));
     let path = match (&method.service, &method.method) {
-        (Some(_), _) | (_, Some(_)) if method.kind.as_deref() == Some(REGULAR) => {
-            typed(REGULAR, format!("/{}/{}", any(&method.service), any(&method.method)))
+        (Some(_), _) | (_, Some(_)) if method.kind.as_deref() == Some(REGULAR_EXPRESSION) => {
+            typed(REGULAR_EXPRESSION, format!("/{}/{}", any(&method.service), any(&method.method)))
         }
         (Some(service), Some(method)) => typed("Exact", format!("/{service}/{method}")),
         (Some(service), None) => typed("PathPrefix", format!("/{service}")),
-        (None, Some(method)) => typed(METHOD, method.clone()),
+        (None, Some(method)) => typed(GRPC_METHOD_MATCH, method.clone()),
         (None, None) => None,
     };
-    HttpMatch { path, headers: wanted.headers.clone(), ..HttpMatch::default() }
+    HttpMatch { path, headers: grpc_match.headers.clone(), ..HttpMatch::default() }
 }

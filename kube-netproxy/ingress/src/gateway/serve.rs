@@ -1,4 +1,4 @@
-//! Does with a request what a rule says.
+//! Executes a Gateway route rule for a request.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,102 +8,117 @@ use http_body::Body;
 use hyper::body::Incoming;
 use tokio::time::timeout;
 
-use super::action::{Limits, Mirror, Target};
-use super::copy::{Copier, copy};
-use super::filter::{Origin, with_path};
-use super::rule::Rule;
+use super::action::{Mirror, RuleTimeouts, WeightedBackend};
+use super::filter::{RequestOrigin, with_path};
+use super::rule::RouteRule;
+use super::tee::{MirrorSender, mirror_body};
 use crate::Backend;
-use crate::errand::{Errand, too_late};
-use crate::forward::{Answer, Forwarder, say};
-use crate::head::{prepare, translate};
-use crate::routes::host_name;
-use crate::upstream::Sent;
-use crate::visitor::Visitor;
+use crate::client_info::ClientInfo;
+use crate::forward::{Forwarder, ProxyResponse, text_response};
+use crate::headers::{convert_http_version, set_forwarding_headers};
+use crate::routes::normalize_host;
+use crate::upstream::UpstreamBody;
+use crate::upstream_request::{UpstreamRequest, gateway_timeout};
 
 impl Forwarder {
-    /// The answer, and where it is from.
-    pub(crate) async fn follow(
+    /// Handles a request with a Gateway rule. Returns the response, and the backend that it was forwarded to,
+    /// if any.
+    pub(crate) async fn handle_gateway_rule(
         &self,
-        visitor: &Arc<Visitor>,
+        client_info: &Arc<ClientInfo>,
         host: &HeaderValue,
-        rule: &Rule,
+        rule: &RouteRule,
         mut request: Request<Incoming>,
-    ) -> (Answer, Option<Arc<Backend>>) {
+    ) -> (ProxyResponse, Option<Arc<Backend>>) {
         let action = &rule.action;
-        if let Some(answer) = redirect(visitor, host, rule, request.uri()) {
-            return (answer, None);
+        if let Some(response) = redirect_response(client_info, host, rule, request.uri()) {
+            return (response, None);
         }
-        let Some(Target { backend: Some(backend), edits, .. }) = action.target() else {
+        let Some(WeightedBackend { backend: Some(backend), edits, .. }) = action.pick_backend() else {
             let status = if action.is_grpc {
                 StatusCode::SERVICE_UNAVAILABLE
             } else {
                 StatusCode::INTERNAL_SERVER_ERROR
             };
-            return (say(status, "the route has no valid backend"), None);
+            return (text_response(status, "the route has no valid backend"), None);
         };
         let edited = action.path.as_ref().map(|edit| edit.apply(request.uri().path(), rule.prefix()));
         if let Some(uri) = edited.and_then(|path| with_path(request.uri(), &path)) {
             *request.uri_mut() = uri;
         }
-        let copies = action.mirrors.iter().filter(|mirror| mirror.wants_next());
-        let copies = copies.filter_map(|mirror| self.mirror(visitor, host, mirror, &request)).collect();
-        let (told, changes) = (action.host.as_deref(), [&action.edits.request, &edits.request]);
-        let errand = Errand { told, edits: &changes, copies, ..self.errand(visitor, host) };
-        let mut answer = within(action.limits, errand, backend, request).await;
-        edits.response.apply(answer.headers_mut());
-        action.edits.response.apply(answer.headers_mut());
-        (answer, Some(backend.clone()))
+        let mirrors = action.mirrors.iter().filter(|mirror| mirror.should_mirror());
+        let mirrors =
+            mirrors.filter_map(|mirror| self.send_mirror(client_info, host, mirror, &request)).collect();
+        let (host_override, changes) = (action.host.as_deref(), [&action.edits.request, &edits.request]);
+        let upstream = UpstreamRequest {
+            host_override,
+            edits: &changes,
+            mirrors,
+            ..self.upstream_request(client_info, host)
+        };
+        let mut response = send_with_timeouts(action.timeouts, upstream, backend, request).await;
+        edits.response.apply(response.headers_mut());
+        action.edits.response.apply(response.headers_mut());
+        (response, Some(backend.clone()))
     }
 
-    /// Sends a copy, whose answer nobody reads; gives what to fill its body with, if it has one.
-    fn mirror(
+    /// Sends a mirrored request, whose response is discarded. Returns the sender for its body, if it has one.
+    fn send_mirror(
         &self,
-        visitor: &Visitor,
+        client_info: &ClientInfo,
         host: &HeaderValue,
         mirror: &Mirror,
         request: &Request<Incoming>,
-    ) -> Option<Copier> {
-        // More than these at a time would only be a second load.
-        let slot = self.mirrors.clone().try_acquire_owned().ok()?;
-        let (copier, body) = (!request.body().is_end_stream()).then(copy).unzip();
-        let (mut head, body) = Request::new(Sent(body)).into_parts();
+    ) -> Option<MirrorSender> {
+        // Skip mirroring above the in-flight limit, where it would only add load.
+        let permit = self.mirrors.clone().try_acquire_owned().ok()?;
+        let (body_sender, body) = (!request.body().is_end_stream()).then(mirror_body).unzip();
+        let (mut head, body) = Request::new(UpstreamBody(body)).into_parts();
         (head.method, head.uri) = (request.method().clone(), request.uri().clone());
         (head.version, head.headers) = (request.version(), request.headers().clone());
-        prepare(&mut head.headers, visitor, host);
-        translate(&mut head, mirror.backend.http2)?;
-        let (pool, backend) = (visitor.pool.clone(), mirror.backend.clone());
+        set_forwarding_headers(&mut head.headers, client_info, host);
+        convert_http_version(&mut head, mirror.backend.http2)?;
+        let (pool, backend) = (client_info.pool.clone(), mirror.backend.clone());
         tokio::spawn(timeout(self.config.response_timeout, async move {
             pool.send(&backend, Request::from_parts(head, body)).await;
-            drop(slot);
+            drop(permit);
         }));
-        copier
+        body_sender
     }
 }
 
-fn redirect(visitor: &Visitor, host: &HeaderValue, rule: &Rule, uri: &Uri) -> Option<Answer> {
+fn redirect_response(
+    client_info: &ClientInfo,
+    host: &HeaderValue,
+    rule: &RouteRule,
+    uri: &Uri,
+) -> Option<ProxyResponse> {
     let redirect = rule.action.redirect.as_ref()?;
-    let host = host_name(host.to_str().unwrap_or_default());
-    let origin = Origin { scheme: visitor.scheme(), host: &host, port: visitor.door.port };
-    let mut answer = say(redirect.status, "redirecting");
+    let host = normalize_host(host.to_str().unwrap_or_default());
+    let origin =
+        RequestOrigin { scheme: client_info.scheme(), host: &host, port: client_info.listener_key.port };
+    let mut response = text_response(redirect.status, "redirecting");
     if let Ok(location) = redirect.location(origin, uri, rule.prefix()).parse() {
-        answer.headers_mut().insert(http::header::LOCATION, location);
+        response.headers_mut().insert(http::header::LOCATION, location);
     }
-    rule.action.edits.response.apply(answer.headers_mut());
-    Some(answer)
+    rule.action.edits.response.apply(response.headers_mut());
+    Some(response)
 }
 
-/// A rule's times replace the proxy's own; zero means no limit.
-async fn within(
-    limits: Limits,
-    mut errand: Errand<'_>,
+/// Sends the request with the rule's timeouts, which replace the proxy's default. Zero means no timeout.
+async fn send_with_timeouts(
+    timeouts: RuleTimeouts,
+    mut upstream: UpstreamRequest<'_>,
     backend: &Backend,
     request: Request<Incoming>,
-) -> Answer {
-    if limits != Limits::default() {
-        errand.patience = Duration::MAX;
+) -> ProxyResponse {
+    if timeouts != RuleTimeouts::default() {
+        upstream.response_timeout = Duration::MAX;
     }
-    match [limits.request, limits.attempt].into_iter().flatten().filter(|limit| !limit.is_zero()).min() {
-        Some(limit) => timeout(limit, errand.run(backend, request)).await.unwrap_or_else(|_| too_late()),
-        None => errand.run(backend, request).await,
+    match [timeouts.request, timeouts.attempt].into_iter().flatten().filter(|limit| !limit.is_zero()).min() {
+        Some(limit) => {
+            timeout(limit, upstream.send(backend, request)).await.unwrap_or_else(|_| gateway_timeout())
+        }
+        None => upstream.send(backend, request).await,
     }
 }

@@ -1,4 +1,4 @@
-//! What is said about objects.
+//! Status conditions and status updates for Gateway API objects.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::jiff::Timestamp;
@@ -6,74 +6,78 @@ use kube::api::ApiResource;
 use kube_ctrl_informer::Key;
 use serde_json::{Value, json};
 
-use super::objects::{Object, Spec};
+use super::objects::{GatewayApiObject, GatewayApiSpec};
 
-/// One thing that is said.
+/// A status condition, without its timestamp and generation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Condition {
     pub(super) kind: &'static str,
-    pub(super) holds: bool,
+    pub(super) is_true: bool,
     pub(super) reason: &'static str,
     pub(super) message: String,
 }
 
 impl Condition {
-    /// It is so, for which the condition's own name is reason enough.
-    pub(super) fn yes(kind: &'static str) -> Self {
-        Self { kind, holds: true, reason: kind, message: String::new() }
+    /// Creates a true condition whose reason is the same as its type.
+    pub(super) fn new_true(kind: &'static str) -> Self {
+        Self { kind, is_true: true, reason: kind, message: String::new() }
     }
 
-    pub(super) fn no(kind: &'static str, reason: &'static str, message: impl Into<String>) -> Self {
-        Self { kind, holds: false, reason, message: message.into() }
+    pub(super) fn new_false(kind: &'static str, reason: &'static str, message: impl Into<String>) -> Self {
+        Self { kind, is_true: false, reason, message: message.into() }
     }
 }
 
-/// When something is said, and about which version.
+/// The current time and the object's generation, for `lastTransitionTime` and `observedGeneration`.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Occasion {
+pub(super) struct ConditionContext {
     pub(super) now: Timestamp,
     pub(super) generation: Option<i64>,
 }
 
-impl Occasion {
-    /// Conditions as statuses hold them. What was said before keeps its time.
-    pub(super) fn conditions(self, said: &[Condition], before: &Value) -> Value {
-        let before = before.as_array().map(Vec::as_slice).unwrap_or_default();
-        let shown = said.iter().map(|condition| {
-            let status = if condition.holds { "True" } else { "False" };
-            let same = before.iter().find(|old| old["type"] == condition.kind && old["status"] == status);
+impl ConditionContext {
+    /// Serializes conditions for a status. A condition whose status is unchanged keeps its `lastTransitionTime`.
+    pub(super) fn conditions(self, desired: &[Condition], current: &Value) -> Value {
+        let current = current.as_array().map(Vec::as_slice).unwrap_or_default();
+        let serialized = desired.iter().map(|condition| {
+            let status = if condition.is_true { "True" } else { "False" };
+            let same = current.iter().find(|old| old["type"] == condition.kind && old["status"] == status);
             let since = same.and_then(|old| old["lastTransitionTime"].as_str()).map(str::to_owned);
             let now = || self.now.strftime("%Y-%m-%dT%H:%M:%SZ").to_string();
-            let mut shown = json!({"type": condition.kind, "status": status, "reason": condition.reason,
+            let mut serialized = json!({"type": condition.kind, "status": status, "reason": condition.reason,
                 "message": condition.message, "lastTransitionTime": since.unwrap_or_else(now)});
             if let Some(generation) = self.generation {
-                shown["observedGeneration"] = json!(generation);
+                serialized["observedGeneration"] = json!(generation);
             }
-            shown
+            serialized
         });
-        Value::Array(shown.collect())
+        Value::Array(serialized.collect())
     }
 }
 
-/// A status to be written.
+/// A pending update of an object's status.
 #[derive(Debug, Clone)]
-pub(crate) struct Write {
+pub(crate) struct StatusUpdate {
     pub(crate) resource: ApiResource,
     pub(crate) key: Key,
-    /// Of the object whose status it replaces: others may write theirs too.
-    pub(crate) version: Option<String>,
+    /// The resourceVersion that the update is based on, since other controllers may write the same status.
+    pub(crate) resource_version: Option<String>,
     pub(crate) status: Value,
 }
 
-impl Write {
-    /// None where the status says all that already.
-    pub(super) fn new<S: Spec>(metadata: &ObjectMeta, before: &Value, status: Value) -> Option<Self> {
+impl StatusUpdate {
+    /// Creates an update, or returns `None` if the current status already has these values.
+    pub(super) fn new<S: GatewayApiSpec>(
+        metadata: &ObjectMeta,
+        current: &Value,
+        status: Value,
+    ) -> Option<Self> {
         let fields = status.as_object()?;
-        let changes = fields.iter().any(|(name, value)| before.get(name) != Some(value));
+        let changes = fields.iter().any(|(name, value)| current.get(name) != Some(value));
         changes.then(|| Self {
-            resource: ApiResource::erase::<Object<S>>(&()),
+            resource: ApiResource::erase::<GatewayApiObject<S>>(&()),
             key: Key::from(metadata),
-            version: metadata.resource_version.clone(),
+            resource_version: metadata.resource_version.clone(),
             status,
         })
     }

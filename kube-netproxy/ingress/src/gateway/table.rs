@@ -1,99 +1,108 @@
-//! Finds the rule that takes a request.
+//! The Gateway routing tables, which find the rule that matches a request.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use kube_ctrl_informer::Key;
 
-use super::rule::{Asked, Rank, Rule};
-use crate::access::readings;
+use super::rule::{Precedence, RequestAttributes, RouteRule};
+use crate::access::path_interpretations;
 
-/// Where clients come in.
+/// Identifies a listening socket by its Gateway, client-facing port and use of TLS.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Door {
-    /// Whose own address it is at; none for the sockets that all share.
+pub(crate) struct ListenerKey {
+    /// The Gateway whose dedicated address the socket is on; `None` for the shared sockets.
     pub(crate) gateway: Option<Key>,
-    /// As clients know it.
+    /// The port that clients connect to.
     pub(crate) port: u16,
     pub(crate) is_encrypted: bool,
 }
 
-impl Door {
+impl ListenerKey {
     pub(crate) fn scheme(&self) -> &'static str {
         if self.is_encrypted { "https" } else { "http" }
     }
 }
 
-/// The rules of all Gateways, by socket and by the Gateways' namespace.
+/// The rules of all Gateways, keyed by socket and by Gateway namespace.
 #[derive(Debug, Default)]
-pub(crate) struct Tables(BTreeMap<Door, HashMap<String, Table>>);
+pub(crate) struct GatewayTables(BTreeMap<ListenerKey, HashMap<String, ListenerTable>>);
 
-/// The rules of listeners by the listeners' hosts. Hosts are written without the star of a wildcard; no host is the empty one.
+/// Rules keyed by listener hostname. A wildcard is stored without its `*`, and a missing hostname as the
+/// empty string.
 #[derive(Debug, Default)]
-pub(super) struct Table(HashMap<String, Hosts>);
+pub(super) struct ListenerTable(HashMap<String, RulesByHost>);
 
-/// Rules by the hosts of their routes.
-type Hosts = HashMap<String, Vec<(Rank, Arc<Rule>)>>;
+/// Rules keyed by route hostname, in order of precedence.
+type RulesByHost = HashMap<String, Vec<(Precedence, Arc<RouteRule>)>>;
 
-/// A host as tables write it.
-pub(crate) fn written(host: &str) -> String {
+/// Converts a hostname to a routing table key: lower case, without a leading `*`.
+pub(crate) fn host_key(host: &str) -> String {
     host.strip_prefix('*').unwrap_or(host).to_lowercase()
 }
 
-/// What may stand for a host, the most special first: itself, wildcards, everything.
-pub(crate) fn names(host: &str) -> impl Iterator<Item = &str> {
-    let wildcards = host.match_indices('.').filter_map(|(at, _)| host.get(at..));
+/// Returns the table keys that can match a host, most specific first: the host itself, its wildcards, then
+/// the empty catch-all key.
+pub(crate) fn matching_host_keys(host: &str) -> impl Iterator<Item = &str> {
+    let wildcards = host.match_indices('.').filter_map(|(index, _)| host.get(index..));
     std::iter::once(host).filter(|host| !host.is_empty()).chain(wildcards).chain([""])
 }
 
-/// The hosts that both a listener and a route take; empty ones take all.
-pub(super) fn common(listener: &str, route: &str) -> Option<String> {
-    let takes = |wide: &str, narrow: &str| {
+/// Returns the intersection of a listener's and a route's hostname. An empty hostname matches all hosts.
+pub(super) fn intersect_hostnames(listener: &str, route: &str) -> Option<String> {
+    let covers = |wide: &str, narrow: &str| {
         wide.is_empty() || wide == narrow || (wide.starts_with('.') && narrow.ends_with(wide))
     };
     match () {
-        () if takes(listener, route) => Some(route.to_owned()),
-        () if takes(route, listener) => Some(listener.to_owned()),
+        () if covers(listener, route) => Some(route.to_owned()),
+        () if covers(route, listener) => Some(listener.to_owned()),
         () => None,
     }
 }
 
-impl Table {
-    /// Makes a listener known, which takes its hosts from others that are less special.
-    pub(super) fn listen(&mut self, listener: &str) {
+impl ListenerTable {
+    /// Registers a listener, so that less specific listeners do not serve its hosts.
+    pub(super) fn add_listener(&mut self, listener: &str) {
         self.0.entry(listener.to_owned()).or_default();
     }
 
-    /// Makes a listener known that fails all its requests.
-    pub(super) fn close(&mut self, listener: &str) {
-        let rule = Rule::closed();
-        self.add(listener, listener, rule.rank(None, String::new()), Arc::new(rule));
+    /// Registers a listener that fails all of its requests.
+    pub(super) fn add_failing_listener(&mut self, listener: &str) {
+        let rule = RouteRule::fail_closed();
+        self.add(listener, listener, rule.precedence(None, String::new()), Arc::new(rule));
     }
 
-    pub(super) fn add(&mut self, listener: &str, host: &str, rank: Rank, rule: Arc<Rule>) {
+    pub(super) fn add(&mut self, listener: &str, host: &str, precedence: Precedence, rule: Arc<RouteRule>) {
         let rules = self.0.entry(listener.to_owned()).or_default().entry(host.to_owned()).or_default();
-        // Of the same rank the first in its route stays first.
-        let at = rules.partition_point(|(other, _)| *other <= rank);
-        rules.insert(at, (rank, rule));
+        // Rules with equal precedence keep their order within the route.
+        let index = rules.partition_point(|(other, _)| *other <= precedence);
+        rules.insert(index, (precedence, rule));
     }
 
-    fn find(&self, asked: &Asked<'_>) -> Option<Arc<Rule>> {
-        let hosts = names(asked.host).find_map(|name| self.0.get(name))?;
-        let mut rules = names(asked.host).filter_map(|name| hosts.get(name)).flatten();
-        rules.find(|(_, rule)| rule.takes(asked)).map(|(_, rule)| rule.clone())
+    fn find(&self, request: &RequestAttributes<'_>) -> Option<Arc<RouteRule>> {
+        let hosts = matching_host_keys(request.host).find_map(|name| self.0.get(name))?;
+        let mut rules = matching_host_keys(request.host).filter_map(|name| hosts.get(name)).flatten();
+        rules.find(|(_, rule)| rule.matches(request)).map(|(_, rule)| rule.clone())
     }
 }
 
-impl Tables {
-    pub(super) fn at(&mut self, door: &Door, namespace: &str) -> &mut Table {
-        self.0.entry(door.clone()).or_default().entry(namespace.to_owned()).or_default()
+impl GatewayTables {
+    pub(super) fn table_mut(&mut self, listener_key: &ListenerKey, namespace: &str) -> &mut ListenerTable {
+        self.0.entry(listener_key.clone()).or_default().entry(namespace.to_owned()).or_default()
     }
 
-    /// A closed rule also takes what a backend may read as its path.
-    pub(crate) fn find(&self, door: &Door, namespace: &str, asked: &Asked<'_>) -> Option<Arc<Rule>> {
-        let table = self.0.get(door)?.get(namespace)?;
-        let closed =
-            |path: &String| table.find(&Asked { path, ..*asked }).filter(|rule| rule.action.is_closed);
-        readings(asked.path).iter().find_map(closed).or_else(|| table.find(asked))
+    /// Finds the rule for a request. A fail-closed rule also matches paths that a backend may normalize to
+    /// its path.
+    pub(crate) fn find(
+        &self,
+        listener_key: &ListenerKey,
+        namespace: &str,
+        request: &RequestAttributes<'_>,
+    ) -> Option<Arc<RouteRule>> {
+        let table = self.0.get(listener_key)?.get(namespace)?;
+        let closed = |path: &String| {
+            table.find(&RequestAttributes { path, ..*request }).filter(|rule| rule.action.fails_closed)
+        };
+        path_interpretations(request.path).iter().find_map(closed).or_else(|| table.find(request))
     }
 }

@@ -10,67 +10,74 @@ use kube_ctrl_informer::Key;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::filter::{Origin, PathEdit, Redirect};
+use super::filter::{PathRewrite, RedirectFilter, RequestOrigin};
 use super::{
-    Asked, Door, GrpcRouteSpec, HttpRouteSpec, Object, Patterns, Plan, Ports, Route, Scene, definitions, plan,
+    GatewayApiObject, GatewayPlan, GatewayRoute, GrpcRouteSpec, HttpRouteSpec, ListenerKey, PlanInput,
+    RegexCache, RequestAttributes, SharedPorts, build_plan, definitions,
 };
-use crate::Found;
+use crate::ServiceWithSlices;
 
 const CONTROLLER: &str = "cluster.local/ingress";
 
-fn read<T: DeserializeOwned>(value: &Value) -> T {
+fn from_json<T: DeserializeOwned>(value: &Value) -> T {
     serde_json::from_value(value.clone()).unwrap()
 }
 
-/// Every Service but `missing` is there, with port 80 and an endpoint.
-fn find(namespace: &str, name: &str) -> Found {
+/// A Service lookup in which every Service except `missing` exists, with port 80 and one endpoint.
+fn find_service(namespace: &str, name: &str) -> ServiceWithSlices {
     let service =
         json!({"metadata": {"name": name, "namespace": namespace}, "spec": {"ports": [{"port": 80}]}});
     let slice = json!({"metadata": {"name": name}, "addressType": "IPv4", "ports": [{"port": 8080}], "endpoints": [{"addresses": ["10.0.0.1"]}]});
-    ((name != "missing").then(|| Arc::new(read(&service))), vec![Arc::new(read(&slice))])
+    ((name != "missing").then(|| Arc::new(from_json(&service))), vec![Arc::new(from_json(&slice))])
 }
 
-/// Objects by their kind.
+/// The Gateway API objects of a test, as JSON.
 #[derive(Clone, Default)]
-struct World(Vec<Value>);
+struct GatewayFixture(Vec<Value>);
 
-impl World {
+impl GatewayFixture {
     fn new(objects: impl IntoIterator<Item = Value>) -> Self {
         let class = json!({"kind": "GatewayClass", "metadata": {"name": "ours"}, "spec": {"controllerName": CONTROLLER}});
         Self([class].into_iter().chain(objects).collect())
     }
 
     fn all<T: DeserializeOwned>(&self, kind: &str) -> Vec<Arc<T>> {
-        self.0.iter().filter(|object| object["kind"] == kind).map(|object| Arc::new(read(object))).collect()
+        self.0
+            .iter()
+            .filter(|object| object["kind"] == kind)
+            .map(|object| Arc::new(from_json(object)))
+            .collect()
     }
 
-    fn plan(&self) -> Plan {
+    fn plan(&self) -> GatewayPlan {
         self.plan_with(false)
     }
 
-    fn plan_with(&self, has_fronts: bool) -> Plan {
-        let (http, grpc) =
-            (self.all::<Object<HttpRouteSpec>>("HTTPRoute"), self.all::<Object<GrpcRouteSpec>>("GRPCRoute"));
-        let http = http.iter().map(|route| Route::from(&**route));
-        plan(&Scene {
+    fn plan_with(&self, dedicated_addresses: bool) -> GatewayPlan {
+        let (http, grpc) = (
+            self.all::<GatewayApiObject<HttpRouteSpec>>("HTTPRoute"),
+            self.all::<GatewayApiObject<GrpcRouteSpec>>("GRPCRoute"),
+        );
+        let http = http.iter().map(|route| GatewayRoute::from(&**route));
+        build_plan(&PlanInput {
             controller: CONTROLLER,
             addresses: &["192.0.2.1".parse().unwrap()],
-            ports: Ports { http: Some(80), https: Some(443) },
-            has_fronts,
+            ports: SharedPorts { http: Some(80), https: Some(443) },
+            dedicated_addresses,
             now: Timestamp::UNIX_EPOCH,
             classes: self.all("GatewayClass"),
             gateways: self.all("Gateway"),
-            routes: http.chain(grpc.iter().map(|route| Route::from(&**route))).collect(),
+            routes: http.chain(grpc.iter().map(|route| GatewayRoute::from(&**route))).collect(),
             grants: self.all("ReferenceGrant"),
             labels: &|namespace| BTreeMap::from([("name".to_owned(), namespace.to_owned())]),
-            find: &find,
-            pattern: &|text| Patterns::default().get(text),
+            find: &find_service,
+            pattern: &|text| RegexCache::default().get(text),
             certificate: &|_: &Key| None,
         })
     }
 
-    /// The statuses that are written, into the objects.
-    fn settle(&mut self) -> usize {
+    /// Applies the planned status updates to the objects, and returns how many there were.
+    fn apply_statuses(&mut self) -> usize {
         let plan = self.plan();
         for write in &plan.statuses {
             let named = |object: &&mut Value| {
@@ -82,8 +89,8 @@ impl World {
         plan.statuses.len()
     }
 
-    /// What is said about an object: each condition with its status and reason.
-    fn said(&self, name: &str, pointer: &str) -> Vec<String> {
+    /// Returns an object's conditions at the JSON `pointer`, each as `Type=Status Reason`.
+    fn conditions(&self, name: &str, pointer: &str) -> Vec<String> {
         let object = self.0.iter().find(|object| object["metadata"]["name"] == name).unwrap();
         let conditions = object["status"].pointer(pointer).and_then(Value::as_array).unwrap();
         let text = |condition: &Value, field: &str| condition[field].as_str().unwrap().to_owned();
@@ -97,7 +104,7 @@ fn gateway(listeners: Value) -> Value {
         "spec": {"gatewayClassName": "ours", "listeners": listeners}})
 }
 
-fn plain(name: &str, hostname: Option<&str>) -> Value {
+fn http_listener(name: &str, hostname: Option<&str>) -> Value {
     json!({"name": name, "port": 80, "protocol": "HTTP", "hostname": hostname, "allowedRoutes": {"namespaces": {"from": "All"}}})
 }
 
@@ -106,12 +113,12 @@ fn route(name: &str, hostnames: &[&str], rules: Value) -> Value {
         "spec": {"parentRefs": [{"name": "g"}], "hostnames": hostnames, "rules": rules}})
 }
 
-fn to(service: &str) -> Value {
+fn backend_refs(service: &str) -> Value {
     json!([{"name": service, "port": 80}])
 }
 
-/// The Service that gets a request, written as `host/path?query header`.
-fn ask(plan: &Plan, method: Method, request: &str) -> String {
+/// Returns the Service that a request is routed to. The request is written as `host/path?query header`.
+fn routed_service(plan: &GatewayPlan, method: Method, request: &str) -> String {
     let (address, header) = request.split_once(' ').unwrap_or((request, ""));
     let (address, query) = address.split_once('?').unwrap_or((address, ""));
     let (host, path) = address.split_once('/').unwrap();
@@ -119,34 +126,35 @@ fn ask(plan: &Plan, method: Method, request: &str) -> String {
     if !header.is_empty() {
         headers.insert("x-test", header.parse().unwrap());
     }
-    let asked = Asked { host, path: &path, query, method: &method, headers: &headers };
-    let Some(rule) = plan.tables.find(&Door { gateway: None, port: 80, is_encrypted: false }, "shop", &asked)
+    let attributes = RequestAttributes { host, path: &path, query, method: &method, headers: &headers };
+    let Some(rule) =
+        plan.tables.find(&ListenerKey { gateway: None, port: 80, is_encrypted: false }, "shop", &attributes)
     else {
         return "-".into();
     };
-    let backend = rule.action.target().and_then(|target| target.backend.clone());
+    let backend = rule.action.pick_backend().and_then(|target| target.backend.clone());
     backend.map_or("nowhere".into(), |backend| {
         backend.name.trim_start_matches("shop/").trim_end_matches(":80").to_owned()
     })
 }
 
 #[test]
-fn the_most_special_rule_counts() {
-    let matching = |wanted: Value, service: &str| json!({"matches": [wanted], "backendRefs": to(service)});
+fn http_route_most_specific_match_wins() {
+    let matching = |rule_match: Value, service: &str| json!({"matches": [rule_match], "backendRefs": backend_refs(service)});
     let path = |kind: &str, path: &str| json!({"path": {"type": kind, "value": path}});
     let header = json!({"path": {"value": "/a"}, "headers": [{"name": "X-Test", "value": "1"}]});
     let query = json!({"path": {"value": "/a"}, "queryParams": [{"name": "q", "value": "a b"}]});
     let post = json!({"path": {"value": "/a"}, "method": "POST"});
     let rules = json!([
-        {"backendRefs": to("all")}, matching(path("PathPrefix", "/a"), "a"), matching(path("PathPrefix", "/a/b/"), "ab"),
+        {"backendRefs": backend_refs("all")}, matching(path("PathPrefix", "/a"), "a"), matching(path("PathPrefix", "/a/b/"), "ab"),
         matching(path("Exact", "/a"), "exact"), matching(header, "header"), matching(query, "query"), matching(post, "post")]);
     let special = json!([matching(path("PathPrefix", "/only"), "special")]);
-    let world = World::new([
-        gateway(json!([plain("l", None)])),
+    let fixture = GatewayFixture::new([
+        gateway(json!([http_listener("l", None)])),
         route("r", &["*.test"], rules),
         route("s", &["x.test"], special),
     ]);
-    let plan = world.plan();
+    let plan = fixture.plan();
     for (request, service) in [
         ("x.test/only", "special"),
         ("x.test/other", "all"),
@@ -160,15 +168,15 @@ fn the_most_special_rule_counts() {
         ("x.test/a/c?x&q=a%20b", "query"),
         ("x.test/a/c?q=a+b 1", "header"),
     ] {
-        assert_eq!(ask(&plan, Method::GET, request), service, "{request}");
+        assert_eq!(routed_service(&plan, Method::GET, request), service, "{request}");
     }
-    assert_eq!(ask(&plan, Method::POST, "x.test/a/c 1"), "post");
+    assert_eq!(routed_service(&plan, Method::POST, "x.test/a/c 1"), "post");
 }
 
 #[test]
-fn expressions_match_whole_values_and_come_before_prefixes() {
+fn http_route_regex_matches_whole_value_and_precedes_prefix() {
     let like = |value: &str| json!({"type": "RegularExpression", "name": "X-Test", "value": value});
-    let matching = |wanted: Value, service: &str| json!({"matches": [wanted], "backendRefs": to(service)});
+    let matching = |rule_match: Value, service: &str| json!({"matches": [rule_match], "backendRefs": backend_refs(service)});
     let rules = json!([
         matching(json!({"path": {"type": "PathPrefix", "value": "/items/7/parts"}}), "prefix"),
         matching(json!({"path": like("/items/[0-9]+(/.*)?")}), "path"),
@@ -179,7 +187,8 @@ fn expressions_match_whole_values_and_come_before_prefixes() {
             "query"
         )
     ]);
-    let plan = World::new([gateway(json!([plain("l", None)])), route("r", &[], rules)]).plan();
+    let plan =
+        GatewayFixture::new([gateway(json!([http_listener("l", None)])), route("r", &[], rules)]).plan();
     for (request, service) in [
         ("x/items/7", "path"),
         ("x/items/7/parts", "path"),
@@ -190,47 +199,53 @@ fn expressions_match_whole_values_and_come_before_prefixes() {
         ("x/?q=aaa", "query"),
         ("x/?q=ab", "-"),
     ] {
-        assert_eq!(ask(&plan, Method::GET, request), service, "{request}");
+        assert_eq!(routed_service(&plan, Method::GET, request), service, "{request}");
     }
 }
 
 #[test]
-fn listeners_keep_their_hosts_to_themselves() {
-    let rules = |service: &str| json!([{"backendRefs": to(service)}]);
+fn listener_hostnames_isolate_routes() {
+    let rules = |service: &str| json!([{"backendRefs": backend_refs(service)}]);
     let mut narrow = route("n", &[], rules("narrow"));
     narrow["spec"]["parentRefs"] = json!([{"name": "g", "sectionName": "narrow"}]);
     let mut wide = route("w", &[], rules("wide"));
     wide["spec"]["parentRefs"] = json!([{"name": "g", "sectionName": "wide"}]);
     let listeners = json!([
-        plain("wide", Some("*.test")),
-        plain("narrow", Some("a.test")),
-        plain("quiet", Some("b.test"))
+        http_listener("wide", Some("*.test")),
+        http_listener("narrow", Some("a.test")),
+        http_listener("quiet", Some("b.test"))
     ]);
-    let plan = World::new([gateway(listeners), narrow, wide]).plan();
+    let plan = GatewayFixture::new([gateway(listeners), narrow, wide]).plan();
     let answers = ["a.test/", "b.test/", "c.test/", "c.d.test/", "c.example/"];
-    assert_eq!(answers.map(|host| ask(&plan, Method::GET, host)), ["narrow", "-", "wide", "wide", "-"]);
+    assert_eq!(
+        answers.map(|host| routed_service(&plan, Method::GET, host)),
+        ["narrow", "-", "wide", "wide", "-"]
+    );
 }
 
 #[test]
-fn routes_are_told_why_they_do_not_attach() {
+fn route_status_reports_why_attachment_fails() {
     let attach = |change: &dyn Fn(&mut Value), listener: Value| {
-        let mut one = route("r", &["a.test"], json!([{"backendRefs": to("s")}]));
-        change(&mut one);
-        let mut world = World::new([gateway(json!([listener])), one]);
-        world.settle();
-        world.said("r", "/parents/0/conditions")
+        let mut object = route("r", &["a.test"], json!([{"backendRefs": backend_refs("s")}]));
+        change(&mut object);
+        let mut fixture = GatewayFixture::new([gateway(json!([listener])), object]);
+        fixture.apply_statuses();
+        fixture.conditions("r", "/parents/0/conditions")
     };
     let unchanged = |_: &mut Value| {};
-    let listener = plain("l", None);
+    let listener = http_listener("l", None);
     let fine = ["Accepted=True Accepted", "ResolvedRefs=True ResolvedRefs"];
     assert_eq!(attach(&unchanged, listener.clone()), fine);
     let reason = |change: &dyn Fn(&mut Value), listener: Value| attach(change, listener)[0].clone();
-    let section = |one: &mut Value| one["spec"]["parentRefs"][0]["sectionName"] = json!("x");
+    let section = |object: &mut Value| object["spec"]["parentRefs"][0]["sectionName"] = json!("x");
     assert_eq!(reason(&section, listener.clone()), "Accepted=False NoMatchingParent");
-    assert_eq!(reason(&unchanged, plain("l", Some("b.test"))), "Accepted=False NoMatchingListenerHostname");
-    let elsewhere = |one: &mut Value| {
-        one["metadata"]["namespace"] = json!("other");
-        one["spec"]["parentRefs"][0]["namespace"] = json!("shop");
+    assert_eq!(
+        reason(&unchanged, http_listener("l", Some("b.test"))),
+        "Accepted=False NoMatchingListenerHostname"
+    );
+    let elsewhere = |object: &mut Value| {
+        object["metadata"]["namespace"] = json!("other");
+        object["spec"]["parentRefs"][0]["namespace"] = json!("shop");
     };
     assert_eq!(reason(&elsewhere, listener.clone()), "Accepted=True Accepted");
     let mut own = listener.clone();
@@ -242,23 +257,25 @@ fn routes_are_told_why_they_do_not_attach() {
     assert_eq!(reason(&elsewhere, selected.clone()), "Accepted=True Accepted");
     assert_eq!(reason(&unchanged, selected), "Accepted=False NotAllowedByListeners");
     let regex = json!([{"matches": [{"path": {"type": "RegularExpression", "value": "("}}]}]);
-    let unsupported = |one: &mut Value| one["spec"]["rules"] = regex.clone();
+    let unsupported = |object: &mut Value| object["spec"]["rules"] = regex.clone();
     assert_eq!(reason(&unsupported, listener.clone()), "Accepted=False UnsupportedValue");
-    let partly = |one: &mut Value| one["spec"]["rules"] = json!([regex[0], {"backendRefs": to("s")}]);
+    let partly =
+        |object: &mut Value| object["spec"]["rules"] = json!([regex[0], {"backendRefs": backend_refs("s")}]);
     assert_eq!(attach(&partly, listener)[2], "PartiallyInvalid=True UnsupportedValue");
 }
 
 #[test]
-fn references_that_lead_nowhere_are_told_and_answered() {
+fn unresolved_backend_ref_sets_condition_and_fails_requests() {
     let grant = json!({"kind": "ReferenceGrant", "metadata": {"name": "x", "namespace": "other"}, "spec": {
         "from": [{"group": "gateway.networking.k8s.io", "kind": "HTTPRoute", "namespace": "shop"}],
         "to": [{"group": "", "kind": "Service", "name": "allowed"}]}});
     let refer = |reference: Value| {
-        let one = route("r", &[], json!([{"backendRefs": [reference]}]));
-        let mut world = World::new([gateway(json!([plain("l", None)])), grant.clone(), one]);
-        world.settle();
-        let reason = world.said("r", "/parents/0/conditions")[1].clone();
-        (reason.rsplit_once(' ').unwrap().1.to_owned(), ask(&world.plan(), Method::GET, "a/"))
+        let object = route("r", &[], json!([{"backendRefs": [reference]}]));
+        let mut fixture =
+            GatewayFixture::new([gateway(json!([http_listener("l", None)])), grant.clone(), object]);
+        fixture.apply_statuses();
+        let reason = fixture.conditions("r", "/parents/0/conditions")[1].clone();
+        (reason.rsplit_once(' ').unwrap().1.to_owned(), routed_service(&fixture.plan(), Method::GET, "a/"))
     };
     for (reference, reason, answer) in [
         (json!({"name": "s", "port": 80}), "ResolvedRefs", "s"),
@@ -272,24 +289,27 @@ fn references_that_lead_nowhere_are_told_and_answered() {
 }
 
 #[test]
-fn statuses_are_written_once_and_leave_those_of_others() {
-    let mut one = route("r", &[], json!([{"backendRefs": to("s")}]));
+fn status_updates_are_idempotent_and_keep_other_controllers() {
+    let mut object = route("r", &[], json!([{"backendRefs": backend_refs("s")}]));
     let theirs = json!({"parentRef": {"name": "h"}, "controllerName": "example.com/x", "conditions": []});
-    one["status"] = json!({"parents": [theirs]});
-    let listeners = json!([plain("l", None), {"name": "far", "port": 8080, "protocol": "HTTP"}, {"name": "t", "port": 90, "protocol": "TCP"},
+    object["status"] = json!({"parents": [theirs]});
+    let listeners = json!([http_listener("l", None), {"name": "far", "port": 8080, "protocol": "HTTP"}, {"name": "t", "port": 90, "protocol": "TCP"},
         {"name": "s", "port": 443, "protocol": "HTTPS", "tls": {"certificateRefs": [{"name": "none"}]}}]);
-    let mut world = World::new([gateway(listeners), one]);
-    assert_eq!((world.settle(), world.settle()), (3, 0));
-    assert_eq!(world.0[2]["status"]["parents"][0], theirs);
-    assert_eq!(world.said("ours", "/conditions"), ["Accepted=True Accepted"]);
+    let mut fixture = GatewayFixture::new([gateway(listeners), object]);
+    assert_eq!((fixture.apply_statuses(), fixture.apply_statuses()), (3, 0));
+    assert_eq!(fixture.0[2]["status"]["parents"][0], theirs);
+    assert_eq!(fixture.conditions("ours", "/conditions"), ["Accepted=True Accepted"]);
     assert_eq!(
-        world.said("g", "/conditions"),
+        fixture.conditions("g", "/conditions"),
         ["Accepted=True ListenersNotValid", "Programmed=True Programmed"]
     );
-    assert_eq!(world.said("g", "/listeners/1/conditions")[0], "Accepted=False PortUnavailable");
-    assert_eq!(world.said("g", "/listeners/2/conditions")[0], "Accepted=False UnsupportedProtocol");
-    assert_eq!(world.said("g", "/listeners/3/conditions")[2], "ResolvedRefs=False InvalidCertificateRef");
-    let status = &world.0[1]["status"];
+    assert_eq!(fixture.conditions("g", "/listeners/1/conditions")[0], "Accepted=False PortUnavailable");
+    assert_eq!(fixture.conditions("g", "/listeners/2/conditions")[0], "Accepted=False UnsupportedProtocol");
+    assert_eq!(
+        fixture.conditions("g", "/listeners/3/conditions")[2],
+        "ResolvedRefs=False InvalidCertificateRef"
+    );
+    let status = &fixture.0[1]["status"];
     assert_eq!(
         (&status["addresses"][0]["value"], &status["listeners"][0]["attachedRoutes"]),
         (&json!("192.0.2.1"), &json!(1))
@@ -298,40 +318,41 @@ fn statuses_are_written_once_and_leave_those_of_others() {
 }
 
 #[test]
-fn grpc_methods_are_paths() {
-    let matching =
-        |method: Value, service: &str| json!({"matches": [{"method": method}], "backendRefs": to(service)});
+fn grpc_route_method_matches_map_to_paths() {
+    let matching = |method: Value, service: &str| json!({"matches": [{"method": method}], "backendRefs": backend_refs(service)});
     let rules = json!([
         matching(json!({"service": "a.B", "method": "Get"}), "both"),
         matching(json!({"service": "a.B"}), "service"),
         matching(json!({"method": "Get"}), "method"),
         matching(json!({"type": "RegularExpression", "service": "x[.].*", "method": "Li.+"}), "like")
     ]);
-    let mut one = route("r", &[], rules);
-    one["kind"] = json!("GRPCRoute");
-    let plan = World::new([gateway(json!([plain("l", None)])), one]).plan();
+    let mut object = route("r", &[], rules);
+    object["kind"] = json!("GRPCRoute");
+    let plan = GatewayFixture::new([gateway(json!([http_listener("l", None)])), object]).plan();
     let answers = ["a/a.B/Get", "a/a.B/Put", "a/c.D/Get", "a/c.D/Put", "a/x.Y/Put", "a/x.Y/List"];
     let expected = ["both", "service", "method", "-", "-", "like"];
-    assert_eq!(answers.map(|call| ask(&plan, Method::POST, call)), expected);
+    assert_eq!(answers.map(|call| routed_service(&plan, Method::POST, call)), expected);
 }
 
 #[test]
-fn weights_are_shares() {
+fn backend_weights_split_traffic_proportionally() {
     let refs = json!([{"name": "a", "port": 80, "weight": 9}, {"name": "b", "port": 80}, {"name": "c", "port": 80, "weight": 0}]);
-    let plan =
-        World::new([gateway(json!([plain("l", None)])), route("r", &[], json!([{"backendRefs": refs}]))])
-            .plan();
+    let plan = GatewayFixture::new([
+        gateway(json!([http_listener("l", None)])),
+        route("r", &[], json!([{"backendRefs": refs}])),
+    ])
+    .plan();
     let (a, b) = (Cell::new(0), Cell::new(0));
     for _ in 0..1000 {
-        let counter = if ask(&plan, Method::GET, "x/") == "a" { &a } else { &b };
+        let counter = if routed_service(&plan, Method::GET, "x/") == "a" { &a } else { &b };
         counter.set(counter.get() + 1);
     }
     assert!((890..=910).contains(&a.get()) && a.get() + b.get() == 1000, "{a:?} {b:?}");
 }
 
-/// The table in the API's documentation.
+/// The cases come from the table in the Gateway API documentation.
 #[test]
-fn prefixes_are_replaced_by_whole_elements() {
+fn replace_prefix_match_rewrites_whole_segments() {
     for (path, prefix, other, expected) in [
         ("/foo/bar", "/foo", "/xyz", "/xyz/bar"),
         ("/foo/bar", "/foo", "/xyz/", "/xyz/bar"),
@@ -345,13 +366,17 @@ fn prefixes_are_replaced_by_whole_elements() {
         ("/foo/", "/foo", "/", "/"),
         ("/foo", "/foo", "/", "/"),
     ] {
-        assert_eq!(PathEdit::Prefix(other.into()).apply(path, prefix), expected, "{path} {prefix} {other}");
+        assert_eq!(
+            PathRewrite::Prefix(other.into()).apply(path, prefix),
+            expected,
+            "{path} {prefix} {other}"
+        );
     }
 }
 
 #[test]
-fn redirects_keep_what_they_do_not_change() {
-    let origin = Origin { scheme: "http", host: "a.test", port: 8080 };
+fn redirect_filter_preserves_unspecified_url_parts() {
+    let origin = RequestOrigin { scheme: "http", host: "a.test", port: 8080 };
     for (redirect, location) in [
         (json!({"scheme": "https"}), "https://a.test/x/y?q=1"),
         (json!({"scheme": "https", "port": 8443}), "https://a.test:8443/x/y?q=1"),
@@ -359,45 +384,56 @@ fn redirects_keep_what_they_do_not_change() {
         (json!({"port": 80, "path": {"replaceFullPath": "/z"}}), "http://a.test/z?q=1"),
         (json!({"port": 80, "path": {"replacePrefixMatch": "/z"}}), "http://a.test/z/y?q=1"),
     ] {
-        let made = Redirect::of(&read(&redirect)).unwrap();
-        assert_eq!(made.location(origin, &"/x/y?q=1".parse().unwrap(), "/x"), location, "{redirect}");
+        let filter = RedirectFilter::from_spec(&from_json(&redirect)).unwrap();
+        assert_eq!(filter.location(origin, &"/x/y?q=1".parse().unwrap(), "/x"), location, "{redirect}");
     }
-    assert!(Redirect::of(&read(&json!({"statusCode": 200}))).is_err());
+    assert!(RedirectFilter::from_spec(&from_json(&json!({"statusCode": 200}))).is_err());
 }
 
 #[test]
-fn definitions_name_what_is_read() {
+fn gateway_crds_cover_supported_kinds() {
     let names: Vec<_> =
-        definitions().iter().map(|one| one["metadata"]["name"].as_str().unwrap().to_owned()).collect();
+        definitions().iter().map(|object| object["metadata"]["name"].as_str().unwrap().to_owned()).collect();
     let plurals = ["gatewayclasses", "gateways", "httproutes", "grpcroutes", "referencegrants"];
     assert_eq!(names, plurals.map(|plural| format!("{plural}.gateway.networking.k8s.io")));
 }
 
 #[test]
-fn what_cannot_be_checked_does_not_fall_through_to_a_wider_rule() {
-    let is_closed = |world: &World, door: &Door, host: &str, path: &str| {
-        let asked = Asked { host, path, query: "", method: &Method::GET, headers: &HeaderMap::new() };
-        world.plan().tables.find(door, "shop", &asked).unwrap().action.target().is_none()
+fn unsupported_access_control_fails_closed_without_fallthrough() {
+    let is_closed = |fixture: &GatewayFixture, listener_key: &ListenerKey, host: &str, path: &str| {
+        let attributes =
+            RequestAttributes { host, path, query: "", method: &Method::GET, headers: &HeaderMap::new() };
+        fixture.plan().tables.find(listener_key, "shop", &attributes).unwrap().action.pick_backend().is_none()
     };
-    let (wide, admin) =
-        (route("wide", &[], json!([{"backendRefs": to("web")}])), json!([{"path": {"value": "/admin"}}]));
+    let (wide, admin) = (
+        route("wide", &[], json!([{"backendRefs": backend_refs("web")}])),
+        json!([{"path": {"value": "/admin"}}]),
+    );
     let filter =
         json!([{"type": "ExtensionRef", "extensionRef": {"group": "a.test", "kind": "Auth", "name": "a"}}]);
-    let filtered = route("r", &[], json!([{"matches": admin, "filters": filter, "backendRefs": to("web")}]));
-    let mut annotated = route("r", &[], json!([{"matches": admin, "backendRefs": to("web")}]));
+    let filtered =
+        route("r", &[], json!([{"matches": admin, "filters": filter, "backendRefs": backend_refs("web")}]));
+    let mut annotated = route("r", &[], json!([{"matches": admin, "backendRefs": backend_refs("web")}]));
     annotated["metadata"]["annotations"] = json!({"konghq.com/plugins": "key-auth"});
-    let door = Door { gateway: None, port: 80, is_encrypted: false };
+    let listener_key = ListenerKey { gateway: None, port: 80, is_encrypted: false };
     for guarded in [filtered, annotated] {
-        let mut world = World::new([gateway(json!([plain("l", None)])), wide.clone(), guarded]);
-        let closed = ["/admin/x", "/x/../admin", "/x"].map(|path| is_closed(&world, &door, "a.test", path));
+        let mut fixture =
+            GatewayFixture::new([gateway(json!([http_listener("l", None)])), wide.clone(), guarded]);
+        let closed =
+            ["/admin/x", "/x/../admin", "/x"].map(|path| is_closed(&fixture, &listener_key, "a.test", path));
         assert_eq!(closed, [true, true, false]);
-        world.settle();
-        assert_eq!(world.said("r", "/parents/0/conditions")[0], "Accepted=False UnsupportedValue");
+        fixture.apply_statuses();
+        assert_eq!(fixture.conditions("r", "/parents/0/conditions")[0], "Accepted=False UnsupportedValue");
     }
     let mut mutual = gateway(json!([{"name": "l", "port": 443, "protocol": "HTTPS", "hostname": "a.test"}]));
     mutual["spec"]["tls"] = json!({"frontend": {"default": {"validation": {"caCertificateRefs": []}}}});
-    let mut world = World::new([mutual, wide]);
-    assert!(is_closed(&world, &Door { gateway: None, port: 443, is_encrypted: true }, "a.test", "/"));
-    world.settle();
-    assert_eq!(world.said("g", "/listeners/0/conditions")[0], "Accepted=False UnsupportedValue");
+    let mut fixture = GatewayFixture::new([mutual, wide]);
+    assert!(is_closed(
+        &fixture,
+        &ListenerKey { gateway: None, port: 443, is_encrypted: true },
+        "a.test",
+        "/"
+    ));
+    fixture.apply_statuses();
+    assert_eq!(fixture.conditions("g", "/listeners/0/conditions")[0], "Accepted=False UnsupportedValue");
 }

@@ -1,4 +1,4 @@
-//! The hosts that Ingresses, Gateways and routes name.
+//! Host claims: the hosts that Ingresses, Gateways and routes declare.
 
 use std::sync::Arc;
 
@@ -8,48 +8,51 @@ use k8s_openapi::jiff::Timestamp;
 use kube::{Resource, ResourceExt};
 use rustls::sign::CertifiedKey;
 
-use crate::gateway::written;
+use crate::gateway::host_key;
 
 /// The annotation of an Ingress or Gateway that lists the namespaces it shares its hosts with, or `*`.
-pub(super) const SHARE_WITH: &str = "cluster.local/share-hosts-with";
+pub(super) const SHARE_HOSTS_ANNOTATION: &str = "cluster.local/share-hosts-with";
 
-/// The API of a claim. Ingresses win a tie, since creation times are whole seconds.
+/// The API that a claim comes from. Ingresses win ties, which occur because creation timestamps have
+/// one-second resolution.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Api {
+pub(crate) enum ClaimApi {
     Ingress,
     Gateway,
 }
 
-/// An object that names hosts.
+/// An Ingress, Gateway or route that claims hosts.
 #[derive(Debug, Clone)]
 pub(crate) struct Claimant {
-    pub(super) api: Api,
-    /// For a route, that of its Gateway, which decides who may attach.
+    pub(super) api: ClaimApi,
+    /// The claimant's namespace. For a route this is its Gateway's namespace, since the Gateway decides which
+    /// routes may attach.
     pub(super) namespace: String,
     pub(super) created: Option<Timestamp>,
     pub(super) shared_with: Vec<String>,
-    /// The objects that get an event about a conflict.
+    /// The objects that get an Event if the claim conflicts with another.
     pub(super) objects: Vec<ObjectReference>,
 }
 
-/// One host name of one object.
+/// One object's claim on one host name.
 #[derive(Debug, Clone)]
-pub(crate) struct Claim {
-    /// A wildcard has no star, and no host is the empty name.
+pub(crate) struct HostClaim {
+    /// The host name. A wildcard is stored without its `*`, and a missing host as the empty string.
     pub(crate) name: String,
     pub(crate) claimant: Arc<Claimant>,
 }
 
-/// A certificate that an object provides for a name.
+/// A certificate that an object provides for a claimed host name.
 #[derive(Debug, Clone)]
-pub(crate) struct Certificate {
-    pub(crate) claim: Claim,
+pub(crate) struct ClaimedCertificate {
+    pub(crate) claim: HostClaim,
     pub(crate) key: Arc<CertifiedKey>,
 }
 
 impl Claimant {
-    pub(crate) fn new(api: Api, object: &impl Resource<DynamicType = ()>) -> Self {
-        let shared_with = object.annotations().get(SHARE_WITH).into_iter().flat_map(|list| list.split(','));
+    pub(crate) fn new(api: ClaimApi, object: &impl Resource<DynamicType = ()>) -> Self {
+        let shared_with =
+            object.annotations().get(SHARE_HOSTS_ANNOTATION).into_iter().flat_map(|list| list.split(','));
         Self {
             api,
             namespace: object.namespace().unwrap_or_default(),
@@ -59,39 +62,42 @@ impl Claimant {
         }
     }
 
-    /// A route of this Gateway. It is as new as the newer of the two, so that neither lends its age to the other.
+    /// Returns the claimant for a route attached to this Gateway. It has the later of the two creation times,
+    /// so that neither inherits the other's age.
     pub(crate) fn with_route(&self, route: ObjectReference, created: Option<Timestamp>) -> Self {
         let mut joint = Self { created: self.created.max(created), ..self.clone() };
         joint.objects.push(route);
         joint
     }
 
-    /// The key that sorts the oldest first, alike on every proxy.
-    pub(super) fn seniority(&self) -> (Option<Timestamp>, Api, &str) {
+    /// Returns a sort key that orders claimants oldest first, identically on every proxy.
+    pub(super) fn seniority(&self) -> (Option<Timestamp>, ClaimApi, &str) {
         (self.created, self.api, &self.namespace)
     }
 }
 
-impl Claim {
+impl HostClaim {
     pub(crate) fn new(name: &str, claimant: &Arc<Claimant>) -> Self {
-        Self { name: written(name), claimant: claimant.clone() }
+        Self { name: host_key(name), claimant: claimant.clone() }
     }
 
-    /// Whether its name, which is one of the host's [`names`](crate::gateway::names), matches the host. The wildcard of an Ingress
-    /// stands for one label, that of a Gateway for any number.
+    /// Whether this claim matches `host`, given that its name is one of the host's
+    /// [`matching_host_keys`](crate::gateway::matching_host_keys). An Ingress wildcard matches one label, a
+    /// Gateway wildcard any number.
     pub(super) fn matches(&self, host: &str) -> bool {
         let labels = host.strip_suffix(&self.name).unwrap_or_default();
-        self.claimant.api == Api::Gateway || self.name.is_empty() || !labels.contains('.')
+        self.claimant.api == ClaimApi::Gateway || self.name.is_empty() || !labels.contains('.')
     }
 }
 
-/// The hosts of an Ingress's rules and TLS section. Without rules its default backend is for any host.
-pub(crate) fn ingress_claims(ingress: &Ingress) -> Vec<Claim> {
+/// Returns the claims for the hosts in an Ingress's rules and TLS section. Without rules, its default backend
+/// claims the catch-all host.
+pub(crate) fn ingress_claims(ingress: &Ingress) -> Vec<HostClaim> {
     let Some(spec) = &ingress.spec else { return Vec::new() };
-    let claimant = Arc::new(Claimant::new(Api::Ingress, ingress));
+    let claimant = Arc::new(Claimant::new(ClaimApi::Ingress, ingress));
     let rules = spec.rules.as_deref().unwrap_or_default();
-    let ruled = rules.iter().map(|rule| rule.host.as_deref().unwrap_or_default());
-    let secured = spec.tls.iter().flatten().flat_map(|tls| tls.hosts.iter().flatten()).map(String::as_str);
-    let names = ruled.chain(rules.is_empty().then_some("")).chain(secured);
-    names.map(|name| Claim::new(name, &claimant)).collect()
+    let rule_hosts = rules.iter().map(|rule| rule.host.as_deref().unwrap_or_default());
+    let tls_hosts = spec.tls.iter().flatten().flat_map(|tls| tls.hosts.iter().flatten()).map(String::as_str);
+    let names = rule_hosts.chain(rules.is_empty().then_some("")).chain(tls_hosts);
+    names.map(|name| HostClaim::new(name, &claimant)).collect()
 }

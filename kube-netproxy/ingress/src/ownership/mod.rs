@@ -1,8 +1,8 @@
-//! Which namespace owns a host on the sockets that all Ingresses and Gateways share.
+//! Determines which namespace owns a host on the sockets that all Ingresses and Gateways share.
 //!
-//! Of the names that match a host the most specific one counts, and it belongs to the oldest object that names it. The owner's rules
-//! come first, so a newer object gets only the requests that they do not match. Wildcards, rules without a host and certificates of
-//! other namespaces do not apply.
+//! The most specific name that matches a host applies, and it belongs to the oldest object that claims it.
+//! The owner's rules come first, so a newer object gets only the requests that they do not match. Wildcards,
+//! rules without a host and certificates of other namespaces do not apply.
 
 mod claim;
 mod conflicts;
@@ -10,5 +10,5 @@ mod owners;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use claim::{Api, Certificate, Claim, Claimant, ingress_claims};
-pub(crate) use owners::{Candidate, Namespaces, Owners};
+pub(crate) use claim::{ClaimApi, Claimant, ClaimedCertificate, HostClaim, ingress_claims};
+pub(crate) use owners::{HostOwners, NamespaceScope, RuleGroup};

@@ -1,61 +1,68 @@
-//! Session affinity by cookie. The cookie is a hash of the endpoint, so every proxy reads it alike and keeps no state. Pure.
+//! Cookie-based session affinity. The cookie is a hash of the endpoint, so every proxy replica interprets it
+//! the same way and keeps no state.
 
 use std::net::SocketAddr;
 
 use http::header::{COOKIE, HeaderMap, HeaderValue};
 use ring::digest::{SHA256, digest};
 
-use super::read::Reader;
+use super::read::AnnotationReader;
 use crate::Backend;
 
 #[derive(Debug)]
-pub(super) struct Affinity {
+pub(super) struct CookieAffinity {
     name: String,
-    /// What follows the value.
+    /// The cookie attributes that follow the value, such as `Path` and `Max-Age`.
     attributes: String,
     is_secure: bool,
 }
 
-fn word(text: &str) -> Result<String, &'static str> {
+fn parse_cookie_token(text: &str) -> Result<String, &'static str> {
     let is_plain = text.chars().all(|c| c.is_ascii_graphic() && !";,=\"".contains(c));
     is_plain.then(|| text.to_owned()).ok_or("not allowed in a cookie")
 }
 
-fn token(backend: &Backend, endpoint: SocketAddr) -> String {
+fn endpoint_token(backend: &Backend, endpoint: SocketAddr) -> String {
     let hash = digest(&SHA256, format!("{} {endpoint}", backend.name).as_bytes());
     hash.as_ref().iter().take(12).fold(String::new(), |text, byte| format!("{text}{byte:02x}"))
 }
 
-impl Affinity {
-    pub(super) fn read(reader: &mut Reader<'_>) -> Option<Self> {
+impl CookieAffinity {
+    pub(super) fn from_annotations(reader: &mut AnnotationReader<'_>) -> Option<Self> {
         reader.get("affinity", |kind| (kind == "cookie").then_some(()).ok_or("expected cookie"))?;
         let [age, expires] = ["session-cookie-max-age", "session-cookie-expires"]
             .map(|name| reader.get(name, str::parse::<u32>));
         let attributes = [
-            ("Path", reader.get("session-cookie-path", word).or(Some("/".to_owned()))),
-            ("Domain", reader.get("session-cookie-domain", word)),
+            ("Path", reader.get("session-cookie-path", parse_cookie_token).or(Some("/".to_owned()))),
+            ("Domain", reader.get("session-cookie-domain", parse_cookie_token)),
             ("Max-Age", age.or(expires).map(|seconds| seconds.to_string())),
-            ("SameSite", reader.get("session-cookie-samesite", word)),
+            ("SameSite", reader.get("session-cookie-samesite", parse_cookie_token)),
         ];
         Some(Self {
-            name: reader.get("session-cookie-name", word).unwrap_or_else(|| "INGRESSCOOKIE".to_owned()),
+            name: reader
+                .get("session-cookie-name", parse_cookie_token)
+                .unwrap_or_else(|| "INGRESSCOOKIE".to_owned()),
             attributes: attributes
                 .into_iter()
                 .filter_map(|(name, value)| Some(format!("; {name}={}", value?)))
                 .collect(),
-            is_secure: reader.switch("session-cookie-secure").unwrap_or_default(),
+            is_secure: reader.get_bool("session-cookie-secure").unwrap_or_default(),
         })
     }
 
-    /// The index of the endpoint that a request's cookies name. Backends of one host may share the cookie's name, and have a part each.
-    pub(super) fn endpoint(&self, backend: &Backend, headers: &HeaderMap) -> Option<usize> {
-        let mut named = self.tokens(headers).peekable();
-        named.peek()?;
-        let known: Vec<_> = backend.endpoints.iter().map(|endpoint| token(backend, *endpoint)).collect();
-        named.find_map(|named| known.iter().position(|known| known == named))
+    /// Returns the index of the endpoint that the request's cookie names. Backends of one host may share a
+    /// cookie name, with one token each.
+    pub(super) fn endpoint_index(&self, backend: &Backend, headers: &HeaderMap) -> Option<usize> {
+        let mut presented = self.tokens(headers).peekable();
+        presented.peek()?;
+        let endpoint_tokens: Vec<_> =
+            backend.endpoints.iter().map(|endpoint| endpoint_token(backend, *endpoint)).collect();
+        presented.find_map(|presented| {
+            endpoint_tokens.iter().position(|endpoint_tokens| endpoint_tokens == presented)
+        })
     }
 
-    /// The tokens in a request's cookie, the latest first; as many as a cookie keeps.
+    /// Returns the endpoint tokens in the request's cookie, newest first, up to the limit of eight.
     pub(super) fn tokens<'h>(&self, headers: &'h HeaderMap) -> impl Iterator<Item = &'h str> {
         let lines = headers.get_all(COOKIE).iter().filter_map(|line| line.to_str().ok());
         let cookies =
@@ -64,7 +71,7 @@ impl Affinity {
         tokens.filter(|token| token.len() == 24 && token.bytes().all(|byte| byte.is_ascii_hexdigit())).take(8)
     }
 
-    /// The header `Set-Cookie` for a client that has these `others` already.
+    /// Builds the `Set-Cookie` value for `endpoint`, keeping the client's existing tokens `others`.
     pub(super) fn cookie(
         &self,
         backend: &Backend,
@@ -73,7 +80,7 @@ impl Affinity {
         is_encrypted: bool,
     ) -> Option<HeaderValue> {
         let (Self { name, attributes, .. }, tokens) =
-            (self, [&[token(backend, endpoint)], others].concat().join("."));
+            (self, [&[endpoint_token(backend, endpoint)], others].concat().join("."));
         let secure = if self.is_secure || is_encrypted { "; Secure" } else { "" };
         format!("{name}={tokens}{attributes}{secure}; HttpOnly").parse().ok()
     }

@@ -1,37 +1,44 @@
-//! Cross-origin resource sharing, with ingress-nginx's defaults. Pure.
+//! Cross-origin resource sharing (CORS), with ingress-nginx's defaults.
 
 use http::header::{self, HeaderMap, HeaderValue};
 
-use super::read::Reader;
+use super::read::AnnotationReader;
 
-const METHODS: &str = "GET, PUT, POST, DELETE, PATCH, OPTIONS";
-const HEADERS: &str = "DNT,Keep-Alive,User-Agent,X-Requested-With,If-Modified-Since,Cache-Control,Content-Type,Range,Authorization";
-const MAX_AGE: u32 = 1_728_000;
+const DEFAULT_METHODS: &str = "GET, PUT, POST, DELETE, PATCH, OPTIONS";
+const DEFAULT_HEADERS: &str = "DNT,Keep-Alive,User-Agent,X-Requested-With,If-Modified-Since,Cache-Control,Content-Type,Range,Authorization";
+const DEFAULT_MAX_AGE: u32 = 1_728_000;
 
 #[derive(Debug)]
 pub(super) struct Cors {
-    /// In lower case. A star alone is any origin, and within one it is one label.
+    /// The allowed origins, in lower case. A lone `*` matches any origin; within an origin, `*` matches one
+    /// DNS label.
     origins: Vec<String>,
     headers: HeaderMap,
 }
 
 impl Cors {
-    pub(super) fn read(reader: &mut Reader<'_>) -> Option<Self> {
-        reader.switch("enable-cors").filter(|is_on| *is_on)?;
+    pub(super) fn from_annotations(reader: &mut AnnotationReader<'_>) -> Option<Self> {
+        reader.get_bool("enable-cors").filter(|is_on| *is_on)?;
         let list = |text: &str| {
-            Ok::<_, String>(text.split(',').map(|one| one.trim().to_ascii_lowercase()).collect())
+            Ok::<_, String>(text.split(',').map(|origin| origin.trim().to_ascii_lowercase()).collect())
         };
         let origins = reader.get("cors-allow-origin", list).unwrap_or_else(|| vec!["*".to_owned()]);
-        let or = |given: Option<_>, usual| given.or(Some(HeaderValue::from_static(usual)));
-        let has_credentials = reader.switch("cors-allow-credentials").unwrap_or(true);
+        let or = |given: Option<_>, fallback| given.or(Some(HeaderValue::from_static(fallback)));
+        let has_credentials = reader.get_bool("cors-allow-credentials").unwrap_or(true);
         let headers = [
-            (header::ACCESS_CONTROL_ALLOW_METHODS, or(reader.header("cors-allow-methods"), METHODS)),
-            (header::ACCESS_CONTROL_ALLOW_HEADERS, or(reader.header("cors-allow-headers"), HEADERS)),
+            (
+                header::ACCESS_CONTROL_ALLOW_METHODS,
+                or(reader.get_header("cors-allow-methods"), DEFAULT_METHODS),
+            ),
+            (
+                header::ACCESS_CONTROL_ALLOW_HEADERS,
+                or(reader.get_header("cors-allow-headers"), DEFAULT_HEADERS),
+            ),
             (header::ACCESS_CONTROL_ALLOW_CREDENTIALS, or(None, "true").filter(|_| has_credentials)),
-            (header::ACCESS_CONTROL_EXPOSE_HEADERS, reader.header("cors-expose-headers")),
+            (header::ACCESS_CONTROL_EXPOSE_HEADERS, reader.get_header("cors-expose-headers")),
             (
                 header::ACCESS_CONTROL_MAX_AGE,
-                Some(reader.get("cors-max-age", str::parse).unwrap_or(MAX_AGE).into()),
+                Some(reader.get("cors-max-age", str::parse).unwrap_or(DEFAULT_MAX_AGE).into()),
             ),
         ];
         Some(Self {
@@ -40,7 +47,7 @@ impl Cors {
         })
     }
 
-    /// What is added to the answer for this origin.
+    /// Returns the CORS headers to add to the response for `origin`.
     pub(super) fn headers(&self, origin: Option<&HeaderValue>) -> HeaderMap {
         let (mut headers, any) = (HeaderMap::new(), HeaderValue::from_static("*"));
         let is_public = self.origins.iter().any(|allowed| allowed == "*");

@@ -1,4 +1,5 @@
-//! The annotations of ingress-nginx that are not about access. One with an invalid value is reported, and has no effect.
+//! The ingress-nginx annotations other than access control. An annotation with an invalid value is reported
+//! and has no effect.
 
 mod affinity;
 mod cors;
@@ -12,16 +13,17 @@ use std::time::Duration;
 use http::{HeaderValue, StatusCode};
 
 use crate::Backend;
-use affinity::Affinity;
+use affinity::CookieAffinity;
 use cors::Cors;
-pub(crate) use pattern::{PathPattern, PathPatterns};
+pub(crate) use pattern::{PathRegex, PathRegexCache};
 pub(crate) use read::ANNOTATIONS;
-pub(crate) use serve::redirect;
-pub(crate) use template::{Template, Variables};
+pub(crate) use serve::redirect_response;
+pub(crate) use template::{Template, TemplateVariables};
 
-/// What these annotations of one Ingress say.
+/// The proxy options from one Ingress's ingress-nginx annotations: rewrites, redirects, limits, timeouts,
+/// CORS and affinity.
 #[derive(Debug, Default)]
-pub(crate) struct Tuning {
+pub(crate) struct NginxOptions {
     use_regex: bool,
     rewrite: Option<Template>,
     forwarded_prefix: Option<HeaderValue>,
@@ -31,28 +33,28 @@ pub(crate) struct Tuning {
     body_bytes: Option<u64>,
     connect_timeout: Option<Duration>,
     response_timeout: Option<Duration>,
-    protocol: Option<Protocol>,
+    protocol: Option<BackendProtocol>,
     cors: Option<Cors>,
-    affinity: Option<Affinity>,
+    affinity: Option<CookieAffinity>,
 }
 
-/// What endpoints speak.
+/// The protocol of a backend's endpoints (`backend-protocol`).
 #[derive(Debug, Clone, Copy)]
-struct Protocol {
+struct BackendProtocol {
     is_http2: bool,
     is_tls: bool,
 }
 
-impl Tuning {
-    /// Whether the paths of its rules are regular expressions.
-    pub(crate) fn has_patterns(&self) -> bool {
+impl NginxOptions {
+    /// Whether the Ingress's paths are regular expressions.
+    pub(crate) fn uses_regex(&self) -> bool {
         self.use_regex || self.rewrite.is_some()
     }
 
-    /// Says how a backend of the Ingress is connected to.
-    pub(crate) fn adjust(&self, backend: &mut Backend) {
+    /// Applies the connect timeout and backend protocol to a backend of the Ingress.
+    pub(crate) fn configure_backend(&self, backend: &mut Backend) {
         backend.connect_timeout = self.connect_timeout;
-        if let Some(Protocol { is_http2, is_tls }) = self.protocol {
+        if let Some(BackendProtocol { is_http2, is_tls }) = self.protocol {
             (backend.http2, backend.tls) = (is_http2, is_tls.then(|| "".into()));
         }
     }

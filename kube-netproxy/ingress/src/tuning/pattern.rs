@@ -1,38 +1,42 @@
-//! Paths as regular expressions: without regard to case, and anchored at the start only.
+//! Ingress paths as regular expressions: case-insensitive, and anchored at the start only.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
 use regex::bytes::{Regex, RegexBuilder};
 
-/// Bytes that one may take, and as many again while it is used.
-const SIZE: usize = 256 * 1024;
+/// Size limit of a compiled regex, in bytes. The same limit applies again to its DFA cache.
+const REGEX_SIZE_LIMIT: usize = 256 * 1024;
 
-pub(crate) type PathPattern = Arc<Regex>;
+pub(crate) type PathRegex = Arc<Regex>;
 
-/// Those that routes use, since routes are built anew at every change.
+/// Caches the compiled path regexes in use, since routes are rebuilt on every change.
 #[derive(Debug, Default)]
-pub(crate) struct PathPatterns(HashMap<String, PathPattern>);
+pub(crate) struct PathRegexCache(HashMap<String, PathRegex>);
 
-impl PathPatterns {
-    pub(crate) fn get(&mut self, path: &str) -> Result<PathPattern, String> {
-        if let Some(known) = self.0.get(path) {
-            return Ok(known.clone());
+impl PathRegexCache {
+    pub(crate) fn get(&mut self, path: &str) -> Result<PathRegex, String> {
+        if let Some(cached) = self.0.get(path) {
+            return Ok(cached.clone());
         }
         let build = |text: &str| {
             let mut builder = RegexBuilder::new(text);
-            let built =
-                builder.unicode(false).case_insensitive(true).size_limit(SIZE).dfa_size_limit(SIZE).build();
+            let built = builder
+                .unicode(false)
+                .case_insensitive(true)
+                .size_limit(REGEX_SIZE_LIMIT)
+                .dfa_size_limit(REGEX_SIZE_LIMIT)
+                .build();
             built.map_err(|error| format!("{path} is taken literally: {error}"))
         };
-        // Alone first: a parenthesis too many would end the group around it.
+        // Compile the bare path first: an unbalanced parenthesis could otherwise close the anchoring group.
         build(path)?;
-        let made = Arc::new(build(&format!("^(?:{path})"))?);
-        self.0.insert(path.to_owned(), made.clone());
-        Ok(made)
+        let compiled = Arc::new(build(&format!("^(?:{path})"))?);
+        self.0.insert(path.to_owned(), compiled.clone());
+        Ok(compiled)
     }
 
-    pub(crate) fn forget_unused(&mut self) {
+    pub(crate) fn evict_unused(&mut self) {
         self.0.retain(|_, pattern| Arc::strong_count(pattern) > 1);
     }
 }

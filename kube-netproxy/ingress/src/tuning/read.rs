@@ -1,15 +1,15 @@
-//! From annotations to values. Pure.
+//! Parses the ingress-nginx annotations other than access control.
 
 use std::time::Duration;
 
 use http::{HeaderValue, StatusCode};
 use k8s_openapi::api::networking::v1::Ingress;
 
-use super::{Affinity, Cors, Protocol, Template, Tuning};
-use crate::access::{NGINX, invalid, value};
+use super::{BackendProtocol, CookieAffinity, Cors, NginxOptions, Template};
+use crate::access::{NGINX_PREFIX, invalid_annotation, nginx_annotation};
 use crate::problems::Problem;
 
-/// Their names, without the prefix.
+/// The names of the supported annotations, without the ingress-nginx prefix.
 pub(crate) const ANNOTATIONS: [&str; 29] = [
     "use-regex",
     "rewrite-target",
@@ -42,71 +42,75 @@ pub(crate) const ANNOTATIONS: [&str; 29] = [
     "session-cookie-secure",
 ];
 
-/// The annotations of an Ingress, and what is wrong with them.
-pub(super) struct Reader<'r> {
+/// Reads an Ingress's annotations, and records invalid values as problems.
+pub(super) struct AnnotationReader<'r> {
     ingress: &'r Ingress,
     problems: &'r mut Vec<Problem>,
 }
 
-impl Reader<'_> {
-    /// None if it is absent or invalid.
+impl AnnotationReader<'_> {
+    /// Parses an annotation. Returns `None` if it is absent or invalid.
     pub(super) fn get<T, E: ToString>(
         &mut self,
         name: &str,
         parse: impl FnOnce(&str) -> Result<T, E>,
     ) -> Option<T> {
-        let parsed = parse(value(self.ingress, name).filter(|text| !text.is_empty())?);
-        parsed.map_err(|why| self.problems.push(invalid(name, format!("ignored: {}", why.to_string())))).ok()
+        let parsed = parse(nginx_annotation(self.ingress, name).filter(|text| !text.is_empty())?);
+        parsed
+            .map_err(|error| {
+                self.problems.push(invalid_annotation(name, format!("ignored: {}", error.to_string())))
+            })
+            .ok()
     }
 
-    pub(super) fn switch(&mut self, name: &str) -> Option<bool> {
+    pub(super) fn get_bool(&mut self, name: &str) -> Option<bool> {
         self.get(name, |text| text.to_ascii_lowercase().parse::<bool>())
     }
 
-    pub(super) fn header(&mut self, name: &str) -> Option<HeaderValue> {
+    pub(super) fn get_header(&mut self, name: &str) -> Option<HeaderValue> {
         self.get(name, HeaderValue::from_str)
     }
 
-    fn redirect(&mut self, name: &str, usual: StatusCode) -> Option<(StatusCode, Template)> {
+    fn get_redirect(&mut self, name: &str, default_status: StatusCode) -> Option<(StatusCode, Template)> {
         let code =
             |text: &str| text.parse().ok().filter(StatusCode::is_redirection).ok_or("expected a 3xx status");
         let url = self.get(name, Template::parse)?;
-        Some((self.get(&format!("{name}-code"), code).unwrap_or(usual), url))
+        Some((self.get(&format!("{name}-code"), code).unwrap_or(default_status), url))
     }
 }
 
-impl Tuning {
-    /// None for an Ingress without any such annotation.
-    pub(crate) fn read(ingress: &Ingress, problems: &mut Vec<Problem>) -> Option<Self> {
+impl NginxOptions {
+    /// Parses an Ingress's options. Returns `None` if it has none of the supported annotations.
+    pub(crate) fn from_annotations(ingress: &Ingress, problems: &mut Vec<Problem>) -> Option<Self> {
         let mut names = ingress.metadata.annotations.as_ref()?.keys().map(|key| key.to_ascii_lowercase());
-        names.find(|key| key.strip_prefix(NGINX).is_some_and(|name| ANNOTATIONS.contains(&name)))?;
-        let mut reader = Reader { ingress, problems };
-        let temporal = reader.redirect("temporal-redirect", StatusCode::FOUND);
+        names.find(|key| key.strip_prefix(NGINX_PREFIX).is_some_and(|name| ANNOTATIONS.contains(&name)))?;
+        let mut reader = AnnotationReader { ingress, problems };
+        let temporal = reader.get_redirect("temporal-redirect", StatusCode::FOUND);
         let host = |text: &str| text.parse::<http::uri::Authority>().map(|host| host.to_string());
         Some(Self {
-            use_regex: reader.switch("use-regex").unwrap_or_default(),
+            use_regex: reader.get_bool("use-regex").unwrap_or_default(),
             rewrite: reader.get("rewrite-target", Template::parse),
-            forwarded_prefix: reader.header("x-forwarded-prefix"),
-            app_root: reader.get("app-root", app_root),
-            redirect: temporal.or(reader.redirect("permanent-redirect", StatusCode::MOVED_PERMANENTLY)),
+            forwarded_prefix: reader.get_header("x-forwarded-prefix"),
+            app_root: reader.get("app-root", parse_app_root),
+            redirect: temporal.or(reader.get_redirect("permanent-redirect", StatusCode::MOVED_PERMANENTLY)),
             upstream_host: reader.get("upstream-vhost", host),
-            body_bytes: reader.get("proxy-body-size", size).filter(|bytes| *bytes > 0),
-            connect_timeout: reader.get("proxy-connect-timeout", seconds),
+            body_bytes: reader.get("proxy-body-size", parse_size).filter(|bytes| *bytes > 0),
+            connect_timeout: reader.get("proxy-connect-timeout", parse_seconds),
             response_timeout: reader
-                .get("proxy-read-timeout", seconds)
-                .max(reader.get("proxy-send-timeout", seconds)),
-            protocol: reader.get("backend-protocol", protocol),
-            cors: Cors::read(&mut reader),
-            affinity: Affinity::read(&mut reader),
+                .get("proxy-read-timeout", parse_seconds)
+                .max(reader.get("proxy-send-timeout", parse_seconds)),
+            protocol: reader.get("backend-protocol", parse_protocol),
+            cors: Cors::from_annotations(&mut reader),
+            affinity: CookieAffinity::from_annotations(&mut reader),
         })
     }
 }
 
-fn app_root(text: &str) -> Result<String, &'static str> {
+fn parse_app_root(text: &str) -> Result<String, &'static str> {
     (text.starts_with('/') && text != "/").then(|| text.to_owned()).ok_or("expected a path below /")
 }
 
-fn size(text: &str) -> Result<u64, &'static str> {
+fn parse_size(text: &str) -> Result<u64, &'static str> {
     let text = text.to_ascii_lowercase();
     let mut units = [("k", 1 << 10), ("m", 1 << 20), ("g", 1 << 30), ("", 1)].into_iter();
     let bytes =
@@ -114,12 +118,12 @@ fn size(text: &str) -> Result<u64, &'static str> {
     bytes.ok_or("expected a size such as 512k, 8m or 1g")
 }
 
-fn seconds(text: &str) -> Result<Duration, &'static str> {
+fn parse_seconds(text: &str) -> Result<Duration, &'static str> {
     let number = text.strip_suffix('s').unwrap_or(text).parse::<u32>().ok().filter(|number| *number > 0);
     number.map(|number| Duration::from_secs(number.into())).ok_or("expected a number of seconds")
 }
 
-fn protocol(text: &str) -> Result<Protocol, &'static str> {
+fn parse_protocol(text: &str) -> Result<BackendProtocol, &'static str> {
     let (is_http2, is_tls) = match text.to_ascii_uppercase().as_str() {
         "HTTP" => (false, false),
         "HTTPS" => (false, true),
@@ -127,5 +131,5 @@ fn protocol(text: &str) -> Result<Protocol, &'static str> {
         "GRPCS" => (true, true),
         _ => return Err("expected HTTP, HTTPS, GRPC or GRPCS"),
     };
-    Ok(Protocol { is_http2, is_tls })
+    Ok(BackendProtocol { is_http2, is_tls })
 }

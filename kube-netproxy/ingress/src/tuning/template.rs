@@ -1,41 +1,41 @@
-//! Texts with nginx's variables. Pure.
+//! String templates with nginx variables, such as `$host` and `$request_uri`.
 
 use std::fmt::Write;
 
 use http::{HeaderValue, Uri};
 
-use crate::routes::host_name;
-use crate::visitor::Visitor;
+use crate::client_info::ClientInfo;
+use crate::routes::normalize_host;
 
-const NAMES: [&str; 6] =
+const VARIABLE_NAMES: [&str; 6] =
     ["scheme", "host", "http_host", "best_http_host", "request_uri", "escaped_request_uri"];
 
-/// Literal parts, each with the name of the variable after it; the last one's is empty.
+/// A parsed template: literal parts, each followed by a variable name, which is empty for the last part.
 #[derive(Debug)]
 pub(crate) struct Template(Vec<(String, String)>);
 
-/// What a request gives the variables.
+/// The values of the nginx variables for one request.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Variables<'v> {
+pub(crate) struct TemplateVariables<'v> {
     pub(crate) scheme: &'v str,
     pub(crate) http_host: &'v str,
     pub(crate) request_uri: &'v str,
-    /// `$0` to `$9`.
+    /// The regex captures `$0` to `$9`.
     pub(crate) captures: &'v [String],
 }
 
-impl<'v> Variables<'v> {
-    pub(crate) fn of(visitor: &Visitor, named: &'v HeaderValue, uri: &'v Uri) -> Self {
+impl<'v> TemplateVariables<'v> {
+    pub(crate) fn from_request(client_info: &ClientInfo, host_header: &'v HeaderValue, uri: &'v Uri) -> Self {
         let request_uri = uri.path_and_query().map_or("/", |rest| rest.as_str());
         Self {
-            scheme: visitor.scheme(),
-            http_host: named.to_str().unwrap_or_default(),
+            scheme: client_info.scheme(),
+            http_host: host_header.to_str().unwrap_or_default(),
             request_uri,
             captures: &[],
         }
     }
 
-    /// The URL that the client has asked for.
+    /// Returns the full URL that the client requested.
     pub(crate) fn url(&self) -> String {
         format!("{}://{}{}", self.scheme, self.http_host, self.request_uri)
     }
@@ -50,7 +50,7 @@ impl Template {
                 Some(braced) => braced,
                 None => rest.split_at(if rest.starts_with(|c: char| c.is_ascii_digit()) { 1 } else { word }),
             };
-            if !NAMES.contains(&name) && name.parse::<u8>().is_err() {
+            if !VARIABLE_NAMES.contains(&name) && name.parse::<u8>().is_err() {
                 return Err(format!("the variable ${name} is not supported"));
             }
             parts.push((literal.to_owned(), name.to_owned()));
@@ -60,23 +60,23 @@ impl Template {
         Ok(Self(parts))
     }
 
-    /// Whether it begins with a scheme, whatever the request.
+    /// Whether the template always expands to an absolute URL, starting with a scheme.
     pub(super) fn is_url(&self) -> bool {
         self.0.first().is_some_and(|(literal, name)| {
             literal.contains("://") || (literal.is_empty() && name == "scheme")
         })
     }
 
-    pub(crate) fn expand(&self, variables: &Variables<'_>) -> String {
+    pub(crate) fn expand(&self, variables: &TemplateVariables<'_>) -> String {
         let mut text = String::new();
         for (literal, name) in &self.0 {
             text.push_str(literal);
             match name.as_str() {
                 "scheme" => text.push_str(variables.scheme),
-                "host" => text.push_str(&host_name(variables.http_host)),
+                "host" => text.push_str(&normalize_host(variables.http_host)),
                 "http_host" | "best_http_host" => text.push_str(variables.http_host),
                 "request_uri" => text.push_str(variables.request_uri),
-                "escaped_request_uri" => escape(variables.request_uri, &mut text),
+                "escaped_request_uri" => percent_encode(variables.request_uri, &mut text),
                 number => {
                     text.extend(number.parse().ok().and_then(|n: usize| variables.captures.get(n).cloned()))
                 }
@@ -86,7 +86,7 @@ impl Template {
     }
 }
 
-fn escape(text: &str, into: &mut String) {
+fn percent_encode(text: &str, into: &mut String) {
     for byte in text.bytes() {
         match byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
             true => into.push(byte.into()),

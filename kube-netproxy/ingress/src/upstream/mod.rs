@@ -1,23 +1,23 @@
-//! Connections to endpoints.
+//! Pooled connections to backend endpoints.
 //!
-//! hyper's own pool gives each connection a task, finds it by a parsed address, and names the endpoint as the authority in HTTP/2. Here a
-//! request drives its connection itself (`link`), takes it from those of its own thread (`pool`), and keeps its body until an endpoint
-//! has accepted it (`send`).
+//! hyper's own pool spawns a task per connection, looks connections up by parsed URI, and uses the endpoint
+//! as the HTTP/2 authority. Here a request drives its connection itself (`http1`), takes it from its own
+//! thread's pool (`pool`), and keeps its body until an endpoint has accepted it (`send`).
 
-mod link;
+mod body;
+mod http1;
 mod pool;
 mod send;
-mod sent;
 mod tls;
 
 use http::{Request, Response};
 use hyper::body::Incoming;
 use hyper::client::conn::TrySendError;
 
-pub(crate) use pool::Pool;
-pub(crate) use sent::Sent;
+pub(crate) use body::UpstreamBody;
+pub(crate) use pool::ConnectionPool;
 
-/// What may go wrong on the way.
+/// A type-erased error from a connection or a body.
 pub(crate) type BoxError = Box<dyn std::error::Error + Send + Sync>;
-/// An answer, or a failure with the request if nothing of it was written.
-type Outcome = Result<Response<Incoming>, Box<TrySendError<Request<Sent>>>>;
+/// A response, or an error that returns the request if none of it was written.
+type SendResult = Result<Response<Incoming>, Box<TrySendError<Request<UpstreamBody>>>>;

@@ -1,4 +1,4 @@
-//! The connections of one runtime.
+//! The upstream connection pool of one runtime.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -13,124 +13,138 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::link::Link;
-use super::{BoxError, Outcome, Sent, tls};
+use super::http1::Http1Connection;
+use super::{BoxError, SendResult, UpstreamBody, tls};
 
-/// Free connections that are kept to each endpoint.
-const KEPT: usize = 256;
-/// Sweeps that a connection outlasts without being used.
-const SWEEPS: u8 = 6;
+/// Maximum number of idle connections per endpoint.
+const MAX_IDLE_PER_ENDPOINT: usize = 256;
+/// Number of sweeps that an idle connection survives.
+const MAX_IDLE_SWEEPS: u8 = 6;
 
-/// An endpoint, whether it speaks HTTP/2, and its server name if it speaks TLS.
-pub(super) type Peer = (SocketAddr, bool, Option<Arc<str>>);
+/// The pool key: the endpoint's address, whether it uses HTTP/2, and its TLS server name if it uses TLS.
+pub(super) type PoolKey = (SocketAddr, bool, Option<Arc<str>>);
 
-/// A connection to an endpoint.
-pub(super) enum Connection {
-    Http1(Link),
-    /// Requests share it.
-    Http2(http2::SendRequest<Sent>),
+/// An HTTP/1.1 or HTTP/2 connection to an endpoint.
+pub(super) enum PooledConnection {
+    Http1(Http1Connection),
+    /// An HTTP/2 connection, which concurrent requests share.
+    Http2(http2::SendRequest<UpstreamBody>),
 }
 
-/// Connections that can take a request, each with the sweeps since its last one.
-pub(crate) struct Pool {
-    free: Mutex<BTreeMap<Peer, Vec<(Connection, u8)>>>,
+/// A pool of reusable upstream connections, each with the number of sweeps since its last use.
+pub(crate) struct ConnectionPool {
+    idle: Mutex<BTreeMap<PoolKey, Vec<(PooledConnection, u8)>>>,
     connect_timeout: Duration,
 }
 
-impl Connection {
+impl PooledConnection {
     fn is_open(&mut self) -> bool {
         match self {
-            Self::Http1(link) => link.is_open(),
+            Self::Http1(http1) => http1.is_open(),
             Self::Http2(sender) => !sender.is_closed(),
         }
     }
 }
 
-impl Pool {
-    /// The time between two sweeps.
-    pub(crate) const PERIOD: Duration = Duration::from_secs(10);
+impl ConnectionPool {
+    /// The interval between sweeps for idle connections.
+    pub(crate) const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 
     pub(crate) fn new(connect_timeout: Duration) -> Self {
-        Self { free: Mutex::default(), connect_timeout }
+        Self { idle: Mutex::default(), connect_timeout }
     }
 
-    /// The connection that was used last.
-    pub(super) fn take(&self, peer: &Peer) -> Option<Connection> {
-        let mut free = self.free.lock();
-        let free = free.get_mut(peer)?;
-        std::iter::from_fn(|| free.pop()).find_map(|(mut one, _)| one.is_open().then_some(one))
+    /// Takes the most recently used open connection to an endpoint.
+    pub(super) fn take(&self, key: &PoolKey) -> Option<PooledConnection> {
+        let mut idle = self.idle.lock();
+        let idle = idle.get_mut(key)?;
+        std::iter::from_fn(|| idle.pop())
+            .find_map(|(mut connection, _)| connection.is_open().then_some(connection))
     }
 
-    fn keep(&self, peer: Peer, connection: Connection) {
-        let mut free = self.free.lock();
-        let free = free.entry(peer).or_default();
-        if free.len() < KEPT {
-            free.push((connection, 0));
+    fn put(&self, key: PoolKey, connection: PooledConnection) {
+        let mut idle = self.idle.lock();
+        let idle = idle.entry(key).or_default();
+        if idle.len() < MAX_IDLE_PER_ENDPOINT {
+            idle.push((connection, 0));
         }
     }
 
-    pub(super) async fn open(&self, peer: &Peer, patience: Option<Duration>) -> Result<Connection, BoxError> {
-        let ((endpoint, is_http2, name), patience) = (peer, patience.unwrap_or(self.connect_timeout));
-        let stream = timeout(patience, TcpStream::connect(endpoint)).await??;
+    pub(super) async fn connect(
+        &self,
+        key: &PoolKey,
+        connect_timeout: Option<Duration>,
+    ) -> Result<PooledConnection, BoxError> {
+        let ((endpoint, is_http2, name), connect_timeout) =
+            (key, connect_timeout.unwrap_or(self.connect_timeout));
+        let stream = timeout(connect_timeout, TcpStream::connect(endpoint)).await??;
         stream.set_nodelay(true)?;
         match name {
             Some(name) => {
-                Self::greet(timeout(patience, tls::connect(stream, name, *is_http2)).await??, *is_http2).await
+                Self::handshake(
+                    timeout(connect_timeout, tls::connect(stream, name, *is_http2)).await??,
+                    *is_http2,
+                )
+                .await
             }
-            None => Self::greet(stream, *is_http2).await,
+            None => Self::handshake(stream, *is_http2).await,
         }
     }
 
-    async fn greet(
+    async fn handshake(
         stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
         is_http2: bool,
-    ) -> Result<Connection, BoxError> {
+    ) -> Result<PooledConnection, BoxError> {
         if !is_http2 {
-            return Ok(Connection::Http1(Link::over(stream).await?));
+            return Ok(PooledConnection::Http1(Http1Connection::handshake(stream).await?));
         }
         let (sender, connection) = http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await?;
         tokio::spawn(connection);
-        Ok(Connection::Http2(sender))
+        Ok(PooledConnection::Http2(sender))
     }
 
-    /// Waits for the head of the answer. The connection comes back here as soon as it can take another request.
-    pub(super) async fn ask(
+    /// Sends a request and waits for the response head. The connection returns to the pool as soon as it can
+    /// take another request.
+    pub(super) async fn send_on(
         self: &Arc<Self>,
-        peer: Peer,
-        over: Connection,
-        request: Request<Sent>,
-    ) -> Outcome {
-        match over {
-            Connection::Http1(mut link) => link.ask(request).await.inspect(|_| self.give_back(peer, link)),
-            Connection::Http2(mut sender) => {
-                let answer = sender.try_send_request(request);
-                self.keep(peer, Connection::Http2(sender));
-                answer.await.map_err(Box::new)
+        key: PoolKey,
+        connection: PooledConnection,
+        request: Request<UpstreamBody>,
+    ) -> SendResult {
+        match connection {
+            PooledConnection::Http1(mut http1) => {
+                http1.send(request).await.inspect(|_| self.release(key, http1))
+            }
+            PooledConnection::Http2(mut sender) => {
+                let response = sender.try_send_request(request);
+                self.put(key, PooledConnection::Http2(sender));
+                response.await.map_err(Box::new)
             }
         }
     }
 
-    /// A small answer has come with its head. Only the rest of a larger one needs a task.
-    fn give_back(self: &Arc<Self>, peer: Peer, mut link: Link) {
-        if link.is_free() {
-            return self.keep(peer, Connection::Http1(link));
+    /// Returns an HTTP/1.1 connection to the pool. A small response is complete with its head; only a larger
+    /// body needs a task to drive the connection.
+    fn release(self: &Arc<Self>, key: PoolKey, mut http1: Http1Connection) {
+        if http1.is_idle() {
+            return self.put(key, PooledConnection::Http1(http1));
         }
         let pool = self.clone();
         tokio::spawn(async move {
-            if link.finish().await {
-                pool.keep(peer, Connection::Http1(link));
+            if http1.finish().await {
+                pool.put(key, PooledConnection::Http1(http1));
             }
         });
     }
 
-    /// Drops connections that their endpoints have closed, or that nobody has needed for long.
+    /// Drops connections that the endpoint has closed or that have been idle for too long.
     pub(crate) fn sweep(&self) {
-        self.free.lock().retain(|_, free| {
-            free.retain_mut(|(connection, sweeps)| {
+        self.idle.lock().retain(|_, idle| {
+            idle.retain_mut(|(connection, sweeps)| {
                 *sweeps += 1;
-                *sweeps <= SWEEPS && connection.is_open()
+                *sweeps <= MAX_IDLE_SWEEPS && connection.is_open()
             });
-            !free.is_empty()
+            !idle.is_empty()
         });
     }
 }
@@ -140,13 +154,13 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn connections_that_nobody_needs_go() {
+    async fn pool_evicts_idle_connections() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (pool, peer) = (Pool::new(Duration::MAX), (listener.local_addr().unwrap(), false, None));
-        for (sweeps, stays) in [(SWEEPS, true), (SWEEPS + 1, false)] {
-            pool.keep(peer.clone(), pool.open(&peer, None).await.unwrap());
+        let (pool, key) = (ConnectionPool::new(Duration::MAX), (listener.local_addr().unwrap(), false, None));
+        for (sweeps, stays) in [(MAX_IDLE_SWEEPS, true), (MAX_IDLE_SWEEPS + 1, false)] {
+            pool.put(key.clone(), pool.connect(&key, None).await.unwrap());
             (0..sweeps).for_each(|_| pool.sweep());
-            assert_eq!(pool.take(&peer).is_some(), stays);
+            assert_eq!(pool.take(&key).is_some(), stays);
         }
     }
 }

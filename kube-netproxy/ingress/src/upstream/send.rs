@@ -1,4 +1,4 @@
-//! Which endpoint gets a request, and when it is sent again.
+//! Endpoint selection and retries for upstream requests.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -7,55 +7,60 @@ use std::time::Duration;
 use http::{Request, Response};
 use hyper::body::Incoming;
 
-use super::pool::{Connection, Peer};
-use super::{Pool, Sent};
+use super::pool::{PoolKey, PooledConnection};
+use super::{ConnectionPool, UpstreamBody};
 use crate::Backend;
 
-impl Pool {
-    /// The answer of the first endpoint in turn that accepts a connection.
+impl ConnectionPool {
+    /// Sends a request to the first endpoint, in round-robin order, that accepts a connection.
     ///
-    /// An endpoint may close a kept connection just as a request is on its way. That one is sent once more, over a new connection, if
-    /// nothing of it was written or if it does no harm twice.
+    /// An endpoint may close a pooled connection just as a request is sent. The request is then retried once
+    /// on a new connection, if none of it was written or if it is idempotent and has no body.
     pub(crate) async fn send(
         self: &Arc<Self>,
         backend: &Backend,
-        request: Request<Sent>,
+        request: Request<UpstreamBody>,
     ) -> Option<Response<Incoming>> {
         self.send_to(backend, None, request).await.map(|(response, _)| response)
     }
 
-    /// Sends a request as [`send`](Self::send) does, but first to the endpoint of this index; also says who has answered.
+    /// Sends a request like [`send`](Self::send), but tries the endpoint at index `first` first. Also returns
+    /// the endpoint that responded.
     pub(crate) async fn send_to(
         self: &Arc<Self>,
         backend: &Backend,
         first: Option<usize>,
-        mut request: Request<Sent>,
+        mut request: Request<UpstreamBody>,
     ) -> Option<(Response<Incoming>, SocketAddr)> {
         let peer = |endpoint| (endpoint, backend.http2, backend.tls.clone());
-        let mut peers = backend.beginning_with(first).map(peer).peekable();
+        let mut peers = backend.endpoints_from(first).map(peer).peekable();
         let first = peers.peek()?;
-        if let Some(kept) = self.take(first) {
-            let spare = spare(&request);
-            match self.ask(first.clone(), kept, request).await {
+        if let Some(pooled) = self.take(first) {
+            let retry = clone_for_retry(&request);
+            match self.send_on(first.clone(), pooled, request).await {
                 Ok(response) => return Some((response, first.0)),
                 Err(mut error) => {
                     tracing::debug!(endpoint = %first.0, error = %error.error(), "request on pooled connection failed");
-                    request = error.take_message().or(spare)?;
+                    request = error.take_message().or(retry)?;
                 }
             }
         }
-        // Boxed, or every request would carry the room for it.
-        let (peer, connection) = Box::pin(self.reach(peers.collect(), backend.connect_timeout)).await?;
-        let (endpoint, answer) = (peer.0, self.ask(peer, connection, request).await);
-        let answer = answer.inspect_err(
+        // Boxed so that the large connect future does not inflate the future of every request.
+        let (peer, connection) = Box::pin(self.connect_any(peers.collect(), backend.connect_timeout)).await?;
+        let (endpoint, response) = (peer.0, self.send_on(peer, connection, request).await);
+        let response = response.inspect_err(
             |error| tracing::debug!(%endpoint, error = %error.error(), "upstream request failed"),
         );
-        Some((answer.ok()?, endpoint))
+        Some((response.ok()?, endpoint))
     }
 
-    async fn reach(&self, peers: Vec<Peer>, patience: Option<Duration>) -> Option<(Peer, Connection)> {
+    async fn connect_any(
+        &self,
+        peers: Vec<PoolKey>,
+        connect_timeout: Option<Duration>,
+    ) -> Option<(PoolKey, PooledConnection)> {
         for peer in peers {
-            match self.open(&peer, patience).await {
+            match self.connect(&peer, connect_timeout).await {
                 Ok(connection) => return Some((peer, connection)),
                 Err(error) => tracing::debug!(endpoint = %peer.0, %error, "failed to connect to endpoint"),
             }
@@ -64,10 +69,10 @@ impl Pool {
     }
 }
 
-/// A copy of a request that may be sent twice.
-fn spare(request: &Request<Sent>) -> Option<Request<Sent>> {
+/// Clones a request that is safe to retry: idempotent and without a body.
+fn clone_for_retry(request: &Request<UpstreamBody>) -> Option<Request<UpstreamBody>> {
     (request.method().is_idempotent() && request.body().0.is_none()).then(|| {
-        let mut copy = Request::new(Sent::default());
+        let mut copy = Request::new(UpstreamBody::default());
         *copy.method_mut() = request.method().clone();
         *copy.uri_mut() = request.uri().clone();
         *copy.headers_mut() = request.headers().clone();

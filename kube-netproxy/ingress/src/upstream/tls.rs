@@ -1,4 +1,5 @@
-//! TLS to endpoints. As with ingress-nginx their certificates are not verified: pods rarely have one that anybody could.
+//! TLS connections to endpoints. As in ingress-nginx, their certificates are not verified, since pods rarely
+//! have a verifiable one.
 
 use std::sync::Arc;
 
@@ -10,7 +11,7 @@ use tokio_rustls::client::TlsStream;
 
 use super::BoxError;
 
-/// An empty `name` sends no SNI.
+/// Performs the TLS handshake with an endpoint. An empty `name` sends no SNI.
 pub(super) async fn connect(
     stream: TcpStream,
     name: &str,

@@ -1,10 +1,10 @@
-//! Gateways with addresses of their own.
+//! Tests of Gateways with dedicated addresses.
 
 use super::*;
 use crate::gateways::object;
 
-/// A Gateway on port 8080, and a route of it that answers everything with this status.
-pub(crate) fn gateway((name, status): (&str, u16)) -> (Value, Value) {
+/// Builds a Gateway on port 8080, and an HTTPRoute that redirects every request with the given status code.
+pub(crate) fn gateway_with_redirect((name, status): (&str, u16)) -> (Value, Value) {
     let listeners = json!([{"name": "l", "port": 8080, "protocol": "HTTP"}]);
     let filter = json!({"type": "RequestRedirect", "requestRedirect": {"statusCode": status}});
     let route = json!({"parentRefs": [{"name": name}], "rules": [{"filters": [filter]}]});
@@ -14,37 +14,39 @@ pub(crate) fn gateway((name, status): (&str, u16)) -> (Value, Value) {
     )
 }
 
-pub(crate) async fn written(cluster: &Cluster, is_wanted: impl Fn(&Value) -> bool) -> Value {
+pub(crate) async fn wait_for_write(cluster: &FakeApiServer, predicate: impl Fn(&Value) -> bool) -> Value {
     loop {
-        let next = cluster.patched().await;
-        if is_wanted(&next) {
+        let next = cluster.next_write().await;
+        if predicate(&next) {
             return next;
         }
     }
 }
 
-/// Waits for a Gateway's object, and lets the cluster have it, with a load balancer.
-pub(crate) async fn stored(cluster: &Cluster, kind: &str, gateway: &str, ip: &str) -> Value {
+/// Waits for the proxy to apply a Gateway's Service or EndpointSlice, then sends it back as a watch event
+/// with a load balancer IP.
+pub(crate) async fn store_applied(cluster: &FakeApiServer, kind: &str, gateway: &str, ip: &str) -> Value {
     let name = format!("gateway-{gateway}-");
-    let mut one =
-        written(cluster, |one| one["kind"] == kind && one["metadata"]["name"].to_string().contains(&name))
-            .await;
-    one["metadata"]["namespace"] = json!("shop");
-    one["metadata"]["uid"] = json!(name);
-    one["metadata"]["resourceVersion"] = json!("2");
-    one["status"] = json!({"loadBalancer": {"ingress": [{"ip": ip}]}});
-    cluster.send(&format!("/{}s", kind.to_lowercase()), json!({"type": "ADDED", "object": one}));
-    one
+    let mut applied = wait_for_write(cluster, |applied| {
+        applied["kind"] == kind && applied["metadata"]["name"].to_string().contains(&name)
+    })
+    .await;
+    applied["metadata"]["namespace"] = json!("shop");
+    applied["metadata"]["uid"] = json!(name);
+    applied["metadata"]["resourceVersion"] = json!("2");
+    applied["status"] = json!({"loadBalancer": {"ingress": [{"ip": ip}]}});
+    cluster.send(&format!("/{}s", kind.to_lowercase()), json!({"type": "ADDED", "object": applied}));
+    applied
 }
 
 #[tokio::test]
-async fn gateways_with_the_same_port_and_host_answer_each_for_itself() {
+async fn gateways_with_same_port_and_host_get_separate_addresses() {
     let both = [("a", 301), ("b", 302)];
-    let (gateways, routes): (Vec<_>, _) = both.map(gateway).into_iter().unzip();
+    let (gateways, routes): (Vec<_>, _) = both.map(gateway_with_redirect).into_iter().unzip();
     let config =
         Config { gateways: true, gateway_endpoint: Some([127, 0, 0, 1].into()), ..Config::default() };
     let class = object("GatewayClass", "ours", json!({"controllerName": config.controller}));
-    let cluster = Cluster::new([
+    let cluster = FakeApiServer::new([
         ("/gatewayclasses", vec![class]),
         ("/gateways", gateways.clone()),
         ("/httproutes", routes),
@@ -57,13 +59,13 @@ async fn gateways_with_the_same_port_and_host_answer_each_for_itself() {
         CancellationToken::new(),
     ));
     for ((name, status), ip) in both.into_iter().zip(["192.0.2.5", "192.0.2.6"]) {
-        assert_eq!(stored(&cluster, "Service", name, ip).await["spec"]["ports"][0]["port"], 8080);
-        let slice = stored(&cluster, "EndpointSlice", name, ip).await;
+        assert_eq!(store_applied(&cluster, "Service", name, ip).await["spec"]["ports"][0]["port"], 8080);
+        let slice = store_applied(&cluster, "EndpointSlice", name, ip).await;
         let socket = format!("127.0.0.1:{}", slice["ports"][0]["port"]).parse().unwrap();
-        assert_eq!(ask(socket, "a.test", "/").await.0, status);
+        assert_eq!(http_get(socket, "a.test", "/").await.0, status);
     }
-    written(&cluster, |one| one["status"]["addresses"][0]["value"] == "192.0.2.6").await;
+    wait_for_write(&cluster, |applied| applied["status"]["addresses"][0]["value"] == "192.0.2.6").await;
     cluster.send("/gateways", json!({"type": "DELETED", "object": gateways[1]}));
-    let deleted = written(&cluster, |one| one["deleted"].is_string()).await;
+    let deleted = wait_for_write(&cluster, |applied| applied["deleted"].is_string()).await;
     assert!(deleted.to_string().contains("/shop/services/gateway-b-"), "{deleted}");
 }

@@ -1,28 +1,30 @@
-//! The annotations of ingress-nginx.
+//! Tests of the ingress-nginx annotations.
 
 use hyper_util::server::conn::auto::Builder as Server;
 use rustls::pki_types::PrivatePkcs8KeyDer;
 
 use super::*;
 
-/// Answers with the request's head and its own port. Below `/auth` it answers with the status in the header `x-status`.
+/// Responds with the request's head and the server's port. On `/auth` the response status comes from the
+/// `x-status` request header.
 async fn echo(request: Request<Incoming>, port: u16) -> Result<Response<Full<Bytes>>, hyper::Error> {
     let (head, body) = request.into_parts();
     let bytes = body.collect().await?.to_bytes().len();
-    let mut answer = Response::builder();
+    let mut response = Response::builder();
     match head.uri.path() {
         "/slow" => std::future::pending().await,
         "/auth" => {
-            answer = answer.status(head.headers["x-status"].as_bytes()).header("set-cookie", "session=new");
-            answer = answer.header("x-user", head.headers["x-original-url"].clone());
+            response =
+                response.status(head.headers["x-status"].as_bytes()).header("set-cookie", "session=new");
+            response = response.header("x-user", head.headers["x-original-url"].clone());
         }
         _ => {}
     }
     let text = format!("{:?} {} {:?} {bytes} bytes at {port}", head.version, head.uri, head.headers);
-    Ok(answer.body(Full::from(text)).unwrap())
+    Ok(response.body(Full::from(text)).unwrap())
 }
 
-async fn server(is_tls: bool) -> SocketAddr {
+async fn start_echo_server(is_tls: bool) -> SocketAddr {
     let CertifiedKey { cert, signing_key } = generate_simple_self_signed(vec!["pod".to_owned()]).unwrap();
     let key = PrivatePkcs8KeyDer::from(signing_key.serialize_der()).into();
     let tls =
@@ -45,8 +47,8 @@ async fn server(is_tls: bool) -> SocketAddr {
     address
 }
 
-/// A proxy of one Ingress of the class `nginx` with this path, to the Service `web`.
-async fn proxy(path: &str, annotations: &[(&str, &str)], endpoints: &[SocketAddr]) -> SocketAddr {
+/// Starts a proxy for one Ingress of class `nginx` that routes `path` to the Service `web`.
+async fn start_proxy(path: &str, annotations: &[(&str, &str)], endpoints: &[SocketAddr]) -> SocketAddr {
     let named = |name: &str| json!({"name": name, "namespace": "shop", "uid": name, "resourceVersion": "1"});
     let slices = endpoints.iter().map(|endpoint| {
         let mut metadata = named(&endpoint.port().to_string());
@@ -59,7 +61,7 @@ async fn proxy(path: &str, annotations: &[(&str, &str)], endpoints: &[SocketAddr
     for (name, value) in annotations {
         ingress["metadata"]["annotations"][format!("nginx.ingress.kubernetes.io/{name}")] = json!(value);
     }
-    let cluster = Cluster::new([
+    let cluster = FakeApiServer::new([
         ("/ingresses", vec![ingress]),
         (
             "/ingressclasses",
@@ -78,33 +80,34 @@ async fn proxy(path: &str, annotations: &[(&str, &str)], endpoints: &[SocketAddr
     address
 }
 
-/// The whole answer to `METHOD TARGET`, followed by header lines and a body.
+/// Sends a request, written as `METHOD TARGET` followed by header lines and a body, and returns the raw response.
 async fn exchange(proxy: SocketAddr, request: &str) -> String {
     let (head, body) = request.split_once("\n\n").unwrap_or((request, ""));
     let (line, headers) = head.split_once('\n').unwrap_or((head, "accept: */*"));
     let text = format!("{line} HTTP/1.1\nhost: a.test\nconnection: close\n{headers}\n\n{body}");
-    let (mut stream, mut answer) = (TcpStream::connect(proxy).await.unwrap(), Vec::new());
+    let (mut stream, mut response) = (TcpStream::connect(proxy).await.unwrap(), Vec::new());
     stream.write_all(text.replace('\n', "\r\n").as_bytes()).await.unwrap();
-    // A refused body may end in a reset.
-    let _ = stream.read_to_end(&mut answer).await;
-    String::from_utf8(answer).unwrap()
+    // The connection may be reset after a rejected body.
+    let _ = stream.read_to_end(&mut response).await;
+    String::from_utf8(response).unwrap()
 }
 
-/// Each request's answer has all these parts, but for those that begin with `!`.
-async fn check(path: &str, annotations: &[(&str, &str)], cases: &[(&str, &[&str])]) {
+/// Asserts that each request's response contains the given substrings, and none of those prefixed with `!`.
+async fn assert_responses(path: &str, annotations: &[(&str, &str)], cases: &[(&str, &[&str])]) {
     let is_tls = annotations.iter().any(|(name, value)| *name == "backend-protocol" && value.ends_with('S'));
-    let proxy = proxy(path, annotations, &[server(is_tls).await]).await;
+    let proxy = start_proxy(path, annotations, &[start_echo_server(is_tls).await]).await;
     for (request, parts) in cases {
-        let answer = exchange(proxy, request).await;
+        let response = exchange(proxy, request).await;
         for part in *parts {
-            let holds = part.strip_prefix('!').map_or(answer.contains(part), |part| !answer.contains(part));
-            assert!(holds, "{annotations:?} {request}: {part} in {answer}");
+            let holds =
+                part.strip_prefix('!').map_or(response.contains(part), |part| !response.contains(part));
+            assert!(holds, "{annotations:?} {request}: {part} in {response}");
         }
     }
 }
 
 #[tokio::test]
-async fn paths_are_matched_rewritten_and_redirected() {
+async fn annotations_apply_regex_rewrites_and_redirects() {
     let cases: [(_, &[_]); 5] = [
         ("GET /APP/x%20y?q=1", &["HTTP/1.1 /x%20y?q=1 ", r#""x-forwarded-prefix": "/app""#]),
         ("GET /app", &["HTTP/1.1 / "]),
@@ -112,37 +115,47 @@ async fn paths_are_matched_rewritten_and_redirected() {
         ("GET /app/../x", &[" 400 "]),
         ("GET /app/%2e%2e/x", &[" 400 "]),
     ];
-    check("/app(/|$)(.*)", &[("rewrite-target", "/$2"), ("x-forwarded-prefix", "/app")], &cases).await;
-    check("/v[0-9]+/", &[("use-regex", "true")], &[("GET /v12/a", &[" /v12/a "]), ("GET /vx/", &[" 404 "])])
+    assert_responses("/app(/|$)(.*)", &[("rewrite-target", "/$2"), ("x-forwarded-prefix", "/app")], &cases)
         .await;
-    check("/(.*)", &[("rewrite-target", "$1")], &[("GET /http://b.test/", &[" 200 "])]).await;
-    check("/", &[("app-root", "/app")], &[("GET /", &[" 302 ", "location: /app"]), ("GET /a", &[" 200 "])])
-        .await;
+    assert_responses(
+        "/v[0-9]+/",
+        &[("use-regex", "true")],
+        &[("GET /v12/a", &[" /v12/a "]), ("GET /vx/", &[" 404 "])],
+    )
+    .await;
+    assert_responses("/(.*)", &[("rewrite-target", "$1")], &[("GET /http://b.test/", &[" 200 "])]).await;
+    assert_responses(
+        "/",
+        &[("app-root", "/app")],
+        &[("GET /", &[" 302 ", "location: /app"]), ("GET /a", &[" 200 "])],
+    )
+    .await;
     let moved = [("permanent-redirect", "https://b.test$request_uri"), ("permanent-redirect-code", "308")];
-    check("/", &moved, &[("GET /a?b", &[" 308 ", "location: https://b.test/a?b"])]).await;
-    check("/", &[], &[("GET http://tls.test/a", &[" 308 ", "location: https://tls.test/a"])]).await;
-    check("/", &[("ssl-redirect", "false")], &[("GET http://tls.test/a", &[" 200 "])]).await;
+    assert_responses("/", &moved, &[("GET /a?b", &[" 308 ", "location: https://b.test/a?b"])]).await;
+    assert_responses("/", &[], &[("GET http://tls.test/a", &[" 308 ", "location: https://tls.test/a"])])
+        .await;
+    assert_responses("/", &[("ssl-redirect", "false")], &[("GET http://tls.test/a", &[" 200 "])]).await;
 }
 
 #[tokio::test]
-async fn bodies_times_and_protocols() {
+async fn annotations_apply_body_limit_timeout_and_backend_protocol() {
     let cases: [(_, &[_]); 4] = [
         ("POST /\ncontent-length: 4\n\nabcd", &["4 bytes"]),
         ("POST /\ncontent-length: 5\n\nabcde", &[" 413 "]),
         ("POST /\ntransfer-encoding: chunked\n\n3\nabc\n3\ndef\n0\n\n", &[" 413 "]),
         ("GET /slow", &[" 504 "]),
     ];
-    check("/", &[("proxy-body-size", "4")], &cases[..3]).await;
-    check("/", &[("proxy-read-timeout", "1")], &cases[3..]).await;
-    check("/", &[("proxy-body-size", "much")], &[(cases[1].0, &["5 bytes"])]).await;
+    assert_responses("/", &[("proxy-body-size", "4")], &cases[..3]).await;
+    assert_responses("/", &[("proxy-read-timeout", "1")], &cases[3..]).await;
+    assert_responses("/", &[("proxy-body-size", "much")], &[(cases[1].0, &["5 bytes"])]).await;
     for (protocol, version) in [("HTTPS", "HTTP/1.1 / "), ("GRPC", "HTTP/2.0"), ("GRPCS", "HTTP/2.0")] {
         let annotations = [("backend-protocol", protocol), ("upstream-vhost", "inner.test")];
-        check("/", &annotations, &[("GET /", &[" 200 ", version, "inner.test"])]).await;
+        assert_responses("/", &annotations, &[("GET /", &[" 200 ", version, "inner.test"])]).await;
     }
 }
 
 #[tokio::test]
-async fn only_the_named_origins_may_ask() {
+async fn cors_allows_only_configured_origins() {
     let annotations = [("enable-cors", "true"), ("cors-allow-origin", "https://b.test, https://*.c.test")];
     let cases: [(_, &[_]); 4] = [
         ("OPTIONS /\norigin: https://b.test", &[" 204 ", "allow-origin: https://b.test", "max-age: 1728000"]),
@@ -150,13 +163,13 @@ async fn only_the_named_origins_may_ask() {
         ("GET /\norigin: https://xc.test", &[" 200 ", "!access-control"]),
         ("GET /\norigin: https://b.test.d.test", &["!access-control"]),
     ];
-    check("/", &annotations, &cases).await;
+    assert_responses("/", &annotations, &cases).await;
     let guarded = [annotations[0], ("auth-url", "http://web.shop.svc/auth")];
-    check("/", &guarded, &[("OPTIONS /", &[" 204 ", "allow-origin: *"])]).await;
+    assert_responses("/", &guarded, &[("OPTIONS /", &[" 204 ", "allow-origin: *"])]).await;
 }
 
 #[tokio::test]
-async fn another_server_decides_who_gets_in() {
+async fn auth_url_delegates_authentication_to_external_server() {
     let (url, user) =
         (("auth-url", "http://web.shop.svc.cluster.local/auth"), ("auth-response-headers", "X-User"));
     let cases: [(_, &[_]); 4] = [
@@ -168,9 +181,9 @@ async fn another_server_decides_who_gets_in() {
         ("GET /a\nx-status: 403", &[" 403 "]),
         ("GET /a\nx-status: 302", &[" 500 "]),
     ];
-    check("/", &[url, user], &cases).await;
+    assert_responses("/", &[url, user], &cases).await;
     let location = "location: https://a.test/start?rd=http://a.test%2Fa%3Fb";
-    check(
+    assert_responses(
         "/",
         &[url, ("auth-signin", "https://$host/start")],
         &[("GET /a?b\nx-status: 401", &[" 302 ", location])],
@@ -178,22 +191,24 @@ async fn another_server_decides_who_gets_in() {
     .await;
     for (range, expected) in [("127.0.0.1", " 200 "), ("192.0.2.1", " 401 ")] {
         let either = [url, user, ("satisfy", "any"), ("allowlist-source-range", range)];
-        check("/", &either, &[("GET /\nx-status: 401\nx-user: root", &[expected, "!root"])]).await;
+        assert_responses("/", &either, &[("GET /\nx-status: 401\nx-user: root", &[expected, "!root"])]).await;
     }
-    let of_the_node = format!("http://{}/auth", server(false).await);
+    let node_url = format!("http://{}/auth", start_echo_server(false).await);
     for (url, expected) in
-        [(of_the_node.as_str(), " 500 "), ("http://gone.shop.svc/", " 500 "), ("http://$http_host/", " 503 ")]
+        [(node_url.as_str(), " 500 "), ("http://gone.shop.svc/", " 500 "), ("http://$http_host/", " 503 ")]
     {
-        check("/", &[("auth-url", url)], &[("GET /\nx-status: 200", &[expected])]).await;
+        assert_responses("/", &[("auth-url", url)], &[("GET /\nx-status: 200", &[expected])]).await;
     }
 }
 
 #[tokio::test]
-async fn a_cookie_leads_back_to_its_endpoint() {
+async fn cookie_affinity_routes_to_same_endpoint() {
     let annotations =
         [("affinity", "cookie"), ("session-cookie-name", "route"), ("session-cookie-max-age", "60")];
-    let proxy = proxy("/", &annotations, &[server(false).await, server(false).await]).await;
-    let port = |answer: &str| answer.rsplit(' ').next().unwrap().to_owned();
+    let proxy =
+        start_proxy("/", &annotations, &[start_echo_server(false).await, start_echo_server(false).await])
+            .await;
+    let port = |response: &str| response.rsplit(' ').next().unwrap().to_owned();
     let first = exchange(proxy, "GET /\ncookie: route=stale").await;
     let cookie = first.lines().find_map(|line| line.strip_prefix("set-cookie: ")).unwrap();
     let cookie = cookie.strip_suffix("; Path=/; Max-Age=60; HttpOnly").unwrap();

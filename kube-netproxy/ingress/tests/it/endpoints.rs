@@ -1,108 +1,114 @@
-//! Connections to endpoints, with the test at both ends of the wire.
+//! Tests of upstream connections, with the test acting as both client and endpoint over raw TCP.
 
 use super::*;
 
 pub(crate) const GET: &str = "GET / HTTP/1.1\r\nhost: a.test\r\n\r\n";
-pub(crate) const FINE: &str = "HTTP/1.1 200 OK\r\ncontent-length: 4\r\n\r\nfine";
+pub(crate) const OK_RESPONSE: &str = "HTTP/1.1 200 OK\r\ncontent-length: 4\r\n\r\nfine";
 pub(crate) const POST: &str = "POST / HTTP/1.1\r\nhost: a.test\r\ncontent-length: 4\r\n\r\n";
 
-pub(crate) struct Wire(pub(crate) TcpStream);
+pub(crate) struct RawConnection(pub(crate) TcpStream);
 
-pub(crate) async fn soon<T>(what: impl Future<Output = T>) -> T {
-    tokio::time::timeout(Duration::from_secs(20), what).await.expect("it happens")
+pub(crate) async fn with_timeout<T>(future: impl Future<Output = T>) -> T {
+    tokio::time::timeout(Duration::from_secs(20), future).await.expect("it happens")
 }
 
-impl Wire {
-    pub(crate) async fn to(running: &Running) -> Self {
+impl RawConnection {
+    pub(crate) async fn connect(running: &ProxyFixture) -> Self {
         Self(TcpStream::connect(running.http).await.unwrap())
     }
 
-    pub(crate) async fn at(listener: &TcpListener) -> Self {
-        Self(soon(listener.accept()).await.unwrap().0)
+    pub(crate) async fn accept(listener: &TcpListener) -> Self {
+        Self(with_timeout(listener.accept()).await.unwrap().0)
     }
 
-    pub(crate) async fn say(&mut self, text: &str) -> &mut Self {
+    pub(crate) async fn send(&mut self, text: &str) -> &mut Self {
         self.0.write_all(text.as_bytes()).await.unwrap();
         self
     }
 
-    /// Reads until this has come.
-    pub(crate) async fn hear(&mut self, text: &str) -> &mut Self {
-        let mut heard = String::new();
-        while !heard.ends_with(text) {
-            heard.push(soon(self.0.read_u8()).await.expect(&heard).into());
+    /// Reads until `text` has been received.
+    pub(crate) async fn read_until(&mut self, text: &str) -> &mut Self {
+        let mut received = String::new();
+        while !received.ends_with(text) {
+            received.push(with_timeout(self.0.read_u8()).await.expect(&received).into());
         }
         self
     }
 
-    /// What comes until the other side closes.
-    pub(crate) async fn rest(mut self) -> String {
+    /// Reads everything until the peer closes the connection.
+    pub(crate) async fn read_to_close(mut self) -> String {
         let mut rest = String::new();
-        soon(self.0.read_to_string(&mut rest)).await.unwrap();
+        with_timeout(self.0.read_to_string(&mut rest)).await.unwrap();
         rest
     }
 }
 
-/// A proxy, a client of it, and its only endpoint.
-pub(crate) async fn between(config: Config) -> (Running, Wire, TcpListener) {
+/// Starts a proxy, and returns it with a connected client and the listener of its only endpoint.
+pub(crate) async fn start_with_raw_endpoint(config: Config) -> (ProxyFixture, RawConnection, TcpListener) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let running =
-        start_with(Setup { config, ..Setup::default() }, &[listener.local_addr().unwrap()], vec![]).await;
-    let client = Wire::to(&running).await;
+        start_with(ProxySetup { config, ..ProxySetup::default() }, &[listener.local_addr().unwrap()], vec![])
+            .await;
+    let client = RawConnection::connect(&running).await;
     (running, client, listener)
 }
 
 #[tokio::test]
-async fn a_connection_is_used_again_after_whole_answers_only() {
-    let (_running, mut client, listener) = between(Config::default()).await;
-    client.say(GET).await;
-    let mut endpoint = Wire::at(&listener).await;
-    let begun = "HTTP/1.1 200 OK\r\ncontent-length: 6\r\n\r\nabc";
-    endpoint.hear("\r\n\r\n").await.say(FINE).await;
-    client.hear("fine").await.say(GET).await;
-    endpoint.hear("\r\n\r\n").await.say(begun).await;
-    client.hear("abc").await;
-    endpoint.say("def").await;
-    client.hear("def").await.say(GET).await;
-    endpoint.hear("\r\n\r\n").await.say(begun).await;
-    client.hear("abc").await;
+async fn upstream_connection_is_reused_only_after_complete_response() {
+    let (_running, mut client, listener) = start_with_raw_endpoint(Config::default()).await;
+    client.send(GET).await;
+    let mut endpoint = RawConnection::accept(&listener).await;
+    let partial_response = "HTTP/1.1 200 OK\r\ncontent-length: 6\r\n\r\nabc";
+    endpoint.read_until("\r\n\r\n").await.send(OK_RESPONSE).await;
+    client.read_until("fine").await.send(GET).await;
+    endpoint.read_until("\r\n\r\n").await.send(partial_response).await;
+    client.read_until("abc").await;
+    endpoint.send("def").await;
+    client.read_until("def").await.send(GET).await;
+    endpoint.read_until("\r\n\r\n").await.send(partial_response).await;
+    client.read_until("abc").await;
     drop(client);
-    assert_eq!(endpoint.rest().await, "");
+    assert_eq!(endpoint.read_to_close().await, "");
 }
 
 #[tokio::test]
-async fn what_meets_a_closing_connection_is_sent_again_if_that_does_no_harm() {
-    let (_running, mut client, listener) = between(Config::default()).await;
-    client.say(GET).await;
+async fn closed_pooled_connection_retries_only_idempotent_requests() {
+    let (_running, mut client, listener) = start_with_raw_endpoint(Config::default()).await;
+    client.send(GET).await;
     for next in [GET, "POST / HTTP/1.1\r\nhost: a.test\r\n\r\n"] {
-        let mut endpoint = Wire::at(&listener).await;
-        endpoint.hear("\r\n\r\n").await.say(FINE).await;
-        client.hear("fine").await.say(next).await;
-        endpoint.hear("\r\n\r\n").await;
+        let mut endpoint = RawConnection::accept(&listener).await;
+        endpoint.read_until("\r\n\r\n").await.send(OK_RESPONSE).await;
+        client.read_until("fine").await.send(next).await;
+        endpoint.read_until("\r\n\r\n").await;
     }
-    client.hear("HTTP/1.1 502").await;
+    client.read_until("HTTP/1.1 502").await;
 }
 
 #[tokio::test]
-async fn a_body_goes_on_after_an_early_answer() {
-    let (_running, mut client, listener) = between(Config::default()).await;
-    client.say(POST).await.say("<<").await;
-    let mut endpoint = Wire::at(&listener).await;
-    endpoint.hear("<<").await.say(FINE).await;
-    client.hear("fine").await.say(">>").await;
-    endpoint.hear(">>").await;
+async fn request_body_keeps_streaming_after_early_response() {
+    let (_running, mut client, listener) = start_with_raw_endpoint(Config::default()).await;
+    client.send(POST).await.send("<<").await;
+    let mut endpoint = RawConnection::accept(&listener).await;
+    endpoint.read_until("<<").await.send(OK_RESPONSE).await;
+    client.read_until("fine").await.send(">>").await;
+    endpoint.read_until(">>").await;
 }
 
 #[tokio::test]
-async fn a_body_waits_for_an_endpoint_that_is_there() {
+async fn request_body_survives_failover_to_next_endpoint() {
     let (dead, listener) =
         (tokio::net::TcpSocket::new_v4().unwrap(), TcpListener::bind("127.0.0.1:0").await.unwrap());
     dead.bind(([127, 0, 0, 1], 0).into()).unwrap();
     let running = start(&[dead.local_addr().unwrap(), listener.local_addr().unwrap()], vec![]).await;
-    let mut client = Wire::to(&running).await;
+    let mut client = RawConnection::connect(&running).await;
     for _ in 0..2 {
-        client.say(POST).await.say("body").await;
-        Wire::at(&listener).await.hear("body").await.say("HTTP/1.0 200 OK\r\n\r\nfine").await;
-        client.hear("HTTP/1.1 200").await.hear("\r\n0\r\n\r\n").await;
+        client.send(POST).await.send("body").await;
+        RawConnection::accept(&listener)
+            .await
+            .read_until("body")
+            .await
+            .send("HTTP/1.0 200 OK\r\n\r\nfine")
+            .await;
+        client.read_until("HTTP/1.1 200").await.read_until("\r\n0\r\n\r\n").await;
     }
 }

@@ -1,4 +1,4 @@
-//! Routes of Gateways, from real clients to real servers.
+//! End-to-end tests of Gateway routes, with real clients and servers.
 
 use std::time::Duration;
 
@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
-use crate::cluster::Cluster;
-use crate::{Running, ask, ask_securely, backend, secret};
+use crate::fake_apiserver::FakeApiServer;
+use crate::{ProxyFixture, http_get, https_get, start_backend, tls_secret};
 
 pub(crate) fn object(kind: &str, name: &str, spec: Value) -> Value {
     let metadata =
@@ -17,9 +17,10 @@ pub(crate) fn object(kind: &str, name: &str, spec: Value) -> Value {
     json!({"kind": kind, "metadata": metadata, "spec": spec})
 }
 
-/// A Service `web` that leads to a server, and a Gateway with these rules for all hosts.
-async fn start(rules: Value, secrets: Vec<Value>) -> Running {
-    let server = backend().await;
+/// Starts a proxy with a Service `web` backed by a test server, and a Gateway whose HTTPRoute has the given
+/// rules for all hosts.
+async fn start(rules: Value, secrets: Vec<Value>) -> ProxyFixture {
+    let server = start_backend().await;
     let (http, https) =
         (TcpListener::bind("127.0.0.1:0").await.unwrap(), TcpListener::bind("127.0.0.1:0").await.unwrap());
     let addresses = (http.local_addr().unwrap(), https.local_addr().unwrap());
@@ -30,7 +31,7 @@ async fn start(rules: Value, secrets: Vec<Value>) -> Running {
     slice["endpoints"] = json!([{"addresses": [server.ip()]}]);
     let listeners = json!([{"name": "http", "port": addresses.0.port(), "protocol": "HTTP"},
         {"name": "https", "port": addresses.1.port(), "protocol": "HTTPS", "hostname": "*.test", "tls": {"certificateRefs": [{"name": "cert"}]}}]);
-    let cluster = Cluster::new([
+    let cluster = FakeApiServer::new([
         ("/services", vec![object("Service", "web", json!({"ports": [{"port": 80}]}))]),
         ("/endpointslices", vec![slice]),
         ("/secrets", secrets),
@@ -53,7 +54,7 @@ async fn start(rules: Value, secrets: Vec<Value>) -> Running {
     let (mut ready, metrics, shutdown) = (proxy.ready(), proxy.metrics(), CancellationToken::new());
     tokio::spawn(proxy.run(Some(http), Some(https), shutdown.clone()));
     ready.wait_for(|ready| *ready).await.unwrap();
-    Running { cluster, http: addresses.0, https: addresses.1, metrics, _shutdown: shutdown.drop_guard() }
+    ProxyFixture { cluster, http: addresses.0, https: addresses.1, metrics, _shutdown: shutdown.drop_guard() }
 }
 
 fn to_web() -> Value {
@@ -61,7 +62,7 @@ fn to_web() -> Value {
 }
 
 #[tokio::test]
-async fn filters_change_requests_on_their_way() {
+async fn http_route_filters_rewrite_and_redirect_requests() {
     let rewrite = json!({"type": "URLRewrite", "urlRewrite": {"hostname": "inner.test", "path": {"type": "ReplacePrefixMatch", "replacePrefixMatch": "/new"}}});
     let header = json!({"type": "RequestHeaderModifier", "requestHeaderModifier": {"set": [{"name": "X-Secret", "value": "2"}]}});
     let redirect =
@@ -71,12 +72,12 @@ async fn filters_change_requests_on_their_way() {
         {"matches": [{"path": {"value": "/moved"}}], "filters": [redirect]},
         {"matches": [{"path": {"value": "/broken"}}], "backendRefs": [{"name": "none", "port": 80}]}]);
     let running = start(rules, vec![]).await;
-    let (status, text) = ask(running.http, "a.test", "/old/x?y=1").await;
-    // What a client names as between neighbours goes, what the route sets stays.
+    let (status, text) = http_get(running.http, "a.test", "/old/x?y=1").await;
+    // The header that the client lists in `Connection` is removed, but the value that the route sets is kept.
     assert_eq!((status, text.as_str()), (StatusCode::OK, "/new/x?y=1 inner.test 127.0.0.1 http 2"));
-    assert_eq!(ask(running.http, "a.test", "/moved").await.0, StatusCode::MOVED_PERMANENTLY);
-    assert_eq!(ask(running.http, "a.test", "/broken").await.0, StatusCode::INTERNAL_SERVER_ERROR);
-    assert_eq!(ask(running.http, "a.test", "/").await.0, StatusCode::NOT_FOUND);
+    assert_eq!(http_get(running.http, "a.test", "/moved").await.0, StatusCode::MOVED_PERMANENTLY);
+    assert_eq!(http_get(running.http, "a.test", "/broken").await.0, StatusCode::INTERNAL_SERVER_ERROR);
+    assert_eq!(http_get(running.http, "a.test", "/").await.0, StatusCode::NOT_FOUND);
 
     let mut registry = prometheus_client::registry::Registry::default();
     running.metrics.register(&mut registry);
@@ -85,19 +86,19 @@ async fn filters_change_requests_on_their_way() {
     assert!(text.contains("ingress_requests_total{scheme=\"http\",code=\"301\"} 1"), "{text}");
     let mut written = Vec::new();
     while written.len() < 3 {
-        written.push(running.cluster.patched().await["status"].clone());
+        written.push(running.cluster.next_write().await["status"].clone());
     }
-    let holds = |status: &Value| status["parents"][0]["conditions"][0]["status"] == "True";
-    assert!(written.iter().any(holds), "{written:#?}");
+    let is_accepted = |status: &Value| status["parents"][0]["conditions"][0]["status"] == "True";
+    assert!(written.iter().any(is_accepted), "{written:#?}");
 }
 
 #[tokio::test]
-async fn copies_go_elsewhere_and_do_not_count() {
-    let copies = TcpListener::bind("127.0.0.1:0").await.unwrap();
+async fn request_mirror_copies_requests_without_affecting_clients() {
+    let mirror_listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mirror =
         json!({"type": "RequestMirror", "requestMirror": {"backendRef": {"name": "copies", "port": 80}}});
     let running = start(json!([{"filters": [mirror], "backendRefs": to_web()}]), vec![]).await;
-    let address = copies.local_addr().unwrap();
+    let address = mirror_listener.local_addr().unwrap();
     running.cluster.send(
         "/services",
         json!({"type": "ADDED", "object": object("Service", "copies", json!({"ports": [{"port": 80}]}))}),
@@ -108,18 +109,18 @@ async fn copies_go_elsewhere_and_do_not_count() {
     slice["ports"] = json!([{"port": address.port()}]);
     slice["endpoints"] = json!([{"addresses": [address.ip()]}]);
     running.cluster.send("/endpointslices", json!({"type": "ADDED", "object": slice}));
-    // Nobody answers the copies, which clients do not notice.
-    let copied = async {
+    // The mirror backend never responds, which must not affect clients.
+    let mirrored = async {
         loop {
-            assert_eq!(ask(running.http, "a.test", "/x").await.0, StatusCode::OK);
+            assert_eq!(http_get(running.http, "a.test", "/x").await.0, StatusCode::OK);
             if let Ok(Ok((stream, _))) =
-                tokio::time::timeout(Duration::from_millis(20), copies.accept()).await
+                tokio::time::timeout(Duration::from_millis(20), mirror_listener.accept()).await
             {
                 return stream;
             }
         }
     };
-    let stream = tokio::time::timeout(Duration::from_secs(20), copied).await.expect("a copy");
+    let stream = tokio::time::timeout(Duration::from_secs(20), mirrored).await.expect("a copy");
     stream.readable().await.unwrap();
     let mut head = [0; 6];
     assert_eq!(stream.try_read(&mut head).unwrap(), 6);
@@ -127,9 +128,9 @@ async fn copies_go_elsewhere_and_do_not_count() {
 }
 
 #[tokio::test]
-async fn listeners_show_their_certificates() {
-    let (cert, trusted) = secret("cert", "a.test", 1);
+async fn https_listener_serves_its_certificate() {
+    let (cert, trusted) = tls_secret("cert", "a.test", 1);
     let running = start(json!([{"backendRefs": to_web()}]), vec![cert]).await;
-    let (_, text) = ask_securely(running.https, "a.test", &trusted).await.expect("a connection");
+    let (_, text) = https_get(running.https, "a.test", &trusted).await.expect("a connection");
     assert_eq!(text, "/s a.test 127.0.0.1 https -");
 }

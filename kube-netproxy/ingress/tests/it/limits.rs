@@ -1,64 +1,73 @@
-//! Times and sizes.
+//! Tests of the proxy's timeouts and size limits.
 
 use super::*;
-use crate::endpoints::{FINE, GET, POST, Wire, between};
+use crate::endpoints::{GET, OK_RESPONSE, POST, RawConnection, start_with_raw_endpoint};
 
-/// Lets time pass at once.
-async fn skip(seconds: u64) {
+/// Advances tokio's clock without waiting in real time.
+async fn advance_time(seconds: u64) {
     tokio::time::pause();
     tokio::time::sleep(Duration::from_secs(seconds)).await;
     tokio::time::resume();
 }
 
 #[tokio::test]
-async fn a_silent_endpoint_is_given_up_and_a_slow_upload_is_not() {
-    let (_running, mut client, listener) = between(Config::default()).await;
-    client.say(POST).await;
-    let mut endpoint = Wire::at(&listener).await;
+async fn response_timeout_fires_for_silent_endpoint_not_slow_upload() {
+    let (_running, mut client, listener) = start_with_raw_endpoint(Config::default()).await;
+    client.send(POST).await;
+    let mut endpoint = RawConnection::accept(&listener).await;
     for _ in 0..4 {
-        client.say("#").await;
-        endpoint.hear("#").await;
-        skip(40).await;
+        client.send("#").await;
+        endpoint.read_until("#").await;
+        advance_time(40).await;
     }
-    endpoint.say(FINE).await;
-    client.hear("fine").await.say(GET).await;
-    endpoint.hear("\r\n\r\n").await;
-    skip(61).await;
-    client.hear("HTTP/1.1 504").await;
-    assert_eq!(endpoint.rest().await, "");
+    endpoint.send(OK_RESPONSE).await;
+    client.read_until("fine").await.send(GET).await;
+    endpoint.read_until("\r\n\r\n").await;
+    advance_time(61).await;
+    client.read_until("HTTP/1.1 504").await;
+    assert_eq!(endpoint.read_to_close().await, "");
 }
 
 #[tokio::test]
-async fn silent_clients_are_sent_away() {
+async fn idle_client_connections_are_closed() {
     let (running, ..) =
-        between(Config { idle_timeout: Duration::from_millis(20), ..Config::default() }).await;
-    assert_eq!(Wire::to(&running).await.rest().await, "");
-    let (_running, mut client, _) = between(Config::default()).await;
-    client.say("GET / HTTP/1.1\r\n\r\n").await.hear("matches the request\n").await;
-    skip(61).await;
-    assert_eq!(client.rest().await, "");
+        start_with_raw_endpoint(Config { idle_timeout: Duration::from_millis(20), ..Config::default() })
+            .await;
+    assert_eq!(RawConnection::connect(&running).await.read_to_close().await, "");
+    let (_running, mut client, _) = start_with_raw_endpoint(Config::default()).await;
+    client.send("GET / HTTP/1.1\r\n\r\n").await.read_until("matches the request\n").await;
+    advance_time(61).await;
+    assert_eq!(client.read_to_close().await, "");
 }
 
 #[tokio::test]
-async fn a_websocket_keeps_its_place_among_the_connections() {
-    let (running, mut client, listener) = between(Config { connections: 1, ..Config::default() }).await;
+async fn websocket_counts_toward_connection_limit() {
+    let (running, mut client, listener) =
+        start_with_raw_endpoint(Config { connections: 1, ..Config::default() }).await;
     let upgrade = "connection: upgrade\r\nupgrade: websocket\r\n\r\n";
-    client.say("GET / HTTP/1.1\r\nhost: a.test\r\n").await.say(upgrade).await;
-    let mut endpoint = Wire::at(&listener).await;
-    endpoint.hear("\r\n\r\n").await.say("HTTP/1.1 101 Switching Protocols\r\n").await.say(upgrade).await;
-    let mut next = Wire::to(&running).await;
-    next.say("GET / HTTP/1.1\r\n\r\n").await;
+    client.send("GET / HTTP/1.1\r\nhost: a.test\r\n").await.send(upgrade).await;
+    let mut endpoint = RawConnection::accept(&listener).await;
+    endpoint
+        .read_until("\r\n\r\n")
+        .await
+        .send("HTTP/1.1 101 Switching Protocols\r\n")
+        .await
+        .send(upgrade)
+        .await;
+    let mut next = RawConnection::connect(&running).await;
+    next.send("GET / HTTP/1.1\r\n\r\n").await;
     for _ in 0..10 {
-        endpoint.say("#").await;
-        client.hear("#").await;
+        endpoint.send("#").await;
+        client.read_until("#").await;
     }
     assert!(next.0.try_read(&mut [0]).is_err(), "it waits");
     drop((client, endpoint));
-    next.hear("HTTP/1.1 404").await;
+    next.read_until("HTTP/1.1 404").await;
 }
 
 #[tokio::test]
-async fn a_head_that_is_too_long_is_refused() {
-    let (_running, mut client, _) = between(Config { head_bytes: 8192, ..Config::default() }).await;
-    client.say(&format!("GET / HTTP/1.1\r\nx: {}", "x".repeat(9000))).await.hear("HTTP/1.1 431").await;
+async fn oversized_request_head_is_rejected_with_431() {
+    let (_running, mut client, _) =
+        start_with_raw_endpoint(Config { head_bytes: 8192, ..Config::default() }).await;
+    client.send(&format!("GET / HTTP/1.1\r\nx: {}", "x".repeat(9000))).await.read_until("HTTP/1.1 431").await;
 }

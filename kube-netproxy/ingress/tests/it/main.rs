@@ -1,15 +1,15 @@
-//! Requests from real clients through the proxy to real servers, all on the loopback interface.
+//! End-to-end tests of the ingress proxy, with real clients and servers on the loopback interface.
 
 #![expect(clippy::unwrap_used, reason = "a failed test panics")]
 
 mod addresses;
 mod annotations;
-mod cluster;
 mod endpoints;
+mod fake_apiserver;
 mod gateways;
+mod http2;
 mod limits;
 mod peers;
-mod versions;
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use cluster::Cluster;
+use fake_apiserver::FakeApiServer;
 use http::{Request, Response, StatusCode, Version};
 use http_body_util::{BodyExt, Empty, Full};
 use hyper::body::Incoming;
@@ -34,8 +34,9 @@ use tokio::runtime::{Builder, Handle};
 use tokio_rustls::TlsConnector;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-/// A server that says what it was asked, and repeats in upper case what comes over an upgraded connection.
-async fn backend() -> SocketAddr {
+/// Starts a backend that echoes the request's URI and selected headers, and echoes data in upper case on an
+/// upgraded connection.
+async fn start_backend() -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     tokio::spawn(async move {
@@ -66,16 +67,16 @@ fn respond(mut request: Request<Incoming>) -> Response<Full<Bytes>> {
     Response::new(Full::from(format!("{} {seen}", request.uri())))
 }
 
-struct Running {
-    cluster: Cluster,
+struct ProxyFixture {
+    cluster: FakeApiServer,
     http: SocketAddr,
     https: SocketAddr,
     metrics: Metrics,
     _shutdown: DropGuard,
 }
 
-/// A secret with a certificate for a name, and the certificate.
-fn secret(name: &str, host: &str, version: u64) -> (Value, Vec<u8>) {
+/// Builds a TLS Secret with a self-signed certificate for `host`. Also returns the certificate in DER.
+fn tls_secret(name: &str, host: &str, version: u64) -> (Value, Vec<u8>) {
     let CertifiedKey { cert, signing_key } = generate_simple_self_signed(vec![host.to_owned()]).unwrap();
     let data = |text: String| k8s_openapi::ByteString(text.into_bytes());
     let data = json!({"tls.crt": data(cert.pem()), "tls.key": data(signing_key.serialize_pem())});
@@ -84,21 +85,21 @@ fn secret(name: &str, host: &str, version: u64) -> (Value, Vec<u8>) {
     (json!({"metadata": metadata, "type": "kubernetes.io/tls", "data": data}), cert.der().to_vec())
 }
 
-async fn start(endpoints: &[SocketAddr], secrets: Vec<Value>) -> Running {
-    start_with(Setup::default(), endpoints, secrets).await
+async fn start(endpoints: &[SocketAddr], secrets: Vec<Value>) -> ProxyFixture {
+    start_with(ProxySetup::default(), endpoints, secrets).await
 }
 
 #[derive(Default)]
-struct Setup {
+struct ProxySetup {
     config: Config,
     runtimes: Vec<Handle>,
     app_protocol: Option<&'static str>,
 }
 
-async fn start_with(setup: Setup, endpoints: &[SocketAddr], secrets: Vec<Value>) -> Running {
+async fn start_with(setup: ProxySetup, endpoints: &[SocketAddr], secrets: Vec<Value>) -> ProxyFixture {
     let service = |name: &str| json!({"metadata": {"name": name, "namespace": "shop", "uid": name, "resourceVersion": "1"}, "spec": {"ports": [{"port": 80, "appProtocol": setup.app_protocol}]}});
-    let slices = endpoints.iter().enumerate().map(|(at, endpoint)| {
-        json!({"metadata": {"name": at.to_string(), "namespace": "shop", "uid": at.to_string(), "resourceVersion": "1",
+    let slices = endpoints.iter().enumerate().map(|(index, endpoint)| {
+        json!({"metadata": {"name": index.to_string(), "namespace": "shop", "uid": index.to_string(), "resourceVersion": "1",
                 "labels": {"kubernetes.io/service-name": "web"}},
             "addressType": "IPv4", "ports": [{"port": endpoint.port()}], "endpoints": [{"addresses": [endpoint.ip()]}]})
     });
@@ -107,7 +108,7 @@ async fn start_with(setup: Setup, endpoints: &[SocketAddr], secrets: Vec<Value>)
         "tls": [{"hosts": ["a.test"], "secretName": "cert"}],
         "rules": [{"host": "a.test", "http": {"paths": [{"path": "/", "pathType": "Prefix", "backend": to("web")},
             {"path": "/empty", "pathType": "Prefix", "backend": to("empty")}]}}]}});
-    let cluster = Cluster::new([
+    let cluster = FakeApiServer::new([
         ("/ingresses", vec![ingress]),
         ("/services", vec![service("web"), service("empty")]),
         ("/endpointslices", slices.collect()),
@@ -115,17 +116,17 @@ async fn start_with(setup: Setup, endpoints: &[SocketAddr], secrets: Vec<Value>)
     ]);
     let addresses = vec!["192.0.2.1".parse().unwrap()];
     let config = Config { classless: true, addresses, ..setup.config };
-    let proxy = IngressProxy::new(cluster.client(), config).unwrap().on(setup.runtimes);
+    let proxy = IngressProxy::new(cluster.client(), config).unwrap().with_runtimes(setup.runtimes);
     let (mut ready, metrics, shutdown) = (proxy.ready(), proxy.metrics(), CancellationToken::new());
     let listeners =
         (TcpListener::bind("127.0.0.1:0").await.unwrap(), TcpListener::bind("127.0.0.1:0").await.unwrap());
     let (http, https) = (listeners.0.local_addr().unwrap(), listeners.1.local_addr().unwrap());
     tokio::spawn(proxy.run(Some(listeners.0), Some(listeners.1), shutdown.clone()));
     ready.wait_for(|ready| *ready).await.unwrap();
-    Running { cluster, http, https, metrics, _shutdown: shutdown.drop_guard() }
+    ProxyFixture { cluster, http, https, metrics, _shutdown: shutdown.drop_guard() }
 }
 
-async fn ask(http: SocketAddr, host: &str, path: &str) -> (StatusCode, String) {
+async fn http_get(http: SocketAddr, host: &str, path: &str) -> (StatusCode, String) {
     let stream = TcpStream::connect(http).await.unwrap();
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.unwrap();
     tokio::spawn(connection);
@@ -138,23 +139,23 @@ async fn ask(http: SocketAddr, host: &str, path: &str) -> (StatusCode, String) {
 }
 
 #[tokio::test]
-async fn requests_reach_the_service_and_dead_endpoints_are_passed_over() {
+async fn ingress_proxies_requests_and_skips_dead_endpoints() {
     let dead = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
-    let running = start(&[backend().await, dead], vec![]).await;
+    let running = start(&[start_backend().await, dead], vec![]).await;
     for _ in 0..4 {
-        let (status, text) = ask(running.http, "a.test", "/x?y=1").await;
+        let (status, text) = http_get(running.http, "a.test", "/x?y=1").await;
         assert_eq!((status, text.as_str()), (StatusCode::OK, "/x?y=1 a.test 127.0.0.1 http -"));
     }
-    assert_eq!(ask(running.http, "b.test", "/").await.0, StatusCode::NOT_FOUND);
-    assert_eq!(ask(running.http, "a.test", "/empty").await.0, StatusCode::SERVICE_UNAVAILABLE);
-    let told = running.cluster.patched().await;
-    assert_eq!(told, json!({"status": {"loadBalancer": {"ingress": [{"ip": "192.0.2.1"}]}}}));
-    let nobody = start(&[dead], vec![]).await;
-    assert_eq!(ask(nobody.http, "a.test", "/").await.0, StatusCode::BAD_GATEWAY);
+    assert_eq!(http_get(running.http, "b.test", "/").await.0, StatusCode::NOT_FOUND);
+    assert_eq!(http_get(running.http, "a.test", "/empty").await.0, StatusCode::SERVICE_UNAVAILABLE);
+    let status_patch = running.cluster.next_write().await;
+    assert_eq!(status_patch, json!({"status": {"loadBalancer": {"ingress": [{"ip": "192.0.2.1"}]}}}));
+    let unreachable_proxy = start(&[dead], vec![]).await;
+    assert_eq!(http_get(unreachable_proxy.http, "a.test", "/").await.0, StatusCode::BAD_GATEWAY);
 }
 
-/// A thread with a runtime of its own, until the token is cancelled.
-fn thread(end: &CancellationToken) -> Handle {
+/// Starts a thread with its own runtime, which runs until the token is cancelled.
+fn spawn_runtime(end: &CancellationToken) -> Handle {
     let (runtime, end) =
         (Builder::new_current_thread().enable_all().build().unwrap(), end.clone().cancelled_owned());
     let handle = runtime.handle().clone();
@@ -163,49 +164,50 @@ fn thread(end: &CancellationToken) -> Handle {
 }
 
 #[tokio::test]
-async fn connections_live_on_the_runtimes_in_turn() {
+async fn connections_are_distributed_round_robin_over_runtimes() {
     let ends = [CancellationToken::new(), CancellationToken::new()];
-    let setup = Setup { runtimes: ends.iter().map(thread).collect(), ..Setup::default() };
-    let running = start_with(setup, &[backend().await], vec![]).await;
+    let setup = ProxySetup { runtimes: ends.iter().map(spawn_runtime).collect(), ..ProxySetup::default() };
+    let running = start_with(setup, &[start_backend().await], vec![]).await;
     let mut streams = Vec::new();
     for _ in 0..2 {
         let mut stream = TcpStream::connect(running.http).await.unwrap();
         stream.write_all(b"GET /x HTTP/1.1\r\nhost: a.test\r\n\r\n").await.unwrap();
-        let mut answer = [0; 15];
-        stream.read_exact(&mut answer).await.unwrap();
-        assert_eq!(&answer, b"HTTP/1.1 200 OK");
+        let mut response = [0; 15];
+        stream.read_exact(&mut response).await.unwrap();
+        assert_eq!(&response, b"HTTP/1.1 200 OK");
         streams.push(stream);
     }
-    // Each ends with its runtime; by themselves they would stay for a minute.
+    // Each connection closes when its runtime stops; otherwise it would stay open for a minute.
     for (end, mut stream) in ends.into_iter().zip(streams) {
         end.cancel();
         let ended = tokio::time::timeout(Duration::from_secs(20), stream.read_to_end(&mut Vec::new())).await;
-        // What is left of the answer, and then an end or a refusal.
+        // The read returns the rest of the response and then EOF or a reset.
         drop(ended.expect("the connection ends with its runtime"));
     }
 }
 
 #[tokio::test]
-async fn websockets_pass_through() {
-    let running = start(&[backend().await], vec![]).await;
+async fn websocket_upgrade_is_proxied() {
+    let running = start(&[start_backend().await], vec![]).await;
     let mut stream = TcpStream::connect(running.http).await.unwrap();
     let head =
         "GET /chat HTTP/1.1\r\nhost: a.test\r\nconnection: keep-alive, Upgrade\r\nupgrade: websocket\r\n\r\n";
     stream.write_all(head.as_bytes()).await.unwrap();
-    let mut answer = Vec::new();
-    while !answer.ends_with(b"\r\n\r\n") {
-        answer.push(stream.read_u8().await.unwrap());
+    let mut response = Vec::new();
+    while !response.ends_with(b"\r\n\r\n") {
+        response.push(stream.read_u8().await.unwrap());
     }
-    let answer = String::from_utf8(answer).unwrap().to_lowercase();
-    assert!(answer.starts_with("http/1.1 101") && answer.contains("upgrade: websocket"), "{answer}");
+    let response = String::from_utf8(response).unwrap().to_lowercase();
+    assert!(response.starts_with("http/1.1 101") && response.contains("upgrade: websocket"), "{response}");
     stream.write_all(b"hello").await.unwrap();
     let mut text = [0; 5];
     stream.read_exact(&mut text).await.unwrap();
     assert_eq!(&text, b"HELLO");
 }
 
-/// Asks over HTTP/2 and TLS, trusting this certificate only; none if the connection does not come about.
-async fn ask_securely(https: SocketAddr, host: &'static str, trusted: &[u8]) -> Option<(Version, String)> {
+/// Sends a request over HTTP/2 and TLS, trusting only the given certificate. Returns `None` if the TLS
+/// handshake fails.
+async fn https_get(https: SocketAddr, host: &'static str, trusted: &[u8]) -> Option<(Version, String)> {
     let mut roots = RootCertStore::empty();
     roots.add(trusted.to_vec().into()).unwrap();
     let provider = Arc::new(rustls::crypto::ring::default_provider());
@@ -229,21 +231,21 @@ async fn ask_securely(https: SocketAddr, host: &'static str, trusted: &[u8]) -> 
 }
 
 #[tokio::test]
-async fn certificates_come_from_secrets_and_follow_them() {
-    let (first, trusted) = secret("cert", "a.test", 1);
-    let running = start(&[backend().await], vec![first]).await;
-    let answer = ask_securely(running.https, "a.test", &trusted).await.unwrap();
-    assert_eq!(answer, (Version::HTTP_2, "/s a.test 127.0.0.1 https -".to_owned()));
-    assert!(ask_securely(running.https, "b.test", &trusted).await.is_none(), "no certificate for that name");
+async fn tls_certificate_follows_secret_updates() {
+    let (first, trusted) = tls_secret("cert", "a.test", 1);
+    let running = start(&[start_backend().await], vec![first]).await;
+    let response = https_get(running.https, "a.test", &trusted).await.unwrap();
+    assert_eq!(response, (Version::HTTP_2, "/s a.test 127.0.0.1 https -".to_owned()));
+    assert!(https_get(running.https, "b.test", &trusted).await.is_none(), "no certificate for that name");
 
-    // One that makes no sense changes nothing, the next one does.
-    let (mut broken, _) = secret("cert", "a.test", 2);
+    // An invalid Secret keeps the previous certificate, and the next valid version replaces it.
+    let (mut broken, _) = tls_secret("cert", "a.test", 2);
     broken["data"]["tls.key"] = json!("bm9uc2Vuc2U=");
     running.cluster.send("/secrets", json!({"type": "MODIFIED", "object": broken}));
-    let (second, newly_trusted) = secret("cert", "a.test", 3);
-    assert!(ask_securely(running.https, "a.test", &trusted).await.is_some());
+    let (second, newly_trusted) = tls_secret("cert", "a.test", 3);
+    assert!(https_get(running.https, "a.test", &trusted).await.is_some());
     running.cluster.send("/secrets", json!({"type": "MODIFIED", "object": second}));
-    let renewed = async { while ask_securely(running.https, "a.test", &newly_trusted).await.is_none() {} };
+    let renewed = async { while https_get(running.https, "a.test", &newly_trusted).await.is_none() {} };
     tokio::time::timeout(Duration::from_secs(20), renewed).await.expect("the new certificate");
-    assert!(ask_securely(running.https, "a.test", &trusted).await.is_none());
+    assert!(https_get(running.https, "a.test", &trusted).await.is_none());
 }

@@ -1,15 +1,15 @@
-//! Several proxies of one cluster.
+//! Tests of several proxy replicas in one cluster.
 
 use kube_netproxy_ingress::{Peer, Peers};
 use tokio::sync::watch;
 
 use super::*;
-use crate::addresses::{gateway, stored};
+use crate::addresses::{gateway_with_redirect, store_applied};
 use crate::gateways::object;
 
 #[tokio::test]
-async fn the_leader_names_all_nodes_and_a_follower_listens_where_it_says() {
-    let (gateway, route) = gateway(("a", 301));
+async fn leader_publishes_peers_and_follower_binds_assigned_port() {
+    let (gateway, route) = gateway_with_redirect(("a", 301));
     let class = object("GatewayClass", "ours", json!({"controllerName": Config::default().controller}));
     let mut peers = Peers::default();
     for (node, last, ready) in [("one", 1, true), ("two", 2, false)] {
@@ -18,7 +18,7 @@ async fn the_leader_names_all_nodes_and_a_follower_listens_where_it_says() {
         peers.nodes.insert(node.to_owned(), peer);
     }
     let start = |last: u8, peers: Peers, slices: Vec<Value>| {
-        let cluster = Cluster::new([
+        let cluster = FakeApiServer::new([
             ("/gatewayclasses", vec![class.clone()]),
             ("/gateways", vec![gateway.clone()]),
             ("/httproutes", vec![route.clone()]),
@@ -32,15 +32,15 @@ async fn the_leader_names_all_nodes_and_a_follower_listens_where_it_says() {
             gateway_ports: Some(21400..=21900),
             ..Config::default()
         };
-        let proxy = IngressProxy::new(cluster.client(), config).unwrap().among(watch::channel(peers).1);
+        let proxy = IngressProxy::new(cluster.client(), config).unwrap().with_peers(watch::channel(peers).1);
         tokio::spawn(proxy.run(None, None, CancellationToken::new()));
         cluster
     };
     let mut leading = peers.clone();
     leading.leads = true;
     let cluster = start(1, leading, vec![]);
-    stored(&cluster, "Service", "a", "192.0.2.5").await;
-    let slice = stored(&cluster, "EndpointSlice", "a", "192.0.2.5").await;
+    store_applied(&cluster, "Service", "a", "192.0.2.5").await;
+    let slice = store_applied(&cluster, "EndpointSlice", "a", "192.0.2.5").await;
     let second = json!({"addresses": ["127.0.0.2"], "conditions": {"ready": false}, "nodeName": "two", "hints": {"forNodes": [{"name": "two"}]}});
     assert_eq!(slice["endpoints"][1], second);
     let socket: SocketAddr = format!("127.0.0.2:{}", slice["ports"][0]["port"]).parse().unwrap();
@@ -52,5 +52,5 @@ async fn the_leader_names_all_nodes_and_a_follower_listens_where_it_says() {
         }
     };
     tokio::time::timeout(Duration::from_secs(60), listening).await.unwrap();
-    assert_eq!(ask(socket, "a.test", "/").await.0, 301);
+    assert_eq!(http_get(socket, "a.test", "/").await.0, 301);
 }

@@ -27,7 +27,7 @@ fn slice(service: &str, kind: &str, endpoints: Value) -> Value {
     })
 }
 
-fn cluster() -> Records {
+fn sample_records() -> Records {
     let ports = json!([{"name": "http", "port": 80}, {"name": "dns", "port": 53, "protocol": "UDP"}]);
     records(
         &[
@@ -64,8 +64,9 @@ fn cluster() -> Records {
     )
 }
 
-/// The answer in short: data of the answers, `+` data of the additionals, or what kind of answer it is.
-fn ask(records: &Records, name: &str, kind: RecordType) -> String {
+/// Looks up a name and summarizes the result: the answer data, then `+` and the additional data, or else the
+/// kind of result.
+fn lookup_summary(records: &Records, name: &str, kind: RecordType) -> String {
     let show = |records: Vec<Record>| {
         let mut data: Vec<_> = records.iter().map(|record| record.data.to_string()).collect();
         data.sort();
@@ -81,11 +82,12 @@ fn ask(records: &Records, name: &str, kind: RecordType) -> String {
 }
 
 #[test]
-fn answers_follow_the_specification() {
+fn dns_records_follow_kubernetes_specification() {
     use RecordType::{A, AAAA, CNAME, MX, NS, PTR, SRV, TXT};
-    let cluster = cluster();
-    let check =
-        |name: &str, kind, expected: &str| assert_eq!(ask(&cluster, name, kind), expected, "{name} {kind}");
+    let cluster = sample_records();
+    let check = |name: &str, kind, expected: &str| {
+        assert_eq!(lookup_summary(&cluster, name, kind), expected, "{name} {kind}")
+    };
     check("web.default.svc.cluster.local.", A, "10.96.0.10");
     check("WEB.Default.SVC.cluster.LOCAL.", A, "10.96.0.10");
     check("web.default.svc.cluster.local.", AAAA, "fd00::10");
@@ -145,27 +147,27 @@ fn answers_follow_the_specification() {
 }
 
 #[test]
-fn services_that_name_themselves_end() {
+fn external_name_cname_loop_stops_at_chain_limit() {
     let Answer::Records { answers, .. } =
-        cluster().lookup(&Name::from_ascii("loop.default.svc.cluster.local.").unwrap(), RecordType::A)
+        sample_records().lookup(&Name::from_ascii("loop.default.svc.cluster.local.").unwrap(), RecordType::A)
     else {
         panic!("not an answer");
     };
-    assert_eq!(answers.len(), MAX_ALIASES);
+    assert_eq!(answers.len(), MAX_CNAME_CHAIN);
 }
 
 #[test]
-fn what_is_removed_is_forgotten() {
-    let mut cluster = cluster();
+fn removing_services_and_slices_removes_dns_records() {
+    let mut cluster = sample_records();
     let before = cluster.serial;
     cluster.remove_slice("default/db-IPv4");
-    assert_eq!(ask(&cluster, "db.default.svc.cluster.local.", RecordType::A), "");
-    assert_eq!(ask(&cluster, "2.1.0.10.in-addr.arpa.", RecordType::PTR), "foreign");
+    assert_eq!(lookup_summary(&cluster, "db.default.svc.cluster.local.", RecordType::A), "");
+    assert_eq!(lookup_summary(&cluster, "2.1.0.10.in-addr.arpa.", RecordType::PTR), "foreign");
     assert_ne!(cluster.serial, before);
     for name in ["web", "db", "idle", "out", "inner", "lost", "loop"] {
         cluster.remove_service(&format!("default/{name}"));
     }
-    assert_eq!(ask(&cluster, "web.default.svc.cluster.local.", RecordType::A), "no name");
-    assert_eq!(ask(&cluster, "default.svc.cluster.local.", RecordType::A), "no name");
+    assert_eq!(lookup_summary(&cluster, "web.default.svc.cluster.local.", RecordType::A), "no name");
+    assert_eq!(lookup_summary(&cluster, "default.svc.cluster.local.", RecordType::A), "no name");
     assert!(cluster.reverse.is_empty() && cluster.namespaces.is_empty());
 }

@@ -1,34 +1,36 @@
-//! Connections that the kernel finds by itself.
+//! Deletes conntrack entries with kernel-side filters (`CTA_FILTER`).
 
 use std::net::IpAddr;
 
-use super::stale::{Gone, Stale};
+use super::stale::{RemovedEndpoint, StaleEntries};
 use super::{DELETE, UDP, header};
-use crate::netlink::{Attributes, Batch, Socket};
+use crate::netlink::{AttributeWriter, Batch, NetlinkSocket};
 use crate::nftables::layout::address_bytes;
 use crate::{Destination, Family};
 
-/// The kernel goes through its whole table for each, which takes a fraction of a millisecond. For more one reading is cheaper.
-const FEW: usize = 8;
+/// Maximum number of filtered deletes per change. Each scans the whole conntrack table, which takes a
+/// fraction of a millisecond; beyond this limit a single dump is cheaper.
+const MAX_FILTERED_DELETES: usize = 8;
 
-/// Deletes connections to those who are gone, as far as the kernel finds them by itself.
+/// Deletes the conntrack entries of removed endpoints with kernel-side filters where possible, and otherwise
+/// requests a sweep.
 ///
-/// Kernels before 6.11 cannot, and say so; none mistakes the question for another one, as they all want a whole connection where there is a
-/// part of one. Many compare IPv6 addresses the wrong way round, so they are not asked for these.
-pub(in crate::nftables) fn forget(socket: &mut Socket, stale: &mut Stale) {
-    let is_simple = |gone: &Gone| gone.service.destination.family() == Family::V4;
-    let can = stale.gone.len() <= FEW && stale.gone.iter().all(is_simple);
-    let mut delete = |gone: &Gone| {
-        let mut request = Batch::plain();
-        request.message(header(DELETE, Family::V4, 0), |out| encode(gone, out));
+/// Kernels before 6.11 return an error, and cannot misread the request because they require a complete tuple.
+/// Many kernels invert the comparison of IPv6 addresses, so filters are used for IPv4 only.
+pub(in crate::nftables) fn delete_with_filters(socket: &mut NetlinkSocket, stale: &mut StaleEntries) {
+    let is_ipv4 = |gone: &RemovedEndpoint| gone.service.destination.family() == Family::V4;
+    let can_filter = stale.removed.len() <= MAX_FILTERED_DELETES && stale.removed.iter().all(is_ipv4);
+    let mut delete = |gone: &RemovedEndpoint| {
+        let mut request = Batch::non_atomic();
+        request.message(header(DELETE, Family::V4, 0), |out| encode_filter(gone, out));
         socket
             .execute(request)
             .inspect_err(|error| tracing::debug!(%error, "filtered conntrack delete failed"))
     };
-    stale.remains |= !(can && stale.gone.iter().all(|gone| delete(gone).is_ok()));
+    stale.needs_sweep |= !(can_filter && stale.removed.iter().all(|gone| delete(gone).is_ok()));
 }
 
-/// Which parts of one direction are compared (`CTA_FILTER_F_*`), beside the protocol.
+/// Flags that select the tuple fields a filter compares (`CTA_FILTER_F_*`).
 mod part {
     pub(super) const SOURCE: u32 = 1 << 0;
     pub(super) const DESTINATION: u32 = 1 << 1;
@@ -37,25 +39,25 @@ mod part {
     pub(super) const DESTINATION_PORT: u32 = 1 << 5;
 }
 
-/// `CTA_TUPLE_ORIG`, `CTA_TUPLE_REPLY` and `CTA_FILTER`.
-fn encode(gone: &Gone, out: &mut Attributes<'_>) {
-    let asked = match gone.service.destination {
+/// Encodes the `CTA_TUPLE_ORIG`, `CTA_TUPLE_REPLY` and `CTA_FILTER` attributes of a filtered delete.
+fn encode_filter(gone: &RemovedEndpoint, out: &mut AttributeWriter<'_>) {
+    let original = match gone.service.destination {
         Destination::Address(address) => Some(address),
         Destination::NodePort(_) => None,
     };
     let compared = |address: Option<IpAddr>, part| if address.is_some() { part } else { 0 };
-    direction(out, 1, asked.map(|address| (2, address)), (3, gone.service.port));
-    direction(out, 2, gone.address.map(|address| (1, address)), (2, gone.port));
+    encode_tuple(out, 1, original.map(|address| (2, address)), (3, gone.service.port));
+    encode_tuple(out, 2, gone.address.map(|address| (1, address)), (2, gone.port));
     out.nested(25, |filter| {
-        let asked = part::PROTOCOL | part::DESTINATION_PORT | compared(asked, part::DESTINATION);
-        let answering = part::PROTOCOL | part::SOURCE_PORT | compared(gone.address, part::SOURCE);
-        filter.bytes(1, &asked.to_ne_bytes());
-        filter.bytes(2, &answering.to_ne_bytes());
+        let original = part::PROTOCOL | part::DESTINATION_PORT | compared(original, part::DESTINATION);
+        let reply = part::PROTOCOL | part::SOURCE_PORT | compared(gone.address, part::SOURCE);
+        filter.bytes(1, &original.to_ne_bytes());
+        filter.bytes(2, &reply.to_ne_bytes());
     });
 }
 
-/// One direction of a connection, as far as it is known: an address and a port, each with the kind of its attribute.
-fn direction(out: &mut Attributes<'_>, kind: u16, address: Option<(u16, IpAddr)>, port: (u16, u16)) {
+/// Encodes a partial conntrack tuple: an optional address and a port, each with its attribute type.
+fn encode_tuple(out: &mut AttributeWriter<'_>, kind: u16, address: Option<(u16, IpAddr)>, port: (u16, u16)) {
     out.nested(kind, |tuple| {
         if let Some((kind, address)) = address {
             tuple.nested(1, |ip| ip.bytes(kind, &address_bytes(address)));

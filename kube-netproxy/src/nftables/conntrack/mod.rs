@@ -3,29 +3,29 @@
 //! A UDP client that reuses its source port keeps its conntrack entry alive, so its packets would go to a removed
 //! endpoint for as long as it keeps sending. TCP needs no cleanup: the peer resets the connection, or it times out.
 //!
-//! `stale` determines which entries to delete. If the kernel can filter them itself, they are deleted with the change
-//! (`filter`); otherwise the table is dumped afterwards (`reading`, `sweeper`). That takes about ten milliseconds, as
-//! the kernel locks every hash bucket, however few are in use.
+//! `stale` determines which entries to delete. If the kernel can filter them itself, they are deleted with
+//! the change (`filter`); otherwise the table is dumped afterwards (`dump`, `sweeper`). A dump takes about
+//! ten milliseconds, as the kernel locks every hash bucket, however few are in use.
 
+mod dump;
 mod filter;
-mod reading;
 mod stale;
 mod sweeper;
 
-pub(super) use filter::forget;
-pub(super) use stale::Stale;
-pub(super) use sweeper::Sweeper;
+pub(super) use filter::delete_with_filters;
+pub(super) use stale::StaleEntries;
+pub(super) use sweeper::ConntrackSweeper;
 
-use super::expr::number;
+use super::expr::nfproto;
 use crate::Family;
-use crate::netlink::Header;
+use crate::netlink::MessageHeader;
 
-/// `NFNL_SUBSYS_CTNETLINK`.
+/// The conntrack netlink subsystem (`NFNL_SUBSYS_CTNETLINK`).
 const SUBSYSTEM: u16 = 1;
 const GET: u16 = 1;
 const DELETE: u16 = 2;
 const UDP: u8 = 17;
 
-fn header(operation: u16, family: Family, extra: u16) -> Header {
-    Header { kind: SUBSYSTEM << 8 | operation, flags: extra, family: number(family) as u8 }
+fn header(operation: u16, family: Family, extra_flags: u16) -> MessageHeader {
+    MessageHeader { kind: SUBSYSTEM << 8 | operation, flags: extra_flags, family: nfproto(family) as u8 }
 }

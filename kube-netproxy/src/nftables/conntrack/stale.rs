@@ -1,64 +1,78 @@
-//! Which connections have to go.
+//! Determines which conntrack entries are stale after a change.
 
 use std::collections::{BTreeSet, HashMap};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use crate::nftables::diff::{Table, Wanted};
+use crate::nftables::diff::{DesiredChange, ServiceTable};
 use crate::{Backend, Destination, Family, Frontend, FrontendKey, Protocol, Target};
 
-/// UDP frontends that changed, with what they are now.
-pub(super) type Frontends = HashMap<FrontendKey, Option<Arc<Frontend>>>;
+/// The UDP frontends that changed, with their new state (`None` if deleted).
+pub(super) type ChangedFrontends = HashMap<FrontendKey, Option<Arc<Frontend>>>;
 
-/// UDP frontends that changed, and who must not answer for them any more.
+/// The UDP frontends that changed, and the endpoints removed from them.
 #[derive(Debug, Default)]
-pub(in crate::nftables) struct Stale {
-    pub(super) frontends: Frontends,
-    pub(super) gone: Vec<Gone>,
-    /// Whether connections may be left that have to be looked for one by one.
-    pub(super) remains: bool,
+pub(in crate::nftables) struct StaleEntries {
+    pub(super) frontends: ChangedFrontends,
+    pub(super) removed: Vec<RemovedEndpoint>,
+    /// Whether stale entries may remain that only a dump of the conntrack table can find.
+    pub(super) needs_sweep: bool,
 }
 
-/// Somebody who answered for an address of a service and must not do so now.
+/// An endpoint that was removed from a Service frontend.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Gone {
+pub(super) struct RemovedEndpoint {
     pub(super) service: FrontendKey,
-    /// None stands for whichever address was asked.
+    /// The endpoint's address. `None` matches any address, for a node port that had no endpoints.
     pub(super) address: Option<IpAddr>,
     pub(super) port: u16,
 }
 
-impl Stale {
-    /// Takes note of changes to a table, if it is known what was in it.
-    pub(in crate::nftables) fn note(&mut self, changes: &[Wanted], before: Option<&Table>) {
+impl StaleEntries {
+    /// Records the UDP frontends among `changes`. Without the table's previous contents, a sweep is requested.
+    pub(in crate::nftables) fn record(&mut self, changes: &[DesiredChange], before: Option<&ServiceTable>) {
         for change in changes {
-            let Wanted::Frontend(key, wish) = change else { continue };
+            let DesiredChange::Frontend(key, desired) = change else { continue };
             if key.protocol != Protocol::Udp {
                 continue;
             }
-            let now = wish.as_ref().map(|wish| wish.frontend.clone());
+            let current = desired.as_ref().map(|desired| desired.frontend.clone());
             match before {
-                Some(table) => self.gone.extend(gone(key, table.served(key), now.as_deref())),
-                None => self.remains = true,
+                Some(table) => self.removed.extend(removed_endpoints(
+                    key,
+                    table.installed_frontend(key),
+                    current.as_deref(),
+                )),
+                None => self.needs_sweep = true,
             }
-            self.frontends.insert(*key, now);
+            self.frontends.insert(*key, current);
         }
     }
 }
 
-/// Where nobody answered for a service, packets went on to whom the client had asked.
-fn gone(key: &FrontendKey, before: Option<&Frontend>, now: Option<&Frontend>) -> Vec<Gone> {
-    let (answered, answer) = (endpoints(before), endpoints(now));
-    let asked = match key.destination {
+/// Returns the endpoints removed from a frontend. If it had none, packets went untranslated to the Service
+/// address, which is returned instead.
+fn removed_endpoints(
+    key: &FrontendKey,
+    before: Option<&Frontend>,
+    current: Option<&Frontend>,
+) -> Vec<RemovedEndpoint> {
+    let (old_endpoints, new_endpoints) = (endpoints(before), endpoints(current));
+    let destination_ip = match key.destination {
         Destination::Address(address) => Some(address),
         Destination::NodePort(_) => None,
     };
-    if answered.is_empty() {
-        let itself = Gone { service: *key, address: asked, port: key.port };
-        return now.map(|_| itself).into_iter().collect();
+    if old_endpoints.is_empty() {
+        let untranslated = RemovedEndpoint { service: *key, address: destination_ip, port: key.port };
+        return current.map(|_| untranslated).into_iter().collect();
     }
-    let gone = answered.difference(&answer);
-    gone.map(|one| Gone { service: *key, address: Some(one.address), port: one.port }).collect()
+    let gone = old_endpoints.difference(&new_endpoints);
+    gone.map(|endpoint| RemovedEndpoint {
+        service: *key,
+        address: Some(endpoint.address),
+        port: endpoint.port,
+    })
+    .collect()
 }
 
 fn endpoints(frontend: Option<&Frontend>) -> BTreeSet<Backend> {
@@ -66,24 +80,25 @@ fn endpoints(frontend: Option<&Frontend>) -> BTreeSet<Backend> {
     targets.flatten().flat_map(Target::backends).copied().collect()
 }
 
-/// Asked for each connection that there is, so nothing is collected here.
-fn leads_to(frontend: &Frontend, backend: &Backend) -> bool {
+/// Whether `backend` is an endpoint of `frontend`. Called for every conntrack entry, so it does not allocate.
+fn has_backend(frontend: &Frontend, backend: &Backend) -> bool {
     let mut targets = std::iter::once(&frontend.target).chain(&frontend.local);
     targets.any(|target| target.backends().binary_search(backend).is_ok())
 }
 
-/// Whether a connection leads somewhere it would not be sent now.
-pub(super) fn is_stale(frontends: &Frontends, asked: &Backend, answering: &Backend) -> bool {
+/// Whether a conntrack entry points to a backend that its frontend no longer uses.
+pub(super) fn is_stale(frontends: &ChangedFrontends, original: &Backend, reply: &Backend) -> bool {
     let address = FrontendKey {
-        destination: Destination::Address(asked.address),
+        destination: Destination::Address(original.address),
         protocol: Protocol::Udp,
-        port: asked.port,
+        port: original.port,
     };
-    let node_port = FrontendKey { destination: Destination::NodePort(Family::of(asked.address)), ..address };
+    let node_port =
+        FrontendKey { destination: Destination::NodePort(Family::of(original.address)), ..address };
     match frontends.get(&address).or_else(|| frontends.get(&node_port)) {
-        Some(Some(frontend)) => !leads_to(frontend, answering),
-        // Nobody answers for it now: only what was sent elsewhere has to go.
-        Some(None) => asked != answering,
+        Some(Some(frontend)) => !has_backend(frontend, reply),
+        // The frontend was deleted: only entries that were DNATed are stale.
+        Some(None) => original != reply,
         None => false,
     }
 }
@@ -102,17 +117,17 @@ mod tests {
     }
 
     #[test]
-    fn only_who_answers_no_more_is_gone() {
+    fn conntrack_cleanup_targets_only_removed_endpoints() {
         let itself = "10.96.0.10";
         let key = |destination| FrontendKey { destination, protocol: Protocol::Udp, port: 53 };
         let service = key(Destination::Address(itself.parse().unwrap()));
-        let addresses = |key: &FrontendKey, before: Option<Frontend>, now: Option<Frontend>| {
-            let gone = gone(key, before.as_ref(), now.as_ref());
-            gone.iter().map(|one| one.address.map(|ip| ip.to_string())).collect::<Vec<_>>()
+        let addresses = |key: &FrontendKey, before: Option<Frontend>, current: Option<Frontend>| {
+            let gone = removed_endpoints(key, before.as_ref(), current.as_ref());
+            gone.iter().map(|endpoint| endpoint.address.map(|ip| ip.to_string())).collect::<Vec<_>>()
         };
         let named = |names: &[&str]| names.iter().map(|name| Some((*name).to_owned())).collect::<Vec<_>>();
         let (a, ab, none) = (frontend(&["10.0.0.1"]), frontend(&["10.0.0.1", "10.0.0.2"]), frontend(&[]));
-        for (before, now, expected) in [
+        for (before, current, expected) in [
             (&a, &ab, &[][..]),
             (&ab, &a, &["10.0.0.2"]),
             (&ab, &none, &["10.0.0.1", "10.0.0.2"]),
@@ -122,9 +137,9 @@ mod tests {
             (&none, &None, &[]),
         ] {
             assert_eq!(
-                addresses(&service, before.clone(), now.clone()),
+                addresses(&service, before.clone(), current.clone()),
                 named(expected),
-                "{before:?} {now:?}"
+                "{before:?} {current:?}"
             );
         }
         let node_port = key(Destination::NodePort(Family::V4));

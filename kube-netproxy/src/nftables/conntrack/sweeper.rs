@@ -1,73 +1,76 @@
-//! Looks for connections that have to go after a change, not during it.
+//! Deletes stale conntrack entries in the background, after a sync.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use super::reading::delete_stale;
-use super::stale::{Frontends, Stale};
+use super::dump::delete_stale;
+use super::stale::{ChangedFrontends, StaleEntries};
 use crate::Result;
-use crate::netlink::Socket;
+use crate::netlink::NetlinkSocket;
 
-/// Between two readings, so that many changes do not keep a processor busy.
-const PAUSE: Duration = Duration::from_millis(250);
+/// Delay between two dumps, so that frequent changes do not keep a CPU busy.
+const SWEEP_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Looks for connections that have to go after a change, not during it. One that begins while it looks may be judged by what was before, and
-/// then begins anew.
+/// Deletes stale conntrack entries in the background, after a sync. A connection that starts during a sweep
+/// may be checked against the previous state, in which case its entry is deleted and created again.
 #[derive(Debug, Clone)]
-pub(in crate::nftables) struct Sweeper(Arc<Shared>);
+pub(in crate::nftables) struct ConntrackSweeper(Arc<SweeperState>);
 
 #[derive(Debug)]
-struct Shared {
-    socket: Mutex<Socket>,
-    /// What the next reading looks for; none while nobody reads.
-    next: Mutex<Option<Frontends>>,
+struct SweeperState {
+    socket: Mutex<NetlinkSocket>,
+    /// The frontends for the next sweep; `None` while no sweep task is running.
+    pending: Mutex<Option<ChangedFrontends>>,
 }
 
-impl Sweeper {
-    /// For the calling thread's network namespace.
+impl ConntrackSweeper {
+    /// Opens a sweeper for the calling thread's network namespace.
     pub(in crate::nftables) fn open() -> Result<Self> {
-        Ok(Self(Arc::new(Shared { socket: Mutex::new(Socket::open()?), next: Mutex::new(None) })))
+        Ok(Self(Arc::new(SweeperState {
+            socket: Mutex::new(NetlinkSocket::open()?),
+            pending: Mutex::new(None),
+        })))
     }
 
-    /// Looks for what is left, soon. Needs a tokio runtime.
-    pub(in crate::nftables) fn take(&self, stale: Stale) {
-        let mut next = self.0.next.lock();
+    /// Schedules a sweep for the remaining stale entries. Requires a tokio runtime.
+    pub(in crate::nftables) fn schedule(&self, stale: StaleEntries) {
+        let mut next = self.0.pending.lock();
         match next.as_mut() {
-            // What is looked for already is judged by what it is now.
+            // Update the frontends that are already queued to their latest state.
             Some(next) => {
                 for (key, now) in stale.frontends {
-                    if stale.remains || next.contains_key(&key) {
+                    if stale.needs_sweep || next.contains_key(&key) {
                         next.insert(key, now);
                     }
                 }
             }
-            None if stale.remains && !stale.frontends.is_empty() => {
+            None if stale.needs_sweep && !stale.frontends.is_empty() => {
                 *next = Some(stale.frontends);
-                tokio::spawn(self.clone().work());
+                tokio::spawn(self.clone().run());
             }
             None => {}
         }
     }
 
-    /// Ends when there is nothing to look for.
-    async fn work(self) {
-        while let Some(frontends) = self.next() {
+    /// Runs sweeps until no frontends are queued.
+    async fn run(self) {
+        while let Some(frontends) = self.take_pending() {
             let shared = self.0.clone();
-            let reading = move || delete_stale(&mut shared.socket.lock(), &frontends);
-            if tokio::task::spawn_blocking(reading).await.is_err() {
-                self.0.next.lock().take();
+            let sweep = move || delete_stale(&mut shared.socket.lock(), &frontends);
+            if tokio::task::spawn_blocking(sweep).await.is_err() {
+                self.0.pending.lock().take();
                 return;
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(SWEEP_INTERVAL).await;
         }
     }
 
-    fn next(&self) -> Option<Frontends> {
-        let mut next = self.0.next.lock();
-        let wanted = next.take().filter(|wanted| !wanted.is_empty())?;
-        *next = Some(Frontends::new());
-        Some(wanted)
+    fn take_pending(&self) -> Option<ChangedFrontends> {
+        let mut next = self.0.pending.lock();
+        let queued = next.take().filter(|queued| !queued.is_empty())?;
+        *next = Some(ChangedFrontends::new());
+        Some(queued)
     }
 }

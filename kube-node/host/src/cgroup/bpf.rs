@@ -1,50 +1,54 @@
-//! The two `bpf` system calls behind the device filter of cgroup v2.
+//! The two `bpf` system calls that the cgroup v2 device filter needs.
 
 #![expect(unsafe_code, reason = "rustix has no wrapper of `bpf`")]
 
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
 
-use super::device_program::Instruction;
+use super::device_program::BpfInstruction;
 
-/// Gives the kernel a program that decides about devices (`BPF_PROG_TYPE_CGROUP_DEVICE`).
-pub(super) fn load_device_program(program: &[Instruction]) -> io::Result<OwnedFd> {
-    /// The part of `union bpf_attr` that loading needs.
+/// Loads a device filter program (`BPF_PROG_TYPE_CGROUP_DEVICE`) into the kernel.
+pub(super) fn load_device_program(program: &[BpfInstruction]) -> io::Result<OwnedFd> {
+    /// The fields of `union bpf_attr` for `BPF_PROG_LOAD`.
     #[repr(C)]
-    struct Load {
-        kind: u32,
-        count: u32,
-        program: u64,
-        licence: u64,
+    struct BpfProgLoadAttr {
+        prog_type: u32,
+        insn_cnt: u32,
+        insns: u64,
+        license: u64,
         log: [u32; 4],
-        version: u32,
-        flags: u32,
+        kern_version: u32,
+        prog_flags: u32,
     }
-    let load = Load {
-        kind: 15,
-        count: u32::try_from(program.len()).map_err(|_| io::ErrorKind::InvalidInput)?,
-        program: program.as_ptr() as u64,
-        licence: c"Apache-2.0".as_ptr() as u64,
+    let load = BpfProgLoadAttr {
+        prog_type: 15,
+        insn_cnt: u32::try_from(program.len()).map_err(|_| io::ErrorKind::InvalidInput)?,
+        insns: program.as_ptr() as u64,
+        license: c"Apache-2.0".as_ptr() as u64,
         log: [0; 4],
-        version: 0,
-        flags: 0,
+        kern_version: 0,
+        prog_flags: 0,
     };
-    // SAFETY: the structure is what the command takes, and what it points to lives through the call and has the lengths it says.
-    let descriptor = unsafe { libc::syscall(libc::SYS_bpf, 5, &raw const load, size_of::<Load>()) };
+    // SAFETY: the struct has the layout that `BPF_PROG_LOAD` expects, and its pointers are valid for the
+    // stated lengths for the duration of the call.
+    let descriptor =
+        unsafe { libc::syscall(libc::SYS_bpf, 5, &raw const load, size_of::<BpfProgLoadAttr>()) };
     match i32::try_from(descriptor) {
-        // SAFETY: the kernel has just made this descriptor, and nobody else knows it.
+        // SAFETY: the kernel just returned this file descriptor, so it has no other owner.
         Ok(descriptor) if descriptor >= 0 => Ok(unsafe { OwnedFd::from_raw_fd(descriptor) }),
         _ => Err(io::Error::last_os_error()),
     }
 }
 
-/// Lets a program decide about the devices of a cgroup, beside those that do already.
+/// Attaches a device filter program to a cgroup, in addition to the programs already attached.
 pub(super) fn attach_device_program(group: BorrowedFd<'_>, program: BorrowedFd<'_>) -> io::Result<()> {
-    /// The part of `union bpf_attr` that attaching needs: group, program, `BPF_CGROUP_DEVICE`, `BPF_F_ALLOW_MULTI`.
+    /// The fields of `union bpf_attr` for `BPF_PROG_ATTACH`: cgroup fd, program fd, `BPF_CGROUP_DEVICE`,
+    /// `BPF_F_ALLOW_MULTI`.
     #[repr(C)]
-    struct Attach([i32; 4]);
-    let attach = Attach([group.as_raw_fd(), program.as_raw_fd(), 6, 2]);
-    // SAFETY: the structure is what the command takes and lives through the call.
-    let result = unsafe { libc::syscall(libc::SYS_bpf, 8, &raw const attach, size_of::<Attach>()) };
+    struct BpfProgAttachAttr([i32; 4]);
+    let attach = BpfProgAttachAttr([group.as_raw_fd(), program.as_raw_fd(), 6, 2]);
+    // SAFETY: the struct has the layout that `BPF_PROG_ATTACH` expects and outlives the call.
+    let result =
+        unsafe { libc::syscall(libc::SYS_bpf, 8, &raw const attach, size_of::<BpfProgAttachAttr>()) };
     if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }

@@ -1,27 +1,27 @@
-//! The counters that cAdvisor reports for a cgroup besides its [`Usage`](super::Usage), for cgroup v1 and v2.
+//! The counters that cAdvisor reports for a cgroup besides its [`CgroupUsage`](super::CgroupUsage), for cgroup v1 and v2.
 
 use std::collections::BTreeMap;
 
-use super::{Hierarchies, usage::value};
+use super::{CgroupHierarchies, usage::keyed_value};
 
-/// Zeros are what could not be read.
+/// CPU throttling, memory and block I/O counters of a cgroup. Unreadable values are zero.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Counters {
-    /// CFS periods in which the group ran, and those of them in which it was throttled.
+pub struct CgroupCounters {
+    /// The number of CFS periods in which the cgroup ran (`nr_periods`).
     pub periods: u64,
     pub throttled_periods: u64,
     pub throttled_nanos: u64,
-    /// CPU time per period, if that is limited, and the period, in microseconds.
+    /// The CFS quota per `period` in microseconds, or `None` if unlimited.
     pub quota: Option<u64>,
     pub period: u64,
-    /// Page cache and swap in bytes.
+    /// Page cache in bytes; `swap` is also in bytes.
     pub cache: u64,
     pub swap: u64,
-    /// Block I/O by device, as `major:minor`.
+    /// Block I/O counters, keyed by the device's `major:minor`.
     pub io: BTreeMap<String, BlockIo>,
 }
 
-/// What has been read from and written to one device.
+/// Read and write counters of one block device.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct BlockIo {
     pub reads: u64,
@@ -30,57 +30,62 @@ pub struct BlockIo {
     pub written_bytes: u64,
 }
 
-impl Hierarchies {
-    /// The group's counters now.
-    pub fn counters(&self, group: &str) -> Counters {
-        let read = |controller: &str, file: &str| self.text(controller, group, file);
-        if self.is_unified() { version2(read) } else { version1(read) }
+impl CgroupHierarchies {
+    /// Reads the cgroup's current counters.
+    pub fn counters(&self, group: &str) -> CgroupCounters {
+        let read = |controller: &str, file: &str| self.read_file(controller, group, file);
+        if self.is_unified() { read_v2_counters(read) } else { read_v1_counters(read) }
     }
 }
 
-fn version1(read: impl Fn(&str, &str) -> String) -> Counters {
+fn read_v1_counters(read: impl Fn(&str, &str) -> String) -> CgroupCounters {
     let (cpu, memory) = (read("cpu", "cpu.stat"), read("memory", "memory.stat"));
     let [counts, bytes] = ["io_serviced", "io_service_bytes"]
         .map(|name| read("blkio", &format!("blkio.throttle.{name}_recursive")));
-    let of = |device: &str| {
+    let device_io = |device: &str| {
         let [read, write] = ["Read", "Write"].map(|kind| format!("{device} {kind}"));
-        let (reads, writes) = (value(&counts, &read), value(&counts, &write));
+        let (reads, writes) = (keyed_value(&counts, &read), keyed_value(&counts, &write));
         (
             device.to_owned(),
-            BlockIo { reads, writes, read_bytes: value(&bytes, &read), written_bytes: value(&bytes, &write) },
+            BlockIo {
+                reads,
+                writes,
+                read_bytes: keyed_value(&bytes, &read),
+                written_bytes: keyed_value(&bytes, &write),
+            },
         )
     };
-    Counters {
-        periods: value(&cpu, "nr_periods"),
-        throttled_periods: value(&cpu, "nr_throttled"),
-        throttled_nanos: value(&cpu, "throttled_time"),
+    CgroupCounters {
+        periods: keyed_value(&cpu, "nr_periods"),
+        throttled_periods: keyed_value(&cpu, "nr_throttled"),
+        throttled_nanos: keyed_value(&cpu, "throttled_time"),
         quota: read("cpu", "cpu.cfs_quota_us").trim().parse().ok(),
         period: read("cpu", "cpu.cfs_period_us").trim().parse().unwrap_or(0),
-        cache: value(&memory, "total_cache"),
-        swap: value(&memory, "total_swap"),
-        io: counts.lines().filter_map(|line| Some(of(line.split_once(" Read ")?.0))).collect(),
+        cache: keyed_value(&memory, "total_cache"),
+        swap: keyed_value(&memory, "total_swap"),
+        io: counts.lines().filter_map(|line| Some(device_io(line.split_once(" Read ")?.0))).collect(),
     }
 }
 
-fn version2(read: impl Fn(&str, &str) -> String) -> Counters {
+fn read_v2_counters(read: impl Fn(&str, &str) -> String) -> CgroupCounters {
     let (cpu, max) = (read("cpu", "cpu.stat"), read("cpu", "cpu.max"));
     let (quota, period) = max.trim().split_once(' ').unwrap_or_default();
-    let of = |line: &str| {
+    let device_io = |line: &str| {
         let (device, pairs) = line.split_once(' ')?;
         let number =
             |key: &str| pairs.split(' ').find_map(|pair| pair.strip_prefix(key)?.parse().ok()).unwrap_or(0);
         let [reads, read_bytes, writes, written_bytes] = ["rios=", "rbytes=", "wios=", "wbytes="].map(number);
         Some((device.to_owned(), BlockIo { reads, read_bytes, writes, written_bytes }))
     };
-    Counters {
-        periods: value(&cpu, "nr_periods"),
-        throttled_periods: value(&cpu, "nr_throttled"),
-        throttled_nanos: value(&cpu, "throttled_usec").saturating_mul(1000),
+    CgroupCounters {
+        periods: keyed_value(&cpu, "nr_periods"),
+        throttled_periods: keyed_value(&cpu, "nr_throttled"),
+        throttled_nanos: keyed_value(&cpu, "throttled_usec").saturating_mul(1000),
         quota: quota.parse().ok(),
         period: period.parse().unwrap_or(0),
-        cache: value(&read("memory", "memory.stat"), "file"),
+        cache: keyed_value(&read("memory", "memory.stat"), "file"),
         swap: read("memory", "memory.swap.current").trim().parse().unwrap_or(0),
-        io: read("io", "io.stat").lines().filter_map(of).collect(),
+        io: read("io", "io.stat").lines().filter_map(device_io).collect(),
     }
 }
 
@@ -88,17 +93,17 @@ fn version2(read: impl Fn(&str, &str) -> String) -> Counters {
 mod tests {
     use super::*;
 
-    fn files<'a>(all: &'a [(&str, &str)]) -> impl Fn(&str, &str) -> String + 'a {
+    fn fake_reader<'a>(all: &'a [(&str, &str)]) -> impl Fn(&str, &str) -> String + 'a {
         |_, file| {
             all.iter().find(|(name, _)| *name == file).map(|(_, text)| (*text).to_owned()).unwrap_or_default()
         }
     }
 
     #[test]
-    fn both_versions_count_the_same() {
+    fn cgroup_v1_and_v2_yield_same_counters() {
         let io = [("8:0".to_owned(), BlockIo { reads: 1, read_bytes: 512, writes: 2, written_bytes: 8192 })]
             .into();
-        let expected = Counters {
+        let expected = CgroupCounters {
             periods: 9,
             throttled_periods: 4,
             throttled_nanos: 7000,
@@ -108,7 +113,7 @@ mod tests {
             swap: 30,
             io,
         };
-        let one = [
+        let v1_files = [
             ("cpu.stat", "nr_periods 9\nnr_throttled 4\nthrottled_time 7000\n"),
             ("cpu.cfs_quota_us", "50000\n"),
             ("cpu.cfs_period_us", "100000\n"),
@@ -116,18 +121,21 @@ mod tests {
             ("blkio.throttle.io_serviced_recursive", "8:0 Read 1\n8:0 Write 2\n8:0 Total 3\nTotal 3\n"),
             ("blkio.throttle.io_service_bytes_recursive", "8:0 Read 512\n8:0 Write 8192\nTotal 8704\n"),
         ];
-        let two = [
+        let v2_files = [
             ("cpu.stat", "usage_usec 5\nnr_periods 9\nnr_throttled 4\nthrottled_usec 7\n"),
             ("cpu.max", "50000 100000\n"),
             ("memory.stat", "anon 1\nfile_mapped 2\nfile 70\n"),
             ("memory.swap.current", "30\n"),
             ("io.stat", "8:0 rbytes=512 wbytes=8192 rios=1 wios=2 dbytes=0 dios=0\n"),
         ];
-        assert_eq!([version1(files(&one)), version2(files(&two))], [expected.clone(), expected]);
-        assert_eq!(version1(files(&[("cpu.cfs_quota_us", "-1\n")])), Counters::default());
         assert_eq!(
-            version2(files(&[("cpu.max", "max 100000\n")])),
-            Counters { period: 100_000, ..Counters::default() }
+            [read_v1_counters(fake_reader(&v1_files)), read_v2_counters(fake_reader(&v2_files))],
+            [expected.clone(), expected]
+        );
+        assert_eq!(read_v1_counters(fake_reader(&[("cpu.cfs_quota_us", "-1\n")])), CgroupCounters::default());
+        assert_eq!(
+            read_v2_counters(fake_reader(&[("cpu.max", "max 100000\n")])),
+            CgroupCounters { period: 100_000, ..CgroupCounters::default() }
         );
     }
 }

@@ -1,12 +1,12 @@
-//! Device rules for cgroup version 2, which has no files for them: a program of a few instructions that the kernel runs whenever a
-//! process of the group opens or makes a device.
+//! Compiles device rules to eBPF. Cgroup v2 has no files for device rules; instead the kernel runs this
+//! program whenever a process in the cgroup opens or creates a device node.
 
 use crate::oci::{DeviceKind, DeviceRule};
 
-/// An instruction of the kernel's machine, as in `linux/bpf.h`.
+/// An eBPF instruction, as defined in `linux/bpf.h`.
 #[repr(C)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Instruction {
+pub(super) struct BpfInstruction {
     code: u8,
     registers: u8,
     offset: i16,
@@ -21,78 +21,79 @@ const SHIFT_RIGHT: u8 = 0x77;
 const JUMP_UNLESS_EQUAL: u8 = 0x55;
 const EXIT: u8 = 0x95;
 
-/// The answer: 1 to allow.
-const ANSWER: u8 = 0;
-/// At the start the question's address, later scratch.
-const QUESTION: u8 = 1;
-const KIND: u8 = 2;
-const ACCESS: u8 = 3;
-const MAJOR: u8 = 4;
-const MINOR: u8 = 5;
+/// The return value register: 1 allows the access.
+const REG_RETURN: u8 = 0;
+/// The register that holds the context pointer on entry, and is later used as scratch.
+const REG_CONTEXT: u8 = 1;
+const REG_DEVICE_TYPE: u8 = 2;
+const REG_ACCESS: u8 = 3;
+const REG_MAJOR: u8 = 4;
+const REG_MINOR: u8 = 5;
 
-/// Making a node, reading, writing.
-const EVERY_ACCESS: i32 = 7;
+/// The access bits for mknod, read and write.
+const ACCESS_ALL: i32 = 7;
 
-fn instruction(code: u8, target: u8, source: u8, offset: i16, value: i32) -> Instruction {
+fn instruction(code: u8, target: u8, source: u8, offset: i16, value: i32) -> BpfInstruction {
     let registers = if cfg!(target_endian = "big") { target << 4 | source } else { source << 4 | target };
-    Instruction { code, registers, offset, value }
+    BpfInstruction { code, registers, offset, value }
 }
 
-/// The program for rules of which the last that fits decides; what none fits is denied.
-pub(super) fn compile(rules: &[DeviceRule]) -> Vec<Instruction> {
-    // The question is three words: what is done (upper half) to which kind of device (lower half), major, minor.
+/// Compiles device rules to an eBPF program. The last matching rule wins, and the default is to deny.
+pub(super) fn compile(rules: &[DeviceRule]) -> Vec<BpfInstruction> {
+    // The context is three 32-bit words: access type (upper half) and device type (lower half), major, minor.
     let mut program = vec![
-        instruction(LOAD, KIND, QUESTION, 0, 0),
-        instruction(MOVE, ACCESS, KIND, 0, 0),
-        instruction(AND, KIND, 0, 0, 0xffff),
-        instruction(SHIFT_RIGHT, ACCESS, 0, 0, 16),
-        instruction(LOAD, MAJOR, QUESTION, 4, 0),
-        instruction(LOAD, MINOR, QUESTION, 8, 0),
+        instruction(LOAD, REG_DEVICE_TYPE, REG_CONTEXT, 0, 0),
+        instruction(MOVE, REG_ACCESS, REG_DEVICE_TYPE, 0, 0),
+        instruction(AND, REG_DEVICE_TYPE, 0, 0, 0xffff),
+        instruction(SHIFT_RIGHT, REG_ACCESS, 0, 0, 16),
+        instruction(LOAD, REG_MAJOR, REG_CONTEXT, 4, 0),
+        instruction(LOAD, REG_MINOR, REG_CONTEXT, 8, 0),
     ];
     for rule in rules.iter().rev() {
         let conditions = conditions(rule);
-        let ends_here = conditions.is_empty();
+        let matches_all = conditions.is_empty();
         program.extend(conditions);
-        program.extend(answer(rule.allow));
-        if ends_here {
-            // The kernel refuses programs with instructions that are never reached.
+        program.extend(verdict(rule.allow));
+        if matches_all {
+            // The BPF verifier rejects programs with unreachable instructions.
             return program;
         }
     }
-    program.extend(answer(false));
+    program.extend(verdict(false));
     program
 }
 
-fn answer(allow: bool) -> [Instruction; 2] {
-    [instruction(SET, ANSWER, 0, 0, allow.into()), instruction(EXIT, 0, 0, 0, 0)]
+fn verdict(allow: bool) -> [BpfInstruction; 2] {
+    [instruction(SET, REG_RETURN, 0, 0, allow.into()), instruction(EXIT, 0, 0, 0, 0)]
 }
 
-/// Jumps over the answer after them when the rule does not fit.
-fn conditions(rule: &DeviceRule) -> Vec<Instruction> {
+/// Returns a rule's match instructions, which jump over the following verdict if the rule does not match.
+fn conditions(rule: &DeviceRule) -> Vec<BpfInstruction> {
     let unless = |register, value| instruction(JUMP_UNLESS_EQUAL, register, 0, 0, value);
     let number = |number: u32| i32::try_from(number).unwrap_or(-1);
     let mut tests = Vec::new();
-    tests.extend(rule.kind.map(|kind| unless(KIND, if kind == DeviceKind::Block { 1 } else { 2 })));
-    let others = EVERY_ACCESS & !access(&rule.access);
+    tests
+        .extend(rule.kind.map(|kind| unless(REG_DEVICE_TYPE, if kind == DeviceKind::Block { 1 } else { 2 })));
+    let others = ACCESS_ALL & !access_bits(&rule.access);
     if others != 0 {
         tests.extend([
-            instruction(MOVE, QUESTION, ACCESS, 0, 0),
-            instruction(AND, QUESTION, 0, 0, others),
-            unless(QUESTION, 0),
+            instruction(MOVE, REG_CONTEXT, REG_ACCESS, 0, 0),
+            instruction(AND, REG_CONTEXT, 0, 0, others),
+            unless(REG_CONTEXT, 0),
         ]);
     }
-    tests.extend(rule.major.map(|major| unless(MAJOR, number(major))));
-    tests.extend(rule.minor.map(|minor| unless(MINOR, number(minor))));
-    for (left, test) in tests.iter_mut().rev().enumerate() {
+    tests.extend(rule.major.map(|major| unless(REG_MAJOR, number(major))));
+    tests.extend(rule.minor.map(|minor| unless(REG_MINOR, number(minor))));
+    for (remaining, test) in tests.iter_mut().rev().enumerate() {
         if test.code == JUMP_UNLESS_EQUAL {
-            // Over the tests that are left and the two instructions of the answer.
-            test.offset = i16::try_from(left + 2).unwrap_or(i16::MAX);
+            // Jump over the remaining checks and the two verdict instructions.
+            test.offset = i16::try_from(remaining + 2).unwrap_or(i16::MAX);
         }
     }
     tests
 }
 
-fn access(letters: &str) -> i32 {
+fn access_bits(letters: &str) -> i32 {
     let bit = |(letter, bit)| if letters.contains(letter) { bit } else { 0 };
     [('m', 1), ('r', 2), ('w', 4)].map(bit).iter().sum()
 }
@@ -101,22 +102,22 @@ fn access(letters: &str) -> i32 {
 mod tests {
     use super::*;
 
-    /// Runs a program as the kernel would.
-    fn run(program: &[Instruction], kind: i32, access: i32, major: i32, minor: i32) -> bool {
-        let question = [access << 16 | kind, major, minor];
+    /// Interprets an eBPF program as the kernel would.
+    fn run(program: &[BpfInstruction], kind: i32, access: i32, major: i32, minor: i32) -> bool {
+        let context = [access << 16 | kind, major, minor];
         let mut registers = [0_i32; 6];
-        let mut at = 0;
+        let mut pc = 0;
         loop {
-            let Instruction { code, registers: pair, offset, value } = program[at];
+            let BpfInstruction { code, registers: pair, offset, value } = program[pc];
             let (target, source) = (usize::from(pair & 15), usize::from(pair >> 4));
-            at += 1;
+            pc += 1;
             match code {
-                LOAD => registers[target] = question[usize::try_from(offset / 4).unwrap()],
+                LOAD => registers[target] = context[usize::try_from(offset / 4).unwrap()],
                 MOVE => registers[target] = registers[source],
                 SET => registers[target] = value,
                 AND => registers[target] &= value,
                 SHIFT_RIGHT => registers[target] >>= value,
-                JUMP_UNLESS_EQUAL if registers[target] != value => at += usize::try_from(offset).unwrap(),
+                JUMP_UNLESS_EQUAL if registers[target] != value => pc += usize::try_from(offset).unwrap(),
                 JUMP_UNLESS_EQUAL => {}
                 EXIT => return registers[0] == 1,
                 other => panic!("unknown instruction {other:x}"),
@@ -135,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_rule_that_fits_decides() {
+    fn device_filter_last_matching_rule_wins() {
         let program = compile(&[
             rule(false, None, None, None, "rwm"),
             rule(true, Some(DeviceKind::Block), None, None, "m"),

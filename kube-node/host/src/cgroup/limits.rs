@@ -1,71 +1,83 @@
-//! Limits and device rules.
+//! Applies resource limits and device rules to cgroups.
 
 use std::fs;
 use std::io;
 use std::path::Path;
 
-use super::weights::weight;
-use super::{Hierarchies, below, subfolders};
+use super::weights::shares_to_weight;
+use super::{CgroupHierarchies, cgroup_dir, subdirs};
 use crate::oci::{DeviceKind, DeviceRule, Memory, Resources};
 
-/// A value for one file of a group.
+/// A value to write to one cgroup file.
 #[derive(Debug, PartialEq, Eq)]
-struct Setting {
+struct CgroupSetting {
     controller: &'static str,
     file: String,
     value: String,
 }
 
-/// The files that limit swap: memory and swap together in version 1, swap alone in version 2.
-const SWAP: [&str; 2] = ["memory.memsw.limit_in_bytes", "memory.swap.max"];
+/// The swap limit files: memory plus swap in cgroup v1, swap alone in cgroup v2.
+const SWAP_LIMIT_FILES: [&str; 2] = ["memory.memsw.limit_in_bytes", "memory.swap.max"];
 
-fn set(controller: &'static str, file: impl Into<String>, value: impl ToString) -> Setting {
-    Setting { controller, file: file.into(), value: value.to_string() }
+fn set(controller: &'static str, file: impl Into<String>, value: impl ToString) -> CgroupSetting {
+    CgroupSetting { controller, file: file.into(), value: value.to_string() }
 }
 
-/// Limits of huge pages come for every size, and those of swap always, also where the kernel has none.
+/// Returns whether a cgroup file may be missing. Swap limits and hugepage limits of every size are requested
+/// even if the kernel lacks support.
 fn is_optional(controller: &str, file: &str) -> bool {
-    controller == "hugetlb" || SWAP.contains(&file)
+    controller == "hugetlb" || SWAP_LIMIT_FILES.contains(&file)
 }
 
-impl Hierarchies {
-    /// Applies limits; what is unset stays as it is.
-    pub fn limit(&self, group: &str, resources: &Resources) -> io::Result<()> {
-        // The limits of memory and of memory with swap must not cross: when both rise, the first is refused until the second has risen.
-        let refused = |setting: &Setting| self.set(group, setting).is_err();
-        let again: Vec<Setting> = self.settings(resources).into_iter().filter(refused).collect();
-        again.iter().try_for_each(|setting| self.set(group, setting))
+impl CgroupHierarchies {
+    /// Applies resource limits to a cgroup. Unset limits are left unchanged.
+    pub fn apply_limits(&self, group: &str, resources: &Resources) -> io::Result<()> {
+        // The memory limit must not exceed the memory+swap limit. When both increase, the first write fails
+        // until the second is done, so retry failed writes.
+        let write_fails = |setting: &CgroupSetting| self.write_setting(group, setting).is_err();
+        let retries: Vec<CgroupSetting> = self.settings(resources).into_iter().filter(write_fails).collect();
+        retries.iter().try_for_each(|setting| self.write_setting(group, setting))
     }
 
-    /// Whether a group has these limits. A limit that is skipped when it is written counts as held.
-    pub fn holds(&self, group: &str, resources: &Resources) -> bool {
-        /// The kernel rounds memory down to pages, of this size at most.
-        const PAGE: u64 = 64 << 10;
-        self.settings(resources).iter().all(|Setting { controller, file, value }| {
-            let found = self.text(controller, group, file);
-            match (found.trim().parse::<u64>(), value.parse::<u64>()) {
-                (Ok(found), Ok(value)) if *controller == "memory" => found.abs_diff(value) < PAGE,
-                _ if found.is_empty() => {
-                    is_optional(controller, file) || self.file(controller, group, file).is_none()
+    /// Returns whether a cgroup has these limits. A limit that would be skipped on write counts as applied.
+    pub fn has_limits(&self, group: &str, resources: &Resources) -> bool {
+        /// The largest page size. The kernel rounds memory limits down to whole pages.
+        const MAX_PAGE_SIZE: u64 = 64 << 10;
+        self.settings(resources).iter().all(|CgroupSetting { controller, file, value }| {
+            let actual = self.read_file(controller, group, file);
+            match (actual.trim().parse::<u64>(), value.parse::<u64>()) {
+                (Ok(actual), Ok(value)) if *controller == "memory" => actual.abs_diff(value) < MAX_PAGE_SIZE,
+                _ if actual.is_empty() => {
+                    is_optional(controller, file) || self.file_path(controller, group, file).is_none()
                 }
-                _ => found.trim() == value,
+                _ => actual.trim() == value,
             }
         })
     }
 
-    /// Whether groups can be kept from swapping. Version 2's root has no such file, but the groups in it do.
-    pub fn limits_swap(&self) -> bool {
-        let has = |root: &Path| SWAP.iter().any(|file| root.join(file).exists());
-        self.main().is_some_and(|root| has(root) || subfolders(root).iter().any(|group| has(group)))
+    /// Returns whether swap can be limited. On cgroup v2 the root has no swap limit file, so its children are
+    /// checked too.
+    pub fn supports_swap_limit(&self) -> bool {
+        let has = |root: &Path| SWAP_LIMIT_FILES.iter().any(|file| root.join(file).exists());
+        self.main().is_some_and(|root| has(root) || subdirs(root).iter().any(|group| has(group)))
     }
 
-    /// Keeps version 1 from swapping for groups that are made in this one from now on, also for those without a memory limit.
-    pub fn avoid_swap(&self, group: &str) -> io::Result<()> {
-        if self.is_unified() { Ok(()) } else { self.set(group, &set("memory", "memory.swappiness", 0)) }
+    /// Sets `memory.swappiness` to 0 on cgroup v1. Child cgroups created afterwards inherit it, even those
+    /// without a memory limit.
+    pub fn disable_swappiness(&self, group: &str) -> io::Result<()> {
+        if self.is_unified() {
+            Ok(())
+        } else {
+            self.write_setting(group, &set("memory", "memory.swappiness", 0))
+        }
     }
 
-    fn set(&self, group: &str, Setting { controller, file, value }: &Setting) -> io::Result<()> {
-        let Some(path) = self.file(controller, group, file) else { return Ok(()) };
+    fn write_setting(
+        &self,
+        group: &str,
+        CgroupSetting { controller, file, value }: &CgroupSetting,
+    ) -> io::Result<()> {
+        let Some(path) = self.file_path(controller, group, file) else { return Ok(()) };
         if is_optional(controller, file) && !path.exists() {
             return Ok(());
         }
@@ -74,8 +86,8 @@ impl Hierarchies {
         })
     }
 
-    fn settings(&self, resources: &Resources) -> Vec<Setting> {
-        let mut settings = if self.is_unified() { unified(resources) } else { version1(resources) };
+    fn settings(&self, resources: &Resources) -> Vec<CgroupSetting> {
+        let mut settings = if self.is_unified() { v2_settings(resources) } else { v1_settings(resources) };
         for (file, value) in [("cpuset.cpus", &resources.cpu.cpus), ("cpuset.mems", &resources.cpu.mems)] {
             settings.extend((!value.is_empty()).then(|| set("cpuset", file, value)));
         }
@@ -86,35 +98,36 @@ impl Hierarchies {
         settings
     }
 
-    /// Applies device rules to a group that has just been made.
+    /// Applies device rules to a newly created cgroup.
     pub fn restrict_devices(&self, group: &str, rules: &[DeviceRule]) -> io::Result<()> {
-        // A new group may what its parent may, and nothing could allow it more.
+        // A new cgroup inherits its parent's device access and cannot exceed it, so allow rules alone change
+        // nothing.
         if rules.iter().all(|rule| rule.allow) {
             return Ok(());
         }
         match (self.v1.get("devices"), &self.v2) {
-            (Some(root), _) => write_rules(&below(root, group), rules),
-            (None, Some(root)) => attach_rules(&below(root, group), rules),
+            (Some(root), _) => write_rules(&cgroup_dir(root, group), rules),
+            (None, Some(root)) => attach_rules(&cgroup_dir(root, group), rules),
             (None, None) => Err(io::Error::other("there is no device controller")),
         }
     }
 }
 
-/// Version 1 has files for rules.
-fn write_rules(folder: &Path, rules: &[DeviceRule]) -> io::Result<()> {
+/// Writes device rules to `devices.allow` and `devices.deny` (cgroup v1).
+fn write_rules(dir: &Path, rules: &[DeviceRule]) -> io::Result<()> {
     for rule in rules {
         let file = if rule.allow { "devices.allow" } else { "devices.deny" };
-        fs::write(folder.join(file), device_line(rule))?;
+        fs::write(dir.join(file), device_line(rule))?;
     }
     Ok(())
 }
 
-/// Version 2 has programs.
+/// Attaches device rules as an eBPF program (cgroup v2).
 #[cfg(target_os = "linux")]
-fn attach_rules(folder: &Path, rules: &[DeviceRule]) -> io::Result<()> {
+fn attach_rules(dir: &Path, rules: &[DeviceRule]) -> io::Result<()> {
     use std::os::fd::AsFd;
     let program = super::bpf::load_device_program(&super::device_program::compile(rules))?;
-    super::bpf::attach_device_program(fs::File::open(folder)?.as_fd(), program.as_fd())
+    super::bpf::attach_device_program(fs::File::open(dir)?.as_fd(), program.as_fd())
 }
 
 #[cfg(not(target_os = "linux"))]
@@ -122,11 +135,13 @@ fn attach_rules(_: &Path, _: &[DeviceRule]) -> io::Result<()> {
     Err(io::ErrorKind::Unsupported.into())
 }
 
-fn version1(resources: &Resources) -> Vec<Setting> {
+fn v1_settings(resources: &Resources) -> Vec<CgroupSetting> {
     let cpu = &resources.cpu;
     let mut settings = Vec::new();
     settings.extend(resources.memory.limit.map(|limit| set("memory", "memory.limit_in_bytes", limit)));
-    settings.extend(resources.memory.swap.map(|both| set("memory", SWAP[0], both)));
+    settings.extend(
+        resources.memory.swap.map(|memory_and_swap| set("memory", SWAP_LIMIT_FILES[0], memory_and_swap)),
+    );
     settings.extend(cpu.shares.map(|shares| set("cpu", "cpu.shares", shares)));
     if let Some(quota) = cpu.quota {
         settings.push(set("cpu", "cpu.cfs_period_us", cpu.period.unwrap_or(DEFAULT_PERIOD)));
@@ -139,16 +154,17 @@ fn version1(resources: &Resources) -> Vec<Setting> {
     settings
 }
 
-fn unified(resources: &Resources) -> Vec<Setting> {
+fn v2_settings(resources: &Resources) -> Vec<CgroupSetting> {
     let or_max = |value: i64| if value < 0 { "max".to_owned() } else { value.to_string() };
     let cpu = &resources.cpu;
     let mut settings = Vec::new();
     settings.extend(resources.memory.limit.map(|limit| set("memory", "memory.max", or_max(limit))));
-    if let Memory { limit: Some(limit), swap: Some(both) } = resources.memory {
-        let swap = if limit < 0 || both < 0 { -1 } else { both.saturating_sub(limit).max(0) };
-        settings.push(set("memory", SWAP[1], or_max(swap)));
+    if let Memory { limit: Some(limit), swap: Some(memory_and_swap) } = resources.memory {
+        let swap =
+            if limit < 0 || memory_and_swap < 0 { -1 } else { memory_and_swap.saturating_sub(limit).max(0) };
+        settings.push(set("memory", SWAP_LIMIT_FILES[1], or_max(swap)));
     }
-    settings.extend(cpu.shares.map(|shares| set("cpu", "cpu.weight", weight(shares))));
+    settings.extend(cpu.shares.map(|shares| set("cpu", "cpu.weight", shares_to_weight(shares))));
     let period = cpu.period.unwrap_or(DEFAULT_PERIOD);
     settings.extend(cpu.quota.map(|quota| set("cpu", "cpu.max", format!("{} {period}", or_max(quota)))));
     for huge in &resources.hugepage_limits {
@@ -159,10 +175,10 @@ fn unified(resources: &Resources) -> Vec<Setting> {
     settings
 }
 
-/// The kernel's own period in microseconds.
+/// The kernel's default CFS period in microseconds.
 const DEFAULT_PERIOD: u64 = 100_000;
 
-/// A rule as version 1's files take it.
+/// Formats a device rule for the cgroup v1 `devices.allow` and `devices.deny` files.
 fn device_line(rule: &DeviceRule) -> String {
     let number = |number: Option<u32>| number.map_or_else(|| "*".to_owned(), |number| number.to_string());
     let kind = match rule.kind {
@@ -198,14 +214,14 @@ mod tests {
             unified: [("memory.high".to_owned(), "9".to_owned()), ("../x".to_owned(), "9".to_owned())].into(),
             devices: Vec::new(),
         };
-        let settings = Hierarchies::parse(mountinfo).settings(&resources);
+        let settings = CgroupHierarchies::parse(mountinfo).settings(&resources);
         let settings: Vec<String> =
             settings.into_iter().map(|setting| format!("{}={}", setting.file, setting.value)).collect();
         assert_eq!(settings, expected);
     }
 
     #[test]
-    fn limits_go_to_version_1_files_on_a_hybrid_machine() {
+    fn limits_use_cgroup_v1_files_on_hybrid_host() {
         check(
             HYBRID,
             &[
@@ -222,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn limits_go_to_version_2_files_on_a_unified_machine() {
+    fn limits_use_cgroup_v2_files_on_unified_host() {
         check(
             UNIFIED,
             &[
@@ -239,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn device_rules_are_lines() {
+    fn device_rules_format_as_cgroup_v1_lines() {
         let all = DeviceRule { allow: false, kind: None, major: None, minor: None, access: "rwm".into() };
         assert_eq!(device_line(&all), "a *:* rwm");
         let terminals = DeviceRule { kind: Some(DeviceKind::Character), major: Some(136), ..all };
@@ -247,25 +263,25 @@ mod tests {
     }
 
     #[test]
-    fn root_version_2_denies_devices_too() {
+    fn root_cgroup_v2_enforces_device_rules() {
         if !test_support::require_root() {
             return;
         }
-        let Some(v2) = Hierarchies::detect().unwrap().v2 else {
+        let Some(v2) = CgroupHierarchies::detect().unwrap().v2 else {
             return test_support::skip("needs cgroup v2");
         };
         let group = format!("/kube-node-devices-{}", std::process::id());
-        let folder = below(&v2, &group);
-        let only_v2 = Hierarchies { v1: [].into(), v2: Some(v2) };
-        fs::create_dir(&folder).unwrap();
+        let dir = cgroup_dir(&v2, &group);
+        let only_v2 = CgroupHierarchies { v1: [].into(), v2: Some(v2) };
+        fs::create_dir(&dir).unwrap();
         let deny = DeviceRule { allow: false, kind: None, major: None, minor: None, access: "rwm".into() };
         let kind = Some(DeviceKind::Character);
         let null = DeviceRule { allow: true, kind, major: Some(1), minor: Some(3), ..deny.clone() };
         only_v2.restrict_devices(&group, &[deny, null]).unwrap();
         let script =
             "echo $$ > $0/cgroup.procs; echo x > /dev/null && echo null; echo < /dev/zero && echo zero";
-        let output = std::process::Command::new("sh").args(["-c", script]).arg(&folder).output().unwrap();
-        fs::remove_dir(&folder).unwrap();
+        let output = std::process::Command::new("sh").args(["-c", script]).arg(&dir).output().unwrap();
+        fs::remove_dir(&dir).unwrap();
         assert_eq!(String::from_utf8_lossy(&output.stdout), "null\n", "{output:?}");
     }
 }

@@ -1,17 +1,17 @@
-//! Converts the seam's resources to cgroup and OCI values.
+//! Converts the runtime interface's resources to cgroup and OCI values.
 
 use kube_node_seam::Resources;
 
 use crate::oci;
 use crate::oci::{Cpu, HugepageLimit, Memory, Pids};
 
-/// cgroup limits in OCI's form; what is not set is not mentioned.
+/// Converts resources to OCI cgroup limits. Unset values are omitted.
 pub fn limits(resources: &Resources) -> oci::Resources {
     let huge = resources.hugepage_limits.iter();
     let memory = resources.memory_limit.filter(|limit| *limit != 0);
     oci::Resources {
         devices: Vec::new(),
-        // No swap besides.
+        // Equal memory and memory+swap limits disable swap.
         memory: Memory { limit: memory, swap: memory },
         cpu: Cpu {
             shares: resources.cpu_shares,
@@ -28,7 +28,7 @@ pub fn limits(resources: &Resources) -> oci::Resources {
     }
 }
 
-/// The kernel and runtimes write `2MB` for what Kubernetes writes `2Mi`.
+/// Converts a Kubernetes hugepage size (`2Mi`) to the form that the kernel and runtimes use (`2MB`).
 pub fn page_size(size: &str) -> String {
     size.replace('i', "B")
 }

@@ -1,51 +1,51 @@
 //! Resource usage of a cgroup, for cgroup v1 and v2.
 
-use super::{Hierarchies, below, subfolders};
+use super::{CgroupHierarchies, cgroup_dir, subdirs};
 
-/// What a group uses. Zeros are what could not be read.
+/// A cgroup's resource usage. Unreadable values are zero.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Usage {
+pub struct CgroupUsage {
     /// CPU time in nanoseconds.
     pub cpu_nanos: u64,
-    /// Memory with everything that the kernel could take back, in bytes.
+    /// Total memory usage in bytes, including reclaimable memory.
     pub memory: u64,
-    /// Memory without inactive page cache, in bytes.
+    /// Memory usage minus inactive page cache, in bytes.
     pub working_set: u64,
     /// Anonymous memory in bytes.
     pub rss: u64,
-    /// How much memory the group may have, in bytes.
+    /// The memory limit in bytes, or `None` if unlimited.
     pub limit: Option<u64>,
-    /// Page faults, and those of them that had to wait for a disk.
+    /// The counts of all page faults and of major page faults.
     pub faults: [u64; 2],
-    /// Processes and threads.
+    /// The number of processes and threads.
     pub pids: u64,
 }
 
-/// A larger limit is version 1's way to say that there is none.
+/// Cgroup v1 reports "no limit" as a value above this threshold.
 const UNLIMITED: u64 = 1 << 62;
 
-/// The number after a key in a file of keys and numbers.
-pub(super) fn value(text: &str, key: &str) -> u64 {
-    let of = |line: &str| line.strip_prefix(key)?.strip_prefix(' ')?.trim().parse().ok();
-    text.lines().find_map(of).unwrap_or(0)
+/// Returns the value of `key` in a flat-keyed cgroup file, or 0 if the key is missing.
+pub(super) fn keyed_value(text: &str, key: &str) -> u64 {
+    let parse_line = |line: &str| line.strip_prefix(key)?.strip_prefix(' ')?.trim().parse().ok();
+    text.lines().find_map(parse_line).unwrap_or(0)
 }
 
-impl Hierarchies {
-    /// Whether there is such a group.
-    pub fn has(&self, group: &str) -> bool {
-        self.main().is_some_and(|root| below(root, group).is_dir())
+impl CgroupHierarchies {
+    /// Returns whether the cgroup exists.
+    pub fn exists(&self, group: &str) -> bool {
+        self.main().is_some_and(|root| cgroup_dir(root, group).is_dir())
     }
 
-    /// The names of the groups in this one.
-    pub fn inner(&self, group: &str) -> Vec<String> {
-        let folders = self.main().map(|root| subfolders(&below(root, group))).unwrap_or_default();
-        let names = folders.into_iter().filter_map(|folder| folder.file_name()?.to_str().map(str::to_owned));
+    /// Returns the names of the cgroup's direct children.
+    pub fn children(&self, group: &str) -> Vec<String> {
+        let dirs = self.main().map(|root| subdirs(&cgroup_dir(root, group))).unwrap_or_default();
+        let names = dirs.into_iter().filter_map(|dir| dir.file_name()?.to_str().map(str::to_owned));
         names.collect()
     }
 
-    /// What the group uses now; zeros for what cannot be read.
-    pub fn usage(&self, group: &str) -> Usage {
-        let [current, limit, inactive, rss, faults, waits] = match self.is_unified() {
+    /// Reads the cgroup's current usage. Unreadable values are zero.
+    pub fn usage(&self, group: &str) -> CgroupUsage {
+        let [current, limit, inactive, rss, faults, major_faults] = match self.is_unified() {
             true => ["memory.current", "memory.max", "inactive_file", "anon", "pgfault", "pgmajfault"],
             false => [
                 "memory.usage_in_bytes",
@@ -56,20 +56,20 @@ impl Hierarchies {
                 "total_pgmajfault",
             ],
         };
-        let number = |controller, file| self.text(controller, group, file).trim().parse::<u64>().ok();
+        let number = |controller, file| self.read_file(controller, group, file).trim().parse::<u64>().ok();
         let (memory, stat) =
-            (number("memory", current).unwrap_or(0), self.text("memory", group, "memory.stat"));
+            (number("memory", current).unwrap_or(0), self.read_file("memory", group, "memory.stat"));
         let cpu_nanos = match self.is_unified() {
-            true => value(&self.text("cpu", group, "cpu.stat"), "usage_usec").saturating_mul(1000),
+            true => keyed_value(&self.read_file("cpu", group, "cpu.stat"), "usage_usec").saturating_mul(1000),
             false => number("cpuacct", "cpuacct.usage").unwrap_or(0),
         };
-        Usage {
+        CgroupUsage {
             cpu_nanos,
             memory,
-            working_set: memory.saturating_sub(value(&stat, inactive)),
-            rss: value(&stat, rss),
+            working_set: memory.saturating_sub(keyed_value(&stat, inactive)),
+            rss: keyed_value(&stat, rss),
             limit: number("memory", limit).filter(|limit| *limit < UNLIMITED),
-            faults: [value(&stat, faults), value(&stat, waits)],
+            faults: [keyed_value(&stat, faults), keyed_value(&stat, major_faults)],
             pids: number("pids", "pids.current").unwrap_or(0),
         }
     }
@@ -81,21 +81,22 @@ mod tests {
 
     use super::*;
 
-    /// Writes the files of a group and reads what it uses; `mounts` are the hierarchies, each with its controllers.
-    fn read(kind: &str, mounts: &[&str], files: &[(&str, &str)]) -> (Usage, [bool; 2]) {
+    /// Writes fake cgroup files, and returns the usage of `/a/b` and whether `/a/b` and `/a/c` exist.
+    /// `mounts` lists the hierarchies by their controllers.
+    fn read_fake_usage(kind: &str, mounts: &[&str], files: &[(&str, &str)]) -> (CgroupUsage, [bool; 2]) {
         let root = tempfile::tempdir().unwrap();
         let at = |mount: &str| root.path().join(mount).display().to_string();
         let line = |mount: &&str| format!("30 25 0:26 / {} rw - {kind} {kind} rw,{mount}\n", at(mount));
-        let hierarchies = Hierarchies::parse(&mounts.iter().map(line).collect::<String>());
+        let hierarchies = CgroupHierarchies::parse(&mounts.iter().map(line).collect::<String>());
         for (path, text) in files {
             let path = root.path().join(path);
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(path, text).unwrap();
         }
-        (hierarchies.usage("/a/b"), [hierarchies.has("/a/b"), hierarchies.has("/a/c")])
+        (hierarchies.usage("/a/b"), [hierarchies.exists("/a/b"), hierarchies.exists("/a/c")])
     }
 
-    const EXPECTED: Usage = Usage {
+    const EXPECTED: CgroupUsage = CgroupUsage {
         cpu_nanos: 5000,
         memory: 1000,
         working_set: 900,
@@ -106,7 +107,7 @@ mod tests {
     };
 
     #[test]
-    fn version_1_has_a_hierarchy_for_each_controller() {
+    fn cgroup_v1_usage_reads_per_controller_hierarchies() {
         let stat = "rss 1\ntotal_rss 70\ntotal_rss_huge 5\ntotal_inactive_file 100\ntotal_pgfault 8\ntotal_pgmajfault 2\n";
         let mut files = [
             ("memory/a/b/memory.usage_in_bytes", "1000\n"),
@@ -116,13 +117,13 @@ mod tests {
             ("pids/a/b/pids.current", "3\n"),
         ];
         let mounts = ["memory", "cpuacct", "pids"];
-        assert_eq!(read("cgroup", &mounts, &files), (EXPECTED, [true, false]));
+        assert_eq!(read_fake_usage("cgroup", &mounts, &files), (EXPECTED, [true, false]));
         files[1].1 = "9223372036854771712\n";
-        assert_eq!(read("cgroup", &mounts, &files).0, Usage { limit: None, ..EXPECTED });
+        assert_eq!(read_fake_usage("cgroup", &mounts, &files).0, CgroupUsage { limit: None, ..EXPECTED });
     }
 
     #[test]
-    fn version_2_has_one_for_all() {
+    fn cgroup_v2_usage_reads_unified_hierarchy() {
         let mut files = [
             ("all/a/b/memory.current", "1000\n"),
             ("all/a/b/memory.max", "4096\n"),
@@ -130,14 +131,14 @@ mod tests {
             ("all/a/b/cpu.stat", "usage_usec 5\nuser_usec 3\n"),
             ("all/a/b/pids.current", "3\n"),
         ];
-        assert_eq!(read("cgroup2", &["all"], &files), (EXPECTED, [true, false]));
+        assert_eq!(read_fake_usage("cgroup2", &["all"], &files), (EXPECTED, [true, false]));
         files[1].1 = "max\n";
-        assert_eq!(read("cgroup2", &["all"], &files).0, Usage { limit: None, ..EXPECTED });
+        assert_eq!(read_fake_usage("cgroup2", &["all"], &files).0, CgroupUsage { limit: None, ..EXPECTED });
     }
 
     #[test]
-    fn what_is_not_there_is_nothing() {
-        assert_eq!(read("cgroup2", &["all"], &[]), (Usage::default(), [false, false]));
-        assert_eq!(Hierarchies::default().usage("/"), Usage::default());
+    fn missing_cgroup_reports_zero_usage() {
+        assert_eq!(read_fake_usage("cgroup2", &["all"], &[]), (CgroupUsage::default(), [false, false]));
+        assert_eq!(CgroupHierarchies::default().usage("/"), CgroupUsage::default());
     }
 }

@@ -1,4 +1,4 @@
-//! `process.apparmorProfile`, which a specification can have besides its fields.
+//! Reads and writes `process.apparmorProfile`, which is in `config.json` but has no field in `Spec`.
 
 use serde::Deserialize;
 use serde_json::Value;
@@ -9,9 +9,9 @@ use serde_json::Value;
 pub struct AppArmor(pub Option<String>);
 
 impl AppArmor {
-    /// A `config.json` with this profile.
+    /// Adds this AppArmor profile, if set, to a serialized `config.json`.
     #[doc(hidden)]
-    pub fn join(&self, config: Vec<u8>) -> serde_json::Result<Vec<u8>> {
+    pub fn add_to_config(&self, config: Vec<u8>) -> serde_json::Result<Vec<u8>> {
         let Some(profile) = &self.0 else { return Ok(config) };
         let mut config: Value = serde_json::from_slice(&config)?;
         if let Some(Value::Object(process)) = config.get_mut("process") {
@@ -20,9 +20,9 @@ impl AppArmor {
         serde_json::to_vec(&config)
     }
 
-    /// The profile of a `config.json`.
+    /// Reads the AppArmor profile from a serialized `config.json`.
     #[doc(hidden)]
-    pub fn of(config: &[u8]) -> serde_json::Result<Self> {
+    pub fn from_config(config: &[u8]) -> serde_json::Result<Self> {
         #[derive(Deserialize)]
         struct Config {
             process: Process,

@@ -1,49 +1,49 @@
-//! Programs that are run while a container is made: `hooks`, which a specification can have besides its fields.
+//! OCI hooks, which run during container creation. `hooks` is in `config.json` but has no field in `Spec`.
 
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-/// A container's hooks; of the specification's others there are none.
+/// A container's OCI hooks. The spec's other hook types are not supported.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 #[doc(hidden)]
 pub struct Hooks {
-    /// Programs of the host, run when all mounts are there and the host's files still are.
+    /// Host binaries that run after all mounts are set up, while the host's file system is still visible.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[doc(hidden)]
     pub create_container: Vec<Hook>,
-    /// Programs of the container, run by its user just before its own.
+    /// Container binaries that run as the container's user, just before its entrypoint.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[doc(hidden)]
     pub start_container: Vec<Hook>,
 }
 
-/// A program.
+/// An OCI hook: a binary with its arguments and environment.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[doc(hidden)]
 pub struct Hook {
     #[doc(hidden)]
     pub path: PathBuf,
-    /// With the program's own name.
+    /// The arguments, including `argv[0]`.
     #[serde(default)]
     #[doc(hidden)]
     pub args: Vec<String>,
-    /// As `NAME=value`.
+    /// Environment variables as `NAME=value`.
     #[serde(default)]
     #[doc(hidden)]
     pub env: Vec<String>,
-    /// How many seconds it has.
+    /// The hook's timeout in seconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[doc(hidden)]
     pub timeout: Option<u64>,
 }
 
 impl Hooks {
-    /// A `config.json` with these hooks, if there are some.
+    /// Adds these hooks, if any, to a serialized `config.json`.
     #[doc(hidden)]
-    pub fn join(&self, config: Vec<u8>) -> serde_json::Result<Vec<u8>> {
+    pub fn add_to_config(&self, config: Vec<u8>) -> serde_json::Result<Vec<u8>> {
         if *self == Self::default() {
             return Ok(config);
         }
@@ -54,9 +54,9 @@ impl Hooks {
         serde_json::to_vec(&config)
     }
 
-    /// The hooks of a `config.json`.
+    /// Reads the hooks from a serialized `config.json`.
     #[doc(hidden)]
-    pub fn of(config: &[u8]) -> serde_json::Result<Self> {
+    pub fn from_config(config: &[u8]) -> serde_json::Result<Self> {
         #[derive(Deserialize)]
         struct Config {
             #[serde(default)]

@@ -1,40 +1,41 @@
-//! Which system calls a container may make: `linux.seccomp`, which a specification can have besides its fields.
+//! A container's seccomp filter. `linux.seccomp` is in `config.json` but has no field in `Spec`.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::Spec;
 
-/// A container's filter.
+/// A container's seccomp filter.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[doc(hidden)]
 pub struct Seccomp {
-    /// What happens to a call that no rule is about.
+    /// The action for system calls that match no rule.
     #[doc(hidden)]
     pub default_action: Action,
-    /// The error number of the default action; that of "not permitted" when unset.
+    /// The errno that the default action returns. Defaults to `EPERM`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[doc(hidden)]
     pub default_errno_ret: Option<u32>,
-    /// The calling conventions that programs may use besides the machine's own, as `SCMP_ARCH_…`.
+    /// The architectures allowed in addition to the native one, as `SCMP_ARCH_…`.
     #[serde(default)]
     #[doc(hidden)]
     pub architectures: Vec<String>,
-    /// Flags for the kernel, as `SECCOMP_FILTER_FLAG_…`.
+    /// Flags for the `seccomp` system call, as `SECCOMP_FILTER_FLAG_…`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[doc(hidden)]
     pub flags: Vec<String>,
-    /// The rules. Of those about one call, the first with conditions that hold decides, else the first without conditions.
+    /// The rules. For each system call, the first rule whose argument conditions match wins, or else the
+    /// first unconditional rule.
     #[serde(default)]
     #[doc(hidden)]
     pub syscalls: Vec<Syscall>,
 }
 
 impl Seccomp {
-    /// The `config.json` of a container with this filter, if it has one.
+    /// Serializes `spec` to `config.json`, adding the seccomp filter if there is one.
     #[doc(hidden)]
-    pub fn join(spec: &Spec, filter: Option<&Self>) -> serde_json::Result<Vec<u8>> {
+    pub fn serialize_config(spec: &Spec, filter: Option<&Self>) -> serde_json::Result<Vec<u8>> {
         let mut config = serde_json::to_value(spec)?;
         if let (Some(Value::Object(linux)), Some(filter)) = (config.get_mut("linux"), filter) {
             linux.insert("seccomp".to_owned(), serde_json::to_value(filter)?);
@@ -42,9 +43,9 @@ impl Seccomp {
         serde_json::to_vec(&config)
     }
 
-    /// The filter of a `config.json`, if it has one.
+    /// Reads the seccomp filter, if any, from a serialized `config.json`.
     #[doc(hidden)]
-    pub fn of(config: &[u8]) -> serde_json::Result<Option<Self>> {
+    pub fn from_config(config: &[u8]) -> serde_json::Result<Option<Self>> {
         #[derive(Deserialize)]
         struct Config {
             linux: Linux,
@@ -57,38 +58,38 @@ impl Seccomp {
     }
 }
 
-/// A rule.
+/// A seccomp rule for a set of system calls.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[doc(hidden)]
 pub struct Syscall {
-    /// The calls it is about; those that the machine does not know are skipped.
+    /// The system calls that the rule matches. Names unknown on this host are skipped.
     #[doc(hidden)]
     pub names: Vec<String>,
     #[doc(hidden)]
     pub action: Action,
-    /// The error number of the action; that of "not permitted" when unset.
+    /// The errno that the action returns. Defaults to `EPERM`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[doc(hidden)]
     pub errno_ret: Option<u32>,
-    /// Conditions, which must all hold; but where two are about one argument, any.
+    /// Argument conditions, which must all match. If two conditions refer to the same argument, any match suffices.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[doc(hidden)]
     pub args: Vec<Arg>,
 }
 
-/// A condition about an argument.
+/// A seccomp condition on a system call argument.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[doc(hidden)]
 pub struct Arg {
-    /// Which one, from 0.
+    /// The zero-based index of the argument.
     #[doc(hidden)]
     pub index: u32,
-    /// What it is compared with; for [`Operator::MaskedEqual`] the mask.
+    /// The value to compare the argument with, or the mask for [`Operator::MaskedEqual`].
     #[doc(hidden)]
     pub value: u64,
-    /// For [`Operator::MaskedEqual`], what the masked argument is compared with.
+    /// The value to compare the masked argument with, for [`Operator::MaskedEqual`].
     #[serde(default)]
     #[doc(hidden)]
     pub value_two: u64,
@@ -96,7 +97,7 @@ pub struct Arg {
     pub op: Operator,
 }
 
-/// How an argument is compared.
+/// A comparison operator for a system call argument.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[doc(hidden)]
 pub enum Operator {
@@ -116,7 +117,7 @@ pub enum Operator {
     MaskedEqual,
 }
 
-/// What happens to a call. Asking another process (`SCMP_ACT_NOTIFY`) is not supported.
+/// The seccomp action for a system call. User-space notification (`SCMP_ACT_NOTIFY`) is not supported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[doc(hidden)]
 pub enum Action {

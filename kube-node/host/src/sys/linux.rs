@@ -10,70 +10,70 @@ use rustix::mount::{
     open_tree, unmount,
 };
 
-use super::{Cross, Events, Propagation};
+use super::{InotifyEvents, PathTraversal, Propagation};
 
-/// Opens without reading: it does nothing to a pipe or a device.
+/// Opens a file without read access, and without side effects on FIFOs or devices.
 pub const O_PATH: OFlags = OFlags::PATH;
 
-/// `openat2` with `RESOLVE_BENEATH`.
+/// Calls `openat2` with `RESOLVE_BENEATH`.
 pub fn open_beneath(
-    folder: BorrowedFd<'_>,
+    dir: BorrowedFd<'_>,
     path: &Path,
     flags: OFlags,
     mode: Mode,
-    cross: Cross,
+    cross: PathTraversal,
 ) -> Result<OwnedFd> {
-    let more = match cross {
-        Cross::Nothing => ResolveFlags::NO_SYMLINKS | ResolveFlags::NO_XDEV,
-        Cross::LinksAndMounts => ResolveFlags::empty(),
+    let restrictions = match cross {
+        PathTraversal::Nothing => ResolveFlags::NO_SYMLINKS | ResolveFlags::NO_XDEV,
+        PathTraversal::LinksAndMounts => ResolveFlags::empty(),
     };
-    openat2(folder, path, flags, mode, ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS | more)
+    openat2(dir, path, flags, mode, ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS | restrictions)
 }
 
-/// Changes the owner of what is open, also with `O_PATH`.
+/// Changes the owner of an open file, including one opened with `O_PATH`.
 pub fn chown(file: BorrowedFd<'_>, owner: Option<Uid>, group: Option<Gid>) -> Result<()> {
     chownat(file, "", owner, group, AtFlags::EMPTY_PATH)
 }
 
-/// Mounts a file system without a device, `nosuid` and `nodev`.
-pub fn mount(kind: &str, place: &Path, options: &CStr) -> Result<()> {
-    rustix::mount::mount(kind, place, kind, MountFlags::NOSUID | MountFlags::NODEV, options)
+/// Mounts a virtual file system with `nosuid` and `nodev`.
+pub fn mount(kind: &str, target: &Path, options: &CStr) -> Result<()> {
+    rustix::mount::mount(kind, target, kind, MountFlags::NOSUID | MountFlags::NODEV, options)
 }
 
-/// Bind-mounts what is open.
-pub fn bind(file: BorrowedFd<'_>, place: &Path) -> Result<()> {
+/// Bind-mounts an open file or directory at `target`.
+pub fn bind(file: BorrowedFd<'_>, target: &Path) -> Result<()> {
     let flags = OpenTreeFlags::OPEN_TREE_CLONE | OpenTreeFlags::OPEN_TREE_CLOEXEC;
     let tree = open_tree(file, "", flags | OpenTreeFlags::AT_EMPTY_PATH)?;
-    move_mount(&tree, "", CWD, place, MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH)
+    move_mount(&tree, "", CWD, target, MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH)
 }
 
 /// Changes a mount's propagation.
-pub fn propagate(place: &Path, propagation: Propagation) -> Result<()> {
+pub fn propagate(target: &Path, propagation: Propagation) -> Result<()> {
     let flags = match propagation {
         Propagation::Private => MountPropagationFlags::PRIVATE,
         Propagation::Downstream => MountPropagationFlags::DOWNSTREAM,
     };
-    mount_change(place, flags)
+    mount_change(target, flags)
 }
 
-/// Unmounts what is mounted there, if anything is. A mount in use goes when its last user does.
-pub fn detach(place: &Path) -> Result<()> {
-    match unmount(place, UnmountFlags::DETACH | UnmountFlags::NOFOLLOW) {
+/// Lazily unmounts `target`, if it is mounted. A busy mount is released when its last user is gone.
+pub fn detach(target: &Path) -> Result<()> {
+    match unmount(target, UnmountFlags::DETACH | UnmountFlags::NOFOLLOW) {
         Err(Errno::INVAL | Errno::NOENT) => Ok(()),
-        done => done,
+        result => result,
     }
 }
 
-/// A non-blocking descriptor that is readable after such events.
-pub fn inotify(folder: &Path, events: Events) -> Result<OwnedFd> {
+/// Returns a non-blocking inotify descriptor that becomes readable when `events` occur in `dir`.
+pub fn inotify(dir: &Path, events: InotifyEvents) -> Result<OwnedFd> {
     let appears = WatchFlags::CREATE | WatchFlags::MOVED_TO;
     let names = appears | WatchFlags::MOVED_FROM | WatchFlags::DELETE;
     let flags = match events {
-        Events::Writes => appears | WatchFlags::MODIFY,
-        Events::Names => names,
-        Events::Files => names | WatchFlags::CLOSE_WRITE,
+        InotifyEvents::Writes => appears | WatchFlags::MODIFY,
+        InotifyEvents::Names => names,
+        InotifyEvents::Files => names | WatchFlags::CLOSE_WRITE,
     };
     let watch = init(CreateFlags::NONBLOCK | CreateFlags::CLOEXEC)?;
-    add_watch(&watch, folder, flags)?;
+    add_watch(&watch, dir, flags)?;
     Ok(watch)
 }

@@ -1,4 +1,4 @@
-//! The system calls that only Linux has. Elsewhere they fail with `ENOSYS`; simulated nodes make none of them.
+//! Linux-only system calls. On other platforms they fail with `ENOSYS`; simulated nodes never call them.
 
 #[cfg(target_os = "linux")]
 mod linux;
@@ -10,33 +10,33 @@ pub use linux::{O_PATH, bind, chown, detach, inotify, mount, open_beneath, propa
 #[cfg(not(target_os = "linux"))]
 pub use other::{O_PATH, bind, chown, detach, inotify, mount, open_beneath, propagate};
 
-/// What a path may cross on its way.
+/// The boundaries that path resolution may cross.
 #[derive(Debug, Clone, Copy)]
-pub enum Cross {
+pub enum PathTraversal {
     Nothing,
-    /// Mounts, and symlinks that stay beneath the folder.
+    /// Path resolution may cross mount points, and follow symlinks that stay beneath the directory.
     LinksAndMounts,
 }
 
-/// The propagation of a mount.
+/// A mount propagation mode.
 #[derive(Debug, Clone, Copy)]
 pub enum Propagation {
     Private,
     Downstream,
 }
 
-/// The events of a folder that inotify reports.
+/// The set of directory events that an inotify watch reports.
 #[derive(Debug, Clone, Copy)]
-pub enum Events {
-    /// A file appears or is written to.
+pub enum InotifyEvents {
+    /// A file is created, moved in or modified.
     Writes,
-    /// A name appears or goes.
+    /// An entry is created, renamed or deleted.
     Names,
-    /// A name appears or goes, or a written file is closed.
+    /// An entry is created, renamed or deleted, or a file is closed after writing.
     Files,
 }
 
-/// `st_mode`, whose width differs between systems.
+/// Converts `st_mode`, whose width differs between platforms, to `u32`.
 pub fn mode(st_mode: impl Into<u32>) -> u32 {
     st_mode.into()
 }

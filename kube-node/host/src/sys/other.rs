@@ -5,11 +5,11 @@ use std::path::Path;
 use rustix::fs::{Gid, Mode, OFlags, Uid};
 use rustix::io::{Errno, Result};
 
-use super::{Cross, Events, Propagation};
+use super::{InotifyEvents, PathTraversal, Propagation};
 
 pub const O_PATH: OFlags = OFlags::NONBLOCK;
 
-pub fn open_beneath(_: BorrowedFd<'_>, _: &Path, _: OFlags, _: Mode, _: Cross) -> Result<OwnedFd> {
+pub fn open_beneath(_: BorrowedFd<'_>, _: &Path, _: OFlags, _: Mode, _: PathTraversal) -> Result<OwnedFd> {
     Err(Errno::NOSYS)
 }
 
@@ -33,6 +33,6 @@ pub fn detach(_: &Path) -> Result<()> {
     Err(Errno::NOSYS)
 }
 
-pub fn inotify(_: &Path, _: Events) -> Result<OwnedFd> {
+pub fn inotify(_: &Path, _: InotifyEvents) -> Result<OwnedFd> {
     Err(Errno::NOSYS)
 }

@@ -1,15 +1,17 @@
-//! Devices by the Container Device Interface: files of their vendors say what a container needs to use them.
+//! Container Device Interface (CDI) support: vendor spec files describe what a container needs in order to
+//! use a device.
 //!
-//! The files (`.json`, `.yaml`) are read for every container that has such a device, so what changes in them counts from the next start on. One that
-//! cannot be read is passed over, and named where a device is missing. Of devices with one name the one in the later folder counts; two in one
-//! folder are an error for who asks for them.
+//! The spec files (`.json`, `.yaml`) are reread for every container that requests a CDI device, so changes
+//! apply from the next container start. Unreadable files are skipped, and listed in the error for a missing
+//! device. If a device name occurs twice, the later directory wins; duplicates within one directory fail the
+//! containers that request that device.
 //!
-//! `document` is what a file says, and `find` gets it for a container's devices.
+//! `spec_file` defines the file format, and `resolve` looks up the edits for a container's devices.
 
-mod document;
-mod find;
+mod resolve;
+mod spec_file;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use document::{DeviceNode, Edits, Hook, Mount};
-pub(crate) use find::edits;
+pub(crate) use resolve::resolve_edits;
+pub(crate) use spec_file::{ContainerEdits, DeviceNode, Hook, Mount};

@@ -1,4 +1,4 @@
-//! AppArmor: the runtime's default profile, and which profile a container gets.
+//! The runtime's default AppArmor profile, and profile selection for containers.
 
 use std::fs;
 use std::io::{self, Write};
@@ -8,20 +8,21 @@ use std::process::{Command, Stdio};
 use kube_node_host::kernel;
 use kube_node_seam::{ContainerSecurity, SecurityProfile};
 
-/// The name of the default profile.
-const DEFAULT: &str = "kube-default";
-const TEXT: &str = include_str!("apparmor/default.profile");
-const PARSERS: [&str; 3] = ["/usr/sbin/apparmor_parser", "/sbin/apparmor_parser", "/usr/bin/apparmor_parser"];
-const LOADED: &str = "/sys/kernel/security/apparmor/profiles";
+const DEFAULT_PROFILE_NAME: &str = "kube-default";
+const DEFAULT_PROFILE_TEMPLATE: &str = include_str!("apparmor/default.profile");
+const PARSER_PATHS: [&str; 3] =
+    ["/usr/sbin/apparmor_parser", "/sbin/apparmor_parser", "/usr/bin/apparmor_parser"];
+const LOADED_PROFILES_PATH: &str = "/sys/kernel/security/apparmor/profiles";
 
-/// Loads this version's default profile, and says whether containers can have profiles on this machine. Blocks.
+/// Loads this version's default profile, and returns whether AppArmor is usable on this host. Blocks.
 pub(super) fn prepare() -> bool {
     let warn = |error: &io::Error| tracing::warn!(%error, "AppArmor is enabled but unusable: containers run unconfined, and those that request a profile are rejected");
-    kernel::has_apparmor() && load().inspect_err(warn).is_ok()
+    kernel::has_apparmor() && load_default_profile().inspect_err(warn).is_ok()
 }
 
-/// The name of a container's profile, if it has one; `usable` is whether it can have one. Blocks.
-pub(super) fn profile(security: &ContainerSecurity, usable: bool) -> Result<Option<String>, String> {
+/// Returns the name of a container's AppArmor profile, if any. `usable` tells whether a profile can be
+/// applied. Blocks.
+pub(super) fn select_profile(security: &ContainerSecurity, usable: bool) -> Result<Option<String>, String> {
     match &security.apparmor {
         SecurityProfile::Localhost(name) if !usable => {
             Err(format!("AppArmor profile {name:?}: AppArmor is not available on this node"))
@@ -31,27 +32,29 @@ pub(super) fn profile(security: &ContainerSecurity, usable: bool) -> Result<Opti
         }
         SecurityProfile::Localhost(name) => Ok(Some(name.clone())),
         SecurityProfile::RuntimeDefault if usable && !security.privileged => {
-            // `aa-remove-unknown` and `aa-teardown` unload it.
-            if !is_loaded(DEFAULT) {
-                load().map_err(|error| format!("load AppArmor profile {DEFAULT}: {error}"))?;
+            // `aa-remove-unknown` and `aa-teardown` unload the default profile.
+            if !is_loaded(DEFAULT_PROFILE_NAME) {
+                load_default_profile()
+                    .map_err(|error| format!("load AppArmor profile {DEFAULT_PROFILE_NAME}: {error}"))?;
             }
-            Ok(Some(DEFAULT.to_owned()))
+            Ok(Some(DEFAULT_PROFILE_NAME.to_owned()))
         }
         SecurityProfile::RuntimeDefault | SecurityProfile::Unconfined => Ok(None),
     }
 }
 
 fn is_loaded(name: &str) -> bool {
-    fs::read_to_string(LOADED).is_ok_and(|all| all.lines().any(|line| without_mode(line) == name))
+    fs::read_to_string(LOADED_PROFILES_PATH)
+        .is_ok_and(|all| all.lines().any(|line| without_mode(line) == name))
 }
 
-/// The kernel writes `name (enforce)`.
+/// Strips the mode from a kernel AppArmor label such as `name (enforce)`.
 fn without_mode(label: &str) -> &str {
     label.rsplit_once(" (").map_or(label, |(name, _)| name).trim_end()
 }
 
-fn load() -> io::Result<()> {
-    let parser = PARSERS.iter().find(|parser| Path::new(parser).exists());
+fn load_default_profile() -> io::Result<()> {
+    let parser = PARSER_PATHS.iter().find(|parser| Path::new(parser).exists());
     let mut command =
         Command::new(parser.ok_or_else(|| io::Error::other("apparmor_parser is not installed"))?);
     command
@@ -60,9 +63,10 @@ fn load() -> io::Result<()> {
         .stdout(Stdio::null())
         .stderr(Stdio::piped());
     let mut child = command.spawn()?;
-    let own =
+    let own_label =
         fs::read_to_string("/proc/self/attr/apparmor/current").unwrap_or_else(|_| "unconfined".to_owned());
-    let text = text(without_mode(&own), Path::new("/etc/apparmor.d/abi/3.0").exists());
+    let text =
+        render_default_profile(without_mode(&own_label), Path::new("/etc/apparmor.d/abi/3.0").exists());
     let written = child.stdin.take().map_or(Ok(()), |mut input| input.write_all(text.as_bytes()));
     let output = child.wait_with_output()?;
     if output.status.success() {
@@ -72,12 +76,13 @@ fn load() -> io::Result<()> {
     }
 }
 
-/// The default profile for a kubelet that runs under the profile `agent`. Under the rules of a later ABI than 3.0, whatever that adds would be denied.
-fn text(agent: &str, has_abi: bool) -> String {
+/// Renders the default profile for a kubelet that runs under `kubelet_profile`. The ABI is pinned to 3.0,
+/// because the features that later ABIs add would be denied.
+fn render_default_profile(kubelet_profile: &str, has_abi: bool) -> String {
     format!(
         "{}{}",
         if has_abi { "abi <abi/3.0>,\n" } else { "" },
-        TEXT.replace("AGENT", &format!("{agent:?}"))
+        DEFAULT_PROFILE_TEMPLATE.replace("AGENT", &format!("{kubelet_profile:?}"))
     )
 }
 
@@ -86,26 +91,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn without_apparmor_only_a_named_profile_is_an_error() {
-        let of = |apparmor| profile(&ContainerSecurity { apparmor, ..ContainerSecurity::default() }, false);
+    fn apparmor_unavailable_rejects_only_localhost_profile() {
+        let select =
+            |apparmor| select_profile(&ContainerSecurity { apparmor, ..ContainerSecurity::default() }, false);
         assert_eq!(
-            [SecurityProfile::RuntimeDefault, SecurityProfile::Unconfined].map(of),
+            [SecurityProfile::RuntimeDefault, SecurityProfile::Unconfined].map(select),
             [Ok(None), Ok(None)]
         );
-        assert!(of(SecurityProfile::Localhost("web".into())).is_err());
+        assert!(select(SecurityProfile::Localhost("web".into())).is_err());
         let privileged = ContainerSecurity {
             apparmor: SecurityProfile::RuntimeDefault,
             privileged: true,
             ..ContainerSecurity::default()
         };
-        assert_eq!(profile(&privileged, true), Ok(None));
+        assert_eq!(select_profile(&privileged, true), Ok(None));
     }
 
     #[test]
-    fn the_agent_may_end_containers_whatever_its_own_profile() {
-        let text = text(without_mode("cluster (complain)\n"), true);
+    fn apparmor_default_profile_allows_signals_from_kubelet() {
+        let text = render_default_profile(without_mode("cluster (complain)\n"), true);
         assert!(text.starts_with("abi <") && text.contains("signal (receive) peer=\"cluster\","), "{text}");
-        assert!(text.contains(&format!("profile {DEFAULT} ")));
+        assert!(text.contains(&format!("profile {DEFAULT_PROFILE_NAME} ")));
         assert_eq!(without_mode("unconfined\n"), "unconfined");
     }
 }

@@ -1,88 +1,93 @@
-//! What a supervisor starts a container from.
+//! Builds the OCI bundle from which the shim starts a container.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use kube_node_host::oci::{AppArmor, Hooks, Seccomp, Spec};
-use kube_node_host::private::{private_folder, replace};
+use kube_node_host::private::{create_private_dir, replace};
 use kube_node_seam::{ContainerState, ContainerUser, NamespaceMode};
 use kube_node_seam::{Error, Result};
 
 use super::record::{ContainerRecord, SandboxRecord};
 use super::runtime::{Inner, Sandbox};
 use super::sandbox::hostname;
-use super::spec::{self, Inputs, Storage};
+use super::spec::{self, MountInputs, SpecInputs};
 use super::{apparmor, identity};
 use crate::cdi;
 use crate::image::{Image, ImageStore};
 use crate::shim::{Overlay, StartContainer};
 
 impl Inner {
-    /// Makes what the supervisor will start: `config.json`, `rootfs/`, and the folders of the container's own changes.
+    /// Writes a container's OCI bundle: `config.json`, `rootfs/`, and the overlayfs upper and work directories.
     pub(super) fn write_bundle(&self, record: &ContainerRecord, sandbox: &Sandbox) -> Result<()> {
-        let folder = self.layout.container(&record.sandbox, &record.id);
+        let dir = self.layout.container(&record.sandbox, &record.id);
         let failed = |message: String| Error::Failed(message);
         let layers: Vec<PathBuf> =
             layer_names(&record.image).map(|name| self.images.layers_dir().join(name)).collect();
         let security = &record.config.linux.security;
         let identity = identity::resolve(security, &record.image.config.user, &layers).map_err(failed)?;
-        let inputs = Inputs {
+        let inputs = SpecInputs {
             config: &record.config,
             image: &record.image.config,
             identity: &identity,
             hostname: &hostname(&sandbox.record.config),
             cgroup: &record.cgroup,
-            sandbox: &self.layout.sandbox(&record.sandbox),
+            sandbox_dir: &self.layout.sandbox(&record.sandbox),
             pid_namespace: self.pid_namespace(record)?,
             own_capabilities: self.own_capabilities,
-            unified: self.hierarchies.is_unified(),
-            shm: self.shared_memory(&sandbox.record),
-            storage: storage(record, &sandbox.record, &folder),
+            cgroup_v2: self.hierarchies.is_unified(),
+            shm: self.shm_source(&sandbox.record),
+            storage: mount_inputs(record, &sandbox.record, &dir),
         };
         let mut spec = spec::build(&inputs).map_err(failed)?;
-        let hooks = self.add_devices(&mut spec, &record.config.cdi_devices).map_err(failed)?;
-        let filter = spec::filter(&spec, security).map_err(failed)?;
-        let profile = apparmor::profile(security, self.apparmor && sandbox.record.apparmor_and_volumes);
+        let hooks = self.inject_cdi_devices(&mut spec, &record.config.cdi_devices).map_err(failed)?;
+        let filter = spec::seccomp_filter(&spec, security).map_err(failed)?;
+        let profile =
+            apparmor::select_profile(security, self.apparmor && sandbox.record.apparmor_and_volumes);
         let profile = AppArmor(profile.map_err(failed)?);
         let write = || {
             for name in ["rootfs", "upper", "work"] {
-                private_folder(&folder.join(name))?;
+                create_private_dir(&dir.join(name))?;
             }
-            // The container's root, which all of its users go through. Others get no further than its parent.
-            fs::set_permissions(folder.join("upper"), fs::Permissions::from_mode(0o755))?;
-            let config = profile.join(hooks.join(Seccomp::join(&spec, filter.as_ref())?)?)?;
-            replace(&folder.join("config.json"), &config)
+            // `upper` becomes the container's root, which all container users must be able to traverse. Its
+            // private parent keeps host users out.
+            fs::set_permissions(dir.join("upper"), fs::Permissions::from_mode(0o755))?;
+            let config = profile
+                .add_to_config(hooks.add_to_config(Seccomp::serialize_config(&spec, filter.as_ref())?)?)?;
+            replace(&dir.join("config.json"), &config)
         };
         write().map_err(Error::io(format!("create container {}", record.id)))
     }
 
-    /// The user in a container's bundle; `None` while that is being written or removed.
-    pub(super) async fn user_of(&self, record: &ContainerRecord) -> Option<ContainerUser> {
+    /// Reads the user from a container's bundle. Returns `None` while the bundle is being written or removed.
+    pub(super) async fn read_bundle_user(&self, record: &ContainerRecord) -> Option<ContainerUser> {
         let file = self.layout.container(&record.sandbox, &record.id).join("config.json");
         let spec: Spec = serde_json::from_slice(&tokio::fs::read(file).await.ok()?).ok()?;
-        let (found, mut user) = (spec.process.user, ContainerUser::default());
-        (user.uid, user.gid, user.supplemental_groups) = (found.uid, found.gid, found.additional_gids);
+        let (process_user, mut user) = (spec.process.user, ContainerUser::default());
+        (user.uid, user.gid, user.supplemental_groups) =
+            (process_user.uid, process_user.gid, process_user.additional_gids);
         Some(user)
     }
 
-    /// Adds CDI devices to a specification. Their files are not read for containers that have none.
-    fn add_devices(&self, spec: &mut Spec, devices: &[String]) -> std::result::Result<Hooks, String> {
+    /// Injects CDI devices into an OCI spec. CDI spec files are not read if the container requests no devices.
+    fn inject_cdi_devices(&self, spec: &mut Spec, devices: &[String]) -> std::result::Result<Hooks, String> {
         match devices {
             [] => Ok(Hooks::default()),
-            devices => spec::cdi::inject(spec, cdi::edits(&self.config.cdi_spec_dirs, devices)?),
+            devices => spec::cdi::inject(spec, cdi::resolve_edits(&self.config.cdi_spec_dirs, devices)?),
         }
     }
 
-    /// What a sandbox's containers have at `/dev/shm`; `None` in one of an older version, where each has its own.
-    fn shared_memory(&self, sandbox: &SandboxRecord) -> Option<PathBuf> {
+    /// Returns the host path to mount at `/dev/shm` in a sandbox's containers. Returns `None` for a sandbox
+    /// created by an older version, where each container has its own.
+    fn shm_source(&self, sandbox: &SandboxRecord) -> Option<PathBuf> {
         if sandbox.config.linux.namespaces.ipc == NamespaceMode::Node {
             return Some(PathBuf::from("/dev/shm"));
         }
-        Some(self.layout.shm(&sandbox.id)).filter(|folder| folder.is_dir())
+        Some(self.layout.shm(&sandbox.id)).filter(|dir| dir.is_dir())
     }
 
-    /// The process namespace to join, when the container does not get its own.
+    /// Returns the path of the PID namespace to join, unless the container needs no existing namespace.
     fn pid_namespace(&self, record: &ContainerRecord) -> Result<Option<String>> {
         match &record.config.linux.security.namespaces.pid {
             NamespaceMode::Pod => {
@@ -100,10 +105,9 @@ impl Inner {
     }
 
     pub(super) fn start_request(&self, record: &ContainerRecord) -> StartContainer {
-        let folder = self.layout.container(&record.sandbox, &record.id);
-        let overlay =
-            Overlay::new(layer_names(&record.image).collect(), folder.join("upper"), folder.join("work"));
-        let mut request = StartContainer::new(&record.id, folder, overlay, record.cgroup.clone());
+        let dir = self.layout.container(&record.sandbox, &record.id);
+        let overlay = Overlay::new(layer_names(&record.image).collect(), dir.join("upper"), dir.join("work"));
+        let mut request = StartContainer::new(&record.id, dir, overlay, record.cgroup.clone());
         request.log = (!record.log_path.as_os_str().is_empty()).then(|| record.log_path.clone());
         request.tty = record.config.tty;
         request.stdin = record.config.stdin;
@@ -112,16 +116,16 @@ impl Inner {
     }
 }
 
-fn storage(record: &ContainerRecord, sandbox: &SandboxRecord, folder: &Path) -> Storage {
+fn mount_inputs(record: &ContainerRecord, sandbox: &SandboxRecord, dir: &Path) -> MountInputs {
     let layers = |(name, image): (&String, &Image)| (name.clone(), layer_names(image).collect());
-    Storage {
-        volumes: sandbox.apparmor_and_volumes.then(|| folder.join("volumes")),
+    MountInputs {
+        volumes: sandbox.apparmor_and_volumes.then(|| dir.join("volumes")),
         images: record.volume_images.iter().map(layers).collect(),
         users: sandbox.config.linux.user_namespace,
     }
 }
 
-/// The layers' folder names, the topmost first.
+/// Returns the directory names of an image's layers, topmost first.
 fn layer_names(image: &Image) -> impl Iterator<Item = String> {
     image.layers.iter().rev().map(|layer| ImageStore::layer_name(layer))
 }

@@ -1,10 +1,10 @@
-//! Capabilities.
+//! Computes a container's Linux capabilities.
 
 use kube_node_seam::Capabilities;
 use rustix::thread::CapabilitySet;
 
-/// What a container has unless told otherwise; the same as in containerd and CRI-O.
-const DEFAULT: [&str; 14] = [
+/// The default capabilities of a container, as in containerd and CRI-O.
+const DEFAULT_CAPABILITIES: [&str; 14] = [
     "CHOWN",
     "DAC_OVERRIDE",
     "FSETID",
@@ -21,16 +21,17 @@ const DEFAULT: [&str; 14] = [
     "AUDIT_WRITE",
 ];
 
-/// A container's capabilities as `CAP_…`; `own` is the mask of those this process has, because it cannot give others.
-pub(super) fn resolve(wanted: &Capabilities, privileged: bool, own: u64) -> Result<Vec<String>, String> {
-    let add = parse(&wanted.add)?;
-    let drop = parse(&wanted.drop)?;
+/// Returns a container's capabilities as `CAP_…` names. The result is limited to `own`, this
+/// process's capability mask, because it cannot grant others.
+pub(super) fn resolve(requested: &Capabilities, privileged: bool, own: u64) -> Result<Vec<String>, String> {
+    let add = parse(&requested.add)?;
+    let drop = parse(&requested.drop)?;
     let all = |names: &[&str]| names.contains(&"ALL");
     let has = |name: &str| {
         if privileged {
             return true;
         }
-        let base = if all(&drop) { false } else { all(&add) || DEFAULT.contains(&name) };
+        let base = if all(&drop) { false } else { all(&add) || DEFAULT_CAPABILITIES.contains(&name) };
         (base && !drop.contains(&name))
             || (add.contains(&name))
             || (all(&add) && !all(&drop) && !drop.contains(&name))
@@ -49,8 +50,8 @@ fn parse(names: &[String]) -> Result<Vec<&'static str>, String> {
     names.iter().map(known).collect()
 }
 
-/// The mask of the capabilities this process may use.
-pub(super) fn own() -> u64 {
+/// Returns this process's capability bounding set as a bit mask.
+pub(super) fn bounding_set() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let mask =
         status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("CapBnd:")?.trim(), 16).ok());
@@ -63,9 +64,9 @@ mod tests {
 
     fn check(add: &[&str], drop: &[&str], privileged: bool, own: u64, expected: &[&str]) {
         let list = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
-        let wanted = Capabilities { add: list(add), drop: list(drop) };
+        let requested = Capabilities { add: list(add), drop: list(drop) };
         let expected: Vec<String> = expected.iter().map(|name| format!("CAP_{name}")).collect();
-        assert_eq!(resolve(&wanted, privileged, own).unwrap(), expected);
+        assert_eq!(resolve(&requested, privileged, own).unwrap(), expected);
     }
 
     #[test]
@@ -77,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn the_default_set_has_14_and_privileged_has_all_this_process_has() {
+    fn capabilities_default_to_14_and_privileged_gets_bounding_set() {
         assert_eq!(resolve(&Capabilities::default(), false, u64::MAX).unwrap().len(), 14);
         check(&[], &[], true, 0b101, &["CHOWN", "DAC_READ_SEARCH"]);
         assert!(resolve(&Capabilities { add: vec!["FLY".into()], drop: vec![] }, false, 0).is_err());

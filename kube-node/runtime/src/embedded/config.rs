@@ -1,4 +1,4 @@
-//! The settings of the embedded runtime.
+//! The configuration of the embedded runtime.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -7,26 +7,27 @@ use kube_api_clock::Clock;
 use kube_node_seam::NetworkPlugin;
 use kube_node_seam::{Error, Result};
 
-/// Settings of [`EmbeddedRuntime`](super::EmbeddedRuntime).
+/// Configuration for [`EmbeddedRuntime`](super::EmbeddedRuntime).
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct EmbeddedConfig {
-    /// Where everything is kept: `images/` (read at start), `layers/`, `sandboxes/`, `run/`. Must be on a filesystem that overlayfs can
-    /// use (not itself overlayfs).
+    /// The data directory, which holds `images/` (read at startup), `layers/`, `sandboxes/` and `run/`. Must
+    /// be on a filesystem that overlayfs can use (not itself overlayfs).
     pub data_dir: PathBuf,
-    /// The pod network.
+    /// The network plugin that sets up pod networking.
     pub network: Arc<dyn NetworkPlugin>,
-    /// The program to execute as a pod's supervisor; it must call [`shim::maybe_run`](crate::shim::maybe_run) first. Default:
-    /// `/proc/self/exe`, this program.
+    /// The binary to run as a pod's shim. It must call [`shim::maybe_run`](crate::shim::maybe_run) first.
+    /// Default: `/proc/self/exe`, the current executable.
     pub shim_program: PathBuf,
-    /// Arguments before the supervisor's own. Default: none.
+    /// Arguments to pass before the shim's own arguments. Default: none.
     pub shim_args: Vec<String>,
-    /// Bytes after which a line of a container's output is split in its log. Default: 16384, as in other runtimes.
+    /// The maximum length in bytes of a container log line; longer lines are split. Default: 16384, as in
+    /// other runtimes.
     pub log_line_bytes: usize,
-    /// Folders with what vendors say of their devices (Container Device Interface); one in a later folder counts more. Default: `/etc/cdi` and
-    /// `/var/run/cdi`.
+    /// The directories of Container Device Interface (CDI) spec files. Later directories take precedence.
+    /// Default: `/etc/cdi` and `/var/run/cdi`.
     pub cdi_spec_dirs: Vec<PathBuf>,
-    /// The time of day.
+    /// The wall clock for timestamps.
     pub clock: Clock,
 }
 
@@ -40,7 +41,7 @@ impl std::fmt::Debug for EmbeddedConfig {
 }
 
 impl EmbeddedConfig {
-    /// The defaults.
+    /// Creates a configuration with default values.
     #[must_use]
     pub fn new(data_dir: PathBuf, network: Arc<dyn NetworkPlugin>) -> Self {
         Self {
@@ -54,10 +55,10 @@ impl EmbeddedConfig {
         }
     }
 
-    /// Checks the values and that this machine can run containers at all.
+    /// Validates the configuration, and checks that this process can run containers.
     ///
     /// # Errors
-    /// [`Error::Invalid`] with the field's name; [`Error::Unavailable`] without root.
+    /// Returns [`Error::Invalid`] naming the invalid field, or [`Error::Unavailable`] if not running as root.
     pub fn validate(&self) -> Result<()> {
         if !self.data_dir.is_absolute() || self.data_dir.to_string_lossy().contains([':', ',']) {
             return Err(Error::Invalid(format!(

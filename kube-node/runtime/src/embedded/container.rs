@@ -4,26 +4,27 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use kube_node_host::cgroup::resources::limits;
-use kube_node_host::private::private_folder;
-use kube_node_host::usage::content;
+use kube_node_host::private::create_private_dir;
+use kube_node_host::usage::measure_dir;
 use kube_node_seam::{
     ContainerConfig, ContainerId, ContainerReason, ContainerState, ContainerStats, FsUsage, Resources,
     RuntimeEventKind, SandboxConfig, SecurityProfile,
 };
 use kube_node_seam::{Error, Result};
 
-use super::record::{ContainerRecord, End, SandboxRecord};
+use super::record::{ContainerRecord, ContainerTermination, SandboxRecord};
 use super::runtime::{EmbeddedRuntime, Inner};
-use super::sandbox::{new_id, remove_folder};
+use super::sandbox::{new_id, remove_dir_tree};
 use crate::shim::Request;
 
 const SIGTERM: i32 = 15;
 const SIGKILL: i32 = 9;
-/// How long a killed process may take to end before that is an error: it hangs in the kernel.
-const KILL_LIMIT: Duration = Duration::from_secs(30);
+/// The time to wait for a process to exit after SIGKILL. A process that takes longer is stuck in the kernel,
+/// which is reported as an error.
+const KILL_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl EmbeddedRuntime {
-    pub(super) async fn make_container(
+    pub(super) async fn create_container_inner(
         &self,
         sandbox: &str,
         config: &ContainerConfig,
@@ -33,16 +34,18 @@ impl EmbeddedRuntime {
         if !found.record.ready {
             return Err(Error::Conflict(format!("sandbox {sandbox} is not ready")));
         }
-        if let Some(what) = self.inner.too_old_for(&found.record, config) {
-            // Started by an older version, it would run the container without. The pod gets another sandbox.
-            self.halt_sandbox(sandbox).await?;
-            return Err(Error::Conflict(format!("sandbox {sandbox} is too old for {what}")));
+        if let Some(feature) = self.inner.unsupported_feature(&found.record, config) {
+            // A shim from an older version would run the container without this feature. Stop the sandbox so
+            // that the pod gets a new one.
+            self.shut_down_sandbox(sandbox).await?;
+            return Err(Error::Conflict(format!("sandbox {sandbox} is too old for {feature}")));
         }
         let stored = |name: &str| self.inner.images.get(name).ok_or_else(|| Error::not_found("image", name));
         let image = stored(&config.image)?;
         let volumes = config.mounts.iter().filter_map(|mount| mount.image.as_ref());
-        let volume_images =
-            volumes.map(|one| Ok((one.image.clone(), stored(&one.image)?))).collect::<Result<_>>()?;
+        let volume_images = volumes
+            .map(|volume| Ok((volume.image.clone(), stored(&volume.image)?)))
+            .collect::<Result<_>>()?;
         let id = new_id();
         let log_path = if config.log_path.as_os_str().is_empty() {
             PathBuf::new()
@@ -60,7 +63,7 @@ impl EmbeddedRuntime {
         Ok(ContainerId(id))
     }
 
-    pub(super) async fn launch_container(&self, id: &str) -> Result<()> {
+    pub(super) async fn start_container_inner(&self, id: &str) -> Result<()> {
         let record = self.inner.container(id)?;
         if record.state() != ContainerState::Created {
             return Err(Error::Conflict(format!("container {id} has been started before")));
@@ -69,30 +72,35 @@ impl EmbeddedRuntime {
         let started_at = self.inner.config.clock.now();
         match shim.call(&Request::Start(self.inner.start_request(&record))).await {
             Ok(()) => {
-                self.inner.absorb(&record.sandbox, &shim.report().await?);
+                self.inner.apply_report(&record.sandbox, &shim.report().await?);
                 self.inner
                     .publish(&record.pod_uid, RuntimeEventKind::ContainerStarted(ContainerId(id.to_owned())));
                 Ok(())
             }
             Err(Error::Failed(message)) => {
-                let end = End {
+                let end = ContainerTermination {
                     code: 128,
                     at: started_at,
                     reason: ContainerReason::StartError,
                     message: message.clone(),
                 };
-                self.inner.end_container(id, end);
+                self.inner.record_exit(id, end);
                 Err(Error::Failed(message))
             }
             Err(error @ Error::Unavailable { .. }) => {
-                self.inner.abandon(&record.sandbox);
+                self.inner.handle_shim_exit(&record.sandbox);
                 Err(error)
             }
             Err(error) => Err(error),
         }
     }
 
-    pub(super) async fn halt_container(&self, id: &str, grace: Duration, signal: Option<&str>) -> Result<()> {
+    pub(super) async fn terminate_container(
+        &self,
+        id: &str,
+        grace: Duration,
+        signal: Option<&str>,
+    ) -> Result<()> {
         let Ok(record) = self.inner.container(id) else { return Ok(()) };
         if record.state() != ContainerState::Running {
             return Ok(());
@@ -101,12 +109,12 @@ impl EmbeddedRuntime {
         let name = signal.or_else(|| (!image_signal.is_empty()).then_some(image_signal.as_str()));
         if !grace.is_zero() {
             self.signal(&record, name.and_then(signal_number).unwrap_or(SIGTERM)).await?;
-            if self.inner.wait_for_end(id, grace).await {
+            if self.inner.wait_for_exit(id, grace).await {
                 return Ok(());
             }
         }
         self.signal(&record, SIGKILL).await?;
-        if self.inner.wait_for_end(id, KILL_LIMIT).await {
+        if self.inner.wait_for_exit(id, KILL_TIMEOUT).await {
             return Ok(());
         }
         Err(Error::Deadline(format!("container {id} was killed but has not exited")))
@@ -117,39 +125,42 @@ impl EmbeddedRuntime {
         match sandbox.shim.call(&Request::Kill { id: record.id.clone(), signal }).await {
             Err(Error::NotFound { .. } | Error::Failed(_)) => Ok(()),
             Err(Error::Unavailable { .. }) => {
-                self.inner.abandon(&record.sandbox);
+                self.inner.handle_shim_exit(&record.sandbox);
                 Ok(())
             }
             other => other,
         }
     }
 
-    /// Writes other limits into the container's group, and notes them once they hold.
-    pub(super) async fn limit_container(&self, id: &ContainerId, resources: &Resources) -> Result<()> {
-        let (record, _) = self.inner.running(id)?;
-        self.limit_group(record.cgroup, resources).await?;
+    /// Applies new resource limits to the container's cgroup, and records them on success.
+    pub(super) async fn resize_container(&self, id: &ContainerId, resources: &Resources) -> Result<()> {
+        let (record, _) = self.inner.running_container(id)?;
+        self.apply_cgroup_limits(record.cgroup, resources).await?;
         self.inner.update_container(&id.0, |record| {
             let linux = &mut record.config.linux;
-            linux.resources = linux.resources.changed_by(resources);
+            linux.resources = linux.resources.merged_with(resources);
         })
     }
 
-    /// Writes other limits into the pod's group.
-    pub(super) async fn limit_sandbox(&self, id: &str, resources: &Resources) -> Result<()> {
+    /// Applies new resource limits to the pod's cgroup.
+    pub(super) async fn resize_sandbox(&self, id: &str, resources: &Resources) -> Result<()> {
         let group = self.inner.sandbox(id)?.record.cgroup;
-        let ended: Vec<String> = {
+        let exited_cgroups: Vec<String> = {
             let state = self.inner.state.lock();
-            let all = state.containers.values().filter(|one| one.sandbox == id && one.end.is_some());
+            let all = state
+                .containers
+                .values()
+                .filter(|container| container.sandbox == id && container.end.is_some());
             all.map(|container| container.cgroup.clone()).collect()
         };
-        // Version 1 refuses a CPU quota below that of an inner group, also of an empty one.
-        ended.iter().for_each(|group| _ = self.inner.hierarchies.remove(group));
-        self.limit_group(group, resources).await
+        // Cgroup v1 rejects a CPU quota below that of a child cgroup, even an empty one.
+        exited_cgroups.iter().for_each(|group| _ = self.inner.hierarchies.remove(group));
+        self.apply_cgroup_limits(group, resources).await
     }
 
-    async fn limit_group(&self, group: String, resources: &Resources) -> Result<()> {
+    async fn apply_cgroup_limits(&self, group: String, resources: &Resources) -> Result<()> {
         let (inner, limits) = (self.inner.clone(), limits(resources));
-        let write = move || inner.hierarchies.limit(&group, &limits);
+        let write = move || inner.hierarchies.apply_limits(&group, &limits);
         let written = tokio::task::spawn_blocking(write).await;
         written
             .map_err(|error| Error::Failed(error.to_string()))?
@@ -157,7 +168,7 @@ impl EmbeddedRuntime {
     }
 
     pub(super) async fn delete_container(&self, id: &str) -> Result<()> {
-        self.halt_container(id, Duration::ZERO, None).await?;
+        self.terminate_container(id, Duration::ZERO, None).await?;
         let Ok(record) = self.inner.container(id) else { return Ok(()) };
         if let Ok(sandbox) = self.inner.sandbox(&record.sandbox) {
             match sandbox.shim.call(&Request::Delete { id: id.to_owned() }).await {
@@ -165,7 +176,7 @@ impl EmbeddedRuntime {
                 Err(error) => return Err(error),
             }
         }
-        remove_folder(self.inner.layout.container(&record.sandbox, id)).await?;
+        remove_dir_tree(self.inner.layout.container(&record.sandbox, id)).await?;
         self.inner.state.lock().containers.remove(id);
         self.inner.publish(&record.pod_uid, RuntimeEventKind::ContainerRemoved(ContainerId(id.to_owned())));
         Ok(())
@@ -173,13 +184,13 @@ impl EmbeddedRuntime {
 }
 
 impl Inner {
-    /// What a container needs that the supervisor of its sandbox does not know, if anything.
-    fn too_old_for(&self, sandbox: &SandboxRecord, config: &ContainerConfig) -> Option<&'static str> {
+    /// Returns a feature that the container needs but the sandbox's shim does not support, if any.
+    fn unsupported_feature(&self, sandbox: &SandboxRecord, config: &ContainerConfig) -> Option<&'static str> {
         let security = &config.linux.security;
-        let asks_for = |profile| profile != &SecurityProfile::Unconfined;
-        let apparmor = self.apparmor && asks_for(&security.apparmor) && !security.apparmor_optional;
+        let is_confined = |profile| profile != &SecurityProfile::Unconfined;
+        let apparmor = self.apparmor && is_confined(&security.apparmor) && !security.apparmor_optional;
         let needs = [
-            ("seccomp filters", asks_for(&security.seccomp) && !security.privileged, sandbox.filters),
+            ("seccomp filters", is_confined(&security.seccomp) && !security.privileged, sandbox.filters),
             ("CDI devices", !config.cdi_devices.is_empty(), sandbox.hooks),
             ("AppArmor profiles", apparmor, sandbox.apparmor_and_volumes),
             (
@@ -188,21 +199,21 @@ impl Inner {
                 sandbox.apparmor_and_volumes,
             ),
         ];
-        needs.into_iter().find(|(_, needed, known)| *needed && !known).map(|(what, ..)| what)
+        needs.into_iter().find(|(_, needed, supported)| *needed && !supported).map(|(feature, ..)| feature)
     }
 
-    /// Enters a new container, unless one of its name and attempt is there.
+    /// Registers and persists a new container. Fails if the sandbox has a container with the same name and attempt.
     fn register(&self, record: &ContainerRecord) -> Result<()> {
-        self.enter(record)?;
-        let folder = self.layout.container(&record.sandbox, &record.id);
-        let saved = private_folder(&folder).and_then(|()| self.layout.save_container(record));
+        self.insert_unique(record)?;
+        let dir = self.layout.container(&record.sandbox, &record.id);
+        let saved = create_private_dir(&dir).and_then(|()| self.layout.save_container(record));
         saved.map_err(|error| {
             self.state.lock().containers.remove(&record.id);
             Error::io(format!("create container {}", record.id))(error)
         })
     }
 
-    fn enter(&self, record: &ContainerRecord) -> Result<()> {
+    fn insert_unique(&self, record: &ContainerRecord) -> Result<()> {
         let mut state = self.state.lock();
         let same = |other: &&ContainerRecord| {
             other.sandbox == record.sandbox
@@ -220,17 +231,17 @@ impl Inner {
         Ok(())
     }
 
-    /// The usage of a container's writable layer and anonymous volumes. Blocks.
+    /// Returns the disk usage of a container's writable layer and anonymous volumes. Blocks.
     pub(super) fn writable_layer(&self, record: &ContainerRecord) -> FsUsage {
-        let folder = self.layout.container(&record.sandbox, &record.id);
+        let dir = self.layout.container(&record.sandbox, &record.id);
         let [upper, volumes] =
-            ["upper", "volumes"].map(|part| content(&folder.join(part)).unwrap_or_default());
+            ["upper", "volumes"].map(|part| measure_dir(&dir.join(part)).unwrap_or_default());
         let total = upper + volumes;
         FsUsage { used_bytes: total.bytes, inodes_used: total.files }
     }
 
-    /// The usage of a running container; that of its writable layer only if `files` are counted.
-    pub(super) fn measure(&self, record: &ContainerRecord, files: bool) -> ContainerStats {
+    /// Returns a running container's stats. The writable layer is measured only if `include_fs_usage` is set.
+    pub(super) fn container_stats(&self, record: &ContainerRecord, include_fs_usage: bool) -> ContainerStats {
         let usage = self.hierarchies.usage(&record.cgroup);
         ContainerStats {
             id: ContainerId(record.id.clone()),
@@ -238,13 +249,13 @@ impl Inner {
             cpu_nanos: usage.cpu_nanos,
             memory_working_set: usage.working_set,
             memory_rss: usage.rss,
-            fs_used: if files { self.writable_layer(record).used_bytes } else { 0 },
+            fs_used: if include_fs_usage { self.writable_layer(record).used_bytes } else { 0 },
             pids: usage.pids,
         }
     }
 }
 
-/// A signal's number from its name, with or without `SIG`, or from digits.
+/// Parses a signal given as a number or as a name, with or without the `SIG` prefix.
 fn signal_number(name: &str) -> Option<i32> {
     const NAMES: [&str; 31] = [
         "HUP", "INT", "QUIT", "ILL", "TRAP", "ABRT", "BUS", "FPE", "KILL", "USR1", "SEGV", "USR2", "PIPE",
@@ -273,7 +284,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn signals_have_names_and_numbers() {
+    fn signal_number_parses_names_and_numbers() {
         for (name, expected) in [
             ("SIGTERM", Some(15)),
             ("term", Some(15)),

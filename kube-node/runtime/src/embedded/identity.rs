@@ -4,24 +4,24 @@ use std::path::{Path, PathBuf};
 
 use kube_node_seam::ContainerSecurity;
 
-/// Who a container's process is.
+/// The user, groups and home directory of a container's process.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Identity {
+pub(super) struct ProcessIdentity {
     pub(super) uid: u32,
     pub(super) gid: u32,
     pub(super) groups: Vec<u32>,
     pub(super) home: String,
 }
 
-/// The identity that the security settings and the image's user (`user[:group]`, names or numbers) give; `layers` are the image's folders,
-/// the topmost first.
+/// Resolves the process identity from the security context and the image's user (`user[:group]`, as names or
+/// IDs). `layers` are the image's layer directories, topmost first.
 pub(super) fn resolve(
     security: &ContainerSecurity,
     image_user: &str,
     layers: &[PathBuf],
-) -> Result<Identity, String> {
-    let passwd = read(layers, "etc/passwd");
-    let group = read(layers, "etc/group");
+) -> Result<ProcessIdentity, String> {
+    let passwd = read_from_layers(layers, "etc/passwd");
+    let group = read_from_layers(layers, "etc/group");
     let (user, image_group) = match (security.run_as_user, &security.run_as_username) {
         (Some(uid), _) => (uid.to_string(), None),
         (None, Some(name)) => (name.clone(), None),
@@ -32,47 +32,49 @@ pub(super) fn resolve(
     };
     let entry = find_user(&passwd, &user)?;
     let gid = match (security.run_as_group, image_group) {
-        (Some(gid), _) => number(gid)?,
+        (Some(gid), _) => checked_id(gid)?,
         (None, Some(name)) => find_group(&group, name)?,
         (None, None) => entry.gid,
     };
     let mut groups = if security.strict_groups { Vec::new() } else { memberships(&group, &entry.name) };
-    // Otherwise a set-group-id program would shed the group, and with it what is denied to the group (CVE-2023-25173).
+    // Add the primary GID to the supplementary groups. Otherwise a setgid binary could drop the group and
+    // bypass permissions that deny it access (CVE-2023-25173).
     groups.push(gid);
     for extra in &security.supplemental_groups {
-        groups.push(number(*extra)?);
+        groups.push(checked_id(*extra)?);
     }
     groups.sort_unstable();
     groups.dedup();
-    Ok(Identity { uid: entry.uid, gid, groups, home: entry.home })
+    Ok(ProcessIdentity { uid: entry.uid, gid, groups, home: entry.home })
 }
 
-struct User {
+struct PasswdEntry {
     name: String,
     uid: u32,
     gid: u32,
     home: String,
 }
 
-fn number(value: i64) -> Result<u32, String> {
+fn checked_id(value: i64) -> Result<u32, String> {
     u32::try_from(value).map_err(|_| format!("{value} is not a user or group id"))
 }
 
-/// The file in the topmost layer that has it. Symbolic links are not followed: they would lead out of the image.
-fn read(layers: &[PathBuf], file: &str) -> String {
+/// Reads a file from the topmost layer that contains it. Symlinks are not followed, because they could point
+/// outside the image.
+fn read_from_layers(layers: &[PathBuf], file: &str) -> String {
     let found = layers.iter().map(|layer| layer.join(file)).find(|path| is_plain_file(path));
     found.and_then(|path| std::fs::read_to_string(path).ok()).unwrap_or_default()
 }
 
 fn is_plain_file(path: &Path) -> bool {
-    let plain = |path: &Path, folder: bool| {
+    let plain = |path: &Path, expect_dir: bool| {
         std::fs::symlink_metadata(path)
-            .is_ok_and(|meta| if folder { meta.is_dir() } else { meta.is_file() && meta.len() < 1 << 20 })
+            .is_ok_and(|meta| if expect_dir { meta.is_dir() } else { meta.is_file() && meta.len() < 1 << 20 })
     };
     path.parent().is_some_and(|parent| plain(parent, true)) && plain(path, false)
 }
 
-fn find_user(passwd: &str, user: &str) -> Result<User, String> {
+fn find_user(passwd: &str, user: &str) -> Result<PasswdEntry, String> {
     let uid: Option<u32> = if user.is_empty() { Some(0) } else { user.parse().ok() };
     let entry = passwd.lines().find_map(|line| {
         let mut fields = line.split(':');
@@ -80,11 +82,11 @@ fn find_user(passwd: &str, user: &str) -> Result<User, String> {
             (fields.next()?, fields.next()?, fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
         let matches = uid.map_or(name == user, |uid| uid == id);
         let home = fields.nth(1).filter(|home| !home.is_empty()).unwrap_or("/");
-        matches.then(|| User { name: name.to_owned(), uid: id, gid, home: home.to_owned() })
+        matches.then(|| PasswdEntry { name: name.to_owned(), uid: id, gid, home: home.to_owned() })
     });
     match (entry, uid) {
         (Some(entry), _) => Ok(entry),
-        (None, Some(uid)) => Ok(User { name: String::new(), uid, gid: 0, home: "/".to_owned() }),
+        (None, Some(uid)) => Ok(PasswdEntry { name: String::new(), uid, gid: 0, home: "/".to_owned() }),
         (None, None) => Err(format!("unable to find user {user}: no matching entries in passwd file")),
     }
 }
@@ -116,20 +118,20 @@ mod tests {
     const PASSWD: &str = "root:x:0:0:root:/root:/bin/sh\nweb:x:33:34:web:/srv:/bin/false\n";
     const GROUP: &str = "root:x:0:\nweb:x:34:\nlogs:x:50:web,other\n";
 
-    fn check(security: ContainerSecurity, image_user: &str) -> Result<Identity, String> {
-        let folder = tempfile::tempdir().unwrap();
-        std::fs::create_dir(folder.path().join("etc")).unwrap();
-        std::fs::write(folder.path().join("etc/passwd"), PASSWD).unwrap();
-        std::fs::write(folder.path().join("etc/group"), GROUP).unwrap();
-        resolve(&security, image_user, &[folder.path().join("no such layer"), folder.path().to_owned()])
+    fn check(security: ContainerSecurity, image_user: &str) -> Result<ProcessIdentity, String> {
+        let layer = tempfile::tempdir().unwrap();
+        std::fs::create_dir(layer.path().join("etc")).unwrap();
+        std::fs::write(layer.path().join("etc/passwd"), PASSWD).unwrap();
+        std::fs::write(layer.path().join("etc/group"), GROUP).unwrap();
+        resolve(&security, image_user, &[layer.path().join("no such layer"), layer.path().to_owned()])
     }
 
-    fn identity(uid: u32, gid: u32, groups: &[u32], home: &str) -> Identity {
-        Identity { uid, gid, groups: groups.to_vec(), home: home.to_owned() }
+    fn identity(uid: u32, gid: u32, groups: &[u32], home: &str) -> ProcessIdentity {
+        ProcessIdentity { uid, gid, groups: groups.to_vec(), home: home.to_owned() }
     }
 
     #[test]
-    fn the_images_user_is_found_by_name_and_number() {
+    fn image_user_resolves_by_name_or_uid() {
         assert_eq!(check(ContainerSecurity::default(), ""), Ok(identity(0, 0, &[0], "/root")));
         assert_eq!(check(ContainerSecurity::default(), "web"), Ok(identity(33, 34, &[34, 50], "/srv")));
         assert_eq!(check(ContainerSecurity::default(), "33:logs"), Ok(identity(33, 50, &[50], "/srv")));
@@ -138,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn the_pods_settings_win() {
+    fn security_context_overrides_image_user() {
         let security = ContainerSecurity {
             run_as_user: Some(33),
             run_as_group: Some(7),

@@ -1,38 +1,43 @@
-//! OCI containers run by this crate itself: no container runtime has to be installed.
+//! A built-in OCI container runtime, so that no external runtime has to be installed.
 //!
-//! [`EmbeddedRuntime`] implements [`Runtime`](kube_node_seam::Runtime) over three parts that are usable alone: [`image`](crate::image) (what
-//! containers are made of), [`shim`](crate::shim) (the process per pod that runs them) and a
-//! [`NetworkPlugin`](kube_node_seam::NetworkPlugin), normally [`RoutedNetwork`](crate::network::RoutedNetwork). It keeps what it knows in files
-//! below its data folder and holds nothing that a killed process could lose: supervisors go on without it, and the next
-//! [`open`](EmbeddedRuntime::open) finds them by their sockets.
+//! [`EmbeddedRuntime`] implements [`Runtime`](kube_node_seam::Runtime) on top of three independently usable
+//! parts: [`image`](crate::image) (the image store), [`shim`](crate::shim) (the per-pod process that runs
+//! containers) and a [`NetworkPlugin`](kube_node_seam::NetworkPlugin), normally
+//! [`RoutedNetwork`](crate::network::RoutedNetwork). All state is stored in files under the data directory,
+//! so killing the process loses nothing: the shims keep running, and the next [`open`](EmbeddedRuntime::open)
+//! reconnects to their sockets.
 //!
-//! Needs root, Linux 5.12, overlayfs and cgroups (v1, v2 or both). Programs that use it call [`shim::maybe_run`](crate::shim::maybe_run) first.
+//! Requires root, Linux 5.12, overlayfs and cgroups (v1, v2 or hybrid). Binaries that use the runtime must
+//! call [`shim::maybe_run`](crate::shim::maybe_run) first.
 //!
-//! | module | what |
+//! | module | responsibility |
 //! |---|---|
 //! | `config` | [`EmbeddedConfig`] |
-//! | `record` | what is kept on disk about sandboxes and containers |
-//! | `runtime` | opening, adoption, and the seam's methods |
-//! | `sandbox`, `container` | the life of each |
-//! | `watch` | events from supervisors |
+//! | `record` | on-disk state of sandboxes and containers |
+//! | `runtime` | startup, adoption of running pods, and the `Runtime` implementation |
+//! | `sandbox`, `container` | sandbox and container lifecycle |
+//! | `watch` | events from shims |
 //! | `session` | exec, attach and port-forward streams |
-//! | `bundle` | what a supervisor starts a container from |
-//! | `apparmor` | the default profile, and which one a container gets |
-//! | `spec` | a container's configuration as an OCI runtime specification |
-//! | `identity` | users and groups of an image |
-//! | `capability` | capabilities |
-//! | `seccomp` | profiles of system calls |
-//! | `lost` | the end of what has no record any more |
+//! | `bundle` | the OCI bundle from which a shim starts a container |
+//! | `apparmor` | the default AppArmor profile, and profile selection |
+//! | `spec` | conversion of a container's configuration to an OCI runtime spec |
+//! | `identity` | user and group lookup in an image |
+//! | `capability` | Linux capabilities of containers |
+//! | `seccomp` | seccomp profiles |
+//! | `orphans` | cleanup of sandboxes and containers whose records are lost |
 //!
-//! Everything is below one folder that nobody but root can enter. Records are replaced as a whole; one that is damaged all the same goes to `damaged/`,
-//! and what it described is ended.
+//! All state is in one directory that only root can access. Records are replaced atomically; a record that is
+//! corrupt nonetheless is moved to `damaged/`, and its sandbox or container is stopped.
 //!
-//! Devices by names of the Container Device Interface are those that the files in [`EmbeddedConfig::cdi_spec_dirs`] describe.
+//! Container Device Interface (CDI) device names are resolved with the spec files in
+//! [`EmbeddedConfig::cdi_spec_dirs`].
 //!
-//! Seccomp profiles are those of other container runtimes, the default one too. Where the kernel has AppArmor and `apparmor_parser` is installed, containers
-//! get the profile `kube-default` unless they are privileged or name another. User namespaces need Linux 5.19. There are no SELinux labels.
+//! Seccomp profiles, including the default, are the same as in other container runtimes. If the kernel has
+//! AppArmor and `apparmor_parser` is installed, containers get the `kube-default` profile unless they are
+//! privileged or request another. User namespaces require Linux 5.19. SELinux labels are not supported.
 //!
-//! Each `VOLUME` of an image is a folder of the container's own with a copy of what the image has there, unless it is in a mount of the pod.
+//! Each `VOLUME` of an image becomes a per-container directory, initialized with the image's content at that
+//! path, unless a pod mount covers the path.
 
 mod apparmor;
 mod bundle;
@@ -40,7 +45,7 @@ mod capability;
 mod config;
 mod container;
 mod identity;
-mod lost;
+mod orphans;
 mod record;
 mod runtime;
 mod sandbox;

@@ -1,4 +1,4 @@
-//! What is kept on disk: `sandboxes/<id>/sandbox.json` and `sandboxes/<id>/containers/<id>/container.json`.
+//! The on-disk state records: `sandboxes/<id>/sandbox.json` and `sandboxes/<id>/containers/<id>/container.json`.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -6,7 +6,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use jiff::Timestamp;
-use kube_node_host::private::{private_folder, replace};
+use kube_node_host::private::{create_private_dir, replace};
 use kube_node_seam::{
     ContainerConfig, ContainerFilter, ContainerId, ContainerReason, ContainerState, ContainerStatus,
     NetworkStatus, SandboxConfig, SandboxFilter, SandboxId, SandboxState, SandboxStatus,
@@ -17,10 +17,10 @@ use serde::{Deserialize, Serialize};
 use crate::image::Image;
 use crate::shim::{Exit, Report};
 
-const SANDBOX: &str = "sandbox.json";
-const CONTAINER: &str = "container.json";
+const SANDBOX_FILE: &str = "sandbox.json";
+const CONTAINER_FILE: &str = "container.json";
 
-/// A sandbox.
+/// The persisted state of a pod sandbox.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct SandboxRecord {
     pub(super) id: String,
@@ -29,22 +29,22 @@ pub(super) struct SandboxRecord {
     pub(super) ready: bool,
     pub(super) cgroup: String,
     pub(super) network: Option<NetworkStatus>,
-    /// Whether its supervisor applies seccomp filters; those of older versions do not.
+    /// Whether the sandbox's shim applies seccomp filters. Shims from older versions do not.
     #[serde(default)]
     pub(super) filters: bool,
-    /// Whether it runs hooks, which containers with CDI devices may have.
+    /// Whether the sandbox's shim runs OCI hooks, which CDI devices may require.
     #[serde(default)]
     pub(super) hooks: bool,
-    /// Whether it applies AppArmor profiles, and makes image volumes and the `VOLUME`s of images.
+    /// Whether the sandbox's shim supports AppArmor profiles, image volumes and the `VOLUME`s of images.
     #[serde(default)]
     pub(super) apparmor_and_volumes: bool,
-    /// Whether its record was lost, and this is only here to end it.
+    /// Whether this is a placeholder for a lost record, used only to clean up the sandbox.
     #[serde(default)]
     pub(super) lost: bool,
 }
 
 impl SandboxRecord {
-    /// False for most sandboxes that a filter leaves out, without the cost of their status.
+    /// A cheap pre-filter that rejects most non-matching sandboxes without building their status.
     pub(super) fn may_match(&self, filter: &SandboxFilter) -> bool {
         filter.id.as_ref().is_none_or(|id| id.0 == self.id)
             && filter.pod_uid.as_ref().is_none_or(|uid| *uid == self.config.pod.uid)
@@ -65,7 +65,7 @@ impl SandboxRecord {
     }
 }
 
-/// A container.
+/// The persisted state of a container.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct ContainerRecord {
     pub(super) id: String,
@@ -73,7 +73,7 @@ pub(super) struct ContainerRecord {
     pub(super) pod_uid: String,
     pub(super) config: ContainerConfig,
     pub(super) image: Image,
-    /// The images of its image volumes, by the references that its mounts have.
+    /// The images of the container's image volumes, keyed by the image reference in the mount.
     #[serde(default)]
     pub(super) volume_images: BTreeMap<String, Image>,
     pub(super) created_at: Timestamp,
@@ -81,22 +81,22 @@ pub(super) struct ContainerRecord {
     pub(super) cgroup: String,
     pub(super) started_at: Option<Timestamp>,
     pub(super) pid: Option<i32>,
-    pub(super) end: Option<End>,
-    /// Whether its record was lost, and this is only here to end it.
+    pub(super) end: Option<ContainerTermination>,
+    /// Whether this is a placeholder for a lost record, used only to clean up the container.
     #[serde(default)]
     pub(super) lost: bool,
 }
 
-/// How a container ended.
+/// The exit code, time and reason of a terminated container.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct End {
+pub(super) struct ContainerTermination {
     pub(super) code: i32,
     pub(super) at: Timestamp,
     pub(super) reason: ContainerReason,
     pub(super) message: String,
 }
 
-impl From<Exit> for End {
+impl From<Exit> for ContainerTermination {
     fn from(exit: Exit) -> Self {
         let reason = match exit.code {
             0 => ContainerReason::Completed,
@@ -108,7 +108,7 @@ impl From<Exit> for End {
 }
 
 impl ContainerRecord {
-    /// A container of a sandbox that has neither a configuration nor an image yet.
+    /// Creates a record for a container in `sandbox`, with an empty configuration and image.
     pub(super) fn new(id: &str, sandbox: &SandboxRecord, created_at: Timestamp) -> Self {
         Self {
             id: id.to_owned(),
@@ -127,7 +127,7 @@ impl ContainerRecord {
         }
     }
 
-    /// The layers that it keeps from being removed.
+    /// Returns the image layers that the container uses, which must not be garbage collected.
     pub(super) fn layers(&self) -> impl Iterator<Item = &String> {
         self.volume_images.values().chain([&self.image]).flat_map(|image| &image.layers)
     }
@@ -140,7 +140,7 @@ impl ContainerRecord {
         }
     }
 
-    /// False for most containers that a filter leaves out, without the cost of their status.
+    /// A cheap pre-filter that rejects most non-matching containers without building their status.
     pub(super) fn may_match(&self, filter: &ContainerFilter) -> bool {
         filter.id.as_ref().is_none_or(|id| id.0 == self.id)
             && filter.sandbox.as_ref().is_none_or(|id| id.0 == self.sandbox)
@@ -170,13 +170,13 @@ impl ContainerRecord {
     }
 }
 
-/// Where things are below the data folder.
+/// The paths inside the runtime's data directory.
 #[derive(Clone, Debug)]
-pub(super) struct Layout {
+pub(super) struct DataDirLayout {
     pub(super) data: PathBuf,
 }
 
-impl Layout {
+impl DataDirLayout {
     pub(super) fn sandboxes(&self) -> PathBuf {
         self.data.join("sandboxes")
     }
@@ -193,13 +193,13 @@ impl Layout {
         self.containers(sandbox).join(id)
     }
 
-    /// The memory that a sandbox's containers share.
+    /// Returns the directory that a sandbox's containers share as `/dev/shm`.
     pub(super) fn shm(&self, sandbox: &str) -> PathBuf {
         self.sandbox(sandbox).join("shm")
     }
 
-    /// Where unreadable records go.
-    fn damaged(&self) -> PathBuf {
+    /// Returns the directory to which corrupt records are moved.
+    fn damaged_dir(&self) -> PathBuf {
         self.data.join("damaged")
     }
 
@@ -212,37 +212,40 @@ impl Layout {
     }
 
     pub(super) fn save_sandbox(&self, record: &SandboxRecord) -> io::Result<()> {
-        replace(&self.sandbox(&record.id).join(SANDBOX), &serde_json::to_vec(record)?)
+        replace(&self.sandbox(&record.id).join(SANDBOX_FILE), &serde_json::to_vec(record)?)
     }
 
     pub(super) fn save_container(&self, record: &ContainerRecord) -> io::Result<()> {
-        replace(&self.container(&record.sandbox, &record.id).join(CONTAINER), &serde_json::to_vec(record)?)
+        replace(
+            &self.container(&record.sandbox, &record.id).join(CONTAINER_FILE),
+            &serde_json::to_vec(record)?,
+        )
     }
 
-    /// The ids of all sandboxes on disk, with their records where those can be read.
+    /// Returns the IDs of all sandboxes on disk, each with its record if readable.
     pub(super) fn load_sandboxes(&self) -> io::Result<Vec<(String, Option<SandboxRecord>)>> {
-        self.load(&self.sandboxes(), SANDBOX)
+        self.load(&self.sandboxes(), SANDBOX_FILE)
     }
 
-    /// The same for the containers of a sandbox.
+    /// Returns the IDs of a sandbox's containers on disk, each with its record if readable.
     pub(super) fn load_containers(
         &self,
         sandbox: &str,
     ) -> io::Result<Vec<(String, Option<ContainerRecord>)>> {
-        self.load(&self.containers(sandbox), CONTAINER)
+        self.load(&self.containers(sandbox), CONTAINER_FILE)
     }
 
-    /// What a supervisor noted last; `None` when there is nothing, or nothing that can be read.
-    pub(super) fn load_state(&self, sandbox: &str) -> io::Result<Option<Report>> {
+    /// Returns the last state that a sandbox's shim saved, or `None` if it is missing or corrupt.
+    pub(super) fn load_shim_state(&self, sandbox: &str) -> io::Result<Option<Report>> {
         self.read(sandbox, &self.sandbox(sandbox).join("state.json"))
     }
 
-    fn load<T: DeserializeOwned>(&self, folder: &Path, file: &str) -> io::Result<Vec<(String, Option<T>)>> {
-        let entries = match fs::read_dir(folder) {
+    fn load<T: DeserializeOwned>(&self, dir: &Path, file: &str) -> io::Result<Vec<(String, Option<T>)>> {
+        let entries = match fs::read_dir(dir) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
             entries => entries?,
         };
-        let mut found = Vec::new();
+        let mut records = Vec::new();
         for entry in entries {
             let entry = entry?;
             if entry.file_type()?.is_dir() {
@@ -251,13 +254,13 @@ impl Layout {
                 if record.is_none() {
                     tracing::error!(id, file, "state record is missing, stopping its processes");
                 }
-                found.push((id, record));
+                records.push((id, record));
             }
         }
-        Ok(found)
+        Ok(records)
     }
 
-    /// A record, unless there is none. One that is damaged is put aside.
+    /// Reads a record, or returns `None` if it is missing. A corrupt record is moved aside and treated as missing.
     fn read<T: DeserializeOwned>(&self, id: &str, path: &Path) -> io::Result<Option<T>> {
         let text = match fs::read(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -268,8 +271,8 @@ impl Layout {
             Err(error) => error,
         };
         let name = path.file_name().unwrap_or_default().to_string_lossy();
-        let aside = self.damaged().join(format!("{id}.{name}"));
-        private_folder(&self.damaged())?;
+        let aside = self.damaged_dir().join(format!("{id}.{name}"));
+        create_private_dir(&self.damaged_dir())?;
         fs::rename(path, &aside)?;
         tracing::error!(path = %path.display(), aside = %aside.display(), %error, "moved a corrupt state record aside");
         Ok(None)
@@ -281,25 +284,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_damaged_record_is_put_aside_and_does_not_hide_others() {
+    fn corrupt_record_is_moved_aside_and_others_still_load() {
         let dir = tempfile::tempdir().unwrap();
-        let layout = Layout { data: dir.path().to_owned() };
+        let layout = DataDirLayout { data: dir.path().to_owned() };
         assert!(layout.load_sandboxes().unwrap().is_empty());
         for id in ["cut", "missing", "whole"] {
-            private_folder(&layout.containers(id)).unwrap();
+            create_private_dir(&layout.containers(id)).unwrap();
         }
-        fs::write(layout.sandbox("cut").join(SANDBOX), "{\"id\": \"cut\", \"conf").unwrap();
-        // As the first released version wrote it.
+        fs::write(layout.sandbox("cut").join(SANDBOX_FILE), "{\"id\": \"cut\", \"conf").unwrap();
+        // A record in the format of the first release.
         let old = r#"{"id": "whole", "config": CONFIG, "created_at": "2026-01-01T00:00:00Z", "ready": true, "cgroup": "/g", "network": null}"#;
         let config = serde_json::to_string(&SandboxConfig::default()).unwrap();
-        fs::write(layout.sandbox("whole").join(SANDBOX), old.replace("CONFIG", &config)).unwrap();
+        fs::write(layout.sandbox("whole").join(SANDBOX_FILE), old.replace("CONFIG", &config)).unwrap();
         let mut found = layout.load_sandboxes().unwrap();
         found.sort_by(|one, other| one.0.cmp(&other.0));
         let read: Vec<_> = found.iter().map(|(id, record)| (id.as_str(), record.is_some())).collect();
         assert_eq!(read, [("cut", false), ("missing", false), ("whole", true)]);
         assert!(
             dir.path().join("damaged/cut.sandbox.json").exists()
-                && !layout.sandbox("cut").join(SANDBOX).exists()
+                && !layout.sandbox("cut").join(SANDBOX_FILE).exists()
         );
     }
 }

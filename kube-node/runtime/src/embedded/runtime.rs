@@ -1,4 +1,4 @@
-//! Opening, adoption, and the seam's methods.
+//! Opens the embedded runtime, adopts running pods, and implements the `Runtime` trait.
 
 use futures::future::BoxFuture;
 use std::collections::BTreeMap;
@@ -9,9 +9,9 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures::stream::BoxStream;
 use futures::{StreamExt, stream};
-use kube_node_host::cgroup::Hierarchies;
+use kube_node_host::cgroup::CgroupHierarchies;
 use kube_node_host::kernel;
-use kube_node_host::private::private_folder;
+use kube_node_host::private::create_private_dir;
 use kube_node_seam::{
     CgroupDriver, ContainerConfig, ContainerFilter, ContainerId, ContainerReason, ContainerState,
     ContainerStats, ContainerStatus, ContainerUser, DuplexStream, ExecOutput, ExecRequest, ExecSession,
@@ -24,15 +24,15 @@ use tokio::sync::{broadcast, watch};
 use tokio_stream::wrappers::BroadcastStream;
 
 use super::config::EmbeddedConfig;
-use super::record::{ContainerRecord, End, Layout, SandboxRecord};
+use super::record::{ContainerRecord, ContainerTermination, DataDirLayout, SandboxRecord};
 use super::{apparmor, capability, session};
 use crate::image::ImageStore;
 use crate::shim::{Request, ShimClient, StartExec};
 
-/// Events a slow subscriber may be behind before it is told to list again.
+/// The number of events a slow subscriber may lag behind before it is told to relist.
 const EVENT_BACKLOG: usize = 1024;
 
-/// A sandbox and its supervisor.
+/// A sandbox's record and the client for its shim.
 #[derive(Clone, Debug)]
 pub(super) struct Sandbox {
     pub(super) record: SandboxRecord,
@@ -40,7 +40,7 @@ pub(super) struct Sandbox {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct State {
+pub(super) struct RuntimeState {
     pub(super) sandboxes: BTreeMap<String, Sandbox>,
     pub(super) containers: BTreeMap<String, ContainerRecord>,
 }
@@ -54,48 +54,50 @@ pub struct EmbeddedRuntime {
 #[derive(Debug)]
 pub(super) struct Inner {
     pub(super) config: EmbeddedConfig,
-    pub(super) layout: Layout,
+    pub(super) layout: DataDirLayout,
     pub(super) images: ImageStore,
-    pub(super) hierarchies: Hierarchies,
+    pub(super) hierarchies: CgroupHierarchies,
     pub(super) own_capabilities: u64,
-    /// Whether containers can have AppArmor profiles.
+    /// Whether AppArmor profiles can be applied to containers.
     pub(super) apparmor: bool,
-    pub(super) state: Mutex<State>,
-    /// Taken while a record is saved, each for some of them: what was changed first is written first, and a slow disk stops nobody who only reads.
-    saving: [Mutex<()>; 16],
+    pub(super) state: Mutex<RuntimeState>,
+    /// Striped locks held while a record is saved. They keep writes in the order of the changes, without a
+    /// slow disk blocking readers.
+    save_locks: [Mutex<()>; 16],
     events: broadcast::Sender<RuntimeEvent>,
-    /// Changes whenever a container or sandbox does, for those who wait for one.
+    /// Notifies waiters whenever a container or sandbox changes.
     changed: watch::Sender<()>,
 }
 
 impl EmbeddedRuntime {
-    /// Opens the runtime over its data folder: imports images, finds the supervisors that still run and adopts their pods, and notes how
-    /// containers ended in the meantime.
+    /// Opens the runtime on its data directory: imports images, adopts the pods whose shims are still
+    /// running, and records container exits that happened in the meantime.
     ///
     /// # Errors
-    /// [`Error::Unavailable`] without root, [`Error::Io`] when the data folder cannot be used.
+    /// Returns [`Error::Unavailable`] if not running as root, and [`Error::Io`] if the data directory is unusable.
     pub fn open(config: EmbeddedConfig) -> BoxFuture<'static, Result<Self>> {
-        // An async function's code belongs to whoever polls it: boxed here, it is compiled in this crate, once.
+        // An async function is compiled in the crate that polls it. Boxing the future compiles it once, in
+        // this crate.
         Box::pin(Self::restore(config))
     }
 
     async fn restore(config: EmbeddedConfig) -> Result<Self> {
         config.validate()?;
-        let layout = Layout { data: config.data_dir.clone() };
-        // Images have programs that run as their owner, whoever starts them, and containers have secrets.
-        for folder in [layout.data.clone(), layout.sandboxes(), layout.netns_dir()] {
-            private_folder(&folder).map_err(Error::io(format!("create {}", folder.display())))?;
+        let layout = DataDirLayout { data: config.data_dir.clone() };
+        // These directories are private because images contain setuid binaries and containers hold secrets.
+        for dir in [layout.data.clone(), layout.sandboxes(), layout.netns_dir()] {
+            create_private_dir(&dir).map_err(Error::io(format!("create {}", dir.display())))?;
         }
         let images = ImageStore::open(&config.data_dir).await?;
-        let hierarchies = Hierarchies::detect().map_err(Error::io("detect cgroup hierarchies"))?;
+        let hierarchies = CgroupHierarchies::detect().map_err(Error::io("detect cgroup hierarchies"))?;
         let inner = Inner {
             layout,
             images,
             hierarchies,
-            own_capabilities: capability::own(),
+            own_capabilities: capability::bounding_set(),
             apparmor: tokio::task::spawn_blocking(apparmor::prepare).await.unwrap_or_default(),
             state: Mutex::default(),
-            saving: Default::default(),
+            save_locks: Default::default(),
             events: broadcast::Sender::new(EVENT_BACKLOG),
             changed: watch::Sender::new(()),
             config,
@@ -105,29 +107,35 @@ impl EmbeddedRuntime {
         Ok(runtime)
     }
 
-    /// The image store, for images made of this machine's files.
+    /// Returns the image store, for building images from host files.
     #[must_use]
     pub fn image_store(&self) -> &ImageStore {
         &self.inner.images
     }
 
-    async fn measure(&self, filter: &ContainerFilter, files: bool) -> Result<Vec<ContainerStats>> {
+    async fn collect_stats(
+        &self,
+        filter: &ContainerFilter,
+        include_fs_usage: bool,
+    ) -> Result<Vec<ContainerStats>> {
         let running: Vec<ContainerRecord> = {
             let state = self.inner.state.lock();
-            let wanted = |container: &&ContainerRecord| {
+            let is_selected = |container: &&ContainerRecord| {
                 container.state() == ContainerState::Running
                     && container.may_match(filter)
                     && filter.matches(&container.status())
             };
-            state.containers.values().filter(wanted).cloned().collect()
+            state.containers.values().filter(is_selected).cloned().collect()
         };
         let inner = self.inner.clone();
-        let measure = move || running.iter().map(|container| inner.measure(container, files)).collect();
+        let measure = move || {
+            running.iter().map(|container| inner.container_stats(container, include_fs_usage)).collect()
+        };
         tokio::task::spawn_blocking(measure).await.map_err(|error| Error::Failed(error.to_string()))
     }
 
     async fn adopt(&self) -> Result<()> {
-        let (sandboxes, containers) = self.inner.load()?;
+        let (sandboxes, containers) = self.inner.load_records()?;
         {
             let mut state = self.inner.state.lock();
             for container in containers {
@@ -140,7 +148,7 @@ impl EmbeddedRuntime {
         }
         let ids: Vec<String> = self.inner.state.lock().sandboxes.keys().cloned().collect();
         stream::iter(ids).for_each_concurrent(16, |id| async move { self.adopt_sandbox(&id).await }).await;
-        self.end_lost().await;
+        self.remove_orphans().await;
         Ok(())
     }
 }
@@ -154,8 +162,8 @@ impl Inner {
         self.state.lock().containers.get(id).cloned().ok_or_else(|| Error::not_found("container", id))
     }
 
-    /// A running container and its supervisor.
-    pub(super) fn running(&self, id: &ContainerId) -> Result<(ContainerRecord, ShimClient)> {
+    /// Returns a running container's record and the client for its shim.
+    pub(super) fn running_container(&self, id: &ContainerId) -> Result<(ContainerRecord, ShimClient)> {
         let container = self.container(&id.0)?;
         if container.state() != ContainerState::Running {
             return Err(Error::Conflict(format!("container {id} is not running")));
@@ -164,9 +172,9 @@ impl Inner {
         Ok((container, sandbox.shim))
     }
 
-    /// Changes a sandbox's record, here and on disk.
+    /// Updates a sandbox's record in memory and on disk.
     pub(super) fn update_sandbox(&self, id: &str, change: impl FnOnce(&mut SandboxRecord)) -> Result<()> {
-        let _turn = self.turn(id);
+        let _guard = self.lock_record(id);
         let record = {
             let mut state = self.state.lock();
             let sandbox = state.sandboxes.get_mut(id).ok_or_else(|| Error::not_found("sandbox", id))?;
@@ -176,9 +184,9 @@ impl Inner {
         self.layout.save_sandbox(&record).map_err(Error::io(format!("save sandbox {id}")))
     }
 
-    /// Changes a container's record, here and on disk.
+    /// Updates a container's record in memory and on disk.
     pub(super) fn update_container(&self, id: &str, change: impl FnOnce(&mut ContainerRecord)) -> Result<()> {
-        let _turn = self.turn(id);
+        let _guard = self.lock_record(id);
         let record = {
             let mut state = self.state.lock();
             let container = state.containers.get_mut(id).ok_or_else(|| Error::not_found("container", id))?;
@@ -188,13 +196,13 @@ impl Inner {
         self.layout.save_container(&record).map_err(Error::io(format!("save container {id}")))
     }
 
-    fn turn(&self, id: &str) -> Option<MutexGuard<'_, ()>> {
+    fn lock_record(&self, id: &str) -> Option<MutexGuard<'_, ()>> {
         let sum: usize = id.bytes().map(usize::from).sum();
-        self.saving.get(sum % self.saving.len()).map(Mutex::lock)
+        self.save_locks.get(sum % self.save_locks.len()).map(Mutex::lock)
     }
 
-    /// Notes a container's end, once.
-    pub(super) fn end_container(&self, id: &str, end: End) {
+    /// Records a container's exit status. Only the first report counts.
+    pub(super) fn record_exit(&self, id: &str, end: ContainerTermination) {
         let mut first = false;
         let saved = self.update_container(id, |container| {
             first = container.end.is_none();
@@ -210,12 +218,12 @@ impl Inner {
 
     pub(super) fn publish(&self, pod_uid: &str, kind: RuntimeEventKind) {
         self.changed.send_replace(());
-        // Nobody listening is fine.
-        let _unheard = self.events.send(RuntimeEvent { pod_uid: pod_uid.to_owned(), kind });
+        // Having no subscribers is not an error.
+        let _ignored = self.events.send(RuntimeEvent { pod_uid: pod_uid.to_owned(), kind });
     }
 
-    /// Waits until the container is no longer running, at most `limit`; true when that is so.
-    pub(super) async fn wait_for_end(&self, id: &str, limit: Duration) -> bool {
+    /// Waits up to `timeout` for the container to stop running, and returns whether it did.
+    pub(super) async fn wait_for_exit(&self, id: &str, timeout: Duration) -> bool {
         let mut changes = self.changed.subscribe();
         let ended = async {
             while self.container(id).is_ok_and(|container| container.state() == ContainerState::Running) {
@@ -224,7 +232,7 @@ impl Inner {
                 }
             }
         };
-        tokio::time::timeout(limit, ended).await.is_ok()
+        tokio::time::timeout(timeout, ended).await.is_ok()
     }
 }
 
@@ -243,11 +251,11 @@ impl Runtime for EmbeddedRuntime {
     }
 
     async fn run_sandbox(&self, config: &SandboxConfig) -> Result<SandboxId> {
-        self.make_sandbox(config).await
+        self.create_sandbox(config).await
     }
 
     async fn stop_sandbox(&self, id: &SandboxId) -> Result<()> {
-        self.halt_sandbox(&id.0).await
+        self.shut_down_sandbox(&id.0).await
     }
 
     async fn remove_sandbox(&self, id: &SandboxId) -> Result<()> {
@@ -271,23 +279,23 @@ impl Runtime for EmbeddedRuntime {
         config: &ContainerConfig,
         sandbox_config: &SandboxConfig,
     ) -> Result<ContainerId> {
-        self.make_container(&sandbox.0, config, sandbox_config).await
+        self.create_container_inner(&sandbox.0, config, sandbox_config).await
     }
 
     async fn start_container(&self, id: &ContainerId) -> Result<()> {
-        self.launch_container(&id.0).await
+        self.start_container_inner(&id.0).await
     }
 
     async fn stop_container(&self, id: &ContainerId, grace: Duration, signal: Option<&str>) -> Result<()> {
-        self.halt_container(&id.0, grace, signal).await
+        self.terminate_container(&id.0, grace, signal).await
     }
 
     async fn update_container(&self, id: &ContainerId, resources: &Resources) -> Result<()> {
-        self.limit_container(id, resources).await
+        self.resize_container(id, resources).await
     }
 
     async fn update_sandbox(&self, id: &SandboxId, resources: &Resources) -> Result<()> {
-        self.limit_sandbox(&id.0, resources).await
+        self.resize_sandbox(&id.0, resources).await
     }
 
     async fn container_resources(&self, id: &ContainerId) -> Result<Option<Resources>> {
@@ -303,7 +311,7 @@ impl Runtime for EmbeddedRuntime {
     }
 
     async fn container_user(&self, id: &ContainerId) -> Result<Option<ContainerUser>> {
-        Ok(self.inner.user_of(&self.inner.container(&id.0)?).await)
+        Ok(self.inner.read_bundle_user(&self.inner.container(&id.0)?).await)
     }
 
     async fn remove_container(&self, id: &ContainerId) -> Result<()> {
@@ -322,7 +330,7 @@ impl Runtime for EmbeddedRuntime {
     }
 
     async fn reopen_log(&self, id: &ContainerId) -> Result<()> {
-        let (_, shim) = self.inner.running(id)?;
+        let (_, shim) = self.inner.running_container(id)?;
         shim.call(&Request::ReopenLog { id: id.0.clone() }).await
     }
 
@@ -330,7 +338,7 @@ impl Runtime for EmbeddedRuntime {
         if request.command.is_empty() {
             return Err(Error::Invalid("no command to execute".to_owned()));
         }
-        let (_, shim) = self.inner.running(id)?;
+        let (_, shim) = self.inner.running_container(id)?;
         let exec = StartExec::new(&id.0, request.command.clone(), request.tty, session::streams(&request));
         Ok(session::session(shim.stream(&Request::Exec(exec)).await?, &request))
     }
@@ -339,14 +347,14 @@ impl Runtime for EmbeddedRuntime {
         let request =
             ExecRequest { command: command.to_vec(), stdout: true, stderr: true, ..ExecRequest::default() };
         let run = async { session::collect(self.exec(id, request).await?).await };
-        // The session is dropped with the future, and with it the process.
+        // On timeout, dropping the future drops the session, which kills the process.
         tokio::time::timeout(timeout, run)
             .await
             .map_err(|_| Error::Deadline(format!("command {command:?} in container {id}")))?
     }
 
     async fn attach(&self, id: &ContainerId, request: ExecRequest) -> Result<ExecSession> {
-        let (container, shim) = self.inner.running(id)?;
+        let (container, shim) = self.inner.running_container(id)?;
         let request = ExecRequest {
             tty: container.config.tty,
             stdin: request.stdin && container.config.stdin,
@@ -369,11 +377,11 @@ impl Runtime for EmbeddedRuntime {
     }
 
     async fn stats(&self, filter: &ContainerFilter) -> Result<Vec<ContainerStats>> {
-        self.measure(filter, true).await
+        self.collect_stats(filter, true).await
     }
 
     async fn cpu_and_memory(&self, filter: &ContainerFilter) -> Result<Vec<ContainerStats>> {
-        self.measure(filter, false).await
+        self.collect_stats(filter, false).await
     }
 
     async fn writable_layer(&self, id: &ContainerId) -> Result<Option<FsUsage>> {
@@ -383,7 +391,7 @@ impl Runtime for EmbeddedRuntime {
     }
 
     fn images(&self) -> Arc<dyn ImageService> {
-        Arc::new(NodeImages(self.inner.clone()))
+        Arc::new(EmbeddedImageService(self.inner.clone()))
     }
 
     async fn isolation(&self, _handler: &str) -> Result<Isolation> {
@@ -412,16 +420,21 @@ impl Runtime for EmbeddedRuntime {
     }
 }
 
-/// The end of a container nobody saw end.
-pub(super) fn lost(at: jiff::Timestamp) -> End {
-    End { code: 255, at, reason: ContainerReason::Error, message: "the pod's supervisor is gone".to_owned() }
+/// Returns the exit status for a container whose exit was not observed.
+pub(super) fn unknown_exit(at: jiff::Timestamp) -> ContainerTermination {
+    ContainerTermination {
+        code: 255,
+        at,
+        reason: ContainerReason::Error,
+        message: "the pod's supervisor is gone".to_owned(),
+    }
 }
 
-/// The store, with the layers that containers still use spared when images are removed.
-struct NodeImages(Arc<Inner>);
+/// An `ImageService` over the image store that keeps the layers used by containers when images are removed.
+struct EmbeddedImageService(Arc<Inner>);
 
 #[async_trait]
-impl ImageService for NodeImages {
+impl ImageService for EmbeddedImageService {
     async fn list(&self) -> Result<Vec<ImageStatus>> {
         self.0.images.list().await
     }

@@ -1,4 +1,4 @@
-//! Sandbox lifecycle.
+//! Creates, stops and removes pod sandboxes.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -6,8 +6,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use kube_node_host::cgroup::resources::limits;
-use kube_node_host::folder::Folder;
-use kube_node_host::private::private_folder;
+use kube_node_host::private::create_private_dir;
+use kube_node_host::safe_dir::SafeDir;
 use kube_node_seam::{
     Bandwidth, DnsConfig, IdRange, NamespaceMode, Namespaces, PodNetwork, RuntimeEventKind, SandboxConfig,
     SandboxId, SysctlScope, sysctl_file,
@@ -19,16 +19,16 @@ use super::record::SandboxRecord;
 use super::runtime::{EmbeddedRuntime, Inner, Sandbox};
 use crate::shim::{self, Request, ShimClient, ShimConfig};
 
-/// How long a supervisor may take to end its pod.
-const SHUTDOWN: Duration = Duration::from_secs(10);
+/// The time a shim is given to shut down its pod.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A fresh name: 64 hexadecimal digits, as in other runtimes.
+/// Generates a random ID of 64 hex digits, as other container runtimes do.
 pub(super) fn new_id() -> String {
     format!("{}{}", uuid::Uuid::new_v4().simple(), uuid::Uuid::new_v4().simple())
 }
 
 impl EmbeddedRuntime {
-    pub(super) async fn make_sandbox(&self, config: &SandboxConfig) -> Result<SandboxId> {
+    pub(super) async fn create_sandbox(&self, config: &SandboxConfig) -> Result<SandboxId> {
         check(config)?;
         let id = new_id();
         let cgroup = match config.linux.cgroup_parent.as_str() {
@@ -51,21 +51,21 @@ impl EmbeddedRuntime {
         self.inner.write_sandbox_files(&record).map_err(Error::io(format!("create sandbox {id}")))?;
         let shim = ShimClient::new(&self.inner.layout.sandbox(&id));
         self.inner.state.lock().sandboxes.insert(id.clone(), Sandbox { record: record.clone(), shim });
-        match self.bring_up(&record).await {
+        match self.set_up_sandbox(&record).await {
             Ok(()) => {
                 self.inner.publish(&config.pod.uid, RuntimeEventKind::SandboxChanged(SandboxId(id.clone())));
                 Ok(SandboxId(id))
             }
             Err(error) => {
-                if let Err(left) = self.delete_sandbox(&id).await {
-                    tracing::warn!(sandbox = id, error = %left, "failed to clean up a failed sandbox");
+                if let Err(cleanup_error) = self.delete_sandbox(&id).await {
+                    tracing::warn!(sandbox = id, error = %cleanup_error, "failed to clean up a failed sandbox");
                 }
                 Err(error)
             }
         }
     }
 
-    async fn bring_up(&self, record: &SandboxRecord) -> Result<()> {
+    async fn set_up_sandbox(&self, record: &SandboxRecord) -> Result<()> {
         let inner = &self.inner;
         let linux = &record.config.linux;
         inner
@@ -73,7 +73,10 @@ impl EmbeddedRuntime {
             .create(&record.cgroup)
             .map_err(Error::io(format!("create cgroup {}", record.cgroup)))?;
         let limits = limits(&linux.resources);
-        inner.hierarchies.limit(&record.cgroup, &limits).map_err(Error::io("set the pod's cgroup limits"))?;
+        inner
+            .hierarchies
+            .apply_limits(&record.cgroup, &limits)
+            .map_err(Error::io("set the pod's cgroup limits"))?;
         if linux.namespaces.ipc != NamespaceMode::Node {
             mount_shm(&inner.layout.shm(&record.id), linux.user_namespace)
                 .map_err(Error::io("mount the pod's shared memory"))?;
@@ -89,23 +92,24 @@ impl EmbeddedRuntime {
             record.network = network;
             record.ready = true;
         })?;
-        self.follow(&record.id).await
+        self.watch_shim(&record.id).await
     }
 
-    pub(super) async fn halt_sandbox(&self, id: &str) -> Result<()> {
+    pub(super) async fn shut_down_sandbox(&self, id: &str) -> Result<()> {
         let inner = &self.inner;
         let Ok(sandbox) = inner.sandbox(id) else { return Ok(()) };
         let was_ready = sandbox.record.ready;
-        // On a full disk too: pods that end make room, and a restart finds the supervisor gone.
+        // Continue even if the disk is full: stopping pods frees space, and after a restart the runtime sees
+        // that the shim is gone.
         if let Err(error) = inner.update_sandbox(id, |record| record.ready = false) {
             tracing::warn!(sandbox = id, %error, "failed to save the stopped sandbox's state");
         }
-        match tokio::time::timeout(SHUTDOWN, sandbox.shim.call(&Request::Shutdown)).await {
+        match tokio::time::timeout(SHUTDOWN_TIMEOUT, sandbox.shim.call(&Request::Shutdown)).await {
             Ok(Ok(()) | Err(Error::Unavailable { .. })) => {}
             Ok(Err(error)) => return Err(error),
-            Err(_) => inner.hierarchies.kill(&sandbox.record.cgroup_of_shim()),
+            Err(_) => inner.hierarchies.kill(&sandbox.record.shim_cgroup()),
         }
-        inner.abandon(id);
+        inner.handle_shim_exit(id);
         if sandbox.record.config.linux.namespaces.network != NamespaceMode::Node {
             inner.config.network.remove(&inner.pod_network(&sandbox.record)).await?;
         }
@@ -124,7 +128,7 @@ impl EmbeddedRuntime {
 
     pub(super) async fn delete_sandbox(&self, id: &str) -> Result<()> {
         let Ok(sandbox) = self.inner.sandbox(id) else { return Ok(()) };
-        self.halt_sandbox(id).await?;
+        self.shut_down_sandbox(id).await?;
         let containers: Vec<String> = {
             let state = self.inner.state.lock();
             state
@@ -138,8 +142,8 @@ impl EmbeddedRuntime {
             self.delete_container(&container).await?;
         }
         self.inner.remove_cgroups(&sandbox.record).await;
-        let folder = self.inner.layout.sandbox(id);
-        remove_folder(folder).await?;
+        let dir = self.inner.layout.sandbox(id);
+        remove_dir_tree(dir).await?;
         self.inner.state.lock().sandboxes.remove(id);
         self.inner.publish(
             &sandbox.record.config.pod.uid,
@@ -150,7 +154,7 @@ impl EmbeddedRuntime {
 }
 
 impl SandboxRecord {
-    pub(super) fn cgroup_of_shim(&self) -> String {
+    pub(super) fn shim_cgroup(&self) -> String {
         let short: String = self.id.chars().take(16).collect();
         format!("{}/shim-{short}", self.cgroup)
     }
@@ -158,33 +162,33 @@ impl SandboxRecord {
 
 impl Inner {
     fn write_sandbox_files(&self, record: &SandboxRecord) -> std::io::Result<()> {
-        let folder = self.layout.sandbox(&record.id);
-        private_folder(&folder)?;
-        private_folder(&self.layout.containers(&record.id))?;
+        let dir = self.layout.sandbox(&record.id);
+        create_private_dir(&dir)?;
+        create_private_dir(&self.layout.containers(&record.id))?;
         self.layout.save_sandbox(record)?;
         if !record.config.log_dir.as_os_str().is_empty() {
             fs::create_dir_all(&record.config.log_dir)?;
         }
         let hostname = format!("{}\n", hostname(&record.config));
         for (name, text) in [("resolv.conf", resolv_conf(&record.config.dns)), ("hostname", hostname)] {
-            fs::write(folder.join(name), text)?;
-            // Containers have these two, whatever this process makes its files by default.
-            fs::set_permissions(folder.join(name), fs::Permissions::from_mode(0o644))?;
+            fs::write(dir.join(name), text)?;
+            // Both files are mounted into containers, so they must be readable regardless of this process's umask.
+            fs::set_permissions(dir.join(name), fs::Permissions::from_mode(0o644))?;
         }
         Ok(())
     }
 
     fn shim_config(&self, record: &SandboxRecord) -> ShimConfig {
         let linux = &record.config.linux;
-        let folder = self.layout.sandbox(&record.id);
-        let mut config =
-            ShimConfig::new(&record.id, folder, self.images.layers_dir(), record.cgroup_of_shim());
+        let dir = self.layout.sandbox(&record.id);
+        let mut config = ShimConfig::new(&record.id, dir, self.images.layers_dir(), record.shim_cgroup());
         let host_network = linux.namespaces.network == NamespaceMode::Node;
         config.netns = (!host_network).then(|| self.layout.netns(&record.id));
         config.hostname = (!host_network).then(|| hostname(&record.config));
         config.host_ipc = linux.namespaces.ipc == NamespaceMode::Node;
         config.shared_pid = linux.namespaces.pid == NamespaceMode::Pod;
-        // Ports below 1024 and pings need no privilege in a pod's own network, as in other runtimes.
+        // As in other runtimes, ping and binding ports below 1024 need no privileges in a pod's own network
+        // namespace.
         if !host_network {
             config.sysctls.push(("net.ipv4.ip_unprivileged_port_start".into(), "0".into()));
             let last = linux.user_namespace.map_or(2_147_483_647, |users| users.length.saturating_sub(1));
@@ -209,8 +213,8 @@ impl Inner {
         }
     }
 
-    /// Removes the supervisor's cgroup, and the pod's when no other sandbox of the pod is left. A process takes a moment to leave its group
-    /// after it was killed.
+    /// Removes the shim's cgroup, and the pod's cgroup if no other sandbox uses it. Retries, because a killed
+    /// process takes a moment to leave its cgroup.
     async fn remove_cgroups(&self, record: &SandboxRecord) {
         let shared = {
             let state = self.state.lock();
@@ -219,7 +223,7 @@ impl Inner {
                 .values()
                 .any(|other| other.record.id != record.id && other.record.cgroup == record.cgroup)
         };
-        let group = if shared { record.cgroup_of_shim() } else { record.cgroup.clone() };
+        let group = if shared { record.shim_cgroup() } else { record.cgroup.clone() };
         if group.is_empty() {
             return;
         }
@@ -234,20 +238,20 @@ impl Inner {
     }
 }
 
-pub(super) async fn remove_folder(folder: std::path::PathBuf) -> Result<()> {
-    let doing = format!("remove {}", folder.display());
-    // A container can nest directories deeper than `remove_dir_all` has stack and file descriptors for.
-    let remove = move || match folder.parent().zip(folder.file_name()) {
-        Some((parent, name)) => Folder::open(parent)?.remove(name),
+pub(super) async fn remove_dir_tree(dir: std::path::PathBuf) -> Result<()> {
+    let context = format!("remove {}", dir.display());
+    // A container can nest directories deeply enough for `remove_dir_all` to run out of stack or file descriptors.
+    let remove = move || match dir.parent().zip(dir.file_name()) {
+        Some((parent, name)) => SafeDir::open(parent)?.remove(name),
         None => Ok(()),
     };
     match tokio::task::spawn_blocking(remove).await.unwrap_or_else(|error| Err(error.into())) {
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(Error::io(doing)(error)),
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(Error::io(context)(error)),
         _ => Ok(()),
     }
 }
 
-/// Refuses what this runtime cannot give, and what would change the host.
+/// Rejects sandbox configs that this runtime does not support or that would modify the host.
 fn check(config: &SandboxConfig) -> Result<()> {
     let SandboxConfig { runtime_handler: handler, linux, .. } = config;
     if !matches!(handler.as_str(), "" | "embedded") {
@@ -259,18 +263,18 @@ fn check(config: &SandboxConfig) -> Result<()> {
             "a pod with a user namespace cannot use hostNetwork, hostPID or hostIPC".to_owned(),
         ));
     }
-    let is_own = |name: &&String| match SysctlScope::of(name) {
+    let is_namespaced = |name: &&String| match SysctlScope::from_name(name) {
         Some(SysctlScope::Network) => linux.namespaces.network != NamespaceMode::Node,
         Some(SysctlScope::Ipc) => linux.namespaces.ipc != NamespaceMode::Node,
         None => false,
     };
-    match linux.sysctls.keys().find(|name| !is_own(name) || sysctl_file(name).is_none()) {
+    match linux.sysctls.keys().find(|name| !is_namespaced(name) || sysctl_file(name).is_none()) {
         Some(name) => Err(Error::Invalid(format!("sysctl {name:?} is not in a separate kernel namespace"))),
         None => Ok(()),
     }
 }
 
-/// The memory that a pod's containers share, as large as in other runtimes.
+/// Mounts the tmpfs for a pod's `/dev/shm`, with the same size as in other runtimes (64 MiB).
 fn mount_shm(path: &Path, users: Option<IdRange>) -> std::io::Result<()> {
     fs::create_dir(path)?;
     let flags = MountFlags::NOSUID | MountFlags::NODEV | MountFlags::NOEXEC;
@@ -279,17 +283,17 @@ fn mount_shm(path: &Path, users: Option<IdRange>) -> std::io::Result<()> {
     std::os::unix::fs::chown(path, root, root)
 }
 
-/// Takes away a mount and, by `remove`, what it was mounted at.
+/// Unmounts `path` and deletes the mount point with `remove`.
 fn release_mount(path: &Path, remove: fn(&Path) -> std::io::Result<()>) -> std::io::Result<()> {
     if !path.exists() {
         return Ok(());
     }
-    // Not mounted is what is wanted.
+    // Ignore the error: the path may already be unmounted.
     let _unmounted = unmount(path, UnmountFlags::DETACH);
     remove(path)
 }
 
-/// The pod's host name; with the host's network, the host's.
+/// Returns the pod's hostname, or the node's for a `hostNetwork` pod.
 pub(super) fn hostname(config: &SandboxConfig) -> String {
     if config.hostname.is_empty() {
         return rustix::system::uname().nodename().to_string_lossy().into_owned();
@@ -302,9 +306,9 @@ fn resolv_conf(dns: &DnsConfig) -> String {
         return fs::read_to_string("/etc/resolv.conf").unwrap_or_default();
     }
     let mut text: String = dns.servers.iter().map(|server| format!("nameserver {server}\n")).collect();
-    for (word, values) in [("search", &dns.searches), ("options", &dns.options)] {
+    for (keyword, values) in [("search", &dns.searches), ("options", &dns.options)] {
         if !values.is_empty() {
-            text.push_str(&format!("{word} {}\n", values.join(" ")));
+            text.push_str(&format!("{keyword} {}\n", values.join(" ")));
         }
     }
     text
@@ -315,7 +319,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn security_42_no_sysctl_of_the_host_is_set() {
+    fn security_host_sysctls_are_rejected() {
         let check = |name: &str, host: bool, expected: bool| {
             let mut config = SandboxConfig::default();
             config.linux.sysctls.insert(name.to_owned(), "1".to_owned());

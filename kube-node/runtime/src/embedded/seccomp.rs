@@ -1,23 +1,24 @@
-//! Seccomp profiles: the runtime's own, and those on the node, in the format that container runtimes share. A profile says which rules are for which
-//! capabilities, processors and kernels; a container's filter has those that are for it.
+//! Loads `RuntimeDefault` and `Localhost` seccomp profiles, in the JSON format common to container runtimes.
+//! Rules can be conditional on capabilities, architecture and kernel version; a container's filter contains
+//! only the rules that apply to it.
 
 use std::fs::{self, File};
 use std::io::Read;
 use std::path::Path;
 
-use kube_node_host::kernel::Version;
+use kube_node_host::kernel::KernelVersion;
 use kube_node_host::oci::{Action, Arg, Seccomp, Syscall};
 use kube_node_seam::SecurityProfile;
 use serde::{Deserialize, Deserializer};
 
-/// What containers get that ask for the runtime's default: all that ordinary programs need, as in other runtimes.
-const DEFAULT: &str = include_str!("seccomp/default.json");
+/// The `RuntimeDefault` profile. As in other runtimes, it allows all syscalls that ordinary programs need.
+const DEFAULT_PROFILE: &str = include_str!("seccomp/default.json");
 
-/// The largest file that is read as a profile, in bytes.
-const LARGEST: u64 = 1 << 20;
+/// The maximum size of a seccomp profile file, in bytes.
+const MAX_PROFILE_BYTES: u64 = 1 << 20;
 
-/// The processor, as profiles call it.
-const PROCESSOR: &str = match std::env::consts::ARCH.as_bytes() {
+/// The host architecture's name in seccomp profiles.
+const HOST_ARCH: &str = match std::env::consts::ARCH.as_bytes() {
     b"x86_64" => "amd64",
     b"aarch64" => "arm64",
     _ => std::env::consts::ARCH,
@@ -25,23 +26,23 @@ const PROCESSOR: &str = match std::env::consts::ARCH.as_bytes() {
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Profile {
+struct SeccompProfile {
     default_action: Action,
     default_errno_ret: Option<u32>,
     #[serde(default, deserialize_with = "nullable")]
     architectures: Vec<String>,
     #[serde(default, deserialize_with = "nullable")]
-    arch_map: Vec<Architecture>,
+    arch_map: Vec<ArchMapEntry>,
     #[serde(default, deserialize_with = "nullable")]
     flags: Vec<String>,
     #[serde(default, deserialize_with = "nullable")]
-    syscalls: Vec<Rule>,
+    syscalls: Vec<SyscallRule>,
 }
 
-/// A processor's calling convention, and the older ones that come with it.
+/// An `archMap` entry: a syscall architecture and its legacy sub-architectures.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Architecture {
+struct ArchMapEntry {
     architecture: String,
     #[serde(default, deserialize_with = "nullable")]
     sub_architectures: Vec<String>,
@@ -49,10 +50,10 @@ struct Architecture {
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Rule {
+struct SyscallRule {
     #[serde(default, deserialize_with = "nullable")]
     names: Vec<String>,
-    /// The only call, in old profiles.
+    /// The name of a single syscall, used by old profiles instead of `names`.
     #[serde(default)]
     name: String,
     action: Action,
@@ -60,15 +61,15 @@ struct Rule {
     #[serde(default, deserialize_with = "nullable")]
     args: Vec<Arg>,
     #[serde(default, deserialize_with = "nullable")]
-    includes: Circumstances,
+    includes: RuleConditions,
     #[serde(default, deserialize_with = "nullable")]
-    excludes: Circumstances,
+    excludes: RuleConditions,
 }
 
-/// When a rule holds, or does not.
+/// The `includes` or `excludes` conditions of a seccomp rule.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Circumstances {
+struct RuleConditions {
     #[serde(default, deserialize_with = "nullable")]
     caps: Vec<String>,
     #[serde(default, deserialize_with = "nullable")]
@@ -76,48 +77,49 @@ struct Circumstances {
     min_kernel: Option<String>,
 }
 
-/// Profiles are written by programs that have `null` for an empty list.
+/// Deserializes `null` as the default value, because profile generators write `null` for an empty list.
 fn nullable<'de, T: Deserialize<'de> + Default, D: Deserializer<'de>>(from: D) -> Result<T, D::Error> {
     Option::deserialize(from).map(Option::unwrap_or_default)
 }
 
-/// The filter of a container with these capabilities (`CAP_…`); the error is for the user.
+/// Builds the seccomp filter for a container with the given capabilities (`CAP_…`). The error message is
+/// user-facing.
 pub(super) fn filter(profile: &SecurityProfile, capabilities: &[String]) -> Result<Option<Seccomp>, String> {
     let (text, name) = match profile {
         SecurityProfile::Unconfined => return Ok(None),
-        SecurityProfile::RuntimeDefault => (DEFAULT.to_owned(), "the runtime's default"),
-        SecurityProfile::Localhost(path) => (read(Path::new(path))?, path.as_str()),
+        SecurityProfile::RuntimeDefault => (DEFAULT_PROFILE.to_owned(), "the runtime's default"),
+        SecurityProfile::Localhost(path) => (read_profile(Path::new(path))?, path.as_str()),
     };
     let failed = |error: &dyn std::fmt::Display| format!("cannot load seccomp profile {name:?}: {error}");
-    let profile: Profile = serde_json::from_str(&text).map_err(|error| failed(&error))?;
-    profile.resolve(capabilities, Version::running()).map(Some).map_err(|error| failed(&error))
+    let profile: SeccompProfile = serde_json::from_str(&text).map_err(|error| failed(&error))?;
+    profile.resolve(capabilities, KernelVersion::running()).map(Some).map_err(|error| failed(&error))
 }
 
-fn read(path: &Path) -> Result<String, String> {
+fn read_profile(path: &Path) -> Result<String, String> {
     let failed = |error: &dyn std::fmt::Display| format!("cannot load seccomp profile {path:?}: {error}");
     let meta = fs::metadata(path).map_err(|error| failed(&error))?;
-    if !meta.is_file() || meta.len() > LARGEST {
-        return Err(failed(&format_args!("not a file of at most {LARGEST} bytes")));
+    if !meta.is_file() || meta.len() > MAX_PROFILE_BYTES {
+        return Err(failed(&format_args!("not a file of at most {MAX_PROFILE_BYTES} bytes")));
     }
     let mut bytes = Vec::new();
     let file = File::open(path).map_err(|error| failed(&error))?;
-    file.take(LARGEST).read_to_end(&mut bytes).map_err(|error| failed(&error))?;
+    file.take(MAX_PROFILE_BYTES).read_to_end(&mut bytes).map_err(|error| failed(&error))?;
     kube_api_compat::text::decode(bytes).map_err(|error| failed(&error))
 }
 
-impl Profile {
-    fn resolve(self, capabilities: &[String], kernel: Version) -> Result<Seccomp, String> {
+impl SeccompProfile {
+    fn resolve(self, capabilities: &[String], kernel: KernelVersion) -> Result<Seccomp, String> {
         let mut syscalls = Vec::new();
         for rule in self.syscalls {
-            if !rule.holds(capabilities, kernel)? {
+            if !rule.applies(capabilities, kernel)? {
                 continue;
             }
-            let Rule { mut names, name, action, errno_ret, args, .. } = rule;
+            let SyscallRule { mut names, name, action, errno_ret, args, .. } = rule;
             names.extend((!name.is_empty()).then_some(name));
             syscalls.push(Syscall { names, action, errno_ret, args });
         }
         let mapped = self.arch_map.into_iter();
-        let mapped = mapped.flat_map(|known| known.sub_architectures.into_iter().chain([known.architecture]));
+        let mapped = mapped.flat_map(|entry| entry.sub_architectures.into_iter().chain([entry.architecture]));
         Ok(Seccomp {
             default_action: self.default_action,
             default_errno_ret: self.default_errno_ret,
@@ -128,23 +130,24 @@ impl Profile {
     }
 }
 
-impl Rule {
-    fn holds(&self, capabilities: &[String], kernel: Version) -> Result<bool, String> {
+impl SyscallRule {
+    fn applies(&self, capabilities: &[String], kernel: KernelVersion) -> Result<bool, String> {
         let has = |capability: &String| capabilities.contains(capability);
-        let is_here = |arches: &[String]| arches.iter().any(|arch| arch == PROCESSOR);
-        let since = |circumstances: &Circumstances| {
-            circumstances
+        let matches_arch = |arches: &[String]| arches.iter().any(|arch| arch == HOST_ARCH);
+        let kernel_matches = |conditions: &RuleConditions| {
+            conditions
                 .min_kernel
                 .as_ref()
-                .map(|text| text.parse().map(|least| kernel >= least))
+                .map(|text| text.parse().map(|minimum| kernel >= minimum))
                 .transpose()
         };
         let Self { includes, excludes, .. } = self;
         let included = includes.caps.iter().all(has)
-            && (includes.arches.is_empty() || is_here(&includes.arches))
-            && since(includes)?.unwrap_or(true);
-        let excluded =
-            excludes.caps.iter().any(has) || is_here(&excludes.arches) || since(excludes)?.unwrap_or(false);
+            && (includes.arches.is_empty() || matches_arch(&includes.arches))
+            && kernel_matches(includes)?.unwrap_or(true);
+        let excluded = excludes.caps.iter().any(has)
+            || matches_arch(&excludes.arches)
+            || kernel_matches(excludes)?.unwrap_or(false);
         Ok(included && !excluded)
     }
 }
@@ -160,29 +163,29 @@ mod tests {
     }
 
     #[test]
-    fn a_rule_is_for_capabilities_processors_and_kernels() {
-        let check = |circumstances: Value, expected: bool| {
+    fn rules_depend_on_capabilities_architecture_and_kernel() {
+        let check = |conditions: Value, expected: bool| {
             let mut rule = json!({"names": ["read"], "action": "SCMP_ACT_ALLOW", "args": null});
-            rule.as_object_mut().unwrap().extend(circumstances.as_object().unwrap().clone());
+            rule.as_object_mut().unwrap().extend(conditions.as_object().unwrap().clone());
             let profile = json!({"defaultAction": "SCMP_ACT_ERRNO", "syscalls": [rule]});
-            let profile: Profile = serde_json::from_value(profile).unwrap();
-            let filter = profile.resolve(&["CAP_KILL".to_owned()], Version(5, 10)).unwrap();
-            assert_eq!(!filter.syscalls.is_empty(), expected, "{circumstances}");
+            let profile: SeccompProfile = serde_json::from_value(profile).unwrap();
+            let filter = profile.resolve(&["CAP_KILL".to_owned()], KernelVersion(5, 10)).unwrap();
+            assert_eq!(!filter.syscalls.is_empty(), expected, "{conditions}");
         };
         check(json!({"includes": null, "excludes": {}}), true);
         check(json!({"includes": {"caps": ["CAP_KILL"]}}), true);
         check(json!({"includes": {"caps": ["CAP_KILL", "CAP_CHOWN"]}}), false);
         check(json!({"excludes": {"caps": ["CAP_KILL", "CAP_CHOWN"]}}), false);
-        check(json!({"includes": {"arches": ["other", PROCESSOR]}}), true);
+        check(json!({"includes": {"arches": ["other", HOST_ARCH]}}), true);
         check(json!({"includes": {"arches": ["other"]}}), false);
-        check(json!({"excludes": {"arches": [PROCESSOR]}}), false);
+        check(json!({"excludes": {"arches": [HOST_ARCH]}}), false);
         check(json!({"includes": {"minKernel": "5.10"}}), true);
         check(json!({"includes": {"minKernel": "5.11"}}), false);
         check(json!({"excludes": {"minKernel": "4.8"}}), false);
     }
 
     #[test]
-    fn the_default_grows_with_capabilities() {
+    fn default_profile_allows_more_syscalls_with_capabilities() {
         let filter = |capabilities: &[&str]| {
             let capabilities: Vec<String> = capabilities.iter().map(|name| (*name).to_owned()).collect();
             filter(&SecurityProfile::RuntimeDefault, &capabilities).unwrap().unwrap()
@@ -198,9 +201,9 @@ mod tests {
     }
 
     #[test]
-    fn security_48_a_missing_or_bad_profile_is_refused_with_the_reason() {
+    fn security_missing_or_invalid_profile_is_rejected_with_reason() {
         let dir = tempfile::tempdir().unwrap();
-        let refusal = |name: &str| {
+        let error_for = |name: &str| {
             let path = dir.path().join(name).display().to_string();
             filter(&SecurityProfile::Localhost(path), &[]).unwrap_err()
         };
@@ -218,7 +221,7 @@ mod tests {
             ("kernel", "not a kernel version"),
             ("", "not a file"),
         ] {
-            assert!(refusal(name).contains(reason), "{}", refusal(name));
+            assert!(error_for(name).contains(reason), "{}", error_for(name));
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Streams between callers and supervisors.
+//! Relays exec, attach and port-forward streams between callers and shims.
 
 use futures::FutureExt;
 use kube_node_seam::{Error, Result};
@@ -8,25 +8,25 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::shim::{Exit, Frame, ShimStream, ShimWriter, Streams};
 
-/// Bytes in flight per stream before the sender waits.
-const BUFFER: usize = 64 << 10;
-const CHUNK: usize = 32 << 10;
+/// The bytes buffered per stream before the sender blocks.
+const BUFFER_BYTES: usize = 64 << 10;
+const CHUNK_BYTES: usize = 32 << 10;
 
-/// The streams a request asks for.
+/// Returns the stdio streams that an exec request enables.
 pub(super) fn streams(request: &ExecRequest) -> Streams {
     Streams::new(request.stdin, request.stdout, request.stderr && !request.tty)
 }
 
-/// Makes the session of a stream that the supervisor has accepted.
+/// Builds an `ExecSession` on a stream that the shim has accepted.
 pub(super) fn session(stream: ShimStream, request: &ExecRequest) -> ExecSession {
-    let wanted = streams(request);
+    let enabled = streams(request);
     let (send_exit, exit) = oneshot::channel();
     let writer = stream.writer();
-    let (stdout, our_stdout) = output(wanted.stdout);
-    let (stderr, our_stderr) = output(wanted.stderr);
-    let stdin = wanted.stdin.then(|| input(writer.clone()));
-    let resize = request.tty.then(|| resizer(writer));
-    tokio::spawn(receive(stream, our_stdout, our_stderr, send_exit));
+    let (stdout, our_stdout) = output_pipe(enabled.stdout);
+    let (stderr, our_stderr) = output_pipe(enabled.stderr);
+    let stdin = enabled.stdin.then(|| stdin_pipe(writer.clone()));
+    let resize = request.tty.then(|| spawn_resize_forwarder(writer));
+    tokio::spawn(relay_output(stream, our_stdout, our_stderr, send_exit));
     let exit = exit.map(|exit: std::result::Result<Exit, _>| match exit {
         Ok(exit) => Ok(exit.code),
         Err(_) => Err(Error::Unavailable {
@@ -37,27 +37,27 @@ pub(super) fn session(stream: ShimStream, request: &ExecRequest) -> ExecSession 
     ExecSession { stdin, stdout, stderr, resize, exit: exit.boxed() }
 }
 
-fn output(wanted: bool) -> (Option<OutputStream>, Option<DuplexStream>) {
-    if !wanted {
+fn output_pipe(enabled: bool) -> (Option<OutputStream>, Option<DuplexStream>) {
+    if !enabled {
         return (None, None);
     }
-    let (theirs, ours) = duplex(BUFFER);
-    (Some(Box::new(theirs)), Some(ours))
+    let (caller_end, relay_end) = duplex(BUFFER_BYTES);
+    (Some(Box::new(caller_end)), Some(relay_end))
 }
 
-fn input(writer: ShimWriter) -> InputStream {
-    let (theirs, ours) = duplex(BUFFER);
+fn stdin_pipe(writer: ShimWriter) -> InputStream {
+    let (caller_end, relay_end) = duplex(BUFFER_BYTES);
     tokio::spawn(async move {
-        if pump(ours, &writer, Frame::Stdin).await.is_ok() {
-            // The process may have ended; then its input needs no end.
-            let _ended = writer.send(&Frame::StdinEof).await;
+        if pump(relay_end, &writer, Frame::Stdin).await.is_ok() {
+            // Ignore the error: the process may already have exited, and then needs no EOF.
+            let _ignored = writer.send(&Frame::StdinEof).await;
         }
     });
-    Box::new(theirs)
+    Box::new(caller_end)
 }
 
 async fn pump(mut from: impl AsyncRead + Unpin, to: &ShimWriter, frame: fn(Vec<u8>) -> Frame) -> Result<()> {
-    let mut buffer = vec![0; CHUNK];
+    let mut buffer = vec![0; CHUNK_BYTES];
     loop {
         let n = from.read(&mut buffer).await.map_err(Error::io("read a stream"))?;
         if n == 0 {
@@ -67,7 +67,7 @@ async fn pump(mut from: impl AsyncRead + Unpin, to: &ShimWriter, frame: fn(Vec<u
     }
 }
 
-fn resizer(writer: ShimWriter) -> mpsc::Sender<TerminalSize> {
+fn spawn_resize_forwarder(writer: ShimWriter) -> mpsc::Sender<TerminalSize> {
     let (sender, mut sizes) = mpsc::channel::<TerminalSize>(8);
     tokio::spawn(async move {
         while let Some(size) = sizes.recv().await {
@@ -79,8 +79,8 @@ fn resizer(writer: ShimWriter) -> mpsc::Sender<TerminalSize> {
     sender
 }
 
-/// Hands out what arrives until the process's end, or until nobody waits for that any more.
-async fn receive(
+/// Relays stdout and stderr frames until the process exits or the exit receiver is dropped.
+async fn relay_output(
     mut stream: ShimStream,
     mut stdout: Option<DuplexStream>,
     mut stderr: Option<DuplexStream>,
@@ -108,13 +108,13 @@ async fn receive(
     };
     drop((stdout, stderr));
     if let Some(ended) = ended {
-        // Nobody waiting is fine.
-        let _unheard = exit.send(ended);
+        // A dropped receiver is not an error.
+        let _ignored = exit.send(ended);
     }
     stream.close().await;
 }
 
-/// Runs a session to its end, keeping a bounded part of its output.
+/// Runs an exec session to completion, capturing its output up to a size limit.
 pub(super) async fn collect(session: ExecSession) -> Result<ExecOutput> {
     let (stdout, stderr, exit) =
         tokio::join!(read_bounded(session.stdout), read_bounded(session.stderr), session.exit);
@@ -124,7 +124,7 @@ pub(super) async fn collect(session: ExecSession) -> Result<ExecOutput> {
 async fn read_bounded(stream: Option<OutputStream>) -> Vec<u8> {
     let Some(mut stream) = stream else { return Vec::new() };
     let mut kept = Vec::new();
-    let mut buffer = vec![0; CHUNK];
+    let mut buffer = vec![0; CHUNK_BYTES];
     while let Ok(n) = stream.read(&mut buffer).await {
         if n == 0 {
             break;
@@ -135,14 +135,14 @@ async fn read_bounded(stream: Option<OutputStream>) -> Vec<u8> {
     kept
 }
 
-/// A forwarded connection as one stream.
+/// Wraps a port-forward connection in a bidirectional byte stream.
 pub(super) fn forward(mut stream: ShimStream) -> DuplexStream {
-    let (theirs, ours) = duplex(BUFFER);
-    let (from, mut to) = tokio::io::split(ours);
+    let (caller_end, relay_end) = duplex(BUFFER_BYTES);
+    let (from, mut to) = tokio::io::split(relay_end);
     let writer = stream.writer();
     let sending = tokio::spawn(async move {
         if pump(from, &writer, Frame::Data).await.is_ok() {
-            let _ended = writer.send(&Frame::DataEof).await;
+            let _ignored = writer.send(&Frame::DataEof).await;
         }
     });
     tokio::spawn(async move {
@@ -151,10 +151,10 @@ pub(super) fn forward(mut stream: ShimStream) -> DuplexStream {
                 break;
             }
         }
-        let _ended = to.shutdown().await;
-        // What the caller still sends is delivered before the connection closes.
-        let _ended = sending.await;
+        let _ignored = to.shutdown().await;
+        // Deliver the caller's remaining data before closing the connection.
+        let _ignored = sending.await;
         stream.close().await;
     });
-    theirs
+    caller_end
 }

@@ -1,4 +1,4 @@
-//! A container's configuration as an OCI runtime specification, which its supervisor reads.
+//! Converts a container's config to the OCI runtime spec that its shim reads.
 
 pub(super) mod cdi;
 mod devices;
@@ -15,39 +15,39 @@ use kube_node_host::oci::{
 };
 use kube_node_seam::{ContainerConfig, ContainerSecurity, IdRange, MountPropagation, NamespaceMode};
 
-use super::identity::Identity;
+use super::identity::ProcessIdentity;
 use super::{capability, seccomp};
 use crate::image::ImageConfig;
 
-pub(super) use mounts::Storage;
+pub(super) use mounts::MountInputs;
 
 const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
-/// What a specification is made of besides the container's own configuration.
+/// The inputs for building a container's OCI runtime spec.
 #[derive(Clone, Debug)]
-pub(super) struct Inputs<'a> {
+pub(super) struct SpecInputs<'a> {
     pub(super) config: &'a ContainerConfig,
     pub(super) image: &'a ImageConfig,
-    pub(super) identity: &'a Identity,
+    pub(super) identity: &'a ProcessIdentity,
     pub(super) hostname: &'a str,
     pub(super) cgroup: &'a str,
-    /// The sandbox's folder, with `resolv.conf` and `hostname`.
-    pub(super) sandbox: &'a Path,
-    /// The process namespace to join, for shared ones and targets.
+    /// The sandbox directory, which holds `resolv.conf` and `hostname`.
+    pub(super) sandbox_dir: &'a Path,
+    /// The PID namespace to join, if the pod shares one or the container targets another container.
     pub(super) pid_namespace: Option<String>,
-    /// Capabilities this process has.
+    /// The capabilities of the runtime's own process.
     pub(super) own_capabilities: u64,
-    /// Whether cgroups are version 2's.
-    pub(super) unified: bool,
-    /// The pod's shared memory, if it has some in common.
+    /// Whether the host uses cgroup v2.
+    pub(super) cgroup_v2: bool,
+    /// The pod's `/dev/shm` directory, if its containers share one.
     pub(super) shm: Option<PathBuf>,
-    pub(super) storage: Storage,
+    pub(super) storage: MountInputs,
 }
 
-/// The specification; an error is for the user: the configuration asks for something impossible.
-pub(super) fn build(inputs: &Inputs<'_>) -> Result<Spec, String> {
+/// Builds the OCI runtime spec. An error is a user-facing message about a config that cannot be satisfied.
+pub(super) fn build(inputs: &SpecInputs<'_>) -> Result<Spec, String> {
     let security = &inputs.config.linux.security;
-    inputs.storage.users.map_or(Ok(()), |users| check_users(inputs, users))?;
+    inputs.storage.users.map_or(Ok(()), |users| validate_user_namespace(inputs, users))?;
     Ok(Spec {
         oci_version: "1.0.2".to_owned(),
         process: process(inputs)?,
@@ -57,10 +57,10 @@ pub(super) fn build(inputs: &Inputs<'_>) -> Result<Spec, String> {
     })
 }
 
-/// Refuses what cannot be in a user namespace.
-fn check_users(inputs: &Inputs<'_>, users: IdRange) -> Result<(), String> {
-    let Identity { uid, groups, .. } = inputs.identity;
-    if let Some(id) = groups.iter().chain([uid]).find(|id| users.on_host(**id).is_none()) {
+/// Rejects IDs outside the pod's user namespace, and `Bidirectional` mount propagation.
+fn validate_user_namespace(inputs: &SpecInputs<'_>, users: IdRange) -> Result<(), String> {
+    let ProcessIdentity { uid, groups, .. } = inputs.identity;
+    if let Some(id) = groups.iter().chain([uid]).find(|id| users.map_to_host(**id).is_none()) {
         return Err(format!("ID {id} is not among the {} of the pod's user namespace", users.length));
     }
     match inputs.config.mounts.iter().find(|mount| mount.propagation == MountPropagation::Bidirectional) {
@@ -71,7 +71,7 @@ fn check_users(inputs: &Inputs<'_>, users: IdRange) -> Result<(), String> {
     }
 }
 
-fn process(inputs: &Inputs<'_>) -> Result<Process, String> {
+fn process(inputs: &SpecInputs<'_>) -> Result<Process, String> {
     let (config, image) = (inputs.config, inputs.image);
     let security = &config.linux.security;
     let args = arguments(config, image);
@@ -81,7 +81,7 @@ fn process(inputs: &Inputs<'_>) -> Result<Process, String> {
     let names = capability::resolve(&security.capabilities, security.privileged, inputs.own_capabilities)?;
     let directory =
         [&config.working_dir, &image.working_dir].into_iter().find(|directory| !directory.is_empty());
-    let Identity { uid, gid, groups, .. } = inputs.identity;
+    let ProcessIdentity { uid, gid, groups, .. } = inputs.identity;
     Ok(Process {
         terminal: config.tty,
         user: User { uid: *uid, gid: *gid, additional_gids: groups.clone() },
@@ -99,15 +99,15 @@ fn process(inputs: &Inputs<'_>) -> Result<Process, String> {
     })
 }
 
-/// The container's filter of system calls, if it has one.
-pub(super) fn filter(spec: &Spec, security: &ContainerSecurity) -> Result<Option<Seccomp>, String> {
+/// Returns the container's seccomp filter, if it has one.
+pub(super) fn seccomp_filter(spec: &Spec, security: &ContainerSecurity) -> Result<Option<Seccomp>, String> {
     if security.privileged {
         return Ok(None);
     }
     seccomp::filter(&security.seccomp, &spec.process.capabilities.bounding)
 }
 
-/// Command and arguments, as the pod and the image give them together.
+/// Combines the container's `command` and `args` with the image's `Entrypoint` and `Cmd`.
 fn arguments(config: &ContainerConfig, image: &ImageConfig) -> Vec<String> {
     if !config.command.is_empty() {
         return [&config.command[..], &config.args].concat();
@@ -116,7 +116,7 @@ fn arguments(config: &ContainerConfig, image: &ImageConfig) -> Vec<String> {
     [&image.entrypoint[..], args].concat()
 }
 
-fn environment(inputs: &Inputs<'_>) -> Vec<String> {
+fn environment(inputs: &SpecInputs<'_>) -> Vec<String> {
     let mut env: Vec<(String, String)> =
         vec![("PATH".into(), DEFAULT_PATH.into()), ("HOSTNAME".into(), inputs.hostname.into())];
     if inputs.config.tty {
@@ -129,7 +129,7 @@ fn environment(inputs: &Inputs<'_>) -> Vec<String> {
         .filter_map(|entry| entry.split_once('='))
         .map(|(name, value)| (name.into(), value.into()));
     for (name, value) in image.chain(inputs.config.envs.iter().cloned()) {
-        match env.iter_mut().find(|(known, _)| *known == name) {
+        match env.iter_mut().find(|(existing, _)| *existing == name) {
             Some(entry) => entry.1 = value,
             None => env.push((name, value)),
         }
@@ -140,7 +140,7 @@ fn environment(inputs: &Inputs<'_>) -> Vec<String> {
     env.into_iter().map(|(name, value)| format!("{name}={value}")).collect()
 }
 
-fn linux(inputs: &Inputs<'_>) -> Result<Linux, String> {
+fn linux(inputs: &SpecInputs<'_>) -> Result<Linux, String> {
     let security = &inputs.config.linux.security;
     let paths = |paths: &[String]| -> Vec<PathBuf> {
         if security.privileged { Vec::new() } else { paths.iter().map(PathBuf::from).collect() }
@@ -162,15 +162,15 @@ fn linux(inputs: &Inputs<'_>) -> Result<Linux, String> {
     })
 }
 
-/// Network, IPC and host name are those of the supervisor, which the container inherits.
-fn namespaces(inputs: &Inputs<'_>) -> Vec<Namespace> {
+/// Lists the namespaces to create or join. The network, IPC and UTS namespaces are inherited from the shim.
+fn namespaces(inputs: &SpecInputs<'_>) -> Vec<Namespace> {
     let new = |kind| Namespace { kind, path: None };
     let mut namespaces = vec![new(NamespaceKind::Mount)];
     if inputs.config.linux.security.namespaces.pid != NamespaceMode::Node {
         let path = inputs.pid_namespace.as_ref().map(PathBuf::from);
         namespaces.push(Namespace { kind: NamespaceKind::Pid, path });
     }
-    if inputs.unified {
+    if inputs.cgroup_v2 {
         namespaces.push(new(NamespaceKind::Cgroup));
     }
     namespaces

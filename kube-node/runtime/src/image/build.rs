@@ -1,4 +1,4 @@
-//! Images made of this machine's files.
+//! Builds container images from host files.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -10,37 +10,38 @@ use kube_node_seam::image_name::normalize;
 use kube_node_seam::{Error, Result};
 use sha2::{Digest, Sha256};
 
-use super::layer::digest_text;
+use super::layer::format_digest;
 use super::record::{Image, ImageConfig};
 use super::store::{ImageStore, blocking};
 
-/// Where the content of an [`ImageFile`] comes from.
+/// The source of an [`ImageFile`]'s content.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Source {
-    /// A file of this machine; shared with the image (hard link) where that is possible, else copied.
+    /// A host file, hard-linked into the image if possible and copied otherwise.
     Host(PathBuf),
-    /// These bytes.
+    /// In-memory file content.
     Bytes(Vec<u8>),
-    /// A symbolic link to this target.
+    /// A symlink with the given target.
     Link(PathBuf),
 }
 
-/// One file of an image to build.
+/// A file to include in a built image.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ImageFile {
-    /// Absolute path in the image; missing folders are made with mode 0755.
+    /// The absolute path in the image. Missing parent directories are created with mode 0755.
     pub path: PathBuf,
-    /// The content.
+    /// The source of the file's content.
     pub source: Source,
-    /// Permission bits; not used for links.
+    /// The permission bits. Ignored for symlinks.
     pub mode: u32,
 }
 
 impl ImageStore {
-    /// Adds an image with one layer of `files` under `name` and returns its id. Nothing is read: an image is known by its files' names,
-    /// sizes and modification times, so building an unchanged one again costs a few system calls. Files that are shared with the image
-    /// must be replaced, not rewritten in place, which is what compilers and package managers do.
+    /// Builds a single-layer image from `files`, tags it `name` and returns its ID. Host files are not read:
+    /// the ID derives from their names, sizes and modification times, so rebuilding an unchanged image costs
+    /// a few syscalls. Hard-linked files must be replaced rather than rewritten in place, as compilers and
+    /// package managers do.
     ///
     /// ```no_run
     /// # async fn example(store: kube_node_runtime::image::ImageStore) -> Result<(), Box<dyn std::error::Error>> {
@@ -58,29 +59,29 @@ impl ImageStore {
     /// ```
     ///
     /// # Errors
-    /// When a file is missing or the layer cannot be written.
+    /// Fails if a file is missing or the layer cannot be written.
     pub async fn build(&self, name: &str, files: Vec<ImageFile>, config: ImageConfig) -> Result<String> {
         let (store, name) = (self.clone(), normalize(name));
-        blocking(move || store.build_now(name, &files, config)).await
+        blocking(move || store.build_blocking(name, &files, config)).await
     }
 
-    fn build_now(&self, name: String, files: &[ImageFile], config: ImageConfig) -> Result<String> {
-        let doing = || format!("build image {name}");
-        let fingerprint = fingerprint(files).map_err(Error::io(doing()))?;
-        let layer = digest_text(&Sha256::digest(fingerprint.as_bytes()));
+    fn build_blocking(&self, name: String, files: &[ImageFile], config: ImageConfig) -> Result<String> {
+        let context = || format!("build image {name}");
+        let fingerprint = fingerprint(files).map_err(Error::io(context()))?;
+        let layer = format_digest(&Sha256::digest(fingerprint.as_bytes()));
         let lease = self.lease(&layer);
-        let _making = lease.blocking_lock();
+        let _guard = lease.blocking_lock();
         let size = if self.layer_dir(&layer).is_dir() {
             self.recover_layer(&layer)
         } else {
-            let folder = self.tmp("build");
-            let size = lay_out(&folder, files);
-            let size = size.and_then(|size| sync(&folder).map(|()| size)).map_err(Error::io(doing()))?;
-            self.adopt_layer(&folder, &layer, size)?;
+            let dir = self.temp_path("build");
+            let size = write_files(&dir, files);
+            let size = size.and_then(|size| fsync_tree(&dir).map(|()| size)).map_err(Error::io(context()))?;
+            self.commit_layer(&dir, &layer, size)?;
             size
         };
         let text = serde_json::to_string(&config).map_err(|error| Error::Invalid(error.to_string()))?;
-        let id = digest_text(&Sha256::digest(format!("{layer} {text}").as_bytes()));
+        let id = format_digest(&Sha256::digest(format!("{layer} {text}").as_bytes()));
         let image = Image {
             id: id.clone(),
             tags: [name].into(),
@@ -94,13 +95,13 @@ impl ImageStore {
     }
 }
 
-/// What distinguishes these files from others, without reading them.
+/// Computes a fingerprint of the files, using only metadata for host files.
 fn fingerprint(files: &[ImageFile]) -> io::Result<String> {
     let mut text = String::new();
     for file in files {
-        // Writing to a string cannot fail.
-        let _always = write!(text, "{:?} {:o} ", file.path, file.mode);
-        let _always = match &file.source {
+        // Writing to a `String` cannot fail.
+        let _infallible = write!(text, "{:?} {:o} ", file.path, file.mode);
+        let _infallible = match &file.source {
             Source::Host(path) => {
                 let meta = fs::metadata(path)?;
                 writeln!(
@@ -112,16 +113,16 @@ fn fingerprint(files: &[ImageFile]) -> io::Result<String> {
                     meta.ino()
                 )
             }
-            Source::Bytes(bytes) => writeln!(text, "{}", digest_text(&Sha256::digest(bytes))),
+            Source::Bytes(bytes) => writeln!(text, "{}", format_digest(&Sha256::digest(bytes))),
             Source::Link(target) => writeln!(text, "-> {target:?}"),
         };
     }
     Ok(text)
 }
 
-fn lay_out(folder: &Path, files: &[ImageFile]) -> io::Result<u64> {
+fn write_files(dir: &Path, files: &[ImageFile]) -> io::Result<u64> {
     let mut size = 0;
-    make_folder(folder)?;
+    ensure_dir(dir)?;
     for file in files {
         let relative = file.path.strip_prefix("/").unwrap_or(&file.path);
         if relative.components().any(|part| !matches!(part, std::path::Component::Normal(_))) {
@@ -130,34 +131,34 @@ fn lay_out(folder: &Path, files: &[ImageFile]) -> io::Result<u64> {
                 format!("{}: not a plain absolute path", file.path.display()),
             ));
         }
-        let target = folder.join(relative);
+        let target = dir.join(relative);
         if let Some(parent) = relative.parent() {
-            parent.iter().try_fold(folder.to_owned(), |at, part| {
+            parent.iter().try_fold(dir.to_owned(), |at, part| {
                 let at = at.join(part);
-                make_folder(&at).map(|()| at)
+                ensure_dir(&at).map(|()| at)
             })?;
         }
-        size += place(&file.source, &target, file.mode)?;
+        size += write_file(&file.source, &target, file.mode)?;
     }
     Ok(size)
 }
 
-/// Syncs a folder and all that is in it. There are some dozen files, and most were on the disk before: syncing the whole file system could wait for
-/// much more that others have written.
-fn sync(folder: &Path) -> io::Result<()> {
-    for entry in fs::read_dir(folder)? {
+/// Fsyncs a directory tree file by file. There are only a few dozen files, most of them already on disk,
+/// whereas syncing the whole filesystem could wait for many unrelated writes.
+fn fsync_tree(dir: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(dir)? {
         let entry = entry?;
         let kind = entry.file_type()?;
         if kind.is_dir() {
-            sync(&entry.path())?;
+            fsync_tree(&entry.path())?;
         } else if kind.is_file() {
             fs::File::open(entry.path())?.sync_all()?;
         }
     }
-    fs::File::open(folder)?.sync_all()
+    fs::File::open(dir)?.sync_all()
 }
 
-fn make_folder(path: &Path) -> io::Result<()> {
+fn ensure_dir(path: &Path) -> io::Result<()> {
     match fs::create_dir(path) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
         Err(error) => Err(error),
@@ -165,7 +166,7 @@ fn make_folder(path: &Path) -> io::Result<()> {
     }
 }
 
-fn place(source: &Source, target: &Path, mode: u32) -> io::Result<u64> {
+fn write_file(source: &Source, target: &Path, mode: u32) -> io::Result<u64> {
     match source {
         Source::Link(to) => std::os::unix::fs::symlink(to, target).map(|()| 0),
         Source::Bytes(bytes) => {

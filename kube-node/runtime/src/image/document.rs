@@ -1,4 +1,5 @@
-//! The JSON documents of the OCI image specification, and Docker's older ones, which look the same: only the fields that matter here.
+//! The JSON documents of the OCI image spec and their Docker equivalents, reduced to the fields that the
+//! runtime uses.
 
 mod platform;
 
@@ -12,34 +13,35 @@ use self::platform::Platform;
 pub(super) use self::platform::architecture;
 use super::record::ImageConfig;
 
-/// The largest manifest or configuration that is read, in bytes.
-pub(super) const MAX_DOCUMENT: u64 = 4 << 20;
-/// The fields of [`ImageConfig`].
+/// The maximum size of a manifest or image config, in bytes.
+pub(super) const MAX_DOCUMENT_BYTES: u64 = 4 << 20;
+/// The JSON field names of [`ImageConfig`].
 const CONFIG_FIELDS: [&str; 8] =
     ["User", "Env", "Entrypoint", "Cmd", "WorkingDir", "StopSignal", "ExposedPorts", "Volumes"];
 
-/// A descriptor, or a whole index or manifest.
+/// An OCI descriptor, image index or manifest.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub(super) struct Document {
+pub(super) struct OciDocument {
     pub(super) schema_version: u32,
     pub(super) digest: String,
     pub(super) size: Option<u64>,
     pub(super) annotations: BTreeMap<String, String>,
     platform: Option<Platform>,
-    pub(super) manifests: Vec<Document>,
-    pub(super) config: Option<Box<Document>>,
-    pub(super) layers: Vec<Document>,
+    pub(super) manifests: Vec<OciDocument>,
+    pub(super) config: Option<Box<OciDocument>>,
+    pub(super) layers: Vec<OciDocument>,
 }
 
-impl Document {
-    /// Of an index, the best manifest for this machine.
-    pub(super) fn for_this_machine(&self) -> Option<&Self> {
-        self.usable_here().first().copied()
+impl OciDocument {
+    /// Returns the manifest in this index that best matches the host platform.
+    pub(super) fn best_manifest(&self) -> Option<&Self> {
+        self.compatible_manifests().first().copied()
     }
 
-    /// Of an index, the manifests that run here, the best first and those that name no platform last.
-    pub(super) fn usable_here(&self) -> Vec<&Self> {
+    /// Returns the manifests in this index that can run on the host, best match first and those without a
+    /// platform last.
+    pub(super) fn compatible_manifests(&self) -> Vec<&Self> {
         let rank = |entry: &Self| entry.platform.as_ref().map_or(Some(usize::MAX), Platform::rank);
         let mut usable: Vec<&Self> = self.manifests.iter().filter(|entry| rank(entry).is_some()).collect();
         usable.sort_by_key(|entry| rank(entry));
@@ -47,33 +49,35 @@ impl Document {
     }
 }
 
-/// An image configuration.
+/// An OCI image config file.
 #[derive(Debug, Deserialize)]
-pub(super) struct ConfigFile {
+pub(super) struct ImageConfigFile {
     #[serde(default)]
     pub(super) config: ImageConfig,
     pub(super) rootfs: RootFs,
 }
 
-/// What an image configuration says about layers.
+/// The `rootfs` section of an image config, which lists the layers.
 #[derive(Debug, Deserialize)]
 pub(super) struct RootFs {
     #[serde(default)]
     pub(super) diff_ids: Vec<String>,
 }
 
-impl ConfigFile {
-    /// Takes `cmd` for `Cmd`, as Go does. Diff ids become names of folders, so they have to be digests.
+impl ImageConfigFile {
+    /// Parses an image config, matching `config` field names case-insensitively as Go does. Diff IDs must be
+    /// digests, because they become directory names.
     pub(super) fn parse(bytes: &[u8]) -> serde_json::Result<Self> {
         let mut json: Value = decode(bytes)?;
         if let Some(Value::Object(config)) = json.get_mut("config") {
-            let spell = |key: String| {
+            let canonical_key = |key: String| {
                 CONFIG_FIELDS
                     .iter()
                     .find(|field| field.eq_ignore_ascii_case(&key))
                     .map_or(key, |field| (*field).to_owned())
             };
-            *config = std::mem::take(config).into_iter().map(|(key, value)| (spell(key), value)).collect();
+            *config =
+                std::mem::take(config).into_iter().map(|(key, value)| (canonical_key(key), value)).collect();
         }
         let file: Self = serde_json::from_value(json)?;
         match file
@@ -88,7 +92,7 @@ impl ConfigFile {
     }
 }
 
-/// Reads JSON in which `null` stands for a field that is absent, as Go writes empty lists and maps.
+/// Decodes JSON, treating `null` fields as absent, because Go encodes nil slices and maps as `null`.
 pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> serde_json::Result<T> {
     let mut json = serde_json::from_slice(bytes)?;
     drop_nulls(&mut json);
@@ -99,7 +103,7 @@ fn drop_nulls(json: &mut Value) {
     match json {
         Value::Array(items) => items.iter_mut().for_each(drop_nulls),
         Value::Object(fields) => fields.retain(|key, value| {
-            // These are sets: their keys count, whatever the values.
+            // `Volumes` and `ExposedPorts` are sets, so their keys are kept even if the values are `null`.
             if key != "Volumes" && key != "ExposedPorts" {
                 drop_nulls(value);
             }
@@ -116,11 +120,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn null_is_absent_and_case_does_not_matter() {
+    fn image_config_ignores_nulls_and_field_name_case() {
         let manifest = br#"{"annotations": null, "manifests": null, "layers": [{"digest": "d", "annotations": null, "platform": null}]}"#;
-        assert_eq!(decode::<Document>(manifest).unwrap().layers[0].digest, "d");
+        assert_eq!(decode::<OciDocument>(manifest).unwrap().layers[0].digest, "d");
         let parse = |config| {
-            ConfigFile::parse(json!({"config": config, "rootfs": {"diff_ids": null}}).to_string().as_bytes())
+            ImageConfigFile::parse(
+                json!({"config": config, "rootfs": {"diff_ids": null}}).to_string().as_bytes(),
+            )
         };
         assert_eq!(parse(Value::Null).unwrap().config, ImageConfig::default());
         let config =
@@ -131,10 +137,10 @@ mod tests {
     }
 
     #[test]
-    fn a_diff_id_is_no_path() {
+    fn diff_id_must_be_sha256_digest() {
         for id in ["..", "sha256:../tmp", ""] {
             assert!(
-                ConfigFile::parse(json!({"rootfs": {"diff_ids": [id]}}).to_string().as_bytes()).is_err(),
+                ImageConfigFile::parse(json!({"rootfs": {"diff_ids": [id]}}).to_string().as_bytes()).is_err(),
                 "{id}"
             );
         }

@@ -1,4 +1,4 @@
-//! Which files a dynamically linked program needs to run: itself, its interpreter and its shared libraries.
+//! Finds the interpreter and shared libraries that a dynamically linked ELF binary needs.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
@@ -6,8 +6,8 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Where libraries are looked for, as the dynamic linker does by default on common distributions.
-const FOLDERS: [&str; 10] = [
+/// The dynamic linker's default library search path on common distributions.
+const LIBRARY_DIRS: [&str; 10] = [
     "/lib64",
     "/usr/lib64",
     "/lib/x86_64-linux-gnu",
@@ -20,22 +20,23 @@ const FOLDERS: [&str; 10] = [
     "/usr/local/lib64",
 ];
 
-/// The interpreter and the shared libraries of `program`, all found recursively, as (path inside a container, path on this machine); the
-/// program itself is not among them. A static program needs none.
+/// Returns the interpreter and the transitive shared libraries of `program` as `(container path, host path)`
+/// pairs, excluding the binary itself. The list is empty for a static binary.
 ///
 /// # Errors
-/// When a file cannot be read, is not a 64-bit little-endian ELF file, or needs a library that is nowhere to be found.
+/// Fails if a file is unreadable, is not a 64-bit little-endian ELF file, or needs a library that cannot be found.
 pub fn program_files(program: &Path) -> io::Result<Vec<(PathBuf, PathBuf)>> {
     let mut found: BTreeMap<PathBuf, PathBuf> = BTreeMap::new();
     let mut queue = VecDeque::from([program.to_owned()]);
     while let Some(path) = queue.pop_front() {
-        let image = Elf::parse(fs::read(&path)?).ok_or_else(|| invalid(&path, "not a 64-bit ELF file"))?;
+        let image =
+            ElfFile::parse(fs::read(&path)?).ok_or_else(|| invalid(&path, "not a 64-bit ELF file"))?;
         for needed in image.interpreter().into_iter().chain(image.needed()) {
-            let inside = locate(&needed)
+            let inside = find_library(&needed)
                 .ok_or_else(|| invalid(&path, &format!("needs {needed}, which is not installed")))?;
-            if let Entry::Vacant(place) = found.entry(inside) {
-                let real = fs::canonicalize(place.key())?;
-                queue.push_back(place.insert(real).clone());
+            if let Entry::Vacant(slot) = found.entry(inside) {
+                let real = fs::canonicalize(slot.key())?;
+                queue.push_back(slot.insert(real).clone());
             }
         }
     }
@@ -46,20 +47,20 @@ fn invalid(path: &Path, reason: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("{}: {reason}", path.display()))
 }
 
-fn locate(name: &str) -> Option<PathBuf> {
+fn find_library(name: &str) -> Option<PathBuf> {
     if name.starts_with('/') {
         return Path::new(name).exists().then(|| PathBuf::from(name));
     }
-    FOLDERS.iter().map(|folder| Path::new(folder).join(name)).find(|path| path.exists())
+    LIBRARY_DIRS.iter().map(|dir| Path::new(dir).join(name)).find(|path| path.exists())
 }
 
-struct Elf {
+struct ElfFile {
     bytes: Vec<u8>,
-    /// Type, file offset, virtual address, size in the file.
+    /// The program headers as `(type, file offset, virtual address, file size)`.
     segments: Vec<(u32, u64, u64, u64)>,
 }
 
-impl Elf {
+impl ElfFile {
     const LOAD: u32 = 1;
     const DYNAMIC: u32 = 2;
     const INTERPRETER: u32 = 3;
@@ -95,7 +96,7 @@ impl Elf {
         self.slice(at).map(u64::from_le_bytes)
     }
 
-    fn text(&self, at: u64) -> Option<String> {
+    fn c_string(&self, at: u64) -> Option<String> {
         let rest = self.bytes.get(usize::try_from(at).ok()?..)?;
         let end = rest.iter().position(|byte| *byte == 0)?;
         String::from_utf8(rest.get(..end)?.to_vec()).ok()
@@ -103,10 +104,10 @@ impl Elf {
 
     fn interpreter(&self) -> Option<String> {
         let (_, offset, ..) = self.segments.iter().find(|segment| segment.0 == Self::INTERPRETER)?;
-        self.text(*offset)
+        self.c_string(*offset)
     }
 
-    /// The file offset of a virtual address.
+    /// Translates a virtual address to a file offset.
     fn offset(&self, address: u64) -> Option<u64> {
         let inside = |(kind, _, start, size): &&(u32, u64, u64, u64)| {
             *kind == Self::LOAD && address >= *start && address - start < *size
@@ -115,7 +116,7 @@ impl Elf {
         offset.checked_add(address - start)
     }
 
-    /// The names of `DT_NEEDED`.
+    /// Returns the library names in the `DT_NEEDED` entries.
     fn needed(&self) -> Vec<String> {
         self.dynamic().unwrap_or_default()
     }
@@ -131,7 +132,7 @@ impl Elf {
         entries
             .iter()
             .filter(|(tag, _)| *tag == NEEDED)
-            .map(|(_, at)| self.text(strings.checked_add(*at)?))
+            .map(|(_, at)| self.c_string(strings.checked_add(*at)?))
             .collect()
     }
 }
@@ -141,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn this_program_needs_the_c_library_and_a_linker() {
+    fn dynamic_binary_needs_libc_and_dynamic_linker() {
         let files = program_files(&std::env::current_exe().unwrap()).unwrap();
         let names: Vec<String> = files.iter().map(|(inside, _)| inside.display().to_string()).collect();
         assert!(names.iter().any(|name| name.contains("libc.so")), "{names:?}");
@@ -150,9 +151,9 @@ mod tests {
     }
 
     #[test]
-    fn a_text_file_is_refused() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("script");
+    fn non_elf_file_is_rejected() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("script");
         fs::write(&path, "#!/bin/sh\n").unwrap();
         assert!(program_files(&path).is_err());
     }

@@ -1,4 +1,4 @@
-//! Importing OCI layout folders, archives of them, and `docker save` archives.
+//! Imports images from OCI layout directories, OCI archives and `docker save` archives.
 
 use std::fs::{self, File};
 use std::io::{self, Read};
@@ -9,23 +9,24 @@ use futures::future::BoxFuture;
 use kube_node_seam::progress::{Meter, Metered, Progress};
 use kube_node_seam::{Error, Result};
 
-use super::index::Index;
+use super::index::ImageIndex;
 use super::layer::extract;
-use super::layout::{self, Parts};
+use super::layout::{self, LayoutImage};
 use super::record::Image;
-use super::scratch::Scratch;
-use super::stack::{Extractor, Origin, Staged};
+use super::scratch::ScratchDir;
+use super::stack::{LayerExtractor, LayerSource, StagedLayer};
 use super::store::{ImageStore, blocking};
 
 impl ImageStore {
-    /// Imports the images of an OCI layout folder or an archive and returns their ids; none when it is unchanged since the last time.
+    /// Imports the images in an OCI layout directory or an archive and returns their IDs. Returns no IDs if
+    /// the source is unchanged since its last import.
     ///
     /// # Errors
-    /// When it is neither, or its content is not what its digests say.
+    /// Fails if the path is neither an OCI layout nor an image archive, or on a digest mismatch.
     pub async fn import(&self, path: &Path) -> Result<Vec<String>> {
         let key = path.display().to_string();
-        let looks = looks(path).map_err(Error::io(format!("read {key}")))?;
-        if self.source(&key).as_ref() == Some(&looks) {
+        let fingerprint = source_fingerprint(path).map_err(Error::io(format!("read {key}")))?;
+        if self.import_fingerprint(&key).as_ref() == Some(&fingerprint) {
             return Ok(Vec::new());
         }
         let progress = Progress::default();
@@ -37,19 +38,20 @@ impl ImageStore {
             }
         };
         let store = self.clone();
-        let record = move |index: &mut Index| {
+        let record = move |index: &mut ImageIndex| {
             index.sources.retain(|source, _| Path::new(source).exists());
-            index.sources.insert(key, looks);
+            index.sources.insert(key, fingerprint);
         };
-        blocking(move || store.change(record)).await?;
+        blocking(move || store.update_index(record)).await?;
         Ok(images.into_iter().map(|image| image.id).collect())
     }
 
-    /// Imports the images of an archive, plain or compressed with gzip or Zstandard, which is read to its end on a thread that may block.
-    /// `origin` is its name in errors; an image without a name of its own becomes `localhost/STEM` after it.
+    /// Imports the images in a plain, gzip or Zstandard archive, which is read to its end on a blocking
+    /// thread. `origin` identifies the archive in errors; an unnamed image is named `localhost/STEM` after
+    /// its file stem.
     ///
     /// # Errors
-    /// When it has no image for this machine, or its content is not what its digests say.
+    /// Fails if the archive has no image for the host platform, or on a digest mismatch.
     pub async fn load(
         &self,
         archive: impl Read + Send + 'static,
@@ -57,8 +59,8 @@ impl ImageStore {
         progress: &Progress,
     ) -> Result<Vec<Image>> {
         let failed = || Error::io(format!("import {}: not an image archive", origin.display()));
-        let scratch =
-            Scratch::create(self.tmp("import")).map_err(Error::io("create a directory for the archive"))?;
+        let scratch = ScratchDir::create(self.temp_path("import"))
+            .map_err(Error::io("create a directory for the archive"))?;
         let (scratch, extracted) = blocking(move || {
             let extracted = extract(archive, scratch.path());
             Ok((scratch, extracted))
@@ -78,15 +80,16 @@ impl ImageStore {
         .await
     }
 
-    /// Imports the images of an OCI layout or an extracted `docker save` archive, changed or not. `origin` is as for [`load`](Self::load).
+    /// Imports the images in an OCI layout or an extracted `docker save` archive, even if it is unchanged.
+    /// See [`load`](Self::load) for `origin`.
     ///
     /// # Errors
-    /// As [`load`](Self::load).
-    pub async fn load_folder(&self, folder: &Path, origin: &Path, progress: &Progress) -> Result<Vec<Image>> {
+    /// Fails in the same cases as [`load`](Self::load).
+    pub async fn load_folder(&self, dir: &Path, origin: &Path, progress: &Progress) -> Result<Vec<Image>> {
         let failed = |error: Error| Error::Failed(format!("import {}: {error}", origin.display()));
         let stem = origin.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        let folder = folder.to_owned();
-        let read = move || layout::images(&folder, &stem).map_err(|error| Error::Failed(error.to_string()));
+        let dir = dir.to_owned();
+        let read = move || layout::images(&dir, &stem).map_err(|error| Error::Failed(error.to_string()));
         let mut images = Vec::new();
         for parts in blocking(read).await.map_err(failed)? {
             images.push(self.load_parts(parts, progress).await.map_err(failed)?);
@@ -94,40 +97,40 @@ impl ImageStore {
         Ok(images)
     }
 
-    async fn load_parts(&self, parts: Parts, progress: &Progress) -> Result<Image> {
-        let local = |path| Box::new(Local(path, Meter::default())) as Box<dyn Origin>;
-        let origins = parts.layers.into_iter().map(local).collect();
-        let (mut image, leases) = self.stack(&parts.config, origins, progress).await?;
+    async fn load_parts(&self, parts: LayoutImage, progress: &Progress) -> Result<Image> {
+        let local = |path| Box::new(LocalLayer(path, Meter::default())) as Box<dyn LayerSource>;
+        let sources = parts.layers.into_iter().map(local).collect();
+        let (mut image, leases) = self.unpack_layers(&parts.config, sources, progress).await?;
         (image.digests, image.tags) = parts.names.into_iter().partition(|name| name.contains('@'));
         image.imported = true;
         let store = self.clone();
         blocking(move || {
-            let _until_added = leases;
+            let _leases = leases;
             store.add(image.clone()).map(|()| image)
         })
         .await
     }
 }
 
-/// A layer in a file.
-struct Local(PathBuf, Meter);
+/// A layer blob in a local file.
+struct LocalLayer(PathBuf, Meter);
 
-impl Origin for Local {
-    fn expect(&self, progress: &Progress) {
+impl LayerSource for LocalLayer {
+    fn register_progress(&self, progress: &Progress) {
         progress.add(self.1.clone(), fs::metadata(&self.0).map_or(0, |meta| meta.len()));
     }
 
-    fn extract<'a>(&'a self, extractor: &'a Extractor<'a>) -> BoxFuture<'a, Result<Staged>> {
+    fn extract<'a>(&'a self, extractor: &'a LayerExtractor<'a>) -> BoxFuture<'a, Result<StagedLayer>> {
         Box::pin(async move {
-            let _turn = extractor.turn().await;
+            let _permit = extractor.acquire_permits().await;
             let file = File::open(&self.0).map_err(Error::io(format!("read {}", self.0.display())))?;
             extractor.extract(Metered(file, self.1.clone())).await
         })
     }
 }
 
-/// What a file or layout looks like from outside.
-pub(super) fn looks(path: &Path) -> io::Result<String> {
+/// Returns a change-detection fingerprint (size and mtime) of an archive, or of a directory's index file.
+pub(super) fn source_fingerprint(path: &Path) -> io::Result<String> {
     let meta = match path.is_dir() {
         true => {
             fs::metadata(path.join("index.json")).or_else(|_| fs::metadata(path.join("manifest.json")))?

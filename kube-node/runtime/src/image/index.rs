@@ -1,7 +1,8 @@
-//! The list of images on disk, and how it is made again.
+//! The on-disk image index and its recovery.
 //!
-//! The list is `images.json`. What it says about one image is also in `records/`, in a file per image, because nothing else on the disk knows an
-//! image's names. When the list is damaged or gone, the records of the images whose layers are there make a new one.
+//! The index is `images.json`. Each image's entry is also written to its own file in `records/`, because
+//! nothing else on disk holds an image's names. If the index is corrupt or missing, it is rebuilt from the
+//! records of the images whose layers still exist.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -14,64 +15,66 @@ use serde::{Deserialize, Serialize};
 use super::record::Image;
 use super::store::ImageStore;
 
-const LIST: &str = "images.json";
-const RECORDS: &str = "records";
+const INDEX_FILE: &str = "images.json";
+const RECORDS_DIR: &str = "records";
 
-/// What images there are, and what is known about their parts.
+/// The index of stored images, import sources and layer sizes.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(super) struct Index {
+pub(super) struct ImageIndex {
     pub(super) images: Vec<Image>,
-    /// Imported files with what they looked like then, so that an unchanged one is not read again.
+    /// The fingerprint of each imported file at import time, so that unchanged files are skipped.
     pub(super) sources: BTreeMap<String, String>,
-    /// Uncompressed sizes of layers.
+    /// The uncompressed size of each layer.
     pub(super) layers: BTreeMap<String, u64>,
 }
 
-impl Index {
-    /// Reads the list of the store in `dir`, or makes it again.
+impl ImageIndex {
+    /// Loads the index of the store in `dir`, rebuilding it from the records if necessary.
     pub(super) fn load(dir: &Path) -> io::Result<Self> {
-        let known: Option<Self> = files::read_json(&dir.join(LIST))?;
-        let mut index = known.clone().unwrap_or_else(|| Self::gather(&dir.join(RECORDS)));
-        index.forget_incomplete(&dir.join("layers"));
-        let known = known.unwrap_or_default();
-        if known == index {
-            index.write_records(dir, &known);
-        } else if let Err(error) = index.save(dir, &known) {
+        let stored: Option<Self> = files::read_json(&dir.join(INDEX_FILE))?;
+        let mut index = stored.clone().unwrap_or_else(|| Self::rebuild_from_records(&dir.join(RECORDS_DIR)));
+        index.drop_incomplete_images(&dir.join("layers"));
+        let stored = stored.unwrap_or_default();
+        if stored == index {
+            index.write_records(dir, &stored);
+        } else if let Err(error) = index.save(dir, &stored) {
             tracing::warn!(%error, "failed to write the image index");
         }
         Ok(index)
     }
 
-    /// Writes what differs from `before`.
+    /// Writes the index, and the image records that changed since `before`.
     pub(super) fn save(&self, dir: &Path, before: &Self) -> io::Result<()> {
-        files::write_json(&dir.join(LIST), self)?;
+        files::write_json(&dir.join(INDEX_FILE), self)?;
         self.write_records(dir, before);
         Ok(())
     }
 
-    /// Adds an image, or further names of one. A name leads to one image only: others lose it.
+    /// Adds an image, or merges its names into an existing entry. A tag refers to only one image, so it is
+    /// removed from any other.
     pub(super) fn add(&mut self, image: Image) {
         for other in &mut self.images {
             let had_tags = !other.tags.is_empty();
             other.tags.retain(|tag| !image.tags.contains(tag));
-            // What a newer import has replaced is garbage, also if it still has a digest.
+            // An imported image that loses its last tag becomes eligible for garbage collection, even if it
+            // still has a digest.
             other.imported &= !(had_tags && other.tags.is_empty()) || other.id == image.id;
         }
-        match self.images.iter_mut().find(|known| known.id == image.id) {
-            Some(known) => {
-                known.tags.extend(image.tags);
-                known.digests.extend(image.digests);
-                known.imported |= image.imported;
-                known.layers = image.layers;
-                // An earlier version has kept fewer fields of it.
-                known.config = image.config;
+        match self.images.iter_mut().find(|existing| existing.id == image.id) {
+            Some(existing) => {
+                existing.tags.extend(image.tags);
+                existing.digests.extend(image.digests);
+                existing.imported |= image.imported;
+                existing.layers = image.layers;
+                // Replace the config, because older releases stored fewer of its fields.
+                existing.config = image.config;
             }
             None => self.images.push(image),
         }
         self.images.retain(|image| !image.tags.is_empty() || !image.digests.is_empty());
     }
 
-    fn gather(records: &Path) -> Self {
+    fn rebuild_from_records(records: &Path) -> Self {
         let mut found: Vec<((i64, i64), Self)> = Vec::new();
         for entry in std::fs::read_dir(records).into_iter().flatten().flatten() {
             let path = entry.path();
@@ -81,7 +84,7 @@ impl Index {
                 found.push(((meta.mtime(), meta.mtime_nsec()), record));
             }
         }
-        // A name that several claim belongs to the one that got it last.
+        // If several records claim a tag, the most recently written record wins.
         found.sort_by_key(|(written, _)| *written);
         let mut index = Self::default();
         for (_, record) in found {
@@ -94,22 +97,23 @@ impl Index {
         index
     }
 
-    /// Forgets what has lost its layers, so that it is fetched or imported again.
-    fn forget_incomplete(&mut self, layers: &Path) {
-        let is_there = |layer: &String| layers.join(ImageStore::layer_name(layer)).is_dir();
-        let lost = |image: &mut Image| !image.layers.iter().all(is_there);
-        for image in self.images.extract_if(.., lost) {
+    /// Drops images with missing layers, so that they are pulled or imported again.
+    fn drop_incomplete_images(&mut self, layers: &Path) {
+        let exists = |layer: &String| layers.join(ImageStore::layer_name(layer)).is_dir();
+        let is_incomplete = |image: &mut Image| !image.layers.iter().all(exists);
+        for image in self.images.extract_if(.., is_incomplete) {
             tracing::warn!(id = image.id, names = ?image.tags, "dropped an image with missing layers");
-            // Files that have not changed are not read again.
+            // Clear the fingerprints, or unchanged archives would not be reimported.
             self.sources.clear();
         }
-        self.layers.retain(|layer, _| is_there(layer));
+        self.layers.retain(|layer, _| exists(layer));
     }
 
-    /// Keeps a record of each image. One that cannot be written is missed only when the list is damaged too.
+    /// Writes a record file for each image. Failures are only logged, because the records are needed only if
+    /// the index is corrupt too.
     fn write_records(&self, dir: &Path, before: &Self) {
         let write = |image: &Image| {
-            let path = record_of(dir, image);
+            let path = record_path(dir, image);
             if before.images.contains(image) && path.exists() {
                 return Ok(());
             }
@@ -117,20 +121,21 @@ impl Index {
             let layers = layers.map(|(layer, size)| (layer.clone(), *size)).collect();
             files::write_json(&path, &Self { images: vec![image.clone()], sources: BTreeMap::new(), layers })
         };
-        let written =
-            std::fs::create_dir_all(dir.join(RECORDS)).and_then(|()| self.images.iter().try_for_each(write));
+        let written = std::fs::create_dir_all(dir.join(RECORDS_DIR))
+            .and_then(|()| self.images.iter().try_for_each(write));
         if let Err(error) = written {
             tracing::warn!(%error, "failed to write an image record");
         }
-        for gone in before.images.iter().filter(|image| self.images.iter().all(|other| other.id != image.id))
+        for removed in
+            before.images.iter().filter(|image| self.images.iter().all(|other| other.id != image.id))
         {
-            let _none = std::fs::remove_file(record_of(dir, gone));
+            let _ignored = std::fs::remove_file(record_path(dir, removed));
         }
     }
 }
 
-fn record_of(dir: &Path, image: &Image) -> PathBuf {
-    dir.join(RECORDS).join(format!("{}.json", ImageStore::layer_name(&image.id)))
+fn record_path(dir: &Path, image: &Image) -> PathBuf {
+    dir.join(RECORDS_DIR).join(format!("{}.json", ImageStore::layer_name(&image.id)))
 }
 
 #[cfg(test)]

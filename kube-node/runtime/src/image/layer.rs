@@ -1,22 +1,24 @@
-//! Extracting one layer into a folder, in the form overlayfs wants.
+//! Extracts an image layer into a directory in overlayfs format.
 //!
-//! A layer is hostile input: its paths are resolved by the kernel with the folder as their root (`openat2`, `RESOLVE_IN_ROOT`), so neither
-//! `..` nor a symbolic link leads out of it. Whiteouts become overlayfs's own: a 0:0 character device hides a name, the attribute
-//! `trusted.overlay.opaque` hides everything below a folder.
+//! A layer is untrusted input. The kernel resolves its paths with the directory as their root (`openat2`,
+//! `RESOLVE_IN_ROOT`), so neither `..` nor a symlink can escape. Whiteouts are converted to overlayfs format:
+//! a 0:0 character device hides a name, and the `trusted.overlay.opaque` xattr hides a directory's lower
+//! contents.
 //!
-//! Overlayfs shows a folder with the mode, owner and times of the uppermost layer that has it. A layer has to have the folders that its
-//! files are in, also those that its archive does not name: these take everything over from the layers beneath. That is a step of its own
-//! ([`Extracted::lay_on`]), so that a layer can be extracted before those beneath it are there.
+//! Overlayfs takes a directory's mode, owner and timestamps from the topmost layer that contains it. A layer
+//! must contain the parent directories of its files even if its archive has no entries for them; these
+//! implicit directories inherit their metadata from the lower layers. That is a separate step
+//! ([`ExtractedLayer::inherit_from_lower`]), so that a layer can be extracted before its lower layers exist.
 
-mod attributes;
-mod beneath;
 mod entry;
 mod fields;
 mod headers;
+mod lower;
 mod pipe;
 mod sparse;
 mod stream;
 mod tree;
+mod xattrs;
 
 use std::cell::RefCell;
 use std::ffi::CStr;
@@ -26,89 +28,92 @@ use std::rc::Rc;
 
 use tar::Archive;
 
-use self::entry::Writer;
-use self::headers::{Headers, Noting};
-use self::stream::{Hashing, uncompress};
-use self::tree::Tree;
+use self::entry::EntryWriter;
+use self::headers::{HeaderRecorder, RecordingReader};
+use self::stream::{HashingReader, decompress};
+use self::tree::LayerTree;
 
 const OPAQUE_ATTRIBUTE: &CStr = c"trusted.overlay.opaque";
-/// Bytes that are read, handed on and written at once.
-const CHUNK: usize = 256 << 10;
+/// The buffer size for reading, piping and writing layer data, in bytes.
+const CHUNK_BYTES: usize = 256 << 10;
 
-pub(super) fn digest_text(hash: &[u8]) -> String {
+pub(super) fn format_digest(hash: &[u8]) -> String {
     hash.iter().fold("sha256:".to_owned(), |text, byte| text + &format!("{byte:02x}"))
 }
 
-/// What extracting found.
+/// The result of extracting a layer.
 #[derive(Debug)]
-pub(super) struct Extracted {
-    /// The digest of the uncompressed archive.
+pub(super) struct ExtractedLayer {
+    /// The diff ID: the digest of the uncompressed archive.
     pub(super) diff_id: String,
-    /// The uncompressed archive's size.
+    /// The size of the uncompressed archive.
     pub(super) bytes: u64,
-    /// The folders that were made only because something is in them, inner ones first.
-    implied: Vec<PathBuf>,
+    /// The parent directories that were created without an archive entry, children first.
+    implicit_dirs: Vec<PathBuf>,
 }
 
-/// Extracts a layer, compressed with gzip or Zstandard or not at all, into the existing empty folder `target`. Another thread uncompresses and
-/// hashes while this one writes files.
-pub(super) fn extract(source: impl Read + Send, target: &Path) -> io::Result<Extracted> {
+/// Extracts a plain, gzip or Zstandard layer into the existing empty directory `target`. A second thread
+/// decompresses and hashes while the calling thread writes files.
+pub(super) fn extract(source: impl Read + Send, target: &Path) -> io::Result<ExtractedLayer> {
     let (sink, archive) = pipe::pipe();
     let decode = move || {
-        let mut plain = Hashing::new(uncompress(BufReader::with_capacity(CHUNK, source))?);
+        let mut plain = HashingReader::new(decompress(BufReader::with_capacity(CHUNK_BYTES, source))?);
         sink.fill_from(&mut plain)?;
         plain.finish()
     };
     std::thread::scope(|scope| {
         let decoding =
             std::thread::Builder::new().name("uncompress".to_owned()).spawn_scoped(scope, decode)?;
-        let written = write(archive, target);
+        let written = write_entries(archive, target);
         match (decoding.join().map_err(|_| io::Error::other("uncompressing panicked"))?, written) {
-            (Ok((diff_id, bytes)), Ok(implied)) => Ok(Extracted { diff_id, bytes, implied }),
-            // When one side fails the other one finds the pipe closed, which is not the cause.
+            (Ok((diff_id, bytes)), Ok(implicit_dirs)) => Ok(ExtractedLayer { diff_id, bytes, implicit_dirs }),
+            // When one thread fails, the other sees a closed pipe. Report the root cause instead.
             (Err(error), _) if error.kind() != io::ErrorKind::BrokenPipe => Err(error),
             (_, Err(error)) | (Err(error), _) => Err(error),
         }
     })
 }
 
-fn write(source: impl Read, target: &Path) -> io::Result<Vec<PathBuf>> {
-    let (headers, mut writer) = (Rc::new(RefCell::new(Headers::default())), Writer::new(Tree::open(target)?));
-    let mut archive = Archive::new(Noting { inner: source, headers: Rc::clone(&headers) });
+fn write_entries(source: impl Read, target: &Path) -> io::Result<Vec<PathBuf>> {
+    let (headers, mut writer) =
+        (Rc::new(RefCell::new(HeaderRecorder::default())), EntryWriter::new(LayerTree::open(target)?));
+    let mut archive = Archive::new(RecordingReader { inner: source, headers: Rc::clone(&headers) });
     headers.borrow_mut().begin();
     for entry in archive.entries()? {
-        let mut entry = entry.map_err(|error| io::Error::new(error.kind(), printable(&error.to_string())))?;
-        let extended = headers.borrow_mut().end();
-        let path = tree::clean(sparse::name(&extended).unwrap_or(&entry.path()?));
-        let written = writer.write(&mut entry, &path, &extended);
+        let mut entry =
+            entry.map_err(|error| io::Error::new(error.kind(), sanitize_message(&error.to_string())))?;
+        let pax_header = headers.borrow_mut().end();
+        let path = tree::clean(sparse::name(&pax_header).unwrap_or(&entry.path()?));
+        let written = writer.write(&mut entry, &path, &pax_header);
         written.map_err(|error| {
-            io::Error::new(error.kind(), printable(&format!("{}: {error}", path.display())))
+            io::Error::new(error.kind(), sanitize_message(&format!("{}: {error}", path.display())))
         })?;
-        // Some kinds of entries have content that is of no interest. It is no header either.
+        // Drain any content that the entry type does not use, so that it is not recorded as header bytes.
         io::copy(&mut entry, &mut io::sink())?;
         headers.borrow_mut().begin();
     }
-    // What follows the last entry counts for the digest.
+    // Trailing data after the last entry is part of the digest.
     io::copy(&mut archive.into_inner().inner, &mut io::sink())?;
     writer.finish()
 }
 
-/// Errors quote the archive, which may be anything, and end up on terminals.
-fn printable(text: &str) -> String {
+/// Strips control characters from an error message and truncates it, because it may quote untrusted archive
+/// data and reach a terminal.
+fn sanitize_message(text: &str) -> String {
     text.chars()
         .filter(|letter| !letter.is_control() && *letter != char::REPLACEMENT_CHARACTER)
         .take(500)
         .collect()
 }
 
-impl Extracted {
-    /// Fits the layer in `target` to those that it will lie on, the lowest first: an entry that is not there must not change what a container
-    /// sees.
-    pub(super) fn lay_on(&self, target: &Path, beneath: &[PathBuf]) -> io::Result<()> {
-        let tree = Tree::open(target)?;
-        for path in &self.implied {
-            if let Some(folder) = tree.folder_if_any(path)? {
-                beneath::inherit(&folder, path, target, beneath)?;
+impl ExtractedLayer {
+    /// Gives the implicit directories in `target` the metadata they have in the lower layers (lowest first),
+    /// so that a missing archive entry does not change what a container sees.
+    pub(super) fn inherit_from_lower(&self, target: &Path, lower_dirs: &[PathBuf]) -> io::Result<()> {
+        let tree = LayerTree::open(target)?;
+        for path in &self.implicit_dirs {
+            if let Some(dir) = tree.open_dir_if_exists(path)? {
+                lower::inherit(&dir, path, target, lower_dirs)?;
             }
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! Finding the images in an OCI layout or an extracted `docker save` archive.
+//! Finds the images in an OCI layout or an extracted `docker save` archive.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -8,11 +8,11 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use sha2::{Digest, Sha256};
 
-use super::document::{Document, MAX_DOCUMENT, decode};
-use super::layer::digest_text;
+use super::document::{MAX_DOCUMENT_BYTES, OciDocument, decode};
+use super::layer::format_digest;
 
-/// How many indexes one inside the other are looked through.
-const MAX_DEPTH: u8 = 4;
+/// The maximum nesting depth of image indexes.
+const MAX_INDEX_DEPTH: u8 = 4;
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -24,25 +24,23 @@ struct DockerManifest {
     layers: Vec<PathBuf>,
 }
 
-/// An image found in a folder.
-pub(super) struct Parts {
+/// An image found in an OCI layout or `docker save` directory.
+pub(super) struct LayoutImage {
     pub(super) config: Vec<u8>,
     pub(super) layers: Vec<PathBuf>,
-    /// With tag or digest, normalized; at least one.
+    /// The image's normalized tag and digest references. Never empty.
     pub(super) names: Vec<String>,
 }
 
-/// The images for this machine, at least one. Those without a name are called after `file`.
-pub(super) fn images(folder: &Path, file: &str) -> io::Result<Vec<Parts>> {
+/// Returns the images for the host platform, and fails if there are none. Unnamed images are named after `file`.
+pub(super) fn images(dir: &Path, file: &str) -> io::Result<Vec<LayoutImage>> {
     let stem = [".gz", ".zst", ".tgz", ".tzst", ".tar"]
         .iter()
         .fold(file, |name, end| name.strip_suffix(end).unwrap_or(name));
-    let images = match ["manifest.json", "index.json"].map(|name| folder.join(name).exists()) {
-        [true, false] => docker_images(folder, stem)?,
-        [true, true] => {
-            with_digests(docker_images(folder, stem)?, &oci_images(folder, stem).unwrap_or_default())
-        }
-        [false, true] => oci_images(folder, stem)?,
+    let images = match ["manifest.json", "index.json"].map(|name| dir.join(name).exists()) {
+        [true, false] => docker_images(dir, stem)?,
+        [true, true] => with_digests(docker_images(dir, stem)?, &oci_images(dir, stem).unwrap_or_default()),
+        [false, true] => oci_images(dir, stem)?,
         _ => {
             return Err(invalid(
                 "it has neither manifest.json nor index.json, as `docker save` and OCI layouts have",
@@ -55,24 +53,26 @@ pub(super) fn images(folder: &Path, file: &str) -> io::Result<Vec<Parts>> {
     Ok(images)
 }
 
-fn docker_images(folder: &Path, stem: &str) -> io::Result<Vec<Parts>> {
-    let manifests: Vec<DockerManifest> = read_document(&inside(folder, Path::new("manifest.json"))?)?;
+fn docker_images(dir: &Path, stem: &str) -> io::Result<Vec<LayoutImage>> {
+    let manifests: Vec<DockerManifest> = read_document(&resolve_within(dir, Path::new("manifest.json"))?)?;
     let parts = |manifest: DockerManifest| {
-        let layers = manifest.layers.iter().map(|layer| inside(folder, layer)).collect::<io::Result<_>>()?;
-        let config = read_bounded(&inside(folder, &manifest.config)?)?;
+        let layers =
+            manifest.layers.iter().map(|layer| resolve_within(dir, layer)).collect::<io::Result<_>>()?;
+        let config = read_bounded(&resolve_within(dir, &manifest.config)?)?;
         let mut names: Vec<String> = manifest.repo_tags.iter().map(|name| normalize(name)).collect();
         if names.is_empty() {
             let id: String =
-                digest_text(&Sha256::digest(&config)).chars().skip("sha256:".len()).take(12).collect();
+                format_digest(&Sha256::digest(&config)).chars().skip("sha256:".len()).take(12).collect();
             names.push(format!("localhost/{stem}:{id}"));
         }
-        Ok(Parts { config, layers, names })
+        Ok(LayoutImage { config, layers, names })
     };
     manifests.into_iter().map(parts).collect()
 }
 
-/// Docker's list has all tags, and only the index beside it has digests, by which pods may name an image.
-fn with_digests(mut images: Vec<Parts>, indexed: &[Parts]) -> Vec<Parts> {
+/// Adds the digest references from `index.json`, because Docker's `manifest.json` has only tags and pods may
+/// refer to an image by digest.
+fn with_digests(mut images: Vec<LayoutImage>, indexed: &[LayoutImage]) -> Vec<LayoutImage> {
     for image in &mut images {
         let names =
             indexed.iter().filter(|other| other.config == image.config).flat_map(|other| &other.names);
@@ -81,23 +81,24 @@ fn with_digests(mut images: Vec<Parts>, indexed: &[Parts]) -> Vec<Parts> {
     images
 }
 
-fn oci_images(folder: &Path, stem: &str) -> io::Result<Vec<Parts>> {
-    let index: Document = read_document(&inside(folder, Path::new("index.json"))?)?;
+fn oci_images(dir: &Path, stem: &str) -> io::Result<Vec<LayoutImage>> {
+    let index: OciDocument = read_document(&resolve_within(dir, Path::new("index.json"))?)?;
     let mut images = Vec::new();
-    // The best platform comes last, so that it keeps a name that several have.
-    for entry in index.usable_here().into_iter().rev() {
-        let Some((config, layers)) = find_manifest(folder, &entry.digest, 0)? else { continue };
-        let layers = layers.iter().map(|layer| blob(folder, &layer.digest)).collect::<io::Result<_>>()?;
+    // Process the best platform last, so that it wins a name shared by several manifests.
+    for entry in index.compatible_manifests().into_iter().rev() {
+        let Some((config, layers)) = find_manifest(dir, &entry.digest, 0)? else { continue };
+        let layers = layers.iter().map(|layer| blob_path(dir, &layer.digest)).collect::<io::Result<_>>()?;
         let name = normalize(&oci_name(entry, stem));
         let by_digest = (!name.starts_with("localhost/")).then(|| digest_name(&name, &entry.digest));
         let names = by_digest.into_iter().chain([name]).collect();
-        images.push(Parts { config: read_verified(folder, &config.digest)?, layers, names });
+        images.push(LayoutImage { config: read_verified(dir, &config.digest)?, layers, names });
     }
     Ok(images)
 }
 
-/// The name that an index entry's annotations give, completed by the folder's or archive's own name where they give a tag only.
-fn oci_name(entry: &Document, stem: &str) -> String {
+/// Returns the image name from an index entry's annotations, using the directory or archive name as the
+/// repository if they give only a tag.
+fn oci_name(entry: &OciDocument, stem: &str) -> String {
     let full = entry.annotations.get("io.containerd.image.name");
     match full.or_else(|| entry.annotations.get("org.opencontainers.image.ref.name")) {
         Some(name) if name.contains(['/', ':']) => name.clone(),
@@ -106,25 +107,25 @@ fn oci_name(entry: &Document, stem: &str) -> String {
     }
 }
 
-/// Configuration and layers of the image manifest that a digest leads to, through an index of platforms when it is one.
-fn find_manifest(folder: &Path, digest: &str, depth: u8) -> io::Result<Option<(Document, Vec<Document>)>> {
-    let document: Document = decode(&read_verified(folder, digest)?)?;
+/// Resolves a digest to its manifest's config and layer descriptors, following multi-platform indexes.
+fn find_manifest(dir: &Path, digest: &str, depth: u8) -> io::Result<Option<(OciDocument, Vec<OciDocument>)>> {
+    let document: OciDocument = decode(&read_verified(dir, digest)?)?;
     if let Some(config) = document.config {
         return Ok(Some((*config, document.layers)));
     }
-    match document.for_this_machine() {
-        Some(entry) if depth < MAX_DEPTH => find_manifest(folder, &entry.digest, depth + 1),
+    match document.best_manifest() {
+        Some(entry) if depth < MAX_INDEX_DEPTH => find_manifest(dir, &entry.digest, depth + 1),
         _ => Ok(None),
     }
 }
 
-fn blob(folder: &Path, digest: &str) -> io::Result<PathBuf> {
-    inside(folder, &Path::new("blobs").join(digest.replacen(':', "/", 1)))
+fn blob_path(dir: &Path, digest: &str) -> io::Result<PathBuf> {
+    resolve_within(dir, &Path::new("blobs").join(digest.replacen(':', "/", 1)))
 }
 
-fn read_verified(folder: &Path, digest: &str) -> io::Result<Vec<u8>> {
-    let bytes = read_bounded(&blob(folder, digest)?)?;
-    match digest_text(&Sha256::digest(&bytes)) == digest {
+fn read_verified(dir: &Path, digest: &str) -> io::Result<Vec<u8>> {
+    let bytes = read_bounded(&blob_path(dir, digest)?)?;
+    match format_digest(&Sha256::digest(&bytes)) == digest {
         true => Ok(bytes),
         false => Err(invalid(format!("{digest}: digest mismatch"))),
     }
@@ -135,14 +136,18 @@ fn read_document<T: DeserializeOwned>(path: &Path) -> io::Result<T> {
 }
 
 fn read_bounded(path: &Path) -> io::Result<Vec<u8>> {
-    if fs::metadata(path)?.len() > MAX_DOCUMENT { Err(invalid("document too large")) } else { fs::read(path) }
+    if fs::metadata(path)?.len() > MAX_DOCUMENT_BYTES {
+        Err(invalid("document too large"))
+    } else {
+        fs::read(path)
+    }
 }
 
-/// A path named in a document, which must stay below `folder` and be a plain file.
-fn inside(folder: &Path, path: &Path) -> io::Result<PathBuf> {
-    let full = fs::canonicalize(folder.join(path))
-        .map_err(|error| invalid(format!("{}: {error}", path.display())))?;
-    match full.starts_with(fs::canonicalize(folder)?) && full.is_file() {
+/// Resolves a path from a manifest, requiring a regular file under `dir`.
+fn resolve_within(dir: &Path, path: &Path) -> io::Result<PathBuf> {
+    let full =
+        fs::canonicalize(dir.join(path)).map_err(|error| invalid(format!("{}: {error}", path.display())))?;
+    match full.starts_with(fs::canonicalize(dir)?) && full.is_file() {
         true => Ok(full),
         false => Err(invalid(format!("{}: path escapes the image", path.display()))),
     }

@@ -1,38 +1,38 @@
-//! The embedded runtime's images: fetched, unpacked once, shared by every container.
+//! The embedded runtime's image store. Images are fetched and unpacked once, and shared by all containers.
 //!
 //! [`ImageStore`] implements [`ImageService`](kube_node_seam::ImageService). Images come from registries
-//! ([`pull`](kube_node_seam::ImageService::pull), by way of [`RegistryAccess`]), from OCI layouts and `docker save` archives
-//! ([`ImageStore::load`], [`ImportFolder`]) and from files of this machine ([`ImageStore::build`], an image without any copying, for programs
-//! that run themselves in containers). Archives and layers may be compressed with gzip or Zstandard.
+//! ([`pull`](kube_node_seam::ImageService::pull), configured by [`RegistryAccess`]), from OCI layouts and
+//! `docker save` archives ([`ImageStore::load`], [`ImportFolder`]), and from host files
+//! ([`ImageStore::build`], which avoids copying and suits binaries that run themselves in containers).
+//! Archives and layers may be compressed with gzip or Zstandard.
 //!
-//! A layer is extracted once into a folder of its own and is never changed; containers stack these folders with overlayfs. Pulls fetch only
-//! the layers that are missing, several at a time and extracting each while it arrives; those that overlap share the work, and one that was
-//! interrupted is resumed. The same archive on other layers is another layer, since folders that it does not name are as they are beneath.
+//! Each layer is extracted once into its own immutable directory, and containers stack these directories with
+//! overlayfs. A pull fetches only the missing layers, several in parallel, and extracts each while it
+//! downloads. Concurrent pulls share work, and interrupted pulls resume. The same archive on different lower
+//! layers is a different layer, because its implicit directories inherit their metadata from them.
 //!
-//! | module | what |
+//! | module | purpose |
 //! |---|---|
-//! | `name` | image names: `nginx` means `docker.io/library/nginx:latest` |
-//! | `store`, `record` | what images there are, and what is kept about each |
-//! | `index` | the list of them on disk |
-//! | `stack`, `keyed`, `scratch` | making an image's missing layers, each once |
-//! | `layer` | extracting a layer, safe against hostile archives |
-//! | `garbage` | removing layers |
-//! | `document` | manifests, configurations and platforms |
-//! | `import`, `layout`, `folder` | OCI layouts and archives |
-//! | `registry` | a client of registries |
-//! | `pull`, `progress` | images from there |
-//! | `provider` | the kubelet's credential provider plugins |
-//! | `build` | images made of this machine's files |
-//! | `elf` | which shared libraries a program needs |
+//! | [`normalize`] | image name normalization: `nginx` means `docker.io/library/nginx:latest` |
+//! | `store`, `record` | the image store and each image's metadata |
+//! | `index` | the on-disk image index |
+//! | `stack`, `weak_map`, `scratch` | creating an image's missing layers, each only once |
+//! | `layer` | layer extraction, hardened against malicious archives |
+//! | `gc` | garbage collection of layers |
+//! | `document` | OCI manifests, image configs and platforms |
+//! | `import`, `layout`, `import_dir` | importing OCI layouts and archives |
+//! | `registry` | the registry client |
+//! | `pull`, [`Progress`] | image pulls and their progress |
+//! | `build` | building images from host files |
+//! | `elf` | finding the shared libraries that a binary needs |
 
 mod build;
 mod document;
 mod elf;
-mod folder;
-mod garbage;
+mod gc;
 mod import;
+mod import_dir;
 mod index;
-mod keyed;
 mod layer;
 mod layout;
 mod pull;
@@ -41,10 +41,11 @@ mod registry;
 mod scratch;
 mod stack;
 mod store;
+mod weak_map;
 
 pub use build::{ImageFile, Source};
 pub use elf::program_files;
-pub use folder::ImportFolder;
+pub use import_dir::ImportFolder;
 pub use kube_node_seam::image_name::normalize;
 pub use kube_node_seam::progress::Progress;
 pub use record::{Image, ImageConfig};

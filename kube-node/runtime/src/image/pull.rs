@@ -1,4 +1,4 @@
-//! Images from registries.
+//! Pulls images from registries.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -11,29 +11,29 @@ use kube_node_seam::image_name::digest_name;
 use kube_node_seam::progress::{Meter, Progress};
 use kube_node_seam::{Error, Result};
 
-use super::document::Document;
-use super::garbage::KEEP_DOWNLOADS;
-use super::registry::{Download, Fault, Reference, Resolved, Sources};
-use super::stack::{Extractor, MAX_LAYERS, Origin, Staged};
+use super::document::OciDocument;
+use super::gc::DOWNLOAD_RETENTION;
+use super::registry::{Download, ImageReference, PullSources, RegistryError, ResolvedReference};
+use super::stack::{LayerExtractor, LayerSource, MAX_LAYERS, StagedLayer};
 use super::store::{ImageStore, blocking};
 
-/// The pulls of one manifest: one works, the others watch.
+/// State shared by concurrent pulls of one manifest. One pull does the work while the others follow its progress.
 #[derive(Debug, Default)]
-pub(super) struct Pull {
-    working: tokio::sync::Mutex<()>,
+pub(super) struct SharedPull {
+    lock: tokio::sync::Mutex<()>,
     progress: Progress,
 }
 
-/// A file in `downloads/`. It outlives a pull that fails, so that the next one resumes.
+/// A blob file in `downloads/`. It is kept after a failed pull, so that the next pull can resume it.
 #[derive(Debug)]
-pub(super) struct Blob {
+pub(super) struct BlobFile {
     path: PathBuf,
-    writing: tokio::sync::Mutex<()>,
+    write_lock: tokio::sync::Mutex<()>,
     meter: Meter,
     is_extracted: AtomicBool,
 }
 
-impl Drop for Blob {
+impl Drop for BlobFile {
     fn drop(&mut self) {
         if *self.is_extracted.get_mut() {
             let _pruned_later = std::fs::remove_file(&self.path);
@@ -42,18 +42,19 @@ impl Drop for Blob {
 }
 
 impl ImageStore {
-    /// Everybody asks the registry with their own credentials before they share another's work.
+    /// Pulls an image. Each caller resolves the manifest with its own credentials before it may share another
+    /// pull's work.
     pub(super) async fn pull_from_registry(&self, name: &str, auth: Option<&RegistryAuth>) -> Result<String> {
-        let reference = Reference::parse(name)?;
+        let reference = ImageReference::parse(name)?;
         let sources =
-            self.registries().sources(&reference, auth).await.map_err(|fault| fault.explain(name))?;
-        let resolved = sources.resolve().await.map_err(|fault| fault.explain(name))?;
+            self.registries().sources(&reference, auth).await.map_err(|error| error.into_pull_error(name))?;
+        let resolved = sources.resolve().await.map_err(|error| error.into_pull_error(name))?;
         let by_digest = digest_name(name, &resolved.digest);
-        let pull = self.pulls().hold(&by_digest, Pull::default);
-        pull.progress.announce();
-        let _working = pull.working.lock().await;
+        let pull = self.pulls().get_or_insert_with(&by_digest, SharedPull::default);
+        pull.progress.register();
+        let _guard = pull.lock.lock().await;
         if let Some(image) = self.get(&by_digest)
-            && self.tag(&image, tag_of(name)).await?
+            && self.tag(&image, tags_for(name)).await?
         {
             return Ok(image.id);
         }
@@ -65,91 +66,101 @@ impl ImageStore {
         &self,
         name: &str,
         by_digest: String,
-        (sources, resolved): (&Sources<'_>, Resolved),
+        (sources, resolved): (&PullSources<'_>, ResolvedReference),
         progress: &Progress,
     ) -> Result<String> {
-        let (manifest, config) = sources.describe(resolved).await.map_err(|fault| fault.explain(name))?;
+        let (manifest, config) =
+            sources.manifest_and_config(resolved).await.map_err(|error| error.into_pull_error(name))?;
         if manifest.layers.len() > MAX_LAYERS {
-            return Err(Fault::Content(format!("more than {MAX_LAYERS} layers")).explain(name));
+            return Err(
+                RegistryError::Content(format!("more than {MAX_LAYERS} layers")).into_pull_error(name)
+            );
         }
-        let mut origins: Vec<Box<dyn Origin + '_>> = Vec::new();
+        let mut origins: Vec<Box<dyn LayerSource + '_>> = Vec::new();
         for layer in &manifest.layers {
-            let file = Download::file_name(layer).map_err(|fault| fault.explain(name))?;
-            let blob = self.blobs().hold(&file, || Blob::at(self.downloads_dir().join(&file)));
-            origins.push(Box::new(Remote { name, sources, layer, blob }));
+            let file = Download::file_name(layer).map_err(|error| error.into_pull_error(name))?;
+            let blob =
+                self.blobs().get_or_insert_with(&file, || BlobFile::new(self.downloads_dir().join(&file)));
+            origins.push(Box::new(RemoteLayer { name, sources, layer, blob }));
         }
-        let (mut image, leases) =
-            self.stack(&config, origins, progress).await.map_err(|error| explain(name, error))?;
-        (image.tags, image.digests) = (tag_of(name), [by_digest].into());
+        let (mut image, leases) = self
+            .unpack_layers(&config, origins, progress)
+            .await
+            .map_err(|error| with_image_name(name, error))?;
+        (image.tags, image.digests) = (tags_for(name), [by_digest].into());
         let store = self.clone();
         blocking(move || {
-            let (id, _until_added) = (image.id.clone(), leases);
-            store.prune_downloads(KEEP_DOWNLOADS);
+            let (id, _leases) = (image.id.clone(), leases);
+            store.prune_downloads(DOWNLOAD_RETENTION);
             store.add(image).map(|()| id)
         })
         .await
     }
 }
 
-impl Blob {
-    fn at(path: PathBuf) -> Self {
-        Self { path, writing: Default::default(), meter: Meter::default(), is_extracted: false.into() }
+impl BlobFile {
+    fn new(path: PathBuf) -> Self {
+        Self { path, write_lock: Default::default(), meter: Meter::default(), is_extracted: false.into() }
     }
 }
 
-/// A layer in a registry.
-struct Remote<'a> {
+/// A layer blob in a registry.
+struct RemoteLayer<'a> {
     name: &'a str,
-    sources: &'a Sources<'a>,
-    layer: &'a Document,
-    blob: Arc<Blob>,
+    sources: &'a PullSources<'a>,
+    layer: &'a OciDocument,
+    blob: Arc<BlobFile>,
 }
 
-impl Remote<'_> {
-    /// Extracts the blob while it arrives.
-    async fn attempt(&self, extractor: &Extractor<'_>) -> std::result::Result<Staged, Fault> {
-        let (mut download, arriving) =
+impl RemoteLayer<'_> {
+    /// Downloads the blob and extracts it as it streams in.
+    async fn download_and_extract(
+        &self,
+        extractor: &LayerExtractor<'_>,
+    ) -> std::result::Result<StagedLayer, RegistryError> {
+        let (mut download, reader) =
             Download::open(self.layer, &self.blob.path, self.blob.meter.clone()).await?;
         let fetch = async move {
-            self.sources.blob(&mut download).await?;
+            self.sources.fetch_blob(&mut download).await?;
             download.verify()
         };
-        let (fetched, extracted) = tokio::join!(fetch, extractor.extract(arriving));
-        fetched.and(extracted.map_err(Fault::Local))
+        let (fetched, extracted) = tokio::join!(fetch, extractor.extract(reader));
+        fetched.and(extracted.map_err(RegistryError::Local))
     }
 }
 
-impl Origin for Remote<'_> {
-    fn expect(&self, progress: &Progress) {
+impl LayerSource for RemoteLayer<'_> {
+    fn register_progress(&self, progress: &Progress) {
         progress.add(self.blob.meter.clone(), self.layer.size.unwrap_or_default());
     }
 
-    fn extract<'a>(&'a self, extractor: &'a Extractor<'a>) -> BoxFuture<'a, Result<Staged>> {
+    fn extract<'a>(&'a self, extractor: &'a LayerExtractor<'a>) -> BoxFuture<'a, Result<StagedLayer>> {
         Box::pin(async move {
-            let _writing = self.blob.writing.lock().await;
-            let _turn = extractor.turn().await;
+            let _guard = self.blob.write_lock.lock().await;
+            let _permit = extractor.acquire_permits().await;
             let is_resumed = self.blob.path.exists();
-            let mut staged = self.attempt(extractor).await;
-            // What was kept has turned out wrong, and is gone: a power cut may have damaged it.
+            let mut staged = self.download_and_extract(extractor).await;
+            // The resumed download failed verification and was deleted, perhaps corrupted by a power loss.
+            // Retry from the start.
             if staged.is_err() && is_resumed && !self.blob.path.exists() {
-                staged = self.attempt(extractor).await;
+                staged = self.download_and_extract(extractor).await;
             }
             self.blob.is_extracted.fetch_or(staged.is_ok(), Ordering::Relaxed);
-            staged.map_err(|fault| fault.explain(self.name))
+            staged.map_err(|error| error.into_pull_error(self.name))
         })
     }
 }
 
-/// Names the image in an error that does not.
-fn explain(name: &str, error: Error) -> Error {
+/// Adds the image name to an error that does not already contain it.
+fn with_image_name(name: &str, error: Error) -> Error {
     match error.to_string() {
         text if text.contains(name) => error,
-        text => Fault::Content(text).explain(name),
+        text => RegistryError::Content(text).into_pull_error(name),
     }
 }
 
-/// The name as a tag, unless it names a digest.
-fn tag_of(name: &str) -> BTreeSet<String> {
+/// Returns `name` as the only tag, or no tags if it is a digest reference.
+fn tags_for(name: &str) -> BTreeSet<String> {
     if name.contains('@') { BTreeSet::new() } else { [name.to_owned()].into() }
 }
 

@@ -1,33 +1,33 @@
-//! What is kept about an image.
+//! The metadata stored for each image.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use kube_node_seam::ImageStatus;
 use serde::{Deserialize, Serialize};
 
-/// How a container of an image runs unless told otherwise (OCI image configuration, `config`).
+/// The default settings for an image's containers (the `config` section of an OCI image config).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ImageConfig {
-    /// `uid`, `user`, `uid:gid` or `user:group`; empty means root.
+    /// The user to run as: `uid`, `user`, `uid:gid` or `user:group`. Empty means root.
     pub user: String,
-    /// `NAME=value`.
+    /// Environment variables, as `NAME=value`.
     #[serde(deserialize_with = "nullable")]
     pub env: Vec<String>,
-    /// Program and first arguments.
+    /// The executable and its leading arguments.
     #[serde(deserialize_with = "nullable")]
     pub entrypoint: Vec<String>,
-    /// Further arguments, which a pod's `args` replace.
+    /// The default arguments, which a container's `args` override.
     #[serde(deserialize_with = "nullable")]
     pub cmd: Vec<String>,
-    /// Working directory; empty means `/`.
+    /// The working directory. Empty means `/`.
     pub working_dir: String,
-    /// Signal that asks the program to stop; empty means SIGTERM.
+    /// The signal that stops the container. Empty means SIGTERM.
     pub stop_signal: String,
-    /// Documentation of ports, as in `8080/tcp`.
+    /// The ports that the image exposes, such as `8080/tcp`. Informational only.
     #[serde(deserialize_with = "nullable")]
     pub exposed_ports: BTreeMap<String, serde_json::Value>,
-    /// The paths that the image declares with `VOLUME`, as keys, spelled as in the image; the values mean nothing.
+    /// The image's `VOLUME` paths as keys, exactly as the image spells them. The values are unused.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "BTreeMap::is_empty")]
     pub volumes: BTreeMap<String, serde_json::Value>,
 }
@@ -38,23 +38,24 @@ fn nullable<'de, D: serde::Deserializer<'de>, T: Default + Deserialize<'de>>(
     Option::<T>::deserialize(from).map(Option::unwrap_or_default)
 }
 
-/// An image that is completely there.
+/// A fully downloaded and unpacked image.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Image {
-    /// The digest of its configuration, `sha256:…`.
+    /// The image ID: the digest of its config, as `sha256:…`.
     pub id: String,
-    /// Its names with tag.
+    /// The image's references by tag.
     pub tags: BTreeSet<String>,
-    /// Its names with digest.
+    /// The image's references by digest.
     pub digests: BTreeSet<String>,
-    /// Its layers, the lowest first, each by its chain ID (OCI image specification): the digest of the uncompressed archive for the lowest
-    /// one, of the chain ID beneath and the archive's digest for the others. [`ImageStore::layer_name`](super::ImageStore::layer_name) makes a folder's name of it.
+    /// The OCI chain IDs of the image's layers, lowest first. The lowest layer's chain ID is its diff ID;
+    /// each other is the digest of its parent's chain ID and its own diff ID.
+    /// [`ImageStore::layer_name`](super::ImageStore::layer_name) converts a chain ID to a directory name.
     pub layers: Vec<String>,
-    /// Bytes of its layers, uncompressed.
+    /// The total uncompressed size of the layers, in bytes.
     pub size: u64,
-    /// How its containers run.
+    /// The default settings for the image's containers.
     pub config: ImageConfig,
-    /// Whether it was imported, so that no registry may have it and garbage collection must leave it alone.
+    /// Whether the image was imported. It may not exist in any registry, so garbage collection must keep it.
     #[serde(default)]
     pub imported: bool,
 }

@@ -1,15 +1,16 @@
-//! Folders in `tmp/` of the store.
+//! Temporary directories under the image store's `tmp/`.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-/// A folder that goes with its owner, also when a pull is given up halfway. What stays is removed when the store is opened again.
+/// A temporary directory that is removed on drop, even if a pull is cancelled. Leftovers are removed when the
+/// store is next opened.
 #[derive(Debug)]
-pub(super) struct Scratch(PathBuf);
+pub(super) struct ScratchDir(PathBuf);
 
-impl Scratch {
-    /// Makes the folder, with the mode of a container's root.
+impl ScratchDir {
+    /// Creates the directory with mode 0755, as for a container's root directory.
     pub(super) fn create(path: PathBuf) -> io::Result<Self> {
         fs::create_dir(&path)?;
         fs::set_permissions(&path, fs::Permissions::from_mode(0o755))?;
@@ -20,13 +21,13 @@ impl Scratch {
         &self.0
     }
 
-    /// Removes it now. Blocks.
+    /// Removes the directory immediately. Blocks the thread.
     pub(super) fn remove(self) {
-        let _left = fs::remove_dir_all(&self.0);
+        let _ignored = fs::remove_dir_all(&self.0);
     }
 }
 
-impl Drop for Scratch {
+impl Drop for ScratchDir {
     fn drop(&mut self) {
         let path = std::mem::take(&mut self.0);
         if let (true, Ok(runtime)) = (path.exists(), tokio::runtime::Handle::try_current()) {

@@ -1,8 +1,9 @@
-//! Making the layers of an image: all are extracted side by side, and put into place from the lowest up.
+//! Unpacks an image's layers: extracts them concurrently and commits them from the lowest up.
 //!
-//! Whoever needs a layer holds its [`Lease`], which keeps garbage collection away, and locks it to make the layer. So of several pulls one
-//! makes it, and the next takes over where that one fails. Locks are taken in the order layer, blob, permits, and only the first is held while
-//! waiting for the layers beneath: nobody waits in a circle.
+//! A pull that needs a layer holds its [`LayerLease`], which protects it from garbage collection, and locks
+//! the lease to create the layer. So only one of several pulls creates it, and the next takes over if that
+//! one fails. To avoid deadlock, locks are taken in the order layer, blob, permits, and only the layer lock
+//! is held while waiting for lower layers.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -15,49 +16,49 @@ use kube_node_seam::{Error, Result};
 use sha2::{Digest, Sha256};
 use tokio::sync::{Semaphore, watch};
 
-use super::document::ConfigFile;
-use super::layer::{self, Extracted, digest_text};
+use super::document::ImageConfigFile;
+use super::layer::{self, ExtractedLayer, format_digest};
 use super::record::Image;
-use super::scratch::Scratch;
+use super::scratch::ScratchDir;
 use super::store::{ImageStore, blocking};
 
-/// Layers of one image that are fetched and extracted at the same time.
-const PARALLEL: usize = 4;
-/// Those of all images; each has two threads.
-pub(super) const PARALLEL_IN_ALL: usize = 32;
-/// The most layers of an image: overlayfs stacks no more.
+/// The maximum number of layers of one image that are fetched and extracted concurrently.
+const MAX_PARALLEL_LAYERS: usize = 4;
+/// The maximum number of concurrent layer extractions across all images. Each uses two threads.
+pub(super) const MAX_PARALLEL_EXTRACTIONS: usize = 32;
+/// The maximum number of layers in an image, which is overlayfs's limit.
 pub(super) const MAX_LAYERS: usize = 500;
 
-/// The right to a layer; see the module's documentation.
-pub(super) type Lease = Arc<tokio::sync::Mutex<()>>;
+/// A handle that protects a layer from garbage collection and is locked while the layer is created.
+pub(super) type LayerLease = Arc<tokio::sync::Mutex<()>>;
 
-/// Where a layer's archive is.
-pub(super) trait Origin: Send + Sync {
-    /// Tells that the layer is missing.
-    fn expect(&self, progress: &Progress);
+/// The source of a layer's archive, such as a registry or a local file.
+pub(super) trait LayerSource: Send + Sync {
+    /// Adds this missing layer to the pull's progress total.
+    fn register_progress(&self, progress: &Progress);
 
-    /// Hands the archive to `extractor`.
-    fn extract<'a>(&'a self, extractor: &'a Extractor<'a>) -> BoxFuture<'a, Result<Staged>>;
+    /// Passes the layer's archive to `extractor`.
+    fn extract<'a>(&'a self, extractor: &'a LayerExtractor<'a>) -> BoxFuture<'a, Result<StagedLayer>>;
 }
 
-/// A layer that is extracted and verified, but not in its place.
-pub(super) struct Staged(Scratch, Extracted);
+/// A layer that is extracted and verified, but not yet committed to the store.
+pub(super) struct StagedLayer(ScratchDir, ExtractedLayer);
 
-/// Extracts the archive of one layer.
-pub(super) struct Extractor<'a> {
+/// Extracts and verifies one layer's archive.
+pub(super) struct LayerExtractor<'a> {
     store: &'a ImageStore,
     permits: &'a Semaphore,
     diff_id: &'a str,
 }
 
-impl Extractor<'_> {
-    /// Waits for a turn, which lasts as long as the result.
-    pub(super) async fn turn(&self) -> impl Send {
+impl LayerExtractor<'_> {
+    /// Acquires the per-image and global extraction permits, which are held until the result is dropped.
+    pub(super) async fn acquire_permits(&self) -> impl Send {
         (self.permits.acquire().await, self.store.permits().acquire().await)
     }
 
-    pub(super) async fn extract(&self, archive: impl Read + Send + 'static) -> Result<Staged> {
-        let (path, diff_id) = (self.store.tmp("layer"), self.diff_id.to_owned());
+    pub(super) async fn extract(&self, archive: impl Read + Send + 'static) -> Result<StagedLayer> {
+        let (path, diff_id) = (self.store.temp_path("layer"), self.diff_id.to_owned());
         blocking(move || {
             stage(archive, path, &diff_id).map_err(Error::io(format!("extract layer {diff_id}")))
         })
@@ -65,10 +66,10 @@ impl Extractor<'_> {
     }
 }
 
-fn stage(archive: impl Read + Send, path: PathBuf, diff_id: &str) -> io::Result<Staged> {
-    let scratch = Scratch::create(path)?;
+fn stage(archive: impl Read + Send, path: PathBuf, diff_id: &str) -> io::Result<StagedLayer> {
+    let scratch = ScratchDir::create(path)?;
     let error = match layer::extract(archive, scratch.path()) {
-        Ok(extracted) if extracted.diff_id == diff_id => return Ok(Staged(scratch, extracted)),
+        Ok(extracted) if extracted.diff_id == diff_id => return Ok(StagedLayer(scratch, extracted)),
         Ok(_) => io::Error::new(io::ErrorKind::InvalidData, "digest mismatch"),
         Err(error) => error,
     };
@@ -76,109 +77,119 @@ fn stage(archive: impl Read + Send, path: PathBuf, diff_id: &str) -> io::Result<
     Err(error)
 }
 
-/// The layers of one image on their way.
-struct Stack<'a> {
+/// The state for unpacking one image's layers.
+struct ImageUnpacker<'a> {
     store: &'a ImageStore,
     diff_ids: &'a [String],
     layers: Vec<String>,
-    leases: Arc<[Lease]>,
+    leases: Arc<[LayerLease]>,
     permits: Semaphore,
-    /// How many of the lowest are in place.
-    placed: watch::Sender<usize>,
+    /// The number of layers committed so far, counted from the lowest.
+    committed: watch::Sender<usize>,
 }
 
 impl ImageStore {
-    /// Makes the missing layers of the image with this configuration. The image has no names, and its leases are for until it is added.
-    pub(super) async fn stack(
+    /// Unpacks the missing layers of the image with the given config. Returns the image without names, and
+    /// layer leases to hold until it is added to the index.
+    pub(super) async fn unpack_layers(
         &self,
         config: &[u8],
-        origins: Vec<Box<dyn Origin + '_>>,
+        sources: Vec<Box<dyn LayerSource + '_>>,
         progress: &Progress,
-    ) -> Result<(Image, Arc<[Lease]>)> {
-        let file = ConfigFile::parse(config)
+    ) -> Result<(Image, Arc<[LayerLease]>)> {
+        let file = ImageConfigFile::parse(config)
             .map_err(|error| Error::Failed(format!("image configuration: {error}")))?;
-        let (diff_ids, origins) = at_least_one(file.rootfs.diff_ids, origins)?;
+        let (diff_ids, sources) = with_at_least_one_layer(file.rootfs.diff_ids, sources)?;
         let layers = chain_ids(&diff_ids);
         let leases = layers.iter().map(|layer| self.lease(layer)).collect();
-        let missing = layers.iter().zip(&origins).filter(|(layer, _)| !self.layer_dir(layer).is_dir());
-        missing.for_each(|(_, origin)| origin.expect(progress));
-        let (permits, placed) = (Semaphore::new(PARALLEL), watch::Sender::new(0));
-        let stack = Stack { store: self, diff_ids: &diff_ids, layers, leases, permits, placed };
-        let mut making = Vec::new();
-        for (number, origin) in origins.into_iter().enumerate() {
-            making.push(stack.make(number, origin));
+        let missing = layers.iter().zip(&sources).filter(|(layer, _)| !self.layer_dir(layer).is_dir());
+        missing.for_each(|(_, source)| source.register_progress(progress));
+        let (permits, committed) = (Semaphore::new(MAX_PARALLEL_LAYERS), watch::Sender::new(0));
+        let stack = ImageUnpacker { store: self, diff_ids: &diff_ids, layers, leases, permits, committed };
+        let mut tasks = Vec::new();
+        for (number, source) in sources.into_iter().enumerate() {
+            tasks.push(stack.ensure_layer(number, source));
         }
-        let size = try_join_all(making).await?.into_iter().sum();
-        let id = digest_text(&Sha256::digest(config));
+        let size = try_join_all(tasks).await?.into_iter().sum();
+        let id = format_digest(&Sha256::digest(config));
         Ok((Image { id, layers: stack.layers, size, config: file.config, ..Image::default() }, stack.leases))
     }
 }
 
-impl Stack<'_> {
-    /// Sees to it that a layer is there, and returns its size.
-    fn make<'a>(&'a self, number: usize, origin: Box<dyn Origin + 'a>) -> BoxFuture<'a, Result<u64>> {
+impl ImageUnpacker<'_> {
+    /// Ensures that a layer exists in the store, and returns its size.
+    fn ensure_layer<'a>(
+        &'a self,
+        number: usize,
+        source: Box<dyn LayerSource + 'a>,
+    ) -> BoxFuture<'a, Result<u64>> {
         Box::pin(async move {
-            let _making = self.leases[number].lock().await;
+            let _guard = self.leases[number].lock().await;
             let extractor =
-                Extractor { store: self.store, permits: &self.permits, diff_id: &self.diff_ids[number] };
-            let is_there = self.store.layer_dir(&self.layers[number]).is_dir();
-            let staged = if is_there { None } else { Some(origin.extract(&extractor).await?) };
-            drop(origin);
+                LayerExtractor { store: self.store, permits: &self.permits, diff_id: &self.diff_ids[number] };
+            let exists = self.store.layer_dir(&self.layers[number]).is_dir();
+            let staged = if exists { None } else { Some(source.extract(&extractor).await?) };
+            drop(source);
             let _sender_is_ours =
-                self.placed.subscribe().wait_for(|placed| *placed == number).await.map(drop);
-            let size = self.place(number, staged).await?;
-            self.placed.send_replace(number + 1);
+                self.committed.subscribe().wait_for(|committed| *committed == number).await.map(drop);
+            let size = self.commit_layer(number, staged).await?;
+            self.committed.send_replace(number + 1);
             Ok(size)
         })
     }
 
-    async fn place(&self, number: usize, staged: Option<Staged>) -> Result<u64> {
+    async fn commit_layer(&self, number: usize, staged: Option<StagedLayer>) -> Result<u64> {
         let (store, layer, leases) = (self.store.clone(), self.layers[number].clone(), self.leases.clone());
-        let beneath: Vec<PathBuf> =
-            self.layers[..number].iter().map(|layer| store.layer_dir(layer)).collect();
+        let lower: Vec<PathBuf> = self.layers[..number].iter().map(|layer| store.layer_dir(layer)).collect();
         blocking(move || {
-            let _while_this_runs = leases;
-            let Some(Staged(scratch, extracted)) = staged else { return Ok(store.recover_layer(&layer)) };
-            // One sync for all of the layer's files: each by itself would wait for the disk thousands of times.
+            let _leases = leases;
+            let Some(StagedLayer(scratch, extracted)) = staged else {
+                return Ok(store.recover_layer(&layer));
+            };
+            // Use one `syncfs` for the whole layer, because an fsync per file would wait for the disk
+            // thousands of times.
             let sync = |()| Ok(rustix::fs::syncfs(File::open(scratch.path())?)?);
             extracted
-                .lay_on(scratch.path(), &beneath)
+                .inherit_from_lower(scratch.path(), &lower)
                 .and_then(sync)
                 .map_err(Error::io(format!("finish layer {layer}")))?;
-            store.adopt_layer(scratch.path(), &layer, extracted.bytes).map(|()| extracted.bytes)
+            store.commit_layer(scratch.path(), &layer, extracted.bytes).map(|()| extracted.bytes)
         })
         .await
     }
 }
 
-type Archives<'a> = (Vec<String>, Vec<Box<dyn Origin + 'a>>);
+type LayerSources<'a> = (Vec<String>, Vec<Box<dyn LayerSource + 'a>>);
 
-/// Gives an image without layers an empty one, since overlayfs mounts nothing without.
-fn at_least_one<'a>(diff_ids: Vec<String>, origins: Vec<Box<dyn Origin + 'a>>) -> Result<Archives<'a>> {
+/// Adds an empty layer to an image that has none, because overlayfs needs at least one lower directory.
+fn with_at_least_one_layer<'a>(
+    diff_ids: Vec<String>,
+    sources: Vec<Box<dyn LayerSource + 'a>>,
+) -> Result<LayerSources<'a>> {
     match diff_ids.len() {
-        count if count != origins.len() => {
+        count if count != sources.len() => {
             Err(Error::Failed("configuration and manifest disagree about the layers".to_owned()))
         }
         count if count > MAX_LAYERS => Err(Error::Failed(format!("more than {MAX_LAYERS} layers"))),
-        0 => Ok((vec![digest_text(&Sha256::digest([]))], vec![Box::new(Empty)])),
-        _ => Ok((diff_ids, origins)),
+        0 => Ok((vec![format_digest(&Sha256::digest([]))], vec![Box::new(EmptyLayer)])),
+        _ => Ok((diff_ids, sources)),
     }
 }
 
-struct Empty;
+struct EmptyLayer;
 
-impl Origin for Empty {
-    fn expect(&self, _: &Progress) {}
+impl LayerSource for EmptyLayer {
+    fn register_progress(&self, _: &Progress) {}
 
-    fn extract<'a>(&'a self, extractor: &'a Extractor<'a>) -> BoxFuture<'a, Result<Staged>> {
+    fn extract<'a>(&'a self, extractor: &'a LayerExtractor<'a>) -> BoxFuture<'a, Result<StagedLayer>> {
         Box::pin(extractor.extract(io::empty()))
     }
 }
 
-/// What the OCI image specification calls layers on others: each by its archive and everything beneath it.
+/// Computes the OCI chain IDs, which identify each layer by its diff ID and all layers below it.
 fn chain_ids(diff_ids: &[String]) -> Vec<String> {
     diff_ids.iter().fold(Vec::new(), |mut chain, diff_id| {
-        let on = |beneath| digest_text(&Sha256::digest(format!("{beneath} {diff_id}")));
+        let on = |lower| format_digest(&Sha256::digest(format!("{lower} {diff_id}")));
         chain.push(chain.last().map_or_else(|| diff_id.clone(), on));
         chain
     })

@@ -1,4 +1,4 @@
-//! The image store.
+//! The node's image store.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -12,92 +12,96 @@ use kube_node_seam::{FsUsage, ImageRef, ImageService, ImageStatus, RegistryAuth}
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 
-use super::folder::ImportFolder;
-use super::garbage::{KEEP_DOWNLOADS, measure};
-use super::index::Index;
-use super::keyed::Keyed;
-use super::pull::{Blob, Pull};
+use super::gc::{DOWNLOAD_RETENTION, dir_size};
+use super::import_dir::ImportFolder;
+use super::index::ImageIndex;
+use super::pull::{BlobFile, SharedPull};
 use super::record::Image;
 use super::registry::{RegistryAccess, RegistryClient};
-use super::stack::{Lease, PARALLEL_IN_ALL};
+use super::stack::{LayerLease, MAX_PARALLEL_EXTRACTIONS};
+use super::weak_map::WeakValueMap;
 
-/// The images of one node, below one folder. Cheap to clone.
+/// Stores a node's images and layers under one directory. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct ImageStore {
-    shared: Arc<Shared>,
+    shared: Arc<StoreInner>,
 }
 
 #[derive(Debug)]
-struct Shared {
+struct StoreInner {
     dir: PathBuf,
-    index: Mutex<Index>,
-    /// Whoever changes the list holds this while the disk works, so that readers of the list do not wait for it.
-    changing: Mutex<()>,
+    index: Mutex<ImageIndex>,
+    /// Serializes index updates during disk writes, so that readers of the index are not blocked by them.
+    write_lock: Mutex<()>,
     registries: RegistryClient,
-    /// By the names of the layers' folders.
-    leases: Keyed<tokio::sync::Mutex<()>>,
-    /// By the names of their files.
-    blobs: Keyed<Blob>,
-    /// By the images' names with digest.
-    pulls: Keyed<Pull>,
+    /// Layer leases, keyed by layer directory name.
+    leases: WeakValueMap<tokio::sync::Mutex<()>>,
+    /// Blob downloads, keyed by file name.
+    blobs: WeakValueMap<BlobFile>,
+    /// Pulls in progress, keyed by the image's digest reference.
+    pulls: WeakValueMap<SharedPull>,
     permits: Semaphore,
-    /// How many rounds of imports from `images/` are under way. Also sent when the list changes.
+    /// The number of imports from `images/` in progress. Also notifies when the index changes.
     imports: watch::Sender<usize>,
 }
 
-/// A round of imports, for as long as it lives.
-pub(super) struct Importing(ImageStore);
+/// A guard that marks an import as in progress until it is dropped.
+pub(super) struct ImportGuard(ImageStore);
 
-impl Drop for Importing {
+impl Drop for ImportGuard {
     fn drop(&mut self) {
         self.0.shared.imports.send_modify(|rounds| *rounds -= 1);
     }
 }
 
 impl ImageStore {
-    /// Opens the store below `data`: layers in `layers/`, the list of images in `images.json`. Then imports what lies in `images/` and
-    /// has changed since the last time: OCI layout folders and archives (`.tar`) of them or of `docker save`. A file that cannot be
-    /// imported is reported in the log and does not keep the store from opening. [`ImportFolder`] imports in the background instead.
+    /// Opens the store under `data`, with layers in `layers/` and the index in `images.json`. Then imports
+    /// the new or changed entries of `images/`: OCI layout directories, and OCI or `docker save` archives
+    /// (`.tar`). A failed import is logged and does not prevent opening. Use [`ImportFolder`] to import in
+    /// the background instead.
     ///
     /// # Errors
-    /// When the folders cannot be made or the list of images cannot be read. A damaged list is put aside and made again.
+    /// Fails if the directories cannot be created or the index cannot be read. A corrupt index is moved aside
+    /// and rebuilt.
     pub async fn open(data: &Path) -> Result<Self> {
         let dir = data.to_owned();
         let store = blocking(move || Self::restore(dir)).await?;
         match ImportFolder::claim(data) {
-            Ok(folder) => folder.import_once(&store).await,
+            Ok(import_dir) => import_dir.import_once(&store).await,
             Err(error) => tracing::debug!(%error, "skipped the image import at startup"),
         }
         Ok(store)
     }
 
     fn restore(dir: PathBuf) -> Result<Self> {
-        for folder in ["layers", "images", "downloads", "tmp"] {
-            let path = dir.join(folder);
+        for subdir in ["layers", "images", "downloads", "tmp"] {
+            let path = dir.join(subdir);
             std::fs::create_dir_all(&path).map_err(Error::io(format!("create {}", path.display())))?;
         }
-        // What an interrupted import or pull left behind.
+        // Remove the leftovers of interrupted imports and pulls.
         for entry in std::fs::read_dir(dir.join("tmp")).into_iter().flatten().flatten() {
-            let _left = std::fs::remove_dir_all(entry.path()).or_else(|_| std::fs::remove_file(entry.path()));
+            let _ignored =
+                std::fs::remove_dir_all(entry.path()).or_else(|_| std::fs::remove_file(entry.path()));
         }
-        let index = Index::load(&dir).map_err(Error::io(format!("read the images in {}", dir.display())))?;
-        let shared = Shared {
+        let index =
+            ImageIndex::load(&dir).map_err(Error::io(format!("read the images in {}", dir.display())))?;
+        let shared = StoreInner {
             dir,
             index: Mutex::new(index),
-            changing: Mutex::default(),
+            write_lock: Mutex::default(),
             registries: RegistryClient::default(),
-            leases: Keyed::default(),
-            blobs: Keyed::default(),
-            pulls: Keyed::default(),
-            permits: Semaphore::new(PARALLEL_IN_ALL),
+            leases: WeakValueMap::default(),
+            blobs: WeakValueMap::default(),
+            pulls: WeakValueMap::default(),
+            permits: Semaphore::new(MAX_PARALLEL_EXTRACTIONS),
             imports: watch::Sender::new(0),
         };
         let store = Self { shared: Arc::new(shared) };
-        store.prune_downloads(KEEP_DOWNLOADS);
+        store.prune_downloads(DOWNLOAD_RETENTION);
         Ok(store)
     }
 
-    /// Sets how pulls get to registries from now on.
+    /// Sets the registry configuration for subsequent pulls.
     pub fn set_registry_access(&self, access: RegistryAccess) {
         *self.shared.registries.access.write() = access;
     }
@@ -106,15 +110,15 @@ impl ImageStore {
         &self.shared.registries
     }
 
-    pub(super) fn leases(&self) -> &Keyed<tokio::sync::Mutex<()>> {
+    pub(super) fn leases(&self) -> &WeakValueMap<tokio::sync::Mutex<()>> {
         &self.shared.leases
     }
 
-    pub(super) fn blobs(&self) -> &Keyed<Blob> {
+    pub(super) fn blobs(&self) -> &WeakValueMap<BlobFile> {
         &self.shared.blobs
     }
 
-    pub(super) fn pulls(&self) -> &Keyed<Pull> {
+    pub(super) fn pulls(&self) -> &WeakValueMap<SharedPull> {
         &self.shared.pulls
     }
 
@@ -126,19 +130,20 @@ impl ImageStore {
         self.shared.dir.join("downloads")
     }
 
-    /// The folder that holds one folder per layer.
+    /// Returns the directory that holds one subdirectory per layer.
     #[must_use]
     pub fn layers_dir(&self) -> PathBuf {
         self.shared.dir.join("layers")
     }
 
-    /// The name of a layer's folder in [`layers_dir`](Self::layers_dir): short, because overlayfs takes one page of options.
+    /// Returns the name of a layer's directory in [`layers_dir`](Self::layers_dir). It is short because
+    /// overlayfs mount options must fit in one page.
     #[must_use]
     pub fn layer_name(layer: &str) -> String {
         layer.trim_start_matches("sha256:").chars().take(24).collect()
     }
 
-    /// The image that a name, a name with digest, or an id (or the beginning of one, at least 8 digits) means.
+    /// Looks up an image by tag, digest reference, ID, or an ID prefix of at least 8 hex digits.
     #[must_use]
     pub fn get(&self, image: &str) -> Option<Image> {
         let index = self.shared.index.lock();
@@ -146,44 +151,48 @@ impl ImageStore {
         if id.len() >= 8
             && id.bytes().all(|byte| byte.is_ascii_hexdigit())
             && let Some(found) =
-                index.images.iter().find(|known| known.id.trim_start_matches("sha256:").starts_with(id))
+                index.images.iter().find(|stored| stored.id.trim_start_matches("sha256:").starts_with(id))
         {
             return Some(found.clone());
         }
         let name = normalize(image);
-        index.images.iter().find(|known| known.tags.contains(&name) || known.digests.contains(&name)).cloned()
+        index
+            .images
+            .iter()
+            .find(|stored| stored.tags.contains(&name) || stored.digests.contains(&name))
+            .cloned()
     }
 
-    pub(super) fn tmp(&self, name: &str) -> PathBuf {
+    pub(super) fn temp_path(&self, name: &str) -> PathBuf {
         self.shared.dir.join("tmp").join(format!("{name}-{}", uuid::Uuid::new_v4().simple()))
     }
 
-    pub(super) fn lease(&self, layer: &str) -> Lease {
-        self.shared.leases.hold(&Self::layer_name(layer), Default::default)
+    pub(super) fn lease(&self, layer: &str) -> LayerLease {
+        self.shared.leases.get_or_insert_with(&Self::layer_name(layer), Default::default)
     }
 
-    pub(super) fn importing(&self) -> Importing {
+    pub(super) fn begin_import(&self) -> ImportGuard {
         self.shared.imports.send_modify(|rounds| *rounds += 1);
-        Importing(self.clone())
+        ImportGuard(self.clone())
     }
 
-    /// As [`get`](Self::get), but waits for an image that the imports under way may bring.
-    async fn get_imported(&self, image: &str) -> Option<Image> {
+    /// Looks up an image like [`get`](Self::get), but waits for imports in progress if it is missing.
+    async fn get_after_imports(&self, image: &str) -> Option<Image> {
         let mut imports = self.shared.imports.subscribe();
         loop {
-            let is_over = *imports.borrow_and_update() == 0;
+            let is_idle = *imports.borrow_and_update() == 0;
             let found = self.get(image);
-            if found.is_some() || is_over || imports.changed().await.is_err() {
+            if found.is_some() || is_idle || imports.changed().await.is_err() {
                 return found;
             }
         }
     }
 
-    pub(super) fn source(&self, path: &str) -> Option<String> {
+    pub(super) fn import_fingerprint(&self, path: &str) -> Option<String> {
         self.shared.index.lock().sources.get(path).cloned()
     }
 
-    pub(super) fn is_layer_of_image(&self, name: &str) -> bool {
+    pub(super) fn is_layer_referenced(&self, name: &str) -> bool {
         let index = self.shared.index.lock();
         index
             .images
@@ -192,14 +201,15 @@ impl ImageStore {
             .any(|layer| layer.trim_start_matches("sha256:").starts_with(name))
     }
 
-    /// The size of a layer that is in its place. One that an interrupted pull has left there is whole, but not listed yet. Blocks.
+    /// Returns the size of a committed layer. A layer left by an interrupted pull is complete but not yet
+    /// indexed, so it is measured and recorded. Blocks the thread.
     pub(super) fn recover_layer(&self, layer: &str) -> u64 {
         let listed = self.shared.index.lock().layers.get(layer).copied();
-        listed.unwrap_or_else(|| self.list_layer(layer, measure(&self.layer_dir(layer))))
+        listed.unwrap_or_else(|| self.record_layer_size(layer, dir_size(&self.layer_dir(layer))))
     }
 
-    fn list_layer(&self, layer: &str, bytes: u64) -> u64 {
-        let _one = self.shared.changing.lock();
+    fn record_layer_size(&self, layer: &str, bytes: u64) -> u64 {
+        let _guard = self.shared.write_lock.lock();
         self.shared.index.lock().layers.insert(layer.to_owned(), bytes);
         bytes
     }
@@ -208,24 +218,25 @@ impl ImageStore {
         self.layers_dir().join(Self::layer_name(layer))
     }
 
-    /// Puts an unpacked layer, which must be synced, into its place.
-    pub(super) fn adopt_layer(&self, unpacked: &Path, layer: &str, bytes: u64) -> Result<()> {
-        let place = self.layer_dir(layer);
-        // The last step of a pull that was cancelled may have put it there meanwhile.
-        let moved = std::fs::rename(unpacked, &place)
-            .or_else(|error| if place.is_dir() { Ok(()) } else { Err(error) });
-        let moved = moved.and_then(|()| files::sync_parent(&place));
-        moved.map_err(Error::io(format!("rename to {}", place.display())))?;
-        self.list_layer(layer, bytes);
+    /// Moves an unpacked layer into the store. The layer must already be synced to disk.
+    pub(super) fn commit_layer(&self, unpacked: &Path, layer: &str, bytes: u64) -> Result<()> {
+        let target = self.layer_dir(layer);
+        // The final step of a cancelled pull may have committed the same layer in the meantime.
+        let moved = std::fs::rename(unpacked, &target)
+            .or_else(|error| if target.is_dir() { Ok(()) } else { Err(error) });
+        let moved = moved.and_then(|()| files::sync_parent(&target));
+        moved.map_err(Error::io(format!("rename to {}", target.display())))?;
+        self.record_layer_size(layer, bytes);
         Ok(())
     }
 
-    /// Adds an image, or further names of one. Blocks.
+    /// Adds an image, or more names for an existing image. Blocks the thread.
     pub(super) fn add(&self, image: Image) -> Result<()> {
-        self.change(|index| index.add(image))
+        self.update_index(|index| index.add(image))
     }
 
-    /// Gives an image further names; false when it has been removed meanwhile. Nothing is written when it has them.
+    /// Adds tags to an image, writing nothing if it already has them. Returns `false` if the image was
+    /// removed in the meantime.
     pub(super) async fn tag(&self, image: &Image, tags: BTreeSet<String>) -> Result<bool> {
         if tags.is_subset(&image.tags) {
             return Ok(true);
@@ -233,8 +244,8 @@ impl ImageStore {
         let (store, id) = (self.clone(), image.id.clone());
         blocking(move || {
             let mut found = None;
-            store.change(|index| {
-                found = index.images.iter().find(|known| known.id == id).cloned();
+            store.update_index(|index| {
+                found = index.images.iter().find(|stored| stored.id == id).cloned();
                 found.iter().for_each(|image| index.add(Image { tags: tags.clone(), ..image.clone() }));
             })?;
             Ok(found.is_some())
@@ -242,9 +253,9 @@ impl ImageStore {
         .await
     }
 
-    /// Changes the list on disk and then here, or in neither place. Blocks.
-    pub(super) fn change(&self, change: impl FnOnce(&mut Index)) -> Result<()> {
-        let _one = self.shared.changing.lock();
+    /// Updates the index on disk and then in memory; a failed write changes neither. Blocks the thread.
+    pub(super) fn update_index(&self, change: impl FnOnce(&mut ImageIndex)) -> Result<()> {
+        let _guard = self.shared.write_lock.lock();
         let before = self.shared.index.lock().clone();
         let mut index = before.clone();
         change(&mut index);
@@ -256,11 +267,11 @@ impl ImageStore {
     }
 }
 
-/// Does something that waits for the disk where that holds nobody up.
+/// Runs blocking disk I/O on tokio's blocking thread pool.
 pub(super) async fn blocking<T: Send + 'static>(
-    act: impl FnOnce() -> Result<T> + Send + 'static,
+    task: impl FnOnce() -> Result<T> + Send + 'static,
 ) -> Result<T> {
-    tokio::task::spawn_blocking(act).await.map_err(|error| Error::Failed(error.to_string()))?
+    tokio::task::spawn_blocking(task).await.map_err(|error| Error::Failed(error.to_string()))?
 }
 
 #[async_trait]
@@ -270,14 +281,15 @@ impl ImageService for ImageStore {
     }
 
     async fn status(&self, image: &str) -> Result<Option<ImageStatus>> {
-        Ok(self.get_imported(image).await.map(|image| image.status()))
+        Ok(self.get_after_imports(image).await.map(|image| image.status()))
     }
 
     async fn pull(&self, image: &str, auth: Option<&RegistryAuth>) -> Result<ImageRef> {
         let name = normalize(image);
-        // `localhost/…` without a port is no registry: such images are imported or built here, so what is here is the newest there is.
+        // `localhost/…` without a port is not a registry. Such images are imported or built on this node, so
+        // the local copy is the latest.
         if repository(&name).starts_with("localhost/") {
-            let found = self.get_imported(&name).await.map(|image| image.id);
+            let found = self.get_after_imports(&name).await.map(|image| image.id);
             return found.ok_or_else(|| Error::Failed(format!("{name}: no such image on this node")));
         }
         self.pull_from_registry(&name, auth).await
@@ -286,7 +298,8 @@ impl ImageService for ImageStore {
     async fn remove(&self, image: &str) -> Result<()> {
         let Some(found) = self.get(image) else { return Ok(()) };
         let store = self.clone();
-        blocking(move || store.change(|index| index.images.retain(|known| known.id != found.id))).await
+        blocking(move || store.update_index(|index| index.images.retain(|stored| stored.id != found.id)))
+            .await
     }
 
     async fn usage(&self) -> Result<FsUsage> {

@@ -1,28 +1,29 @@
-//! The settings of the built-in network.
+//! Configuration of the built-in pod network.
 
 use std::path::PathBuf;
 
 use ipnet::IpNet;
 use kube_node_seam::{Error, Result};
 
-/// Settings of [`RoutedNetwork`](super::RoutedNetwork).
+/// The configuration of a [`RoutedNetwork`](super::RoutedNetwork).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NetworkConfig {
-    /// Where address leases are kept; made when missing. Must survive restarts of the kubelet, need not survive those of the machine.
+    /// The directory for pod IP leases, created if missing. It must survive kubelet restarts, but need not
+    /// survive a reboot.
     pub state_dir: PathBuf,
-    /// Destinations that pods reach under their own address, normally the cluster CIDR. Default: none, so that only the
-    /// node's own range is spared from masquerading.
+    /// The destinations that pods reach without masquerading, normally the cluster CIDR. Defaults to none,
+    /// which exempts only the node's own pod CIDR.
     pub cluster_cidrs: Vec<IpNet>,
-    /// Bytes of the largest packet. Default: 1500.
+    /// The MTU, in bytes. Defaults to 1500.
     pub mtu: u32,
-    /// The network namespace that is the host's side, as a path. Default: the one of this process. Tests set it.
+    /// The path of the network namespace to use as the host side, for tests. Defaults to this process's namespace.
     pub host_netns: Option<PathBuf>,
-    /// The nftables table, and the beginning of the host ends' names (at most 4 bytes of it). Default: `kube-pods`.
+    /// The nftables table name. Its first 4 bytes also prefix the host-side veth names. Defaults to `kube-pods`.
     pub name: String,
 }
 
 impl NetworkConfig {
-    /// The defaults with leases in `state_dir`.
+    /// Creates a default configuration that stores leases in `state_dir`.
     #[must_use]
     pub fn new(state_dir: PathBuf) -> Self {
         Self {
@@ -34,10 +35,10 @@ impl NetworkConfig {
         }
     }
 
-    /// Checks the values.
+    /// Validates the configuration.
     ///
     /// # Errors
-    /// [`Error::Invalid`] with the field's name.
+    /// Returns [`Error::Invalid`] naming the invalid field.
     pub fn validate(&self) -> Result<()> {
         if !(576..=65_535).contains(&self.mtu) {
             return Err(Error::Invalid(format!("mtu: {} is not between 576 and 65535", self.mtu)));

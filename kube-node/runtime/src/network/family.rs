@@ -1,36 +1,36 @@
-//! IPv4 and IPv6.
+//! Helpers for handling IPv4 and IPv6 uniformly.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use netlink_packet_route::AddressFamily;
 
-/// An IP family. Each has routes, nftables tables and a tunnel of its own.
+/// An IP family. Each family has its own routes, nftables tables and tunnel.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Family {
+pub(super) enum IpFamily {
     #[default]
     V4,
     V6,
 }
 
-impl Family {
+impl IpFamily {
     pub(super) const BOTH: [Self; 2] = [Self::V4, Self::V6];
 
-    pub(super) fn of(address: IpAddr) -> Self {
+    pub(super) fn from_address(address: IpAddr) -> Self {
         if address.is_ipv4() { Self::V4 } else { Self::V6 }
     }
 
-    pub(super) fn has(self, address: IpAddr) -> bool {
-        self == Self::of(address)
+    pub(super) fn matches(self, address: IpAddr) -> bool {
+        self == Self::from_address(address)
     }
 
-    /// Those of the ranges that are of this family.
-    pub(super) fn ranges(self, ranges: &[IpNet]) -> Vec<IpNet> {
-        ranges.iter().filter(|range| self.has(range.addr())).map(IpNet::trunc).collect()
+    /// Returns the CIDRs that belong to this IP family.
+    pub(super) fn filter_cidrs(self, ranges: &[IpNet]) -> Vec<IpNet> {
+        ranges.iter().filter(|range| self.matches(range.addr())).map(IpNet::trunc).collect()
     }
 
-    /// The destination of a default route.
-    pub(super) fn everywhere(self) -> IpNet {
+    /// Returns the default route's destination: `0.0.0.0/0` or `::/0`.
+    pub(super) fn default_route(self) -> IpNet {
         match self {
             Self::V4 => Ipv4Net::default().into(),
             Self::V6 => Ipv6Net::default().into(),
@@ -38,11 +38,11 @@ impl Family {
     }
 
     pub(super) fn netlink(self) -> AddressFamily {
-        self.everywhere().addr().into()
+        self.default_route().addr().into()
     }
 
-    /// The address with this number; `None` if it is too large.
-    pub(super) fn address(self, number: u128) -> Option<IpAddr> {
+    /// Converts an integer to an address of this family, or returns `None` if it is too large.
+    pub(super) fn address_from_u128(self, number: u128) -> Option<IpAddr> {
         match self {
             Self::V4 => u32::try_from(number).ok().map(|number| Ipv4Addr::from(number).into()),
             Self::V6 => Some(Ipv6Addr::from(number).into()),
@@ -50,7 +50,7 @@ impl Family {
     }
 }
 
-pub(super) fn number(address: IpAddr) -> u128 {
+pub(super) fn ip_to_u128(address: IpAddr) -> u128 {
     match address {
         IpAddr::V4(address) => u32::from(address).into(),
         IpAddr::V6(address) => address.into(),
@@ -64,9 +64,9 @@ pub(super) fn octets(address: IpAddr) -> Vec<u8> {
     }
 }
 
-/// Four bytes for a MAC address: an IPv4 address itself, or an IPv6 address's words XORed. Addresses that differ within 32 adjacent bits
-/// get different ones.
-pub(super) fn folded(address: IpAddr) -> [u8; 4] {
+/// Folds an IP address into four bytes for a MAC address, by XORing the words of an IPv6 address. Addresses
+/// that differ only within 32 adjacent bits never collide.
+pub(super) fn fold_to_mac_suffix(address: IpAddr) -> [u8; 4] {
     let mut folded = [0; 4];
     octets(address).into_iter().enumerate().for_each(|(index, byte)| folded[index % 4] ^= byte);
     folded

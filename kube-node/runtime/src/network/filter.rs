@@ -1,4 +1,4 @@
-//! The nftables table: masquerading and host ports.
+//! The pod network's nftables table, which implements masquerading and host ports.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -8,22 +8,22 @@ use kube_node_seam::{Error, Result};
 use kube_node_seam::{PortMapping, Protocol};
 use netlink_packet_core::{NLM_F_APPEND, NLM_F_CREATE};
 
-use super::family::Family;
-use super::link::Host;
-use super::nft::{self, Expressions, Hook, Message, Set};
+use super::family::IpFamily;
+use super::link::HostNetns;
+use super::nft::{self, AddressSet, Expressions, Hook, NftMessage};
 
-/// Everything the table of one IP family says.
+/// The desired contents of the nftables table for one IP family.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Content {
-    pub(super) family: Family,
-    /// The node's own ranges: what comes from them and leaves the cluster is masqueraded.
-    pub(super) pods: Vec<IpNet>,
-    /// Destinations that are not outside.
-    pub(super) cluster: Vec<IpNet>,
-    /// Host ports and the pods they lead to.
-    pub(super) ports: Vec<(IpAddr, PortMapping)>,
-    /// The beginning of the names of the pods' interfaces.
-    pub(super) interfaces: String,
+pub(super) struct DesiredTable {
+    pub(super) family: IpFamily,
+    /// The node's pod CIDRs. Traffic from them that leaves the cluster is masqueraded.
+    pub(super) pod_cidrs: Vec<IpNet>,
+    /// The in-cluster destination CIDRs, which are not masqueraded.
+    pub(super) cluster_cidrs: Vec<IpNet>,
+    /// The host port mappings, each with its pod IP.
+    pub(super) host_ports: Vec<(IpAddr, PortMapping)>,
+    /// The name prefix of the pods' host-side interfaces.
+    pub(super) interface_prefix: String,
 }
 
 const LOOPBACK: IpNet = IpNet::new_assert(IpAddr::V4(Ipv4Addr::new(127, 0, 0, 0)), 8);
@@ -31,124 +31,150 @@ const MULTICAST: IpNet = IpNet::new_assert(IpAddr::V4(Ipv4Addr::new(224, 0, 0, 0
 const LOOPBACK_6: IpNet = IpNet::new_assert(IpAddr::V6(Ipv6Addr::LOCALHOST), 128);
 const MULTICAST_6: IpNet = IpNet::new_assert(IpAddr::V6(Ipv6Addr::new(0xff00, 0, 0, 0, 0, 0, 0, 0)), 8);
 
-/// Rules, each for the chain of its hook.
+/// A list of nftables rules, each with the hook of its chain.
 pub(super) type Rules = Vec<(Hook, Expressions)>;
 
-/// Makes the table say exactly this.
-pub(super) fn apply(host: &Host, table: &str, content: &Content) -> Result<()> {
-    let filtering = (content.family == Family::V4 && !content.ports.is_empty()).then_some(Hook::Input);
+/// Replaces the nftables table with the desired contents.
+pub(super) fn apply(host: &HostNetns, table: &str, desired: &DesiredTable) -> Result<()> {
+    let filtering = (desired.family == IpFamily::V4 && !desired.host_ports.is_empty()).then_some(Hook::Input);
     let hooks: Vec<_> =
         [Hook::Postrouting, Hook::Prerouting, Hook::Output].into_iter().chain(filtering).collect();
-    replace(host, content.family, table, &hooks, &[], &rules(content))
+    replace(host, desired.family, table, &hooks, &[], &rules(desired))
 }
 
-/// Makes the table have exactly these chains, sets and rules, in one transaction. The table is replaced as a whole: it is small, and asking the
-/// kernel what there is would list every other table too.
+/// Replaces the table with exactly these chains, sets and rules in one transaction. There is no diffing,
+/// because the table is small and dumping the current state would list all other tables too.
 pub(super) fn replace(
-    host: &Host,
-    family: Family,
+    host: &HostNetns,
+    family: IpFamily,
     table: &str,
     hooks: &[Hook],
-    sets: &[Set],
+    sets: &[AddressSet],
     rules: &[(Hook, Expressions)],
 ) -> Result<()> {
-    // Made first so that there is one to delete.
+    // Create the table first, so that deleting it cannot fail.
     let start = [
-        (NLM_F_CREATE, Message::new_table(table)),
-        (0, Message::delete_table(table)),
-        (NLM_F_CREATE, Message::new_table(table)),
+        (NLM_F_CREATE, NftMessage::new_table(table)),
+        (0, NftMessage::delete_table(table)),
+        (NLM_F_CREATE, NftMessage::new_table(table)),
     ];
-    let chains = hooks.iter().map(|hook| (NLM_F_CREATE, Message::new_chain(table, *hook)));
+    let chains = hooks.iter().map(|hook| (NLM_F_CREATE, NftMessage::new_chain(table, *hook)));
     let sets = (1..).zip(sets).flat_map(|(id, set)| set.messages(family, table, id));
     let sets = sets.map(|message| (NLM_F_CREATE, message));
-    let rules =
-        rules.iter().map(|(hook, rule)| (NLM_F_CREATE | NLM_F_APPEND, Message::new_rule(table, *hook, rule)));
+    let rules = rules
+        .iter()
+        .map(|(hook, rule)| (NLM_F_CREATE | NLM_F_APPEND, NftMessage::new_rule(table, *hook, rule)));
     let changes = transaction(family, start.into_iter().chain(chains).chain(sets).chain(rules));
-    host.filter()?.execute(changes).map_err(Error::io("set the pod network's nftables rules"))
+    host.netfilter_socket()?.execute(changes).map_err(Error::io("set the pod network's nftables rules"))
 }
 
-fn transaction(family: Family, changes: impl IntoIterator<Item = (u16, Message)>) -> Vec<(u16, Message)> {
-    let changes = changes.into_iter().map(|(flags, change)| (flags, change.of(family)));
-    [(0, Message::begin())].into_iter().chain(changes).chain([(0, Message::end())]).collect()
+fn transaction(
+    family: IpFamily,
+    changes: impl IntoIterator<Item = (u16, NftMessage)>,
+) -> Vec<(u16, NftMessage)> {
+    let changes = changes.into_iter().map(|(flags, change)| (flags, change.with_family(family)));
+    [(0, NftMessage::batch_begin())]
+        .into_iter()
+        .chain(changes)
+        .chain([(0, NftMessage::batch_end())])
+        .collect()
 }
 
-/// How many rules the table has: whoever flushes it, or the whole ruleset, leaves fewer.
-pub(super) fn count_rules(host: &Host, family: Family, table: &str) -> Result<usize> {
-    nft::count_rules(&host.filter()?, family, table)
+/// Counts the table's rules, to detect an external flush of the table or the whole ruleset.
+pub(super) fn count_rules(host: &HostNetns, family: IpFamily, table: &str) -> Result<usize> {
+    nft::count_rules(&host.netfilter_socket()?, family, table)
         .map_err(Error::io("list the pod network's nftables rules"))
 }
 
-/// Removes the table, if there is one.
-pub(super) fn remove(host: &Host, family: Family, table: &str) -> Result<()> {
-    let changes =
-        transaction(family, [(NLM_F_CREATE, Message::new_table(table)), (0, Message::delete_table(table))]);
-    match host.filter()?.execute(changes) {
-        // A kernel without IPv6 has no such table.
-        Err(error) if family == Family::V6 && error.kind() == std::io::ErrorKind::Unsupported => Ok(()),
+/// Removes the table if it exists.
+pub(super) fn remove(host: &HostNetns, family: IpFamily, table: &str) -> Result<()> {
+    let changes = transaction(
+        family,
+        [(NLM_F_CREATE, NftMessage::new_table(table)), (0, NftMessage::delete_table(table))],
+    );
+    match host.netfilter_socket()?.execute(changes) {
+        // A kernel without IPv6 support has no such table.
+        Err(error) if family == IpFamily::V6 && error.kind() == std::io::ErrorKind::Unsupported => Ok(()),
         removed => removed.map_err(Error::io("remove the pod network's nftables rules")),
     }
 }
 
-pub(super) fn rules(content: &Content) -> Rules {
-    let multicast = if content.family == Family::V4 { MULTICAST } else { MULTICAST_6 };
-    let mut rules = host_ports(content);
-    for pods in &content.pods {
-        for inside in content.cluster.iter().chain(&content.pods).chain([&multicast]) {
-            rules.push((Hook::Postrouting, [nft::from(*pods), nft::to(*inside), nft::accept()].concat()));
+pub(super) fn rules(desired: &DesiredTable) -> Rules {
+    let multicast = if desired.family == IpFamily::V4 { MULTICAST } else { MULTICAST_6 };
+    let mut rules = host_port_rules(desired);
+    for pods in &desired.pod_cidrs {
+        for inside in desired.cluster_cidrs.iter().chain(&desired.pod_cidrs).chain([&multicast]) {
+            rules.push((
+                Hook::Postrouting,
+                [nft::source_in(*pods), nft::destination_in(*inside), nft::accept()].concat(),
+            ));
         }
-        rules.push((Hook::Postrouting, [nft::from(*pods), nft::masquerade()].concat()));
+        rules.push((Hook::Postrouting, [nft::source_in(*pods), nft::masquerade()].concat()));
     }
     rules
 }
 
-/// Host ports answer to others, to the host at 127.0.0.1 too, and to their own pod.
-fn host_ports(content: &Content) -> Rules {
-    if content.ports.is_empty() {
+/// Returns the rules that make host ports reachable from other hosts, from the node (including 127.0.0.1) and
+/// from the pod itself (hairpin).
+fn host_port_rules(desired: &DesiredTable) -> Rules {
+    if desired.host_ports.is_empty() {
         return Rules::new();
     }
-    let mut rules = guard_loopback(content);
-    // A port that is bound to one address is open in that family alone; `::` means every address.
+    let mut rules = loopback_guard_rules(desired);
+    // A host port with a `hostIP` is open only in that IP family, except that `::` means all addresses.
     let is_open = |(address, port): &&(IpAddr, PortMapping)| {
         port.host_ip.is_none_or(|ip| ip.is_ipv4() == address.is_ipv4() || ip == Ipv6Addr::UNSPECIFIED)
     };
     for hook in [Hook::Prerouting, Hook::Output] {
         rules.extend(
-            content.ports.iter().filter(is_open).map(|(address, port)| (hook, redirect(*address, port))),
+            desired
+                .host_ports
+                .iter()
+                .filter(is_open)
+                .map(|(address, port)| (hook, dnat_rule(*address, port))),
         );
     }
-    let pods: BTreeSet<IpNet> = content.ports.iter().map(|(address, _)| (*address).into()).collect();
-    // A pod would keep its answer to either of these sources to itself.
-    let ways = pods.into_iter().flat_map(|pod| [(LOOPBACK, pod), (pod, pod)]);
-    let masqueraded = |(from, to)| [nft::from(from), nft::to(to), nft::masquerade()].concat();
+    let pods: BTreeSet<IpNet> = desired.host_ports.iter().map(|(address, _)| (*address).into()).collect();
+    // Masquerade loopback and hairpin traffic, because the pod's replies to either source would never leave
+    // the pod.
+    let flows = pods.into_iter().flat_map(|pod| [(LOOPBACK, pod), (pod, pod)]);
+    let masqueraded =
+        |(from, to)| [nft::source_in(from), nft::destination_in(to), nft::masquerade()].concat();
     rules.extend(
-        ways.filter(|(from, _)| content.family.has(from.addr()))
-            .map(|way| (Hook::Postrouting, masqueraded(way))),
+        flows
+            .filter(|(from, _)| desired.family.matches(from.addr()))
+            .map(|flow| (Hook::Postrouting, masqueraded(flow))),
     );
     rules
 }
 
-fn guard_loopback(content: &Content) -> Rules {
-    let from_pod = || nft::through(&content.interfaces);
-    match content.family {
-        Family::V4 => vec![
-            // Only the host itself means its loopback; a neighbour can send such a packet too.
-            (Hook::Prerouting, [nft::to(LOOPBACK), nft::accept()].concat()),
-            // `route_localnet` would let a pod reach what listens on the host's loopback, or pass for the host.
-            (Hook::Input, [from_pod(), nft::to(LOOPBACK), nft::not_redirected(), nft::discard()].concat()),
-            (Hook::Input, [from_pod(), nft::from(LOOPBACK), nft::discard()].concat()),
+fn loopback_guard_rules(desired: &DesiredTable) -> Rules {
+    let from_pod = || nft::input_interface_prefix(&desired.interface_prefix);
+    match desired.family {
+        IpFamily::V4 => vec![
+            // Do not DNAT incoming packets addressed to loopback: only the host may use it, but a neighbour
+            // could send such packets too.
+            (Hook::Prerouting, [nft::destination_in(LOOPBACK), nft::accept()].concat()),
+            // `route_localnet` would let a pod reach the host's loopback listeners or impersonate the host.
+            (
+                Hook::Input,
+                [from_pod(), nft::destination_in(LOOPBACK), nft::not_dnated(), nft::drop_packet()].concat(),
+            ),
+            (Hook::Input, [from_pod(), nft::source_in(LOOPBACK), nft::drop_packet()].concat()),
         ],
-        // A redirected connection from `::1` would hang. Refused, a client of `localhost` goes on to 127.0.0.1.
-        Family::V6 => vec![(Hook::Output, [nft::to(LOOPBACK_6), nft::accept()].concat())],
+        // Do not DNAT connections to `::1`, which would hang. Once refused, a `localhost` client falls back
+        // to 127.0.0.1.
+        IpFamily::V6 => vec![(Hook::Output, [nft::destination_in(LOOPBACK_6), nft::accept()].concat())],
     }
 }
 
-fn redirect(address: IpAddr, port: &PortMapping) -> Expressions {
+fn dnat_rule(address: IpAddr, port: &PortMapping) -> Expressions {
     const TCP: u8 = 6;
     const UDP: u8 = 17;
     let host = match port.host_ip {
-        Some(ip) if !ip.is_unspecified() => nft::to(ip.into()),
-        _ => nft::to_this_host(),
+        Some(ip) if !ip.is_unspecified() => nft::destination_in(ip.into()),
+        _ => nft::destination_is_local(),
     };
     let protocol = if port.protocol == Protocol::Udp { UDP } else { TCP };
-    [host, nft::to_port(protocol, port.host_port), nft::redirect(address, port.container_port)].concat()
+    [host, nft::to_port(protocol, port.host_port), nft::dnat(address, port.container_port)].concat()
 }

@@ -1,42 +1,45 @@
-//! The built-in pod network: routed, over one veth pair per pod, without any plugin binary.
+//! The built-in pod network: routed, with one veth pair per pod and no CNI plugin binaries.
 //!
-//! [`RoutedNetwork`] implements [`NetworkPlugin`](kube_node_seam::NetworkPlugin). A pod's interface is one end of a veth pair and has one
-//! address of each IP family of the node (`/32`, `/128`); the other end stays with the host, which routes them to it. There is no bridge on purpose: on a bridge,
-//! pods of one node reach each other without passing the host's routing, so an answer to a connection that was redirected from a Service's
-//! address would skip the translation back unless the `br_netfilter` module is loaded. Routed, every packet of every pod passes
-//! the host's prerouting and forwarding hooks, also from a pod to itself through a Service.
+//! [`RoutedNetwork`] implements [`NetworkPlugin`](kube_node_seam::NetworkPlugin). A pod's interface is one
+//! end of a veth pair, with one address (`/32`, `/128`) for each of the node's IP families; the host keeps
+//! the other end and routes those addresses to it. There is deliberately no bridge: bridged pods on one node
+//! bypass the host's routing, so replies to a DNATed Service connection would miss the reverse translation
+//! unless `br_netfilter` is loaded. With routing, every pod packet passes the host's prerouting and forward
+//! hooks, including hairpin traffic through a Service.
 //!
-//! Inside a pod (`10.244.0.0/24` being the node's range): `eth0` with `10.244.0.5/32`, the gateway `10.244.0.1` as a neighbour with a fixed
-//! hardware address, the default route through it. On the host: `10.244.0.1/32` on every host end, a route and a fixed neighbour
-//! per pod, an unreachable route for the rest of the range, forwarding on, and one nftables table per family that masquerades what pods send out of the
-//! cluster and redirects host ports. These answer at 127.0.0.1 and to their own pod too. Every 2 s all this is compared with the kernel's state, and
-//! what somebody has removed is restored.
+//! With the pod CIDR `10.244.0.0/24`, a pod has `eth0` with `10.244.0.5/32`, a permanent neighbour entry for
+//! the gateway `10.244.0.1`, and a default route through it. The host has `10.244.0.1/32` on every host-side
+//! veth, a route and a permanent neighbour entry per pod, an `unreachable` route for the rest of the CIDR, IP
+//! forwarding enabled, and one nftables table per IP family that masquerades traffic leaving the cluster and
+//! DNATs host ports. Host ports also work on 127.0.0.1 and from their own pod. Every 2 s this state is
+//! compared with the kernel's, and anything missing is restored.
 //!
-//! | module | what |
+//! | module | purpose |
 //! |---|---|
 //! | `config` | [`NetworkConfig`] |
-//! | `plugin` | the seam's methods |
-//! | `family` | IPv4 and IPv6 |
-//! | `lease` | addresses: a bitmap's worth of files that outlive restarts |
-//! | `link` | veth pairs, addresses and routes by rtnetlink |
-//! | `filter` | the nftables table |
-//! | `undo` | what the host was like before |
-//! | `netlink`, `nft` | the kernel's protocol and nftables' part of it |
-//! | `resolv` | the machine's DNS servers |
-//! | [`host`] | the machine's own networks, which the cluster's ranges must not overlap |
-//! | [`firewall`] | rules for pods in a firewall that drops by default, as Docker's and ufw's do |
-//! | [`mesh`] | routes to the pods of other nodes |
+//! | `plugin` | the `NetworkPlugin` implementation |
+//! | `family` | IPv4 and IPv6 helpers |
+//! | `lease` | pod IP allocation, persisted as one file per address |
+//! | `link` | veth pairs, addresses and routes via rtnetlink |
+//! | `filter` | the nftables table for masquerading and host ports |
+//! | `undo` | the host's original settings, saved for cleanup |
+//! | `netlink`, `nft` | the netlink socket and nftables message encoding |
+//! | [`host`] | the host's own networks, which cluster CIDRs must not overlap |
+//! | [`firewall`] | rules that let pod traffic through a default-drop host firewall, such as Docker's or ufw |
+//! | [`mesh`] | routes to pods on other nodes |
 //!
-//! The pods of other machines are out of its reach without somebody who makes the ways there: [`mesh::Mesh`], or the network's own routers. Give it
-//! the cluster's whole pod CIDR ([`NetworkConfig::cluster_cidrs`]), so that packets to them keep the pod's address, and as
-//! [`NetworkConfig::mtu`] what fits the way ([`mesh::Router::pod_mtu`]).
+//! Pods on other nodes are reachable only if [`mesh::Mesh`] or the network's own routers provide the routes.
+//! Set [`NetworkConfig::cluster_cidrs`] to the whole cluster CIDR, so that traffic to them keeps the pod's
+//! source IP, and [`NetworkConfig::mtu`] to a value that fits the path ([`mesh::Router::pod_mtu`]).
 //!
-//! IPv6 works the same way, but host ports do not answer at `::1`, which Linux does not route. Since forwarding makes Linux ignore router
-//! advertisements, interfaces that accepted them get `accept_ra=2` first.
+//! IPv6 works the same way, except that host ports are unavailable on `::1`, which Linux does not route.
+//! Enabling forwarding makes Linux ignore router advertisements, so interfaces that accepted them are first
+//! set to `accept_ra=2`.
 //!
-//! conntrack's CLOSE_WAIT timeout is raised from the kernel's minute to an hour, as kube-proxy does.
+//! The conntrack CLOSE_WAIT timeout is raised from the kernel's default of one minute to one hour, as
+//! kube-proxy does.
 //!
-//! Not done: bandwidth limits (ignored).
+//! Pod bandwidth limits are not implemented and are ignored.
 
 mod config;
 mod family;
@@ -55,5 +58,5 @@ pub use config::NetworkConfig;
 pub(crate) use link::loopback_up;
 pub use plugin::RoutedNetwork;
 
-/// The protocol number that marks the routes to the pods of other machines: one that no routing daemon has.
+/// The route protocol number that marks routes to pods on other nodes. No routing daemon uses it.
 const MESH_ROUTES: u8 = 107;

@@ -1,4 +1,4 @@
-//! Synchronous netlink requests.
+//! A synchronous netlink client.
 
 use std::fs::File;
 use std::io;
@@ -13,33 +13,38 @@ use rustix::io::Errno;
 use rustix::net::{self, AddressFamily, Protocol, RecvFlags, SendFlags, SocketFlags, SocketType, netlink};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
-/// Length of `nlmsghdr`, and the types of messages that begin with an error's number: one that acknowledges or refuses, and a list's end.
-const HEADER: usize = 16;
-const ERROR: u16 = 2;
-const DONE: u16 = 3;
+/// The length of `nlmsghdr`, and the two message types whose payload starts with an errno: an ACK or error,
+/// and the end of a dump.
+const HEADER_LEN: usize = 16;
+const NLMSG_ERROR: u16 = 2;
+const NLMSG_DONE: u16 = 3;
 
-/// Runs `act` in the network namespace at `netns`, on a thread of its own: a thread that has entered a namespace is not given back.
-pub(super) fn within<T: Send>(netns: &Path, act: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
+/// Runs `action` in the network namespace at `netns`. Uses a dedicated thread, because a thread that entered
+/// a namespace must not be reused.
+pub(super) fn run_in_netns<T: Send>(
+    netns: &Path,
+    action: impl FnOnce() -> io::Result<T> + Send,
+) -> io::Result<T> {
     let enter = || {
         let namespace = File::open(netns)?;
         move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))?;
-        act()
+        action()
     };
     let broken = |_| io::Error::other("the thread in the network namespace panicked");
     std::thread::scope(|threads| threads.spawn(enter).join().map_err(broken)?)
 }
 
-/// Whom a socket speaks to.
+/// The kernel subsystem that a netlink socket talks to.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Part {
-    /// Links, addresses and routes.
+pub(super) enum NetlinkSubsystem {
+    /// `NETLINK_ROUTE`: links, addresses and routes.
     Routing,
-    /// The packet filter.
+    /// `NETLINK_NETFILTER`: nftables.
     Netfilter,
 }
 
-impl Part {
-    /// Routing is number 0, which the types call the default.
+impl NetlinkSubsystem {
+    /// Returns the socket protocol. `NETLINK_ROUTE` is 0, which rustix represents as `None`.
     fn protocol(self) -> Option<Protocol> {
         match self {
             Self::Routing => None,
@@ -48,27 +53,27 @@ impl Part {
     }
 }
 
-/// A netlink socket of one network namespace; it stays there, whatever thread uses it.
+/// A netlink socket, which stays bound to its network namespace whichever thread uses it.
 #[derive(Debug)]
-pub(super) struct Socket(OwnedFd);
+pub(super) struct NetlinkSocket(OwnedFd);
 
-impl Socket {
-    /// Opens a socket to `part` of the kernel in the namespace at `netns`, or in the caller's.
-    pub(super) fn open(netns: Option<&Path>, part: Part) -> io::Result<Self> {
+impl NetlinkSocket {
+    /// Opens a socket to `subsystem` in the network namespace at `netns`, or in the caller's namespace.
+    pub(super) fn open(netns: Option<&Path>, subsystem: NetlinkSubsystem) -> io::Result<Self> {
         let open = move || {
             let (family, kind) = (AddressFamily::NETLINK, SocketType::RAW);
-            let fd = net::socket_with(family, kind, SocketFlags::CLOEXEC, part.protocol())?;
+            let fd = net::socket_with(family, kind, SocketFlags::CLOEXEC, subsystem.protocol())?;
             net::bind(&fd, &netlink::SocketAddrNetlink::new(0, 0))?;
             Ok(Self(fd))
         };
         match netns {
-            Some(path) => within(path, open),
+            Some(path) => run_in_netns(path, open),
             None => open(),
         }
     }
 
-    /// The number of the interface called `name`, `None` when there is none.
-    pub(super) fn index(&self, name: &str) -> io::Result<Option<u32>> {
+    /// Returns the index of the interface called `name`, or `None` if it does not exist.
+    pub(super) fn interface_index(&self, name: &str) -> io::Result<Option<u32>> {
         match net::netdevice::name_to_index(&self.0, name) {
             Ok(index) => Ok(Some(index)),
             Err(Errno::NODEV) => Ok(None),
@@ -76,76 +81,79 @@ impl Socket {
         }
     }
 
-    /// The name of an interface, `None` when it is gone.
-    pub(super) fn name(&self, index: u32) -> Option<String> {
+    /// Returns an interface's name, or `None` if it no longer exists.
+    pub(super) fn interface_name(&self, index: u32) -> Option<String> {
         net::netdevice::index_to_name(&self.0, index).ok()
     }
 
-    /// Sends one message, for which these errors mean that there was nothing to do.
-    pub(super) fn execute_unless<M: NetlinkSerializable>(
+    /// Sends one message, treating the `ignored` errnos as success.
+    pub(super) fn execute_ignoring<M: NetlinkSerializable>(
         &self,
         message: (u16, M),
-        fine: &[Errno],
+        ignored: &[Errno],
     ) -> io::Result<()> {
         match self.execute(vec![message]) {
-            Err(error) if Errno::from_io_error(&error).is_some_and(|errno| fine.contains(&errno)) => Ok(()),
+            Err(error) if Errno::from_io_error(&error).is_some_and(|errno| ignored.contains(&errno)) => {
+                Ok(())
+            }
             done => done,
         }
     }
 
-    /// Sends the messages, each with its flags beside `REQUEST` and `ACK`, in one packet, and fails with the first refusal. The kernel works
-    /// while the packet is sent, so every answer is there when it has been.
+    /// Sends the messages in one datagram, adding `REQUEST` and `ACK` to their flags, and returns the first
+    /// error. The kernel processes them during `send`, so all replies are available when it returns.
     pub(super) fn execute<M: NetlinkSerializable>(&self, messages: Vec<(u16, M)>) -> io::Result<()> {
         let packet: Vec<u8> =
             messages.into_iter().flat_map(|(flags, message)| encode(flags, message)).collect();
         net::send(&self.0, &packet, SendFlags::empty())?;
-        self.answers(|_| {})
+        self.read_replies(|_| {})
     }
 
-    /// Sends a question with its flags beside `REQUEST` and `ACK`, and hands on every message of the answer that can be read.
-    pub(super) fn ask<M: NetlinkSerializable + NetlinkDeserializable>(
+    /// Sends a request, adding `REQUEST` and `ACK` to its flags, and passes each parsable reply to `on_reply`.
+    pub(super) fn query<M: NetlinkSerializable + NetlinkDeserializable>(
         &self,
         flags: u16,
-        question: M,
-        mut take: impl FnMut(M),
+        request: M,
+        mut on_reply: impl FnMut(M),
     ) -> io::Result<()> {
-        self.ask_raw(flags, question, |message| {
-            let answer = NetlinkMessage::deserialize(message).map(NetlinkMessage::into_parts);
-            if let Ok((_, NetlinkPayload::InnerMessage(answer))) = answer {
-                take(answer);
+        self.query_raw(flags, request, |message| {
+            let reply = NetlinkMessage::deserialize(message).map(NetlinkMessage::into_parts);
+            if let Ok((_, NetlinkPayload::InnerMessage(reply))) = reply {
+                on_reply(reply);
             }
         })
     }
 
-    /// Sends a question, and hands on the bytes of every message of the answer but its end.
-    pub(super) fn ask_raw(
+    /// Sends a request and passes the raw bytes of each reply, except the final ACK or `DONE`, to `on_reply`.
+    pub(super) fn query_raw(
         &self,
         flags: u16,
-        question: impl NetlinkSerializable,
-        mut take: impl FnMut(&[u8]),
+        request: impl NetlinkSerializable,
+        mut on_reply: impl FnMut(&[u8]),
     ) -> io::Result<()> {
-        net::send(&self.0, &encode(flags, question), SendFlags::empty())?;
-        self.answers(|message| {
-            if !matches!(kind(message), Some(ERROR | DONE)) {
-                take(message);
+        net::send(&self.0, &encode(flags, request), SendFlags::empty())?;
+        self.read_replies(|message| {
+            if !matches!(message_type(message), Some(NLMSG_ERROR | NLMSG_DONE)) {
+                on_reply(message);
             }
         })
     }
 
-    /// Reads every answer there is. The next part of a long list is there as soon as one has been read.
-    fn answers(&self, mut each: impl FnMut(&[u8])) -> io::Result<()> {
-        let mut answer = vec![0; 64 * 1024];
-        let mut refusal = None;
+    /// Reads all pending replies without blocking. The kernel queues the next part of a dump as soon as the
+    /// previous part is read.
+    fn read_replies(&self, mut on_reply: impl FnMut(&[u8])) -> io::Result<()> {
+        let mut buffer = vec![0; 64 * 1024];
+        let mut first_error = None;
         loop {
-            match net::recv(&self.0, &mut answer[..], RecvFlags::DONTWAIT) {
+            match net::recv(&self.0, &mut buffer[..], RecvFlags::DONTWAIT) {
                 Ok((length, _)) => {
-                    for message in messages(answer.get(..length).unwrap_or_default()) {
-                        refusal = refusal.or(refused(message));
-                        each(message);
+                    for message in messages(buffer.get(..length).unwrap_or_default()) {
+                        first_error = first_error.or(error_of(message));
+                        on_reply(message);
                     }
                 }
                 Err(Errno::INTR) => {}
-                Err(Errno::AGAIN) => return refusal.map_or(Ok(()), Err),
+                Err(Errno::AGAIN) => return first_error.map_or(Ok(()), Err),
                 Err(errno) => return Err(errno.into()),
             }
         }
@@ -162,26 +170,26 @@ fn encode<M: NetlinkSerializable>(flags: u16, message: M) -> Vec<u8> {
     bytes
 }
 
-/// The messages of a packet.
+/// Splits a datagram into netlink messages.
 fn messages(mut packet: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::from_fn(move || {
-        let header = packet.first_chunk::<HEADER>()?;
+        let header = packet.first_chunk::<HEADER_LEN>()?;
         let length = u32::from_ne_bytes([header[0], header[1], header[2], header[3]]) as usize;
-        let message = packet.get(..length.max(HEADER)).unwrap_or(packet);
-        packet = packet.get(length.max(HEADER).next_multiple_of(4)..).unwrap_or_default();
+        let message = packet.get(..length.max(HEADER_LEN)).unwrap_or(packet);
+        packet = packet.get(length.max(HEADER_LEN).next_multiple_of(4)..).unwrap_or_default();
         Some(message)
     })
 }
 
-fn kind(message: &[u8]) -> Option<u16> {
+fn message_type(message: &[u8]) -> Option<u16> {
     message.get(4..6).and_then(<[u8]>::first_chunk).map(|kind| u16::from_ne_bytes(*kind))
 }
 
-/// What a message refuses, if it does.
-fn refused(message: &[u8]) -> Option<io::Error> {
-    let kind = kind(message)?;
+/// Returns the error that a netlink message reports, if any.
+fn error_of(message: &[u8]) -> Option<io::Error> {
+    let kind = message_type(message)?;
     let code =
-        message.get(HEADER..).and_then(<[u8]>::first_chunk).map_or(0, |code| i32::from_ne_bytes(*code));
-    let refuses = matches!(kind, ERROR | DONE) && code < 0;
-    refuses.then(|| io::Error::from_raw_os_error(code.saturating_neg()))
+        message.get(HEADER_LEN..).and_then(<[u8]>::first_chunk).map_or(0, |code| i32::from_ne_bytes(*code));
+    let is_error = matches!(kind, NLMSG_ERROR | NLMSG_DONE) && code < 0;
+    is_error.then(|| io::Error::from_raw_os_error(code.saturating_neg()))
 }

@@ -1,4 +1,5 @@
-//! nftables messages and expressions in the kernel's encoding (`linux/netfilter/nf_tables.h`), as many as the pod network's table needs.
+//! Encodes the nftables netlink messages and expressions (`linux/netfilter/nf_tables.h`) that the pod network
+//! needs.
 
 mod list;
 mod set;
@@ -8,23 +9,23 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 use netlink_packet_core::{DefaultNla, Emitable, NLA_F_NESTED, NetlinkSerializable};
 
-use super::family::{Family, octets};
-pub(super) use list::{Chain, chains, compares, count_rules, generation};
-pub(super) use set::{Set, from_none_of};
+use super::family::{IpFamily, octets};
+pub(super) use list::{BaseChain, chains, count_rules, generation, has_rule_comparing};
+pub(super) use set::{AddressSet, source_not_in_set};
 
-/// The subsystem of nftables, and the messages around a transaction.
-const SUBSYSTEM: u16 = 10;
+/// The nfnetlink subsystem ID of nftables, and the message types that delimit a batch.
+const NFNL_SUBSYS_NFTABLES: u16 = 10;
 const BATCH_BEGIN: u16 = 0x10;
 const BATCH_END: u16 = 0x11;
-/// `NFPROTO_IPV4` and `NFPROTO_IPV6`.
+/// The netfilter protocol families `NFPROTO_IPV4` and `NFPROTO_IPV6`.
 pub(super) const IPV4: u8 = 2;
 pub(super) const IPV6: u8 = 10;
-/// Registers: the verdict, and the first of those for data.
-const VERDICT: u32 = 0;
-const DATA: u32 = 1;
-const PORT: u32 = 2;
+/// The nftables registers: the verdict register and the first two data registers.
+const VERDICT_REGISTER: u32 = 0;
+const DATA_REGISTER: u32 = 1;
+const PORT_REGISTER: u32 = 2;
 
-/// Where a chain hooks in: number and priority. What comes in or passes is filtered, elsewhere addresses are translated.
+/// A netfilter hook. Input and forward chains filter packets, and the others do NAT.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Hook {
     Prerouting,
@@ -35,7 +36,7 @@ pub(super) enum Hook {
 }
 
 impl Hook {
-    /// The hook's name, which the chain bears too.
+    /// Returns the hook's name, which is also its chain's name.
     pub(super) fn name(self) -> &'static str {
         match self {
             Self::Prerouting => "prerouting",
@@ -56,11 +57,11 @@ impl Hook {
         }
     }
 
-    fn kind(self) -> &'static str {
+    fn chain_type(self) -> &'static str {
         if matches!(self, Self::Input | Self::Forward) { "filter" } else { "nat" }
     }
 
-    /// Sources are translated last, destinations early.
+    /// Returns the chain priority: DNAT runs early and SNAT last.
     fn priority(self) -> i32 {
         match self {
             Self::Prerouting | Self::Output => -100,
@@ -70,37 +71,37 @@ impl Hook {
     }
 }
 
-/// Part of a rule: expressions, in order.
+/// A sequence of nftables expressions that forms all or part of a rule.
 pub(super) type Expressions = Vec<DefaultNla>;
 
-/// One netfilter message.
+/// An nfnetlink message for nftables.
 #[derive(Debug)]
-pub(super) struct Message {
+pub(super) struct NftMessage {
     kind: u16,
     family: u8,
     resource: u16,
     attributes: Vec<DefaultNla>,
 }
 
-impl Message {
-    fn mark(kind: u16) -> Self {
-        Self { kind, family: 0, resource: SUBSYSTEM, attributes: Vec::new() }
+impl NftMessage {
+    fn batch_marker(kind: u16) -> Self {
+        Self { kind, family: 0, resource: NFNL_SUBSYS_NFTABLES, attributes: Vec::new() }
     }
 
-    pub(super) fn begin() -> Self {
-        Self::mark(BATCH_BEGIN)
+    pub(super) fn batch_begin() -> Self {
+        Self::batch_marker(BATCH_BEGIN)
     }
 
-    pub(super) fn end() -> Self {
-        Self::mark(BATCH_END)
+    pub(super) fn batch_end() -> Self {
+        Self::batch_marker(BATCH_END)
     }
 
     fn new(operation: u16, attributes: Vec<DefaultNla>) -> Self {
-        Self { kind: SUBSYSTEM << 8 | operation, family: IPV4, resource: 0, attributes }
+        Self { kind: NFNL_SUBSYS_NFTABLES << 8 | operation, family: IPV4, resource: 0, attributes }
     }
 
-    /// The same message for the table of a family.
-    pub(super) fn of(self, family: Family) -> Self {
+    /// Sets the IP family of the table that this message addresses.
+    pub(super) fn with_family(self, family: IpFamily) -> Self {
         Self { family: protocol_family(family), ..self }
     }
 
@@ -114,7 +115,7 @@ impl Message {
 
     pub(super) fn new_chain(table: &str, hook: Hook) -> Self {
         let at = [number(1, hook.number()), bytes(2, hook.priority().to_be_bytes())];
-        Self::new(3, vec![text(1, table), text(3, hook.name()), nested(4, &at), text(7, hook.kind())])
+        Self::new(3, vec![text(1, table), text(3, hook.name()), nested(4, &at), text(7, hook.chain_type())])
     }
 
     pub(super) fn new_rule(table: &str, hook: Hook, expressions: &Expressions) -> Self {
@@ -122,7 +123,7 @@ impl Message {
     }
 }
 
-impl NetlinkSerializable for Message {
+impl NetlinkSerializable for NftMessage {
     fn message_type(&self) -> u16 {
         self.kind
     }
@@ -139,8 +140,8 @@ impl NetlinkSerializable for Message {
     }
 }
 
-fn protocol_family(family: Family) -> u8 {
-    if family == Family::V4 { IPV4 } else { IPV6 }
+fn protocol_family(family: IpFamily) -> u8 {
+    if family == IpFamily::V4 { IPV4 } else { IPV6 }
 }
 
 fn bytes(kind: u16, value: impl Into<Vec<u8>>) -> DefaultNla {
@@ -161,7 +162,7 @@ fn nested(kind: u16, inner: &[DefaultNla]) -> DefaultNla {
     DefaultNla::new(kind | NLA_F_NESTED, value)
 }
 
-/// An element of a rule's list: name and parameters.
+/// Encodes one nftables expression from its name and parameters.
 fn expression(name: &str, parameters: &[DefaultNla]) -> DefaultNla {
     nested(1, &[text(1, name), nested(2, parameters)])
 }
@@ -170,25 +171,25 @@ fn value(kind: u16, value: impl Into<Vec<u8>>) -> DefaultNla {
     nested(kind, &[bytes(1, value)])
 }
 
-/// Goes on only when the data register holds `wanted`.
-fn equals(wanted: impl Into<Vec<u8>>) -> DefaultNla {
-    expression("cmp", &[number(1, DATA), number(2, 0), value(3, wanted)])
+/// Matches if the data register equals `expected`.
+fn equals(expected: impl Into<Vec<u8>>) -> DefaultNla {
+    expression("cmp", &[number(1, DATA_REGISTER), number(2, 0), value(3, expected)])
 }
 
-/// Goes on only when the data register holds something else.
-fn differs<const N: usize>(unwanted: [u8; N]) -> DefaultNla {
-    expression("cmp", &[number(1, DATA), number(2, 1), value(3, unwanted)])
+/// Matches if the data register differs from `excluded`.
+fn differs<const N: usize>(excluded: [u8; N]) -> DefaultNla {
+    expression("cmp", &[number(1, DATA_REGISTER), number(2, 1), value(3, excluded)])
 }
 
-/// Loads the packet's IP protocol.
+/// Loads the packet's L4 protocol number.
 fn protocol() -> DefaultNla {
     const PROTOCOL: u32 = 16;
-    expression("meta", &[number(1, DATA), number(2, PROTOCOL)])
+    expression("meta", &[number(1, DATA_REGISTER), number(2, PROTOCOL)])
 }
 
-/// Loads from the network header (base 1) or the transport header (base 2).
+/// Loads bytes from the network header (base 1) or the transport header (base 2).
 fn payload(base: u32, offset: u32, length: u32) -> DefaultNla {
-    expression("payload", &[number(1, DATA), number(2, base), number(3, offset), number(4, length)])
+    expression("payload", &[number(1, DATA_REGISTER), number(2, base), number(3, offset), number(4, length)])
 }
 
 fn load(register: u32, data: impl Into<Vec<u8>>) -> DefaultNla {
@@ -199,96 +200,110 @@ fn masked(mask: &[u8]) -> DefaultNla {
     let length = number(3, u32::try_from(mask.len()).unwrap_or_default());
     expression(
         "bitwise",
-        &[number(1, DATA), number(2, DATA), length, value(4, mask), value(5, vec![0; mask.len()])],
+        &[
+            number(1, DATA_REGISTER),
+            number(2, DATA_REGISTER),
+            length,
+            value(4, mask),
+            value(5, vec![0; mask.len()]),
+        ],
     )
 }
 
 /// Loads the packet's source address.
-fn source(family: Family) -> DefaultNla {
-    if family == Family::V4 { payload(1, 12, 4) } else { payload(1, 8, 16) }
+fn source(family: IpFamily) -> DefaultNla {
+    if family == IpFamily::V4 { payload(1, 12, 4) } else { payload(1, 8, 16) }
 }
 
 /// Loads the packet's destination address.
-fn destination(family: Family) -> DefaultNla {
-    if family == Family::V4 { payload(1, 16, 4) } else { payload(1, 24, 16) }
+fn destination(family: IpFamily) -> DefaultNla {
+    if family == IpFamily::V4 { payload(1, 16, 4) } else { payload(1, 24, 16) }
 }
 
-fn address_in(load: fn(Family) -> DefaultNla, range: IpNet) -> Expressions {
-    vec![load(Family::of(range.addr())), masked(&octets(range.netmask())), equals(octets(range.network()))]
+fn address_in(load: fn(IpFamily) -> DefaultNla, range: IpNet) -> Expressions {
+    vec![
+        load(IpFamily::from_address(range.addr())),
+        masked(&octets(range.netmask())),
+        equals(octets(range.network())),
+    ]
 }
 
-/// The packet comes from `range`.
-pub(super) fn from(range: IpNet) -> Expressions {
+/// Matches packets whose source address is in `range`.
+pub(super) fn source_in(range: IpNet) -> Expressions {
     address_in(source, range)
 }
 
-/// The packet goes to `range`.
-pub(super) fn to(range: IpNet) -> Expressions {
+/// Matches packets whose destination address is in `range`.
+pub(super) fn destination_in(range: IpNet) -> Expressions {
     address_in(destination, range)
 }
 
-/// The packet came in by an interface whose name begins with `prefix`.
-pub(super) fn through(prefix: &str) -> Expressions {
+/// Matches packets whose input interface name starts with `prefix`.
+pub(super) fn input_interface_prefix(prefix: &str) -> Expressions {
     const INPUT_NAME: u32 = 6;
     let name = nested(3, &[DefaultNla::new(1, prefix.as_bytes().to_vec())]);
-    let load = expression("meta", &[number(1, DATA), number(2, INPUT_NAME)]);
-    vec![load, expression("cmp", &[number(1, DATA), number(2, 0), name])]
+    let load = expression("meta", &[number(1, DATA_REGISTER), number(2, INPUT_NAME)]);
+    vec![load, expression("cmp", &[number(1, DATA_REGISTER), number(2, 0), name])]
 }
 
-/// The destination of the packet's connection was not rewritten.
-pub(super) fn not_redirected() -> Expressions {
+/// Matches packets whose connection was not DNATed.
+pub(super) fn not_dnated() -> Expressions {
     const STATUS: u32 = 2;
-    const DESTINATION_REWRITTEN: u32 = 1 << 5;
-    let load = expression("ct", &[number(1, DATA), number(2, STATUS)]);
-    vec![load, masked(&DESTINATION_REWRITTEN.to_ne_bytes()), equals([0; 4])]
+    const IPS_DST_NAT: u32 = 1 << 5;
+    let load = expression("ct", &[number(1, DATA_REGISTER), number(2, STATUS)]);
+    vec![load, masked(&IPS_DST_NAT.to_ne_bytes()), equals([0; 4])]
 }
 
-/// The packet goes to an address of this host (route type 2, local).
-pub(super) fn to_this_host() -> Expressions {
+/// Matches packets addressed to this host (FIB type 2, `RTN_LOCAL`).
+pub(super) fn destination_is_local() -> Expressions {
     const ADDRESS_TYPE: u32 = 3;
     const OF_DESTINATION: u32 = 2;
-    let look_up = [number(1, DATA), number(2, ADDRESS_TYPE), number(3, OF_DESTINATION)];
+    let look_up = [number(1, DATA_REGISTER), number(2, ADDRESS_TYPE), number(3, OF_DESTINATION)];
     vec![expression("fib", &look_up), equals(2_u32.to_ne_bytes())]
 }
 
-/// The packet is of this IP protocol and goes to `port`.
-pub(super) fn to_port(wanted: u8, port: u16) -> Expressions {
-    vec![protocol(), equals([wanted]), payload(2, 2, 2), equals(port.to_be_bytes())]
+/// Matches packets with the given L4 protocol and destination port.
+pub(super) fn to_port(l4_protocol: u8, port: u16) -> Expressions {
+    vec![protocol(), equals([l4_protocol]), payload(2, 2, 2), equals(port.to_be_bytes())]
 }
 
-/// The packet is of another IP protocol, or else goes to another port: for two rules, in this order.
-pub(super) fn to_other_port(wanted: u8, port: u16) -> [Expressions; 2] {
-    [vec![protocol(), differs([wanted])], vec![payload(2, 2, 2), differs(port.to_be_bytes())]]
+/// Returns the matches for two consecutive rules: a different L4 protocol, then a different destination port.
+pub(super) fn to_other_port(l4_protocol: u8, port: u16) -> [Expressions; 2] {
+    [vec![protocol(), differs([l4_protocol])], vec![payload(2, 2, 2), differs(port.to_be_bytes())]]
 }
 
-/// No other rule of the chain is asked.
+/// The `accept` verdict, which skips the rest of the chain.
 pub(super) fn accept() -> Expressions {
     verdict(1)
 }
 
-/// The packet goes no further.
-pub(super) fn discard() -> Expressions {
+/// The `drop` verdict.
+pub(super) fn drop_packet() -> Expressions {
     verdict(0)
 }
 
 fn verdict(code: u32) -> Expressions {
     let given = nested(2, &[nested(2, &[number(1, code)])]);
-    vec![expression("immediate", &[number(1, VERDICT), given])]
+    vec![expression("immediate", &[number(1, VERDICT_REGISTER), given])]
 }
 
-/// The packet leaves under the address of the interface that it leaves by.
+/// Masquerades the packet with the address of its output interface.
 pub(super) fn masquerade() -> Expressions {
     vec![expression("masq", &[])]
 }
 
-/// The packet goes to `address` and `port` instead.
-pub(super) fn redirect(address: IpAddr, port: u16) -> Expressions {
+/// DNATs the packet to `address` and `port`.
+pub(super) fn dnat(address: IpAddr, port: u16) -> Expressions {
     const DESTINATION: u32 = 1;
     let nat = [
         number(1, DESTINATION),
-        number(2, protocol_family(Family::of(address)).into()),
-        number(3, DATA),
-        number(5, PORT),
+        number(2, protocol_family(IpFamily::from_address(address)).into()),
+        number(3, DATA_REGISTER),
+        number(5, PORT_REGISTER),
     ];
-    vec![load(DATA, octets(address)), load(PORT, port.to_be_bytes()), expression("nat", &nat)]
+    vec![
+        load(DATA_REGISTER, octets(address)),
+        load(PORT_REGISTER, port.to_be_bytes()),
+        expression("nat", &nat),
+    ]
 }

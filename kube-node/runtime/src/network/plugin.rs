@@ -1,6 +1,6 @@
-//! The seam's methods.
+//! Implements the `NetworkPlugin` trait for the built-in pod network.
 
-mod audit;
+mod resync;
 mod state;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,78 +14,79 @@ use tokio::sync::Mutex;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::config::NetworkConfig;
-use super::family::Family;
-use super::filter::{self, Content};
-use super::lease::Leases;
-use super::link::{Cable, Host, HostEnd};
-use super::undo::Changes;
+use super::family::IpFamily;
+use super::filter::{self, DesiredTable};
+use super::lease::IpAllocator;
+use super::link::{HostNetns, HostVeth, VethPair};
+use super::undo::HostChanges;
 
-/// The built-in pod network; see [the module's documentation](super).
+/// The built-in routed pod network. See the [module documentation](super).
 #[derive(Debug)]
 pub struct RoutedNetwork {
     inner: Arc<Inner>,
-    /// Runs from the first `configure` on.
+    /// The periodic resync task, started by the first `configure` call.
     audit: OnceLock<AbortOnDropHandle<()>>,
 }
 
-// Only its own audit shares the state, and that ends with it.
+// The state is shared only with the resync task, which is aborted when the network is dropped.
 impl std::panic::UnwindSafe for RoutedNetwork {}
 
 #[derive(Debug)]
 struct Inner {
     config: NetworkConfig,
-    host: Host,
-    state: Mutex<State>,
+    host: HostNetns,
+    state: Mutex<NetworkState>,
 }
 
 #[derive(Debug)]
-struct State {
-    leases: Leases,
-    /// Sandboxes that have an address and not yet a veth pair.
+struct NetworkState {
+    leases: IpAllocator,
+    /// The sandboxes that have an IP allocated but no veth pair yet.
     adding: BTreeSet<String>,
-    ranges: Vec<IpNet>,
-    /// What the tables in the kernel say, as far as that is known.
-    applied: BTreeMap<Family, Content>,
+    pod_cidrs: Vec<IpNet>,
+    /// The last contents applied to each IP family's nftables table, if known.
+    applied: BTreeMap<IpFamily, DesiredTable>,
 }
 
 impl RoutedNetwork {
-    /// Reads the leases; changes nothing in the kernel before [`configure`](NetworkPlugin::configure).
+    /// Loads the IP leases. Nothing in the kernel changes until [`configure`](NetworkPlugin::configure) is called.
     ///
     /// # Errors
-    /// When the configuration is invalid or the leases cannot be read.
+    /// Fails if the configuration is invalid or the leases cannot be read.
     pub fn open(config: NetworkConfig) -> Result<Self> {
         config.validate()?;
         let dir = config.state_dir.join("leases");
-        let leases = Leases::open(&dir).map_err(Error::io(format!("read {}", dir.display())))?;
-        let host = Host { netns: config.host_netns.clone() };
-        let state = State { leases, adding: BTreeSet::new(), ranges: Vec::new(), applied: BTreeMap::new() };
+        let leases = IpAllocator::open(&dir).map_err(Error::io(format!("read {}", dir.display())))?;
+        let host = HostNetns { netns: config.host_netns.clone() };
+        let state =
+            NetworkState { leases, adding: BTreeSet::new(), pod_cidrs: Vec::new(), applied: BTreeMap::new() };
         Ok(Self { inner: Arc::new(Inner { config, host, state: Mutex::new(state) }), audit: OnceLock::new() })
     }
 
-    /// Whether a sandbox has an address, from this process or an earlier one.
+    /// Returns whether any sandbox holds an IP lease, including leases from an earlier process.
     pub async fn has_pods(&self) -> bool {
         self.inner.state.lock().await.leases.iter().next().is_some()
     }
 
-    /// Whether there is something for [`cleanup`](Self::cleanup) to take back.
+    /// Returns whether there are host changes for [`cleanup`](Self::cleanup) to revert.
     #[must_use]
     pub fn has_changed_host(&self) -> bool {
-        Changes::exist(&self.inner.config.state_dir)
+        HostChanges::has_record(&self.inner.config.state_dir)
     }
 
-    /// Takes back what was changed on the host, by earlier processes too: the table, the routes of the node's ranges, and forwarding if it
-    /// was off. Pods must be gone.
+    /// Reverts the changes to the host, including those of earlier processes: the nftables tables, the pod
+    /// CIDR routes, and IP forwarding if it was off. All pods must have been removed.
     ///
     /// # Errors
-    /// When the kernel refuses.
+    /// Fails if the kernel rejects a change.
     pub async fn cleanup(&self) -> Result<()> {
         let mut state = self.inner.state.lock().await;
-        (state.ranges, state.applied) = (Vec::new(), BTreeMap::new());
+        (state.pod_cidrs, state.applied) = (Vec::new(), BTreeMap::new());
         let (name, dir) = (self.inner.config.name.clone(), self.inner.config.state_dir.clone());
         self.inner
             .on_host(move |host| {
-                Family::BOTH.into_iter().try_for_each(|family| filter::remove(host, family, &name))?;
-                Changes::undo(&dir, host)
+                IpFamily::BOTH.into_iter().try_for_each(|family| filter::remove(host, family, &name))?;
+                HostChanges::undo(&dir, host)
             })
             .await
     }
@@ -95,17 +96,17 @@ impl RoutedNetwork {
 impl NetworkPlugin for RoutedNetwork {
     async fn configure(&self, pod_cidrs: &[IpNet]) -> Result<()> {
         let ranges: Vec<_> = pod_cidrs.iter().map(IpNet::trunc).collect();
-        ranges.iter().try_for_each(|range| self.inner.check_range(range))?;
+        ranges.iter().try_for_each(|range| self.inner.validate_pod_cidr(range))?;
         let mut state = self.inner.state.lock().await;
-        let (wanted, dir) = (ranges.clone(), self.inner.config.state_dir.clone());
-        self.inner.on_host(move |host| Changes::note(&dir, host, &wanted)).await?;
-        state.ranges = ranges;
+        let (desired, dir) = (ranges.clone(), self.inner.config.state_dir.clone());
+        self.inner.on_host(move |host| HostChanges::record(&dir, host, &desired)).await?;
+        state.pod_cidrs = ranges;
         self.audit
-            .get_or_init(|| AbortOnDropHandle::new(tokio::spawn(audit::run(Arc::downgrade(&self.inner)))));
-        self.inner.reclaim(&mut state).await?;
-        self.inner.apply(&mut state).await?;
+            .get_or_init(|| AbortOnDropHandle::new(tokio::spawn(resync::run(Arc::downgrade(&self.inner)))));
+        self.inner.release_stale_leases(&mut state).await?;
+        self.inner.sync_nftables(&mut state).await?;
         let dir = self.inner.config.state_dir.clone();
-        if let Err(error) = self.inner.on_host(move |host| Changes::lengthen_close_wait(&dir, host)).await {
+        if let Err(error) = self.inner.on_host(move |host| HostChanges::raise_close_wait(&dir, host)).await {
             tracing::warn!(%error, "failed to raise conntrack's CLOSE_WAIT timeout");
         }
         self.inner.restore_host(&state).await
@@ -115,21 +116,25 @@ impl NetworkPlugin for RoutedNetwork {
         let (mut addresses, primary) = self.inner.reserve(pod).await?;
         let host_interface = self.inner.host_interface(&pod.sandbox.0);
         let has_ports = !pod.port_mappings.is_empty();
-        let cable = Cable {
-            host: HostEnd { interface: host_interface.clone(), addresses: addresses.clone(), has_ports },
+        let veth = VethPair {
+            host: HostVeth {
+                interface: host_interface.clone(),
+                addresses: addresses.clone(),
+                has_host_ports: has_ports,
+            },
             interface: pod.interface.clone(),
             netns: pod.netns.clone(),
             mtu: self.inner.config.mtu,
         };
-        let mac = cable.mac_text();
-        let plug = move |host: &Host| match host.has(&cable.host.interface)? {
+        let mac = veth.pod_mac_string();
+        let create = move |host: &HostNetns| match host.has_interface(&veth.host.interface)? {
             true => Ok(()),
-            false => host.plug(&cable),
+            false => host.create_veth(&veth),
         };
-        let plugged = self.inner.on_host(plug).await;
+        let created = self.inner.on_host(create).await;
         self.inner.state.lock().await.adding.remove(&pod.sandbox.0);
-        plugged?;
-        addresses.sort_by_key(|leased| !primary.has(leased.address));
+        created?;
+        addresses.sort_by_key(|leased| !primary.matches(leased.address));
         Ok(NetworkStatus {
             ips: addresses.iter().map(|leased| leased.address.into()).collect(),
             gateway: addresses.first().map(|leased| leased.gateway),
@@ -139,22 +144,22 @@ impl NetworkPlugin for RoutedNetwork {
     }
 
     async fn remove(&self, pod: &PodNetwork) -> Result<()> {
-        // The cable first: an address is free only when nobody answers to it any more.
+        // Delete the veth pair first, so that the IP is released only once nothing uses it.
         let interface = self.inner.host_interface(&pod.sandbox.0);
-        self.inner.on_host(move |host| host.unplug(&interface)).await?;
+        self.inner.on_host(move |host| host.delete_veth(&interface)).await?;
         let mut state = self.inner.state.lock().await;
         state.adding.remove(&pod.sandbox.0);
         state.leases.release(&pod.sandbox.0)?;
-        self.inner.apply(&mut state).await
+        self.inner.sync_nftables(&mut state).await
     }
 
     async fn check(&self, pod: &PodNetwork) -> Result<()> {
         let interface = self.inner.host_interface(&pod.sandbox.0);
-        if self.inner.state.lock().await.leases.of(&pod.sandbox.0).is_empty() {
+        if self.inner.state.lock().await.leases.addresses_of(&pod.sandbox.0).is_empty() {
             return Err(Error::Failed("the sandbox has no address".to_owned()));
         }
         self.inner
-            .on_host(move |host| match host.has(&interface)? {
+            .on_host(move |host| match host.has_interface(&interface)? {
                 true => Ok(()),
                 false => Err(Error::Failed(format!("interface {interface} is gone"))),
             })
@@ -162,7 +167,7 @@ impl NetworkPlugin for RoutedNetwork {
     }
 
     async fn ready(&self) -> Result<NetworkReady> {
-        if self.inner.state.lock().await.ranges.is_empty() {
+        if self.inner.state.lock().await.pod_cidrs.is_empty() {
             return Ok(NetworkReady {
                 ready: false,
                 reason: "NoPodCIDR".to_owned(),

@@ -1,4 +1,4 @@
-//! Records changes to the host, so that they can be undone.
+//! Records the pod network's changes to the host, so that cleanup can revert them.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -9,87 +9,91 @@ use kube_node_host::files;
 use kube_node_seam::{Error, Result};
 use serde::{Deserialize, Serialize};
 
-use super::family::Family;
-use super::link::Host;
+use super::family::IpFamily;
+use super::link::HostNetns;
 
-/// What was changed on the host, kept beside the leases.
+/// The host settings that the pod network changed, stored next to the IP leases.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Changes {
-    /// IPv4 forwarding was off.
+pub(super) struct HostChanges {
+    /// Whether IPv4 forwarding was originally off.
     forwarding: bool,
-    /// IPv6 forwarding was off, and these interfaces had `accept_ra=1`.
+    /// Set if IPv6 forwarding was originally off. Lists the interfaces that had `accept_ra=1`.
     ipv6_forwarding: Option<Vec<String>>,
-    /// conntrack's CLOSE_WAIT timeout was the kernel's default.
+    /// Whether the conntrack CLOSE_WAIT timeout was originally the kernel default.
     close_wait: bool,
-    /// Ranges that have a route.
+    /// The pod CIDRs that have an `unreachable` route.
     ranges: Vec<IpNet>,
 }
 
-fn file(state_dir: &Path) -> PathBuf {
+fn record_path(state_dir: &Path) -> PathBuf {
     state_dir.join("host.json")
 }
 
-impl Changes {
-    /// None where the record is missing or damaged: then nothing is known that could be taken back.
+impl HostChanges {
+    /// Loads the recorded changes. A missing or corrupt file counts as no changes, since nothing is known to
+    /// revert.
     fn read(state_dir: &Path) -> Self {
-        files::read_json(&file(state_dir)).ok().flatten().unwrap_or_default()
+        files::read_json(&record_path(state_dir)).ok().flatten().unwrap_or_default()
     }
 
-    /// Notes what is about to be changed, before it is. Ranges that are the node's no more lose their route: another machine may have them now.
-    pub(super) fn note(state_dir: &Path, host: &Host, ranges: &[IpNet]) -> Result<()> {
+    /// Records the host's settings before they are changed. Also removes the routes of former pod CIDRs,
+    /// which another node may own by now.
+    pub(super) fn record(state_dir: &Path, host: &HostNetns, ranges: &[IpNet]) -> Result<()> {
         let before = Self::read(state_dir);
-        let mut now = before.clone();
-        let is_off =
-            |family: Family| Ok::<_, Error>(!family.ranges(ranges).is_empty() && !host.forwards(family)?);
-        now.forwarding |= is_off(Family::V4)?;
-        if now.ipv6_forwarding.is_none() && is_off(Family::V6)? {
-            now.ipv6_forwarding = Some(host.accepting_ra()?);
+        let mut updated = before.clone();
+        let is_off = |family: IpFamily| {
+            Ok::<_, Error>(!family.filter_cidrs(ranges).is_empty() && !host.is_forwarding_enabled(family)?)
+        };
+        updated.forwarding |= is_off(IpFamily::V4)?;
+        if updated.ipv6_forwarding.is_none() && is_off(IpFamily::V6)? {
+            updated.ipv6_forwarding = Some(host.interfaces_accepting_ra()?);
         }
         if !ranges.is_empty() {
             let mut former = before.ranges.iter().filter(|range| !ranges.contains(range));
-            former.try_for_each(|range| host.forget(*range))?;
-            now.ranges = ranges.to_vec();
+            former.try_for_each(|range| host.remove_unreachable_route(*range))?;
+            updated.ranges = ranges.to_vec();
         }
-        if now == before { Ok(()) } else { now.write(state_dir) }
+        if updated == before { Ok(()) } else { updated.write(state_dir) }
     }
 
-    /// Gives half-closed connections the time that kube-proxy gives them. The parameter exists once there are NAT rules.
-    pub(super) fn lengthen_close_wait(state_dir: &Path, host: &Host) -> Result<()> {
-        if !host.has_short_close_wait() {
+    /// Raises the conntrack CLOSE_WAIT timeout to kube-proxy's value. The sysctl exists only once there are
+    /// NAT rules.
+    pub(super) fn raise_close_wait(state_dir: &Path, host: &HostNetns) -> Result<()> {
+        if !host.has_default_close_wait() {
             return Ok(());
         }
         Self { close_wait: true, ..Self::read(state_dir) }.write(state_dir)?;
-        host.lengthen_close_wait()
+        host.raise_close_wait()
     }
 
     fn write(&self, state_dir: &Path) -> Result<()> {
-        let path = file(state_dir);
+        let path = record_path(state_dir);
         files::write_json(&path, self).map_err(Error::io(format!("write {}", path.display())))
     }
 
-    pub(super) fn exist(state_dir: &Path) -> bool {
-        file(state_dir).exists()
+    pub(super) fn has_record(state_dir: &Path) -> bool {
+        record_path(state_dir).exists()
     }
 
-    /// Takes it back.
-    pub(super) fn undo(state_dir: &Path, host: &Host) -> Result<()> {
+    /// Reverts the recorded changes and deletes the record.
+    pub(super) fn undo(state_dir: &Path, host: &HostNetns) -> Result<()> {
         let changes = Self::read(state_dir);
-        changes.ranges.iter().try_for_each(|range| host.forget(*range))?;
+        changes.ranges.iter().try_for_each(|range| host.remove_unreachable_route(*range))?;
         if changes.forwarding {
-            host.stop_forwarding(Family::V4)?;
+            host.disable_forwarding(IpFamily::V4)?;
         }
-        // After a reboot conntrack may not be loaded.
+        // The conntrack module may not be loaded after a reboot.
         if changes.close_wait
-            && let Err(error) = host.shorten_close_wait()
+            && let Err(error) = host.reset_close_wait()
         {
             tracing::debug!(%error, "conntrack timeout not restored");
         }
         if let Some(interfaces) = &changes.ipv6_forwarding {
-            host.stop_forwarding(Family::V6)?;
+            host.disable_forwarding(IpFamily::V6)?;
             host.set_accept_ra(interfaces, "1")?;
         }
-        match fs::remove_file(file(state_dir)) {
+        match fs::remove_file(record_path(state_dir)) {
             Err(error) if error.kind() != ErrorKind::NotFound => {
                 Err(Error::io("remove the record of host changes")(error))
             }

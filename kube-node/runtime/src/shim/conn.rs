@@ -1,28 +1,28 @@
-//! One connection of the supervisor: framing and bounded buffers over a non-blocking socket.
+//! A client connection to the shim, with framing and bounded buffers over a non-blocking socket.
 
 use std::io::{self, Read, Write};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::net::UnixStream;
 
-use super::forward::Forward;
-use super::protocol::{self, Frame, HEADER, Kind};
+use super::forward::PortForward;
+use super::protocol::{self, Frame, FrameKind, HEADER_LEN};
 
-/// Bytes waiting for a peer above which nothing more is read for it.
-pub(super) const HIGH_WATER: usize = 256 << 10;
-/// Bytes waiting above which a peer that must not slow others down is dropped.
-const DROP_WATER: usize = 8 << 20;
+/// The backpressure threshold: with this many bytes queued for a peer, the shim stops reading data for it.
+pub(super) const BACKPRESSURE_BYTES: usize = 256 << 10;
+/// The number of queued bytes above which a slow peer is disconnected, so that it cannot stall others.
+const DISCONNECT_BYTES: usize = 8 << 20;
 
-/// What a connection has become.
+/// The purpose of a shim connection.
 #[derive(Debug)]
-pub(super) enum Role {
-    /// It carries requests.
+pub(super) enum ConnectionRole {
+    /// The connection carries requests and replies.
     Control,
-    /// It wants events.
+    /// The connection receives container events.
     Subscriber,
-    /// It carries the streams of a task.
+    /// The connection carries the stdio streams of the given task.
     Streams(u64),
-    /// It carries a forwarded TCP connection.
-    Forward(Box<Forward>),
+    /// The connection carries a port-forwarded TCP connection.
+    Forward(Box<PortForward>),
 }
 
 #[derive(Debug)]
@@ -30,8 +30,8 @@ pub(super) struct Conn {
     socket: UnixStream,
     input: Vec<u8>,
     output: Vec<u8>,
-    pub(super) role: Role,
-    /// Close once everything is written.
+    pub(super) role: ConnectionRole,
+    /// Whether to close the connection once the output buffer is flushed.
     pub(super) closing: bool,
     pub(super) dead: bool,
 }
@@ -43,7 +43,7 @@ impl Conn {
             socket,
             input: Vec::new(),
             output: Vec::new(),
-            role: Role::Control,
+            role: ConnectionRole::Control,
             closing: false,
             dead: false,
         })
@@ -57,12 +57,12 @@ impl Conn {
         !self.output.is_empty()
     }
 
-    /// Whether the peer reads slower than it is written to.
+    /// Returns whether the output buffer has reached the backpressure threshold.
     pub(super) fn is_full(&self) -> bool {
-        self.output.len() >= HIGH_WATER
+        self.output.len() >= BACKPRESSURE_BYTES
     }
 
-    pub(super) fn finished(&self) -> bool {
+    pub(super) fn is_finished(&self) -> bool {
         self.dead || (self.closing && self.output.is_empty())
     }
 
@@ -72,7 +72,7 @@ impl Conn {
         }
         self.output.extend_from_slice(bytes);
         self.flush();
-        if self.output.len() > DROP_WATER {
+        if self.output.len() > DISCONNECT_BYTES {
             self.dead = true;
         }
     }
@@ -100,11 +100,11 @@ impl Conn {
         self.output = Vec::new();
     }
 
-    /// Reads what there is; true when the peer has closed.
-    pub(super) fn fill(&mut self) -> bool {
+    /// Reads all available input, and returns `true` if the peer has closed the connection.
+    pub(super) fn read_available(&mut self) -> bool {
         let mut buffer = [0_u8; 16 << 10];
         loop {
-            if self.input.len() > protocol::MAX_FRAME + HEADER {
+            if self.input.len() > protocol::MAX_FRAME_BYTES + HEADER_LEN {
                 return false;
             }
             match self.socket.read(&mut buffer) {
@@ -117,15 +117,15 @@ impl Conn {
         }
     }
 
-    /// The next whole frame received; a malformed one ends the connection.
-    pub(super) fn next_frame(&mut self) -> Option<(Kind, Vec<u8>)> {
-        let header: [u8; HEADER] = self.input.get(..HEADER)?.try_into().ok()?;
+    /// Returns the next complete frame. A malformed frame kills the connection.
+    pub(super) fn next_frame(&mut self) -> Option<(FrameKind, Vec<u8>)> {
+        let header: [u8; HEADER_LEN] = self.input.get(..HEADER_LEN)?.try_into().ok()?;
         let Some((kind, length)) = protocol::parse_header(header) else {
             self.dead = true;
             return None;
         };
-        let payload = self.input.get(HEADER..HEADER + length)?.to_vec();
-        self.input.drain(..HEADER + length);
+        let payload = self.input.get(HEADER_LEN..HEADER_LEN + length)?.to_vec();
+        self.input.drain(..HEADER_LEN + length);
         if self.input.is_empty() {
             self.input = Vec::new();
         }

@@ -1,4 +1,4 @@
-//! The supervisor's beginning, before its loop.
+//! The shim's entry point and its setup before the event loop.
 
 use std::ffi::OsString;
 use std::fs::{self, File, Permissions};
@@ -8,7 +8,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 
-use kube_node_host::cgroup::Hierarchies;
+use kube_node_host::cgroup::CgroupHierarchies;
 use kube_node_seam::sysctl_file;
 use rustix::fs::{Mode, OFlags, open};
 use rustix::mount::mount_bind;
@@ -17,23 +17,23 @@ use rustix::system::sethostname;
 
 use super::pause;
 use super::protocol::ShimConfig;
-use super::server::Server;
+use super::server::ShimServer;
 use super::sys::{Namespaces, unshare};
 use super::users::UserNamespace;
 
-/// The name (`argv[0]`) under which a program becomes a supervisor.
+/// The `argv[0]` that makes a binary run as a shim.
 pub const PROGRAM_NAME: &str = "kube-shim";
-/// What the supervisor prints once it serves its socket.
-pub(super) const READY: &str = "kube-shim: ready";
-/// What it prints, with the reason, when it cannot.
-pub(super) const FAILED: &str = "kube-shim: failed: ";
-/// Its socket's name in [`ShimConfig::dir`].
-pub(super) const SOCKET: &str = "shim.sock";
+/// The line that the shim prints once it is listening on its socket.
+pub(super) const READY_LINE: &str = "kube-shim: ready";
+/// The prefix of the line that the shim prints, followed by the reason, if its setup fails.
+pub(super) const FAILED_PREFIX: &str = "kube-shim: failed: ";
+/// The name of the shim's socket in [`ShimConfig::dir`].
+pub(super) const SOCKET_NAME: &str = "shim.sock";
 
-/// Becomes a pod's supervisor and never returns, when this process was started as one; otherwise returns at once.
+/// Runs a pod shim and never returns if this process was started as one. Otherwise returns immediately.
 ///
-/// Must be the first line of `main` of every program that runs pods with the embedded runtime: before any thread is started and
-/// before the arguments are parsed.
+/// Every binary that uses the embedded runtime must call this first in `main`, before starting any thread or
+/// parsing arguments.
 pub fn maybe_run() {
     let mut args = std::env::args_os();
     let name = args.next();
@@ -48,47 +48,47 @@ fn run(config: Option<OsString>) -> i32 {
         .and_then(|path| prepare(Path::new(&path)))
     {
         Ok(mut server) => {
-            announce(READY);
+            report_status(READY_LINE);
             server.run();
             0
         }
         Err(error) => {
-            announce(&format!("{FAILED}{error}"));
+            report_status(&format!("{FAILED_PREFIX}{error}"));
             1
         }
     }
 }
 
-/// Tells the kubelet, which reads no further than this line.
-fn announce(text: &str) {
-    let _nobody = writeln!(io::stdout(), "\n{text}").and_then(|()| io::stdout().flush());
+/// Reports the startup status on stdout. The kubelet stops reading after this line.
+fn report_status(text: &str) {
+    let _ignored = writeln!(io::stdout(), "\n{text}").and_then(|()| io::stdout().flush());
 }
 
-fn prepare(path: &Path) -> io::Result<Server> {
+fn prepare(path: &Path) -> io::Result<ShimServer> {
     let config: ShimConfig = serde_json::from_slice(&fs::read(path)?)?;
-    // A supervisor started from a session leader's shell is not one itself, so this succeeds; if not, it already is one.
+    // `setsid` fails only if this process already is a session or process group leader, so ignore the error.
     let _session = setsid();
     let _named = rustix::thread::set_name(c"kube-shim");
     set_child_subreaper(Some(getpid()))?;
     join_cgroup(&config)?;
-    // The last to go when memory runs out; needs a privilege that not every machine gives.
-    let _refused = fs::write("/proc/self/oom_score_adj", "-998");
+    // Make the shim one of the last OOM kill candidates. This needs a privilege that not every host grants.
+    let _ignored = fs::write("/proc/self/oom_score_adj", "-998");
     std::env::set_current_dir("/")?;
-    let users = namespaces(&config)?;
-    let (_folder, socket) = short_path(&config.dir.join(SOCKET))?;
+    let users = set_up_namespaces(&config)?;
+    let (_dir, socket) = short_socket_path(&config.dir.join(SOCKET_NAME))?;
     let _stale = fs::remove_file(&socket);
     let listener = UnixListener::bind(&socket)?;
     fs::set_permissions(socket, Permissions::from_mode(0o600))?;
-    Server::new(config, listener, users)
+    ShimServer::new(config, listener, users)
 }
 
 fn join_cgroup(config: &ShimConfig) -> io::Result<()> {
-    let hierarchies = Hierarchies::detect()?;
+    let hierarchies = CgroupHierarchies::detect()?;
     hierarchies.create(&config.cgroup)?;
-    hierarchies.join(&config.cgroup, getpid())
+    hierarchies.add_process(&config.cgroup, getpid())
 }
 
-fn namespaces(config: &ShimConfig) -> io::Result<Option<UserNamespace>> {
+fn set_up_namespaces(config: &ShimConfig) -> io::Result<Option<UserNamespace>> {
     let mut flags = Namespaces::empty();
     flags.set(Namespaces::NEWNET, config.netns.is_some());
     flags.set(Namespaces::NEWIPC, !config.host_ipc);
@@ -117,11 +117,12 @@ pub(super) fn set_sysctl(name: &str, value: &str) -> io::Result<()> {
         .map_err(|error| io::Error::other(format!("sysctl {name}: {error}")))
 }
 
-/// A path of at most a socket address's 107 bytes that leads to `path`, valid while the returned folder is open.
-pub(super) fn short_path(path: &Path) -> io::Result<(File, PathBuf)> {
-    let folder = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
+/// Returns an alias of `path` that fits in a Unix socket address (107 bytes). It is valid while the returned
+/// directory is open.
+pub(super) fn short_socket_path(path: &Path) -> io::Result<(File, PathBuf)> {
+    let dir = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
     let name = path.file_name().ok_or(io::ErrorKind::InvalidInput)?;
-    let folder = File::from(open(folder, OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?);
-    let short = Path::new("/proc/self/fd").join(folder.as_raw_fd().to_string()).join(name);
-    Ok((folder, short))
+    let dir = File::from(open(dir, OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?);
+    let short = Path::new("/proc/self/fd").join(dir.as_raw_fd().to_string()).join(name);
+    Ok((dir, short))
 }

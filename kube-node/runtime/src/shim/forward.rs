@@ -1,28 +1,28 @@
-//! A TCP connection to the pod's loopback, carried over a supervisor's connection.
+//! Port forwarding: a TCP connection to the pod's loopback, relayed over a shim connection.
 
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, Ipv6Addr, Shutdown, TcpStream};
 use std::os::fd::{AsFd, BorrowedFd};
 
-use super::conn::HIGH_WATER;
+use super::conn::BACKPRESSURE_BYTES;
 
 #[derive(Debug)]
-pub(super) struct Forward {
+pub(super) struct PortForward {
     socket: TcpStream,
     pending: Vec<u8>,
-    /// The kubelet sends no more.
-    ended: bool,
-    /// The pod's side has sent its last byte.
-    pub(super) remote_ended: bool,
+    /// Whether the kubelet has sent EOF.
+    client_eof: bool,
+    /// Whether the pod has sent EOF.
+    pub(super) pod_eof: bool,
 }
 
-impl Forward {
-    /// Connects inside the pod's network, by IPv4 and, where nothing listens there, by IPv6.
+impl PortForward {
+    /// Connects to a loopback port in the pod's network namespace, trying IPv4 and then IPv6.
     pub(super) fn connect(port: u16) -> io::Result<Self> {
         let socket = TcpStream::connect((Ipv4Addr::LOCALHOST, port))
             .or_else(|error| TcpStream::connect((Ipv6Addr::LOCALHOST, port)).map_err(|_| error))?;
         socket.set_nonblocking(true)?;
-        Ok(Self { socket, pending: Vec::new(), ended: false, remote_ended: false })
+        Ok(Self { socket, pending: Vec::new(), client_eof: false, pod_eof: false })
     }
 
     pub(super) fn fd(&self) -> BorrowedFd<'_> {
@@ -34,7 +34,7 @@ impl Forward {
     }
 
     pub(super) fn is_full(&self) -> bool {
-        self.pending.len() >= HIGH_WATER
+        self.pending.len() >= BACKPRESSURE_BYTES
     }
 
     pub(super) fn push(&mut self, data: &[u8]) {
@@ -42,8 +42,8 @@ impl Forward {
         self.flush();
     }
 
-    pub(super) fn end(&mut self) {
-        self.ended = true;
+    pub(super) fn shutdown_write(&mut self) {
+        self.client_eof = true;
         self.flush();
     }
 
@@ -55,18 +55,18 @@ impl Forward {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 _ => {
                     self.pending.clear();
-                    self.remote_ended = true;
+                    self.pod_eof = true;
                     return;
                 }
             }
         }
-        if self.ended {
-            // The peer may have gone already; then there is nobody left to tell.
-            let _gone = self.socket.shutdown(Shutdown::Write);
+        if self.client_eof {
+            // Ignore the error: the peer may already have closed the connection.
+            let _ignored = self.socket.shutdown(Shutdown::Write);
         }
     }
 
-    /// Up to one buffer of what the pod's side sent; empty at its end, `None` when there is nothing yet.
+    /// Reads up to one buffer from the pod. Returns an empty buffer at EOF, and `None` if no data is available yet.
     pub(super) fn read(&mut self) -> Option<Vec<u8>> {
         let mut buffer = vec![0_u8; 32 << 10];
         match self.socket.read(&mut buffer) {

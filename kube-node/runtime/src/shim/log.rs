@@ -1,6 +1,8 @@
-//! A container's log file in the CRI format: `<RFC 3339 with nanoseconds> <stdout|stderr> <P|F> <text>`, one line each.
+//! Writes container logs in the CRI format, with one
+//! `<RFC 3339 with nanoseconds> <stdout|stderr> <P|F> <text>` entry per line.
 //!
-//! `P` marks a piece of a longer line, `F` its end (KEP-1598 and the kubelet's `cri_stats` readers expect exactly this).
+//! `P` marks a partial line and `F` its final part (KEP-1598 and the kubelet's `cri_stats` readers expect
+//! exactly this).
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
@@ -9,18 +11,18 @@ use std::path::{Path, PathBuf};
 
 use jiff::Timestamp;
 
-/// Which stream a piece of output came from.
+/// The output stream that log data came from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Stream {
+pub(super) enum LogStream {
     Stdout,
     Stderr,
 }
 
-impl Stream {
+impl LogStream {
     const fn name(self) -> &'static str {
         match self {
-            Stream::Stdout => "stdout",
-            Stream::Stderr => "stderr",
+            LogStream::Stdout => "stdout",
+            LogStream::Stderr => "stderr",
         }
     }
 }
@@ -35,23 +37,24 @@ pub(super) struct LogFile {
 }
 
 impl LogFile {
-    /// Opens `path` for appending, creating it and its folders; a line longer than `limit` bytes is split.
+    /// Opens `path` for appending, creating the file and its parent directories. Lines longer than `limit`
+    /// bytes are split.
     pub(super) fn open(path: &Path, limit: usize) -> io::Result<Self> {
         let file = open(path)?;
         Ok(Self { path: path.to_owned(), file, limit, stdout: Vec::new(), stderr: Vec::new() })
     }
 
-    /// Closes the file and opens the path again, after somebody renamed it.
+    /// Reopens the log file's path, after log rotation has renamed the file.
     pub(super) fn reopen(&mut self) -> io::Result<()> {
         self.file = open(&self.path)?;
         Ok(())
     }
 
-    /// Takes a piece of output; whole lines are written at once, the rest is kept until its line ends.
-    pub(super) fn write(&mut self, stream: Stream, data: &[u8], now: Timestamp) -> io::Result<()> {
+    /// Writes all complete lines in `data`, and buffers the remainder until its line ends.
+    pub(super) fn write(&mut self, stream: LogStream, data: &[u8], now: Timestamp) -> io::Result<()> {
         let buffer = match stream {
-            Stream::Stdout => &mut self.stdout,
-            Stream::Stderr => &mut self.stderr,
+            LogStream::Stdout => &mut self.stdout,
+            LogStream::Stderr => &mut self.stderr,
         };
         buffer.extend_from_slice(data);
         let mut out = Vec::new();
@@ -60,41 +63,41 @@ impl LogFile {
         self.file.write_all(&out)
     }
 
-    /// Writes an unfinished last line, marked as a piece.
-    pub(super) fn finish(&mut self, stream: Stream, now: Timestamp) -> io::Result<()> {
+    /// Flushes an unterminated last line as a partial (`P`) entry.
+    pub(super) fn finish(&mut self, stream: LogStream, now: Timestamp) -> io::Result<()> {
         let rest = std::mem::take(match stream {
-            Stream::Stdout => &mut self.stdout,
-            Stream::Stderr => &mut self.stderr,
+            LogStream::Stdout => &mut self.stdout,
+            LogStream::Stderr => &mut self.stderr,
         });
         if rest.is_empty() {
             return Ok(());
         }
         let mut out = Vec::new();
-        line(&mut out, stream, b'P', &rest, now);
+        append_entry(&mut out, stream, b'P', &rest, now);
         self.file.write_all(&out)
     }
 }
 
 fn open(path: &Path) -> io::Result<File> {
-    if let Some(folder) = path.parent() {
-        std::fs::create_dir_all(folder)?;
+    if let Some(dir) = path.parent() {
+        std::fs::create_dir_all(dir)?;
     }
-    // As other runtimes do: readable for the file's group, for agents that collect logs.
+    // As in other runtimes, the file is group-readable for log collectors.
     OpenOptions::new().create(true).append(true).mode(0o640).open(path)
 }
 
-/// Appends the log lines for what `buffer` holds completely; returns how many of its bytes that used.
-fn format_lines(out: &mut Vec<u8>, stream: Stream, buffer: &[u8], limit: usize, now: Timestamp) -> usize {
+/// Appends log entries for the complete lines in `buffer`, and returns the number of bytes consumed.
+fn format_lines(out: &mut Vec<u8>, stream: LogStream, buffer: &[u8], limit: usize, now: Timestamp) -> usize {
     let mut used = 0;
     while let Some(rest) = buffer.get(used..) {
         let newline = rest.iter().take(limit + 1).position(|byte| *byte == b'\n');
         match newline {
             Some(at) => {
-                line(out, stream, b'F', rest.get(..at).unwrap_or_default(), now);
+                append_entry(out, stream, b'F', rest.get(..at).unwrap_or_default(), now);
                 used += at + 1;
             }
             None if rest.len() > limit => {
-                line(out, stream, b'P', rest.get(..limit).unwrap_or_default(), now);
+                append_entry(out, stream, b'P', rest.get(..limit).unwrap_or_default(), now);
                 used += limit;
             }
             None => break,
@@ -103,7 +106,7 @@ fn format_lines(out: &mut Vec<u8>, stream: Stream, buffer: &[u8], limit: usize, 
     used
 }
 
-fn line(out: &mut Vec<u8>, stream: Stream, tag: u8, text: &[u8], now: Timestamp) {
+fn append_entry(out: &mut Vec<u8>, stream: LogStream, tag: u8, text: &[u8], now: Timestamp) {
     out.extend_from_slice(format!("{now:.9} {} ", stream.name()).as_bytes());
     out.extend_from_slice(&[tag, b' ']);
     out.extend_from_slice(text);
@@ -115,47 +118,47 @@ mod tests {
     use super::*;
 
     fn check(input: &[&[u8]], limit: usize, expected: &str) {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("pod/0.log");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("pod/0.log");
         let mut log = LogFile::open(&path, limit).unwrap();
-        for piece in input {
-            log.write(Stream::Stdout, piece, Timestamp::UNIX_EPOCH).unwrap();
+        for chunk in input {
+            log.write(LogStream::Stdout, chunk, Timestamp::UNIX_EPOCH).unwrap();
         }
-        log.finish(Stream::Stdout, Timestamp::UNIX_EPOCH).unwrap();
+        log.finish(LogStream::Stdout, Timestamp::UNIX_EPOCH).unwrap();
         let text = std::fs::read_to_string(&path).unwrap();
         assert_eq!(text.replace("1970-01-01T00:00:00.000000000Z stdout ", ""), expected);
     }
 
     #[test]
-    fn lines_are_written_when_they_end() {
+    fn cri_log_writes_lines_on_newline() {
         check(&[b"hello\nwor", b"ld\n"], 100, "F hello\nF world\n");
     }
 
     #[test]
-    fn an_unfinished_last_line_is_a_piece() {
+    fn cri_log_marks_unterminated_line_as_partial() {
         check(&[b"a\nb"], 100, "F a\nP b\n");
     }
 
     #[test]
-    fn a_long_line_is_split_into_pieces() {
+    fn cri_log_splits_long_lines() {
         check(&[b"abcdefgh\n"], 3, "P abc\nP def\nF gh\n");
         check(&[b"abc\n"], 3, "F abc\n");
     }
 
     #[test]
-    fn an_empty_line_is_a_line() {
+    fn cri_log_keeps_empty_lines() {
         check(&[b"\n\n"], 3, "F \nF \n");
     }
 
     #[test]
-    fn a_reopened_log_goes_to_the_new_file() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("0.log");
+    fn cri_log_reopen_writes_to_new_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("0.log");
         let mut log = LogFile::open(&path, 100).unwrap();
-        log.write(Stream::Stderr, b"one\n", Timestamp::UNIX_EPOCH).unwrap();
-        std::fs::rename(&path, folder.path().join("0.log.1")).unwrap();
+        log.write(LogStream::Stderr, b"one\n", Timestamp::UNIX_EPOCH).unwrap();
+        std::fs::rename(&path, dir.path().join("0.log.1")).unwrap();
         log.reopen().unwrap();
-        log.write(Stream::Stderr, b"two\n", Timestamp::UNIX_EPOCH).unwrap();
+        log.write(LogStream::Stderr, b"two\n", Timestamp::UNIX_EPOCH).unwrap();
         assert!(std::fs::read_to_string(&path).unwrap().ends_with("stderr F two\n"));
     }
 }

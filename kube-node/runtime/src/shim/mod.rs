@@ -1,9 +1,10 @@
-//! The supervisor of one pod: a small process that owns the pod's namespaces and containers and outlives the kubelet.
+//! The shim: a small per-pod supervisor process that owns the pod's namespaces and containers and survives
+//! kubelet restarts.
 //!
-//! Creating a container means forking, and forking a process with many threads is not safe: a lock held by another thread at
-//! that moment stays locked in the child for ever. The kubelet is such a process, so it never forks. It starts one supervisor per
-//! pod by executing itself again under the name [`PROGRAM_NAME`]; [`maybe_run`], called as the first line of `main`, notices
-//! that name and turns the process into a supervisor before any thread exists.
+//! Creating a container requires `fork`, which is unsafe in a multithreaded process: a lock held by another
+//! thread stays locked in the child forever. The kubelet therefore never forks. It starts one shim per pod by
+//! re-executing itself under the name [`PROGRAM_NAME`]. [`maybe_run`], called first in `main`, detects that
+//! name and runs the shim before any thread exists.
 //!
 //! ```
 //! // The first line of `main`:
@@ -11,29 +12,27 @@
 //! // Then the program proper: build the asynchronous runtime, start the kubelet, and so on.
 //! ```
 //!
-//! The supervisor is single-threaded: one `poll` loop over its socket, the standard streams of its processes and their process
-//! descriptors. It creates and holds the pod's network, IPC and UTS namespaces, starts containers from OCI bundles, writes their
-//! logs in the CRI format, and notes each exit in a state file before telling anybody, so that nothing that happens while the kubelet
-//! is away is lost. Needs Linux 5.12.
+//! The shim is a single-threaded `poll` loop over its socket and its processes' stdio streams and pidfds. It
+//! creates and holds the pod's network, IPC and UTS namespaces, starts containers from OCI bundles, and
+//! writes their logs in the CRI format. Each exit is saved to a state file before it is reported, so nothing
+//! is lost while the kubelet is down. Requires Linux 5.12.
 //!
-//! | module | what |
+//! | module | purpose |
 //! |---|---|
-//! | `protocol` | requests, replies, events and their framing on the supervisor's socket |
-//! | `client` | the kubelet's side: [`ShimClient`], and [`start`] which starts a supervisor |
-//! | `entry` | the supervisor's beginning: namespaces, session, cgroup, socket |
-//! | `server` | its loop |
-//! | `conn` | one connection: framing and bounded buffers |
-//! | `task` | one process (a container's first, or an exec) and its streams |
-//! | [`oci`] | what a supervisor reads of the OCI runtime specification |
-//! | `container` | starting a container, and executing in one |
-//! | `pause` | the first process of a shared process namespace |
+//! | `protocol` | requests, replies, events and their framing on the shim's socket |
+//! | `client` | the kubelet's side: [`ShimClient`], and [`start`], which spawns a shim |
+//! | `entry` | shim startup: namespaces, session, cgroup and socket |
+//! | `server` | the shim's event loop |
+//! | `conn` | a client connection, with framing and bounded buffers |
+//! | `task` | a container init or exec process and its stdio streams |
+//! | [`oci`] | the subset of the OCI runtime spec that the shim reads |
+//! | `container` | starting containers and exec processes |
+//! | `pause` | the pause process, PID 1 of a shared PID namespace |
 //! | `users` | the pod's user namespace |
 //! | `log` | CRI log files |
-//! | `cgroup` | cgroup v1 and v2: groups, limits, statistics |
-//! | `seal` | the supervisor's program, safe from containers |
-//! | `seccomp` | filters of system calls |
-//! | `files` | files that only this user reads |
-//! | `sys` | system calls that need `unsafe` |
+//! | `seal` | protecting the shim's binary from containers |
+//! | `seccomp` | compiling seccomp profiles to BPF |
+//! | `sys` | syscall wrappers that need `unsafe` |
 
 mod client;
 mod conn;

@@ -1,8 +1,8 @@
-//! The first process of a pod's shared process namespace, which lives as long as that process.
+//! The pause process: PID 1 of a pod's shared PID namespace, which keeps the namespace alive.
 //!
-//! It is a copy of the supervisor and not a program of its own, so it costs no memory but what the two do not share. Containers of the pod
-//! see it, and some may trace it, so it gives up everything that it could be made to do for them: capabilities, files, and the way to
-//! the host's file system.
+//! The pause process is a fork of the shim rather than a separate binary, so it costs only its unshared
+//! pages. The pod's containers can see it and some can ptrace it, so it drops everything they could abuse:
+//! capabilities, open files and access to the host filesystem.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write, pipe};
@@ -17,18 +17,19 @@ use rustix::thread::{LinkNameSpaceType, move_into_link_name_space, set_name};
 use super::container;
 use super::sys::{Namespaces, close_all_but, fork, unshare};
 
-/// Starts the process; `<dir>/pid` names its process namespace.
+/// Starts the pause process, and links `<dir>/pid` to its PID namespace.
 pub(super) fn start(dir: &Path) -> io::Result<()> {
     let own = File::open("/proc/thread-self/ns/pid_for_children")?;
     unshare(Namespaces::NEWPID)?;
     let (mut failure, mut writer) = pipe()?;
     let child = fork(|| {
         let Err(error) = run(dir);
-        let _unheard = write!(writer, "kube-pause: {error}");
+        let _ignored = write!(writer, "kube-pause: {error}");
     });
     drop(writer);
     move_into_link_name_space(own.as_fd(), Some(LinkNameSpaceType::ProcessID))?;
-    // The pipe ends when the process has given everything up, this pipe too. No container comes before that.
+    // The pipe reaches EOF once the pause process has dropped its privileges and files. No container may
+    // start before that.
     let mut text = String::new();
     if failure.read_to_string(&mut text)? > 0 {
         return Err(io::Error::other(text));
@@ -38,17 +39,17 @@ pub(super) fn start(dir: &Path) -> io::Result<()> {
     std::os::unix::fs::symlink(format!("/proc/{}/ns/pid", child?.as_raw_pid()), path)
 }
 
-/// Inherits orphans and buries them.
+/// The pause process's main function, which reaps orphaned processes.
 fn run(dir: &Path) -> io::Result<std::convert::Infallible> {
     set_name(c"kube-pause")?;
     let null = File::options().read(true).write(true).open("/dev/null")?;
-    container::renounce(dir).map_err(io::Error::other)?;
+    container::drop_privileges_and_rootfs(dir).map_err(io::Error::other)?;
     dup2_stdin(&null)?;
     dup2_stdout(&null)?;
     dup2_stderr(&null)?;
     close_all_but(null.as_fd())?;
     loop {
-        // With no child there is nothing to wait for; the pod's end kills this process.
+        // With no children `waitid` fails immediately, so sleep. This process is killed when the pod stops.
         if waitid(WaitId::All, WaitIdOptions::EXITED).is_err() {
             let _woken = poll(&mut [], Some(&Timespec { tv_sec: 1, tv_nsec: 0 }));
         }

@@ -1,9 +1,9 @@
-//! What the kubelet and a supervisor say to each other.
+//! The wire protocol between the kubelet and a shim.
 //!
-//! Every message is a frame: one byte of [`Kind`], a big-endian `u32` length, the payload. A connection starts with one
-//! `Control` frame holding a JSON [`Request`]; the supervisor answers with one `Control` frame holding a JSON [`Reply`]. After a
-//! request that opens streams (exec, attach, port-forward, subscribe) the connection carries data frames until it closes; after any
-//! other it can carry the next request.
+//! Every message is a frame: a one-byte [`FrameKind`], a big-endian `u32` length, and the payload. A
+//! connection starts with a `Control` frame holding a JSON [`Request`], and the shim responds with a
+//! `Control` frame holding a JSON [`Reply`]. After a streaming request (exec, attach, port-forward,
+//! subscribe) the connection carries data frames until it closes; after any other request it can be reused.
 
 use std::path::PathBuf;
 
@@ -12,14 +12,14 @@ use kube_node_host::oci::Resources;
 use kube_node_seam::IdRange;
 use serde::{Deserialize, Serialize};
 
-/// The largest payload of a frame in bytes; a larger one closes the connection.
-pub(crate) const MAX_FRAME: usize = 4 << 20;
-/// Bytes before a payload.
-pub(crate) const HEADER: usize = 5;
+/// The maximum frame payload size, in bytes. A larger frame closes the connection.
+pub(crate) const MAX_FRAME_BYTES: usize = 4 << 20;
+/// The length of a frame header, in bytes.
+pub(crate) const HEADER_LEN: usize = 5;
 
-/// What a frame's payload is.
+/// The type of a frame's payload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum FrameKind {
     Control,
     Stdin,
     StdinEof,
@@ -32,18 +32,18 @@ pub(crate) enum Kind {
     DataEof,
 }
 
-impl Kind {
-    const ALL: [Kind; 10] = [
-        Kind::Control,
-        Kind::Stdin,
-        Kind::StdinEof,
-        Kind::Stdout,
-        Kind::Stderr,
-        Kind::Resize,
-        Kind::Exit,
-        Kind::Event,
-        Kind::Data,
-        Kind::DataEof,
+impl FrameKind {
+    const ALL: [FrameKind; 10] = [
+        FrameKind::Control,
+        FrameKind::Stdin,
+        FrameKind::StdinEof,
+        FrameKind::Stdout,
+        FrameKind::Stderr,
+        FrameKind::Resize,
+        FrameKind::Exit,
+        FrameKind::Event,
+        FrameKind::Data,
+        FrameKind::DataEof,
     ];
 
     fn code(self) -> u8 {
@@ -55,27 +55,27 @@ impl Kind {
     }
 }
 
-/// One frame of a stream connection, as the kubelet sees and sends it.
+/// A frame on a streaming connection between the kubelet and a shim.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Frame {
-    /// Bytes for the process's standard input.
+    /// Data for the process's stdin.
     Stdin(Vec<u8>),
-    /// No more standard input.
+    /// The end of the process's stdin.
     StdinEof,
-    /// Bytes of standard output (of the terminal, when there is one).
+    /// Data from the process's stdout, or from its TTY if it has one.
     Stdout(Vec<u8>),
-    /// Bytes of standard error.
+    /// Data from the process's stderr.
     Stderr(Vec<u8>),
-    /// The terminal's new size: columns, rows.
+    /// A new terminal size, as columns and rows.
     Resize(u16, u16),
-    /// The process ended; the last frame of an exec.
+    /// The process's exit status, which is the last frame of an exec.
     Exit(Exit),
-    /// Something happened to a container (subscriptions only).
+    /// A container event, sent only to subscribers.
     Event(Event),
-    /// Bytes of a forwarded connection, both ways.
+    /// Port-forward data, in either direction.
     Data(Vec<u8>),
-    /// One direction of a forwarded connection ended.
+    /// The end of one direction of a port-forward connection.
     DataEof,
 }
 
@@ -83,87 +83,88 @@ impl Frame {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let json = |value: serde_json::Result<Vec<u8>>| value.unwrap_or_default();
         match self {
-            Frame::Stdin(data) => encode(Kind::Stdin, data),
-            Frame::StdinEof => encode(Kind::StdinEof, &[]),
-            Frame::Stdout(data) => encode(Kind::Stdout, data),
-            Frame::Stderr(data) => encode(Kind::Stderr, data),
+            Frame::Stdin(data) => encode(FrameKind::Stdin, data),
+            Frame::StdinEof => encode(FrameKind::StdinEof, &[]),
+            Frame::Stdout(data) => encode(FrameKind::Stdout, data),
+            Frame::Stderr(data) => encode(FrameKind::Stderr, data),
             Frame::Resize(columns, rows) => {
-                encode(Kind::Resize, &[columns.to_be_bytes(), rows.to_be_bytes()].concat())
+                encode(FrameKind::Resize, &[columns.to_be_bytes(), rows.to_be_bytes()].concat())
             }
-            Frame::Exit(exit) => encode(Kind::Exit, &json(serde_json::to_vec(exit))),
-            Frame::Event(event) => encode(Kind::Event, &json(serde_json::to_vec(event))),
-            Frame::Data(data) => encode(Kind::Data, data),
-            Frame::DataEof => encode(Kind::DataEof, &[]),
+            Frame::Exit(exit) => encode(FrameKind::Exit, &json(serde_json::to_vec(exit))),
+            Frame::Event(event) => encode(FrameKind::Event, &json(serde_json::to_vec(event))),
+            Frame::Data(data) => encode(FrameKind::Data, data),
+            Frame::DataEof => encode(FrameKind::DataEof, &[]),
         }
     }
 
-    /// `None` for a control frame or a payload that is not what its kind says.
-    pub(crate) fn decode(kind: Kind, payload: Vec<u8>) -> Option<Self> {
+    /// Decodes a frame. Returns `None` for a control frame or a malformed payload.
+    pub(crate) fn decode(kind: FrameKind, payload: Vec<u8>) -> Option<Self> {
         Some(match kind {
-            Kind::Control => return None,
-            Kind::Stdin => Frame::Stdin(payload),
-            Kind::StdinEof => Frame::StdinEof,
-            Kind::Stdout => Frame::Stdout(payload),
-            Kind::Stderr => Frame::Stderr(payload),
-            Kind::Resize => {
+            FrameKind::Control => return None,
+            FrameKind::Stdin => Frame::Stdin(payload),
+            FrameKind::StdinEof => Frame::StdinEof,
+            FrameKind::Stdout => Frame::Stdout(payload),
+            FrameKind::Stderr => Frame::Stderr(payload),
+            FrameKind::Resize => {
                 let [a, b, c, d] = payload.try_into().ok()?;
                 Frame::Resize(u16::from_be_bytes([a, b]), u16::from_be_bytes([c, d]))
             }
-            Kind::Exit => Frame::Exit(serde_json::from_slice(&payload).ok()?),
-            Kind::Event => Frame::Event(serde_json::from_slice(&payload).ok()?),
-            Kind::Data => Frame::Data(payload),
-            Kind::DataEof => Frame::DataEof,
+            FrameKind::Exit => Frame::Exit(serde_json::from_slice(&payload).ok()?),
+            FrameKind::Event => Frame::Event(serde_json::from_slice(&payload).ok()?),
+            FrameKind::Data => Frame::Data(payload),
+            FrameKind::DataEof => Frame::DataEof,
         })
     }
 }
 
-/// A frame's bytes.
-pub(crate) fn encode(kind: Kind, payload: &[u8]) -> Vec<u8> {
-    let mut out = Vec::with_capacity(HEADER + payload.len());
+/// Encodes a frame's header and payload.
+pub(crate) fn encode(kind: FrameKind, payload: &[u8]) -> Vec<u8> {
+    let mut out = Vec::with_capacity(HEADER_LEN + payload.len());
     out.push(kind.code());
     out.extend_from_slice(&u32::try_from(payload.len()).unwrap_or(u32::MAX).to_be_bytes());
     out.extend_from_slice(payload);
     out
 }
 
-/// The kind and payload length of a header; `None` when it is not one.
-pub(crate) fn parse_header(header: [u8; HEADER]) -> Option<(Kind, usize)> {
+/// Parses a frame header into its kind and payload length, or returns `None` if it is invalid.
+pub(crate) fn parse_header(header: [u8; HEADER_LEN]) -> Option<(FrameKind, usize)> {
     let [code, a, b, c, d] = header;
     let length = usize::try_from(u32::from_be_bytes([a, b, c, d])).ok()?;
-    (length <= MAX_FRAME).then_some((Kind::from_code(code)?, length))
+    (length <= MAX_FRAME_BYTES).then_some((FrameKind::from_code(code)?, length))
 }
 
-/// What a supervisor is started with, as JSON in the file its last argument names.
+/// A shim's configuration, read as JSON from the file named by its last argument.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct ShimConfig {
-    /// The sandbox's id.
+    /// The sandbox ID.
     pub id: String,
-    /// The folder for the socket (`shim.sock`) and the state file (`state.json`); exists.
+    /// An existing directory for the socket (`shim.sock`) and the state file (`state.json`).
     pub dir: PathBuf,
-    /// Where to bind-mount the pod's network namespace; `None` shares the host's network.
+    /// The path at which to bind-mount the pod's network namespace, or `None` for host networking.
     pub netns: Option<PathBuf>,
     /// Whether the pod shares the host's IPC namespace.
     pub host_ipc: bool,
-    /// The pod's host name; `None` shares the host's UTS namespace.
+    /// The pod's hostname, or `None` to share the host's UTS namespace.
     pub hostname: Option<String>,
-    /// Whether the pod's containers share one process namespace, held open by the supervisor.
+    /// Whether the pod's containers share a PID namespace, which the shim keeps alive.
     pub shared_pid: bool,
-    /// Kernel parameters of the pod's namespaces, by dotted name.
+    /// The sysctls to set in the pod's namespaces, by dotted name.
     pub sysctls: Vec<(String, String)>,
-    /// The supervisor's own cgroup, relative to each hierarchy's root.
+    /// The shim's own cgroup, relative to each hierarchy's root.
     pub cgroup: String,
-    /// The folder whose sub-folders are image layers; an [`Overlay`] names them relative to it.
+    /// The directory of image layers, which an [`Overlay`]'s layer names are relative to.
     pub layers: PathBuf,
-    /// A container's log file is rotated by reopening; a line longer than this many bytes is split.
+    /// The maximum length of a container log line, in bytes. Longer lines are split.
     pub log_line_bytes: usize,
-    /// The IDs of the pod's user namespace, which owns its other namespaces; `None` shares the host's.
+    /// The ID range of the pod's user namespace, which owns its other namespaces, or `None` to use the host's.
     #[serde(default)]
     pub users: Option<IdRange>,
 }
 
 impl ShimConfig {
-    /// A supervisor with private network, IPC and UTS namespaces.
+    /// Creates a configuration with a private IPC namespace. The network and UTS namespaces are the host's
+    /// until `netns` and `hostname` are set.
     #[must_use]
     pub fn new(id: &str, dir: PathBuf, layers: PathBuf, cgroup: String) -> Self {
         Self {
@@ -182,192 +183,192 @@ impl ShimConfig {
     }
 }
 
-/// What the kubelet asks.
+/// A request from the kubelet to a shim.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Request {
-    /// Answer with [`Reply::Report`].
+    /// Requests the pod's status, returned as [`Reply::Report`].
     Report,
-    /// Create and start a container from the bundle on disk.
+    /// Creates and starts a container from its OCI bundle.
     Start(StartContainer),
-    /// Send a signal to a container's first process.
+    /// Sends a signal to a container's init process.
     Kill {
-        /// The container.
+        /// The container ID.
         id: String,
-        /// The signal's number.
+        /// The signal number.
         signal: i32,
     },
-    /// Forget an ended container and remove its cgroup and state.
+    /// Deletes an exited container's cgroup and state.
     Delete {
-        /// The container.
+        /// The container ID.
         id: String,
     },
-    /// Close the container's log file and open its path again.
+    /// Reopens a container's log file after rotation.
     ReopenLog {
-        /// The container.
+        /// The container ID.
         id: String,
     },
-    /// Run a further process in a container; the connection becomes its streams.
+    /// Executes a process in a container. The connection then carries its stdio streams.
     Exec(StartExec),
-    /// Join a container's streams.
+    /// Attaches to a container's stdio streams.
     Attach {
-        /// The container.
+        /// The container ID.
         id: String,
-        /// Which streams.
+        /// The stdio streams to attach to.
         streams: Streams,
     },
-    /// Connect to a port on the pod's loopback; the connection becomes that connection.
+    /// Connects to a port on the pod's loopback. The connection then carries the forwarded data.
     Forward {
-        /// The TCP port.
+        /// The TCP port in the pod.
         port: u16,
     },
-    /// Change a container's limits.
+    /// Updates a container's resource limits.
     Update {
-        /// The container.
+        /// The container ID.
         id: String,
-        /// The limits; what is unset stays as it is.
+        /// The new resource limits. Unset fields are left unchanged.
         resources: Resources,
     },
-    /// The connection becomes a stream of [`Event`]s.
+    /// Turns the connection into a stream of [`Event`]s.
     Subscribe,
-    /// Kill everything and end.
+    /// Kills all of the pod's processes and exits the shim.
     Shutdown,
 }
 
-/// What a supervisor answers.
+/// A shim's reply to a request.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Reply {
-    /// Done.
+    /// The request succeeded.
     Done,
-    /// The pod's state.
+    /// The status of the pod's containers.
     Report(Report),
-    /// No such container.
+    /// The container with this ID does not exist.
     NotFound(String),
-    /// The request could not be done; the text says why.
+    /// The request failed with this error message.
     Failed(String),
 }
 
-/// Everything a supervisor knows; also the content of its state file.
+/// A shim's complete status, which is also the content of its state file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Report {
-    /// The supervisor's process id.
+    /// The shim's PID.
     pub pid: i32,
-    /// Its containers, by start.
+    /// The pod's containers, in start order.
     pub containers: Vec<ContainerReport>,
 }
 
-/// One container of a [`Report`].
+/// The status of one container in a [`Report`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct ContainerReport {
-    /// The container's id.
+    /// The container ID.
     pub id: String,
-    /// The process id of its first process, in the host's numbering.
+    /// The host PID of the container's init process.
     pub pid: i32,
-    /// When it started.
+    /// The time the container started.
     pub started_at: Timestamp,
-    /// How it ended, once it has.
+    /// The container's exit status, once it has exited.
     pub exit: Option<Exit>,
 }
 
-/// How a process ended.
+/// The exit status of a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Exit {
-    /// The exit code; 128 plus the signal's number for a signal.
+    /// The exit code, or 128 plus the signal number if the process was killed by a signal.
     pub code: i32,
-    /// The signal that ended it.
+    /// The signal that terminated the process, if any.
     pub signal: Option<i32>,
-    /// Whether the kernel killed something in the container for want of memory.
+    /// Whether the kernel OOM-killed any process in the container.
     pub oom: bool,
-    /// When.
+    /// The time the process exited.
     pub at: Timestamp,
 }
 
-/// What a supervisor tells its subscribers.
+/// A container event that a shim sends to its subscribers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Event {
     /// A container started.
     Started {
-        /// The container.
+        /// The container ID.
         id: String,
     },
-    /// A container ended; its log is complete.
+    /// A container exited, and its log has been fully written.
     Exited {
-        /// The container.
+        /// The container ID.
         id: String,
-        /// How.
+        /// The container's exit status.
         exit: Exit,
     },
 }
 
-/// Which standard streams a connection wants.
+/// The stdio streams that an exec or attach connection uses.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Streams {
-    /// Standard input.
+    /// Whether stdin is connected.
     pub stdin: bool,
-    /// Standard output.
+    /// Whether stdout is connected.
     pub stdout: bool,
-    /// Standard error.
+    /// Whether stderr is connected.
     pub stderr: bool,
 }
 
 impl Streams {
-    /// The three streams.
+    /// Creates a selection of stdio streams.
     #[must_use]
     pub const fn new(stdin: bool, stdout: bool, stderr: bool) -> Self {
         Self { stdin, stdout, stderr }
     }
 }
 
-/// The layers of a container's root filesystem.
+/// The overlayfs directories of a container's rootfs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Overlay {
-    /// Layer folders relative to [`ShimConfig::layers`], the topmost first.
+    /// The layer directories relative to [`ShimConfig::layers`], topmost first.
     pub lower: Vec<String>,
-    /// Where the container's own changes go.
+    /// The container's writable layer.
     pub upper: PathBuf,
-    /// overlayfs's scratch folder, beside `upper`.
+    /// The overlayfs work directory, next to `upper`.
     pub work: PathBuf,
 }
 
 impl Overlay {
-    /// The three parts.
+    /// Creates an overlay from its lower, upper and work directories.
     #[must_use]
     pub const fn new(lower: Vec<String>, upper: PathBuf, work: PathBuf) -> Self {
         Self { lower, upper, work }
     }
 }
 
-/// A container to start.
+/// The parameters for starting a container.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct StartContainer {
-    /// Its id.
+    /// The container ID.
     pub id: String,
-    /// The OCI bundle: `config.json`, an [`oci::Spec`](super::oci::Spec), and an empty `rootfs/`.
+    /// The OCI bundle directory, with an [`oci::Spec`](super::oci::Spec) in `config.json` and an empty `rootfs/`.
     pub bundle: PathBuf,
-    /// The layers to put at `rootfs/`.
+    /// The overlay to mount at `rootfs/`.
     pub overlay: Overlay,
-    /// Its log file; `None` for no log.
+    /// The container's log file, or `None` to disable logging.
     pub log: Option<PathBuf>,
-    /// Whether it has a terminal; as in its specification.
+    /// Whether the container has a TTY. Must match its OCI spec.
     pub tty: bool,
-    /// Whether its standard input stays open for attachers; otherwise it is empty.
+    /// Whether stdin stays open for attach clients. Otherwise it is empty.
     pub stdin: bool,
-    /// Whether standard input ends when the first attacher leaves.
+    /// Whether stdin is closed when the first attach client disconnects.
     pub stdin_once: bool,
     /// The container's cgroup, relative to each hierarchy's root.
     pub cgroup: String,
 }
 
 impl StartContainer {
-    /// A container with neither terminal nor input nor log.
+    /// Creates a request for a container without a TTY, stdin or log file.
     #[must_use]
     pub fn new(id: &str, bundle: PathBuf, overlay: Overlay, cgroup: String) -> Self {
         Self {
@@ -383,22 +384,22 @@ impl StartContainer {
     }
 }
 
-/// A further process of a container.
+/// The parameters for executing a process in a running container.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct StartExec {
-    /// The container.
+    /// The container ID.
     pub id: String,
-    /// The program and its arguments.
+    /// The command and its arguments.
     pub args: Vec<String>,
-    /// Whether it gets a terminal.
+    /// Whether to allocate a TTY.
     pub tty: bool,
-    /// Which streams are wanted.
+    /// The stdio streams to connect.
     pub streams: Streams,
 }
 
 impl StartExec {
-    /// `args` in container `id`.
+    /// Creates a request to run `args` in the container `id`.
     #[must_use]
     pub fn new(id: &str, args: Vec<String>, tty: bool, streams: Streams) -> Self {
         Self { id: id.to_owned(), args, tty, streams }

@@ -1,9 +1,10 @@
-//! Keeping containers from changing the program that supervises them.
+//! Prevents containers from overwriting the shim's binary.
 //!
-//! Before a container's process executes its own program it runs the supervisor's, and `/proc/self/exe` is a way to that file which does
-//! not care about root directories: an image whose program is `/proc/self/exe` gets it executed, and can then open it for writing
-//! (CVE-2019-5736). Supervisors are therefore executed through a mount of their program that is read-only and attached nowhere: a file
-//! opened by way of it cannot be written, whoever opens it, and no container can reach the mount to change that.
+//! Until it calls `exec`, a container process runs the shim's binary, and `/proc/self/exe` reaches that file
+//! regardless of the root directory. An image whose entrypoint is `/proc/self/exe` can thus execute it and
+//! then open it for writing (CVE-2019-5736). Shims are therefore executed from a detached, read-only mount of
+//! the binary: a file opened through it cannot be written by any user, and no container can reach the mount
+//! to change that.
 
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
@@ -12,22 +13,27 @@ use std::path::{Path, PathBuf};
 use rustix::fs::CWD;
 use rustix::mount::{MountAttrFlags, OpenTreeFlags, open_tree};
 
-use super::sys::{Depth, MountChange, change_mount};
+use super::sys::{MountChange, MountDepth, change_mount};
 
-/// A program that cannot be written to through its processes' `exe` links.
+/// A binary that cannot be written through its processes' `/proc/PID/exe` links.
 #[derive(Debug)]
-pub(super) struct Sealed(OwnedFd);
+pub(super) struct SealedBinary(OwnedFd);
 
-impl Sealed {
+impl SealedBinary {
     pub(super) fn new(program: &Path) -> io::Result<Self> {
         let mount =
             open_tree(CWD, program, OpenTreeFlags::OPEN_TREE_CLONE | OpenTreeFlags::OPEN_TREE_CLOEXEC)?;
         let read_only = MountAttrFlags::MOUNT_ATTR_RDONLY.bits();
-        change_mount(mount.as_fd(), Depth::One, MountChange { attributes: read_only, propagation: 0 })?;
+        change_mount(
+            mount.as_fd(),
+            MountDepth::Single,
+            MountChange { attributes: read_only, propagation: 0 },
+        )?;
         Ok(Self(mount))
     }
 
-    /// Its path, for this process and children that have not executed anything yet, while this value lives.
+    /// Returns the binary's path, which is valid while this value lives, in this process and in children that
+    /// have not called `exec` yet.
     pub(super) fn path(&self) -> PathBuf {
         Path::new("/proc/self/fd").join(self.0.as_raw_fd().to_string())
     }

@@ -1,10 +1,11 @@
-//! A container's filter of system calls, as the program that the kernel runs before each.
+//! Compiles a container's seccomp profile into a BPF filter.
 //!
-//! A program is classic BPF over `struct seccomp_data`. It goes to the part for the calling convention, searches the call's number there among
-//! ranges of numbers with one outcome, and checks arguments where the rules have conditions. What a profile cannot know is closed in it: calls by a
-//! convention that it does not name end the process, and calls newer than all it names do not exist, so that programs fall back to older ones.
+//! The filter is a classic BPF program over `struct seccomp_data`. It branches on the syscall architecture,
+//! binary-searches the syscall number among ranges with the same action, and checks arguments where rules
+//! have conditions. It fails closed: a syscall from an architecture that the profile does not list kills the
+//! process, and a syscall newer than any it lists returns `ENOSYS`, so that programs fall back to older ones.
 
-mod convention;
+mod arch;
 mod instruction;
 mod verdict;
 
@@ -15,62 +16,67 @@ use std::collections::BTreeMap;
 
 use kube_node_host::oci::Seccomp;
 
-use convention::{CONVENTIONS, Convention};
-use instruction::{KILL_PROCESS, jump_if_equal, load, outcome, skip};
-use verdict::{Rules, is_permissive};
+use arch::{HOST_ARCHES, SyscallArch};
+use instruction::{KILL_PROCESS, jump_if_equal, load, ret, skip};
+use verdict::{SyscallRules, is_permissive};
 
 pub(super) use instruction::Instruction;
 
-/// The most instructions that the kernel takes.
-const LONGEST: usize = 4096;
+/// The kernel's limit on the number of instructions in a BPF filter.
+const MAX_INSTRUCTIONS: usize = 4096;
 
-/// A filter to install.
+/// A compiled seccomp filter with its flags.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Filter {
+pub(super) struct SeccompFilter {
     pub(super) program: Vec<Instruction>,
     pub(super) flags: libc::c_ulong,
 }
 
-impl Filter {
-    /// Compiles a profile; the error is for its author.
+impl SeccompFilter {
+    /// Compiles a seccomp profile. Error messages are meant for the profile's author.
     pub(super) fn compile(profile: &Seccomp) -> Result<Self, String> {
-        let rules = Rules::by_name(profile);
-        let starts =
+        let rules = SyscallRules::by_name(profile);
+        let allows_execve =
             rules.get("execve").map_or(is_permissive(profile.default_action), |r| r.can_permit(profile));
-        // Nothing could be executed once the filter is there, and nobody could say why.
-        if !starts {
+        // Without `execve`, the container could neither start nor report why once the filter is installed.
+        if !allows_execve {
             return Err(
                 "the seccomp profile does not allow execve, which starts the container's program".to_owned()
             );
         }
-        let program = program(profile, &rules)?;
+        let program = build_program(profile, &rules)?;
         let length = program.len();
-        if length > LONGEST {
-            return Err(format!("the seccomp profile makes {length} instructions, {LONGEST} at most"));
+        if length > MAX_INSTRUCTIONS {
+            return Err(format!(
+                "the seccomp profile makes {length} instructions, {MAX_INSTRUCTIONS} at most"
+            ));
         }
         Ok(Self { program, flags: flags(profile)? })
     }
 }
 
-fn program(profile: &Seccomp, rules: &BTreeMap<&str, Rules<'_>>) -> Result<Vec<Instruction>, String> {
-    let own = CONVENTIONS.first().ok_or("seccomp is not supported on this architecture")?;
-    let is_wanted = |known: &&Convention| {
-        known.name == own.name || profile.architectures.iter().any(|name| name == known.name)
+fn build_program(
+    profile: &Seccomp,
+    rules: &BTreeMap<&str, SyscallRules<'_>>,
+) -> Result<Vec<Instruction>, String> {
+    let native = HOST_ARCHES.first().ok_or("seccomp is not supported on this architecture")?;
+    let is_enabled = |candidate: &&SyscallArch| {
+        candidate.name == native.name || profile.architectures.iter().any(|name| name == candidate.name)
     };
     let mut program = vec![load(4)];
-    for convention in CONVENTIONS.iter().filter(is_wanted) {
-        let part = convention.part(profile, rules)?;
-        program.extend([jump_if_equal(convention.audit, 1, 0), skip(part.len())?]);
+    for arch in HOST_ARCHES.iter().filter(is_enabled) {
+        let part = arch.compile_section(profile, rules)?;
+        program.extend([jump_if_equal(arch.audit_arch, 1, 0), skip(part.len())?]);
         program.extend(part);
     }
-    program.push(outcome(KILL_PROCESS));
+    program.push(ret(KILL_PROCESS));
     Ok(program)
 }
 
-/// The kernel's numbers for a profile's flags.
+/// Converts a profile's flags to the kernel's `SECCOMP_FILTER_FLAG_*` bits.
 fn flags(profile: &Seccomp) -> Result<libc::c_ulong, String> {
     let flag = |name: &String| match name.as_str() {
-        // The process has one thread when it gets its filter.
+        // `TSYNC` is unnecessary, because the process is single-threaded when the filter is installed.
         "SECCOMP_FILTER_FLAG_TSYNC" => Ok(0),
         "SECCOMP_FILTER_FLAG_LOG" => Ok(libc::SECCOMP_FILTER_FLAG_LOG),
         "SECCOMP_FILTER_FLAG_SPEC_ALLOW" => Ok(libc::SECCOMP_FILTER_FLAG_SPEC_ALLOW),
@@ -79,7 +85,7 @@ fn flags(profile: &Seccomp) -> Result<libc::c_ulong, String> {
     profile.flags.iter().try_fold(0, |all, name| Ok(all | flag(name)?))
 }
 
-/// What a profile does with calls that it does not know because they are younger than it.
-fn unknown(profile: &Seccomp) -> u32 {
-    if is_permissive(profile.default_action) { verdict::default(profile) } else { verdict::NO_SUCH_CALL }
+/// Returns the action for syscalls that are newer than any the profile lists.
+fn newer_syscall_action(profile: &Seccomp) -> u32 {
+    if is_permissive(profile.default_action) { verdict::default_action(profile) } else { verdict::RET_ENOSYS }
 }

@@ -1,7 +1,7 @@
-//! The supervisor's loop.
+//! The shim's event loop.
 
-mod end;
-mod ready;
+mod exit;
+mod poll_set;
 mod request;
 
 use std::collections::BTreeMap;
@@ -10,45 +10,45 @@ use std::os::unix::net::UnixListener;
 use std::path::PathBuf;
 
 use jiff::Timestamp;
-use kube_node_host::cgroup::Hierarchies;
+use kube_node_host::cgroup::CgroupHierarchies;
 use kube_node_host::private::replace;
 use rustix::event::PollFlags;
 use rustix::process::getpid;
 use rustix::termios::{Winsize, tcsetwinsize};
 
-use super::conn::{Conn, Role};
-use super::log::Stream;
-use super::protocol::{Event, Exit, Frame, Kind, Reply, Report, ShimConfig, Streams, encode};
+use super::conn::{Conn, ConnectionRole};
+use super::log::LogStream;
+use super::protocol::{Event, Exit, Frame, FrameKind, Reply, Report, ShimConfig, Streams, encode};
 use super::task::Task;
 use super::users::UserNamespace;
 
-/// What a file descriptor in the poll set belongs to.
+/// Identifies the owner of a file descriptor in the poll set.
 #[derive(Clone, Copy, Debug)]
-enum Token {
+enum PollToken {
     Listener,
     Conn(u64),
     Forward(u64),
     Exit,
     Stdin(u64),
-    Output(u64, Stream),
+    Output(u64, LogStream),
 }
 
 #[derive(Debug)]
-pub(super) struct Server {
+pub(super) struct ShimServer {
     config: ShimConfig,
     listener: UnixListener,
-    hierarchies: Hierarchies,
+    hierarchies: CgroupHierarchies,
     users: Option<UserNamespace>,
     conns: BTreeMap<u64, Conn>,
     tasks: BTreeMap<u64, Task>,
     bundles: BTreeMap<String, (PathBuf, String)>,
     report: Report,
-    next: u64,
-    /// Connections to answer once everything has ended.
+    last_id: u64,
+    /// Set once shutdown has begun. Lists the connections to reply to when all tasks have exited.
     shutdown: Option<Vec<u64>>,
 }
 
-impl Server {
+impl ShimServer {
     pub(super) fn new(
         config: ShimConfig,
         listener: UnixListener,
@@ -59,71 +59,71 @@ impl Server {
         let server = Self {
             config,
             listener,
-            hierarchies: Hierarchies::detect()?,
+            hierarchies: CgroupHierarchies::detect()?,
             users,
             conns: BTreeMap::new(),
             tasks: BTreeMap::new(),
             bundles: BTreeMap::new(),
             report,
-            next: 0,
+            last_id: 0,
             shutdown: None,
         };
-        server.save()?;
+        server.save_state()?;
         Ok(server)
     }
 
-    /// Serves until [`Request::Shutdown`].
+    /// Runs the event loop until a [`Request::Shutdown`] completes.
     pub(super) fn run(&mut self) {
-        while !self.is_over() {
-            for (token, flags) in self.wait() {
+        while !self.try_finish_shutdown() {
+            for (token, flags) in self.poll_events() {
                 self.handle(token, flags);
             }
             self.reap();
             self.finish_tasks();
-            self.sweep_conns();
+            self.remove_closed_conns();
         }
     }
 
-    fn is_over(&mut self) -> bool {
+    fn try_finish_shutdown(&mut self) -> bool {
         let Some(waiting) = &self.shutdown else { return false };
         if !self.tasks.is_empty() {
             return false;
         }
         for id in waiting {
             if let Some(conn) = self.conns.get_mut(id) {
-                conn.send_bytes(&reply(&Reply::Done));
+                conn.send_bytes(&encode_reply(&Reply::Done));
             }
         }
         true
     }
 
-    fn handle(&mut self, token: Token, flags: PollFlags) {
+    fn handle(&mut self, token: PollToken, flags: PollFlags) {
         match token {
-            Token::Listener => self.accept(),
-            Token::Conn(id) => self.on_conn(id, flags),
-            Token::Forward(id) => self.on_forward(id),
-            Token::Exit => {}
-            Token::Stdin(id) => {
+            PollToken::Listener => self.accept(),
+            PollToken::Conn(id) => self.on_conn(id, flags),
+            PollToken::Forward(id) => self.on_forward(id),
+            PollToken::Exit => {}
+            PollToken::Stdin(id) => {
                 if let Some(task) = self.tasks.get_mut(&id) {
                     task.flush_stdin();
                 }
             }
-            Token::Output(id, stream) => self.on_output(id, stream),
+            PollToken::Output(id, stream) => self.on_output(id, stream),
         }
     }
 
     fn accept(&mut self) {
         while let Ok((socket, _)) = self.listener.accept() {
             if let Ok(conn) = Conn::new(socket) {
-                let id = self.number();
+                let id = self.allocate_id();
                 self.conns.insert(id, conn);
             }
         }
     }
 
-    fn number(&mut self) -> u64 {
-        self.next += 1;
-        self.next
+    fn allocate_id(&mut self) -> u64 {
+        self.last_id += 1;
+        self.last_id
     }
 
     fn on_conn(&mut self, id: u64, flags: PollFlags) {
@@ -131,20 +131,21 @@ impl Server {
         if flags.contains(PollFlags::OUT) {
             conn.flush();
         }
-        let gone = flags.intersects(PollFlags::IN | PollFlags::HUP | PollFlags::ERR) && conn.fill();
+        let peer_closed =
+            flags.intersects(PollFlags::IN | PollFlags::HUP | PollFlags::ERR) && conn.read_available();
         while let Some((kind, payload)) = self.conns.get_mut(&id).and_then(Conn::next_frame) {
             self.on_frame(id, kind, payload);
         }
-        if gone && let Some(conn) = self.conns.get_mut(&id) {
+        if peer_closed && let Some(conn) = self.conns.get_mut(&id) {
             conn.dead = true;
         }
     }
 
-    fn on_frame(&mut self, id: u64, kind: Kind, payload: Vec<u8>) {
-        if kind == Kind::Control {
+    fn on_frame(&mut self, id: u64, kind: FrameKind, payload: Vec<u8>) {
+        if kind == FrameKind::Control {
             match serde_json::from_slice(&payload) {
                 Ok(request) => self.on_request(id, request),
-                Err(error) => self.answer(id, &Reply::Failed(format!("malformed request: {error}"))),
+                Err(error) => self.send_reply(id, &Reply::Failed(format!("malformed request: {error}"))),
             }
             return;
         }
@@ -152,9 +153,9 @@ impl Server {
             return;
         };
         match (&mut conn.role, frame) {
-            (Role::Forward(forward), Frame::Data(data)) => forward.push(&data),
-            (Role::Forward(forward), Frame::DataEof) => forward.end(),
-            (Role::Streams(task), frame) => {
+            (ConnectionRole::Forward(forward), Frame::Data(data)) => forward.push(&data),
+            (ConnectionRole::Forward(forward), Frame::DataEof) => forward.shutdown_write(),
+            (ConnectionRole::Streams(task), frame) => {
                 let task = *task;
                 self.on_stream_frame(task, id, frame);
             }
@@ -169,8 +170,9 @@ impl Server {
         }
         match frame {
             Frame::Stdin(data) => task.push_stdin(&data),
-            Frame::StdinEof if !task.init || task.stdin_once => task.end_stdin(),
-            // The container's input stays open, so the client is detached, as by containerd: it would wait for ever.
+            Frame::StdinEof if !task.is_init || task.stdin_once => task.close_stdin(),
+            // The container's stdin stays open, so detach the client as containerd does; it would otherwise
+            // wait forever.
             Frame::StdinEof if !task.tty => {
                 task.conns.retain(|(id, _)| *id != conn);
                 if let Some(conn) = self.conns.get_mut(&conn) {
@@ -181,7 +183,7 @@ impl Server {
             Frame::Resize(columns, rows) => {
                 let size = Winsize { ws_col: columns, ws_row: rows, ws_xpixel: 0, ws_ypixel: 0 };
                 if let Some(terminal) = task.stdout.as_ref().filter(|_| task.tty) {
-                    // The process may have ended this moment; its terminal's size no longer matters then.
+                    // Ignore the error: the process may have just exited.
                     let _ended = tcsetwinsize(terminal, size);
                 }
             }
@@ -189,15 +191,15 @@ impl Server {
         }
     }
 
-    fn on_output(&mut self, id: u64, stream: Stream) {
+    fn on_output(&mut self, id: u64, stream: LogStream) {
         let mut buffer = [0_u8; 32 << 10];
         let Some(task) = self.tasks.get_mut(&id) else { return };
         let Some(n) = task.read(stream, &mut buffer) else { return };
         let data = buffer.get(..n).unwrap_or_default();
-        let kind = if stream == Stream::Stdout { Kind::Stdout } else { Kind::Stderr };
-        let wanted =
-            |streams: &Streams| if stream == Stream::Stdout { streams.stdout } else { streams.stderr };
-        for (conn, _) in task.conns.iter().filter(|(_, streams)| wanted(streams)) {
+        let kind = if stream == LogStream::Stdout { FrameKind::Stdout } else { FrameKind::Stderr };
+        let is_attached =
+            |streams: &Streams| if stream == LogStream::Stdout { streams.stdout } else { streams.stderr };
+        for (conn, _) in task.conns.iter().filter(|(_, streams)| is_attached(streams)) {
             if let Some(conn) = self.conns.get_mut(conn) {
                 conn.send_bytes(&encode(kind, data));
             }
@@ -206,14 +208,14 @@ impl Server {
 
     fn on_forward(&mut self, id: u64) {
         let Some(conn) = self.conns.get_mut(&id) else { return };
-        let Role::Forward(forward) = &mut conn.role else { return };
+        let ConnectionRole::Forward(forward) = &mut conn.role else { return };
         forward.flush();
-        if forward.remote_ended {
+        if forward.pod_eof {
             return;
         }
         match forward.read() {
             Some(data) if data.is_empty() => {
-                forward.remote_ended = true;
+                forward.pod_eof = true;
                 conn.send(&Frame::DataEof);
             }
             Some(data) => conn.send(&Frame::Data(data)),
@@ -222,16 +224,16 @@ impl Server {
     }
 
     fn publish(&mut self, event: &Event) {
-        for conn in self.conns.values_mut().filter(|conn| matches!(conn.role, Role::Subscriber)) {
+        for conn in self.conns.values_mut().filter(|conn| matches!(conn.role, ConnectionRole::Subscriber)) {
             conn.send(&Frame::Event(event.clone()));
         }
     }
 
-    fn save(&self) -> io::Result<()> {
+    fn save_state(&self) -> io::Result<()> {
         replace(&self.config.dir.join("state.json"), &serde_json::to_vec(&self.report)?)
     }
 }
 
-fn reply(answer: &Reply) -> Vec<u8> {
-    encode(Kind::Control, &serde_json::to_vec(answer).unwrap_or_default())
+fn encode_reply(response: &Reply) -> Vec<u8> {
+    encode(FrameKind::Control, &serde_json::to_vec(response).unwrap_or_default())
 }

@@ -1,6 +1,7 @@
-//! The system calls that neither the standard library nor rustix offers, or offers only as `unsafe`.
+//! Wrappers for syscalls that the standard library and rustix lack or expose only as `unsafe`.
 //!
-//! This is the only place of the supervisor with `unsafe` code; every function here is safe to call within what its text says.
+//! This is the shim's only module with `unsafe` code. Each function is safe to call under its documented
+//! conditions.
 
 #![expect(unsafe_code, reason = "the wrappers of this module are where it ends")]
 
@@ -11,46 +12,48 @@ use std::ptr;
 
 use rustix::process::Pid;
 
-use super::seccomp::{self, Filter};
+use super::seccomp::{self, SeccompFilter};
 
-/// Which namespaces [`unshare`] makes new.
+/// The set of namespaces for [`unshare`] to create.
 pub(super) use rustix::thread::UnshareFlags as Namespaces;
 
-/// How much of a tree of mounts is meant.
+/// Whether a mount operation applies to submounts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Depth {
-    /// The topmost mount.
-    One,
-    /// All of them.
-    All,
+pub(super) enum MountDepth {
+    /// Only the top mount.
+    Single,
+    /// The top mount and all its submounts.
+    Recursive,
 }
 
-/// What [`change_mount`] changes of a mount.
+/// The changes that [`change_mount`] applies to a mount.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct MountChange {
-    /// Attributes (`MOUNT_ATTR_…`) to add; none is ever taken away.
+    /// The `MOUNT_ATTR_…` flags to set. No flags are ever cleared.
     pub(super) attributes: u32,
-    /// The new propagation type (`MS_PRIVATE`, `MS_SLAVE`, `MS_SHARED`); 0 leaves it.
+    /// The new propagation type (`MS_PRIVATE`, `MS_SLAVE` or `MS_SHARED`), or 0 to keep the current one.
     pub(super) propagation: u64,
 }
 
-/// Runs `child` in a copy of this process, which ends when `child` returns or panics; returns the copy's process id.
+/// Forks and returns the child's PID. The child runs `child` and exits when it returns or panics.
 ///
-/// Meant for a process with one thread, as the supervisor is. Were there others, a lock one of them holds would stay locked in the copy.
+/// The caller must be single-threaded, as the shim is. A lock held by another thread would stay locked in the
+/// child.
 pub(super) fn fork(child: impl FnOnce()) -> io::Result<Pid> {
-    /// Ends the process without running what others have registered for its end.
-    struct End;
-    impl Drop for End {
+    /// A guard that calls `_exit` on drop, skipping exit handlers.
+    struct ExitOnDrop;
+    impl Drop for ExitOnDrop {
         fn drop(&mut self) {
-            // SAFETY: `_exit` has no preconditions; what it leaves out (destructors, buffers) belongs to the original process.
+            // SAFETY: `_exit` has no preconditions, and the destructors and buffers that it skips belong to
+            // the parent process.
             unsafe { libc::_exit(1) }
         }
     }
-    // SAFETY: the supervisor has one thread, so the copy is whole: no lock is held in it by a thread that is not there. The
-    // copy never returns from here.
+    // SAFETY: the shim is single-threaded, so no lock in the child is held by a missing thread. The child
+    // never returns from this function.
     let pid = unsafe { libc::fork() };
     if pid == 0 {
-        let _end = End;
+        let _exit_guard = ExitOnDrop;
         child();
     }
     if pid <= 0 {
@@ -59,32 +62,33 @@ pub(super) fn fork(child: impl FnOnce()) -> io::Result<Pid> {
     Pid::from_raw(pid).ok_or_else(io::Error::last_os_error)
 }
 
-/// Lets a filter decide about this thread's system calls from now on, and about those of all that it starts.
-pub(super) fn install_filter(filter: &Filter) -> io::Result<()> {
-    /// `struct sock_fprog`.
+/// Installs a seccomp filter for this thread and its future children.
+pub(super) fn install_filter(filter: &SeccompFilter) -> io::Result<()> {
+    /// The kernel's `struct sock_fprog`.
     #[repr(C)]
-    struct Program {
+    struct SockFprog {
         length: libc::c_ushort,
         first: *const seccomp::Instruction,
     }
     let length = filter.program.len().try_into().map_err(|_| io::ErrorKind::InvalidInput)?;
-    let program = Program { length, first: filter.program.as_ptr() };
-    // SAFETY: the structure is what the operation takes, and what it points to lives through the call and has the length it says.
+    let program = SockFprog { length, first: filter.program.as_ptr() };
+    // SAFETY: `program` has the layout that `seccomp` expects, and points to `length` instructions that
+    // outlive the call.
     let result = unsafe {
         libc::syscall(libc::SYS_seccomp, libc::SECCOMP_SET_MODE_FILTER, filter.flags, &raw const program)
     };
     if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
-/// Replaces this process's program; returns only when that fails. The new program ignores no signal, whatever this one, and who started it,
-/// ignore.
+/// Resets all signals to their default action, so that none stays ignored, and calls `execve`. Returns only
+/// on failure.
 pub(super) fn execute(program: &CStr, args: &[CString], env: &[CString]) -> io::Error {
     let pointers = |texts: &[CString]| -> Vec<*const c_char> {
         texts.iter().map(|text| text.as_ptr()).chain([ptr::null()]).collect()
     };
     let (args, env) = (pointers(args), pointers(env));
-    // SAFETY: all three are valid C strings and null-terminated lists of such, alive until the call has failed. The default
-    // action is no handler that could run at a wrong moment; signals that have no other are refused, which does no harm.
+    // SAFETY: the arguments are a valid C string and null-terminated arrays of C strings that outlive the
+    // call. `SIG_DFL` installs no handler, and the calls for signals that cannot be changed fail harmlessly.
     unsafe {
         for signal in 1..=libc::SIGRTMAX() {
             libc::signal(signal, libc::SIG_DFL);
@@ -94,13 +98,14 @@ pub(super) fn execute(program: &CStr, args: &[CString], env: &[CString]) -> io::
     io::Error::last_os_error()
 }
 
-/// Closes every file descriptor above the standard streams but one.
+/// Closes all file descriptors except stdio and `keep`.
 ///
-/// Only for a forked child that goes its own way: whatever else believes to own a descriptor must not be used any more.
+/// Call this only in a forked child, which must not use any other owner of a descriptor afterwards.
 pub(super) fn close_all_but(keep: BorrowedFd<'_>) -> io::Result<()> {
     let keep = keep.as_raw_fd().unsigned_abs();
     for (first, last) in [(3, keep.saturating_sub(1)), (keep.saturating_add(1).max(3), u32::MAX)] {
-        // SAFETY: closing touches no memory; that nothing uses these descriptors any more is the caller's promise.
+        // SAFETY: `close_range` touches no memory, and the caller guarantees that these descriptors are no
+        // longer used.
         if first <= last && unsafe { libc::syscall(libc::SYS_close_range, first, last, 0) } != 0 {
             return Err(io::Error::last_os_error());
         }
@@ -108,8 +113,8 @@ pub(super) fn close_all_but(keep: BorrowedFd<'_>) -> io::Result<()> {
     Ok(())
 }
 
-/// Changes the mount (or the tree of mounts) that `mount` refers to, attached or not. Linux 5.12.
-pub(super) fn change_mount(mount: BorrowedFd<'_>, depth: Depth, change: MountChange) -> io::Result<()> {
+/// Changes an attached or detached mount, or mount tree, with `mount_setattr`. Requires Linux 5.12.
+pub(super) fn change_mount(mount: BorrowedFd<'_>, depth: MountDepth, change: MountChange) -> io::Result<()> {
     let attributes = libc::mount_attr {
         attr_set: change.attributes.into(),
         attr_clr: 0,
@@ -119,17 +124,21 @@ pub(super) fn change_mount(mount: BorrowedFd<'_>, depth: Depth, change: MountCha
     set_mount_attributes(mount, depth, attributes)
 }
 
-/// Makes a mount that is attached nowhere show each owner as the host's ID for that ID of a user namespace.
-pub(super) fn map_mount(mount: BorrowedFd<'_>, users: BorrowedFd<'_>) -> io::Result<()> {
+/// Turns a detached mount into an idmapped mount, using the ID mapping of the user namespace `users`.
+pub(super) fn idmap_mount(mount: BorrowedFd<'_>, users: BorrowedFd<'_>) -> io::Result<()> {
     let userns_fd = users.as_raw_fd().unsigned_abs().into();
     let attributes =
         libc::mount_attr { attr_set: libc::MOUNT_ATTR_IDMAP, attr_clr: 0, propagation: 0, userns_fd };
-    set_mount_attributes(mount, Depth::One, attributes)
+    set_mount_attributes(mount, MountDepth::Single, attributes)
 }
 
-fn set_mount_attributes(mount: BorrowedFd<'_>, depth: Depth, attributes: libc::mount_attr) -> io::Result<()> {
-    let recursive = if depth == Depth::All { libc::AT_RECURSIVE } else { 0 };
-    // SAFETY: the path is an empty C string, the structure lives through the call and its size is its own.
+fn set_mount_attributes(
+    mount: BorrowedFd<'_>,
+    depth: MountDepth,
+    attributes: libc::mount_attr,
+) -> io::Result<()> {
+    let recursive = if depth == MountDepth::Recursive { libc::AT_RECURSIVE } else { 0 };
+    // SAFETY: the path is an empty C string, and `attributes` outlives the call and matches the size passed.
     let result = unsafe {
         libc::syscall(
             libc::SYS_mount_setattr,
@@ -148,6 +157,7 @@ pub(super) fn unshare(namespaces: Namespaces) -> io::Result<()> {
     if namespaces.contains(Namespaces::FILES) {
         return Err(io::ErrorKind::InvalidInput.into());
     }
-    // SAFETY: the one flag that takes file descriptors away from other threads has just been refused.
+    // SAFETY: `CLONE_FILES`, the only flag that could invalidate other threads' file descriptors, was
+    // rejected above.
     Ok(unsafe { rustix::thread::unshare_unsafe(namespaces) }?)
 }

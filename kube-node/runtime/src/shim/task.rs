@@ -1,4 +1,4 @@
-//! One process of the pod: a container's first process or an exec, with its standard streams.
+//! A process that the shim manages, either a container's init process or an exec, with its stdio streams.
 
 use std::fs::File;
 use std::io::{self, Read, Write};
@@ -8,16 +8,16 @@ use jiff::Timestamp;
 use rustix::io::ioctl_fionbio;
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 
-use super::conn::HIGH_WATER;
-use super::log::{LogFile, Stream};
+use super::conn::BACKPRESSURE_BYTES;
+use super::log::{LogFile, LogStream};
 use super::protocol::{Exit, Streams};
 
-/// A process just started, with the supervisor's ends of its streams.
+/// A newly started process, with the shim's ends of its stdio streams.
 #[derive(Debug)]
-pub(super) struct Launched {
+pub(super) struct LaunchedProcess {
     pub(super) pid: Pid,
     pub(super) stdin: Option<OwnedFd>,
-    /// The terminal's master when there is a terminal.
+    /// The stdout pipe, or the pty master if the process has a TTY.
     pub(super) stdout: Option<OwnedFd>,
     pub(super) stderr: Option<OwnedFd>,
 }
@@ -25,8 +25,8 @@ pub(super) struct Launched {
 #[derive(Debug)]
 pub(super) struct Task {
     pub(super) container: String,
-    /// Whether it is the container's first process.
-    pub(super) init: bool,
+    /// Whether this is the container's init process.
+    pub(super) is_init: bool,
     pub(super) pid: Pid,
     pub(super) pidfd: OwnedFd,
     pub(super) tty: bool,
@@ -36,15 +36,15 @@ pub(super) struct Task {
     pub(super) stdout: Option<File>,
     pub(super) stderr: Option<File>,
     pub(super) log: Option<LogFile>,
-    /// Connections joined to the streams.
+    /// The connections attached to the process's streams.
     pub(super) conns: Vec<(u64, Streams)>,
     pub(super) exit: Option<Exit>,
-    pending: Vec<u8>,
+    stdin_buffer: Vec<u8>,
     stdin_ended: bool,
 }
 
 impl Task {
-    pub(super) fn new(container: &str, init: bool, tty: bool, launched: Launched) -> io::Result<Self> {
+    pub(super) fn new(container: &str, init: bool, tty: bool, launched: LaunchedProcess) -> io::Result<Self> {
         let file = |fd: Option<OwnedFd>| -> io::Result<Option<File>> {
             fd.map(|fd| {
                 ioctl_fionbio(&fd, true)?;
@@ -54,7 +54,7 @@ impl Task {
         };
         Ok(Self {
             container: container.to_owned(),
-            init,
+            is_init: init,
             pid: launched.pid,
             pidfd: pidfd_open(launched.pid, PidfdFlags::empty())?,
             tty,
@@ -66,7 +66,7 @@ impl Task {
             log: None,
             conns: Vec::new(),
             exit: None,
-            pending: Vec::new(),
+            stdin_buffer: Vec::new(),
             stdin_ended: false,
         })
     }
@@ -76,23 +76,23 @@ impl Task {
     }
 
     pub(super) fn wants_stdin_write(&self) -> bool {
-        !self.pending.is_empty()
+        !self.stdin_buffer.is_empty()
     }
 
-    /// Whether the process reads its input slower than it arrives.
+    /// Returns whether the stdin buffer has reached the backpressure threshold.
     pub(super) fn is_full(&self) -> bool {
-        self.pending.len() >= HIGH_WATER
+        self.stdin_buffer.len() >= BACKPRESSURE_BYTES
     }
 
     pub(super) fn push_stdin(&mut self, data: &[u8]) {
         if self.stdin.is_some() {
-            self.pending.extend_from_slice(data);
+            self.stdin_buffer.extend_from_slice(data);
             self.flush_stdin();
         }
     }
 
-    /// Closes the input after what is pending; a terminal has no end of input, only a hang-up.
-    pub(super) fn end_stdin(&mut self) {
+    /// Closes stdin once the pending data is written. Does nothing for a TTY, which has no EOF, only a hangup.
+    pub(super) fn close_stdin(&mut self) {
         if !self.tty {
             self.stdin_ended = true;
             self.flush_stdin();
@@ -101,16 +101,16 @@ impl Task {
 
     pub(super) fn flush_stdin(&mut self) {
         let Some(stdin) = &mut self.stdin else {
-            self.pending.clear();
+            self.stdin_buffer.clear();
             return;
         };
-        while !self.pending.is_empty() {
-            match stdin.write(&self.pending) {
-                Ok(n) if n > 0 => drop(self.pending.drain(..n)),
+        while !self.stdin_buffer.is_empty() {
+            match stdin.write(&self.stdin_buffer) {
+                Ok(n) if n > 0 => drop(self.stdin_buffer.drain(..n)),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 _ => {
-                    self.pending.clear();
+                    self.stdin_buffer.clear();
                     self.stdin_ended = true;
                 }
             }
@@ -120,16 +120,16 @@ impl Task {
         }
     }
 
-    /// Reads one buffer of a stream into the log; `None` when there is nothing more for now.
-    pub(super) fn read(&mut self, stream: Stream, buffer: &mut [u8]) -> Option<usize> {
+    /// Reads one buffer of output and writes it to the log. Returns `None` if no data is available.
+    pub(super) fn read(&mut self, stream: LogStream, buffer: &mut [u8]) -> Option<usize> {
         let source = match stream {
-            Stream::Stdout => &mut self.stdout,
-            Stream::Stderr => &mut self.stderr,
+            LogStream::Stdout => &mut self.stdout,
+            LogStream::Stderr => &mut self.stderr,
         };
         match source.as_mut()?.read(buffer) {
             Ok(n) if n > 0 => {
                 if let Some(log) = &mut self.log {
-                    // A full disk must not stop the container: its output is lost, the process goes on.
+                    // Ignore log write errors: a full disk loses output, but must not stop the container.
                     let _lost = log.write(stream, buffer.get(..n).unwrap_or_default(), Timestamp::now());
                 }
                 Some(n)
@@ -137,7 +137,7 @@ impl Task {
             Err(error) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) => {
                 None
             }
-            // End of file, or EIO from a terminal whose last user left.
+            // This is EOF, or `EIO` from a pty whose slave side was closed.
             _ => {
                 *source = None;
                 if let Some(log) = &mut self.log {
@@ -148,7 +148,7 @@ impl Task {
         }
     }
 
-    /// Whether everything it will ever say has been read.
+    /// Returns whether both stdout and stderr have reached EOF.
     pub(super) fn is_drained(&self) -> bool {
         self.stdout.is_none() && self.stderr.is_none()
     }

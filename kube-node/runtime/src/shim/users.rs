@@ -1,7 +1,9 @@
 //! A pod's user namespace.
 //!
-//! The supervisor stays in the host's, so that it can mount and make devices for containers, which enter the pod's as their last step. The pod's network,
-//! IPC and UTS namespaces have to belong to it, so a child makes them all and the supervisor joins those three.
+//! The supervisor stays in the host's user namespace, so that it can mount and create device nodes for
+//! containers, which enter the pod's user namespace as their last step. The pod's network, IPC and UTS
+//! namespaces must be owned by that user namespace, so a child process creates all four and the supervisor
+//! joins those three.
 
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Read, Write};
@@ -18,7 +20,7 @@ use rustix::thread::{
 use super::entry::set_sysctl;
 use super::sys::{self, Namespaces};
 
-/// A user namespace that lives as long as this value.
+/// A handle that keeps a user namespace alive until dropped.
 #[derive(Debug)]
 pub(super) struct UserNamespace {
     file: File,
@@ -26,48 +28,51 @@ pub(super) struct UserNamespace {
 }
 
 impl UserNamespace {
-    /// Makes it with these other namespaces, which this process joins, and sets their sysctls, whose IDs are the pod's.
+    /// Creates the user namespace together with the namespaces `others`, which this process joins, and sets
+    /// their sysctls. IDs in sysctl values are relative to the pod's user namespace.
     pub(super) fn create(ids: IdRange, others: Namespaces, sysctls: &[(String, String)]) -> io::Result<Self> {
-        let (ours, theirs) = UnixStream::pair()?;
+        let (parent_end, child_end) = UnixStream::pair()?;
         let child = sys::fork(|| {
-            let _unheard = step(&theirs, sys::unshare(others | Namespaces::NEWUSER))
-                .and_then(|()| step(&theirs, set_sysctls(sysctls)));
+            let _ignored = report_step(&child_end, sys::unshare(others | Namespaces::NEWUSER))
+                .and_then(|()| report_step(&child_end, set_sysctls(sysctls)));
         })?;
-        drop(theirs);
-        let made = Self::adopt(ids, child, &ours);
-        let _ended = kill_process(child, Signal::KILL);
+        drop(child_end);
+        let result = Self::from_child(ids, child, &parent_end);
+        let _killed = kill_process(child, Signal::KILL);
         waitpid(Some(child), WaitOptions::empty())?;
-        made.map_err(|error| io::Error::other(format!("user namespace: {error}")))
+        result.map_err(|error| io::Error::other(format!("user namespace: {error}")))
     }
 
-    fn adopt(ids: IdRange, child: Pid, mut channel: &UnixStream) -> io::Result<Self> {
-        let own = |name: &str| format!("/proc/{}/{name}", child.as_raw_pid());
-        outcome(channel)?;
+    fn from_child(ids: IdRange, child: Pid, mut channel: &UnixStream) -> io::Result<Self> {
+        let proc_path = |name: &str| format!("/proc/{}/{name}", child.as_raw_pid());
+        read_step_result(channel)?;
         for map in ["uid_map", "gid_map"] {
-            fs::write(own(map), format!("0 {} {}", ids.host_id, ids.length))?;
+            fs::write(proc_path(map), format!("0 {} {}", ids.host_id, ids.length))?;
         }
         for kind in ["ns/net", "ns/ipc", "ns/uts"] {
-            move_into_link_name_space(File::open(own(kind))?.as_fd(), None)?;
+            move_into_link_name_space(File::open(proc_path(kind))?.as_fd(), None)?;
         }
-        let file = File::open(own("ns/user"))?;
+        let file = File::open(proc_path("ns/user"))?;
         channel.write_all(b"\n")?;
-        outcome(channel).map(|()| Self { file, ids })
+        read_step_result(channel).map(|()| Self { file, ids })
     }
 
-    /// Makes a detached mount show the host's IDs from 0 on as the pod's.
-    pub(super) fn map(&self, mount: &OwnedFd) -> io::Result<()> {
-        let why = |error| io::Error::other(format!("idmap, which its file system may not support: {error}"));
-        sys::map_mount(mount.as_fd(), self.file.as_fd()).map_err(why)
+    /// Idmaps a detached mount, so that host IDs starting at 0 appear as the pod's IDs.
+    pub(super) fn idmap_mount(&self, mount: &OwnedFd) -> io::Result<()> {
+        let add_context =
+            |error| io::Error::other(format!("idmap, which its file system may not support: {error}"));
+        sys::idmap_mount(mount.as_fd(), self.file.as_fd()).map_err(add_context)
     }
 
-    /// Moves this process in, which costs it every privilege on the host.
+    /// Moves this process into the user namespace, which drops all its privileges on the host.
     pub(super) fn enter(&self) -> io::Result<()> {
         Ok(move_into_link_name_space(self.file.as_fd(), Some(LinkNameSpaceType::User))?)
     }
 }
 
-/// Lets this process of the host's root make files as another user and group, with all of its capabilities; 0 takes that back.
-pub(super) fn act_as(id: u32) -> io::Result<()> {
+/// Switches the effective UID and GID of this root process to `id` but keeps all capabilities, so that new
+/// files get that owner. An `id` of 0 switches back.
+pub(super) fn set_effective_ids(id: u32) -> io::Result<()> {
     set_thread_res_gid(Gid::ROOT, Gid::from_raw(id), Gid::ROOT)?;
     set_thread_res_uid(Uid::ROOT, Uid::from_raw(id), Uid::ROOT)?;
     let mut sets = capabilities(None)?;
@@ -75,13 +80,13 @@ pub(super) fn act_as(id: u32) -> io::Result<()> {
     Ok(set_capabilities(None, sets)?)
 }
 
-/// Tells the supervisor how a step went, and waits for its word to go on.
-fn step(mut channel: &UnixStream, result: io::Result<()>) -> io::Result<()> {
+/// Reports the result of a setup step to the supervisor, and waits for the signal to continue.
+fn report_step(mut channel: &UnixStream, result: io::Result<()>) -> io::Result<()> {
     writeln!(channel, "{}", result.as_ref().err().map(ToString::to_string).unwrap_or_default())?;
     result.and_then(|()| channel.read_exact(&mut [0]))
 }
 
-fn outcome(channel: &UnixStream) -> io::Result<()> {
+fn read_step_result(channel: &UnixStream) -> io::Result<()> {
     let mut line = String::new();
     match (BufReader::new(channel).read_line(&mut line)?, line.trim()) {
         (0, _) => Err(io::ErrorKind::UnexpectedEof.into()),
@@ -90,9 +95,10 @@ fn outcome(channel: &UnixStream) -> io::Result<()> {
     }
 }
 
-/// Those of IPC are the host's root's to write in older kernels, and the namespace's root's in newer ones.
+/// Sets the sysctls, and retries failed ones as the namespace's root: IPC sysctls are writable by the host's
+/// root in older kernels, and by the namespace's root in newer ones.
 fn set_sysctls(sysctls: &[(String, String)]) -> io::Result<()> {
-    let refused: Vec<_> = sysctls.iter().filter(|(name, value)| set_sysctl(name, value).is_err()).collect();
+    let failed: Vec<_> = sysctls.iter().filter(|(name, value)| set_sysctl(name, value).is_err()).collect();
     set_thread_res_uid(Uid::ROOT, Uid::ROOT, Uid::ROOT)?;
-    refused.into_iter().try_for_each(|(name, value)| set_sysctl(name, value))
+    failed.into_iter().try_for_each(|(name, value)| set_sysctl(name, value))
 }

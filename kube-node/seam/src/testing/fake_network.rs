@@ -1,4 +1,4 @@
-//! A pod network that only keeps books.
+//! An in-memory network plugin for tests.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -10,36 +10,37 @@ use parking_lot::Mutex;
 use crate::{Error, Result};
 use crate::{NetworkPlugin, NetworkReady, NetworkStatus, PodNetwork, SandboxId};
 
-/// A pod network that hands out addresses and touches nothing, so that it works without root and with namespaces that do not exist.
+/// A network plugin that allocates IP addresses without changing the host, so it works without root and with
+/// nonexistent network namespaces.
 #[derive(Debug, Default)]
 pub struct FakeNetwork {
-    state: Mutex<State>,
+    state: Mutex<FakeNetworkState>,
 }
 
 #[derive(Debug, Default)]
-struct State {
-    ranges: Vec<IpNet>,
+struct FakeNetworkState {
+    pod_cidrs: Vec<IpNet>,
     added: BTreeMap<SandboxId, NetworkStatus>,
 }
 
 impl FakeNetwork {
-    /// The sandboxes that have a network, with what they got.
+    /// Returns the network status of every added sandbox.
     #[must_use]
     pub fn sandboxes(&self) -> BTreeMap<SandboxId, NetworkStatus> {
         self.state.lock().added.clone()
     }
 }
 
-impl State {
-    /// The first free address of a range; network and gateway address are not given out.
-    fn free(&self, range: &IpNet) -> Result<IpAddr> {
-        let taken = |address: &IpAddr| {
+impl FakeNetworkState {
+    /// Returns the first free address in a CIDR, skipping the network and gateway addresses.
+    fn first_free_address(&self, range: &IpNet) -> Result<IpAddr> {
+        let is_allocated = |address: &IpAddr| {
             self.added.values().any(|status| status.ips.iter().any(|ip| ip.addr() == *address))
         };
         let mut hosts = range.hosts().filter(|host| *host != range.network());
-        // The first host is the gateway.
+        // The first host address is reserved for the gateway.
         hosts.next();
-        let free = hosts.find(|host| !taken(host));
+        let free = hosts.find(|host| !is_allocated(host));
         free.ok_or_else(|| Error::Failed(format!("no free address in {range}")))
     }
 }
@@ -47,7 +48,7 @@ impl State {
 #[async_trait]
 impl NetworkPlugin for FakeNetwork {
     async fn configure(&self, pod_cidrs: &[IpNet]) -> Result<()> {
-        self.state.lock().ranges = pod_cidrs.to_vec();
+        self.state.lock().pod_cidrs = pod_cidrs.to_vec();
         Ok(())
     }
 
@@ -56,11 +57,11 @@ impl NetworkPlugin for FakeNetwork {
         if let Some(status) = state.added.get(&pod.sandbox) {
             return Ok(status.clone());
         }
-        if state.ranges.is_empty() {
+        if state.pod_cidrs.is_empty() {
             return Err(Error::Unavailable { what: "pod network", reason: "it has no range yet".into() });
         }
         let addresses: Result<Vec<IpNet>> =
-            state.ranges.iter().map(|range| state.free(range).map(IpNet::from)).collect();
+            state.pod_cidrs.iter().map(|range| state.first_free_address(range).map(IpNet::from)).collect();
         let status = NetworkStatus { ips: addresses?, ..NetworkStatus::default() };
         state.added.insert(pod.sandbox.clone(), status.clone());
         Ok(status)
@@ -79,8 +80,12 @@ impl NetworkPlugin for FakeNetwork {
     }
 
     async fn ready(&self) -> Result<NetworkReady> {
-        let ready = !self.state.lock().ranges.is_empty();
-        let word = |text: &str| if ready { String::new() } else { text.to_owned() };
-        Ok(NetworkReady { ready, reason: word("NoPodCIDR"), message: word("there is no pod range yet") })
+        let ready = !self.state.lock().pod_cidrs.is_empty();
+        let unless_ready = |text: &str| if ready { String::new() } else { text.to_owned() };
+        Ok(NetworkReady {
+            ready,
+            reason: unless_ready("NoPodCIDR"),
+            message: unless_ready("there is no pod range yet"),
+        })
     }
 }

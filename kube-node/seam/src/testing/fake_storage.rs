@@ -1,4 +1,4 @@
-//! Volumes that are folders of this machine.
+//! A fake storage plugin backed by local directories.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
@@ -10,49 +10,50 @@ use parking_lot::Mutex;
 use crate::{Error, Result};
 use crate::{PublishVolume, StageVolume, StoragePlugin, VolumeRef, VolumeStats};
 
-/// What a volume of the fake driver can hold, in bytes.
+/// The reported capacity of a fake volume, in bytes.
 const CAPACITY: u64 = 1 << 30;
 
-/// A driver whose volumes are folders and whose publishing is a symbolic link, so that it works without root. It refuses what is out of order:
-/// publishing what is not staged, and unstaging what is published.
+/// A storage plugin whose volumes are directories published as symlinks, so it works without root. It rejects
+/// out-of-order calls: publishing an unstaged volume, and unstaging a published volume.
 #[derive(Debug)]
 pub struct FakeStorage {
     name: String,
-    folder: PathBuf,
-    state: Mutex<State>,
+    dir: PathBuf,
+    state: Mutex<FakeStorageState>,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct FakeStorageState {
     staged: BTreeSet<String>,
-    /// Target paths, each with its volume.
+    /// Volume IDs by target path.
     published: BTreeMap<PathBuf, String>,
 }
 
 impl FakeStorage {
-    /// A driver called `name` that keeps its volumes below `folder`; each is made when it is staged first.
+    /// Creates a driver called `name` that stores its volumes under `dir`. Each volume is created when it is
+    /// first staged.
     #[must_use]
-    pub fn new(name: &str, folder: PathBuf) -> Self {
-        Self { name: name.to_owned(), folder, state: Mutex::default() }
+    pub fn new(name: &str, dir: PathBuf) -> Self {
+        Self { name: name.to_owned(), dir, state: Mutex::default() }
     }
 
-    /// The volumes that are staged.
+    /// Returns the IDs of the staged volumes.
     #[must_use]
     pub fn staged(&self) -> Vec<String> {
         self.state.lock().staged.iter().cloned().collect()
     }
 
-    /// Where volumes are published, each with its volume.
+    /// Returns the IDs of the published volumes, by target path.
     #[must_use]
     pub fn published(&self) -> BTreeMap<PathBuf, String> {
         self.state.lock().published.clone()
     }
 
-    fn volume(&self, id: &str) -> Result<PathBuf> {
+    fn volume_path(&self, id: &str) -> Result<PathBuf> {
         if id.is_empty() || id.contains('/') || id.starts_with('.') {
             return Err(Error::Invalid(format!("{id:?} is no volume's name")));
         }
-        Ok(self.folder.join(id))
+        Ok(self.dir.join(id))
     }
 }
 
@@ -63,7 +64,7 @@ impl StoragePlugin for FakeStorage {
     }
 
     async fn stage(&self, request: &StageVolume) -> Result<()> {
-        let volume = self.volume(&request.volume.id)?;
+        let volume = self.volume_path(&request.volume.id)?;
         std::fs::create_dir_all(&volume).map_err(Error::io(format!("create {}", volume.display())))?;
         self.state.lock().staged.insert(request.volume.id.clone());
         Ok(())
@@ -79,7 +80,7 @@ impl StoragePlugin for FakeStorage {
     }
 
     async fn publish(&self, request: &PublishVolume) -> Result<()> {
-        let (volume, target) = (self.volume(&request.volume.id)?, &request.target_path);
+        let (volume, target) = (self.volume_path(&request.volume.id)?, &request.target_path);
         let mut state = self.state.lock();
         if !state.staged.contains(&request.volume.id) {
             return Err(Error::Conflict(format!("volume {:?} is not staged", request.volume.id)));

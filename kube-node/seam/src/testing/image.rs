@@ -1,24 +1,24 @@
-//! What every image service has to pass.
+//! The contract test suite for image services.
 
 use crate::Error;
 use crate::{ImageService, ImageStatus};
 
-/// An image that [`image_suite`] wants not to exist: nothing listens on this port of the machine itself.
+/// An image name that [`image_suite`] expects not to exist: nothing listens on this localhost port.
 pub const ABSENT_IMAGE: &str = "localhost:1/conformance/none:1";
 
-/// Examines the images of a runtime. `image` is the full name of one that is there, and not afterwards; with a name like
-/// `docker.io/library/NAME:latest` its short forms are looked at too.
+/// Tests a runtime's image service. `image` is the full name of a present image, which the suite removes. For
+/// a name like `docker.io/library/NAME:latest`, the short forms are checked too.
 ///
 /// # Panics
-/// When the service breaks the contract of [`ImageService`]; the message says where.
+/// Panics with a description of the violation if the service breaks the [`ImageService`] contract.
 pub async fn image_suite(images: &dyn ImageService, image: &str) {
-    let status = is_known_by_all_its_names(images, image).await;
-    what_is_absent_is_not_found(images).await;
+    let status = check_lookup_by_all_names(images, image).await;
+    check_absent_image_not_found(images).await;
     images.usage().await.unwrap();
-    is_removed_with_all_its_names(images, image, &status).await;
+    check_remove_deletes_all_names(images, image, &status).await;
 }
 
-async fn is_known_by_all_its_names(images: &dyn ImageService, image: &str) -> ImageStatus {
+async fn check_lookup_by_all_names(images: &dyn ImageService, image: &str) -> ImageStatus {
     let found = images.status(image).await.unwrap();
     let status = found.unwrap_or_else(|| panic!("{image} is there"));
     assert!(status.repo_tags.iter().any(|tag| tag == image), "{image} is among its names: {status:?}");
@@ -33,15 +33,15 @@ async fn is_known_by_all_its_names(images: &dyn ImageService, image: &str) -> Im
     status
 }
 
-async fn what_is_absent_is_not_found(images: &dyn ImageService) {
+async fn check_absent_image_not_found(images: &dyn ImageService) {
     assert_eq!(images.status(ABSENT_IMAGE).await.unwrap(), None);
     let pulled = images.pull(ABSENT_IMAGE, None).await;
-    let fits = matches!(pulled, Err(Error::Failed(_) | Error::Unavailable { .. }));
-    assert!(fits, "pulling from a registry that is not there: {pulled:?}");
+    let is_expected_error = matches!(pulled, Err(Error::Failed(_) | Error::Unavailable { .. }));
+    assert!(is_expected_error, "pulling from a registry that is not there: {pulled:?}");
     images.remove(ABSENT_IMAGE).await.unwrap();
 }
 
-async fn is_removed_with_all_its_names(images: &dyn ImageService, image: &str, status: &ImageStatus) {
+async fn check_remove_deletes_all_names(images: &dyn ImageService, image: &str, status: &ImageStatus) {
     for _ in 0..2 {
         images.remove(image).await.unwrap();
         assert_eq!(images.status(image).await.unwrap(), None, "a removed image is gone");

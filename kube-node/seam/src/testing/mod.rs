@@ -1,7 +1,7 @@
-//! What every implementation of a [`seam`](crate) has to pass, and implementations in memory (feature `testing`).
+//! Contract test suites and in-memory fakes for the [plugin interfaces](crate) (feature `testing`).
 //!
-//! Each suite panics at the first breach of the contract, with a message that says what was expected. They start nothing of their own: what an
-//! implementation needs is handed in by a harness.
+//! Each suite panics at the first contract violation, with a message that states what was expected. The
+//! suites start no backends themselves: a harness supplies everything that an implementation needs.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
@@ -19,7 +19,8 @@
 //! # }
 //! ```
 //!
-//! A runtime whose images have a shell needs as much; one without describes its workloads itself ([`RuntimeHarness`]):
+//! A runtime whose images include a shell is just as easy to test; other runtimes define their own workloads
+//! in a [`RuntimeHarness`]:
 //!
 //! ```no_run
 //! # async fn check(runtime: std::sync::Arc<dyn kube_node_seam::Runtime>, scratch: std::path::PathBuf) {

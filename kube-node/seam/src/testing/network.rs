@@ -1,4 +1,4 @@
-//! What every pod network has to pass.
+//! The contract test suite for network plugins.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -9,16 +9,16 @@ use kube_store_contract::{Suite, suite};
 use crate::Error;
 use crate::{NetworkPlugin, PodNetwork, PodRef, SandboxId};
 
-/// A pod network to examine.
+/// The network plugin under test and its test environment.
 #[derive(Clone)]
 pub struct NetworkHarness {
-    /// The plugin, which has no pods yet.
+    /// The plugin under test, which must have no pods yet.
     pub plugin: Arc<dyn NetworkPlugin>,
-    /// Two network namespaces, as paths, that are nobody else's.
+    /// The paths of two network namespaces reserved for the suite.
     pub namespaces: [PathBuf; 2],
-    /// The range of pod addresses to configure. Default: `10.98.0.0/24`.
+    /// The pod CIDR to configure. Default: `10.98.0.0/24`.
     pub range: IpNet,
-    /// Another one, to be told later. Default: `10.97.0.0/24`.
+    /// A second pod CIDR, used to test reconfiguration. Default: `10.97.0.0/24`.
     pub next_range: IpNet,
 }
 
@@ -29,7 +29,7 @@ impl std::fmt::Debug for NetworkHarness {
 }
 
 impl NetworkHarness {
-    /// A harness with the default ranges.
+    /// Creates a harness with the default pod CIDRs.
     pub fn new(plugin: Arc<dyn NetworkPlugin>, namespaces: [impl Into<PathBuf>; 2]) -> Self {
         let range = |octet| IpNet::V4(ipnet::Ipv4Net::new_assert([10, octet, 0, 0].into(), 24));
         Self { plugin, namespaces: namespaces.map(Into::into), range: range(98), next_range: range(97) }
@@ -54,15 +54,15 @@ impl NetworkHarness {
     }
 }
 
-/// Examines a pod network that has no pods yet, and leaves it so.
+/// Tests a network plugin that has no pods, and leaves it without pods.
 ///
 /// # Panics
-/// When the plugin breaks the contract of [`NetworkPlugin`]; the message says where.
+/// Panics with a description of the violation if the plugin breaks the [`NetworkPlugin`] contract.
 pub async fn network_suite(harness: &NetworkHarness) {
     network_checks().run(harness).await;
 }
 
-/// The checks of [`network_suite`], to select from.
+/// Returns the checks of [`network_suite`], for running a subset.
 pub fn network_checks() -> Suite<NetworkHarness> {
     suite![
         a_configured_network_is_ready,
@@ -74,19 +74,19 @@ pub fn network_checks() -> Suite<NetworkHarness> {
     ]
 }
 
-/// Configures the plugin, and returns two pods for it.
-async fn configured(harness: &NetworkHarness) -> [PodNetwork; 2] {
+/// Configures the plugin and returns two test pods.
+async fn configure_plugin(harness: &NetworkHarness) -> [PodNetwork; 2] {
     harness.plugin.configure(&[harness.range]).await.unwrap();
     harness.pods()
 }
 
 async fn a_configured_network_is_ready(harness: &NetworkHarness) {
-    configured(harness).await;
+    configure_plugin(harness).await;
     let ready = harness.plugin.ready().await.unwrap();
     assert!(ready.ready, "a configured network is ready: {ready:?}");
 }
 
-/// Takes everything back, twice.
+/// Removes the network of every test pod twice, to check idempotency.
 async fn remove_all(harness: &NetworkHarness) {
     for pod in harness.pods().iter().chain(&harness.pods()) {
         harness.plugin.remove(pod).await.unwrap();
@@ -95,7 +95,7 @@ async fn remove_all(harness: &NetworkHarness) {
 }
 
 async fn what_was_not_added_is_not_there(harness: &NetworkHarness) {
-    for pod in &configured(harness).await {
+    for pod in &configure_plugin(harness).await {
         let checked = harness.plugin.check(pod).await;
         assert!(matches!(checked, Err(Error::Failed(_))), "a sandbox that was not added: {checked:?}");
         harness.plugin.remove(pod).await.unwrap();
@@ -103,12 +103,12 @@ async fn what_was_not_added_is_not_there(harness: &NetworkHarness) {
 }
 
 async fn each_sandbox_gets_its_own_addresses(harness: &NetworkHarness) {
-    let [one, two] = configured(harness).await;
+    let [one, two] = configure_plugin(harness).await;
     let (first, second) = tokio::join!(harness.plugin.add(&one), harness.plugin.add(&two));
     let (first, second) = (first.unwrap(), second.unwrap());
     for status in [&first, &second] {
-        let inside = |ip: &IpNet| harness.range.contains(&ip.addr());
-        assert!(status.ips.iter().any(inside), "an address out of {}: {status:?}", harness.range);
+        let in_range = |ip: &IpNet| harness.range.contains(&ip.addr());
+        assert!(status.ips.iter().any(in_range), "an address out of {}: {status:?}", harness.range);
     }
     let shared = first.ips.iter().any(|ip| second.ips.iter().any(|other| other.addr() == ip.addr()));
     assert!(!shared, "two sandboxes share no address: {first:?} {second:?}");
@@ -120,7 +120,7 @@ async fn each_sandbox_gets_its_own_addresses(harness: &NetworkHarness) {
 }
 
 async fn adding_twice_is_adding_once(harness: &NetworkHarness) {
-    let [pod, _] = configured(harness).await;
+    let [pod, _] = configure_plugin(harness).await;
     let first = harness.plugin.add(&pod).await.unwrap();
     assert_eq!(harness.plugin.add(&pod).await.unwrap(), first, "adding again returns what was returned");
     harness.plugin.configure(&[harness.range]).await.unwrap();
@@ -131,20 +131,20 @@ async fn adding_twice_is_adding_once(harness: &NetworkHarness) {
 }
 
 async fn what_is_in_use_survives_other_ranges(harness: &NetworkHarness) {
-    let [old, new] = configured(harness).await;
+    let [old, new] = configure_plugin(harness).await;
     let first = harness.plugin.add(&old).await.unwrap();
     harness.plugin.configure(&[harness.next_range]).await.unwrap();
     harness.plugin.check(&old).await.expect("what is in use stays in use");
     assert_eq!(harness.plugin.add(&old).await.unwrap(), first, "and is what it was");
     let second = harness.plugin.add(&new).await.unwrap();
-    let inside = second.ips.iter().any(|ip| harness.next_range.contains(&ip.addr()));
-    assert!(inside, "new sandboxes get an address of the new range: {second:?}");
+    let in_range = second.ips.iter().any(|ip| harness.next_range.contains(&ip.addr()));
+    assert!(in_range, "new sandboxes get an address of the new range: {second:?}");
     remove_all(harness).await;
     harness.plugin.configure(&[harness.range]).await.unwrap();
 }
 
 async fn the_namespace_may_be_gone(harness: &NetworkHarness) {
-    let [pod, _] = configured(harness).await;
+    let [pod, _] = configure_plugin(harness).await;
     harness.plugin.add(&pod).await.unwrap();
     let gone = PodNetwork { netns: "/no/such/namespace".into(), ..pod };
     harness.plugin.remove(&gone).await.unwrap();

@@ -1,4 +1,4 @@
-//! What every storage plugin has to pass.
+//! The contract test suite for storage plugins.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -7,16 +7,16 @@ use kube_store_contract::{Suite, suite};
 
 use crate::{PodRef, PublishVolume, StageVolume, StoragePlugin, VolumeRef};
 
-/// A storage plugin to examine.
+/// The storage plugin under test and its test environment.
 #[derive(Clone)]
 pub struct StorageHarness {
-    /// The plugin.
+    /// The plugin under test.
     pub plugin: Arc<dyn StoragePlugin>,
-    /// A volume that exists, is used nowhere else and takes files.
+    /// An existing, writable volume that is not used elsewhere.
     pub volume: VolumeRef,
-    /// A folder for staging and publishing, which suite and plugin both see.
+    /// A directory for staging and publishing that both the suite and the plugin can access.
     pub folder: PathBuf,
-    /// File system to ask for; empty lets the plugin choose.
+    /// The file system type to request; if empty, the plugin chooses.
     pub fs_type: String,
 }
 
@@ -27,7 +27,7 @@ impl std::fmt::Debug for StorageHarness {
 }
 
 impl StorageHarness {
-    /// A harness for the volume with this handle and no attributes.
+    /// Creates a harness for the volume with this handle and no attributes.
     pub fn new(plugin: Arc<dyn StoragePlugin>, volume: &str, folder: PathBuf) -> Self {
         let volume = VolumeRef { id: volume.to_owned(), ..VolumeRef::default() };
         Self { plugin, volume, folder, fs_type: String::new() }
@@ -37,8 +37,8 @@ impl StorageHarness {
         self.folder.join("staging")
     }
 
-    /// Where the pod called `pod` finds the volume; the parent is made.
-    fn target(&self, pod: &str) -> PathBuf {
+    /// Returns the volume's target path for `pod`, and creates its parent directory.
+    fn target_path(&self, pod: &str) -> PathBuf {
         let parent = self.folder.join(pod);
         std::fs::create_dir_all(&parent).unwrap();
         parent.join("mount")
@@ -56,7 +56,7 @@ impl StorageHarness {
     }
 
     async fn publish(&self, pod: &str) -> PathBuf {
-        let target_path = self.target(pod);
+        let target_path = self.target_path(pod);
         let request = PublishVolume {
             volume: self.volume.clone(),
             staging_path: self.staging_path(),
@@ -70,7 +70,7 @@ impl StorageHarness {
     }
 
     async fn unpublish(&self, pod: &str) {
-        let target = self.target(pod);
+        let target = self.target_path(pod);
         self.plugin.unpublish(&self.volume, &target).await.unwrap();
         assert!(target.symlink_metadata().is_err(), "unpublishing removes {}", target.display());
     }
@@ -80,15 +80,15 @@ impl StorageHarness {
     }
 }
 
-/// Examines a storage plugin with a volume that is not staged, and leaves it so.
+/// Tests a storage plugin with an unstaged volume, and leaves the volume unstaged.
 ///
 /// # Panics
-/// When the plugin breaks the contract of [`StoragePlugin`]; the message says where.
+/// Panics with a description of the violation if the plugin breaks the [`StoragePlugin`] contract.
 pub async fn storage_suite(harness: &StorageHarness) {
     storage_checks().run(harness).await;
 }
 
-/// The checks of [`storage_suite`], to select from.
+/// Returns the checks of [`storage_suite`], for running a subset.
 pub fn storage_checks() -> Suite<StorageHarness> {
     suite![
         a_driver_has_a_name,

@@ -9,20 +9,22 @@ use crate::{Error, Result};
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct CniConfig {
-    /// Where attachments are cached between `ADD` and `DEL`. Must survive restarts, and belong to this network alone.
+    /// The directory in which attachments are cached between `ADD` and `DEL`. It must survive restarts, and
+    /// belong to this network alone.
     pub cache_dir: PathBuf,
     /// The directory of network configurations; it need not exist yet. Default: `/etc/cni/net.d`.
     pub conf_dir: PathBuf,
     /// The directories of plugin binaries, in search order. Default: `/opt/cni/bin`.
     pub bin_dirs: Vec<PathBuf>,
-    /// How long one plugin may run before it is killed; for `STATUS` at most 5 s. Default: 60 s.
+    /// Timeout for one plugin invocation, after which the plugin is killed; for `STATUS` at most 5 s.
+    /// Default: 60 s.
     pub plugin_timeout: Duration,
-    /// The interval of garbage collection. Default: 60 s.
+    /// The interval between garbage collections. Default: 60 s.
     pub gc_period: Duration,
 }
 
 impl CniConfig {
-    /// The defaults, with the cache in `cache_dir`.
+    /// Creates the default configuration, with the cache in `cache_dir`.
     #[must_use]
     pub fn new(cache_dir: impl Into<PathBuf>) -> Self {
         Self {
@@ -34,10 +36,10 @@ impl CniConfig {
         }
     }
 
-    /// Checks the values.
+    /// Validates the configuration.
     ///
     /// # Errors
-    /// [`Error::Invalid`] with the field's name.
+    /// Returns [`Error::Invalid`] with the name of the invalid field.
     pub fn validate(&self) -> Result<()> {
         if self.bin_dirs.is_empty() || std::env::join_paths(&self.bin_dirs).is_err() {
             return Err(Error::Invalid("bin_dirs: expected one or more paths without colons".into()));
@@ -48,7 +50,7 @@ impl CniConfig {
         Ok(())
     }
 
-    /// A client whose plugins get no more than `limit`.
+    /// Creates a CNI client whose plugin timeout is capped at `limit`.
     pub(super) fn client(&self, limit: Duration) -> cni_client::Client {
         cni_client::Client::new(cni_client::Config {
             plugin_dirs: self.bin_dirs.clone(),

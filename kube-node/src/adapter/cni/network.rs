@@ -1,4 +1,4 @@
-//! The seam's methods over a CNI configuration.
+//! A `NetworkPlugin` that runs the plugins of a CNI configuration.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::MetadataExt;
@@ -19,16 +19,16 @@ use super::{CniConfig, gc};
 use crate::seam::{NetworkPlugin, NetworkReady, NetworkStatus, PodNetwork, SandboxId};
 use crate::{Error, Result};
 
-/// The node's status waits for `STATUS`.
+/// Timeout for CNI `STATUS`. It is short because node status updates wait for the result.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long its answer is good for.
+/// How long a `STATUS` result is cached.
 const STATUS_TTL: Duration = Duration::from_secs(2);
 
-/// A pod network made by the plugins of a CNI configuration; see [the module's documentation](super).
+/// A pod network provided by the plugins of a CNI configuration; see [the module's documentation](super).
 #[derive(Debug)]
 pub struct CniNetwork {
     inner: Arc<Inner>,
-    /// Runs from the first `ready` on.
+    /// The garbage collection task, started by the first call to `ready`.
     collector: OnceLock<AbortOnDropHandle<()>>,
 }
 
@@ -36,47 +36,47 @@ pub struct CniNetwork {
 pub(super) struct Inner {
     pub(super) config: CniConfig,
     pub(super) client: Client,
-    ranges: Mutex<Vec<IpNet>>,
-    /// `ADD` and `DEL` share it; `GC` runs alone.
+    pod_cidrs: Mutex<Vec<IpNet>>,
+    /// Held shared by `ADD` and `DEL`, and exclusively by `GC`.
     pub(super) operations: RwLock<()>,
-    /// Operations on one sandbox take turns.
-    turns: Mutex<BTreeMap<String, Weak<tokio::sync::Mutex<()>>>>,
-    /// Sandboxes whose `ADD` has just been rolled back, so that `remove` does not wait for a hanging plugin once more.
+    /// Per-sandbox locks that serialize the operations on one sandbox.
+    sandbox_locks: Mutex<BTreeMap<String, Weak<tokio::sync::Mutex<()>>>>,
+    /// Sandboxes whose `ADD` has just been rolled back, so that `remove` does not wait for a hanging plugin again.
     rolled_back: Mutex<BTreeSet<SandboxId>>,
-    status: Mutex<Option<Status>>,
+    status: Mutex<Option<CachedStatus>>,
 }
 
-/// The last answer to `STATUS`.
+/// The cached result of the last `STATUS` call.
 #[derive(Clone, Debug)]
-struct Status {
+struct CachedStatus {
     network: NetworkList,
-    at: Instant,
-    verdict: Result<(), String>,
+    checked_at: Instant,
+    result: Result<(), String>,
 }
 
 impl CniNetwork {
-    /// Creates the network; reads nothing and runs no plugin.
+    /// Creates the network, without reading any file or running any plugin.
     ///
     /// # Errors
-    /// [`Error::Invalid`] for the configuration.
+    /// Returns [`Error::Invalid`] if the configuration is invalid.
     pub fn new(config: CniConfig) -> Result<Self> {
         config.validate()?;
         let inner = Inner {
             client: config.client(Duration::MAX),
             config,
-            ranges: Mutex::default(),
+            pod_cidrs: Mutex::default(),
             operations: RwLock::default(),
-            turns: Mutex::default(),
+            sandbox_locks: Mutex::default(),
             rolled_back: Mutex::default(),
             status: Mutex::default(),
         };
         Ok(Self { inner: Arc::new(inner), collector: OnceLock::new() })
     }
 
-    /// Whether a sandbox is attached, by this process or an earlier one.
+    /// Whether any sandbox is attached, by this process or an earlier one.
     ///
     /// # Errors
-    /// If the cache cannot be read.
+    /// Fails if the attachment cache cannot be read.
     pub async fn has_pods(&self) -> Result<bool> {
         Ok(self
             .inner
@@ -90,67 +90,71 @@ impl CniNetwork {
 }
 
 impl Inner {
-    /// The configuration for new pods, or why there is none.
-    pub(super) fn current(&self) -> Result<NetworkList, String> {
+    /// Loads the network configuration for new pods, or returns the reason why none is usable.
+    pub(super) fn current_network(&self) -> Result<NetworkList, String> {
         let found = NetworkList::first_in(&self.config.conf_dir);
         let found = found.and_then(|network| self.client.find_plugins(&network).map(|()| network));
         let network = found.map_err(|error| format!("cni plugin not initialized: {}", describe(&error)))?;
-        if network.has_capability("ipRanges") && self.ranges.lock().is_empty() {
+        if network.has_capability("ipRanges") && self.pod_cidrs.lock().is_empty() {
             return Err("cni plugin not initialized: the node has no pod CIDR yet".to_owned());
         }
         Ok(network)
     }
 
     async fn status(&self) -> Result<(), String> {
-        let network = self.current()?;
-        let known = self.status.lock().clone();
-        if let Some(known) = known.filter(|known| known.network == network && known.at.elapsed() < STATUS_TTL)
+        let network = self.current_network()?;
+        let cached = self.status.lock().clone();
+        if let Some(cached) =
+            cached.filter(|cached| cached.network == network && cached.checked_at.elapsed() < STATUS_TTL)
         {
-            return known.verdict;
+            return cached.result;
         }
-        let verdict =
+        let result =
             self.config.client(STATUS_TIMEOUT).status(&network).await.map_err(|error| describe(&error));
-        *self.status.lock() = Some(Status { network, at: Instant::now(), verdict: verdict.clone() });
-        verdict
+        *self.status.lock() =
+            Some(CachedStatus { network, checked_at: Instant::now(), result: result.clone() });
+        result
     }
 
-    pub(super) async fn turn(&self, sandbox: &str) -> OwnedMutexGuard<()> {
-        let turn = {
-            let mut turns = self.turns.lock();
-            turns.retain(|_, turn| turn.strong_count() > 0);
-            let turn = turns.get(sandbox).and_then(Weak::upgrade).unwrap_or_default();
-            turns.insert(sandbox.to_owned(), Arc::downgrade(&turn));
-            turn
+    pub(super) async fn lock_sandbox(&self, sandbox: &str) -> OwnedMutexGuard<()> {
+        let lock = {
+            let mut locks = self.sandbox_locks.lock();
+            locks.retain(|_, lock| lock.strong_count() > 0);
+            let lock = locks.get(sandbox).and_then(Weak::upgrade).unwrap_or_default();
+            locks.insert(sandbox.to_owned(), Arc::downgrade(&lock));
+            lock
         };
-        turn.lock_owned().await
+        lock.lock_owned().await
     }
 
-    /// Runs `DEL` as the attachment was added. Plugins refuse a path that is no namespace any more, as after a reboot.
+    /// Runs `DEL` with the configuration of the original `ADD`. A path that is no longer a namespace, as
+    /// after a reboot, is omitted because plugins reject it.
     pub(super) async fn del(&self, cached: &Cached, netns: &Path) -> Result<()> {
         let netns = if is_namespace(netns) { netns.to_owned() } else { PathBuf::new() };
         let attachment = Attachment { netns, ..cached.attachment.clone() };
         let _shared = self.operations.read().await;
         let deleted = self.client.del(&cached.network, &attachment).await;
-        deleted.map_err(|error| failed("destroy", &attachment.container_id, describe(&error)))
+        deleted.map_err(|error| network_error("destroy", &attachment.container_id, describe(&error)))
     }
 
     async fn attach(&self, pod: &PodNetwork, ranges: &[IpNet]) -> Result<cni_client::AddResult> {
-        let network = self.current().map_err(|reason| Error::Unavailable { what: "pod network", reason })?;
+        let network =
+            self.current_network().map_err(|reason| Error::Unavailable { what: "pod network", reason })?;
         let attachment = convert::attachment(pod, ranges, &network)?;
         let _shared = self.operations.read().await;
         self.client.add(&network, &attachment).await.map_err(|error| {
             self.rolled_back.lock().insert(pod.sandbox.clone());
-            failed("setup", &pod.sandbox.0, describe(&error))
+            network_error("setup", &pod.sandbox.0, describe(&error))
         })
     }
 }
 
-/// In containerd's words, which people search for.
-fn failed(verb: &str, sandbox: &str, cause: impl std::fmt::Display) -> Error {
+/// Builds a network error worded as in containerd, because users search for these messages.
+fn network_error(verb: &str, sandbox: &str, cause: impl std::fmt::Display) -> Error {
     Error::Failed(format!("failed to {verb} network for sandbox {sandbox:?}: {cause}"))
 }
 
-/// All namespaces are files of one filesystem.
+/// Whether `path` is a namespace file. All namespace files are on the same filesystem (nsfs).
 pub(super) fn is_namespace(path: &Path) -> bool {
     let device = |path: &Path| std::fs::metadata(path).map(|file| file.dev()).ok();
     device(path).is_some_and(|found| device(Path::new("/proc/self/ns/net")).is_none_or(|nsfs| nsfs == found))
@@ -159,30 +163,34 @@ pub(super) fn is_namespace(path: &Path) -> bool {
 #[async_trait]
 impl NetworkPlugin for CniNetwork {
     async fn configure(&self, pod_cidrs: &[IpNet]) -> Result<()> {
-        *self.inner.ranges.lock() = pod_cidrs.to_vec();
+        *self.inner.pod_cidrs.lock() = pod_cidrs.to_vec();
         Ok(())
     }
 
     async fn add(&self, pod: &PodNetwork) -> Result<NetworkStatus> {
-        let _turn = self.inner.turn(&pod.sandbox.0).await;
-        let ranges = self.inner.ranges.lock().clone();
-        let cached = self.inner.client.cached_for(&convert::bare(pod)).await.map_err(convert::error)?;
+        let _sandbox_guard = self.inner.lock_sandbox(&pod.sandbox.0).await;
+        let ranges = self.inner.pod_cidrs.lock().clone();
+        let cached =
+            self.inner.client.cached_for(&convert::attachment_id(pod)).await.map_err(convert::error)?;
         let result = match cached.into_iter().find_map(|cached| cached.result) {
             Some(result) => result,
             None => self.inner.attach(pod, &ranges).await?,
         };
-        convert::status(&result, &pod.interface, &ranges)
-            .map_err(|error| failed("setup", &pod.sandbox.0, error))
+        convert::network_status(&result, &pod.interface, &ranges)
+            .map_err(|error| network_error("setup", &pod.sandbox.0, error))
     }
 
     async fn remove(&self, pod: &PodNetwork) -> Result<()> {
-        let _turn = self.inner.turn(&pod.sandbox.0).await;
+        let _sandbox_guard = self.inner.lock_sandbox(&pod.sandbox.0).await;
         let is_rolled_back = self.inner.rolled_back.lock().remove(&pod.sandbox);
-        for cached in self.inner.client.cached_for(&convert::bare(pod)).await.map_err(convert::error)? {
+        for cached in
+            self.inner.client.cached_for(&convert::attachment_id(pod)).await.map_err(convert::error)?
+        {
             if cached.result.is_some() {
                 self.inner.del(&cached, &pod.netns).await?;
             } else if !is_rolled_back && let Err(error) = self.inner.del(&cached, &pod.netns).await {
-                // The configuration that failed ADD may fail DEL for ever, and the pod has to get a sandbox with a corrected one.
+                // A configuration that failed `ADD` may fail `DEL` forever, which must not keep the pod from
+                // getting a new sandbox with a corrected configuration.
                 tracing::warn!(pod = %pod.pod, %error, "CNI DEL failed, leaving it to garbage collection");
             }
         }
@@ -190,19 +198,19 @@ impl NetworkPlugin for CniNetwork {
     }
 
     async fn check(&self, pod: &PodNetwork) -> Result<()> {
-        let _turn = self.inner.turn(&pod.sandbox.0).await;
-        let (client, attachment) = (&self.inner.client, convert::bare(pod));
+        let _sandbox_guard = self.inner.lock_sandbox(&pod.sandbox.0).await;
+        let (client, attachment) = (&self.inner.client, convert::attachment_id(pod));
         let cached = client
             .cached_for(&attachment)
             .await
             .map_err(convert::error)?
             .into_iter()
             .find(|cached| cached.result.is_some());
-        let cached = cached.ok_or_else(|| failed("check", &pod.sandbox.0, "it is not attached"))?;
+        let cached = cached.ok_or_else(|| network_error("check", &pod.sandbox.0, "it is not attached"))?;
         client
             .check(&cached.network, &attachment)
             .await
-            .map_err(|error| failed("check", &pod.sandbox.0, describe(&error)))
+            .map_err(|error| network_error("check", &pod.sandbox.0, describe(&error)))
     }
 
     async fn ready(&self) -> Result<NetworkReady> {
@@ -219,7 +227,9 @@ impl NetworkPlugin for CniNetwork {
 
     async fn gc(&self, valid: &[SandboxId]) -> Result<()> {
         self.inner
-            .collect(|cached| !valid.iter().any(|sandbox| sandbox.0 == cached.attachment.container_id))
+            .collect_garbage(|cached| {
+                !valid.iter().any(|sandbox| sandbox.0 == cached.attachment.container_id)
+            })
             .await
     }
 }

@@ -1,4 +1,4 @@
-//! The plugin binary, which passes its invocation on to a [`CniServer`](super::CniServer).
+//! The CNI plugin binary, which forwards its invocation to a [`CniServer`](super::CniServer).
 
 use std::fs::File;
 use std::io::{self, Read, Write};
@@ -10,70 +10,76 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::wire::{Answer, Call, MOST_BYTES, Refusal, at_socket, code};
+use super::wire::{CniError, CniRequest, CniResponse, MAX_MESSAGE_BYTES, code, with_short_socket_path};
 
-const VERSIONS: [&str; 5] = ["0.3.0", "0.3.1", "0.4.0", "1.0.0", "1.1.0"];
-/// Less than a kubelet waits for a sandbox.
+const SUPPORTED_VERSIONS: [&str; 5] = ["0.3.0", "0.3.1", "0.4.0", "1.0.0", "1.1.0"];
+/// Timeout for the server's response; shorter than the kubelet's timeout for creating a sandbox.
 const TIMEOUT: Duration = Duration::from_secs(90);
 
-/// The configuration list of a network `name`, whose plugin binary of the same name [calls](run_plugin) the server at `socket`.
+/// Returns the CNI configuration list for a network `name`, whose plugin binary of the same name
+/// [calls](run_plugin) the server at `socket`.
 ///
-/// A `DEL` fails while the server is down, and the runtime retries it. If the network finds sandboxes that are gone by itself, set
-/// `"delWithoutServer": true` in the plugin's object, and it succeeds.
+/// A `DEL` fails while the server is down, and the runtime retries it. If the network cleans up removed
+/// sandboxes by itself, set `"delWithoutServer": true` in the plugin's object to make such a `DEL` succeed.
 #[must_use]
 pub fn conflist(name: &str, socket: &Path) -> Value {
     let plugin = json!({"type": name, "socket": socket.to_string_lossy(), "capabilities": {"portMappings": true, "bandwidth": true}});
-    // A runtime that does not know `cniVersions` may not know 1.0.0 either.
-    json!({"cniVersion": "0.4.0", "cniVersions": VERSIONS, "name": name, "plugins": [plugin]})
+    // A runtime that does not support `cniVersions` may not support CNI 1.0.0 either.
+    json!({"cniVersion": "0.4.0", "cniVersions": SUPPORTED_VERSIONS, "name": name, "plugins": [plugin]})
 }
 
-/// The `main` of a CNI plugin binary: reads the `CNI_*` variables of `env` and the configuration on `stdin`, asks the
-/// [`CniServer`](super::CniServer) that the [configuration](conflist) names, and prints the result or error to `stdout`. Blocks.
+/// The `main` of a CNI plugin binary: reads the `CNI_*` variables from `env` and the configuration from
+/// `stdin`, calls the [`CniServer`](super::CniServer) that the [configuration](conflist) names, and prints
+/// the result or error to `stdout`. This function blocks.
 pub fn run_plugin(
     env: impl IntoIterator<Item = (String, String)>,
     stdin: impl Read,
     mut stdout: impl Write,
 ) -> ExitCode {
     let env = env.into_iter().filter(|(name, _)| name.starts_with("CNI_")).collect();
-    let mut call = Call { env, ..Call::default() };
-    let (printed, exit) = match answer(&mut call, stdin) {
+    let mut request = CniRequest { env, ..CniRequest::default() };
+    let (printed, exit) = match handle_invocation(&mut request, stdin) {
         Ok(Value::Null) => return ExitCode::SUCCESS,
         Ok(result) => (result, ExitCode::SUCCESS),
-        Err(Refusal { code, msg }) => {
-            (json!({"cniVersion": call.version(), "code": code, "msg": msg}), ExitCode::FAILURE)
+        Err(CniError { code, msg }) => {
+            (json!({"cniVersion": request.version(), "code": code, "msg": msg}), ExitCode::FAILURE)
         }
     };
     writeln!(stdout, "{printed}").map_or(ExitCode::FAILURE, |()| exit)
 }
 
-fn answer(call: &mut Call, stdin: impl Read) -> Answer {
-    let command = call.variable("CNI_COMMAND")?.to_owned();
+fn handle_invocation(request: &mut CniRequest, stdin: impl Read) -> CniResponse {
+    let command = request.variable("CNI_COMMAND")?.to_owned();
     if command == "VERSION" {
-        return Ok(json!({"cniVersion": "1.1.0", "supportedVersions": VERSIONS}));
+        return Ok(json!({"cniVersion": "1.1.0", "supportedVersions": SUPPORTED_VERSIONS}));
     }
-    let config = serde_json::from_reader(io::BufReader::new(stdin.take(MOST_BYTES)));
-    call.config =
-        config.map_err(|error| Refusal::new(code::UNDECODABLE, format!("invalid configuration: {error}")))?;
-    if !VERSIONS.contains(&call.version()) {
-        return Err(Refusal::new(code::VERSION, format!("incompatible CNI version {:?}", call.version())));
+    let config = serde_json::from_reader(io::BufReader::new(stdin.take(MAX_MESSAGE_BYTES)));
+    request.config = config
+        .map_err(|error| CniError::new(code::UNDECODABLE, format!("invalid configuration: {error}")))?;
+    if !SUPPORTED_VERSIONS.contains(&request.version()) {
+        return Err(CniError::new(
+            code::VERSION,
+            format!("incompatible CNI version {:?}", request.version()),
+        ));
     }
-    let netns = call.variable("CNI_NETNS").ok().and_then(|path| File::open(path).ok());
-    call.netns_fd = netns.as_ref().map(AsRawFd::as_raw_fd);
-    let socket = call.config["socket"]
+    let netns = request.variable("CNI_NETNS").ok().and_then(|path| File::open(path).ok());
+    request.netns_fd = netns.as_ref().map(AsRawFd::as_raw_fd);
+    let socket = request.config["socket"]
         .as_str()
-        .ok_or_else(|| Refusal::new(code::CONFIGURATION, "\"socket\" is missing"))?;
+        .ok_or_else(|| CniError::new(code::CONFIGURATION, "\"socket\" is missing"))?;
     let code = if command == "STATUS" { code::UNAVAILABLE } else { code::TRY_AGAIN };
-    let down = |error| Refusal::new(code, format!("the node's network does not answer at {socket}: {error}"));
-    match at_socket(Path::new(socket), |path| UnixStream::connect(path)) {
-        Ok(server) => ask(&server, call).map_err(down)?,
-        Err(_) if command == "DEL" && call.config["delWithoutServer"] == true => Ok(Value::Null),
-        Err(error) => Err(down(error)),
+    let server_down =
+        |error| CniError::new(code, format!("the node's network does not answer at {socket}: {error}"));
+    match with_short_socket_path(Path::new(socket), |path| UnixStream::connect(path)) {
+        Ok(server) => send_request(&server, request).map_err(server_down)?,
+        Err(_) if command == "DEL" && request.config["delWithoutServer"] == true => Ok(Value::Null),
+        Err(error) => Err(server_down(error)),
     }
 }
 
-fn ask(mut server: &UnixStream, call: &Call) -> io::Result<Answer> {
+fn send_request(mut server: &UnixStream, request: &CniRequest) -> io::Result<CniResponse> {
     server.set_read_timeout(Some(TIMEOUT))?;
     server.set_write_timeout(Some(TIMEOUT))?;
-    server.write_all((serde_json::to_string(call)? + "\n").as_bytes())?;
-    Ok(serde_json::from_reader(io::BufReader::new(server.take(MOST_BYTES)))?)
+    server.write_all((serde_json::to_string(request)? + "\n").as_bytes())?;
+    Ok(serde_json::from_reader(io::BufReader::new(server.take(MAX_MESSAGE_BYTES)))?)
 }

@@ -1,4 +1,4 @@
-//! Where a CRI runtime looks for CNI plugins and their configuration.
+//! Discovers the directories in which a CRI runtime looks for CNI plugins and their configuration.
 
 use std::path::{Path, PathBuf};
 
@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::{Error, Result};
 
-/// The CNI settings of a CRI runtime, as far as it reports them. containerd does; CRI-O does not.
+/// The CNI settings that a CRI runtime reports. containerd reports them; CRI-O does not.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RuntimeDirs {
@@ -20,26 +20,32 @@ pub struct RuntimeDirs {
 }
 
 impl RuntimeDirs {
-    /// Asks the runtime that listens on `socket`.
+    /// Queries the CNI settings of the runtime that listens on `socket`.
     ///
     /// # Errors
-    /// [`Error::Unavailable`] if it does not answer.
-    pub async fn ask(socket: &Path) -> Result<Self> {
-        let down = |error: cri_client::Error| Error::Unavailable {
+    /// Returns [`Error::Unavailable`] if the runtime does not respond.
+    pub async fn query(socket: &Path) -> Result<Self> {
+        let unavailable = |error: cri_client::Error| Error::Unavailable {
             what: "container runtime",
             reason: error.to_string(),
         };
         let client =
-            cri_client::Client::connect(socket, cri_client::Config::default()).await.map_err(down)?;
-        let status = client.status(v1::StatusRequest { verbose: true }).await.map_err(down)?;
+            cri_client::Client::connect(socket, cri_client::Config::default()).await.map_err(unavailable)?;
+        let status = client.status(v1::StatusRequest { verbose: true }).await.map_err(unavailable)?;
         Ok(Self::parse(status.info.get("config").map_or("", String::as_str)))
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `query`")]
+    pub async fn ask(socket: &Path) -> Result<Self> {
+        Self::query(socket).await
     }
 
     fn parse(config: &str) -> Self {
         let config: Value = serde_json::from_str(config).unwrap_or_default();
         let cni = &config["cni"];
         let path = |value: &Value| value.as_str().filter(|text| !text.is_empty()).map(PathBuf::from);
-        // containerd 2.1 replaced the single directory by a list.
+        // containerd 2.1 and later report a list, `binDirs`, instead of the single `binDir`.
         let bin_dirs = cni["binDirs"].as_array().into_iter().flatten().chain([&cni["binDir"]]);
         Self {
             conf_dir: path(&cni["confDir"]),
@@ -54,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn old_and_new_containerd_are_read() {
+    fn runtime_dirs_parse_old_and_new_containerd_config() {
         let old = RuntimeDirs::parse(r#"{"cni": {"binDir": "/b", "confDir": "/c", "confTemplate": "/t"}}"#);
         assert_eq!(
             old,

@@ -1,4 +1,5 @@
-//! What the plugin binary and the server exchange: one [`Call`] as a line of JSON, then one [`Answer`].
+//! The protocol between the plugin binary and the server: one [`CniRequest`] as a line of JSON, then one
+//! [`CniResponse`].
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -13,10 +14,10 @@ use serde_json::{Value, json};
 use super::convert::PROTOCOLS;
 use crate::seam::{Bandwidth, NetworkStatus, PodNetwork, PodRef, PortMapping, SandboxId};
 
-/// The largest call or answer, in bytes.
-pub(super) const MOST_BYTES: u64 = 4 << 20;
+/// The maximum size of a request or response, in bytes.
+pub(super) const MAX_MESSAGE_BYTES: u64 = 4 << 20;
 
-/// CNI's error codes.
+/// The error codes of the CNI specification.
 pub(super) mod code {
     pub(in super::super) const VERSION: u32 = 1;
     pub(in super::super) const ENVIRONMENT: u32 = 4;
@@ -27,52 +28,55 @@ pub(super) mod code {
     pub(in super::super) const FAILED: u32 = 999;
 }
 
-/// One invocation of the plugin.
+/// One invocation of the plugin binary, as sent to the server.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(super) struct Call {
-    /// The `CNI_*` variables.
+pub(super) struct CniRequest {
+    /// The `CNI_*` environment variables.
     pub(super) env: BTreeMap<String, String>,
-    /// What was on stdin.
+    /// The network configuration that the plugin read from stdin.
     pub(super) config: Value,
-    /// The plugin's descriptor of `CNI_NETNS`: the runtime may have a mount namespace of its own.
+    /// The plugin's file descriptor for `CNI_NETNS`. The path alone is not enough, since the runtime may have
+    /// its own mount namespace.
     pub(super) netns_fd: Option<i32>,
 }
 
-/// The result, `Null` for commands without one.
-pub(super) type Answer = Result<Value, Refusal>;
+/// The CNI result or error. The result is `Null` for commands that have none.
+pub(super) type CniResponse = Result<Value, CniError>;
 
-/// CNI's error result.
+/// A CNI error result, with its code and message.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Refusal {
+pub(super) struct CniError {
     pub(super) code: u32,
     pub(super) msg: String,
 }
 
-impl Refusal {
+impl CniError {
     pub(super) fn new(code: u32, cause: impl ToString) -> Self {
         Self { code, msg: cause.to_string() }
     }
 }
 
-impl Call {
-    pub(super) fn variable(&self, name: &str) -> Result<&str, Refusal> {
+impl CniRequest {
+    pub(super) fn variable(&self, name: &str) -> Result<&str, CniError> {
         let value = self.env.get(name).filter(|value| !value.is_empty());
-        value.map(String::as_str).ok_or_else(|| Refusal::new(code::ENVIRONMENT, format!("{name} is not set")))
+        value
+            .map(String::as_str)
+            .ok_or_else(|| CniError::new(code::ENVIRONMENT, format!("{name} is not set")))
     }
 
     pub(super) fn version(&self) -> &str {
         self.config["cniVersion"].as_str().unwrap_or_default()
     }
 
-    /// The sandbox that the call is about, without labels and annotations.
-    pub(super) fn pod(&self) -> Result<PodNetwork, Refusal> {
+    /// Returns the sandbox that the request refers to, without labels and annotations.
+    pub(super) fn pod(&self) -> Result<PodNetwork, CniError> {
         let args =
             self.variable("CNI_ARGS").unwrap_or_default().split(';').filter_map(|arg| arg.split_once('='));
         let arg = |name| {
             args.clone().find(|(key, _)| *key == name).map(|(_, value)| value.to_owned()).unwrap_or_default()
         };
         let ports = self.config["runtimeConfig"]["portMappings"].as_array().into_iter().flatten();
-        let invalid = |port| Refusal::new(code::CONFIGURATION, format!("invalid port mapping {port}"));
+        let invalid = |port| CniError::new(code::CONFIGURATION, format!("invalid port mapping {port}"));
         Ok(PodNetwork {
             pod: PodRef {
                 namespace: arg("K8S_POD_NAMESPACE"),
@@ -96,27 +100,28 @@ impl Call {
         Bandwidth { ingress: rate("ingressRate"), egress: rate("egressRate") }
     }
 
-    /// The sandboxes that a `GC` spares. Without a list nothing may be collected.
-    pub(super) fn valid(&self) -> Result<Vec<SandboxId>, Refusal> {
+    /// Returns the sandboxes that a `GC` must keep. A missing list is an error, so that nothing is collected.
+    pub(super) fn valid_sandboxes(&self) -> Result<Vec<SandboxId>, CniError> {
         let listed =
             ["cni.dev/valid-attachments", "cni.dev/attachments"].iter().find_map(|key| self.config.get(key));
         let listed = listed
-            .ok_or_else(|| Refusal::new(code::CONFIGURATION, "cni.dev/valid-attachments is missing"))?;
+            .ok_or_else(|| CniError::new(code::CONFIGURATION, "cni.dev/valid-attachments is missing"))?;
         let ids = listed.as_array().into_iter().flatten().filter_map(|valid| valid["containerID"].as_str());
         Ok(ids.map(|id| SandboxId(id.to_owned())).collect())
     }
 
-    /// The result of an `ADD`, in the call's version.
-    pub(super) fn result(&self, pod: &PodNetwork, status: &NetworkStatus) -> Value {
+    /// Builds the result of an `ADD`, in the request's CNI version.
+    pub(super) fn add_result(&self, pod: &PodNetwork, status: &NetworkStatus) -> Value {
         let sandbox = self.variable("CNI_NETNS").unwrap_or_default().to_owned();
         let host = Interface { name: status.host_interface.clone(), ..Interface::default() };
-        let own = Interface {
+        let pod_interface = Interface {
             name: pod.interface.clone(),
             mac: status.mac.clone(),
             sandbox,
             ..Interface::default()
         };
-        let interfaces: Vec<_> = [host, own].into_iter().filter(|link| !link.name.is_empty()).collect();
+        let interfaces: Vec<_> =
+            [host, pod_interface].into_iter().filter(|link| !link.name.is_empty()).collect();
         let ips = status.ips.iter().map(|ip| Address {
             address: *ip,
             gateway: status.gateway.filter(|gateway| gateway.is_ipv4() == ip.addr().is_ipv4()),
@@ -136,7 +141,7 @@ impl Call {
     }
 }
 
-/// Go matches JSON keys in any case, and containerd sends `HostPort`.
+/// Looks up a JSON key case-insensitively, as Go does; containerd sends `HostPort`.
 fn field<'a>(object: &'a Value, name: &str) -> Option<&'a Value> {
     object.as_object()?.iter().find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value)
 }
@@ -153,9 +158,12 @@ fn port_mapping(port: &Value) -> Option<PortMapping> {
     })
 }
 
-/// Acts on a socket by a path that is short enough for its address, however long its directory's is.
-pub(super) fn at_socket<T>(socket: &Path, act: impl FnOnce(&Path) -> io::Result<T>) -> io::Result<T> {
+/// Calls `operation` with a path to the socket that fits in a socket address, however long the directory's path is.
+pub(super) fn with_short_socket_path<T>(
+    socket: &Path,
+    operation: impl FnOnce(&Path) -> io::Result<T>,
+) -> io::Result<T> {
     let (dir, name) = socket.parent().zip(socket.file_name()).ok_or(io::ErrorKind::InvalidInput)?;
     let dir = File::open(dir)?;
-    act(&PathBuf::from(format!("/proc/self/fd/{}", dir.as_raw_fd())).join(name))
+    operation(&PathBuf::from(format!("/proc/self/fd/{}", dir.as_raw_fd())).join(name))
 }

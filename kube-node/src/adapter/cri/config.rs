@@ -1,11 +1,12 @@
 pub use crate::seam::CgroupDriver;
 
-/// What a runtime has to be told, or does not say about itself.
+/// Settings of the CRI client that cannot be discovered from the runtime.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct CriConfig {
-    /// The cgroup driver of a runtime that can't be asked for it, as containerd before 2.0; default [`CgroupDriver::Cgroupfs`]. Binaries take it by
-    /// `--cgroup-driver`, which is what a refused sandbox names. The answer of a runtime that can be asked wins.
+    /// The cgroup driver of a runtime that cannot report its own, such as containerd before 2.0; default
+    /// [`CgroupDriver::Cgroupfs`]. Binaries set it with `--cgroup-driver`, the flag that the error for a
+    /// rejected sandbox mentions. A driver that the runtime reports takes precedence.
     pub cgroup_driver: CgroupDriver,
 }
 

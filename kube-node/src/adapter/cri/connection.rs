@@ -6,18 +6,19 @@ use tokio::sync::broadcast;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::CriConfig;
-use super::error::call;
-use super::watch::{self, Listing};
+use super::error::rpc_error;
+use super::watch::{self, RuntimeSnapshot};
 use crate::Result;
 use crate::adapter::cni::CniServer;
 use crate::seam::RuntimeEvent;
 
-/// Events a slow subscriber may be behind before it is told that it lost some.
-const EVENTS: usize = 1024;
+/// Number of events that a slow subscriber may lag behind before it loses events and is notified of the loss.
+const EVENT_CHANNEL_CAPACITY: usize = 1024;
 
-/// A container runtime behind a CRI v1 socket. Clones share the connection, which is opened again by itself when it was lost.
+/// A container runtime behind a CRI v1 socket. Clones share the connection, which reconnects automatically.
 ///
-/// Made by [`CriRuntime::connect`], inside a tokio runtime; its watching ends with the last clone.
+/// Create it with [`CriRuntime::connect`], inside a tokio runtime. Its event watch stops when the last clone
+/// is dropped.
 #[derive(Clone, Debug)]
 pub struct CriRuntime {
     inner: Arc<Inner>,
@@ -29,45 +30,54 @@ pub struct CriRuntime {
 struct Inner {
     client: Client,
     events: broadcast::Sender<RuntimeEvent>,
-    _watching: AbortOnDropHandle<()>,
+    _watch_task: AbortOnDropHandle<()>,
 }
 
 impl CriRuntime {
-    /// Connects to the runtime that listens on the unix socket `socket`, e.g. `/run/containerd/containerd.sock`, with the deadlines the kubelet gives.
+    /// Connects to the runtime that listens on the Unix socket `socket`, such as
+    /// `/run/containerd/containerd.sock`, with the kubelet's default timeouts.
     ///
     /// # Errors
-    /// [`Error::Unavailable`](crate::Error::Unavailable) when nobody answers there; what listing sandboxes and containers gives otherwise.
+    /// Returns [`Error::Unavailable`](crate::Error::Unavailable) if the runtime does not respond, and
+    /// otherwise any error from listing its sandboxes and containers.
     pub async fn connect(socket: impl AsRef<Path>) -> Result<Self> {
-        let client = Client::connect(socket, cri_client::Config::default()).await.map_err(call)?;
-        Self::over(client).await
+        let client = Client::connect(socket, cri_client::Config::default()).await.map_err(rpc_error)?;
+        Self::from_client(client).await
     }
 
-    /// Works over a connection that the caller made, for deadlines of its own.
+    /// Creates a runtime from an existing CRI client, for example one with custom timeouts.
     ///
     /// # Errors
-    /// As [`CriRuntime::connect`].
-    pub fn over(client: Client) -> BoxFuture<'static, Result<Self>> {
-        // An async function's code belongs to whoever polls it: boxed here, it is compiled in this crate, once.
-        Box::pin(Self::listed(client))
+    /// Returns the same errors as [`CriRuntime::connect`].
+    pub fn from_client(client: Client) -> BoxFuture<'static, Result<Self>> {
+        // Boxing the future compiles it once, in this crate, instead of in every crate that polls it.
+        Box::pin(Self::list_and_watch(client))
     }
 
-    async fn listed(client: Client) -> Result<Self> {
-        // The first listing is taken before anybody can subscribe, so that everything after it is news.
-        let known = Listing::take(&client).await.map_err(call)?;
-        let (events, _) = broadcast::channel(EVENTS);
-        let watching = tokio::spawn(watch::watch(client.clone(), events.clone(), known));
-        let inner = Inner { client, events, _watching: AbortOnDropHandle::new(watching) };
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `from_client`")]
+    pub fn over(client: Client) -> BoxFuture<'static, Result<Self>> {
+        Self::from_client(client)
+    }
+
+    async fn list_and_watch(client: Client) -> Result<Self> {
+        // Take the initial list before any subscriber exists, so that every later change is delivered as an event.
+        let initial = RuntimeSnapshot::fetch(&client).await.map_err(rpc_error)?;
+        let (events, _) = broadcast::channel(EVENT_CHANNEL_CAPACITY);
+        let watch_task = tokio::spawn(watch::watch(client.clone(), events.clone(), initial));
+        let inner = Inner { client, events, _watch_task: AbortOnDropHandle::new(watch_task) };
         Ok(Self { inner: Arc::new(inner), config: Arc::default(), cni: None })
     }
 
-    /// Tells the network behind the runtime's CNI plugin the node's pod CIDRs and the labels of new pods. The runtime's network is ready
-    /// only when that one is.
+    /// Passes the node's pod CIDRs and the labels of new pods to the network behind the runtime's CNI plugin.
+    /// The runtime's network is then ready only when that network is.
     #[must_use]
     pub fn with_cni_server(self, server: CniServer) -> Self {
         Self { cni: Some(server), ..self }
     }
 
-    /// The same runtime with these settings instead of [`CriConfig::default`]; clones made before keep theirs.
+    /// Returns this runtime with `config` instead of [`CriConfig::default`]. Existing clones keep their
+    /// configuration.
     #[must_use]
     pub fn with_config(self, config: CriConfig) -> Self {
         Self { config: Arc::new(config), ..self }

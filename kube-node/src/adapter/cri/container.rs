@@ -1,14 +1,14 @@
-//! Containers to CRI and back.
+//! Converts container types to and from their CRI messages.
 
 use cri_client::v1;
 
-use super::{linux, look::time};
+use super::{inspect::timestamp_from_nanos, linux};
 use crate::seam::{
     ContainerConfig, ContainerFilter, ContainerId, ContainerReason, ContainerState, ContainerStatus, Device,
     IdRange, Mount, MountPropagation, SandboxId,
 };
 
-/// What a container shall be.
+/// Converts a container's configuration to CRI.
 pub(super) fn config(from: &ContainerConfig) -> v1::ContainerConfig {
     let image = v1::ImageSpec {
         image: from.image.clone(),
@@ -41,13 +41,18 @@ pub(super) fn config(from: &ContainerConfig) -> v1::ContainerConfig {
     }
 }
 
-/// Puts a container, and the mounts of it that are idmapped, into its pod's user namespace.
-pub(super) fn map_ids(made: &mut v1::ContainerConfig, from: &ContainerConfig, users: IdRange) {
+/// Puts a container and its idmapped mounts into the pod's user namespace.
+pub(super) fn apply_user_namespace(
+    cri_config: &mut v1::ContainerConfig,
+    from: &ContainerConfig,
+    users: IdRange,
+) {
     let users = linux::user_namespace(users);
-    for (made, _) in made.mounts.iter_mut().zip(&from.mounts).filter(|(_, mount)| !mount.host_ids) {
-        (made.uid_mappings, made.gid_mappings) = (users.uids.clone(), users.gids.clone());
+    for (cri_config, _) in cri_config.mounts.iter_mut().zip(&from.mounts).filter(|(_, mount)| !mount.host_ids)
+    {
+        (cri_config.uid_mappings, cri_config.gid_mappings) = (users.uids.clone(), users.gids.clone());
     }
-    let security = made.linux.as_mut().and_then(|linux| linux.security_context.as_mut());
+    let security = cri_config.linux.as_mut().and_then(|linux| linux.security_context.as_mut());
     if let Some(namespaces) = security.and_then(|security| security.namespace_options.as_mut()) {
         namespaces.userns_options = Some(users);
     }
@@ -88,7 +93,7 @@ fn device(from: &Device) -> v1::Device {
     }
 }
 
-/// The filter; CRI has one field for each of ours.
+/// Converts a container filter to CRI, which supports all of its fields.
 pub(super) fn filter(from: &ContainerFilter) -> v1::ContainerFilter {
     v1::ContainerFilter {
         id: from.id.clone().unwrap_or_default().0,
@@ -98,7 +103,7 @@ pub(super) fn filter(from: &ContainerFilter) -> v1::ContainerFilter {
     }
 }
 
-/// A container's state in CRI's terms.
+/// Converts a container state to CRI.
 pub(super) fn cri_state(from: ContainerState) -> v1::ContainerState {
     match from {
         ContainerState::Created => v1::ContainerState::ContainerCreated,
@@ -108,7 +113,7 @@ pub(super) fn cri_state(from: ContainerState) -> v1::ContainerState {
     }
 }
 
-/// Where in its life a container is.
+/// Converts a container state from CRI.
 pub(super) fn state(from: v1::ContainerState) -> ContainerState {
     match from {
         v1::ContainerState::ContainerCreated => ContainerState::Created,
@@ -118,12 +123,14 @@ pub(super) fn state(from: v1::ContainerState) -> ContainerState {
     }
 }
 
-/// What a container of `sandbox` is.
+/// Converts the CRI status of a container in `sandbox`.
 pub(super) fn status(sandbox: SandboxId, from: v1::ContainerStatus) -> ContainerStatus {
     let state = state(from.state());
-    let finished_at = time(from.finished_at);
-    // containerd notes the start when starting has been answered, and a short process has ended by then.
-    let started_at = time(from.started_at).map(|at| finished_at.map_or(at, |end| at.min(end)));
+    let finished_at = timestamp_from_nanos(from.finished_at);
+    // containerd records the start time only after the start call returns, and a short-lived process has
+    // exited by then.
+    let started_at =
+        timestamp_from_nanos(from.started_at).map(|at| finished_at.map_or(at, |end| at.min(end)));
     let reason = reason(state, &from.reason, from.exit_code);
     let metadata = from.metadata.unwrap_or_default();
     let image = from.image.unwrap_or_default();
@@ -133,15 +140,15 @@ pub(super) fn status(sandbox: SandboxId, from: v1::ContainerStatus) -> Container
         name: metadata.name,
         attempt: metadata.attempt,
         state,
-        created_at: time(from.created_at).unwrap_or_default(),
+        created_at: timestamp_from_nanos(from.created_at).unwrap_or_default(),
         started_at,
         finished_at,
         exit_code: from.exit_code,
         reason,
         message: from.message,
         image: match image.user_specified_image {
-            given if given.is_empty() => image.image,
-            given => given,
+            user_specified if user_specified.is_empty() => image.image,
+            user_specified => user_specified,
         },
         image_ref: from.image_ref,
         labels: from.labels.into_iter().collect(),
@@ -150,9 +157,10 @@ pub(super) fn status(sandbox: SandboxId, from: v1::ContainerStatus) -> Container
     }
 }
 
-/// Why it does not run: the runtime's word where it is one of ours, else what the exit code says.
-fn reason(state: ContainerState, word: &str, exit_code: i32) -> ContainerReason {
-    match (state, word) {
+/// Returns why a container is not running: the runtime's reason if it is a known one, otherwise a reason
+/// derived from the exit code.
+fn reason(state: ContainerState, runtime_reason: &str, exit_code: i32) -> ContainerReason {
+    match (state, runtime_reason) {
         (ContainerState::Created | ContainerState::Running, _) => ContainerReason::None,
         (_, "OOMKilled") => ContainerReason::OomKilled,
         (_, "StartError" | "ContainerCannotRun") => ContainerReason::StartError,

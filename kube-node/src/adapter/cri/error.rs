@@ -1,4 +1,4 @@
-//! What the runtime's errors mean to the kubelet.
+//! Maps CRI client errors to the kubelet's errors.
 
 use std::error::Error as _;
 
@@ -8,8 +8,8 @@ use crate::{Error, Result};
 
 const RUNTIME: &str = "container runtime";
 
-/// Turns an error of a call about the `kind` called `name` into one of ours, for `map_err`.
-pub(super) fn about(kind: &'static str, name: &str) -> impl FnOnce(CriError) -> Error {
+/// Returns a `map_err` closure that converts the error of an RPC on the object of this `kind` and `name`.
+pub(super) fn object_error(kind: &'static str, name: &str) -> impl FnOnce(CriError) -> Error {
     let name = name.to_owned();
     move |error| match error {
         CriError::NotFound { .. } => Error::not_found(kind, name),
@@ -19,31 +19,37 @@ pub(super) fn about(kind: &'static str, name: &str) -> impl FnOnce(CriError) -> 
         CriError::Unsupported { rpc } => Error::Unsupported(rpc),
         CriError::Failed { message, .. } => Error::Failed(message),
         CriError::Unavailable { message, .. } => Error::Unavailable { what: RUNTIME, reason: message },
-        // Unreachable, a broken session, and what later versions may add: nothing is known to have happened.
-        other => Error::Unavailable { what: RUNTIME, reason: chain(&other) },
+        // Connection failures, broken streaming sessions and future variants: the RPC is not known to have
+        // had any effect.
+        other => Error::Unavailable { what: RUNTIME, reason: format_error_chain(&other) },
     }
 }
 
-/// As [`about`], for calls about nothing in particular.
-pub(super) fn call(error: CriError) -> Error {
-    about("object", "")(error)
+/// Converts the error of an RPC that does not target a specific object.
+pub(super) fn rpc_error(error: CriError) -> Error {
+    object_error("object", "")(error)
 }
 
-/// Nothing left to stop or remove is success.
-pub(super) fn gone_is_done<T>(result: cri_client::Result<T>, kind: &'static str, name: &str) -> Result<()> {
+/// Treats `NotFound` as success, which makes stop and remove calls idempotent.
+pub(super) fn ignore_not_found<T>(
+    result: cri_client::Result<T>,
+    kind: &'static str,
+    name: &str,
+) -> Result<()> {
     match result {
-        Err(error) if !error.is_not_found() => Err(about(kind, name)(error)),
+        Err(error) if !error.is_not_found() => Err(object_error(kind, name)(error)),
         _ => Ok(()),
     }
 }
 
-/// Whether a sandbox was refused because of its handler. Neither containerd nor CRI-O gives that a code of its own, so it is known by their words.
-pub(super) fn unknown_handler(message: &str) -> bool {
-    ["no runtime for ", "failed to find runtime handler "].iter().any(|words| message.contains(words))
+/// Returns whether a sandbox was rejected for an unknown runtime handler. Neither containerd nor CRI-O has a
+/// status code for this case, so the message is matched.
+pub(super) fn is_unknown_handler(message: &str) -> bool {
+    ["no runtime for ", "failed to find runtime handler "].iter().any(|pattern| message.contains(pattern))
 }
 
-/// An error with its sources, since the transport's say more than their wrapper.
-fn chain(error: &CriError) -> String {
+/// Formats an error with its source chain, because transport errors are more informative than their wrapper.
+fn format_error_chain(error: &CriError) -> String {
     let mut text = error.to_string();
     let mut source = error.source();
     while let Some(cause) = source {

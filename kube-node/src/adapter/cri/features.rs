@@ -1,37 +1,40 @@
-//! What a runtime can do. One that does not know a field of the protocol skips it without a word, so nothing is assumed.
+//! Detects the features of a CRI runtime. A runtime silently ignores protobuf fields that it does not know,
+//! so support is never assumed.
 
 use cri_client::v1;
-use kube_node_host::kernel::Version;
+use kube_node_host::kernel::KernelVersion;
 
-use super::{CriRuntime, error::call};
+use super::{CriRuntime, error::rpc_error};
 use crate::seam::{Isolation, Mount};
 use crate::{Error, Result};
 
-/// The protocol has no flag for image volumes: the first versions of runtimes that mount them, and parts of them.
-const IMAGE_VOLUMES: [(&str, Version, Version); 3] = [
-    ("embedded", Version(0, 0), Version(0, 0)),
-    ("containerd", Version(2, 1), Version(2, 2)),
-    ("cri-o", Version(1, 31), Version(1, 33)),
+/// For each runtime, the first version that supports image volumes and the first that supports their
+/// `subPath`. CRI has no feature flag for either.
+const IMAGE_VOLUME_MIN_VERSIONS: [(&str, KernelVersion, KernelVersion); 3] = [
+    ("embedded", KernelVersion(0, 0), KernelVersion(0, 0)),
+    ("containerd", KernelVersion(2, 1), KernelVersion(2, 2)),
+    ("cri-o", KernelVersion(1, 31), KernelVersion(1, 33)),
 ];
 
-/// What a runtime says of itself.
-pub(super) struct Features {
+/// The runtime's responses to the `Version` and `Status` RPCs.
+pub(super) struct RuntimeCapabilities {
     version: v1::VersionResponse,
     status: v1::StatusResponse,
 }
 
 impl CriRuntime {
-    /// Asked for each time: the runtime may come back as another version.
-    pub(super) async fn features(&self) -> Result<Features> {
-        let version = self.client().version(v1::VersionRequest::default()).await.map_err(call)?;
-        Ok(Features {
+    /// Queries the runtime's features. The result is not cached, because the runtime may restart with a
+    /// different version.
+    pub(super) async fn features(&self) -> Result<RuntimeCapabilities> {
+        let version = self.client().version(v1::VersionRequest::default()).await.map_err(rpc_error)?;
+        Ok(RuntimeCapabilities {
             version,
-            status: self.client().status(v1::StatusRequest::default()).await.map_err(call)?,
+            status: self.client().status(v1::StatusRequest::default()).await.map_err(rpc_error)?,
         })
     }
 }
 
-impl Features {
+impl RuntimeCapabilities {
     pub(super) fn handlers(&self) -> Vec<String> {
         let mut names: Vec<String> =
             self.status.runtime_handlers.iter().map(|handler| handler.name.clone()).collect();
@@ -39,9 +42,10 @@ impl Features {
         names
     }
 
-    /// Profiles and labels are as old as the protocol, and runtimes refuse those that they cannot apply.
+    /// Returns the isolation features of a runtime handler. seccomp, AppArmor and SELinux count as supported:
+    /// CRI has always had them, and runtimes reject settings that they cannot apply.
     pub(super) fn isolation(&self, handler: &str) -> Isolation {
-        let handler = self.status.runtime_handlers.iter().find(|known| known.name == handler);
+        let handler = self.status.runtime_handlers.iter().find(|candidate| candidate.name == handler);
         let features = handler.and_then(|handler| handler.features).unwrap_or_default();
         let mut isolation = Isolation::default();
         isolation.seccomp = true;
@@ -58,29 +62,34 @@ impl Features {
         isolation
     }
 
-    /// Refuses a mount that the runtime would make otherwise than it is meant.
-    pub(super) fn check(&self, mount: &Mount, handler: &str) -> Result<()> {
-        let (images, parts) = self.image_volumes();
-        let lacking = match &mount.image {
-            Some(_) if !images => "image volumes",
-            Some(image) if !parts && !image.sub_path.as_os_str().is_empty() => "a subPath of image volumes",
+    /// Rejects a mount that needs a feature which the runtime lacks and would silently ignore.
+    pub(super) fn check_mount(&self, mount: &Mount, handler: &str) -> Result<()> {
+        let (has_image_volumes, has_sub_path) = self.image_volumes();
+        let missing_feature = match &mount.image {
+            Some(_) if !has_image_volumes => "image volumes",
+            Some(image) if !has_sub_path && !image.sub_path.as_os_str().is_empty() => {
+                "a subPath of image volumes"
+            }
             _ if mount.recursive_read_only && !self.isolation(handler).recursive_read_only => {
                 "recursive read-only mounts"
             }
             _ => return Ok(()),
         };
         Err(Error::Invalid(format!(
-            "{}: the runtime does not support {lacking}",
+            "{}: the runtime does not support {missing_feature}",
             mount.container_path.display()
         )))
     }
 
-    /// Whether it mounts images, and parts of them.
+    /// Returns whether the runtime supports image volumes, and whether it supports their `subPath`.
     fn image_volumes(&self) -> (bool, bool) {
-        let version: Version =
+        let version: KernelVersion =
             self.version.runtime_version.trim_start_matches('v').parse().unwrap_or_default();
-        let known = IMAGE_VOLUMES.iter().find(|(name, ..)| *name == self.version.runtime_name);
-        known.map_or((false, false), |(_, whole, parts)| (version >= *whole, version >= *parts))
+        let min_versions =
+            IMAGE_VOLUME_MIN_VERSIONS.iter().find(|(name, ..)| *name == self.version.runtime_name);
+        min_versions.map_or((false, false), |(_, volumes_since, sub_path_since)| {
+            (version >= *volumes_since, version >= *sub_path_since)
+        })
     }
 }
 
@@ -89,17 +98,17 @@ mod tests {
     use super::*;
     use crate::seam::ImageMount;
 
-    fn containerd(version: &str, status: v1::StatusResponse) -> Features {
+    fn containerd(version: &str, status: v1::StatusResponse) -> RuntimeCapabilities {
         let version = v1::VersionResponse {
             runtime_name: "containerd".into(),
             runtime_version: version.into(),
             ..Default::default()
         };
-        Features { version, status }
+        RuntimeCapabilities { version, status }
     }
 
     #[test]
-    fn a_runtime_gives_what_it_says_for_the_handler() {
+    fn isolation_follows_reported_handler_features_and_version() {
         let features =
             Some(v1::RuntimeHandlerFeatures { recursive_read_only_mounts: true, user_namespaces: true });
         let status = v1::StatusResponse {
@@ -109,11 +118,16 @@ mod tests {
         };
         let (old, new) =
             (containerd("1.6.20~ds1", v1::StatusResponse::default()), containerd("v2.1.4", status));
-        let gives = |given: Isolation| {
-            [given.user_namespaces, given.recursive_read_only, given.strict_groups, given.image_volumes]
+        let flags = |isolation: Isolation| {
+            [
+                isolation.user_namespaces,
+                isolation.recursive_read_only,
+                isolation.strict_groups,
+                isolation.image_volumes,
+            ]
         };
         assert_eq!(
-            [old.isolation(""), new.isolation(""), new.isolation("kata")].map(gives),
+            [old.isolation(""), new.isolation(""), new.isolation("kata")].map(flags),
             [[false; 4], [true; 4], [false, false, true, true]]
         );
         let image = |sub_path: &str| Mount {
@@ -130,7 +144,13 @@ mod tests {
             image(""),
             image("a"),
         ];
-        assert_eq!(mounts.each_ref().map(|mount| old.check(mount, "").is_ok()), [true, false, false, false]);
-        assert_eq!(mounts.each_ref().map(|mount| new.check(mount, "").is_ok()), [true, true, true, false]);
+        assert_eq!(
+            mounts.each_ref().map(|mount| old.check_mount(mount, "").is_ok()),
+            [true, false, false, false]
+        );
+        assert_eq!(
+            mounts.each_ref().map(|mount| new.check_mount(mount, "").is_ok()),
+            [true, true, true, false]
+        );
     }
 }

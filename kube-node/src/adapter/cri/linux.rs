@@ -1,4 +1,4 @@
-//! Resource limits, namespaces and security profiles as CRI types.
+//! Converts resource limits, namespaces and security profiles to CRI types.
 
 use cri_client::v1;
 use kube_node_host::cgroup::resources::page_size;
@@ -8,7 +8,7 @@ use crate::seam::{
     SeLinuxLabel, SecurityProfile,
 };
 
-/// Limits; what is `None` stays 0, which CRI reads as "leave it alone".
+/// Converts resource limits to CRI. `None` becomes 0, which CRI treats as unspecified.
 pub(super) fn resources(from: &Resources) -> v1::LinuxContainerResources {
     let signed = |value: Option<u64>| value.map_or(0, |value| i64::try_from(value).unwrap_or(i64::MAX));
     let hugepage_limits = from
@@ -17,7 +17,8 @@ pub(super) fn resources(from: &Resources) -> v1::LinuxContainerResources {
         .map(|(size, &limit)| v1::HugepageLimit { page_size: page_size(size), limit });
     let mut unified = from.unified.clone();
     if let Some(limit) = from.pids_limit {
-        // CRI has no field for it; on cgroup v1 there is no way to say it.
+        // CRI has no field for the PID limit, so it is sent as a cgroup v2 `unified` entry. It cannot be
+        // expressed for cgroup v1.
         let limit = if limit < 0 { "max".to_owned() } else { limit.to_string() };
         unified.entry("pids.max".to_owned()).or_insert(limit);
     }
@@ -35,8 +36,8 @@ pub(super) fn resources(from: &Resources) -> v1::LinuxContainerResources {
     }
 }
 
-/// Limits that a container has; what is 0 is not told.
-pub(super) fn found(from: &v1::LinuxContainerResources) -> Resources {
+/// Converts a container's CPU and memory limits from CRI. A value of 0 means unset.
+pub(super) fn resources_from_cri(from: &v1::LinuxContainerResources) -> Resources {
     let some = |value: i64| Some(value).filter(|value| *value != 0);
     let positive = |value: i64| u64::try_from(value).ok().filter(|value| *value > 0);
     Resources {
@@ -48,16 +49,16 @@ pub(super) fn found(from: &v1::LinuxContainerResources) -> Resources {
     }
 }
 
-/// Who a container's process is and what it may do.
+/// Converts a container's security context to CRI.
 pub(super) fn container_security(from: &ContainerSecurity) -> v1::LinuxContainerSecurityContext {
     v1::LinuxContainerSecurityContext {
         capabilities: Some(capabilities(&from.capabilities)),
         privileged: from.privileged,
         namespace_options: Some(namespaces(&from.namespaces)),
-        run_as_user: number(from.run_as_user),
-        run_as_group: number(from.run_as_group),
+        run_as_user: int64_value(from.run_as_user),
+        run_as_group: int64_value(from.run_as_group),
         run_as_username: match from.run_as_user {
-            // The number wins, and runtimes refuse both.
+            // The UID takes precedence; runtimes reject a UID together with a user name.
             Some(_) => String::new(),
             None => from.run_as_username.clone().unwrap_or_default(),
         },
@@ -85,12 +86,12 @@ fn capabilities(from: &Capabilities) -> v1::Capability {
     }
 }
 
-/// A user or group id, absent when the image decides.
-pub(super) fn number(value: Option<i64>) -> Option<v1::Int64Value> {
+/// Wraps a UID or GID for CRI. `None` selects the image's default.
+pub(super) fn int64_value(value: Option<i64>) -> Option<v1::Int64Value> {
     value.map(|value| v1::Int64Value { value })
 }
 
-/// Which namespaces are shared with whom.
+/// Converts the network, PID and IPC namespace modes to CRI.
 pub(super) fn namespaces(from: &Namespaces) -> v1::NamespaceOption {
     let mode = |mode: &NamespaceMode| match mode {
         NamespaceMode::Pod => v1::NamespaceMode::Pod as i32,
@@ -111,7 +112,7 @@ pub(super) fn namespaces(from: &Namespaces) -> v1::NamespaceOption {
     }
 }
 
-/// A pod's own user namespace.
+/// Converts a container's UID, GID and supplemental groups from CRI.
 pub(super) fn user(from: &v1::LinuxContainerUser) -> Option<ContainerUser> {
     let (id, mut user) = (|id: &i64| u32::try_from(*id).ok(), ContainerUser::default());
     (user.uid, user.gid) = (id(&from.uid)?, id(&from.gid)?);
@@ -124,13 +125,13 @@ pub(super) fn user_namespace(IdRange { host_id, length, .. }: IdRange) -> v1::Us
     v1::UserNamespace { mode: v1::NamespaceMode::Pod.into(), uids: ids.clone(), gids: ids }
 }
 
-/// An SELinux label.
+/// Converts an SELinux label to CRI.
 pub(super) fn selinux(from: &SeLinuxLabel) -> v1::SeLinuxOption {
     let SeLinuxLabel { user, role, kind, level, .. } = from.clone();
     v1::SeLinuxOption { user, role, r#type: kind, level }
 }
 
-/// A seccomp profile.
+/// Converts a seccomp or AppArmor profile to CRI.
 pub(super) fn profile(from: &SecurityProfile) -> v1::SecurityProfile {
     let (kind, localhost_ref) = match from {
         SecurityProfile::Unconfined => (v1::security_profile::ProfileType::Unconfined, String::new()),
@@ -140,7 +141,8 @@ pub(super) fn profile(from: &SecurityProfile) -> v1::SecurityProfile {
     v1::SecurityProfile { profile_type: kind.into(), localhost_ref }
 }
 
-/// An AppArmor profile. The default is said by saying nothing: asked for by name, runtimes refuse it where the kernel has no AppArmor.
+/// Converts an AppArmor profile to CRI. `RuntimeDefault` is left unset, because runtimes reject an explicit
+/// request for it if the kernel has no AppArmor.
 fn apparmor(from: &SecurityProfile) -> Option<v1::SecurityProfile> {
     (*from != SecurityProfile::RuntimeDefault).then(|| profile(from))
 }

@@ -1,4 +1,4 @@
-//! Sandboxes to CRI and back.
+//! Converts sandbox types to and from their CRI messages.
 
 use cri_client::v1;
 
@@ -8,7 +8,7 @@ use crate::seam::{
     SandboxState, SandboxStatus,
 };
 
-/// What a sandbox shall be.
+/// Converts a sandbox's configuration to CRI.
 pub(super) fn config(from: &SandboxConfig) -> v1::PodSandboxConfig {
     let metadata = v1::PodSandboxMetadata {
         name: from.pod.name.clone(),
@@ -36,8 +36,8 @@ fn linux_config(from: &SandboxLinux) -> v1::LinuxPodSandboxConfig {
             ..linux::namespaces(&from.namespaces)
         }),
         selinux_options: from.selinux.as_ref().map(linux::selinux),
-        run_as_user: linux::number(from.run_as_user),
-        run_as_group: linux::number(from.run_as_group),
+        run_as_user: linux::int64_value(from.run_as_user),
+        run_as_group: linux::int64_value(from.run_as_group),
         supplemental_groups: from.supplemental_groups.clone(),
         privileged: from.privileged,
         seccomp: Some(linux::profile(&from.seccomp)),
@@ -52,7 +52,7 @@ fn linux_config(from: &SandboxLinux) -> v1::LinuxPodSandboxConfig {
     }
 }
 
-/// The pod's resolver; `None` makes the runtime use the host's file.
+/// Converts the pod's DNS configuration. `None` makes the runtime use the host's `resolv.conf`.
 fn dns(from: &DnsConfig) -> Option<v1::DnsConfig> {
     (*from != DnsConfig::default()).then(|| v1::DnsConfig {
         servers: from.servers.clone(),
@@ -75,7 +75,8 @@ fn port_mapping(from: &PortMapping) -> v1::PortMapping {
     }
 }
 
-/// What the runtime can filter by itself; the pod is left to [`SandboxFilter::matches`], since runtimes filter by labels only.
+/// Converts the ID and state of a sandbox filter to CRI. The pod UID is checked by
+/// [`SandboxFilter::matches`], because runtimes can select pods only by label.
 pub(super) fn filter(from: &SandboxFilter) -> v1::PodSandboxFilter {
     let state = from.state.map(|state| match state {
         SandboxState::Ready => v1::PodSandboxState::SandboxReady.into(),
@@ -88,7 +89,7 @@ pub(super) fn filter(from: &SandboxFilter) -> v1::PodSandboxFilter {
     }
 }
 
-/// What a sandbox is.
+/// Converts a sandbox's status from CRI.
 pub(super) fn status(from: v1::PodSandboxStatus) -> SandboxStatus {
     let state = match from.state() {
         v1::PodSandboxState::SandboxReady => SandboxState::Ready,
@@ -102,9 +103,13 @@ pub(super) fn status(from: v1::PodSandboxStatus) -> SandboxStatus {
         pod: PodRef { namespace: metadata.namespace, name: metadata.name, uid: metadata.uid },
         attempt: metadata.attempt,
         state,
-        created_at: super::look::time(from.created_at).unwrap_or_default(),
+        created_at: super::inspect::timestamp_from_nanos(from.created_at).unwrap_or_default(),
         ips: ips.filter_map(|ip| ip.parse().ok()).collect(),
         labels: from.labels.into_iter().collect(),
-        annotations: from.annotations.into_iter().filter(|(key, _)| key != super::cgroup::PARENT).collect(),
+        annotations: from
+            .annotations
+            .into_iter()
+            .filter(|(key, _)| key != super::cgroup::CGROUP_PARENT_ANNOTATION)
+            .collect(),
     }
 }

@@ -1,4 +1,4 @@
-//! Exec and streaming sessions over CRI.
+//! Client side of CRI exec and attach streaming sessions.
 
 use cri_client::streaming::{self, Exit};
 use cri_client::v1;
@@ -7,7 +7,7 @@ use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 
 use super::CriRuntime;
-use super::error::call;
+use super::error::rpc_error;
 use crate::seam::{
     ContainerFilter, ContainerId, ContainerState, ExecOutput, ExecRequest, ExecSession, Runtime,
     RuntimeEventKind, TerminalSize,
@@ -21,7 +21,7 @@ pub(super) fn exec(id: &ContainerId, request: &ExecRequest) -> v1::ExecRequest {
         tty: request.tty,
         stdin: request.stdin,
         stdout: request.stdout,
-        // Runtimes refuse it together with a terminal, which has one output.
+        // Runtimes reject `stderr` together with a TTY, which has a single output stream.
         stderr: request.stderr && !request.tty,
     }
 }
@@ -36,7 +36,7 @@ pub(super) fn attach(id: &ContainerId, request: &ExecRequest) -> v1::AttachReque
     }
 }
 
-/// The outcome of a short command, within [`ExecOutput::LIMIT`].
+/// Converts an `ExecSync` response, truncating stdout and stderr to [`ExecOutput::LIMIT`].
 pub(super) fn output(from: v1::ExecSyncResponse) -> ExecOutput {
     let v1::ExecSyncResponse { mut stdout, mut stderr, exit_code } = from;
     stdout.truncate(ExecOutput::LIMIT);
@@ -44,24 +44,25 @@ pub(super) fn output(from: v1::ExecSyncResponse) -> ExecOutput {
     ExecOutput { stdout, stderr, exit_code }
 }
 
-/// Ends the connection of a session when it is dropped, however it is shared: the runtime takes that as the caller's leaving.
-struct HangUp(std::net::TcpStream);
+/// Shuts down a session's TCP connection on drop, even if other handles to it exist. The runtime treats that
+/// as a client disconnect.
+struct DisconnectOnDrop(std::net::TcpStream);
 
-impl Drop for HangUp {
+impl Drop for DisconnectOnDrop {
     fn drop(&mut self) {
-        // One that is closed already needs no closing.
+        // The shutdown fails if the connection is already closed, which is harmless.
         let _closed = self.0.shutdown(std::net::Shutdown::Both);
     }
 }
 
-/// Opens the session that the runtime prepared behind `url`.
+/// Opens the streaming session that the runtime prepared at `url`.
 pub(super) async fn open(url: &str, request: &ExecRequest) -> Result<ExecSession> {
-    let (connection, hang_up) = dial(url).await?;
-    let session = streaming::open_over(connection, url).await.map_err(call)?;
+    let (connection, disconnect) = dial(url).await?;
+    let session = streaming::open_over(connection, url).await.map_err(rpc_error)?;
     let streaming::Session { stdin, stdout, stderr, resize, exit } = session;
     let exit = async move {
         let ended = exit.await;
-        drop(hang_up);
+        drop(disconnect);
         match ended {
             Ok(Exit::Code(code)) => Ok(code),
             Ok(Exit::Failed(message)) => Err(Error::Failed(message)),
@@ -75,24 +76,24 @@ pub(super) async fn open(url: &str, request: &ExecRequest) -> Result<ExecSession
         stdin: request.stdin.then(|| Box::new(stdin) as _),
         stdout: request.stdout.then(|| Box::new(stdout) as _),
         stderr: (request.stderr && !request.tty).then(|| Box::new(stderr) as _),
-        resize: request.tty.then(|| sizes(resize)),
+        resize: request.tty.then(|| forward_resizes(resize)),
         exit: exit.boxed(),
     })
 }
 
-async fn dial(url: &str) -> Result<(TcpStream, HangUp)> {
+async fn dial(url: &str) -> Result<(TcpStream, DisconnectOnDrop)> {
     let address = url.strip_prefix("http://").and_then(|rest| rest.split('/').next());
     let address =
         address.ok_or_else(|| Error::Failed(format!("the runtime streams over {url}, not http")))?;
-    let doing = || Error::io(format!("connect to the runtime's streaming server at {address}"));
-    let stream = TcpStream::connect(address).await.map_err(doing())?;
-    let stream = stream.into_std().map_err(doing())?;
-    let hang_up = HangUp(stream.try_clone().map_err(doing())?);
-    Ok((TcpStream::from_std(stream).map_err(doing())?, hang_up))
+    let io_error = || Error::io(format!("connect to the runtime's streaming server at {address}"));
+    let stream = TcpStream::connect(address).await.map_err(io_error())?;
+    let stream = stream.into_std().map_err(io_error())?;
+    let disconnect = DisconnectOnDrop(stream.try_clone().map_err(io_error())?);
+    Ok((TcpStream::from_std(stream).map_err(io_error())?, disconnect))
 }
 
-/// Passes terminal sizes on until either side has gone.
-fn sizes(to: mpsc::Sender<streaming::TerminalSize>) -> mpsc::Sender<TerminalSize> {
+/// Forwards terminal resize events until either channel closes.
+fn forward_resizes(to: mpsc::Sender<streaming::TerminalSize>) -> mpsc::Sender<TerminalSize> {
     let (sender, mut sizes) = mpsc::channel::<TerminalSize>(8);
     tokio::spawn(async move {
         while let Some(TerminalSize { width, height }) = sizes.recv().await {
@@ -104,13 +105,18 @@ fn sizes(to: mpsc::Sender<streaming::TerminalSize>) -> mpsc::Sender<TerminalSize
     sender
 }
 
-/// Makes an attached session end with the container's own exit code: the protocol tells only that the streams have ended, which is a moment earlier.
-pub(super) fn ends_with_container(session: ExecSession, runtime: CriRuntime, id: ContainerId) -> ExecSession {
+/// Makes an attach session resolve to the container's exit code. The streaming protocol only signals that the
+/// streams have closed, which happens slightly before the exit is recorded.
+pub(super) fn with_container_exit_code(
+    session: ExecSession,
+    runtime: CriRuntime,
+    id: ContainerId,
+) -> ExecSession {
     let streams = session.exit;
     let mut events = runtime.events();
     let exit = async move {
         let ended = streams.await?;
-        let news = [
+        let wakeup_events = [
             RuntimeEventKind::ContainerExited(id.clone()),
             RuntimeEventKind::ContainerRemoved(id.clone()),
             RuntimeEventKind::Lagged,
@@ -122,7 +128,10 @@ pub(super) fn ends_with_container(session: ExecSession, runtime: CriRuntime, id:
                 Some(status) => return Ok(status.exit_code),
                 None => return Ok(ended),
             }
-            while !news.contains(&events.next().await.map_or(RuntimeEventKind::Lagged, |event| event.kind)) {}
+            while !wakeup_events
+                .contains(&events.next().await.map_or(RuntimeEventKind::Lagged, |event| event.kind))
+            {
+            }
         }
     };
     ExecSession { exit: exit.boxed(), ..session }

@@ -1,11 +1,12 @@
-//! Usage and images from CRI.
+//! Converts resource usage, images and registry credentials to and from their CRI messages.
 
 use cri_client::v1;
 
-use super::look::time;
+use super::inspect::timestamp_from_nanos;
 use crate::seam::{ContainerFilter, ContainerId, ContainerStats, FsUsage, ImageStatus, RegistryAuth};
 
-/// Which containers to measure; only running ones are measured, so the state is no matter.
+/// Converts a container filter to a CRI stats filter. The state is dropped, because only running containers
+/// have stats.
 pub(super) fn filter(from: &ContainerFilter) -> v1::ContainerStatsFilter {
     v1::ContainerStatsFilter {
         id: from.id.clone().unwrap_or_default().0,
@@ -14,12 +15,13 @@ pub(super) fn filter(from: &ContainerFilter) -> v1::ContainerStatsFilter {
     }
 }
 
-/// What a container uses; `None` when it does not run: containerd lists those too, without a measurement.
+/// Converts a container's stats from CRI. Returns `None` for a container that is not running, which
+/// containerd lists without measurements.
 pub(super) fn container(from: v1::ContainerStats) -> Option<ContainerStats> {
     let value = |value: Option<v1::UInt64Value>| value.map_or(0, |value| value.value);
     let cpu = from.cpu.unwrap_or_default();
     let memory = from.memory.unwrap_or_default();
-    let at = time(cpu.timestamp).or_else(|| time(memory.timestamp))?;
+    let at = timestamp_from_nanos(cpu.timestamp).or_else(|| timestamp_from_nanos(memory.timestamp))?;
     Some(ContainerStats {
         id: ContainerId(from.attributes.unwrap_or_default().id),
         at,
@@ -31,7 +33,7 @@ pub(super) fn container(from: v1::ContainerStats) -> Option<ContainerStats> {
     })
 }
 
-/// What an image is.
+/// Converts an image's status from CRI.
 pub(super) fn image(from: v1::Image) -> ImageStatus {
     ImageStatus {
         id: from.id,
@@ -43,7 +45,7 @@ pub(super) fn image(from: v1::Image) -> ImageStatus {
     }
 }
 
-/// Credentials as the runtime takes them.
+/// Converts registry credentials to CRI.
 pub(super) fn auth(from: &RegistryAuth) -> v1::AuthConfig {
     v1::AuthConfig {
         username: from.username.clone(),
@@ -54,7 +56,7 @@ pub(super) fn auth(from: &RegistryAuth) -> v1::AuthConfig {
     }
 }
 
-/// What all file systems that hold images use together.
+/// Sums the usage of all image filesystems.
 pub(super) fn usage(from: &[v1::FilesystemUsage]) -> FsUsage {
     let total = |field: fn(&v1::FilesystemUsage) -> Option<&v1::UInt64Value>| {
         from.iter().filter_map(field).fold(0u64, |sum, more| sum.saturating_add(more.value))

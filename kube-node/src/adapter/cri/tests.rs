@@ -1,11 +1,11 @@
+mod compat;
 mod events;
-mod fit;
 
 use std::time::Duration;
 
 use cri_client::{Error as CriError, v1};
 
-use super::{container, error, linux, look, sandbox, session, stats};
+use super::{container, error, inspect, linux, sandbox, session, stats};
 use crate::Error;
 use crate::seam::{
     ContainerConfig, ContainerFilter, ContainerId, ContainerReason, ContainerSecurity, ExecOutput,
@@ -13,22 +13,24 @@ use crate::seam::{
     SandboxConfig, SandboxId, SandboxState, SecurityProfile,
 };
 
-fn rpc(make: fn(&'static str, String) -> CriError) -> CriError {
+fn cri_error(make: fn(&'static str, String) -> CriError) -> CriError {
     make("call", "why".to_owned())
 }
 
 #[test]
-fn errors_say_what_the_caller_can_do() {
+fn cri_errors_map_to_kubelet_errors() {
     type Expected = fn(&Error) -> bool;
     let cases: [(CriError, Expected); 8] = [
-        (rpc(|rpc, message| CriError::NotFound { rpc, message }), Error::is_not_found),
-        (rpc(|rpc, message| CriError::AlreadyExists { rpc, message }), |e| matches!(e, Error::Conflict(_))),
-        (rpc(|rpc, message| CriError::Invalid { rpc, message }), |e| matches!(e, Error::Invalid(_))),
+        (cri_error(|rpc, message| CriError::NotFound { rpc, message }), Error::is_not_found),
+        (cri_error(|rpc, message| CriError::AlreadyExists { rpc, message }), |e| {
+            matches!(e, Error::Conflict(_))
+        }),
+        (cri_error(|rpc, message| CriError::Invalid { rpc, message }), |e| matches!(e, Error::Invalid(_))),
         (
-            rpc(|rpc, message| CriError::Failed { rpc, message }),
+            cri_error(|rpc, message| CriError::Failed { rpc, message }),
             |e| matches!(e, Error::Failed(m) if m == "why"),
         ),
-        (rpc(|rpc, message| CriError::Unavailable { rpc, message }), |e| {
+        (cri_error(|rpc, message| CriError::Unavailable { rpc, message }), |e| {
             matches!(e, Error::Unavailable { .. })
         }),
         (CriError::Unsupported { rpc: "call" }, |e| matches!(e, Error::Unsupported("call"))),
@@ -39,22 +41,22 @@ fn errors_say_what_the_caller_can_do() {
     ];
     for (from, expected) in cases {
         let text = format!("{from:?}");
-        let error = error::about("container", "c1")(from);
+        let error = error::object_error("container", "c1")(from);
         assert!(expected(&error), "{text} became {error:?}");
     }
 }
 
 #[test]
-fn what_is_gone_is_stopped_and_removed() {
-    let gone = || rpc(|rpc, message| CriError::NotFound { rpc, message });
-    let failed = || rpc(|rpc, message| CriError::Failed { rpc, message });
-    assert!(error::gone_is_done(Ok(()), "container", "c1").is_ok());
-    assert!(error::gone_is_done::<()>(Err(gone()), "container", "c1").is_ok());
-    assert!(error::gone_is_done::<()>(Err(failed()), "container", "c1").is_err());
+fn stop_and_remove_ignore_not_found() {
+    let gone = || cri_error(|rpc, message| CriError::NotFound { rpc, message });
+    let failed = || cri_error(|rpc, message| CriError::Failed { rpc, message });
+    assert!(error::ignore_not_found(Ok(()), "container", "c1").is_ok());
+    assert!(error::ignore_not_found::<()>(Err(gone()), "container", "c1").is_ok());
+    assert!(error::ignore_not_found::<()>(Err(failed()), "container", "c1").is_err());
 }
 
 #[test]
-fn a_sandbox_config_is_carried_over() {
+fn sandbox_config_converts_to_cri() {
     let mut config = SandboxConfig {
         pod: PodRef { namespace: "ns".into(), name: "web".into(), uid: "u1".into() },
         attempt: 2,
@@ -73,19 +75,19 @@ fn a_sandbox_config_is_carried_over() {
     config.linux.cgroup_parent = "/kubepods/podu1".into();
     config.linux.sysctls = [("net.ipv4.ip_forward".to_owned(), "1".to_owned())].into();
     config.linux.namespaces.network = NamespaceMode::Node;
-    let made = sandbox::config(&config);
-    let metadata = made.metadata.unwrap();
+    let converted = sandbox::config(&config);
+    let metadata = converted.metadata.unwrap();
     assert_eq!(
         (metadata.namespace.as_str(), metadata.name.as_str(), metadata.uid.as_str(), metadata.attempt),
         ("ns", "web", "u1", 2)
     );
-    assert_eq!((made.log_directory.as_str(), made.hostname.as_str()), ("/var/log/pods/x", "web"));
-    assert_eq!(made.labels["a"], "b");
-    assert_eq!(made.dns_config.unwrap().servers, ["10.0.0.10"]);
-    let port = &made.port_mappings[0];
+    assert_eq!((converted.log_directory.as_str(), converted.hostname.as_str()), ("/var/log/pods/x", "web"));
+    assert_eq!(converted.labels["a"], "b");
+    assert_eq!(converted.dns_config.unwrap().servers, ["10.0.0.10"]);
+    let port = &converted.port_mappings[0];
     assert_eq!((port.protocol(), port.container_port, port.host_port), (v1::Protocol::Udp, 53, 5353));
     assert_eq!(port.host_ip, "127.0.0.1");
-    let linux = made.linux.unwrap();
+    let linux = converted.linux.unwrap();
     assert_eq!((linux.cgroup_parent.as_str(), linux.sysctls.len()), ("/kubepods/podu1", 1));
     let namespaces = linux.security_context.unwrap().namespace_options.unwrap();
     assert_eq!(namespaces.network(), v1::NamespaceMode::Node);
@@ -93,7 +95,7 @@ fn a_sandbox_config_is_carried_over() {
 }
 
 #[test]
-fn a_container_config_is_carried_over() {
+fn container_config_converts_to_cri() {
     let mut config = ContainerConfig {
         name: "c".into(),
         attempt: 3,
@@ -112,19 +114,22 @@ fn a_container_config_is_carried_over() {
         propagation: MountPropagation::Bidirectional,
         ..Mount::default()
     }];
-    let made = container::config(&config);
-    let image = made.image.unwrap();
+    let converted = container::config(&config);
+    let image = converted.image.unwrap();
     assert_eq!((image.image.as_str(), image.user_specified_image.as_str()), ("sha256:1", "busybox"));
-    assert_eq!((made.command, made.args, made.log_path.as_str()), (config.command, config.args, "c/3.log"));
-    let envs: Vec<_> = made.envs.iter().map(|env| env.value.as_str()).collect();
+    assert_eq!(
+        (converted.command, converted.args, converted.log_path.as_str()),
+        (config.command, config.args, "c/3.log")
+    );
+    let envs: Vec<_> = converted.envs.iter().map(|env| env.value.as_str()).collect();
     assert_eq!(envs, ["1", "2"], "in order, the later one wins");
-    let mount = &made.mounts[0];
+    let mount = &converted.mounts[0];
     assert_eq!((mount.host_path.as_str(), mount.container_path.as_str(), mount.readonly), ("/h", "/c", true));
     assert_eq!(mount.propagation(), v1::MountPropagation::PropagationBidirectional);
 }
 
 #[test]
-fn limits_and_identities_are_carried_over() {
+fn resources_and_security_context_convert_to_cri() {
     let limits = Resources {
         cpu_shares: Some(512),
         cpu_quota: Some(-1),
@@ -133,10 +138,10 @@ fn limits_and_identities_are_carried_over() {
         pids_limit: Some(-1),
         ..Resources::default()
     };
-    let made = linux::resources(&limits);
-    assert_eq!((made.cpu_shares, made.cpu_quota, made.cpu_period), (512, -1, 0));
-    assert_eq!((made.memory_limit_in_bytes, made.oom_score_adj), (1 << 20, -997));
-    assert_eq!(made.unified["pids.max"], "max");
+    let converted = linux::resources(&limits);
+    assert_eq!((converted.cpu_shares, converted.cpu_quota, converted.cpu_period), (512, -1, 0));
+    assert_eq!((converted.memory_limit_in_bytes, converted.oom_score_adj), (1 << 20, -997));
+    assert_eq!(converted.unified["pids.max"], "max");
     let security = ContainerSecurity {
         run_as_user: Some(0),
         run_as_username: Some("web".into()),
@@ -144,9 +149,9 @@ fn limits_and_identities_are_carried_over() {
         apparmor: SecurityProfile::RuntimeDefault,
         ..ContainerSecurity::default()
     };
-    let made = linux::container_security(&security);
-    assert_eq!((made.run_as_user.map(|id| id.value), made.run_as_username.as_str()), (Some(0), ""));
-    assert_eq!((made.seccomp.unwrap().localhost_ref.as_str(), made.apparmor), ("/p.json", None));
+    let converted = linux::container_security(&security);
+    assert_eq!((converted.run_as_user.map(|id| id.value), converted.run_as_username.as_str()), (Some(0), ""));
+    assert_eq!((converted.seccomp.unwrap().localhost_ref.as_str(), converted.apparmor), ("/p.json", None));
     let target = linux::namespaces(&crate::seam::Namespaces {
         pid: NamespaceMode::Target("c1".into()),
         ..Default::default()
@@ -155,12 +160,16 @@ fn limits_and_identities_are_carried_over() {
 }
 
 #[test]
-fn a_container_ends_for_a_reason() {
-    let check = |state: v1::ContainerState, word: &str, exit_code: i32, expected: ContainerReason| {
-        let status =
-            v1::ContainerStatus { state: state.into(), reason: word.into(), exit_code, ..Default::default() };
+fn container_exit_reason_derives_from_cri_status() {
+    let check = |state: v1::ContainerState, reason: &str, exit_code: i32, expected: ContainerReason| {
+        let status = v1::ContainerStatus {
+            state: state.into(),
+            reason: reason.into(),
+            exit_code,
+            ..Default::default()
+        };
         let status = container::status(SandboxId("s".into()), status);
-        assert_eq!(status.reason, expected, "{word:?} {exit_code}");
+        assert_eq!(status.reason, expected, "{reason:?} {exit_code}");
     };
     use v1::ContainerState::{ContainerExited, ContainerRunning, ContainerUnknown};
     check(ContainerRunning, "", 0, ContainerReason::None);
@@ -173,13 +182,16 @@ fn a_container_ends_for_a_reason() {
 }
 
 #[test]
-fn no_container_ends_before_it_starts() {
+fn container_start_time_never_exceeds_finish_time() {
     let check = |started_at, finished_at, expected: (Option<i64>, Option<i64>)| {
         let from = v1::ContainerStatus { started_at, finished_at, ..Default::default() };
         let status = container::status(SandboxId("s".into()), from);
         assert_eq!(
             (status.started_at, status.finished_at),
-            (expected.0.and_then(look::time), expected.1.and_then(look::time))
+            (
+                expected.0.and_then(inspect::timestamp_from_nanos),
+                expected.1.and_then(inspect::timestamp_from_nanos)
+            )
         );
     };
     check(0, 0, (None, None));
@@ -190,7 +202,7 @@ fn no_container_ends_before_it_starts() {
 }
 
 #[test]
-fn statuses_come_back() {
+fn sandbox_image_and_exec_messages_convert_correctly() {
     let network = v1::PodSandboxNetworkStatus {
         ip: "10.0.0.2".into(),
         additional_ips: vec![v1::PodIp { ip: "fd00::2".into() }],
@@ -207,7 +219,7 @@ fn statuses_come_back() {
     assert_eq!(status.created_at.as_nanosecond(), 1_000_000_001);
     let on_host = sandbox::status(v1::PodSandboxStatus::default());
     assert!(on_host.ips.is_empty(), "the host's network has no address");
-    assert_eq!(look::time(0), None, "not started");
+    assert_eq!(inspect::timestamp_from_nanos(0), None, "not started");
     let user = |uid, username: &str| v1::Image { uid, username: username.into(), ..Default::default() };
     assert_eq!(stats::image(user(Some(v1::Int64Value { value: 33 }), "")).uid(), Some(33));
     assert_eq!(stats::image(user(None, "web")).uid(), None);
@@ -218,9 +230,9 @@ fn statuses_come_back() {
 }
 
 #[test]
-fn seconds_are_rounded_up() {
+fn cri_timeout_rounds_up_to_whole_seconds() {
     for (millis, expected) in [(0, 0), (1, 1), (1000, 1), (1001, 2)] {
-        assert_eq!(look::seconds(Duration::from_millis(millis)), expected, "{millis}");
+        assert_eq!(inspect::ceil_seconds(Duration::from_millis(millis)), expected, "{millis}");
     }
     let filter = container::filter(&ContainerFilter::by_id(ContainerId("c".into())));
     assert_eq!((filter.id.as_str(), filter.state), ("c", None));

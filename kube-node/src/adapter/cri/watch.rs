@@ -1,4 +1,5 @@
-//! What happens in the runtime: its own events where it pushes them, and always the difference between listings, since pushed events can be lost.
+//! Generates runtime events, like upstream's PLEG. Uses the CRI event stream if the runtime has one, and
+//! always relists and diffs as well, because streamed events can be lost.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -10,74 +11,79 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::container;
 use crate::seam::{ContainerId, ContainerState, RuntimeEvent, RuntimeEventKind, SandboxId};
 
-/// Between listings without pushed events; also before the event stream is opened again.
-const RELIST: Duration = Duration::from_secs(1);
-/// Between listings while events are pushed.
-const BACKSTOP: Duration = Duration::from_secs(10);
+/// The relist period while no events are streamed. Also the delay before reopening the event stream.
+const RELIST_PERIOD: Duration = Duration::from_secs(1);
+/// The relist period while the CRI event stream works.
+const EVENTED_RELIST_PERIOD: Duration = Duration::from_secs(10);
 
-/// What there was at a moment, each with its pod's uid.
+/// A snapshot of all sandboxes and containers by ID, each with its pod UID and state.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Listing {
+pub(super) struct RuntimeSnapshot {
     pub(super) sandboxes: BTreeMap<String, (String, bool)>,
     pub(super) containers: BTreeMap<String, (String, ContainerState)>,
 }
 
-/// Publishes what happens, for ever.
-pub(super) async fn watch(client: Client, events: broadcast::Sender<RuntimeEvent>, mut known: Listing) {
+/// Publishes runtime events. Never returns.
+pub(super) async fn watch(
+    client: Client,
+    events: broadcast::Sender<RuntimeEvent>,
+    mut snapshot: RuntimeSnapshot,
+) {
     let publish = |event| {
-        // Nobody listening is fine.
-        let _unheard = events.send(event);
+        // Having no subscribers is not an error.
+        let _no_subscribers = events.send(event);
     };
-    let mut pushed = open(client.clone(), Duration::ZERO);
-    let mut pause = RELIST;
-    let mut next = Instant::now() + pause;
+    let mut event_stream = open_event_stream(client.clone(), Duration::ZERO);
+    let mut period = RELIST_PERIOD;
+    let mut next = Instant::now() + period;
     loop {
         tokio::select! {
-            item = pushed.next() => match item {
+            item = event_stream.next() => match item {
                 Some(Ok(event)) => {
-                    pause = BACKSTOP;
-                    known.apply(&event).into_iter().for_each(publish);
+                    period = EVENTED_RELIST_PERIOD;
+                    snapshot.apply(&event).into_iter().for_each(publish);
                 }
-                Some(Err(Error::Unsupported { .. })) => pushed = stream::pending().boxed(),
+                Some(Err(Error::Unsupported { .. })) => event_stream = stream::pending().boxed(),
                 ended => {
                     tracing::debug!(?ended, "the CRI event stream ended");
-                    pushed = open(client.clone(), RELIST);
-                    pause = RELIST;
+                    event_stream = open_event_stream(client.clone(), RELIST_PERIOD);
+                    period = RELIST_PERIOD;
                     next = Instant::now();
                 }
             },
             () = sleep_until(next) => {
-                match Listing::take(&client).await {
+                match RuntimeSnapshot::fetch(&client).await {
                     Ok(now) => {
-                        known.changes(&now).into_iter().for_each(publish);
-                        known = now;
+                        snapshot.diff(&now).into_iter().for_each(publish);
+                        snapshot = now;
                     }
                     Err(error) => tracing::debug!(%error, "failed to relist the container runtime"),
                 }
-                next = Instant::now() + pause;
+                next = Instant::now() + period;
             }
         }
     }
 }
 
-/// The runtime's events. Opening is part of the stream, since servers may answer only with their first event, and listings must not wait for that.
-fn open(client: Client, after: Duration) -> Events {
+/// Returns the CRI event stream, which is opened lazily after `delay`. A server may not respond until its
+/// first event, and relisting must not wait for that.
+fn open_event_stream(client: Client, delay: Duration) -> Events {
     let opening = async move {
-        sleep(after).await;
+        sleep(delay).await;
         client.container_events().await
     };
     stream::once(opening).try_flatten().boxed()
 }
 
-impl Listing {
-    /// Asks the runtime.
-    pub(super) async fn take(client: &Client) -> cri_client::Result<Self> {
+impl RuntimeSnapshot {
+    /// Lists all sandboxes and containers in the runtime.
+    pub(super) async fn fetch(client: &Client) -> cri_client::Result<Self> {
         let sandboxes = client.list_pod_sandbox(v1::ListPodSandboxRequest::default()).await?.items;
         let containers = client.list_containers(v1::ListContainersRequest::default()).await?.containers;
-        Ok(Self::of(sandboxes, containers))
+        Ok(Self::from_lists(sandboxes, containers))
     }
 
-    pub(super) fn of(sandboxes: Vec<v1::PodSandbox>, containers: Vec<v1::Container>) -> Self {
+    pub(super) fn from_lists(sandboxes: Vec<v1::PodSandbox>, containers: Vec<v1::Container>) -> Self {
         let sandbox = |item: v1::PodSandbox| {
             let ready = item.state() == v1::PodSandboxState::SandboxReady;
             (item.id, (item.metadata.unwrap_or_default().uid, ready))
@@ -92,8 +98,8 @@ impl Listing {
         Self { sandboxes, containers }
     }
 
-    /// What must have happened between this listing and `new`.
-    pub(super) fn changes(&self, new: &Self) -> Vec<RuntimeEvent> {
+    /// Returns the events that explain the difference between this snapshot and `new`.
+    pub(super) fn diff(&self, new: &Self) -> Vec<RuntimeEvent> {
         let sandbox = |id: &String, uid: &String| RuntimeEvent {
             pod_uid: uid.clone(),
             kind: RuntimeEventKind::SandboxChanged(SandboxId(id.clone())),
@@ -103,7 +109,9 @@ impl Listing {
         let mut events: Vec<_> = changed.chain(gone).map(|(id, (uid, _))| sandbox(id, uid)).collect();
         for (id, (uid, state)) in &new.containers {
             let before = self.containers.get(id).map(|(_, state)| *state);
-            events.extend(steps(before, *state, id).map(|kind| RuntimeEvent { pod_uid: uid.clone(), kind }));
+            events.extend(
+                transition_events(before, *state, id).map(|kind| RuntimeEvent { pod_uid: uid.clone(), kind }),
+            );
         }
         for (id, (uid, _)) in &self.containers {
             if !new.containers.contains_key(id) {
@@ -114,7 +122,8 @@ impl Listing {
         events
     }
 
-    /// Takes over a pushed event, so that the next listing does not report it again, and says what is new in it.
+    /// Applies a streamed event to the snapshot, so that the next relist does not repeat it, and returns the
+    /// resulting changes.
     pub(super) fn apply(&mut self, event: &v1::ContainerEventResponse) -> Vec<RuntimeEvent> {
         let id = event.container_id.clone();
         let sandbox = event.pod_sandbox_status.clone().unwrap_or_default();
@@ -124,23 +133,23 @@ impl Listing {
             sandboxes: self.sandboxes.remove_entry(&id).into_iter().collect(),
             containers: self.containers.remove_entry(&id).into_iter().collect(),
         };
-        let known = before.sandboxes.values().map(|(uid, _)| uid);
-        let known = known.chain(before.containers.values().map(|(uid, _)| uid)).next().cloned();
-        let uid = sandbox.metadata.map(|metadata| metadata.uid).or(known).unwrap_or_default();
+        let cached_uid = before.sandboxes.values().map(|(uid, _)| uid);
+        let cached_uid = cached_uid.chain(before.containers.values().map(|(uid, _)| uid)).next().cloned();
+        let uid = sandbox.metadata.map(|metadata| metadata.uid).or(cached_uid).unwrap_or_default();
         let mut after = Self::default();
         match (id == sandbox.id || !before.sandboxes.is_empty(), deleted) {
             (_, true) => {}
             (true, false) => drop(after.sandboxes.insert(id, (uid, ready))),
-            (false, false) => drop(after.containers.insert(id, (uid, pushed_state(event)))),
+            (false, false) => drop(after.containers.insert(id, (uid, state_from_event(event)))),
         }
-        let events = before.changes(&after);
+        let events = before.diff(&after);
         self.sandboxes.append(&mut after.sandboxes);
         self.containers.append(&mut after.containers);
         events
     }
 }
 
-fn pushed_state(event: &v1::ContainerEventResponse) -> ContainerState {
+fn state_from_event(event: &v1::ContainerEventResponse) -> ContainerState {
     match event.container_event_type() {
         v1::ContainerEventType::ContainerCreatedEvent => ContainerState::Created,
         v1::ContainerEventType::ContainerStartedEvent => ContainerState::Running,
@@ -148,8 +157,8 @@ fn pushed_state(event: &v1::ContainerEventResponse) -> ContainerState {
     }
 }
 
-/// The steps of life that lead from one state to another.
-fn steps(
+/// Returns the lifecycle events that take a container from one state to another.
+fn transition_events(
     before: Option<ContainerState>,
     now: ContainerState,
     id: &str,

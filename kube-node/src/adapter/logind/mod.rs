@@ -1,6 +1,6 @@
 //! Shutdown notifications from systemd-logind (feature `logind`).
 
-mod settings;
+mod drop_in;
 #[cfg(test)]
 mod tests;
 
@@ -16,31 +16,33 @@ use zbus::{
 
 use crate::{
     Error, Result,
-    seam::{ShutdownHold, ShutdownNews, ShutdownSource},
+    seam::{ShutdownEvent, ShutdownHold, ShutdownSource},
     volumes::blocking,
 };
 
-/// Service, object and interface.
-type Place = [&'static str; 3];
+/// A D-Bus service name, object path and interface.
+type DbusTarget = [&'static str; 3];
 
-const LOGIND: Place = ["org.freedesktop.login1", "/org/freedesktop/login1", "org.freedesktop.login1.Manager"];
-const SYSTEMD: Place =
+const LOGIND: DbusTarget =
+    ["org.freedesktop.login1", "/org/freedesktop/login1", "org.freedesktop.login1.Manager"];
+const SYSTEMD: DbusTarget =
     ["org.freedesktop.systemd1", "/org/freedesktop/systemd1", "org.freedesktop.systemd1.Manager"];
-/// The signal by which logind reads its settings again.
-const HANGUP: i32 = 1;
-/// Pauses between looks whether it has, in milliseconds.
-const LOOKS: [u64; 5] = [100, 200, 400, 800, 1600];
+/// `SIGHUP`, which makes logind reload its configuration.
+const SIGHUP: i32 = 1;
+/// The delays in milliseconds between checks that logind has reloaded its configuration.
+const RELOAD_POLL_DELAYS_MS: [u64; 5] = [100, 200, 400, 800, 1600];
 
-/// A [`ShutdownSource`] that takes an inhibitor lock of logind, which delays the machine's end while pods end.
+/// A [`ShutdownSource`] that takes a systemd-logind inhibitor lock, which delays the node's shutdown while
+/// pods terminate.
 ///
-/// logind waits for 5 s unless its settings say more. Where that is less than needed, its settings get a file of this kubelet's, with upstream's name,
-/// and it is told to read them again.
+/// logind delays a shutdown by at most `InhibitDelayMaxSec`, 5 s by default. If that is too short, the
+/// kubelet writes a drop-in file with the same name as upstream's and makes logind reload its configuration.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Logind {
-    /// The socket of the system's bus; default `/run/dbus/system_bus_socket`.
+    /// The socket of the D-Bus system bus. Default: `/run/dbus/system_bus_socket`.
     pub bus: PathBuf,
-    /// The folder of logind's settings; default `/etc/systemd/logind.conf.d`.
+    /// logind's drop-in configuration directory. Default: `/etc/systemd/logind.conf.d`.
     pub settings: PathBuf,
 }
 
@@ -55,50 +57,55 @@ impl Default for Logind {
 
 #[async_trait]
 impl ShutdownSource for Logind {
-    async fn follow(&self, needed: Duration) -> Result<BoxStream<'static, ShutdownNews>> {
-        let doing = || format!("connect to {}", self.bus.display());
-        let stream = UnixStream::connect(&self.bus).await.map_err(Error::io(doing()))?;
-        let stream = stream.into_std().map_err(Error::io(doing()))?;
+    async fn follow(&self, needed: Duration) -> Result<BoxStream<'static, ShutdownEvent>> {
+        let action = || format!("connect to {}", self.bus.display());
+        let stream = UnixStream::connect(&self.bus).await.map_err(Error::io(action()))?;
+        let stream = stream.into_std().map_err(Error::io(action()))?;
         let bus = connection::Builder::unix_stream(stream).build().await.map_err(unavailable)?;
-        let logind = manager(&bus, LOGIND).await?;
-        self.allow(needed, &bus, &logind).await?;
-        // Before the lock, which is what the machine would wait for.
+        let logind = manager_proxy(&bus, LOGIND).await?;
+        self.raise_inhibit_delay(needed, &bus, &logind).await?;
+        // Subscribe before taking the inhibitor lock, so that no shutdown waits on the lock unnoticed.
         let signals = logind.receive_signal("PrepareForShutdown").await.map_err(unavailable)?;
         let lock = Some(inhibit(&logind).await?);
-        let watch = Watch { logind, signals, lock };
-        Ok(futures::stream::unfold(watch, Watch::next).boxed())
+        let watch = ShutdownWatch { logind, signals, lock };
+        Ok(futures::stream::unfold(watch, ShutdownWatch::next).boxed())
     }
 }
 
 impl Logind {
-    /// Removes the file that this kubelet has put among logind's settings; another kubelet's stays.
+    /// Removes the logind drop-in file if this kubelet wrote it. A file written by another kubelet is kept.
     ///
     /// # Errors
-    /// When it cannot be removed.
+    /// Fails if the file cannot be removed.
     pub fn remove_settings(&self) -> Result<()> {
-        settings::remove(&self.settings)
+        drop_in::remove(&self.settings)
     }
 
-    /// Has logind wait for as long as needed, if it will.
-    async fn allow(&self, needed: Duration, bus: &Connection, logind: &Proxy<'_>) -> Result<()> {
-        if longest(logind).await? >= needed {
+    /// Tries to raise logind's `InhibitDelayMaxSec` to at least `needed`.
+    async fn raise_inhibit_delay(
+        &self,
+        needed: Duration,
+        bus: &Connection,
+        logind: &Proxy<'_>,
+    ) -> Result<()> {
+        if inhibit_delay_max(logind).await? >= needed {
             return Ok(());
         }
-        let folder = self.settings.clone();
-        blocking(move || settings::write(&folder, needed)).await?;
-        let systemd = manager(bus, SYSTEMD).await?;
-        let told = systemd.call::<_, _, ()>("KillUnit", &("systemd-logind.service", "all", HANGUP)).await;
-        told.map_err(unavailable)?;
-        for pause in LOOKS {
-            tokio::time::sleep(Duration::from_millis(pause)).await;
-            if longest(logind).await? >= needed {
+        let dir = self.settings.clone();
+        blocking(move || drop_in::write(&dir, needed)).await?;
+        let systemd = manager_proxy(bus, SYSTEMD).await?;
+        let result = systemd.call::<_, _, ()>("KillUnit", &("systemd-logind.service", "all", SIGHUP)).await;
+        result.map_err(unavailable)?;
+        for delay in RELOAD_POLL_DELAYS_MS {
+            tokio::time::sleep(Duration::from_millis(delay)).await;
+            if inhibit_delay_max(logind).await? >= needed {
                 return Ok(());
             }
         }
-        // Some pods in order are better than none.
-        let longest = longest(logind).await?;
+        // Continue anyway: a shorter delay still lets some pods terminate gracefully.
+        let max_delay = inhibit_delay_max(logind).await?;
         tracing::warn!(
-            ?longest,
+            longest = ?max_delay,
             ?needed,
             "logind's InhibitDelayMaxSec is shorter than the shutdown grace period"
         );
@@ -110,42 +117,43 @@ fn unavailable(error: zbus::Error) -> Error {
     Error::Unavailable { what: "logind", reason: error.to_string() }
 }
 
-async fn manager(bus: &Connection, [service, path, interface]: Place) -> Result<Proxy<'static>> {
+async fn manager_proxy(bus: &Connection, [service, path, interface]: DbusTarget) -> Result<Proxy<'static>> {
     let proxy =
         proxy::Builder::<Proxy<'static>>::new(bus).destination(service).path(path).interface(interface);
     proxy.cache_properties(CacheProperties::No).build().await.map_err(unavailable)
 }
 
-/// How long logind has the machine wait.
-async fn longest(logind: &Proxy<'_>) -> Result<Duration> {
+/// Returns the maximum time for which logind delays a shutdown.
+async fn inhibit_delay_max(logind: &Proxy<'_>) -> Result<Duration> {
     logind.get_property("InhibitDelayMaxUSec").await.map(Duration::from_micros).map_err(unavailable)
 }
 
-/// Takes the lock, which lasts until it is closed.
+/// Takes a shutdown inhibitor lock, which is held until the returned file descriptor is closed.
 async fn inhibit(logind: &Proxy<'_>) -> Result<OwnedFd> {
-    let why = ("shutdown", "kubelet", "Kubelet needs time to handle node shutdown", "delay");
-    logind.call("Inhibit", &why).await.map_err(unavailable)
+    let args = ("shutdown", "kubelet", "Kubelet needs time to handle node shutdown", "delay");
+    logind.call("Inhibit", &args).await.map_err(unavailable)
 }
 
-struct Watch {
+struct ShutdownWatch {
     logind: Proxy<'static>,
     signals: SignalStream<'static>,
     lock: Option<OwnedFd>,
 }
 
-impl Watch {
-    async fn next(mut self) -> Option<(ShutdownNews, Self)> {
+impl ShutdownWatch {
+    async fn next(mut self) -> Option<(ShutdownEvent, Self)> {
         loop {
             let signal = self.signals.next().await?;
             match signal.body().deserialize::<bool>() {
                 Ok(true) => {
                     let hold = self.lock.take().map(ShutdownHold::new).unwrap_or_default();
-                    return Some((ShutdownNews::Begins(hold), self));
+                    return Some((ShutdownEvent::Begins(hold), self));
                 }
                 Ok(false) => {
-                    // Without another lock there would be no other chance: the watch begins anew.
+                    // The next shutdown can only be delayed with a new lock. If taking it fails, end the
+                    // stream so that the watch is restarted.
                     self.lock = Some(inhibit(&self.logind).await.ok()?);
-                    return Some((ShutdownNews::CalledOff, self));
+                    return Some((ShutdownEvent::CalledOff, self));
                 }
                 Err(error) => tracing::warn!(%error, "failed to parse a shutdown signal from logind"),
             }

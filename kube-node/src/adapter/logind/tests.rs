@@ -1,4 +1,4 @@
-//! logind played by a mock, on a bus of the test's own.
+//! Tests against a mock logind on a private D-Bus daemon.
 
 use std::{
     io::{PipeReader, Read},
@@ -14,23 +14,23 @@ use parking_lot::Mutex;
 
 use super::*;
 
-/// A bus in a folder, which ends with the test.
-struct Bus(Child);
+/// A private `dbus-daemon` with its socket in a temporary directory. Killed on drop.
+struct DbusDaemon(Child);
 
-impl Drop for Bus {
+impl Drop for DbusDaemon {
     fn drop(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
 }
 
-impl Bus {
-    /// Starts it, or says on stderr why the calling test is skipped.
-    async fn start(folder: &Path) -> Option<Self> {
+impl DbusDaemon {
+    /// Starts the daemon. If `dbus-daemon` is not installed, reports the skipped test on stderr and returns `None`.
+    async fn start(dir: &Path) -> Option<Self> {
         if !test_support::require_programs(&["dbus-daemon"]) {
             return None;
         }
-        let (socket, config) = (folder.join("bus"), folder.join("bus.conf"));
+        let (socket, config) = (dir.join("bus"), dir.join("bus.conf"));
         let text = format!(
             "<busconfig><listen>unix:path={}</listen><auth>EXTERNAL</auth><policy context='default'>\
              <allow send_destination='*'/><allow receive_sender='*'/><allow own='*'/></policy></busconfig>",
@@ -50,15 +50,15 @@ impl Bus {
     }
 }
 
-/// What logind does with its locks, and how long it waits for them.
+/// A mock logind that records inhibitor locks and reports its maximum inhibit delay.
 #[derive(Clone, Default)]
-struct Login {
+struct MockLogind {
     microseconds: Arc<AtomicU64>,
     locks: Arc<Mutex<Vec<PipeReader>>>,
 }
 
 #[zbus::interface(name = "org.freedesktop.login1.Manager")]
-impl Login {
+impl MockLogind {
     fn inhibit(&self, what: &str, who: &str, _why: &str, mode: &str) -> OwnedFd {
         assert_eq!([what, who, mode], ["shutdown", "kubelet", "delay"]);
         let (reader, writer) = std::io::pipe().unwrap();
@@ -72,14 +72,14 @@ impl Login {
     }
 }
 
-/// The part of systemd that has logind read its settings.
-struct Systemd {
-    login: Login,
+/// A mock systemd that makes the mock logind reload its configuration.
+struct MockSystemd {
+    login: MockLogind,
     settings: PathBuf,
 }
 
 #[zbus::interface(name = "org.freedesktop.systemd1.Manager")]
-impl Systemd {
+impl MockSystemd {
     fn kill_unit(&self, unit: &str, whom: &str, signal: i32) {
         assert_eq!((unit, whom, signal), ("systemd-logind.service", "all", 1));
         let text = std::fs::read_to_string(self.settings.join("99-kubelet.conf")).unwrap();
@@ -88,25 +88,27 @@ impl Systemd {
     }
 }
 
-/// Whether the lock was given back, which it is within seconds or not at all.
+/// Returns whether the inhibitor lock is released within 10 seconds.
 async fn is_released(mut lock: PipeReader) -> bool {
     let read = tokio::task::spawn_blocking(move || lock.read(&mut [0]).unwrap());
     tokio::time::timeout(Duration::from_secs(10), read).await.is_ok_and(|read| read.unwrap() == 0)
 }
 
-async fn say(mock: &Connection, goes: bool) {
+async fn emit_prepare_for_shutdown(mock: &Connection, is_shutting_down: bool) {
     let [_, path, interface] = LOGIND;
-    mock.emit_signal(None::<&str>, path, interface, "PrepareForShutdown", &(goes,)).await.unwrap();
+    mock.emit_signal(None::<&str>, path, interface, "PrepareForShutdown", &(is_shutting_down,))
+        .await
+        .unwrap();
 }
 
 #[tokio::test]
-async fn the_machine_waits_for_as_long_as_it_is_held() {
-    let folder = tempfile::tempdir().unwrap();
-    let Some(_bus) = Bus::start(folder.path()).await else { return };
-    let source = Logind { bus: folder.path().join("bus"), settings: folder.path().join("logind.conf.d") };
-    let login = Login::default();
+async fn logind_inhibitor_lock_delays_shutdown_until_released() {
+    let dir = tempfile::tempdir().unwrap();
+    let Some(_bus) = DbusDaemon::start(dir.path()).await else { return };
+    let source = Logind { bus: dir.path().join("bus"), settings: dir.path().join("logind.conf.d") };
+    let login = MockLogind::default();
     login.microseconds.store(5_000_000, Ordering::SeqCst);
-    let systemd = Systemd { login: login.clone(), settings: source.settings.clone() };
+    let systemd = MockSystemd { login: login.clone(), settings: source.settings.clone() };
     let mock = connection::Builder::address(format!("unix:path={}", source.bus.display()).as_str())
         .serve_at(LOGIND[1], login.clone())
         .serve_at(SYSTEMD[1], systemd)
@@ -114,20 +116,20 @@ async fn the_machine_waits_for_as_long_as_it_is_held() {
         .name(SYSTEMD[0]);
     let mock = mock.build().await.unwrap();
 
-    let mut news = source.follow(Duration::from_millis(34_500)).await.unwrap();
+    let mut events = source.follow(Duration::from_millis(34_500)).await.unwrap();
     assert_eq!(login.microseconds.load(Ordering::SeqCst), 35_000_000, "it waits longer than it did");
-    say(&mock, true).await;
-    let Some(ShutdownNews::Begins(hold)) = news.next().await else { panic!("the machine goes") };
+    emit_prepare_for_shutdown(&mock, true).await;
+    let Some(ShutdownEvent::Begins(hold)) = events.next().await else { panic!("the machine goes") };
     let first = login.locks.lock().remove(0);
     drop(hold);
     assert!(is_released(first).await);
-    say(&mock, false).await;
-    assert!(matches!(news.next().await, Some(ShutdownNews::CalledOff)));
+    emit_prepare_for_shutdown(&mock, false).await;
+    assert!(matches!(events.next().await, Some(ShutdownEvent::CalledOff)));
     assert_eq!(login.locks.lock().len(), 1, "it is held again");
 
-    // Anybody can say so; only logind is believed.
-    let stranger = connection::Builder::address(format!("unix:path={}", source.bus.display()).as_str());
-    say(&stranger.build().await.unwrap(), true).await;
-    say(&mock, false).await;
-    assert!(matches!(news.next().await, Some(ShutdownNews::CalledOff)));
+    // Any D-Bus client can emit the signal, but only signals from logind count.
+    let other_client = connection::Builder::address(format!("unix:path={}", source.bus.display()).as_str());
+    emit_prepare_for_shutdown(&other_client.build().await.unwrap(), true).await;
+    emit_prepare_for_shutdown(&mock, false).await;
+    assert!(matches!(events.next().await, Some(ShutdownEvent::CalledOff)));
 }

@@ -4,97 +4,99 @@ use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::Pod;
 
-use super::{Dispatcher, is_over, uid_of};
+use super::{Dispatcher, is_pod_terminal, uid_of};
 use crate::{
-    pod::{conditions::RESIZING, kept::Kept, resize::Refusal},
-    worker::Latest,
+    pod::{conditions::RESIZE_CONDITIONS, resize::PendingResize, stored::StoredPod},
+    worker::PodState,
 };
 
 impl Dispatcher {
-    /// The other pods that are not over, with what they may use.
-    pub(super) fn others(&self, pod: &Pod) -> Vec<Kept> {
+    /// Returns all other non-terminal pods, with their allocated resources.
+    pub(super) fn other_active_pods(&self, pod: &Pod) -> Vec<StoredPod> {
         let uid = uid_of(pod);
-        let others = self.table.those(|other| other.whose.uid != uid && !other.is_over);
-        let waits = |other: &Kept| self.allocations.waits(&other.outline().whose.uid);
+        let others = self.table.matching(|other| other.pod_ref.uid != uid && !other.is_terminal);
+        let is_pending = |other: &StoredPod| self.allocations.is_resize_pending(&other.summary().pod_ref.uid);
         others
             .into_iter()
-            .map(|other| if waits(&other) { self.granted(&other.get()) } else { other })
+            .map(|other| if is_pending(&other) { self.allocated_pod(&other.get()) } else { other })
             .collect()
     }
 
-    /// A pod of the table with what it may use. Mostly that is the table's own, which its worker packs for both.
-    pub(super) fn granted(&self, pod: &Arc<Pod>) -> Kept {
-        let granted = self.allocations.granted(pod);
-        let own = self.table.kept(&uid_of(pod)).filter(|_| Arc::ptr_eq(&granted, pod));
-        own.unwrap_or_else(|| Kept::new(granted))
+    /// Returns a pod with its allocated resources. Usually that is the pod table's own entry, which the table
+    /// and the worker then share in serialized form.
+    pub(super) fn allocated_pod(&self, pod: &Arc<Pod>) -> StoredPod {
+        let allocated = self.allocations.with_allocated_resources(pod);
+        let own = self.table.get_stored(&uid_of(pod)).filter(|_| Arc::ptr_eq(&allocated, pod));
+        own.unwrap_or_else(|| StoredPod::new(allocated))
     }
 
-    /// Looks at a pod that has changed.
-    pub(super) fn resize(&mut self, pod: &Arc<Pod>) {
-        if is_over(pod) {
-            self.allocations.leave(&uid_of(pod));
-            if !self.context.stages.runs(&uid_of(pod)) {
-                self.context.devices.take_back(&uid_of(pod));
+    /// Updates a changed pod's allocation, and runs resize admission if its resources changed.
+    pub(super) fn handle_resize(&mut self, pod: &Arc<Pod>) {
+        if is_pod_terminal(pod) {
+            self.allocations.remove(&uid_of(pod));
+            if !self.context.stages.is_running(&uid_of(pod)) {
+                self.context.devices.release(&uid_of(pod));
             }
-            return self.resize_waiting();
+            return self.retry_pending_resizes();
         }
-        self.allocations.enter(pod);
-        if self.allocations.wants(pod) && self.listing.is_some() {
-            // Until all pods are known, nobody knows what they leave.
-            let refusal = self.allocations.refusal(pod).unwrap_or_else(|| told(pod));
-            self.allocations.decide(pod, Some(refusal), self.context.clock.now());
-        } else if self.allocations.wants(pod) {
-            self.decide(pod);
-            // Less of one is more for others.
-            self.resize_waiting();
+        self.allocations.track(pod);
+        if self.allocations.needs_resize(pod) && self.listing.is_some() {
+            // The free capacity is unknown until the pod list is complete.
+            let refusal = self.allocations.refusal(pod).unwrap_or_else(|| resize_decision_from_status(pod));
+            self.allocations.record_decision(pod, Some(refusal), self.context.clock.now());
+        } else if self.allocations.needs_resize(pod) {
+            self.admit_resize(pod);
+            // Shrinking one pod may free resources for other pending resizes.
+            self.retry_pending_resizes();
         } else if self.allocations.refusal(pod).is_some() {
-            // It has changed its mind.
-            self.allocations.decide(pod, None, self.context.clock.now());
+            // The pending resize was reverted.
+            self.allocations.record_decision(pod, None, self.context.clock.now());
         }
     }
 
-    /// Asks again for all that wait, now that there may be room.
-    pub(super) fn resize_waiting(&mut self) {
-        if !self.allocations.any_waits() {
+    /// Retries all pending resizes, because resources may have been freed.
+    pub(super) fn retry_pending_resizes(&mut self) {
+        if !self.allocations.has_pending_resizes() {
             return;
         }
-        let waiting = self.table.those(|pod| self.allocations.waits(&pod.whose.uid));
-        let mut waiting: Vec<_> = waiting.iter().map(Kept::get).collect();
-        self.allocations.sort(&mut waiting);
+        let waiting = self.table.matching(|pod| self.allocations.is_resize_pending(&pod.pod_ref.uid));
+        let mut waiting: Vec<_> = waiting.iter().map(StoredPod::get).collect();
+        self.allocations.sort_pending(&mut waiting);
         for pod in waiting {
-            if self.decide(&pod) {
-                self.tell(&pod);
+            if self.admit_resize(&pod) {
+                self.notify_worker(&pod);
             }
         }
     }
 
-    fn decide(&mut self, pod: &Arc<Pod>) -> bool {
-        let refusal = self.context.resize_refusal(pod, &self.others(pod));
-        self.allocations.decide(pod, refusal, self.context.clock.now())
+    fn admit_resize(&mut self, pod: &Arc<Pod>) -> bool {
+        let refusal = self.context.check_resize(pod, &self.other_active_pods(pod));
+        self.allocations.record_decision(pod, refusal, self.context.clock.now())
     }
 
-    /// Why a pod may not use what it wants, as far as anybody has decided that.
-    pub(super) fn refusal(&self, pod: &Pod) -> Option<Refusal> {
+    /// Returns why a pod's resize is pending, if admission has already evaluated the resize.
+    pub(super) fn pending_resize_reason(&self, pod: &Pod) -> Option<PendingResize> {
         self.allocations.refusal(pod).filter(|refusal| !refusal.message.is_empty())
     }
 
-    /// Tells a worker of its pod and of what that may use.
-    pub(super) fn tell(&self, pod: &Arc<Pod>) {
+    /// Sends a worker its pod with the allocated resources and the resize decision.
+    pub(super) fn notify_worker(&self, pod: &Arc<Pod>) {
         let Some(handle) = self.workers.get(&uid_of(pod)) else { return };
-        let (granted, refusal) = (self.granted(pod), self.refusal(pod));
-        handle.news.send_modify(|news| {
-            news.latest = Latest::Pod(granted);
-            news.refusal = refusal;
+        let (allocated, refusal) = (self.allocated_pod(pod), self.pending_resize_reason(pod));
+        handle.updates.send_modify(|news| {
+            news.state = PodState::Pod(allocated);
+            news.resize_refusal = refusal;
         });
     }
 }
 
-/// What was said of a resize before, else one that waits without a word.
-fn told(pod: &Pod) -> Refusal {
+/// Restores the resize decision from the pod's `PodResizePending` condition. Defaults to `Deferred` with an
+/// empty message.
+fn resize_decision_from_status(pod: &Pod) -> PendingResize {
     let mut conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
-    let pending = conditions.find(|condition| condition.type_ == RESIZING[0]);
+    let pending = conditions.find(|condition| condition.type_ == RESIZE_CONDITIONS[0]);
     let is_infeasible = pending.is_some_and(|condition| condition.reason.as_deref() == Some("Infeasible"));
-    Refusal {
+    PendingResize {
         reason: if is_infeasible { "Infeasible" } else { "Deferred" },
         message: pending.and_then(|condition| condition.message.clone()).unwrap_or_default(),
     }

@@ -1,102 +1,111 @@
-//! Pods that are gone for everybody else while something of them still runs, and those that wait for what these have.
+//! Delays new pods until deleted or terminal pods whose containers still run have released their resources.
 //!
-//! Who deletes a pod by force, or says that it is over, makes room for another in the eyes of the scheduler at once. On the machine there is
-//! room when the containers have ended: until then they keep their ports, devices and amounts, and the next pod waits for them.
+//! The scheduler considers a pod's resources free as soon as the pod is force-deleted or marked terminal. On
+//! the node, its host ports, devices and requested resources stay in use until its containers have exited, so
+//! the next pod has to wait.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use k8s_openapi::api::core::v1::Pod;
 use tokio::sync::watch;
 
-use super::{Dispatcher, is_over, uid_of};
+use super::{Dispatcher, is_pod_terminal, uid_of};
 use crate::{
     events::Level,
-    pod::{kept::Kept, mirror::is_static},
-    worker::{Latest, Stage},
+    pod::{mirror::is_static, stored::StoredPod},
+    worker::{PodState, TerminationStage},
 };
 
 impl Dispatcher {
-    /// Has a worker see to a pod, unless that has to wait.
-    pub(super) fn serve(&mut self, pod: &Arc<Pod>) {
+    /// Updates the pod's worker, spawning one if needed, unless the pod has to wait for resources.
+    pub(super) fn dispatch_pod(&mut self, pod: &Arc<Pod>) {
         let uid = uid_of(pod);
         if !self.workers.contains_key(&uid) {
-            if self.has_to_wait(pod) {
-                return self.wait(pod);
+            if self.must_wait(pod) {
+                return self.mark_waiting(pod);
             }
             self.waiting.remove(&uid);
-            self.spawn(&uid, &self.allocations.granted(pod), Latest::Pod(self.granted(pod)));
+            self.spawn(
+                &uid,
+                &self.allocations.with_allocated_resources(pod),
+                PodState::Pod(self.allocated_pod(pod)),
+            );
         }
-        self.tell(pod);
+        self.notify_worker(pod);
     }
 
-    fn wait(&mut self, pod: &Pod) {
+    fn mark_waiting(&mut self, pod: &Pod) {
         if self.waiting.insert(uid_of(pod)) {
             let text = "Waiting for containers of deleted pods to release what this pod requests";
             self.context.events.pod(pod, None, Level::Normal, "Waiting", text.to_owned());
         }
     }
 
-    /// Whether there would be room for a new pod, were it not for those that are gone.
-    fn has_to_wait(&self, pod: &Pod) -> bool {
-        let is_known = pod.status.as_ref().is_some_and(|status| status.start_time.is_some());
-        if is_known || is_over(pod) || is_static(pod) || pod.metadata.deletion_timestamp.is_some() {
+    /// Returns whether a new pod would fit if it were not for terminating pods.
+    fn must_wait(&self, pod: &Pod) -> bool {
+        let has_started = pod.status.as_ref().is_some_and(|status| status.start_time.is_some());
+        if has_started || is_pod_terminal(pod) || is_static(pod) || pod.metadata.deletion_timestamp.is_some()
+        {
             return false;
         }
-        if self.context.devices.are_held(pod, |uid| self.lives(uid)) {
+        if self.context.devices.is_blocked_by_terminating_pods(pod, |uid| self.is_active(uid)) {
             return true;
         }
-        let lingering = self.lingering();
-        if lingering.is_empty() {
+        let terminating = self.terminating_pods();
+        if terminating.is_empty() {
             return false;
         }
-        let others = self.others(pod);
-        let all: Vec<Kept> = others.iter().cloned().chain(lingering).collect();
-        self.context.refusal(pod, &others).is_none() && self.context.refusal(pod, &all).is_some()
+        let others = self.other_active_pods(pod);
+        let all: Vec<StoredPod> = others.iter().cloned().chain(terminating).collect();
+        self.context.check_fit(pod, &others).is_none() && self.context.check_fit(pod, &all).is_some()
     }
 
-    /// Whether a pod is there and not over.
-    fn lives(&self, uid: &str) -> bool {
-        self.table.kept(uid).is_some_and(|pod| !pod.outline().is_over)
+    /// Returns whether a pod exists and is not terminal.
+    fn is_active(&self, uid: &str) -> bool {
+        self.table.get_stored(uid).is_some_and(|pod| !pod.summary().is_terminal)
     }
 
-    /// Pods that are gone or over, and have not ended.
-    fn lingering(&self) -> Vec<Kept> {
-        let over = self.table.those(|pod| pod.is_over && self.context.stages.runs(&pod.whose.uid));
-        self.gone.values().cloned().chain(over).collect()
+    /// Returns deleted or terminal pods whose containers have not exited yet.
+    fn terminating_pods(&self) -> Vec<StoredPod> {
+        let terminal =
+            self.table.matching(|pod| pod.is_terminal && self.context.stages.is_running(&pod.pod_ref.uid));
+        self.deleted.values().cloned().chain(terminal).collect()
     }
 
-    /// A pod is gone. What it has is free once it has ended.
-    pub(super) fn bury(&mut self, uid: &str, pod: Option<Kept>) {
+    /// Records a deleted pod. Its resources are released once its containers have exited.
+    pub(super) fn track_deleted(&mut self, uid: &str, pod: Option<StoredPod>) {
         self.waiting.remove(uid);
-        if !self.context.stages.runs(uid) {
-            self.context.devices.take_back(uid);
+        if !self.context.stages.is_running(uid) {
+            self.context.devices.release(uid);
         } else if let Some(pod) = pod {
-            self.gone.insert(uid.to_owned(), pod);
+            self.deleted.insert(uid.to_owned(), pod);
         }
     }
 
-    /// Follows how far the ends of pods are.
-    pub(in crate::agent) fn stages(&self) -> watch::Receiver<BTreeMap<String, Stage>> {
+    /// Subscribes to the termination progress of pods.
+    pub(in crate::agent) fn stage_changes(&self) -> watch::Receiver<BTreeMap<String, TerminationStage>> {
         self.context.stages.subscribe()
     }
 
-    /// Something of a pod has ended: what it had is free for those that wait.
-    pub(in crate::agent) fn make_room(&mut self) {
+    /// Releases the resources of pods whose containers have exited, and retries waiting pods.
+    pub(in crate::agent) fn release_terminated(&mut self) {
         let stages = &self.context.stages;
-        let ended: Vec<String> = self.gone.keys().filter(|uid| !stages.runs(uid)).cloned().collect();
-        ended.iter().for_each(|uid| drop(self.gone.remove(uid)));
-        let has_gone = |uid: &str| self.table.kept(uid).is_some_and(|pod| pod.outline().is_over);
-        self.context
-            .devices
-            .retain(|uid| !ended.iter().any(|one| one == uid) && (stages.runs(uid) || !has_gone(uid)));
-        self.serve_waiting();
+        let ended: Vec<String> = self.deleted.keys().filter(|uid| !stages.is_running(uid)).cloned().collect();
+        ended.iter().for_each(|uid| drop(self.deleted.remove(uid)));
+        let is_terminal_pod =
+            |uid: &str| self.table.get_stored(uid).is_some_and(|pod| pod.summary().is_terminal);
+        self.context.devices.retain(|uid| {
+            !ended.iter().any(|ended_uid| ended_uid == uid)
+                && (stages.is_running(uid) || !is_terminal_pod(uid))
+        });
+        self.retry_waiting_pods();
     }
 
-    /// Looks again at the pods that wait.
-    pub(super) fn serve_waiting(&mut self) {
+    /// Retries the pods that are waiting for resources.
+    pub(super) fn retry_waiting_pods(&mut self) {
         for uid in self.waiting.clone() {
             match self.table.get(&uid) {
-                Some(pod) => self.serve(&pod),
+                Some(pod) => self.dispatch_pod(&pod),
                 None => {
                     self.waiting.remove(&uid);
                 }

@@ -1,14 +1,15 @@
 //! Evicts pods from a node under memory, disk or PID pressure, and pods that exceed their ephemeral storage limits.
 //!
-//! `plan` evaluates the thresholds, `reclaim` frees what no running pod needs, and `choice` picks the pod. Its worker then stops and removes
-//! it; the next eviction waits for that.
+//! `plan` evaluates the thresholds, `reclaim` frees resources that no running pod needs, and `ranking`
+//! picks the pod to evict. The pod's worker then stops and removes it, and the next eviction waits for that
+//! cleanup.
 
-mod choice;
-mod plan;
-mod readings;
+mod ranking;
 mod reclaim;
+mod stats_provider;
 #[cfg(test)]
 mod tests;
+mod thresholds;
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -17,10 +18,12 @@ use k8s_openapi::api::core::v1::Pod;
 use tokio::sync::{mpsc, watch};
 
 use self::{
-    choice::{Candidate, excess, is_limited, message, victim},
-    plan::{Filesystem, Resource, Starved, Watch},
+    ranking::{
+        EvictionCandidate, eviction_message, has_storage_limit, select_victim, storage_limit_violation,
+    },
+    thresholds::{EvictionResource, Filesystem, StarvedResource, ThresholdTracker},
 };
-use super::{PodTable, images::Reclaim};
+use super::{PodTable, images::ImageReclaimer};
 use crate::{
     Clock, Result,
     config::{Config, Files},
@@ -28,180 +31,208 @@ use crate::{
     metrics::Metric,
     node::SIGNALS,
     pod::{
-        observed::{EVICTED, Ending},
-        phase::is_over,
+        observed::{EVICTED, PodTermination},
+        phase::is_pod_terminal,
         pressure::is_critical,
         spec::pod_ref,
     },
     seam::{PodRef, Runtime},
-    worker::Stages,
+    worker::TerminationStages,
 };
 
-pub(super) use readings::{Machine, Readings};
+pub(super) use stats_provider::{EvictionStatsProvider, HostStatsProvider};
 
-/// How many pods may wait for their workers to hear that they end.
-pub(super) const BACKLOG: usize = 16;
-/// Between two looks at what pods have on disk.
-const DISK_CHECK: SignedDuration = SignedDuration::from_secs(60);
-/// How long the next eviction waits for the cleanup of a pod, beyond its grace period.
+/// The capacity of the channel that carries eviction requests to the pod workers.
+pub(super) const QUEUE_CAPACITY: usize = 16;
+/// The interval between checks of pods' local storage limits.
+const STORAGE_LIMIT_CHECK_INTERVAL: SignedDuration = SignedDuration::from_secs(60);
+/// How long the next eviction waits for an evicted pod's cleanup, on top of its grace period.
 const CLEANUP_TIMEOUT: SignedDuration = SignedDuration::from_secs(30);
-/// The same under disk pressure, where millions of files may have to be deleted.
+/// The cleanup timeout under disk pressure, where millions of files may have to be deleted.
 const DISK_CLEANUP_TIMEOUT: SignedDuration = SignedDuration::from_secs(120);
-/// Time for deleted data to show as free: containerd removes snapshots in the background, and so do XFS and Btrfs with blocks.
-const FREE_DELAY: Duration = Duration::from_secs(2);
+/// The time allowed for deleted data to show up as free space. containerd removes snapshots in the
+/// background, and XFS and Btrfs free blocks asynchronously.
+const RECLAIM_SETTLE_DELAY: Duration = Duration::from_secs(2);
 
-/// The uid of a pod, and why it ends.
-pub(super) type Order = (String, Ending);
+/// The UID of a pod to evict, and the reason for its termination.
+pub(super) type EvictionRequest = (String, PodTermination);
 
-/// Watches over a node.
-pub(super) struct Evictor {
-    pub(super) readings: Box<dyn Readings>,
+/// Monitors node resources and evicts pods, like upstream's eviction manager.
+pub(super) struct EvictionManager {
+    pub(super) readings: Box<dyn EvictionStatsProvider>,
     pub(super) runtime: Arc<dyn Runtime>,
-    pub(super) stages: Stages,
+    pub(super) stages: TerminationStages,
     pub(super) config: Arc<Config>,
     pub(super) clock: Clock,
     pub(super) metrics: crate::metrics::Metrics,
     pub(super) events: Recorder,
     pub(super) table: PodTable,
-    pub(super) images: Reclaim,
-    pub(super) orders: mpsc::Sender<Order>,
+    pub(super) images: ImageReclaimer,
+    pub(super) requests: mpsc::Sender<EvictionRequest>,
     pub(super) pressures: watch::Sender<[bool; 3]>,
 }
 
-/// What it remembers from one look to the next.
+/// The state that the eviction manager keeps between synchronization rounds.
 #[derive(Default)]
-struct Memory {
-    watch: Watch,
-    /// The last look at what pods have on disk.
-    disks: Option<Timestamp>,
-    /// Evicted pods that are not cleaned up yet, each with the end of its grace period.
-    ending: Vec<(PodRef, Timestamp)>,
-    /// The pods that were told to go. The API server may not know yet that they have, or not answer at all.
-    told: BTreeSet<String>,
+struct EvictionState {
+    thresholds: ThresholdTracker,
+    /// The time of the last check of pods' local storage limits.
+    last_storage_check: Option<Timestamp>,
+    /// Evicted pods that are not cleaned up yet, each with its grace period deadline.
+    terminating: Vec<(PodRef, Timestamp)>,
+    /// The UIDs of evicted pods. The API server may not reflect their eviction yet, or may be unreachable.
+    evicted: BTreeSet<String>,
 }
 
-impl Evictor {
-    /// Looks at the node now and again. Does not return.
+impl EvictionManager {
+    /// Checks the eviction thresholds periodically. Never returns.
     pub(super) async fn run(self) {
         if self.config.capacity.is_some() || self.config.files == Files::Skip {
-            // A node of given size is not this machine, and one that runs nothing takes nothing of it.
+            // Eviction is disabled on a simulated node: a configured capacity does not describe this machine,
+            // and a node that runs nothing uses no resources.
             std::future::pending::<()>().await;
         }
-        let mut memory = Memory::default();
+        let mut state = EvictionState::default();
         SIGNALS.into_iter().for_each(|signal| self.metrics.declare(Metric::Evictions, signal));
         loop {
-            if let Err(error) = self.round(&mut memory).await {
+            if let Err(error) = self.synchronize(&mut state).await {
                 tracing::warn!(%error, "failed to get pod resource usage");
             }
             tokio::time::sleep(self.config.status_check).await;
         }
     }
 
-    async fn round(&self, memory: &mut Memory) -> Result<()> {
+    async fn synchronize(&self, state: &mut EvictionState) -> Result<()> {
         let now = self.clock.now();
-        // Before the signals are read, so that they include what these pods have freed.
-        self.forget_cleaned_up(memory, now).await;
-        let starved = self.check_thresholds(memory).await;
+        // Do this before reading the signals, so that the signals include what these pods have freed.
+        self.forget_cleaned_up(state, now).await;
+        let starved = self.check_thresholds(state).await;
         let is_on_disk = starved.is_none_or(|starved| starved.resource.is_on_disk());
-        let is_awaited = |(_, end): &(PodRef, Timestamp)| is_on_disk || now < *end + CLEANUP_TIMEOUT;
-        if self.end_excessive(memory, now).await? || memory.ending.iter().any(is_awaited) {
+        let is_awaited =
+            |(_, deadline): &(PodRef, Timestamp)| is_on_disk || now < *deadline + CLEANUP_TIMEOUT;
+        if self.evict_over_storage_limit(state, now).await? || state.terminating.iter().any(is_awaited) {
             return Ok(());
         }
         let Some(starved) = starved else { return Ok(()) };
         let text = format!("Attempting to reclaim {}", starved.resource.name());
         self.events.node(&self.config.node_name, Level::Warning, "EvictionThresholdMet", text);
-        let Some(starved) = self.reclaim(starved, memory).await else { return Ok(()) };
-        let candidates = self.candidates(memory, starved.resource, |_| true).await?;
-        match victim(&starved, &candidates) {
-            Some(candidate) => self.evict(&starved, candidate, memory).await,
+        let Some(starved) = self.reclaim(starved, state).await else { return Ok(()) };
+        let candidates = self.candidates(state, starved.resource, |_| true).await?;
+        match select_victim(&starved, &candidates) {
+            Some(candidate) => self.evict(&starved, candidate, state).await,
             None => tracing::warn!(resource = starved.resource.name(), "no pod can be evicted"),
         }
         Ok(())
     }
 
     /// Updates the node's pressure conditions, and returns the resource to reclaim.
-    async fn check_thresholds(&self, memory: &mut Memory) -> Option<Starved> {
-        let left = self.readings.left().await;
-        let (pressures, starved) = memory.watch.look(&self.config, &left, self.clock.now());
-        self.pressures.send_if_modified(|known| std::mem::replace(known, pressures) != pressures);
+    async fn check_thresholds(&self, state: &mut EvictionState) -> Option<StarvedResource> {
+        let available = self.readings.read_signals().await;
+        let (pressures, starved) = state.thresholds.evaluate(&self.config, &available, self.clock.now());
+        self.pressures.send_if_modified(|current| std::mem::replace(current, pressures) != pressures);
         starved
     }
 
-    async fn forget_cleaned_up(&self, memory: &mut Memory, now: Timestamp) {
-        memory.told.retain(|uid| self.table.kept(uid).is_some());
-        for (pod, end) in std::mem::take(&mut memory.ending) {
-            if now < end + DISK_CLEANUP_TIMEOUT
-                && (self.stages.runs(&pod.uid) || self.has_leftovers(&pod).await)
+    async fn forget_cleaned_up(&self, state: &mut EvictionState, now: Timestamp) {
+        state.evicted.retain(|uid| self.table.get_stored(uid).is_some());
+        for (pod, deadline) in std::mem::take(&mut state.terminating) {
+            if now < deadline + DISK_CLEANUP_TIMEOUT
+                && (self.stages.is_running(&pod.uid) || self.has_leftovers(&pod).await)
             {
-                memory.ending.push((pod, end));
+                state.terminating.push((pod, deadline));
             }
         }
     }
 
-    /// Under disk pressure removes dead containers, then the images that this leaves unused. Returns what is still short.
-    async fn reclaim(&self, starved: Starved, memory: &mut Memory) -> Option<Starved> {
+    /// Under disk pressure, removes dead containers and then unused images. Returns the resource that is
+    /// still starved, if any.
+    async fn reclaim(&self, starved: StarvedResource, state: &mut EvictionState) -> Option<StarvedResource> {
         if !starved.resource.is_on_disk() {
             return Some(starved);
         }
         self.remove_dead_containers().await;
         if starved.filesystem != Filesystem::Node {
-            self.images.all_unused().await;
+            self.images.delete_unused_images().await;
         }
-        tokio::time::sleep(FREE_DELAY).await;
-        self.check_thresholds(memory).await
+        tokio::time::sleep(RECLAIM_SETTLE_DELAY).await;
+        self.check_thresholds(state).await
     }
 
-    /// The pods that may go, with what they use.
+    /// Returns the evictable pods with their resource usage.
     async fn candidates(
         &self,
-        memory: &Memory,
-        resource: Resource,
-        which: fn(&Pod) -> bool,
-    ) -> Result<Vec<Candidate>> {
-        let is_told = |pod: &Pod| memory.told.contains(&pod_ref(pod).uid);
-        let may_go = |pod: &Arc<Pod>| !is_over(pod) && !is_critical(pod) && !is_told(pod) && which(pod);
-        let pods: Vec<Arc<Pod>> = self.table.all().into_iter().filter(may_go).collect();
+        state: &EvictionState,
+        resource: EvictionResource,
+        predicate: fn(&Pod) -> bool,
+    ) -> Result<Vec<EvictionCandidate>> {
+        let is_evicted = |pod: &Pod| state.evicted.contains(&pod_ref(pod).uid);
+        let is_evictable =
+            |pod: &Arc<Pod>| !is_pod_terminal(pod) && !is_critical(pod) && !is_evicted(pod) && predicate(pod);
+        let pods: Vec<Arc<Pod>> = self.table.all().into_iter().filter(is_evictable).collect();
         if pods.is_empty() {
             return Ok(Vec::new());
         }
         let used = self.readings.usage(resource).await?.pods;
-        let of = |pod: &Pod| used.iter().find(|one| one.pod_ref.uid == pod_ref(pod).uid).cloned();
-        Ok(pods.into_iter().map(|pod| Candidate { used: of(&pod), pod }).collect())
+        let stats_of = |pod: &Pod| used.iter().find(|stats| stats.pod_ref.uid == pod_ref(pod).uid).cloned();
+        Ok(pods.into_iter().map(|pod| EvictionCandidate { stats: stats_of(&pod), pod }).collect())
     }
 
-    async fn evict(&self, starved: &Starved, candidate: &Candidate, memory: &mut Memory) {
-        let own =
+    async fn evict(
+        &self,
+        starved: &StarvedResource,
+        candidate: &EvictionCandidate,
+        state: &mut EvictionState,
+    ) {
+        let pod_grace =
             candidate.pod.spec.as_ref().and_then(|spec| spec.termination_grace_period_seconds).unwrap_or(30);
-        let longest = i64::try_from(self.config.eviction_max_pod_grace.as_secs()).unwrap_or(i64::MAX);
-        let grace = if starved.is_hard { 1 } else { own.min(longest) };
-        self.metrics.observe(Metric::Evictions, SIGNALS[starved.crossed.signal], Duration::ZERO);
-        self.order(memory, pod_ref(&candidate.pod), message(starved, candidate), grace, true).await;
+        let max_grace = i64::try_from(self.config.eviction_max_pod_grace.as_secs()).unwrap_or(i64::MAX);
+        let grace = if starved.is_hard { 1 } else { pod_grace.min(max_grace) };
+        self.metrics.observe(Metric::Evictions, SIGNALS[starved.threshold.signal], Duration::ZERO);
+        self.request_eviction(
+            state,
+            pod_ref(&candidate.pod),
+            eviction_message(starved, candidate),
+            grace,
+            true,
+        )
+        .await;
     }
 
-    /// Ends pods that have more on disk than they may; whether there were any.
-    async fn end_excessive(&self, memory: &mut Memory, now: Timestamp) -> Result<bool> {
-        let is_due = memory.disks.is_none_or(|last| now.duration_since(last) >= DISK_CHECK);
+    /// Evicts pods that exceed their local storage limits, and returns whether there were any.
+    async fn evict_over_storage_limit(&self, state: &mut EvictionState, now: Timestamp) -> Result<bool> {
+        let is_due = state
+            .last_storage_check
+            .is_none_or(|last| now.duration_since(last) >= STORAGE_LIMIT_CHECK_INTERVAL);
         if !is_due {
             return Ok(false);
         }
-        memory.disks = Some(now);
+        state.last_storage_check = Some(now);
         let mut any = false;
-        for candidate in self.candidates(memory, Resource::Storage, is_limited).await? {
-            if let Some(message) = excess(&candidate) {
+        for candidate in self.candidates(state, EvictionResource::Storage, has_storage_limit).await? {
+            if let Some(message) = storage_limit_violation(&candidate) {
                 any = true;
-                self.order(memory, pod_ref(&candidate.pod), message, 1, false).await;
+                self.request_eviction(state, pod_ref(&candidate.pod), message, 1, false).await;
             }
         }
         Ok(any)
     }
 
-    async fn order(&self, memory: &mut Memory, pod: PodRef, message: String, grace: i64, disrupts: bool) {
+    async fn request_eviction(
+        &self,
+        state: &mut EvictionState,
+        pod: PodRef,
+        message: String,
+        grace: i64,
+        disrupts: bool,
+    ) {
         let uid = pod.uid.clone();
-        memory.ending.push((pod, self.clock.now() + SignedDuration::from_secs(grace.clamp(0, 24 * 3600))));
-        memory.told.insert(uid.clone());
+        state
+            .terminating
+            .push((pod, self.clock.now() + SignedDuration::from_secs(grace.clamp(0, 24 * 3600))));
+        state.evicted.insert(uid.clone());
         tracing::info!(uid, message, "evicting a pod");
-        let ending = Ending { reason: EVICTED, message, grace: Some(grace), disrupts };
-        // Nobody takes orders any more when the agent ends.
-        let _unheard = self.orders.send((uid, ending)).await;
+        let ending = PodTermination { reason: EVICTED, message, grace: Some(grace), is_disruption: disrupts };
+        // The receiver is closed when the kubelet shuts down.
+        let _closed = self.requests.send((uid, ending)).await;
     }
 }

@@ -1,6 +1,6 @@
 //! Image garbage collection: removes unused images when the disk gets full.
 
-mod choice;
+mod policy;
 #[cfg(test)]
 mod tests;
 
@@ -9,71 +9,72 @@ use std::{collections::BTreeMap, sync::Arc};
 use jiff::{SignedDuration, Timestamp};
 use tokio::sync::{mpsc, oneshot};
 
-use self::choice::{Seen, excess, is_used, victims};
+use self::policy::{ImageRecord, bytes_to_free, is_used, removable_images};
 use crate::{
     Clock, Result,
     config::{Config, Files},
     events::{Level, Recorder},
-    image::Pulls,
-    node::{Left, image_fs_left},
+    image::ImagePullManager,
+    node::{Availability, image_fs_availability},
     seam::{ContainerFilter, ImageStatus, Runtime},
 };
 
-/// The collector of a node.
-pub(super) struct Collector {
+/// The node's image garbage collector.
+pub(super) struct ImageGcManager {
     pub(super) runtime: Arc<dyn Runtime>,
     pub(super) clock: Clock,
     pub(super) config: Arc<Config>,
     pub(super) events: Recorder,
-    pub(super) pulls: Pulls,
-    /// What is known about the images on the node, by id.
-    pub(super) seen: BTreeMap<String, Seen>,
+    pub(super) pulls: ImagePullManager,
+    /// The usage record of each image on the node, by image ID.
+    pub(super) records: BTreeMap<String, ImageRecord>,
 }
 
-/// Those who wait until unused images are gone.
-pub(super) type Requests = mpsc::Receiver<oneshot::Sender<()>>;
+/// Requests to remove all unused images. Each carries a channel that signals completion.
+pub(super) type ReclaimRequests = mpsc::Receiver<oneshot::Sender<()>>;
 
-/// Asks a collector to remove all images that nobody uses.
+/// A handle that asks the image garbage collector to remove all unused images.
 #[derive(Clone)]
-pub(super) struct Reclaim(mpsc::Sender<oneshot::Sender<()>>);
+pub(super) struct ImageReclaimer(mpsc::Sender<oneshot::Sender<()>>);
 
-impl Reclaim {
-    /// With what the collector has to be given.
-    pub(super) fn new() -> (Self, Requests) {
+impl ImageReclaimer {
+    /// Returns the handle and the receiver to pass to the image garbage collector.
+    pub(super) fn new() -> (Self, ReclaimRequests) {
         let (sender, requests) = mpsc::channel(1);
         (Self(sender), requests)
     }
 
-    /// For a node without a collector.
+    /// Returns a handle that is not connected to a garbage collector.
     #[cfg(test)]
-    pub(super) fn none() -> Self {
+    pub(super) fn disconnected() -> Self {
         Self::new().0
     }
 
-    /// Returns when that is done, as far as it can be.
-    pub(super) async fn all_unused(&self) {
-        let (done, waits) = oneshot::channel();
+    /// Removes as many unused images as possible, and waits until that is done.
+    pub(super) async fn delete_unused_images(&self) {
+        let (done, completed) = oneshot::channel();
         if self.0.send(done).await.is_ok() {
-            // A collector that is gone removes nothing.
-            let _gone = waits.await;
+            // The garbage collector may have stopped, in which case nothing is removed.
+            let _gone = completed.await;
         }
     }
 }
 
-impl Collector {
-    /// Looks at the disk now and again, and does what it is asked for. Does not return.
-    pub(super) async fn run(mut self, mut requests: Requests) {
+impl ImageGcManager {
+    /// Checks disk usage periodically and serves reclaim requests. Never returns.
+    pub(super) async fn run(mut self, mut requests: ReclaimRequests) {
         if self.config.files == Files::Skip {
             requests.close();
             std::future::pending::<()>().await;
         }
         self.check_disk().await;
-        // Images from before this kubelet are old. Otherwise pods would be evicted in their place for the first minutes after a restart.
-        self.seen.values_mut().for_each(|seen| seen.first = Timestamp::UNIX_EPOCH);
+        // Treat images that predate this process as old. Otherwise, for the first minutes after a restart,
+        // pods would be evicted instead of images being removed.
+        self.records.values_mut().for_each(|record| record.first_detected = Timestamp::UNIX_EPOCH);
         loop {
             let next = tokio::time::Instant::now() + self.config.image_gc_check;
             while let Ok(Some(done)) = tokio::time::timeout_at(next, requests.recv()).await {
-                // Who never wants images removed has a reason.
+                // A high threshold of 100 disables image removal, even under disk pressure.
                 if self.config.image_gc_high_percent < 100
                     && let Err(error) = self.remove_unused(u64::MAX).await
                 {
@@ -87,58 +88,61 @@ impl Collector {
     }
 
     async fn check_disk(&mut self) {
-        let [disk, _] = image_fs_left(&*self.runtime.images(), &self.config.root_dir).await;
-        if let Err(error) = self.round(disk).await {
+        let [disk, _] = image_fs_availability(&*self.runtime.images(), &self.config.root_dir).await;
+        if let Err(error) = self.garbage_collect(disk).await {
             tracing::warn!(%error, "image garbage collection failed");
-            self.say("ImageGCFailed", error.to_string());
+            self.emit_warning("ImageGCFailed", error.to_string());
         }
     }
 
-    /// Removes as many images as the state of the disk asks for.
-    async fn round(&mut self, disk: Left) -> Result<()> {
+    /// Removes unused images if disk usage has reached the high threshold.
+    async fn garbage_collect(&mut self, disk: Availability) -> Result<()> {
         let (high, low) = (self.config.image_gc_high_percent, self.config.image_gc_low_percent);
-        let Some(excess) = excess(disk, high, low) else {
+        let Some(excess) = bytes_to_free(disk, high, low) else {
             self.pulls.prune(&*self.runtime.images()).await;
-            return self.look().await.map(drop);
+            return self.detect_images().await.map(drop);
         };
         let freed = self.remove_unused(excess).await?;
         if freed < excess {
             let text = format!(
                 "Failed to garbage collect required amount of images. Attempted to free {excess} bytes, but only found {freed} bytes eligible to free."
             );
-            self.say("FreeDiskSpaceFailed", text);
+            self.emit_warning("FreeDiskSpaceFailed", text);
         }
         Ok(())
     }
 
-    /// The images, and when those are noted as used that are.
-    async fn look(&mut self) -> Result<(Vec<ImageStatus>, Timestamp)> {
+    /// Lists the images and updates their usage records. Also returns the timestamp recorded for images in use.
+    async fn detect_images(&mut self) -> Result<(Vec<ImageStatus>, Timestamp)> {
         let (service, now) = (self.runtime.images(), self.clock.now());
         let images = service.list().await?;
         let containers = self.runtime.containers(&ContainerFilter::default()).await?;
-        self.seen.retain(|id, _| images.iter().any(|image| image.id == *id));
+        self.records.retain(|id, _| images.iter().any(|image| image.id == *id));
         for image in &images {
-            let seen = self.seen.entry(image.id.clone()).or_insert(Seen { first: now, used: None });
+            let record = self
+                .records
+                .entry(image.id.clone())
+                .or_insert(ImageRecord { first_detected: now, last_used: None });
             if is_used(image, &containers) {
-                seen.used = Some(now);
+                record.last_used = Some(now);
             }
         }
         Ok((images, now))
     }
 
-    /// Removes unused images until so many bytes are free, and returns how many are.
+    /// Removes unused images until `excess` bytes are freed, and returns the bytes freed.
     async fn remove_unused(&mut self, excess: u64) -> Result<u64> {
-        let ((images, now), service) = (self.look().await?, self.runtime.images());
-        let age = SignedDuration::try_from(self.config.image_gc_min_age).unwrap_or(SignedDuration::MAX);
+        let ((images, now), service) = (self.detect_images().await?, self.runtime.images());
+        let min_age = SignedDuration::try_from(self.config.image_gc_min_age).unwrap_or(SignedDuration::MAX);
         let (mut freed, mut failure) = (0, service.prune().await.err());
-        for image in victims(&images, &self.seen, now, age) {
+        for image in removable_images(&images, &self.records, now, min_age) {
             if freed >= excess {
                 break;
             }
             tracing::info!(id = image.id, names = ?image.repo_tags, "removing an unused image");
             match service.remove(&image.id).await {
                 Ok(()) => freed += image.size,
-                // The others may go all the same.
+                // Keep removing the remaining images.
                 Err(error) => failure = failure.or(Some(error)),
             }
         }
@@ -146,7 +150,7 @@ impl Collector {
         failure.filter(|_| freed < excess).map_or(Ok(freed), Err)
     }
 
-    fn say(&self, reason: &'static str, text: String) {
+    fn emit_warning(&self, reason: &'static str, text: String) {
         self.events.node(&self.config.node_name, Level::Warning, reason, text);
     }
 }

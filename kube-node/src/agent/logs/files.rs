@@ -1,4 +1,5 @@
-//! The files of one log: `0.log`, `0.log.20260101-000000`, `0.log.20251231-235500.gz`. All of this blocks.
+//! Manages the files of one container log, such as `0.log`, `0.log.20260101-000000` and
+//! `0.log.20251231-235500.gz`. All functions do blocking I/O.
 
 use std::{
     fs::File,
@@ -12,16 +13,16 @@ use kube_node_host::files::sync_parent;
 
 use crate::{Error, Result};
 
-const COMPRESSED: &str = ".gz";
-/// What is not completely compressed yet.
-const UNFINISHED: &str = ".tmp";
+const GZIP_SUFFIX: &str = ".gz";
+/// The suffix of a log that is still being compressed.
+const TMP_SUFFIX: &str = ".tmp";
 
-fn io(doing: &str, path: &Path) -> impl FnOnce(std::io::Error) -> Error {
-    Error::io(format!("{doing} {}", path.display()))
+fn io(action: &str, path: &Path) -> impl FnOnce(std::io::Error) -> Error {
+    Error::io(format!("{action} {}", path.display()))
 }
 
-/// What a log is called once it is rotated: upstream's name.
-pub(super) fn rotated(path: &Path, now: Timestamp) -> PathBuf {
+/// Returns the path of a rotated log, using upstream's timestamp suffix.
+pub(super) fn rotated_path(path: &Path, now: Timestamp) -> PathBuf {
     with_suffix(path, &format!(".{}", now.strftime("%Y%m%d-%H%M%S")))
 }
 
@@ -31,50 +32,50 @@ fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     PathBuf::from(name)
 }
 
-/// Renames a log, never onto another one.
+/// Renames a log file. Fails instead of overwriting an existing log.
 pub(super) fn rename(from: &Path, to: &Path) -> Result<()> {
-    if to.exists() || with_suffix(to, COMPRESSED).exists() {
+    if to.exists() || with_suffix(to, GZIP_SUFFIX).exists() {
         return Err(Error::Conflict(format!("{} exists already", to.display())));
     }
     std::fs::rename(from, to).map_err(io("rename", from))
 }
 
-/// Removes all but the newest `keep` of the rotated logs, and compresses those.
-pub(super) fn make_room(path: &Path, keep: usize) -> Result<()> {
-    let mut logs = logs(path)?;
-    for unfinished in logs.extract_if(.., |log| ends_with(log, UNFINISHED)) {
+/// Keeps the newest `keep` rotated logs, compresses them, and removes the rest.
+pub(super) fn prune_and_compress(path: &Path, keep: usize) -> Result<()> {
+    let mut logs = list_rotated_logs(path)?;
+    for unfinished in logs.extract_if(.., |log| ends_with(log, TMP_SUFFIX)) {
         remove(&unfinished)?;
     }
-    // Of a log that was compressed but not removed any more, one is enough.
+    // Remove the uncompressed copy of a log that an interrupted rotation already compressed.
     let all = logs.clone();
-    for twice in logs.extract_if(.., |log| all.contains(&with_suffix(log, COMPRESSED))) {
-        remove(&twice)?;
+    for duplicate in logs.extract_if(.., |log| all.contains(&with_suffix(log, GZIP_SUFFIX))) {
+        remove(&duplicate)?;
     }
-    // The time in their names puts them in order.
+    // The timestamp suffix makes the names sort chronologically.
     logs.sort();
     let keep_from = logs.len().saturating_sub(keep);
     for old in logs.drain(..keep_from) {
         remove(&old)?;
     }
-    logs.iter().filter(|log| !ends_with(log, COMPRESSED)).try_for_each(|log| compress(log))
+    logs.iter().filter(|log| !ends_with(log, GZIP_SUFFIX)).try_for_each(|log| compress(log))
 }
 
-/// The rotated logs of `path`, in no order, finished or not.
-fn logs(path: &Path) -> Result<Vec<PathBuf>> {
-    let folder = path.parent().unwrap_or(path);
+/// Lists the rotated logs of `path` in no particular order, including partially compressed files.
+fn list_rotated_logs(path: &Path) -> Result<Vec<PathBuf>> {
+    let dir = path.parent().unwrap_or(path);
     let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-    let entries = std::fs::read_dir(folder).map_err(io("read", folder))?;
+    let entries = std::fs::read_dir(dir).map_err(io("read", dir))?;
     let is_rotated = |entry: &std::fs::DirEntry| {
         let file = entry.file_name().to_string_lossy().into_owned();
-        file.strip_prefix(&name).and_then(|rest| rest.strip_prefix('.')).is_some_and(is_suffix)
+        file.strip_prefix(&name).and_then(|rest| rest.strip_prefix('.')).is_some_and(is_rotation_suffix)
     };
     Ok(entries.flatten().filter(is_rotated).map(|entry| entry.path()).collect())
 }
 
-/// Whether a name ends as rotated logs do; others are somebody else's.
-fn is_suffix(suffix: &str) -> bool {
-    let time = suffix.strip_suffix(UNFINISHED).unwrap_or(suffix);
-    let time = time.strip_suffix(COMPRESSED).unwrap_or(time);
+/// Returns whether a file name suffix is that of a rotated log. Files with other suffixes are left alone.
+fn is_rotation_suffix(suffix: &str) -> bool {
+    let time = suffix.strip_suffix(TMP_SUFFIX).unwrap_or(suffix);
+    let time = time.strip_suffix(GZIP_SUFFIX).unwrap_or(time);
     let digit = |(at, byte): (usize, u8)| if at == 8 { byte == b'-' } else { byte.is_ascii_digit() };
     time.len() == 15 && time.bytes().enumerate().all(digit)
 }
@@ -88,16 +89,16 @@ fn remove(path: &Path) -> Result<()> {
 }
 
 fn compress(path: &Path) -> Result<()> {
-    let (target, fresh) =
-        (with_suffix(path, COMPRESSED), with_suffix(path, &format!("{COMPRESSED}{UNFINISHED}")));
+    let (target, tmp_path) =
+        (with_suffix(path, GZIP_SUFFIX), with_suffix(path, &format!("{GZIP_SUFFIX}{TMP_SUFFIX}")));
     let work = || {
         let mut from = BufReader::new(File::open(path)?);
-        let mut to = GzEncoder::new(BufWriter::new(File::create(&fresh)?), Compression::default());
+        let mut to = GzEncoder::new(BufWriter::new(File::create(&tmp_path)?), Compression::default());
         std::io::copy(&mut from, &mut to)?;
         let written = to.finish()?.into_inner().map_err(std::io::IntoInnerError::into_error)?;
-        // The log itself goes after this.
+        // Flush to disk before the original log is removed.
         written.sync_all()?;
-        std::fs::rename(&fresh, &target)?;
+        std::fs::rename(&tmp_path, &target)?;
         sync_parent(&target)
     };
     work().map_err(io("compress", path))?;

@@ -1,8 +1,9 @@
-//! Keeps the logs of containers from filling the disk.
+//! Rotates container logs so that they do not fill the disk.
 //!
-//! A log that has grown too long is renamed, with the time as its name's end, and its runtime is told to begin another one. Of the renamed
-//! ones the newest stays as it is, for whoever is reading it; those before it are compressed, and the oldest are removed. All logs of a pod go when
-//! the API server has it no more and its containers are removed.
+//! A log that exceeds the size limit is renamed with a timestamp suffix, and the runtime is told to reopen
+//! it. The newest rotated log stays uncompressed for clients that are still reading it, older ones are
+//! compressed, and the oldest are removed. All of a pod's logs are removed once the pod is deleted from the
+//! API server and its containers are gone.
 
 mod files;
 mod links;
@@ -20,23 +21,23 @@ use crate::{
     seam::{ContainerFilter, ContainerState, Runtime},
 };
 
-pub(super) use links::keep as keep_links;
+pub(super) use links::run_symlink_sync as keep_links;
 pub(super) use orphans::remove_orphans;
 
-/// Looks at the logs of running containers now and again. Does not return.
+/// Periodically rotates the logs of running containers. Never returns.
 pub(super) async fn rotate(runtime: &dyn Runtime, clock: Clock, config: &Config) {
     if config.files == Files::Skip {
         std::future::pending::<()>().await;
     }
     loop {
         tokio::time::sleep(config.container_log_check).await;
-        if let Err(error) = round(runtime, clock, config).await {
+        if let Err(error) = rotate_oversized_logs(runtime, clock, config).await {
             tracing::debug!(%error, "container log rotation check failed");
         }
     }
 }
 
-async fn round(runtime: &dyn Runtime, clock: Clock, config: &Config) -> Result<()> {
+async fn rotate_oversized_logs(runtime: &dyn Runtime, clock: Clock, config: &Config) -> Result<()> {
     let filter = ContainerFilter { state: Some(ContainerState::Running), ..ContainerFilter::default() };
     for container in runtime.containers(&filter).await? {
         let path = container.log_path.as_path();
@@ -45,31 +46,31 @@ async fn round(runtime: &dyn Runtime, clock: Clock, config: &Config) -> Result<(
             continue;
         }
         let reopen = runtime.reopen_log(&container.id);
-        if let Err(error) = rotate_one(path, clock.now(), config.container_log_max_files, reopen).await {
+        if let Err(error) = rotate_log(path, clock.now(), config.container_log_max_files, reopen).await {
             tracing::warn!(path = %path.display(), %error, "failed to rotate a container log");
         }
     }
     Ok(())
 }
 
-/// Rotates one log; `most` files of it remain, the new one among them.
-async fn rotate_one(
+/// Rotates one log, leaving at most `max_files` files including the new one.
+async fn rotate_log(
     path: &Path,
     now: Timestamp,
-    most: u32,
+    max_files: u32,
     reopen: impl Future<Output = Result<()>>,
 ) -> Result<()> {
-    let target = files::rotated(path, now);
-    // Besides the new one and the one that is rotated now.
-    let keep = most.saturating_sub(2) as usize;
+    let target = files::rotated_path(path, now);
+    // Two of the files are the new log and the log being rotated.
+    let keep = max_files.saturating_sub(2) as usize;
     let (log, to) = (path.to_owned(), target.clone());
     let renamed = tokio::task::spawn_blocking(move || {
-        files::make_room(&log, keep)?;
+        files::prune_and_compress(&log, keep)?;
         files::rename(&log, &to)
     });
     renamed.await.map_err(|error| Error::Failed(error.to_string()))??;
     if let Err(error) = reopen.await {
-        // The runtime goes on writing into the old file, so that must have its name again, unless another one has taken it.
+        // The runtime keeps writing to the old file, so restore its name unless a new file has taken it.
         if !tokio::fs::try_exists(path).await.unwrap_or(true) {
             files::rename(&target, path)?;
         }

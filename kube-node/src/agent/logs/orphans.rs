@@ -1,16 +1,16 @@
-//! Logs of orphaned pods.
+//! Removes the logs of orphaned pods.
 
 use std::{
     io,
     path::{Path, PathBuf},
 };
 
-/// How many pods' logs are removed at once; what is more waits for the next time.
-const MOST: usize = 500;
+/// The maximum number of log directories removed per call. The rest wait for the next cleanup.
+const MAX_DIRS_PER_CLEANUP: usize = 500;
 
-/// Removes the log directories of pods that do not exist any more. Returns before everything is removed.
-pub(in crate::agent) fn remove_orphans(folders: impl Iterator<Item = PathBuf>) {
-    let orphans: Vec<PathBuf> = folders.take(MOST).collect();
+/// Removes the log directories of deleted pods in the background.
+pub(in crate::agent) fn remove_orphans(dirs: impl Iterator<Item = PathBuf>) {
+    let orphans: Vec<PathBuf> = dirs.take(MAX_DIRS_PER_CLEANUP).collect();
     if !orphans.is_empty() {
         tokio::task::spawn_blocking(move || orphans.iter().for_each(|path| remove(path)));
     }

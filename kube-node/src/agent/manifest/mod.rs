@@ -1,80 +1,82 @@
-//! Static pods: pods that run without anybody else, from files of the node and from the program around the kubelet.
+//! Static pods, which run without an API server. They come from manifest files on the node or from the
+//! embedding application.
 //!
-//! Files are followed as people save them. One that cannot be read leaves what it said before as it was, and says nothing about other
-//! files; the node's events tell what is wrong with it.
+//! Manifests are reloaded when they are saved. A manifest that cannot be read keeps its previous pods and
+//! does not affect other files, and its error is reported as a node event.
 
-mod known;
+mod cache;
 mod pod;
+mod reader;
 #[cfg(test)]
 mod tests;
-mod texts;
 mod validate;
 
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 
 use k8s_openapi::api::core::v1::Pod;
-use kube_node_host::sys::Events;
+use kube_node_host::sys::InotifyEvents;
 use tokio::sync::watch;
 
-use self::{known::Known, texts::Texts};
+use self::{cache::ManifestCache, reader::ManifestContents};
 use super::mirrors::name_of;
 use crate::{
     Clock, Config,
     events::{Level, Recorder},
-    log::Changes,
+    log::DirWatcher,
 };
 
-pub(super) use self::pod::given;
+pub(super) use self::pod::embedded_static_pod;
 
 /// Static pods by namespace and name.
-pub(super) type Statics = BTreeMap<(String, String), Arc<Pod>>;
+pub(super) type StaticPods = BTreeMap<(String, String), Arc<Pod>>;
 
-/// How long files stay the same before they are taken for finished.
-const SETTLED: Duration = Duration::from_millis(50);
-/// How often to look whether they do; a file that changes all the time is taken as it is.
-const LOOKS: usize = 20;
+/// How long manifests must stay unchanged to count as completely written.
+const SETTLE_DELAY: Duration = Duration::from_millis(50);
+/// The maximum number of rereads while waiting for manifests to settle. After that, a file that keeps
+/// changing is used as it is.
+const MAX_SETTLE_ATTEMPTS: usize = 20;
 
-/// After which changes of a folder its files are read. A file that is being written is read once it is closed.
-const CHANGES: Events = Events::Files;
+/// The inotify events that trigger a reload. A file that is being written is read once it is closed.
+const WATCHED_EVENTS: InotifyEvents = InotifyEvents::Files;
 
-/// Where static pods come from.
-pub(super) struct Manifests {
+/// The source of static pods: manifest files, and pods from the embedding application.
+pub(super) struct StaticPodSource {
     pub(super) config: Arc<Config>,
     pub(super) clock: Clock,
     pub(super) events: Recorder,
-    /// Those of the program around the kubelet.
-    pub(super) given: Vec<Arc<Pod>>,
-    pub(super) known: Known,
+    /// The static pods supplied by the embedding application.
+    pub(super) embedded: Vec<Arc<Pod>>,
+    pub(super) cache: ManifestCache,
 }
 
-impl Manifests {
-    /// The static pods as the files are now.
-    pub(super) async fn look(&mut self) -> Statics {
-        let texts = self.texts().await;
-        self.take(texts)
+impl StaticPodSource {
+    /// Reads the manifests and returns the current static pods.
+    pub(super) async fn load(&mut self) -> StaticPods {
+        let texts = self.read_manifests().await;
+        self.update(texts)
     }
 
-    /// Tells when the pods are others, at once where the kernel says that a file has changed. Does not return.
-    pub(super) async fn follow(mut self, pods: watch::Sender<Statics>) {
+    /// Publishes the static pods whenever they change, immediately if inotify reports a file change. Never returns.
+    pub(super) async fn watch(mut self, pods: watch::Sender<StaticPods>) {
         let Some(path) = self.config.static_pod_path.clone() else { return std::future::pending().await };
         loop {
-            let folder = if path.is_file() { path.parent().unwrap_or(&path) } else { &path };
-            // Watched before it is read, so that no change falls between. What cannot be watched, as a folder that is not there yet, is
-            // looked at now and again.
-            let changes = Changes::in_folder(folder, CHANGES);
-            let texts = self.settled().await;
-            let found = self.take(texts);
-            pods.send_if_modified(|known| {
-                let changed = *known != found;
-                *known = found;
+            let dir = if path.is_file() { path.parent().unwrap_or(&path) } else { &path };
+            // Start watching before reading, so that no change is missed. A directory that cannot be watched,
+            // for example because it does not exist yet, is polled.
+            let changes = DirWatcher::for_dir(dir, WATCHED_EVENTS);
+            let texts = self.read_until_settled().await;
+            let latest = self.update(texts);
+            pods.send_if_modified(|current| {
+                let changed = *current != latest;
+                *current = latest;
                 changed
             });
             let changed = async {
-                let told = match changes {
-                    Ok(mut changes) => changes.next().await,
+                let result = match changes {
+                    Ok(mut changes) => changes.changed().await,
                     Err(error) => Err(error),
                 };
-                if told.is_err() {
+                if result.is_err() {
                     std::future::pending::<()>().await;
                 }
             };
@@ -82,12 +84,12 @@ impl Manifests {
         }
     }
 
-    /// What the files say when two looks have found the same.
-    async fn settled(&self) -> Option<Texts> {
-        let mut texts = self.texts().await;
-        for _ in 0..LOOKS {
-            tokio::time::sleep(SETTLED).await;
-            let again = self.texts().await;
+    /// Reads the manifests repeatedly until two consecutive reads agree.
+    async fn read_until_settled(&self) -> Option<ManifestContents> {
+        let mut texts = self.read_manifests().await;
+        for _ in 0..MAX_SETTLE_ATTEMPTS {
+            tokio::time::sleep(SETTLE_DELAY).await;
+            let again = self.read_manifests().await;
             let is_settled = again == texts;
             texts = again;
             if is_settled {
@@ -97,10 +99,10 @@ impl Manifests {
         texts
     }
 
-    /// What the files say; nothing if the folder cannot be read, which is no reason to end anything.
-    async fn texts(&self) -> Option<Texts> {
+    /// Reads the manifests. Returns `None` if the directory is unreadable, which must not stop any pod.
+    async fn read_manifests(&self) -> Option<ManifestContents> {
         let path: PathBuf = self.config.static_pod_path.clone()?;
-        match tokio::task::spawn_blocking(move || texts::read(&path)).await.ok()? {
+        match tokio::task::spawn_blocking(move || reader::read(&path)).await.ok()? {
             Ok(texts) => Some(texts),
             Err(error) => {
                 tracing::warn!(%error, "failed to read the static pod directory");
@@ -109,17 +111,17 @@ impl Manifests {
         }
     }
 
-    fn take(&mut self, texts: Option<Texts>) -> Statics {
+    fn update(&mut self, texts: Option<ManifestContents>) -> StaticPods {
         let (node, now) = (&self.config.node_name, self.clock.now());
-        for trouble in texts
-            .map(|texts| self.known.take(texts, node, now, self.config.static_pod_validator))
+        for problem in texts
+            .map(|texts| self.cache.update(texts, node, now, self.config.static_pod_validator))
             .unwrap_or_default()
         {
-            tracing::warn!(trouble, "invalid static pod manifest");
-            self.events.node(node, Level::Warning, "InvalidStaticPod", trouble);
+            tracing::warn!(trouble = problem, "invalid static pod manifest");
+            self.events.node(node, Level::Warning, "InvalidStaticPod", problem);
         }
-        let mut pods = self.known.pods();
-        pods.extend(self.given.iter().map(|pod| (name_of(pod), Arc::clone(pod))));
+        let mut pods = self.cache.pods();
+        pods.extend(self.embedded.iter().map(|pod| (name_of(pod), Arc::clone(pod))));
         pods
     }
 }

@@ -1,4 +1,4 @@
-//! From a manifest to a pod of this node. Pure.
+//! Converts a manifest to a static pod on this node. Does no I/O.
 
 use k8s_openapi::api::core::v1::{Pod, Toleration};
 use kube_api_compat::yaml::Document;
@@ -8,20 +8,20 @@ use sha2::{Digest, Sha256};
 use super::validate::check;
 use crate::{Error, Result, pod::mirror};
 
-/// The pods that a file (YAML or JSON) describes: one a document, or the items of a list.
+/// Parses the pods in a YAML or JSON manifest. Each document is a pod or a list of pods.
 pub(super) fn read(text: &str, path: &str, node: &str) -> Result<Vec<Pod>, String> {
     let mut pods = Vec::new();
     for document in Document::all(text).map_err(|error| error.to_string())? {
         for pod in decode(&document)? {
-            pods.push(finish(pod, mirror::FILE, path, node)?);
+            pods.push(apply_defaults(pod, mirror::FILE_SOURCE, path, node)?);
         }
     }
     Ok(pods)
 }
 
-/// A static pod that the program around the kubelet describes.
-pub(in crate::agent) fn given(pod: Pod, node: &str) -> Result<Pod> {
-    finish(pod, mirror::PROCESS, "", node).map_err(Error::Invalid)
+/// Converts a pod supplied by the embedding application to a static pod.
+pub(in crate::agent) fn embedded_static_pod(pod: Pod, node: &str) -> Result<Pod> {
+    apply_defaults(pod, mirror::PROCESS_SOURCE, "", node).map_err(Error::Invalid)
 }
 
 fn decode(document: &Document) -> Result<Vec<Pod>, String> {
@@ -32,58 +32,58 @@ fn decode(document: &Document) -> Result<Vec<Pod>, String> {
     let object: Value = document.decode().map_err(|error| error.to_string())?;
     let pods = match (object.get("kind").and_then(Value::as_str), object.get("items")) {
         (Some("List" | "PodList"), Some(Value::Array(items))) => {
-            items.iter().try_for_each(is_pod)?;
+            items.iter().try_for_each(check_pod_kind)?;
             document.decode_as_json().map(|List { items }| items)
         }
         _ => {
-            is_pod(&object)?;
+            check_pod_kind(&object)?;
             document.decode_as_json().map(|pod| vec![pod])
         }
     };
     pods.map_err(|error| error.to_string())
 }
 
-fn is_pod(object: &Value) -> Result<(), String> {
-    for (field, wanted) in [("apiVersion", "v1"), ("kind", "Pod")] {
+fn check_pod_kind(object: &Value) -> Result<(), String> {
+    for (field, expected) in [("apiVersion", "v1"), ("kind", "Pod")] {
         let found = object.get(field).and_then(Value::as_str).unwrap_or_default();
-        if !found.is_empty() && found != wanted {
-            return Err(format!("{field}: {found:?} is invalid for a static pod, expected {wanted:?}"));
+        if !found.is_empty() && found != expected {
+            return Err(format!("{field}: {found:?} is invalid for a static pod, expected {expected:?}"));
         }
     }
     Ok(())
 }
 
-/// The pod with what upstream's kubelet adds: the node in its name, an uid that changes with its content, and that it is never evicted by a
-/// taint.
-fn finish(mut pod: Pod, source: &str, place: &str, node: &str) -> Result<Pod, String> {
+/// Applies the static pod defaults of the upstream kubelet: the node name as a name suffix, a UID derived
+/// from the content, and a toleration for all `NoExecute` taints.
+fn apply_defaults(mut pod: Pod, source: &str, path: &str, node: &str) -> Result<Pod, String> {
     check(&serde_json::to_value(&pod).map_err(|error| error.to_string())?)?;
     let (Some(spec), Some(name)) = (&mut pod.spec, &pod.metadata.name) else {
         return Err("a pod needs a name and a spec".to_owned());
     };
     spec.node_name = Some(node.to_owned());
-    let always = Toleration {
+    let tolerate_no_execute = Toleration {
         operator: Some("Exists".to_owned()),
         effect: Some("NoExecute".to_owned()),
         ..Toleration::default()
     };
     let tolerations = spec.tolerations.get_or_insert_default();
-    if !tolerations.contains(&always) {
-        tolerations.push(always);
+    if !tolerations.contains(&tolerate_no_execute) {
+        tolerations.push(tolerate_no_execute);
     }
-    // What an API server would have filled in, and what a removed file leaves to its pod.
+    // Default the grace period as the API server would. It also applies when the manifest is removed.
     let grace = *spec.termination_grace_period_seconds.get_or_insert(30);
     pod.metadata.name = Some(format!("{name}-{}", node.to_lowercase()));
     pod.metadata.namespace.get_or_insert_with(|| "default".to_owned());
     pod.metadata.deletion_grace_period_seconds = Some(grace);
     pod.status = None;
     let content = serde_json::to_string(&pod).map_err(|error| error.to_string())?;
-    let hash = Sha256::digest(format!("{node}\0{place}\0{content}"));
+    let hash = Sha256::digest(format!("{node}\0{path}\0{content}"));
     let hash = hash.iter().take(16).fold(String::new(), |text, byte| text + &format!("{byte:02x}"));
     let annotations = pod.metadata.annotations.get_or_insert_default();
-    annotations.insert(mirror::SOURCE.to_owned(), source.to_owned());
-    annotations.insert(mirror::HASH.to_owned(), hash.clone());
-    annotations.remove(mirror::MIRROR);
-    // Not the one that a manifest may have from `kubectl get -o yaml`: changed, it is another pod.
+    annotations.insert(mirror::SOURCE_ANNOTATION.to_owned(), source.to_owned());
+    annotations.insert(mirror::HASH_ANNOTATION.to_owned(), hash.clone());
+    annotations.remove(mirror::MIRROR_ANNOTATION);
+    // Override any UID copied from `kubectl get -o yaml`, because a changed manifest must yield a different pod.
     pod.metadata.uid = Some(hash);
     Ok(pod)
 }

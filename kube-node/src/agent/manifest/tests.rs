@@ -4,9 +4,9 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 
 use super::{
-    known::Known,
+    cache::ManifestCache,
     pod,
-    texts::{self, Texts},
+    reader::{self, ManifestContents},
 };
 
 const WEB: &str = "
@@ -22,34 +22,34 @@ fn read(text: &str) -> Result<Vec<Pod>, String> {
     pod::read(text, "/m/web.yaml", "N1")
 }
 
-fn one(text: &str) -> Pod {
+fn read_one(text: &str) -> Pod {
     read(text).unwrap().remove(0)
 }
 
 #[test]
-fn a_manifest_becomes_a_pod_of_this_node() {
-    let web = one(WEB);
+fn manifest_becomes_static_pod_bound_to_node() {
+    let web = read_one(WEB);
     let meta = &web.metadata;
     assert_eq!((meta.name.as_deref(), meta.namespace.as_deref()), (Some("web-n1"), Some("default")));
     assert_eq!(web.spec.as_ref().unwrap().node_name.as_deref(), Some("N1"));
     let annotations = meta.annotations.as_ref().unwrap();
     assert_eq!(annotations["kubernetes.io/config.source"], "file");
     assert_eq!(annotations.get("kubernetes.io/config.hash"), meta.uid.as_ref());
-    assert_eq!(one(WEB), web, "the same file is the same pod");
-    assert_ne!(one(&WEB.replace("busybox", "nginx")).metadata.uid, meta.uid);
+    assert_eq!(read_one(WEB), web, "the same file is the same pod");
+    assert_ne!(read_one(&WEB.replace("busybox", "nginx")).metadata.uid, meta.uid);
     for (path, node) in [("/m/other.yaml", "N1"), ("/m/web.yaml", "n2")] {
         assert_ne!(pod::read(WEB, path, node).unwrap()[0].metadata.uid, meta.uid);
     }
 }
 
 #[test]
-fn a_pod_that_was_saved_from_a_cluster_is_another_one_once_it_is_changed() {
+fn exported_manifest_gets_new_uid_when_changed() {
     let saved = |image: &str| {
         let text = serde_json::json!({"kind": "List", "items": [{
             "metadata": {"name": "j", "namespace": "kube-system", "uid": "old", "creationTimestamp": null},
             "spec": {"containers": [{"name": "c", "image": image}]}, "status": {"phase": "Running"},
         }]});
-        one(&text.to_string())
+        read_one(&text.to_string())
     };
     let pod = saved("a");
     assert_eq!((pod.metadata.namespace.as_deref(), &pod.status), (Some("kube-system"), &None));
@@ -57,7 +57,7 @@ fn a_pod_that_was_saved_from_a_cluster_is_another_one_once_it_is_changed() {
 }
 
 #[test]
-fn what_is_no_pod_is_refused_with_its_reason() {
+fn malformed_manifest_is_rejected_with_reason() {
     let spec = "spec: {containers: [{name: c, image: i}]}";
     for (text, expected) in [
         ("metadata: {name: x}".to_owned(), "spec: Required value"),
@@ -77,7 +77,7 @@ fn what_is_no_pod_is_refused_with_its_reason() {
 }
 
 #[test]
-fn what_the_node_would_misread_is_refused_with_its_field() {
+fn invalid_manifest_field_is_rejected_with_field_path() {
     for (container, spec, expected) in [
         (
             "resources: {limits: {memory: 100MB}}",
@@ -123,17 +123,21 @@ fn what_the_node_would_misread_is_refused_with_its_field() {
 }
 
 #[test]
-fn a_pod_that_the_validator_refuses_does_not_replace_the_one_before() {
-    let mut known = Known::default();
+fn manifest_rejected_by_validator_keeps_previous_pod() {
+    let mut cache = ManifestCache::default();
     let validator: crate::PodValidator =
         |pod| match pod.metadata.labels.iter().flatten().any(|(_, value)| value == "a b") {
             true => Err("no label value".to_owned()),
             false => Ok(()),
         };
     let mut take = |text: String| {
-        let news =
-            known.take(Texts::from([("a".into(), Ok(text))]), "n", Timestamp::UNIX_EPOCH, Some(validator));
-        (news, known.pods())
+        let errors = cache.update(
+            ManifestContents::from([("a".into(), Ok(text))]),
+            "n",
+            Timestamp::UNIX_EPOCH,
+            Some(validator),
+        );
+        (errors, cache.pods())
     };
     let (_, before) = take(WEB.to_owned());
     assert_eq!(before.len(), 1);
@@ -141,27 +145,27 @@ fn a_pod_that_the_validator_refuses_does_not_replace_the_one_before() {
 }
 
 #[test]
-fn files_are_read_as_people_save_them() {
-    let folder = tempfile::tempdir().unwrap();
-    let write = |name: &str, text: &str| fs::write(folder.path().join(name), text).unwrap();
+fn manifest_reader_handles_encodings_and_skips_backup_files() {
+    let dir = tempfile::tempdir().unwrap();
+    let write = |name: &str, text: &str| fs::write(dir.path().join(name), text).unwrap();
     write("dos.yaml", &format!("\u{feff}{}", WEB.replace('\n', "\r\n")));
     write("latin.yaml", "");
-    fs::write(folder.path().join("latin.yaml"), b"name: \xe9").unwrap();
-    for aside in [".web.yaml.swp", "web.yaml~", "#web.yaml#", "web.yaml.bak", "web.yaml.orig"] {
-        write(aside, WEB);
+    fs::write(dir.path().join("latin.yaml"), b"name: \xe9").unwrap();
+    for backup in [".web.yaml.swp", "web.yaml~", "#web.yaml#", "web.yaml.bak", "web.yaml.orig"] {
+        write(backup, WEB);
     }
-    fs::create_dir(folder.path().join("d.yaml")).unwrap();
-    let texts = texts::read(folder.path()).unwrap();
-    let at = |name: &str| folder.path().join(name);
-    let refusal = "line 1: invalid UTF-8; save the file as UTF-8".to_owned();
-    let expected = [(at("dos.yaml"), Ok(WEB.to_owned())), (at("latin.yaml"), Err(refusal))];
-    assert_eq!(texts, Texts::from(expected));
-    assert_eq!(texts::read(&at("dos.yaml")).unwrap().len(), 1, "a file by itself");
-    assert!(texts::read(&at("none")).unwrap().is_empty());
+    fs::create_dir(dir.path().join("d.yaml")).unwrap();
+    let texts = reader::read(dir.path()).unwrap();
+    let at = |name: &str| dir.path().join(name);
+    let error = "line 1: invalid UTF-8; save the file as UTF-8".to_owned();
+    let expected = [(at("dos.yaml"), Ok(WEB.to_owned())), (at("latin.yaml"), Err(error))];
+    assert_eq!(texts, ManifestContents::from(expected));
+    assert_eq!(reader::read(&at("dos.yaml")).unwrap().len(), 1, "a file by itself");
+    assert!(reader::read(&at("none")).unwrap().is_empty());
 }
 
 #[test]
-fn several_documents_are_several_pods() {
+fn multi_document_manifest_yields_multiple_pods() {
     let db = WEB.replace("name: web", "name: db");
     let names = |text: &str| -> Vec<String> {
         read(text).unwrap().into_iter().filter_map(|pod| pod.metadata.name).collect()
@@ -170,25 +174,26 @@ fn several_documents_are_several_pods() {
     assert!(names("# switched off\n").is_empty());
 }
 
-/// What is known after each of these versions of a folder: names with images, and what is newly wrong.
-fn follow(versions: &[&[(&str, &str)]]) -> Vec<(Vec<String>, Vec<String>)> {
-    let mut known = Known::default();
+/// Applies successive versions of a manifest directory. Returns the pod names with their images, and the new
+/// errors, after each version.
+fn apply_versions(versions: &[&[(&str, &str)]]) -> Vec<(Vec<String>, Vec<String>)> {
+    let mut cache = ManifestCache::default();
     let version = |files: &&[(&str, &str)]| {
-        let texts: Texts =
+        let texts: ManifestContents =
             files.iter().map(|(path, text)| (Path::new(path).into(), Ok((*text).to_owned()))).collect();
-        let news = known.take(texts, "n", Timestamp::UNIX_EPOCH, None);
+        let errors = cache.update(texts, "n", Timestamp::UNIX_EPOCH, None);
         let image = |pod: &Pod| pod.spec.as_ref().and_then(|spec| spec.containers[0].image.clone());
-        let pods = known.pods();
+        let pods = cache.pods();
         let pods = pods.iter().map(|((_, name), pod)| format!("{name} {}", image(pod).unwrap_or_default()));
-        (pods.collect(), news)
+        (pods.collect(), errors)
     };
     versions.iter().map(version).collect()
 }
 
 #[test]
-fn a_file_that_cannot_be_read_ends_nothing() {
+fn unparsable_manifest_keeps_previous_pods() {
     let (db, newer) = (WEB.replace("name: web", "name: db"), WEB.replace("busybox", "nginx"));
-    let steps = follow(&[
+    let steps = apply_versions(&[
         &[("a", WEB), ("b", &db)],
         &[("a", "spec: ["), ("b", &db)],
         &[("a", "spec: ["), ("b", &db)],
@@ -202,26 +207,26 @@ fn a_file_that_cannot_be_read_ends_nothing() {
     let changed = vec!["db-n busybox", "web-n nginx"];
     let only = vec!["db-n busybox"];
     assert_eq!(pods, [both.clone(), both.clone(), both.clone(), both, changed, only.clone(), only]);
-    let news: Vec<usize> = steps.iter().map(|(_, news)| news.len()).collect();
-    assert_eq!(news, [0, 1, 0, 0, 0, 0, 0], "told once");
+    let errors: Vec<usize> = steps.iter().map(|(_, errors)| errors.len()).collect();
+    assert_eq!(errors, [0, 1, 0, 0, 0, 0, 0], "told once");
     assert!(steps[1].1[0].starts_with("a: "), "{:?}", steps[1].1);
 }
 
 #[test]
-fn of_two_pods_with_one_name_the_first_runs() {
+fn duplicate_static_pod_name_keeps_first_manifest() {
     let newer = WEB.replace("busybox", "nginx");
-    let steps = follow(&[&[("a", WEB), ("b", &newer)], &[("b", &newer)]]);
+    let steps = apply_versions(&[&[("a", WEB), ("b", &newer)], &[("b", &newer)]]);
     let first = (vec!["web-n busybox".to_owned()], vec!["b: a already defines pod default/web-n".to_owned()]);
     assert_eq!(steps, [first, (vec!["web-n nginx".to_owned()], Vec::new())]);
 }
 
 #[test]
-fn a_pod_keeps_the_time_at_which_it_was_seen_first() {
-    let mut known = Known::default();
+fn static_pod_keeps_first_seen_annotation() {
+    let mut cache = ManifestCache::default();
     let mut seen = |second: i64| {
-        let texts = Texts::from([("a".into(), Ok(WEB.to_owned()))]);
-        known.take(texts, "n", Timestamp::from_second(second).unwrap(), None);
-        known.pods().values().map(|pod| pod.metadata.annotations.clone()).collect::<Vec<_>>()
+        let texts = ManifestContents::from([("a".into(), Ok(WEB.to_owned()))]);
+        cache.update(texts, "n", Timestamp::from_second(second).unwrap(), None);
+        cache.pods().values().map(|pod| pod.metadata.annotations.clone()).collect::<Vec<_>>()
     };
     let first = seen(1);
     let annotations: &BTreeMap<_, _> = first[0].as_ref().unwrap();

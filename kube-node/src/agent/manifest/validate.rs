@@ -1,17 +1,19 @@
-//! What is wrong with a static pod. Pure.
+//! Validates static pods. Does no I/O.
 //!
-//! No API server is asked: the pod may be what brings it up, and its answer about a mirror has been through admission, so that a LimitRange could end the
-//! control plane. These checks are of what the node would misread; [`Config::static_pod_validator`](crate::Config::static_pod_validator) brings the rest.
+//! Validation does not involve the API server. The pod may be the API server itself, and mirror pods go
+//! through admission, so a LimitRange could otherwise stop the control plane. These checks cover what the
+//! kubelet would misinterpret; [`Config::static_pod_validator`](crate::Config::static_pod_validator) adds
+//! full validation.
 
 use std::collections::BTreeSet;
 
 use kube_api_values::quantity::Quantity;
 use serde_json::Value;
 
-type Checked = Result<(), String>;
+type ValidationResult = Result<(), String>;
 
-/// Fields that take one of a few words, wherever they are.
-const WORDS: &[(&str, &[&str])] = &[
+/// Enum fields and their allowed values, matched by field name at any depth.
+const ENUM_FIELDS: &[(&str, &[&str])] = &[
     ("dnsPolicy", &["ClusterFirstWithHostNet", "ClusterFirst", "Default", "None"]),
     ("fsGroupChangePolicy", &["Always", "OnRootMismatch"]),
     ("imagePullPolicy", &["Always", "IfNotPresent", "Never"]),
@@ -26,8 +28,8 @@ const WORDS: &[(&str, &[&str])] = &[
     ("terminationMessagePolicy", &["File", "FallbackToLogsOnError"]),
 ];
 
-/// Fields that name objects of the API, which a node may not read for a static pod.
-const REFERENCES: &[(&[&str], &str)] = &[
+/// Fields that reference API objects, which a node is not authorized to read for a static pod.
+const API_REFERENCE_FIELDS: &[(&[&str], &str)] = &[
     (&["serviceAccountName", "serviceAccount", "serviceAccountToken"], "serviceaccounts"),
     (&["secret", "secretRef", "secretKeyRef", "imagePullSecrets"], "secrets"),
     (&["configMap", "configMapRef", "configMapKeyRef"], "configmaps"),
@@ -38,11 +40,11 @@ const REFERENCES: &[(&[&str], &str)] = &[
     (&["podCertificate"], "podcertificates"),
 ];
 
-/// Fields whose keys are the user's.
-const MAPS: [&str; 3] = ["nodeSelector", "matchLabels", "options"];
+/// Map fields with user-defined keys, which are not validated.
+const FREE_FORM_MAPS: [&str; 3] = ["nodeSelector", "matchLabels", "options"];
 
-/// Refuses what no API server would take, as far as this node would stumble over it.
-pub(super) fn check(pod: &Value) -> Checked {
+/// Rejects a pod that the API server would reject and that the kubelet could not run correctly.
+pub(super) fn check(pod: &Value) -> ValidationResult {
     let spec = pod.get("spec").ok_or("spec: Required value")?;
     let name = pod["metadata"]["name"]
         .as_str()
@@ -51,49 +53,49 @@ pub(super) fn check(pod: &Value) -> Checked {
     for (field, name) in
         [("name", name), ("namespace", pod["metadata"]["namespace"].as_str().unwrap_or("default"))]
     {
-        if !is_name(name) {
+        if !is_valid_name(name) {
             return Err(format!("metadata.{field}: Invalid value: {name:?}"));
         }
     }
     if !items(&spec["ephemeralContainers"]).is_empty() {
         return Err("spec.ephemeralContainers: Forbidden: cannot be set on create".to_owned());
     }
-    walk("spec", spec)?;
-    containers(spec)
+    validate_value("spec", spec)?;
+    validate_containers(spec)
 }
 
-fn walk(path: &str, value: &Value) -> Checked {
+fn validate_value(path: &str, value: &Value) -> ValidationResult {
     match value {
         Value::Array(items) => {
-            items.iter().enumerate().try_for_each(|(at, item)| walk(&format!("{path}[{at}]"), item))
+            items.iter().enumerate().try_for_each(|(at, item)| validate_value(&format!("{path}[{at}]"), item))
         }
         Value::Object(fields) => {
-            fields.iter().try_for_each(|(name, value)| field(&format!("{path}.{name}"), name, value))
+            fields.iter().try_for_each(|(name, value)| validate_field(&format!("{path}.{name}"), name, value))
         }
         _ => Ok(()),
     }
 }
 
-fn field(path: &str, name: &str, value: &Value) -> Checked {
+fn validate_field(path: &str, name: &str, value: &Value) -> ValidationResult {
     let is_unset = value == "" && !matches!(name, "sizeLimit" | "divisor");
-    if MAPS.contains(&name) || is_unset || value.as_array().is_some_and(Vec::is_empty) {
+    if FREE_FORM_MAPS.contains(&name) || is_unset || value.as_array().is_some_and(Vec::is_empty) {
         return Ok(());
     }
-    if let Some((_, resource)) = REFERENCES.iter().find(|(fields, _)| fields.contains(&name)) {
+    if let Some((_, resource)) = API_REFERENCE_FIELDS.iter().find(|(fields, _)| fields.contains(&name)) {
         return Err(format!("{path}: static pods may not reference {resource}"));
     }
-    let words = WORDS.iter().find(|(field, _)| *field == name);
-    if words.is_some_and(|(_, words)| !words.iter().any(|word| value == word)) {
+    let allowed = ENUM_FIELDS.iter().find(|(field, _)| *field == name);
+    if allowed.is_some_and(|(_, allowed)| !allowed.iter().any(|word| value == word)) {
         return Err(format!("{path}: Unsupported value: {value}"));
     }
-    let within = |least: i64, most: i64| match value.as_i64() {
-        Some(number) if (least..=most).contains(&number) => Ok(()),
-        _ => Err(format!("{path}: Invalid value: {value}: must be between {least} and {most}, inclusive")),
+    let within = |min: i64, max: i64| match value.as_i64() {
+        Some(number) if (min..=max).contains(&number) => Ok(()),
+        _ => Err(format!("{path}: Invalid value: {value}: must be between {min} and {max}, inclusive")),
     };
     match name {
-        "resources" => resources(path, value),
-        "overhead" => amounts(path, value),
-        "sizeLimit" | "divisor" => quantity(path, value).map(drop),
+        "resources" => validate_resources(path, value),
+        "overhead" => validate_resource_list(path, value),
+        "sizeLimit" | "divisor" => parse_quantity(path, value).map(drop),
         "containerPort" => within(1, 65535),
         "hostPort" => within(0, 65535),
         "runAsUser" | "runAsGroup" | "fsGroup" => within(0, i32::MAX.into()),
@@ -102,11 +104,11 @@ fn field(path: &str, name: &str, value: &Value) -> Checked {
                 ["Localhost", "RuntimeDefault", "Unconfined"].iter().any(|word| value["type"] == *word);
             is_known.then_some(()).ok_or_else(|| format!("{path}.type: Unsupported value: {}", value["type"]))
         }
-        _ => walk(path, value),
+        _ => validate_value(path, value),
     }
 }
 
-fn quantity(path: &str, value: &Value) -> Result<Quantity, String> {
+fn parse_quantity(path: &str, value: &Value) -> Result<Quantity, String> {
     match value.as_str().unwrap_or_default().parse::<Quantity>() {
         Ok(amount) if amount.nanos() >= 0 => Ok(amount),
         Ok(_) => Err(format!("{path}: Invalid value: {value}: must be greater than or equal to 0")),
@@ -114,7 +116,7 @@ fn quantity(path: &str, value: &Value) -> Result<Quantity, String> {
     }
 }
 
-fn amounts(path: &str, list: &Value) -> Checked {
+fn validate_resource_list(path: &str, list: &Value) -> ValidationResult {
     for (name, amount) in list.as_object().into_iter().flatten() {
         let path = format!("{path}[{name}]");
         let is_standard =
@@ -124,17 +126,17 @@ fn amounts(path: &str, list: &Value) -> Checked {
                 "{path}: Invalid value: {name:?}: must be a standard resource for containers"
             ));
         }
-        quantity(&path, amount)?;
+        parse_quantity(&path, amount)?;
     }
     Ok(())
 }
 
-fn resources(path: &str, resources: &Value) -> Checked {
-    amounts(&format!("{path}.limits"), &resources["limits"])?;
-    amounts(&format!("{path}.requests"), &resources["requests"])?;
+fn validate_resources(path: &str, resources: &Value) -> ValidationResult {
+    validate_resource_list(&format!("{path}.limits"), &resources["limits"])?;
+    validate_resource_list(&format!("{path}.requests"), &resources["requests"])?;
     for (name, limit) in resources["limits"].as_object().into_iter().flatten() {
         let Some(request) = resources["requests"].get(name) else { continue };
-        if quantity(path, request)? > quantity(path, limit)? {
+        if parse_quantity(path, request)? > parse_quantity(path, limit)? {
             return Err(format!(
                 "{path}.requests: Invalid value: {request}: must be less than or equal to {name} limit of {limit}"
             ));
@@ -143,19 +145,19 @@ fn resources(path: &str, resources: &Value) -> Checked {
     Ok(())
 }
 
-fn containers(spec: &Value) -> Checked {
+fn validate_containers(spec: &Value) -> ValidationResult {
     if items(&spec["containers"]).is_empty() {
         return Err("spec.containers: Required value".to_owned());
     }
     let (mut volumes, mut names) = (BTreeSet::new(), BTreeSet::new());
     for name in items(&spec["volumes"]).iter().map(name_of) {
-        if !is_name(name) || !volumes.insert(name) {
+        if !is_valid_name(name) || !volumes.insert(name) {
             return Err(format!("spec.volumes: Invalid value: {name:?} as a name"));
         }
     }
     for container in items(&spec["initContainers"]).iter().chain(items(&spec["containers"])) {
         let name = name_of(container);
-        if !is_name(name) || !names.insert(name) {
+        if !is_valid_name(name) || !names.insert(name) {
             return Err(format!("spec.containers: Invalid value: {name:?} as a name"));
         }
         if container["image"].as_str().unwrap_or_default().is_empty() {
@@ -178,11 +180,12 @@ fn name_of(item: &Value) -> &str {
     item["name"].as_str().unwrap_or_default()
 }
 
-/// Whether names of objects may look like this.
-fn is_name(text: &str) -> bool {
-    let is_inner = |c: u8| c.is_ascii_lowercase() || c.is_ascii_digit();
+/// Returns whether `text` is a valid object name: at most 253 lowercase letters, digits, `-` and `.`,
+/// starting and ending with a letter or digit.
+fn is_valid_name(text: &str) -> bool {
+    let is_alphanumeric = |c: u8| c.is_ascii_lowercase() || c.is_ascii_digit();
     let ends = text.bytes().next().zip(text.bytes().last());
     text.len() <= 253
-        && ends.is_some_and(|(first, last)| is_inner(first) && is_inner(last))
-        && text.bytes().all(|c| is_inner(c) || c == b'-' || c == b'.')
+        && ends.is_some_and(|(first, last)| is_alphanumeric(first) && is_alphanumeric(last))
+        && text.bytes().all(|c| is_alphanumeric(c) || c == b'-' || c == b'.')
 }

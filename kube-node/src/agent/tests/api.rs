@@ -1,4 +1,4 @@
-//! As much of an API server as a kubelet needs: objects by path, patches, watches, graceful deletion of pods.
+//! A minimal fake API server for kubelet tests: objects by path, patches, watches and graceful pod deletion.
 
 use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
 
@@ -13,35 +13,35 @@ use tokio::sync::watch;
 
 use crate::Clock;
 
-type Key = (String, String, String);
+type ObjectKey = (String, String, String);
 type Body = UnsyncBoxBody<Bytes, Infallible>;
 
 #[derive(Default)]
-struct State {
-    objects: BTreeMap<Key, Value>,
-    /// Type, key and object of every change; the index is the resource version.
-    log: Vec<(&'static str, Key, Value)>,
-    /// How many tokens were given out.
+struct FakeApiState {
+    objects: BTreeMap<ObjectKey, Value>,
+    /// The event type, key and object of every change. The position in the log is the resourceVersion.
+    log: Vec<(&'static str, ObjectKey, Value)>,
+    /// The number of service account tokens issued.
     tokens: usize,
 }
 
 #[derive(Clone)]
 pub(crate) struct FakeApi {
-    state: Arc<Mutex<State>>,
-    length: Arc<watch::Sender<usize>>,
+    state: Arc<Mutex<FakeApiState>>,
+    log_len: Arc<watch::Sender<usize>>,
     clock: Clock,
-    /// How long the answer to a patch takes; watches tell of the change before.
-    pub(crate) answers_after: Duration,
-    /// How long a watch takes for each change.
-    pub(crate) watches_after: Duration,
-    /// Fields of a status that are dropped from patches.
-    pub(crate) drops: &'static [&'static str],
-    /// Nothing is answered while this is held for writing.
+    /// The delay before a patch response is sent. Watches see the change earlier.
+    pub(crate) patch_delay: Duration,
+    /// The delay before each watch event is sent.
+    pub(crate) watch_delay: Duration,
+    /// Status fields that are dropped from patches.
+    pub(crate) dropped_status_fields: &'static [&'static str],
+    /// Holding this lock for writing simulates an outage: all requests block.
     pub(crate) outage: Arc<tokio::sync::RwLock<()>>,
 }
 
 #[derive(Clone)]
-struct Target {
+struct RequestTarget {
     resource: String,
     namespace: String,
     name: Option<String>,
@@ -49,28 +49,28 @@ struct Target {
     query: String,
 }
 
-impl Target {
+impl RequestTarget {
     fn parse(uri: &http::Uri) -> Self {
         let mut parts: Vec<&str> = uri.path().trim_matches('/').split('/').collect();
         parts.drain(..if parts[0] == "api" { 2 } else { 3 });
         let namespaced = parts[0] == "namespaces" && parts.len() > 2;
         let namespace = if namespaced { parts[1].to_owned() } else { String::new() };
         parts.drain(..if namespaced { 2 } else { 0 });
-        let word = |i: usize| parts.get(i).map(|p| (*p).to_owned());
+        let segment = |i: usize| parts.get(i).map(|p| (*p).to_owned());
         Self {
             resource: parts[0].to_owned(),
             namespace,
-            name: word(1),
-            subresource: word(2),
+            name: segment(1),
+            subresource: segment(2),
             query: uri.query().unwrap_or_default().to_owned(),
         }
     }
 
-    fn key(&self) -> Key {
+    fn key(&self) -> ObjectKey {
         (self.resource.clone(), self.namespace.clone(), self.name.clone().unwrap_or_default())
     }
 
-    fn covers(&self, key: &Key) -> bool {
+    fn matches_key(&self, key: &ObjectKey) -> bool {
         let named = self.query.split('&').find_map(|q| q.strip_prefix("fieldSelector=metadata.name%3D"));
         key.0 == self.resource
             && (self.namespace.is_empty() || key.1 == self.namespace)
@@ -78,7 +78,7 @@ impl Target {
     }
 }
 
-/// A strategic merge, as far as statuses need it: lists of things with a `type` are merged by it.
+/// Applies a simplified strategic merge patch, enough for statuses: list items are merged by their `type` key.
 fn merge(old: &mut Value, patch: Value) {
     match (old, patch) {
         (Value::Object(old), Value::Object(patch)) => {
@@ -102,7 +102,7 @@ fn merge(old: &mut Value, patch: Value) {
             }
         }
         (old, Value::Array(mut list)) => {
-            // An order to replace the list, which is what happens here anyway.
+            // Drop the `$patch: replace` directive; this branch replaces the list anyway.
             list.retain(|item| item.get("$patch").is_none());
             *old = Value::Array(list);
         }
@@ -115,20 +115,20 @@ impl FakeApi {
         let length = Arc::new(watch::channel(0).0);
         Self {
             state: Arc::default(),
-            length,
+            log_len: length,
             clock,
-            answers_after: Duration::ZERO,
-            watches_after: Duration::ZERO,
-            drops: &[],
+            patch_delay: Duration::ZERO,
+            watch_delay: Duration::ZERO,
+            dropped_status_fields: &[],
             outage: Arc::default(),
         }
     }
 
     pub(crate) fn client(&self) -> kube::Client {
-        let me = self.clone();
+        let this = self.clone();
         let service = tower::service_fn(move |request: Request<kube::client::Body>| {
-            let me = me.clone();
-            async move { Ok::<_, Infallible>(me.answer(request).await) }
+            let this = this.clone();
+            async move { Ok::<_, Infallible>(this.handle(request).await) }
         });
         kube::Client::new(service, "default")
     }
@@ -144,57 +144,58 @@ impl FakeApi {
 
     /// Creates or replaces an object.
     pub(crate) fn put(&self, resource: &str, object: Value) -> Value {
-        let word = |field: &str| object["metadata"][field].as_str().unwrap_or_default().to_owned();
-        let key = (resource.to_owned(), word("namespace"), word("name"));
-        self.change(key, Some(object))
+        let metadata_field = |field: &str| object["metadata"][field].as_str().unwrap_or_default().to_owned();
+        let key = (resource.to_owned(), metadata_field("namespace"), metadata_field("name"));
+        self.commit(key, Some(object))
     }
 
-    /// Loses a cluster-scoped object as a restore does: its watches expire, and hear of no deletion.
+    /// Simulates an etcd restore that loses a cluster-scoped object: its watches fail with 410 Expired and
+    /// get no delete event.
     pub(crate) fn restore_without(&self, resource: &str, name: &str) {
         let (mut state, key) = (self.state.lock(), (resource.to_owned(), String::new(), name.to_owned()));
         state.objects.remove(&key);
         let expired = json!({"kind": "Status", "status": "Failure", "code": 410, "reason": "Expired", "message": "too old"});
         state.log.push(("ERROR", key, expired));
-        self.length.send_replace(state.log.len());
+        self.log_len.send_replace(state.log.len());
     }
 
-    /// Deletes a pod as kubectl does.
+    /// Deletes a pod with a grace period, as `kubectl delete` does.
     pub(crate) fn delete(&self, name: &str, grace: i64) {
         let key = ("pods".to_owned(), "default".to_owned(), name.to_owned());
         let Some(mut pod) = self.get("pods", "default", name) else { return };
         if grace == 0 {
-            self.change(key, None);
+            self.commit(key, None);
             return;
         }
         let at = self.clock.now() + jiff::SignedDuration::from_secs(grace);
         pod["metadata"]["deletionTimestamp"] = json!(at);
         pod["metadata"]["deletionGracePeriodSeconds"] = json!(grace);
-        self.change(key, Some(pod));
+        self.commit(key, Some(pod));
     }
 
-    /// All that a pod has been, from its creation on.
+    /// Returns every version of a pod since its creation.
     pub(crate) fn history(&self, name: &str) -> Vec<Value> {
         let state = self.state.lock();
         let changes = state.log.iter().filter(|(_, key, _)| key.0 == "pods" && key.2 == name);
         changes.map(|(_, _, pod)| pod.clone()).collect()
     }
 
-    /// Changes a pod's specification, as somebody does who edits it.
-    pub(crate) fn respec(&self, name: &str, change: impl FnOnce(&mut Value)) {
+    /// Edits a pod's spec and increments its generation.
+    pub(crate) fn update_pod_spec(&self, name: &str, change: impl FnOnce(&mut Value)) {
         let mut pod = self.get("pods", "default", name).expect("a pod");
         change(&mut pod["spec"]);
         pod["metadata"]["generation"] = json!(pod["metadata"]["generation"].as_i64().unwrap_or(0) + 1);
         self.put("pods", pod);
     }
 
-    /// How often something was told of the node's things, by its reason.
+    /// Returns the total count of events with this reason.
     pub(crate) fn event_count(&self, reason: &str) -> i64 {
         let state = self.state.lock();
         let events = state.objects.iter().filter(|(k, e)| k.0 == "events" && e["reason"] == reason);
         events.map(|(_, e)| e["count"].as_i64().unwrap_or_default()).sum()
     }
 
-    /// What was told for a reason.
+    /// Returns the messages of all events with this reason.
     pub(crate) fn event_messages(&self, reason: &str) -> Vec<String> {
         let state = self.state.lock();
         let events = state.objects.iter().filter(|(k, e)| k.0 == "events" && e["reason"] == reason);
@@ -207,7 +208,7 @@ impl FakeApi {
         events.filter_map(|(_, e)| e["reason"].as_str().map(str::to_owned)).collect()
     }
 
-    fn change(&self, key: Key, object: Option<Value>) -> Value {
+    fn commit(&self, key: ObjectKey, object: Option<Value>) -> Value {
         let mut state = self.state.lock();
         let version = (state.log.len() + 1).to_string();
         let old = state.objects.remove(&key);
@@ -222,14 +223,14 @@ impl FakeApi {
             state.objects.insert(key.clone(), now.clone());
         }
         state.log.push((kind, key, now.clone()));
-        self.length.send_replace(state.log.len());
+        self.log_len.send_replace(state.log.len());
         now
     }
 
-    async fn answer(&self, request: Request<kube::client::Body>) -> Response<Body> {
+    async fn handle(&self, request: Request<kube::client::Body>) -> Response<Body> {
         drop(self.outage.read().await);
         let (parts, body) = request.into_parts();
-        let target = Target::parse(&parts.uri);
+        let target = RequestTarget::parse(&parts.uri);
         let bytes = body.collect().await.map(|b| b.to_bytes()).unwrap_or_default();
         let sent: Value = serde_json::from_slice(&bytes).unwrap_or_default();
         if target.query.contains("watch=true") {
@@ -243,22 +244,22 @@ impl FakeApi {
             (Method::PATCH, Some(mut object)) => {
                 merge(&mut object, sent);
                 if let Some(status) = object.get_mut("status").and_then(Value::as_object_mut) {
-                    status.retain(|field, _| !self.drops.contains(&field.as_str()));
+                    status.retain(|field, _| !self.dropped_status_fields.contains(&field.as_str()));
                 }
-                let changed = self.change(target.key(), Some(object));
-                if !self.answers_after.is_zero() {
-                    tokio::time::sleep(self.answers_after).await;
+                let changed = self.commit(target.key(), Some(object));
+                if !self.patch_delay.is_zero() {
+                    tokio::time::sleep(self.patch_delay).await;
                 }
                 reply(StatusCode::OK, &changed)
             }
-            (Method::DELETE, Some(_)) => reply(StatusCode::OK, &self.change(target.key(), None)),
+            (Method::DELETE, Some(_)) => reply(StatusCode::OK, &self.commit(target.key(), None)),
             _ => failure(404, "NotFound"),
         }
     }
 
-    fn create(&self, target: &Target, mut object: Value) -> Response<Body> {
+    fn create(&self, target: &RequestTarget, mut object: Value) -> Response<Body> {
         match target.subresource.as_deref() {
-            Some("token") => return reply(StatusCode::CREATED, &self.token(object)),
+            Some("token") => return reply(StatusCode::CREATED, &self.issue_token(object)),
             Some(_) => return failure(404, "NotFound"),
             None => {}
         }
@@ -272,13 +273,13 @@ impl FakeApi {
         if self.state.lock().objects.contains_key(&key) {
             return failure(409, "AlreadyExists");
         }
-        reply(StatusCode::CREATED, &self.change(key, Some(object)))
+        reply(StatusCode::CREATED, &self.commit(key, Some(object)))
     }
 
-    /// A service account token, another one every time.
-    fn token(&self, mut request: Value) -> Value {
-        let life = request["spec"]["expirationSeconds"].as_i64().unwrap_or(3600);
-        let expires = self.clock.now() + jiff::SignedDuration::from_secs(life);
+    /// Issues a new, unique service account token.
+    fn issue_token(&self, mut request: Value) -> Value {
+        let lifetime = request["spec"]["expirationSeconds"].as_i64().unwrap_or(3600);
+        let expires = self.clock.now() + jiff::SignedDuration::from_secs(lifetime);
         let mut state = self.state.lock();
         state.tokens += 1;
         request["status"] =
@@ -286,10 +287,10 @@ impl FakeApi {
         request
     }
 
-    fn list(&self, target: &Target) -> Response<Body> {
+    fn list(&self, target: &RequestTarget) -> Response<Body> {
         let state = self.state.lock();
         let items: Vec<_> =
-            state.objects.iter().filter(|(k, _)| target.covers(k)).map(|(_, o)| o.clone()).collect();
+            state.objects.iter().filter(|(k, _)| target.matches_key(k)).map(|(_, o)| o.clone()).collect();
         let version = state.log.len().to_string();
         reply(
             StatusCode::OK,
@@ -297,13 +298,13 @@ impl FakeApi {
         )
     }
 
-    fn watch(&self, target: Target) -> Response<Body> {
+    fn watch(&self, target: RequestTarget) -> Response<Body> {
         let from = target
             .query
             .split('&')
             .find_map(|q| q.strip_prefix("resourceVersion="))
             .and_then(|v| v.parse().ok());
-        let (state, length, delay) = (Arc::clone(&self.state), self.length.subscribe(), self.watches_after);
+        let (state, length, delay) = (Arc::clone(&self.state), self.log_len.subscribe(), self.watch_delay);
         let stream =
             futures::stream::unfold((from.unwrap_or(0usize), length), move |(mut next, mut length)| {
                 let (state, target) = (Arc::clone(&state), target.clone());
@@ -315,7 +316,7 @@ impl FakeApi {
                             continue;
                         };
                         next += 1;
-                        if target.covers(&key) {
+                        if target.matches_key(&key) {
                             if !delay.is_zero() {
                                 tokio::time::sleep(delay).await;
                             }

@@ -1,15 +1,15 @@
-//! Restarts and evictions leave nothing on the disk.
+//! Tests that container restarts and evictions leave no files behind.
 
 use std::path::{Path, PathBuf};
 
 use super::*;
 use crate::EvictionSoft;
 
-/// A kubelet's directories, and images that log.
-struct Disk(tempfile::TempDir);
+/// A temporary directory for the kubelet's files, with fake images that write logs.
+struct DiskFixture(tempfile::TempDir);
 
-impl Disk {
-    fn new(cluster: &Cluster) -> Self {
+impl DiskFixture {
+    fn new(cluster: &KubeletFixture) -> Self {
         let logging = Script { logs: vec!["hello".to_owned()], ..Script::default() };
         let short = Script { run_for: Some(Duration::from_secs(1)), ..logging.clone() };
         cluster.runtime.script("web", logging);
@@ -26,7 +26,7 @@ impl Disk {
         Config { root_dir, log_dir, container_log_links: Some(self.path("links")), ..Config::default() }
     }
 
-    fn names(&self, dir: &str) -> Vec<String> {
+    fn list_dir(&self, dir: &str) -> Vec<String> {
         let entries = std::fs::read_dir(self.path(dir)).into_iter().flatten().flatten();
         let mut names: Vec<String> =
             entries.filter_map(|entry| entry.file_name().into_string().ok()).collect();
@@ -43,18 +43,20 @@ fn write(path: &Path, bytes: usize) {
     std::fs::write(path, vec![1; bytes]).expect("written");
 }
 
-/// Ends the running container, and waits until its successor runs.
-async fn crash(cluster: &Cluster, name: &str) {
-    let runs = |pod: &Value| container(pod)["state"]["running"].is_object();
-    let before = container(&cluster.until(name, "running", runs).await)["restartCount"].clone();
+/// Makes the running container exit, and waits until it has been restarted.
+async fn crash(cluster: &KubeletFixture, name: &str) {
+    let is_running = |pod: &Value| container(pod)["state"]["running"].is_object();
+    let before = container(&cluster.wait_for_pod(name, "running", is_running).await)["restartCount"].clone();
     cluster.containers().await.iter().for_each(|running| cluster.runtime.exit(&running.id, 3));
-    cluster.until(name, "restarted", |pod| runs(pod) && container(pod)["restartCount"] != before).await;
+    cluster
+        .wait_for_pod(name, "restarted", |pod| is_running(pod) && container(pod)["restartCount"] != before)
+        .await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_crash_loop_keeps_the_files_of_two_runs() {
-    let cluster = Cluster::new();
-    let disk = Disk::new(&cluster);
+async fn crash_loop_keeps_files_of_last_two_instances() {
+    let cluster = KubeletFixture::new();
+    let disk = DiskFixture::new(&cluster);
     cluster.start_with(disk.config(), Vec::new());
     cluster.api.put("pods", pod("p", "Always", json!([{"name": "c", "image": "web"}])));
     crash(&cluster, "p").await;
@@ -65,15 +67,15 @@ async fn a_crash_loop_keeps_the_files_of_two_runs() {
         crash(&cluster, "p").await;
     }
     tokio::time::sleep(Duration::from_secs(70)).await;
-    assert_eq!(disk.names("logs/default_p_uid-p/c"), ["0.txt", "3.log", "4.log"]);
-    assert_eq!(disk.names("root/pods/uid-p/containers/c"), ["3", "4"]);
-    assert_eq!(disk.names("links").len(), 2);
+    assert_eq!(disk.list_dir("logs/default_p_uid-p/c"), ["0.txt", "3.log", "4.log"]);
+    assert_eq!(disk.list_dir("root/pods/uid-p/containers/c"), ["3", "4"]);
+    assert_eq!(disk.list_dir("links").len(), 2);
 }
 
 #[tokio::test(start_paused = true)]
-async fn logs_that_an_earlier_version_left_are_removed() {
-    let cluster = Cluster::new();
-    let disk = Disk::new(&cluster);
+async fn stale_logs_from_earlier_kubelet_version_are_removed() {
+    let cluster = KubeletFixture::new();
+    let disk = DiskFixture::new(&cluster);
     let (stop, kubelet) = cluster.start_with(disk.config(), Vec::new());
     cluster.api.put("pods", pod("p", "Always", json!([{"name": "c", "image": "web"}])));
     crash(&cluster, "p").await;
@@ -84,29 +86,29 @@ async fn logs_that_an_earlier_version_left_are_removed() {
     write(&disk.path("logs/default_p_uid-p/c/0.log"), 1);
     cluster.start_with(disk.config(), Vec::new());
     tokio::time::sleep(Duration::from_secs(5)).await;
-    assert_eq!(disk.names("logs/default_p_uid-p/c"), ["1.log", "2.log"]);
+    assert_eq!(disk.list_dir("logs/default_p_uid-p/c"), ["1.log", "2.log"]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_evicted_pod_keeps_only_its_status() {
-    let cluster = Cluster::new();
-    let disk = Disk::new(&cluster);
+async fn evicted_pod_keeps_only_its_status() {
+    let cluster = KubeletFixture::new();
+    let disk = DiskFixture::new(&cluster);
     cluster.start_with(disk.config(), Vec::new());
     let mut object = pod("p", "Always", json!([{"name": "c", "image": "web"}]));
     object["spec"]["volumes"] = json!([{"name": "scratch", "emptyDir": {"sizeLimit": "64Ki"}}]);
     object["spec"]["initContainers"] =
         json!([{"name": "sidecar", "image": "web", "restartPolicy": "Always"}]);
     cluster.api.put("pods", object);
-    cluster.until("p", "running", |p| phase(p) == "Running").await;
+    cluster.wait_for_pod("p", "running", |p| phase(p) == "Running").await;
     let scratch = disk.path("root/pods/uid-p/volumes/kubernetes.io~empty-dir/scratch");
-    // Random bytes take their size on a file system that compresses.
+    // Random bytes take up their full size even on a compressing filesystem.
     std::fs::write(scratch.join("file"), Vec::from_iter((0..1 << 20).map(|_| fastrand::u8(..))))
         .expect("written");
-    cluster.until("p", "evicted", |p| p["status"]["reason"] == "Evicted").await;
+    cluster.wait_for_pod("p", "evicted", |p| p["status"]["reason"] == "Evicted").await;
     tokio::time::sleep(Duration::from_secs(5)).await;
     assert_eq!(cluster.containers().await, []);
     assert_eq!(cluster.runtime.sandboxes(&SandboxFilter::default()).await.expect("sandboxes"), []);
-    assert_eq!([disk.names("logs"), disk.names("root/pods")].concat(), [""; 0]);
+    assert_eq!([disk.list_dir("logs"), disk.list_dir("root/pods")].concat(), [""; 0]);
     let evicted = cluster.api.get("pods", "default", "p").expect("the pod");
     assert_eq!(container(&evicted)["state"]["terminated"]["reason"], "Completed", "{evicted:#}");
     assert_eq!(condition(&evicted, "Initialized")["status"], "True");
@@ -114,15 +116,15 @@ async fn an_evicted_pod_keeps_only_its_status() {
 
 #[tokio::test(start_paused = true)]
 async fn disk_pressure_removes_dead_containers_and_their_images() {
-    let cluster = Cluster::new();
-    let disk = Disk::new(&cluster);
+    let cluster = KubeletFixture::new();
+    let disk = DiskFixture::new(&cluster);
     let (stop, kubelet) = cluster.start_with(disk.config(), Vec::new());
     let mut critical = pod("critical", "Always", json!([{"name": "c", "image": "web"}]));
     critical["spec"]["priority"] = json!(2_000_000_000);
     cluster.api.put("pods", critical);
     crash(&cluster, "critical").await;
     cluster.api.put("pods", pod("job", "Never", json!([{"name": "c", "image": "short"}])));
-    let finished = cluster.until("job", "done", |p| phase(p) == "Succeeded").await;
+    let finished = cluster.wait_for_pod("job", "done", |p| phase(p) == "Succeeded").await;
     stop.cancel();
     kubelet.await.expect("the kubelet ends");
 
@@ -132,8 +134,8 @@ async fn disk_pressure_removes_dead_containers_and_their_images() {
     let states: Vec<_> = cluster.containers().await.iter().map(|c| c.state).collect();
     assert_eq!(states, [ContainerState::Running]);
     assert_eq!(cluster.runtime.images().status("short").await.expect("an answer"), None);
-    assert_eq!(disk.names("logs/default_job_uid-job/c"), [""; 0]);
-    assert_eq!(disk.names("logs/default_critical_uid-critical/c"), ["1.log"]);
+    assert_eq!(disk.list_dir("logs/default_job_uid-job/c"), [""; 0]);
+    assert_eq!(disk.list_dir("logs/default_critical_uid-critical/c"), ["1.log"]);
     let [job, critical] =
         ["job", "critical"].map(|name| cluster.api.get("pods", "default", name).expect("a pod"));
     assert_eq!((phase(&job), container(&job)), ("Succeeded", container(&finished)));

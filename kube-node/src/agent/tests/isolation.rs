@@ -1,4 +1,4 @@
-//! Pods that ask for isolation, on a node or runtime that may not give it.
+//! Tests of pods that request isolation features which the node or runtime may not support.
 
 use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
 
@@ -14,16 +14,17 @@ use crate::{
     },
 };
 
-/// A runtime with the methods that every runtime has to have, and no other. It panics as often as told when it is asked for one pod.
-pub(super) struct Plain(pub(super) FakeRuntime, pub(super) Arc<AtomicU32>);
+/// A runtime that implements only the required trait methods. Its counter sets how many filtered sandbox
+/// listings panic.
+pub(super) struct MinimalRuntime(pub(super) FakeRuntime, pub(super) Arc<AtomicU32>);
 
 #[async_trait]
-impl Runtime for Plain {
+impl Runtime for MinimalRuntime {
     async fn info(&self) -> Result<RuntimeInfo> {
         self.0.info().await
     }
     async fn run_sandbox(&self, config: &SandboxConfig) -> Result<SandboxId> {
-        // It has never heard of handlers.
+        // This runtime ignores runtime handlers.
         self.0.run_sandbox(&SandboxConfig { runtime_handler: String::new(), ..config.clone() }).await
     }
     async fn stop_sandbox(&self, id: &SandboxId) -> Result<()> {
@@ -86,25 +87,25 @@ impl Runtime for Plain {
     }
 }
 
-/// A pod whose spec has more.
-fn pod_with(name: &str, more: Value) -> Value {
+/// Builds a pod with additional spec fields.
+fn pod_with(name: &str, extra_spec: Value) -> Value {
     let mut pod = pod(name, "Always", json!([{"name": "c", "image": "web"}]));
-    let fields = more.as_object().expect("fields").clone();
+    let fields = extra_spec.as_object().expect("fields").clone();
     pod["spec"].as_object_mut().expect("a spec").extend(fields);
     pod
 }
 
 #[tokio::test(start_paused = true)]
-async fn security_42_a_pod_with_a_forbidden_sysctl_fails() {
-    let cluster = Cluster::new();
-    let folder = tempfile::tempdir().expect("a directory");
+async fn security_pod_with_forbidden_sysctl_is_rejected() {
+    let cluster = KubeletFixture::new();
+    let dir = tempfile::tempdir().expect("a directory");
     let manifest = "metadata: {name: static}\nspec:\n  containers: [{name: c, image: web}]
   securityContext: {sysctls: [{name: kernel.hostname, value: x}]}\n";
-    std::fs::write(folder.path().join("static.yaml"), manifest).expect("written");
+    std::fs::write(dir.path().join("static.yaml"), manifest).expect("written");
     cluster.start_with(
         Config {
             allowed_unsafe_sysctls: vec!["net.core.*".to_owned()],
-            static_pod_path: Some(folder.path().to_owned()),
+            static_pod_path: Some(dir.path().to_owned()),
             files: Files::Skip,
             ..Config::default()
         },
@@ -120,10 +121,10 @@ async fn security_42_a_pod_with_a_forbidden_sysctl_fails() {
     with("allowed", "net.core.somaxconn");
     with("forbidden", "vm.swappiness");
     for name in ["safe", "allowed"] {
-        cluster.until(name, "ready", |p| condition(p, "Ready")["status"] == "True").await;
+        cluster.wait_for_pod(name, "ready", |p| condition(p, "Ready")["status"] == "True").await;
     }
     for (name, sysctl) in [("forbidden", "vm.swappiness"), ("static-n1", "kernel.hostname")] {
-        let failed = cluster.until(name, "failed", |p| phase(p) == "Failed").await;
+        let failed = cluster.wait_for_pod(name, "failed", |p| phase(p) == "Failed").await;
         let message = format!("Pod was rejected: forbidden sysctl: {sysctl:?} not allowlisted");
         assert_eq!(failed["status"]["reason"], "SysctlForbidden");
         assert_eq!(failed["status"]["message"], message);
@@ -133,8 +134,8 @@ async fn security_42_a_pod_with_a_forbidden_sysctl_fails() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_runtime_class_decides_what_runs_a_pod() {
-    let cluster = Cluster::new();
+async fn runtime_class_selects_runtime_handler() {
+    let cluster = KubeletFixture::new();
     cluster.start();
     for (class, handler) in [("known", "fake"), ("gvisor", "runsc")] {
         cluster.api.put("runtimeclasses", json!({"metadata": {"name": class}, "handler": handler}));
@@ -142,36 +143,36 @@ async fn a_runtime_class_decides_what_runs_a_pod() {
     for class in ["known", "gvisor", "missing"] {
         cluster.api.put("pods", pod_with(class, json!({"runtimeClassName": class})));
     }
-    cluster.until("known", "ready", |p| condition(p, "Ready")["status"] == "True").await;
+    cluster.wait_for_pod("known", "ready", |p| condition(p, "Ready")["status"] == "True").await;
     tokio::time::sleep(Duration::from_secs(60)).await;
-    let said = cluster.api.event_messages("FailedCreatePodSandBox");
+    let messages = cluster.api.event_messages("FailedCreatePodSandBox");
     for reason in ["RuntimeHandler \"runsc\" not supported", "runtimeclass.node.k8s.io \"missing\" not found"]
     {
-        assert!(said.iter().any(|message| message.ends_with(reason)), "{reason} is in {said:?}");
+        assert!(messages.iter().any(|message| message.ends_with(reason)), "{reason} is in {messages:?}");
     }
     let containers = cluster.containers().await;
     assert_eq!(containers.len(), 1);
-    // The class is lost; what it has begun goes on.
+    // The RuntimeClass becomes unreadable, but the existing pod keeps running and restarting.
     cluster.api.put("runtimeclasses", json!({"metadata": {"name": "known"}, "handler": 7}));
     cluster.runtime.stop_container(&containers[0].id, Duration::ZERO, None).await.expect("stopped");
     let restarted = |p: &Value| {
         p["status"]["containerStatuses"][0]["restartCount"] == 1 && condition(p, "Ready")["status"] == "True"
     };
-    cluster.until("known", "started again", restarted).await;
-    // Somebody makes the class.
+    cluster.wait_for_pod("known", "started again", restarted).await;
+    // The missing RuntimeClass is created.
     cluster.api.put("runtimeclasses", json!({"metadata": {"name": "missing"}, "handler": "fake"}));
-    cluster.until("missing", "ready", |p| condition(p, "Ready")["status"] == "True").await;
+    cluster.wait_for_pod("missing", "ready", |p| condition(p, "Ready")["status"] == "True").await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn security_48_a_runtime_that_knows_no_isolation_runs_no_pod_that_asks_for_it() {
-    let cluster = Cluster::new();
+async fn security_runtime_without_isolation_rejects_pods_requesting_it() {
+    let cluster = KubeletFixture::new();
     let config = Config { node_name: "n1".to_owned(), files: Files::Skip, ..Config::default() };
-    let runtime = Arc::new(Plain(cluster.runtime.clone(), Arc::default()));
+    let runtime = Arc::new(MinimalRuntime(cluster.runtime.clone(), Arc::default()));
     let agent = Agent::new(cluster.api.client(), runtime, Vec::new(), cluster.clock, config);
     tokio::spawn(agent.expect("a valid configuration").run(cluster.shutdown.child_token()));
     cluster.api.put("runtimeclasses", json!({"metadata": {"name": "gvisor"}, "handler": "runsc"}));
-    for (name, asks_for) in [
+    for (name, extra_spec) in [
         ("plain", json!({})),
         ("class", json!({"runtimeClassName": "gvisor"})),
         ("strict", json!({"securityContext": {"supplementalGroupsPolicy": "Strict"}})),
@@ -179,27 +180,29 @@ async fn security_48_a_runtime_that_knows_no_isolation_runs_no_pod_that_asks_for
         ("seccomp", json!({"securityContext": {"seccompProfile": {"type": "RuntimeDefault"}}})),
         ("apparmor", json!({"securityContext": {"appArmorProfile": {"type": "RuntimeDefault"}}})),
     ] {
-        cluster.api.put("pods", pod_with(name, asks_for));
+        cluster.api.put("pods", pod_with(name, extra_spec));
     }
-    cluster.until("plain", "ready", |p| condition(p, "Ready")["status"] == "True").await;
-    let strict = cluster.until("strict", "rejected", |p| phase(p) == "Failed").await;
+    cluster.wait_for_pod("plain", "ready", |p| condition(p, "Ready")["status"] == "True").await;
+    let strict = cluster.wait_for_pod("strict", "rejected", |p| phase(p) == "Failed").await;
     assert_eq!(strict["status"]["reason"], "SupplementalGroupsPolicyNotSupported");
     for name in ["seccomp", "apparmor"] {
-        let waits = |p: &Value| p["status"]["containerStatuses"][0]["state"]["waiting"].clone();
-        let pod = cluster.until(name, "refused", |p| waits(p)["reason"] == "CreateContainerError").await;
-        let message = waits(&pod)["message"].as_str().unwrap_or_default().to_lowercase();
+        let waiting_state = |p: &Value| p["status"]["containerStatuses"][0]["state"]["waiting"].clone();
+        let pod = cluster
+            .wait_for_pod(name, "refused", |p| waiting_state(p)["reason"] == "CreateContainerError")
+            .await;
+        let message = waiting_state(&pod)["message"].as_str().unwrap_or_default().to_lowercase();
         assert!(message.contains(&format!("does not support {name} profiles")), "{message}");
     }
-    let said = cluster.api.event_messages("FailedCreatePodSandBox");
+    let messages = cluster.api.event_messages("FailedCreatePodSandBox");
     for reason in ["RuntimeHandler \"runsc\" not supported", "runtime does not support user namespaces"] {
-        assert!(said.iter().any(|message| message.ends_with(reason)), "{reason} is in {said:?}");
+        assert!(messages.iter().any(|message| message.ends_with(reason)), "{reason} is in {messages:?}");
     }
     assert_eq!(cluster.containers().await.len(), 1, "only the plain one runs");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_pod_for_another_system_is_rejected() {
-    let cluster = Cluster::new();
+async fn pod_for_other_os_is_rejected() {
+    let cluster = KubeletFixture::new();
     cluster.start();
     for os in ["linux", "windows"] {
         cluster.api.put("pods", pod_with(os, json!({"os": {"name": os}})));
@@ -207,12 +210,12 @@ async fn a_pod_for_another_system_is_rejected() {
     let mut labelled = pod_with("labelled", json!({}));
     labelled["metadata"]["labels"] = json!({"kubernetes.io/os": "windows"});
     cluster.api.put("pods", labelled);
-    cluster.until("linux", "ready", |p| condition(p, "Ready")["status"] == "True").await;
+    cluster.wait_for_pod("linux", "ready", |p| condition(p, "Ready")["status"] == "True").await;
     for (name, reason) in
         [("windows", "PodOSNotSupported"), ("labelled", "PodOSSelectorNodeLabelDoesNotMatch")]
     {
         assert_eq!(
-            cluster.until(name, "rejected", |p| phase(p) == "Failed").await["status"]["reason"],
+            cluster.wait_for_pod(name, "rejected", |p| phase(p) == "Failed").await["status"]["reason"],
             reason
         );
     }
@@ -220,9 +223,9 @@ async fn a_pod_for_another_system_is_rejected() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_node_tells_its_runtimes_features_and_pulls_image_volumes_by_their_policy() {
-    let (cluster, folder) = (Cluster::new(), tempfile::tempdir().expect("a directory"));
-    let (root_dir, log_dir) = (folder.path().join("root"), folder.path().join("logs"));
+async fn node_reports_runtime_features_and_image_volumes_follow_pull_policy() {
+    let (cluster, dir) = (KubeletFixture::new(), tempfile::tempdir().expect("a directory"));
+    let (root_dir, log_dir) = (dir.path().join("root"), dir.path().join("logs"));
     cluster.start_with(Config { root_dir, log_dir, ..Config::default() }, Vec::new());
     for policy in ["Always", "Never"] {
         let container =
@@ -232,8 +235,8 @@ async fn the_node_tells_its_runtimes_features_and_pulls_image_volumes_by_their_p
             json!([{"name": "d", "image": {"reference": policy.to_lowercase(), "pullPolicy": policy}}]);
         cluster.api.put("pods", pod);
     }
-    cluster.until("Always", "ready", |p| condition(p, "Ready")["status"] == "True").await;
-    cluster.until("Never", "refused", |p| p["status"].to_string().contains("ErrImageNeverPull")).await;
+    cluster.wait_for_pod("Always", "ready", |p| condition(p, "Ready")["status"] == "True").await;
+    cluster.wait_for_pod("Never", "refused", |p| p["status"].to_string().contains("ErrImageNeverPull")).await;
     let status = cluster.api.get("nodes", "", "n1").expect("the node")["status"].clone();
     let features = json!({"recursiveReadOnlyMounts": true, "userNamespaces": true});
     assert_eq!(status["runtimeHandlers"], json!([{"name": "", "features": features}]));

@@ -1,18 +1,18 @@
-//! Logs that grow, and logs of pods that are gone.
+//! Tests of container log rotation and of log cleanup for deleted pods.
 
 use std::io::Write;
 
 use super::*;
 
 #[tokio::test(start_paused = true)]
-async fn a_log_that_has_grown_too_long_is_rotated() {
-    let (cluster, folder) = (Cluster::new(), tempfile::tempdir().expect("a directory"));
-    let (root_dir, log_dir) = (folder.path().join("root"), folder.path().join("logs"));
+async fn oversized_container_log_is_rotated() {
+    let (cluster, dir) = (KubeletFixture::new(), tempfile::tempdir().expect("a directory"));
+    let (root_dir, log_dir) = (dir.path().join("root"), dir.path().join("logs"));
     cluster.runtime.script("web", Script { logs: vec!["hello".to_owned()], ..Script::default() });
     let config = Config { root_dir, log_dir, container_log_max_size: 1000, ..Config::default() };
     cluster.start_with(Config { container_log_max_files: 3, ..config }, Vec::new());
     cluster.api.put("pods", pod("web", "Always", json!([{"name": "c", "image": "web"}])));
-    cluster.until("web", "ready", |p| condition(p, "Ready")["status"] == "True").await;
+    cluster.wait_for_pod("web", "ready", |p| condition(p, "Ready")["status"] == "True").await;
     let path = cluster.containers().await[0].log_path.clone();
     let files = || std::fs::read_dir(path.parent().expect("a folder")).expect("a folder").count();
     tokio::time::sleep(Duration::from_secs(60)).await;
@@ -20,7 +20,7 @@ async fn a_log_that_has_grown_too_long_is_rotated() {
     for rotations in 1..5 {
         let mut file = std::fs::OpenOptions::new().append(true).open(&path).expect("the log");
         file.write_all(&[b'x'; 1001]).expect("written");
-        // Looked at every 10 s.
+        // Log sizes are checked every 10 s.
         tokio::time::sleep(Duration::from_secs(11)).await;
         assert_eq!(std::fs::metadata(&path).expect("the log").len(), 0, "a new one");
         assert_eq!(files(), (1 + rotations).min(3));
@@ -28,9 +28,9 @@ async fn a_log_that_has_grown_too_long_is_rotated() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn logs_go_with_their_pod() {
-    let (cluster, folder) = (Cluster::new(), tempfile::tempdir().expect("a directory"));
-    let (root_dir, log_dir) = (folder.path().join("root"), folder.path().join("logs"));
+async fn logs_are_removed_with_their_pod() {
+    let (cluster, dir) = (KubeletFixture::new(), tempfile::tempdir().expect("a directory"));
+    let (root_dir, log_dir) = (dir.path().join("root"), dir.path().join("logs"));
     std::fs::create_dir_all(log_dir.join("somebody-elses")).expect("a folder");
     let script = |run_for| Script { logs: vec!["hello".to_owned()], run_for, ..Script::default() };
     cluster.runtime.script("web", script(None));
@@ -41,8 +41,8 @@ async fn logs_go_with_their_pod() {
     {
         cluster.api.put("pods", pod(name, policy, json!([{"name": "c", "image": image}])));
     }
-    cluster.until("gone", "ready", |p| condition(p, "Ready")["status"] == "True").await;
-    cluster.until("job", "done", |p| phase(p) == "Succeeded").await;
+    cluster.wait_for_pod("gone", "ready", |p| condition(p, "Ready")["status"] == "True").await;
+    cluster.wait_for_pod("job", "done", |p| phase(p) == "Succeeded").await;
     let names = || {
         let entries =
             std::fs::read_dir(&log_dir).expect("the logs").map(|entry| entry.expect("an entry").file_name());

@@ -1,26 +1,26 @@
-//! The whole kubelet against a small API and the fake runtime, with paused time.
+//! Tests of the whole kubelet against a fake API server and a fake runtime, with paused time.
 
 pub(crate) mod api;
 mod claims;
 mod cleanup;
-mod forced;
+mod force_deletion;
+mod graceful_shutdown;
+mod idle_pods;
 mod isolation;
 mod logs;
-mod machine_end;
 mod malformed;
 mod ownership;
 mod panics;
 mod private_images;
+mod readiness;
 mod registration;
-mod replacing;
 mod resizing;
-mod rest;
 mod restart_all;
 mod sandbox;
 mod server;
 mod sidecars;
-mod statics;
-mod telling;
+mod static_pods;
+mod status_updates;
 mod volumes;
 
 use std::{sync::Arc, time::Duration};
@@ -35,21 +35,21 @@ use crate::{
     seam::{ContainerFilter, ContainerState, ContainerStatus, Runtime, SandboxFilter, StoragePlugin},
 };
 
-struct Cluster {
+struct KubeletFixture {
     api: FakeApi,
     runtime: FakeRuntime,
     clock: Clock,
     shutdown: CancellationToken,
 }
 
-impl Cluster {
+impl KubeletFixture {
     fn new() -> Self {
         let clock = Clock::starting_at("2026-01-01T00:00:00Z".parse().expect("a time"));
         let runtime = FakeRuntime::new(clock, vec!["10.1.0.0/24".parse().expect("a range")]);
         Self { api: FakeApi::new(clock), runtime, clock, shutdown: CancellationToken::new() }
     }
 
-    /// Starts a kubelet; the token ends it.
+    /// Starts a kubelet. Cancelling the returned token stops it.
     fn start(&self) -> (CancellationToken, tokio::task::JoinHandle<()>) {
         self.start_with(Config { files: Files::Skip, ..Config::default() }, Vec::new())
     }
@@ -59,25 +59,28 @@ impl Cluster {
         config: Config,
         drivers: Vec<Arc<dyn StoragePlugin>>,
     ) -> (CancellationToken, tokio::task::JoinHandle<()>) {
-        // How full the disk of the machine is has nothing to do with the test.
+        // Disable eviction thresholds, so that the host's disk usage cannot affect the test.
         let eviction_hard = "".parse().expect("no threshold");
         let config = Config { node_name: "n1".to_owned(), eviction_hard, ..config };
         let runtime: Arc<dyn Runtime> = Arc::new(self.runtime.clone());
         let agent = Agent::new(self.api.client(), runtime, drivers, self.clock, config)
             .expect("a valid configuration");
-        let end = self.shutdown.child_token();
-        (end.clone(), tokio::spawn(agent.run(end)))
+        let stop = self.shutdown.child_token();
+        (stop.clone(), tokio::spawn(agent.run(stop)))
     }
 
-    /// Waits until the pod satisfies `want`.
-    async fn until(&self, name: &str, what: &str, want: impl Fn(&Value) -> bool) -> Value {
+    /// Waits until the pod satisfies `predicate`.
+    async fn wait_for_pod(&self, name: &str, description: &str, predicate: impl Fn(&Value) -> bool) -> Value {
         for _ in 0..6000 {
-            if let Some(pod) = self.api.get("pods", "default", name).filter(|p| want(p)) {
+            if let Some(pod) = self.api.get("pods", "default", name).filter(|p| predicate(p)) {
                 return pod;
             }
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
-        panic!("{name} never was {what}: {:#}", self.api.get("pods", "default", name).unwrap_or_default());
+        panic!(
+            "{name} never was {description}: {:#}",
+            self.api.get("pods", "default", name).unwrap_or_default()
+        );
     }
 
     async fn containers(&self) -> Vec<ContainerStatus> {
@@ -103,8 +106,8 @@ fn condition<'a>(object: &'a Value, kind: &str) -> &'a Value {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_node_registers_and_becomes_ready_at_once() {
-    let cluster = Cluster::new();
+async fn node_registers_and_becomes_ready_immediately() {
+    let cluster = KubeletFixture::new();
     cluster.start();
     tokio::time::sleep(Duration::from_millis(900)).await;
     let node = cluster.api.get("nodes", "", "n1").expect("the node");
@@ -119,20 +122,20 @@ async fn the_node_registers_and_becomes_ready_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_pod_is_reported_at_once_though_watches_outrun_answers() {
-    let mut cluster = Cluster::new();
-    cluster.api.answers_after = Duration::from_millis(5);
+async fn pod_status_is_not_delayed_when_watch_precedes_patch_response() {
+    let mut cluster = KubeletFixture::new();
+    cluster.api.patch_delay = Duration::from_millis(5);
     cluster.start();
     cluster.api.put("pods", pod("web", "Always", json!([{"name": "c", "image": "web"}])));
     let started = tokio::time::Instant::now();
-    cluster.until("web", "ready", |p| condition(p, "Ready")["status"] == "True").await;
+    cluster.wait_for_pod("web", "ready", |p| condition(p, "Ready")["status"] == "True").await;
     assert!(started.elapsed() < Duration::from_secs(1), "{:?}", started.elapsed());
 }
 
-/// Labels that somebody gives a node count at once.
+/// Labels added to the Node take effect immediately.
 #[tokio::test(start_paused = true)]
-async fn a_pod_runs_only_where_it_wants_to_be() {
-    let cluster = Cluster::new();
+async fn admission_rejects_pod_with_mismatched_node_selector() {
+    let cluster = KubeletFixture::new();
     cluster.start();
     tokio::time::sleep(Duration::from_millis(900)).await;
     let mut node = cluster.api.get("nodes", "", "n1").expect("the node");
@@ -143,14 +146,14 @@ async fn a_pod_runs_only_where_it_wants_to_be() {
         pod["spec"]["nodeSelector"] = json!({"disk": disk});
         cluster.api.put("pods", pod);
     }
-    cluster.until("ssd", "ready", |p| condition(p, "Ready")["status"] == "True").await;
-    let refused = cluster.until("hdd", "refused", |p| phase(p) == "Failed").await;
-    assert_eq!(refused["status"]["reason"], "NodeAffinity");
+    cluster.wait_for_pod("ssd", "ready", |p| condition(p, "Ready")["status"] == "True").await;
+    let rejected = cluster.wait_for_pod("hdd", "refused", |p| phase(p) == "Failed").await;
+    assert_eq!(rejected["status"]["reason"], "NodeAffinity");
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_others_say_the_node_has_becomes_allocatable() {
-    let cluster = Cluster::new();
+async fn extended_resource_capacity_becomes_allocatable() {
+    let cluster = KubeletFixture::new();
     cluster.start();
     tokio::time::sleep(Duration::from_millis(900)).await;
     let mut node = cluster.api.get("nodes", "", "n1").expect("the node");
@@ -163,11 +166,11 @@ async fn what_others_say_the_node_has_becomes_allocatable() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_pod_runs_and_its_deletion_finishes() {
-    let cluster = Cluster::new();
+async fn pod_runs_and_graceful_deletion_completes() {
+    let cluster = KubeletFixture::new();
     cluster.start();
     cluster.api.put("pods", pod("web", "Always", json!([{"name": "c", "image": "web"}])));
-    let ready = cluster.until("web", "ready", |p| condition(p, "Ready")["status"] == "True").await;
+    let ready = cluster.wait_for_pod("web", "ready", |p| condition(p, "Ready")["status"] == "True").await;
     assert_eq!(phase(&ready), "Running");
     assert_eq!(ready["status"]["podIP"], "10.1.0.2");
     assert_eq!(ready["status"]["qosClass"], "BestEffort");
@@ -185,14 +188,14 @@ async fn a_pod_runs_and_its_deletion_finishes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_crashing_container_waits_longer_every_time() {
-    let cluster = Cluster::new();
+async fn crash_loop_backoff_grows_with_each_restart() {
+    let cluster = KubeletFixture::new();
     let crash = Script { run_for: Some(Duration::from_secs(1)), exit_code: 3, ..Script::default() };
     cluster.runtime.script("crash", crash);
     cluster.start();
     cluster.api.put("pods", pod("bad", "Always", json!([{"name": "c", "image": "crash"}])));
     let state = |p: &Value| p["status"]["containerStatuses"][0]["state"]["waiting"]["reason"].clone();
-    let waiting = cluster.until("bad", "in back-off", |p| state(p) == "CrashLoopBackOff").await;
+    let waiting = cluster.wait_for_pod("bad", "in back-off", |p| state(p) == "CrashLoopBackOff").await;
     let status = &waiting["status"]["containerStatuses"][0];
     assert_eq!(status["restartCount"], 1, "the first restart comes at once");
     assert_eq!(status["lastState"]["terminated"]["exitCode"], 3);
@@ -203,18 +206,18 @@ async fn a_crashing_container_waits_longer_every_time() {
             p["status"]["containerStatuses"][0]["restartCount"] == n && state(p) == "CrashLoopBackOff"
         }
     };
-    let later = cluster.until("bad", "in longer back-off", count(2)).await;
+    let later = cluster.wait_for_pod("bad", "in longer back-off", count(2)).await;
     assert!(later.to_string().contains("back-off 20s"), "{later:#}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_pod_that_is_done_stays_done() {
-    let cluster = Cluster::new();
+async fn succeeded_pod_is_not_restarted() {
+    let cluster = KubeletFixture::new();
     let done = Script { run_for: Some(Duration::from_secs(1)), ..Script::default() };
     cluster.runtime.script("job", done);
     cluster.start();
     cluster.api.put("pods", pod("job", "Never", json!([{"name": "c", "image": "job"}])));
-    let pod = cluster.until("job", "succeeded", |p| phase(p) == "Succeeded").await;
+    let pod = cluster.wait_for_pod("job", "succeeded", |p| phase(p) == "Succeeded").await;
     assert_eq!(condition(&pod, "Ready")["reason"], "PodCompleted");
     assert_eq!(pod["status"]["containerStatuses"][0]["state"]["terminated"]["reason"], "Completed");
     tokio::time::sleep(Duration::from_secs(100)).await;
@@ -222,22 +225,22 @@ async fn a_pod_that_is_done_stays_done() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_new_agent_adopts_what_runs() {
-    let cluster = Cluster::new();
-    let (end, task) = cluster.start();
+async fn restarted_kubelet_adopts_running_containers() {
+    let cluster = KubeletFixture::new();
+    let (stop, task) = cluster.start();
     cluster.api.put("pods", pod("web", "Always", json!([{"name": "c", "image": "web"}])));
-    cluster.until("web", "ready", |p| condition(p, "Ready")["status"] == "True").await;
+    cluster.wait_for_pod("web", "ready", |p| condition(p, "Ready")["status"] == "True").await;
     let before = cluster.containers().await;
-    end.cancel();
+    stop.cancel();
     task.await.expect("the agent ends");
     assert_eq!(cluster.containers().await, before, "the end of the agent touches nothing");
-    // While nobody watches, one pod is removed from the API.
+    // Start a second kubelet on the same runtime.
     cluster.start();
     tokio::time::sleep(Duration::from_secs(120)).await;
     assert_eq!(cluster.containers().await, before, "the container was adopted as it is");
     cluster.runtime.exit(&before[0].id, 1);
     cluster
-        .until("web", "restarted", |p| {
+        .wait_for_pod("web", "restarted", |p| {
             p["status"]["containerStatuses"][0]["restartCount"] == 1
                 && condition(p, "Ready")["status"] == "True"
         })
@@ -245,12 +248,12 @@ async fn a_new_agent_adopts_what_runs() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_vanished_while_nobody_watched_is_cleaned_up() {
-    let cluster = Cluster::new();
-    let (end, task) = cluster.start();
+async fn pod_deleted_while_kubelet_was_down_is_cleaned_up() {
+    let cluster = KubeletFixture::new();
+    let (stop, task) = cluster.start();
     cluster.api.put("pods", pod("web", "Always", json!([{"name": "c", "image": "web"}])));
-    cluster.until("web", "ready", |p| condition(p, "Ready")["status"] == "True").await;
-    end.cancel();
+    cluster.wait_for_pod("web", "ready", |p| condition(p, "Ready")["status"] == "True").await;
+    stop.cancel();
     task.await.expect("the agent ends");
     cluster.api.delete("web", 0);
     cluster.start();
@@ -260,17 +263,17 @@ async fn what_vanished_while_nobody_watched_is_cleaned_up() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_image_that_cannot_be_pulled_is_told_and_tried_again() {
-    let cluster = Cluster::new();
+async fn image_pull_failure_is_reported_and_retried() {
+    let cluster = KubeletFixture::new();
     let broken = Script { pull_error: Some("no such image".to_owned()), ..Script::default() };
     cluster.runtime.script("gone", broken);
     cluster.start();
     cluster.api.put("pods", pod("p", "Always", json!([{"name": "c", "image": "gone"}])));
     let reason = |p: &Value| p["status"]["containerStatuses"][0]["state"]["waiting"]["reason"].clone();
-    cluster.until("p", "ErrImagePull", |p| reason(p) == "ErrImagePull").await;
-    cluster.until("p", "ImagePullBackOff", |p| reason(p) == "ImagePullBackOff").await;
+    cluster.wait_for_pod("p", "ErrImagePull", |p| reason(p) == "ErrImagePull").await;
+    cluster.wait_for_pod("p", "ImagePullBackOff", |p| reason(p) == "ImagePullBackOff").await;
     cluster.runtime.script("gone", Script::default());
-    cluster.until("p", "running", |p| phase(p) == "Running").await;
+    cluster.wait_for_pod("p", "running", |p| phase(p) == "Running").await;
     let reasons = cluster.api.event_reasons();
     for expected in ["Pulling", "Failed", "BackOff", "Pulled", "Created", "Started"] {
         assert!(reasons.iter().any(|r| r == expected), "{expected} is missing in {reasons:?}");
@@ -278,8 +281,8 @@ async fn an_image_that_cannot_be_pulled_is_told_and_tried_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_loaded_image_ends_the_back_off() {
-    let cluster = Cluster::new();
+async fn preloading_image_ends_image_pull_backoff() {
+    let cluster = KubeletFixture::new();
     let broken = Script { pull_error: Some("no such image".to_owned()), ..Script::default() };
     cluster.runtime.script("late:1", broken);
     cluster.start();
@@ -289,25 +292,25 @@ async fn a_loaded_image_ends_the_back_off() {
     cluster.runtime.script("late:1", Script::default());
     cluster.runtime.images().pull("late:1", None).await.expect("the image");
     let loaded = tokio::time::Instant::now();
-    cluster.until("p", "running", |p| phase(p) == "Running").await;
+    cluster.wait_for_pod("p", "running", |p| phase(p) == "Running").await;
     assert!(loaded.elapsed() < Duration::from_secs(12), "{:?}", loaded.elapsed());
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_pull_secret_that_is_not_there_is_told() {
-    let cluster = Cluster::new();
+async fn missing_image_pull_secret_emits_event() {
+    let cluster = KubeletFixture::new();
     cluster.start();
     let mut object = pod("p", "Always", json!([{"name": "c", "image": "web"}]));
     object["spec"]["imagePullSecrets"] = json!([{"name": "gone"}]);
     cluster.api.put("pods", object);
-    cluster.until("p", "ready", |p| condition(p, "Ready")["status"] == "True").await;
+    cluster.wait_for_pod("p", "ready", |p| condition(p, "Ready")["status"] == "True").await;
     tokio::time::sleep(Duration::from_secs(1)).await;
     assert_eq!(cluster.api.event_count("FailedToRetrieveImagePullSecret"), 1);
 }
 
 #[tokio::test(start_paused = true)]
-async fn init_containers_run_first_and_one_after_the_other() {
-    let cluster = Cluster::new();
+async fn init_containers_run_sequentially_before_app_containers() {
+    let cluster = KubeletFixture::new();
     let done = Script { run_for: Some(Duration::from_secs(1)), ..Script::default() };
     cluster.runtime.script("setup", done);
     cluster.start();
@@ -315,7 +318,7 @@ async fn init_containers_run_first_and_one_after_the_other() {
     object["spec"]["initContainers"] =
         json!([{"name": "i1", "image": "setup"}, {"name": "i2", "image": "setup"}]);
     cluster.api.put("pods", object);
-    cluster.until("p", "ready", |p| condition(p, "Ready")["status"] == "True").await;
+    cluster.wait_for_pod("p", "ready", |p| condition(p, "Ready")["status"] == "True").await;
     let all = cluster.containers().await;
     let find = |name: &str| all.iter().find(|c| c.name == name).expect("a container");
     assert!(find("i1").finished_at <= find("i2").started_at);

@@ -1,31 +1,31 @@
-//! Directories that this kubelet shares with another kubelet, or has from an earlier version.
+//! Tests of directories that the kubelet shares with another kubelet or inherits from an earlier version.
 
 use std::{fs, os::unix::net::UnixListener, path::Path};
 
 use super::*;
 use crate::seam::{PodRef, SandboxConfig};
 
-/// Long enough for several audits.
-const AUDITS: Duration = Duration::from_secs(300);
+/// Long enough for several rounds of orphan cleanup.
+const CLEANUP_WAIT: Duration = Duration::from_secs(300);
 
-fn config(folder: &Path) -> Config {
-    Config { root_dir: folder.join("root"), log_dir: folder.join("logs"), ..Config::default() }
+fn config(dir: &Path) -> Config {
+    Config { root_dir: dir.join("root"), log_dir: dir.join("logs"), ..Config::default() }
 }
 
-/// Writes an `emptyDir` and a log as any kubelet does.
-fn leave(folder: &Path, uid: &str) {
-    for place in
+/// Writes an `emptyDir` volume and a container log for a pod, as any kubelet would.
+fn write_pod_files(dir: &Path, uid: &str) {
+    for subdir in
         [format!("root/pods/{uid}/volumes/kubernetes.io~empty-dir/d"), format!("logs/default_p_{uid}/c")]
     {
-        fs::create_dir_all(folder.join(&place)).expect("a folder");
-        fs::write(folder.join(place).join("file"), "data").expect("a file");
+        fs::create_dir_all(dir.join(&subdir)).expect("a folder");
+        fs::write(dir.join(subdir).join("file"), "data").expect("a file");
     }
 }
 
-/// The names of the pods' directories, of their logs and of the kubelet's notes.
-fn left(folder: &Path) -> [Vec<String>; 3] {
-    ["root/pods", "logs", "root/owners/fake/n1"].map(|place| {
-        let entries = fs::read_dir(folder.join(place)).into_iter().flatten().flatten();
+/// Lists the names of the pod directories, the log directories and the ownership records.
+fn remaining_files(dir: &Path) -> [Vec<String>; 3] {
+    ["root/pods", "logs", "root/owners/fake/n1"].map(|subdir| {
+        let entries = fs::read_dir(dir.join(subdir)).into_iter().flatten().flatten();
         let mut names: Vec<String> =
             entries.map(|entry| entry.file_name().to_string_lossy().into_owned()).collect();
         names.retain(|name| !name.starts_with('.'));
@@ -35,30 +35,30 @@ fn left(folder: &Path) -> [Vec<String>; 3] {
 }
 
 #[tokio::test(start_paused = true)]
-async fn pods_and_sockets_of_another_kubelet_stay_and_the_agents_own_go() {
-    let (mut cluster, folder) = (Cluster::new(), tempfile::tempdir().expect("a directory"));
-    leave(folder.path(), "before");
-    fs::create_dir(folder.path().join("root/device-plugins")).expect("a folder");
-    let socket = folder.path().join("root/device-plugins/kubelet.sock");
-    let theirs = UnixListener::bind(&socket).expect("a socket");
-    let (end, task) = cluster.start_with(config(folder.path()), Vec::new());
+async fn orphan_cleanup_keeps_other_kubelets_pods_and_sockets() {
+    let (mut cluster, dir) = (KubeletFixture::new(), tempfile::tempdir().expect("a directory"));
+    write_pod_files(dir.path(), "before");
+    fs::create_dir(dir.path().join("root/device-plugins")).expect("a folder");
+    let socket = dir.path().join("root/device-plugins/kubelet.sock");
+    let other_listener = UnixListener::bind(&socket).expect("a socket");
+    let (stop, task) = cluster.start_with(config(dir.path()), Vec::new());
     cluster.api.put("pods", pod("web", "Always", json!([{"name": "c", "image": "web"}])));
-    cluster.until("web", "ready", |p| condition(p, "Ready")["status"] == "True").await;
-    leave(folder.path(), "later");
-    leave(folder.path(), "uid-web");
-    tokio::time::sleep(AUDITS).await;
-    end.cancel();
+    cluster.wait_for_pod("web", "ready", |p| condition(p, "Ready")["status"] == "True").await;
+    write_pod_files(dir.path(), "later");
+    write_pod_files(dir.path(), "uid-web");
+    tokio::time::sleep(CLEANUP_WAIT).await;
+    stop.cancel();
     task.await.expect("the agent ends");
-    // The next process has an empty runtime, so only the note tells whose the pod was.
+    // The next kubelet has an empty runtime, so only the ownership record shows that the pod was its own.
     cluster.api.delete("web", 0);
     cluster.runtime = FakeRuntime::new(cluster.clock, Vec::new());
-    cluster.start_with(config(folder.path()), Vec::new());
-    tokio::time::sleep(AUDITS).await;
+    cluster.start_with(config(dir.path()), Vec::new());
+    tokio::time::sleep(CLEANUP_WAIT).await;
     assert_eq!(
-        left(folder.path()),
+        remaining_files(dir.path()),
         [vec!["before", "later"], vec!["default_p_before", "default_p_later"], vec![]]
     );
-    drop(theirs);
+    drop(other_listener);
     assert!(
         socket.exists() && std::os::unix::net::UnixStream::connect(socket).is_err(),
         "it is still theirs"
@@ -66,28 +66,28 @@ async fn pods_and_sockets_of_another_kubelet_stay_and_the_agents_own_go() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_a_version_without_notes_has_left_is_removed() {
-    let (cluster, folder) = (Cluster::new(), tempfile::tempdir().expect("a directory"));
-    ["running", "gone", "noted"].into_iter().for_each(|uid| leave(folder.path(), uid));
-    let other = folder.path().join("root/owners/fake/n2");
+async fn orphan_cleanup_removes_pods_of_version_without_ownership_records() {
+    let (cluster, dir) = (KubeletFixture::new(), tempfile::tempdir().expect("a directory"));
+    ["running", "gone", "noted"].into_iter().for_each(|uid| write_pod_files(dir.path(), uid));
+    let other = dir.path().join("root/owners/fake/n2");
     fs::create_dir_all(&other).expect("a folder");
     fs::write(other.join("noted"), "").expect("a note");
     let pod = PodRef { uid: "running".into(), ..PodRef::default() };
     cluster.runtime.run_sandbox(&SandboxConfig { pod, ..SandboxConfig::default() }).await.expect("a sandbox");
-    cluster.start_with(config(folder.path()), Vec::new());
-    tokio::time::sleep(AUDITS).await;
-    assert_eq!(left(folder.path()), [vec!["noted"], vec!["default_p_noted"], vec![]]);
+    cluster.start_with(config(dir.path()), Vec::new());
+    tokio::time::sleep(CLEANUP_WAIT).await;
+    assert_eq!(remaining_files(dir.path()), [vec!["noted"], vec!["default_p_noted"], vec![]]);
     assert_eq!(cluster.runtime.sandboxes(&SandboxFilter::default()).await.expect("sandboxes"), []);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_mirror_tells_whose_an_old_static_pod_was() {
-    let (cluster, folder) = (Cluster::new(), tempfile::tempdir().expect("a directory"));
-    ["hash", "other"].into_iter().for_each(|uid| leave(folder.path(), uid));
+async fn mirror_pod_proves_ownership_of_old_static_pod() {
+    let (cluster, dir) = (KubeletFixture::new(), tempfile::tempdir().expect("a directory"));
+    ["hash", "other"].into_iter().for_each(|uid| write_pod_files(dir.path(), uid));
     let mut mirror = pod("etcd-n1", "Always", json!([{"name": "c", "image": "web"}]));
     mirror["metadata"]["annotations"] = json!({"kubernetes.io/config.mirror": "hash"});
     cluster.api.put("pods", mirror);
-    cluster.start_with(config(folder.path()), Vec::new());
-    tokio::time::sleep(AUDITS).await;
-    assert_eq!(left(folder.path()), [vec!["other"], vec!["default_p_other"], vec![]]);
+    cluster.start_with(config(dir.path()), Vec::new());
+    tokio::time::sleep(CLEANUP_WAIT).await;
+    assert_eq!(remaining_files(dir.path()), [vec!["other"], vec!["default_p_other"], vec![]]);
 }

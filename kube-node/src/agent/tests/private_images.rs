@@ -1,4 +1,4 @@
-//! A pod may not use an image that another one pulled with credentials, unless it has some that work.
+//! Tests that a pod needs valid credentials to use an image that another pod pulled with credentials.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 
@@ -7,28 +7,32 @@ use crate::{Settings, seam::RegistryAuth};
 
 const IMAGE: &str = "example.com/app:1";
 
-struct Node {
-    cluster: Cluster,
+struct PrivateImageFixture {
+    cluster: KubeletFixture,
     dir: tempfile::TempDir,
-    pods: std::cell::Cell<usize>,
+    pod_count: std::cell::Cell<usize>,
 }
 
-impl Node {
-    /// Its registry accepts the users `owner` and `partner`. Each user has a Secret of that name.
+impl PrivateImageFixture {
+    /// Creates a fixture whose registry accepts the users `owner` and `partner`. Each user has a Secret of
+    /// the same name.
     fn new() -> Self {
-        let node =
-            Self { cluster: Cluster::new(), dir: tempfile::tempdir().expect("a directory"), pods: 0.into() };
-        ["owner", "partner", "stranger"].into_iter().for_each(|user| node.secret(user, user));
-        node.accept(&["owner", "partner"]);
+        let node = Self {
+            cluster: KubeletFixture::new(),
+            dir: tempfile::tempdir().expect("a directory"),
+            pod_count: 0.into(),
+        };
+        ["owner", "partner", "stranger"].into_iter().for_each(|user| node.put_secret(user, user));
+        node.accept_users(&["owner", "partner"]);
         node
     }
 
-    fn accept(&self, users: &[&str]) {
+    fn accept_users(&self, users: &[&str]) {
         let login = |user: &&str| RegistryAuth { username: (*user).to_owned(), ..RegistryAuth::default() };
         self.cluster.runtime.require_login(IMAGE, users.iter().map(login).collect());
     }
 
-    fn secret(&self, name: &str, user: &str) {
+    fn put_secret(&self, name: &str, user: &str) {
         let config = STANDARD.encode(json!({"auths": {"example.com": {"username": user}}}).to_string());
         let metadata = json!({"name": name, "namespace": "default", "uid": format!("uid-{name}")});
         let data = json!({".dockerconfigjson": config});
@@ -38,20 +42,20 @@ impl Node {
         );
     }
 
-    /// Starts a kubelet with these fields in its configuration.
+    /// Starts a kubelet with these `KubeletConfiguration` fields.
     fn start(&self, fields: &str) -> (CancellationToken, tokio::task::JoinHandle<()>) {
         let text =
             format!("{{apiVersion: kubelet.config.k8s.io/v1beta1, kind: KubeletConfiguration, {fields}}}");
         let image_verification = Settings::from_yaml(&text).expect("valid").agent.image_verification;
         let (root_dir, log_dir) = (self.dir.path().join("root"), self.dir.path().join("logs"));
-        // How full this machine's disk is must not remove images.
+        // Disable image garbage collection, so that the host's disk usage cannot affect the test.
         let config = Config { root_dir, log_dir, image_gc_high_percent: 100, ..Config::default() };
         self.cluster.start_with(Config { image_verification, ..config }, Vec::new())
     }
 
-    /// Runs a pod with this container, and returns `Running` or why it waits.
+    /// Runs a pod with this container, and returns `Running` or the container's waiting reason.
     async fn run_with(&self, container: Value, volumes: Value, secret: Option<&str>) -> String {
-        let name = format!("p{}", self.pods.replace(self.pods.get() + 1));
+        let name = format!("p{}", self.pod_count.replace(self.pod_count.get() + 1));
         let mut object = pod(&name, "Always", json!([container]));
         object["spec"]["volumes"] = volumes;
         object["spec"]["imagePullSecrets"] = json!(secret.map(|name| [json!({"name": name})]));
@@ -62,7 +66,8 @@ impl Node {
             Some(reason) => reason.starts_with("Err").then(|| reason.to_owned()),
             None => (phase(pod) == "Running").then(|| "Running".to_owned()),
         };
-        outcome(&self.cluster.until(&name, "decided", |pod| outcome(pod).is_some()).await).unwrap_or_default()
+        outcome(&self.cluster.wait_for_pod(&name, "decided", |pod| outcome(pod).is_some()).await)
+            .unwrap_or_default()
     }
 
     async fn run(&self, image: &str, policy: &str, secret: Option<&str>) -> String {
@@ -72,8 +77,8 @@ impl Node {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_private_image_needs_credentials_by_any_reference_and_after_a_restart() {
-    let node = Node::new();
+async fn private_image_requires_credentials_for_any_reference_after_restart() {
+    let node = PrivateImageFixture::new();
     let (stop, kubelet) = node.start("");
     assert_eq!(node.run(IMAGE, "IfNotPresent", Some("owner")).await, "Running");
     assert_eq!(node.run(IMAGE, "Never", None).await, "ErrImageNeverPull");
@@ -94,8 +99,8 @@ async fn a_private_image_needs_credentials_by_any_reference_and_after_a_restart(
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_private_image_volume_needs_credentials() {
-    let node = Node::new();
+async fn private_image_volume_requires_credentials() {
+    let node = PrivateImageFixture::new();
     node.start("");
     let container = json!({"name": "c", "image": "web", "volumeMounts": [{"name": "v", "mountPath": "/v"}]});
     let volumes = json!([{"name": "v", "image": {"reference": IMAGE, "pullPolicy": "IfNotPresent"}}]);
@@ -104,13 +109,13 @@ async fn a_private_image_volume_needs_credentials() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn verified_credentials_need_no_registry() {
-    let node = Node::new();
+async fn verified_pull_credentials_skip_registry() {
+    let node = PrivateImageFixture::new();
     node.start("");
     assert_eq!(node.run(IMAGE, "IfNotPresent", Some("owner")).await, "Running");
-    node.accept(&[]);
-    node.secret("copy", "owner");
-    node.secret("owner", "rotated");
+    node.accept_users(&[]);
+    node.put_secret("copy", "owner");
+    node.put_secret("owner", "rotated");
     for secret in ["copy", "owner"] {
         assert_eq!(node.run(IMAGE, "IfNotPresent", Some(secret)).await, "Running", "{secret}");
     }
@@ -122,8 +127,8 @@ async fn verified_credentials_need_no_registry() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_anonymous_pull_makes_an_image_public() {
-    let (node, public) = (Node::new(), "example.com/public:1");
+async fn anonymous_pull_marks_image_public() {
+    let (node, public) = (PrivateImageFixture::new(), "example.com/public:1");
     node.start("");
     assert_eq!(node.run(public, "IfNotPresent", Some("owner")).await, "Running");
     assert_eq!(node.run(public, "IfNotPresent", None).await, "Running");
@@ -131,7 +136,7 @@ async fn an_anonymous_pull_makes_an_image_public() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_verification_policy_decides_about_preloaded_images() {
+async fn credential_verification_policy_applies_to_preloaded_images() {
     let allowlist = |pattern| {
         format!("NeverVerifyAllowlistedImages, preloadedImagesVerificationAllowlist: ['{pattern}']")
     };
@@ -142,7 +147,7 @@ async fn the_verification_policy_decides_about_preloaded_images() {
         (&allowlist("example.com/other"), [false, false]),
         ("AlwaysVerify", [false, false]),
     ] {
-        let (node, pulled) = (Node::new(), "example.com/app:2");
+        let (node, pulled) = (PrivateImageFixture::new(), "example.com/app:2");
         let owner = RegistryAuth { username: "owner".to_owned(), ..RegistryAuth::default() };
         node.cluster.runtime.images().pull(IMAGE, Some(&owner)).await.expect("preloaded");
         let (stop, _) = node.start(&format!("imagePullCredentialsVerificationPolicy: {policy}"));

@@ -1,35 +1,36 @@
-//! A node that a restore of the cluster's store has removed or changed.
+//! Tests of a Node that an etcd restore has removed or changed.
 
 use tokio::time::sleep;
 
 use super::*;
 
-impl Cluster {
+impl KubeletFixture {
     fn assign_cidr(&self, cidr: &str) {
         let mut node = self.api.get("nodes", "", "n1").expect("the node");
         node["spec"]["podCIDRs"] = json!([cidr]);
         self.api.put("nodes", node);
     }
 
-    async fn pod_has_ip(&self, prefix: &str) {
+    async fn wait_for_pod_ip(&self, prefix: &str) {
         let has_ip = |pod: &Value| pod["status"]["podIP"].as_str().is_some_and(|ip| ip.starts_with(prefix));
-        self.until("web", prefix, |pod| has_ip(pod) && condition(pod, "Ready")["status"] == "True").await;
+        self.wait_for_pod("web", prefix, |pod| has_ip(pod) && condition(pod, "Ready")["status"] == "True")
+            .await;
     }
 
-    async fn run_pod_in(&self, cidr: &str) {
+    async fn run_pod_in_cidr(&self, cidr: &str) {
         sleep(Duration::from_secs(1)).await;
         self.assign_cidr(cidr);
         sleep(Duration::from_secs(1)).await;
         self.api.put("pods", pod("web", "Always", json!([{"name": "c", "image": "web"}])));
-        self.pod_has_ip("10.1.").await;
+        self.wait_for_pod_ip("10.1.").await;
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn node_registers_again_after_a_restore_and_leaves_its_pod_cidr() {
-    let cluster = Cluster::new();
+async fn node_reregisters_after_restore_and_switches_pod_cidr() {
+    let cluster = KubeletFixture::new();
     cluster.start();
-    cluster.run_pod_in("10.1.7.0/24").await;
+    cluster.run_pod_in_cidr("10.1.7.0/24").await;
     sleep(Duration::from_secs(15)).await;
     cluster.api.restore_without("nodes", "n1");
     sleep(Duration::from_secs(25)).await;
@@ -38,33 +39,33 @@ async fn node_registers_again_after_a_restore_and_leaves_its_pod_cidr() {
     let lease = cluster.api.get("leases", "kube-node-lease", "n1").expect("the lease");
     assert_eq!(lease["metadata"]["ownerReferences"][0]["uid"], node["metadata"]["uid"]);
     cluster.assign_cidr("10.1.8.0/24");
-    cluster.pod_has_ip("10.1.8.").await;
+    cluster.wait_for_pod_ip("10.1.8.").await;
     sleep(Duration::from_secs(60)).await;
     assert_eq!(cluster.api.event_count("PodCIDRChanged"), 1);
 }
 
 #[tokio::test(start_paused = true)]
-async fn pod_cidr_that_changed_while_the_kubelet_was_stopped_is_left() {
-    let (cluster, root) = (Cluster::new(), tempfile::tempdir().expect("a directory"));
+async fn pod_cidr_change_while_kubelet_stopped_recreates_sandboxes() {
+    let (cluster, root) = (KubeletFixture::new(), tempfile::tempdir().expect("a directory"));
     let config = Config {
         root_dir: root.path().join("kubelet"),
         log_dir: root.path().join("logs"),
         ..Config::default()
     };
     let (stop, kubelet) = cluster.start_with(config.clone(), Vec::new());
-    cluster.run_pod_in("10.1.7.0/24").await;
+    cluster.run_pod_in_cidr("10.1.7.0/24").await;
     stop.cancel();
     kubelet.await.expect("it ends");
     cluster.assign_cidr("10.1.8.0/24");
     cluster.start_with(config, Vec::new());
-    cluster.pod_has_ip("10.1.8.").await;
+    cluster.wait_for_pod_ip("10.1.8.").await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn node_stays_ready_across_a_kubelet_restart() {
-    let cluster = Cluster::new();
+async fn node_stays_ready_across_kubelet_restart() {
+    let cluster = KubeletFixture::new();
     let (stop, kubelet) = cluster.start();
-    cluster.run_pod_in("10.1.7.0/24").await;
+    cluster.run_pod_in_cidr("10.1.7.0/24").await;
     stop.cancel();
     kubelet.await.expect("it ends");
     cluster.runtime.forget_pod_cidrs();

@@ -1,4 +1,4 @@
-//! The kubelet's HTTP interface, which knows its pods.
+//! Tests of the kubelet's HTTP server with running pods.
 
 use http::{Request, StatusCode};
 use http_body_util::BodyExt;
@@ -7,22 +7,23 @@ use tower::ServiceExt;
 use super::*;
 use crate::server::{Allowed, KubeletServer, Peer};
 
-async fn log(server: &KubeletServer, place: &str) -> (StatusCode, String) {
-    get(server, &format!("/containerLogs/default/{place}")).await
+async fn get_logs(server: &KubeletServer, path: &str) -> (StatusCode, String) {
+    get(server, &format!("/containerLogs/default/{path}")).await
 }
 
 async fn get(server: &KubeletServer, path: &str) -> (StatusCode, String) {
     let mut request = Request::get(path).body(()).expect("a request");
     let groups = vec!["system:masters".to_owned()];
     request.extensions_mut().insert(Peer { user: "admin".to_owned(), groups });
-    let answer = server.clone().oneshot(request).await.expect("an answer");
-    let (status, body) = (answer.status(), answer.into_body().collect().await.expect("a body").to_bytes());
+    let response = server.clone().oneshot(request).await.expect("an answer");
+    let (status, body) =
+        (response.status(), response.into_body().collect().await.expect("a body").to_bytes());
     (status, String::from_utf8(body.to_vec()).expect("text"))
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_log_that_is_not_there_yet_says_why() {
-    let cluster = Cluster::new();
+async fn container_logs_endpoint_explains_missing_log() {
+    let cluster = KubeletFixture::new();
     let broken = Script { pull_error: Some("no such image".to_owned()), ..Script::default() };
     cluster.runtime.script("broken", broken);
     let config = Config { node_name: "n1".to_owned(), files: Files::Skip, ..Config::default() };
@@ -34,18 +35,24 @@ async fn a_log_that_is_not_there_yet_says_why() {
     cluster.api.put("pods", pod("web", "Always", json!([{"name": "c", "image": "broken"}])));
     let waits =
         |p: &Value| p["status"]["containerStatuses"][0]["state"]["waiting"]["reason"] == "ImagePullBackOff";
-    cluster.until("web", "ImagePullBackOff", waits).await;
+    cluster.wait_for_pod("web", "ImagePullBackOff", waits).await;
     let waits = "container \"c\" in pod \"web\" is waiting to start: trying and failing to pull image";
-    assert_eq!(log(&server, "web/c").await, (StatusCode::BAD_REQUEST, waits.to_owned()));
+    assert_eq!(get_logs(&server, "web/c").await, (StatusCode::BAD_REQUEST, waits.to_owned()));
     let previous = "previous terminated container \"c\" in pod \"web\" not found";
-    assert_eq!(log(&server, "web/c?previous=true").await, (StatusCode::BAD_REQUEST, previous.to_owned()));
-    assert_eq!(log(&server, "web/none").await.0, StatusCode::NOT_FOUND);
-    assert_eq!(log(&server, "none/c").await, (StatusCode::NOT_FOUND, "pod \"none\" not found".to_owned()));
+    assert_eq!(
+        get_logs(&server, "web/c?previous=true").await,
+        (StatusCode::BAD_REQUEST, previous.to_owned())
+    );
+    assert_eq!(get_logs(&server, "web/none").await.0, StatusCode::NOT_FOUND);
+    assert_eq!(
+        get_logs(&server, "none/c").await,
+        (StatusCode::NOT_FOUND, "pod \"none\" not found".to_owned())
+    );
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_tells_what_its_pods_use() {
-    let cluster = Cluster::new();
+async fn stats_summary_and_resource_metrics_report_pod_usage() {
+    let cluster = KubeletFixture::new();
     let config = Config { node_name: "n1".to_owned(), files: Files::Skip, ..Config::default() };
     let runtime: Arc<dyn Runtime> = Arc::new(cluster.runtime.clone());
     let agent =
@@ -56,7 +63,7 @@ async fn a_node_tells_what_its_pods_use() {
     web["metadata"]["annotations"] =
         json!({"kwok.x-k8s.io/usage-cpu": "250m", "kwok.x-k8s.io/usage-memory": "10Mi"});
     cluster.api.put("pods", web);
-    cluster.until("web", "ready", |p| condition(p, "Ready")["status"] == "True").await;
+    cluster.wait_for_pod("web", "ready", |p| condition(p, "Ready")["status"] == "True").await;
     let summary = async |query: &str| {
         let (status, text) = get(&server, &format!("/stats/summary{query}")).await;
         assert_eq!(status, StatusCode::OK, "{text}");
@@ -75,7 +82,7 @@ async fn a_node_tells_what_its_pods_use() {
     assert!(all["node"]["fs"]["capacityBytes"].as_u64() > Some(0), "{all}");
     tokio::time::sleep(Duration::from_secs(20)).await;
     let short = summary("?only_cpu_and_memory=true").await;
-    // The node itself uses a little, and the pod.
+    // The node's usage is the pod's plus a small baseline.
     assert_eq!(millis(&short["node"]), Some(300));
     assert_eq!(short["node"].get("fs"), None);
     let (_, metrics) = get(&server, "/metrics/resource").await;

@@ -1,28 +1,28 @@
-//! Volumes of drivers over the life of pods and kubelets.
+//! Tests of volumes across pod lifecycles and kubelet restarts.
 
 use kube_node_seam::testing::FakeStorage;
 
 use super::*;
 use crate::Capacity;
 
-/// A cluster with a bound claim `data`, a driver, and a disk.
-fn cluster() -> (Cluster, Arc<FakeStorage>, tempfile::TempDir) {
-    let (cluster, folder) = (Cluster::new(), tempfile::tempdir().expect("a directory"));
+/// Creates a fixture with a bound PVC named `data`, a fake storage driver and a temporary directory.
+fn cluster() -> (KubeletFixture, Arc<FakeStorage>, tempfile::TempDir) {
+    let (cluster, dir) = (KubeletFixture::new(), tempfile::tempdir().expect("a directory"));
     let spec = json!({"csi": {"driver": "fake.example", "volumeHandle": "v1"}});
     cluster.api.put("persistentvolumes", json!({"metadata": {"name": "pv"}, "spec": spec}));
     cluster.api.put(
         "persistentvolumeclaims",
         json!({"metadata": {"name": "data", "namespace": "default"}, "spec": {"volumeName": "pv"}, "status": {"phase": "Bound"}}),
     );
-    let driver = Arc::new(FakeStorage::new("fake.example", folder.path().join("volumes")));
-    (cluster, driver, folder)
+    let driver = Arc::new(FakeStorage::new("fake.example", dir.path().join("volumes")));
+    (cluster, driver, dir)
 }
 
-fn config(folder: &tempfile::TempDir) -> Config {
-    Config { root_dir: folder.path().join("root"), log_dir: folder.path().join("logs"), ..Config::default() }
+fn config(dir: &tempfile::TempDir) -> Config {
+    Config { root_dir: dir.path().join("root"), log_dir: dir.path().join("logs"), ..Config::default() }
 }
 
-fn claiming(name: &str) -> Value {
+fn pod_with_pvc(name: &str) -> Value {
     let mut pod = pod(
         name,
         "Always",
@@ -32,14 +32,14 @@ fn claiming(name: &str) -> Value {
     pod
 }
 
-async fn eventually(what: &str, is: impl Fn() -> bool) {
+async fn eventually(description: &str, condition: impl Fn() -> bool) {
     for _ in 0..6000 {
-        if is() {
+        if condition() {
             return;
         }
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
-    panic!("never {what}");
+    panic!("never {description}");
 }
 
 fn is_ready(pod: &Value) -> bool {
@@ -47,17 +47,17 @@ fn is_ready(pod: &Value) -> bool {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_last_pod_of_a_volume_takes_it_off_the_node() {
-    let (cluster, driver, folder) = cluster();
-    cluster.start_with(config(&folder), vec![driver.clone()]);
+async fn volume_is_unstaged_after_last_pod_is_deleted() {
+    let (cluster, driver, dir) = cluster();
+    cluster.start_with(config(&dir), vec![driver.clone()]);
     for name in ["a", "b"] {
-        cluster.api.put("pods", claiming(name));
-        cluster.until(name, "ready", is_ready).await;
+        cluster.api.put("pods", pod_with_pvc(name));
+        cluster.wait_for_pod(name, "ready", is_ready).await;
     }
     assert_eq!((driver.staged().len(), driver.published().len()), (1, 2));
     cluster.api.delete("a", 1);
     eventually("unpublished", || driver.published().len() == 1).await;
-    // Longer than an audit takes to come round.
+    // Wait longer than one orphan cleanup interval.
     tokio::time::sleep(Duration::from_secs(200)).await;
     assert_eq!(driver.staged(), ["v1"]);
     cluster.api.delete("b", 1);
@@ -66,61 +66,61 @@ async fn the_last_pod_of_a_volume_takes_it_off_the_node() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_volume_whose_pod_went_while_nobody_watched_is_unstaged_too() {
-    let (cluster, driver, folder) = cluster();
-    let (end, task) = cluster.start_with(config(&folder), vec![driver.clone()]);
-    cluster.api.put("pods", claiming("a"));
-    cluster.until("a", "ready", is_ready).await;
-    end.cancel();
+async fn volume_of_pod_deleted_while_kubelet_down_is_unstaged() {
+    let (cluster, driver, dir) = cluster();
+    let (stop, task) = cluster.start_with(config(&dir), vec![driver.clone()]);
+    cluster.api.put("pods", pod_with_pvc("a"));
+    cluster.wait_for_pod("a", "ready", is_ready).await;
+    stop.cancel();
     task.await.expect("the agent ends");
     assert_eq!((driver.staged().len(), driver.published().len()), (1, 1), "its end touches nothing");
     cluster.api.delete("a", 0);
-    cluster.start_with(config(&folder), vec![driver.clone()]);
+    cluster.start_with(config(&dir), vec![driver.clone()]);
     eventually("unstaged", || driver.staged().is_empty()).await;
     assert!(driver.published().is_empty());
 }
 
-/// Who detaches volumes looks at the node's status first.
+/// The attach/detach controller checks the node's `volumesInUse` before it detaches a volume.
 #[tokio::test(start_paused = true)]
-async fn a_volume_is_touched_once_the_node_uses_it_and_has_it() {
-    let (cluster, driver, folder) = cluster();
+async fn volume_is_staged_only_when_in_use_and_attached() {
+    let (cluster, driver, dir) = cluster();
     cluster.api.put("csidrivers", json!({"metadata": {"name": "fake.example"}, "spec": {}}));
-    cluster.start_with(config(&folder), vec![driver.clone()]);
-    cluster.api.put("pods", claiming("a"));
+    cluster.start_with(config(&dir), vec![driver.clone()]);
+    cluster.api.put("pods", pod_with_pvc("a"));
     let (name, node) =
         ("kubernetes.io/csi/fake.example^v1", || cluster.api.get("nodes", "", "n1").unwrap_or_default());
     eventually("in use", || node()["status"]["volumesInUse"] == json!([name])).await;
     tokio::time::sleep(Duration::from_secs(100)).await;
     assert!(driver.staged().is_empty(), "it is not there yet");
-    let mut has = node();
-    has["status"]["volumesAttached"] = json!([{"name": name, "devicePath": ""}]);
-    cluster.api.put("nodes", has);
-    cluster.until("a", "ready", is_ready).await;
+    let mut attached = node();
+    attached["status"]["volumesAttached"] = json!([{"name": name, "devicePath": ""}]);
+    cluster.api.put("nodes", attached);
+    cluster.wait_for_pod("a", "ready", is_ready).await;
     assert_eq!(driver.staged(), ["v1"]);
 }
 
-/// What a pod says of itself changes while it runs, and so does what its containers read of it.
+/// Downward API volumes follow changes to the pod while it runs.
 #[tokio::test(start_paused = true)]
-async fn changed_labels_annotations_and_resources_reach_the_files_of_a_running_pod() {
-    let (cluster, _, folder) = cluster();
+async fn downward_api_volume_follows_labels_annotations_and_resources() {
+    let (cluster, _, dir) = cluster();
     let capacity = Capacity { cpu_millis: 8000, memory_bytes: 1 << 30, disk_bytes: 1 << 30 };
-    cluster.start_with(Config { capacity: Some(capacity), ..config(&folder) }, Vec::new());
+    cluster.start_with(Config { capacity: Some(capacity), ..config(&dir) }, Vec::new());
     let field = |name: &str| json!({"path": name, "fieldRef": {"fieldPath": format!("metadata.{name}")}});
     let limit =
         json!({"path": "limit", "resourceFieldRef": {"containerName": "c", "resource": "limits.cpu"}});
-    let about = json!({"items": [field("labels"), field("annotations"), limit]});
+    let downward_api = json!({"items": [field("labels"), field("annotations"), limit]});
     let mut pod = pod("a", "Always", json!([{"name": "c", "image": "web"}]));
     pod["spec"]["volumes"] = json!([
-        {"name": "d", "downwardAPI": about},
-        {"name": "p", "projected": {"sources": [{"downwardAPI": about}]}},
+        {"name": "d", "downwardAPI": downward_api},
+        {"name": "p", "projected": {"sources": [{"downwardAPI": downward_api}]}},
     ]);
     pod["metadata"]["labels"] = json!({"a": "1"});
     cluster.api.put("pods", pod);
-    cluster.until("a", "ready", is_ready).await;
-    let volumes = folder.path().join("root/pods/uid-a/volumes");
+    cluster.wait_for_pod("a", "ready", is_ready).await;
+    let volumes = dir.path().join("root/pods/uid-a/volumes");
     let read = |name: &str| {
-        let places = ["kubernetes.io~downward-api/d", "kubernetes.io~projected/p"];
-        places.map(|place| std::fs::read_to_string(volumes.join(place).join(name)).unwrap_or_default())
+        let subdirs = ["kubernetes.io~downward-api/d", "kubernetes.io~projected/p"];
+        subdirs.map(|subdir| std::fs::read_to_string(volumes.join(subdir).join(name)).unwrap_or_default())
     };
     assert_eq!(read("labels"), ["a=\"1\""; 2]);
     type Change = fn(&mut Value);
@@ -141,21 +141,21 @@ async fn changed_labels_annotations_and_resources_reach_the_files_of_a_running_p
     eventually("gone", || !volumes.exists()).await;
 }
 
-/// A renewal that fails is tried again, and not only when something changes the next time.
+/// A failed volume update is retried without waiting for the next change.
 #[tokio::test(start_paused = true)]
-async fn files_that_could_not_be_renewed_are_renewed_later() {
-    let (cluster, _, folder) = cluster();
+async fn failed_configmap_volume_update_is_retried() {
+    let (cluster, _, dir) = cluster();
     let settings =
         |data: &str| json!({"metadata": {"name": "s", "namespace": "default"}, "data": {"a": data}});
     cluster.api.put("configmaps", settings("1"));
-    cluster.start_with(config(&folder), Vec::new());
+    cluster.start_with(config(&dir), Vec::new());
     let mut pod = pod("a", "Always", json!([{"name": "c", "image": "web"}]));
     pod["spec"]["volumes"] = json!([{"name": "s", "configMap": {"name": "s"}}]);
     cluster.api.put("pods", pod);
-    cluster.until("a", "ready", is_ready).await;
-    let volume = folder.path().join("root/pods/uid-a/volumes/kubernetes.io~configmap/s");
-    // Nothing can be written into what is no folder.
-    std::fs::rename(&volume, folder.path().join("away")).expect("moved");
+    cluster.wait_for_pod("a", "ready", is_ready).await;
+    let volume = dir.path().join("root/pods/uid-a/volumes/kubernetes.io~configmap/s");
+    // Replace the volume's directory with a file, so that the update fails.
+    std::fs::rename(&volume, dir.path().join("away")).expect("moved");
     std::fs::write(&volume, "").expect("a file");
     cluster.api.put("configmaps", settings("2"));
     let failed = || cluster.api.event_reasons().iter().any(|reason| reason == "FailedMount");
@@ -164,15 +164,15 @@ async fn files_that_could_not_be_renewed_are_renewed_later() {
     eventually("renewed", || std::fs::read_to_string(volume.join("a")).is_ok_and(|data| data == "2")).await;
 }
 
-/// Also while nothing runs here, and no runtime answers.
+/// The permissions are restricted even if no pod runs and the runtime does not respond.
 #[tokio::test(start_paused = true)]
-async fn security_43_an_agent_that_starts_closes_its_directory() {
+async fn security_kubelet_restricts_root_dir_permissions_at_startup() {
     use std::os::unix::fs::PermissionsExt;
-    let (cluster, _, folder) = cluster();
-    let root = folder.path().join("root");
+    let (cluster, _, dir) = cluster();
+    let root = dir.path().join("root");
     std::fs::create_dir(&root).expect("a directory");
     let mode = || std::fs::metadata(&root).map_or(0, |meta| meta.permissions().mode() & 0o777);
     assert_ne!(mode(), 0o700);
-    cluster.start_with(config(&folder), Vec::new());
+    cluster.start_with(config(&dir), Vec::new());
     eventually("closed", || mode() == 0o700).await;
 }

@@ -1,11 +1,11 @@
-//! Messages of the `Controller` service.
+//! Protobuf messages of the CSI `Controller` service.
 
 use prost::Message;
 
-use super::{CapacityRange, Empty, Map, Topology, VolumeCapability};
+use super::{CapacityRange, Empty, StringMap, Topology, VolumeCapability};
 
 #[derive(Clone, PartialEq, Message)]
-pub(in crate::csi) struct CreateVolume {
+pub(in crate::csi) struct CreateVolumeRequest {
     #[prost(string, tag = "1")]
     pub(in crate::csi) name: String,
     #[prost(message, optional, tag = "2")]
@@ -13,13 +13,13 @@ pub(in crate::csi) struct CreateVolume {
     #[prost(message, repeated, tag = "3")]
     pub(in crate::csi) capabilities: Vec<VolumeCapability>,
     #[prost(btree_map = "string, string", tag = "4")]
-    pub(in crate::csi) parameters: Map,
+    pub(in crate::csi) parameters: StringMap,
     #[prost(message, optional, tag = "6")]
     pub(in crate::csi) content_source: Option<Empty>,
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(in crate::csi) struct CreatedVolume {
+pub(in crate::csi) struct CreateVolumeResponse {
     #[prost(message, optional, tag = "1")]
     pub(in crate::csi) volume: Option<Volume>,
 }
@@ -35,13 +35,13 @@ pub(in crate::csi) struct Volume {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(in crate::csi) struct VolumeId {
+pub(in crate::csi) struct DeleteVolumeRequest {
     #[prost(string, tag = "1")]
     pub(in crate::csi) volume_id: String,
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(in crate::csi) struct ValidateVolume {
+pub(in crate::csi) struct ValidateVolumeCapabilitiesRequest {
     #[prost(string, tag = "1")]
     pub(in crate::csi) volume_id: String,
     #[prost(message, repeated, tag = "3")]
@@ -49,15 +49,15 @@ pub(in crate::csi) struct ValidateVolume {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(in crate::csi) struct Validated {
+pub(in crate::csi) struct ValidateVolumeCapabilitiesResponse {
     #[prost(message, optional, tag = "1")]
-    pub(in crate::csi) confirmed: Option<Confirmed>,
+    pub(in crate::csi) confirmed: Option<ConfirmedCapabilities>,
     #[prost(string, tag = "2")]
     pub(in crate::csi) message: String,
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(in crate::csi) struct Confirmed {
+pub(in crate::csi) struct ConfirmedCapabilities {
     #[prost(message, repeated, tag = "2")]
     pub(in crate::csi) capabilities: Vec<VolumeCapability>,
 }

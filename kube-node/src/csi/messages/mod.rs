@@ -1,4 +1,4 @@
-//! The messages of CSI v1 that are spoken here, with the fields that are used. Enumerations are their numbers.
+//! The subset of CSI v1 protobuf messages and fields that this crate uses. Enums are represented by their numbers.
 
 mod controller;
 mod node;
@@ -8,29 +8,33 @@ use std::collections::BTreeMap;
 use prost::Message;
 
 pub(super) use self::controller::{
-    Confirmed, CreateVolume, CreatedVolume, ValidateVolume, Validated, Volume, VolumeId,
+    ConfirmedCapabilities, CreateVolumeRequest, CreateVolumeResponse, DeleteVolumeRequest,
+    ValidateVolumeCapabilitiesRequest, ValidateVolumeCapabilitiesResponse, Volume,
 };
-pub(super) use self::node::{Expand, NodeInfo, Publish, Stage, Stats, Usage, VolumeAt};
+pub(super) use self::node::{
+    NodeExpandVolumeRequest, NodeGetInfoResponse, NodeGetVolumeStatsResponse, NodePublishVolumeRequest,
+    NodeStageVolumeRequest, VolumePathRequest, VolumeUsage,
+};
 
-type Map = BTreeMap<String, String>;
+type StringMap = BTreeMap<String, String>;
 
-/// The RPC capabilities of the `Node` service.
+/// The RPC capabilities of the CSI `Node` service.
 pub(super) const STAGE_UNSTAGE_VOLUME: i32 = 1;
 pub(super) const GET_VOLUME_STATS: i32 = 2;
 pub(super) const EXPAND_VOLUME: i32 = 3;
 pub(super) const SINGLE_NODE_MULTI_WRITER: i32 = 5;
 pub(super) const VOLUME_MOUNT_GROUP: i32 = 6;
 
-/// The units of [`Usage`].
+/// The units of a [`VolumeUsage`] entry.
 pub(super) const BYTES: i32 = 1;
 pub(super) const INODES: i32 = 2;
 
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Empty {}
 
-/// Any message whose only field is an enumeration.
+/// Any message whose only field is an enum.
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct Number {
+pub(super) struct EnumValue {
     #[prost(int32, tag = "1")]
     pub(super) value: i32,
 }
@@ -43,19 +47,19 @@ pub(super) struct PluginInfo {
     pub(super) vendor_version: String,
 }
 
-/// Those of the plugin, of its `Controller` service or of its `Node` service.
+/// The capabilities of the plugin, of its `Controller` service or of its `Node` service.
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct Capabilities {
+pub(super) struct CapabilitiesResponse {
     #[prost(message, repeated, tag = "1")]
-    pub(super) capabilities: Vec<Capability>,
+    pub(super) capabilities: Vec<ServiceCapability>,
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct Capability {
+pub(super) struct ServiceCapability {
     #[prost(message, optional, tag = "1")]
-    pub(super) kind: Option<Number>,
+    pub(super) kind: Option<EnumValue>,
     #[prost(message, optional, tag = "2")]
-    pub(super) volume_expansion: Option<Number>,
+    pub(super) volume_expansion: Option<EnumValue>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -65,7 +69,7 @@ pub(super) struct VolumeCapability {
     #[prost(message, optional, tag = "2")]
     pub(super) mount: Option<MountVolume>,
     #[prost(message, optional, tag = "3")]
-    pub(super) access_mode: Option<Number>,
+    pub(super) access_mode: Option<EnumValue>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -89,5 +93,5 @@ pub(super) struct CapacityRange {
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Topology {
     #[prost(btree_map = "string, string", tag = "1")]
-    pub(super) segments: Map,
+    pub(super) segments: StringMap,
 }

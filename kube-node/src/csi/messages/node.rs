@@ -1,31 +1,31 @@
-//! Messages of the `Node` service.
+//! Protobuf messages of the CSI `Node` service.
 
 use prost::Message;
 
-use super::{CapacityRange, Map, Topology, VolumeCapability};
+use super::{CapacityRange, StringMap, Topology, VolumeCapability};
 
 #[derive(Clone, PartialEq, Message)]
-pub(in crate::csi) struct Stage {
+pub(in crate::csi) struct NodeStageVolumeRequest {
     #[prost(string, tag = "1")]
     pub(in crate::csi) volume_id: String,
     #[prost(btree_map = "string, string", tag = "2")]
-    pub(in crate::csi) publish_context: Map,
+    pub(in crate::csi) publish_context: StringMap,
     #[prost(string, tag = "3")]
     pub(in crate::csi) staging_target_path: String,
     #[prost(message, optional, tag = "4")]
     pub(in crate::csi) capability: Option<VolumeCapability>,
     #[prost(btree_map = "string, string", tag = "5")]
-    pub(in crate::csi) secrets: Map,
+    pub(in crate::csi) secrets: StringMap,
     #[prost(btree_map = "string, string", tag = "6")]
-    pub(in crate::csi) volume_context: Map,
+    pub(in crate::csi) volume_context: StringMap,
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(in crate::csi) struct Publish {
+pub(in crate::csi) struct NodePublishVolumeRequest {
     #[prost(string, tag = "1")]
     pub(in crate::csi) volume_id: String,
     #[prost(btree_map = "string, string", tag = "2")]
-    pub(in crate::csi) publish_context: Map,
+    pub(in crate::csi) publish_context: StringMap,
     #[prost(string, tag = "3")]
     pub(in crate::csi) staging_target_path: String,
     #[prost(string, tag = "4")]
@@ -35,14 +35,14 @@ pub(in crate::csi) struct Publish {
     #[prost(bool, tag = "6")]
     pub(in crate::csi) readonly: bool,
     #[prost(btree_map = "string, string", tag = "7")]
-    pub(in crate::csi) secrets: Map,
+    pub(in crate::csi) secrets: StringMap,
     #[prost(btree_map = "string, string", tag = "8")]
-    pub(in crate::csi) volume_context: Map,
+    pub(in crate::csi) volume_context: StringMap,
 }
 
 /// The request of `NodeUnstageVolume`, `NodeUnpublishVolume` and `NodeGetVolumeStats`.
 #[derive(Clone, PartialEq, Message)]
-pub(in crate::csi) struct VolumeAt {
+pub(in crate::csi) struct VolumePathRequest {
     #[prost(string, tag = "1")]
     pub(in crate::csi) volume_id: String,
     #[prost(string, tag = "2")]
@@ -50,13 +50,13 @@ pub(in crate::csi) struct VolumeAt {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(in crate::csi) struct Stats {
+pub(in crate::csi) struct NodeGetVolumeStatsResponse {
     #[prost(message, repeated, tag = "1")]
-    pub(in crate::csi) usage: Vec<Usage>,
+    pub(in crate::csi) usage: Vec<VolumeUsage>,
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(in crate::csi) struct Usage {
+pub(in crate::csi) struct VolumeUsage {
     #[prost(int64, tag = "1")]
     pub(in crate::csi) available: i64,
     #[prost(int64, tag = "2")]
@@ -68,7 +68,7 @@ pub(in crate::csi) struct Usage {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(in crate::csi) struct Expand {
+pub(in crate::csi) struct NodeExpandVolumeRequest {
     #[prost(string, tag = "1")]
     pub(in crate::csi) volume_id: String,
     #[prost(string, tag = "2")]
@@ -80,11 +80,11 @@ pub(in crate::csi) struct Expand {
     #[prost(message, optional, tag = "5")]
     pub(in crate::csi) capability: Option<VolumeCapability>,
     #[prost(btree_map = "string, string", tag = "6")]
-    pub(in crate::csi) secrets: Map,
+    pub(in crate::csi) secrets: StringMap,
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(in crate::csi) struct NodeInfo {
+pub(in crate::csi) struct NodeGetInfoResponse {
     #[prost(string, tag = "1")]
     pub(in crate::csi) node_id: String,
     #[prost(int64, tag = "2")]

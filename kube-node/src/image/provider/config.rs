@@ -1,4 +1,4 @@
-//! `CredentialProviderConfig`.
+//! Parses and validates a `CredentialProviderConfig`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -41,7 +41,7 @@ impl std::fmt::Debug for Variable {
     }
 }
 
-/// What a plugin is told of the pod's service account.
+/// Configures which service account token and annotations a plugin receives.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct TokenAttributes {
@@ -60,7 +60,7 @@ pub(super) enum CacheType {
     ServiceAccount,
 }
 
-/// `12h`, `1m30s`, `0`.
+/// A Go-style duration, such as `12h`, `1m30s` or `0`.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct GoDuration(pub(super) Duration);
 
@@ -73,16 +73,17 @@ impl<'de> Deserialize<'de> for GoDuration {
     }
 }
 
-/// The providers of a file, or of a folder's files in the order of their names.
+/// Reads the providers from a file, or from a directory's files in name order.
 pub(super) fn read(path: &Path) -> Result<Vec<Provider>, String> {
     let mut providers: Vec<Provider> = Vec::new();
-    for file in files(path).map_err(|error| format!("{}: {error}", path.display()))? {
-        let named = |cause: String| format!("{}: {cause}", file.display());
-        for provider in parse(&kube_api_compat::text::read(&file).map_err(|error| named(error.to_string()))?)
-            .map_err(named)?
+    for file in config_files(path).map_err(|error| format!("{}: {error}", path.display()))? {
+        let with_path = |cause: String| format!("{}: {cause}", file.display());
+        for provider in
+            parse(&kube_api_compat::text::read(&file).map_err(|error| with_path(error.to_string()))?)
+                .map_err(with_path)?
         {
             if providers.iter().any(|other| other.name == provider.name) {
-                return Err(named(format!("duplicate provider name {:?}", provider.name)));
+                return Err(with_path(format!("duplicate provider name {:?}", provider.name)));
             }
             providers.push(provider);
         }
@@ -94,7 +95,7 @@ pub(super) fn read(path: &Path) -> Result<Vec<Provider>, String> {
     }
 }
 
-fn files(path: &Path) -> std::io::Result<Vec<PathBuf>> {
+fn config_files(path: &Path) -> std::io::Result<Vec<PathBuf>> {
     if !path.is_dir() {
         return Ok(vec![path.to_owned()]);
     }
@@ -102,7 +103,9 @@ fn files(path: &Path) -> std::io::Result<Vec<PathBuf>> {
         fs::read_dir(path)?.map(|entry| Ok(entry?.path())).collect::<std::io::Result<Vec<_>>>()?;
     files.retain(|file| {
         file.is_file()
-            && file.extension().is_some_and(|end| ["json", "yaml", "yml"].iter().any(|known| end == *known))
+            && file.extension().is_some_and(|extension| {
+                ["json", "yaml", "yml"].iter().any(|supported| extension == *supported)
+            })
     });
     files.sort_unstable();
     Ok(files)
@@ -111,30 +114,33 @@ fn files(path: &Path) -> std::io::Result<Vec<PathBuf>> {
 fn parse(text: &str) -> Result<Vec<Provider>, String> {
     let document: Document = kube_api_compat::yaml::from_str(text).map_err(|error| error.to_string())?;
     if document.kind != "CredentialProviderConfig"
-        || !is_version(&document.api_version, "kubelet.config.k8s.io/")
+        || !is_supported_version(&document.api_version, "kubelet.config.k8s.io/")
     {
         return Err("expected a CredentialProviderConfig of kubelet.config.k8s.io/v1".to_owned());
     }
-    match document.providers.iter().find_map(|provider| Some((provider, provider.fault()?))) {
-        Some((provider, fault)) => Err(format!("provider {:?}: {fault}", provider.name)),
+    match document.providers.iter().find_map(|provider| Some((provider, provider.validation_error()?))) {
+        Some((provider, message)) => Err(format!("provider {:?}: {message}", provider.name)),
         None => Ok(document.providers),
     }
 }
 
-fn is_version(text: &str, group: &str) -> bool {
+fn is_supported_version(text: &str, group: &str) -> bool {
     text.strip_prefix(group).is_some_and(|version| VERSIONS.contains(&version))
 }
 
 impl Provider {
-    fn fault(&self) -> Option<&'static str> {
+    fn validation_error(&self) -> Option<&'static str> {
         let token =
-            |is_wrong: fn(&TokenAttributes) -> bool| self.token_attributes.as_ref().is_some_and(is_wrong);
-        let faults = [
+            |is_invalid: fn(&TokenAttributes) -> bool| self.token_attributes.as_ref().is_some_and(is_invalid);
+        let checks = [
             (
                 matches!(&*self.name, "" | "." | "..") || self.name.contains(['/', ' ']),
                 "the name must be a file name without spaces",
             ),
-            (!is_version(&self.api_version, "credentialprovider.kubelet.k8s.io/"), "unsupported apiVersion"),
+            (
+                !is_supported_version(&self.api_version, "credentialprovider.kubelet.k8s.io/"),
+                "unsupported apiVersion",
+            ),
             (self.match_images.is_empty(), "at least one item in matchImages is required"),
             (
                 token(|_| true) && !self.api_version.ends_with("/v1"),
@@ -152,6 +158,6 @@ impl Provider {
                 "requiredServiceAccountAnnotationKeys needs requireServiceAccount",
             ),
         ];
-        faults.into_iter().find_map(|(is_wrong, fault)| is_wrong.then_some(fault))
+        checks.into_iter().find_map(|(is_invalid, message)| is_invalid.then_some(message))
     }
 }

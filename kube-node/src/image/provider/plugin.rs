@@ -1,4 +1,4 @@
-//! Running one plugin, and keeping its answers.
+//! Executes a credential provider plugin and caches its responses.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -14,19 +14,19 @@ use tokio::time::Instant;
 use super::config::{CacheType, GoDuration, Provider, TokenAttributes};
 use crate::{Error, Result};
 
-/// How long a plugin may run; upstream's value.
-const PATIENCE: Duration = Duration::from_secs(60);
-/// The most bytes that are read of each of its outputs.
-const MAX_OUTPUT: u64 = 256 << 10;
-/// How many of its answers are kept.
-const MAX_CACHED: usize = 128;
+/// The timeout for one plugin execution, the same as upstream.
+const EXEC_TIMEOUT: Duration = Duration::from_secs(60);
+/// The maximum bytes read from each of a plugin's stdout and stderr.
+const MAX_OUTPUT_BYTES: u64 = 256 << 10;
+/// The maximum number of cached responses per plugin.
+const MAX_CACHE_ENTRIES: usize = 128;
 
-/// Places and their credentials, as in a Docker configuration.
+/// Credentials by registry pattern, like the `auths` map of a Docker configuration.
 type Auths = Map<String, Value>;
 
-/// The service account of the pod that an image is for.
+/// The service account of the pod that an image is pulled for.
 #[derive(Clone)]
-pub(crate) struct Account {
+pub(crate) struct ServiceAccountInfo {
     pub(crate) uid: String,
     pub(crate) token: String,
     pub(crate) annotations: BTreeMap<String, String>,
@@ -34,41 +34,41 @@ pub(crate) struct Account {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Response {
+struct CredentialProviderResponse {
     api_version: String,
     kind: String,
-    cache_key_type: KeyType,
+    cache_key_type: CacheKeyType,
     cache_duration: Option<GoDuration>,
     auth: Option<Auths>,
 }
 
 #[derive(Clone, Copy, Deserialize)]
-enum KeyType {
+enum CacheKeyType {
     Image,
     Registry,
     Global,
 }
 
-pub(crate) struct Plugin {
+pub(crate) struct CredentialProviderPlugin {
     provider: Provider,
-    program: PathBuf,
-    /// Locked while the plugin runs, so that replicas ask once.
+    binary: PathBuf,
+    /// The response cache. Locked while the plugin runs, so that concurrent pulls by replicas execute it only once.
     cache: tokio::sync::Mutex<BTreeMap<String, (Instant, Auths)>>,
 }
 
-impl std::fmt::Debug for Plugin {
+impl std::fmt::Debug for CredentialProviderPlugin {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Plugin").field("program", &self.program).finish_non_exhaustive()
+        f.debug_struct("CredentialProviderPlugin").field("binary", &self.binary).finish_non_exhaustive()
     }
 }
 
-impl Plugin {
+impl CredentialProviderPlugin {
     pub(super) fn new(provider: Provider, bin_dir: &Path) -> Result<Self> {
-        let program = bin_dir.join(&provider.name);
-        match rustix::fs::access(&program, Access::EXEC_OK) {
-            Ok(()) => Ok(Self { provider, program, cache: Default::default() }),
+        let binary = bin_dir.join(&provider.name);
+        match rustix::fs::access(&binary, Access::EXEC_OK) {
+            Ok(()) => Ok(Self { provider, binary, cache: Default::default() }),
             Err(error) => {
-                Err(Error::Invalid(format!("credential provider plugin {}: {error}", program.display())))
+                Err(Error::Invalid(format!("credential provider plugin {}: {error}", binary.display())))
             }
         }
     }
@@ -85,18 +85,22 @@ impl Plugin {
         self.provider.token_attributes.as_ref()
     }
 
-    /// The credentials for `image`, a repository with its registry.
-    pub(crate) async fn provide(&self, image: &str, account: Option<&Account>) -> Result<Auths, String> {
-        let (mut cache, key) = (self.cache.lock().await, |kind| self.key(kind, image, account));
-        cache.retain(|_, (until, _)| *until > Instant::now());
-        if let Some((_, auths)) = [KeyType::Image, KeyType::Registry, KeyType::Global]
+    /// Returns the credentials for `image`, a repository name including its registry.
+    pub(crate) async fn provide(
+        &self,
+        image: &str,
+        account: Option<&ServiceAccountInfo>,
+    ) -> Result<Auths, String> {
+        let (mut cache, key) = (self.cache.lock().await, |kind| self.cache_key(kind, image, account));
+        cache.retain(|_, (expires_at, _)| *expires_at > Instant::now());
+        if let Some((_, auths)) = [CacheKeyType::Image, CacheKeyType::Registry, CacheKeyType::Global]
             .iter()
             .find_map(|kind| cache.get(&key(*kind)))
         {
             return Ok(auths.clone());
         }
-        let response = self.ask(image, account).await?;
-        let (auths, life) = (
+        let response = self.request_credentials(image, account).await?;
+        let (auths, ttl) = (
             response.auth.unwrap_or_default(),
             response.cache_duration.unwrap_or(self.provider.default_cache_duration),
         );
@@ -105,8 +109,10 @@ impl Plugin {
             return Err("it returned the service account token as the password, which needs cacheType Token"
                 .to_owned());
         }
-        if let Some(until) = Instant::now().checked_add(life.0).filter(|_| cache.len() < MAX_CACHED) {
-            cache.insert(key(response.cache_key_type), (until, auths.clone()));
+        if let Some(expires_at) =
+            Instant::now().checked_add(ttl.0).filter(|_| cache.len() < MAX_CACHE_ENTRIES)
+        {
+            cache.insert(key(response.cache_key_type), (expires_at, auths.clone()));
         }
         Ok(auths)
     }
@@ -115,12 +121,13 @@ impl Plugin {
         self.token_attributes().is_some_and(|attributes| attributes.cache_type == CacheType::Token)
     }
 
-    /// What one service account was given is not for another one.
-    fn key(&self, kind: KeyType, image: &str, account: Option<&Account>) -> String {
+    /// Builds the cache key. It includes the service account, so that credentials are never shared between
+    /// accounts.
+    fn cache_key(&self, kind: CacheKeyType, image: &str, account: Option<&ServiceAccountInfo>) -> String {
         let scope = match kind {
-            KeyType::Image => image,
-            KeyType::Registry => image.split('/').next().unwrap_or(image),
-            KeyType::Global => "",
+            CacheKeyType::Image => image,
+            CacheKeyType::Registry => image.split('/').next().unwrap_or(image),
+            CacheKeyType::Global => "",
         };
         let whose = account.map(|account| {
             (&account.uid, &account.annotations, self.caches_by_token().then_some(&account.token))
@@ -128,17 +135,21 @@ impl Plugin {
         format!("{scope} {whose:?}")
     }
 
-    async fn ask(&self, image: &str, account: Option<&Account>) -> Result<Response, String> {
+    async fn request_credentials(
+        &self,
+        image: &str,
+        account: Option<&ServiceAccountInfo>,
+    ) -> Result<CredentialProviderResponse, String> {
         let version = &self.provider.api_version;
         let mut request = json!({"apiVersion": version, "kind": "CredentialProviderRequest", "image": image});
         if let Some(account) = account {
             request["serviceAccountToken"] = json!(account.token);
             request["serviceAccountAnnotations"] = json!(account.annotations);
         }
-        let output = tokio::time::timeout(PATIENCE, self.run(format!("{request}\n"))).await;
+        let output = tokio::time::timeout(EXEC_TIMEOUT, self.run(format!("{request}\n"))).await;
         let output = output.map_err(|_| "timed out")?.map_err(|error| error.to_string())?;
-        // The parser's error might quote a password.
-        let response: Response = serde_json::from_slice(&output)
+        // Discard the parser's error, which might quote a password.
+        let response: CredentialProviderResponse = serde_json::from_slice(&output)
             .map_err(|_| "its output is not a valid CredentialProviderResponse")?;
         match response.kind == "CredentialProviderResponse" && response.api_version == *version {
             true => Ok(response),
@@ -147,7 +158,7 @@ impl Plugin {
     }
 
     async fn run(&self, request: String) -> std::io::Result<Vec<u8>> {
-        let mut command = tokio::process::Command::new(&self.program);
+        let mut command = tokio::process::Command::new(&self.binary);
         command.args(self.provider.args.iter().flatten());
         command.envs(self.provider.env.iter().flatten().map(|variable| (&variable.name, &variable.value)));
         let mut child = command
@@ -157,10 +168,10 @@ impl Plugin {
             .kill_on_drop(true)
             .spawn()?;
         let stdin = child.stdin.take();
-        // A plugin need not read its request.
+        // Ignore write errors, because a plugin need not read its request.
         let write = async move { stdin?.write_all(request.as_bytes()).await.ok() };
         let (_, output, errors) =
-            tokio::join!(write, bounded(child.stdout.take()), bounded(child.stderr.take()));
+            tokio::join!(write, read_bounded(child.stdout.take()), read_bounded(child.stderr.take()));
         match child.wait().await? {
             status if status.success() => Ok(output),
             status => Err(std::io::Error::other(format!(
@@ -171,10 +182,10 @@ impl Plugin {
     }
 }
 
-async fn bounded(output: Option<impl AsyncRead + Unpin>) -> Vec<u8> {
+async fn read_bounded(output: Option<impl AsyncRead + Unpin>) -> Vec<u8> {
     let mut bytes = Vec::new();
     if let Some(output) = output {
-        let _as_far_as_it_came = output.take(MAX_OUTPUT).read_to_end(&mut bytes).await;
+        let _partial_read = output.take(MAX_OUTPUT_BYTES).read_to_end(&mut bytes).await;
     }
     bytes
 }

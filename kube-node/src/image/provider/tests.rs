@@ -15,39 +15,34 @@ providers:
 ";
 const TOKENS: &str = "  tokenAttributes: {serviceAccountTokenAudience: a, cacheType: ServiceAccount, requireServiceAccount: true}\n";
 
-/// A plugin that notes its requests, and answers with these fields.
-fn plugin(config: &str, answer: &str) -> (Result<Plugin>, tempfile::TempDir) {
-    let folder = tempfile::tempdir().unwrap();
-    fs::write(folder.path().join("a.yaml"), config.replace("FOLDER", folder.path().to_str().unwrap()))
-        .unwrap();
+/// Creates a plugin that logs its requests and responds with these JSON fields.
+fn plugin(config: &str, answer: &str) -> (Result<CredentialProviderPlugin>, tempfile::TempDir) {
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(dir.path().join("a.yaml"), config.replace("FOLDER", dir.path().to_str().unwrap())).unwrap();
     let head =
         r#""apiVersion": "credentialprovider.kubelet.k8s.io/v1", "kind": "CredentialProviderResponse""#;
     let auth = r#""auth": {"*.test": {"username": "me", "password": "secret"}}"#;
-    fs::write(folder.path().join("answer"), format!("{{{head}, {auth}, {answer}}}")).unwrap();
+    fs::write(dir.path().join("answer"), format!("{{{head}, {auth}, {answer}}}")).unwrap();
     (
-        CredentialProviders::load(folder.path(), Path::new("/bin"))
+        CredentialProviders::load(dir.path(), Path::new("/bin"))
             .map(|providers| std::sync::Arc::into_inner(providers.0).unwrap().remove(0)),
-        folder,
+        dir,
     )
 }
 
-fn asked(folder: &tempfile::TempDir) -> Vec<serde_json::Value> {
-    fs::read_to_string(folder.path().join("asked"))
-        .unwrap()
-        .lines()
-        .map(|line| line.parse().unwrap())
-        .collect()
+fn received_requests(dir: &tempfile::TempDir) -> Vec<serde_json::Value> {
+    fs::read_to_string(dir.path().join("asked")).unwrap().lines().map(|line| line.parse().unwrap()).collect()
 }
 
 #[tokio::test]
-async fn answers_are_kept_as_they_say() {
+async fn credential_provider_cache_follows_key_type_and_duration() {
     for (answer, runs) in [
         (r#""cacheKeyType": "Image""#, 3),
         (r#""cacheKeyType": "Registry""#, 2),
         (r#""cacheKeyType": "Global", "cacheDuration": "5m0s""#, 1),
         (r#""cacheKeyType": "Global", "cacheDuration": "0s""#, 4),
     ] {
-        let (plugin, folder) = plugin(CONFIG, answer);
+        let (plugin, dir) = plugin(CONFIG, answer);
         for image in ["a.test/x", "a.test/x", "a.test/y", "b.test/x"] {
             assert_eq!(
                 plugin.as_ref().unwrap().provide(image, None).await.unwrap()["*.test"]["username"],
@@ -55,7 +50,7 @@ async fn answers_are_kept_as_they_say() {
             );
         }
         assert_eq!(
-            (asked(&folder).len(), asked(&folder)[0]["image"].as_str()),
+            (received_requests(&dir).len(), received_requests(&dir)[0]["image"].as_str()),
             (runs, Some("a.test/x")),
             "{answer}"
         );
@@ -63,10 +58,10 @@ async fn answers_are_kept_as_they_say() {
 }
 
 #[tokio::test]
-async fn service_accounts_do_not_share_answers() {
-    let (plugin, folder) = plugin(&format!("{CONFIG}{TOKENS}"), r#""cacheKeyType": "Global""#);
+async fn credential_provider_cache_is_per_service_account() {
+    let (plugin, dir) = plugin(&format!("{CONFIG}{TOKENS}"), r#""cacheKeyType": "Global""#);
     let plugin = plugin.unwrap();
-    let account = |uid: &str, token: &str| Account {
+    let account = |uid: &str, token: &str| ServiceAccountInfo {
         uid: uid.into(),
         token: token.into(),
         annotations: Default::default(),
@@ -75,7 +70,7 @@ async fn service_accounts_do_not_share_answers() {
         plugin.provide("a.test/x", Some(&account(uid, token))).await.unwrap();
     }
     assert_eq!(
-        Vec::from_iter(asked(&folder).iter().map(|request| &request["serviceAccountToken"])),
+        Vec::from_iter(received_requests(&dir).iter().map(|request| &request["serviceAccountToken"])),
         ["a", "c"]
     );
     assert!(
@@ -88,7 +83,7 @@ async fn service_accounts_do_not_share_answers() {
 }
 
 #[tokio::test]
-async fn what_is_wrong_is_named() {
+async fn credential_provider_errors_name_their_cause() {
     for (from, to, expected) in [
         ("name: sh", "name: missing", "/bin/missing"),
         ("name: sh", "name: ../sh", "must be a file name"),
@@ -100,8 +95,8 @@ async fn what_is_wrong_is_named() {
         let error = plugin(&CONFIG.replace(from, to), "").0.unwrap_err().to_string();
         assert!(error.contains(expected), "{error}");
     }
-    let (failing, _folder) = plugin(&CONFIG.replace("cat $DIR/answer", "echo no role >&2; exit 3"), "");
+    let (failing, _dir) = plugin(&CONFIG.replace("cat $DIR/answer", "echo no role >&2; exit 3"), "");
     assert_eq!(failing.unwrap().provide("a.test/x", None).await.unwrap_err(), "exit status: 3: no role");
-    let (garbled, _folder) = plugin(CONFIG, r#""cacheKeyType": "secret""#);
+    let (garbled, _dir) = plugin(CONFIG, r#""cacheKeyType": "secret""#);
     assert!(!garbled.unwrap().provide("a.test/x", None).await.unwrap_err().contains("secret"));
 }

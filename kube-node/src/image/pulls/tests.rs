@@ -1,12 +1,12 @@
 use super::*;
 use crate::{Clock, runtime::fake::FakeRuntime, seam::Runtime};
 
-struct Node {
+struct PullFixture {
     root: tempfile::TempDir,
     images: Arc<dyn ImageService>,
 }
 
-impl Node {
+impl PullFixture {
     fn new() -> Self {
         Self {
             root: tempfile::tempdir().unwrap(),
@@ -14,8 +14,9 @@ impl Node {
         }
     }
 
-    async fn open(&self) -> Pulls {
-        Pulls::open(&Config { root_dir: self.root.path().to_owned(), ..Config::default() }, "fake").await
+    async fn open(&self) -> ImagePullManager {
+        ImagePullManager::open(&Config { root_dir: self.root.path().to_owned(), ..Config::default() }, "fake")
+            .await
     }
 
     async fn pull(&self, image: &str) -> ImageStatus {
@@ -29,15 +30,15 @@ impl Node {
 }
 
 #[tokio::test]
-async fn an_interrupted_pull_leaves_its_image_private() {
-    let node = Node::new();
+async fn interrupted_pull_leaves_image_private() {
+    let node = PullFixture::new();
     let (pulls, before) = (node.open().await, node.pull("example.com/app:1").await);
-    let _killed = pulls.begin(&*node.images, "example.com/app:2").await.unwrap();
+    let _killed = pulls.begin_pull(&*node.images, "example.com/app:2").await.unwrap();
     let (private, other) = (node.pull("example.com/app:2").await, node.pull("example.com/other").await);
-    assert_eq!(pulls.record_of(&private).await, Record::default());
+    assert_eq!(pulls.record_of(&private).await, PullRecord::default());
     let restarted = node.open().await;
     for _ in 0..3 {
-        assert_eq!(restarted.record_of(&private).await, Record::default());
+        assert_eq!(restarted.record_of(&private).await, PullRecord::default());
         assert!(restarted.record_of(&before).await.preloaded && restarted.record_of(&other).await.preloaded);
         restarted.prune(&*node.images).await;
     }
@@ -45,37 +46,37 @@ async fn an_interrupted_pull_leaves_its_image_private() {
 }
 
 #[tokio::test]
-async fn an_intent_lasts_until_its_last_pull_ends() {
-    let node = Node::new();
+async fn pull_intent_lasts_until_last_concurrent_pull_ends() {
+    let node = PullFixture::new();
     let (pulls, images) = (node.open().await, &*node.images);
     let (first, second) =
-        (pulls.begin(images, "app:1").await.unwrap(), pulls.begin(images, "app:2").await.unwrap());
-    pulls.end(images, first).await;
+        (pulls.begin_pull(images, "app:1").await.unwrap(), pulls.begin_pull(images, "app:2").await.unwrap());
+    pulls.end_pull(images, first).await;
     pulls.prune(images).await;
     pulls.prune(images).await;
     let private = node.pull("app:2").await;
-    pulls.end(images, second).await;
+    pulls.end_pull(images, second).await;
     assert!(!pulls.record_of(&private).await.preloaded);
     assert!(pulls.record_of(&node.pull("app:3").await).await.preloaded);
 }
 
 #[tokio::test]
-async fn pull_records_are_bounded_and_pruned_with_their_images() {
-    let node = Node::new();
+async fn pull_records_are_bounded_and_pruned_with_images() {
+    let node = PullFixture::new();
     let (pulls, image) = (node.open().await, node.pull("app").await);
-    pulls.pulled(&image.id, &Vec::from_iter((0..500).map(|n| n.to_string()))).await;
+    pulls.record_pulled(&image.id, &Vec::from_iter((0..500).map(|n| n.to_string()))).await;
     assert_eq!(node.open().await.record_of(&image).await.fingerprints.len(), 200);
     node.images.remove(&image.id).await.unwrap();
     pulls.prune(&*node.images).await;
-    assert_eq!(read(&node.file()).unwrap(), Records::default());
+    assert_eq!(read(&node.file()).unwrap(), PullRecords::default());
 }
 
 #[tokio::test]
-async fn damaged_pull_records_make_no_image_preloaded() {
-    let node = Node::new();
+async fn corrupt_pull_records_mark_no_image_as_preloaded() {
+    let node = PullFixture::new();
     let image = node.pull("app").await;
-    node.open().await.pulled(&image.id, &["a".to_owned()]).await;
+    node.open().await.record_pulled(&image.id, &["a".to_owned()]).await;
     std::fs::write(node.file(), "{").unwrap();
     node.open().await.prune(&*node.images).await;
-    assert_eq!(node.open().await.record_of(&image).await, Record::default());
+    assert_eq!(node.open().await.record_of(&image).await, PullRecord::default());
 }

@@ -15,48 +15,48 @@ fn append(path: &Path, text: &str) {
     file.write_all(text.as_bytes()).unwrap();
 }
 
-struct Follower {
+struct LogFollower {
     lines: mpsc::Receiver<Bytes>,
     end: Option<oneshot::Sender<()>>,
     task: JoinHandle<Result<()>>,
 }
 
-fn start(path: &Path, query: Query) -> Follower {
+fn start(path: &Path, query: Query) -> LogFollower {
     let (to, lines) = mpsc::channel(4);
     let (end, ended) = oneshot::channel::<()>();
     let path = path.to_owned();
     let task = tokio::spawn(async move { send(&path, &query, async { _ = ended.await }, to).await });
-    Follower { lines, end: Some(end), task }
+    LogFollower { lines, end: Some(end), task }
 }
 
-impl Follower {
-    async fn until(&mut self, wanted: &str) -> String {
-        let mut seen = String::new();
-        while !seen.contains(wanted) {
+impl LogFollower {
+    async fn read_until(&mut self, expected: &str) -> String {
+        let mut received = String::new();
+        while !received.contains(expected) {
             let lines =
                 tokio::time::timeout(Duration::from_secs(20), self.lines.recv()).await.unwrap().unwrap();
-            seen.push_str(std::str::from_utf8(&lines).unwrap());
+            received.push_str(std::str::from_utf8(&lines).unwrap());
         }
-        seen
+        received
     }
 
-    async fn rest(mut self) -> String {
+    async fn finish(mut self) -> String {
         drop(self.end.take());
-        let mut seen = String::new();
+        let mut received = String::new();
         while let Some(lines) = self.lines.recv().await {
-            seen.push_str(std::str::from_utf8(&lines).unwrap());
+            received.push_str(std::str::from_utf8(&lines).unwrap());
         }
         self.task.await.unwrap().unwrap();
-        seen
+        received
     }
 }
 
 async fn read(path: &Path, query: Query) -> String {
-    start(path, query).rest().await
+    start(path, query).finish().await
 }
 
 #[tokio::test]
-async fn a_file_is_read_whole_or_from_its_end() {
+async fn log_is_read_whole_or_with_tail_and_byte_limit() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("0.log");
     append(&path, &entries(0..10));
@@ -71,25 +71,25 @@ async fn a_file_is_read_whole_or_from_its_end() {
 }
 
 #[tokio::test]
-async fn what_is_written_meanwhile_is_for_those_who_follow() {
+async fn lines_appended_after_open_are_sent_only_with_follow() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("0.log");
     append(&path, &entries(0..3));
     for (follow, expected) in [(false, ["line 2\n", ""]), (true, ["line 2\n", "line 3\n"])] {
         let query = Query { follow, tail_lines: Some(1), ..Query::default() };
-        let mut reader = Reader::open(&path, &query).await.unwrap();
+        let mut reader = LogReader::open(&path, &query).await.unwrap();
         append(&path, &entries(3..4));
-        let mut seen = String::new();
-        while let Read::Lines(lines) = reader.read().await.unwrap() {
-            seen.push_str(std::str::from_utf8(&lines).unwrap());
+        let mut received = String::new();
+        while let ReadOutcome::Lines(lines) = reader.read().await.unwrap() {
+            received.push_str(std::str::from_utf8(&lines).unwrap());
         }
-        assert_eq!(seen, expected.concat(), "follow: {follow}");
+        assert_eq!(received, expected.concat(), "follow: {follow}");
         std::fs::write(&path, entries(0..3)).unwrap();
     }
 }
 
 #[tokio::test]
-async fn the_end_of_a_large_file_is_found() {
+async fn log_tail_works_on_large_file() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("0.log");
     let long: String = (0..20_000).map(|n| format!("2026-01-01T00:00:00Z stdout F number {n}\n")).collect();
@@ -100,25 +100,25 @@ async fn the_end_of_a_large_file_is_found() {
 }
 
 #[tokio::test]
-async fn a_log_is_followed_across_rotation_to_the_container_s_end() {
+async fn log_follow_continues_across_rotation_until_container_exits() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("0.log");
     append(&path, &entries(0..2));
     let mut follower = start(&path, Query { follow: true, ..Query::default() });
-    follower.until("line 1\n").await;
+    follower.read_until("line 1\n").await;
     append(&path, &entries(2..3));
-    follower.until("line 2\n").await;
+    follower.read_until("line 2\n").await;
     append(&path, &entries(3..4));
     std::fs::rename(&path, dir.path().join("0.log.1")).unwrap();
     append(&path, &entries(4..5));
-    let seen = follower.until("line 4\n").await;
-    assert!(seen.contains("line 3\n"), "{seen}");
+    let received = follower.read_until("line 4\n").await;
+    assert!(received.contains("line 3\n"), "{received}");
     append(&path, &entries(5..6));
-    assert_eq!(follower.rest().await, "line 5\n", "what was written before the end is sent");
+    assert_eq!(follower.finish().await, "line 5\n", "what was written before the end is sent");
 }
 
 #[tokio::test]
-async fn a_log_that_is_not_there_is_not_found() {
+async fn missing_log_returns_not_found() {
     let (to, _lines) = mpsc::channel(1);
     let error = send(Path::new("/nowhere/0.log"), &Query::default(), async {}, to).await.unwrap_err();
     assert!(error.is_not_found(), "{error:?}");

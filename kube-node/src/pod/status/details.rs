@@ -1,4 +1,4 @@
-//! What a container's status says of how it was made.
+//! Builds the `user` and `volumeMounts` fields of a container's status.
 
 use k8s_openapi::api::core::v1::{self as api, Container, VolumeMount, VolumeMountStatus};
 
@@ -11,13 +11,14 @@ pub(super) fn user(user: &ContainerUser) -> api::ContainerUser {
     api::ContainerUser { linux: Some(linux) }
 }
 
-/// `is_recursive`: whether the runtime can make a mount read-only with all below it.
-pub(super) fn mounts(container: &Container, is_recursive: bool) -> Option<Vec<VolumeMountStatus>> {
+/// Builds the volume mount statuses. `supports_recursive` is whether the runtime supports recursive read-only
+/// mounts.
+pub(super) fn mounts(container: &Container, supports_recursive: bool) -> Option<Vec<VolumeMountStatus>> {
     let status = |mount: &VolumeMount| {
         let read_only = mount.read_only.filter(|is| *is);
         let recursion = match mount.recursive_read_only.as_deref() {
             Some("Enabled") => "Enabled",
-            Some("IfPossible") if is_recursive => "Enabled",
+            Some("IfPossible") if supports_recursive => "Enabled",
             _ => "Disabled",
         };
         let mut status = VolumeMountStatus::default();
@@ -34,8 +35,8 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn only_read_only_mounts_say_whether_they_are_recursive() {
-        for (read_only, wish, is_recursive, expected) in [
+    fn recursive_read_only_is_reported_only_for_read_only_mounts() {
+        for (read_only, mode, supports_recursive, expected) in [
             (false, None, true, None),
             (true, None, true, Some("Disabled")),
             (true, Some("IfPossible"), false, Some("Disabled")),
@@ -43,9 +44,9 @@ mod tests {
             (true, Some("Enabled"), false, Some("Enabled")),
         ] {
             let mount =
-                json!({"name": "v", "mountPath": "/v", "readOnly": read_only, "recursiveReadOnly": wish});
+                json!({"name": "v", "mountPath": "/v", "readOnly": read_only, "recursiveReadOnly": mode});
             let container = serde_json::from_value(json!({"name": "c", "volumeMounts": [mount]})).unwrap();
-            let found = super::mounts(&container, is_recursive).unwrap().remove(0);
+            let found = super::mounts(&container, supports_recursive).unwrap().remove(0);
             assert_eq!(
                 (found.read_only, found.recursive_read_only.as_deref()),
                 (expected.map(|_| true), expected)

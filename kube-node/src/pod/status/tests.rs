@@ -1,11 +1,12 @@
 use serde_json::{Value, json};
 
 use super::*;
-use crate::pod::observed::{Memory, Observed};
+use crate::pod::observed::{ObservedPod, PodWorkerState};
 use crate::pod::spec::containers;
 
-/// The reasons in the last status of a deleted pod, whose init containers have ended with these codes.
-fn reasons(init: Value, codes: &[i32]) -> Vec<String> {
+/// Returns each container's exit code or waiting reason in the final status of a deleted pod whose init
+/// containers exited with `codes`.
+fn final_states(init: Value, codes: &[i32]) -> Vec<String> {
     let metadata =
         json!({"name": "p", "namespace": "d", "uid": "u", "deletionTimestamp": "2026-01-01T00:00:00Z"});
     let spec = json!({"restartPolicy": "Never", "initContainers": init, "containers": [{"name": "app"}]});
@@ -17,11 +18,12 @@ fn reasons(init: Value, codes: &[i32]) -> Vec<String> {
         exit_code: *code,
         ..ContainerStatus::default()
     };
-    let observed = Observed::new(Vec::new(), containers.iter().zip(codes).map(ended).collect());
-    let (memory, now) = (&Memory::default(), Timestamp::UNIX_EPOCH);
-    let input = Input { pod: &pod, containers: &containers, observed: &observed, memory, now };
-    let facts = NodeFacts { node_ips: Vec::new(), runtime: "r".to_owned() };
-    let status = compute(&input, Wish::Stop { deadline: now }, true, &facts);
+    let observed = ObservedPod::new(Vec::new(), containers.iter().zip(codes).map(ended).collect());
+    let (worker_state, now) = (&PodWorkerState::default(), Timestamp::UNIX_EPOCH);
+    let input =
+        SyncInput { pod: &pod, containers: &containers, observed: &observed, memory: worker_state, now };
+    let facts = PodStatusContext { node_ips: Vec::new(), runtime_name: "r".to_owned() };
+    let status = compute(&input, DesiredPodState::Stop { deadline: now }, true, &facts);
     let reason = |status: ApiContainerStatus| match status.state.unwrap_or_default() {
         ApiState { terminated: Some(ended), .. } => ended.exit_code.to_string(),
         state => state.waiting.and_then(|waiting| waiting.reason).unwrap_or_default(),
@@ -36,24 +38,24 @@ fn reasons(init: Value, codes: &[i32]) -> Vec<String> {
 }
 
 #[test]
-fn containers_that_never_had_their_turn_stay_waiting() {
+fn containers_blocked_by_init_container_stay_waiting_after_deletion() {
     let two = || json!([{"name": "a"}, {"name": "b"}]);
-    assert_eq!(reasons(json!([]), &[]), ["137"]);
-    assert_eq!(reasons(two(), &[]), ["137", "PodInitializing", "PodInitializing"]);
-    assert_eq!(reasons(two(), &[1]), ["1", "PodInitializing", "PodInitializing"]);
-    assert_eq!(reasons(two(), &[0, 0]), ["0", "0", "137"]);
+    assert_eq!(final_states(json!([]), &[]), ["137"]);
+    assert_eq!(final_states(two(), &[]), ["137", "PodInitializing", "PodInitializing"]);
+    assert_eq!(final_states(two(), &[1]), ["1", "PodInitializing", "PodInitializing"]);
+    assert_eq!(final_states(two(), &[0, 0]), ["0", "0", "137"]);
 }
 
 #[test]
-fn a_pod_that_is_over_keeps_the_ends_of_containers_that_the_runtime_has_lost() {
+fn terminal_pod_keeps_statuses_of_containers_lost_by_runtime() {
     let app = json!({"name": "app", "image": "i", "imageID": "", "ready": false, "restartCount": 2, "state": {"terminated": {"exitCode": 143}}});
     let status = json!({"phase": "Failed", "reason": "Evicted", "containerStatuses": [app]});
     let pod = json!({"metadata": {"name": "p"}, "spec": {"containers": [{"name": "app"}]}, "status": status});
     let pod = serde_json::from_value(pod).expect("a pod");
-    let (containers, observed) = (&containers(&pod), &Observed::new(Vec::new(), Vec::new()));
-    let (memory, now) = (&Memory::default(), Timestamp::UNIX_EPOCH);
-    let input = Input { pod: &pod, containers, observed, memory, now };
-    let facts = NodeFacts { node_ips: Vec::new(), runtime: "r".to_owned() };
-    let status = compute(&input, Wish::Stop { deadline: now }, true, &facts);
+    let (containers, observed) = (&containers(&pod), &ObservedPod::new(Vec::new(), Vec::new()));
+    let (worker_state, now) = (&PodWorkerState::default(), Timestamp::UNIX_EPOCH);
+    let input = SyncInput { pod: &pod, containers, observed, memory: worker_state, now };
+    let facts = PodStatusContext { node_ips: Vec::new(), runtime_name: "r".to_owned() };
+    let status = compute(&input, DesiredPodState::Stop { deadline: now }, true, &facts);
     assert_eq!(json!(status.container_statuses), json!([app]));
 }

@@ -1,4 +1,4 @@
-//! Images of the fake runtime: every name exists unless a script says that it cannot be pulled.
+//! The fake runtime's image service. Every image can be pulled unless a script sets a pull error.
 
 use std::sync::Arc;
 
@@ -7,12 +7,12 @@ use kube_node_seam::image_name::{normalize, repository};
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 
-use super::state::State;
+use super::state::FakeRuntimeState;
 use crate::seam::{FsUsage, ImageRef, ImageService, ImageStatus, RegistryAuth};
 use crate::{Error, Result};
 
 pub(super) struct FakeImages {
-    pub(super) state: Arc<Mutex<State>>,
+    pub(super) state: Arc<Mutex<FakeRuntimeState>>,
 }
 
 fn digest_of(image: &str) -> String {

@@ -1,11 +1,14 @@
-//! A runtime that runs nothing: containers "run" at once and for ever, or as a [`Script`] says. For tests, for hollow nodes and for machines without root.
+//! A container runtime that starts no processes: containers "run" immediately and forever, or as a [`Script`]
+//! specifies. Intended for tests, hollow nodes and machines without root.
 //!
-//! Containers seem to use CPU and memory: what the pod's annotations `kwok.x-k8s.io/usage-cpu` and `kwok.x-k8s.io/usage-memory` say of each, or between
-//! 30 % and 70 % of what they ask for. So autoscaling can be tried without containers.
+//! Containers report simulated CPU and memory usage: the per-container values in the pod annotations
+//! `kwok.x-k8s.io/usage-cpu` and `kwok.x-k8s.io/usage-memory`, or else 30 % to 70 % of their CPU request and
+//! memory limit. This allows testing autoscaling without real containers.
 //!
 //! HTTP, TCP and gRPC probes and HTTP hooks succeed without a connection, unless the script says otherwise.
 //!
-//! It keeps about two kilobytes for a pod of one container, writes no file unless a script gives log lines, and gives addresses out of the node's pod range.
+//! The runtime uses about two kilobytes for a single-container pod, writes no files unless a script has log
+//! lines, and allocates pod IPs from the node's pod CIDRs.
 
 mod images;
 mod load;

@@ -1,21 +1,21 @@
-//! What is remembered of one container or sandbox.
+//! The fake runtime's record of a container.
 
 use jiff::Timestamp;
 
-use super::load::Load;
+use super::load::SimulatedUsage;
 use crate::seam::{ContainerState, ContainerStats, ContainerStatus, Resources};
 
 #[derive(Debug)]
-pub(super) struct Container {
+pub(super) struct FakeContainer {
     pub(super) status: ContainerStatus,
     pub(super) pod_uid: String,
     pub(super) resources: Resources,
     pub(super) cdi_devices: Vec<String>,
-    pub(super) load: Load,
+    pub(super) load: SimulatedUsage,
 }
 
-impl Container {
-    /// CPU time that it seems to have used so far; nothing when it does not run.
+impl FakeContainer {
+    /// Returns the simulated CPU time used so far, or 0 if the container is not running.
     pub(super) fn cpu_nanos(&self, now: Timestamp) -> u64 {
         let since = self.status.started_at.filter(|_| self.status.state == ContainerState::Running);
         since.map_or(0, |since| self.load.cpu_nanos(since, now))

@@ -1,4 +1,4 @@
-//! The [`Runtime`] over [`State`].
+//! The [`Runtime`] implementation on top of [`FakeRuntimeState`].
 
 use std::{io::Write, sync::Arc, time::Duration};
 
@@ -15,7 +15,7 @@ use super::{
     Script,
     images::FakeImages,
     session,
-    state::{State, reason_for},
+    state::{FakeRuntimeState, reason_for},
 };
 use crate::{
     Clock, Error, Result,
@@ -27,15 +27,15 @@ use crate::{
     },
 };
 
-/// The exit code of what was killed.
-const KILLED: i32 = 137;
-/// How many events a slow subscriber may be behind before it is told to list again.
+/// The exit code of a process killed by SIGKILL.
+const SIGKILL_EXIT_CODE: i32 = 137;
+/// How many events a slow subscriber may lag behind before it is told to relist.
 const EVENT_BACKLOG: usize = 1024;
 
-/// A runtime that runs nothing; see [the module's documentation](super). Clones share their state.
+/// A container runtime that starts no processes; see [the module's documentation](super). Clones share their state.
 #[derive(Clone)]
 pub struct FakeRuntime {
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<FakeRuntimeState>>,
     events: broadcast::Sender<RuntimeEvent>,
     clock: Clock,
 }
@@ -51,51 +51,53 @@ impl std::fmt::Debug for FakeRuntime {
 }
 
 impl FakeRuntime {
-    /// An empty runtime that takes pod addresses from `cidrs` until it is told others.
+    /// Creates an empty runtime that allocates pod IPs from `cidrs` until other pod CIDRs are set.
     pub fn new(clock: Clock, cidrs: Vec<IpNet>) -> Self {
         let (events, _) = broadcast::channel(EVENT_BACKLOG);
-        Self { state: Arc::new(Mutex::new(State::new(cidrs, clock.now()))), events, clock }
+        Self { state: Arc::new(Mutex::new(FakeRuntimeState::new(cidrs, clock.now()))), events, clock }
     }
 
-    /// Sets what containers of `image` (as the pod writes it) do from now on.
+    /// Sets the behaviour of containers of `image`, which must be spelled as in the pod spec.
     pub fn script(&self, image: impl Into<String>, script: Script) {
         self.state.lock().scripts.insert(image.into(), script);
     }
 
-    /// Makes the repository of `image` private: from now on pulls from it fail without one of these credentials.
+    /// Makes the repository of `image` private: later pulls from it fail without one of the `accepted` credentials.
     pub fn require_login(&self, image: &str, accepted: Vec<RegistryAuth>) {
         self.state.lock().logins.insert(repository(&normalize(image)).to_owned(), accepted);
     }
 
-    /// Ends a running container's process with this exit code.
+    /// Makes a running container exit with `exit_code`.
     pub fn exit(&self, id: &ContainerId, exit_code: i32) {
-        self.end(id, exit_code, reason_for(exit_code, false));
+        self.terminate(id, exit_code, reason_for(exit_code, false));
     }
 
-    /// Ends a running container as the OOM killer does.
+    /// Terminates a running container as if by the OOM killer.
     pub fn oom_kill(&self, id: &ContainerId) {
-        self.end(id, KILLED, reason_for(KILLED, true));
+        self.terminate(id, SIGKILL_EXIT_CODE, reason_for(SIGKILL_EXIT_CODE, true));
     }
 
-    /// The [`cdi_devices`](ContainerConfig::cdi_devices) that a container was made with; none when there is no such container.
+    /// Returns the [`cdi_devices`](ContainerConfig::cdi_devices) that a container was created with, or an
+    /// empty list if the container does not exist.
     pub fn cdi_devices(&self, id: &ContainerId) -> Vec<String> {
         self.state.lock().container(id).map(|container| container.cdi_devices.clone()).unwrap_or_default()
     }
 
-    fn send(&self, pod_uid: String, kind: RuntimeEventKind) {
-        // Nobody listening is fine.
+    fn send_event(&self, pod_uid: String, kind: RuntimeEventKind) {
+        // Sending fails only if there are no subscribers, which is fine.
         let _ = self.events.send(RuntimeEvent { pod_uid, kind });
     }
 
-    fn end(&self, id: &ContainerId, exit_code: i32, reason: ContainerReason) {
-        let ended = self.state.lock().end(id, exit_code, reason, self.clock.now());
+    fn terminate(&self, id: &ContainerId, exit_code: i32, reason: ContainerReason) {
+        let ended = self.state.lock().mark_exited(id, exit_code, reason, self.clock.now());
         if let Some(pod_uid) = ended {
-            self.send(pod_uid, RuntimeEventKind::ContainerExited(id.clone()));
+            self.send_event(pod_uid, RuntimeEventKind::ContainerExited(id.clone()));
         }
     }
 
-    /// When something is measured: in whole milliseconds, as metrics tell it. A steady load would waver in the last digit.
-    fn look(&self) -> Timestamp {
+    /// Returns the timestamp for a stats sample, truncated to milliseconds as in metrics. Otherwise the rate
+    /// of a constant load would vary in its last digit.
+    fn sample_time(&self) -> Timestamp {
         let now = self.clock.now();
         Timestamp::from_millisecond(now.as_millisecond()).unwrap_or(now)
     }
@@ -106,56 +108,57 @@ impl FakeRuntime {
 
     fn schedule_exit(&self, id: &ContainerId, script: &Script) {
         let Some(run_for) = script.run_for else { return };
-        let (me, id, code, oom) = (self.clone(), id.clone(), script.exit_code, script.oom_killed);
+        let (runtime, id, code, oom) = (self.clone(), id.clone(), script.exit_code, script.oom_killed);
         tokio::spawn(async move {
             tokio::time::sleep(run_for).await;
-            me.end(&id, code, reason_for(code, oom));
+            runtime.terminate(&id, code, reason_for(code, oom));
         });
     }
 
-    /// Adds lines to the container's log file, and makes it where it is not there.
+    /// Appends lines to the container's log file, and creates the file if it is missing.
     fn write_logs(&self, status: &ContainerStatus, lines: &[String]) -> Result<()> {
         if status.log_path.as_os_str().is_empty() {
             return Ok(());
         }
-        let doing = || format!("write {}", status.log_path.display());
+        let context = || format!("write {}", status.log_path.display());
         if let Some(dir) = status.log_path.parent() {
-            std::fs::create_dir_all(dir).map_err(Error::io(doing()))?;
+            std::fs::create_dir_all(dir).map_err(Error::io(context()))?;
         }
         let file = std::fs::OpenOptions::new().create(true).append(true).open(&status.log_path);
-        let mut file = file.map_err(Error::io(doing()))?;
+        let mut file = file.map_err(Error::io(context()))?;
         for line in lines {
-            writeln!(file, "{:.9} stdout F {line}", self.clock.now()).map_err(Error::io(doing()))?;
+            writeln!(file, "{:.9} stdout F {line}", self.clock.now()).map_err(Error::io(context()))?;
         }
         Ok(())
     }
 
-    /// Resolves when the container does not run any more.
-    async fn ended(&self, id: &ContainerId) {
+    /// Waits until the container is no longer running.
+    async fn wait_for_exit(&self, id: &ContainerId) {
         let mut events = self.events.subscribe();
         while self.is_running(id) {
-            // Whatever has happened, and also when some of it was missed, the container is looked at again.
+            // Check the container again after any event, and also after missed events.
             let _event = events.recv().await;
         }
     }
 
-    /// What an attached session is: an echo for as long as the container runs.
-    async fn attached(self, id: ContainerId, mut process: session::Process) -> i32 {
+    /// Runs an attach session, which echoes stdin for as long as the container runs.
+    async fn run_attach_session(self, id: ContainerId, mut process: session::FakeProcess) -> i32 {
         let streams = async {
             process.echo().await;
             std::future::pending::<()>().await;
         };
         tokio::select! {
             () = streams => {}
-            () = self.ended(&id) => {}
+            () = self.wait_for_exit(&id) => {}
         }
-        self.state.lock().container(&id).map_or(KILLED, |container| container.status.exit_code)
+        self.state.lock().container(&id).map_or(SIGKILL_EXIT_CODE, |container| container.status.exit_code)
     }
 }
 
 #[cfg(test)]
 impl FakeRuntime {
-    /// The network is not ready until the pod CIDRs are set again, as after a restart of the embedded runtime.
+    /// Reports the network as not ready until the pod CIDRs are set again, like the embedded runtime after a
+    /// restart.
     pub(crate) fn forget_pod_cidrs(&self) {
         self.state.lock().needs_cidrs = true;
     }
@@ -178,7 +181,7 @@ impl Runtime for FakeRuntime {
             return Err(Error::Invalid(format!("RuntimeHandler {:?} not supported", config.runtime_handler)));
         }
         let id = self.state.lock().add_sandbox(config, self.clock.now())?;
-        self.send(config.pod.uid.clone(), RuntimeEventKind::SandboxChanged(id.clone()));
+        self.send_event(config.pod.uid.clone(), RuntimeEventKind::SandboxChanged(id.clone()));
         Ok(id)
     }
 
@@ -186,7 +189,7 @@ impl Runtime for FakeRuntime {
         let running =
             self.containers(&ContainerFilter { sandbox: Some(id.clone()), ..Default::default() }).await?;
         for container in running.iter().filter(|c| c.state == ContainerState::Running) {
-            self.end(&container.id, KILLED, ContainerReason::Error);
+            self.terminate(&container.id, SIGKILL_EXIT_CODE, ContainerReason::Error);
         }
         let changed = self.state.lock().sandboxes.get_mut(id).map(Box::as_mut).map(|sandbox| {
             sandbox.state = SandboxState::NotReady;
@@ -194,7 +197,7 @@ impl Runtime for FakeRuntime {
             sandbox.pod.uid.clone()
         });
         if let Some(uid) = changed {
-            self.send(uid, RuntimeEventKind::SandboxChanged(id.clone()));
+            self.send_event(uid, RuntimeEventKind::SandboxChanged(id.clone()));
         }
         Ok(())
     }
@@ -207,7 +210,7 @@ impl Runtime for FakeRuntime {
             state.sandboxes.remove(id)
         };
         if let Some(sandbox) = removed {
-            self.send(sandbox.pod.uid, RuntimeEventKind::SandboxChanged(id.clone()));
+            self.send_event(sandbox.pod.uid, RuntimeEventKind::SandboxChanged(id.clone()));
         }
         Ok(())
     }
@@ -230,7 +233,7 @@ impl Runtime for FakeRuntime {
         sandbox_config: &SandboxConfig,
     ) -> Result<ContainerId> {
         let id = self.state.lock().add_container(sandbox, config, sandbox_config, self.clock.now())?;
-        self.send(sandbox_config.pod.uid.clone(), RuntimeEventKind::ContainerCreated(id.clone()));
+        self.send_event(sandbox_config.pod.uid.clone(), RuntimeEventKind::ContainerCreated(id.clone()));
         Ok(id)
     }
 
@@ -239,7 +242,7 @@ impl Runtime for FakeRuntime {
         let started = self.state.lock().start(id, script.start_error.as_deref(), self.clock.now());
         let (status, pod_uid) = match started {
             Err(Error::Failed(text)) => {
-                self.end(id, 128, ContainerReason::StartError);
+                self.terminate(id, 128, ContainerReason::StartError);
                 return Err(Error::Failed(text));
             }
             started => started?,
@@ -247,7 +250,7 @@ impl Runtime for FakeRuntime {
         if !script.logs.is_empty() {
             self.write_logs(&status, &script.logs)?;
         }
-        self.send(pod_uid, RuntimeEventKind::ContainerStarted(id.clone()));
+        self.send_event(pod_uid, RuntimeEventKind::ContainerStarted(id.clone()));
         self.schedule_exit(id, &script);
         Ok(())
     }
@@ -257,22 +260,22 @@ impl Runtime for FakeRuntime {
             return Ok(());
         }
         let script = self.state.lock().script_of(id);
-        let reaction = tokio::time::sleep(script.stop_takes.min(grace));
+        let stop_delay = tokio::time::sleep(script.stop_takes.min(grace));
         tokio::select! {
-            () = reaction => {}
-            // By itself, or because somebody else had less patience.
-            () = self.ended(id) => return Ok(()),
+            () = stop_delay => {}
+            // The container exited on its own, or another caller stopped it with a shorter grace period.
+            () = self.wait_for_exit(id) => return Ok(()),
         }
         let in_time = script.stop_takes <= grace && !grace.is_zero();
-        let code = if in_time { script.exit_code } else { KILLED };
-        self.end(id, code, reason_for(code, false));
+        let code = if in_time { script.exit_code } else { SIGKILL_EXIT_CODE };
+        self.terminate(id, code, reason_for(code, false));
         Ok(())
     }
 
     async fn update_container(&self, id: &ContainerId, resources: &Resources) -> Result<()> {
         let mut state = self.state.lock();
         let container = state.running(id)?;
-        container.resources = container.resources.changed_by(resources);
+        container.resources = container.resources.merged_with(resources);
         Ok(())
     }
 
@@ -281,10 +284,10 @@ impl Runtime for FakeRuntime {
     }
 
     async fn remove_container(&self, id: &ContainerId) -> Result<()> {
-        self.end(id, KILLED, ContainerReason::Error);
+        self.terminate(id, SIGKILL_EXIT_CODE, ContainerReason::Error);
         let removed = self.state.lock().containers.remove(id);
         if let Some(container) = removed {
-            self.send(container.pod_uid, RuntimeEventKind::ContainerRemoved(id.clone()));
+            self.send_event(container.pod_uid, RuntimeEventKind::ContainerRemoved(id.clone()));
         }
         Ok(())
     }
@@ -309,23 +312,23 @@ impl Runtime for FakeRuntime {
     }
 
     async fn exec_sync(&self, id: &ContainerId, command: &[String], timeout: Duration) -> Result<ExecOutput> {
-        let answer = {
+        let scripted = {
             let mut state = self.state.lock();
             state.running(id)?;
             state.script_of(id).command(command)
         };
-        match tokio::time::timeout(timeout, tokio::time::sleep(answer.takes)).await {
-            Ok(()) => Ok(answer.output),
+        match tokio::time::timeout(timeout, tokio::time::sleep(scripted.takes)).await {
+            Ok(()) => Ok(scripted.output),
             Err(_) => Err(Error::Deadline(format!("command {command:?} in container {id}"))),
         }
     }
 
     async fn attach(&self, id: &ContainerId, request: ExecRequest) -> Result<ExecSession> {
         self.state.lock().running(id)?;
-        Ok(session::open(&request, |process| self.clone().attached(id.clone(), process)))
+        Ok(session::open(&request, |process| self.clone().run_attach_session(id.clone(), process)))
     }
 
-    /// Every port sends back what it is sent, except 1, where nothing listens.
+    /// Every port echoes its input, except port 1, which refuses connections.
     async fn port_forward(&self, sandbox: &SandboxId, port: u16) -> Result<Box<dyn DuplexStream>> {
         if !self.state.lock().sandboxes.contains_key(sandbox) {
             return Err(Error::not_found("sandbox", &sandbox.0));
@@ -333,22 +336,22 @@ impl Runtime for FakeRuntime {
         if port == 1 {
             return Err(Error::Failed("connection refused".to_owned()));
         }
-        let (near, far) = tokio::io::duplex(16 * 1024);
+        let (client, server) = tokio::io::duplex(16 * 1024);
         tokio::spawn(async move {
-            let (mut read, mut write) = tokio::io::split(far);
+            let (mut read, mut write) = tokio::io::split(server);
             let _ = tokio::io::copy(&mut read, &mut write).await;
         });
-        Ok(Box::new(near))
+        Ok(Box::new(client))
     }
 
     async fn probe(&self, id: &ContainerId, probe: &Probe) -> Option<Result<()>> {
-        let answer = async {
+        let result = async {
             let started = self.state.lock().running(id)?.status.started_at.unwrap_or_default();
             let age = Duration::try_from(self.clock.now().duration_since(started)).unwrap_or_default();
             let script = self.state.lock().script_of(id);
-            script.answer(probe, age).await
+            script.probe_result(probe, age).await
         };
-        Some(answer.await)
+        Some(result.await)
     }
 
     async fn logs(&self, id: &ContainerId) -> Result<Vec<String>> {
@@ -365,21 +368,21 @@ impl Runtime for FakeRuntime {
     }
 
     async fn stats(&self, filter: &ContainerFilter) -> Result<Vec<ContainerStats>> {
-        let (now, state) = (self.look(), self.state.lock());
+        let (now, state) = (self.sample_time(), self.state.lock());
         let running =
             state.matching(filter).filter(|container| container.status.state == ContainerState::Running);
         Ok(running.map(|container| container.stats(now)).collect())
     }
 
     async fn node_stats(&self) -> Result<Option<NodeStats>> {
-        Ok(Some(self.state.lock().node_stats(self.look())))
+        Ok(Some(self.state.lock().node_stats(self.sample_time())))
     }
 
     fn images(&self) -> Arc<dyn ImageService> {
         Arc::new(FakeImages { state: self.state.clone() })
     }
 
-    /// All of it: what runs nothing keeps every promise about what runs.
+    /// Claims every isolation feature, which is trivially true because no process runs.
     async fn isolation(&self, _handler: &str) -> Result<Isolation> {
         let mut isolation = Isolation::default();
         isolation.seccomp = true;

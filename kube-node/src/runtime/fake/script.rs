@@ -1,51 +1,56 @@
-//! How containers of an image behave.
+//! Scripted behaviour of fake containers, per image.
 
 use std::{collections::BTreeMap, time::Duration};
 
 use crate::seam::{ExecOutput, Probe};
 use crate::{Error, Result};
 
-/// What containers of an image do; `Default` runs until stopped and ends with code 0 at once when told to.
+/// The behaviour of an image's containers. By default a container runs until it is stopped, and then exits
+/// immediately with code 0.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Script {
-    /// How long it runs; `None`: until it is stopped.
+    /// How long the container runs. With `None` it runs until it is stopped.
     pub run_for: Option<Duration>,
-    /// Its exit code.
+    /// The container's exit code.
     pub exit_code: i32,
-    /// Whether its end counts as killed for memory.
+    /// Whether the container's exit is reported as `OOMKilled`.
     pub oom_killed: bool,
-    /// How long it takes to react to the stop signal; longer than the grace means exit code 137.
+    /// How long the container takes to exit after the stop signal. If this exceeds the grace period, the exit
+    /// code is 137.
     pub stop_takes: Duration,
-    /// Lines on standard output right after the start.
+    /// Lines written to stdout right after the container starts.
     pub logs: Vec<String>,
-    /// Makes `start_container` fail with this text.
+    /// Makes `start_container` fail with this message.
     pub start_error: Option<String>,
-    /// Makes `pull` fail with this text.
+    /// Makes `pull` fail with this message.
     pub pull_error: Option<String>,
-    /// How long after its start it listens; until then HTTP, TCP and gRPC probes fail with `connection refused`.
+    /// How long after starting the container begins to listen. Until then HTTP, TCP and gRPC probes fail with
+    /// `connection refused`.
     pub listens_after: Duration,
-    /// How long after its start it hangs, so that those probes time out; `None`: never.
+    /// How long after starting the container hangs, so that HTTP, TCP and gRPC probes time out. With `None`
+    /// it never hangs.
     pub hangs_after: Option<Duration>,
-    /// The status codes of HTTP probes and hooks by path; any other path answers 200.
+    /// The status codes for HTTP probes and hooks, by path. Any other path returns 200.
     pub http: BTreeMap<String, u16>,
-    /// What commands answer that are executed in it.
+    /// The default output of commands executed in the container.
     pub exec: ExecOutput,
-    /// What these commands answer instead.
+    /// The behaviour of specific commands, which overrides `exec`.
     pub commands: BTreeMap<Vec<String>, Command>,
 }
 
-/// What a command does that is executed in a container: it prints its output, takes its time, sends its input back until that ends, and exits.
+/// The behaviour of a command executed in a fake container: it prints its output, sleeps, echoes stdin until
+/// EOF, and exits.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Command {
-    /// What it prints, and its exit code.
+    /// The command's output and exit code.
     pub output: ExecOutput,
-    /// How long it takes.
+    /// How long the command takes.
     pub takes: Duration,
 }
 
 impl Script {
-    /// The answer to a probe of a container that has run for `age`.
-    pub(super) async fn answer(&self, probe: &Probe, age: Duration) -> Result<()> {
+    /// Returns the result of probing a container that has run for `age`.
+    pub(super) async fn probe_result(&self, probe: &Probe, age: Duration) -> Result<()> {
         if age < self.listens_after {
             return Err(Error::Failed("connect: connection refused".to_owned()));
         }
@@ -59,8 +64,8 @@ impl Script {
         }
     }
 
-    pub(super) fn command(&self, words: &[String]) -> Command {
-        let other = || Command { output: self.exec.clone(), takes: Duration::ZERO };
-        self.commands.get(words).cloned().unwrap_or_else(other)
+    pub(super) fn command(&self, argv: &[String]) -> Command {
+        let fallback = || Command { output: self.exec.clone(), takes: Duration::ZERO };
+        self.commands.get(argv).cloned().unwrap_or_else(fallback)
     }
 }

@@ -1,4 +1,4 @@
-//! What sessions of commands and containers do.
+//! Exec and attach sessions of the fake runtime.
 
 use futures::FutureExt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
@@ -8,63 +8,63 @@ use tokio_util::task::AbortOnDropHandle;
 use super::script::Command;
 use crate::seam::{ExecRequest, ExecSession, TerminalSize};
 
-/// Bytes that a stream holds before its writer waits.
-const BUFFER: usize = 16 * 1024;
+/// The number of bytes that a stream buffers before writes block.
+const BUFFER_SIZE: usize = 16 * 1024;
 
-/// The process's ends of a session's streams.
-pub(super) struct Process {
-    /// Present when somebody may write into it.
+/// The process side of a session's streams.
+pub(super) struct FakeProcess {
+    /// Set only if the session requested stdin.
     stdin: Option<DuplexStream>,
     stdout: DuplexStream,
     stderr: DuplexStream,
     sizes: mpsc::Receiver<TerminalSize>,
 }
 
-/// A session of the process that `run` is; it ends when the session is dropped.
-pub(super) fn open<F>(request: &ExecRequest, run: impl FnOnce(Process) -> F) -> ExecSession
+/// Opens a session whose process is simulated by `run`. Dropping the session aborts the process.
+pub(super) fn open<F>(request: &ExecRequest, run: impl FnOnce(FakeProcess) -> F) -> ExecSession
 where
     F: Future<Output = i32> + Send + 'static,
 {
-    let (near_in, stdin) = tokio::io::duplex(BUFFER);
-    let (stdout, near_out) = tokio::io::duplex(BUFFER);
-    let (stderr, near_err) = tokio::io::duplex(BUFFER);
+    let (client_stdin, stdin) = tokio::io::duplex(BUFFER_SIZE);
+    let (stdout, client_stdout) = tokio::io::duplex(BUFFER_SIZE);
+    let (stderr, client_stderr) = tokio::io::duplex(BUFFER_SIZE);
     let (resize, sizes) = mpsc::channel(1);
-    let process = run(Process { stdin: request.stdin.then_some(stdin), stdout, stderr, sizes });
+    let process = run(FakeProcess { stdin: request.stdin.then_some(stdin), stdout, stderr, sizes });
     let exit = AbortOnDropHandle::new(tokio::spawn(process));
     ExecSession {
-        stdin: request.stdin.then(|| Box::new(near_in) as _),
-        stdout: request.stdout.then(|| Box::new(near_out) as _),
-        stderr: (request.stderr && !request.tty).then(|| Box::new(near_err) as _),
+        stdin: request.stdin.then(|| Box::new(client_stdin) as _),
+        stdout: request.stdout.then(|| Box::new(client_stdout) as _),
+        stderr: (request.stderr && !request.tty).then(|| Box::new(client_stderr) as _),
         resize: request.tty.then_some(resize),
-        // Killed, should the task be gone.
+        // Report SIGKILL if the task was aborted or panicked.
         exit: exit.map(|joined| Ok(joined.unwrap_or(137))).boxed(),
     }
 }
 
-impl Process {
-    /// Runs a command to its end.
+impl FakeProcess {
+    /// Runs a scripted command and returns its exit code.
     pub(super) async fn run(mut self, command: Command) -> i32 {
-        // A caller that does not listen loses what is said.
-        let _unheard = self.stdout.write_all(&command.output.stdout).await;
-        let _unheard = self.stderr.write_all(&command.output.stderr).await;
+        // Output is discarded if the caller has dropped the stream.
+        let _ignored = self.stdout.write_all(&command.output.stdout).await;
+        let _ignored = self.stderr.write_all(&command.output.stderr).await;
         tokio::time::sleep(command.takes).await;
         self.echo().await;
         command.output.exit_code
     }
 
-    /// Sends the input back until it ends, and a terminal's sizes as `stty size` prints them.
+    /// Echoes stdin to stdout until EOF, and prints each terminal resize in the format of `stty size`.
     pub(super) async fn echo(&mut self) {
         let Some(mut stdin) = self.stdin.take() else { return };
         let mut buffer = [0; 4096];
         loop {
-            let said = tokio::select! {
+            let output = tokio::select! {
                 read = stdin.read(&mut buffer) => match read {
                     Ok(n @ 1..) => buffer.get(..n).unwrap_or_default().to_vec(),
                     _ => return,
                 },
                 Some(size) = self.sizes.recv() => format!("{} {}\n", size.height, size.width).into_bytes(),
             };
-            let _unheard = self.stdout.write_all(&said).await;
+            let _ignored = self.stdout.write_all(&output).await;
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What the fake runtime remembers, and how it changes. No I/O, no waiting.
+//! The fake runtime's state and its transitions. Does no I/O and never blocks.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -8,7 +8,7 @@ use std::{
 use ipnet::IpNet;
 use jiff::Timestamp;
 
-use super::{Script, load::Load, record::Container};
+use super::{Script, load::SimulatedUsage, record::FakeContainer};
 use crate::{
     Error, Result,
     seam::{
@@ -18,23 +18,23 @@ use crate::{
 };
 
 #[derive(Debug)]
-pub(super) struct State {
+pub(super) struct FakeRuntimeState {
     pub(super) sandboxes: HashMap<SandboxId, Box<SandboxStatus>>,
-    pub(super) containers: HashMap<ContainerId, Box<Container>>,
+    pub(super) containers: HashMap<ContainerId, Box<FakeContainer>>,
     pub(super) images: BTreeMap<String, ImageStatus>,
     pub(super) scripts: HashMap<String, Script>,
-    /// The credentials that private repositories accept.
+    /// The credentials that each private repository accepts.
     pub(super) logins: HashMap<String, Vec<RegistryAuth>>,
     pub(super) cidrs: Vec<IpNet>,
     pub(super) needs_cidrs: bool,
-    /// When the node began, and the CPU time of containers that have ended since.
+    /// The node's start time, and the CPU time of containers that have exited since.
     since: Timestamp,
-    spent: u64,
+    exited_cpu_nanos: u64,
     next_id: u64,
     next_address: u128,
 }
 
-impl State {
+impl FakeRuntimeState {
     pub(super) fn new(cidrs: Vec<IpNet>, since: Timestamp) -> Self {
         Self {
             sandboxes: HashMap::new(),
@@ -45,21 +45,21 @@ impl State {
             needs_cidrs: false,
             cidrs,
             since,
-            spent: 0,
+            exited_cpu_nanos: 0,
             next_id: 0,
             next_address: 0,
         }
     }
 
-    fn id(&mut self) -> String {
+    fn generate_id(&mut self) -> String {
         self.next_id += 1;
         format!("{:064x}", self.next_id)
     }
 
     pub(super) fn add_sandbox(&mut self, config: &SandboxConfig, now: Timestamp) -> Result<SandboxId> {
-        let id = SandboxId(self.id());
+        let id = SandboxId(self.generate_id());
         let host_network = config.linux.namespaces.network == crate::seam::NamespaceMode::Node;
-        let ips = if host_network { Vec::new() } else { self.addresses()? };
+        let ips = if host_network { Vec::new() } else { self.allocate_ips()? };
         let status = SandboxStatus {
             id: id.clone(),
             pod: config.pod.clone(),
@@ -74,23 +74,23 @@ impl State {
         Ok(id)
     }
 
-    /// One address of every range, round robin so that an address is not used again soon.
-    fn addresses(&mut self) -> Result<Vec<IpAddr>> {
+    /// Allocates one IP from each pod CIDR, round robin so that addresses are not reused soon.
+    fn allocate_ips(&mut self) -> Result<Vec<IpAddr>> {
         let used: std::collections::HashSet<IpAddr> = self
             .sandboxes
             .values()
             .filter(|s| s.state == SandboxState::Ready)
             .flat_map(|s| s.ips.iter().copied())
             .collect();
-        self.cidrs.clone().iter().map(|cidr| self.address_in(cidr, &used)).collect()
+        self.cidrs.clone().iter().map(|cidr| self.allocate_ip(cidr, &used)).collect()
     }
 
-    fn address_in(&mut self, cidr: &IpNet, used: &std::collections::HashSet<IpAddr>) -> Result<IpAddr> {
+    fn allocate_ip(&mut self, cidr: &IpNet, used: &std::collections::HashSet<IpAddr>) -> Result<IpAddr> {
         let bits = u32::from(cidr.max_prefix_len() - cidr.prefix_len()).min(64);
-        // Network, gateway and broadcast address are not given out.
-        let room = (1u128 << bits).saturating_sub(3).max(1);
+        // The network, gateway and broadcast addresses are not allocated.
+        let usable = (1u128 << bits).saturating_sub(3).max(1);
         for _ in 0..=used.len() {
-            let offset = 2 + self.next_address % room;
+            let offset = 2 + self.next_address % usable;
             self.next_address += 1;
             let address = offset_address(cidr.network(), offset);
             if !used.contains(&address) {
@@ -107,9 +107,9 @@ impl State {
         sandbox_config: &SandboxConfig,
         now: Timestamp,
     ) -> Result<ContainerId> {
-        let box_status =
+        let sandbox_status =
             self.sandboxes.get(sandbox).ok_or_else(|| Error::not_found("sandbox", &sandbox.0))?;
-        if box_status.state != SandboxState::Ready {
+        if sandbox_status.state != SandboxState::Ready {
             return Err(Error::Conflict(format!("sandbox {sandbox} is not ready")));
         }
         let taken = self.containers.values().any(|c| {
@@ -121,8 +121,8 @@ impl State {
                 config.name, config.attempt
             )));
         }
-        let pod_uid = box_status.pod.uid.clone();
-        let id = ContainerId(self.id());
+        let pod_uid = sandbox_status.pod.uid.clone();
+        let id = ContainerId(self.generate_id());
         let log_path =
             match config.log_path.as_os_str().is_empty() || sandbox_config.log_dir.as_os_str().is_empty() {
                 true => Default::default(),
@@ -142,24 +142,24 @@ impl State {
             annotations: config.annotations.clone(),
             ..ContainerStatus::default()
         };
-        let load = Load::of(config, sandbox_config);
+        let load = SimulatedUsage::new(config, sandbox_config);
         let resources = config.linux.resources.clone();
         let cdi_devices = config.cdi_devices.clone();
-        let container = Container { status, pod_uid, resources, cdi_devices, load };
+        let container = FakeContainer { status, pod_uid, resources, cdi_devices, load };
         self.containers.insert(id.clone(), Box::new(container));
         Ok(id)
     }
 
-    pub(super) fn matching(&self, filter: &ContainerFilter) -> impl Iterator<Item = &Container> {
+    pub(super) fn matching(&self, filter: &ContainerFilter) -> impl Iterator<Item = &FakeContainer> {
         self.containers.values().map(Box::as_ref).filter(|container| filter.matches(&container.status))
     }
 
-    pub(super) fn container(&mut self, id: &ContainerId) -> Result<&mut Container> {
+    pub(super) fn container(&mut self, id: &ContainerId) -> Result<&mut FakeContainer> {
         self.containers.get_mut(id).map(Box::as_mut).ok_or_else(|| Error::not_found("container", &id.0))
     }
 
-    /// A running container, else `Conflict`.
-    pub(super) fn running(&mut self, id: &ContainerId) -> Result<&mut Container> {
+    /// Returns the container if it is running, and fails with `Conflict` if it is not.
+    pub(super) fn running(&mut self, id: &ContainerId) -> Result<&mut FakeContainer> {
         let container = self.container(id)?;
         match container.status.state {
             ContainerState::Running => Ok(container),
@@ -167,7 +167,7 @@ impl State {
         }
     }
 
-    /// Starts a created container; `error` is why it can't be, which is `Failed`.
+    /// Starts a created container. If `error` is set, fails with `Failed` and that message instead.
     pub(super) fn start(
         &mut self,
         id: &ContainerId,
@@ -187,8 +187,9 @@ impl State {
         Ok((container.status.clone(), container.pod_uid.clone()))
     }
 
-    /// Ends a container's process; `None` when it does not run.
-    pub(super) fn end(
+    /// Marks a container as exited and returns its pod's UID. Returns `None` if the container is neither
+    /// created nor running.
+    pub(super) fn mark_exited(
         &mut self,
         id: &ContainerId,
         exit_code: i32,
@@ -199,7 +200,7 @@ impl State {
         if !matches!(container.status.state, ContainerState::Running | ContainerState::Created) {
             return None;
         }
-        self.spent += container.cpu_nanos(now);
+        self.exited_cpu_nanos += container.cpu_nanos(now);
         container.status.state = ContainerState::Exited;
         container.status.exit_code = exit_code;
         container.status.reason = reason;
@@ -207,15 +208,15 @@ impl State {
         Some(container.pod_uid.clone())
     }
 
-    /// What the whole node seems to use.
+    /// Returns the simulated resource usage of the whole node.
     pub(super) fn node_stats(&self, now: Timestamp) -> NodeStats {
         let running = self.containers.values().filter(|c| c.status.state == ContainerState::Running);
         let (cpu, memory) =
             running.fold((0, 0), |(cpu, memory), c| (cpu + c.cpu_nanos(now), memory + c.load.memory));
         let mut stats = NodeStats::default();
         stats.at = now;
-        stats.cpu_nanos = Load::IDLE.cpu_nanos(self.since, now) + self.spent + cpu;
-        stats.memory_working_set = Load::IDLE.memory + memory;
+        stats.cpu_nanos = SimulatedUsage::IDLE.cpu_nanos(self.since, now) + self.exited_cpu_nanos + cpu;
+        stats.memory_working_set = SimulatedUsage::IDLE.memory + memory;
         stats
     }
 
@@ -231,7 +232,7 @@ fn offset_address(network: IpAddr, offset: u128) -> IpAddr {
     }
 }
 
-/// The reason that goes with an exit code.
+/// Returns the termination reason for an exit code.
 pub(super) fn reason_for(exit_code: i32, oom_killed: bool) -> ContainerReason {
     match (exit_code, oom_killed) {
         (_, true) => ContainerReason::OomKilled,

@@ -14,35 +14,36 @@ use kube::{Api, Client};
 use tokio::sync::Semaphore;
 
 use super::Peer;
-use super::route::Access;
+use super::route::RequiredAccess;
 use crate::{Error, Result};
-use cache::Cache;
+use cache::ReviewCache;
 
-/// How long answers are kept; the kubelet's defaults.
-const AUTHENTICATED: Duration = Duration::from_secs(120);
-const AUTHORIZED: Duration = Duration::from_secs(300);
-const REFUSED: Duration = Duration::from_secs(30);
-/// Anybody who reaches the port can cause a TokenReview: they must not use up the node's share of the API server.
+/// Cache TTLs of review results, as in the upstream kubelet's defaults.
+const AUTHENTICATED_TTL: Duration = Duration::from_secs(120);
+const AUTHORIZED_TTL: Duration = Duration::from_secs(300);
+const DENIED_TTL: Duration = Duration::from_secs(30);
+/// Limits concurrent TokenReviews. Any unauthenticated client can trigger one, and must not exhaust the
+/// node's share of the API server's capacity.
 const CONCURRENT_TOKEN_REVIEWS: usize = 4;
-const LONGEST_TOKEN: usize = 16 << 10;
-const PATIENCE: Duration = Duration::from_secs(30);
+const MAX_TOKEN_LEN: usize = 16 << 10;
+const REVIEW_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Asks the API server about the clients of one node.
-pub(super) struct Reviewer {
+/// Authenticates and authorizes a kubelet's clients through the API server.
+pub(super) struct DelegatingAuth {
     client: Client,
     node: String,
-    users: Cache<Option<UserInfo>>,
-    decisions: Cache<bool>,
+    users: ReviewCache<Option<UserInfo>>,
+    decisions: ReviewCache<bool>,
     token_reviews: Semaphore,
 }
 
-impl Reviewer {
+impl DelegatingAuth {
     pub(super) fn new(client: Client, node: String) -> Self {
         let token_reviews = Semaphore::new(CONCURRENT_TOKEN_REVIEWS);
-        Self { client, node, users: Cache::default(), decisions: Cache::default(), token_reviews }
+        Self { client, node, users: ReviewCache::default(), decisions: ReviewCache::default(), token_reviews }
     }
 
-    /// Who the client is, by its certificate or else its bearer token.
+    /// Identifies the client by its certificate, or else by its bearer token.
     pub(super) async fn authenticate(&self, request: &Parts) -> Result<Option<UserInfo>> {
         if let Some(Peer { user, groups }) = request.extensions.get() {
             let groups = groups.iter().cloned().chain(["system:authenticated".to_owned()]).collect();
@@ -53,35 +54,41 @@ impl Reviewer {
             }));
         }
         let Some(token) = bearer_token(request) else { return Ok(None) };
-        if let Some(known) = self.users.get(token.as_bytes()) {
-            return Ok(known);
+        if let Some(cached) = self.users.get(token.as_bytes()) {
+            return Ok(cached);
         }
-        let user = within_patience(self.review_token(token)).await?;
-        let lifetime = if user.is_some() { AUTHENTICATED } else { REFUSED };
-        self.users.put(token.as_bytes(), user.clone(), lifetime);
+        let user = with_review_timeout(self.review_token(token)).await?;
+        let ttl = if user.is_some() { AUTHENTICATED_TTL } else { DENIED_TTL };
+        self.users.put(token.as_bytes(), user.clone(), ttl);
         Ok(user)
     }
 
     async fn review_token(&self, token: &str) -> Result<Option<UserInfo>> {
-        let _turn = self.token_reviews.acquire().await;
+        let _permit = self.token_reviews.acquire().await;
         let spec = TokenReviewSpec { token: Field::of(token.to_owned()), ..TokenReviewSpec::default() };
         let review = TokenReview { spec, ..TokenReview::default() };
-        let answer = Api::all(self.client.clone()).create(&PostParams::default(), &review).await?;
-        let status = answer.status.unwrap_or_default();
+        let response = Api::all(self.client.clone()).create(&PostParams::default(), &review).await?;
+        let status = response.status.unwrap_or_default();
         Ok(status.user.filter(|_| status.authenticated == Some(true)))
     }
 
-    /// Whether the user may use one of the subresources of this node.
-    pub(super) async fn authorize(&self, user: &UserInfo, access: Access) -> Result<bool> {
+    /// Returns whether the user may access at least one of the given subresources of this Node.
+    pub(super) async fn authorize(&self, user: &UserInfo, access: RequiredAccess) -> Result<bool> {
         for subresource in access.subresources {
-            if within_patience(self.allows(self.question(user, access.verb, subresource))).await? {
+            if with_review_timeout(self.review_access(self.access_review_spec(
+                user,
+                access.verb,
+                subresource,
+            )))
+            .await?
+            {
                 return Ok(true);
             }
         }
         Ok(false)
     }
 
-    fn question(&self, user: &UserInfo, verb: &str, subresource: &str) -> SubjectAccessReviewSpec {
+    fn access_review_spec(&self, user: &UserInfo, verb: &str, subresource: &str) -> SubjectAccessReviewSpec {
         let attributes = ResourceAttributes {
             verb: Some(verb.to_owned()),
             version: Some("v1".to_owned()),
@@ -95,25 +102,25 @@ impl Reviewer {
         SubjectAccessReviewSpec { user, groups, uid, extra, resource_attributes, ..Default::default() }
     }
 
-    async fn allows(&self, spec: SubjectAccessReviewSpec) -> Result<bool> {
+    async fn review_access(&self, spec: SubjectAccessReviewSpec) -> Result<bool> {
         let key = serde_json::to_vec(&spec).map_err(|error| Error::Failed(error.to_string()))?;
-        if let Some(known) = self.decisions.get(&key) {
-            return Ok(known);
+        if let Some(cached) = self.decisions.get(&key) {
+            return Ok(cached);
         }
         let review = SubjectAccessReview { spec, ..SubjectAccessReview::default() };
-        let answer = Api::all(self.client.clone()).create(&PostParams::default(), &review).await?;
-        let allowed = answer.status.is_some_and(|status| status.allowed);
-        self.decisions.put(&key, allowed, if allowed { AUTHORIZED } else { REFUSED });
+        let response = Api::all(self.client.clone()).create(&PostParams::default(), &review).await?;
+        let allowed = response.status.is_some_and(|status| status.allowed);
+        self.decisions.put(&key, allowed, if allowed { AUTHORIZED_TTL } else { DENIED_TTL });
         Ok(allowed)
     }
 }
 
-async fn within_patience<T>(review: impl Future<Output = Result<T>>) -> Result<T> {
-    let silent = |_| Error::Unavailable { what: "API server", reason: "the review timed out".to_owned() };
-    tokio::time::timeout(PATIENCE, review).await.map_err(silent)?
+async fn with_review_timeout<T>(review: impl Future<Output = Result<T>>) -> Result<T> {
+    let timed_out = |_| Error::Unavailable { what: "API server", reason: "the review timed out".to_owned() };
+    tokio::time::timeout(REVIEW_TIMEOUT, review).await.map_err(timed_out)?
 }
 
 fn bearer_token(request: &Parts) -> Option<&str> {
     let (scheme, token) = request.headers.get(AUTHORIZATION)?.to_str().ok()?.trim().split_once(' ')?;
-    Some(token.trim()).filter(|token| scheme.eq_ignore_ascii_case("bearer") && token.len() <= LONGEST_TOKEN)
+    Some(token.trim()).filter(|token| scheme.eq_ignore_ascii_case("bearer") && token.len() <= MAX_TOKEN_LEN)
 }

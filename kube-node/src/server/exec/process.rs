@@ -1,4 +1,4 @@
-//! A session as messages of channels, whatever carries them.
+//! Relays an exec or attach session as channel messages, independent of the transport.
 
 use std::path::PathBuf;
 use std::pin::pin;
@@ -15,122 +15,124 @@ use tokio_util::sync::CancellationToken;
 use crate::Result;
 use crate::seam::{ExecSession, InputStream, OutputStream, TerminalSize};
 use crate::server::attach;
-use crate::server::channel::{self, Input, Protocol, STDERR, STDOUT};
+use crate::server::channel::{self, ChannelProtocol, ClientMessage, STDERR, STDOUT};
 
-/// Bytes of output in one message.
-const PIECE: usize = 32 << 10;
-/// Messages that wait for a slow client.
-const QUEUE: usize = 8;
-/// How long nothing may come after the process has ended, if something else holds its output open.
-const DRAIN: Duration = Duration::from_secs(2);
+/// The maximum number of output bytes in one message.
+const CHUNK_SIZE: usize = 32 << 10;
+/// The number of messages buffered for a slow client.
+const QUEUE_CAPACITY: usize = 8;
+/// How long to wait for more output after the process has exited, in case another process holds the stream open.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What a client has asked for.
-pub(super) struct Process {
-    pub(super) protocol: Protocol,
+/// The exec or attach session that a client requested, with its negotiated protocol.
+pub(super) struct SessionRelay {
+    pub(super) protocol: ChannelProtocol,
     pub(super) session: ExecSession,
-    /// The log to tell if nothing was seen of it until its end.
-    pub(super) unseen: Option<PathBuf>,
+    /// The log to replay if the container exits without the session having seen any output.
+    pub(super) replay_log: Option<PathBuf>,
 }
 
-impl Process {
-    /// Goes on until `write` has passed on all messages, or `inputs` end because the client has gone, which drops the session and so ends it.
-    pub(super) async fn carry<W: Future>(
+impl SessionRelay {
+    /// Relays the session until `write` has sent all messages, or until `inputs` ends because the client
+    /// disconnected. A disconnect drops the session, which terminates it.
+    pub(super) async fn relay<W: Future>(
         self,
-        inputs: impl Stream<Item = Input>,
+        inputs: impl Stream<Item = ClientMessage>,
         write: impl FnOnce(mpsc::Receiver<Bytes>) -> W,
     ) {
-        let (Self { protocol, session, unseen }, (to, messages)) = (self, mpsc::channel(QUEUE));
+        let (Self { protocol, session, replay_log }, (sender, messages)) =
+            (self, mpsc::channel(QUEUE_CAPACITY));
         let ExecSession { stdin, stdout, stderr, resize, exit } = session;
         let run = async move {
-            let (seen, ended) = follow(stdout, stderr, exit, &to).await;
-            if let Some(log) = unseen.filter(|_| !seen && ended.is_ok()) {
-                attach::tell(&log, &to).await;
+            let (had_output, result) = forward_output(stdout, stderr, exit, &sender).await;
+            if let Some(log) = replay_log.filter(|_| !had_output && result.is_ok()) {
+                attach::replay_log(&log, &sender).await;
             }
-            if let Some(status) = channel::status(protocol, &ended) {
-                let _ = to.send(status).await;
+            if let Some(status) = channel::status_message(protocol, &result) {
+                let _ = sender.send(status).await;
             }
         };
 
         tokio::select! {
             _ = futures::future::join(run, write(messages)) => {}
-            () = listen(inputs, stdin, resize) => {}
+            () = forward_input(inputs, stdin, resize) => {}
         }
     }
 }
 
-/// Sends what a process prints until it has ended; whether there was anything, and how it ended.
-async fn follow(
+/// Forwards stdout and stderr until the process exits. Returns whether there was any output, and the exit code.
+async fn forward_output(
     stdout: Option<OutputStream>,
     stderr: Option<OutputStream>,
     exit: BoxFuture<'static, Result<i32>>,
-    to: &mpsc::Sender<Bytes>,
+    sender: &mpsc::Sender<Bytes>,
 ) -> (bool, Result<i32>) {
-    let (seen, over) = (AtomicBool::new(false), CancellationToken::new());
-    let (ended, (), ()) = tokio::join!(
-        exit.inspect(|_| over.cancel()),
-        pump(stdout, STDOUT, to, &seen, &over),
-        pump(stderr, STDERR, to, &seen, &over),
+    let (had_output, exited) = (AtomicBool::new(false), CancellationToken::new());
+    let (result, (), ()) = tokio::join!(
+        exit.inspect(|_| exited.cancel()),
+        forward_stream(stdout, STDOUT, sender, &had_output, &exited),
+        forward_stream(stderr, STDERR, sender, &had_output, &exited),
     );
-    (seen.load(Ordering::Relaxed), ended)
+    (had_output.load(Ordering::Relaxed), result)
 }
 
-/// Sends what a process prints on one stream, in pieces, until it closes its side or, when it is `over`, nothing more comes. A slow client gets all of
-/// it: only reading is timed.
-async fn pump(
+/// Forwards one output stream in chunks until EOF, or until it stays idle after `exited` is cancelled. Only
+/// reads time out, so a slow client still gets all output.
+async fn forward_stream(
     stream: Option<OutputStream>,
     channel: u8,
-    to: &mpsc::Sender<Bytes>,
-    seen: &AtomicBool,
-    over: &CancellationToken,
+    sender: &mpsc::Sender<Bytes>,
+    had_output: &AtomicBool,
+    exited: &CancellationToken,
 ) {
     let Some(mut stream) = stream else { return };
-    let mut buffer = vec![0; PIECE];
+    let mut buffer = vec![0; CHUNK_SIZE];
     loop {
-        let silence = async {
-            over.cancelled().await;
-            tokio::time::sleep(DRAIN).await;
+        let drain_timeout = async {
+            exited.cancelled().await;
+            tokio::time::sleep(DRAIN_TIMEOUT).await;
         };
         let read = tokio::select! {
             read = stream.read(&mut buffer) => read,
-            () = silence => return,
+            () = drain_timeout => return,
         };
         let Ok(n @ 1..) = read else { return };
-        seen.store(true, Ordering::Relaxed);
-        let piece = channel::output(channel, buffer.get(..n).unwrap_or_default());
-        if to.send(piece).await.is_err() {
+        had_output.store(true, Ordering::Relaxed);
+        let chunk = channel::channel_message(channel, buffer.get(..n).unwrap_or_default());
+        if sender.send(chunk).await.is_err() {
             return;
         }
     }
 }
 
-/// Takes what the client sends. Resolves when the client has gone.
-async fn listen(
-    inputs: impl Stream<Item = Input>,
+/// Forwards the client's stdin and resize messages. Returns when the client disconnects.
+async fn forward_input(
+    inputs: impl Stream<Item = ClientMessage>,
     mut stdin: Option<InputStream>,
     resize: Option<mpsc::Sender<TerminalSize>>,
 ) {
     let mut inputs = pin!(inputs);
     while let Some(input) = inputs.next().await {
         match input {
-            Input::Stdin(data) => {
+            ClientMessage::Stdin(data) => {
                 if let Some(input) = &mut stdin
                     && (input.write_all(&data).await.is_err() || input.flush().await.is_err())
                 {
-                    // The process does not read any more; what it prints is still wanted.
+                    // The process has closed stdin, but its output must still be forwarded.
                     stdin = None;
                 }
             }
-            Input::EndOfStdin => {
+            ClientMessage::StdinEof => {
                 if let Some(mut input) = stdin.take() {
                     let _ = input.shutdown().await;
                 }
             }
-            Input::Resize(size) => {
+            ClientMessage::Resize(size) => {
                 if let Some(resize) = &resize {
                     let _ = resize.try_send(size);
                 }
             }
-            Input::Ignored => {}
+            ClientMessage::Ignored => {}
         }
     }
 }
@@ -140,23 +142,24 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_slow_client_gets_all_that_a_process_has_printed() {
-        let (to, mut messages) = mpsc::channel(1);
-        let printed: OutputStream = Box::new(std::io::Cursor::new(vec![b'x'; 5 * PIECE]));
+    async fn exec_slow_client_receives_all_output() {
+        let (sender, mut messages) = mpsc::channel(1);
+        let printed: OutputStream = Box::new(std::io::Cursor::new(vec![b'x'; 5 * CHUNK_SIZE]));
         let run = async move {
-            // Something else holds the other stream open.
+            // Simulates another process that holds stderr open.
             let (held, _open) = tokio::io::duplex(1);
-            follow(Some(printed), Some(Box::new(held)), std::future::ready(Ok(3)).boxed(), &to).await
+            forward_output(Some(printed), Some(Box::new(held)), std::future::ready(Ok(3)).boxed(), &sender)
+                .await
         };
         let read = async {
             let mut length = 0;
             while let Some(message) = messages.recv().await {
                 length += message.len() - 1;
-                tokio::time::sleep(2 * DRAIN).await;
+                tokio::time::sleep(2 * DRAIN_TIMEOUT).await;
             }
             length
         };
-        let ((seen, ended), length) = tokio::join!(run, read);
-        assert_eq!((seen, ended.unwrap(), length), (true, 3, 5 * PIECE));
+        let ((had_output, result), length) = tokio::join!(run, read);
+        assert_eq!((had_output, result.unwrap(), length), (true, 3, 5 * CHUNK_SIZE));
     }
 }

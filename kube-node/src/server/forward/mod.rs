@@ -1,8 +1,8 @@
-//! Port forwarding.
+//! The port-forward endpoint, over SPDY or WebSocket.
 
-mod channels;
 mod pairs;
-mod streams;
+mod spdy;
+mod websocket;
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -14,44 +14,45 @@ use http::request::Parts;
 use hyper_util::rt::TokioIo;
 
 use super::Body;
-use super::route::PodPlace;
-use super::upgrade::{self, Spoken, Transport};
+use super::route::PodPath;
+use super::upgrade::{self, Subprotocol, Transport};
 use crate::seam::{DuplexStream, PodRef, Runtime, SandboxFilter, SandboxId, SandboxState};
 use crate::{Error, Result};
 
-const SPOKEN: [Spoken; 2] =
+const SUBPROTOCOLS: [Subprotocol; 2] =
     [(Transport::Spdy, "portforward.k8s.io"), (Transport::WebSocket, "v4.channel.k8s.io")];
 
-/// Answers with the upgrade. That nothing listens on a port is told over the session, which goes on.
-pub(super) async fn answer(
+/// Handles a port-forward request with an upgrade response. A refused connection is reported over the
+/// session, which stays open.
+pub(super) async fn handle(
     runtime: Arc<dyn Runtime>,
-    at: &PodPlace,
+    pod_path: &PodPath,
     parameters: &[(String, String)],
     parts: Parts,
 ) -> Result<Response<Body>> {
-    start(Target::find(runtime, at).await?, || channels::ports(parameters), parts)
+    start(PortForwardTarget::find(runtime, pod_path).await?, || websocket::parse_ports(parameters), parts)
 }
 
-/// Answers with the upgrade, and serves the session in a task of its own.
+/// Returns the upgrade response, and spawns a task that serves the session.
 pub(super) fn start(
-    target: Target,
+    target: PortForwardTarget,
     ports: impl FnOnce() -> Result<Vec<u16>>,
     mut parts: Parts,
 ) -> Result<Response<Body>> {
-    let ((transport, _), upgrade, response) = upgrade::accept(&mut parts, &SPOKEN)?;
-    // Over SPDY each stream names its port.
+    let ((transport, _), upgrade, response) = upgrade::accept(&mut parts, &SUBPROTOCOLS)?;
+    // Over SPDY, each stream carries its port in a header.
     let ports = match transport {
-        Transport::WebSocket => channels::counted(ports()?)?,
+        Transport::WebSocket => websocket::check_port_count(ports()?)?,
         Transport::Spdy => Vec::new(),
     };
     tokio::spawn(async move {
         let served = match transport {
-            Transport::WebSocket => {
-                upgrade::socket(upgrade).await.map(|socket| channels::serve(socket, target, ports).boxed())
-            }
+            Transport::WebSocket => upgrade::into_websocket(upgrade)
+                .await
+                .map(|socket| websocket::serve(socket, target, ports).boxed()),
             Transport::Spdy => upgrade
                 .await
-                .map(|connection| streams::serve(Session::server(TokioIo::new(connection)), target).boxed()),
+                .map(|connection| spdy::serve(Session::server(TokioIo::new(connection)), target).boxed()),
         };
         match served {
             Ok(serving) => serving.await,
@@ -61,31 +62,33 @@ pub(super) fn start(
     Ok(response)
 }
 
-/// The sandbox whose ports are wanted.
+/// The pod sandbox whose ports are forwarded.
 #[derive(Clone)]
-pub(super) struct Target {
+pub(super) struct PortForwardTarget {
     pub(super) runtime: Arc<dyn Runtime>,
     pub(super) sandbox: SandboxId,
     pub(super) pod: PodRef,
 }
 
-impl Target {
-    /// The sandbox that is ready: of pods of that name, the youngest one's.
-    async fn find(runtime: Arc<dyn Runtime>, at: &PodPlace) -> Result<Self> {
+impl PortForwardTarget {
+    /// Finds the pod's ready sandbox. If several pods have the same name, picks the newest.
+    async fn find(runtime: Arc<dyn Runtime>, pod_path: &PodPath) -> Result<Self> {
         let ready = SandboxFilter { state: Some(SandboxState::Ready), ..SandboxFilter::default() };
         let found = runtime.sandboxes(&ready).await?;
-        let of_pod = found.into_iter().filter(|s| s.pod.namespace == at.namespace && s.pod.name == at.pod);
-        let newest = of_pod.max_by_key(|sandbox| (sandbox.created_at, sandbox.attempt));
-        let newest = newest.ok_or_else(|| Error::not_found("pod", format!("{}/{}", at.namespace, at.pod)))?;
+        let matching =
+            found.into_iter().filter(|s| s.pod.namespace == pod_path.namespace && s.pod.name == pod_path.pod);
+        let newest = matching.max_by_key(|sandbox| (sandbox.created_at, sandbox.attempt));
+        let newest = newest
+            .ok_or_else(|| Error::not_found("pod", format!("{}/{}", pod_path.namespace, pod_path.pod)))?;
         Ok(Self { runtime, sandbox: newest.id, pod: newest.pod })
     }
 
     async fn connect(&self, port: u16) -> Result<Box<dyn DuplexStream>, String> {
-        self.runtime.port_forward(&self.sandbox, port).await.map_err(|error| self.explain(port, &error))
+        self.runtime.port_forward(&self.sandbox, port).await.map_err(|error| self.error_message(port, &error))
     }
 
-    /// What the client is told when it does not reach a port.
-    fn explain(&self, port: u16, error: &dyn Display) -> String {
+    /// Formats the error message that the client gets when forwarding to a port fails.
+    fn error_message(&self, port: u16, error: &dyn Display) -> String {
         let PodRef { name, uid, .. } = &self.pod;
         format!(
             "error forwarding port {port} to pod {name}, uid {uid}: unable to do port forwarding: {error}"

@@ -3,76 +3,81 @@ use std::collections::VecDeque;
 use cri_client::streaming::spdy::Headers;
 use tokio::time::Instant;
 
-/// What a client opens two streams for: the bytes of a connection, and what goes wrong with it.
+/// The type of a port-forward stream. A client opens one data stream and one error stream per connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum StreamType {
     Data,
     Error,
 }
 
-/// What a stream's headers say.
+/// The parsed headers of a port-forward stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Request {
-    pub(super) kind: Kind,
+pub(super) struct StreamHeaders {
+    pub(super) kind: StreamType,
     pub(super) port: u16,
-    /// The same for both streams of a connection.
+    /// The request ID, which both streams of a connection share.
     id: String,
 }
 
-impl Request {
-    /// Reads the headers of stream `number`; `None` if they are not those of a forwarded port.
-    pub(super) fn of(headers: &Headers, number: u32) -> Option<Self> {
+impl StreamHeaders {
+    /// Parses the headers of the stream `stream_id`. Returns `None` if they are not valid port-forward headers.
+    pub(super) fn parse(headers: &Headers, stream_id: u32) -> Option<Self> {
         let kind = match headers.get("streamtype")? {
-            "data" => Kind::Data,
-            "error" => Kind::Error,
+            "data" => StreamType::Data,
+            "error" => StreamType::Error,
             _ => return None,
         };
         let port = headers.get("port")?.parse().ok().filter(|port| *port > 0)?;
-        // Old clients number no connections, and open the stream for errors just before the other.
-        let first = if kind == Kind::Data { number.saturating_sub(2) } else { number };
-        let id = headers.get("requestid").map_or_else(|| first.to_string(), str::to_owned);
+        // Old clients send no request ID, and open the error stream immediately before the data stream.
+        let error_stream_id = if kind == StreamType::Data { stream_id.saturating_sub(2) } else { stream_id };
+        let id = headers.get("requestid").map_or_else(|| error_stream_id.to_string(), str::to_owned);
         Some(Self { kind, port, id })
     }
 }
 
-/// Streams whose other one has not come yet, the oldest first.
+/// Streams that are waiting for the other stream of their pair, oldest first.
 #[derive(Debug)]
-pub(super) struct Pairs<S>(VecDeque<(Instant, Request, S)>);
+pub(super) struct PendingStreams<S>(VecDeque<(Instant, StreamHeaders, S)>);
 
-/// Both streams of a connection.
+/// The data and error streams of one forwarded connection.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Pair<S> {
+pub(super) struct StreamPair<S> {
     pub(super) port: u16,
     pub(super) data: S,
     pub(super) errors: S,
 }
 
-impl<S> Pairs<S> {
+impl<S> PendingStreams<S> {
     pub(super) fn new() -> Self {
         Self(VecDeque::new())
     }
 
-    /// Adds a stream that came at `now`, and takes its pair out if this completes one.
-    pub(super) fn add(&mut self, request: Request, stream: S, now: Instant) -> Option<Pair<S>> {
-        let fits = |other: &Request| other.id == request.id && other.kind != request.kind;
-        let other = self.0.iter().position(|(_, other, _)| fits(other)).and_then(|at| self.0.remove(at));
+    /// Adds a stream that arrived at `now`. If that completes a pair, removes and returns the pair.
+    pub(super) fn add(&mut self, request: StreamHeaders, stream: S, now: Instant) -> Option<StreamPair<S>> {
+        let is_counterpart = |other: &StreamHeaders| other.id == request.id && other.kind != request.kind;
+        let other =
+            self.0.iter().position(|(_, other, _)| is_counterpart(other)).and_then(|at| self.0.remove(at));
         match (other, request.kind) {
             (None, _) => {
                 self.0.push_back((now, request, stream));
                 None
             }
-            (Some((_, _, errors)), Kind::Data) => Some(Pair { port: request.port, data: stream, errors }),
-            (Some((_, first, data)), Kind::Error) => Some(Pair { port: first.port, data, errors: stream }),
+            (Some((_, _, errors)), StreamType::Data) => {
+                Some(StreamPair { port: request.port, data: stream, errors })
+            }
+            (Some((_, first, data)), StreamType::Error) => {
+                Some(StreamPair { port: first.port, data, errors: stream })
+            }
         }
     }
 
-    /// Since when the oldest stream waits.
+    /// Returns the arrival time of the oldest unpaired stream.
     pub(super) fn oldest(&self) -> Option<Instant> {
         self.0.front().map(|(since, ..)| *since)
     }
 
-    /// Gives the oldest stream up.
-    pub(super) fn give_up(&mut self) -> Option<(Request, S)> {
+    /// Removes the oldest unpaired stream.
+    pub(super) fn pop_oldest(&mut self) -> Option<(StreamHeaders, S)> {
         self.0.pop_front().map(|(_, request, stream)| (request, stream))
     }
 }
@@ -81,14 +86,14 @@ impl<S> Pairs<S> {
 mod tests {
     use super::*;
 
-    fn request(headers: [(&str, &str); 3], number: u32) -> Option<Request> {
-        Request::of(&headers.into(), number)
+    fn request(headers: [(&str, &str); 3], number: u32) -> Option<StreamHeaders> {
+        StreamHeaders::parse(&headers.into(), number)
     }
 
     #[test]
-    fn headers_name_a_port_and_a_connection() {
+    fn port_forward_headers_carry_port_and_request_id() {
         let data = request([("streamtype", "data"), ("port", "80"), ("requestid", "7")], 1).unwrap();
-        assert_eq!((data.kind, data.port, data.id.as_str()), (Kind::Data, 80, "7"));
+        assert_eq!((data.kind, data.port, data.id.as_str()), (StreamType::Data, 80, "7"));
         for (kind, port) in [("data", "0"), ("data", "65536"), ("data", "x"), ("", "80"), ("resize", "80")] {
             assert_eq!(
                 request([("streamtype", kind), ("port", port), ("requestid", "7")], 1),
@@ -96,35 +101,36 @@ mod tests {
                 "{kind} {port}"
             );
         }
-        assert_eq!(Request::of(&[("port", "80")].into(), 1), None);
+        assert_eq!(StreamHeaders::parse(&[("port", "80")].into(), 1), None);
     }
 
     #[test]
-    fn two_streams_of_a_connection_are_a_pair_in_any_order() {
+    fn port_forward_streams_pair_in_any_order() {
         let now = Instant::now();
         let stream =
             |kind, port, id| request([("streamtype", kind), ("port", port), ("requestid", id)], 1).unwrap();
-        let mut pairs = Pairs::new();
+        let mut pairs = PendingStreams::new();
         assert_eq!(pairs.add(stream("error", "80", "1"), "e1", now), None);
         assert_eq!(pairs.add(stream("data", "81", "2"), "d2", now), None);
         assert_eq!(pairs.add(stream("error", "80", "1"), "again", now), None);
         assert_eq!(
             pairs.add(stream("data", "80", "1"), "d1", now),
-            Some(Pair { port: 80, data: "d1", errors: "e1" })
+            Some(StreamPair { port: 80, data: "d1", errors: "e1" })
         );
         assert_eq!(
             pairs.add(stream("error", "81", "2"), "e2", now),
-            Some(Pair { port: 81, data: "d2", errors: "e2" })
+            Some(StreamPair { port: 81, data: "d2", errors: "e2" })
         );
         assert_eq!(pairs.oldest(), Some(now));
-        assert_eq!(pairs.give_up().map(|(_, stream)| stream), Some("again"));
+        assert_eq!(pairs.pop_oldest().map(|(_, stream)| stream), Some("again"));
         assert_eq!(pairs.oldest(), None);
     }
 
     #[test]
-    fn streams_without_a_connection_s_number_are_paired_by_their_own() {
-        let stream =
-            |kind, number| Request::of(&[("streamtype", kind), ("port", "80")].into(), number).unwrap();
+    fn port_forward_streams_without_request_id_pair_by_stream_id() {
+        let stream = |kind, number| {
+            StreamHeaders::parse(&[("streamtype", kind), ("port", "80")].into(), number).unwrap()
+        };
         assert_eq!(stream("error", 5).id, stream("data", 7).id);
         assert_ne!(stream("error", 5).id, stream("data", 9).id);
     }

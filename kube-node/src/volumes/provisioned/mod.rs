@@ -1,4 +1,4 @@
-//! The built-in storage driver.
+//! The built-in storage driver for node-local volumes.
 
 mod image;
 mod plugin;
@@ -9,29 +9,30 @@ use std::{io::ErrorKind, path::PathBuf, sync::Arc};
 
 use async_trait::async_trait;
 
-use super::{Locks, VolumeFolders, blocking, manager::io};
+use super::{KeyedLocks, VolumeFolders, blocking, manager::io};
 use crate::seam::{NewVolume, NodeInfo, VolumeProvisioner};
 use crate::{Error, Result};
 
 /// Volumes on a node's own disk: a [`StoragePlugin`](crate::seam::StoragePlugin) and its [`VolumeProvisioner`].
 ///
-/// A volume is a directory, which has no size, or an image: a preallocated file that is used through a loop device, as a raw block device or
-/// with ext4 or XFS in it. Images enforce their size and expand online. They need root, util-linux, and e2fsprogs or xfsprogs.
+/// A volume is either a directory, which has no size limit, or an image: a preallocated file that is used
+/// through a loop device, as a raw block device or with ext4 or XFS. Images enforce their size and support
+/// online expansion. They need root, util-linux, and e2fsprogs or xfsprogs.
 ///
-/// [`create`](VolumeProvisioner::create) makes an image, unless the size is 0 or the parameter `sized` is `false`. A volume that is missing
-/// is never made again by staging it, and one that exists is never formatted.
+/// [`create`](VolumeProvisioner::create) creates an image, unless the size is 0 or the parameter `sized` is
+/// `false`. Staging never recreates a missing volume, and an existing volume is never formatted.
 #[derive(Clone)]
 pub struct LocalVolumes {
     folders: VolumeFolders,
     name: String,
     node: NodeInfo,
-    locks: Arc<Locks<String>>,
+    locks: Arc<KeyedLocks<String>>,
 }
 
-/// A volume on disk.
-enum Stored {
+/// The on-disk form of a local volume.
+enum StoredVolume {
     Directory(PathBuf),
-    /// With its size.
+    /// An image file and its size in bytes.
     Image(PathBuf, u64),
 }
 
@@ -45,18 +46,19 @@ impl LocalVolumes {
     /// The driver's default name.
     pub const DRIVER: &str = "local.kube-node";
 
-    /// Volumes among these folders.
+    /// Creates a driver that stores its volumes in `folders`.
     pub fn new(folders: VolumeFolders) -> Self {
         Self { folders, name: Self::DRIVER.to_owned(), node: NodeInfo::default(), locks: Arc::default() }
     }
 
-    /// Gives the driver another name.
+    /// Overrides the driver's name.
     #[must_use]
     pub fn named(self, name: impl Into<String>) -> Self {
         Self { name: name.into(), ..self }
     }
 
-    /// Reports this node ID, and the topology `local.kube-node/node`, by which external-provisioner pins volumes to the node.
+    /// Sets the node ID and the topology key `local.kube-node/node`, with which external-provisioner pins
+    /// volumes to the node.
     #[must_use]
     pub fn on_node(mut self, node: &str) -> Self {
         self.node.topology = [(format!("{}/node", Self::DRIVER), node.to_owned())].into();
@@ -64,18 +66,18 @@ impl LocalVolumes {
         self
     }
 
-    /// Where a volume is, or would be.
+    /// Returns the path of a volume, whether or not it exists.
     ///
     /// # Errors
-    /// [`Error::Invalid`] for a name that is no file name.
+    /// [`Error::Invalid`] if `name` is not a valid file name.
     pub fn path(&self, name: &str) -> Result<PathBuf> {
         self.folders.path(name)
     }
 
-    /// Releases the loop devices of all images, on a node whose pods are gone. The volumes stay.
+    /// Detaches the loop devices of all images, for a node that has no pods left. The volumes are kept.
     ///
     /// # Errors
-    /// If `losetup` fails.
+    /// Fails if `losetup` fails.
     pub async fn detach_all(&self) -> Result<()> {
         let Ok(mut entries) = tokio::fs::read_dir(self.folders.dir()).await else { return Ok(()) };
         while let Ok(Some(entry)) = entries.next_entry().await {
@@ -86,12 +88,12 @@ impl LocalVolumes {
         Ok(())
     }
 
-    async fn find(&self, name: &str) -> Result<Stored> {
+    async fn find(&self, name: &str) -> Result<StoredVolume> {
         let missing = Error::not_found("volume", name);
         let Ok(path) = self.path(name) else { return Err(missing) };
         blocking(move || match path.metadata() {
-            Ok(found) if found.is_dir() => Ok(Stored::Directory(path)),
-            Ok(found) => Ok(Stored::Image(path, found.len())),
+            Ok(found) if found.is_dir() => Ok(StoredVolume::Directory(path)),
+            Ok(found) => Ok(StoredVolume::Image(path, found.len())),
             Err(error) if error.kind() == ErrorKind::NotFound => Err(missing),
             Err(error) => Err(io("look at", &path)(error)),
         })
@@ -99,15 +101,15 @@ impl LocalVolumes {
     }
 }
 
-/// The size of the image that a request asks for; 0 for a directory.
-fn size(volume: &NewVolume) -> Result<u64> {
+/// Returns the image size for a create request, or 0 for a directory volume.
+fn requested_size(volume: &NewVolume) -> Result<u64> {
     let unknown = |key: &&String| *key != "sized" && !key.starts_with("csi.storage.k8s.io/");
     if let Some(key) = volume.parameters.keys().find(unknown) {
         return Err(Error::Invalid(format!("unknown parameter {key:?}")));
     }
     let is_sized = volume.bytes > 0 && volume.parameters.get("sized").is_none_or(|sized| sized != "false");
     match (is_sized, volume.block) {
-        (true, _) => image::whole_blocks(volume.bytes),
+        (true, _) => image::round_up_size(volume.bytes),
         (false, true) => Err(Error::Invalid("a raw block volume needs a size".to_owned())),
         (false, false) => Ok(0),
     }
@@ -116,12 +118,14 @@ fn size(volume: &NewVolume) -> Result<u64> {
 #[async_trait]
 impl VolumeProvisioner for LocalVolumes {
     async fn create(&self, volume: &NewVolume) -> Result<u64> {
-        let (name, bytes) = (&volume.name, size(volume)?);
-        let _alone = self.locks.lock(name).await;
+        let (name, bytes) = (&volume.name, requested_size(volume)?);
+        let _guard = self.locks.lock(name).await;
         match self.capacity(name).await {
-            Ok(has) if has >= bytes && (has == 0) == (bytes == 0) => return Ok(has),
-            Ok(has) => {
-                return Err(Error::Conflict(format!("volume {name:?} exists, with a size of {has} bytes")));
+            Ok(existing) if existing >= bytes && (existing == 0) == (bytes == 0) => return Ok(existing),
+            Ok(existing) => {
+                return Err(Error::Conflict(format!(
+                    "volume {name:?} exists, with a size of {existing} bytes"
+                )));
             }
             Err(error) if !error.is_not_found() => return Err(error),
             Err(_) if bytes == 0 => drop(self.folders.make(name).await?),
@@ -133,9 +137,9 @@ impl VolumeProvisioner for LocalVolumes {
     }
 
     async fn delete(&self, name: &str) -> Result<()> {
-        let _alone = self.locks.lock(&name.to_owned()).await;
+        let _guard = self.locks.lock(&name.to_owned()).await;
         match self.find(name).await {
-            Ok(Stored::Image(path, _)) if !image::devices(&path).await?.is_empty() => {
+            Ok(StoredVolume::Image(path, _)) if !image::loop_devices(&path).await?.is_empty() => {
                 Err(Error::Conflict(format!("volume {name:?} is still staged")))
             }
             Ok(_) => self.folders.remove(name).await,
@@ -146,8 +150,8 @@ impl VolumeProvisioner for LocalVolumes {
 
     async fn capacity(&self, name: &str) -> Result<u64> {
         Ok(match self.find(name).await? {
-            Stored::Directory(_) => 0,
-            Stored::Image(_, bytes) => bytes,
+            StoredVolume::Directory(_) => 0,
+            StoredVolume::Image(_, bytes) => bytes,
         })
     }
 }

@@ -1,16 +1,16 @@
-//! Staging and publishing of local volumes. Only an image with a file system is mounted at its staging path.
+//! Stages and publishes local volumes. Only an image with a filesystem is mounted at its staging path.
 
 use std::{io::ErrorKind, os::unix::fs::FileTypeExt, path::Path};
 
 use async_trait::async_trait;
-use kube_node_host::usage::content;
+use kube_node_host::usage::measure_dir;
 
-use super::{LocalVolumes, Stored, image};
-use crate::node::disk_left;
+use super::{LocalVolumes, StoredVolume, image};
+use crate::node::disk_availability;
 use crate::seam::{
     ExpandVolume, NodeInfo, PublishVolume, StageVolume, StoragePlugin, VolumeRef, VolumeStats,
 };
-use crate::volumes::filesystem::{is_mounted, mount, unmount, with};
+use crate::volumes::filesystem::{is_mounted, mount, unmount, with_option};
 use crate::volumes::{blocking, manager::io};
 use crate::{Error, Result};
 
@@ -21,48 +21,53 @@ impl StoragePlugin for LocalVolumes {
     }
 
     async fn stage(&self, request: &StageVolume) -> Result<()> {
-        let _alone = self.locks.lock(&request.volume.id).await;
+        let _guard = self.locks.lock(&request.volume.id).await;
         match (self.find(&request.volume.id).await?, request.options.block) {
-            (Stored::Directory(_), false) => Ok(()),
-            (Stored::Directory(_), true) => {
+            (StoredVolume::Directory(_), false) => Ok(()),
+            (StoredVolume::Directory(_), true) => {
                 Err(Error::Invalid("a directory is no raw block volume".to_owned()))
             }
-            (Stored::Image(path, _), true) => image::attach(&path).await.map(drop),
-            (Stored::Image(path, _), false) => {
-                let options = with(&request.mount_flags, "loop", true);
+            (StoredVolume::Image(path, _), true) => image::attach(&path).await.map(drop),
+            (StoredVolume::Image(path, _), false) => {
+                let options = with_option(&request.mount_flags, "loop", true);
                 mount(path.as_os_str(), &request.staging_path, &request.fs_type, &options).await
             }
         }
     }
 
     async fn unstage(&self, volume: &VolumeRef, staging_path: &Path) -> Result<()> {
-        let _alone = self.locks.lock(&volume.id).await;
+        let _guard = self.locks.lock(&volume.id).await;
         unmount(staging_path).await?;
         match self.find(&volume.id).await {
-            Ok(Stored::Image(path, _)) => image::detach(&path).await,
+            Ok(StoredVolume::Image(path, _)) => image::detach(&path).await,
             Err(error) if !error.is_not_found() => Err(error),
             _ => Ok(()),
         }
     }
 
     async fn publish(&self, request: &PublishVolume) -> Result<()> {
-        let _alone = self.locks.lock(&request.volume.id).await;
+        let _guard = self.locks.lock(&request.volume.id).await;
         let (target, not_staged) =
             (&request.target_path, || Error::Conflict("the volume is not staged".to_owned()));
         let (source, flags) = match self.find(&request.volume.id).await? {
-            Stored::Directory(path) => (path, request.mount_flags.as_slice()),
-            Stored::Image(path, _) if request.options.block => {
-                let device = image::devices(&path).await?.pop().ok_or_else(not_staged)?;
-                make_file(target).await?;
+            StoredVolume::Directory(path) => (path, request.mount_flags.as_slice()),
+            StoredVolume::Image(path, _) if request.options.block => {
+                let device = image::loop_devices(&path).await?.pop().ok_or_else(not_staged)?;
+                create_mount_file(target).await?;
                 (device, &[][..])
             }
-            Stored::Image(..) if is_mounted(&request.staging_path).await? => {
+            StoredVolume::Image(..) if is_mounted(&request.staging_path).await? => {
                 (request.staging_path.clone(), &[][..])
             }
-            Stored::Image(..) => return Err(not_staged()),
+            StoredVolume::Image(..) => return Err(not_staged()),
         };
-        mount(source.as_os_str(), target, "none", &with(&with(flags, "bind", true), "ro", request.read_only))
-            .await
+        mount(
+            source.as_os_str(),
+            target,
+            "none",
+            &with_option(&with_option(flags, "bind", true), "ro", request.read_only),
+        )
+        .await
     }
 
     fn applies_group(&self) -> bool {
@@ -70,7 +75,7 @@ impl StoragePlugin for LocalVolumes {
     }
 
     async fn unpublish(&self, volume: &VolumeRef, target_path: &Path) -> Result<()> {
-        let _alone = self.locks.lock(&volume.id).await;
+        let _guard = self.locks.lock(&volume.id).await;
         unmount(target_path).await?;
         let path = target_path.to_owned();
         blocking(move || {
@@ -83,7 +88,7 @@ impl StoragePlugin for LocalVolumes {
     }
 
     async fn stats(&self, volume: &VolumeRef, path: &Path) -> Result<VolumeStats> {
-        let (stored, path) = (self.published(volume, path).await?, path.to_owned());
+        let (stored, path) = (self.find_published(volume, path).await?, path.to_owned());
         blocking(move || usage(&stored, &path)).await
     }
 
@@ -96,12 +101,14 @@ impl StoragePlugin for LocalVolumes {
     }
 
     async fn expand(&self, request: &ExpandVolume) -> Result<()> {
-        let _alone = self.locks.lock(&request.volume.id).await;
-        let Stored::Image(path, has) = self.published(&request.volume, &request.path).await? else {
+        let _guard = self.locks.lock(&request.volume.id).await;
+        let StoredVolume::Image(path, current_size) =
+            self.find_published(&request.volume, &request.path).await?
+        else {
             return Ok(());
         };
         let is_block = is_device(&request.path);
-        image::grow(&path, has, request.bytes, (!is_block).then_some(&request.path)).await
+        image::grow(&path, current_size, request.bytes, (!is_block).then_some(&request.path)).await
     }
 
     async fn node_info(&self) -> Result<NodeInfo> {
@@ -110,7 +117,7 @@ impl StoragePlugin for LocalVolumes {
 }
 
 impl LocalVolumes {
-    async fn published(&self, volume: &VolumeRef, path: &Path) -> Result<Stored> {
+    async fn find_published(&self, volume: &VolumeRef, path: &Path) -> Result<StoredVolume> {
         let stored = self.find(&volume.id).await?;
         if is_mounted(path).await? {
             Ok(stored)
@@ -124,24 +131,26 @@ fn is_device(path: &Path) -> bool {
     path.metadata().is_ok_and(|found| found.file_type().is_block_device())
 }
 
-/// The mount point for a device.
-async fn make_file(path: &Path) -> Result<()> {
+/// Creates an empty file as the mount point for a block device.
+async fn create_mount_file(path: &Path) -> Result<()> {
     match tokio::fs::File::create_new(path).await {
         Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(io("create", path)(error)),
         _ => Ok(()),
     }
 }
 
-fn usage(stored: &Stored, path: &Path) -> Result<VolumeStats> {
-    let [bytes, inodes] = disk_left(path);
+fn usage(stored: &StoredVolume, path: &Path) -> Result<VolumeStats> {
+    let [bytes, inodes] = disk_availability(path);
     let (used_bytes, inodes_used) = match stored {
-        Stored::Image(_, size) if is_device(path) => {
+        StoredVolume::Image(_, size) if is_device(path) => {
             return Ok(VolumeStats { capacity_bytes: *size, ..VolumeStats::default() });
         }
-        Stored::Image(..) => (bytes.all.saturating_sub(bytes.free), inodes.all.saturating_sub(inodes.free)),
-        Stored::Directory(_) => {
-            content(path).map(|found| (found.bytes, found.files)).map_err(io("measure", path))?
+        StoredVolume::Image(..) => {
+            (bytes.capacity.saturating_sub(bytes.available), inodes.capacity.saturating_sub(inodes.available))
+        }
+        StoredVolume::Directory(_) => {
+            measure_dir(path).map(|found| (found.bytes, found.files)).map_err(io("measure", path))?
         }
     };
-    Ok(VolumeStats { capacity_bytes: bytes.all, used_bytes, inodes: inodes.all, inodes_used })
+    Ok(VolumeStats { capacity_bytes: bytes.capacity, used_bytes, inodes: inodes.capacity, inodes_used })
 }

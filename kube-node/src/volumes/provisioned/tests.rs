@@ -18,7 +18,7 @@ fn can_mount() -> bool {
 }
 
 #[tokio::test]
-async fn directories_and_images_keep_the_contract() {
+async fn local_directory_and_image_volumes_pass_storage_suite() {
     if !can_mount() {
         return;
     }
@@ -33,7 +33,7 @@ async fn directories_and_images_keep_the_contract() {
 }
 
 #[tokio::test]
-async fn a_block_volume_grows_and_is_not_deleted_while_staged() {
+async fn local_block_volume_expands_and_refuses_delete_while_staged() {
     if !can_mount() {
         return;
     }
@@ -67,13 +67,13 @@ async fn a_block_volume_grows_and_is_not_deleted_while_staged() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_made_leaves_nothing_and_what_is_missing_is_not_made() {
+async fn local_volume_failed_create_or_stage_leaves_no_files() {
     let dir = tempfile::tempdir().unwrap();
-    let (local, mut odd) = (volumes(dir.path()), NewVolume::new("odd", MIB));
-    odd.fs_type = "vfat".into();
+    let (local, mut unsupported) = (volumes(dir.path()), NewVolume::new("odd", MIB));
+    unsupported.fs_type = "vfat".into();
     for (volume, expected) in [
         (NewVolume::new("huge", 1 << 60), "No space left"),
-        (odd, "fsType \"vfat\""),
+        (unsupported, "fsType \"vfat\""),
         (NewVolume::new("../x", MIB), "not a valid"),
     ] {
         let error = local.create(&volume).await.unwrap_err().to_string();

@@ -1,4 +1,4 @@
-//! Projections of ClusterTrustBundles and pod certificates.
+//! Tests of ClusterTrustBundle and pod certificate projections.
 
 use std::time::Duration;
 
@@ -6,21 +6,21 @@ use k8s_openapi::ByteString;
 use rcgen::{CertificateSigningRequestParams, KeyPair, PublicKeyData};
 
 use super::*;
-use crate::volumes::trust::pem;
+use crate::volumes::trust_bundle::pem;
 
 fn certificate(content: &str) -> String {
     pem("CERTIFICATE", content.as_bytes())
 }
 
-fn projecting(source: Value) -> Pod {
+fn pod_with_projection(source: Value) -> Pod {
     let mut pod = pod("p", json!([{"name": "v", "projected": {"sources": [source]}}]));
     pod.spec.get_or_insert_default().node_name = Some("n1".to_owned());
     pod
 }
 
 #[tokio::test]
-async fn trust_bundles_are_selected_and_merged() {
-    let node = Node::new();
+async fn cluster_trust_bundles_are_selected_and_merged() {
+    let node = VolumeFixture::new();
     let [a, b, c] = ["a", "b", "c"].map(certificate);
     for (name, signer, live, text) in [
         ("one", "x.io/s", "yes", format!("a comment\n{b}{a}")),
@@ -47,12 +47,12 @@ async fn trust_bundles_are_selected_and_merged() {
         (json!({"name": "none", "optional": true}), Some(String::new())),
     ] {
         source["path"] = "ca.pem".into();
-        let mounted = mount(&volumes, &projecting(json!({"clusterTrustBundle": source}))).await;
+        let mounted = mount(&volumes, &pod_with_projection(json!({"clusterTrustBundle": source}))).await;
         assert_eq!(mounted.ok().and_then(|mounted| read(&mounted, "v", "ca.pem")), expected, "{source}");
     }
 }
 
-impl Node {
+impl VolumeFixture {
     fn with_identities() -> Self {
         let node = Self::new();
         node.api.put("nodes", json!({"metadata": {"name": "n1", "uid": "node"}}));
@@ -63,27 +63,27 @@ impl Node {
         node
     }
 
-    /// Answers the open request, whose spec is returned.
-    fn sign(&self, verdict: &str, chain: &str) -> Value {
-        let mut open = self.api.all("podcertificaterequests");
-        open.retain(|request| request["status"].is_null());
-        let [request] = &mut open[..] else { panic!("{open:?}") };
-        request["status"] = json!({"conditions": [{"type": verdict, "reason": "Because"}],
+    /// Acts as the signer for the pending PodCertificateRequest, and returns its spec.
+    fn sign(&self, condition: &str, chain: &str) -> Value {
+        let mut pending = self.api.all("podcertificaterequests");
+        pending.retain(|request| request["status"].is_null());
+        let [request] = &mut pending[..] else { panic!("{pending:?}") };
+        request["status"] = json!({"conditions": [{"type": condition, "reason": "Because"}],
             "certificateChain": certificate(chain), "beginRefreshAt": self.clock.now() + Duration::from_secs(3000)});
         self.api.put("podcertificaterequests", request.clone())["spec"].take()
     }
 }
 
-fn wanting(key_type: &str) -> Pod {
-    projecting(json!({"podCertificate": {"signerName": "x.io/s", "keyType": key_type,
+fn pod_with_certificate(key_type: &str) -> Pod {
+    pod_with_projection(json!({"podCertificate": {"signerName": "x.io/s", "keyType": key_type,
         "credentialBundlePath": "both", "keyPath": "key", "certificateChainPath": "chain"}}))
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_pod_certificate_is_awaited_and_renewed() {
+async fn pod_certificate_is_awaited_and_renewed() {
     for key_type in ["ECDSAP256", "ECDSAP384", "ED25519"] {
-        let node = Node::with_identities();
-        let (volumes, pod) = (node.volumes(Vec::new()), wanting(key_type));
+        let node = VolumeFixture::with_identities();
+        let (volumes, pod) = (node.volumes(Vec::new()), pod_with_certificate(key_type));
         let files = async || {
             let mounted = mount(&volumes, &pod).await.unwrap();
             ["both", "key", "chain"].map(|file| read(&mounted, "v", file).unwrap())
@@ -108,10 +108,11 @@ async fn a_pod_certificate_is_awaited_and_renewed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_refusal_and_an_unsupported_key_type_are_named() {
-    let node = Node::with_identities();
+async fn pod_certificate_errors_report_denial_and_unsupported_key_type() {
+    let node = VolumeFixture::with_identities();
     let volumes = node.volumes(Vec::new());
-    let error = async |key_type| mount(&volumes, &wanting(key_type)).await.unwrap_err().to_string();
+    let error =
+        async |key_type| mount(&volumes, &pod_with_certificate(key_type)).await.unwrap_err().to_string();
     assert!(error("RSA4096").await.contains("keyType RSA4096 is not supported"));
     error("ED25519").await;
     node.sign("Denied", "");

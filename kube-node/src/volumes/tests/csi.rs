@@ -1,4 +1,4 @@
-//! CSI drivers that register over a real socket.
+//! Tests with CSI drivers that register over a real socket.
 
 use std::path::Path;
 
@@ -6,24 +6,24 @@ use async_trait::async_trait;
 use parking_lot::Mutex;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::persistent::claiming;
+use super::persistent::pod_with_pvc;
 use super::*;
 use crate::Error;
 use crate::csi::CsiServer;
-use crate::plugins::{Announced, Handler};
+use crate::plugins::{DiscoveredPlugin, PluginHandler};
 use crate::seam::{ExpandVolume, NodeInfo, PublishVolume, StageVolume, VolumeRef, VolumeStats};
 
 const DRIVER: &str = "disk.example";
 
-/// Records its calls, and fails to stage with the errors that it is given.
+/// A storage plugin that records its calls, and fails `stage` with the queued errors.
 #[derive(Default)]
-struct Recording {
+struct RecordingPlugin {
     calls: Mutex<Vec<String>>,
     published: Mutex<PublishVolume>,
     failures: Mutex<Vec<Error>>,
 }
 
-impl Recording {
+impl RecordingPlugin {
     fn record(&self, call: impl Into<String>) -> Result<()> {
         self.calls.lock().push(call.into());
         Ok(())
@@ -35,7 +35,7 @@ impl Recording {
 }
 
 #[async_trait]
-impl StoragePlugin for Recording {
+impl StoragePlugin for RecordingPlugin {
     fn name(&self) -> &str {
         DRIVER
     }
@@ -78,19 +78,20 @@ impl StoragePlugin for Recording {
     }
 }
 
-struct Bench {
-    node: Node,
+struct CsiFixture {
+    node: VolumeFixture,
     volumes: VolumeManager,
-    driver: Arc<Recording>,
-    registrar: Arc<dyn Handler>,
-    announced: Announced,
+    driver: Arc<RecordingPlugin>,
+    registrar: Arc<dyn PluginHandler>,
+    announced: DiscoveredPlugin,
     _server: AbortOnDropHandle<()>,
 }
 
-/// A node with a registered driver that needs no attachment, and a claim `one` on a volume with these fields.
-async fn bench(mut driver_spec: Value, mut volume: Value) -> Bench {
-    let (node, driver) = (Node::new(), Arc::new(Recording::default()));
-    let (volumes, endpoint) = (node.volumes(Vec::new()), node.folder.path().join("csi.sock"));
+/// Sets up a node with a registered driver that needs no attachment, and a PVC `one` bound to a PV with the
+/// given fields.
+async fn csi_fixture(mut driver_spec: Value, mut volume: Value) -> CsiFixture {
+    let (node, driver) = (VolumeFixture::new(), Arc::new(RecordingPlugin::default()));
+    let (volumes, endpoint) = (node.volumes(Vec::new()), node.dir.path().join("csi.sock"));
     let _server =
         AbortOnDropHandle::new(tokio::spawn(CsiServer::new(driver.clone()).listen(&endpoint).unwrap()));
     (driver_spec["attachRequired"], volume["csi"]["driver"], volume["csi"]["volumeHandle"]) =
@@ -98,57 +99,58 @@ async fn bench(mut driver_spec: Value, mut volume: Value) -> Bench {
     node.put("csidrivers", "", DRIVER, json!({"spec": driver_spec}));
     node.put("nodes", "", "n1", json!({}));
     node.claim("one", volume);
-    let (registrar, _) = volumes.drivers.plugins.registrar(node.api.client(), "n1", node.root());
-    let announced = Announced { name: DRIVER.into(), endpoint, versions: vec!["1.0.0".into()] };
+    let (registrar, _) = volumes.drivers.plugins.registration_handler(node.api.client(), "n1", node.root());
+    let announced = DiscoveredPlugin { name: DRIVER.into(), endpoint, versions: vec!["1.0.0".into()] };
     registrar.register(&announced).await.unwrap();
-    Bench { node, volumes, driver, registrar, announced, _server }
+    CsiFixture { node, volumes, driver, registrar, announced, _server }
 }
 
 #[tokio::test]
-async fn a_driver_is_in_the_csinode_and_a_running_pod_outlives_it() {
-    let Bench { node, volumes, registrar, announced, .. } = &bench(json!({}), json!({})).await;
+async fn csi_driver_appears_in_csinode_and_mounts_survive_deregistration() {
+    let CsiFixture { node, volumes, registrar, announced, .. } = &csi_fixture(json!({}), json!({})).await;
     let entry = json!({"name": DRIVER, "nodeID": "i-1", "allocatable": {"count": 3}, "topologyKeys": ["disk.example/zone"]});
     assert_eq!(node.api.get("csinodes", "", "n1").unwrap()["spec"]["drivers"], json!([entry]));
-    mount(volumes, &claiming("a", "one")).await.unwrap();
-    registrar.remove(announced);
-    mount(volumes, &claiming("a", "one")).await.unwrap();
-    let error = mount(volumes, &claiming("b", "one")).await.unwrap_err().to_string();
+    mount(volumes, &pod_with_pvc("a", "one")).await.unwrap();
+    registrar.deregister(announced);
+    mount(volumes, &pod_with_pvc("a", "one")).await.unwrap();
+    let error = mount(volumes, &pod_with_pvc("b", "one")).await.unwrap_err().to_string();
     assert!(error.ends_with("not found in the list of registered CSI drivers"), "{error}");
     volumes.unmount("uid-a").await.expect_err("the pod stays until its driver is back");
     volumes.unmount("uid-b").await.expect("this one has never had the volume");
     for (name, version) in [(DRIVER, "0.3.0"), ("../x", "1.0.0")] {
-        let wrong = Announced { name: name.into(), versions: vec![version.into()], ..announced.clone() };
+        let wrong =
+            DiscoveredPlugin { name: name.into(), versions: vec![version.into()], ..announced.clone() };
         registrar.register(&wrong).await.unwrap_err();
     }
 }
 
 #[tokio::test]
-async fn each_call_gets_its_secret_and_only_republishing_repeats_one() {
+async fn csi_calls_get_their_secrets_and_repeat_only_with_republish() {
     for (republish, again) in [(false, &[][..]), (true, &[r#"publish {"p"}"#])] {
         let secret = |name: &str| json!({"namespace": "system", "name": name});
         let volume = json!({"csi": {"nodeStageSecretRef": secret("s"), "nodePublishSecretRef": secret("p")}});
-        let Bench { node, volumes, driver, .. } =
-            &bench(json!({"podInfoOnMount": true, "requiresRepublish": republish}), volume).await;
+        let CsiFixture { node, volumes, driver, .. } =
+            &csi_fixture(json!({"podInfoOnMount": true, "requiresRepublish": republish}), volume).await;
         ["s", "p"]
             .into_iter()
             .for_each(|name| node.put("secrets", "system", name, json!({"data": {name: "eA=="}})));
-        mount(volumes, &claiming("a", "one")).await.unwrap();
+        mount(volumes, &pod_with_pvc("a", "one")).await.unwrap();
         assert_eq!(driver.take(), [r#"stage {"s"}"#, r#"publish {"p"}"#]);
         assert_eq!(driver.published.lock().pod.uid, "uid-a");
-        mount(volumes, &claiming("a", "one")).await.unwrap();
+        mount(volumes, &pod_with_pvc("a", "one")).await.unwrap();
         assert_eq!(driver.take(), again);
     }
 }
 
 #[tokio::test]
-async fn an_inline_volume_is_not_staged_and_needs_the_drivers_consent() {
+async fn csi_inline_volume_skips_staging_and_requires_ephemeral_mode() {
     let inline =
         pod("a", json!([{"name": "data", "csi": {"driver": DRIVER, "volumeAttributes": {"size": "1"}}}]));
-    let refusing = bench(json!({}), json!({})).await;
+    let refusing = csi_fixture(json!({}), json!({})).await;
     let error = mount(&refusing.volumes, &inline).await.unwrap_err().to_string();
     assert!(error.contains(r#"volume mode "Ephemeral" not supported by driver"#), "{error}");
-    let Bench { node, volumes, driver, .. } =
-        &bench(json!({"volumeLifecycleModes": ["Ephemeral"]}), json!({})).await;
+    let CsiFixture { node, volumes, driver, .. } =
+        &csi_fixture(json!({"volumeLifecycleModes": ["Ephemeral"]}), json!({})).await;
     mount(volumes, &inline).await.unwrap();
     assert_eq!(driver.published.lock().volume.attributes["size"], "1");
     assert!(crate::volumes::in_use(&node.root()).unwrap().is_empty());
@@ -157,22 +159,23 @@ async fn an_inline_volume_is_not_staged_and_needs_the_drivers_consent() {
 }
 
 #[tokio::test]
-async fn read_write_once_pod_is_for_one_pod() {
-    let Bench { volumes, .. } = &bench(json!({}), json!({"accessModes": ["ReadWriteOncePod"]})).await;
-    mount(volumes, &claiming("a", "one")).await.unwrap();
-    let error = mount(volumes, &claiming("b", "one")).await.unwrap_err().to_string();
+async fn csi_read_write_once_pod_rejects_second_pod() {
+    let CsiFixture { volumes, .. } =
+        &csi_fixture(json!({}), json!({"accessModes": ["ReadWriteOncePod"]})).await;
+    mount(volumes, &pod_with_pvc("a", "one")).await.unwrap();
+    let error = mount(volumes, &pod_with_pvc("b", "one")).await.unwrap_err().to_string();
     assert!(error.ends_with("is already in use by another pod"), "{error}");
     volumes.unmount("uid-a").await.unwrap();
-    mount(volumes, &claiming("b", "one")).await.unwrap();
+    mount(volumes, &pod_with_pvc("b", "one")).await.unwrap();
 }
 
 #[tokio::test]
-async fn only_a_stage_that_may_have_happened_is_undone() {
+async fn csi_failed_stage_is_undone_only_if_outcome_is_uncertain() {
     for (failure, is_undone) in [(Error::Invalid("no".into()), false), (Error::Deadline("slow".into()), true)]
     {
-        let Bench { volumes, driver, .. } = &bench(json!({}), json!({})).await;
+        let CsiFixture { volumes, driver, .. } = &csi_fixture(json!({}), json!({})).await;
         driver.failures.lock().push(failure);
-        let error = mount(volumes, &claiming("a", "one")).await.unwrap_err().to_string();
+        let error = mount(volumes, &pod_with_pvc("a", "one")).await.unwrap_err().to_string();
         assert!(error.starts_with(r#"MountVolume.MountDevice failed for volume "pv-one" : "#), "{error}");
         volumes.unmount("uid-a").await.unwrap();
         volumes.drivers.unstage_unused_now().await;
@@ -181,21 +184,21 @@ async fn only_a_stage_that_may_have_happened_is_undone() {
 }
 
 #[tokio::test]
-async fn a_volume_is_expanded_when_its_claim_waits_for_the_node() {
-    let Bench { node, volumes, driver, .. } =
-        &bench(json!({}), json!({"capacity": {"storage": "2Ki"}})).await;
-    assert!(mount(volumes, &claiming("a", "one")).await.unwrap().renew.is_some());
+async fn csi_volume_expands_when_pvc_is_node_resize_pending() {
+    let CsiFixture { node, volumes, driver, .. } =
+        &csi_fixture(json!({}), json!({"capacity": {"storage": "2Ki"}})).await;
+    assert!(mount(volumes, &pod_with_pvc("a", "one")).await.unwrap().resync_at.is_some());
     let mut claim = node.api.get("persistentvolumeclaims", "default", "one").unwrap();
     claim["status"]["allocatedResourceStatuses"] = json!({"storage": "NodeResizePending"});
     node.api.put("persistentvolumeclaims", claim);
-    let notices = mount(volumes, &claiming("a", "one")).await.unwrap().notices;
+    let events = mount(volumes, &pod_with_pvc("a", "one")).await.unwrap().events;
     assert_eq!(
-        (notices[0].1, driver.take().pop().unwrap().as_str()),
+        (events[0].1, driver.take().pop().unwrap().as_str()),
         ("FileSystemResizeSuccessful", "expand 2048")
     );
     assert_eq!(
         node.api.get("persistentvolumeclaims", "default", "one").unwrap()["status"]["capacity"]["storage"],
         "2Ki"
     );
-    assert!(mount(volumes, &claiming("a", "one")).await.unwrap().notices.is_empty());
+    assert!(mount(volumes, &pod_with_pvc("a", "one")).await.unwrap().events.is_empty());
 }

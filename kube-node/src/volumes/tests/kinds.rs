@@ -1,19 +1,19 @@
-//! Volumes that the node makes itself.
+//! Tests of the volume types that the kubelet sets up without a driver.
 
 use std::{os::unix::fs::PermissionsExt, time::Duration};
 
 use k8s_openapi::{api::core::v1::EmptyDirVolumeSource, apimachinery::pkg::api::resource::Quantity};
 
 use super::*;
-use crate::volumes::{local, memory::Medium};
+use crate::volumes::{local, memory::EmptyDirMedium};
 
-fn mode(mounted: &Mounted, volume: &str, file: &str) -> u32 {
+fn mode(mounted: &MountedVolumes, volume: &str, file: &str) -> u32 {
     std::fs::metadata(mounted.volumes[volume].path.join(file)).unwrap().permissions().mode() & 0o7777
 }
 
 #[tokio::test]
-async fn files_come_from_objects_and_follow_them() {
-    let node = Node::new();
+async fn configmap_secret_and_downward_api_volumes_track_their_sources() {
+    let node = VolumeFixture::new();
     let volumes = node.volumes(Vec::new());
     node.put("configmaps", "default", "settings", json!({"data": {"a": "1", "b": "2"}}));
     node.put("secrets", "default", "key", json!({"data": {"k": "aHVzaA=="}}));
@@ -28,8 +28,8 @@ async fn files_come_from_objects_and_follow_them() {
         ]),
     );
     let mounted = mount(&volumes, &pod).await.unwrap();
-    let place = node.root().join("pods/uid-p/volumes/kubernetes.io~configmap/all");
-    assert_eq!(mounted.volumes["all"].path, place, "where upstream has it");
+    let expected_path = node.root().join("pods/uid-p/volumes/kubernetes.io~configmap/all");
+    assert_eq!(mounted.volumes["all"].path, expected_path, "where upstream has it");
     assert_eq!(read(&mounted, "all", "b").as_deref(), Some("2"));
     assert_eq!(read(&mounted, "some", "in/x").as_deref(), Some("1"));
     assert_eq!((mode(&mounted, "some", "in/x"), mode(&mounted, "secret", "k")), (0o600, 0o400));
@@ -46,13 +46,13 @@ async fn files_come_from_objects_and_follow_them() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn tokens_are_asked_for_again_when_they_get_old() {
-    let node = Node::new();
+async fn service_account_token_is_renewed_before_expiry() {
+    let node = VolumeFixture::new();
     let volumes = node.volumes(Vec::new());
     let source = json!({"serviceAccountToken": {"path": "token", "expirationSeconds": 1000}});
     let pod = pod("p", json!([{"name": "api", "projected": {"sources": [source]}}]));
     let mounted = mount(&volumes, &pod).await.unwrap();
-    assert_eq!(mounted.renew, Some(node.clock.now() + jiff::SignedDuration::from_secs(800)));
+    assert_eq!(mounted.resync_at, Some(node.clock.now() + jiff::SignedDuration::from_secs(800)));
     assert_eq!(read(&mounted, "api", "token").as_deref(), Some("token-1"));
     tokio::time::advance(Duration::from_secs(799)).await;
     let mounted = mount(&volumes, &pod).await.unwrap();
@@ -67,8 +67,8 @@ async fn tokens_are_asked_for_again_when_they_get_old() {
 }
 
 #[tokio::test]
-async fn what_is_missing_is_named_with_its_volume() {
-    let node = Node::new();
+async fn mount_error_names_volume_and_missing_source() {
+    let node = VolumeFixture::new();
     let volumes = node.volumes(Vec::new());
     node.put("configmaps", "default", "settings", json!({"data": {}}));
     let key = json!({"name": "settings", "items": [{"key": "x", "path": "x"}]});
@@ -88,8 +88,8 @@ async fn what_is_missing_is_named_with_its_volume() {
 }
 
 #[tokio::test]
-async fn an_empty_directory_keeps_its_content_and_goes_with_the_pod() {
-    let node = Node::new();
+async fn empty_dir_keeps_contents_until_pod_is_removed() {
+    let node = VolumeFixture::new();
     let volumes = node.volumes(Vec::new());
     let pod = pod("p", json!([{"name": "e", "emptyDir": {}}]));
     let mounted = mount(&volumes, &pod).await.unwrap();
@@ -102,10 +102,10 @@ async fn an_empty_directory_keeps_its_content_and_goes_with_the_pod() {
     assert!(!path.exists());
 }
 
-/// Where nobody else reads it, a token is its one user's.
+/// A token file is private to the pod's user or `fsGroup`, if the pod has one.
 #[tokio::test]
-async fn a_token_is_for_the_only_user_of_a_pod() {
-    let node = Node::new();
+async fn service_account_token_mode_follows_run_as_user_and_fs_group() {
+    let node = VolumeFixture::new();
     let volumes = node.volumes(Vec::new());
     let source = json!({"serviceAccountToken": {"path": "token"}});
     let user = rustix::process::geteuid().as_raw();
@@ -123,23 +123,23 @@ async fn a_token_is_for_the_only_user_of_a_pod() {
 }
 
 #[test]
-fn memory_is_bounded_by_the_least_limit() {
-    let fields = FieldContext {
+fn empty_dir_memory_size_is_smallest_limit() {
+    let fields = DownwardApiContext {
         allocatable: [("memory".to_owned(), Quantity("1Gi".to_owned()))].into(),
-        ..FieldContext::default()
+        ..DownwardApiContext::default()
     };
     let mut pod = pod("p", json!([]));
-    let mut check = |limit: &str, resources: Value, expected: Result<Option<Medium>, &str>| {
+    let mut check = |limit: &str, resources: Value, expected: Result<Option<EmptyDirMedium>, &str>| {
         pod.spec.as_mut().unwrap().containers[0].resources = serde_json::from_value(resources).unwrap();
         let source: EmptyDirVolumeSource = serde_json::from_str(limit).unwrap();
-        let found = local::medium(&source, &pod, &fields).map_err(|error| error.to_string());
+        let found = local::empty_dir_medium(&source, &pod, &fields).map_err(|error| error.to_string());
         assert_eq!(
             found.as_ref().map_err(String::as_str),
             expected.as_ref().map_err(|text| *text),
             "{limit}"
         );
     };
-    let memory = |size: i64| Ok(Some(Medium::Memory(Some(size))));
+    let memory = |size: i64| Ok(Some(EmptyDirMedium::Memory(Some(size))));
     let requests = |names: &[&str]| {
         let amounts: serde_json::Map<_, _> =
             names.iter().map(|name| ((*name).to_owned(), "4Mi".into())).collect();
@@ -155,7 +155,7 @@ fn memory_is_bounded_by_the_least_limit() {
     );
     check(r#"{"medium": "Floppy"}"#, json!({}), Err("unknown storage medium \"Floppy\""));
     let both = requests(&["hugepages-2Mi", "hugepages-1Gi"]);
-    let huge = |size: &str| Ok(Some(Medium::HugePages(size.to_owned())));
+    let huge = |size: &str| Ok(Some(EmptyDirMedium::HugePages(size.to_owned())));
     check(r#"{"medium": "HugePages"}"#, requests(&["hugepages-2Mi"]), huge("2Mi"));
     check(r#"{"medium": "HugePages-1Gi"}"#, both.clone(), huge("1Gi"));
     let many = "medium: HugePages can't be used if container requests multiple huge page sizes";
@@ -166,11 +166,11 @@ fn memory_is_bounded_by_the_least_limit() {
 }
 
 #[tokio::test]
-async fn memory_is_given_back() {
+async fn empty_dir_tmpfs_is_mounted_once_and_unmounted() {
     if !test_support::require_root() {
         return;
     }
-    let node = Node::new();
+    let node = VolumeFixture::new();
     let volumes = node.volumes(Vec::new());
     let pod = pod("p", json!([{"name": "m", "emptyDir": {"medium": "Memory", "sizeLimit": "1Mi"}}]));
     let mounted = mount(&volumes, &pod).await.unwrap();
@@ -185,11 +185,11 @@ async fn memory_is_given_back() {
 }
 
 #[tokio::test]
-async fn host_paths_are_what_they_should_be() {
-    let node = Node::new();
+async fn host_path_types_are_checked_or_created() {
+    let node = VolumeFixture::new();
     let volumes = node.volumes(Vec::new());
-    let folder = node.folder.path().join("host");
-    let at = |name: &str, kind: &str| json!([{"name": "h", "hostPath": {"path": folder.join(name), "type": kind}}]);
+    let host_dir = node.dir.path().join("host");
+    let at = |name: &str, kind: &str| json!([{"name": "h", "hostPath": {"path": host_dir.join(name), "type": kind}}]);
     for (name, kind, good) in [
         ("dir", "Directory", false),
         ("dir", "DirectoryOrCreate", true),
@@ -209,9 +209,9 @@ async fn host_paths_are_what_they_should_be() {
         let found = mount(&volumes, &pod("p", at(name, kind))).await;
         assert_eq!(found.is_ok(), good, "{name} as {kind}: {found:?}");
         if let Ok(mounted) = found {
-            assert_eq!(mounted.volumes["h"].path, folder.join(name));
+            assert_eq!(mounted.volumes["h"].path, host_dir.join(name));
         }
     }
     volumes.unmount("uid-p").await.unwrap();
-    assert!(folder.join("dir/f").exists(), "what is the host's stays");
+    assert!(host_dir.join("dir/f").exists(), "what is the host's stays");
 }

@@ -1,14 +1,14 @@
-//! Volumes of pods over a small API and a driver whose volumes are folders.
+//! Tests of pod volumes, against a fake API server and a fake driver whose volumes are directories.
 
 mod certificates;
 mod crashes;
 mod csi;
-mod exclusive;
 mod files;
-mod group;
+mod fs_group;
 mod kinds;
-mod parts;
 mod persistent;
+mod read_write_once_pod;
+mod sub_path;
 mod swap;
 
 use std::{path::PathBuf, sync::Arc};
@@ -17,56 +17,57 @@ use k8s_openapi::api::core::v1::Pod;
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
-use super::{Mounted, PodDirs, VolumeManager, container_mounts};
+use super::{MountedVolumes, PodDirs, VolumeManager, container_mounts};
 use crate::{
     Clock, Config, Result,
     agent::tests::api::FakeApi,
-    objects::Objects,
-    pod::fields::FieldContext,
+    objects::ReferencedObjects,
+    pod::downward_api::DownwardApiContext,
     seam::{Mount, StoragePlugin},
 };
 
-/// A node's disk and the API server it asks.
-struct Node {
-    folder: tempfile::TempDir,
+/// A test node: a temporary directory and a fake API server.
+struct VolumeFixture {
+    dir: tempfile::TempDir,
     api: FakeApi,
     clock: Clock,
 }
 
-/// A test that fails leaves its mounts, and removing the folder would remove what is mounted there.
-impl Drop for Node {
+/// Unmounts first, because a failed test leaves its mounts behind and removing the directory would delete the
+/// mounted data.
+impl Drop for VolumeFixture {
     fn drop(&mut self) {
-        let is_mounted = super::teardown::unmount_below(self.folder.path()).is_err();
-        self.folder.disable_cleanup(is_mounted);
+        let is_mounted = super::teardown::unmount_below(self.dir.path()).is_err();
+        self.dir.disable_cleanup(is_mounted);
     }
 }
 
-impl Node {
+impl VolumeFixture {
     fn new() -> Self {
         let clock = Clock::starting_at("2026-01-01T00:00:00Z".parse().unwrap());
-        Self { folder: tempfile::tempdir().unwrap(), api: FakeApi::new(clock), clock }
+        Self { dir: tempfile::tempdir().unwrap(), api: FakeApi::new(clock), clock }
     }
 
-    /// What a kubelet that has just started would use.
+    /// Returns a fresh `VolumeManager`, as a newly started kubelet would have.
     fn volumes(&self, plugins: Vec<Arc<dyn StoragePlugin>>) -> VolumeManager {
         let config = Config { root_dir: self.root(), ..Config::default() };
         let client = self.api.client();
-        let objects = Objects::new(client.clone(), "n1", CancellationToken::new());
-        VolumeManager::new(client, Arc::new(config), self.clock, objects, super::Plugins::new(plugins))
+        let objects = ReferencedObjects::new(client.clone(), "n1", CancellationToken::new());
+        VolumeManager::new(client, Arc::new(config), self.clock, objects, super::StoragePlugins::new(plugins))
     }
 
     fn root(&self) -> PathBuf {
-        self.folder.path().canonicalize().unwrap().join("kubelet")
+        self.dir.path().canonicalize().unwrap().join("kubelet")
     }
 
-    /// An object of the API server.
+    /// Stores an object in the fake API server.
     fn put(&self, resource: &str, namespace: &str, name: &str, mut object: Value) {
         object["metadata"] = json!({"name": name, "namespace": namespace});
         self.api.put(resource, object);
     }
 }
 
-/// A pod with these volumes.
+/// Builds a pod whose container mounts the given volumes.
 fn pod(name: &str, volumes: Value) -> Pod {
     let mounts = Vec::from_iter(
         volumes.as_array().into_iter().flatten().map(|it| json!({"name": it["name"], "mountPath": "/v"})),
@@ -78,17 +79,22 @@ fn pod(name: &str, volumes: Value) -> Pod {
     .unwrap()
 }
 
-async fn mount(volumes: &VolumeManager, pod: &Pod) -> Result<Mounted> {
-    volumes.mount(pod, FieldContext::default()).await
+async fn mount(volumes: &VolumeManager, pod: &Pod) -> Result<MountedVolumes> {
+    volumes.mount(pod, DownwardApiContext::default()).await
 }
 
-/// The content of a file in a mounted volume.
-fn read(mounted: &Mounted, volume: &str, file: &str) -> Option<String> {
+/// Reads a file in a mounted volume.
+fn read(mounted: &MountedVolumes, volume: &str, file: &str) -> Option<String> {
     std::fs::read_to_string(mounted.volumes[volume].path.join(file)).ok()
 }
 
-/// The mounts of the first container when it wants these; its environment says `FILE=a`.
-fn container(node: &Node, pod: &Pod, mounted: &Mounted, mounts: Value) -> Result<Vec<Mount>> {
+/// Resolves the given `volumeMounts` for the pod's first container, whose environment has `FILE=a`.
+fn resolve_mounts(
+    node: &VolumeFixture,
+    pod: &Pod,
+    mounted: &MountedVolumes,
+    mounts: Value,
+) -> Result<Vec<Mount>> {
     let container = serde_json::from_value(json!({"name": "c", "volumeMounts": mounts})).unwrap();
     let dirs = PodDirs::new(&node.root(), pod.metadata.uid.as_deref().unwrap());
     let envs = [("FILE", "a"), ("EMPTY", "")].map(|(name, value)| (name.to_owned(), value.to_owned()));

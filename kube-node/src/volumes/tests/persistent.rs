@@ -1,4 +1,4 @@
-//! Volumes behind claims.
+//! Tests of volumes that are backed by PVCs.
 
 use std::path::Path;
 
@@ -9,12 +9,12 @@ use tokio::sync::Semaphore;
 use super::*;
 use crate::seam::{PublishVolume, StageVolume, VolumeRef, VolumeStats};
 
-impl Node {
+impl VolumeFixture {
     pub(super) fn driver(&self) -> Arc<FakeStorage> {
-        Arc::new(FakeStorage::new("fake.example", self.folder.path().join("volumes")))
+        Arc::new(FakeStorage::new("fake.example", self.dir.path().join("volumes")))
     }
 
-    /// A claim that is bound to a volume of this kind.
+    /// Creates a PVC that is bound to a PV with the given spec.
     pub(super) fn claim(&self, name: &str, source: Value) {
         self.put("persistentvolumes", "", &format!("pv-{name}"), json!({"spec": source}));
         let claim = json!({"spec": {"volumeName": format!("pv-{name}")}, "status": {"phase": "Bound"}});
@@ -25,23 +25,23 @@ impl Node {
         self.claim(name, json!({"csi": {"driver": "fake.example", "volumeHandle": handle}}));
     }
 
-    pub(super) fn staging(&self) -> Vec<PathBuf> {
-        let folder = self.root().join("plugins/kubernetes.io/csi/fake.example");
-        std::fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path()).collect()
+    pub(super) fn staging_dirs(&self) -> Vec<PathBuf> {
+        let dir = self.root().join("plugins/kubernetes.io/csi/fake.example");
+        std::fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path()).collect()
     }
 }
 
-pub(super) fn claiming(name: &str, claim: &str) -> Pod {
+pub(super) fn pod_with_pvc(name: &str, claim: &str) -> Pod {
     pod(name, json!([{"name": "data", "persistentVolumeClaim": {"claimName": claim}}]))
 }
 
 #[tokio::test]
-async fn claims_lead_to_their_volumes() {
-    let node = Node::new();
+async fn pvc_resolves_to_its_persistent_volume() {
+    let node = VolumeFixture::new();
     let volumes = node.volumes(Vec::new());
-    let folder = node.folder.path().join("host");
-    node.claim("host", json!({"hostPath": {"path": folder, "type": "DirectoryOrCreate"}}));
-    let disk = node.folder.path().join("disk");
+    let dir = node.dir.path().join("host");
+    node.claim("host", json!({"hostPath": {"path": dir, "type": "DirectoryOrCreate"}}));
+    let disk = node.dir.path().join("disk");
     std::fs::create_dir(&disk).unwrap();
     node.claim("local", json!({"local": {"path": disk}}));
     node.claim("gone", json!({"local": {"path": "/no/such"}}));
@@ -53,9 +53,9 @@ async fn claims_lead_to_their_volumes() {
         "loose",
         json!({"spec": {}, "status": {"phase": "Pending"}}),
     );
-    let host = mount(&volumes, &claiming("p", "host")).await.unwrap();
-    assert!(host.volumes["data"].path == folder && folder.is_dir());
-    let local = mount(&volumes, &claiming("p", "local")).await.unwrap();
+    let host = mount(&volumes, &pod_with_pvc("p", "host")).await.unwrap();
+    assert!(host.volumes["data"].path == dir && dir.is_dir());
+    let local = mount(&volumes, &pod_with_pvc("p", "local")).await.unwrap();
     assert_eq!(local.volumes["data"].path, disk);
     for (claim, expected) in [
         ("odd", "this kind of persistent volume is not supported"),
@@ -63,43 +63,42 @@ async fn claims_lead_to_their_volumes() {
         ("loose", "PVC default/loose is not bound"),
         ("gone", "path \"/no/such\" does not exist"),
     ] {
-        let error = mount(&volumes, &claiming("p", claim)).await.unwrap_err().to_string();
+        let error = mount(&volumes, &pod_with_pvc("p", claim)).await.unwrap_err().to_string();
         assert!(error.ends_with(expected), "{error}");
     }
 }
 
 #[tokio::test]
-async fn a_pods_own_claim_is_no_other_pods() {
-    let node = Node::new();
+async fn ephemeral_volume_pvc_must_be_owned_by_pod() {
+    let node = VolumeFixture::new();
     let volumes = node.volumes(Vec::new());
-    let folder = node.folder.path().join("host");
-    let mine = pod("p", json!([{"name": "data", "ephemeral": {"volumeClaimTemplate": {"spec": {}}}}]));
-    node.claim("p-data", json!({"hostPath": {"path": folder, "type": "DirectoryOrCreate"}}));
-    let error = mount(&volumes, &mine).await.unwrap_err().to_string();
+    let dir = node.dir.path().join("host");
+    let owner_pod = pod("p", json!([{"name": "data", "ephemeral": {"volumeClaimTemplate": {"spec": {}}}}]));
+    node.claim("p-data", json!({"hostPath": {"path": dir, "type": "DirectoryOrCreate"}}));
+    let error = mount(&volumes, &owner_pod).await.unwrap_err().to_string();
     assert!(
         error.ends_with("PVC default/p-data was not created for pod default/p (pod is not owner)"),
         "{error}"
     );
     let mut claim = node.api.get("persistentvolumeclaims", "default", "p-data").unwrap();
-    let owner =
-        json!({"apiVersion": "v1", "kind": "Pod", "name": "p", "uid": mine.metadata.uid, "controller": true});
+    let owner = json!({"apiVersion": "v1", "kind": "Pod", "name": "p", "uid": owner_pod.metadata.uid, "controller": true});
     claim["metadata"]["ownerReferences"] = json!([owner]);
     node.api.put("persistentvolumeclaims", claim);
-    assert_eq!(mount(&volumes, &mine).await.unwrap().volumes["data"].path, folder);
+    assert_eq!(mount(&volumes, &owner_pod).await.unwrap().volumes["data"].path, dir);
 }
 
 #[tokio::test]
-async fn a_volume_is_unstaged_after_its_last_pod() {
-    let (node, other) = (Node::new(), "also");
+async fn csi_volume_is_unstaged_after_its_last_pod() {
+    let (node, other) = (VolumeFixture::new(), "also");
     let driver = node.driver();
     let volumes = node.volumes(vec![driver.clone()]);
     node.csi_claim("one", "v1");
-    // Two claims may lead to one volume.
+    // Two PVCs may resolve to the same CSI volume.
     node.csi_claim(other, "v1");
-    let first = mount(&volumes, &claiming("a", "one")).await.unwrap();
-    mount(&volumes, &claiming("b", other)).await.unwrap();
+    let first = mount(&volumes, &pod_with_pvc("a", "one")).await.unwrap();
+    mount(&volumes, &pod_with_pvc("b", other)).await.unwrap();
     assert_eq!(
-        (driver.staged(), driver.published().len(), node.staging().len()),
+        (driver.staged(), driver.published().len(), node.staging_dirs().len()),
         (vec!["v1".to_owned()], 2, 1)
     );
     let mount_point = node.root().join("pods/uid-a/volumes/kubernetes.io~csi/data/mount");
@@ -111,61 +110,61 @@ async fn a_volume_is_unstaged_after_its_last_pod() {
     volumes.unmount("uid-b").await.unwrap();
     assert_eq!(driver.staged().len(), 1, "pods do not wait for it");
     volumes.drivers.unstage_unused_now().await;
-    assert_eq!((driver.staged().len(), driver.published().len(), node.staging().len()), (0, 0, 0));
-    assert_eq!(std::fs::read_to_string(node.folder.path().join("volumes/v1/f")).unwrap(), "data");
+    assert_eq!((driver.staged().len(), driver.published().len(), node.staging_dirs().len()), (0, 0, 0));
+    assert_eq!(std::fs::read_to_string(node.dir.path().join("volumes/v1/f")).unwrap(), "data");
 }
 
 #[tokio::test]
-async fn another_agent_unstages_what_the_first_one_left() {
-    let node = Node::new();
+async fn restarted_kubelet_unstages_leftover_csi_volumes() {
+    let node = VolumeFixture::new();
     let driver = node.driver();
     node.csi_claim("one", "v1");
     node.csi_claim("two", "v2");
     let before = node.volumes(vec![driver.clone()]);
-    mount(&before, &claiming("a", "one")).await.unwrap();
-    mount(&before, &claiming("b", "two")).await.unwrap();
+    mount(&before, &pod_with_pvc("a", "one")).await.unwrap();
+    mount(&before, &pod_with_pvc("b", "two")).await.unwrap();
     before.unmount("uid-a").await.unwrap();
     drop(before);
-    // Without its driver nothing can be done, and nothing is forgotten.
+    // Without the driver nothing is unstaged, and the records on disk are kept.
     node.volumes(Vec::new()).drivers.unstage_unused_now().await;
-    assert_eq!((driver.staged().len(), node.staging().len()), (2, 2));
+    assert_eq!((driver.staged().len(), node.staging_dirs().len()), (2, 2));
     node.volumes(vec![driver.clone()]).drivers.unstage_unused_now().await;
-    assert_eq!((driver.staged(), node.staging().len()), (vec!["v2".to_owned()], 1));
+    assert_eq!((driver.staged(), node.staging_dirs().len()), (vec!["v2".to_owned()], 1));
 }
 
 #[tokio::test]
-async fn what_cannot_be_read_is_left_alone() {
-    let node = Node::new();
+async fn unreadable_vol_data_blocks_unmount_and_unstage() {
+    let node = VolumeFixture::new();
     let driver = node.driver();
     let volumes = node.volumes(vec![driver.clone()]);
     node.csi_claim("one", "v1");
-    mount(&volumes, &claiming("a", "one")).await.unwrap();
-    let note = node.root().join("pods/uid-a/volumes/kubernetes.io~csi/data/vol_data.json");
-    let text = std::fs::read(&note).unwrap();
-    std::fs::write(&note, "{").unwrap();
+    mount(&volumes, &pod_with_pvc("a", "one")).await.unwrap();
+    let vol_data_path = node.root().join("pods/uid-a/volumes/kubernetes.io~csi/data/vol_data.json");
+    let text = std::fs::read(&vol_data_path).unwrap();
+    std::fs::write(&vol_data_path, "{").unwrap();
     volumes.unmount("uid-a").await.expect_err("nobody knows what is mounted there");
     volumes.drivers.unstage_unused_now().await;
     assert_eq!((driver.staged().len(), driver.published().len()), (1, 1));
-    std::fs::write(&note, text).unwrap();
+    std::fs::write(&vol_data_path, text).unwrap();
     volumes.unmount("uid-a").await.unwrap();
 }
 
-/// A driver that stages only when it is told to.
-struct Slow {
+/// A storage plugin whose `stage` blocks until the test releases it.
+struct GatedPlugin {
     driver: Arc<FakeStorage>,
-    begun: Semaphore,
-    may_end: Semaphore,
+    started: Semaphore,
+    release: Semaphore,
 }
 
 #[async_trait]
-impl StoragePlugin for Slow {
+impl StoragePlugin for GatedPlugin {
     fn name(&self) -> &str {
         self.driver.name()
     }
 
     async fn stage(&self, request: &StageVolume) -> Result<()> {
-        self.begun.add_permits(1);
-        self.may_end.acquire().await.unwrap().forget();
+        self.started.add_permits(1);
+        self.release.acquire().await.unwrap().forget();
         self.driver.stage(request).await
     }
 
@@ -187,23 +186,23 @@ impl StoragePlugin for Slow {
 }
 
 #[tokio::test]
-async fn nobody_unstages_what_somebody_begins_to_use() {
-    let node = Node::new();
-    let slow = Slow { driver: node.driver(), begun: Semaphore::new(0), may_end: Semaphore::new(1) };
+async fn csi_volume_is_not_unstaged_while_being_mounted() {
+    let node = VolumeFixture::new();
+    let slow = GatedPlugin { driver: node.driver(), started: Semaphore::new(0), release: Semaphore::new(1) };
     let slow = Arc::new(slow);
     let volumes = node.volumes(vec![slow.clone()]);
     node.csi_claim("one", "v1");
-    mount(&volumes, &claiming("a", "one")).await.unwrap();
+    mount(&volumes, &pod_with_pvc("a", "one")).await.unwrap();
     volumes.unmount("uid-a").await.unwrap();
-    slow.begun.acquire().await.unwrap().forget();
-    let next = claiming("b", "one");
+    slow.started.acquire().await.unwrap().forget();
+    let next = pod_with_pvc("b", "one");
     let mounting = mount(&volumes, &next);
     let unstaging = async {
-        slow.begun.acquire().await.unwrap().forget();
-        // The volume is staged from before, and the pod that begins to use it has nothing published yet.
+        slow.started.acquire().await.unwrap().forget();
+        // The volume is still staged for the previous pod, and the new pod has not published it yet.
         volumes.drivers.unstage_unused_now().await;
         assert_eq!(slow.driver.staged(), ["v1"]);
-        slow.may_end.add_permits(1);
+        slow.release.add_permits(1);
     };
     let (mounted, ()) = tokio::join!(mounting, unstaging);
     assert!(mounted.unwrap().volumes["data"].path.exists());
@@ -212,15 +211,15 @@ async fn nobody_unstages_what_somebody_begins_to_use() {
 }
 
 #[tokio::test]
-async fn a_claim_that_no_container_uses_is_not_set_up() {
-    let (node, mut unused) = (Node::new(), claiming("a", "missing"));
+async fn pvc_unused_by_containers_is_not_set_up() {
+    let (node, mut unused) = (VolumeFixture::new(), pod_with_pvc("a", "missing"));
     unused.spec.as_mut().unwrap().containers[0].volume_mounts = None;
     assert!(mount(&node.volumes(Vec::new()), &unused).await.unwrap().volumes.is_empty());
 }
 
 #[tokio::test]
-async fn an_empty_dir_is_removed_while_a_driver_is_missing() {
-    let node = Node::new();
+async fn empty_dir_is_removed_while_csi_driver_is_missing() {
+    let node = VolumeFixture::new();
     node.csi_claim("one", "v1");
     let both = json!([{"name": "data", "persistentVolumeClaim": {"claimName": "one"}}, {"name": "tmp", "emptyDir": {}}]);
     let mounted = mount(&node.volumes(vec![node.driver()]), &pod("a", both)).await.unwrap();

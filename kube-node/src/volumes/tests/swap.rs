@@ -1,4 +1,4 @@
-//! Somebody who swaps things in a volume while the kubelet works there.
+//! Simulates a container that swaps paths in a volume while the kubelet operates on it.
 
 use std::{
     path::PathBuf,
@@ -11,28 +11,28 @@ use std::{
 
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
-/// Two names that change places without a pause, until this is dropped.
-pub(super) struct Swap {
-    is_over: Arc<AtomicBool>,
+/// Exchanges two paths in a tight loop until it is dropped.
+pub(super) struct PathSwapper {
+    stop: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
 }
 
-impl Swap {
-    pub(super) fn of(one: PathBuf, other: PathBuf) -> Self {
-        let is_over = Arc::new(AtomicBool::new(false));
-        let over = Arc::clone(&is_over);
+impl PathSwapper {
+    pub(super) fn start(first: PathBuf, second: PathBuf) -> Self {
+        let stop = Arc::new(AtomicBool::new(false));
+        let stopped = Arc::clone(&stop);
         let thread = std::thread::spawn(move || {
-            while !over.load(Ordering::Relaxed) {
-                renameat_with(CWD, &one, CWD, &other, RenameFlags::EXCHANGE).unwrap();
+            while !stopped.load(Ordering::Relaxed) {
+                renameat_with(CWD, &first, CWD, &second, RenameFlags::EXCHANGE).unwrap();
             }
         });
-        Self { is_over, thread: Some(thread) }
+        Self { stop, thread: Some(thread) }
     }
 }
 
-impl Drop for Swap {
+impl Drop for PathSwapper {
     fn drop(&mut self) {
-        self.is_over.store(true, Ordering::Relaxed);
+        self.stop.store(true, Ordering::Relaxed);
         self.thread.take().into_iter().for_each(|thread| thread.join().unwrap());
     }
 }

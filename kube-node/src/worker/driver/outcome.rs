@@ -1,186 +1,210 @@
-//! What becomes of what was begun.
+//! Handles the results of a pod worker's background operations.
 
 use std::sync::Arc;
 
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::ResourceRequirements;
 
-use super::{RETRY, Worker};
+use super::{PodWorker, RETRY_DELAY};
 use crate::{
     Error, Result,
     events::Level,
     pod::{
         backoff::Backoff,
-        observed::{Busy, Problem, Volumes},
-        resize::Whole,
+        observed::{OperationKey, StartFailure, VolumeMountState},
+        resize::PodLevelResources,
         spec::{full_name, pod_ref},
     },
     seam::{ContainerId, ContainerReason, ContainerState},
-    worker::{ops::Outcome, start::StartError},
+    worker::{ops::OperationResult, start::StartError},
 };
 
-/// A container, and the resources that it has.
-type Given = (ContainerId, ResourceRequirements);
+/// A container and the resources that were applied to it.
+type AppliedResources = (ContainerId, ResourceRequirements);
 
-/// Between two attempts to give containers other resources.
-const RESIZE_RETRY: SignedDuration = SignedDuration::from_secs(10);
-/// Between two attempts to make a sandbox.
-const SANDBOX_RETRY: SignedDuration = SignedDuration::from_secs(10);
+/// The delay before a failed resize is retried.
+const RESIZE_RETRY_DELAY: SignedDuration = SignedDuration::from_secs(10);
+/// The delay before a failed sandbox creation is retried.
+const SANDBOX_RETRY_DELAY: SignedDuration = SignedDuration::from_secs(10);
 
-impl Worker {
-    /// A start was cancelled: nothing is known about it but that it is over.
-    pub(super) fn forget_aborted(&mut self) {
+impl PodWorker {
+    /// Clears the state of container starts that were cancelled and so returned no result.
+    pub(super) fn clear_aborted_starts(&mut self) {
         let ended: Vec<String> =
             self.starts.iter().filter(|(_, h)| h.is_finished()).map(|(n, _)| n.clone()).collect();
         for name in ended {
             self.starts.remove(&name);
-            self.memory.busy.remove(&Busy::Start(name));
+            self.memory.in_flight.remove(&OperationKey::Start(name));
         }
     }
 
-    /// Ends all pauses once the clock was set: after a step backwards they would last for the length of the step.
-    pub(super) fn follow_clock(&mut self) {
+    /// Ends all retry delays after the wall clock was stepped. A step backwards would otherwise extend them
+    /// by its length.
+    pub(super) fn handle_clock_step(&mut self) {
         if self.context.clock.has_stepped_since(self.clock_step) {
             self.clock_step = self.context.clock.step();
             (self.report_after, self.memory.sandbox_retry) = (None, None);
             let now = self.context.clock.now();
             self.memory.mount_retry = self.memory.mount_retry.map(|_| now);
-            self.memory.problems.values_mut().for_each(|problem| problem.until = now);
-            self.held.clear();
+            self.memory.start_failures.values_mut().for_each(|problem| problem.retry_at = now);
+            self.retry_after.clear();
         }
     }
 
-    pub(super) fn finish(&mut self, busy: Option<Busy>, outcome: Outcome) {
+    pub(super) fn handle_outcome(&mut self, busy: Option<OperationKey>, outcome: OperationResult) {
         if let Some(busy) = &busy {
-            self.memory.busy.remove(busy);
+            self.memory.in_flight.remove(busy);
         }
         let now = self.context.clock.now();
         match outcome {
-            Outcome::Mounted(Ok(mounted)) => {
+            OperationResult::Mounted(Ok(mounted)) => {
                 self.mounted = Arc::new(mounted);
-                self.memory.volumes = Volumes::Mounted;
+                self.memory.volumes = VolumeMountState::Mounted;
                 self.memory.mount_retry = None;
             }
-            Outcome::Unmounted(Ok(())) => self.memory.volumes = Volumes::Unmounted,
-            Outcome::Mounted(Err(error)) | Outcome::Unmounted(Err(error)) => {
+            OperationResult::Unmounted(Ok(())) => self.memory.volumes = VolumeMountState::Unmounted,
+            OperationResult::Mounted(Err(error)) | OperationResult::Unmounted(Err(error)) => {
                 tracing::debug!(pod = %pod_ref(&self.pod), %error, "volumes");
-                self.outdated = true;
-                self.memory.mount_retry = Some(now + RETRY);
+                self.volumes_outdated = true;
+                self.memory.mount_retry = Some(now + RETRY_DELAY);
             }
-            Outcome::Made(result) => {
+            OperationResult::SandboxCreated(result) => {
                 if let Err(error) = result {
-                    self.no_sandbox(&error, now);
+                    self.on_sandbox_failed(&error, now);
                 }
             }
-            Outcome::Sandbox(result) => {
+            OperationResult::SandboxTornDown(result) => {
                 if let Err(error) = result {
                     tracing::warn!(pod = %pod_ref(&self.pod), %error, "sandbox");
-                    self.held.insert(Busy::Sandbox, now + RETRY);
+                    self.retry_after.insert(OperationKey::Sandbox, now + RETRY_DELAY);
                 }
             }
-            Outcome::Started(name, result) => self.started(&name, result, now),
-            Outcome::Hooked => {}
-            Outcome::Resized(given, result) => self.resized(given, result, now),
-            Outcome::Stopped(id, result) => {
+            OperationResult::Started(name, result) => self.on_container_started(&name, result, now),
+            OperationResult::PreStopFinished => {}
+            OperationResult::Resized(applied, result) => self.on_resized(applied, result, now),
+            OperationResult::Stopped(id, result) => {
                 if let Err(error) = result {
                     tracing::warn!(pod = %pod_ref(&self.pod), %id, %error, "cannot stop a container");
                     self.memory.stopping.remove(&id);
-                    self.held.insert(Busy::Stop(id), now + RETRY);
+                    self.retry_after.insert(OperationKey::Stop(id), now + RETRY_DELAY);
                 }
             }
-            Outcome::Removed(id, result) => {
+            OperationResult::Removed(id, result) => {
                 if let Err(error) = result {
                     tracing::warn!(pod = %pod_ref(&self.pod), %id, %error, "failed to remove a container");
-                    self.held.insert(Busy::Remove(id), now + RETRY);
+                    self.retry_after.insert(OperationKey::Remove(id), now + RETRY_DELAY);
                 }
             }
-            Outcome::Deleted(result) => {
-                // The watch will tell that the pod is gone; should it not, it is deleted again.
-                let again = if result.is_ok() { RETRY * 5 } else { RETRY };
-                self.held.insert(Busy::Delete, now + again);
+            OperationResult::Deleted(result) => {
+                // The watch should report the deletion. If it does not, the delete is repeated.
+                let retry_delay = if result.is_ok() { RETRY_DELAY * 5 } else { RETRY_DELAY };
+                self.retry_after.insert(OperationKey::Delete, now + retry_delay);
                 if let Err(error) = result {
                     tracing::warn!(pod = %pod_ref(&self.pod), %error, "cannot delete the pod");
                 }
             }
-            Outcome::Reported(result) => self.reported(result, now),
+            OperationResult::Reported(result) => self.on_status_reported(result, now),
         }
     }
 
-    fn started(&mut self, name: &str, result: Result<Given, StartError>, now: Timestamp) {
+    fn on_container_started(
+        &mut self,
+        name: &str,
+        result: Result<AppliedResources, StartError>,
+        now: Timestamp,
+    ) {
         self.starts.remove(name);
         self.absent_images.remove(name);
         match result {
-            Err(error) => self.remember_problem(name, error, now),
+            Err(error) => self.record_start_error(name, error, now),
             Ok((id, resources)) => {
-                self.memory.images.remove(name);
-                self.memory.given.insert(id, resources);
+                self.memory.pull_backoffs.remove(name);
+                self.memory.applied_resources.insert(id, resources);
             }
         }
     }
 
-    fn resized(&mut self, given: Vec<Given>, result: Result<Whole>, now: Timestamp) {
-        self.memory.given.extend(given);
+    fn on_resized(
+        &mut self,
+        applied: Vec<AppliedResources>,
+        result: Result<PodLevelResources>,
+        now: Timestamp,
+    ) {
+        self.memory.applied_resources.extend(applied);
         self.memory.resize_error =
-            result.map(|whole| self.memory.whole = whole).err().map(|error| error.to_string());
+            result.map(|whole| self.memory.pod_level_resources = whole).err().map(|error| error.to_string());
         if self.memory.resize_error.is_some() {
-            self.held.insert(Busy::Resize, now + RESIZE_RETRY);
+            self.retry_after.insert(OperationKey::Resize, now + RESIZE_RETRY_DELAY);
         }
     }
 
-    /// A sandbox could not be made. Upstream's kubelet tries again after 10 s, and after 1 s when something is only not ready yet. It does not
-    /// make the pauses longer: what is in the way (no address left, no network plugin yet) goes without anybody touching the pod, which
-    /// should start soon after.
-    fn no_sandbox(&mut self, error: &Error, now: Timestamp) {
+    /// Schedules a retry after sandbox creation failed. Upstream retries after 10 s, or after 1 s if
+    /// something is merely not ready yet. The delay does not grow, because causes such as exhausted IPs or a
+    /// missing network plugin clear without any change to the pod, which should then start promptly.
+    fn on_sandbox_failed(&mut self, error: &Error, now: Timestamp) {
         tracing::warn!(pod = %pod_ref(&self.pod), %error, "sandbox");
-        let pause = if matches!(error, Error::Unavailable { .. }) { RETRY } else { SANDBOX_RETRY };
-        let pause = self.context.claims.pause(&pod_ref(&self.pod).uid).unwrap_or(pause);
-        self.memory.sandbox_retry = self.memory.sandbox_retry.max(Some(now + pause));
+        let delay =
+            if matches!(error, Error::Unavailable { .. }) { RETRY_DELAY } else { SANDBOX_RETRY_DELAY };
+        let delay = self.context.claims.backoff(&pod_ref(&self.pod).uid).unwrap_or(delay);
+        self.memory.sandbox_retry = self.memory.sandbox_retry.max(Some(now + delay));
     }
 
-    fn remember_problem(&mut self, name: &str, error: StartError, now: Timestamp) {
+    fn record_start_error(&mut self, name: &str, error: StartError, now: Timestamp) {
         let Some(image) = error.image else {
             let until = now + SignedDuration::from_secs(10);
-            let problem = Problem { reason: error.reason, message: error.message, until, later: None };
-            // A container that was made and has ended tells its own story.
+            let problem = StartFailure {
+                reason: error.reason,
+                message: error.message,
+                retry_at: until,
+                backoff_reason: None,
+            };
+            // After a failed postStart hook the container exists, and its own terminated state reports the failure.
             if error.reason != "PostStartHookError" {
-                self.memory.problems.insert(name.to_owned(), problem);
+                self.memory.start_failures.insert(name.to_owned(), problem);
             }
             return;
         };
-        let next = Backoff::next(self.memory.images.get(name), now);
-        self.memory.images.insert(name.to_owned(), next);
+        let next = Backoff::next(self.memory.pull_backoffs.get(name), now);
+        self.memory.pull_backoffs.insert(name.to_owned(), next);
         let text = format!("Back-off pulling image {image:?}: {}: {}", error.reason, error.message);
         let later = Some((now + next.delay / 5, "ImagePullBackOff", text));
-        let problem =
-            Problem { reason: error.reason, message: error.message, until: now + next.delay, later };
+        let problem = StartFailure {
+            reason: error.reason,
+            message: error.message,
+            retry_at: now + next.delay,
+            backoff_reason: later,
+        };
         self.absent_images.extend(error.is_absent.then(|| (name.to_owned(), image)));
-        self.memory.problems.insert(name.to_owned(), problem);
+        self.memory.start_failures.insert(name.to_owned(), problem);
     }
 
-    /// Tells once per wait that a container waits.
-    pub(super) fn say_backoff(&mut self, now: Timestamp) {
-        let mut tell = |name: &str, key: Timestamp, message: String| {
-            if self.told_backoff.insert(name.to_owned(), key) != Some(key) {
+    /// Records one `BackOff` event per backoff period of each container.
+    pub(super) fn emit_backoff_events(&mut self, now: Timestamp) {
+        let mut emit = |name: &str, key: Timestamp, message: String| {
+            if self.backoff_events.insert(name.to_owned(), key) != Some(key) {
                 self.context.events.pod(&self.pod, Some(name), Level::Warning, "BackOff", message);
             }
         };
-        for (name, problem) in &self.memory.problems {
-            if problem.shown(now).0 == "ImagePullBackOff" {
-                tell(
+        for (name, problem) in &self.memory.start_failures {
+            if problem.reason_at(now).0 == "ImagePullBackOff" {
+                emit(
                     name,
-                    problem.until,
-                    problem.shown(now).1.split(": ").next().unwrap_or_default().to_owned(),
+                    problem.retry_at,
+                    problem.reason_at(now).1.split(": ").next().unwrap_or_default().to_owned(),
                 );
             }
         }
-        for (name, backoff) in &self.memory.crashes {
-            let Some(ended) = self.observed.latest(name).filter(|c| c.state == ContainerState::Exited) else {
+        for (name, backoff) in &self.memory.crash_backoffs {
+            let Some(exited) = self.observed.latest(name).filter(|c| c.state == ContainerState::Exited)
+            else {
                 continue;
             };
-            let failed = ended.finished_at.unwrap_or(ended.created_at);
-            if Backoff::until(Some(backoff), failed, now).is_some() && ended.reason != ContainerReason::None {
+            let failed = exited.finished_at.unwrap_or(exited.created_at);
+            if Backoff::retry_at(Some(backoff), failed, now).is_some()
+                && exited.reason != ContainerReason::None
+            {
                 let pod = full_name(&pod_ref(&self.pod));
-                tell(name, failed, format!("Back-off restarting failed container {name} in pod {pod}"));
+                emit(name, failed, format!("Back-off restarting failed container {name} in pod {pod}"));
             }
         }
     }

@@ -1,74 +1,78 @@
-//! How far the ends of pods are, for those who wait for them.
+//! Publishes the termination progress of pods, for components that wait for them.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use jiff::Timestamp;
 use tokio::sync::watch;
 
-use super::Worker;
+use super::PodWorker;
 use crate::{
     pod::{
-        observed::Volumes,
-        phase::{is_final, phase},
-        plan::Wish,
+        observed::VolumeMountState,
+        phase::{is_terminal_phase, target_phase},
+        plan::DesiredPodState,
         spec::pod_ref,
     },
     seam::SandboxState,
 };
 
-/// How far the end of a pod is.
+/// How far a pod's termination has progressed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Stage {
-    /// Something of it runs, or may begin to.
-    Runs,
-    /// Nothing runs any more, and nothing will.
-    Ended,
-    /// Its volumes are unmounted too, and the API server knows all of it.
+pub(crate) enum TerminationStage {
+    /// Some part of the pod is running or may still start.
+    Running,
+    /// Nothing of the pod is running, and nothing will start again.
+    Terminated,
+    /// The pod's volumes are also unmounted, and its final status is reported.
     Settled,
 }
 
-/// The stages of all pods that have a worker, by uid. Clones are one.
+/// The termination stages of all pods that have a worker, by UID. Clones share their state.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Stages(Arc<watch::Sender<BTreeMap<String, Stage>>>);
+pub(crate) struct TerminationStages(Arc<watch::Sender<BTreeMap<String, TerminationStage>>>);
 
-impl Stages {
-    /// Whether something of a pod runs, or may begin to.
-    pub(crate) fn runs(&self, uid: &str) -> bool {
-        self.0.borrow().get(uid) == Some(&Stage::Runs)
+impl TerminationStages {
+    /// Returns whether any part of the pod is running or may still start.
+    pub(crate) fn is_running(&self, uid: &str) -> bool {
+        self.0.borrow().get(uid) == Some(&TerminationStage::Running)
     }
 
     pub(crate) fn is_settled(&self, uid: &str) -> bool {
-        self.0.borrow().get(uid) == Some(&Stage::Settled)
+        self.0.borrow().get(uid) == Some(&TerminationStage::Settled)
     }
 
-    pub(crate) fn subscribe(&self) -> watch::Receiver<BTreeMap<String, Stage>> {
+    pub(crate) fn subscribe(&self) -> watch::Receiver<BTreeMap<String, TerminationStage>> {
         self.0.subscribe()
     }
 
-    pub(crate) fn set(&self, uid: &str, stage: Stage) {
+    pub(crate) fn set(&self, uid: &str, stage: TerminationStage) {
         self.0.send_if_modified(|stages| match stages.get_mut(uid) {
-            Some(known) => std::mem::replace(known, stage) != stage,
+            Some(current) => std::mem::replace(current, stage) != stage,
             None => stages.insert(uid.to_owned(), stage).is_none(),
         });
     }
 
-    /// A pod has no worker any more.
+    /// Removes a pod whose worker has exited.
     pub(crate) fn remove(&self, uid: &str) {
         self.0.send_if_modified(|stages| stages.remove(uid).is_some());
     }
 }
 
-impl Worker {
-    /// Tells how far the pod's end is; `told` is whether the API server knows its status.
-    pub(super) fn tell_stage(&mut self, wish: Wish, told: bool, now: Timestamp) {
-        let is_over = wish != Wish::Run || is_final(phase(&self.input(now)));
+impl PodWorker {
+    /// Publishes the pod's termination stage. `is_reported` is whether the API server has its current status.
+    pub(super) fn publish_stage(&mut self, desired: DesiredPodState, is_reported: bool, now: Timestamp) {
+        let is_terminating =
+            desired != DesiredPodState::Run || is_terminal_phase(target_phase(&self.input(now)));
         let has_sandbox =
             self.observed.sandboxes().iter().any(|sandbox| sandbox.state == SandboxState::Ready);
-        let stage = match !is_over || !self.is_stopped() || has_sandbox || self.memory.sandbox_busy() {
-            true => Stage::Runs,
-            false if told && self.memory.volumes == Volumes::Unmounted => Stage::Settled,
-            false => Stage::Ended,
-        };
+        let stage =
+            match !is_terminating || !self.is_stopped() || has_sandbox || self.memory.is_sandbox_busy() {
+                true => TerminationStage::Running,
+                false if is_reported && self.memory.volumes == VolumeMountState::Unmounted => {
+                    TerminationStage::Settled
+                }
+                false => TerminationStage::Terminated,
+            };
         if self.stage.replace(stage) != Some(stage) {
             self.context.stages.set(&pod_ref(&self.pod).uid, stage);
         }

@@ -8,19 +8,20 @@ use crate::{
     image::Fingerprint,
     pod::spec::{pod_ref, spec_of},
     seam::RegistryAuth,
-    worker::ops::Subject,
+    worker::ops::PodSnapshot,
 };
 
 #[derive(Debug, Clone, Default)]
-pub(super) struct Credential {
+pub(super) struct PullCredential {
     pub(super) auth: RegistryAuth,
-    /// Whose it is; empty if it is the node's, which every pod has.
+    /// Identifies the credential in pull records. Empty for a node-wide credential, which every pod may use.
     pub(super) fingerprints: Vec<Fingerprint>,
 }
 
-impl Credential {
-    /// A copy of the Secret matches by its content, and the Secret itself also after its password was rotated.
-    pub(super) fn of_secret(auth: RegistryAuth, secret: &Secret) -> Self {
+impl PullCredential {
+    /// Creates a credential from an image pull Secret. A copy of the Secret matches by content hash, and the
+    /// Secret itself matches by UID even after its password is rotated.
+    pub(super) fn from_secret(auth: RegistryAuth, secret: &Secret) -> Self {
         let RegistryAuth { username, password, identity_token, registry_token } = &auth;
         let content = serde_json::json!([username, password, identity_token, registry_token]).to_string();
         let digest: String = Sha256::digest(content).iter().map(|byte| format!("{byte:02x}")).collect();
@@ -28,24 +29,26 @@ impl Credential {
         Self { fingerprints: object.into_iter().chain([format!("sha256:{digest}")]).collect(), auth }
     }
 
-    /// A credential from a plugin, which was shown the token of the ServiceAccount with this UID, if any.
-    pub(super) fn of_plugin(auth: RegistryAuth, account: Option<&str>) -> Self {
+    /// Creates a credential from a provider plugin. `account` is the UID of the ServiceAccount whose token
+    /// the plugin received, if any.
+    pub(super) fn from_plugin(auth: RegistryAuth, account: Option<&str>) -> Self {
         Self { auth, fingerprints: account.map(|uid| format!("serviceaccount:{uid}")).into_iter().collect() }
     }
 }
 
-/// Those of the pod's image pull secrets, best match first, then those of credential provider plugins.
-pub(super) async fn for_image(subject: &Subject, image: &str) -> Vec<Credential> {
-    let mut credentials = keyring::matching(&pull_secrets(subject).await, image);
-    credentials.extend(Box::pin(plugins::credentials(subject, image)).await);
+/// Returns the credentials for an image: those from the pod's `imagePullSecrets`, best match first, and then
+/// those from credential provider plugins.
+pub(super) async fn for_image(snapshot: &PodSnapshot, image: &str) -> Vec<PullCredential> {
+    let mut credentials = keyring::matching(&pull_secrets(snapshot).await, image);
+    credentials.extend(Box::pin(plugins::credentials(snapshot, image)).await);
     credentials
 }
 
-async fn pull_secrets(subject: &Subject) -> Vec<Secret> {
-    let namespace = pod_ref(&subject.pod).namespace;
-    let (spec, mut secrets, mut missing) = (spec_of(&subject.pod), Vec::new(), Vec::new());
+async fn pull_secrets(snapshot: &PodSnapshot) -> Vec<Secret> {
+    let namespace = pod_ref(&snapshot.pod).namespace;
+    let (spec, mut secrets, mut missing) = (spec_of(&snapshot.pod), Vec::new(), Vec::new());
     for reference in spec.image_pull_secrets.iter().flatten() {
-        match subject.context.objects.secret(&namespace, &reference.name).await {
+        match snapshot.context.objects.secret(&namespace, &reference.name).await {
             Ok(Some(secret)) => secrets.push(secret),
             Ok(None) | Err(_) => missing.push(reference.name.as_str()),
         }
@@ -55,7 +58,7 @@ async fn pull_secrets(subject: &Subject) -> Vec<Secret> {
         let text = format!(
             "Unable to retrieve some image pull secrets ({names}); attempting to pull the image may not succeed."
         );
-        subject.warn("FailedToRetrieveImagePullSecret", text);
+        snapshot.warn("FailedToRetrieveImagePullSecret", text);
     }
     secrets
 }

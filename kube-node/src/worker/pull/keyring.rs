@@ -1,9 +1,10 @@
-//! Which credentials are meant for which registry. Pure.
+//! Matches registry credentials to images, without I/O.
 //!
-//! A pull secret names places: `registry.example.com:5000/team`. One is meant for an image when the ports are equal, every label of the host
-//! matches (`*`, `?` and `[a-z]` stand for parts of one label, never for several), and the image's path begins with the place's, by whole
-//! segments. Upstream compares paths by letters, so that `…/team` opens `…/team-b` too; here nobody gets a password who was not named. The
-//! most specific places come first.
+//! A pull secret is keyed by registry patterns such as `registry.example.com:5000/team`. A pattern matches an
+//! image if the ports are equal, every host label matches (`*`, `?` and `[a-z]` match within one label, never
+//! across labels), and the image's path starts with the pattern's path in whole segments. Upstream compares
+//! path prefixes by character, so `…/team` also matches `…/team-b`; here a password is never sent to a
+//! repository that was not named. The most specific patterns come first.
 
 use base64::{
     Engine,
@@ -15,51 +16,55 @@ use k8s_openapi::api::core::v1::Secret;
 use kube_node_seam::image_name::normalize;
 use serde_json::{Map, Value};
 
-use super::credential::Credential;
+use super::credential::PullCredential;
 use crate::seam::RegistryAuth;
 
-/// Docker Hub's first address, under which its clients still keep its credentials.
-const OLD_HUB: &str = "index.docker.io";
-/// Padding is optional, as upstream has it.
+/// Docker Hub's legacy host name, under which Docker clients still store its credentials.
+const LEGACY_DOCKER_HUB: &str = "index.docker.io";
+/// A base64 decoder with optional padding, as upstream.
 const BASE64: GeneralPurpose = GeneralPurpose::new(
     &STANDARD,
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
 );
 
-/// The credentials in `secrets` that are meant for an image, those to try first first.
-pub(super) fn matching(secrets: &[Secret], image: &str) -> Vec<Credential> {
+/// Returns the credentials in `secrets` that match an image, in the order to try them.
+pub(super) fn matching(secrets: &[Secret], image: &str) -> Vec<PullCredential> {
     let all = secrets.iter().flat_map(|secret| entries(secret).into_iter().map(move |entry| (entry, secret)));
-    select(all, image, Credential::of_secret)
+    select(all, image, PullCredential::from_secret)
 }
 
-/// Whether a place, as a secret or a plugin's `matchImages` has it, is meant for an image with this normalized name.
-pub(super) fn is_meant(place: &str, image: &str) -> bool {
-    covers(&cleaned(place), image)
+/// Returns whether a registry pattern, from a Secret or a plugin's `matchImages`, matches a normalized image name.
+pub(super) fn matches_image(pattern: &str, image: &str) -> bool {
+    pattern_matches(&normalize_pattern(pattern), image)
 }
 
-/// Of places with their credentials and their source, those that are meant for an image, best match first.
+/// Selects the entries (registry pattern, credentials and source) that match an image, best match first.
 pub(super) fn select<S: Copy>(
     entries: impl IntoIterator<Item = ((String, Value), S)>,
     image: &str,
-    credential: impl Fn(RegistryAuth, S) -> Credential,
-) -> Vec<Credential> {
-    let mut places: Vec<(String, (Value, S))> =
-        entries.into_iter().map(|((place, entry), source)| (cleaned(&place), (entry, source))).collect();
-    // A longer path comes before its beginning, and a letter before an asterisk. Secrets with one place stay in the pod's order.
-    places.sort_by(|(one, _), (other, _)| other.cmp(one));
+    credential: impl Fn(RegistryAuth, S) -> PullCredential,
+) -> Vec<PullCredential> {
+    let mut patterns: Vec<(String, (Value, S))> = entries
+        .into_iter()
+        .map(|((pattern, entry), source)| (normalize_pattern(&pattern), (entry, source)))
+        .collect();
+    // Reverse order puts a longer path before its prefix, and a letter before an asterisk. The sort is
+    // stable, so Secrets with the same pattern keep the pod's order.
+    patterns.sort_by(|(one, _), (other, _)| other.cmp(one));
     let image = normalize(image);
-    let auths = |is_meant: &dyn Fn(&str) -> bool| -> Vec<Credential> {
-        let meant = places.iter().filter(|(place, _)| is_meant(place));
-        meant.filter_map(|(_, (entry, source))| Some(credential(auth(entry)?, *source))).collect()
+    let auths = |is_match: &dyn Fn(&str) -> bool| -> Vec<PullCredential> {
+        let matched = patterns.iter().filter(|(pattern, _)| is_match(pattern));
+        matched.filter_map(|(_, (entry, source))| Some(credential(parse_auth(entry)?, *source))).collect()
     };
-    let found = auths(&|place| covers(place, &image));
+    let found = auths(&|pattern| pattern_matches(pattern, &image));
     match found.is_empty() && image.starts_with("docker.io/") {
-        true => auths(&|place| place == OLD_HUB),
+        true => auths(&|pattern| pattern == LEGACY_DOCKER_HUB),
         false => found,
     }
 }
 
-/// Places and credentials of a secret of one of the two kinds for this; others have none, whatever is in them.
+/// Returns the registry entries of a `dockerconfigjson` or `dockercfg` Secret. A Secret of any other type has
+/// none, whatever its data.
 fn entries(secret: &Secret) -> Map<String, Value> {
     let parse = |key: &str| {
         let bytes = secret.data.as_ref()?.get(key)?;
@@ -78,23 +83,23 @@ fn entries(secret: &Secret) -> Map<String, Value> {
     }
 }
 
-/// A place without what does not tell it from others: the scheme, and the protocol's version, which old clients put there.
-fn cleaned(place: &str) -> String {
-    let place = place.strip_prefix("https://").or(place.strip_prefix("http://")).unwrap_or(place);
-    let (host, path) = place.split_once('/').unwrap_or((place, ""));
+/// Normalizes a registry pattern by removing the scheme and the API version path that old clients add.
+fn normalize_pattern(pattern: &str) -> String {
+    let pattern = pattern.strip_prefix("https://").or(pattern.strip_prefix("http://")).unwrap_or(pattern);
+    let (host, path) = pattern.split_once('/').unwrap_or((pattern, ""));
     let path =
         ["v1", "v2"].iter().find_map(|version| path.strip_prefix(version)?.strip_prefix('/')).unwrap_or(path);
     format!("{host}/{path}").trim_end_matches('/').to_owned()
 }
 
-/// Whether a place is one that the image is in.
-fn covers(place: &str, image: &str) -> bool {
-    let (place, path) = place.split_once('/').unwrap_or((place, ""));
+/// Returns whether a normalized registry pattern matches an image.
+fn pattern_matches(pattern: &str, image: &str) -> bool {
+    let (pattern, path) = pattern.split_once('/').unwrap_or((pattern, ""));
     let (registry, repository) = image.split_once('/').unwrap_or((image, ""));
-    let ((host, port), (wanted, wanted_port)) = (host_and_port(place), host_and_port(registry));
+    let ((host, port), (image_host, image_port)) = (host_and_port(pattern), host_and_port(registry));
     let end = repository.strip_prefix(path);
-    port == wanted_port
-        && matches(host, wanted)
+    port == image_port
+        && host_matches(host, image_host)
         && end.is_some_and(|end| path.is_empty() || end.is_empty() || end.starts_with(['/', ':', '@']))
 }
 
@@ -105,8 +110,8 @@ fn host_and_port(authority: &str) -> (&str, &str) {
     }
 }
 
-fn matches(pattern: &str, host: &str) -> bool {
-    // An address in brackets is no pattern.
+fn host_matches(pattern: &str, host: &str) -> bool {
+    // A bracketed IPv6 address is not a glob pattern.
     if pattern.starts_with('[') || pattern == host {
         return pattern == host;
     }
@@ -115,16 +120,17 @@ fn matches(pattern: &str, host: &str) -> bool {
     patterns.clone().count() == labels.clone().count() && patterns.zip(labels).all(is_match)
 }
 
-/// `auth` holds user and password together and counts more than each by itself.
-fn auth(entry: &Value) -> Option<RegistryAuth> {
-    let word = |key: &str| entry.get(key).and_then(Value::as_str).unwrap_or_default().to_owned();
-    let packed = word("auth").split_ascii_whitespace().collect::<String>();
-    let unpacked = BASE64.decode(packed).ok().and_then(|bytes| String::from_utf8(bytes).ok());
-    let (username, password) = match unpacked.as_deref().and_then(|pair| pair.split_once(':')) {
+/// Parses a Docker config entry. The `auth` field, which encodes user and password together, takes
+/// precedence over `username` and `password`.
+fn parse_auth(entry: &Value) -> Option<RegistryAuth> {
+    let field = |key: &str| entry.get(key).and_then(Value::as_str).unwrap_or_default().to_owned();
+    let encoded = field("auth").split_ascii_whitespace().collect::<String>();
+    let decoded = BASE64.decode(encoded).ok().and_then(|bytes| String::from_utf8(bytes).ok());
+    let (username, password) = match decoded.as_deref().and_then(|pair| pair.split_once(':')) {
         Some((user, password)) => (user.to_owned(), password.to_owned()),
-        None => (word("username"), word("password")),
+        None => (field("username"), field("password")),
     };
-    let identity_token = word("identitytoken");
+    let identity_token = field("identitytoken");
     let auth = RegistryAuth { username, password, identity_token, ..RegistryAuth::default() };
     (!auth.username.is_empty() || !auth.identity_token.is_empty()).then_some(auth)
 }

@@ -8,20 +8,22 @@ use k8s_openapi::api::core::v1::ServiceAccount;
 use kube::Api;
 use kube_node_seam::image_name::{normalize, repository};
 
-use super::{credential::Credential, keyring};
-use crate::image::provider::{Account, Plugin, TokenAttributes};
+use super::{credential::PullCredential, keyring};
+use crate::image::provider::{CredentialProviderPlugin, ServiceAccountInfo, TokenAttributes};
 use crate::pod::spec::{pod_ref, spec_of};
-use crate::worker::ops::Subject;
+use crate::worker::ops::PodSnapshot;
 use crate::{Error, Result};
 
-/// What the plugins for this image say. One that fails is skipped, as upstream does; why is for the node's log, since its output is not the pod's.
-pub(super) async fn credentials(subject: &Subject, image: &str) -> Vec<Credential> {
+/// Returns the credentials from the provider plugins that match an image. As upstream, a failing plugin is
+/// skipped. The cause goes only to the kubelet's log, because the plugin's output must not be exposed to the
+/// pod's owner.
+pub(super) async fn credentials(snapshot: &PodSnapshot, image: &str) -> Vec<PullCredential> {
     let (name, mut auths) = (normalize(image), Vec::new());
-    for plugin in subject.context.config.credential_providers.plugins() {
-        if !plugin.match_images().iter().any(|place| keyring::is_meant(place, &name)) {
+    for plugin in snapshot.context.config.credential_providers.plugins() {
+        if !plugin.match_images().iter().any(|pattern| keyring::matches_image(pattern, &name)) {
             continue;
         }
-        match ask(subject, plugin, &name).await {
+        match query_plugin(snapshot, plugin, &name).await {
             Ok(found) => auths.extend(found),
             Err(error) => {
                 tracing::warn!(plugin = plugin.name(), image, %error, "credential provider plugin failed");
@@ -29,34 +31,44 @@ pub(super) async fn credentials(subject: &Subject, image: &str) -> Vec<Credentia
                     "Credential provider {} failed for image {image:?}; the node's log has the cause.",
                     plugin.name()
                 );
-                subject.warn("FailedToRetrieveImagePullCredentials", text);
+                snapshot.warn("FailedToRetrieveImagePullCredentials", text);
             }
         }
     }
     auths
 }
 
-async fn ask(subject: &Subject, plugin: &Plugin, image: &str) -> Result<Vec<Credential>> {
-    let name = spec_of(&subject.pod).service_account_name.clone().filter(|name| !name.is_empty());
+async fn query_plugin(
+    snapshot: &PodSnapshot,
+    plugin: &CredentialProviderPlugin,
+    image: &str,
+) -> Result<Vec<PullCredential>> {
+    let name = spec_of(&snapshot.pod).service_account_name.clone().filter(|name| !name.is_empty());
     let account = match (plugin.token_attributes(), name) {
-        (Some(attributes), Some(name)) => match account(subject, &name, attributes).await? {
-            None => return Ok(Vec::new()),
-            account => account,
-        },
+        (Some(attributes), Some(name)) => {
+            match service_account_with_token(snapshot, &name, attributes).await? {
+                None => return Ok(Vec::new()),
+                account => account,
+            }
+        }
         (Some(attributes), None) if attributes.require_service_account => return Ok(Vec::new()),
         _ => None,
     };
     let entries = plugin.provide(repository(image), account.as_ref()).await.map_err(Error::Failed)?;
     let account = account.as_ref().map(|account| account.uid.as_str());
-    Ok(keyring::select(entries.into_iter().map(|entry| (entry, account)), image, Credential::of_plugin))
+    Ok(keyring::select(entries.into_iter().map(|entry| (entry, account)), image, PullCredential::from_plugin))
 }
 
-/// The pod's service account with a token bound to the pod; `None` if it lacks a required annotation.
-async fn account(subject: &Subject, name: &str, attributes: &TokenAttributes) -> Result<Option<Account>> {
-    let pod = pod_ref(&subject.pod);
-    let api: Api<ServiceAccount> = Api::namespaced(subject.context.client.clone(), &pod.namespace);
+/// Returns the pod's ServiceAccount with a token bound to the pod, or `None` if it lacks a required annotation.
+async fn service_account_with_token(
+    snapshot: &PodSnapshot,
+    name: &str,
+    attributes: &TokenAttributes,
+) -> Result<Option<ServiceAccountInfo>> {
+    let pod = pod_ref(&snapshot.pod);
+    let api: Api<ServiceAccount> = Api::namespaced(snapshot.context.client.clone(), &pod.namespace);
     let metadata = api.get(name).await?.metadata;
-    let Some(annotations) = wanted(metadata.annotations.unwrap_or_default(), attributes) else {
+    let Some(annotations) = select_annotations(metadata.annotations.unwrap_or_default(), attributes) else {
         return Ok(None);
     };
     let bound = BoundObjectReference {
@@ -72,12 +84,17 @@ async fn account(subject: &Subject, name: &str, attributes: &TokenAttributes) ->
         ..Default::default()
     };
     let request = TokenRequest { spec: Field::of(spec), ..TokenRequest::default() };
-    let answer: TokenRequest = api.create_subresource("token", name, &Default::default(), &request).await?;
-    let status = answer.status.ok_or_else(|| Error::Failed("the API server returned no token".to_owned()))?;
-    Ok(Some(Account { uid: metadata.uid.unwrap_or_default(), token: status.token.value(), annotations }))
+    let response: TokenRequest = api.create_subresource("token", name, &Default::default(), &request).await?;
+    let status =
+        response.status.ok_or_else(|| Error::Failed("the API server returned no token".to_owned()))?;
+    Ok(Some(ServiceAccountInfo {
+        uid: metadata.uid.unwrap_or_default(),
+        token: status.token.value(),
+        annotations,
+    }))
 }
 
-fn wanted(
+fn select_annotations(
     mut annotations: BTreeMap<String, String>,
     attributes: &TokenAttributes,
 ) -> Option<BTreeMap<String, String>> {

@@ -7,12 +7,12 @@ use crate::{
     seam::{FsUsage, RegistryAuth},
 };
 
-/// A registry that lets one user in, and remembers who came.
+/// A fake registry that accepts only one user and records every pull attempt.
 #[derive(Default)]
-struct Guarded(Mutex<Vec<String>>);
+struct PrivateRegistry(Mutex<Vec<String>>);
 
 #[async_trait]
-impl ImageService for Guarded {
+impl ImageService for PrivateRegistry {
     async fn list(&self) -> crate::Result<Vec<ImageStatus>> {
         Ok(Vec::new())
     }
@@ -37,8 +37,8 @@ impl ImageService for Guarded {
 }
 
 #[tokio::test]
-async fn credentials_are_tried_until_some_are_taken() {
-    for (users, asked, expected) in [
+async fn image_pull_tries_credentials_until_one_is_accepted() {
+    for (users, attempted, expected) in [
         (&["wrong", "right", "other"][..], &["wrong", "right"][..], Ok("id")),
         (&["wrong", "other"], &["wrong", "other"], Err("[wrong may not, other may not]")),
         (&["wrong", "wrong"], &["wrong", "wrong"], Err("wrong may not")),
@@ -46,26 +46,28 @@ async fn credentials_are_tried_until_some_are_taken() {
     ] {
         let auth = |user: &&str| RegistryAuth { username: (*user).to_owned(), ..RegistryAuth::default() };
         let (images, auths) = (
-            Guarded::default(),
-            users.iter().map(|user| Credential::of_plugin(auth(user), None)).collect::<Vec<_>>(),
+            PrivateRegistry::default(),
+            users.iter().map(|user| PullCredential::from_plugin(auth(user), None)).collect::<Vec<_>>(),
         );
-        let found = fetch(&images, &Pulls::default(), "example.com/app", &auths).await;
+        let found = pull_with_intent(&images, &ImagePullManager::default(), "example.com/app", &auths).await;
         assert_eq!(found.as_ref().map(|status| &*status.id).map_err(|error| &**error), expected);
-        assert_eq!(*images.0.lock(), asked);
+        assert_eq!(*images.0.lock(), attempted);
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_long_pull_reports_less_and_less_often() {
+async fn image_pull_progress_events_back_off() {
     let pull = async {
         for done in 0..30 {
-            kube_node_seam::progress::pretend(done * 1_000_000, 30_000_000);
+            kube_node_seam::progress::report_simulated(done * 1_000_000, 30_000_000);
             tokio::time::sleep(Duration::from_millis(1100)).await;
         }
     };
     let mut reports = Vec::new();
-    reporting(pull, |progress| reports.push(progress)).await;
+    with_progress(pull, |progress| reports.push(progress)).await;
     assert_eq!(reports, ["2.0 of 30.0 MB (6%)", "8.0 of 30.0 MB (26%)", "19.0 of 30.0 MB (63%)"]);
-    reporting(tokio::time::sleep(Duration::from_secs(60)), |progress| panic!("{progress} of a CRI runtime"))
-        .await;
+    with_progress(tokio::time::sleep(Duration::from_secs(60)), |progress| {
+        panic!("{progress} of a CRI runtime")
+    })
+    .await;
 }

@@ -5,23 +5,23 @@ use kube_node::adapter::cni::{CniConfig, CniNetwork};
 use kube_node::seam::{NetworkPlugin, PodNetwork, PortMapping, SandboxId};
 use serde_json::{Value, json};
 
-/// Holds an address as the file `held` from `ADD` to `DEL`.
+/// A fake IPAM plugin. The file `held` represents its address, from `ADD` until `DEL`.
 const IPAM: &str = r#"case $CNI_COMMAND in
 ADD) : > held; echo '{"ips": [{"address": "10.1.0.2/24"}]}' ;;
 DEL) rm -f held ;;
 esac"#;
 
-/// One folder for plugins, configuration and cache.
-struct Node(tempfile::TempDir);
+/// A temporary directory for CNI plugins, configuration and cache.
+struct CniFixture(tempfile::TempDir);
 
-impl Node {
+impl CniFixture {
     fn new() -> Self {
         let node = Self(tempfile::tempdir().unwrap());
         node.plugin("ipam", IPAM);
         node
     }
 
-    /// It leaves its last request for each command as the file `NAME.COMMAND`.
+    /// Installs a plugin script that saves its last request for each command in the file `NAME.COMMAND`.
     fn plugin(&self, name: &str, body: &str) {
         let script = format!("cd {}; cat > {name}.$CNI_COMMAND\n{body}", self.0.path().display());
         super::install(self.0.path(), name, &script);
@@ -53,9 +53,9 @@ impl Node {
     }
 }
 
-const LONG: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The scripts do not enter the namespace.
+/// Returns a pod network whose namespace is a placeholder, because the scripts never enter it.
 fn pod() -> PodNetwork {
     PodNetwork {
         sandbox: SandboxId("a".into()),
@@ -66,9 +66,9 @@ fn pod() -> PodNetwork {
 }
 
 #[tokio::test]
-async fn it_is_ready_once_configuration_plugins_and_status_are() {
-    let node = Node::new();
-    let network = node.start(LONG).await;
+async fn cni_is_ready_once_config_plugins_and_status_are_ok() {
+    let node = CniFixture::new();
+    let network = node.start(TIMEOUT).await;
     let check = async |expected: &str| {
         let status = network.ready().await.unwrap();
         assert!(status.message.contains(expected) && status.ready == expected.is_empty(), "{status:?}");
@@ -85,19 +85,19 @@ async fn it_is_ready_once_configuration_plugins_and_status_are() {
 }
 
 #[tokio::test]
-async fn del_uses_the_configuration_of_add_after_a_restart() {
-    let node = Node::new();
+async fn cni_del_uses_config_of_add_after_restart() {
+    let node = CniFixture::new();
     node.configure("old", &["ipam"]);
     let port_mappings = vec![PortMapping { host_port: 80, container_port: 8080, ..PortMapping::default() }];
     let annotations = [("kubernetes.io/ingress-bandwidth".to_owned(), "1M".to_owned())].into();
-    node.start(LONG).await.add(&PodNetwork { port_mappings, annotations, ..pod() }).await.unwrap();
+    node.start(TIMEOUT).await.add(&PodNetwork { port_mappings, annotations, ..pod() }).await.unwrap();
     let capabilities = json!({
         "portMappings": [{"hostPort": 80, "containerPort": 8080, "protocol": "tcp", "hostIP": ""}],
         "bandwidth": {"ingressRate": 1_000_000, "ingressBurst": 1_000_000},
         "ipRanges": [[{"subnet": "10.1.0.0/24"}]]});
     assert_eq!(node.request("ipam.ADD")["runtimeConfig"], capabilities);
     node.configure("new", &["other"]);
-    let network = node.start(LONG).await;
+    let network = node.start(TIMEOUT).await;
     network.check(&pod()).await.unwrap();
     network.remove(&pod()).await.unwrap();
     for request in ["ipam.CHECK", "ipam.DEL"].map(|file| node.request(file)) {
@@ -107,16 +107,16 @@ async fn del_uses_the_configuration_of_add_after_a_restart() {
 }
 
 #[tokio::test]
-async fn a_broken_plugin_is_named_and_leaks_no_address() {
+async fn cni_failed_add_names_plugin_and_leaks_no_address() {
     for (body, timeout, expected) in [
-        ("echo rubbish", LONG, "plugin broken returned no valid result for ADD: output is not JSON"),
-        ("echo '[]'", LONG, "output is not a JSON object"),
-        (r#"echo '{"ips": 7}'"#, LONG, "malformed result"),
-        ("echo {}", LONG, "the CNI result has no IP address for eth0"),
-        ("echo oops >&2; exit 3", LONG, "exit status: 3: oops"),
+        ("echo rubbish", TIMEOUT, "plugin broken returned no valid result for ADD: output is not JSON"),
+        ("echo '[]'", TIMEOUT, "output is not a JSON object"),
+        (r#"echo '{"ips": 7}'"#, TIMEOUT, "malformed result"),
+        ("echo {}", TIMEOUT, "the CNI result has no IP address for eth0"),
+        ("echo oops >&2; exit 3", TIMEOUT, "exit status: 3: oops"),
         ("sleep 1000", Duration::from_secs(2), "timed out on ADD"),
     ] {
-        let node = Node::new();
+        let node = CniFixture::new();
         node.plugin("broken", body);
         node.configure("net", &["ipam", "broken"]);
         let network = node.start(timeout).await;
@@ -131,11 +131,11 @@ async fn a_broken_plugin_is_named_and_leaks_no_address() {
 }
 
 #[tokio::test]
-async fn garbage_collection_retries_a_failed_rollback_and_spares_pods() {
-    let node = Node::new();
+async fn cni_gc_retries_failed_rollback_and_keeps_live_pods() {
+    let node = CniFixture::new();
     node.plugin("flaky", &format!("[ -e down ] && {{ : > held; exit 1; }}\n{IPAM}"));
     node.configure("net", &["flaky"]);
-    let network = node.start(LONG).await;
+    let network = node.start(TIMEOUT).await;
     network.add(&pod()).await.unwrap();
     fs::write(node.0.path().join("down"), "").unwrap();
     let failed = PodNetwork { sandbox: SandboxId("b".into()), netns: "/no/such/namespace".into(), ..pod() };
@@ -149,7 +149,7 @@ async fn garbage_collection_retries_a_failed_rollback_and_spares_pods() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(LONG, collected).await.unwrap();
+    tokio::time::timeout(TIMEOUT, collected).await.unwrap();
     assert_eq!(
         node.request("flaky.GC")["cni.dev/valid-attachments"],
         json!([{"containerID": "a", "ifname": "eth0"}])

@@ -12,8 +12,8 @@ use super::image;
 
 pub(crate) const IMAGE: &str = "localhost/busybox:test";
 
-/// A containerd of the test's own: its own directories, socket, mount, network and process namespaces. It ends with the value, and so does
-/// everything that runs in it.
+/// A private containerd for one test, with its own directories, socket, and mount, network and PID
+/// namespaces. Dropping it kills containerd and all its containers.
 pub(crate) struct Containerd {
     child: Child,
     pub(crate) runtime: CriRuntime,
@@ -21,7 +21,7 @@ pub(crate) struct Containerd {
     pub(crate) busybox: PathBuf,
 }
 
-/// The path of busybox, or `None` if the test is skipped.
+/// Returns the path of busybox, or `None` if a requirement is missing and the test is skipped.
 fn requirements() -> Option<PathBuf> {
     let busybox = ["/bin/busybox", "/usr/bin/busybox"].into_iter().map(PathBuf::from).find(|p| p.exists());
     let can_run = require_root()
@@ -31,8 +31,9 @@ fn requirements() -> Option<PathBuf> {
 }
 
 impl Containerd {
-    /// Starts containerd, or says on stderr why the calling test is skipped. The calling thread moves into containerd's network namespace, where its
-    /// streaming server listens; a test's runtime and its connections stay on that thread.
+    /// Starts containerd, or prints to stderr why the test is skipped. The calling thread moves into
+    /// containerd's network namespace, where the streaming server listens, so the test's tokio runtime and
+    /// connections must stay on that thread.
     pub(crate) async fn start() -> Option<Self> {
         let busybox = requirements()?;
         let dir = tempfile::tempdir().unwrap();
@@ -47,7 +48,7 @@ impl Containerd {
     }
 }
 
-/// Adds the image of the tests under this name.
+/// Imports the busybox test image under `name`.
 pub(crate) fn import(dir: &Path, busybox: &Path, name: &str) {
     let archive = dir.join("busybox.tar");
     image::busybox_archive(&archive, name, busybox).unwrap();
@@ -123,7 +124,7 @@ async fn connect(socket: &Path) -> CriRuntime {
 
 impl Drop for Containerd {
     fn drop(&mut self) {
-        // unshare passes the end on to the first process of the namespace, and the kernel to all others.
+        // Killing `unshare` kills the namespace's init process, and the kernel then kills all others.
         let _ended = self.child.kill();
         let _ended = self.child.wait();
     }

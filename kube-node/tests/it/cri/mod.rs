@@ -1,4 +1,5 @@
-//! The CRI client against our server, and against Debian's containerd. That needs root, containerd, runc and busybox-static; says so when they are missing.
+//! Tests of the CRI client against our CRI server and against Debian's containerd. The containerd tests need
+//! root, containerd, runc and busybox-static, and report a skip if any is missing.
 
 #![expect(clippy::unwrap_used, reason = "a step that fails is a failed test")]
 

@@ -1,4 +1,4 @@
-//! Our CRI client against our CRI server, over a socket.
+//! Tests of our CRI client against our CRI server, over a Unix socket.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use kube_node::testing::{RuntimeHarness, runtime_checks};
 use tokio::net::{TcpListener, UnixListener};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-/// Serves `runtime` in `dir` until the guard is dropped.
+/// Serves `runtime` on a socket in `dir` until the guard is dropped.
 pub(crate) async fn serve(runtime: Arc<dyn Runtime>, dir: &Path) -> (Client, DropGuard) {
     let (path, shutdown) = (dir.join("cri.sock"), CancellationToken::new());
     let (socket, streams) =
@@ -24,16 +24,16 @@ pub(crate) async fn serve(runtime: Arc<dyn Runtime>, dir: &Path) -> (Client, Dro
 }
 
 #[tokio::test]
-async fn a_served_runtime_keeps_the_contract() {
+async fn cri_server_passes_runtime_conformance_suite() {
     let dir = tempfile::tempdir().unwrap();
     let direct = crate::fake::harness(dir.path()).await;
     let (client, _server) = serve(direct.runtime.clone(), dir.path()).await;
-    let runtime = Arc::new(CriRuntime::over(client).await.unwrap());
+    let runtime = Arc::new(CriRuntime::from_client(client).await.unwrap());
     runtime_checks().run(&RuntimeHarness { runtime, ..direct }).await;
 }
 
 #[tokio::test]
-async fn a_kubelet_gets_what_it_relies_on() {
+async fn cri_server_provides_events_and_status_for_upstream_kubelet() {
     let dir = tempfile::tempdir().unwrap();
     let (client, _server) = serve(crate::fake::harness(dir.path()).await.runtime, dir.path()).await;
     let mut events = client.container_events().await.unwrap();
@@ -59,12 +59,12 @@ async fn a_kubelet_gets_what_it_relies_on() {
 }
 
 #[tokio::test]
-async fn pod_cidrs_outlive_a_restart() {
+async fn cri_server_persists_pod_cidrs_across_restart() {
     let (dir, fresh) =
         (tempfile::tempdir().unwrap(), || Arc::new(FakeRuntime::new(Clock::system(), Vec::new())));
     let (client, server) = serve(fresh(), dir.path()).await;
     let cidr: ipnet::IpNet = "10.7.0.0/24".parse().unwrap();
-    CriRuntime::over(client).await.unwrap().set_pod_cidrs(&[cidr]).await.unwrap();
+    CriRuntime::from_client(client).await.unwrap().set_pod_cidrs(&[cidr]).await.unwrap();
     drop(server);
     std::fs::remove_file(dir.path().join("cri.sock")).unwrap();
     let restarted = fresh();

@@ -5,16 +5,16 @@ use kube_node::testing::{RuntimeHarness, image_suite, runtime_suite};
 
 use super::containerd::{Containerd, import};
 
-const NAMED: &str = "docker.io/library/busybox:latest";
+const BUSYBOX_IMAGE: &str = "docker.io/library/busybox:latest";
 
 #[tokio::test]
-async fn root_containerd_keeps_the_contract() {
+async fn root_containerd_passes_runtime_conformance_suite() {
     let Some(containerd) = Containerd::start().await else { return };
-    import(containerd.dir.path(), &containerd.busybox, NAMED);
+    import(containerd.dir.path(), &containerd.busybox, BUSYBOX_IMAGE);
     let (runtime, logs) = (Arc::new(containerd.runtime.clone()), containerd.dir.path().join("logs"));
-    let mut harness = RuntimeHarness::with_shell(runtime, NAMED, &["/bin/busybox", "sh"], logs);
-    // Debian's containerd streams in version 4.
+    let mut harness = RuntimeHarness::with_shell(runtime, BUSYBOX_IMAGE, &["/bin/busybox", "sh"], logs);
+    // Debian's containerd streams with protocol v4, which cannot close stdin.
     harness.ends_input = false;
     runtime_suite(&harness).await;
-    image_suite(&*containerd.runtime.images(), NAMED).await;
+    image_suite(&*containerd.runtime.images(), BUSYBOX_IMAGE).await;
 }

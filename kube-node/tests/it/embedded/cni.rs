@@ -1,4 +1,4 @@
-//! The CNI adapter over the reference plugins.
+//! Tests of the CNI adapter with the reference CNI plugins.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -7,12 +7,12 @@ use kube_node::adapter::cni::{CniConfig, CniNetwork};
 use kube_node::testing::{NetworkHarness, network_checks};
 use serde_json::json;
 
-use super::node::{HostNetwork, skip};
+use super::node::{TestNetns, skip};
 
 const PLUGINS: &str = "/usr/lib/cni";
 
 #[tokio::test]
-async fn root_the_reference_plugins_pass_the_contract_suite() {
+async fn root_cni_reference_plugins_pass_conformance_suite() {
     if skip()
         || !test_support::require(Path::new(PLUGINS).join("ptp").exists(), "needs the reference CNI plugins")
     {
@@ -20,13 +20,14 @@ async fn root_the_reference_plugins_pass_the_contract_suite() {
     }
     for kind in ["ptp", "bridge"] {
         let (dir, host, pods) =
-            (tempfile::tempdir().unwrap(), HostNetwork::new(), [HostNetwork::new(), HostNetwork::new()]);
+            (tempfile::tempdir().unwrap(), TestNetns::new(), [TestNetns::new(), TestNetns::new()]);
         crate::cni::install(
             dir.path(),
             kind,
             &format!("exec nsenter --net={} {PLUGINS}/{kind}", host.path.display()),
         );
-        // A bridge without an address of its own takes a port's, and older plugins fail CHECK when that port goes.
+        // A bridge without its own MAC address takes that of a port, and older plugins fail CHECK when that
+        // port is removed.
         let bridge =
             format!("--net={} ip link add cni0 address 02:00:00:00:00:01 type bridge", host.path.display());
         assert!(std::process::Command::new("nsenter").args(bridge.split(' ')).status().unwrap().success());

@@ -1,4 +1,4 @@
-//! What containers are and how they end.
+//! Tests of the container lifecycle in the embedded runtime.
 
 use std::os::unix::process::CommandExt;
 use std::sync::Arc;
@@ -8,18 +8,19 @@ use kube_node::network::{NetworkConfig, RoutedNetwork};
 use kube_node::runtime::embedded::{EmbeddedConfig, EmbeddedRuntime};
 use kube_node::seam::{ContainerReason, ContainerState, Mount, NamespaceMode, Runtime};
 
-use super::node::{Node, script, skip};
+use super::node::{NodeFixture, shell_container, skip};
 
 #[tokio::test]
-async fn root_a_container_runs_and_its_output_and_exit_code_are_kept() {
+async fn root_container_output_and_exit_code_are_recorded() {
     if skip() {
         return;
     }
-    let node = Node::start().await;
+    let node = NodeFixture::start().await;
     let pod = node.sandbox("web").await;
-    let id =
-        node.run(&pod, script("c", "echo out; echo err >&2; hostname; id -u; printf tail; exit 3")).await;
-    let status = node.ended(&id).await;
+    let id = node
+        .run(&pod, shell_container("c", "echo out; echo err >&2; hostname; id -u; printf tail; exit 3"))
+        .await;
+    let status = node.wait_for_exit(&id).await;
     assert_eq!((status.exit_code, status.reason), (3, ContainerReason::Error));
     assert!(status.finished_at >= status.started_at);
     let log = node.log(&id).await;
@@ -30,13 +31,13 @@ async fn root_a_container_runs_and_its_output_and_exit_code_are_kept() {
 }
 
 #[tokio::test]
-async fn root_a_command_that_is_not_there_is_a_start_error() {
+async fn root_missing_command_is_start_error() {
     if skip() {
         return;
     }
-    let node = Node::start().await;
+    let node = NodeFixture::start().await;
     let pod = node.sandbox("web").await;
-    let mut config = script("c", "");
+    let mut config = shell_container("c", "");
     config.command = vec!["/no/such/program".into()];
     let id = node.runtime.create_container(&pod.0, &config, &pod.1).await.unwrap();
     let error = node.runtime.start_container(&id).await.unwrap_err().to_string();
@@ -50,51 +51,53 @@ async fn root_a_command_that_is_not_there_is_a_start_error() {
 }
 
 #[tokio::test]
-async fn root_a_container_over_its_memory_limit_is_oom_killed() {
+async fn root_container_over_memory_limit_is_oom_killed() {
     if skip() {
         return;
     }
-    let node = Node::start().await;
+    let node = NodeFixture::start().await;
     let pod = node.sandbox("web").await;
-    // `tail` keeps the last line, which never ends.
-    let mut config = script("c", "exec tail -n 1 /dev/zero");
+    // `tail` buffers the last line, and `/dev/zero` never ends one.
+    let mut config = shell_container("c", "exec tail -n 1 /dev/zero");
     config.linux.resources.memory_limit = Some(16 << 20);
     config.linux.resources.oom_score_adj = Some(-997);
     let id = node.run(&pod, config).await;
-    let status = node.ended(&id).await;
+    let status = node.wait_for_exit(&id).await;
     assert_eq!((status.exit_code, status.reason), (137, ContainerReason::OomKilled));
     node.finish().await;
 }
 
 #[tokio::test]
-async fn root_stopping_asks_first_and_kills_after_the_grace_time() {
+async fn root_stop_sends_sigterm_then_kills_after_grace_period() {
     if skip() {
         return;
     }
-    let node = Node::start().await;
+    let node = NodeFixture::start().await;
     let pod = node.sandbox("web").await;
-    let polite =
-        node.run(&pod, script("polite", "trap 'exit 7' TERM; echo up; while :; do sleep 0.02; done")).await;
-    node.logged(&polite, "up").await;
-    node.runtime.stop_container(&polite, Duration::from_secs(20), None).await.unwrap();
-    assert_eq!(node.status(&polite).await.exit_code, 7);
-    let deaf = node.run(&pod, script("deaf", "trap '' TERM; echo up; while :; do sleep 0.02; done")).await;
-    node.logged(&deaf, "up").await;
-    node.runtime.stop_container(&deaf, Duration::from_millis(100), None).await.unwrap();
-    assert_eq!(node.status(&deaf).await.exit_code, 137);
-    // Once more changes nothing.
-    node.runtime.stop_container(&deaf, Duration::ZERO, None).await.unwrap();
+    let graceful = node
+        .run(&pod, shell_container("polite", "trap 'exit 7' TERM; echo up; while :; do sleep 0.02; done"))
+        .await;
+    node.wait_for_log(&graceful, "up").await;
+    node.runtime.stop_container(&graceful, Duration::from_secs(20), None).await.unwrap();
+    assert_eq!(node.status(&graceful).await.exit_code, 7);
+    let ignores_sigterm =
+        node.run(&pod, shell_container("deaf", "trap '' TERM; echo up; while :; do sleep 0.02; done")).await;
+    node.wait_for_log(&ignores_sigterm, "up").await;
+    node.runtime.stop_container(&ignores_sigterm, Duration::from_millis(100), None).await.unwrap();
+    assert_eq!(node.status(&ignores_sigterm).await.exit_code, 137);
+    // Stopping an exited container again is a no-op.
+    node.runtime.stop_container(&ignores_sigterm, Duration::ZERO, None).await.unwrap();
     node.finish().await;
 }
 
 #[tokio::test]
-async fn root_security_settings_reach_the_process() {
+async fn root_security_context_applies_to_container_process() {
     if skip() {
         return;
     }
-    let node = Node::start().await;
+    let node = NodeFixture::start().await;
     let pod = node.sandbox("web").await;
-    let mut config = script(
+    let mut config = shell_container(
         "c",
         "id -u; id -g; touch /x || echo readonly; cat /proc/self/status; cat /etc/resolv.conf /data/file; touch /data/y || echo ro2",
     );
@@ -109,7 +112,7 @@ async fn root_security_settings_reach_the_process() {
     security.no_new_privs = true;
     security.capabilities.drop = vec!["ALL".into()];
     let id = node.run(&pod, config).await;
-    node.ended(&id).await;
+    node.wait_for_exit(&id).await;
     let log = node.log(&id).await;
     for line in [
         "F 33",
@@ -120,49 +123,50 @@ async fn root_security_settings_reach_the_process() {
         "CapBnd:\t0000000000000000",
         "CapEff:\t0000000000000000",
     ] {
-        assert!(log.iter().any(|known| known.ends_with(line)), "{line:?} is in {log:#?}");
+        assert!(log.iter().any(|entry| entry.ends_with(line)), "{line:?} is in {log:#?}");
     }
     node.finish().await;
 }
 
 #[tokio::test]
-async fn root_containers_of_a_pod_can_share_processes() {
+async fn root_shared_pid_namespace_shows_sibling_processes() {
     if skip() {
         return;
     }
-    let node = Node::start().await;
+    let node = NodeFixture::start().await;
     let mut config = node.pod("web");
     config.linux.namespaces.pid = NamespaceMode::Pod;
     let pod = (node.runtime.run_sandbox(&config).await.unwrap(), config);
-    let mut first = script("first", "echo up; sleep 1000");
+    let mut first = shell_container("first", "echo up; sleep 1000");
     first.linux.security.namespaces.pid = NamespaceMode::Pod;
-    let mut second = script(
+    let mut second = shell_container(
         "second",
         "cat /proc/1/comm /proc/1/status /proc/*/cmdline; echo root: $(ls -A /proc/1/root).",
     );
     second.linux.security.namespaces.pid = NamespaceMode::Pod;
     let first = node.run(&pod, first).await;
-    node.logged(&first, "up").await;
+    node.wait_for_log(&first, "up").await;
     let second = node.run(&pod, second).await;
-    let status = node.ended(&second).await;
+    let status = node.wait_for_exit(&second).await;
     let log = node.log(&second).await.concat();
     assert_eq!(status.exit_code, 0, "{log}");
     assert!(log.contains("sleep") && log.contains("kube-pause"), "{log}");
-    // That process is there for the namespace only, and has nothing that a container could make use of.
+    // The pause process only holds the namespace, and has no capabilities or files that a container could exploit.
     assert!(log.contains("CapBnd:\t0000000000000000") && log.contains("root: ."), "{log}");
     node.finish().await;
 }
 
 #[tokio::test]
-async fn root_statistics_are_measured() {
+async fn root_container_stats_report_cpu_pids_and_disk() {
     if skip() {
         return;
     }
-    let node = Node::start().await;
+    let node = NodeFixture::start().await;
     let pod = node.sandbox("web").await;
-    let id =
-        node.run(&pod, script("c", "dd if=/dev/zero of=/big bs=1024 count=512; echo up; sleep 1000")).await;
-    node.logged(&id, "up").await;
+    let id = node
+        .run(&pod, shell_container("c", "dd if=/dev/zero of=/big bs=1024 count=512; echo up; sleep 1000"))
+        .await;
+    node.wait_for_log(&id, "up").await;
     let stats = node.runtime.stats(&kube_node::seam::ContainerFilter::default()).await.unwrap();
     assert_eq!(stats.len(), 1);
     let stats = &stats[0];
@@ -171,9 +175,9 @@ async fn root_statistics_are_measured() {
 }
 
 #[tokio::test]
-async fn without_root_the_runtime_says_that_it_needs_root() {
+async fn embedded_runtime_reports_missing_root() {
     if rustix::process::geteuid().is_root() {
-        return rerun_as_nobody("embedded::container::without_root_the_runtime_says_that_it_needs_root");
+        return rerun_as_nobody("embedded::container::embedded_runtime_reports_missing_root");
     }
     let dir = tempfile::tempdir().unwrap();
     let network = RoutedNetwork::open(NetworkConfig::new(dir.path().to_owned())).unwrap();
@@ -183,50 +187,50 @@ async fn without_root_the_runtime_says_that_it_needs_root() {
 }
 
 #[tokio::test]
-async fn root_an_image_in_use_keeps_its_layers() {
+async fn root_removed_image_keeps_layers_while_in_use() {
     if skip() {
         return;
     }
-    let node = Node::start().await;
+    let node = NodeFixture::start().await;
     let pod = node.sandbox("web").await;
-    let id = node.runtime.create_container(&pod.0, &script("c", "exit 0"), &pod.1).await.unwrap();
+    let id = node.runtime.create_container(&pod.0, &shell_container("c", "exit 0"), &pod.1).await.unwrap();
     node.runtime.images().remove(super::node::IMAGE).await.unwrap();
     assert!(node.runtime.images().list().await.unwrap().is_empty());
     node.runtime.start_container(&id).await.unwrap();
-    assert_eq!(node.ended(&id).await.exit_code, 0);
+    assert_eq!(node.wait_for_exit(&id).await.exit_code, 0);
     node.finish().await;
 }
 
 #[tokio::test]
-async fn root_twenty_pods_at_once_come_and_go() {
+async fn root_twenty_pods_start_and_stop_concurrently() {
     if skip() {
         return;
     }
-    let node = Node::start().await;
-    let begun = tokio::time::Instant::now();
+    let node = NodeFixture::start().await;
+    let start = tokio::time::Instant::now();
     let pods = (0..20).map(|number| {
         let node = &node;
         async move {
             let pod = node.sandbox(&format!("pod-{number}")).await;
-            node.run(&pod, script("c", "echo up; sleep 1000")).await
+            node.run(&pod, shell_container("c", "echo up; sleep 1000")).await
         }
     });
     let ids = futures::future::join_all(pods).await;
-    let took = begun.elapsed() / 20;
+    let took = start.elapsed() / 20;
     #[expect(clippy::print_stderr, reason = "a figure to look at, not a condition")]
     {
         eprintln!("a pod with one container, twenty at once: {took:?} each");
     }
     for id in &ids {
-        node.logged(id, "up").await;
+        node.wait_for_log(id, "up").await;
     }
     node.finish().await;
 }
 
-/// Runs a test of this binary in a process of the user `nobody`.
+/// Runs a test of this binary in a child process as the user `nobody`.
 fn rerun_as_nobody(test: &str) {
     const NOBODY: u32 = 65_534;
-    // The binary's own path may lead through a directory that only root can enter.
+    // Use `/proc/self/exe`, because the binary's real path may contain a directory that only root can enter.
     let mut command = std::process::Command::new("/proc/self/exe");
     let output =
         command.args([test, "--exact"]).uid(NOBODY).gid(NOBODY).env_remove("TMPDIR").output().unwrap();

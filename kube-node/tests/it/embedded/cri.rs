@@ -1,4 +1,4 @@
-//! The embedded runtime behind the CRI server.
+//! Tests of the embedded runtime behind the CRI server.
 
 use std::sync::Arc;
 
@@ -7,26 +7,26 @@ use kube_node::adapter::cri::CriRuntime;
 use kube_node::seam::{ContainerConfig, Mount, NamespaceMode, Runtime};
 use kube_node::testing::{RuntimeHarness, image_suite, runtime_checks};
 
-use super::node::{IMAGE, Node, build_image, skip};
+use super::node::{IMAGE, NodeFixture, build_image, skip};
 use crate::cri::server::serve;
 
-const NAMED: &str = "docker.io/library/tools:latest";
+const TOOLS_IMAGE: &str = "docker.io/library/tools:latest";
 
 #[tokio::test]
-async fn root_the_embedded_runtime_keeps_the_contract_over_cri() {
+async fn root_embedded_runtime_passes_conformance_suite_over_cri() {
     if skip() {
         return;
     }
-    let node = Node::start().await;
-    build_image(&node.runtime, NAMED).await;
+    let node = NodeFixture::start().await;
+    build_image(&node.runtime, TOOLS_IMAGE).await;
     let (client, _server) = serve(Arc::new(node.runtime.clone()), node.dir.path()).await;
-    let runtime = Arc::new(CriRuntime::over(client).await.unwrap());
+    let runtime = Arc::new(CriRuntime::from_client(client).await.unwrap());
     let mut harness =
-        RuntimeHarness::with_shell(runtime.clone(), NAMED, &["sh"], node.dir.path().join("logs"));
-    // Not where the same pods of the direct run are.
+        RuntimeHarness::with_shell(runtime.clone(), TOOLS_IMAGE, &["sh"], node.dir.path().join("logs"));
+    // Use a different cgroup parent than the suite without CRI, which creates the same pods.
     harness.cgroup_parent = "/kube-node-test/cri".into();
     runtime_checks().run(&harness).await;
-    image_suite(&*runtime.images(), NAMED).await;
+    image_suite(&*runtime.images(), TOOLS_IMAGE).await;
     for root in std::fs::read_dir("/sys/fs/cgroup")
         .unwrap()
         .flatten()
@@ -39,11 +39,11 @@ async fn root_the_embedded_runtime_keeps_the_contract_over_cri() {
 }
 
 #[tokio::test]
-async fn root_crictl_finds_a_container_of_our_kubelet_by_a_prefix() {
+async fn root_cri_server_resolves_container_id_prefix() {
     if skip() {
         return;
     }
-    let node = Node::start().await;
+    let node = NodeFixture::start().await;
     let (client, _server) = serve(Arc::new(node.runtime.clone()), node.dir.path()).await;
     let mount =
         Mount { host_path: node.dir.path().join("logs"), container_path: "/logs".into(), ..Mount::default() };
@@ -61,15 +61,15 @@ async fn root_crictl_finds_a_container_of_our_kubelet_by_a_prefix() {
 
     let container_id = id[..13].to_owned();
     let request = v1::ContainerStatusRequest { container_id: container_id.clone(), verbose: true };
-    let answer = client.container_status(request).await.unwrap();
+    let response = client.container_status(request).await.unwrap();
     let (status, image) =
-        (answer.status.unwrap(), node.runtime.images().status(IMAGE).await.unwrap().unwrap());
+        (response.status.unwrap(), node.runtime.images().status(IMAGE).await.unwrap().unwrap());
     assert_eq!(
         (status.id, status.image_id, status.mounts[0].container_path.as_str()),
         (id, image.id, "/logs")
     );
     assert_eq!(status.user.unwrap().linux.unwrap().uid, 7);
-    assert!(answer.info["info"].contains("sleep"), "{:?}", answer.info);
+    assert!(response.info["info"].contains("sleep"), "{:?}", response.info);
 
     let cmd = ["sh", "-c", "printf %100000s x"].map(str::to_owned).to_vec();
     let output = client.exec_sync(v1::ExecSyncRequest { container_id, cmd, timeout: 0 }).await.unwrap();

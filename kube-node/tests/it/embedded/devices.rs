@@ -1,32 +1,32 @@
-//! Devices by the Container Device Interface.
+//! Tests of Container Device Interface (CDI) devices.
 
 use std::fs;
 
 use kube_node::seam::SecurityProfile;
 use serde_json::{Value, json};
 
-use super::node::{Node, script, skip};
+use super::node::{NodeFixture, shell_container, skip};
 
-/// Lets a vendor describe a device called `name`.
-fn describe(node: &Node, name: &str, edits: Value) {
-    let folder = node.dir.path().join("cdi");
-    fs::create_dir_all(&folder).unwrap();
+/// Writes a CDI spec for a device called `name`.
+fn write_cdi_spec(node: &NodeFixture, name: &str, edits: Value) {
+    let dir = node.dir.path().join("cdi");
+    fs::create_dir_all(&dir).unwrap();
     let devices = json!([{"name": name, "containerEdits": edits}]);
     let text = json!({"cdiVersion": "0.6.0", "kind": "example.com/gpu", "devices": devices}).to_string();
-    fs::write(folder.join(format!("{name}.json")), text).unwrap();
+    fs::write(dir.join(format!("{name}.json")), text).unwrap();
 }
 
-/// A hook that runs a shell script.
+/// Returns a CDI hook that runs a shell script.
 fn hook(name: &str, text: &str) -> Value {
     json!({"hookName": name, "path": "/bin/sh", "args": ["sh", "-c", text], "env": ["PATH=/usr/bin:/bin"]})
 }
 
 #[tokio::test]
-async fn root_a_container_gets_what_the_vendor_of_its_device_says() {
+async fn root_cdi_device_edits_are_applied_to_container() {
     if skip() {
         return;
     }
-    let node = Node::start().await;
+    let node = NodeFixture::start().await;
     let pod = node.sandbox("web").await;
     let library = node.dir.path().join("library");
     fs::write(&library, "library\n").unwrap();
@@ -38,9 +38,9 @@ async fn root_a_container_gets_what_the_vendor_of_its_device_says() {
         "mounts": [{"hostPath": library, "containerPath": "/lib/gpu", "options": ["ro", "rbind"]}],
         "hooks": [hook("createContainer", on_host), hook("startContainer", "id -u > /started")],
     });
-    describe(&node, "0", edits);
+    write_cdi_spec(&node, "0", edits);
     let text = "cat /created /started /lib/gpu; echo GPU $GPU; head -c 1 /dev/gpu > /dev/null && echo read";
-    let mut config = script("c", text);
+    let mut config = shell_container("c", text);
     config.cdi_devices = vec!["example.com/gpu=0".to_owned()];
     config.linux.security.seccomp = SecurityProfile::RuntimeDefault;
     let expected = ["from the host", "0", "library", "GPU 0", "read"];
@@ -49,16 +49,16 @@ async fn root_a_container_gets_what_the_vendor_of_its_device_says() {
 }
 
 #[tokio::test]
-async fn root_a_container_whose_device_cannot_be_made_ready_does_not_start() {
+async fn root_cdi_hook_failure_prevents_container_start() {
     if skip() {
         return;
     }
-    let node = Node::start().await;
+    let node = NodeFixture::start().await;
     let pod = node.sandbox("web").await;
-    describe(&node, "1", json!({"hooks": [hook("createContainer", "echo it is broken >&2; exit 3")]}));
-    let mut config = script("c", "echo up");
+    write_cdi_spec(&node, "1", json!({"hooks": [hook("createContainer", "echo it is broken >&2; exit 3")]}));
+    let mut config = shell_container("c", "echo up");
     config.cdi_devices = vec!["example.com/gpu=1".to_owned()];
-    let error = node.refusal(&pod, config).await;
+    let error = node.start_error(&pod, config).await;
     assert!(error.contains("error running hook /bin/sh: exit status: 3: it is broken"), "{error}");
     node.finish().await;
 }

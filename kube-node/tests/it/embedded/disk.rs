@@ -1,21 +1,21 @@
-//! What disk eviction needs of the runtime.
+//! Tests of the runtime features that disk pressure eviction relies on.
 
 use std::{fs, os::fd::OwnedFd};
 
 use kube_node::seam::Runtime;
 use rustix::fs::{Mode, OFlags, mkdirat, openat};
 
-use super::node::{IMAGE, Node, script, skip};
+use super::node::{IMAGE, NodeFixture, shell_container, skip};
 
 #[tokio::test]
-async fn root_a_deeply_nested_writable_layer_is_counted_and_removed() {
+async fn root_deeply_nested_writable_layer_is_measured_and_removed() {
     if skip() {
         return;
     }
-    let node = Node::start().await;
+    let node = NodeFixture::start().await;
     let pod = node.sandbox("p").await;
-    let id = node.run(&pod, script("c", "echo up")).await;
-    node.ended(&id).await;
+    let id = node.run(&pod, shell_container("c", "echo up")).await;
+    node.wait_for_exit(&id).await;
     let dir = node.dir.path().join("sandboxes").join(&pod.0.0).join("containers").join(&id.0);
     let mut parent = OwnedFd::from(fs::File::open(dir.join("upper")).unwrap());
     for _ in 0..30_000 {
@@ -30,14 +30,14 @@ async fn root_a_deeply_nested_writable_layer_is_counted_and_removed() {
 }
 
 #[tokio::test]
-async fn root_pruning_frees_the_layers_of_a_removed_image_after_its_last_container() {
+async fn root_image_prune_frees_layers_after_last_container() {
     if skip() {
         return;
     }
-    let node = Node::start().await;
+    let node = NodeFixture::start().await;
     let (images, pod) = (node.runtime.images(), node.sandbox("p").await);
     let layers = images.filesystem().await.unwrap().unwrap();
-    let id = node.run(&pod, script("c", "echo up")).await;
+    let id = node.run(&pod, shell_container("c", "echo up")).await;
     images.remove(IMAGE).await.unwrap();
     assert_ne!(fs::read_dir(&layers).unwrap().count(), 0);
     node.runtime.remove_container(&id).await.unwrap();

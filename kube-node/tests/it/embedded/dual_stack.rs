@@ -1,4 +1,4 @@
-//! The routed pod network with IPv6.
+//! Tests of the routed pod network with IPv6 and dual-stack.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -7,10 +7,10 @@ use kube_node::network::{NetworkConfig, RoutedNetwork};
 use kube_node::seam::{NetworkPlugin, PodNetwork, PortMapping};
 use kube_node::testing::{NetworkHarness, network_checks};
 
-use super::network::{ask, pod, serve};
-use super::node::{HostNetwork, in_network, skip};
+use super::network::{fetch_response, pod, serve};
+use super::node::{TestNetns, in_netns, skip};
 
-fn open(dir: &tempfile::TempDir, host: &HostNetwork) -> RoutedNetwork {
+fn open(dir: &tempfile::TempDir, host: &TestNetns) -> RoutedNetwork {
     RoutedNetwork::open(NetworkConfig {
         host_netns: Some(host.path.clone()),
         ..NetworkConfig::new(dir.path().into())
@@ -18,32 +18,32 @@ fn open(dir: &tempfile::TempDir, host: &HostNetwork) -> RoutedNetwork {
     .unwrap()
 }
 
-fn run(host: &HostNetwork, script: &'static str) -> String {
+fn run(host: &TestNetns, script: &'static str) -> String {
     let run = move || std::process::Command::new("sh").args(["-ec", script]).output().unwrap();
-    let output = in_network(&host.path, run).join().unwrap();
+    let output = in_netns(&host.path, run).join().unwrap();
     assert!(output.status.success(), "{output:?}");
     String::from_utf8(output.stdout).unwrap()
 }
 
 #[tokio::test]
-async fn root_ipv6_alone_passes_the_contract_suite() {
+async fn root_ipv6_only_network_passes_conformance_suite() {
     if skip() {
         return;
     }
     let (dir, host, pods) =
-        (tempfile::tempdir().unwrap(), HostNetwork::new(), [HostNetwork::new(), HostNetwork::new()]);
+        (tempfile::tempdir().unwrap(), TestNetns::new(), [TestNetns::new(), TestNetns::new()]);
     let mut harness = NetworkHarness::new(Arc::new(open(&dir, &host)), pods.each_ref().map(|pod| &pod.path));
     (harness.range, harness.next_range) = ("fd00:2::/64".parse().unwrap(), "fd00:1::/64".parse().unwrap());
     network_checks().run(&harness).await;
 }
 
 #[tokio::test]
-async fn root_pods_and_host_ports_answer_in_both_families_and_gc_removes_them() {
+async fn root_dual_stack_host_ports_work_and_gc_frees_addresses() {
     if skip() {
         return;
     }
     let (dir, host, [one, two]) =
-        (tempfile::tempdir().unwrap(), HostNetwork::new(), [HostNetwork::new(), HostNetwork::new()]);
+        (tempfile::tempdir().unwrap(), TestNetns::new(), [TestNetns::new(), TestNetns::new()]);
     let network = open(&dir, &host);
     network.configure(&["fd00:1::/64".parse().unwrap(), "10.1.0.0/24".parse().unwrap()]).await.unwrap();
     let client = network.add(&pod("one", &one.path)).await.unwrap();
@@ -52,8 +52,8 @@ async fn root_pods_and_host_ports_answer_in_both_families_and_gc_removes_them() 
         let (container_port, server) = serve(&two.path);
         let port_mappings = vec![PortMapping { container_port, host_port: 80, ..PortMapping::default() }];
         network.add(&PodNetwork { port_mappings, ..pod("two", &two.path) }).await.unwrap();
-        let seen: IpAddr = ask(&one.path, gateway.parse().unwrap(), 80).parse().unwrap();
-        assert_eq!(seen, client.ips[family].addr());
+        let source_ip: IpAddr = fetch_response(&one.path, gateway.parse().unwrap(), 80).parse().unwrap();
+        assert_eq!(source_ip, client.ips[family].addr());
         server.join().unwrap();
         network.gc(&[pod("one", &one.path).sandbox]).await.unwrap();
     }
@@ -61,16 +61,16 @@ async fn root_pods_and_host_ports_answer_in_both_families_and_gc_removes_them() 
 }
 
 #[tokio::test]
-async fn root_forwarding_keeps_router_advertisements_and_is_taken_back() {
+async fn root_ipv6_forwarding_keeps_accept_ra_and_is_reverted() {
     if skip() {
         return;
     }
-    let (dir, host) = (tempfile::tempdir().unwrap(), HostNetwork::new());
+    let (dir, host) = (tempfile::tempdir().unwrap(), TestNetns::new());
     run(
         &host,
         "ip link add uplink type veth; cd /proc/sys/net/ipv6/conf; echo 0 > all/forwarding; echo 1 > uplink/accept_ra",
     );
-    let look = || {
+    let read_state = || {
         run(
             &host,
             "cd /proc/sys/net/ipv6/conf; cat all/forwarding uplink/accept_ra ../../netfilter/*_tcp_timeout_close_wait; ip -6 route | wc -l",
@@ -78,8 +78,8 @@ async fn root_forwarding_keeps_router_advertisements_and_is_taken_back() {
     };
     for _restart in 0..2 {
         open(&dir, &host).configure(&["fd00:1::/64".parse().unwrap()]).await.unwrap();
-        assert_eq!(look(), "1\n2\n3600\n1\n");
+        assert_eq!(read_state(), "1\n2\n3600\n1\n");
     }
     open(&dir, &host).cleanup().await.unwrap();
-    assert_eq!(look(), "0\n1\n60\n0\n");
+    assert_eq!(read_state(), "0\n1\n60\n0\n");
 }

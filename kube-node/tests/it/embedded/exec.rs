@@ -1,13 +1,13 @@
-//! Where a further process in a container finds itself, and what is said when there is none.
+//! Tests of the environment of exec'd processes, and of the errors when a command cannot be executed.
 
 use std::time::Duration;
 
 use kube_node::image::{ImageFile, Source};
 use kube_node::seam::{ContainerId, Runtime};
 
-use super::node::{IMAGE, Node, build_image_with, script, skip};
+use super::node::{IMAGE, NodeFixture, build_image_with, shell_container, skip};
 
-async fn exec(node: &Node, id: &ContainerId, text: &str) -> (Vec<String>, i32) {
+async fn exec(node: &NodeFixture, id: &ContainerId, text: &str) -> (Vec<String>, i32) {
     let command = ["sh", "-c", text].map(str::to_owned);
     let output = node.runtime.exec_sync(id, &command, Duration::from_secs(20)).await.unwrap();
     let text = String::from_utf8(output.stdout).unwrap();
@@ -15,13 +15,13 @@ async fn exec(node: &Node, id: &ContainerId, text: &str) -> (Vec<String>, i32) {
 }
 
 #[tokio::test]
-async fn root_a_further_process_is_in_the_container() {
+async fn root_exec_joins_container_namespaces_and_cgroup() {
     if skip() {
         return;
     }
-    let node = Node::start().await;
+    let node = NodeFixture::start().await;
     let pod = node.sandbox("web").await;
-    let id = node.run(&pod, script("c", "echo $$ > /own; sleep 1000")).await;
+    let id = node.run(&pod, shell_container("c", "echo $$ > /own; sleep 1000")).await;
     let (lines, code) = exec(&node, &id, "ls -l /proc/1/ns /proc/self/ns; cat /own; exit 3").await;
     assert_eq!((lines.last().map(String::as_str), code), (Some("1"), 3));
     for kind in ["mnt", "pid", "net", "ipc", "uts", "cgroup"] {
@@ -38,13 +38,13 @@ async fn root_a_further_process_is_in_the_container() {
 }
 
 #[tokio::test]
-async fn root_a_further_process_is_the_containers_user_with_its_environment() {
+async fn root_exec_uses_container_user_and_environment() {
     if skip() {
         return;
     }
-    let node = Node::start().await;
+    let node = NodeFixture::start().await;
     let pod = node.sandbox("web").await;
-    let mut config = script("c", "sleep 1000");
+    let mut config = shell_container("c", "sleep 1000");
     config.envs = vec![("WORD".into(), "two words".into())];
     config.working_dir = "/srv".into();
     config.linux.security.run_as_user = Some(33);
@@ -61,16 +61,16 @@ async fn root_a_further_process_is_the_containers_user_with_its_environment() {
 }
 
 #[tokio::test]
-async fn root_a_program_that_cannot_be_executed_is_named_as_users_know_it() {
+async fn root_exec_failure_messages_match_runc() {
     if skip() {
         return;
     }
-    let node = Node::start().await;
+    let node = NodeFixture::start().await;
     let garbage = Source::Bytes(b"\x7fgarbage".to_vec());
     let files = vec![ImageFile { path: "/bin/garbage".into(), source: garbage, mode: 0o755 }];
     build_image_with(&node.runtime, IMAGE, files).await;
     let pod = node.sandbox("web").await;
-    let id = node.run(&pod, script("c", "sleep 1000")).await;
+    let id = node.run(&pod, shell_container("c", "sleep 1000")).await;
     for (number, (program, expected)) in [
         ("foo", "unable to start container process: exec: \"foo\": executable file not found in $PATH"),
         ("/no/foo", "exec: \"/no/foo\": stat /no/foo: no such file or directory"),
@@ -84,9 +84,9 @@ async fn root_a_program_that_cannot_be_executed_is_named_as_users_know_it() {
         let command = [program.to_owned()];
         let error = node.runtime.exec_sync(&id, &command, Duration::from_secs(20)).await.unwrap_err();
         assert!(error.to_string().ends_with(expected), "{error}");
-        let mut config = script(&format!("c{number}"), "");
+        let mut config = shell_container(&format!("c{number}"), "");
         config.command = command.to_vec();
-        let refusal = node.refusal(&pod, config).await;
+        let refusal = node.start_error(&pod, config).await;
         assert!(refusal.ends_with(expected), "{refusal}");
     }
     node.finish().await;

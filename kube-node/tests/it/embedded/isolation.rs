@@ -1,4 +1,4 @@
-//! What a container can see and do, and what a hostile image can not.
+//! Tests of container isolation, including against hostile images.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -7,18 +7,18 @@ use kube_node::image::{ImageFile, Source};
 use kube_node::seam::Mount;
 use rustix::fs::{StatVfsMountFlags, statvfs};
 
-use super::node::{IMAGE, Node, build_image_with, script, skip};
+use super::node::{IMAGE, NodeFixture, build_image_with, shell_container, skip};
 
 fn file(path: &str, source: Source) -> ImageFile {
     ImageFile { path: path.into(), source, mode: 0o755 }
 }
 
-/// A folder of the host with one file, `file`, that says `content`.
-fn volume(node: &Node, name: &str) -> PathBuf {
-    let folder = node.dir.path().join(name);
-    fs::create_dir(&folder).unwrap();
-    fs::write(folder.join("file"), "content\n").unwrap();
-    folder
+/// Creates a host directory with one file, `file`, that contains `content`.
+fn volume(node: &NodeFixture, name: &str) -> PathBuf {
+    let dir = node.dir.path().join(name);
+    fs::create_dir(&dir).unwrap();
+    fs::write(dir.join("file"), "content\n").unwrap();
+    dir
 }
 
 fn mount(host: &Path, container: &str) -> Mount {
@@ -26,11 +26,11 @@ fn mount(host: &Path, container: &str) -> Mount {
 }
 
 #[tokio::test]
-async fn root_links_in_an_image_or_volume_lead_no_mount_to_the_host() {
+async fn root_symlinks_in_image_or_volume_cannot_redirect_mounts_to_host() {
     if skip() {
         return;
     }
-    let node = Node::start().await;
+    let node = NodeFixture::start().await;
     let outside = node.dir.path().join("outside");
     fs::create_dir(&outside).unwrap();
     let up = Path::new("../../../../../../../..").join(outside.strip_prefix("/").unwrap());
@@ -39,7 +39,7 @@ async fn root_links_in_an_image_or_volume_lead_no_mount_to_the_host() {
     let pod = node.sandbox("web").await;
     let volume = volume(&node, "volume");
     std::os::unix::fs::symlink(&outside, volume.join("link")).unwrap();
-    let mut config = script("c", "cat /absolute/a/file /etc/up/b /data/link/c/file");
+    let mut config = shell_container("c", "cat /absolute/a/file /etc/up/b /data/link/c/file");
     config.mounts = vec![
         mount(&volume, "/absolute/a"),
         mount(&volume.join("file"), "/etc/up/b"),
@@ -52,32 +52,32 @@ async fn root_links_in_an_image_or_volume_lead_no_mount_to_the_host() {
 }
 
 #[tokio::test]
-async fn root_the_process_file_system_is_not_mounted_elsewhere_nor_covered() {
+async fn root_procfs_cannot_be_redirected_or_mounted_over() {
     if skip() {
         return;
     }
-    let node = Node::start().await;
+    let node = NodeFixture::start().await;
     let pod = node.sandbox("web").await;
     let volume = volume(&node, "volume");
-    let mut config = script("covered", "true");
+    let mut config = shell_container("covered", "true");
     config.mounts = vec![mount(&volume, "/proc/self")];
-    let refusal = node.refusal(&pod, config).await;
+    let refusal = node.start_error(&pod, config).await;
     assert!(refusal.contains("/proc/self") && refusal.contains("inside"), "{refusal}");
-    let mut config = script("root", "true");
+    let mut config = shell_container("root", "true");
     config.mounts = vec![mount(&volume, "/bin/..")];
-    assert!(node.refusal(&pod, config).await.contains("is the root"));
+    assert!(node.start_error(&pod, config).await.contains("is the root"));
     build_image_with(&node.runtime, IMAGE, vec![file("/proc", Source::Link("/etc".into()))]).await;
-    let refusal = node.refusal(&pod, script("linked", "true")).await;
+    let refusal = node.start_error(&pod, shell_container("linked", "true")).await;
     assert!(refusal.contains("/proc") && refusal.contains("symbolic link"), "{refusal}");
     node.finish().await;
 }
 
 #[tokio::test]
-async fn root_masked_paths_are_empty_and_readonly_ones_readonly() {
+async fn root_masked_paths_are_empty_and_readonly_paths_reject_writes() {
     if skip() {
         return;
     }
-    let node = Node::start().await;
+    let node = NodeFixture::start().await;
     let files = vec![
         file("/secret/file", Source::Bytes(b"secret".to_vec())),
         file("/secrets", Source::Bytes(b"secret".to_vec())),
@@ -85,7 +85,7 @@ async fn root_masked_paths_are_empty_and_readonly_ones_readonly() {
     ];
     build_image_with(&node.runtime, IMAGE, files).await;
     let pod = node.sandbox("web").await;
-    let mut config = script(
+    let mut config = shell_container(
         "c",
         "ls -A /secret; cat /secrets; touch /secret/x 2>/dev/null || echo sealed; cat /fixed/file
         (touch /fixed/x) 2>&1 | tail -c 22; (echo x > /proc/sys/kernel/hostname) 2>&1 | tail -c 22",
@@ -95,7 +95,7 @@ async fn root_masked_paths_are_empty_and_readonly_ones_readonly() {
     security.readonly_paths = ["/fixed", "/proc/sys", "/no/such"].map(str::to_owned).to_vec();
     let output = node.output(&pod, config.clone()).await;
     assert_eq!(output, ["sealed", "fixed", "Read-only file system", "Read-only file system"]);
-    // A privileged container has the paths as they are.
+    // Paths are not masked in a privileged container.
     config.name = "privileged".into();
     config.log_path = "privileged.log".into();
     config.linux.security.privileged = true;
@@ -104,23 +104,23 @@ async fn root_masked_paths_are_empty_and_readonly_ones_readonly() {
 }
 
 #[tokio::test]
-async fn root_a_process_has_its_rights_and_no_more() {
+async fn root_process_has_only_default_capabilities_and_its_groups() {
     if skip() {
         return;
     }
-    let node = Node::start().await;
+    let node = NodeFixture::start().await;
     let pod = node.sandbox("web").await;
-    let root = node.output(&pod, script("root", "cat /proc/self/status; umask")).await;
+    let root = node.output(&pod, shell_container("root", "cat /proc/self/status; umask")).await;
     for line in ["CapBnd:\t00000000a80425fb", "CapEff:\t00000000a80425fb", "CapInh:\t0000000000000000"] {
         assert!(root.contains(&line.to_owned()), "{line:?} is in {root:#?}");
     }
     for line in ["SigBlk:\t0000000000000000", "NoNewPrivs:\t0", "0022"] {
         assert!(root.contains(&line.to_owned()), "{line:?} is in {root:#?}");
     }
-    // The C library keeps 32 and 33 to itself, and so they stay as this test found them.
+    // The C library reserves signals 32 and 33, so they keep the disposition inherited from this test.
     let ignored = root.iter().find_map(|line| line.strip_prefix("SigIgn:\t")).unwrap();
     assert_eq!(u64::from_str_radix(ignored, 16).unwrap() & !(3 << 31), 0, "signals are ignored");
-    let mut config = script("user", "cat /proc/self/status");
+    let mut config = shell_container("user", "cat /proc/self/status");
     config.linux.security.run_as_user = Some(33);
     config.linux.security.supplemental_groups = vec![2000];
     let user = node.output(&pod, config).await;
@@ -134,37 +134,40 @@ async fn root_a_process_has_its_rights_and_no_more() {
 }
 
 #[tokio::test]
-async fn root_a_process_has_its_standard_streams_and_no_other_files() {
+async fn root_process_inherits_only_standard_streams() {
     if skip() {
         return;
     }
-    let node = Node::start().await;
+    let node = NodeFixture::start().await;
     let pod = node.sandbox("web").await;
-    // The third is the folder that `ls` reads.
-    assert_eq!(node.output(&pod, script("c", "exec ls /proc/self/fd")).await, ["0", "1", "2", "3"]);
-    // Its own user may open them anew.
-    let mut config = script("user", "echo again > /dev/stdout");
+    // Descriptor 3 is the directory that `ls` is reading.
+    assert_eq!(node.output(&pod, shell_container("c", "exec ls /proc/self/fd")).await, ["0", "1", "2", "3"]);
+    // A non-root container user can reopen the standard streams.
+    let mut config = shell_container("user", "echo again > /dev/stdout");
     config.linux.security.run_as_user = Some(33);
     assert_eq!(node.output(&pod, config).await, ["again"]);
     node.finish().await;
 }
 
 #[tokio::test]
-async fn root_standard_devices_are_there_and_others_are_denied() {
+async fn root_standard_devices_exist_and_others_are_denied() {
     if skip() {
         return;
     }
-    let node = Node::start().await;
+    let node = NodeFixture::start().await;
     let pod = node.sandbox("web").await;
     let listed = node
         .output(
             &pod,
-            script("list", "ls /dev; head -c 2 /dev/zero | tail -c 2 >/dev/null && echo zero; cat /dev/fd/0"),
+            shell_container(
+                "list",
+                "ls /dev; head -c 2 /dev/zero | tail -c 2 >/dev/null && echo zero; cat /dev/fd/0",
+            ),
         )
         .await;
     let expected = "core fd full mqueue null ptmx pts random shm stderr stdin stdout tty urandom zero zero";
     assert_eq!(listed.join(" "), expected);
-    let denied = script(
+    let denied = shell_container(
         "denied",
         "mknod /d b 254 0; head -c 1 /d >/dev/null 2>/denial; tail -c 24 /denial; mknod /n c 1 3 && echo x >/n && echo null",
     );
@@ -178,33 +181,33 @@ async fn root_standard_devices_are_there_and_others_are_denied() {
 }
 
 #[tokio::test]
-async fn root_the_working_directory_is_made_and_never_outside() {
+async fn root_working_directory_is_created_and_cannot_escape() {
     if skip() {
         return;
     }
-    let node = Node::start().await;
+    let node = NodeFixture::start().await;
     let pod = node.sandbox("web").await;
-    let mut config = script("made", "pwd");
+    let mut config = shell_container("made", "pwd");
     config.working_dir = "/new/folder".into();
     config.linux.security.readonly_rootfs = true;
     assert_eq!(node.output(&pod, config).await, ["/new/folder"]);
     for descriptor in 3..24 {
-        let mut config = script(&format!("leak-{descriptor}"), "true");
+        let mut config = shell_container(&format!("leak-{descriptor}"), "true");
         config.working_dir = format!("/proc/self/fd/{descriptor}");
-        let refusal = node.refusal(&pod, config).await;
+        let refusal = node.start_error(&pod, config).await;
         assert!(refusal.contains(&format!("/proc/self/fd/{descriptor}")), "{refusal}");
     }
     node.finish().await;
 }
 
 #[tokio::test]
-async fn root_a_container_sees_its_own_limits() {
+async fn root_container_sees_its_own_cgroup_limits() {
     if skip() {
         return;
     }
-    let node = Node::start().await;
+    let node = NodeFixture::start().await;
     let pod = node.sandbox("web").await;
-    let mut config = script(
+    let mut config = shell_container(
         "c",
         "cd /sys/fs/cgroup; cat memory/memory.limit_in_bytes memory.max memory/memory.memsw.limit_in_bytes memory.swap.max pids/pids.max pids.max cpu/cpu.shares cpu.weight 2>/dev/null
         mkdir memory/x x 2>/dev/null || echo readonly",
@@ -214,7 +217,7 @@ async fn root_a_container_sees_its_own_limits() {
     config.linux.resources.cpu_shares = Some(512);
     let output = node.output(&pod, config).await;
     let version1 = Path::new("/sys/fs/cgroup/memory").exists();
-    // The second is without swap accounting.
+    // The second value, the swap limit, is missing without swap accounting.
     let swap = if version1 { "67108864" } else { "0" };
     let has_swap = output.len() == 5;
     assert!(has_swap || !Path::new("/sys/fs/cgroup/memory/memory.memsw.limit_in_bytes").exists());
@@ -225,11 +228,11 @@ async fn root_a_container_sees_its_own_limits() {
 }
 
 #[tokio::test]
-async fn root_the_supervisors_program_cannot_be_written_through_its_processes() {
+async fn root_supervisor_binary_is_read_only_through_proc_exe() {
     if skip() {
         return;
     }
-    let node = Node::start().await;
+    let node = NodeFixture::start().await;
     let pod = node.sandbox("web").await;
     let state =
         fs::read_to_string(node.dir.path().join("sandboxes").join(&pod.0.0).join("state.json")).unwrap();

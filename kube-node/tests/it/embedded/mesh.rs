@@ -1,4 +1,4 @@
-//! Pods on two machines, each a network namespace, with packets between them.
+//! Tests of pod traffic between two nodes, each simulated by a network namespace.
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
@@ -17,26 +17,26 @@ use kube_node::seam::{NetworkPlugin, PodNetwork, SandboxId};
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
 
-use super::node::{HostNetwork, in_network};
+use super::node::{TestNetns, in_netns};
 
-/// Longer than any packet, and than what fits into one window.
-const LONG: usize = 1 << 20;
+/// A transfer size larger than any packet and than one TCP window.
+const PAYLOAD_SIZE: usize = 1 << 20;
 
 fn skip() -> bool {
     super::node::skip() || !test_support::require_programs(&["ip"])
 }
 
-/// Runs `ip` with these words in a network namespace.
-fn ip(netns: &HostNetwork, words: &str) -> String {
-    let words: Vec<String> = words.split(' ').map(str::to_owned).collect();
-    let output = in_network(&netns.path, move || Command::new("ip").args(words).output().unwrap());
+/// Runs `ip` with the given arguments in a network namespace.
+fn ip(netns: &TestNetns, args: &str) -> String {
+    let args: Vec<String> = args.split(' ').map(str::to_owned).collect();
+    let output = in_netns(&netns.path, move || Command::new("ip").args(args).output().unwrap());
     let output = output.join().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// Puts a cable between two namespaces, with an address at each end.
-fn connect(one: (&HostNetwork, &str, &str), other: (&HostNetwork, &str, &str)) {
+/// Connects two network namespaces with a veth pair, and assigns an address to each end.
+fn connect(one: (&TestNetns, &str, &str), other: (&TestNetns, &str, &str)) {
     let thread = other.0.path.to_string_lossy().split('/').nth(4).unwrap().to_owned();
     ip(one.0, &format!("link add {} type veth peer name {} netns {thread}", one.1, other.1));
     for (netns, name, address) in [one, other] {
@@ -45,19 +45,19 @@ fn connect(one: (&HostNetwork, &str, &str), other: (&HostNetwork, &str, &str)) {
     }
 }
 
-/// A machine with one pod.
-struct Host {
-    netns: HostNetwork,
+/// A simulated node with one pod.
+struct MeshNode {
+    netns: TestNetns,
     router: Router,
-    pod: HostNetwork,
+    pod: TestNetns,
     pod_address: IpAddr,
     _state: tempfile::TempDir,
 }
 
-impl Host {
-    /// The machine called `name` in its namespace, where it has its address already.
-    async fn new(netns: HostNetwork, name: &str, machine: &Machine, mode: Mode) -> Self {
-        let (state, pod) = (tempfile::tempdir().unwrap(), HostNetwork::new());
+impl MeshNode {
+    /// Sets up the node `name` in a network namespace that already has its address.
+    async fn new(netns: TestNetns, name: &str, machine: &Machine, mode: Mode) -> Self {
+        let (state, pod) = (tempfile::tempdir().unwrap(), TestNetns::new());
         let router = Router::new(config(&netns, name, mode)).unwrap();
         let mut network = NetworkConfig::new(state.path().to_owned());
         network.host_netns = Some(netns.path.clone());
@@ -65,18 +65,18 @@ impl Host {
         network.mtu = router.pod_mtu(machine.address.into()).unwrap();
         let network = RoutedNetwork::open(network).unwrap();
         network.configure(&[machine.ranges[0].into()]).await.unwrap();
-        let wanted = PodNetwork {
+        let pod_network = PodNetwork {
             sandbox: SandboxId(name.into()),
             netns: pod.path.clone(),
             interface: "eth0".into(),
             ..PodNetwork::default()
         };
-        let pod_address = network.add(&wanted).await.unwrap().ips[0].addr();
+        let pod_address = network.add(&pod_network).await.unwrap().ips[0].addr();
         Self { netns, router, pod, pod_address, _state: state }
     }
 }
 
-fn config(netns: &HostNetwork, name: &str, mode: Mode) -> MeshConfig {
+fn config(netns: &TestNetns, name: &str, mode: Mode) -> MeshConfig {
     let mut config = MeshConfig::new(name);
     (config.mode, config.host_netns) = (mode, Some(netns.path.clone()));
     config.cluster_cidrs = vec!["10.98.0.0/16".parse().unwrap()];
@@ -87,50 +87,51 @@ fn machine(address: &str, range: &str) -> Machine {
     Machine::new(address.parse().unwrap(), vec![range.parse().unwrap()])
 }
 
-/// Sends much from one namespace to an address in another, and says whom the other side saw.
-fn seen(from: &Path, to: (&Path, IpAddr)) -> String {
-    let listener = in_network(to.0, || TcpListener::bind("0.0.0.0:0").unwrap()).join().unwrap();
+/// Transfers a large payload from one namespace to an address in another, and returns the source IP that the
+/// server saw.
+fn observed_source_ip(from: &Path, to: (&Path, IpAddr)) -> String {
+    let listener = in_netns(to.0, || TcpListener::bind("0.0.0.0:0").unwrap()).join().unwrap();
     let target = SocketAddr::new(to.1, listener.local_addr().unwrap().port());
     let server = std::thread::spawn(move || {
         let (mut socket, peer) = listener.accept().unwrap();
         let received = std::io::copy(&mut socket, &mut std::io::sink()).unwrap();
-        socket.write_all(&vec![b'.'; LONG]).unwrap();
+        socket.write_all(&vec![b'.'; PAYLOAD_SIZE]).unwrap();
         (received, peer.ip().to_string())
     });
-    let ask = move || {
-        let patience = Duration::from_secs(10);
-        let mut socket = TcpStream::connect_timeout(&target, patience).unwrap();
-        socket.set_read_timeout(Some(patience)).unwrap();
-        socket.set_write_timeout(Some(patience)).unwrap();
-        socket.write_all(&vec![b'.'; LONG]).unwrap();
+    let client = move || {
+        let timeout = Duration::from_secs(10);
+        let mut socket = TcpStream::connect_timeout(&target, timeout).unwrap();
+        socket.set_read_timeout(Some(timeout)).unwrap();
+        socket.set_write_timeout(Some(timeout)).unwrap();
+        socket.write_all(&vec![b'.'; PAYLOAD_SIZE]).unwrap();
         socket.shutdown(Shutdown::Write).unwrap();
         socket.read_to_end(&mut Vec::new()).unwrap()
     };
-    assert_eq!(in_network(from, ask).join().unwrap(), LONG);
+    assert_eq!(in_netns(from, client).join().unwrap(), PAYLOAD_SIZE);
     let (received, peer) = server.join().unwrap();
-    assert_eq!(received, LONG as u64);
+    assert_eq!(received, PAYLOAD_SIZE as u64);
     peer
 }
 
-/// Pods reach pods and keep their addresses, whichever side begins.
-fn check_pods(one: &Host, other: &Host) {
+/// Checks that the pods reach each other in both directions without NAT.
+fn check_pods(one: &MeshNode, other: &MeshNode) {
     for (from, to) in [(one, other), (other, one)] {
-        let peer = seen(&from.pod.path, (&to.pod.path, to.pod_address));
+        let peer = observed_source_ip(&from.pod.path, (&to.pod.path, to.pod_address));
         assert_eq!(peer, from.pod_address.to_string());
     }
 }
 
 #[tokio::test]
-async fn root_pods_of_machines_on_one_link_reach_each_other_directly() {
+async fn root_mesh_routes_directly_between_nodes_on_one_link() {
     if skip() {
         return;
     }
     let (a, b) = (machine("192.0.2.10", "10.98.0.0/24"), machine("192.0.2.11", "10.98.1.0/24"));
-    let (one, other) = (HostNetwork::new(), HostNetwork::new());
+    let (one, other) = (TestNetns::new(), TestNetns::new());
     connect((&one, "eth0", "192.0.2.10/24"), (&other, "eth0", "192.0.2.11/24"));
-    let one = Host::new(one, "a", &a, Mode::Auto).await;
-    let other = Host::new(other, "b", &b, Mode::Auto).await;
-    // Somebody typed a route to a third machine's pods, as one that others may overrule.
+    let one = MeshNode::new(one, "a", &a, Mode::Auto).await;
+    let other = MeshNode::new(other, "b", &b, Mode::Auto).await;
+    // Add a manual route to a third node's pod CIDR, with a metric that other routes can override.
     ip(&one.netns, "route add 10.98.2.0/24 via 192.0.2.11 metric 100");
     let c = machine("192.0.2.12", "10.98.2.0/24");
     let mut all = BTreeMap::from([("a".to_owned(), a), ("b".to_owned(), b), ("c".to_owned(), c)]);
@@ -139,7 +140,7 @@ async fn root_pods_of_machines_on_one_link_reach_each_other_directly() {
     }
     check_pods(&one, &other);
     assert_eq!(
-        seen(&one.netns.path, (&other.pod.path, other.pod_address)),
+        observed_source_ip(&one.netns.path, (&other.pod.path, other.pod_address)),
         "192.0.2.10",
         "the machine itself"
     );
@@ -154,39 +155,47 @@ async fn root_pods_of_machines_on_one_link_reach_each_other_directly() {
     assert!(!routes.contains("10.98.1.0/24") && routes.contains("10.98.2.0/24 via 192.0.2.11"), "{routes}");
 }
 
-/// Two machines with a router between them that knows nothing of pods.
-async fn apart(mode: Mode) -> (HostNetwork, Host, Host, BTreeMap<String, Machine>) {
+/// Sets up two nodes that are separated by a router without routes to pod CIDRs.
+async fn nodes_behind_router(mode: Mode) -> (TestNetns, MeshNode, MeshNode, BTreeMap<String, Machine>) {
     let (a, b) = (machine("192.0.2.10", "10.98.0.0/24"), machine("198.51.100.10", "10.98.1.0/24"));
-    let (between, one, other) = (HostNetwork::new(), HostNetwork::new(), HostNetwork::new());
+    let (between, one, other) = (TestNetns::new(), TestNetns::new(), TestNetns::new());
     connect((&between, "one", "192.0.2.1/24"), (&one, "eth0", "192.0.2.10/24"));
     connect((&between, "other", "198.51.100.1/24"), (&other, "eth0", "198.51.100.10/24"));
     ip(&one, "route add default via 192.0.2.1");
     ip(&other, "route add default via 198.51.100.1");
     let forward = || std::fs::write("/proc/sys/net/ipv4/ip_forward", "1").unwrap();
-    in_network(&between.path, forward).join().unwrap();
-    let one = Host::new(one, "a", &a, mode).await;
-    let other = Host::new(other, "b", &b, mode).await;
+    in_netns(&between.path, forward).join().unwrap();
+    let one = MeshNode::new(one, "a", &a, mode).await;
+    let other = MeshNode::new(other, "b", &b, mode).await;
     (between, one, other, BTreeMap::from([("a".to_owned(), a), ("b".to_owned(), b)]))
 }
 
 #[tokio::test]
-async fn root_pods_behind_a_router_reach_each_other_through_the_tunnel() {
+async fn root_mesh_uses_vxlan_between_nodes_behind_router() {
     if skip() {
         return;
     }
-    let (between, one, other, mut all) = apart(Mode::Auto).await;
+    let (between, one, other, mut all) = nodes_behind_router(Mode::Auto).await;
     for host in [&one, &other] {
         host.router.apply(&all).await.unwrap();
     }
     check_pods(&one, &other);
-    assert_eq!(seen(&one.netns.path, (&other.pod.path, other.pod_address)), "10.98.0.0", "the tunnel's end");
+    assert_eq!(
+        observed_source_ip(&one.netns.path, (&other.pod.path, other.pod_address)),
+        "10.98.0.0",
+        "the tunnel's end"
+    );
     let outside = (between.path.as_path(), IpAddr::from([192, 0, 2, 1]));
-    assert_eq!(seen(&one.pod.path, outside), "192.0.2.10", "what leaves the cluster is masqueraded");
+    assert_eq!(
+        observed_source_ip(&one.pod.path, outside),
+        "192.0.2.10",
+        "what leaves the cluster is masqueraded"
+    );
     let before = ip(&one.netns, "link show kube-vxlan");
     let again = one.router.apply(&all).await.unwrap();
     assert_eq!((again.added, again.removed), (0, 0), "what is right stays");
     assert_eq!(ip(&one.netns, "link show kube-vxlan"), before);
-    // The other machine moves, which the tunnel has to follow.
+    // The other node changes its address, and the tunnel must follow.
     ip(&other.netns, "address flush dev eth0");
     ip(&other.netns, "address add 198.51.100.20/24 dev eth0");
     ip(&other.netns, "route add default via 198.51.100.1");
@@ -200,111 +209,112 @@ async fn root_pods_behind_a_router_reach_each_other_through_the_tunnel() {
     assert!(!ip(&one.netns, "link").contains("vxlan"), "the last one took the tunnel along");
 }
 
-/// A packet as it is in the tunnel, with a few bytes for a port of the second machine's pod, that claims to be from somebody else.
-fn forged(to: Ipv4Addr, port: u16) -> Vec<u8> {
+/// Builds a VXLAN packet with a spoofed source address and a short UDP payload for the second node's pod.
+fn forged_vxlan_packet(to: Ipv4Addr, port: u16) -> Vec<u8> {
     let text = b"forged";
     let numbers =
         |numbers: &[u16]| numbers.iter().flat_map(|number| number.to_be_bytes()).collect::<Vec<_>>();
     let length = 8 + text.len() as u16;
     let [a, b, c, d] = to.octets();
     let words = [u16::from_be_bytes([a, b]), u16::from_be_bytes([c, d])];
-    // Version and length, no fragment, and UDP; from 10.98.0.77.
+    // The IPv4 header: version and length, no fragmentation, protocol UDP, source 10.98.0.77.
     let mut head = [0x4500, 20 + length, 0, 0, 64 << 8 | 17, 0, 10 << 8 | 98, 77, words[0], words[1]];
     let sum: u32 = head.iter().map(|word| u32::from(*word)).sum();
     head[5] = !((sum & 0xffff) + (sum >> 16)) as u16;
-    // The tunnel's number 1; then who has 10.98.1.0, and who has 10.98.0.0.
-    let around = [0x0800, 0, 0, 1 << 8, 0x0e58, 0x0a62, 0x0100, 0x0e58, 0x0a62, 0, 0x0800];
-    [numbers(&around), numbers(&head), numbers(&[9, port, length, 0]), text.to_vec()].concat()
+    // The VXLAN header with VNI 1, then the inner Ethernet header with the MAC addresses for 10.98.1.0 and
+    // 10.98.0.0.
+    let encapsulation = [0x0800, 0, 0, 1 << 8, 0x0e58, 0x0a62, 0x0100, 0x0e58, 0x0a62, 0, 0x0800];
+    [numbers(&encapsulation), numbers(&head), numbers(&[9, port, length, 0]), text.to_vec()].concat()
 }
 
-/// A port of a pod.
-struct Ear {
+/// A UDP socket that listens in a pod.
+struct PodUdpListener {
     socket: UdpSocket,
     pod: Ipv4Addr,
     port: u16,
 }
 
-impl Ear {
-    fn new(host: &Host) -> Self {
-        let socket = in_network(&host.pod.path, || UdpSocket::bind("0.0.0.0:0").unwrap()).join().unwrap();
+impl PodUdpListener {
+    fn new(host: &MeshNode) -> Self {
+        let socket = in_netns(&host.pod.path, || UdpSocket::bind("0.0.0.0:0").unwrap()).join().unwrap();
         socket.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
         let IpAddr::V4(pod) = host.pod_address else { panic!("pods have IPv4") };
         Self { pod, port: socket.local_addr().unwrap().port(), socket }
     }
 
-    /// Puts a packet into the tunnel's end at a machine's address.
-    fn forge(&self, from: &HostNetwork, machine: [u8; 4]) {
-        send(from, (machine, 8472).into(), forged(self.pod, self.port));
+    /// Sends a spoofed packet to the VXLAN port at a node's address.
+    fn send_forged(&self, from: &TestNetns, machine: [u8; 4]) {
+        send(from, (machine, 8472).into(), forged_vxlan_packet(self.pod, self.port));
     }
 
-    /// What comes next, and from whom.
-    fn heard(&self) -> (String, String) {
+    /// Receives the next datagram, and returns its payload and source IP.
+    fn receive(&self) -> (String, String) {
         let mut buffer = [0; 16];
         let (length, from) = self.socket.recv_from(&mut buffer).unwrap();
         (String::from_utf8_lossy(&buffer[..length]).into_owned(), from.ip().to_string())
     }
 
-    /// Nothing was on its way before a packet of this pod, sent now.
+    /// Sends a legitimate packet from the pod of `host`, and asserts that nothing arrives before it.
     #[track_caller]
-    fn heard_nothing_before(&self, host: &Host) {
+    fn assert_nothing_received(&self, host: &MeshNode) {
         send(&host.pod, (self.pod, self.port).into(), b"honest".to_vec());
-        assert_eq!(self.heard(), ("honest".into(), host.pod_address.to_string()));
+        assert_eq!(self.receive(), ("honest".into(), host.pod_address.to_string()));
     }
 }
 
-fn send(from: &HostNetwork, to: SocketAddr, packet: Vec<u8>) {
+fn send(from: &TestNetns, to: SocketAddr, packet: Vec<u8>) {
     let send = move || UdpSocket::bind("0.0.0.0:0").unwrap().send_to(&packet, to).unwrap();
-    in_network(&from.path, send).join().unwrap();
+    in_netns(&from.path, send).join().unwrap();
 }
 
 #[tokio::test]
-async fn root_nobody_but_the_clusters_machines_gets_into_the_tunnel() {
+async fn root_mesh_vxlan_accepts_packets_only_from_cluster_nodes() {
     if skip() {
         return;
     }
-    let (between, one, other, mut all) = apart(Mode::Auto).await;
+    let (between, one, other, mut all) = nodes_behind_router(Mode::Auto).await;
     for host in [&one, &other] {
         host.router.apply(&all).await.unwrap();
     }
-    let (ear, end) = (Ear::new(&other), [198, 51, 100, 10]);
-    ear.forge(&between, end);
-    ear.heard_nothing_before(&one);
-    // It joins the cluster, which shows that the packet is right, and leaves again.
+    let (listener, end) = (PodUdpListener::new(&other), [198, 51, 100, 10]);
+    listener.send_forged(&between, end);
+    listener.assert_nothing_received(&one);
+    // Let the sender join the cluster, which proves that the packet is valid, and then leave again.
     all.insert("c".to_owned(), machine("198.51.100.1", "10.98.2.0/24"));
     other.router.apply(&all).await.unwrap();
-    ear.forge(&between, end);
-    assert_eq!(ear.heard(), ("forged".into(), "10.98.0.77".into()));
+    listener.send_forged(&between, end);
+    assert_eq!(listener.receive(), ("forged".into(), "10.98.0.77".into()));
     all.remove("c");
     other.router.apply(&all).await.unwrap();
-    ear.forge(&between, end);
-    ear.heard_nothing_before(&one);
+    listener.send_forged(&between, end);
+    listener.assert_nothing_received(&one);
 }
 
 #[tokio::test]
-async fn root_pods_do_not_get_into_the_tunnel_by_themselves() {
+async fn root_mesh_vxlan_rejects_packets_sent_by_pods() {
     if skip() {
         return;
     }
-    let (_between, one, other, all) = apart(Mode::Auto).await;
+    let (_between, one, other, all) = nodes_behind_router(Mode::Auto).await;
     for host in [&one, &other] {
         host.router.apply(&all).await.unwrap();
     }
-    let ear = Ear::new(&other);
-    // The machine itself may, which shows that the packet is right.
-    ear.forge(&one.netns, [198, 51, 100, 10]);
-    assert_eq!(ear.heard(), ("forged".into(), "10.98.0.77".into()));
-    // The machine's address, and the two that it has among its pods'.
+    let listener = PodUdpListener::new(&other);
+    // The node itself may send it, which proves that the packet is valid.
+    listener.send_forged(&one.netns, [198, 51, 100, 10]);
+    assert_eq!(listener.receive(), ("forged".into(), "10.98.0.77".into()));
+    // Try the node's own address and its two addresses in the pod CIDR.
     for address in [[198, 51, 100, 10], [10, 98, 1, 0], [10, 98, 1, 1]] {
-        ear.forge(&one.pod, address);
+        listener.send_forged(&one.pod, address);
     }
-    ear.forge(&other.pod, [198, 51, 100, 10]);
-    ear.heard_nothing_before(&one);
-    // Whoever flushes the packet filter takes the rules along, until the next look.
+    listener.send_forged(&other.pod, [198, 51, 100, 10]);
+    listener.assert_nothing_received(&one);
+    // Flushing nftables removes the rules until the next sync restores them.
     let rules = || {
-        in_network(&one.netns.path, || Command::new("nft").args(["list", "tables"]).output()).join().unwrap()
+        in_netns(&one.netns.path, || Command::new("nft").args(["list", "tables"]).output()).join().unwrap()
     };
     if rules().is_ok() {
-        in_network(&one.netns.path, || Command::new("nft").args(["flush", "ruleset"]).status())
+        in_netns(&one.netns.path, || Command::new("nft").args(["flush", "ruleset"]).status())
             .join()
             .unwrap()
             .unwrap();
@@ -313,7 +323,7 @@ async fn root_pods_do_not_get_into_the_tunnel_by_themselves() {
     }
 }
 
-/// The object of a node, as its kubelet and the controllers write it.
+/// Creates a Node object with the fields that its kubelet and the controllers would set.
 async fn register(nodes: &kube::Api<Node>, name: &str, address: &str, range: &str) {
     let node = json!({"metadata": {"name": name}, "spec": {"podCIDR": range, "podCIDRs": [range]}});
     nodes.create(&PostParams::default(), &serde_json::from_value(node).unwrap()).await.unwrap();
@@ -321,8 +331,8 @@ async fn register(nodes: &kube::Api<Node>, name: &str, address: &str, range: &st
     nodes.patch_status(name, &PatchParams::default(), &Patch::Merge(status)).await.unwrap();
 }
 
-/// Waits until the machine's routes do, or do not, contain this.
-async fn until(netns: &HostNetwork, route: &str, there: bool) {
+/// Waits until the node's routing table contains `route`, or no longer does.
+async fn wait_for_route(netns: &TestNetns, route: &str, there: bool) {
     let changed = async {
         while ip(netns, "route").contains(route) != there {
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -334,14 +344,14 @@ async fn until(netns: &HostNetwork, route: &str, there: bool) {
 }
 
 #[tokio::test]
-async fn root_the_routes_follow_the_clusters_nodes() {
+async fn root_mesh_routes_follow_node_objects() {
     if skip() {
         return;
     }
     let server = ApiServer::builder(Arc::new(kube_store::MemoryStore::new())).build().await.unwrap();
     let client = kube::Client::new(server.as_user(User::admin()), "default");
     let nodes = kube::Api::<Node>::all(client.clone());
-    let (netns, beside) = (HostNetwork::new(), HostNetwork::new());
+    let (netns, beside) = (TestNetns::new(), TestNetns::new());
     connect((&netns, "eth0", "192.0.2.10/24"), (&beside, "eth0", "192.0.2.11/24"));
     register(&nodes, "a", "192.0.2.10", "10.98.0.0/24").await;
     register(&nodes, "b", "192.0.2.11", "10.98.1.0/24").await;
@@ -353,18 +363,18 @@ async fn root_the_routes_follow_the_clusters_nodes() {
     ready.wait_for(|ready| *ready).await.unwrap();
     let route = "10.98.1.0/24 via 192.0.2.11";
     assert!(ip(&netns, "route").contains(route));
-    // The kernel forgets the routes of a link that goes down.
+    // The kernel drops the routes of a link that goes down.
     ip(&netns, "link set eth0 down");
     ip(&netns, "link set eth0 up");
-    until(&netns, route, true).await;
+    wait_for_route(&netns, route, true).await;
     register(&nodes, "c", "192.0.2.12", "10.98.2.0/24").await;
-    until(&netns, "10.98.2.0/24 via 192.0.2.12", true).await;
+    wait_for_route(&netns, "10.98.2.0/24 via 192.0.2.12", true).await;
     nodes.delete("b", &DeleteParams::default()).await.unwrap();
-    until(&netns, route, false).await;
+    wait_for_route(&netns, route, false).await;
     shutdown.cancel();
     running.await.unwrap().unwrap();
     assert!(ip(&netns, "route").contains("10.98.2.0/24"), "the ways outlive the process");
-    // Told to leave them to others, the next one takes its own back.
+    // Restarted with `Mode::None`, the mesh removes the routes it created.
     settings.mode = Mode::None;
     let (mesh, shutdown) = (Mesh::new(client, settings).unwrap(), CancellationToken::new());
     let mut ready = mesh.ready();
@@ -376,11 +386,11 @@ async fn root_the_routes_follow_the_clusters_nodes() {
 }
 
 #[tokio::test]
-async fn root_pods_of_a_foreign_network_leave_the_cluster_under_the_machines_address() {
+async fn root_mesh_masquerades_egress_of_third_party_pod_network() {
     if skip() {
         return;
     }
-    let (host, pod, outside) = (HostNetwork::new(), HostNetwork::new(), HostNetwork::new());
+    let (host, pod, outside) = (TestNetns::new(), TestNetns::new(), TestNetns::new());
     connect((&host, "pod", "10.98.0.1/24"), (&pod, "eth0", "10.98.0.2/24"));
     connect((&host, "eth0", "192.0.2.10/24"), (&outside, "eth0", "192.0.2.1/24"));
     ip(&pod, "route add default via 10.98.0.1");
@@ -388,12 +398,12 @@ async fn root_pods_of_a_foreign_network_leave_the_cluster_under_the_machines_add
     ip(&outside, "address add 10.98.1.1/32 dev eth0");
     ip(&host, "route add 10.98.1.0/24 via 192.0.2.1");
     let forward = || std::fs::write("/proc/sys/net/ipv4/ip_forward", "1").unwrap();
-    in_network(&host.path, forward).join().unwrap();
+    in_netns(&host.path, forward).join().unwrap();
     let mut config = config(&host, "a", Mode::Direct);
     config.masquerade = true;
     let router = Router::new(config).unwrap();
     let all = BTreeMap::from([("a".to_owned(), machine("192.0.2.10", "10.98.0.0/24"))]);
-    let from = |address: [u8; 4]| seen(&pod.path, (&outside.path, IpAddr::from(address)));
+    let from = |address: [u8; 4]| observed_source_ip(&pod.path, (&outside.path, IpAddr::from(address)));
     assert_eq!(from([192, 0, 2, 1]), "10.98.0.2");
     router.apply(&all).await.unwrap();
     assert_eq!(from([192, 0, 2, 1]), "192.0.2.10");

@@ -1,5 +1,5 @@
-//! The embedded runtime, its supervisor, images and network, for real. All need root; each makes a host network namespace of its own, so
-//! that the machine's network stays as it is.
+//! Tests of the embedded runtime, its supervisor, images and network with real containers. They need root,
+//! and each creates its own host network namespace so that the machine's network is untouched.
 
 #![expect(clippy::unwrap_used, reason = "a step that fails is a failed test")]
 
@@ -17,13 +17,14 @@ mod mounts;
 mod network;
 mod node;
 mod records;
+mod recovery;
 mod stream;
 mod suite;
-mod survival;
-mod users;
+mod user_namespaces;
 mod volumes;
 
-/// Not a test: the supervisors of the other tests are this program, started with this test's name and `argv[0]` `kube-shim`.
+/// Not a real test: the other tests start this binary as their supervisor, with this test's name and with
+/// `kube-shim` as `argv[0]`.
 #[test]
 fn supervisor_entry() {
     kube_node::shim::maybe_run();

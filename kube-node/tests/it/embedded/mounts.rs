@@ -1,4 +1,4 @@
-//! Volumes: read-only ones, and mounts that travel between host and container.
+//! Tests of read-only mounts and mount propagation between host and container.
 
 use std::ffi::CStr;
 use std::fs;
@@ -7,20 +7,20 @@ use std::path::{Path, PathBuf};
 use kube_node::seam::{Mount, MountPropagation, Runtime};
 use rustix::mount::{MountFlags, MountPropagationFlags, UnmountFlags, mount, mount_change, unmount};
 
-use super::node::{Node, script, skip};
+use super::node::{NodeFixture, shell_container, skip};
 
-/// A folder of the host that is a file system of its own, with another one, `inner`, in it.
-struct Tree(PathBuf);
+/// A tmpfs on the host with a second tmpfs mounted at `inner`.
+struct NestedMounts(PathBuf);
 
-impl Tree {
-    fn new(node: &Node) -> Self {
-        let folder = node.dir.path().join("tree");
-        fs::create_dir(&folder).unwrap();
-        tmpfs(&folder);
-        mount_change(&folder, MountPropagationFlags::SHARED).unwrap();
-        fs::create_dir(folder.join("inner")).unwrap();
-        tmpfs(&folder.join("inner"));
-        Self(folder)
+impl NestedMounts {
+    fn new(node: &NodeFixture) -> Self {
+        let dir = node.dir.path().join("tree");
+        fs::create_dir(&dir).unwrap();
+        tmpfs(&dir);
+        mount_change(&dir, MountPropagationFlags::SHARED).unwrap();
+        fs::create_dir(dir.join("inner")).unwrap();
+        tmpfs(&dir.join("inner"));
+        Self(dir)
     }
 
     fn mount(&self) -> Mount {
@@ -28,7 +28,7 @@ impl Tree {
     }
 }
 
-impl Drop for Tree {
+impl Drop for NestedMounts {
     fn drop(&mut self) {
         unmount(&self.0, UnmountFlags::DETACH).unwrap();
     }
@@ -39,13 +39,13 @@ fn tmpfs(path: &Path) {
 }
 
 #[tokio::test]
-async fn root_readonly_is_for_one_mount_or_for_all_below_it() {
+async fn root_read_only_mount_is_recursive_only_on_request() {
     if skip() {
         return;
     }
-    let node = Node::start().await;
+    let node = NodeFixture::start().await;
     let pod = node.sandbox("web").await;
-    let tree = Tree::new(&node);
+    let tree = NestedMounts::new(&node);
     let attempt =
         "touch /tree/x 2>/dev/null && echo outer; touch /tree/inner/x 2>/dev/null && echo inner; true";
     for (name, read_only, recursive, expected) in [
@@ -53,7 +53,7 @@ async fn root_readonly_is_for_one_mount_or_for_all_below_it() {
         ("ro", true, false, &["inner"]),
         ("rro", true, true, &[]),
     ] {
-        let mut config = script(name, attempt);
+        let mut config = shell_container(name, attempt);
         config.mounts = vec![Mount { read_only, recursive_read_only: recursive, ..tree.mount() }];
         assert_eq!(node.output(&pod, config).await, expected, "{name}");
     }
@@ -62,13 +62,13 @@ async fn root_readonly_is_for_one_mount_or_for_all_below_it() {
 }
 
 #[tokio::test]
-async fn root_mounts_travel_as_far_as_they_are_let() {
+async fn root_mount_propagation_follows_configured_mode() {
     if skip() {
         return;
     }
-    let node = Node::start().await;
+    let node = NodeFixture::start().await;
     let pod = node.sandbox("web").await;
-    let tree = Tree::new(&node);
+    let tree = NestedMounts::new(&node);
     fs::create_dir(tree.0.join("in")).unwrap();
     let text = "mkdir /tree/$0; mount -t tmpfs none /tree/$0 && echo up
         while ! test -e /tree/go; do sleep 0.02; done; test -e /tree/in/file && echo arrived; true";
@@ -78,12 +78,12 @@ async fn root_mounts_travel_as_far_as_they_are_let() {
         ("slave", MountPropagation::HostToContainer),
         ("shared", MountPropagation::Bidirectional),
     ] {
-        let mut config = script(name, text);
+        let mut config = shell_container(name, text);
         config.command.push(name.into());
         config.linux.security.privileged = true;
         config.mounts = vec![Mount { propagation, ..tree.mount() }];
         let id = node.run(&pod, config).await;
-        node.logged(&id, "up").await;
+        node.wait_for_log(&id, "up").await;
         containers.push((name, id));
     }
     let mounted = |name: &str| {
@@ -95,7 +95,7 @@ async fn root_mounts_travel_as_far_as_they_are_let() {
     fs::write(tree.0.join("in/file"), "").unwrap();
     fs::write(tree.0.join("go"), "").unwrap();
     for (name, id) in &containers {
-        node.ended(id).await;
+        node.wait_for_exit(id).await;
         let arrived = node.log(id).await.iter().any(|line| line.ends_with("arrived"));
         assert_eq!(arrived, *name != "private", "{name}");
         node.runtime.remove_container(id).await.unwrap();

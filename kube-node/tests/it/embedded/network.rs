@@ -1,4 +1,4 @@
-//! The routed pod network.
+//! Tests of the routed pod network.
 
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
@@ -10,11 +10,11 @@ use kube_node::network::{NetworkConfig, RoutedNetwork};
 use kube_node::seam::{NetworkPlugin, PodNetwork, PortMapping, Protocol, Runtime, SandboxFilter, SandboxId};
 use test_support::Deadline;
 
-use super::node::{HostNetwork, Node, in_network, skip};
+use super::node::{NodeFixture, TestNetns, in_netns, skip};
 
-/// Serves one connection in a network namespace: answers with the peer's address.
+/// Accepts one connection in a network namespace, and responds with the client's IP.
 pub(super) fn serve(netns: &Path) -> (u16, std::thread::JoinHandle<()>) {
-    let listener = in_network(netns, || TcpListener::bind("[::]:0").unwrap()).join().unwrap();
+    let listener = in_netns(netns, || TcpListener::bind("[::]:0").unwrap()).join().unwrap();
     let port = listener.local_addr().unwrap().port();
     let server = std::thread::spawn(move || {
         let (mut socket, peer) = listener.accept().unwrap();
@@ -23,9 +23,9 @@ pub(super) fn serve(netns: &Path) -> (u16, std::thread::JoinHandle<()>) {
     (port, server)
 }
 
-/// Connects from a network namespace and returns the answer: whom the server saw.
-pub(super) fn ask(netns: &Path, address: IpAddr, port: u16) -> String {
-    let ask = move || {
+/// Connects from a network namespace, and returns the response: the source IP that the server saw.
+pub(super) fn fetch_response(netns: &Path, address: IpAddr, port: u16) -> String {
+    let client = move || {
         let mut socket =
             TcpStream::connect_timeout(&SocketAddr::new(address, port), std::time::Duration::from_secs(10))
                 .unwrap();
@@ -33,32 +33,32 @@ pub(super) fn ask(netns: &Path, address: IpAddr, port: u16) -> String {
         socket.read_to_string(&mut text).unwrap();
         text
     };
-    in_network(netns, ask).join().unwrap()
+    in_netns(netns, client).join().unwrap()
 }
 
 #[tokio::test]
-async fn root_pods_and_the_host_reach_each_other() {
+async fn root_network_connects_pods_and_host() {
     if skip() {
         return;
     }
-    let node = Node::start().await;
+    let node = NodeFixture::start().await;
     let (one, two) = (node.sandbox("one").await.0, node.sandbox("two").await.0);
     let netns = |id: &SandboxId| node.dir.path().join("run/netns").join(&id.0);
     let statuses = node.runtime.sandboxes(&SandboxFilter::default()).await.unwrap();
     let address = |id: &SandboxId| statuses.iter().find(|status| status.id == *id).unwrap().ips[0];
     let (port, server) = serve(&netns(&two));
     assert_eq!(
-        ask(&netns(&one), address(&two), port),
+        fetch_response(&netns(&one), address(&two), port),
         address(&one).to_string(),
         "pod to pod keeps the pod's address"
     );
     server.join().unwrap();
     let (port, server) = serve(&netns(&two));
-    assert_eq!(ask(&node.host.path, address(&two), port), "10.99.0.1", "the host is the gateway");
+    assert_eq!(fetch_response(&node.host.path, address(&two), port), "10.99.0.1", "the host is the gateway");
     server.join().unwrap();
     let (port, server) = serve(&node.host.path);
     assert_eq!(
-        ask(&netns(&one), "10.99.0.1".parse().unwrap(), port),
+        fetch_response(&netns(&one), "10.99.0.1".parse().unwrap(), port),
         address(&one).to_string(),
         "pod to host"
     );
@@ -67,20 +67,20 @@ async fn root_pods_and_the_host_reach_each_other() {
 }
 
 #[tokio::test]
-async fn root_a_host_port_leads_into_the_pod() {
+async fn root_host_port_forwards_to_pod() {
     if skip() {
         return;
     }
-    let node = Node::start().await;
+    let node = NodeFixture::start().await;
     let other = node.sandbox("other").await.0;
     let mut config = node.pod("web");
     config.port_mappings =
         vec![PortMapping { protocol: Protocol::Tcp, container_port: 8080, host_port: 80, host_ip: None }];
     let web = node.runtime.run_sandbox(&config).await.unwrap();
     let netns = |id: &SandboxId| node.dir.path().join("run/netns").join(&id.0);
-    let listener = in_network(&netns(&web), || TcpListener::bind("0.0.0.0:8080").unwrap()).join().unwrap();
+    let listener = in_netns(&netns(&web), || TcpListener::bind("0.0.0.0:8080").unwrap()).join().unwrap();
     let server = std::thread::spawn(move || listener.accept().unwrap().0.write_all(b"web").unwrap());
-    assert_eq!(ask(&netns(&other), "10.99.0.1".parse().unwrap(), 80), "web");
+    assert_eq!(fetch_response(&netns(&other), "10.99.0.1".parse().unwrap(), 80), "web");
     server.join().unwrap();
     node.finish().await;
 }
@@ -94,7 +94,7 @@ pub(super) fn pod(name: &str, netns: &Path) -> PodNetwork {
     }
 }
 
-pub(super) async fn open(dir: &Path, host: &HostNetwork) -> RoutedNetwork {
+pub(super) async fn open(dir: &Path, host: &TestNetns) -> RoutedNetwork {
     let mut config = NetworkConfig::new(dir.to_owned());
     config.host_netns = Some(host.path.clone());
     let network = RoutedNetwork::open(config).unwrap();
@@ -103,15 +103,15 @@ pub(super) async fn open(dir: &Path, host: &HostNetwork) -> RoutedNetwork {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn root_a_hundred_pods_at_once_get_a_hundred_addresses() {
+async fn root_concurrent_pods_get_distinct_addresses() {
     if skip() {
         return;
     }
     let dir = tempfile::tempdir().unwrap();
-    let host = HostNetwork::new();
+    let host = TestNetns::new();
     let network = Arc::new(open(dir.path(), &host).await);
-    let pods: Vec<(HostNetwork, String)> =
-        (0..100).map(|number| (HostNetwork::new(), format!("pod-{number}"))).collect();
+    let pods: Vec<(TestNetns, String)> =
+        (0..100).map(|number| (TestNetns::new(), format!("pod-{number}"))).collect();
     let adds = pods.iter().map(|(netns, name)| {
         let (network, pod) = (network.clone(), pod(name, &netns.path));
         tokio::spawn(async move { network.add(&pod).await.unwrap().ips[0] })
@@ -121,7 +121,7 @@ async fn root_a_hundred_pods_at_once_get_a_hundred_addresses() {
     assert_eq!(addresses.len(), 100);
     let first = pod(&pods[0].1, &pods[0].0.path);
     network.check(&first).await.unwrap();
-    // Again, and by another instance over the same leases: the same address.
+    // Adding the pod again, even through another instance with the same leases, returns the same address.
     let again = open(dir.path(), &host).await;
     assert_eq!(again.add(&first).await.unwrap(), network.add(&first).await.unwrap());
     for (netns, name) in &pods {
@@ -131,21 +131,21 @@ async fn root_a_hundred_pods_at_once_get_a_hundred_addresses() {
     }
     assert!(network.check(&first).await.is_err());
     assert_eq!(std::fs::read_dir(dir.path().join("leases")).unwrap().count(), 0);
-    let links = in_network(&host.path, || std::fs::read_to_string("/proc/thread-self/net/dev").unwrap())
+    let links = in_netns(&host.path, || std::fs::read_to_string("/proc/thread-self/net/dev").unwrap())
         .join()
         .unwrap();
     assert!(!links.contains("kube"), "an interface is left: {links}");
 }
 
 #[tokio::test]
-async fn root_a_pod_whose_namespace_is_gone_can_be_removed() {
+async fn root_network_remove_succeeds_after_namespace_is_gone() {
     if skip() {
         return;
     }
     let dir = tempfile::tempdir().unwrap();
-    let host = HostNetwork::new();
+    let host = TestNetns::new();
     let network = open(dir.path(), &host).await;
-    let netns = HostNetwork::new();
+    let netns = TestNetns::new();
     let pod = pod("web", &netns.path);
     network.add(&pod).await.unwrap();
     drop(netns);
@@ -153,40 +153,40 @@ async fn root_a_pod_whose_namespace_is_gone_can_be_removed() {
     network.remove(&PodNetwork { netns: "/no/such/namespace".into(), ..pod }).await.unwrap();
 }
 
-/// How many pods have a cable on this host.
-fn cables(host: &HostNetwork) -> usize {
-    let links = in_network(&host.path, || std::fs::read_to_string("/proc/thread-self/net/dev").unwrap());
+/// Returns the number of pod veth interfaces on this host.
+fn veth_count(host: &TestNetns) -> usize {
+    let links = in_netns(&host.path, || std::fs::read_to_string("/proc/thread-self/net/dev").unwrap());
     links.join().unwrap().matches("kube").count()
 }
 
 #[tokio::test]
-async fn root_addresses_of_sandboxes_that_are_gone_are_given_back() {
+async fn root_addresses_of_vanished_sandboxes_are_reclaimed() {
     if skip() {
         return;
     }
-    let (dir, host) = (tempfile::tempdir().unwrap(), HostNetwork::new());
+    let (dir, host) = (tempfile::tempdir().unwrap(), TestNetns::new());
     let range = ["10.98.0.0/29".parse().unwrap()];
     let network = open(dir.path(), &host).await;
     network.configure(&range).await.unwrap();
     let leases = || std::fs::read_dir(dir.path().join("leases")).unwrap().count();
-    let mut namespaces: Vec<HostNetwork> = (0..5).map(|_| HostNetwork::new()).collect();
+    let mut namespaces: Vec<TestNetns> = (0..5).map(|_| TestNetns::new()).collect();
     for (number, netns) in namespaces.iter().enumerate() {
         network.add(&pod(&number.to_string(), &netns.path)).await.unwrap();
     }
-    let more = HostNetwork::new();
+    let more = TestNetns::new();
     let error = network.add(&pod("more", &more.path)).await.unwrap_err().to_string();
     assert!(error.contains("no free address"), "{error}");
-    // The kernel takes the cables away a moment after the namespaces.
+    // The kernel removes the veth pairs shortly after their namespaces.
     namespaces.truncate(3);
     let deadline = Deadline::start();
-    while cables(&host) > 3 {
+    while veth_count(&host) > 3 {
         deadline.sleep(std::time::Duration::from_millis(10)).await;
     }
     network.add(&pod("more", &more.path)).await.unwrap();
     assert_eq!(leases(), 4);
     drop(more);
     let deadline = Deadline::start();
-    while cables(&host) > 3 {
+    while veth_count(&host) > 3 {
         deadline.sleep(std::time::Duration::from_millis(10)).await;
     }
     let again = open(dir.path(), &host).await;
@@ -195,12 +195,12 @@ async fn root_addresses_of_sandboxes_that_are_gone_are_given_back() {
 }
 
 #[tokio::test]
-async fn root_a_damaged_lease_takes_no_running_pods_address() {
+async fn root_corrupt_lease_does_not_reassign_running_pod_address() {
     if skip() {
         return;
     }
-    let (dir, host) = (tempfile::tempdir().unwrap(), HostNetwork::new());
-    let (one, two) = (HostNetwork::new(), HostNetwork::new());
+    let (dir, host) = (tempfile::tempdir().unwrap(), TestNetns::new());
+    let (one, two) = (TestNetns::new(), TestNetns::new());
     let address = open(dir.path(), &host).await.add(&pod("one", &one.path)).await.unwrap().ips[0].addr();
     std::fs::write(dir.path().join("leases").join(address.to_string()), "{").unwrap();
     let network = open(dir.path(), &host).await;
@@ -211,7 +211,7 @@ async fn root_a_damaged_lease_takes_no_running_pods_address() {
 }
 
 #[tokio::test]
-async fn a_network_without_a_range_is_not_ready() {
+async fn network_without_pod_cidr_is_not_ready() {
     let dir = tempfile::tempdir().unwrap();
     let network = RoutedNetwork::open(NetworkConfig::new(dir.path().to_owned())).unwrap();
     assert!(!network.ready().await.unwrap().ready);
@@ -220,35 +220,35 @@ async fn a_network_without_a_range_is_not_ready() {
 }
 
 #[tokio::test]
-async fn root_a_cleanup_leaves_the_host_as_it_was() {
+async fn root_network_cleanup_restores_host_state() {
     if skip() {
         return;
     }
-    let (host, folder) = (HostNetwork::new(), tempfile::tempdir().unwrap());
-    let look = || {
-        let look = || {
+    let (host, dir) = (TestNetns::new(), tempfile::tempdir().unwrap());
+    let host_state = || {
+        let host_state = || {
             let table = std::fs::read_to_string("/proc/thread-self/net/route").unwrap();
-            // Its heading comes with the first route, and stays.
+            // Skip the header line, which appears with the first route and then stays.
             let table: Vec<String> = table.lines().skip(1).map(str::to_owned).collect();
             let forwarding = std::fs::read_to_string("/proc/sys/net/ipv4/ip_forward").unwrap();
             (table, forwarding)
         };
-        in_network(&host.path, look).join().unwrap()
+        in_netns(&host.path, host_state).join().unwrap()
     };
     let open = || {
-        let mut config = NetworkConfig::new(folder.path().to_owned());
+        let mut config = NetworkConfig::new(dir.path().to_owned());
         config.host_netns = Some(host.path.clone());
         RoutedNetwork::open(config).unwrap()
     };
-    let before = look();
+    let before = host_state();
     let ranges = ["10.99.0.0/24".parse().unwrap()];
     open().configure(&["10.97.0.0/24".parse().unwrap()]).await.unwrap();
     open().configure(&ranges).await.unwrap();
-    assert_eq!(look().0.len(), before.0.len() + 1, "another machine may have the former range now");
-    // A second life of the agent finds forwarding on, and must not take that for the host's own.
+    assert_eq!(host_state().0.len(), before.0.len() + 1, "another machine may have the former range now");
+    // A restarted kubelet finds forwarding enabled, and must not record that as the host's original setting.
     open().configure(&ranges).await.unwrap();
-    assert!(look().0 != before.0 && look().1 == "1\n");
+    assert!(host_state().0 != before.0 && host_state().1 == "1\n");
     open().cleanup().await.unwrap();
-    assert_eq!(look(), before);
+    assert_eq!(host_state(), before);
     open().cleanup().await.unwrap();
 }

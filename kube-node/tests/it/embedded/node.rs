@@ -1,4 +1,4 @@
-//! A node for one test.
+//! The per-test node fixture for the embedded runtime.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -17,16 +17,16 @@ use kube_node::seam::{
 use rustix::process::Pid;
 use rustix::thread::{LinkNameSpaceType, UnshareFlags};
 
-/// The image of every test.
+/// The image that the tests use.
 pub(crate) const IMAGE: &str = "localhost/tools";
 
-/// A network namespace that lives as long as this value.
-pub(crate) struct HostNetwork {
+/// A network namespace that is destroyed when this value is dropped.
+pub(crate) struct TestNetns {
     pub(crate) path: PathBuf,
     _end: Sender<()>,
 }
 
-impl HostNetwork {
+impl TestNetns {
     pub(crate) fn new() -> Self {
         let (end, ended) = channel::<()>();
         let (send, path) = channel();
@@ -42,12 +42,12 @@ impl HostNetwork {
 
 #[expect(unsafe_code, reason = "unshare is unsafe in rustix because of the file table flag")]
 fn unshare_net() {
-    // SAFETY: a network namespace concerns no memory and no file descriptor.
+    // SAFETY: unsharing the network namespace affects no memory and no file descriptors.
     unsafe { rustix::thread::unshare_unsafe(UnshareFlags::NEWNET) }.unwrap();
 }
 
-/// Runs `act` in the network namespace at `path`, on a thread of its own.
-pub(crate) fn in_network<T: Send + 'static>(
+/// Runs `act` on a new thread in the network namespace at `path`.
+pub(crate) fn in_netns<T: Send + 'static>(
     path: &Path,
     act: impl FnOnce() -> T + Send + 'static,
 ) -> std::thread::JoinHandle<T> {
@@ -60,38 +60,38 @@ pub(crate) fn in_network<T: Send + 'static>(
     })
 }
 
-/// True, with a word about it, when this process cannot run containers.
+/// Returns `true` and reports a skip if this process cannot run containers.
 pub(crate) fn skip() -> bool {
     !test_support::require_root()
 }
 
-/// A node with a runtime and a network, cleaned up by [`Node::finish`].
-pub(crate) struct Node {
-    /// Before the folder, so that it still finds what is in there.
-    leftovers: Leftovers,
+/// A test node with an embedded runtime and a pod network, cleaned up by [`NodeFixture::finish`].
+pub(crate) struct NodeFixture {
+    /// Declared before `dir` so that it is dropped first, while the directory still exists.
+    cleanup: CleanupOnPanic,
     pub(crate) dir: tempfile::TempDir,
-    pub(crate) host: HostNetwork,
+    pub(crate) host: TestNetns,
     pub(crate) runtime: EmbeddedRuntime,
     pub(crate) network: Arc<RoutedNetwork>,
 }
 
-impl Node {
+impl NodeFixture {
     pub(crate) async fn start() -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let leftovers = Leftovers(dir.path().to_owned());
-        let host = HostNetwork::new();
+        let cleanup = CleanupOnPanic(dir.path().to_owned());
+        let host = TestNetns::new();
         let (runtime, network) = open(dir.path(), &host).await;
         build_image(&runtime, IMAGE).await;
-        Self { leftovers, dir, host, runtime, network }
+        Self { cleanup, dir, host, runtime, network }
     }
 
-    /// The same node after the kubelet was gone for a while, in which `meanwhile` happens: a new runtime over the same data.
+    /// Simulates a kubelet restart: drops the runtime, runs `meanwhile`, and opens a new runtime on the same data.
     pub(crate) async fn restart_after(self, meanwhile: impl FnOnce()) -> Self {
-        let Self { leftovers, dir, host, runtime, network } = self;
+        let Self { cleanup, dir, host, runtime, network } = self;
         drop((runtime, network));
         meanwhile();
         let (runtime, network) = open(dir.path(), &host).await;
-        Self { leftovers, dir, host, runtime, network }
+        Self { cleanup, dir, host, runtime, network }
     }
 
     pub(crate) fn pod(&self, name: &str) -> SandboxConfig {
@@ -115,7 +115,7 @@ impl Node {
         (self.runtime.run_sandbox(&config).await.unwrap(), config)
     }
 
-    /// Creates and starts a container that runs a shell script.
+    /// Creates and starts a container.
     pub(crate) async fn run(
         &self,
         sandbox: &(SandboxId, SandboxConfig),
@@ -131,8 +131,8 @@ impl Node {
         found.pop().expect("the container exists")
     }
 
-    /// Waits for the container's end.
-    pub(crate) async fn ended(&self, id: &ContainerId) -> ContainerStatus {
+    /// Waits for the container to exit, and returns its status.
+    pub(crate) async fn wait_for_exit(&self, id: &ContainerId) -> ContainerStatus {
         let ended = async {
             loop {
                 let status = self.status(id).await;
@@ -145,26 +145,26 @@ impl Node {
         tokio::time::timeout(Duration::from_secs(30), ended).await.expect("the container ends")
     }
 
-    /// The log's text: stream, tag and line of each entry.
+    /// Returns the container's log entries without timestamps: stream, tag and text.
     pub(crate) async fn log(&self, id: &ContainerId) -> Vec<String> {
         let text = fs::read_to_string(self.status(id).await.log_path).unwrap_or_default();
         text.lines().map(|line| line.split_once(' ').map_or(line, |(_, rest)| rest).to_owned()).collect()
     }
 
-    /// Runs a container to its end and returns what it printed.
+    /// Runs a container to completion and returns its output lines.
     pub(crate) async fn output(
         &self,
         sandbox: &(SandboxId, SandboxConfig),
         config: ContainerConfig,
     ) -> Vec<String> {
         let id = self.run(sandbox, config).await;
-        self.ended(&id).await;
+        self.wait_for_exit(&id).await;
         let log = self.log(&id).await;
         log.iter().filter_map(|line| Some(line.splitn(3, ' ').nth(2)?.to_owned())).collect()
     }
 
-    /// Tries to start a container and returns why it could not be.
-    pub(crate) async fn refusal(
+    /// Starts a container that is expected to fail, and returns the error message.
+    pub(crate) async fn start_error(
         &self,
         sandbox: &(SandboxId, SandboxConfig),
         config: ContainerConfig,
@@ -173,8 +173,8 @@ impl Node {
         self.runtime.start_container(&id).await.unwrap_err().to_string()
     }
 
-    /// Waits until the log has a line that ends with `text`.
-    pub(crate) async fn logged(&self, id: &ContainerId, text: &str) {
+    /// Waits until the container's log has a line that ends with `text`.
+    pub(crate) async fn wait_for_log(&self, id: &ContainerId, text: &str) {
         let found = async {
             while !self.log(id).await.iter().any(|line| line.ends_with(text)) {
                 tokio::time::sleep(Duration::from_millis(5)).await;
@@ -185,7 +185,7 @@ impl Node {
             .unwrap_or_else(|_| panic!("{text:?} is logged"));
     }
 
-    /// Removes everything and checks that nothing is left on the machine.
+    /// Removes all sandboxes, and checks that no mounts, processes, namespaces, leases or cgroups leaked.
     pub(crate) async fn finish(self) {
         for sandbox in self.runtime.sandboxes(&SandboxFilter::default()).await.unwrap() {
             self.runtime.remove_sandbox(&sandbox.id).await.unwrap();
@@ -204,30 +204,30 @@ impl Node {
             0,
             "an address is left"
         );
-        assert_eq!(groups_with(self.dir.path()), Vec::<PathBuf>::new(), "a cgroup is left");
-        for root in test_groups() {
-            // Other tests may still be in it.
+        assert_eq!(node_cgroups(self.dir.path()), Vec::<PathBuf>::new(), "a cgroup is left");
+        for root in test_cgroup_roots() {
+            // Other tests may still be using this cgroup.
             let _busy = fs::remove_dir(root);
         }
     }
 }
 
-/// Ends what a failed test left running.
-struct Leftovers(PathBuf);
+/// Kills the processes and detaches the mounts that a failed test left behind.
+struct CleanupOnPanic(PathBuf);
 
-impl Drop for Leftovers {
+impl Drop for CleanupOnPanic {
     fn drop(&mut self) {
         if !std::thread::panicking() {
             return;
         }
         kill_supervisors(&self.0);
-        for group in groups_with(&self.0) {
+        for group in node_cgroups(&self.0) {
             for below in fs::read_dir(&group).into_iter().flatten().flatten() {
                 let procs = fs::read_to_string(below.path().join("cgroup.procs")).unwrap_or_default();
                 procs.lines().filter_map(|line| Pid::from_raw(line.parse().ok()?)).for_each(kill);
             }
         }
-        let entries = |folder: &str| fs::read_dir(self.0.join(folder)).into_iter().flatten().flatten();
+        let entries = |subdir: &str| fs::read_dir(self.0.join(subdir)).into_iter().flatten().flatten();
         let memory = entries("sandboxes").map(|sandbox| sandbox.path().join("shm"));
         for mount in entries("run/netns").map(|netns| netns.path()).chain(memory) {
             let _absent = rustix::mount::unmount(mount, rustix::mount::UnmountFlags::DETACH);
@@ -239,7 +239,7 @@ fn kill(pid: Pid) {
     let _gone = rustix::process::kill_process(pid, rustix::process::Signal::KILL);
 }
 
-/// Kills the supervisors of the node at `dir`, as they name themselves in their state files.
+/// Kills the supervisors of the node at `dir`, by the PIDs in their state files.
 pub(crate) fn kill_supervisors(dir: &Path) {
     for sandbox in fs::read_dir(dir.join("sandboxes")).into_iter().flatten().flatten() {
         let state = fs::read_to_string(sandbox.path().join("state.json")).unwrap_or_default();
@@ -256,19 +256,19 @@ fn processes_with(text: &str) -> Vec<String> {
     commands.filter(|command| command.contains(text)).collect()
 }
 
-fn test_groups() -> Vec<PathBuf> {
+fn test_cgroup_roots() -> Vec<PathBuf> {
     let roots =
         fs::read_dir("/sys/fs/cgroup").unwrap().flatten().map(|entry| entry.path().join("kube-node-test"));
     roots.chain([PathBuf::from("/sys/fs/cgroup/kube-node-test")]).collect()
 }
 
-fn groups_with(dir: &Path) -> Vec<PathBuf> {
+fn node_cgroups(dir: &Path) -> Vec<PathBuf> {
     let name = dir.file_name().unwrap().to_string_lossy().trim_start_matches('.').to_owned();
-    let groups = test_groups().into_iter().flat_map(fs::read_dir).flatten().flatten();
+    let groups = test_cgroup_roots().into_iter().flat_map(fs::read_dir).flatten().flatten();
     groups.map(|entry| entry.path()).filter(|path| path.to_string_lossy().contains(&name)).collect()
 }
 
-async fn open(dir: &Path, host: &HostNetwork) -> (EmbeddedRuntime, Arc<RoutedNetwork>) {
+async fn open(dir: &Path, host: &TestNetns) -> (EmbeddedRuntime, Arc<RoutedNetwork>) {
     let mut network = NetworkConfig::new(dir.join("network"));
     network.host_netns = Some(host.path.clone());
     let network = Arc::new(RoutedNetwork::open(network).unwrap());
@@ -280,21 +280,22 @@ async fn open(dir: &Path, host: &HostNetwork) -> (EmbeddedRuntime, Arc<RoutedNet
     (EmbeddedRuntime::open(config).await.unwrap(), network)
 }
 
-/// An image of this machine's shell and some tools. It has none of the folders that are mounted in every container.
+/// Builds an image from this machine's shell and some tools. It lacks the directories that are mounted in
+/// every container.
 pub(crate) async fn build_image(runtime: &EmbeddedRuntime, name: &str) {
     build_image_with(runtime, name, Vec::new()).await;
 }
 
-/// The same with more files.
-pub(crate) async fn build_image_with(runtime: &EmbeddedRuntime, name: &str, more: Vec<ImageFile>) {
-    build_image_as(runtime, name, more, ImageConfig::default()).await;
+/// Builds the tools image with additional files.
+pub(crate) async fn build_image_with(runtime: &EmbeddedRuntime, name: &str, extra_files: Vec<ImageFile>) {
+    build_image_as(runtime, name, extra_files, ImageConfig::default()).await;
 }
 
-/// An image of the tools with more files and this configuration.
+/// Builds the tools image with additional files and the given image configuration.
 pub(crate) async fn build_image_as(
     runtime: &EmbeddedRuntime,
     name: &str,
-    more: Vec<ImageFile>,
+    extra_files: Vec<ImageFile>,
     config: ImageConfig,
 ) {
     let mut files: BTreeMap<PathBuf, PathBuf> = BTreeMap::new();
@@ -303,7 +304,7 @@ pub(crate) async fn build_image_as(
         "dd", "mknod", "mount", "unshare",
     ] {
         let host =
-            ["/bin", "/usr/bin"].iter().map(|folder| Path::new(folder).join(tool)).find(|path| path.exists());
+            ["/bin", "/usr/bin"].iter().map(|subdir| Path::new(subdir).join(tool)).find(|path| path.exists());
         let Some(host) = host.and_then(|path| fs::canonicalize(path).ok()) else { continue };
         files.extend(program_files(&host).unwrap());
         files.insert(Path::new("/bin").join(tool), host);
@@ -312,13 +313,13 @@ pub(crate) async fn build_image_as(
     let mut files: Vec<ImageFile> = files.into_iter().map(host).collect();
     let passwd = b"root:x:0:0:root:/root:/bin/sh\nweb:x:33:33:web:/srv:/bin/sh\n".to_vec();
     files.push(ImageFile { path: "/etc/passwd".into(), source: Source::Bytes(passwd), mode: 0o644 });
-    files.extend(more);
+    files.extend(extra_files);
     let config = ImageConfig { env: vec!["PATH=/bin".into()], ..config };
     runtime.image_store().build(name, files, config).await.unwrap();
 }
 
-/// A container that runs a shell script, with a log.
-pub(crate) fn script(name: &str, text: &str) -> ContainerConfig {
+/// Returns the configuration of a container that runs a shell script and writes a log.
+pub(crate) fn shell_container(name: &str, text: &str) -> ContainerConfig {
     let mut config = ContainerConfig {
         name: name.into(),
         image: IMAGE.into(),

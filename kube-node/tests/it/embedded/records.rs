@@ -1,4 +1,4 @@
-//! What is on disk: who can read it, and what happens when it is damaged.
+//! Tests of the runtime's on-disk state: its permissions, and recovery when it is corrupt.
 
 use std::fs;
 use std::os::unix::fs::{FileTypeExt, PermissionsExt};
@@ -10,9 +10,9 @@ use std::time::Duration;
 use kube_node::image::{ImageFile, Source};
 use kube_node::seam::{ContainerFilter, ContainerState, Runtime, SandboxFilter};
 
-use super::node::{IMAGE, Node, build_image_with, script, skip};
+use super::node::{IMAGE, NodeFixture, build_image_with, shell_container, skip};
 
-/// The process ids of a sandbox's containers.
+/// Returns the `/proc` paths of a sandbox's container processes.
 fn processes(sandbox: &Path) -> Vec<String> {
     let state = fs::read_to_string(sandbox.join("state.json")).unwrap();
     let state: serde_json::Value = serde_json::from_str(&state).unwrap();
@@ -21,21 +21,22 @@ fn processes(sandbox: &Path) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn root_what_a_damaged_record_described_does_not_run_on() {
+async fn root_corrupt_record_stops_its_sandbox_or_container() {
     if skip() {
         return;
     }
-    let node = Node::start().await;
+    let node = NodeFixture::start().await;
     let (lost, kept) = (node.sandbox("lost").await, node.sandbox("kept").await);
-    let lasts = |name| script(name, "echo up; sleep 1000");
-    let first = node.run(&lost, lasts("c")).await;
-    let (damaged, whole) = (node.run(&kept, lasts("damaged")).await, node.run(&kept, lasts("whole")).await);
+    let long_running = |name| shell_container(name, "echo up; sleep 1000");
+    let first = node.run(&lost, long_running("c")).await;
+    let (damaged, whole) =
+        (node.run(&kept, long_running("damaged")).await, node.run(&kept, long_running("whole")).await);
     for id in [&first, &damaged, &whole] {
-        node.logged(id, "up").await;
+        node.wait_for_log(id, "up").await;
     }
     let sandboxes = node.dir.path().join("sandboxes");
-    let of_lost = processes(&sandboxes.join(&lost.0.0));
-    let of_kept = processes(&sandboxes.join(&kept.0.0));
+    let lost_processes = processes(&sandboxes.join(&lost.0.0));
+    let kept_processes = processes(&sandboxes.join(&kept.0.0));
     let node = node
         .restart_after(|| {
             fs::write(sandboxes.join(&lost.0.0).join("sandbox.json"), "").unwrap();
@@ -48,41 +49,42 @@ async fn root_what_a_damaged_record_described_does_not_run_on() {
     let left = node.runtime.containers(&ContainerFilter::default()).await.unwrap();
     assert_eq!(left.iter().map(|container| &container.id).collect::<Vec<_>>(), [&whole]);
     let runs = |path: &String| Path::new(path).exists();
-    assert!(!of_lost.iter().any(runs), "a container of the lost sandbox runs");
-    assert_eq!(of_kept.iter().map(runs).collect::<Vec<_>>(), [false, true]);
+    assert!(!lost_processes.iter().any(runs), "a container of the lost sandbox runs");
+    assert_eq!(kept_processes.iter().map(runs).collect::<Vec<_>>(), [false, true]);
     assert_eq!(fs::read_dir(node.dir.path().join("damaged")).unwrap().count(), 2, "both are put aside");
-    // There is room for the pod again.
+    // The pod can be created again.
     let again = node.sandbox("lost").await;
-    assert_eq!(node.output(&again, script("again", "echo again")).await, ["again"]);
+    assert_eq!(node.output(&again, shell_container("again", "echo again")).await, ["again"]);
     node.finish().await;
 }
 
 #[tokio::test]
-async fn root_a_disk_that_takes_no_records_keeps_no_pod() {
+async fn root_unwritable_records_do_not_block_pod_lifecycle() {
     if skip() {
         return;
     }
-    let node = Node::start().await;
+    let node = NodeFixture::start().await;
     let pod = node.sandbox("full").await;
-    let folder = node.dir.path().join("sandboxes").join(&pod.0.0);
+    let dir = node.dir.path().join("sandboxes").join(&pod.0.0);
     for name in ["sandbox.json.new", "state.json.new"] {
-        // Nothing can be written where a folder is.
-        fs::create_dir(folder.join(name)).unwrap();
+        // A directory in place of the temporary file makes every write fail.
+        fs::create_dir(dir.join(name)).unwrap();
     }
-    let id = node.run(&pod, script("c", "echo up; sleep 1000")).await;
+    let id = node.run(&pod, shell_container("c", "echo up; sleep 1000")).await;
     assert_eq!(node.status(&id).await.state, ContainerState::Running, "it runs, and is known to");
     node.runtime.stop_container(&id, Duration::ZERO, None).await.unwrap();
     node.runtime.remove_container(&id).await.unwrap();
     node.runtime.stop_sandbox(&pod.0).await.unwrap();
     node.runtime.remove_sandbox(&pod.0).await.unwrap();
-    assert!(!folder.exists());
+    assert!(!dir.exists());
     node.finish().await;
 }
 
-/// What others could read or enter below a folder, apart from what containers reach by mounts.
-fn open_to_others(folder: &Path, found: &mut Vec<PathBuf>) {
+/// Collects the paths under a directory that group or others can access, except those that are mounted into
+/// containers.
+fn collect_accessible_paths(dir: &Path, found: &mut Vec<PathBuf>) {
     const MOUNTED: [&str; 5] = ["upper", "rootfs", "shm", "resolv.conf", "hostname"];
-    for entry in fs::read_dir(folder).unwrap().flatten() {
+    for entry in fs::read_dir(dir).unwrap().flatten() {
         let (kind, path) = (entry.file_type().unwrap(), entry.path());
         if MOUNTED.iter().any(|name| path.ends_with(name)) || kind.is_symlink() {
             continue;
@@ -91,26 +93,26 @@ fn open_to_others(folder: &Path, found: &mut Vec<PathBuf>) {
             found.push(path.clone());
         }
         if kind.is_dir() && !kind.is_socket() && !path.ends_with("work") {
-            open_to_others(&path, found);
+            collect_accessible_paths(&path, found);
         }
     }
 }
 
 #[tokio::test]
-async fn root_security_43_others_read_nothing_and_run_no_program_of_an_image() {
+async fn root_security_43_other_users_cannot_read_state_or_run_image_binaries() {
     if skip() {
         return;
     }
-    let node = Node::start().await;
+    let node = NodeFixture::start().await;
     let setuid =
         ImageFile { path: "/bin/setuid".into(), source: Source::Host("/bin/true".into()), mode: 0o4755 };
     build_image_with(&node.runtime, IMAGE, vec![setuid]).await;
     let data = node.dir.path().to_owned();
-    // As an older version left it.
+    // Restore the permissions that an older version used.
     let node =
         node.restart_after(|| fs::set_permissions(&data, fs::Permissions::from_mode(0o755)).unwrap()).await;
     let pod = node.sandbox("web").await;
-    let mut config = script("c", "echo $SECRET; cat /etc/resolv.conf >/dev/null && ls /bin/setuid");
+    let mut config = shell_container("c", "echo $SECRET; cat /etc/resolv.conf >/dev/null && ls /bin/setuid");
     config.envs = vec![("SECRET".into(), "known".into())];
     config.linux.security.run_as_user = Some(33);
     assert_eq!(node.output(&pod, config).await, ["known", "/bin/setuid"], "containers of other users work");
@@ -122,7 +124,7 @@ async fn root_security_43_others_read_nothing_and_run_no_program_of_an_image() {
     assert!(by_others(&program, &[]).is_err());
     assert!(by_others(Path::new("/bin/ls"), &[&data]).unwrap().stdout.is_empty());
     let mut open = Vec::new();
-    open_to_others(&data.join("sandboxes"), &mut open);
+    collect_accessible_paths(&data.join("sandboxes"), &mut open);
     assert_eq!(open, Vec::<PathBuf>::new());
     node.finish().await;
 }

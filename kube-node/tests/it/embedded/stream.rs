@@ -1,4 +1,4 @@
-//! Exec, attach and port-forward.
+//! Tests of exec, attach and port forwarding.
 
 use std::time::Duration;
 
@@ -7,10 +7,10 @@ use kube_node::seam::{ExecRequest, ExecSession, Runtime, TerminalSize};
 use test_support::Deadline;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::node::{Node, in_network, script, skip};
+use super::node::{NodeFixture, in_netns, shell_container, skip};
 
-fn command(words: &[&str]) -> ExecRequest {
-    let command = words.iter().map(|word| (*word).to_owned()).collect();
+fn command(argv: &[&str]) -> ExecRequest {
+    let command = argv.iter().map(|word| (*word).to_owned()).collect();
     ExecRequest { command, stdout: true, stderr: true, ..ExecRequest::default() }
 }
 
@@ -23,13 +23,13 @@ async fn finish(session: ExecSession) -> (String, i32) {
 }
 
 #[tokio::test]
-async fn root_exec_has_input_output_and_an_exit_code() {
+async fn root_exec_streams_stdin_stdout_and_exit_code() {
     if skip() {
         return;
     }
-    let node = Node::start().await;
+    let node = NodeFixture::start().await;
     let pod = node.sandbox("web").await;
-    let id = node.run(&pod, script("c", "sleep 1000")).await;
+    let id = node.run(&pod, shell_container("c", "sleep 1000")).await;
     let output = node
         .runtime
         .exec_sync(
@@ -53,25 +53,25 @@ async fn root_exec_has_input_output_and_an_exit_code() {
 }
 
 #[tokio::test]
-async fn root_an_exec_that_cannot_run_or_takes_too_long_is_an_error() {
+async fn root_exec_fails_on_missing_command_or_timeout() {
     if skip() {
         return;
     }
-    let node = Node::start().await;
+    let node = NodeFixture::start().await;
     let pod = node.sandbox("web").await;
-    let id = node.run(&pod, script("c", "sleep 1000")).await;
+    let id = node.run(&pod, shell_container("c", "sleep 1000")).await;
     let error = node.runtime.exec(&id, command(&["nothing-like-that"])).await.unwrap_err();
     assert!(error.to_string().contains("nothing-like-that"), "{error}");
     let slow = ["sh", "-c", "echo $$ > /pid; sleep 1000"].map(str::to_owned);
     let has_started = ["sh", "-c", "test -s /pid"].map(str::to_owned);
-    // On a busy machine the timeout may pass before the process has written its id.
+    // On a busy machine, the timeout may expire before the process has written its PID.
     let deadline = Deadline::start();
     while node.runtime.exec_sync(&id, &has_started, Duration::from_secs(60)).await.unwrap().exit_code != 0 {
         deadline.check();
         let error = node.runtime.exec_sync(&id, &slow, Duration::from_millis(300)).await.unwrap_err();
         assert!(matches!(error, Error::Deadline(_)), "{error}");
     }
-    // The process is killed with its session.
+    // The process is killed when its session ends.
     let check =
         ["sh", "-c", "read pid < /pid; while test -d /proc/$pid; do sleep 0.02; done"].map(str::to_owned);
     let output = node.runtime.exec_sync(&id, &check, Duration::from_secs(20)).await.unwrap();
@@ -80,14 +80,14 @@ async fn root_an_exec_that_cannot_run_or_takes_too_long_is_an_error() {
 }
 
 #[tokio::test]
-async fn root_exec_with_a_terminal_has_its_size() {
+async fn root_exec_tty_applies_terminal_resize() {
     if skip() {
         return;
     }
-    let node = Node::start().await;
+    let node = NodeFixture::start().await;
     let pod = node.sandbox("web").await;
-    let id = node.run(&pod, script("c", "sleep 1000")).await;
-    // The size and the input arrive on separate channels, in either order.
+    let id = node.run(&pod, shell_container("c", "sleep 1000")).await;
+    // The resize and the input arrive on separate channels, in either order.
     let text =
         r#"read go; tty; until test "$(stty size)" = "45 123"; do sleep 0.02; done; stty size; exit 4"#;
     let request = ExecRequest { tty: true, stdin: true, ..command(&["sh", "-c", text]) };
@@ -102,13 +102,13 @@ async fn root_exec_with_a_terminal_has_its_size() {
 }
 
 #[tokio::test]
-async fn root_attach_joins_a_containers_terminal() {
+async fn root_attach_connects_to_container_tty() {
     if skip() {
         return;
     }
-    let node = Node::start().await;
+    let node = NodeFixture::start().await;
     let pod = node.sandbox("web").await;
-    let mut config = script("c", "read word; echo got $word; exit 9");
+    let mut config = shell_container("c", "read word; echo got $word; exit 9");
     (config.tty, config.stdin) = (true, true);
     let id = node.run(&pod, config).await;
     let request = ExecRequest { stdin: true, stdout: true, tty: true, ..ExecRequest::default() };
@@ -123,14 +123,14 @@ async fn root_attach_joins_a_containers_terminal() {
 }
 
 #[tokio::test]
-async fn root_a_port_of_the_pods_loopback_can_be_reached() {
+async fn root_port_forward_reaches_pod_loopback() {
     if skip() {
         return;
     }
-    let node = Node::start().await;
+    let node = NodeFixture::start().await;
     let pod = node.sandbox("web").await;
     let netns = node.dir.path().join("run/netns").join(&pod.0.0);
-    let server = in_network(&netns, || {
+    let server = in_netns(&netns, || {
         let listener = std::net::TcpListener::bind("127.0.0.1:8080").unwrap();
         std::thread::spawn(move || {
             use std::io::{Read, Write};

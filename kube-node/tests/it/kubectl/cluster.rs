@@ -20,7 +20,7 @@ use tokio::sync::OnceCell;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tower::Service;
 
-/// A cluster of one node, which ends with the value.
+/// A single-node test cluster that shuts down on drop.
 pub(super) struct Cluster {
     pub(super) runtime: FakeRuntime,
     pub(super) api: ApiServer,
@@ -28,20 +28,20 @@ pub(super) struct Cluster {
     _stop: DropGuard,
 }
 
-/// The way to the kubelet, once there is one.
+/// Connects the API server to the in-process kubelet. Refuses connections until the kubelet is set.
 #[derive(Clone, Default)]
-struct ToAgent(Arc<OnceCell<KubeletServer>>);
+struct KubeletConnector(Arc<OnceCell<KubeletServer>>);
 
-impl std::fmt::Debug for ToAgent {
+impl std::fmt::Debug for KubeletConnector {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("ToAgent")
+        f.write_str("KubeletConnector")
     }
 }
 
 #[async_trait]
-impl NodeConnector for ToAgent {
+impl NodeConnector for KubeletConnector {
     async fn connect(&self, _: &NodeAddress) -> std::io::Result<Box<dyn Connection>> {
-        let (near, far) = tokio::io::duplex(64 << 10);
+        let (client_io, server_io) = tokio::io::duplex(64 << 10);
         let mut server = self.0.get().cloned().ok_or(std::io::ErrorKind::ConnectionRefused)?;
         let service = tower::service_fn(move |mut request: Request<Incoming>| {
             let user = "kube-apiserver-kubelet-client".to_owned();
@@ -49,70 +49,73 @@ impl NodeConnector for ToAgent {
             server.call(request)
         });
         let connection = hyper::server::conn::http1::Builder::new()
-            .serve_connection(TokioIo::new(far), TowerToHyperService::new(service))
+            .serve_connection(TokioIo::new(server_io), TowerToHyperService::new(service))
             .with_upgrades();
         tokio::spawn(connection);
-        Ok(Box::new(near))
+        Ok(Box::new(client_io))
     }
 }
 
 impl Cluster {
-    /// Starts it, or says on stderr why the calling test is skipped.
+    /// Starts the cluster. Returns `None` if kubectl is missing, and prints the reason for skipping the test
+    /// to stderr.
     pub(super) async fn start() -> Option<Self> {
         if !test_support::require_programs(&["kubectl"]) {
             return None;
         }
-        let (dir, stop, to_agent) =
-            (tempfile::tempdir().unwrap(), CancellationToken::new(), ToAgent::default());
+        let (dir, stop, connector) =
+            (tempfile::tempdir().unwrap(), CancellationToken::new(), KubeletConnector::default());
         let store = Arc::new(kube_store::MemoryStore::new());
-        let api = ApiServer::builder(store).node_connector(Arc::new(to_agent.clone())).build().await.unwrap();
+        let api =
+            ApiServer::builder(store).node_connector(Arc::new(connector.clone())).build().await.unwrap();
         let client = kube::Client::new(api.as_user(User::admin()), "default");
         let clock = Clock::system();
         let runtime = FakeRuntime::new(clock, vec!["10.1.0.0/24".parse().unwrap()]);
         let log_dir = dir.path().join("logs");
         let config = Config { node_name: "n1".into(), files: Files::Skip, log_dir, ..Config::default() };
-        let agent = Agent::new(client.clone(), Arc::new(runtime.clone()), Vec::new(), clock, config).unwrap();
-        assert!(to_agent.0.set(agent.server(Allowed::default())).is_ok());
-        let mut ready = agent.ready();
-        tokio::spawn(agent.run(stop.clone()));
+        let kubelet =
+            Agent::new(client.clone(), Arc::new(runtime.clone()), Vec::new(), clock, config).unwrap();
+        assert!(connector.0.set(kubelet.server(Allowed::default())).is_ok());
+        let mut ready = kubelet.ready();
+        tokio::spawn(kubelet.run(stop.clone()));
         ready.wait_for(|ready| *ready).await.unwrap();
-        expose(api.clone(), dir.path(), stop.clone()).await;
+        serve_on_loopback(api.clone(), dir.path(), stop.clone()).await;
         let cluster = Self { runtime, api, dir, _stop: stop.drop_guard() };
-        // With controllers in the cluster they make it.
-        cluster.ok("create serviceaccount default").await;
+        // This cluster has no controllers to create the default ServiceAccount.
+        cluster.run_ok("create serviceaccount default").await;
         Some(cluster)
     }
 
     pub(super) fn command(&self, line: &str) -> Command {
         let mut command = Command::new("kubectl");
-        // Nobody schedules here.
-        let place = r#"--overrides={"spec":{"nodeName":"n1"}}"#;
-        command.args(line.split_whitespace()).args(line.starts_with("run ").then_some(place));
+        // This cluster has no scheduler, so set `nodeName` directly.
+        let node_override = r#"--overrides={"spec":{"nodeName":"n1"}}"#;
+        command.args(line.split_whitespace()).args(line.starts_with("run ").then_some(node_override));
         command.env("KUBECONFIG", self.dir.path().join("config")).env("HOME", self.dir.path());
         command.stdin(Stdio::null()).kill_on_drop(true);
         command
     }
 
     pub(super) async fn run(&self, line: &str) -> Output {
-        super::within(self.command(line).output()).await.unwrap()
+        super::with_timeout(self.command(line).output()).await.unwrap()
     }
 
-    /// Runs a command that must succeed.
-    pub(super) async fn ok(&self, line: &str) {
+    /// Runs a kubectl command and asserts that it succeeds.
+    pub(super) async fn run_ok(&self, line: &str) {
         let output = self.run(line).await;
         assert!(output.status.success(), "kubectl {line}: {}", String::from_utf8_lossy(&output.stderr));
     }
 
-    /// Runs a command that must fail and returns what it complains about.
-    pub(super) async fn refused(&self, line: &str) -> String {
+    /// Runs a kubectl command, asserts that it fails, and returns its stderr.
+    pub(super) async fn run_err(&self, line: &str) -> String {
         let output = self.run(line).await;
         assert!(!output.status.success(), "kubectl {line}: {}", String::from_utf8_lossy(&output.stdout));
         String::from_utf8(output.stderr).unwrap()
     }
 }
 
-/// Serves the API over TLS on loopback, and writes the administrator's kubeconfig.
-async fn expose(api: ApiServer, dir: &std::path::Path, stop: CancellationToken) {
+/// Serves the API over TLS on loopback, and writes the admin kubeconfig.
+async fn serve_on_loopback(api: ApiServer, dir: &std::path::Path, stop: CancellationToken) {
     let pki = Pki::open(dir.join("pki"), Clock::system().now()).unwrap();
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
     let url = format!("https://{}", listener.local_addr().unwrap());

@@ -10,27 +10,27 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tower::Service;
 
 use super::cluster::Cluster;
-use super::within;
+use super::with_timeout;
 
-/// Asks over a connection in memory, which can be upgraded as one to a server elsewhere.
+/// Sends a request over an in-memory connection that supports HTTP upgrades, like a connection to a remote server.
 async fn send(api: ApiServer, request: Request<Body>) -> Result<Response<Incoming>, hyper::Error> {
-    let (near, far) = tokio::io::duplex(64 << 10);
+    let (client_io, server_io) = tokio::io::duplex(64 << 10);
     let mut admin = api.as_user(User::admin());
     let service = tower::service_fn(move |request: Request<Incoming>| admin.call(request));
     let server = hyper::server::conn::http1::Builder::new()
-        .serve_connection(TokioIo::new(far), TowerToHyperService::new(service))
+        .serve_connection(TokioIo::new(server_io), TowerToHyperService::new(service))
         .with_upgrades();
     tokio::spawn(server);
-    let (mut sender, driver) = hyper::client::conn::http1::handshake(TokioIo::new(near)).await?;
+    let (mut sender, driver) = hyper::client::conn::http1::handshake(TokioIo::new(client_io)).await?;
     tokio::spawn(driver.with_upgrades());
     sender.send_request(request).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn kube_rs_forwards_ports_too() {
+async fn port_forward_works_with_kube_rs_client() {
     let Some(cluster) = Cluster::start().await else { return };
-    cluster.ok("run web --image=web").await;
-    cluster.ok("wait --for=condition=Ready pod/web --timeout=50s").await;
+    cluster.run_ok("run web --image=web").await;
+    cluster.run_ok("wait --for=condition=Ready pod/web --timeout=50s").await;
     let api = cluster.api.clone();
     let service = tower::service_fn(move |request: Request<Body>| send(api.clone(), request));
     let pods: Api<Pod> = Api::namespaced(kube::Client::new(service, "default"), "default");
@@ -38,11 +38,11 @@ async fn kube_rs_forwards_ports_too() {
     for port in [80, 81] {
         let mut stream = ports.take_stream(port).unwrap();
         stream.write_all(b"hello").await.unwrap();
-        let mut answer = [0; 5];
-        within(stream.read_exact(&mut answer)).await.unwrap();
-        assert_eq!(&answer, b"hello");
+        let mut echoed = [0; 5];
+        with_timeout(stream.read_exact(&mut echoed)).await.unwrap();
+        assert_eq!(&echoed, b"hello");
     }
-    let refused = within(ports.take_error(1).unwrap()).await.unwrap();
+    let refused = with_timeout(ports.take_error(1).unwrap()).await.unwrap();
     assert!(refused.ends_with("unable to do port forwarding: connection refused"), "{refused}");
-    within(ports.join()).await.unwrap();
+    with_timeout(ports.join()).await.unwrap();
 }

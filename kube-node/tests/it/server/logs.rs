@@ -2,12 +2,12 @@ use http::{Method, StatusCode};
 use http_body_util::BodyExt;
 use kube_node::runtime::fake::Script;
 
-use super::node::{Node, api_server, within};
+use super::node::{KubeletFixture, api_server_peer, with_timeout};
 
 const LOG: &str = "2026-01-01T00:00:00Z stdout F one\n2026-01-01T00:00:30Z stdout P tw\n\
     2026-01-01T00:00:30Z stdout F o\n2026-01-01T00:00:50Z stderr F three\n";
 
-fn write(node: &Node, name: &str, text: &str) {
+fn append_log(node: &KubeletFixture, name: &str, text: &str) {
     use std::io::Write;
     let path = node.logs.path().join(name);
     let mut file = std::fs::OpenOptions::new().create(true).append(true).open(path).unwrap();
@@ -15,11 +15,11 @@ fn write(node: &Node, name: &str, text: &str) {
 }
 
 #[tokio::test]
-async fn every_option_of_a_log_is_understood() {
-    let node = Node::start(Script::default()).await;
+async fn container_logs_supports_and_validates_query_options() {
+    let node = KubeletFixture::start(Script::default()).await;
     let missing = node.get("/containerLogs/default/web/app").await;
     assert_eq!(missing.0, StatusCode::NOT_FOUND, "before the log is there: {missing:?}");
-    write(&node, "0.log", LOG);
+    append_log(&node, "0.log", LOG);
     let stamped = "2026-01-01T00:00:00Z one\n2026-01-01T00:00:30Z two\n2026-01-01T00:00:50Z three\n";
     let cases = [
         ("", "one\ntwo\nthree\n"),
@@ -33,20 +33,20 @@ async fn every_option_of_a_log_is_understood() {
         ("?tailLines=3&limitBytes=3&timestamps=0&unknown=x", "two"),
     ];
     for (query, expected) in cases {
-        let answer = node.get(&format!("/containerLogs/default/web/app{query}")).await;
-        assert_eq!(answer, (StatusCode::OK, expected.to_owned()), "{query}");
+        let response = node.get(&format!("/containerLogs/default/web/app{query}")).await;
+        assert_eq!(response, (StatusCode::OK, expected.to_owned()), "{query}");
     }
     for (name, value) in [("follow", "x"), ("tailLines", "-1"), ("limitBytes", "0"), ("sinceSeconds", "0")] {
-        let answer = node.get(&format!("/containerLogs/default/web/app?{name}={value}")).await;
+        let response = node.get(&format!("/containerLogs/default/web/app?{name}={value}")).await;
         let expected = format!("invalid value {value:?} for parameter {name}");
-        assert_eq!(answer, (StatusCode::BAD_REQUEST, expected));
+        assert_eq!(response, (StatusCode::BAD_REQUEST, expected));
     }
 }
 
 #[tokio::test]
-async fn the_previous_instance_has_its_own_log() {
-    let node = Node::start(Script::default()).await;
-    write(&node, "0.log", LOG);
+async fn container_logs_previous_returns_terminated_instance() {
+    let node = KubeletFixture::start(Script::default()).await;
+    append_log(&node, "0.log", LOG);
     let previous = "/containerLogs/default/web/app?previous=true&tailLines=1";
     let none = "previous terminated container \"app\" in pod \"web\" not found".to_owned();
     assert_eq!(node.get(previous).await, (StatusCode::BAD_REQUEST, none));
@@ -56,26 +56,27 @@ async fn the_previous_instance_has_its_own_log() {
         (StatusCode::OK, "three\n".into()),
         "while it waits for its restart"
     );
-    node.run(1).await;
-    write(&node, "1.log", "2026-01-01T00:00:55Z stdout F again\n");
+    node.start_container(1).await;
+    append_log(&node, "1.log", "2026-01-01T00:00:55Z stdout F again\n");
     assert_eq!(node.get(previous).await, (StatusCode::OK, "three\n".into()));
     assert_eq!(node.get("/containerLogs/default/web/app").await, (StatusCode::OK, "again\n".into()));
 }
 
 #[tokio::test]
-async fn a_log_is_followed_to_the_container_s_end() {
-    let node = Node::start(Script::default()).await;
-    write(&node, "0.log", LOG);
-    let answer = node.ask(Method::GET, "/containerLogs/default/web/app?follow=true", api_server()).await;
-    assert_eq!(answer.status(), StatusCode::OK);
-    assert_eq!(answer.headers()["content-type"], "text/plain; charset=utf-8");
-    let (mut body, mut seen) = (answer.into_body(), String::new());
-    write(&node, "0.log", "2026-01-01T00:00:59Z stdout F last\n");
+async fn container_logs_follow_ends_when_container_exits() {
+    let node = KubeletFixture::start(Script::default()).await;
+    append_log(&node, "0.log", LOG);
+    let response =
+        node.send_request(Method::GET, "/containerLogs/default/web/app?follow=true", api_server_peer()).await;
+    assert_eq!(response.status(), StatusCode::OK);
+    assert_eq!(response.headers()["content-type"], "text/plain; charset=utf-8");
+    let (mut body, mut seen) = (response.into_body(), String::new());
+    append_log(&node, "0.log", "2026-01-01T00:00:59Z stdout F last\n");
     while !seen.ends_with("last\n") {
-        let frame = within(body.frame()).await.unwrap().unwrap();
+        let frame = with_timeout(body.frame()).await.unwrap().unwrap();
         seen.push_str(std::str::from_utf8(frame.data_ref().unwrap()).unwrap());
     }
     assert_eq!(seen, "one\ntwo\nthree\nlast\n");
     node.runtime.exit(&node.app, 0);
-    assert!(within(body.frame()).await.is_none(), "it ends with the container");
+    assert!(with_timeout(body.frame()).await.is_none(), "it ends with the container");
 }

@@ -1,9 +1,9 @@
-//! The kubelet's HTTP interface, over connections in memory and the fake runtime.
+//! Tests of the kubelet's HTTP API, using in-memory connections and the fake runtime.
 
 #![expect(clippy::unwrap_used, reason = "a step that fails is a failed test")]
 
 mod exec;
-mod forward;
 mod logs;
 mod node;
-mod refusals;
+mod port_forward;
+mod rejections;

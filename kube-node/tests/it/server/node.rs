@@ -19,11 +19,11 @@ use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
 use tokio_tungstenite::tungstenite::{Error, Message};
 use tower::Service;
 
-/// What the clock of the tests says.
+/// The start time of the test clock.
 pub(crate) const NOW: &str = "2026-01-01T00:01:00Z";
 
-/// The interface of a node with the pod `default/web`, whose container `app` runs.
-pub(crate) struct Node {
+/// A kubelet server with the pod `default/web`, whose container `app` is running.
+pub(crate) struct KubeletFixture {
     pub(crate) runtime: FakeRuntime,
     pub(crate) logs: tempfile::TempDir,
     pub(crate) app: ContainerId,
@@ -31,12 +31,12 @@ pub(crate) struct Node {
     pod: (SandboxId, SandboxConfig),
 }
 
-/// Who the API server is.
-pub(crate) fn api_server() -> Option<Peer> {
+/// Returns the API server's client identity.
+pub(crate) fn api_server_peer() -> Option<Peer> {
     Some(Peer { user: "kube-apiserver-kubelet-client".into(), groups: Vec::new() })
 }
 
-impl Node {
+impl KubeletFixture {
     pub(crate) async fn start(script: Script) -> Self {
         let clock = Clock::starting_at(NOW.parse().unwrap());
         let runtime = FakeRuntime::new(clock, vec!["10.1.0.0/24".parse().unwrap()]);
@@ -51,12 +51,12 @@ impl Node {
         let pod = (runtime.run_sandbox(&config).await.unwrap(), config);
         let server = KubeletServer::new(Arc::new(runtime.clone()), clock, Allowed::default());
         let mut node = Self { runtime, logs, app: ContainerId::default(), server, pod };
-        node.app = node.run(0).await;
+        node.app = node.start_container(0).await;
         node
     }
 
-    /// Starts an instance of the container.
-    pub(crate) async fn run(&self, attempt: u32) -> ContainerId {
+    /// Creates and starts an instance of the `app` container.
+    pub(crate) async fn start_container(&self, attempt: u32) -> ContainerId {
         let label = |name: &str, value: &str| (format!("io.kubernetes.{name}"), value.to_owned());
         let config = ContainerConfig {
             name: "app".into(),
@@ -76,24 +76,29 @@ impl Node {
         id
     }
 
-    /// A connection to the interface, of this client.
+    /// Opens an in-memory connection to the kubelet server, authenticated as `peer`.
     pub(crate) fn connect(&self, peer: Option<Peer>) -> DuplexStream {
-        let (near, far) = tokio::io::duplex(64 << 10);
+        let (client_io, server_io) = tokio::io::duplex(64 << 10);
         let mut server = self.server.clone();
         let service = tower::service_fn(move |mut request: Request<Incoming>| {
-            // As the caller does who has verified the client's certificate.
+            // Set the peer identity, as the TLS listener does after verifying the client certificate.
             peer.clone().into_iter().for_each(|peer| drop(request.extensions_mut().insert(peer)));
             server.call(request)
         });
         let connection = hyper::server::conn::http1::Builder::new()
-            .serve_connection(TokioIo::new(far), TowerToHyperService::new(service))
+            .serve_connection(TokioIo::new(server_io), TowerToHyperService::new(service))
             .with_upgrades();
         tokio::spawn(connection);
-        near
+        client_io
     }
 
-    /// Asks without an upgrade.
-    pub(crate) async fn ask(&self, method: Method, path: &str, peer: Option<Peer>) -> Response<Incoming> {
+    /// Sends a plain HTTP request, without an upgrade.
+    pub(crate) async fn send_request(
+        &self,
+        method: Method,
+        path: &str,
+        peer: Option<Peer>,
+    ) -> Response<Incoming> {
         let stream = TokioIo::new(self.connect(peer));
         let (mut sender, connection) = hyper::client::conn::http1::handshake(stream).await.unwrap();
         tokio::spawn(connection);
@@ -101,56 +106,56 @@ impl Node {
         sender.send_request(request.body(Empty::<Bytes>::new()).unwrap()).await.unwrap()
     }
 
-    /// Asks, and reads the whole answer.
+    /// Sends a GET request as the API server, and returns the status and body.
     pub(crate) async fn get(&self, path: &str) -> (StatusCode, String) {
-        text(self.ask(Method::GET, path, api_server()).await).await
+        status_and_body(self.send_request(Method::GET, path, api_server_peer()).await).await
     }
 
-    /// Opens a session that speaks one of `protocols`, or says why it can't be.
-    pub(crate) async fn open(
+    /// Opens a WebSocket session with one of `protocols`, or returns the status and body of the error response.
+    pub(crate) async fn open_websocket(
         &self,
         path: &str,
         protocols: &'static str,
-    ) -> Result<Session, (StatusCode, String)> {
+    ) -> Result<ChannelSession, (StatusCode, String)> {
         let mut request = format!("ws://node{path}").into_client_request().unwrap();
         request.headers_mut().insert("sec-websocket-protocol", protocols.parse().unwrap());
-        match tokio_tungstenite::client_async(request, self.connect(api_server())).await {
-            Ok((socket, answer)) => {
-                let protocol = answer.headers()["sec-websocket-protocol"].to_str().unwrap().to_owned();
-                Ok(Session { socket, protocol })
+        match tokio_tungstenite::client_async(request, self.connect(api_server_peer())).await {
+            Ok((socket, response)) => {
+                let protocol = response.headers()["sec-websocket-protocol"].to_str().unwrap().to_owned();
+                Ok(ChannelSession { socket, protocol })
             }
-            Err(Error::Http(answer)) => {
-                let body = answer.body().clone().unwrap_or_default();
-                Err((answer.status(), String::from_utf8(body).unwrap()))
+            Err(Error::Http(response)) => {
+                let body = response.body().clone().unwrap_or_default();
+                Err((response.status(), String::from_utf8(body).unwrap()))
             }
             Err(error) => panic!("{error}"),
         }
     }
 }
 
-/// The whole of an answer.
-pub(crate) async fn text(answer: Response<Incoming>) -> (StatusCode, String) {
-    let status = answer.status();
-    let body = within(answer.into_body().collect()).await.unwrap().to_bytes();
+/// Reads a response's status and full body.
+pub(crate) async fn status_and_body(response: Response<Incoming>) -> (StatusCode, String) {
+    let status = response.status();
+    let body = with_timeout(response.into_body().collect()).await.unwrap().to_bytes();
     (status, String::from_utf8(body.to_vec()).unwrap())
 }
 
-/// A WebSocket that speaks Kubernetes' channels.
-pub(crate) struct Session {
+/// A WebSocket client for the Kubernetes channel protocol (`channel.k8s.io`).
+pub(crate) struct ChannelSession {
     socket: WebSocketStream<DuplexStream>,
     pub(crate) protocol: String,
 }
 
-impl Session {
+impl ChannelSession {
     pub(crate) async fn send(&mut self, channel: u8, data: &[u8]) {
         let message = [&[channel], data].concat();
         self.socket.send(Message::Binary(message.into())).await.unwrap();
     }
 
-    /// The next message: its channel and what it says.
+    /// Returns the channel and payload of the next message.
     pub(crate) async fn next(&mut self) -> (u8, String) {
         let message = loop {
-            match within(self.socket.next()).await.unwrap().unwrap() {
+            match with_timeout(self.socket.next()).await.unwrap().unwrap() {
                 Message::Ping(_) => {}
                 message => break message,
             }
@@ -160,8 +165,8 @@ impl Session {
         (data[0], String::from_utf8(data[1..].to_vec()).unwrap())
     }
 
-    /// What is left: all of the outputs by channel, and the status. The connection is closed as it should be.
-    pub(crate) async fn rest(mut self) -> ([String; 2], serde_json::Value) {
+    /// Reads the remaining stdout and stderr and the final status, and asserts that the WebSocket closes normally.
+    pub(crate) async fn read_to_end(mut self) -> ([String; 2], serde_json::Value) {
         let mut outputs = [String::new(), String::new()];
         let status = loop {
             match self.next().await {
@@ -170,7 +175,7 @@ impl Session {
                 other => panic!("{other:?}"),
             }
         };
-        match within(self.socket.next()).await.unwrap().unwrap() {
+        match with_timeout(self.socket.next()).await.unwrap().unwrap() {
             Message::Close(Some(frame)) => assert_eq!(frame.code, CloseCode::Normal),
             other => panic!("{other:?}"),
         }
@@ -178,7 +183,7 @@ impl Session {
     }
 }
 
-/// Waits for what must not take for ever.
-pub(crate) async fn within<T>(work: impl Future<Output = T>) -> T {
+/// Awaits a future, and panics after 30 seconds.
+pub(crate) async fn with_timeout<T>(work: impl Future<Output = T>) -> T {
     tokio::time::timeout(Duration::from_secs(30), work).await.expect("an answer in time")
 }

@@ -8,8 +8,8 @@ fn pod(name: &str) -> Arc<PodInfo> {
     Arc::new(PodInfo::parse(serde_json::from_value::<Pod>(pod).unwrap()).unwrap())
 }
 
-fn condition(name: &str, message: &str) -> Duty {
-    Duty::Condition {
+fn condition(name: &str, message: &str) -> ApiWrite {
+    ApiWrite::Condition {
         pod: pod(name),
         reason: "Unschedulable",
         message: message.into(),
@@ -17,114 +17,114 @@ fn condition(name: &str, message: &str) -> Duty {
     }
 }
 
-fn eviction(name: &str) -> Duty {
-    Duty::Eviction { victim: pod(name), by: pod("by"), node: "n".into() }
+fn eviction(name: &str) -> ApiWrite {
+    ApiWrite::Eviction { victim: pod(name), by: pod("by"), node: "n".into() }
 }
 
-fn text(next: &Next, start: Instant) -> String {
+fn describe(next: &NextAction, start: Instant) -> String {
     match next {
-        Next::Write(Duty::Condition { pod, message, .. }) => format!("{} {message}", pod.name()),
-        Next::Write(Duty::Eviction { victim, .. }) => format!("evict {}", victim.name()),
-        Next::Write(Duty::Deallocation { key, .. }) => format!("deallocate {key}"),
-        Next::Until(due) => format!("in {:?}", *due - start),
-        Next::Wait => "wait".into(),
-        Next::End => "end".into(),
+        NextAction::Write(ApiWrite::Condition { pod, message, .. }) => format!("{} {message}", pod.name()),
+        NextAction::Write(ApiWrite::Eviction { victim, .. }) => format!("evict {}", victim.name()),
+        NextAction::Write(ApiWrite::Deallocation { key, .. }) => format!("deallocate {key}"),
+        NextAction::Until(due) => format!("in {:?}", *due - start),
+        NextAction::Wait => "wait".into(),
+        NextAction::End => "end".into(),
     }
 }
 
 #[test]
-fn the_newest_duty_for_a_pod_is_handed_out_by_one() {
-    let (mut state, now) = (State::default(), Instant::now());
-    for duty in [condition("a", "1"), condition("b", "1"), condition("a", "2")] {
-        state.put(duty, 0, now);
+fn outbox_sends_latest_write_per_pod_serially() {
+    let (mut state, now) = (OutboxState::default(), Instant::now());
+    for write in [condition("a", "1"), condition("b", "1"), condition("a", "2")] {
+        state.put(write, 0, now);
     }
-    assert_eq!(text(&state.next(now), now), "b 1");
-    assert_eq!(text(&state.next(now), now), "a 2");
+    assert_eq!(describe(&state.next(now), now), "b 1");
+    assert_eq!(describe(&state.next(now), now), "a 2");
     state.put(condition("a", "3"), 0, now);
-    assert_eq!(text(&state.next(now), now), "wait", "an older one is being written");
-    state.finished("ns/a", Attempt::Failed, now);
-    assert_eq!(text(&state.next(now), now), "a 3", "the older one is not tried again");
-    state.finished("ns/a", Attempt::Done, now);
+    assert_eq!(describe(&state.next(now), now), "wait", "an older one is being written");
+    state.finished("ns/a", WriteOutcome::TransientError, now);
+    assert_eq!(describe(&state.next(now), now), "a 3", "the older one is not tried again");
+    state.finished("ns/a", WriteOutcome::Done, now);
     state.closed = true;
-    assert_eq!(text(&state.next(now), now), "wait", "one may still fail");
-    state.finished("ns/b", Attempt::Done, now);
-    assert_eq!(text(&state.next(now), now), "end");
+    assert_eq!(describe(&state.next(now), now), "wait", "one may still fail");
+    state.finished("ns/b", WriteOutcome::Done, now);
+    assert_eq!(describe(&state.next(now), now), "end");
 }
 
 #[test]
-fn an_eviction_keeps_its_turn() {
-    let (mut state, now) = (State::default(), Instant::now());
-    for duty in [eviction("a"), eviction("b"), eviction("a")] {
-        state.put(duty, 0, now);
+fn repeated_eviction_keeps_queue_position_and_backoff() {
+    let (mut state, now) = (OutboxState::default(), Instant::now());
+    for write in [eviction("a"), eviction("b"), eviction("a")] {
+        state.put(write, 0, now);
     }
-    assert_eq!(text(&state.next(now), now), "evict a");
-    assert_eq!(text(&state.next(now), now), "evict b");
-    state.finished("ns/a", Attempt::Failed, now);
+    assert_eq!(describe(&state.next(now), now), "evict a");
+    assert_eq!(describe(&state.next(now), now), "evict b");
+    state.finished("ns/a", WriteOutcome::TransientError, now);
     state.put(eviction("a"), 0, now);
-    assert_eq!(text(&state.next(now), now), "in 1s", "and its patience");
+    assert_eq!(describe(&state.next(now), now), "in 1s", "and its patience");
 }
 
 #[tokio::test]
-async fn a_refused_eviction_is_told() {
+async fn outbox_reports_permanently_failed_eviction() {
     let outbox = Outbox::default();
-    for (duty, attempt) in [
-        (condition("a", "1"), Attempt::Refused),
-        (eviction("b"), Attempt::Done),
-        (eviction("c"), Attempt::Failed),
+    for (write, attempt) in [
+        (condition("a", "1"), WriteOutcome::PermanentError),
+        (eviction("b"), WriteOutcome::Done),
+        (eviction("c"), WriteOutcome::TransientError),
     ] {
-        let key = Arc::clone(duty.key());
-        outbox.put(duty);
+        let key = Arc::clone(write.key());
+        outbox.put(write);
         outbox.next().await;
         outbox.finished(&key, attempt);
     }
-    assert!(outbox.refusal().now_or_never().is_none());
+    assert!(outbox.wait_for_failed_eviction().now_or_never().is_none());
     outbox.put(eviction("d"));
     outbox.next().await;
-    outbox.finished("ns/d", Attempt::Refused);
-    outbox.refusal().await;
-    assert_eq!(outbox.take_refused(), ["ns/d".into()]);
-    assert!(outbox.take_refused().is_empty());
+    outbox.finished("ns/d", WriteOutcome::PermanentError);
+    outbox.wait_for_failed_eviction().await;
+    assert_eq!(outbox.take_failed_evictions(), ["ns/d".into()]);
+    assert!(outbox.take_failed_evictions().is_empty());
 }
 
 #[test]
-fn failures_are_tried_again_with_growing_patience() {
-    let (mut state, start) = (State::default(), Instant::now());
+fn outbox_retries_with_exponential_backoff() {
+    let (mut state, start) = (OutboxState::default(), Instant::now());
     state.put(condition("a", "1"), 0, start);
     let mut now = start;
     for seconds in [1, 2, 4, 8, 16, 30, 30] {
-        assert_eq!(text(&state.next(now), start), "a 1");
-        state.finished("ns/a", Attempt::Failed, now);
-        assert_eq!(text(&state.next(now), now), format!("in {seconds}s"));
+        assert_eq!(describe(&state.next(now), start), "a 1");
+        state.finished("ns/a", WriteOutcome::TransientError, now);
+        assert_eq!(describe(&state.next(now), now), format!("in {seconds}s"));
         now += Duration::from_secs(seconds);
     }
 }
 
 #[test]
-fn what_is_moot_is_not_written() {
-    let (mut state, now) = (State::default(), Instant::now());
-    for duty in [condition("a", "1"), condition("b", "1"), eviction("c"), eviction("d")] {
-        state.put(duty, 0, now);
+fn outbox_skips_cancelled_writes() {
+    let (mut state, now) = (OutboxState::default(), Instant::now());
+    for write in [condition("a", "1"), condition("b", "1"), eviction("c"), eviction("d")] {
+        state.put(write, 0, now);
     }
-    state.withdraw("ns/a", Duty::is_condition);
-    state.withdraw("ns/c", Duty::is_condition);
-    state.withdraw("ns/d", |_| true);
-    assert_eq!(text(&state.next(now), now), "b 1");
-    state.withdraw("ns/b", Duty::is_condition);
-    state.finished("ns/b", Attempt::Failed, now);
-    assert_eq!(text(&state.next(now), now), "evict c");
-    assert_eq!(text(&state.next(now), now), "wait");
-    assert!(state.due.is_empty() && state.waiting.is_empty());
+    state.cancel("ns/a", ApiWrite::is_condition);
+    state.cancel("ns/c", ApiWrite::is_condition);
+    state.cancel("ns/d", |_| true);
+    assert_eq!(describe(&state.next(now), now), "b 1");
+    state.cancel("ns/b", ApiWrite::is_condition);
+    state.finished("ns/b", WriteOutcome::TransientError, now);
+    assert_eq!(describe(&state.next(now), now), "evict c");
+    assert_eq!(describe(&state.next(now), now), "wait");
+    assert!(state.due.is_empty() && state.queued.is_empty());
 }
 
 #[tokio::test]
-async fn a_pod_is_settled_once_its_write_has_ended() {
+async fn wait_until_idle_waits_for_in_flight_write() {
     let outbox = Outbox::default();
     outbox.put(condition("a", "1"));
     assert!(outbox.next().await.is_some());
-    outbox.withdraw_condition("ns/a");
-    assert!(outbox.settled("ns/b").now_or_never().is_some());
-    let mut settled = std::pin::pin!(outbox.settled("ns/a"));
+    outbox.cancel_condition("ns/a");
+    assert!(outbox.wait_until_idle("ns/b").now_or_never().is_some());
+    let mut settled = std::pin::pin!(outbox.wait_until_idle("ns/a"));
     assert!(settled.as_mut().now_or_never().is_none());
-    outbox.finished("ns/a", Attempt::Failed);
+    outbox.finished("ns/a", WriteOutcome::TransientError);
     settled.await;
 }

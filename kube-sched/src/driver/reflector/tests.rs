@@ -7,22 +7,23 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::driver::watched::ROWS;
+use crate::driver::watches::WATCHED_RESOURCES;
 
-/// A server that answers one request after the other with what is written here, and then no more.
-fn serving(script: Vec<(u16, String)>) -> (Client, Arc<Mutex<Vec<String>>>) {
-    let asked = Arc::new(Mutex::new(Vec::new()));
-    let (log, script) = (Arc::clone(&asked), Arc::new(Mutex::new(script.into_iter())));
+/// Returns a client whose mock server sends the scripted responses in order and then hangs, and the log of
+/// request URIs.
+fn mock_client(script: Vec<(u16, String)>) -> (Client, Arc<Mutex<Vec<String>>>) {
+    let requests = Arc::new(Mutex::new(Vec::new()));
+    let (log, script) = (Arc::clone(&requests), Arc::new(Mutex::new(script.into_iter())));
     let service = tower::service_fn(move |request: http::Request<Body>| {
         let next = script.lock().next();
         log.lock().push(request.uri().to_string());
         async move {
             let Some((code, text)) = next else { return std::future::pending().await };
-            let answer = http::Response::builder().status(code).body(Full::new(bytes::Bytes::from(text)));
-            Ok::<_, Infallible>(answer.expect("valid"))
+            let response = http::Response::builder().status(code).body(Full::new(bytes::Bytes::from(text)));
+            Ok::<_, Infallible>(response.expect("valid"))
         }
     });
-    (Client::new(service, "default"), asked)
+    (Client::new(service, "default"), requests)
 }
 
 fn pod(name: &str, version: &str) -> Value {
@@ -41,36 +42,36 @@ fn failure(code: u16) -> (u16, String) {
     )
 }
 
-/// A watch that ends after these events.
+/// A watch response that ends after these events.
 fn events(events: &[(&str, Value)]) -> (u16, String) {
-    // The type comes last, which is allowed and unusual.
+    // The `type` field comes last, which is valid but unusual.
     let lines = events.iter().map(|(kind, object)| format!("{{\"object\":{object},\"type\":{kind:?}}}\n"));
     (200, lines.collect())
 }
 
-/// The first things that are told about pods, and the requests that were made for them.
-async fn told(script: Vec<(u16, String)>, number: usize) -> (Vec<String>, Vec<String>) {
-    let (client, asked) = serving(script);
+/// Runs a pod reflector, and returns its first `number` changes and the request URIs.
+async fn run_reflector(script: Vec<(u16, String)>, number: usize) -> (Vec<String>, Vec<String>) {
+    let (client, requests) = mock_client(script);
     let (sender, mut changes) = mpsc::channel(1);
-    let row = ROWS.iter().find(|row| row.path == "/api/v1/pods").expect("a row");
-    let running = tokio::spawn(Reflector::new(client, row, sender, 1).run());
-    let mut told = Vec::new();
-    while told.len() < number {
-        told.push(match changes.recv().await.expect("running") {
-            Observed::Pod(pod) => format!("+{}", pod.key),
-            Observed::PodGone(key) => format!("-{key}"),
-            Observed::Synced(_) => "synced".to_owned(),
+    let resource = WATCHED_RESOURCES.iter().find(|resource| resource.path == "/api/v1/pods").expect("a row");
+    let running = tokio::spawn(Reflector::new(client, resource, sender, 1).run());
+    let mut reported = Vec::new();
+    while reported.len() < number {
+        reported.push(match changes.recv().await.expect("running") {
+            WatchedChange::Pod(pod) => format!("+{}", pod.key),
+            WatchedChange::PodDeleted(key) => format!("-{key}"),
+            WatchedChange::Synced(_) => "synced".to_owned(),
             other => format!("{other:?}"),
         });
     }
     drop(changes);
     running.abort();
-    let asked = asked.lock().clone();
-    (told, asked)
+    let requests = requests.lock().clone();
+    (reported, requests)
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_list_deletes_what_it_does_not_name() {
+async fn relist_deletes_missing_objects() {
     let script = vec![
         list("5", "more", &[pod("a", "3")]),
         list("5", "", &[pod("b", "4")]),
@@ -83,27 +84,27 @@ async fn a_list_deletes_what_it_does_not_name() {
         list("12", "", &[pod("c", "6")]),
         events(&[("MODIFIED", pod("c", "13"))]),
     ];
-    let (told, asked) = told(script, 8).await;
-    assert_eq!(told, ["+ns/a", "+ns/b", "synced", "+ns/c", "-ns/b", "+ns/c", "-ns/a", "synced"]);
-    let versions: Vec<_> = asked.iter().filter_map(|uri| uri.split("resourceVersion=").nth(1)).collect();
-    assert_eq!(versions[..2], ["5", "9"], "a watch goes on from the last version: {asked:?}");
-    assert!(asked[1].contains("continue=more"), "{asked:?}");
+    let (reported, requests) = run_reflector(script, 8).await;
+    assert_eq!(reported, ["+ns/a", "+ns/b", "synced", "+ns/c", "-ns/b", "+ns/c", "-ns/a", "synced"]);
+    let versions: Vec<_> = requests.iter().filter_map(|uri| uri.split("resourceVersion=").nth(1)).collect();
+    assert_eq!(versions[..2], ["5", "9"], "a watch goes on from the last version: {requests:?}");
+    assert!(requests[1].contains("continue=more"), "{requests:?}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn pods_that_are_alike_are_held_once() {
+async fn identical_pods_share_one_template() {
     let script = vec![
         list("5", "more", &[pod("a", "3")]),
         list("5", "", &[pod("b", "4")]),
         events(&[("ADDED", pod("c", "6"))]),
     ];
-    let (client, _) = serving(script);
+    let (client, _) = mock_client(script);
     let (sender, mut changes) = mpsc::channel(1);
-    let row = ROWS.iter().find(|row| row.path == "/api/v1/pods").expect("a row");
-    let running = tokio::spawn(Reflector::new(client, row, sender, 1).run());
+    let resource = WATCHED_RESOURCES.iter().find(|resource| resource.path == "/api/v1/pods").expect("a row");
+    let running = tokio::spawn(Reflector::new(client, resource, sender, 1).run());
     let mut pods = Vec::new();
     while pods.len() < 3 {
-        if let Observed::Pod(pod) = changes.recv().await.expect("running") {
+        if let WatchedChange::Pod(pod) = changes.recv().await.expect("running") {
             pods.push(pod);
         }
     }
@@ -112,21 +113,22 @@ async fn pods_that_are_alike_are_held_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_not_served_is_empty_and_what_fails_is_waited_for() {
-    let (gone, _) = told(vec![failure(404), list("1", "", &[pod("a", "1")])], 3).await;
-    assert_eq!(gone, ["synced", "+ns/a", "synced"]);
-    let (withheld, _) = told(vec![failure(403), failure(500), list("1", "", &[pod("a", "1")])], 2).await;
-    assert_eq!(withheld, ["+ns/a", "synced"]);
+async fn reflector_treats_404_as_empty_and_retries_other_errors() {
+    let (not_served, _) = run_reflector(vec![failure(404), list("1", "", &[pod("a", "1")])], 3).await;
+    assert_eq!(not_served, ["synced", "+ns/a", "synced"]);
+    let (forbidden, _) =
+        run_reflector(vec![failure(403), failure(500), list("1", "", &[pod("a", "1")])], 2).await;
+    assert_eq!(forbidden, ["+ns/a", "synced"]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_object_that_makes_no_sense_hides_no_other_and_is_not_gone() {
-    let odd = |name: &str| json!({"metadata": {"namespace": "ns", "name": name}, "spec": 7});
+async fn undecodable_object_is_skipped_but_not_deleted() {
+    let malformed = |name: &str| json!({"metadata": {"namespace": "ns", "name": name}, "spec": 7});
     let script = vec![
-        list("1", "", &[odd("odd"), pod("a", "1")]),
-        events(&[("MODIFIED", odd("a")), ("ERROR", json!({"code": 410}))]),
-        list("3", "", &[odd("a"), pod("b", "3")]),
+        list("1", "", &[malformed("odd"), pod("a", "1")]),
+        events(&[("MODIFIED", malformed("a")), ("ERROR", json!({"code": 410}))]),
+        list("3", "", &[malformed("a"), pod("b", "3")]),
     ];
-    let (told, _) = told(script, 5).await;
-    assert_eq!(told, ["+ns/a", "synced", "+ns/b", "-ns/odd", "synced"]);
+    let (reported, _) = run_reflector(script, 5).await;
+    assert_eq!(reported, ["+ns/a", "synced", "+ns/b", "-ns/odd", "synced"]);
 }

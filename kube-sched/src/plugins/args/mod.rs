@@ -1,4 +1,4 @@
-//! Reading a plugin's arguments, and what several plugins demand of theirs.
+//! Decoding of plugin arguments, and validation shared by several plugins.
 
 mod selector;
 mod shape;
@@ -9,24 +9,24 @@ mod tests;
 use serde::de::DeserializeOwned;
 
 use crate::Error;
-use crate::complaint::{Complaint, Complaints};
+use crate::field_error::{FieldError, FieldErrors};
 use crate::framework::PluginArgs;
 
 pub(super) use selector::check_affinity;
 pub(super) use shape::{ShapePoint, check_shape};
 
-/// The error for arguments that make no sense.
-fn refuse(plugin: &str, reason: String) -> Error {
-    Error::PluginArgs { plugin: plugin.to_owned(), complaints: vec![Complaint::general(reason)] }
+/// Builds the error for arguments that cannot be decoded.
+fn decode_error(plugin: &str, reason: String) -> Error {
+    Error::PluginArgs { plugin: plugin.to_owned(), complaints: vec![FieldError::general(reason)] }
 }
 
-/// Fails if there are complaints.
-pub(super) fn accept(plugin: &str, complaints: Complaints) -> Result<(), Error> {
-    let refuse = |complaints| Error::PluginArgs { plugin: plugin.to_owned(), complaints };
-    complaints.into_result().map_err(refuse)
+/// Returns `Error::PluginArgs` if there are any validation errors.
+pub(super) fn errors_to_result(plugin: &str, errors: FieldErrors) -> Result<(), Error> {
+    let to_error = |errors| Error::PluginArgs { plugin: plugin.to_owned(), complaints: errors };
+    errors.into_result().map_err(to_error)
 }
 
-/// Decodes arguments that may have some of `fields`. Refusing others is better than doing something else than was asked.
+/// Decodes arguments strictly: a field that is not in `fields` is rejected rather than silently ignored.
 pub(super) fn decode<T: DeserializeOwned + Default>(
     plugin: &str,
     args: &PluginArgs,
@@ -35,18 +35,18 @@ pub(super) fn decode<T: DeserializeOwned + Default>(
     if args.is_null() {
         return Ok(T::default());
     }
-    let object = args.as_object().ok_or_else(|| refuse(plugin, "not an object".to_owned()))?;
-    let known =
+    let object = args.as_object().ok_or_else(|| decode_error(plugin, "not an object".to_owned()))?;
+    let is_known =
         |field: &&String| matches!(field.as_str(), "apiVersion" | "kind") || fields.contains(&field.as_str());
-    if let Some(field) = object.keys().find(|field| !known(field)) {
-        return Err(refuse(plugin, format!("strict decoding error: unknown field {field:?}")));
+    if let Some(field) = object.keys().find(|field| !is_known(field)) {
+        return Err(decode_error(plugin, format!("strict decoding error: unknown field {field:?}")));
     }
-    T::deserialize(args).map_err(|error| refuse(plugin, error.to_string()))
+    T::deserialize(args).map_err(|error| decode_error(plugin, error.to_string()))
 }
 
-/// The arguments of plugins that take none. Most plugins cannot be set up differently.
-pub(super) fn none(plugin: &str, args: &PluginArgs) -> Result<(), Error> {
+/// Validates the arguments of a plugin that takes none, as most plugins do.
+pub(super) fn check_no_args(plugin: &str, args: &PluginArgs) -> Result<(), Error> {
     #[derive(Default, serde::Deserialize)]
-    struct Nothing {}
-    decode::<Nothing>(plugin, args, &[]).map(drop)
+    struct EmptyArgs {}
+    decode::<EmptyArgs>(plugin, args, &[]).map(drop)
 }

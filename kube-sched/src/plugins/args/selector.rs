@@ -1,36 +1,40 @@
-//! Node affinity in arguments.
+//! Validation of node affinity in plugin arguments.
 
 use std::fmt::Display;
 
 use k8s_openapi::api::core::v1::{NodeAffinity, NodeSelectorRequirement, NodeSelectorTerm};
 
-use crate::complaint::{Complaints, unqualified};
+use crate::field_error::{FieldErrors, validate_qualified_name};
 
-/// Complains about terms that could never be applied to a node.
-pub(in crate::plugins) fn check_affinity(path: impl Display, affinity: &NodeAffinity, it: &mut Complaints) {
+/// Reports node selector terms that are invalid.
+pub(in crate::plugins) fn check_affinity(
+    path: impl Display,
+    affinity: &NodeAffinity,
+    errors: &mut FieldErrors,
+) {
     let required = affinity.required_during_scheduling_ignored_during_execution.as_ref();
     for (index, each) in required.iter().flat_map(|selector| &selector.node_selector_terms).enumerate() {
-        let place =
+        let term_path =
             format!("{path}.requiredDuringSchedulingIgnoredDuringExecution.nodeSelectorTerms[{index}]");
-        term(&place, each, it);
+        check_term(&term_path, each, errors);
     }
     let preferred = affinity.preferred_during_scheduling_ignored_during_execution.iter().flatten();
     for (index, each) in preferred.enumerate().filter(|(_, each)| each.weight != 0) {
-        let place = format!("{path}.preferredDuringSchedulingIgnoredDuringExecution[{index}]");
-        term(&place, &each.preference, it);
+        let term_path = format!("{path}.preferredDuringSchedulingIgnoredDuringExecution[{index}]");
+        check_term(&term_path, &each.preference, errors);
     }
 }
 
-fn term(path: &str, term: &NodeSelectorTerm, it: &mut Complaints) {
+fn check_term(path: &str, term: &NodeSelectorTerm, errors: &mut FieldErrors) {
     for (index, requirement) in term.match_expressions.iter().flatten().enumerate() {
-        label(&format!("{path}.matchExpressions[{index}]"), requirement, it);
+        check_match_expression(&format!("{path}.matchExpressions[{index}]"), requirement, errors);
     }
     for (index, requirement) in term.match_fields.iter().flatten().enumerate() {
-        field(&format!("{path}.matchFields[{index}]"), requirement, it);
+        check_match_field(&format!("{path}.matchFields[{index}]"), requirement, errors);
     }
 }
 
-fn label(path: &str, requirement: &NodeSelectorRequirement, it: &mut Complaints) {
+fn check_match_expression(path: &str, requirement: &NodeSelectorRequirement, errors: &mut FieldErrors) {
     let values = requirement.values.as_deref().unwrap_or_default();
     let operator = requirement.operator.as_str();
     let reason = match operator {
@@ -41,34 +45,39 @@ fn label(path: &str, requirement: &NodeSelectorRequirement, it: &mut Complaints)
         "Gt" | "Lt" if values.len() != 1 => "for 'Gt', 'Lt' operators, exactly one value is required",
         "In" | "NotIn" | "Exists" | "DoesNotExist" | "Gt" | "Lt" => "",
         _ => {
-            const KNOWN: [&str; 6] = ["In", "NotIn", "Exists", "DoesNotExist", "Gt", "Lt"];
-            return it.unsupported(format_args!("{path}.operator"), operator, &KNOWN);
+            const OPERATORS: [&str; 6] = ["In", "NotIn", "Exists", "DoesNotExist", "Gt", "Lt"];
+            return errors.unsupported(format_args!("{path}.operator"), operator, &OPERATORS);
         }
     };
-    let flaws = unqualified(&requirement.key).join("; ");
+    let key_errors = validate_qualified_name(&requirement.key).join("; ");
     let key = format!("{:?}", requirement.key);
-    it.invalid_if(!flaws.is_empty(), format_args!("{path}.key"), key, flaws);
-    it.invalid_if(!reason.is_empty(), format_args!("{path}.values"), list(values), reason);
+    errors.invalid_if(!key_errors.is_empty(), format_args!("{path}.key"), key, key_errors);
+    errors.invalid_if(!reason.is_empty(), format_args!("{path}.values"), json_array(values), reason);
     if let ("Gt" | "Lt", [value]) = (operator, values) {
         let reason = "for 'Gt', 'Lt' operators, the value must be an integer";
         let value_path = format_args!("{path}.values[0]");
-        it.invalid_if(value.parse::<i64>().is_err(), value_path, format_args!("{value:?}"), reason);
+        errors.invalid_if(value.parse::<i64>().is_err(), value_path, format_args!("{value:?}"), reason);
     }
 }
 
-fn field(path: &str, requirement: &NodeSelectorRequirement, it: &mut Complaints) {
+fn check_match_field(path: &str, requirement: &NodeSelectorRequirement, errors: &mut FieldErrors) {
     let values = requirement.values.as_deref().unwrap_or_default();
     match requirement.operator.as_str() {
         "In" | "NotIn" => {
-            let wrong = values.len() != 1;
-            it.invalid_if(wrong, format_args!("{path}.values"), list(values), "must have one element");
+            let is_invalid = values.len() != 1;
+            errors.invalid_if(
+                is_invalid,
+                format_args!("{path}.values"),
+                json_array(values),
+                "must have one element",
+            );
         }
-        other => it.unsupported(format_args!("{path}.operator"), other, &["In", "NotIn"]),
+        other => errors.unsupported(format_args!("{path}.operator"), other, &["In", "NotIn"]),
     }
 }
 
-/// As JSON has it.
-fn list(values: &[String]) -> String {
+/// Formats the values as a JSON array.
+fn json_array(values: &[String]) -> String {
     let quoted: Vec<_> = values.iter().map(|value| format!("{value:?}")).collect();
     format!("[{}]", quoted.join(","))
 }

@@ -2,7 +2,7 @@ use serde_json::{Value, json};
 
 use crate::framework::Registry;
 
-/// The plugin's complaints about its arguments; `""` is for arguments that are good.
+/// Asserts the plugin's validation error for `args`; `""` means that they are valid.
 #[track_caller]
 fn check(plugin: &str, args: Value, expected: &str) {
     let error = Registry::default().build(plugin, &args).err().map(|error| error.to_string());
@@ -12,7 +12,7 @@ fn check(plugin: &str, args: Value, expected: &str) {
 }
 
 #[test]
-fn every_plugin_refuses_fields_that_it_does_not_have() {
+fn plugin_args_reject_unknown_fields() {
     let registry = Registry::default();
     for plugin in crate::plugins::defaults().iter().map(|enabled| enabled.plugin.name()) {
         let kind = format!("{plugin}Args");
@@ -25,7 +25,7 @@ fn every_plugin_refuses_fields_that_it_does_not_have() {
 }
 
 #[test]
-fn preemption() {
+fn default_preemption_args_are_validated() {
     let (first, second) = ("minCandidateNodesPercentage", "minCandidateNodesAbsolute");
     let check = |percentage: i64, absolute: i64, expected: &str| {
         check("DefaultPreemption", json!({first: percentage, second: absolute}), expected);
@@ -48,7 +48,7 @@ fn preemption() {
 }
 
 #[test]
-fn pod_affinity() {
+fn inter_pod_affinity_args_are_validated() {
     let check = |weight: i64, expected| {
         check("InterPodAffinity", json!({"hardPodAffinityWeight": weight}), expected);
     };
@@ -59,7 +59,7 @@ fn pod_affinity() {
 }
 
 #[test]
-fn spread() {
+fn pod_topology_spread_args_are_validated() {
     let check = |args, expected| check("PodTopologySpread", args, expected);
     let constraint = |skew: i32, key: &str, action: &str| json!({"maxSkew": skew, "topologyKey": key, "whenUnsatisfiable": action});
     let listed = |constraints: &[Value]| json!({"defaultingType": "List", "defaultConstraints": constraints});
@@ -98,7 +98,7 @@ fn spread() {
 }
 
 #[test]
-fn fit() {
+fn node_resources_fit_args_are_validated() {
     let check = |args, expected| check("NodeResourcesFit", args, expected);
     let strategy = |strategy: Value| json!({"scoringStrategy": strategy});
     check(json!({"ignoredResources": ["example.com/a", "b"], "ignoredResourceGroups": ["example.com"]}), "");
@@ -131,7 +131,7 @@ fn fit() {
 }
 
 #[test]
-fn shapes() {
+fn requested_to_capacity_ratio_shape_is_validated() {
     let check = |points: &[(i64, i64)], expected| {
         let points: Vec<_> = points.iter().map(|(u, s)| json!({"utilization": u, "score": s})).collect();
         let strategy =
@@ -154,7 +154,7 @@ fn shapes() {
 }
 
 #[test]
-fn balance() {
+fn balanced_allocation_args_are_validated() {
     let check = |resources: Value, expected| {
         check("NodeResourcesBalancedAllocation", json!({"resources": resources}), expected)
     };
@@ -165,7 +165,7 @@ fn balance() {
 }
 
 #[test]
-fn volume_binding() {
+fn volume_binding_args_are_validated() {
     let check = |args, expected| check("VolumeBinding", args, expected);
     check(json!({"bindTimeoutSeconds": 0}), "");
     check(
@@ -180,7 +180,7 @@ fn volume_binding() {
 }
 
 #[test]
-fn dynamic_resources() {
+fn dynamic_resources_args_are_validated() {
     let check = |args, expected| check("DynamicResources", args, expected);
     check(json!({"filterTimeout": "0s"}), "");
     check(
@@ -199,13 +199,13 @@ fn dynamic_resources() {
 }
 
 #[test]
-fn node_affinity() {
+fn node_affinity_args_are_validated() {
     let required = |terms: Value| json!({"addedAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": terms}}});
     let label = |key: &str, operator: &str, values: &[&str]| {
         required(json!([{}, {"matchExpressions": [{"key": key, "operator": operator, "values": values}]}]))
     };
-    let place = "addedAffinity.requiredDuringSchedulingIgnoredDuringExecution.nodeSelectorTerms[1].matchExpressions[0]";
-    for (key, operator, values, flaw) in [
+    let path = "addedAffinity.requiredDuringSchedulingIgnoredDuringExecution.nodeSelectorTerms[1].matchExpressions[0]";
+    for (key, operator, values, message) in [
         ("a", "In", &["x"][..], ""),
         ("a", "Lt", &["-5"], ""),
         ("a", "DoesNotExist", &[], ""),
@@ -241,16 +241,16 @@ fn node_affinity() {
             ".operator: Unsupported value: \"Near\": supported values: \"In\", \"NotIn\", \"Exists\", \"DoesNotExist\", \"Gt\", \"Lt\"",
         ),
     ] {
-        let expected = if flaw.is_empty() { String::new() } else { format!("{place}{flaw}") };
+        let expected = if message.is_empty() { String::new() } else { format!("{path}{message}") };
         check("NodeAffinity", label(key, operator, values), &expected);
     }
     let name = |operator: &str, values: &[&str]| json!({"matchFields": [{"key": "metadata.name", "operator": operator, "values": values}]});
     check("NodeAffinity", required(json!([name("In", &["n"])])), "");
     let preferred = |weight: i32, term: Value| json!({"addedAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": [{"weight": weight, "preference": term}]}});
-    let place = "addedAffinity.preferredDuringSchedulingIgnoredDuringExecution[0].matchFields[0]";
-    let several = format!("{place}.values: Invalid value: [\"m\",\"n\"]: must have one element");
+    let path = "addedAffinity.preferredDuringSchedulingIgnoredDuringExecution[0].matchFields[0]";
+    let several = format!("{path}.values: Invalid value: [\"m\",\"n\"]: must have one element");
     check("NodeAffinity", preferred(1, name("NotIn", &["m", "n"])), &several);
-    let unknown = format!("{place}.operator: Unsupported value: \"Gt\": supported values: \"In\", \"NotIn\"");
+    let unknown = format!("{path}.operator: Unsupported value: \"Gt\": supported values: \"In\", \"NotIn\"");
     check("NodeAffinity", preferred(1, name("Gt", &["1"])), &unknown);
     check("NodeAffinity", preferred(0, name("Gt", &["1"])), "");
 }

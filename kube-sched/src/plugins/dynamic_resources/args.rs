@@ -1,4 +1,4 @@
-//! The plugin's arguments.
+//! The arguments of the `DynamicResources` plugin.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,19 +8,20 @@ use jiff::SignedDuration;
 use serde::Deserialize;
 
 use super::DynamicResources;
-use super::selector::{BuiltinSelectors, Selectors};
+use super::selector::{BuiltinSelectors, SelectorCache};
 use crate::Error;
-use crate::complaint::{Complaints, go_duration};
+use crate::field_error::{FieldErrors, go_duration};
 use crate::framework::PluginArgs;
-use crate::plugins::args::{accept, decode};
+use crate::plugins::args::{decode, errors_to_result};
 
-/// A decision has no clock, so a time limit is turned into work: so much of it is done in a second.
+/// The cost units that count as one second. The scheduling cycle has no clock, so `filterTimeout` is
+/// converted into a cost budget.
 const COST_PER_SECOND: u64 = 20_000_000;
-/// How long allocating devices for a pod may take, in seconds, as upstream.
-const DEFAULT_TIMEOUT: u64 = 10;
+/// The default `filterTimeout` in seconds, as in upstream.
+const DEFAULT_FILTER_TIMEOUT_SECS: u64 = 10;
 
-/// The gates that may be given.
-const GATES: [&str; 2] = ["DRADeviceTaints", "DRAPartitionableDevices"];
+/// The feature gates that `featureGates` accepts.
+const FEATURE_GATES: [&str; 2] = ["DRADeviceTaints", "DRAPartitionableDevices"];
 
 /// Dynamic resource allocation (DRA) feature gates. [`DynamicResources::default`] has all of them on, as Kubernetes has since v1.36.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -35,7 +36,7 @@ pub struct DeviceFeatures {
 
 #[derive(Debug, Deserialize, Default)]
 #[serde(rename_all = "camelCase", default)]
-struct Args {
+struct DynamicResourcesArgs {
     filter_timeout: Option<SignedDuration>,
     binding_timeout: Option<SignedDuration>,
     feature_gates: BTreeMap<String, bool>,
@@ -48,40 +49,41 @@ impl DynamicResources {
     /// # Errors
     /// [`Error::PluginArgs`] for unknown fields or feature gates, and for negative durations.
     pub fn from_args(args: &PluginArgs) -> Result<Self, Error> {
-        let args: Args = decode(Self::NAME, args, &["filterTimeout", "bindingTimeout", "featureGates"])?;
-        let (mut plugin, mut complaints) = (Self::default(), Complaints::default());
+        let args: DynamicResourcesArgs =
+            decode(Self::NAME, args, &["filterTimeout", "bindingTimeout", "featureGates"])?;
+        let (mut plugin, mut errors) = (Self::default(), FieldErrors::default());
         if let Some(timeout) = args.filter_timeout {
             let text = format!("{:?}", go_duration(timeout));
-            complaints.invalid_if(timeout.is_negative(), "filterTimeout", text, "must be zero or positive");
+            errors.invalid_if(timeout.is_negative(), "filterTimeout", text, "must be zero or positive");
             let millis = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX);
             plugin.budget =
                 if millis == 0 { u64::MAX } else { millis.saturating_mul(COST_PER_SECOND / 1000) };
         }
         if let Some(timeout) = args.binding_timeout {
             let text = format!("{:?}", go_duration(timeout));
-            complaints.invalid_if(timeout.as_secs() < 1, "bindingTimeout", text, "must be at least 1 second");
+            errors.invalid_if(timeout.as_secs() < 1, "bindingTimeout", text, "must be at least 1 second");
             plugin.binding_timeout = timeout.unsigned_abs().min(Duration::from_secs(u32::MAX.into()));
         }
         for (gate, on) in &args.feature_gates {
             match gate.as_str() {
                 "DRADeviceTaints" => plugin.features.device_taints = *on,
                 "DRAPartitionableDevices" => plugin.features.partitionable_devices = *on,
-                _ => complaints.unsupported("featureGates", gate, &GATES),
+                _ => errors.unsupported("featureGates", gate, &FEATURE_GATES),
             }
         }
-        accept(Self::NAME, complaints)?;
+        errors_to_result(Self::NAME, errors)?;
         Ok(plugin)
     }
 }
 
 impl Default for DynamicResources {
-    /// All features are on. An API server that has one off drops its fields.
+    /// Enables all feature gates. An API server that has a feature disabled drops the feature's fields.
     fn default() -> Self {
         Self {
             features: DeviceFeatures { device_taints: true, partitionable_devices: true },
-            budget: DEFAULT_TIMEOUT * COST_PER_SECOND,
+            budget: DEFAULT_FILTER_TIMEOUT_SECS * COST_PER_SECOND,
             binding_timeout: Duration::from_secs(600),
-            selectors: Arc::new(Selectors::new(Arc::new(BuiltinSelectors))),
+            selectors: Arc::new(SelectorCache::new(Arc::new(BuiltinSelectors))),
         }
     }
 }

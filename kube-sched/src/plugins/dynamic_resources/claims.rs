@@ -1,4 +1,4 @@
-//! The claims of a pod.
+//! Resolves the ResourceClaims that a pod references.
 
 use std::sync::Arc;
 
@@ -8,12 +8,12 @@ use k8s_openapi::api::resource::v1::ResourceClaim;
 use crate::pod::PodInfo;
 use crate::snapshot::Devices;
 
-/// A claim that a pod uses.
+/// A resolved reference from a pod to a ResourceClaim.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Use {
-    /// `namespace/name`.
+struct ClaimReference {
+    /// The claim's `namespace/name` key.
     key: String,
-    /// Whether it was made for the pod and must belong to it.
+    /// Whether the claim was generated from a template, and so must be owned by the pod.
     owned: bool,
 }
 
@@ -21,21 +21,24 @@ fn references(pod: &PodInfo) -> &[PodResourceClaim] {
     pod.spec().and_then(|spec| spec.resource_claims.as_deref()).unwrap_or_default()
 }
 
-/// Whether the pod asks for devices.
-pub(super) fn any(pod: &PodInfo) -> bool {
+/// Whether the pod references any ResourceClaims.
+pub(super) fn has_claims(pod: &PodInfo) -> bool {
     !references(pod).is_empty()
 }
 
-/// What a reference of the pod leads to; `None` if it leads to nothing on purpose.
-fn used(pod: &PodInfo, reference: &PodResourceClaim) -> Result<Option<Use>, String> {
-    let of = |name: &str, owned| Some(Use { key: format!("{}/{name}", pod.namespace()), owned });
+/// Resolves an entry of `spec.resourceClaims`; `None` if the pod's status says that no claim is needed.
+fn resolve_reference(pod: &PodInfo, reference: &PodResourceClaim) -> Result<Option<ClaimReference>, String> {
+    let to_reference =
+        |name: &str, owned| Some(ClaimReference { key: format!("{}/{name}", pod.namespace()), owned });
     match (&reference.resource_claim_name, &reference.resource_claim_template_name) {
-        (Some(name), _) => Ok(of(name, false)),
+        (Some(name), _) => Ok(to_reference(name, false)),
         (None, Some(_)) => {
             let status = pod.status.as_ref().and_then(|status| status.resource_claim_statuses.as_deref());
             let generated = status.unwrap_or_default().iter().find(|status| status.name == reference.name);
             match generated {
-                Some(status) => Ok(status.resource_claim_name.as_deref().and_then(|name| of(name, true))),
+                Some(status) => {
+                    Ok(status.resource_claim_name.as_deref().and_then(|name| to_reference(name, true)))
+                }
                 None => Err(format!("pod \"{}\": ResourceClaim not created yet", pod.key)),
             }
         }
@@ -48,15 +51,18 @@ fn used(pod: &PodInfo, reference: &PodResourceClaim) -> Result<Option<Use>, Stri
 
 /// Whether the pod uses the claim `namespace/name`.
 pub(super) fn uses(pod: &PodInfo, claim: &str) -> bool {
-    let mut all = references(pod).iter().filter_map(|reference| used(pod, reference).ok()?);
-    all.any(|used| used.key == claim)
+    let mut all = references(pod).iter().filter_map(|reference| resolve_reference(pod, reference).ok()?);
+    all.any(|reference| reference.key == claim)
 }
 
-/// The pod's claims, or why it cannot be scheduled with them.
-pub(super) fn of<'a>(pod: &PodInfo, devices: &'a Devices) -> Result<Vec<&'a Arc<ResourceClaim>>, String> {
+/// Returns the pod's ResourceClaims, or the reason why they make it unschedulable.
+pub(super) fn pod_claims<'a>(
+    pod: &PodInfo,
+    devices: &'a Devices,
+) -> Result<Vec<&'a Arc<ResourceClaim>>, String> {
     let mut claims = Vec::new();
     for reference in references(pod) {
-        let Some(Use { key, owned }) = used(pod, reference)? else { continue };
+        let Some(ClaimReference { key, owned }) = resolve_reference(pod, reference)? else { continue };
         let claim = devices.claim(&key).ok_or_else(|| format!("could not find resource claim {key:?}"))?;
         let name = key.rsplit('/').next().unwrap_or_default();
         if claim.metadata.deletion_timestamp.is_some() {

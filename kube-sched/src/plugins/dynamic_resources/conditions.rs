@@ -1,4 +1,4 @@
-//! Devices that are prepared after their allocation: the pod is bound when their drivers say so.
+//! Device binding conditions: the pod is bound only after the drivers report its allocated devices as ready.
 
 use std::time::Duration;
 
@@ -7,77 +7,80 @@ use kube::Client;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use super::prepare::read;
+use super::pre_bind::decode_claim;
 use crate::Error;
 use crate::pod::PodInfo;
-use crate::request::Objects;
+use crate::request::RawApi;
 use crate::snapshot::{PlannedClaim, allocation, claim_key};
 
-/// The least and the most time between two looks at a claim.
-const POLL: [Duration; 2] = [Duration::from_millis(50), Duration::from_secs(5)];
+/// The minimum and maximum interval for polling a claim.
+const POLL_INTERVAL_RANGE: [Duration; 2] = [Duration::from_millis(50), Duration::from_secs(5)];
 
 fn results(allocation: &AllocationResult) -> impl Iterator<Item = &DeviceRequestAllocationResult> {
     allocation.devices.iter().flat_map(|devices| devices.results.iter().flatten())
 }
 
-/// Whether a device has binding conditions.
-pub(super) fn any(allocation: Option<&AllocationResult>) -> bool {
+/// Whether any allocated device has binding conditions.
+pub(super) fn has_binding_conditions(allocation: Option<&AllocationResult>) -> bool {
     allocation
         .into_iter()
         .flat_map(results)
         .any(|result| result.binding_conditions.iter().flatten().count() > 0)
 }
 
-/// Whether all devices are ready, or why they never will be.
+/// Whether all binding conditions are met. Fails if the claim was deallocated or a binding failure condition
+/// is true.
 fn is_ready(claim: &ResourceClaim) -> Result<bool, &'static str> {
     let mut is_ready = true;
     for result in results(allocation(claim).ok_or("got deallocated in the meantime")?) {
-        let told = claim.status.iter().flat_map(|status| status.devices.iter().flatten());
-        let own = told.filter(|one| {
+        let reported = claim.status.iter().flat_map(|status| status.devices.iter().flatten());
+        let own = reported.filter(|one| {
             (&one.driver, &one.pool, &one.device) == (&result.driver, &result.pool, &result.device)
         });
         let conditions = own.flat_map(|one| one.conditions.iter().flatten());
-        let holds = |name: &String| conditions.clone().any(|one| one.type_ == *name && one.status == "True");
-        if result.binding_failure_conditions.iter().flatten().any(holds) {
+        let is_true =
+            |name: &String| conditions.clone().any(|one| one.type_ == *name && one.status == "True");
+        if result.binding_failure_conditions.iter().flatten().any(is_true) {
             return Err("failed to bind");
         }
-        is_ready &= result.binding_conditions.iter().flatten().all(holds);
+        is_ready &= result.binding_conditions.iter().flatten().all(is_true);
     }
     Ok(is_ready)
 }
 
-/// Waits until a claim's devices are ready. If they fail or take too long, the pod lets go of them, so that it may get others.
-pub(super) async fn met(
+/// Waits until a claim's binding conditions are met. On failure or timeout it releases the pod's reservation,
+/// so that other devices can be allocated.
+pub(super) async fn wait_until_met(
     client: &Client,
     planned: &PlannedClaim,
     pod: &PodInfo,
     deadline: Instant,
 ) -> Result<(), Error> {
-    if !any(planned.allocation.as_ref().or(allocation(&planned.claim))) {
+    if !has_binding_conditions(planned.allocation.as_ref().or(allocation(&planned.claim))) {
         return Ok(());
     }
-    let (key, claims, began) =
-        (claim_key(&planned.claim), Objects::device_claims(client, pod.namespace()), Instant::now());
+    let (key, claims, start) =
+        (claim_key(&planned.claim), RawApi::device_claims(client, pod.namespace()), Instant::now());
     let name = planned.claim.metadata.name.as_deref().unwrap_or_default();
     let failed = |error| Error::from_api(&key, error);
     loop {
-        let claim = claims.get(name).await.and_then(|text| read(&text)).map_err(failed)?;
-        let why = match is_ready(&claim) {
+        let claim = claims.get(name).await.and_then(|text| decode_claim(&text)).map_err(failed)?;
+        let reason = match is_ready(&claim) {
             Ok(true) => return Ok(()),
             Ok(false) if Instant::now() < deadline => {
-                sleep((began.elapsed() / 2).clamp(POLL[0], POLL[1])).await;
+                sleep((start.elapsed() / 2).clamp(POLL_INTERVAL_RANGE[0], POLL_INTERVAL_RANGE[1])).await;
                 continue;
             }
             Ok(false) => "binding timeout",
-            Err(why) => why,
+            Err(reason) => reason,
         };
-        claims.merge_status(name, release(&claim, pod)).await.map_err(failed)?;
-        return Err(Error::Claims(format!("claim {key} {why}")));
+        claims.merge_patch_status(name, release_patch(&claim, pod)).await.map_err(failed)?;
+        return Err(Error::Claims(format!("claim {key} {reason}")));
     }
 }
 
-/// The patch that ends the pod's reservation, and the allocation with the last one.
-fn release(claim: &ResourceClaim, pod: &PodInfo) -> serde_json::Value {
+/// Builds the patch that removes the pod from `reservedFor`, and deallocates the claim if no consumer remains.
+fn release_patch(claim: &ResourceClaim, pod: &PodInfo) -> serde_json::Value {
     let reserved = claim.status.iter().flat_map(|status| status.reserved_for.iter().flatten());
     let others: Vec<_> = reserved.filter(|consumer| *consumer.uid != *pod.uid).collect();
     let status = match others.is_empty() {

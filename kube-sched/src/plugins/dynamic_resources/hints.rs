@@ -1,4 +1,4 @@
-//! What may help a pod that waits for devices.
+//! Queueing hints for pods that the `DynamicResources` plugin rejected.
 
 use super::{DynamicResources, claims};
 use crate::framework::{ClusterEvent, EventKind, Hint, QueueingHints};
@@ -23,22 +23,23 @@ impl QueueingHints for DynamicResources {
             let status = pod.status.as_ref();
             status.and_then(|status| status.resource_claim_statuses.clone())
         };
-        let helps = match event {
+        let should_queue = match event {
             ClusterEvent::NodeUpdated { old, new } => old.labels != new.labels,
-            // Devices that were given back may be what anybody waits for.
+            // Deallocated devices may unblock any pod.
             ClusterEvent::ClaimChanged { deallocated: true, .. } => true,
             ClusterEvent::ClaimChanged { key, created, status, .. } => {
                 (*created || *status) && claims::uses(pod, key)
             }
             ClusterEvent::PodUpdated { old, new } => new.uid == pod.uid && statuses(old) != statuses(new),
-            // Its claims are freed by others, but what was only planned for it is free at once.
-            ClusterEvent::PodRemoved(other) => claims::any(other),
+            // A removed pod's claims are deallocated by the controller, but its in-flight allocations are
+            // released immediately.
+            ClusterEvent::PodRemoved(other) => claims::has_claims(other),
             ClusterEvent::NodeAdded(_)
             | ClusterEvent::DeviceClassChanged
             | ClusterEvent::DevicesChanged
             | ClusterEvent::Unknown => true,
             _ => false,
         };
-        if helps { Hint::Queue } else { Hint::Skip }
+        if should_queue { Hint::Queue } else { Hint::Skip }
     }
 }

@@ -1,16 +1,17 @@
-//! Pods that use devices: graphics cards, network functions and the like, which drivers publish and claims ask for.
+//! Dynamic resource allocation (DRA) for devices such as GPUs and NICs, which drivers publish and
+//! ResourceClaims request.
 //!
-//! What devices and claims there are is part of the [`Snapshot`](crate::Snapshot): [`Devices`](crate::snapshot::Devices).
+//! Devices and claims are stored in the [`Snapshot`](crate::Snapshot); see [`Devices`](crate::snapshot::Devices).
 
 mod allocate;
 mod args;
 mod claims;
 mod conditions;
 mod filter;
-mod gate;
 mod hints;
-mod prepare;
-mod remedy;
+mod post_filter;
+mod pre_bind;
+mod pre_filter;
 mod reserve;
 mod score;
 mod selector;
@@ -27,7 +28,7 @@ pub use selector::{
 };
 
 use crate::framework::Plugin;
-use selector::Selectors;
+use selector::SelectorCache;
 
 /// Dynamic resource allocation (DRA): filters for nodes with access to devices that satisfy the pod's ResourceClaims,
 /// and allocates and reserves the claims before the pod is bound. Nodes that meet a request with an earlier one of its
@@ -37,21 +38,21 @@ use selector::Selectors;
 pub struct DynamicResources {
     /// The enabled feature gates.
     pub features: DeviceFeatures,
-    /// What an attempt may cost on all nodes together.
+    /// The allocator's cost budget for one scheduling attempt, across all nodes.
     budget: u64,
     /// How long a pod waits for its devices' binding conditions.
     binding_timeout: Duration,
-    selectors: Arc<Selectors>,
+    selectors: Arc<SelectorCache>,
 }
 
 impl DynamicResources {
-    /// The name in profiles.
+    /// The plugin's name.
     pub const NAME: &str = "DynamicResources";
 
     /// Uses a custom compiler for device selectors.
     #[must_use]
     pub fn with_selectors(mut self, compiler: Arc<dyn SelectorCompiler>) -> Self {
-        self.selectors = Arc::new(Selectors::new(compiler));
+        self.selectors = Arc::new(SelectorCache::new(compiler));
         self
     }
 }

@@ -1,18 +1,18 @@
-//! Taking devices, before the API server knows of it.
+//! The DRA Reserve: records allocations in the snapshot before they are written to the API server.
 
 use std::sync::Arc;
 
-use super::filter::Claims;
+use super::filter::PodClaims;
 use super::{DynamicResources, claims, conditions};
 use crate::framework::{Binding, Reserve, Status};
 use crate::snapshot::{DevicePlan, PlannedClaim, Snapshot, allocation};
 
 impl Reserve for DynamicResources {
     fn reserve(&self, snapshot: &mut Snapshot, binding: &Binding<'_>) -> Result<(), Status> {
-        if !claims::any(binding.pod) {
+        if !claims::has_claims(binding.pod) {
             return Ok(());
         }
-        let plan = plan(self, snapshot, binding)?;
+        let plan = plan_allocations(self, snapshot, binding)?;
         if !plan.claims.is_empty() {
             snapshot.devices_mut().set_plan(&binding.pod.key, plan);
         }
@@ -26,8 +26,12 @@ impl Reserve for DynamicResources {
     }
 }
 
-fn plan(plugin: &DynamicResources, snapshot: &Snapshot, binding: &Binding<'_>) -> Result<DevicePlan, Status> {
-    let Some(mut claims) = Claims::of(plugin, snapshot, binding.pod)? else {
+fn plan_allocations(
+    plugin: &DynamicResources,
+    snapshot: &Snapshot,
+    binding: &Binding<'_>,
+) -> Result<DevicePlan, Status> {
+    let Some(mut claims) = PodClaims::for_pod(plugin, snapshot, binding.pod)? else {
         return Ok(DevicePlan::default());
     };
     let Some(node) = snapshot.node(binding.node).and_then(|view| view.info()) else {
@@ -36,8 +40,10 @@ fn plan(plugin: &DynamicResources, snapshot: &Snapshot, binding: &Binding<'_>) -
     let mut allocations = claims.allocate(node)?.into_iter();
     let mut plan = DevicePlan::default();
     for claim in claims.all {
-        // An earlier attempt may have ended while it waited for the devices.
-        if claims::is_reserved_for(claim, binding.pod) && !conditions::any(allocation(claim)) {
+        // An earlier attempt may have reserved the claim and then stopped while waiting for binding conditions.
+        if claims::is_reserved_for(claim, binding.pod)
+            && !conditions::has_binding_conditions(allocation(claim))
+        {
             continue;
         }
         let allocation = if allocation(claim).is_none() { allocations.next() } else { None };

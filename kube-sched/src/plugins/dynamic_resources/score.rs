@@ -1,31 +1,31 @@
-//! Prioritized lists: a node is better the earlier the alternatives are that it meets.
+//! The DRA Score: prefers nodes that satisfy earlier subrequests of prioritized lists.
 
-use super::filter::Claims;
+use super::filter::PodClaims;
 use super::{DynamicResources, claims};
 use crate::framework::{Cycle, NodeScore, Score, normalize};
 use crate::snapshot::{NodeId, Snapshot};
 
-struct Preferences<'a> {
+struct PrioritizedListScorer<'a> {
     snapshot: &'a Snapshot,
-    claims: Claims<'a>,
+    claims: PodClaims<'a>,
 }
 
 impl Score for DynamicResources {
     fn compile<'a>(&'a self, cycle: &Cycle<'a>, _: &[NodeId]) -> Option<Box<dyn NodeScore + 'a>> {
-        if !claims::any(cycle.pod) {
+        if !claims::has_claims(cycle.pod) {
             return None;
         }
-        let claims = Claims::of(self, cycle.snapshot, cycle.pod).ok()??;
+        let claims = PodClaims::for_pod(self, cycle.snapshot, cycle.pod).ok()??;
         claims.allocator.as_ref().filter(|allocator| allocator.has_alternatives())?;
-        Some(Box::new(Preferences { snapshot: cycle.snapshot, claims }))
+        Some(Box::new(PrioritizedListScorer { snapshot: cycle.snapshot, claims }))
     }
 }
 
-impl NodeScore for Preferences<'_> {
+impl NodeScore for PrioritizedListScorer<'_> {
     fn score(&mut self, nodes: &[NodeId], scores: &mut [i64]) {
         for (node, score) in nodes.iter().zip(scores) {
             let both = self.claims.allocator.as_mut().zip(self.snapshot.view(*node).info());
-            *score = both.map_or(0, |(allocator, node)| allocator.preference(node));
+            *score = both.map_or(0, |(allocator, node)| allocator.score(node));
         }
     }
 

@@ -15,7 +15,7 @@ use crate::{Decision, schedule};
 
 const DRIVER: &str = "gpu.example.com";
 
-/// Nodes `a` and `b` with one device each, and a class for them.
+/// A snapshot with nodes `a` and `b`, one device on each, and a DeviceClass.
 fn cluster() -> Snapshot {
     let mut snapshot = Snapshot::new();
     snapshot.devices_mut().upsert_class(parse(json!({"metadata": {"name": "gpu"}, "spec": {}})));
@@ -36,7 +36,7 @@ fn claim(name: &str, extra: Value) -> Value {
     claim
 }
 
-/// A claim that has the device of a node.
+/// A ResourceClaim that is allocated the device of `node` and reserved for `users`.
 fn allocated(name: &str, node: &str, users: &[&str]) -> Value {
     let only = json!({"nodeSelectorTerms": [{"matchFields": [{"key": "metadata.name", "operator": "In", "values": [node]}]}]});
     let result = json!({"request": "r", "driver": DRIVER, "pool": node, "device": "gpu-0"});
@@ -54,8 +54,8 @@ fn pod(name: &str, claims: &[&str]) -> PodInfo {
     testing::pod(name, json!({"spec": {"resourceClaims": claims}}))
 }
 
-/// A pod whose claim is made from a template, and its status.
-fn with_template(name: &str, statuses: Value) -> PodInfo {
+/// A pod that references a ResourceClaimTemplate, with these `resourceClaimStatuses`.
+fn pod_with_claim_template(name: &str, statuses: Value) -> PodInfo {
     let claims = json!([{"name": "gpu", "resourceClaimTemplateName": "template"}]);
     testing::pod(
         name,
@@ -80,7 +80,7 @@ fn binding<'a>(pod: &'a PodInfo, node: &'a str) -> Binding<'a> {
 }
 
 #[test]
-fn claims_that_cannot_be_used_are_named_before_the_queue_and_in_it() {
+fn dra_rejects_unusable_claims_in_pre_enqueue_and_pre_filter() {
     let mut snapshot = cluster();
     upsert(
         &mut snapshot,
@@ -95,13 +95,13 @@ fn claims_that_cannot_be_used_are_named_before_the_queue_and_in_it() {
         (pod("p", &["none"]), Some("could not find resource claim \"ns/none\"")),
         (pod("p", &["leaving"]), Some("resourceclaim \"leaving\" is being deleted")),
         (pod("p", &["strangers"]), None),
-        (with_template("p", json!([])), Some("pod \"ns/p\": ResourceClaim not created yet")),
+        (pod_with_claim_template("p", json!([])), Some("pod \"ns/p\": ResourceClaim not created yet")),
         (
-            with_template("p", status("strangers")),
+            pod_with_claim_template("p", status("strangers")),
             Some("ResourceClaim ns/strangers was not created for pod ns/p (pod is not owner)"),
         ),
-        (with_template("p", status("own")), None),
-        (with_template("p", json!([{"name": "gpu"}])), None),
+        (pod_with_claim_template("p", status("own")), None),
+        (pod_with_claim_template("p", json!([{"name": "gpu"}])), None),
         (
             testing::pod("p", json!({"spec": {"resourceClaims": [{"name": "x"}]}})),
             Some("pod \"ns/p\", spec.resourceClaim \"x\": none of the supported fields are set"),
@@ -120,7 +120,7 @@ fn claims_that_cannot_be_used_are_named_before_the_queue_and_in_it() {
 }
 
 #[test]
-fn classes_must_exist() {
+fn dra_reports_missing_device_class_and_invalid_requests() {
     let mut snapshot = cluster();
     let request = |request: Value| claim("c", json!({"spec": {"devices": {"requests": [request]}}}));
     let sub = json!([{"name": "s", "deviceClassName": "gpu"}, {"name": "t", "deviceClassName": "absent"}]);
@@ -150,7 +150,7 @@ fn classes_must_exist() {
 }
 
 #[test]
-fn pods_of_one_batch_never_get_the_same_device() {
+fn dra_reserve_prevents_double_allocation() {
     let mut snapshot = cluster();
     let (plugin, mut nodes) = (DynamicResources::default(), Vec::new());
     for name in ["p1", "p2", "p3"] {
@@ -170,7 +170,7 @@ fn pods_of_one_batch_never_get_the_same_device() {
     let expected = "0/2 nodes are available: 2 cannot allocate all claims. still not schedulable, \
         preemption: 0/2 nodes are available: 2 Preemption is not helpful for scheduling.";
     assert_eq!(message, expected);
-    // Who shares a claim waits until it has its devices.
+    // A pod that shares a claim waits until the in-flight allocation completes.
     let sharer = pod("s", &["p1"]);
     assert_eq!(
         outcome(&snapshot, &sharer),
@@ -185,7 +185,7 @@ fn pods_of_one_batch_never_get_the_same_device() {
 }
 
 #[test]
-fn a_plan_says_what_is_to_be_written() {
+fn dra_reserve_plans_only_claims_that_need_updates() {
     let mut snapshot = cluster();
     upsert(
         &mut snapshot,
@@ -217,9 +217,10 @@ fn a_plan_says_what_is_to_be_written() {
 }
 
 #[test]
-fn devices_on_the_wrong_node_are_given_back_if_nobody_else_uses_them() {
+fn dra_post_filter_deallocates_only_unshared_claims() {
     let selector = |node: &str| json!({"spec": {"nodeName": null, "nodeSelector": {"none": node}}});
-    for (users, remedied) in [(&[][..], true), (&["p"], true), (&["other"], false), (&["p", "other"], false)]
+    for (users, deallocated) in
+        [(&[][..], true), (&["p"], true), (&["other"], false), (&["p", "other"], false)]
     {
         let mut snapshot = cluster();
         upsert(&mut snapshot, allocated("c", "a", users));
@@ -227,7 +228,7 @@ fn devices_on_the_wrong_node_are_given_back_if_nobody_else_uses_them() {
         snapshot.upsert_node(Arc::new(cordoned));
         let decision = decide(&snapshot, &pod("p", &["c"]));
         let message = decision.message();
-        let (verdict, refused) = match remedied {
+        let (verdict, refused) = match deallocated {
             true => ("deallocation of ResourceClaim completed", Some("c")),
             false => ("still not schedulable", None),
         };
@@ -244,7 +245,7 @@ fn devices_on_the_wrong_node_are_given_back_if_nobody_else_uses_them() {
 }
 
 #[test]
-fn a_pod_is_woken_by_what_may_help_it() {
+fn dra_queueing_hints_requeue_on_relevant_events() {
     let plugin = DynamicResources::default();
     let ours = pod("p", &["c"]);
     let changed = |key: &str, created, deallocated, status| ClusterEvent::ClaimChanged {
@@ -254,10 +255,10 @@ fn a_pod_is_woken_by_what_may_help_it() {
         status,
     };
     let updated = |old: Value, new: Value| ClusterEvent::PodUpdated {
-        old: Arc::new(with_template("p", old)),
-        new: Arc::new(with_template("p", new)),
+        old: Arc::new(pod_with_claim_template("p", old)),
+        new: Arc::new(pod_with_claim_template("p", new)),
     };
-    for (event, wakes) in [
+    for (event, requeues) in [
         (changed("ns/c", true, false, false), true),
         (changed("ns/c", false, false, true), true),
         (changed("ns/c", false, false, false), false),
@@ -272,13 +273,13 @@ fn a_pod_is_woken_by_what_may_help_it() {
         (updated(json!([]), json!([])), false),
     ] {
         let hint = plugin.hint(&ours, &event);
-        assert_eq!(hint == Hint::Queue, wakes, "{event:?}");
-        assert!(!wakes || plugin.events().contains(&event.kind()));
+        assert_eq!(hint == Hint::Queue, requeues, "{event:?}");
+        assert!(!requeues || plugin.events().contains(&event.kind()));
     }
 }
 
 #[test]
-fn arguments_are_those_of_upstream_and_feature_gates() {
+fn dra_args_set_feature_gates_and_filter_timeout() {
     let plugin = |args| DynamicResources::from_args(&args).unwrap();
     let gates = json!({"featureGates": {"DRADeviceTaints": true, "DRAPartitionableDevices": false}});
     let expected = DeviceFeatures { device_taints: true, partitionable_devices: false };
@@ -289,24 +290,24 @@ fn arguments_are_those_of_upstream_and_feature_gates() {
     assert_eq!(plugin(json!({"filterTimeout": "0s"})).budget, u64::MAX);
 }
 
-/// Takes every device, whatever the expression.
+/// A selector compiler whose selectors match every device.
 #[derive(Debug)]
-struct Any;
+struct MatchAllSelectors;
 
-impl SelectorCompiler for Any {
+impl SelectorCompiler for MatchAllSelectors {
     fn compile(&self, _: &str) -> Result<Arc<dyn DeviceSelector>, String> {
         Ok(Arc::new(Self))
     }
 }
 
-impl DeviceSelector for Any {
+impl DeviceSelector for MatchAllSelectors {
     fn matches(&self, _: &crate::snapshot::DeviceFacts, _: &mut u64) -> Result<bool, String> {
         Ok(true)
     }
 }
 
 #[test]
-fn selectors_can_be_somebody_elses() {
+fn dra_accepts_custom_selector_compiler() {
     let mut snapshot = cluster();
     let selectors = json!([{"cel": {"expression": "in a language of its own"}}]);
     let requests = json!([{"name": "r", "exactly": {"deviceClassName": "gpu", "selectors": selectors}}]);
@@ -314,12 +315,12 @@ fn selectors_can_be_somebody_elses() {
     let pod = pod("p", &["c"]);
     let plugin = DynamicResources::default();
     assert!(plugin.reserve(&mut snapshot.fork(), &binding(&pod, "a")).is_err());
-    let plugin = plugin.with_selectors(Arc::new(Any));
+    let plugin = plugin.with_selectors(Arc::new(MatchAllSelectors));
     assert_eq!(plugin.reserve(&mut snapshot, &binding(&pod, "a")), Ok(()));
 }
 
 #[test]
-fn the_node_that_meets_the_earlier_alternative_wins() {
+fn dra_score_prefers_node_with_earlier_subrequest() {
     for order in [["a", "b"], ["b", "a"]] {
         let alternatives = order.map(|place| {
             let expression = format!("device.attributes['{DRIVER}'].place == '{place}'");

@@ -1,8 +1,9 @@
-//! Pods of a workload that are placed together or not at all.
+//! Gang scheduling: the pods of a Workload's pod group are bound together or not at all.
 //!
-//! Off by default as in Kubernetes v1.35, where the feature gates `GenericWorkload` and `GangScheduling` turn it on; here a profile
-//! that enables the plugin does. Upstream also tries members again at once that were refused before; here they wait until
-//! something happens that may help them. The PodGroups of later releases are not read.
+//! Disabled by default, as in Kubernetes v1.35, where the feature gates `GenericWorkload` and
+//! `GangScheduling` enable it; here a profile enables the plugin. Upstream also reactivates previously
+//! rejected members immediately; here they wait for a relevant cluster event. The PodGroups of later releases
+//! are not supported.
 
 #[cfg(test)]
 mod tests;
@@ -21,27 +22,27 @@ use crate::pod::PodInfo;
 use crate::snapshot::{GangKey, Gangs, GateView, Snapshot};
 use crate::workload::{WorkloadReference, reference};
 
-/// How long the first of a gang's pods waits on its node for the others, as upstream.
-const TIMEOUT: Duration = Duration::from_secs(5 * 60);
+/// How long the first pod of a gang waits at Permit for the others, as in upstream.
+const PERMIT_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 
 /// Gang scheduling: enqueues the pods of a group with a `gang` policy once `minCount` of them exist, and permits
 /// binding once that many have a node.
 #[derive(Debug, Default)]
 pub struct GangScheduling {
-    /// Until when each gang waits, of those that wait.
+    /// The Permit deadline of each waiting gang.
     deadlines: Mutex<HashMap<GangKey, Instant>>,
 }
 
 impl GangScheduling {
-    /// The name in profiles.
+    /// The plugin's name.
     pub const NAME: &str = "GangScheduling";
 
-    /// How long a pod of the gang is to wait. All of its pods wait until the same moment.
-    fn patience(&self, gang: GangKey) -> Duration {
+    /// Returns the Permit timeout for a pod of the gang. All its pods share one deadline.
+    fn permit_timeout(&self, gang: GangKey) -> Duration {
         let now = Instant::now();
         let mut deadlines = self.deadlines.lock();
         deadlines.retain(|_, deadline| *deadline > now);
-        let deadline = deadlines.entry(gang).or_insert(now + TIMEOUT);
+        let deadline = deadlines.entry(gang).or_insert(now + PERMIT_TIMEOUT);
         deadline.duration_since(now)
     }
 }
@@ -58,37 +59,41 @@ fn workload_key(pod: &PodInfo, reference: &WorkloadReference) -> String {
     format!("{}/{}", pod.namespace(), reference.name)
 }
 
-/// How many pods have to be there at least; `None` if any number will do. The error is the name of what is missing.
-fn min_count(gangs: &Gangs, pod: &PodInfo, reference: &WorkloadReference) -> Result<Option<usize>, Missing> {
-    let workload = gangs.workload(&workload_key(pod, reference)).ok_or(Missing::Workload)?;
-    let policy = Gangs::policy(workload, &reference.pod_group).ok_or(Missing::Group)?;
+/// Returns the pod group's `minCount`, or `None` if it has no gang policy. The error tells which object is missing.
+fn min_count(
+    gangs: &Gangs,
+    pod: &PodInfo,
+    reference: &WorkloadReference,
+) -> Result<Option<usize>, MissingReference> {
+    let workload = gangs.workload(&workload_key(pod, reference)).ok_or(MissingReference::Workload)?;
+    let policy = Gangs::policy(workload, &reference.pod_group).ok_or(MissingReference::Group)?;
     let number = policy.gang.as_ref().map(|gang| usize::try_from(gang.min_count).unwrap_or_default());
     Ok(number)
 }
 
-/// What a pod refers to and is not there.
-enum Missing {
+/// A missing object that a pod's `workloadRef` refers to.
+enum MissingReference {
     Workload,
     Group,
 }
 
-fn no_group(reference: &WorkloadReference) -> String {
+fn missing_group_message(reference: &WorkloadReference) -> String {
     format!("pod group {:?} doesn't exist for a workload {:?}", reference.pod_group, reference.name)
 }
 
 impl PreEnqueue for GangScheduling {
     fn pre_enqueue(&self, pod: &PodInfo, view: &GateView) -> Result<(), Status> {
         let Some((reference, gang)) = reference(pod).zip(GangKey::of(pod)) else { return Ok(()) };
-        let wanted = min_count(view.gangs(), pod, &reference).map_err(|missing| {
+        let required = min_count(view.gangs(), pod, &reference).map_err(|missing| {
             Status::unresolvable(match missing {
-                // The grammar is upstream's.
-                Missing::Workload => {
+                // The grammar mistake matches upstream's message.
+                MissingReference::Workload => {
                     format!("waiting for pods's workload {:?} to appear in scheduling queue", reference.name)
                 }
-                Missing::Group => no_group(&reference),
+                MissingReference::Group => missing_group_message(&reference),
             })
         })?;
-        if view.gangs().members(&gang).count() < wanted.unwrap_or_default() {
+        if view.gangs().members(&gang).count() < required.unwrap_or_default() {
             let reason = "waiting for minCount pods from a gang to appear in scheduling queue";
             return Err(Status::unresolvable(reason));
         }
@@ -102,25 +107,25 @@ impl Permit for GangScheduling {
         let Some((reference, gang)) = reference(pod).zip(GangKey::of(pod)) else {
             return Ok(PermitDecision::Allow);
         };
-        let wanted = min_count(snapshot.gangs(), pod, &reference).map_err(|missing| {
+        let required = min_count(snapshot.gangs(), pod, &reference).map_err(|missing| {
             let (namespace, name) = (pod.namespace(), &reference.name);
             Status::error(match missing {
-                Missing::Workload => {
+                MissingReference::Workload => {
                     let absent = format!("workload.scheduling.k8s.io {name:?} not found");
                     format!("failed to get workload {namespace}/{name}: {absent}")
                 }
-                Missing::Group => no_group(&reference),
+                MissingReference::Group => missing_group_message(&reference),
             })
         })?;
-        let Some(wanted) = wanted else { return Ok(PermitDecision::Allow) };
-        // This one has its node, too, though the snapshot does not say so yet.
+        let Some(required) = required else { return Ok(PermitDecision::Allow) };
+        // The current pod counts too, although it is not yet assumed in the snapshot.
         let others = snapshot.gangs().members(&gang).filter(|key| ***key != *pod.key);
-        let placed: Vec<Arc<str>> = others.filter(|key| snapshot.pod(key).is_some()).cloned().collect();
-        if placed.len() + 1 < wanted {
-            return Ok(PermitDecision::Wait(self.patience(gang)));
+        let assigned: Vec<Arc<str>> = others.filter(|key| snapshot.pod(key).is_some()).cloned().collect();
+        if assigned.len() + 1 < required {
+            return Ok(PermitDecision::Wait(self.permit_timeout(gang)));
         }
         self.deadlines.lock().remove(&gang);
-        Ok(PermitDecision::AllowTogether(placed))
+        Ok(PermitDecision::AllowTogether(assigned))
     }
 }
 
@@ -130,7 +135,7 @@ impl QueueingHints for GangScheduling {
     }
 
     fn hint(&self, pod: &PodInfo, event: &ClusterEvent) -> Hint {
-        let helps = match event {
+        let should_queue = match event {
             ClusterEvent::GangMemberArrived(other) => GangKey::of(other) == GangKey::of(pod),
             ClusterEvent::WorkloadChanged { key } => {
                 reference(pod).is_some_and(|reference| workload_key(pod, &reference) == **key)
@@ -138,6 +143,6 @@ impl QueueingHints for GangScheduling {
             ClusterEvent::Unknown => true,
             _ => false,
         };
-        if helps { Hint::Queue } else { Hint::Skip }
+        if should_queue { Hint::Queue } else { Hint::Skip }
     }
 }

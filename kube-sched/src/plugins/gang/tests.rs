@@ -5,10 +5,10 @@ use crate::testing;
 
 fn pod(name: &str, workload: &str, group: &str, replica: &str) -> PodInfo {
     let reference = json!({"name": workload, "podGroup": group, "podGroupReplicaKey": replica});
-    of(name, json!({"workloadRef": reference}))
+    pod_with_spec(name, json!({"workloadRef": reference}))
 }
 
-/// A workload with a gang of three and a group without demands.
+/// A snapshot with a Workload that has a gang with `minCount` 3 and a group with the `basic` policy.
 fn cluster() -> Snapshot {
     let mut snapshot = Snapshot::new();
     let groups = json!([{"name": "gang", "policy": {"gang": {"minCount": 3}}}, {"name": "basic", "policy": {"basic": {}}}]);
@@ -18,7 +18,7 @@ fn cluster() -> Snapshot {
     snapshot
 }
 
-fn of(name: &str, spec: Value) -> PodInfo {
+fn pod_with_spec(name: &str, spec: Value) -> PodInfo {
     testing::pod(name, json!({"spec": spec}))
 }
 
@@ -28,7 +28,7 @@ fn permit(plugin: &GangScheduling, snapshot: &Snapshot, pod: &PodInfo) -> Result
 }
 
 #[test]
-fn a_gang_enters_the_queue_when_enough_of_it_is_there() {
+fn gang_is_gated_until_min_count_pods_exist() {
     let (plugin, mut snapshot) = (GangScheduling::default(), cluster());
     let mut gate = |pod: &PodInfo, join: &[&PodInfo]| {
         join.iter().for_each(|pod| _ = snapshot.gangs_mut().join(pod));
@@ -42,7 +42,7 @@ fn a_gang_enters_the_queue_when_enough_of_it_is_there() {
     assert_eq!(gate(&a, &[&c]), Ok(()));
     assert_eq!(gate(&other, &[]), waiting);
     assert_eq!(gate(&pod("e", "w", "basic", ""), &[]), Ok(()));
-    assert_eq!(gate(&of("f", json!({})), &[]), Ok(()));
+    assert_eq!(gate(&pod_with_spec("f", json!({})), &[]), Ok(()));
     assert_eq!(
         gate(&pod("g", "v", "gang", ""), &[]),
         Err("waiting for pods's workload \"v\" to appear in scheduling queue".to_owned())
@@ -56,7 +56,7 @@ fn a_gang_enters_the_queue_when_enough_of_it_is_there() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_gang_is_bound_when_enough_of_it_has_nodes() {
+async fn gang_waits_on_permit_until_min_count_assumed() {
     let (plugin, mut snapshot) = (GangScheduling::default(), cluster());
     let [a, b, c, d] = ["a", "b", "c", "d"].map(|name| pod(name, "w", "gang", ""));
     [&a, &b, &c, &d].iter().for_each(|pod| _ = snapshot.gangs_mut().join(pod));
@@ -77,7 +77,7 @@ async fn a_gang_is_bound_when_enough_of_it_has_nodes() {
         matches!(permit(&plugin, &snapshot, &d), Ok(PermitDecision::AllowTogether(_))),
         "more than enough is fine"
     );
-    for free in [pod("x", "w", "basic", ""), of("y", json!({}))] {
+    for free in [pod("x", "w", "basic", ""), pod_with_spec("y", json!({}))] {
         assert_eq!(permit(&plugin, &snapshot, &free), Ok(PermitDecision::Allow));
     }
     snapshot.gangs_mut().remove_workload("ns/w");
@@ -88,12 +88,12 @@ async fn a_gang_is_bound_when_enough_of_it_has_nodes() {
 }
 
 #[test]
-fn members_and_workloads_wake_the_gang() {
+fn gang_hints_requeue_on_member_or_workload_event() {
     let plugin = GangScheduling::default();
     let ours = pod("a", "w", "gang", "1");
     let arrived = |pod: PodInfo| ClusterEvent::GangMemberArrived(Arc::new(pod));
     let workload = |key: &str| ClusterEvent::WorkloadChanged { key: key.into() };
-    for (event, wakes) in [
+    for (event, requeues) in [
         (arrived(pod("b", "w", "gang", "1")), true),
         (arrived(pod("b", "w", "gang", "2")), false),
         (arrived(pod("b", "v", "gang", "1")), false),
@@ -101,13 +101,13 @@ fn members_and_workloads_wake_the_gang() {
         (workload("other/w"), false),
         (ClusterEvent::DevicesChanged, false),
     ] {
-        assert_eq!(plugin.hint(&ours, &event) == Hint::Queue, wakes, "{event:?}");
-        assert!(!wakes || plugin.events().contains(&event.kind()));
+        assert_eq!(plugin.hint(&ours, &event) == Hint::Queue, requeues, "{event:?}");
+        assert!(!requeues || plugin.events().contains(&event.kind()));
     }
 }
 
 #[test]
-fn the_plugin_is_off_unless_a_profile_names_it() {
+fn gang_scheduling_is_disabled_by_default() {
     let on = |text: &str| {
         let document =
             format!("apiVersion: kubescheduler.config.k8s.io/v1\nkind: KubeSchedulerConfiguration\n{text}");

@@ -1,21 +1,21 @@
-//! Room for a pod.
+//! The `NodeResourcesFit` Filter: checks that a node has enough free resources for the pod.
 
 use super::NodeResourcesFit;
 use crate::framework::{Code, Cycle, Filter, NodeFilter, Reach, Reason, Reasons, Status};
 use crate::resources::{Amounts, Resources};
 use crate::snapshot::NodeView;
 
-struct Fit<'a> {
+struct ResourceFitFilter<'a> {
     base: Amounts,
-    /// Without those that are ignored.
+    /// The pod's extended resource requests, except the ignored resources.
     extended: Vec<(&'a str, i64)>,
 }
 
 impl NodeResourcesFit {
-    /// Whether an extended resource is somebody else's business.
+    /// Whether an extended resource is ignored by name or by group.
     fn ignores(&self, name: &str) -> bool {
         let Some((group, _)) = name.split_once('/') else { return false };
-        // Resources of the system itself, such as attachable volumes, are never left out.
+        // Resources in a `kubernetes.io` domain, such as attachable volumes, are never ignored.
         !group.ends_with("kubernetes.io")
             && (self.ignored_resources.iter().any(|other| other == name)
                 || self.ignored_resource_groups.iter().any(|other| other == group))
@@ -27,25 +27,26 @@ impl Filter for NodeResourcesFit {
         let Resources { base, extended } = &cycle.pod.requests;
         let counted = extended.iter().filter(|(name, _)| !self.ignores(name));
         let extended = counted.map(|(name, amount)| (&**name, *amount)).collect();
-        Some(Box::new(Fit { base: *base, extended }))
+        Some(Box::new(ResourceFitFilter { base: *base, extended }))
     }
 }
 
-impl NodeFilter for Fit<'_> {
+impl NodeFilter for ResourceFitFilter<'_> {
     fn check(&mut self, node: NodeView<'_>) -> Result<(), Status> {
         let (total, used) = (node.allocatable(), node.requested());
-        let fits = |wanted: i64, total: i64, used: i64| wanted == 0 || wanted <= total.saturating_sub(used);
+        let fits =
+            |request: i64, total: i64, used: i64| request == 0 || request <= total.saturating_sub(used);
         let base = fits(1, total.pods, used.pods)
             && fits(self.base.milli_cpu, total.milli_cpu, used.milli_cpu)
             && fits(self.base.memory, total.memory, used.memory)
             && fits(self.base.ephemeral_storage, total.ephemeral_storage, used.ephemeral_storage);
         let rest = || {
-            self.extended.iter().all(|(name, wanted)| {
+            self.extended.iter().all(|(name, request)| {
                 let (total, used) = node.extended(name);
-                fits(*wanted, total, used)
+                fits(*request, total, used)
             })
         };
-        if base && rest() { Ok(()) } else { Err(self.explain(node)) }
+        if base && rest() { Ok(()) } else { Err(self.rejection_status(node)) }
     }
 
     fn reach(&self) -> Reach {
@@ -53,9 +54,9 @@ impl NodeFilter for Fit<'_> {
     }
 }
 
-impl Fit<'_> {
-    /// Every resource that is short, in upstream's words.
-    fn explain(&self, node: NodeView<'_>) -> Status {
+impl ResourceFitFilter<'_> {
+    /// Returns a status that lists every insufficient resource, in upstream's wording.
+    fn rejection_status(&self, node: NodeView<'_>) -> Status {
         let (total, used) = (node.allocatable(), node.requested());
         let Amounts { milli_cpu, memory, ephemeral_storage, .. } = self.base;
         let base = [
@@ -68,20 +69,22 @@ impl Fit<'_> {
                 used.ephemeral_storage,
             ),
         ];
-        let short =
-            |(wanted, total, used): (i64, i64, i64)| wanted > 0 && wanted > total.saturating_sub(used);
-        let extended = self.extended.iter().filter_map(|(name, wanted)| {
+        let is_insufficient =
+            |(request, total, used): (i64, i64, i64)| request > 0 && request > total.saturating_sub(used);
+        let extended = self.extended.iter().filter_map(|(name, request)| {
             let (total, used) = node.extended(name);
-            short((*wanted, total, used)).then(|| Reason::from(format!("Insufficient {name}")))
+            is_insufficient((*request, total, used)).then(|| Reason::from(format!("Insufficient {name}")))
         });
-        let base_short = base.into_iter().filter(|(_, wanted, total, used)| short((*wanted, *total, *used)));
-        let crowded = (used.pods + 1 > total.pods).then(|| Reason::from("Too many pods"));
-        let reasons = crowded.into_iter().chain(base_short.map(|(reason, ..)| reason.into())).chain(extended);
-        // The same comparisons have refused the node, so there is a reason.
+        let insufficient =
+            base.into_iter().filter(|(_, request, total, used)| is_insufficient((*request, *total, *used)));
+        let too_many_pods = (used.pods + 1 > total.pods).then(|| Reason::from("Too many pods"));
+        let reasons =
+            too_many_pods.into_iter().chain(insufficient.map(|(reason, ..)| reason.into())).chain(extended);
+        // The fallback is not expected to be used: the same comparisons rejected the node.
         let reasons = Reasons::new(reasons).unwrap_or_else(|| Reason::from("Insufficient resources").into());
-        let hopeless = base.iter().any(|(_, wanted, total, _)| wanted > total)
-            || self.extended.iter().any(|(name, wanted)| *wanted > node.extended(name).0);
-        let code = if hopeless { Code::Unresolvable } else { Code::Unschedulable };
+        let unresolvable = base.iter().any(|(_, request, total, _)| request > total)
+            || self.extended.iter().any(|(name, request)| *request > node.extended(name).0);
+        let code = if unresolvable { Code::Unresolvable } else { Code::Unschedulable };
         Status { code, reasons }
     }
 }

@@ -1,4 +1,4 @@
-//! A node must have room for a pod; how full it is makes it better or worse.
+//! The `NodeResourcesFit` plugin, which filters nodes by free resources and scores them by utilization.
 
 mod args;
 mod filter;
@@ -11,10 +11,10 @@ mod tests;
 
 use crate::framework::Plugin;
 
-pub(super) use strategy::{Measured, cpu_and_memory, interpolate};
 pub use strategy::{ResourceWeight, ScoringStrategy};
+pub(super) use strategy::{ScoredResource, cpu_and_memory, interpolate};
 
-/// Rejects nodes without enough free resources, and scores the others by how full they would be.
+/// Rejects nodes without enough free resources, and scores the others by their utilization with the pod added.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeResourcesFit {
     /// Extended resources that the filter ignores. Default: none.
@@ -23,7 +23,7 @@ pub struct NodeResourcesFit {
     pub ignored_resource_groups: Vec<String>,
     /// The scoring strategy. Default: `LeastAllocated`.
     pub strategy: ScoringStrategy,
-    /// The resources that are scored. Default: CPU and memory, the same weight each.
+    /// The resources that are scored. Default: CPU and memory, with equal weights.
     pub resources: Vec<ResourceWeight>,
 }
 

@@ -1,4 +1,4 @@
-//! How the use of a node's resources becomes a score.
+//! Scoring strategies, which turn a node's resource utilization into a score.
 
 use serde::Deserialize;
 
@@ -7,7 +7,7 @@ use crate::pod::PodInfo;
 use crate::resources::Amounts;
 use crate::snapshot::NodeView;
 
-/// The best score in the shape of a [`ScoringStrategy::RequestedToCapacityRatio`].
+/// The maximum score in the shape of a [`ScoringStrategy::RequestedToCapacityRatio`].
 const MAX_SHAPE_SCORE: i64 = 10;
 
 /// A resource and its scoring weight.
@@ -15,17 +15,17 @@ const MAX_SHAPE_SCORE: i64 = 10;
 pub struct ResourceWeight {
     /// The resource's name.
     pub name: String,
-    /// Its weight, 1 to 100; arguments without one mean 1.
+    /// The resource's weight, 1 to 100. Defaults to 1 in plugin arguments.
     #[serde(default)]
     pub weight: i64,
 }
 
-/// CPU and memory, the same weight each.
+/// Returns CPU and memory with equal weights.
 pub(crate) fn cpu_and_memory() -> Vec<ResourceWeight> {
     ["cpu", "memory"].map(|name| ResourceWeight { name: name.to_owned(), weight: 1 }).into()
 }
 
-/// How `NodeResourcesFit` scores nodes.
+/// The scoring strategy of `NodeResourcesFit`.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub enum ScoringStrategy {
     /// Prefers nodes with more free resources.
@@ -39,8 +39,8 @@ pub enum ScoringStrategy {
 }
 
 impl ScoringStrategy {
-    /// The score of using `requested` of `capacity`, which is not zero.
-    fn of(&self, requested: i64, capacity: i64) -> i64 {
+    /// Scores one resource. `capacity` must not be zero.
+    fn resource_score(&self, requested: i64, capacity: i64) -> i64 {
         let share = |amount: i64| amount.saturating_mul(MAX_NODE_SCORE) / capacity;
         match self {
             Self::LeastAllocated if requested > capacity => 0,
@@ -50,17 +50,18 @@ impl ScoringStrategy {
         }
     }
 
-    /// The mean over several resources, by weight. A shape's zero does not count at all, as upstream has it.
+    /// Returns the weighted mean of the per-resource scores. As in upstream, `RequestedToCapacityRatio`
+    /// leaves out resources that score zero.
     #[expect(
         clippy::cast_possible_truncation,
         clippy::cast_precision_loss,
         reason = "a mean of scores is small"
     )]
-    pub(super) fn mean(&self, uses: impl Iterator<Item = (i64, (i64, i64))>) -> i64 {
+    pub(super) fn weighted_score(&self, usage: impl Iterator<Item = (i64, (i64, i64))>) -> i64 {
         let shaped = matches!(self, Self::RequestedToCapacityRatio(_));
         let (mut sum, mut weights) = (0, 0);
-        for (weight, (requested, capacity)) in uses.filter(|(_, (_, capacity))| *capacity != 0) {
-            let score = self.of(requested, capacity);
+        for (weight, (requested, capacity)) in usage.filter(|(_, (_, capacity))| *capacity != 0) {
+            let score = self.resource_score(requested, capacity);
             if !shaped || score > 0 {
                 sum += score * weight;
                 weights += weight;
@@ -74,29 +75,29 @@ impl ScoringStrategy {
     }
 }
 
-/// The value of a broken line, stretched from [`MAX_SHAPE_SCORE`] to [`MAX_NODE_SCORE`].
+/// Evaluates a piecewise linear function, scaled from [`MAX_SHAPE_SCORE`] to [`MAX_NODE_SCORE`].
 pub(crate) fn interpolate(shape: &[(i64, i64)], at: i64) -> i64 {
-    let stretch = |score: i64| score * (MAX_NODE_SCORE / MAX_SHAPE_SCORE);
+    let scale = |score: i64| score * (MAX_NODE_SCORE / MAX_SHAPE_SCORE);
     let Some(next) = shape.iter().position(|(percent, _)| at <= *percent) else {
-        return shape.last().map_or(0, |(_, score)| stretch(*score));
+        return shape.last().map_or(0, |(_, score)| scale(*score));
     };
     let (right, high) = shape[next];
-    let Some((left, low)) = next.checked_sub(1).map(|before| shape[before]) else { return stretch(high) };
-    stretch(low) + (stretch(high) - stretch(low)) * (at - left) / (right - left)
+    let Some((left, low)) = next.checked_sub(1).map(|before| shape[before]) else { return scale(high) };
+    scale(low) + (scale(high) - scale(low)) * (at - left) / (right - left)
 }
 
-/// A resource of a node, found once for a pod.
+/// A scored resource and the pod's request for it, resolved once per pod.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Measured<'a> {
+pub(crate) enum ScoredResource<'a> {
     Cpu(i64),
     Memory(i64),
     Ephemeral(i64),
     Extended(&'a str, i64),
 }
 
-impl<'a> Measured<'a> {
-    /// The resource with what the pod adds to it, of CPU and memory as `base` says; `None` for an extended one that the pod does not
-    /// ask for.
+impl<'a> ScoredResource<'a> {
+    /// Resolves a resource by name, taking CPU and memory requests from `base`. Returns `None` for an
+    /// extended resource that the pod does not request.
     pub(crate) fn new(name: &'a str, pod: &PodInfo, base: Amounts) -> Option<Self> {
         Some(match name {
             "cpu" => Self::Cpu(base.milli_cpu),
@@ -106,8 +107,8 @@ impl<'a> Measured<'a> {
         })
     }
 
-    /// What the pod adds.
-    pub(crate) fn wanted(self) -> i64 {
+    /// The amount that the pod requests.
+    pub(crate) fn pod_request(self) -> i64 {
         match self {
             Self::Cpu(amount)
             | Self::Memory(amount)
@@ -116,9 +117,9 @@ impl<'a> Measured<'a> {
         }
     }
 
-    /// What would be requested of a node with the pod on it, and what the node has.
-    pub(crate) fn on(self, node: NodeView<'_>, assumed: bool) -> (i64, i64) {
-        let used = if assumed { node.nonzero_requested() } else { node.requested() };
+    /// Returns the node's requested amount including the pod, and its allocatable amount.
+    pub(crate) fn usage_on(self, node: NodeView<'_>, use_nonzero: bool) -> (i64, i64) {
+        let used = if use_nonzero { node.nonzero_requested() } else { node.requested() };
         let total = node.allocatable();
         match self {
             Self::Cpu(amount) => (used.milli_cpu + amount, total.milli_cpu),

@@ -33,7 +33,7 @@ fn check_score(strategy: Value, requests: Value, expected: i64) {
 }
 
 #[test]
-fn the_score_does_not_see_what_a_waiting_pod_requests_as_a_whole() {
+fn fit_score_ignores_pod_level_requests_of_incoming_pod() {
     let containers = json!([{"name": "c"}, {"name": "d", "resources": {"requests": {"cpu": "1"}}}]);
     let spec =
         json!({"containers": containers, "resources": {"requests": {"cpu": "4"}}, "overhead": {"cpu": "1"}});
@@ -47,13 +47,13 @@ fn the_score_does_not_see_what_a_waiting_pod_requests_as_a_whole() {
         score.score(&nodes, &mut scores);
         drop(score);
         assert_eq!(scores[0], expected);
-        // That of a pod which is there counts.
+        // The pod-level requests of an existing pod do count.
         snapshot.assume(&testing::pod("q", json!({"spec": spec})), &"n".into());
     }
 }
 
 #[test]
-fn strategies() {
+fn fit_scoring_strategies_compute_expected_scores() {
     let requests = || json!({"cpu": "4", "memory": "200"});
     check_score(json!({"type": "LeastAllocated"}), requests(), 70);
     check_score(json!({"type": "MostAllocated"}), requests(), 30);
@@ -61,8 +61,8 @@ fn strategies() {
     check_score(json!({"type": "MostAllocated", "resources": weighted}), requests(), 35);
     let gpus = json!([{"name": "example.com/gpu"}, {"name": "cpu"}]);
     check_score(json!({"type": "MostAllocated", "resources": gpus}), requests(), 40);
-    let asking = json!({"cpu": "4", "memory": "200", "example.com/gpu": "3"});
-    check_score(json!({"type": "MostAllocated", "resources": gpus}), asking, 57);
+    let with_gpus = json!({"cpu": "4", "memory": "200", "example.com/gpu": "3"});
+    check_score(json!({"type": "MostAllocated", "resources": gpus}), with_gpus, 57);
     let shape = |points: &[(i64, i64)]| {
         let points: Vec<_> = points.iter().map(|(u, s)| json!({"utilization": u, "score": s})).collect();
         json!({"type": "RequestedToCapacityRatio", "requestedToCapacityRatio": {"shape": points}})
@@ -71,30 +71,30 @@ fn strategies() {
     check_score(shape(&[(0, 10), (100, 0)]), requests(), 70);
     check_score(shape(&[(0, 0), (40, 10), (50, 0)]), requests(), 75);
     check_score(shape(&[(30, 0), (50, 10)]), requests(), 50);
-    // The shape is applied to each resource of its own list, by weight: 75 % of the devices, 40 % of the cores.
+    // The shape is applied to each listed resource, then weighted: GPUs are at 75 %, CPU at 40 %.
     let mut listed = shape(&[(0, 0), (100, 10)]);
     listed["resources"] = json!([{"name": "example.com/gpu", "weight": 3}, {"name": "cpu"}]);
     check_score(listed, json!({"cpu": "4", "example.com/gpu": "3"}), 66);
-    // A shape that is given to another strategy changes nothing, as upstream has it.
+    // As in upstream, other strategies ignore the shape.
     let mut other = shape(&[(0, 0), (100, 10)]);
     other["type"] = json!("MostAllocated");
     check_score(other, requests(), 30);
 }
 
 #[test]
-fn ignored_resources() {
+fn fit_filter_skips_ignored_extended_resources() {
     let verdict = |args: Value, requests: Value| {
         let (plugin, snapshot, pod) = (parse(args).unwrap(), snapshot(), pod(requests));
         let mut filter = Filter::compile(&plugin, &Cycle { snapshot: &snapshot, pod: &pod }).unwrap();
         filter.check(snapshot.node("n").unwrap()).map_or_else(|status| status.message(), |()| String::new())
     };
-    let foreign = || json!({"example.com/gpu": "5", "other.com/fpga": "1"});
-    assert_eq!(verdict(json!({}), foreign()), "Insufficient example.com/gpu, Insufficient other.com/fpga");
+    let extended = || json!({"example.com/gpu": "5", "other.com/fpga": "1"});
+    assert_eq!(verdict(json!({}), extended()), "Insufficient example.com/gpu, Insufficient other.com/fpga");
     assert_eq!(
-        verdict(json!({"ignoredResources": ["example.com/gpu"]}), foreign()),
+        verdict(json!({"ignoredResources": ["example.com/gpu"]}), extended()),
         "Insufficient other.com/fpga"
     );
     let both = json!({"ignoredResources": ["example.com/gpu"], "ignoredResourceGroups": ["other.com"]});
-    assert_eq!(verdict(both, foreign()), "");
+    assert_eq!(verdict(both, extended()), "");
     assert_eq!(verdict(json!({"ignoredResources": ["cpu"]}), json!({"cpu": "11"})), "Insufficient cpu");
 }

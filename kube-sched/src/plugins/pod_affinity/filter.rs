@@ -1,76 +1,87 @@
-//! Required affinity and anti-affinity.
+//! The `InterPodAffinity` Filter: required pod affinity and anti-affinity.
 
 use super::InterPodAffinity;
 use crate::framework::{Cycle, Filter, NodeFilter, Status};
-use crate::snapshot::{Counts, NodeView, Snapshot, Sums};
+use crate::snapshot::{NodeView, Snapshot, TopologyCounts, TopologySums};
 use crate::terms::{PodTerms, Role};
 
-const AFFINITY: &str = "node(s) didn't match pod affinity rules";
-const ANTI_AFFINITY: &str = "node(s) didn't match pod anti-affinity rules";
-const EXISTING: &str = "node(s) didn't satisfy existing pods anti-affinity rules";
+const REASON_AFFINITY: &str = "node(s) didn't match pod affinity rules";
+const REASON_ANTI_AFFINITY: &str = "node(s) didn't match pod anti-affinity rules";
+const REASON_EXISTING_ANTI_AFFINITY: &str = "node(s) didn't satisfy existing pods anti-affinity rules";
 
-/// The demands of the pod and of the placed pods.
+/// The required terms of the incoming pod, and the required anti-affinity of existing pods.
 #[derive(Default)]
-struct Demands {
-    /// Pods that meet all affinity terms, by the topology of each term.
-    company: Vec<Counts>,
-    /// Whether the pod may go where there is no company: nobody has any, and the pod is its own.
-    first: bool,
-    /// Pods that each anti-affinity term avoids.
-    avoided: Vec<Counts>,
-    /// Placed pods that avoid this one.
-    avoiding: Vec<Sums>,
+struct PodAffinityFilter {
+    /// Counts of pods that match all affinity terms, by each term's topology.
+    affinity_counts: Vec<TopologyCounts>,
+    /// Whether the pod is the first of its group: no existing pod matches its affinity terms, but the pod
+    /// itself does.
+    is_first_in_group: bool,
+    /// Counts of pods that match each anti-affinity term.
+    anti_affinity_counts: Vec<TopologyCounts>,
+    /// Counts of existing pods whose anti-affinity terms match the incoming pod.
+    existing_anti_affinity_counts: Vec<TopologySums>,
 }
 
 impl Filter for InterPodAffinity {
     fn compile<'a>(&'a self, cycle: &Cycle<'a>) -> Option<Box<dyn NodeFilter + 'a>> {
-        let mut demands = cycle.pod.terms().map_or_else(Demands::default, |terms| own(cycle, terms));
-        demands.avoiding = cycle.snapshot.sums_of_others(cycle.pod, |role| i64::from(role == Role::Repelled));
-        let none = demands.company.is_empty() && demands.avoided.is_empty() && demands.avoiding.is_empty();
-        (!none).then(|| Box::new(demands) as Box<dyn NodeFilter>)
+        let mut filter = cycle
+            .pod
+            .terms()
+            .map_or_else(PodAffinityFilter::default, |terms| compile_pod_terms(cycle, terms));
+        filter.existing_anti_affinity_counts =
+            cycle.snapshot.sum_existing_pod_terms(cycle.pod, |role| i64::from(role == Role::Repelled));
+        let none = filter.affinity_counts.is_empty()
+            && filter.anti_affinity_counts.is_empty()
+            && filter.existing_anti_affinity_counts.is_empty();
+        (!none).then(|| Box::new(filter) as Box<dyn NodeFilter>)
     }
 }
 
-fn own(cycle: &Cycle<'_>, terms: &PodTerms) -> Demands {
-    let company: Vec<_> = terms.company_tallies().collect();
-    let avoided: Vec<_> = terms.anti_affinity.iter().map(|term| term.tally(Role::Matching)).collect();
-    // Before the first pod of its kind is placed nobody has counted for it.
-    let fork = cycle.snapshot.keeping(company.iter().chain(&avoided));
+fn compile_pod_terms(cycle: &Cycle<'_>, terms: &PodTerms) -> PodAffinityFilter {
+    let affinity_counts: Vec<_> = terms.company_tallies().collect();
+    let anti_affinity_keys: Vec<_> =
+        terms.anti_affinity.iter().map(|term| term.tally(Role::Matching)).collect();
+    // The snapshot has no counts for these terms until a pod with the same terms is assigned, so compute them
+    // in a fork.
+    let fork = cycle.snapshot.fork_with_tallies(affinity_counts.iter().chain(&anti_affinity_keys));
     let snapshot: &Snapshot = fork.as_ref().unwrap_or(cycle.snapshot);
-    let company: Vec<_> = company.iter().filter_map(|key| snapshot.counts(key)).collect();
-    let alone = company.iter().all(|counts| counts.total() == 0);
-    let itself = || terms.company.as_ref().is_some_and(|query| snapshot.selects(query, cycle.pod));
-    Demands {
-        first: alone && itself(),
-        company,
-        avoided: avoided.iter().filter_map(|key| snapshot.counts(key)).collect(),
-        avoiding: Vec::new(),
+    let affinity_counts: Vec<_> = affinity_counts.iter().filter_map(|key| snapshot.counts(key)).collect();
+    let no_matches = affinity_counts.iter().all(|counts| counts.total() == 0);
+    let matches_self =
+        || terms.company.as_ref().is_some_and(|query| snapshot.query_matches(query, cycle.pod));
+    PodAffinityFilter {
+        is_first_in_group: no_matches && matches_self(),
+        affinity_counts,
+        anti_affinity_counts: anti_affinity_keys.iter().filter_map(|key| snapshot.counts(key)).collect(),
+        existing_anti_affinity_counts: Vec::new(),
     }
 }
 
-impl Demands {
-    fn has_company(&self, node: NodeView<'_>) -> bool {
-        let mut everywhere = true;
-        for counts in &self.company {
+impl PodAffinityFilter {
+    fn satisfies_affinity(&self, node: NodeView<'_>) -> bool {
+        let mut all_terms_match = true;
+        for counts in &self.affinity_counts {
             match counts.at(node.id()) {
-                Some(count) => everywhere &= count > 0,
+                Some(count) => all_terms_match &= count > 0,
                 None => return false,
             }
         }
-        everywhere || self.first
+        all_terms_match || self.is_first_in_group
     }
 }
 
-impl NodeFilter for Demands {
+impl NodeFilter for PodAffinityFilter {
     fn check(&mut self, node: NodeView<'_>) -> Result<(), Status> {
-        if !self.has_company(node) {
-            return Err(Status::unresolvable(AFFINITY));
+        if !self.satisfies_affinity(node) {
+            return Err(Status::unresolvable(REASON_AFFINITY));
         }
-        if self.avoided.iter().any(|counts| counts.at(node.id()).is_some_and(|count| count > 0)) {
-            return Err(Status::unschedulable(ANTI_AFFINITY));
+        if self.anti_affinity_counts.iter().any(|counts| counts.at(node.id()).is_some_and(|count| count > 0))
+        {
+            return Err(Status::unschedulable(REASON_ANTI_AFFINITY));
         }
-        if self.avoiding.iter().any(|sums| sums.at(node.id()) > 0) {
-            return Err(Status::unschedulable(EXISTING));
+        if self.existing_anti_affinity_counts.iter().any(|sums| sums.at(node.id()) > 0) {
+            return Err(Status::unschedulable(REASON_EXISTING_ANTI_AFFINITY));
         }
         Ok(())
     }

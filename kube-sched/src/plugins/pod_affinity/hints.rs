@@ -1,4 +1,4 @@
-//! Which events may help a pod that affinity kept from every node.
+//! Queueing hints for pods that `InterPodAffinity` rejected.
 
 use super::InterPodAffinity;
 use crate::framework::{ClusterEvent, Hint, QueueingHints};
@@ -6,7 +6,8 @@ use crate::node::NodeInfo;
 use crate::pod::PodInfo;
 use crate::terms::PodQuery;
 
-/// Whether a query may mean a pod. An event does not know the labels of namespaces, so these are taken to match.
+/// Whether a query may match a pod. Events do not carry namespace labels, so namespace selectors are assumed
+/// to match.
 fn may_select(query: &PodQuery, pod: &PodInfo) -> bool {
     query.terms.iter().all(|term| {
         let by_labels = || term.labels.as_ref().is_some_and(|labels| labels.matches(pod.labels()));
@@ -18,13 +19,13 @@ fn may_select(query: &PodQuery, pod: &PodInfo) -> bool {
     })
 }
 
-fn company(pod: &PodInfo, other: &PodInfo) -> bool {
+fn matches_affinity(pod: &PodInfo, other: &PodInfo) -> bool {
     let query = pod.terms().and_then(|terms| terms.company.as_ref());
     query.is_some_and(|query| may_select(query, other))
 }
 
-/// Whether one of the two keeps away from the other.
-fn apart(pod: &PodInfo, other: &PodInfo) -> bool {
+/// Whether a required anti-affinity term of either pod may match the other.
+fn matches_anti_affinity(pod: &PodInfo, other: &PodInfo) -> bool {
     let avoids = |pod: &PodInfo, other: &PodInfo| {
         let mut terms = pod.terms().into_iter().flat_map(|terms| &terms.anti_affinity);
         terms.any(|term| may_select(&term.query, other))
@@ -32,28 +33,29 @@ fn apart(pod: &PodInfo, other: &PodInfo) -> bool {
     avoids(pod, other) || avoids(other, pod)
 }
 
-fn admits(pod: &PodInfo, node: &NodeInfo) -> bool {
+fn has_topology_keys(pod: &PodInfo, node: &NodeInfo) -> bool {
     let mut affinity = pod.terms().into_iter().flat_map(|terms| &terms.affinity);
     affinity.all(|term| node.labels.contains_key(&*term.topology))
 }
 
 impl QueueingHints for InterPodAffinity {
     fn hint(&self, pod: &PodInfo, event: &ClusterEvent) -> Hint {
-        let helps = match event {
-            ClusterEvent::PodPlaced(other) => company(pod, other),
-            ClusterEvent::PodRemoved(other) => apart(pod, other),
+        let should_queue = match event {
+            ClusterEvent::PodPlaced(other) => matches_affinity(pod, other),
+            ClusterEvent::PodRemoved(other) => matches_anti_affinity(pod, other),
             ClusterEvent::PlacedPodUpdated { old, new } => {
-                (!company(pod, old) && company(pod, new)) || (apart(pod, old) && !apart(pod, new))
+                (!matches_affinity(pod, old) && matches_affinity(pod, new))
+                    || (matches_anti_affinity(pod, old) && !matches_anti_affinity(pod, new))
             }
-            ClusterEvent::NodeAdded(node) => admits(pod, node),
-            // By which label another pod's term keeps this one away is not known here, so any counts.
-            ClusterEvent::NodeUpdated { old, new } => admits(pod, new) && old.labels != new.labels,
+            ClusterEvent::NodeAdded(node) => has_topology_keys(pod, node),
+            // The topology keys of other pods' anti-affinity terms are unknown here, so any label change counts.
+            ClusterEvent::NodeUpdated { old, new } => has_topology_keys(pod, new) && old.labels != new.labels,
             ClusterEvent::PodUpdated { old, new } => {
                 new.uid == pod.uid && (old.labels() != new.labels() || old.terms() != new.terms())
             }
             ClusterEvent::Unknown => true,
             _ => false,
         };
-        if helps { Hint::Queue } else { Hint::Skip }
+        if should_queue { Hint::Queue } else { Hint::Skip }
     }
 }

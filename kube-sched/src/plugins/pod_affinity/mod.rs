@@ -1,4 +1,4 @@
-//! Pods that must, must not, would or would rather not run beside certain other pods.
+//! The `InterPodAffinity` plugin: required and preferred pod affinity and anti-affinity.
 
 mod filter;
 mod hints;
@@ -10,9 +10,9 @@ mod tests;
 use serde::Deserialize;
 
 use crate::Error;
-use crate::complaint::Complaints;
+use crate::field_error::FieldErrors;
 use crate::framework::{Plugin, PluginArgs};
-use crate::plugins::args::{accept, decode};
+use crate::plugins::args::{decode, errors_to_result};
 
 /// Rejects nodes that violate the required pod affinity or anti-affinity of the incoming pod or of existing pods;
 /// scores nodes by the preferred terms of both.
@@ -43,10 +43,10 @@ impl InterPodAffinity {
     pub fn from_args(args: &PluginArgs) -> Result<Self, Error> {
         let fields = &["hardPodAffinityWeight", "ignorePreferredTermsOfExistingPods"];
         let plugin: Self = decode(Self::NAME, args, fields)?;
-        let (mut complaints, weight) = (Complaints::default(), plugin.hard_pod_affinity_weight);
+        let (mut errors, weight) = (FieldErrors::default(), plugin.hard_pod_affinity_weight);
         let reason = "not in valid range [0, 100]";
-        complaints.invalid_if(!(0..=100).contains(&weight), "hardPodAffinityWeight", weight, reason);
-        accept(Self::NAME, complaints)?;
+        errors.invalid_if(!(0..=100).contains(&weight), "hardPodAffinityWeight", weight, reason);
+        errors_to_result(Self::NAME, errors)?;
         Ok(plugin)
     }
 }

@@ -1,12 +1,12 @@
-//! Preferred affinity and anti-affinity.
+//! The `InterPodAffinity` Score: preferred pod affinity and anti-affinity.
 
 use super::InterPodAffinity;
 use crate::framework::{Cycle, MAX_NODE_SCORE, NodeScore, Score};
-use crate::snapshot::{NodeId, Sums};
+use crate::snapshot::{NodeId, TopologySums};
 use crate::terms::Role;
 
-/// What running in each domain is worth, by topology.
-struct Worth(Vec<Sums>);
+/// The affinity score of each topology domain, by topology key.
+struct PodAffinityScorer(Vec<TopologySums>);
 
 impl Score for InterPodAffinity {
     fn compile<'a>(&'a self, cycle: &Cycle<'a>, _feasible: &[NodeId]) -> Option<Box<dyn NodeScore + 'a>> {
@@ -14,30 +14,30 @@ impl Score for InterPodAffinity {
         if self.ignore_preferred_terms_of_existing_pods && preferred.is_empty() {
             return None;
         }
-        let mut worth = cycle.snapshot.sums_of_others(cycle.pod, |role| match role {
+        let mut domain_scores = cycle.snapshot.sum_existing_pod_terms(cycle.pod, |role| match role {
             Role::Attracted => self.hard_pod_affinity_weight,
             Role::Inclined => 1,
             Role::Matching | Role::Repelled => 0,
         });
         let keys: Vec<_> =
             preferred.iter().map(|term| (term.term.tally(Role::Matching), term.weight)).collect();
-        let fork = cycle.snapshot.keeping(keys.iter().map(|(key, _)| key));
+        let fork = cycle.snapshot.fork_with_tallies(keys.iter().map(|(key, _)| key));
         let snapshot = fork.as_ref().unwrap_or(cycle.snapshot);
         for (key, weight) in &keys {
-            snapshot.add_tally(&mut worth, key, *weight);
+            snapshot.add_tally(&mut domain_scores, key, *weight);
         }
-        (!worth.is_empty()).then(|| Box::new(Worth(worth)) as Box<dyn NodeScore>)
+        (!domain_scores.is_empty()).then(|| Box::new(PodAffinityScorer(domain_scores)) as Box<dyn NodeScore>)
     }
 }
 
-impl NodeScore for Worth {
+impl NodeScore for PodAffinityScorer {
     fn score(&mut self, nodes: &[NodeId], scores: &mut [i64]) {
         for (node, score) in nodes.iter().zip(scores) {
             *score = self.0.iter().map(|sums| sums.at(*node)).sum();
         }
     }
 
-    /// Stretches the range of the scores; nodes that are all worth the same get nothing.
+    /// Applies min-max normalization; if all nodes have the same raw score, they all get zero.
     #[expect(
         clippy::cast_possible_truncation,
         clippy::cast_precision_loss,

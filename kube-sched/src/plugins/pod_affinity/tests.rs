@@ -14,7 +14,7 @@ fn node(name: &str, labels: Value) -> Arc<NodeInfo> {
     Arc::new(testing::node(name, json!({"metadata": {"labels": labels}})))
 }
 
-/// Nodes `a` and `b` in zone 1, `c` in zone 2, `d` in none.
+/// A snapshot with nodes `a` and `b` in zone 1, `c` in zone 2, and `d` without a zone.
 fn zones() -> Snapshot {
     let mut snapshot = Snapshot::new();
     for (name, labels) in [
@@ -36,7 +36,7 @@ fn preferred(app: &str, weight: i32) -> Value {
     json!({"preferredDuringSchedulingIgnoredDuringExecution": [{"weight": weight, "podAffinityTerm": {"labelSelector": {"matchLabels": {"app": app}}, "topologyKey": "zone"}}]})
 }
 
-/// The verdicts on the four nodes, by their last words.
+/// Asserts the filter's rejection message for each of the four nodes; `""` means feasible.
 #[track_caller]
 fn check(placed: &[(PodInfo, &str)], pod: &PodInfo, expected: [&str; 4]) {
     let mut snapshot = zones();
@@ -53,26 +53,26 @@ fn check(placed: &[(PodInfo, &str)], pod: &PodInfo, expected: [&str; 4]) {
 }
 
 #[test]
-fn required_terms() {
+fn pod_affinity_filter_enforces_required_terms() {
     const NO: &str = "node(s) didn't match pod affinity rules";
     const ANTI: &str = "node(s) didn't match pod anti-affinity rules";
     const EXISTING: &str = "node(s) didn't satisfy existing pods anti-affinity rules";
     let web = || pod("web", json!({"app": "web"}), json!({}));
-    let near = pod("p", json!({"app": "p"}), json!({"podAffinity": required("web")}));
-    check(&[], &near, [NO; 4]);
-    check(&[(web(), "a")], &near, ["", "", NO, NO]);
-    check(&[(web(), "d")], &near, [NO; 4]);
+    let with_affinity = pod("p", json!({"app": "p"}), json!({"podAffinity": required("web")}));
+    check(&[], &with_affinity, [NO; 4]);
+    check(&[(web(), "a")], &with_affinity, ["", "", NO, NO]);
+    check(&[(web(), "d")], &with_affinity, [NO; 4]);
     let own = pod("p", json!({"app": "p"}), json!({"podAffinity": required("p")}));
     check(&[], &own, ["", "", "", NO]);
     check(&[(pod("q", json!({"app": "p"}), json!({})), "c")], &own, [NO, NO, "", NO]);
-    let far = pod("p", json!({"app": "p"}), json!({"podAntiAffinity": required("web")}));
-    check(&[(web(), "b")], &far, [ANTI, ANTI, "", ""]);
-    let loner = pod("loner", json!({"app": "loner"}), json!({"podAntiAffinity": required("web")}));
-    check(&[(loner, "c")], &web(), ["", "", EXISTING, ""]);
+    let with_anti_affinity = pod("p", json!({"app": "p"}), json!({"podAntiAffinity": required("web")}));
+    check(&[(web(), "b")], &with_anti_affinity, [ANTI, ANTI, "", ""]);
+    let repels_web = pod("loner", json!({"app": "loner"}), json!({"podAntiAffinity": required("web")}));
+    check(&[(repels_web, "c")], &web(), ["", "", EXISTING, ""]);
 }
 
 #[test]
-fn preferences() {
+fn pod_affinity_score_weighs_preferred_terms() {
     let check =
         |plugin: InterPodAffinity, placed: &[(PodInfo, &str)], pod: &PodInfo, expected: Option<[i64; 4]>| {
             let mut snapshot = zones();
@@ -88,17 +88,18 @@ fn preferences() {
             assert_eq!(found, expected);
         };
     let (plugin, web) = (InterPodAffinity::default(), || pod("web", json!({"app": "web"}), json!({})));
-    let fond = |name: &str| pod(name, json!({"app": "fond"}), json!({"podAffinity": preferred("web", 10)}));
-    let averse = pod("p", json!({"app": "p"}), json!({"podAntiAffinity": preferred("web", 10)}));
-    check(plugin, &[(web(), "a")], &fond("p"), Some([100, 100, 0, 0]));
-    check(plugin, &[(web(), "a")], &averse, Some([0, 0, 100, 100]));
-    check(plugin, &[(fond("q"), "c")], &web(), Some([0, 0, 100, 0]));
+    let prefers_web =
+        |name: &str| pod(name, json!({"app": "fond"}), json!({"podAffinity": preferred("web", 10)}));
+    let avoids_web = pod("p", json!({"app": "p"}), json!({"podAntiAffinity": preferred("web", 10)}));
+    check(plugin, &[(web(), "a")], &prefers_web("p"), Some([100, 100, 0, 0]));
+    check(plugin, &[(web(), "a")], &avoids_web, Some([0, 0, 100, 100]));
+    check(plugin, &[(prefers_web("q"), "c")], &web(), Some([0, 0, 100, 0]));
     let ignoring = InterPodAffinity { ignore_preferred_terms_of_existing_pods: true, ..plugin };
-    check(ignoring, &[(fond("q"), "c")], &web(), None);
+    check(ignoring, &[(prefers_web("q"), "c")], &web(), None);
     let bound = pod("q", json!({}), json!({"podAffinity": required("web")}));
     check(plugin, &[(bound.clone(), "c")], &web(), Some([0, 0, 100, 0]));
-    // What is required of the one counts against what the other prefers.
-    let both = [(bound.clone(), "c"), (fond("f"), "a")];
+    // `hardPodAffinityWeight` weighs one existing pod's required term against another's preferred term.
+    let both = [(bound.clone(), "c"), (prefers_web("f"), "a")];
     for (weight, expected) in [(20, [50, 50, 100, 0]), (5, [100, 100, 50, 0])] {
         let args = json!({"hardPodAffinityWeight": weight});
         check(InterPodAffinity::from_args(&args).unwrap(), &both, &web(), Some(expected));
@@ -109,7 +110,7 @@ fn preferences() {
 }
 
 #[test]
-fn terms_name_namespaces_and_the_pods_own_labels() {
+fn pod_affinity_honors_namespaces_and_match_label_keys() {
     const NO: &str = "node(s) didn't match pod affinity rules";
     const ANTI: &str = "node(s) didn't match pod anti-affinity rules";
     let in_namespace = |name: &str, namespace: &str, labels: Value| {
@@ -123,44 +124,48 @@ fn terms_name_namespaces_and_the_pods_own_labels() {
         testing::merge(term, extra);
         pod("p", json!({"app": "p", "rev": "2"}), json!({kind: affinity}))
     };
-    let near = |extra: Value| with("podAffinity", extra);
-    // Its own namespace unless the term names others, by name or by label.
-    check(&[(web("other"), "c")], &near(json!({})), [NO; 4]);
-    check(&[(web("other"), "c")], &near(json!({"namespaces": ["other"]})), [NO, NO, "", NO]);
-    check(&[(web("ns"), "c")], &near(json!({"namespaces": ["other"]})), [NO; 4]);
-    check(&[(web("other"), "c")], &near(json!({"namespaceSelector": {}})), [NO, NO, "", NO]);
+    let with_affinity = |extra: Value| with("podAffinity", extra);
+    // A term matches the pod's own namespace unless it sets `namespaces` or `namespaceSelector`.
+    check(&[(web("other"), "c")], &with_affinity(json!({})), [NO; 4]);
+    check(&[(web("other"), "c")], &with_affinity(json!({"namespaces": ["other"]})), [NO, NO, "", NO]);
+    check(&[(web("ns"), "c")], &with_affinity(json!({"namespaces": ["other"]})), [NO; 4]);
+    check(&[(web("other"), "c")], &with_affinity(json!({"namespaceSelector": {}})), [NO, NO, "", NO]);
     let red = json!({"namespaceSelector": {"matchLabels": {"team": "red"}}});
-    check(&[(web("red"), "c")], &near(red.clone()), [NO, NO, "", NO]);
-    check(&[(web("other"), "c")], &near(red), [NO; 4]);
-    // Keys take the value from the pod itself, and demand the same or a different one.
-    check(&[(web("ns"), "c")], &near(json!({"matchLabelKeys": ["rev"]})), [NO; 4]);
-    check(&[(web("ns"), "c")], &near(json!({"mismatchLabelKeys": ["rev"]})), [NO, NO, "", NO]);
-    let far = |extra: Value| with("podAntiAffinity", extra);
-    check(&[(web("ns"), "c")], &far(json!({"matchLabelKeys": ["rev"]})), [""; 4]);
-    check(&[(web("ns"), "c")], &far(json!({"mismatchLabelKeys": ["rev"]})), ["", "", ANTI, ""]);
+    check(&[(web("red"), "c")], &with_affinity(red.clone()), [NO, NO, "", NO]);
+    check(&[(web("other"), "c")], &with_affinity(red), [NO; 4]);
+    // `matchLabelKeys` and `mismatchLabelKeys` require the incoming pod's label value, or a different one.
+    check(&[(web("ns"), "c")], &with_affinity(json!({"matchLabelKeys": ["rev"]})), [NO; 4]);
+    check(&[(web("ns"), "c")], &with_affinity(json!({"mismatchLabelKeys": ["rev"]})), [NO, NO, "", NO]);
+    let with_anti_affinity = |extra: Value| with("podAntiAffinity", extra);
+    check(&[(web("ns"), "c")], &with_anti_affinity(json!({"matchLabelKeys": ["rev"]})), [""; 4]);
+    check(
+        &[(web("ns"), "c")],
+        &with_anti_affinity(json!({"mismatchLabelKeys": ["rev"]})),
+        ["", "", ANTI, ""],
+    );
 }
 
 #[test]
-fn hints() {
-    let near = pod("p", json!({"app": "p"}), json!({"podAffinity": required("web")}));
-    let far = pod("p", json!({"app": "p"}), json!({"podAntiAffinity": required("web")}));
+fn pod_affinity_hints_requeue_on_matching_pods_and_nodes() {
+    let with_affinity = pod("p", json!({"app": "p"}), json!({"podAffinity": required("web")}));
+    let with_anti_affinity = pod("p", json!({"app": "p"}), json!({"podAntiAffinity": required("web")}));
     let web = || Arc::new(pod("web", json!({"app": "web"}), json!({})));
     let other = || Arc::new(pod("other", json!({"app": "other"}), json!({})));
     let updated = |old, new| ClusterEvent::NodeUpdated { old: node("n", old), new: node("n", new) };
     for (pod, event, expected) in [
-        (&near, ClusterEvent::PodPlaced(web()), Hint::Queue),
-        (&near, ClusterEvent::PodPlaced(other()), Hint::Skip),
-        (&near, ClusterEvent::PodRemoved(web()), Hint::Skip),
-        (&far, ClusterEvent::PodRemoved(web()), Hint::Queue),
-        (&far, ClusterEvent::PodRemoved(other()), Hint::Skip),
-        (&far, ClusterEvent::PodPlaced(web()), Hint::Skip),
-        (&far, ClusterEvent::PlacedPodUpdated { old: web(), new: other() }, Hint::Queue),
-        (&near, ClusterEvent::PlacedPodUpdated { old: other(), new: web() }, Hint::Queue),
-        (&near, ClusterEvent::NodeAdded(node("n", json!({}))), Hint::Skip),
-        (&near, ClusterEvent::NodeAdded(node("n", json!({"zone": "1"}))), Hint::Queue),
-        (&near, updated(json!({"zone": "1"}), json!({"zone": "2"})), Hint::Queue),
-        (&near, updated(json!({"zone": "1"}), json!({"zone": "1"})), Hint::Skip),
-        (&near, ClusterEvent::Unknown, Hint::Queue),
+        (&with_affinity, ClusterEvent::PodPlaced(web()), Hint::Queue),
+        (&with_affinity, ClusterEvent::PodPlaced(other()), Hint::Skip),
+        (&with_affinity, ClusterEvent::PodRemoved(web()), Hint::Skip),
+        (&with_anti_affinity, ClusterEvent::PodRemoved(web()), Hint::Queue),
+        (&with_anti_affinity, ClusterEvent::PodRemoved(other()), Hint::Skip),
+        (&with_anti_affinity, ClusterEvent::PodPlaced(web()), Hint::Skip),
+        (&with_anti_affinity, ClusterEvent::PlacedPodUpdated { old: web(), new: other() }, Hint::Queue),
+        (&with_affinity, ClusterEvent::PlacedPodUpdated { old: other(), new: web() }, Hint::Queue),
+        (&with_affinity, ClusterEvent::NodeAdded(node("n", json!({}))), Hint::Skip),
+        (&with_affinity, ClusterEvent::NodeAdded(node("n", json!({"zone": "1"}))), Hint::Queue),
+        (&with_affinity, updated(json!({"zone": "1"}), json!({"zone": "2"})), Hint::Queue),
+        (&with_affinity, updated(json!({"zone": "1"}), json!({"zone": "1"})), Hint::Skip),
+        (&with_affinity, ClusterEvent::Unknown, Hint::Queue),
     ] {
         assert_eq!(InterPodAffinity::default().hint(pod, &event), expected, "{event:?}");
     }

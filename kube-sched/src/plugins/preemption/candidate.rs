@@ -1,4 +1,4 @@
-//! What preemption on one node would cost.
+//! Preemption candidates, and the cost by which they are ranked.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -9,23 +9,24 @@ use crate::framework::Preemption;
 use crate::pod::PodInfo;
 use crate::snapshot::NodeId;
 
-/// The victims on one node.
+/// A preemption candidate: a node and its victims.
 #[derive(Debug)]
-pub(super) struct Candidate {
+pub(super) struct PreemptionCandidate {
     node: NodeId,
-    /// Most important first.
+    /// The victims, most important first.
     victims: Vec<Arc<PodInfo>>,
-    /// How many of them break a disruption budget.
+    /// The number of victims whose eviction violates a PDB.
     pub(super) violations: usize,
-    /// Smaller is better.
-    pub(super) cost: Cost,
+    /// The candidate with the lowest cost is chosen.
+    pub(super) cost: PreemptionCost,
 }
 
-/// Violations, priority of the most important victim, sum of priorities, number, start of the most important.
-pub(super) type Cost = (usize, i32, i64, usize, Reverse<Timestamp>);
+/// The ranking key of a candidate: PDB violations, highest victim priority, sum of priorities, number of
+/// victims, and earliest start time of the highest-priority victims (later is better).
+pub(super) type PreemptionCost = (usize, i32, i64, usize, Reverse<Timestamp>);
 
-impl Candidate {
-    /// `victims` are in the order of their importance.
+impl PreemptionCandidate {
+    /// Creates a candidate. `victims` must be sorted with the most important first.
     pub(super) fn new(node: NodeId, victims: Vec<Arc<PodInfo>>, violations: usize) -> Self {
         let cost = cost(&victims, violations);
         Self { node, victims, violations, cost }
@@ -35,29 +36,29 @@ impl Candidate {
         &self.victims
     }
 
-    pub(super) fn preemption(&self) -> Preemption {
+    pub(super) fn to_preemption(&self) -> Preemption {
         let victims = self.victims.iter().map(|pod| Arc::clone(&pod.key)).collect();
         Preemption { node: self.node, victims, violations: self.violations }
     }
 }
 
-/// Of victims that are equally important, those that started last are the better ones.
-fn cost(victims: &[Arc<PodInfo>], violations: usize) -> Cost {
+/// Computes a candidate's cost. If all else is equal, victims that started later are preferred.
+fn cost(victims: &[Arc<PodInfo>], violations: usize) -> PreemptionCost {
     let highest = victims.first().map_or(i32::MIN, |victim| victim.priority);
-    // Shifted into the positive, so that many victims of negative priority do not look cheap.
+    // Offset priorities to be non-negative, so that many victims with negative priority do not look cheap.
     let shifted = |victim: &Arc<PodInfo>| i64::from(victim.priority) + i64::from(i32::MAX) + 1;
     let important = victims.iter().filter(|victim| victim.priority == highest);
-    let earliest = important.map(|victim| started(victim)).min().unwrap_or(Timestamp::MAX);
+    let earliest = important.map(|victim| start_time(victim)).min().unwrap_or(Timestamp::MAX);
     let sum = victims.iter().map(shifted).sum();
     (violations, highest, sum, victims.len(), Reverse(earliest))
 }
 
-/// When a pod started; one that has not counts as the youngest.
-fn started(pod: &PodInfo) -> Timestamp {
+/// Returns a pod's start time; a pod that has not started counts as the newest.
+fn start_time(pod: &PodInfo) -> Timestamp {
     pod.started.unwrap_or(Timestamp::MAX)
 }
 
-/// The order of importance: priority, then age. Smaller is more important.
-pub(super) fn importance(pod: &PodInfo) -> (Reverse<i32>, Timestamp) {
-    (Reverse(pod.priority), started(pod))
+/// The sort key for pod importance: priority, then start time. Smaller is more important.
+pub(super) fn importance_key(pod: &PodInfo) -> (Reverse<i32>, Timestamp) {
+    (Reverse(pod.priority), start_time(pod))
 }

@@ -1,95 +1,103 @@
-//! Trying out which pods have to go.
+//! The preemption dry run, which selects the victims on a node.
 
 use std::sync::Arc;
 
-use super::candidate::{Candidate, importance};
-use crate::framework::{Cycle, Profile, Status, Watched};
+use super::candidate::{PreemptionCandidate, importance_key};
+use crate::framework::{Cycle, ObserverHandle, Profile, Status};
 use crate::pod::PodInfo;
-use crate::schedule::Filters;
-use crate::snapshot::{Extent, NodeId, Snapshot};
+use crate::schedule::CompiledFilters;
+use crate::snapshot::{NodeId, Snapshot, UpdateScope};
 
-/// One fork for all nodes that are tried: it is put back in order after each, so that few chunks of it are ever copied.
-pub(super) struct DryRun<'a> {
+/// Simulates preemption on one snapshot fork for all nodes. The fork is restored after each node, so that few
+/// of its chunks are copied.
+pub(super) struct PreemptionDryRun<'a> {
     cycle: Cycle<'a>,
     profile: &'a Profile,
-    /// Compiled once: what they depend on besides the node does not change by taking pods off.
-    filters: Filters<'a>,
+    /// The filters, compiled once: removing pods does not change their inputs other than the node.
+    filters: CompiledFilters<'a>,
     fork: Snapshot,
-    /// Whether the last node was judged by more than what is on it.
-    looked_around: bool,
+    /// Whether the last node's result depended on cluster state beyond that node.
+    used_cluster_state: bool,
 }
 
-impl<'a> DryRun<'a> {
+impl<'a> PreemptionDryRun<'a> {
     pub(super) fn new(cycle: &Cycle<'a>, profile: &'a Profile) -> Self {
-        let filters = Filters::compile(cycle, profile, &mut Watched::new(&mut ()));
-        Self { cycle: *cycle, profile, filters, fork: cycle.snapshot.fork(), looked_around: false }
+        let filters = CompiledFilters::compile(cycle, profile, &mut ObserverHandle::new(&mut ()));
+        Self { cycle: *cycle, profile, filters, fork: cycle.snapshot.fork(), used_cluster_state: false }
     }
 
-    /// When the node changed last, if the outcome may be the same for other pods of the kind.
+    /// Returns the node's change stamp, or `None` if the result cannot be reused for equivalent pods.
     pub(super) fn stamp(&self, node: NodeId) -> Option<u64> {
         let snapshot = self.cycle.snapshot;
         (!snapshot.is_nominated(self.cycle.pod, node)).then(|| snapshot.view(node).stamp())
     }
 
-    /// Tries out a node, and says whether the outcome depends on nothing but what is on it.
-    pub(super) fn try_out(&mut self, node: NodeId) -> (Result<Candidate, Status>, bool) {
-        self.looked_around = self.filters.are_wide();
-        let outcome = self.victims(node);
-        (outcome, !self.looked_around)
+    /// Runs the dry run on a node. The flag tells whether the result depends only on that node.
+    pub(super) fn evaluate(&mut self, node: NodeId) -> (Result<PreemptionCandidate, Status>, bool) {
+        self.used_cluster_state = self.filters.has_cluster_wide();
+        let outcome = self.select_victims(node);
+        (outcome, !self.used_cluster_state)
     }
 
-    /// What of the fork has to be right for the node to be judged.
-    fn extent(&self, node: NodeId) -> Extent {
-        let everything = self.filters.are_wide() || self.cycle.snapshot.has_nominated(node);
-        if everything { Extent::Cluster } else { Extent::Node }
+    /// Returns how much of the fork must be kept up to date to evaluate the node.
+    fn extent(&self, node: NodeId) -> UpdateScope {
+        let everything = self.filters.has_cluster_wide() || self.cycle.snapshot.has_nominated(node);
+        if everything { UpdateScope::Cluster } else { UpdateScope::Node }
     }
 
-    /// The least important pods whose removal from `node` lets the pod fit.
-    fn victims(&mut self, node: NodeId) -> Result<Candidate, Status> {
+    /// Selects the least important pods whose removal from `node` lets the pod fit.
+    fn select_victims(&mut self, node: NodeId) -> Result<PreemptionCandidate, Status> {
         let pods = self.cycle.snapshot.view(node).pods().iter();
-        let mut lower: Vec<_> = pods.filter(|pod| pod.priority < self.cycle.pod.priority).cloned().collect();
-        if lower.is_empty() {
+        let mut lower_priority: Vec<_> =
+            pods.filter(|pod| pod.priority < self.cycle.pod.priority).cloned().collect();
+        if lower_priority.is_empty() {
             return Err(Status::unresolvable("No preemption victims found for incoming pod"));
         }
         let extent = self.extent(node);
-        lower.iter().for_each(|pod| self.fork.suspend(node, pod, extent));
+        lower_priority.iter().for_each(|pod| self.fork.suspend(node, pod, extent));
         if let Err(status) = self.fits(node) {
-            lower.iter().for_each(|pod| self.fork.resume(node, pod, extent));
+            lower_priority.iter().for_each(|pod| self.fork.resume(node, pod, extent));
             return Err(status);
         }
-        lower.sort_by_key(|pod| importance(pod));
-        let candidate = self.reprieve(node, lower, extent);
+        lower_priority.sort_by_key(|pod| importance_key(pod));
+        let candidate = self.reprieve(node, lower_priority, extent);
         candidate.victims().iter().for_each(|pod| self.fork.resume(node, pod, extent));
         Ok(candidate)
     }
 
-    /// Lets as many of the suspended pods stay as possible: those whose eviction breaks a budget first, then by importance.
-    fn reprieve(&mut self, node: NodeId, suspended: Vec<Arc<PodInfo>>, extent: Extent) -> Candidate {
-        let breaks = self.cycle.snapshot.breaks_budgets(&suspended);
-        let of = |wanted: bool| {
-            let pods = suspended.iter().zip(&breaks).filter(move |(_, breaks)| **breaks == wanted);
+    /// Reprieves as many of the removed pods as possible: first those whose eviction would violate a PDB,
+    /// then the others by importance.
+    fn reprieve(
+        &mut self,
+        node: NodeId,
+        suspended: Vec<Arc<PodInfo>>,
+        extent: UpdateScope,
+    ) -> PreemptionCandidate {
+        let violates = self.cycle.snapshot.pdb_violations(&suspended);
+        let pods_where = |violating: bool| {
+            let pods = suspended.iter().zip(&violates).filter(move |(_, violates)| **violates == violating);
             pods.map(|(pod, _)| pod)
         };
         let mut victims = Vec::new();
-        for pod in of(true) {
-            if !self.may_stay(node, pod, extent) {
+        for pod in pods_where(true) {
+            if !self.try_reprieve(node, pod, extent) {
                 victims.push(Arc::clone(pod));
             }
         }
         let violations = victims.len();
-        for pod in of(false) {
-            if !self.may_stay(node, pod, extent) {
+        for pod in pods_where(false) {
+            if !self.try_reprieve(node, pod, extent) {
                 victims.push(Arc::clone(pod));
             }
         }
         if violations > 0 {
-            victims.sort_by_key(|pod| importance(pod));
+            victims.sort_by_key(|pod| importance_key(pod));
         }
-        Candidate::new(node, victims, violations)
+        PreemptionCandidate::new(node, victims, violations)
     }
 
-    /// Puts a pod back and takes it off again if the preemptor then does not fit.
-    fn may_stay(&mut self, node: NodeId, pod: &Arc<PodInfo>, extent: Extent) -> bool {
+    /// Adds a pod back, and removes it again if the preemptor no longer fits. Returns whether the pod stays.
+    fn try_reprieve(&mut self, node: NodeId, pod: &Arc<PodInfo>, extent: UpdateScope) -> bool {
         self.fork.resume(node, pod, extent);
         let stays = self.fits(node).is_ok();
         if !stays {
@@ -99,19 +107,19 @@ impl<'a> DryRun<'a> {
     }
 
     fn fits(&mut self, node: NodeId) -> Result<(), Status> {
-        let (pod, view, mut nobody) = (self.cycle.pod, self.fork.view(node), ());
-        let watched = &mut Watched::new(&mut nobody);
-        self.filters.check_node_alone(view, watched).map_err(|(_, status)| status)?;
+        let (pod, view, mut no_observer) = (self.cycle.pod, self.fork.view(node), ());
+        let observer = &mut ObserverHandle::new(&mut no_observer);
+        self.filters.check_node_local(view, observer).map_err(|(_, status)| status)?;
         let cycle = Cycle { snapshot: &self.fork, pod };
-        if let Some(mut wide) = self.filters.compile_wide(&cycle, self.profile) {
-            wide.check(view, watched).map_err(|(_, status)| status)?;
+        if let Some(mut wide) = self.filters.compile_cluster_wide(&cycle, self.profile) {
+            wide.check(view, observer).map_err(|(_, status)| status)?;
         }
         match self.fork.with_nominated(pod, view) {
             Some(fork) => {
                 let cycle = Cycle { snapshot: &fork, pod };
-                let mut filters = Filters::compile(&cycle, self.profile, watched);
-                self.looked_around |= filters.are_wide();
-                filters.check(fork.view(node), watched).map_err(|(_, status)| status)
+                let mut filters = CompiledFilters::compile(&cycle, self.profile, observer);
+                self.used_cluster_state |= filters.has_cluster_wide();
+                filters.check(fork.view(node), observer).map_err(|(_, status)| status)
             }
             None => Ok(()),
         }

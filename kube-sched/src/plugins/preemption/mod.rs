@@ -1,8 +1,8 @@
-//! Pods of lower priority make room for pods of higher priority.
+//! The `DefaultPreemption` plugin, which evicts lower-priority pods to schedule a higher-priority pod.
 
+mod cache;
 mod candidate;
 mod dry_run;
-mod known;
 
 #[cfg(test)]
 mod tests;
@@ -12,18 +12,18 @@ use std::sync::Arc;
 use serde::Deserialize;
 
 use crate::Error;
-use crate::complaint::Complaints;
+use crate::field_error::FieldErrors;
 use crate::framework::{
     Code, Cycle, Memo, NodeStatus, Plugin, PluginArgs, PostFilter, PostFilterOutcome, Preemption, Profile,
     Reason, Status,
 };
-use crate::plugins::args::{accept, decode};
+use crate::plugins::args::{decode, errors_to_result};
 use crate::pod::PodInfo;
 use crate::schedule::count_reasons;
 use crate::snapshot::{NodeId, Snapshot};
-use candidate::Candidate;
-use dry_run::DryRun;
-use known::Known;
+use cache::DryRunCache;
+use candidate::PreemptionCandidate;
+use dry_run::PreemptionDryRun;
 
 /// Finds a node on which preempting lower-priority pods lets the pod fit, and picks the least disruptive victims: by
 /// PodDisruptionBudget (PDB) violations first, then priority, number and start time.
@@ -37,7 +37,7 @@ pub struct DefaultPreemption {
 
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-struct Args {
+struct DefaultPreemptionArgs {
     min_candidate_nodes_percentage: Option<i64>,
     min_candidate_nodes_absolute: Option<i64>,
 }
@@ -58,27 +58,29 @@ impl DefaultPreemption {
     /// [`Error::PluginArgs`] for unknown fields, numbers out of range, and when both are zero.
     pub fn from_args(args: &PluginArgs) -> Result<Self, Error> {
         let fields = &["minCandidateNodesPercentage", "minCandidateNodesAbsolute"];
-        let Args { min_candidate_nodes_percentage: percentage, min_candidate_nodes_absolute: absolute } =
-            decode(Self::NAME, args, fields)?;
-        let (mut complaints, default) = (Complaints::default(), Self::default());
+        let DefaultPreemptionArgs {
+            min_candidate_nodes_percentage: percentage,
+            min_candidate_nodes_absolute: absolute,
+        } = decode(Self::NAME, args, fields)?;
+        let (mut errors, default) = (FieldErrors::default(), Self::default());
         let percentage = percentage.unwrap_or(default.min_candidate_nodes_percentage.into());
         let absolute = absolute.unwrap_or(default.min_candidate_nodes_absolute.into());
         let (first, second) = ("minCandidateNodesPercentage", "minCandidateNodesAbsolute");
-        let it = &mut complaints;
+        let it = &mut errors;
         it.invalid_if(!(0..=100).contains(&percentage), first, percentage, "not in valid range [0, 100]");
         it.invalid_if(absolute < 0, second, absolute, "not in valid range [0, inf)");
         if (percentage, absolute) == (0, 0) {
             it.invalid(first, 0, format_args!("cannot be zero at the same time as {second}"));
             it.invalid(second, 0, format_args!("cannot be zero at the same time as {first}"));
         }
-        accept(Self::NAME, complaints)?;
+        errors_to_result(Self::NAME, errors)?;
         Ok(Self {
             min_candidate_nodes_percentage: u8::try_from(percentage).unwrap_or(u8::MAX),
             min_candidate_nodes_absolute: u32::try_from(absolute).unwrap_or(u32::MAX),
         })
     }
 
-    fn enough(&self, nodes: usize) -> usize {
+    fn num_candidates(&self, nodes: usize) -> usize {
         let share = nodes * usize::from(self.min_candidate_nodes_percentage) / 100;
         share.max(usize::try_from(self.min_candidate_nodes_absolute).unwrap_or(usize::MAX)).min(nodes)
     }
@@ -104,97 +106,100 @@ impl PostFilter for DefaultPreemption {
         refused: &[NodeStatus],
         memo: &mut Memo,
     ) -> PostFilterOutcome {
-        if let Some(reason) = ineligible(cycle, refused) {
+        if let Some(reason) = ineligibility_reason(cycle, refused) {
             return PostFilterOutcome::Ineligible(vec![format!("preemption: {reason}").into()]);
         }
-        let known = memo.get::<Known>();
-        let Explored { found, failed } = self.explore(cycle, profile, refused, known);
-        let candidates = found.iter().filter_map(|node| known.candidate(*node));
+        let cache = memo.get::<DryRunCache>();
+        let EvaluatedNodes { candidates: found, failed } =
+            self.find_candidates(cycle, profile, refused, cache);
+        let candidates = found.iter().filter_map(|node| cache.candidate(*node));
         match candidates.min_by_key(|candidate| candidate.cost) {
-            Some(candidate) => PostFilterOutcome::Resolved(candidate.preemption()),
+            Some(candidate) => PostFilterOutcome::Resolved(candidate.to_preemption()),
             None => {
-                let statuses: Vec<_> = failed.iter().filter_map(|node| known.status(*node)).collect();
-                PostFilterOutcome::Unresolved(vec![message(cycle.snapshot, &statuses)])
+                let statuses: Vec<_> = failed.iter().filter_map(|node| cache.status(*node)).collect();
+                PostFilterOutcome::Unresolved(vec![failure_message(cycle.snapshot, &statuses)])
             }
         }
     }
 
     fn ways_out(&self, cycle: &Cycle<'_>, profile: &Profile, refused: &[NodeStatus]) -> Vec<Preemption> {
-        if ineligible(cycle, refused).is_some() {
+        if ineligibility_reason(cycle, refused).is_some() {
             return Vec::new();
         }
-        let mut known = Known::default();
-        let explored = self.explore(cycle, profile, refused, &mut known);
+        let mut cache = DryRunCache::default();
+        let evaluated = self.find_candidates(cycle, profile, refused, &mut cache);
         let mut candidates: Vec<_> =
-            explored.found.iter().filter_map(|node| known.candidate(*node)).collect();
+            evaluated.candidates.iter().filter_map(|node| cache.candidate(*node)).collect();
         candidates.sort_by_key(|candidate| candidate.cost);
-        candidates.into_iter().map(Candidate::preemption).collect()
+        candidates.into_iter().map(PreemptionCandidate::to_preemption).collect()
     }
 }
 
-/// The nodes that were tried.
-struct Explored {
-    found: Vec<NodeId>,
+/// The nodes that the dry run evaluated, split into candidates and failures.
+struct EvaluatedNodes {
+    candidates: Vec<NodeId>,
     failed: Vec<NodeId>,
 }
 
 impl DefaultPreemption {
-    /// Tries nodes until there are as many candidates as are enough.
-    fn explore(
+    /// Runs the dry run on nodes until there are enough candidates, including one without PDB violations.
+    fn find_candidates(
         &self,
         cycle: &Cycle<'_>,
         profile: &Profile,
         refused: &[NodeStatus],
-        known: &mut Known,
-    ) -> Explored {
-        let enough = self.enough(cycle.snapshot.node_count());
-        let helpful = refused.iter().filter(|refused| refused.status.code == Code::Unschedulable);
-        let mut run = DryRun::new(cycle, profile);
-        known.refresh(cycle.snapshot);
-        let (mut explored, mut clean) = (Explored { found: Vec::new(), failed: Vec::new() }, false);
-        for NodeStatus { node, .. } in helpful {
-            match known.try_out(&mut run, *node) {
+        cache: &mut DryRunCache,
+    ) -> EvaluatedNodes {
+        let num_candidates = self.num_candidates(cycle.snapshot.node_count());
+        let potential_nodes = refused.iter().filter(|refused| refused.status.code == Code::Unschedulable);
+        let mut run = PreemptionDryRun::new(cycle, profile);
+        cache.refresh(cycle.snapshot);
+        let (mut evaluated, mut has_non_violating) =
+            (EvaluatedNodes { candidates: Vec::new(), failed: Vec::new() }, false);
+        for NodeStatus { node, .. } in potential_nodes {
+            match cache.get_or_evaluate(&mut run, *node) {
                 Ok(candidate) => {
-                    clean |= candidate.violations == 0;
-                    explored.found.push(*node);
+                    has_non_violating |= candidate.violations == 0;
+                    evaluated.candidates.push(*node);
                 }
-                Err(_) => explored.failed.push(*node),
+                Err(_) => evaluated.failed.push(*node),
             }
-            if clean && explored.found.len() >= enough {
+            if has_non_violating && evaluated.candidates.len() >= num_candidates {
                 break;
             }
         }
-        explored
+        evaluated
     }
 }
 
-/// Why this pod may not preempt others at all.
-fn ineligible(cycle: &Cycle<'_>, refused: &[NodeStatus]) -> Option<&'static str> {
+/// Returns the reason why the pod is not eligible to preempt others, if any.
+fn ineligibility_reason(cycle: &Cycle<'_>, refused: &[NodeStatus]) -> Option<&'static str> {
     let policy = cycle.pod.spec().and_then(|spec| spec.preemption_policy.as_deref());
     if policy == Some("Never") {
         return Some("not eligible due to preemptionPolicy=Never.");
     }
     let node = cycle.snapshot.node(cycle.pod.nominated_node()?)?;
-    let hopeless =
+    let unresolvable =
         |refused: &NodeStatus| refused.node == node.id() && refused.status.code == Code::Unresolvable;
-    let leaving = |pod: &Arc<PodInfo>| pod.priority < cycle.pod.priority && leaves_for_another(pod);
-    (!refused.iter().any(hopeless) && node.pods().iter().any(leaving))
+    let is_preempted =
+        |pod: &Arc<PodInfo>| pod.priority < cycle.pod.priority && is_terminating_by_preemption(pod);
+    (!refused.iter().any(unresolvable) && node.pods().iter().any(is_preempted))
         .then_some("not eligible due to a terminating pod on the nominated node.")
 }
 
-/// Whether a pod is being deleted because of a preemption.
-fn leaves_for_another(pod: &PodInfo) -> bool {
+/// Whether a pod is terminating because it was preempted.
+fn is_terminating_by_preemption(pod: &PodInfo) -> bool {
     let conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
     let mut preempted = conditions.filter(|condition| condition.type_ == "DisruptionTarget");
     pod.is_terminating()
         && preempted.any(|c| c.status == "True" && c.reason.as_deref() == Some("PreemptionByScheduler"))
 }
 
-/// The summary over all nodes, in upstream's words.
-fn message(snapshot: &Snapshot, statuses: &[&Status]) -> Reason {
+/// Summarizes in upstream's wording why preemption failed on all nodes.
+fn failure_message(snapshot: &Snapshot, statuses: &[&Status]) -> Reason {
     let total = snapshot.node_count();
     let reasons = statuses.iter().flat_map(|status| status.reasons.iter()).map(|reason| (reason.as_str(), 1));
-    let hopeless = ("Preemption is not helpful for scheduling", total.saturating_sub(statuses.len()));
-    let counts = count_reasons(reasons.chain([hopeless]));
+    let unresolvable = ("Preemption is not helpful for scheduling", total.saturating_sub(statuses.len()));
+    let counts = count_reasons(reasons.chain([unresolvable]));
     format!("preemption: 0/{total} nodes are available: {counts}.").into()
 }

@@ -16,7 +16,7 @@ fn pod(name: &str, priority: i32, cpu: &str, extra: Value) -> PodInfo {
     testing::pod(name, object)
 }
 
-/// A cluster of nodes with two cores and the pods `(name, priority, cpu, node)`.
+/// A snapshot of nodes with 2 CPUs each, and pods given as `(name, priority, cpu, node)`.
 fn cluster(nodes: &[&str], pods: &[(&str, i32, &str, &str)]) -> Snapshot {
     let mut snapshot = Snapshot::new();
     for name in nodes {
@@ -35,9 +35,9 @@ fn decide(snapshot: &Snapshot, pod: &PodInfo) -> Decision {
 
 #[track_caller]
 fn check(snapshot: &Snapshot, pod: &PodInfo, node: &str, victims: &[&str]) {
-    let Preemption { node: found, victims: gone, .. } = decide(snapshot, pod).preemption.unwrap();
-    let gone: Vec<_> = gone.iter().map(|key| key.trim_start_matches("ns/")).collect();
-    assert_eq!((snapshot.view(found).name(), gone.as_slice()), (node, victims));
+    let Preemption { node: found, victims: evicted, .. } = decide(snapshot, pod).preemption.unwrap();
+    let evicted: Vec<_> = evicted.iter().map(|key| key.trim_start_matches("ns/")).collect();
+    assert_eq!((snapshot.view(found).name(), evicted.as_slice()), (node, victims));
 }
 
 fn budget(app: &str, allowed: i32) -> Budget {
@@ -46,9 +46,9 @@ fn budget(app: &str, allowed: i32) -> Budget {
 }
 
 #[test]
-fn the_removal_that_harms_least_is_chosen() {
+fn preemption_picks_least_disruptive_victims() {
     let preemptor = pod("p", 100, "2", json!({}));
-    // The most important victim counts before the sum, the sum before the number.
+    // The highest victim priority is compared first, then the sum of priorities, then the number of victims.
     check(
         &cluster(&["a", "b"], &[("x1", 5, "1", "a"), ("y1", 4, "1", "b"), ("y2", 4, "1", "b")]),
         &preemptor,
@@ -70,13 +70,13 @@ fn the_removal_that_harms_least_is_chosen() {
         "b",
         &["y1"],
     );
-    // Only as many go as have to, the more important ones stay.
+    // Only the necessary pods are evicted; higher-priority pods are reprieved.
     let small = pod("p", 100, "1", json!({}));
     check(&cluster(&["a"], &[("x1", 5, "1", "a"), ("x2", 4, "1", "a")]), &small, "a", &["x2"]);
 }
 
 #[test]
-fn younger_victims_are_preferred() {
+fn preemption_prefers_later_started_victims() {
     let mut snapshot = cluster(&["a", "b"], &[]);
     for (name, node, start) in [("old", "a", "2026-01-01T00:00:00Z"), ("young", "b", "2026-01-02T00:00:00Z")]
     {
@@ -87,7 +87,7 @@ fn younger_victims_are_preferred() {
 }
 
 #[test]
-fn budgets_are_spared_where_possible() {
+fn preemption_avoids_pdb_violations() {
     let mut snapshot = cluster(&["a", "b"], &[("x1", 1, "2", "a"), ("y1", 50, "2", "b")]);
     let preemptor = pod("p", 100, "1", json!({}));
     check(&snapshot, &preemptor, "a", &["x1"]);
@@ -98,21 +98,21 @@ fn budgets_are_spared_where_possible() {
     snapshot.upsert_budget("ns", "x", budget("x", 1));
     snapshot.remove_budget("ns", "y");
     check(&snapshot, &preemptor, "a", &["x1"]);
-    // On one node the pod that a budget covers stays, though the other is more important.
+    // Within a node, the pod covered by a PDB is reprieved even though the other has higher priority.
     let mut snapshot = cluster(&["a"], &[("x1", 1, "1", "a"), ("y1", 50, "1", "a")]);
     snapshot.upsert_budget("ns", "x", budget("x", 0));
     check(&snapshot, &preemptor, "a", &["y1"]);
 }
 
 #[test]
-fn what_is_known_of_a_node_holds_until_a_budget_or_nomination_changes() {
+fn preemption_cache_invalidates_on_pdb_or_nomination_change() {
     let mut snapshot = cluster(&["a", "b"], &[("x1", 1, "2", "a"), ("y1", 50, "2", "b")]);
     let mut reuse = Reuse::default();
     let mut check = |snapshot: &Snapshot, name: &str, expected: Option<&str>| {
         let (pod, profile) = (pod(name, 100, "1", json!({"metadata": {"labels": {}}})), Profile::default());
         let decision = reuse.schedule(snapshot, &pod, &profile, &mut Rng::with_seed(3));
         assert_eq!(decision, decide(snapshot, &pod), "{name}: nothing is remembered wrongly");
-        let node = decision.preemption.map(|way| snapshot.view(way.node).name());
+        let node = decision.preemption.map(|preemption| snapshot.view(preemption.node).name());
         assert_eq!(node, expected, "{name}");
     };
     check(&snapshot, "p1", Some("a"));
@@ -120,9 +120,9 @@ fn what_is_known_of_a_node_holds_until_a_budget_or_nomination_changes() {
     check(&snapshot, "p2", Some("b"));
     snapshot.remove_budget("ns", "x");
     check(&snapshot, "p3", Some("a"));
-    // Both cores of a node are promised to others, who are as important.
-    for (promised, node) in [("first", "a"), ("second", "a"), ("third", "b")] {
-        snapshot.nominate(Arc::new(pod(promised, 100, "1", json!({}))), node.into());
+    // Pods of equal priority are nominated for both CPUs of node `a`.
+    for (nominated, node) in [("first", "a"), ("second", "a"), ("third", "b")] {
+        snapshot.nominate(Arc::new(pod(nominated, 100, "1", json!({}))), node.into());
     }
     check(&snapshot, "p4", Some("b"));
     check(&snapshot, "first", Some("a"));
@@ -134,7 +134,7 @@ fn what_is_known_of_a_node_holds_until_a_budget_or_nomination_changes() {
 }
 
 #[test]
-fn affinity_is_tried_out_too() {
+fn preemption_dry_run_evaluates_anti_affinity() {
     let anti = json!({"spec": {"affinity": {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [
         {"labelSelector": {"matchLabels": {"app": "x"}}, "topologyKey": "zone"}]}}}});
     let snapshot = cluster(&["a"], &[("x1", 1, "100m", "a"), ("y1", 1, "100m", "a")]);
@@ -148,12 +148,12 @@ fn affinity_is_tried_out_too() {
 }
 
 #[test]
-fn room_that_is_being_made_is_left_alone() {
+fn preemption_respects_nominated_pods() {
     let mut snapshot = cluster(&["a", "b"], &[("x1", 1, "2", "a"), ("y1", 1, "2", "b")]);
     let first = pod("first", 100, "2", json!({}));
     snapshot.nominate(Arc::new(first.clone()), "a".into());
     check(&snapshot, &pod("second", 100, "2", json!({})), "b", &["y1"]);
-    // More important pods may take it.
+    // A higher-priority pod may take the nominated node.
     snapshot.upsert_budget("ns", "y", budget("y", 0));
     check(&snapshot, &pod("third", 101, "2", json!({})), "a", &["x1"]);
     snapshot.withdraw_nomination("ns/first");
@@ -161,15 +161,15 @@ fn room_that_is_being_made_is_left_alone() {
 }
 
 #[test]
-fn a_pod_waits_for_its_own_victims() {
-    let leaving = |reason: &str| {
+fn preemptor_is_ineligible_while_its_victims_terminate() {
+    let terminating = |reason: &str| {
         json!({"metadata": {"deletionTimestamp": "2026-01-01T00:00:00Z"},
             "status": {"conditions": [{"type": "DisruptionTarget", "status": "True", "reason": reason}]}})
     };
     let waiting = pod("p", 100, "2", json!({"status": {"nominatedNodeName": "a"}}));
     for (reason, waits) in [("PreemptionByScheduler", true), ("EvictionByEvictionAPI", false)] {
         let mut snapshot = cluster(&["a"], &[]);
-        snapshot.assume(&pod("x1", 1, "2", leaving(reason)), &"a".into());
+        snapshot.assume(&pod("x1", 1, "2", terminating(reason)), &"a".into());
         let decision = decide(&snapshot, &waiting);
         assert_eq!(decision.preemption.is_none(), waits, "{reason}");
         let eligible =
@@ -179,15 +179,15 @@ fn a_pod_waits_for_its_own_victims() {
 }
 
 #[test]
-fn a_share_of_the_nodes_is_tried_and_no_less_than_some() {
+fn preemption_candidate_count_follows_percentage_and_minimum() {
     let parse = |args: Value| DefaultPreemption::from_args(&args).map_err(|error| error.to_string());
     assert_eq!(parse(Value::Null), Ok(DefaultPreemption::default()));
-    assert_eq!(parse(json!({"minCandidateNodesAbsolute": 7})).unwrap().enough(1000), 100);
-    assert_eq!(DefaultPreemption::default().enough(50), 50);
+    assert_eq!(parse(json!({"minCandidateNodesAbsolute": 7})).unwrap().num_candidates(1000), 100);
+    assert_eq!(DefaultPreemption::default().num_candidates(50), 50);
     assert_eq!(
         parse(json!({"minCandidateNodesPercentage": 50, "minCandidateNodesAbsolute": 0}))
             .unwrap()
-            .enough(1000),
+            .num_candidates(1000),
         500
     );
 }

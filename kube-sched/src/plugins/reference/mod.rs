@@ -1,5 +1,5 @@
-//! Affinity and spreading as the API documentation describes them, over plain objects: slow and without any bookkeeping. What
-//! the plugins decide is compared with this.
+//! A naive reference implementation of pod affinity and topology spread, which follows the API documentation
+//! on plain objects without indexes. Tests compare the plugins against it.
 
 mod spread;
 mod tests;
@@ -15,19 +15,19 @@ use crate::{NodeInfo, PodInfo};
 
 pub(super) type Labels = BTreeMap<String, String>;
 
-/// A cluster as lists of objects.
+/// A cluster modeled as plain maps of objects.
 #[derive(Debug, Default)]
-pub(super) struct World {
+pub(super) struct ReferenceCluster {
     pub(super) nodes: BTreeMap<String, Arc<NodeInfo>>,
-    /// Placed pods and the names of their nodes, by key.
+    /// The assigned pods and their node names, by pod key.
     pub(super) pods: BTreeMap<String, (PodInfo, String)>,
     pub(super) namespaces: BTreeMap<String, Labels>,
 }
 
-/// The lists of required and of preferred terms.
-type Terms = (Vec<PodAffinityTerm>, Vec<WeightedPodAffinityTerm>);
+/// A pod's required and preferred affinity terms.
+type AffinityTerms = (Vec<PodAffinityTerm>, Vec<WeightedPodAffinityTerm>);
 
-fn affinity(pod: &PodInfo) -> Terms {
+fn affinity(pod: &PodInfo) -> AffinityTerms {
     let affinity = pod.spec().and_then(|s| s.affinity.as_ref()?.pod_affinity.clone()).unwrap_or_default();
     (
         affinity.required_during_scheduling_ignored_during_execution.unwrap_or_default(),
@@ -35,7 +35,7 @@ fn affinity(pod: &PodInfo) -> Terms {
     )
 }
 
-fn anti_affinity(pod: &PodInfo) -> Terms {
+fn anti_affinity(pod: &PodInfo) -> AffinityTerms {
     let affinity =
         pod.spec().and_then(|s| s.affinity.as_ref()?.pod_anti_affinity.clone()).unwrap_or_default();
     (
@@ -44,7 +44,7 @@ fn anti_affinity(pod: &PodInfo) -> Terms {
     )
 }
 
-/// A selector with the pod's own values of some keys demanded or excluded.
+/// Extends a selector with the pod's own values for `keys`, as `matchLabelKeys` and `mismatchLabelKeys` do.
 pub(super) fn with_keys(
     selector: Option<&LabelSelector>,
     keys: Option<&Vec<String>>,
@@ -64,9 +64,9 @@ pub(super) fn with_keys(
     Some(selector)
 }
 
-impl World {
-    /// Whether a term of `owner` means `other`.
-    fn means(&self, owner: &PodInfo, term: &PodAffinityTerm, other: &PodInfo) -> bool {
+impl ReferenceCluster {
+    /// Whether an affinity term of `owner` selects `other`.
+    fn term_selects(&self, owner: &PodInfo, term: &PodAffinityTerm, other: &PodInfo) -> bool {
         let named = term.namespaces.clone().unwrap_or_default();
         let by_name = if named.is_empty() && term.namespace_selector.is_none() {
             owner.namespace() == other.namespace()
@@ -82,63 +82,69 @@ impl World {
         (by_name || by_label) && labels_match(selector.as_ref(), other.labels())
     }
 
-    /// The placed pods with their nodes, as far as these are known.
-    pub(super) fn placed(&self) -> impl Iterator<Item = (&PodInfo, &NodeInfo)> {
+    /// Returns the assigned pods with their nodes, skipping pods whose node does not exist.
+    pub(super) fn assigned_pods(&self) -> impl Iterator<Item = (&PodInfo, &NodeInfo)> {
         self.pods.values().filter_map(|(pod, node)| Some((pod, &**self.nodes.get(node)?)))
     }
 
-    /// Why a pod may not run on a node.
+    /// Returns the pod affinity rejection reason for a node, or `""` if it is feasible.
     pub(super) fn affinity_verdict(&self, pod: &PodInfo, node: &NodeInfo) -> &'static str {
-        let beside = |key: &str, other: &NodeInfo| {
+        let same_domain = |key: &str, other: &NodeInfo| {
             node.labels.contains_key(key) && node.labels.get(key) == other.labels.get(key)
         };
         let required = affinity(pod).0;
-        let means_all = |other: &PodInfo| required.iter().all(|term| self.means(pod, term, other));
-        let somewhere = self.placed().any(|(other, there)| {
-            means_all(other) && required.iter().any(|term| there.labels.contains_key(&term.topology_key))
+        let selected_by_all =
+            |other: &PodInfo| required.iter().all(|term| self.term_selects(pod, term, other));
+        let somewhere = self.assigned_pods().any(|(other, other_node)| {
+            selected_by_all(other)
+                && required.iter().any(|term| other_node.labels.contains_key(&term.topology_key))
         });
         let labelled = required.iter().all(|term| node.labels.contains_key(&term.topology_key));
         let here = required.iter().all(|term| {
-            self.placed().any(|(other, there)| means_all(other) && beside(&term.topology_key, there))
+            self.assigned_pods().any(|(other, other_node)| {
+                selected_by_all(other) && same_domain(&term.topology_key, other_node)
+            })
         });
-        if !labelled || !(here || (!somewhere && means_all(pod))) {
+        if !labelled || !(here || (!somewhere && selected_by_all(pod))) {
             return "node(s) didn't match pod affinity rules";
         }
-        let avoids = |owner: &PodInfo, other: &PodInfo, there: &NodeInfo| {
+        let avoids = |owner: &PodInfo, other: &PodInfo, other_node: &NodeInfo| {
             let terms = anti_affinity(owner).0;
-            terms.iter().any(|term| self.means(owner, term, other) && beside(&term.topology_key, there))
+            terms.iter().any(|term| {
+                self.term_selects(owner, term, other) && same_domain(&term.topology_key, other_node)
+            })
         };
-        if self.placed().any(|(other, there)| avoids(pod, other, there)) {
+        if self.assigned_pods().any(|(other, other_node)| avoids(pod, other, other_node)) {
             return "node(s) didn't match pod anti-affinity rules";
         }
-        if self.placed().any(|(other, there)| avoids(other, pod, there)) {
+        if self.assigned_pods().any(|(other, other_node)| avoids(other, pod, other_node)) {
             return "node(s) didn't satisfy existing pods anti-affinity rules";
         }
         ""
     }
 
-    /// The normalised scores of some nodes, with a hard affinity weight of one.
+    /// Returns the nodes' normalized pod affinity scores, with a `hardPodAffinityWeight` of 1.
     #[expect(clippy::cast_possible_truncation, clippy::cast_precision_loss, reason = "small numbers")]
     pub(super) fn affinity_scores(&self, pod: &PodInfo, nodes: &[Arc<NodeInfo>]) -> Vec<i64> {
-        let raw: Vec<i64> = nodes.iter().map(|node| self.affinity_worth(pod, node)).collect();
-        let (least, most) = (raw.iter().min().unwrap(), raw.iter().max().unwrap());
-        let scale = |score: &i64| match most - least {
+        let raw: Vec<i64> = nodes.iter().map(|node| self.raw_affinity_score(pod, node)).collect();
+        let (min, max) = (raw.iter().min().unwrap(), raw.iter().max().unwrap());
+        let scale = |score: &i64| match max - min {
             0 => 0,
-            range => (100.0 * ((score - least) as f64 / range as f64)) as i64,
+            range => (100.0 * ((score - min) as f64 / range as f64)) as i64,
         };
         raw.iter().map(scale).collect()
     }
 
-    fn affinity_worth(&self, pod: &PodInfo, node: &NodeInfo) -> i64 {
-        let mut worth = 0;
-        for (other, there) in self.placed() {
-            let beside = |key: &String| {
-                let keys: BTreeSet<_> = [node.labels.get(key), there.labels.get(key)].into();
+    fn raw_affinity_score(&self, pod: &PodInfo, node: &NodeInfo) -> i64 {
+        let mut total = 0;
+        for (other, other_node) in self.assigned_pods() {
+            let same_domain = |key: &String| {
+                let keys: BTreeSet<_> = [node.labels.get(key), other_node.labels.get(key)].into();
                 keys.len() == 1 && !keys.contains(&None)
             };
-            let mut add = |owner: &PodInfo, term: &PodAffinityTerm, who: &PodInfo, weight: i32| {
-                if self.means(owner, term, who) && beside(&term.topology_key) {
-                    worth += i64::from(weight);
+            let mut add = |owner: &PodInfo, term: &PodAffinityTerm, target: &PodInfo, weight: i32| {
+                if self.term_selects(owner, term, target) && same_domain(&term.topology_key) {
+                    total += i64::from(weight);
                 }
             };
             affinity(pod).1.iter().for_each(|t| add(pod, &t.pod_affinity_term, other, t.weight));
@@ -147,6 +153,6 @@ impl World {
             anti_affinity(other).1.iter().for_each(|t| add(other, &t.pod_affinity_term, pod, -t.weight));
             affinity(other).0.iter().for_each(|term| add(other, term, pod, 1));
         }
-        worth
+        total
     }
 }

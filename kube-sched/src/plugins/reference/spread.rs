@@ -1,11 +1,11 @@
-//! Topology spread constraints, slowly.
+//! The naive reference implementation of topology spread constraints.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::TopologySpreadConstraint;
 
-use super::{World, with_keys};
+use super::{ReferenceCluster, with_keys};
 use crate::selector::{labels_match, term_matches, tolerated};
 use crate::{NodeInfo, PodInfo};
 
@@ -20,8 +20,8 @@ fn matches(pod: &PodInfo, constraint: &TopologySpreadConstraint, other: &PodInfo
     pod.namespace() == other.namespace() && labels_match(selector.as_ref(), other.labels())
 }
 
-/// Whether a placed pod counts; a selector without requirements counts none.
-fn counts(pod: &PodInfo, constraint: &TopologySpreadConstraint, other: &PodInfo) -> bool {
+/// Whether an assigned pod counts towards a constraint. An empty selector counts no pods.
+fn is_counted(pod: &PodInfo, constraint: &TopologySpreadConstraint, other: &PodInfo) -> bool {
     let blank = constraint.label_selector.as_ref().is_none_or(|selector| {
         selector.match_labels.as_ref().is_none_or(BTreeMap::is_empty)
             && selector.match_expressions.as_ref().is_none_or(Vec::is_empty)
@@ -34,31 +34,32 @@ fn counts(pod: &PodInfo, constraint: &TopologySpreadConstraint, other: &PodInfo)
     !blank && !other.is_terminating() && matches(pod, constraint, other)
 }
 
-fn eligible(pod: &PodInfo, constraint: &TopologySpreadConstraint, node: &NodeInfo) -> bool {
+fn is_eligible(pod: &PodInfo, constraint: &TopologySpreadConstraint, node: &NodeInfo) -> bool {
     let spec = pod.spec().unwrap();
     let selected =
         spec.node_selector.iter().flatten().all(|(key, value)| node.labels.get(key) == Some(value));
     let affinity = spec.affinity.as_ref().and_then(|affinity| affinity.node_affinity.as_ref());
     let required = affinity.and_then(|a| a.required_during_scheduling_ignored_during_execution.as_ref());
-    let wanted = required.is_none_or(|required| {
+    let matches_affinity = required.is_none_or(|required| {
         required.node_selector_terms.iter().any(|term| term_matches(term, &node.name, &node.labels))
     });
-    let repelled = node
+    let untolerated = node
         .taints
         .iter()
         .any(|taint| taint.effect != "PreferNoSchedule" && !tolerated(pod.tolerations(), taint));
-    (constraint.node_affinity_policy.as_deref() == Some("Ignore") || (selected && wanted))
-        && (constraint.node_taints_policy.as_deref() != Some("Honor") || !repelled)
+    (constraint.node_affinity_policy.as_deref() == Some("Ignore") || (selected && matches_affinity))
+        && (constraint.node_taints_policy.as_deref() != Some("Honor") || !untolerated)
 }
 
-impl World {
+impl ReferenceCluster {
     fn count_on(&self, pod: &PodInfo, constraint: &TopologySpreadConstraint, node: &NodeInfo) -> i64 {
-        let here =
-            self.placed().filter(|(other, there)| there.name == node.name && counts(pod, constraint, other));
+        let here = self
+            .assigned_pods()
+            .filter(|(other, other_node)| other_node.name == node.name && is_counted(pod, constraint, other));
         i64::try_from(here.count()).unwrap()
     }
 
-    /// Pods by domain over the nodes that count.
+    /// Counts the matching pods per topology domain, over the eligible nodes.
     fn by_domain(
         &self,
         pod: &PodInfo,
@@ -68,7 +69,7 @@ impl World {
         let mut domains = BTreeMap::new();
         for node in self.nodes.values() {
             let complete = all.iter().all(|other| node.labels.contains_key(&other.topology_key));
-            if complete && eligible(pod, constraint, node) {
+            if complete && is_eligible(pod, constraint, node) {
                 let domain = node.labels[&constraint.topology_key].clone();
                 *domains.entry(domain).or_default() += self.count_on(pod, constraint, node);
             }
@@ -76,7 +77,7 @@ impl World {
         domains
     }
 
-    /// Why a pod may not run on a node.
+    /// Returns the topology spread rejection reason for a node, or `""` if it is feasible.
     pub(super) fn spread_verdict(&self, pod: &PodInfo, node: &NodeInfo) -> &'static str {
         let all = constraints(pod, "DoNotSchedule");
         for constraint in &all {
@@ -84,11 +85,11 @@ impl World {
                 return "node(s) didn't match pod topology spread constraints (missing required label)";
             };
             let domains = self.by_domain(pod, constraint, &all);
-            let few = i32::try_from(domains.len()).unwrap() < constraint.min_domains.unwrap_or(1);
-            let least = domains.values().copied().min().unwrap_or(i64::from(i32::MAX));
-            let least = if few { 0 } else { least };
+            let too_few_domains = i32::try_from(domains.len()).unwrap() < constraint.min_domains.unwrap_or(1);
+            let min = domains.values().copied().min().unwrap_or(i64::from(i32::MAX));
+            let min = if too_few_domains { 0 } else { min };
             let here = domains.get(domain).copied().unwrap_or_default();
-            let skew = here + i64::from(matches(pod, constraint, pod)) - least;
+            let skew = here + i64::from(matches(pod, constraint, pod)) - min;
             if skew > i64::from(constraint.max_skew) {
                 return "node(s) didn't match pod topology spread constraints";
             }
@@ -96,21 +97,21 @@ impl World {
         ""
     }
 
-    /// The normalised scores of some nodes.
+    /// Returns the nodes' normalized topology spread scores.
     #[expect(clippy::cast_possible_truncation, clippy::cast_precision_loss, reason = "small numbers")]
     pub(super) fn spread_scores(&self, pod: &PodInfo, nodes: &[Arc<NodeInfo>]) -> Vec<i64> {
         let all = constraints(pod, "ScheduleAnyway");
         let complete =
             |node: &NodeInfo| all.iter().all(|constraint| node.labels.contains_key(&constraint.topology_key));
-        let judged: Vec<_> = nodes.iter().filter(|node| complete(node)).collect();
+        let scored: Vec<_> = nodes.iter().filter(|node| complete(node)).collect();
         let cost = |node: &NodeInfo| {
             let mut sum = 0.0;
             for constraint in &all {
                 let host = constraint.topology_key == "kubernetes.io/hostname";
-                let mut values: Vec<_> = judged.iter().map(|n| &n.labels[&constraint.topology_key]).collect();
+                let mut values: Vec<_> = scored.iter().map(|n| &n.labels[&constraint.topology_key]).collect();
                 values.sort();
                 values.dedup();
-                let domains = if host { judged.len() } else { values.len() };
+                let domains = if host { scored.len() } else { values.len() };
                 let count = if host {
                     self.count_on(pod, constraint, node)
                 } else {
@@ -122,10 +123,10 @@ impl World {
             sum.round() as i64
         };
         let costs: Vec<Option<i64>> = nodes.iter().map(|node| complete(node).then(|| cost(node))).collect();
-        let (least, most) = (costs.iter().flatten().min(), costs.iter().flatten().max());
-        let scale = |cost: &Option<i64>| match (cost, least, most) {
+        let (min, max) = (costs.iter().flatten().min(), costs.iter().flatten().max());
+        let scale = |cost: &Option<i64>| match (cost, min, max) {
             (Some(_), Some(_), Some(0)) => 100,
-            (Some(cost), Some(least), Some(most)) => 100 * (most + least - cost) / most,
+            (Some(cost), Some(min), Some(max)) => 100 * (max + min - cost) / max,
             _ => 0,
         };
         costs.iter().map(scale).collect()

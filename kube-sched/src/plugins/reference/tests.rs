@@ -1,11 +1,11 @@
-//! The plugins against the reference, on random clusters after random changes.
+//! Property tests that compare the plugins with the reference implementation after random cluster changes.
 
 use std::sync::Arc;
 
 use proptest::prelude::*;
 use serde_json::{Value, from_value, json};
 
-use super::{Labels, World};
+use super::{Labels, ReferenceCluster};
 use crate::framework::{Cycle, Plugin, Registry};
 use crate::{NodeInfo, PodInfo, Snapshot};
 
@@ -37,8 +37,9 @@ fn selector() -> impl Strategy<Value = Value> {
     ]
 }
 
-/// Whether the API admits `rev` among the keys beside this selector: it must not name the key itself.
-fn keyless(selector: &Value) -> bool {
+/// Whether `rev` is allowed in `matchLabelKeys` with this selector: the selector must be set and must not use
+/// that key.
+fn allows_label_keys(selector: &Value) -> bool {
     !selector.is_null() && !selector.to_string().contains("rev")
 }
 
@@ -56,8 +57,8 @@ fn term() -> impl Strategy<Value = Value> {
     (selector(), topology(), namespaces, 0..4_u8).prop_map(|(selector, topology, (names, namespaces), keys)| {
         let mut term = json!({"labelSelector": selector, "topologyKey": topology, "namespaces": names, "namespaceSelector": namespaces});
         match keys {
-            0 if keyless(&selector) => term["matchLabelKeys"] = json!(["rev"]),
-            1 if keyless(&selector) => term["mismatchLabelKeys"] = json!(["rev"]),
+            0 if allows_label_keys(&selector) => term["matchLabelKeys"] = json!(["rev"]),
+            1 if allows_label_keys(&selector) => term["mismatchLabelKeys"] = json!(["rev"]),
             _ => {}
         }
         term
@@ -98,7 +99,7 @@ fn constraint() -> impl Strategy<Value = Value> {
             if hard && min > 0 {
                 constraint["minDomains"] = json!(min);
             }
-            if keys && keyless(&selector) {
+            if keys && allows_label_keys(&selector) {
                 constraint["matchLabelKeys"] = json!(["rev"]);
             }
             constraint
@@ -123,44 +124,44 @@ fn spec() -> impl Strategy<Value = Value> {
     )
 }
 
-/// A pod's number, namespace, labels, spec and whether it is leaving.
-type PodShape = (u8, usize, Value, Value, bool);
+/// A pod's number, namespace index, labels, spec and whether it is terminating.
+type PodParams = (u8, usize, Value, Value, bool);
 
-fn pod_shape() -> impl Strategy<Value = PodShape> {
+fn pod_params() -> impl Strategy<Value = PodParams> {
     (0..14_u8, 0..3_usize, labels(), spec(), proptest::bool::weighted(0.1))
 }
 
-fn pod((number, namespace, labels, spec, leaving): &PodShape, prefix: &str) -> PodInfo {
+fn pod((number, namespace, labels, spec, terminating): &PodParams, prefix: &str) -> PodInfo {
     let mut object = json!({"metadata": {"name": format!("{prefix}{number}"), "namespace": NAMESPACES[*namespace], "labels": labels}, "spec": spec});
-    if *leaving {
+    if *terminating {
         object["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
     }
     PodInfo::parse(from_value::<k8s_openapi::api::core::v1::Pod>(object).unwrap()).unwrap()
 }
 
 #[derive(Debug, Clone)]
-enum Change {
+enum ClusterChange {
     Node(u8, Option<&'static str>, Option<&'static str>, bool, bool),
-    NodeGone(u8),
-    Pod(PodShape, u8),
-    PodGone(u8, usize),
+    NodeDeleted(u8),
+    Pod(PodParams, u8),
+    PodDeleted(u8, usize),
     Namespace(usize, Option<&'static str>),
 }
 
-fn change() -> impl Strategy<Value = Change> {
+fn change() -> impl Strategy<Value = ClusterChange> {
     prop_oneof![
         3 => (0..6_u8, proptest::option::weighted(0.8, value()), proptest::option::weighted(0.8, value()), proptest::bool::weighted(0.9), any::<bool>())
-            .prop_map(|(n, zone, rack, host, taint)| Change::Node(n, zone, rack, host, taint)),
-        1 => (0..6_u8).prop_map(Change::NodeGone),
-        6 => (pod_shape(), 0..6_u8).prop_map(|(pod, node)| Change::Pod(pod, node)),
-        1 => (0..14_u8, 0..3_usize).prop_map(|(pod, namespace)| Change::PodGone(pod, namespace)),
-        1 => (0..3_usize, proptest::option::of(value())).prop_map(|(name, team)| Change::Namespace(name, team)),
+            .prop_map(|(n, zone, rack, host, taint)| ClusterChange::Node(n, zone, rack, host, taint)),
+        1 => (0..6_u8).prop_map(ClusterChange::NodeDeleted),
+        6 => (pod_params(), 0..6_u8).prop_map(|(pod, node)| ClusterChange::Pod(pod, node)),
+        1 => (0..14_u8, 0..3_usize).prop_map(|(pod, namespace)| ClusterChange::PodDeleted(pod, namespace)),
+        1 => (0..3_usize, proptest::option::of(value())).prop_map(|(name, team)| ClusterChange::Namespace(name, team)),
     ]
 }
 
-fn apply(change: &Change, world: &mut World, snapshot: &mut Snapshot) {
+fn apply(change: &ClusterChange, reference: &mut ReferenceCluster, snapshot: &mut Snapshot) {
     match change {
-        Change::Node(n, zone, rack, host, taint) => {
+        ClusterChange::Node(n, zone, rack, host, taint) => {
             let name = format!("n{n}");
             let labels =
                 [("zone", *zone), ("rack", *rack), ("kubernetes.io/hostname", host.then_some(name.as_str()))];
@@ -169,27 +170,27 @@ fn apply(change: &Change, world: &mut World, snapshot: &mut Snapshot) {
             let taints = if *taint { json!([{"key": "t", "effect": "NoSchedule"}]) } else { json!([]) };
             let node = json!({"metadata": {"name": name, "labels": labels}, "spec": {"taints": taints}});
             let info = Arc::new(NodeInfo::parse(&from_value(node).unwrap()).unwrap());
-            world.nodes.insert(name, Arc::clone(&info));
+            reference.nodes.insert(name, Arc::clone(&info));
             snapshot.upsert_node(info);
         }
-        Change::NodeGone(n) => {
-            world.nodes.remove(&format!("n{n}"));
+        ClusterChange::NodeDeleted(n) => {
+            reference.nodes.remove(&format!("n{n}"));
             snapshot.remove_node(&format!("n{n}"));
         }
-        Change::Pod(shape, node) => {
+        ClusterChange::Pod(shape, node) => {
             let (pod, node) = (pod(shape, "p"), format!("n{node}"));
             snapshot.assume(&pod, &node.as_str().into());
-            world.pods.insert(pod.key.to_string(), (pod, node));
+            reference.pods.insert(pod.key.to_string(), (pod, node));
         }
-        Change::PodGone(number, namespace) => {
+        ClusterChange::PodDeleted(number, namespace) => {
             let key = format!("{}/p{number}", NAMESPACES[*namespace]);
-            world.pods.remove(&key);
+            reference.pods.remove(&key);
             snapshot.remove_pod(&key);
         }
-        Change::Namespace(name, team) => {
+        ClusterChange::Namespace(name, team) => {
             let name = NAMESPACES[*name];
             let labels: Labels = team.iter().map(|team| ("team".to_owned(), (*team).to_owned())).collect();
-            world.namespaces.insert(name.to_owned(), labels.clone());
+            reference.namespaces.insert(name.to_owned(), labels.clone());
             snapshot.upsert_namespace(name, labels);
         }
     }
@@ -218,30 +219,30 @@ fn scores(
 proptest! {
     #![proptest_config(ProptestConfig { cases: 150, ..ProptestConfig::default() })]
     #[test]
-    fn plugins_decide_as_the_reference_does(
+    fn affinity_and_spread_plugins_match_reference(
         changes in proptest::collection::vec(change(), 0..40),
-        pending in proptest::collection::vec(pod_shape(), 1..5),
+        pending in proptest::collection::vec(pod_params(), 1..5),
     ) {
-        let (mut world, mut snapshot) = (World::default(), Snapshot::new());
-        changes.iter().for_each(|change| apply(change, &mut world, &mut snapshot));
+        let (mut reference, mut snapshot) = (ReferenceCluster::default(), Snapshot::new());
+        changes.iter().for_each(|change| apply(change, &mut reference, &mut snapshot));
         let registry = Registry::default();
         let plugin = |name: &str| registry.build(name, &Value::Null).unwrap();
         let (affinity, spread) = (plugin("InterPodAffinity"), plugin("PodTopologySpread"));
-        let nodes: Vec<_> = world.nodes.values().cloned().collect();
+        let nodes: Vec<_> = reference.nodes.values().cloned().collect();
         for shape in &pending {
             let pod = pod(&(shape.0, shape.1, shape.2.clone(), shape.3.clone(), false), "pending");
             for node in &nodes {
-                prop_assert_eq!(verdict(&*affinity, &snapshot, &pod, &node.name), world.affinity_verdict(&pod, node));
-                prop_assert_eq!(verdict(&*spread, &snapshot, &pod, &node.name), world.spread_verdict(&pod, node));
+                prop_assert_eq!(verdict(&*affinity, &snapshot, &pod, &node.name), reference.affinity_verdict(&pod, node));
+                prop_assert_eq!(verdict(&*spread, &snapshot, &pod, &node.name), reference.spread_verdict(&pod, node));
             }
             if nodes.is_empty() {
                 continue;
             }
-            let expected = world.affinity_scores(&pod, &nodes);
+            let expected = reference.affinity_scores(&pod, &nodes);
             let found = scores(&*affinity, &snapshot, &pod, &nodes).unwrap_or_else(|| vec![0; nodes.len()]);
             prop_assert_eq!(found, expected);
             if let Some(found) = scores(&*spread, &snapshot, &pod, &nodes) {
-                prop_assert_eq!(found, world.spread_scores(&pod, &nodes));
+                prop_assert_eq!(found, reference.spread_scores(&pod, &nodes));
             }
         }
     }

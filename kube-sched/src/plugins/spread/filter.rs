@@ -1,52 +1,53 @@
-//! Constraints that must hold.
+//! The `PodTopologySpread` Filter, for `DoNotSchedule` constraints.
 
 use super::PodTopologySpread;
-use super::exclusion::{Exclusion, Tallied};
+use super::inclusion::{DomainCounts, NodeInclusion};
 use crate::framework::{Cycle, Filter, NodeFilter, Status};
-use crate::snapshot::{Counts, NodeView};
+use crate::snapshot::{NodeView, TopologyCounts};
 use crate::terms::SpreadConstraint;
 
-const MISSING: &str = "node(s) didn't match pod topology spread constraints (missing required label)";
-const SKEW: &str = "node(s) didn't match pod topology spread constraints";
+const REASON_MISSING_LABEL: &str =
+    "node(s) didn't match pod topology spread constraints (missing required label)";
+const REASON_SKEW: &str = "node(s) didn't match pod topology spread constraints";
 
-/// How many pods a domain may have so that one more still fits.
-struct Limit {
-    counts: Counts,
-    most: i64,
+/// The maximum number of matching pods that a domain may have for the incoming pod to fit.
+struct SkewLimit {
+    counts: TopologyCounts,
+    max_count: i64,
 }
 
-impl Limit {
-    fn new(constraint: &SpreadConstraint, Tallied { counts, least, domains }: Tallied) -> Self {
-        let enough = i64::try_from(domains).unwrap_or(i64::MAX) >= constraint.min_domains;
-        // Without any domain nothing can be skewed.
-        let least = if enough { least.unwrap_or(i64::from(i32::MAX)) } else { 0 };
-        Self { counts, most: constraint.max_skew + least - i64::from(constraint.itself) }
+impl SkewLimit {
+    fn new(constraint: &SpreadConstraint, DomainCounts { counts, min_count, domains }: DomainCounts) -> Self {
+        let has_min_domains = i64::try_from(domains).unwrap_or(i64::MAX) >= constraint.min_domains;
+        // With no domains there can be no skew.
+        let min_count = if has_min_domains { min_count.unwrap_or(i64::from(i32::MAX)) } else { 0 };
+        Self { counts, max_count: constraint.max_skew + min_count - i64::from(constraint.itself) }
     }
 }
 
-struct Limits(Vec<Limit>);
+struct TopologySpreadFilter(Vec<SkewLimit>);
 
 impl Filter for PodTopologySpread {
     fn compile<'a>(&'a self, cycle: &Cycle<'a>) -> Option<Box<dyn NodeFilter + 'a>> {
         let constraints = self.constraints(cycle, true)?;
         let keys: Vec<_> = constraints.list.iter().flat_map(SpreadConstraint::tallies).collect();
-        let fork = cycle.snapshot.keeping(&keys);
+        let fork = cycle.snapshot.fork_with_tallies(&keys);
         let snapshot = fork.as_ref().unwrap_or(cycle.snapshot);
-        let exclusion = Exclusion::new(cycle, snapshot, &constraints);
+        let inclusion = NodeInclusion::new(cycle, snapshot, &constraints);
         let limit = |constraint| {
-            let tallied = exclusion.tally(snapshot, &constraints, constraint)?;
-            Some(Limit::new(constraint, tallied))
+            let domain_counts = inclusion.count_domains(snapshot, &constraints, constraint)?;
+            Some(SkewLimit::new(constraint, domain_counts))
         };
-        Some(Box::new(Limits(constraints.list.iter().filter_map(limit).collect())))
+        Some(Box::new(TopologySpreadFilter(constraints.list.iter().filter_map(limit).collect())))
     }
 }
 
-impl NodeFilter for Limits {
+impl NodeFilter for TopologySpreadFilter {
     fn check(&mut self, node: NodeView<'_>) -> Result<(), Status> {
-        for Limit { counts, most } in &self.0 {
+        for SkewLimit { counts, max_count } in &self.0 {
             match counts.at(node.id()) {
-                None => return Err(Status::unresolvable(MISSING)),
-                Some(count) if count > *most => return Err(Status::unschedulable(SKEW)),
+                None => return Err(Status::unresolvable(REASON_MISSING_LABEL)),
+                Some(count) if count > *max_count => return Err(Status::unschedulable(REASON_SKEW)),
                 Some(_) => {}
             }
         }

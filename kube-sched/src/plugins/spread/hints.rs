@@ -1,4 +1,4 @@
-//! Which events may help a pod that spreading kept from every node.
+//! Queueing hints for pods that `PodTopologySpread` rejected.
 
 use super::PodTopologySpread;
 use crate::framework::{ClusterEvent, Hint, QueueingHints};
@@ -6,42 +6,42 @@ use crate::node::NodeInfo;
 use crate::pod::PodInfo;
 use crate::terms::SpreadConstraint;
 
-fn hard(pod: &PodInfo) -> impl Iterator<Item = &SpreadConstraint> {
+fn hard_constraints(pod: &PodInfo) -> impl Iterator<Item = &SpreadConstraint> {
     pod.terms().into_iter().flat_map(|terms| &terms.spread).filter(|constraint| constraint.hard)
 }
 
-/// Whether `other` counts for one of the pod's constraints.
-fn counts(pod: &PodInfo, other: &PodInfo) -> bool {
+/// Whether `other` may count towards one of the pod's `DoNotSchedule` constraints.
+fn affects_spread(pod: &PodInfo, other: &PodInfo) -> bool {
     let matches = |constraint: &SpreadConstraint| {
         let mut terms = constraint.query.terms.iter();
         terms.all(|term| term.matches(other.namespace(), other.labels(), || None))
     };
-    // Default constraints follow services, which an event does not show.
-    hard(pod).next().is_none() || hard(pod).any(matches)
+    // Default constraints depend on Service selectors, which the event does not carry, so assume a match.
+    hard_constraints(pod).next().is_none() || hard_constraints(pod).any(matches)
 }
 
-fn inside(pod: &PodInfo, node: &NodeInfo) -> bool {
-    hard(pod).all(|constraint| node.labels.contains_key(&*constraint.topology))
+fn has_topology_keys(pod: &PodInfo, node: &NodeInfo) -> bool {
+    hard_constraints(pod).all(|constraint| node.labels.contains_key(&*constraint.topology))
 }
 
 impl QueueingHints for PodTopologySpread {
     fn hint(&self, pod: &PodInfo, event: &ClusterEvent) -> Hint {
-        let helps = match event {
-            ClusterEvent::PodPlaced(other) | ClusterEvent::PodRemoved(other) => counts(pod, other),
+        let should_queue = match event {
+            ClusterEvent::PodPlaced(other) | ClusterEvent::PodRemoved(other) => affects_spread(pod, other),
             ClusterEvent::PlacedPodUpdated { old, new } => {
                 (old.labels() != new.labels() || old.is_terminating() != new.is_terminating())
-                    && (counts(pod, old) || counts(pod, new))
+                    && (affects_spread(pod, old) || affects_spread(pod, new))
             }
-            ClusterEvent::NodeAdded(node) | ClusterEvent::NodeRemoved(node) => inside(pod, node),
+            ClusterEvent::NodeAdded(node) | ClusterEvent::NodeRemoved(node) => has_topology_keys(pod, node),
             ClusterEvent::NodeUpdated { old, new } => {
                 (old.labels != new.labels || old.taints != new.taints)
-                    && (inside(pod, old) || inside(pod, new))
+                    && (has_topology_keys(pod, old) || has_topology_keys(pod, new))
             }
             ClusterEvent::PodUpdated { old, new } => {
                 new.uid == pod.uid && (old.labels() != new.labels() || old.terms() != new.terms())
             }
             _ => matches!(event, ClusterEvent::Unknown),
         };
-        if helps { Hint::Queue } else { Hint::Skip }
+        if should_queue { Hint::Queue } else { Hint::Skip }
     }
 }

@@ -1,8 +1,8 @@
-//! Pods of one kind spread evenly over the domains of a topology.
+//! The `PodTopologySpread` plugin, which spreads matching pods evenly across topology domains.
 
-mod exclusion;
 mod filter;
 mod hints;
+mod inclusion;
 mod score;
 
 #[cfg(test)]
@@ -14,9 +14,9 @@ use k8s_openapi::api::core::v1::TopologySpreadConstraint;
 use serde::Deserialize;
 
 use crate::Error;
-use crate::complaint::{Complaints, unqualified};
+use crate::field_error::{FieldErrors, validate_qualified_name};
 use crate::framework::{Cycle, Plugin, PluginArgs};
-use crate::plugins::args::{accept, decode};
+use crate::plugins::args::{decode, errors_to_result};
 use crate::terms::SpreadConstraint;
 
 /// The source of default topology spread constraints, for pods that have none.
@@ -30,28 +30,29 @@ pub enum Defaulting {
     List,
 }
 
-/// Rejects nodes where a `DoNotSchedule` constraint would be violated, and prefers those where the others are met best.
+/// Rejects nodes where a `DoNotSchedule` constraint would be violated, and scores nodes by the
+/// `ScheduleAnyway` constraints.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct PodTopologySpread {
     /// Default constraints, without selectors, for pods that have none and that a Service or workload selects. Default:
     /// none.
     pub default_constraints: Vec<TopologySpreadConstraint>,
-    /// Whether these or the system's constraints are the default. Default: the system's.
+    /// Whether `default_constraints` or the system constraints apply by default. Default: `System`.
     pub defaulting_type: Defaulting,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-struct Args {
+struct PodTopologySpreadArgs {
     default_constraints: Vec<TopologySpreadConstraint>,
     defaulting_type: String,
 }
 
-/// The constraints that apply to a pod.
-struct Constraints<'a> {
+/// The topology spread constraints that apply to a pod.
+struct SpreadConstraints<'a> {
     list: Cow<'a, [SpreadConstraint]>,
-    /// Whether nodes count that lack a topology: only for the system's defaults.
-    lenient: bool,
+    /// Whether nodes that lack a topology key still count; true only for the system default constraints.
+    allows_missing_keys: bool,
 }
 
 impl PodTopologySpread {
@@ -64,35 +65,35 @@ impl PodTopologySpread {
     /// [`Error::PluginArgs`] for unknown fields, constraints that are invalid or have selectors, and constraints listed
     /// together with `System` defaulting.
     pub fn from_args(args: &PluginArgs) -> Result<Self, Error> {
-        let Args { default_constraints, defaulting_type } =
+        let PodTopologySpreadArgs { default_constraints, defaulting_type } =
             decode(Self::NAME, args, &["defaultConstraints", "defaultingType"])?;
-        let mut complaints = Complaints::default();
+        let mut errors = FieldErrors::default();
         let defaulting_type = match defaulting_type.as_str() {
             "List" => Defaulting::List,
             "System" | "" => Defaulting::System,
             other => {
-                complaints.unsupported("defaultingType", other, &["System", "List"]);
+                errors.unsupported("defaultingType", other, &["System", "List"]);
                 Defaulting::List
             }
         };
         let excess = defaulting_type == Defaulting::System && !default_constraints.is_empty();
         let reason = "when .defaultConstraints are not empty";
-        complaints.invalid_if(excess, "defaultingType", "\"System\"", reason);
-        check_constraints(&default_constraints, &mut complaints);
-        accept(Self::NAME, complaints)?;
+        errors.invalid_if(excess, "defaultingType", "\"System\"", reason);
+        check_constraints(&default_constraints, &mut errors);
+        errors_to_result(Self::NAME, errors)?;
         Ok(Self { default_constraints, defaulting_type })
     }
 
-    /// The constraints of a pod, or its default ones, that are hard or soft.
-    fn constraints<'a>(&self, cycle: &Cycle<'a>, hard: bool) -> Option<Constraints<'a>> {
+    /// Returns the pod's hard or soft constraints, using the default constraints if it has none of its own.
+    fn constraints<'a>(&self, cycle: &Cycle<'a>, hard: bool) -> Option<SpreadConstraints<'a>> {
         let own = cycle.pod.terms().map_or(&[][..], |terms| &terms.spread);
         let list = if own.is_empty() { Cow::Owned(self.defaults(cycle)) } else { Cow::Borrowed(own) };
         let list = match list {
             Cow::Borrowed(list) if list.iter().all(|c| c.hard == hard) => Cow::Borrowed(list),
             list => Cow::Owned(list.iter().filter(|c| c.hard == hard).cloned().collect()),
         };
-        let lenient = own.is_empty() && self.defaulting_type == Defaulting::System;
-        (!list.is_empty()).then_some(Constraints { list, lenient })
+        let allows_missing_keys = own.is_empty() && self.defaulting_type == Defaulting::System;
+        (!list.is_empty()).then_some(SpreadConstraints { list, allows_missing_keys })
     }
 
     fn defaults(&self, cycle: &Cycle<'_>) -> Vec<SpreadConstraint> {
@@ -104,30 +105,30 @@ impl PodTopologySpread {
         let parse = |constraint: &TopologySpreadConstraint| {
             let keys = constraint.match_label_keys.as_deref().unwrap_or_default();
             let query = query.clone().with_keys(keys, labels, true);
-            let itself = query.matches(labels);
-            SpreadConstraint::parse(constraint, namespace, Some(query), itself)
+            let self_match = query.matches(labels);
+            SpreadConstraint::parse(constraint, namespace, Some(query), self_match)
         };
         self.default_constraints.iter().map(parse).collect()
     }
 }
 
-/// As the API server judges the constraints of pods, except that these have no selectors.
-fn check_constraints(constraints: &[TopologySpreadConstraint], it: &mut Complaints) {
+/// Validates default constraints as the API server validates a pod's, except that selectors are forbidden.
+fn check_constraints(constraints: &[TopologySpreadConstraint], errors: &mut FieldErrors) {
     for (index, constraint) in constraints.iter().enumerate() {
         let path = format!("defaultConstraints[{index}]");
         let (skew, key, action) =
             (constraint.max_skew, &constraint.topology_key, constraint.when_unsatisfiable.as_str());
-        it.invalid_if(skew <= 0, format_args!("{path}.maxSkew"), skew, "not in valid range (0, inf)");
+        errors.invalid_if(skew <= 0, format_args!("{path}.maxSkew"), skew, "not in valid range (0, inf)");
         match key.as_str() {
-            "" => it.required(format_args!("{path}.topologyKey"), "can not be empty"),
-            key => unqualified(key).iter().for_each(|flaw| {
-                it.invalid(format_args!("{path}.topologyKey"), format_args!("{key:?}"), flaw);
+            "" => errors.required(format_args!("{path}.topologyKey"), "can not be empty"),
+            key => validate_qualified_name(key).iter().for_each(|message| {
+                errors.invalid(format_args!("{path}.topologyKey"), format_args!("{key:?}"), message);
             }),
         }
         match action {
             "DoNotSchedule" | "ScheduleAnyway" => {}
-            "" => it.required(format_args!("{path}.whenUnsatisfiable"), "can not be empty"),
-            other => it.unsupported(
+            "" => errors.required(format_args!("{path}.whenUnsatisfiable"), "can not be empty"),
+            other => errors.unsupported(
                 format_args!("{path}.whenUnsatisfiable"),
                 other,
                 &["DoNotSchedule", "ScheduleAnyway"],
@@ -135,13 +136,13 @@ fn check_constraints(constraints: &[TopologySpreadConstraint], it: &mut Complain
         }
         if constraint.label_selector.is_some() {
             let detail = "constraint must not define a selector, as they deduced for each pod";
-            it.forbidden(format_args!("{path}.labelSelector"), detail);
+            errors.forbidden(format_args!("{path}.labelSelector"), detail);
         }
         let same = |other: &TopologySpreadConstraint| {
             other.topology_key == *key && other.when_unsatisfiable == action
         };
         if constraints.iter().take(index).any(same) {
-            it.duplicate(&path, format_args!("\"{{{key}, {action}}}\""));
+            errors.duplicate(&path, format_args!("\"{{{key}, {action}}}\""));
         }
     }
 }

@@ -1,63 +1,78 @@
-//! Constraints that should hold.
+//! The `PodTopologySpread` Score, for `ScheduleAnyway` constraints.
 
-use super::exclusion::Exclusion;
-use super::{Constraints, PodTopologySpread};
+use super::inclusion::NodeInclusion;
+use super::{PodTopologySpread, SpreadConstraints};
 use crate::framework::{Cycle, MAX_NODE_SCORE, NodeScore, Score};
-use crate::snapshot::{Counts, NodeId, Snapshot};
+use crate::snapshot::{NodeId, Snapshot, TopologyCounts};
 use crate::terms::{HOSTNAME, SpreadConstraint};
 
-/// What a pod in the same domain costs.
-struct Cost {
-    /// Tells the nodes that have the topology.
-    inside: Counts,
-    counts: Counts,
-    /// Grows with the number of domains, for one pod means less where there are few.
+/// The scoring inputs of one constraint.
+struct ConstraintCost {
+    /// Per-domain counts, used only to tell whether a node has the topology key.
+    membership: TopologyCounts,
+    counts: TopologyCounts,
+    /// The topology normalizing weight, which grows with the number of domains: one pod matters less when
+    /// there are few.
     weight: f64,
     max_skew: i64,
 }
 
-struct Costs {
-    list: Vec<Cost>,
-    /// Whether nodes outside a topology are judged too.
-    lenient: bool,
-    /// The places of the nodes outside, once scored.
-    outside: Vec<usize>,
+struct TopologySpreadScorer {
+    list: Vec<ConstraintCost>,
+    /// Whether nodes that lack a topology key are scored too.
+    allows_missing_keys: bool,
+    /// The indices of the nodes that were ignored for lacking a topology key, set by `score`.
+    ignored: Vec<usize>,
 }
 
 impl Score for PodTopologySpread {
     fn compile<'a>(&'a self, cycle: &Cycle<'a>, feasible: &[NodeId]) -> Option<Box<dyn NodeScore + 'a>> {
         let constraints = self.constraints(cycle, false)?;
         let keys: Vec<_> = constraints.list.iter().flat_map(SpreadConstraint::tallies).collect();
-        let fork = cycle.snapshot.keeping(&keys);
+        let fork = cycle.snapshot.fork_with_tallies(&keys);
         let snapshot = fork.as_ref().unwrap_or(cycle.snapshot);
-        let exclusion = Exclusion::new(cycle, snapshot, &constraints);
-        let judged = judged(snapshot, &constraints, feasible);
+        let inclusion = NodeInclusion::new(cycle, snapshot, &constraints);
+        let scorable = scorable_nodes(snapshot, &constraints, feasible);
         let cost = |constraint: &SpreadConstraint| {
-            let inside = snapshot.counts(&constraint.by_domain())?;
+            let membership = snapshot.counts(&constraint.by_domain())?;
             let (counts, domains) = if *constraint.topology == *HOSTNAME {
-                (snapshot.counts(&constraint.by_node())?, judged.len())
+                (snapshot.counts(&constraint.by_node())?, scorable.len())
             } else {
-                let domains = distinct(&inside, &judged);
-                (exclusion.counts(snapshot, &constraints, constraint)?, domains)
+                let domains = count_domains(&membership, &scorable);
+                (inclusion.counts(snapshot, &constraints, constraint)?, domains)
             };
-            Some(Cost { inside, counts, weight: weight(domains), max_skew: constraint.max_skew })
+            Some(ConstraintCost {
+                membership,
+                counts,
+                weight: topology_weight(domains),
+                max_skew: constraint.max_skew,
+            })
         };
         let list = constraints.list.iter().filter_map(cost).collect();
-        Some(Box::new(Costs { list, lenient: constraints.lenient, outside: Vec::new() }))
+        Some(Box::new(TopologySpreadScorer {
+            list,
+            allows_missing_keys: constraints.allows_missing_keys,
+            ignored: Vec::new(),
+        }))
     }
 }
 
-/// The feasible nodes that have every topology, or all of them where that is not asked for.
-fn judged(snapshot: &Snapshot, constraints: &Constraints<'_>, feasible: &[NodeId]) -> Vec<NodeId> {
+/// Returns the feasible nodes that have all topology keys, or all feasible nodes if the keys are not required.
+fn scorable_nodes(
+    snapshot: &Snapshot,
+    constraints: &SpreadConstraints<'_>,
+    feasible: &[NodeId],
+) -> Vec<NodeId> {
     let topologies: Vec<_> =
         constraints.list.iter().filter_map(|c| Some(snapshot.domains(&c.topology)?.0)).collect();
-    let complete =
-        |node: &&NodeId| constraints.lenient || topologies.iter().all(|slots| slots.at(node.index()) > 0);
-    feasible.iter().filter(complete).copied().collect()
+    let has_all_keys = |node: &&NodeId| {
+        constraints.allows_missing_keys || topologies.iter().all(|slots| slots.at(node.index()) > 0)
+    };
+    feasible.iter().filter(has_all_keys).copied().collect()
 }
 
-/// The number of domains that some nodes are in. As upstream has it, those outside of all make up one more.
-fn distinct(counts: &Counts, nodes: &[NodeId]) -> usize {
+/// Counts the domains that the nodes are in. As in upstream, nodes without the topology key form one extra domain.
+fn count_domains(counts: &TopologyCounts, nodes: &[NodeId]) -> usize {
     let mut domains: Vec<_> = nodes.iter().map(|node| counts.domain(*node)).collect();
     domains.sort_unstable();
     domains.dedup();
@@ -65,23 +80,23 @@ fn distinct(counts: &Counts, nodes: &[NodeId]) -> usize {
 }
 
 #[expect(clippy::cast_precision_loss, reason = "numbers of nodes need no more than 52 bits")]
-fn weight(domains: usize) -> f64 {
+fn topology_weight(domains: usize) -> f64 {
     (domains as f64 + 2.0).ln()
 }
 
-impl Costs {
-    /// The cost of one more pod on a node; `None` outside the topologies.
+impl TopologySpreadScorer {
+    /// Returns a node's raw score, where lower is better; `None` if it lacks a required topology key.
     #[expect(
         clippy::cast_precision_loss,
         clippy::cast_possible_truncation,
         reason = "numbers of pods need no more than 52 bits"
     )]
-    fn of(&self, node: NodeId) -> Option<i64> {
+    fn raw_score(&self, node: NodeId) -> Option<i64> {
         let mut sum = 0.0;
-        for Cost { inside, counts, weight, max_skew } in &self.list {
-            match inside.domain(node).and_then(|_| counts.at(node)) {
+        for ConstraintCost { membership, counts, weight, max_skew } in &self.list {
+            match membership.domain(node).and_then(|_| counts.at(node)) {
                 Some(count) => sum += count as f64 * weight + (max_skew - 1) as f64,
-                None if self.lenient => {}
+                None if self.allows_missing_keys => {}
                 None => return None,
             }
         }
@@ -89,35 +104,35 @@ impl Costs {
     }
 }
 
-impl NodeScore for Costs {
+impl NodeScore for TopologySpreadScorer {
     fn score(&mut self, nodes: &[NodeId], scores: &mut [i64]) {
-        self.outside.clear();
-        for (place, (node, score)) in nodes.iter().zip(scores).enumerate() {
-            match self.of(*node) {
+        self.ignored.clear();
+        for (index, (node, score)) in nodes.iter().zip(scores).enumerate() {
+            match self.raw_score(*node) {
                 Some(cost) => *score = cost,
                 None => {
                     *score = 0;
-                    self.outside.push(place);
+                    self.ignored.push(index);
                 }
             }
         }
     }
 
     fn normalize(&mut self, scores: &mut [i64]) {
-        let mut outside = vec![false; scores.len()];
-        for place in &self.outside {
-            if let Some(outside) = outside.get_mut(*place) {
-                *outside = true;
+        let mut ignored = vec![false; scores.len()];
+        for index in &self.ignored {
+            if let Some(ignored) = ignored.get_mut(*index) {
+                *ignored = true;
             }
         }
-        let inside =
-            || scores.iter().zip(&outside).filter(|(_, outside)| !**outside).map(|(score, _)| *score);
-        let (least, most) = (inside().min().unwrap_or_default(), inside().max().unwrap_or_default());
-        for (score, outside) in scores.iter_mut().zip(&outside) {
-            *score = match (outside, most) {
+        let scored =
+            || scores.iter().zip(&ignored).filter(|(_, ignored)| !**ignored).map(|(score, _)| *score);
+        let (min, max) = (scored().min().unwrap_or_default(), scored().max().unwrap_or_default());
+        for (score, ignored) in scores.iter_mut().zip(&ignored) {
+            *score = match (ignored, max) {
                 (true, _) => 0,
                 (false, 0) => MAX_NODE_SCORE,
-                (false, most) => MAX_NODE_SCORE * (most + least - *score) / most,
+                (false, max) => MAX_NODE_SCORE * (max + min - *score) / max,
             };
         }
     }

@@ -15,7 +15,7 @@ fn node(name: &str, labels: Value) -> Arc<NodeInfo> {
     Arc::new(testing::node(name, json!({"metadata": {"labels": labels}})))
 }
 
-/// Nodes `a` and `b` in zone 1, `c` in zone 2, `d` in none; each names its host.
+/// A snapshot with nodes `a` and `b` in zone 1, `c` in zone 2, and `d` without a zone. All have a hostname label.
 fn zones() -> Snapshot {
     let mut snapshot = Snapshot::new();
     for (name, zone) in [("a", Some("1")), ("b", Some("1")), ("c", Some("2")), ("d", None)] {
@@ -37,19 +37,19 @@ fn constraint(extra: Value) -> Value {
     json!({"topologySpreadConstraints": [constraint]})
 }
 
-fn place(snapshot: &mut Snapshot, nodes: &[&str]) {
+fn assume_pods(snapshot: &mut Snapshot, nodes: &[&str]) {
     for (number, node) in nodes.iter().enumerate() {
         snapshot.assume(&pod(&format!("placed{number}"), json!({})), &(*node).into());
     }
 }
 
 #[test]
-fn skew_is_limited() {
+fn topology_spread_filter_enforces_max_skew() {
     const MISSING: &str = "node(s) didn't match pod topology spread constraints (missing required label)";
     const SKEW: &str = "node(s) didn't match pod topology spread constraints";
     let check = |placed: &[&str], spec: Value, expected: [&str; 4]| {
         let (mut snapshot, plugin, pod) = (zones(), PodTopologySpread::default(), pod("p", spec.clone()));
-        place(&mut snapshot, placed);
+        assume_pods(&mut snapshot, placed);
         let mut filter = Filter::compile(&plugin, &Cycle { snapshot: &snapshot, pod: &pod }).unwrap();
         let found = ["a", "b", "c", "d"].map(|name| {
             filter
@@ -69,16 +69,16 @@ fn skew_is_limited() {
         constraint(json!({"labelSelector": {"matchLabels": {"app": "db"}}})),
         ["", "", "", MISSING],
     );
-    let mut picky = constraint(json!({"maxSkew": 2}));
-    picky["nodeSelector"] = json!({"topology.kubernetes.io/zone": "1"});
-    check(&["a", "b", "a"], picky.clone(), ["", "", "", MISSING]);
-    picky["topologySpreadConstraints"][0]["nodeAffinityPolicy"] = json!("Ignore");
-    check(&["a", "b", "a"], picky, [SKEW, SKEW, "", MISSING]);
+    let mut with_selector = constraint(json!({"maxSkew": 2}));
+    with_selector["nodeSelector"] = json!({"topology.kubernetes.io/zone": "1"});
+    check(&["a", "b", "a"], with_selector.clone(), ["", "", "", MISSING]);
+    with_selector["topologySpreadConstraints"][0]["nodeAffinityPolicy"] = json!("Ignore");
+    check(&["a", "b", "a"], with_selector, [SKEW, SKEW, "", MISSING]);
     check(&["a"], constraint(json!({"matchLabelKeys": ["rev", "unset"]})), [SKEW, SKEW, "", MISSING]);
 }
 
 #[test]
-fn taints_and_revisions_can_leave_nodes_and_pods_out_of_the_count() {
+fn topology_spread_honors_taints_policy_and_match_label_keys() {
     let verdict = |spec: Value, placed: Value| {
         let mut snapshot = zones();
         let taint = json!({"key": "k", "effect": "NoSchedule"});
@@ -112,25 +112,25 @@ fn scores(plugin: &PodTopologySpread, snapshot: &Snapshot, pod: &PodInfo) -> Opt
 }
 
 #[test]
-fn emptier_domains_score_more() {
+fn topology_spread_score_prefers_emptier_domains() {
     let plugin = PodTopologySpread::default();
     let mut snapshot = zones();
     let soft = pod("p", constraint(json!({"whenUnsatisfiable": "ScheduleAnyway"})));
     assert_eq!(scores(&plugin, &snapshot, &soft), Some([100, 100, 100, 0]));
-    place(&mut snapshot, &["a", "a", "c"]);
+    assume_pods(&mut snapshot, &["a", "a", "c"]);
     assert_eq!(scores(&plugin, &snapshot, &soft), Some([33, 33, 100, 0]));
     assert_eq!(scores(&plugin, &snapshot, &pod("p", json!({}))), None);
 }
 
 #[test]
-fn pods_of_a_service_are_spread_by_default() {
+fn topology_spread_defaults_apply_to_service_pods() {
     let mut snapshot = zones();
     let selector = from_value(json!({"matchLabels": {"app": "web"}})).unwrap();
     snapshot.upsert_selecting(SelectingKind::Service, "ns", "web", Some(&selector));
-    place(&mut snapshot, &["a", "c"]);
+    assume_pods(&mut snapshot, &["a", "c"]);
     let (plain, plugin) = (pod("p", json!({})), PodTopologySpread::default());
     let by_default = scores(&plugin, &snapshot, &plain).unwrap();
-    // The node outside of the zones counts as a third zone where it is decided how much zones weigh.
+    // The node without a zone counts as a third domain in the zone constraint's weight.
     assert_eq!(by_default, [22, 33, 22, 100]);
     assert!(snapshot.default_constraints(&plain).iter().all(|c| snapshot.counts(&c.by_domain()).is_some()));
     let args = json!({"defaultingType": "List", "defaultConstraints": [{"maxSkew": 1, "topologyKey": "kubernetes.io/hostname", "whenUnsatisfiable": "ScheduleAnyway"}]});
@@ -149,7 +149,7 @@ fn pods_of_a_service_are_spread_by_default() {
 }
 
 #[test]
-fn hints() {
+fn topology_spread_hints_requeue_on_pod_and_topology_changes() {
     let waiting = pod("p", constraint(json!({})));
     let zone = |zone: &str| node("n", json!({"topology.kubernetes.io/zone": zone}));
     let other = || Arc::new(pod("other", json!({})));

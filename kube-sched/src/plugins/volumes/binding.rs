@@ -1,25 +1,25 @@
-//! A pod goes where its claims have volumes, or can have them.
+//! The `VolumeBinding` plugin, which schedules a pod where its PVCs are bound or can be bound.
 
 use std::time::Duration;
 
 use serde::Deserialize;
 
-use super::matching::{NoProvision, find, provisionable, waits_for_pod};
-use super::{Use, storage_hint, uses};
+use super::matching::{ProvisionError, check_provisionable, find_matching_volume, is_delayed_binding};
+use super::{PvcReference, pvc_references, storage_hint};
 use crate::Error;
-use crate::complaint::Complaints;
+use crate::field_error::FieldErrors;
 use crate::framework::{
     Binding, ClusterEvent, Code, Cycle, EventKind, Feasible, Filter, Hint, NodeFilter, Plugin, PluginArgs,
     PreFilter, QueueingHints, Reason, Reasons, Reserve, Status,
 };
-use crate::plugins::args::{ShapePoint, accept, check_shape, decode};
+use crate::plugins::args::{ShapePoint, check_shape, decode, errors_to_result};
 use crate::pod::PodInfo;
 use crate::snapshot::{Claim, NodeView, Snapshot, Storage, VolumePlan};
 
-const NO_MATCH: &str = "node(s) didn't find available persistent volumes to bind";
-const CONFLICT: &str = "node(s) didn't match PersistentVolume's node affinity";
-const NO_SPACE: &str = "node(s) did not have enough free storage";
-const NO_VOLUME: &str = "node(s) unavailable due to one or more pvc(s) bound to non-existent pv(s)";
+const REASON_BIND_CONFLICT: &str = "node(s) didn't find available persistent volumes to bind";
+const REASON_NODE_CONFLICT: &str = "node(s) didn't match PersistentVolume's node affinity";
+const REASON_NOT_ENOUGH_SPACE: &str = "node(s) did not have enough free storage";
+const REASON_PV_NOT_EXIST: &str = "node(s) unavailable due to one or more pvc(s) bound to non-existent pv(s)";
 
 /// Filters for nodes that can access the volumes of the pod's PVCs. A PVC with a `WaitForFirstConsumer` StorageClass is
 /// bound to a PV that suits the node, or has one provisioned, before the pod is bound. Nodes are scored by how much of
@@ -27,19 +27,20 @@ const NO_VOLUME: &str = "node(s) unavailable due to one or more pvc(s) bound to 
 #[derive(Debug, Clone)]
 pub struct VolumeBinding {
     pub(super) timeout: Duration,
-    /// From percent of utilization to a score of 0 to 10.
+    /// The capacity scoring function, as points from utilization in percent to a score of 0 to 10.
     pub(super) shape: Vec<(i64, i64)>,
 }
 
 impl Default for VolumeBinding {
-    /// Waits ten minutes for volumes, and prefers the node with the most room, as upstream.
+    /// Upstream's defaults: a bind timeout of ten minutes, and a preference for the node with the most free
+    /// capacity.
     fn default() -> Self {
         Self { timeout: Duration::from_secs(600), shape: vec![(0, 10), (100, 0)] }
     }
 }
 
 impl VolumeBinding {
-    /// The name in profiles.
+    /// The plugin's name.
     pub const NAME: &str = "VolumeBinding";
 
     /// Parses `VolumeBindingArgs`: `bindTimeoutSeconds`, and the `shape` of capacity scoring.
@@ -47,24 +48,24 @@ impl VolumeBinding {
     /// # Errors
     /// [`Error::PluginArgs`] when the arguments are not valid.
     pub fn from_args(args: &PluginArgs) -> Result<Self, Error> {
-        let Args { bind_timeout_seconds, shape } =
+        let VolumeBindingArgs { bind_timeout_seconds, shape } =
             decode(Self::NAME, args, &["bindTimeoutSeconds", "shape"])?;
-        let mut complaints = Complaints::default();
+        let mut errors = FieldErrors::default();
         let negative = bind_timeout_seconds.filter(|seconds| *seconds < 0);
         if let Some(seconds) = negative {
             let reason = "invalid BindTimeoutSeconds, should not be a negative value";
-            complaints.invalid("bindTimeoutSeconds", seconds, reason);
+            errors.invalid("bindTimeoutSeconds", seconds, reason);
         }
         let shape = shape.filter(|shape| !shape.is_empty());
         if let Some(shape) = &shape {
-            check_shape("shape", shape, &mut complaints);
+            check_shape("shape", shape, &mut errors);
         }
-        accept(Self::NAME, complaints)?;
-        let usual = Self::default();
+        errors_to_result(Self::NAME, errors)?;
+        let defaults = Self::default();
         Ok(Self {
             timeout: bind_timeout_seconds
-                .map_or(usual.timeout, |seconds| Duration::from_secs(seconds.unsigned_abs())),
-            shape: shape.map_or(usual.shape, |shape| {
+                .map_or(defaults.timeout, |seconds| Duration::from_secs(seconds.unsigned_abs())),
+            shape: shape.map_or(defaults.shape, |shape| {
                 shape.iter().map(|point| (point.utilization, point.score)).collect()
             }),
         })
@@ -73,7 +74,7 @@ impl VolumeBinding {
 
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-struct Args {
+struct VolumeBindingArgs {
     bind_timeout_seconds: Option<i64>,
     shape: Option<Vec<ShapePoint>>,
 }
@@ -89,11 +90,12 @@ impl Plugin for VolumeBinding {
 impl PreFilter for VolumeBinding {
     fn pre_filter(&self, cycle: &Cycle<'_>) -> Result<Feasible, Status> {
         let storage = cycle.snapshot.storage();
-        for used in uses(cycle.pod) {
-            usable(storage, cycle.pod, &used).map_err(Status::unresolvable)?;
+        for reference in pvc_references(cycle.pod) {
+            check_claim(storage, cycle.pod, &reference).map_err(Status::unresolvable)?;
         }
-        let immediate =
-            |claim: &&Claim| !claim.is_bound() && (claim.volume.is_some() || !waits_for_pod(storage, claim));
+        let immediate = |claim: &&Claim| {
+            !claim.is_bound() && (claim.volume.is_some() || !is_delayed_binding(storage, claim))
+        };
         match super::claims(cycle.snapshot, cycle.pod).find(immediate) {
             Some(_) => Err(Status::unresolvable("pod has unbound immediate PersistentVolumeClaims")),
             None => Ok(Feasible::All),
@@ -101,11 +103,11 @@ impl PreFilter for VolumeBinding {
     }
 }
 
-/// Why a claim is no good for the pod, wherever it goes.
-fn usable(storage: &Storage, pod: &PodInfo, used: &Use) -> Result<(), String> {
-    let name = used.name();
-    let Some(claim) = storage.claim(&used.key) else {
-        return Err(if used.ephemeral {
+/// Checks that a PVC exists, is neither lost nor being deleted, and is owned by the pod if it is ephemeral.
+fn check_claim(storage: &Storage, pod: &PodInfo, reference: &PvcReference) -> Result<(), String> {
+    let name = reference.name();
+    let Some(claim) = storage.claim(&reference.key) else {
+        return Err(if reference.ephemeral {
             format!("waiting for ephemeral volume controller to create the persistentvolumeclaim {name:?}")
         } else {
             format!("persistentvolumeclaim {name:?} not found")
@@ -122,22 +124,22 @@ fn usable(storage: &Storage, pod: &PodInfo, used: &Use) -> Result<(), String> {
     }
     let mut owners = claim.object.metadata.owner_references.iter().flatten();
     let mut owned = || owners.any(|owner| owner.controller == Some(true) && *owner.uid == *pod.uid);
-    if used.ephemeral && !owned() {
-        return Err(format!("PVC {} was not created for pod {} (pod is not owner)", used.key, pod.key));
+    if reference.ephemeral && !owned() {
+        return Err(format!("PVC {} was not created for pod {} (pod is not owner)", reference.key, pod.key));
     }
     Ok(())
 }
 
-/// A pod's claims as they are judged on each node.
-pub(super) struct Claims<'a> {
+/// A pod's bound and unbound PVCs, prepared for filtering nodes.
+pub(super) struct PodVolumeClaims<'a> {
     storage: &'a Storage,
     bound: Vec<&'a Claim>,
-    /// Smallest first, so that each gets the smallest volume that suits it.
+    /// Sorted by size, smallest first, so that each PVC gets the smallest matching PV.
     unbound: Vec<&'a Claim>,
 }
 
-impl<'a> Claims<'a> {
-    pub(super) fn of(snapshot: &'a Snapshot, pod: &PodInfo) -> Option<Self> {
+impl<'a> PodVolumeClaims<'a> {
+    pub(super) fn for_pod(snapshot: &'a Snapshot, pod: &PodInfo) -> Option<Self> {
         let (bound, mut unbound): (Vec<_>, Vec<_>) =
             super::claims(snapshot, pod).partition(|claim| claim.is_bound());
         unbound.sort_by_key(|claim| claim.size);
@@ -149,21 +151,23 @@ impl<'a> Claims<'a> {
         !self.unbound.is_empty()
     }
 
-    /// What would have to be done on a node, or why that is impossible.
+    /// Returns the PV bindings and provisioning needed on a node, or the reasons why the node does not fit.
     pub(super) fn plan(&self, node: NodeView<'_>) -> Result<VolumePlan, Status> {
-        let (elsewhere, plan) = (self.bound_elsewhere(node), self.match_unbound(node));
-        let reasons = elsewhere.into_iter().chain(plan.as_ref().err().copied()).map(Reason::from);
+        let (bound_conflict, plan) = (self.check_bound_claims(node), self.match_unbound(node));
+        let reasons = bound_conflict.into_iter().chain(plan.as_ref().err().copied()).map(Reason::from);
         match Reasons::new(reasons) {
             Some(reasons) => Err(Status { code: Code::Unresolvable, reasons }),
             None => Ok(plan.unwrap_or_default()),
         }
     }
 
-    fn bound_elsewhere(&self, node: NodeView<'_>) -> Option<&'static str> {
+    fn check_bound_claims(&self, node: NodeView<'_>) -> Option<&'static str> {
         let labels = node.info().map(|info| &info.labels)?;
         self.bound.iter().find_map(|claim| {
-            let Some(volume) = self.storage.volume(claim.volume.as_deref()?) else { return Some(NO_VOLUME) };
-            (!volume.reachable_from(labels)).then_some(CONFLICT)
+            let Some(volume) = self.storage.volume(claim.volume.as_deref()?) else {
+                return Some(REASON_PV_NOT_EXIST);
+            };
+            (!volume.reachable_from(labels)).then_some(REASON_NODE_CONFLICT)
         })
     }
 
@@ -172,18 +176,18 @@ impl<'a> Claims<'a> {
         let Some(info) = node.info() else { return Ok(plan) };
         for claim in &self.unbound {
             match &claim.selected_node {
-                Some(selected) if selected != node.name() => return Err(NO_MATCH),
+                Some(selected) if selected != node.name() => return Err(REASON_BIND_CONFLICT),
                 Some(_) => plan.provisions.push((*claim).clone()),
-                None => match find(self.storage, claim, &info.labels, &plan.bindings) {
+                None => match find_matching_volume(self.storage, claim, &info.labels, &plan.bindings) {
                     Some(volume) => plan.bindings.push(((*claim).clone(), volume.clone())),
                     None => plan.provisions.push((*claim).clone()),
                 },
             }
         }
         for claim in &plan.provisions {
-            provisionable(self.storage, claim, &info.labels).map_err(|no| match no {
-                NoProvision::NotThere => NO_MATCH,
-                NoProvision::NoSpace => NO_SPACE,
+            check_provisionable(self.storage, claim, &info.labels).map_err(|error| match error {
+                ProvisionError::Unavailable => REASON_BIND_CONFLICT,
+                ProvisionError::InsufficientCapacity => REASON_NOT_ENOUGH_SPACE,
             })?;
         }
         Ok(plan)
@@ -192,11 +196,11 @@ impl<'a> Claims<'a> {
 
 impl Filter for VolumeBinding {
     fn compile<'a>(&'a self, cycle: &Cycle<'a>) -> Option<Box<dyn NodeFilter + 'a>> {
-        Some(Box::new(Claims::of(cycle.snapshot, cycle.pod)?))
+        Some(Box::new(PodVolumeClaims::for_pod(cycle.snapshot, cycle.pod)?))
     }
 }
 
-impl NodeFilter for Claims<'_> {
+impl NodeFilter for PodVolumeClaims<'_> {
     fn check(&mut self, node: NodeView<'_>) -> Result<(), Status> {
         self.plan(node).map(drop)
     }
@@ -204,7 +208,7 @@ impl NodeFilter for Claims<'_> {
 
 impl Reserve for VolumeBinding {
     fn reserve(&self, snapshot: &mut Snapshot, binding: &Binding<'_>) -> Result<(), Status> {
-        let plan = match (Claims::of(snapshot, binding.pod), snapshot.node(binding.node)) {
+        let plan = match (PodVolumeClaims::for_pod(snapshot, binding.pod), snapshot.node(binding.node)) {
             (Some(claims), Some(node)) => claims.plan(node)?,
             _ => return Ok(()),
         };

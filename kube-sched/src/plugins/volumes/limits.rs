@@ -1,18 +1,18 @@
-//! A node can have so many volumes of a driver attached, and no more.
+//! The `NodeVolumeLimits` plugin, which enforces each CSI driver's volume attach limit on a node.
 
 use k8s_openapi::api::storage::v1::CSIDriver;
 
-use super::{storage_hint, uses};
+use super::{pvc_references, storage_hint};
 use crate::framework::{
     ClusterEvent, Cycle, EventKind, Filter, Hint, NodeFilter, Plugin, QueueingHints, Status,
 };
 use crate::pod::PodInfo;
 use crate::snapshot::{NodeView, Snapshot, Storage};
 
-const EXCEEDED: &str = "node(s) exceed max volume count";
+const REASON_MAX_VOLUME_COUNT: &str = "node(s) exceed max volume count";
 
-/// Rejects nodes on which a CSI driver has reached the volume attach limit in their `CSINode`, or is missing though its
-/// `CSIDriver` says `preventPodSchedulingIfMissing`.
+/// Rejects nodes on which a CSI driver has reached the attach limit in the node's `CSINode`, or is not
+/// installed although its `CSIDriver` sets `preventPodSchedulingIfMissing`.
 #[derive(Debug, Clone, Copy)]
 pub struct NodeVolumeLimits;
 
@@ -24,13 +24,14 @@ impl Plugin for NodeVolumeLimits {
     crate::takes_part!(Filter, QueueingHints);
 }
 
-/// A driver and what tells its volumes apart.
-type Attachment = (String, String);
+/// A CSI driver name and a unique volume ID.
+type CsiAttachment = (String, String);
 
-/// The volumes that the pod makes a node attach: the bound ones, and those that will be made for its claims.
-fn attachments(storage: &Storage, pod: &PodInfo) -> Vec<Attachment> {
-    let of = |claim: &crate::snapshot::Claim| -> Option<Attachment> {
-        // A volume that is not known counts as one that is still to be made.
+/// Returns the CSI volumes that a node must attach for the pod: bound PVs, and those to be provisioned for
+/// its PVCs.
+fn attachments(storage: &Storage, pod: &PodInfo) -> Vec<CsiAttachment> {
+    let to_attachment = |claim: &crate::snapshot::Claim| -> Option<CsiAttachment> {
+        // A PV that is not in the snapshot counts as one still to be provisioned.
         if let Some(volume) = claim.volume.as_ref().and_then(|name| storage.volume(name)) {
             let csi = volume.object.spec.as_ref()?.csi.as_ref()?;
             return Some((csi.driver.clone(), csi.volume_handle.clone()));
@@ -38,7 +39,8 @@ fn attachments(storage: &Storage, pod: &PodInfo) -> Vec<Attachment> {
         let class = storage.class(&claim.class)?;
         Some((class.provisioner.clone(), claim.key.to_string()))
     };
-    let mut attachments: Vec<_> = uses(pod).filter_map(|used| of(storage.claim(&used.key)?)).collect();
+    let mut attachments: Vec<_> =
+        pvc_references(pod).filter_map(|reference| to_attachment(storage.claim(&reference.key)?)).collect();
     attachments.sort_unstable();
     attachments.dedup();
     attachments
@@ -56,20 +58,21 @@ k8s_openapi::k8s_if_ge_1_36! {
     }
 }
 
-struct Limits<'a> {
+struct VolumeLimitsFilter<'a> {
     snapshot: &'a Snapshot,
-    wanted: Vec<Attachment>,
+    pod_volumes: Vec<CsiAttachment>,
 }
 
 impl Filter for NodeVolumeLimits {
     fn compile<'a>(&'a self, cycle: &Cycle<'a>) -> Option<Box<dyn NodeFilter + 'a>> {
-        let wanted = attachments(cycle.snapshot.storage(), cycle.pod);
-        (!wanted.is_empty())
-            .then(|| Box::new(Limits { snapshot: cycle.snapshot, wanted }) as Box<dyn NodeFilter>)
+        let pod_volumes = attachments(cycle.snapshot.storage(), cycle.pod);
+        (!pod_volumes.is_empty()).then(|| {
+            Box::new(VolumeLimitsFilter { snapshot: cycle.snapshot, pod_volumes }) as Box<dyn NodeFilter>
+        })
     }
 }
 
-impl NodeFilter for Limits<'_> {
+impl NodeFilter for VolumeLimitsFilter<'_> {
     fn check(&mut self, node: NodeView<'_>) -> Result<(), Status> {
         let storage = self.snapshot.storage();
         let drivers =
@@ -78,32 +81,32 @@ impl NodeFilter for Limits<'_> {
             storage.csi_driver(name).is_some_and(is_required)
                 && drivers.iter().all(|driver| driver.name != name)
         };
-        if let Some((driver, _)) = self.wanted.iter().find(|(driver, _)| is_missing(driver)) {
+        if let Some((driver, _)) = self.pod_volumes.iter().find(|(driver, _)| is_missing(driver)) {
             return Err(Status::unschedulable(format!("{driver} CSI driver is not installed on the node")));
         }
         let limits: Vec<_> = drivers
             .iter()
             .filter_map(|driver| Some((driver.name.as_str(), driver.allocatable.as_ref()?.count?)))
-            .filter(|(name, _)| self.wanted.iter().any(|(driver, _)| driver == name))
+            .filter(|(name, _)| self.pod_volumes.iter().any(|(driver, _)| driver == name))
             .collect();
         if limits.is_empty() {
             return Ok(());
         }
-        // Pods share volumes, which are attached once.
-        let mut attached: Vec<Attachment> = Vec::new();
+        // A volume shared by several pods is attached only once.
+        let mut attached: Vec<CsiAttachment> = Vec::new();
         for volume in node.pods().iter().flat_map(|pod| attachments(storage, pod)) {
             if !attached.contains(&volume) {
                 attached.push(volume);
             }
         }
         let full = limits.iter().any(|(driver, limit)| {
-            let of_driver = |(name, _): &&Attachment| name == driver;
+            let of_driver = |(name, _): &&CsiAttachment| name == driver;
             let new =
-                self.wanted.iter().filter(of_driver).filter(|volume| !attached.contains(volume)).count();
+                self.pod_volumes.iter().filter(of_driver).filter(|volume| !attached.contains(volume)).count();
             let after = attached.iter().filter(of_driver).count() + new;
             new > 0 && after > usize::try_from(*limit).unwrap_or_default()
         });
-        if full { Err(Status::unschedulable(EXCEEDED)) } else { Ok(()) }
+        if full { Err(Status::unschedulable(REASON_MAX_VOLUME_COUNT)) } else { Ok(()) }
     }
 }
 
@@ -114,7 +117,7 @@ impl QueueingHints for NodeVolumeLimits {
 
     fn hint(&self, pod: &PodInfo, event: &ClusterEvent) -> Hint {
         match event {
-            ClusterEvent::PodRemoved(removed) if uses(removed).next().is_none() => Hint::Skip,
+            ClusterEvent::PodRemoved(removed) if pvc_references(removed).next().is_none() => Hint::Skip,
             event => storage_hint(pod, event).unwrap_or(Hint::Queue),
         }
     }

@@ -1,4 +1,4 @@
-//! Finding a volume for a claim, or a place to make one.
+//! Matches PVCs to PVs, and checks whether a PV can be provisioned on a node.
 
 use std::collections::BTreeMap;
 
@@ -11,18 +11,18 @@ use crate::snapshot::{Claim, Storage, Volume};
 
 type Labels = BTreeMap<String, String>;
 
-/// The provisioner of classes whose volumes are made by hand.
+/// The provisioner name of StorageClasses that have only statically created PVs.
 const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
 
-/// Whether a claim of this class waits for its first pod.
-pub(super) fn waits_for_pod(storage: &Storage, claim: &Claim) -> bool {
+/// Whether the PVC's StorageClass has the `WaitForFirstConsumer` binding mode.
+pub(super) fn is_delayed_binding(storage: &Storage, claim: &Claim) -> bool {
     let class = storage.class(&claim.class);
     class.and_then(|class| class.volume_binding_mode.as_deref()) == Some("WaitForFirstConsumer")
 }
 
-/// The smallest volume that suits the claim on a node with these labels: one that is reserved for it, or else a free one that
-/// is neither planned for another claim nor in `chosen`.
-pub(super) fn find<'a>(
+/// Finds a PV for the PVC on a node with these labels: the PV that is pre-bound to it, or else the smallest
+/// available match that is neither assumed for another PVC nor in `chosen`.
+pub(super) fn find_matching_volume<'a>(
     storage: &'a Storage,
     claim: &Claim,
     labels: &Labels,
@@ -31,11 +31,12 @@ pub(super) fn find<'a>(
     let taken = |volume: &Volume| {
         chosen.iter().any(|(_, other)| other.name == volume.name) || storage.is_planned(&volume.name)
     };
-    let suitable = storage.volumes_of(&claim.class).filter(|volume| suits(claim, volume) && !taken(volume));
+    let suitable =
+        storage.volumes_of(&claim.class).filter(|volume| satisfies_claim(claim, volume) && !taken(volume));
     let mut best: Option<&Volume> = None;
     for volume in suitable {
         match volume.claim() {
-            Some(reference) if reserved_for(reference, claim) => {
+            Some(reference) if is_prebound_to(reference, claim) => {
                 return volume.reachable_from(labels).then_some(volume);
             }
             Some(_) => {}
@@ -50,19 +51,19 @@ pub(super) fn find<'a>(
     best
 }
 
-/// Whether the volume is what the claim asks for, wherever it is.
-fn suits(claim: &Claim, volume: &Volume) -> bool {
-    let (Some(wanted), Some(spec)) = (&claim.object.spec, &volume.object.spec) else { return false };
+/// Whether the PV satisfies the PVC's spec, ignoring node affinity.
+fn satisfies_claim(claim: &Claim, volume: &Volume) -> bool {
+    let (Some(claim_spec), Some(spec)) = (&claim.object.spec, &volume.object.spec) else { return false };
     let mode = |mode: &Option<String>| mode.clone().unwrap_or_else(|| "Filesystem".to_owned());
     let offered = spec.access_modes.as_deref().unwrap_or_default();
-    let selected = wanted
+    let selected = claim_spec
         .selector
         .as_ref()
         .is_none_or(|selector| labels_match(Some(selector), volume.object.metadata.labels.as_ref()));
     volume.object.metadata.deletion_timestamp.is_none()
         && volume.capacity >= claim.size
-        && mode(&wanted.volume_mode) == mode(&spec.volume_mode)
-        && wanted.volume_attributes_class_name == spec.volume_attributes_class_name
+        && mode(&claim_spec.volume_mode) == mode(&spec.volume_mode)
+        && claim_spec.volume_attributes_class_name == spec.volume_attributes_class_name
         && claim.access_modes().iter().all(|mode| offered.contains(mode))
         && selected
 }
@@ -71,45 +72,53 @@ fn is_available(volume: &Volume) -> bool {
     volume.object.status.as_ref().and_then(|status| status.phase.as_deref()) == Some("Available")
 }
 
-fn reserved_for(reference: &ObjectReference, claim: &Claim) -> bool {
+fn is_prebound_to(reference: &ObjectReference, claim: &Claim) -> bool {
     let metadata = &claim.object.metadata;
     reference.name == metadata.name
         && reference.namespace == metadata.namespace
         && reference.uid.as_ref().is_none_or(|uid| uid.is_empty() || Some(uid) == metadata.uid.as_ref())
 }
 
-/// Why no volume can be made for a claim on a node.
+/// The reason why a PV cannot be provisioned for a PVC on a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum NoProvision {
-    /// Nobody makes volumes of the class there.
-    NotThere,
-    /// There is not enough space.
-    NoSpace,
+pub(super) enum ProvisionError {
+    /// The StorageClass is missing, has no provisioner, or does not allow the node's topology.
+    Unavailable,
+    /// The CSI driver reports too little storage capacity for the node.
+    InsufficientCapacity,
 }
 
-/// Whether a volume can be made for the claim where nodes have these labels.
-pub(super) fn provisionable(storage: &Storage, claim: &Claim, labels: &Labels) -> Result<(), NoProvision> {
-    let class = storage.class(&claim.class).ok_or(NoProvision::NotThere)?;
+/// Checks whether a PV can be provisioned for the PVC on a node with these labels.
+pub(super) fn check_provisionable(
+    storage: &Storage,
+    claim: &Claim,
+    labels: &Labels,
+) -> Result<(), ProvisionError> {
+    let class = storage.class(&claim.class).ok_or(ProvisionError::Unavailable)?;
     let provisioner = class.provisioner.as_str();
     if provisioner.is_empty() || provisioner == NO_PROVISIONER {
-        return Err(NoProvision::NotThere);
+        return Err(ProvisionError::Unavailable);
     }
     let topologies = class.allowed_topologies.as_deref().unwrap_or_default();
     if !topologies.is_empty() && !topologies.iter().any(|term| topology_matches(term, labels)) {
-        return Err(NoProvision::NotThere);
+        return Err(ProvisionError::Unavailable);
     }
-    if has_space(storage, claim, class, labels) { Ok(()) } else { Err(NoProvision::NoSpace) }
+    if has_enough_capacity(storage, claim, class, labels) {
+        Ok(())
+    } else {
+        Err(ProvisionError::InsufficientCapacity)
+    }
 }
 
-/// A term without requirements matches nothing, as in node selectors.
+/// Whether the labels match an `allowedTopologies` term. As in node selectors, an empty term matches nothing.
 fn topology_matches(term: &TopologySelectorTerm, labels: &Labels) -> bool {
     let requirements = term.match_label_expressions.as_deref().unwrap_or_default();
     !requirements.is_empty()
         && requirements.iter().all(|r| labels.get(&r.key).is_some_and(|value| r.values.contains(value)))
 }
 
-/// Whether the driver, if it reports free space at all, has enough of it there.
-fn has_space(storage: &Storage, claim: &Claim, class: &StorageClass, labels: &Labels) -> bool {
+/// Whether the CSI driver has enough storage capacity for the node; true if it does not report capacity.
+fn has_enough_capacity(storage: &Storage, claim: &Claim, class: &StorageClass, labels: &Labels) -> bool {
     let driver = storage.csi_driver(&class.provisioner);
     let reports = driver.and_then(|driver| driver.spec.storage_capacity).unwrap_or_default();
     let name = class.metadata.name.as_deref().unwrap_or_default();

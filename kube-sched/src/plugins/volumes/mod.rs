@@ -1,10 +1,9 @@
-//! The plugins for volumes. Which storage objects there are is part of the [`Snapshot`]:
-//! [`Storage`](crate::snapshot::Storage).
+//! The volume plugins. Storage objects are stored in the [`Snapshot`]; see [`Storage`](crate::snapshot::Storage).
 
 mod binding;
 mod limits;
 mod matching;
-mod prepare;
+mod pre_bind;
 mod restrictions;
 mod score;
 mod zone;
@@ -23,21 +22,21 @@ use crate::framework::{ClusterEvent, Hint};
 use crate::pod::PodInfo;
 use crate::snapshot::{Claim, Snapshot};
 
-/// A claim that a pod uses.
+/// A reference from a pod's volume to a PVC.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Use {
-    /// `namespace/name`.
+struct PvcReference {
+    /// The PVC's `namespace/name` key.
     key: String,
-    /// Whether the claim is made for the pod and must belong to it.
+    /// Whether the PVC is for a generic ephemeral volume, and so must be owned by the pod.
     ephemeral: bool,
 }
 
-impl Use {
+impl PvcReference {
     fn name(&self) -> &str {
         self.key.split_once('/').map_or("", |(_, name)| name)
     }
 
-    fn of(pod: &PodInfo, volume: &PodVolume) -> Option<Self> {
+    fn from_volume(pod: &PodInfo, volume: &PodVolume) -> Option<Self> {
         let (name, ephemeral) = match (&volume.persistent_volume_claim, &volume.ephemeral) {
             (Some(claim), _) => (claim.claim_name.clone(), false),
             (None, Some(_)) => (format!("{}-{}", pod.name(), volume.name), true),
@@ -51,19 +50,21 @@ fn volumes_of(pod: &PodInfo) -> &[PodVolume] {
     pod.spec().and_then(|spec| spec.volumes.as_deref()).unwrap_or_default()
 }
 
-/// The claims that a pod uses.
-fn uses(pod: &PodInfo) -> impl Iterator<Item = Use> {
-    volumes_of(pod).iter().filter_map(|volume| Use::of(pod, volume))
+/// Returns the pod's references to PVCs.
+fn pvc_references(pod: &PodInfo) -> impl Iterator<Item = PvcReference> {
+    volumes_of(pod).iter().filter_map(|volume| PvcReference::from_volume(pod, volume))
 }
 
-/// The claims of a pod that exist.
+/// Returns the pod's PVCs that exist in the snapshot.
 fn claims<'a>(snapshot: &'a Snapshot, pod: &PodInfo) -> impl Iterator<Item = &'a Claim> {
-    uses(pod).filter_map(|used| snapshot.storage().claim(&used.key))
+    pvc_references(pod).filter_map(|reference| snapshot.storage().claim(&reference.key))
 }
 
-/// Whether an event about storage may help the pod: everything may, but somebody else's claim.
+/// Returns the hint for a storage event: any change may help the pod, except that of a PVC it does not use.
+/// `None` for other events.
 fn storage_hint(pod: &PodInfo, event: &ClusterEvent) -> Option<Hint> {
     let ClusterEvent::StorageChanged { claim } = event else { return None };
-    let helps = claim.as_ref().is_none_or(|claim| uses(pod).any(|used| *used.key == **claim));
-    Some(if helps { Hint::Queue } else { Hint::Skip })
+    let should_queue =
+        claim.as_ref().is_none_or(|claim| pvc_references(pod).any(|reference| *reference.key == **claim));
+    Some(if should_queue { Hint::Queue } else { Hint::Skip })
 }

@@ -1,16 +1,16 @@
-//! Some volumes can be used by one pod, or on one node, only.
+//! The `VolumeRestrictions` plugin, for volumes that pods cannot share.
 
 use k8s_openapi::api::core::v1::Volume as PodVolume;
 
-use super::{claims, storage_hint, uses, volumes_of};
+use super::{claims, pvc_references, storage_hint, volumes_of};
 use crate::framework::{
     ClusterEvent, Cycle, EventKind, Filter, Hint, NodeFilter, Plugin, QueueingHints, Status,
 };
 use crate::pod::PodInfo;
 use crate::snapshot::NodeView;
 
-const IN_USE: &str = "node(s) unavailable due to PersistentVolumeClaim with ReadWriteOncePod access mode already in-use by another pod";
-const DISK_CONFLICT: &str = "node(s) had no available disk";
+const REASON_READ_WRITE_ONCE_POD: &str = "node(s) unavailable due to PersistentVolumeClaim with ReadWriteOncePod access mode already in-use by another pod";
+const REASON_DISK_CONFLICT: &str = "node(s) had no available disk";
 
 /// Prevents a second pod from using a `ReadWriteOncePod` PVC, or a disk that is mounted read-write on the same node.
 #[derive(Debug, Clone, Copy)]
@@ -24,11 +24,11 @@ impl Plugin for VolumeRestrictions {
     crate::takes_part!(Filter, QueueingHints);
 }
 
-struct Restricted<'a> {
+struct VolumeRestrictionsFilter<'a> {
     pod: &'a PodInfo,
-    /// Whether another pod uses one of the pod's exclusive claims.
+    /// Whether another pod uses one of the pod's `ReadWriteOncePod` PVCs.
     in_use: bool,
-    disks: bool,
+    has_disks: bool,
 }
 
 impl Filter for VolumeRestrictions {
@@ -40,22 +40,26 @@ impl Filter for VolumeRestrictions {
         let others =
             || cycle.snapshot.nodes().flat_map(|node| node.pods()).filter(|pod| pod.key != cycle.pod.key);
         let in_use = !exclusive.is_empty()
-            && others().any(|pod| uses(pod).any(|used| exclusive.contains(&used.key.as_str())));
-        let disks = volumes_of(cycle.pod).iter().any(is_disk);
-        (in_use || disks)
-            .then(|| Box::new(Restricted { pod: cycle.pod, in_use, disks }) as Box<dyn NodeFilter>)
+            && others()
+                .any(|pod| pvc_references(pod).any(|reference| exclusive.contains(&reference.key.as_str())));
+        let has_disks = volumes_of(cycle.pod).iter().any(is_disk);
+        (in_use || has_disks).then(|| {
+            Box::new(VolumeRestrictionsFilter { pod: cycle.pod, in_use, has_disks }) as Box<dyn NodeFilter>
+        })
     }
 }
 
-impl NodeFilter for Restricted<'_> {
+impl NodeFilter for VolumeRestrictionsFilter<'_> {
     fn check(&mut self, node: NodeView<'_>) -> Result<(), Status> {
         let conflict = |other: &PodInfo| {
-            volumes_of(self.pod).iter().any(|ours| volumes_of(other).iter().any(|theirs| clash(ours, theirs)))
+            volumes_of(self.pod)
+                .iter()
+                .any(|ours| volumes_of(other).iter().any(|theirs| is_disk_conflict(ours, theirs)))
         };
-        if self.disks && node.pods().iter().any(|other| conflict(other)) {
-            return Err(Status::unschedulable(DISK_CONFLICT));
+        if self.has_disks && node.pods().iter().any(|other| conflict(other)) {
+            return Err(Status::unschedulable(REASON_DISK_CONFLICT));
         }
-        if self.in_use { Err(Status::unschedulable(IN_USE)) } else { Ok(()) }
+        if self.in_use { Err(Status::unschedulable(REASON_READ_WRITE_ONCE_POD)) } else { Ok(()) }
     }
 }
 
@@ -66,8 +70,8 @@ fn is_disk(volume: &PodVolume) -> bool {
         || volume.rbd.is_some()
 }
 
-/// Whether both are the same disk and cannot be mounted on one node at a time.
-fn clash(a: &PodVolume, b: &PodVolume) -> bool {
+/// Whether two volumes are the same disk and cannot both be mounted on one node.
+fn is_disk_conflict(a: &PodVolume, b: &PodVolume) -> bool {
     let writes = |a: Option<bool>, b: Option<bool>| a != Some(true) || b != Some(true);
     if let (Some(a), Some(b)) = (&a.gce_persistent_disk, &b.gce_persistent_disk) {
         return a.pd_name == b.pd_name && writes(a.read_only, b.read_only);
@@ -93,15 +97,17 @@ impl QueueingHints for VolumeRestrictions {
     }
 
     fn hint(&self, pod: &PodInfo, event: &ClusterEvent) -> Hint {
-        let helps = match event {
+        let should_queue = match event {
             ClusterEvent::PodRemoved(removed) => {
-                let shares = uses(pod).any(|ours| uses(removed).any(|theirs| ours == theirs));
-                let clashes =
-                    || volumes_of(pod).iter().any(|a| volumes_of(removed).iter().any(|b| clash(a, b)));
-                shares || clashes()
+                let shares =
+                    pvc_references(pod).any(|ours| pvc_references(removed).any(|theirs| ours == theirs));
+                let conflicts = || {
+                    volumes_of(pod).iter().any(|a| volumes_of(removed).iter().any(|b| is_disk_conflict(a, b)))
+                };
+                shares || conflicts()
             }
             event => storage_hint(pod, event).is_none_or(|hint| hint == Hint::Queue),
         };
-        if helps { Hint::Queue } else { Hint::Skip }
+        if should_queue { Hint::Queue } else { Hint::Skip }
     }
 }

@@ -9,7 +9,7 @@ use crate::snapshot::Storage;
 use crate::testing::{self, merge, parse};
 use crate::{Decision, schedule};
 
-/// Node `a` in zone `a` and node `b` in zone `b`.
+/// A snapshot with node `a` in zone `a`, node `b` in zone `b`, and three StorageClasses.
 fn cluster() -> Snapshot {
     let mut snapshot = Snapshot::new();
     for name in ["a", "b"] {
@@ -38,7 +38,7 @@ fn claim(name: &str, class: &str, size: &str, extra: Value) -> Value {
     claim
 }
 
-fn bound(name: &str, volume: &str) -> Value {
+fn bound_claim(name: &str, volume: &str) -> Value {
     let annotations = json!({"pv.kubernetes.io/bind-completed": "yes"});
     claim(
         name,
@@ -48,7 +48,7 @@ fn bound(name: &str, volume: &str) -> Value {
     )
 }
 
-/// A volume that only one host can reach.
+/// A PV with node affinity to one host.
 fn volume(name: &str, class: &str, size: &str, host: &str, extra: Value) -> Value {
     let affinity = json!({"required": {"nodeSelectorTerms": [{"matchExpressions": [
         {"key": "kubernetes.io/hostname", "operator": "In", "values": [host]}]}]}});
@@ -66,10 +66,10 @@ fn pod(name: &str, claims: &[&str]) -> PodInfo {
         .iter()
         .map(|claim| json!({"name": claim, "persistentVolumeClaim": {"claimName": claim}}))
         .collect();
-    with_volumes(name, json!(volumes))
+    pod_with_volumes(name, json!(volumes))
 }
 
-fn with_volumes(name: &str, volumes: Value) -> PodInfo {
+fn pod_with_volumes(name: &str, volumes: Value) -> PodInfo {
     testing::pod(name, json!({"spec": {"volumes": volumes}}))
 }
 
@@ -82,7 +82,7 @@ fn outcome(snapshot: &Snapshot, pod: &PodInfo) -> String {
 }
 
 #[test]
-fn claims_that_cannot_be_used_are_named() {
+fn volume_binding_reports_unusable_pvcs() {
     let mut snapshot = cluster();
     let storage = snapshot.storage_mut();
     storage.upsert_claim(parse(claim(
@@ -95,36 +95,36 @@ fn claims_that_cannot_be_used_are_named() {
     storage.upsert_claim(parse(claim("leaving", "now", "1Gi", deleted)));
     storage.upsert_claim(parse(claim("unbound", "now", "1Gi", json!({}))));
     storage.upsert_claim(parse(claim("p-scratch", "now", "1Gi", json!({}))));
-    let says = |claim: &str| outcome(&snapshot, &pod("p", &[claim]));
+    let message_for = |claim: &str| outcome(&snapshot, &pod("p", &[claim]));
     let nodes = "0/2 nodes are available: ";
-    assert_eq!(says("none"), format!("{nodes}persistentvolumeclaim \"none\" not found."));
+    assert_eq!(message_for("none"), format!("{nodes}persistentvolumeclaim \"none\" not found."));
     assert_eq!(
-        says("lost"),
+        message_for("lost"),
         format!("{nodes}persistentvolumeclaim \"lost\" bound to non-existent persistentvolume \"v\".")
     );
-    assert_eq!(says("leaving"), format!("{nodes}persistentvolumeclaim \"leaving\" is being deleted."));
-    assert_eq!(says("unbound"), format!("{nodes}pod has unbound immediate PersistentVolumeClaims."));
+    assert_eq!(message_for("leaving"), format!("{nodes}persistentvolumeclaim \"leaving\" is being deleted."));
+    assert_eq!(message_for("unbound"), format!("{nodes}pod has unbound immediate PersistentVolumeClaims."));
     let template = |name: &str| json!([{"name": name, "ephemeral": {"volumeClaimTemplate": {"spec": {}}}}]);
     assert_eq!(
-        outcome(&snapshot, &with_volumes("p", template("absent"))),
+        outcome(&snapshot, &pod_with_volumes("p", template("absent"))),
         format!(
             "{nodes}waiting for ephemeral volume controller to create the persistentvolumeclaim \"p-absent\"."
         )
     );
     assert_eq!(
-        outcome(&snapshot, &with_volumes("p", template("scratch"))),
+        outcome(&snapshot, &pod_with_volumes("p", template("scratch"))),
         format!("{nodes}PVC ns/p-scratch was not created for pod ns/p (pod is not owner).")
     );
 }
 
 #[test]
-fn bound_claims_lead_to_their_volumes() {
+fn bound_pvc_restricts_pod_to_pv_node_affinity() {
     let mut snapshot = cluster();
     let storage = snapshot.storage_mut();
     storage.upsert_volume(parse(volume("on-a", "now", "1Gi", "a", json!({}))));
     storage.upsert_volume(parse(volume("on-b", "now", "1Gi", "b", json!({}))));
     for (name, volume) in [("data", "on-b"), ("more", "on-a"), ("dangling", "nowhere")] {
-        storage.upsert_claim(parse(bound(name, volume)));
+        storage.upsert_claim(parse(bound_claim(name, volume)));
     }
     assert_eq!(outcome(&snapshot, &pod("p", &["data"])), "b");
     assert_eq!(
@@ -138,7 +138,7 @@ fn bound_claims_lead_to_their_volumes() {
 }
 
 #[test]
-fn waiting_claims_get_the_smallest_volume_that_suits() {
+fn delayed_binding_picks_smallest_matching_pv() {
     let mut snapshot = cluster();
     let storage = snapshot.storage_mut();
     storage.upsert_claim(parse(claim("data", "later", "2Gi", json!({}))));
@@ -173,11 +173,11 @@ fn waiting_claims_get_the_smallest_volume_that_suits() {
     storage.upsert_volume(parse(volume("large", "later", "9Gi", "b", json!({}))));
     storage.upsert_volume(parse(volume("fitting", "later", "3Gi", "b", json!({}))));
     assert_eq!(outcome(&snapshot, &pod("p", &["data"])), "b");
-    assert_eq!(planned(&mut snapshot, &pod("p", &["data"]), "b"), ["data on fitting"]);
+    assert_eq!(reserve_and_describe(&mut snapshot, &pod("p", &["data"]), "b"), ["data on fitting"]);
 }
 
-/// Reserves and says what is to be done.
-fn planned(snapshot: &mut Snapshot, pod: &PodInfo, node: &str) -> Vec<String> {
+/// Runs Reserve, and describes the planned PV bindings and provisioning.
+fn reserve_and_describe(snapshot: &mut Snapshot, pod: &PodInfo, node: &str) -> Vec<String> {
     let binding = Binding { pod, node, volumes: None, devices: None };
     VolumeBinding::default().reserve(snapshot, &binding).unwrap();
     let Some(plan) = snapshot.storage().plan(&pod.key) else { return Vec::new() };
@@ -186,7 +186,7 @@ fn planned(snapshot: &mut Snapshot, pod: &PodInfo, node: &str) -> Vec<String> {
 }
 
 #[test]
-fn what_is_planned_is_taken_until_it_is_taken_back() {
+fn assumed_pv_is_unavailable_until_unreserve() {
     let mut snapshot = cluster();
     let storage = snapshot.storage_mut();
     for name in ["one", "two"] {
@@ -194,7 +194,7 @@ fn what_is_planned_is_taken_until_it_is_taken_back() {
     }
     storage.upsert_volume(parse(volume("only", "later", "1Gi", "a", json!({}))));
     let (first, second) = (pod("first", &["one"]), pod("second", &["two"]));
-    assert_eq!(planned(&mut snapshot, &first, "a"), ["one on only"]);
+    assert_eq!(reserve_and_describe(&mut snapshot, &first, "a"), ["one on only"]);
     let fork = snapshot.fork();
     assert_eq!(
         outcome(&snapshot, &second),
@@ -207,12 +207,12 @@ fn what_is_planned_is_taken_until_it_is_taken_back() {
 }
 
 #[test]
-fn volumes_are_made_where_the_class_and_the_space_allow() {
+fn provisioning_honors_allowed_topologies_and_capacity() {
     let mut snapshot = cluster();
     let storage = snapshot.storage_mut();
     storage.upsert_claim(parse(claim("data", "made", "5Gi", json!({}))));
     let p = pod("p", &["data"]);
-    assert_eq!(planned(&mut snapshot, &p, "a"), ["data made"]);
+    assert_eq!(reserve_and_describe(&mut snapshot, &p, "a"), ["data made"]);
     assert_eq!(outcome(&snapshot, &pod("q", &["data"])), "a", "the claim has its node");
     VolumeBinding::default()
         .unreserve(&mut snapshot, &Binding { pod: &p, node: "a", volumes: None, devices: None });
@@ -240,7 +240,7 @@ fn volumes_are_made_where_the_class_and_the_space_allow() {
 }
 
 #[test]
-fn a_selected_node_is_kept() {
+fn volume_binding_honors_selected_node_annotation() {
     let mut snapshot = cluster();
     let selected = json!({"metadata": {"annotations": {"volume.kubernetes.io/selected-node": "b"}}});
     snapshot.storage_mut().upsert_claim(parse(claim("data", "made", "5Gi", selected)));
@@ -248,12 +248,12 @@ fn a_selected_node_is_kept() {
 }
 
 #[test]
-fn an_exclusive_claim_serves_one_pod() {
+fn read_write_once_pod_pvc_rejects_second_pod() {
     let mut snapshot = cluster();
     let exclusive = json!({"spec": {"accessModes": ["ReadWriteOncePod"]}});
     let storage = snapshot.storage_mut();
     storage.upsert_volume(parse(volume("v", "now", "1Gi", "a", json!({}))));
-    let mut only = bound("only", "v");
+    let mut only = bound_claim("only", "v");
     merge(&mut only, exclusive);
     storage.upsert_claim(parse(only));
     let (first, second) = (pod("first", &["only"]), pod("second", &["only"]));
@@ -274,27 +274,27 @@ fn an_exclusive_claim_serves_one_pod() {
 }
 
 #[test]
-fn a_disk_is_written_by_one_pod_of_a_node() {
+fn volume_restrictions_reject_read_write_disk_conflict() {
     let mut snapshot = cluster();
     let disk = |ro: bool| json!([{"name": "d", "gcePersistentDisk": {"pdName": "disk", "readOnly": ro}}]);
     for node in ["a", "b"] {
-        snapshot.assume(&with_volumes(&format!("reader-{node}"), disk(true)), &node.into());
+        snapshot.assume(&pod_with_volumes(&format!("reader-{node}"), disk(true)), &node.into());
     }
-    assert_ne!(decide(&snapshot, &with_volumes("reader", disk(true))).node(), None);
+    assert_ne!(decide(&snapshot, &pod_with_volumes("reader", disk(true))).node(), None);
     assert_eq!(
-        outcome(&snapshot, &with_volumes("writer", disk(false))),
+        outcome(&snapshot, &pod_with_volumes("writer", disk(false))),
         "0/2 nodes are available: 2 node(s) had no available disk."
     );
 }
 
 #[test]
-fn a_zone_is_kept_where_nodes_have_zones() {
+fn volume_zone_matches_pv_zone_label() {
     let mut snapshot = cluster();
     let anywhere = |zones: &str| {
         json!({"metadata": {"name": "v", "labels": {"topology.kubernetes.io/zone": zones}},
         "spec": {"capacity": {"storage": "1Gi"}}})
     };
-    snapshot.storage_mut().upsert_claim(parse(bound("data", "v")));
+    snapshot.storage_mut().upsert_claim(parse(bound_claim("data", "v")));
     let p = pod("p", &["data"]);
     for (zones, expected) in
         [("b", "b"), ("b__c", "b"), ("c", "0/2 nodes are available: 2 node(s) had no available volume zone.")]
@@ -305,14 +305,14 @@ fn a_zone_is_kept_where_nodes_have_zones() {
 }
 
 #[test]
-fn attached_volumes_are_counted_once_each() {
+fn volume_limits_count_shared_volume_once() {
     let mut snapshot = cluster();
     let limit = |count: i32| json!({"metadata": {"name": "a"}, "spec": {"drivers": [{"name": "csi", "nodeID": "a", "allocatable": {"count": count}}]}});
     let storage = snapshot.storage_mut();
     for name in ["one", "two"] {
         let source = json!({"spec": {"csi": {"driver": "csi", "volumeHandle": name}}});
         storage.upsert_volume(parse(volume(name, "now", "1Gi", "a", source)));
-        storage.upsert_claim(parse(bound(name, name)));
+        storage.upsert_claim(parse(bound_claim(name, name)));
     }
     storage.upsert_csi_node(parse(limit(1)));
     snapshot.assume(&pod("first", &["one"]), &"a".into());
@@ -324,23 +324,23 @@ fn attached_volumes_are_counted_once_each() {
     );
     snapshot.storage_mut().upsert_csi_node(parse(limit(2)));
     assert_eq!(outcome(&snapshot, &pod("second", &["two"])), "a");
-    // A volume that is gone while its claim is in use counts by its class.
+    // If a PVC in use has lost its PV, it counts against its StorageClass's provisioner.
     let class = json!({"metadata": {"name": "now"}, "provisioner": "csi", "volumeBindingMode": "Immediate"});
     snapshot.storage_mut().upsert_class(parse(class));
-    snapshot.storage_mut().upsert_claim(parse(bound("lost", "nowhere")));
+    snapshot.storage_mut().upsert_claim(parse(bound_claim("lost", "nowhere")));
     snapshot.assume(&pod("holder", &["lost"]), &"a".into());
     assert!(outcome(&snapshot, &pod("second", &["two"])).contains("1 node(s) exceed max volume count"));
 }
 
 #[test]
-fn binding_is_waited_for_as_long_as_the_arguments_say() {
+fn volume_binding_args_set_bind_timeout() {
     let timeout = |args: Value| VolumeBinding::from_args(&args).map(|plugin| plugin.timeout.as_secs());
     assert_eq!(timeout(Value::Null).unwrap(), 600);
     assert_eq!(timeout(json!({"kind": "VolumeBindingArgs", "bindTimeoutSeconds": 5})).unwrap(), 5);
 }
 
 #[test]
-fn storage_hints_ask_whose_claim_it_is() {
+fn storage_hints_skip_unrelated_pvcs() {
     let p = pod("p", &["data"]);
     let of = |claim: Option<&str>| {
         VolumeBinding::default().hint(&p, &ClusterEvent::StorageChanged { claim: claim.map(Into::into) })
@@ -349,13 +349,13 @@ fn storage_hints_ask_whose_claim_it_is() {
 }
 
 #[test]
-fn a_snapshot_without_storage_objects_knows_no_claims() {
+fn pod_without_pvcs_schedules_with_empty_storage() {
     assert!(Storage::default().claim("ns/data").is_none());
     assert_eq!(outcome(&cluster(), &pod("p", &[])).len(), 1);
 }
 
 #[test]
-fn the_node_with_more_room_is_preferred() {
+fn storage_capacity_score_prefers_larger_capacity() {
     let chosen = |snapshot: &Snapshot, seed| {
         testing::outcome(&schedule(
             snapshot,
@@ -380,7 +380,7 @@ fn the_node_with_more_room_is_preferred() {
 
 k8s_openapi::k8s_if_ge_1_36! {
     #[test]
-    fn a_driver_may_keep_pods_from_nodes_that_lack_it() {
+    fn volume_limits_reject_node_missing_required_csi_driver() {
         let (mut snapshot, pod) = (cluster(), pod("p", &["c"]));
         let decide = |snapshot: &Snapshot| testing::outcome(&schedule(snapshot, &pod, &Profile::default(), &mut Rng::with_seed(1)));
         let storage = snapshot.storage_mut();

@@ -1,6 +1,6 @@
-//! Volumes that carry a zone can be reached from that zone only.
+//! The `VolumeZone` plugin: a PV with a zone or region label is accessible only from there.
 
-use super::{claims, matching::waits_for_pod, storage_hint};
+use super::{claims, matching::is_delayed_binding, storage_hint};
 use crate::framework::{
     ClusterEvent, Cycle, EventKind, Feasible, Filter, Hint, NodeFilter, Plugin, PreFilter, QueueingHints,
     Status,
@@ -8,9 +8,9 @@ use crate::framework::{
 use crate::pod::PodInfo;
 use crate::snapshot::NodeView;
 
-const CONFLICT: &str = "node(s) had no available volume zone";
-/// Each label and the name it had before.
-const LABELS: [(&str, &str); 2] = [
+const REASON_ZONE_CONFLICT: &str = "node(s) had no available volume zone";
+/// The zone and region labels, each paired with its deprecated beta name.
+const TOPOLOGY_LABELS: [(&str, &str); 2] = [
     ("topology.kubernetes.io/zone", "failure-domain.beta.kubernetes.io/zone"),
     ("topology.kubernetes.io/region", "failure-domain.beta.kubernetes.io/region"),
 ];
@@ -35,7 +35,7 @@ impl PreFilter for VolumeZone {
                 Some(volume) if storage.volume(volume).is_none() => {
                     return Err(Status::unresolvable(format!("persistentvolume {volume:?} not found")));
                 }
-                None if claim.class.is_empty() && !waits_for_pod(storage, claim) => {
+                None if claim.class.is_empty() && !is_delayed_binding(storage, claim) => {
                     return Err(Status::unresolvable(
                         "PersistentVolumeClaim had no pv name and storageClass name",
                     ));
@@ -47,8 +47,8 @@ impl PreFilter for VolumeZone {
     }
 }
 
-/// A label, its earlier name, and the values that a node may have.
-struct Zones<'a>(Vec<(&'static str, &'static str, Vec<&'a str>)>);
+/// Filters nodes by PV topology. Each entry is a label, its beta name, and the allowed values.
+struct VolumeZoneFilter<'a>(Vec<(&'static str, &'static str, Vec<&'a str>)>);
 
 impl Filter for VolumeZone {
     fn compile<'a>(&'a self, cycle: &Cycle<'a>) -> Option<Box<dyn NodeFilter + 'a>> {
@@ -57,28 +57,29 @@ impl Filter for VolumeZone {
             claims(cycle.snapshot, cycle.pod).filter_map(|claim| storage.volume(claim.volume.as_deref()?));
         let mut zones = Vec::new();
         for labels in volumes.filter_map(|volume| volume.object.metadata.labels.as_ref()) {
-            for (label, before) in LABELS {
-                // A volume in several zones names them all.
-                let value = labels.get(label).or_else(|| labels.get(before));
-                zones.extend(value.map(|value| (label, before, value.split("__").collect())));
+            for (label, beta_label) in TOPOLOGY_LABELS {
+                // A multi-zone PV lists its zones separated by `__`.
+                let value = labels.get(label).or_else(|| labels.get(beta_label));
+                zones.extend(value.map(|value| (label, beta_label, value.split("__").collect())));
             }
         }
-        (!zones.is_empty()).then(|| Box::new(Zones(zones)) as Box<dyn NodeFilter>)
+        (!zones.is_empty()).then(|| Box::new(VolumeZoneFilter(zones)) as Box<dyn NodeFilter>)
     }
 }
 
-impl NodeFilter for Zones<'_> {
+impl NodeFilter for VolumeZoneFilter<'_> {
     fn check(&mut self, node: NodeView<'_>) -> Result<(), Status> {
         let Some(info) = node.info() else { return Ok(()) };
-        let of_node = |label: &str, before: &str| info.labels.get(label).or_else(|| info.labels.get(before));
-        if LABELS.iter().all(|(label, before)| of_node(label, before).is_none()) {
-            // A cluster without zones.
+        let node_label =
+            |label: &str, beta_label: &str| info.labels.get(label).or_else(|| info.labels.get(beta_label));
+        if TOPOLOGY_LABELS.iter().all(|(label, beta_label)| node_label(label, beta_label).is_none()) {
+            // A node without zone or region labels passes, as in a cluster without zones.
             return Ok(());
         }
-        let there = |(label, before, values): &(&str, &str, Vec<&str>)| {
-            of_node(label, before).is_some_and(|value| values.contains(&value.as_str()))
+        let is_allowed = |(label, beta_label, values): &(&str, &str, Vec<&str>)| {
+            node_label(label, beta_label).is_some_and(|value| values.contains(&value.as_str()))
         };
-        if self.0.iter().all(there) { Ok(()) } else { Err(Status::unresolvable(CONFLICT)) }
+        if self.0.iter().all(is_allowed) { Ok(()) } else { Err(Status::unresolvable(REASON_ZONE_CONFLICT)) }
     }
 }
 

@@ -1,6 +1,6 @@
-//! Devices and claims for them, as drivers and users publish them, and which are taken.
+//! The DRA state of the snapshot: devices, ResourceClaims and allocations.
 
-mod facts;
+mod attributes;
 mod plan;
 mod pool;
 mod state;
@@ -15,17 +15,17 @@ use k8s_openapi::api::resource::v1::{AllocationResult, DeviceRequestAllocationRe
 
 use super::Snapshot;
 
-pub use facts::{DeviceFacts, Fact, Facts};
+pub use attributes::{DeviceFacts, Fact, Facts};
 pub use plan::{DevicePlan, PlannedClaim};
-pub(crate) use pool::selects;
+pub(crate) use pool::node_selector_matches;
 pub use pool::{Counters, Device, Pool, PoolId, Reachable, Slice};
 pub(crate) use state::ClaimChange;
 pub use state::Devices;
 
-/// A device: its pool and its name.
+/// Identifies a device by its pool and name.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct DeviceId {
-    /// The pool.
+    /// The device's resource pool.
     pub pool: PoolId,
     /// The device's name.
     pub name: Arc<str>,
@@ -44,17 +44,17 @@ pub(crate) fn claim_key(claim: &ResourceClaim) -> Arc<str> {
     format!("{namespace}/{}", metadata.name.as_deref().unwrap_or_default()).into()
 }
 
-/// A claim's devices, if it has some.
+/// Returns a claim's `status.allocation`, if it is allocated.
 pub(crate) fn allocation(claim: &ResourceClaim) -> Option<&AllocationResult> {
     claim.status.as_ref()?.allocation.as_ref()
 }
 
 fn allocated_devices(claim: &ResourceClaim) -> std::vec::IntoIter<DeviceId> {
-    allocation(claim).map(devices_of).unwrap_or_default().into_iter()
+    allocation(claim).map(exclusive_devices).unwrap_or_default().into_iter()
 }
 
-/// The devices that nobody else may have. Who has administrative access only watches them.
-fn devices_of(allocation: &AllocationResult) -> Vec<DeviceId> {
+/// Returns the devices that an allocation holds exclusively, which excludes those allocated with admin access.
+fn exclusive_devices(allocation: &AllocationResult) -> Vec<DeviceId> {
     let results = allocation.devices.iter().flat_map(|devices| devices.results.iter().flatten());
     let exclusive = results.filter(|result| result.admin_access != Some(true));
     exclusive.map(device_id).collect()

@@ -1,4 +1,4 @@
-//! Allocations on their way to the API server.
+//! In-flight DRA allocations, which are decided but not yet observed from the API server.
 
 use std::sync::{Arc, OnceLock};
 
@@ -16,7 +16,7 @@ pub struct DevicePlan {
 /// A ResourceClaim that is to be reserved for a pod.
 #[derive(Debug, Clone)]
 pub struct PlannedClaim {
-    /// The claim as it was when its node was chosen.
+    /// The claim as it was when the pod's node was chosen.
     pub claim: Arc<ResourceClaim>,
     /// The allocation to write, if the claim is not allocated yet.
     pub allocation: Option<AllocationResult>,
@@ -24,32 +24,33 @@ pub struct PlannedClaim {
     pub written: Arc<OnceLock<String>>,
 }
 
-/// An allocation that the API server has not confirmed.
+/// An allocation that the API server has not confirmed yet.
 #[derive(Debug, Clone)]
-pub(super) struct Pending {
+pub(super) struct PendingAllocation {
     pub(super) pod: Arc<str>,
     pub(super) uid: Option<String>,
     pub(super) devices: Vec<DeviceId>,
     written: Arc<OnceLock<String>>,
 }
 
-impl Pending {
+impl PendingAllocation {
     pub(super) fn new(pod: &Arc<str>, planned: &PlannedClaim, devices: Vec<DeviceId>) -> Self {
         let (uid, written) = (planned.claim.metadata.uid.clone(), Arc::clone(&planned.written));
         Self { pod: Arc::clone(pod), uid, devices, written }
     }
 
-    /// Whether the API server knows of it, or may do so.
+    /// Whether the allocation has been written to the API server.
     pub(super) fn is_written(&self) -> bool {
         self.written.get().is_some()
     }
 
-    /// Whether what the API server says of the claim is newer than this.
-    pub(super) fn is_settled_by(&self, claim: &ResourceClaim) -> bool {
+    /// Whether the observed claim supersedes this allocation: it is allocated, recreated, or at least as new
+    /// as the write.
+    pub(super) fn is_superseded_by(&self, claim: &ResourceClaim) -> bool {
         let allocated = claim.status.as_ref().is_some_and(|status| status.allocation.is_some());
         let number = |version: &str| version.parse::<u64>().ok();
         let seen = claim.metadata.resource_version.as_deref().and_then(number);
-        // Versions may be compared since Kubernetes 1.35.
+        // Comparing resourceVersions numerically is allowed since Kubernetes 1.35.
         let newer = self
             .written
             .get()

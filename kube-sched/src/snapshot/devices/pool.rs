@@ -1,4 +1,4 @@
-//! Pools of devices, as drivers publish them in slices.
+//! Resource pools of devices, as drivers publish them in ResourceSlices.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -9,7 +9,7 @@ use k8s_openapi::api::resource::v1::{
     CounterSet, Device as DeviceObject, DeviceCounterConsumption, DeviceTaint, ResourceSlice,
 };
 
-use super::facts::DeviceFacts;
+use super::attributes::DeviceFacts;
 use crate::node::NodeInfo;
 use crate::resources::nano_value;
 use crate::selector::term_matches;
@@ -17,7 +17,7 @@ use crate::selector::term_matches;
 /// Identifies a resource pool: pool names are scoped to their driver.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PoolId {
-    /// The driver.
+    /// The name of the pool's driver.
     pub driver: Arc<str>,
     /// The pool's name.
     pub name: Arc<str>,
@@ -32,11 +32,11 @@ impl fmt::Display for PoolId {
 /// The nodes that can access a device.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Reachable {
-    /// Only this node.
+    /// Only the named node has access.
     Node(Arc<str>),
-    /// The nodes that match this selector.
+    /// The nodes that match this selector have access.
     Selector(Arc<NodeSelector>),
-    /// All nodes.
+    /// All nodes have access.
     Everywhere,
     /// Each device has its own node selection.
     PerDevice,
@@ -54,40 +54,40 @@ impl Reachable {
         }
     }
 
-    /// Whether `node` is one of them.
+    /// Whether `node` has access to the device.
     #[must_use]
     pub fn from_node(&self, node: &NodeInfo) -> bool {
         match self {
             Self::Node(name) => *name == node.name,
-            Self::Selector(selector) => selects(selector, node),
+            Self::Selector(selector) => node_selector_matches(selector, node),
             Self::Everywhere => true,
             Self::PerDevice | Self::Unknown => false,
         }
     }
 }
 
-/// Whether a node selector selects a node.
-pub(crate) fn selects(selector: &NodeSelector, node: &NodeInfo) -> bool {
+/// Whether a `NodeSelector` matches a node.
+pub(crate) fn node_selector_matches(selector: &NodeSelector, node: &NodeInfo) -> bool {
     selector.node_selector_terms.iter().any(|term| term_matches(term, &node.name, &node.labels))
 }
 
-/// Shared counters by counter set and name, in billionths.
+/// Shared counters by counter set and name, in nano-units.
 pub type Counters = BTreeMap<(Arc<str>, Arc<str>), i128>;
 
-/// A device in parsed form.
+/// A parsed device from a ResourceSlice.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Device {
-    /// Its name, unique in its pool.
+    /// The device's name, unique within its pool.
     pub name: Arc<str>,
-    /// What selectors see of it.
+    /// The driver, attributes and capacities that CEL selectors can read.
     pub facts: DeviceFacts,
-    /// The nodes that can access it, if its ResourceSlice uses per-device node selection.
+    /// The nodes that can access the device, if its ResourceSlice uses per-device node selection.
     pub reachable: Reachable,
-    /// Its taints.
+    /// The device's taints.
     pub taints: Vec<DeviceTaint>,
-    /// The shared counters that it consumes.
+    /// The shared counters that the device consumes.
     pub consumes: Counters,
-    /// Whether it has binding conditions, which must be met after allocation.
+    /// Whether the device has binding conditions, which must be met after allocation.
     pub has_binding_conditions: bool,
 }
 
@@ -97,7 +97,7 @@ impl Device {
             let set: Arc<str> = consumption.counter_set.as_str().into();
             let counters = consumption.counters.iter();
             counters
-                .map(|(name, c)| ((Arc::clone(&set), name.as_str().into()), amount(&c.value.0)))
+                .map(|(name, c)| ((Arc::clone(&set), name.as_str().into()), parse_counter(&c.value.0)))
                 .collect::<Vec<_>>()
         };
         Self {
@@ -115,8 +115,8 @@ impl Device {
     }
 }
 
-/// A malformed amount counts as none; the server lets none pass.
-fn amount(text: &str) -> i128 {
+/// Parses a counter value. A malformed quantity, which the API server would reject, counts as zero.
+fn parse_counter(text: &str) -> i128 {
     nano_value(text).unwrap_or_default()
 }
 
@@ -124,19 +124,19 @@ fn amount(text: &str) -> i128 {
 #[doc(alias = "ResourceSlice")]
 #[derive(Debug, Clone, PartialEq)]
 pub struct Slice {
-    /// Its name.
+    /// The ResourceSlice's name.
     pub name: Arc<str>,
-    /// The pool it is part of.
+    /// The pool that the slice belongs to.
     pub pool: PoolId,
-    /// The pool's generation that it belongs to.
+    /// The pool generation that the slice belongs to.
     pub generation: i64,
-    /// How many slices that generation has.
+    /// The number of slices in that pool generation (`resourceSliceCount`).
     pub count: i64,
-    /// From where its devices can be reached.
+    /// The nodes that can access the slice's devices.
     pub reachable: Reachable,
-    /// Its devices.
+    /// The devices in the slice.
     pub devices: Vec<Device>,
-    /// The counters that it adds to its pool.
+    /// The shared counters that the slice defines for its pool.
     pub counters: Counters,
 }
 
@@ -152,7 +152,7 @@ impl Slice {
             let name: Arc<str> = set.name.as_str().into();
             let counters = set.counters.iter();
             counters
-                .map(|(c, value)| ((Arc::clone(&name), c.as_str().into()), amount(&value.value.0)))
+                .map(|(c, value)| ((Arc::clone(&name), c.as_str().into()), parse_counter(&value.value.0)))
                 .collect::<Vec<_>>()
         };
         Self {
@@ -167,7 +167,8 @@ impl Slice {
     }
 }
 
-/// A pool: the slices of its newest generation, and older ones that the driver has not removed yet.
+/// A resource pool: the ResourceSlices of its newest generation, and older ones that the driver has not
+/// removed yet.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Pool {
     slices: BTreeMap<Arc<str>, Arc<Slice>>,
@@ -178,12 +179,12 @@ pub struct Pool {
 }
 
 impl Pool {
-    /// The slices of the newest generation, by name. Only these count.
+    /// The slices of the newest generation, sorted by name. Only these are used for allocation.
     pub fn slices(&self) -> impl Iterator<Item = &Arc<Slice>> {
         self.slices.values().filter(|slice| slice.generation == self.newest)
     }
 
-    /// Whether all slices of the newest generation are there.
+    /// Whether all slices of the newest generation have been observed.
     #[must_use]
     pub fn is_complete(&self) -> bool {
         self.complete
@@ -195,7 +196,7 @@ impl Pool {
         self.fault.as_deref()
     }
 
-    /// The counters that its devices share.
+    /// The counters that the pool's devices share.
     #[must_use]
     pub fn counters(&self) -> &Counters {
         &self.counters
@@ -216,8 +217,8 @@ impl Pool {
         self.slices.is_empty()
     }
 
-    /// The name of a device that is there twice.
-    fn duplicate(&self) -> Option<&Arc<str>> {
+    /// Returns a device name that occurs more than once in the pool, if any.
+    fn find_duplicate_device(&self) -> Option<&Arc<str>> {
         let mut seen = BTreeSet::new();
         let mut names = self.slices().flat_map(|slice| &slice.devices).map(|device| &device.name);
         names.find(|name| !seen.insert(*name))
@@ -227,7 +228,7 @@ impl Pool {
         self.newest = self.slices.values().map(|slice| slice.generation).max().unwrap_or_default();
         let found = i64::try_from(self.slices().count()).unwrap_or(i64::MAX);
         let complete = self.slices().next().is_none_or(|slice| slice.count == found);
-        let fault = self.duplicate().map(|name| format!("duplicate device name {name}"));
+        let fault = self.find_duplicate_device().map(|name| format!("duplicate device name {name}"));
         let counters = self.slices().flat_map(|slice| slice.counters.clone()).collect();
         (self.complete, self.fault, self.counters) = (complete, fault, counters);
     }

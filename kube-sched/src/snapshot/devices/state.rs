@@ -1,4 +1,4 @@
-//! All devices of a cluster, indexed for decisions.
+//! All DRA devices and claims of a cluster, indexed for scheduling.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -6,16 +6,17 @@ use std::sync::Arc;
 
 use k8s_openapi::api::resource::v1::{DeviceClass, ResourceClaim, ResourceSlice};
 
-use super::plan::Pending;
+use super::plan::PendingAllocation;
 use super::{
     DeviceId, DevicePlan, Pool, PoolId, Reachable, Slice, allocated_devices, allocation, claim_key,
-    devices_of,
+    exclusive_devices,
 };
 use crate::snapshot::map::CowMap;
 
-/// How many claims have each device of a pool, by name. Usually one each, but who writes claims is not controlled.
-type Holders = BTreeMap<Arc<str>, u32>;
-/// How many slices of each pool there are.
+/// The number of claims that hold each device of a pool, by device name. Normally one, but other writers of
+/// claims can allocate a device twice.
+type DeviceRefCounts = BTreeMap<Arc<str>, u32>;
+/// The number of ResourceSlices, by pool.
 type SliceCounts = BTreeMap<PoolId, usize>;
 
 /// The DRA state: ResourceSlices, ResourceClaims and DeviceClasses. An empty one behaves as a cluster without devices.
@@ -24,65 +25,65 @@ pub struct Devices {
     claims: CowMap<Arc<str>, Arc<ResourceClaim>>,
     classes: CowMap<Arc<str>, Arc<DeviceClass>>,
     pools: CowMap<PoolId, Arc<Pool>>,
-    /// The pool of each slice.
+    /// The pool of each ResourceSlice, by slice name.
     slices: CowMap<Arc<str>, PoolId>,
-    /// The pools with slices for a single node, by the node.
+    /// The pools with node-local slices, by node name.
     local: CowMap<Arc<str>, Arc<SliceCounts>>,
-    /// The pools with slices that more than one node may reach.
+    /// The pools with slices that are not local to one node.
     shared: Arc<SliceCounts>,
-    taken: CowMap<PoolId, Arc<Holders>>,
-    /// By the claim's key.
-    pending: CowMap<Arc<str>, Pending>,
-    /// By the pod's key.
+    allocated: CowMap<PoolId, Arc<DeviceRefCounts>>,
+    /// The in-flight allocations, by claim key.
+    pending: CowMap<Arc<str>, PendingAllocation>,
+    /// The allocation plans, by pod key.
     plans: CowMap<Arc<str>, Arc<DevicePlan>>,
-    counts: Counts,
+    counts: DraObjectCounts,
 }
 
-/// How much there is.
+/// The numbers of claims, slices and in-flight allocations.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-struct Counts {
+struct DraObjectCounts {
     claims: usize,
     slices: usize,
     pending: usize,
 }
 
 impl fmt::Debug for Devices {
-    /// How much there is; all of it would be megabytes.
+    /// Prints only the counts, because the full state can be megabytes.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Devices").field(&self.counts).finish()
     }
 }
 
-/// What a change of a claim means for those who wait.
+/// The aspects of a ResourceClaim update that matter to queueing hints.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct ClaimChange {
-    /// There was no claim of this name.
+    /// Whether the claim is new.
     pub(crate) created: bool,
-    /// It gave devices back.
+    /// Whether the claim was deallocated.
     pub(crate) deallocated: bool,
-    /// Its status is another one.
+    /// Whether the claim's status changed.
     pub(crate) status: bool,
 }
 
 impl Devices {
     /// Adds or replaces a ResourceClaim.
     pub fn upsert_claim(&mut self, claim: ResourceClaim) {
-        self.take_in_claim(claim);
+        self.apply_claim(claim);
     }
 
-    pub(crate) fn take_in_claim(&mut self, claim: ResourceClaim) -> ClaimChange {
+    pub(crate) fn apply_claim(&mut self, claim: ResourceClaim) -> ClaimChange {
         let key = claim_key(&claim);
-        if self.pending.get(&*key).is_some_and(|pending| pending.is_settled_by(&claim)) {
-            self.settle(&key);
+        if self.pending.get(&*key).is_some_and(|pending| pending.is_superseded_by(&claim)) {
+            self.clear_pending(&key);
         }
         let claim = Arc::new(claim);
         let old = self.claims.insert(Arc::clone(&key), Arc::clone(&claim));
-        self.hold(allocated_devices(&claim), 1);
+        self.adjust_ref_counts(allocated_devices(&claim), 1);
         let Some(old) = old else {
             self.counts.claims += 1;
             return ClaimChange { created: true, ..ClaimChange::default() };
         };
-        self.hold(allocated_devices(&old), -1);
+        self.adjust_ref_counts(allocated_devices(&old), -1);
         ClaimChange {
             created: false,
             deallocated: allocation(&old).is_some() && allocation(&claim).is_none(),
@@ -92,10 +93,10 @@ impl Devices {
 
     /// Removes the ResourceClaim `namespace/name`.
     pub fn remove_claim(&mut self, key: &str) {
-        self.settle(key);
+        self.clear_pending(key);
         if let Some(claim) = self.claims.remove(key) {
             self.counts.claims -= 1;
-            self.hold(allocated_devices(&claim), -1);
+            self.adjust_ref_counts(allocated_devices(&claim), -1);
         }
     }
 
@@ -162,7 +163,8 @@ impl Devices {
         self.classes.get(name)
     }
 
-    /// The pools that may have devices for a node: first those with devices of its own, then the others, each in the order of their names.
+    /// The pools that may have devices for a node: first those with node-local slices, then the others, each
+    /// sorted by name.
     pub fn pools_for(&self, node: &str) -> impl Iterator<Item = (&PoolId, &Arc<Pool>)> {
         let local = self.local.get(node).map(|pools| &**pools);
         let shared = self.shared.keys().filter(move |id| local.is_none_or(|pools| !pools.contains_key(*id)));
@@ -172,7 +174,7 @@ impl Devices {
 
     /// A pool's allocated or about-to-be-allocated devices, each with its number of claims.
     pub fn taken_of(&self, pool: &PoolId) -> Option<&BTreeMap<Arc<str>, u32>> {
-        self.taken.get(pool).map(|holders| &**holders)
+        self.allocated.get(pool).map(|ref_counts| &**ref_counts)
     }
 
     /// Whether the ResourceClaim `namespace/name` has a pending allocation that is not in its status yet.
@@ -181,22 +183,22 @@ impl Devices {
         self.counts.pending > 0 && self.pending.get(claim).is_some()
     }
 
-    /// What is planned for the pod with this key.
+    /// The allocation plan of the pod with this key.
     #[must_use]
     pub fn plan(&self, pod: &str) -> Option<&Arc<DevicePlan>> {
         self.plans.get(pod)
     }
 
-    /// Plans for the pod with this key: its devices are taken from now on.
+    /// Stores the allocation plan of the pod with this key, and marks its devices as allocated.
     pub fn set_plan(&mut self, pod: &Arc<str>, plan: DevicePlan) {
         self.drop_plan(pod);
         for planned in &plan.claims {
             let Some(allocation) = &planned.allocation else { continue };
             let key = claim_key(&planned.claim);
-            self.settle(&key);
-            let devices = devices_of(allocation);
-            self.hold(devices.iter().cloned(), 1);
-            self.pending.insert(key, Pending::new(pod, planned, devices));
+            self.clear_pending(&key);
+            let devices = exclusive_devices(allocation);
+            self.adjust_ref_counts(devices.iter().cloned(), 1);
+            self.pending.insert(key, PendingAllocation::new(pod, planned, devices));
             self.counts.pending += 1;
         }
         self.plans.insert(Arc::clone(pod), Arc::new(plan));
@@ -208,35 +210,35 @@ impl Devices {
         let Some(plan) = self.plans.remove(pod) else { return };
         for planned in &plan.claims {
             let key = claim_key(&planned.claim);
-            let ours = |pending: &Pending| *pending.pod == *pod && !pending.is_written();
+            let ours = |pending: &PendingAllocation| *pending.pod == *pod && !pending.is_written();
             if self.pending.get(&*key).is_some_and(ours) {
-                self.settle(&key);
+                self.clear_pending(&key);
             }
         }
     }
 
-    /// The claim's allocation is not pending any more.
-    fn settle(&mut self, claim: &str) {
+    /// Removes a claim's in-flight allocation, and releases its hold on the devices.
+    fn clear_pending(&mut self, claim: &str) {
         if self.counts.pending == 0 {
             return;
         }
         if let Some(pending) = self.pending.remove(claim) {
             self.counts.pending -= 1;
-            self.hold(pending.devices.into_iter(), -1);
+            self.adjust_ref_counts(pending.devices.into_iter(), -1);
         }
     }
 
-    fn hold(&mut self, devices: impl Iterator<Item = DeviceId>, change: i32) {
+    fn adjust_ref_counts(&mut self, devices: impl Iterator<Item = DeviceId>, change: i32) {
         for device in devices {
-            let mut holders = self.taken.remove(&device.pool).unwrap_or_default();
-            let all = Arc::make_mut(&mut holders);
+            let mut ref_counts = self.allocated.remove(&device.pool).unwrap_or_default();
+            let all = Arc::make_mut(&mut ref_counts);
             let number = all.entry(Arc::clone(&device.name)).or_default();
             *number = number.saturating_add_signed(change);
             if *number == 0 {
                 all.remove(&device.name);
             }
-            if !holders.is_empty() {
-                self.taken.insert(device.pool, holders);
+            if !ref_counts.is_empty() {
+                self.allocated.insert(device.pool, ref_counts);
             }
         }
     }

@@ -5,14 +5,14 @@ use serde_json::{from_value, json};
 
 use super::*;
 
-/// What a decision can see: claims, pools by node, and what is taken.
-type Facts =
+/// The DRA state visible to scheduling: claims, pool contents, pools by node, and allocated devices.
+type VisibleDraState =
     (BTreeSet<String>, BTreeMap<String, String>, BTreeMap<String, Vec<Arc<str>>>, BTreeMap<String, u32>);
 
 const NODES: u8 = 3;
 const POOLS: u8 = 3;
 
-fn facts(snapshot: &Snapshot) -> Facts {
+fn visible_state(snapshot: &Snapshot) -> VisibleDraState {
     let devices = snapshot.devices();
     let claims = (0..6).map(|n| format!("ns/c{n}")).filter(|key| devices.claim(key).is_some()).collect();
     let mut pools = BTreeMap::new();
@@ -57,46 +57,46 @@ fn slice(
 }
 
 #[derive(Debug, Clone)]
-enum Step {
+enum DraOperation {
     Claim(u8, Option<(u8, u8, bool)>),
-    ClaimGone(u8),
+    ClaimDeleted(u8),
     Slice(u8, u8, i64, Option<u8>, u8),
-    SliceGone(u8),
-    /// A pod's plan: devices for a claim.
+    SliceDeleted(u8),
+    /// Plans the allocation of a device to a pod's claim.
     Plan(u8, u8, (u8, u8)),
-    /// The API server has taken in the allocations of a pod's plan.
+    /// Marks the allocations of a pod's plan as written to the API server.
     Write(u8),
     Drop(u8),
     Fork,
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn step() -> impl Strategy<Value = DraOperation> {
     let device = || (0..POOLS, 0..4_u8, prop::bool::weighted(0.2));
     prop_oneof![
-        (0..6_u8, proptest::option::of(device())).prop_map(|(n, d)| Step::Claim(n, d)),
-        (0..6_u8).prop_map(Step::ClaimGone),
+        (0..6_u8, proptest::option::of(device())).prop_map(|(n, d)| DraOperation::Claim(n, d)),
+        (0..6_u8).prop_map(DraOperation::ClaimDeleted),
         (0..6_u8, 0..POOLS, 0..3_i64, proptest::option::of(0..NODES), 0..4_u8)
-            .prop_map(|(n, p, g, node, d)| Step::Slice(n, p, g, node, d)),
-        (0..6_u8).prop_map(Step::SliceGone),
-        (0..3_u8, 0..6_u8, (0..POOLS, 0..4_u8)).prop_map(|(p, c, d)| Step::Plan(p, c, d)),
-        (0..3_u8).prop_map(Step::Write),
-        (0..3_u8).prop_map(Step::Drop),
-        Just(Step::Fork),
+            .prop_map(|(n, p, g, node, d)| DraOperation::Slice(n, p, g, node, d)),
+        (0..6_u8).prop_map(DraOperation::SliceDeleted),
+        (0..3_u8, 0..6_u8, (0..POOLS, 0..4_u8)).prop_map(|(p, c, d)| DraOperation::Plan(p, c, d)),
+        (0..3_u8).prop_map(DraOperation::Write),
+        (0..3_u8).prop_map(DraOperation::Drop),
+        Just(DraOperation::Fork),
     ]
 }
 
-/// The plainest model: what exists, and who plans what.
+/// A naive model of the claims, slices and planned allocations.
 #[derive(Default)]
-struct Model {
+struct DraModel {
     claims: BTreeMap<u8, Option<(u8, u8, bool)>>,
     slices: BTreeMap<u8, (u8, i64, Option<u8>, u8)>,
-    /// By claim: the pod, the devices and whether they are written.
+    /// The in-flight allocations by claim: the pod, the device, and whether it was written.
     pending: BTreeMap<u8, (u8, (u8, u8), bool)>,
-    /// By pod: the claim.
+    /// The planned claim of each pod.
     plans: BTreeMap<u8, u8>,
 }
 
-impl Model {
+impl DraModel {
     fn drop_plan(&mut self, pod: u8) {
         if let Some(claim) = self.plans.remove(&pod)
             && self.pending.get(&claim).is_some_and(|(owner, _, written)| *owner == pod && !written)
@@ -105,27 +105,28 @@ impl Model {
         }
     }
 
-    fn apply(&mut self, step: &Step) {
+    fn apply(&mut self, step: &DraOperation) {
         match *step {
-            Step::Claim(n, device) => {
-                // Versions are not newer than what was written, so that only an allocation settles it.
+            DraOperation::Claim(n, device) => {
+                // The test's resourceVersions are older than the written one, so only an allocation clears
+                // the pending entry.
                 if device.is_some() {
                     self.pending.remove(&n);
                 }
                 self.claims.insert(n, device);
             }
-            Step::ClaimGone(n) => {
+            DraOperation::ClaimDeleted(n) => {
                 self.claims.remove(&n);
                 self.pending.remove(&n);
             }
-            Step::Slice(n, p, g, node, d) => drop(self.slices.insert(n, (p, g, node, d))),
-            Step::SliceGone(n) => drop(self.slices.remove(&n)),
-            Step::Plan(p, c, d) => {
+            DraOperation::Slice(n, p, g, node, d) => drop(self.slices.insert(n, (p, g, node, d))),
+            DraOperation::SliceDeleted(n) => drop(self.slices.remove(&n)),
+            DraOperation::Plan(p, c, d) => {
                 self.drop_plan(p);
                 self.pending.insert(c, (p, d, false));
                 self.plans.insert(p, c);
             }
-            Step::Write(p) => {
+            DraOperation::Write(p) => {
                 let claim = self.plans.get(&p);
                 if let Some(pending) =
                     claim.and_then(|claim| self.pending.get_mut(claim)).filter(|(owner, ..)| *owner == p)
@@ -133,8 +134,8 @@ impl Model {
                     pending.2 = true;
                 }
             }
-            Step::Drop(p) => self.drop_plan(p),
-            Step::Fork => {}
+            DraOperation::Drop(p) => self.drop_plan(p),
+            DraOperation::Fork => {}
         }
     }
 
@@ -160,47 +161,47 @@ fn plan(number: u8, (pool, device): (u8, u8)) -> DevicePlan {
     DevicePlan { claims: vec![planned] }
 }
 
-fn apply(snapshot: &mut Snapshot, step: &Step) {
+fn apply(snapshot: &mut Snapshot, step: &DraOperation) {
     let pod = |number: u8| -> Arc<str> { format!("ns/p{number}").into() };
     let devices = snapshot.devices_mut();
     match *step {
-        Step::Claim(n, device) => devices.upsert_claim(claim(n, device, 1)),
-        Step::ClaimGone(n) => devices.remove_claim(&format!("ns/c{n}")),
-        Step::Slice(n, p, g, node, d) => devices.upsert_slice(&slice(n, p, g, node, d)),
-        Step::SliceGone(n) => devices.remove_slice(&format!("s{n}")),
-        Step::Plan(p, c, d) => devices.set_plan(&pod(p), plan(c, d)),
-        Step::Write(p) => {
+        DraOperation::Claim(n, device) => devices.upsert_claim(claim(n, device, 1)),
+        DraOperation::ClaimDeleted(n) => devices.remove_claim(&format!("ns/c{n}")),
+        DraOperation::Slice(n, p, g, node, d) => devices.upsert_slice(&slice(n, p, g, node, d)),
+        DraOperation::SliceDeleted(n) => devices.remove_slice(&format!("s{n}")),
+        DraOperation::Plan(p, c, d) => devices.set_plan(&pod(p), plan(c, d)),
+        DraOperation::Write(p) => {
             let plan = devices.plan(&pod(p)).cloned();
             plan.iter()
                 .flat_map(|plan| &plan.claims)
                 .for_each(|planned| _ = planned.written.set("9".to_owned()));
         }
-        Step::Drop(p) => devices.drop_plan(&pod(p)),
-        Step::Fork => {}
+        DraOperation::Drop(p) => devices.drop_plan(&pod(p)),
+        DraOperation::Fork => {}
     }
 }
 
 proptest! {
     #[test]
-    fn an_incremental_index_equals_one_rebuilt(steps in proptest::collection::vec(step(), 0..60)) {
-        let (mut snapshot, mut model) = (Snapshot::new(), Model::default());
+    fn dra_incremental_state_equals_rebuilt_state(steps in proptest::collection::vec(step(), 0..60)) {
+        let (mut snapshot, mut model) = (Snapshot::new(), DraModel::default());
         let mut forks = Vec::new();
         for step in &steps {
-            if matches!(step, Step::Fork) {
-                forks.push((snapshot.fork(), facts(&snapshot)));
+            if matches!(step, DraOperation::Fork) {
+                forks.push((snapshot.fork(), visible_state(&snapshot)));
             }
             apply(&mut snapshot, step);
             model.apply(step);
-            prop_assert_eq!(facts(&snapshot), facts(&model.rebuild()), "after {:?}", step);
+            prop_assert_eq!(visible_state(&snapshot), visible_state(&model.rebuild()), "after {:?}", step);
         }
-        for (fork, then) in forks {
-            prop_assert_eq!(facts(&fork), then, "a later write reached a fork");
+        for (fork, expected_state) in forks {
+            prop_assert_eq!(visible_state(&fork), expected_state, "a later write reached a fork");
         }
     }
 }
 
 #[test]
-fn an_allocation_is_pending_until_the_api_server_says_more_than_was_written() {
+fn dra_allocation_stays_pending_until_superseded() {
     let taken =
         |devices: &Devices| devices.taken_of(&PoolId { driver: "d".into(), name: "p0".into() }).is_some();
     let pod: Arc<str> = "ns/p".into();
@@ -213,11 +214,12 @@ fn an_allocation_is_pending_until_the_api_server_says_more_than_was_written() {
     };
     let write =
         |devices: &Devices| devices.plan(&pod).unwrap().claims[0].written.set("5".to_owned()).unwrap();
-    // Not written: the pod gives up and the device is free.
+    // Dropping an unwritten plan frees the device.
     let mut devices = begin();
     devices.drop_plan(&pod);
     assert!(!devices.is_pending("ns/c0") && !taken(&devices));
-    // Written: an echo of an older state changes nothing, the allocation itself or its end does.
+    // After the write, a stale update changes nothing; observing the allocation or a later deallocation
+    // clears the pending entry.
     for (version, device, pending, held) in
         [(4, None, true, true), (5, Some((0, 0, false)), false, true), (6, None, false, false)]
     {
@@ -227,7 +229,7 @@ fn an_allocation_is_pending_until_the_api_server_says_more_than_was_written() {
         devices.upsert_claim(claim(0, device, version));
         assert_eq!((devices.is_pending("ns/c0"), taken(&devices)), (pending, held), "version {version}");
     }
-    // Another claim of the same name.
+    // The claim is recreated with a new UID.
     let mut devices = begin();
     write(&devices);
     let mut other = claim(0, None, 4);
@@ -237,17 +239,17 @@ fn an_allocation_is_pending_until_the_api_server_says_more_than_was_written() {
 }
 
 #[test]
-fn changes_of_claims_are_told_apart() {
+fn claim_update_reports_creation_deallocation_and_status_change() {
     let mut devices = Devices::default();
     let taken = Some((0, 0, false));
-    let told = |created, deallocated, status| ClaimChange { created, deallocated, status };
+    let change = |created, deallocated, status| ClaimChange { created, deallocated, status };
     let steps = [
-        (None, told(true, false, false)),
-        (taken, told(false, false, true)),
-        (taken, told(false, false, false)),
-        (None, told(false, true, true)),
+        (None, change(true, false, false)),
+        (taken, change(false, false, true)),
+        (taken, change(false, false, false)),
+        (None, change(false, true, true)),
     ];
     for (device, expected) in steps {
-        assert_eq!(devices.take_in_claim(claim(0, device, 1)), expected);
+        assert_eq!(devices.apply_claim(claim(0, device, 1)), expected);
     }
 }

@@ -1,33 +1,33 @@
-//! Writing frames, and having a segment to write them in.
+//! Appends frames to the log and allocates its segments.
 
 use std::fs::File;
 use std::io;
 use std::thread::JoinHandle;
 
 use super::LogEngine;
-use super::directory::Place;
-use super::disk::{Disk, HEADER};
-use super::frame::{self, HEAD, Mark};
-use super::recover::Extent;
+use super::disk::{SEGMENT_HEADER_LEN, SegmentDir};
+use super::frame::{self, FRAME_HEADER_LEN, FrameMeta};
+use super::index::ValueLocation;
+use super::recover::SegmentExtent;
 
-/// A segment that is larger than asked for by a batch is a multiple of this.
-const PAGE: u32 = 4096;
+/// A segment that is enlarged to fit a batch is rounded up to a multiple of this size.
+const PAGE_SIZE: u32 = 4096;
 
-/// The next segment being made on a thread.
+/// The preallocation of the next segment on a background thread.
 #[derive(Debug)]
-pub(super) struct Preparing {
+pub(super) struct Preallocation {
     capacity: u32,
     thread: JoinHandle<io::Result<File>>,
 }
 
-impl Preparing {
-    fn start(disk: Disk, segment: u32, capacity: u32, retired: Option<u32>) -> io::Result<Self> {
+impl Preallocation {
+    fn start(disk: SegmentDir, segment: u32, capacity: u32, retired: Option<u32>) -> io::Result<Self> {
         let thread = std::thread::Builder::new().name("kube-store-log".into());
         let thread = thread.spawn(move || disk.create(segment, capacity, retired))?;
         Ok(Self { capacity, thread })
     }
 
-    /// Waits until nothing is done to files any more.
+    /// Waits until the preallocation thread has stopped touching files.
     #[cfg(test)]
     pub(super) fn wait(&self) {
         while !self.thread.is_finished() {
@@ -35,7 +35,7 @@ impl Preparing {
         }
     }
 
-    /// Waits for the segment.
+    /// Joins the preallocation thread and returns the segment's file and capacity.
     pub(super) fn finish(self) -> io::Result<(File, u32)> {
         let file =
             self.thread.join().map_err(|_| io::Error::other("segment preallocation thread panicked"))?;
@@ -44,92 +44,95 @@ impl Preparing {
 }
 
 impl LogEngine {
-    /// Writes the frame in the buffer and takes its entries over.
+    /// Writes the buffered frame and adds its entries to the index.
     pub(super) fn append(&mut self) -> io::Result<()> {
-        let space = frame::space(self.buffer.len() - HEAD);
-        if self.room() < space {
-            self.roll(space)?;
+        let space = frame::padded_len(self.buffer.len() - FRAME_HEADER_LEN);
+        if self.free_bytes() < space {
+            self.roll_segment(space)?;
         }
-        let needed = self.directory.first().unwrap_or(self.current);
-        let mark = Mark {
-            sequence: self.mark.sequence + 1,
-            synced: self.mark.sequence,
-            oldest: needed.max(self.mark.oldest),
+        let oldest_live = self.index.oldest_live_segment().unwrap_or(self.current);
+        let mark = FrameMeta {
+            sequence: self.last_frame.sequence + 1,
+            synced: self.last_frame.sequence,
+            oldest: oldest_live.max(self.last_frame.oldest),
         };
         let length = self.buffer.len();
         frame::seal(&mut self.buffer, self.current, mark);
-        let Some(extent) = self.extents.get_mut(&self.current) else { return Err(missing()) };
+        let Some(extent) = self.extents.get_mut(&self.current) else { return Err(missing_segment_error()) };
         self.disk.write(&self.file, &self.buffer, extent.end)?;
-        let start = extent.end + HEAD as u32;
+        let start = extent.end + FRAME_HEADER_LEN as u32;
         extent.end += space as u32;
-        self.mark = mark;
-        for entry in frame::entries(self.buffer.get(HEAD..length).unwrap_or_default()) {
-            let place = entry.value.map(|value| Place {
+        self.last_frame = mark;
+        for entry in frame::entries(self.buffer.get(FRAME_HEADER_LEN..length).unwrap_or_default()) {
+            let location = entry.value.map(|value| ValueLocation {
                 segment: self.current,
-                offset: start + entry.at as u32,
+                offset: start + entry.value_offset as u32,
                 length: value.len() as u32,
             });
-            self.directory.set(entry.key, place);
+            self.index.set(entry.key, location);
         }
         Ok(())
     }
 
-    /// Bytes left in the current segment.
-    fn room(&self) -> usize {
+    /// Returns the free bytes in the active segment.
+    fn free_bytes(&self) -> usize {
         self.extents.get(&self.current).map_or(0, |extent| (extent.capacity - extent.end) as usize)
     }
 
-    /// Goes on in the next segment, which must have room for `space` bytes.
-    pub(super) fn roll(&mut self, space: usize) -> io::Result<()> {
-        let next = self.next()?;
-        let ready = match self.preparing.take().map(Preparing::finish) {
-            // There may be space for a smaller one, or again.
+    /// Switches to the next segment, which must have room for `space` bytes.
+    pub(super) fn roll_segment(&mut self, space: usize) -> io::Result<()> {
+        let next = self.next_segment_number()?;
+        let ready = match self.preallocation.take().map(Preallocation::finish) {
+            // A smaller segment may still fit, or space may have been freed since.
             Some(Err(error)) if error.kind() == io::ErrorKind::StorageFull => None,
             ready => ready.transpose()?,
         };
         let (file, capacity) = match ready {
-            Some((file, capacity)) if (capacity - HEADER) as usize >= space => (file, capacity),
-            _ => self.make(next, space)?,
+            Some((file, capacity)) if (capacity - SEGMENT_HEADER_LEN) as usize >= space => (file, capacity),
+            _ => self.create_segment(next, space)?,
         };
         self.file = file;
         self.current = next;
-        self.extents.insert(next, Extent { capacity, end: HEADER });
+        self.extents.insert(next, SegmentExtent { capacity, end: SEGMENT_HEADER_LEN });
         Ok(())
     }
 
-    /// Makes a segment with room for `space` bytes, and for more if the disk has that.
-    fn make(&self, segment: u32, space: usize) -> io::Result<(File, u32)> {
-        let (usual, least) = (self.capacity(space), needed(space).max(self.sizes.least));
+    /// Creates a segment of the usual size with room for `space` bytes, falling back to the minimum size
+    /// if the disk is full.
+    fn create_segment(&self, segment: u32, space: usize) -> io::Result<(File, u32)> {
+        let (usual, least) = (self.next_segment_capacity(space), min_capacity(space).max(self.sizes.min));
         let create = |capacity| self.disk.create(segment, capacity, None).map(|file| (file, capacity));
         match create(usual) {
             Err(error) if error.kind() == io::ErrorKind::StorageFull && least < usual => create(least),
-            made => made,
+            result => result,
         }
     }
 
-    /// Makes a frame unreadable that was being written when the disk was full: the next one may come to lie elsewhere.
-    pub(super) fn forget_torn(&self) -> io::Result<()> {
+    /// Zeroes the header of a frame torn by a full disk, because the retry may be written elsewhere.
+    pub(super) fn erase_torn_frame(&self) -> io::Result<()> {
         match self.extents.get(&self.current) {
-            Some(extent) if self.room() >= HEAD => self.disk.write(&self.file, &[0; HEAD], extent.end),
+            Some(extent) if self.free_bytes() >= FRAME_HEADER_LEN => {
+                self.disk.write(&self.file, &[0; FRAME_HEADER_LEN], extent.end)
+            }
             _ => Ok(()),
         }
     }
 
-    /// Starts to make the next segment when the current one is half full.
-    pub(super) fn prepare_ahead(&mut self) -> io::Result<()> {
+    /// Starts preallocating the next segment once the active one is half full.
+    pub(super) fn preallocate_next(&mut self) -> io::Result<()> {
         let half = self.extents.get(&self.current).is_some_and(|extent| extent.end > extent.capacity / 2);
-        if half && self.preparing.is_none() {
-            let (next, capacity) = (self.next()?, self.capacity(0));
+        if half && self.preallocation.is_none() {
+            let (next, capacity) = (self.next_segment_number()?, self.next_segment_capacity(0));
             let (disk, retired) = (self.disk.clone(), self.retired.take_if(|_| self.shrinking.is_none()));
-            self.preparing = Some(Preparing::start(disk, next, capacity, retired)?);
+            self.preallocation = Some(Preallocation::start(disk, next, capacity, retired)?);
         }
         Ok(())
     }
 
-    /// Lets go of the segments that the newest frame, which is synced, says are not needed.
-    pub(super) fn retire(&mut self) {
+    /// Retires the segments that the last synced frame marks as obsolete, keeping one file for reuse.
+    pub(super) fn retire_segments(&mut self) {
         while let Some(first) = self.extents.first_entry()
-            && *first.key() < self.mark.oldest
+            && *first.key() < self.last_frame.oldest
         {
             let segment = first.remove_entry().0;
             let spare = self.retired.replace(segment);
@@ -139,26 +142,27 @@ impl LogEngine {
         }
     }
 
-    fn next(&self) -> io::Result<u32> {
+    fn next_segment_number(&self) -> io::Result<u32> {
         self.current.checked_add(1).ok_or_else(|| io::Error::other("segment numbers are exhausted"))
     }
 
-    /// Size of the next segment: as large as the log, within limits, and large enough for a frame.
-    fn capacity(&self, space: usize) -> u32 {
-        let log = if self.shrinking.is_some() { self.directory.bytes() } else { self.used() };
+    /// Returns the next segment's size: the size of the log, within the configured limits, and at least
+    /// enough for a frame of `space` bytes.
+    fn next_segment_capacity(&self, space: usize) -> u32 {
+        let log = if self.shrinking.is_some() { self.index.bytes() } else { self.used_bytes() };
         let log = u32::try_from(log).unwrap_or(u32::MAX).checked_next_power_of_two();
-        let usual = log.unwrap_or(self.sizes.most).clamp(self.sizes.least, self.sizes.most);
-        usual.max(needed(space))
+        let usual = log.unwrap_or(self.sizes.max).clamp(self.sizes.min, self.sizes.max);
+        usual.max(min_capacity(space))
     }
 }
 
-/// Size of the smallest segment with room for `space` bytes.
-fn needed(space: usize) -> u32 {
-    // A frame is never as long as to reach the end of these numbers.
-    let needed = u32::try_from(space).unwrap_or(u32::MAX).saturating_add(HEADER);
-    needed.checked_next_multiple_of(PAGE).unwrap_or(u32::MAX)
+/// Returns the size of the smallest segment with room for `space` bytes.
+fn min_capacity(space: usize) -> u32 {
+    // The frame size limit keeps these operations from saturating.
+    let needed = u32::try_from(space).unwrap_or(u32::MAX).saturating_add(SEGMENT_HEADER_LEN);
+    needed.checked_next_multiple_of(PAGE_SIZE).unwrap_or(u32::MAX)
 }
 
-fn missing() -> io::Error {
+fn missing_segment_error() -> io::Error {
     io::Error::other("active segment not found")
 }

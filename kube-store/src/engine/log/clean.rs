@@ -1,122 +1,135 @@
-//! Moving what is still needed out of the oldest segment, so that the file can go.
+//! Garbage collection: moves live entries out of the oldest segment so that its file can be removed.
 //!
-//! Segments go in the order in which they came: then a delete never goes before what it deletes. The oldest one is emptied
-//! when less than half of the log is needed. Over one pass through the log, at most as much is moved as was written since
-//! the last one, so that each byte is written twice at most, averaged over a pass; a segment of which nothing is needed goes
-//! without any of this.
+//! Segments are removed oldest first, so a tombstone never disappears before the value that it deletes. The
+//! oldest segment is cleaned when less than half of the log is live. One pass over the log moves at most as
+//! much as was written since the previous pass, so write amplification averages at most 2. A segment without
+//! live entries is removed without cleaning.
 
 use std::io;
 
 use super::LogEngine;
-use super::directory::{Directory, Place};
-use super::disk::{Disk, corrupt};
-use super::frame::{self, ENTRY, HEAD};
-use super::window::{FIRST, Window};
+use super::disk::{SegmentDir, corrupt};
+use super::frame::{self, ENTRY_HEADER_LEN, FRAME_HEADER_LEN};
+use super::index::{KeyIndex, ValueLocation};
+use super::segment_reader::{FIRST_FRAME_OFFSET, SegmentReader};
 use crate::engine::Batch;
 
-/// Least bytes of the oldest segment that one commit looks at.
-const STEP: usize = 64 << 10;
-/// How many bytes it looks at for each byte that it writes. More than two, or garbage would come faster than it goes.
-pub(super) const PACE: usize = 4;
+/// The minimum number of bytes of the oldest segment that one commit scans.
+const MIN_SCAN_BYTES: usize = 64 << 10;
+/// Bytes scanned per byte committed. Must exceed 2, or garbage would accumulate faster than it is collected.
+pub(super) const SCAN_RATIO: usize = 4;
 
-/// A walk through a segment.
+/// A garbage collection cursor over one segment.
 #[derive(Debug)]
-pub(super) struct Cleaner {
-    window: Window,
-    at: usize,
-    /// Where the entries of the frame at hand end, and where the next frame starts.
+pub(super) struct SegmentCleaner {
+    window: SegmentReader,
+    offset: usize,
+    /// The offsets at which the current frame's entries end and the next frame starts.
     frame: (usize, usize),
     end: usize,
     key: Vec<u8>,
 }
 
 impl LogEngine {
-    /// Copies to `self.moved` what the oldest segment has that is still needed, as far as a commit of `fresh` bytes goes.
-    pub(super) fn gather(&mut self, fresh: usize) -> io::Result<()> {
+    /// Copies live entries from the oldest segment to `self.moved`, within the scan budget of a commit of
+    /// `fresh` bytes.
+    pub(super) fn collect_live_entries(&mut self, fresh: usize) -> io::Result<()> {
         self.moved.clear();
-        let oldest = self.directory.first().unwrap_or(self.current);
+        let oldest = self.index.oldest_live_segment().unwrap_or(self.current);
         if self.cleaner.as_ref().is_some_and(|cleaner| cleaner.window.segment != oldest) {
             self.cleaner = None;
         }
         if oldest == self.current
-            || (self.cleaner.is_none() && !self.is_wasteful() && Some(oldest) > self.shrinking)
+            || (self.cleaner.is_none() && !self.needs_cleaning() && Some(oldest) > self.shrinking)
         {
             return Ok(());
         }
         let mut cleaner = match self.cleaner.take() {
             Some(cleaner) => cleaner,
             None => {
-                let end = self.extents.get(&oldest).map_or(FIRST, |extent| extent.end as usize);
-                Cleaner::open(&self.disk, oldest, end)?
+                let end = self.extents.get(&oldest).map_or(FIRST_FRAME_OFFSET, |extent| extent.end as usize);
+                SegmentCleaner::open(&self.disk, oldest, end)?
             }
         };
-        cleaner.step(&self.directory, &mut self.moved, STEP.max(fresh.saturating_mul(PACE)))?;
+        cleaner.step(&self.index, &mut self.moved, MIN_SCAN_BYTES.max(fresh.saturating_mul(SCAN_RATIO)))?;
         self.cleaner = Some(cleaner);
         Ok(())
     }
 
-    /// Whether less than half of the log is needed, not counting what is too little to matter.
-    fn is_wasteful(&self) -> bool {
+    /// Whether less than half of the log is live, ignoring garbage of up to two segments.
+    fn needs_cleaning(&self) -> bool {
         let capacity = self.extents.get(&self.current).map_or(0, |extent| extent.capacity);
-        self.used() > 2 * self.directory.bytes() + 2 * u64::from(capacity)
+        self.used_bytes() > 2 * self.index.bytes() + 2 * u64::from(capacity)
     }
 }
 
-impl Cleaner {
-    fn open(disk: &Disk, segment: u32, end: usize) -> io::Result<Self> {
-        let window = Window::open(disk, segment)?;
-        Ok(Self { window, at: FIRST, frame: (FIRST, FIRST), end, key: Vec::new() })
+impl SegmentCleaner {
+    fn open(disk: &SegmentDir, segment: u32, end: usize) -> io::Result<Self> {
+        let window = SegmentReader::open(disk, segment)?;
+        Ok(Self {
+            window,
+            offset: FIRST_FRAME_OFFSET,
+            frame: (FIRST_FRAME_OFFSET, FIRST_FRAME_OFFSET),
+            end,
+            key: Vec::new(),
+        })
     }
 
-    fn step(&mut self, directory: &Directory, moved: &mut Batch, budget: usize) -> io::Result<()> {
-        let until = self.at.saturating_add(budget).min(self.end);
-        while self.at < until {
-            if self.at == self.frame.0 {
-                self.at = self.frame.1;
+    fn step(&mut self, index: &KeyIndex, moved: &mut Batch, budget: usize) -> io::Result<()> {
+        let until = self.offset.saturating_add(budget).min(self.end);
+        while self.offset < until {
+            if self.offset == self.frame.0 {
+                self.offset = self.frame.1;
                 self.next_frame()?;
             } else {
-                self.next_entry(directory, moved)?;
+                self.next_entry(index, moved)?;
             }
         }
         Ok(())
     }
 
-    /// Starts on a frame, which is checked first: a copy would get a new checksum, and hide that the original is damaged.
+    /// Advances to the next frame and verifies its checksum, because copying would give corrupt data a new,
+    /// valid checksum.
     fn next_frame(&mut self) -> io::Result<()> {
-        if self.at == self.end {
+        if self.offset == self.end {
             return Ok(());
         }
-        let head = self.window.head(self.at)?;
+        let head = self.window.frame_header(self.offset)?;
         match head {
-            Some(head) if self.window.is_whole(self.at, &head)? => {
-                let start = self.at + HEAD;
-                self.frame = (start + head.length, self.at + frame::space(head.length));
-                self.at = start;
+            Some(head) if self.window.verify_frame(self.offset, &head)? => {
+                let start = self.offset + FRAME_HEADER_LEN;
+                self.frame = (start + head.length, self.offset + frame::padded_len(head.length));
+                self.offset = start;
                 Ok(())
             }
-            _ => Err(self.damaged()),
+            _ => Err(self.corruption_error()),
         }
     }
 
-    fn next_entry(&mut self, directory: &Directory, moved: &mut Batch) -> io::Result<()> {
-        let lengths = self.window.bytes(self.at, ENTRY)?.and_then(|mut bytes| frame::lengths(&mut bytes));
-        let (key, value) = lengths.ok_or_else(|| self.damaged())?;
+    fn next_entry(&mut self, index: &KeyIndex, moved: &mut Batch) -> io::Result<()> {
+        let lengths = self
+            .window
+            .bytes(self.offset, ENTRY_HEADER_LEN)?
+            .and_then(|mut bytes| frame::read_lengths(&mut bytes));
+        let (key, value) = lengths.ok_or_else(|| self.corruption_error())?;
         self.key.clear();
-        self.key.extend_from_slice(self.window.bytes(self.at + ENTRY, key)?.unwrap_or_default());
-        let start = self.at + ENTRY + key;
+        self.key
+            .extend_from_slice(self.window.bytes(self.offset + ENTRY_HEADER_LEN, key)?.unwrap_or_default());
+        let start = self.offset + ENTRY_HEADER_LEN + key;
         let length = value.unwrap_or(0);
-        let place = Place { segment: self.window.segment, offset: start as u32, length: length as u32 };
-        if value.is_some() && directory.is_at(&self.key, place) {
+        let location =
+            ValueLocation { segment: self.window.segment, offset: start as u32, length: length as u32 };
+        if value.is_some() && index.is_at(&self.key, location) {
             match self.window.bytes(start, length)? {
                 Some(value) => moved.put(&self.key, |buffer| buffer.extend_from_slice(value)),
-                None => return Err(self.damaged()),
+                None => return Err(self.corruption_error()),
             }
         }
-        self.at = start + length;
+        self.offset = start + length;
         Ok(())
     }
 
-    fn damaged(&self) -> io::Error {
-        corrupt(format!("segment {:08x} is corrupt at offset {}", self.window.segment, self.at))
+    fn corruption_error(&self) -> io::Error {
+        corrupt(format!("segment {:08x} is corrupt at offset {}", self.window.segment, self.offset))
     }
 }

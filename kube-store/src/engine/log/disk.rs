@@ -1,4 +1,4 @@
-//! The files of a log: what is done to them goes through here, so that a test can let any step of it fail.
+//! File operations on log segments. They all go through this module so that tests can inject a failure at any step.
 
 use std::fs::File;
 use std::io;
@@ -7,43 +7,43 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{Mode, OFlags};
 
-/// Bytes before the first frame of a segment.
-pub(super) const HEADER: u32 = 64;
+/// The size of a segment's header, which precedes the first frame.
+pub(super) const SEGMENT_HEADER_LEN: u32 = 64;
 pub(crate) const MAGIC: &[u8; 16] = b"kube-store log 1";
-/// A segment in the making.
-const UNFINISHED: &str = "next";
-/// How much is filled with zeros before it is synced, so that commits do not wait behind all of it.
-const FILL: u32 = 1 << 20;
-/// How much of that is written at once. The kernel keeps what one call writes together, and looks at all of it for each small
-/// write into it: after a call for 1 MiB that takes 10 of a commit's 60 microseconds.
-const PIECE: u32 = 64 << 10;
-/// How a segment is written: every write is synced.
-const SYNCED: OFlags = OFlags::WRONLY.union(OFlags::DSYNC);
+/// The temporary file name of a segment that is being created.
+const TEMP_FILE_NAME: &str = "next";
+/// Zero-filling syncs after this many bytes, so that commits do not queue behind one large sync.
+const FILL_SYNC_BYTES: u32 = 1 << 20;
+/// The size of each zero-filling write. The kernel keeps the pages of one write together and walks all of
+/// them for each later small write; after a 1 MiB write that costs 10 of a commit's 60 microseconds.
+const FILL_WRITE_BYTES: u32 = 64 << 10;
+/// The open flags for writing a segment. `O_DSYNC` syncs every write.
+const SYNC_WRITE_FLAGS: OFlags = OFlags::WRONLY.union(OFlags::DSYNC);
 
-/// A directory with the segments of a log, locked against other processes.
+/// A directory of log segments, locked against other processes.
 #[derive(Debug, Clone)]
-pub(super) struct Disk {
+pub(super) struct SegmentDir {
     dir: PathBuf,
     #[cfg(test)]
-    pub(super) faults: super::faults::Faults,
+    pub(super) faults: super::faults::FaultInjector,
 }
 
-impl Disk {
-    /// The directory, and the lock on it, which goes with the file.
+impl SegmentDir {
+    /// Locks `dir`. The lock is held until the returned file is dropped.
     pub(super) fn lock(dir: &Path) -> io::Result<(Self, File)> {
         let lock = File::options().create(true).truncate(false).write(true).open(dir.join("lock"))?;
         match lock.try_lock() {
             Ok(()) => {}
             Err(std::fs::TryLockError::WouldBlock) => {
-                let what = "another process uses the data directory";
-                return Err(io::Error::new(io::ErrorKind::ResourceBusy, what));
+                let message = "another process uses the data directory";
+                return Err(io::Error::new(io::ErrorKind::ResourceBusy, message));
             }
             Err(std::fs::TryLockError::Error(error)) => return Err(error),
         }
         let disk = Self {
             dir: dir.to_owned(),
             #[cfg(test)]
-            faults: super::faults::Faults::default(),
+            faults: super::faults::FaultInjector::default(),
         };
         Ok((disk, lock))
     }
@@ -52,7 +52,7 @@ impl Disk {
         &self.dir
     }
 
-    /// Numbers of the segments that are there, rising.
+    /// Lists the numbers of the existing segments in ascending order.
     pub(super) fn segments(&self) -> io::Result<Vec<u32>> {
         let mut numbers = Vec::new();
         for entry in std::fs::read_dir(&self.dir)? {
@@ -68,10 +68,11 @@ impl Disk {
         self.dir.join(format!("{segment:08x}.log"))
     }
 
-    /// Opens a segment to read it; answers its size too. Refuses one that is not whole.
+    /// Opens a segment for reading and returns its file and capacity. Fails if the header is invalid or the
+    /// file is truncated.
     pub(super) fn open(&self, segment: u32) -> io::Result<(File, u32)> {
         let file = File::open(self.path(segment))?;
-        let mut header = [0; HEADER as usize];
+        let mut header = [0; SEGMENT_HEADER_LEN as usize];
         let capacity = match file.read_exact_at(&mut header, 0) {
             Ok(()) => read_header(segment, &header),
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => None,
@@ -84,70 +85,77 @@ impl Disk {
         Ok((file, capacity))
     }
 
-    /// Opens a segment to write on in it. Every write is synced.
-    pub(super) fn open_to_write(&self, segment: u32) -> io::Result<File> {
-        open(&self.path(segment), SYNCED)
+    /// Opens a segment for synchronous writes.
+    pub(super) fn open_for_write(&self, segment: u32) -> io::Result<File> {
+        open(&self.path(segment), SYNC_WRITE_FLAGS)
     }
 
-    /// Makes a segment of `capacity` bytes, out of a retired one if that is as large. It is whole and synced before it has
-    /// its name. Its space is allocated and written, since a write that allocates takes twice as long to sync.
+    /// Creates a segment of `capacity` bytes, recycling a retired file of the same size. The file is complete
+    /// and synced before it gets its final name. Its space is written in advance, because a write that
+    /// allocates blocks takes twice as long to sync.
     pub(super) fn create(&self, segment: u32, capacity: u32, retired: Option<u32>) -> io::Result<File> {
-        let unfinished = self.dir.join(UNFINISHED);
-        let made = self.make(&unfinished, segment, capacity, retired);
-        if made.is_err() && self.step().is_ok() {
-            // Others need the space too.
-            let _ = std::fs::remove_file(unfinished);
+        let temp_path = self.dir.join(TEMP_FILE_NAME);
+        let result = self.create_via_temp_file(&temp_path, segment, capacity, retired);
+        if result.is_err() && self.fail_point().is_ok() {
+            // Free the space of the incomplete file.
+            let _ = std::fs::remove_file(temp_path);
         }
-        made
+        result
     }
 
-    fn make(&self, unfinished: &Path, segment: u32, capacity: u32, retired: Option<u32>) -> io::Result<File> {
+    fn create_via_temp_file(
+        &self,
+        temp_path: &Path,
+        segment: u32,
+        capacity: u32,
+        retired: Option<u32>,
+    ) -> io::Result<File> {
         let fits = |old: &u32| self.open(*old).is_ok_and(|(_, size)| size == capacity);
-        let again = retired.filter(fits);
-        if let (Some(retired), None) = (retired, again) {
+        let recycled = retired.filter(fits);
+        if let (Some(retired), None) = (retired, recycled) {
             self.remove(retired)?;
         }
-        let file = match again {
+        let file = match recycled {
             Some(old) => {
-                self.step()?;
-                std::fs::rename(self.path(old), unfinished)?;
-                open(unfinished, SYNCED)?
+                self.fail_point()?;
+                std::fs::rename(self.path(old), temp_path)?;
+                open(temp_path, SYNC_WRITE_FLAGS)?
             }
             None => {
                 let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::TRUNC;
-                self.fill(&open(unfinished, flags)?, capacity)?;
-                open(unfinished, SYNCED)?
+                self.zero_fill(&open(temp_path, flags)?, capacity)?;
+                open(temp_path, SYNC_WRITE_FLAGS)?
             }
         };
         self.write(&file, &write_header(segment, capacity), 0)?;
-        self.step()?;
+        self.fail_point()?;
         file.sync_all()?;
-        self.step()?;
-        std::fs::rename(unfinished, self.path(segment))?;
+        self.fail_point()?;
+        std::fs::rename(temp_path, self.path(segment))?;
         self.sync_dir()?;
         Ok(file)
     }
 
-    /// Writes zeros to a file whose writes are not synced by themselves.
-    fn fill(&self, file: &File, capacity: u32) -> io::Result<()> {
-        let zeros = vec![0; PIECE.min(capacity) as usize];
+    /// Zero-fills and syncs a file that was opened without `O_DSYNC`.
+    fn zero_fill(&self, file: &File, capacity: u32) -> io::Result<()> {
+        let zeros = vec![0; FILL_WRITE_BYTES.min(capacity) as usize];
         let mut at = 0;
         while at < capacity {
-            let now = PIECE.min(capacity - at);
-            self.write(file, zeros.get(..now as usize).unwrap_or_default(), at)?;
-            at += now;
-            if at.is_multiple_of(FILL) || at == capacity {
-                self.step()?;
+            let length = FILL_WRITE_BYTES.min(capacity - at);
+            self.write(file, zeros.get(..length as usize).unwrap_or_default(), at)?;
+            at += length;
+            if at.is_multiple_of(FILL_SYNC_BYTES) || at == capacity {
+                self.fail_point()?;
                 file.sync_data()?;
             }
         }
         Ok(())
     }
 
-    /// Writes; when it returns, a segment is synced too.
+    /// Writes `bytes` at `offset`. For a segment opened with `O_DSYNC`, they are durable on return.
     pub(super) fn write(&self, file: &File, bytes: &[u8], offset: u32) -> io::Result<()> {
         #[cfg(test)]
-        let bytes = match self.faults.cut(bytes.len()) {
+        let bytes = match self.faults.torn_length(bytes.len()) {
             Some(length) => {
                 file.write_all_at(&bytes[..length], offset.into())?;
                 return Err(self.faults.error());
@@ -157,37 +165,38 @@ impl Disk {
         file.write_all_at(bytes, offset.into())
     }
 
-    /// Removes a segment. That need not last: one that comes back is not needed, and removed again.
+    /// Removes a segment without syncing the directory. If the file reappears after a crash, it is obsolete
+    /// and removed again.
     pub(super) fn remove(&self, segment: u32) -> io::Result<()> {
-        self.step()?;
+        self.fail_point()?;
         std::fs::remove_file(self.path(segment))
     }
 
-    /// Makes names last.
+    /// Syncs the directory to make file names durable.
     pub(super) fn sync_dir(&self) -> io::Result<()> {
-        self.step()?;
+        self.fail_point()?;
         File::open(&self.dir)?.sync_all()
     }
 
-    /// Where a test lets the process end.
-    fn step(&self) -> io::Result<()> {
+    /// A point at which tests can inject a failure or simulate a crash.
+    fn fail_point(&self) -> io::Result<()> {
         #[cfg(test)]
-        if self.faults.cut(0).is_some() {
+        if self.faults.torn_length(0).is_some() {
             return Err(self.faults.error());
         }
         Ok(())
     }
 }
 
-/// Opens a file of the log.
+/// Opens a log file with `O_CLOEXEC`, creating it with mode 0640 if `flags` ask for that.
 fn open(path: &Path, flags: OFlags) -> io::Result<File> {
     let mode = Mode::RUSR | Mode::WUSR | Mode::RGRP;
     Ok(rustix::fs::open(path, flags | OFlags::CLOEXEC, mode)?.into())
 }
 
-/// Magic, number, size, checksum of these; zeros behind.
-fn write_header(segment: u32, capacity: u32) -> [u8; HEADER as usize] {
-    let mut header = [0; HEADER as usize];
+/// Encodes a segment header: magic, segment number, capacity and their CRC-32, padded with zeros.
+fn write_header(segment: u32, capacity: u32) -> [u8; SEGMENT_HEADER_LEN as usize] {
+    let mut header = [0; SEGMENT_HEADER_LEN as usize];
     header[..16].copy_from_slice(MAGIC);
     header[16..20].copy_from_slice(&segment.to_be_bytes());
     header[20..24].copy_from_slice(&capacity.to_be_bytes());
@@ -196,11 +205,11 @@ fn write_header(segment: u32, capacity: u32) -> [u8; HEADER as usize] {
     header
 }
 
-fn read_header(segment: u32, header: &[u8; HEADER as usize]) -> Option<u32> {
+fn read_header(segment: u32, header: &[u8; SEGMENT_HEADER_LEN as usize]) -> Option<u32> {
     let capacity = u32::from_be_bytes(*header.get(20..)?.first_chunk()?);
     (*header == write_header(segment, capacity)).then_some(capacity)
 }
 
-pub(super) fn corrupt(what: String) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, what)
+pub(super) fn corrupt(message: String) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, message)
 }

@@ -1,48 +1,48 @@
-//! Ends the life of a log at any step.
+//! Fault injection that fails a log at any I/O step.
 
 use std::io;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-/// How many steps a log may still do. Clones share it.
+/// Counts a log's I/O steps and fails those beyond a limit. Clones share their state.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Faults(Arc<Mutex<State>>);
+pub(super) struct FaultInjector(Arc<Mutex<FaultState>>);
 
 #[derive(Debug, Default)]
-struct State {
+struct FaultState {
     steps: usize,
-    left: Option<usize>,
-    /// How much of the last write happens, in tenths.
+    remaining_steps: Option<usize>,
+    /// The fraction of the failing write that reaches the disk, in tenths.
     tenths: usize,
-    full: bool,
+    disk_full: bool,
 }
 
-impl Faults {
-    /// Lets `steps` more steps happen, and `tenths` tenths of the write after them.
-    pub(super) fn stop_after(&self, steps: usize, tenths: usize) {
-        *self.0.lock() = State { steps: 0, left: Some(steps), tenths, full: false };
+impl FaultInjector {
+    /// Simulates a crash after `steps` more steps, and `tenths` tenths into the next write.
+    pub(super) fn crash_after(&self, steps: usize, tenths: usize) {
+        *self.0.lock() = FaultState { steps: 0, remaining_steps: Some(steps), tenths, disk_full: false };
     }
 
-    /// The same, for want of space.
-    pub(super) fn fill_after(&self, steps: usize, tenths: usize) {
-        *self.0.lock() = State { steps: 0, left: Some(steps), tenths, full: true };
+    /// Simulates a full disk after `steps` more steps, and `tenths` tenths into the next write.
+    pub(super) fn disk_full_after(&self, steps: usize, tenths: usize) {
+        *self.0.lock() = FaultState { steps: 0, remaining_steps: Some(steps), tenths, disk_full: true };
     }
 
-    /// Lets all be done again.
+    /// Stops injecting failures.
     pub(super) fn repair(&self) {
-        self.0.lock().left = None;
+        self.0.lock().remaining_steps = None;
     }
 
-    /// Steps done since they were counted last.
+    /// Returns the number of successful steps since a fault was last armed.
     pub(super) fn steps(&self) -> usize {
         self.0.lock().steps
     }
 
-    /// How much of a write of `length` bytes happens, when not all of it does.
-    pub(super) fn cut(&self, length: usize) -> Option<usize> {
+    /// Counts a step. If the step must fail, returns how many of its `length` bytes are still written.
+    pub(super) fn torn_length(&self, length: usize) -> Option<usize> {
         let mut state = self.0.lock();
-        let Some(left) = &mut state.left else {
+        let Some(left) = &mut state.remaining_steps else {
             state.steps += 1;
             return None;
         };
@@ -55,7 +55,7 @@ impl Faults {
     }
 
     pub(super) fn error(&self) -> io::Error {
-        match self.0.lock().full {
+        match self.0.lock().disk_full {
             true => io::ErrorKind::StorageFull.into(),
             false => io::Error::other("injected disk failure"),
         }

@@ -1,95 +1,95 @@
-//! One batch in the log, and how its bytes are told from others.
+//! The on-disk format of a frame, which holds one checksummed batch of the log.
 //!
 //! | bytes | field |
 //! |---|---|
 //! | 4 | length of the entries |
-//! | 4 | CRC-32 of the segment's number, all other fields and the entries |
-//! | 8 | sequence: one more than that of the frame before |
-//! | 4 | sequence less the newest one that was known to be synced when this was written |
-//! | 4 | number of the segment less that of the oldest one that is needed |
-//! | … | entries: length of the key, length of the value (4 bytes each, all ones: deleted), key, value |
+//! | 4 | CRC-32 of the segment number, all other fields and the entries |
+//! | 8 | sequence number: the previous frame's plus one |
+//! | 4 | sequence number minus the last one known to be synced when this frame was written |
+//! | 4 | segment number minus that of the oldest live segment |
+//! | … | entries: key length, value length (4 bytes each; all ones marks a tombstone), key, value |
 //!
-//! Numbers are big-endian. Zeros follow up to a multiple of 8. The segment's number is in the checksum, so what an earlier
-//! segment left in a file that is used again is no frame.
+//! Integers are big-endian, and frames are zero-padded to a multiple of 8 bytes. The checksum covers the
+//! segment number, so stale data in a recycled file is never a valid frame.
 
 use std::io;
 
 use super::super::Batch;
 
-/// Bytes before the entries.
-pub(super) const HEAD: usize = 24;
-/// Frames start at multiples of this.
+/// The size of a frame header, in bytes.
+pub(super) const FRAME_HEADER_LEN: usize = 24;
+/// Frames start at multiples of this many bytes.
 pub(super) const ALIGN: usize = 8;
-/// Bytes before the key of an entry.
-pub(super) const ENTRY: usize = 8;
-/// Stands for the length of a value when there is none.
-const DELETED: u32 = u32::MAX;
-/// Most bytes of a frame: offsets in a segment are numbers of 4 bytes.
-const MOST: usize = u32::MAX as usize - (1 << 20);
+/// The size of an entry's two length fields, in bytes.
+pub(super) const ENTRY_HEADER_LEN: usize = 8;
+/// The value length that marks a deleted key.
+const TOMBSTONE: u32 = u32::MAX;
+/// The maximum frame size, limited by the 32-bit offsets within a segment.
+const MAX_FRAME_LEN: usize = u32::MAX as usize - (1 << 20);
 
-/// Where a frame stands in the log, and what it tells of the frames before it.
+/// A frame's sequence number and what it records about earlier frames.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Mark {
+pub(super) struct FrameMeta {
     pub(super) sequence: u64,
-    /// All frames up to this one were synced when it was written.
+    /// All frames up to this sequence number were synced when the frame was written.
     pub(super) synced: u64,
-    /// No segment before this one is needed.
+    /// The oldest live segment. All earlier segments are obsolete.
     pub(super) oldest: u32,
 }
 
-/// The fields before the entries, not checked yet.
+/// A decoded frame header whose checksum has not been verified yet.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Head {
-    pub(super) mark: Mark,
-    /// Length of the entries.
+pub(super) struct FrameHeader {
+    pub(super) mark: FrameMeta,
+    /// The total length of the frame's entries, in bytes.
     pub(super) length: usize,
-    sum: u32,
+    checksum: u32,
 }
 
-/// One entry of a frame.
+/// A put or delete within a frame.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Entry<'a> {
+pub(super) struct FrameEntry<'a> {
     pub(super) key: &'a [u8],
     pub(super) value: Option<&'a [u8]>,
-    /// Where the value starts, counted from the start of the entries.
-    pub(super) at: usize,
+    /// The value's offset from the start of the frame's entries.
+    pub(super) value_offset: usize,
 }
 
-/// Puts the entries of `parts`, one after another, into `buffer`, with room for the head and zeros behind.
+/// Encodes the entries of all `parts` into `buffer`, after zeroed space for the header.
 pub(super) fn encode(buffer: &mut Vec<u8>, parts: &[&Batch]) -> io::Result<()> {
     buffer.clear();
-    buffer.resize(HEAD, 0);
+    buffer.resize(FRAME_HEADER_LEN, 0);
     for (key, value) in parts.iter().flat_map(|part| part.iter()) {
-        buffer.extend_from_slice(&length(key)?.to_be_bytes());
-        buffer.extend_from_slice(&value.map_or(Ok(DELETED), length)?.to_be_bytes());
+        buffer.extend_from_slice(&checked_len(key)?.to_be_bytes());
+        buffer.extend_from_slice(&value.map_or(Ok(TOMBSTONE), checked_len)?.to_be_bytes());
         buffer.extend_from_slice(key);
         buffer.extend_from_slice(value.unwrap_or_default());
     }
-    if buffer.len() > MOST {
+    if buffer.len() > MAX_FRAME_LEN {
         return Err(too_large());
     }
     Ok(())
 }
 
-fn length(bytes: &[u8]) -> io::Result<u32> {
-    u32::try_from(bytes.len()).ok().filter(|n| *n != DELETED).ok_or_else(too_large)
+fn checked_len(bytes: &[u8]) -> io::Result<u32> {
+    u32::try_from(bytes.len()).ok().filter(|n| *n != TOMBSTONE).ok_or_else(too_large)
 }
 
 fn too_large() -> io::Error {
     io::Error::new(io::ErrorKind::InvalidInput, "batch exceeds the 4 GiB limit")
 }
 
-/// Bytes that a frame of `length` bytes of entries takes.
-pub(super) fn space(length: usize) -> usize {
-    (HEAD + length).next_multiple_of(ALIGN)
+/// Returns the padded size of a frame with `length` bytes of entries.
+pub(super) fn padded_len(length: usize) -> usize {
+    (FRAME_HEADER_LEN + length).next_multiple_of(ALIGN)
 }
 
-/// Fills in the head of what [`encode`] made, and pads it.
-pub(super) fn seal(buffer: &mut Vec<u8>, segment: u32, mark: Mark) {
-    let length = u32::try_from(buffer.len() - HEAD).unwrap_or(u32::MAX);
+/// Fills in the header of a frame from [`encode`], and pads the frame.
+pub(super) fn seal(buffer: &mut Vec<u8>, segment: u32, mark: FrameMeta) {
+    let length = u32::try_from(buffer.len() - FRAME_HEADER_LEN).unwrap_or(u32::MAX);
     let unsynced = u32::try_from(mark.sequence - mark.synced).unwrap_or(u32::MAX);
-    let Some((head, entries)) = buffer.split_first_chunk_mut::<HEAD>() else { return };
-    let mut fields = [0; HEAD - 8];
+    let Some((head, entries)) = buffer.split_first_chunk_mut::<FRAME_HEADER_LEN>() else { return };
+    let mut fields = [0; FRAME_HEADER_LEN - 8];
     fields[..8].copy_from_slice(&mark.sequence.to_be_bytes());
     fields[8..12].copy_from_slice(&unsynced.to_be_bytes());
     fields[12..].copy_from_slice(&(segment - mark.oldest).to_be_bytes());
@@ -99,14 +99,14 @@ pub(super) fn seal(buffer: &mut Vec<u8>, segment: u32, mark: Mark) {
     buffer.resize(buffer.len().next_multiple_of(ALIGN), 0);
 }
 
-fn checksum(segment: u32, length: u32, fields: &[u8; HEAD - 8], entries: &[u8]) -> u32 {
-    let mut sum = begin(segment, length, fields);
+fn checksum(segment: u32, length: u32, fields: &[u8; FRAME_HEADER_LEN - 8], entries: &[u8]) -> u32 {
+    let mut sum = header_hasher(segment, length, fields);
     sum.update(entries);
     sum.finalize()
 }
 
-fn begin(segment: u32, length: u32, fields: &[u8; HEAD - 8]) -> crc32fast::Hasher {
-    let mut first = [0; HEAD];
+fn header_hasher(segment: u32, length: u32, fields: &[u8; FRAME_HEADER_LEN - 8]) -> crc32fast::Hasher {
+    let mut first = [0; FRAME_HEADER_LEN];
     first[..4].copy_from_slice(&segment.to_be_bytes());
     first[4..8].copy_from_slice(&length.to_be_bytes());
     first[8..].copy_from_slice(fields);
@@ -115,38 +115,38 @@ fn begin(segment: u32, length: u32, fields: &[u8; HEAD - 8]) -> crc32fast::Hashe
     sum
 }
 
-impl Head {
-    /// Reads the head of a frame in `segment`; `None` when it can't be one.
-    pub(super) fn read(segment: u32, bytes: &[u8; HEAD]) -> Option<Self> {
+impl FrameHeader {
+    /// Decodes a frame header in `segment`. Returns `None` if its fields are inconsistent.
+    pub(super) fn read(segment: u32, bytes: &[u8; FRAME_HEADER_LEN]) -> Option<Self> {
         let mut rest = bytes.as_slice();
-        let (length, sum, sequence) = (take(&mut rest)?, take(&mut rest)?, take_long(&mut rest)?);
-        let (unsynced, behind) = (take(&mut rest)?, take(&mut rest)?);
+        let (length, sum, sequence) = (read_u32(&mut rest)?, read_u32(&mut rest)?, read_u64(&mut rest)?);
+        let (unsynced, behind) = (read_u32(&mut rest)?, read_u32(&mut rest)?);
         let synced = sequence.checked_sub(unsynced.into()).filter(|_| unsynced > 0)?;
-        let mark = Mark { sequence, synced, oldest: segment.checked_sub(behind)? };
-        Some(Self { mark, length: length as usize, sum })
+        let mark = FrameMeta { sequence, synced, oldest: segment.checked_sub(behind)? };
+        Some(Self { mark, length: length as usize, checksum: sum })
     }
 
-    /// A checksum to which the entries are still to be added.
-    pub(super) fn begin(&self, segment: u32) -> crc32fast::Hasher {
-        let mut fields = [0; HEAD - 8];
+    /// Returns a hasher primed with the header fields, ready for the entries.
+    pub(super) fn header_hasher(&self, segment: u32) -> crc32fast::Hasher {
+        let mut fields = [0; FRAME_HEADER_LEN - 8];
         let unsynced = u32::try_from(self.mark.sequence - self.mark.synced).unwrap_or(u32::MAX);
         fields[..8].copy_from_slice(&self.mark.sequence.to_be_bytes());
         fields[8..12].copy_from_slice(&unsynced.to_be_bytes());
         fields[12..].copy_from_slice(&(segment - self.mark.oldest).to_be_bytes());
-        begin(segment, u32::try_from(self.length).unwrap_or(u32::MAX), &fields)
+        header_hasher(segment, u32::try_from(self.length).unwrap_or(u32::MAX), &fields)
     }
 
-    /// Whether the checksum is this frame's.
-    pub(super) fn is(&self, sum: crc32fast::Hasher) -> bool {
-        sum.finalize() == self.sum
+    /// Whether `sum` matches the checksum in the header.
+    pub(super) fn matches_checksum(&self, sum: crc32fast::Hasher) -> bool {
+        sum.finalize() == self.checksum
     }
 }
 
-/// Entries in turn; ends early where they make no sense, which a checksum rules out.
-pub(super) fn entries(payload: &[u8]) -> impl Iterator<Item = Entry<'_>> {
+/// Iterates over a frame's entries. Stops early at malformed data, which a valid checksum rules out.
+pub(super) fn entries(payload: &[u8]) -> impl Iterator<Item = FrameEntry<'_>> {
     let mut rest = payload;
     std::iter::from_fn(move || {
-        let (key, value) = lengths(&mut rest)?;
+        let (key, value) = read_lengths(&mut rest)?;
         let (key, after) = rest.split_at_checked(key)?;
         let at = payload.len() - after.len();
         let (value, after) = match value {
@@ -154,23 +154,23 @@ pub(super) fn entries(payload: &[u8]) -> impl Iterator<Item = Entry<'_>> {
             None => (None, after),
         };
         rest = after;
-        Some(Entry { key, value, at })
+        Some(FrameEntry { key, value, value_offset: at })
     })
 }
 
-/// The lengths of key and value at the start of an entry.
-pub(super) fn lengths(bytes: &mut &[u8]) -> Option<(usize, Option<usize>)> {
-    let (key, value) = (take(bytes)?, take(bytes)?);
-    Some((key as usize, (value != DELETED).then_some(value as usize)))
+/// Decodes the key and value lengths at the start of an entry.
+pub(super) fn read_lengths(bytes: &mut &[u8]) -> Option<(usize, Option<usize>)> {
+    let (key, value) = (read_u32(bytes)?, read_u32(bytes)?);
+    Some((key as usize, (value != TOMBSTONE).then_some(value as usize)))
 }
 
-fn take(bytes: &mut &[u8]) -> Option<u32> {
+fn read_u32(bytes: &mut &[u8]) -> Option<u32> {
     let (number, rest) = bytes.split_first_chunk()?;
     *bytes = rest;
     Some(u32::from_be_bytes(*number))
 }
 
-fn take_long(bytes: &mut &[u8]) -> Option<u64> {
+fn read_u64(bytes: &mut &[u8]) -> Option<u64> {
     let (number, rest) = bytes.split_first_chunk()?;
     *bytes = rest;
     Some(u64::from_be_bytes(*number))

@@ -1,7 +1,7 @@
-//! The engine that is a log.
+//! The log-structured storage engine.
 //!
-//! Every batch is one frame behind the last one, and one synced write. The newest value of each key is found by a directory in
-//! memory, which is made anew from the log when it is opened.
+//! Each batch is appended as one frame with one synchronous write. An in-memory index locates the latest
+//! value of each key, and is rebuilt from the log on open.
 //!
 //! ```text
 //! lock           held while the engine lives
@@ -9,30 +9,32 @@
 //! 00000008.log   the next one
 //! ```
 //!
-//! - **Sizes.** A segment is as large as the log before it, from 1 MiB to 64 MiB, or more if a batch needs it (up to 4 GiB). The
-//!   next one is made by a thread once the current one is half full, out of a file no longer needed if there is one.
-//! - **Opening.** All segments are read once, on a thread for each processor. Their newest values are kept until the store asks for
-//!   them ([`Engine::load`]) or writes; see `kept`.
-//! - **Garbage.** The log is at most twice what is needed plus four segments. What has to be moved for that at most doubles what
-//!   is written; see `clean`.
-//! - **Damage.** Each frame says up to where the log was synced when it was written. See `recover` for what follows from that. The
-//!   newest frame after a crash has none behind it: if it is damaged, it looks like one that was being written, and is
-//!   dropped. A log that was closed ends with a frame that says so.
+//! - **Segment size.** A segment is as large as the log before it, from 1 MiB to 64 MiB, or larger if a batch
+//!   needs it (up to 4 GiB). A background thread preallocates the next segment once the active one is half
+//!   full, recycling an obsolete file if there is one.
+//! - **Opening.** All segments are read once, in parallel. The live values stay cached until the store loads
+//!   them ([`Engine::load`]) or writes; see `value_cache`.
+//! - **Garbage collection.** The log is at most twice the size of the live data, plus four segments. Moving
+//!   live entries at most doubles the bytes written; see `clean`.
+//! - **Corruption.** Each frame records how far the log was synced when it was written; `recover` describes
+//!   how that is used. After a crash, no frame vouches for the last one: if that is corrupt, it looks like a
+//!   torn write and is dropped. A cleanly closed log ends with an empty frame that marks all earlier ones as
+//!   synced.
 
 mod append;
 mod clean;
-mod directory;
 mod disk;
 #[cfg(test)]
 mod faults;
 mod frame;
-mod kept;
+mod index;
 mod recover;
 mod scan;
+mod segment_reader;
 mod shrink;
 #[cfg(test)]
 mod tests;
-mod window;
+mod value_cache;
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -42,61 +44,61 @@ use std::path::Path;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use self::append::Preparing;
-use self::clean::Cleaner;
-use self::directory::Directory;
-use self::disk::Disk;
+use self::append::Preallocation;
+use self::clean::SegmentCleaner;
 pub(super) use self::disk::MAGIC;
-use self::frame::Mark;
-use self::kept::Kept;
-use self::recover::{Extent, Recovered};
-use self::window::FIRST;
+use self::disk::SegmentDir;
+use self::frame::FrameMeta;
+use self::index::KeyIndex;
+use self::recover::{RecoveredLog, SegmentExtent};
+use self::segment_reader::FIRST_FRAME_OFFSET;
+use self::value_cache::ValueCache;
 use super::{Batch, Engine, Format, Keep, Visit};
 
-/// What the buffers keep from one batch to the next.
-const KEEP: usize = 1 << 20;
+/// The maximum buffer capacity retained between batches, in bytes.
+const MAX_RETAINED_BUFFER: usize = 1 << 20;
 
 /// A log-structured storage engine in a directory, which it locks against other processes.
 pub struct LogEngine {
-    disk: Disk,
+    disk: SegmentDir,
     _lock: File,
-    sizes: Sizes,
-    directory: Directory,
-    /// What was read when the log was opened and not asked for yet.
-    kept: Mutex<Kept>,
-    extents: BTreeMap<u32, Extent>,
-    /// Where is written.
+    sizes: SegmentSizes,
+    index: KeyIndex,
+    /// The values read during recovery that the store has not loaded yet.
+    value_cache: Mutex<ValueCache>,
+    extents: BTreeMap<u32, SegmentExtent>,
+    /// The number of the active segment.
     current: u32,
     file: File,
-    /// The newest frame's.
-    mark: Mark,
-    preparing: Option<Preparing>,
-    /// A segment no longer needed, whose file may be used again.
+    /// The metadata of the last frame.
+    last_frame: FrameMeta,
+    preallocation: Option<Preallocation>,
+    /// An obsolete segment whose file can be recycled.
     retired: Option<u32>,
-    cleaner: Option<Cleaner>,
-    /// Segments up to this one are emptied, however much of them is needed.
+    cleaner: Option<SegmentCleaner>,
+    /// During defragmentation, segments up to this one are cleaned regardless of how much of them is live.
     shrinking: Option<u32>,
     moved: Batch,
     buffer: Vec<u8>,
-    state: Health,
+    state: WriteState,
 }
 
-/// The least and the most that a segment holds, in bytes.
+/// The minimum and maximum segment size, in bytes.
 #[derive(Debug, Clone, Copy)]
-struct Sizes {
-    least: u32,
-    most: u32,
+struct SegmentSizes {
+    min: u32,
+    max: u32,
 }
 
-/// What an engine may still do.
+/// The outcome of the engine's last write, which decides whether it accepts more.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Health {
-    /// Nothing was written since it was opened.
+enum WriteState {
+    /// Nothing has been written since the log was opened.
     Untouched,
-    Good,
-    /// There was no space: the end of the log is to be written again.
-    Full,
-    /// A write or sync failed: what the disk has is not known, and asking again would not tell.
+    Healthy,
+    /// The disk was full, so the tail of the log must be rewritten.
+    DiskFull,
+    /// A write or sync failed. The state on disk is unknown, and a retry would not reveal it.
     Failed,
 }
 
@@ -110,123 +112,123 @@ impl LogEngine {
     pub fn open(dir: &Path) -> io::Result<Self> {
         Format::Log.check(dir)?;
         std::fs::create_dir_all(dir)?;
-        let (disk, lock) = Disk::lock(dir)?;
-        Self::open_on(disk, lock, Sizes { least: 1 << 20, most: 64 << 20 })
+        let (disk, lock) = SegmentDir::lock(dir)?;
+        Self::open_locked(disk, lock, SegmentSizes { min: 1 << 20, max: 64 << 20 })
     }
 
-    fn open_on(disk: Disk, lock: File, sizes: Sizes) -> io::Result<Self> {
-        let Recovered { directory, kept, extents, mark } = match recover::recover(&disk)? {
+    fn open_locked(disk: SegmentDir, lock: File, sizes: SegmentSizes) -> io::Result<Self> {
+        let RecoveredLog { index, value_cache, extents, mark } = match recover::recover(&disk)? {
             Some(recovered) => recovered,
             None => create(&disk, sizes)?,
         };
         let current = extents.last_key_value().map_or(1, |(segment, _)| *segment);
-        let file = disk.open_to_write(current)?;
-        // What is read from now on must last, and the newest frame may not have been synced.
+        let file = disk.open_for_write(current)?;
+        // The last frame may not have been synced, and everything served from now on must be durable.
         file.sync_all()?;
         Ok(Self {
             disk,
             _lock: lock,
             sizes,
-            directory,
-            kept: Mutex::new(kept),
+            index,
+            value_cache: Mutex::new(value_cache),
             extents,
             current,
             file,
-            mark,
-            preparing: None,
+            last_frame: mark,
+            preallocation: None,
             retired: None,
             cleaner: None,
             shrinking: None,
             moved: Batch::default(),
             buffer: Vec::new(),
-            state: Health::Untouched,
+            state: WriteState::Untouched,
         })
     }
 
-    /// Does something after whose failure nothing more may be done.
-    fn guarded<T>(&mut self, work: impl FnOnce(&mut Self) -> io::Result<T>) -> io::Result<T> {
-        *self.kept.get_mut() = Kept::default();
-        if self.state == Health::Failed {
+    /// Runs a write operation and records its outcome. Any failure other than a full disk is permanent.
+    fn run_write<T>(&mut self, work: impl FnOnce(&mut Self) -> io::Result<T>) -> io::Result<T> {
+        *self.value_cache.get_mut() = ValueCache::default();
+        if self.state == WriteState::Failed {
             return Err(io::Error::other("an earlier write failed"));
         }
-        // Stays so if this panics.
-        let before = std::mem::replace(&mut self.state, Health::Failed);
-        let done = if before == Health::Full { self.forget_torn() } else { Ok(()) };
-        let done = done.and_then(|()| work(self));
-        self.state = match &done {
-            Ok(_) => Health::Good,
-            Err(error) if error.kind() == io::ErrorKind::StorageFull => Health::Full,
-            Err(_) => Health::Failed,
+        // The state stays `Failed` if the operation panics.
+        let before = std::mem::replace(&mut self.state, WriteState::Failed);
+        let result = if before == WriteState::DiskFull { self.erase_torn_frame() } else { Ok(()) };
+        let result = result.and_then(|()| work(self));
+        self.state = match &result {
+            Ok(_) => WriteState::Healthy,
+            Err(error) if error.kind() == io::ErrorKind::StorageFull => WriteState::DiskFull,
+            Err(_) => WriteState::Failed,
         };
-        if self.state == Health::Full {
-            // What it had moved was in the frame that is not there.
+        if self.state == WriteState::DiskFull {
+            // Restart the cleaner, because the entries that it moved were in the failed frame.
             self.cleaner = None;
         }
-        done
+        result
     }
 
-    /// Writes a batch, and with it what is moved as if so many bytes were written.
-    fn advance(&mut self, batch: &Batch, bytes: usize) -> io::Result<()> {
-        self.gather(bytes)?;
+    /// Writes `batch` together with the live entries that garbage collection moves for a commit of `bytes` bytes.
+    fn write_batch(&mut self, batch: &Batch, bytes: usize) -> io::Result<()> {
+        self.collect_live_entries(bytes)?;
         frame::encode(&mut self.buffer, &[&self.moved, batch])?;
         self.append()?;
-        self.retire();
-        self.prepare_ahead()?;
-        if self.buffer.capacity() > KEEP {
+        self.retire_segments();
+        self.preallocate_next()?;
+        if self.buffer.capacity() > MAX_RETAINED_BUFFER {
             self.buffer = Vec::new();
         }
         Ok(())
     }
 
-    /// Bytes of all segments, of the current one only those that are used.
-    fn used(&self) -> u64 {
-        let bytes = |(segment, extent): (&u32, &Extent)| {
+    /// Returns the total size of all segments, counting only the used part of the active one.
+    fn used_bytes(&self) -> u64 {
+        let bytes = |(segment, extent): (&u32, &SegmentExtent)| {
             u64::from(if *segment == self.current { extent.end } else { extent.capacity })
         };
         self.extents.iter().map(bytes).sum()
     }
 }
 
-/// A log with one segment.
-fn create(disk: &Disk, sizes: Sizes) -> io::Result<Recovered> {
-    disk.create(1, sizes.least, None)?;
-    let extent = Extent { capacity: sizes.least, end: FIRST as u32 };
-    let mark = Mark { sequence: 0, synced: 0, oldest: 1 };
-    let (directory, kept) = (Directory::default(), Kept::default());
-    Ok(Recovered { directory, kept, extents: [(1, extent)].into(), mark })
+/// Creates an empty log with one segment.
+fn create(disk: &SegmentDir, sizes: SegmentSizes) -> io::Result<RecoveredLog> {
+    disk.create(1, sizes.min, None)?;
+    let extent = SegmentExtent { capacity: sizes.min, end: FIRST_FRAME_OFFSET as u32 };
+    let mark = FrameMeta { sequence: 0, synced: 0, oldest: 1 };
+    let (index, value_cache) = (KeyIndex::default(), ValueCache::default());
+    Ok(RecoveredLog { index, value_cache, extents: [(1, extent)].into(), mark })
 }
 
 impl Engine for LogEngine {
     fn scan(&self, prefix: &[u8], visit: &mut Visit<'_>) -> io::Result<()> {
-        scan::scan(&self.disk, &self.directory, prefix, visit)
+        scan::scan(&self.disk, &self.index, prefix, visit)
     }
 
     fn load(&self, prefix: &[u8], visit: &mut Keep<'_>) -> io::Result<()> {
-        let mut kept = std::mem::take(&mut *self.kept.lock());
-        if kept.is_empty() {
+        let mut value_cache = std::mem::take(&mut *self.value_cache.lock());
+        if value_cache.is_empty() {
             return self.scan(prefix, &mut |key, value| visit(key, Bytes::copy_from_slice(value)));
         }
-        let loaded = scan::load(&self.disk, &self.directory, &mut kept, prefix, visit);
-        if !kept.is_empty() {
-            *self.kept.lock() = kept;
+        let loaded = scan::load(&self.disk, &self.index, &mut value_cache, prefix, visit);
+        if !value_cache.is_empty() {
+            *self.value_cache.lock() = value_cache;
         }
         loaded
     }
 
     fn commit(&mut self, batch: &Batch) -> io::Result<()> {
-        self.guarded(|log| log.advance(batch, batch.bytes()))
+        self.run_write(|log| log.write_batch(batch, batch.bytes()))
     }
 
     fn can_go_on(&self) -> bool {
-        self.state == Health::Full
+        self.state == WriteState::DiskFull
     }
 
     fn shrink(&mut self) -> io::Result<bool> {
-        self.shrink_more()
+        self.shrink_step()
     }
 
     fn disk_bytes(&self) -> u64 {
-        self.used()
+        self.used_bytes()
     }
 
     fn verifies(&self) -> bool {
@@ -235,16 +237,16 @@ impl Engine for LogEngine {
 }
 
 impl Drop for LogEngine {
-    /// Ends the log with a frame that says that all before it was synced.
+    /// Appends an empty frame that marks all earlier frames as synced.
     fn drop(&mut self) {
-        if self.state == Health::Good
+        if self.state == WriteState::Healthy
             && let Err(error) = self.commit(&Batch::default())
         {
             tracing::warn!(%error, "failed to close the log cleanly");
         }
-        if let Some(preparing) = self.preparing.take() {
-            // Nobody needs the segment now, so it does not matter whether it could be made.
-            let _ = preparing.finish();
+        if let Some(preallocation) = self.preallocation.take() {
+            // The preallocated segment is no longer needed, so its error is irrelevant.
+            let _ = preallocation.finish();
         }
     }
 }

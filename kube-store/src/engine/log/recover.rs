@@ -1,9 +1,8 @@
-//! Reading a log when it is opened: what counts, where it ends, and whether it is damaged.
+//! Log recovery on open: replays the segments, finds the end of the log and detects corruption.
 //!
-//! A crash may leave the frames that were being written in any state, and nobody was told that these are there. So the log
-//! ends at the first frame that is not whole, unless a frame behind it says that it was synced: then it was whole once, and
-//! the disk has lost what it had promised to keep. That is refused, as is a missing segment, and one that is shorter than it
-//! was made.
+//! A crash may leave in-flight frames in any state, but those were never acknowledged. The log therefore ends
+//! at the first invalid frame, unless a later frame records it as synced, which means that the disk has lost
+//! durable data. Recovery then fails, as it does for a missing or truncated segment.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -11,71 +10,81 @@ use std::sync::mpsc;
 
 use bytes::Bytes;
 
-use super::directory::{Builder, Directory, Place};
-use super::disk::{Disk, corrupt};
-use super::frame::{self, ALIGN, HEAD, Mark};
-use super::kept::{Copier, Kept};
-use super::window::{CHUNK, FIRST, Window};
+use super::disk::{SegmentDir, corrupt};
+use super::frame::{self, ALIGN, FRAME_HEADER_LEN, FrameMeta};
+use super::index::{KeyIndex, KeyIndexBuilder, ValueLocation};
+use super::segment_reader::{FIRST_FRAME_OFFSET, READ_CHUNK_BYTES, SegmentReader};
+use super::value_cache::{ValueCache, ValueCopier};
 
-/// How far a segment is used.
+/// A segment's capacity and the offset at which its frames end.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Extent {
+pub(super) struct SegmentExtent {
     pub(super) capacity: u32,
     pub(super) end: u32,
 }
 
-/// What a log holds.
+/// The state recovered from a log.
 #[derive(Debug)]
-pub(super) struct Recovered {
-    pub(super) directory: Directory,
-    /// All values of the directory.
-    pub(super) kept: Kept,
-    pub(super) extents: BTreeMap<u32, Extent>,
-    /// The newest frame's.
-    pub(super) mark: Mark,
+pub(super) struct RecoveredLog {
+    pub(super) index: KeyIndex,
+    /// The values of all keys in the index.
+    pub(super) value_cache: ValueCache,
+    pub(super) extents: BTreeMap<u32, SegmentExtent>,
+    /// The metadata of the last frame.
+    pub(super) mark: FrameMeta,
 }
 
-/// One segment as far as its frames follow one another.
+/// The valid, consecutive frames read from one segment.
 #[derive(Debug)]
-struct Parsed {
+struct ParsedSegment {
     segment: u32,
-    extent: Extent,
+    extent: SegmentExtent,
     first: Option<u64>,
-    last: Option<Mark>,
+    last: Option<FrameMeta>,
     keys: Vec<u8>,
-    /// Length of the key, and what it stands for.
-    entries: Vec<(u32, Option<(Place, Bytes)>)>,
-    copier: Copier,
+    /// Each entry's key length, with its location and value or `None` for a tombstone.
+    entries: Vec<(u32, Option<(ValueLocation, Bytes)>)>,
+    copier: ValueCopier,
 }
 
-/// Threads that read segments; each holds one of them in memory until it is its turn.
-const READERS: usize = 4;
-/// Frames further ahead than this are none: they would have to be written at the same time.
-const OVERLAP: u64 = 1 << 20;
+/// The maximum number of reader threads. Each holds one parsed segment in memory until it is consumed.
+const MAX_READERS: usize = 4;
+/// Data with a sequence number this far ahead is not a frame, because that many writes cannot be in flight at once.
+const MAX_SEQUENCE_GAP: u64 = 1 << 20;
 
-/// Reads the log; `None` when there is none.
-pub(super) fn recover(disk: &Disk) -> io::Result<Option<Recovered>> {
+/// Recovers the log. Returns `None` if the directory has no segments.
+pub(super) fn recover(disk: &SegmentDir) -> io::Result<Option<RecoveredLog>> {
     let run = newest_run(&disk.segments()?);
     let Some(start) = run.first().copied() else { return Ok(None) };
-    let mut log =
-        Log { directory: Builder::new(), kept: Kept::default(), extents: BTreeMap::new(), last: None, start };
+    let mut log = LogRecovery {
+        index: KeyIndexBuilder::new(),
+        value_cache: ValueCache::default(),
+        extents: BTreeMap::new(),
+        last: None,
+        start,
+    };
     if let [only] = run.as_slice() {
-        log.add(parse(disk, *only)?);
+        log.add(parse_segment(disk, *only)?);
     } else {
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
-        parse_all(disk, &run, processors.min(READERS), |parsed| log.add(parsed))?;
+        parse_all(disk, &run, processors.min(MAX_READERS), |parsed| log.add(parsed))?;
     }
-    log.end(disk, &run).map(Some)
+    log.finish(disk, &run).map(Some)
 }
 
-/// Reads segments on threads of their own, and hands them to `take` in their order.
-fn parse_all(disk: &Disk, run: &[u32], readers: usize, mut take: impl FnMut(Parsed)) -> io::Result<()> {
+/// Parses segments on `readers` threads and passes them to `take` in order.
+fn parse_all(
+    disk: &SegmentDir,
+    run: &[u32],
+    readers: usize,
+    mut take: impl FnMut(ParsedSegment),
+) -> io::Result<()> {
     std::thread::scope(|scope| {
         let start = |first: usize| {
             let (sender, parsed) = mpsc::sync_channel(0);
             let mut numbers = run.iter().copied().skip(first).step_by(readers);
-            // Ends early when nobody wants more.
-            scope.spawn(move || numbers.try_for_each(|number| sender.send(parse(disk, number))));
+            // The thread stops early if the receiver is dropped.
+            scope.spawn(move || numbers.try_for_each(|number| sender.send(parse_segment(disk, number))));
             parsed
         };
         let readers: Vec<_> = (0..readers).map(start).collect();
@@ -86,51 +95,51 @@ fn parse_all(disk: &Disk, run: &[u32], readers: usize, mut take: impl FnMut(Pars
     })
 }
 
-/// Segments up to the newest without a gap. What lies before a gap was being removed.
+/// Returns the newest run of consecutive segments. Segments before a gap were being removed.
 fn newest_run(segments: &[u32]) -> Vec<u32> {
     let gap = segments.windows(2).rposition(|pair| matches!(pair, [a, b] if b - a > 1));
     segments.get(gap.map_or(0, |at| at + 1)..).unwrap_or_default().to_vec()
 }
 
-fn parse(disk: &Disk, segment: u32) -> io::Result<Parsed> {
-    let mut window = Window::open(disk, segment)?;
-    let extent = Extent { capacity: window.capacity, end: FIRST as u32 };
-    let mut parsed = Parsed {
+fn parse_segment(disk: &SegmentDir, segment: u32) -> io::Result<ParsedSegment> {
+    let mut window = SegmentReader::open(disk, segment)?;
+    let extent = SegmentExtent { capacity: window.capacity, end: FIRST_FRAME_OFFSET as u32 };
+    let mut parsed = ParsedSegment {
         segment,
         extent,
         first: None,
         last: None,
         keys: Vec::new(),
         entries: Vec::new(),
-        copier: Copier::default(),
+        copier: ValueCopier::default(),
     };
-    let mut at = FIRST;
-    while let Some(head) = window.head(at)? {
+    let mut at = FIRST_FRAME_OFFSET;
+    while let Some(head) = window.frame_header(at)? {
         let follows = parsed.last.is_none_or(|last| last.sequence + 1 == head.mark.sequence);
         let Some(payload) = window.payload(at, &head)?.filter(|_| follows) else { break };
-        parsed.take(payload, at + HEAD)?;
+        parsed.add_entries(payload, at + FRAME_HEADER_LEN)?;
         parsed.first.get_or_insert(head.mark.sequence);
         parsed.last = Some(head.mark);
-        at += frame::space(head.length);
+        at += frame::padded_len(head.length);
         parsed.extent.end = at as u32;
     }
     Ok(parsed)
 }
 
-impl Parsed {
-    fn take(&mut self, payload: &[u8], start: usize) -> io::Result<()> {
-        let mut whole = 0;
+impl ParsedSegment {
+    fn add_entries(&mut self, payload: &[u8], start: usize) -> io::Result<()> {
+        let mut consumed = 0;
         for entry in frame::entries(payload) {
             self.keys.extend_from_slice(entry.key);
             let value = entry.value.map(|value| {
-                // Offsets in a segment fit, as its size does.
-                let (offset, length) = ((start + entry.at) as u32, value.len() as u32);
-                (Place { segment: self.segment, offset, length }, self.copier.copy(value))
+                // Offsets fit in a `u32`, because the segment's capacity does.
+                let (offset, length) = ((start + entry.value_offset) as u32, value.len() as u32);
+                (ValueLocation { segment: self.segment, offset, length }, self.copier.copy(value))
             });
             self.entries.push((entry.key.len() as u32, value));
-            whole = entry.at + entry.value.map_or(0, <[u8]>::len);
+            consumed = entry.value_offset + entry.value.map_or(0, <[u8]>::len);
         }
-        if whole == payload.len() {
+        if consumed == payload.len() {
             return Ok(());
         }
         Err(corrupt(format!(
@@ -140,30 +149,31 @@ impl Parsed {
     }
 }
 
-/// A log being read.
-struct Log {
-    directory: Builder,
-    kept: Kept,
-    extents: BTreeMap<u32, Extent>,
-    /// Segment and mark of the newest frame.
-    last: Option<(u32, Mark)>,
+/// The state of a recovery in progress.
+struct LogRecovery {
+    index: KeyIndexBuilder,
+    value_cache: ValueCache,
+    extents: BTreeMap<u32, SegmentExtent>,
+    /// The segment and metadata of the last frame.
+    last: Option<(u32, FrameMeta)>,
     start: u32,
 }
 
-impl Log {
-    /// The sequence that must follow, if it is known.
-    fn expected(&self) -> Option<u64> {
+impl LogRecovery {
+    /// Returns the sequence number that the next frame must have, if known.
+    fn next_sequence(&self) -> Option<u64> {
         match self.last {
             Some((_, mark)) => Some(mark.sequence + 1),
             None => (self.start == 1).then_some(1),
         }
     }
 
-    /// Takes a segment over, if it goes on where the last one ended.
-    fn add(&mut self, parsed: Parsed) {
-        let goes_on = self.expected().is_none_or(|expected| parsed.first == Some(expected));
-        let Some(mark) = parsed.last.filter(|_| goes_on) else {
-            self.extents.insert(parsed.segment, Extent { end: FIRST as u32, ..parsed.extent });
+    /// Replays a segment if its first frame continues the sequence.
+    fn add(&mut self, parsed: ParsedSegment) {
+        let is_consecutive = self.next_sequence().is_none_or(|expected| parsed.first == Some(expected));
+        let Some(mark) = parsed.last.filter(|_| is_consecutive) else {
+            self.extents
+                .insert(parsed.segment, SegmentExtent { end: FIRST_FRAME_OFFSET as u32, ..parsed.extent });
             return;
         };
         self.last = Some((parsed.segment, mark));
@@ -172,53 +182,56 @@ impl Log {
         for (length, value) in parsed.entries {
             let Some((key, rest)) = keys.split_at_checked(length as usize) else { return };
             keys = rest;
-            let old = self.directory.set(key, value.as_ref().map(|(place, _)| *place));
-            // Whatever was replaced takes no memory from now on.
-            old.and_then(|old| self.kept.take(old));
-            if let Some((place, value)) = value {
-                self.kept.push(place, value);
+            let old = self.index.set(key, value.as_ref().map(|(location, _)| *location));
+            // Free the overwritten value immediately.
+            old.and_then(|old| self.value_cache.take(old));
+            if let Some((location, value)) = value {
+                self.value_cache.push(location, value);
             }
         }
     }
 
-    /// Makes sure that nothing is missing, and removes what does not count.
-    fn end(mut self, disk: &Disk, run: &[u32]) -> io::Result<Recovered> {
+    /// Verifies that no synced data is missing, and removes the segments outside the live range.
+    fn finish(mut self, disk: &SegmentDir, run: &[u32]) -> io::Result<RecoveredLog> {
         let (current, mark) = match self.last {
             Some(last) => last,
-            None if self.start == 1 => (1, Mark { sequence: 0, synced: 0, oldest: 1 }),
+            None if self.start == 1 => (1, FrameMeta { sequence: 0, synced: 0, oldest: 1 }),
             None => return Err(corrupt(format!("frames of segment {:08x} are missing", self.start))),
         };
-        let first = self.extents.iter().find(|(_, extent)| extent.end > FIRST as u32);
+        let first = self.extents.iter().find(|(_, extent)| extent.end > FIRST_FRAME_OFFSET as u32);
         if let Some((first, _)) = first.filter(|(first, _)| **first > mark.oldest) {
             let missing = mark.oldest;
             return Err(corrupt(format!("the log starts in segment {first:08x}, {missing:08x} is missing")));
         }
         for segment in run.iter().copied().filter(|segment| *segment >= current) {
-            let from = self.extents.get(&segment).map_or(FIRST, |extent| extent.end as usize);
-            refuse_lost(disk, segment, from, mark.sequence + 1, segment == current)?;
+            let from = self.extents.get(&segment).map_or(FIRST_FRAME_OFFSET, |extent| extent.end as usize);
+            check_tail(disk, segment, from, mark.sequence + 1, segment == current)?;
         }
         for segment in disk.segments()?.into_iter().filter(|n| *n < mark.oldest || *n > current) {
             disk.remove(segment)?;
             self.extents.remove(&segment);
         }
         disk.sync_dir()?;
-        let directory = self.directory.finish();
-        Ok(Recovered { directory, kept: self.kept, extents: self.extents, mark })
+        let index = self.index.finish();
+        Ok(RecoveredLog { index, value_cache: self.value_cache, extents: self.extents, mark })
     }
 }
 
-/// Looks for frames behind the end of the log. One that knows of a synced frame that is not there is an error; others were
-/// being written when the log ended, and are made unreadable where new ones come to lie beside them.
-fn refuse_lost(disk: &Disk, segment: u32, from: usize, next: u64, wipe: bool) -> io::Result<()> {
-    let mut window = Window::open(disk, segment)?;
+/// Scans for frames past the end of the log, and fails if one records a missing frame as synced. Other such
+/// frames were in flight at the crash; with `wipe`, their headers are zeroed so that they cannot be mistaken
+/// for a continuation of new frames.
+fn check_tail(disk: &SegmentDir, segment: u32, from: usize, next: u64, wipe: bool) -> io::Result<()> {
+    let mut window = SegmentReader::open(disk, segment)?;
     let mut at = from;
-    while let Some(found) = find(&mut window, at, next)? {
-        let head = window.head(found)?.filter(|head| (next..next + OVERLAP).contains(&head.mark.sequence));
+    while let Some(found) = find_frame_candidate(&mut window, at, next)? {
+        let head = window
+            .frame_header(found)?
+            .filter(|head| (next..next + MAX_SEQUENCE_GAP).contains(&head.mark.sequence));
         let Some(head) = head else {
             at = found + ALIGN;
             continue;
         };
-        if !window.is_whole(found, &head)? {
+        if !window.verify_frame(found, &head)? {
             at = found + ALIGN;
             continue;
         }
@@ -229,26 +242,26 @@ fn refuse_lost(disk: &Disk, segment: u32, from: usize, next: u64, wipe: bool) ->
             )));
         }
         if wipe {
-            disk.write(&disk.open_to_write(segment)?, &[0; HEAD], found as u32)?;
+            disk.write(&disk.open_for_write(segment)?, &[0; FRAME_HEADER_LEN], found as u32)?;
         }
-        at = found + frame::space(head.length);
+        at = found + frame::padded_len(head.length);
     }
     Ok(())
 }
 
-/// The next place where a frame with a sequence from `next` on may start.
-fn find(window: &mut Window, from: usize, next: u64) -> io::Result<Option<usize>> {
+/// Returns the next offset at which a frame with a sequence number of at least `next` may start.
+fn find_frame_candidate(window: &mut SegmentReader, from: usize, next: u64) -> io::Result<Option<usize>> {
     let (mut at, capacity) = (from, window.capacity as usize);
-    while at + HEAD <= capacity {
-        let length = CHUNK.min(capacity - at);
+    while at + FRAME_HEADER_LEN <= capacity {
+        let length = READ_CHUNK_BYTES.min(capacity - at);
         let Some(bytes) = window.bytes(at, length)? else { return Ok(None) };
-        // The sequence is the second word of a frame.
+        // The sequence number is the second 8-byte word of a frame.
         let words = bytes.chunks_exact(ALIGN).skip(1);
         let sequence = |word: &[u8]| word.first_chunk().map_or(0, |word| u64::from_be_bytes(*word));
-        if let Some(place) = words.map(sequence).position(|n| n >= next && n - next < OVERLAP) {
-            return Ok(Some(at + place * ALIGN));
+        if let Some(word_index) = words.map(sequence).position(|n| n >= next && n - next < MAX_SEQUENCE_GAP) {
+            return Ok(Some(at + word_index * ALIGN));
         }
-        // The last word may be the first of a frame.
+        // Overlap the chunks by one word, because the last word may start a frame.
         at += length - ALIGN;
     }
     Ok(None)

@@ -1,4 +1,4 @@
-//! Reading values in the order of their keys, which is nearly that of the log.
+//! Reads values from the log in key order, which is close to log order.
 
 use std::io;
 use std::ops::Range;
@@ -6,128 +6,134 @@ use std::sync::mpsc;
 
 use bytes::Bytes;
 
-use super::directory::{Directory, Place};
-use super::disk::{Disk, corrupt};
-use super::kept::Kept;
-use super::window::Window;
+use super::disk::{SegmentDir, corrupt};
+use super::index::{KeyIndex, ValueLocation};
+use super::segment_reader::SegmentReader;
+use super::value_cache::ValueCache;
 use crate::engine::{Keep, Visit};
 
-/// Segments read at the same time: values that were moved lie elsewhere than their neighbours.
-const OPEN: usize = 4;
-/// Values handed over at once by the reading thread.
-const PART: usize = 1 << 20;
-/// Most entries of a part.
-const ENTRIES: usize = 8192;
-/// With more bytes than this, a thread reads ahead.
-const LARGE: u64 = 8 << 20;
+/// The number of segments kept open. Values moved by garbage collection lie in other segments than their
+/// neighbours.
+const MAX_OPEN_SEGMENTS: usize = 4;
+/// The bytes of values that the read-ahead thread sends in one chunk.
+const CHUNK_BYTES: usize = 1 << 20;
+/// The maximum number of entries in a chunk.
+const CHUNK_ENTRIES: usize = 8192;
+/// Scans use a read-ahead thread if the live data exceeds this many bytes.
+const READ_AHEAD_THRESHOLD: u64 = 8 << 20;
 
-/// Visits what is below `prefix`.
+/// Visits the entries whose keys start with `prefix`.
 pub(super) fn scan(
-    disk: &Disk,
-    directory: &Directory,
+    disk: &SegmentDir,
+    index: &KeyIndex,
     prefix: &[u8],
     visit: &mut Visit<'_>,
 ) -> io::Result<()> {
-    if directory.bytes() > LARGE {
-        return scan_ahead(disk, directory, prefix, visit);
+    if index.bytes() > READ_AHEAD_THRESHOLD {
+        return scan_with_read_ahead(disk, index, prefix, visit);
     }
-    let mut values = Values { disk, windows: Vec::new() };
-    directory.below(prefix).try_for_each(|(key, place)| visit(key, values.get(place)?))
+    let mut values = ValueReader { disk, windows: Vec::new() };
+    index.with_prefix(prefix).try_for_each(|(key, location)| visit(key, values.get(location)?))
 }
 
-/// Visits what is below `prefix` with what was kept of it.
+/// Visits the entries whose keys start with `prefix`, taking their values from the recovery cache where possible.
 pub(super) fn load(
-    disk: &Disk,
-    directory: &Directory,
-    kept: &mut Kept,
+    disk: &SegmentDir,
+    index: &KeyIndex,
+    cache: &mut ValueCache,
     prefix: &[u8],
     visit: &mut Keep<'_>,
 ) -> io::Result<()> {
-    let mut values = Values { disk, windows: Vec::new() };
-    directory.below(prefix).try_for_each(|(key, place)| {
-        let value = match kept.take(place) {
+    let mut values = ValueReader { disk, windows: Vec::new() };
+    index.with_prefix(prefix).try_for_each(|(key, location)| {
+        let value = match cache.take(location) {
             Some(value) => value,
-            None => Bytes::copy_from_slice(values.get(place)?),
+            None => Bytes::copy_from_slice(values.get(location)?),
         };
         visit(key, value)
     })
 }
 
-/// Windows into the segments that values were read from last.
-struct Values<'a> {
-    disk: &'a Disk,
-    windows: Vec<Window>,
+/// Reads values by location, keeping readers open for the most recently used segments.
+struct ValueReader<'a> {
+    disk: &'a SegmentDir,
+    windows: Vec<SegmentReader>,
 }
 
-impl Values<'_> {
-    fn get(&mut self, place: Place) -> io::Result<&[u8]> {
-        match self.windows.iter().position(|window| window.segment == place.segment) {
+impl ValueReader<'_> {
+    fn get(&mut self, location: ValueLocation) -> io::Result<&[u8]> {
+        match self.windows.iter().position(|window| window.segment == location.segment) {
             Some(0) => {}
             Some(at) => self.windows.swap(0, at),
             None => {
-                self.windows.truncate(OPEN - 1);
-                self.windows.insert(0, Window::open(self.disk, place.segment)?);
+                self.windows.truncate(MAX_OPEN_SEGMENTS - 1);
+                self.windows.insert(0, SegmentReader::open(self.disk, location.segment)?);
             }
         }
         let window = self.windows.first_mut();
         let window = window.ok_or_else(|| corrupt("no segment is open".into()))?;
-        let value = window.bytes(place.offset as usize, place.length as usize)?;
+        let value = window.bytes(location.offset as usize, location.length as usize)?;
         value.ok_or_else(|| corrupt("value extends past the end of its segment".into()))
     }
 }
 
-/// Some entries in turn.
+/// Consecutive entries sent by the read-ahead thread.
 #[derive(Default)]
-struct Part<'a> {
+struct EntryChunk<'a> {
     bytes: Vec<u8>,
     entries: Vec<(&'a [u8], Range<usize>)>,
 }
 
-fn scan_ahead(disk: &Disk, directory: &Directory, prefix: &[u8], visit: &mut Visit<'_>) -> io::Result<()> {
+fn scan_with_read_ahead(
+    disk: &SegmentDir,
+    index: &KeyIndex,
+    prefix: &[u8],
+    visit: &mut Visit<'_>,
+) -> io::Result<()> {
     std::thread::scope(|scope| {
-        let (sender, parts) = mpsc::sync_channel(1);
-        let (give_back, used) = mpsc::channel();
-        scope.spawn(move || read(disk, directory, prefix, &sender, &used));
-        parts.iter().try_for_each(|part: io::Result<Part<'_>>| {
-            let mut part = part?;
-            for (key, range) in part.entries.drain(..) {
-                visit(key, part.bytes.get(range).unwrap_or_default())?;
+        let (sender, chunks) = mpsc::sync_channel(1);
+        let (recycle, recycled) = mpsc::channel();
+        scope.spawn(move || read_ahead(disk, index, prefix, &sender, &recycled));
+        chunks.iter().try_for_each(|chunk: io::Result<EntryChunk<'_>>| {
+            let mut chunk = chunk?;
+            for (key, range) in chunk.entries.drain(..) {
+                visit(key, chunk.bytes.get(range).unwrap_or_default())?;
             }
-            part.bytes.clear();
-            // The reader may have ended.
-            let _ = give_back.send(part);
+            chunk.bytes.clear();
+            // The read-ahead thread may have exited.
+            let _ = recycle.send(chunk);
             Ok(())
         })
     })
 }
 
-/// Reads until all is read, something fails, or nobody wants more.
-fn read<'a>(
-    disk: &Disk,
-    directory: &'a Directory,
+/// The read-ahead thread's loop. Ends at the last entry, on an error, or when the receiver is dropped.
+fn read_ahead<'a>(
+    disk: &SegmentDir,
+    index: &'a KeyIndex,
     prefix: &'a [u8],
-    sender: &mpsc::SyncSender<io::Result<Part<'a>>>,
-    used: &mpsc::Receiver<Part<'a>>,
+    sender: &mpsc::SyncSender<io::Result<EntryChunk<'a>>>,
+    recycled: &mpsc::Receiver<EntryChunk<'a>>,
 ) {
-    let mut values = Values { disk, windows: Vec::new() };
-    let mut part = Part::default();
-    for (key, place) in directory.below(prefix) {
-        let start = part.bytes.len();
-        match values.get(place) {
-            Ok(value) => part.bytes.extend_from_slice(value),
+    let mut values = ValueReader { disk, windows: Vec::new() };
+    let mut chunk = EntryChunk::default();
+    for (key, location) in index.with_prefix(prefix) {
+        let start = chunk.bytes.len();
+        match values.get(location) {
+            Ok(value) => chunk.bytes.extend_from_slice(value),
             Err(error) => {
-                // Whoever went away does not want to know.
+                // The receiver may have been dropped.
                 let _ = sender.send(Err(error));
                 return;
             }
         }
-        part.entries.push((key, start..part.bytes.len()));
-        if part.bytes.len() >= PART || part.entries.len() >= ENTRIES {
-            if sender.send(Ok(part)).is_err() {
+        chunk.entries.push((key, start..chunk.bytes.len()));
+        if chunk.bytes.len() >= CHUNK_BYTES || chunk.entries.len() >= CHUNK_ENTRIES {
+            if sender.send(Ok(chunk)).is_err() {
                 return;
             }
-            part = used.try_recv().unwrap_or_default();
+            chunk = recycled.try_recv().unwrap_or_default();
         }
     }
-    let _ = sender.send(Ok(part));
+    let _ = sender.send(Ok(chunk));
 }

@@ -1,25 +1,28 @@
-//! Defragmentation: moves what is needed into new files, whatever it costs, so that no file keeps a value that was deleted before.
-//! A reused file would keep its old bytes behind the last frame, so none is reused meanwhile.
+//! Defragmentation: moves all live entries into new files regardless of cost, so that no file retains a
+//! previously deleted value. Files are not recycled meanwhile, because a recycled file keeps its old bytes
+//! after the last frame.
 
 use std::io;
 
 use super::LogEngine;
-use super::append::Preparing;
-use super::clean::PACE;
+use super::append::Preallocation;
+use super::clean::SCAN_RATIO;
 use crate::engine::Batch;
 
-/// Most bytes that are looked at between two commits of others.
-const STEP: usize = 1 << 20;
+/// The maximum number of bytes that defragmentation scans between two regular commits.
+const MAX_STEP_BYTES: usize = 1 << 20;
 
 impl LogEngine {
-    /// Does a part of it; answers whether there is more to do.
-    pub(super) fn shrink_more(&mut self) -> io::Result<bool> {
+    /// Runs one step of defragmentation and returns whether there is more to do.
+    pub(super) fn shrink_step(&mut self) -> io::Result<bool> {
         if self.shrinking.is_none() {
-            self.guarded(Self::begin_shrinking)?;
+            self.run_write(Self::begin_shrinking)?;
         }
-        // What is moved at once is little beside a segment, or much would be left empty at the ends of these.
+        // Keep each step small relative to a segment, or large frames would waste space at the ends of segments.
         let capacity = self.extents.get(&self.current).map_or(0, |extent| extent.capacity as usize);
-        self.guarded(|log| log.advance(&Batch::default(), STEP.min(capacity / 16) / PACE))?;
+        self.run_write(|log| {
+            log.write_batch(&Batch::default(), MAX_STEP_BYTES.min(capacity / 16) / SCAN_RATIO)
+        })?;
         let oldest = self.extents.keys().next().copied();
         if oldest <= self.shrinking {
             return Ok(true);
@@ -31,11 +34,11 @@ impl LogEngine {
         Ok(false)
     }
 
-    /// Goes on in a new file, and marks all before it to be emptied.
+    /// Switches to a new segment and marks all earlier ones for cleaning.
     fn begin_shrinking(&mut self) -> io::Result<()> {
         // Discard the preallocated segment, which may be a recycled file. The new one replaces it.
-        drop(self.preparing.take().map(Preparing::finish));
+        drop(self.preallocation.take().map(Preallocation::finish));
         self.shrinking = Some(self.current);
-        self.roll(0).inspect_err(|_| self.shrinking = None)
+        self.roll_segment(0).inspect_err(|_| self.shrinking = None)
     }
 }

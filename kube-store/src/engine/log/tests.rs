@@ -5,24 +5,24 @@ use std::path::{Path, PathBuf};
 
 use proptest::prelude::*;
 
-use super::disk::HEADER;
+use super::disk::SEGMENT_HEADER_LEN;
 use super::*;
 
 type Map = BTreeMap<Vec<u8>, Vec<u8>>;
 type Change = (Vec<u8>, Option<Vec<u8>>);
 
-const SMALL: Sizes = Sizes { least: 4096, most: 16384 };
+const SMALL_SEGMENTS: SegmentSizes = SegmentSizes { min: 4096, max: 16384 };
 
 fn open(dir: &Path) -> io::Result<LogEngine> {
-    let (disk, lock) = Disk::lock(dir)?;
-    LogEngine::open_on(disk, lock, SMALL)
+    let (disk, lock) = SegmentDir::lock(dir)?;
+    LogEngine::open_locked(disk, lock, SMALL_SEGMENTS)
 }
 
-/// Opens a log whose steps can be made to fail.
-fn open_faulty(dir: &Path, faults: &faults::Faults) -> io::Result<LogEngine> {
-    let (mut disk, lock) = Disk::lock(dir)?;
+/// Opens a log with fault injection.
+fn open_faulty(dir: &Path, faults: &faults::FaultInjector) -> io::Result<LogEngine> {
+    let (mut disk, lock) = SegmentDir::lock(dir)?;
     disk.faults = faults.clone();
-    LogEngine::open_on(disk, lock, SMALL)
+    LogEngine::open_locked(disk, lock, SMALL_SEGMENTS)
 }
 
 fn batch(changes: &[Change]) -> Batch {
@@ -55,7 +55,7 @@ fn contents(engine: &LogEngine, prefix: &[u8]) -> Vec<(Vec<u8>, Vec<u8>)> {
     found
 }
 
-fn holds(engine: &LogEngine, map: &Map) -> bool {
+fn has_contents(engine: &LogEngine, map: &Map) -> bool {
     contents(engine, b"").into_iter().eq(map.clone())
 }
 
@@ -63,11 +63,11 @@ fn put(key: impl AsRef<[u8]>, length: usize) -> Change {
     (key.as_ref().to_vec(), Some(vec![length as u8; length]))
 }
 
-/// A copy of what is on the disk. Meanwhile a segment may be prepared, whose file changes its name then: it is copied anew.
-fn copy(from: &Path) -> tempfile::TempDir {
+/// Copies a log directory, and starts over if segment preallocation renames a file meanwhile.
+fn copy_dir(from: &Path) -> tempfile::TempDir {
     loop {
         let to = tempfile::tempdir().unwrap();
-        // A retired segment may be used again while it is being copied.
+        // A retired segment may be recycled while it is being copied.
         let one = |entry: fs::DirEntry| {
             fs::copy(entry.path(), to.path().join(entry.file_name()))?;
             fs::metadata(entry.path())
@@ -80,7 +80,7 @@ fn copy(from: &Path) -> tempfile::TempDir {
     }
 }
 
-fn segment(dir: &Path, number: u32) -> PathBuf {
+fn segment_path(dir: &Path, number: u32) -> PathBuf {
     dir.join(format!("{number:08x}.log"))
 }
 
@@ -95,108 +95,108 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 48, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn is_a_map_that_stays(batches in prop::collection::vec((changes(), 0u8..12), 1..60)) {
+    fn log_engine_matches_map_across_restarts_and_crashes(batches in prop::collection::vec((changes(), 0u8..12), 1..60)) {
         let dir = tempfile::tempdir().unwrap();
         let mut engine = open(dir.path()).unwrap();
         let mut map = Map::new();
-        for (changes, what) in batches {
+        for (changes, action) in batches {
             engine.commit(&batch(&changes)).unwrap();
             apply(&mut map, &changes);
-            match what {
+            match action {
                 0 => {
                     drop(engine);
                     engine = open(dir.path()).unwrap();
                 }
                 1 => {
-                    let left = left_by(&engine);
-                    prop_assert!(holds(&open(left.path()).unwrap(), &map));
+                    let image = crash_image(&engine);
+                    prop_assert!(has_contents(&open(image.path()).unwrap(), &map));
                 }
                 _ => {}
             }
         }
-        prop_assert!(holds(&engine, &map));
+        prop_assert!(has_contents(&engine, &map));
         let below = contents(&engine, b"k");
         prop_assert!(below.into_iter().eq(map.clone().into_iter().filter(|(key, _)| key.starts_with(b"k"))));
     }
 }
 
-/// What a process leaves that ends now.
-fn left_by(engine: &LogEngine) -> tempfile::TempDir {
-    if let Some(preparing) = &engine.preparing {
+/// Returns a copy of the files that a crash at this moment would leave.
+fn crash_image(engine: &LogEngine) -> tempfile::TempDir {
+    if let Some(preparing) = &engine.preallocation {
         // Files must not be renamed while they are copied.
         preparing.wait();
     }
-    copy(engine.disk.dir())
+    copy_dir(engine.disk.dir())
 }
 
-/// What a process leaves that committed `batches`.
-fn filled(batches: &[Vec<Change>]) -> tempfile::TempDir {
+/// Returns the files left by a crash after committing `batches`.
+fn crash_image_after(batches: &[Vec<Change>]) -> tempfile::TempDir {
     let dir = tempfile::tempdir().unwrap();
     let mut engine = open(dir.path()).unwrap();
     batches.iter().for_each(|changes| engine.commit(&batch(changes)).unwrap());
-    left_by(&engine)
+    crash_image(&engine)
 }
 
-/// Three frames whose lengths differ.
-fn three() -> Vec<Vec<Change>> {
+/// Returns three batches whose frames differ in length.
+fn three_batches() -> Vec<Vec<Change>> {
     vec![vec![put("a", 10), put("b", 33)], vec![put("a", 21), (b"b".to_vec(), None)], vec![put("c", 5)]]
 }
 
 #[test]
-fn a_changed_byte_is_never_served() {
-    let batches = three();
-    let dir = filled(&batches);
+fn log_never_serves_corrupted_byte() {
+    let batches = three_batches();
+    let dir = crash_image_after(&batches);
     let (mut old, mut new) = (Map::new(), Map::new());
     batches.iter().take(2).for_each(|changes| apply(&mut old, changes));
     batches.iter().for_each(|changes| apply(&mut new, changes));
-    let path = segment(dir.path(), 1);
+    let path = segment_path(dir.path(), 1);
     let whole = fs::read(&path).unwrap();
     let engine = open(dir.path()).unwrap();
     let end = engine.extents[&1].end as usize;
     drop(engine);
-    let (mut refused, mut dropped) = (0, 0);
+    let (mut rejected, mut dropped) = (0, 0);
     for at in 0..end + 64 {
         let mut bytes = whole.clone();
         bytes[at] ^= 0x41;
         fs::write(&path, bytes).unwrap();
         match open(dir.path()) {
-            Ok(engine) if holds(&engine, &old) => dropped += 1,
-            Ok(engine) => assert!(holds(&engine, &new), "byte {at}"),
+            Ok(engine) if has_contents(&engine, &old) => dropped += 1,
+            Ok(engine) => assert!(has_contents(&engine, &new), "byte {at}"),
             Err(error) => {
                 assert_eq!(error.kind(), io::ErrorKind::InvalidData, "byte {at}: {error}");
-                refused += 1;
+                rejected += 1;
             }
         }
-        // An engine that was only opened changes nothing, so the last frame is still the last.
-        let last = frame::space(frame::ENTRY + 1 + 5);
+        // Opening alone writes nothing, so the last frame stays the last.
+        let last = frame::padded_len(frame::ENTRY_HEADER_LEN + 1 + 5);
         assert!(dropped <= last, "only what looks like it was being written may be dropped");
         assert!(at >= end - last || dropped == 0, "byte {at}");
     }
-    assert!(refused > 100 && dropped > 30, "{refused} {dropped}");
+    assert!(rejected > 100 && dropped > 30, "{rejected} {dropped}");
 }
 
 #[test]
-fn a_log_that_was_closed_refuses_any_loss() {
+fn cleanly_closed_log_detects_corruption_of_last_commit() {
     let dir = tempfile::tempdir().unwrap();
     let mut engine = open(dir.path()).unwrap();
     engine.commit(&batch(&[put("a", 30)])).unwrap();
     let end = engine.extents[&1].end as usize;
     drop(engine);
-    let whole = fs::read(segment(dir.path(), 1)).unwrap();
-    for at in HEADER as usize..end - 2 {
+    let whole = fs::read(segment_path(dir.path(), 1)).unwrap();
+    for at in SEGMENT_HEADER_LEN as usize..end - 2 {
         let mut bytes = whole.clone();
         bytes[at] ^= 0x41;
-        fs::write(segment(dir.path(), 1), bytes).unwrap();
+        fs::write(segment_path(dir.path(), 1), bytes).unwrap();
         let error = open(dir.path()).err().map(|error| error.kind());
         assert_eq!(error, Some(io::ErrorKind::InvalidData), "byte {at}");
     }
 }
 
 #[test]
-fn a_cut_file_is_refused_and_a_cut_write_is_dropped() {
-    let batches = three();
-    let dir = filled(&batches);
-    let path = segment(dir.path(), 1);
+fn recovery_rejects_truncated_file_and_drops_torn_write() {
+    let batches = three_batches();
+    let dir = crash_image_after(&batches);
+    let path = segment_path(dir.path(), 1);
     let whole = fs::read(&path).unwrap();
     let ends: Vec<usize> = (0..=3)
         .map(|count| {
@@ -204,90 +204,92 @@ fn a_cut_file_is_refused_and_a_cut_write_is_dropped() {
             let length = |changes: &Vec<Change>| {
                 changes.iter().map(|(key, value)| 8 + key.len() + value.as_ref().map_or(0, Vec::len)).sum()
             };
-            HEADER as usize + frames.map(|changes| frame::space(length(changes))).sum::<usize>()
+            SEGMENT_HEADER_LEN as usize
+                + frames.map(|changes| frame::padded_len(length(changes))).sum::<usize>()
         })
         .collect();
     for at in 0..=*ends.last().unwrap() {
         fs::write(&path, &whole[..at]).unwrap();
         assert_eq!(open(dir.path()).unwrap_err().kind(), io::ErrorKind::InvalidData, "cut at {at}");
-        if at < HEADER as usize {
+        if at < SEGMENT_HEADER_LEN as usize {
             continue;
         }
-        // The write stopped there; nothing behind it was ever written.
+        // Simulate a torn write: nothing after this offset reached the disk.
         let torn = [&whole[..at], &vec![0; whole.len() - at]].concat();
         fs::write(&path, torn).unwrap();
         let count = ends.iter().filter(|end| **end <= at).count() - 1;
         let mut map = Map::new();
         batches.iter().take(count).for_each(|changes| apply(&mut map, changes));
         let mut engine = open(dir.path()).unwrap();
-        // The last bytes of a frame are padding, which it can do without.
+        // A frame that lost only its trailing padding is still valid.
         let mut more = map.clone();
         batches.iter().skip(count).take(1).for_each(|changes| apply(&mut more, changes));
-        assert!(holds(&engine, &map) || holds(&engine, &more), "torn at {at}");
+        assert!(has_contents(&engine, &map) || has_contents(&engine, &more), "torn at {at}");
         let map: Map = contents(&engine, b"").into_iter().collect();
         engine.commit(&batch(&[put("after", 3)])).unwrap();
         drop(engine);
         let mut after = map;
         apply(&mut after, &[put("after", 3)]);
-        assert!(holds(&open(dir.path()).unwrap(), &after), "torn at {at}");
+        assert!(has_contents(&open(dir.path()).unwrap(), &after), "torn at {at}");
     }
 }
 
 #[test]
-fn a_missing_segment_is_refused() {
+fn recovery_rejects_missing_segment() {
     let dir = tempfile::tempdir().unwrap();
     let mut engine = open(dir.path()).unwrap();
     for n in 0..40u8 {
         engine.commit(&batch(&[put([b'k', n], 900)])).unwrap();
     }
     drop(engine);
-    let segments: Vec<u32> = Disk::lock(dir.path()).unwrap().0.segments().unwrap();
+    let segments: Vec<u32> = SegmentDir::lock(dir.path()).unwrap().0.segments().unwrap();
     assert!(segments.len() > 3);
     for number in segments.iter().take(segments.len() - 2) {
-        let left = copy(dir.path());
-        fs::remove_file(segment(left.path(), *number)).unwrap();
-        let error = open(left.path()).unwrap_err();
+        let image = copy_dir(dir.path());
+        fs::remove_file(segment_path(image.path(), *number)).unwrap();
+        let error = open(image.path()).unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::InvalidData, "without {number}: {error}");
     }
 }
 
-/// Writes that overlap may reach the disk in any order: one behind a torn one was not answered, and is dropped with it.
+/// Overlapping writes may reach the disk in any order. A frame after a torn one was never acknowledged, and
+/// is dropped too.
 #[test]
-fn a_frame_behind_a_torn_one_that_was_not_synced_is_dropped() {
-    let dir = filled(&[vec![put("a", 10)]]);
-    let disk = Disk::lock(dir.path()).unwrap().0;
-    let end = HEADER + frame::space(8 + 1 + 10) as u32;
+fn recovery_drops_frame_after_unsynced_torn_frame() {
+    let dir = crash_image_after(&[vec![put("a", 10)]]);
+    let disk = SegmentDir::lock(dir.path()).unwrap().0;
+    let end = SEGMENT_HEADER_LEN + frame::padded_len(8 + 1 + 10) as u32;
     let later = |synced: u64, at: u32| {
         let mut buffer = Vec::new();
         frame::encode(&mut buffer, &[&batch(&[put("c", 10)])]).unwrap();
-        frame::seal(&mut buffer, 1, Mark { sequence: 3, synced, oldest: 1 });
-        disk.write(&disk.open_to_write(1).unwrap(), &buffer, at).unwrap();
+        frame::seal(&mut buffer, 1, FrameMeta { sequence: 3, synced, oldest: 1 });
+        disk.write(&disk.open_for_write(1).unwrap(), &buffer, at).unwrap();
     };
     later(1, end + 40);
     let mut engine = open(dir.path()).unwrap();
     let mut map = Map::new();
     apply(&mut map, &[put("a", 10)]);
-    assert!(holds(&engine, &map));
-    // A frame that ends just before the one that was dropped must not bring it back.
+    assert!(has_contents(&engine, &map));
+    // A new frame that ends exactly where the dropped frame starts must not resurrect it.
     engine.commit(&batch(&[put("b", 7)])).unwrap();
     apply(&mut map, &[put("b", 7)]);
     assert_eq!(engine.extents[&1].end, end + 40);
-    let left = left_by(&engine);
-    assert!(holds(&open(left.path()).unwrap(), &map));
+    let image = crash_image(&engine);
+    assert!(has_contents(&open(image.path()).unwrap(), &map));
     drop(engine);
 
-    let dir = filled(&[vec![put("a", 10)]]);
-    let disk = Disk::lock(dir.path()).unwrap().0;
+    let dir = crash_image_after(&[vec![put("a", 10)]]);
+    let disk = SegmentDir::lock(dir.path()).unwrap().0;
     let mut buffer = Vec::new();
     frame::encode(&mut buffer, &[&batch(&[put("c", 10)])]).unwrap();
-    frame::seal(&mut buffer, 1, Mark { sequence: 3, synced: 2, oldest: 1 });
-    disk.write(&disk.open_to_write(1).unwrap(), &buffer, end + 40).unwrap();
+    frame::seal(&mut buffer, 1, FrameMeta { sequence: 3, synced: 2, oldest: 1 });
+    disk.write(&disk.open_for_write(1).unwrap(), &buffer, end + 40).unwrap();
     drop(disk);
     assert_eq!(open(dir.path()).unwrap_err().kind(), io::ErrorKind::InvalidData);
 }
 
 #[test]
-fn a_directory_is_one_engines() {
+fn log_directory_lock_excludes_second_engine() {
     let dir = tempfile::tempdir().unwrap();
     let engine = open(dir.path()).unwrap();
     assert_eq!(open(dir.path()).unwrap_err().kind(), io::ErrorKind::ResourceBusy);
@@ -295,7 +297,7 @@ fn a_directory_is_one_engines() {
     open(dir.path()).unwrap();
 }
 
-/// Entries that live long among ones that are replaced all the time.
+/// Returns the changes of round `n`: a few long-lived keys among frequently overwritten ones.
 fn churn(n: usize) -> Vec<Change> {
     let mut changes = vec![put(format!("churn/{}", n % 5), 700)];
     if n.is_multiple_of(40) {
@@ -308,32 +310,36 @@ fn churn(n: usize) -> Vec<Change> {
 }
 
 #[test]
-fn garbage_goes_and_what_is_moved_is_bounded() {
+fn garbage_collection_bounds_disk_usage_and_write_amplification() {
     let dir = tempfile::tempdir().unwrap();
     let mut engine = open(dir.path()).unwrap();
-    let (mut map, mut asked, mut most) = (Map::new(), 0, 0);
+    let (mut map, mut committed_bytes, mut peak_bytes) = (Map::new(), 0, 0);
     for n in 0..2000 {
         let changes = churn(n);
-        asked += changes
+        committed_bytes += changes
             .iter()
             .map(|(key, value)| 40 + key.len() + value.as_ref().map_or(0, Vec::len))
             .sum::<usize>();
         engine.commit(&batch(&changes)).unwrap();
         apply(&mut map, &changes);
-        most = most.max(engine.disk_bytes());
+        peak_bytes = peak_bytes.max(engine.disk_bytes());
     }
     let live: usize = map.iter().map(|(key, value)| 8 + key.len() + value.len()).sum();
-    assert_eq!(engine.directory.bytes(), live as u64);
-    assert!(most <= 2 * live as u64 + 5 * u64::from(SMALL.most), "{most} for {live}");
-    let written = engine.mark.sequence;
+    assert_eq!(engine.index.bytes(), live as u64);
+    assert!(peak_bytes <= 2 * live as u64 + 5 * u64::from(SMALL_SEGMENTS.max), "{peak_bytes} for {live}");
+    let written = engine.last_frame.sequence;
     assert_eq!(written, 2000, "moving takes no write of its own");
-    assert!(engine.current as usize * SMALL.least as usize <= 4 * asked, "{} segments", engine.current);
+    assert!(
+        engine.current as usize * SMALL_SEGMENTS.min as usize <= 4 * committed_bytes,
+        "{} segments",
+        engine.current
+    );
     drop(engine);
-    assert!(holds(&open(dir.path()).unwrap(), &map));
+    assert!(has_contents(&open(dir.path()).unwrap(), &map));
 }
 
 #[test]
-fn a_queue_leaves_nothing_behind_and_moves_nothing() {
+fn fifo_workload_frees_segments_without_moving_entries() {
     let dir = tempfile::tempdir().unwrap();
     let mut engine = open(dir.path()).unwrap();
     for n in 0u32..1000 {
@@ -344,22 +350,22 @@ fn a_queue_leaves_nothing_behind_and_moves_nothing() {
         engine.commit(&batch(&changes)).unwrap();
         assert_eq!(engine.moved.len(), 0);
     }
-    assert!(engine.disk_bytes() <= 5 * u64::from(SMALL.most), "{}", engine.disk_bytes());
+    assert!(engine.disk_bytes() <= 5 * u64::from(SMALL_SEGMENTS.max), "{}", engine.disk_bytes());
 }
 
-/// Lets the process end at every step, with none, some or all of the write that is under way, and looks at what is left.
+/// Crashes at every I/O step, with none, part or all of the current write on disk, and checks the recovered state.
 #[test]
-fn ended_at_any_step_nothing_acknowledged_is_lost() {
+fn crash_at_any_step_loses_no_acknowledged_write() {
     let rounds = 120;
     let counting = tempfile::tempdir().unwrap();
-    let faults = faults::Faults::default();
+    let faults = faults::FaultInjector::default();
     let mut engine = open_faulty(counting.path(), &faults).unwrap();
     (0..rounds).for_each(|n| engine.commit(&batch(&churn(n))).unwrap());
-    assert!(engine.directory.first() > Some(2), "segments were emptied");
+    assert!(engine.index.oldest_live_segment() > Some(2), "segments were emptied");
     drop(engine);
     for stop in 0..faults.steps() {
-        let (dir, faults) = (tempfile::tempdir().unwrap(), faults::Faults::default());
-        faults.stop_after(stop, stop % 11);
+        let (dir, faults) = (tempfile::tempdir().unwrap(), faults::FaultInjector::default());
+        faults.crash_after(stop, stop % 11);
         let (mut map, mut next) = (Map::new(), Map::new());
         if let Ok(mut engine) = open_faulty(dir.path(), &faults) {
             for n in 0..rounds {
@@ -374,24 +380,24 @@ fn ended_at_any_step_nothing_acknowledged_is_lost() {
         }
         faults.repair();
         let engine = open(dir.path()).unwrap();
-        assert!(holds(&engine, &map) || holds(&engine, &next), "stopped after {stop} steps");
+        assert!(has_contents(&engine, &map) || has_contents(&engine, &next), "stopped after {stop} steps");
     }
 }
 
-/// Lets the disk be full at every step, some writes half done, for one attempt or two.
+/// Injects a full disk at every I/O step, with partial writes, for one or two commit attempts.
 #[test]
-fn a_batch_that_found_no_space_goes_in_later() {
+fn commit_retry_succeeds_after_disk_full() {
     let rounds = 120;
     let counting = tempfile::tempdir().unwrap();
-    let faults = faults::Faults::default();
+    let faults = faults::FaultInjector::default();
     let mut engine = open_faulty(counting.path(), &faults).unwrap();
     (0..rounds).for_each(|n| engine.commit(&batch(&churn(n))).unwrap());
     drop(engine);
     let opening = 12;
     for stop in opening..faults.steps() {
-        let (dir, faults) = (tempfile::tempdir().unwrap(), faults::Faults::default());
+        let (dir, faults) = (tempfile::tempdir().unwrap(), faults::FaultInjector::default());
         let mut engine = open_faulty(dir.path(), &faults).unwrap();
-        faults.fill_after(stop - opening, stop % 11);
+        faults.disk_full_after(stop - opening, stop % 11);
         let mut map = Map::new();
         for n in 0..rounds {
             let mut changes = churn(n);
@@ -401,30 +407,30 @@ fn a_batch_that_found_no_space_goes_in_later() {
                     assert!(engine.commit(&batch(&changes)).is_err(), "it is still full");
                 }
                 faults.repair();
-                // Another batch may have joined it.
+                // The retried batch may include further changes.
                 changes.extend(churn(n + 1));
                 engine.commit(&batch(&changes)).unwrap();
             }
             apply(&mut map, &changes);
         }
-        assert!(holds(&engine, &map), "after {stop} steps");
+        assert!(has_contents(&engine, &map), "after {stop} steps");
         drop(engine);
-        assert!(holds(&open(dir.path()).unwrap(), &map), "opened again, after {stop} steps");
+        assert!(has_contents(&open(dir.path()).unwrap(), &map), "opened again, after {stop} steps");
     }
 }
 
-/// What a write that was not finished leaves behind is not taken for one of a later life.
+/// The remains of a torn write must not be mistaken for a frame written after a later restart.
 #[test]
-fn a_log_goes_on_after_each_of_many_ends() {
+fn log_recovers_from_repeated_crashes() {
     let dir = tempfile::tempdir().unwrap();
     let mut map = Map::new();
-    for life in 0..60 {
-        let faults = faults::Faults::default();
+    for run in 0..60 {
+        let faults = faults::FaultInjector::default();
         let mut engine = open_faulty(dir.path(), &faults).unwrap();
-        assert!(holds(&engine, &map), "life {life}");
-        faults.stop_after(1 + life % 13, life % 10);
+        assert!(has_contents(&engine, &map), "life {run}");
+        faults.crash_after(1 + run % 13, run % 10);
         for n in 0.. {
-            let changes = churn(life * 7 + n);
+            let changes = churn(run * 7 + n);
             if engine.commit(&batch(&changes)).is_err() {
                 break;
             }
@@ -435,7 +441,7 @@ fn a_log_goes_on_after_each_of_many_ends() {
 }
 
 #[test]
-fn a_batch_may_be_larger_than_a_segment() {
+fn log_accepts_batch_larger_than_segment() {
     let dir = tempfile::tempdir().unwrap();
     let mut engine = open(dir.path()).unwrap();
     let mut map = Map::new();
@@ -451,13 +457,13 @@ fn a_batch_may_be_larger_than_a_segment() {
     }
     drop(engine);
     let engine = open(dir.path()).unwrap();
-    assert!(holds(&engine, &map));
+    assert!(has_contents(&engine, &map));
     assert!(engine.disk_bytes() < 500_000, "the large segment is gone");
 }
 
-/// What is not needed goes when that is asked for, while commits go on, and a process may end at any moment.
+/// Defragmentation reclaims garbage while commits continue, and is safe against a crash after any step.
 #[test]
-fn space_is_given_back_when_that_is_asked_for() {
+fn defragmentation_reclaims_space_and_survives_crashes() {
     let dir = tempfile::tempdir().unwrap();
     let mut engine = open(dir.path()).unwrap();
     let mut map = Map::new();
@@ -470,39 +476,39 @@ fn space_is_given_back_when_that_is_asked_for() {
         commit(&mut engine, &[put(format!("stays/{n:03}"), 300), put("goes", 700)]);
     }
     let before = engine.disk_bytes();
-    assert!(before > engine.directory.bytes() * 5 / 4, "there is something to give back");
-    let (mut parts, mut known) = (0, Map::new());
+    assert!(before > engine.index.bytes() * 5 / 4, "there is something to give back");
+    let (mut parts, mut expected) = (0, Map::new());
     while engine.shrink().unwrap() {
         parts += 1;
-        known = commit(&mut engine, &[put(format!("new/{parts}"), 10)]);
-        let left = copy(dir.path());
-        assert!(holds(&open(left.path()).unwrap(), &known), "after {parts} parts");
+        expected = commit(&mut engine, &[put(format!("new/{parts}"), 10)]);
+        let image = copy_dir(dir.path());
+        assert!(has_contents(&open(image.path()).unwrap(), &expected), "after {parts} parts");
     }
     assert!(parts > 1, "{parts}");
-    let (needed, used) = (engine.directory.bytes(), engine.disk_bytes());
+    let (needed, used) = (engine.index.bytes(), engine.disk_bytes());
     assert!(used < before && used <= needed + needed / 2, "{used} of {before} for {needed}");
     let files: u64 =
         fs::read_dir(dir.path()).unwrap().map(|file| file.unwrap().metadata().unwrap().len()).sum();
-    assert!(files <= needed + 3 * u64::from(SMALL.most), "{files} for {needed}");
+    assert!(files <= needed + 3 * u64::from(SMALL_SEGMENTS.max), "{files} for {needed}");
     drop(engine);
-    assert!(holds(&open(dir.path()).unwrap(), &known));
+    assert!(has_contents(&open(dir.path()).unwrap(), &expected));
 }
 
-/// A damaged value must not get a new checksum by being moved.
+/// Moving a corrupt value must not give it a new, valid checksum.
 #[test]
-fn what_is_damaged_is_not_moved() {
+fn garbage_collection_fails_on_corrupt_frame() {
     let dir = tempfile::tempdir().unwrap();
     let mut engine = open(dir.path()).unwrap();
     engine.commit(&batch(&[put("stays", 100)])).unwrap();
-    let file = fs::File::options().write(true).open(segment(dir.path(), 1)).unwrap();
-    file.write_all_at(b"!", u64::from(HEADER) + 60).unwrap();
+    let file = fs::File::options().write(true).open(segment_path(dir.path(), 1)).unwrap();
+    file.write_all_at(b"!", u64::from(SEGMENT_HEADER_LEN) + 60).unwrap();
     let error = (0..1000).find_map(|n| engine.commit(&batch(&[put(format!("{}", n % 3), 700)])).err());
     assert_eq!(error.map(|error| error.kind()), Some(io::ErrorKind::InvalidData));
     assert!(engine.commit(&batch(&[])).is_err(), "a failure is final");
 }
 
 #[test]
-fn more_than_a_little_is_read_ahead() {
+fn large_scan_reads_ahead_and_stops_on_error() {
     let dir = tempfile::tempdir().unwrap();
     let mut engine = LogEngine::open(dir.path()).unwrap();
     let mut map = Map::new();
@@ -511,8 +517,8 @@ fn more_than_a_little_is_read_ahead() {
         engine.commit(&batch(&changes)).unwrap();
         apply(&mut map, &changes);
     }
-    assert!(engine.directory.bytes() > 8 << 20);
-    assert!(holds(&engine, &map));
+    assert!(engine.index.bytes() > 8 << 20);
+    assert!(has_contents(&engine, &map));
     let mut seen = 0;
     let stopped = engine.scan(b"", &mut |_, _| {
         seen += 1;
@@ -520,5 +526,5 @@ fn more_than_a_little_is_read_ahead() {
     });
     assert!(stopped.is_err() && seen == 5);
     drop(engine);
-    assert!(holds(&LogEngine::open(dir.path()).unwrap(), &map));
+    assert!(has_contents(&LogEngine::open(dir.path()).unwrap(), &map));
 }

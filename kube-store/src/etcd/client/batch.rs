@@ -1,7 +1,8 @@
-//! A connection that makes few system calls.
+//! A connection wrapper that coalesces writes to reduce system calls.
 //!
-//! HTTP/2 flushes after each large frame, which is three writes for a transaction, and a buffer obeys every flush. Here flushes end in memory,
-//! and a task that runs when the connection's own has done all it can sends what there is by then. Nothing waits for a clock.
+//! HTTP/2 flushes after each large frame, which makes three writes per transaction, and a plain buffer honors
+//! every flush. Here flushes go to memory, and a separate task sends the accumulated bytes once the
+//! connection's task yields. No timer is involved.
 
 use std::io;
 
@@ -9,19 +10,23 @@ use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, DuplexStream
 
 use crate::etcd::dial::Io;
 
-/// The most bytes that are read or written with one call, and that wait in memory.
-const BUFFER: usize = 64 * 1024;
+/// The maximum number of bytes buffered, or transferred by one system call.
+const BUFFER_SIZE: usize = 64 * 1024;
 
-/// What fails to be sent makes the next write fail.
-pub(super) fn batched(connection: Box<dyn Io>) -> Box<dyn Io> {
-    let ((reading, writing), (near, far)) = (split(connection), duplex(BUFFER));
-    tokio::spawn(send(far, writing));
-    Box::new(join(BufReader::with_capacity(BUFFER, reading), near))
+/// Wraps `connection` with read buffering and write coalescing. A send error surfaces on the next write.
+pub(super) fn coalesce_writes(connection: Box<dyn Io>) -> Box<dyn Io> {
+    let ((reading, writing), (buffer_in, buffer_out)) = (split(connection), duplex(BUFFER_SIZE));
+    tokio::spawn(forward_writes(buffer_out, writing));
+    Box::new(join(BufReader::with_capacity(BUFFER_SIZE, reading), buffer_in))
 }
 
-/// Not `copy_buf`, which flushes only at the end: TLS would keep what a full socket has not taken.
-async fn send(mut flushed: DuplexStream, mut connection: impl AsyncWrite + Unpin) -> io::Result<()> {
-    let mut buffer = Vec::with_capacity(BUFFER);
+/// Forwards buffered writes to the connection. `copy_buf` would flush only at the end, so TLS would hold back
+/// data that a full socket did not accept.
+async fn forward_writes(
+    mut flushed: DuplexStream,
+    mut connection: impl AsyncWrite + Unpin,
+) -> io::Result<()> {
+    let mut buffer = Vec::with_capacity(BUFFER_SIZE);
     while flushed.read_buf(&mut buffer).await? > 0 {
         connection.write_all(&buffer).await?;
         connection.flush().await?;
@@ -35,16 +40,16 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn what_is_flushed_in_one_go_is_sent_at_once_and_the_end_after_it() {
-        let (ours, mut theirs) = duplex(1024);
-        let mut ours = batched(Box::new(ours));
+    async fn consecutive_flushes_coalesce_into_one_write_before_eof() {
+        let (client, mut server) = duplex(1024);
+        let mut client = coalesce_writes(Box::new(client));
         for piece in ["head", "body"] {
-            ours.write_all(piece.as_bytes()).await.unwrap();
-            ours.flush().await.unwrap();
+            client.write_all(piece.as_bytes()).await.unwrap();
+            client.flush().await.unwrap();
         }
-        drop(ours);
+        drop(client);
         let mut buffer = [0; 16];
-        assert_eq!(theirs.read(&mut buffer).await.unwrap(), 8);
-        assert_eq!((&buffer[..8], theirs.read(&mut [0]).await.unwrap()), (&b"headbody"[..], 0));
+        assert_eq!(server.read(&mut buffer).await.unwrap(), 8);
+        assert_eq!((&buffer[..8], server.read(&mut [0]).await.unwrap()), (&b"headbody"[..], 0));
     }
 }

@@ -1,4 +1,4 @@
-//! Calls of gRPC to one member.
+//! A gRPC channel to one etcd member.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -16,74 +16,74 @@ use tonic::codegen::Service;
 use tonic::codegen::http::header::{CONTENT_TYPE, TE};
 use tonic::codegen::http::{HeaderName, HeaderValue, Method, Request, Response, Uri};
 
-use super::line::{Call, Line, Waiting, broken};
+use super::connection::{InFlightToken, OpenStream, ReconnectingConnection, h2_error_to_status};
 
-/// What stands before a message: that it is not compressed, and its length.
-const PREFIX: usize = 5;
-/// How a call has ended: among the trailers, or in the head if there is no answer.
-static STATUS: HeaderName = HeaderName::from_static("grpc-status");
+/// The length of a gRPC message prefix: the compression flag and the message length.
+const GRPC_PREFIX_LEN: usize = 5;
+/// The gRPC status header. It is in the trailers, or in the headers of a response without a message.
+static GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
 
-/// Where calls go.
+/// The transport for gRPC requests to one member.
 #[derive(Debug, Clone)]
 pub(in crate::etcd) enum Channel {
-    /// A connection that somebody else takes care of.
-    Given(tonic::transport::Channel),
-    Own(Arc<Line>),
+    /// A tonic channel that the caller provides and manages.
+    External(tonic::transport::Channel),
+    Managed(Arc<ReconnectingConnection>),
 }
 
 impl Channel {
-    /// A call of one message with one as its answer, without what generated clients do for every other case.
-    pub(in crate::etcd) async fn ask<A: Message + Default>(
+    /// Sends a unary gRPC request, without the overhead of the generated clients.
+    pub(in crate::etcd) async fn unary<A: Message + Default>(
         self,
         path: &'static str,
         message: Bytes,
     ) -> Result<A, Status> {
-        let (head, mut body) = self.send(head(path), message).await?.into_parts();
-        let (mut data, mut last) = (Vec::new(), head.headers);
-        while !last.contains_key(&STATUS)
+        let (head, mut body) = self.send(request_head(path), message).await?.into_parts();
+        let (mut data, mut trailers) = (Vec::new(), head.headers);
+        while !trailers.contains_key(&GRPC_STATUS)
             && let Some(frame) = body.frame().await
         {
             match frame?.into_data() {
-                Ok(piece) => data.push(piece),
-                Err(frame) => last = frame.into_trailers().unwrap_or_default(),
+                Ok(chunk) => data.push(chunk),
+                Err(frame) => trailers = frame.into_trailers().unwrap_or_default(),
             }
         }
-        if last.get(&STATUS).is_some_and(|code| code == "0") {
-            return read(data);
+        if trailers.get(&GRPC_STATUS).is_some_and(|code| code == "0") {
+            return decode_grpc_message(data);
         }
         let other =
             || Status::unavailable(format!("unexpected non-gRPC response with HTTP status {}", head.status));
-        Err(Status::from_header_map(&last).unwrap_or_else(other))
+        Err(Status::from_header_map(&trailers).unwrap_or_else(other))
     }
 
     async fn send(self, head: Request<()>, message: Bytes) -> Result<Response<Body>, Status> {
         match self {
-            Self::Own(line) => {
-                let _place = line.crowd.join();
-                let mut call = line.begin(head).await?;
-                call.body.send_data(message, true).map_err(broken)?;
-                answer(call.answer, call.waiting).await
+            Self::Managed(connection) => {
+                let _permit = connection.coalescer.track_request();
+                let mut call = connection.open_stream(head).await?;
+                call.body.send_data(message, true).map_err(h2_error_to_status)?;
+                await_response(call.response, call.in_flight).await
             }
-            mut given => {
-                std::future::poll_fn(|cx| given.poll_ready(cx)).await?;
-                given.call(head.map(|()| Body::new(http_body_util::Full::new(message)))).await
+            mut external => {
+                std::future::poll_fn(|cx| external.poll_ready(cx)).await?;
+                external.call(head.map(|()| Body::new(http_body_util::Full::new(message)))).await
             }
         }
     }
 }
 
-/// A message as it is sent.
-pub(in crate::etcd) fn framed(message: &impl Message) -> Bytes {
+/// Encodes a message with its gRPC prefix.
+pub(in crate::etcd) fn encode_grpc_message(message: &impl Message) -> Bytes {
     let length = message.encoded_len();
-    let mut out = Vec::with_capacity(PREFIX + length);
+    let mut out = Vec::with_capacity(GRPC_PREFIX_LEN + length);
     out.put_u8(0);
     out.put_u32(u32::try_from(length).unwrap_or(u32::MAX));
-    // A Vec has room for everything.
+    // Encoding into a `Vec` cannot fail.
     let _ = message.encode(&mut out);
     out.into()
 }
 
-fn head(path: &'static str) -> Request<()> {
+fn request_head(path: &'static str) -> Request<()> {
     let mut head = Request::new(());
     (*head.method_mut(), *head.uri_mut()) = (Method::POST, Uri::from_static(path));
     head.headers_mut().insert(CONTENT_TYPE, const { HeaderValue::from_static("application/grpc") });
@@ -91,13 +91,13 @@ fn head(path: &'static str) -> Request<()> {
     head
 }
 
-fn read<A: Message + Default>(mut pieces: Vec<Bytes>) -> Result<A, Status> {
-    let mut whole = if pieces.len() == 1 { pieces.swap_remove(0) } else { pieces.concat().into() };
-    match whole.split_first_chunk::<PREFIX>() {
+fn decode_grpc_message<A: Message + Default>(mut chunks: Vec<Bytes>) -> Result<A, Status> {
+    let mut whole = if chunks.len() == 1 { chunks.swap_remove(0) } else { chunks.concat().into() };
+    match whole.split_first_chunk::<GRPC_PREFIX_LEN>() {
         Some(([0, length @ ..], message))
             if u32::try_from(message.len()) == Ok(u32::from_be_bytes(*length)) =>
         {
-            A::decode(whole.split_off(PREFIX)).map_err(|error| Status::internal(error.to_string()))
+            A::decode(whole.split_off(GRPC_PREFIX_LEN)).map_err(|error| Status::internal(error.to_string()))
         }
         _ => Err(Status::internal("response is not exactly one complete gRPC message")),
     }
@@ -110,31 +110,38 @@ impl Service<Request<Body>> for Channel {
 
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Status>> {
         match self {
-            Self::Given(channel) => channel.poll_ready(cx).map_err(|error| Status::from_error(error.into())),
-            Self::Own(_) => Poll::Ready(Ok(())),
+            Self::External(channel) => {
+                channel.poll_ready(cx).map_err(|error| Status::from_error(error.into()))
+            }
+            Self::Managed(_) => Poll::Ready(Ok(())),
         }
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         match self {
-            Self::Given(channel) => {
-                let answer = channel.call(request);
-                Box::pin(async move { answer.await.map_err(|error| Status::from_error(error.into())) })
+            Self::External(channel) => {
+                let response = channel.call(request);
+                Box::pin(async move { response.await.map_err(|error| Status::from_error(error.into())) })
             }
-            Self::Own(line) => Box::pin(stream(Arc::clone(line), request)),
+            Self::Managed(connection) => Box::pin(streaming_call(Arc::clone(connection), request)),
         }
     }
 }
 
-async fn stream(line: Arc<Line>, request: Request<Body>) -> Result<Response<Body>, Status> {
+async fn streaming_call(
+    connection: Arc<ReconnectingConnection>,
+    request: Request<Body>,
+) -> Result<Response<Body>, Status> {
     let (head, messages) = request.into_parts();
-    let Call { answer: head, body, waiting } = line.begin(Request::from_parts(head, ())).await?;
-    tokio::spawn(pass_on(messages, body));
-    answer(head, waiting).await
+    let OpenStream { response: head, body, in_flight } =
+        connection.open_stream(Request::from_parts(head, ())).await?;
+    tokio::spawn(forward_request_body(messages, body));
+    await_response(head, in_flight).await
 }
 
-/// Sends messages as they come, until they end or nobody reads the answer. They are a few bytes each, so that none waits for room.
-async fn pass_on(mut messages: Body, mut stream: SendStream<Bytes>) -> Result<(), h2::Error> {
+/// Forwards request messages until they end or the stream is reset. The messages are only a few bytes each,
+/// so this does not wait for flow control capacity.
+async fn forward_request_body(mut messages: Body, mut stream: SendStream<Bytes>) -> Result<(), h2::Error> {
     loop {
         let frame = tokio::select! {
             frame = messages.frame() => frame,
@@ -147,17 +154,23 @@ async fn pass_on(mut messages: Body, mut stream: SendStream<Bytes>) -> Result<()
     }
 }
 
-async fn answer(head: h2::client::ResponseFuture, waiting: Waiting) -> Result<Response<Body>, Status> {
-    Ok(head.await.map_err(broken)?.map(|stream| Body::new(Answer { stream, _waiting: waiting })))
+async fn await_response(
+    head: h2::client::ResponseFuture,
+    in_flight: InFlightToken,
+) -> Result<Response<Body>, Status> {
+    Ok(head
+        .await
+        .map_err(h2_error_to_status)?
+        .map(|stream| Body::new(GrpcResponseBody { stream, _in_flight: in_flight })))
 }
 
-/// The body of an answer. What is read of it makes room for more.
-struct Answer {
+/// A gRPC response body that releases HTTP/2 flow control capacity as it is read.
+struct GrpcResponseBody {
     stream: RecvStream,
-    _waiting: Waiting,
+    _in_flight: InFlightToken,
 }
 
-impl http_body::Body for Answer {
+impl http_body::Body for GrpcResponseBody {
     type Data = Bytes;
     type Error = Status;
 
@@ -167,13 +180,13 @@ impl http_body::Body for Answer {
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         let frame = match ready!(self.stream.poll_data(cx)) {
             Some(Ok(data)) => {
-                // There is no room to make in a stream that has ended.
+                // Releasing capacity fails harmlessly if the stream has ended.
                 let _ = self.stream.flow_control().release_capacity(data.len());
                 Some(Ok(Frame::data(data)))
             }
             Some(Err(error)) => Some(Err(error)),
             None => ready!(self.stream.poll_trailers(cx)).transpose().map(|last| last.map(Frame::trailers)),
         };
-        Poll::Ready(frame.map(|frame| frame.map_err(broken)))
+        Poll::Ready(frame.map(|frame| frame.map_err(h2_error_to_status)))
     }
 }

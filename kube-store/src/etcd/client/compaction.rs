@@ -1,4 +1,4 @@
-//! Compaction that many clients agree on.
+//! Periodic etcd compaction, coordinated among several clients.
 
 use std::time::Duration;
 
@@ -7,25 +7,26 @@ use crate::{
     Revision, Store, TxnRequest,
 };
 
-/// The key by which the API servers of a cluster agree, stock ones among them: its version counts the turns, its value is the revision
-/// compacted last.
-const KEY: &str = "compact_rev_key";
+/// The key through which API servers, including upstream ones, coordinate compaction. Its version counts the
+/// rounds, and its value is the last compacted revision.
+const COMPACT_REV_KEY: &str = "compact_rev_key";
 
-/// What one client knows of the others.
+/// One client's view of the compaction rounds.
 #[derive(Debug, Default)]
-struct Turns {
-    taken: i64,
-    /// The store's revision at the last turn, 0 before the first.
+struct EtcdCompactor {
+    key_version: i64,
+    /// The store's revision at the previous round, or 0 before the first.
     revision: Revision,
 }
 
-impl Turns {
-    /// Takes the turn if nobody else did since the last time, and compacts what was overwritten before that; answers up to where.
-    async fn take(&mut self, store: &impl Store) -> Result<Option<Revision>> {
-        let turn = TxnRequest::of([Op::Put(PutRequest::new(KEY, self.revision.to_string()))])
-            .when(Compare::key(KEY, CompareTarget::Version(self.taken), CompareOp::Equal))
-            .or_else(RangeRequest::key(KEY));
-        let response = match store.txn(turn).await {
+impl EtcdCompactor {
+    /// Claims this round unless another client has claimed one since the previous call, then compacts up to
+    /// the previous round's revision. Returns the compacted revision.
+    async fn run_round(&mut self, store: &impl Store) -> Result<Option<Revision>> {
+        let claim = TxnRequest::of([Op::Put(PutRequest::new(COMPACT_REV_KEY, self.revision.to_string()))])
+            .when(Compare::key(COMPACT_REV_KEY, CompareTarget::Version(self.key_version), CompareOp::Equal))
+            .or_else(RangeRequest::key(COMPACT_REV_KEY));
+        let response = match store.txn(claim).await {
             // A full store rejects the write to the compaction key, and needs the compaction most.
             Err(Error::NoSpace { .. }) => {
                 let before = std::mem::replace(&mut self.revision, store.head().await?);
@@ -36,11 +37,11 @@ impl Turns {
         let before = std::mem::replace(&mut self.revision, response.revision);
         if !response.succeeded {
             if let Some(OpResult::Range(found)) = response.results.first() {
-                self.taken = found.kvs.first().map_or(0, |kv| kv.version);
+                self.key_version = found.kvs.first().map_or(0, |kv| kv.version);
             }
             return Ok(None);
         }
-        self.taken += 1;
+        self.key_version += 1;
         compact(store, before).await
     }
 }
@@ -50,7 +51,7 @@ async fn compact(store: &impl Store, revision: Revision) -> Result<Option<Revisi
         return Ok(None);
     }
     match store.compact(revision).await {
-        // By hand, perhaps.
+        // The revision may already have been compacted, for example manually.
         Ok(()) | Err(Error::Compacted { .. }) => Ok(Some(revision)),
         Err(error) => Err(error),
     }
@@ -61,10 +62,10 @@ impl EtcdStore {
     /// runs until it is dropped. If several clients do this, only one compacts, and another takes over when it is gone:
     /// they coordinate through a key, as upstream kube-apiservers do, and with them.
     pub async fn compact_every(&self, interval: Duration) {
-        let mut turns = Turns::default();
+        let mut compactor = EtcdCompactor::default();
         loop {
             tokio::time::sleep(interval).await;
-            match turns.take(self).await {
+            match compactor.run_round(self).await {
                 Ok(Some(revision)) => tracing::debug!(revision, "compacted etcd"),
                 Ok(None) => {}
                 Err(error) => tracing::warn!(%error, "etcd compaction failed"),
@@ -79,35 +80,35 @@ mod tests {
     use crate::{MemoryStore, StoreExt};
 
     #[tokio::test]
-    async fn store_at_its_quota_is_compacted() {
+    async fn compactor_compacts_store_at_quota() {
         let config = crate::Config { quota_bytes: 4000, ..crate::Config::default() };
-        let (store, mut turns) = (MemoryStore::with_config(config).unwrap(), Turns::default());
+        let (store, mut compactor) = (MemoryStore::with_config(config).unwrap(), EtcdCompactor::default());
         for _ in 0..20 {
             let _ = store.put("a", "").await;
         }
         assert!(store.put("a", "").await.is_err());
-        assert_eq!(turns.take(&store).await.unwrap(), None);
-        assert!(turns.take(&store).await.unwrap().is_some());
+        assert_eq!(compactor.run_round(&store).await.unwrap(), None);
+        assert!(compactor.run_round(&store).await.unwrap().is_some());
         store.put("a", "").await.unwrap();
     }
 
     #[tokio::test]
-    async fn one_of_two_compacts_and_the_other_takes_over() {
+    async fn only_one_compactor_runs_and_another_takes_over() {
         let store = MemoryStore::new();
-        let (mut first, mut second) = (Turns::default(), Turns::default());
+        let (mut first, mut second) = (EtcdCompactor::default(), EtcdCompactor::default());
         let put = async || store.put("a", "").await.unwrap();
         put().await;
-        assert_eq!(first.take(&store).await.unwrap(), None, "it does not know how old anything is");
-        assert_eq!(second.take(&store).await.unwrap(), None);
+        assert_eq!(first.run_round(&store).await.unwrap(), None, "it does not know how old anything is");
+        assert_eq!(second.run_round(&store).await.unwrap(), None);
         let seen = store.revision().await.unwrap();
         put().await;
-        assert_eq!(first.take(&store).await.unwrap(), Some(seen));
-        assert_eq!(second.take(&store).await.unwrap(), None, "the first was faster");
+        assert_eq!(first.run_round(&store).await.unwrap(), Some(seen));
+        assert_eq!(second.run_round(&store).await.unwrap(), None, "the first was faster");
         let seen = store.revision().await.unwrap();
         put().await;
-        assert_eq!(second.take(&store).await.unwrap(), Some(seen), "the first is gone");
+        assert_eq!(second.run_round(&store).await.unwrap(), Some(seen), "the first is gone");
         let old = store.range(RangeRequest::key("a").at_revision(seen - 1)).await;
         assert!(matches!(old, Err(Error::Compacted { .. })), "{old:?}");
-        assert_eq!(store.get(KEY).await.unwrap().unwrap().value, seen.to_string());
+        assert_eq!(store.get(COMPACT_REV_KEY).await.unwrap().unwrap().value, seen.to_string());
     }
 }

@@ -1,4 +1,4 @@
-//! Settings of the client.
+//! Configuration of the etcd client.
 
 use std::fmt;
 use std::sync::Arc;
@@ -36,33 +36,35 @@ impl EtcdConfig {
         }
     }
 
-    /// What TLS needs to know, if a member wants TLS.
+    /// Builds the TLS client configuration, or returns `None` if no endpoint uses TLS.
     pub(super) fn tls(&self) -> Result<Option<Arc<ClientConfig>>> {
-        let is_secret = |url: &String| url.starts_with("https:") || url.starts_with("unixs:");
-        if !self.endpoints.iter().any(is_secret) {
+        let uses_tls = |url: &String| url.starts_with("https:") || url.starts_with("unixs:");
+        if !self.endpoints.iter().any(uses_tls) {
             return Ok(None);
         }
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
-        let builder = builder.map_err(wrong)?.with_root_certificates(self.roots()?);
+        let builder = builder.map_err(tls_config_error)?.with_root_certificates(self.root_store()?);
         let mut config = match &self.identity_pem {
             None => builder.with_no_client_auth(),
             Some((certificate, key)) => {
-                let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(wrong)?;
-                builder.with_client_auth_cert(certificates(certificate)?, key).map_err(wrong)?
+                let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(tls_config_error)?;
+                builder
+                    .with_client_auth_cert(parse_certificates(certificate)?, key)
+                    .map_err(tls_config_error)?
             }
         };
         config.alpn_protocols = vec![b"h2".to_vec()];
         Ok(Some(Arc::new(config)))
     }
 
-    fn roots(&self) -> Result<RootCertStore> {
+    fn root_store(&self) -> Result<RootCertStore> {
         let mut roots = RootCertStore::empty();
         match &self.ca_pem {
             None => _ = roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs),
             Some(pem) => {
-                for certificate in certificates(pem)? {
-                    roots.add(certificate).map_err(wrong)?;
+                for certificate in parse_certificates(pem)? {
+                    roots.add(certificate).map_err(tls_config_error)?;
                 }
             }
         }
@@ -70,18 +72,18 @@ impl EtcdConfig {
     }
 }
 
-fn certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>> {
+fn parse_certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>> {
     let found: Vec<_> =
-        CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<_, _>>().map_err(wrong)?;
-    if found.is_empty() { Err(wrong("no certificate found in PEM data")) } else { Ok(found) }
+        CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<_, _>>().map_err(tls_config_error)?;
+    if found.is_empty() { Err(tls_config_error("no certificate found in PEM data")) } else { Ok(found) }
 }
 
-fn wrong(error: impl fmt::Display) -> Error {
+fn tls_config_error(error: impl fmt::Display) -> Error {
     Error::Unavailable { reason: format!("invalid etcd TLS configuration: {error}") }
 }
 
 impl fmt::Debug for EtcdConfig {
-    /// Leaves out the key.
+    /// Omits the private key.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("EtcdConfig").field("endpoints", &self.endpoints).finish_non_exhaustive()
     }

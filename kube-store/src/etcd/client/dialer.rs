@@ -1,4 +1,4 @@
-//! Connects to the first of the members that accepts, beginning with the one whose turn it is.
+//! Dials the etcd endpoints round-robin until one accepts.
 
 use std::fmt;
 use std::io;
@@ -10,45 +10,47 @@ use tonic::Status;
 use tonic::codegen::http::uri::{Parts, Uri};
 
 use super::EtcdConfig;
-use super::batch::batched;
-use crate::etcd::dial::{Io, Target};
+use super::batch::coalesce_writes;
+use crate::etcd::dial::{DialTarget, Io};
 use crate::{Error, Result};
 
-/// See the module.
+/// Connects to the first reachable endpoint, starting with the preferred one. Clones share that preference.
 #[derive(Clone)]
 pub(super) struct Dialer {
-    targets: Arc<[(String, Target)]>,
-    /// What members are called, whichever it is. etcd only asks who a client is where the scheme speaks of TLS.
+    targets: Arc<[(String, DialTarget)]>,
+    /// The URI origin used for all members. etcd checks the client's certificate identity only if the scheme
+    /// is `https`.
     origin: Uri,
     next: Arc<AtomicUsize>,
-    patience: Duration,
+    connect_timeout: Duration,
 }
 
 impl Dialer {
     pub(super) fn new(config: &EtcdConfig) -> Result<Self> {
         let tls = config.tls()?;
-        let target = |url: &String| Ok((url.clone(), Target::new(url, tls.clone())?));
+        let target = |url: &String| Ok((url.clone(), DialTarget::new(url, tls.clone())?));
         let targets: Arc<[_]> = config.endpoints.iter().map(target).collect::<Result<_>>()?;
-        let wrong = |reason| Error::Unavailable { reason };
-        let (url, first) = targets.first().ok_or_else(|| wrong("no etcd endpoints configured".to_owned()))?;
+        let unavailable = |reason| Error::Unavailable { reason };
+        let (url, first) =
+            targets.first().ok_or_else(|| unavailable("no etcd endpoints configured".to_owned()))?;
         let scheme = if url.starts_with("https") || url.starts_with("unixs") { "https" } else { "http" };
         let origin = Uri::try_from(format!("{scheme}://{}", first.authority()));
-        let origin = origin.map_err(|error| wrong(format!("{url}: {error}")))?;
-        Ok(Self { targets, origin, next: Arc::default(), patience: config.connect_timeout })
+        let origin = origin.map_err(|error| unavailable(format!("{url}: {error}")))?;
+        Ok(Self { targets, origin, next: Arc::default(), connect_timeout: config.connect_timeout })
     }
 
-    /// How many members there are.
-    pub(super) fn count(&self) -> usize {
+    /// Returns the number of endpoints.
+    pub(super) fn endpoint_count(&self) -> usize {
         self.targets.len()
     }
 
-    /// Begins with the next member from now on.
-    pub(super) fn pass(&self) {
+    /// Makes the next endpoint the preferred one.
+    pub(super) fn rotate(&self) {
         self.next.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// The whole address of a path.
-    pub(super) fn address(&self, path: &Uri) -> Result<Uri, Status> {
+    /// Returns the absolute URI for a request path.
+    pub(super) fn absolute_uri(&self, path: &Uri) -> Result<Uri, Status> {
         let mut parts = Parts::from(self.origin.clone());
         parts.path_and_query = path.path_and_query().cloned();
         Uri::from_parts(parts).map_err(|error| Status::internal(error.to_string()))
@@ -59,11 +61,11 @@ impl Dialer {
         let mut reasons = Vec::new();
         for at in first..first + count {
             let Some((url, target)) = self.targets.get(at % count) else { break };
-            let connected = tokio::time::timeout(self.patience, target.clone().connect()).await;
+            let connected = tokio::time::timeout(self.connect_timeout, target.clone().connect()).await;
             match connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
                 Ok(connection) => {
                     self.next.store(at % count, Ordering::Relaxed);
-                    return Ok(batched(connection));
+                    return Ok(coalesce_writes(connection));
                 }
                 Err(error) => reasons.push(format!("{url}: {error}")),
             }

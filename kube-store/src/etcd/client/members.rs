@@ -1,4 +1,4 @@
-//! The way to one member of several.
+//! Failover between the members of an etcd cluster.
 
 use std::sync::Arc;
 
@@ -7,85 +7,87 @@ use parking_lot::Mutex;
 use prost::Message;
 use tonic::{Code, Status};
 
+use super::connection::ReconnectingConnection;
 use super::dialer::Dialer;
-use super::line::Line;
 use super::{Channel, EtcdConfig};
 use crate::{Error, Result};
 
-/// How calls reach the cluster.
+/// Routes requests to a member of the etcd cluster.
 #[derive(Debug, Clone)]
-pub(in crate::etcd) enum Way {
-    /// By a connection that somebody else takes care of.
-    Given(tonic::transport::Channel),
-    /// By one to a member that answers. Who finds that it does not [leaves](Way::leave) it, and everybody asks the next from then on.
-    Members(Arc<Mutex<Arc<Line>>>),
+pub(in crate::etcd) enum MemberRouter {
+    /// A tonic channel that the caller provides and manages.
+    External(tonic::transport::Channel),
+    /// A shared connection to the current member. A request that finds it unavailable [fails
+    /// over](MemberRouter::fail_over) to the next member for all requests.
+    Members(Arc<Mutex<Arc<ReconnectingConnection>>>),
 }
 
-/// Whether a failure is of the way or of the member, so that another member may answer.
-pub(in crate::etcd) fn is_lost(status: &Status) -> bool {
-    // What a server says has no cause that is known here.
+/// Whether the error is a transport failure or an unavailable member, so that another member may succeed.
+pub(in crate::etcd) fn should_fail_over(status: &Status) -> bool {
+    // Only transport errors have a source; a status from the server has none.
     status.code() == Code::Unavailable || std::error::Error::source(status).is_some()
 }
 
-impl Way {
-    /// Connects to the first member that answers.
+impl MemberRouter {
+    /// Connects to the first reachable member.
     pub(in crate::etcd) async fn connect(config: &EtcdConfig) -> Result<Self> {
-        let line = Line::new(Dialer::new(config)?);
-        line.connected()
+        let connection = ReconnectingConnection::new(Dialer::new(config)?);
+        connection
+            .connected()
             .await
             .map_err(|status| Error::Unavailable { reason: status.message().to_owned() })?;
-        Ok(Self::Members(Arc::new(Mutex::new(Arc::new(line)))))
+        Ok(Self::Members(Arc::new(Mutex::new(Arc::new(connection)))))
     }
 
-    /// Whom to ask.
-    pub(in crate::etcd) fn member(&self) -> Channel {
+    /// Returns a channel to the current member.
+    pub(in crate::etcd) fn channel(&self) -> Channel {
         match self {
-            Self::Given(channel) => Channel::Given(channel.clone()),
-            Self::Members(current) => Channel::Own(Arc::clone(&current.lock())),
+            Self::External(channel) => Channel::External(channel.clone()),
+            Self::Members(current) => Channel::Managed(Arc::clone(&current.lock())),
         }
     }
 
-    /// How many there are.
-    fn count(&self) -> usize {
-        if let Self::Members(current) = self { current.lock().dialer.count() } else { 1 }
+    /// Returns the number of members.
+    fn member_count(&self) -> usize {
+        if let Self::Members(current) = self { current.lock().dialer.endpoint_count() } else { 1 }
     }
 
-    /// Asks another member from now on, unless somebody saw to that already.
-    pub(in crate::etcd) fn leave(&self, member: &Channel) {
-        let (Self::Members(current), Channel::Own(left)) = (self, member) else { return };
+    /// Switches from `member` to the next member, unless another request has already done so.
+    pub(in crate::etcd) fn fail_over(&self, member: &Channel) {
+        let (Self::Members(current), Channel::Managed(failed)) = (self, member) else { return };
         let mut current = current.lock();
-        if Arc::ptr_eq(&current, left) && left.dialer.count() > 1 {
-            left.dialer.pass();
-            *current = Arc::new(Line::new(left.dialer.clone()));
+        if Arc::ptr_eq(&current, failed) && failed.dialer.endpoint_count() > 1 {
+            failed.dialer.rotate();
+            *current = Arc::new(ReconnectingConnection::new(failed.dialer.clone()));
         }
     }
 
-    /// Asks one member after another until one answers: for what changes nothing.
+    /// Sends a read-only request, retrying on each member in turn until one responds.
     pub(in crate::etcd) async fn read<A: Message + Default>(
         &self,
         path: &'static str,
         message: Bytes,
     ) -> Result<A, Status> {
-        let mut left = self.count();
+        let mut remaining = self.member_count();
         loop {
-            left -= 1;
-            match self.write(|member| member.ask(path, message.clone())).await {
-                Err(status) if is_lost(&status) && left > 0 => {}
-                answer => return answer,
+            remaining -= 1;
+            match self.write(|member| member.unary(path, message.clone())).await {
+                Err(status) if should_fail_over(&status) && remaining > 0 => {}
+                result => return result,
             }
         }
     }
 
-    /// Asks once: nobody knows whether a write that was not answered has happened.
+    /// Sends a request without retrying, because an unanswered write may have been applied.
     pub(in crate::etcd) async fn write<T, F: Future<Output = Result<T, Status>>>(
         &self,
         call: impl FnOnce(Channel) -> F,
     ) -> Result<T, Status> {
-        let member = self.member();
-        let answer = call(member.clone()).await;
-        if answer.as_ref().is_err_and(is_lost) {
-            self.leave(&member);
+        let member = self.channel();
+        let result = call(member.clone()).await;
+        if result.as_ref().is_err_and(should_fail_over) {
+            self.fail_over(&member);
         }
-        answer
+        result
     }
 }

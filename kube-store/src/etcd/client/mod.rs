@@ -1,19 +1,19 @@
-//! What the store in an etcd cluster is made of: the way to one of its members, reports of progress that are true, compaction that many
-//! clients agree on, and reads that go together.
+//! Building blocks of the etcd client: member failover, verified progress notifications, coordinated
+//! compaction and read batching.
 
 mod batch;
 mod channel;
+mod coalescer;
 mod compaction;
 mod config;
-mod crowd;
+mod connection;
 mod dialer;
-mod line;
 mod members;
-mod proof;
-mod reads;
+mod progress;
+mod read_batcher;
 
-pub(super) use self::channel::{Channel, framed};
+pub(super) use self::channel::{Channel, encode_grpc_message};
 pub use self::config::EtcdConfig;
-pub(super) use self::members::{Way, is_lost};
-pub(super) use self::proof::{Proof, is_truthful};
-pub(super) use self::reads::{Reads, TXN, range};
+pub(super) use self::members::{MemberRouter, should_fail_over};
+pub(super) use self::progress::{ProgressVerifier, has_reliable_progress};
+pub(super) use self::read_batcher::{ReadBatcher, TXN_PATH, range};

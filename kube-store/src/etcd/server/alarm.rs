@@ -1,4 +1,4 @@
-//! Alarms: what stops writes until somebody says that it is mended.
+//! etcd alarms (`NOSPACE`, `CORRUPT`), which block requests until they are disarmed.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,35 +12,35 @@ use super::convert;
 use crate::Store;
 use crate::etcd::r#gen::etcdserverpb::{AlarmMember, AlarmType};
 
-/// The bucket in which etcd keeps them.
-const BUCKET: &[u8] = b"alarm/";
+/// The record prefix for alarms, named after etcd's bucket.
+const ALARM_PREFIX: &[u8] = b"alarm/";
 
-/// The alarms that are raised, of members and by kind. The store keeps them; they are read when its records changed.
+/// The active alarms by member and type. They are persisted as metadata records and reloaded when those change.
 #[derive(Debug)]
 pub(super) struct Alarms {
     store: Arc<dyn Store>,
     member: u64,
     /// Whether `NOSPACE` rejects puts.
     blocks_puts: bool,
-    raised: RwLock<Option<Raised>>,
+    active: RwLock<Option<CachedAlarms>>,
 }
 
-/// What was raised when the store's records had this version.
+/// The active alarms, cached at one version of the store's metadata records.
 #[derive(Debug, Default)]
-struct Raised {
+struct CachedAlarms {
     version: u64,
     all: BTreeSet<(u64, i32)>,
 }
 
 impl Alarms {
     pub(super) fn new(store: Arc<dyn Store>, member: u64, blocks_puts: bool) -> Self {
-        Self { store, member, blocks_puts, raised: RwLock::default() }
+        Self { store, member, blocks_puts, active: RwLock::default() }
     }
 
-    /// The alarms of a kind, or all.
+    /// Lists the active alarms of type `kind`, or all of them for `AlarmType::None`.
     pub(super) async fn list(&self, kind: AlarmType) -> Result<Vec<AlarmMember>, Status> {
         self.load().await?;
-        let raised = self.raised.read();
+        let raised = self.active.read();
         let all = raised
             .iter()
             .flat_map(|raised| &raised.all)
@@ -48,46 +48,52 @@ impl Alarms {
         Ok(all.filter(|member| kind == AlarmType::None || member.alarm() == kind).collect())
     }
 
-    /// Raises one; it may be already.
-    pub(super) async fn raise(&self, member: AlarmMember) -> Result<(), Status> {
+    /// Activates an alarm. Idempotent.
+    pub(super) async fn activate(&self, member: AlarmMember) -> Result<(), Status> {
         self.load().await?;
         self.set(&member, true).await
     }
 
-    /// Ends one; answers whether it was raised.
-    pub(super) async fn end(&self, member: AlarmMember) -> Result<bool, Status> {
-        let known = self.list(AlarmType::None).await?.contains(&member);
-        if known {
+    /// Deactivates an alarm and returns whether it was active.
+    pub(super) async fn deactivate(&self, member: AlarmMember) -> Result<bool, Status> {
+        let was_active = self.list(AlarmType::None).await?.contains(&member);
+        if was_active {
             self.set(&member, false).await?;
         }
-        Ok(known)
+        Ok(was_active)
     }
 
-    /// Refuses what an alarm stops; `puts` says whether space is needed.
+    /// Rejects a request that an active alarm blocks. `puts` says whether the request needs space.
     pub(super) async fn check(&self, puts: bool) -> Result<(), Status> {
         self.load().await?;
-        let raised = self.raised.read();
-        let is = |kind: AlarmType| raised.iter().flat_map(|r| &r.all).any(|(_, alarm)| *alarm == kind as i32);
-        if is(AlarmType::Corrupt) {
+        let raised = self.active.read();
+        let is_active =
+            |kind: AlarmType| raised.iter().flat_map(|r| &r.all).any(|(_, alarm)| *alarm == kind as i32);
+        if is_active(AlarmType::Corrupt) {
             return Err(Status::data_loss("etcdserver: corrupt cluster"));
         }
-        if puts && self.blocks_puts && is(AlarmType::Nospace) { Err(no_space()) } else { Ok(()) }
+        if puts && self.blocks_puts && is_active(AlarmType::Nospace) { Err(no_space()) } else { Ok(()) }
     }
 
-    /// Notes that the store is full.
-    pub(super) async fn no_space(&self) -> Result<(), Status> {
+    /// Activates this member's `NOSPACE` alarm.
+    pub(super) async fn activate_no_space(&self) -> Result<(), Status> {
         let alarm = AlarmMember { member_id: self.member, alarm: AlarmType::Nospace.into() };
-        if self.list(AlarmType::Nospace).await?.contains(&alarm) { Ok(()) } else { self.raise(alarm).await }
+        if self.list(AlarmType::Nospace).await?.contains(&alarm) {
+            Ok(())
+        } else {
+            self.activate(alarm).await
+        }
     }
 
     async fn set(&self, member: &AlarmMember, raised: bool) -> Result<(), Status> {
-        let name: Bytes = [BUCKET, &member.encode_to_vec()].concat().into();
-        // A full store must still note that it is full, so an alarm that cannot be kept counts until the server ends.
-        let kept = self.store.records(vec![(name, raised.then(Bytes::new))]).await;
-        if let Err(error) = kept {
+        let name: Bytes = [ALARM_PREFIX, &member.encode_to_vec()].concat().into();
+        // A full store must still raise `NOSPACE`, so an alarm that cannot be persisted stays active in
+        // memory until the server exits.
+        let persisted = self.store.records(vec![(name, raised.then(Bytes::new))]).await;
+        if let Err(error) = persisted {
             tracing::warn!(%error, "failed to persist alarm");
         }
-        let mut all = self.raised.write();
+        let mut all = self.active.write();
         let all = &mut all.get_or_insert_default().all;
         let alarm = (member.member_id, member.alarm);
         if raised {
@@ -100,13 +106,14 @@ impl Alarms {
 
     async fn load(&self) -> Result<(), Status> {
         let version = self.store.records_version();
-        if self.raised.read().as_ref().is_some_and(|raised| raised.version == version) {
+        if self.active.read().as_ref().is_some_and(|raised| raised.version == version) {
             return Ok(());
         }
         let records = self.store.records(Vec::new()).await.map_err(convert::status)?;
-        let members = records.keys().filter_map(|name| AlarmMember::decode(name.strip_prefix(BUCKET)?).ok());
+        let members =
+            records.keys().filter_map(|name| AlarmMember::decode(name.strip_prefix(ALARM_PREFIX)?).ok());
         let all = members.map(|member| (member.member_id, member.alarm)).collect();
-        *self.raised.write() = Some(Raised { version, all });
+        *self.active.write() = Some(CachedAlarms { version, all });
         Ok(())
     }
 }

@@ -1,4 +1,4 @@
-//! CRC-32C (Castagnoli), which etcd hashes with.
+//! CRC-32C (Castagnoli), which etcd uses for its hashes.
 
 const TABLE: [u32; 256] = table();
 
@@ -18,7 +18,7 @@ const fn table() -> [u32; 256] {
     table
 }
 
-/// A checksum under way.
+/// An incremental CRC-32C hasher.
 #[derive(Debug)]
 pub(super) struct Crc32c(u32);
 
@@ -46,7 +46,7 @@ mod tests {
     use super::Crc32c;
 
     #[test]
-    fn the_check_value_of_the_standard() {
+    fn crc32c_matches_standard_check_value() {
         let mut crc = Crc32c::default();
         crc.update(b"1234");
         crc.update(b"56789");

@@ -1,14 +1,14 @@
-//! The service of members.
+//! etcd's `Cluster` gRPC service, which manages members.
 
 use tonic::{Request, Response, Status, async_trait};
 
-use super::etcd_server::{Answer, EtcdServer};
+use super::etcd_server::{EtcdServer, RpcResult};
 use crate::etcd::r#gen::etcdserverpb as pb;
 
-/// How addresses of members begin.
+/// The URL schemes allowed in a member's peer URLs.
 const SCHEMES: [&str; 4] = ["http", "https", "unix", "unixs"];
 
-/// The addresses in order, as etcd keeps those of a new member; refuses what is no list of addresses.
+/// Validates a new member's peer URLs and sorts them, as etcd does.
 fn sorted_urls(urls: &[String]) -> Result<Vec<String>, Status> {
     let mut urls: Vec<_> = urls.iter().map(|url| url.trim().to_owned()).collect();
     urls.sort_unstable();
@@ -30,16 +30,16 @@ fn check_urls(urls: &[String]) -> Result<(), Status> {
 }
 
 impl EtcdServer {
-    /// The header of this service's answers: etcd's say nothing of the revision.
+    /// Returns the response header for the `Cluster` service, which has no revision, as in etcd.
     fn member_header(&self) -> Option<pb::ResponseHeader> {
-        self.group.stamp().header(0)
+        self.group.header_fields().header(0)
     }
 }
 
 #[async_trait]
 impl pb::cluster_server::Cluster for EtcdServer {
-    async fn member_add(&self, request: Request<pb::MemberAddRequest>) -> Answer<pb::MemberAddResponse> {
-        let request = self.administrator(request).await?;
+    async fn member_add(&self, request: Request<pb::MemberAddRequest>) -> RpcResult<pb::MemberAddResponse> {
+        let request = self.authorize_admin(request).await?;
         let urls = sorted_urls(&request.peer_ur_ls)?;
         let member = Some(self.group.add(urls, request.is_learner).await?);
         let (header, members) = (self.member_header(), self.group.members());
@@ -49,8 +49,8 @@ impl pb::cluster_server::Cluster for EtcdServer {
     async fn member_remove(
         &self,
         request: Request<pb::MemberRemoveRequest>,
-    ) -> Answer<pb::MemberRemoveResponse> {
-        let request = self.administrator(request).await?;
+    ) -> RpcResult<pb::MemberRemoveResponse> {
+        let request = self.authorize_admin(request).await?;
         self.group.remove(request.id).await?;
         let (header, members) = (self.member_header(), self.group.members());
         Ok(Response::new(pb::MemberRemoveResponse { header, members }))
@@ -59,18 +59,21 @@ impl pb::cluster_server::Cluster for EtcdServer {
     async fn member_update(
         &self,
         request: Request<pb::MemberUpdateRequest>,
-    ) -> Answer<pb::MemberUpdateResponse> {
-        let request = self.administrator(request).await?;
+    ) -> RpcResult<pb::MemberUpdateResponse> {
+        let request = self.authorize_admin(request).await?;
         check_urls(&request.peer_ur_ls)?;
         self.group.update(request.id, request.peer_ur_ls).await?;
         let (header, members) = (self.member_header(), self.group.members());
         Ok(Response::new(pb::MemberUpdateResponse { header, members }))
     }
 
-    async fn member_list(&self, request: Request<pb::MemberListRequest>) -> Answer<pb::MemberListResponse> {
+    async fn member_list(
+        &self,
+        request: Request<pb::MemberListRequest>,
+    ) -> RpcResult<pb::MemberListResponse> {
         self.caller(&request).await?.require_user()?;
         let members = match request.into_inner().linearizable {
-            true => self.group.members_now().await.map_err(super::convert::status)?,
+            true => self.group.members_linearizable().await.map_err(super::convert::status)?,
             false => self.group.members(),
         };
         Ok(Response::new(pb::MemberListResponse { header: self.member_header(), members }))
@@ -79,8 +82,8 @@ impl pb::cluster_server::Cluster for EtcdServer {
     async fn member_promote(
         &self,
         request: Request<pb::MemberPromoteRequest>,
-    ) -> Answer<pb::MemberPromoteResponse> {
-        let request = self.administrator(request).await?;
+    ) -> RpcResult<pb::MemberPromoteResponse> {
+        let request = self.authorize_admin(request).await?;
         self.group.promote(request.id).await?;
         self.metrics.promoted.add(1);
         let (header, members) = (self.member_header(), self.group.members());

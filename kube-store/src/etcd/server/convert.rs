@@ -1,9 +1,9 @@
-//! Between etcd's messages and this crate's values.
+//! Server-side conversions between etcd's protobuf messages and this crate's types.
 
 use bytes::Bytes;
 use tonic::Status;
 
-use super::group::Stamp;
+use super::group::HeaderFields;
 use crate::etcd::r#gen::etcdserverpb as pb;
 use crate::{
     Compare, CompareOp, CompareTarget, DeleteRequest, DeleteResponse, Error, Event, EventFilter, EventKind,
@@ -11,7 +11,7 @@ use crate::{
     RangeRequest, RangeResponse, Sort, SortOrder, SortTarget, TxnRequest, TxnResponse, WatchRequest,
 };
 
-/// etcd's way to name a set of keys: no end is one key, an end of one zero byte is open.
+/// Converts etcd's range notation: an empty `end` means a single key, and a single zero byte means no upper bound.
 pub(super) fn range(key: Bytes, end: Bytes) -> KeyRange {
     match (key.as_ref(), end.as_ref()) {
         (_, []) => KeyRange::Key(key),
@@ -85,7 +85,7 @@ fn sort(order: pb::range_request::SortOrder, target: pb::range_request::SortTarg
     Some(Sort { target, order })
 }
 
-pub(super) fn range_response(stamp: Stamp, response: RangeResponse) -> pb::RangeResponse {
+pub(super) fn range_response(stamp: HeaderFields, response: RangeResponse) -> pb::RangeResponse {
     pb::RangeResponse {
         header: stamp.header(response.revision),
         kvs: response.kvs.into_iter().map(key_value).collect(),
@@ -105,7 +105,7 @@ pub(super) fn put_request(request: pb::PutRequest) -> PutRequest {
     }
 }
 
-pub(super) fn put_response(stamp: Stamp, response: PutResponse) -> pb::PutResponse {
+pub(super) fn put_response(stamp: HeaderFields, response: PutResponse) -> pb::PutResponse {
     pb::PutResponse { header: stamp.header(response.revision), prev_kv: response.prev.map(key_value) }
 }
 
@@ -113,7 +113,7 @@ pub(super) fn delete_request(request: pb::DeleteRangeRequest) -> DeleteRequest {
     DeleteRequest { range: range(request.key, request.range_end), prev_kv: request.prev_kv }
 }
 
-pub(super) fn delete_response(stamp: Stamp, response: DeleteResponse) -> pb::DeleteRangeResponse {
+pub(super) fn delete_response(stamp: HeaderFields, response: DeleteResponse) -> pb::DeleteRangeResponse {
     pb::DeleteRangeResponse {
         header: stamp.header(response.revision),
         deleted: i64::try_from(response.deleted).unwrap_or(i64::MAX),
@@ -143,7 +143,7 @@ fn op(op: pb::RequestOp) -> Option<Op> {
 fn compare(compare: pb::Compare) -> Compare {
     use pb::compare::{CompareResult, CompareTarget as Target, TargetUnion as Given};
     let (result, target) = (compare.result(), compare.target());
-    // What is left out, or does not fit its target, is 0 or empty.
+    // An operand that is missing, or does not match the compare target, defaults to 0 or empty.
     let target = match (target, compare.target_union) {
         (Target::Value, Some(Given::Value(value))) => CompareTarget::Value(value),
         (Target::Value, _) => CompareTarget::Value(Bytes::new()),
@@ -165,7 +165,7 @@ fn compare(compare: pb::Compare) -> Compare {
     Compare { op, target, range: range(compare.key, compare.range_end) }
 }
 
-pub(super) fn txn_response(stamp: Stamp, response: TxnResponse) -> pb::TxnResponse {
+pub(super) fn txn_response(stamp: HeaderFields, response: TxnResponse) -> pb::TxnResponse {
     pb::TxnResponse {
         header: stamp.header(response.revision),
         succeeded: response.succeeded,
@@ -173,29 +173,29 @@ pub(super) fn txn_response(stamp: Stamp, response: TxnResponse) -> pb::TxnRespon
     }
 }
 
-/// An answer inside of a transaction's, which says nothing of who answers.
-fn response_op(stamp: Stamp, result: OpResult) -> pb::ResponseOp {
+/// Converts a response nested in a transaction. Its header has no cluster or member ID.
+fn response_op(stamp: HeaderFields, result: OpResult) -> pb::ResponseOp {
     use pb::response_op::Response;
-    let bare = |revision| Some(pb::ResponseHeader { revision, ..Default::default() });
+    let revision_header = |revision| Some(pb::ResponseHeader { revision, ..Default::default() });
     let response = match result {
         OpResult::Range(range) => {
-            let header = bare(range.revision);
+            let header = revision_header(range.revision);
             Response::ResponseRange(pb::RangeResponse { header, ..range_response(stamp, range) })
         }
         OpResult::Put(put) => {
-            let header = bare(put.revision);
+            let header = revision_header(put.revision);
             Response::ResponsePut(pb::PutResponse { header, ..put_response(stamp, put) })
         }
         OpResult::Delete(delete) => {
-            let header = bare(delete.revision);
+            let header = revision_header(delete.revision);
             Response::ResponseDeleteRange(pb::DeleteRangeResponse {
                 header,
                 ..delete_response(stamp, delete)
             })
         }
-        // Nor does one of a transaction inside say its revision.
+        // A nested transaction's header has no revision either.
         OpResult::Txn(txn) => {
-            Response::ResponseTxn(pb::TxnResponse { header: bare(0), ..txn_response(stamp, txn) })
+            Response::ResponseTxn(pb::TxnResponse { header: revision_header(0), ..txn_response(stamp, txn) })
         }
     };
     pb::ResponseOp { response: Some(response) }
@@ -219,7 +219,7 @@ pub(super) fn watch_request(request: pb::WatchCreateRequest) -> WatchRequest {
     }
 }
 
-/// The status and the text that etcd's clients know; Go's compares the text.
+/// Converts an error to etcd's gRPC status. The text must match exactly, because Go clients compare it.
 pub(super) fn status(error: Error) -> Status {
     match error {
         Error::Compacted { .. } => Status::out_of_range(COMPACTED),
@@ -250,11 +250,11 @@ fn precondition_status(precondition: &Precondition) -> Status {
         Precondition::LearnerBehind => Status::failed_precondition(
             "etcdserver: can only promote a learner member which is in sync with leader",
         ),
-        Precondition::LastVoter => Status::failed_precondition(super::group::NOT_ENOUGH),
+        Precondition::LastVoter => Status::failed_precondition(super::group::NOT_ENOUGH_STARTED_MEMBERS),
     }
 }
 
-/// What etcd says for a compacted revision.
+/// etcd's error message for a compacted revision.
 pub(super) const COMPACTED: &str = "etcdserver: mvcc: required revision has been compacted";
 
 fn invalid_status(invalid: &InvalidRequest) -> Status {

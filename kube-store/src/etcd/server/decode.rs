@@ -1,28 +1,31 @@
-//! Requests of any bytes, taken as far as the store would see them; and bytes that are taken.
+//! Fuzzing entry points that decode and validate arbitrary bytes as requests, and valid seed inputs.
 
 use prost::Message;
 
-use super::auth::{Needs, sign_token, verify_token};
-use super::bolt::write::{Bucket, Writer};
-use super::history::{KEYS, META, revision_key};
+use super::auth::{RequiredAccess, sign_token, verify_token};
+use super::bolt::write::{BoltWriter, BucketBuilder};
+use super::history::{KEY_BUCKET, META_BUCKET, revision_key};
 use super::{check, convert};
 use crate::etcd::r#gen::etcdserverpb as pb;
 
-/// Decodes `bytes` as each request that is more than a few numbers; answers whether it is one.
+/// Decodes and validates `bytes` as each non-trivial request type. Returns whether they are a Txn, Range or
+/// Put request.
 pub(crate) fn decode_requests(bytes: &[u8]) -> bool {
     if let Ok(request) = pb::RangeRequest::decode(bytes) {
-        let _ = (check::range(&request), Needs::of_range(&request), convert::range_request(request));
+        let _ =
+            (check::range(&request), RequiredAccess::for_range(&request), convert::range_request(request));
     }
     if let Ok(request) = pb::PutRequest::decode(bytes) {
-        let _ = (check::put(&request), Needs::of_put(&request), convert::put_request(request));
+        let _ = (check::put(&request), RequiredAccess::for_put(&request), convert::put_request(request));
     }
     if let Ok(request) = pb::DeleteRangeRequest::decode(bytes) {
-        let _ = (check::delete(&request), Needs::of_delete(&request), convert::delete_request(request));
+        let _ =
+            (check::delete(&request), RequiredAccess::for_delete(&request), convert::delete_request(request));
     }
     let txn = pb::TxnRequest::decode(bytes);
     let is_txn = txn.is_ok();
     if let Ok(request) = txn {
-        let _ = (check::txn(&request, 128), Needs::of_txn(&request), convert::txn_request(request));
+        let _ = (check::txn(&request, 128), RequiredAccess::for_txn(&request), convert::txn_request(request));
     }
     if let Ok(request) = pb::WatchCreateRequest::decode(bytes) {
         let _ = convert::watch_request(request);
@@ -34,12 +37,12 @@ pub(crate) fn decode_requests(bytes: &[u8]) -> bool {
     is_txn || pb::RangeRequest::decode(bytes).is_ok() || pb::PutRequest::decode(bytes).is_ok()
 }
 
-/// Looks at `bytes` as a token; answers whether it is a user's.
+/// Returns whether `bytes` are a valid auth token of the test user.
 pub(crate) fn decode_token(bytes: &[u8]) -> bool {
     std::str::from_utf8(bytes).is_ok_and(verify_token)
 }
 
-/// One request of each kind that has parts.
+/// Returns encoded Range, Put and nested Txn requests as seed inputs.
 #[cfg_attr(not(feature = "raft"), expect(dead_code, reason = "the table of decoders needs both features"))]
 pub(crate) fn valid_requests() -> Vec<Vec<u8>> {
     use pb::compare::{CompareResult, CompareTarget, TargetUnion};
@@ -64,18 +67,18 @@ pub(crate) fn valid_requests() -> Vec<Vec<u8>> {
     vec![range.encode_to_vec(), put.encode_to_vec(), txn.encode_to_vec()]
 }
 
-/// The token of the user that [`decode_token`] knows.
+/// Returns a token that [`decode_token`] accepts.
 #[cfg_attr(not(feature = "raft"), expect(dead_code, reason = "the table of decoders needs both features"))]
 pub(crate) fn valid_token() -> Vec<u8> {
     sign_token().unwrap_or_default().into_bytes()
 }
 
-/// A database with two versions of a key.
+/// Returns a bbolt snapshot with two revisions of one key.
 #[cfg_attr(not(feature = "raft"), expect(dead_code, reason = "the table of decoders needs both features"))]
 pub(crate) fn valid_snapshot() -> Vec<u8> {
     let write = || {
-        let mut writer = Writer::new(std::io::Cursor::new(Vec::new()))?;
-        let mut bucket = Bucket::default();
+        let mut writer = BoltWriter::new(std::io::Cursor::new(Vec::new()))?;
+        let mut bucket = BucketBuilder::default();
         for revision in 2..4 {
             let kv = pb::KeyValue {
                 key: "a".into(),
@@ -87,10 +90,10 @@ pub(crate) fn valid_snapshot() -> Vec<u8> {
             };
             writer.add(&mut bucket, &revision_key(revision, 0), &kv.encode_to_vec())?;
         }
-        writer.finish_bucket(KEYS.as_bytes(), bucket)?;
-        writer.finish_bucket(META.as_bytes(), Bucket::default())?;
+        writer.finish_bucket(KEY_BUCKET.as_bytes(), bucket)?;
+        writer.finish_bucket(META_BUCKET.as_bytes(), BucketBuilder::default())?;
         Ok::<_, std::io::Error>(writer.finish()?.into_inner())
     };
-    // Nothing fails in memory.
+    // Writing to memory cannot fail.
     write().unwrap_or_default()
 }

@@ -1,4 +1,4 @@
-//! The server: what all its services share, and how it is served.
+//! The etcd API server: its configuration, the state that its services share, and the serving loop.
 
 use std::io;
 use std::sync::Arc;
@@ -11,26 +11,26 @@ use tonic::{Request, Response, Status};
 
 use super::alarm::Alarms;
 use super::auth::{Auth, AuthConfig, Caller, JsonWebTokens};
-use super::certified::Certified;
-use super::group::Group;
+use super::client_identity::ClientIdentity;
+use super::group::ClusterMembership;
 use super::health::Health;
-use super::listen::{self, Keepalive, Listener, Terms};
+use super::listen::{self, AcceptConfig, Keepalive, Listener};
 use super::metrics::Metrics;
-use super::{convert, front, plain, rpc, watch};
+use super::{convert, http1, router, rpc, watch};
 use crate::engine::DiskMetrics;
 use crate::etcd::r#gen::{etcdserverpb as pb, v3electionpb, v3lockpb};
 use crate::{Revision, Store, StoreStatus};
 
-/// The release whose API this is; clients look at it to know what they may use.
+/// The etcd version whose API is implemented. Clients use it for feature detection.
 pub(super) const VERSION: &str = "3.5.21";
 
-/// What a message may have more than a request, as etcd has it.
-const OVERHEAD: usize = 512 << 10;
+/// The bytes by which a gRPC message may exceed the request size limit, as in etcd.
+const GRPC_OVERHEAD_BYTES: usize = 512 << 10;
 
 /// This server's entry in the cluster's member list.
 #[derive(Debug, Clone, Default)]
 pub struct Member {
-    /// Its name.
+    /// The member's name.
     pub name: String,
     /// The advertised client URLs, such as `http://127.0.0.1:2379`.
     pub client_urls: Vec<String>,
@@ -63,7 +63,7 @@ pub struct ServerConfig {
     /// Whether a request without a token is authenticated as the user named in its client certificate. Only enable it
     /// where client certificates are required. Default false.
     pub client_cert_auth: bool,
-    /// Writes that take longer are counted as slow. Default 100 ms, as etcd.
+    /// The latency above which a write counts as slow in the metrics. Default 100 ms, as in etcd.
     pub slow: Duration,
     /// Whether `/metrics` includes request latencies by method. Default false, as in etcd.
     pub extensive_metrics: bool,
@@ -82,14 +82,14 @@ pub struct ServerConfig {
 }
 
 #[expect(clippy::disallowed_methods, reason = "the clock that is handed in when nobody hands in another")]
-fn machine_clock() -> SystemTime {
+fn system_clock() -> SystemTime {
     SystemTime::now()
 }
 
 impl ServerConfig {
-    /// Largest message taken, and largest part of a response in fragments.
-    pub(super) fn largest_message(&self) -> usize {
-        self.max_request_bytes.saturating_add(OVERHEAD)
+    /// Returns the maximum size of a request message, which is also the size of watch response fragments.
+    pub(super) fn max_message_bytes(&self) -> usize {
+        self.max_request_bytes.saturating_add(GRPC_OVERHEAD_BYTES)
     }
 }
 
@@ -112,7 +112,7 @@ impl Default for ServerConfig {
             #[cfg(feature = "raft")]
             peers: None,
             keepalive: Some(Keepalive::default()),
-            clock: machine_clock,
+            clock: system_clock,
         }
     }
 }
@@ -133,7 +133,7 @@ impl Default for ServerConfig {
 /// - Transactions nest at most 16 deep.
 /// - A negative watch start revision means the next revision.
 /// - Duplicate keys in a transaction are checked last, after alarms and permissions.
-/// - During corruption, reads are rejected too; etcd keeps serving them.
+/// - While a `CORRUPT` alarm is active, reads are rejected too; etcd keeps serving them.
 /// - A user's permission on a single key also covers a range from that key that ends before it; etcd allows only some
 ///   such ranges.
 /// - Granting a permission again for the same range updates it; etcd may keep both if another range starts at the same
@@ -141,7 +141,7 @@ impl Default for ServerConfig {
 /// - A permission on an empty range, such as one that ends where it starts, is granted, as in 3.4; 3.5 rejects it.
 /// - The request size limit applies to the sum of keys and values; etcd measures the encoded request.
 ///
-/// Responses:
+/// Differences in responses:
 /// - A lease's keys are listed in sorted order; in etcd they are unordered.
 /// - After a leader change, a lease keeps its remaining TTL, but gets at least five minutes or its granted TTL,
 ///   whichever is less, as in etcd with lease checkpoints; without them etcd renews all leases.
@@ -207,19 +207,19 @@ impl Default for ServerConfig {
 #[derive(Debug, Clone)]
 pub struct EtcdServer {
     pub(super) store: Arc<dyn Store>,
-    pub(super) group: Group,
+    pub(super) group: ClusterMembership,
     pub(super) config: Arc<ServerConfig>,
     pub(super) auth: Arc<Auth>,
     pub(super) alarms: Arc<Alarms>,
     pub(super) metrics: Arc<Metrics>,
-    pub(super) feeds: Arc<watch::Feeds>,
-    /// Who is at the other end of the connection that this copy serves.
-    certified: Certified,
-    /// Ends what would never end by itself.
+    pub(super) feeds: Arc<watch::SharedFeeds>,
+    /// The client certificate identity of the connection that this clone serves.
+    client_identity: ClientIdentity,
+    /// Ends long-running requests, such as watches, on shutdown.
     pub(super) shutdown: CancellationToken,
 }
 
-pub(super) type Answer<T> = Result<Response<T>, Status>;
+pub(super) type RpcResult<T> = Result<Response<T>, Status>;
 
 impl EtcdServer {
     /// The etcd version reported to clients.
@@ -233,19 +233,19 @@ impl EtcdServer {
     /// Creates a server for `store` with the given configuration.
     pub fn with_config(store: Arc<dyn Store>, config: ServerConfig) -> Self {
         let member = Arc::new(config.member.clone());
-        Self::in_group(store, Group::Alone(member), config)
+        Self::in_group(store, ClusterMembership::Standalone(member), config)
     }
 
     /// Creates a server for a member of a Raft group. The group has its own member list, so `config.member` is ignored.
     #[cfg(feature = "raft")]
     pub fn of_group(store: Arc<crate::raft::RaftStore>, config: ServerConfig) -> Self {
-        Self::in_group(store.clone(), Group::Raft(store), config)
+        Self::in_group(store.clone(), ClusterMembership::Raft(store), config)
     }
 
-    fn in_group(store: Arc<dyn Store>, group: Group, config: ServerConfig) -> Self {
-        let member = group.stamp().member;
+    fn in_group(store: Arc<dyn Store>, group: ClusterMembership, config: ServerConfig) -> Self {
+        let member = group.header_fields().member;
         let metrics = Arc::new(Metrics::new(config.extensive_metrics));
-        group.count_leaders(&metrics);
+        group.count_leader_changes(&metrics);
         let auth = AuthConfig {
             bcrypt_cost: config.bcrypt_cost,
             token_ttl: config.token_ttl,
@@ -259,14 +259,14 @@ impl EtcdServer {
             alarms: Arc::new(Alarms::new(store.clone(), member, config.space_alarm_blocks_puts)),
             metrics,
             feeds: Arc::default(),
-            certified: Certified::default(),
+            client_identity: ClientIdentity::default(),
             shutdown: CancellationToken::new(),
             config: Arc::new(config),
             store,
         }
     }
 
-    /// Its gRPC services, to be served together with others.
+    /// Returns the gRPC services, for serving them alongside others.
     pub fn routes(&self) -> Routes {
         use pb::auth_server::AuthServer;
         use pb::cluster_server::ClusterServer;
@@ -277,10 +277,10 @@ impl EtcdServer {
         use tonic_health::pb::health_server::HealthServer;
         use v3electionpb::election_server::ElectionServer;
         use v3lockpb::lock_server::LockServer;
-        let largest = self.config.largest_message();
+        let max_message_bytes = self.config.max_message_bytes();
         macro_rules! service {
             ($service:ident) => {
-                $service::new(self.clone()).max_decoding_message_size(largest)
+                $service::new(self.clone()).max_decoding_message_size(max_message_bytes)
             };
         }
         Routes::new(service!(KvServer))
@@ -319,17 +319,17 @@ impl EtcdServer {
         tls: Option<watched::Receiver<Arc<rustls::ServerConfig>>>,
         shutdown: CancellationToken,
     ) -> io::Result<()> {
-        let connections = listen::connections(listener.into(), self.terms(tls), shutdown.clone());
-        let (front, stop) = (front::Front::of_pages(self), shutdown.clone());
+        let connections = listen::connections(listener.into(), self.accept_config(tls), shutdown.clone());
+        let (router, stop) = (router::RequestRouter::health_and_metrics_only(self), shutdown.clone());
         listen::serve_each(connections, shutdown, |connection| {
-            plain::serve(connection, front.clone(), stop.clone())
+            http1::serve(connection, router.clone(), stop.clone())
         })
         .await;
         Ok(())
     }
 
-    fn terms(&self, tls: Option<watched::Receiver<Arc<rustls::ServerConfig>>>) -> Terms {
-        Terms { tls, keepalive: self.config.keepalive, traffic: self.metrics.traffic.clone() }
+    fn accept_config(&self, tls: Option<watched::Receiver<Arc<rustls::ServerConfig>>>) -> AcceptConfig {
+        AcceptConfig { tls, keepalive: self.config.keepalive, traffic: self.metrics.traffic.clone() }
     }
 
     async fn serve_on(
@@ -339,72 +339,72 @@ impl EtcdServer {
         shutdown: CancellationToken,
     ) -> io::Result<()> {
         self.shutdown = shutdown.clone();
-        let front = front::Front::new(self.clone());
-        let connections = listen::connections(listener, self.terms(tls), shutdown.clone());
+        let router = router::RequestRouter::new(self.clone());
+        let connections = listen::connections(listener, self.accept_config(tls), shutdown.clone());
         listen::serve_each(connections, shutdown, |connection| {
-            self.clone().serve_one(connection, front.clone())
+            self.clone().serve_connection(connection, router.clone())
         })
         .await;
         Ok(())
     }
 
-    async fn serve_one(mut self, mut connection: listen::Connection, front: front::Front) {
+    async fn serve_connection(mut self, mut connection: listen::Connection, router: router::RequestRouter) {
         let shutdown = self.shutdown.clone();
         match shutdown.run_until_cancelled(connection.speaks_http2()).await {
             Some(Ok(true)) => {
-                self.certified = connection.certified().clone();
-                let front = front.of_client(&self.certified);
-                rpc::serve(connection, self, front, shutdown).await;
+                self.client_identity = connection.client_identity().clone();
+                let router = router.with_client_identity(&self.client_identity);
+                rpc::serve(connection, self, router, shutdown).await;
             }
-            Some(Ok(false)) => plain::serve(connection, front, shutdown).await,
+            Some(Ok(false)) => http1::serve(connection, router, shutdown).await,
             Some(Err(_)) | None => {}
         }
     }
 
-    pub(super) async fn state(&self) -> Result<StoreStatus, Status> {
+    pub(super) async fn store_status(&self) -> Result<StoreStatus, Status> {
         self.store.status().await.map_err(convert::status)
     }
 
-    /// Bytes on disk, and never less than those in use.
-    pub(super) fn size(&self, status: &StoreStatus) -> u64 {
+    /// Returns the database size: the bytes on disk, but at least the bytes in use.
+    pub(super) fn db_size(&self, status: &StoreStatus) -> u64 {
         status.bytes_on_disk.max(status.bytes)
     }
 
     pub(super) async fn revision(&self) -> Result<Revision, Status> {
-        Ok(self.state().await?.revision)
+        Ok(self.store_status().await?.revision)
     }
 
-    /// The header of an answer that has no revision of its own.
+    /// Returns a response header with the store's current revision.
     pub(super) async fn header(&self) -> Result<Option<pb::ResponseHeader>, Status> {
-        Ok(self.group.stamp().header(self.revision().await?))
+        Ok(self.group.header_fields().header(self.revision().await?))
     }
 
     pub(super) async fn caller<T>(&self, request: &Request<T>) -> Result<Caller, Status> {
-        self.auth.caller(request.metadata(), self.certified(request)).await
+        self.auth.caller(request.metadata(), self.client_identity(request)).await
     }
 
-    /// Whom the certificate of a request's connection names.
-    pub(super) fn certified<'a, T>(&'a self, request: &'a Request<T>) -> &'a Certified {
-        request.extensions().get().unwrap_or(&self.certified)
+    /// Returns the client certificate identity of a request's connection.
+    pub(super) fn client_identity<'a, T>(&'a self, request: &'a Request<T>) -> &'a ClientIdentity {
+        request.extensions().get().unwrap_or(&self.client_identity)
     }
 
-    /// The request, if root sent it or nobody asks who did.
-    pub(super) async fn administrator<T>(&self, request: Request<T>) -> Result<T, Status> {
+    /// Unwraps the request if the caller is root or authentication is disabled.
+    pub(super) async fn authorize_admin<T>(&self, request: Request<T>) -> Result<T, Status> {
         self.caller(&request).await?.require_root()?;
         Ok(request.into_inner())
     }
 }
 
-pub(super) fn mismatch() -> Status {
+pub(super) fn response_mismatch() -> Status {
     Status::internal("store response does not match the requested operation")
 }
 
-/// For who would rather hear that there is no leader than wait for one.
+/// The error for a request with `hasleader` while the cluster has no leader.
 pub(super) fn no_leader() -> Status {
     Status::unavailable("etcdserver: no leader")
 }
 
-/// For who asks a learner for more than it answers.
-pub(super) fn not_for_learners() -> Status {
+/// The error for a request that a learner does not serve.
+pub(super) fn not_supported_for_learner() -> Status {
     Status::unavailable("etcdserver: rpc not supported for learner")
 }

@@ -1,4 +1,4 @@
-//! The group that the server's store belongs to: who answers, who leads, who else is there.
+//! The cluster behind the server's store: this member's identity, the leader, and membership changes.
 
 use std::sync::Arc;
 
@@ -13,70 +13,79 @@ use crate::etcd::r#gen::etcdserverpb as pb;
 use crate::raft::{MemberChange, MemberInfo, RaftStore};
 use crate::{RangeRequest, RangeResponse, Result, Revision, Store};
 
-/// Number of a cluster of one member, and of that.
-const ALONE: u64 = 1;
+/// The cluster ID and member ID of a standalone server.
+const STANDALONE_ID: u64 = 1;
 
-/// How etcd refuses a change after which the members that run could not agree.
-pub(super) const NOT_ENOUGH: &str = "etcdserver: re-configuration failed due to not enough started members";
+/// etcd's error message for a membership change that would leave the started members without a quorum.
+pub(super) const NOT_ENOUGH_STARTED_MEMBERS: &str =
+    "etcdserver: re-configuration failed due to not enough started members";
 
-/// Whose store is served.
+/// The cluster that the served store belongs to.
 #[derive(Debug, Clone)]
-pub(super) enum Group {
-    /// A store that is not replicated, or not by us.
-    Alone(Arc<Member>),
-    /// A member of a group.
+pub(super) enum ClusterMembership {
+    /// A store that is not replicated by this crate.
+    Standalone(Arc<Member>),
+    /// A member of a Raft group.
     #[cfg(feature = "raft")]
     Raft(Arc<RaftStore>),
 }
 
-/// Who answers, as it is in the header of every answer.
+/// The cluster ID, member ID and Raft term that every response header carries.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Stamp {
+pub(super) struct HeaderFields {
     cluster: u64,
     pub(super) member: u64,
     term: u64,
 }
 
-impl Stamp {
+impl HeaderFields {
     pub(super) fn header(self, revision: Revision) -> Option<pb::ResponseHeader> {
         let Self { cluster, member, term } = self;
         Some(pb::ResponseHeader { cluster_id: cluster, member_id: member, revision, raft_term: term })
     }
 }
 
-/// How the group is.
+/// A snapshot of this member's Raft status.
 #[derive(Debug, Clone, Default)]
-pub(super) struct View {
-    /// The member that leads; 0 when none does.
+pub(super) struct RaftView {
+    /// The leader's member ID, or 0 if there is no leader.
     pub(super) leader: u64,
     pub(super) term: u64,
     pub(super) committed: u64,
     pub(super) applied: u64,
     pub(super) is_learner: bool,
-    /// How often this member led and sent its heartbeats late.
+    /// The number of heartbeats that this member sent late as leader.
     pub(super) late_heartbeats: u64,
 }
 
-impl Group {
-    pub(super) fn stamp(&self) -> Stamp {
+impl ClusterMembership {
+    pub(super) fn header_fields(&self) -> HeaderFields {
         match self {
-            Self::Alone(_) => Stamp { cluster: ALONE, member: ALONE, term: 1 },
+            Self::Standalone(_) => HeaderFields { cluster: STANDALONE_ID, member: STANDALONE_ID, term: 1 },
             #[cfg(feature = "raft")]
-            Self::Raft(store) => Stamp { cluster: store.cluster(), member: store.id(), term: store.term() },
+            Self::Raft(store) => {
+                HeaderFields { cluster: store.cluster(), member: store.id(), term: store.term() }
+            }
         }
     }
 
-    /// How the group is when the store is at `revision`, which stands for the log where there is none.
-    pub(super) fn view(&self, revision: Revision) -> View {
+    /// Returns the Raft status. A standalone server reports `revision` as its Raft index.
+    pub(super) fn raft_view(&self, revision: Revision) -> RaftView {
         match self {
-            Self::Alone(_) => {
+            Self::Standalone(_) => {
                 let index = u64::try_from(revision).unwrap_or(0);
-                View { leader: ALONE, term: 1, committed: index, applied: index, ..View::default() }
+                RaftView {
+                    leader: STANDALONE_ID,
+                    term: 1,
+                    committed: index,
+                    applied: index,
+                    ..RaftView::default()
+                }
             }
             #[cfg(feature = "raft")]
             Self::Raft(store) => {
                 let status = store.raft_status();
-                View {
+                RaftView {
                     leader: status.leader.unwrap_or(0),
                     term: status.term,
                     committed: status.committed,
@@ -90,8 +99,8 @@ impl Group {
 
     pub(super) fn members(&self) -> Vec<pb::Member> {
         match self {
-            Self::Alone(member) => vec![pb::Member {
-                id: ALONE,
+            Self::Standalone(member) => vec![pb::Member {
+                id: STANDALONE_ID,
                 name: member.name.clone(),
                 peer_ur_ls: member.peer_urls.clone(),
                 client_ur_ls: member.client_urls.clone(),
@@ -102,106 +111,111 @@ impl Group {
         }
     }
 
-    /// The members as of now.
-    pub(super) async fn members_now(&self) -> Result<Vec<pb::Member>> {
+    /// Returns the member list with a linearizable read.
+    pub(super) async fn members_linearizable(&self) -> Result<Vec<pb::Member>> {
         match self {
-            Self::Alone(_) => Ok(self.members()),
+            Self::Standalone(_) => Ok(self.members()),
             #[cfg(feature = "raft")]
             Self::Raft(store) => Ok(store.members().await?.into_iter().map(to_wire).collect()),
         }
     }
 
-    /// Whether this member knows who leads.
+    /// Whether this member knows of a leader.
     pub(super) fn has_leader(&self) -> bool {
         match self {
-            Self::Alone(_) => true,
+            Self::Standalone(_) => true,
             #[cfg(feature = "raft")]
             Self::Raft(store) => store.leader().is_some(),
         }
     }
 
-    /// Whether this member follows without a vote.
+    /// Whether this member is a non-voting learner.
     pub(super) fn is_learner(&self) -> bool {
         match self {
-            Self::Alone(_) => false,
+            Self::Standalone(_) => false,
             #[cfg(feature = "raft")]
             Self::Raft(store) => store.is_learner(),
         }
     }
 
-    /// Reads what this member has, which may be old.
-    pub(super) async fn range_here(&self, store: &dyn Store, request: RangeRequest) -> Result<RangeResponse> {
+    /// Performs a serializable read of this member's local state, which may be stale.
+    pub(super) async fn range_serializable(
+        &self,
+        store: &dyn Store,
+        request: RangeRequest,
+    ) -> Result<RangeResponse> {
         match self {
-            Self::Alone(_) => store.range(request).await,
+            Self::Standalone(_) => store.range(request).await,
             #[cfg(feature = "raft")]
             Self::Raft(store) => store.range_serializable(request).await,
         }
     }
 
-    /// What a snapshot is made of: this member's own state, which is current if there is a quorum and available if there is none.
-    pub(super) async fn own_state<'s>(&'s self, store: &'s dyn Store) -> &'s dyn Store {
+    /// Returns the local store to take a snapshot from. It is up to date if there is a quorum, and still
+    /// available if there is none.
+    pub(super) async fn local_store<'s>(&'s self, store: &'s dyn Store) -> &'s dyn Store {
         match self {
-            Self::Alone(_) => store,
+            Self::Standalone(_) => store,
             #[cfg(feature = "raft")]
             Self::Raft(member) => {
-                member.catch_up_if_led().await;
+                member.catch_up_if_leader_known().await;
                 member.local()
             }
         }
     }
 
-    /// Waits until there was no leader for some time.
-    pub(super) async fn lose_leader(&self) {
+    /// Waits until there has been no leader for three election timeouts.
+    pub(super) async fn wait_until_leaderless(&self) {
         match self {
-            Self::Alone(_) => std::future::pending().await,
+            Self::Standalone(_) => std::future::pending().await,
             #[cfg(feature = "raft")]
-            Self::Raft(store) => lose_leader(store).await,
+            Self::Raft(store) => wait_until_leaderless(store).await,
         }
     }
 
-    /// Counts how often somebody new leads, for as long as the group runs.
-    pub(super) fn count_leaders(&self, metrics: &Arc<Metrics>) {
+    /// Counts leader changes in `metrics` for as long as the Raft group runs.
+    pub(super) fn count_leader_changes(&self, metrics: &Arc<Metrics>) {
         match self {
-            // The one member has led since it began.
-            Self::Alone(_) => metrics.leader_changes.add(1),
+            // A standalone server becomes leader once, at startup.
+            Self::Standalone(_) => metrics.leader_changes.add(1),
             #[cfg(feature = "raft")]
             Self::Raft(store) => {
                 if let Ok(runtime) = tokio::runtime::Handle::try_current() {
-                    runtime.spawn(count_leaders(store.watch_status(), metrics.clone()));
+                    runtime.spawn(count_leader_changes(store.watch_status(), metrics.clone()));
                 }
             }
         }
     }
 
-    /// Adds a member; answers it.
+    /// Adds a member and returns it with its new ID.
     pub(super) async fn add(&self, urls: Vec<String>, learner: bool) -> Result<pb::Member, Status> {
-        self.check_new(&urls, learner)?;
+        self.check_add(&urls, learner)?;
         match self {
-            Self::Alone(_) => {
+            Self::Standalone(_) => {
                 Err(Status::unimplemented("etcdserver: this server is its cluster's only member"))
             }
             #[cfg(feature = "raft")]
             Self::Raft(store) => {
                 let id = fastrand::u64(1..);
                 let member = MemberInfo { id, peer_urls: urls, learner, ..MemberInfo::default() };
-                change(store, MemberChange::Add(member.clone())).await?;
+                change_membership(store, MemberChange::Add(member.clone())).await?;
                 Ok(to_wire(member))
             }
         }
     }
 
-    /// Removes a member.
+    /// Removes a member, unless that would lose the quorum.
     pub(super) async fn remove(&self, id: u64) -> Result<(), Status> {
         self.find(id)?;
-        self.check_rest(id)?;
+        self.check_remove(id)?;
         match self {
-            Self::Alone(_) => Err(Status::failed_precondition(NOT_ENOUGH)),
+            Self::Standalone(_) => Err(Status::failed_precondition(NOT_ENOUGH_STARTED_MEMBERS)),
             #[cfg(feature = "raft")]
-            Self::Raft(store) => change(store, MemberChange::Remove(id)).await,
+            Self::Raft(store) => change_membership(store, MemberChange::Remove(id)).await,
         }
     }
 
-    /// Says where the others reach a member.
+    /// Updates a member's peer URLs.
     pub(super) async fn update(&self, id: u64, urls: Vec<String>) -> Result<(), Status> {
         let member = self.find(id)?;
         if member.peer_ur_ls == urls {
@@ -209,40 +223,40 @@ impl Group {
         }
         self.check_urls(&urls, id)?;
         match self {
-            Self::Alone(_) => {
+            Self::Standalone(_) => {
                 Err(Status::unimplemented("etcdserver: this server's peer URLs are given when it starts"))
             }
             #[cfg(feature = "raft")]
             Self::Raft(store) => {
                 let member = MemberInfo { peer_urls: urls, ..from_wire(member) };
-                change(store, MemberChange::Update(member)).await
+                change_membership(store, MemberChange::Update(member)).await
             }
         }
     }
 
-    /// Gives a learner a vote.
+    /// Promotes a learner to a voting member.
     pub(super) async fn promote(&self, id: u64) -> Result<(), Status> {
         if !self.find(id)?.is_learner {
             return Err(Status::failed_precondition("etcdserver: can only promote a learner member"));
         }
         match self {
-            Self::Alone(_) => Ok(()),
+            Self::Standalone(_) => Ok(()),
             #[cfg(feature = "raft")]
-            Self::Raft(store) => change(store, MemberChange::Promote(id)).await,
+            Self::Raft(store) => change_membership(store, MemberChange::Promote(id)).await,
         }
     }
 
-    /// Lets another member lead; only the leader does so.
+    /// Transfers leadership to the member `to`. Fails unless this member is the leader.
     pub(super) async fn move_leader(&self, to: u64) -> Result<(), Status> {
-        let stamp = self.stamp();
-        if self.view(0).leader != stamp.member {
+        let fields = self.header_fields();
+        if self.raft_view(0).leader != fields.member {
             return Err(Status::failed_precondition("etcdserver: not leader"));
         }
         if self.find(to).map_or(true, |member| member.is_learner) {
             return Err(Status::failed_precondition("etcdserver: bad leader transferee"));
         }
         match self {
-            Self::Alone(_) => Ok(()),
+            Self::Standalone(_) => Ok(()),
             #[cfg(feature = "raft")]
             Self::Raft(store) => store.transfer_leader(to).await.map_err(convert::status),
         }
@@ -253,7 +267,7 @@ impl Group {
         found.ok_or_else(|| Status::not_found("etcdserver: member not found"))
     }
 
-    /// Refuses URLs that are another member's.
+    /// Rejects peer URLs that another member already uses.
     fn check_urls(&self, urls: &[String], id: u64) -> Result<(), Status> {
         let others = self.members();
         let mut others = others.iter().filter(|member| member.id != id);
@@ -263,29 +277,33 @@ impl Group {
         Ok(())
     }
 
-    fn check_new(&self, urls: &[String], learner: bool) -> Result<(), Status> {
+    fn check_add(&self, urls: &[String], learner: bool) -> Result<(), Status> {
         self.check_urls(urls, 0)?;
         let members = self.members();
         if learner && members.iter().any(|member| member.is_learner) {
             return Err(Status::failed_precondition("etcdserver: too many learner members in cluster"));
         }
         let voters = voters(&members);
-        // One that runs and one that does not may be helped by a third.
-        let is_way_out = voters.len() == 2 && started(&voters) == 1;
-        if !learner && !is_way_out && started(&voters) < quorum(voters.len() + 1) && voters.len() > 1 {
-            return Err(Status::failed_precondition(NOT_ENOUGH));
+        // With one started and one unstarted voter, adding a third can restore the quorum.
+        let can_restore_quorum = voters.len() == 2 && count_started(&voters) == 1;
+        if !learner
+            && !can_restore_quorum
+            && count_started(&voters) < quorum(voters.len() + 1)
+            && voters.len() > 1
+        {
+            return Err(Status::failed_precondition(NOT_ENOUGH_STARTED_MEMBERS));
         }
         Ok(())
     }
 
-    /// Refuses to remove a voter when those that started are not enough without it.
-    fn check_rest(&self, id: u64) -> Result<(), Status> {
+    /// Rejects removing a voter if the remaining started voters would not form a quorum.
+    fn check_remove(&self, id: u64) -> Result<(), Status> {
         let members = self.members();
         let mut voters = voters(&members);
         let before = voters.len();
         voters.retain(|member| member.id != id);
-        if voters.len() < before && started(&voters) < quorum(voters.len()).max(1) {
-            return Err(Status::failed_precondition(NOT_ENOUGH));
+        if voters.len() < before && count_started(&voters) < quorum(voters.len()).max(1) {
+            return Err(Status::failed_precondition(NOT_ENOUGH_STARTED_MEMBERS));
         }
         Ok(())
     }
@@ -295,8 +313,8 @@ fn voters(members: &[pb::Member]) -> Vec<&pb::Member> {
     members.iter().filter(|member| !member.is_learner).collect()
 }
 
-/// Members that have run at least once, for then they said their name.
-fn started(members: &[&pb::Member]) -> usize {
+/// Counts the members that have started at least once, which is when they publish their name.
+fn count_started(members: &[&pb::Member]) -> usize {
     members.iter().filter(|member| !member.name.is_empty()).count()
 }
 
@@ -316,11 +334,11 @@ fn from_wire(member: pb::Member) -> MemberInfo {
     MemberInfo { id, name, peer_urls: peer_ur_ls, client_urls: client_ur_ls, learner: is_learner }
 }
 
-/// Changes the members, and waits until this member's list of them shows it.
+/// Applies a membership change and waits until the local member list reflects it.
 #[cfg(feature = "raft")]
-async fn change(store: &RaftStore, change: MemberChange) -> Result<(), Status> {
+async fn change_membership(store: &RaftStore, change: MemberChange) -> Result<(), Status> {
     store.change_members(vec![change.clone()]).await.map_err(convert::status)?;
-    let shows = |members: &[MemberInfo]| match &change {
+    let is_applied = |members: &[MemberInfo]| match &change {
         MemberChange::Add(new) => members.iter().any(|member| member.id == new.id),
         MemberChange::Remove(id) => members.iter().all(|member| member.id != *id),
         MemberChange::Promote(id) => members.iter().any(|member| member.id == *id && !member.learner),
@@ -328,33 +346,35 @@ async fn change(store: &RaftStore, change: MemberChange) -> Result<(), Status> {
             members.iter().any(|member| member.id == new.id && member.peer_urls == new.peer_urls)
         }
     };
-    // One that removed itself is gone by now, and the change is done.
-    let _ = store.wait_for(|status| shows(&status.members)).await;
+    // The wait fails if this member removed itself, but the change has been applied.
+    let _ = store.wait_for(|status| is_applied(&status.members)).await;
     Ok(())
 }
 
 #[cfg(feature = "raft")]
-async fn lose_leader(store: &RaftStore) {
-    let patience = 3 * store.election_timeout();
+async fn wait_until_leaderless(store: &RaftStore) {
+    let timeout = 3 * store.election_timeout();
     let mut status = store.watch_status();
-    // A member that stopped has no leader either.
+    // A stopped member also counts as having no leader.
     while status.wait_for(|status| status.leader.is_none()).await.is_ok() {
         let found = status.wait_for(|status| status.leader.is_some());
-        if tokio::time::timeout(patience, found).await.is_err() {
+        if tokio::time::timeout(timeout, found).await.is_err() {
             return;
         }
     }
 }
 
 #[cfg(feature = "raft")]
-async fn count_leaders(
+async fn count_leader_changes(
     mut status: tokio::sync::watch::Receiver<crate::raft::RaftStatus>,
     metrics: Arc<Metrics>,
 ) {
-    let mut seen = None;
-    // One that stopped has no more leaders.
-    while let Ok(status) = status.wait_for(|status| status.leader.is_some() && status.leader != seen).await {
-        seen = status.leader;
+    let mut last_leader = None;
+    // The loop ends when the member stops.
+    while let Ok(status) =
+        status.wait_for(|status| status.leader.is_some() && status.leader != last_leader).await
+    {
+        last_leader = status.leader;
         metrics.leader_changes.add(1);
     }
 }
@@ -364,11 +384,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn too_few_members_would_be_left() {
+    fn quorum_and_started_member_counts() {
         let member = |name: &str| pb::Member { name: name.into(), ..Default::default() };
         let all = [member("a"), member("b"), member("")];
         let all: Vec<_> = all.iter().collect();
-        assert_eq!((started(&all), quorum(all.len())), (2, 2));
+        assert_eq!((count_started(&all), quorum(all.len())), (2, 2));
         assert_eq!(quorum(4), 3);
     }
 }

@@ -1,4 +1,4 @@
-//! gRPC's service of health, which etcd offers for the server as a whole and for no service by its name.
+//! The gRPC health checking service. As in etcd, it covers only the server as a whole, not named services.
 
 use std::pin::Pin;
 
@@ -9,12 +9,12 @@ use tonic_health::pb::health_check_response::ServingStatus as Code;
 use tonic_health::pb::health_server;
 use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 
-use super::etcd_server::Answer;
+use super::etcd_server::RpcResult;
 
-/// Says that the server serves: one that does not has no connections either.
+/// Always reports `SERVING`, because a server that is not serving accepts no connections.
 #[derive(Debug, Clone)]
 pub(super) struct Health {
-    /// Ends who watches.
+    /// Ends the Watch streams on shutdown.
     pub(super) shutdown: CancellationToken,
 }
 
@@ -24,7 +24,7 @@ fn response(status: Code) -> HealthCheckResponse {
 
 #[async_trait]
 impl health_server::Health for Health {
-    async fn check(&self, request: Request<HealthCheckRequest>) -> Answer<HealthCheckResponse> {
+    async fn check(&self, request: Request<HealthCheckRequest>) -> RpcResult<HealthCheckResponse> {
         match request.get_ref().service.as_str() {
             "" => Ok(Response::new(response(Code::Serving))),
             _ => Err(Status::not_found("unknown service")),
@@ -33,8 +33,8 @@ impl health_server::Health for Health {
 
     type WatchStream = Pin<Box<dyn Stream<Item = Result<HealthCheckResponse, Status>> + Send>>;
 
-    /// Tells it once, and then nothing, since it does not change.
-    async fn watch(&self, request: Request<HealthCheckRequest>) -> Answer<Self::WatchStream> {
+    /// Sends the status once and keeps the stream open, because the status never changes.
+    async fn watch(&self, request: Request<HealthCheckRequest>) -> RpcResult<Self::WatchStream> {
         let known = request.get_ref().service.is_empty();
         let status = if known { Code::Serving } else { Code::ServiceUnknown };
         let once = stream::iter([Ok(response(status))]);

@@ -1,6 +1,7 @@
-//! All versions that a store keeps, as etcd keeps them: its hash, and its database file.
+//! Exports a store's MVCC history in etcd's representation, for hashes and bbolt snapshots.
 //!
-//! Only the seam is asked, so it works on every store: the keys as they were when history starts, and a watch from there.
+//! It uses only the `Store` trait, so it works on every store: a range read at the compaction revision,
+//! followed by a watch from there.
 
 use std::collections::BTreeMap;
 use std::io::{self, Seek, Write};
@@ -9,7 +10,7 @@ use bytes::Bytes;
 use futures::StreamExt;
 use prost::Message;
 
-use super::bolt::write::{Bucket, Writer};
+use super::bolt::write::{BoltWriter, BucketBuilder};
 use super::{checksum, convert};
 use crate::etcd::r#gen::etcdserverpb as pb;
 use crate::mvcc::Version;
@@ -18,56 +19,56 @@ use crate::{
     Revision, Store, WatchRequest,
 };
 
-/// Name of etcd's bucket of versions.
-pub(super) const KEYS: &str = "key";
-/// Name of etcd's bucket of leases.
-pub(super) const LEASES: &str = "lease";
-/// Name of etcd's bucket of numbers, and the one that says where history starts.
-pub(super) const META: &str = "meta";
-/// Key of the compaction that was asked for, within [`META`].
-pub(super) const SCHEDULED: &str = "scheduledCompactRev";
-/// Key of the compaction that was done, within [`META`].
-pub(super) const FINISHED: &str = "finishedCompactRev";
+/// The name of etcd's bucket of key revisions.
+pub(super) const KEY_BUCKET: &str = "key";
+/// The name of etcd's lease bucket.
+pub(super) const LEASE_BUCKET: &str = "lease";
+/// The name of etcd's metadata bucket, which includes the compaction revision.
+pub(super) const META_BUCKET: &str = "meta";
+/// The key of the scheduled compaction revision in [`META_BUCKET`].
+pub(super) const SCHEDULED_COMPACT_KEY: &str = "scheduledCompactRev";
+/// The key of the finished compaction revision in [`META_BUCKET`].
+pub(super) const FINISHED_COMPACT_KEY: &str = "finishedCompactRev";
 
-/// Buckets that etcd expects, or makes, beside those of our records.
-const EMPTY: [&str; 8] =
-    ["alarm", "auth", "authRoles", "authUsers", "cluster", "members", "members_removed", LEASES];
+/// The buckets that etcd expects or creates, which are written even if they are empty.
+const REQUIRED_BUCKETS: [&str; 8] =
+    ["alarm", "auth", "authRoles", "authUsers", "cluster", "members", "members_removed", LEASE_BUCKET];
 
-/// Keys that are read at once, and unpacked meanwhile.
-const PAGE: usize = 1024;
+/// The page size for range reads, which bounds how many values are decompressed at once.
+const PAGE_SIZE: usize = 1024;
 
-/// Everything kept at one revision, with packed values.
+/// The retained history up to one revision, with compressed values.
 #[derive(Debug)]
-pub(super) struct History {
+pub(super) struct HistorySnapshot {
     pub(super) revision: Revision,
     pub(super) compacted: Revision,
-    /// The keys as they were at `compacted`, in the order in which they were written.
-    base: Vec<Kept>,
-    /// What happened after it, in order.
-    changes: Vec<Kept>,
+    /// The keys that existed at the compaction revision, in the order in which they were written.
+    base: Vec<KeyVersion>,
+    /// The changes after the compaction revision, in order.
+    changes: Vec<KeyVersion>,
 }
 
-type Kept = (Bytes, Version);
+type KeyVersion = (Bytes, Version);
 
-impl History {
-    /// Reads it up to `revision`, or to the current one.
+impl HistorySnapshot {
+    /// Reads the history up to `revision`, or up to the current revision if `None`.
     pub(super) async fn read(store: &dyn Store, revision: Option<Revision>) -> Result<Self> {
         loop {
             let status = store.status().await?;
             let revision = revision.unwrap_or(status.revision);
-            match Self::between(store, status.compacted, revision).await {
-                // History was compacted meanwhile, so there is less to read now.
+            match Self::read_between(store, status.compacted, revision).await {
+                // A concurrent compaction shortened the history, so retry.
                 Err(Error::Compacted { compacted }) if compacted < revision => {}
                 read => return read,
             }
         }
     }
 
-    async fn between(store: &dyn Store, compacted: Revision, revision: Revision) -> Result<Self> {
+    async fn read_between(store: &dyn Store, compacted: Revision, revision: Revision) -> Result<Self> {
         let mut packer = Packer::default();
-        let base = if compacted > 0 { base(store, compacted, &mut packer).await? } else { Vec::new() };
+        let base = if compacted > 0 { read_base(store, compacted, &mut packer).await? } else { Vec::new() };
         let mut changes = Vec::new();
-        // Revision 1 is that of an empty store.
+        // An empty store is at revision 1.
         let mut seen = compacted.max(1);
         if seen < revision {
             let mut watch = store.watch(WatchRequest::new(KeyRange::All).from_revision(seen + 1)).await?;
@@ -75,14 +76,14 @@ impl History {
                 let response = watch.next().await.ok_or_else(Error::closed)??;
                 seen = response.revision;
                 let events = response.events.into_iter().zip(0..);
-                changes.extend(events.map(|(event, sub)| keep(event.kv, sub, &mut packer)));
+                changes.extend(events.map(|(event, sub)| pack_version(event.kv, sub, &mut packer)));
                 tokio::task::coop::consume_budget().await;
             }
         }
         Ok(Self { revision, compacted, base, changes })
     }
 
-    /// Each version as an entry of etcd's database, in order.
+    /// Iterates in order over all versions, as the key and the entry in etcd's `key` bucket.
     fn entries(&self) -> impl Iterator<Item = (&Bytes, Vec<u8>, Vec<u8>)> {
         self.base.iter().chain(&self.changes).map(|(name, version)| {
             let mut key = revision_key(version.revision, version.sub.into());
@@ -95,8 +96,8 @@ impl History {
         })
     }
 
-    /// The hash that etcd makes of it: of the entries after the compaction, and of those before that are still read; but of
-    /// all when no key is left.
+    /// Computes etcd's KV hash. It covers the entries after the compaction and the earlier ones that are
+    /// still current, or all entries if no live key remains.
     pub(super) fn hash(&self) -> u32 {
         let mut changed: BTreeMap<_, _> =
             self.changes.iter().map(|(key, version)| (key, version.is_live())).collect();
@@ -105,7 +106,7 @@ impl History {
             changed.clear();
         }
         let mut hash = checksum::Crc32c::default();
-        hash.update(KEYS.as_bytes());
+        hash.update(KEY_BUCKET.as_bytes());
         for (n, (name, key, value)) in self.entries().enumerate() {
             if n >= self.base.len() || !changed.contains_key(name) {
                 hash.update(&key);
@@ -115,21 +116,21 @@ impl History {
         hash.finish()
     }
 
-    /// Writes etcd's database file. Entries of `records` are named by their bucket, a slash, and their key in it.
+    /// Writes a bbolt snapshot in etcd's layout. The names in `records` have the form `bucket/key`.
     pub(super) fn write<W: Write + Seek>(
         &self,
         out: W,
         leases: &[pb::LeaseRecord],
         records: &BTreeMap<Bytes, Bytes>,
     ) -> io::Result<W> {
-        let mut writer = Writer::new(out)?;
-        let mut keys = Bucket::default();
+        let mut writer = BoltWriter::new(out)?;
+        let mut keys = BucketBuilder::default();
         for (_, key, value) in self.entries() {
             writer.add(&mut keys, &key, &value)?;
         }
-        writer.finish_bucket(KEYS.as_bytes(), keys)?;
-        for (name, entries) in self.small_buckets(leases, records) {
-            let mut bucket = Bucket::default();
+        writer.finish_bucket(KEY_BUCKET.as_bytes(), keys)?;
+        for (name, entries) in self.metadata_buckets(leases, records) {
+            let mut bucket = BucketBuilder::default();
             for (key, value) in entries {
                 writer.add(&mut bucket, &key, &value)?;
             }
@@ -138,14 +139,14 @@ impl History {
         writer.finish()
     }
 
-    /// Everything but the versions.
-    fn small_buckets(
+    /// Builds all buckets except the `key` bucket.
+    fn metadata_buckets(
         &self,
         leases: &[pb::LeaseRecord],
         records: &BTreeMap<Bytes, Bytes>,
     ) -> BTreeMap<String, BTreeMap<Vec<u8>, Vec<u8>>> {
         let mut buckets: BTreeMap<_, BTreeMap<_, _>> =
-            EMPTY.iter().map(|name| ((*name).to_owned(), BTreeMap::new())).collect();
+            REQUIRED_BUCKETS.iter().map(|name| ((*name).to_owned(), BTreeMap::new())).collect();
         for (name, value) in records {
             if let Some(slash) = name.iter().position(|byte| *byte == b'/') {
                 let (bucket, key) = (name.slice(..slash), name.slice(slash + 1..));
@@ -155,12 +156,12 @@ impl History {
         }
         for lease in leases {
             let entry = (lease.id.to_be_bytes().to_vec(), lease.encode_to_vec());
-            buckets.entry(LEASES.to_owned()).or_default().extend([entry]);
+            buckets.entry(LEASE_BUCKET.to_owned()).or_default().extend([entry]);
         }
-        let meta = buckets.entry(META.to_owned()).or_default();
+        let meta = buckets.entry(META_BUCKET.to_owned()).or_default();
         meta.insert(b"consistent_index".to_vec(), self.revision.to_be_bytes().to_vec());
         if self.compacted > 0 {
-            for name in [SCHEDULED, FINISHED] {
+            for name in [SCHEDULED_COMPACT_KEY, FINISHED_COMPACT_KEY] {
                 meta.insert(name.into(), revision_key(self.compacted, 0));
             }
         }
@@ -168,20 +169,20 @@ impl History {
     }
 }
 
-fn keep(kv: KeyValue, sub: u32, packer: &mut Packer) -> Kept {
+fn pack_version(kv: KeyValue, sub: u32, packer: &mut Packer) -> KeyVersion {
     let (key, mut version) = Version::new(kv, sub);
     version.pack(&key, packer);
     (key, version)
 }
 
-/// The keys at a revision, in the order in which they were written. Where a store does not know the sub-revisions they are made anew:
-/// the keys that one transaction wrote count from 0 in their order.
-async fn base(store: &dyn Store, revision: Revision, packer: &mut Packer) -> Result<Vec<Kept>> {
-    let (places, mut base) = (store.places(revision).await?, Vec::<Kept>::new());
-    let mut request = RangeRequest::default().at_revision(revision).with_limit(PAGE);
+/// Reads the keys at `revision` in the order in which they were written. If the store does not know
+/// sub-revisions, the keys of each transaction are numbered from 0 in key order.
+async fn read_base(store: &dyn Store, revision: Revision, packer: &mut Packer) -> Result<Vec<KeyVersion>> {
+    let (sub_revisions, mut base) = (store.places(revision).await?, Vec::<KeyVersion>::new());
+    let mut request = RangeRequest::default().at_revision(revision).with_limit(PAGE_SIZE);
     loop {
         let RangeResponse { kvs, more, .. } = store.range(request.clone()).await?;
-        base.extend(kvs.into_iter().map(|kv| keep(kv, 0, packer)));
+        base.extend(kvs.into_iter().map(|kv| pack_version(kv, 0, packer)));
         let next = base.last().filter(|_| more).and_then(|(last, _)| KeyRange::Key(last.clone()).end());
         let Some(next) = next else { break };
         request.range = KeyRange::From(next);
@@ -189,25 +190,27 @@ async fn base(store: &dyn Store, revision: Revision, packer: &mut Packer) -> Res
     }
     base.sort_by_key(|(_, version)| version.revision);
     for written in base.chunk_by_mut(|a, b| a.1.revision == b.1.revision) {
-        for ((key, version), anew) in written.iter_mut().zip(0..) {
-            version.sub = places.as_ref().map_or(anew, |places| places.get(key).copied().unwrap_or(0));
+        for ((key, version), position) in written.iter_mut().zip(0..) {
+            version.sub = sub_revisions
+                .as_ref()
+                .map_or(position, |sub_revisions| sub_revisions.get(key).copied().unwrap_or(0));
         }
         written.sort_by_key(|(_, version)| version.sub);
     }
     Ok(base)
 }
 
-/// The form of a revision in etcd's database.
+/// Encodes a revision as a key of etcd's `key` bucket.
 pub(super) fn revision_key(main: Revision, sub: i64) -> Vec<u8> {
     [&main.to_be_bytes()[..], b"_", &sub.to_be_bytes()].concat()
 }
 
-/// All leases, as etcd records them.
+/// Returns all leases as etcd's lease records.
 pub(super) async fn leases(store: &dyn Store) -> Result<Vec<pb::LeaseRecord>> {
     let LeaseResponse::Leases(ids) = store.lease(LeaseRequest::List).await? else { return Ok(Vec::new()) };
     let mut leases = Vec::with_capacity(ids.len());
     for id in ids {
-        // One that ended since is not there any more, and neither are its keys after the snapshot's revision.
+        // Skip a lease that has expired since the listing. Its keys were deleted after the snapshot's revision.
         if let Ok(LeaseResponse::TimeToLive { granted, remaining, .. }) =
             store.lease(LeaseRequest::TimeToLive { id }).await
         {

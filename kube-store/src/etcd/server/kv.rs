@@ -1,51 +1,52 @@
-//! The service of keys: a translation there and back.
+//! etcd's `KV` and `Watch` gRPC services, translated to store operations.
 
 use tokio::time::Instant;
 use tonic::{Code, Request, Response, Status, async_trait};
 
-use super::auth::{Guard, Needs};
-use super::etcd_server::{Answer, EtcdServer, mismatch, not_for_learners};
-use super::metrics::Counted;
+use super::auth::{RequiredAccess, StreamAuth};
+use super::etcd_server::{EtcdServer, RpcResult, not_supported_for_learner, response_mismatch};
+use super::metrics::GaugeGuard;
 use super::{check, convert, watch};
 use crate::etcd::r#gen::etcdserverpb as pb;
 use crate::{Error, LeaseRequest, Op, OpResult, Precondition, TxnRequest, TxnResponse};
 
 impl EtcdServer {
-    /// Does a transaction that may put something, unless there is no space for it.
-    async fn write(&self, request: TxnRequest, puts: bool) -> Result<TxnResponse, Status> {
+    /// Executes a transaction, checking alarms first and raising `NOSPACE` if the quota is exceeded.
+    async fn execute_txn(&self, request: TxnRequest, puts: bool) -> Result<TxnResponse, Status> {
         self.alarms.check(puts).await?;
-        let begun = Instant::now();
-        let pending = Counted::in_gauge(&self.metrics.pending);
-        let done = self.store.txn(request).await;
+        let start = Instant::now();
+        let pending = GaugeGuard::new(&self.metrics.pending);
+        let result = self.store.txn(request).await;
         drop(pending);
-        self.metrics.wrote(&done, begun.elapsed(), self.config.slow);
-        if let Err(Error::NoSpace { .. }) = done {
-            self.alarms.no_space().await?;
+        self.metrics.record_write(&result, start.elapsed(), self.config.slow);
+        if let Err(Error::NoSpace { .. }) = result {
+            self.alarms.activate_no_space().await?;
         }
-        done.map_err(convert::status)
+        result.map_err(convert::status)
     }
 
-    async fn op(&self, op: Op) -> Result<OpResult, Status> {
+    async fn execute_op(&self, op: Op) -> Result<OpResult, Status> {
         let puts = matches!(op, Op::Put(_));
-        let mut response = self.write(TxnRequest::of([op]), puts).await?;
+        let mut response = self.execute_txn(TxnRequest::of([op]), puts).await?;
         response.results.pop().ok_or_else(|| Status::internal("store returned no result"))
     }
 }
 
 impl EtcdServer {
-    /// Where both the key and the lease are missing, etcd's put names the lease; its transaction, as our store, the key.
-    async fn why_not_put(&self, lease: i64, refused: Status) -> Status {
-        if lease == 0 || refused.code() != Code::InvalidArgument {
-            return refused;
+    /// Adjusts a Put error to match etcd. If both the key and the lease are missing, etcd's Put reports the
+    /// lease, whereas a transaction reports the key.
+    async fn refine_put_error(&self, lease: i64, rejection: Status) -> Status {
+        if lease == 0 || rejection.code() != Code::InvalidArgument {
+            return rejection;
         }
         match self.store.lease(LeaseRequest::TimeToLive { id: lease }).await {
             Err(error @ Error::Precondition(Precondition::LeaseNotFound(_))) => convert::status(error),
-            _ => refused,
+            _ => rejection,
         }
     }
 }
 
-/// Whether any list of a transaction has a put.
+/// Whether any branch of a transaction, including nested ones, has a put.
 fn has_put(request: &TxnRequest) -> bool {
     request.success.iter().chain(&request.failure).any(|op| match op {
         Op::Put(_) => true,
@@ -56,96 +57,101 @@ fn has_put(request: &TxnRequest) -> bool {
 
 #[async_trait]
 impl pb::kv_server::Kv for EtcdServer {
-    async fn range(&self, request: Request<pb::RangeRequest>) -> Answer<pb::RangeResponse> {
+    async fn range(&self, request: Request<pb::RangeRequest>) -> RpcResult<pb::RangeResponse> {
         let caller = self.caller(&request).await;
         let request = request.into_inner();
         check::range(&request)?;
         if !request.serializable && self.group.is_learner() {
-            return Err(not_for_learners());
+            return Err(not_supported_for_learner());
         }
         let caller = caller?;
-        if !caller.is_free() {
-            self.auth.require(&caller, Needs::of_range(&request)).await?;
+        if !caller.is_auth_disabled() {
+            self.auth.require(&caller, RequiredAccess::for_range(&request)).await?;
         }
         self.alarms.check(false).await?;
         let serializable = request.serializable;
         let request = convert::range_request(request);
         let response = match serializable {
-            true => self.group.range_here(&*self.store, request).await,
+            true => self.group.range_serializable(&*self.store, request).await,
             false => self.store.range(request).await,
         };
-        self.metrics.read(&response, serializable);
+        self.metrics.record_read(&response, serializable);
         let response = response.map_err(convert::status)?;
-        Ok(Response::new(convert::range_response(self.group.stamp(), response)))
+        Ok(Response::new(convert::range_response(self.group.header_fields(), response)))
     }
 
-    async fn put(&self, request: Request<pb::PutRequest>) -> Answer<pb::PutResponse> {
+    async fn put(&self, request: Request<pb::PutRequest>) -> RpcResult<pb::PutResponse> {
         let caller = self.caller(&request).await;
         let request = request.into_inner();
         check::put(&request)?;
         let caller = caller?;
-        if !caller.is_free() {
-            self.auth.require(&caller, Needs::of_put(&request)).await?;
+        if !caller.is_auth_disabled() {
+            self.auth.require(&caller, RequiredAccess::for_put(&request)).await?;
         }
         let lease = request.lease;
-        match self.op(convert::put_request(request).into()).await {
-            Ok(OpResult::Put(put)) => Ok(Response::new(convert::put_response(self.group.stamp(), put))),
-            Ok(_) => Err(mismatch()),
-            Err(refused) => Err(self.why_not_put(lease, refused).await),
+        match self.execute_op(convert::put_request(request).into()).await {
+            Ok(OpResult::Put(put)) => {
+                Ok(Response::new(convert::put_response(self.group.header_fields(), put)))
+            }
+            Ok(_) => Err(response_mismatch()),
+            Err(rejection) => Err(self.refine_put_error(lease, rejection).await),
         }
     }
 
     async fn delete_range(
         &self,
         request: Request<pb::DeleteRangeRequest>,
-    ) -> Answer<pb::DeleteRangeResponse> {
+    ) -> RpcResult<pb::DeleteRangeResponse> {
         let caller = self.caller(&request).await;
         let request = request.into_inner();
         check::delete(&request)?;
         let caller = caller?;
-        if !caller.is_free() {
-            self.auth.require(&caller, Needs::of_delete(&request)).await?;
+        if !caller.is_auth_disabled() {
+            self.auth.require(&caller, RequiredAccess::for_delete(&request)).await?;
         }
-        match self.op(convert::delete_request(request).into()).await? {
+        match self.execute_op(convert::delete_request(request).into()).await? {
             OpResult::Delete(delete) => {
-                Ok(Response::new(convert::delete_response(self.group.stamp(), delete)))
+                Ok(Response::new(convert::delete_response(self.group.header_fields(), delete)))
             }
-            _ => Err(mismatch()),
+            _ => Err(response_mismatch()),
         }
     }
 
-    async fn txn(&self, request: Request<pb::TxnRequest>) -> Answer<pb::TxnResponse> {
+    async fn txn(&self, request: Request<pb::TxnRequest>) -> RpcResult<pb::TxnResponse> {
         let caller = self.caller(&request).await;
         let request = request.into_inner();
         check::txn(&request, self.config.max_txn_ops)?;
         let caller = caller?;
-        if !caller.is_free() {
-            self.auth.require(&caller, Needs::of_txn(&request)).await?;
+        if !caller.is_auth_disabled() {
+            self.auth.require(&caller, RequiredAccess::for_txn(&request)).await?;
         }
         let request = convert::txn_request(request);
         let puts = has_put(&request);
-        let done = self.write(request, puts).await?;
-        Ok(Response::new(convert::txn_response(self.group.stamp(), done)))
+        let result = self.execute_txn(request, puts).await?;
+        Ok(Response::new(convert::txn_response(self.group.header_fields(), result)))
     }
 
-    async fn compact(&self, request: Request<pb::CompactionRequest>) -> Answer<pb::CompactionResponse> {
+    async fn compact(&self, request: Request<pb::CompactionRequest>) -> RpcResult<pb::CompactionResponse> {
         self.caller(&request).await?.require_root()?;
         self.alarms.check(false).await?;
-        let begun = Instant::now();
+        let start = Instant::now();
         self.store.compact(request.into_inner().revision).await.map_err(convert::status)?;
-        self.metrics.compacted(begun.elapsed(), (self.config.clock)());
+        self.metrics.record_compaction(start.elapsed(), (self.config.clock)());
         Ok(Response::new(pb::CompactionResponse { header: self.header().await? }))
     }
 }
 
 #[async_trait]
 impl pb::watch_server::Watch for EtcdServer {
-    type WatchStream = watch::Responses;
+    type WatchStream = watch::WatchResponseStream;
 
-    async fn watch(&self, request: Request<tonic::Streaming<pb::WatchRequest>>) -> Answer<Self::WatchStream> {
-        let guard = Guard::new(self, &request);
-        // Without a valid token there is nothing to ask for later.
+    async fn watch(
+        &self,
+        request: Request<tonic::Streaming<pb::WatchRequest>>,
+    ) -> RpcResult<Self::WatchStream> {
+        let guard = StreamAuth::new(self, &request);
+        // Reject a stream with an invalid token immediately.
         guard.caller().await?;
-        Ok(Response::new(watch::general(self.clone(), guard, request.into_inner())))
+        Ok(Response::new(watch::serve_tonic_stream(self.clone(), guard, request.into_inner())))
     }
 }

@@ -1,4 +1,4 @@
-//! The service of leases.
+//! etcd's `Lease` gRPC service.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -7,14 +7,14 @@ use std::time::Duration;
 use futures::{Stream, StreamExt, stream};
 use tonic::{Request, Response, Status, Streaming, async_trait};
 
-use super::auth::{Access, Guard};
+use super::auth::{Access, StreamAuth};
 use super::convert;
-use super::etcd_server::{Answer, EtcdServer, mismatch, no_leader};
-use super::group::Group;
+use super::etcd_server::{EtcdServer, RpcResult, no_leader, response_mismatch};
+use super::group::ClusterMembership;
 use crate::etcd::r#gen::etcdserverpb as pb;
 use crate::{Error, LeaseRequest, LeaseResponse, Precondition};
 
-/// Shortest life of a lease in seconds; what etcd makes of its default time of an election.
+/// The minimum lease TTL in seconds, which etcd derives from its default election timeout.
 const MIN_TTL: u64 = 2;
 
 impl EtcdServer {
@@ -29,24 +29,24 @@ impl EtcdServer {
                 self.metrics.leases_renewed.add(1);
                 seconds(ttl)
             }
-            // How etcd says that there is none.
+            // etcd reports a missing lease with a TTL of 0.
             Err(Error::Precondition(Precondition::LeaseNotFound(_))) => 0,
-            Ok(_) => return Err(mismatch()),
+            Ok(_) => return Err(response_mismatch()),
             Err(error) => return Err(convert::status(error)),
         };
         Ok(pb::LeaseKeepAliveResponse { header, id, ttl })
     }
 }
 
-type KeptAlive = Pin<Box<dyn Stream<Item = Result<pb::LeaseKeepAliveResponse, Status>> + Send>>;
+type KeepAliveStream = Pin<Box<dyn Stream<Item = Result<pb::LeaseKeepAliveResponse, Status>> + Send>>;
 
-/// The same, ended by an error when there was no leader for some time.
+/// Wraps a keep-alive stream so that it fails once the cluster has had no leader for some time.
 fn until_leaderless(
-    group: Group,
+    group: ClusterMembership,
     responses: impl Stream<Item = Result<pb::LeaseKeepAliveResponse, Status>> + Send + 'static,
-) -> KeptAlive {
+) -> KeepAliveStream {
     let lost = stream::once(async move {
-        group.lose_leader().await;
+        group.wait_until_leaderless().await;
         Some(Err(no_leader()))
     });
     let responses = responses.map(Some).chain(stream::iter([None]));
@@ -59,61 +59,66 @@ fn seconds(time: Duration) -> i64 {
 
 #[async_trait]
 impl pb::lease_server::Lease for EtcdServer {
-    type LeaseKeepAliveStream = KeptAlive;
+    type LeaseKeepAliveStream = KeepAliveStream;
 
-    async fn lease_grant(&self, request: Request<pb::LeaseGrantRequest>) -> Answer<pb::LeaseGrantResponse> {
+    async fn lease_grant(
+        &self,
+        request: Request<pb::LeaseGrantRequest>,
+    ) -> RpcResult<pb::LeaseGrantResponse> {
         self.caller(&request).await?.require_user()?;
         self.alarms.check(true).await?;
         let request = request.into_inner();
-        // Too short lives are made longer, as etcd does.
+        // A TTL below the minimum is raised to it, as in etcd.
         let ttl = Duration::from_secs(u64::try_from(request.ttl).unwrap_or(0).max(MIN_TTL));
         match self.lease(LeaseRequest::Grant { id: request.id, ttl }).await? {
             LeaseResponse::Granted { id, ttl } => {
                 self.metrics.leases_granted.add(1);
-                self.metrics.lease_ttls.note_number(u32::try_from(ttl.as_secs()).unwrap_or(u32::MAX));
+                self.metrics.lease_ttls.observe(u32::try_from(ttl.as_secs()).unwrap_or(u32::MAX));
                 let (header, ttl) = (self.header().await?, seconds(ttl));
                 Ok(Response::new(pb::LeaseGrantResponse { header, id, ttl, error: String::new() }))
             }
-            _ => Err(mismatch()),
+            _ => Err(response_mismatch()),
         }
     }
 
     async fn lease_revoke(
         &self,
         request: Request<pb::LeaseRevokeRequest>,
-    ) -> Answer<pb::LeaseRevokeResponse> {
+    ) -> RpcResult<pb::LeaseRevokeResponse> {
         let caller = self.caller(&request).await?;
         let id = request.into_inner().id;
         self.auth.require_lease(&caller, Access::Write, id).await?;
         match self.lease(LeaseRequest::Revoke { id }).await? {
             LeaseResponse::Revoked { revision } => {
                 self.metrics.leases_revoked.add(1);
-                Ok(Response::new(pb::LeaseRevokeResponse { header: self.group.stamp().header(revision) }))
+                Ok(Response::new(pb::LeaseRevokeResponse {
+                    header: self.group.header_fields().header(revision),
+                }))
             }
-            _ => Err(mismatch()),
+            _ => Err(response_mismatch()),
         }
     }
 
     async fn lease_keep_alive(
         &self,
         request: Request<Streaming<pb::LeaseKeepAliveRequest>>,
-    ) -> Answer<Self::LeaseKeepAliveStream> {
-        let guard = Guard::new(self, &request);
+    ) -> RpcResult<Self::LeaseKeepAliveStream> {
+        let guard = StreamAuth::new(self, &request);
         let caller = Arc::new(guard.caller().await?);
         caller.require_user()?;
-        let (server, wants_leader) = (self.clone(), guard.wants_leader());
+        let (server, requires_leader) = (self.clone(), guard.requires_leader());
         let responses = request.into_inner().then(move |request| {
             let (server, guard, caller) = (server.clone(), guard.clone(), caller.clone());
             async move {
-                guard.still(&caller).await?.require_user()?;
-                if wants_leader && !server.group.has_leader() {
+                guard.refresh_caller(&caller).await?.require_user()?;
+                if requires_leader && !server.group.has_leader() {
                     return Err(no_leader());
                 }
                 server.keep_alive(request?.id).await
             }
         });
         let responses = responses.take_until(self.shutdown.clone().cancelled_owned());
-        match wants_leader {
+        match requires_leader {
             true => Ok(Response::new(until_leaderless(self.group.clone(), responses))),
             false => Ok(Response::new(Box::pin(responses))),
         }
@@ -122,7 +127,7 @@ impl pb::lease_server::Lease for EtcdServer {
     async fn lease_time_to_live(
         &self,
         request: Request<pb::LeaseTimeToLiveRequest>,
-    ) -> Answer<pb::LeaseTimeToLiveResponse> {
+    ) -> RpcResult<pb::LeaseTimeToLiveResponse> {
         let caller = self.caller(&request).await?;
         caller.require_user()?;
         let request = request.into_inner();
@@ -137,9 +142,9 @@ impl pb::lease_server::Lease for EtcdServer {
                 (response.ttl, response.granted_ttl) = (seconds(remaining), seconds(granted));
                 response.keys = if request.keys { keys } else { Vec::new() };
             }
-            // How etcd says that there is none.
+            // etcd reports a missing lease with a TTL of -1.
             Err(Error::Precondition(Precondition::LeaseNotFound(_))) => {}
-            Ok(_) => return Err(mismatch()),
+            Ok(_) => return Err(response_mismatch()),
             Err(error) => return Err(convert::status(error)),
         }
         Ok(Response::new(response))
@@ -148,14 +153,14 @@ impl pb::lease_server::Lease for EtcdServer {
     async fn lease_leases(
         &self,
         request: Request<pb::LeaseLeasesRequest>,
-    ) -> Answer<pb::LeaseLeasesResponse> {
+    ) -> RpcResult<pb::LeaseLeasesResponse> {
         self.caller(&request).await?.require_user()?;
         match self.lease(LeaseRequest::List).await? {
             LeaseResponse::Leases(ids) => {
                 let leases = ids.into_iter().map(|id| pb::LeaseStatus { id }).collect();
                 Ok(Response::new(pb::LeaseLeasesResponse { header: self.header().await?, leases }))
             }
-            _ => Err(mismatch()),
+            _ => Err(response_mismatch()),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! From a listener to connections that can be served.
+//! Accepts client connections, including the TLS handshake and TCP keepalive.
 
 use std::io;
 use std::sync::Arc;
@@ -12,28 +12,27 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::authority::Tolerant;
-use super::certified::Certified;
-use super::metrics::Traffic;
+use super::authority::AuthorityRewriter;
+use super::client_identity::ClientIdentity;
+use super::metrics::TrafficCounters;
 use crate::etcd::dial::Io;
 
-/// How long a client may take to agree on TLS.
-const HANDSHAKE: Duration = Duration::from_secs(10);
+const TLS_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Clients that agree on TLS at once.
-const HANDSHAKES: usize = 256;
+/// The maximum number of concurrent TLS handshakes.
+const MAX_CONCURRENT_HANDSHAKES: usize = 256;
 
-/// Connections that wait to be served.
-const QUEUE: usize = 16;
+/// The maximum number of accepted connections waiting to be served.
+const ACCEPT_QUEUE_LEN: usize = 16;
 
-/// How long to wait when no connection can be accepted, as when the process has too many files.
-const PAUSE: Duration = Duration::from_millis(50);
+/// The delay after a failed `accept`, for example when file descriptors are exhausted.
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 
-/// How long calls that run when the server is told to stop may take.
-const LINGER: Duration = Duration::from_secs(10);
+/// The time that in-flight requests get to finish after shutdown.
+const SHUTDOWN_GRACE_PERIOD: Duration = Duration::from_secs(10);
 
-/// A connection, with or without TLS.
-pub(crate) type Connection = Tolerant<Box<dyn Io>>;
+/// An accepted client connection, with or without TLS.
+pub(crate) type Connection = AuthorityRewriter<Box<dyn Io>>;
 
 /// A listening socket for client connections.
 #[derive(Debug)]
@@ -64,7 +63,8 @@ impl Listener {
             Self::Unix(listener) => return Ok(Box::new(listener.accept().await?.0)),
         };
         let (stream, _) = listener.accept().await?;
-        // Small answers are not worth waiting for more; a connection that refuses is gone, as reading will show.
+        // Send small responses without delay. An error means that the connection is gone, which the first
+        // read reports.
         let _ = stream.set_nodelay(true);
         if let Some(Err(error)) = keepalive.map(|keepalive| keepalive.apply(&stream)) {
             tracing::debug!(%error, "failed to enable TCP keepalive");
@@ -88,71 +88,78 @@ impl Default for Keepalive {
     }
 }
 
-/// Probes without an answer after which a connection ends.
-const PROBES: u32 = 4;
+/// The number of unanswered keepalive probes after which a connection is closed.
+const KEEPALIVE_PROBES: u32 = 4;
 
 impl Keepalive {
-    /// Lets the kernel do it: its probes cost a client nothing, and need no timer of ours.
+    /// Enables TCP keepalive. Kernel probes cost the client nothing and need no timer in the server.
     fn apply(self, stream: &TcpStream) -> rustix::io::Result<()> {
         use rustix::net::sockopt;
-        /// What the kernel takes for a time.
-        const SECOND: Duration = Duration::from_secs(1);
-        const MOST: Duration = Duration::from_secs(32_767);
-        sockopt::set_tcp_keepidle(stream, self.idle.clamp(SECOND, MOST))?;
-        sockopt::set_tcp_keepintvl(stream, (self.timeout / PROBES).clamp(SECOND, MOST))?;
-        sockopt::set_tcp_keepcnt(stream, PROBES)?;
+        /// The range of intervals that the kernel accepts.
+        const MIN_INTERVAL: Duration = Duration::from_secs(1);
+        const MAX_INTERVAL: Duration = Duration::from_secs(32_767);
+        sockopt::set_tcp_keepidle(stream, self.idle.clamp(MIN_INTERVAL, MAX_INTERVAL))?;
+        sockopt::set_tcp_keepintvl(
+            stream,
+            (self.timeout / KEEPALIVE_PROBES).clamp(MIN_INTERVAL, MAX_INTERVAL),
+        )?;
+        sockopt::set_tcp_keepcnt(stream, KEEPALIVE_PROBES)?;
         sockopt::set_socket_keepalive(stream, true)
     }
 }
 
-/// How connections are taken.
+/// The settings for accepting connections.
 #[derive(Debug, Default)]
-pub(crate) struct Terms {
-    /// With TLS, the configuration of the moment.
-    pub(crate) tls: Option<Tls>,
+pub(crate) struct AcceptConfig {
+    /// The current TLS configuration, or `None` for plaintext.
+    pub(crate) tls: Option<TlsConfigReceiver>,
     pub(crate) keepalive: Option<Keepalive>,
-    /// Where their bytes are counted.
-    pub(crate) traffic: Arc<Traffic>,
+    /// The counters for bytes sent and received.
+    pub(crate) traffic: Arc<TrafficCounters>,
 }
 
-type Tls = watch::Receiver<Arc<rustls::ServerConfig>>;
+type TlsConfigReceiver = watch::Receiver<Arc<rustls::ServerConfig>>;
 
-/// Accepts until `shutdown`.
+/// Spawns a task that accepts connections until `shutdown`, and returns them as a stream.
 pub(crate) fn connections(
     listener: Listener,
-    terms: Terms,
+    accept_config: AcceptConfig,
     shutdown: CancellationToken,
 ) -> ReceiverStream<io::Result<Connection>> {
-    let (sender, receiver) = mpsc::channel(QUEUE);
+    let (sender, receiver) = mpsc::channel(ACCEPT_QUEUE_LEN);
     tokio::spawn(async move {
-        let accept = accept(listener, terms, sender);
+        let accept = accept(listener, accept_config, sender);
         shutdown.run_until_cancelled(accept).await;
     });
     ReceiverStream::new(receiver)
 }
 
-async fn accept(listener: Listener, terms: Terms, sender: mpsc::Sender<io::Result<Connection>>) {
-    let Terms { tls, keepalive, traffic } = terms;
-    let handshakes = Arc::new(Semaphore::new(HANDSHAKES));
+async fn accept(
+    listener: Listener,
+    accept_config: AcceptConfig,
+    sender: mpsc::Sender<io::Result<Connection>>,
+) {
+    let AcceptConfig { tls, keepalive, traffic } = accept_config;
+    let handshakes = Arc::new(Semaphore::new(MAX_CONCURRENT_HANDSHAKES));
     while !sender.is_closed() {
         let stream = match listener.accept(keepalive).await {
             Ok(stream) => stream,
             Err(error) => {
                 tracing::warn!(%error, "failed to accept connection");
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(ACCEPT_BACKOFF).await;
                 continue;
             }
         };
         match &tls {
             None => {
-                let connection = Tolerant::new(stream, Certified::default(), traffic.clone());
+                let connection = AuthorityRewriter::new(stream, ClientIdentity::default(), traffic.clone());
                 let _ = sender.send(Ok(connection)).await;
             }
             Some(tls) => {
                 let Ok(permit) = handshakes.clone().acquire_owned().await else { return };
                 let (config, sender, traffic) = (tls.borrow().clone(), sender.clone(), traffic.clone());
                 tokio::spawn(async move {
-                    if let Some(connection) = agree(stream, config, traffic).await {
+                    if let Some(connection) = tls_handshake(stream, config, traffic).await {
                         let _ = sender.send(Ok(connection)).await;
                     }
                     drop(permit);
@@ -162,8 +169,8 @@ async fn accept(listener: Listener, terms: Terms, sender: mpsc::Sender<io::Resul
     }
 }
 
-/// Lets `serve` serve each connection, on a task of its own. Until `shutdown`, and a little longer while it is not done; whatever
-/// goes on then ends.
+/// Runs `serve` for each connection in its own task. After `shutdown`, waits for a grace period and then
+/// cancels the remaining tasks.
 pub(super) async fn serve_each<F>(
     mut connections: ReceiverStream<io::Result<Connection>>,
     shutdown: CancellationToken,
@@ -171,35 +178,35 @@ pub(super) async fn serve_each<F>(
 ) where
     F: Future<Output = ()> + Send + 'static,
 {
-    let (served, ended) = (TaskTracker::new(), CancellationToken::new());
+    let (tasks, ended) = (TaskTracker::new(), CancellationToken::new());
     let _ended = ended.clone().drop_guard();
     let serving = async {
         while let Some(Ok(connection)) = connections.next().await {
-            served.spawn(ended.clone().run_until_cancelled_owned(serve(connection)));
+            tasks.spawn(ended.clone().run_until_cancelled_owned(serve(connection)));
         }
-        served.close();
-        served.wait().await;
+        tasks.close();
+        tasks.wait().await;
     };
-    let linger = async {
+    let grace_period = async {
         shutdown.cancelled().await;
-        tokio::time::sleep(LINGER).await;
+        tokio::time::sleep(SHUTDOWN_GRACE_PERIOD).await;
     };
     tokio::select! {
         () = serving => {}
-        // A client that does not read its answers must not keep the server.
-        () = linger => {}
+        // A client that does not read its responses must not block shutdown.
+        () = grace_period => {}
     }
 }
 
-async fn agree(
+async fn tls_handshake(
     stream: Box<dyn Io>,
     config: Arc<rustls::ServerConfig>,
-    traffic: Arc<Traffic>,
+    traffic: Arc<TrafficCounters>,
 ) -> Option<Connection> {
-    match tokio::time::timeout(HANDSHAKE, TlsAcceptor::from(config).accept(stream)).await {
+    match tokio::time::timeout(TLS_HANDSHAKE_TIMEOUT, TlsAcceptor::from(config).accept(stream)).await {
         Ok(Ok(stream)) => {
-            let certified = Certified::of(stream.get_ref().1);
-            Some(Tolerant::new(Box::new(stream), certified, traffic))
+            let client_identity = ClientIdentity::from_connection(stream.get_ref().1);
+            Some(AuthorityRewriter::new(Box::new(stream), client_identity, traffic))
         }
         Ok(Err(error)) => {
             tracing::debug!(%error, "TLS handshake failed");

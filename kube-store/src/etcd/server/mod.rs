@@ -1,48 +1,48 @@
-//! The server. Each service of etcd has a file of its own; what they share is in `etcd_server`.
+//! The etcd v3 server. Each gRPC service has its own module, and their shared state is in `etcd_server`.
 
 mod alarm;
 mod auth;
 mod authority;
 mod bolt;
-mod certified;
 mod check;
 mod checksum;
+mod client_identity;
 mod cluster;
 mod convert;
 #[cfg(any(test, feature = "testing"))]
 mod decode;
 mod election;
 mod etcd_server;
-mod front;
 mod gateway;
 mod group;
 mod health;
 mod history;
+mod http1;
+mod http_endpoints;
 mod kv;
 mod lease;
 mod listen;
 mod lock;
 mod maintenance;
 mod metrics;
-mod pages;
-mod plain;
-mod queue;
 mod restore;
+mod router;
 mod rpc;
 pub mod snapshot;
+mod waiters;
 mod watch;
 
 pub use self::auth::{JsonWebTokens, TokenKeyError};
-pub use self::certified::common_name;
+pub use self::client_identity::common_name;
 #[cfg(any(test, feature = "testing"))]
 pub(crate) use self::decode::{decode_requests, decode_token};
 #[cfg(all(any(test, feature = "testing"), feature = "raft"))]
 pub(crate) use self::decode::{valid_requests, valid_snapshot, valid_token};
 pub use self::etcd_server::{EtcdServer, Member, ServerConfig};
-pub use self::listen::{Keepalive, Listener};
 #[cfg(feature = "raft")]
-pub(crate) use self::listen::{Terms, connections};
+pub(crate) use self::listen::{AcceptConfig, connections};
+pub use self::listen::{Keepalive, Listener};
 pub use self::restore::SnapshotCheck;
 pub(crate) use self::restore::restore;
 #[cfg(any(test, feature = "testing"))]
-pub(crate) use self::restore::{entries, fill};
+pub(crate) use self::restore::{import_database, snapshot_entries};

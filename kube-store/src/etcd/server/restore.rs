@@ -1,4 +1,4 @@
-//! Filling an engine from a database file of etcd's.
+//! Restores an etcd snapshot (a bbolt file) into a storage engine.
 
 use std::fs::File;
 use std::io::{BufReader, Read, Seek, SeekFrom};
@@ -10,18 +10,18 @@ use prost::Message;
 use sha2::{Digest, Sha256};
 use tokio::time::Instant;
 
-use super::bolt::read::Reader;
-use super::history::{FINISHED, KEYS, LEASES, META, SCHEDULED};
+use super::bolt::read::BoltReader;
+use super::history::{FINISHED_COMPACT_KEY, KEY_BUCKET, LEASE_BUCKET, META_BUCKET, SCHEDULED_COMPACT_KEY};
 use crate::engine::{Batch, Engine};
 use crate::etcd::r#gen::etcdserverpb as pb;
-use crate::mvcc::{Change, State};
+use crate::mvcc::{Change, MvccState};
 use crate::{Error, KeyValue, Result, Revision};
 
-/// Buckets that become records. Members and their cluster are not ours.
-const RECORDS: [&str; 4] = ["alarm", "auth", "authRoles", "authUsers"];
+/// The buckets that are restored as metadata records. The member and cluster buckets are skipped.
+const RECORD_BUCKETS: [&str; 4] = ["alarm", "auth", "authRoles", "authUsers"];
 
-/// Bytes collected before they are committed.
-const CHUNK: usize = 4 << 20;
+/// The number of bytes after which a batch is committed.
+const BATCH_BYTES: usize = 4 << 20;
 
 /// Whether a snapshot must end with its integrity hash.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,7 +33,7 @@ pub enum SnapshotCheck {
     Skipped,
 }
 
-/// Puts all that `snapshot` has into an empty engine; answers its revision.
+/// Restores `snapshot` into an empty engine and returns its revision.
 pub(crate) fn restore(snapshot: &Path, check: SnapshotCheck, engine: &mut dyn Engine) -> Result<Revision> {
     let mut file = File::open(snapshot).map_err(Error::storage)?;
     let length = checked_length(&mut file, check)?;
@@ -49,17 +49,17 @@ pub(crate) fn restore(snapshot: &Path, check: SnapshotCheck, engine: &mut dyn En
         )));
     }
     found.map_err(Error::storage)?;
-    fill(BufReader::with_capacity(1 << 16, file), length, engine)?;
-    // Opening it finds what does not fit together.
-    State::load(engine, Instant::now()).map(|state| state.head())
+    import_database(BufReader::with_capacity(1 << 16, file), length, engine)?;
+    // Load the restored state to detect inconsistencies.
+    MvccState::load(engine, Instant::now()).map(|state| state.head())
 }
 
-/// Length of the database without its checksum, which is right.
+/// Verifies the snapshot's SHA-256 if required, and returns the database's length without it.
 pub(super) fn checked_length(file: &mut File, check: SnapshotCheck) -> Result<u64> {
-    /// Pages are multiples of this, so whatever is left over is a checksum.
-    const UNIT: u64 = 512;
+    /// Page sizes are multiples of this, so any remainder is the checksum.
+    const MIN_PAGE_SIZE: u64 = 512;
     let length = file.metadata().map_err(Error::storage)?.len();
-    let sum_length = length % UNIT;
+    let sum_length = length % MIN_PAGE_SIZE;
     if sum_length != 32 {
         return match check {
             SnapshotCheck::Required => Err(Error::corrupt("the snapshot has no checksum")),
@@ -84,15 +84,17 @@ pub(super) fn checked_length(file: &mut File, check: SnapshotCheck) -> Result<u6
     Ok(length)
 }
 
-/// Every entry of a snapshot by its bucket; refuses one whose checksum is wrong.
+/// Reads all entries of a snapshot by bucket. Fails if the checksum is wrong.
 #[cfg(any(test, feature = "testing"))]
-pub(crate) fn entries(snapshot: &Path) -> Result<std::collections::BTreeMap<Vec<u8>, Entries>> {
+pub(crate) fn snapshot_entries(
+    snapshot: &Path,
+) -> Result<std::collections::BTreeMap<Vec<u8>, BucketEntries>> {
     let mut file = File::open(snapshot).map_err(Error::storage)?;
     let length = checked_length(&mut file, SnapshotCheck::Required)?;
-    let mut reader = Reader::open(BufReader::new(file), length)?;
+    let mut reader = BoltReader::open(BufReader::new(file), length)?;
     let mut all = std::collections::BTreeMap::new();
     for bucket in reader.buckets()? {
-        let mut entries = Entries::new();
+        let mut entries = BucketEntries::new();
         reader.visit(&bucket, &mut |key, value| {
             entries.push((key.to_vec(), value.to_vec()));
             Ok(())
@@ -102,53 +104,54 @@ pub(crate) fn entries(snapshot: &Path) -> Result<std::collections::BTreeMap<Vec<
     Ok(all)
 }
 
-/// Keys and values in order.
+/// A bucket's keys and values, in key order.
 #[cfg(any(test, feature = "testing"))]
-pub(crate) type Entries = Vec<(Vec<u8>, Vec<u8>)>;
+pub(crate) type BucketEntries = Vec<(Vec<u8>, Vec<u8>)>;
 
-/// Translates every entry of a database into changes, and commits them.
-pub(crate) fn fill(source: impl Read + Seek, length: u64, engine: &mut dyn Engine) -> Result<()> {
-    let mut reader = Reader::open(source, length)?;
-    let mut sink = Sink { engine, batch: Batch::default(), bytes: 0 };
+/// Converts every entry of a bbolt database to a change and commits them to `engine`.
+pub(crate) fn import_database(source: impl Read + Seek, length: u64, engine: &mut dyn Engine) -> Result<()> {
+    let mut reader = BoltReader::open(source, length)?;
+    let mut sink = BatchSink { engine, batch: Batch::default(), bytes: 0 };
     sink.add(&Change::Format)?;
     let mut compacted = 0;
-    reader.visit(META.as_bytes(), &mut |key, value| {
-        if [SCHEDULED.as_bytes(), FINISHED.as_bytes()].contains(&key) {
-            compacted = compacted.max(revision(value)?.main);
+    reader.visit(META_BUCKET.as_bytes(), &mut |key, value| {
+        if [SCHEDULED_COMPACT_KEY.as_bytes(), FINISHED_COMPACT_KEY.as_bytes()].contains(&key) {
+            compacted = compacted.max(parse_revision(value)?.main);
         }
         Ok(())
     })?;
     if compacted > 0 {
         sink.add(&Change::Compact { revision: compacted })?;
     }
-    reader.visit(LEASES.as_bytes(), &mut |_, value| sink.add(&lease(value)?))?;
-    for bucket in RECORDS {
+    reader.visit(LEASE_BUCKET.as_bytes(), &mut |_, value| sink.add(&decode_lease(value)?))?;
+    for bucket in RECORD_BUCKETS {
         reader.visit(bucket.as_bytes(), &mut |key, value| {
             let key = [bucket.as_bytes(), b"/", key].concat().into();
             sink.add(&Change::Record { key, value: Some(Bytes::copy_from_slice(value)) })
         })?;
     }
-    let found = reader.visit(KEYS.as_bytes(), &mut |key, value| sink.add(&version(key, value)?))?;
+    let found =
+        reader.visit(KEY_BUCKET.as_bytes(), &mut |key, value| sink.add(&decode_version(key, value)?))?;
     if !found {
         return Err(Error::corrupt("snapshot has no key bucket"));
     }
     sink.commit()
 }
 
-struct Sink<'a> {
+struct BatchSink<'a> {
     engine: &'a mut dyn Engine,
     batch: Batch,
     bytes: usize,
 }
 
-impl Sink<'_> {
+impl BatchSink<'_> {
     fn add(&mut self, change: &Change) -> Result<()> {
         change.encode(&mut self.batch);
         self.bytes += match change {
             Change::Write { kv, .. } => kv.bytes() + 64,
             _ => 64,
         };
-        if self.bytes < CHUNK { Ok(()) } else { self.commit() }
+        if self.bytes < BATCH_BYTES { Ok(()) } else { self.commit() }
     }
 
     fn commit(&mut self) -> Result<()> {
@@ -159,29 +162,29 @@ impl Sink<'_> {
     }
 }
 
-struct VersionKey {
+struct RevisionKey {
     main: Revision,
     sub: u32,
     deleted: bool,
 }
 
-/// Reads etcd's form of a revision.
-fn revision(key: &[u8]) -> Result<VersionKey> {
+/// Parses a revision in the key format of etcd's `key` bucket.
+fn parse_revision(key: &[u8]) -> Result<RevisionKey> {
     let parse = || {
         let (main, rest) = key.split_first_chunk()?;
         let (sub, rest) = rest.strip_prefix(b"_")?.split_first_chunk()?;
         let main = Revision::from_be_bytes(*main);
         let sub = u32::try_from(i64::from_be_bytes(*sub)).ok()?;
-        (main > 0 && matches!(rest, b"" | b"t")).then_some(VersionKey { main, sub, deleted: rest == b"t" })
+        (main > 0 && matches!(rest, b"" | b"t")).then_some(RevisionKey { main, sub, deleted: rest == b"t" })
     };
     parse().ok_or_else(|| Error::corrupt(format!("invalid revision {}", key.escape_ascii())))
 }
 
-fn version(key: &[u8], value: &[u8]) -> Result<Change> {
-    let VersionKey { main, sub, deleted } = revision(key)?;
+fn decode_version(key: &[u8], value: &[u8]) -> Result<Change> {
+    let RevisionKey { main, sub, deleted } = parse_revision(key)?;
     let kv = pb::KeyValue::decode(value).map_err(|error| Error::corrupt(error.to_string()))?;
-    let fits = !kv.key.is_empty() && (deleted || (kv.mod_revision == main && kv.version > 0));
-    if !fits {
+    let is_consistent = !kv.key.is_empty() && (deleted || (kv.mod_revision == main && kv.version > 0));
+    if !is_consistent {
         return Err(Error::corrupt(format!("inconsistent key-value at revision {main}")));
     }
     let mut kv = KeyValue {
@@ -198,7 +201,7 @@ fn version(key: &[u8], value: &[u8]) -> Result<Change> {
     Ok(Change::Write { sub, kv })
 }
 
-fn lease(value: &[u8]) -> Result<Change> {
+fn decode_lease(value: &[u8]) -> Result<Change> {
     let lease = pb::LeaseRecord::decode(value).map_err(|error| Error::corrupt(error.to_string()))?;
     let seconds = u64::try_from(lease.ttl).unwrap_or(0).max(1);
     Ok(Change::Grant { id: lease.id, ttl: Duration::from_secs(seconds), left: None })

@@ -1,4 +1,5 @@
-//! Snapshots in etcd's format, of stores that do not run. [`EmbeddedStore::restore`](crate::EmbeddedStore::restore) restores one.
+//! Offline snapshots in etcd's format, of stores that are not running.
+//! [`EmbeddedStore::restore`](crate::EmbeddedStore::restore) restores them.
 
 use std::fs::File;
 use std::io::{self, BufReader, BufWriter, Read, Seek, Write};
@@ -7,34 +8,35 @@ use std::path::Path;
 use sha2::{Digest, Sha256};
 use tokio::time::Instant;
 
-use super::history::{self, History};
+use super::history::{self, HistorySnapshot};
 use super::restore::checked_length;
 use crate::driver::Driver;
-use crate::engine::{Batch, Engine, holds};
-use crate::mvcc::{Change, State};
+use crate::engine::{Batch, Engine, has_prefix};
+use crate::mvcc::{Change, MvccState};
 use crate::{Config, Error, Result, Revision, SnapshotCheck, Store};
 
-/// Writes what `engine` holds, a store that is alone or a Raft member's copy, into an empty file that is open for reading and
-/// writing. Returns the revision, and commits nothing to the engine.
+/// Writes a snapshot of `engine`, which holds a standalone store or a Raft member's data, to an empty file
+/// that is open for reading and writing. Returns the revision, and does not modify the engine.
 pub async fn save(engine: impl Engine, file: File) -> Result<Revision> {
     let now = Instant::now();
-    let load = move || match holds(&engine, b"rs") {
+    let load = move || match has_prefix(&engine, b"rs") {
         true => {
             Err(Error::Unavailable { reason: "the member was stopped while it received a snapshot".into() })
         }
-        false => State::load_below(&engine, &State::PREFIXES, now),
+        false => MvccState::load_prefixes(&engine, &MvccState::PREFIXES, now),
     };
     let state = tokio::task::spawn_blocking(load).await.map_err(|_| Error::closed())??;
     let store = Driver::start(state, Config::default());
-    let (history, leases) = (History::read(&store, None).await?, history::leases(&store).await?);
+    let (history, leases) = (HistorySnapshot::read(&store, None).await?, history::leases(&store).await?);
     let (records, revision) = (store.records(Vec::new()).await?, history.revision);
-    let write = move || seal(history.write(BufWriter::new(file), &leases, &records)?.into_inner()?);
+    let write =
+        move || append_checksum(history.write(BufWriter::new(file), &leases, &records)?.into_inner()?);
     tokio::task::spawn_blocking(write).await.map_err(|_| Error::closed())?.map_err(Error::storage)?;
     Ok(revision)
 }
 
-/// Appends the hash of a database to it.
-fn seal(mut file: File) -> io::Result<()> {
+/// Appends the file's SHA-256 to it and syncs it.
+fn append_checksum(mut file: File) -> io::Result<()> {
     file.rewind()?;
     let (mut hash, mut reader, mut buffer) = (Sha256::new(), BufReader::new(&file), vec![0; 1 << 16]);
     while let read @ 1.. = reader.read(&mut buffer)? {
@@ -44,19 +46,20 @@ fn seal(mut file: File) -> io::Result<()> {
     file.sync_all()
 }
 
-/// Checks the hash at the end of a snapshot. Blocks.
+/// Verifies the SHA-256 at the end of a snapshot. Blocks.
 ///
 /// # Errors
-/// [`Error::Corrupt`] if the file is truncated, damaged or no snapshot.
+/// [`Error::Corrupt`] if the file is truncated, corrupt or not a snapshot.
 pub fn verify(file: &Path) -> Result<()> {
     checked_length(&mut File::open(file).map_err(Error::storage)?, SnapshotCheck::Required).map(drop)
 }
 
-/// Raises the revision of a restored store by `by` and marks all history as compacted, so that every watcher of the lost store has
-/// to list again instead of resuming in a history that is no longer its own. Returns the new revision. Blocks.
+/// Raises the revision of a restored store by `by` and marks all history as compacted, so that watchers of
+/// the original store must relist instead of resuming in a diverged history. Returns the new revision.
+/// Blocks.
 #[doc(alias("bump-revision", "mark-compacted"))]
 pub fn bump_revision(engine: &mut dyn Engine, by: u64) -> Result<Revision> {
-    let head = State::load(engine, Instant::now())?.head();
+    let head = MvccState::load(engine, Instant::now())?.head();
     let too_far = || Error::FutureRevision { requested: Revision::MAX, current: head };
     let revision = head.checked_add_unsigned(by).filter(|to| *to < Revision::MAX / 2).ok_or_else(too_far)?;
     let mut batch = Batch::default();

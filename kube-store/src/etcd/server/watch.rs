@@ -1,10 +1,10 @@
-//! One gRPC stream carries many watches.
+//! etcd's `Watch` gRPC service, which multiplexes many watches on one stream.
 
 mod encode;
 mod feed;
-mod general;
 mod session;
 mod subscription;
+mod tonic_stream;
 
 use std::task::{Context, Poll};
 
@@ -13,138 +13,149 @@ use tonic::codegen::http;
 use tonic::metadata::MetadataMap;
 use tonic::{Extensions, Status};
 
-pub(super) use self::feed::Feeds;
-pub(super) use self::general::{Responses, general};
-use self::session::Session;
-use super::auth::Guard;
+pub(super) use self::feed::SharedFeeds;
+use self::session::WatchSession;
+pub(super) use self::tonic_stream::{WatchResponseStream, serve_tonic_stream};
+use super::auth::StreamAuth;
 use super::etcd_server::{EtcdServer, no_leader};
-use super::metrics::{Counted, code_of};
-use super::rpc::{Gone, Messages, Output, Respond, exceeded, limit, passed, refuse};
+use super::metrics::{GaugeGuard, code_of};
+use super::rpc::{
+    Disconnected, MessageDecoder, Responder, ResponseSender, deadline_exceeded, grpc_timeout, send_error,
+    wait_for_deadline,
+};
 use crate::etcd::r#gen::etcdserverpb as pb;
 
-/// What a client reads and writes.
-trait Client {
-    /// The next request; `None` when it sends no more.
+/// The transport of a Watch stream: requests in, encoded responses out.
+trait WatchTransport {
+    /// Polls for the next request. Returns `None` once the client has closed its side.
     fn poll_request(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<pb::WatchRequest>, Status>>;
 
-    /// Sends as much as the client takes of responses that are framed as gRPC has them; waits while it takes nothing.
-    async fn send(&mut self, buffer: &mut BytesMut) -> Result<(), Gone>;
+    /// Waits until the client accepts data, then sends as much of the framed responses in `buffer` as fits.
+    async fn send(&mut self, buffer: &mut BytesMut) -> Result<(), Disconnected>;
 
-    /// Resolves when the client is gone.
-    async fn gone(&mut self);
+    /// Resolves when the client disconnects.
+    async fn closed(&mut self);
 }
 
-/// A client on a connection that is served here.
-struct Direct {
-    requests: Messages,
-    output: Output,
+/// A Watch stream on the direct HTTP/2 fast path.
+struct H2Transport {
+    requests: MessageDecoder,
+    output: ResponseSender,
 }
 
-impl Client for Direct {
+impl WatchTransport for H2Transport {
     fn poll_request(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<pb::WatchRequest>, Status>> {
         self.requests.poll_next(cx)
     }
 
-    async fn send(&mut self, buffer: &mut BytesMut) -> Result<(), Gone> {
+    async fn send(&mut self, buffer: &mut BytesMut) -> Result<(), Disconnected> {
         self.output.send(buffer).await
     }
 
-    async fn gone(&mut self) {
-        self.output.gone().await;
+    async fn closed(&mut self) {
+        self.output.closed().await;
     }
 }
 
-/// Why a stream is over.
-enum Ended {
-    /// The client is gone.
-    Gone,
-    /// We end it, and say so.
-    Told(Result<(), Status>),
+/// The reason why a Watch stream ended.
+enum StreamEnd {
+    /// The client disconnected.
+    ClientDisconnected,
+    /// The server ends the stream with this status.
+    ClosedByServer(Result<(), Status>),
 }
 
-/// Serves the watches that a client creates, until it goes away.
-pub(super) async fn call(server: &EtcdServer, request: http::Request<h2::RecvStream>, mut respond: Respond) {
-    let running = server.metrics.calls.begin(request.uri().path());
-    let limit = limit(request.headers());
+/// Serves a Watch stream until the client disconnects or the server ends it.
+pub(super) async fn call(
+    server: &EtcdServer,
+    request: http::Request<h2::RecvStream>,
+    mut respond: Responder,
+) {
+    let in_flight = server.metrics.calls.begin(request.uri().path());
+    let timeout = grpc_timeout(request.headers());
     let (parts, body) = request.into_parts();
     let metadata = MetadataMap::from_headers(parts.headers);
-    let guard = Guard::new(server, &tonic::Request::from_parts(metadata, Extensions::new(), ()));
-    // Without a valid token there is nothing to ask for later.
+    let guard = StreamAuth::new(server, &tonic::Request::from_parts(metadata, Extensions::new(), ()));
+    // Reject a stream with an invalid token immediately.
     if let Err(status) = guard.caller().await {
-        running.end(status.code());
-        return refuse(&mut respond, &status);
+        in_flight.end(status.code());
+        return send_error(&mut respond, &status);
     }
-    let Ok(output) = Output::begin(&mut respond) else { return };
-    let mut client = Direct { requests: Messages::new(body, server.config.largest_message()), output };
+    let Ok(output) = ResponseSender::begin(&mut respond) else { return };
+    let mut client =
+        H2Transport { requests: MessageDecoder::new(body, server.config.max_message_bytes()), output };
     let ended = tokio::select! {
         ended = serve(server, guard, &mut client) => ended,
-        () = passed(limit) => Ended::Told(Err(exceeded())),
+        () = wait_for_deadline(timeout) => StreamEnd::ClosedByServer(Err(deadline_exceeded())),
     };
-    if let Ended::Told(outcome) = ended {
-        running.end(code_of(&outcome));
+    if let StreamEnd::ClosedByServer(outcome) = ended {
+        in_flight.end(code_of(&outcome));
         client.output.end(outcome);
     }
 }
 
-async fn serve(server: &EtcdServer, guard: Guard, client: &mut impl Client) -> Ended {
-    let _stream = Counted::in_gauge(&server.metrics.watch_streams);
-    let wants_leader = guard.wants_leader();
-    let mut session = Session::new(server, guard);
+async fn serve(server: &EtcdServer, guard: StreamAuth, client: &mut impl WatchTransport) -> StreamEnd {
+    let _stream = GaugeGuard::new(&server.metrics.watch_streams);
+    let requires_leader = guard.requires_leader();
+    let mut session = WatchSession::new(server, guard);
     let mut leaderless = std::pin::pin!(async {
-        match wants_leader {
-            true => server.group.lose_leader().await,
+        match requires_leader {
+            true => server.group.wait_until_leaderless().await,
             false => std::future::pending().await,
         }
     });
     let mut more_requests = true;
     loop {
-        let is_all = session.collect().await;
+        let is_drained = session.collect().await;
         if !session.buffer.is_empty() {
             let sent = tokio::select! {
                 sent = client.send(&mut session.buffer) => sent,
-                () = server.shutdown.cancelled() => return Ended::Told(Ok(())),
+                () = server.shutdown.cancelled() => return StreamEnd::ClosedByServer(Ok(())),
             };
             if sent.is_err() {
-                return Ended::Gone;
+                return StreamEnd::ClientDisconnected;
             }
             continue;
         }
-        if !is_all {
+        if !is_drained {
             continue;
         }
         let next = tokio::select! {
-            next = next(client, more_requests) => next,
+            next = next_request(client, more_requests) => next,
             () = session.wake.notified() => continue,
-            () = server.shutdown.cancelled() => return Ended::Told(Ok(())),
-            // The client looks for a member that has one.
-            () = &mut leaderless => return Ended::Told(Err(no_leader())),
+            () = server.shutdown.cancelled() => return StreamEnd::ClosedByServer(Ok(())),
+            // The client then fails over to a member that has a leader.
+            () = &mut leaderless => return StreamEnd::ClosedByServer(Err(no_leader())),
         };
         let request = match next {
             Ok(Some(request)) => request,
-            // A client that sends no more may still read.
+            // A client that has half-closed the stream may still read.
             Ok(None) => {
                 more_requests = false;
                 continue;
             }
             Err(ended) => return ended,
         };
-        // A store may take long to answer, or wait for a leader.
+        // Handling a request may be slow or wait for a leader, so keep it cancellable.
         tokio::select! {
             () = session.handle(request) => {}
-            () = client.gone() => return Ended::Gone,
-            () = server.shutdown.cancelled() => return Ended::Told(Ok(())),
-            () = &mut leaderless => return Ended::Told(Err(no_leader())),
+            () = client.closed() => return StreamEnd::ClientDisconnected,
+            () = server.shutdown.cancelled() => return StreamEnd::ClosedByServer(Ok(())),
+            () = &mut leaderless => return StreamEnd::ClosedByServer(Err(no_leader())),
         }
     }
 }
 
-/// The client's next request, if there may be one, or why there will be none.
-async fn next(client: &mut impl Client, more: bool) -> Result<Option<pb::WatchRequest>, Ended> {
+/// Waits for the next request or, once the client has half-closed the stream, for its disconnect.
+async fn next_request(
+    client: &mut impl WatchTransport,
+    more: bool,
+) -> Result<Option<pb::WatchRequest>, StreamEnd> {
     if more {
         let request = std::future::poll_fn(|cx| client.poll_request(cx)).await;
-        // A client that broke off does not hear of it; one that sent what cannot be read should.
-        return request.map_err(|status| Ended::Told(Err(status)));
+        // The error is lost on a client that disconnected, but reaches one that sent a malformed request.
+        return request.map_err(|status| StreamEnd::ClosedByServer(Err(status)));
     }
-    client.gone().await;
-    Err(Ended::Gone)
+    client.closed().await;
+    Err(StreamEnd::ClientDisconnected)
 }

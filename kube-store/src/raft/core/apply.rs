@@ -1,4 +1,4 @@
-//! What follows from the log.
+//! Applies committed Raft log entries to the store.
 
 use std::collections::BTreeMap;
 
@@ -8,16 +8,16 @@ use raft::prelude::{ConfChangeSingle, ConfChangeType, ConfChangeV2, Entry, Entry
 use tokio::time::Instant;
 
 use super::super::MemberChange;
-use super::super::command::{Answer, Command};
-use super::super::record::Position;
-use super::Core;
+use super::super::command::{Command, CommandResult};
+use super::super::record::LogPosition;
+use super::RaftCore;
 use crate::engine::Batch;
-use crate::mvcc::{Change, State};
+use crate::mvcc::{Change, MvccState};
 use crate::{Error, Result};
 
-impl Core {
-    /// Entries that the group has committed.
-    pub(super) fn committed(&self, ready: &mut Ready, _appended: &[Entry]) -> Vec<Entry> {
+impl RaftCore {
+    /// Takes the committed entries out of `ready`.
+    pub(super) fn take_committed_entries(&self, ready: &mut Ready, _appended: &[Entry]) -> Vec<Entry> {
         #[cfg(any(test, feature = "testing"))]
         if self.mutation == Some(crate::testing::simulation::Mutation::ApplyUncommitted) {
             return _appended.to_vec();
@@ -25,36 +25,36 @@ impl Core {
         ready.take_committed_entries()
     }
 
-    /// Applies entries in turn. Fails when an entry does not make sense to this member, which then must stop: going on
-    /// without it would make its state another than that of the others.
-    pub(super) fn apply(&mut self, entries: Vec<Entry>, state: &mut State, now: Instant) -> Result<()> {
+    /// Applies entries in order. Fails on an entry that this member cannot decode or apply. The member must
+    /// then stop, because skipping the entry would make its state diverge from its peers'.
+    pub(super) fn apply(&mut self, entries: Vec<Entry>, state: &mut MvccState, now: Instant) -> Result<()> {
         #[cfg(any(test, feature = "testing"))]
-        let entries = self.tampered(entries);
+        let entries = self.apply_mutation(entries);
         for entry in entries {
-            let at = Position { index: entry.index, term: entry.term };
-            if at.index <= self.applied().index {
+            let position = LogPosition { index: entry.index, term: entry.term };
+            if position.index <= self.applied().index {
                 continue;
             }
-            if at.term > self.applied().term {
-                self.proposals.begin_term(at.term);
+            if position.term > self.applied().term {
+                self.proposals.begin_term(position.term);
             }
             self.apply_entry(entry, state, now)?;
             state.publish(i64::MAX);
-            self.node.mut_store().applied.at = at;
+            self.node.mut_store().applied.position = position;
         }
         Ok(())
     }
 
-    fn apply_entry(&mut self, mut entry: Entry, state: &mut State, now: Instant) -> Result<()> {
+    fn apply_entry(&mut self, mut entry: Entry, state: &mut MvccState, now: Instant) -> Result<()> {
         let encoded = match entry.get_entry_type() {
             EntryType::EntryNormal => entry.take_data(),
             EntryType::EntryConfChange | EntryType::EntryConfChangeV2 => entry.take_context(),
         };
         if encoded.is_empty() {
-            // A leader's first entry, or the end of a joint step of members.
+            // An empty entry is a new leader's no-op, or marks the end of joint consensus.
             if entry.get_entry_type() == EntryType::EntryConfChangeV2 {
                 self.leave_joint()?;
-                self.begin_farewell(entry.index);
+                self.begin_leader_removal(entry.index);
             }
             return Ok(());
         }
@@ -70,26 +70,26 @@ impl Core {
             }
         };
         if (request.member, request.nonce) == (self.id, self.nonce) {
-            self.proposals.done(request.number);
-            self.answers.push((request.number, answer));
+            self.proposals.remove(request.number);
+            self.results.push((request.number, answer));
         }
         Ok(())
     }
 
-    fn apply_members(&mut self, changes: &[MemberChange], entry: &Entry) -> Result<Answer> {
-        let next = self.members().after(changes)?;
+    fn apply_members(&mut self, changes: &[MemberChange], entry: &Entry) -> Result<CommandResult> {
+        let next = self.members().with_changes(changes)?;
         if conf_change(changes).is_some() {
-            let change = ConfChangeV2::parse_from_bytes(&entry.data).map_err(|_| refused())?;
-            let conf = self.node.apply_conf_change(&change).map_err(|_| refused())?;
+            let change = ConfChangeV2::parse_from_bytes(&entry.data).map_err(|_| conf_change_rejected())?;
+            let conf = self.node.apply_conf_change(&change).map_err(|_| conf_change_rejected())?;
             self.node.mut_store().applied.conf = conf;
-            self.give_up_lease();
+            self.invalidate_read_lease();
         }
         self.node.mut_store().applied.members = next;
-        self.begin_farewell(entry.index);
-        Ok(Answer::Members)
+        self.begin_leader_removal(entry.index);
+        Ok(CommandResult::Members)
     }
 
-    /// Two leaders in turn may each have asked for it.
+    /// Leaves joint consensus. Idempotent, because two successive leaders may each have proposed it.
     fn leave_joint(&mut self) -> Result<()> {
         if self.node.store().applied.conf.voters_outgoing.is_empty() {
             return Ok(());
@@ -97,16 +97,16 @@ impl Core {
         let left = self.node.apply_conf_change(&ConfChangeV2::default());
         let conf = left.map_err(|error| Error::corrupt(error.to_string()))?;
         self.node.mut_store().applied.conf = conf;
-        self.give_up_lease();
+        self.invalidate_read_lease();
         Ok(())
     }
 }
 
-fn refused() -> Error {
+fn conf_change_rejected() -> Error {
     Error::Unavailable { reason: "membership change was rejected".into() }
 }
 
-/// What changes of the members mean to the `raft` crate; `None` when only names and addresses change.
+/// Converts membership changes to the `raft` crate's `ConfChangeV2`. Returns `None` if only names and URLs change.
 pub(super) fn conf_change(changes: &[MemberChange]) -> Option<ConfChangeV2> {
     let single = |kind, node_id| {
         let mut change = ConfChangeSingle { node_id, ..ConfChangeSingle::default() };
@@ -128,31 +128,32 @@ pub(super) fn conf_change(changes: &[MemberChange]) -> Option<ConfChangeV2> {
     (!changes.is_empty()).then(|| ConfChangeV2 { changes: changes.into(), ..ConfChangeV2::default() })
 }
 
-/// Adds what the commands applied since the last batch did to the store's records. A lease or a record may have come and gone in
-/// between, and a batch must not hold a key twice.
-pub(super) fn put_changes(state: &mut State, batch: &mut Batch) {
+/// Adds the store changes applied since the last batch to `batch`. Keeps only the last change per key: a
+/// lease or metadata record may have been created and deleted in between, and a batch must not contain a key
+/// twice.
+pub(super) fn put_changes(state: &mut MvccState, batch: &mut Batch) {
     let (_, changes) = state.take_changes();
     let mut last = BTreeMap::new();
-    for (at, change) in changes.iter().enumerate() {
-        if let Some(key) = key(change) {
-            last.insert(key, at);
+    for (index, change) in changes.iter().enumerate() {
+        if let Some(record_id) = dedup_key(change) {
+            last.insert(record_id, index);
         }
     }
-    for (at, change) in changes.iter().enumerate() {
-        if key(change).is_none_or(|key| last.get(&key) == Some(&at)) {
+    for (index, change) in changes.iter().enumerate() {
+        if dedup_key(change).is_none_or(|record_id| last.get(&record_id) == Some(&index)) {
             change.encode(batch);
         }
     }
 }
 
-/// Names the record of a change that can be there several times.
-fn key(change: &Change) -> Option<(u8, i64, Bytes)> {
+/// Returns the deduplication key of a change whose record can be written more than once.
+fn dedup_key(change: &Change) -> Option<(u8, i64, Bytes)> {
     match change {
         Change::Grant { id, .. } | Change::Revoke { id } => Some((b'l', *id, Bytes::new())),
         Change::Compact { .. } => Some((b'm', 0, Bytes::new())),
         Change::Format => Some((b'f', 0, Bytes::new())),
-        Change::Record { key, .. } => Some((b's', 0, key.clone())),
-        // Versions are written once.
+        Change::Record { key: dedup_key, .. } => Some((b's', 0, dedup_key.clone())),
+        // Each version of a key is written only once.
         Change::Write { .. } | Change::Drop { .. } => None,
     }
 }

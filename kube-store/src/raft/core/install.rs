@@ -1,90 +1,91 @@
-//! Putting the state of a snapshot in the place of this member's, on the disk a part at a time.
+//! Installs a received snapshot, writing it to disk in bounded batches.
 //!
-//! A batch of everything would be as large as the state. So a mark comes first, which says that the records of the store
-//! mean nothing; then the old records go and the new ones come, in batches of bounded size; and the mark goes with the batch
-//! that says how far the new ones are applied. A member that starts and finds the mark has lost its log and its state: it
-//! clears its disk and waits for another snapshot. It may lose them, for the group has committed all that the snapshot holds
-//! without this member, whose log did not go that far. But what it has lost may have counted for that, when the voters were
-//! others; so it votes as if it had everything up to the snapshot, for nobody who has less, and does not ask for votes, until
-//! its log goes that far. The next snapshot may be an older one: of a leader that has the rest in its log, and needs this
-//! member to know it committed.
+//! A single batch would be as large as the state. Instead, a marker is written first that invalidates the
+//! store's records. The old records are then deleted and the new ones written in bounded batches, and the
+//! marker is deleted in the batch that stores the new applied index. A member that finds the marker at
+//! startup has lost its log and its state: it clears its disk and waits for another snapshot. That is safe,
+//! because the group committed everything in the snapshot without this member, whose log was shorter. The
+//! lost entries may still have counted towards a quorum under an earlier set of voters, however. So until its
+//! log catches up, the member votes as if it had every entry up to the snapshot, rejecting candidates that
+//! have less, and does not campaign. The next snapshot may be older: its leader may have the remaining
+//! entries in its log and need this member to commit them.
 
 use bytes::Bytes;
 use raft::prelude::{Message, Ready};
 use tokio::time::Instant;
 
-use super::super::record::{self, Position};
-use super::super::transfer::Arrived;
-use super::{Core, Work};
+use super::super::record::{self, LogPosition};
+use super::super::transfer::ReceivedSnapshot;
+use super::{RaftCore, RaftWork};
 use crate::engine::Batch;
-use crate::mvcc::{Change, Dump, Loader, State};
+use crate::mvcc::{Change, MvccState, StateDump, StateLoader};
 use crate::{Error, Result};
 
-/// Parts of a snapshot that go to the disk with one sync.
-const PARTS: usize = 16;
+/// The number of snapshot chunks written to disk per sync.
+const CHUNKS_PER_SYNC: usize = 16;
 
-/// A snapshot that has arrived, and how much of it is on the disk.
+/// A received snapshot and the progress of writing it to disk.
 #[derive(Debug)]
-pub(super) struct Install {
-    arrived: Arrived,
-    /// What a member that starts meanwhile has lost.
-    mark: Position,
-    step: Step,
+pub(super) struct SnapshotInstall {
+    snapshot: ReceivedSnapshot,
+    /// The log position that counts as lost if the member restarts during the install.
+    marker: LogPosition,
+    step: InstallPhase,
 }
 
 #[derive(Debug)]
-enum Step {
-    Mark,
-    Clear(Dump),
-    Fill(Dump),
+enum InstallPhase {
+    WriteMarker,
+    DeleteOld(StateDump),
+    WriteNew(StateDump),
     Done,
 }
 
-impl Install {
-    pub(super) fn new(arrived: Arrived, lost: Option<Position>) -> Self {
-        let mark = lost.unwrap_or_default().max(arrived.applied.at);
-        Self { arrived, mark, step: Step::Mark }
+impl SnapshotInstall {
+    pub(super) fn new(snapshot: ReceivedSnapshot, lost: Option<LogPosition>) -> Self {
+        let marker = lost.unwrap_or_default().max(snapshot.applied.position);
+        Self { snapshot, marker, step: InstallPhase::WriteMarker }
     }
 
-    /// The next batch, of about `size` bytes; `None` when all are there.
-    fn batch(&mut self, old: &mut State, size: usize) -> Option<Batch> {
+    /// Returns the next batch of about `size` bytes, or `None` when the snapshot is fully written.
+    fn next_batch(&mut self, old: &mut MvccState, size: usize) -> Option<Batch> {
         let mut batch = Batch::default();
         match &mut self.step {
-            Step::Mark => {
-                record::put_mark(&mut batch, self.mark);
-                // What was about to be written never will be, and what was about to be deleted has to be.
+            InstallPhase::WriteMarker => {
+                record::put_install_marker(&mut batch, self.marker);
+                // Discard pending writes, but still carry out pending deletes.
                 let (_, changes) = old.take_changes();
                 changes.iter().filter_map(record_key).for_each(|key| batch.delete(&key));
-                self.step = Step::Clear(Dump::new(old));
+                self.step = InstallPhase::DeleteOld(StateDump::new(old));
             }
-            Step::Clear(dump) => {
-                fill(dump, old, size, |change| {
+            InstallPhase::DeleteOld(dump) => {
+                drain_dump(dump, old, size, |change| {
                     record_key(change).into_iter().for_each(|key| batch.delete(&key));
                     64
                 });
                 if batch.is_empty() {
-                    self.step = Step::Fill(Dump::new(&self.arrived.state));
-                    return self.batch(old, size);
+                    self.step = InstallPhase::WriteNew(StateDump::new(&self.snapshot.state));
+                    return self.next_batch(old, size);
                 }
             }
-            Step::Fill(dump) => {
-                fill(dump, &self.arrived.state, size, |change| {
+            InstallPhase::WriteNew(dump) => {
+                drain_dump(dump, &self.snapshot.state, size, |change| {
                     change.encode(&mut batch);
                     64 + if let Change::Write { kv, .. } = change { kv.bytes() } else { 0 }
                 });
                 if batch.is_empty() {
-                    self.step = Step::Done;
+                    self.step = InstallPhase::Done;
                     return None;
                 }
             }
-            Step::Done => return None,
+            InstallPhase::Done => return None,
         }
         Some(batch)
     }
 }
 
-/// Hands out what a dump holds until the sum of the costs is `size`.
-fn fill(dump: &mut Dump, state: &State, size: usize, mut add: impl FnMut(&Change) -> usize) {
+/// Passes changes from `dump` to `add` until the costs that it returns add up to `size`.
+fn drain_dump(dump: &mut StateDump, state: &MvccState, size: usize, mut add: impl FnMut(&Change) -> usize) {
     let mut bytes = 0;
     while bytes < size
         && let Some(change) = dump.next(state)
@@ -93,105 +94,114 @@ fn fill(dump: &mut Dump, state: &State, size: usize, mut add: impl FnMut(&Change
     }
 }
 
-/// The key under which a change is on the disk.
+/// Returns the on-disk key of a change.
 fn record_key(change: &Change) -> Option<Vec<u8>> {
     let mut batch = Batch::default();
     change.encode(&mut batch);
     batch.iter().next().map(|(key, _)| key.to_vec())
 }
 
-impl Core {
-    /// What there is to do for a snapshot, or after one that was interrupted, before anything else may be done.
-    pub(super) fn prepare(&mut self, state: &mut State) -> Option<Work> {
-        let size = self.config.chunk_bytes.saturating_mul(PARTS);
+impl RaftCore {
+    /// Returns the next batch of a snapshot install, or of the cleanup after an interrupted one. This work
+    /// precedes all other work.
+    pub(super) fn poll_install(&mut self, state: &mut MvccState) -> Option<RaftWork> {
+        let size = self.config.chunk_bytes.saturating_mul(CHUNKS_PER_SYNC);
         let batch = match &mut self.install {
-            _ if !self.litter.is_empty() => self.clear(size),
-            Some(install) => install.batch(state, size)?,
+            _ if !self.stale_keys.is_empty() => self.delete_stale_records(size),
+            Some(install) => install.next_batch(state, size)?,
             None => return None,
         };
-        let mut work = Work { batch, ..Work::default() };
-        self.hand_over(&mut work);
+        let mut work = RaftWork { batch, ..RaftWork::default() };
+        self.drain_outputs(&mut work);
         Some(work)
     }
 
-    /// Deletes what an interrupted snapshot has left.
-    fn clear(&mut self, size: usize) -> Batch {
+    /// Returns a batch that deletes records left by an interrupted snapshot install.
+    fn delete_stale_records(&mut self, size: usize) -> Batch {
         let mut batch = Batch::default();
-        let at = self.litter.len().saturating_sub((size / 64).max(1));
-        self.litter.drain(at..).for_each(|key| batch.delete(&key));
-        if self.litter.is_empty() {
-            record::put_hard(&mut batch, &self.node.raft.hard_state());
+        let at = self.stale_keys.len().saturating_sub((size / 64).max(1));
+        self.stale_keys.drain(at..).for_each(|key| batch.delete(&key));
+        if self.stale_keys.is_empty() {
+            record::put_hard_state(&mut batch, &self.node.raft.hard_state());
             record::put_truncated(&mut batch, self.node.store().truncated());
             record::put_applied(&mut batch, &self.node.store().applied);
         }
         batch
     }
 
-    /// Whether somebody asks for a vote who has less than this member has lost.
-    pub(super) fn has_too_little(&self, message: &Message) -> bool {
-        self.lost.is_some_and(|lost| Position { term: message.log_term, index: message.index } < lost)
+    /// Returns whether a candidate's log is behind the position that this member has lost.
+    pub(super) fn is_candidate_behind_lost(&self, message: &Message) -> bool {
+        self.lost.is_some_and(|lost| LogPosition { term: message.log_term, index: message.index } < lost)
     }
 
-    /// Whether this member has less than it has lost, so that it must not lead either.
-    pub(super) fn lacks(&self) -> bool {
+    /// Returns whether this member's log is still behind the position that it has lost. It must not become
+    /// leader until it catches up.
+    pub(super) fn is_missing_lost_entries(&self) -> bool {
         self.lost.is_some_and(|lost| self.node.store().last() < lost)
     }
 
-    /// Adds to a batch what this member still lacks of what it has lost.
-    pub(super) fn note_lost(&mut self, batch: &mut Batch) {
+    /// Adds the lost position to `batch`, or deletes that record once the log has caught up.
+    pub(super) fn persist_lost_position(&mut self, batch: &mut Batch) {
         match self.lost {
-            Some(lost) if self.lacks() => record::put_lost(batch, lost),
+            Some(lost) if self.is_missing_lost_entries() => record::put_lost_position(batch, lost),
             Some(_) => {
-                record::delete_lost(batch);
+                record::delete_lost_position(batch);
                 self.lost = None;
             }
             None => {}
         }
     }
 
-    /// Takes note of a snapshot that the `raft` crate was shown.
-    pub(super) fn expect(&mut self, arrived: Arrived) {
-        if self.is_taking_snapshot() {
-            self.install = Some(Install::new(arrived, self.lost));
+    /// Starts installing a snapshot if the `raft` crate has accepted it.
+    pub(super) fn begin_install(&mut self, snapshot: ReceivedSnapshot) {
+        if self.has_pending_snapshot() {
+            self.install = Some(SnapshotInstall::new(snapshot, self.lost));
         }
     }
 
-    /// Whether the `raft` crate has taken a snapshot that is not in place yet.
-    pub(super) fn is_taking_snapshot(&self) -> bool {
+    /// Returns whether the `raft` crate has accepted a snapshot that is not installed yet.
+    pub(super) fn has_pending_snapshot(&self) -> bool {
         self.node.raft.raft_log.unstable.snapshot.is_some()
     }
 
-    /// Puts the state of a snapshot, whose records are on the disk, in the place of this one.
-    pub(super) fn install(&mut self, ready: &Ready, state: &mut State, batch: &mut Batch) -> Result<()> {
-        let install = self.install.take().filter(|install| matches!(install.step, Step::Done));
-        let Some(Arrived { applied, state: mut new }) = install.map(|install| install.arrived) else {
+    /// Replaces the in-memory state with a snapshot whose records are already on disk.
+    pub(super) fn finish_install(
+        &mut self,
+        ready: &Ready,
+        state: &mut MvccState,
+        batch: &mut Batch,
+    ) -> Result<()> {
+        let install = self.install.take().filter(|install| matches!(install.step, InstallPhase::Done));
+        let Some(ReceivedSnapshot { applied, state: mut new }) = install.map(|install| install.snapshot)
+        else {
             return Err(Error::corrupt("snapshot to install was not received"));
         };
-        if applied.at.index != ready.snapshot().get_metadata().index {
+        if applied.position.index != ready.snapshot().get_metadata().index {
             return Err(Error::corrupt("received snapshot does not match the one to install"));
         }
-        for number in self.proposals.skip(applied.at.term) {
+        for number in self.proposals.drain_through_term(applied.position.term) {
             let reason = "a snapshot was installed meanwhile; the request may have been done".into();
-            self.answers.push((number, Err(Error::Unavailable { reason })));
+            self.results.push((number, Err(Error::Unavailable { reason })));
         }
         new.publish(i64::MAX);
-        new.follow_records_of(state);
+        new.continue_records_version(state);
         *state = new;
-        let gone = self.node.mut_store().restart(applied);
-        record::delete_mark(batch);
+        let dropped = self.node.mut_store().reset_to_snapshot(applied);
+        record::delete_install_marker(batch);
         record::put_truncated(batch, self.node.store().truncated());
-        // A batch must not hold a key twice.
-        gone.filter(|index| ready.entries().iter().all(|entry| entry.index != *index))
+        // A batch must not contain a key twice.
+        dropped
+            .filter(|index| ready.entries().iter().all(|entry| entry.index != *index))
             .for_each(|index| record::delete_entry(batch, index));
         self.sweeping = true;
         Ok(())
     }
 }
 
-/// The state of a member that has none.
-pub(super) fn nothing(now: Instant) -> Result<State> {
-    Loader::new(now).finish()
+/// Returns an empty store state.
+pub(super) fn empty_state(now: Instant) -> Result<MvccState> {
+    StateLoader::new(now).finish()
 }
 
-/// Keys of records that an interrupted snapshot has left.
-pub(super) type Litter = Vec<Bytes>;
+/// Keys of the records left by an interrupted snapshot install.
+pub(super) type StaleKeys = Vec<Bytes>;

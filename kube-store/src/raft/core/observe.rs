@@ -1,16 +1,16 @@
-//! What a simulation may see of a member, and the faults that it may plant.
+//! Hooks that let the simulation inspect a member and inject bugs into it.
 
 use raft::prelude::{Entry, HardState};
 use tokio::time::Instant;
 
 use super::super::command::Command;
-use super::super::record::Position;
-use super::Core;
+use super::super::record::LogPosition;
+use super::RaftCore;
 use crate::Op;
 use crate::testing::simulation::Mutation;
 
-impl Core {
-    /// Plants a fault.
+impl RaftCore {
+    /// Injects a bug.
     pub(crate) fn mutate(&mut self, mutation: Mutation) {
         self.mutation = Some(mutation);
         match mutation {
@@ -20,8 +20,8 @@ impl Core {
         }
     }
 
-    /// What a planted fault makes of the entries that are to be applied.
-    pub(super) fn tampered(&self, mut entries: Vec<Entry>) -> Vec<Entry> {
+    /// Applies the injected bug, if any, to entries that are about to be applied.
+    pub(super) fn apply_mutation(&self, mut entries: Vec<Entry>) -> Vec<Entry> {
         if self.mutation == Some(Mutation::SkipRange) {
             entries.iter_mut().for_each(|entry| self.skip_range(entry));
         }
@@ -37,17 +37,17 @@ impl Core {
         }
     }
 
-    /// Voters before the change that is under way, if one is; it needs a majority of them too.
-    pub(crate) fn leaving_voters(&self) -> &[u64] {
+    /// Returns the outgoing voters during joint consensus, a majority of which is also required.
+    pub(crate) fn outgoing_voters(&self) -> &[u64] {
         &self.node.store().applied.conf.voters_outgoing
     }
 
-    /// Whether a snapshot has arrived that is not in place yet.
+    /// Returns whether a received snapshot is still being installed.
     pub(crate) fn is_installing(&self) -> bool {
         self.install.is_some()
     }
 
-    pub(crate) fn position(&self) -> Position {
+    pub(crate) fn position(&self) -> LogPosition {
         self.applied()
     }
 
@@ -59,19 +59,20 @@ impl Core {
         self.node.raft.hard_state()
     }
 
-    /// The term in which this member leads, if it does.
-    pub(crate) fn leads(&self) -> Option<u64> {
+    /// Returns the current term if this member is the leader.
+    pub(crate) fn leader_term(&self) -> Option<u64> {
         self.is_leader().then_some(self.node.raft.term)
     }
 
-    /// The term in which this member leads and answers reads alone.
-    pub(crate) fn leads_alone(&self, now: Instant) -> Option<u64> {
-        self.leads().filter(|_| self.leads_surely(now))
+    /// Returns the current term if this member is the leader and holds a valid read lease.
+    pub(crate) fn read_lease_term(&self, now: Instant) -> Option<u64> {
+        self.leader_term().filter(|_| self.has_read_lease(now))
     }
 
-    /// Newest entry that was dropped, and those kept. While a snapshot is being put in place they mean nothing any more.
-    pub(crate) fn log(&self) -> (Position, impl Iterator<Item = &Entry>) {
-        let kept = if self.is_taking_snapshot() { 0 } else { usize::MAX };
+    /// Returns the position of the last truncated entry, and the retained entries. Yields no entries during a
+    /// snapshot install, which invalidates them.
+    pub(crate) fn log(&self) -> (LogPosition, impl Iterator<Item = &Entry>) {
+        let kept = if self.has_pending_snapshot() { 0 } else { usize::MAX };
         (self.node.store().truncated(), self.node.store().iter().take(kept))
     }
 }

@@ -1,118 +1,125 @@
-//! What time does to a member.
+//! Timer-driven work of a Raft member: elections, retries, lease expiry and lease checkpoints.
 
 use raft::SnapshotStatus;
 use tokio::time::Instant;
 
 use super::super::command::{Command, RequestId};
-use super::Core;
-use super::inputs::{Origin, Place};
-use crate::mvcc::State;
+use super::RaftCore;
+use super::inputs::{ProposalOrigin, ProposalState};
+use crate::mvcc::MvccState;
 
-/// Leases that a leader asks to end at once.
-const EXPIRE_AT_ONCE: usize = 64;
-/// Leases of which one command notes what is left, as etcd's.
-const CHECKPOINT_AT_ONCE: usize = 1000;
-/// Ticks after which what is applied becomes durable even if nothing else has to.
-const QUIET: usize = 5;
+/// The maximum number of expired leases that the leader revokes per tick.
+const MAX_EXPIRATIONS_PER_TICK: usize = 64;
+/// The maximum number of leases in one checkpoint command, as in etcd.
+const MAX_LEASES_PER_CHECKPOINT: usize = 1000;
+/// Idle ticks after which the applied state is flushed even if nothing else needs a sync.
+const IDLE_FLUSH_TICKS: usize = 5;
 
-impl Core {
-    /// One tick of the clock.
-    pub(crate) fn tick(&mut self, state: &mut State, now: Instant) {
+impl RaftCore {
+    /// Advances the member's logical clock by one tick.
+    pub(crate) fn tick(&mut self, state: &mut MvccState, now: Instant) {
         if self.has_left() {
-            return self.tick_farewell();
+            return self.tick_leader_removal();
         }
-        if self.lacks() {
-            self.wait_for_leader();
+        if self.is_missing_lost_entries() {
+            self.suppress_campaign();
         }
         self.node.tick();
         self.lease.tick();
         self.tick_removal_reports();
-        self.set_timeout();
-        let patience = self.config.election_ticks;
-        self.reads.tick(patience);
-        self.place_again(patience, state, now);
-        self.tick_transfers(patience, state);
+        self.set_election_timeout();
+        let timeout_ticks = self.config.election_ticks;
+        self.reads.tick(timeout_ticks);
+        self.retry_proposals(timeout_ticks, state, now);
+        self.tick_transfers(timeout_ticks, state);
         if self.is_leader() {
-            self.expire(state, now);
-            self.checkpoint(state, now);
+            self.expire_leases(state, now);
+            self.checkpoint_leases(state, now);
         }
-        self.quiet_ticks += 1;
-        self.flush |= self.quiet_ticks >= QUIET;
+        self.idle_ticks += 1;
+        self.flush |= self.idle_ticks >= IDLE_FLUSH_TICKS;
     }
 
-    /// Lets enough time pass to vote for another, and never so much that this member asks for votes.
-    fn wait_for_leader(&mut self) {
+    /// Adjusts the election timer so that this member can vote for a candidate but never campaigns itself.
+    fn suppress_campaign(&mut self) {
         let (ticks, raft) = (self.config.election_ticks, &mut self.node.raft);
         raft.set_randomized_election_timeout(2 * ticks - 1);
         raft.election_elapsed = raft.election_elapsed.min(ticks - 1);
     }
 
-    /// Requests that are still here go to the leader, if there is one; those that may have been lost on the way go again.
-    fn place_again(&mut self, patience: usize, state: &mut State, now: Instant) {
-        let mut again = Vec::new();
+    /// Dispatches queued proposals to the leader, if there is one, and resends forwarded proposals that may
+    /// have been lost.
+    fn retry_proposals(&mut self, timeout_ticks: usize, state: &mut MvccState, now: Instant) {
+        let mut to_retry = Vec::new();
         for (number, proposal) in &mut self.proposals.0 {
-            match &mut proposal.place {
-                Place::Here => again.push(*number),
-                Place::Sent { ticks, .. } => {
+            match &mut proposal.state {
+                ProposalState::Queued => to_retry.push(*number),
+                ProposalState::Forwarded { ticks, .. } => {
                     *ticks += 1;
-                    if *ticks >= patience {
-                        again.push(*number);
+                    if *ticks >= timeout_ticks {
+                        to_retry.push(*number);
                     }
                 }
-                Place::Logged { .. } => {}
+                ProposalState::Appended { .. } => {}
             }
         }
-        again.into_iter().for_each(|number| self.place(number, state, now));
+        to_retry.into_iter().for_each(|number| self.dispatch_proposal(number, state, now));
     }
 
-    fn tick_transfers(&mut self, patience: usize, state: &State) {
-        let ticked = self.transfers.tick(patience, state, self.config.chunk_bytes);
-        for (to, frame) in &ticked.resend {
-            let again = self.outgoing(*to, frame);
-            self.outbox.push(again);
+    fn tick_transfers(&mut self, timeout_ticks: usize, state: &MvccState) {
+        let outcome = self.transfers.tick(timeout_ticks, state, self.config.chunk_bytes);
+        for (to, frame) in &outcome.resend {
+            let outgoing = self.outgoing(*to, frame);
+            self.outbox.push(outgoing);
         }
-        for to in ticked.failed {
+        for to in outcome.failed {
             self.node.report_snapshot(to, SnapshotStatus::Failure);
         }
     }
 
-    /// A new leader gives all leases some time, and forgets what an earlier one was about to end.
-    pub(super) fn take_up_lead(&mut self, state: &mut State, now: Instant) {
+    /// Resets per-leader state when leadership changes. A new leader extends all leases and forgets pending
+    /// expirations.
+    pub(super) fn handle_leader_change(&mut self, state: &mut MvccState, now: Instant) {
         let leading = self.is_leader().then_some(self.node.raft.term);
-        if leading != self.leading {
-            self.leading = leading;
+        if leading != self.leading_term {
+            self.leading_term = leading;
             self.expiring.clear();
-            self.transfers.stop();
-            self.give_up_lease();
-            self.checkpointed = now;
+            self.transfers.abort_outgoing();
+            self.invalidate_read_lease();
+            self.last_checkpoint = now;
             if leading.is_some() {
                 state.promote_leases(now);
             }
         }
     }
 
-    /// Notes what is left of long leases now and then, on every member: one that starts or joins has not seen how they went. A new
-    /// leader waits for as long before: by then it has heard of all renewals that those before it took.
-    fn checkpoint(&mut self, state: &State, now: Instant) {
+    /// Periodically replicates the remaining TTLs of long leases, which a restarted or new member would not
+    /// know otherwise. A new leader waits one interval first, by which time it has applied all keep-alives
+    /// that its predecessors accepted.
+    fn checkpoint_leases(&mut self, state: &MvccState, now: Instant) {
         let Some(interval) = self.config.store.lease_checkpoints else { return };
-        if now.saturating_duration_since(self.checkpointed) < interval {
+        if now.saturating_duration_since(self.last_checkpoint) < interval {
             return;
         }
-        self.checkpointed = now;
-        let all: Vec<_> = state.long_leases(interval, now).collect();
-        for part in all.chunks(CHECKPOINT_AT_ONCE) {
+        self.last_checkpoint = now;
+        let all: Vec<_> = state.leases_to_checkpoint(interval, now).collect();
+        for part in all.chunks(MAX_LEASES_PER_CHECKPOINT) {
             let command = Command::Checkpoint(part.to_vec()).encode(RequestId::default());
-            self.stage(command, Origin::Checkpoint);
+            self.stage(command, ProposalOrigin::Checkpoint);
         }
     }
 
-    /// Asks for leases to end whose time is over. Every member ends them when it applies that, so all agree on when.
-    fn expire(&mut self, state: &State, now: Instant) {
-        let due: Vec<i64> =
-            state.leases_due(now).filter(|id| !self.expiring.contains(id)).take(EXPIRE_AT_ONCE).collect();
+    /// Proposes to revoke expired leases. Each member revokes a lease when it applies the entry, so all agree
+    /// on the revision.
+    fn expire_leases(&mut self, state: &MvccState, now: Instant) {
+        let due: Vec<i64> = state
+            .expired_leases(now)
+            .filter(|id| !self.expiring.contains(id))
+            .take(MAX_EXPIRATIONS_PER_TICK)
+            .collect();
         for id in due {
-            let nobody = RequestId::default();
-            self.stage(Command::Revoke(id).encode(nobody), Origin::Lease(id));
+            let no_request = RequestId::default();
+            self.stage(Command::Revoke(id).encode(no_request), ProposalOrigin::LeaseExpiry(id));
             self.expiring.insert(id);
         }
     }

@@ -1,4 +1,4 @@
-//! Connecting to another member.
+//! Opens gRPC connections to Raft peers.
 
 use std::io;
 use std::pin::Pin;
@@ -11,39 +11,39 @@ use tokio::sync::watch;
 use tonic::codegen::{Service, http};
 use tonic::transport::{Channel, Endpoint};
 
-use crate::etcd::dial::{Io, Target};
+use crate::etcd::dial::{DialTarget, Io};
 use crate::{Error, Result};
 
 /// The peer TLS client configuration (certificate and trusted CAs); it can be replaced while in use.
 pub type PeerTls = watch::Receiver<Arc<rustls::ClientConfig>>;
 
-/// How long a connection may take to be made.
-const CONNECT: Duration = Duration::from_secs(2);
-/// How often a connection is asked whether it is alive, and how long it may take to say so: a partition must not leave
-/// connections behind that wait for minutes after it has ended.
-const ALIVE: Duration = Duration::from_secs(1);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// The HTTP/2 keep-alive interval; the keep-alive timeout is twice as long. It is short so that dead
+/// connections do not linger for minutes after a partition heals.
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Connects to the member at `url`.
 pub(super) async fn dial(url: &str, tls: Option<&PeerTls>) -> Result<Channel> {
-    let target = Target::new(url, tls.map(|tls| tls.borrow().clone()))?;
-    // TLS is the dialer's; the layer above would refuse a scheme whose meaning it does not know.
-    let endpoint = Endpoint::from_shared(format!("http://{}", target.authority())).map_err(unreachable)?;
+    let target = DialTarget::new(url, tls.map(|tls| tls.borrow().clone()))?;
+    // The dialer handles TLS. Always pass `http://`, because tonic rejects schemes that it does not know.
+    let endpoint =
+        Endpoint::from_shared(format!("http://{}", target.authority())).map_err(unavailable_error)?;
     let endpoint = endpoint
-        .connect_timeout(CONNECT)
-        .http2_keep_alive_interval(ALIVE)
-        .keep_alive_timeout(2 * ALIVE)
+        .connect_timeout(CONNECT_TIMEOUT)
+        .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
+        .keep_alive_timeout(2 * KEEP_ALIVE_INTERVAL)
         .keep_alive_while_idle(true);
-    endpoint.connect_with_connector(Dialer(target)).await.map_err(unreachable)
+    endpoint.connect_with_connector(Dialer(target)).await.map_err(unavailable_error)
 }
 
-fn unreachable(error: impl std::error::Error) -> Error {
+fn unavailable_error(error: impl std::error::Error) -> Error {
     let causes = std::iter::successors(error.source(), |cause| cause.source());
     let reason = format!("{error}{}", causes.map(|cause| format!(": {cause}")).collect::<String>());
     Error::Unavailable { reason }
 }
 
-/// Makes one connection.
-struct Dialer(Target);
+/// A tonic connector that opens connections to one peer.
+struct Dialer(DialTarget);
 
 impl Service<http::Uri> for Dialer {
     type Response = TokioIo<Box<dyn Io>>;

@@ -1,39 +1,39 @@
-//! What goes to other members and comes from them, counted.
+//! Metrics of the traffic between Raft peers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use crate::measure::{Counter, Histogram};
+use crate::metric_types::{Counter, Histogram};
 
 /// Peer traffic metrics, for `/metrics`.
 #[derive(Debug, Default)]
 pub struct PeerMetrics(Mutex<BTreeMap<u64, Arc<LinkMetrics>>>);
 
-/// The same of one other member.
+/// Traffic metrics for one peer.
 #[derive(Debug)]
 pub(crate) struct LinkMetrics {
-    /// Bytes of frames.
+    /// The total size of the frames sent, in bytes.
     pub(crate) sent: Counter,
     pub(crate) received: Counter,
-    /// Connections that could not be made, or broke.
-    pub(crate) broken: Counter,
+    /// The number of connections that failed to open or broke.
+    pub(crate) connection_failures: Counter,
     pub(crate) round_trips: Histogram,
 }
 
 impl PeerMetrics {
-    /// Those of one member.
-    pub(crate) fn of(&self, member: u64) -> Arc<LinkMetrics> {
+    /// Returns the metrics for one peer, creating them if needed.
+    pub(crate) fn for_peer(&self, member: u64) -> Arc<LinkMetrics> {
         self.0.lock().entry(member).or_insert_with(|| Arc::new(LinkMetrics::new())).clone()
     }
 
-    /// Those of all.
+    /// Returns the metrics for all peers, by member ID.
     pub(crate) fn links(&self) -> Vec<(u64, Arc<LinkMetrics>)> {
         self.0.lock().iter().map(|(member, link)| (*member, link.clone())).collect()
     }
 
-    /// Forgets members that are none.
+    /// Drops the metrics of peers that are no longer members.
     pub(crate) fn retain(&self, is_member: impl Fn(u64) -> bool) {
         self.0.lock().retain(|member, _| is_member(*member));
     }
@@ -44,8 +44,8 @@ impl LinkMetrics {
         Self {
             sent: Counter::default(),
             received: Counter::default(),
-            broken: Counter::default(),
-            round_trips: Histogram::doubling(0.0001, 15),
+            connection_failures: Counter::default(),
+            round_trips: Histogram::exponential(0.0001, 15),
         }
     }
 }

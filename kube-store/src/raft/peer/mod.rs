@@ -1,29 +1,30 @@
-//! Members that reach each other over gRPC, with or without TLS (features `raft` and `server`).
+//! The gRPC transport between Raft peers, with or without TLS (features `raft` and `server`).
 //!
-//! Frames go one way each over a connection that the sender makes; parts of snapshots have a connection of their own, so that
-//! a large state holds up no heartbeat. What cannot be sent soon is dropped: members repeat what matters.
+//! Each connection is opened by the sender and carries frames in one direction. Snapshot chunks use a
+//! separate connection, so that a large snapshot does not delay heartbeats. Frames that cannot be sent
+//! promptly are dropped, since Raft retries.
 
+mod bootstrap;
 mod dial;
-mod founding;
 mod r#gen;
-mod lane;
 mod metrics;
 mod network;
+mod send_queue;
 mod service;
 #[cfg(test)]
 mod tests;
 
+pub use self::bootstrap::{ask_for_members, derive_cluster_ids, was_removed};
 pub use self::dial::PeerTls;
-pub use self::founding::{ask_for_members, found, was_removed};
 pub use self::metrics::PeerMetrics;
 pub use self::network::{PeerConfig, PeerNetwork};
 pub use self::service::PeerServer;
 
-/// Metadata that names the sender's group.
-const GROUP: &str = "group";
-/// Metadata that names the sender.
-const MEMBER: &str = "member";
-/// What a removed member is told.
-const REMOVED: &str = "the member has been removed from the group";
-/// Largest batch that is taken: a whole message of the log, and what goes along.
-const MAX_BATCH: usize = 64 << 20;
+/// The gRPC metadata key for the sender's cluster ID.
+const CLUSTER_ID_KEY: &str = "group";
+/// The gRPC metadata key for the sender's member ID.
+const MEMBER_ID_KEY: &str = "member";
+/// The error message returned to a removed member.
+const MEMBER_REMOVED_MESSAGE: &str = "the member has been removed from the group";
+/// The maximum gRPC message size: enough for a full Raft append message and the frames batched with it.
+const MAX_MESSAGE_BYTES: usize = 64 << 20;

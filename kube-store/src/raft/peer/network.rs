@@ -1,4 +1,4 @@
-//! The transport: a connection to each other member, made anew when it breaks.
+//! The sending side of the peer transport: keeps connections to each peer and reconnects when they break.
 
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
@@ -15,16 +15,16 @@ use tonic::{Code, Request, Status};
 use super::dial::{PeerTls, dial};
 use super::r#gen::messages as pb;
 use super::r#gen::messages::peer_client::PeerClient;
-use super::lane::Lane;
 use super::metrics::{LinkMetrics, PeerMetrics};
-use super::{GROUP, MAX_BATCH, MEMBER, REMOVED};
+use super::send_queue::SendQueue;
+use super::{CLUSTER_ID_KEY, MAX_MESSAGE_BYTES, MEMBER_ID_KEY, MEMBER_REMOVED_MESSAGE};
 use crate::raft::{Inbox, MemberInfo, Transport};
 
-/// First and longest pause before a connection is made again.
-const PAUSES: [Duration; 2] = [Duration::from_millis(20), Duration::from_secs(1)];
+/// The initial and the maximum reconnect backoff.
+const RECONNECT_BACKOFF: [Duration; 2] = [Duration::from_millis(20), Duration::from_secs(1)];
 
-/// How often the way to another member is measured.
-const PROBE: Duration = Duration::from_secs(5);
+/// The interval between round-trip time probes of a peer.
+const PROBE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Settings of the peer transport.
 #[derive(Debug)]
@@ -35,7 +35,7 @@ pub struct PeerConfig {
     pub id: u64,
     /// The initially known members; the group supplies updates.
     pub members: Vec<MemberInfo>,
-    /// The TLS configuration for `https` peer URLs. Default none.
+    /// The TLS configuration for `https` peer URLs. Defaults to `None`.
     pub tls: Option<PeerTls>,
     /// Size of the send queue per peer, in bytes; beyond it the oldest frames are dropped. Default 64 MiB.
     pub queue_bytes: usize,
@@ -55,22 +55,22 @@ pub struct PeerNetwork(Arc<Inner>);
 #[derive(Debug)]
 struct Inner {
     config: PeerConfig,
-    links: Mutex<HashMap<u64, Link>>,
+    links: Mutex<HashMap<u64, PeerLink>>,
     inbox: Arc<OnceLock<Inbox>>,
     metrics: Arc<PeerMetrics>,
 }
 
-/// The way to one member. Dropping it closes its connections.
+/// The send queues and sender tasks for one peer. Dropping it closes the connections.
 #[derive(Debug)]
-struct Link {
+struct PeerLink {
     urls: Vec<String>,
-    messages: Arc<Lane>,
-    snapshots: Arc<Lane>,
+    messages: Arc<SendQueue>,
+    snapshots: Arc<SendQueue>,
     _tasks: [AbortOnDropHandle<()>; 2],
 }
 
 #[derive(Debug, Clone, Copy)]
-enum Kind {
+enum StreamKind {
     Messages,
     Snapshots,
 }
@@ -99,31 +99,31 @@ impl PeerNetwork {
         self.0.metrics.clone()
     }
 
-    fn link(&self, member: &MemberInfo) -> Link {
-        let lane = || Arc::new(Lane::new(self.0.config.queue_bytes));
-        let (messages, snapshots) = (lane(), lane());
-        let send = |kind, lane: &Arc<Lane>| {
-            let sender = Sender {
+    fn link(&self, member: &MemberInfo) -> PeerLink {
+        let queue = || Arc::new(SendQueue::new(self.0.config.queue_bytes));
+        let (messages, snapshots) = (queue(), queue());
+        let send = |kind, queue: &Arc<SendQueue>| {
+            let sender = PeerSender {
                 kind,
-                lane: lane.clone(),
+                queue: queue.clone(),
                 to: member.id,
                 urls: member.peer_urls.clone(),
                 from: (self.0.config.cluster, self.0.config.id),
                 tls: self.0.config.tls.clone(),
                 inbox: self.0.inbox.clone(),
-                metrics: self.0.metrics.of(member.id),
+                metrics: self.0.metrics.for_peer(member.id),
             };
             AbortOnDropHandle::new(tokio::spawn(sender.run()))
         };
-        let tasks = [send(Kind::Messages, &messages), send(Kind::Snapshots, &snapshots)];
-        Link { urls: member.peer_urls.clone(), messages, snapshots, _tasks: tasks }
+        let tasks = [send(StreamKind::Messages, &messages), send(StreamKind::Snapshots, &snapshots)];
+        PeerLink { urls: member.peer_urls.clone(), messages, snapshots, _tasks: tasks }
     }
 
-    fn push(&self, to: u64, frame: Bytes, kind: Kind) {
+    fn push(&self, to: u64, frame: Bytes, kind: StreamKind) {
         if let Some(link) = self.0.links.lock().get(&to) {
             match kind {
-                Kind::Messages => link.messages.push(frame),
-                Kind::Snapshots => link.snapshots.push(frame),
+                StreamKind::Messages => link.messages.push(frame),
+                StreamKind::Snapshots => link.snapshots.push(frame),
             }
         }
     }
@@ -131,15 +131,15 @@ impl PeerNetwork {
 
 impl Transport for PeerNetwork {
     fn send(&self, to: u64, frame: Bytes) {
-        self.push(to, frame, Kind::Messages);
+        self.push(to, frame, StreamKind::Messages);
     }
 
     fn send_part(&self, to: u64, frame: Bytes) {
-        self.push(to, frame, Kind::Snapshots);
+        self.push(to, frame, StreamKind::Snapshots);
     }
 
     fn members(&self, members: &[MemberInfo]) {
-        // A member that has not joined yet knows nobody, but was told whom to ask.
+        // A joining member has an empty member list, so keep the links to its configured peers.
         if members.is_empty() {
             return;
         }
@@ -152,10 +152,10 @@ impl Transport for PeerNetwork {
     }
 }
 
-/// Sends the frames of one lane.
-struct Sender {
-    kind: Kind,
-    lane: Arc<Lane>,
+/// Streams the frames of one send queue to a peer.
+struct PeerSender {
+    kind: StreamKind,
+    queue: Arc<SendQueue>,
     to: u64,
     urls: Vec<String>,
     from: (u64, u64),
@@ -164,24 +164,24 @@ struct Sender {
     metrics: Arc<LinkMetrics>,
 }
 
-impl Sender {
-    /// Connects whenever there is something to send, to one URL after the other, until the link is dropped.
+impl PeerSender {
+    /// Connects whenever frames are queued, cycling through the peer's URLs, until the link is dropped.
     async fn run(self) {
-        let [first, longest] = PAUSES;
-        let mut pause = first;
+        let [initial_backoff, max_backoff] = RECONNECT_BACKOFF;
+        let mut backoff = initial_backoff;
         for url in self.urls.iter().cycle() {
-            self.lane.wait().await;
-            let begun = Instant::now();
+            self.queue.wait().await;
+            let started = Instant::now();
             let ended = self.send(url).await;
-            self.metrics.broken.add(1);
-            // What waited is old by the time that somebody listens again.
-            self.lane.clear();
-            if begun.elapsed() > longest {
-                pause = first;
+            self.metrics.connection_failures.add(1);
+            // The queued frames would be stale by the time the peer is reachable again.
+            self.queue.clear();
+            if started.elapsed() > max_backoff {
+                backoff = initial_backoff;
             }
-            self.tell(url, &ended, pause == first);
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(longest);
+            self.report_disconnect(url, &ended, backoff == initial_backoff);
+            tokio::time::sleep(backoff).await;
+            backoff = (backoff * 2).min(max_backoff);
         }
     }
 
@@ -190,40 +190,40 @@ impl Sender {
             Ok(channel) => channel,
             Err(error) => return Status::unavailable(error.to_string()),
         };
-        let mut client = PeerClient::new(channel).max_encoding_message_size(MAX_BATCH);
+        let mut client = PeerClient::new(channel).max_encoding_message_size(MAX_MESSAGE_BYTES);
         let probing = probe(client.clone(), self.metrics.clone());
-        let lane = (self.lane.clone(), self.metrics.clone());
-        let batches = futures::stream::unfold(lane, |(lane, metrics)| async move {
-            let frames = lane.take().await;
+        let queue = (self.queue.clone(), self.metrics.clone());
+        let batches = futures::stream::unfold(queue, |(queue, metrics)| async move {
+            let frames = queue.next_batch().await;
             metrics.sent.add(frames.iter().map(|frame| frame.len() as u64).sum());
-            Some((pb::Frames { frames }, (lane, metrics)))
+            Some((pb::Frames { frames }, (queue, metrics)))
         });
         let mut request = Request::new(batches);
-        for (name, number) in [(GROUP, self.from.0), (MEMBER, self.from.1)] {
-            // Hexadecimal digits are always valid there.
+        for (name, number) in [(CLUSTER_ID_KEY, self.from.0), (MEMBER_ID_KEY, self.from.1)] {
+            // Hex digits are always a valid metadata value.
             if let Ok(value) = AsciiMetadataValue::try_from(format!("{number:x}")) {
                 request.metadata_mut().insert(name, value);
             }
         }
         let ended = match self.kind {
-            Kind::Messages => tokio::select! {
+            StreamKind::Messages => tokio::select! {
                 ended = client.messages(request) => ended,
                 failed = probing => Err(failed),
             },
-            Kind::Snapshots => client.snapshots(request).await,
+            StreamKind::Snapshots => client.snapshots(request).await,
         };
         ended.map_or_else(|status| status, |_| Status::unavailable("peer closed the stream"))
     }
 
-    fn tell(&self, url: &str, ended: &Status, first: bool) {
+    fn report_disconnect(&self, url: &str, ended: &Status, is_first_failure: bool) {
         let reason = ended.message();
-        if ended.code() == Code::PermissionDenied && reason == REMOVED {
+        if ended.code() == Code::PermissionDenied && reason == MEMBER_REMOVED_MESSAGE {
             if let Some(inbox) = self.inbox.get() {
                 inbox.removed_by(self.to);
             }
         } else if matches!(ended.code(), Code::PermissionDenied | Code::FailedPrecondition) {
             tracing::error!(member = self.to, url, reason, "Raft peer rejected this member");
-        } else if first {
+        } else if is_first_failure {
             tracing::warn!(member = self.to, url, reason, "Raft peer is unreachable");
         } else {
             tracing::debug!(member = self.to, url, reason, "Raft peer is unreachable");
@@ -231,14 +231,14 @@ impl Sender {
     }
 }
 
-/// Measures again and again how long a member takes to answer something small; ends when it does not answer.
+/// Measures the round-trip time to a peer periodically. Returns the error of the first failed probe.
 async fn probe(mut client: PeerClient<Channel>, metrics: Arc<LinkMetrics>) -> Status {
     loop {
-        let begun = Instant::now();
+        let started = Instant::now();
         if let Err(status) = client.members(pb::MembersRequest {}).await {
             return status;
         }
-        metrics.round_trips.note(begun.elapsed());
-        tokio::time::sleep(PROBE).await;
+        metrics.round_trips.observe_duration(started.elapsed());
+        tokio::time::sleep(PROBE_INTERVAL).await;
     }
 }

@@ -1,4 +1,4 @@
-//! Taking what other members send.
+//! The receiving side of the peer transport.
 
 use std::io;
 use std::sync::Arc;
@@ -13,8 +13,8 @@ use super::r#gen::messages as pb;
 use super::r#gen::messages::peer_server::PeerServer as Service;
 use super::metrics::PeerMetrics;
 use super::network::PeerNetwork;
-use super::{GROUP, MAX_BATCH, MEMBER, REMOVED};
-use crate::etcd::server::{Listener, Terms, connections};
+use super::{CLUSTER_ID_KEY, MAX_MESSAGE_BYTES, MEMBER_ID_KEY, MEMBER_REMOVED_MESSAGE};
+use crate::etcd::server::{AcceptConfig, Listener, connections};
 use crate::raft::{Inbox, MemberInfo, RaftStatus, RaftStore};
 
 /// The gRPC server that receives a member's peer traffic.
@@ -49,38 +49,43 @@ impl PeerServer {
         shutdown: CancellationToken,
     ) -> io::Result<()> {
         self.shutdown = shutdown.clone();
-        let connections = connections(listener.into(), Terms { tls, ..Terms::default() }, shutdown.clone());
+        let connections =
+            connections(listener.into(), AcceptConfig { tls, ..AcceptConfig::default() }, shutdown.clone());
         tonic::transport::Server::builder()
-            .add_service(Service::new(self).max_decoding_message_size(MAX_BATCH))
+            .add_service(Service::new(self).max_decoding_message_size(MAX_MESSAGE_BYTES))
             .serve_with_incoming_shutdown(connections, shutdown.cancelled_owned())
             .await
             .map_err(io::Error::other)
     }
 
-    /// Who sends. Refuses members of other groups, and those that were removed, which learn of it so.
-    fn check(&self, metadata: &MetadataMap) -> Result<u64, Status> {
-        let number = |name| {
+    /// Returns the sender's member ID. Rejects members of other clusters and removed members, which learn of
+    /// their removal from this error.
+    fn check_sender(&self, metadata: &MetadataMap) -> Result<u64, Status> {
+        let parse_id = |name| {
             let text = metadata.get(name).and_then(|value| value.to_str().ok());
             text.and_then(|text| u64::from_str_radix(text, 16).ok())
         };
-        let (Some(cluster), Some(member)) = (number(GROUP), number(MEMBER)) else {
+        let (Some(cluster), Some(member)) = (parse_id(CLUSTER_ID_KEY), parse_id(MEMBER_ID_KEY)) else {
             return Err(Status::invalid_argument("request has no valid cluster ID or member ID"));
         };
         if cluster != self.cluster {
-            let own = self.cluster;
+            let local = self.cluster;
             return Err(Status::failed_precondition(format!(
-                "cluster ID mismatch: local {own:x}, remote {cluster:x}"
+                "cluster ID mismatch: local {local:x}, remote {cluster:x}"
             )));
         }
         if self.status.borrow().removed.contains(&member) {
-            return Err(Status::permission_denied(REMOVED));
+            return Err(Status::permission_denied(MEMBER_REMOVED_MESSAGE));
         }
         Ok(member)
     }
 
-    async fn take(&self, request: Request<Streaming<pb::Frames>>) -> Result<Response<pb::Taken>, Status> {
+    async fn receive_frames(
+        &self,
+        request: Request<Streaming<pb::Frames>>,
+    ) -> Result<Response<pb::Taken>, Status> {
         let metadata = request.metadata().clone();
-        let metrics = self.metrics.of(self.check(&metadata)?);
+        let metrics = self.metrics.for_peer(self.check_sender(&metadata)?);
         let mut batches = request.into_inner();
         loop {
             let batch = tokio::select! {
@@ -91,7 +96,7 @@ impl PeerServer {
             let frames = batch?.frames;
             metrics.received.add(frames.iter().map(|frame| frame.len() as u64).sum());
             frames.into_iter().for_each(|frame| self.inbox.deliver(frame));
-            self.check(&metadata)?;
+            self.check_sender(&metadata)?;
         }
     }
 }
@@ -99,14 +104,14 @@ impl PeerServer {
 #[async_trait]
 impl pb::peer_server::Peer for PeerServer {
     async fn messages(&self, request: Request<Streaming<pb::Frames>>) -> Result<Response<pb::Taken>, Status> {
-        self.take(request).await
+        self.receive_frames(request).await
     }
 
     async fn snapshots(
         &self,
         request: Request<Streaming<pb::Frames>>,
     ) -> Result<Response<pb::Taken>, Status> {
-        self.take(request).await
+        self.receive_frames(request).await
     }
 
     async fn members(&self, _: Request<pb::MembersRequest>) -> Result<Response<pb::MembersResponse>, Status> {

@@ -1,4 +1,4 @@
-//! Clients, what they saw, and whether that makes sense.
+//! Simulated clients, the history of their operations, and its consistency checks.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,75 +7,75 @@ use bytes::Bytes;
 use fastrand::Rng;
 
 use super::invariants::Invariants;
-use super::linear::{Call, Effect, Value, is_linearizable};
+use super::linearizability::{Effect, Operation, Value, is_linearizable};
 use super::rule::{Checked, Rule};
 use super::{Settings, Variety};
-use crate::raft::{Answer, Command};
+use crate::raft::{Command, CommandResult};
 use crate::{
     Compare, DeleteRequest, KeyValue, OpResult, PutRequest, RangeRequest, Result, Revision, TxnRequest,
     TxnResponse,
 };
 
-/// Milliseconds after which a client gives up.
-pub(super) const PATIENCE: u64 = 1500;
-/// Time to live of the leases that clients take.
-const LEASE: Duration = Duration::from_millis(700);
+/// The client request timeout, in milliseconds.
+pub(super) const REQUEST_TIMEOUT_MS: u64 = 1500;
+/// The TTL of the leases that clients grant.
+const LEASE_TTL: Duration = Duration::from_millis(700);
 
-/// What a client asks a member for.
+/// A client's request to a member.
 #[derive(Debug, Clone)]
-pub(super) enum Ask {
+pub(super) enum ClientRequest {
     Read,
-    Do(Command),
+    Propose(Command),
 }
 
-/// An operation on a key.
+/// A client operation on a shared key.
 #[derive(Debug, Clone)]
-enum Op {
+enum ClientOp {
     Get,
     Put(Bytes),
     Swap(Revision, Bytes),
     Delete,
-    /// Something that is not about a shared key.
+    /// An operation that does not touch a shared key, such as a lease operation or a compaction.
     Other,
 }
 
-/// An operation under way.
+/// A client operation that is awaiting its response.
 #[derive(Debug)]
-struct Pending {
-    /// Member, its life, and the number there.
-    at: (u64, u64, u64),
+struct PendingOp {
+    /// The member ID, the member's incarnation and the request number.
+    request_id: (u64, u64, u64),
     key: Bytes,
-    op: Op,
+    op: ClientOp,
     start: u64,
 }
 
 #[derive(Debug, Default)]
-struct Client {
-    pending: Option<Pending>,
-    /// Newest revision that it saw of each key.
+struct SimClient {
+    pending: Option<PendingOp>,
+    /// The latest mod revision that the client has seen for each key.
     seen: BTreeMap<Bytes, Revision>,
-    /// Newest revision that it was told of.
+    /// The latest store revision that the client has seen in a transaction response.
     newest: Revision,
     lease: i64,
 }
 
-/// An answer's revision, and when the operation ran.
+/// The revision of a response, with the start and end time of its operation.
 #[derive(Debug)]
-struct Stamp {
+struct TimedRevision {
     start: u64,
     end: u64,
     revision: Revision,
     wrote: bool,
 }
 
-/// All clients.
+/// All simulated clients and their recorded history.
 #[derive(Debug)]
-pub(super) struct Clients {
-    all: Vec<Client>,
+pub(super) struct SimClients {
+    all: Vec<SimClient>,
     keys: Vec<Bytes>,
-    calls: BTreeMap<Bytes, Vec<Call>>,
-    unanswered: Vec<(Bytes, Op, u64)>,
-    stamps: Vec<Stamp>,
+    calls: BTreeMap<Bytes, Vec<Operation>>,
+    unanswered: Vec<(Bytes, ClientOp, u64)>,
+    stamps: Vec<TimedRevision>,
     reads: Vec<(Bytes, Revision, Value)>,
     values: u64,
     variety: Variety,
@@ -83,10 +83,10 @@ pub(super) struct Clients {
     pub(super) answered: usize,
 }
 
-impl Clients {
+impl SimClients {
     pub(super) fn new(settings: &Settings) -> Self {
         Self {
-            all: (0..settings.clients).map(|_| Client::default()).collect(),
+            all: (0..settings.clients).map(|_| SimClient::default()).collect(),
             keys: (0..settings.keys).map(|n| Bytes::from(format!("key-{n}"))).collect(),
             variety: settings.variety,
             calls: BTreeMap::new(),
@@ -99,163 +99,183 @@ impl Clients {
         }
     }
 
-    /// Whether the client waits; one that waited long enough gives up.
-    pub(super) fn waits(&mut self, client: usize, now: u64) -> bool {
-        let Some(it) = self.all.get_mut(client) else { return true };
-        let Some(pending) = it.pending.take_if(|pending| pending.start + PATIENCE <= now) else {
-            return it.pending.is_some();
+    /// Returns whether the client is still waiting for a response. Abandons its request after the timeout.
+    pub(super) fn is_waiting(&mut self, client: usize, now: u64) -> bool {
+        let Some(sim_client) = self.all.get_mut(client) else { return true };
+        let Some(pending) = sim_client.pending.take_if(|pending| pending.start + REQUEST_TIMEOUT_MS <= now)
+        else {
+            return sim_client.pending.is_some();
         };
         self.unanswered.push((pending.key, pending.op, pending.start));
         false
     }
 
-    /// Chooses the next operation of a client and sends it to a member, under a number of that member's.
-    pub(super) fn choose(
+    /// Picks a client's next operation, records it as pending under `request_id`, and returns the request.
+    pub(super) fn next_request(
         &mut self,
         client: usize,
-        at: (u64, u64, u64),
+        request_id: (u64, u64, u64),
         now: u64,
         rng: &mut Rng,
-    ) -> Option<Ask> {
+    ) -> Option<ClientRequest> {
         let key = self.keys.get(rng.usize(..self.keys.len())).cloned()?;
         self.values += 1;
         let value = Bytes::from(self.values.to_string());
-        let it = self.all.get_mut(client)?;
-        let txn = |txn: TxnRequest| Ask::Do(Command::Txn(txn));
+        let sim_client = self.all.get_mut(client)?;
+        let txn = |txn: TxnRequest| ClientRequest::Propose(Command::Txn(txn));
         let is_wide = self.variety == Variety::Wide;
-        let newest = it.newest;
-        let (op, ask) = match rng.u8(..20) {
-            // What it reads may be compacted, and then it must not write either, at any member.
+        let newest = sim_client.newest;
+        let (op, request) = match rng.u8(..20) {
+            // The read may hit a compacted revision, in which case no member may apply the put either.
             7..9 if is_wide => {
                 let old = (newest - rng.i64(..12)).max(1);
                 let put = PutRequest::new(key.clone(), value.clone());
                 let read = RangeRequest::key(key.clone()).at_revision(old);
-                (Op::Put(value), txn(TxnRequest::of([put.into(), read.into()])))
+                (ClientOp::Put(value), txn(TxnRequest::of([put.into(), read.into()])))
             }
-            0..7 => (Op::Get, Ask::Read),
+            0..7 => (ClientOp::Get, ClientRequest::Read),
             7..12 => {
                 let put = PutRequest::new(key.clone(), value.clone());
-                (Op::Put(value), txn(TxnRequest::of([put.into()])))
+                (ClientOp::Put(value), txn(TxnRequest::of([put.into()])))
             }
             12..15 => {
-                let believed = it.seen.get(&key).copied().unwrap_or(0);
+                let expected = sim_client.seen.get(&key).copied().unwrap_or(0);
                 let swap = TxnRequest::default()
-                    .when(Compare::mod_revision_eq(key.clone(), believed))
+                    .when(Compare::mod_revision_eq(key.clone(), expected))
                     .and_then(PutRequest::new(key.clone(), value.clone()))
                     .or_else(RangeRequest::key(key.clone()));
-                (Op::Swap(believed, value), txn(swap))
+                (ClientOp::Swap(expected, value), txn(swap))
             }
-            15..17 => (Op::Delete, txn(TxnRequest::of([DeleteRequest::key(key.clone()).into()]))),
+            15..17 => (ClientOp::Delete, txn(TxnRequest::of([DeleteRequest::key(key.clone()).into()]))),
             17 => {
-                it.lease = rng.i64(1..i64::MAX);
-                (Op::Other, Ask::Do(Command::Grant(it.lease, LEASE)))
+                sim_client.lease = rng.i64(1..i64::MAX);
+                (ClientOp::Other, ClientRequest::Propose(Command::Grant(sim_client.lease, LEASE_TTL)))
             }
-            18 if it.lease != 0 => {
-                let put = PutRequest::new(format!("leased-{client}"), value).with_lease(it.lease);
-                (Op::Other, txn(TxnRequest::of([put.into()])))
+            18 if sim_client.lease != 0 => {
+                let put = PutRequest::new(format!("leased-{client}"), value).with_lease(sim_client.lease);
+                (ClientOp::Other, txn(TxnRequest::of([put.into()])))
             }
-            18 => (Op::Other, Ask::Do(Command::KeepAlive(it.lease))),
-            // The newest revision may be a delete, of which compaction leaves nothing.
-            _ if is_wide && rng.bool() => (Op::Other, Ask::Do(Command::Compact(newest.max(1)))),
+            18 => (ClientOp::Other, ClientRequest::Propose(Command::KeepAlive(sim_client.lease))),
+            // The latest revision may be a delete, which compaction removes entirely.
+            _ if is_wide && rng.bool() => {
+                (ClientOp::Other, ClientRequest::Propose(Command::Compact(newest.max(1))))
+            }
             _ => {
-                let newest = it.seen.values().max().copied().unwrap_or(0);
-                (Op::Other, Ask::Do(Command::Compact((newest - 5).max(1))))
+                let newest = sim_client.seen.values().max().copied().unwrap_or(0);
+                (ClientOp::Other, ClientRequest::Propose(Command::Compact((newest - 5).max(1))))
             }
         };
-        it.pending = Some(Pending { at, key, op, start: now });
+        sim_client.pending = Some(PendingOp { request_id, key, op, start: now });
         self.operations += 1;
-        Some(ask)
+        Some(request)
     }
 
-    /// The member's process is gone: nobody will answer.
-    pub(super) fn lost(&mut self, member: u64) {
+    /// Marks the requests pending at a stopped member as unanswered.
+    pub(super) fn abandon_requests_to(&mut self, member: u64) {
         for client in &mut self.all {
-            if let Some(pending) = client.pending.take_if(|pending| pending.at.0 == member) {
+            if let Some(pending) = client.pending.take_if(|pending| pending.request_id.0 == member) {
                 self.unanswered.push((pending.key, pending.op, pending.start));
             }
         }
     }
 
-    fn finish(&mut self, at: (u64, u64, u64)) -> Option<(usize, Pending)> {
-        let is = |client: &Client| client.pending.as_ref().is_some_and(|pending| pending.at == at);
+    fn finish(&mut self, request_id: (u64, u64, u64)) -> Option<(usize, PendingOp)> {
+        let is = |client: &SimClient| {
+            client.pending.as_ref().is_some_and(|pending| pending.request_id == request_id)
+        };
         let client = self.all.iter().position(is)?;
         let pending = self.all.get_mut(client)?.pending.take()?;
         Some((client, pending))
     }
 
-    /// A read may be answered; gives the key.
-    pub(super) fn key_of(&self, at: (u64, u64, u64)) -> Option<Bytes> {
-        let pending = self.all.iter().filter_map(|client| client.pending.as_ref()).find(|p| p.at == at)?;
+    /// Returns the key of a pending request, so that its read can be served.
+    pub(super) fn key_of(&self, request_id: (u64, u64, u64)) -> Option<Bytes> {
+        let pending = self
+            .all
+            .iter()
+            .filter_map(|client| client.pending.as_ref())
+            .find(|p| p.request_id == request_id)?;
         Some(pending.key.clone())
     }
 
-    pub(super) fn read(&mut self, at: (u64, u64, u64), revision: Revision, kv: Option<KeyValue>, now: u64) {
-        let Some((client, pending)) = self.finish(at) else { return };
+    pub(super) fn record_read(
+        &mut self,
+        request_id: (u64, u64, u64),
+        revision: Revision,
+        kv: Option<KeyValue>,
+        now: u64,
+    ) {
+        let Some((client, pending)) = self.finish(request_id) else { return };
         let value = kv.map(|kv| (kv.mod_revision, kv.value));
-        self.saw(client, &pending.key, &value);
-        self.stamps.push(Stamp { start: pending.start, end: now, revision, wrote: false });
+        self.record_seen(client, &pending.key, &value);
+        self.stamps.push(TimedRevision { start: pending.start, end: now, revision, wrote: false });
         self.reads.push((pending.key.clone(), revision, value.clone()));
-        self.call(pending, now, Effect::Saw(value));
+        self.record_operation(pending, now, Effect::Read(value));
     }
 
-    pub(super) fn answer(&mut self, at: (u64, u64, u64), answer: Result<Answer>, now: u64) {
-        let Some((client, pending)) = self.finish(at) else { return };
+    pub(super) fn record_response(
+        &mut self,
+        request_id: (u64, u64, u64),
+        answer: Result<CommandResult>,
+        now: u64,
+    ) {
+        let Some((client, pending)) = self.finish(request_id) else { return };
         match answer {
-            Ok(Answer::Txn(response)) => self.txn(client, pending, &response, now),
-            // An error may be about the way to the leader, and leaves open what happened.
+            Ok(CommandResult::Txn(response)) => self.record_txn(client, pending, &response, now),
+            // An error may come from the path to the leader, so the outcome is unknown.
             Err(_) => self.unanswered.push((pending.key, pending.op, pending.start)),
             Ok(_) => self.answered += 1,
         }
     }
 
-    fn txn(&mut self, client: usize, pending: Pending, response: &TxnResponse, now: u64) {
+    fn record_txn(&mut self, client: usize, pending: PendingOp, response: &TxnResponse, now: u64) {
         let revision = response.revision;
         if let Some(client) = self.all.get_mut(client) {
             client.newest = client.newest.max(revision);
         }
         let (effect, wrote) = match (&pending.op, response.results.first()) {
-            (Op::Put(value), _) => (Effect::Wrote(revision, value.clone()), true),
-            (Op::Swap(old, value), _) if response.succeeded => {
+            (ClientOp::Put(value), _) => (Effect::Wrote(revision, value.clone()), true),
+            (ClientOp::Swap(old, value), _) if response.succeeded => {
                 (Effect::Swapped(*old, revision, value.clone()), true)
             }
-            (Op::Swap(old, _), Some(OpResult::Range(range))) => {
+            (ClientOp::Swap(old, _), Some(OpResult::Range(range))) => {
                 let value = range.kvs.first().map(|kv| (kv.mod_revision, kv.value.clone()));
-                self.saw(client, &pending.key, &value);
-                (Effect::Differed(*old), false)
+                self.record_seen(client, &pending.key, &value);
+                (Effect::SwapFailed(*old), false)
             }
-            (Op::Delete, Some(OpResult::Delete(delete))) if delete.deleted > 0 => {
+            (ClientOp::Delete, Some(OpResult::Delete(delete))) if delete.deleted > 0 => {
                 (Effect::Deleted(revision), true)
             }
-            (Op::Delete, _) => (Effect::Absent, false),
+            (ClientOp::Delete, _) => (Effect::Absent, false),
             _ => {
                 self.answered += 1;
                 return;
             }
         };
         if wrote && !matches!(effect, Effect::Deleted(_)) {
-            self.saw(client, &pending.key, &Some((revision, Bytes::new())));
+            self.record_seen(client, &pending.key, &Some((revision, Bytes::new())));
         }
-        self.stamps.push(Stamp { start: pending.start, end: now, revision, wrote });
-        self.call(pending, now, effect);
+        self.stamps.push(TimedRevision { start: pending.start, end: now, revision, wrote });
+        self.record_operation(pending, now, effect);
     }
 
-    fn saw(&mut self, client: usize, key: &Bytes, value: &Value) {
+    fn record_seen(&mut self, client: usize, key: &Bytes, value: &Value) {
         if let Some(client) = self.all.get_mut(client) {
             client.seen.insert(key.clone(), value.as_ref().map_or(0, |(revision, _)| *revision));
         }
     }
 
-    fn call(&mut self, pending: Pending, end: u64, effect: Effect) {
+    fn record_operation(&mut self, pending: PendingOp, end: u64, effect: Effect) {
         self.answered += 1;
-        let call = Call { start: pending.start, end, effect };
+        let call = Operation { start: pending.start, end, effect };
         self.calls.entry(pending.key).or_default().push(call);
     }
 
-    /// Looks at everything that clients saw.
+    /// Checks the client history: revision order, read results and linearizability.
     pub(super) fn check(&mut self, history: &Invariants) -> Checked {
         self.check_order()?;
         for (key, revision, value) in &self.reads {
-            if history.at(key, *revision) != *value {
+            if history.value_at(key, *revision) != *value {
                 let key = key.escape_ascii();
                 return Rule::Reads.broken(format!("a read of {key} at {revision} gave {value:?}"));
             }
@@ -269,7 +289,8 @@ impl Clients {
         Ok(())
     }
 
-    /// What began after an answer has a revision that is not older, and a write one of its own.
+    /// Checks that no operation sees an older revision than a response that preceded it, and that each write
+    /// gets a unique revision.
     fn check_order(&mut self) -> Checked {
         let mut ended: Vec<(u64, Revision)> = self.stamps.iter().map(|s| (s.end, s.revision)).collect();
         ended.sort_unstable();
@@ -294,35 +315,38 @@ impl Clients {
         }
     }
 
-    /// Writes without an answer may have happened: their values tell when. A delete that nobody was told of is one of those
-    /// without an answer, and began no earlier than the first of them.
+    /// Adds unanswered writes that took effect to the history; their unique values identify the revision. A
+    /// delete that no response reported must be one of the unanswered deletes, so it started no earlier than
+    /// the first of them.
     fn add_unanswered(&mut self, history: &Invariants) {
         let pending = self.all.iter_mut().filter_map(|client| client.pending.take());
         self.unanswered.extend(pending.map(|pending| (pending.key, pending.op, pending.start)));
         let mut deletes: BTreeMap<Bytes, u64> = BTreeMap::new();
         for (key, op, start) in self.unanswered.drain(..) {
             let effect = match op {
-                Op::Put(value) => history.wrote(&key, &value).map(|revision| Effect::Wrote(revision, value)),
-                Op::Swap(old, value) => {
-                    history.wrote(&key, &value).map(|revision| Effect::Swapped(old, revision, value))
+                ClientOp::Put(value) => {
+                    history.revision_of_write(&key, &value).map(|revision| Effect::Wrote(revision, value))
                 }
-                Op::Delete => {
+                ClientOp::Swap(old, value) => history
+                    .revision_of_write(&key, &value)
+                    .map(|revision| Effect::Swapped(old, revision, value)),
+                ClientOp::Delete => {
                     let first = deletes.entry(key.clone()).or_insert(start);
                     *first = start.min(*first);
                     None
                 }
-                Op::Get | Op::Other => None,
+                ClientOp::Get | ClientOp::Other => None,
             };
             if let Some(effect) = effect {
-                self.calls.entry(key).or_default().push(Call { start, end: u64::MAX, effect });
+                self.calls.entry(key).or_default().push(Operation { start, end: u64::MAX, effect });
             }
         }
         for (key, start) in deletes {
             let calls = self.calls.entry(key.clone()).or_default();
-            for revision in history.deleted(&key) {
+            for revision in history.delete_revisions(&key) {
                 let effect = Effect::Deleted(revision);
                 if calls.iter().all(|call| call.effect != effect) {
-                    calls.push(Call { start, end: u64::MAX, effect });
+                    calls.push(Operation { start, end: u64::MAX, effect });
                 }
             }
         }

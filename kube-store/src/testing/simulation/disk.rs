@@ -1,4 +1,4 @@
-//! A disk that forgets what was not synced, or half of it; and disks that lie.
+//! A simulated disk that loses or tears unsynced writes on a crash, with optional injected durability bugs.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -12,31 +12,32 @@ use super::rule::{Checked, Rule};
 use crate::engine::{Batch, Engine, Visit};
 
 type Map = BTreeMap<Vec<u8>, Vec<u8>>;
-/// A key and its new value; `None` when it is deleted.
+/// A key and its new value, or `None` for a delete.
 type Write = (Vec<u8>, Option<Vec<u8>>);
 
-/// Batches of which a lying disk has said that they are durable, and which are not.
-const LATE: usize = 8;
+/// The number of batches that a faulty disk acknowledges before they are durable.
+const MAX_DELAYED_BATCHES: usize = 8;
 
-/// An engine with a log in front: a batch is written to the log, and counts once it is there whole.
+/// A simulated storage engine with a write-ahead log. A batch takes effect once its log record is complete.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Disk {
+pub(super) struct SimDisk {
     durable: Arc<Mutex<Map>>,
-    /// The batch being written, as the log holds it.
+    /// The log record of the batch being written.
     writing: Option<Vec<u8>>,
-    /// How it lies.
-    lie: Option<Mutation>,
-    /// What it said was durable, and is not yet.
-    late: VecDeque<Vec<Write>>,
+    /// The injected bug, if any.
+    fault: Option<Mutation>,
+    /// Writes that were acknowledged but are not durable yet.
+    delayed: VecDeque<Vec<Write>>,
 }
 
-impl Disk {
-    /// Plants a fault.
-    pub(super) fn plant(&mut self, lie: Option<Mutation>) {
-        self.lie = lie;
+impl SimDisk {
+    /// Injects a bug, or clears it.
+    pub(super) fn inject_fault(&mut self, fault: Option<Mutation>) {
+        self.fault = fault;
     }
 
-    /// Starts to write a batch. Engines may take the entries of a batch in any order, so none may contradict another.
+    /// Starts writing a batch. Fails if it has conflicting entries for a key, since engines may apply them in
+    /// any order.
     pub(super) fn begin(&mut self, batch: &Batch) -> Checked {
         let mut record = Vec::new();
         let mut seen = BTreeMap::new();
@@ -57,60 +58,61 @@ impl Disk {
         Ok(())
     }
 
-    /// The batch is durable, or at least the disk says so.
+    /// Completes the pending write. A faulty disk may delay part of it.
     pub(super) fn sync(&mut self) {
-        let Some(writes) = self.writing.take().and_then(|record| whole(&record)) else { return };
-        let lie = self.lie;
-        let writes = self.twisted(writes);
-        let (late, now): (Vec<_>, Vec<_>) = writes.into_iter().partition(|(key, _)| is_late(lie, key));
+        let Some(writes) = self.writing.take().and_then(|record| decode_record(&record)) else { return };
+        let fault = self.fault;
+        let writes = self.apply_snapshot_fault(writes);
+        let (delayed, now): (Vec<_>, Vec<_>) =
+            writes.into_iter().partition(|(key, _)| is_delayed(fault, key));
         self.put(now);
-        self.late.push_back(late);
-        while self.late.len() > LATE || (self.lie.is_none() && !self.late.is_empty()) {
-            let due = self.late.pop_front().unwrap_or_default();
+        self.delayed.push_back(delayed);
+        while self.delayed.len() > MAX_DELAYED_BATCHES || (self.fault.is_none() && !self.delayed.is_empty()) {
+            let due = self.delayed.pop_front().unwrap_or_default();
             self.put(due);
         }
     }
 
-    /// What a disk that lies about snapshots makes of a batch.
-    fn twisted(&self, mut writes: Vec<Write>) -> Vec<Write> {
-        const MARK: &[u8] = b"rs";
-        match self.lie {
-            Some(Mutation::ForgetMark) => writes.retain(|(key, _)| key != MARK),
+    /// Applies the injected snapshot-install bug, if any, to a batch.
+    fn apply_snapshot_fault(&self, mut writes: Vec<Write>) -> Vec<Write> {
+        const INSTALL_MARKER_KEY: &[u8] = b"rs";
+        match self.fault {
+            Some(Mutation::ForgetMark) => writes.retain(|(key, _)| key != INSTALL_MARKER_KEY),
             Some(Mutation::EarlySwap)
                 if writes.iter().any(|(key, value)| is_version(key) && value.is_some()) =>
             {
-                writes.push((MARK.to_vec(), None));
+                writes.push((INSTALL_MARKER_KEY.to_vec(), None));
             }
             _ => {}
         }
         writes
     }
 
-    /// The sync failed, and the system has thrown away what was to be written.
-    pub(super) fn lose(&mut self) {
+    /// Discards the pending write, as the OS does after a failed sync.
+    pub(super) fn discard_pending(&mut self) {
         self.writing = None;
     }
 
-    /// The power fails: of what was not synced, some is there, up to a byte by chance.
+    /// Simulates a power failure: none, a random prefix, or all of the unsynced record survives.
     pub(super) fn crash(&mut self, rng: &mut Rng) {
-        self.late.clear();
+        self.delayed.clear();
         let Some(mut record) = self.writing.take() else { return };
         match rng.u8(..3) {
             0 => record.clear(),
             1 => record.truncate(rng.usize(..=record.len())),
             _ => {}
         }
-        let there = match self.lie {
+        let surviving = match self.fault {
             Some(Mutation::TornBatch) => parse(&record),
-            _ => whole(&record).unwrap_or_default(),
+            _ => decode_record(&record).unwrap_or_default(),
         };
-        self.put(there);
+        self.put(surviving);
     }
 
-    /// Nothing is left.
+    /// Erases the disk.
     pub(super) fn wipe(&mut self) {
         self.writing = None;
-        self.late.clear();
+        self.delayed.clear();
         self.durable.lock().clear();
     }
 
@@ -125,14 +127,14 @@ impl Disk {
     }
 }
 
-/// Whether this is the key of what the store holds of a key.
+/// Returns whether `key` is the record of an MVCC key version.
 fn is_version(key: &[u8]) -> bool {
     key.first() == Some(&b'v')
 }
 
-/// Whether a disk with this lie says of a record that it is durable before it is.
-fn is_late(lie: Option<Mutation>, key: &[u8]) -> bool {
-    match lie {
+/// Returns whether the injected bug makes the disk acknowledge this record before it is durable.
+fn is_delayed(fault: Option<Mutation>, key: &[u8]) -> bool {
+    match fault {
         Some(Mutation::AckBeforeSync) => true,
         Some(Mutation::MarkerBeforeData) => key.first() != Some(&b'r'),
         Some(Mutation::DataBeforeMarker) => key == b"ra",
@@ -141,24 +143,24 @@ fn is_late(lie: Option<Mutation>, key: &[u8]) -> bool {
     }
 }
 
-/// What a record of the log says, if it is whole.
-fn whole(record: &[u8]) -> Option<Vec<Write>> {
+/// Decodes a log record, or returns `None` if its checksum does not match.
+fn decode_record(record: &[u8]) -> Option<Vec<Write>> {
     let (body, sum) = record.split_last_chunk::<4>()?;
     (crc32fast::hash(body) == u32::from_be_bytes(*sum)).then(|| parse(body))
 }
 
-/// As many writes as there are.
+/// Decodes all complete writes in a possibly truncated record.
 fn parse(mut rest: &[u8]) -> Vec<Write> {
     let mut writes = Vec::new();
-    while let Some(Some(key)) = take(&mut rest) {
-        let Some(value) = take(&mut rest) else { break };
+    while let Some(Some(key)) = take_field(&mut rest) {
+        let Some(value) = take_field(&mut rest) else { break };
         writes.push((key.to_vec(), value.map(<[u8]>::to_vec)));
     }
     writes
 }
 
-/// The next part; `Some(None)` stands for no value.
-fn take<'a>(rest: &mut &'a [u8]) -> Option<Option<&'a [u8]>> {
+/// Splits off the next length-prefixed field. `Some(None)` is the missing value of a delete.
+fn take_field<'a>(rest: &mut &'a [u8]) -> Option<Option<&'a [u8]>> {
     let (length, after) = rest.split_first_chunk::<4>()?;
     let length = u32::from_be_bytes(*length);
     if length == u32::MAX {
@@ -170,7 +172,7 @@ fn take<'a>(rest: &mut &'a [u8]) -> Option<Option<&'a [u8]>> {
     Some(Some(part))
 }
 
-impl Engine for Disk {
+impl Engine for SimDisk {
     fn scan(&self, prefix: &[u8], visit: &mut Visit<'_>) -> io::Result<()> {
         let durable = self.durable.lock();
         let from = durable.range(prefix.to_vec()..);

@@ -1,5 +1,5 @@
-//! One writer whose every step is known, many readers and watchers, on any store: what they are told is held against what was
-//! done.
+//! A randomized model-based test for any store: one writer and many readers and watchers, whose results are
+//! checked against a model.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,37 +11,38 @@ use fastrand::Rng;
 use futures::{FutureExt, StreamExt};
 
 use super::rule::{Checked, Rule};
-use super::watched::{History, Told, Watched};
+use super::watch_check::{History, RecordedWatch, WatchOutput};
 use crate::{
     Compare, DeleteRequest, Error, Event, EventFilter, EventKind, KeyRange, KeyValue, LeaseRequest,
     PutRequest, RangeRequest, Revision, Store, StoreExt, TxnRequest, WatchRequest, WatchStream,
 };
 
-/// Few keys, so that writes meet; in two groups, for watches of a prefix.
+/// The number of keys, kept small so that writes collide. They are split over two prefixes for prefix watches.
 const KEYS: usize = 8;
-/// Watches at one time.
-const WATCHES: usize = 12;
-/// How far ahead a watch may begin.
-const AHEAD: i64 = 10;
-/// The lease that some keys are bound to, which does not end.
-const LEASE: i64 = 7;
+/// The maximum number of concurrent watches.
+const MAX_WATCHES: usize = 12;
+/// How many revisions in the future a watch may start.
+const MAX_FUTURE_REVISIONS: i64 = 10;
+/// The ID of a lease that some keys are attached to and that does not expire during the test.
+const LEASE_ID: i64 = 7;
 
-/// Where the exercise takes place.
+/// The environment in which `exercise` runs: it supplies the store's endpoints and may inject faults.
 #[async_trait]
-pub trait Stage: Send {
-    /// Something may happen before a step; answers the stores that can be asked, of which each is the same store.
+pub trait ExerciseEnv: Send {
+    /// Runs before each step and may inject a fault. Returns the available handles, which all refer to the
+    /// same logical store.
     async fn step(&mut self) -> Vec<Arc<dyn Store>>;
 
-    /// Waits for news of a watch; `false` when that took too long.
+    /// Waits for watch responses to arrive. Returns `false` on timeout.
     async fn idle(&mut self) -> bool;
 }
 
-/// A store whose watches have at once what they will ever have.
+/// An environment with a single store that delivers watch responses without delay.
 #[derive(Debug)]
 pub struct Immediate(pub Arc<dyn Store>);
 
 #[async_trait]
-impl Stage for Immediate {
+impl ExerciseEnv for Immediate {
     async fn step(&mut self) -> Vec<Arc<dyn Store>> {
         vec![self.0.clone()]
     }
@@ -51,46 +52,46 @@ impl Stage for Immediate {
     }
 }
 
-/// What happened in an exercise that kept all rules.
+/// Statistics of an `exercise` run that upheld all invariants.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Exercised {
-    /// Revisions made.
+pub struct ExerciseReport {
+    /// The final revision.
     pub revisions: Revision,
-    /// Reads compared.
+    /// The number of reads checked.
     pub reads: usize,
-    /// Watches compared.
+    /// The number of watches checked.
     pub watches: usize,
-    /// Those of them that compaction ended.
+    /// The number of watches that ended because of compaction.
     pub cut: usize,
-    /// Things that watches were told.
+    /// The number of watch responses received.
     pub told: usize,
 }
 
-/// Does `steps` random things and looks at what comes of them. The store must be empty, and nobody else may write.
+/// Runs `steps` random operations and checks their results. The store must be empty and have no other writer.
 ///
 /// # Errors
-/// The first rule that was broken.
-pub async fn exercise(seed: u64, steps: usize, stage: &mut impl Stage) -> Checked<Exercised> {
-    let mut run = Run {
+/// Returns the first invariant violation.
+pub async fn exercise(seed: u64, steps: usize, env: &mut impl ExerciseEnv) -> Checked<ExerciseReport> {
+    let mut run = ModelTest {
         rng: Rng::with_seed(seed),
-        stores: stage.step().await,
+        stores: env.step().await,
         model: BTreeMap::new(),
         history: History::default(),
         revision: 1,
         compacted: 0,
         values: 0,
-        live: Vec::new(),
-        seen: Exercised::default(),
+        watches: Vec::new(),
+        report: ExerciseReport::default(),
     };
     run.grant().await?;
     for _ in 0..steps {
-        run.stores = stage.step().await;
+        run.stores = env.step().await;
         run.step().await?;
     }
-    run.finish(stage).await
+    run.finish(env).await
 }
 
-struct Run {
+struct ModelTest {
     rng: Rng,
     stores: Vec<Arc<dyn Store>>,
     model: BTreeMap<Bytes, KeyValue>,
@@ -98,24 +99,24 @@ struct Run {
     revision: Revision,
     compacted: Revision,
     values: u64,
-    live: Vec<Live>,
-    seen: Exercised,
+    watches: Vec<OpenWatch>,
+    report: ExerciseReport,
 }
 
-/// A watch that goes on.
-struct Live {
-    watched: Watched,
+/// An open watch and the responses received so far.
+struct OpenWatch {
+    recorded: RecordedWatch,
     stream: WatchStream,
-    /// Whether it reads one thing now and then, and not all there is.
+    /// Whether the watcher reads only an occasional response instead of all available ones.
     is_slow: bool,
 }
 
-/// A store has no reason not to answer here.
-fn refused(error: Error) -> super::Broken {
-    Rule::Runs.because(error.to_string())
+/// Turns a store error into a violation, since no request should fail in this test.
+fn unexpected_error(error: Error) -> super::RuleViolation {
+    Rule::Runs.violation(error.to_string())
 }
 
-impl Run {
+impl ModelTest {
     fn store(&mut self) -> Arc<dyn Store> {
         let at = self.rng.usize(..self.stores.len().max(1));
         self.stores.get(at).cloned().unwrap_or_else(|| Arc::new(crate::MemoryStore::new()))
@@ -133,8 +134,8 @@ impl Run {
 
     async fn grant(&mut self) -> Checked {
         let ttl = Duration::from_secs(1 << 20);
-        let granted = self.store().lease(LeaseRequest::Grant { id: LEASE, ttl }).await;
-        granted.map(drop).map_err(refused)
+        let granted = self.store().lease(LeaseRequest::Grant { id: LEASE_ID, ttl }).await;
+        granted.map(drop).map_err(unexpected_error)
     }
 
     async fn step(&mut self) -> Checked {
@@ -142,19 +143,19 @@ impl Run {
             0..9 => self.write().await?,
             9..13 => self.read().await?,
             13 => self.compact().await?,
-            14..17 => self.open().await?,
-            17 => self.close()?,
+            14..17 => self.open_watch().await?,
+            17 => self.close_watch()?,
             18 => {
-                if let Some(live) = self.rng.choice(&self.live) {
-                    live.stream.progress().request();
+                if let Some(watch) = self.rng.choice(&self.watches) {
+                    watch.stream.progress().request();
                 }
             }
             _ => {}
         }
-        self.listen()
+        self.poll_watches()
     }
 
-    /// What a put would do now.
+    /// Returns the event that a put of `key` would produce.
     fn put_event(&mut self, key: Bytes) -> Event {
         let old = self.model.get(&key).cloned();
         let kv = KeyValue {
@@ -162,21 +163,21 @@ impl Run {
             create_revision: old.as_ref().map_or(self.revision + 1, |old| old.create_revision),
             mod_revision: self.revision + 1,
             version: old.as_ref().map_or(1, |old| old.version + 1),
-            lease: if self.rng.u8(..4) == 0 { LEASE } else { 0 },
+            lease: if self.rng.u8(..4) == 0 { LEASE_ID } else { 0 },
             key,
         };
         Event { kind: EventKind::Put, kv, prev: old }
     }
 
-    /// What a delete would do now, if anything.
+    /// Returns the events that deleting `range` would produce.
     fn delete_events(&self, range: &KeyRange) -> Vec<Event> {
-        let there = self.model.values().filter(|kv| range.contains(&kv.key));
-        let gone = |kv: &KeyValue| Event {
+        let matching = self.model.values().filter(|kv| range.contains(&kv.key));
+        let delete_event = |kv: &KeyValue| Event {
             kind: EventKind::Delete,
             kv: KeyValue { key: kv.key.clone(), mod_revision: self.revision + 1, ..KeyValue::default() },
             prev: Some(kv.clone()),
         };
-        there.map(gone).collect()
+        matching.map(delete_event).collect()
     }
 
     async fn write(&mut self) -> Checked {
@@ -198,15 +199,15 @@ impl Run {
                 (TxnRequest::of([DeleteRequest::prefix("/even/").into()]), self.delete_events(&range))
             }
             8 => {
-                let believed = if self.rng.bool() {
+                let expected_revision = if self.rng.bool() {
                     self.revision
                 } else {
                     self.model.get(&key).map_or(0, |kv| kv.mod_revision)
                 };
-                let holds = self.model.get(&key).map_or(0, |kv| kv.mod_revision) == believed;
+                let holds = self.model.get(&key).map_or(0, |kv| kv.mod_revision) == expected_revision;
                 let event = self.put_event(key.clone());
-                let txn =
-                    TxnRequest::of([put_of(&event).into()]).when(Compare::mod_revision_eq(key, believed));
+                let txn = TxnRequest::of([put_of(&event).into()])
+                    .when(Compare::mod_revision_eq(key, expected_revision));
                 (txn, if holds { vec![event] } else { Vec::new() })
             }
             _ => {
@@ -217,15 +218,15 @@ impl Run {
                 (TxnRequest::of(events.iter().map(|event| put_of(event).into())), events)
             }
         };
-        let response = self.store().txn(txn).await.map_err(refused)?;
-        self.wrote(response.revision, events)
+        let response = self.store().txn(txn).await.map_err(unexpected_error)?;
+        self.record_write(response.revision, events)
     }
 
-    fn wrote(&mut self, revision: Revision, events: Vec<Event>) -> Checked {
-        let wanted = self.revision + i64::from(!events.is_empty());
-        if revision != wanted {
+    fn record_write(&mut self, revision: Revision, events: Vec<Event>) -> Checked {
+        let expected = self.revision + i64::from(!events.is_empty());
+        if revision != expected {
             return Rule::Revisions
-                .broken(format!("a write was answered with {revision}, expected {wanted}"));
+                .broken(format!("a write was answered with {revision}, expected {expected}"));
         }
         for event in &events {
             match event.kind {
@@ -241,7 +242,7 @@ impl Run {
     }
 
     async fn read(&mut self) -> Checked {
-        self.seen.reads += 1;
+        self.report.reads += 1;
         let (store, key) = (self.store(), self.key());
         let is_old = self.rng.u8(..4) == 0;
         let at = if is_old { self.rng.i64(self.compacted.max(1)..=self.revision) } else { self.revision };
@@ -249,18 +250,18 @@ impl Run {
         if is_old {
             request = request.at_revision(at);
         }
-        let response = store.range(request).await.map_err(refused)?;
-        let wanted = self.history.at(&key, at);
-        if response.kvs.first() != wanted || response.revision != self.revision {
-            let told = (response.revision, response.kvs);
+        let response = store.range(request).await.map_err(unexpected_error)?;
+        let expected = self.history.at(&key, at);
+        if response.kvs.first() != expected || response.revision != self.revision {
+            let actual = (response.revision, response.kvs);
             let rule = if is_old { Rule::Reads } else { Rule::Linearizable };
             return rule
-                .broken(format!("a read at {at} of {} gave {told:?} and not {wanted:?}", self.revision));
+                .broken(format!("a read at {at} of {} gave {actual:?} and not {expected:?}", self.revision));
         }
         Ok(())
     }
 
-    /// Now and then up to the newest revision, which may be a delete.
+    /// Compacts to a random revision, often the latest one, which may be a delete.
     async fn compact(&mut self) -> Checked {
         if self.compacted == self.revision {
             return Ok(());
@@ -268,11 +269,11 @@ impl Run {
         let at =
             if self.rng.bool() { self.revision } else { self.rng.i64(self.compacted + 1..=self.revision) };
         self.compacted = at;
-        self.store().compact(at).await.map_err(refused)
+        self.store().compact(at).await.map_err(unexpected_error)
     }
 
-    async fn open(&mut self) -> Checked {
-        if self.live.len() >= WATCHES {
+    async fn open_watch(&mut self) -> Checked {
+        if self.watches.len() >= MAX_WATCHES {
             return Ok(());
         }
         let range = match self.rng.u8(..4) {
@@ -283,7 +284,7 @@ impl Run {
         let mut request = WatchRequest { prev_kv: self.rng.bool(), ..WatchRequest::new(range) };
         request.start_revision = match self.rng.u8(..5) {
             0 => None,
-            1 => Some(self.revision + self.rng.i64(1..=AHEAD)),
+            1 => Some(self.revision + self.rng.i64(1..=MAX_FUTURE_REVISIONS)),
             2 => Some(self.compacted.max(1)),
             _ => Some(self.rng.i64(self.compacted.max(1)..=self.revision)),
         };
@@ -291,93 +292,95 @@ impl Run {
             .rng
             .choice([EventFilter::All, EventFilter::All, EventFilter::DeletesOnly])
             .unwrap_or_default();
-        let stream = self.store().watch(request.clone()).await.map_err(refused)?;
-        let watched = Watched { request, opened: stream.revision(), told: Vec::new() };
-        self.live.push(Live { watched, stream, is_slow: self.rng.u8(..3) == 0 });
+        let stream = self.store().watch(request.clone()).await.map_err(unexpected_error)?;
+        let recorded = RecordedWatch { request, opened: stream.revision(), told: Vec::new() };
+        self.watches.push(OpenWatch { recorded, stream, is_slow: self.rng.u8(..3) == 0 });
         Ok(())
     }
 
-    /// Somebody has seen enough.
-    fn close(&mut self) -> Checked {
-        if self.live.is_empty() {
+    /// Closes a random watch and checks its responses.
+    fn close_watch(&mut self) -> Checked {
+        if self.watches.is_empty() {
             return Ok(());
         }
-        let at = self.rng.usize(..self.live.len());
-        let live = self.live.swap_remove(at);
-        self.look_at(&live.watched)
+        let at = self.rng.usize(..self.watches.len());
+        let watch = self.watches.swap_remove(at);
+        self.check_watch(&watch.recorded)
     }
 
-    fn look_at(&mut self, watched: &Watched) -> Checked {
-        self.seen.watches += 1;
-        self.seen.told += watched.told.len();
-        self.seen.cut += usize::from(matches!(watched.told.last(), Some(Told::Compacted(_))));
-        watched.check(&self.history)
+    fn check_watch(&mut self, recorded: &RecordedWatch) -> Checked {
+        self.report.watches += 1;
+        self.report.told += recorded.told.len();
+        self.report.cut += usize::from(matches!(recorded.told.last(), Some(WatchOutput::Compacted(_))));
+        recorded.check(&self.history)
     }
 
-    /// Lets every watcher read what it wants to read now.
-    fn listen(&mut self) -> Checked {
+    /// Polls every open watch, and checks those that have ended.
+    fn poll_watches(&mut self) -> Checked {
         let mut ended = Vec::new();
-        for at in (0..self.live.len()).rev() {
-            let is_slow = self.live.get(at).is_some_and(|live| live.is_slow);
-            let most = match is_slow {
+        for at in (0..self.watches.len()).rev() {
+            let is_slow = self.watches.get(at).is_some_and(|watch| watch.is_slow);
+            let limit = match is_slow {
                 true => usize::from(self.rng.u8(..6) == 0),
                 false => usize::MAX,
             };
-            if let Some(live) = self.live.get_mut(at)
-                && !live.take(most)?
+            if let Some(watch) = self.watches.get_mut(at)
+                && !watch.read_available(limit)?
             {
-                ended.push(self.live.swap_remove(at));
+                ended.push(self.watches.swap_remove(at));
             }
         }
-        ended.iter().try_for_each(|live| self.look_at(&live.watched))
+        ended.iter().try_for_each(|watch| self.check_watch(&watch.recorded))
     }
 
-    /// Whoever still watches gets to hear everything.
-    async fn finish(mut self, stage: &mut impl Stage) -> Checked<Exercised> {
-        self.stores = stage.step().await;
-        let last = self.live.iter().map(|live| live.watched.start()).max().unwrap_or(0);
+    /// Drains all open watches up to the final revision and checks them.
+    async fn finish(mut self, env: &mut impl ExerciseEnv) -> Checked<ExerciseReport> {
+        self.stores = env.step().await;
+        let last = self.watches.iter().map(|watch| watch.recorded.start()).max().unwrap_or(0);
         while self.revision <= last {
             let event = self.put_event("/odd/1".into());
             let put =
                 PutRequest::new(event.kv.key.clone(), event.kv.value.clone()).with_lease(event.kv.lease);
-            let revision = self.store().put_with(put).await.map_err(refused)?.revision;
-            self.wrote(revision, vec![event])?;
+            let revision = self.store().put_with(put).await.map_err(unexpected_error)?.revision;
+            self.record_write(revision, vec![event])?;
         }
-        for mut live in std::mem::take(&mut self.live) {
-            live.stream.progress().request();
-            while live.take(usize::MAX)? && !live.watched.is_done(self.revision) {
-                if !stage.idle().await {
-                    // What it was told wrongly says more than what it was not told.
-                    live.watched.check(&self.history)?;
+        for mut watch in std::mem::take(&mut self.watches) {
+            watch.stream.progress().request();
+            while watch.read_available(usize::MAX)? && !watch.recorded.is_done(self.revision) {
+                if !env.idle().await {
+                    // Report a wrong response first, as it is more informative than a missing one.
+                    watch.recorded.check(&self.history)?;
                     return Rule::WatchGap
-                        .broken(format!("{:?} is not told {}", live.watched, self.revision));
+                        .broken(format!("{:?} is not told {}", watch.recorded, self.revision));
                 }
-                // A member that was behind has reported where it was.
-                live.stream.progress().request();
+                // A lagging member may have reported an old revision, so request progress again.
+                watch.stream.progress().request();
             }
-            self.look_at(&live.watched)?;
+            self.check_watch(&watch.recorded)?;
         }
-        Ok(Exercised { revisions: self.revision, ..self.seen })
+        Ok(ExerciseReport { revisions: self.revision, ..self.report })
     }
 }
 
-impl Live {
-    /// Reads what is there; answers whether the watch goes on.
-    fn take(&mut self, most: usize) -> Checked<bool> {
-        for _ in 0..most {
-            let told = match self.stream.next().now_or_never() {
+impl OpenWatch {
+    /// Reads up to `limit` available responses. Returns whether the watch is still open.
+    fn read_available(&mut self, limit: usize) -> Checked<bool> {
+        for _ in 0..limit {
+            let actual = match self.stream.next().now_or_never() {
                 None => return Ok(true),
-                Some(Some(Ok(response))) if response.events.is_empty() => Told::Progress(response.revision),
-                Some(Some(Ok(response))) => Told::Events(response.events),
+                Some(Some(Ok(response))) if response.events.is_empty() => {
+                    WatchOutput::Progress(response.revision)
+                }
+                Some(Some(Ok(response))) => WatchOutput::Events(response.events),
                 Some(Some(Err(Error::Compacted { compacted }))) => {
-                    self.watched.told.push(Told::Compacted(compacted));
+                    self.recorded.told.push(WatchOutput::Compacted(compacted));
                     return Ok(false);
                 }
-                // The member is gone, as the client sees.
+                // From the client's point of view, the member is down.
                 Some(None | Some(Err(Error::Unavailable { .. }))) => return Ok(false),
-                Some(Some(Err(error))) => return Err(refused(error)),
+                Some(Some(Err(error))) => return Err(unexpected_error(error)),
             };
-            self.watched.told.push(told);
+            self.recorded.told.push(actual);
         }
         Ok(true)
     }

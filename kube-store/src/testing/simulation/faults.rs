@@ -1,15 +1,15 @@
-//! What goes wrong, and what operators do.
+//! Injects faults and operator actions into the simulated cluster.
 
 use super::Variety;
-use super::world::{Event, Input, World};
+use super::world::{SimEvent, SimInput, Simulation};
 use crate::raft::{Command, MemberChange, MemberInfo};
 
-/// A group does not grow beyond this, however often members are replaced.
-const MOST: usize = 5;
+/// The cluster size limit, however often members are replaced.
+const MAX_MEMBERS: usize = 5;
 
-impl World {
-    /// Lets something go wrong, or right again.
-    pub(super) fn fault(&mut self) {
+impl Simulation {
+    /// Injects a random fault or operator action, or heals the network.
+    pub(super) fn inject_fault(&mut self) {
         if self.settings.removes_leaders {
             return self.remove_leader();
         }
@@ -19,10 +19,10 @@ impl World {
         match self.rng.u8(..16) {
             0..3 => self.crash_one(),
             3 => self.crash_all(),
-            4 | 5 => self.split(true),
-            6 => self.split(false),
+            4 | 5 => self.partition(true),
+            6 => self.partition(false),
             7..10 => {
-                self.say(|| "the network heals".into());
+                self.log(|| "the network heals".into());
                 self.network.heal();
             }
             10 => {
@@ -31,13 +31,14 @@ impl World {
             }
             11 => self.pause_one(),
             12 => self.fail_disk(),
-            13 => self.let_another_lead(),
+            13 => self.transfer_leadership(),
             14 => self.change_members(),
             _ => self.wipe_one(),
         }
     }
 
-    /// The leader of a pair is removed, or who is alone gets another beside it, and messages are lost.
+    /// Under heavy message loss, removes the leader of a two-member cluster, or adds a second member to a
+    /// single one.
     fn remove_leader(&mut self) {
         self.network.loss = self.rng.u16(..600);
         let Some(leader) = self.leader() else { return };
@@ -46,12 +47,12 @@ impl World {
             2.. => MemberChange::Remove(leader),
             _ => MemberChange::Add(self.new_member(false)),
         };
-        self.say(|| format!("member {leader} is asked for {change:?}"));
+        self.log(|| format!("member {leader} is asked for {change:?}"));
         self.propose(leader, Command::Members(vec![change]));
     }
 
     fn crash_one(&mut self) {
-        if let Some(id) = self.any_live() {
+        if let Some(id) = self.random_running_member() {
             self.crash(id);
         }
     }
@@ -61,14 +62,17 @@ impl World {
         ids.into_iter().for_each(|id| self.crash(id));
     }
 
-    /// Two sides that do not hear each other, or of which only one hears the other.
-    fn split(&mut self, both_ways: bool) {
+    /// Partitions the members into two groups, in both directions or only one.
+    fn partition(&mut self, both_ways: bool) {
         self.network.heal();
-        // A leader alone is what shows whether it answers longer than it may.
-        let alone = if self.settings.lease_reads { self.leader() } else { None };
-        let (left, right): (Vec<u64>, Vec<u64>) =
-            self.nodes.keys().copied().partition(|id| alone.map_or_else(|| self.rng.bool(), |it| *id == it));
-        self.say(|| format!("cut: {left:?} and {right:?}, both ways: {both_ways}"));
+        // Isolating the leader reveals whether it serves reads after its read lease should have expired.
+        let isolated = if self.settings.lease_reads { self.leader() } else { None };
+        let (left, right): (Vec<u64>, Vec<u64>) = self
+            .nodes
+            .keys()
+            .copied()
+            .partition(|id| isolated.map_or_else(|| self.rng.bool(), |it| *id == it));
+        self.log(|| format!("cut: {left:?} and {right:?}, both ways: {both_ways}"));
         for a in &left {
             for b in &right {
                 self.network.cut(*a, *b);
@@ -80,49 +84,49 @@ impl World {
     }
 
     fn pause_one(&mut self) {
-        let Some(id) = self.any_live() else { return };
+        let Some(id) = self.random_running_member() else { return };
         let until = self.now + 100 + self.rng.u64(..1500);
-        self.say(|| format!("member {id} stands still"));
+        self.log(|| format!("member {id} stands still"));
         if let Some(node) = self.nodes.get_mut(&id) {
             node.paused = true;
         }
-        self.at(until, Event::Resume(id));
+        self.schedule(until, SimEvent::Resume(id));
     }
 
     fn fail_disk(&mut self) {
-        if let Some(id) = self.any_live()
+        if let Some(id) = self.random_running_member()
             && let Some(node) = self.nodes.get_mut(&id)
         {
-            node.fails = true;
+            node.fail_next_sync = true;
         }
     }
 
-    /// There is no space for some time, in which a member that stopped for it comes back several times.
+    /// Fills a member's disk for long enough that the member crashes and restarts several times.
     fn fill_disk(&mut self) {
         let until = self.now + 200 + self.rng.u64(..1500);
-        if let Some(id) = self.any_live()
+        if let Some(id) = self.random_running_member()
             && let Some(node) = self.nodes.get_mut(&id)
         {
             node.full_until = until;
-            self.say(|| format!("member {id}: the disk is full until {until} ms"));
+            self.log(|| format!("member {id}: the disk is full until {until} ms"));
         }
     }
 
-    fn let_another_lead(&mut self) {
-        if let (Some(id), Some(to)) = (self.any_live(), self.any_live()) {
-            self.say(|| format!("member {id} is asked to let {to} lead"));
-            self.input(id, Input::Transfer(to));
+    fn transfer_leadership(&mut self) {
+        if let (Some(id), Some(to)) = (self.random_running_member(), self.random_running_member()) {
+            self.log(|| format!("member {id} is asked to let {to} lead"));
+            self.input(id, SimInput::Transfer(to));
         }
     }
 
-    /// An operator adds a learner, promotes one, removes a member, or replaces one in a single step.
+    /// Simulates an operator who adds or removes a member, promotes a learner, or replaces a member in one step.
     fn change_members(&mut self) {
-        let Some(id) = self.any_live() else { return };
+        let Some(id) = self.random_running_member() else { return };
         let Some(members) = self.members_seen_by(id) else { return };
         let learners = members.iter().filter(|m| m.learner).map(|m| m.id);
         let lost = members.iter().map(|m| m.id).find(|id| self.nodes.get(id).is_none_or(|n| n.wiped));
         let any = |rng: &mut fastrand::Rng| members.get(rng.usize(..members.len())).map(|m| m.id);
-        let full = members.len() >= MOST;
+        let full = members.len() >= MAX_MEMBERS;
         let mut changes = Vec::new();
         if let Some(lost) = lost {
             changes.push(MemberChange::Remove(lost));
@@ -138,29 +142,29 @@ impl World {
             let learner = self.rng.bool();
             changes.push(MemberChange::Add(self.new_member(learner)));
         }
-        self.say(|| format!("member {id} is asked for {changes:?}"));
+        self.log(|| format!("member {id} is asked for {changes:?}"));
         self.propose(id, Command::Members(changes));
     }
 
     fn new_member(&mut self, learner: bool) -> MemberInfo {
-        self.newest += 1;
-        let id = self.newest;
-        self.at(self.now + 100, Event::Restart(id));
+        self.max_member_id += 1;
+        let id = self.max_member_id;
+        self.schedule(self.now + 100, SimEvent::Restart(id));
         MemberInfo { learner, ..MemberInfo::new(id) }
     }
 
-    /// A disk is lost for ever. Only one at a time, for a group survives no more.
+    /// Destroys a member's disk permanently. At most one disk is lost, since the cluster cannot survive more.
     fn wipe_one(&mut self) {
         let members = self.nodes.len() as u64;
         if members < self.settings.members || self.nodes.values().any(|node| node.wiped) {
             return;
         }
-        let Some(id) = self.any_live() else { return };
+        let Some(id) = self.random_running_member() else { return };
         let voters = |members: Vec<MemberInfo>| members.iter().filter(|member| !member.learner).count();
         if self.members_seen_by(id).map_or(0, voters) < 3 {
             return;
         }
-        self.say(|| format!("member {id} loses its disk"));
+        self.log(|| format!("member {id} loses its disk"));
         self.crash(id);
         if let Some(node) = self.nodes.get_mut(&id) {
             node.wiped = true;

@@ -1,21 +1,21 @@
-//! Crashes while a snapshot is put in place.
+//! Injects crashes during snapshot installs.
 
-use super::world::World;
-use crate::raft::core::{Core, Work};
+use super::world::Simulation;
+use crate::raft::core::{RaftCore, RaftWork};
 
-/// How far a member had come with a snapshot, by what its disk was writing when it crashed.
+/// The phase of a snapshot install, identified by the batch that the member was writing when it crashed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum InstallStep {
-    /// The mark that says that the records of the store mean nothing.
+    /// Writing the marker that invalidates the store's records.
     Mark,
-    /// Deletes of the old records.
+    /// Deleting the old records.
     Clear,
-    /// New records.
+    /// Writing the snapshot's records.
     Fill,
-    /// The end: the mark goes, and it is noted how far the new records are applied.
+    /// Finishing the install: deleting the marker and writing the new applied index.
     Swap,
-    /// Deletes of what a snapshot has left that was interrupted.
+    /// Deleting the records left by an interrupted install.
     Litter,
 }
 
@@ -23,17 +23,17 @@ impl InstallStep {
     #[cfg(test)]
     pub(super) const ALL: [Self; 5] = [Self::Mark, Self::Clear, Self::Fill, Self::Swap, Self::Litter];
 
-    /// What the member does with this batch; `None` when it has nothing to do with a snapshot.
-    fn of(core: &Core, work: &Work) -> Option<Self> {
+    /// Returns the install phase that a batch belongs to, or `None` if it is not part of a snapshot install.
+    fn from_work(core: &RaftCore, work: &RaftWork) -> Option<Self> {
         let puts: Vec<&[u8]> =
             work.batch.iter().filter(|(_, value)| value.is_some()).map(|(key, _)| key).collect();
         let has = |key: &[u8]| puts.contains(&key);
-        // Every batch but those that have to do with snapshots says how far the member has applied its log.
+        // Every batch outside a snapshot install writes the applied index.
         match puts.first() {
             _ if work.replaced => Some(Self::Swap),
             None if core.is_installing() => Some(Self::Clear),
             None => Some(Self::Litter),
-            // The last of them: what is left is as at the beginning of a member that exists.
+            // The last cleanup batch writes the initial state of a member, without the identity record.
             _ if core.position().index == 0 && has(b"rt") && !has(b"ri") => Some(Self::Litter),
             _ if !core.is_installing() => None,
             Some(key) if key.starts_with(b"r") => Some(Self::Mark),
@@ -42,14 +42,16 @@ impl InstallStep {
     }
 }
 
-impl World {
-    /// Whether a member crashes now that it has this to write; notes where it was.
-    pub(super) fn interrupts(&mut self, id: u64, work: &Work) -> bool {
-        if !self.settings.interrupt_snapshots || self.is_calm() {
+impl Simulation {
+    /// Decides whether to crash a member while it writes this batch, and counts the interrupted phase.
+    pub(super) fn should_interrupt_install(&mut self, id: u64, work: &RaftWork) -> bool {
+        if !self.settings.interrupt_snapshots || self.have_faults_ended() {
             return false;
         }
-        let Some(step) = self.core(id).and_then(|core| InstallStep::of(core, work)) else { return false };
-        // What comes late is interrupted rarely enough as it is.
+        let Some(step) = self.core(id).and_then(|core| InstallStep::from_work(core, work)) else {
+            return false;
+        };
+        // Later phases are reached less often, so interrupt them with a higher probability.
         let one_in = match step {
             InstallStep::Mark | InstallStep::Clear => 6,
             InstallStep::Fill | InstallStep::Swap | InstallStep::Litter => 2,
@@ -57,7 +59,7 @@ impl World {
         if self.rng.u8(..one_in) > 0 {
             return false;
         }
-        self.say(|| format!("member {id} is interrupted at {step:?} of a snapshot"));
+        self.log(|| format!("member {id} is interrupted at {step:?} of a snapshot"));
         *self.report.interrupted.entry(step).or_default() += 1;
         self.report.interrupted_joins += usize::from(id > self.settings.members);
         true

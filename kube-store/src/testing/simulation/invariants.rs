@@ -1,4 +1,4 @@
-//! The rules of Raft, looked at after every step of a member; and the one history that they make of all members' states.
+//! Checks Raft's invariants after every step of a member, and builds the global history from all members' states.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -7,14 +7,14 @@ use bytes::Bytes;
 use raft::prelude::Entry;
 
 use super::rule::{Checked, Rule};
-use crate::mvcc::State;
-use crate::raft::core::Core;
+use crate::mvcc::MvccState;
+use crate::raft::core::RaftCore;
 use crate::{Event, EventKind, Revision};
 
-/// What one member showed, over all its lives or this one.
+/// The progress observed on one member. Only the durable term is kept across restarts.
 #[derive(Debug, Default)]
-pub(super) struct Seen {
-    /// Newest term that was durable.
+pub(super) struct ObservedProgress {
+    /// The highest term that the member has persisted.
     pub(super) durable_term: u64,
     term: u64,
     applied: u64,
@@ -22,35 +22,35 @@ pub(super) struct Seen {
     visible: Revision,
 }
 
-impl Seen {
-    /// A new life: what was not durable may be gone.
+impl ObservedProgress {
+    /// Resets everything but the durable term, since unsynced state may be lost in a restart.
     pub(super) fn restart(&mut self) {
         *self = Self { durable_term: self.durable_term, ..Self::default() };
     }
 }
 
-/// What is seen of a state at a glance.
+/// A summary of a store's state, for comparing members.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Mark {
+struct StateSummary {
     revision: Revision,
     compacted: Revision,
     keys: u64,
     leases: u64,
 }
 
-/// What all members together showed.
+/// The observations of all members, against which Raft's invariants are checked.
 #[derive(Debug, Default)]
 pub(super) struct Invariants {
     leaders: BTreeMap<u64, u64>,
-    /// By index and term: the term before, and a hash of the entry.
+    /// The previous entry's term and the entry's hash, by log index and term.
     entries: BTreeMap<(u64, u64), (u64, u64)>,
-    /// By index: term and hash, and a term in which it was committed already.
+    /// The committed entries by log index: the entry's term, its hash, and a term by which it was committed.
     committed: BTreeMap<u64, (u64, u64, u64)>,
-    /// By revision: a hash of its events.
+    /// The hash of each revision's events.
     revisions: BTreeMap<Revision, u64>,
-    /// By index: what a state has when it is applied.
-    states: BTreeMap<u64, Mark>,
-    /// By key: revision and value of each version; `None` when deleted.
+    /// The state summary after applying each log index.
+    states: BTreeMap<u64, StateSummary>,
+    /// The versions of each key by revision. `None` is a delete.
     versions: BTreeMap<Bytes, BTreeMap<Revision, Option<Bytes>>>,
 }
 
@@ -59,8 +59,8 @@ impl Invariants {
         self.leaders.len()
     }
 
-    /// A leader that answers reads alone has to be the newest.
-    pub(super) fn leads_alone(&self, id: u64, term: u64) -> Checked {
+    /// Checks that a leader that holds a read lease is the leader of the latest term.
+    pub(super) fn check_read_lease_holder(&self, id: u64, term: u64) -> Checked {
         match self.leaders.last_key_value() {
             Some((newest, leader)) if *newest > term => Rule::LeadsAlone.broken(format!(
                 "member {id} answers reads alone in term {term}, and {leader} leads term {newest}"
@@ -69,92 +69,93 @@ impl Invariants {
         }
     }
 
-    /// The key as the one history has it at a revision: revision of the last change, and value.
-    pub(super) fn at(&self, key: &[u8], revision: Revision) -> Option<(Revision, Bytes)> {
+    /// Returns a key's mod revision and value at `revision` in the global history.
+    pub(super) fn value_at(&self, key: &[u8], revision: Revision) -> Option<(Revision, Bytes)> {
         let (changed, value) = self.versions.get(key)?.range(..=revision).next_back()?;
         value.clone().map(|value| (*changed, value))
     }
 
-    /// Revision that wrote a value, which no other wrote.
-    pub(super) fn wrote(&self, key: &[u8], value: &Bytes) -> Option<Revision> {
+    /// Returns the revision that wrote `value`, which is unique to one write.
+    pub(super) fn revision_of_write(&self, key: &[u8], value: &Bytes) -> Option<Revision> {
         let versions = self.versions.get(key)?;
         versions.iter().find(|(_, v)| v.as_ref() == Some(value)).map(|(revision, _)| *revision)
     }
 
-    /// Revisions that deleted a key.
-    pub(super) fn deleted(&self, key: &[u8]) -> Vec<Revision> {
+    /// Returns the revisions that deleted `key`.
+    pub(super) fn delete_revisions(&self, key: &[u8]) -> Vec<Revision> {
         let versions = self.versions.get(key).into_iter().flatten();
         versions.filter(|(_, value)| value.is_none()).map(|(revision, _)| *revision).collect()
     }
 
-    /// Looks at a member after a step that added the entries of `appended`.
+    /// Checks all invariants on a member after a step that appended the log indexes in `appended`.
     pub(super) fn check(
         &mut self,
         id: u64,
-        core: &Core,
-        state: &State,
-        seen: &mut Seen,
+        core: &RaftCore,
+        state: &MvccState,
+        observed: &mut ObservedProgress,
         appended: &std::ops::Range<u64>,
     ) -> Checked {
-        self.monotonic(id, core, seen)?;
-        self.log_matching(id, core, appended)?;
-        self.committed_stays(id, core, seen)?;
-        self.one_leader(id, core)?;
-        self.one_history(id, state, seen)?;
-        self.one_state(id, core, state)
+        self.check_monotonic(id, core, observed)?;
+        self.check_log_matching(id, core, appended)?;
+        self.check_committed_unchanged(id, core, observed)?;
+        self.check_election_safety(id, core)?;
+        self.check_same_history(id, state, observed)?;
+        self.check_same_state(id, core, state)
     }
 
-    /// The state follows from the log: what a place in it gave once it gives always, to a member that has just started on
-    /// its disk too.
-    pub(super) fn one_state(&mut self, id: u64, core: &Core, state: &State) -> Checked {
+    /// Checks that applying the log up to an index always gives the same state, also on a member that has
+    /// just restarted.
+    pub(super) fn check_same_state(&mut self, id: u64, core: &RaftCore, state: &MvccState) -> Checked {
         let index = core.position().index;
-        let mark = Mark {
+        let summary = StateSummary {
             revision: state.visible(),
             compacted: state.compacted(),
             keys: state.keys(),
             leases: state.lease_count(),
         };
-        let known = self.states.entry(index).or_insert(mark);
-        if *known == mark {
+        let recorded = self.states.entry(index).or_insert(summary);
+        if *recorded == summary {
             return Ok(());
         }
-        Rule::OneState.broken(format!("member {id}: after entry {index} it has {mark:?}, known is {known:?}"))
+        Rule::OneState
+            .broken(format!("member {id}: after entry {index} it has {summary:?}, known is {recorded:?}"))
     }
 
-    fn monotonic(&self, id: u64, core: &Core, seen: &mut Seen) -> Checked {
+    fn check_monotonic(&self, id: u64, core: &RaftCore, observed: &mut ObservedProgress) -> Checked {
         let (term, applied, committed) =
             (core.hard_state().term, core.position().index, core.committed_index());
-        if term < seen.term || term < seen.durable_term {
-            let before = seen.term.max(seen.durable_term);
+        if term < observed.term || term < observed.durable_term {
+            let before = observed.term.max(observed.durable_term);
             return Rule::Monotonic.broken(format!("member {id}: term {term} after {before}"));
         }
-        if applied < seen.applied || committed < seen.committed {
+        if applied < observed.applied || committed < observed.committed {
             return Rule::Monotonic.broken(format!(
                 "member {id}: applied {applied} after {}, committed {committed} after {}",
-                seen.applied, seen.committed
+                observed.applied, observed.committed
             ));
         }
         if applied > committed {
             return Rule::Monotonic
                 .broken(format!("member {id}: applied {applied} of {committed} committed"));
         }
-        (seen.term, seen.applied) = (term, applied);
+        (observed.term, observed.applied) = (term, applied);
         Ok(())
     }
 
-    /// Log matching: entries of the same index and term are the same, and so are all before them.
-    fn log_matching(&mut self, id: u64, core: &Core, appended: &std::ops::Range<u64>) -> Checked {
+    /// Checks log matching: entries with the same index and term are identical, and so are all preceding entries.
+    fn check_log_matching(&mut self, id: u64, core: &RaftCore, appended: &std::ops::Range<u64>) -> Checked {
         if appended.is_empty() {
             return Ok(());
         }
         let (before, entries) = core.log();
         let mut prev = before.term;
         for entry in entries {
-            let shown = (prev, digest(entry));
+            let actual = (prev, digest(entry));
             prev = entry.term;
             if appended.contains(&entry.index) {
-                let known = *self.entries.entry((entry.index, entry.term)).or_insert(shown);
-                if known != shown {
+                let recorded = *self.entries.entry((entry.index, entry.term)).or_insert(actual);
+                if recorded != actual {
                     let (index, term) = (entry.index, entry.term);
                     return Rule::LogMatching
                         .broken(format!("member {id}: another entry {index} of term {term}"));
@@ -164,29 +165,34 @@ impl Invariants {
         Ok(())
     }
 
-    /// What one member knows to be committed never becomes anything else, anywhere.
-    fn committed_stays(&mut self, id: u64, core: &Core, seen: &mut Seen) -> Checked {
+    /// Checks that a committed entry never changes on any member.
+    fn check_committed_unchanged(
+        &mut self,
+        id: u64,
+        core: &RaftCore,
+        observed: &mut ObservedProgress,
+    ) -> Checked {
         let committed = core.committed_index();
-        if committed == seen.committed {
+        if committed == observed.committed {
             return Ok(());
         }
         let (_, entries) = core.log();
-        for entry in entries.filter(|entry| entry.index > seen.committed && entry.index <= committed) {
+        for entry in entries.filter(|entry| entry.index > observed.committed && entry.index <= committed) {
             let (term, hash) = (entry.term, digest(entry));
-            let known = *self.committed.entry(entry.index).or_insert((term, hash, core.hard_state().term));
-            if (known.0, known.1) != (term, hash) {
+            let recorded = *self.committed.entry(entry.index).or_insert((term, hash, core.hard_state().term));
+            if (recorded.0, recorded.1) != (term, hash) {
                 let index = entry.index;
                 return Rule::CommittedStays
                     .broken(format!("member {id}: entry {index} was committed as another"));
             }
         }
-        seen.committed = committed;
+        observed.committed = committed;
         Ok(())
     }
 
-    /// Election safety, and leader completeness.
-    fn one_leader(&mut self, id: u64, core: &Core) -> Checked {
-        let Some(term) = core.leads() else { return Ok(()) };
+    /// Checks election safety and leader completeness.
+    fn check_election_safety(&mut self, id: u64, core: &RaftCore) -> Checked {
+        let Some(term) = core.leader_term() else { return Ok(()) };
         match self.leaders.get(&term) {
             Some(leader) if *leader == id => return Ok(()),
             Some(leader) => {
@@ -197,24 +203,24 @@ impl Invariants {
         let (before, entries) = core.log();
         let log: BTreeMap<u64, &Entry> = entries.map(|entry| (entry.index, entry)).collect();
         for (index, (term_of, hash, committed_in)) in self.committed.range(before.index + 1..) {
-            // A leader of an earlier term need not have what a later one committed.
+            // A leader of an earlier term need not have entries committed in a later term.
             let has = *committed_in >= term
                 || log.get(index).is_some_and(|entry| (entry.term, digest(entry)) == (*term_of, *hash));
             if !has {
-                let what = format!("member {id} leads term {term} without committed entry {index}");
-                return Rule::OneLeader.broken(what);
+                let message = format!("member {id} leads term {term} without committed entry {index}");
+                return Rule::OneLeader.broken(message);
             }
         }
         Ok(())
     }
 
-    /// State-machine safety: every revision is the same everywhere.
-    fn one_history(&mut self, id: u64, state: &State, seen: &mut Seen) -> Checked {
-        for revision in seen.visible.max(state.compacted()) + 1..=state.visible() {
+    /// Checks state machine safety: each revision has the same events on every member.
+    fn check_same_history(&mut self, id: u64, state: &MvccState, observed: &mut ObservedProgress) -> Checked {
+        for revision in observed.visible.max(state.compacted()) + 1..=state.visible() {
             let Some(events) = state.events(revision) else { continue };
             let hash = hash(|h| events.iter().for_each(|event| hash_event(event, h)));
             match self.revisions.get(&revision) {
-                Some(known) if *known == hash => {}
+                Some(recorded) if *recorded == hash => {}
                 Some(_) => {
                     return Rule::OneHistory
                         .broken(format!("member {id}: revision {revision} is another elsewhere"));
@@ -225,7 +231,7 @@ impl Invariants {
                 }
             }
         }
-        seen.visible = state.visible();
+        observed.visible = state.visible();
         Ok(())
     }
 

@@ -22,60 +22,82 @@ mod clients;
 mod disk;
 mod exercise;
 mod faults;
+mod faulty_store;
 mod installs;
 mod invariants;
-mod liar;
-mod linear;
+mod linearizability;
 mod network;
 mod rule;
 pub mod scenario;
 #[cfg(test)]
 mod tests;
-mod watched;
+mod watch_check;
 mod watcher;
 mod world;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-pub use self::exercise::{Exercised, Immediate, Stage, exercise};
+#[doc(hidden)]
+#[deprecated(note = "renamed to `ExerciseEnv`")]
+pub use self::ExerciseEnv as Stage;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `ExerciseReport`")]
+pub use self::ExerciseReport as Exercised;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `FaultyStore`")]
+pub use self::FaultyStore as Liar;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `RecordedWatch`")]
+pub use self::RecordedWatch as Watched;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `RuleViolation`")]
+pub use self::RuleViolation as Broken;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `StoreFault`")]
+pub use self::StoreFault as Lie;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `WatchOutput`")]
+pub use self::WatchOutput as Told;
+pub use self::exercise::{ExerciseEnv, ExerciseReport, Immediate, exercise};
+pub use self::faulty_store::{FaultyStore, StoreFault};
 pub use self::installs::InstallStep;
-pub use self::liar::{Liar, Lie};
-pub use self::rule::{Broken, Checked, Rule};
+pub use self::rule::{Checked, Rule, RuleViolation};
 pub use self::scenario::Scenario;
-pub use self::watched::{History, Told, Watched};
+pub use self::watch_check::{History, RecordedWatch, WatchOutput};
 
 /// The parameters of a simulation run.
 #[derive(Debug, Clone)]
 pub struct Settings {
-    /// Members at the beginning. Default 3.
+    /// The initial number of members. Defaults to 3.
     pub members: u64,
-    /// Clients, each with one operation at a time. Default 4.
+    /// The number of clients, each with one operation in flight at a time. Defaults to 4.
     pub clients: usize,
-    /// Keys that they share. Default 3.
+    /// The number of keys that the clients share. Defaults to 3.
     pub keys: usize,
-    /// Virtual time with faults; some without follow. Default 5 s.
+    /// The virtual time during which faults are injected; a fault-free period follows. Defaults to 5 s.
     pub duration: Duration,
-    /// What clients do and what goes wrong. Default all of it.
+    /// The set of client operations and faults. Defaults to all of them.
     pub variety: Variety,
     /// Whether leaders use lease-based reads; clock drift stays below the configured bound. Default false.
     pub lease_reads: bool,
     /// Whether snapshots are frequent and have many chunks, and members often crash while installing one. Default
     /// false.
     pub interrupt_snapshots: bool,
-    /// Whether frames are lost and the leader of a pair is removed again and again, and nothing else goes wrong; then the others
-    /// always have to agree in the end. Default no.
+    /// Whether the only faults are lost frames and repeatedly removing the leader of a two-member group. The
+    /// remaining members must then always converge. Defaults to false.
     pub removes_leaders: bool,
-    /// A fault to plant. Default none.
+    /// A bug to inject. Defaults to `None`.
     pub mutation: Option<Mutation>,
 }
 
-/// What clients do and what goes wrong. A seed is another run with another variety, so one that a test relies on keeps its own.
+/// The set of client operations and faults in a run. A seed gives a different run with each variety, so a
+/// test that relies on a seed pins its variety.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Variety {
-    /// Without transactions that read old revisions, compaction of the newest revision, and full disks.
+    /// Excludes transactions that read old revisions, compaction of the latest revision, and full disks.
     Narrow,
-    /// Everything.
+    /// Includes all operations and faults.
     Wide,
 }
 
@@ -99,37 +121,39 @@ impl Default for Settings {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Mutation {
-    /// Votes and acknowledgements leave before what they promise is durable.
+    /// Votes and acknowledgements are sent before the state that they promise is durable.
     AckBeforePersist,
-    /// A member answers reads from its own state at once.
+    /// A member serves reads from its local state without a ReadIndex round.
     StaleRead,
-    /// A member applies what is in its log, committed or not.
+    /// A member applies log entries before they are committed.
     ApplyUncommitted,
-    /// A member that starts again does not remember whom it voted for.
+    /// A restarted member forgets its vote.
     ForgetVote,
-    /// A leader takes a forwarded proposal each time it arrives.
+    /// A leader does not deduplicate forwarded proposals.
     TakeTwice,
-    /// A member does what a transaction reads only for clients of its own, so only there it can be refused for that.
+    /// A member executes a transaction's reads only for its own clients, so only that member can reject the
+    /// transaction because of them.
     SkipRange,
-    /// A disk says that a batch is durable when it is not.
+    /// A disk acknowledges a batch before it is durable.
     AckBeforeSync,
-    /// What is applied is noted on the disk before its effect is there.
+    /// The applied index is persisted before the applied data.
     MarkerBeforeData,
-    /// The effect of what is applied is on the disk before it is noted that it was applied.
+    /// The applied data is persisted before the applied index.
     DataBeforeMarker,
-    /// What compaction drops is gone from the disk before it is noted where history starts.
+    /// Compacted versions are deleted from disk before the compaction revision is persisted.
     ForgetCompaction,
-    /// A member whose sync failed goes on as if it had not.
+    /// A member ignores a failed sync.
     IgnoreFailedSync,
-    /// A disk takes over the part of a batch that was written before the power failed.
+    /// A disk applies a partially written batch after a power failure.
     TornBatch,
-    /// A leader answers reads alone for longer than others wait with an election. Needs [`Settings::lease_reads`].
+    /// A leader's read lease outlasts its followers' election timeout. Needs [`Settings::lease_reads`].
     LongLease,
-    /// It is not on the disk that the records of the store mean nothing while a snapshot is put in their place.
+    /// The marker that invalidates the store's records during a snapshot install is not persisted.
     ForgetMark,
-    /// The disk says that a snapshot is in place once its first part is there.
+    /// The snapshot install marker is deleted as soon as the first new records are written.
     EarlySwap,
-    /// A leader that was removed falls silent at once. Needs [`Settings::removes_leaders`].
+    /// A removed leader stops immediately, without announcing the commit of its removal. Needs
+    /// [`Settings::removes_leaders`].
     LeaveAtOnce,
 }
 
@@ -154,8 +178,8 @@ impl Mutation {
         Self::LeaveAtOnce,
     ];
 
-    /// Whether it shows only with [`Settings::interrupt_snapshots`].
-    pub(crate) fn is_of_snapshots(self) -> bool {
+    /// Returns whether the bug shows only with [`Settings::interrupt_snapshots`].
+    pub(crate) fn needs_interrupted_snapshots(self) -> bool {
         matches!(self, Self::ForgetMark | Self::EarlySwap)
     }
 }
@@ -163,25 +187,25 @@ impl Mutation {
 /// Statistics of a run that upheld all invariants.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Report {
-    /// Operations of clients.
+    /// The number of client operations.
     pub operations: usize,
-    /// Those that got an answer.
+    /// The number of client operations that got a response.
     pub answered: usize,
-    /// Leaders, one after another.
+    /// The number of terms that had a leader.
     pub leaders: usize,
-    /// Processes that crashed.
+    /// The number of member crashes.
     pub crashes: usize,
-    /// Snapshots taken over by a member.
+    /// The number of snapshots installed.
     pub snapshots: usize,
-    /// Crashes while a snapshot was put in place, by how far that had come.
+    /// The number of crashes during a snapshot install, by phase.
     pub interrupted: BTreeMap<InstallStep, usize>,
-    /// Those of members that came to the group later.
+    /// The number of interrupted snapshot installs on members that joined later.
     pub interrupted_joins: usize,
-    /// Changes of the members that were done.
+    /// The number of completed membership changes.
     pub changes: usize,
-    /// Whether the group was left without a majority in the end, and so did not have to agree.
+    /// Whether the group ended without a quorum, and so was not required to converge.
     pub stuck: bool,
-    /// A hash of everything that happened, in order.
+    /// A hash of all simulation events, in order.
     pub digest: u64,
 }
 
@@ -189,30 +213,30 @@ pub struct Report {
 #[derive(Debug, Clone, thiserror::Error)]
 #[error("{broken}")]
 pub struct Violation {
-    /// Which, and how.
-    pub broken: Broken,
-    /// The last things that happened before.
+    /// The violated invariant, with details.
+    pub broken: RuleViolation,
+    /// The last trace lines before the violation.
     pub trace: Vec<String>,
 }
 
 /// Runs the simulation of `seed`.
 ///
 /// # Errors
-/// The first rule that was broken.
+/// Returns the first invariant violation.
 pub fn run(seed: u64, settings: &Settings) -> Result<Report, Violation> {
-    let mut world = world::World::new(seed, settings);
+    let mut world = world::Simulation::new(seed, settings);
     let run = || world.run();
-    // Where a member's own assertions fail, a rule was broken too.
+    // A panic in a member, such as a failed assertion, also counts as a violation.
     let outcome = std::panic::catch_unwind(std::panic::AssertUnwindSafe(run));
     let broken = match outcome {
         Ok(Ok(())) => return Ok(world.report()),
-        Ok(Err(what)) => what,
-        Err(panic) => Rule::Runs.because(format!("a member panicked: {}", message(panic.as_ref()))),
+        Ok(Err(violation)) => violation,
+        Err(panic) => Rule::Runs.violation(format!("a member panicked: {}", panic_message(panic.as_ref()))),
     };
     Err(Violation { broken, trace: world.trace() })
 }
 
-fn message(panic: &(dyn std::any::Any + Send)) -> &str {
+fn panic_message(panic: &(dyn std::any::Any + Send)) -> &str {
     match panic.downcast_ref::<String>() {
         Some(text) => text,
         None => panic.downcast_ref::<&str>().copied().unwrap_or("without a word"),

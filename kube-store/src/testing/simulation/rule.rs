@@ -1,4 +1,4 @@
-//! What a run is judged by.
+//! The invariants that a simulation run must uphold.
 
 /// An invariant of every run. Each is checked in exactly one place, so an injected bug shows which invariant detects
 /// it.
@@ -6,72 +6,72 @@
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum Rule {
-    /// A member starts on the disk that it left.
+    /// A member can restart from its own disk.
     Starts,
-    /// A member does not stop by itself, and not by a panic.
+    /// A member never stops with an error or panics.
     Runs,
-    /// A batch says one thing of each record.
+    /// A batch has no conflicting writes to the same record.
     Batch,
-    /// Terms, and what is committed and applied, do not go back.
+    /// A member's term, commit index and applied index never decrease.
     Monotonic,
-    /// Entries of one index and term are the same, and so are all before them.
+    /// Log entries with the same index and term are identical, and so are all preceding entries.
     LogMatching,
-    /// What is committed never becomes anything else.
+    /// A committed entry never changes.
     CommittedStays,
-    /// A term has one leader, and it has everything that was committed before.
+    /// Each term has at most one leader, and that leader has all entries committed in earlier terms.
     OneLeader,
-    /// A leader that answers reads alone is the newest.
+    /// A leader that holds a read lease is the leader of the latest term.
     LeadsAlone,
-    /// A revision holds the same events everywhere.
+    /// Each revision has the same events on every member.
     OneHistory,
-    /// After the same entry of the log every member, in each of its lives, has the same revision, start of history, and number
-    /// of keys and leases.
+    /// After applying the same log entry, all members have the same revision, compaction revision, key count
+    /// and lease count, also across restarts.
     OneState,
-    /// Without faults the members come to agree.
+    /// The members converge once faults stop.
     Agreement,
-    /// Operations on a key could have happened one after the other.
+    /// The operations on each key are linearizable.
     Linearizable,
-    /// A write has a revision of its own, and what begins after an answer has none that is older.
+    /// Each write gets a unique revision, and no operation sees an older revision than a response that preceded it.
     Revisions,
-    /// A read at a revision gives what that revision has.
+    /// A read at a revision returns the state at that revision.
     Reads,
-    /// A watch leaves out nothing.
+    /// A watch skips no event.
     WatchGap,
-    /// A watch tells nothing twice.
+    /// A watch delivers no event twice.
     WatchTwice,
-    /// A watch does not go back in time.
+    /// A watch delivers revisions in increasing order.
     WatchOrder,
-    /// A watch tells nothing from before its start.
+    /// A watch delivers nothing from before its start revision.
     WatchStart,
-    /// When a watch reports progress, it has told everything up to there.
+    /// A progress notification is sent only after all events up to its revision.
     WatchProgress,
-    /// A watch tells what happened, and what was there before.
+    /// A watch delivers correct events, with correct previous values.
     WatchContent,
 }
 
 /// A violated invariant, with details.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{rule:?}: {what}")]
-pub struct Broken {
+pub struct RuleViolation {
     /// The violated invariant.
     pub rule: Rule,
-    /// How it was violated.
+    /// A description of the violation.
     pub what: String,
 }
 
 /// The result of checking an invariant.
-pub type Checked<T = ()> = Result<T, Broken>;
+pub type Checked<T = ()> = Result<T, RuleViolation>;
 
 impl Rule {
-    /// Says that the rule is broken.
+    /// Returns a violation of this invariant as an error.
     ///
     /// # Errors
-    /// Always.
+    /// Always returns an error.
     pub fn broken<T>(self, what: impl Into<String>) -> Checked<T> {
-        Err(self.because(what))
+        Err(self.violation(what))
     }
 
-    pub(super) fn because(self, what: impl Into<String>) -> Broken {
-        Broken { rule: self, what: what.into() }
+    pub(super) fn violation(self, what: impl Into<String>) -> RuleViolation {
+        RuleViolation { rule: self, what: what.into() }
     }
 }

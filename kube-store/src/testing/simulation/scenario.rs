@@ -1,23 +1,23 @@
 //! The bugs in etcd's robustness track record, each as a scenario: a bug of the same kind is injected and an invariant
 //! detects it; without it, the same seeds uphold all invariants.
 //!
-//! | scenario | etcd | what is planted | seen by |
+//! | scenario | etcd issue | injected bug | detected by |
 //! |---|---|---|---|
-//! | crash under load | [13766] | what is applied is noted on the disk before its effect is there | `Starts`, `OneState` |
-//! | a lone member loses a write | [14370] | a disk, or a member, acknowledges before it has synced | `Starts`, `CommittedStays`, `OneState`, … |
-//! | users are enabled | [14571] | a server does not notice that a snapshot brought users | a test of the server, in `tests/it/users.rs` |
-//! | crash during defragmentation | [14685] | the effect is on the disk before it is noted that it was applied | `Starts`, `OneState` |
-//! | progress out of step | [15220] | a watch reports progress before what happened until then | `WatchProgress` |
-//! | back in time after a partition | [15271] | a watch tells again what it told some time ago | `WatchOrder` |
-//! | twice in a transaction | [17247] | a watch tells an event twice | `WatchTwice` |
-//! | starved watch | [17529] | a watch that is read slowly loses what waits | `WatchGap`, `WatchProgress` |
-//! | crash during compaction | [17780] | the dropped is gone from the disk before the start of history is noted | `Starts`, `OneState` |
-//! | compaction of a delete | [18089] | a watch from the start of history does not tell what was deleted there | `WatchGap`, `WatchProgress` |
-//! | transaction reads the compacted | [18667] | only the member that was asked refuses the transaction | `OneHistory`, `OneState` |
-//! | compaction passes a watch | [19179] | compaction takes a delete from a watch that has not read it yet | `WatchGap`, `WatchProgress` |
-//! | watch of the future | [20221] | a watch from a revision ahead begins at once, or reports progress of now | `WatchStart` |
+//! | crash under load | [13766] | the applied index is persisted before the applied data | `Starts`, `OneState` |
+//! | a lone member loses a write | [14370] | a disk or a member acknowledges a write before syncing it | `Starts`, `CommittedStays`, `OneState`, … |
+//! | auth is enabled | [14571] | a server misses users that arrived in a snapshot | a server test in `tests/it/users.rs` |
+//! | crash during defragmentation | [14685] | the applied data is persisted before the applied index | `Starts`, `OneState` |
+//! | progress out of step | [15220] | a watch sends a progress notification before earlier events | `WatchProgress` |
+//! | back in time after a partition | [15271] | a watch resends an older response | `WatchOrder` |
+//! | twice in a transaction | [17247] | a watch sends an event twice | `WatchTwice` |
+//! | starved watch | [17529] | a watch drops buffered responses when its reader is slow | `WatchGap`, `WatchProgress` |
+//! | crash during compaction | [17780] | compacted versions are deleted before the compaction revision is persisted | `Starts`, `OneState` |
+//! | compaction of a delete | [18089] | a watch from the compaction revision omits that revision's deletes | `WatchGap`, `WatchProgress` |
+//! | transaction reads the compacted | [18667] | only the member that received the transaction rejects it | `OneHistory`, `OneState` |
+//! | compaction passes a watch | [19179] | compaction removes a delete event that a watch has not delivered yet | `WatchGap`, `WatchProgress` |
+//! | watch of the future | [20221] | a watch from a future revision starts immediately, or reports progress at the current revision | `WatchStart` |
 //!
-//! The others have no number there: what else is planted in members, disks and stores.
+//! The remaining scenarios inject other bugs into members, disks and stores, and have no etcd issue.
 //!
 //! [13766]: https://github.com/etcd-io/etcd/issues/13766
 //! [14370]: https://github.com/etcd-io/etcd/issues/14370
@@ -36,37 +36,41 @@
 use std::sync::Arc;
 
 use super::exercise::{Immediate, exercise};
-use super::liar::{Liar, Lie};
-use super::rule::{Broken, Checked, Rule};
+use super::faulty_store::{FaultyStore, StoreFault};
+use super::rule::{Checked, Rule, RuleViolation};
 use super::{Mutation, Settings, run};
 use crate::{MemoryStore, Store};
 
-/// Steps of an exercise.
+/// The number of steps in each `exercise` run.
 const STEPS: usize = 400;
 
 /// A bug to inject, and the invariants that must detect it.
 #[derive(Debug, Clone, Copy)]
 pub struct Scenario {
-    /// In a few words.
+    /// A short description of the scenario.
     pub name: &'static str,
     /// The number of the etcd issue that it models, if any.
     pub etcd: Option<u32>,
-    /// Members at the beginning, for a fault in a group.
+    /// The initial number of members, for a bug injected into a Raft group.
     pub members: u64,
-    /// What is planted.
-    pub planted: Planted,
-    /// The rules that may see it first.
+    /// The injected bug.
+    pub planted: InjectedBug,
+    /// The invariants that may be the first to detect the bug.
     pub seen_by: &'static [Rule],
 }
 
-/// Where a fault is planted.
+/// An injected bug, by the layer that it is injected into.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Planted {
-    /// In the members of a group or their disks.
+pub enum InjectedBug {
+    /// A bug in the members of a Raft group or in their disks.
     Group(Mutation),
-    /// Between a store and its users.
-    Store(Lie),
+    /// A bug between a store and its clients.
+    Store(StoreFault),
 }
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `InjectedBug`")]
+pub use self::InjectedBug as Planted;
 
 const fn group(
     name: &'static str,
@@ -76,19 +80,19 @@ const fn group(
     seen_by: &'static [Rule],
 ) -> Scenario {
     let etcd = if etcd == 0 { None } else { Some(etcd) };
-    Scenario { name, etcd, members, planted: Planted::Group(mutation), seen_by }
+    Scenario { name, etcd, members, planted: InjectedBug::Group(mutation), seen_by }
 }
 
-const fn store(name: &'static str, etcd: u32, lie: Lie, seen_by: &'static [Rule]) -> Scenario {
+const fn store(name: &'static str, etcd: u32, fault: StoreFault, seen_by: &'static [Rule]) -> Scenario {
     let etcd = if etcd == 0 { None } else { Some(etcd) };
-    Scenario { name, etcd, members: 1, planted: Planted::Store(lie), seen_by }
+    Scenario { name, etcd, members: 1, planted: InjectedBug::Store(fault), seen_by }
 }
 
 impl Scenario {
     /// All scenarios.
     pub const ALL: &[Self] = &[
         group("crash under load", 13766, 3, Mutation::MarkerBeforeData, &[Rule::Starts, Rule::OneState]),
-        group("a lone member loses a write", 14370, 1, Mutation::AckBeforeSync, LOST),
+        group("a lone member loses a write", 14370, 1, Mutation::AckBeforeSync, DATA_LOSS_RULES),
         group(
             "crash during defragmentation",
             14685,
@@ -96,10 +100,10 @@ impl Scenario {
             Mutation::DataBeforeMarker,
             &[Rule::Starts, Rule::OneState],
         ),
-        store("progress out of step", 15220, Lie::ProgressAhead, &[Rule::WatchProgress]),
-        store("back in time after a partition", 15271, Lie::BackInTime, &[Rule::WatchOrder]),
-        store("twice in a transaction", 17247, Lie::Twice, &[Rule::WatchTwice]),
-        store("starved watch", 17529, Lie::LoseWhenSlow, SKIPPED),
+        store("progress out of step", 15220, StoreFault::ProgressAhead, &[Rule::WatchProgress]),
+        store("back in time after a partition", 15271, StoreFault::BackInTime, &[Rule::WatchOrder]),
+        store("twice in a transaction", 17247, StoreFault::Twice, &[Rule::WatchTwice]),
+        store("starved watch", 17529, StoreFault::LoseWhenSlow, SKIPPED_EVENT_RULES),
         group(
             "crash during compaction",
             17780,
@@ -107,7 +111,7 @@ impl Scenario {
             Mutation::ForgetCompaction,
             &[Rule::Starts, Rule::OneState],
         ),
-        store("compaction of a delete", 18089, Lie::ForgetDeletes, SKIPPED),
+        store("compaction of a delete", 18089, StoreFault::ForgetDeletes, SKIPPED_EVENT_RULES),
         group(
             "transaction reads the compacted",
             18667,
@@ -115,15 +119,15 @@ impl Scenario {
             Mutation::SkipRange,
             &[Rule::OneHistory, Rule::OneState],
         ),
-        store("compaction passes a watch", 19179, Lie::CompactDeletes, SKIPPED),
-        store("watch of the future", 20221, Lie::PastForFuture, &[Rule::WatchStart]),
-        store("progress before the future", 20221, Lie::ProgressOfNow, &[Rule::WatchStart]),
-        group("votes before they are durable", 0, 3, Mutation::AckBeforePersist, LOST),
-        group("a forgotten vote", 0, 3, Mutation::ForgetVote, LOST),
+        store("compaction passes a watch", 19179, StoreFault::CompactDeletes, SKIPPED_EVENT_RULES),
+        store("watch of the future", 20221, StoreFault::PastForFuture, &[Rule::WatchStart]),
+        store("progress before the future", 20221, StoreFault::ProgressOfNow, &[Rule::WatchStart]),
+        group("votes before they are durable", 0, 3, Mutation::AckBeforePersist, DATA_LOSS_RULES),
+        group("a forgotten vote", 0, 3, Mutation::ForgetVote, DATA_LOSS_RULES),
         group("a stale read of a member", 0, 3, Mutation::StaleRead, &[Rule::Linearizable, Rule::Revisions]),
-        group("uncommitted entries", 0, 3, Mutation::ApplyUncommitted, LOST),
+        group("uncommitted entries", 0, 3, Mutation::ApplyUncommitted, DATA_LOSS_RULES),
         group("a proposal taken twice", 0, 3, Mutation::TakeTwice, &[Rule::Linearizable, Rule::Revisions]),
-        group("a failed sync ignored", 0, 3, Mutation::IgnoreFailedSync, LOST),
+        group("a failed sync ignored", 0, 3, Mutation::IgnoreFailedSync, DATA_LOSS_RULES),
         group(
             "a lease that lasts too long",
             0,
@@ -131,53 +135,55 @@ impl Scenario {
             Mutation::LongLease,
             &[Rule::LeadsAlone, Rule::Linearizable],
         ),
-        group("a torn batch", 0, 3, Mutation::TornBatch, LOST),
-        group("crash while a snapshot is put in place", 0, 3, Mutation::ForgetMark, HALF),
-        group("a snapshot in place too early", 0, 3, Mutation::EarlySwap, HALF),
+        group("a torn batch", 0, 3, Mutation::TornBatch, DATA_LOSS_RULES),
+        group("crash while a snapshot is put in place", 0, 3, Mutation::ForgetMark, PARTIAL_SNAPSHOT_RULES),
+        group("a snapshot in place too early", 0, 3, Mutation::EarlySwap, PARTIAL_SNAPSHOT_RULES),
         group("the leader of a pair is removed", 0, 2, Mutation::LeaveAtOnce, &[Rule::Agreement]),
-        store("a watch with a gap", 0, Lie::SkipEvent, SKIPPED),
-        store("a stale read", 0, Lie::StaleRead, &[Rule::Linearizable]),
-        store("a lost write", 0, Lie::LoseWrite, &[Rule::Revisions, Rule::Linearizable]),
-        store("a revision used again", 0, Lie::ReuseRevision, &[Rule::Revisions]),
-        store("a wrong lease", 0, Lie::WrongLease, &[Rule::Linearizable, Rule::Reads]),
+        store("a watch with a gap", 0, StoreFault::SkipEvent, SKIPPED_EVENT_RULES),
+        store("a stale read", 0, StoreFault::StaleRead, &[Rule::Linearizable]),
+        store("a lost write", 0, StoreFault::LoseWrite, &[Rule::Revisions, Rule::Linearizable]),
+        store("a revision used again", 0, StoreFault::ReuseRevision, &[Rule::Revisions]),
+        store("a wrong lease", 0, StoreFault::WrongLease, &[Rule::Linearizable, Rule::Reads]),
     ];
 
-    /// Runs a seed with the fault.
+    /// Runs `seed` with the bug injected.
     ///
     /// # Errors
-    /// The rule that was broken, as it has to be with some seed.
+    /// Returns the invariant violation, which some seed must produce.
     pub fn run(&self, seed: u64) -> Checked {
         match self.planted {
-            Planted::Group(mutation) => self.run_group(seed, Some(mutation)),
-            Planted::Store(lie) => on_store(seed, Arc::new(Liar::new(Arc::new(MemoryStore::new()), lie))),
+            InjectedBug::Group(mutation) => self.run_group(seed, Some(mutation)),
+            InjectedBug::Store(fault) => {
+                exercise_store(seed, Arc::new(FaultyStore::new(Arc::new(MemoryStore::new()), fault)))
+            }
         }
     }
 
-    /// Runs a seed without the fault.
+    /// Runs `seed` without the bug.
     ///
     /// # Errors
-    /// The rule that was broken.
+    /// Returns the invariant violation, if any.
     pub fn run_honest(&self, seed: u64) -> Checked {
         match self.planted {
-            Planted::Group(_) => self.run_group(seed, None),
-            Planted::Store(_) => on_store(seed, Arc::new(MemoryStore::new())),
+            InjectedBug::Group(_) => self.run_group(seed, None),
+            InjectedBug::Store(_) => exercise_store(seed, Arc::new(MemoryStore::new())),
         }
     }
 
-    /// The first of these seeds with which the fault was seen, and what of it.
-    pub fn first_seen(&self, mut seeds: std::ops::Range<u64>) -> Option<(u64, Broken)> {
+    /// Returns the first of `seeds` that detects the bug, and the violation found.
+    pub fn first_seen(&self, mut seeds: std::ops::Range<u64>) -> Option<(u64, RuleViolation)> {
         seeds.find_map(|seed| self.run(seed).err().map(|broken| (seed, broken)))
     }
 
     fn run_group(&self, seed: u64, mutation: Option<Mutation>) -> Checked {
-        let lease_reads = self.planted == Planted::Group(Mutation::LongLease);
+        let lease_reads = self.planted == InjectedBug::Group(Mutation::LongLease);
         let interrupt_snapshots =
-            matches!(self.planted, Planted::Group(mutation) if mutation.is_of_snapshots());
+            matches!(self.planted, InjectedBug::Group(mutation) if mutation.needs_interrupted_snapshots());
         let settings = Settings {
             members: self.members,
             lease_reads,
             interrupt_snapshots,
-            removes_leaders: self.planted == Planted::Group(Mutation::LeaveAtOnce),
+            removes_leaders: self.planted == InjectedBug::Group(Mutation::LeaveAtOnce),
             mutation,
             ..Settings::default()
         };
@@ -185,8 +191,8 @@ impl Scenario {
     }
 }
 
-/// What a member that lost something may show first.
-const LOST: &[Rule] = &[
+/// The invariants that may be the first to detect data lost by a member.
+const DATA_LOSS_RULES: &[Rule] = &[
     Rule::Starts,
     Rule::Runs,
     Rule::Monotonic,
@@ -200,15 +206,15 @@ const LOST: &[Rule] = &[
     Rule::Revisions,
 ];
 
-/// What a member that starts on half of a snapshot may show first.
-const HALF: &[Rule] = &[Rule::Starts, Rule::OneState, Rule::OneHistory];
+/// The invariants that may be the first to detect a member that starts from a partially installed snapshot.
+const PARTIAL_SNAPSHOT_RULES: &[Rule] = &[Rule::Starts, Rule::OneState, Rule::OneHistory];
 
-/// What a watch that leaves out something may show first.
-const SKIPPED: &[Rule] = &[Rule::WatchGap, Rule::WatchProgress];
+/// The invariants that may be the first to detect a skipped watch event.
+const SKIPPED_EVENT_RULES: &[Rule] = &[Rule::WatchGap, Rule::WatchProgress];
 
-/// The exercise on a store in memory, which needs no time.
-fn on_store(seed: u64, store: Arc<dyn Store>) -> Checked {
+/// Runs `exercise` on an in-memory store, which needs no waiting.
+fn exercise_store(seed: u64, store: Arc<dyn Store>) -> Checked {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
-    let runtime = runtime.map_err(|error| Rule::Runs.because(error.to_string()))?;
+    let runtime = runtime.map_err(|error| Rule::Runs.violation(error.to_string()))?;
     runtime.block_on(async { exercise(seed, STEPS, &mut Immediate(store)).await.map(drop) })
 }

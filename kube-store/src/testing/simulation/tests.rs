@@ -1,14 +1,14 @@
-//! The simulation, and that it finds what is planted.
+//! Runs the Raft simulation, and tests that it detects injected bugs.
 
-use super::scenario::{Planted, Scenario};
+use super::scenario::{InjectedBug, Scenario};
 use super::world::has_majorities;
 use super::{InstallStep, Mutation, Report, Settings, Variety, run};
 
-/// Seeds within which every planted fault has to be found.
-const ENOUGH: u64 = 1000;
+/// The number of seeds within which every injected bug must be detected.
+const MAX_SEEDS: u64 = 1000;
 
 #[test]
-fn many_seeds_keep_all_rules() {
+fn raft_simulation_upholds_invariants_across_seeds() {
     let (mut sum, mut stuck) = (Report::default(), 0);
     for seed in 0..200 {
         let report = run(seed, &Settings::default())
@@ -20,15 +20,15 @@ fn many_seeds_keep_all_rules() {
         sum.changes += report.changes;
         stuck += usize::from(report.stuck);
     }
-    // What does not happen is not tested.
+    // Make sure that the runs covered enough of each kind of event.
     assert!(sum.answered > 10_000 && sum.leaders > 500 && sum.crashes > 500, "{sum:?}");
     assert!(sum.snapshots > 50 && sum.changes > 50, "{sum:?}");
-    // A group that need not agree tests little, so it has to be rare.
+    // A group without a quorum skips the convergence check, so that must be rare.
     assert!(stuck <= 4, "{stuck} groups were left without a majority");
 }
 
 #[test]
-fn five_members_keep_all_rules() {
+fn raft_simulation_upholds_invariants_with_five_members() {
     for seed in 0..20 {
         let violation = run(seed, &Settings { members: 5, ..Settings::default() }).err();
         assert!(violation.is_none(), "seed {seed}: {violation:?}");
@@ -36,7 +36,7 @@ fn five_members_keep_all_rules() {
 }
 
 #[test]
-fn leaders_that_answer_alone_keep_all_rules() {
+fn raft_simulation_upholds_invariants_with_lease_reads() {
     for seed in 0..150 {
         let settings = Settings { lease_reads: true, ..Settings::default() };
         let violation = run(seed, &settings).err();
@@ -44,9 +44,9 @@ fn leaders_that_answer_alone_keep_all_rules() {
     }
 }
 
-/// Members crash at every step of putting a snapshot in place, those that replace others too.
+/// Members, including replacement members, crash in every phase of a snapshot install.
 #[test]
-fn interrupted_snapshots_keep_all_rules() {
+fn raft_simulation_upholds_invariants_with_interrupted_snapshots() {
     let mut sum = Report::default();
     for seed in 0..150 {
         let settings = Settings { interrupt_snapshots: true, ..Settings::default() };
@@ -64,9 +64,9 @@ fn interrupted_snapshots_keep_all_rules() {
     assert!(sum.interrupted_joins > 20 && sum.snapshots > 100, "{sum:?}");
 }
 
-/// Who is left of a pair learns that the leader was removed, however many messages are lost.
+/// The remaining member of a two-member group learns of the leader's removal despite heavy message loss.
 #[test]
-fn pairs_outlive_their_leaders() {
+fn two_member_group_survives_leader_removal() {
     let mut changes = 0;
     for seed in 0..100 {
         let settings = Settings { members: 2, removes_leaders: true, ..Settings::default() };
@@ -78,19 +78,19 @@ fn pairs_outlive_their_leaders() {
 }
 
 #[test]
-fn one_seed_is_one_run() {
+fn raft_simulation_is_deterministic_per_seed() {
     for seed in [1, 2, 3] {
         let once = run(seed, &Settings::default()).unwrap();
         assert_eq!(once, run(seed, &Settings::default()).unwrap());
     }
 }
 
-/// Each fault is seen, by a rule that is meant to, and the seed that shows it keeps all rules without it.
+/// Each injected bug is detected by an expected invariant, and the same seed passes without the bug.
 #[test]
-fn planted_faults_are_seen() {
+fn injected_bugs_are_detected_by_expected_invariants() {
     for scenario in Scenario::ALL {
-        let Some((seed, broken)) = scenario.first_seen(0..ENOUGH) else {
-            panic!("{scenario:?} was not seen within {ENOUGH} seeds");
+        let Some((seed, broken)) = scenario.first_seen(0..MAX_SEEDS) else {
+            panic!("{scenario:?} was not seen within {MAX_SEEDS} seeds");
         };
         assert!(scenario.seen_by.contains(&broken.rule), "{}: seed {seed}: {broken}", scenario.name);
         assert_eq!(scenario.run_honest(seed), Ok(()), "{}", scenario.name);
@@ -98,24 +98,24 @@ fn planted_faults_are_seen() {
 }
 
 #[test]
-fn every_fault_has_a_scenario() {
-    let planted: Vec<Planted> = Scenario::ALL.iter().map(|scenario| scenario.planted).collect();
+fn every_mutation_has_scenario() {
+    let planted: Vec<InjectedBug> = Scenario::ALL.iter().map(|scenario| scenario.planted).collect();
     for mutation in Mutation::ALL {
-        assert!(planted.contains(&Planted::Group(mutation)), "{mutation:?}");
+        assert!(planted.contains(&InjectedBug::Group(mutation)), "{mutation:?}");
     }
 }
 
-/// The end of a lease, asked for while the leader was handing over to a member that was cut off, was never asked for again.
+/// Regression test: a lease expiry proposed during a leadership transfer to a partitioned member must be retried.
 #[test]
-fn a_lease_ends_though_the_leader_was_to_hand_over() {
+fn lease_expiry_is_retried_after_failed_leader_transfer() {
     let violation = run(628, &Settings { variety: Variety::Narrow, ..Settings::default() }).err();
     assert!(violation.is_none(), "{violation:?}");
 }
 
-/// The case of the second to last line was one seed in 240,000: a member was removed and stopped, and another lost its disk, before
-/// the rest had heard that the change was over.
+/// The second-to-last case occurs in one seed of 240,000: one member is removed and stops, and another loses
+/// its disk, before the rest learn that joint consensus has ended.
 #[test]
-fn a_group_needs_a_majority_of_the_voters_before_a_change_too() {
+fn joint_consensus_requires_majority_of_outgoing_voters() {
     for (voters, leaving, lost, has) in [
         (&[1, 2, 3][..], &[][..], &[3][..], true),
         (&[1, 2, 3], &[], &[2, 3], false),
@@ -129,9 +129,9 @@ fn a_group_needs_a_majority_of_the_voters_before_a_change_too() {
     }
 }
 
-/// What a snapshot is put in place with was taken for a sign that the newest term is durable.
+/// Regression test: the simulation must not treat a snapshot install batch as persisting the latest term.
 #[test]
-fn a_term_is_durable_when_it_was_written() {
+fn snapshot_install_batch_does_not_make_term_durable() {
     let violation = run(3_009_063, &Settings::default()).err();
     assert!(violation.is_none(), "{violation:?}");
 }

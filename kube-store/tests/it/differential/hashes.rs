@@ -1,4 +1,4 @@
-//! The hash of all keys with their history is etcd's, whatever a compaction has left of it.
+//! Tests that `HashKV` matches etcd's at every revision, across compactions.
 
 use std::sync::Arc;
 
@@ -7,9 +7,9 @@ use test_support::Deadline;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
-use super::side::Side;
-use super::traffic::Call;
-use crate::peer::{Etcd, scratch};
+use super::server_client::ServerClient;
+use super::traffic::EtcdCall;
+use crate::real_etcd::{Etcd, scratch};
 use kube_store::testing::wire::etcdserverpb as pb;
 use pb::request_op::Request;
 
@@ -17,59 +17,60 @@ fn put(key: &'static str) -> pb::PutRequest {
     pb::PutRequest { key: key.into(), value: "value".into(), ..Default::default() }
 }
 
-/// A transaction that puts these, in this order.
-fn puts(keys: &[&'static str]) -> Call {
+/// Returns a transaction that puts `keys` in the given order.
+fn puts(keys: &[&'static str]) -> EtcdCall {
     let op = |key: &&'static str| pb::RequestOp { request: Some(Request::RequestPut(put(key))) };
-    Call::Txn(pb::TxnRequest { success: keys.iter().map(op).collect(), ..Default::default() })
+    EtcdCall::Txn(pb::TxnRequest { success: keys.iter().map(op).collect(), ..Default::default() })
 }
 
-fn delete(key: &'static str, end: &'static [u8]) -> Call {
-    Call::Delete(pb::DeleteRangeRequest { key: key.into(), range_end: end.into(), prev_kv: false })
+fn delete(key: &'static str, end: &'static [u8]) -> EtcdCall {
+    EtcdCall::Delete(pb::DeleteRangeRequest { key: key.into(), range_end: end.into(), prev_kv: false })
 }
 
-fn compact(revision: i64) -> Call {
-    // The physical one has removed everything when it answers.
-    Call::Compact(pb::CompactionRequest { revision, physical: true })
+fn compact(revision: i64) -> EtcdCall {
+    // A physical compaction responds only after it has removed everything.
+    EtcdCall::Compact(pb::CompactionRequest { revision, physical: true })
 }
 
-/// Writes several keys in transactions whose order is not that of the keys, and lets a compaction leave only some of them.
-fn calls() -> Vec<Call> {
+/// Returns requests that write several keys per transaction out of key order, and compactions that retain
+/// only some of them.
+fn calls() -> Vec<EtcdCall> {
     vec![
         puts(&["d", "c", "b", "a"]),
-        Call::Grant(pb::LeaseGrantRequest { id: 7, ttl: 3600 }),
-        Call::Put(pb::PutRequest { lease: 7, ..put("leased") }),
-        Call::Put(put("c")),
+        EtcdCall::Grant(pb::LeaseGrantRequest { id: 7, ttl: 3600 }),
+        EtcdCall::Put(pb::PutRequest { lease: 7, ..put("leased") }),
+        EtcdCall::Put(put("c")),
         delete("d", b""),
         compact(4),
         compact(5),
         puts(&["z", "y"]),
-        Call::Put(put("z")),
+        EtcdCall::Put(put("z")),
         compact(7),
-        Call::Revoke(pb::LeaseRevokeRequest { id: 7 }),
+        EtcdCall::Revoke(pb::LeaseRevokeRequest { id: 7 }),
         delete("\0", b"\0"),
         compact(8),
         compact(9),
-        Call::Put(put("new")),
+        EtcdCall::Put(put("new")),
     ]
 }
 
-/// Serves `store`; answers a client and what ends it.
-async fn serve(store: Arc<EmbeddedStore>) -> (Side, CancellationToken, tokio::task::JoinHandle<()>) {
+/// Serves `store`, and returns a client, the shutdown token and the server task.
+async fn serve(store: Arc<EmbeddedStore>) -> (ServerClient, CancellationToken, tokio::task::JoinHandle<()>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let endpoint = format!("http://{}", listener.local_addr().unwrap());
     let stop = CancellationToken::new();
     let serving = EtcdServer::new(store, Member::default()).serve(listener, stop.clone());
     let task = tokio::spawn(async move { serving.await.unwrap() });
-    (Side::ours(&endpoint).await, stop, task)
+    (ServerClient::connect_ours(&endpoint).await, stop, task)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn hashes_are_etcds() {
+async fn hash_kv_matches_etcd_across_compactions_and_restarts() {
     let Some(etcd) = Etcd::start().await else { return };
-    let keeps = !super::is_old();
-    let mut theirs = Side::of_etcd(&etcd.endpoint).await;
+    let caches_hashes = !super::is_etcd_3_4();
+    let mut etcd_side = ServerClient::connect_etcd(&etcd.endpoint).await;
     let dir = scratch();
-    // A task of the server that has just ended may hold the store a moment longer.
+    // A task of the server that has just stopped may briefly keep the store locked.
     let open = async || {
         let deadline = Deadline::start();
         loop {
@@ -80,20 +81,21 @@ async fn hashes_are_etcds() {
             }
         }
     };
-    let mut differ = Vec::new();
+    let mut differences = Vec::new();
     for (n, call) in calls().into_iter().enumerate() {
-        // Opened anew each time, so what is hashed is what was on the disk.
+        // Reopen the store each time, so that the hash covers what was persisted.
         let store = open().await;
         let (mut ours, stop, serving) = serve(store.clone()).await;
-        let wanted = theirs.call(call.clone()).await;
-        assert_eq!(ours.call(call.clone()).await, wanted, "{call:?}");
-        assert!(wanted.result.is_ok(), "{call:?}: {wanted:?}");
+        let expected = etcd_side.call(call.clone()).await;
+        assert_eq!(ours.call(call.clone()).await, expected, "{call:?}");
+        assert!(expected.result.is_ok(), "{call:?}: {expected:?}");
         for revision in 0..=store.status().await.unwrap().revision {
-            let (found, wanted) = (ours.hash(revision).await, theirs.hash(revision).await);
-            // Newer ones still know the hash that a revision had when it was compacted.
-            let is_gone = keeps && found.result.as_ref().is_err_and(|error| error.contains("compacted"));
-            if found != wanted && !is_gone {
-                differ.push(format!("after call {n} at {revision}: {found:?} and not {wanted:?}"));
+            let (actual, expected) = (ours.hash(revision).await, etcd_side.hash(revision).await);
+            // Newer etcd versions cache the hash that a revision had when it was compacted.
+            let is_compacted =
+                caches_hashes && actual.result.as_ref().is_err_and(|error| error.contains("compacted"));
+            if actual != expected && !is_compacted {
+                differences.push(format!("after call {n} at {revision}: {actual:?} and not {expected:?}"));
             }
         }
         drop(ours);
@@ -101,5 +103,5 @@ async fn hashes_are_etcds() {
         serving.await.unwrap();
         drop(store);
     }
-    assert!(differ.is_empty(), "{}", differ.join("\n"));
+    assert!(differences.is_empty(), "{}", differences.join("\n"));
 }

@@ -1,82 +1,83 @@
-//! Who belongs to the cluster, and who leads it.
+//! Membership and leadership requests for the differential tests.
 
 use tonic::{Response, Status};
 
-use super::side::{Answer, Side, answer, header};
-use super::traffic::Kind;
+use super::server_client::{NormalizedResponse, ServerClient, answer, header};
+use super::traffic::ServerKind;
 use kube_store::testing::wire::etcdserverpb as pb;
 
-/// Whose number a call names.
+/// The member whose ID a request refers to.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Who {
-    /// The member that is asked.
-    Own,
-    /// The learner that was added last; it may have been removed.
+pub(super) enum TargetMember {
+    /// The member that serves the request.
+    Local,
+    /// The most recently added learner, which may have been removed since.
     Learner,
-    Stranger,
+    Unknown,
 }
 
-/// A call about members. There are never two voters, since one that does not run would stop the other.
+/// A membership request. No second voter is ever added, because it would not run and the quorum would be lost.
 #[derive(Debug, Clone)]
-pub(super) enum Membership {
+pub(super) enum MembershipOp {
     List {
         linearizable: bool,
     },
     AddLearner(Vec<String>),
-    /// A voter at the address of the first member, which is refused.
-    AddTwin,
-    Update(Who, Vec<String>),
-    /// This member, with the addresses of the learner that was added last.
-    Collide,
-    Remove(Who),
-    Promote(Who),
-    Lead(Who),
+    /// Adds a voter with the first member's peer URLs, which must be rejected.
+    AddDuplicateVoter,
+    Update(TargetMember, Vec<String>),
+    /// Updates this member to the peer URLs of the most recently added learner.
+    UpdateToDuplicateUrls,
+    Remove(TargetMember),
+    Promote(TargetMember),
+    MoveLeader(TargetMember),
 }
 
-/// What is no address.
-const WRONG: [&str; 6] =
+/// Invalid peer URLs.
+const INVALID_URLS: [&str; 6] =
     ["", "127.0.0.1:1", "http://127.0.0.1", "http://127.0.0.1:1/path", "ftp://127.0.0.1:1", "http://"];
 
-/// The number of nobody.
-const STRANGER: u64 = 4711;
+/// A member ID that belongs to no member.
+const UNKNOWN_MEMBER_ID: u64 = 4711;
 
-impl Membership {
-    /// A call that the server of this kind understands.
-    pub(super) fn any(rng: &mut fastrand::Rng, kind: Kind) -> Self {
+impl MembershipOp {
+    /// Returns a random membership request that this kind of server supports.
+    pub(super) fn random(rng: &mut fastrand::Rng, kind: ServerKind) -> Self {
         match (rng.u32(0..12), kind) {
             (0, _) => Self::List { linearizable: rng.bool() },
-            (1, _) => Self::AddTwin,
-            (2..4, _) => Self::Lead(who(rng, kind)),
-            (4, Kind::Group) if rng.bool() => Self::AddLearner(wrong(rng)),
-            (..5, _) => Self::Promote(who(rng, kind)),
-            (5.., Kind::Alone) => Self::Remove(who(rng, kind)),
-            (5.., Kind::Group) => Self::change(rng),
+            (1, _) => Self::AddDuplicateVoter,
+            (2..4, _) => Self::MoveLeader(random_target(rng, kind)),
+            (4, ServerKind::Raft) if rng.bool() => Self::AddLearner(invalid_urls(rng)),
+            (..5, _) => Self::Promote(random_target(rng, kind)),
+            (5.., ServerKind::Standalone) => Self::Remove(random_target(rng, kind)),
+            (5.., ServerKind::Raft) => Self::random_change(rng),
         }
     }
 
-    /// A change of members that only root may ask for.
-    pub(super) fn change(rng: &mut fastrand::Rng) -> Self {
+    /// Returns a random membership change, which requires root when auth is enabled.
+    pub(super) fn random_change(rng: &mut fastrand::Rng) -> Self {
         match rng.u32(0..8) {
-            0..2 => Self::AddLearner(urls(rng)),
-            // etcd forgets that one is a learner when its addresses are changed.
-            2..4 => Self::Update(who(rng, Kind::Alone), urls(rng)),
-            4..6 => Self::Remove(who(rng, Kind::Group)),
-            6 => Self::Collide,
-            _ => Self::Promote(who(rng, Kind::Group)),
+            0..2 => Self::AddLearner(random_urls(rng)),
+            // Never update a learner, because etcd then drops its learner flag.
+            2..4 => Self::Update(random_target(rng, ServerKind::Standalone), random_urls(rng)),
+            4..6 => Self::Remove(random_target(rng, ServerKind::Raft)),
+            6 => Self::UpdateToDuplicateUrls,
+            _ => Self::Promote(random_target(rng, ServerKind::Raft)),
         }
     }
 }
 
-fn who(rng: &mut fastrand::Rng, kind: Kind) -> Who {
+fn random_target(rng: &mut fastrand::Rng, kind: ServerKind) -> TargetMember {
     match (rng.u32(0..4), kind) {
-        (0, _) => Who::Own,
-        (1, _) | (_, Kind::Alone) => Who::Stranger,
-        _ => Who::Learner,
+        (0, _) => TargetMember::Local,
+        (1, _) | (_, ServerKind::Standalone) => TargetMember::Unknown,
+        _ => TargetMember::Learner,
     }
 }
 
-/// Addresses where nobody is, seldom the same twice: etcd makes a member's number of them and the time in seconds.
-fn urls(rng: &mut fastrand::Rng) -> Vec<String> {
+/// Returns random unused peer URLs. They must rarely repeat, since etcd derives a member ID from them and the
+/// time in seconds.
+fn random_urls(rng: &mut fastrand::Rng) -> Vec<String> {
     let url = |rng: &mut fastrand::Rng| {
         let (scheme, host) = (["http", "https"][rng.usize(0..2)], ["127.0.0.1", "[::1]"][rng.usize(0..2)]);
         format!("{scheme}://{host}:{}", rng.u16(1..1024))
@@ -84,116 +85,116 @@ fn urls(rng: &mut fastrand::Rng) -> Vec<String> {
     (0..rng.usize(1..3)).map(|_| url(rng)).collect()
 }
 
-/// Some of which at least one is none; or none at all.
-fn wrong(rng: &mut fastrand::Rng) -> Vec<String> {
+/// Returns a URL list that is empty or has at least one invalid URL.
+fn invalid_urls(rng: &mut fastrand::Rng) -> Vec<String> {
     if rng.u32(0..4) == 0 {
         return Vec::new();
     }
-    let mut urls = urls(rng);
-    urls.push(WRONG[rng.usize(0..WRONG.len())].to_owned());
+    let mut urls = random_urls(rng);
+    urls.push(INVALID_URLS[rng.usize(0..INVALID_URLS.len())].to_owned());
     urls
 }
 
-/// What a side's members are called.
+/// The member IDs and peer URLs of one server, which differ between the two servers.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Names {
+pub(super) struct MemberIds {
     own: u64,
     learner: Option<u64>,
     learner_urls: Vec<String>,
-    /// Where the member was in the beginning.
+    /// The member's initial peer URL.
     url: String,
 }
 
-impl Names {
-    /// Learns them while there is one member.
-    pub(super) fn of(list: pb::MemberListResponse) -> Self {
+impl MemberIds {
+    /// Reads the IDs from the member list of a single-member cluster.
+    pub(super) fn from_member_list(list: pb::MemberListResponse) -> Self {
         let own = list.header.unwrap().member_id;
         let urls = list.members.into_iter().flat_map(|member| member.peer_ur_ls);
         Self { own, url: urls.last().unwrap_or_default(), ..Self::default() }
     }
 
-    fn number(&self, who: Who) -> u64 {
-        match who {
-            Who::Own => self.own,
-            Who::Learner => self.learner.unwrap_or(STRANGER),
-            Who::Stranger => STRANGER,
+    fn id_of(&self, target: TargetMember) -> u64 {
+        match target {
+            TargetMember::Local => self.own,
+            TargetMember::Learner => self.learner.unwrap_or(UNKNOWN_MEMBER_ID),
+            TargetMember::Unknown => UNKNOWN_MEMBER_ID,
         }
     }
 
-    fn make_equal(&self, member: &mut pb::Member) {
+    fn normalize(&self, member: &mut pb::Member) {
         member.id = if member.id == self.own { 1 } else { 2 };
-        // Where clients find it, a member says itself once it has started.
+        // A member publishes its client URLs itself once it has started, so ignore them.
         member.client_ur_ls.clear();
         for url in member.peer_ur_ls.iter_mut().filter(|url| **url == self.url) {
             *url = "the first".into();
         }
     }
 
-    fn make_all_equal(&self, members: &mut [pb::Member]) {
-        members.iter_mut().for_each(|member| self.make_equal(member));
-        // They are sorted by their numbers, which were random.
+    fn normalize_all(&self, members: &mut [pb::Member]) {
+        members.iter_mut().for_each(|member| self.normalize(member));
+        // The server sorted the members by their random IDs, so sort again.
         members.sort_by_key(|member| member.id);
     }
 }
 
-/// Asks, and answers with members and header made equal.
+/// Sends a Cluster service request, and normalizes the members and the header of its response.
 macro_rules! ask {
     ($side:ident, $method:ident, $request:expr) => {{
         let names = $side.names.clone();
         let found = $side.cluster.$method($request).await;
         answer(found, |m| {
-            names.make_all_equal(&mut m.members);
+            names.normalize_all(&mut m.members);
             header(&mut m.header).filter(|revision| *revision > 0)
         })
     }};
 }
 
-impl Side {
-    pub(super) async fn membership(&mut self, call: Membership) -> Answer {
+impl ServerClient {
+    pub(super) async fn membership(&mut self, call: MembershipOp) -> NormalizedResponse {
         match call {
-            Membership::List { linearizable } => {
+            MembershipOp::List { linearizable } => {
                 ask!(self, member_list, pb::MemberListRequest { linearizable })
             }
-            Membership::AddLearner(urls) => self.add(urls, true).await,
-            Membership::AddTwin => {
+            MembershipOp::AddLearner(urls) => self.add_member(urls, true).await,
+            MembershipOp::AddDuplicateVoter => {
                 let list = self.cluster.member_list(pb::MemberListRequest::default()).await;
                 let mut members = list.unwrap().into_inner().members;
                 members.sort_by_key(|member| member.is_learner);
-                self.add(members.swap_remove(0).peer_ur_ls, false).await
+                self.add_member(members.swap_remove(0).peer_ur_ls, false).await
             }
-            Membership::Update(who, urls) => {
-                let id = self.names.number(who);
+            MembershipOp::Update(target, urls) => {
+                let id = self.names.id_of(target);
                 ask!(self, member_update, pb::MemberUpdateRequest { id, peer_ur_ls: urls })
             }
-            Membership::Collide => {
+            MembershipOp::UpdateToDuplicateUrls => {
                 let (id, peer_ur_ls) = (self.names.own, self.names.learner_urls.clone());
                 if peer_ur_ls.is_empty() {
-                    return Answer { revision: None, result: Ok(String::new()) };
+                    return NormalizedResponse { revision: None, result: Ok(String::new()) };
                 }
                 ask!(self, member_update, pb::MemberUpdateRequest { id, peer_ur_ls })
             }
-            Membership::Remove(who) => {
-                let request = pb::MemberRemoveRequest { id: self.names.number(who) };
-                let mut told = ask!(self, member_remove, request);
-                if let Err(error) = &mut told.result
+            MembershipOp::Remove(target) => {
+                let request = pb::MemberRemoveRequest { id: self.names.id_of(target) };
+                let mut outcome = ask!(self, member_remove, request);
+                if let Err(error) = &mut outcome.result
                     && error.ends_with("not enough started members")
                 {
-                    // Its code is another in 3.5.
+                    // etcd 3.5 returns a different status code for this error.
                     *error = "too few would be left".into();
                 }
-                told
+                outcome
             }
-            Membership::Promote(who) => {
-                ask!(self, member_promote, pb::MemberPromoteRequest { id: self.names.number(who) })
+            MembershipOp::Promote(target) => {
+                ask!(self, member_promote, pb::MemberPromoteRequest { id: self.names.id_of(target) })
             }
-            Membership::Lead(who) => {
-                let request = pb::MoveLeaderRequest { target_id: self.names.number(who) };
+            MembershipOp::MoveLeader(target) => {
+                let request = pb::MoveLeaderRequest { target_id: self.names.id_of(target) };
                 answer(self.maintenance.move_leader(request).await, |m| header(&mut m.header))
             }
         }
     }
 
-    async fn add(&mut self, peer_ur_ls: Vec<String>, is_learner: bool) -> Answer {
+    async fn add_member(&mut self, peer_ur_ls: Vec<String>, is_learner: bool) -> NormalizedResponse {
         let request = pb::MemberAddRequest { peer_ur_ls: peer_ur_ls.clone(), is_learner };
         let added: Result<Response<pb::MemberAddResponse>, Status> = self.cluster.member_add(request).await;
         if let Ok(added) = &added {
@@ -202,8 +203,8 @@ impl Side {
             self.names.learner = added.get_ref().member.as_ref().map(|member| member.id);
         }
         answer(added, |m| {
-            m.member.iter_mut().for_each(|member| self.names.make_equal(member));
-            self.names.make_all_equal(&mut m.members);
+            m.member.iter_mut().for_each(|member| self.names.normalize(member));
+            self.names.normalize_all(&mut m.members);
             header(&mut m.header).filter(|revision| *revision > 0)
         })
     }

@@ -1,12 +1,13 @@
-//! The same random traffic to Debian's etcd and to this crate's server: answers, errors and revisions have to be the same,
-//! field by field. What differs on purpose is listed in the documentation of `EtcdServer`, and is left out or made equal in
-//! `side.rs` and `traffic.rs`, nowhere else.
+//! Differential tests: sends the same random requests to Debian's etcd and to this crate's server, and
+//! requires identical responses, errors and revisions, field by field. Intentional differences are listed in
+//! the documentation of `EtcdServer`, and are excluded or normalized only in the `ServerClient` and
+//! `TrafficGenerator` modules.
 
 mod accounts;
 mod hashes;
+mod lock_election;
 mod members;
-mod queues;
-mod side;
+mod server_client;
 mod snapshots;
 mod traffic;
 
@@ -19,24 +20,24 @@ use kube_store::{AutoCompaction, Config, EtcdServer, Member, MemoryStore, Server
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
-use self::side::{Answer, Side};
-use self::traffic::{Call, Kind, Traffic};
-use crate::peer::Etcd;
+use self::server_client::{NormalizedResponse, ServerClient};
+use self::traffic::{EtcdCall, ServerKind, TrafficGenerator};
+use crate::real_etcd::Etcd;
 
-/// Calls between two looks at what the watches reported.
-const ROUND: usize = 40;
+/// The number of requests between comparisons of watch events.
+const WATCH_CHECK_INTERVAL: usize = 40;
 
-/// Calls between two snapshots.
-const SNAPSHOT: usize = 5 * ROUND;
+/// The number of requests between snapshot comparisons.
+const SNAPSHOT_CHECK_INTERVAL: usize = 5 * WATCH_CHECK_INTERVAL;
 
-/// Differences after which a run ends.
-const MOST: usize = 20;
+/// The number of differences after which a run stops.
+const MAX_DIFFERENCES: usize = 20;
 
-/// Where the only member says that others find it.
+/// The peer URL that the single member advertises.
 const PEER_URL: &str = "http://127.0.0.1:9";
 
-/// Starts this crate's server on an empty store; answers its endpoint.
-async fn serve(kind: Kind) -> String {
+/// Starts this crate's server on an empty store, and returns its endpoint.
+async fn serve(kind: ServerKind) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let endpoint = format!("http://{}", listener.local_addr().unwrap());
     let store = Config { auto_compaction: AutoCompaction::Off, ..Config::default() };
@@ -44,8 +45,10 @@ async fn serve(kind: Kind) -> String {
     let member = Member { name: name.clone(), peer_urls: peer_urls.clone(), ..Member::default() };
     let config = ServerConfig { member, bcrypt_cost: 4, ..ServerConfig::default() };
     let server = match kind {
-        Kind::Alone => EtcdServer::with_config(Arc::new(MemoryStore::with_config(store).unwrap()), config),
-        Kind::Group => {
+        ServerKind::Standalone => {
+            EtcdServer::with_config(Arc::new(MemoryStore::with_config(store).unwrap()), config)
+        }
+        ServerKind::Raft => {
             let start = Start::New(vec![MemberInfo { name, peer_urls, ..MemberInfo::new(1) }]);
             let tick = Duration::from_millis(20);
             let raft = RaftConfig { start, tick, store, ..RaftConfig::member(1, 1) };
@@ -59,38 +62,39 @@ async fn serve(kind: Kind) -> String {
     endpoint
 }
 
-async fn compare(seed: u64, calls: usize, kind: Kind) {
+async fn compare(seed: u64, calls: usize, kind: ServerKind) {
     let Some(etcd) = Etcd::start().await else { return };
-    let mut theirs = Side::of_etcd(&etcd.endpoint).await;
-    let mut ours = Side::ours(&serve(kind).await).await;
-    let mut traffic = Traffic::new(seed, kind);
+    let mut theirs = ServerClient::connect_etcd(&etcd.endpoint).await;
+    let mut ours = ServerClient::connect_ours(&serve(kind).await).await;
+    let mut traffic = TrafficGenerator::new(seed, kind);
     let mut differences = Vec::new();
     for n in 0..calls {
-        let was_free = traffic.is_free();
+        let was_free = traffic.is_unrestricted();
         let call = traffic.next();
-        let is_due = n % ROUND == 0 || matches!(call, Call::Compact(_) | Call::CancelWatch(_));
+        let is_due =
+            n % WATCH_CHECK_INTERVAL == 0 || matches!(call, EtcdCall::Compact(_) | EtcdCall::CancelWatch(_));
         if is_due && was_free {
-            // Whether a watch that lags is cut or cancelled before it reported everything is a race in etcd.
+            // Drain the watches first: in etcd, a lagging watch races with compaction and cancellation.
             traffic.revision = compare_watches(&mut ours, &mut theirs, n, &mut differences).await;
-            for revision in [0, traffic.some_revision()] {
+            for revision in [0, traffic.random_revision()] {
                 compare_hashes(&mut ours, &mut theirs, revision, &mut differences).await;
             }
-            if n % SNAPSHOT == 0 {
+            if n % SNAPSHOT_CHECK_INTERVAL == 0 {
                 snapshots::compare(&mut ours, &mut theirs, &mut differences).await;
             }
         }
-        let (found, wanted) = tokio::join!(ours.call(call.clone()), theirs.call(call.clone()));
-        if found != wanted && !sees_twice_last(&found, &wanted) {
-            differences.push(format!("call {n}: {call:?}\nours: {found:?}\netcd: {wanted:?}"));
+        let (actual, expected) = tokio::join!(ours.call(call.clone()), theirs.call(call.clone()));
+        if actual != expected && !is_duplicate_key_order_mismatch(&actual, &expected) {
+            differences.push(format!("call {n}: {call:?}\nours: {actual:?}\netcd: {expected:?}"));
         }
-        // After that they may not even agree on who calls.
-        let is_apart = !differences.is_empty() && matches!(call, Call::Account(_));
-        if is_apart || differences.len() > MOST {
+        // After an auth difference, the servers may not even agree on the current user.
+        let has_diverged = !differences.is_empty() && matches!(call, EtcdCall::Auth(_));
+        if has_diverged || differences.len() > MAX_DIFFERENCES {
             break;
         }
-        traffic.saw(&call, found.revision, found.result.is_ok());
+        traffic.observe(&call, actual.revision, actual.result.is_ok());
     }
-    if traffic.is_free() && differences.is_empty() {
+    if traffic.is_unrestricted() && differences.is_empty() {
         compare_watches(&mut ours, &mut theirs, calls, &mut differences).await;
         snapshots::compare(&mut ours, &mut theirs, &mut differences).await;
     }
@@ -98,62 +102,75 @@ async fn compare(seed: u64, calls: usize, kind: Kind) {
     assert!(traffic.revision > i64::try_from(calls / 10).unwrap(), "the traffic hardly wrote anything");
 }
 
-/// Compares what the watches have reported; answers the revision.
-async fn compare_watches(ours: &mut Side, theirs: &mut Side, n: usize, differences: &mut Vec<String>) -> i64 {
-    let ((found, revision), (wanted, at)) = tokio::join!(ours.reported(), theirs.reported());
+/// Compares the events that the watches have delivered, and returns the current revision.
+async fn compare_watches(
+    ours: &mut ServerClient,
+    theirs: &mut ServerClient,
+    n: usize,
+    differences: &mut Vec<String>,
+) -> i64 {
+    let ((actual, revision), (expected, at)) =
+        tokio::join!(ours.take_watch_responses(), theirs.take_watch_responses());
     assert_eq!(revision, at, "the revisions differ before call {n}: {differences:?}");
-    let ids: std::collections::BTreeSet<_> = found.keys().chain(wanted.keys()).collect();
-    for id in ids.into_iter().filter(|id| found.get(id) != wanted.get(id)) {
-        let (found, wanted) = (found.get(id), wanted.get(id));
-        differences.push(format!("watch {id} before call {n}:\nours: {found:?}\netcd: {wanted:?}"));
+    let ids: std::collections::BTreeSet<_> = actual.keys().chain(expected.keys()).collect();
+    for id in ids.into_iter().filter(|id| actual.get(id) != expected.get(id)) {
+        let (actual, expected) = (actual.get(id), expected.get(id));
+        differences.push(format!("watch {id} before call {n}:\nours: {actual:?}\netcd: {expected:?}"));
     }
     revision
 }
 
-/// Whether both refuse a call, and this crate's server for something else than that it changes a key twice, which it sees last.
-fn sees_twice_last(found: &Answer, wanted: &Answer) -> bool {
-    let is_twice = |error: &String| error.contains("duplicate key");
-    found.result.is_err() && wanted.result.as_ref().is_err_and(is_twice)
+/// Returns whether etcd rejects a request for a duplicate key while this crate's server, which checks that
+/// last, rejects it for another reason.
+fn is_duplicate_key_order_mismatch(actual: &NormalizedResponse, expected: &NormalizedResponse) -> bool {
+    let is_duplicate_key = |error: &String| error.contains("duplicate key");
+    actual.result.is_err() && expected.result.as_ref().is_err_and(is_duplicate_key)
 }
 
-/// Whether the etcd to compare with is 3.4.
-fn is_old() -> bool {
-    crate::peer::version().is_some_and(|version| version.starts_with("3.4."))
+/// Returns whether the installed etcd is version 3.4.
+fn is_etcd_3_4() -> bool {
+    crate::real_etcd::version().is_some_and(|version| version.starts_with("3.4."))
 }
 
-/// etcd's compaction goes on after its answer, and when no key is left its hash covers what is still to be removed.
-async fn compare_hashes(ours: &mut Side, theirs: &mut Side, revision: i64, differences: &mut Vec<String>) {
-    let found = ours.hash(revision).await;
-    // Newer etcds still know the hash that a revision had when it was compacted.
-    if found.result.as_ref().is_err_and(|error| error.contains("compacted")) && !is_old() {
+/// Compares `HashKV` results with retries: etcd keeps compacting after it responds, and when no key is left
+/// its hash covers entries that are not yet removed.
+async fn compare_hashes(
+    ours: &mut ServerClient,
+    theirs: &mut ServerClient,
+    revision: i64,
+    differences: &mut Vec<String>,
+) {
+    let actual = ours.hash(revision).await;
+    // Newer etcd versions cache the hash that a revision had when it was compacted.
+    if actual.result.as_ref().is_err_and(|error| error.contains("compacted")) && !is_etcd_3_4() {
         return;
     }
     let deadline = tokio::time::Instant::now() + Duration::from_secs(10);
-    let mut wanted = theirs.hash(revision).await;
-    while wanted != found && tokio::time::Instant::now() < deadline {
+    let mut expected = theirs.hash(revision).await;
+    while expected != actual && tokio::time::Instant::now() < deadline {
         tokio::time::sleep(Duration::from_millis(20)).await;
-        wanted = theirs.hash(revision).await;
+        expected = theirs.hash(revision).await;
     }
-    if found != wanted {
-        differences.push(format!("hash at {revision}:\nours: {found:?}\netcd: {wanted:?}"));
+    if actual != expected {
+        differences.push(format!("hash at {revision}:\nours: {actual:?}\netcd: {expected:?}"));
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_same_as_etcd() {
-    compare(1, 3_000, Kind::Alone).await;
+async fn standalone_server_matches_etcd_on_random_traffic() {
+    compare(1, 3_000, ServerKind::Standalone).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_group_of_one_is_the_same_as_etcd() {
-    compare(2, 3_000, Kind::Group).await;
+async fn single_member_raft_server_matches_etcd_on_random_traffic() {
+    compare(2, 3_000, ServerKind::Raft).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes longer than a test should; run it after changes of the server"]
-async fn the_same_as_etcd_for_long() {
+async fn server_matches_etcd_on_long_random_traffic() {
     for seed in 1..4 {
-        for kind in [Kind::Alone, Kind::Group] {
+        for kind in [ServerKind::Standalone, ServerKind::Raft] {
             compare(seed, 10_000, kind).await;
         }
     }

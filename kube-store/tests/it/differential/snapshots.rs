@@ -1,4 +1,4 @@
-//! What the whole database holds: its snapshot, and the hash of everything.
+//! Compares the whole databases of both servers, through snapshots and the `Hash` request.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -7,45 +7,51 @@ use std::time::Duration;
 use prost::Message;
 use tokio::time::Instant;
 
-use super::side::{Answer, Side, answer, header};
+use super::server_client::{NormalizedResponse, ServerClient, answer, header};
 use kube_store::testing::wire::etcdserverpb as pb;
 
-/// Per bucket its entries, as text.
-type Content = BTreeMap<String, Vec<String>>;
+/// The entries of each snapshot bucket, as text.
+type SnapshotContent = BTreeMap<String, Vec<String>>;
 
-/// How long etcd may go on with a compaction after it has answered.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// How long etcd may keep compacting after it has responded.
+const COMPACTION_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Who the members are, which etcd's snapshot says and ours does not.
-const OF_MEMBERS: [&str; 3] = ["cluster", "members", "members_removed"];
+/// The membership buckets, which etcd's snapshots contain and ours do not.
+const MEMBERSHIP_BUCKETS: [&str; 3] = ["cluster", "members", "members_removed"];
 
-/// Compares what both have sent as their snapshots.
-pub(super) async fn compare(ours: &mut Side, theirs: &mut Side, differences: &mut Vec<String>) {
-    let found = ours.snapshot().await;
-    let deadline = Instant::now() + PATIENCE;
-    let mut wanted = theirs.snapshot().await;
-    while wanted != found && Instant::now() < deadline {
+/// Compares the snapshots of both servers.
+pub(super) async fn compare(
+    ours: &mut ServerClient,
+    theirs: &mut ServerClient,
+    differences: &mut Vec<String>,
+) {
+    let actual = ours.snapshot().await;
+    let deadline = Instant::now() + COMPACTION_TIMEOUT;
+    let mut expected = theirs.snapshot().await;
+    while expected != actual && Instant::now() < deadline {
         tokio::time::sleep(Duration::from_millis(20)).await;
-        wanted = theirs.snapshot().await;
+        expected = theirs.snapshot().await;
     }
-    let buckets: std::collections::BTreeSet<_> = found.keys().chain(wanted.keys()).collect();
+    let buckets: std::collections::BTreeSet<_> = actual.keys().chain(expected.keys()).collect();
     let none = Vec::new();
     for bucket in buckets {
-        let [found, wanted] = [&found, &wanted].map(|content| content.get(bucket).unwrap_or(&none));
+        let [actual, expected] = [&actual, &expected].map(|content| content.get(bucket).unwrap_or(&none));
         let only = |these: &[String], those: &[String]| -> Vec<String> {
             these.iter().filter(|entry| !those.contains(entry)).cloned().collect()
         };
-        if found != wanted {
-            let (found, wanted) = (only(found, wanted), only(wanted, found));
-            differences.push(format!("snapshot, {bucket}:\nours alone: {found:?}\netcd alone: {wanted:?}"));
+        if actual != expected {
+            let (actual, expected) = (only(actual, expected), only(expected, actual));
+            differences
+                .push(format!("snapshot, {bucket}:\nours alone: {actual:?}\netcd alone: {expected:?}"));
         }
     }
 }
 
-impl Side {
-    /// Whether the hash of everything stays as it is while nothing happens; what it is differs on purpose.
-    pub(super) async fn hash_all(&mut self) -> Answer {
-        let deadline = Instant::now() + PATIENCE;
+impl ServerClient {
+    /// Reports whether the `Hash` result is stable while the server is idle. Its value intentionally differs
+    /// from etcd's.
+    pub(super) async fn hash_all(&mut self) -> NormalizedResponse {
+        let deadline = Instant::now() + COMPACTION_TIMEOUT;
         let mut before = None;
         loop {
             let hashed = self.maintenance.hash(pb::HashRequest {}).await;
@@ -60,12 +66,12 @@ impl Side {
         }
     }
 
-    async fn snapshot(&mut self) -> Content {
+    async fn snapshot(&mut self) -> SnapshotContent {
         let mut stream = self.maintenance.snapshot(pb::SnapshotRequest {}).await.unwrap().into_inner();
-        let mut file = tempfile::NamedTempFile::new_in(crate::peer::scratch_folder()).unwrap();
+        let mut file = tempfile::NamedTempFile::new_in(crate::real_etcd::scratch_root()).unwrap();
         let mut remaining = u64::MAX;
         while let Some(part) = stream.message().await.unwrap() {
-            // The checksum is not counted.
+            // The remaining byte count does not include the trailing checksum.
             assert!(part.remaining_bytes < remaining || part.remaining_bytes == 0, "{remaining}");
             remaining = part.remaining_bytes;
             file.write_all(&part.blob).unwrap();
@@ -75,38 +81,38 @@ impl Side {
     }
 }
 
-fn content(buckets: kube_store::testing::SnapshotEntries) -> Content {
-    let mut content = Content::new();
-    let numbers = &buckets[&b"meta"[..]];
-    let compacted = numbers.iter().find(|(key, _)| key == b"finishedCompactRev");
-    // Newer etcds keep what was deleted in the revision at which history starts.
-    let is_spent = |key: &[u8]| {
+fn content(buckets: kube_store::testing::SnapshotEntries) -> SnapshotContent {
+    let mut content = SnapshotContent::new();
+    let meta = &buckets[&b"meta"[..]];
+    let compacted = meta.iter().find(|(key, _)| key == b"finishedCompactRev");
+    // Newer etcd versions keep the tombstones of the compaction revision.
+    let is_compacted_tombstone = |key: &[u8]| {
         compacted.is_some_and(|(_, revision)| key.get(..8) == revision.get(..8)) && key.ends_with(b"t")
     };
     for (bucket, entries) in &buckets {
         let bucket = String::from_utf8(bucket.clone()).unwrap();
-        if OF_MEMBERS.contains(&&*bucket) {
+        if MEMBERSHIP_BUCKETS.contains(&&*bucket) {
             continue;
         }
-        let kept = entries.iter().filter(|(key, _)| bucket != "key" || !is_spent(key));
-        let entries = kept.filter_map(|(key, value)| entry(&bucket, key, value));
+        let kept = entries.iter().filter(|(key, _)| bucket != "key" || !is_compacted_tombstone(key));
+        let entries = kept.filter_map(|(key, value)| normalize_entry(&bucket, key, value));
         content.insert(bucket.clone(), entries.collect());
     }
     content
 }
 
-/// An entry with what is everybody's own made equal; `None` for what only one of them has.
-fn entry(bucket: &str, key: &[u8], value: &[u8]) -> Option<String> {
+/// Formats an entry without its server-specific parts. Returns `None` for entries that only one server has.
+fn normalize_entry(bucket: &str, key: &[u8], value: &[u8]) -> Option<String> {
     let text = String::from_utf8_lossy(key);
     Some(match bucket {
         "key" => format!("{} {:?}", key.escape_ascii(), pb::KeyValue::decode(value).unwrap()),
-        // How far the log was applied, and by whom.
+        // Skip the applied index and similar Raft metadata.
         "meta" if !text.ends_with("CompactRev") => return None,
-        // Tokens are signed here, and what counts as a change differs.
+        // Only our server stores a token signing key, and the auth revisions advance differently.
         "auth" if ["tokenKey", "authRevision"].contains(&&*text) => return None,
         "authUsers" => {
             let mut user = pb::User::decode(value).unwrap();
-            // It is salted; and 3.4 keeps one for who logs in without.
+            // Password hashes are salted, and etcd 3.4 stores one even for users without a password.
             let none = user.password.is_empty() || user.options.is_some_and(|options| options.no_password);
             user.password = if none { "" } else { "some" }.into();
             format!("{text} {user:?}")

@@ -1,18 +1,19 @@
-//! Random calls that are likely to mean something: few keys, revisions around the current one, leases that often exist.
+//! Generates random requests that are likely to interact: few keys, revisions near the current one, and
+//! leases that often exist.
 
 use bytes::Bytes;
 
-use super::accounts::Account;
-use super::members::Membership;
-use super::queues::{Queue, Service};
+use super::accounts::AuthOp;
+use super::lock_election::{ContendedService, Contention};
+use super::members::MembershipOp;
 use kube_store::testing::wire::etcdserverpb as pb;
 use pb::compare::{CompareResult, CompareTarget, TargetUnion};
 use pb::range_request::{SortOrder, SortTarget};
 use pb::request_op::Request;
 
-/// A call of one of the services.
+/// A request to one of etcd's gRPC services.
 #[derive(Debug, Clone)]
-pub(super) enum Call {
+pub(super) enum EtcdCall {
     Range(pb::RangeRequest),
     Put(pb::PutRequest),
     Delete(pb::DeleteRangeRequest),
@@ -25,145 +26,151 @@ pub(super) enum Call {
     Leases,
     CreateWatch(pb::WatchCreateRequest),
     CancelWatch(i64),
-    Membership(Membership),
-    Queue(Queue),
-    /// Of a service of this name, or of all.
+    Membership(MembershipOp),
+    Contention(Contention),
+    /// A health check of the named service, or of the whole server if the name is empty.
     Health(&'static str),
     Hash,
     Status,
     Alarm(pb::AlarmRequest),
     Defragment,
-    Account(Account),
+    Auth(AuthOp),
 }
 
-/// What this crate's server is.
+/// The kind of store behind this crate's server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
-    /// A store by itself, whose members cannot be changed.
-    Alone,
-    /// A member of a group, which has no other that runs.
-    Group,
+pub(super) enum ServerKind {
+    /// A standalone store, whose membership cannot be changed.
+    Standalone,
+    /// The only running member of a Raft group.
+    Raft,
 }
 
-/// What the server lets the traffic do at the moment.
+/// The server state that determines which requests are generated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Mode {
-    /// Everything.
-    Free,
-    /// What an alarm of this kind does not stop, for so many calls more.
+enum TrafficMode {
+    /// No alarm is active and auth is disabled.
+    Unrestricted,
+    /// An alarm of this type is active for this many more requests.
     Alarmed(pb::AlarmType, u32),
-    /// What a user may, for so many calls more.
-    Guarded(u32),
+    /// Auth is enabled for this many more requests.
+    AuthEnabled(u32),
 }
 
-/// At most twelve: etcd's sort keeps the order of equals up to there, and has none beyond.
+/// At most twelve keys, because etcd's sort is stable only up to that length.
 const KEYS: [&[u8]; 11] =
     [b"a", b"a/1", b"a/2", b"a/3", b"ab", b"b", b"b/1", b"b/2", b"z", b"\0", b"\xff\xff"];
 
-/// A source of calls.
-pub(super) struct Traffic {
+/// A generator of random requests.
+pub(super) struct TrafficGenerator {
     rng: fastrand::Rng,
-    kind: Kind,
-    /// Whether the etcd is 3.4, which lacks a call.
-    is_old: bool,
+    kind: ServerKind,
+    /// Whether etcd is version 3.4, which lacks `AuthStatus`.
+    is_etcd_3_4: bool,
     /// The current revision.
     pub(super) revision: i64,
     compacted: i64,
-    mode: Mode,
-    /// To be done first, the last first.
-    ahead: Vec<Call>,
+    mode: TrafficMode,
+    /// A stack of requests to send before any random ones.
+    queued: Vec<EtcdCall>,
 }
 
-fn alarm(action: pb::alarm_request::AlarmAction, kind: pb::AlarmType) -> Call {
-    Call::Alarm(pb::AlarmRequest { action: action.into(), member_id: 0, alarm: kind.into() })
+fn alarm(action: pb::alarm_request::AlarmAction, kind: pb::AlarmType) -> EtcdCall {
+    EtcdCall::Alarm(pb::AlarmRequest { action: action.into(), member_id: 0, alarm: kind.into() })
 }
 
-impl Traffic {
-    pub(super) fn new(seed: u64, kind: Kind) -> Self {
+impl TrafficGenerator {
+    pub(super) fn new(seed: u64, kind: ServerKind) -> Self {
         Self {
             rng: fastrand::Rng::with_seed(seed),
             kind,
-            is_old: super::is_old(),
+            is_etcd_3_4: super::is_etcd_3_4(),
             revision: 1,
             compacted: 0,
-            mode: Mode::Free,
-            ahead: Vec::new(),
+            mode: TrafficMode::Unrestricted,
+            queued: Vec::new(),
         }
     }
 
-    /// Learns from an answer.
-    pub(super) fn saw(&mut self, call: &Call, revision: Option<i64>, succeeded: bool) {
+    /// Updates the generator's state from a response.
+    pub(super) fn observe(&mut self, call: &EtcdCall, revision: Option<i64>, succeeded: bool) {
         self.revision = self.revision.max(revision.unwrap_or(0));
-        if let (Call::Compact(compact), true) = (call, succeeded) {
+        if let (EtcdCall::Compact(compact), true) = (call, succeeded) {
             self.compacted = compact.revision;
         }
         match call {
-            Call::Account(Account::Enable) if succeeded => self.mode = Mode::Guarded(self.rng.u32(20..60)),
-            Call::Account(Account::Disable) if succeeded => self.mode = Mode::Free,
+            EtcdCall::Auth(AuthOp::Enable) if succeeded => {
+                self.mode = TrafficMode::AuthEnabled(self.rng.u32(20..60))
+            }
+            EtcdCall::Auth(AuthOp::Disable) if succeeded => self.mode = TrafficMode::Unrestricted,
             _ => {}
         }
     }
 
-    /// Whether anybody may do anything, so that the harness can look around.
-    pub(super) fn is_free(&self) -> bool {
-        self.mode == Mode::Free
+    /// Returns whether no alarm or auth restricts requests, so that the harness can inspect the servers.
+    pub(super) fn is_unrestricted(&self) -> bool {
+        self.mode == TrafficMode::Unrestricted
     }
 
-    pub(super) fn next(&mut self) -> Call {
-        if let Some(call) = self.ahead.pop() {
+    pub(super) fn next(&mut self) -> EtcdCall {
+        if let Some(call) = self.queued.pop() {
             return call;
         }
         match self.mode {
-            Mode::Free => self.free(),
-            Mode::Alarmed(kind, left) => self.alarmed(kind, left),
-            Mode::Guarded(left) => self.guarded(left),
+            TrafficMode::Unrestricted => self.next_unrestricted(),
+            TrafficMode::Alarmed(kind, remaining) => self.next_under_alarm(kind, remaining),
+            TrafficMode::AuthEnabled(remaining) => self.next_under_auth(remaining),
         }
     }
 
-    /// Calls while space is short, or something is corrupt; then the end of that.
-    fn alarmed(&mut self, kind: pb::AlarmType, left: u32) -> Call {
-        if left == 0 {
-            self.mode = Mode::Free;
+    /// Returns a request for while a NOSPACE or CORRUPT alarm is active, and finally one that disarms it.
+    fn next_under_alarm(&mut self, kind: pb::AlarmType, remaining: u32) -> EtcdCall {
+        if remaining == 0 {
+            self.mode = TrafficMode::Unrestricted;
             return alarm(pb::alarm_request::AlarmAction::Deactivate, kind);
         }
-        self.mode = Mode::Alarmed(kind, left - 1);
+        self.mode = TrafficMode::Alarmed(kind, remaining - 1);
         match self.rng.u32(0..100) {
-            0..30 => Call::Put(self.put()),
-            // Reads are refused too while something is corrupt; etcd goes on with them.
-            30..50 if kind == pb::AlarmType::Nospace => Call::Range(self.range()),
-            30..60 => Call::Delete(self.delete()),
-            60..80 if kind == pb::AlarmType::Nospace => Call::Txn(self.txn(0)),
-            60..85 => Call::Grant(self.grant()),
-            85..90 => Call::Status,
-            90..95 if kind == pb::AlarmType::Nospace => Call::Queue(self.queue()),
+            0..30 => EtcdCall::Put(self.put()),
+            // Read only under NOSPACE: our server rejects reads under a CORRUPT alarm, while etcd serves them.
+            30..50 if kind == pb::AlarmType::Nospace => EtcdCall::Range(self.range()),
+            30..60 => EtcdCall::Delete(self.delete()),
+            60..80 if kind == pb::AlarmType::Nospace => EtcdCall::Txn(self.txn(0)),
+            60..85 => EtcdCall::Grant(self.grant()),
+            85..90 => EtcdCall::Status,
+            90..95 if kind == pb::AlarmType::Nospace => EtcdCall::Contention(self.contention()),
             _ => alarm(pb::alarm_request::AlarmAction::Get, pb::AlarmType::None),
         }
     }
 
-    /// Calls of users; then the end of that. Only what 3.4 guards too; and no transactions inside, at which it does not look.
-    fn guarded(&mut self, left: u32) -> Call {
-        if left == 0 {
-            let end = [Account::Disable, Account::log_in("root")];
-            self.ahead = end.map(Call::Account).into();
+    /// Returns a request for while auth is enabled, and finally those that disable it. Uses only requests
+    /// that etcd 3.4 also authorizes, and no nested transactions, which it does not check.
+    fn next_under_auth(&mut self, remaining: u32) -> EtcdCall {
+        if remaining == 0 {
+            let end = [AuthOp::Disable, AuthOp::log_in("root")];
+            self.queued = end.map(EtcdCall::Auth).into();
             return self.next();
         }
-        self.mode = Mode::Guarded(left - 1);
+        self.mode = TrafficMode::AuthEnabled(remaining - 1);
         match self.rng.u32(0..100) {
-            0..20 => Call::Account(Account::log_in_any(&mut self.rng)),
-            20..23 => Call::Account(Account::LogOut),
-            23..40 => Call::Put(self.put()),
-            40..60 => Call::Range(self.range()),
-            60..68 => Call::Delete(self.delete()),
-            68..80 => Call::Txn(self.guarded_txn()),
-            80..83 if self.kind == Kind::Group => Call::Membership(Membership::change(&mut self.rng)),
-            80..83 if !self.is_old => Call::Account(Account::Status),
-            83 => Call::Health(""),
-            _ => self.account(),
+            0..20 => EtcdCall::Auth(AuthOp::random_log_in(&mut self.rng)),
+            20..23 => EtcdCall::Auth(AuthOp::LogOut),
+            23..40 => EtcdCall::Put(self.put()),
+            40..60 => EtcdCall::Range(self.range()),
+            60..68 => EtcdCall::Delete(self.delete()),
+            68..80 => EtcdCall::Txn(self.auth_txn()),
+            80..83 if self.kind == ServerKind::Raft => {
+                EtcdCall::Membership(MembershipOp::random_change(&mut self.rng))
+            }
+            80..83 if !self.is_etcd_3_4 => EtcdCall::Auth(AuthOp::Status),
+            83 => EtcdCall::Health(""),
+            _ => self.auth_op(),
         }
     }
 
-    /// One that does something: for nothing, etcd asks nobody who he is. In it 3.4 gives previous values and leases to anybody.
-    fn guarded_txn(&mut self) -> pb::TxnRequest {
+    /// Returns a non-empty transaction, because etcd does not authenticate empty ones. Omits `prev_kv` and
+    /// leases, which etcd 3.4 does not authorize inside transactions.
+    fn auth_txn(&mut self) -> pb::TxnRequest {
         loop {
             let mut txn = self.txn(0);
             for op in txn.success.iter_mut().chain(&mut txn.failure) {
@@ -177,62 +184,62 @@ impl Traffic {
         }
     }
 
-    fn account(&mut self) -> Call {
+    fn auth_op(&mut self) -> EtcdCall {
         let key = self.key();
-        let end = self.end(&key);
-        Call::Account(Account::any(&mut self.rng, (key, end)))
+        let end = self.range_end(&key);
+        EtcdCall::Auth(AuthOp::random(&mut self.rng, (key, end)))
     }
 
-    /// What the other services are asked, and what opens a stretch of calls that not everybody may do.
-    fn rare(&mut self) -> Call {
+    /// Returns a request to a less common service, or one that raises an alarm or enables auth.
+    fn next_rare(&mut self) -> EtcdCall {
         match self.rng.u32(0..100) {
-            0..48 => self.account(),
-            48..60 => Call::Membership(Membership::any(&mut self.rng, self.kind)),
-            60..68 => Call::Queue(self.queue()),
-            68..71 => Call::Hash,
-            71..73 => Call::Health(if self.rng.bool() { "" } else { "etcdserverpb.KV" }),
-            73..82 => Call::Status,
-            82..84 => Call::Defragment,
-            84..86 if !self.is_old => Call::Account(Account::Status),
+            0..48 => self.auth_op(),
+            48..60 => EtcdCall::Membership(MembershipOp::random(&mut self.rng, self.kind)),
+            60..68 => EtcdCall::Contention(self.contention()),
+            68..71 => EtcdCall::Hash,
+            71..73 => EtcdCall::Health(if self.rng.bool() { "" } else { "etcdserverpb.KV" }),
+            73..82 => EtcdCall::Status,
+            82..84 => EtcdCall::Defragment,
+            84..86 if !self.is_etcd_3_4 => EtcdCall::Auth(AuthOp::Status),
             84..90 => {
-                self.ahead = Account::preparations().into_iter().rev().map(Call::Account).collect();
+                self.queued = AuthOp::enable_auth_ops().into_iter().rev().map(EtcdCall::Auth).collect();
                 self.next()
             }
             90..94 => alarm(pb::alarm_request::AlarmAction::Get, pb::AlarmType::None),
             94..96 => alarm(pb::alarm_request::AlarmAction::Deactivate, pb::AlarmType::Nospace),
             _ => {
                 let kind = if self.rng.bool() { pb::AlarmType::Nospace } else { pb::AlarmType::Corrupt };
-                self.mode = Mode::Alarmed(kind, self.rng.u32(5..20));
+                self.mode = TrafficMode::Alarmed(kind, self.rng.u32(5..20));
                 alarm(pb::alarm_request::AlarmAction::Activate, kind)
             }
         }
     }
 
-    fn free(&mut self) -> Call {
+    fn next_unrestricted(&mut self) -> EtcdCall {
         if self.chance(10) {
-            return self.rare();
+            return self.next_rare();
         }
         match self.rng.u32(0..100) {
-            0..30 => Call::Put(self.put()),
-            30..50 => Call::Range(self.range()),
-            50..58 => Call::Delete(self.delete()),
-            58..80 => Call::Txn(self.txn(2)),
-            80..81 => Call::Compact(self.compact()),
-            81..84 => Call::Grant(self.grant()),
-            84..86 => Call::Revoke(pb::LeaseRevokeRequest { id: self.lease() }),
-            86..88 => Call::KeepAlive(self.lease()),
+            0..30 => EtcdCall::Put(self.put()),
+            30..50 => EtcdCall::Range(self.range()),
+            50..58 => EtcdCall::Delete(self.delete()),
+            58..80 => EtcdCall::Txn(self.txn(2)),
+            80..81 => EtcdCall::Compact(self.compact()),
+            81..84 => EtcdCall::Grant(self.grant()),
+            84..86 => EtcdCall::Revoke(pb::LeaseRevokeRequest { id: self.lease() }),
+            86..88 => EtcdCall::KeepAlive(self.lease()),
             88..90 => {
-                Call::TimeToLive(pb::LeaseTimeToLiveRequest { id: self.lease(), keys: self.rng.bool() })
+                EtcdCall::TimeToLive(pb::LeaseTimeToLiveRequest { id: self.lease(), keys: self.rng.bool() })
             }
-            90..91 => Call::Leases,
-            91..97 => Call::CreateWatch(self.watch()),
-            _ => Call::CancelWatch(self.rng.i64(0..30)),
+            90..91 => EtcdCall::Leases,
+            91..97 => EtcdCall::CreateWatch(self.watch()),
+            _ => EtcdCall::CancelWatch(self.rng.i64(0..30)),
         }
     }
 
-    fn queue(&mut self) -> Queue {
-        let kind = if self.rng.bool() { Service::Lock } else { Service::Election };
-        Queue { first: self.lease(), second: self.lease(), kind }
+    fn contention(&mut self) -> Contention {
+        let kind = if self.rng.bool() { ContendedService::Lock } else { ContendedService::Election };
+        Contention { first: self.lease(), second: self.lease(), kind }
     }
 
     fn chance(&mut self, percent: u32) -> bool {
@@ -246,8 +253,8 @@ impl Traffic {
         }
     }
 
-    /// The end of a set of keys that starts at `key`: none, of a prefix, open, or anywhere.
-    fn end(&mut self, key: &[u8]) -> Bytes {
+    /// Returns a random range end for `key`: none, a prefix end, open-ended, or another key.
+    fn range_end(&mut self, key: &[u8]) -> Bytes {
         let end = match self.rng.u32(0..10) {
             0..5 => Bytes::new(),
             5..7 => {
@@ -260,13 +267,13 @@ impl Traffic {
             7 => Bytes::from_static(&[0]),
             _ => self.key(),
         };
-        // Whether a user may do something with a set of no keys is a matter of chance in etcd.
+        // etcd's permission check on an empty range is unpredictable.
         let is_none = !matches!(end.as_ref(), [] | [0]) && end <= key;
-        if is_none && matches!(self.mode, Mode::Guarded(_)) { Bytes::new() } else { end }
+        if is_none && matches!(self.mode, TrafficMode::AuthEnabled(_)) { Bytes::new() } else { end }
     }
 
-    /// 0, or a revision near the current one, before it mostly.
-    pub(super) fn some_revision(&mut self) -> i64 {
+    /// Returns 0 or a revision near the current one, usually an earlier one.
+    pub(super) fn random_revision(&mut self) -> i64 {
         match self.rng.u32(0..10) {
             0..6 => 0,
             6..9 => self.rng.i64((self.compacted - 3).max(1)..=self.revision.max(2)),
@@ -274,7 +281,7 @@ impl Traffic {
         }
     }
 
-    fn bound(&mut self) -> i64 {
+    fn revision_filter(&mut self) -> i64 {
         if self.chance(80) { 0 } else { self.rng.i64(0..=self.revision + 1) }
     }
 
@@ -292,22 +299,22 @@ impl Traffic {
         let target =
             [SortTarget::Key, SortTarget::Version, SortTarget::Create, SortTarget::Mod, SortTarget::Value]
                 [self.rng.usize(0..5)];
-        // Without an order, etcd cuts before it sorts.
+        // Without a sort order, etcd applies the limit before sorting.
         let unsorted = order == SortOrder::None && target != SortTarget::Key;
         pb::RangeRequest {
-            range_end: self.end(&key),
+            range_end: self.range_end(&key),
             key,
             limit: if unsorted || self.chance(50) { 0 } else { self.rng.i64(-1..5) },
-            revision: self.some_revision(),
+            revision: self.random_revision(),
             sort_order: order.into(),
             sort_target: target.into(),
             serializable: self.rng.bool(),
             keys_only: self.chance(20),
             count_only: self.chance(15),
-            min_mod_revision: self.bound(),
-            max_mod_revision: self.bound(),
-            min_create_revision: self.bound(),
-            max_create_revision: self.bound(),
+            min_mod_revision: self.revision_filter(),
+            max_mod_revision: self.revision_filter(),
+            min_create_revision: self.revision_filter(),
+            max_create_revision: self.revision_filter(),
         }
     }
 
@@ -324,7 +331,7 @@ impl Traffic {
 
     fn delete(&mut self) -> pb::DeleteRangeRequest {
         let key = self.key();
-        pb::DeleteRangeRequest { range_end: self.end(&key), key, prev_kv: self.rng.bool() }
+        pb::DeleteRangeRequest { range_end: self.range_end(&key), key, prev_kv: self.rng.bool() }
     }
 
     fn txn(&mut self, depth: u32) -> pb::TxnRequest {
@@ -335,7 +342,8 @@ impl Traffic {
 
     fn ops(&mut self, depth: u32) -> Vec<pb::RequestOp> {
         let many = if self.chance(1) { 129 } else { self.rng.usize(0..4) };
-        // etcd overlooks a key that is put in one transaction inside and deleted in a later one, so there is at most one.
+        // Use at most one nested transaction: etcd misses a duplicate key that is put in one and deleted in a
+        // later one.
         let inner = self.rng.usize(0..4);
         (0..many).map(|n| pb::RequestOp { request: self.op(if n == inner { depth } else { 0 }) }).collect()
     }
@@ -347,7 +355,7 @@ impl Traffic {
             70..80 => {
                 let mut delete = self.delete();
                 if delete.range_end.as_ref() == [0] {
-                    // etcd overlooks a key that is put, and deleted by a set that is open.
+                    // etcd misses a duplicate key that is both put and covered by an open-ended delete.
                     delete.range_end.clear();
                 }
                 Request::RequestDeleteRange(delete)
@@ -374,7 +382,7 @@ impl Traffic {
         pb::Compare {
             result: self.rng.choice(results).unwrap().into(),
             target: target.into(),
-            range_end: if self.chance(30) { self.end(&key) } else { Bytes::new() },
+            range_end: if self.chance(30) { self.range_end(&key) } else { Bytes::new() },
             key,
             target_union: match self.rng.u32(0..20) {
                 0 => None,
@@ -389,7 +397,7 @@ impl Traffic {
         pb::CompactionRequest { revision, physical: self.chance(20) }
     }
 
-    /// Long lives only: which of two short ones ends first is a race.
+    /// Grants only long TTLs, because the expiry order of short leases is a race.
     fn grant(&mut self) -> pb::LeaseGrantRequest {
         let ttl = [3600, 10_000, 9_000_000_000, 9_000_000_001][self.rng.usize(0..4)];
         pb::LeaseGrantRequest { ttl, id: self.lease() }
@@ -404,9 +412,9 @@ impl Traffic {
             _ => Vec::new(),
         };
         pb::WatchCreateRequest {
-            range_end: self.end(&key),
+            range_end: self.range_end(&key),
             key,
-            start_revision: self.some_revision(),
+            start_revision: self.random_revision(),
             progress_notify: self.rng.bool(),
             filters,
             prev_kv: self.rng.bool(),

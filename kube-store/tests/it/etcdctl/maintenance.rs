@@ -1,84 +1,84 @@
-//! How the server is, members, alarms and snapshots, in and out.
+//! etcdctl tests of endpoint status, members, alarms, and saving and restoring snapshots.
 
 use kube_store::{Config, EmbeddedStore, RangeRequest, SnapshotCheck, Store, StoreExt};
 use tokio::process::Command;
 
-use super::Served;
-use crate::peer::{Etcd, free_urls, scratch};
+use super::EtcdctlFixture;
+use crate::real_etcd::{Etcd, free_urls, scratch};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn tells_about_itself() {
-    let Some(served) = Served::start().await else { return };
-    assert!(served.ok(&["endpoint", "health"]).await.contains("is healthy"));
-    let status = served.ok(&["endpoint", "status", "-w", "json"]).await;
+async fn etcdctl_endpoint_and_maintenance_commands_succeed() {
+    let Some(server) = EtcdctlFixture::start().await else { return };
+    assert!(server.ok(&["endpoint", "health"]).await.contains("is healthy"));
+    let status = server.ok(&["endpoint", "status", "-w", "json"]).await;
     assert!(status.contains("\"version\":\"3.5."), "{status}");
     for format in ["simple", "table", "fields", "json"] {
-        for what in ["health", "status", "hashkv"] {
-            // They are asked for by way of the members' list too.
-            let told = served.ok(&["endpoint", what, "--cluster", "-w", format]).await;
-            assert!(told.contains(&served.endpoint), "{what}, {format}: {told}");
+        for subcommand in ["health", "status", "hashkv"] {
+            // With `--cluster`, etcdctl discovers the endpoints from the member list.
+            let output = server.ok(&["endpoint", subcommand, "--cluster", "-w", format]).await;
+            assert!(output.contains(&server.endpoint), "{subcommand}, {format}: {output}");
         }
-        assert!(served.ok(&["member", "list", "-w", format]).await.contains(&served.endpoint), "{format}");
+        assert!(server.ok(&["member", "list", "-w", format]).await.contains(&server.endpoint), "{format}");
     }
-    assert!(served.ok(&["defrag"]).await.contains("Finished defragmenting"));
-    assert!(served.ok(&["move-leader", "1"]).await.contains("Leadership transferred"));
-    served.fails(&["move-leader", "2"], "bad leader transferee").await;
-    served.stop().await;
+    assert!(server.ok(&["defrag"]).await.contains("Finished defragmenting"));
+    assert!(server.ok(&["move-leader", "1"]).await.contains("Leadership transferred"));
+    server.fails(&["move-leader", "2"], "bad leader transferee").await;
+    server.stop().await;
 }
 
-/// The pace that etcdctl wants depends on the machine; on a slow one it is missed, but nothing fails.
+/// The throughput that etcdctl expects depends on the machine. A slow machine misses it although no request fails.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "etcdctl writes for a minute"]
-async fn the_checks_of_performance_and_scale_pass() {
-    let Some(served) = Served::start().await else { return };
-    let (_, text) = served.run(&["check", "perf", "--load", "s"], "").await;
+async fn etcdctl_check_perf_and_datascale_pass() {
+    let Some(server) = EtcdctlFixture::start().await else { return };
+    let (_, text) = server.run(&["check", "perf", "--load", "s"], "").await;
     assert!(text.contains("PASS: Throughput"), "{text}");
-    // It asks for the memory of the process before and after.
-    let scale = served.ok(&["check", "datascale", "--load", "s"]).await;
+    // etcdctl reads the process's memory usage before and after.
+    let scale = server.ok(&["check", "datascale", "--load", "s"]).await;
     assert!(scale.contains("PASS: Approximate system memory used"), "{scale}");
-    served.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn there_is_one_member() {
-    let Some(served) = Served::start().await else { return };
-    let members = served.ok(&["member", "list"]).await;
-    assert!(members.contains(&served.endpoint) && members.contains("one"), "{members}");
-    served.ok(&["member", "update", "1", "--peer-urls=http://127.0.0.1:2380"]).await;
-    served.fails(&["member", "update", "2", "--peer-urls=http://127.0.0.1:2380"], "member not found").await;
-    served.fails(&["member", "remove", "2"], "member not found").await;
-    served.fails(&["member", "remove", "1"], "not enough started members").await;
-    served.fails(&["member", "promote", "1"], "can only promote a learner member").await;
-    served
+async fn etcdctl_member_commands_keep_single_member() {
+    let Some(server) = EtcdctlFixture::start().await else { return };
+    let members = server.ok(&["member", "list"]).await;
+    assert!(members.contains(&server.endpoint) && members.contains("one"), "{members}");
+    server.ok(&["member", "update", "1", "--peer-urls=http://127.0.0.1:2380"]).await;
+    server.fails(&["member", "update", "2", "--peer-urls=http://127.0.0.1:2380"], "member not found").await;
+    server.fails(&["member", "remove", "2"], "member not found").await;
+    server.fails(&["member", "remove", "1"], "not enough started members").await;
+    server.fails(&["member", "promote", "1"], "can only promote a learner member").await;
+    server
         .fails(&["member", "add", "two", "--peer-urls=http://127.0.0.1:2380"], "Peer URLs already exists")
         .await;
-    served.fails(&["member", "add", "two", "--peer-urls=http://127.0.0.1:2"], "only member").await;
-    served.stop().await;
+    server.fails(&["member", "add", "two", "--peer-urls=http://127.0.0.1:2"], "only member").await;
+    server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_store_raises_an_alarm() {
-    let Some(served) = Served::with_quota(20_000).await else { return };
+async fn exceeding_quota_raises_nospace_alarm_until_disarmed() {
+    let Some(server) = EtcdctlFixture::with_quota(20_000).await else { return };
     let value = "x".repeat(1000);
     let mut puts = 0;
-    while served.run(&["put", &format!("k{puts}"), &value], "").await.0 {
+    while server.run(&["put", &format!("k{puts}"), &value], "").await.0 {
         puts += 1;
     }
     assert!(puts > 10, "{puts}");
-    assert_eq!(served.ok(&["alarm", "list"]).await, "memberID:1 alarm:NOSPACE \n");
-    served.ok(&["del", "", "--prefix"]).await;
-    let revision = served.store.revision().await.unwrap().to_string();
-    served.ok(&["compaction", "--physical", &revision]).await;
-    served.fails(&["put", "k", "1"], "database space exceeded").await;
-    served.fails(&["lease", "grant", "10"], "database space exceeded").await;
-    assert_eq!(served.ok(&["alarm", "disarm"]).await, "memberID:1 alarm:NOSPACE \n");
-    served.ok(&["put", "k", "1"]).await;
-    assert_eq!(served.ok(&["alarm", "list"]).await, "");
-    served.stop().await;
+    assert_eq!(server.ok(&["alarm", "list"]).await, "memberID:1 alarm:NOSPACE \n");
+    server.ok(&["del", "", "--prefix"]).await;
+    let revision = server.store.revision().await.unwrap().to_string();
+    server.ok(&["compaction", "--physical", &revision]).await;
+    server.fails(&["put", "k", "1"], "database space exceeded").await;
+    server.fails(&["lease", "grant", "10"], "database space exceeded").await;
+    assert_eq!(server.ok(&["alarm", "disarm"]).await, "memberID:1 alarm:NOSPACE \n");
+    server.ok(&["put", "k", "1"]).await;
+    assert_eq!(server.ok(&["alarm", "list"]).await, "");
+    server.stop().await;
 }
 
-/// Writes a history with all that a snapshot has to keep.
-async fn fill(store: &dyn Store) {
+/// Writes a history with every kind of data that a snapshot must preserve.
+async fn write_history(store: &dyn Store) {
     for n in 0..500 {
         store.put(format!("/many/{n:04}"), vec![b'x'; n]).await.unwrap();
     }
@@ -91,7 +91,7 @@ async fn fill(store: &dyn Store) {
     store.delete("/many/0002").await.unwrap();
 }
 
-/// Whether two stores hold the same, now and at an earlier revision.
+/// Asserts that two stores have the same contents, at the current and at an earlier revision.
 async fn assert_same(ours: &dyn Store, theirs: &dyn Store) {
     for revision in [0, 200] {
         let request = RangeRequest::default().at_revision(revision);
@@ -109,15 +109,15 @@ async fn assert_same(ours: &dyn Store, theirs: &dyn Store) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn stock_etcd_starts_from_a_snapshot() {
-    let Some(served) = Served::start().await else { return };
-    fill(&*served.store).await;
+async fn upstream_etcd_restores_our_snapshot() {
+    let Some(server) = EtcdctlFixture::start().await else { return };
+    write_history(&*server.store).await;
     let dir = scratch();
     let file = dir.path().join("snapshot.db");
     let file = file.to_str().unwrap();
-    served.ok(&["snapshot", "save", file]).await;
-    let status = served.ok(&["snapshot", "status", file, "-w", "json"]).await;
-    let revision = served.store.revision().await.unwrap();
+    server.ok(&["snapshot", "save", file]).await;
+    let status = server.ok(&["snapshot", "status", file, "-w", "json"]).await;
+    let revision = server.store.revision().await.unwrap();
     assert!(status.contains(&format!("\"revision\":{revision},")), "{status}");
     let (urls, data) = (free_urls(), dir.path().join("data"));
     let restored = Command::new("etcdctl")
@@ -130,16 +130,16 @@ async fn stock_etcd_starts_from_a_snapshot() {
         .unwrap();
     assert!(restored.status.success(), "{restored:?}");
     let Some(etcd) = Etcd::start_in(&data, &urls).await else { return };
-    assert_same(&*served.store, &etcd.store).await;
+    assert_same(&*server.store, &etcd.store).await;
     let next = etcd.store.put("/after", "1").await.unwrap();
     assert_eq!(next, revision + 1);
-    served.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn our_store_starts_from_a_snapshot_of_stock_etcd() {
+async fn embedded_store_restores_upstream_etcd_snapshot() {
     let Some(etcd) = Etcd::start().await else { return };
-    fill(&etcd.store).await;
+    write_history(&etcd.store).await;
     let dir = scratch();
     let file = dir.path().join("snapshot.db");
     let saved = Command::new("etcdctl")

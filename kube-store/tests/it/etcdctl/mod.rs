@@ -1,4 +1,4 @@
-//! The server, driven by Debian's etcdctl.
+//! Tests that drive the server with Debian's etcdctl.
 
 mod keys;
 mod locks;
@@ -14,16 +14,16 @@ use tokio::net::TcpListener;
 use tokio::process::Command;
 use tokio_util::sync::CancellationToken;
 
-/// A store being served.
-struct Served {
+/// A running etcd API server on an in-memory store.
+struct EtcdctlFixture {
     store: Arc<MemoryStore>,
     endpoint: String,
     shutdown: CancellationToken,
     task: tokio::task::JoinHandle<std::io::Result<()>>,
 }
 
-impl Served {
-    /// `None` when the machine has no etcdctl.
+impl EtcdctlFixture {
+    /// Starts a server, or returns `None` if etcdctl is not installed.
     async fn start() -> Option<Self> {
         Self::with_quota(Config::default().quota_bytes).await
     }
@@ -38,7 +38,7 @@ impl Served {
         let shutdown = CancellationToken::new();
         let (name, client_urls) = ("one".into(), vec![endpoint.clone()]);
         let member = Member { name, client_urls, peer_urls: vec!["http://127.0.0.1:2380".into()] };
-        // The cheapest hash: passwords of tests are no secrets.
+        // Use the lowest bcrypt cost, since test passwords need no protection.
         let config = ServerConfig { member, quota_bytes, bcrypt_cost: 4, ..ServerConfig::default() };
         let server = EtcdServer::with_config(store.clone(), config);
         let task = tokio::spawn(server.serve(listener, shutdown.clone()));
@@ -51,7 +51,7 @@ impl Served {
         command
     }
 
-    /// Runs etcdctl, `input` on its standard input; answers whether it succeeded, and both outputs.
+    /// Runs etcdctl with `input` on stdin. Returns whether it succeeded, and its stdout and stderr combined.
     async fn run(&self, args: &[&str], input: &str) -> (bool, String) {
         let mut child = self
             .command(args)
@@ -74,10 +74,10 @@ impl Served {
         text
     }
 
-    /// Runs etcdctl, which has to fail and say this.
-    async fn fails(&self, args: &[&str], wanted: &str) {
+    /// Runs etcdctl, and asserts that it fails with output that contains `expected`.
+    async fn fails(&self, args: &[&str], expected: &str) {
         let (success, text) = self.run(args, "").await;
-        assert!(!success && text.contains(wanted), "{args:?}: {text}");
+        assert!(!success && text.contains(expected), "{args:?}: {text}");
     }
 
     async fn stop(self) {

@@ -1,14 +1,14 @@
-//! Users and roles.
+//! etcdctl tests of users, roles and permissions.
 
-use super::Served;
+use super::EtcdctlFixture;
 
-/// Calls as somebody.
+/// Builds etcdctl arguments that authenticate as the given user.
 macro_rules! as_user {
     ($user:literal, $($arg:expr),*) => { &["--user", $user, $($arg),*] };
 }
 
-async fn with_users() -> Option<Served> {
-    let served = Served::start().await?;
+async fn with_users() -> Option<EtcdctlFixture> {
+    let server = EtcdctlFixture::start().await?;
     for args in [
         &["user", "add", "root:secret"][..],
         &["role", "add", "root"],
@@ -22,43 +22,43 @@ async fn with_users() -> Option<Served> {
         &["put", "/web/a", "1"],
         &["put", "/secret", "1"],
     ] {
-        served.ok(args).await;
+        server.ok(args).await;
     }
-    assert_eq!(served.ok(&["auth", "enable"]).await, "Authentication Enabled\n");
-    Some(served)
+    assert_eq!(server.ok(&["auth", "enable"]).await, "Authentication Enabled\n");
+    Some(server)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn users_may_what_their_roles_say() {
-    let Some(served) = with_users().await else { return };
-    served.fails(&["get", "/web/a"], "user name is empty").await;
-    served.fails(as_user!("alice:wrong", "get", "/web/a"), "authentication failed").await;
-    served.fails(as_user!("bob:pw", "get", "/web/a"), "authentication failed").await;
-    assert_eq!(served.ok(as_user!("alice:pw", "get", "/web/a")).await, "/web/a\n1\n");
-    served.ok(as_user!("alice:pw", "get", "/web/", "--prefix")).await;
-    served.ok(as_user!("alice:pw", "put", "/web/own", "1")).await;
-    served.ok(as_user!("root:secret", "get", "", "--prefix")).await;
-    let user = served.ok(as_user!("alice:pw", "user", "get", "alice")).await;
+async fn auth_enforces_role_permissions() {
+    let Some(server) = with_users().await else { return };
+    server.fails(&["get", "/web/a"], "user name is empty").await;
+    server.fails(as_user!("alice:wrong", "get", "/web/a"), "authentication failed").await;
+    server.fails(as_user!("bob:pw", "get", "/web/a"), "authentication failed").await;
+    assert_eq!(server.ok(as_user!("alice:pw", "get", "/web/a")).await, "/web/a\n1\n");
+    server.ok(as_user!("alice:pw", "get", "/web/", "--prefix")).await;
+    server.ok(as_user!("alice:pw", "put", "/web/own", "1")).await;
+    server.ok(as_user!("root:secret", "get", "", "--prefix")).await;
+    let user = server.ok(as_user!("alice:pw", "user", "get", "alice")).await;
     assert!(user.contains("web"), "{user}");
-    served.ok(as_user!("alice:pw", "role", "get", "web")).await;
-    served.fails(as_user!("root:secret", "role", "delete", "root"), "invalid auth management").await;
-    served.ok(as_user!("root:secret", "role", "revoke-permission", "web", "/web/", "--prefix")).await;
-    served.fails(as_user!("alice:pw", "get", "/web/a"), "permission denied").await;
-    served.ok(as_user!("root:secret", "user", "revoke-role", "alice", "web")).await;
-    served.fails(as_user!("alice:pw", "put", "/web/own", "1"), "permission denied").await;
-    served.ok(as_user!("root:secret", "user", "delete", "alice")).await;
-    served.fails(as_user!("alice:pw", "get", "/web/own"), "authentication failed").await;
-    served.ok(as_user!("root:secret", "auth", "disable")).await;
-    served.ok(&["get", "/web/a"]).await;
-    served.stop().await;
+    server.ok(as_user!("alice:pw", "role", "get", "web")).await;
+    server.fails(as_user!("root:secret", "role", "delete", "root"), "invalid auth management").await;
+    server.ok(as_user!("root:secret", "role", "revoke-permission", "web", "/web/", "--prefix")).await;
+    server.fails(as_user!("alice:pw", "get", "/web/a"), "permission denied").await;
+    server.ok(as_user!("root:secret", "user", "revoke-role", "alice", "web")).await;
+    server.fails(as_user!("alice:pw", "put", "/web/own", "1"), "permission denied").await;
+    server.ok(as_user!("root:secret", "user", "delete", "alice")).await;
+    server.fails(as_user!("alice:pw", "get", "/web/own"), "authentication failed").await;
+    server.ok(as_user!("root:secret", "auth", "disable")).await;
+    server.ok(&["get", "/web/a"]).await;
+    server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whatever_goes_around_a_permission_is_denied() {
-    let Some(served) = with_users().await else { return };
-    let lease = served.ok(as_user!("root:secret", "lease", "grant", "600")).await;
+async fn auth_denies_indirect_access_and_admin_commands() {
+    let Some(server) = with_users().await else { return };
+    let lease = server.ok(as_user!("root:secret", "lease", "grant", "600")).await;
     let lease = lease.split(' ').nth(1).unwrap().to_owned();
-    served.ok(as_user!("root:secret", "put", "/secret", "1", "--lease", &lease)).await;
+    server.ok(as_user!("root:secret", "put", "/secret", "1", "--lease", &lease)).await;
     let with_lease = format!("--lease={lease}");
     for args in [
         &as_user!("alice:pw", "get", "/secret")[..],
@@ -85,58 +85,58 @@ async fn whatever_goes_around_a_permission_is_denied() {
         as_user!("alice:pw", "role", "grant-permission", "web", "read", "/secret"),
         as_user!("alice:pw", "auth", "disable"),
     ] {
-        let (success, text) = served.run(args, "").await;
+        let (success, text) = server.run(args, "").await;
         assert!(text.contains("permission denied") && !(success && text.contains("OK")), "{args:?}: {text}");
     }
-    // Neither in a list that is done nor in one that is not.
+    // A forbidden key is denied in the comparisons, in the executed branch and in the branch that is not executed.
     for txn in [
         "\nput /web/own 1\nget /secret\n\n\n",
         "value(\"/secret\") = \"1\"\n\nput /web/own 1\n\n\n",
         "\nput /web/own 1\n\nget /secret\n\n",
     ] {
-        let (success, text) = served.run(as_user!("alice:pw", "txn"), txn).await;
+        let (success, text) = server.run(as_user!("alice:pw", "txn"), txn).await;
         assert!(!success && text.contains("permission denied"), "{txn:?}: {text}");
     }
-    served.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn users_and_roles_are_listed_and_changed() {
-    let Some(served) = Served::start().await else { return };
-    served.ok(&["user", "add", "ann:first"]).await;
-    served.ok(&["user", "add", "--no-password", "by-certificate"]).await;
-    assert_eq!(served.ok(&["user", "list"]).await, "ann\nby-certificate\n");
-    let (success, text) = served.run(&["user", "passwd", "ann", "--interactive=false"], "second\n").await;
+async fn etcdctl_manages_users_and_roles() {
+    let Some(server) = EtcdctlFixture::start().await else { return };
+    server.ok(&["user", "add", "ann:first"]).await;
+    server.ok(&["user", "add", "--no-password", "by-certificate"]).await;
+    assert_eq!(server.ok(&["user", "list"]).await, "ann\nby-certificate\n");
+    let (success, text) = server.run(&["user", "passwd", "ann", "--interactive=false"], "second\n").await;
     assert!(success && text.contains("Password updated"), "{text}");
     for role in ["reader", "writer"] {
-        served.ok(&["role", "add", role]).await;
+        server.ok(&["role", "add", role]).await;
     }
-    assert_eq!(served.ok(&["role", "list"]).await, "reader\nwriter\n");
+    assert_eq!(server.ok(&["role", "list"]).await, "reader\nwriter\n");
     for (kind, key) in
         [("read", &["/a"][..]), ("readwrite", &["/b/", "--prefix"]), ("write", &["/c", "--from-key"])]
     {
-        served.ok(&[&["role", "grant-permission", "reader", kind], key].concat()).await;
+        server.ok(&[&["role", "grant-permission", "reader", kind], key].concat()).await;
     }
-    let role = served.ok(&["role", "get", "reader"]).await;
-    for wanted in ["KV Read:", "/a", "[/b/, /b0) (prefix /b/)", "KV Write:", "[/c, <open ended>"] {
-        assert!(role.contains(wanted), "{role}");
+    let role = server.ok(&["role", "get", "reader"]).await;
+    for expected in ["KV Read:", "/a", "[/b/, /b0) (prefix /b/)", "KV Write:", "[/c, <open ended>"] {
+        assert!(role.contains(expected), "{role}");
     }
-    served.ok(&["role", "revoke-permission", "reader", "/c", "--from-key"]).await;
-    assert!(!served.ok(&["role", "get", "reader"]).await.contains("/c"));
-    served.ok(&["user", "grant-role", "ann", "reader"]).await;
-    assert!(served.ok(&["user", "get", "ann", "--detail"]).await.contains("KV Read:"));
-    served.ok(&["role", "delete", "reader"]).await;
-    assert!(!served.ok(&["user", "get", "ann"]).await.contains("reader"));
-    served.fails(&["role", "get", "reader"], "role name not found").await;
-    served.fails(&["role", "add", "writer"], "role name already exists").await;
-    served.fails(&["user", "grant-role", "bob", "writer"], "user name not found").await;
-    served.fails(&["auth", "enable"], "root user does not exist").await;
-    served.ok(&["user", "add", "root:secret"]).await;
-    served.ok(&["role", "add", "root"]).await;
-    served.ok(&["user", "grant-role", "root", "root"]).await;
-    served.ok(&["auth", "enable"]).await;
-    served.fails(as_user!("ann:first", "get", "/a"), "authentication failed").await;
-    served.fails(as_user!("ann:second", "get", "/a"), "permission denied").await;
-    served.ok(as_user!("root:secret", "auth", "disable")).await;
-    served.stop().await;
+    server.ok(&["role", "revoke-permission", "reader", "/c", "--from-key"]).await;
+    assert!(!server.ok(&["role", "get", "reader"]).await.contains("/c"));
+    server.ok(&["user", "grant-role", "ann", "reader"]).await;
+    assert!(server.ok(&["user", "get", "ann", "--detail"]).await.contains("KV Read:"));
+    server.ok(&["role", "delete", "reader"]).await;
+    assert!(!server.ok(&["user", "get", "ann"]).await.contains("reader"));
+    server.fails(&["role", "get", "reader"], "role name not found").await;
+    server.fails(&["role", "add", "writer"], "role name already exists").await;
+    server.fails(&["user", "grant-role", "bob", "writer"], "user name not found").await;
+    server.fails(&["auth", "enable"], "root user does not exist").await;
+    server.ok(&["user", "add", "root:secret"]).await;
+    server.ok(&["role", "add", "root"]).await;
+    server.ok(&["user", "grant-role", "root", "root"]).await;
+    server.ok(&["auth", "enable"]).await;
+    server.fails(as_user!("ann:first", "get", "/a"), "authentication failed").await;
+    server.fails(as_user!("ann:second", "get", "/a"), "permission denied").await;
+    server.ok(as_user!("root:secret", "auth", "disable")).await;
+    server.stop().await;
 }

@@ -1,10 +1,11 @@
-//! The same requests to Debian's etcd and to this crate's server: what they answer has to be the same, byte for byte.
+//! Sends the same JSON gateway requests to Debian's etcd and to this crate's server, and requires
+//! byte-identical responses.
 
-use super::{enable_users, lines, log_in, post, serve_empty};
-use crate::peer::Etcd;
+use super::{enable_auth, log_in, post, post_lines, serve_empty};
+use crate::real_etcd::Etcd;
 
-/// Requests, in this order, since one builds on those before. What differs by release or by chance is not among them: the header
-/// of alarms, numbers of leases, hashes.
+/// The requests to compare, in order, since later ones depend on earlier ones. Excludes responses that vary
+/// by release or at random: alarm headers, generated lease IDs and hashes.
 const REQUESTS: &[(&str, &str)] = &[
     ("kv/put", r#"{"key":"YQ==","value":"MQ=="}"#),
     ("kv/put", r#"{"key":"YQ==","value":"Mg==","prev_kv":true}"#),
@@ -87,8 +88,8 @@ const REQUESTS: &[(&str, &str)] = &[
     ("auth/user/delete", r#"{"name":"ann"}"#),
 ];
 
-/// Those that the gateway itself refuses, where what it says is its own.
-const NONSENSE: &[(&str, &str)] = &[
+/// Malformed requests that the gateway itself rejects. Only the status is compared, since the messages differ.
+const MALFORMED_REQUESTS: &[(&str, &str)] = &[
     ("kv/range", "7"),
     ("kv/range", "[]"),
     ("kv/range", "x"),
@@ -106,22 +107,22 @@ const NONSENSE: &[(&str, &str)] = &[
     ("other", "{}"),
 ];
 
-/// An answer without what has to differ: who answers, when, and what is left of a lease.
-fn comparable((status, text): (u16, String)) -> (u16, String) {
-    // The gateway of 3.5 has another status for what cannot be done now.
+/// Normalizes a response by blanking the cluster ID, member ID, Raft term and remaining lease TTL.
+fn normalize((status, text): (u16, String)) -> (u16, String) {
+    // etcd 3.5's gateway uses a different HTTP status for a failed precondition.
     let status = if status == 412 { 400 } else { status };
     if let Ok(object @ serde_json::Value::Object(_)) = serde_json::from_str(&text)
         && object.get("code").is_some()
     {
-        // And another order in its errors.
+        // etcd 3.5's gateway also orders the fields of errors differently.
         return (status, object.to_string());
     }
     let names = ["cluster_id", "member_id", "raft_term", "TTL"];
-    (status, names.iter().fold(text, |text, name| blank(&text, name)))
+    (status, names.iter().fold(text, |text, name| blank_field(&text, name)))
 }
 
-/// A text without the values of a field that is a number.
-fn blank(text: &str, name: &str) -> String {
+/// Removes the values of the numeric field `name` from JSON text.
+fn blank_field(text: &str, name: &str) -> String {
     let begin = format!("\"{name}\":\"");
     let mut parts = text.split(&begin);
     let first = parts.next().unwrap_or_default().to_owned();
@@ -130,40 +131,41 @@ fn blank(text: &str, name: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_same_as_etcd() {
+async fn json_gateway_matches_etcd() {
     let Some(etcd) = Etcd::start().await else { return };
     let (theirs, ours) = (etcd.endpoint.trim_start_matches("http://"), &serve_empty().await);
     let mut differences = Vec::new();
-    let mut compare = |what: &str, found: (u16, String), wanted: (u16, String)| {
-        let (found, wanted) = (comparable(found), comparable(wanted));
-        if found != wanted {
-            differences.push(format!("{what}\nours: {found:?}\netcd: {wanted:?}"));
+    let mut compare = |label: &str, actual: (u16, String), expected: (u16, String)| {
+        let (actual, expected) = (normalize(actual), normalize(expected));
+        if actual != expected {
+            differences.push(format!("{label}\nours: {actual:?}\netcd: {expected:?}"));
         }
     };
     for (path, body) in REQUESTS {
         let path = format!("/v3/{path}");
-        let (found, wanted) = (post(ours, &path, "", body).await, post(theirs, &path, "", body).await);
-        compare(&format!("{path} {body}"), found, wanted);
+        let (actual, expected) = (post(ours, &path, "", body).await, post(theirs, &path, "", body).await);
+        compare(&format!("{path} {body}"), actual, expected);
     }
     for (path, body, count) in [
         ("/v3/watch", r#"{"create_request":{"key":"YQ==","range_end":"Yg==","start_revision":"4"}}"#, 2),
         ("/v3/watch", r#"{"create_request":{"key":"YQ==","startRevision":1}}"#, 2),
         ("/v3/watch", r#"{"create_request":{"watch_id":4}}{"cancel_request":{"watch_id":4}}"#, 2),
     ] {
-        let (found, wanted) = (lines(ours, path, "", body, count), lines(theirs, path, "", body, count));
-        let ((found, ours), (wanted, theirs)) = (found.await, wanted.await);
-        // Ours tell up to where they have reported, etcd's where the store is.
-        let [ours, theirs] = [ours, theirs].map(|lines| blank(&lines.concat(), "revision"));
-        compare(&format!("{path} {body}"), (found, ours), (wanted, theirs));
+        let (actual, expected) =
+            (post_lines(ours, path, "", body, count), post_lines(theirs, path, "", body, count));
+        let ((actual, ours), (expected, theirs)) = (actual.await, expected.await);
+        // Our watch responses carry the last delivered revision, while etcd's carry the store's current revision.
+        let [ours, theirs] = [ours, theirs].map(|lines| blank_field(&lines.concat(), "revision"));
+        compare(&format!("{path} {body}"), (actual, ours), (expected, theirs));
     }
-    for (path, body) in NONSENSE {
+    for (path, body) in MALFORMED_REQUESTS {
         let path = format!("/v3/{path}");
-        let ((found, _), (wanted, _)) =
+        let ((actual, _), (expected, _)) =
             (post(ours, &path, "", body).await, post(theirs, &path, "", body).await);
-        compare(&format!("{path} {body}"), (found, String::new()), (wanted, String::new()));
+        compare(&format!("{path} {body}"), (actual, String::new()), (expected, String::new()));
     }
     for address in [ours, theirs] {
-        enable_users(address).await;
+        enable_auth(address).await;
     }
     let (token, their_token) = (log_in(ours).await, log_in(theirs).await);
     for (path, body) in [
@@ -173,12 +175,12 @@ async fn the_same_as_etcd() {
         ("/v3/auth/user/list", "{}"),
         ("/v3/auth/user/get", r#"{"name":"root"}"#),
     ] {
-        for (ours_says, theirs_says) in [("", ""), (&*token, &*their_token)] {
-            let found = post(ours, path, ours_says, body).await;
+        for (our_headers, etcd_headers) in [("", ""), (&*token, &*their_token)] {
+            let actual = post(ours, path, our_headers, body).await;
             compare(
-                &format!("{path} {body} {ours_says}"),
-                found,
-                post(theirs, path, theirs_says, body).await,
+                &format!("{path} {body} {our_headers}"),
+                actual,
+                post(theirs, path, etcd_headers, body).await,
             );
         }
     }

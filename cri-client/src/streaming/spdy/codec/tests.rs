@@ -1,13 +1,13 @@
 use super::*;
 use crate::streaming::spdy::frame::CANCEL;
 
-fn bytes(hex: &str) -> BytesMut {
+fn from_hex(hex: &str) -> BytesMut {
     let digits: Vec<u8> = hex.bytes().filter(|b| !b.is_ascii_whitespace()).collect();
     let byte = |pair: &[u8]| u8::from_str_radix(std::str::from_utf8(pair).unwrap(), 16).unwrap();
     digits.chunks(2).map(byte).collect::<Vec<_>>().as_slice().into()
 }
 
-fn decode_all(decoder: &mut Decoder, input: &mut BytesMut) -> Result<Vec<Frame>, Malformed> {
+fn decode_all(decoder: &mut Decoder, input: &mut BytesMut) -> Result<Vec<Frame>, ProtocolError> {
     let mut frames = Vec::new();
     while let Some(frame) = decoder.decode(input)? {
         frames.push(frame);
@@ -20,41 +20,41 @@ fn data(id: u32, data: &'static [u8], is_last: bool) -> Frame {
 }
 
 #[test]
-fn the_dictionary_is_the_specified_one() {
+fn spdy_dictionary_matches_spec_checksum() {
     let adler = Compress::new(Compression::fast(), true).set_dictionary(&dictionary()).unwrap();
     assert_eq!((dictionary().len(), adler), (1423, 0xe3c6_a7c2));
 }
 
 #[test]
-fn frames_without_headers_are_these_bytes() {
+fn spdy_frames_without_headers_match_wire_format() {
     let cases = [
         (data(1, b"hi", false), "00000001 00000002 6869"),
         (data(5, b"", true), "00000005 01000000"),
-        (Frame::Reset { id: 3, why: CANCEL }, "80030003 00000008 00000003 00000005"),
+        (Frame::Reset { id: 3, status: CANCEL }, "80030003 00000008 00000003 00000005"),
         (Frame::Ping(7), "80030006 00000004 00000007"),
         (Frame::GoAway, "80030007 00000008 00000000 00000000"),
     ];
     for (frame, hex) in cases {
         let mut encoded = BytesMut::new();
         Encoder::new().encode(&frame, &mut encoded);
-        assert_eq!(encoded, bytes(hex), "{frame:?}");
+        assert_eq!(encoded, from_hex(hex), "{frame:?}");
         assert_eq!(decode_all(&mut Decoder::new(), &mut encoded), Ok(vec![frame]));
     }
 }
 
-/// Two streams as zlib packs them, the second with what the first has said.
-const OPENED: &str = "800300010000003d0000000100000000000078f9e3c6a7c202253a703a2b294a4dcc851625aca9a0808614cb45\
+/// Two `SYN_STREAM` frames compressed by zlib. The second depends on the compression state of the first.
+const SYN_STREAMS_HEX: &str = "800300010000003d0000000100000000000078f9e3c6a7c202253a703a2b294a4dcc851625aca9a0808614cb45\
     e01c6061606100a4398b20d198094ade8c0600000000ffff\
     800300010000001800000003000000000000c2aa19540e2512d60b000000ffff";
 
 #[test]
-fn headers_are_packed_as_zlib_does() {
+fn spdy_header_compression_interoperates_with_zlib() {
     let open = |id, kind| {
         let headers = [("streamtype", kind), ("port", "8080"), ("requestid", "0")].into();
-        Frame::Open { id, headers, is_last: false }
+        Frame::SynStream { id, headers, is_last: false }
     };
-    let frames = vec![open(1, "error"), open(3, "data"), Frame::Reply { id: 1, is_last: true }];
-    let read = decode_all(&mut Decoder::new(), &mut bytes(OPENED));
+    let frames = vec![open(1, "error"), open(3, "data"), Frame::SynReply { id: 1, is_last: true }];
+    let read = decode_all(&mut Decoder::new(), &mut from_hex(SYN_STREAMS_HEX));
     assert_eq!(read.as_deref(), Ok(&frames[..2]));
     let (mut encoder, mut encoded) = (Encoder::new(), BytesMut::new());
     frames.iter().for_each(|frame| encoder.encode(frame, &mut encoded));
@@ -62,8 +62,9 @@ fn headers_are_packed_as_zlib_does() {
 }
 
 #[test]
-fn frames_may_arrive_in_any_pieces() {
-    let whole = [bytes(OPENED), bytes("00000001 01000003 616263 80030006 00000004 00000007")].concat();
+fn spdy_decoder_handles_input_split_at_any_offset() {
+    let whole =
+        [from_hex(SYN_STREAMS_HEX), from_hex("00000001 01000003 616263 80030006 00000004 00000007")].concat();
     for cut in 0..whole.len() {
         let (mut decoder, mut input) = (Decoder::new(), BytesMut::from(&whole[..cut]));
         let mut frames = decode_all(&mut decoder, &mut input).unwrap();
@@ -81,30 +82,32 @@ fn frames_may_arrive_in_any_pieces() {
 }
 
 #[test]
-fn what_is_of_no_use_is_passed_over() {
-    // SETTINGS, WINDOW_UPDATE, and one that does not exist.
+fn spdy_decoder_ignores_unused_control_frames() {
+    // `SETTINGS`, `WINDOW_UPDATE` and an unknown frame type.
     let unused = "80030004 00000004 00000000 80030009 00000008 00000001 00000001 800300ff 00000000";
-    assert_eq!(decode_all(&mut Decoder::new(), &mut bytes(unused)), Ok(vec![Frame::Other; 3]));
+    assert_eq!(decode_all(&mut Decoder::new(), &mut from_hex(unused)), Ok(vec![Frame::Ignored; 3]));
 }
 
 #[test]
-fn what_is_malformed_or_too_much_is_refused() {
+fn spdy_decoder_rejects_malformed_and_oversized_frames() {
     let mut long = BytesMut::new();
-    let value = "x".repeat(MAX_CONTROL);
-    Encoder::new()
-        .encode(&Frame::Open { id: 1, headers: [("a", value.as_str())].into(), is_last: false }, &mut long);
+    let value = "x".repeat(MAX_CONTROL_BYTES);
+    Encoder::new().encode(
+        &Frame::SynStream { id: 1, headers: [("a", value.as_str())].into(), is_last: false },
+        &mut long,
+    );
     assert!(long.len() < 500, "it gets past the limit of packed bytes");
     let cases = [
-        (bytes("80020006 00000004 00000007"), "unsupported SPDY version, expected 3"),
-        (bytes("80030001 00004001"), "control frame exceeds 16 KiB"),
-        (bytes("80030006 00000002 0000"), "control frame is too short"),
-        (bytes("80030001 00000005 00000001 00"), "control frame is too short"),
-        (bytes("80030001 0000000e 00000001 00000000 0000 ffffffff"), "failed to decompress headers"),
-        (bytes("80030002 00000004 00000001"), "failed to decompress headers"),
+        (from_hex("80020006 00000004 00000007"), "unsupported SPDY version, expected 3"),
+        (from_hex("80030001 00004001"), "control frame exceeds 16 KiB"),
+        (from_hex("80030006 00000002 0000"), "control frame is too short"),
+        (from_hex("80030001 00000005 00000001 00"), "control frame is too short"),
+        (from_hex("80030001 0000000e 00000001 00000000 0000 ffffffff"), "failed to decompress headers"),
+        (from_hex("80030002 00000004 00000001"), "failed to decompress headers"),
         (long, "headers exceed 16 KiB"),
     ];
     for (mut input, expected) in cases {
         let shown = format!("{input:?}");
-        assert_eq!(decode_all(&mut Decoder::new(), &mut input), Err(Malformed(expected)), "{shown}");
+        assert_eq!(decode_all(&mut Decoder::new(), &mut input), Err(ProtocolError(expected)), "{shown}");
     }
 }

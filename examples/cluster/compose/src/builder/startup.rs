@@ -1,4 +1,4 @@
-//! The start of a cluster, one role after the other.
+//! Starts a cluster's components one at a time.
 
 use std::mem::{replace, take};
 use std::sync::Arc;
@@ -12,14 +12,14 @@ use kube_store::{MemoryStore, Store};
 use tokio::sync::watch;
 
 use super::Builder;
-use crate::clients::{self, ADMIN_ACCOUNT, Clients};
+use crate::clients::{self, ADMIN_ACCOUNT, ClientFactory};
 use crate::cluster::NodeDefaults;
-use crate::kubelets::{self, Agents, Elsewhere};
-use crate::working::Roles;
+use crate::component_status::ComponentStatuses;
+use crate::kubelets::{self, KubeletConnector, RemoteConnector};
 use crate::{Assembly, Cluster, Dns, Error, Node, Result, node, rbac, volumes};
 
-/// A cluster whose API server runs. Each method starts what the [`Builder`] was told, at most once, and waits until it is ready.
-/// Dropping that wait leaves the component starting.
+/// A partially started cluster whose API server is running. Each method starts a component as configured on
+/// the [`Builder`], at most once, and waits until it is ready. Dropping the future does not cancel the start.
 #[derive(Debug)]
 #[must_use]
 pub struct Startup {
@@ -32,18 +32,21 @@ impl Startup {
         let store = builder.store.take().unwrap_or_else(|| Arc::new(MemoryStore::new()));
         let (clock, seed) = (builder.clock.unwrap_or(builder.api.clock), builder.seed.or(builder.api.seed));
         (builder.api.clock, builder.api.seed) = (clock, seed);
-        let (kubelets, roles) =
-            (Arc::new(Agents::new(Elsewhere(builder.connector.take()))), Roles::default());
+        let (kubelets, roles) = (
+            Arc::new(KubeletConnector::new(RemoteConnector(builder.connector.take()))),
+            ComponentStatuses::default(),
+        );
         let api =
-            roles.list_in(api_builder(&mut builder, store.clone()).await?.node_connector(kubelets.clone()));
-        let api = api.build().await.map_err(Error::of("kube-apiserver"))?;
+            roles.register(api_builder(&mut builder, store.clone()).await?.node_connector(kubelets.clone()));
+        let api = api.build().await.map_err(Error::for_component("kube-apiserver"))?;
 
         let transport = builder
             .transport
             .take()
             .into_iter()
-            .fold(clients::direct(api.clone()), |transport, wrap| wrap(transport));
-        let clients = Clients::InProcess { transport: transport.clone(), privileged: builder.privileged };
+            .fold(clients::direct_transport(api.clone()), |transport, wrap| wrap(transport));
+        let clients =
+            ClientFactory::InProcess { transport: transport.clone(), privileged: builder.privileged };
         let supervisor = builder.supervisor.clone().unwrap_or_default();
         let _stop = builder.supervisor.is_none().then(|| Arc::new(supervisor.shutdown().drop_guard()));
         let (assembly, node_defaults) =
@@ -63,15 +66,15 @@ impl Startup {
         Ok(Self { cluster, remaining: builder })
     }
 
-    /// The cluster so far.
+    /// Returns the partially started cluster.
     pub fn cluster(&self) -> &Cluster {
         &self.cluster
     }
 
-    /// Starts the controller manager. `change` gets it before the builder's own changes do.
+    /// Starts the controller manager. `change` is applied before the builder's customizations.
     ///
     /// # Errors
-    /// If its settings are wrong.
+    /// Returns an error if the controller manager's configuration is invalid.
     pub async fn start_controllers(
         &mut self,
         change: impl FnOnce(ControllerManager) -> ControllerManager,
@@ -80,11 +83,12 @@ impl Startup {
         if replace(&mut builder.no_controllers, true) {
             return Ok(());
         }
-        if builder.provisioned > 0 {
+        if builder.provisioned_node_count > 0 {
             volumes::create_class(&self.cluster.admin()).await?;
-            let nodes = Vec::from_iter((1..=builder.provisioned).map(node::numbered_name));
+            let nodes = Vec::from_iter((1..=builder.provisioned_node_count).map(node::numbered_name));
             builder.manager.push(Box::new(|manager| {
-                manager.with_account(ADMIN_ACCOUNT, |informers| volumes::in_memory(informers, nodes))
+                manager
+                    .with_account(ADMIN_ACCOUNT, |informers| volumes::in_memory_provisioner(informers, nodes))
             }));
         }
         let changes = take(&mut builder.manager);
@@ -92,10 +96,11 @@ impl Startup {
         self.cluster.start_controllers(take(&mut builder.controllers), change).await
     }
 
-    /// Starts the scheduler, and returns its readiness; `None` if there is none to start.
+    /// Starts the scheduler and returns its readiness receiver, or `None` if the scheduler is disabled or
+    /// already started.
     ///
     /// # Errors
-    /// If its settings are wrong.
+    /// Returns an error if the scheduler's configuration is invalid.
     pub async fn start_scheduler(&mut self) -> Result<Option<watch::Receiver<bool>>> {
         if replace(&mut self.remaining.no_scheduler, true) {
             return Ok(None);
@@ -103,16 +108,16 @@ impl Startup {
         self.cluster.start_scheduler(take(&mut self.remaining.scheduler)).await.map(Some)
     }
 
-    /// Starts all that is left.
+    /// Starts all remaining components.
     ///
     /// # Errors
-    /// [`Error::Component`] names the component that did not start.
+    /// Returns [`Error::Component`] for a component that failed to start.
     pub async fn finish(mut self) -> Result<Cluster> {
         self.start_controllers(|manager| manager).await?;
         self.start_scheduler().await?;
         let Self { cluster, remaining: mut builder } = self;
-        let simulated =
-            (1..=builder.simulated).map(|n| Node::numbered(n, node::fake_runtime(cluster.clock())));
+        let simulated = (1..=builder.simulated_node_count)
+            .map(|n| Node::numbered(n, node::fake_runtime(cluster.clock())));
         let nodes = Vec::from_iter(take(&mut builder.nodes).into_iter().chain(simulated));
         let first = nodes.first().map_or_else(
             || kube_node::Config { node_name: "control-plane".into(), ..Default::default() },
@@ -131,7 +136,7 @@ impl Startup {
             if let Some(ready) =
                 cluster.assembly.start_ingress(ingress, &first.node_name, first.node_ips).await?
             {
-                cluster.until_ready("ingress", ready).await?;
+                cluster.wait_until_ready("ingress", ready).await?;
             }
         }
         Ok(cluster)
@@ -141,21 +146,22 @@ impl Startup {
 async fn api_builder(builder: &mut Builder, store: Arc<dyn Store>) -> Result<kube_api::Builder> {
     let mut api = ApiServer::builder(store).config(builder.api.clone());
     if !builder.kinds.is_empty() {
-        let own = Vec::from_iter(builder.kinds.drain(..).map(Arc::new));
-        api =
-            api.kinds_at(move |level| Ok(Arc::new(Kinds::new(Kinds::at(level).iter().chain(&own).cloned()))));
+        let custom_kinds = Vec::from_iter(builder.kinds.drain(..).map(Arc::new));
+        api = api.kinds_at(move |level| {
+            Ok(Arc::new(Kinds::new(Kinds::at(level).iter().chain(&custom_kinds).cloned())))
+        });
     }
     api = api.authorization([AuthorizationMode::Node, AuthorizationMode::Rbac]);
     for change in take(&mut builder.api_server) {
-        api = change(api).await.map_err(Error::of("kube-apiserver"))?;
+        api = change(api).await.map_err(Error::for_component("kube-apiserver"))?;
     }
     Ok(api)
 }
 
 fn node_defaults(builder: &mut Builder) -> NodeDefaults {
-    let usual = crate::nth_address(builder.api.service_cidr, crate::DNS_ADDRESS_INDEX);
+    let default_dns_ip = crate::nth_address(builder.api.service_cidr, crate::DNS_ADDRESS_INDEX);
     let cluster_dns = builder.dns.as_mut().and_then(|dns| {
-        dns.service_ip = dns.service_ip.or(usual);
+        dns.service_ip = dns.service_ip.or(default_dns_ip);
         dns.service_ip
     });
     NodeDefaults { cluster_dns, network_policies: builder.network_policies }
@@ -166,7 +172,7 @@ async fn start_dns(cluster: &Cluster, dns: Dns, node: &str) -> Result<()> {
     let supervisor = cluster.assembly.supervisor();
     let dns = dns.component(&cluster.assembly, node, supervisor.shutdown())?;
     supervisor.spawn(dns.name, dns.run);
-    cluster.until_ready(dns.name, dns.ready).await
+    cluster.wait_until_ready(dns.name, dns.ready).await
 }
 
 async fn start_metrics_api(cluster: &Cluster) {

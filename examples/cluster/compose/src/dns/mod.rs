@@ -1,4 +1,4 @@
-//! Cluster DNS: a server on a node, behind the Service `kube-system/kube-dns`.
+//! Cluster DNS: a per-node DNS server behind the Service `kube-system/kube-dns`.
 
 mod endpoints;
 mod rbac;
@@ -16,16 +16,16 @@ use tokio::net::{TcpListener, UdpSocket};
 use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 
-use crate::builder::Change;
-use crate::node::{Component, is_node_address};
+use crate::builder::Customizer;
+use crate::node::{NetworkComponent, is_valid_endpoint_address};
 use crate::{Assembly, Error, Failure, Result, objects};
-use endpoints::Endpoints;
+use endpoints::DnsEndpointsReconciler;
 
-/// The position of the Service's address in the Service CIDR, as kubeadm chooses it.
+/// The index of the DNS Service's cluster IP in the Service CIDR, as in kubeadm.
 #[doc(hidden)]
 pub const DNS_ADDRESS_INDEX: u32 = 10;
 
-/// The `n`th address of a range.
+/// Returns the `n`th address of a CIDR, or `None` if that is out of range.
 #[doc(hidden)]
 pub fn nth_address(range: IpNet, n: u32) -> Option<IpAddr> {
     let address = match range.network() {
@@ -35,7 +35,8 @@ pub fn nth_address(range: IpNet, n: u32) -> Option<IpAddr> {
     range.contains(&address).then_some(address)
 }
 
-/// A DNS server for `cluster.local`, for [`Builder::dns`](crate::Builder::dns) or [`Node::dns`](crate::Node::dns).
+/// A DNS server for `cluster.local`. Pass it to [`Builder::dns`](crate::Builder::dns) or
+/// [`Node::dns`](crate::Node::dns).
 #[must_use]
 pub struct Dns {
     udp: UdpSocket,
@@ -43,44 +44,51 @@ pub struct Dns {
     address: SocketAddr,
     config: Config,
     pub(crate) service_ip: Option<IpAddr>,
-    /// The lock only keeps [`Node`](crate::Node) `Sync`.
-    changes: Mutex<Vec<Change<Server>>>,
+    /// The mutex exists only to keep [`Node`](crate::Node) `Sync`.
+    customizers: Mutex<Vec<Customizer<Server>>>,
 }
 
 impl Dns {
-    /// Listens at `address`. Pods reach a server at the node's IP through the Service; all nodes need the same port for that. A server
-    /// on loopback gets no Service.
+    /// Binds the server to `address`. Pods reach a server on the node IP through the Service, which requires
+    /// the same port on all nodes. No Service is created for a server on loopback.
     ///
     /// # Errors
-    /// If the UDP or TCP port is taken.
+    /// Returns an error if the UDP or TCP port is in use.
     pub async fn bind(address: SocketAddr, config: Config) -> Result<Self> {
-        let failed =
-            |error| Error::of("cluster DNS")(format!("port {} of {}: {error}", address.port(), address.ip()));
-        let tcp = TcpListener::bind(address).await.map_err(failed)?;
-        let address = tcp.local_addr().map_err(failed)?;
-        let udp = UdpSocket::bind(address).await.map_err(failed)?;
-        Ok(Self { udp, tcp, address, config, service_ip: None, changes: Mutex::default() })
+        let bind_error = |error| {
+            Error::for_component("cluster DNS")(format!(
+                "port {} of {}: {error}",
+                address.port(),
+                address.ip()
+            ))
+        };
+        let tcp = TcpListener::bind(address).await.map_err(bind_error)?;
+        let address = tcp.local_addr().map_err(bind_error)?;
+        let udp = UdpSocket::bind(address).await.map_err(bind_error)?;
+        Ok(Self { udp, tcp, address, config, service_ip: None, customizers: Mutex::default() })
     }
 
-    /// Where it listens.
+    /// Returns the address that the server is bound to.
     pub fn local_addr(&self) -> SocketAddr {
         self.address
     }
 
-    /// The cluster IP of the Service. [`Builder::dns`](crate::Builder::dns) defaults to the tenth address of the Service CIDR, as kubeadm does.
+    /// Sets the cluster IP of the DNS Service. [`Builder::dns`](crate::Builder::dns) defaults to the tenth
+    /// address of the Service CIDR, as kubeadm does.
     pub fn service_ip(self, ip: IpAddr) -> Self {
         Self { service_ip: Some(ip), ..self }
     }
 
-    /// Changes whatever else the server has: upstreams and clients that change while it runs.
+    /// Customizes the DNS server itself, for example with upstream servers or allowed clients that change at
+    /// run time.
     pub fn configure(mut self, change: impl FnOnce(Server) -> Server + Send + 'static) -> Self {
-        self.changes.get_mut().push(Box::new(change));
+        self.customizers.get_mut().push(Box::new(change));
         self
     }
 
-    /// The node label by which the control plane finds this server.
-    pub(crate) fn label(&self) -> (String, String) {
-        (endpoints::LABEL.to_owned(), self.address.port().to_string())
+    /// Returns the node label through which the control plane discovers this DNS server.
+    pub(crate) fn node_label(&self) -> (String, String) {
+        (endpoints::DNS_PORT_LABEL.to_owned(), self.address.port().to_string())
     }
 
     pub(crate) fn component(
@@ -88,45 +96,57 @@ impl Dns {
         assembly: &Assembly,
         node: &str,
         stop: CancellationToken,
-    ) -> Result<Component> {
-        let Self { udp, tcp, address, config, service_ip, changes } = self;
-        let (assembly, client) = (assembly.clone(), assembly.addon("coredns"));
-        let server = Server::new(client.clone(), config).map_err(Error::of("cluster DNS"))?;
+    ) -> Result<NetworkComponent> {
+        let Self { udp, tcp, address, config, service_ip, customizers: changes } = self;
+        let (assembly, client) = (assembly.clone(), assembly.addon_client("coredns"));
+        let server = Server::new(client.clone(), config).map_err(Error::for_component("cluster DNS"))?;
         let server = changes.into_inner().into_iter().fold(server, |server, change| change(server));
         let server = server.with_pods_of(node).with_config_map("kube-system", rbac::CONFIG_MAP);
-        let (ready, endpoints) = (server.ready(), Endpoints::new(node.to_owned(), address));
-        let service =
-            service_ip.filter(|_| is_node_address(address.ip())).map(|ip| service(ip, address.port()));
+        let (ready, endpoints) = (server.ready(), DnsEndpointsReconciler::new(node.to_owned(), address));
+        let service = service_ip
+            .filter(|_| is_valid_endpoint_address(address.ip()))
+            .map(|ip| dns_service(ip, address.port()));
         let run = async move {
             if assembly.is_control_plane() {
                 let installed = async {
                     install(&assembly, service, endpoints).await;
-                    rbac::until_granted(&client).await;
+                    rbac::wait_until_granted(&client).await;
                 };
                 stop.run_until_cancelled(installed).await;
             }
             Ok(server.run(udp, tcp, stop).await?)
         };
-        Ok(Component { name: "cluster DNS", ready, run: run.boxed() })
+        Ok(NetworkComponent { name: "cluster DNS", ready, run: run.boxed() })
     }
 }
 
-async fn install(assembly: &Assembly, service: Option<serde_json::Value>, endpoints: Endpoints) {
-    assembly.reconcile("the role of cluster DNS", |admin| async move { rbac::grant(&admin).await }).await;
+async fn install(assembly: &Assembly, service: Option<serde_json::Value>, endpoints: DnsEndpointsReconciler) {
+    assembly
+        .reconcile(
+            "the role of cluster DNS",
+            |admin| async move { rbac::grant_config_map_access(&admin).await },
+        )
+        .await;
     let Some(service) = service else { return };
     let own = endpoints.clone();
     assembly
-        .reconcile("the objects of cluster DNS", move |admin| create(admin, service.clone(), own.clone()))
+        .reconcile("the objects of cluster DNS", move |admin| {
+            create_dns_objects(admin, service.clone(), own.clone())
+        })
         .await;
-    assembly.supervisor.spawn_until_shutdown("cluster DNS", endpoints.follow(assembly.admin()));
+    assembly.supervisor.spawn_until_shutdown("cluster DNS", endpoints.run(assembly.admin()));
 }
 
-async fn create(admin: Client, service: serde_json::Value, endpoints: Endpoints) -> Result<(), Failure> {
+async fn create_dns_objects(
+    admin: Client,
+    service: serde_json::Value,
+    endpoints: DnsEndpointsReconciler,
+) -> Result<(), Failure> {
     let created = objects::ensure(&objects::namespaced::<Service>(&admin, "kube-system"), service).await;
-    created.and(endpoints.begin(&admin).await)
+    created.and(endpoints.create_if_missing(&admin).await)
 }
 
-fn service(ip: IpAddr, port: u16) -> serde_json::Value {
+fn dns_service(ip: IpAddr, port: u16) -> serde_json::Value {
     json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "kube-dns", "labels": {"k8s-app": "kube-dns"}},
         "spec": {"clusterIP": ip, "ports": [
             {"name": "dns", "port": 53, "protocol": "UDP", "targetPort": port},

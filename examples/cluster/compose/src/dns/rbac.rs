@@ -1,4 +1,4 @@
-//! Access to the ConfigMap that names upstream servers and stub domains.
+//! RBAC for the ConfigMap that configures upstream DNS servers and stub domains.
 
 use std::time::Duration;
 
@@ -11,11 +11,11 @@ use kube::Client;
 use kube::api::ListParams;
 use serde_json::json;
 
-/// The ConfigMap in `kube-system`.
+/// The name of the DNS ConfigMap in `kube-system`.
 pub(super) const CONFIG_MAP: &str = "kube-dns";
 
-/// Lets the servers of all machines follow the ConfigMap.
-pub(super) async fn grant(admin: &Client) -> Result<(), Failure> {
+/// Allows the DNS servers of all nodes to list and watch the DNS ConfigMap.
+pub(super) async fn grant_config_map_access(admin: &Client) -> Result<(), Failure> {
     let (version, name) = ("rbac.authorization.k8s.io/v1", "cluster:dns-settings");
     let role = json!({"apiVersion": version, "kind": "Role", "metadata": {"name": name},
         "rules": [{"verbs": ["list", "watch"], "apiGroups": [""], "resources": ["configmaps"], "resourceNames": [CONFIG_MAP]}]});
@@ -25,14 +25,15 @@ pub(super) async fn grant(admin: &Client) -> Result<(), Failure> {
     ensure(&namespaced::<RoleBinding>(admin, "kube-system"), binding).await
 }
 
-/// Waits until the API server goes by that, a few milliseconds: a watch that is refused complains, and takes its time to try again.
-pub(super) async fn until_granted(client: &Client) {
-    let (maps, one) = (
+/// Waits until the authorizer has picked up the RoleBinding, usually a few milliseconds. A forbidden watch
+/// would log an error and back off.
+pub(super) async fn wait_until_granted(client: &Client) {
+    let (maps, by_name) = (
         namespaced::<ConfigMap>(client, "kube-system"),
         ListParams::default().fields(&format!("metadata.name={CONFIG_MAP}")),
     );
     for _ in 0..500 {
-        if maps.list(&one).await.is_ok() {
+        if maps.list(&by_name).await.is_ok() {
             return;
         }
         tokio::time::sleep(Duration::from_millis(2)).await;

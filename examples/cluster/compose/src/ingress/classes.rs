@@ -1,4 +1,4 @@
-//! The classes that the built-in ingress serves, and the CRDs of the Gateway API.
+//! Manages the IngressClasses and the GatewayClass of the built-in ingress controller, and the Gateway API CRDs.
 
 use crate::{Failure, objects};
 use k8s_openapi::api::networking::v1::IngressClass;
@@ -11,43 +11,44 @@ use serde_json::json;
 
 use crate::Assembly;
 
-const CLASS: &str = "cluster";
-/// Marks the class that Ingresses get which name none.
-const DEFAULT: &str = "ingressclass.kubernetes.io/is-default-class";
-/// Marks the classes of `--ingress-class`.
-const BY_FLAG: &str = "cluster.local/ingress-class";
-const APPROVAL: &str = "api-approved.kubernetes.io";
+const CLASS_NAME: &str = "cluster";
+/// The annotation that marks the default IngressClass, for Ingresses that specify no class.
+const DEFAULT_CLASS_ANNOTATION: &str = "ingressclass.kubernetes.io/is-default-class";
+/// The annotation that marks the IngressClasses created for `--ingress-class`.
+const EXTRA_CLASS_ANNOTATION: &str = "cluster.local/ingress-class";
+const API_APPROVED_ANNOTATION: &str = "api-approved.kubernetes.io";
 
-pub(super) async fn reconcile(assembly: &Assembly, further: Vec<String>, gateway_api: bool) {
-    let kept = [&[CLASS.to_owned()], &further[..]].concat();
-    assembly.reconcile("the IngressClasses", move |admin| create_classes(admin, further.clone())).await;
+pub(super) async fn reconcile(assembly: &Assembly, extra_classes: Vec<String>, gateway_api: bool) {
+    let kept = [&[CLASS_NAME.to_owned()], &extra_classes[..]].concat();
+    assembly.reconcile("the IngressClasses", move |admin| create_classes(admin, extra_classes.clone())).await;
     assembly.reconcile_once("former IngressClasses", move |admin| remove_classes(admin, kept.clone())).await;
     if gateway_api {
         assembly.reconcile("the Gateway API", install_gateway_api).await;
     } else {
         assembly
-            .reconcile_once("the Gateway API", |admin| async move { disown_definitions(&admin).await })
+            .reconcile_once("the Gateway API", |admin| async move { release_gateway_crds(&admin).await })
             .await;
     }
 }
 
-async fn create_classes(admin: Client, further: Vec<String>) -> Result<(), Failure> {
+async fn create_classes(admin: Client, extra_classes: Vec<String>) -> Result<(), Failure> {
     let (classes, controller) = (objects::all::<IngressClass>(&admin), Config::default().controller);
-    let known = classes.list(&ListParams::default()).await?.items;
+    let existing = classes.list(&ListParams::default()).await?.items;
     let class = |name: &str, annotations| {
         json!({"apiVersion": "networking.k8s.io/v1", "kind": "IngressClass", "spec": {"controller": controller},
             "metadata": {"name": name, "annotations": annotations}})
     };
-    // New Ingresses get the default class where they name none; those from before have none.
-    let is_default = !objects::has_default(&known, DEFAULT);
-    objects::ensure(&classes, class(CLASS, json!({DEFAULT: is_default.to_string()}))).await?;
-    for name in &further {
-        objects::ensure(&classes, class(name, json!({BY_FLAG: "true"}))).await?;
+    // Admission assigns the default class to new Ingresses without a class. Existing Ingresses stay without one.
+    let is_default = !objects::has_default(&existing, DEFAULT_CLASS_ANNOTATION);
+    objects::ensure(&classes, class(CLASS_NAME, json!({DEFAULT_CLASS_ANNOTATION: is_default.to_string()})))
+        .await?;
+    for name in &extra_classes {
+        objects::ensure(&classes, class(name, json!({EXTRA_CLASS_ANNOTATION: "true"}))).await?;
     }
     let is_taken = |class: &&DynamicObject| {
-        further.contains(&class.name_any()) && class.data["spec"]["controller"] != controller
+        extra_classes.contains(&class.name_any()) && class.data["spec"]["controller"] != controller
     };
-    match known.iter().find(is_taken).map(ResourceExt::name_any) {
+    match existing.iter().find(is_taken).map(ResourceExt::name_any) {
         Some(name) => Err(format!(
             "--ingress-class {name} has no effect while another controller has that IngressClass"
         )
@@ -56,15 +57,15 @@ async fn create_classes(admin: Client, further: Vec<String>) -> Result<(), Failu
     }
 }
 
-/// Removes the IngressClasses that this program has made, but for those `kept`.
+/// Deletes the IngressClasses that the built-in ingress controller created, except those in `kept`.
 ///
 /// # Errors
-/// Those of the API server.
+/// Returns an error if an API request fails.
 pub async fn remove_classes(admin: Client, kept: Vec<String>) -> Result<(), Failure> {
     let classes = objects::all::<IngressClass>(&admin);
     let is_ours = |class: &DynamicObject| {
         class.data["spec"]["controller"] == Config::default().controller
-            && (class.name_any() == CLASS || class.annotations().contains_key(BY_FLAG))
+            && (class.name_any() == CLASS_NAME || class.annotations().contains_key(EXTRA_CLASS_ANNOTATION))
     };
     for class in classes
         .list(&ListParams::default())
@@ -77,35 +78,38 @@ pub async fn remove_classes(admin: Client, kept: Vec<String>) -> Result<(), Fail
     Ok(())
 }
 
-/// Creates the missing CRDs of the Gateway API, and a class that is served here. One that is refused does not hold up the others.
+/// Creates the missing Gateway API CRDs and the built-in GatewayClass. A rejected object does not block the others.
 async fn install_gateway_api(admin: Client) -> Result<(), Failure> {
-    let (definitions, mut outcome) = (objects::all::<CustomResourceDefinition>(&admin), Ok(()));
+    let (crds, mut result) = (objects::all::<CustomResourceDefinition>(&admin), Ok(()));
     for definition in gateway_definitions() {
-        outcome = outcome.and(objects::ensure(&definitions, definition).await);
+        result = result.and(objects::ensure(&crds, definition).await);
     }
     let kind = GroupVersionKind::gvk("gateway.networking.k8s.io", "v1", "GatewayClass");
     let classes = Api::all_with(admin.clone(), &ApiResource::from_gvk_with_plural(&kind, "gatewayclasses"));
-    let class = gateway_class(CLASS, &Config::default().controller);
-    outcome.and(disown_definitions(&admin).await).and(objects::ensure(&classes, class).await)
+    let class = gateway_class(CLASS_NAME, &Config::default().controller);
+    result.and(release_gateway_crds(&admin).await).and(objects::ensure(&classes, class).await)
 }
 
-async fn disown_definitions(admin: &Client) -> Result<(), Failure> {
-    let definitions = objects::all::<CustomResourceDefinition>(admin);
+async fn release_gateway_crds(admin: &Client) -> Result<(), Failure> {
+    let crds = objects::all::<CustomResourceDefinition>(admin);
     for definition in gateway_definitions() {
         let metadata = &definition["metadata"];
-        let is_ours =
-            |crd: &DynamicObject| json!(crd.annotations().get(APPROVAL)) == metadata["annotations"][APPROVAL];
-        let stored = definitions.get_opt(metadata["name"].as_str().unwrap_or_default()).await?;
+        let is_ours = |crd: &DynamicObject| {
+            json!(crd.annotations().get(API_APPROVED_ANNOTATION))
+                == metadata["annotations"][API_APPROVED_ANNOTATION]
+        };
+        let stored = crds.get_opt(metadata["name"].as_str().unwrap_or_default()).await?;
         if let Some(crd) = stored.filter(is_ours) {
-            disown(&definitions, &crd).await?;
+            release_managed_fields(&crds, &crd).await?;
         }
     }
     Ok(())
 }
 
-/// Gives up the fields of a CRD, so that applying the official one is no conflict. One field that nobody changes is kept: without
-/// any manager, the first apply would find all fields owned by `before-first-apply`.
-async fn disown(definitions: &Api<DynamicObject>, crd: &DynamicObject) -> Result<(), Failure> {
+/// Releases ownership of a CRD's managedFields, so that server-side apply of the official CRD does not
+/// conflict. Keeps one field that never changes, because without any manager the first apply would assign all
+/// fields to `before-first-apply`.
+async fn release_managed_fields(crds: &Api<DynamicObject>, crd: &DynamicObject) -> Result<(), Failure> {
     let fields = json!({"f:spec": {"f:group": {}}});
     if crd
         .managed_fields()
@@ -114,7 +118,7 @@ async fn disown(definitions: &Api<DynamicObject>, crd: &DynamicObject) -> Result
     {
         let entry = json!({"manager": "cluster", "operation": "Update", "apiVersion": "apiextensions.k8s.io/v1", "fieldsType": "FieldsV1", "fieldsV1": fields});
         let patch = Patch::Merge(json!({"metadata": {"managedFields": [entry]}}));
-        definitions.patch(&crd.name_any(), &PatchParams::default(), &patch).await?;
+        crds.patch(&crd.name_any(), &PatchParams::default(), &patch).await?;
     }
     Ok(())
 }

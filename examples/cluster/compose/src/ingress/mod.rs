@@ -1,4 +1,5 @@
-//! Ingresses and Gateways on a node's ports (feature `ingress`). One control plane node writes their statuses.
+//! Serves Ingresses and Gateways on a node's ports (feature `ingress`). One control plane node writes their
+//! statuses.
 
 mod classes;
 mod peers;
@@ -12,7 +13,7 @@ use kube_netproxy_ingress::Peers;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
-use crate::builder::Change;
+use crate::builder::Customizer;
 use crate::cores::Cores;
 use crate::{Assembly, Error, Result};
 use peers::PeerTracker;
@@ -21,8 +22,8 @@ pub use kube_netproxy_ingress::{Config, Identity, IngressProxy};
 #[doc(hidden)]
 pub use {classes::remove_classes, peers::label_node};
 
-/// An ingress controller with the default IngressClass `cluster`, for [`Builder::ingress`](crate::Builder::ingress) or
-/// [`Assembly::start_ingress`].
+/// An ingress controller with the default IngressClass `cluster`. Pass it to
+/// [`Builder::ingress`](crate::Builder::ingress) or [`Assembly::start_ingress`].
 #[must_use]
 #[non_exhaustive]
 pub struct Ingress {
@@ -30,23 +31,26 @@ pub struct Ingress {
     pub http: Option<TcpListener>,
     /// The listener for HTTPS.
     pub https: Option<TcpListener>,
-    /// The proxy's settings. By default it also serves Ingresses without a class, and Gateways, and writes statuses.
+    /// The proxy's configuration. By default the proxy also serves Gateways and Ingresses without a class,
+    /// and writes their statuses.
     pub config: Config,
-    /// Further IngressClasses to create and serve.
+    /// Additional IngressClasses to create and serve.
     pub classes: Vec<String>,
-    /// Whether the Gateway API's CRDs and a GatewayClass are installed. Default: no.
+    /// Whether to install the Gateway API CRDs and a GatewayClass. Default: `false`.
     pub gateway_api: bool,
-    /// Whether workers that serve Ingresses may read the Secrets that those name. Default: no.
+    /// Whether worker nodes that serve Ingresses may read the Secrets that those Ingresses reference.
+    /// Default: `false`.
     pub share_secrets: bool,
-    /// Whether there are several control plane nodes, which elect the writer of statuses. Default: no.
+    /// Whether to elect a leader to write statuses, for clusters with several control plane nodes. Default:
+    /// `false`.
     pub leader_election: bool,
-    /// Threads of its own for the connections. Default: the current runtime.
+    /// Dedicated threads for serving connections. Default: the current runtime.
     pub threads: Option<Cores>,
-    changes: Vec<Change<IngressProxy>>,
+    customizers: Vec<Customizer<IngressProxy>>,
 }
 
 impl Ingress {
-    /// An ingress on these listeners.
+    /// Creates an ingress controller that serves on the given listeners.
     pub fn new(http: Option<TcpListener>, https: Option<TcpListener>) -> Self {
         let config = Config { classless: true, gateways: true, announce: true, ..Config::default() };
         let (classes, changes) = (Vec::new(), Vec::new());
@@ -59,25 +63,26 @@ impl Ingress {
             share_secrets: false,
             leader_election: false,
             threads: None,
-            changes,
+            customizers: changes,
         }
     }
 
-    /// Gets the proxy before it runs, for its metrics or a default certificate that is renewed.
+    /// Customizes the proxy before it runs, for example to expose its metrics or to set a renewing default
+    /// certificate.
     pub fn configure(mut self, change: impl FnOnce(IngressProxy) -> IngressProxy + Send + 'static) -> Self {
-        self.changes.push(Box::new(change));
+        self.customizers.push(Box::new(change));
         self
     }
 
     async fn install(&mut self, assembly: &Assembly) {
         classes::reconcile(assembly, std::mem::take(&mut self.classes), self.gateway_api).await;
         if self.config.gateway_endpoint.is_some() {
-            let addresses = |admin| async move { rbac::gateway_addresses(&admin).await };
+            let addresses = |admin| async move { rbac::grant_gateway_addresses(&admin).await };
             assembly.reconcile("the role for the addresses of Gateways", addresses).await;
         }
     }
 
-    /// Follows the other proxies, and lets those on workers read the Secrets that are in use.
+    /// Tracks the ingress proxies on other nodes, and grants those on workers read access to the Secrets in use.
     fn track_peers(
         &self,
         assembly: &Assembly,
@@ -85,7 +90,7 @@ impl Ingress {
         node: &str,
         addresses: Vec<IpAddr>,
     ) -> IngressProxy {
-        let (peers, following) = watch::channel(Peers::default());
+        let (peers, peers_receiver) = watch::channel(Peers::default());
         if assembly.is_control_plane() {
             let (supervisor, (has_workers, workers)) = (&assembly.supervisor, watch::channel(None));
             let tracker = PeerTracker {
@@ -98,46 +103,51 @@ impl Ingress {
             supervisor.spawn("ingress", tracker.run(assembly.admin(), supervisor.shutdown()));
             let shared =
                 if self.share_secrets { proxy.secrets() } else { watch::channel(Default::default()).1 };
-            supervisor.spawn_until_shutdown("ingress", rbac::secrets(assembly.admin(), shared, workers));
+            supervisor.spawn_until_shutdown(
+                "ingress",
+                rbac::run_secret_access_sync(assembly.admin(), shared, workers),
+            );
         }
-        proxy.among(following)
+        proxy.with_peers(peers_receiver)
     }
 }
 
 impl Assembly {
-    /// Starts an ingress on the node with this name and these addresses. The receiver says when it has its routes; without a listener
-    /// nothing is served, and there is none. It needs the [roles of add-ons](Self::grant_addon_roles).
+    /// Starts an ingress controller on the node with the given name and addresses. Returns a receiver that
+    /// reports when the routes are loaded, or `None` if there is no listener to serve. Requires the [add-on
+    /// RBAC roles](Self::grant_addon_roles).
     ///
     /// # Errors
-    /// If its settings are wrong.
+    /// Returns an error if the ingress configuration is invalid.
     pub async fn start_ingress(
         &self,
         mut ingress: Ingress,
         node: &str,
         addresses: Vec<IpAddr>,
     ) -> Result<Option<watch::Receiver<bool>>> {
-        let (is_worker, serves) =
+        let (is_worker, has_listener) =
             (!self.is_control_plane(), ingress.http.is_some() || ingress.https.is_some());
         if !is_worker {
             self.reconcile("the role by which nodes serve Ingresses", async |admin| {
-                rbac::routes(&admin).await
+                rbac::grant_route_access(&admin).await
             })
             .await;
         }
-        self.supervisor.spawn_until_shutdown("ingress", label_node(self.admin(), node.to_owned(), serves));
-        if !serves {
+        self.supervisor
+            .spawn_until_shutdown("ingress", label_node(self.admin(), node.to_owned(), has_listener));
+        if !has_listener {
             return Ok(None);
         }
         if !is_worker {
             ingress.install(self).await;
         }
         let config = Config { secrets_by_name: is_worker, ..ingress.config.clone() };
-        let proxy =
-            IngressProxy::new(self.addon(crate::rbac::INGRESS), config).map_err(Error::of("ingress"))?;
+        let proxy = IngressProxy::new(self.addon_client(crate::rbac::INGRESS), config)
+            .map_err(Error::for_component("ingress"))?;
         let proxy = ingress.track_peers(self, proxy, node, addresses);
-        let Ingress { http, https, threads, changes, .. } = ingress;
+        let Ingress { http, https, threads, customizers: changes, .. } = ingress;
         let proxy = changes.into_iter().fold(proxy, |proxy, change| change(proxy));
-        let proxy = threads.iter().map(Cores::runtimes).fold(proxy, IngressProxy::on);
+        let proxy = threads.iter().map(Cores::runtimes).fold(proxy, IngressProxy::with_runtimes);
         let ready = proxy.ready();
         self.supervisor.spawn_infallible(
             "ingress",

@@ -1,4 +1,5 @@
-//! What proxies may do beyond the role `system:ingress`. A worker reads under its node's name, and of all Secrets only those that are served.
+//! RBAC permissions of ingress proxies beyond the `system:ingress` role. A worker reads with its node
+//! identity, and only the Secrets that are in use.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -11,28 +12,31 @@ use kube_ctrl_informer::Key;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
-const VERSION: &str = "rbac.authorization.k8s.io/v1";
-/// The Role and its binding in each namespace.
-const SECRETS: &str = "cluster:ingress-secrets";
-/// After this time what failed is tried again, and what somebody changed is put right.
-const AGAIN: [Duration; 2] = [Duration::from_secs(5), Duration::from_secs(60)];
+const RBAC_API_VERSION: &str = "rbac.authorization.k8s.io/v1";
+/// The name of the per-namespace Role and RoleBinding that grant access to ingress Secrets.
+const SECRETS_ROLE_NAME: &str = "cluster:ingress-secrets";
+/// The retry interval after a failure, and the resync period that reverts external changes.
+const RETRY_AND_RESYNC_DELAYS: [Duration; 2] = [Duration::from_secs(5), Duration::from_secs(60)];
 
-fn nodes() -> Value {
+fn nodes_subject() -> Value {
     json!({"kind": "Group", "name": "system:nodes"})
 }
 
 fn role_and_binding(rules: &Value) -> [Value; 2] {
-    let binding = json!({"apiVersion": VERSION, "kind": "RoleBinding", "metadata": {"name": SECRETS},
-        "roleRef": {"kind": "Role", "name": SECRETS}, "subjects": [nodes()]});
-    [json!({"apiVersion": VERSION, "kind": "Role", "metadata": {"name": SECRETS}, "rules": rules}), binding]
+    let binding = json!({"apiVersion": RBAC_API_VERSION, "kind": "RoleBinding", "metadata": {"name": SECRETS_ROLE_NAME},
+        "roleRef": {"kind": "Role", "name": SECRETS_ROLE_NAME}, "subjects": [nodes_subject()]});
+    [
+        json!({"apiVersion": RBAC_API_VERSION, "kind": "Role", "metadata": {"name": SECRETS_ROLE_NAME}, "rules": rules}),
+        binding,
+    ]
 }
 
-/// Lets the proxy make a load balancer for each Gateway.
-pub(super) async fn gateway_addresses(admin: &Client) -> Result<(), Failure> {
+/// Allows the proxy to manage the LoadBalancer Service and EndpointSlices of each Gateway.
+pub(super) async fn grant_gateway_addresses(admin: &Client) -> Result<(), Failure> {
     let rule = json!({"verbs": ["create", "patch", "delete"], "apiGroups": ["", "discovery.k8s.io"], "resources": ["services", "endpointslices"]});
     let account = json!({"kind": "ServiceAccount", "name": rbac::INGRESS, "namespace": "kube-system"});
     rbac::grant(admin, "cluster:gateway-addresses", &[rule], &account).await?;
-    rbac::until_allowed(
+    rbac::wait_until_allowed(
         admin,
         &format!("system:serviceaccount:kube-system:{}", rbac::INGRESS),
         "create",
@@ -41,19 +45,21 @@ pub(super) async fn gateway_addresses(admin: &Client) -> Result<(), Failure> {
     .await
 }
 
-/// Lets nodes see Ingresses and Gateways. Services, EndpointSlices and namespaces they see for kube-proxy and DNS.
-pub(super) async fn routes(admin: &Client) -> Result<(), Failure> {
+/// Allows nodes to list and watch Ingress and Gateway API resources. Nodes can already read Services,
+/// EndpointSlices and namespaces for kube-proxy and DNS.
+pub(super) async fn grant_route_access(admin: &Client) -> Result<(), Failure> {
     let rule = |group: &str, resources: &[&str]| json!({"verbs": ["list", "watch"], "apiGroups": [group], "resources": resources});
     let gateways = ["gatewayclasses", "gateways", "httproutes", "grpcroutes", "referencegrants"];
     let rules = [
         rule("networking.k8s.io", &["ingresses", "ingressclasses"]),
         rule("gateway.networking.k8s.io", &gateways),
     ];
-    rbac::grant(admin, "cluster:nodes-serve-ingress", &rules, &nodes()).await
+    rbac::grant(admin, "cluster:nodes-serve-ingress", &rules, &nodes_subject()).await
 }
 
-/// Lets nodes watch the Secrets that are `used`, while this machine leads and there are workers.
-pub(super) async fn secrets(
+/// Keeps the Roles up to date that let nodes watch the Secrets in `used`, while this node is the leader and
+/// workers serve Ingresses.
+pub(super) async fn run_secret_access_sync(
     admin: Client,
     mut used: watch::Receiver<BTreeSet<Key>>,
     mut has_workers: watch::Receiver<Option<bool>>,
@@ -62,53 +68,55 @@ pub(super) async fn secrets(
         let (all, workers) = (used.borrow_and_update().clone(), *has_workers.borrow_and_update());
         let mut failed = None;
         if let Some(workers) = workers {
-            failed = write(&admin, if workers { all } else { BTreeSet::new() }).await.err();
+            failed = sync_secret_roles(&admin, if workers { all } else { BTreeSet::new() }).await.err();
         }
-        let pause = AGAIN[usize::from(failed.is_none())];
+        let delay = RETRY_AND_RESYNC_DELAYS[usize::from(failed.is_none())];
         failed
             .into_iter()
             .for_each(|error| tracing::warn!(%error, "failed to let workers read the Secrets of Ingresses"));
         tokio::select! {
             Ok(()) = used.changed() => {}
             Ok(()) = has_workers.changed() => {}
-            () = tokio::time::sleep(pause) => {}
+            () = tokio::time::sleep(delay) => {}
         }
     }
 }
 
-/// A namespace that refuses it does not cost the others theirs.
-async fn write(admin: &Client, used: BTreeSet<Key>) -> Result<(), Failure> {
-    let mut wanted = BTreeMap::<String, Vec<String>>::new();
-    let ours = ListParams::default().fields(&format!("metadata.name={SECRETS}"));
-    let roles = objects::all::<Role>(admin).list(&ours).await?.items;
+/// Syncs the Secret Role and RoleBinding of each namespace. A failure in one namespace does not affect the others.
+async fn sync_secret_roles(admin: &Client, used: BTreeSet<Key>) -> Result<(), Failure> {
+    let mut desired = BTreeMap::<String, Vec<String>>::new();
+    let by_name = ListParams::default().fields(&format!("metadata.name={SECRETS_ROLE_NAME}"));
+    let roles = objects::all::<Role>(admin).list(&by_name).await?.items;
     let bound: BTreeSet<_> = objects::all::<RoleBinding>(admin)
-        .list(&ours)
+        .list(&by_name)
         .await?
         .iter()
-        .filter_map(|one| one.namespace())
+        .filter_map(|binding| binding.namespace())
         .collect();
-    wanted.extend(roles.iter().filter_map(|role| Some((role.namespace()?, Vec::new()))));
-    used.into_iter().for_each(|key| wanted.entry(key.namespace).or_default().push(key.name));
+    desired.extend(roles.iter().filter_map(|role| Some((role.namespace()?, Vec::new()))));
+    used.into_iter().for_each(|key| desired.entry(key.namespace).or_default().push(key.name));
     let mut result = Ok(());
-    for (namespace, names) in wanted {
+    for (namespace, names) in desired {
         let rules = json!([{"verbs": ["list", "watch"], "apiGroups": [""], "resources": ["secrets"], "resourceNames": names}]);
-        let is_there = roles
+        let is_current = roles
             .iter()
             .any(|role| role.namespace().as_ref() == Some(&namespace) && role.data["rules"] == rules);
-        if !is_there || !bound.contains(&namespace) {
-            result = result.and(replace(admin, &namespace, (!names.is_empty()).then_some(rules)).await);
+        if !is_current || !bound.contains(&namespace) {
+            result =
+                result.and(put_or_delete_role(admin, &namespace, (!names.is_empty()).then_some(rules)).await);
         }
     }
     result
 }
 
-/// A rule without names would be for all Secrets, so there is none then.
-async fn replace(admin: &Client, namespace: &str, rules: Option<Value>) -> Result<(), Failure> {
+/// Writes a namespace's Role and RoleBinding, or deletes them if `rules` is `None`: a rule with empty
+/// `resourceNames` would match all Secrets.
+async fn put_or_delete_role(admin: &Client, namespace: &str, rules: Option<Value>) -> Result<(), Failure> {
     let (roles, bindings) =
         (objects::namespaced::<Role>(admin, namespace), objects::namespaced::<RoleBinding>(admin, namespace));
     let Some([role, binding]) = rules.map(|rules| role_and_binding(&rules)) else {
-        objects::delete_if(&bindings, SECRETS, |_| true).await?;
-        return objects::delete_if(&roles, SECRETS, |_| true).await;
+        objects::delete_if(&bindings, SECRETS_ROLE_NAME, |_| true).await?;
+        return objects::delete_if(&roles, SECRETS_ROLE_NAME, |_| true).await;
     };
     objects::put(&roles, role).await?;
     objects::put(&bindings, binding).await

@@ -1,4 +1,4 @@
-//! The node assembly: every node, simulated or real, starts here.
+//! Starts a node's components. Simulated and real nodes share this code.
 
 use std::time::Duration;
 
@@ -13,11 +13,12 @@ use tokio_util::sync::CancellationToken;
 use super::Node;
 use crate::{Assembly, Error, Failure, Result, kubelets};
 
-/// How long a start waits for a component before it goes on without it. Static pods must run without an API server.
+/// The time that startup waits for a component to become ready before it continues, because static pods must
+/// run without an API server.
 pub const READY_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A network component that is built and not started.
-pub(crate) struct Component {
+/// A network component of a node that has been constructed but not started.
+pub(crate) struct NetworkComponent {
     pub(crate) name: &'static str,
     pub(crate) ready: watch::Receiver<bool>,
     pub(crate) run: BoxFuture<'static, Result<(), Failure>>,
@@ -27,38 +28,40 @@ pub(crate) struct Component {
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct RunningNode {
-    /// The readiness of its network components by name: `kube-proxy`, `network policies`, `pod network`, `cluster DNS`.
+    /// The readiness of the node's network components, by name: `kube-proxy`, `network policies`,
+    /// `pod network`, `cluster DNS`.
     pub network: Vec<(&'static str, watch::Receiver<bool>)>,
-    /// Whether the Node is Ready. It first changes when the Node is registered.
+    /// Whether the Node is Ready. The first update arrives when the Node is registered.
     pub ready: watch::Receiver<bool>,
-    /// Stops its components, and leaves the Node object and the containers.
+    /// Cancelling this token stops the node's components. The Node object and the containers remain.
     pub stop: CancellationToken,
     pub(crate) server: KubeletServer,
 }
 
 impl Assembly {
-    /// Starts a node's components, and returns without waiting for them. Must be called within a tokio runtime.
+    /// Starts a node's components without waiting for their readiness. Must be called within a tokio runtime.
     ///
     /// # Errors
-    /// If the node's settings are wrong; then nothing has started.
+    /// Returns an error if the node's configuration is invalid, in which case no component has started.
     pub fn start_node(&self, mut node: Node) -> Result<RunningNode> {
         let stop = self.supervisor.shutdown().child_token();
         let components = node.network_components(self, &stop)?;
         let Node { runtime, config, storage, listener, hooks, .. } = node;
         let (client, hooks) = (self.clients.kubelet(&config.node_name), hooks.into_inner());
-        let agent = Agent::new(client, runtime, storage, self.clock, config).map_err(Error::of("kubelet"))?;
-        let agent = hooks
-            .agent
+        let kubelet = Agent::new(client, runtime, storage, self.clock, config)
+            .map_err(Error::for_component("kubelet"))?;
+        let kubelet = hooks
+            .kubelet
             .into_iter()
-            .try_fold(agent, |agent, change| change(agent))
-            .map_err(Error::of("kubelet"))?;
+            .try_fold(kubelet, |kubelet, change| change(kubelet))
+            .map_err(Error::for_component("kubelet"))?;
         let network =
             Vec::from_iter(components.iter().map(|component| (component.name, component.ready.clone())));
         let running = RunningNode {
             network,
-            ready: agent.ready(),
+            ready: kubelet.ready(),
             stop: stop.clone(),
-            server: agent.server(Allowed::default()),
+            server: kubelet.server(Allowed::default()),
         };
 
         let (before_network, before_kubelet) = match hooks.api_server_ready {
@@ -66,14 +69,14 @@ impl Assembly {
             None => (async {}.boxed(), network_ready(&running).boxed()),
         };
         let before_network = before_network.shared();
-        for Component { name, run, .. } in components {
-            self.supervisor.spawn(name, after(before_network.clone(), run, stop.clone()));
+        for NetworkComponent { name, run, .. } in components {
+            self.supervisor.spawn(name, run_after(before_network.clone(), run, stop.clone()));
         }
         if let Some((listener, tls)) = listener {
             let served = kubelets::serve_tls(running.server.clone(), listener, tls, stop.clone());
             self.supervisor.spawn_infallible("kubelet server", served);
         }
-        self.supervisor.spawn("kubelet", after(before_kubelet, agent.run(stop.clone()).map(Ok), stop));
+        self.supervisor.spawn("kubelet", run_after(before_kubelet, kubelet.run(stop.clone()).map(Ok), stop));
         Ok(running)
     }
 }
@@ -83,7 +86,7 @@ impl Node {
         &mut self,
         assembly: &Assembly,
         stop: &CancellationToken,
-    ) -> Result<Vec<Component>> {
+    ) -> Result<Vec<NetworkComponent>> {
         let (name, mut components) = (self.config.node_name.clone(), Vec::new());
         if let Some((dataplane, config)) = self.proxy.take() {
             let config = kube_netproxy::Config {
@@ -100,28 +103,28 @@ impl Node {
         #[cfg(feature = "embedded")]
         components.extend(self.routes.take().map(|mesh| {
             let (ready, run) = (mesh.ready(), mesh.run(stop.clone()));
-            Component { name: "pod network", ready, run: async { Ok(run.await?) }.boxed() }
+            NetworkComponent { name: "pod network", ready, run: async { Ok(run.await?) }.boxed() }
         }));
         if let Some(dns) = self.dns.take() {
-            self.config.labels.extend([dns.label()]);
+            self.config.labels.extend([dns.node_label()]);
             components.push(dns.component(assembly, &name, stop.clone())?);
         }
         Ok(components)
     }
 }
 
-fn proxy_component(proxy: Proxy, stop: CancellationToken) -> Component {
+fn proxy_component(proxy: Proxy, stop: CancellationToken) -> NetworkComponent {
     let (mut status, (sender, ready)) = (proxy.status(), watch::channel(false));
     let run = async move {
         let mut running = proxy.run(stop);
         tokio::select! {
             biased;
-            ended = &mut running => return Ok(ended?),
+            result = &mut running => return Ok(result?),
             synced = status.wait_for(|status| status.ready) => sender.send_replace(synced.is_ok()),
         };
         Ok(running.await?)
     };
-    Component { name: "kube-proxy", ready, run: run.boxed() }
+    NetworkComponent { name: "kube-proxy", ready, run: run.boxed() }
 }
 
 fn network_ready(node: &RunningNode) -> impl Future<Output = ()> + use<> {
@@ -130,8 +133,8 @@ fn network_ready(node: &RunningNode) -> impl Future<Output = ()> + use<> {
     tokio::time::timeout(READY_TIMEOUT, all).map(drop)
 }
 
-/// Runs `work` after `condition`, unless the node is stopped before.
-async fn after(
+/// Runs `work` once `condition` resolves, unless `stop` is cancelled first.
+async fn run_after(
     condition: impl Future<Output = ()>,
     work: impl Future<Output = Result<(), Failure>>,
     stop: CancellationToken,

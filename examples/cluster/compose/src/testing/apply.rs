@@ -1,4 +1,4 @@
-//! Manifests.
+//! Applies YAML and JSON manifests to a test cluster.
 
 use kube::Api;
 use kube::api::{ApiResource, DynamicObject, GroupVersionKind, Patch, PatchParams};
@@ -8,11 +8,12 @@ use super::TestCluster;
 use crate::{Error, Result};
 
 impl TestCluster {
-    /// Applies YAML or JSON documents in their order, as `kubectl apply --server-side --force-conflicts` does. Objects without a namespace go
-    /// into `default`. A CRD is served when the next document is applied.
+    /// Applies YAML or JSON documents in order, like `kubectl apply --server-side --force-conflicts`. Objects
+    /// without a namespace go into `default`. A CRD is served before the next document is applied.
     ///
     /// # Errors
-    /// The first that is malformed or refused; unknown fields are refused. Nothing is applied if the text does not parse.
+    /// Returns an error for the first document that is malformed or rejected. Unknown fields are rejected.
+    /// Nothing is applied if the text does not parse.
     pub async fn apply(&self, manifests: &str) -> Result<()> {
         let documents = kube_api_compat::yaml::documents::<Value>(manifests);
         let documents =
@@ -45,12 +46,12 @@ impl TestCluster {
                 "no matches for kind {kind:?} in version {version:?}: ensure CRDs are installed first"
             ))
         };
-        let row = self.api().kinds().of_object(version, kind).cloned().ok_or_else(unknown)?;
+        let kind_info = self.api().kinds().of_object(version, kind).cloned().ok_or_else(unknown)?;
         let resource = ApiResource::from_gvk_with_plural(
-            &GroupVersionKind::gvk(&row.group, &row.version, kind),
-            &row.plural,
+            &GroupVersionKind::gvk(&kind_info.group, &kind_info.version, kind),
+            &kind_info.plural,
         );
-        let api = self.objects(&resource, text("/metadata/namespace").unwrap_or("default"));
+        let api = self.dynamic_api(&resource, text("/metadata/namespace").unwrap_or("default"));
         api.patch(
             name,
             &PatchParams::apply("kube-cluster").force().validation_strict(),
@@ -60,11 +61,11 @@ impl TestCluster {
         Ok(())
     }
 
-    /// The objects of a resource: those in `namespace`, if it has namespaces.
-    pub(super) fn objects(&self, resource: &ApiResource, namespace: &str) -> Api<DynamicObject> {
+    /// Returns an admin `Api` for `resource`, scoped to `namespace` if the resource is namespaced.
+    pub(super) fn dynamic_api(&self, resource: &ApiResource, namespace: &str) -> Api<DynamicObject> {
         let kinds = self.api().kinds();
         match kinds.find(&resource.group, &resource.version, &resource.plural) {
-            Some(row) if !row.is_namespaced() => Api::all_with(self.admin(), resource),
+            Some(kind_info) if !kind_info.is_namespaced() => Api::all_with(self.admin(), resource),
             _ => Api::namespaced_with(self.admin(), namespace, resource),
         }
     }

@@ -1,4 +1,4 @@
-//! What a test cluster is made of.
+//! The builder that configures a test cluster.
 
 use std::time::Duration;
 
@@ -12,10 +12,10 @@ use serde_json::Value;
 use super::{TestCluster, sequencer};
 use crate::{Builder, Result};
 
-/// Where simulated time begins: 2030-01-01T00:00:00Z.
+/// The start of simulated time: 2030-01-01T00:00:00Z.
 const EPOCH: Timestamp = Timestamp::constant(1_893_456_000, 0);
 
-/// Builds a [`TestCluster`]. By default that has one node, all controllers, and the seed 0.
+/// Builds a [`TestCluster`]. The default has one node, all controllers, and seed 0.
 #[derive(Debug)]
 #[must_use]
 pub struct TestBuilder {
@@ -32,12 +32,13 @@ impl Default for TestBuilder {
 }
 
 impl TestBuilder {
-    /// The number of nodes, `node-1` to `node-COUNT`; each has 16 CPUs, 64 GiB and room for 110 pods.
+    /// Sets the number of nodes, named `node-1` to `node-COUNT`. Each has 16 CPUs, 64 GiB of memory and
+    /// capacity for 110 pods.
     pub fn nodes(self, count: usize) -> Self {
         Self { nodes: count, ..self }
     }
 
-    /// The seed of names, UIDs, jitter and the scheduler's ties.
+    /// Sets the random seed for generated names, UIDs, jitter and scheduler tie-breaking.
     pub fn seed(self, seed: u64) -> Self {
         self.with(|cluster| cluster.seed(seed))
     }
@@ -48,42 +49,45 @@ impl TestBuilder {
         self
     }
 
-    /// Which built-in controllers run, as `--controllers` names them: `*` is all, `-name` leaves one out.
+    /// Selects the built-in controllers, in the syntax of `--controllers`: `*` enables all, and `-name`
+    /// disables one.
     pub fn controllers(self, names: impl IntoIterator<Item = impl Into<String>>) -> Self {
         self.with(|cluster| cluster.controllers(names))
     }
 
-    /// Answers in this process for the webhooks at `host`, `NAME.NAMESPACE.svc`. Their configurations are applied as any manifest;
-    /// they need no `caBundle` and no Service.
+    /// Registers an in-process handler for the webhooks at `host` (`NAME.NAMESPACE.svc`). Apply their webhook
+    /// configurations like any manifest; they need no `caBundle` or Service.
     pub fn webhook(self, host: impl Into<String>, webhook: impl Webhook) -> Self {
         self.with(|cluster| cluster.webhook(host, webhook))
     }
 
-    /// How long waits take at most. Default: 15 simulated minutes with paused time, otherwise 30 seconds.
+    /// Sets the timeout of the `wait_*` methods. Default: 15 simulated minutes with paused time, otherwise 30
+    /// seconds.
     pub fn timeout(self, timeout: Duration) -> Self {
         Self { timeout: Some(timeout), ..self }
     }
 
-    /// Changes anything else: the store, admission plugins, controllers of your own, scheduler plugins.
+    /// Customizes the underlying cluster builder, for example its store, admission plugins, custom
+    /// controllers or scheduler plugins.
     pub fn with(self, change: impl FnOnce(Builder) -> Builder) -> Self {
         Self { cluster: change(self.cluster), ..self }
     }
 
-    /// Starts the cluster, and returns when its nodes are Ready and its CRDs established.
+    /// Starts the cluster, and waits until its nodes are Ready and its CRDs are established.
     ///
     /// # Errors
-    /// If a component does not start, or a CRD is invalid.
+    /// Returns an error if a component fails to start or a CRD is invalid.
     pub fn start(self) -> BoxFuture<'static, Result<TestCluster>> {
-        // An async function is compiled wherever it is polled; boxed, it is compiled here.
+        // An unboxed future would be compiled in every crate that polls it. Boxing compiles it once, in this crate.
         Box::pin(self.start_all())
     }
 
     async fn start_all(self) -> Result<TestCluster> {
         let (mut builder, is_paused) = (self.cluster, Clock::is_paused());
-        builder.provisioned = self.nodes;
+        builder.provisioned_node_count = self.nodes;
         if is_paused {
             builder.clock.get_or_insert_with(|| Clock::starting_at(EPOCH));
-            builder.transport = Some(Box::new(sequencer::one_at_a_time));
+            builder.transport = Some(Box::new(sequencer::sequential_transport));
         }
         let timeout = self.timeout.unwrap_or(Duration::from_secs(if is_paused { 900 } else { 30 }));
         let cluster = TestCluster::new(builder.start().await?, self.nodes, timeout);

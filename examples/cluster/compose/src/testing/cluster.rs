@@ -1,4 +1,4 @@
-//! A running test cluster.
+//! The handle to a running test cluster.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -7,80 +7,82 @@ use std::time::Duration;
 use kube::Client;
 use kube_api::User;
 
-use super::faults::Faults;
-use super::node::Scripts;
+use super::faults::FaultInjector;
+use super::node::ScriptsByImage;
 use super::{Fault, Script, TestBuilder, TestNode};
 use crate::{Cluster, clients};
 
-/// A cluster for one test; see [the module](super). It dereferences to its [`Cluster`], and stops when it is dropped.
+/// A cluster for a single test; see [the module](super). It dereferences to [`Cluster`], and stops when dropped.
 #[derive(Debug)]
 pub struct TestCluster {
     cluster: Cluster,
     nodes: Vec<TestNode>,
-    scripts: Scripts,
-    faults: Arc<Faults>,
+    scripts: ScriptsByImage,
+    faults: Arc<FaultInjector>,
     pub(super) timeout: Duration,
 }
 
 impl TestCluster {
-    /// The builder of a test cluster.
+    /// Returns a test cluster builder with the default configuration.
     pub fn builder() -> TestBuilder {
         TestBuilder::default()
     }
 
     pub(super) fn new(cluster: Cluster, nodes: usize, timeout: Duration) -> Self {
-        let scripts = Scripts::default();
+        let scripts = ScriptsByImage::default();
         let nodes = (1..=nodes).map(|n| TestNode::new(cluster.clone(), n, scripts.clone())).collect();
         Self { cluster, nodes, scripts, faults: Arc::default(), timeout }
     }
 
-    /// An administrator's client for the code under test: [faults](Self::inject) hit it. [`Cluster::admin`] is free of them.
+    /// Returns an admin client for the code under test, which is subject to [injected faults](Self::inject).
+    /// [`Cluster::admin`] bypasses them.
     pub fn client(&self) -> Client {
         self.client_as(User::admin())
     }
 
-    /// A client of this user for the code under test, with the permissions that RBAC gives it.
+    /// Returns a client for the code under test that authenticates as `user` and is subject to RBAC.
     pub fn client_as(&self, user: User) -> Client {
-        let transport = self.faults.clone().before(self.cluster.transport.clone());
+        let transport = self.faults.clone().wrap_transport(self.cluster.transport.clone());
         clients::in_process(transport, user, "test")
     }
 
-    /// A client of a ServiceAccount for the code under test: it finds the rules that your ClusterRole lacks.
+    /// Returns a client for the code under test that authenticates as a ServiceAccount. Use it to find rules
+    /// that are missing from your ClusterRole.
     pub fn service_account_client(&self, namespace: &str, name: &str) -> Client {
         self.client_as(clients::service_account(namespace, name))
     }
 
-    /// Fails the next matching requests of the code under test.
+    /// Injects a fault into the next matching requests of the code under test.
     pub fn inject(&self, fault: Fault) {
         self.faults.add(fault);
     }
 
-    /// How many injected failures no request has met yet.
+    /// Returns the number of injected failures that no request has triggered yet.
     pub fn pending_faults(&self) -> usize {
         self.faults.pending()
     }
 
-    /// Ends the open watches of the code under test, as the restart of an API server does.
+    /// Closes the open watches of the code under test, as an API server restart would.
     pub fn drop_watches(&self) {
         self.faults.drop_watches();
     }
 
-    /// Says what containers of an image, as pods write it, do on every node from now on. Others run until they are stopped, and pass
-    /// every probe.
+    /// Sets the simulated behaviour of containers with `image`, as spelled in the pod spec, on all nodes.
+    /// Containers without a script run until stopped and pass every probe.
     pub fn script(&self, image: &str, script: Script) {
         self.nodes.iter().for_each(|node| node.runtime().script(image, script.clone()));
         self.scripts.lock().insert(image.to_owned(), script);
     }
 
-    /// The simulated nodes.
+    /// Returns the simulated nodes.
     pub fn nodes(&self) -> &[TestNode] {
         &self.nodes
     }
 
-    /// The simulated node of this name.
+    /// Returns the simulated node with the given name.
     ///
     /// # Panics
-    /// If there is none, as indexing does: that is a mistake in the test.
+    /// Panics if the node does not exist, which is a bug in the test.
     #[track_caller]
     pub fn node(&self, name: &str) -> &TestNode {
         let Some(node) = self.nodes.iter().find(|node| node.name() == name) else {

@@ -1,4 +1,4 @@
-//! API failures that a test injects.
+//! Fault injection for API requests in tests.
 
 use std::sync::Arc;
 
@@ -12,7 +12,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::clients::Transport;
 
-/// A failure for [`TestCluster::inject`](super::TestCluster::inject). The request does not reach the API server.
+/// An API failure for [`TestCluster::inject`](super::TestCluster::inject). A failed request does not reach
+/// the API server.
 ///
 /// ```
 /// # use kube_cluster_compose as kube_cluster;
@@ -34,14 +35,14 @@ impl Fault {
         Self { code, reason, message, verbs: Vec::new(), resource: None, times: 1 }
     }
 
-    /// 409 `Conflict` for an update or a patch.
+    /// Fails an update or patch with 409 `Conflict`.
     pub fn conflict() -> Self {
         let message =
             "the object has been modified; please apply your changes to the latest version and try again";
         Self::new(StatusCode::CONFLICT, "Conflict", message).verbs(["update", "patch"])
     }
 
-    /// 429 `TooManyRequests` with `Retry-After: 1`, for any verb.
+    /// Fails a request of any verb with 429 `TooManyRequests` and `Retry-After: 1`.
     pub fn too_many_requests() -> Self {
         Self::new(
             StatusCode::TOO_MANY_REQUESTS,
@@ -50,34 +51,35 @@ impl Fault {
         )
     }
 
-    /// 503 `ServiceUnavailable`, for any verb.
+    /// Fails a request of any verb with 503 `ServiceUnavailable`.
     pub fn unavailable() -> Self {
         let message = "the server is currently unable to handle the request";
         Self::new(StatusCode::SERVICE_UNAVAILABLE, "ServiceUnavailable", message)
     }
 
-    /// Only for this resource, as RBAC rules name it: `pods`, or `pods/status`. Default: any.
+    /// Restricts the fault to one resource, spelled as in RBAC rules: `pods` or `pods/status`. Default: any
+    /// resource.
     pub fn on(self, resource: impl Into<String>) -> Self {
         Self { resource: Some(resource.into()), ..self }
     }
 
-    /// Only for these verbs, as RBAC rules name them.
+    /// Restricts the fault to the given verbs, spelled as in RBAC rules.
     pub fn verbs(self, verbs: impl IntoIterator<Item = impl Into<String>>) -> Self {
         Self { verbs: verbs.into_iter().map(Into::into).collect(), ..self }
     }
 
-    /// For so many requests. Default: one.
+    /// Sets the number of requests to fail. Default: one.
     pub fn times(self, times: usize) -> Self {
         Self { times, ..self }
     }
 
-    fn hits(&self, request: &RequestInfo) -> bool {
-        let is_meant = |wanted: &String| {
-            wanted.split_once('/').unwrap_or((wanted, "")) == (&request.resource, &request.subresource)
+    fn matches(&self, request: &RequestInfo) -> bool {
+        let is_same_resource = |resource: &String| {
+            resource.split_once('/').unwrap_or((resource, "")) == (&request.resource, &request.subresource)
         };
         self.times > 0
             && (self.verbs.is_empty() || self.verbs.iter().any(|verb| verb == request.verb.as_str()))
-            && self.resource.as_ref().is_none_or(is_meant)
+            && self.resource.as_ref().is_none_or(is_same_resource)
     }
 
     fn response(&self) -> Response<Body> {
@@ -96,33 +98,33 @@ impl Fault {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Faults {
-    waiting: Mutex<Vec<Fault>>,
-    /// Ends the watches that are open.
+pub(super) struct FaultInjector {
+    queue: Mutex<Vec<Fault>>,
+    /// Cancelling this token closes the open watches.
     watches: Mutex<CancellationToken>,
 }
 
-impl Faults {
+impl FaultInjector {
     pub(super) fn add(&self, fault: Fault) {
-        self.waiting.lock().push(fault);
+        self.queue.lock().push(fault);
     }
 
     pub(super) fn pending(&self) -> usize {
-        self.waiting.lock().iter().fold(0, |sum, fault| sum.saturating_add(fault.times))
+        self.queue.lock().iter().fold(0, |sum, fault| sum.saturating_add(fault.times))
     }
 
     pub(super) fn drop_watches(&self) {
         std::mem::take(&mut *self.watches.lock()).cancel();
     }
 
-    fn take(&self, request: &RequestInfo) -> Option<Response<Body>> {
-        let mut waiting = self.waiting.lock();
-        let fault = waiting.iter_mut().find(|fault| fault.hits(request))?;
+    fn take_failure(&self, request: &RequestInfo) -> Option<Response<Body>> {
+        let mut queue = self.queue.lock();
+        let fault = queue.iter_mut().find(|fault| fault.matches(request))?;
         fault.times -= 1;
         Some(fault.response())
     }
 
-    pub(super) fn before(self: Arc<Self>, next: Transport) -> Transport {
+    pub(super) fn wrap_transport(self: Arc<Self>, next: Transport) -> Transport {
         Arc::new(move |user, request| {
             let Ok(info) = RequestInfo::parse(
                 request.method(),
@@ -131,11 +133,13 @@ impl Faults {
             ) else {
                 return next(user, request);
             };
-            match (self.take(&info), info.verb) {
+            match (self.take_failure(&info), info.verb) {
                 (Some(failure), _) => std::future::ready(failure).boxed(),
                 (None, Verb::Watch) => {
                     let dropped = self.watches.lock().clone();
-                    next(user, request).map(|response| response.map(|body| body.until(dropped))).boxed()
+                    next(user, request)
+                        .map(|response| response.map(|body| body.until_cancelled(dropped)))
+                        .boxed()
                 }
                 (None, _) => next(user, request),
             }

@@ -1,4 +1,5 @@
-//! A cluster for tests: a real API server, controllers and scheduler, with simulated nodes. No root, no file, no socket.
+//! A cluster for tests: a real API server, controllers and scheduler, with simulated nodes. It needs no root,
+//! files or sockets.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread", start_paused = true)]
@@ -22,15 +23,18 @@
 //! ```
 //!
 //! # Paused time
-//! Under `#[tokio::test(start_paused = true)]` (tokio's feature `test-util`) minutes pass in milliseconds, the cluster's clock starts at
-//! 2030-01-01, and **the same seed gives the same history**: the same writes in the same order, with the same names, UIDs and timestamps.
-//! For that, requests reach the API server one at a time, each after a simulated millisecond. Your own code has to be deterministic too,
-//! and should take the time from [`Cluster::clock`](crate::Cluster::clock). With real time only the seed is the same.
+//! Under `#[tokio::test(start_paused = true)]` (tokio's feature `test-util`), minutes pass in milliseconds,
+//! the cluster's clock starts at 2030-01-01, and **runs with the same seed are deterministic**: they make the
+//! same writes in the same order, with the same names, UIDs and timestamps. To achieve this, requests reach
+//! the API server one at a time, each after a simulated millisecond. Your own code must also be
+//! deterministic, and should read the time from [`Cluster::clock`](crate::Cluster::clock). With real time,
+//! the seed is fixed but runs are not deterministic.
 //!
 //! # Limits
-//! - Nothing runs in pods, and nothing can connect to them; a [`Script`] says what containers seem to do.
-//! - No ServiceAccount has to exist, and no tokens are issued.
-//! - [Faults](Fault) hit the clients that the test hands out, not the cluster's own components, nor clients of a kubeconfig.
+//! - Pods run no processes and accept no connections. A [`Script`] defines the simulated behaviour of containers.
+//! - ServiceAccounts do not have to exist, and no tokens are issued.
+//! - [Faults](Fault) affect only the clients created for the code under test, not the cluster's own
+//!   components or clients that use a kubeconfig.
 
 mod apply;
 mod builder;

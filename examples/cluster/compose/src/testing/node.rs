@@ -1,4 +1,4 @@
-//! A simulated node that a test can kill, and its containers.
+//! Simulated nodes and containers that a test can kill.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,43 +8,43 @@ use kube_node::seam::{ContainerFilter, ContainerId, ContainerState, Runtime, San
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
-use super::wait::split;
+use super::wait::split_object_name;
 use super::{Script, TestCluster};
 use crate::node::{fake_runtime, numbered_name};
 use crate::{Cluster, Error, Node, Result};
 
-/// By image; a node that restarts gets them again.
-pub(super) type Scripts = Arc<Mutex<BTreeMap<String, Script>>>;
+/// The container scripts by image, which are reapplied when a node restarts.
+pub(super) type ScriptsByImage = Arc<Mutex<BTreeMap<String, Script>>>;
 
-/// A node of a [`TestCluster`].
+/// A simulated node of a [`TestCluster`].
 #[derive(Debug)]
 pub struct TestNode {
     cluster: Cluster,
     number: usize,
     name: String,
-    scripts: Scripts,
-    /// Its containers, and what stops its kubelet.
+    scripts: ScriptsByImage,
+    /// The node's container runtime, and the token that stops its kubelet.
     running: Mutex<(FakeRuntime, CancellationToken)>,
 }
 
 impl TestNode {
-    pub(super) fn new(cluster: Cluster, number: usize, scripts: Scripts) -> Self {
+    pub(super) fn new(cluster: Cluster, number: usize, scripts: ScriptsByImage) -> Self {
         let running = Mutex::new((fake_runtime(cluster.clock()), CancellationToken::new()));
         Self { cluster, number, name: numbered_name(number), scripts, running }
     }
 
-    /// The name of its Node object.
+    /// Returns the name of the Node object.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Its container runtime, for scripts that hold on this node alone.
+    /// Returns the node's fake container runtime, for scripts that apply only to this node.
     pub fn runtime(&self) -> FakeRuntime {
         self.running.lock().0.clone()
     }
 
-    /// Cuts its power: heartbeats stop and its containers are gone. As in any cluster, the Node turns NotReady after 40 seconds, and its pods
-    /// are evicted five minutes later.
+    /// Simulates a power failure: heartbeats stop and the node's containers disappear. As in a real cluster,
+    /// the Node becomes NotReady after 40 seconds, and its pods are evicted five minutes later.
     pub fn kill(&self) {
         let runtime = fake_runtime(self.cluster.clock());
         self.scripts.lock().iter().for_each(|(image, script)| runtime.script(image, script.clone()));
@@ -53,10 +53,11 @@ impl TestNode {
         running.0 = runtime;
     }
 
-    /// Boots it, after a [`kill`](Self::kill) if it still runs; returns when it is Ready.
+    /// Boots the node and waits until it is Ready. Calls [`kill`](Self::kill) first, in case the node is
+    /// still running.
     ///
     /// # Errors
-    /// If the cluster has stopped.
+    /// Returns an error if the cluster has stopped.
     pub async fn restart(&self) -> Result<()> {
         self.kill();
         let stop = self.cluster.add_node(Node::numbered(self.number, self.runtime())).await?;
@@ -64,41 +65,41 @@ impl TestNode {
         Ok(())
     }
 
-    async fn running(&self, pod: &str, container: &str) -> Option<(FakeRuntime, ContainerId)> {
-        let (runtime, (namespace, pod)) = (self.runtime(), split(pod));
+    async fn find_running_container(&self, pod: &str, container: &str) -> Option<(FakeRuntime, ContainerId)> {
+        let (runtime, (namespace, pod)) = (self.runtime(), split_object_name(pod));
         let mut sandboxes = runtime.sandboxes(&SandboxFilter::default()).await.ok()?;
         sandboxes.retain(|sandbox| sandbox.pod.namespace == namespace && sandbox.pod.name == pod);
         let containers = runtime.containers(&ContainerFilter::default()).await.ok()?;
         let mut running = containers
             .into_iter()
-            .filter(|one| one.name == container && one.state == ContainerState::Running);
+            .filter(|status| status.name == container && status.state == ContainerState::Running);
         running
-            .find(|one| sandboxes.iter().any(|sandbox| sandbox.id == one.sandbox))
-            .map(|one| (runtime, one.id))
+            .find(|status| sandboxes.iter().any(|sandbox| sandbox.id == status.sandbox))
+            .map(|status| (runtime, status.id))
     }
 }
 
-/// Containers. A pod is `NAME` in the namespace `default`, or `NAMESPACE/NAME`.
+/// Container operations. A pod is identified as `NAME` in the `default` namespace, or as `NAMESPACE/NAME`.
 impl TestCluster {
-    /// Ends a running container with this exit code.
+    /// Makes a running container exit with `code`.
     ///
     /// # Errors
-    /// If no such container runs.
+    /// Returns an error if the container is not running.
     pub async fn exit(&self, pod: &str, container: &str, code: i32) -> Result<()> {
-        self.running(pod, container).await.map(|(runtime, id)| runtime.exit(&id, code))
+        self.find_running_container(pod, container).await.map(|(runtime, id)| runtime.exit(&id, code))
     }
 
-    /// Ends a running container as `OOMKilled`.
+    /// Terminates a running container with the reason `OOMKilled`.
     ///
     /// # Errors
-    /// If no such container runs.
+    /// Returns an error if the container is not running.
     pub async fn oom_kill(&self, pod: &str, container: &str) -> Result<()> {
-        self.running(pod, container).await.map(|(runtime, id)| runtime.oom_kill(&id))
+        self.find_running_container(pod, container).await.map(|(runtime, id)| runtime.oom_kill(&id))
     }
 
-    async fn running(&self, pod: &str, container: &str) -> Result<(FakeRuntime, ContainerId)> {
+    async fn find_running_container(&self, pod: &str, container: &str) -> Result<(FakeRuntime, ContainerId)> {
         for node in self.nodes() {
-            if let Some(found) = node.running(pod, container).await {
+            if let Some(found) = node.find_running_container(pod, container).await {
                 return Ok(found);
             }
         }

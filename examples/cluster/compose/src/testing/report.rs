@@ -1,4 +1,4 @@
-//! What a wait that timed out says: what one would ask `kubectl describe` next.
+//! Builds the diagnostic report for a wait that timed out, similar to `kubectl describe`.
 
 use k8s_openapi::api::core::v1::{Event, Pod};
 use kube::Api;
@@ -9,14 +9,14 @@ use super::TestCluster;
 use super::wait::is_ready;
 use crate::Result;
 
-/// Pods, and events of one object, that are shown at most.
-const MOST: usize = 10;
+/// The maximum number of pods in a report, and of Events per object.
+const MAX_ITEMS: usize = 10;
 
-/// The object, and the pods of its namespace that are neither ready nor done.
-pub(super) async fn around(cluster: &TestCluster, object: &Value, namespace: &str) -> Result<String> {
+/// Describes the object, and the pods in its namespace that are neither ready nor succeeded.
+pub(super) async fn timeout_report(cluster: &TestCluster, object: &Value, namespace: &str) -> Result<String> {
     let mut events = list(Api::all_with(cluster.admin(), &ApiResource::erase::<Event>(&()))).await?;
     events.sort_by_key(|event| text(&event["metadata"]["resourceVersion"]).parse::<u64>().ok());
-    let mut pods = list(cluster.objects(&ApiResource::erase::<Pod>(&()), namespace)).await?;
+    let mut pods = list(cluster.dynamic_api(&ApiResource::erase::<Pod>(&()), namespace)).await?;
     pods.retain(|pod| {
         !is_ready(pod)
             && pod["status"]["phase"] != "Succeeded"
@@ -24,9 +24,10 @@ pub(super) async fn around(cluster: &TestCluster, object: &Value, namespace: &st
     });
     let mut lines =
         if object.is_null() { vec!["it does not exist".to_owned()] } else { describe(object, &events) };
-    lines.extend(pods.iter().take(MOST).flat_map(|pod| describe(pod, &events)));
+    lines.extend(pods.iter().take(MAX_ITEMS).flat_map(|pod| describe(pod, &events)));
     lines.extend(
-        (pods.len() > MOST).then(|| format!("and {} more pods that are not ready", pods.len() - MOST)),
+        (pods.len() > MAX_ITEMS)
+            .then(|| format!("and {} more pods that are not ready", pods.len() - MAX_ITEMS)),
     );
     Ok(lines.iter().flat_map(|line| ["\n", line.trim_end()]).collect())
 }
@@ -42,24 +43,27 @@ fn describe(object: &Value, events: &[Value]) -> Vec<String> {
     if !metadata["deletionTimestamp"].is_null() {
         lines.push(format!("  terminating, finalizers: {}", json!(items(&metadata["finalizers"]))));
     }
-    lines.extend(
-        items(&status["conditions"])
-            .iter()
-            .map(|one| format!("  condition {}={} {}", text(&one["type"]), text(&one["status"]), why(one))),
-    );
+    lines.extend(items(&status["conditions"]).iter().map(|item| {
+        format!("  condition {}={} {}", text(&item["type"]), text(&item["status"]), reason_and_message(item))
+    }));
     let containers =
         items(&status["initContainerStatuses"]).iter().chain(items(&status["containerStatuses"]));
-    let waiting = containers.filter(|one| !one["state"]["waiting"].is_null());
-    lines.extend(waiting.map(|one| {
-        format!("  container {} is waiting: {}", text(&one["name"]), why(&one["state"]["waiting"]))
+    let waiting = containers.filter(|item| !item["state"]["waiting"].is_null());
+    lines.extend(waiting.map(|item| {
+        format!(
+            "  container {} is waiting: {}",
+            text(&item["name"]),
+            reason_and_message(&item["state"]["waiting"])
+        )
     }));
-    let own = Vec::from_iter(events.iter().filter(|event| event["involvedObject"]["uid"] == metadata["uid"]));
-    let last = own.iter().skip(own.len().saturating_sub(MOST));
-    lines.extend(last.map(|event| format!("  event {} {}", text(&event["type"]), why(event))));
+    let object_events =
+        Vec::from_iter(events.iter().filter(|event| event["involvedObject"]["uid"] == metadata["uid"]));
+    let last = object_events.iter().skip(object_events.len().saturating_sub(MAX_ITEMS));
+    lines.extend(last.map(|event| format!("  event {} {}", text(&event["type"]), reason_and_message(event))));
     lines
 }
 
-fn why(value: &Value) -> String {
+fn reason_and_message(value: &Value) -> String {
     Vec::from_iter(
         [&value["reason"], &value["message"]].map(text).into_iter().filter(|text| !text.is_empty()),
     )

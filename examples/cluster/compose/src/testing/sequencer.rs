@@ -1,8 +1,9 @@
-//! What makes a run repeatable.
+//! Orders API requests so that test runs are deterministic.
 //!
-//! tokio wakes the branches of `select!` and the receivers of a `watch` channel in a random order, which stable Rust can't seed. So the order
-//! of tasks is left alone, and that of their effects is fixed: components act only by requests, and those are let through one at a time,
-//! sorted. A paused clock moves only when every task waits, so one millisecond later all consequences of the last request have happened.
+//! tokio wakes `select!` branches and `watch` channel receivers in a random order, which stable Rust cannot
+//! seed. So this module orders the tasks' effects instead of the tasks: components act only through API
+//! requests, which are released one at a time in sorted order. A paused clock advances only when all tasks
+//! are idle, so all effects of a request are complete one millisecond later.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,47 +18,47 @@ use crate::clients::Transport;
 
 /// The resolution of tokio's timers.
 const TICK: Duration = Duration::from_millis(1);
-/// Requests that may be on their way to the queue; further callers wait.
-const BACKLOG: usize = 1024;
+/// The capacity of the request channel. Further callers wait.
+const QUEUE_CAPACITY: usize = 1024;
 
-/// When a request was made, and then by whom, how, where to and with what.
-type Rank = (Instant, String, String, Bytes);
-type Ticket = (Rank, oneshot::Sender<()>);
+/// A request's sort key: its time, user, method and URI, and body.
+type RequestSortKey = (Instant, String, String, Bytes);
+type QueuedRequest = (RequestSortKey, oneshot::Sender<()>);
 
-pub(super) fn one_at_a_time(next: Transport) -> Transport {
-    let (tickets, queue) = mpsc::channel(BACKLOG);
-    tokio::spawn(release(queue));
+pub(super) fn sequential_transport(next: Transport) -> Transport {
+    let (sender, queue) = mpsc::channel(QUEUE_CAPACITY);
+    tokio::spawn(release_in_order(queue));
     Arc::new(move |user, request| {
-        let (tickets, next) = (tickets.clone(), next.clone());
+        let (sender, next) = (sender.clone(), next.clone());
         Box::pin(async move {
             let (parts, body) = request.into_parts();
-            // A client's body is in memory.
+            // A client's request body is already in memory.
             let body = body.collect_bytes().await.unwrap_or_default();
-            let rank =
+            let sort_key =
                 (Instant::now(), user.name.clone(), format!("{} {}", parts.method, parts.uri), body.clone());
-            let (go, turn) = oneshot::channel();
-            // Both fail only when the runtime ends.
-            let _ = tickets.send((rank, go)).await;
-            let _ = turn.await;
+            let (release_tx, release_rx) = oneshot::channel();
+            // The send and the receive fail only when the runtime shuts down.
+            let _ = sender.send((sort_key, release_tx)).await;
+            let _ = release_rx.await;
             next(user, Request::from_parts(parts, body.into())).await
         })
     })
 }
 
-async fn release(mut queue: mpsc::Receiver<Ticket>) {
-    let mut waiting = BTreeMap::<Rank, Vec<oneshot::Sender<()>>>::new();
+async fn release_in_order(mut queue: mpsc::Receiver<QueuedRequest>) {
+    let mut waiting = BTreeMap::<RequestSortKey, Vec<oneshot::Sender<()>>>::new();
     loop {
         if waiting.is_empty() {
-            let Some((rank, go)) = queue.recv().await else { return };
-            waiting.entry(rank).or_default().push(go);
+            let Some((sort_key, release_tx)) = queue.recv().await else { return };
+            waiting.entry(sort_key).or_default().push(release_tx);
         }
         tokio::time::sleep(TICK).await;
-        while let Ok((rank, go)) = queue.try_recv() {
-            waiting.entry(rank).or_default().push(go);
+        while let Ok((sort_key, release_tx)) = queue.try_recv() {
+            waiting.entry(sort_key).or_default().push(release_tx);
         }
-        // Requests that are the same in everything go together: their order can't matter.
-        for go in waiting.pop_first().into_iter().flat_map(|(_, same)| same) {
-            let _abandoned = go.send(());
+        // Identical requests are released together, because their order cannot matter.
+        for release_tx in waiting.pop_first().into_iter().flat_map(|(_, identical)| identical) {
+            let _abandoned = release_tx.send(());
         }
     }
 }

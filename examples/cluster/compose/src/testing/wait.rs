@@ -1,4 +1,4 @@
-//! Reading objects, and waiting for them.
+//! Test helpers that get objects and wait for conditions on them.
 
 use std::time::Duration;
 
@@ -11,93 +11,97 @@ use tokio::time::Instant;
 use super::{TestCluster, report};
 use crate::{Error, Result};
 
-/// Pauses between two looks double from the first to the second.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(250));
+/// The initial and maximum poll interval. The interval doubles after each poll.
+const POLL_INTERVALS: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(250));
 
-/// Namespace and name of `NAME` or `NAMESPACE/NAME`.
-pub(super) fn split(name: &str) -> (&str, &str) {
+/// Splits `NAME` or `NAMESPACE/NAME` into namespace and name. The namespace defaults to `default`.
+pub(super) fn split_object_name(name: &str) -> (&str, &str) {
     name.split_once('/').unwrap_or(("default", name))
 }
 
-/// Objects are named `NAME`, in the namespace `default` or in none, or `NAMESPACE/NAME`. Waits poll, so they may miss a state that lasts
-/// less than a quarter of a second.
+/// An object is identified as `NAME` (cluster-scoped or in the `default` namespace) or as `NAMESPACE/NAME`.
+/// Waits poll, so they may miss a state that lasts less than 250 ms.
 impl TestCluster {
-    /// An object as it is now.
+    /// Gets the current state of an object.
     ///
     /// # Errors
-    /// If there is none, or it is no `K`.
+    /// Returns an error if the object does not exist or cannot be deserialized as `K`.
     pub async fn get<K: Resource<DynamicType = ()> + DeserializeOwned>(&self, name: &str) -> Result<K> {
-        let (namespace, name) = split(name);
-        typed(&json!(self.objects(&ApiResource::erase::<K>(&()), namespace).get(name).await?))
+        let (namespace, name) = split_object_name(name);
+        deserialize_object(&json!(
+            self.dynamic_api(&ApiResource::erase::<K>(&()), namespace).get(name).await?
+        ))
     }
 
-    /// Waits until an object exists and `holds` is true of it.
+    /// Waits until an object exists and satisfies `predicate`.
     ///
     /// # Errors
-    /// [`Error::Timeout`], with the object's status and events, and those of the pods in its namespace that are not ready.
-    pub async fn wait_for<K>(&self, name: &str, holds: impl Fn(&K) -> bool + Sync) -> Result<K>
+    /// Returns [`Error::Timeout`] with the status and Events of the object and of the unready pods in its
+    /// namespace.
+    pub async fn wait_for<K>(&self, name: &str, predicate: impl Fn(&K) -> bool + Sync) -> Result<K>
     where
         K: Resource<DynamicType = ()> + DeserializeOwned,
     {
-        let holds = |object: &Value| Ok(!object.is_null() && holds(&typed(object)?));
-        typed(&self.poll(ApiResource::erase::<K>(&()), name, "the condition", &holds).await?)
+        let predicate = |object: &Value| Ok(!object.is_null() && predicate(&deserialize_object(object)?));
+        deserialize_object(&self.poll(ApiResource::erase::<K>(&()), name, "the condition", &predicate).await?)
     }
 
-    /// Waits until a workload has rolled out, a Job is complete, a claim is bound, or any other object has the condition `Ready`,
-    /// `Available` or `Established`.
+    /// Waits until a workload has rolled out, a Job is complete, a PVC is bound, or any other object has the
+    /// condition `Ready`, `Available` or `Established`.
     ///
     /// # Errors
-    /// [`Error::Timeout`], as [`wait_for`](Self::wait_for).
+    /// Returns [`Error::Timeout`] with the same report as [`wait_for`](Self::wait_for).
     pub async fn wait_ready<K: Resource<DynamicType = ()> + DeserializeOwned>(
         &self,
         name: &str,
     ) -> Result<K> {
-        typed(
+        deserialize_object(
             &self
                 .poll(ApiResource::erase::<K>(&()), name, "readiness", &|object| Ok(is_ready(object)))
                 .await?,
         )
     }
 
-    /// Waits until there is no such object.
+    /// Waits until the object no longer exists.
     ///
     /// # Errors
-    /// [`Error::Timeout`], with its finalizers.
+    /// Returns [`Error::Timeout`] with the object's remaining finalizers.
     pub async fn wait_deleted<K: Resource<DynamicType = ()>>(&self, name: &str) -> Result<()> {
         self.poll(ApiResource::erase::<K>(&()), name, "deletion", &|object| Ok(object.is_null()))
             .await
             .map(drop)
     }
 
-    /// An object that does not exist is `null`.
+    /// Polls an object until `predicate` accepts it. A missing object is passed as `null`.
     async fn poll(
         &self,
         resource: ApiResource,
         name: &str,
         goal: &str,
-        holds: &(dyn Fn(&Value) -> Result<bool> + Sync),
+        predicate: &(dyn Fn(&Value) -> Result<bool> + Sync),
     ) -> Result<Value> {
-        let ((namespace, name), began, mut pause) = (split(name), Instant::now(), PAUSES.0);
-        let api = self.objects(&resource, namespace);
+        let ((namespace, name), start, mut interval) =
+            (split_object_name(name), Instant::now(), POLL_INTERVALS.0);
+        let api = self.dynamic_api(&resource, namespace);
         loop {
             let object = json!(api.get_opt(name).await?);
-            if holds(&object)? {
+            if predicate(&object)? {
                 return Ok(object);
             }
-            if began.elapsed() >= self.timeout {
+            if start.elapsed() >= self.timeout {
                 let head = format!(
                     "timed out after {:?} waiting for {goal} of {} {name}",
                     self.timeout, resource.kind
                 );
-                return Err(Error::Timeout(head + &report::around(self, &object, namespace).await?));
+                return Err(Error::Timeout(head + &report::timeout_report(self, &object, namespace).await?));
             }
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(PAUSES.1);
+            tokio::time::sleep(interval).await;
+            interval = (interval * 2).min(POLL_INTERVALS.1);
         }
     }
 }
 
-fn typed<K: DeserializeOwned>(object: &Value) -> Result<K> {
+fn deserialize_object<K: DeserializeOwned>(object: &Value) -> Result<K> {
     serde_json::from_str(&object.to_string()).map_err(|error| kube::Error::SerdeError(error).into())
 }
 
@@ -106,8 +110,8 @@ pub(super) fn is_ready(object: &Value) -> bool {
     let count = |field: &str| status[field].as_i64().unwrap_or(0);
     let is_observed = status["observedGeneration"].is_null()
         || status["observedGeneration"] == object["metadata"]["generation"];
-    let all = |wanted: i64, fields: &[&str]| {
-        count("observedGeneration") > 0 && fields.iter().all(|field| count(field) == wanted)
+    let all = |desired: i64, fields: &[&str]| {
+        count("observedGeneration") > 0 && fields.iter().all(|field| count(field) == desired)
     };
     let replicas = object["spec"]["replicas"].as_i64().unwrap_or(1);
     let is_met = |condition: &Value| {

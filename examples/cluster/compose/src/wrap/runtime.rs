@@ -10,7 +10,7 @@ use kube_node::seam::{
 };
 
 wrapper! {
-    /// A [`Runtime`] in front of another one. See [the module](super).
+    /// A decorator for a [`Runtime`]. See [the module](super).
     RuntimeWrapper: [Send + Sync] for Runtime
     async {
         fn info(&self) -> Result<RuntimeInfo>;

@@ -8,7 +8,7 @@ use kube_store::{
 };
 
 wrapper! {
-    /// A [`Store`] in front of another one. See [the module](super).
+    /// A decorator for a [`Store`]. See [the module](super).
     StoreWrapper: [Send + Sync + Debug + 'static] for Store
     async {
         fn range(&self, request: RangeRequest) -> Result<RangeResponse>;

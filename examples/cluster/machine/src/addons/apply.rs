@@ -1,4 +1,4 @@
-//! Server-side apply of objects of any kind.
+//! Applies addon objects of any kind with server-side apply, and prunes them.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -11,43 +11,44 @@ use kube_cluster_compose::Failure;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-const MANAGER: &str = "cluster-addons";
-/// Deleting one of these would destroy data that no manifest has.
+const FIELD_MANAGER: &str = "cluster-addons";
+/// Resources that are never pruned, because deleting them would destroy data that no manifest can recreate.
 const NEVER_PRUNED: [&str; 4] =
     ["namespaces", "customresourcedefinitions", "persistentvolumeclaims", "persistentvolumes"];
 
-/// Where an object is.
+/// A reference to an applied addon object.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(super) struct Applied {
-    /// The path of its collection.
+pub(super) struct AppliedObject {
+    /// The API path of the object's collection.
     path: String,
     name: String,
-    /// The [identity](super::folder::Listing::identity) of the directory that it was applied from; earlier releases recorded none.
+    /// The [identity](super::directory::ManifestListing::identity) of the directory that the object was
+    /// applied from. Empty if an earlier release applied the object.
     #[serde(default)]
     pub(super) directory: String,
 }
 
-impl fmt::Display for Applied {
+impl fmt::Display for AppliedObject {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{}", self.path, self.name)
     }
 }
 
-/// For one pass over the files.
-pub(super) struct Applier<'a> {
+/// Applies and prunes addon objects during one sync pass.
+pub(super) struct AddonApplier<'a> {
     client: &'a Client,
     directory: &'a str,
-    /// By API version.
+    /// The discovery cache, by API version.
     discovered: HashMap<String, Vec<APIResource>>,
 }
 
-impl<'a> Applier<'a> {
+impl<'a> AddonApplier<'a> {
     pub(super) fn new(client: &'a Client, directory: &'a str) -> Self {
         Self { client, directory, discovered: HashMap::new() }
     }
 
-    /// The object's UID and place.
-    pub(super) async fn apply(&mut self, object: &Value) -> Result<(String, Applied), Failure> {
+    /// Applies an object, and returns its UID and a reference to it.
+    pub(super) async fn apply(&mut self, object: &Value) -> Result<(String, AppliedObject), Failure> {
         let text =
             |pointer: &str| object.pointer(pointer).and_then(Value::as_str).filter(|text| !text.is_empty());
         let required = |pointer: &str| {
@@ -56,8 +57,10 @@ impl<'a> Applier<'a> {
         let (version, kind, name) =
             (required("/apiVersion")?, required("/kind")?, required("/metadata/name")?);
         let root = format!("/{}/{version}", if version.contains('/') { "apis" } else { "api" });
-        let resource =
-            self.resource(version, kind).await?.ok_or_else(|| format!("no such kind in {version}"))?;
+        let resource = self
+            .discover_resource(version, kind)
+            .await?
+            .ok_or_else(|| format!("no such kind in {version}"))?;
         let path = match resource.namespaced {
             true => format!(
                 "{root}/namespaces/{}/{}",
@@ -66,7 +69,7 @@ impl<'a> Applier<'a> {
             ),
             false => format!("{root}/{}", resource.name),
         };
-        let params = PatchParams::apply(MANAGER).force().validation_strict();
+        let params = PatchParams::apply(FIELD_MANAGER).force().validation_strict();
         let request = Request::new(&path).patch_metadata(name, &params, &Patch::Apply(object))?;
         let stored: PartialObjectMeta = match self.client.request(request).await {
             Err(kube::Error::Api(status)) => return Err(status.message.into()),
@@ -74,11 +77,11 @@ impl<'a> Applier<'a> {
         };
         Ok((
             stored.metadata.uid.unwrap_or_default(),
-            Applied { path, name: name.to_owned(), directory: self.directory.to_owned() },
+            AppliedObject { path, name: name.to_owned(), directory: self.directory.to_owned() },
         ))
     }
 
-    async fn resource(&mut self, version: &str, kind: &str) -> Result<Option<APIResource>, Failure> {
+    async fn discover_resource(&mut self, version: &str, kind: &str) -> Result<Option<APIResource>, Failure> {
         if !self.discovered.contains_key(version) {
             let listed = match version.contains('/') {
                 true => self.client.list_api_group_resources(version).await,
@@ -93,9 +96,10 @@ impl<'a> Applier<'a> {
         Ok(resources.find(|resource| resource.kind == kind && !resource.name.contains('/')).cloned())
     }
 
-    /// Deletes an object that `file` no longer has, unless it is another object by now, or came from another directory.
-    pub(super) async fn prune(&self, uid: &str, file: &str, applied: &Applied) -> Result<(), Failure> {
-        let Applied { path, name, directory } = applied;
+    /// Deletes an object that was removed from `file`, unless its UID has changed or it was applied from
+    /// another directory.
+    pub(super) async fn prune(&self, uid: &str, file: &str, applied: &AppliedObject) -> Result<(), Failure> {
+        let AppliedObject { path, name, directory } = applied;
         if directory != self.directory {
             tracing::warn!(
                 "addon {applied} stays, and is no longer managed: {file} was in another directory"

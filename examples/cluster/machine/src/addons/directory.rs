@@ -1,4 +1,4 @@
-//! The files of the directory, and their objects.
+//! Lists and parses the manifest files in the addons directory.
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
@@ -9,42 +9,44 @@ use std::{fs, io};
 use kube_cluster_compose::Failure;
 use serde_json::Value;
 
-/// The most bytes of one file.
+/// The maximum size of a manifest file, in bytes.
 const MAX_FILE_BYTES: u64 = 32 << 20;
-/// How many levels of directories are read, where links may lead in a circle.
+/// The maximum directory depth to read, because symlinks may form a cycle.
 const MAX_DEPTH: usize = 4;
 
-/// By relative path, each with what tells that it has changed.
-pub(super) type Files = BTreeMap<String, (u64, SystemTime)>;
+/// The size and modification time of each file, by relative path, for change detection.
+pub(super) type FileStamps = BTreeMap<String, (u64, SystemTime)>;
 
-/// The manifests of a directory.
+/// The manifest files in an addons directory.
 #[derive(Clone, PartialEq)]
-pub(super) struct Listing {
-    /// Differs for another path, and for another directory at the same path: one made anew, or the mount point under a missing disk.
+pub(super) struct ManifestListing {
+    /// Identifies the directory. It changes with the path, and when another directory takes the same path,
+    /// such as a recreated directory or the mount point of a missing disk.
     pub(super) identity: String,
-    pub(super) files: Files,
+    pub(super) files: FileStamps,
 }
 
-pub(super) fn list(dir: &Path) -> io::Result<Listing> {
-    let (metadata, mut files) = (fs::metadata(dir)?, Files::new());
-    // Inode numbers are reused, and device numbers change at a reboot.
+pub(super) fn list(dir: &Path) -> io::Result<ManifestListing> {
+    let (metadata, mut files) = (fs::metadata(dir)?, FileStamps::new());
+    // Uses the creation time as well, because inode numbers are reused and device numbers change on reboot.
     let created = metadata.created().ok().and_then(|time| time.duration_since(SystemTime::UNIX_EPOCH).ok());
     let identity = format!("{}:{}:{}", metadata.ino(), created.unwrap_or_default().as_nanos(), dir.display());
-    add(dir, "", &mut files).map(|()| Listing { identity, files })
+    collect_manifests(dir, "", &mut files).map(|()| ManifestListing { identity, files })
 }
 
-fn add(dir: &Path, prefix: &str, files: &mut Files) -> io::Result<()> {
+fn collect_manifests(dir: &Path, prefix: &str, files: &mut FileStamps) -> io::Result<()> {
     for entry in fs::read_dir(dir)? {
         let (path, name) =
             entry.map(|entry| (entry.path(), entry.file_name().to_string_lossy().into_owned()))?;
         let is_manifest =
-            [".yaml", ".yml", ".json"].iter().any(|ending| name.to_lowercase().ends_with(ending));
+            [".yaml", ".yml", ".json"].iter().any(|extension| name.to_lowercase().ends_with(extension));
         if name.starts_with('.') {
             continue;
         } else if path.is_dir() && prefix.matches('/').count() < MAX_DEPTH {
-            add(&path, &format!("{prefix}{name}/"), files)?;
+            collect_manifests(&path, &format!("{prefix}{name}/"), files)?;
         } else if path.is_symlink() && !path.exists() {
-            // A dangling link may be to a directory of manifests. As a file that cannot be read, it stops the pruning.
+            // A dangling symlink may point to a directory of manifests. Listing it as an unreadable file
+            // prevents pruning.
             files.insert(format!("{prefix}{name}"), (0, SystemTime::UNIX_EPOCH));
         } else if is_manifest {
             let metadata =
@@ -55,14 +57,15 @@ fn add(dir: &Path, prefix: &str, files: &mut Files) -> io::Result<()> {
     Ok(())
 }
 
-pub(super) fn objects(path: &Path) -> Result<Vec<Value>, Failure> {
+pub(super) fn read_objects(path: &Path) -> Result<Vec<Value>, Failure> {
     if !fs::metadata(path).map(|file| file.is_file() && file.len() <= MAX_FILE_BYTES)? {
         return Err(format!("not a regular file of at most {} MiB", MAX_FILE_BYTES >> 20).into());
     }
     parse(&kube_api_compat::text::read(path)?)
 }
 
-/// Errors show no lines of the file, which may hold Secrets.
+/// Parses YAML or JSON documents into objects, flattening lists. Errors never quote the file, which may
+/// contain Secrets.
 fn parse(text: &str) -> Result<Vec<Value>, Failure> {
     let documents = kube_api_compat::yaml::documents::<Value>(text)?;
     let unpacked = documents.into_iter().filter(|document| !document.is_null()).flat_map(|mut document| {
@@ -83,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn documents_and_lists_are_objects() {
+    fn addon_documents_and_lists_parse_to_objects() {
         let text = "\u{feff}---\r\n# nothing\r\n---\r\nkind: A\r\nmetadata: {name: a}\r\n---\r\nkind: List\r\nitems: [{kind: B}, 7]\r\n";
         assert_eq!(parse(text).unwrap().iter().map(describe).collect::<Vec<_>>(), ["A/a", "B/?", "?/?"]);
         let error = parse("password: secret\nkind: [").unwrap_err().to_string();
@@ -91,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn only_manifests_are_listed() {
+    fn addon_listing_includes_only_manifest_files() {
         let dir = tempfile::tempdir().unwrap();
         fs::create_dir(dir.path().join("more")).unwrap();
         for name in ["a.yaml", ".a.yaml.swp", "a.yaml~", "README", "more/b.JSON"] {
@@ -104,7 +107,7 @@ mod tests {
         std::os::unix::fs::symlink("unmounted", dir.path().join("linked")).unwrap();
         assert!(
             list(dir.path()).unwrap().files.contains_key("linked")
-                && objects(&dir.path().join("linked")).is_err()
+                && read_objects(&dir.path().join("linked")).is_err()
         );
     }
 }

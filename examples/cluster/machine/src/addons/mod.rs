@@ -1,7 +1,8 @@
-//! A directory of manifests that is kept applied.
+//! The addon manager, which keeps a directory of manifests applied to the cluster.
 //!
-//! What this machine has applied is noted in its data directory, so that objects go with their manifests, also over a restart. An
-//! object is pruned only from the very directory that it was applied from: a missing, new or different one is no order to delete.
+//! The applied objects are recorded in an inventory in the data directory, so that removing a manifest prunes
+//! its objects, even across a restart. An object is pruned only if it was applied from the same directory: a
+//! missing, recreated or different directory never causes deletions.
 
 mod apply;
 mod directory;
@@ -16,79 +17,90 @@ use kube_cluster_programs::{host, json_file, reach};
 use tokio::time::{Instant, sleep};
 
 use crate::MachineConfig;
-use apply::{Applied, Applier};
-use directory::Listing;
+use apply::{AddonApplier, AppliedObject};
+use directory::ManifestListing;
 use kube_cluster_compose::Supervisor;
 
-const INVENTORY: &str = "addons.json";
-/// After this time, what somebody has changed or deleted is put right.
-const RESYNC: Duration = Duration::from_secs(30);
-/// After this time what has failed is tried again: its CRD, namespace or webhook may have come.
-const RETRY: Duration = Duration::from_secs(4);
+const INVENTORY_FILE: &str = "addons.json";
+/// The resync period, after which modified or deleted addon objects are repaired.
+const RESYNC_PERIOD: Duration = Duration::from_secs(30);
+/// The retry interval after a failed apply, whose CRD, namespace or webhook may have become available.
+const RETRY_INTERVAL: Duration = Duration::from_secs(4);
 
-/// The objects by UID, each with the name of its file.
-type Inventory = BTreeMap<String, (String, Applied)>;
+/// The applied objects by UID, each with the name of its manifest file.
+type AddonInventory = BTreeMap<String, (String, AppliedObject)>;
 
 pub(super) fn start(machine: &MachineConfig, admin: Client, supervisor: &Supervisor) -> Result<(), Failure> {
     let dir = machine.control_plane.addons_dir.clone().unwrap_or_else(|| machine.data_dir.join("addons"));
     if machine.control_plane.addons_dir.is_some() && !dir.exists() {
         tracing::warn!("--addons-dir {} does not exist, and is created empty", dir.display());
     }
-    // A directory that cannot be made is reported by the listing, and may come later.
+    // Ignores the error, because the listing reports a missing directory, which may also appear later.
     let _ = std::fs::create_dir_all(&dir);
-    let inventory = machine.data_dir.join(INVENTORY);
-    let addons = Addons { admin, applied: json_file::read(&inventory)?.unwrap_or_default(), dir, inventory };
+    let inventory_path = machine.data_dir.join(INVENTORY_FILE);
+    let addons = AddonManager {
+        admin,
+        applied: json_file::read(&inventory_path)?.unwrap_or_default(),
+        dir,
+        inventory_path,
+    };
     supervisor.spawn_until_shutdown("addons", addons.run());
     Ok(())
 }
 
-/// The manifests in an `--addons-dir`, by relative path, for a backup; `None` if it has none.
-pub(super) fn for_backup(dir: &Path) -> Option<BTreeMap<String, PathBuf>> {
+/// Returns the manifests in `--addons-dir` by relative path, for a backup. Returns `None` if there are none.
+pub(super) fn files_for_backup(dir: &Path) -> Option<BTreeMap<String, PathBuf>> {
     let listing = directory::list(dir)
         .inspect_err(|error| tracing::warn!("the backup lacks the addons of {}: {error}", dir.display()));
     let paths = listing.ok()?.files.into_keys().map(|name| (name.clone(), dir.join(name)));
     Some(BTreeMap::from_iter(paths.filter(|(_, path)| path.is_file()))).filter(|files| !files.is_empty())
 }
 
-struct Addons {
+struct AddonManager {
     admin: Client,
     dir: PathBuf,
-    inventory: PathBuf,
-    applied: Inventory,
+    inventory_path: PathBuf,
+    applied: AddonInventory,
 }
 
-impl Addons {
+impl AddonManager {
     async fn run(mut self) {
-        let (mut seen, mut synced, mut due, mut told) = (None, None, Instant::now(), BTreeSet::new());
+        let (mut last_listing, mut synced_listing, mut next_sync, mut logged) =
+            (None, None, Instant::now(), BTreeSet::new());
         loop {
             let files = Some(directory::list(&self.dir).map_err(|error| error.to_string()));
-            // A file that is being saved may be empty for a moment, so only what is seen twice counts.
-            if std::mem::replace(&mut seen, files) == seen && (seen != synced || Instant::now() >= due) {
-                let problems = match &seen {
+            // Syncs only after two identical listings in a row, because a file that is being saved may
+            // briefly be empty.
+            if std::mem::replace(&mut last_listing, files) == last_listing
+                && (last_listing != synced_listing || Instant::now() >= next_sync)
+            {
+                let problems = match &last_listing {
                     Some(Ok(files)) => self.sync(files).await,
                     other => other.iter().filter_map(|listed| listed.clone().err()).collect(),
                 };
                 problems
-                    .difference(&told)
+                    .difference(&logged)
                     .for_each(|problem| tracing::warn!("{}: {problem}", self.dir.display()));
-                (synced, due) =
-                    (seen.clone(), Instant::now() + if problems.is_empty() { RESYNC } else { RETRY });
-                told = problems;
+                (synced_listing, next_sync) = (
+                    last_listing.clone(),
+                    Instant::now() + if problems.is_empty() { RESYNC_PERIOD } else { RETRY_INTERVAL },
+                );
+                logged = problems;
             }
             sleep(host::POLL).await;
         }
     }
 
-    /// Applies all files and deletes what none has any more; what went wrong.
-    async fn sync(&mut self, Listing { identity, files }: &Listing) -> BTreeSet<String> {
-        let (mut applier, mut now, mut problems) =
-            (Applier::new(&self.admin, identity), Inventory::new(), BTreeSet::new());
+    /// Applies all manifests and prunes the objects that are no longer in any. Returns the error messages.
+    async fn sync(&mut self, ManifestListing { identity, files }: &ManifestListing) -> BTreeSet<String> {
+        let (mut applier, mut current, mut problems) =
+            (AddonApplier::new(&self.admin, identity), AddonInventory::new(), BTreeSet::new());
         for file in files.keys() {
-            let read = directory::objects(&self.dir.join(file))
+            let parsed = directory::read_objects(&self.dir.join(file))
                 .map_err(|error| problems.insert(format!("{file}: {error}")));
-            for object in read.unwrap_or_default() {
+            for object in parsed.unwrap_or_default() {
                 match applier.apply(&object).await {
-                    Ok((uid, applied)) => _ = now.insert(uid, (file.clone(), applied)),
+                    Ok((uid, applied)) => _ = current.insert(uid, (file.clone(), applied)),
                     Err(error) => {
                         _ = problems.insert(format!(
                             "{file}: {}: {}",
@@ -99,10 +111,10 @@ impl Addons {
                 }
             }
         }
-        // An object may have moved into a file that fails.
+        // Prunes only if there were no errors, because an object may have moved to a file that failed.
         let is_complete = problems.is_empty();
         for (uid, (file, applied)) in &self.applied {
-            if !now.contains_key(uid)
+            if !current.contains_key(uid)
                 && (!is_complete
                     || applier
                         .prune(uid, file, applied)
@@ -110,12 +122,14 @@ impl Addons {
                         .map_err(|error| problems.insert(format!("{file}: {error}")))
                         .is_err())
             {
-                now.insert(uid.clone(), (file.clone(), applied.clone()));
+                current.insert(uid.clone(), (file.clone(), applied.clone()));
             }
         }
-        if now != self.applied {
-            problems.extend(json_file::write(&self.inventory, &now).err().map(|error| error.to_string()));
-            self.applied = now;
+        if current != self.applied {
+            problems.extend(
+                json_file::write(&self.inventory_path, &current).err().map(|error| error.to_string()),
+            );
+            self.applied = current;
         }
         problems
     }

@@ -1,4 +1,4 @@
-//! Backups on request.
+//! Takes and lists backups on demand, for `cluster backup`.
 
 use std::path::{Path, PathBuf};
 
@@ -9,10 +9,11 @@ use kube_cluster_programs::progress::Progress;
 use crate::BackupTarget;
 use crate::maintenance::{backups, store};
 
-/// Writes a verified backup to `file`, or into the backup directory. What `target` leaves open is as at the machine's last start.
+/// Writes a verified backup to `file`, or to the backup directory. Unset fields of `target` default to the
+/// settings of the machine's last start.
 ///
 /// # Errors
-/// If the machine has no store of its own, or the backup can't be written or uploaded.
+/// Returns an error if the machine has no local store, or the backup cannot be written or uploaded.
 pub async fn backup(dir: &Path, target: BackupTarget, file: Option<PathBuf>) -> Result<(), Failure> {
     let (config, terminal) = (target.or_stored(dir)?, Progress::new());
     store::refuse_external(dir)?;
@@ -24,10 +25,10 @@ pub async fn backup(dir: &Path, target: BackupTarget, file: Option<PathBuf>) -> 
     Ok(())
 }
 
-/// Lists the backups in the backup directory and the bucket, the oldest first.
+/// Prints the backups in the backup directory and in the S3 bucket, oldest first.
 ///
 /// # Errors
-/// If the bucket can't be read.
+/// Returns an error if the S3 bucket cannot be listed.
 pub async fn list_backups(dir: &Path, target: BackupTarget) -> Result<(), Failure> {
     let (config, terminal) = (target.or_stored(dir)?, Progress::new());
     let backup_dir = config.backup_dir(dir);

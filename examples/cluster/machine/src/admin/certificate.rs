@@ -1,4 +1,4 @@
-//! `cluster certificate`.
+//! Implements `cluster certificate check` and `cluster certificate rotate`.
 
 use std::path::Path;
 
@@ -7,37 +7,39 @@ use kube_cluster_compose::certificates::CertificateFile;
 use kube_cluster_compose::{Failure, certificates};
 use kube_cluster_programs::progress::Progress;
 
-use super::status::table;
+use super::status::format_table;
 
-/// Lists the machine's certificates.
+/// Prints a table of the machine's certificates and their expiry dates.
 ///
 /// # Errors
-/// If one expires within 30 days.
+/// Returns an error if a certificate is invalid or expires within 30 days.
 pub fn check_certificates(dir: &Path) -> Result<(), Failure> {
     let (files, now) = (CertificateFile::all(dir), Timestamp::now());
     if files.is_empty() {
         return Err(format!("{} has no certificates", dir.display()).into());
     }
     let rows = files.iter().filter_map(|file| {
-        let (it, by) = (file.certificate.as_ref()?, if file.is_renewed() { "cluster" } else { "operator" });
-        let (expires, days) = (it.not_after.strftime("%F"), it.not_after.duration_since(now).as_hours() / 24);
+        let (certificate, renewed_by) =
+            (file.certificate.as_ref()?, if file.is_renewed() { "cluster" } else { "operator" });
+        let (expires, days) =
+            (certificate.not_after.strftime("%F"), certificate.not_after.duration_since(now).as_hours() / 24);
         Some([
             file.path.display().to_string(),
             expires.to_string(),
             days.to_string(),
-            it.issuer.clone(),
-            by.to_owned(),
+            certificate.issuer.clone(),
+            renewed_by.to_owned(),
         ])
     });
-    Progress::new().say(&table(["CERTIFICATE", "EXPIRES", "DAYS", "ISSUER", "RENEWED BY"], rows));
+    Progress::new().say(&format_table(["CERTIFICATE", "EXPIRES", "DAYS", "ISSUER", "RENEWED BY"], rows));
     let warnings: Vec<String> = files.iter().filter_map(|file| file.warning(now)).collect();
     if warnings.is_empty() { Ok(()) } else { Err(warnings.join("\n").into()) }
 }
 
-/// Issues the machine's certificates again, with new keys. A running machine reloads them.
+/// Reissues the machine's certificates with new keys. A running cluster reloads them.
 ///
 /// # Errors
-/// On a worker, which has no CA.
+/// Returns an error on a worker node, which has no CA.
 pub fn rotate_certificates(dir: &Path) -> Result<(), Failure> {
     if !dir.join("pki/ca.crt").exists() {
         return Err(format!(

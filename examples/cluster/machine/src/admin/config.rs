@@ -1,4 +1,4 @@
-//! The configuration that a start would have, without starting. Nothing here writes a file.
+//! Resolves and validates the configuration of the next start, without starting the machine or writing files.
 
 mod resolution;
 mod values;
@@ -11,37 +11,37 @@ use kube_cluster_compose::Failure;
 use kube_cluster_programs::role_arguments::name;
 use kube_cluster_programs::state_dir;
 
-use crate::join::{self, Joined};
+use crate::join::{self, JoinRecord};
 use crate::maintenance::s3;
-use crate::maintenance::state::State;
+use crate::maintenance::state::DataDirState;
 use crate::{JoinRequest, MachineConfig, Runtime, Store, node_name, ranges, store, virtual_ips};
-use resolution::Resolution;
+use resolution::ResolvedConfig;
 
-/// The value that a setting has at the next start.
+/// The effective value of a setting at the next start.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Setting {
-    /// As its flag takes it; empty if it is not set.
+    /// The value in the flag's syntax. Empty if the setting is unset.
     pub value: String,
-    /// Where the value is kept.
+    /// The source of the value.
     pub origin: Origin,
-    /// Whether the value differs from that of the [`MachineConfig`].
+    /// Whether the effective value differs from the value in the [`MachineConfig`].
     pub overrides: bool,
 }
 
-/// Where a setting's value is kept.
+/// The source of a setting's effective value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Origin {
-    /// Only in the [`MachineConfig`], which may have the default.
+    /// The value comes from the [`MachineConfig`], and may be the default.
     Configuration,
-    /// A machine that has joined a cluster remembers it from an earlier start.
+    /// A joined machine persisted the value at an earlier start.
     Remembered,
-    /// The first start has stored it.
+    /// The machine's first start stored the value.
     FirstStart,
-    /// The cluster stores it.
+    /// The value is stored in the cluster.
     Cluster {
-        /// The other control plane nodes that state this value.
+        /// The other control plane nodes that explicitly set this value.
         owners: Vec<String>,
     },
 }
@@ -58,62 +58,67 @@ impl fmt::Display for Origin {
     }
 }
 
-/// The settings that a start of this machine would have, by the names of their flags; those that are always used as given are left out.
-/// Cluster-wide ones are from the machine's copy, which is current while it runs.
+/// Returns the effective settings of this machine's next start, by flag name. Omits settings that are always
+/// used as given. Cluster-wide settings come from the machine's cached copy, which is up to date while the
+/// machine runs.
 ///
 /// # Errors
-/// If a file is damaged, or the configuration contradicts what is stored.
+/// Returns an error if a file is corrupt, or the configuration conflicts with the stored settings.
 pub async fn effective_settings(machine: MachineConfig) -> Result<BTreeMap<String, Setting>, Failure> {
-    Ok(Resolution::of(machine).await?.settings)
+    Ok(ResolvedConfig::resolve(machine).await?.settings)
 }
 
-/// Checks what a start would refuse in the configuration and in the files that it names. `request` is for a start by [`join`](crate::join()).
-/// It does not contact the cluster; [`doctor`](crate::doctor()) checks the host.
+/// Validates the configuration and the files that it references, as startup would. `request` is set for a
+/// start through [`join`](crate::join()). Does not contact the cluster; [`doctor`](crate::doctor()) checks
+/// the host.
 ///
 /// # Errors
-/// The first mistake.
+/// Returns the first validation error.
 pub async fn validate_config(machine: MachineConfig, request: Option<&JoinRequest>) -> Result<(), Failure> {
     let dir = machine.data_dir.clone();
     machine.validate()?;
     state_dir::check(&dir)?;
-    State::read(&dir)?;
-    let role = Role::of(&dir, request)?;
-    if role == Role::Worker {
+    DataDirState::read(&dir)?;
+    let role = MachineRole::detect(&dir, request)?;
+    if role == MachineRole::Worker {
         machine.roles.check_worker()?;
     }
-    let states_addresses =
+    let sets_lan_addresses =
         machine.cluster.virtual_ip.is_some() || machine.cluster.load_balancer_range.is_some();
-    let machine = Resolution::of(machine).await?.machine;
-    if role == Role::First && !is_founded(&machine) {
-        ranges::first(&machine, drop)?;
+    let machine = ResolvedConfig::resolve(machine).await?.machine;
+    if role == MachineRole::FirstControlPlane && !cluster_exists(&machine) {
+        ranges::choose_initial(&machine, drop)?;
     }
-    if states_addresses && role != Role::Worker {
+    if sets_lan_addresses && role != MachineRole::Worker {
         virtual_ips::check(&machine)?;
     }
     check_node(&machine)?;
-    if role == Role::Worker { Ok(()) } else { check_control_plane(machine).await }
+    if role == MachineRole::Worker { Ok(()) } else { check_control_plane(machine).await }
 }
 
-/// The name of this machine's node, if a release that read `node-name: 007` as a number has made it of `typed`.
-pub fn earlier_node_name(data_dir: &Path, typed: &str) -> Option<String> {
-    let joined = Joined::read(data_dir).ok()?.map(|joined| joined.node_name);
+/// Returns the stored node name if an earlier release derived it from `configured` by parsing the value as a
+/// number, as with `node-name: 007`.
+pub fn earlier_node_name(data_dir: &Path, configured: &str) -> Option<String> {
+    let joined = JoinRecord::read(data_dir).ok()?.map(|joined| joined.node_name);
     let stored = joined.or_else(|| node_name::recorded(data_dir).ok()?)?;
-    (node_name::as_number(typed)? == stored).then_some(stored)
+    (node_name::as_number(configured)? == stored).then_some(stored)
 }
 
 #[derive(Clone, Copy, PartialEq)]
-enum Role {
-    First,
+enum MachineRole {
+    FirstControlPlane,
     JoinedControlPlane,
     Worker,
 }
 
-impl Role {
-    fn of(dir: &Path, request: Option<&JoinRequest>) -> Result<Self, Failure> {
-        let Some(request) = request else { return join::refuse_joined(dir).map(|()| Self::First) };
+impl MachineRole {
+    fn detect(dir: &Path, request: Option<&JoinRequest>) -> Result<Self, Failure> {
+        let Some(request) = request else {
+            return join::refuse_joined(dir).map(|()| Self::FirstControlPlane);
+        };
         let has_ca = dir.join("pki/ca.key").exists();
         match (join::has_joined(dir), has_ca) {
-            (false, true) if dir.join(join::FORMER_JOIN_FILE).exists() => Ok(Self::First),
+            (false, true) if dir.join(join::FORMER_JOIN_FILE).exists() => Ok(Self::FirstControlPlane),
             (false, true) => Err(format!("{} belongs to this machine's own cluster", dir.display()).into()),
             (false, false) if request.address.is_none() => {
                 Err("this machine has not joined a cluster: give the address, token and ca-hash".into())
@@ -124,8 +129,8 @@ impl Role {
     }
 }
 
-/// Whether the cluster exists. One in memory ends with its process.
-fn is_founded(MachineConfig { control_plane, data_dir, .. }: &MachineConfig) -> bool {
+/// Returns whether the cluster has already been created. An in-memory cluster exists only while its process runs.
+fn cluster_exists(MachineConfig { control_plane, data_dir, .. }: &MachineConfig) -> bool {
     data_dir.join("pki").exists()
         && (control_plane.store != Store::Memory || state_dir::holder(data_dir).is_some())
 }
@@ -149,7 +154,8 @@ async fn check_control_plane(mut machine: MachineConfig) -> Result<(), Failure> 
     if let Store::Etcd(urls) = &machine.control_plane.store {
         machine.control_plane.etcd.check(urls)?;
     }
-    // The trial API server must neither create the audit log, nor need the encryption keys that a start writes.
+    // The API server that is built for validation must not create the audit log, or need the encryption keys
+    // that startup writes.
     for argument in &mut machine.roles.kube_apiserver_arg {
         if name(argument) == "audit-log-path" {
             *argument = "--audit-log-path=-".to_owned();

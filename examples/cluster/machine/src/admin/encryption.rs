@@ -1,4 +1,5 @@
-//! `cluster encryption`. Every step leaves a cluster that works, so an interrupted command is simply run again.
+//! Implements `cluster encryption`. Every step leaves the cluster working, so an interrupted command can be
+//! run again.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -13,35 +14,36 @@ use tokio::time::{Instant, sleep};
 
 use super::Administrator;
 use crate::encryption::keyring::{CONFIGURATION, Keyring};
-use crate::encryption::published::Published;
+use crate::encryption::published::PublishedKeyring;
 use crate::ha;
-use crate::maintenance::state::State;
+use crate::maintenance::state::DataDirState;
 
-/// How long all API servers may take to load new keys.
-const TIMEOUT: Duration = Duration::from_secs(60);
-/// How long they may take to erase the earlier versions of Secrets, which rewrites each store's files.
+/// The timeout for all API servers to load new encryption keys.
+const KEY_LOAD_TIMEOUT: Duration = Duration::from_secs(60);
+/// The timeout for all API servers to erase old revisions of Secrets, which rewrites each store's files.
 const ERASE_TIMEOUT: Duration = Duration::from_secs(20 * 60);
 
-/// What [`encryption`] does.
+/// The operation that [`encryption`] performs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum EncryptionAction {
-    /// Encrypt all Secrets, and those written from now on.
+    /// Encrypts all existing and future Secrets.
     Enable,
-    /// Encrypt all Secrets with a new key.
+    /// Re-encrypts all Secrets with a new key.
     Rotate,
-    /// Store all Secrets unencrypted again.
+    /// Decrypts all Secrets, and stores them unencrypted.
     Disable,
-    /// Show the active key, and the control plane nodes that lack it.
+    /// Prints the active key, and the control plane nodes that have not loaded it.
     Status,
 }
 
-/// Changes or shows the encryption of Secrets at rest.
+/// Changes or reports the encryption of Secrets at rest.
 ///
 /// # Errors
-/// If the cluster does not manage its keys, or a control plane node does not load them.
+/// Returns an error if the cluster does not manage its own encryption keys, or a control plane node does not
+/// load them.
 pub async fn encryption(administrator: &Administrator, action: EncryptionAction) -> Result<(), Failure> {
-    let mut session = Session::open(administrator).await?;
+    let mut session = KeyringSession::open(administrator).await?;
     let active = session.keyring.active.clone();
     match (action, active) {
         (EncryptionAction::Status, _) => {}
@@ -51,7 +53,7 @@ pub async fn encryption(administrator: &Administrator, action: EncryptionAction)
         (EncryptionAction::Enable, Some(key)) => session.switch_to(Some(key)).await?,
         (EncryptionAction::Enable | EncryptionAction::Rotate, _) => {
             let key = session.keyring.add()?;
-            session.publish(TIMEOUT).await?;
+            session.publish(KEY_LOAD_TIMEOUT).await?;
             session.switch_to(Some(key)).await?;
         }
         (EncryptionAction::Disable, _) => session.switch_to(None).await?,
@@ -60,19 +62,19 @@ pub async fn encryption(administrator: &Administrator, action: EncryptionAction)
     Ok(())
 }
 
-struct Session {
+struct KeyringSession {
     admin: Client,
     pki: PathBuf,
     keyring: Keyring,
 }
 
-impl Session {
+impl KeyringSession {
     async fn open(Administrator { data_dir, kubeconfig }: &Administrator) -> Result<Self, Failure> {
         let pki = data_dir.join("pki");
         if !pki.join(CONFIGURATION).exists() {
-            let why = "it is no control plane node, has its own --encryption-provider-config, or keeps its store in memory";
+            let reason = "it is no control plane node, has its own --encryption-provider-config, or keeps its store in memory";
             return Err(format!(
-                "the cluster in {} does not manage encryption keys: {why}",
+                "the cluster in {} does not manage encryption keys: {reason}",
                 data_dir.display()
             )
             .into());
@@ -80,27 +82,30 @@ impl Session {
         let admin =
             client::from_kubeconfig(&kubeconfig.clone().unwrap_or_else(|| data_dir.join("admin.kubeconfig")))
                 .await?;
-        let own = Keyring::read(&pki)?;
-        let newer = Published::get(&admin).await?.filter(|published| published.generation() > own.generation);
-        Ok(Self { keyring: newer.map_or(Ok(own), |published| published.open(&pki))?, admin, pki })
+        let local = Keyring::read(&pki)?;
+        let newer = PublishedKeyring::get(&admin)
+            .await?
+            .filter(|published| published.generation() > local.generation);
+        Ok(Self { keyring: newer.map_or(Ok(local), |published| published.open(&pki))?, admin, pki })
     }
 
-    /// Lets a key that all have encrypt, or none. The key before it stays, for snapshots of the store alone.
+    /// Activates a key that all API servers have loaded, or disables encryption for `None`, and rewrites all
+    /// Secrets. The previous key is kept for store-only snapshots.
     async fn switch_to(&mut self, key: Option<String>) -> Result<(), Failure> {
-        let before = std::mem::replace(&mut self.keyring.active, key.clone());
+        let previous = std::mem::replace(&mut self.keyring.active, key.clone());
         self.keyring.is_rewritten = false;
-        self.publish(TIMEOUT).await?;
-        let count = self.rewrite().await?;
+        self.publish(KEY_LOAD_TIMEOUT).await?;
+        let count = self.rewrite_secrets().await?;
         Progress::new().say(&format!("{count} Secrets are rewritten"));
-        if before != key {
+        if previous != key {
             self.keyring
                 .keys
-                .retain(|one| [&key, &before].iter().any(|kept| kept.as_ref() == Some(&one.name)));
+                .retain(|entry| [&key, &previous].iter().any(|kept| kept.as_ref() == Some(&entry.name)));
         }
         self.keyring.is_rewritten = true;
-        self.publish(if key.is_some() { ERASE_TIMEOUT } else { TIMEOUT }).await?;
+        self.publish(if key.is_some() { ERASE_TIMEOUT } else { KEY_LOAD_TIMEOUT }).await?;
         if key.is_some() {
-            Progress::new().say(match State::read(self.pki.parent().unwrap_or(&self.pki))?.external_store {
+            Progress::new().say(match DataDirState::read(self.pki.parent().unwrap_or(&self.pki))?.external_store {
                 true => "their earlier versions stay in etcd's files and in backups: run `etcdctl compact` and `etcdctl defrag`",
                 false => "their earlier versions are erased from the store, but not from earlier backups",
             });
@@ -108,18 +113,18 @@ impl Session {
         Ok(())
     }
 
-    /// Returns when all API servers have the keyring as it is now.
+    /// Publishes the keyring, and waits until all API servers have loaded it.
     async fn publish(&mut self, timeout: Duration) -> Result<(), Failure> {
-        let (before, end) = (Published::get(&self.admin).await?, Instant::now() + timeout);
+        let (before, deadline) = (PublishedKeyring::get(&self.admin).await?, Instant::now() + timeout);
         if before.as_ref().is_some_and(|before| before.generation() > self.keyring.generation) {
             return Err("another `cluster encryption` is changing the keys".into());
         }
         self.keyring.generation += 1;
-        Published::put(&self.admin, before.as_ref(), &self.keyring, &self.pki).await?;
+        PublishedKeyring::put(&self.admin, before.as_ref(), &self.keyring, &self.pki).await?;
         loop {
-            match self.behind().await? {
+            match self.lagging_nodes().await? {
                 None => return Ok(()),
-                Some(nodes) if Instant::now() >= end => {
+                Some(nodes) if Instant::now() >= deadline => {
                     return Err(format!("{nodes} did not load the keys: start or remove it, and run this command again. All Secrets stay readable").into());
                 }
                 Some(_) => sleep(Duration::from_millis(250)).await,
@@ -127,23 +132,25 @@ impl Session {
         }
     }
 
-    /// The nodes whose API servers lack the keyring, if any do.
-    async fn behind(&self) -> Result<Option<String>, Failure> {
-        let Some(published) = Published::get(&self.admin).await? else { return Ok(None) };
+    /// Returns the comma-separated nodes whose API servers have not loaded the current keyring, or `None` if
+    /// all have.
+    async fn lagging_nodes(&self) -> Result<Option<String>, Failure> {
+        let Some(published) = PublishedKeyring::get(&self.admin).await? else { return Ok(None) };
         let nodes = objects::all::<Node>(&self.admin).list(&ListParams::default().labels(ha::LABEL)).await?;
-        // A machine that is alone may have the label or not.
+        // A single control plane node may or may not have the HA label.
         let is_ha = self.pki.parent().map(ha::Membership::read).transpose()?.flatten().is_some();
         let names = nodes.iter().filter(|_| is_ha).map(ResourceExt::name_any);
-        let behind: Vec<_> =
+        let lagging: Vec<_> =
             names.filter(|node| published.confirmed_by(node) != self.keyring.generation).collect();
-        Ok(match behind.is_empty() {
+        Ok(match lagging.is_empty() {
             true => (!published.is_confirmed()).then(|| "the API server".to_owned()),
-            false => Some(behind.join(", ")),
+            false => Some(lagging.join(", ")),
         })
     }
 
-    /// Writes all Secrets back as they are; how many. One that somebody has written or deleted meanwhile needs it no more.
-    async fn rewrite(&self) -> Result<usize, Failure> {
+    /// Rewrites all Secrets unchanged so that they use the active key, and returns the count. Skips Secrets
+    /// that were concurrently updated or deleted, which need no rewrite.
+    async fn rewrite_secrets(&self) -> Result<usize, Failure> {
         let (mut page, mut count) = (ListParams::default().limit(100), 0);
         loop {
             let secrets = objects::all::<Secret>(&self.admin).list(&page).await?;
@@ -177,6 +184,10 @@ impl Session {
             text += "\nthe last change is unfinished: run its command again";
         }
         Ok(text
-            + &self.behind().await?.map(|nodes| format!("\nnot loaded yet by {nodes}")).unwrap_or_default())
+            + &self
+                .lagging_nodes()
+                .await?
+                .map(|nodes| format!("\nnot loaded yet by {nodes}"))
+                .unwrap_or_default())
     }
 }

@@ -1,4 +1,5 @@
-//! Commands that run beside a machine, by its data directory. They print their results.
+//! Administrative commands that operate on a machine's data directory from a separate process. They print
+//! their results.
 
 mod backup;
 mod certificate;

@@ -1,4 +1,4 @@
-//! `cluster token`: who may join, and until when.
+//! Implements `cluster token`, which manages the bootstrap tokens for joining nodes.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -18,27 +18,29 @@ use serde_json::{Value, json};
 use crate::ha;
 use crate::ha::SharedKeys;
 use crate::join::BOOTSTRAPPERS;
-use crate::maintenance::state::State;
+use crate::maintenance::state::DataDirState;
 
-const TYPE: &str = "bootstrap.kubernetes.io/token";
-const NAME: &str = "bootstrap-token-";
-/// How often it is looked whether a token counts, which takes some milliseconds, or as long as controllers need to take over.
+const SECRET_TYPE: &str = "bootstrap.kubernetes.io/token";
+const SECRET_NAME_PREFIX: &str = "bootstrap-token-";
+/// The maximum number of polls for a new token's `cluster-info` signature. Signing takes milliseconds, or as
+/// long as a controller manager failover.
 const MAX_POLLS: usize = 2400;
-const PAUSE: Duration = Duration::from_millis(25);
+const POLL_INTERVAL: Duration = Duration::from_millis(25);
 
-/// What [`Administrator::create_token`] prints.
+/// Selects the output of [`Administrator::create_token`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum TokenOutput {
-    /// The token.
+    /// Prints only the bootstrap token.
     Token,
-    /// The command that joins a worker.
+    /// Prints the `cluster join` command for a worker node.
     JoinCommand,
-    /// The command that joins a control plane node. The first time, this machine restarts its control plane as static pods.
+    /// Prints the `cluster join` command for a control plane node. The first time, this machine restarts its
+    /// control plane as static pods.
     ControlPlaneJoinCommand,
 }
 
-/// The administrator of a running control plane node.
+/// Admin access to a running control plane node, through its data directory and kubeconfig.
 #[derive(Clone, Debug)]
 pub struct Administrator {
     pub(super) data_dir: PathBuf,
@@ -46,15 +48,16 @@ pub struct Administrator {
 }
 
 impl Administrator {
-    /// The default kubeconfig is `admin.kubeconfig` in the data directory.
+    /// Creates the admin handle. `kubeconfig` defaults to `admin.kubeconfig` in the data directory.
     pub fn new(data_dir: PathBuf, kubeconfig: Option<PathBuf>) -> Self {
         Self { data_dir, kubeconfig }
     }
 
-    /// Creates a bootstrap token; a `ttl` of zero never expires.
+    /// Creates a bootstrap token and prints it. A token with a `ttl` of zero never expires.
     ///
     /// # Errors
-    /// If the cluster does not answer, or can't have further control plane nodes.
+    /// Returns an error if the API server is unreachable, or the cluster cannot have additional control plane
+    /// nodes.
     pub async fn create_token(
         &self,
         ttl: SignedDuration,
@@ -62,35 +65,39 @@ impl Administrator {
         output: TokenOutput,
     ) -> Result<(), Failure> {
         let line = match output {
-            TokenOutput::ControlPlaneJoinCommand => control_plane_line(self, ttl, description).await?,
-            TokenOutput::JoinCommand => create(&self.client().await?, ttl, description)
+            TokenOutput::ControlPlaneJoinCommand => {
+                control_plane_join_command(self, ttl, description).await?
+            }
+            TokenOutput::JoinCommand => create_signed_token(&self.client().await?, ttl, description)
                 .await
-                .and_then(|(token, data)| join_line(&data, &token))?,
-            TokenOutput::Token => text(&create(&self.client().await?, ttl, description).await?.0),
+                .and_then(|(token, data)| join_command(&data, &token))?,
+            TokenOutput::Token => {
+                format_token(&create_signed_token(&self.client().await?, ttl, description).await?.0)
+            }
         };
         Progress::new().say(&line);
         Ok(())
     }
 
-    /// Lists the bootstrap tokens.
+    /// Prints a table of the bootstrap tokens.
     ///
     /// # Errors
-    /// If the cluster does not answer.
+    /// Returns an error if the API server is unreachable.
     pub async fn list_tokens(&self) -> Result<(), Failure> {
         let tokens = objects::namespaced::<Secret>(&self.client().await?, "kube-system");
-        let params = ListParams::default().fields(&format!("type={TYPE}"));
-        Progress::new().say(&table(&tokens.list(&params).await?.items));
+        let params = ListParams::default().fields(&format!("type={SECRET_TYPE}"));
+        Progress::new().say(&format_token_table(&tokens.list(&params).await?.items));
         Ok(())
     }
 
-    /// Deletes a bootstrap token, given whole or by its ID.
+    /// Deletes a bootstrap token, given as the full token or its ID.
     ///
     /// # Errors
-    /// If there is no such token.
+    /// Returns an error if the token does not exist.
     pub async fn delete_token(&self, token: &str) -> Result<(), Failure> {
         let id = token.split('.').next().unwrap_or_default();
         let tokens = objects::namespaced::<Secret>(&self.client().await?, "kube-system");
-        tokens.delete(&format!("{NAME}{id}"), &DeleteParams::default()).await?;
+        tokens.delete(&format!("{SECRET_NAME_PREFIX}{id}"), &DeleteParams::default()).await?;
         Progress::new().say(&format!("the token {id} is deleted"));
         Ok(())
     }
@@ -108,31 +115,37 @@ impl Administrator {
     }
 }
 
-fn text(token: &BootstrapToken) -> String {
+fn format_token(token: &BootstrapToken) -> String {
     format!("{}.{}", token.id(), token.secret())
 }
 
-fn secret(token: &BootstrapToken, ttl: SignedDuration, description: Option<String>, now: Timestamp) -> Value {
+fn token_secret(
+    token: &BootstrapToken,
+    ttl: SignedDuration,
+    description: Option<String>,
+    now: Timestamp,
+) -> Value {
     let mut data = json!({"token-id": token.id(), "token-secret": token.secret(), "auth-extra-groups": BOOTSTRAPPERS,
         "usage-bootstrap-authentication": "true", "usage-bootstrap-signing": "true"});
-    if let Some(end) = now.checked_add(ttl).ok().filter(|_| !ttl.is_zero()) {
-        data["expiration"] = end.round(jiff::Unit::Second).unwrap_or(end).to_string().into();
+    if let Some(expiration) = now.checked_add(ttl).ok().filter(|_| !ttl.is_zero()) {
+        data["expiration"] = expiration.round(jiff::Unit::Second).unwrap_or(expiration).to_string().into();
     }
     if let Some(description) = description {
         data["description"] = description.into();
     }
-    json!({"metadata": {"name": format!("{NAME}{}", token.id())}, "type": TYPE, "stringData": data})
+    json!({"metadata": {"name": format!("{SECRET_NAME_PREFIX}{}", token.id())}, "type": SECRET_TYPE, "stringData": data})
 }
 
-/// Makes a token and waits until the cluster vouches for itself with it; what the cluster says of itself then.
-async fn create(
+/// Creates a bootstrap token and waits until `cluster-info` is signed with it. Returns the token and the data
+/// of `cluster-info`.
+async fn create_signed_token(
     client: &Client,
     ttl: SignedDuration,
     description: Option<String>,
 ) -> Result<(BootstrapToken, Value), Failure> {
     let token = BootstrapToken::generate()?;
     let tokens = objects::namespaced::<Secret>(client, "kube-system");
-    objects::create(&tokens, secret(&token, ttl, description, Timestamp::now())).await?;
+    objects::create(&tokens, token_secret(&token, ttl, description, Timestamp::now())).await?;
     let (maps, signature) =
         (objects::namespaced::<ConfigMap>(client, "kube-public"), format!("jws-kubeconfig-{}", token.id()));
     for _ in 0..MAX_POLLS {
@@ -140,14 +153,14 @@ async fn create(
         if let Some(map) = map.filter(|map| map.data["data"][&signature].is_string()) {
             return Ok((token, map.data["data"].clone()));
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     Err("kube-public/cluster-info has not been signed with the new token: is kube-controller-manager running?"
         .into())
 }
 
-/// What to type on the next machine.
-fn join_line(data: &Value, token: &BootstrapToken) -> Result<String, Failure> {
+/// Returns the `cluster join` command to run on a new worker node.
+fn join_command(data: &Value, token: &BootstrapToken) -> Result<String, Failure> {
     let info = ClusterInfo::read(&serde_json::from_value(data.clone())?)?;
     let (server, hash) = (info.server.trim_start_matches("https://"), KeyHash::of_certificate(&info.ca_pem)?);
     let host = server.rsplit_once(':').map_or(server, |(host, _)| host).trim_matches(['[', ']']);
@@ -157,35 +170,40 @@ fn join_line(data: &Value, token: &BootstrapToken) -> Result<String, Failure> {
         )
         .into());
     }
-    Ok(format!("cluster join {server} --token {} --ca-hash {hash}", text(token)))
+    Ok(format!("cluster join {server} --token {} --ca-hash {hash}", format_token(token)))
 }
 
-/// The same for one that is to get the cluster's keys.
-async fn control_plane_line(
-    of: &Administrator,
+/// Creates a token, uploads the cluster's encrypted keys, and returns the `cluster join` command for a new
+/// control plane node.
+async fn control_plane_join_command(
+    administrator: &Administrator,
     ttl: SignedDuration,
     description: Option<String>,
 ) -> Result<String, Failure> {
-    if State::read(&of.data_dir)?.external_store {
+    if DataDirState::read(&administrator.data_dir)?.external_store {
         return Err("a control plane on several machines needs the embedded store".into());
     }
-    let (client, keys) = (of.client().await?, SharedKeys::read(&of.data_dir)?);
-    let membership = ha::request_promotion(&of.data_dir, &client).await?;
-    let (token, data) = create(&client, ttl, description).await?;
-    let key = keys.upload(&client, &membership, &format!("{NAME}{}", token.id())).await?;
-    Ok(format!("{} --control-plane --certificate-key {key}", join_line(&data, &token)?))
+    let (client, keys) = (administrator.client().await?, SharedKeys::read(&administrator.data_dir)?);
+    let membership = ha::request_promotion(&administrator.data_dir, &client).await?;
+    let (token, data) = create_signed_token(&client, ttl, description).await?;
+    let key = keys.upload(&client, &membership, &format!("{SECRET_NAME_PREFIX}{}", token.id())).await?;
+    Ok(format!("{} --control-plane --certificate-key {key}", join_command(&data, &token)?))
 }
 
-fn table(tokens: &[DynamicObject]) -> String {
+fn format_token_table(tokens: &[DynamicObject]) -> String {
     let field = |token: &DynamicObject, key: &str| {
         let value = token.data["data"][key].as_str().and_then(|value| STANDARD.decode(value).ok());
         value.and_then(|value| String::from_utf8(value).ok()).unwrap_or_default()
     };
     let mut lines = vec![format!("{:<24} {:<21} DESCRIPTION", "TOKEN", "EXPIRES")];
     lines.extend(tokens.iter().map(|token| {
-        let whole = format!("{}.{}", field(token, "token-id"), field(token, "token-secret"));
-        let end = Some(field(token, "expiration")).filter(|end| !end.is_empty());
-        format!("{whole:<24} {:<21} {}", end.as_deref().unwrap_or("never"), field(token, "description"))
+        let full_token = format!("{}.{}", field(token, "token-id"), field(token, "token-secret"));
+        let expiration = Some(field(token, "expiration")).filter(|expiration| !expiration.is_empty());
+        format!(
+            "{full_token:<24} {:<21} {}",
+            expiration.as_deref().unwrap_or("never"),
+            field(token, "description")
+        )
     }));
     lines.iter().map(|line| line.trim_end()).collect::<Vec<_>>().join("\n")
 }
@@ -199,10 +217,10 @@ mod tests {
     }
 
     #[test]
-    fn the_line_says_where_whom_and_with_what() {
+    fn join_command_includes_server_token_and_ca_hash() {
         let dir = tempfile::tempdir().unwrap();
         let pki = kube_api::pki::Pki::open(dir.path(), Timestamp::now()).unwrap();
-        let line = |server: &str| join_line(&ClusterInfo::new(server, pki.ca_pem()).to_data(), &token());
+        let line = |server: &str| join_command(&ClusterInfo::new(server, pki.ca_pem()).to_data(), &token());
         let hash = KeyHash::of_certificate(pki.ca_pem()).unwrap();
         let expected =
             format!("cluster join 192.0.2.1:6443 --token abcdef.0123456789abcdef --ca-hash {hash}");
@@ -213,11 +231,12 @@ mod tests {
     }
 
     #[test]
-    fn a_token_ends_when_it_was_told_to() {
+    fn bootstrap_token_expiration_follows_ttl() {
         let now: Timestamp = "2026-01-01T00:00:00.5Z".parse().unwrap();
-        let end =
-            |ttl: &str| secret(&token(), ttl.parse().unwrap(), None, now)["stringData"]["expiration"].clone();
-        assert_eq!(end("24h"), "2026-01-02T00:00:01Z");
-        assert_eq!(end("0s"), Value::Null);
+        let expiration = |ttl: &str| {
+            token_secret(&token(), ttl.parse().unwrap(), None, now)["stringData"]["expiration"].clone()
+        };
+        assert_eq!(expiration("24h"), "2026-01-02T00:00:01Z");
+        assert_eq!(expiration("0s"), Value::Null);
     }
 }

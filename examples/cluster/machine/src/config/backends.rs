@@ -10,28 +10,29 @@ use kube_store::Store;
 
 use super::ControlPlaneConfig;
 
-type Change<T> = Arc<dyn Fn(T) -> T + Send + Sync>;
-type OpenStore = Arc<dyn Fn(PathBuf) -> BoxFuture<'static, Result<Arc<dyn Store>, Failure>> + Send + Sync>;
+type Customizer<T> = Arc<dyn Fn(T) -> T + Send + Sync>;
+type StoreFactory = Arc<dyn Fn(PathBuf) -> BoxFuture<'static, Result<Arc<dyn Store>, Failure>> + Send + Sync>;
 
-/// The caller's own parts of a machine. Changes apply in the order in which they are added.
+/// Custom backends and customizations for a machine. Customizations apply in the order in which they are added.
 ///
-/// Those of the store and the cluster need the control plane in this process, so they rule out static pods and further control plane
-/// nodes. Workers can join.
+/// Store and cluster customizations need an in-process control plane, so they exclude static pods and
+/// additional control plane nodes. Worker nodes can still join.
 ///
-/// A machine follows changed settings by executing its program again, so a store has to keep its data on disk.
+/// A machine applies changed settings by re-executing its binary, so a custom store must persist its data on disk.
 #[derive(Clone, Default)]
 #[must_use]
 pub struct Backends {
-    open_store: Option<OpenStore>,
-    pub(crate) store: Changes<Arc<dyn Store>>,
-    pub(crate) cluster: Changes<Builder>,
-    pub(crate) runtime: Changes<Arc<dyn Runtime>>,
-    pub(crate) network: Changes<Arc<dyn NetworkPlugin>>,
-    pub(crate) node: Changes<Node>,
+    open_store: Option<StoreFactory>,
+    pub(crate) store: Customizers<Arc<dyn Store>>,
+    pub(crate) cluster: Customizers<Builder>,
+    pub(crate) runtime: Customizers<Arc<dyn Runtime>>,
+    pub(crate) network: Customizers<Arc<dyn NetworkPlugin>>,
+    pub(crate) node: Customizers<Node>,
 }
 
 impl Backends {
-    /// Keeps the objects in the store that `open` returns for the data directory. Backups and compaction are then the caller's job.
+    /// Uses the store that `open` returns for the data directory. The caller is then responsible for backups
+    /// and compaction.
     pub fn store<F>(self, open: impl Fn(PathBuf) -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = Result<Arc<dyn Store>, Failure>> + Send + 'static,
@@ -39,7 +40,7 @@ impl Backends {
         Self { open_store: Some(Arc::new(move |dir| open(dir).boxed())), ..self }
     }
 
-    /// Puts a store in front of the configured one. Backups and `etcdctl` read what is behind it.
+    /// Wraps the configured store in a decorator. Backups and `etcdctl` bypass the decorator.
     pub fn wrap_store(
         mut self,
         wrap: impl Fn(Arc<dyn Store>) -> Arc<dyn Store> + Send + Sync + 'static,
@@ -48,13 +49,14 @@ impl Backends {
         self
     }
 
-    /// Changes the control plane: kinds, admission plugins, controllers, scheduler plugins. The store and the supervisor stay the machine's.
+    /// Customizes the control plane, for example its kinds, admission plugins, controllers or scheduler
+    /// plugins. The machine's store and supervisor cannot be replaced this way.
     pub fn cluster(mut self, change: impl Fn(Builder) -> Builder + Send + Sync + 'static) -> Self {
         self.cluster.0.push(Arc::new(change));
         self
     }
 
-    /// Puts a container runtime in front of the configured one.
+    /// Wraps the configured container runtime in a decorator.
     pub fn wrap_runtime(
         mut self,
         wrap: impl Fn(Arc<dyn Runtime>) -> Arc<dyn Runtime> + Send + Sync + 'static,
@@ -63,7 +65,8 @@ impl Backends {
         self
     }
 
-    /// Puts a pod network in front of the built-in one, or of the embedded runtime's CNI plugins. With any other network the start fails.
+    /// Wraps the built-in pod network, or the embedded runtime's CNI plugins, in a decorator. Startup fails
+    /// with any other network.
     pub fn wrap_network(
         mut self,
         wrap: impl Fn(Arc<dyn NetworkPlugin>) -> Arc<dyn NetworkPlugin> + Send + Sync + 'static,
@@ -72,7 +75,7 @@ impl Backends {
         self
     }
 
-    /// Changes the machine's node: volume drivers, the dataplane, the kubelet's settings.
+    /// Customizes the machine's node, for example its volume plugins, dataplane or kubelet configuration.
     pub fn node(mut self, change: impl Fn(Node) -> Node + Send + Sync + 'static) -> Self {
         self.node.0.push(Arc::new(change));
         self
@@ -112,9 +115,9 @@ impl fmt::Debug for Backends {
     }
 }
 
-pub(crate) struct Changes<T>(Vec<Change<T>>);
+pub(crate) struct Customizers<T>(Vec<Customizer<T>>);
 
-impl<T> Changes<T> {
+impl<T> Customizers<T> {
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -124,13 +127,13 @@ impl<T> Changes<T> {
     }
 }
 
-impl<T> Clone for Changes<T> {
+impl<T> Clone for Customizers<T> {
     fn clone(&self) -> Self {
         Self(self.0.clone())
     }
 }
 
-impl<T> Default for Changes<T> {
+impl<T> Default for Customizers<T> {
     fn default() -> Self {
         Self(Vec::new())
     }

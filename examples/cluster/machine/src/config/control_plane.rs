@@ -6,29 +6,29 @@ use kube_cluster_programs::etcd::EtcdFlags;
 
 use super::Store;
 
-/// The store and API server of the machine that founds a cluster.
+/// The store and API server configuration of the machine that creates a cluster.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct ControlPlaneConfig {
-    /// Default: embedded, in the data directory.
+    /// The storage backend. Default: the embedded store in the data directory.
     pub store: Store,
-    /// How an external etcd is used.
+    /// The client options for an external etcd.
     pub etcd: EtcdFlags,
     /// The API server's TCP port, on all addresses. Default: 6443.
     pub secure_port: u16,
-    /// Where other machines reach the API server. Default: the node's address.
+    /// The IP address at which other machines reach the API server. Default: the node IP.
     pub advertise_address: Option<IpAddr>,
-    /// The authorizers, in order. Default: Node, RBAC.
+    /// The authorization modes, in order. Default: Node, RBAC.
     pub authorization_modes: Vec<AuthorizationMode>,
-    /// Whether the roles run as static pods, instead of in this process. Default: no.
+    /// Whether the control plane components run as static pods instead of in this process. Default: `false`.
     pub static_pods: bool,
-    /// The kubeconfig that gets the administrator's credentials. Default: `admin.kubeconfig` in the data directory.
+    /// The kubeconfig that the admin credentials are written to. Default: `admin.kubeconfig` in the data directory.
     pub kubeconfig: Option<PathBuf>,
-    /// A directory of manifests that are kept applied. Default: `addons` in the data directory.
+    /// A directory of manifests to keep applied to the cluster. Default: `addons` in the data directory.
     pub addons_dir: Option<PathBuf>,
-    /// The number of simulated nodes beside the real one. Default: none.
+    /// The number of simulated nodes in addition to the real node. Default: 0.
     pub simulated_nodes: usize,
-    /// Whether the first start deploys the demo. Default: yes.
+    /// Whether the first start deploys the demo application. Default: `true`.
     pub demo: bool,
 }
 

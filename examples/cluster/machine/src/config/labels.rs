@@ -1,56 +1,60 @@
-//! A node's labels and taints. Pure.
+//! Validates node labels and taints, and applies them to the kubelet's configuration.
 
 use k8s_openapi::api::core::v1::Taint;
 use kube_api_schema::names::{label_key, label_value};
 
 use super::RoleConfig;
 
-const EFFECTS: [&str; 3] = ["NoSchedule", "PreferNoSchedule", "NoExecute"];
-/// Of Kubernetes' own labels, NodeRestriction lets a kubelet set these, and those below the domains.
-const OWN_LABELS: [&str; 3] =
+const TAINT_EFFECTS: [&str; 3] = ["NoSchedule", "PreferNoSchedule", "NoExecute"];
+/// The reserved Kubernetes labels that NodeRestriction lets a kubelet set, in addition to those under
+/// `KUBELET_LABEL_DOMAINS`.
+const KUBELET_LABELS: [&str; 3] =
     ["kubernetes.io/hostname", "topology.kubernetes.io/zone", "topology.kubernetes.io/region"];
-const OWN_DOMAINS: [&str; 2] = ["node.kubernetes.io", "kubelet.kubernetes.io"];
+const KUBELET_LABEL_DOMAINS: [&str; 2] = ["node.kubernetes.io", "kubelet.kubernetes.io"];
 
-fn pair(text: &str) -> (&str, &str) {
+fn split_key_value(text: &str) -> (&str, &str) {
     text.split_once('=').unwrap_or((text, ""))
 }
 
-fn check(text: &str) -> Result<(), String> {
-    let (key, value) = pair(text);
+fn validate_key_value(text: &str) -> Result<(), String> {
+    let (key, value) = split_key_value(text);
     label_key(key).into_iter().chain(label_value(value)).next().map_or(Ok(()), Err)
 }
 
-/// Checks `KEY=VALUE`. A label that the API server refuses would keep the node from registering.
+/// Validates a `KEY=VALUE` node label. A label that the API server rejects would prevent the node from registering.
 pub fn label(text: &str) -> Result<String, String> {
-    let key = pair(text).0;
+    let key = split_key_value(text).0;
     let domain = format!(".{}", key.split_once('/').map_or("", |(domain, _)| domain));
-    let is_below = |parent: &str| domain.ends_with(&format!(".{parent}"));
-    if ["kubernetes.io", "k8s.io"].into_iter().any(is_below)
-        && !OWN_LABELS.contains(&key)
-        && !OWN_DOMAINS.into_iter().any(is_below)
+    let is_under_domain = |parent: &str| domain.ends_with(&format!(".{parent}"));
+    if ["kubernetes.io", "k8s.io"].into_iter().any(is_under_domain)
+        && !KUBELET_LABELS.contains(&key)
+        && !KUBELET_LABEL_DOMAINS.into_iter().any(is_under_domain)
     {
         return Err("a kubelet may not set this label: use `kubectl label node`".to_owned());
     }
-    if text.is_empty() { Ok(()) } else { check(text) }.map(|()| text.to_owned())
+    if text.is_empty() { Ok(()) } else { validate_key_value(text) }.map(|()| text.to_owned())
 }
 
-/// Checks `KEY[=VALUE]:EFFECT`.
+/// Validates a `KEY[=VALUE]:EFFECT` node taint.
 pub fn taint(text: &str) -> Result<String, String> {
     match text.rsplit_once(':') {
-        Some((named, effect)) if EFFECTS.contains(&effect) => check(named).map(|()| text.to_owned()),
+        Some((key_value, effect)) if TAINT_EFFECTS.contains(&effect) => {
+            validate_key_value(key_value).map(|()| text.to_owned())
+        }
         _ if text.is_empty() => Ok(String::new()),
-        _ => Err(format!("expected KEY[=VALUE]:EFFECT, with one of {}", EFFECTS.join(", "))),
+        _ => Err(format!("expected KEY[=VALUE]:EFFECT, with one of {}", TAINT_EFFECTS.join(", "))),
     }
 }
 
 impl RoleConfig {
-    /// Adds the labels and taints to a kubelet's.
-    pub(crate) fn mark(&self, config: &mut kube_node::Config) {
-        let labels = self.node_label.iter().filter(|label| !label.is_empty()).map(|label| pair(label));
+    /// Adds the configured node labels and taints to a kubelet configuration.
+    pub(crate) fn apply_labels_and_taints(&self, config: &mut kube_node::Config) {
+        let labels =
+            self.node_label.iter().filter(|label| !label.is_empty()).map(|label| split_key_value(label));
         config.labels.extend(labels.map(|(key, value)| (key.to_owned(), value.to_owned())));
         config.taints.extend(self.node_taint.iter().filter_map(|taint| taint.rsplit_once(':')).map(
-            |(named, effect)| {
-                let (key, value) = pair(named);
+            |(key_value, effect)| {
+                let (key, value) = split_key_value(key_value);
                 Taint {
                     key: key.into(),
                     value: (!value.is_empty()).then(|| value.into()),

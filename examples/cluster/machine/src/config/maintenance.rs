@@ -8,48 +8,51 @@ use kube_cluster_programs::json_file;
 use kube_cluster_programs::state_dir::make_private;
 use serde::{Deserialize, Serialize};
 
-/// The settings in force, for the commands that run beside the cluster and for a machine that has joined.
-const FILE: &str = "maintenance.json";
+/// The file that persists the effective maintenance settings, for admin commands and for restarts of a joined
+/// machine.
+const MAINTENANCE_FILE: &str = "maintenance.json";
 
-/// Certificates and backups.
+/// Settings for certificates and backups.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct MaintenanceConfig {
-    /// Further DNS names and IP addresses for the API server's certificate, such as a load balancer's.
+    /// Additional DNS names and IP addresses (SANs) for the API server's certificate, such as those of a load
+    /// balancer.
     pub tls_san: Vec<String>,
-    /// Where backups go.
+    /// The destination and encryption of backups.
     #[serde(flatten)]
     pub target: BackupTarget,
-    /// The time between scheduled backups; 0s takes none. Default: 12h.
+    /// The interval between scheduled backups. 0s disables them. Default: 12h.
     pub backup_interval: Option<SignedDuration>,
-    /// How many scheduled backups to keep, and how many from before upgrades; 0 takes neither. Default: 5.
+    /// The number of scheduled backups to keep, and separately of pre-upgrade backups. 0 disables both. Default: 5.
     pub backup_retention: Option<usize>,
-    /// Where to serve the metrics of certificate expiry and backups, over HTTPS to anybody; port 0 serves none. Default:
-    /// 127.0.0.1:10263.
+    /// The address that serves certificate expiry and backup metrics, over HTTPS without authentication. Port
+    /// 0 disables it. Default: 127.0.0.1:10263.
     pub maintenance_metrics_address: Option<SocketAddr>,
-    /// The cluster's `--addons-dir`, for its backups.
+    /// The value of `--addons-dir`, recorded so that backups can include the addons.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) addons_dir: Option<PathBuf>,
 }
 
-/// Where backups go, and who can read them.
+/// The destination of backups, and the keys that they are encrypted to.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct BackupTarget {
-    /// The directory for backups. Default: DATA_DIR/backups.
+    /// The directory for backups. Default: `DATA_DIR/backups`.
     pub backup_dir: Option<PathBuf>,
-    /// Encrypt backups to these age public keys.
+    /// The age public keys that backups are encrypted to.
     pub backup_recipient: Vec<Recipient>,
-    /// Copy backups to `https://HOST/BUCKET[/PREFIX]`, as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Needs the cargo feature s3.
+    /// The S3 location that backups are copied to, as `https://HOST/BUCKET[/PREFIX]`. Credentials come from
+    /// `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`. Requires the cargo feature `s3`.
     pub backup_s3_url: Option<String>,
-    /// The region of that bucket. Default: us-east-1.
+    /// The region of the S3 bucket. Default: `us-east-1`.
     pub backup_s3_region: Option<String>,
 }
 
 impl BackupTarget {
-    /// These settings, and for the rest those of the last start.
+    /// Returns these settings, with unset fields taken from the last start.
     pub(crate) fn or_stored(self, dir: &Path) -> Result<MaintenanceConfig, Failure> {
         MaintenanceConfig { target: self, ..MaintenanceConfig::default() }.or_stored(dir)
     }
@@ -57,21 +60,21 @@ impl BackupTarget {
     fn or(self, stored: Self) -> Self {
         Self {
             backup_dir: self.backup_dir.or(stored.backup_dir),
-            backup_recipient: either(self.backup_recipient, stored.backup_recipient),
+            backup_recipient: non_empty_or(self.backup_recipient, stored.backup_recipient),
             backup_s3_url: self.backup_s3_url.or(stored.backup_s3_url),
             backup_s3_region: self.backup_s3_region.or(stored.backup_s3_region),
         }
     }
 }
 
-fn either<T>(typed: Vec<T>, stored: Vec<T>) -> Vec<T> {
-    if typed.is_empty() { stored } else { typed }
+fn non_empty_or<T>(configured: Vec<T>, stored: Vec<T>) -> Vec<T> {
+    if configured.is_empty() { stored } else { configured }
 }
 
 impl MaintenanceConfig {
-    /// Those of the last start.
+    /// Loads the maintenance settings of the last start.
     pub(crate) fn stored(dir: &Path) -> Result<Self, Failure> {
-        Ok(json_file::read(&dir.join(FILE))?.unwrap_or_default())
+        Ok(json_file::read(&dir.join(MAINTENANCE_FILE))?.unwrap_or_default())
     }
 
     pub(crate) fn store(&self, dir: &Path) -> Result<(), Failure> {
@@ -80,14 +83,14 @@ impl MaintenanceConfig {
             return Ok(());
         }
         make_private(dir)?;
-        json_file::write(&dir.join(FILE), self)
+        json_file::write(&dir.join(MAINTENANCE_FILE), self)
     }
 
     pub(crate) fn or_stored(self, dir: &Path) -> Result<Self, Failure> {
         let stored = Self::stored(dir)?;
         Ok(Self {
             addons_dir: stored.addons_dir,
-            tls_san: either(self.tls_san, stored.tls_san),
+            tls_san: non_empty_or(self.tls_san, stored.tls_san),
             target: self.target.or(stored.target),
             backup_interval: self.backup_interval.or(stored.backup_interval),
             backup_retention: self.backup_retention.or(stored.backup_retention),
@@ -97,7 +100,7 @@ impl MaintenanceConfig {
         })
     }
 
-    /// The DNS names and the addresses of `--tls-san`.
+    /// Splits `--tls-san` into DNS names and IP addresses.
     pub(crate) fn sans(&self) -> (Vec<&str>, Vec<IpAddr>) {
         let names = self.tls_san.iter().map(String::as_str);
         let ips = names.clone().filter_map(|name| name.parse().ok()).collect();

@@ -1,8 +1,8 @@
-//! The configuration of one machine, as a typed value.
+//! The typed configuration of one machine.
 
+mod backend_kinds;
 mod backends;
 mod control_plane;
-mod kinds;
 pub(crate) mod labels;
 pub(crate) mod maintenance;
 mod node;
@@ -21,48 +21,52 @@ use kube_cluster_compose::Failure;
 use kube_cluster_programs::host;
 use kube_node::adapter::cri::CgroupDriver;
 
-use crate::join::Joined;
+use crate::join::JoinRecord;
 use crate::ranges::AddressRanges;
-use crate::settings::{ClusterSettings, PublishedSettings, Statement};
+use crate::settings::{ClusterSettings, DeclaredSettings, PublishedSettings};
 use crate::{ha, node_name, ranges, settings};
 
+pub use backend_kinds::{Runtime, Store};
 pub use backends::Backends;
 pub use control_plane::ControlPlaneConfig;
-pub use kinds::{Runtime, Store};
 pub use maintenance::{BackupTarget, MaintenanceConfig};
 pub use node::NodeConfig;
 pub use roles::RoleConfig;
 
-/// Everything that one machine of a cluster is told. [`new`](Self::new) has the defaults of the program `cluster`.
+/// The complete configuration of one machine in a cluster. [`new`](Self::new) returns the defaults of the
+/// `cluster` binary.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct MachineConfig {
-    /// The directory for all state: certificates, store, images, containers. An absolute path.
+    /// The absolute path of the directory for all state: certificates, store, images and containers.
     pub data_dir: PathBuf,
-    /// This machine's node.
+    /// The configuration of this machine's node.
     pub node: NodeConfig,
-    /// Its store and API server. A machine that joins gets these from the cluster.
+    /// The store and API server configuration. A joining machine gets it from the cluster.
     pub control_plane: ControlPlaneConfig,
-    /// Its labels and taints, and the arguments of its roles.
+    /// The node's labels and taints, and the extra arguments of each component.
     pub roles: RoleConfig,
-    /// The cluster's address ranges, which are kept from the first start on. A machine that joins gets them from the cluster.
+    /// The cluster's CIDRs, which are fixed at the first start. A joining machine gets them from the cluster.
     pub ranges: AddressRanges,
-    /// The cluster-wide settings. The machine states those that differ from their defaults, and leaves the others as they are stored.
+    /// The cluster-wide settings. The machine sets those that differ from their defaults, and keeps the
+    /// stored values of the rest.
     pub cluster: ClusterSettings,
-    /// The ranges and cluster-wide settings that it states although they have their defaults, by the names of their flags.
+    /// The flag names of the CIDRs and cluster-wide settings that count as explicitly set, even if they have
+    /// their default values.
     pub explicit: BTreeSet<String>,
-    /// Certificates and backups.
+    /// Settings for certificates and backups.
     pub maintenance: MaintenanceConfig,
-    /// The caller's own parts.
+    /// Custom backends and customizations.
     pub backends: Backends,
-    /// What it stated, once `cluster` holds the settings in force.
-    pub(crate) statement: Option<Statement>,
-    /// What the cluster has told a machine that joined it.
+    /// The cluster-wide settings that this machine set explicitly, saved once `cluster` holds the effective
+    /// settings.
+    pub(crate) statement: Option<DeclaredSettings>,
+    /// The settings that a joined machine received from the cluster.
     pub(crate) inherited: Option<PublishedSettings>,
 }
 
 impl MachineConfig {
-    /// The defaults, with this data directory.
+    /// Returns the default configuration for `data_dir`.
     pub fn new(data_dir: impl Into<PathBuf>) -> Self {
         let data_dir = data_dir.into();
         Self {
@@ -80,99 +84,102 @@ impl MachineConfig {
         }
     }
 
-    /// As much of a machine's configuration as its data directory records, for commands that run beside it. The first machine
-    /// records neither its node's options nor its runtime.
+    /// Loads the part of a machine's configuration that its data directory records, for admin commands. The
+    /// first machine records neither its node options nor its runtime.
     ///
     /// # Errors
-    /// If a file is damaged.
+    /// Returns an error if a file in the data directory is corrupt.
     pub fn stored(data_dir: &Path) -> Result<Self, Failure> {
         let mut machine = Self { maintenance: MaintenanceConfig::stored(data_dir)?, ..Self::new(data_dir) };
-        machine = match Joined::read(data_dir)? {
+        machine = match JoinRecord::read(data_dir)? {
             Some(joined) => joined.apply(machine),
-            None => ranges::remembered(&machine)?.unwrap_or(machine),
+            None => ranges::load_saved(&machine)?.unwrap_or(machine),
         };
         if let Some(published) = settings::cached(data_dir)? {
             machine.cluster = published.settings();
         }
-        node_name::recall(&mut machine);
+        node_name::load_into(&mut machine);
         ha::with_membership(machine)
     }
 
-    /// Checks what can be checked without the machine or the cluster.
+    /// Validates the settings that can be checked without access to the host or the cluster.
     ///
     /// # Errors
-    /// The first setting that is wrong.
+    /// Returns an error for the first invalid setting.
     pub fn validate(&self) -> Result<(), Failure> {
         self.node.name.as_deref().map(crate::parse::node_name).transpose()?;
         self.roles.validate()?;
         self.backends.check(&self.control_plane)
     }
 
-    /// The node's name. Until a start has settled it, the default is the host name.
+    /// Returns the node name. Until startup has resolved the name, the default is the host name.
     pub fn node_name(&self) -> String {
         self.node.name.clone().unwrap_or_else(host::host_name)
     }
 
-    /// The runtime asked for, or the best that this user can have.
+    /// Returns the requested container runtime, or the default for the current user: embedded for root,
+    /// otherwise fake.
     pub fn runtime(&self) -> Runtime {
         self.node.runtime.clone().unwrap_or(if host::is_root() { Runtime::Embedded } else { Runtime::Fake })
     }
 
-    /// Where the administrator's kubeconfig goes.
+    /// Returns the path of the admin kubeconfig.
     pub fn kubeconfig(&self) -> PathBuf {
         self.control_plane.kubeconfig.clone().unwrap_or_else(|| self.data_dir.join("admin.kubeconfig"))
     }
 
-    /// The directory of static pods.
+    /// Returns the static pod manifest directory.
     pub fn manifests(&self) -> PathBuf {
         self.data_dir.join("manifests")
     }
 
-    /// The node's primary address.
+    /// Returns the node's primary IP address.
     pub fn node_ip(&self) -> IpAddr {
         let ipv6 = || self.ranges.services.addr().is_ipv6().then(host::node_ipv6).flatten();
         self.node.ip.or_else(ipv6).unwrap_or_else(host::node_ip)
     }
 
-    /// The node's addresses, the primary first. In a dual-stack cluster there are two, if the machine has them.
+    /// Returns the node's IP addresses, primary first. A dual-stack node has two, if the machine has an
+    /// address of each family.
     pub fn node_ips(&self) -> Vec<IpAddr> {
-        let found = || match self.ranges.second_services? {
+        let detect = || match self.ranges.second_services? {
             IpNet::V4(_) => Some(host::find_node_ip()).filter(|address| !address.is_loopback()),
             IpNet::V6(_) => host::find_node_ipv6(),
         };
         let primary = self.node_ip();
         let second =
-            self.node.second_ip.or_else(found).filter(|second| second.is_ipv4() != primary.is_ipv4());
+            self.node.second_ip.or_else(detect).filter(|second| second.is_ipv4() != primary.is_ipv4());
         [primary].into_iter().chain(second).collect()
     }
 
-    /// The address at which other machines reach the API server.
+    /// Returns the IP address at which other machines reach the API server.
     pub fn advertise_address(&self) -> IpAddr {
         self.control_plane.advertise_address.unwrap_or_else(|| self.node_ip())
     }
 
-    /// The API server as other machines reach it.
+    /// Returns the API server URL for other machines.
     pub fn server(&self) -> String {
         format!("https://{}", SocketAddr::new(self.advertise_address(), self.control_plane.secure_port))
     }
 
-    /// The API server as kubeconfigs name it: loopback by default, which stays valid when the machine's address changes.
+    /// Returns the API server URL for generated kubeconfigs. The default is loopback, which stays valid when
+    /// the machine's address changes.
     pub fn kubeconfigs_server(&self) -> String {
         let address = self.control_plane.advertise_address.unwrap_or(IpAddr::from([127, 0, 0, 1]));
         format!("https://{}", SocketAddr::new(address, self.control_plane.secure_port))
     }
 
-    /// The pod CIDRs, the primary IP family's first.
+    /// Returns the pod CIDRs, primary IP family first.
     pub fn cluster_cidrs(&self) -> Vec<IpNet> {
         [self.ranges.pods].into_iter().chain(self.ranges.second_pods).collect()
     }
 
-    /// The Service CIDRs, the primary IP family's first.
+    /// Returns the Service CIDRs, primary IP family first.
     pub fn service_cidrs(&self) -> Vec<IpNet> {
         [self.ranges.services].into_iter().chain(self.ranges.second_services).collect()
     }
 
-    /// The CIDRs that the service proxy answers for.
+    /// Returns the CIDRs that kube-proxy handles: the Service CIDRs and the LoadBalancer CIDR.
     pub(crate) fn proxied_cidrs(&self) -> Vec<IpNet> {
         [self.service_cidrs(), vec![self.ranges.load_balancers]].concat()
     }
@@ -181,7 +188,8 @@ impl MachineConfig {
         self.cluster_cidrs().iter().any(|range| range.addr().is_ipv6())
     }
 
-    /// Whether pods can reach the node's IP through a Service of the primary family.
+    /// Returns whether the node IP is in the primary IP family, so that pods can reach it through a Service
+    /// of that family.
     pub(crate) fn node_ip_is_primary(&self) -> bool {
         self.node_ip().is_ipv4() == self.ranges.services.addr().is_ipv4()
     }
@@ -194,7 +202,8 @@ impl MachineConfig {
         self.node.cgroup_driver.unwrap_or(CgroupDriver::Cgroupfs)
     }
 
-    /// Only interfaces of the built-in network get firewall rules.
+    /// Returns whether the machine adds host firewall rules. Only the interfaces of the built-in pod network
+    /// get rules.
     pub(crate) fn manages_firewall(&self) -> bool {
         self.node.no_firewall_rules != Some(true) && self.has_built_in_network()
     }
@@ -203,7 +212,8 @@ impl MachineConfig {
         self.control_plane.authorization_modes.contains(&AuthorizationMode::Rbac)
     }
 
-    /// Whether the objects are in an etcd cluster or the caller's store, which the machine neither serves nor backs up.
+    /// Returns whether the store is an external etcd or a custom backend, which the machine neither serves
+    /// nor backs up.
     pub(crate) fn has_external_store(&self) -> bool {
         matches!(self.control_plane.store, Store::Etcd(_)) || self.backends.has_store()
     }

@@ -1,5 +1,5 @@
-//! What one machine tells its node and its roles. A role's arguments are the flags of its own program, and mean the same in this
-//! process and in a static pod.
+//! A machine's node labels, taints and per-component arguments. A component's arguments are the flags of its
+//! standalone binary, and mean the same in-process and in a static pod.
 
 use std::net::SocketAddr;
 
@@ -15,52 +15,55 @@ use super::labels;
 use crate::maintenance::quota;
 use crate::{MachineConfig, Part, encryption, ranges};
 
-/// A machine's labels and taints, and the arguments of its roles as `--NAME=VALUE`.
+/// A machine's node labels and taints, and the extra arguments of its components as `--NAME=VALUE`.
 ///
-/// A machine that has joined remembers these: an empty list keeps the earlier one, and a list of one empty text clears it.
+/// A joined machine persists these lists: an empty list keeps the persisted list, and a list with one empty
+/// string clears it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct RoleConfig {
-    /// The Kubernetes version to serve, such as `1.36`. It raises that of an existing cluster. Default: the cluster's, or the latest.
+    /// The Kubernetes version to serve, such as `1.36`. Setting it raises the version of an existing cluster.
+    /// Default: the cluster's version, or the latest for a new cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub emulated_version: Option<String>,
-    /// The most bytes that this machine's store holds. Default: 8 GiB.
+    /// The size limit of this machine's store, in bytes. Default: 8 GiB.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub store_quota: Option<u64>,
     /// The node's labels, as `KEY=VALUE`.
     pub node_label: Vec<String>,
     /// The taints that the node is registered with, as `KEY[=VALUE]:EFFECT`.
     pub node_taint: Vec<String>,
-    /// Arguments of kube-apiserver.
+    /// Extra arguments for kube-apiserver.
     pub kube_apiserver_arg: Vec<String>,
-    /// Arguments of kube-controller-manager.
+    /// Extra arguments for kube-controller-manager.
     pub kube_controller_manager_arg: Vec<String>,
-    /// Arguments of kube-scheduler.
+    /// Extra arguments for kube-scheduler.
     pub kube_scheduler_arg: Vec<String>,
-    /// Arguments of the kubelet.
+    /// Extra arguments for the kubelet.
     pub kubelet_arg: Vec<String>,
-    /// Arguments of kube-proxy.
+    /// Extra arguments for kube-proxy.
     pub kube_proxy_arg: Vec<String>,
 }
 
 impl RoleConfig {
-    /// Each list that was given, and otherwise that of `earlier`; an empty value empties a list.
-    pub(crate) fn or(&self, earlier: Self) -> Self {
-        let or = |given: &Vec<String>, earlier| if given.is_empty() { earlier } else { given.clone() };
+    /// Returns this configuration with unset values and empty lists taken from `previous`. A list with one
+    /// empty string clears the previous list.
+    pub(crate) fn or(&self, previous: Self) -> Self {
+        let or = |given: &Vec<String>, previous| if given.is_empty() { previous } else { given.clone() };
         Self {
-            emulated_version: self.emulated_version.clone().or(earlier.emulated_version),
-            store_quota: self.store_quota.or(earlier.store_quota),
-            node_label: or(&self.node_label, earlier.node_label),
-            node_taint: or(&self.node_taint, earlier.node_taint),
-            kube_apiserver_arg: or(&self.kube_apiserver_arg, earlier.kube_apiserver_arg),
+            emulated_version: self.emulated_version.clone().or(previous.emulated_version),
+            store_quota: self.store_quota.or(previous.store_quota),
+            node_label: or(&self.node_label, previous.node_label),
+            node_taint: or(&self.node_taint, previous.node_taint),
+            kube_apiserver_arg: or(&self.kube_apiserver_arg, previous.kube_apiserver_arg),
             kube_controller_manager_arg: or(
                 &self.kube_controller_manager_arg,
-                earlier.kube_controller_manager_arg,
+                previous.kube_controller_manager_arg,
             ),
-            kube_scheduler_arg: or(&self.kube_scheduler_arg, earlier.kube_scheduler_arg),
-            kubelet_arg: or(&self.kubelet_arg, earlier.kubelet_arg),
-            kube_proxy_arg: or(&self.kube_proxy_arg, earlier.kube_proxy_arg),
+            kube_scheduler_arg: or(&self.kube_scheduler_arg, previous.kube_scheduler_arg),
+            kubelet_arg: or(&self.kubelet_arg, previous.kubelet_arg),
+            kube_proxy_arg: or(&self.kube_proxy_arg, previous.kube_proxy_arg),
         }
     }
 
@@ -81,7 +84,7 @@ impl RoleConfig {
         Ok(())
     }
 
-    /// Refuses the arguments of roles that a worker does not run.
+    /// Rejects arguments for control plane components, which a worker node does not run.
     pub(crate) fn check_worker(&self) -> Result<(), Failure> {
         let lists = [&self.kube_apiserver_arg, &self.kube_controller_manager_arg, &self.kube_scheduler_arg];
         let version =
@@ -96,7 +99,7 @@ impl RoleConfig {
         self.emulated_version.as_ref().map(|version| format!("--emulated-version={version}"))
     }
 
-    /// The API server's arguments whose validity depends on the Kubernetes version.
+    /// Returns the kube-apiserver arguments whose validity depends on the Kubernetes version.
     pub(crate) fn api_features(&self) -> Vec<String> {
         let is_feature =
             |argument: &&String| ["feature-gates", "runtime-config"].contains(&role::name(argument));
@@ -111,7 +114,7 @@ impl RoleConfig {
         self.node_taint.iter().any(|taint| !taint.is_empty())
     }
 
-    /// Whether the operator has an EncryptionConfiguration of their own.
+    /// Returns whether the user supplied their own EncryptionConfiguration.
     pub(crate) fn has_encryption(&self) -> bool {
         self.kube_apiserver_arg.iter().any(|argument| role::name(argument) == "encryption-provider-config")
     }
@@ -124,43 +127,45 @@ impl RoleConfig {
         KUBELET.read(&self.kubelet_arg)
     }
 
-    /// Where kube-proxy serves its health, and its metrics.
+    /// Returns kube-proxy's healthz and metrics bind addresses.
     pub(crate) fn proxy_addresses(&self) -> Result<(SocketAddr, SocketAddr), Failure> {
         let options: ProxyOptions = PROXY.read(&self.kube_proxy_arg)?;
         Ok((options.healthz_bind_address, options.metrics_bind_address))
     }
 
     pub(crate) fn proxy(&self) -> Result<kube_netproxy::Config, Failure> {
-        let (options, usual): (ProxyOptions, _) =
+        let (options, defaults): (ProxyOptions, _) =
             (PROXY.read(&self.kube_proxy_arg)?, kube_netproxy::Config::default());
         Ok(kube_netproxy::Config {
             node_port_addresses: options.nodeport_addresses,
-            masquerade_all: options.masquerade_all.unwrap_or(usual.masquerade_all),
-            masquerade_bit: options.iptables_masquerade_bit.unwrap_or(usual.masquerade_bit),
-            ..usual
+            masquerade_all: options.masquerade_all.unwrap_or(defaults.masquerade_all),
+            masquerade_bit: options.iptables_masquerade_bit.unwrap_or(defaults.masquerade_bit),
+            ..defaults
         })
     }
 }
 
 impl MachineConfig {
-    /// The operator's arguments, and those that follow from this program's. `pki` is where the server finds that directory.
+    /// Returns the kube-apiserver arguments: those derived from the machine's configuration, followed by the
+    /// user's. `pki` is the PKI directory as the API server sees it.
     pub(crate) fn api_server_arguments(&self, pki: &std::path::Path) -> Vec<String> {
         let metrics = self.cluster.has(Part::MetricsServer).then(|| "--builtin-metrics".to_owned());
-        let own =
+        let derived =
             encryption::arguments(self, pki).into_iter().chain(metrics).chain(self.roles.version_argument());
-        own.chain(self.roles.kube_apiserver_arg.iter().filter(|argument| !argument.is_empty()).cloned())
+        derived
+            .chain(self.roles.kube_apiserver_arg.iter().filter(|argument| !argument.is_empty()).cloned())
             .collect()
     }
 
     pub(crate) fn api_server_options(&self) -> Result<kube_apiserver::Options, Failure> {
         let mut arguments = self.api_server_arguments(&self.data_dir.join("pki"));
         let modes: Vec<_> = self.control_plane.authorization_modes.iter().map(ToString::to_string).collect();
-        for usual in [
+        for default_argument in [
             format!("--authorization-mode={}", modes.join(",")),
             "--enable-bootstrap-token-auth=true".to_owned(),
         ] {
-            if !role::displaces(&arguments, &usual) {
-                arguments.push(usual);
+            if !role::overrides(&arguments, &default_argument) {
+                arguments.push(default_argument);
             }
         }
         API_SERVER.read(&arguments)
@@ -171,7 +176,8 @@ impl MachineConfig {
         CONTROLLER_MANAGER.read(&[&[range], &self.roles.kube_controller_manager_arg[..]].concat())
     }
 
-    /// Tries the options of the control plane, so that a mistake is told here instead of crashing a static pod.
+    /// Validates the control plane options by building a throwaway API server, so that an error is reported
+    /// here instead of crashing a static pod.
     pub(crate) async fn check_options(&self) -> Result<(), Failure> {
         let options = self.api_server_options()?;
         let builder = async || {
@@ -180,7 +186,8 @@ impl MachineConfig {
         };
         let latest = builder().await?;
         if !self.roles.kube_apiserver_arg.is_empty() && latest.build().await.is_err() {
-            // The cluster's level is in a store that does not run yet, and may be the one that the options are for.
+            // Retries at the default Kubernetes version: the cluster's version is in a store that is not
+            // running yet, and the options may be meant for that version.
             builder().await?.initial_level(kube_api::Level::default()).build().await?;
         }
         self.controller_options()?.settings.config()?.validate()?;

@@ -2,9 +2,9 @@ use serde_json::json;
 
 use super::{Backends, MachineConfig, MaintenanceConfig, Runtime, Store};
 
-type Change = fn(&mut MachineConfig);
+type ConfigChange = fn(&mut MachineConfig);
 
-fn kubelet(change: Change) -> Result<kube_node::Config, String> {
+fn kubelet_config(change: ConfigChange) -> Result<kube_node::Config, String> {
     let mut machine = MachineConfig::example(change);
     machine.node.runtime = Some(Runtime::Fake);
     let mut config = kube_node::Config { node_name: "one".into(), ..Default::default() };
@@ -16,11 +16,11 @@ fn kubelet(change: Change) -> Result<kube_node::Config, String> {
 }
 
 #[test]
-fn without_arguments_the_roles_have_their_defaults() {
+fn components_use_defaults_without_extra_arguments() {
     let machine = MachineConfig::new("/data");
-    let (config, usual) =
+    let (config, defaults) =
         (machine.api_server_options().unwrap().config().unwrap(), kube_api::Config::default());
-    let told = |c: kube_api::Config| {
+    let summary = |c: kube_api::Config| {
         format!(
             "{:?}",
             (
@@ -34,17 +34,17 @@ fn without_arguments_the_roles_have_their_defaults() {
             )
         )
     };
-    assert_eq!(told(config), told(usual));
+    assert_eq!(summary(config), summary(defaults));
     let config = machine.controller_options().unwrap().settings.config().unwrap();
-    let usual =
+    let defaults =
         kube_ctrl::Config { cluster_cidr: "10.244.0.0/16".into(), clock: config.clock, ..Default::default() };
-    assert_eq!(format!("{config:?}"), format!("{usual:?}"));
+    assert_eq!(format!("{config:?}"), format!("{defaults:?}"));
     assert_eq!(machine.roles.proxy().unwrap(), kube_netproxy::Config::default());
 }
 
 #[test]
-fn the_kubelet_gets_labels_taints_and_fields() {
-    let config = kubelet(|machine| {
+fn kubelet_config_gets_labels_taints_and_arguments() {
+    let config = kubelet_config(|machine| {
         machine.roles.node_label = vec!["a=b".into(), "node.kubernetes.io/c".into()];
         (machine.roles.node_taint, machine.roles.kubelet_arg) =
             (vec!["d=e:NoSchedule".into()], vec!["--max-pods=7".into()]);
@@ -61,8 +61,8 @@ fn the_kubelet_gets_labels_taints_and_fields() {
 }
 
 #[test]
-fn what_cannot_be_honoured_is_refused() {
-    let cases: [(Change, &str); 12] = [
+fn invalid_or_unsupported_component_settings_are_rejected() {
+    let cases: [(ConfigChange, &str); 12] = [
         (|machine| machine.roles.node_label.push("node-role.kubernetes.io/worker=".into()), "kubectl label"),
         (|machine| machine.roles.node_label.push("a=b!".into()), "valid label"),
         (|machine| machine.roles.node_taint.push("a=b".into()), "NoSchedule"),
@@ -92,20 +92,20 @@ fn what_cannot_be_honoured_is_refused() {
         ),
     ];
     for (change, expected) in cases {
-        let error = kubelet(change).expect_err(expected);
+        let error = kubelet_config(change).expect_err(expected);
         assert!(error.contains(expected), "{error}");
     }
 }
 
 #[test]
-fn maintenance_settings_match_their_snapshot_and_are_remembered() {
+fn maintenance_settings_match_snapshot_and_persist() {
     let (dir, snapshot) = (tempfile::tempdir().unwrap(), include_str!("../../snapshots/maintenance.json"));
     std::fs::write(dir.path().join("maintenance.json"), snapshot).unwrap();
     assert_eq!(
         json!(MaintenanceConfig::stored(dir.path()).unwrap()),
         snapshot.parse::<serde_json::Value>().unwrap()
     );
-    let typed = MaintenanceConfig { backup_retention: Some(3), ..MaintenanceConfig::default() };
-    let merged = typed.or_stored(dir.path()).unwrap();
+    let configured = MaintenanceConfig { backup_retention: Some(3), ..MaintenanceConfig::default() };
+    let merged = configured.or_stored(dir.path()).unwrap();
     assert_eq!((merged.sans().0, merged.schedule().retention), (vec!["api.test"], 3));
 }

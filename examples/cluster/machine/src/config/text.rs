@@ -1,4 +1,4 @@
-//! Serde for values that are stored as their flags spell them.
+//! Serde adapters that store a value as a string in its flag's syntax, using `Display` and `FromStr`.
 
 use std::fmt::Display;
 use std::str::FromStr;

@@ -1,4 +1,4 @@
-//! What containers need of the kernel.
+//! Checks the kernel version, modules and cgroup controllers that containers need.
 
 use std::fs;
 use std::path::Path;
@@ -8,9 +8,9 @@ use kube_cluster_programs::host;
 use super::Finding;
 use crate::{MachineConfig, Runtime};
 
-const OLDEST: (u32, u32) = (5, 13);
-/// Kernel options, each with its module.
-const OPTIONS: [(&str, &str); 10] = [
+const MIN_KERNEL_VERSION: (u32, u32) = (5, 13);
+/// The required kernel config options, each with the name of its module.
+const REQUIRED_OPTIONS: [(&str, &str); 10] = [
     ("OVERLAY_FS", "overlay"),
     ("VETH", "veth"),
     ("VXLAN", "vxlan"),
@@ -22,33 +22,37 @@ const OPTIONS: [(&str, &str); 10] = [
     ("NFT_REJECT", "nft_reject"),
     ("NFT_FIB_IPV4", "nft_fib_ipv4"),
 ];
-const CONTROLLERS: [&str; 3] = ["cpu", "memory", "pids"];
+const REQUIRED_CGROUP_CONTROLLERS: [&str; 3] = ["cpu", "memory", "pids"];
 
 pub(super) fn kernel(machine: &MachineConfig) -> Vec<Finding> {
     let release = rustix::system::uname().release().to_string_lossy().into_owned();
     let mut numbers = release.split(['.', '-']).map(|number| number.parse().unwrap_or_default());
-    let is_old = numbers.next().zip(numbers.next()).is_some_and(|version| version < OLDEST);
+    let is_old = numbers.next().zip(numbers.next()).is_some_and(|version| version < MIN_KERNEL_VERSION);
     let old = is_old
         .then(|| Finding::failure(format!("Linux {release} is older than 5.13"), "install a newer kernel"));
     let simulated = (!host::is_root() && machine.runtime() == Runtime::Fake)
         .then(|| Finding::warning("not root: containers would be simulated", "run as root"));
-    Finding::all([old, modules(&release), simulated].into_iter().flatten(), format!("Linux {release}"))
+    Finding::problems_or_ok(
+        [old, check_modules(&release), simulated].into_iter().flatten(),
+        format!("Linux {release}"),
+    )
 }
 
-fn modules(release: &str) -> Option<Finding> {
-    let folder = Path::new("/lib/modules").join(release);
-    let lists = ["modules.builtin", "modules.dep"]
-        .map(|list| fs::read_to_string(folder.join(list)).unwrap_or_default());
+fn check_modules(release: &str) -> Option<Finding> {
+    let dir = Path::new("/lib/modules").join(release);
+    let lists =
+        ["modules.builtin", "modules.dep"].map(|list| fs::read_to_string(dir.join(list)).unwrap_or_default());
     let config = fs::read_to_string(format!("/boot/config-{release}")).unwrap_or_default();
-    // A kernel without modules tells nothing of itself; one whose modules were removed by an upgrade has /proc/modules.
+    // Skip the check if no module is loaded, since a monolithic kernel has no module list. A kernel whose
+    // module files an upgrade removed still lists its loaded modules in `/proc/modules`.
     let has_loaded = fs::read_to_string("/proc/modules").is_ok_and(|loaded| !loaded.is_empty());
-    let is_there = |(option, module): &(&str, &str)| {
+    let is_available = |(option, module): &(&str, &str)| {
         config.contains(&format!("CONFIG_{option}=y"))
             || Path::new("/sys/module").join(module).exists()
             || lists.iter().any(|list| list.contains(&format!("/{module}.ko")))
     };
     let missing: Vec<_> =
-        OPTIONS.iter().filter(|option| !is_there(option)).map(|(_, module)| *module).collect();
+        REQUIRED_OPTIONS.iter().filter(|option| !is_available(option)).map(|(_, module)| *module).collect();
     let remedy = format!("install the modules of Linux {release}, or reboot if the kernel was upgraded");
     (has_loaded && !missing.is_empty())
         .then(|| Finding::failure(format!("missing modules: {}", missing.join(", ")), remedy))
@@ -61,10 +65,10 @@ pub(super) fn cgroups() -> Vec<Finding> {
         Some(controllers) => controllers.split_whitespace().any(|controller| controller == name),
         None => root.join(name).join("cgroup.procs").exists(),
     };
-    let missing = CONTROLLERS.into_iter().filter(|name| !has(name)).map(|name| {
+    let missing = REQUIRED_CGROUP_CONTROLLERS.into_iter().filter(|name| !has(name)).map(|name| {
         let remedy = format!("add cgroup_enable={name} to the kernel's command line, or delegate the controller to this container");
         Finding::failure(format!("no {name} controller"), remedy)
     });
     let version = if unified.is_some() { "v2" } else { "v1" };
-    Finding::all(missing, format!("{version} with {}", CONTROLLERS.join(", ")))
+    Finding::problems_or_ok(missing, format!("{version} with {}", REQUIRED_CGROUP_CONTROLLERS.join(", ")))
 }

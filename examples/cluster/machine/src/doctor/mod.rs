@@ -1,4 +1,4 @@
-//! `cluster doctor`: what on this machine would keep a cluster from working, and the remedy. It changes nothing.
+//! `cluster doctor`: read-only preflight checks that report host problems and how to fix them.
 
 mod certificates;
 mod disk;
@@ -13,79 +13,79 @@ use crate::{JoinRequest, MachineConfig, admin, join, ranges};
 pub(super) use disk::pressure as disk_pressure;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Level {
+enum Severity {
     Ok,
     Warning,
     Failure,
 }
 
-/// What one check has found.
+/// One result of a preflight check.
 #[derive(Debug)]
 struct Finding {
-    level: Level,
-    what: String,
+    level: Severity,
+    message: String,
     remedy: String,
 }
 
 impl Finding {
-    fn ok(what: impl Into<String>) -> Self {
-        Self { level: Level::Ok, what: what.into(), remedy: String::new() }
+    fn ok(message: impl Into<String>) -> Self {
+        Self { level: Severity::Ok, message: message.into(), remedy: String::new() }
     }
 
-    fn warning(what: impl Into<String>, remedy: impl Into<String>) -> Self {
-        Self { level: Level::Warning, what: what.into(), remedy: remedy.into() }
+    fn warning(message: impl Into<String>, remedy: impl Into<String>) -> Self {
+        Self { level: Severity::Warning, message: message.into(), remedy: remedy.into() }
     }
 
-    fn failure(what: impl Into<String>, remedy: impl Into<String>) -> Self {
-        Self { level: Level::Failure, ..Self::warning(what, remedy) }
+    fn failure(message: impl Into<String>, remedy: impl Into<String>) -> Self {
+        Self { level: Severity::Failure, ..Self::warning(message, remedy) }
     }
 
-    /// The faults, or that all is well.
-    fn all(faults: impl IntoIterator<Item = Self>, well: impl Into<String>) -> Vec<Self> {
-        let faults: Vec<_> = faults.into_iter().collect();
-        if faults.is_empty() { vec![Self::ok(well)] } else { faults }
+    /// Returns the problems, or a single OK finding if there are none.
+    fn problems_or_ok(problems: impl IntoIterator<Item = Self>, ok_message: impl Into<String>) -> Vec<Self> {
+        let problems: Vec<_> = problems.into_iter().collect();
+        if problems.is_empty() { vec![Self::ok(ok_message)] } else { problems }
     }
 
-    fn lines(&self, subject: &str) -> String {
+    fn render(&self, subject: &str) -> String {
         let level = match self.level {
-            Level::Ok => "ok",
-            Level::Warning => "warning",
-            Level::Failure => "FAILED",
+            Severity::Ok => "ok",
+            Severity::Warning => "warning",
+            Severity::Failure => "FAILED",
         };
         let remedy = if self.remedy.is_empty() {
             String::new()
         } else {
             format!("\n{:24}remedy: {}", "", self.remedy)
         };
-        format!("  {level:<8} {subject:<13}{}{remedy}", self.what)
+        format!("  {level:<8} {subject:<13}{}{remedy}", self.message)
     }
 }
 
-/// The cluster or node that is asked about.
-struct Target {
+/// The cluster or node under diagnosis.
+struct DoctorTarget {
     machine: MachineConfig,
-    /// It has never been started.
+    /// Whether the machine has never been started.
     is_new: bool,
     is_worker: bool,
-    runs: bool,
+    is_running: bool,
 }
 
-impl Target {
-    fn of(machine: MachineConfig) -> Result<Self, Failure> {
+impl DoctorTarget {
+    fn new(machine: MachineConfig) -> Result<Self, Failure> {
         let joined = join::has_joined(&machine.data_dir)
             .then(|| MachineConfig::stored(&machine.data_dir))
             .transpose()?;
         let is_worker = joined.is_some() && !machine.data_dir.join("pki/ca.key").exists();
-        let known = joined.map_or_else(|| ranges::remembered(&machine), |joined| Ok(Some(joined)))?;
-        let (is_new, runs) = (
-            !machine.data_dir.join("pki").exists() && known.is_none(),
+        let stored = joined.map_or_else(|| ranges::load_saved(&machine), |joined| Ok(Some(joined)))?;
+        let (is_new, is_running) = (
+            !machine.data_dir.join("pki").exists() && stored.is_none(),
             state_dir::holder(&machine.data_dir).is_some(),
         );
-        Ok(Self { machine: known.unwrap_or(machine), is_new, is_worker, runs })
+        Ok(Self { machine: stored.unwrap_or(machine), is_new, is_worker, is_running })
     }
 }
 
-async fn configuration(machine: MachineConfig) -> Finding {
+async fn check_config(machine: MachineConfig) -> Finding {
     let request = join::has_joined(&machine.data_dir).then(JoinRequest::default);
     match admin::validate_config(machine, request.as_ref()).await {
         Ok(()) => Finding::ok("the settings and the data directory are valid"),
@@ -96,10 +96,10 @@ async fn configuration(machine: MachineConfig) -> Finding {
 /// Checks whether this host can run a machine so configured, and prints every finding with its remedy. Changes nothing.
 ///
 /// # Errors
-/// If a finding is a failure.
+/// Fails if any check fails. Warnings are not errors.
 pub async fn doctor(machine: MachineConfig) -> Result<(), Failure> {
-    let configuration = configuration(machine.clone()).await;
-    let target = Target::of(machine)?;
+    let configuration = check_config(machine.clone()).await;
+    let target = DoctorTarget::new(machine)?;
     let checks = [
         ("config", vec![configuration]),
         ("kernel", kernel::kernel(&target.machine)),
@@ -113,8 +113,8 @@ pub async fn doctor(machine: MachineConfig) -> Result<(), Failure> {
     ];
     let findings =
         checks.iter().flat_map(|(subject, findings)| findings.iter().map(move |finding| (subject, finding)));
-    findings.clone().for_each(|(subject, finding)| Progress::new().say(&finding.lines(subject)));
-    match findings.filter(|(_, finding)| finding.level == Level::Failure).count() {
+    findings.clone().for_each(|(subject, finding)| Progress::new().say(&finding.render(subject)));
+    match findings.filter(|(_, finding)| finding.level == Severity::Failure).count() {
         0 => Ok(()),
         1 => Err("1 check has failed".into()),
         failed => Err(format!("{failed} checks have failed").into()),

@@ -1,4 +1,4 @@
-//! Firewall, ports and address ranges.
+//! Checks the firewall, the ports and the cluster's CIDRs.
 
 use std::io::ErrorKind;
 use std::net::{Ipv4Addr, TcpListener};
@@ -6,10 +6,10 @@ use std::net::{Ipv4Addr, TcpListener};
 use kube_cluster_programs::host;
 use kube_node::network::firewall::Finding as Firewall;
 
-use super::{Finding, Target};
+use super::{DoctorTarget, Finding};
 use crate::{MachineConfig, dns, host_setup, ranges};
 
-pub(super) async fn firewall(Target { machine, runs, .. }: &Target) -> Vec<Finding> {
+pub(super) async fn firewall(DoctorTarget { machine, is_running: runs, .. }: &DoctorTarget) -> Vec<Finding> {
     if !host::is_root() {
         return vec![Finding::warning("only root can read it", "run as root")];
     }
@@ -26,14 +26,15 @@ pub(super) async fn firewall(Target { machine, runs, .. }: &Target) -> Vec<Findi
         }
         open => Finding::ok(open.to_string()),
     });
-    Finding::all(
-        findings.chain(found.iter().filter_map(|finding| for_others(finding, machine))),
+    Finding::problems_or_ok(
+        findings.chain(found.iter().filter_map(|finding| open_ports_hint(finding, machine))),
         "none that drops by default",
     )
 }
 
-/// Ports are the administrator's to open, and matter only if there are other machines.
-fn for_others(finding: &Firewall, machine: &MachineConfig) -> Option<Finding> {
+/// Suggests the commands that open the cluster's ports. Opening them is left to the administrator, and
+/// matters only in a multi-node cluster.
+fn open_ports_hint(finding: &Firewall, machine: &MachineConfig) -> Option<Finding> {
     let (Firewall::Open { firewall, .. } | Firewall::Blocked { firewall, .. }) = finding else { return None };
     let ports = [
         machine.control_plane.secure_port,
@@ -54,11 +55,13 @@ fn for_others(finding: &Firewall, machine: &MachineConfig) -> Option<Finding> {
     Some(Finding::ok(format!("for other machines: {commands}")))
 }
 
-pub(super) fn ports(Target { machine, runs, is_worker, .. }: &Target) -> Vec<Finding> {
+pub(super) fn ports(
+    DoctorTarget { machine, is_running: runs, is_worker, .. }: &DoctorTarget,
+) -> Vec<Finding> {
     if *runs {
         return vec![Finding::ok("the cluster is running")];
     }
-    // The port, its user, its flag, and whether a start fails without it.
+    // Each entry: the port, the component that uses it, its flag, and whether startup fails without it.
     let ports = [
         (machine.kubelet_port(), "the kubelet", Some("kubelet-port"), true),
         (dns::PORT, "cluster DNS", None, true),
@@ -68,34 +71,35 @@ pub(super) fn ports(Target { machine, runs, is_worker, .. }: &Target) -> Vec<Fin
         (2379, "etcdctl", None, false),
     ];
     let ports = ports.iter().take(if *is_worker { 2 } else { ports.len() }).filter(|(port, ..)| *port != 0);
-    let is_taken = |port| {
+    let is_in_use = |port| {
         TcpListener::bind((Ipv4Addr::UNSPECIFIED, port))
             .is_err_and(|error| error.kind() == ErrorKind::AddrInUse)
     };
-    let taken = ports.clone().filter(|(port, ..)| is_taken(*port)).map(|(port, user, flag, is_needed)| {
+    let taken = ports.clone().filter(|(port, ..)| is_in_use(*port)).map(|(port, user, flag, is_required)| {
         let other = flag.map(|flag| format!(", or name another with --{flag}")).unwrap_or_default();
-        let (what, remedy) = (
+        let (message, remedy) = (
             format!("{port}, for {user}, is in use"),
             format!("stop what `ss -ltnp sport = {port}` shows{other}"),
         );
-        if *is_needed { Finding::failure(what, remedy) } else { Finding::warning(what, remedy) }
+        if *is_required { Finding::failure(message, remedy) } else { Finding::warning(message, remedy) }
     });
     let numbers: Vec<_> = ports.map(|(port, ..)| port.to_string()).collect();
-    Finding::all(taken, format!("{} are free", numbers.join(", ")))
+    Finding::problems_or_ok(taken, format!("{} are free", numbers.join(", ")))
 }
 
-pub(super) fn address_ranges(Target { machine, is_new, .. }: &Target) -> Vec<Finding> {
+pub(super) fn address_ranges(DoctorTarget { machine, is_new, .. }: &DoctorTarget) -> Vec<Finding> {
     let checked = || {
-        let chosen = if *is_new { ranges::first(machine, drop)? } else { ranges::of(machine) };
+        let chosen =
+            if *is_new { ranges::choose_initial(machine, drop)? } else { ranges::primary_cidrs(machine) };
         let remedy = "move the machine to another network, or narrow the range with its flag";
-        let conflicts = ranges::conflicts(chosen, &ranges::networks(machine)?).into_iter();
+        let conflicts = ranges::conflicts(chosen, &ranges::host_networks(machine)?).into_iter();
         let [services, pods, balancers] = chosen;
-        let well = format!("Services {services}, pods {pods}, load balancers {balancers}");
-        Ok(Finding::all(conflicts.map(|conflict| Finding::warning(conflict, remedy)), well))
+        let ok_message = format!("Services {services}, pods {pods}, load balancers {balancers}");
+        Ok(Finding::problems_or_ok(conflicts.map(|conflict| Finding::warning(conflict, remedy)), ok_message))
     };
     checked().unwrap_or_else(|error: kube_cluster_compose::Failure| {
         let error = error.to_string();
-        let (what, remedy) = error.rsplit_once(": ").unwrap_or((&error, ""));
-        vec![Finding::failure(what, remedy)]
+        let (message, remedy) = error.rsplit_once(": ").unwrap_or((&error, ""));
+        vec![Finding::failure(message, remedy)]
     })
 }

@@ -1,4 +1,4 @@
-//! The keys, and the EncryptionConfiguration that they make.
+//! The encryption-at-rest keys, and the EncryptionConfiguration generated from them.
 
 use std::path::Path;
 
@@ -10,19 +10,19 @@ use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-/// Both below `pki`, where static pods and backups find them.
+/// The EncryptionConfiguration file. It and the key file are in `pki`, where static pods and backups find them.
 pub(crate) const CONFIGURATION: &str = "encryption.yaml";
 const FILE: &str = "encryption-keys.json";
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Keyring {
-    /// Grows with every change.
+    /// Incremented on every change to the keyring.
     pub(crate) generation: u64,
-    /// The oldest first. All decrypt.
+    /// All decryption keys, oldest first.
     pub(crate) keys: Vec<Key>,
-    /// The name of the one that encrypts, if any does.
+    /// The name of the key that encrypts new writes, if any.
     pub(crate) active: Option<String>,
-    /// Whether all Secrets have been written since that was chosen.
+    /// Whether all Secrets have been rewritten since the active key last changed.
     pub(crate) is_rewritten: bool,
 }
 
@@ -55,14 +55,15 @@ impl Keyring {
             .map_err(|error| format!("{}: {error}", path.display()))?)
     }
 
-    /// Adds a key that does not encrypt yet; its name.
+    /// Adds an inactive (decrypt-only) key and returns its name.
     pub(crate) fn add(&mut self) -> Result<String, Failure> {
         let name = format!("key-{}", self.generation + 1);
         self.keys.push(Key { name: name.clone(), secret: STANDARD.encode(random::<32>()?) });
         Ok(name)
     }
 
-    /// The first key of the first provider encrypts. `secretbox` has no limit on the writes with one key, as `aesgcm` has.
+    /// Renders the EncryptionConfiguration, in which the first key of the first provider encrypts. Uses
+    /// `secretbox` because, unlike `aesgcm`, it does not limit the number of writes per key.
     fn configuration(&self) -> String {
         let mut keys: Vec<_> = self.keys.iter().collect();
         keys.sort_by_key(|key| Some(&key.name) != self.active.as_ref());
@@ -72,7 +73,7 @@ impl Keyring {
         json!({"apiVersion": "apiserver.config.k8s.io/v1", "kind": "EncryptionConfiguration", "resources": resources}).to_string()
     }
 
-    /// As an API server's metrics show it when it has loaded these keys.
+    /// Returns the configuration hash that an API server's metrics report once it has loaded these keys.
     pub(crate) fn digest(&self) -> String {
         let hash = digest(&SHA256, self.configuration().as_bytes());
         hash.as_ref().iter().fold("sha256:".to_owned(), |text, byte| format!("{text}{byte:02x}"))
@@ -84,7 +85,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn only_the_active_key_encrypts() {
+    async fn keyring_encrypts_only_with_active_key() {
         let (pki, mut keyring) = (tempfile::tempdir().unwrap(), Keyring::default());
         let first = async |keyring: &Keyring| {
             keyring.write(pki.path()).unwrap();

@@ -1,9 +1,10 @@
-//! Encryption of Secrets at rest, with keys that the cluster keeps itself.
+//! Encryption of Secrets at rest, with keys that the cluster manages itself.
 //!
-//! Every API server reads a file of its machine, which at first encrypts nothing. `cluster encryption` publishes each new
-//! [`Keyring`], sealed, in a ConfigMap; every machine of the control plane writes it to its file, and confirms there when its
-//! server has loaded it. A key encrypts only after all can decrypt with it. Once all Secrets are rewritten, each machine erases the
-//! earlier versions from its store's files before it confirms.
+//! Every API server reads a local EncryptionConfiguration, which initially encrypts nothing.
+//! `cluster encryption` publishes each new [`Keyring`], encrypted, in a ConfigMap. Every control plane node
+//! writes the keyring to its local file, and acknowledges it in the ConfigMap once its API server has loaded
+//! it. A key becomes active only after all nodes can decrypt with it. Once all Secrets are rewritten, each
+//! node erases the old revisions from its store's files before it acknowledges.
 
 pub(crate) mod keyring;
 pub(crate) mod published;
@@ -17,22 +18,22 @@ use k8s_openapi::api::core::v1::ConfigMap;
 use kube::Client;
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::{json_file, reach};
-use kube_ctrl_informer::{Known, Source, seed_for};
+use kube_ctrl_informer::{Source, WatchedMap, seed_for};
 
 use crate::maintenance::store;
 use crate::{MachineConfig, Store};
 use keyring::{CONFIGURATION, Keyring};
 use kube_cluster_compose::Supervisor;
-use published::Published;
+use published::PublishedKeyring;
 
-/// Between two looks while something is under way, and otherwise.
+/// The poll intervals while a key change is in progress, and when idle.
 const POLL_INTERVAL: [Duration; 2] = [Duration::from_millis(500), Duration::from_secs(60)];
 
 fn is_managed(machine: &MachineConfig) -> bool {
     !machine.roles.has_encryption() && machine.control_plane.store != Store::Memory
 }
 
-/// What an API server is told that finds the cluster's certificates in `pki`.
+/// Returns the encryption flags for an API server whose PKI directory is `pki`.
 pub(super) fn arguments(machine: &MachineConfig, pki: &Path) -> Vec<String> {
     let file = format!("--encryption-provider-config={}", pki.join(CONFIGURATION).display());
     if is_managed(machine) {
@@ -42,7 +43,7 @@ pub(super) fn arguments(machine: &MachineConfig, pki: &Path) -> Vec<String> {
     }
 }
 
-/// Writes the file, before the API server starts.
+/// Writes the EncryptionConfiguration before the API server starts.
 pub(super) fn prepare(machine: &MachineConfig) -> Result<(), Failure> {
     let pki = machine.data_dir.join("pki");
     if !is_managed(machine) {
@@ -52,77 +53,81 @@ pub(super) fn prepare(machine: &MachineConfig) -> Result<(), Failure> {
     Keyring::read(&pki)?.write(&pki)
 }
 
-/// Gets the keys for a machine that joins the control plane.
+/// Fetches the keyring for a node that joins the control plane.
 pub(super) async fn fetch(machine: &MachineConfig, admin: &Client) -> Result<(), Failure> {
-    let (pki, published) = (machine.data_dir.join("pki"), Published::get(admin).await?);
+    let (pki, published) = (machine.data_dir.join("pki"), PublishedKeyring::get(admin).await?);
     published.map_or(Ok(()), |published| published.open(&pki)?.write(&pki))
 }
 
-/// Follows the published keys.
+/// Starts the task that keeps the local keyring in sync with the published one.
 pub(super) fn start(machine: &MachineConfig, admin: Client, supervisor: &Supervisor) {
     if !is_managed(machine) {
         return;
     }
     let (pki, node) = (machine.data_dir.join("pki"), machine.node_name());
-    let mut own_store = (!machine.has_external_store())
-        .then(|| OwnStore { data_dir: machine.data_dir.clone(), erased_for: None });
+    let mut embedded_store = (!machine.has_external_store())
+        .then(|| EmbeddedStore { data_dir: machine.data_dir.clone(), erased_for: None });
     let source = Source::new(admin.clone(), "/api/v1/namespaces/kube-system/configmaps", seed_for(&node));
-    let mut known =
-        Known::<ConfigMap, _>::of(source.fields(format!("metadata.name={}", published::NAME)), Published::of);
+    let mut cache = WatchedMap::<ConfigMap, _>::of(
+        source.fields(format!("metadata.name={}", published::NAME)),
+        PublishedKeyring::from_config_map,
+    );
     supervisor.spawn_until_shutdown("encryption", async move {
-        let (mut is_settled, mut told) = (true, None);
+        let (mut is_settled, mut last_error) = (true, None);
         loop {
-            let published = known.changed(Some(POLL_INTERVAL[usize::from(is_settled)])).await.values().next();
-            let result = follow(published, &pki, own_store.as_mut(), &node, &admin)
+            let published = cache.changed(Some(POLL_INTERVAL[usize::from(is_settled)])).await.values().next();
+            let result = sync_keyring(published, &pki, embedded_store.as_mut(), &node, &admin)
                 .await
                 .map_err(|error| reach::explained(&*error));
             is_settled = result == Ok(true);
-            if let Some(error) = result.as_ref().err().filter(|error| told.as_ref() != Some(*error)) {
+            if let Some(error) = result.as_ref().err().filter(|error| last_error.as_ref() != Some(*error)) {
                 tracing::warn!(error, "failed to follow the encryption keys, retrying");
             }
-            told = result.err();
+            last_error = result.err();
         }
     });
 }
 
-/// The store of this machine, unlike an external etcd.
-struct OwnStore {
+/// This machine's embedded store, as opposed to an external etcd.
+struct EmbeddedStore {
     data_dir: PathBuf,
-    /// The keyring generation for which its history was erased, so that a refused confirmation does not repeat that.
+    /// The keyring generation for which the store's history was erased, so that a failed acknowledgement does
+    /// not repeat the erasure.
     erased_for: Option<u64>,
 }
 
-/// One step; whether nothing is left to do.
-async fn follow(
-    published: Option<&Published>,
+/// Reconciles the local keyring with the published one. Returns `true` if nothing is left to do.
+async fn sync_keyring(
+    published: Option<&PublishedKeyring>,
     pki: &Path,
-    own_store: Option<&mut OwnStore>,
+    embedded_store: Option<&mut EmbeddedStore>,
     node: &str,
     admin: &Client,
 ) -> Result<bool, Failure> {
-    let own = Keyring::read(pki)?;
-    let (published, own) = match published.map(|published| (published, published.open(pki))) {
-        None if own.generation == 0 => return Ok(true),
-        Some((published, Ok(keyring))) if keyring.generation >= own.generation => (published, keyring),
-        Some((published, Err(error))) if published.generation() > own.generation => return Err(error),
-        // It was deleted, the store was restored, or the CA was rotated. Machines that join depend on it.
-        _ => return Published::put(admin, published, &own, pki).await.map(|()| true),
+    let local = Keyring::read(pki)?;
+    let (published, local) = match published.map(|published| (published, published.open(pki))) {
+        None if local.generation == 0 => return Ok(true),
+        Some((published, Ok(keyring))) if keyring.generation >= local.generation => (published, keyring),
+        Some((published, Err(error))) if published.generation() > local.generation => return Err(error),
+        // The ConfigMap was deleted, the store was restored, or the CA was rotated. Republish the keyring,
+        // because joining nodes depend on it.
+        _ => return PublishedKeyring::put(admin, published, &local, pki).await.map(|()| true),
     };
-    own.write(pki)?;
-    if published.confirmed_by(node) == own.generation {
+    local.write(pki)?;
+    if published.confirmed_by(node) == local.generation {
         return Ok(true);
     }
     let metrics = admin.request_text(http::Request::get("/metrics").body(Vec::new())?).await?;
-    let is_loaded = metrics.contains(&own.digest());
+    let is_loaded = metrics.contains(&local.digest());
     if is_loaded {
-        let is_due = |store: &&mut OwnStore| {
-            own.is_rewritten && own.active.is_some() && store.erased_for != Some(own.generation)
+        let is_due = |store: &&mut EmbeddedStore| {
+            local.is_rewritten && local.active.is_some() && store.erased_for != Some(local.generation)
         };
-        if let Some(store) = own_store.filter(is_due) {
+        if let Some(store) = embedded_store.filter(is_due) {
             store::erase_history(&store.data_dir).await?;
-            store.erased_for = Some(own.generation);
+            store.erased_for = Some(local.generation);
         }
-        Published::confirm(admin, node, own.generation).await?;
+        PublishedKeyring::confirm(admin, node, local.generation).await?;
     }
     Ok(is_loaded)
 }

@@ -1,4 +1,5 @@
-//! The keys on their way between machines: a ConfigMap, sealed with a secret that all of the control plane have and the store has not.
+//! Distributes the keyring between control plane nodes through a ConfigMap. The keyring is encrypted with a
+//! secret that every control plane node has but that is not in the store.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -15,21 +16,23 @@ use serde_json::json;
 
 use super::keyring::{Keyring, random};
 
-/// In `kube-system`.
+/// The name of the ConfigMap in `kube-system`.
 pub(crate) const NAME: &str = "cluster-encryption";
-/// That secret, below `pki`.
-const SHARED: &str = "front-proxy/ca.key";
+/// The file, relative to `pki`, from which the ConfigMap's encryption key is derived.
+const SHARED_SECRET_FILE: &str = "front-proxy/ca.key";
 
-/// The ConfigMap: `sealed`, its `generation`, and for each node the generation that its API server has loaded.
+/// The ConfigMap's contents: the encrypted keyring (`sealed`), its `generation`, and the generation that each
+/// node's API server has loaded.
 #[derive(PartialEq)]
-pub(crate) struct Published {
+pub(crate) struct PublishedKeyring {
     data: BTreeMap<String, String>,
-    version: Option<String>,
+    resource_version: Option<String>,
 }
 
-/// One for each key in that file, which has two while the CAs are rotated. The first seals.
+/// Derives one cipher per key in the shared secret file, which holds two keys during a CA rotation. The first
+/// cipher encrypts.
 fn ciphers(pki: &Path) -> Result<Vec<LessSafeKey>, Failure> {
-    let path = pki.join(SHARED);
+    let path = pki.join(SHARED_SECRET_FILE);
     let secrets = std::fs::read_to_string(&path).map_err(|error| format!("{}: {error}", path.display()))?;
     let cipher = |secret: &str| {
         let extracted = Salt::new(HKDF_SHA256, NAME.as_bytes()).extract(secret.as_bytes());
@@ -40,20 +43,20 @@ fn ciphers(pki: &Path) -> Result<Vec<LessSafeKey>, Failure> {
     secrets.split("-----BEGIN").skip(1).map(cipher).collect()
 }
 
-impl Published {
-    pub(crate) fn of(map: &ConfigMap) -> Option<Self> {
-        Some(Self { data: map.data.clone()?, version: map.metadata.resource_version.clone() })
+impl PublishedKeyring {
+    pub(crate) fn from_config_map(map: &ConfigMap) -> Option<Self> {
+        Some(Self { data: map.data.clone()?, resource_version: map.metadata.resource_version.clone() })
     }
 
     pub(crate) async fn get(admin: &Client) -> Result<Option<Self>, Failure> {
         let map = objects::namespaced::<ConfigMap>(admin, "kube-system").get_opt(NAME).await?;
         Ok(map.map(|map| Self {
             data: serde_json::from_value(map.data["data"].clone()).unwrap_or_default(),
-            version: map.metadata.resource_version,
+            resource_version: map.metadata.resource_version,
         }))
     }
 
-    /// Publishes `keyring`, unless somebody has changed what was there `before`.
+    /// Publishes `keyring`. Fails with a conflict if the ConfigMap has changed since `before` was read.
     pub(crate) async fn put(
         admin: &Client,
         before: Option<&Self>,
@@ -64,11 +67,11 @@ impl Published {
         let ciphers = ciphers(pki)?;
         let sealed = ciphers
             .first()
-            .ok_or_else(|| format!("pki/{SHARED} holds no key"))?
+            .ok_or_else(|| format!("pki/{SHARED_SECRET_FILE} holds no key"))?
             .seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::empty(), &mut text);
         sealed.map_err(|_| "failed to encrypt the keys")?;
         let data = json!({"generation": keyring.generation.to_string(), "sealed": STANDARD.encode([&nonce[..], &text].concat())});
-        let map = json!({"metadata": {"name": NAME, "resourceVersion": before.map(|before| &before.version)}, "data": data});
+        let map = json!({"metadata": {"name": NAME, "resourceVersion": before.map(|before| &before.resource_version)}, "data": data});
         let maps = objects::namespaced::<ConfigMap>(admin, "kube-system");
         match before {
             Some(_) => maps.patch(NAME, &PatchParams::default(), &Patch::Merge(map)).await?,
@@ -94,9 +97,9 @@ impl Published {
                 .ok()
                 .map(|text| text.to_vec())
         });
-        Ok(serde_json::from_slice(
-            &text.ok_or_else(|| format!("pki/{SHARED} does not decrypt the ConfigMap kube-system/{NAME}"))?,
-        )?)
+        Ok(serde_json::from_slice(&text.ok_or_else(|| {
+            format!("pki/{SHARED_SECRET_FILE} does not decrypt the ConfigMap kube-system/{NAME}")
+        })?)?)
     }
 
     pub(crate) fn generation(&self) -> u64 {

@@ -1,7 +1,7 @@
-//! A control plane node follows its machine to a new address.
+//! Handles a change of a control plane node's IP address.
 //!
-//! The other members learn the new peer URL, the membership is saved, and the process starts again. That start issues certificates for
-//! the new address and updates the manifests.
+//! Updates the member's peer URL in etcd, saves the membership and restarts the process. The restart issues
+//! certificates for the new address and updates the static pod manifests.
 
 mod plan;
 
@@ -15,69 +15,75 @@ use kube_cluster_programs::progress::Progress;
 use kube_node::network::host::HostNetwork;
 use tokio::time::{Instant, sleep};
 
-use super::member::accepts;
+use super::member::accepts_connections;
 use super::membership::CLIENT_PORT;
-use super::{EtcdMembers, LocalView, Member, Membership, retry_for};
+use super::{EtcdMembers, LocalMemberList, Member, Membership, retry_for};
 use crate::lifecycle::Restart;
 use crate::{MachineConfig, host_setup};
-use plan::{Decision, Facts, decide};
+use plan::{AddressDecision, AddressFacts, decide};
 
-/// Long enough for the others to elect a leader, if this member was theirs.
+/// Long enough for the other members to elect a new leader, in case this member was the leader.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long an address that no interface has may fail to lead to this machine.
+/// How long to wait for an address that is on no local interface to be forwarded to this machine.
 const FORWARDING_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Runs before the static pods start. Returns when the membership's address is the right one; after a change, a [`Restart`].
-pub(crate) async fn settle(machine: &MachineConfig, progress: &Progress) -> Result<(), Failure> {
+/// Reconciles the membership's address before the static pods start. Returns `Ok` if the address is current,
+/// and a [`Restart`] error after a change.
+pub(crate) async fn reconcile_address(machine: &MachineConfig, progress: &Progress) -> Result<(), Failure> {
     let Some(mut membership) = Membership::read(&machine.data_dir)? else { return Ok(()) };
-    let (old, began, mut has_waited) = (membership.address, Instant::now(), false);
+    let (old, started, mut has_waited) = (membership.address, Instant::now(), false);
     loop {
-        match decide(&observe(machine, &membership, began.elapsed())?)? {
-            Decision::Wait if has_waited => {}
-            Decision::Wait => progress.say(&format!(
+        match decide(&observe(machine, &membership, started.elapsed())?)? {
+            AddressDecision::Wait if has_waited => {}
+            AddressDecision::Wait => progress.say(&format!(
                 "  waiting for the network: this control plane node has the address {old}, which no interface has now"
             )),
-            // The node's address was fixed for this process before the wait.
-            Decision::Stay { .. } if has_waited => return Err(Restart::because(format!("{old} is back"))),
-            Decision::Stay { is_node_ip } if is_node_ip == membership.is_node_ip => return Ok(()),
-            Decision::Stay { is_node_ip } => {
+            // Restart, because this process resolved the node IP before the wait.
+            AddressDecision::Stay { .. } if has_waited => return Err(Restart::because(format!("{old} is back"))),
+            AddressDecision::Stay { is_node_ip } if is_node_ip == membership.is_node_ip => return Ok(()),
+            AddressDecision::Stay { is_node_ip } => {
                 membership.is_node_ip = is_node_ip;
                 return membership.write(&machine.data_dir);
             }
-            Decision::Follow(new) => return Err(follow(&machine.data_dir, membership, new).await),
+            AddressDecision::Follow(new) => return Err(move_to_address(&machine.data_dir, membership, new).await),
         }
         has_waited = true;
         sleep(POLL).await;
     }
 }
 
-fn observe(machine: &MachineConfig, membership: &Membership, waited: Duration) -> Result<Facts, Failure> {
-    Ok(Facts {
+fn observe(
+    machine: &MachineConfig,
+    membership: &Membership,
+    waited: Duration,
+) -> Result<AddressFacts, Failure> {
+    Ok(AddressFacts {
         recorded: membership.address,
         is_on_interface: HostNetwork::read()?.has(membership.address),
-        // A machine that has joined takes no --advertise-address.
+        // A joined machine does not accept `--advertise-address`, so its address is the node IP.
         was_node_ip: membership.is_node_ip || machine.inherited.is_some(),
-        advertised: Membership::stated_address(machine),
-        stated_node_ip: machine.node.ip,
-        detected: host_setup::detected(machine),
+        advertised: Membership::explicit_advertise_address(machine),
+        configured_node_ip: machine.node.ip,
+        detected: host_setup::detect_node_ip(machine),
         waited,
     })
 }
 
-/// Returns a [`Restart`], or the reason against following.
-async fn follow(dir: &Path, mut membership: Membership, new: IpAddr) -> Failure {
+/// Moves the member to the new address. Returns a [`Restart`], or the error that prevents the move.
+async fn move_to_address(dir: &Path, mut membership: Membership, new: IpAddr) -> Failure {
     let change =
         format!("this control plane node's address has changed from {} to {new}", membership.address);
     membership.address = new;
-    match tell_peers(dir, &membership).await.and_then(|()| membership.write(dir)) {
+    match update_peer_url_on_peers(dir, &membership).await.and_then(|()| membership.write(dir)) {
         Ok(()) => Restart::because(change),
         Err(error) => format!("{change}, which it cannot follow: {error}").into(),
     }
 }
 
-/// A sole voter has no peers: [`publish_peer_url`] updates it once it runs.
-async fn tell_peers(dir: &Path, moved: &Membership) -> Result<(), Failure> {
-    let Some(view) = LocalView::read(dir).await? else {
+/// Updates this member's peer URL through the other voters. A sole voter has no peers, so
+/// [`publish_peer_url`] updates its URL once it runs.
+async fn update_peer_url_on_peers(dir: &Path, moved: &Membership) -> Result<(), Failure> {
+    let Some(view) = LocalMemberList::read(dir).await? else {
         let unfinished = "it has not finished joining; run `cluster leave`, then join again";
         return moved.sponsor.map_or(Ok(()), |_| Err(unfinished.into()));
     };
@@ -97,10 +103,11 @@ async fn tell_peers(dir: &Path, moved: &Membership) -> Result<(), Failure> {
     }
 }
 
-/// Makes etcd's peer URL of the running member that of the membership. It completes an interrupted change too.
+/// Sets the running etcd member's peer URL to the one in the membership. This also completes an interrupted
+/// address change.
 pub(crate) async fn publish_peer_url(dir: PathBuf, membership: Membership) {
     let publish = async || {
-        let view = LocalView::of_running(&dir).await?;
+        let view = LocalMemberList::from_running_member(&dir).await?;
         let candidates = view.other_voters().filter_map(Member::address).chain([membership.address]);
         let candidates = Vec::from_iter(candidates);
         EtcdMembers::new(&dir, &membership)?.update_peer_url(&view.own_id, &candidates).await
@@ -111,15 +118,16 @@ pub(crate) async fn publish_peer_url(dir: PathBuf, membership: Membership) {
     }
 }
 
-/// Resolves if etcd runs here, but an address that no interface has does not lead to it. Without this a start would wait for ever.
-pub(crate) async fn unreachable(membership: &Membership) -> Failure {
+/// Resolves with an error if etcd is running locally but the member's address is on no interface and is not
+/// forwarded here. Otherwise startup would hang forever.
+pub(crate) async fn wait_until_unreachable(membership: &Membership) -> Failure {
     let (address, mut since) = (membership.address, Instant::now());
     while since.elapsed() < FORWARDING_TIMEOUT {
         sleep(POLL).await;
         if !HostNetwork::read().is_ok_and(|host| !host.has(address))
-            || !accepts(Ipv4Addr::LOCALHOST.into(), CLIENT_PORT).await
-            || accepts(address, CLIENT_PORT).await
-            || accepts(address, membership.secure_port).await
+            || !accepts_connections(Ipv4Addr::LOCALHOST.into(), CLIENT_PORT).await
+            || accepts_connections(address, CLIENT_PORT).await
+            || accepts_connections(address, membership.secure_port).await
         {
             since = Instant::now();
         }

@@ -1,4 +1,5 @@
-//! The key that encrypts the cluster's keys, so that a token alone does not give them away.
+//! The certificate key, which encrypts the cluster's private keys so that a bootstrap token alone does not
+//! reveal them.
 
 use std::fmt;
 use std::str::FromStr;
@@ -7,7 +8,7 @@ use kube_cluster_compose::Failure;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::rand::{SecureRandom, SystemRandom};
 
-/// A key of AES-256-GCM. A person carries it to the next machine; the cluster never sees it.
+/// An AES-256-GCM key. The administrator copies it to the joining machine; it is never stored in the cluster.
 #[derive(Clone)]
 pub struct CertificateKey([u8; 32]);
 
@@ -16,7 +17,7 @@ impl CertificateKey {
         random().map(Self)
     }
 
-    /// The nonce, then the ciphertext with its tag.
+    /// Encrypts `text`. Returns the nonce, followed by the ciphertext and its tag.
     pub(super) fn seal(&self, mut text: Vec<u8>) -> Result<Vec<u8>, Failure> {
         let nonce = random::<NONCE_LEN>()?;
         let seal = |key: LessSafeKey| {
@@ -26,7 +27,7 @@ impl CertificateKey {
         Ok([&nonce, text.as_slice()].concat())
     }
 
-    /// Nothing if it was sealed with another key, or changed since.
+    /// Decrypts `sealed`. Returns `None` if it was encrypted with another key or has been tampered with.
     pub(super) fn open(&self, mut sealed: Vec<u8>) -> Option<Vec<u8>> {
         let (nonce, text) = sealed.split_first_chunk_mut()?;
         Some(
@@ -75,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_its_key_opens_what_was_not_changed() {
+    fn certificate_key_rejects_wrong_key_and_tampered_data() {
         let (key, other) = (CertificateKey::generate().unwrap(), CertificateKey::generate().unwrap());
         let mut sealed = key.seal(b"secret".into()).unwrap();
         let typed: CertificateKey = key.to_string().parse().unwrap();

@@ -1,4 +1,4 @@
-//! Client certificates that exist only in memory, so that asking the cluster never writes to the data directory.
+//! In-memory client certificates, so that querying the cluster never writes to the data directory.
 
 use std::path::Path;
 
@@ -8,7 +8,7 @@ use rcgen::{CertificateParams, DnType, ExtendedKeyUsagePurpose, Issuer, KeyPair,
 
 const END_OF_KEY: &str = "-----END PRIVATE KEY-----";
 
-/// A CA with its key. During a rotation both texts hold two entries.
+/// A CA certificate and its private key. During a CA rotation, each PEM string holds two entries.
 pub(crate) struct CaPair {
     pub(super) cert_pem: String,
     pub(super) key_pem: String,
@@ -25,7 +25,7 @@ impl CaPair {
     }
 
     /// Issues a client certificate in the group `system:masters`.
-    pub(super) fn admin(&self, user: &str) -> Result<Identity, Failure> {
+    pub(super) fn issue_admin(&self, user: &str) -> Result<Identity, Failure> {
         let (key, mut params) =
             (KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?, CertificateParams::default());
         params.distinguished_name.push(DnType::CommonName, user);
@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ephemeral_certificate_is_signed_by_the_first_ca_whichever_key_comes_first() {
+    fn ephemeral_certificate_uses_first_ca_regardless_of_key_order() {
         let [own, other] = [(); 2].map(|()| {
             let dir = tempfile::tempdir().unwrap();
             assert!(CaPair::read(dir.path()).is_err());
@@ -57,8 +57,8 @@ mod tests {
             CaPair::read(dir.path()).unwrap()
         });
         let with_keys = |key_pem| CaPair { cert_pem: own.cert_pem.clone() + &other.cert_pem, key_pem };
-        let identity = with_keys(other.key_pem.clone() + &own.key_pem).admin("me").unwrap();
+        let identity = with_keys(other.key_pem.clone() + &own.key_pem).issue_admin("me").unwrap();
         assert!(is_signed_by(&identity.cert_pem, &own.cert_pem));
-        assert!(with_keys(other.key_pem.clone()).admin("me").is_err());
+        assert!(with_keys(other.key_pem.clone()).issue_admin("me").is_err());
     }
 }

@@ -1,4 +1,4 @@
-//! An entry of etcd's member list, and that list as this machine's own member has it.
+//! An etcd member list entry, and the local member's view of that list.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
@@ -18,10 +18,10 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct Member {
-    /// In decimal, as etcd's JSON has it.
+    /// The member ID in decimal, as in etcd's JSON API.
     #[serde(rename = "ID")]
     pub(crate) id: String,
-    /// The name of its node; empty until it has run.
+    /// The member's node name. Empty until the member has started once.
     pub(crate) name: String,
     #[serde(rename = "peerURLs")]
     peer_urls: Vec<String>,
@@ -42,26 +42,28 @@ impl Member {
     /// Whether either of etcd's ports accepts connections. A member without an IP address cannot be probed, and counts as listening.
     pub(crate) async fn is_listening(&self) -> bool {
         let Some(address) = self.address() else { return true };
-        let (clients, peers) = tokio::join!(accepts(address, CLIENT_PORT), accepts(address, PEER_PORT));
+        let (clients, peers) =
+            tokio::join!(accepts_connections(address, CLIENT_PORT), accepts_connections(address, PEER_PORT));
         clients || peers
     }
 }
 
-pub(super) async fn accepts(address: IpAddr, port: u16) -> bool {
+pub(super) async fn accepts_connections(address: IpAddr, port: u16) -> bool {
     let connected = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect((address, port))).await;
     connected.is_ok_and(|stream| stream.is_ok())
 }
 
-/// The member list of this machine's own member. It needs no quorum, and may be stale.
-pub(crate) struct LocalView {
+/// The member list as the local etcd member sees it. Reading it needs no quorum, so it may be stale.
+pub(crate) struct LocalMemberList {
     pub(crate) own_id: String,
     pub(crate) members: Vec<Member>,
 }
 
-impl LocalView {
-    /// Asks the running member, or reads the files of a stopped one. `None` if the data directory holds no member.
+impl LocalMemberList {
+    /// Queries the local member if it is running, and otherwise reads its store files. Returns `None` if the
+    /// data directory holds no member.
     pub(crate) async fn read(dir: &Path) -> Result<Option<Self>, Failure> {
-        if let Ok(view) = Self::of_running(dir).await {
+        if let Ok(view) = Self::from_running_member(dir).await {
             return Ok(Some(view));
         }
         if !store::exists(dir) {
@@ -72,8 +74,8 @@ impl LocalView {
         Ok(RaftStore::identity(&engine)?.map(|(_, id)| Self { own_id: id.to_string(), members }))
     }
 
-    /// Never opens the store, whose lock a starting member needs.
-    pub(super) async fn of_running(dir: &Path) -> Result<Self, Failure> {
+    /// Queries the running local member. Never opens the store, because a starting member needs its lock.
+    pub(super) async fn from_running_member(dir: &Path) -> Result<Self, Failure> {
         let list = store::call(dir, "cluster/member/list", json!({})).await?;
         Ok(Self {
             own_id: String::deserialize(&list["header"]["member_id"])?,

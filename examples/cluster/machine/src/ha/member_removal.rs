@@ -1,7 +1,8 @@
 //! Removes the etcd member of a control plane node whose Node was deleted.
 //!
-//! A missing Node is no evidence by itself: a joining member has none yet. So a ConfigMap records which Node each member has had. A
-//! finalizer on the Node would do that too, but would block `kubectl delete node` after a restore, when this controller does not run.
+//! A missing Node alone proves nothing, because a joining member has no Node yet. A ConfigMap therefore
+//! records each member's Node. A finalizer on the Node would also work, but would block `kubectl delete node`
+//! after a restore, when this controller does not run.
 
 mod plan;
 
@@ -20,18 +21,19 @@ use tokio::time::{Instant, sleep};
 
 use super::Member;
 use crate::maintenance::store;
-use plan::{Facts, GracePeriod, MemberFacts};
+use plan::{GracePeriod, MemberFacts, RemovalFacts};
 
-/// In `kube-system`: the UID of each member's Node, by member ID.
+/// The ConfigMap in `kube-system` that maps each etcd member ID to its Node's UID.
 const CONFIG_MAP: &str = "etcd-members";
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Records the members' Nodes. Each machine does so at its start, since the elected one may be lost before it has seen them.
+/// Records each member's Node. Every control plane node does this at startup, because the leader may fail
+/// before it has seen the Nodes.
 pub(crate) async fn record(dir: PathBuf, admin: Client) -> Result<(), Failure> {
     write_records(&admin, &observe(&dir, &admin).await?).await
 }
 
-/// Runs on the elected control plane node, until it is dropped.
+/// Runs the removal controller on the elected control plane node until the future is dropped.
 pub(crate) async fn run(dir: &Path, admin: &Client) {
     let mut grace = GracePeriod::default();
     loop {
@@ -45,7 +47,7 @@ pub(crate) async fn run(dir: &Path, admin: &Client) {
 
 async fn reconcile(dir: &Path, admin: &Client, grace: &mut GracePeriod) -> Result<(), Failure> {
     let facts = observe(dir, admin).await?;
-    if let Some(member) = grace.expired(plan::removal(&facts), Instant::now()) {
+    if let Some(member) = grace.expired(plan::member_to_remove(&facts), Instant::now()) {
         let (name, id) = (&member.name, member.id.parse::<u64>()?);
         let removed = store::call(dir, "cluster/member/remove", json!({"ID": member.id})).await;
         removed.inspect_err(
@@ -58,20 +60,25 @@ async fn reconcile(dir: &Path, admin: &Client, grace: &mut GracePeriod) -> Resul
     write_records(admin, &facts).await
 }
 
-async fn observe(dir: &Path, admin: &Client) -> Result<Facts, Failure> {
-    // Before the members, so that the record of one that has just joined is not taken for a stale one.
+async fn observe(dir: &Path, admin: &Client) -> Result<RemovalFacts, Failure> {
+    // Read the records before the member list, so that the record of a member that has just joined is not
+    // mistaken for a stale one.
     let map = config_maps(admin).get_opt(CONFIG_MAP).await?;
     let records = map.and_then(|map| BTreeMap::deserialize(&map.data["data"]).ok()).unwrap_or_default();
     let list = store::call(dir, "cluster/member/list", json!({"linearizable": true})).await?;
     let members: Vec<Member> = Vec::deserialize(&list["members"])?;
-    let mut facts = Facts { records, members: Vec::new() };
+    let mut facts = RemovalFacts { records, members: Vec::new() };
     for Member { id, name, is_learner, .. } in members.iter().cloned() {
         let node_uid = node_uid(admin, &name).await?;
         facts.members.push(MemberFacts { id, name, is_learner, node_uid, is_listening: true });
     }
     if plan::needs_probe(&facts) {
-        let answers = join_all(members.iter().map(Member::is_listening)).await;
-        facts.members.iter_mut().zip(answers).for_each(|(member, answer)| member.is_listening = answer);
+        let probes = join_all(members.iter().map(Member::is_listening)).await;
+        facts
+            .members
+            .iter_mut()
+            .zip(probes)
+            .for_each(|(member, is_listening)| member.is_listening = is_listening);
     }
     Ok(facts)
 }
@@ -83,7 +90,7 @@ async fn node_uid(admin: &Client, name: &str) -> Result<Option<String>, Failure>
     Ok(objects::all::<Node>(admin).get_metadata_opt(name).await?.and_then(|node| node.metadata.uid))
 }
 
-async fn write_records(admin: &Client, facts: &Facts) -> Result<(), Failure> {
+async fn write_records(admin: &Client, facts: &RemovalFacts) -> Result<(), Failure> {
     let (changes, maps) = (plan::record_changes(facts), config_maps(admin));
     if !changes.is_empty() {
         objects::ensure(&maps, json!({"metadata": {"name": CONFIG_MAP}})).await?;

@@ -1,4 +1,4 @@
-//! A control plane node's record of its place among the others.
+//! The persisted record of a node's membership in an HA control plane.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
@@ -17,21 +17,22 @@ pub(super) const CLIENT_PORT: u16 = 2379;
 pub(super) const PEER_PORT: u16 = 2380;
 const ADVERTISE_ADDRESS: &str = "advertise-address";
 
-/// A machine's place in a control plane of several.
+/// A machine's membership in a multi-node control plane.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Membership {
     pub(crate) node: String,
-    /// Where the others reach it.
+    /// The address at which the other control plane nodes reach this one.
     pub(crate) address: IpAddr,
-    /// Whether a start has seen that this is the node's own address, and so may change with it.
+    /// Whether startup has observed that `address` is the node IP, and so may change with it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_node_ip: bool,
-    /// The machine that lets it in; the first has none.
+    /// The existing control plane node through which this one joins. `None` on the first node.
     pub(crate) sponsor: Option<IpAddr>,
-    /// Whether its etcd member has been promoted to a voter.
+    /// Whether this node's etcd member has been promoted to a voter.
     pub(crate) votes: bool,
-    /// Tells this etcd cluster from an earlier one at the same address, whose members may return.
+    /// The etcd cluster token. Distinguishes this cluster from an earlier one at the same address, whose
+    /// members may come back.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     token: Option<String>,
     pub(super) secure_port: u16,
@@ -64,8 +65,8 @@ impl Membership {
         }
     }
 
-    /// The membership of a machine that this one sponsors.
-    pub(crate) fn next(&self, node: &str, address: IpAddr) -> Self {
+    /// Returns the membership for a new node that joins through this one.
+    pub(crate) fn for_joining_node(&self, node: &str, address: IpAddr) -> Self {
         Self { node: node.to_owned(), address, sponsor: Some(self.address), votes: false, ..self.clone() }
     }
 
@@ -81,8 +82,8 @@ impl Membership {
         [state::FILE, FILE].iter().try_for_each(|file| json_file::remove(&dir.join(file)))
     }
 
-    /// Sets what all control plane nodes have agreed on, and the name by which they know this one. A stated advertise address stays,
-    /// for the start to follow.
+    /// Applies the settings that all control plane nodes share, and this member's node name. An explicit
+    /// advertise address is kept, so that startup can move the member to it.
     pub(crate) fn apply(&self, mut machine: MachineConfig) -> Result<MachineConfig, Failure> {
         let config = &mut machine.control_plane;
         config.authorization_modes =
@@ -94,12 +95,12 @@ impl Membership {
         Ok(machine)
     }
 
-    /// The advertise address that the machine stated before [`apply`](Self::apply).
-    pub(super) fn stated_address(machine: &MachineConfig) -> Option<IpAddr> {
+    /// Returns the advertise address that was configured explicitly before [`apply`](Self::apply).
+    pub(super) fn explicit_advertise_address(machine: &MachineConfig) -> Option<IpAddr> {
         machine.control_plane.advertise_address.filter(|_| machine.explicit.contains(ADVERTISE_ADDRESS))
     }
 
-    /// The API server of one of the machines.
+    /// Returns the URL of the API server on the given control plane node.
     pub(crate) fn server(&self, machine: IpAddr) -> String {
         url(machine, self.secure_port)
     }
@@ -108,21 +109,21 @@ impl Membership {
         url(self.address, PEER_PORT)
     }
 
-    /// The machine need not have the address at which it is reached.
-    pub(crate) fn listens_at(&self) -> IpAddr {
+    /// Returns the wildcard address to listen on, because the advertised address may not be on a local interface.
+    pub(crate) fn listen_address(&self) -> IpAddr {
         if self.address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() }
     }
 
-    /// The flags that make its etcd a member, whose certificates are in `pki`.
+    /// Returns the clustering flags for this node's etcd, whose certificates are in `pki`.
     pub(crate) fn etcd_flags(&self, pki: &str) -> [String; 8] {
-        // No node has a capital letter in its name.
+        // `Sponsor` cannot collide with a node name, because node names are lowercase.
         let sponsor = self.sponsor.map(|at| format!(",Sponsor={}", url(at, PEER_PORT))).unwrap_or_default();
         [
             format!("--initial-advertise-peer-urls={}", self.peer_url()),
             format!("--initial-cluster={}={}{sponsor}", self.node, self.peer_url()),
             format!("--initial-cluster-state={}", if sponsor.is_empty() { "new" } else { "existing" }),
             format!("--initial-cluster-token={}", self.token.as_deref().unwrap_or("etcd-cluster")),
-            format!("--listen-peer-urls={}", url(self.listens_at(), PEER_PORT)),
+            format!("--listen-peer-urls={}", url(self.listen_address(), PEER_PORT)),
             format!("--peer-cert-file={pki}/server.crt"),
             format!("--peer-key-file={pki}/server.key"),
             format!("--peer-trusted-ca-file={pki}/ca.crt"),

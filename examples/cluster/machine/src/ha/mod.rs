@@ -1,14 +1,15 @@
-//! A control plane on several machines.
+//! A highly available control plane on several machines.
 //!
-//! Each has a [`Membership`] and runs all roles as static pods; their stores are one Raft group.
+//! Each control plane node has a [`Membership`] and runs all components as static pods. The nodes' stores
+//! form one Raft group.
 //!
-//! | module | job |
+//! | module | purpose |
 //! |---|---|
-//! | `promotion` | the first machine gets its membership when a token for another one is created |
-//! | `shared_keys` | the others get the cluster's keys from a sealed Secret |
-//! | `etcd_members` | they enter etcd as learners, and leave it |
-//! | `member_removal` | the member of a deleted Node is removed |
-//! | `address_change` | a member follows its machine to a new address |
+//! | `promotion` | makes the first machine an HA member when a control plane join token is created |
+//! | `shared_keys` | passes the cluster's keys to joining nodes in an encrypted Secret |
+//! | `etcd_members` | adds nodes to etcd as learners, and removes them |
+//! | `member_removal` | removes the etcd member of a deleted Node |
+//! | `address_change` | moves a member to its machine's new address |
 
 pub(super) mod address_change;
 mod certificate_key;
@@ -29,15 +30,15 @@ use tokio::time::{Instant, sleep};
 pub use certificate_key::CertificateKey;
 pub(super) use ephemeral::CaPair;
 pub(super) use etcd_members::EtcdMembers;
-pub(super) use member::{LocalView, Member};
+pub(super) use member::{LocalMemberList, Member};
 pub(super) use membership::Membership;
 pub(super) use promotion::{await_promotion, request_promotion, with_membership};
 pub(super) use shared_keys::SharedKeys;
 
-/// The label of these machines' nodes.
+/// The label that marks control plane Nodes.
 pub(crate) const LABEL: &str = kube_cluster_compose::CONTROL_PLANE_LABEL;
 
-/// Tries until it works, for three minutes; then the last failure counts.
+/// Retries `attempt` for up to three minutes, then returns the last error.
 pub(super) async fn retry<T, F: Future<Output = Result<T, Failure>>>(
     attempt: impl Fn() -> F,
 ) -> Result<T, Failure> {
@@ -48,10 +49,10 @@ async fn retry_for<T, F: Future<Output = Result<T, Failure>>>(
     timeout: Duration,
     attempt: impl Fn() -> F,
 ) -> Result<T, Failure> {
-    let end = Instant::now() + timeout;
+    let deadline = Instant::now() + timeout;
     loop {
         match attempt().await {
-            Err(error) if Instant::now() < end => tracing::debug!(%error, "trying again"),
+            Err(error) if Instant::now() < deadline => tracing::debug!(%error, "trying again"),
             done => return done,
         }
         sleep(Duration::from_millis(250)).await;

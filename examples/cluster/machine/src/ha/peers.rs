@@ -1,14 +1,15 @@
-//! Whether the other control plane nodes allow this one to go on without them. Pure.
+//! Decides from the state of the other control plane nodes whether this node may safely continue without
+//! them. Does no I/O.
 
 /// The state of another voting member, as seen from this machine.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum PeerState {
     HasQuorum,
-    /// It answers, but has no quorum.
+    /// The member responds, but has no quorum.
     Running,
-    /// Its machine refuses the connection.
+    /// The member's host refuses the connection.
     Stopped,
-    /// It may be running, behind this error.
+    /// The probe failed with this error, so the member may be running.
     Unknown(String),
 }
 
@@ -18,7 +19,8 @@ pub(crate) struct Peer {
     pub(crate) state: PeerState,
 }
 
-/// Refuses `cluster recover` unless the peers have no quorum. `force` vouches for what cannot be seen from here.
+/// Refuses `cluster recover` unless the peers are known to have no quorum. `force` skips the check, except
+/// when a peer reports quorum.
 pub(crate) fn check_recovery(peers: &[Peer], force: bool) -> Result<(), String> {
     if let Some(peer) = peers.iter().find(|peer| peer.state == PeerState::HasQuorum) {
         return Err(format!(
@@ -38,7 +40,7 @@ pub(crate) fn check_recovery(peers: &[Peer], force: bool) -> Result<(), String> 
     }
 }
 
-/// Refuses `cluster restore` while a peer runs, or a quorum may.
+/// Refuses `cluster restore` while a peer is running or the peers may have quorum.
 pub(crate) fn check_restore(peers: &[Peer]) -> Result<(), String> {
     match peers.iter().find(|peer| matches!(peer.state, PeerState::HasQuorum | PeerState::Running)) {
         Some(peer) => Err(format!(
@@ -65,12 +67,12 @@ fn refuse_possible_quorum(peers: &[Peer]) -> Result<(), String> {
     ))
 }
 
-/// The majority of the peers and this machine.
+/// Returns the quorum size of a cluster made up of the peers and this machine.
 fn quorum(peers: &[Peer]) -> usize {
     peers.len().div_ceil(2) + 1
 }
 
-/// One peer for each letter: with a quorum, running, stopped, or unknown.
+/// Builds one peer per letter: `q` has quorum, `r` is running, `s` is stopped, anything else is unknown.
 #[cfg(test)]
 pub(crate) fn example(states: &str) -> Vec<Peer> {
     let state = |letter| match letter {
@@ -93,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn recover_needs_evidence_that_the_peers_have_no_quorum() {
+    fn recover_requires_evidence_of_lost_quorum() {
         for (states, refusal, forced) in [
             ("qq", "has a quorum", "has a quorum"),
             ("?q", "has a quorum", "has a quorum"),
@@ -111,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn restore_is_refused_beside_running_or_unreachable_peers() {
+    fn restore_refuses_running_or_unreachable_peers() {
         for (states, refusal) in
             [("qq", "second cluster"), ("sr", "second cluster"), ("??", "--force"), ("s?", ""), ("", "")]
         {

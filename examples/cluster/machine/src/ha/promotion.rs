@@ -1,7 +1,8 @@
-//! The first machine becomes one of several control plane nodes while it runs.
+//! Promotes a running single control plane node to the first member of an HA control plane.
 //!
-//! Only the running process knows its flags. It is asked by an empty file, and answers with a membership, or with the reason against in that file. A signal could
-//! carry no answer, and would end a process that is still starting.
+//! Only the running process knows its flags, so it has to do the promotion. An empty file requests it. The
+//! process responds by writing its membership, or by writing the reason for refusing into that file. A signal
+//! could not carry a response, and would kill a process that is still starting.
 
 use std::fs;
 use std::path::Path;
@@ -17,13 +18,14 @@ use crate::{MachineConfig, Runtime, Store};
 
 const REQUEST_FILE: &str = "control-plane.wish";
 
-/// The membership of the machine with this data directory, once its roles work. The first machine is asked to create one.
+/// Returns the membership of the machine with this data directory, once its static pods are working. Requests
+/// a promotion if the machine has no membership yet.
 pub(crate) async fn request_promotion(dir: &Path, admin: &Client) -> Result<Membership, Failure> {
-    // A cluster that does not run is named at once.
+    // Fail fast if the cluster is not running.
     admin.apiserver_version().await?;
     let membership = match Membership::read(dir)? {
         Some(membership) => membership,
-        None => request(dir).await?,
+        None => send_request(dir).await?,
     };
     retry(|| async {
         let node = objects::all::<Node>(admin).get(&membership.node).await?;
@@ -36,20 +38,21 @@ pub(crate) async fn request_promotion(dir: &Path, admin: &Client) -> Result<Memb
     Ok(membership)
 }
 
-async fn request(dir: &Path) -> Result<Membership, Failure> {
+async fn send_request(dir: &Path) -> Result<Membership, Failure> {
     let request = dir.join(REQUEST_FILE);
     kubeconfig::replace(&request, "")?;
-    let answer = retry(|| async {
-        let refusal = fs::read_to_string(&request).ok().filter(|why| !why.is_empty());
-        let answer = Membership::read(dir)?.map(Ok).or(refusal.map(Err));
-        answer.ok_or_else(|| format!("no `cluster` runs with {}", dir.display()).into())
+    let response = retry(|| async {
+        let refusal = fs::read_to_string(&request).ok().filter(|reason| !reason.is_empty());
+        let response = Membership::read(dir)?.map(Ok).or(refusal.map(Err));
+        response.ok_or_else(|| format!("no `cluster` runs with {}", dir.display()).into())
     })
     .await;
     json_file::remove(&request)?;
-    Ok(answer??)
+    Ok(response??)
 }
 
-/// Waits until this machine has been asked to create its membership, and has. It counts from the next start on.
+/// Waits for a promotion request, then writes this machine's membership. The membership takes effect at the
+/// next start.
 pub(crate) async fn await_promotion(machine: &MachineConfig) -> Result<(), Failure> {
     let request = machine.data_dir.join(REQUEST_FILE);
     loop {
@@ -59,24 +62,24 @@ pub(crate) async fn await_promotion(machine: &MachineConfig) -> Result<(), Failu
         {
             continue;
         }
-        match check(machine) {
+        match check_ha_supported(machine) {
             Ok(()) => return Membership::first(machine.node_name(), machine).write(&machine.data_dir),
-            Err(why) => kubeconfig::replace(&request, &why)?,
+            Err(reason) => kubeconfig::replace(&request, &reason)?,
         }
     }
 }
 
-/// The configuration with the machine's membership, if it has one.
+/// Applies the machine's HA membership to its configuration, if it has one.
 pub(crate) fn with_membership(machine: MachineConfig) -> Result<MachineConfig, Failure> {
     let Some(membership) = Membership::read(&machine.data_dir)? else { return Ok(machine) };
     let machine = membership.apply(machine)?;
-    check(&machine)?;
+    check_ha_supported(&machine)?;
     Ok(machine)
 }
 
-/// Refuses a configuration that cannot be one of several control plane nodes.
-pub(super) fn check(machine: &MachineConfig) -> Result<(), String> {
-    let obstacles = [
+/// Rejects a configuration that cannot be part of an HA control plane.
+pub(super) fn check_ha_supported(machine: &MachineConfig) -> Result<(), String> {
+    let blockers = [
         (machine.runtime() != Runtime::Embedded, "needs the embedded runtime, and so root"),
         (machine.control_plane.store != Store::Embedded, "needs the embedded store"),
         (machine.control_plane.simulated_nodes > 0, "cannot be used with --nodes"),
@@ -89,8 +92,8 @@ pub(super) fn check(machine: &MachineConfig) -> Result<(), String> {
             "needs an address that the other machines can reach: set --node-ip",
         ),
     ];
-    let obstacle = obstacles.iter().find(|(is_there, _)| *is_there);
-    obstacle.map_or(Ok(()), |(_, why)| Err(format!("a control plane on several machines {why}")))
+    let blocker = blockers.iter().find(|(applies, _)| *applies);
+    blocker.map_or(Ok(()), |(_, reason)| Err(format!("a control plane on several machines {reason}")))
 }
 
 #[cfg(test)]
@@ -100,26 +103,26 @@ mod tests {
 
     type Change = fn(&mut MachineConfig);
 
-    /// The answer of a running machine with this configuration.
-    async fn answer(change: Change) -> Result<Membership, Failure> {
+    /// Requests a promotion from a running machine with this configuration, and returns the response.
+    async fn promote_with(change: Change) -> Result<Membership, Failure> {
         let dir = tempfile::tempdir().unwrap();
         let mut machine = MachineConfig::new(dir.path());
         (machine.node.runtime, machine.node.ip) = (Some(Runtime::Embedded), Some([192, 0, 2, 1].into()));
         change(&mut machine);
         tokio::spawn(async move { await_promotion(&machine).await });
-        let answer = request(dir.path()).await;
+        let response = send_request(dir.path()).await;
         assert_eq!(
             fs::read_dir(dir.path()).unwrap().count(),
-            usize::from(answer.is_ok()),
+            usize::from(response.is_ok()),
             "only the membership stays"
         );
-        answer
+        response
     }
 
     #[tokio::test(start_paused = true)]
-    async fn first_machine_becomes_a_member_or_says_why_not() {
-        let first = answer(|machine| machine.control_plane.secure_port = 7443).await.unwrap();
-        let second = first.next("two", [192, 0, 2, 2].into());
+    async fn ha_promotion_creates_membership_or_reports_reason() {
+        let first = promote_with(|machine| machine.control_plane.secure_port = 7443).await.unwrap();
+        let second = first.for_joining_node("two", [192, 0, 2, 2].into());
         assert_eq!(second.apply(MachineConfig::new("/data")).unwrap().server(), "https://192.0.2.2:7443");
         let obstacles: [(Change, &str); 4] = [
             (|machine| machine.control_plane.store = Store::Memory, "embedded store"),
@@ -128,7 +131,7 @@ mod tests {
             (|machine| machine.control_plane.advertise_address = Some([127, 0, 0, 1].into()), "an address"),
         ];
         for (change, why) in obstacles {
-            assert!(answer(change).await.unwrap_err().to_string().contains(why), "{why}");
+            assert!(promote_with(change).await.unwrap_err().to_string().contains(why), "{why}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The keys that all machines of a control plane share, on their way to the next one.
+//! Transfers the keys that all control plane nodes share to a joining node, like `kubeadm init --upload-certs`.
 
 use std::path::Path;
 
@@ -16,17 +16,17 @@ use serde_json::json;
 use super::{CaPair, CertificateKey, Membership, promotion};
 use crate::MachineConfig;
 
-/// Below `pki`. With these each machine signs its own certificates.
+/// The shared files, relative to `pki`. Each control plane node signs its own certificates with them.
 const FILES: [&str; 7] =
     ["ca.crt", "ca.key", "sa.key", "front-proxy/ca.crt", "front-proxy/ca.key", "etcd/ca.crt", "etcd/ca.key"];
 const ADVICE: &str = "run `cluster token create --print-join-command --control-plane`; only the latest command it printed is valid";
 
-/// The contents of those files.
+/// The contents of the CA and service account key files that all control plane nodes share.
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct SharedKeys([String; FILES.len()]);
 
 impl SharedKeys {
-    /// Where they wait, in `kube-system`.
+    /// The Secret in `kube-system` that holds the encrypted keys.
     pub(crate) const SECRET: &str = "kubeadm-certs";
 
     pub(crate) fn read(dir: &Path) -> Result<Self, Failure> {
@@ -45,7 +45,8 @@ impl SharedKeys {
         Ok(keys)
     }
 
-    /// Seals them, and this machine's membership, into a Secret that goes with the Secret `token`.
+    /// Encrypts the keys and this machine's membership into a Secret that is owned by the bootstrap token
+    /// Secret `token`.
     pub(crate) async fn upload(
         &self,
         admin: &Client,
@@ -62,14 +63,14 @@ impl SharedKeys {
         Ok(key)
     }
 
-    /// The keys, and the membership of the joining node. Changes nothing.
+    /// Downloads and decrypts the keys, and returns them with the joining node's membership. Writes nothing.
     pub(crate) async fn download(
         bootstrap_client: &Client,
         key: &CertificateKey,
         node: &str,
         machine: &MachineConfig,
     ) -> Result<(Self, Membership), Failure> {
-        promotion::check(machine)?;
+        promotion::check_ha_supported(machine)?;
         let secret =
             objects::namespaced::<Secret>(bootstrap_client, "kube-system").get_opt(Self::SECRET).await?;
         let secret = secret.ok_or_else(|| format!("the cluster has not published its keys: {ADVICE}"))?;
@@ -77,10 +78,10 @@ impl SharedKeys {
         let opened = opened
             .ok_or_else(|| format!("--certificate-key does not decrypt the cluster's keys: {ADVICE}"))?;
         let (keys, sponsor): (Self, Membership) = serde_json::from_slice(&opened)?;
-        Ok((keys, sponsor.next(node, machine.node_ip())))
+        Ok((keys, sponsor.for_joining_node(node, machine.node_ip())))
     }
 
-    /// Whether the data directory has all of them.
+    /// Whether the data directory contains all the shared files.
     pub(crate) fn exist(dir: &Path) -> bool {
         FILES.iter().all(|file| dir.join("pki").join(file).exists())
     }

@@ -1,4 +1,4 @@
-//! The node's address and routes, as networks come and go.
+//! Tracks the node IP and maintains fallback routes as the host's networks change.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -17,20 +17,21 @@ use crate::ha::Membership;
 use crate::{MachineConfig, Store, ranges};
 use kube_cluster_compose::Supervisor;
 
-/// How long a machine may be without any address before its node does without one: DHCP and cables come back.
-const OUTAGE: Duration = Duration::from_secs(30);
+/// How long the host may have no address before the node switches to a fallback address. DHCP and link
+/// outages are often temporary.
+const OUTAGE_GRACE_PERIOD: Duration = Duration::from_secs(30);
 
-/// The address that a node which starts now would get.
-fn best(machine: &MachineConfig) -> IpAddr {
+/// Returns the IP that the node would get if it started at this moment.
+fn select_node_ip(machine: &MachineConfig) -> IpAddr {
     let ipv6 = machine.ranges.services.addr().is_ipv6().then(host::find_node_ipv6).flatten();
     let found = ipv6.unwrap_or_else(host::find_node_ip);
     if found.is_loopback() && runs_pods(machine) { Fallbacks::ADDRESS } else { found }
 }
 
-/// The machine's current address, if it has one that other machines can reach.
-pub(crate) fn detected(machine: &MachineConfig) -> Option<IpAddr> {
+/// Returns the host's current IP, if it has one that other machines can reach.
+pub(crate) fn detect_node_ip(machine: &MachineConfig) -> Option<IpAddr> {
     let is_link_local = |address: &IpAddr| matches!(address, IpAddr::V4(address) if address.is_link_local());
-    Some(best(machine))
+    Some(select_node_ip(machine))
         .filter(|found| !found.is_loopback() && *found != Fallbacks::ADDRESS && !is_link_local(found))
 }
 
@@ -39,7 +40,7 @@ pub(super) fn start(
     supervisor: &Supervisor,
     progress: &Progress,
 ) -> Result<(), Failure> {
-    host::pin_node_ip(best(machine));
+    host::pin_node_ip(select_node_ip(machine));
     check_families(machine, progress)?;
     if machine.node_ip() == Fallbacks::ADDRESS {
         progress.say(&format!(
@@ -47,11 +48,11 @@ pub(super) fn start(
             Fallbacks::ADDRESS
         ));
     }
-    let (machine, shutdown, mut told) = (machine.clone(), supervisor.shutdown(), Vec::new());
-    reconcile(&machine, &mut told)?;
+    let (machine, shutdown, mut reported) = (machine.clone(), supervisor.shutdown(), Vec::new());
+    reconcile(&machine, &mut reported)?;
     supervisor.spawn("host network", async move {
         while shutdown.run_until_cancelled(sleep(POLL)).await.is_some() {
-            if let Err(error) = reconcile(&machine, &mut told) {
+            if let Err(error) = reconcile(&machine, &mut reported) {
                 tracing::debug!(%error, "host network sync failed, retrying");
             }
         }
@@ -74,14 +75,15 @@ fn check_families(machine: &MachineConfig, progress: &Progress) -> Result<(), Fa
     Ok(())
 }
 
-/// Supplies what the machine's network lacks, and warns of each overlap that is not among those `told`.
-fn reconcile(machine: &MachineConfig, told: &mut Vec<String>) -> Result<(), Failure> {
-    let host = ranges::networks(machine)?;
-    let conflicts = ranges::conflicts(ranges::of(machine), &host);
-    for conflict in conflicts.iter().filter(|conflict| !told.contains(conflict)) {
+/// Adds the fallback address and routes that the host lacks, and warns about each CIDR overlap that is not
+/// yet in `reported`.
+fn reconcile(machine: &MachineConfig, reported: &mut Vec<String>) -> Result<(), Failure> {
+    let host = ranges::host_networks(machine)?;
+    let conflicts = ranges::conflicts(ranges::primary_cidrs(machine), &host);
+    for conflict in conflicts.iter().filter(|conflict| !reported.contains(conflict)) {
         tracing::warn!("{conflict}: a pod or Service IP there shadows the host with the same address");
     }
-    *told = conflicts;
+    *reported = conflicts;
     if runs_pods(machine) {
         fallbacks(machine, &host).apply()?;
     }
@@ -89,42 +91,43 @@ fn reconcile(machine: &MachineConfig, told: &mut Vec<String>) -> Result<(), Fail
 }
 
 fn fallbacks(machine: &MachineConfig, host: &HostNetwork) -> Fallbacks {
-    let (mut wanted, node_ip) = (Fallbacks::default(), machine.node_ip());
-    wanted.address = node_ip == Fallbacks::ADDRESS;
-    // An IPv6 route is added in any case: the default one comes and goes with router advertisements.
+    let (mut desired, node_ip) = (Fallbacks::default(), machine.node_ip());
+    desired.address = node_ip == Fallbacks::ADDRESS;
+    // Always add routes for IPv6, because its default route comes and goes with router advertisements.
     let needs_routes = |ip: &IpAddr| {
         (ip.is_ipv6() || !host.has_default_route) && (*ip == Fallbacks::ADDRESS || host.has(*ip))
     };
     for ip in machine.node_ips().into_iter().filter(needs_routes) {
-        wanted.routes.extend(machine.proxied_cidrs().into_iter().map(|range| (range, ip)));
+        desired.routes.extend(machine.proxied_cidrs().into_iter().map(|range| (range, ip)));
     }
-    wanted
+    desired
 }
 
-/// The machine's networks within the ranges that the service proxy guards, as they change.
-pub(crate) fn spared(machine: &MachineConfig) -> watch::Receiver<Vec<IpNet>> {
+/// Watches the host networks that lie within the CIDRs that the service proxy handles.
+pub(crate) fn watch_overlapping_networks(machine: &MachineConfig) -> watch::Receiver<Vec<IpNet>> {
     host::networks_within(machine.proxied_cidrs())
 }
 
-/// Waits until the machine has lost the node's address and has another; why the node has to start again, since certificates, listeners and
-/// endpoints all carry the address. A machine that only gains an address, as from a VPN, keeps its node's.
-pub(crate) async fn moved(machine: &MachineConfig) -> String {
-    let (own, mut lost) = (machine.node_ip(), None);
+/// Waits until the host has lost the node IP and has another one, then returns the reason for a restart. A
+/// restart is needed because certificates, listeners and endpoints all contain the IP. A host that only gains
+/// an address, as from a VPN, keeps its node IP.
+pub(crate) async fn wait_for_address_change(machine: &MachineConfig) -> String {
+    let (node_ip, mut lost_at) = (machine.node_ip(), None);
     loop {
         sleep(POLL).await;
-        let is_gone = || HostNetwork::read().is_ok_and(|host| !host.has(own));
-        // One of several control plane nodes cannot start without an address, so it keeps running until it has one.
+        let is_gone = || HostNetwork::read().is_ok_and(|host| !host.has(node_ip));
+        // An HA control plane node cannot start without an address, so it keeps running until it has one.
         let is_member = || Membership::read(&machine.data_dir).is_ok_and(|membership| membership.is_some());
-        let next = || if is_member() { detected(machine) } else { Some(best(machine)) };
+        let next = || if is_member() { detect_node_ip(machine) } else { Some(select_node_ip(machine)) };
         let Some(new) =
-            (machine.node.ip.is_none() && is_gone()).then(next).flatten().filter(|new| *new != own)
+            (machine.node.ip.is_none() && is_gone()).then(next).flatten().filter(|new| *new != node_ip)
         else {
-            lost = None;
+            lost_at = None;
             continue;
         };
-        let timeout = if new.is_loopback() || new == Fallbacks::ADDRESS { OUTAGE } else { POLL };
-        if lost.get_or_insert_with(Instant::now).elapsed() >= timeout {
-            let change = format!("this machine's address has changed from {own} to {new}");
+        let timeout = if new.is_loopback() || new == Fallbacks::ADDRESS { OUTAGE_GRACE_PERIOD } else { POLL };
+        if lost_at.get_or_insert_with(Instant::now).elapsed() >= timeout {
+            let change = format!("this machine's address has changed from {node_ip} to {new}");
             if machine.control_plane.store != Store::Memory {
                 return change;
             }

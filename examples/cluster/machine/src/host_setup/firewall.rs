@@ -1,4 +1,4 @@
-//! Keeps the machine's firewall open for pods, and says so.
+//! Keeps the host firewall open for pod traffic, and reports its state.
 
 use std::time::Duration;
 
@@ -9,25 +9,25 @@ use kube_node::network::firewall::{Finding, Firewall};
 use crate::{MachineConfig, Runtime};
 use kube_cluster_compose::Supervisor;
 
-const PERIOD: Duration = Duration::from_secs(3);
+const SYNC_PERIOD: Duration = Duration::from_secs(3);
 
-/// The firewall, as far as it is about the interfaces of pods.
-pub(crate) fn of(machine: &MachineConfig) -> Firewall {
+/// Returns the firewall manager for this machine's pod interfaces.
+pub(crate) fn for_machine(machine: &MachineConfig) -> Firewall {
     let is_built_in = machine.has_built_in_network() || machine.runtime() == Runtime::Fake;
-    // The usual CNI plugins name them so.
+    // Common CNI plugins name their interfaces `veth*`.
     let firewall = if is_built_in { built_in() } else { Firewall::new("veth") };
     let firewall = firewall.with_pod_cidrs(machine.cluster_cidrs());
     if machine.has_ipv6() { firewall.with_ipv6() } else { firewall }
 }
 
-/// The firewall, for the only interfaces that get rules.
+/// Returns the firewall manager for the built-in pod network's interfaces, the only ones that get rules.
 pub(super) fn built_in() -> Firewall {
     Firewall::new("kube")
 }
 
 pub(super) async fn start(machine: &MachineConfig, supervisor: &Supervisor, progress: &mut Progress) {
-    let (firewall, is_ours) = (of(machine), machine.manages_firewall());
-    let findings = match is_ours {
+    let (firewall, is_managed) = (for_machine(machine), machine.manages_firewall());
+    let findings = match is_managed {
         true => firewall.open().await,
         false => async { built_in().cleanup().await.and(firewall.inspect().await) }.await,
     };
@@ -35,14 +35,14 @@ pub(super) async fn start(machine: &MachineConfig, supervisor: &Supervisor, prog
         findings.inspect_err(|error| tracing::warn!(%error, "firewall check failed")).unwrap_or_default();
     for finding in &findings {
         match finding {
-            Finding::Open { .. } if is_ours => {
+            Finding::Open { .. } if is_managed => {
                 progress.ready("firewall", &format!("{finding} (see --no-firewall-rules)"))
             }
             Finding::Open { .. } => progress.ready("firewall", &finding.to_string()),
             _ => progress.say(&format!("  {finding}")),
         }
     }
-    if is_ours {
+    if is_managed {
         let shutdown = supervisor.shutdown();
         supervisor.spawn("firewall", async move {
             shutdown.run_until_cancelled(keep_open(firewall, findings)).await;
@@ -51,13 +51,13 @@ pub(super) async fn start(machine: &MachineConfig, supervisor: &Supervisor, prog
     }
 }
 
-async fn keep_open(firewall: Firewall, mut told: Vec<Finding>) {
+async fn keep_open(firewall: Firewall, mut reported: Vec<Finding>) {
     loop {
-        tokio::time::sleep(PERIOD).await;
+        tokio::time::sleep(SYNC_PERIOD).await;
         let Ok(findings) = firewall.open().await else { continue };
-        for finding in findings.iter().filter(|finding| !told.contains(finding)) {
+        for finding in findings.iter().filter(|finding| !reported.contains(finding)) {
             tracing::warn!("the firewall has changed: {finding}");
         }
-        told = findings;
+        reported = findings;
     }
 }

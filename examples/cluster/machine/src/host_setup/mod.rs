@@ -1,4 +1,5 @@
-//! The machine around a node, which has a life of its own: its address, routes, firewall and shutdown, and the folders that add-ons expect.
+//! Sets up the host for a node and follows its changes: IP address, routes, firewall, graceful shutdown, and
+//! the directories that add-ons expect.
 
 mod address;
 mod firewall;
@@ -15,15 +16,15 @@ use kube_node::adapter::logind::Logind;
 use crate::{MachineConfig, Runtime, disabled, doctor, pod_network};
 use kube_cluster_compose::Supervisor;
 
-pub(super) use address::{detected, moved, spared};
-pub(super) use firewall::of as firewall;
+pub(super) use address::{detect_node_ip, wait_for_address_change, watch_overlapping_networks};
+pub(super) use firewall::for_machine as firewall;
 
-/// Whether pods really run here.
+/// Whether this machine runs real containers rather than simulated ones.
 pub(super) fn runs_pods(machine: &MachineConfig) -> bool {
     host::is_root() && machine.runtime() != Runtime::Fake
 }
 
-/// Settles the node's address for this process, and makes the machine fit for pods from now on.
+/// Fixes the node IP for the lifetime of this process, prepares the host for pods, and keeps it prepared.
 pub(super) async fn start(
     machine: &MachineConfig,
     supervisor: &Supervisor,
@@ -31,10 +32,10 @@ pub(super) async fn start(
 ) -> Result<(), Failure> {
     address::start(machine, supervisor, progress)?;
     if host::is_root() {
-        disabled::from_host(machine).await?;
+        disabled::clean_up_host(machine).await?;
     }
     if runs_pods(machine) {
-        pod_network::settle(machine, progress).await?;
+        pod_network::select_network(machine, progress).await?;
         firewall::start(machine, supervisor, progress).await;
         paths::mount(machine, progress);
         doctor::disk_pressure(machine).into_iter().for_each(|warning| progress.say(&format!("  {warning}")));
@@ -42,20 +43,20 @@ pub(super) async fn start(
     Ok(())
 }
 
-/// What the kubelet of this machine's node is told beside its name and address.
+/// Applies this machine's settings, other than the node name and primary IP, to the kubelet config.
 pub(super) fn configure(config: &mut kube_node::Config, machine: &MachineConfig) -> Result<(), Failure> {
     if runs_pods(machine) {
         config.system_log_dir = Some("/var/log".into());
         paths::configure(config);
     }
     machine.cluster.apply_to_kubelet(&machine.roles.kubelet()?.document()?, config)?;
-    machine.roles.mark(config);
+    machine.roles.apply_labels_and_taints(config);
     config.node_ips = machine.node_ips();
     (config.kubelet_port, config.webhook_auth) = (machine.kubelet_port(), true);
     Ok(())
 }
 
-/// Has the machine wait for the kubelet's pods when it shuts down.
+/// Enables graceful node shutdown, so that the host waits for pods to terminate before it powers off.
 pub(super) fn with_graceful_shutdown(agent: Agent, machine: &MachineConfig) -> Agent {
     match runs_pods(machine) && systemd::is_running() {
         true => agent.with_shutdown_source(Arc::new(Logind::default())),
@@ -63,7 +64,7 @@ pub(super) fn with_graceful_shutdown(agent: Agent, machine: &MachineConfig) -> A
     }
 }
 
-/// Takes back all that was changed here.
+/// Reverts all changes made to the host.
 pub(super) async fn clean(machine: &MachineConfig) -> Result<(), Failure> {
     kube_node::network::host::Fallbacks::default().apply()?;
     paths::unmount(machine)?;

@@ -1,5 +1,5 @@
-//! The folders at which DaemonSets expect a kubelet's files. They are bind mounts, since a symbolic link would lead nowhere in a container that
-//! mounts `/var/log`; the files themselves stay in the data folder.
+//! Exposes the kubelet's files at the standard paths that DaemonSets expect. The files stay in the data
+//! directory and are bind-mounted, because a symlink would dangle in a container that mounts `/var/log`.
 
 use std::fs::Permissions;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
@@ -15,10 +15,12 @@ use crate::MachineConfig;
 
 const POD_LOGS: &str = "/var/log/pods";
 const CONTAINER_LOGS: &str = "/var/log/containers";
-/// Each folder of the data folder, where it is expected, and its mode, now that the data folder no longer hides it.
+/// Each entry: a subdirectory of the data directory, its mount target, and the mode that it needs because the
+/// data directory's permissions do not protect the target.
 const MOUNTS: [(&str, &str, u32); 2] = [("kubelet", "/var/lib/kubelet", 0o700), ("logs", POD_LOGS, 0o750)];
 
-/// Mounts them for the cluster of the default data folder. What another kubelet has stays its own.
+/// Creates the bind mounts, only for the cluster in the default data directory. Leaves another kubelet's
+/// directories untouched.
 pub(super) fn mount(machine: &MachineConfig, progress: &Progress) {
     if machine.data_dir != host::default_data_dir() {
         return;
@@ -35,7 +37,7 @@ pub(super) fn mount(machine: &MachineConfig, progress: &Progress) {
 }
 
 fn bind(source: &Path, target: &Path, mode: u32) -> io::Result<()> {
-    if is_same(source, target) {
+    if is_same_inode(source, target) {
         return Ok(());
     }
     if has_files(target) {
@@ -47,15 +49,15 @@ fn bind(source: &Path, target: &Path, mode: u32) -> io::Result<()> {
     Ok(rustix::mount::mount_bind(source, target)?)
 }
 
-/// Lets the kubelet use the names by which DaemonSets know its logs.
+/// Points the kubelet at the standard log paths that DaemonSets expect.
 pub(super) fn configure(config: &mut kube_node::Config) {
-    if is_same(&config.log_dir, Path::new(POD_LOGS)) {
+    if is_same_inode(&config.log_dir, Path::new(POD_LOGS)) {
         (config.log_dir, config.container_log_links) = (POD_LOGS.into(), Some(CONTAINER_LOGS.into()));
     }
 }
 
 pub(super) fn unmount(machine: &MachineConfig) -> Result<(), Failure> {
-    if is_same(&machine.data_dir.join("logs"), Path::new(POD_LOGS)) {
+    if is_same_inode(&machine.data_dir.join("logs"), Path::new(POD_LOGS)) {
         let links = fs::read_dir(CONTAINER_LOGS).into_iter().flatten().flatten().map(|entry| entry.path());
         links
             .filter(|link| link.read_link().is_ok_and(|log| log.starts_with(POD_LOGS)))
@@ -66,7 +68,7 @@ pub(super) fn unmount(machine: &MachineConfig) -> Result<(), Failure> {
         let is_mount = fs::symlink_metadata(target).is_ok_and(|target| target.is_dir());
         if is_mount
             && machine.data_dir.join(name) != Path::new(target)
-            && is_same(&machine.data_dir.join(name), Path::new(target))
+            && is_same_inode(&machine.data_dir.join(name), Path::new(target))
         {
             rustix::mount::unmount(target, UnmountFlags::DETACH)
                 .map_err(|error| format!("unmount {target}: {error}"))?;
@@ -76,14 +78,15 @@ pub(super) fn unmount(machine: &MachineConfig) -> Result<(), Failure> {
     Ok(())
 }
 
-fn is_same(one: &Path, other: &Path) -> bool {
-    let identity = |path: &Path| fs::metadata(path).ok().map(|folder| (folder.dev(), folder.ino()));
+fn is_same_inode(one: &Path, other: &Path) -> bool {
+    let identity = |path: &Path| fs::metadata(path).ok().map(|metadata| (metadata.dev(), metadata.ino()));
     identity(one).is_some_and(|one| Some(one) == identity(other))
 }
 
-/// Empty folders do not count: a hostPath with `DirectoryOrCreate` leaves such.
-fn has_files(folder: &Path) -> bool {
-    let mut entries = fs::read_dir(folder).into_iter().flatten().flatten();
+/// Whether `dir` contains any file, recursively. Empty directories do not count, because a
+/// `DirectoryOrCreate` hostPath leaves them behind.
+fn has_files(dir: &Path) -> bool {
+    let mut entries = fs::read_dir(dir).into_iter().flatten().flatten();
     entries.any(|entry| !entry.file_type().is_ok_and(|kind| kind.is_dir()) || has_files(&entry.path()))
 }
 
@@ -92,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn another_kubelets_folder_is_not_covered() {
+    fn bind_mount_refuses_another_kubelets_directory() {
         let dir = tempfile::tempdir().unwrap();
         let theirs = dir.path().join("theirs");
         fs::create_dir_all(theirs.join("pki")).unwrap();

@@ -1,4 +1,4 @@
-//! The image that is this program.
+//! The placeholder image of in-process containers.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -7,14 +7,14 @@ use async_trait::async_trait;
 use kube_node::Result;
 use kube_node::seam::{FsUsage, ImageRef, ImageService, ImageStatus, RegistryAuth};
 
-/// The name of the image that is this program as it runs: nothing can be started from it.
+/// The name of the placeholder image that stands for the running process. No container can be started from it.
 pub(super) const NAME: &str = "localhost/this-process";
 
-/// The images of a runtime, and that one.
-pub(super) struct Images(pub(super) Arc<dyn ImageService>);
+/// Wraps a runtime's image service so that it also reports the placeholder image as present.
+pub(super) struct InProcessImages(pub(super) Arc<dyn ImageService>);
 
 #[async_trait]
-impl ImageService for Images {
+impl ImageService for InProcessImages {
     async fn list(&self) -> Result<Vec<ImageStatus>> {
         self.0.list().await
     }

@@ -1,7 +1,8 @@
-//! The roles that work in this process, shown as the static pods that a control plane has elsewhere.
+//! Presents the in-process control plane components as the static pods that other clusters have.
 //!
-//! Each is a pod of the node whose one container is this very process: it runs since the process does, its log is what the role says, and
-//! `kubectl exec` runs this program's own tools beside it. Nothing else runs for it, and only the end of the process ends it.
+//! Each component is a pod on the node whose only container is this process. The container starts with the
+//! process, its log is the component's log, and `kubectl exec` runs this binary's own tools. No extra process
+//! runs for the pod, and it ends only when this process exits.
 
 mod exec;
 mod images;
@@ -23,26 +24,27 @@ use runtime::InProcessRuntime;
 
 pub(super) use store::serve as serve_store;
 
-/// A runtime that also has the containers that are this process.
-pub(super) fn host(inner: Arc<dyn Runtime>, machine: &MachineConfig) -> Arc<dyn Runtime> {
-    forget_logs(&machine.data_dir.join("logs"), &machine.node_name());
+/// Wraps a container runtime so that it also hosts the in-process containers.
+pub(super) fn wrap_runtime(inner: Arc<dyn Runtime>, machine: &MachineConfig) -> Arc<dyn Runtime> {
+    remove_stale_logs(&machine.data_dir.join("logs"), &machine.node_name());
     Arc::new(Wrapped(InProcessRuntime::new(inner, Timestamp::now(), exec::environment(machine))))
 }
 
-/// Lets the kubelet of this machine's node show them.
-pub(super) fn show(agent: Agent, machine: &MachineConfig) -> Result<Agent, Failure> {
+/// Registers the in-process components as static pods with this node's kubelet.
+pub(super) fn with_component_pods(agent: Agent, machine: &MachineConfig) -> Result<Agent, Failure> {
     let command: Vec<String> =
         std::env::args_os().map(|argument| argument.to_string_lossy().into_owned()).collect();
     let since = format!("{} on {}", Timestamp::now(), machine.node_name());
     Ok(agent.with_static_pods(pods::pods(machine, &command, &since)?)?)
 }
 
-/// Removes the logs of earlier processes, whose pods were others: a kubelet that simulates containers leaves them.
-fn forget_logs(folder: &Path, host: &str) {
-    for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
+/// Removes the pod logs of earlier processes, whose pods had other UIDs. A kubelet with the fake runtime does
+/// not clean them up.
+fn remove_stale_logs(dir: &Path, node_name: &str) {
+    for entry in std::fs::read_dir(dir).into_iter().flatten().flatten() {
         let name = entry.file_name().to_string_lossy().into_owned();
-        if pods::ROLES.iter().any(|role| name.starts_with(&format!("kube-system_{role}-{host}_"))) {
-            // One that stays does no harm.
+        if pods::COMPONENTS.iter().any(|role| name.starts_with(&format!("kube-system_{role}-{node_name}_"))) {
+            // Best effort: a leftover log directory is harmless.
             let _ = std::fs::remove_dir_all(entry.path());
         }
     }

@@ -1,4 +1,4 @@
-//! Roles as pods. Pure.
+//! Builds the Pod objects of the in-process components. Does no I/O.
 
 use k8s_openapi::api::core::v1::Pod;
 use kube_cluster_compose::Failure;
@@ -7,13 +7,15 @@ use serde_json::json;
 use super::images::NAME;
 use crate::MachineConfig;
 
-/// The roles, by their names in `kube-system`.
-pub(super) const ROLES: [&str; 4] = ["kube-apiserver", "kube-controller-manager", "kube-scheduler", "etcd"];
+/// The control plane components, by their pod names in `kube-system`.
+pub(super) const COMPONENTS: [&str; 4] =
+    ["kube-apiserver", "kube-controller-manager", "kube-scheduler", "etcd"];
 
-/// The pods of the roles that work in a process which was started by `command` at the time `since`. With another one, they are others.
+/// Returns the pods of the components in a process that `command` started at the time `since`. A different
+/// start time yields different pods.
 pub(super) fn pods(machine: &MachineConfig, command: &[String], since: &str) -> Result<Vec<Pod>, Failure> {
-    // An etcd elsewhere is not this process.
-    let here = |name: &&str| *name != "etcd" || !machine.has_external_store();
+    // An external etcd gets no pod.
+    let is_in_process = |name: &&str| *name != "etcd" || !machine.has_external_store();
     let pod = |name| {
         let labels = json!({"component": name, "tier": "control-plane"});
         let annotations = json!({"cluster.local/process-started": since});
@@ -24,7 +26,7 @@ pub(super) fn pods(machine: &MachineConfig, command: &[String], since: &str) -> 
             "priorityClassName": "system-node-critical", "containers": [container]});
         Ok(serde_json::from_value(json!({"metadata": metadata, "spec": spec}))?)
     };
-    ROLES.into_iter().filter(here).map(pod).collect()
+    COMPONENTS.into_iter().filter(is_in_process).map(pod).collect()
 }
 
 #[cfg(test)]
@@ -33,15 +35,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_works_elsewhere_is_not_shown() {
+    fn external_etcd_gets_no_in_process_pod() {
         let names = |store: &str| -> Vec<_> {
             let machine =
                 MachineConfig::example(|machine| machine.control_plane.store = store.parse().unwrap());
             let pods = pods(&machine, &["cluster".to_owned()], "now").expect("pods");
             pods.into_iter().filter_map(|pod| pod.metadata.name).collect()
         };
-        assert_eq!(names("embedded"), ROLES);
-        assert_eq!(names("memory"), ROLES);
-        assert_eq!(names("etcd=http://127.0.0.1:2379"), ROLES[..3]);
+        assert_eq!(names("embedded"), COMPONENTS);
+        assert_eq!(names("memory"), COMPONENTS);
+        assert_eq!(names("etcd=http://127.0.0.1:2379"), COMPONENTS[..3]);
     }
 }

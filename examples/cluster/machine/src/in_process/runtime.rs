@@ -1,4 +1,4 @@
-//! A runtime in front of another one, with containers that are this process.
+//! A container runtime wrapper that adds containers which represent this process.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,45 +18,51 @@ use parking_lot::Mutex;
 use tokio::net::TcpStream;
 
 use super::exec;
-use super::images::Images;
+use super::images::InProcessImages;
 
-/// What the kubelet notes on pods that the program around it describes, and takes away from all others.
-const SOURCE: (&str, &str) = ("kubernetes.io/config.source", "process");
+/// The annotation that the kubelet sets on static pods supplied by the embedding process, and strips from all
+/// other pods.
+const SOURCE_ANNOTATION: (&str, &str) = ("kubernetes.io/config.source", "process");
 
-/// See the module.
+/// A runtime wrapper that handles in-process containers itself and delegates all others.
 pub(crate) struct InProcessRuntime {
     inner: Arc<dyn Runtime>,
-    /// Since when this process runs.
-    began: Timestamp,
-    /// What commands find in their environment.
+    /// The start time of this process.
+    started_at: Timestamp,
+    /// The environment variables for exec commands.
     environment: Vec<(String, String)>,
-    own: Mutex<Own>,
+    state: Mutex<InProcessState>,
 }
 
-/// Sandboxes and containers that are this process.
+/// The sandboxes and containers that represent this process.
 #[derive(Default)]
-struct Own {
+struct InProcessState {
     sandboxes: BTreeMap<SandboxId, SandboxStatus>,
     containers: BTreeMap<ContainerId, ContainerStatus>,
 }
 
 impl InProcessRuntime {
-    pub(super) fn new(inner: Arc<dyn Runtime>, began: Timestamp, environment: Vec<(String, String)>) -> Self {
-        Self { inner, began, environment, own: Mutex::default() }
+    pub(super) fn new(
+        inner: Arc<dyn Runtime>,
+        started_at: Timestamp,
+        environment: Vec<(String, String)>,
+    ) -> Self {
+        Self { inner, started_at, environment, state: Mutex::default() }
     }
 
     fn is_sandbox(&self, id: &SandboxId) -> bool {
-        self.own.lock().sandboxes.contains_key(id)
+        self.state.lock().sandboxes.contains_key(id)
     }
 
-    /// The role that a container is, if it is one.
-    fn role(&self, id: &ContainerId) -> Option<String> {
-        self.own.lock().containers.get(id).map(|container| container.name.clone())
+    /// Returns the component name if `id` is an in-process container.
+    fn component_name(&self, id: &ContainerId) -> Option<String> {
+        self.state.lock().containers.get(id).map(|container| container.name.clone())
     }
 }
 
-/// Only the end of the process ends what is this process.
-fn keeps<T>() -> Result<T> {
+/// Returns the error for an operation that an in-process container does not allow: it ends only when the
+/// process exits.
+fn in_process_conflict<T>() -> Result<T> {
     Err(Error::Conflict("it is a part of the program `cluster`, and ends with it".to_owned()))
 }
 
@@ -67,7 +73,7 @@ impl RuntimeWrapper for InProcessRuntime {
     }
 
     async fn run_sandbox(&self, config: &SandboxConfig) -> Result<SandboxId> {
-        if config.annotations.get(SOURCE.0).map(String::as_str) != Some(SOURCE.1) {
+        if config.annotations.get(SOURCE_ANNOTATION.0).map(String::as_str) != Some(SOURCE_ANNOTATION.1) {
             return self.inner.run_sandbox(config).await;
         }
         let id = SandboxId(format!("this-process-{}-{}", config.pod.uid, config.attempt));
@@ -76,26 +82,26 @@ impl RuntimeWrapper for InProcessRuntime {
             pod: config.pod.clone(),
             attempt: config.attempt,
             state: SandboxState::Ready,
-            created_at: self.began,
+            created_at: self.started_at,
             ips: Vec::new(),
             labels: config.labels.clone(),
             annotations: config.annotations.clone(),
         };
-        self.own.lock().sandboxes.insert(id.clone(), status);
+        self.state.lock().sandboxes.insert(id.clone(), status);
         Ok(id)
     }
 
     async fn stop_sandbox(&self, id: &SandboxId) -> Result<()> {
-        if self.is_sandbox(id) { keeps() } else { self.inner.stop_sandbox(id).await }
+        if self.is_sandbox(id) { in_process_conflict() } else { self.inner.stop_sandbox(id).await }
     }
 
     async fn remove_sandbox(&self, id: &SandboxId) -> Result<()> {
-        if self.is_sandbox(id) { keeps() } else { self.inner.remove_sandbox(id).await }
+        if self.is_sandbox(id) { in_process_conflict() } else { self.inner.remove_sandbox(id).await }
     }
 
     async fn sandboxes(&self, filter: &SandboxFilter) -> Result<Vec<SandboxStatus>> {
         let mut all = self.inner.sandboxes(filter).await?;
-        all.extend(self.own.lock().sandboxes.values().filter(|status| filter.matches(status)).cloned());
+        all.extend(self.state.lock().sandboxes.values().filter(|status| filter.matches(status)).cloned());
         Ok(all)
     }
 
@@ -118,7 +124,7 @@ impl RuntimeWrapper for InProcessRuntime {
             name: config.name.clone(),
             attempt: config.attempt,
             state: ContainerState::Created,
-            created_at: self.began,
+            created_at: self.started_at,
             image: config.user_image.clone(),
             image_ref: config.image.clone(),
             labels: config.labels.clone(),
@@ -126,72 +132,88 @@ impl RuntimeWrapper for InProcessRuntime {
             log_path,
             ..ContainerStatus::default()
         };
-        self.own.lock().containers.insert(id.clone(), status);
+        self.state.lock().containers.insert(id.clone(), status);
         Ok(id)
     }
 
     async fn start_container(&self, id: &ContainerId) -> Result<()> {
-        if let Some(container) = self.own.lock().containers.get_mut(id) {
-            // It has been running all the time.
-            (container.state, container.started_at) = (ContainerState::Running, Some(self.began));
+        if let Some(container) = self.state.lock().containers.get_mut(id) {
+            // The container has been running since the process started.
+            (container.state, container.started_at) = (ContainerState::Running, Some(self.started_at));
             return Ok(());
         }
         self.inner.start_container(id).await
     }
 
     async fn stop_container(&self, id: &ContainerId, grace: Duration, signal: Option<&str>) -> Result<()> {
-        if self.role(id).is_some() { keeps() } else { self.inner.stop_container(id, grace, signal).await }
+        if self.component_name(id).is_some() {
+            in_process_conflict()
+        } else {
+            self.inner.stop_container(id, grace, signal).await
+        }
     }
 
     async fn update_container(&self, id: &ContainerId, resources: &Resources) -> Result<()> {
-        if self.role(id).is_some() { keeps() } else { self.inner.update_container(id, resources).await }
+        if self.component_name(id).is_some() {
+            in_process_conflict()
+        } else {
+            self.inner.update_container(id, resources).await
+        }
     }
 
     async fn update_sandbox(&self, id: &SandboxId, resources: &Resources) -> Result<()> {
-        if self.is_sandbox(id) { keeps() } else { self.inner.update_sandbox(id, resources).await }
+        if self.is_sandbox(id) {
+            in_process_conflict()
+        } else {
+            self.inner.update_sandbox(id, resources).await
+        }
     }
 
     async fn container_resources(&self, id: &ContainerId) -> Result<Option<Resources>> {
-        if self.role(id).is_some() { Ok(None) } else { self.inner.container_resources(id).await }
+        if self.component_name(id).is_some() { Ok(None) } else { self.inner.container_resources(id).await }
     }
 
     async fn container_user(&self, id: &ContainerId) -> Result<Option<ContainerUser>> {
-        if self.role(id).is_some() { Ok(None) } else { self.inner.container_user(id).await }
+        if self.component_name(id).is_some() { Ok(None) } else { self.inner.container_user(id).await }
     }
 
     async fn remove_container(&self, id: &ContainerId) -> Result<()> {
-        if self.role(id).is_some() { keeps() } else { self.inner.remove_container(id).await }
+        if self.component_name(id).is_some() {
+            in_process_conflict()
+        } else {
+            self.inner.remove_container(id).await
+        }
     }
 
     async fn containers(&self, filter: &ContainerFilter) -> Result<Vec<ContainerStatus>> {
         let mut all = self.inner.containers(filter).await?;
-        all.extend(self.own.lock().containers.values().filter(|status| filter.matches(status)).cloned());
+        all.extend(self.state.lock().containers.values().filter(|status| filter.matches(status)).cloned());
         Ok(all)
     }
 
     async fn reopen_log(&self, id: &ContainerId) -> Result<()> {
-        match self.role(id) {
+        match self.component_name(id) {
             Some(role) => role_logs::reopen(&role).map_err(Error::io(format!("the log of {role}"))),
             None => self.inner.reopen_log(id).await,
         }
     }
 
     async fn exec(&self, id: &ContainerId, request: ExecRequest) -> Result<ExecSession> {
-        match self.role(id) {
+        match self.component_name(id) {
             Some(_) => exec::run(&request, &self.environment),
             None => self.inner.exec(id, request).await,
         }
     }
 
     async fn exec_sync(&self, id: &ContainerId, command: &[String], timeout: Duration) -> Result<ExecOutput> {
-        match self.role(id) {
-            Some(_) => keeps(),
+        match self.component_name(id) {
+            Some(_) => in_process_conflict(),
             None => self.inner.exec_sync(id, command, timeout).await,
         }
     }
 
     async fn attach(&self, id: &ContainerId, request: ExecRequest) -> Result<ExecSession> {
-        match self.role(id) {
+        match self.component_name(id) {
             Some(_) => Err(Error::Unsupported("attaching to a part of the program `cluster`")),
             None => self.inner.attach(id, request).await,
         }
@@ -206,15 +228,15 @@ impl RuntimeWrapper for InProcessRuntime {
     }
 
     async fn probe(&self, id: &ContainerId, probe: &kube_node::seam::Probe) -> Option<Result<()>> {
-        if self.role(id).is_some() { None } else { self.inner.probe(id, probe).await }
+        if self.component_name(id).is_some() { None } else { self.inner.probe(id, probe).await }
     }
 
     async fn writable_layer(&self, id: &ContainerId) -> Result<Option<FsUsage>> {
-        if self.role(id).is_some() { Ok(None) } else { self.inner.writable_layer(id).await }
+        if self.component_name(id).is_some() { Ok(None) } else { self.inner.writable_layer(id).await }
     }
 
     fn images(&self) -> Arc<dyn ImageService> {
-        Arc::new(Images(self.inner.images()))
+        Arc::new(InProcessImages(self.inner.images()))
     }
 }
 
@@ -228,20 +250,20 @@ mod tests {
 
     fn config(source: &str, log_dir: &std::path::Path) -> SandboxConfig {
         let pod = PodRef { uid: source.to_owned(), ..PodRef::default() };
-        let annotations = [(SOURCE.0.to_owned(), source.to_owned())].into();
+        let annotations = [(SOURCE_ANNOTATION.0.to_owned(), source.to_owned())].into();
         SandboxConfig { pod, annotations, log_dir: log_dir.to_owned(), ..SandboxConfig::default() }
     }
 
     #[tokio::test]
-    async fn what_is_this_process_runs_since_it_does_and_is_not_ended() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let began = Timestamp::from_second(7).expect("a time");
+    async fn in_process_container_starts_with_process_and_cannot_be_stopped() {
+        let dir = tempfile::tempdir().expect("a folder");
+        let started_at = Timestamp::from_second(7).expect("a time");
         let inner = Arc::new(FakeRuntime::new(Clock::system(), Vec::new()));
         let hosting =
-            kube_cluster_compose::wrap::Wrapped(InProcessRuntime::new(inner.clone(), began, Vec::new()));
+            kube_cluster_compose::wrap::Wrapped(InProcessRuntime::new(inner.clone(), started_at, Vec::new()));
         let mut ids = Vec::new();
         for source in ["process", "file"] {
-            let sandbox_config = config(source, folder.path());
+            let sandbox_config = config(source, dir.path());
             let sandbox = hosting.run_sandbox(&sandbox_config).await.expect("a sandbox");
             let config =
                 ContainerConfig { name: "etcd".into(), log_path: "0.log".into(), ..Default::default() };
@@ -255,7 +277,7 @@ mod tests {
             (2, 1)
         );
         let own = hosting.containers(&ContainerFilter::by_id(ids[0].clone())).await.expect("one").remove(0);
-        assert_eq!((own.state, own.started_at), (ContainerState::Running, Some(began)));
+        assert_eq!((own.state, own.started_at), (ContainerState::Running, Some(started_at)));
         assert!(own.log_path.exists(), "its log");
         assert!(hosting.stop_container(&ids[0], Duration::ZERO, None).await.is_err());
         hosting.stop_container(&ids[1], Duration::ZERO, None).await.expect("another's ends");

@@ -1,4 +1,4 @@
-//! The store of this process, for `etcdctl` and backups.
+//! Serves the in-process store over the etcd API, for `etcdctl` and backups.
 
 use std::sync::Arc;
 
@@ -10,16 +10,17 @@ use kube_cluster_programs::state_dir::make_private;
 use kube_store::{EtcdServer, Member, ServerConfig, Store};
 use tokio_util::sync::CancellationToken;
 
-use crate::maintenance::store::Socket;
+use crate::maintenance::store::StoreSocket;
 use crate::{MachineConfig, pki};
 
-/// Where it answers, as a member of etcd beside an API server does: to nobody without a certificate of the store's own CA.
+/// The store's client URL, the same as for a stacked etcd member. Clients need a certificate from the store's
+/// own CA.
 pub(super) const URL: &str = "https://127.0.0.1:2379";
 
-/// Serves the store behind etcd's API until `shutdown`. A port that another program has is left to it.
+/// Serves the store over the etcd API until `shutdown`. Skips a port that another process is using.
 ///
 /// # Errors
-/// If there can be no certificates.
+/// Fails if the certificates cannot be loaded or issued.
 pub(crate) async fn serve(
     machine: &MachineConfig,
     store: Arc<dyn Store>,
@@ -30,10 +31,10 @@ pub(crate) async fn serve(
     let (identity, ca) = etcd_member::identity(&machine.data_dir.join("pki"), &node, machine.node_ip())?;
     let tls = pki::mutual_tls(&identity, &ca, &machine.data_dir.join("pki/etcd"), "server")?;
     make_private(&machine.data_dir.join("etcd"))?;
-    let (socket, mut places) = (Socket::of(&machine.data_dir)?, Vec::new());
+    let (socket, mut listeners) = (StoreSocket::open(&machine.data_dir)?, Vec::new());
     for (url, client) in [(URL.to_owned(), "etcdctl"), (socket.url(), "`cluster backup`")] {
         match etcd_member::listen(&url, Some(&tls)).await {
-            Ok(place) => places.push(place),
+            Ok(listener) => listeners.push(listener),
             Err(error) => progress.say(&format!("  {client} cannot connect to this store: {error}")),
         }
     }
@@ -46,9 +47,9 @@ pub(crate) async fn serve(
         ..ServerConfig::default()
     };
     Ok(async move {
-        if places.is_empty() {
+        if listeners.is_empty() {
             return Ok(());
         }
-        etcd_member::serve(&EtcdServer::with_config(store, config), places, Vec::new(), shutdown).await
+        etcd_member::serve(&EtcdServer::with_config(store, config), listeners, Vec::new(), shutdown).await
     })
 }

@@ -1,7 +1,7 @@
-//! A node's way to whichever API server works, without a load balancer.
+//! Client-side failover between API servers, for nodes without a load balancer.
 //!
-//! The server in use is asked whether it is ready. Waiting for a request to fail would not do: a machine without power closes no
-//! connection, and a server without its store keeps its watches open.
+//! The current server's `/readyz` is probed actively. Waiting for a request to fail would not work: a host
+//! that loses power closes no connections, and a server that loses its store keeps its watches open.
 
 use std::collections::HashSet;
 use std::net::SocketAddr;
@@ -25,44 +25,44 @@ use tokio_util::sync::CancellationToken;
 use crate::fence;
 use crate::fence::Epoch;
 
-/// How long a server may take to say that it is ready.
+/// The timeout of a readiness probe.
 const TIMEOUT: Duration = Duration::from_secs(3);
-/// After so many looks without an answer, connections are made anew.
-const OUTAGE: u8 = 2;
-/// How often the certificate of a server that stays ready is checked for a newer epoch.
-const EPOCH_CHECK: Duration = Duration::from_secs(60);
+/// The number of consecutive failed probes after which connections are re-established.
+const RECONNECT_THRESHOLD: u8 = 2;
+/// How often the certificate of a healthy server is checked for a newer recovery epoch.
+const EPOCH_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The API servers of a cluster, of which one is in use.
+/// Tracks which of the cluster's API servers is in use, and fails over between them.
 #[derive(Clone)]
-pub(crate) struct Servers {
-    /// Of the server that was joined.
-    first: Arc<Config>,
-    /// With what ends the requests to it.
-    used: Arc<Mutex<(Uri, CancellationToken)>>,
-    /// How many looks in a row it has not been ready at.
-    misses: Arc<AtomicU8>,
-    probe: Arc<Mutex<Option<Probe>>>,
+pub(crate) struct ApiServerFailover {
+    /// The client config of the API server through which the node joined.
+    initial_config: Arc<Config>,
+    /// The URL of the server in use, and the token that cancels the requests to it.
+    current: Arc<Mutex<(Uri, CancellationToken)>>,
+    /// The number of consecutive failed readiness probes of the current server.
+    failed_probes: Arc<AtomicU8>,
+    probe: Arc<Mutex<Option<ProbeClient>>>,
     ca_pem: Arc<str>,
-    /// The latest recovery seen. Every connection requires its name.
+    /// The latest recovery epoch seen. Every TLS connection requires its server name.
     epoch: Arc<Mutex<Option<Epoch>>>,
-    /// The servers that have been logged as being from before that.
+    /// The servers that have already been logged as predating the latest recovery.
     fenced: Arc<Mutex<HashSet<Uri>>>,
 }
 
-/// The client, with its connection, that has found a server ready.
-struct Probe {
+/// A cached client, with its open connection, whose last readiness probe succeeded.
+struct ProbeClient {
     url: Uri,
     client: Client,
     since: Instant,
 }
 
-impl Servers {
-    /// Uses `first` until a [look](Self::look) finds it unready.
+impl ApiServerFailover {
+    /// Uses `first` until a [health check](Self::check_and_fail_over) finds it not ready.
     pub(crate) fn new(first: Config, ca_pem: &str, epoch: Option<Epoch>) -> Self {
         Self {
-            used: Arc::new(Mutex::new((first.cluster_url.clone(), CancellationToken::new()))),
-            first: Arc::new(first),
-            misses: Arc::default(),
+            current: Arc::new(Mutex::new((first.cluster_url.clone(), CancellationToken::new()))),
+            initial_config: Arc::new(first),
+            failed_probes: Arc::default(),
             probe: Arc::default(),
             ca_pem: ca_pem.into(),
             epoch: Arc::new(Mutex::new(epoch)),
@@ -74,72 +74,75 @@ impl Servers {
         *self.epoch.lock()
     }
 
-    /// A client with these credentials. What is under way when its server is left ends, and is not sent again.
+    /// Returns a client with these credentials that follows failovers. On failover, in-flight requests are
+    /// cancelled and not retried.
     pub(crate) fn client(&self, config: Config) -> Client {
-        let (servers, mut made) = (self.clone(), None::<((Uri, Option<Epoch>), Client)>);
+        let (servers, mut cached) = (self.clone(), None::<((Uri, Option<Epoch>), Client)>);
         let send = move |request: Request<Body>| {
-            let (url, left) = servers.used.lock().clone();
+            let (url, cancel) = servers.current.lock().clone();
             let target = (url.clone(), servers.epoch());
-            let kept = made.take().filter(|(of, _)| *of == target);
-            let client = kept.map_or_else(|| connect(&config, &url, target.1), |(_, client)| Ok(client));
-            made = client.as_ref().ok().map(|client| (target, client.clone()));
+            let reusable = cached.take().filter(|(key, _)| *key == target);
+            let client = reusable.map_or_else(|| connect(&config, &url, target.1), |(_, client)| Ok(client));
+            cached = client.as_ref().ok().map(|client| (target, client.clone()));
             async move {
-                let answer = left.run_until_cancelled(client?.send(request)).await;
-                let answer = answer.ok_or_else(|| format!("no answer from {url}: reconnecting"))??;
-                let end = Box::pin(left.cancelled_owned());
-                Ok::<_, Failure>(answer.map(|body| StreamBody::new(BodyStream::new(body).take_until(end))))
+                let response = cancel.run_until_cancelled(client?.send(request)).await;
+                let response = response.ok_or_else(|| format!("no answer from {url}: reconnecting"))??;
+                let end = Box::pin(cancel.cancelled_owned());
+                Ok::<_, Failure>(response.map(|body| StreamBody::new(BodyStream::new(body).take_until(end))))
             }
         };
         Client::new(tower::service_fn(send), "default")
     }
 
-    /// Leaves the server in use if it is not ready and another one is, and reconnects to one that is back.
-    pub(crate) async fn look(&self, others: &[String]) {
-        let used = self.used.lock().0.clone();
+    /// Fails over if the current server is not ready and another one is. Reconnects to a server that has
+    /// recovered from an outage.
+    pub(crate) async fn check_and_fail_over(&self, others: &[String]) {
+        let current = self.current.lock().0.clone();
         let mut others: Vec<Uri> = others.iter().filter_map(|url| url.parse().ok()).collect();
-        others.push(self.first.cluster_url.clone());
-        self.fenced.lock().retain(|url| *url == used || others.contains(url));
-        others.retain(|url| *url != used);
-        if self.if_ready(used.clone()).await.is_some() {
-            // After an outage TCP may take minutes to deliver what watches have missed.
-            if self.misses.swap(0, Ordering::Relaxed) >= OUTAGE {
-                std::mem::take(&mut self.used.lock().1).cancel();
+        others.push(self.initial_config.cluster_url.clone());
+        self.fenced.lock().retain(|url| *url == current || others.contains(url));
+        others.retain(|url| *url != current);
+        if self.probe_ready(current.clone()).await.is_some() {
+            // Reconnect, because after an outage TCP may take minutes to deliver the missed watch events.
+            if self.failed_probes.swap(0, Ordering::Relaxed) >= RECONNECT_THRESHOLD {
+                std::mem::take(&mut self.current.lock().1).cancel();
             }
             return;
         }
-        self.misses.store(self.misses.load(Ordering::Relaxed).saturating_add(1), Ordering::Relaxed);
-        let asked: FuturesUnordered<_> = others.into_iter().map(|url| self.if_ready(url)).collect();
-        if let Some(next) = asked.filter_map(std::future::ready).next().await {
-            self.misses.store(0, Ordering::Relaxed);
-            tracing::warn!("the API server at {used} is not ready: failing over to {next}");
-            std::mem::replace(&mut *self.used.lock(), (next, CancellationToken::new())).1.cancel();
+        self.failed_probes
+            .store(self.failed_probes.load(Ordering::Relaxed).saturating_add(1), Ordering::Relaxed);
+        let probes: FuturesUnordered<_> = others.into_iter().map(|url| self.probe_ready(url)).collect();
+        if let Some(next) = probes.filter_map(std::future::ready).next().await {
+            self.failed_probes.store(0, Ordering::Relaxed);
+            tracing::warn!("the API server at {current} is not ready: failing over to {next}");
+            std::mem::replace(&mut *self.current.lock(), (next, CancellationToken::new())).1.cancel();
         }
     }
 
-    async fn if_ready(&self, url: Uri) -> Option<Uri> {
-        let kept = self.probe.lock().take_if(|probe| probe.url == url);
-        let (probe, epoch) = match kept.filter(|probe| probe.since.elapsed() < EPOCH_CHECK) {
+    async fn probe_ready(&self, url: Uri) -> Option<Uri> {
+        let cached = self.probe.lock().take_if(|probe| probe.url == url);
+        let (probe, epoch) = match cached.filter(|probe| probe.since.elapsed() < EPOCH_CHECK_INTERVAL) {
             Some(probe) => (probe, self.epoch()),
             None => {
                 let epoch = self.epoch_for(&url).await;
-                let client = connect(&self.first, &url, epoch).ok()?;
-                (Probe { url: url.clone(), client, since: Instant::now() }, epoch)
+                let client = connect(&self.initial_config, &url, epoch).ok()?;
+                (ProbeClient { url: url.clone(), client, since: Instant::now() }, epoch)
             }
         };
         let request = Request::get("/readyz").body(Body::empty()).ok()?;
-        let answer = tokio::time::timeout(TIMEOUT, probe.client.send(request)).await.ok()?.ok()?;
-        if !answer.status().is_success() || epoch < self.epoch() {
+        let response = tokio::time::timeout(TIMEOUT, probe.client.send(request)).await.ok()?.ok()?;
+        if !response.status().is_success() || epoch < self.epoch() {
             return None;
         }
         if std::mem::replace(&mut *self.epoch.lock(), epoch) != epoch {
-            // Open connections may lead to a server from before the recovery.
-            std::mem::take(&mut self.used.lock().1).cancel();
+            // Close open connections, which may lead to a server that predates the recovery.
+            std::mem::take(&mut self.current.lock().1).cancel();
         }
         *self.probe.lock() = Some(probe);
         Some(url)
     }
 
-    /// The epoch to require of a server: its own if that is newer than the one seen.
+    /// Returns the epoch to require of a server: the newer of its own epoch and the latest one seen.
     async fn epoch_for(&self, url: &Uri) -> Option<Epoch> {
         let address = format!("{}:{}", url.host().unwrap_or_default(), url.port_u16().unwrap_or(443));
         let handshake = OptionFuture::from(
@@ -162,7 +165,8 @@ fn connect(config: &Config, url: &Uri, epoch: Option<Epoch>) -> kube::Result<Cli
     config.cluster_url = url.clone();
     config.headers.retain(|(name, _)| name != http::header::USER_AGENT);
     config.headers.push(reach::user_agent("kubelet"));
-    // A node may have the address of a former server by now, and a certificate for it. None gets one for this name.
+    // A node may have taken over a former API server's IP and hold a certificate for it. No node can get a
+    // certificate for this name.
     if url.authority().is_some_and(|address| address.as_str().parse::<SocketAddr>().is_ok()) {
         config.tls_server_name = Some(fence::API_SERVER_NAME.into());
     }
@@ -179,7 +183,7 @@ mod tests {
 
     use super::*;
 
-    /// A server whose answers have this status and never end.
+    /// Starts a server that responds with `status` and never ends the response body.
     async fn server(status: Arc<AtomicU16>) -> String {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let (url, mut open) = (format!("http://{}", listener.local_addr().unwrap()), Vec::new());
@@ -195,19 +199,19 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_server_that_is_not_ready_is_left_with_its_watches() {
+    async fn failover_switches_server_and_ends_open_watches() {
         let first = Arc::new(AtomicU16::new(200));
         let others = [server(Arc::new(500.into())).await, server(Arc::new(202.into())).await];
         let mut config = Config::new(server(first.clone()).await.parse().unwrap());
         config.root_cert = Some(Vec::new());
-        let servers = Servers::new(config.clone(), "", None);
+        let servers = ApiServerFailover::new(config.clone(), "", None);
         let client = servers.client(config);
-        let ask = async || client.send(Request::new(Body::empty())).await.unwrap();
-        let watch = ask().await;
+        let send = async || client.send(Request::new(Body::empty())).await.unwrap();
+        let watch = send().await;
         assert_eq!(watch.status(), 200);
         first.store(500, Ordering::Relaxed);
-        servers.look(&others).await;
-        assert_eq!(ask().await.status(), 202);
+        servers.check_and_fail_over(&others).await;
+        assert_eq!(send().await.status(), 202);
         watch.into_body().collect().await.expect("it has ended");
     }
 }

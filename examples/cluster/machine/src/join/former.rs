@@ -1,6 +1,7 @@
-//! The settings of a machine that had joined a cluster, and on which a backup was restored.
+//! Preserves the settings of a previously joined machine on which a backup was restored.
 //!
-//! It is the cluster's only control plane node from then on, but its systemd unit still runs `cluster join` without flags.
+//! After the restore the machine is the cluster's only control plane node, but its systemd unit still runs
+//! `cluster join` without flags.
 
 use std::path::Path;
 
@@ -15,7 +16,7 @@ pub(crate) const FORMER_JOIN_FILE: &str = "former-join.json";
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Former {
+struct FormerJoinSettings {
     node: NodeConfig,
     roles: RoleConfig,
     secure_port: u16,
@@ -26,23 +27,24 @@ pub(super) fn was_restored(dir: &Path) -> bool {
     dir.join(FORMER_JOIN_FILE).exists()
 }
 
-/// Saves the settings of a joined machine, before a restore removes its `joined.json` and its membership. Those of an earlier restore
-/// stay, unless they are damaged.
-pub(crate) fn keep_settings(stored: &MachineConfig) -> Result<(), Failure> {
+/// Saves a joined machine's settings before a restore removes its `joined.json` and its membership. Settings
+/// saved by an earlier restore are kept unless they are corrupt.
+pub(crate) fn save_former_settings(stored: &MachineConfig) -> Result<(), Failure> {
     let file = stored.data_dir.join(FORMER_JOIN_FILE);
-    if !has_joined(&stored.data_dir) && json_file::read::<Former>(&file).is_ok() {
+    if !has_joined(&stored.data_dir) && json_file::read::<FormerJoinSettings>(&file).is_ok() {
         return Ok(());
     }
     let (node, roles, secure_port) =
         (stored.node.clone(), stored.roles.clone(), stored.control_plane.secure_port);
     let authorization_modes =
         stored.control_plane.authorization_modes.iter().map(ToString::to_string).collect();
-    json_file::write(&file, &Former { node, roles, secure_port, authorization_modes })
+    json_file::write(&file, &FormerJoinSettings { node, roles, secure_port, authorization_modes })
 }
 
 /// Fills in the saved settings wherever `machine` has the default.
 pub(crate) fn with_former_settings(mut machine: MachineConfig) -> Result<MachineConfig, Failure> {
-    let Some(former) = json_file::read::<Former>(&machine.data_dir.join(FORMER_JOIN_FILE))? else {
+    let Some(former) = json_file::read::<FormerJoinSettings>(&machine.data_dir.join(FORMER_JOIN_FILE))?
+    else {
         return Ok(machine);
     };
     (machine.node, machine.roles) = (machine.node.or(former.node), machine.roles.or(former.roles));

@@ -1,4 +1,4 @@
-//! A joined machine's record of its cluster and of its own settings, in the data directory.
+//! The record of its cluster and its own settings that a joined machine keeps in the data directory.
 
 use std::path::Path;
 
@@ -12,7 +12,7 @@ use kube_node::identity::ClusterInfo;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::failover::Servers;
+use super::failover::ApiServerFailover;
 use super::{Departure, discover};
 use crate::fence::Epoch;
 use crate::settings::PublishedSettings;
@@ -20,19 +20,19 @@ use crate::{ControlPlaneConfig, MachineConfig, NodeConfig, RoleConfig};
 
 pub(super) const FILE: &str = "joined.json";
 
-/// A node's place in a cluster.
+/// The persisted state of a node that has joined a cluster (`joined.json`).
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Joined {
-    /// The API server, as `https://HOST:PORT`.
+pub(crate) struct JoinRecord {
+    /// The URL of the API server through which the node joined, as `https://HOST:PORT`.
     pub(crate) server: String,
-    /// The API servers that the cluster has had since, the latest first.
+    /// The API servers seen since the join, most recent first.
     #[serde(default)]
     pub(crate) others: Vec<String>,
-    /// The latest recovery that this node has seen; it uses no API server from before.
+    /// The latest recovery epoch that this node has seen. The node rejects API servers from earlier epochs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) recovery: Option<Epoch>,
-    /// Its CA, PEM.
+    /// The cluster CA bundle, in PEM format.
     pub(crate) ca: String,
     pub(crate) node_name: String,
     #[serde(flatten)]
@@ -44,7 +44,7 @@ pub(crate) struct Joined {
     pub(crate) departure: Option<Departure>,
 }
 
-impl Joined {
+impl JoinRecord {
     pub(crate) fn new(info: ClusterInfo, settings: PublishedSettings, machine: &MachineConfig) -> Self {
         let (server, ca, node_name) = (info.server, info.ca_pem, machine.node_name());
         let (node, roles) = (NodeConfig::default(), RoleConfig::default());
@@ -59,11 +59,11 @@ impl Joined {
             settings,
             departure: None,
         }
-        .with(machine)
+        .with_settings(machine)
     }
 
-    /// Remembers what `machine` sets.
-    fn with(self, machine: &MachineConfig) -> Self {
+    /// Merges in the node and component settings that `machine` sets.
+    fn with_settings(self, machine: &MachineConfig) -> Self {
         Self {
             node: NodeConfig { name: None, ..machine.node.or(self.node) },
             roles: machine.roles.or(self.roles),
@@ -71,15 +71,15 @@ impl Joined {
         }
     }
 
-    /// Takes the settings of a later start, unless it names another node.
-    pub(crate) fn again(self, machine: &MachineConfig) -> Result<Self, Failure> {
+    /// Merges in the settings of a later start. Fails if they specify a different node name.
+    pub(crate) fn updated_from(self, machine: &MachineConfig) -> Result<Self, Failure> {
         if machine.node.name.as_ref().is_some_and(|other| *other != self.node_name) {
             let (dir, name, server) = (machine.data_dir.display(), &self.node_name, &self.server);
             return Err(
                 format!("{dir} belongs to the node {name} of {server}: `cluster leave` ends that").into()
             );
         }
-        Ok(self.with(machine))
+        Ok(self.with_settings(machine))
     }
 
     pub(crate) fn read(dir: &Path) -> Result<Option<Self>, Failure> {
@@ -94,27 +94,27 @@ impl Joined {
         json_file::remove(&dir.join(FILE))
     }
 
-    /// The node's kubeconfig, which names the file of its client certificate.
+    /// Returns the node's kubeconfig, which refers to its client certificate file.
     pub(super) fn node_kubeconfig(&self, dir: &Path) -> Result<Kubeconfig, Failure> {
         let file = discover::config(self, dir).client_file();
         Self::kubeconfig((&self.server, &self.ca), &json!({"client-certificate": file, "client-key": file}))
     }
 
-    /// The node as a client of whichever API server answers.
+    /// Returns a client that authenticates as the node and uses any API server that is ready.
     pub(crate) async fn node_client(&self, dir: &Path) -> Result<Client, Failure> {
         let config = client::config(self.node_kubeconfig(dir)?).await?;
         Ok(self.servers().await?.client(config))
     }
 
-    /// The cluster's API servers, with one that answers in use.
-    pub(crate) async fn servers(&self) -> Result<Servers, Failure> {
+    /// Returns the failover state for the cluster's API servers, with a ready server selected if there is one.
+    pub(crate) async fn servers(&self) -> Result<ApiServerFailover, Failure> {
         let config = client::config(Self::kubeconfig((&self.server, &self.ca), &json!({}))?).await?;
-        let servers = Servers::new(config, &self.ca, self.recovery);
-        servers.look(&self.others).await;
+        let servers = ApiServerFailover::new(config, &self.ca, self.recovery);
+        servers.check_and_fail_over(&self.others).await;
         Ok(servers)
     }
 
-    /// The machine with what it has remembered, and what the cluster has told it.
+    /// Applies the saved node settings and the settings inherited from the cluster to `machine`.
     pub(crate) fn apply(&self, machine: MachineConfig) -> MachineConfig {
         let MachineConfig { data_dir, explicit, maintenance, backends, statement, .. } = machine;
         MachineConfig {
@@ -132,7 +132,7 @@ impl Joined {
         }
     }
 
-    /// A kubeconfig of the cluster with these credentials.
+    /// Builds a kubeconfig for the given server URL and CA, with the credentials `user`.
     pub(crate) fn kubeconfig(info: (&str, &str), user: &Value) -> Result<Kubeconfig, Failure> {
         let (server, ca) = info;
         let ca = STANDARD.encode(ca);
@@ -157,8 +157,8 @@ mod tests {
     pub(super) const SNAPSHOT: &str = include_str!("../../snapshots/joined.json");
 
     #[test]
-    fn saved_settings_match_their_snapshot() {
-        let joined: Joined = serde_json::from_str(SNAPSHOT).unwrap();
+    fn joined_record_matches_snapshot() {
+        let joined: JoinRecord = serde_json::from_str(SNAPSHOT).unwrap();
         assert_eq!(json!(joined), SNAPSHOT.parse::<Value>().unwrap());
         let machine = joined.apply(MachineConfig::new("/data"));
         assert_eq!(
@@ -170,8 +170,8 @@ mod tests {
             (&[Part::Dns][..], "vxlan".into())
         );
         let again =
-            Joined::new(ClusterInfo::new(&joined.server, &joined.ca), joined.settings.clone(), &machine);
-        assert_eq!(Joined { others: joined.others.clone(), ..again }, joined);
+            JoinRecord::new(ClusterInfo::new(&joined.server, &joined.ca), joined.settings.clone(), &machine);
+        assert_eq!(JoinRecord { others: joined.others.clone(), ..again }, joined);
         assert_eq!(
             PublishedSettings::new(&machine, machine.cluster.clone(), Default::default()),
             joined.settings
@@ -179,9 +179,10 @@ mod tests {
     }
 
     #[test]
-    fn setting_is_remembered_until_it_is_set_again() {
-        let joined = Joined::example();
-        let again = |change: fn(&mut MachineConfig)| joined.clone().again(&MachineConfig::example(change));
+    fn join_setting_persists_until_overridden() {
+        let joined = JoinRecord::example();
+        let again =
+            |change: fn(&mut MachineConfig)| joined.clone().updated_from(&MachineConfig::example(change));
         assert_eq!(again(|_| {}).unwrap(), joined);
         let machine = again(|machine| machine.node.kubelet_port = Some(10250))
             .unwrap()

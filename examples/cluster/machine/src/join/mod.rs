@@ -1,6 +1,6 @@
-//! Further machines: how they become nodes of a cluster, and start again as such.
+//! Joins additional machines to a cluster as nodes, and restarts nodes that have already joined.
 //!
-//! The objects have the names that kubeadm gives them, so that a stock kubelet finds the same.
+//! The API objects use kubeadm's names, so that an upstream kubelet finds what it expects.
 
 mod ca_rotation;
 pub(crate) mod discover;
@@ -20,60 +20,64 @@ use kube_node::identity::{BootstrapToken, KeyHash};
 use tokio_util::sync::CancellationToken;
 
 use crate::ha::{self, CertificateKey, Membership};
-use crate::lifecycle::{self, Restart, Running};
-use crate::maintenance::state::State;
-use crate::procedure::join::Next;
+use crate::lifecycle::{self, Restart, RunningMachine};
+use crate::maintenance::state::DataDirState;
+use crate::procedure::join::JoinOutcome;
 use crate::{MachineConfig, encryption, maintenance, pki, procedure, start};
 
-pub(crate) use ca_rotation::trust_changed;
+pub(crate) use ca_rotation::wait_for_ca_change;
 pub(crate) use discover::ADVICE;
-pub(crate) use former::{FORMER_JOIN_FILE, keep_settings, with_former_settings};
-pub(crate) use joined::Joined;
-pub(crate) use rbac::{APPROVER, BOOTSTRAPPERS, allow_joining, announce};
-pub(crate) use role::{Departure, Records, Role, refuse_joined};
+pub(crate) use former::{FORMER_JOIN_FILE, save_former_settings, with_former_settings};
+pub(crate) use joined::JoinRecord;
+pub(crate) use rbac::{APPROVER, BOOTSTRAPPERS, allow_joining, publish_cluster_info};
+pub(crate) use role::{Departure, MachineRecords, Role, refuse_joined};
 
-/// The cluster to join. A machine that has joined needs none of it again.
+/// Identifies the cluster to join. A machine that has already joined can omit all of it.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct JoinRequest {
-    /// The API server, as `HOST[:PORT]`.
+    /// The API server's address, as `HOST[:PORT]`.
     pub address: Option<String>,
     /// The bootstrap token.
     pub token: Option<BootstrapToken>,
-    /// The hash of the cluster's CA.
+    /// The hash of the cluster CA's public key.
     pub ca_hash: Option<KeyHash>,
-    /// The key that decrypts the cluster's keys. With it the machine becomes a control plane node.
+    /// The key that decrypts the cluster's shared keys. If set, the machine joins as a control plane node.
     pub certificate_key: Option<CertificateKey>,
-    /// For a process whose arguments show the token to every user of the host: once it has joined, it starts again with these.
+    /// The arguments with which the process re-executes itself after joining. Set this if the original
+    /// command line exposes the token to every user of the host.
     pub restart_arguments: Option<Vec<OsString>>,
-    /// Lets a worker enroll again under a new CA, although the cluster has no record that shows it to be the same one.
+    /// Lets a worker rejoin under a new CA, even though no record proves that it is the same cluster.
     pub force: bool,
-    /// Only check, and print the steps.
+    /// Runs the checks and prints the steps without changing anything.
     pub dry_run: bool,
 }
 
-/// Makes this machine a node of a cluster, or resumes as that, and runs until `shutdown`. Containers outlive that.
+/// Joins this machine to a cluster as a node, or resumes an earlier join, and runs until `shutdown`.
+/// Containers keep running after shutdown.
 ///
-/// The machine remembers its [`node`](MachineConfig::node), [`roles`](MachineConfig::roles) and
-/// [`maintenance`](MachineConfig::maintenance) settings. Only a control plane node may change [cluster-wide](MachineConfig::cluster) ones.
-/// The cluster decides its [`ranges`](MachineConfig::ranges) and [`control_plane`](MachineConfig::control_plane) settings.
+/// The machine persists its [`node`](MachineConfig::node), [`roles`](MachineConfig::roles) and
+/// [`maintenance`](MachineConfig::maintenance) settings. Only a control plane node may change
+/// [cluster-wide](MachineConfig::cluster) settings. The machine inherits its
+/// [`ranges`](MachineConfig::ranges) and [`control_plane`](MachineConfig::control_plane) settings from the
+/// cluster.
 ///
 /// # Errors
-/// If the cluster can't be reached or verified, a component does not start, or one fails later.
+/// Fails if the cluster cannot be reached or verified, or if a component fails to start or fails later.
 pub async fn join(
     mut machine: MachineConfig,
     request: JoinRequest,
     shutdown: CancellationToken,
 ) -> Result<(), Failure> {
     let dir = machine.data_dir.clone();
-    State::read(&dir)?;
+    DataDirState::read(&dir)?;
     machine.validate()?;
     machine.maintenance = machine.maintenance.or_stored(&dir)?;
     let next = shutdown.run_until_cancelled(Box::pin(procedure::join::run(&machine, &request))).await;
     match next.ok_or("interrupted while starting")?? {
-        Next::Nothing => Ok(()),
-        Next::StartOwnCluster => start::run(machine, shutdown).await,
-        Next::StartNode { joined, lock: _lock } => {
+        JoinOutcome::Nothing => Ok(()),
+        JoinOutcome::StartOwnCluster => start::run(machine, shutdown).await,
+        JoinOutcome::StartNode { joined, lock: _lock } => {
             lifecycle::run(shutdown, async |supervisor, progress| {
                 start(machine, *joined, &request, supervisor, progress).await
             })
@@ -88,26 +92,26 @@ pub fn has_joined(data_dir: &Path) -> bool {
 }
 
 async fn start(
-    stated: MachineConfig,
-    joined: Joined,
+    requested: MachineConfig,
+    joined: JoinRecord,
     request: &JoinRequest,
     supervisor: &Supervisor,
     progress: &mut Progress,
-) -> Result<Running, Failure> {
+) -> Result<RunningMachine, Failure> {
     let (name, server) = (joined.node_name.clone(), joined.server.clone());
-    let (machine, assembly) = match Membership::read(&stated.data_dir)? {
+    let (machine, assembly) = match Membership::read(&requested.data_dir)? {
         Some(membership) => {
             request.hide_token()?;
-            let mut machine = control_plane_config(stated, &joined)?;
+            let mut machine = control_plane_config(requested, &joined)?;
             maintenance::prepare(&machine).await?;
             if !membership.votes {
-                encryption::fetch(&machine, &pki::admin_of(&machine, &joined.server).await?).await?;
+                encryption::fetch(&machine, &pki::admin_client(&machine, &joined.server).await?).await?;
             }
             let control_plane = start::start_control_plane(&mut machine, None, supervisor, progress).await?;
             progress.say(&format!("\n  export KUBECONFIG={}", machine.kubeconfig().display()));
             (machine, control_plane.assembly)
         }
-        None => worker::start(stated, joined, request, supervisor, progress).await?,
+        None => worker::start(requested, joined, request, supervisor, progress).await?,
     };
     progress.say(&format!(
         "\n  This machine is the node {name} of {server}.\n\n  Ctrl-C stops the kubelet; containers keep running, and `cluster join` adopts them. `cluster leave` removes the node."
@@ -115,25 +119,27 @@ async fn start(
     let stop_message =
         "stopping; containers keep running, and `cluster join` with the same --data-dir adopts them"
             .to_owned();
-    Ok(Running { machine, assembly, stop_message })
+    Ok(RunningMachine { machine, assembly, stop_message })
 }
 
-/// The cluster-wide settings stay as stated, until the start merges them.
-fn control_plane_config(stated: MachineConfig, joined: &Joined) -> Result<MachineConfig, Failure> {
-    let cluster = stated.cluster.clone();
-    ha::with_membership(MachineConfig { cluster, ..joined.apply(stated) })
+/// Builds the configuration of a joined control plane node. Cluster-wide settings keep their requested values
+/// until startup merges them.
+fn control_plane_config(requested: MachineConfig, joined: &JoinRecord) -> Result<MachineConfig, Failure> {
+    let cluster = requested.cluster.clone();
+    ha::with_membership(MachineConfig { cluster, ..joined.apply(requested) })
 }
 
 impl JoinRequest {
-    pub(crate) fn invitation(&self) -> Option<discover::Invitation<'_>> {
-        Some(discover::Invitation {
+    pub(crate) fn discovery_params(&self) -> Option<discover::DiscoveryParams<'_>> {
+        Some(discover::DiscoveryParams {
             address: self.address.as_deref()?,
             token: self.token.as_ref()?,
             ca_hash: self.ca_hash?,
         })
     }
 
-    /// Called once the machine can start without the token, which may be valid for longer than it takes to join.
+    /// Requests a restart without the token on the command line. Called once the machine can start without
+    /// the token, which may stay valid long after the join.
     fn hide_token(&self) -> Result<(), Failure> {
         self.restart_arguments.clone().map_or(Ok(()), |arguments| Err(Restart::with_arguments(arguments)))
     }

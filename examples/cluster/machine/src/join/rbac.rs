@@ -1,4 +1,4 @@
-//! `cluster-info`, and the roles of machines before and after they join.
+//! Publishes `cluster-info`, and the RBAC roles that machines need before and after they join.
 
 use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::api::rbac::v1::{ClusterRole, ClusterRoleBinding, Role, RoleBinding};
@@ -13,14 +13,15 @@ use crate::ha::{Membership, SharedKeys};
 use crate::{MachineConfig, api_server_names};
 
 const RBAC: &str = "rbac.authorization.k8s.io";
-/// Whoever shows a token that is for joining.
+/// The group of users that authenticate with a join bootstrap token.
 pub(crate) const BOOTSTRAPPERS: &str = "system:bootstrappers:kubeadm:default-node-token";
 const NODES: &str = "system:nodes";
-/// The account that approves the certificates which nodes serve with.
+/// The ServiceAccount that approves kubelet serving certificates.
 pub(crate) const APPROVER: &str = "kubelet-serving-approver";
 
-/// Who has which role in the whole cluster. The first three are kubeadm's. The others are what the parts of the first machine
-/// may do under names of their own; on further machines the node does it as itself.
+/// The ClusterRoleBindings, as name, role and group. The first three match kubeadm's. The others give nodes
+/// the roles of the proxy, network policy and DNS components, which have their own identities on the first
+/// machine but use the node's identity on joined machines.
 const BINDINGS: [(&str, &str, &str); 6] = [
     ("kubeadm:kubelet-bootstrap", "system:node-bootstrapper", BOOTSTRAPPERS),
     (
@@ -38,52 +39,52 @@ const BINDINGS: [(&str, &str, &str); 6] = [
     ("cluster:nodes-serve-dns", "system:coredns", NODES),
 ];
 
-/// Writes the roles and `cluster-info` in the background.
+/// Applies the RBAC objects and `cluster-info` in the background.
 pub(crate) async fn allow_joining(
     machine: &MachineConfig,
     ControlPlane { assembly, pki }: &ControlPlane,
 ) -> Result<(), Failure> {
-    // Of several machines, the one that leads names itself.
-    let public = Membership::read(&machine.data_dir)?
+    // In an HA control plane, the leader publishes its own address instead.
+    let cluster_info = Membership::read(&machine.data_dir)?
         .is_none()
         .then(|| ClusterInfo::new(machine.server(), pki.ca_pem()));
     let write = move |admin: Client| {
-        let public = public.clone();
-        async move { write(&admin, public.as_ref()).await }
+        let cluster_info = cluster_info.clone();
+        async move { apply_join_objects(&admin, cluster_info.as_ref()).await }
     };
     assembly.reconcile_once("the objects that machines need to join", write).await;
     Ok(())
 }
 
-/// Tells anybody who asks where the cluster is.
-pub(crate) async fn announce(client: &Client, info: &ClusterInfo) -> Result<(), Failure> {
+/// Publishes the API server's address and CA in the anonymously readable `cluster-info` ConfigMap.
+pub(crate) async fn publish_cluster_info(client: &Client, info: &ClusterInfo) -> Result<(), Failure> {
     let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "data": info.to_data(),
         "metadata": {"name": "cluster-info", "namespace": "kube-public"}});
     apply(&objects::namespaced::<ConfigMap>(client, "kube-public"), &map).await
 }
 
-async fn write(client: &Client, public: Option<&ClusterInfo>) -> Result<(), Failure> {
+async fn apply_join_objects(client: &Client, cluster_info: Option<&ClusterInfo>) -> Result<(), Failure> {
     let map = |name| ("configmaps", name);
-    let anybody = [("User", "system:anonymous")];
+    let anonymous = [("User", "system:anonymous")];
     let nodes = [("Group", BOOTSTRAPPERS), ("Group", NODES)];
-    readable(client, "kube-public", "kubeadm:bootstrap-signer-clusterinfo", map("cluster-info"), &anybody)
+    grant_get(client, "kube-public", "kubeadm:bootstrap-signer-clusterinfo", map("cluster-info"), &anonymous)
         .await?;
-    readable(client, "kube-system", "kubeadm:nodes-kubeadm-config", map("kubeadm-config"), &nodes).await?;
-    readable(client, "kube-system", "kubeadm:kubelet-config", map("kubelet-config"), &nodes).await?;
-    readable(client, "kube-system", "kube-proxy", map("kube-proxy"), &nodes[..1]).await?;
-    readable(client, "kube-system", "kubeadm:kubeadm-certs", ("secrets", SharedKeys::SECRET), &nodes[..1])
+    grant_get(client, "kube-system", "kubeadm:nodes-kubeadm-config", map("kubeadm-config"), &nodes).await?;
+    grant_get(client, "kube-system", "kubeadm:kubelet-config", map("kubelet-config"), &nodes).await?;
+    grant_get(client, "kube-system", "kube-proxy", map("kube-proxy"), &nodes[..1]).await?;
+    grant_get(client, "kube-system", "kubeadm:kubeadm-certs", ("secrets", SharedKeys::SECRET), &nodes[..1])
         .await?;
     for (name, role, group) in BINDINGS {
         bind(client, name, role, json!({"kind": "Group", "apiGroup": RBAC, "name": group})).await?;
     }
-    own_roles(client).await?;
-    // The last: as soon as a token is good for it, machines join.
-    let Some(public) = public else { return Ok(()) };
-    announce(client, public).await
+    apply_custom_roles(client).await?;
+    // Publish `cluster-info` last, because machines can join as soon as it is signed for their token.
+    let Some(cluster_info) = cluster_info else { return Ok(()) };
+    publish_cluster_info(client, cluster_info).await
 }
 
-/// Roles that Kubernetes does not have.
-async fn own_roles(client: &Client) -> Result<(), Failure> {
+/// Applies the ClusterRoles that upstream Kubernetes does not have, and their bindings.
+async fn apply_custom_roles(client: &Client) -> Result<(), Failure> {
     let group = |name: &str| json!({"kind": "Group", "apiGroup": RBAC, "name": name});
     let certificates = "certificates.k8s.io";
     let requests = "certificatesigningrequests";
@@ -96,12 +97,12 @@ async fn own_roles(client: &Client) -> Result<(), Failure> {
         json!({"verbs": ["get"], "apiGroups": [""], "resources": ["configmaps"],
             "resourceNames": [api_server_names::CONFIG_MAP]}),
     ];
-    let of_nodes = |verb: &str| [json!({"verbs": [verb], "apiGroups": [""], "resources": ["nodes"]})];
+    let node_rule = |verb: &str| [json!({"verbs": [verb], "apiGroups": [""], "resources": ["nodes"]})];
     let account = json!({"kind": "ServiceAccount", "name": APPROVER, "namespace": "kube-system"});
     for (name, rules, subject) in [
-        ("kubeadm:get-nodes", &of_nodes("get")[..], group(BOOTSTRAPPERS)),
-        // Which node it is is looked at when one is deleted: none but its own, and that only if it does not get rid of taints by it.
-        ("cluster:nodes-leave", &of_nodes("delete")[..], group(NODES)),
+        ("kubeadm:get-nodes", &node_rule("get")[..], group(BOOTSTRAPPERS)),
+        // Admission restricts this: a node may delete only its own Node, and only if that does not shed its taints.
+        ("cluster:nodes-leave", &node_rule("delete")[..], group(NODES)),
         ("cluster:kubelet-serving-approver", &approver[..], account),
     ] {
         let role = json!({"apiVersion": format!("{RBAC}/v1"), "kind": "ClusterRole", "metadata": {"name": name}, "rules": rules});
@@ -118,8 +119,8 @@ async fn bind(client: &Client, name: &str, role: &str, subject: Value) -> Result
     apply(&objects::all::<ClusterRoleBinding>(client), &binding).await
 }
 
-/// Lets some read one object.
-async fn readable(
+/// Grants `readers` the `get` verb on one object, through a Role and a RoleBinding.
+async fn grant_get(
     client: &Client,
     namespace: &str,
     name: &str,

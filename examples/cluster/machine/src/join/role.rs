@@ -1,54 +1,55 @@
-//! A machine's role, as its data directory records it.
+//! A machine's role in the cluster, derived from the files in its data directory.
 
 use std::path::Path;
 
 use kube_cluster_compose::Failure;
 use serde::{Deserialize, Serialize};
 
-use super::{Joined, former};
+use super::{JoinRecord, former};
 use crate::ha::{Membership, SharedKeys};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Role {
-    /// It belongs to no cluster.
+    /// The machine belongs to no cluster.
     New,
-    /// It runs its own cluster, as the only control plane node.
+    /// The machine created the cluster and is its only control plane node.
     First,
-    /// It runs its own cluster, and has an etcd member among others.
+    /// The machine created the cluster and is a member of its HA control plane.
     FirstMember,
     Worker,
-    /// Its join as a control plane node was interrupted before it had saved everything.
+    /// The machine's control plane join was interrupted before all its state was saved.
     Enrolling,
-    /// It has joined as a control plane node, and its etcd member does not vote yet.
+    /// The machine has joined as a control plane node, and its etcd member is still a learner.
     Learner,
-    /// It has joined as a control plane node.
+    /// The machine has joined as a control plane node.
     ControlPlane,
-    /// The cluster has let it go, and `cluster leave` has not yet removed everything.
+    /// The machine has been removed from the cluster, but `cluster leave` has not finished its local cleanup.
     Leaving,
 }
 
-/// The point of no return of `cluster leave`. It is kept in the record that is removed last, so that it never outlives that.
+/// Marks the point of no return of `cluster leave`. Stored in the record that is removed last, so that the
+/// marker never outlives that record.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Departure {
-    /// An API server of the cluster that it has left.
+    /// The URL of an API server of the cluster that the machine has left.
     pub(crate) server: String,
-    /// Whether the store and the keys may be the last copy.
+    /// Whether to keep the store and the keys, because they may be the last copy.
     pub(crate) keeps_data: bool,
 }
 
-/// The files that say which cluster a machine belongs to.
-pub(crate) struct Records {
+/// The records in the data directory that identify a machine's cluster and role.
+pub(crate) struct MachineRecords {
     pub(crate) role: Role,
-    pub(crate) joined: Option<Joined>,
+    pub(crate) joined: Option<JoinRecord>,
     pub(crate) membership: Option<Membership>,
-    /// A backup was restored on this machine after it had joined a cluster.
+    /// Whether a backup was restored on this machine after it had joined a cluster.
     pub(crate) was_restored: bool,
 }
 
-impl Records {
+impl MachineRecords {
     pub(crate) fn read(dir: &Path) -> Result<Self, Failure> {
-        let (joined, membership) = (Joined::read(dir)?, Membership::read(dir)?);
+        let (joined, membership) = (JoinRecord::read(dir)?, Membership::read(dir)?);
         let mut records =
             Self { role: Role::New, joined, membership, was_restored: former::was_restored(dir) };
         let is_learner = |membership: &Membership| membership.sponsor.is_some() && !membership.votes;
@@ -79,8 +80,8 @@ impl Records {
 }
 
 impl Role {
-    /// Why a machine that is halfway through a procedure cannot start.
-    pub(crate) fn interruption(self, dir: &Path) -> Option<String> {
+    /// Returns the error message for a machine that cannot start because a join or leave was interrupted.
+    pub(crate) fn interruption_message(self, dir: &Path) -> Option<String> {
         let dir = dir.display();
         match self {
             Self::Leaving => {
@@ -94,19 +95,20 @@ impl Role {
     }
 }
 
-/// Keeps a machine that has joined a cluster, or is halfway in or out, from starting one of its own in the same directory.
+/// Prevents a machine that has joined a cluster, or is partway through joining or leaving, from starting its
+/// own cluster in the same directory.
 pub(crate) fn refuse_joined(dir: &Path) -> Result<(), Failure> {
-    let Records { role, joined, .. } = Records::read(dir)?;
-    let belongs = joined.map(|Joined { node_name, server, .. }| {
+    let MachineRecords { role, joined, .. } = MachineRecords::read(dir)?;
+    let belongs = joined.map(|JoinRecord { node_name, server, .. }| {
         let dir = dir.display();
         format!("{dir} belongs to the node {node_name} of {server}: `cluster join` runs it, `cluster leave` ends that")
     });
-    role.interruption(dir).or(belongs).map_or(Ok(()), |refusal| Err(refusal.into()))
+    role.interruption_message(dir).or(belongs).map_or(Ok(()), |refusal| Err(refusal.into()))
 }
 
 #[cfg(test)]
 impl Role {
-    /// A data directory of this role, as a start leaves it.
+    /// Creates a data directory with the files that a machine of this role has after startup.
     pub(crate) fn example_dir(self) -> tempfile::TempDir {
         let dir = tempfile::tempdir().unwrap();
         let write = |files: &[&str]| {
@@ -117,9 +119,9 @@ impl Role {
         };
         let mut membership = Membership::example();
         if matches!(self, Self::Worker | Self::Learner | Self::ControlPlane) {
-            Joined::example().write(dir.path()).unwrap();
+            JoinRecord::example().write(dir.path()).unwrap();
             write(&["kubelet/pki/kubelet-client-current.pem", "kubelet.kubeconfig", "state.json"]);
-            membership = membership.next("two", [192, 0, 2, 2].into());
+            membership = membership.for_joining_node("two", [192, 0, 2, 2].into());
         }
         if matches!(self, Self::First | Self::FirstMember | Self::Learner | Self::ControlPlane) {
             SharedKeys::default().write(dir.path()).unwrap();
@@ -139,7 +141,7 @@ impl Role {
             membership.votes = self != Self::Learner;
             membership.write(dir.path()).unwrap();
         }
-        assert_eq!(Records::read(dir.path()).unwrap().role, self);
+        assert_eq!(MachineRecords::read(dir.path()).unwrap().role, self);
         dir
     }
 }

@@ -1,4 +1,4 @@
-//! The start of a worker.
+//! Starts a worker node.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -7,40 +7,40 @@ use std::time::Duration;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube_cluster_compose::{Assembly, Failure, Supervisor};
 use kube_cluster_programs::progress::Progress;
-use kube_ctrl_informer::{Field, Known, Source, seed_for};
+use kube_ctrl_informer::{Field, Source, WatchedMap, seed_for};
 
-use super::failover::Servers;
-use super::{JoinRequest, Joined, discover};
+use super::failover::ApiServerFailover;
+use super::{JoinRecord, JoinRequest, discover};
 use crate::node::{self, NodeRole};
 use crate::{MachineConfig, host_setup, ingress, settings, virtual_ips};
 
-/// Between two checks of the API server in use.
+/// The interval between readiness probes of the current API server.
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
-/// So many API servers are remembered.
-const REMEMBERED: usize = 16;
+/// The maximum number of API server URLs to persist.
+const MAX_SAVED_SERVERS: usize = 16;
 
-/// Starts every component under the node's identity. Returns the configuration in force.
+/// Starts every component with the node's identity. Returns the effective configuration.
 pub(super) async fn start(
-    stated: MachineConfig,
-    mut joined: Joined,
+    requested: MachineConfig,
+    mut joined: JoinRecord,
     request: &JoinRequest,
     supervisor: &Supervisor,
     progress: &mut Progress,
 ) -> Result<(MachineConfig, Assembly), Failure> {
-    if stated.backends.changes_control_plane() {
+    if requested.backends.changes_control_plane() {
         tracing::info!("this program's store and control plane changes do not apply to a worker");
     }
-    let (dir, servers) = (stated.data_dir.clone(), joined.servers().await?);
-    let identity = discover::identity(&joined, &stated, request, &servers).await?;
+    let (dir, servers) = (requested.data_dir.clone(), joined.servers().await?);
+    let identity = discover::identity(&joined, &requested, request, &servers).await?;
     (joined.settings, joined.recovery) =
         (discover::settings(&joined, &identity.client()).await, servers.epoch());
     joined.write(&dir)?;
     request.hide_token()?;
-    if let Err(refusal) = settings::check_worker(&stated, &joined.settings) {
+    if let Err(refusal) = settings::check_worker(&requested, &joined.settings) {
         tracing::warn!("{refusal}");
     }
     let (machine, assembly) =
-        (joined.apply(stated), Assembly::as_node(identity.client(), supervisor.clone()));
+        (joined.apply(requested), Assembly::as_node(identity.client(), supervisor.clone()));
     host_setup::start(&machine, supervisor, progress).await?;
     progress.ready("cluster", &joined.server);
     progress.ready("identity", &format!("system:node:{}", joined.node_name));
@@ -56,19 +56,26 @@ pub(super) async fn start(
     Ok((machine, assembly))
 }
 
-/// Keeps the node with an API server that works, and writes down which there are.
-async fn follow_servers(mut joined: Joined, dir: PathBuf, servers: Servers, client: kube::Client) {
+/// Keeps the node connected to a ready API server, and persists the list of known API servers.
+async fn follow_servers(
+    mut joined: JoinRecord,
+    dir: PathBuf,
+    servers: ApiServerFailover,
+    client: kube::Client,
+) {
     let slices = Source::all::<EndpointSlice>(client, seed_for(&joined.node_name));
-    let mut known = Known::of(slices.fields("metadata.namespace=default,metadata.name=kubernetes"), urls);
+    let mut cache =
+        WatchedMap::of(slices.fields("metadata.namespace=default,metadata.name=kubernetes"), urls);
     loop {
         let before = joined.clone();
-        if let Ok(slices) = tokio::time::timeout(POLL_INTERVAL, known.changed(None)).await {
-            let now: Vec<_> = slices.values().flatten().cloned().collect();
-            // When all are switched off one by one, the last to go need not be the first to come back.
-            let earlier = joined.others.iter().filter(|url| !now.contains(url));
-            joined.others = now.iter().chain(earlier).take(REMEMBERED).cloned().collect();
+        if let Ok(slices) = tokio::time::timeout(POLL_INTERVAL, cache.changed(None)).await {
+            let current: Vec<_> = slices.values().flatten().cloned().collect();
+            // Keep earlier servers too: if all are shut down one by one, the last to stop may not be the
+            // first to return.
+            let earlier = joined.others.iter().filter(|url| !current.contains(url));
+            joined.others = current.iter().chain(earlier).take(MAX_SAVED_SERVERS).cloned().collect();
         }
-        servers.look(&joined.others).await;
+        servers.check_and_fail_over(&joined.others).await;
         joined.recovery = servers.epoch();
         if joined != before
             && let Err(error) = joined.write(&dir)

@@ -1,4 +1,4 @@
-//! Takes backups, on request and on schedule.
+//! Takes on-demand and scheduled backups.
 
 use std::convert::Infallible;
 use std::path::{Path, PathBuf};
@@ -12,54 +12,58 @@ use kube_cluster_programs::{json_file, reach};
 use tempfile::NamedTempFile;
 use tokio::time::sleep;
 
-use super::report::Report;
+use super::report::MaintenanceReporter;
 use super::store;
 use crate::{MachineConfig, MaintenanceConfig, addons, node_name};
 
 pub(crate) use super::s3::{download, list as list_remote, upload};
 
-/// Between two looks at the schedule, and before the first: a machine that starts has enough to do.
+/// The interval between checks of the backup schedule. Also delays the first check, to keep load off startup.
 const POLL_INTERVAL: Duration = Duration::from_secs(5 * 60);
-/// How the names of unfinished files begin.
-const PARTIAL: &str = ".partial-";
+/// The file name prefix of incomplete files.
+const PARTIAL_PREFIX: &str = ".partial-";
 
-/// Backs up into `file`, or into the backup directory, where it then deletes what has expired.
+/// Writes a backup to `file` or, by default, to the backup directory, then deletes expired backups from that
+/// directory.
 pub(crate) async fn take(
     dir: &Path,
     config: &MaintenanceConfig,
     reason: Reason,
     file: Option<PathBuf>,
 ) -> Result<(Name, PathBuf), Failure> {
-    let (folder, mut backup) =
+    let (backup_dir, mut backup) =
         (config.backup_dir(dir), Backup::new(dir, node_name::stored(dir)?, Timestamp::now()));
     backup.recipients.clone_from(&config.target.backup_recipient);
-    backup.addons = config.addons_dir.as_deref().and_then(addons::for_backup);
-    [folder.as_path()].into_iter().chain(file.as_deref().and_then(Path::parent)).for_each(remove_abandoned);
-    // Not in the backup directory, which may be meant for encrypted files only.
-    let snapshot = temporary(dir)?;
+    backup.addons = config.addons_dir.as_deref().and_then(addons::files_for_backup);
+    [backup_dir.as_path()]
+        .into_iter()
+        .chain(file.as_deref().and_then(Path::parent))
+        .for_each(remove_abandoned);
+    // Keep the plaintext snapshot out of the backup directory, which may be meant for encrypted files only.
+    let snapshot = create_temp_file(dir)?;
     store::save(dir, snapshot.reopen()?).await?;
-    if file.is_none() && !folder.exists() {
-        make_private(&folder)?;
+    if file.is_none() && !backup_dir.exists() {
+        make_private(&backup_dir)?;
     }
     let name = Name::of(&backup, reason);
-    let file = file.unwrap_or_else(|| folder.join(name.to_string()));
+    let file = file.unwrap_or_else(|| backup_dir.join(name.to_string()));
     let file =
         tokio::task::spawn_blocking(move || backup.write(snapshot.path(), &file).map(|_| file)).await??;
-    for expired in config.schedule().expired(&Name::in_folder(&folder), &name) {
-        json_file::remove(&folder.join(expired.to_string()))?;
+    for expired in config.schedule().expired(&Name::in_folder(&backup_dir), &name) {
+        json_file::remove(&backup_dir.join(expired.to_string()))?;
     }
     Ok((name, file))
 }
 
-/// A file in `dir` that a later call removes if this process is killed.
-pub(crate) fn temporary(dir: &Path) -> Result<NamedTempFile, Failure> {
+/// Creates a temporary file in `dir`. If this process is killed, a later call removes the file.
+pub(crate) fn create_temp_file(dir: &Path) -> Result<NamedTempFile, Failure> {
     remove_abandoned(dir);
-    let file = tempfile::Builder::new().prefix(PARTIAL).tempfile_in(dir);
+    let file = tempfile::Builder::new().prefix(PARTIAL_PREFIX).tempfile_in(dir);
     Ok(file.map_err(|error| format!("{}: {error}", dir.display()))?)
 }
 
-/// What a killed process has left.
-fn remove_abandoned(folder: &Path) {
+/// Removes temporary files that a killed process left behind, once they are an hour old.
+fn remove_abandoned(dir: &Path) {
     let is_old = |file: &std::fs::DirEntry| {
         let modified = file
             .metadata()
@@ -68,18 +72,20 @@ fn remove_abandoned(folder: &Path) {
             .and_then(|time| Timestamp::try_from(time).ok());
         modified.is_some_and(|time| Timestamp::now().duration_since(time).as_hours() > 0)
     };
-    let files = folder.read_dir().into_iter().flatten().flatten();
-    for file in files.filter(|file| file.file_name().to_string_lossy().starts_with(PARTIAL)).filter(is_old) {
-        // One that stays only takes room.
+    let files = dir.read_dir().into_iter().flatten().flatten();
+    for file in
+        files.filter(|file| file.file_name().to_string_lossy().starts_with(PARTIAL_PREFIX)).filter(is_old)
+    {
+        // Best effort: a leftover file only wastes space.
         let _ = std::fs::remove_file(file.path());
     }
 }
 
-pub(super) async fn scheduled(machine: &MachineConfig, report: &Report) -> Infallible {
-    let (look, mut unsent) = (machine.maintenance.schedule().interval.unsigned_abs(), None);
+pub(super) async fn run_scheduled(machine: &MachineConfig, report: &MaintenanceReporter) -> Infallible {
+    let (interval, mut pending_upload) = (machine.maintenance.schedule().interval.unsigned_abs(), None);
     loop {
-        sleep(if look.is_zero() { POLL_INTERVAL } else { look.min(POLL_INTERVAL) }).await;
-        if let Err(error) = take_if_due(machine, &mut unsent).await {
+        sleep(if interval.is_zero() { POLL_INTERVAL } else { interval.min(POLL_INTERVAL) }).await;
+        if let Err(error) = take_if_due(machine, &mut pending_upload).await {
             report
                 .warn("BackupFailed", &format!("scheduled backup failed: {}", reach::explained(&*error)))
                 .await;
@@ -87,20 +93,24 @@ pub(super) async fn scheduled(machine: &MachineConfig, report: &Report) -> Infal
     }
 }
 
-/// `unsent` is the newest backup for as long as the bucket lacks it.
-async fn take_if_due(machine: &MachineConfig, unsent: &mut Option<(Name, PathBuf)>) -> Result<(), Failure> {
+/// Takes and uploads a backup if one is due. `pending_upload` holds the newest backup until it has reached
+/// the S3 bucket.
+async fn take_if_due(
+    machine: &MachineConfig,
+    pending_upload: &mut Option<(Name, PathBuf)>,
+) -> Result<(), Failure> {
     let (dir, config) = (&machine.data_dir, &machine.maintenance);
     if config.schedule().is_due(
         &Name::in_folder(&config.backup_dir(dir)),
         &node_name::stored(dir)?,
         Timestamp::now(),
     ) {
-        *unsent = Some(take(dir, config, Reason::Scheduled, None).await?);
+        *pending_upload = Some(take(dir, config, Reason::Scheduled, None).await?);
     }
-    if let Some((name, file)) = unsent {
+    if let Some((name, file)) = pending_upload {
         upload(config, name, file).await?;
         tracing::info!(file = %file.display(), "took a scheduled backup");
     }
-    *unsent = None;
+    *pending_upload = None;
     Ok(())
 }

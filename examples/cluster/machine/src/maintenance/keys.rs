@@ -1,7 +1,8 @@
-//! Which CAs and service account keys each machine trusts, so that a rotation leaves none behind.
+//! Tracks which CAs and service account keys each machine trusts, so that a rotation locks no machine out.
 //!
-//! The control plane publishes its CAs in a ConfigMap, which workers follow. Each machine lists what it has loaded in annotations of
-//! its Node, the signer first. `kube-public/cluster-info` would not do: who may write there must not choose whom kubelets obey.
+//! The control plane publishes its CAs in a ConfigMap, which workers poll. Each machine lists the keys that
+//! it has loaded in annotations on its Node, signing key first. `kube-public/cluster-info` is not used,
+//! because write access to it must not grant control over which CA kubelets trust.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -19,49 +20,49 @@ use serde_json::json;
 
 use crate::{MachineConfig, pki};
 
-/// In `kube-system`, with the key `ca.crt`.
+/// The ConfigMap in `kube-system` that holds the CA bundle under the key `ca.crt`.
 pub(crate) const CONFIG_MAP: &str = "cluster-ca";
 pub(crate) const TRUSTED_CAS: &str = "cluster.local/trusted-cas";
-const ACCOUNT_KEYS: &str = "cluster.local/service-account-keys";
+const SERVICE_ACCOUNT_KEYS: &str = "cluster.local/service-account-keys";
 
-/// Eight digits that change with the bytes.
-pub(crate) fn short(bytes: &[u8]) -> String {
+/// Returns the first eight hex digits of the SHA-256 hash of `bytes`.
+pub(crate) fn short_hash(bytes: &[u8]) -> String {
     hash(&SHA256, bytes).as_ref().iter().take(4).map(|byte| format!("{byte:02x}")).collect()
 }
 
-fn texts(dir: &Path) -> Option<[String; 2]> {
+fn read_ca_and_sa_key(dir: &Path) -> Option<[String; 2]> {
     let read = |file| std::fs::read_to_string(dir.join("pki").join(file)).ok();
     Some([read("ca.crt")?, read("sa.key")?])
 }
 
-/// Changes with the CAs and the service account keys; `None` without them, as on a worker.
+/// Returns a digest of the CAs and service account keys, or `None` if the machine has none, as on a worker.
 pub(crate) fn digest(dir: &Path) -> Option<String> {
-    texts(dir).map(|texts| short(texts.concat().as_bytes()))
+    read_ca_and_sa_key(dir).map(|pems| short_hash(pems.concat().as_bytes()))
 }
 
-/// The certificates of a PEM text.
-pub(crate) fn each_ca(pem: &str) -> impl Iterator<Item = &str> {
+/// Splits a PEM bundle into its certificates.
+pub(crate) fn split_certificates(pem: &str) -> impl Iterator<Item = &str> {
     pem.split_inclusive("-----END CERTIFICATE-----").map(str::trim).filter(|block| !block.is_empty())
 }
 
-/// The keys that a machine trusts, by annotation.
+/// Fingerprints of the keys that a machine trusts, by Node annotation key.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Trusted(BTreeMap<&'static str, Vec<String>>);
+pub(crate) struct TrustedKeys(BTreeMap<&'static str, Vec<String>>);
 
-impl Trusted {
-    /// By their keys: each machine renews its copy of a CA by itself.
+impl TrustedKeys {
+    /// Identifies CAs by their public keys, because each machine renews its own copy of a CA certificate.
     pub(crate) fn cas(pem: &str) -> Self {
-        let keys = each_ca(pem).filter_map(|ca| KeyHash::of_certificate(ca).ok());
-        Self([(TRUSTED_CAS, keys.map(|key| short(key.to_string().as_bytes())).collect())].into())
+        let keys = split_certificates(pem).filter_map(|ca| KeyHash::of_certificate(ca).ok());
+        Self([(TRUSTED_CAS, keys.map(|key| short_hash(key.to_string().as_bytes())).collect())].into())
     }
 
     pub(crate) fn read(dir: &Path) -> Result<Self, Failure> {
-        let [cas, keys] = texts(dir)
+        let [cas, keys] = read_ca_and_sa_key(dir)
             .ok_or_else(|| format!("{} has no CA: is this a control plane node?", dir.display()))?;
         let mut trusted = Self::cas(&cas);
         trusted.0.insert(
-            ACCOUNT_KEYS,
-            keys.split("-----BEGIN").skip(1).map(|key| short(key.as_bytes())).collect(),
+            SERVICE_ACCOUNT_KEYS,
+            keys.split("-----BEGIN").skip(1).map(|key| short_hash(key.as_bytes())).collect(),
         );
         Ok(trusted)
     }
@@ -70,7 +71,8 @@ impl Trusted {
         self.0.iter().map(|(key, list)| ((*key).to_owned(), list.join(","))).collect()
     }
 
-    /// Lists the keys on the Node, unless it has them. A Node that was registered again, or restored, does not.
+    /// Writes the fingerprints to the Node's annotations unless they are already there. A re-registered or
+    /// restored Node lacks them.
     pub(crate) async fn annotate(&self, client: &Client, node: &str) -> Result<(), Failure> {
         let (annotations, stored) =
             (self.annotations(), objects::all::<Node>(client).get_metadata(node).await?);
@@ -87,7 +89,8 @@ impl Trusted {
         self.0.values().any(|own| own.len() > 1)
     }
 
-    /// Whether a node with these annotations has switched to a key that this machine only trusts.
+    /// Whether a node with these annotations already signs with a key that this machine trusts but does not
+    /// sign with.
     pub(crate) fn is_overtaken_by(&self, annotations: &BTreeMap<String, String>) -> bool {
         self.0.iter().any(|(key, own)| {
             let signer = annotations.get(*key).and_then(|theirs| theirs.split(',').next());
@@ -95,10 +98,10 @@ impl Trusted {
         })
     }
 
-    /// Whether a node with these annotations has taken the `step` that this machine has taken.
+    /// Whether a node with these annotations has completed the same rotation `step` as this machine.
     pub(crate) fn is_shared_by(&self, annotations: &BTreeMap<String, String>, step: RotationStep) -> bool {
         self.0.iter().filter(|(_, own)| own.len() > 1).all(|(key, own)| {
-            let Some(theirs) = annotations.get(*key) else { return *key == ACCOUNT_KEYS };
+            let Some(theirs) = annotations.get(*key) else { return *key == SERVICE_ACCOUNT_KEYS };
             match step {
                 RotationStep::Trusted => own.iter().all(|key| theirs.split(',').any(|known| known == key)),
                 _ => theirs.split(',').next() == own.first().map(String::as_str),
@@ -107,18 +110,18 @@ impl Trusted {
     }
 }
 
-/// Publishes the keys that this machine of the control plane has started with.
+/// Publishes the CAs and key fingerprints that this control plane node started with.
 pub(super) async fn publish(machine: &MachineConfig) -> Infallible {
-    while let Err(error) = write(machine).await {
+    while let Err(error) = try_publish(machine).await {
         tracing::debug!(%error, "failed to publish the trusted CAs, retrying");
         tokio::time::sleep(super::POLL_INTERVAL).await;
     }
     std::future::pending().await
 }
 
-async fn write(machine: &MachineConfig) -> Result<(), Failure> {
-    let (trusted, pki) = (Trusted::read(&machine.data_dir)?, pki::open(machine)?);
-    let admin = pki::admin_of(machine, &machine.kubeconfigs_server()).await?;
+async fn try_publish(machine: &MachineConfig) -> Result<(), Failure> {
+    let (trusted, pki) = (TrustedKeys::read(&machine.data_dir)?, pki::open(machine)?);
+    let admin = pki::admin_client(machine, &machine.kubeconfigs_server()).await?;
     let (metadata, rbac) = (json!({"name": CONFIG_MAP}), "rbac.authorization.k8s.io");
     let rule = json!({"verbs": ["get"], "apiGroups": [""], "resources": ["configmaps"], "resourceNames": [CONFIG_MAP]});
     let binding = json!({"metadata": metadata, "roleRef": {"apiGroup": rbac, "kind": "Role", "name": CONFIG_MAP},
@@ -141,8 +144,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_node_that_signs_with_a_new_key_prevents_an_abort() {
-        let own = Trusted([(TRUSTED_CAS, vec!["old".into(), "new".into()])].into());
+    fn rotation_abort_blocked_only_by_node_signing_with_new_key() {
+        let own = TrustedKeys([(TRUSTED_CAS, vec!["old".into(), "new".into()])].into());
         for (theirs, expected) in
             [("old", false), ("old,new", false), ("old,other", false), ("new,old", true)]
         {
@@ -155,15 +158,15 @@ mod tests {
     }
 
     #[test]
-    fn a_step_waits_for_every_node() {
+    fn rotation_step_requires_matching_node_annotations() {
         let list = |text: &str| text.split(',').map(str::to_owned).collect();
-        let own = Trusted([(TRUSTED_CAS, list("new,old")), (ACCOUNT_KEYS, list("b,a"))].into());
+        let own = TrustedKeys([(TRUSTED_CAS, list("new,old")), (SERVICE_ACCOUNT_KEYS, list("b,a"))].into());
         for (annotations, expected) in [
             (&[][..], [false, false]),
             (&[(TRUSTED_CAS, "old")], [false, false]),
             (&[(TRUSTED_CAS, "old,new")], [true, false]),
             (&[(TRUSTED_CAS, "new,old")], [true, true]),
-            (&[(TRUSTED_CAS, "new,old"), (ACCOUNT_KEYS, "a,b")], [true, false]),
+            (&[(TRUSTED_CAS, "new,old"), (SERVICE_ACCOUNT_KEYS, "a,b")], [true, false]),
         ] {
             let map =
                 annotations.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();

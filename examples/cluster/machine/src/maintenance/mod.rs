@@ -1,4 +1,5 @@
-//! What keeps a cluster for years: the checks and the backup before a start, and then scheduled backups and certificate renewal.
+//! Long-term cluster maintenance: the checks and the upgrade backup before startup, then scheduled backups
+//! and certificate renewal.
 
 pub(super) mod backups;
 pub(super) mod keys;
@@ -20,23 +21,23 @@ use kube_cluster_programs::etcd_member::Removed;
 use kube_cluster_programs::progress::Progress;
 
 use crate::{MachineConfig, join};
-use report::Report;
-use state::State;
+use report::MaintenanceReporter;
+use state::DataDirState;
 
-/// Between two looks at the files and the clock.
+/// The interval between checks of the files and the clock.
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
 
-/// Before a machine of the control plane starts: refuses data that is lost, newer or of a removed member, and backs it up if another
-/// program ran it last.
+/// Runs before a control plane node starts. Refuses a data directory whose data is lost, has a newer format
+/// or belongs to a removed etcd member. Takes a backup if a different build ran last.
 pub(super) async fn prepare(machine: &MachineConfig) -> Result<(), Failure> {
     let (dir, on_disk) = (&machine.data_dir, machine.has_store_on_disk());
-    let (mut state, program) = (State::read(dir)?, state::program());
+    let (mut state, program) = (DataDirState::read(dir)?, state::binary_fingerprint());
     super::store::check(machine)?;
     if let Err(error) = Restore::remove_abandoned(dir) {
         tracing::warn!(%error, "failed to remove the files of a killed restore");
     }
     if on_disk {
-        state.refuse_loss(dir)?;
+        state.check_no_data_loss(dir)?;
         refuse_removed(dir)?;
     }
     let has_data = on_disk && store::exists(dir) && dir.join("pki").exists();
@@ -48,7 +49,7 @@ pub(super) async fn prepare(machine: &MachineConfig) -> Result<(), Failure> {
         Progress::new().say(&format!("  another build ran this data last; backed up to {}", file.display()));
     }
     if dir.join("pki/ca.crt").exists() {
-        // A CA that is due is renewed now, or the process would start twice.
+        // Renew an expiring CA up front. Renewing it after startup would cause an immediate restart.
         Pki::open(dir.join("pki"), Timestamp::now())?;
     }
     state.had_external_store = state.has_external_objects();
@@ -60,26 +61,26 @@ pub(super) async fn prepare(machine: &MachineConfig) -> Result<(), Failure> {
     state.write(dir)
 }
 
-/// Maintains a machine that has started, until its process has to start again; why it has to.
+/// Runs the maintenance tasks of a started machine until a restart is needed, then returns the reason.
 pub(super) async fn run(machine: &MachineConfig) -> Result<String, Failure> {
     let dir = &machine.data_dir;
-    let (mut state, report) = (State::read(dir)?, Report::new(machine));
+    let (mut state, report) = (DataDirState::read(dir)?, MaintenanceReporter::new(machine));
     state.keys = state.keys.or_else(|| keys::digest(dir));
     let on_disk = state.keys.is_some() && machine.has_store_on_disk();
     (state.is_ready, state.has_store) = (true, state.has_store || on_disk);
     state.write(dir)?;
     tokio::select! {
         reason = renewal::run(machine, state.keys.as_deref(), &report) => Ok(reason),
-        reason = join::trust_changed(dir), if state.keys.is_none() => Ok(reason),
+        reason = join::wait_for_ca_change(dir), if state.keys.is_none() => Ok(reason),
         never = keys::publish(machine), if state.keys.is_some() => match never {},
-        never = backups::scheduled(machine, &report), if on_disk => match never {},
+        never = backups::run_scheduled(machine, &report), if on_disk => match never {},
         never = report.serve() => match never {},
-        removed = removed(dir), if on_disk => Err(removed),
+        removed = wait_for_member_removal(dir), if on_disk => Err(removed),
     }
 }
 
-/// Waits until this machine's etcd member hears that it was removed.
-pub(super) async fn removed(dir: &Path) -> Failure {
+/// Waits until this machine's etcd member learns that it was removed from the cluster.
+pub(super) async fn wait_for_member_removal(dir: &Path) -> Failure {
     loop {
         if let Err(removed) = refuse_removed(dir) {
             return removed;
@@ -89,6 +90,6 @@ pub(super) async fn removed(dir: &Path) -> Failure {
 }
 
 pub(super) fn refuse_removed(dir: &Path) -> Result<(), Failure> {
-    let why = "this machine's etcd member was removed from the cluster: run `cluster leave --force`, then join again";
-    Ok(Removed::check(&dir.join("store")).map_err(|_| why)?)
+    let message = "this machine's etcd member was removed from the cluster: run `cluster leave --force`, then join again";
+    Ok(Removed::check(&dir.join("store")).map_err(|_| message)?)
 }

@@ -1,7 +1,8 @@
-//! Lets a store at its quota recover by itself.
+//! Recovers automatically when the store reaches its quota.
 //!
-//! A full store refuses new objects, and takes heartbeats and deletions from a reserve. This compacts its history early, so that
-//! deleted objects free their space at once and the reserve lasts, and disarms the alarm when there is space again.
+//! A full store rejects new objects, and uses a reserve for heartbeats and deletions. This task compacts the
+//! history early, so that deletions free space immediately and the reserve lasts. It disarms the `NOSPACE`
+//! alarm once there is space again.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -14,8 +15,9 @@ use super::store;
 
 pub(crate) const DEFAULT_BYTES: u64 = 8 << 30;
 pub(crate) const RESERVE_BYTES: u64 = 64 << 20;
-/// The objects that the control plane creates in order to run: a controller's service account at its first request, mirror pods, and leases.
-/// Keys have this API server's layout, or a stock one's after a takeover.
+/// The key prefixes that may use the reserve, because the control plane creates these objects in order to
+/// run: a controller's ServiceAccount at its first request, mirror pods, and Leases. Covers both this API
+/// server's key layout and upstream's, which remains after a takeover.
 pub(crate) const RESERVE_PREFIXES: [&str; 7] = [
     "/registry/masterleases/",
     "/registry/core/serviceaccounts/kube-system/",
@@ -25,9 +27,9 @@ pub(crate) const RESERVE_PREFIXES: [&str; 7] = [
     "/registry/pods/kube-system/",
     "/registry/leases/kube-system/",
 ];
-/// The default objects alone take about a megabyte.
+/// The minimum quota. The default objects alone take about a megabyte.
 const MIN_BYTES: u64 = 4 << 20;
-const PERIOD: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Parses `--store-quota`.
 pub fn parse(text: &str) -> Result<u64, &'static str> {
@@ -36,21 +38,21 @@ pub fn parse(text: &str) -> Result<u64, &'static str> {
     bytes.filter(|bytes| *bytes >= MIN_BYTES).ok_or("expected a size of at least 4Mi, such as 512Mi or 16Gi")
 }
 
-/// Does not return.
+/// Monitors the store's size and frees space near the quota. Never returns.
 pub(crate) async fn run(dir: PathBuf) {
-    let (mut previous, mut full_for) = (Value::Null, 0_u32);
+    let (mut previous, mut periods_near_quota) = (Value::Null, 0_u32);
     loop {
-        tokio::time::sleep(PERIOD).await;
-        // A store that does not answer is reported by those who need it.
+        tokio::time::sleep(POLL_INTERVAL).await;
+        // Skip this round: an unresponsive store is reported by its other clients.
         let Ok(status) = store::call(&dir, "maintenance/status", json!({})).await else { continue };
         let (used, quota) = (number(&status["dbSizeInUse"]), number(&status["dbSizeQuota"]));
         let is_near_quota = is_near_quota(used, quota);
         if let Err(error) = compact_and_disarm(&dir, &status, &previous, is_near_quota).await {
             tracing::debug!(%error, "failed to free space in the store");
         }
-        full_for = if is_near_quota { full_for.saturating_add(1) } else { 0 };
+        periods_near_quota = if is_near_quota { periods_near_quota.saturating_add(1) } else { 0 };
         // Warn only after compaction has had time to free space.
-        if full_for == 3 {
+        if periods_near_quota == 3 {
             tracing::warn!(
                 "the store uses {used} of its {quota} bytes, and refuses new objects when it is full: delete some, or raise --store-quota"
             );
@@ -63,7 +65,8 @@ fn is_near_quota(used: u64, quota: u64) -> bool {
     quota > 0 && used >= quota - RESERVE_BYTES.min(quota / 10)
 }
 
-/// Keeps one period of history, for watchers that lag a little.
+/// Compacts up to the previous poll's revision, which keeps one period of history for watchers that lag
+/// slightly. Disarms the alarm once space is free.
 async fn compact_and_disarm(
     dir: &Path,
     status: &Value,

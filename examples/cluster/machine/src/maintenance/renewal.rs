@@ -1,7 +1,8 @@
-//! Renews certificates and kubeconfigs while the machine runs.
+//! Renews certificates and kubeconfigs while the machine is running.
 //!
-//! Servers and clients read renewed files by themselves, and static pods that do not are replaced. Only a change of a CA or of the
-//! service account keys, on which nearly every part depends, starts the process again; containers keep running.
+//! Servers and clients reload renewed files automatically, and static pods that cannot reload are replaced.
+//! Only a change of a CA or of the service account keys, on which almost every component depends, restarts
+//! the process. Containers keep running.
 
 use std::path::Path;
 use std::time::SystemTime;
@@ -11,37 +12,42 @@ use kube_cluster_compose::certificates::{AUTHORITIES, CertificateFile};
 use kube_cluster_compose::{Failure, certificates};
 use kube_cluster_programs::reach;
 
-use super::report::Report;
+use super::report::MaintenanceReporter;
 use super::{POLL_INTERVAL, keys};
 use crate::{MachineConfig, Store, fence, pki, static_pods};
 
-/// Runs until the keys are others than those `loaded`; then, why the process has to start again.
-pub(super) async fn run(machine: &MachineConfig, loaded: Option<&str>, report: &Report) -> String {
-    let (dir, mut seen) = (&machine.data_dir, None);
+/// Renews certificates until the keys on disk differ from those `loaded`, then returns the reason for a restart.
+pub(super) async fn run(
+    machine: &MachineConfig,
+    loaded: Option<&str>,
+    report: &MaintenanceReporter,
+) -> String {
+    let (dir, mut last_inputs) = (&machine.data_dir, None);
     loop {
-        let now = Some(look(dir));
-        if std::mem::replace(&mut seen, now.clone()) != now {
+        let inputs = Some(renewal_inputs(dir));
+        if std::mem::replace(&mut last_inputs, inputs.clone()) != inputs {
             let has_changed =
                 keys::digest(dir).is_some_and(|keys| loaded.is_some_and(|loaded| loaded != keys));
             if has_changed && machine.control_plane.store != Store::Memory {
                 return "a CA or a service account key has changed".to_owned();
             }
-            pass(machine, loaded.is_some(), report).await;
+            renewal_pass(machine, loaded.is_some(), report).await;
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// What a pass depends on: the hour, and the files. The wall clock is read, not slept on, since it may be set.
-fn look(dir: &Path) -> (i64, Vec<Option<SystemTime>>) {
-    let folders = AUTHORITIES.iter().map(|folder| dir.join("pki").join(folder));
-    let files = folders.flat_map(|folder| folder.read_dir().into_iter().flatten().flatten());
+/// Returns the inputs whose change triggers a renewal pass: the current hour and the PKI files' modification
+/// times. The wall clock is polled rather than slept on, because it may jump.
+fn renewal_inputs(dir: &Path) -> (i64, Vec<Option<SystemTime>>) {
+    let dirs = AUTHORITIES.iter().map(|pki_dir| dir.join("pki").join(pki_dir));
+    let files = dirs.flat_map(|pki_dir| pki_dir.read_dir().into_iter().flatten().flatten());
     (Timestamp::now().as_second() / 3600, files.map(|file| file.metadata().ok()?.modified().ok()).collect())
 }
 
-async fn pass(machine: &MachineConfig, has_ca: bool, report: &Report) {
-    let own = machine.clone();
-    let renewed = tokio::task::spawn_blocking(move || if has_ca { renew(&own) } else { Ok(()) }).await;
+async fn renewal_pass(machine: &MachineConfig, has_ca: bool, report: &MaintenanceReporter) {
+    let config = machine.clone();
+    let renewed = tokio::task::spawn_blocking(move || if has_ca { renew(&config) } else { Ok(()) }).await;
     if let Err(error) = renewed.unwrap_or_else(|panic| Err(panic.into())) {
         let message = format!("certificate renewal failed: {}", reach::explained(&*error));
         report.warn("CertificateRenewalFailed", &message).await;

@@ -1,4 +1,4 @@
-//! Warnings as log lines and Events, and the metrics of certificates and backups.
+//! Reports maintenance warnings as logs and Events, and exports certificate and backup metrics.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -23,14 +23,14 @@ use crate::{MachineConfig, pki};
 const TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Debug)]
-pub(super) struct Report(Arc<MachineConfig>);
+pub(super) struct MaintenanceReporter(Arc<MachineConfig>);
 
-impl Report {
+impl MaintenanceReporter {
     pub(super) fn new(machine: &MachineConfig) -> Self {
         Self(Arc::new(machine.clone()))
     }
 
-    /// Logs a warning, and on a control plane node records it as an Event of the Node.
+    /// Logs a warning. On a control plane node, also records it as an Event for the Node.
     pub(super) async fn warn(&self, reason: &str, message: &str) {
         tracing::warn!("{message}");
         if self.0.data_dir.join("pki/ca.crt").exists()
@@ -41,7 +41,7 @@ impl Report {
     }
 
     async fn record(&self, reason: &str, message: &str) -> Result<bool, Failure> {
-        let admin = pki::admin_of(&self.0, &self.0.kubeconfigs_server()).await?;
+        let admin = pki::admin_client(&self.0, &self.0.kubeconfigs_server()).await?;
         let (node, now) = (self.0.node_name(), Timestamp::now().strftime("%FT%TZ").to_string());
         let event = json!({"metadata": {"generateName": format!("{node}.")}, "type": "Warning", "reason": reason,
             "message": message, "involvedObject": {"kind": "Node", "name": node, "uid": node}, "count": 1,
@@ -59,7 +59,7 @@ impl Report {
     }
 }
 
-impl Collector for Report {
+impl Collector for MaintenanceReporter {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> std::fmt::Result {
         let dir = &self.0.data_dir;
         let (name, help) = ("cluster_certificate_expiration_timestamp_seconds", "When a certificate expires");

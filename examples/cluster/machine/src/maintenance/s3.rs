@@ -1,15 +1,15 @@
-//! The bucket of `--backup-s3-url`, where there is one.
+//! Stores backups in the S3 bucket of `--backup-s3-url`, if one is configured.
 
 #[cfg(not(feature = "s3"))]
 pub(crate) use absent::{check, download, list, upload};
 #[cfg(feature = "s3")]
 pub(crate) use present::{check, download, list, upload};
 
-const MISSING: &str = "built without S3: add --features s3 to cargo's command line";
+const S3_DISABLED_MESSAGE: &str = "built without S3: add --features s3 to cargo's command line";
 
-/// Refuses any bucket URL in a build without S3.
+/// Parses `--backup-s3-url`. Rejects every URL in a build without the `s3` feature.
 pub fn url(text: &str) -> Result<String, &'static str> {
-    if cfg!(feature = "s3") { Ok(text.to_owned()) } else { Err(MISSING) }
+    if cfg!(feature = "s3") { Ok(text.to_owned()) } else { Err(S3_DISABLED_MESSAGE) }
 }
 
 #[cfg(feature = "s3")]
@@ -39,12 +39,12 @@ mod present {
         )?))
     }
 
-    /// Refuses at the start what would fail only with the first backup. Sends nothing.
+    /// Validates the S3 settings at startup rather than at the first backup. Sends no request.
     pub(crate) fn check(config: &MaintenanceConfig) -> Result<(), Failure> {
         bucket(config).map(drop)
     }
 
-    /// Uploads a backup and deletes what has expired; whether there is a bucket.
+    /// Uploads a backup and deletes expired ones. Returns `false` if no bucket is configured.
     pub(crate) async fn upload(
         config: &MaintenanceConfig,
         name: &Name,
@@ -80,9 +80,9 @@ mod absent {
     use kube_cluster_backup::Name;
     use kube_cluster_compose::Failure;
 
-    /// A build with the feature may have stored a URL.
+    /// Rejects a bucket URL, which a build with the `s3` feature may have saved.
     pub(crate) fn check(config: &MaintenanceConfig) -> Result<(), Failure> {
-        config.target.backup_s3_url.as_ref().map_or(Ok(()), |_| Err(super::MISSING.into()))
+        config.target.backup_s3_url.as_ref().map_or(Ok(()), |_| Err(super::S3_DISABLED_MESSAGE.into()))
     }
 
     pub(crate) async fn upload(config: &MaintenanceConfig, _: &Name, _: &Path) -> Result<bool, Failure> {
@@ -94,6 +94,6 @@ mod absent {
     }
 
     pub(crate) async fn download(_: &MaintenanceConfig, _: &Name, _: &Path) -> Result<(), Failure> {
-        Err(super::MISSING.into())
+        Err(super::S3_DISABLED_MESSAGE.into())
     }
 }

@@ -1,4 +1,4 @@
-//! What a data directory remembers of its own life, so that lost or newer data is never taken for a first start.
+//! Records a data directory's history, so that lost or newer-format data is never mistaken for a first start.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -11,43 +11,43 @@ use super::store;
 use crate::ha::Membership;
 
 pub(crate) const FILE: &str = "state.json";
-/// The layout of the data directory. Raise it with each change that earlier releases would misread.
+/// The format version of the data directory. Increment it for every change that earlier releases would misread.
 const FORMAT: u32 = 3;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct State {
+pub(crate) struct DataDirState {
     format: u32,
-    /// The release that started last.
+    /// The version of the release that started last.
     pub(crate) version: String,
-    /// What tells that build from others.
+    /// The fingerprint of the binary that started last.
     pub(crate) program: String,
-    /// The API server, as kubeconfigs name it.
+    /// The API server URL used in the kubeconfigs.
     pub(crate) server: String,
     /// Whether a cluster has run with its store in this directory.
     pub(crate) has_store: bool,
-    /// Whether the last start was with `--store etcd=`.
+    /// Whether the last start used `--store etcd=`.
     pub(crate) external_store: bool,
     /// Whether this cluster has ever run with an external etcd.
     pub(super) had_external_store: bool,
-    /// The digest of the CAs and service account keys that the process started with; none on a worker.
+    /// The digest of the CAs and service account keys that the process started with. `None` on a worker.
     pub(crate) keys: Option<String>,
-    /// The API server's feature gates and runtime config at that start, as arguments.
+    /// The API server's feature gates and runtime config at the last start, as command-line arguments.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) api_features: Vec<String>,
-    /// Whether that start is complete.
+    /// Whether the last start completed.
     pub(crate) is_ready: bool,
 }
 
-/// The size and time of this program's file: hashing it would take longer than a start does.
-pub(crate) fn program() -> String {
+/// Identifies this binary by its size and modification time, because hashing it would take longer than startup.
+pub(crate) fn binary_fingerprint() -> String {
     std::fs::metadata("/proc/self/exe")
         .map(|file| format!("{}-{}", file.len(), file.mtime()))
         .unwrap_or_default()
 }
 
-impl State {
-    /// Refuses a directory of a newer format, whatever else that has changed.
+impl DataDirState {
+    /// Reads the state file. Rejects a newer format version before parsing any other field.
     pub(crate) fn read(dir: &Path) -> Result<Self, Failure> {
         let Some(stored) = json_file::read::<serde_json::Value>(&dir.join(FILE))? else {
             return Ok(Self::default());
@@ -73,9 +73,9 @@ impl State {
         self.had_external_store || (self.external_store && self.is_ready)
     }
 
-    /// Refuses a directory that had a store and a CA, and lacks one of them.
-    pub(super) fn refuse_loss(&self, dir: &Path) -> Result<(), Failure> {
-        // An empty or stale store would have the kubelet stop every pod.
+    /// Rejects a data directory that once had a store and a CA but has lost one of them.
+    pub(super) fn check_no_data_loss(&self, dir: &Path) -> Result<(), Failure> {
+        // With an empty or stale store, the kubelet would stop every pod.
         if self.has_external_objects() {
             return Err(format!(
                 "this cluster's objects are in an external etcd or another program's store: give --store etcd=URL again, or delete {} to go on without them",
@@ -109,20 +109,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lost_and_newer_data_is_no_first_start() {
-        let folder = tempfile::tempdir().unwrap();
-        let dir = folder.path();
-        let refusal =
-            || State::read(dir).and_then(|state| state.refuse_loss(dir)).err().map(|why| why.to_string());
+    fn lost_or_newer_data_dir_is_refused() {
+        let temp_dir = tempfile::tempdir().unwrap();
+        let dir = temp_dir.path();
+        let refusal = || {
+            DataDirState::read(dir)
+                .and_then(|state| state.check_no_data_loss(dir))
+                .err()
+                .map(|error| error.to_string())
+        };
         assert_eq!(refusal(), None);
-        State { has_store: true, keys: Some("k".into()), ..State::default() }.write(dir).unwrap();
+        DataDirState { has_store: true, keys: Some("k".into()), ..DataDirState::default() }
+            .write(dir)
+            .unwrap();
         std::fs::create_dir_all(dir.join("store/lost+found")).unwrap();
         assert!(refusal().unwrap().contains("/store is lost"));
         std::fs::write(dir.join("store/00000001.log"), "").unwrap();
         assert!(refusal().unwrap().contains("/pki is lost"));
         kube_api::pki::Pki::open(dir.join("pki"), jiff::Timestamp::now()).unwrap();
         assert_eq!(refusal(), None);
-        State { external_store: true, is_ready: true, ..State::default() }.write(dir).unwrap();
+        DataDirState { external_store: true, is_ready: true, ..DataDirState::default() }.write(dir).unwrap();
         assert!(refusal().unwrap().contains("give --store etcd=URL again"));
         std::fs::write(dir.join(FILE), r#"{"format": 99, "version": "9.0.0", "keys": []}"#).unwrap();
         assert!(refusal().unwrap().contains("format 99 of release 9.0.0"));

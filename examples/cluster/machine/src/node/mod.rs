@@ -1,4 +1,5 @@
-//! The machine's node. Control plane nodes and workers get the same one, and differ only in what [`NodeRole`] says.
+//! Starts the machine's node. Control plane nodes and workers share this code, and differ only in their
+//! [`NodeRole`].
 
 mod runtime;
 pub(crate) mod simulated;
@@ -9,27 +10,27 @@ use futures::future::BoxFuture;
 use kube_api::pki::Pki;
 use kube_api::serve::tls_config_with;
 use kube_cluster_compose::{Assembly, Failure, Node, RunningNode, volumes};
-use kube_cluster_programs::node_role::{anywhere, bind};
+use kube_cluster_programs::node_role::{bind, wildcard_address};
 use kube_cluster_programs::pod_validation;
 use kube_cluster_programs::progress::Progress;
 use kube_node::Files;
 use kube_node::identity::{IdentityConfig, ServingIdentity};
 
-use crate::readiness::{is_ready_in_time, until};
+use crate::readiness::{is_ready_in_time, wait_until_ready};
 use crate::{MachineConfig, Runtime, dns, host_setup, in_process, mesh, pki, pod_network, proxy, storage};
 
 pub(crate) use runtime::{NodeRuntime, open_runtime};
 
 pub(crate) enum NodeRole<'a> {
-    /// The control plane is this process, and the node shows it as pods.
+    /// The control plane runs in this process, and the kubelet presents its components as pods.
     InProcess(&'a Pki),
-    /// The node runs the control plane; the future resolves when that answers.
+    /// The kubelet runs the control plane as static pods. The future resolves when the API server responds.
     StaticPods(&'a Pki, BoxFuture<'static, ()>),
-    /// The node requests its serving certificate from the cluster that has this CA.
+    /// A worker, which requests its serving certificate from the cluster with this CA.
     Worker { identity: IdentityConfig, ca_pem: &'a str },
 }
 
-/// Starts a node whose API server does not depend on it, and prints each component when it is ready.
+/// Starts a node that does not host its API server, and prints each component as it becomes ready.
 pub(crate) async fn start_and_wait(
     machine: &MachineConfig,
     assembly: &Assembly,
@@ -39,7 +40,7 @@ pub(crate) async fn start_and_wait(
     let runtime = open_runtime(machine, assembly.supervisor(), progress).await?;
     let node = start(machine, assembly, runtime, role, progress).await?;
     wait_for_network(machine, &node, progress).await?;
-    let state = pod_network::until_up(machine, node.ready).await?;
+    let state = pod_network::wait_for_node(machine, node.ready).await?;
     progress.ready("kubelet", &format!("node {} {state}", machine.node_name()));
     Ok(())
 }
@@ -51,19 +52,20 @@ pub(crate) async fn start(
     role: NodeRole<'_>,
     progress: &Progress,
 ) -> Result<RunningNode, Failure> {
-    let shows_roles = matches!(role, NodeRole::InProcess(_));
-    if shows_roles {
-        runtime = in_process::host(runtime, machine);
+    let is_in_process = matches!(role, NodeRole::InProcess(_));
+    if is_in_process {
+        runtime = in_process::wrap_runtime(runtime, machine);
     }
     let node = Node::with_config(runtime, kubelet_config(machine, &role)?);
     let node =
         policies.into_iter().fold(proxy::add(node, machine, assembly.supervisor())?, Node::network_policies);
     let (node, other_nodes) = mesh::add(node, machine, assembly)?;
     let node = dns::add(node, machine, other_nodes, progress).await?;
-    let own = machine.clone();
+    let config = machine.clone();
     let mut node = listen(node, machine, assembly, &role).await?.configure_agent(move |agent| {
-        let agent = host_setup::with_graceful_shutdown(agent.with_local_volumes(storage::local(&own)), &own);
-        if shows_roles { in_process::show(agent, &own) } else { Ok(agent) }
+        let agent =
+            host_setup::with_graceful_shutdown(agent.with_local_volumes(storage::local(&config)), &config);
+        if is_in_process { in_process::with_component_pods(agent, &config) } else { Ok(agent) }
     });
     if let NodeRole::StaticPods(_, api_ready) = role {
         node = node.hosts_api_server(api_ready);
@@ -77,7 +79,8 @@ pub(crate) async fn wait_for_network(
     progress: &mut Progress,
 ) -> Result<(), Failure> {
     for (name, ready) in node.network.clone() {
-        // These two only read built-in kinds. The others need roles, which admission may hold up.
+        // kube-proxy and the pod network read only built-in kinds, so they are required. The others need RBAC
+        // roles, whose creation admission may delay.
         let (detail, is_required) = match name {
             "kube-proxy" => (proxy::mode().to_owned(), true),
             "pod network" => (format!("routes to other machines: {}", machine.cluster.pod_network), true),
@@ -88,9 +91,9 @@ pub(crate) async fn wait_for_network(
             _ => ("nftables".to_owned(), false),
         };
         let is_ready = if is_required {
-            until(ready).await.map(|()| true)
+            wait_until_ready(ready).await.map(|()| true)
         } else {
-            is_ready_in_time(name, until(ready)).await
+            is_ready_in_time(name, wait_until_ready(ready)).await
         };
         if is_ready? {
             progress.ready(name, &detail);
@@ -133,12 +136,12 @@ fn base_config(machine: &MachineConfig, node_name: String, node_ips: Vec<IpAddr>
     }
 }
 
-/// Marks a node on which local volumes are provisioned.
+/// Returns the label that marks a node on which local volumes are provisioned.
 fn volume_label() -> (String, String) {
     (volumes::FOLDERS.0.to_owned(), volumes::FOLDERS.1.to_owned())
 }
 
-/// Serves the kubelet's API, with a certificate that is renewed while it runs.
+/// Serves the kubelet API with a certificate that is reloaded on renewal.
 async fn listen(
     node: Node,
     machine: &MachineConfig,
@@ -163,5 +166,5 @@ async fn listen(
             tls
         }
     };
-    Ok(node.listen(bind(anywhere(machine.kubelet_port())).await?, tls))
+    Ok(node.listen(bind(wildcard_address(machine.kubelet_port())).await?, tls))
 }

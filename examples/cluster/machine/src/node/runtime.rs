@@ -15,7 +15,7 @@ use crate::{MachineConfig, Part, Runtime, host_setup, pod_network};
 
 pub(crate) struct NodeRuntime {
     pub(crate) runtime: Arc<dyn Seam>,
-    /// New pods of the runtime wait for these.
+    /// The NetworkPolicy enforcer. New pods wait until their policies are applied.
     pub(super) policies: Option<NetworkPolicies>,
 }
 
@@ -55,7 +55,7 @@ async fn open_built_in(
         }
         Runtime::Cri(socket) => {
             let runtime = open_cri(&socket, machine.cgroup_driver()).await?;
-            let runtime = pod_network::beside_cri(machine, runtime, policies, supervisor)?;
+            let runtime = pod_network::attach_to_cri(machine, runtime, policies, supervisor)?;
             supervisor
                 .spawn_until_shutdown("images", machine.node.images.beside_cri(&machine.data_dir, &runtime)?);
             let info = runtime.info().await?;

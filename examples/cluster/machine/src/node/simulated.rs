@@ -1,4 +1,4 @@
-//! The simulated nodes of `--nodes`.
+//! Starts the simulated nodes that `--nodes` requests.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use tokio::sync::watch;
 
 use super::{base_config, volume_label};
 use crate::MachineConfig;
-use crate::readiness::{is_ready_in_time, until};
+use crate::readiness::{is_ready_in_time, wait_until_ready};
 
 pub(crate) async fn start(
     machine: &MachineConfig,
@@ -36,7 +36,7 @@ pub(crate) async fn start(
         Ok::<_, Failure>(())
     });
     supervisor.spawn("simulated nodes", async move { adding.await.unwrap_or(Ok(())) });
-    if is_ready_in_time("the set of simulated nodes", until(ready)).await? {
+    if is_ready_in_time("the set of simulated nodes", wait_until_ready(ready)).await? {
         progress.ready("fake nodes", &format!("{count} simulated nodes are Ready"));
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! Empties a node, as `kubectl drain` does.
+//! Drains a node, as `kubectl drain` does.
 
 use std::time::Duration;
 
@@ -11,30 +11,30 @@ use tokio::time::{Instant, sleep};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Cordons the node, evicts its pods, and waits until they have ended.
+/// Cordons the node, evicts its pods, and waits until they have terminated.
 pub(super) async fn drain(client: &Client, node: &str, timeout: Duration) -> Result<(), Failure> {
     let unschedulable = Patch::Merge(json!({"spec": {"unschedulable": true}}));
     match objects::all::<Node>(client).patch(node, &PatchParams::default(), &unschedulable).await {
-        // It has not registered yet, or was deleted.
+        // The Node has not registered yet, or was deleted.
         Err(kube::Error::Api(status)) if status.code == 404 => return Ok(()),
         cordoned => cordoned.map(drop)?,
     }
-    let (pods, began) = (Api::<Pod>::all(client.clone()), Instant::now());
+    let (pods, started) = (Api::<Pod>::all(client.clone()), Instant::now());
     let on_node = ListParams::default().fields(&format!("spec.nodeName={node}"));
     loop {
-        let left: Vec<_> = pods.list(&on_node).await?.into_iter().filter(needs_eviction).collect();
-        if left.is_empty() {
+        let remaining: Vec<_> = pods.list(&on_node).await?.into_iter().filter(needs_eviction).collect();
+        if remaining.is_empty() {
             return Ok(());
         }
-        if began.elapsed() >= timeout {
-            let names: Vec<_> = left.iter().map(name).collect();
+        if started.elapsed() >= timeout {
+            let names: Vec<_> = remaining.iter().map(name).collect();
             return Err(format!(
                 "failed to evict pods: {}. A PodDisruptionBudget may be blocking them. The node stays cordoned until `kubectl uncordon {node}`",
                 names.join(", ")
             )
             .into());
         }
-        for pod in left.iter().filter(|pod| pod.metadata.deletion_timestamp.is_none()) {
+        for pod in remaining.iter().filter(|pod| pod.metadata.deletion_timestamp.is_none()) {
             evict(client, pod).await?;
         }
         sleep(POLL_INTERVAL).await;
@@ -55,7 +55,7 @@ fn needs_eviction(pod: &Pod) -> bool {
 async fn evict(client: &Client, pod: &Pod) -> Result<(), Failure> {
     let pods = Api::<Pod>::namespaced(client.clone(), &pod.namespace().unwrap_or_default());
     match pods.evict(&pod.name_any(), &EvictParams::default()).await {
-        // Gone already, or its budget does not allow it yet.
+        // The pod is already gone, or its PodDisruptionBudget does not allow the eviction yet.
         Err(kube::Error::Api(status)) if [404, 429].contains(&status.code) => Ok(()),
         evicted => Ok(evicted.map(drop)?),
     }
@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn drain_skips_daemon_set_pods_and_finished_ones() {
+    fn drain_skips_daemon_set_and_terminated_pods() {
         let pod = |owner: &str, phase: &str| {
             let owner = json!({"apiVersion": "apps/v1", "kind": owner, "name": "o", "uid": "u"});
             let pod =

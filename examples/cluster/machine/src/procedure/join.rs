@@ -1,4 +1,4 @@
-//! `cluster join`, up to the start of the machine's components.
+//! Runs `cluster join` up to the point where the machine's components start.
 
 mod executor;
 mod observe;
@@ -10,33 +10,33 @@ use kube_cluster_compose::Failure;
 use kube_cluster_programs::state_dir::StateDir;
 
 use super::plan::execute;
-use crate::join::Joined;
+use crate::join::JoinRecord;
 use crate::{JoinRequest, MachineConfig};
-use executor::Executor;
-use plan::Step;
+use executor::JoinExecutor;
+use plan::JoinStep;
 
-/// What is left to do after the procedure.
-pub(crate) enum Next {
-    /// It was a dry run.
+/// The action that the caller takes after the join procedure.
+pub(crate) enum JoinOutcome {
+    /// Nothing to start, because this was a dry run.
     Nothing,
     StartOwnCluster,
     StartNode {
-        joined: Box<Joined>,
+        joined: Box<JoinRecord>,
         lock: StateDir,
     },
 }
 
-pub(crate) async fn run(machine: &MachineConfig, request: &JoinRequest) -> Result<Next, Failure> {
+pub(crate) async fn run(machine: &MachineConfig, request: &JoinRequest) -> Result<JoinOutcome, Failure> {
     let (facts, enrollment) = observe::observe(machine, request).await?;
     let steps = plan::plan(&facts)?;
     if request.dry_run {
-        return execute(steps, true, async |_| Ok(())).await.map(|()| Next::Nothing);
+        return execute(steps, true, async |_| Ok(())).await.map(|()| JoinOutcome::Nothing);
     }
-    let Some(enrollment) = enrollment.filter(|_| steps != [Step::StartOwnCluster]) else {
-        return Ok(Next::StartOwnCluster);
+    let Some(enrollment) = enrollment.filter(|_| steps != [JoinStep::StartOwnCluster]) else {
+        return Ok(JoinOutcome::StartOwnCluster);
     };
     let lock = StateDir::open(&machine.data_dir)?;
-    let executor = Executor { machine, request, enrollment };
+    let executor = JoinExecutor { machine, request, enrollment };
     execute(steps, false, async |step| executor.apply(step).await).await?;
-    Ok(Next::StartNode { joined: Box::new(executor.enrollment.joined), lock })
+    Ok(JoinOutcome::StartNode { joined: Box::new(executor.enrollment.joined), lock })
 }

@@ -1,4 +1,4 @@
-//! `cluster leave`: takes a machine out of its cluster.
+//! `cluster leave`: removes a machine from its cluster.
 
 mod executor;
 mod files;
@@ -11,10 +11,11 @@ use kube_cluster_compose::Failure;
 use kube_cluster_programs::progress::Progress;
 
 use super::plan::execute;
-use crate::join::Records;
-use executor::Executor;
+use crate::join::MachineRecords;
+use executor::LeaveExecutor;
 
-/// Takes a machine out of its cluster: drains and deletes its Node, removes its etcd member, and undoes the changes to the host.
+/// Removes a machine from its cluster: drains and deletes its Node, removes its etcd member, and reverts the
+/// changes to the host.
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct Leave {
@@ -24,32 +25,34 @@ pub struct Leave {
     pub timeout: u64,
     /// Leave even if the drain fails or the cluster is unreachable.
     pub force: bool,
-    /// Only check, and print the steps.
+    /// Runs the checks and prints the steps without changing anything.
     pub dry_run: bool,
 }
 
 impl Leave {
-    /// Runs the procedure.
+    /// Removes the machine from its cluster.
     ///
     /// # Errors
-    /// If the machine has joined no cluster; without `force`, if the cluster is unreachable or etcd would lose its quorum.
+    /// Fails if the machine has not joined a cluster. Without `force`, also fails if the cluster is
+    /// unreachable or etcd would lose quorum.
     pub async fn run(self) -> Result<(), Failure> {
         self.run_with(async || Ok(())).await
     }
 
-    /// As [`run`](Self::run), for a machine that a service manager starts. `remove_service` is called while the data directory still
-    /// refuses to start: a service that outlived that would found a new cluster in it.
+    /// Like [`run`](Self::run), for a machine that a service manager starts. `remove_service` is called while
+    /// the data directory still refuses to start, because a service left running after that point would
+    /// create a new cluster in it.
     ///
     /// # Errors
-    /// As `run`, and those of `remove_service`.
+    /// Returns the errors of `run` and of `remove_service`.
     pub async fn run_with(
         self,
         remove_service: impl AsyncFn() -> Result<(), Failure>,
     ) -> Result<(), Failure> {
-        let records = Records::read(&self.data_dir)?;
+        let records = MachineRecords::read(&self.data_dir)?;
         let facts = observe::observe(&self, &records).await;
         let steps = plan::plan(&facts)?;
-        let mut executor = Executor::new(&self, &records, &facts, remove_service)?;
+        let mut executor = LeaveExecutor::new(&self, &records, &facts, remove_service)?;
         execute(steps, self.dry_run, async |step| executor.apply(step).await).await?;
         if !self.dry_run {
             Progress::new().say(&format!("{} has left {}", facts.node, executor.server()));

@@ -1,7 +1,8 @@
-//! Procedures that change a machine's place in a cluster, or replace its data.
+//! Procedures that change a machine's cluster membership or replace its data.
 //!
-//! Each observes facts, turns them into steps by a pure function that may refuse, and applies those in order. `dry_run` prints the
-//! steps instead. After an interruption the same call completes the procedure.
+//! Each procedure gathers facts, turns them into steps with a pure function that may refuse, and applies the
+//! steps in order. `dry_run` prints the steps instead. After an interruption, repeating the call completes
+//! the procedure.
 
 mod drain;
 pub(crate) mod join;

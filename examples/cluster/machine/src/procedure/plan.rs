@@ -1,4 +1,4 @@
-//! Runs the steps of a procedure, or only prints them.
+//! Executes the steps of a procedure, or prints them in a dry run.
 
 use std::fmt::Display;
 

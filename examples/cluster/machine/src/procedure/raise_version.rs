@@ -1,4 +1,5 @@
-//! Raises the Kubernetes version of a running cluster. Every control plane node follows by itself.
+//! Raises the Kubernetes version of a running cluster. Every control plane node picks up the new version
+//! automatically.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -8,7 +9,7 @@ use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::api::{DynamicObject, ListParams};
 use kube::{Client, ResourceExt};
 use kube_api::{ApiServer, Level};
-use kube_api_storage::level::Record;
+use kube_api_storage::level::LevelRecord;
 use kube_cluster_backup::Reason;
 use kube_cluster_compose::{Failure, explained, objects};
 use kube_cluster_programs::progress::Progress;
@@ -16,60 +17,60 @@ use kube_cluster_programs::state_dir;
 use kube_store::MemoryStore;
 
 use super::plan::execute;
-use crate::admin::status::client;
+use crate::admin::status::admin_client;
 use crate::ha::{self, Membership, retry};
 use crate::maintenance::backups;
-use crate::maintenance::state::State;
+use crate::maintenance::state::DataDirState;
 use crate::static_pods::PROGRAM;
-use crate::version::{LocalStore, served};
+use crate::version::{LocalStore, served_version};
 use crate::{MachineConfig, MaintenanceConfig, pki};
 
-/// Raises the Kubernetes version that the cluster serves. A version is never lowered.
+/// Raises the Kubernetes version that the cluster serves. Downgrades are refused.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct RaiseVersion {
     /// The data directory of a running control plane node.
     pub data_dir: PathBuf,
-    /// The new version.
+    /// The target Kubernetes version.
     pub version: Level,
-    /// Go on although a control plane node is down, or runs another build, which may not know the version.
+    /// Proceeds even if a control plane node is down or runs a different build, which may not support the version.
     pub force: bool,
-    /// Only print the steps.
+    /// Prints the steps without applying them.
     pub dry_run: bool,
 }
 
 #[derive(Clone, Debug)]
-enum Facts {
+enum RaiseVersionFacts {
     Worker,
     Stopped,
-    /// In memory, in an external etcd, or the program's own.
+    /// The store is in memory, an external etcd, or a custom backend.
     OtherStore,
     Running {
         stored: Level,
-        /// Why the cluster would not work at the new version.
+        /// The reason why the cluster would not work at the new version, if any.
         obstacle: Option<String>,
-        /// This machine's first.
-        servers: Vec<Server>,
+        /// The cluster's API servers, starting with this machine's.
+        servers: Vec<ApiServerInfo>,
     },
 }
 
 #[derive(Clone, Debug)]
-struct Server {
+struct ApiServerInfo {
     node: String,
     url: String,
-    /// `None` if it does not answer.
-    serves: Option<Level>,
+    /// The version that the API server serves, or `None` if it does not respond.
+    served_version: Option<Level>,
     build: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
-enum Step {
+enum RaiseVersionStep {
     Backup,
     Store(Level),
     Await { node: String, url: String, version: Level },
 }
 
-impl fmt::Display for Step {
+impl fmt::Display for RaiseVersionStep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Backup => f.write_str("take a backup"),
@@ -79,23 +80,23 @@ impl fmt::Display for Step {
     }
 }
 
-fn plan(facts: &Facts, version: Level, force: bool) -> Result<Vec<Step>, String> {
+fn plan(facts: &RaiseVersionFacts, version: Level, force: bool) -> Result<Vec<RaiseVersionStep>, String> {
     let (stored, obstacle, servers) = match facts {
-        Facts::Worker => {
+        RaiseVersionFacts::Worker => {
             return Err("this machine has no control plane: run this on a control plane node".into());
         }
-        Facts::Stopped => {
+        RaiseVersionFacts::Stopped => {
             return Err(
                 "the cluster is not running here: start it, or start it with --emulated-version".into()
             );
         }
-        Facts::OtherStore => {
+        RaiseVersionFacts::OtherStore => {
             return Err(
                 "the store is not in this data directory: start every API server with --emulated-version"
                     .into(),
             );
         }
-        Facts::Running { stored, obstacle, servers } => (*stored, obstacle, servers),
+        RaiseVersionFacts::Running { stored, obstacle, servers } => (*stored, obstacle, servers),
     };
     if version < stored {
         return Err(format!(
@@ -108,10 +109,10 @@ fn plan(facts: &Facts, version: Level, force: bool) -> Result<Vec<Step>, String>
             .clone()
             .map_or(Ok(()), Err)
             .and_then(|()| if force { Ok(()) } else { check_servers(servers) })?;
-        steps = vec![Step::Backup, Step::Store(version)];
+        steps = vec![RaiseVersionStep::Backup, RaiseVersionStep::Store(version)];
     }
-    let behind = servers.iter().filter(|server| server.serves.is_some_and(|serves| serves < version));
-    steps.extend(behind.map(|Server { node, url, .. }| Step::Await {
+    let behind = servers.iter().filter(|server| server.served_version.is_some_and(|serves| serves < version));
+    steps.extend(behind.map(|ApiServerInfo { node, url, .. }| RaiseVersionStep::Await {
         node: node.clone(),
         url: url.clone(),
         version,
@@ -119,9 +120,10 @@ fn plan(facts: &Facts, version: Level, force: bool) -> Result<Vec<Step>, String>
     Ok(steps)
 }
 
-/// An API server that does not know the stored version refuses to start.
-fn check_servers(servers: &[Server]) -> Result<(), String> {
-    if let Some(down) = servers.iter().find(|server| server.serves.is_none()) {
+/// Checks that all API servers respond and run the same build, because one that does not support the stored
+/// version refuses to start.
+fn check_servers(servers: &[ApiServerInfo]) -> Result<(), String> {
+    if let Some(down) = servers.iter().find(|server| server.served_version.is_none()) {
         return Err(format!(
             "cannot tell whether {} knows that version, since it does not answer: start it, or use --force",
             down.node
@@ -137,15 +139,16 @@ fn check_servers(servers: &[Server]) -> Result<(), String> {
 }
 
 impl RaiseVersion {
-    /// The procedure without `force` or `dry_run`.
+    /// Creates the procedure with `force` and `dry_run` off.
     pub fn new(data_dir: PathBuf, version: Level) -> Self {
         Self { data_dir, version, force: false, dry_run: false }
     }
 
-    /// Returns when every control plane node that answers serves the version.
+    /// Raises the version, and returns once every reachable control plane node serves it.
     ///
     /// # Errors
-    /// If the plan is refused, with nothing changed; or if a machine does not follow within three minutes.
+    /// Fails without changing anything if the plan is refused. Also fails if a node does not serve the new
+    /// version within three minutes.
     pub async fn run(self) -> Result<(), Failure> {
         let steps = plan(&self.observe().await?, self.version, self.force)
             .map_err(|refusal| format!("{refusal}; nothing was changed"))?;
@@ -156,28 +159,29 @@ impl RaiseVersion {
         Ok(())
     }
 
-    async fn observe(&self) -> Result<Facts, Failure> {
-        let (dir, state) = (&self.data_dir, State::read(&self.data_dir)?);
+    async fn observe(&self) -> Result<RaiseVersionFacts, Failure> {
+        let (dir, state) = (&self.data_dir, DataDirState::read(&self.data_dir)?);
         if !dir.join("pki/ca.crt").exists() {
-            return Ok(Facts::Worker);
+            return Ok(RaiseVersionFacts::Worker);
         } else if state_dir::holder(dir).is_none() {
-            return Ok(Facts::Stopped);
+            return Ok(RaiseVersionFacts::Stopped);
         } else if state.external_store || !state.has_store {
-            return Ok(Facts::OtherStore);
+            return Ok(RaiseVersionFacts::OtherStore);
         }
         let LocalStore { store, .. } = &LocalStore::open(dir).await?;
-        let record = Record::read(store).await?;
+        let record = LevelRecord::read(store).await?;
         let checked = match record.check_raise(store, self.version).await {
             Ok(()) => check_features(state.api_features, self.version).await,
             Err(error) => Err(error.into()),
         };
         let (obstacle, servers) =
-            (checked.err().map(|error| explained(&*error)), servers(dir, state.server).await?);
-        Ok(Facts::Running { stored: record.level().unwrap_or_default(), obstacle, servers })
+            (checked.err().map(|error| explained(&*error)), list_api_servers(dir, state.server).await?);
+        Ok(RaiseVersionFacts::Running { stored: record.level().unwrap_or_default(), obstacle, servers })
     }
 }
 
-/// Starts an API server in memory with this machine's feature gates, which the new version may have locked.
+/// Validates this machine's feature gates, which the new version may have locked, by building an in-memory
+/// API server with them.
 async fn check_features(arguments: Vec<String>, version: Level) -> Result<(), Failure> {
     let mut machine = MachineConfig::new("/nonexistent");
     (machine.control_plane.store, machine.roles.kube_apiserver_arg) = (crate::Store::Memory, arguments);
@@ -186,8 +190,8 @@ async fn check_features(arguments: Vec<String>, version: Level) -> Result<(), Fa
     Ok(options.apply(builder).await?.0.level(version).build().await.map(drop)?)
 }
 
-async fn servers(dir: &Path, own_url: String) -> Result<Vec<Server>, Failure> {
-    let (admin, machine) = (client(dir).await?, MachineConfig::stored(dir)?);
+async fn list_api_servers(dir: &Path, own_url: String) -> Result<Vec<ApiServerInfo>, Failure> {
+    let (admin, machine) = (admin_client(dir).await?, MachineConfig::stored(dir)?);
     let mut urls = vec![(machine.node_name(), own_url)];
     if let Some(membership) = Membership::read(dir)? {
         let nodes = objects::all::<Node>(&admin).list(&ListParams::default().labels(ha::LABEL)).await?;
@@ -195,8 +199,9 @@ async fn servers(dir: &Path, own_url: String) -> Result<Vec<Server>, Failure> {
         urls.extend(others.filter_map(|node| Some((node.name_any(), membership.server(internal_ip(node)?)))));
     }
     let describe = async |(node, url): (String, String)| {
-        let (serves, build) = (serves(&machine, &url).await.ok(), build(&admin, &node).await);
-        Server { node, url, serves, build }
+        let (serves, build) =
+            (fetch_served_version(&machine, &url).await.ok(), fetch_build_id(&admin, &node).await);
+        ApiServerInfo { node, url, served_version: serves, build }
     };
     Ok(futures::future::join_all(urls.into_iter().map(describe)).await)
 }
@@ -206,35 +211,35 @@ fn internal_ip(node: &DynamicObject) -> Option<std::net::IpAddr> {
     addresses.find(|address| address["type"] == "InternalIP")?["address"].as_str()?.parse().ok()
 }
 
-async fn serves(machine: &MachineConfig, url: &str) -> Result<Level, Failure> {
-    let asked = async { served(&pki::admin_of(machine, url).await?).await };
-    tokio::time::timeout(std::time::Duration::from_secs(5), asked).await?
+async fn fetch_served_version(machine: &MachineConfig, url: &str) -> Result<Level, Failure> {
+    let request = async { served_version(&pki::admin_client(machine, url).await?).await };
+    tokio::time::timeout(std::time::Duration::from_secs(5), request).await?
 }
 
-async fn build(admin: &Client, node: &str) -> Option<String> {
+async fn fetch_build_id(admin: &Client, node: &str) -> Option<String> {
     let pod =
         objects::namespaced::<Pod>(admin, "kube-system").get(&format!("kube-apiserver-{node}")).await.ok()?;
     pod.annotations().get(PROGRAM)?.split('.').next().map(str::to_owned)
 }
 
-async fn apply(dir: &Path, step: Step) -> Result<(), Failure> {
+async fn apply(dir: &Path, step: RaiseVersionStep) -> Result<(), Failure> {
     match step {
-        Step::Backup => {
+        RaiseVersionStep::Backup => {
             let (_, file) =
                 backups::take(dir, &MaintenanceConfig::stored(dir)?, Reason::Manual, None).await?;
             Progress::new().say(&format!("{} is written and verified", file.display()));
         }
-        Step::Store(version) => {
+        RaiseVersionStep::Store(version) => {
             let LocalStore { store, .. } = &LocalStore::open(dir).await?;
-            Record::read(store).await?.raise(store, version).await?;
+            LevelRecord::read(store).await?.raise(store, version).await?;
         }
-        Step::Await { node, url, version } => {
+        RaiseVersionStep::Await { node, url, version } => {
             let machine = MachineConfig::stored(dir)?;
             let behind = |serves| {
                 format!("{node} still serves {serves}: restart its `cluster`, and run this again").into()
             };
             retry(|| async {
-                serves(&machine, &url)
+                fetch_served_version(&machine, &url)
                     .await
                     .and_then(|serves| if serves < version { Err(behind(serves)) } else { Ok(()) })
             })

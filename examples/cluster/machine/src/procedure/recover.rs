@@ -1,4 +1,4 @@
-//! `cluster recover`: the surviving machine of a control plane becomes the whole of it.
+//! `cluster recover`: after etcd has lost quorum, makes a surviving node the only control plane node.
 
 mod executor;
 mod plan;
@@ -13,38 +13,38 @@ use kube_cluster_programs::state_dir::{StateDir, holder};
 
 use super::plan::execute;
 use crate::ha::{EtcdMembers, Membership};
-use crate::maintenance::state::State;
+use crate::maintenance::state::DataDirState;
 use crate::maintenance::store;
 use crate::{MachineConfig, fence, maintenance};
-use executor::Executor;
-use plan::{Facts, Member, plan};
+use executor::RecoverExecutor;
+use plan::{LocalMemberState, RecoverFacts, plan};
 
 pub(super) use executor::stop_static_pods;
 
-/// Makes a surviving control plane node the only one.
+/// Recovers from a loss of etcd quorum by making a surviving control plane node the only member.
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct Recover {
     /// The machine's data directory.
     pub data_dir: PathBuf,
-    /// Go on although the other control plane nodes cannot be asked.
+    /// Proceeds even if the other control plane nodes cannot be reached.
     pub force: bool,
-    /// Only print the steps.
+    /// Prints the steps without applying them.
     pub dry_run: bool,
 }
 
 impl Recover {
-    /// Runs the procedure.
+    /// Runs the recovery.
     ///
     /// # Errors
-    /// If this machine is no etcd member, the others may have a quorum, or a step fails.
+    /// Fails if this machine is not an etcd member, the other members may have quorum, or a step fails.
     pub async fn run(self) -> Result<(), Failure> {
         let dir = &self.data_dir;
-        // A mistyped directory is not created by locking it.
+        // Lock only an existing store, so that locking does not create a mistyped directory.
         let lock = if self.dry_run || !store::exists(dir) { None } else { StateDir::open(dir).ok() };
         let is_running = if self.dry_run { holder(dir).is_some() } else { lock.is_none() };
         let steps = plan(&self.observe(is_running).await?)?;
-        let executor = Executor::new(MachineConfig::stored(dir)?);
+        let executor = RecoverExecutor::new(MachineConfig::stored(dir)?);
         let outcome = execute(steps, self.dry_run, async |step| executor.apply(step).await).await;
         outcome.inspect_err(|_| executor.restart_etcd_after_failure())?;
         if lock.is_some() {
@@ -53,19 +53,21 @@ impl Recover {
         Ok(())
     }
 
-    async fn observe(&self, is_running: bool) -> Result<Facts, Failure> {
+    async fn observe(&self, is_running: bool) -> Result<RecoverFacts, Failure> {
         let dir = &self.data_dir;
-        State::read(dir)?;
+        DataDirState::read(dir)?;
         let member = match Membership::read(dir)?.filter(|membership| membership.votes && store::exists(dir))
         {
-            None => Member::None,
+            None => LocalMemberState::None,
             Some(own) if own.departure.is_some() || maintenance::refuse_removed(dir).is_err() => {
-                Member::Removed
+                LocalMemberState::Removed
             }
-            Some(_) if store::has_quorum(dir).await => Member::HasQuorum,
-            Some(membership) => Member::NoQuorum(EtcdMembers::new(dir, &membership)?.survey(dir).await?),
+            Some(_) if store::has_quorum(dir).await => LocalMemberState::HasQuorum,
+            Some(membership) => {
+                LocalMemberState::NoQuorum(EtcdMembers::new(dir, &membership)?.probe_peers(dir).await?)
+            }
         };
         let has_epoch = !fence::read_epochs(dir)?.is_empty();
-        Ok(Facts { member, has_epoch, is_running, force: self.force })
+        Ok(RecoverFacts { member, has_epoch, is_running, force: self.force })
     }
 }

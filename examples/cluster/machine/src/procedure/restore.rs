@@ -1,12 +1,12 @@
-//! `cluster restore`.
+//! `cluster restore`: replaces a machine's data with a backup.
 //!
-//! | module | job |
+//! | module | purpose |
 //! |---|---|
-//! | `facts` | observes the machine, its peers and the staged backup |
-//! | `plan` | the steps, or a refusal |
-//! | `executor` | applies them |
+//! | `facts` | inspects the machine, its peers and the staged backup |
+//! | `plan` | computes the steps, or refuses the restore |
+//! | `executor` | applies the steps |
 //! | `config_file` | adapts a `config.yaml` to the restored machine |
-//! | `report` | the nodes and volumes that need attention afterwards |
+//! | `report` | lists the nodes and volumes that need attention after the restore |
 
 mod config_file;
 mod executor;
@@ -30,51 +30,53 @@ use kube_store::{Config, EmbeddedStore};
 use super::plan::execute;
 use crate::maintenance::{backups, state};
 use crate::{AddressRanges, Backends, BackupTarget, MachineConfig, ranges};
-use executor::Executor;
-use plan::{Facts, plan};
+use executor::RestoreExecutor;
+use plan::{RestoreFacts, plan};
 use report::Inventory;
 
 /// Replaces a machine's data with a backup.
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct Restore {
-    /// A file of `cluster backup` or of `etcdctl snapshot save`, or s3:NAME as `cluster backup --list` prints it.
+    /// A file from `cluster backup` or `etcdctl snapshot save`, or `s3:NAME` as printed by `cluster backup --list`.
     pub file: PathBuf,
-    /// The age identity file that decrypts it.
+    /// The age identity file that decrypts the backup.
     pub identity: Option<PathBuf>,
-    /// Only check the file, and print the steps or what would refuse them. The cluster may be running.
+    /// Validates the file and prints the steps, or the reason why the restore would be refused. The cluster
+    /// may be running.
     pub dry_run: bool,
-    /// Restore although this is a worker, other control plane nodes run or cannot be asked, or a range overlaps a host network.
+    /// Restores even if this machine is a worker, other control plane nodes are running or unreachable, or a
+    /// CIDR overlaps a host network.
     pub force: bool,
-    /// The Service CIDR of a snapshot that does not record it.
+    /// The Service CIDR, for a snapshot that does not record one.
     pub service_cidr: Option<IpNet>,
-    /// The pod CIDR of a snapshot that does not record it.
+    /// The pod CIDR, for a snapshot that does not record one.
     pub cluster_cidr: Option<IpNet>,
     /// The machine's data directory.
     pub data_dir: PathBuf,
-    /// Where `s3:NAME` is.
+    /// The S3 location from which `s3:NAME` is downloaded.
     pub target: BackupTarget,
-    /// The caller's own parts. A program with its own store is refused.
+    /// The caller's custom backends. The restore is refused if they include a custom store.
     pub backends: Backends,
 }
 
-/// A backup that is unpacked and checked, and what a restore of it would find.
-struct Prepared {
-    executor: Executor,
-    facts: Facts,
+/// An unpacked and verified backup, with the facts needed to plan its restore.
+struct PreparedRestore {
+    executor: RestoreExecutor,
+    facts: RestoreFacts,
     inventory: Inventory,
 }
 
 impl Restore {
-    /// Runs the procedure.
+    /// Runs the restore.
     ///
     /// # Errors
-    /// If the file is unusable. Unless it is a dry run, also if the restore is refused or a step fails.
+    /// Fails if the file is unusable. Except in a dry run, also fails if the restore is refused or a step fails.
     pub async fn run(self) -> Result<(), Failure> {
         let dir = &self.data_dir;
         let is_new = !dir.exists();
         make_private(dir)?;
-        let outcome = if self.dry_run { self.describe().await } else { self.restore().await };
+        let outcome = if self.dry_run { self.run_dry().await } else { self.restore().await };
         if is_new && !dir.join(state::FILE).exists() {
             json_file::remove(&dir.join("lock"))?;
             std::fs::remove_dir(dir)?;
@@ -84,21 +86,21 @@ impl Restore {
 
     async fn restore(&self) -> Result<(), Failure> {
         let staged = self.stage(&self.data_dir).await?;
-        let (what, _lock) = (described(&staged), StateDir::open(&self.data_dir)?);
-        let Prepared { mut executor, facts, inventory } = self.prepare(staged).await?;
+        let (description, _lock) = (describe_backup(&staged), StateDir::open(&self.data_dir)?);
+        let PreparedRestore { mut executor, facts, inventory } = self.prepare(staged).await?;
         execute(plan(&facts)?, false, async |step| executor.apply(step).await).await?;
-        let closing = format!("{what} is restored: {}", report::how_to_start(&facts));
+        let closing = format!("{description} is restored: {}", report::how_to_start(&facts));
         for line in report::notes(&facts, &inventory).iter().chain([&closing]) {
             Progress::new().say(line);
         }
         Ok(())
     }
 
-    async fn describe(&self) -> Result<(), Failure> {
+    async fn run_dry(&self) -> Result<(), Failure> {
         let (staged, terminal) = (self.stage(&self.data_dir).await?, Progress::new());
-        let what = described(&staged);
-        let Prepared { facts, inventory, .. } = self.prepare(staged).await?;
-        terminal.say(&format!("{what} can be restored"));
+        let description = describe_backup(&staged);
+        let PreparedRestore { facts, inventory, .. } = self.prepare(staged).await?;
+        terminal.say(&format!("{description} can be restored"));
         match plan(&facts) {
             Ok(steps) => execute(steps, true, async |_| Ok(())).await?,
             Err(refusal) => terminal.say(&format!("dry run: a restore here would be refused now: {refusal}")),
@@ -116,25 +118,28 @@ impl Restore {
         let Some(name) = self.file.to_str().and_then(|file| file.strip_prefix("s3:")) else {
             return Ok(Staged::stage(&self.file, dir, &config).await?);
         };
-        let copy = backups::temporary(dir)?;
+        let copy = backups::create_temp_file(dir)?;
         backups::download(&self.target.clone().or_stored(dir)?, &name.parse()?, copy.path()).await?;
         Ok(Staged::stage(copy.path(), dir, &config).await?)
     }
 
-    async fn prepare(&self, staged: Staged) -> Result<Prepared, Failure> {
-        let machine = MachineConfig { backends: self.backends.clone(), ..facts::recorded(&self.data_dir) };
+    async fn prepare(&self, staged: Staged) -> Result<PreparedRestore, Failure> {
+        let machine = MachineConfig {
+            backends: self.backends.clone(),
+            ..facts::read_config_best_effort(&self.data_dir)
+        };
         let store = EmbeddedStore::open(staged.dir().join("store"), Config::default()).await?;
-        let restored = self.settle_ranges(&machine, &staged, &store).await?;
-        let mut facts = facts::in_files(&machine, &staged, self.force);
+        let restored = self.resolve_ranges(&machine, &staged, &store).await?;
+        let mut facts = facts::gather_from_files(&machine, &staged, self.force);
         if !self.force {
             facts.preflight = facts::preflight(&machine, &restored, &store).await;
         }
         let inventory = Inventory::read(&machine.data_dir, &store).await?;
-        Ok(Prepared { executor: Executor::new(machine, staged), facts, inventory })
+        Ok(PreparedRestore { executor: RestoreExecutor::new(machine, staged), facts, inventory })
     }
 
     /// Validates the CIDRs, writes `ranges.json` into the staging directory, and returns the configuration of the restored cluster.
-    async fn settle_ranges(
+    async fn resolve_ranges(
         &self,
         machine: &MachineConfig,
         staged: &Staged,
@@ -144,12 +149,12 @@ impl Restore {
         (ranges.services, ranges.pods) =
             (self.service_cidr.unwrap_or(ranges.services), self.cluster_cidr.unwrap_or(ranges.pods));
         let restored = MachineConfig { data_dir: staged.dir().to_owned(), ranges, ..machine.clone() };
-        let settled = ranges::settle(&restored, Some(store), &Progress::new()).await;
+        let settled = ranges::resolve_and_save(&restored, Some(store), &Progress::new()).await;
         Ok(settled.map_err(|error| format!("{error}; nothing was changed"))?.0)
     }
 }
 
-fn described(staged: &Staged) -> String {
+fn describe_backup(staged: &Staged) -> String {
     let backup =
         |it: &Manifest| format!("the backup of {} from {}", it.node, it.created.strftime("%F %T UTC"));
     staged.manifest().map_or_else(|| "the etcd snapshot".to_owned(), backup)

@@ -1,4 +1,4 @@
-//! `cluster certificate rotate-ca`.
+//! `cluster certificate rotate-ca`: rotates the cluster's CAs and service account key in phases.
 
 mod plan;
 #[cfg(test)]
@@ -20,29 +20,30 @@ use tokio::time::{Instant, sleep, timeout};
 use super::plan::execute;
 use crate::admin::status;
 use crate::ha::{Membership, retry};
-use crate::maintenance::keys::{self, Trusted};
-use crate::maintenance::state::State;
-use plan::{Facts, Phase, Step, plan};
+use crate::maintenance::keys::{self, TrustedKeys};
+use crate::maintenance::state::DataDirState;
+use plan::{RotateCaStep, RotationFacts, RotationPhase, plan};
 
-/// How long nodes may take to follow a phase.
+/// How long to wait for the other nodes to complete the previous phase.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Replaces the CAs and the service account key of one control plane node. Each phase is run on all of them before the next.
+/// Rotates the CAs and the service account key on one control plane node. Run each phase on every control
+/// plane node before starting the next.
 ///
-/// A phase fails if it does not follow the one before, on this machine or on another node.
+/// A phase fails unless the previous phase is complete on this machine and on all other nodes.
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct RotateCa {
     /// The machine's data directory.
     pub data_dir: PathBuf,
-    /// Go on whatever phase the other nodes are in.
+    /// Proceeds regardless of which phase the other nodes are in.
     pub force: bool,
-    /// Only print the steps.
+    /// Prints the steps without applying them.
     pub dry_run: bool,
 }
 
 impl RotateCa {
-    /// Writes new keys to `file`, which must not exist.
+    /// Generates new keys and writes them to `file`, which must not exist.
     pub fn create(file: &Path, only_service_account_key: bool) -> Result<(), Failure> {
         let authorities: &[&str] = if only_service_account_key { &[] } else { &AUTHORITIES };
         if file.exists() {
@@ -58,31 +59,31 @@ impl RotateCa {
         Ok(())
     }
 
-    /// Phase 1: trusts the keys of `file` beside the old ones.
+    /// Phase 1: trusts the keys in `file` in addition to the old keys.
     pub async fn trust(&self, file: &Path) -> Result<(), Failure> {
         let rotation: Rotation =
             json_file::read(file)?.ok_or_else(|| format!("{} does not exist", file.display()))?;
-        Trusted::read(&self.data_dir)?;
+        TrustedKeys::read(&self.data_dir)?;
         rotation.validate(&self.data_dir.join("pki"))?;
-        self.run(Phase::Trust(rotation)).await
+        self.run(RotationPhase::Trust(rotation)).await
     }
 
     /// Phase 2: signs with the new keys.
     pub async fn switch(&self) -> Result<(), Failure> {
-        self.run(Phase::Switch).await
+        self.run(RotationPhase::Switch).await
     }
 
     /// Phase 3: deletes the old keys.
     pub async fn finish(&self) -> Result<(), Failure> {
-        self.run(Phase::Finish).await
+        self.run(RotationPhase::Finish).await
     }
 
-    /// Instead of phase 2: deletes the new keys.
+    /// Aborts the rotation after phase 1 by deleting the new keys.
     pub async fn abort(&self) -> Result<(), Failure> {
-        self.run(Phase::Abort).await
+        self.run(RotationPhase::Abort).await
     }
 
-    async fn run(&self, phase: Phase) -> Result<(), Failure> {
+    async fn run(&self, phase: RotationPhase) -> Result<(), Failure> {
         let steps = plan(&phase, &self.observe(&phase).await?)?;
         execute(steps, self.dry_run, async |step| apply(&self.data_dir, step).await).await?;
         if !self.dry_run {
@@ -91,38 +92,39 @@ impl RotateCa {
         Ok(())
     }
 
-    async fn observe(&self, phase: &Phase) -> Result<Facts, Failure> {
+    async fn observe(&self, phase: &RotationPhase) -> Result<RotationFacts, Failure> {
         let (dir, pki) = (&self.data_dir, self.data_dir.join("pki"));
-        let own = Trusted::read(dir)?;
-        let mut facts = Facts {
-            taken: Rotation::step(&pki)?,
+        let own = TrustedKeys::read(dir)?;
+        let mut facts = RotationFacts {
+            reached_step: Rotation::step(&pki)?,
             interrupted: Rotation::interrupted(&pki)?,
             is_redundant: !own.has_overlap(),
             is_running: state_dir::holder(dir).is_some(),
             has_peers: Membership::read(dir)?.is_some(),
-            obstacles: Ok(Vec::new()),
+            blocking_nodes: Ok(Vec::new()),
             force: self.force,
         };
-        if plan::asks_nodes(phase, &facts) {
-            facts.obstacles = self.obstacles(phase, &own).await.map_err(|error| reach::explained(&*error));
+        if plan::needs_node_check(phase, &facts) {
+            facts.blocking_nodes =
+                self.wait_for_nodes(phase, &own).await.map_err(|error| reach::explained(&*error));
         }
         Ok(facts)
     }
 
-    /// The nodes that do not allow the phase. Those that lag behind get time to follow.
-    async fn obstacles(&self, phase: &Phase, own: &Trusted) -> Result<Vec<String>, Failure> {
-        let is_obstacle = |node: &&kube::api::DynamicObject| match phase {
-            Phase::Abort => own.is_overtaken_by(node.annotations()),
-            Phase::Finish => !own.is_shared_by(node.annotations(), RotationStep::Switched),
+    /// Returns the nodes that block the phase, after giving lagging nodes time to catch up.
+    async fn wait_for_nodes(&self, phase: &RotationPhase, own: &TrustedKeys) -> Result<Vec<String>, Failure> {
+        let is_blocking = |node: &&kube::api::DynamicObject| match phase {
+            RotationPhase::Abort => own.is_overtaken_by(node.annotations()),
+            RotationPhase::Finish => !own.is_shared_by(node.annotations(), RotationStep::Switched),
             _ => !own.is_shared_by(node.annotations(), RotationStep::Trusted),
         };
-        let end =
-            Instant::now() + if self.dry_run || *phase == Phase::Abort { Duration::ZERO } else { TIMEOUT };
+        let deadline = Instant::now()
+            + if self.dry_run || *phase == RotationPhase::Abort { Duration::ZERO } else { TIMEOUT };
         loop {
-            let api = objects::all::<Node>(&status::client(&self.data_dir).await?);
+            let api = objects::all::<Node>(&status::admin_client(&self.data_dir).await?);
             let nodes = timeout(TIMEOUT, api.list(&Default::default())).await??;
-            let names = Vec::from_iter(nodes.iter().filter(is_obstacle).map(ResourceExt::name_any));
-            if names.is_empty() || Instant::now() >= end {
+            let names = Vec::from_iter(nodes.iter().filter(is_blocking).map(ResourceExt::name_any));
+            if names.is_empty() || Instant::now() >= deadline {
                 return Ok(names);
             }
             sleep(Duration::from_secs(1)).await;
@@ -130,19 +132,19 @@ impl RotateCa {
     }
 }
 
-async fn apply(dir: &Path, step: Step) -> Result<(), Failure> {
+async fn apply(dir: &Path, step: RotateCaStep) -> Result<(), Failure> {
     let pki = dir.join("pki");
     match step {
-        Step::Edit(Phase::Trust(rotation)) => Ok(rotation.trust(&pki)?),
-        Step::Edit(Phase::Switch) => Ok(Rotation::switch(&pki)?),
-        Step::Edit(Phase::Finish) => Ok(Rotation::finish(&pki)?),
-        Step::Edit(Phase::Abort) => Ok(Rotation::abort(&pki)?),
-        Step::WaitForRestart => retry(|| async { check_loaded(dir) }).await,
+        RotateCaStep::Edit(RotationPhase::Trust(rotation)) => Ok(rotation.trust(&pki)?),
+        RotateCaStep::Edit(RotationPhase::Switch) => Ok(Rotation::switch(&pki)?),
+        RotateCaStep::Edit(RotationPhase::Finish) => Ok(Rotation::finish(&pki)?),
+        RotateCaStep::Edit(RotationPhase::Abort) => Ok(Rotation::abort(&pki)?),
+        RotateCaStep::WaitForRestart => retry(|| async { check_loaded(dir) }).await,
     }
 }
 
 fn check_loaded(dir: &Path) -> Result<(), Failure> {
-    let state = State::read(dir)?;
+    let state = DataDirState::read(dir)?;
     match state.is_ready && state.keys == keys::digest(dir) {
         true => Ok(()),
         false => Err("the files are changed, but `cluster` has not loaded them: see its log".into()),

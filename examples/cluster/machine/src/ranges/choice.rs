@@ -1,65 +1,80 @@
-//! Which ranges a cluster gets, and which it keeps. Pure.
+//! Chooses the CIDRs of a new cluster, and validates changes to those of an existing one. Does no I/O.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnet::{IpNet, Ipv4Net};
 use kube_node::network::host::{HostNetwork, Network};
 
-use super::stored::Stored;
+use super::stored::StoredCidrs;
 
-/// The ranges of Services, pods and load balancers.
-pub(crate) type Ranges = [IpNet; 3];
+/// The Service, pod and load balancer CIDRs, in that order.
+pub(crate) type PrimaryCidrs = [IpNet; 3];
 
 #[derive(Clone, Copy)]
-pub(super) struct Kind {
+pub(super) struct CidrKind {
     pub(super) flag: &'static str,
     pub(super) users: &'static str,
     pub(super) default: IpNet,
-    /// The prefix length of a substitute for the default.
-    length: u8,
-    /// Whether objects keep their addresses when the range changes.
-    binds: bool,
+    /// The prefix length of a fallback CIDR that replaces the default.
+    fallback_prefix_len: u8,
+    /// Whether existing objects keep their addresses when the CIDR changes, so that it cannot be moved.
+    is_immovable: bool,
 }
 
 const fn net(a: u8, b: u8, length: u8) -> IpNet {
     IpNet::V4(Ipv4Net::new_assert(Ipv4Addr::new(a, b, 0, 0), length))
 }
 
-pub(super) const KINDS: [Kind; 3] = [
-    Kind { flag: "service-cidr", users: "Services", default: net(10, 96, 12), length: 16, binds: true },
-    Kind { flag: "cluster-cidr", users: "pods", default: net(10, 244, 16), length: 16, binds: true },
-    Kind {
+pub(super) const KINDS: [CidrKind; 3] = [
+    CidrKind {
+        flag: "service-cidr",
+        users: "Services",
+        default: net(10, 96, 12),
+        fallback_prefix_len: 16,
+        is_immovable: true,
+    },
+    CidrKind {
+        flag: "cluster-cidr",
+        users: "pods",
+        default: net(10, 244, 16),
+        fallback_prefix_len: 16,
+        is_immovable: true,
+    },
+    CidrKind {
         flag: "load-balancer-cidr",
         users: "load balancers",
         default: net(10, 112, 24),
-        length: 24,
-        binds: false,
+        fallback_prefix_len: 24,
+        is_immovable: false,
     },
 ];
 
-/// The default range of load balancers where IPv6 is the primary family.
-pub(super) const BALANCERS_6: IpNet =
+/// The default load balancer CIDR when IPv6 is the primary family.
+pub(super) const DEFAULT_LOAD_BALANCER_CIDR_V6: IpNet =
     IpNet::new_assert(IpAddr::V6(Ipv6Addr::new(0xfd00, 0x10, 0x112, 0, 0, 0, 0, 0)), 112);
 
-/// Where substitutes come from. Far from the default first: a LAN has sister networks that no route tells of.
-const POOLS: [IpNet; 5] =
+/// The pools from which fallback CIDRs are taken. Pools far from the defaults come first, because a LAN often
+/// has neighboring subnets that appear in no route.
+const FALLBACK_POOLS: [IpNet; 5] =
     [net(10, 42, 15), net(172, 24, 13), net(100, 96, 11), net(198, 18, 15), net(10, 0, 8)];
 
 pub(super) fn overlap(one: IpNet, other: IpNet) -> bool {
     one.contains(&other) || other.contains(&one)
 }
 
-/// The ranges of a new cluster: those that were typed, else the defaults, else the first free ones.
-pub(super) fn choose(typed: [Option<IpNet>; 3], host: &HostNetwork) -> Result<Ranges, String> {
-    refuse_typed(typed, host)?;
+/// Chooses a new cluster's CIDRs: the explicit value, else the default, else the first free fallback.
+pub(super) fn choose(explicit: [Option<IpNet>; 3], host: &HostNetwork) -> Result<PrimaryCidrs, String> {
+    validate_explicit(explicit, host)?;
     let (mut taken, mut ranges): (Vec<_>, _) =
-        (typed.into_iter().flatten().collect(), KINDS.map(|kind| kind.default));
-    for ((kind, typed), range) in KINDS.iter().zip(typed).zip(&mut ranges) {
+        (explicit.into_iter().flatten().collect(), KINDS.map(|kind| kind.default));
+    for ((kind, explicit), range) in KINDS.iter().zip(explicit).zip(&mut ranges) {
         let is_free = |range: &IpNet| {
             host.overlap(*range).is_none() && !taken.iter().any(|other| overlap(*range, *other))
         };
-        let substitutes = POOLS.iter().flat_map(|pool| pool.subnets(kind.length).into_iter().flatten());
-        let found = typed.or_else(|| [kind.default].into_iter().chain(substitutes).find(is_free));
+        let fallbacks = FALLBACK_POOLS
+            .iter()
+            .flat_map(|pool| pool.subnets(kind.fallback_prefix_len).into_iter().flatten());
+        let found = explicit.or_else(|| [kind.default].into_iter().chain(fallbacks).find(is_free));
         *range = found.ok_or_else(|| {
             format!("no private range is free for {}: set one with --{}", kind.users, kind.flag)
         })?;
@@ -68,11 +83,11 @@ pub(super) fn choose(typed: [Option<IpNet>; 3], host: &HostNetwork) -> Result<Ra
     Ok(ranges)
 }
 
-fn refuse_typed(typed: [Option<IpNet>; 3], host: &HostNetwork) -> Result<(), String> {
-    let typed: Vec<_> =
-        KINDS.iter().zip(typed).filter_map(|(kind, range)| Some((kind.flag, range?))).collect();
-    for (n, (flag, range)) in typed.iter().enumerate() {
-        let other = typed.iter().take(n).find(|(_, other)| overlap(*range, *other));
+fn validate_explicit(explicit: [Option<IpNet>; 3], host: &HostNetwork) -> Result<(), String> {
+    let explicit: Vec<_> =
+        KINDS.iter().zip(explicit).filter_map(|(kind, range)| Some((kind.flag, range?))).collect();
+    for (n, (flag, range)) in explicit.iter().enumerate() {
+        let other = explicit.iter().take(n).find(|(_, other)| overlap(*range, *other));
         let other = other.map(|(flag, range)| format!("--{flag} {range}"));
         if let Some(other) = other.or_else(|| Some(format!("this machine's {}", host.overlap(*range)?))) {
             return Err(format!(
@@ -83,15 +98,21 @@ fn refuse_typed(typed: [Option<IpNet>; 3], host: &HostNetwork) -> Result<(), Str
     Ok(())
 }
 
-/// The ranges of a cluster that exists. A flag may make a range wider or narrower, but not move it from under the objects that use it.
-pub(super) fn keep(typed: [Option<IpNet>; 3], stored: &Stored) -> Result<Ranges, String> {
+/// Returns an existing cluster's CIDRs. A flag may widen or narrow a CIDR, but not move it away from the
+/// addresses that objects already use.
+pub(super) fn resolve_existing(
+    explicit: [Option<IpNet>; 3],
+    stored: &StoredCidrs,
+) -> Result<PrimaryCidrs, String> {
     let mut ranges = KINDS.map(|kind| kind.default);
-    for (n, (Kind { flag, users, binds, .. }, range)) in KINDS.iter().zip(&mut ranges).enumerate() {
-        *range = typed[n].or(stored.ranges[n]).unwrap_or(*range);
+    for (n, (CidrKind { flag, users, is_immovable: binds, .. }, range)) in
+        KINDS.iter().zip(&mut ranges).enumerate()
+    {
+        *range = explicit[n].or(stored.ranges[n]).unwrap_or(*range);
         match (stored.ranges[n], stored.in_use[n]) {
-            (Some(known), _) if *binds && known.network() != range.network() => {
+            (Some(stored_range), _) if *binds && stored_range.network() != range.network() => {
                 return Err(format!(
-                    "--{flag} {range}: this cluster's {users} have addresses of {known}; leave the flag out"
+                    "--{flag} {range}: this cluster's {users} have addresses of {stored_range}; leave the flag out"
                 ));
             }
             (None, Some(used)) if !range.contains(&used) => {
@@ -105,9 +126,10 @@ pub(super) fn keep(typed: [Option<IpNet>; 3], stored: &Stored) -> Result<Ranges,
     Ok(ranges)
 }
 
-/// Refuses to be a node of a cluster with these ranges. Routes through `server`, one of its machines, lead into the cluster and are no obstacle.
+/// Refuses to join a cluster whose CIDRs overlap a host network. Routes via `server`, one of the cluster's
+/// machines, lead into the cluster and do not count.
 pub(crate) fn refuse_overlap(
-    ranges: Ranges,
+    ranges: PrimaryCidrs,
     host: &HostNetwork,
     server: Option<IpAddr>,
 ) -> Result<(), String> {
@@ -121,10 +143,10 @@ pub(crate) fn refuse_overlap(
     })
 }
 
-/// Where the machine has come to use a network within the cluster's ranges, for a person. Single addresses and routes to nothing but a range are what
-/// people set up to reach a cluster.
-pub(crate) fn conflicts(ranges: Ranges, host: &HostNetwork) -> Vec<String> {
-    let conflict = |(kind, range): (&Kind, IpNet)| {
+/// Describes the host networks that overlap the cluster's CIDRs. Ignores single addresses and routes that lie
+/// entirely within a CIDR, because administrators add those to reach the cluster.
+pub(crate) fn conflicts(ranges: PrimaryCidrs, host: &HostNetwork) -> Vec<String> {
+    let conflict = |(kind, range): (&CidrKind, IpNet)| {
         let is_foreign = |network: &&Network| match network {
             Network::Address(subnet, _) => subnet.prefix_len() < subnet.max_prefix_len(),
             Network::Route(to, _) => !range.contains(to),

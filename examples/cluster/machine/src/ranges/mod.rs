@@ -1,4 +1,5 @@
-//! The cluster's address ranges: chosen at the first start so that they miss the machine's networks, and kept from then on.
+//! The cluster's CIDRs. They are chosen at the first start to avoid the host's networks, and persisted from
+//! then on.
 
 mod choice;
 mod second;
@@ -15,12 +16,12 @@ use kube_node::network::mesh::Mode;
 use kube_store::Store;
 
 use crate::MachineConfig;
-use choice::{KINDS, Ranges};
-use stored::Stored;
+use choice::{KINDS, PrimaryCidrs};
+use stored::StoredCidrs;
 
 pub(super) use choice::{conflicts, refuse_overlap};
 
-/// A cluster's address ranges.
+/// A cluster's Service, pod and load balancer CIDRs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct AddressRanges {
@@ -28,7 +29,7 @@ pub struct AddressRanges {
     pub services: IpNet,
     /// The pod CIDR. Default: 10.244.0.0/16, or a free range.
     pub pods: IpNet,
-    /// The addresses of Services of type LoadBalancer. Default: 10.112.0.0/24, or a free range.
+    /// The CIDR for Services of type LoadBalancer. Default: 10.112.0.0/24, or a free range.
     pub load_balancers: IpNet,
     /// The Service CIDR of the secondary IP family, for dual stack.
     pub second_services: Option<IpNet>,
@@ -43,82 +44,98 @@ impl Default for AddressRanges {
     }
 }
 
-/// As a flag takes them.
+/// Formats CIDRs as a comma-separated flag value.
 pub(crate) fn comma_separated(ranges: &[IpNet]) -> String {
     ranges.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }
 
-/// The configuration with the ranges that are in force, and whether this is the cluster's first start. `store` is `None` where static pods have it.
-pub(super) async fn settle(
+/// Resolves and saves the effective CIDRs. Returns the updated configuration, and whether this is the
+/// cluster's first start. `store` is `None` if the store runs as a static pod.
+pub(super) async fn resolve_and_save(
     machine: &MachineConfig,
     store: Option<&dyn Store>,
     progress: &Progress,
 ) -> Result<(MachineConfig, bool), Failure> {
-    let stored = Stored::read(machine, store).await?;
+    let stored = StoredCidrs::read(machine, store).await?;
     let settled = match &stored {
-        None => with(machine, first(machine, |line| progress.say(&format!("  {line}")))?),
-        Some(stored) => kept(machine, stored)?,
+        None => {
+            with_primary_cidrs(machine, choose_initial(machine, |line| progress.say(&format!("  {line}")))?)
+        }
+        Some(stored) => apply_stored(machine, stored)?,
     };
-    json_file::write(&machine.data_dir.join(stored::FILE), &stored::Record::from(&settled))?;
+    json_file::write(&machine.data_dir.join(stored::FILE), &stored::RangesFile::from(&settled))?;
     Ok((settled, stored.is_none()))
 }
 
-/// The configuration with the ranges of the data folder, if it has any.
-pub(super) fn remembered(machine: &MachineConfig) -> Result<Option<MachineConfig>, Failure> {
-    Stored::in_folder(&machine.data_dir)?.map(|stored| kept(machine, &stored)).transpose()
+/// Returns the configuration with the CIDRs saved in the data directory, if there are any.
+pub(super) fn load_saved(machine: &MachineConfig) -> Result<Option<MachineConfig>, Failure> {
+    StoredCidrs::from_data_dir(&machine.data_dir)?.map(|stored| apply_stored(machine, &stored)).transpose()
 }
 
-fn kept(machine: &MachineConfig, stored: &Stored) -> Result<MachineConfig, Failure> {
-    let mut kept = with(machine, choice::keep(typed(machine), stored)?);
-    [kept.ranges.second_services, kept.ranges.second_pods] =
-        second::keep(second::of(machine), stored.second)?;
-    Ok(kept)
+fn apply_stored(machine: &MachineConfig, stored: &StoredCidrs) -> Result<MachineConfig, Failure> {
+    let mut config = with_primary_cidrs(machine, choice::resolve_existing(explicit_cidrs(machine), stored)?);
+    [config.ranges.second_services, config.ranges.second_pods] =
+        second::resolve_existing(second::secondary_cidrs(machine), stored.second)?;
+    Ok(config)
 }
 
-/// Refuses to be a node where a range of the secondary IP family overlaps a network of this machine. Routes into the ranges are no obstacle.
+/// Refuses to join if a CIDR of the secondary IP family overlaps a host network. Routes into those CIDRs do
+/// not count.
 pub(super) fn refuse_second_overlap(machine: &MachineConfig) -> Result<(), Failure> {
-    let (mut host, second) = (networks(machine)?, second::of(machine));
+    let (mut host, second) = (host_networks(machine)?, second::secondary_cidrs(machine));
     host.networks.retain(|network| !matches!(network, Network::Route(to, Some(_)) if second.iter().flatten().any(|range| range.contains(to))));
     Ok(second::refuse_overlap(second, machine.ranges.load_balancers, &host)?)
 }
 
-/// The ranges of a new cluster; `tell` hears of each default that does not fit.
-pub(super) fn first(machine: &MachineConfig, mut tell: impl FnMut(String)) -> Result<Ranges, Failure> {
+/// Chooses a new cluster's CIDRs. Calls `report` for each default that overlaps a host network.
+pub(super) fn choose_initial(
+    machine: &MachineConfig,
+    mut report: impl FnMut(String),
+) -> Result<PrimaryCidrs, Failure> {
     second::check_families(machine)?;
-    let (host, mut typed) = (networks(machine)?, typed(machine));
-    typed[2] = typed[2].or(machine.ranges.services.addr().is_ipv6().then_some(choice::BALANCERS_6));
-    let ranges = choice::choose(typed, &host)?;
-    second::refuse_overlap(second::of(machine), ranges[2], &host)?;
-    for ((kind, range), typed) in KINDS.iter().zip(ranges).zip(typed) {
-        if let (None, Some(network)) = (typed, host.overlap(kind.default)) {
-            tell(format!("{} get {range}: {} overlaps this machine's {network}", kind.users, kind.default));
+    let (host, mut explicit) = (host_networks(machine)?, explicit_cidrs(machine));
+    explicit[2] = explicit[2].or(machine
+        .ranges
+        .services
+        .addr()
+        .is_ipv6()
+        .then_some(choice::DEFAULT_LOAD_BALANCER_CIDR_V6));
+    let ranges = choice::choose(explicit, &host)?;
+    second::refuse_overlap(second::secondary_cidrs(machine), ranges[2], &host)?;
+    for ((kind, range), explicit) in KINDS.iter().zip(ranges).zip(explicit) {
+        if let (None, Some(network)) = (explicit, host.overlap(kind.default)) {
+            report(format!("{} get {range}: {} overlaps this machine's {network}", kind.users, kind.default));
         }
     }
     Ok(ranges)
 }
 
-/// The machine's networks, but for the routes to pods that are left to others.
-pub(super) fn networks(machine: &MachineConfig) -> Result<HostNetwork, Failure> {
+/// Returns the host's networks, excluding routes to pods when pod routing is managed externally.
+pub(super) fn host_networks(machine: &MachineConfig) -> Result<HostNetwork, Failure> {
     let mut host = HostNetwork::read()?;
     let is_to_pods = |network: &Network| matches!(network, Network::Route(to, _) if machine.cluster_cidrs().iter().any(|range| range.contains(to)));
     host.networks.retain(|network| machine.cluster.pod_network != Mode::None || !is_to_pods(network));
     Ok(host)
 }
 
-pub(super) fn of(machine: &MachineConfig) -> Ranges {
+pub(super) fn primary_cidrs(machine: &MachineConfig) -> PrimaryCidrs {
     [machine.ranges.services, machine.ranges.pods, machine.ranges.load_balancers]
 }
 
-fn with(machine: &MachineConfig, [services, pods, load_balancers]: Ranges) -> MachineConfig {
+fn with_primary_cidrs(
+    machine: &MachineConfig,
+    [services, pods, load_balancers]: PrimaryCidrs,
+) -> MachineConfig {
     MachineConfig {
         ranges: AddressRanges { services, pods, load_balancers, ..machine.ranges },
         ..machine.clone()
     }
 }
 
-/// A program may have set a field itself.
-fn typed(machine: &MachineConfig) -> [Option<IpNet>; 3] {
-    let ranges = of(machine);
+/// Returns the explicitly set CIDRs. A non-default value counts as explicit, because a library caller may set
+/// the field directly.
+fn explicit_cidrs(machine: &MachineConfig) -> [Option<IpNet>; 3] {
+    let ranges = primary_cidrs(machine);
     std::array::from_fn(|n| {
         (machine.explicit.contains(KINDS[n].flag) || ranges[n] != KINDS[n].default).then_some(ranges[n])
     })

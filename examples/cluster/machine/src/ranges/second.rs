@@ -1,4 +1,4 @@
-//! The ranges of a dual-stack cluster's secondary IP family. Pure.
+//! Validates the CIDRs of a dual-stack cluster's secondary IP family. Does no I/O.
 
 use ipnet::IpNet;
 use kube_node::network::host::HostNetwork;
@@ -6,14 +6,14 @@ use kube_node::network::host::HostNetwork;
 use super::choice::{KINDS, overlap};
 use crate::MachineConfig;
 
-/// For Services and pods.
-pub(super) type Second = [Option<IpNet>; 2];
+/// The Service and pod CIDRs of the secondary IP family, in that order.
+pub(super) type SecondaryCidrs = [Option<IpNet>; 2];
 
-pub(super) fn of(machine: &MachineConfig) -> Second {
+pub(super) fn secondary_cidrs(machine: &MachineConfig) -> SecondaryCidrs {
     [machine.ranges.second_services, machine.ranges.second_pods]
 }
 
-/// Refuses a new cluster whose pods and Services differ in their IP families.
+/// Rejects a new cluster whose pod and Service CIDRs have different IP families.
 pub(super) fn check_families(machine: &MachineConfig) -> Result<(), String> {
     let families = |ranges: Vec<IpNet>| Vec::from_iter(ranges.iter().map(|range| range.addr().is_ipv4()));
     match families(machine.cluster_cidrs()) == families(machine.service_cidrs()) {
@@ -22,8 +22,12 @@ pub(super) fn check_families(machine: &MachineConfig) -> Result<(), String> {
     }
 }
 
-/// Refuses ranges that overlap each other, that of load `balancers` or a network of the machine.
-pub(super) fn refuse_overlap(second: Second, balancers: IpNet, host: &HostNetwork) -> Result<(), String> {
+/// Rejects secondary CIDRs that overlap each other, the load balancer CIDR or a host network.
+pub(super) fn refuse_overlap(
+    second: SecondaryCidrs,
+    balancers: IpNet,
+    host: &HostNetwork,
+) -> Result<(), String> {
     let mut taken = vec![balancers];
     for (flag, range) in KINDS.iter().zip(second).filter_map(|(kind, range)| Some((kind.flag, range?))) {
         let other = taken.iter().find(|other| overlap(range, **other)).map(ToString::to_string);
@@ -35,17 +39,21 @@ pub(super) fn refuse_overlap(second: Second, balancers: IpNet, host: &HostNetwor
     Ok(())
 }
 
-/// The ranges of a cluster that exists. Nodes keep their pod CIDRs, so it gains no family.
-pub(super) fn keep(typed: Second, stored: Second) -> Result<Second, String> {
-    for ((kind, typed), stored) in KINDS.iter().zip(typed).zip(stored) {
-        let refusal = match (typed, stored) {
+/// Returns an existing cluster's secondary CIDRs. A cluster cannot gain an IP family, because Nodes keep
+/// their pod CIDRs.
+pub(super) fn resolve_existing(
+    explicit: SecondaryCidrs,
+    stored: SecondaryCidrs,
+) -> Result<SecondaryCidrs, String> {
+    for ((kind, explicit), stored) in KINDS.iter().zip(explicit).zip(stored) {
+        let refusal = match (explicit, stored) {
             (Some(range), None) => format!("{range}: this cluster is single-stack, and stays so"),
-            (Some(range), Some(known)) if range.network() != known.network() => {
-                format!("{range}: this cluster's {} have addresses of {known}", kind.users)
+            (Some(range), Some(stored_range)) if range.network() != stored_range.network() => {
+                format!("{range}: this cluster's {} have addresses of {stored_range}", kind.users)
             }
             _ => continue,
         };
         return Err(format!("--{} {refusal}; leave the flag out", kind.flag));
     }
-    Ok([typed[0].or(stored[0]), typed[1].or(stored[1])])
+    Ok([explicit[0].or(stored[0]), explicit[1].or(stored[1])])
 }

@@ -1,4 +1,4 @@
-//! What a cluster that exists knows of its ranges.
+//! Reads the CIDRs of an existing cluster from its data directory, store or manifests.
 
 use std::net::IpAddr;
 use std::path::Path;
@@ -11,45 +11,45 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::second;
-use super::second::Second;
+use super::second::SecondaryCidrs;
 use crate::maintenance::store::peek;
 use crate::{MachineConfig, settings};
 
 pub(super) const FILE: &str = "ranges.json";
 
-/// The content of that file.
+/// The contents of `ranges.json`.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Record {
+pub(super) struct RangesFile {
     services: IpNet,
     pods: IpNet,
     load_balancers: IpNet,
     #[serde(default, skip_serializing_if = "is_single_stack")]
-    second_family: Second,
+    second_family: SecondaryCidrs,
 }
 
-fn is_single_stack(second: &Second) -> bool {
+fn is_single_stack(second: &SecondaryCidrs) -> bool {
     *second == [None; 2]
 }
 
-impl From<&MachineConfig> for Record {
+impl From<&MachineConfig> for RangesFile {
     fn from(machine: &MachineConfig) -> Self {
-        let [services, pods, load_balancers] = super::of(machine);
-        Self { services, pods, load_balancers, second_family: second::of(machine) }
+        let [services, pods, load_balancers] = super::primary_cidrs(machine);
+        Self { services, pods, load_balancers, second_family: second::secondary_cidrs(machine) }
     }
 }
 
-/// For Services, pods and load balancers.
+/// The known CIDRs of an existing cluster. The arrays are ordered Services, pods, load balancers.
 #[derive(Debug, Default)]
-pub(super) struct Stored {
+pub(super) struct StoredCidrs {
     pub(super) ranges: [Option<IpNet>; 3],
-    pub(super) second: Second,
-    /// An address that is in use, where the range was not written down.
+    pub(super) second: SecondaryCidrs,
+    /// An address known to be in use, for validating a CIDR that was never recorded.
     pub(super) in_use: [Option<IpAddr>; 3],
 }
 
-impl Stored {
-    /// `None` for a cluster that has never run.
+impl StoredCidrs {
+    /// Reads the stored CIDRs. Returns `None` for a cluster that has never run.
     pub(super) async fn read(
         machine: &MachineConfig,
         store: Option<&dyn Store>,
@@ -59,17 +59,17 @@ impl Stored {
             Some(store) => kube_api::peek(store, "/registry/core/namespaces/default".into()).await?.is_none(),
             None => dir.join("store").read_dir().map_or(true, |mut entries| entries.next().is_none()),
         };
-        match (Self::in_folder(dir)?, store) {
+        match (Self::from_data_dir(dir)?, store) {
             _ if is_new => Ok(None),
             (Some(stored), _) => Ok(Some(stored)),
-            (None, Some(store)) => Self::in_store(machine, store).await.map(Some),
-            (None, None) => Ok(Some(Self::in_manifests(&dir.join("manifests")))),
+            (None, Some(store)) => Self::from_store(machine, store).await.map(Some),
+            (None, None) => Ok(Some(Self::from_manifests(&dir.join("manifests")))),
         }
     }
 
-    pub(super) fn in_folder(dir: &Path) -> Result<Option<Self>, Failure> {
+    pub(super) fn from_data_dir(dir: &Path) -> Result<Option<Self>, Failure> {
         Ok(json_file::read(&dir.join(FILE))?.map(
-            |Record { services, pods, load_balancers, second_family }| Self {
+            |RangesFile { services, pods, load_balancers, second_family }| Self {
                 ranges: [services, pods, load_balancers].map(Some),
                 second: second_family,
                 ..Self::default()
@@ -77,8 +77,9 @@ impl Stored {
         ))
     }
 
-    /// Data folders of format versions 1 and 2 have no such file. The API server cannot be asked: it needs the Service range to start.
-    async fn in_store(machine: &MachineConfig, store: &dyn Store) -> Result<Self, Failure> {
+    /// Reads the CIDRs directly from the store, because data directories of format versions 1 and 2 have no
+    /// `ranges.json`. The API server cannot be queried, since it needs the Service CIDR to start.
+    async fn from_store(machine: &MachineConfig, store: &dyn Store) -> Result<Self, Failure> {
         let service = peek(store, "core/services/default/kubernetes").await?;
         let node = peek(store, &format!("core/nodes/{}", machine.node_name())).await?;
         let address = |text: &Value| text.as_str()?.split('/').next()?.parse().ok();
@@ -93,9 +94,9 @@ impl Stored {
         })
     }
 
-    fn in_manifests(folder: &Path) -> Self {
+    fn from_manifests(dir: &Path) -> Self {
         let range = |role: &str, flag: &str| {
-            let manifest = std::fs::read_to_string(folder.join(role).with_extension("yaml")).ok()?;
+            let manifest = std::fs::read_to_string(dir.join(role).with_extension("yaml")).ok()?;
             let (_, value) = manifest.split_once(flag)?;
             value.split(|c: char| !c.is_ascii_hexdigit() && !".:/".contains(c)).next()?.parse().ok()
         };

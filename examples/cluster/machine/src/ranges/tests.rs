@@ -2,7 +2,7 @@ use kube_store::{MemoryStore, StoreExt};
 
 use super::*;
 
-/// A machine that states the ranges of `--NAME CIDR[,CIDR]`.
+/// Builds a machine configuration from `--NAME CIDR[,CIDR]` flags.
 fn machine(line: &str) -> MachineConfig {
     let (mut machine, words) = (MachineConfig::new("/nonexistent"), Vec::from_iter(line.split_whitespace()));
     for pair in words.chunks(2) {
@@ -26,12 +26,12 @@ fn route(to: &str) -> Network {
     Network::Route(to.parse().unwrap(), Some("192.0.2.10".parse().unwrap()))
 }
 
-fn shown(ranges: Result<Ranges, String>) -> String {
+fn format_result(ranges: Result<PrimaryCidrs, String>) -> String {
     ranges.map_or_else(|error| error, |ranges| ranges.map(|range| range.to_string()).join(" "))
 }
 
 #[test]
-fn a_new_cluster_keeps_out_of_the_machines_networks() {
+fn new_cluster_cidrs_avoid_host_networks() {
     let resolver = Network::Resolver("10.244.0.53".parse().unwrap());
     for (line, network, expected) in [
         ("", lan("192.0.2.2/24"), "10.96.0.0/12 10.244.0.0/16 10.112.0.0/24"),
@@ -50,15 +50,16 @@ fn a_new_cluster_keeps_out_of_the_machines_networks() {
             "--cluster-cidr 10.1.0.0/16 overlaps --service-cidr 10.0.0.0/8",
         ),
     ] {
-        let found = shown(choice::choose(typed(&machine(line)), &HostNetwork::new([network])));
-        assert!(found.starts_with(expected), "{line}: {found}");
+        let actual =
+            format_result(choice::choose(explicit_cidrs(&machine(line)), &HostNetwork::new([network])));
+        assert!(actual.starts_with(expected), "{line}: {actual}");
     }
 }
 
 #[test]
-fn a_cluster_that_exists_keeps_its_ranges() {
+fn existing_cluster_keeps_its_cidrs() {
     let known = ["10.43.0.0/16", "10.42.0.0/16", "10.112.0.0/24"].map(|range| range.parse().ok());
-    let stored = Stored { ranges: known, ..Stored::default() };
+    let stored = StoredCidrs { ranges: known, ..StoredCidrs::default() };
     for (line, expected) in [
         ("", "10.43.0.0/16 10.42.0.0/16 10.112.0.0/24"),
         (
@@ -70,17 +71,17 @@ fn a_cluster_that_exists_keeps_its_ranges() {
             "--service-cidr 10.96.0.0/12: this cluster's Services have addresses of 10.43.0.0/16",
         ),
     ] {
-        let found = shown(choice::keep(typed(&machine(line)), &stored));
-        assert!(found.starts_with(expected), "{line}: {found}");
+        let actual = format_result(choice::resolve_existing(explicit_cidrs(&machine(line)), &stored));
+        assert!(actual.starts_with(expected), "{line}: {actual}");
     }
 }
 
 #[tokio::test]
-async fn the_ranges_of_earlier_versions_are_found_in_the_store() {
+async fn cidrs_of_earlier_releases_are_read_from_store() {
     let store = MemoryStore::new();
     let kept = async |line| {
-        let stored = Stored::read(&machine(""), Some(&store)).await.unwrap();
-        stored.map(|stored| shown(choice::keep(typed(&machine(line)), &stored)))
+        let stored = StoredCidrs::read(&machine(""), Some(&store)).await.unwrap();
+        stored.map(|stored| format_result(choice::resolve_existing(explicit_cidrs(&machine(line)), &stored)))
     };
     assert_eq!(kept("").await, None);
     store.put("/registry/core/namespaces/default", "{}").await.unwrap();
@@ -101,8 +102,8 @@ async fn the_ranges_of_earlier_versions_are_found_in_the_store() {
 }
 
 #[test]
-fn routes_into_the_cluster_are_no_overlap() {
-    let (ranges, server) = (of(&machine("")), "192.0.2.10".parse().ok());
+fn routes_into_cluster_are_not_cidr_overlaps() {
+    let (ranges, server) = (primary_cidrs(&machine("")), "192.0.2.10".parse().ok());
     let routed = HostNetwork::new([route("10.112.0.0/24")]);
     assert_eq!((refuse_overlap(ranges, &routed, server), conflicts(ranges, &routed)), (Ok(()), Vec::new()));
     let inside = HostNetwork::new([lan("10.99.0.1/24")]);
@@ -111,19 +112,19 @@ fn routes_into_the_cluster_are_no_overlap() {
 }
 
 #[test]
-fn a_cluster_has_its_ip_families_from_the_first_start_on() {
+fn ip_families_are_fixed_at_first_start() {
     let dual = machine("--cluster-cidr 10.1.0.0/16,fd00:1::/56 --service-cidr 10.2.0.0/16,fd00:2::/112");
     second::check_families(&dual).unwrap();
     for line in ["--cluster-cidr fd00:1::/56", "--service-cidr 10.2.0.0/16,fd00:2::/112"] {
         assert!(second::check_families(&machine(line)).is_err(), "{line}");
     }
-    let (ranges, host) = (second::of(&dual), HostNetwork::new([lan("fd00:1::7/64")]));
+    let (ranges, host) = (second::secondary_cidrs(&dual), HostNetwork::new([lan("fd00:1::7/64")]));
     let refusal = second::refuse_overlap(ranges, dual.ranges.load_balancers, &host).unwrap_err();
     assert!(refusal.starts_with("--cluster-cidr fd00:1::/56 overlaps this machine's address"), "{refusal}");
-    assert_eq!(second::keep([None; 2], ranges), Ok(ranges));
-    assert!(second::keep(ranges, [None; 2]).unwrap_err().contains("single-stack"));
+    assert_eq!(second::resolve_existing([None; 2], ranges), Ok(ranges));
+    assert!(second::resolve_existing(ranges, [None; 2]).unwrap_err().contains("single-stack"));
     assert!(
-        second::keep([None, "fd00:9::/56".parse().ok()], ranges)
+        second::resolve_existing([None, "fd00:9::/56".parse().ok()], ranges)
             .unwrap_err()
             .contains("addresses of fd00:1::/56")
     );

@@ -1,21 +1,22 @@
-//! What is published only for people and `kubeadm`. Pure.
+//! Builds the settings that are published only for users and `kubeadm`. Does no I/O.
 
 use serde_json::{Value, json};
 
 use crate::{MachineConfig, Store, ranges};
 
-/// What `ClusterConfiguration` says beside that which every node has to know.
+/// Returns the informational fields of `ClusterConfiguration`, which nodes do not need: the certificates
+/// directory and the etcd location.
 pub(super) fn local_paths(machine: &MachineConfig) -> Value {
     let dir = |name: &str| machine.data_dir.join(name);
-    let mut shown = json!({"certificatesDir": dir("pki")});
-    shown["etcd"] = match &machine.control_plane.store {
-        _ if machine.backends.has_store() => return shown,
-        Store::Memory => return shown,
+    let mut fields = json!({"certificatesDir": dir("pki")});
+    fields["etcd"] = match &machine.control_plane.store {
+        _ if machine.backends.has_store() => return fields,
+        Store::Memory => return fields,
         Store::Etcd(urls) => json!({"external": {"endpoints": urls}}),
         Store::RocksDb => json!({"local": {"dataDir": dir("rocksdb")}}),
         Store::Embedded => json!({"local": {"dataDir": dir("store")}}),
     };
-    shown
+    fields
 }
 
 /// The `KubeProxyConfiguration` that all nodes share.
@@ -25,7 +26,7 @@ pub(crate) fn proxy_configuration(machine: &MachineConfig) -> String {
     serde_saphyr::to_string(&settings).unwrap_or_else(|_| settings.to_string())
 }
 
-/// The ConfigMap `kube-proxy`, which nobody reads but people and `kubeadm`.
+/// Returns the `kube-proxy` ConfigMap, which only users and `kubeadm` read.
 pub(super) fn proxy(machine: &MachineConfig) -> Value {
     json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "kube-proxy", "namespace": "kube-system"},
         "data": {"config.conf": proxy_configuration(machine)}})
@@ -37,7 +38,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_shown_is_what_the_flags_say() {
+    fn published_kubeadm_config_reflects_flags() {
         let machine = MachineConfig::example(|machine| {
             (machine.data_dir, machine.control_plane.store) =
                 ("/d".into(), Store::Etcd(vec!["http://a:1".into()]))

@@ -1,4 +1,4 @@
-//! The cluster-wide settings as fields of a `KubeletConfiguration`. Pure.
+//! Converts cluster-wide settings to and from `KubeletConfiguration` fields. Does no I/O.
 
 use kube_cluster_compose::Failure;
 use kube_node::Settings;
@@ -16,8 +16,8 @@ pub(super) const FIELDS: [&str; 6] = [
     "systemReserved",
 ];
 
-/// The fields that are not the operator's, each with the way to the same end.
-const RESERVED: [(&str, &str); 12] = [
+/// The kubelet fields that the administrator cannot override, each with a hint at the flag to use instead, if any.
+const RESERVED_FIELDS: [(&str, &str); 12] = [
     ("port", ": use --kubelet-port"),
     ("containerRuntimeEndpoint", ": use --runtime"),
     ("cgroupDriver", ": use --cgroup-driver"),
@@ -46,7 +46,8 @@ impl ClusterSettings {
         FIELDS.map(String::from).into_iter().zip(values).collect()
     }
 
-    /// Reads the valid fields. A value that a kubelet would refuse is ignored: one edit of the ConfigMap must not stop every machine.
+    /// Reads the settings from kubelet fields. Ignores values that a kubelet would reject, so that one bad
+    /// edit of the ConfigMap cannot stop every machine.
     pub(super) fn read_kubelet_fields(&mut self, fields: &Map<String, Value>) {
         let [eviction, high, _, grace, _, reserved] = FIELDS.map(|name| fields.get(name));
         self.set_if_valid(eviction, |settings| &mut settings.eviction_hard);
@@ -76,35 +77,41 @@ impl ClusterSettings {
         Ok(Settings::from_yaml(&document.to_string())?)
     }
 
-    /// Configures a kubelet. This machine's `own` KubeletConfiguration takes precedence; the node's name, paths and labels are kept.
+    /// Applies these settings to a kubelet config. This machine's KubeletConfiguration `overrides` takes
+    /// precedence. The node's name, paths and labels are kept.
     pub(crate) fn apply_to_kubelet(
         &self,
-        own: &Value,
+        overrides: &Value,
         config: &mut kube_node::Config,
     ) -> Result<(), Failure> {
-        if let Some((field, instead)) = RESERVED.iter().find(|(field, _)| own.get(field).is_some()) {
-            return Err(format!("--kubelet-arg: `cluster` sets {field} itself{instead}").into());
+        if let Some((field, hint)) = RESERVED_FIELDS.iter().find(|(field, _)| overrides.get(field).is_some())
+        {
+            return Err(format!("--kubelet-arg: `cluster` sets {field} itself{hint}").into());
         }
-        let read = self.kubelet_settings(own)?;
+        let read = self.kubelet_settings(overrides)?;
         read.ignored()
             .iter()
             .for_each(|(field, reason)| tracing::warn!("kubelet: {field} has no effect: {reason}"));
-        let (read, was) = (read.agent, config.clone());
+        let (read, previous) = (read.agent, config.clone());
         *config = kube_node::Config {
-            cluster_dns: if read.cluster_dns.is_empty() { was.cluster_dns } else { read.cluster_dns.clone() },
-            system_log_dir: read.system_log_dir.clone().and(was.system_log_dir),
-            node_name: was.node_name,
-            reports_server_version: was.reports_server_version,
-            node_ips: was.node_ips,
-            labels: was.labels,
-            cluster_domain: was.cluster_domain,
-            root_dir: was.root_dir,
-            log_dir: was.log_dir,
-            container_log_links: was.container_log_links,
-            static_pod_path: was.static_pod_path,
-            static_pod_validator: was.static_pod_validator,
-            credential_providers: was.credential_providers,
-            files: was.files,
+            cluster_dns: if read.cluster_dns.is_empty() {
+                previous.cluster_dns
+            } else {
+                read.cluster_dns.clone()
+            },
+            system_log_dir: read.system_log_dir.clone().and(previous.system_log_dir),
+            node_name: previous.node_name,
+            reports_server_version: previous.reports_server_version,
+            node_ips: previous.node_ips,
+            labels: previous.labels,
+            cluster_domain: previous.cluster_domain,
+            root_dir: previous.root_dir,
+            log_dir: previous.log_dir,
+            container_log_links: previous.container_log_links,
+            static_pod_path: previous.static_pod_path,
+            static_pod_validator: previous.static_pod_validator,
+            credential_providers: previous.credential_providers,
+            files: previous.files,
             ..read
         };
         Ok(())

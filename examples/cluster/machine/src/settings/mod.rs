@@ -1,10 +1,10 @@
-//! Cluster-wide settings. They are stored in the cluster, and every control plane node may state them.
+//! Cluster-wide settings. They are stored in the cluster, and any control plane node may set them.
 //!
-//! | module | job |
+//! | module | purpose |
 //! |---|---|
-//! | `ownership` | merges what a machine states into the stored settings |
-//! | `published` | their format in the ConfigMaps `kubeadm-config` and `kubelet-config` |
-//! | `sync` | reads them at a start, writes them, and restarts a machine when they change |
+//! | `ownership` | merges the settings that a machine declares into the stored settings |
+//! | `published` | defines their format in the `kubeadm-config` and `kubelet-config` ConfigMaps |
+//! | `sync` | reads them at startup, writes them, and restarts a machine when they change |
 
 pub(crate) mod kubeadm;
 mod kubelet;
@@ -20,65 +20,66 @@ use kube_node::EvictionHard;
 use kube_node::network::mesh::Mode;
 use serde::{Deserialize, Serialize};
 
-pub(crate) use ownership::Statement;
+pub(crate) use ownership::DeclaredSettings;
 pub(crate) use published::{PublishedSettings, published_ranges};
 pub(crate) use sync::{
-    CACHE_FILE, cached, changed, check_worker, publish, resolve, restart_if_changed, stagger,
+    CACHE_FILE, cached, check_worker, publish, resolve, restart_delay, restart_if_changed, wait_for_change,
 };
 
-/// The settings on which all machines of a cluster agree. They serialize by the names of their flags.
+/// The settings that all machines of a cluster share. Fields serialize under the names of their flags.
 ///
-/// A control plane node owns those that it states, and resets one by no longer stating it. Every machine follows a change by
-/// starting its process again; containers keep running.
+/// A control plane node owns the settings that it sets, and resets a setting by no longer setting it. Every
+/// machine applies a change by restarting its process; containers keep running.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "kebab-case")]
 #[non_exhaustive]
 pub struct ClusterSettings {
-    /// Built-in parts that no machine runs.
+    /// The built-in components to disable on all machines.
     pub disable: Vec<Part>,
-    /// Further IngressClasses for the built-in ingress.
+    /// Additional IngressClasses for the built-in ingress controller.
     pub ingress_class: Vec<String>,
     /// The TCP port for Ingress HTTP traffic; 0 disables it. Default: 80.
     pub ingress_http_port: u16,
     /// The TCP port for Ingress HTTPS traffic; 0 disables it. Default: 443.
     pub ingress_https_port: u16,
-    /// Whether the Gateway API's CRDs and a GatewayClass are installed. Default: no.
+    /// Whether to install the Gateway API CRDs and a GatewayClass. Default: `false`.
     pub gateway_api: bool,
-    /// A free address of the LAN for the API server, which one ready control plane node announces.
+    /// A virtual IP for the API server: an unused LAN address that one ready control plane node announces.
     pub virtual_ip: Option<IpAddr>,
-    /// The first and last of free addresses of the LAN, for Services of type LoadBalancer.
+    /// The first and last address of an unused LAN range for Services of type LoadBalancer.
     pub load_balancer_range: Option<(IpAddr, IpAddr)>,
-    /// How pods on other nodes are reached. Default: direct routes on a shared link, otherwise VXLAN.
+    /// The routing mode for pods on other nodes. Default: direct routes on a shared link, otherwise VXLAN.
     #[serde(with = "crate::config::text")]
     pub pod_network: Mode,
     /// Hard eviction thresholds by signal, such as `memory.available` and `100Mi`. Default: upstream's.
     pub eviction_hard: BTreeMap<String, String>,
     /// The disk usage in percent at which image garbage collection starts. Default: 85.
     pub image_gc_high_threshold: u8,
-    /// The grace period of a node's shutdown, in whole seconds; the last third is for critical pods. Default: 30 s.
+    /// The grace period for graceful node shutdown, in whole seconds. The last third is reserved for critical
+    /// pods. Default: 30 s.
     pub shutdown_grace_period: SignedDuration,
-    /// Quantities that are reserved for the system on each node, by resource.
+    /// The resources reserved for system daemons on each node, as quantities by resource name.
     pub system_reserved: BTreeMap<String, String>,
 }
 
-/// A built-in part.
+/// A built-in component that can be disabled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Part {
-    /// Cluster DNS; pods still ask the tenth address of the Service CIDR.
+    /// Cluster DNS. When it is disabled, pods still use the tenth address of the Service CIDR as their nameserver.
     Dns,
-    /// Ingresses and Gateways.
+    /// The controller for Ingresses and Gateways.
     Ingress,
-    /// Ingresses and Gateways on worker nodes, which then may read none of their Secrets.
+    /// Ingresses and Gateways on worker nodes. When it is disabled, workers cannot read their TLS Secrets.
     IngressOnWorkers,
-    /// The rules for Services.
+    /// kube-proxy, which programs the rules for Services.
     KubeProxy,
-    /// Addresses for Services of type LoadBalancer.
+    /// IP allocation for Services of type LoadBalancer.
     LoadBalancer,
-    /// The StorageClasses local-path and local-sized, with their provisioner.
+    /// The `local-path` and `local-sized` StorageClasses and their provisioner.
     LocalStorage,
-    /// The API metrics.k8s.io.
+    /// The `metrics.k8s.io` API.
     MetricsServer,
     /// Enforcement of NetworkPolicies.
     NetworkPolicy,
@@ -105,7 +106,7 @@ impl Default for ClusterSettings {
 }
 
 impl ClusterSettings {
-    /// Whether a part runs.
+    /// Whether a built-in component is enabled.
     pub fn has(&self, part: Part) -> bool {
         !self.disable.contains(&part)
     }

@@ -1,7 +1,8 @@
-//! Merges what one machine states into the stored settings, much as server-side apply does. Pure.
+//! Merges the settings that one machine declares into the stored settings, much like server-side apply. Does
+//! no I/O.
 //!
-//! A value wins when it is stated for the first time, not at every start. Otherwise two machines that disagree would restart each
-//! other for ever.
+//! A value wins when it is first declared, not at every start. Otherwise two machines that disagree would
+//! restart each other forever.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -10,29 +11,30 @@ use serde_json::{Value, json};
 
 use super::ClusterSettings;
 
-/// Settings by the names of their flags.
-pub(crate) type Statement = BTreeMap<String, Value>;
-/// What each control plane node stated last, by its name.
-pub(super) type Owners = BTreeMap<String, Statement>;
+/// The setting values that a machine declares, by flag name.
+pub(crate) type DeclaredSettings = BTreeMap<String, Value>;
+/// The settings that each control plane node last declared, by node name.
+pub(super) type Owners = BTreeMap<String, DeclaredSettings>;
 
-/// Begins the owner of settings that an earlier release published, followed by its endpoint. No node has such a name.
+/// The owner name prefix for settings that an earlier release published; the API endpoint follows it. No node
+/// name can start with it.
 pub(super) const LEGACY_OWNER_PREFIX: &str = "@";
 
 #[derive(Debug, PartialEq)]
-pub(super) struct Merged {
+pub(super) struct MergeResult {
     pub(super) settings: ClusterSettings,
     pub(super) owners: Owners,
-    pub(super) notes: Vec<Note>,
+    pub(super) notes: Vec<MergeNote>,
 }
 
 #[derive(Debug, PartialEq)]
-pub(super) enum Note {
+pub(super) enum MergeNote {
     Set { setting: String, value: Value },
     Reset { setting: String, was: Value },
     Overridden { setting: String, by: String, value: Value },
 }
 
-impl fmt::Display for Note {
+impl fmt::Display for MergeNote {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Set { setting, value } => write!(f, "the cluster's --{setting} is now {value}"),
@@ -49,19 +51,24 @@ impl fmt::Display for Note {
 }
 
 impl ClusterSettings {
-    pub(super) fn values(&self) -> Statement {
+    pub(super) fn values(&self) -> DeclaredSettings {
         serde_json::from_value(json!(self)).unwrap_or_default()
     }
 
-    /// Those that are `explicit`, or differ from their defaults.
-    pub(super) fn statement(&self, explicit: &BTreeSet<String>) -> Statement {
+    /// Returns the settings that are `explicit` or differ from their defaults.
+    pub(super) fn statement(&self, explicit: &BTreeSet<String>) -> DeclaredSettings {
         let (mut values, defaults) = (self.values(), Self::default().values());
         values.retain(|name, value| explicit.contains(name) || defaults.get(name) != Some(value));
         values
     }
 }
 
-pub(super) fn merge(stored: &ClusterSettings, owners: &Owners, node: &str, stated: &Statement) -> Merged {
+pub(super) fn merge(
+    stored: &ClusterSettings,
+    owners: &Owners,
+    node: &str,
+    declared: &DeclaredSettings,
+) -> MergeResult {
     let (mut values, mut owners, mut notes) = (stored.values(), owners.clone(), Vec::new());
     let earlier = owners.remove(node).unwrap_or_default();
     for ((setting, value), default) in
@@ -70,24 +77,24 @@ pub(super) fn merge(stored: &ClusterSettings, owners: &Owners, node: &str, state
         let other_owner = owners.iter().find(|(owner, theirs)| {
             !owner.starts_with(LEGACY_OWNER_PREFIX) && theirs.get(setting) == Some(value)
         });
-        let (was_stated, setting) = (earlier.get(setting), setting.clone());
-        match (stated.get(&setting), other_owner) {
+        let (previously_declared, setting) = (earlier.get(setting), setting.clone());
+        match (declared.get(&setting), other_owner) {
             (Some(own), _) if own == value => {}
-            (Some(own), Some((by, _))) if was_stated == Some(own) => {
-                notes.push(Note::Overridden { setting, by: by.clone(), value: value.clone() })
+            (Some(own), Some((by, _))) if previously_declared == Some(own) => {
+                notes.push(MergeNote::Overridden { setting, by: by.clone(), value: value.clone() })
             }
             (Some(own), _) => {
                 value.clone_from(own);
-                notes.push(Note::Set { setting, value: own.clone() });
+                notes.push(MergeNote::Set { setting, value: own.clone() });
             }
-            (None, None) if was_stated == Some(value) && *value != default => {
-                notes.push(Note::Reset { setting, was: std::mem::replace(value, default) })
+            (None, None) if previously_declared == Some(value) && *value != default => {
+                notes.push(MergeNote::Reset { setting, was: std::mem::replace(value, default) })
             }
             (None, _) => {}
         }
     }
-    owners.insert(node.to_owned(), stated.clone());
-    Merged {
+    owners.insert(node.to_owned(), declared.clone());
+    MergeResult {
         settings: serde_json::from_value(json!(values)).unwrap_or_else(|_| stored.clone()),
         owners,
         notes,
@@ -98,13 +105,15 @@ pub(super) fn merge(stored: &ClusterSettings, owners: &Owners, node: &str, state
 mod tests {
     use super::*;
 
-    /// Starts machines one after the other, each with an HTTP port or none; returns the port in force after each.
+    /// Starts machines in sequence, each with or without an HTTP port setting. Returns the effective port
+    /// after each start.
     fn ports(starts: &[(&str, Option<u16>)]) -> Vec<u16> {
         let (mut settings, mut owners) = (ClusterSettings::default(), Owners::new());
         let start = |(node, port): &(&str, Option<u16>)| {
-            let stated = Statement::from_iter(port.map(|port| ("ingress-http-port".to_owned(), json!(port))));
-            let merged = merge(&settings, &owners, node, &stated);
-            let again = merge(&merged.settings, &merged.owners, node, &stated);
+            let declared =
+                DeclaredSettings::from_iter(port.map(|port| ("ingress-http-port".to_owned(), json!(port))));
+            let merged = merge(&settings, &owners, node, &declared);
+            let again = merge(&merged.settings, &merged.owners, node, &declared);
             assert_eq!(
                 (&again.settings, &again.owners),
                 (&merged.settings, &merged.owners),
@@ -117,19 +126,19 @@ mod tests {
     }
 
     #[test]
-    fn machine_that_never_stated_a_setting_leaves_it_alone() {
+    fn setting_is_untouched_by_machine_that_never_declared_it() {
         assert_eq!(ports(&[("a", Some(81)), ("b", None), ("b", None)]), [81, 81, 81]);
     }
 
     #[test]
-    fn dropping_a_setting_resets_it_unless_another_machine_states_the_same() {
+    fn dropped_setting_resets_unless_another_machine_declares_it() {
         assert_eq!(ports(&[("a", Some(81)), ("a", None)]), [81, 80]);
         assert_eq!(ports(&[("a", Some(81)), ("b", Some(81)), ("a", None), ("b", None)]), [81, 81, 81, 80]);
         assert_eq!(ports(&[("a", Some(81)), ("b", Some(82)), ("a", None)]), [81, 82, 82]);
     }
 
     #[test]
-    fn latest_change_wins_and_restarts_do_not_flap() {
+    fn latest_setting_change_wins_without_flapping_on_restart() {
         let starts = [
             ("a", Some(81)),
             ("b", Some(82)),
@@ -143,9 +152,9 @@ mod tests {
     }
 
     #[test]
-    fn default_is_stated_only_if_explicit() {
+    fn default_setting_is_declared_only_if_explicit() {
         let settings = ClusterSettings { gateway_api: true, ..ClusterSettings::default() };
-        let stated = settings.statement(&["pod-network".to_owned()].into());
-        assert_eq!(json!(stated), json!({"gateway-api": true, "pod-network": "auto"}));
+        let declared = settings.statement(&["pod-network".to_owned()].into());
+        assert_eq!(json!(declared), json!({"gateway-api": true, "pod-network": "auto"}));
     }
 }

@@ -1,4 +1,5 @@
-//! What every node of a cluster has to know, as kubeadm writes it down: the ConfigMaps `kubeadm-config` and `kubelet-config`.
+//! The settings that every node needs, stored in kubeadm's format in the `kubeadm-config` and
+//! `kubelet-config` ConfigMaps.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -18,34 +19,34 @@ use crate::{MachineConfig, dns, ranges};
 
 pub(super) const CLUSTER: (&str, &str) = ("kubeadm-config", "ClusterConfiguration");
 pub(super) const KUBELET: (&str, &str) = ("kubelet-config", "kubelet");
-// Settings that kubeadm lacks are annotations of `kubeadm-config`.
-const BALANCERS: &str = "cluster.local/load-balancer-cidr";
+// Settings that kubeadm does not have are stored as annotations on `kubeadm-config`.
+const LOAD_BALANCER_CIDR: &str = "cluster.local/load-balancer-cidr";
 const POD_NETWORK: &str = "cluster.local/pod-network";
 const FEATURES: &str = "cluster.local/features";
 const INGRESS_PORTS: &str = "cluster.local/ingress-ports";
 
 const OWNERS: &str = "cluster.local/setting-owners";
 
-/// The ranges, DNS and cluster-wide settings, in the format that machines also save.
+/// The cluster's CIDRs, DNS and cluster-wide settings, in the format that machines also save to disk.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct PublishedSettings {
     pub(crate) cluster_cidr: IpNet,
     pub(crate) service_cidr: IpNet,
-    /// Those of a dual-stack cluster's secondary IP family.
+    /// The pod CIDR (and, below, the Service CIDR) of a dual-stack cluster's secondary IP family.
     pub(crate) second_cluster_cidr: Option<IpNet>,
     pub(crate) second_service_cidr: Option<IpNet>,
     pub(crate) load_balancer_cidr: Option<IpNet>,
     pub(crate) dns: Vec<IpAddr>,
     pub(crate) domain: String,
-    /// How nodes reach each other's pods, which they have to agree on.
+    /// The routing mode between the nodes' pods, on which all nodes must agree.
     pub(crate) pod_network: Option<String>,
     /// The fields of the `KubeletConfiguration` that are the same on all nodes.
     #[serde(default)]
     pub(crate) kubelet: Map<String, Value>,
     #[serde(default)]
     features: Features,
-    /// For HTTP and HTTPS.
+    /// The ingress ports for HTTP and HTTPS, in that order.
     pub(crate) ingress_ports: Option<[u16; 2]>,
     #[serde(default, skip_serializing_if = "Owners::is_empty")]
     pub(crate) owners: Owners,
@@ -63,7 +64,7 @@ struct Features {
 }
 
 impl PublishedSettings {
-    /// A machine's ranges and DNS with these settings.
+    /// Combines a machine's CIDRs and DNS configuration with `settings`.
     pub(crate) fn new(machine: &MachineConfig, settings: ClusterSettings, owners: Owners) -> Self {
         let (kubelet, inherited) = (settings.kubelet_fields(), machine.inherited.as_ref());
         let ClusterSettings {
@@ -127,19 +128,20 @@ impl PublishedSettings {
         }
     }
 
-    /// The two ConfigMaps; `first` has further fields of the `ClusterConfiguration`.
+    /// Builds the `kubeadm-config` and `kubelet-config` ConfigMaps. `first` holds extra fields for the
+    /// `ClusterConfiguration`.
     pub(crate) fn objects(&self, server: &str, first: &Value) -> [Value; 2] {
-        let both =
+        let join_cidrs =
             |first, second| ranges::comma_separated(&Vec::from_iter([first].into_iter().chain(second)));
-        let networking = json!({"dnsDomain": self.domain, "podSubnet": both(self.cluster_cidr, self.second_cluster_cidr),
-            "serviceSubnet": both(self.service_cidr, self.second_service_cidr)});
+        let networking = json!({"dnsDomain": self.domain, "podSubnet": join_cidrs(self.cluster_cidr, self.second_cluster_cidr),
+            "serviceSubnet": join_cidrs(self.service_cidr, self.second_service_cidr)});
         let endpoint = server.trim_start_matches("https://");
         let mut cluster = json!({"apiVersion": "kubeadm.k8s.io/v1beta4", "kind": "ClusterConfiguration", "clusterName": "kubernetes",
             "controlPlaneEndpoint": endpoint, "networking": networking});
         for (key, value) in first.as_object().into_iter().flatten() {
             cluster[key] = value.clone();
         }
-        // The agents' serving certificates have to be of the cluster's authority: others are not believed.
+        // Enable `serverTLSBootstrap`, because only kubelet serving certificates from the cluster CA are trusted.
         let mut kubelet = json!({"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration",
             "authentication": {"anonymous": {"enabled": false}, "webhook": {"enabled": true},
                 "x509": {"clientCAFile": "/etc/kubernetes/pki/ca.crt"}},
@@ -152,14 +154,14 @@ impl PublishedSettings {
                 "data": {key: text}})
         };
         let mut first = map(CLUSTER, &cluster);
-        let own = [
-            (BALANCERS, self.load_balancer_cidr.map(|range| range.to_string())),
+        let annotations = [
+            (LOAD_BALANCER_CIDR, self.load_balancer_cidr.map(|range| range.to_string())),
             (OWNERS, Some(json!(self.owners).to_string())),
             (POD_NETWORK, self.pod_network.clone()),
             (FEATURES, Some(json!(self.features).to_string())),
             (INGRESS_PORTS, self.ingress_ports.map(|ports| json!(ports).to_string())),
         ];
-        for (key, value) in own.into_iter().filter_map(|(key, value)| Some((key, value?))) {
+        for (key, value) in annotations.into_iter().filter_map(|(key, value)| Some((key, value?))) {
             first["metadata"]["annotations"][key] = value.into();
         }
         [first, map(KUBELET, &kubelet)]
@@ -176,27 +178,27 @@ impl PublishedSettings {
             kube_api_compat::yaml::from_str::<Value>(text)
                 .map_err(|error| format!("kube-system/{name}: {error}"))
         };
-        let (said, agent) = (content(cluster, CLUSTER)?, content(kubelet, KUBELET)?);
-        // A cluster with two families names two.
+        let (cluster_config, kubelet_config) = (content(cluster, CLUSTER)?, content(kubelet, KUBELET)?);
+        // A dual-stack cluster lists two comma-separated CIDRs.
         let nth = |name: &str, n| {
-            said["networking"][name].as_str()?.split(',').nth(n)?.trim().parse::<IpNet>().ok()
+            cluster_config["networking"][name].as_str()?.split(',').nth(n)?.trim().parse::<IpNet>().ok()
         };
         let range =
             |name: &str| nth(name, 0).ok_or_else(|| format!("kube-system/{} names no {name}", CLUSTER.0));
         let annotation = |key: &str| cluster.metadata.annotations.as_ref()?.get(key);
-        let dns = agent["clusterDNS"].as_array().into_iter().flatten();
+        let dns = kubelet_config["clusterDNS"].as_array().into_iter().flatten();
         let published = Self {
             cluster_cidr: range("podSubnet")?,
             service_cidr: range("serviceSubnet")?,
             second_cluster_cidr: nth("podSubnet", 1),
             second_service_cidr: nth("serviceSubnet", 1),
-            load_balancer_cidr: annotation(BALANCERS).and_then(|range| range.parse().ok()),
+            load_balancer_cidr: annotation(LOAD_BALANCER_CIDR).and_then(|range| range.parse().ok()),
             dns: dns.filter_map(|ip| ip.as_str()?.parse().ok()).collect(),
-            domain: agent["clusterDomain"].as_str().unwrap_or("cluster.local").to_owned(),
+            domain: kubelet_config["clusterDomain"].as_str().unwrap_or("cluster.local").to_owned(),
             pod_network: annotation(POD_NETWORK).cloned(),
             kubelet: kubelet::FIELDS
                 .into_iter()
-                .filter_map(|name| Some((name.to_owned(), agent.get(name)?.clone())))
+                .filter_map(|name| Some((name.to_owned(), kubelet_config.get(name)?.clone())))
                 .collect(),
             features: annotation(FEATURES)
                 .map(|text| serde_json::from_str(text))
@@ -205,10 +207,11 @@ impl PublishedSettings {
             ingress_ports: annotation(INGRESS_PORTS).and_then(|text| serde_json::from_str(text).ok()),
             owners: annotation(OWNERS).and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default(),
         };
-        Ok(published.with_first_machine_as_owner(said["controlPlaneEndpoint"].as_str().unwrap_or_default()))
+        Ok(published
+            .with_first_machine_as_owner(cluster_config["controlPlaneEndpoint"].as_str().unwrap_or_default()))
     }
 
-    /// Earlier releases recorded no owners: all settings were those of the machine at `endpoint`.
+    /// Assigns all settings to the machine at `endpoint` if no owners are recorded, as in earlier releases.
     fn with_first_machine_as_owner(mut self, endpoint: &str) -> Self {
         if self.owners.is_empty() {
             let statement = self.settings().statement(&BTreeSet::new());
@@ -236,7 +239,8 @@ impl PublishedSettings {
     }
 }
 
-/// The ranges of Services, pods and load balancers that the ConfigMap `kubeadm-config` names, and the first two of a secondary IP family.
+/// Returns the Service, pod and load balancer CIDRs in the `kubeadm-config` ConfigMap, and the Service and
+/// pod CIDRs of a secondary IP family.
 pub(crate) fn published_ranges(map: Value) -> ([Option<IpNet>; 3], [Option<IpNet>; 2]) {
     let object = |value| serde_json::from_value(value).ok();
     let no_kubelet = object(json!({"data": {KUBELET.1: "{}"}}));
@@ -262,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_reads_what_the_cluster_has_written() {
+    fn published_settings_round_trip_through_config_maps() {
         let written = PublishedSettings::example();
         let [cluster, kubelet] =
             written.objects("https://192.0.2.1:6443", &json!({"certificatesDir": "/d"})).map(object);
@@ -270,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn kubeadms_own_are_read_too() {
+    fn published_settings_parse_upstream_kubeadm_config_maps() {
         let cluster = "apiVersion: kubeadm.k8s.io/v1beta4\nkind: ClusterConfiguration\nnetworking:\n  dnsDomain: cluster.local\n  \
             podSubnet: 10.1.0.0/16,fd00::/64\n  serviceSubnet: 10.2.0.0/16\n";
         let kubelet = "kind: KubeletConfiguration\nclusterDNS:\n- 10.2.0.10\nclusterDomain: example.org\n";

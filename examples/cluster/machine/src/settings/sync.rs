@@ -1,4 +1,4 @@
-//! Reads the cluster-wide settings at a start, writes them, and follows them.
+//! Reads the cluster-wide settings at startup, publishes them, and polls them for changes.
 
 use std::path::Path;
 use std::time::Duration;
@@ -10,30 +10,31 @@ use kube_cluster_compose::{Assembly, Failure, objects};
 use kube_cluster_programs::json_file;
 use tokio::time::{sleep, timeout};
 
-use super::ownership::{LEGACY_OWNER_PREFIX, Note, merge};
+use super::ownership::{LEGACY_OWNER_PREFIX, MergeNote, merge};
 use super::published::{CLUSTER, KUBELET};
-use super::{PublishedSettings, Statement, kubeadm};
+use super::{DeclaredSettings, PublishedSettings, kubeadm};
 use crate::lifecycle::Restart;
 use crate::maintenance::store::peek;
 use crate::{MachineConfig, Store};
 
-/// A control plane node's copy, for the time before its API server answers.
+/// A control plane node's cached copy of the settings, used until its API server responds.
 pub(crate) const CACHE_FILE: &str = "settings.json";
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// Between the restarts of two control plane nodes, whose API servers a change may replace.
-const STAGGER: Duration = Duration::from_secs(15);
+/// The delay between the restarts of two control plane nodes, because a change may replace their API servers.
+const RESTART_STAGGER: Duration = Duration::from_secs(15);
 
 pub(crate) fn cached(dir: &Path) -> Result<Option<PublishedSettings>, Failure> {
     json_file::read(&dir.join(CACHE_FILE))
 }
 
-/// Gives a control plane node the settings in force: the stored ones, merged with those that it states. `store` is `None` with static pods.
+/// Resolves a control plane node's effective settings: the stored settings merged with those that it
+/// declares. `store` is `None` with static pods.
 pub(crate) async fn resolve(
     machine: &mut MachineConfig,
     store: Option<&dyn kube_store::Store>,
 ) -> Result<(), Failure> {
-    machine.statement = Some(statement(machine));
+    machine.statement = Some(declared_settings(machine));
     let in_store = match store {
         Some(store) => read_store(store).await?,
         None => None,
@@ -42,16 +43,17 @@ pub(crate) async fn resolve(
     let (desired, notes) = desired(machine, in_store.or(cache).or(machine.inherited.clone()));
     notes
         .iter()
-        .filter(|note| matches!(note, Note::Overridden { .. }))
+        .filter(|note| matches!(note, MergeNote::Overridden { .. }))
         .for_each(|note| tracing::warn!("{note}"));
     (machine.cluster, machine.ranges) = (desired.settings(), desired.ranges());
     Ok(())
 }
 
-/// Refuses a worker that states a setting which the cluster does not have.
-pub(crate) fn check_worker(stated: &MachineConfig, cluster: &PublishedSettings) -> Result<(), String> {
+/// Rejects a worker that declares a setting with a value that differs from the cluster's.
+pub(crate) fn check_worker(machine: &MachineConfig, cluster: &PublishedSettings) -> Result<(), String> {
     let values = cluster.settings().values();
-    let differing = statement(stated).into_iter().find(|(name, value)| values.get(name) != Some(value));
+    let differing =
+        declared_settings(machine).into_iter().find(|(name, value)| values.get(name) != Some(value));
     differing.map_or(Ok(()), |(name, _)| {
         Err(format!(
             "--{name} is for the whole cluster, and this machine is a worker: set it on a control plane node"
@@ -59,7 +61,7 @@ pub(crate) fn check_worker(stated: &MachineConfig, cluster: &PublishedSettings) 
     })
 }
 
-fn statement(machine: &MachineConfig) -> Statement {
+fn declared_settings(machine: &MachineConfig) -> DeclaredSettings {
     machine.statement.clone().unwrap_or_else(|| machine.cluster.statement(&machine.explicit))
 }
 
@@ -72,8 +74,12 @@ async fn read_store(store: &dyn kube_store::Store) -> Result<Option<PublishedSet
     Ok(maps.and_then(|(cluster, kubelet)| PublishedSettings::read(&cluster, &kubelet).ok()))
 }
 
-/// What the cluster should store, given what it has. Only a machine that has not joined decides the ranges.
-fn desired(machine: &MachineConfig, stored: Option<PublishedSettings>) -> (PublishedSettings, Vec<Note>) {
+/// Computes the settings that the cluster should store, given the `stored` ones. Only a machine that has not
+/// joined decides the CIDRs.
+fn desired(
+    machine: &MachineConfig,
+    stored: Option<PublishedSettings>,
+) -> (PublishedSettings, Vec<MergeNote>) {
     let (node, mut machine) = (machine.node_name(), machine.clone());
     let settings = stored.as_ref().map(PublishedSettings::settings).unwrap_or_default();
     let mut owners = stored.as_ref().map(|stored| stored.owners.clone()).unwrap_or_default();
@@ -84,11 +90,11 @@ fn desired(machine: &MachineConfig, stored: Option<PublishedSettings>) -> (Publi
     {
         owners.entry(node.clone()).or_insert(own);
     }
-    let merged = merge(&settings, &owners, &node, &statement(&machine));
+    let merged = merge(&settings, &owners, &node, &declared_settings(&machine));
     (PublishedSettings::new(&machine, merged.settings, merged.owners), merged.notes)
 }
 
-/// Keeps this control plane node's statement stored.
+/// Keeps this control plane node's declared settings published.
 pub(crate) async fn publish(machine: &MachineConfig, assembly: &Assembly) {
     let machine = machine.clone();
     assembly.reconcile("the cluster's settings", move |admin| write(machine.clone(), admin)).await;
@@ -110,17 +116,19 @@ async fn write(machine: MachineConfig, admin: Client) -> Result<(), Failure> {
     let has_version =
         cluster.as_ref().is_some_and(|map| map.data["data"][CLUSTER.1].to_string().contains(&version));
     let is_current = stored.as_ref() == Some(&desired);
-    // The endpoint and the paths are those of the last writer. Only one machine keeps its own there, or they would take turns.
+    // The endpoint and the paths come from the last writer. Only the first machine keeps rewriting its own
+    // values, or the machines would overwrite each other in turn.
     if !is_current || !has_version || machine.inherited.is_none() {
-        let mut further = kubeadm::local_paths(&machine);
-        further["kubernetesVersion"] = version.into();
-        let [mut cluster_map, mut kubelet_map] = desired.objects(&machine.server(), &further);
+        let mut extra_fields = kubeadm::local_paths(&machine);
+        extra_fields["kubernetesVersion"] = version.into();
+        let [mut cluster_map, mut kubelet_map] = desired.objects(&machine.server(), &extra_fields);
         for (map, read) in [(&mut cluster_map, cluster), (&mut kubelet_map, kubelet)] {
             if let Some(version) = read.and_then(|read| read.metadata.resource_version) {
                 map["metadata"]["resourceVersion"] = version.into();
             }
         }
-        // The owners are in the last one: until it is written, this machine's change counts as new, and is tried again.
+        // Write `kubeadm-config`, which holds the owners, last. Until it is written, this machine's change
+        // counts as new and is retried.
         for map in [kubeadm::proxy(&machine), kubelet_map, cluster_map] {
             objects::apply(&maps, &map).await?;
         }
@@ -129,23 +137,23 @@ async fn write(machine: MachineConfig, admin: Client) -> Result<(), Failure> {
     save(&machine, &desired)
 }
 
-/// The settings for a cluster whose ConfigMaps are missing: a new one, or one where they were deleted.
+/// Returns the settings for a cluster whose ConfigMaps are missing, because it is new or they were deleted.
 fn fallback(machine: &MachineConfig) -> Result<PublishedSettings, Failure> {
     let owners = cached(&machine.data_dir)?.map(|cache| cache.owners).unwrap_or_default();
     Ok(PublishedSettings::new(machine, machine.cluster.clone(), owners))
 }
 
-/// The settings of a machine whose Node is deleted stay, without an owner.
+/// Removes the owners whose Node was deleted. Their settings remain, without an owner.
 async fn without_deleted_owners(
     mut stored: PublishedSettings,
-    own: &str,
+    node_name: &str,
     admin: &Client,
 ) -> Result<PublishedSettings, Failure> {
     for owner in Vec::from_iter(
         stored
             .owners
             .keys()
-            .filter(|owner| *owner != own && !owner.starts_with(LEGACY_OWNER_PREFIX))
+            .filter(|owner| *owner != node_name && !owner.starts_with(LEGACY_OWNER_PREFIX))
             .cloned(),
     ) {
         if objects::all::<Node>(admin).get_metadata_opt(&owner).await?.is_none() {
@@ -155,10 +163,10 @@ async fn without_deleted_owners(
     Ok(stored)
 }
 
-fn log(note: &Note) {
+fn log(note: &MergeNote) {
     match note {
-        Note::Reset { .. } => tracing::warn!("{note}"),
-        Note::Set { .. } | Note::Overridden { .. } => tracing::info!("{note}"),
+        MergeNote::Reset { .. } => tracing::warn!("{note}"),
+        MergeNote::Set { .. } | MergeNote::Overridden { .. } => tracing::info!("{note}"),
     }
 }
 
@@ -169,50 +177,53 @@ fn save(machine: &MachineConfig, settings: &PublishedSettings) -> Result<(), Fai
     }
 }
 
-/// The settings in force, if they are no longer those that the machine started with.
+/// Returns the effective settings if they differ from those that the machine started with.
 async fn fetch_changed(machine: &MachineConfig, assembly: &Assembly) -> Option<PublishedSettings> {
     let stored = timeout(REQUEST_TIMEOUT, PublishedSettings::fetch(&assembly.admin_without_retries()))
         .await
         .ok()?
         .ok()?;
-    let now = if assembly.is_control_plane() { desired(machine, Some(stored)).0 } else { stored };
-    let is_same = now.settings() == machine.cluster && now.ranges() == machine.ranges;
-    (!is_same && machine.control_plane.store != Store::Memory).then_some(now)
+    let current = if assembly.is_control_plane() { desired(machine, Some(stored)).0 } else { stored };
+    let is_same = current.settings() == machine.cluster && current.ranges() == machine.ranges;
+    (!is_same && machine.control_plane.store != Store::Memory).then_some(current)
 }
 
-fn restart(machine: &MachineConfig, assembly: &Assembly, now: &PublishedSettings) -> Failure {
-    let (before, after) = (machine.cluster.values(), now.settings().values());
+fn restart(machine: &MachineConfig, assembly: &Assembly, current: &PublishedSettings) -> Failure {
+    let (before, after) = (machine.cluster.values(), current.settings().values());
     let names =
         after.iter().filter(|(name, value)| before.get(*name) != Some(value)).map(|(name, _)| name.as_str());
-    let names = Vec::from_iter(names.chain((now.ranges() != machine.ranges).then_some("ranges"))).join(", ");
-    let saved = if assembly.is_control_plane() { save(machine, now) } else { Ok(()) };
+    let names =
+        Vec::from_iter(names.chain((current.ranges() != machine.ranges).then_some("ranges"))).join(", ");
+    let saved = if assembly.is_control_plane() { save(machine, current) } else { Ok(()) };
     saved.err().unwrap_or_else(|| Restart::because(format!("the cluster's settings have changed: {names}")))
 }
 
-/// For a control plane node that has started from its copy, before it acts on that.
+/// Requests a restart if the settings have changed. A control plane node that started from its cache calls
+/// this before acting on the cached settings.
 pub(crate) async fn restart_if_changed(machine: &MachineConfig, assembly: &Assembly) -> Result<(), Failure> {
-    fetch_changed(machine, assembly).await.map_or(Ok(()), |now| Err(restart(machine, assembly, &now)))
+    fetch_changed(machine, assembly).await.map_or(Ok(()), |current| Err(restart(machine, assembly, &current)))
 }
 
-/// How long this machine delays a restart that all control plane nodes make.
-pub(crate) fn stagger(machine: &MachineConfig) -> Duration {
+/// Returns how long this machine delays a restart that all control plane nodes perform, so that they restart
+/// one at a time.
+pub(crate) fn restart_delay(machine: &MachineConfig) -> Duration {
     cached(&machine.data_dir).ok().flatten().map_or(Duration::ZERO, |settings| delay(machine, &settings))
 }
 
 fn delay(machine: &MachineConfig, settings: &PublishedSettings) -> Duration {
     let position = settings.owners.keys().position(|owner| *owner == machine.node_name());
-    STAGGER * position.and_then(|position| u32::try_from(position).ok()).unwrap_or(0)
+    RESTART_STAGGER * position.and_then(|position| u32::try_from(position).ok()).unwrap_or(0)
 }
 
-/// Waits for a change, and returns a [`Restart`].
-pub(crate) async fn changed(machine: &MachineConfig, assembly: &Assembly) -> Failure {
+/// Waits for the settings to change, then returns a [`Restart`].
+pub(crate) async fn wait_for_change(machine: &MachineConfig, assembly: &Assembly) -> Failure {
     loop {
         sleep(POLL_INTERVAL).await;
-        let Some(now) = fetch_changed(machine, assembly).await else { continue };
-        // At least for a moment, since the two ConfigMaps are not written at once.
-        sleep(delay(machine, &now) + Duration::from_secs(1)).await;
-        if let Some(now) = fetch_changed(machine, assembly).await {
-            return restart(machine, assembly, &now);
+        let Some(current) = fetch_changed(machine, assembly).await else { continue };
+        // Always wait at least a second, because the two ConfigMaps are not written atomically.
+        sleep(delay(machine, &current) + Duration::from_secs(1)).await;
+        if let Some(current) = fetch_changed(machine, assembly).await {
+            return restart(machine, assembly, &current);
         }
     }
 }
@@ -224,7 +235,8 @@ mod tests {
     use super::*;
     use crate::Part;
 
-    /// The ConfigMaps of a release without owners, whose first machine at 192.0.2.1 had `--disable dns`.
+    /// Returns the settings published by a release without owners, whose first machine at 192.0.2.1 had
+    /// `--disable dns`.
     fn legacy() -> PublishedSettings {
         let first = MachineConfig::example(|machine| machine.cluster.disable = vec![Part::Dns]);
         let settings = PublishedSettings::new(&first, first.cluster.clone(), Default::default());
@@ -235,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_first_machine_owns_the_settings_of_an_earlier_release() {
+    fn legacy_settings_are_owned_only_by_first_machine() {
         let machine = |host: u8, has_joined: bool| {
             MachineConfig::example(|machine| {
                 (machine.node.name, machine.node.ip) =
@@ -248,17 +260,17 @@ mod tests {
         let (after_restore, _) = desired(&machine(2, false), Some(legacy()));
         assert_eq!(after_restore.settings().disable, [Part::Dns]);
         let (after_first, notes) = desired(&machine(1, false), Some(after_joined));
-        assert!(after_first.settings().disable.is_empty() && matches!(notes[..], [Note::Reset { .. }]));
+        assert!(after_first.settings().disable.is_empty() && matches!(notes[..], [MergeNote::Reset { .. }]));
     }
 
     #[test]
-    fn every_setting_survives_the_config_maps() {
+    fn all_settings_round_trip_through_config_maps() {
         let values = json!({"disable": ["dns"], "ingress-class": ["nginx"], "ingress-http-port": 0, "ingress-https-port": 8443,
             "gateway-api": true, "virtual-ip": "192.0.2.9", "load-balancer-range": ["192.0.2.20", "192.0.2.29"], "pod-network": "vxlan",
             "eviction-hard": {}, "image-gc-high-threshold": 100, "shutdown-grace-period": "2m", "system-reserved": {"cpu": "1"}});
         let machine =
             MachineConfig::example(|machine| machine.cluster = serde_json::from_value(values).unwrap());
-        assert_eq!(statement(&machine).len(), machine.cluster.values().len());
+        assert_eq!(declared_settings(&machine).len(), machine.cluster.values().len());
         let (written, _) = desired(&machine, None);
         let [cluster, kubelet] =
             written.objects("https://a", &json!({})).map(|map| serde_json::from_value(map).unwrap());

@@ -1,4 +1,4 @@
-//! The administrator as a client of this machine's API server, which is a pod that may be replaced at any time.
+//! An admin client for this machine's API server, which runs as a static pod that may be replaced at any time.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -11,25 +11,25 @@ use tokio::sync::Mutex;
 
 use crate::{MachineConfig, pki};
 
-/// A client that presents the administrator's certificate as it is renewed. It does not read the kubeconfig, whose current context is
-/// the user's to change.
+/// Returns a client that reloads the admin certificate on renewal. It does not read the kubeconfig, because
+/// the user may change its current context.
 pub(super) fn client(machine: &MachineConfig) -> Client {
-    let (machine, made) = (Arc::new(machine.clone()), Arc::new(Mutex::new(None)));
+    let (machine, cached) = (Arc::new(machine.clone()), Arc::new(Mutex::new(None)));
     let send = move |request: Request<Body>| {
-        let (machine, made) = (Arc::clone(&machine), Arc::clone(&made));
-        async move { Ok::<_, Failure>(current(&machine, &made).await?.send(request).await?) }
+        let (machine, cached) = (Arc::clone(&machine), Arc::clone(&cached));
+        async move { Ok::<_, Failure>(current_client(&machine, &cached).await?.send(request).await?) }
     };
     Client::new(tower::service_fn(send), "default")
 }
 
-async fn current(
+async fn current_client(
     machine: &MachineConfig,
-    made: &Mutex<Option<(Option<SystemTime>, Client)>>,
+    cached: &Mutex<Option<(Option<SystemTime>, Client)>>,
 ) -> Result<Client, Failure> {
-    let mut made = made.lock().await;
+    let mut cached = cached.lock().await;
     let modified = machine.data_dir.join("pki/admin.crt").metadata().and_then(|file| file.modified()).ok();
-    if let Some((_, client)) = made.as_ref().filter(|(known, _)| *known == modified) {
+    if let Some((_, client)) = cached.as_ref().filter(|(cached_mtime, _)| *cached_mtime == modified) {
         return Ok(client.clone());
     }
-    Ok(made.insert((modified, pki::admin_of(machine, &machine.kubeconfigs_server()).await?)).1.clone())
+    Ok(cached.insert((modified, pki::admin_client(machine, &machine.kubeconfigs_server()).await?)).1.clone())
 }

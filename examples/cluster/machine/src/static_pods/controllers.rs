@@ -1,5 +1,6 @@
-//! What a machine does for a cluster without a cloud, which a stock control plane does not know. Of several machines, each makes its own
-//! volumes, and the one with a lease does the rest.
+//! Runs the extra controllers that a cluster without a cloud provider needs and that upstream's control plane
+//! lacks. In an HA control plane, each machine provisions its own volumes, and the holder of a Lease runs the
+//! rest.
 
 use std::time::Duration;
 
@@ -17,23 +18,27 @@ use tokio_util::sync::CancellationToken;
 
 use crate::control_plane::ControlPlane;
 use crate::ha::{LABEL, Membership, member_removal};
-use crate::readiness::{is_ready_in_time, until};
+use crate::readiness::{is_ready_in_time, wait_until_ready};
 use crate::{MachineConfig, control_plane, join, metrics};
 
 const LEASE: &str = "cluster";
-const RETRY: Duration = Duration::from_secs(2);
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 pub(super) async fn start(
     machine: &MachineConfig,
     ControlPlane { assembly, pki }: &ControlPlane,
 ) -> Result<(), Failure> {
     let (supervisor, membership) = (assembly.supervisor(), Membership::read(&machine.data_dir)?);
-    control_plane::make_classes(machine, assembly).await;
-    let volumes = control_plane::with_volumes(machine, manager(assembly));
+    control_plane::ensure_storage_classes(machine, assembly).await;
+    let volumes = control_plane::with_local_provisioners(machine, empty_manager(assembly));
     let ready = volumes.ready();
     supervisor.spawn("volumes", volumes.run(supervisor.shutdown()));
     if let Some(node) = membership.as_ref().map(|membership| membership.node.clone()) {
-        assembly.reconcile("the node's control plane label", move |admin| label(admin, node.clone())).await;
+        assembly
+            .reconcile("the node's control plane label", move |admin| {
+                label_control_plane_node(admin, node.clone())
+            })
+            .await;
         let dir = machine.data_dir.clone();
         let record = move |admin| member_removal::record(dir.clone(), admin);
         assembly.reconcile_once("the record of the etcd members' Nodes", record).await;
@@ -41,10 +46,10 @@ pub(super) async fn start(
     let info = ClusterInfo::new(machine.server(), pki.ca_pem());
     let controllers = ClusterControllers { api: assembly.clone(), info, machine: machine.clone() };
     supervisor.spawn("controllers of the machine", controllers.run(membership, supervisor.shutdown()));
-    is_ready_in_time("the volume provisioner", until(ready)).await.map(drop)
+    is_ready_in_time("the volume provisioner", wait_until_ready(ready)).await.map(drop)
 }
 
-async fn label(admin: Client, node: String) -> Result<(), Failure> {
+async fn label_control_plane_node(admin: Client, node: String) -> Result<(), Failure> {
     let nodes = objects::all::<Node>(&admin);
     if !nodes.get_metadata(&node).await?.labels().contains_key(LABEL) {
         let label = Patch::Merge(json!({"metadata": {"labels": {LABEL: ""}}}));
@@ -53,15 +58,15 @@ async fn label(admin: Client, node: String) -> Result<(), Failure> {
     Ok(())
 }
 
-/// One without any of upstream's controllers.
-fn manager(assembly: &Assembly) -> ControllerManager {
+/// Returns a controller manager with none of the upstream controllers enabled.
+fn empty_manager(assembly: &Assembly) -> ControllerManager {
     let config = kube_ctrl::Config { controllers: Vec::new(), ..kube_ctrl::Config::default() };
     let accounts = assembly.clone();
     ControllerManager::new(assembly.component("kube-controller-manager"), config)
         .acting_as(move |account| accounts.controller(account))
 }
 
-/// The controllers that only the elected machine runs.
+/// The controllers that run only on the elected leader.
 struct ClusterControllers {
     api: Assembly,
     info: ClusterInfo,
@@ -70,11 +75,11 @@ struct ClusterControllers {
 
 impl ClusterControllers {
     async fn run(self, membership: Option<Membership>, shutdown: CancellationToken) -> Result<(), Failure> {
-        let Some(membership) = membership else { return self.work(shutdown).await };
-        let mut worked = Ok(());
-        while worked.is_ok() && !shutdown.is_cancelled() {
-            let (this, worked) = (&self, &mut worked);
-            let lead = move |until| async move { *worked = this.lead(until).await };
+        let Some(membership) = membership else { return self.run_controllers(shutdown).await };
+        let mut result = Ok(());
+        while result.is_ok() && !shutdown.is_cancelled() {
+            let (this, result) = (&self, &mut result);
+            let lead = move |cancel| async move { *result = this.lead(cancel).await };
             leader::run(
                 self.api.admin_without_retries(),
                 Candidate::new(LEASE, &membership.node),
@@ -83,31 +88,33 @@ impl ClusterControllers {
             )
             .await?;
         }
-        worked
+        result
     }
 
-    /// Newcomers are sent to the machine that leads, since that one is known to run.
-    async fn lead(&self, until: CancellationToken) -> Result<(), Failure> {
+    /// Runs the leader's tasks. Publishes the leader's address in `cluster-info` for joining nodes, because
+    /// the leader is known to be running.
+    async fn lead(&self, cancel: CancellationToken) -> Result<(), Failure> {
         let admin = self.api.admin();
-        let told = until.run_until_cancelled(written(|| join::announce(&admin, &self.info)));
-        let members = until.run_until_cancelled(member_removal::run(&self.machine.data_dir, &admin));
-        tokio::join!(told, members, self.work(until.clone())).2
+        let publish =
+            cancel.run_until_cancelled(retry_until_ok(|| join::publish_cluster_info(&admin, &self.info)));
+        let members = cancel.run_until_cancelled(member_removal::run(&self.machine.data_dir, &admin));
+        tokio::join!(publish, members, self.run_controllers(cancel.clone())).2
     }
 
-    async fn work(&self, until: CancellationToken) -> Result<(), Failure> {
+    async fn run_controllers(&self, cancel: CancellationToken) -> Result<(), Failure> {
         let admin = self.api.admin();
-        let told = written(|| metrics::withdraw(&admin));
-        let controllers = control_plane::with_addresses(&self.machine, manager(&self.api));
-        Ok(tokio::join!(until.run_until_cancelled(told), controllers.run(until.clone())).1?)
+        let cleanup = retry_until_ok(|| metrics::remove_legacy_objects(&admin));
+        let controllers = control_plane::with_cluster_controllers(&self.machine, empty_manager(&self.api));
+        Ok(tokio::join!(cancel.run_until_cancelled(cleanup), controllers.run(cancel.clone())).1?)
     }
 }
 
-async fn written<F: Future<Output = Result<(), Failure>>>(write: impl Fn() -> F) {
+async fn retry_until_ok<F: Future<Output = Result<(), Failure>>>(write: impl Fn() -> F) {
     while let Err(error) = write().await {
         tracing::warn!(
             "failed to publish this machine's cluster configuration: {}",
             reach::explained(&*error)
         );
-        tokio::time::sleep(RETRY).await;
+        tokio::time::sleep(RETRY_INTERVAL).await;
     }
 }

@@ -1,4 +1,5 @@
-//! Why a role has exited, for the time when there is no API server that `kubectl logs` could ask.
+//! Logs why a control plane container has exited, because `kubectl logs` does not work while the API server
+//! is down.
 
 use std::convert::Infallible;
 use std::io;
@@ -11,26 +12,27 @@ use tokio::io::{AsyncReadExt, AsyncSeekExt};
 
 use super::ROLES;
 
-const PERIOD: Duration = Duration::from_secs(1);
-/// How much of the end of a log is read, in bytes.
-const TAIL: u64 = 4096;
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The number of bytes read from the end of a log.
+const TAIL_BYTES: u64 = 4096;
 
-/// Logs each failure of a role's container from now on, with the last line of its log.
+/// Logs every later crash of a control plane container, with the last line of its log.
 pub(super) async fn report(runtime: &dyn Runtime) -> Infallible {
-    let mut known = failed(runtime).await;
+    let mut reported = failed_containers(runtime).await;
     loop {
-        tokio::time::sleep(PERIOD).await;
-        let now = failed(runtime).await;
-        for container in now.iter().filter(|container| known.iter().all(|old| old.id != container.id)) {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        let current = failed_containers(runtime).await;
+        for container in current.iter().filter(|container| reported.iter().all(|old| old.id != container.id))
+        {
             let (role, code, log) = (&container.name, container.exit_code, &container.log_path);
             let cause = last_line(log).await.unwrap_or_else(|_| container.message.clone());
             tracing::error!(log = %log.display(), "{role} exited with code {code}: {cause}");
         }
-        known = now;
+        reported = current;
     }
 }
 
-async fn failed(runtime: &dyn Runtime) -> Vec<ContainerStatus> {
+async fn failed_containers(runtime: &dyn Runtime) -> Vec<ContainerStatus> {
     let exited = ContainerFilter { state: Some(ContainerState::Exited), ..Default::default() };
     let mut all = runtime.containers(&exited).await.unwrap_or_default();
     all.retain(|container| container.exit_code != 0 && ROLES.contains(&container.name.as_str()));
@@ -39,9 +41,9 @@ async fn failed(runtime: &dyn Runtime) -> Vec<ContainerStatus> {
 
 async fn last_line(log: &Path) -> io::Result<String> {
     let (mut file, mut tail) = (tokio::fs::File::open(log).await?, Vec::new());
-    file.seek(SeekFrom::Start(file.metadata().await?.len().saturating_sub(TAIL))).await?;
-    file.take(TAIL).read_to_end(&mut tail).await?;
-    // After the time, the stream and the tag.
+    file.seek(SeekFrom::Start(file.metadata().await?.len().saturating_sub(TAIL_BYTES))).await?;
+    file.take(TAIL_BYTES).read_to_end(&mut tail).await?;
+    // Skip the timestamp, stream and tag fields of the CRI log format.
     let text = String::from_utf8_lossy(&tail);
     Ok(text.lines().last().and_then(|line| line.splitn(4, ' ').nth(3)).unwrap_or_default().to_owned())
 }

@@ -1,5 +1,5 @@
-//! The options in the manifest of a static pod, which somebody may have edited. An annotation says what was added, so that a
-//! later start can take it back. Pure.
+//! Applies configured flags to a static pod manifest that may have manual edits. An annotation records what
+//! was added, so that a later start can revert it. Does no I/O.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -14,30 +14,30 @@ use crate::MachineConfig;
 use crate::maintenance::quota;
 
 const ANNOTATION: &str = "cluster.local/options";
-/// How the names of the volumes begin.
-const VOLUME: &str = "option-";
-/// Where the container has the cluster's own files.
-const OWN: &str = "/etc/kubernetes";
+/// The name prefix of the volumes that a patch adds.
+const VOLUME_PREFIX: &str = "option-";
+/// The directory in the container that holds the cluster's own files.
+const KUBERNETES_DIR: &str = "/etc/kubernetes";
 
-/// What is added to the manifest of one role.
+/// The flags and mounts to add to one component's manifest.
 #[derive(Clone, Debug)]
 pub(crate) struct ManifestPatch {
     role: &'static str,
     arguments: Vec<String>,
-    /// Paths of the host, each with whether it is written.
+    /// The host paths to mount, each with whether it is writable.
     mounts: BTreeMap<PathBuf, bool>,
 }
 
-/// The annotation.
+/// The annotation's value: the flags that a patch added, and the flags that those replaced.
 #[derive(Default, Serialize, Deserialize)]
-struct Applied {
+struct AppliedPatch {
     added: Vec<String>,
     displaced: Vec<String>,
 }
 
 pub(crate) fn manifest_patches(machine: &MachineConfig) -> Vec<ManifestPatch> {
     let options = &machine.roles;
-    let mut api_server = machine.api_server_arguments(&Path::new(OWN).join("pki"));
+    let mut api_server = machine.api_server_arguments(&Path::new(KUBERNETES_DIR).join("pki"));
     api_server.push("--wait-for-etcd".to_owned());
     let mut etcd = vec![
         format!("--quota-reserve-bytes={}", quota::RESERVE_BYTES),
@@ -57,12 +57,17 @@ pub(crate) fn manifest_patches(machine: &MachineConfig) -> Vec<ManifestPatch> {
 }
 
 impl ManifestPatch {
-    /// A file comes with its directory, so that it can be replaced, rotated, and name its neighbors; unless that would hide too much.
-    fn new(role: &Role, mut arguments: Vec<String>, of_host: &[String]) -> Self {
+    /// Builds a patch that mounts each file argument's parent directory, so that the file can be replaced or
+    /// rotated and can refer to its siblings. Mounts only the file if the directory would hide too much of
+    /// the container.
+    fn new(role: &Role, mut arguments: Vec<String>, host_arguments: &[String]) -> Self {
         let mut mounts = BTreeMap::new();
-        for (argument, file) in of_host.iter().filter_map(|argument| Some((argument, role.file(argument)?))) {
-            let directory =
-                file.parent().filter(|parent| parent.components().count() > 2 && !parent.starts_with(OWN));
+        for (argument, file) in
+            host_arguments.iter().filter_map(|argument| Some((argument, role.file(argument)?)))
+        {
+            let directory = file
+                .parent()
+                .filter(|parent| parent.components().count() > 2 && !parent.starts_with(KUBERNETES_DIR));
             *mounts.entry(directory.unwrap_or(file).to_owned()).or_default() |=
                 role::name(argument) == "audit-log-path";
         }
@@ -70,16 +75,17 @@ impl ManifestPatch {
         Self { role: role.name, arguments, mounts }
     }
 
-    fn apply(&self, pod: &mut Value, earlier: Applied) -> Result<(), Failure> {
+    fn apply(&self, pod: &mut Value, earlier: AppliedPatch) -> Result<(), Failure> {
         let container = &mut pod["spec"]["containers"][0];
         let mut command: Vec<String> = serde_json::from_value(container["command"].take())?;
         command.retain(|word| !earlier.added.contains(word));
         let (displaced, kept): (Vec<_>, Vec<_>) = command
             .into_iter()
             .chain(earlier.displaced)
-            .partition(|word| role::displaces(&self.arguments, word));
+            .partition(|word| role::overrides(&self.arguments, word));
         container["command"] = json!([kept, self.arguments.clone()].concat());
-        // While etcd has no quorum the server waits, and is not restarted with ever longer pauses.
+        // Add an unlimited startup probe, so that the API server waits while etcd has no quorum instead of
+        // entering CrashLoopBackOff.
         if self.role == API_SERVER.name
             && container["startupProbe"].is_null()
             && container["livenessProbe"].is_object()
@@ -88,41 +94,43 @@ impl ManifestPatch {
             (container["startupProbe"]["periodSeconds"], container["startupProbe"]["failureThreshold"]) =
                 (json!(1), json!(i32::MAX));
         }
-        self.replace(
+        self.replace_entries(
             &mut container["volumeMounts"],
             |path, is_written| json!({"mountPath": path, "readOnly": !is_written}),
         );
-        self.replace(&mut pod["spec"]["volumes"], |path, _| json!({"hostPath": {"path": path}}));
+        self.replace_entries(&mut pod["spec"]["volumes"], |path, _| json!({"hostPath": {"path": path}}));
         pod["metadata"]["annotations"][ANNOTATION] =
-            serde_json::to_string(&Applied { added: self.arguments.clone(), displaced })?.into();
+            serde_json::to_string(&AppliedPatch { added: self.arguments.clone(), displaced })?.into();
         Ok(())
     }
 
-    /// Makes our entries of a list those for the mounts.
-    fn replace(&self, list: &mut Value, entry: impl Fn(&Path, bool) -> Value) {
-        let is_others = |one: &&Value| !one["name"].as_str().unwrap_or_default().starts_with(VOLUME);
+    /// Replaces the entries that an earlier patch added to `list` with one entry per mount.
+    fn replace_entries(&self, list: &mut Value, entry: impl Fn(&Path, bool) -> Value) {
+        let is_foreign = |one: &&Value| !one["name"].as_str().unwrap_or_default().starts_with(VOLUME_PREFIX);
         let own = self.mounts.iter().enumerate().map(|(n, (path, is_written))| {
             let mut entry = entry(path, *is_written);
-            entry["name"] = format!("{VOLUME}{n}").into();
+            entry["name"] = format!("{VOLUME_PREFIX}{n}").into();
             entry
         });
-        *list = list.as_array().into_iter().flatten().filter(is_others).cloned().chain(own).collect();
+        *list = list.as_array().into_iter().flatten().filter(is_foreign).cloned().chain(own).collect();
     }
 }
 
-/// The manifest of `role` with its amendment. One that has it already, is invalid, or runs another program stays as it is written.
-pub(crate) fn patch_manifest(text: String, role: &str, all: &[ManifestPatch]) -> Result<String, Failure> {
-    let is_ours = |pod: &Value| {
+/// Applies the component's patch to its manifest. A manifest that is already patched, is invalid, or uses
+/// another image is returned unchanged.
+pub(crate) fn patch_manifest(text: String, role: &str, patches: &[ManifestPatch]) -> Result<String, Failure> {
+    let is_managed = |pod: &Value| {
         let annotations = &pod["metadata"]["annotations"];
         pod["spec"]["containers"][0]["image"] == demo_image::ROLES
             && pod["metadata"].is_object()
             && (annotations.is_object() || annotations.is_null())
     };
-    let pod = kube_api_compat::yaml::from_str::<Value>(&text).ok().filter(is_ours);
-    let Some((patch, mut pod)) = all.iter().find(|one| one.role == role).zip(pod) else {
+    let pod = kube_api_compat::yaml::from_str::<Value>(&text).ok().filter(is_managed);
+    let Some((patch, mut pod)) = patches.iter().find(|one| one.role == role).zip(pod) else {
         return Ok(text);
     };
-    let earlier = pod["metadata"]["annotations"][ANNOTATION].as_str().map(serde_json::from_str::<Applied>);
+    let earlier =
+        pod["metadata"]["annotations"][ANNOTATION].as_str().map(serde_json::from_str::<AppliedPatch>);
     let earlier = earlier.transpose()?.unwrap_or_default();
     if earlier.added == patch.arguments {
         return Ok(text);

@@ -1,4 +1,4 @@
-//! The roles as manifests, with upstream's names, labels, ports and paths. Pure.
+//! Generates the control plane's static pod manifests, with upstream's names, labels, ports and paths. Does no I/O.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
@@ -9,45 +9,45 @@ use serde_json::{Value, json};
 
 use crate::ha::Membership;
 
-/// The annotation by which the pods are others when the program is.
+/// The annotation that identifies the binary's build, so that an upgrade replaces the static pods.
 pub(crate) const PROGRAM: &str = "cluster.local/program";
-/// The roles in the order in which they need each other.
+/// The control plane components, in dependency order.
 pub(crate) const ROLES: [&str; 4] = ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"];
 
-/// Where containers find certificates.
+/// The PKI directory inside the containers.
 const PKI: &str = "/etc/kubernetes/pki";
-/// The folder with the socket by which the API server reaches the store.
-const SOCKET: &str = "/run/etcd";
+/// The directory of the Unix socket through which the API server reaches the store.
+const SOCKET_DIR: &str = "/run/etcd";
 
-/// What manifests are made from.
+/// The inputs from which the static pod manifests are generated.
 #[derive(Clone)]
-pub(super) struct Plan<'a> {
+pub(super) struct ManifestParams<'a> {
     pub(super) data_dir: &'a Path,
     pub(super) node: &'a str,
-    /// Its place among several machines, if it has one.
+    /// The node's HA membership, if it has one.
     pub(super) membership: Option<&'a Membership>,
-    /// Where others reach the API server.
+    /// The address at which other machines reach the API server.
     pub(super) advertise_address: IpAddr,
     pub(super) secure_port: u16,
     pub(super) cluster_cidr: String,
     pub(super) service_cidr: String,
     pub(super) authorization_mode: String,
     pub(super) options: Vec<super::manifest_patch::ManifestPatch>,
-    /// What tells this program from another one.
+    /// The ID of this binary's build.
     pub(super) program: &'a str,
 }
 
-/// A file or folder of the machine in a container.
-struct Mount<'a> {
+/// A hostPath mount of a file or directory in a static pod.
+struct HostPathMount<'a> {
     name: &'a str,
-    /// Below the data folder.
+    /// The host path, relative to the data directory.
     from: &'a str,
     to: &'a str,
     read_only: bool,
 }
 
-impl Plan<'_> {
-    /// The manifest of a role, as YAML.
+impl ManifestParams<'_> {
+    /// Renders a component's manifest as YAML.
     pub(super) fn manifest(&self, role: &str) -> Result<String, Failure> {
         let pod = match role {
             "etcd" => self.etcd(),
@@ -58,11 +58,11 @@ impl Plan<'_> {
         Ok(serde_saphyr::to_string(&pod)?)
     }
 
-    fn pod(&self, name: &str, flags: Vec<String>, mounts: &[Mount<'_>], probes: [Value; 2]) -> Value {
+    fn pod(&self, name: &str, flags: Vec<String>, mounts: &[HostPathMount<'_>], probes: [Value; 2]) -> Value {
         let [live, ready] = probes;
         let command: Vec<String> = std::iter::once(name.to_owned()).chain(flags).collect();
-        let mounted = |mount: &Mount<'_>| json!({"name": mount.name, "mountPath": mount.to, "readOnly": mount.read_only});
-        let volume = |mount: &Mount<'_>| {
+        let mounted = |mount: &HostPathMount<'_>| json!({"name": mount.name, "mountPath": mount.to, "readOnly": mount.read_only});
+        let volume = |mount: &HostPathMount<'_>| {
             let path = self.data_dir.join(mount.from);
             json!({"name": mount.name, "hostPath": {"path": path.display().to_string()}})
         };
@@ -90,27 +90,27 @@ impl Plan<'_> {
     fn etcd(&self) -> Value {
         let dir = format!("{PKI}/etcd");
         let clients =
-            SocketAddr::new(self.membership.map_or([127, 0, 0, 1].into(), Membership::listens_at), 2379);
+            SocketAddr::new(self.membership.map_or([127, 0, 0, 1].into(), Membership::listen_address), 2379);
         let mut flags = vec![
             format!("--advertise-client-urls=https://{}", SocketAddr::new(self.advertise_address, 2379)),
             format!("--cert-file={dir}/server.crt"),
             "--client-cert-auth=true".to_owned(),
             "--data-dir=/var/lib/etcd".to_owned(),
             format!("--key-file={dir}/server.key"),
-            format!("--listen-client-urls=https://{clients},unix://{SOCKET}/etcd.sock"),
+            format!("--listen-client-urls=https://{clients},unix://{SOCKET_DIR}/etcd.sock"),
             "--listen-metrics-urls=http://127.0.0.1:2381".to_owned(),
             format!("--name={}", self.node),
             format!("--trusted-ca-file={dir}/ca.crt"),
         ];
         flags.extend(self.membership.iter().flat_map(|membership| membership.etcd_flags(&dir)));
         let mounts = [
-            Mount { name: "etcd-data", from: "store", to: "/var/lib/etcd", read_only: false },
-            Mount { name: "etcd-certs", from: "pki/etcd", to: &dir, read_only: true },
-            Mount { name: "etcd-socket", from: "etcd", to: SOCKET, read_only: false },
+            HostPathMount { name: "etcd-data", from: "store", to: "/var/lib/etcd", read_only: false },
+            HostPathMount { name: "etcd-certs", from: "pki/etcd", to: &dir, read_only: true },
+            HostPathMount { name: "etcd-socket", from: "etcd", to: SOCKET_DIR, read_only: false },
         ];
         let probes = [probe("HTTP", 2381, "/livez", 10), probe("HTTP", 2381, "/readyz", 1)];
         let mut pod = self.pod("etcd", flags, &mounts, probes);
-        // So that `etcdctl` needs no flags.
+        // Set the `ETCDCTL_*` variables, so that `etcdctl` needs no flags.
         let file = |name: &str| format!("{dir}/{name}");
         let variables = [
             ("ETCDCTL_ENDPOINTS", "https://127.0.0.1:2379".to_owned()),
@@ -131,9 +131,9 @@ impl Plan<'_> {
             format!("--advertise-address={}", self.advertise_address),
             format!("--authorization-mode={}", self.authorization_mode),
             file("client-ca-file", "ca.crt"),
-            // With these other machines join.
+            // Other machines join with bootstrap tokens.
             "--enable-bootstrap-token-auth=true".to_owned(),
-            format!("--etcd-servers=unix://{SOCKET}/etcd.sock"),
+            format!("--etcd-servers=unix://{SOCKET_DIR}/etcd.sock"),
             file("kubelet-client-certificate", "apiserver-kubelet-client.crt"),
             file("kubelet-client-key", "apiserver-kubelet-client.key"),
             file("proxy-client-cert-file", "front-proxy/front-proxy-client.crt"),
@@ -150,8 +150,8 @@ impl Plan<'_> {
             flags.insert(2, "--bind-address=::".to_owned());
         }
         let mounts = [
-            Mount { name: "k8s-certs", from: "pki", to: PKI, read_only: true },
-            Mount { name: "etcd-socket", from: "etcd", to: SOCKET, read_only: false },
+            HostPathMount { name: "k8s-certs", from: "pki", to: PKI, read_only: true },
+            HostPathMount { name: "etcd-socket", from: "etcd", to: SOCKET_DIR, read_only: false },
         ];
         let port = self.secure_port;
         let probes = [probe("HTTPS", port, "/livez", 10), probe("HTTPS", port, "/readyz", 1)];
@@ -175,8 +175,8 @@ impl Plan<'_> {
             "--use-service-account-credentials=true".to_owned(),
         ];
         let mounts = [
-            Mount { name: "k8s-certs", from: "pki", to: PKI, read_only: true },
-            Mount {
+            HostPathMount { name: "k8s-certs", from: "pki", to: PKI, read_only: true },
+            HostPathMount {
                 name: "kubeconfig",
                 from: "controller-manager.kubeconfig",
                 to: kubeconfig,
@@ -197,8 +197,12 @@ impl Plan<'_> {
             "--leader-elect=true".to_owned(),
             "--secure-port=10259".to_owned(),
         ];
-        let mounts =
-            [Mount { name: "kubeconfig", from: "scheduler.kubeconfig", to: kubeconfig, read_only: true }];
+        let mounts = [HostPathMount {
+            name: "kubeconfig",
+            from: "scheduler.kubeconfig",
+            to: kubeconfig,
+            read_only: true,
+        }];
         let probes = [probe("HTTPS", 10259, "/livez", 10), probe("HTTPS", 10259, "/readyz", 1)];
         self.pod("kube-scheduler", flags, &mounts, probes)
     }
@@ -209,8 +213,8 @@ fn probe(scheme: &str, port: u16, path: &str, period: u32) -> Value {
     json!({"httpGet": get, "periodSeconds": period, "timeoutSeconds": 15, "failureThreshold": 8})
 }
 
-/// The manifest that somebody may have edited, for another program: only its annotation changes.
-pub(super) fn updated(text: &str, program: &str) -> String {
+/// Sets the build annotation in a manifest, preserving all other text, including manual edits.
+pub(super) fn with_build_annotation(text: &str, program: &str) -> String {
     let line = |line: &str| match line.split_once(&format!("{PROGRAM}: ")) {
         Some((indent, _)) => format!("{indent}{PROGRAM}: {program}\n"),
         None => format!("{line}\n"),
@@ -224,8 +228,8 @@ pub(super) mod tests {
 
     use super::*;
 
-    pub(in super::super) fn plan(program: &str) -> Plan<'_> {
-        Plan {
+    pub(in super::super) fn plan(program: &str) -> ManifestParams<'_> {
+        ManifestParams {
             data_dir: Path::new("/data"),
             node: "n",
             membership: None,
@@ -240,7 +244,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn each_role_is_a_pod_as_upstream_has_it() {
+    fn static_pod_manifests_follow_upstream_conventions() {
         for role in ROLES {
             let text = plan("abc").manifest(role).expect("a manifest");
             let pod: Pod = serde_saphyr::from_str(&text).expect(&text);
@@ -255,10 +259,10 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn an_edited_manifest_stays_as_it_is_for_another_program() {
+    fn build_annotation_update_preserves_manifest_edits() {
         let text = format!("# mine\nmetadata:\n  annotations:\n    {PROGRAM}: abc\nspec: {{}}\n");
-        assert_eq!(updated(&text, "def"), text.replace("abc", "def"));
-        assert_eq!(updated(&text, "abc"), text);
-        assert_eq!(updated("kind: Pod\n", "def"), "kind: Pod\n");
+        assert_eq!(with_build_annotation(&text, "def"), text.replace("abc", "def"));
+        assert_eq!(with_build_annotation(&text, "abc"), text);
+        assert_eq!(with_build_annotation("kind: Pod\n", "def"), "kind: Pod\n");
     }
 }

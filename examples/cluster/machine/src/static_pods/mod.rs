@@ -1,7 +1,9 @@
-//! The control plane as static pods of this machine's node, each role a container that `kubectl` shows.
+//! Runs the control plane as static pods on this machine's node, with each component in a container that is
+//! visible to `kubectl`.
 //!
-//! This process is the node: its kubelet, proxy, policies, DNS and whatever else a machine has. The store below the data directory is the same
-//! as that of a cluster in one process, so one becomes the other at its next start.
+//! This process runs the node's components: kubelet, kube-proxy, network policies, DNS and so on. The store
+//! in the data directory is the same as for an in-process control plane, so a cluster can switch between the
+//! two modes at its next start.
 
 mod admin;
 mod controllers;
@@ -28,16 +30,17 @@ use crate::ha::{EtcdMembers, Membership, address_change};
 use crate::lifecycle::Restart;
 use crate::node::NodeRole;
 use crate::{MachineConfig, Runtime, host_setup, maintenance, node, pki, pod_network, ranges};
-use manifests::Plan;
+use manifests::ManifestParams;
 
 pub(super) use manifest_dir::stop;
 pub(super) use manifests::{PROGRAM, ROLES};
 pub(super) use revision::refresh;
 
-/// How long the control plane may take to answer; a slow machine needs half a minute.
+/// How long to wait for the control plane to respond. A slow machine needs half a minute.
 const TIMEOUT: Duration = Duration::from_secs(180);
 
-/// Starts the node with its static pods, and then what a control plane in this process would have started too.
+/// Starts the node with its static pods, then the extra controllers that an in-process control plane would
+/// also run.
 pub(super) async fn start(
     machine: &MachineConfig,
     supervisor: &Supervisor,
@@ -46,11 +49,11 @@ pub(super) async fn start(
     if machine.runtime() != Runtime::Embedded {
         return Err("--static-pods: their image is made for the embedded runtime, which needs root".into());
     }
-    address_change::settle(machine, progress).await?;
+    address_change::reconcile_address(machine, progress).await?;
     tokio::select! {
         started = Box::pin(start_at_address(machine, supervisor, progress)) => started,
-        // The start would wait for an API server at the old address.
-        change = host_setup::moved(machine) => Err(Restart::because(change)),
+        // Restart on an address change, or startup would keep waiting for an API server at the old address.
+        change = host_setup::wait_for_address_change(machine) => Err(Restart::because(change)),
     }
 }
 
@@ -68,7 +71,7 @@ async fn start_at_address(
     let host = machine.node_name();
     pki::write_all(machine)?;
     etcd_member::identity(&machine.data_dir.join("pki"), &host, machine.advertise_address())?;
-    // The store, and the socket by which the API server reaches it.
+    // Create the directories for the store and for the socket through which the API server reaches it.
     for dir in ["store", "etcd"] {
         make_private(&machine.data_dir.join(dir))?;
     }
@@ -81,11 +84,11 @@ async fn start_at_address(
     );
     node::wait_for_network(machine, &node, progress).await?;
     controllers::start(machine, &control_plane).await?;
-    revision::rolled_out(machine, &control_plane.assembly.admin(), &host).await;
+    revision::wait_for_rollout(machine, &control_plane.assembly.admin(), &host).await;
     Ok(control_plane)
 }
 
-/// Writes the manifests, and returns when the API server that they start has the node.
+/// Writes the manifests and starts the node. Returns once the API server is up and the node has registered.
 async fn start_node(
     machine: &MachineConfig,
     ControlPlane { assembly, pki }: &ControlPlane,
@@ -93,7 +96,7 @@ async fn start_node(
 ) -> Result<RunningNode, Failure> {
     let opened = node::open_runtime(machine, assembly.supervisor(), progress).await?;
     let (runtime, host) = (opened.runtime.clone(), machine.node_name());
-    let (membership, program) = (Membership::read(&machine.data_dir)?, program(&*runtime).await?);
+    let (membership, program) = (Membership::read(&machine.data_dir)?, build_id(&*runtime).await?);
     let api_ready = until_api_is_ready(assembly.clone(), machine.has_rbac()).boxed().shared();
     let started = async {
         let node = node::start(
@@ -105,7 +108,7 @@ async fn start_node(
         )
         .await?;
         api_ready.await;
-        pod_network::until_up(machine, node.ready.clone()).await.map(|_| node)
+        pod_network::wait_for_node(machine, node.ready.clone()).await.map(|_| node)
     };
     let running = async {
         tokio::select! {
@@ -113,10 +116,11 @@ async fn start_node(
             never = crashes::report(&*runtime) => match never {},
         }
     };
-    bring_up(machine, &plan(machine, &host, membership.as_ref(), &program), running).await
+    bring_up(machine, &manifest_params(machine, &host, membership.as_ref(), &program), running).await
 }
 
-/// Waits for a read that needs the store. No admission can refuse that, unlike the kubelet's registration.
+/// Waits until a read that needs the store succeeds. Unlike the kubelet's registration, a read cannot be
+/// rejected by admission.
 async fn until_api_is_ready(assembly: Assembly, has_rbac: bool) {
     let namespaces = objects::all::<Namespace>(&assembly.admin_without_retries());
     while namespaces.get("kube-system").await.is_err() {
@@ -127,32 +131,39 @@ async fn until_api_is_ready(assembly: Assembly, has_rbac: bool) {
     }
 }
 
-/// Writes the manifests that are not there, and waits for `agent`: the kubelet, which starts them, and the API server.
+/// Writes any missing manifests and waits for `node_ready`, which covers the kubelet that starts them and the
+/// API server.
 async fn bring_up(
     machine: &MachineConfig,
-    plan: &Plan<'_>,
-    agent: impl Future<Output = Result<RunningNode, Failure>>,
+    plan: &ManifestParams<'_>,
+    node_ready: impl Future<Output = Result<RunningNode, Failure>>,
 ) -> Result<RunningNode, Failure> {
     if let Some(membership) = plan.membership.filter(|membership| !membership.votes) {
-        return tokio::try_join!(enter(machine, plan, membership), agent).map(|((), node)| node);
+        return tokio::try_join!(join_etcd_cluster(machine, plan, membership), node_ready)
+            .map(|((), node)| node);
     }
     manifest_dir::write(&machine.manifests(), plan, &ROLES)?;
     if let Some(membership) = plan.membership {
-        // After a power cut the others may come at any time.
+        // No timeout in an HA control plane: after a power failure, the other members may come back at any time.
         return tokio::select! {
-            ready = agent => ready,
-            removed = maintenance::removed(&machine.data_dir) => Err(removed),
-            unreachable = address_change::unreachable(membership) => Err(unreachable),
+            ready = node_ready => ready,
+            removed = maintenance::wait_for_member_removal(&machine.data_dir) => Err(removed),
+            unreachable = address_change::wait_until_unreachable(membership) => Err(unreachable),
         };
     }
     let logs = machine.data_dir.join("logs");
-    let silent =
+    let timeout_message =
         |_| format!("the control plane is not responding; see its container logs under {}", logs.display());
-    tokio::time::timeout(TIMEOUT, agent).await.map_err(silent)?
+    tokio::time::timeout(TIMEOUT, node_ready).await.map_err(timeout_message)?
 }
 
-/// Makes this machine's store a member with a vote. The other roles come after that, for a learner does not serve them.
-async fn enter(machine: &MachineConfig, plan: &Plan<'_>, membership: &Membership) -> Result<(), Failure> {
+/// Adds this machine's store to etcd and promotes it to a voter. The other components start afterwards,
+/// because a learner does not serve their requests.
+async fn join_etcd_cluster(
+    machine: &MachineConfig,
+    plan: &ManifestParams<'_>,
+    membership: &Membership,
+) -> Result<(), Failure> {
     let (members, dir) = (EtcdMembers::new(&machine.data_dir, membership)?, machine.manifests());
     if !dir.join("etcd.yaml").exists() && !maintenance::store::exists(&machine.data_dir) {
         members.add().await?;
@@ -162,26 +173,26 @@ async fn enter(machine: &MachineConfig, plan: &Plan<'_>, membership: &Membership
     let mut membership = membership.clone();
     membership.votes = true;
     membership.write(&machine.data_dir)?;
-    manifest_dir::write(&dir, &Plan { membership: Some(&membership), ..plan.clone() }, &ROLES)
+    manifest_dir::write(&dir, &ManifestParams { membership: Some(&membership), ..plan.clone() }, &ROLES)
 }
 
-/// The ID of the roles' image, which differs between builds.
-async fn program(runtime: &dyn Seam) -> Result<String, Failure> {
+/// Returns the ID of the control plane image, which differs between builds.
+async fn build_id(runtime: &dyn Seam) -> Result<String, Failure> {
     let image =
         runtime.images().status(demo_image::ROLES).await?.ok_or("the image of this program is missing")?;
     let id = image.id.rsplit(':').next().unwrap_or_default();
     Ok(format!("id-{}", id.get(..12).unwrap_or(id)))
 }
 
-fn plan<'a>(
+fn manifest_params<'a>(
     machine: &'a MachineConfig,
     host: &'a str,
     membership: Option<&'a Membership>,
     program: &'a str,
-) -> Plan<'a> {
+) -> ManifestParams<'a> {
     let modes: Vec<String> =
         machine.control_plane.authorization_modes.iter().map(ToString::to_string).collect();
-    Plan {
+    ManifestParams {
         data_dir: &machine.data_dir,
         node: host,
         membership,

@@ -1,4 +1,4 @@
-//! Static pods are replaced when the program changes, or a file that they read only at their start.
+//! Replaces static pods when the binary changes, or when a file changes that they read only at startup.
 
 use std::path::Path;
 use std::time::Duration;
@@ -9,11 +9,11 @@ use kube_cluster_compose::{Failure, objects};
 use tokio::time::{sleep, timeout};
 
 use super::manifest_dir::put;
-use super::manifests::{PROGRAM, ROLES, updated};
-use crate::maintenance::keys::short;
+use super::manifests::{PROGRAM, ROLES, with_build_annotation};
+use crate::maintenance::keys::short_hash;
 use crate::{MachineConfig, version};
 
-/// Those files by role, below the data directory.
+/// The files that each component reads only at startup, relative to the data directory.
 const INPUTS: [(&str, &[&str]); 3] = [
     ("kube-apiserver", &["pki/ca.crt", "pki/sa.key", version::FILE]),
     ("kube-controller-manager", &["pki/ca.crt", "controller-manager.kubeconfig", version::FILE]),
@@ -21,34 +21,34 @@ const INPUTS: [(&str, &[&str]); 3] = [
 ];
 const TIMEOUT: Duration = Duration::from_secs(90);
 
-/// The annotation of a role: `PROGRAM`, or `PROGRAM.DIGEST`.
-pub(super) fn of(data_dir: &Path, role: &str, program: &str) -> String {
+/// Computes a component's revision annotation: `PROGRAM`, or `PROGRAM.DIGEST` if it has input files.
+pub(super) fn compute(data_dir: &Path, role: &str, program: &str) -> String {
     let files = INPUTS.iter().filter(|(reader, _)| *reader == role).flat_map(|(_, files)| *files);
     let bytes: Vec<u8> =
         files.flat_map(|file| std::fs::read(data_dir.join(file)).unwrap_or_default()).collect();
-    if bytes.is_empty() { program.to_owned() } else { format!("{program}.{}", short(&bytes)) }
+    if bytes.is_empty() { program.to_owned() } else { format!("{program}.{}", short_hash(&bytes)) }
 }
 
-/// The text of a role's manifest and its annotation, if it has both.
+/// Reads a component's manifest and its revision annotation, if both exist.
 fn read(machine: &MachineConfig, role: &str) -> Option<(String, String)> {
     let text = std::fs::read_to_string(machine.manifests().join(format!("{role}.yaml"))).ok()?;
     let revision = text.split_once(&format!("{PROGRAM}: "))?.1.lines().next()?.trim().to_owned();
     Some((text, revision))
 }
 
-/// Has the kubelet replace the pods whose files have changed.
+/// Updates the revision annotations, so that the kubelet replaces the pods whose input files have changed.
 pub(crate) fn refresh(machine: &MachineConfig) -> Result<(), Failure> {
     for (role, (text, revision)) in ROLES.into_iter().filter_map(|role| Some((role, read(machine, role)?))) {
-        let wanted = of(&machine.data_dir, role, revision.split('.').next().unwrap_or_default());
-        if wanted != revision {
-            put(&machine.manifests(), role, &updated(&text, &wanted))?;
+        let desired = compute(&machine.data_dir, role, revision.split('.').next().unwrap_or_default());
+        if desired != revision {
+            put(&machine.manifests(), role, &with_build_annotation(&text, &desired))?;
         }
     }
     Ok(())
 }
 
-/// Waits until the pods that run are those of the manifests, and are ready: only then may the next machine be upgraded.
-pub(super) async fn rolled_out(machine: &MachineConfig, admin: &Client, node: &str) {
+/// Waits until the running pods match the manifests and are ready. Only then may the next machine be upgraded.
+pub(super) async fn wait_for_rollout(machine: &MachineConfig, admin: &Client, node: &str) {
     let pods = objects::namespaced::<Pod>(admin, "kube-system");
     for (role, (_, revision)) in ROLES.into_iter().filter_map(|role| Some((role, read(machine, role)?))) {
         let (name, pods) = (format!("{role}-{node}"), &pods);

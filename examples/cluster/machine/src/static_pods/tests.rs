@@ -3,12 +3,13 @@ use std::path::Path;
 use serde_json::{Value, json};
 
 use super::manifest_patch::{manifest_patches, patch_manifest};
-use super::{ROLES, manifest_dir, plan};
+use super::{ROLES, manifest_dir, manifest_params};
 use crate::{MachineConfig, Part, Store};
 
-/// A change replaces the static pods of new clusters only. `UPDATE_SNAPSHOTS=1` rewrites the files.
+/// A change to these snapshots affects only the static pods of new clusters. `UPDATE_SNAPSHOTS=1` rewrites
+/// the files.
 #[test]
-fn manifests_match_their_snapshots() {
+fn static_pod_manifests_match_snapshots() {
     let dir = tempfile::tempdir().unwrap();
     let machine = MachineConfig::example(|machine| {
         (machine.data_dir, machine.node.ip) = ("DATA_DIR".into(), Some([192, 0, 2, 1].into()));
@@ -16,7 +17,7 @@ fn manifests_match_their_snapshots() {
         machine.roles.kube_apiserver_arg = vec!["--event-ttl=2h".into()];
         machine.roles.kube_controller_manager_arg = vec!["--node-monitor-grace-period=20s".into()];
     });
-    manifest_dir::write(dir.path(), &plan(&machine, "one", None, "PROGRAM"), &ROLES).unwrap();
+    manifest_dir::write(dir.path(), &manifest_params(&machine, "one", None, "PROGRAM"), &ROLES).unwrap();
     for file in ROLES.map(|role| format!("{role}.yaml")) {
         let (written, snapshot) =
             (dir.path().join(&file), Path::new(env!("CARGO_MANIFEST_DIR")).join("snapshots").join(&file));
@@ -27,7 +28,7 @@ fn manifests_match_their_snapshots() {
     }
 }
 
-/// The API server also gets the proxy variables of the environment.
+/// Reads a manifest without the proxy variables, which the API server's pod inherits from the environment.
 fn without_proxies(file: &Path) -> Value {
     let mut pod: Value = serde_saphyr::from_str(&std::fs::read_to_string(file).unwrap()).unwrap();
     let variables = pod["spec"]["containers"][0]["env"].as_array_mut().unwrap();
@@ -36,7 +37,7 @@ fn without_proxies(file: &Path) -> Value {
 }
 
 #[test]
-fn a_manifest_follows_the_options_and_keeps_other_edits() {
+fn manifest_patch_tracks_options_and_keeps_manual_edits() {
     let container = json!({"image": kube_cluster_programs::demo_image::ROLES, "command": ["kube-apiserver", "--authorization-mode=RBAC", "--v=2"]});
     let edited = json!({"metadata": {}, "spec": {"containers": [container], "volumes": [{"name": "mine"}]}})
         .to_string();
@@ -45,11 +46,11 @@ fn a_manifest_follows_the_options_and_keeps_other_edits() {
         patch_manifest(text.to_owned(), "kube-apiserver", &manifest_patches(machine)).unwrap()
     };
     let spec = |text: &str| serde_saphyr::from_str::<Value>(text).unwrap()["spec"].take();
-    let mut typed = plain.clone();
-    typed.cluster.disable = vec![Part::MetricsServer];
-    typed.roles.kube_apiserver_arg =
+    let mut configured = plain.clone();
+    configured.cluster.disable = vec![Part::MetricsServer];
+    configured.roles.kube_apiserver_arg =
         vec!["--authorization-config=/etc/a.yaml".into(), "--audit-log-path=/var/log/k/audit.log".into()];
-    let amended = with(&edited, &typed);
+    let patched = with(&edited, &configured);
     let command = [
         "kube-apiserver",
         "--v=2",
@@ -57,12 +58,12 @@ fn a_manifest_follows_the_options_and_keeps_other_edits() {
         "--audit-log-path=/var/log/k/audit.log",
         "--wait-for-etcd",
     ];
-    assert_eq!(spec(&amended)["containers"][0]["command"], json!(command));
+    assert_eq!(spec(&patched)["containers"][0]["command"], json!(command));
     let mounts = json!([{"name": "option-0", "mountPath": "/etc/a.yaml", "readOnly": true}, {"name": "option-1", "mountPath": "/var/log/k", "readOnly": false}]);
-    assert_eq!(spec(&amended)["containers"][0]["volumeMounts"], mounts);
-    let commented = format!("# mine\n{amended}");
-    assert_eq!(with(&commented, &typed), commented);
-    let back = spec(&with(&amended, &plain));
+    assert_eq!(spec(&patched)["containers"][0]["volumeMounts"], mounts);
+    let commented = format!("# mine\n{patched}");
+    assert_eq!(with(&commented, &configured), commented);
+    let back = spec(&with(&patched, &plain));
     assert_eq!(
         back["containers"][0]["command"],
         json!([

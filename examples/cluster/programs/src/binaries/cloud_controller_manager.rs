@@ -1,4 +1,4 @@
-//! The controllers of a cloud as a process of their own, against any Kubernetes API server.
+//! The `cloud-controller-manager` binary, which runs the cloud controllers against any Kubernetes API server.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -36,7 +36,7 @@ enum Cloud {
     Local,
 }
 
-/// Runs the program.
+/// The entry point of `cloud-controller-manager`.
 pub fn main() -> ExitCode {
     let flags = Flags::parse();
     roles::main(|shutdown| async move {

@@ -1,4 +1,5 @@
-//! Every binary as a function. `cluster` is also the roles of a control plane when it is started under their names, as static pods do.
+//! The entry point of each binary. `cluster` acts as a control plane component when invoked under that
+//! component's name, as in static pods.
 
 pub mod cloud_controller_manager;
 pub mod etcd;
@@ -14,10 +15,10 @@ use kube_sched::framework::Registry;
 
 use crate::{etcdctl, scheduler};
 
-/// A program: reads its command line, and runs until it is done.
+/// A binary's `main` function, which parses the command line and runs to completion.
 pub type Program = fn() -> ExitCode;
 
-/// The programs by name.
+/// The entry points, by binary name.
 const PROGRAMS: [(&str, Program); 5] = [
     ("etcd", etcd::main),
     ("etcdctl", etcdctl::main),
@@ -26,12 +27,12 @@ const PROGRAMS: [(&str, Program); 5] = [
     ("kube-scheduler", || scheduler::main(Registry::default())),
 ];
 
-/// The names under which the executable is installed.
+/// Returns the names under which the executable is installed.
 pub fn names() -> impl Iterator<Item = &'static str> {
     PROGRAMS.iter().map(|(name, _)| *name)
 }
 
-/// The program with the name that this process was started by, if it is one of these.
+/// Returns the entry point that matches this process's `argv[0]`, if any.
 pub fn started_as() -> Option<Program> {
     let started_as = std::env::args_os().next()?;
     let name = Path::new(&started_as).file_name()?.to_str()?;

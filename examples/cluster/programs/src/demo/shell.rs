@@ -1,21 +1,22 @@
 use std::collections::HashMap;
 use std::io::{BufRead, IsTerminal, Write};
 
-use super::tools::complain;
+use super::tools::print_error;
 
-/// `sh -c LINE`, `sh < FILE`, or a prompt. Each line is run by itself: `cd` and `export` do not outlive it.
+/// Runs `sh -c LINE`, `sh < FILE` or an interactive prompt. Each line runs separately, so `cd` and `export`
+/// do not persist.
 pub(super) fn main(arguments: &[String]) -> i32 {
     match (arguments.get(1).map(String::as_str), arguments.get(2)) {
         (Some("-c"), Some(line)) => run(line),
         (None, _) => read_lines(),
         _ => {
-            complain("usage: sh [-c LINE]");
+            print_error("usage: sh [-c LINE]");
             2
         }
     }
 }
 
-/// One of the shell's own commands under its name, such as `cat`.
+/// Runs a shell builtin, such as `cat`, that was invoked as an executable.
 pub(super) fn builtin(arguments: &[String]) -> i32 {
     let name = arguments.first().map(|path| path.rsplit('/').next().unwrap_or(path)).unwrap_or_default();
     let quoted = arguments.iter().skip(1).map(|a| format!(" '{}'", a.replace('\'', r"'\''")));
@@ -26,7 +27,7 @@ fn run(line: &str) -> i32 {
     let list = match deno_task_shell::parser::parse(line) {
         Ok(list) => list,
         Err(error) => {
-            complain(&format!("sh: {error:#}"));
+            print_error(&format!("sh: {error:#}"));
             return 2;
         }
     };

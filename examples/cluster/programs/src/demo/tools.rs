@@ -1,4 +1,4 @@
-//! Small tools, each a screenful less than its namesake. They print: that is what they are for.
+//! Minimal command-line tools for the demo image, such as `ls`, `env` and `date`.
 #![expect(clippy::print_stdout, clippy::print_stderr, reason = "command-line tools")]
 
 use std::time::Duration;
@@ -6,30 +6,31 @@ use std::time::Duration;
 use http_body_util::BodyExt;
 use hyper_util::rt::TokioIo;
 
-pub(super) fn say(line: &str) {
+pub(super) fn print_line(line: &str) {
     println!("{line}");
 }
 
-pub(super) fn complain(line: &str) {
+pub(super) fn print_error(line: &str) {
     eprintln!("{line}");
 }
 
 pub(super) fn env(_: &[String]) -> i32 {
-    std::env::vars_os().for_each(|(key, value)| say(&format!("{}={}", key.display(), value.display())));
+    std::env::vars_os()
+        .for_each(|(key, value)| print_line(&format!("{}={}", key.display(), value.display())));
     0
 }
 
 pub(super) fn date(_: &[String]) -> i32 {
-    say(&now());
+    print_line(&now());
     0
 }
 
-/// Prints a numbered line every second (or every `tick SECONDS`): something to follow.
+/// Prints a numbered line every second (or every `tick SECONDS`), for trying `kubectl logs -f`.
 pub(super) fn tick(arguments: &[String]) -> i32 {
     let seconds = arguments.get(1).and_then(|s| s.parse().ok()).unwrap_or(1.0_f64);
     let ticking = async {
         for n in 1_u64.. {
-            say(&format!("tick {n} {}", now()));
+            print_line(&format!("tick {n} {}", now()));
             tokio::time::sleep(Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX)).await;
         }
     };
@@ -46,11 +47,11 @@ pub(super) fn ls(arguments: &[String]) -> i32 {
                 let mut names: Vec<_> =
                     entries.flatten().map(|e| e.file_name().display().to_string()).collect();
                 names.sort();
-                names.iter().for_each(|name| say(name));
+                names.iter().for_each(|name| print_line(name));
             }
-            Err(error) if error.kind() == std::io::ErrorKind::NotADirectory => say(path),
+            Err(error) if error.kind() == std::io::ErrorKind::NotADirectory => print_line(path),
             Err(error) => {
-                complain(&format!("ls: {path}: {error}"));
+                print_error(&format!("ls: {path}: {error}"));
                 code = 1;
             }
         }
@@ -58,10 +59,10 @@ pub(super) fn ls(arguments: &[String]) -> i32 {
     code
 }
 
-/// Gets an `http` URL and prints its body: `get http://web/`.
+/// Fetches an `http` URL and prints the response body, as in `get http://web/`.
 pub(super) fn get(arguments: &[String]) -> i32 {
     let Some(url) = arguments.get(1) else {
-        complain("usage: get http://HOST[:PORT]/PATH");
+        print_error("usage: get http://HOST[:PORT]/PATH");
         return 2;
     };
     let fetched = super::block_on(async { tokio::time::timeout(Duration::from_secs(10), fetch(url)).await });
@@ -77,7 +78,7 @@ pub(super) fn get(arguments: &[String]) -> i32 {
 }
 
 fn failed(url: &str, reason: &str) -> i32 {
-    complain(&format!("get: {url}: {reason}"));
+    print_error(&format!("get: {url}: {reason}"));
     1
 }
 

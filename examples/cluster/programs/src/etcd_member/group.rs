@@ -1,4 +1,4 @@
-//! The life of a member of a group.
+//! The lifecycle of an etcd cluster member.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,13 +13,13 @@ use kube_store::{EtcdServer, Member, ServerConfig};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use super::origin::Identity;
-use super::{Origin, Place, Removed};
+use super::initial_cluster::MemberIdentity;
+use super::{BoundListener, InitialClusterConfig, Removed};
 
-/// How long a member that stops waits for another to lead.
-const HAND_OVER: Duration = Duration::from_secs(2);
+/// How long a stopping leader waits for the leadership transfer.
+const LEADER_TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A member of a group that replicates a store.
+/// A member of the Raft cluster that replicates a store.
 #[derive(Debug)]
 pub struct GroupMember {
     store: Arc<RaftStore>,
@@ -27,18 +27,19 @@ pub struct GroupMember {
 }
 
 impl GroupMember {
-    /// Starts the member that `engine` holds, or is to hold; of `config` only times and limits count. A store that was alone becomes a
-    /// group of one, with all that it has.
+    /// Starts the member stored in `engine`, initializing it if needed. Only the timeouts and limits in
+    /// `config` are used. A standalone store becomes a single-member cluster and keeps its data.
     ///
     /// # Errors
-    /// Those of the disk; if the group does not answer, or does not expect this member.
+    /// Fails on a disk error, or if the cluster is unreachable or does not expect this member.
     pub async fn open(
         engine: impl Engine,
-        origin: &Origin,
+        origin: &InitialClusterConfig,
         config: RaftConfig,
         tls: Option<PeerTls>,
     ) -> Result<Self, Failure> {
-        let Identity { cluster, id, start, known } = origin.identity(&engine, tls.as_ref()).await?;
+        let MemberIdentity { cluster, id, start, members: known } =
+            origin.identity(&engine, tls.as_ref()).await?;
         let peers = RaftStore::stored_members(&engine)?;
         if was_removed(cluster, id, &peers, tls.as_ref()).await {
             return Err(Removed.into());
@@ -51,8 +52,9 @@ impl GroupMember {
         Ok(Self { store, network })
     }
 
-    /// Tells whether the member has been removed, also after it has stopped.
-    pub(crate) fn removal(&self) -> impl Fn() -> bool + use<> {
+    /// Returns a function that reports whether this member was removed. It still works after the member has
+    /// stopped.
+    pub(crate) fn removal_check(&self) -> impl Fn() -> bool + use<> {
         let status = self.store.watch_status();
         move || {
             let status = status.borrow();
@@ -60,40 +62,42 @@ impl GroupMember {
         }
     }
 
-    /// Answers the other members at `peers` for as long as `clients` are served, or until it is removed.
+    /// Serves peer traffic on `peers` until the `clients` future completes or this member is removed.
     ///
     /// # Errors
-    /// Those of the listeners; if the member stops by itself.
+    /// Fails if a listener fails or the member stops unexpectedly.
     pub async fn run<F: Future<Output = Result<(), Failure>>>(
         self,
         config: ServerConfig,
-        peers: Vec<Place>,
+        peers: Vec<BoundListener>,
         clients: impl FnOnce(EtcdServer) -> F,
     ) -> Result<(), Failure> {
         let (Self { store, network }, stop) = (self, CancellationToken::new());
         let _stop = stop.clone().drop_guard();
-        let serve =
-            |at: Place| PeerServer::new(&store).counting(&network).serve(at.listener, at.tls, stop.clone());
+        let serve = |bound: BoundListener| {
+            PeerServer::new(&store).counting(&network).serve(bound.listener, bound.tls, stop.clone())
+        };
         let mut peers: JoinSet<_> = peers.into_iter().map(serve).collect();
         let publish = publish(&store, config.member.clone());
         let config = ServerConfig { peers: Some(network.metrics()), ..config };
         tokio::select! {
             served = clients(EtcdServer::of_group(store.clone(), config)) => served?,
-            // Publishing ends; its end must not end the others.
+            // Stays pending after publishing, so that the `select!` does not cancel the other branches.
             () = async { publish.await; std::future::pending().await } => {}
-            _ = store.wait_for(|_| false) => return ended(&store),
+            _ = store.wait_for(|_| false) => return exit_result(&store),
         }
-        hand_over(&store).await;
+        transfer_leadership(&store).await;
         stop.cancel();
-        while let Some(ended) = peers.join_next().await {
-            ended??;
+        while let Some(result) = peers.join_next().await {
+            result??;
         }
         Ok(())
     }
 }
 
-/// What a member ends with that was not asked to: as etcd's, one that was removed has done what it had to.
-fn ended(store: &RaftStore) -> Result<(), Failure> {
+/// Returns the result for a member that stopped without a shutdown request. As in etcd, removal from the
+/// cluster is a clean exit.
+fn exit_result(store: &RaftStore) -> Result<(), Failure> {
     let status = store.raft_status();
     let is_member = status.members.iter().any(|member| member.id == status.id);
     if is_member && !status.removed.contains(&status.id) {
@@ -103,33 +107,38 @@ fn ended(store: &RaftStore) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Tells the group this member's name and where clients reach it.
-async fn publish(store: &RaftStore, said: Member) {
-    /// How long to wait after the group could not be told.
-    const PAUSE: Duration = Duration::from_millis(500);
+/// Publishes this member's name and client URLs to the cluster.
+async fn publish(store: &RaftStore, attributes: Member) {
+    /// The delay between attempts to publish.
+    const RETRY_DELAY: Duration = Duration::from_millis(500);
     loop {
-        let known = |members: &[MemberInfo]| members.iter().find(|member| member.id == store.id()).cloned();
-        let Ok(status) = store.wait_for(|s| s.leader.is_some() && known(&s.members).is_some()).await else {
+        let find_self =
+            |members: &[MemberInfo]| members.iter().find(|member| member.id == store.id()).cloned();
+        let Ok(status) = store.wait_for(|s| s.leader.is_some() && find_self(&s.members).is_some()).await
+        else {
             return;
         };
-        let Some(own) = known(&status.members) else { continue };
-        let wanted =
-            MemberInfo { name: said.name.clone(), client_urls: said.client_urls.clone(), ..own.clone() };
-        if own == wanted {
+        let Some(current) = find_self(&status.members) else { continue };
+        let desired = MemberInfo {
+            name: attributes.name.clone(),
+            client_urls: attributes.client_urls.clone(),
+            ..current.clone()
+        };
+        if current == desired {
             return;
         }
-        if let Err(error) = store.change_members(vec![MemberChange::Update(wanted)]).await {
+        if let Err(error) = store.change_members(vec![MemberChange::Update(desired)]).await {
             tracing::warn!(%error, "failed to publish this member's URLs to the cluster");
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 }
 
-/// Lets another member lead, if this one does: the others need not wait until they miss it.
-async fn hand_over(store: &RaftStore) {
+/// Transfers leadership if this member is the leader, so that the others need not wait for an election timeout.
+async fn transfer_leadership(store: &RaftStore) {
     let status = store.raft_status();
     let other = status.members.iter().find(|member| member.id != status.id && !member.learner);
     if let (true, Some(other)) = (status.leader == Some(status.id), other) {
-        let _ = tokio::time::timeout(HAND_OVER, store.transfer_leader(other.id)).await;
+        let _ = tokio::time::timeout(LEADER_TRANSFER_TIMEOUT, store.transfer_leader(other.id)).await;
     }
 }

@@ -1,4 +1,4 @@
-//! Listening where a URL says.
+//! Binds a listener for a URL.
 
 use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::path::Path;
@@ -10,20 +10,21 @@ use kube_store::Listener;
 use tokio::net::{TcpListener, UnixListener};
 use tokio::sync::watch;
 
-/// An address that is listened at.
+/// A bound listener with its optional TLS configuration.
 #[derive(Debug)]
-pub struct Place {
-    /// Where connections come from.
+pub struct BoundListener {
+    /// The TCP or Unix socket listener.
     pub listener: Listener,
-    /// What is shown there; nothing without TLS.
+    /// The TLS configuration, or `None` for plaintext.
     pub tls: Option<watch::Receiver<Arc<rustls::ServerConfig>>>,
 }
 
-/// Listens at `http://HOST:PORT`, at `https://HOST:PORT` with `tls`, or at the file of `unix://PATH`, which only its owner can open.
+/// Listens on `http://HOST:PORT`, on `https://HOST:PORT` with `tls`, or on `unix://PATH`, which is accessible
+/// only to its owner.
 ///
 /// # Errors
-/// If the address is taken or makes no sense.
-pub async fn listen(url: &str, tls: Option<&Arc<rustls::ServerConfig>>) -> Result<Place, Failure> {
+/// Fails if the URL is invalid or the address is in use.
+pub async fn listen(url: &str, tls: Option<&Arc<rustls::ServerConfig>>) -> Result<BoundListener, Failure> {
     let failed = |error: io::Error| format!("{url}: {error}");
     let (scheme, address) = url.split_once("://").ok_or_else(|| format!("{url}: not a URL"))?;
     let tls = match (scheme, tls) {
@@ -35,14 +36,14 @@ pub async fn listen(url: &str, tls: Option<&Arc<rustls::ServerConfig>>) -> Resul
         _ => return Err(format!("{url}: expected http, https or unix").into()),
     };
     let listener = match scheme {
-        "unix" => bind_file(Path::new(address)).map_err(failed)?.into(),
+        "unix" => bind_unix(Path::new(address)).map_err(failed)?.into(),
         _ => TcpListener::bind(address.trim_end_matches('/')).await.map_err(failed)?.into(),
     };
-    Ok(Place { listener, tls })
+    Ok(BoundListener { listener, tls })
 }
 
-/// What a process has left that was killed is replaced; a file that was made for something else is not.
-fn bind_file(path: &Path) -> io::Result<UnixListener> {
+/// Binds a Unix socket. A stale socket left by a killed process is replaced, but any other kind of file is not.
+fn bind_unix(path: &Path) -> io::Result<UnixListener> {
     if fs::symlink_metadata(path).is_ok_and(|data| data.file_type().is_socket()) {
         fs::remove_file(path)?;
     }
@@ -56,18 +57,18 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_socket_that_was_left_is_replaced_and_another_file_is_not() {
+    async fn listen_replaces_stale_socket_but_not_regular_file() {
         let dir = tempfile::tempdir().expect("a folder");
         let url = |name: &str| format!("unix://{}", dir.path().join(name).display());
         drop(listen(&url("left"), None).await.expect("a socket"));
-        let place = listen(&url("left"), None).await.expect("another socket");
-        assert!(place.tls.is_none());
+        let bound = listen(&url("left"), None).await.expect("another socket");
+        assert!(bound.tls.is_none());
         let mode = fs::metadata(dir.path().join("left")).expect("a socket").permissions().mode();
         assert_eq!(mode & 0o077, 0, "nobody else opens it");
         fs::write(dir.path().join("other"), "precious").expect("written");
         assert!(listen(&url("other"), None).await.is_err());
-        for wrong in ["127.0.0.1:0", "ftp://127.0.0.1:0", "https://127.0.0.1:0"] {
-            assert!(listen(wrong, None).await.is_err(), "{wrong}");
+        for invalid in ["127.0.0.1:0", "ftp://127.0.0.1:0", "https://127.0.0.1:0"] {
+            assert!(listen(invalid, None).await.is_err(), "{invalid}");
         }
     }
 }

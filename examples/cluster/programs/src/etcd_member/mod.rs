@@ -1,8 +1,9 @@
-//! A member of the store behind etcd's API, inside of another program. The command line is [`binaries::etcd`](crate::binaries::etcd).
+//! An etcd-compatible store member for embedding in another process. The command line is in
+//! [`binaries::etcd`](crate::binaries::etcd).
 
 mod group;
+mod initial_cluster;
 mod listen;
-mod origin;
 mod removed;
 mod tls;
 
@@ -11,44 +12,50 @@ use kube_store::EtcdServer;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
+#[doc(hidden)]
+#[deprecated(note = "renamed to `BoundListener`")]
+pub use self::BoundListener as Place;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `InitialClusterConfig`")]
+pub use self::InitialClusterConfig as Origin;
 pub use crate::binaries::etcd::main;
 pub use group::GroupMember;
-pub use listen::{Place, listen};
-pub use origin::Origin;
+pub use initial_cluster::InitialClusterConfig;
+pub use listen::{BoundListener, listen};
 #[doc(hidden)]
 pub use removed::Removed;
 #[doc(hidden)]
 pub use tls::client_tls;
 pub use tls::{identity, mutual_tls, pki_dir};
 
-/// Requests of the API server are as large as its largest body, and a little more.
+/// The maximum etcd request size: the API server's largest request body plus some overhead.
 pub const MAX_REQUEST_BYTES: usize = 4 << 20;
 
-/// Serves clients at `places`, and only health and metrics at `pages`, until `shutdown`.
+/// Serves clients on `listeners`, and only health and metrics on `metrics_listeners`, until `shutdown`.
 ///
 /// # Errors
-/// Those of the listeners.
+/// Fails if a listener fails.
 pub async fn serve(
     server: &EtcdServer,
-    places: Vec<Place>,
-    pages: Vec<Place>,
+    listeners: Vec<BoundListener>,
+    metrics_listeners: Vec<BoundListener>,
     shutdown: CancellationToken,
 ) -> Result<(), Failure> {
     let mut serving = JoinSet::new();
-    for place in places {
+    for bound in listeners {
         let (server, shutdown) = (server.clone(), shutdown.clone());
         serving.spawn(async move {
-            match place.tls {
-                Some(tls) => server.serve_tls(place.listener, tls, shutdown).await,
-                None => server.serve(place.listener, shutdown).await,
+            match bound.tls {
+                Some(tls) => server.serve_tls(bound.listener, tls, shutdown).await,
+                None => server.serve(bound.listener, shutdown).await,
             }
         });
     }
-    for place in pages {
-        serving.spawn(server.clone().serve_pages(place.listener, place.tls, shutdown.clone()));
+    for bound in metrics_listeners {
+        serving.spawn(server.clone().serve_pages(bound.listener, bound.tls, shutdown.clone()));
     }
-    while let Some(ended) = serving.join_next().await {
-        ended??;
+    while let Some(result) = serving.join_next().await {
+        result??;
     }
     Ok(())
 }
@@ -62,13 +69,14 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn an_api_server_reaches_the_store_by_its_socket() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let url = format!("unix://{}", folder.path().join("etcd.sock").display());
+    async fn etcd_store_connects_over_unix_socket() {
+        let dir = tempfile::tempdir().expect("a folder");
+        let url = format!("unix://{}", dir.path().join("etcd.sock").display());
         let server = EtcdServer::new(Arc::new(MemoryStore::new()), Member::default());
-        let (place, shutdown) = (listen(&url, None).await.expect("a socket"), CancellationToken::new());
-        let ends = shutdown.clone();
-        let serving = tokio::spawn(async move { serve(&server, vec![place], Vec::new(), ends).await });
+        let (bound, shutdown) = (listen(&url, None).await.expect("a socket"), CancellationToken::new());
+        let server_shutdown = shutdown.clone();
+        let serving =
+            tokio::spawn(async move { serve(&server, vec![bound], Vec::new(), server_shutdown).await });
         let store = EtcdStore::connect(url).await.expect("a connection");
         store.put("/a", "b").await.expect("written");
         assert_eq!(store.get("/a").await.expect("read").expect("a value").value, "b");

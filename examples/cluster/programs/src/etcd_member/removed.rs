@@ -1,4 +1,4 @@
-//! A member that was removed stays so, also when nobody is there to tell it again.
+//! Records a member's removal on disk, so that it stays removed even if no peer is reachable.
 
 use std::path::Path;
 
@@ -6,10 +6,10 @@ use kube_cluster_compose::Failure;
 
 use crate::kubeconfig;
 
-/// In the member's data directory.
+/// The name of the marker file in the member's data directory.
 const MARKER: &str = "REMOVED";
 
-/// Why a former member does not start.
+/// The error that stops a removed member from starting.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "the member has been permanently removed from the cluster: add a new one with an empty data directory"
@@ -21,7 +21,7 @@ impl Removed {
         Ok(kubeconfig::replace(&dir.join(MARKER), &format!("{Self}\n"))?)
     }
 
-    /// Fails if `dir` has the mark.
+    /// Fails if `dir` contains the removal marker.
     pub fn check(dir: &Path) -> Result<(), Self> {
         if dir.join(MARKER).exists() { Err(Self) } else { Ok(()) }
     }

@@ -1,4 +1,4 @@
-//! The certificates of members, and what is made of them.
+//! The certificates and TLS configurations of etcd members.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -10,14 +10,14 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
 use rustls::{ClientConfig, RootCertStore, ServerConfig as Tls};
 
-/// What a server shows, and that it lets in nobody whom `ca_pem` does not vouch for.
+/// Builds a TLS server config that requires client certificates signed by `ca_pem`.
 ///
 /// # Errors
-/// If one of them is no certificate or key.
+/// Fails if a certificate or the key is invalid.
 pub fn mutual_tls(identity: &Identity, ca_pem: &str) -> Result<Arc<Tls>, Failure> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let verifier = WebPkiClientVerifier::builder_with_provider(roots(ca_pem)?.into(), provider.clone());
-    let (chain, key) = decoded(identity)?;
+    let (chain, key) = parse_identity(identity)?;
     let mut config = Tls::builder_with_provider(provider)
         .with_safe_default_protocol_versions()?
         .with_client_cert_verifier(verifier.build()?)
@@ -26,23 +26,25 @@ pub fn mutual_tls(identity: &Identity, ca_pem: &str) -> Result<Arc<Tls>, Failure
     Ok(Arc::new(config))
 }
 
-/// What a client shows, and whom it believes.
+/// Builds a TLS client config that trusts `ca_pem`, with an optional client certificate.
 pub fn client_tls(identity: Option<&Identity>, ca_pem: &str) -> Result<ClientConfig, Failure> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
     let builder = builder.with_root_certificates(roots(ca_pem)?);
-    Ok(match identity.map(decoded).transpose()? {
+    Ok(match identity.map(parse_identity).transpose()? {
         Some((chain, key)) => builder.with_client_auth_cert(chain, key)?,
         None => builder.with_no_client_auth(),
     })
 }
 
-fn decoded(identity: &Identity) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), Failure> {
+fn parse_identity(
+    identity: &Identity,
+) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), Failure> {
     let chain = CertificateDer::pem_slice_iter(identity.cert_pem.as_bytes()).collect::<Result<_, _>>()?;
     Ok((chain, PrivateKeyDer::from_pem_slice(identity.key_pem.as_bytes())?))
 }
 
-/// The CAs in a PEM text.
+/// Parses PEM CA certificates into a root store.
 fn roots(ca_pem: &str) -> Result<RootCertStore, Failure> {
     let mut roots = RootCertStore::empty();
     for certificate in CertificateDer::pem_slice_iter(ca_pem.as_bytes()) {
@@ -51,15 +53,17 @@ fn roots(ca_pem: &str) -> Result<RootCertStore, Failure> {
     Ok(roots)
 }
 
-/// Where a cluster keeps the certificates of its store, which have a CA of their own: who may read the store reads every Secret.
+/// Returns the directory of etcd's certificates. They have their own CA, because access to etcd exposes every
+/// Secret.
 pub fn pki_dir(pki: &Path) -> PathBuf {
     pki.join("etcd")
 }
 
-/// Certificate and key of this machine's member, under `kubeadm`'s names (`ca.crt`, `server.crt`, `server.key`), with their CA.
+/// Returns the certificate, key and CA of this host's member, stored under kubeadm's file names (`ca.crt`,
+/// `server.crt`, `server.key`).
 ///
 /// # Errors
-/// If they can't be made or kept.
+/// Fails if the certificates cannot be generated or saved.
 pub fn identity(pki: &Path, node: &str, ip: std::net::IpAddr) -> Result<(Identity, String), Failure> {
     let pki = Pki::open(pki_dir(pki), jiff::Timestamp::now())?;
     let subject = Subject::new(node).serving(&["localhost", node], &[[127, 0, 0, 1].into(), ip]);

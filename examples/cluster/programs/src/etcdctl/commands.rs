@@ -1,4 +1,4 @@
-//! What each command asks, and how it prints the answer.
+//! The request and output of each etcdctl command.
 
 use std::io::{ErrorKind, Write};
 use std::path::Path;
@@ -10,28 +10,29 @@ use kube_cluster_compose::Failure;
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout};
 
-use super::call::Server;
+use super::client::Server;
 use super::flags::{Command, Endpoint, Flags, Format, Get, Keys, Member, Snapshot};
 use super::maintenance;
 use super::table::{size, table};
 
 pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
     match &flags.command {
-        Command::Get(get) => print_range(flags, get, &ask(flags, "kv/range", range(get)).await?),
+        Command::Get(get) => print_range(flags, get, &call_any(flags, "kv/range", range_request(get)).await?),
         Command::Put { key, value } => {
-            let answer = ask(flags, "kv/put", json!({"key": encode(key), "value": encode(value)})).await?;
-            println!("{}", if flags.write_out == Format::Json { answer.to_string() } else { "OK".into() });
+            let response =
+                call_any(flags, "kv/put", json!({"key": encode(key), "value": encode(value)})).await?;
+            println!("{}", if flags.write_out == Format::Json { response.to_string() } else { "OK".into() });
             Ok(())
         }
         Command::Del(keys) => {
             if keys.key.is_empty() && !keys.prefix && keys.range_end.is_none() {
                 return Err("key is not provided".into());
             }
-            let answer = ask(flags, "kv/deleterange", key_range(keys)).await?;
-            print(flags, &["DELETED"], &[vec![number(&answer["deleted"]).to_string()]], &answer)
+            let response = call_any(flags, "kv/deleterange", key_range(keys)).await?;
+            print(flags, &["DELETED"], &[vec![number(&response["deleted"]).to_string()]], &response)
         }
         Command::Compaction { revision, physical } => {
-            ask(flags, "kv/compaction", json!({"revision": revision.to_string(), "physical": physical}))
+            call_any(flags, "kv/compaction", json!({"revision": revision.to_string(), "physical": physical}))
                 .await?;
             println!("compacted revision {revision}");
             Ok(())
@@ -39,14 +40,17 @@ pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
         Command::Defrag { cluster } => maintenance::defragment(flags, *cluster).await,
         Command::Alarm { command } => maintenance::alarm(flags, command).await,
         Command::Member { command: Member::List } => {
-            let answer = ask(flags, "cluster/member/list", json!({})).await?;
+            let response = call_any(flags, "cluster/member/list", json!({})).await?;
             let headings = ["ID", "STATUS", "NAME", "PEER ADDRS", "CLIENT ADDRS", "IS LEARNER"];
-            let rows: Vec<_> = answer["members"].as_array().into_iter().flatten().map(member).collect();
-            print(flags, &headings, &rows, &answer)
+            let rows: Vec<_> = response["members"].as_array().into_iter().flatten().map(member_row).collect();
+            print(flags, &headings, &rows, &response)
         }
         Command::Member { command: Member::Remove { id } } => {
-            let answer = ask(flags, "cluster/member/remove", json!({"ID": id.to_string()})).await?;
-            println!("Member {id:16x} removed from cluster {:16x}", number(&answer["header"]["cluster_id"]));
+            let response = call_any(flags, "cluster/member/remove", json!({"ID": id.to_string()})).await?;
+            println!(
+                "Member {id:16x} removed from cluster {:16x}",
+                number(&response["header"]["cluster_id"])
+            );
             Ok(())
         }
         Command::Endpoint { command: Endpoint::Health } => health(flags).await,
@@ -59,38 +63,38 @@ pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
     }
 }
 
-fn patience(flags: &Flags) -> Duration {
+fn command_timeout(flags: &Flags) -> Duration {
     flags.command_timeout.unsigned_abs()
 }
 
-/// The answer of the first member that gives one.
-pub(super) async fn ask(flags: &Flags, method: &str, request: Value) -> Result<Value, Failure> {
+/// Tries the endpoints in order and returns the first successful response.
+pub(super) async fn call_any(flags: &Flags, method: &str, request: Value) -> Result<Value, Failure> {
     let mut failure: Failure = "no endpoint".into();
     for server in flags.servers()? {
-        match one(flags, &server, method, &request).await {
-            Ok(answer) => return Ok(answer),
+        match call_endpoint(flags, &server, method, &request).await {
+            Ok(response) => return Ok(response),
             Err(error) => failure = format!("{}: {error}", server.url).into(),
         }
     }
     Err(failure)
 }
 
-pub(super) async fn one(
+pub(super) async fn call_endpoint(
     flags: &Flags,
     server: &Server,
     method: &str,
     request: &Value,
 ) -> Result<Value, Failure> {
-    let answer = timeout(patience(flags), server.call(method, request)).await;
-    answer.map_err(|_| "context deadline exceeded")?
+    let response = timeout(command_timeout(flags), server.call(method, request)).await;
+    response.map_err(|_| "context deadline exceeded")?
 }
 
 fn encode(text: &str) -> String {
     STANDARD.encode(text)
 }
 
-/// The first key behind all that begin with this one; a zero byte stands for none.
-fn behind(prefix: &[u8]) -> Vec<u8> {
+/// Returns the exclusive range end for a key prefix. A single zero byte means no upper bound.
+fn prefix_range_end(prefix: &[u8]) -> Vec<u8> {
     let mut end = prefix.to_vec();
     while let Some(last) = end.pop() {
         if last < u8::MAX {
@@ -105,7 +109,7 @@ fn key_range(keys: &Keys) -> Value {
     let mut request = json!({"key": encode(if keys.key.is_empty() { "\0" } else { &keys.key })});
     let end = match (&keys.range_end, keys.prefix) {
         (Some(end), _) => Some(end.clone().into_bytes()),
-        (None, true) => Some(behind(keys.key.as_bytes())),
+        (None, true) => Some(prefix_range_end(keys.key.as_bytes())),
         (None, false) => None,
     };
     if let Some(end) = end {
@@ -114,20 +118,20 @@ fn key_range(keys: &Keys) -> Value {
     request
 }
 
-fn range(get: &Get) -> Value {
+fn range_request(get: &Get) -> Value {
     let mut request = key_range(&get.keys);
     (request["keys_only"], request["limit"]) = (get.keys_only.into(), get.limit.to_string().into());
     request
 }
 
-fn print_range(flags: &Flags, get: &Get, answer: &Value) -> Result<(), Failure> {
+fn print_range(flags: &Flags, get: &Get, response: &Value) -> Result<(), Failure> {
     if flags.write_out == Format::Json {
-        println!("{answer}");
+        println!("{response}");
         return Ok(());
     }
     let mut out = std::io::stdout().lock();
-    for kv in answer["kvs"].as_array().into_iter().flatten() {
-        // What is stored need not be text.
+    for kv in response["kvs"].as_array().into_iter().flatten() {
+        // Keys and values may be binary, so they are written as raw bytes.
         for field in ["key", "value"].into_iter().skip(usize::from(get.print_value_only)) {
             let bytes = STANDARD.decode(kv[field].as_str().unwrap_or_default())?;
             match out.write_all(&bytes).and_then(|()| out.write_all(b"\n")) {
@@ -143,22 +147,22 @@ pub(super) fn print(
     flags: &Flags,
     headings: &[&str],
     rows: &[Vec<String>],
-    answer: &Value,
+    response: &Value,
 ) -> Result<(), Failure> {
     match flags.write_out {
-        Format::Json => println!("{answer}"),
+        Format::Json => println!("{response}"),
         Format::Table => print!("{}", table(headings, rows)),
         Format::Simple => rows.iter().for_each(|row| println!("{}", row.join(", "))),
     }
     Ok(())
 }
 
-/// Numbers of 64 bits come as text; those that are 0 do not come.
+/// Reads a `uint64` from etcd's JSON, which encodes it as a string and omits zero.
 pub fn number(value: &Value) -> u64 {
     value.as_str().and_then(|text| text.parse().ok()).or_else(|| value.as_u64()).unwrap_or_default()
 }
 
-fn member(member: &Value) -> Vec<String> {
+fn member_row(member: &Value) -> Vec<String> {
     let list = |field: &str| {
         let items = member[field].as_array().into_iter().flatten().filter_map(Value::as_str);
         items.collect::<Vec<_>>().join(",")
@@ -173,11 +177,11 @@ fn member(member: &Value) -> Vec<String> {
 async fn health(flags: &Flags) -> Result<(), Failure> {
     let (mut rows, mut all) = (Vec::new(), Vec::new());
     for server in flags.servers()? {
-        let began = Instant::now();
-        // As etcdctl: a read that needs the consent of the members.
-        let answer = one(flags, &server, "kv/range", &json!({"key": encode("health")})).await;
-        let (took, url) = (format!("{:?}", began.elapsed()), server.url);
-        let error = answer.err().map(|error| error.to_string()).unwrap_or_default();
+        let start = Instant::now();
+        // Like etcdctl, checks health with a linearizable read, which needs quorum.
+        let response = call_endpoint(flags, &server, "kv/range", &json!({"key": encode("health")})).await;
+        let (took, url) = (format!("{:?}", start.elapsed()), server.url);
+        let error = response.err().map(|error| error.to_string()).unwrap_or_default();
         all.push(json!({"endpoint": url, "health": error.is_empty(), "took": took, "error": error}));
         rows.push(vec![url, error.is_empty().to_string(), took, error]);
     }
@@ -191,11 +195,11 @@ async fn health(flags: &Flags) -> Result<(), Failure> {
         }),
         _ => print(flags, &["ENDPOINT", "HEALTH", "TOOK", "ERROR"], &rows, &all.into())?,
     }
-    let is_well = rows.iter().all(|row| row.last().is_some_and(String::is_empty));
-    if is_well { Ok(()) } else { Err("unhealthy cluster".into()) }
+    let is_healthy = rows.iter().all(|row| row.last().is_some_and(String::is_empty));
+    if is_healthy { Ok(()) } else { Err("unhealthy cluster".into()) }
 }
 
-const STATUS: [&str; 10] = [
+const STATUS_HEADINGS: [&str; 10] = [
     "ENDPOINT",
     "ID",
     "VERSION",
@@ -211,10 +215,10 @@ const STATUS: [&str; 10] = [
 async fn status(flags: &Flags) -> Result<(), Failure> {
     let (mut rows, mut all, mut failed) = (Vec::new(), Vec::new(), false);
     for server in flags.servers()? {
-        match one(flags, &server, "maintenance/status", &json!({})).await {
-            Ok(answer) => {
-                rows.push(status_row(&server.url, &answer));
-                all.push(json!({"Endpoint": server.url, "Status": answer}));
+        match call_endpoint(flags, &server, "maintenance/status", &json!({})).await {
+            Ok(response) => {
+                rows.push(status_row(&server.url, &response));
+                all.push(json!({"Endpoint": server.url, "Status": response}));
             }
             Err(error) => {
                 failed = true;
@@ -222,28 +226,28 @@ async fn status(flags: &Flags) -> Result<(), Failure> {
             }
         }
     }
-    print(flags, &STATUS, &rows, &all.into())?;
+    print(flags, &STATUS_HEADINGS, &rows, &all.into())?;
     if failed { Err("some endpoints are unreachable".into()) } else { Ok(()) }
 }
 
-fn status_row(url: &str, answer: &Value) -> Vec<String> {
-    let id = number(&answer["header"]["member_id"]);
-    let errors = answer["errors"].as_array().into_iter().flatten().filter_map(Value::as_str);
+fn status_row(url: &str, response: &Value) -> Vec<String> {
+    let id = number(&response["header"]["member_id"]);
+    let errors = response["errors"].as_array().into_iter().flatten().filter_map(Value::as_str);
     vec![
         url.to_owned(),
         format!("{id:x}"),
-        answer["version"].as_str().unwrap_or_default().to_owned(),
-        size(number(&answer["dbSize"])),
-        (number(&answer["leader"]) == id).to_string(),
-        answer["isLearner"].as_bool().unwrap_or_default().to_string(),
-        number(&answer["raftTerm"]).to_string(),
-        number(&answer["raftIndex"]).to_string(),
-        number(&answer["raftAppliedIndex"]).to_string(),
+        response["version"].as_str().unwrap_or_default().to_owned(),
+        size(number(&response["dbSize"])),
+        (number(&response["leader"]) == id).to_string(),
+        response["isLearner"].as_bool().unwrap_or_default().to_string(),
+        number(&response["raftTerm"]).to_string(),
+        number(&response["raftIndex"]).to_string(),
+        number(&response["raftAppliedIndex"]).to_string(),
         errors.collect::<Vec<_>>().join(", "),
     ]
 }
 
-/// Writes a snapshot, which takes its name when it is whole.
+/// Saves a snapshot to a `.part` file and renames it when complete.
 async fn save(flags: &Flags, file: &Path) -> Result<(), Failure> {
     let servers = flags.servers()?;
     let [server] = servers.as_slice() else {
@@ -251,7 +255,7 @@ async fn save(flags: &Flags, file: &Path) -> Result<(), Failure> {
     };
     let mut part = file.as_os_str().to_owned();
     part.push(".part");
-    server.snapshot(tokio::fs::File::create(&part).await?, patience(flags)).await?;
+    server.snapshot(tokio::fs::File::create(&part).await?, command_timeout(flags)).await?;
     tokio::fs::rename(&part, file).await?;
     println!("Snapshot saved at {}", file.display());
     Ok(())
@@ -262,19 +266,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_prefix_ends_before_the_next_one() {
+    fn prefix_range_end_increments_last_byte() {
         for (prefix, end) in [(&b"/a"[..], &b"/b"[..]), (b"a\xff", b"b"), (b"\xff", b"\0"), (b"", b"\0")] {
-            assert_eq!(behind(prefix), end);
+            assert_eq!(prefix_range_end(prefix), end);
         }
     }
 
     #[test]
-    fn members_and_statuses_are_rows() {
-        let told =
+    fn member_and_status_responses_format_as_rows() {
+        let response =
             json!({"ID": "255", "name": "n", "peerURLs": [], "clientURLs": ["https://a:1", "https://b:1"]});
-        assert_eq!(member(&told).join(", "), "ff, started, n, , https://a:1,https://b:1, false");
-        let told = json!({"header": {"member_id": "1"}, "version": "3.5.21", "dbSize": "20480", "leader": "1",
+        assert_eq!(member_row(&response).join(", "), "ff, started, n, , https://a:1,https://b:1, false");
+        let response = json!({"header": {"member_id": "1"}, "version": "3.5.21", "dbSize": "20480", "leader": "1",
             "raftIndex": "7", "raftTerm": "2", "raftAppliedIndex": "7"});
-        assert_eq!(status_row("x", &told).join(", "), "x, 1, 3.5.21, 20 kB, true, false, 2, 7, 7, ");
+        assert_eq!(status_row("x", &response).join(", "), "x, 1, 3.5.21, 20 kB, true, false, 2, 7, 7, ");
     }
 }

@@ -1,4 +1,4 @@
-//! The command line; where a flag is absent, etcd's variables count.
+//! The etcdctl command line. `ETCDCTL_*` environment variables apply where a flag is absent.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -9,12 +9,13 @@ use kube_api::pki::Identity;
 use kube_cluster_compose::Failure;
 use rustls::ClientConfig;
 
-use super::call::Server;
+use super::client::Server;
 use crate::etcd_member;
 
-/// Where certificates are in a container of a control plane.
+/// The certificate directory inside a control plane container.
 const PKI: &str = "/etc/kubernetes/pki";
-/// Where they are for one that runs beside it.
+/// The environment variable that replaces `/etc/kubernetes/pki` when etcdctl runs outside a control plane
+/// container.
 pub const PKI_VARIABLE: &str = "KUBERNETES_PKI";
 
 /// A command line client for etcd.
@@ -60,7 +61,7 @@ pub(super) enum Command {
     Get(Get),
     /// Sets a key.
     Put {
-        // Not the one with the name of a flag.
+        // A separate argument ID avoids a clash with the global `--key` flag.
         #[arg(id = "stored_key", value_name = "KEY")]
         key: String,
         value: String,
@@ -164,35 +165,35 @@ pub(super) enum Snapshot {
     Save { file: PathBuf },
 }
 
-fn variable(name: &str) -> Option<String> {
+fn env_var(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
 }
 
-/// Reads a file; one of a container's certificates also where this is none.
+/// Reads a PEM file. A missing path under `/etc/kubernetes/pki` is looked up under `$KUBERNETES_PKI` instead.
 fn read(path: &Path) -> Result<String, Failure> {
-    let beside = || Some(Path::new(&variable(PKI_VARIABLE)?).join(path.strip_prefix(PKI).ok()?));
-    let path = if path.exists() { path.to_owned() } else { beside().unwrap_or_else(|| path.to_owned()) };
+    let fallback = || Some(Path::new(&env_var(PKI_VARIABLE)?).join(path.strip_prefix(PKI).ok()?));
+    let path = if path.exists() { path.to_owned() } else { fallback().unwrap_or_else(|| path.to_owned()) };
     kube_api_compat::text::read(&path).map_err(|error| format!("{}: {error}", path.display()).into())
 }
 
 impl Flags {
-    /// The members to ask.
+    /// Returns a client for each configured endpoint.
     pub(super) fn servers(&self) -> Result<Vec<Server>, Failure> {
         let tls = self.tls()?;
-        let named = variable("ETCDCTL_ENDPOINTS").unwrap_or_else(|| "127.0.0.1:2379".to_owned());
-        let named: Vec<String> = named.split(',').map(str::to_owned).collect();
-        let urls = if self.endpoints.is_empty() { &named } else { &self.endpoints };
+        let default_urls = env_var("ETCDCTL_ENDPOINTS").unwrap_or_else(|| "127.0.0.1:2379".to_owned());
+        let default_urls: Vec<String> = default_urls.split(',').map(str::to_owned).collect();
+        let urls = if self.endpoints.is_empty() { &default_urls } else { &self.endpoints };
         urls.iter().map(|url| Server::new(url, tls.as_ref())).collect()
     }
 
     pub(super) fn tls(&self) -> Result<Option<Arc<ClientConfig>>, Failure> {
-        let file = |flag: &Option<PathBuf>, name| flag.clone().or_else(|| variable(name).map(PathBuf::from));
+        let file = |flag: &Option<PathBuf>, name| flag.clone().or_else(|| env_var(name).map(PathBuf::from));
         let Some(ca) = file(&self.cacert, "ETCDCTL_CACERT") else { return Ok(None) };
-        let shown = match file(&self.cert, "ETCDCTL_CERT").zip(file(&self.key, "ETCDCTL_KEY")) {
+        let client_identity = match file(&self.cert, "ETCDCTL_CERT").zip(file(&self.key, "ETCDCTL_KEY")) {
             Some((cert, key)) => Some(Identity { cert_pem: read(&cert)?, key_pem: read(&key)? }),
             None => None,
         };
-        Ok(Some(Arc::new(etcd_member::client_tls(shown.as_ref(), &read(&ca)?)?)))
+        Ok(Some(Arc::new(etcd_member::client_tls(client_identity.as_ref(), &read(&ca)?)?)))
     }
 }
 
@@ -201,7 +202,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn flags_may_stand_before_and_behind_a_command() {
+    fn global_flags_parse_before_and_after_subcommand() {
         for line in [
             "etcdctl --key /k --cert /c get a --prefix --keys-only",
             "etcdctl put a b --key=/k --cert=/c",

@@ -1,30 +1,31 @@
-//! `alarm` and `defrag`.
+//! The etcdctl `alarm` and `defrag` commands.
 
 use kube_cluster_compose::Failure;
 use serde_json::{Value, json};
 
-use super::call::Server;
-use super::commands::{ask, number, one, print};
+use super::client::Server;
+use super::commands::{call_any, call_endpoint, number, print};
 use super::flags::{Alarm, Flags};
 
-/// Prints the alarms that are raised, or that it has disarmed.
+/// Lists or disarms the active alarms, and prints them.
 pub(super) async fn alarm(flags: &Flags, command: &Alarm) -> Result<(), Failure> {
-    let (answer, mut rows) = (ask(flags, "maintenance/alarm", json!({"action": "GET"})).await?, Vec::new());
-    for alarm in answer["alarms"].as_array().into_iter().flatten() {
+    let (response, mut rows) =
+        (call_any(flags, "maintenance/alarm", json!({"action": "GET"})).await?, Vec::new());
+    for alarm in response["alarms"].as_array().into_iter().flatten() {
         let (member, kind) = (number(&alarm["memberID"]), alarm["alarm"].as_str().unwrap_or_default());
         if let Alarm::Disarm = command {
             let request = json!({"action": "DEACTIVATE", "alarm": kind, "memberID": member.to_string()});
-            ask(flags, "maintenance/alarm", request).await?;
+            call_any(flags, "maintenance/alarm", request).await?;
         }
         rows.push(vec![format!("memberID:{member} alarm:{kind} ")]);
     }
-    print(flags, &["ALARM"], &rows, &answer)
+    print(flags, &["ALARM"], &rows, &response)
 }
 
 pub(super) async fn defragment(flags: &Flags, whole_cluster: bool) -> Result<(), Failure> {
     let mut outcome = Ok(());
     for server in if whole_cluster { members(flags).await? } else { flags.servers()? } {
-        match one(flags, &server, "maintenance/defragment", &json!({})).await {
+        match call_endpoint(flags, &server, "maintenance/defragment", &json!({})).await {
             Ok(_) => println!("Finished defragmenting etcd member[{}]", server.url),
             Err(error) => {
                 eprintln!("Failed to defragment etcd member[{}] ({error})", server.url);
@@ -36,7 +37,7 @@ pub(super) async fn defragment(flags: &Flags, whole_cluster: bool) -> Result<(),
 }
 
 async fn members(flags: &Flags) -> Result<Vec<Server>, Failure> {
-    let (list, tls) = (ask(flags, "cluster/member/list", json!({})).await?, flags.tls()?);
+    let (list, tls) = (call_any(flags, "cluster/member/list", json!({})).await?, flags.tls()?);
     let url = |member: &Value| member["clientURLs"][0].as_str().map(|url| Server::new(url, tls.as_ref()));
     list["members"].as_array().into_iter().flatten().filter_map(url).collect()
 }

@@ -1,7 +1,8 @@
-//! As much of `etcdctl` as administrators of a cluster type. It speaks etcd's JSON API, so it works on any etcd from 3.4 on.
+//! The subset of `etcdctl` that cluster administrators commonly use. It uses etcd's JSON API, so it works
+//! with etcd 3.4 and later.
 #![expect(clippy::print_stdout, clippy::print_stderr, reason = "a command-line tool")]
 
-mod call;
+mod client;
 mod commands;
 mod flags;
 mod maintenance;
@@ -12,13 +13,13 @@ use std::process::ExitCode;
 use clap::Parser;
 
 #[doc(hidden)]
-pub use call::Server;
+pub use client::Server;
 #[doc(hidden)]
 pub use commands::number;
 use flags::Flags;
 pub use flags::PKI_VARIABLE;
 
-/// Runs the program.
+/// Runs `etcdctl`.
 pub fn main() -> ExitCode {
     let flags = Flags::parse();
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {

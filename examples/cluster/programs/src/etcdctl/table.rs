@@ -1,32 +1,32 @@
-//! Tables and sizes as etcdctl prints them.
+//! Formats tables and byte sizes like etcdctl.
 
 use std::fmt::Write;
 
-/// A table with a frame: headings in the middle, cells to the right.
+/// Formats a bordered table with centered headings and right-aligned cells.
 pub(super) fn table(headings: &[&str], rows: &[Vec<String>]) -> String {
     let length = |text: &str| text.chars().count();
     let widths: Vec<usize> = (0..headings.len())
-        .map(|at| {
-            let cells = rows.iter().filter_map(|row| row.get(at)).map(|cell| length(cell));
-            cells.chain([length(headings[at])]).max().unwrap_or_default()
+        .map(|column| {
+            let cells = rows.iter().filter_map(|row| row.get(column)).map(|cell| length(cell));
+            cells.chain([length(headings[column])]).max().unwrap_or_default()
         })
         .collect();
-    let line: String = widths.iter().map(|width| format!("+{}", "-".repeat(width + 2))).collect();
-    let mut text = format!("{line}+\n");
+    let border: String = widths.iter().map(|width| format!("+{}", "-".repeat(width + 2))).collect();
+    let mut text = format!("{border}+\n");
     for (heading, width) in headings.iter().zip(&widths) {
-        let _always = write!(text, "| {heading:^width$} ");
+        let _infallible = write!(text, "| {heading:^width$} ");
     }
-    let _always = write!(text, "|\n{line}+\n");
+    let _infallible = write!(text, "|\n{border}+\n");
     for row in rows {
         for (cell, width) in row.iter().zip(&widths) {
-            let _always = write!(text, "| {cell:>width$} ");
+            let _infallible = write!(text, "| {cell:>width$} ");
         }
         text.push_str("|\n");
     }
-    text + &line + "+\n"
+    text + &border + "+\n"
 }
 
-/// A number of bytes in two digits, as `20 kB`.
+/// Formats a byte count in decimal units, such as `20 kB` or `1.5 MB`.
 #[expect(clippy::cast_precision_loss, reason = "two digits are left of it")]
 pub(super) fn size(bytes: u64) -> String {
     const UNITS: [&str; 5] = ["B", "kB", "MB", "GB", "TB"];
@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tables_are_framed() {
+    fn table_has_borders_and_aligned_cells() {
         let rows = [vec!["a".to_owned(), "true".to_owned()], vec!["longer".to_owned(), String::new()]];
         let expected = "\
 +--------+--------+
@@ -59,7 +59,7 @@ mod tests {
     }
 
     #[test]
-    fn sizes_have_two_digits() {
+    fn byte_sizes_format_in_decimal_units() {
         for (bytes, expected) in
             [(0, "0 B"), (999, "999 B"), (1500, "1.5 kB"), (20_480, "20 kB"), (1_500_000, "1.5 MB")]
         {

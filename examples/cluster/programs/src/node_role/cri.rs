@@ -16,14 +16,15 @@ use kube_node::runtime::embedded::EmbeddedRuntime;
 use tokio::net::{TcpListener, UnixListener};
 use tokio_util::sync::CancellationToken;
 
-/// Its name in the data directory.
+/// The CRI socket's file name in the data directory.
 pub const SOCKET: &str = "cri.sock";
 
 pub fn server(dir: &Path, runtime: &EmbeddedRuntime) -> CriServer {
     CriServer::new(Arc::new(runtime.clone()), Clock::system()).with_image_dir(dir)
 }
 
-/// Listens in `dir`, which is this process's and closed to other users; the future serves until it is dropped.
+/// Binds the CRI socket in `dir`, which this process owns and other users cannot access. The returned future
+/// serves until it is dropped.
 pub async fn listen(dir: &Path, server: CriServer) -> Result<BoxFuture<'static, ()>, Failure> {
     let socket = bind(dir).map_err(|error| format!("listen on {}: {error}", dir.join(SOCKET).display()))?;
     let loopback =
@@ -37,11 +38,11 @@ pub async fn listen(dir: &Path, server: CriServer) -> Result<BoxFuture<'static, 
     }))
 }
 
-/// Binds by a path that is short enough for a socket, however long the directory's is.
+/// Binds through `/proc/self/fd`, so that a long directory path does not exceed the socket path limit.
 fn bind(dir: &Path) -> io::Result<UnixListener> {
     let dir = File::open(dir)?;
     let path = format!("/proc/self/fd/{}/{SOCKET}", dir.as_raw_fd());
-    let _none = fs::remove_file(&path);
+    let _may_not_exist = fs::remove_file(&path);
     let listener = UnixListener::bind(&path)?;
     fs::set_permissions(&path, Permissions::from_mode(0o600))?;
     Ok(listener)
@@ -52,9 +53,9 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_socket_is_its_owners_and_replaces_a_stale_one() {
-        let folder = tempfile::tempdir().unwrap();
-        let dir = folder.path().join("long".repeat(40));
+    async fn cri_socket_is_owner_only_and_replaces_stale_socket() {
+        let temp_dir = tempfile::tempdir().unwrap();
+        let dir = temp_dir.path().join("long".repeat(40));
         fs::create_dir(&dir).unwrap();
         drop(bind(&dir).unwrap());
         let _listener = bind(&dir).unwrap();

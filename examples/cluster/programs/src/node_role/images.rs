@@ -1,4 +1,4 @@
-//! A node's images: how it gets to registries, its folder `images/`, and the socket of `cluster image`.
+//! A node's image handling: registry access, the `images/` import directory, and the socket for `cluster image`.
 
 #[doc(hidden)]
 pub mod protocol;
@@ -19,8 +19,8 @@ use super::{cri, open_embedded_with};
 use crate::host;
 use crate::reach::proxy::proxies;
 
-/// The default of `--private-registry`, in the data folder.
-const REGISTRIES: &str = "registries.yaml";
+/// The default file name for `--private-registry`, in the data directory.
+const REGISTRIES_FILE: &str = "registries.yaml";
 
 /// How a node gets to registries.
 #[derive(Args, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -41,7 +41,7 @@ pub struct ImageFlags {
 }
 
 impl ImageFlags {
-    /// These flags, with `earlier` ones for those that are not given.
+    /// Returns these flags, with unset ones taken from `earlier`.
     #[doc(hidden)]
     pub fn or(&self, earlier: Self) -> Self {
         let given = self.clone();
@@ -56,11 +56,12 @@ impl ImageFlags {
         }
     }
 
-    /// The embedded runtime over `dir` with its registries, and the work that imports `images/` and serves `cluster image` and CRI. That never ends, and
-    /// has to run before pods get images that are missing.
+    /// Opens the embedded runtime in `dir` with its registry settings. Also returns a future that imports
+    /// `images/` and serves `cluster image` and CRI. That future never completes, and must be running before
+    /// pods can pull missing images.
     ///
     /// # Errors
-    /// If a file that the flags name is missing or invalid; as [`open_embedded_with`].
+    /// Fails if a file named by the flags is missing or invalid, or if [`open_embedded_with`] fails.
     pub async fn open_embedded(
         &self,
         dir: &Path,
@@ -77,52 +78,55 @@ impl ImageFlags {
         dir: &Path,
         network: Arc<dyn NetworkPlugin>,
     ) -> Result<(EmbeddedRuntime, BoxFuture<'static, ()>), Failure> {
-        let access = self.access(dir)?;
-        let folder = ImportFolder::claim(dir)?;
+        let access = self.registry_access(dir)?;
+        let import_dir = ImportFolder::claim(dir)?;
         let runtime = open_embedded_with(dir, network).await?;
         runtime.image_store().set_registry_access(access);
         let serving = server::listen(dir, runtime.images(), Some(runtime.image_store().clone()))?;
-        let work = join(folder.watch(runtime.image_store()), serving).map(drop).boxed();
+        let work = join(import_dir.watch(runtime.image_store()), serving).map(drop).boxed();
         Ok((runtime, work))
     }
 
-    /// The work that serves `cluster image` for a CRI runtime, which pulls and imports by itself. It never ends.
+    /// Returns a future that serves `cluster image` for a CRI runtime, which pulls and imports images itself.
+    /// The future never completes.
     ///
     /// # Errors
-    /// With `--private-registry`.
+    /// Fails if `--private-registry` is set.
     pub fn beside_cri(&self, dir: &Path, runtime: &dyn Runtime) -> Result<BoxFuture<'static, ()>, Failure> {
-        const OWN: &str = "a CRI runtime has its own settings for registries, as containerd's hosts.toml";
+        const CRI_HINT: &str =
+            "a CRI runtime has its own settings for registries, as containerd's hosts.toml";
         if self.private_registry.is_some() {
-            return Err(format!("--private-registry is for the embedded runtime: {OWN}").into());
+            return Err(format!("--private-registry is for the embedded runtime: {CRI_HINT}").into());
         }
-        if dir.join(REGISTRIES).exists() {
-            tracing::warn!("{} has no effect: {OWN}", dir.join(REGISTRIES).display());
+        if dir.join(REGISTRIES_FILE).exists() {
+            tracing::warn!("{} has no effect: {CRI_HINT}", dir.join(REGISTRIES_FILE).display());
         }
         server::listen(dir, runtime.images(), None)
     }
 
-    /// Checks the file of registries.
+    /// Validates the registries file.
     #[doc(hidden)]
     pub fn check(&self, dir: &Path) -> Result<(), Failure> {
-        self.access(dir).map(drop)
+        self.registry_access(dir).map(drop)
     }
 
-    fn access(&self, dir: &Path) -> Result<RegistryAccess, Failure> {
+    fn registry_access(&self, dir: &Path) -> Result<RegistryAccess, Failure> {
         if let Some(file) = &self.private_registry {
             std::fs::metadata(file)
                 .map_err(|error| format!("--private-registry {}: {error}", file.display()))?;
         }
         let mut access = RegistryAccess::default();
-        access.registries_file = Some(self.private_registry.clone().unwrap_or_else(|| dir.join(REGISTRIES)));
+        access.registries_file =
+            Some(self.private_registry.clone().unwrap_or_else(|| dir.join(REGISTRIES_FILE)));
         access.proxies = proxies().clone();
         access.validate()?;
         Ok(access)
     }
 
-    /// The credential provider plugins that the flags name.
+    /// Loads the configured image credential provider plugins.
     ///
     /// # Errors
-    /// If their configuration is invalid, or a program is missing.
+    /// Fails if their configuration is invalid or a plugin binary is missing.
     pub fn credential_providers(&self) -> Result<CredentialProviders, Failure> {
         match (&self.image_credential_provider_config, &self.image_credential_provider_bin_dir) {
             (Some(config), Some(bin_dir)) => Ok(CredentialProviders::load(config, bin_dir)?),

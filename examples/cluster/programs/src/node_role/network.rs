@@ -1,4 +1,4 @@
-//! Which pod network the embedded runtime gets: the built-in one, or the plugins of a CNI configuration.
+//! Selects the embedded runtime's pod network: the built-in network or CNI plugins.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -15,9 +15,9 @@ use serde::{Deserialize, Serialize};
 use super::pod_network;
 use crate::{host, json_file};
 
-/// In the data folder: the flags of the last start, if that used CNI plugins, and their cache.
-const RECORD: &str = "network/cni.json";
-const CACHE: &str = "network/cni";
+/// The file in the data directory that records the flags of the last start, if it used CNI plugins.
+const SAVED_FLAGS_FILE: &str = "network/cni.json";
+const CNI_CACHE_DIR: &str = "network/cni";
 
 /// Whether a node's pod network is made by CNI plugins, and where they are.
 #[derive(Args, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -41,12 +41,12 @@ pub struct CniFlags {
 }
 
 impl CniFlags {
-    /// Whether the built-in network is off.
+    /// Whether CNI plugins are used instead of the built-in network.
     pub fn is_on(&self) -> bool {
         self.cni == Some(true)
     }
 
-    /// These flags, and for those that are not given the `earlier` ones. `--cni=false` forgets them all.
+    /// Returns these flags, with unset ones taken from `earlier`. `--cni=false` discards `earlier`.
     #[doc(hidden)]
     pub fn or(&self, earlier: Self) -> Self {
         let earlier = if self.cni == Some(false) { Self::default() } else { earlier };
@@ -62,24 +62,24 @@ impl CniFlags {
         }
     }
 
-    /// Refuses settings of plugins without `--cni`.
+    /// Rejects CNI settings that are given without `--cni`.
     #[doc(hidden)]
     pub fn check(&self) -> Result<(), Failure> {
-        if self.is_on() { Ok(()) } else { self.refuse_settings("need --cni") }
+        if self.is_on() { Ok(()) } else { self.reject_settings("need --cni") }
     }
 
-    /// Refuses settings of plugins that this process will not run.
-    pub(crate) fn refuse_settings(&self, reason: &str) -> Result<(), Failure> {
+    /// Rejects CNI settings when this process will not run any plugins.
+    pub(crate) fn reject_settings(&self, reason: &str) -> Result<(), Failure> {
         match *self == (Self { cni: self.cni, ..Self::default() }) {
             true => Ok(()),
             false => Err(format!("--cni-conf-dir, --cni-bin-dir and --cni-timeout {reason}").into()),
         }
     }
 
-    /// The network of the embedded runtime over `dir`; `built_in` is that folder's own.
+    /// Selects the pod network for the embedded runtime in `dir`. `built_in` is that directory's built-in network.
     ///
     /// # Errors
-    /// If pods of the other network are left, which only that one can detach.
+    /// Fails if pods remain on the other network, because only that network can detach them.
     pub async fn choose(
         &self,
         dir: &Path,
@@ -92,7 +92,7 @@ impl CniFlags {
             if plugins.has_pods().await? {
                 return Err(format!("this node has pods on a CNI network: add --cni, {REMEDY}").into());
             }
-            json_file::remove(&dir.join(RECORD))?;
+            json_file::remove(&dir.join(SAVED_FLAGS_FILE))?;
             return Ok(Arc::new(built_in));
         }
         if built_in.has_pods().await {
@@ -101,12 +101,12 @@ impl CniFlags {
         if built_in.has_changed_host() {
             built_in.cleanup().await?;
         }
-        json_file::write(&dir.join(RECORD), self)?;
+        json_file::write(&dir.join(SAVED_FLAGS_FILE), self)?;
         Ok(Arc::new(plugins))
     }
 
     fn plugins(&self, dir: &Path) -> Result<CniNetwork, Failure> {
-        let mut config = CniConfig::new(dir.join(CACHE));
+        let mut config = CniConfig::new(dir.join(CNI_CACHE_DIR));
         config.conf_dir = self.cni_conf_dir.clone().unwrap_or(config.conf_dir);
         if !self.cni_bin_dir.is_empty() {
             config.bin_dirs.clone_from(&self.cni_bin_dir);
@@ -117,9 +117,9 @@ impl CniFlags {
     }
 }
 
-/// The network that the pods in `dir` are on, whatever the flags say now.
+/// Returns the network that the pods in `dir` are attached to, regardless of the current flags.
 pub(super) fn last_used(dir: &Path, cluster_cidrs: &[IpNet]) -> Result<Arc<dyn NetworkPlugin>, Failure> {
-    Ok(match json_file::read::<CniFlags>(&dir.join(RECORD))? {
+    Ok(match json_file::read::<CniFlags>(&dir.join(SAVED_FLAGS_FILE))? {
         Some(flags) => Arc::new(flags.plugins(dir)?),
         None => Arc::new(pod_network(dir, cluster_cidrs)?),
     })
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_typed_counts_until_it_is_reverted() {
+    fn cni_flags_persist_until_reverted() {
         let first = flags("--cni --cni-bin-dir /a,/b");
         assert_eq!(
             flags("--cni-timeout 5").or(first.clone()),
@@ -152,17 +152,17 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_network_does_not_change_under_pods() {
+    async fn cni_switch_is_rejected_while_pods_are_attached() {
         let dir = tempfile::tempdir().unwrap();
-        let refusal = async |line| {
+        let choose_error = async |line| {
             let chosen = flags(line).choose(dir.path(), pod_network(dir.path(), &[]).unwrap()).await;
             chosen.err().map(|error| error.to_string()).unwrap_or_default()
         };
-        assert!(refusal("--cni-conf-dir /c").await.ends_with("need --cni"));
-        assert_eq!(refusal("--cni").await, "");
-        assert_eq!(refusal("").await, "");
+        assert!(choose_error("--cni-conf-dir /c").await.ends_with("need --cni"));
+        assert_eq!(choose_error("--cni").await, "");
+        assert_eq!(choose_error("").await, "");
         let lease = r#"{"sandbox":"a","ports":[],"gateway":"10.1.0.1"}"#;
         std::fs::write(dir.path().join("network/leases/10.1.0.2"), lease).unwrap();
-        assert!(refusal("--cni").await.starts_with("this node has pods on the built-in network"));
+        assert!(choose_error("--cni").await.starts_with("this node has pods on the built-in network"));
     }
 }

@@ -1,4 +1,4 @@
-//! The proxies that this process's environment names, and API clients that go through them.
+//! HTTP proxy settings from the environment, and API clients that use them.
 
 use std::io;
 use std::net::IpAddr;
@@ -19,20 +19,20 @@ use tokio::time::timeout;
 use tower::retry::RetryLayer;
 use tower::{BoxError, ServiceBuilder, service_fn};
 
-/// How long an API server may take to accept a direct connection before the proxy is asked.
-const DIRECT: Duration = Duration::from_secs(2);
-/// How long the proxy may take then.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// The timeout for a direct connection to the API server, before falling back to the proxy.
+const DIRECT_CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// The timeout for connecting through the proxy.
+const PROXY_CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 
 static PROXIES: LazyLock<Proxies> =
     LazyLock::new(|| Proxies::from_variables(|name| std::env::var(name).ok()));
 
-/// What `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY` say.
+/// Returns the proxy settings from `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`.
 pub(crate) fn proxies() -> &'static Proxies {
     &PROXIES
 }
 
-/// Lets the API servers of this process call webhooks and OIDC issuers through the proxy.
+/// Makes the API servers in this process call webhooks and OIDC issuers through the proxy.
 pub(crate) fn install() {
     ApiServer::set_egress_proxy(|host, port| {
         let (proxy, host) = (proxies().for_https(host, port).transpose()?, host.to_owned());
@@ -40,7 +40,7 @@ pub(crate) fn install() {
     });
 }
 
-/// Keeps the cluster's ranges, and the addresses of its other machines as they change, away from the proxy.
+/// Bypasses the proxy for the cluster's CIDRs and for the current addresses of its other nodes.
 pub fn bypass(ranges: Vec<IpNet>, mut machines: watch::Receiver<Vec<IpAddr>>) {
     let set = move |machines: &[IpAddr]| {
         proxies().set_cluster_networks(machines.iter().copied().map(IpNet::from).chain(ranges.clone()))
@@ -53,7 +53,8 @@ pub fn bypass(ranges: Vec<IpNet>, mut machines: watch::Receiver<Vec<IpAddr>>) {
     });
 }
 
-/// The variables for a role that runs in a container, with these ranges added to `NO_PROXY`; none without a proxy.
+/// Returns the proxy environment variables for a component in a container, with `ranges` added to `NO_PROXY`.
+/// Empty if no proxy is set.
 pub fn variables(ranges: [&str; 2]) -> Vec<(&'static str, String)> {
     let read = |name: &str| {
         [name.to_owned(), name.to_lowercase()]
@@ -64,25 +65,27 @@ pub fn variables(ranges: [&str; 2]) -> Vec<(&'static str, String)> {
     read("HTTPS_PROXY").map(|proxy| vec![("HTTPS_PROXY", proxy), ("NO_PROXY", no_proxy)]).unwrap_or_default()
 }
 
-/// The way to an API server, where it is not simply the direct one.
+/// The route to an API server when a proxy is involved.
 #[derive(Clone)]
-pub(super) enum Route {
-    /// The kubeconfig's `proxy-url`.
+pub(super) enum ProxyRoute {
+    /// Always uses the kubeconfig's `proxy-url`.
     Always(Proxy),
-    /// Directly if that works: the server usually is a node, and nobody knows the nodes' addresses before it has answered.
+    /// Tries a direct connection first, because the server is usually a node and node addresses are unknown
+    /// until it responds.
     Fallback(Proxies),
 }
 
-impl Route {
-    pub(super) fn to(config: &Config, proxies: &Proxies) -> io::Result<Option<Self>> {
+impl ProxyRoute {
+    pub(super) fn for_config(config: &Config, proxies: &Proxies) -> io::Result<Option<Self>> {
         match &config.proxy_url {
             Some(url) => Proxy::parse(&url.to_string()).map(Self::Always).map(Some),
-            None if matches!(select(proxies, &config.cluster_url), Ok(None)) => Ok(None),
+            None if matches!(proxy_for(proxies, &config.cluster_url), Ok(None)) => Ok(None),
             None => Ok(Some(Self::Fallback(proxies.clone()))),
         }
     }
 
-    /// The client that `kube` makes, with another connector. Its own support takes the cluster's CA for an HTTPS proxy.
+    /// Builds a `kube` client with a custom connector, because `kube`'s own proxy support verifies an HTTPS
+    /// proxy against the cluster CA.
     pub(super) fn client(
         self,
         config: &Config,
@@ -107,29 +110,36 @@ impl Route {
     }
 
     async fn connect(self, server: Uri) -> io::Result<Stream> {
-        let (host, port) = place(&server);
+        let (host, port) = host_and_port(&server);
         let proxies = match &self {
-            Self::Always(proxy) => return within(PATIENCE, proxy.tunnel(host, port)).await,
+            Self::Always(proxy) => {
+                return connect_with_timeout(PROXY_CONNECT_TIMEOUT, proxy.tunnel(host, port)).await;
+            }
             Self::Fallback(proxies) => proxies,
         };
-        let direct = match within(DIRECT, Stream::connect(host, port)).await {
+        let direct = match connect_with_timeout(DIRECT_CONNECT_TIMEOUT, Stream::connect(host, port)).await {
             Ok(stream) => return Ok(stream),
             Err(error) => error,
         };
-        let both = |error: io::Error| io::Error::new(direct.kind(), format!("{direct}; {error}"));
-        match select(proxies, &server).map_err(both)? {
-            Some(proxy) => within(PATIENCE, proxy.tunnel(host, port)).await.map_err(both),
+        let combine_errors = |error: io::Error| io::Error::new(direct.kind(), format!("{direct}; {error}"));
+        match proxy_for(proxies, &server).map_err(combine_errors)? {
+            Some(proxy) => connect_with_timeout(PROXY_CONNECT_TIMEOUT, proxy.tunnel(host, port))
+                .await
+                .map_err(combine_errors),
             None => Err(direct),
         }
     }
 }
 
-async fn within(limit: Duration, connect: impl Future<Output = io::Result<Stream>>) -> io::Result<Stream> {
+async fn connect_with_timeout(
+    limit: Duration,
+    connect: impl Future<Output = io::Result<Stream>>,
+) -> io::Result<Stream> {
     timeout(limit, connect).await?
 }
 
-fn select<'a>(proxies: &'a Proxies, server: &Uri) -> io::Result<Option<&'a Proxy>> {
-    let (host, port) = place(server);
+fn proxy_for<'a>(proxies: &'a Proxies, server: &Uri) -> io::Result<Option<&'a Proxy>> {
+    let (host, port) = host_and_port(server);
     if server.scheme_str() == Some("http") {
         proxies.for_http(host, port)
     } else {
@@ -137,7 +147,7 @@ fn select<'a>(proxies: &'a Proxies, server: &Uri) -> io::Result<Option<&'a Proxy
     }
 }
 
-fn place(server: &Uri) -> (&str, u16) {
+fn host_and_port(server: &Uri) -> (&str, u16) {
     let default = if server.scheme_str() == Some("http") { 80 } else { 443 };
     (server.host().unwrap_or_default(), server.port_u16().unwrap_or(default))
 }

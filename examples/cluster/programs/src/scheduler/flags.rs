@@ -1,4 +1,4 @@
-//! What the command line says, and with what it is combined.
+//! The command-line flags of kube-scheduler, and how they combine with the config file.
 
 use std::path::PathBuf;
 
@@ -10,7 +10,7 @@ use kube_sched::framework::Registry;
 use kube_sched::plugins::DynamicResources;
 use kube_sched::{LeaderElection, Settings};
 
-use super::gates::Gates;
+use super::gates::SchedulerFeatureGates;
 use crate::serving_flags::{IGNORED, ServingFlags};
 use crate::{client, stock_flags};
 
@@ -86,20 +86,21 @@ struct DeprecatedFlags {
 }
 
 impl Flags {
-    /// Reads the command line; says on stderr which flags have no effect.
+    /// Parses the command line and warns on stderr about flags that have no effect.
     ///
     /// # Errors
-    /// As clap has them, among them the wish for help.
+    /// Returns clap's errors, including the one for `--help`.
     pub(super) fn read() -> Result<Self, clap::Error> {
         stock_flags::read(IGNORED)
     }
 
-    /// The log level in the subscriber's words.
-    pub(super) fn level(&self) -> Option<&'static str> {
+    /// Returns the `tracing` log level for `-v`.
+    pub(super) fn log_level(&self) -> Option<&'static str> {
         stock_flags::level(self.v)
     }
 
-    /// What the file says, or the deprecated flags without one, with what the other flags say.
+    /// Returns the settings from `--config`, or from the deprecated flags without it, with the other flags
+    /// applied on top.
     pub fn settings(&self, plugins: Registry) -> Result<Settings, Failure> {
         let registry = self.with_gates(plugins)?;
         let mut settings = match &self.config {
@@ -109,7 +110,7 @@ impl Flags {
                 Settings::from_yaml(&text, &registry)?
             }
             None => {
-                let mut settings = Settings::from_yaml(EMPTY, &registry)?;
+                let mut settings = Settings::from_yaml(EMPTY_CONFIG, &registry)?;
                 let (flags, connection) = (&self.deprecated, &mut settings.client_connection);
                 connection.kubeconfig.clone_from(&flags.kubeconfig);
                 connection.qps = flags.kube_api_qps.unwrap_or(connection.qps);
@@ -118,25 +119,25 @@ impl Flags {
             }
         };
         self.election.apply(&mut settings.leader_election)?;
-        let stay = self.deprecated.pod_max_in_unschedulable_pods_duration;
-        settings.scheduler.queue.max_unschedulable = stay.unsigned_abs();
+        let max_unschedulable = self.deprecated.pod_max_in_unschedulable_pods_duration;
+        settings.scheduler.queue.max_unschedulable = max_unschedulable.unsigned_abs();
         Ok(settings)
     }
 
-    /// The plugins, with the features that are turned on.
+    /// Applies the feature gates to the plugin registry.
     fn with_gates(&self, mut registry: Registry) -> Result<Registry, Failure> {
-        let gates = Gates::parse(&self.feature_gates)?;
+        let gates = SchedulerFeatureGates::parse(&self.feature_gates)?;
         if self.feature_gates.is_empty() {
-            // Whatever the caller has under this name stays.
+            // Keeps any `DynamicResources` plugin that the caller registered.
             return Ok(registry);
         }
         registry.register(DynamicResources::NAME, move |args| {
-            Ok(std::sync::Arc::new(DynamicResources::from_args(&gates.extend(args))?))
+            Ok(std::sync::Arc::new(DynamicResources::from_args(&gates.add_to_args(args))?))
         });
         Ok(registry)
     }
 
-    /// A client of the API server that the settings name, or of the cluster that this process runs in.
+    /// Creates a client from the configured kubeconfig, or from the in-cluster configuration.
     pub(super) async fn client(&self, settings: &Settings) -> Result<kube::Client, Failure> {
         let kubeconfig =
             settings.client_connection.kubeconfig.as_ref().or(self.deprecated.kubeconfig.as_ref());
@@ -144,19 +145,19 @@ impl Flags {
     }
 }
 
-/// A document that says nothing.
-const EMPTY: &str = "apiVersion: kubescheduler.config.k8s.io/v1\nkind: KubeSchedulerConfiguration\n";
+/// An empty `KubeSchedulerConfiguration`.
+const EMPTY_CONFIG: &str = "apiVersion: kubescheduler.config.k8s.io/v1\nkind: KubeSchedulerConfiguration\n";
 
 impl ElectionFlags {
     fn apply(&self, election: &mut LeaderElection) -> Result<(), Failure> {
-        let mut times = [
+        let mut durations = [
             (&mut election.lease_duration, self.leader_elect_lease_duration),
             (&mut election.renew_deadline, self.leader_elect_renew_deadline),
             (&mut election.retry_period, self.leader_elect_retry_period),
         ];
-        for (setting, flag) in &mut times {
+        for (setting, flag) in &mut durations {
             if let Some(flag) = flag {
-                // A time that is not positive is refused by its name below.
+                // A negative duration becomes zero, which the validation below rejects by field name.
                 **setting = std::time::Duration::try_from(*flag).unwrap_or_default();
             }
         }
@@ -171,7 +172,7 @@ impl ElectionFlags {
     }
 }
 
-/// The lease to hold, if one has to be held.
+/// Returns the leader election config, or `None` if leader election is disabled.
 pub(super) fn lease(settings: &LeaderElection) -> Option<LeaderConfig> {
     settings.leader_elect.then(|| LeaderConfig {
         namespace: settings.resource_namespace.clone(),

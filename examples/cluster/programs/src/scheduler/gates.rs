@@ -1,24 +1,24 @@
-//! Feature gates: those that change something here, and all others.
+//! Parses kube-scheduler's feature gates, keeping those that have an effect.
 
 use std::collections::BTreeMap;
 
 use kube_cluster_compose::Failure;
 use serde_json::{Value, json};
 
-/// The gates of upstream that can be turned on here and are off by default.
-const KNOWN: [&str; 2] = ["DRADeviceTaints", "DRAPartitionableDevices"];
+/// The supported upstream feature gates, which are off by default.
+const SUPPORTED_GATES: [&str; 2] = ["DRADeviceTaints", "DRAPartitionableDevices"];
 
-/// The gates that were set.
+/// The supported feature gates that were set on the command line.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Gates(BTreeMap<String, bool>);
+pub(super) struct SchedulerFeatureGates(BTreeMap<String, bool>);
 
-impl Gates {
+impl SchedulerFeatureGates {
     pub(super) fn parse(list: &[String]) -> Result<Self, Failure> {
-        crate::stock_flags::gates(list, &KNOWN).map(Self)
+        crate::stock_flags::gates(list, &SUPPORTED_GATES).map(Self)
     }
 
-    /// The arguments of the plugin that the gates are about, with the gates.
-    pub(super) fn extend(&self, args: &Value) -> Value {
+    /// Returns the `DynamicResources` plugin args with the feature gates added.
+    pub(super) fn add_to_args(&self, args: &Value) -> Value {
         let mut args = args.clone();
         if self.0.is_empty() {
             return args;
@@ -38,8 +38,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn gates_are_read_as_upstream_does() {
-        let parse = |item: &str| Gates::parse(&[item.to_owned()]).map_err(|error| error.to_string());
+    fn feature_gates_parse_like_upstream() {
+        let parse =
+            |item: &str| SchedulerFeatureGates::parse(&[item.to_owned()]).map_err(|error| error.to_string());
         assert_eq!(parse("DRADeviceTaints=true").unwrap().0, [("DRADeviceTaints".to_owned(), true)].into());
         assert!(parse("SomethingElse=false").unwrap().0.is_empty());
         assert_eq!(parse("A").unwrap_err(), "missing bool value for A");
@@ -50,11 +51,11 @@ mod tests {
     }
 
     #[test]
-    fn gates_are_arguments_of_the_plugin() {
-        let gates = Gates::parse(&["DRADeviceTaints=1".to_owned()]).unwrap();
-        assert_eq!(gates.extend(&Value::Null), json!({"featureGates": {"DRADeviceTaints": true}}));
+    fn feature_gates_are_added_to_plugin_args() {
+        let gates = SchedulerFeatureGates::parse(&["DRADeviceTaints=1".to_owned()]).unwrap();
+        assert_eq!(gates.add_to_args(&Value::Null), json!({"featureGates": {"DRADeviceTaints": true}}));
         let args = json!({"filterTimeout": "5s"});
-        assert_eq!(Gates::default().extend(&args), args);
-        assert_eq!(gates.extend(&args)["filterTimeout"], "5s");
+        assert_eq!(SchedulerFeatureGates::default().add_to_args(&args), args);
+        assert_eq!(gates.add_to_args(&args)["filterTimeout"], "5s");
     }
 }

@@ -1,4 +1,4 @@
-//! The program `kube-scheduler`, with whatever plugins its caller brings along: a copy of it needs one line.
+//! The `kube-scheduler` binary with the caller's plugins. A custom scheduler needs only one call.
 //!
 //! ```no_run
 //! # mod kube_cluster { pub use kube_cluster_programs as cli; }
@@ -30,17 +30,17 @@ use crate::roles;
 #[doc(hidden)]
 pub use flags::Flags;
 
-/// The port that upstream serves on.
+/// Upstream's default secure port.
 #[doc(hidden)]
 pub const PORT: u16 = 10259;
 
-/// Runs the program with these plugins, as its command line says.
+/// Runs `kube-scheduler` with the given plugin registry.
 pub fn main(plugins: Plugins) -> ExitCode {
     let flags = match Flags::read() {
         Ok(flags) => flags,
         Err(error) => return crate::stock_flags::ended(&error),
     };
-    roles::main_logging(flags.level(), |shutdown| async move {
+    roles::main_logging(flags.log_level(), |shutdown| async move {
         let settings = flags.settings(plugins)?;
         match &flags.write_config_to {
             Some(path) => Ok(std::fs::write(path, settings.to_yaml()?)?),
@@ -52,7 +52,7 @@ pub fn main(plugins: Plugins) -> ExitCode {
 async fn run(flags: Flags, settings: Settings, shutdown: CancellationToken) -> Result<(), Failure> {
     let client = flags.client(&settings).await?;
     let gate = flags.serving.gate().await?;
-    let shown = settings.to_configz()?;
+    let configz = settings.to_configz()?;
     let mut metrics = Registry::default();
     let mut config = settings.scheduler;
     config.metrics.register(&mut metrics);
@@ -63,10 +63,12 @@ async fn run(flags: Flags, settings: Settings, shutdown: CancellationToken) -> R
     let leader = lease.is_some().then(|| master(&mut metrics, "kube-scheduler"));
     let scheduler = Scheduler::new(client.clone(), config)?;
     let (synced, leading) = (scheduler.ready(), Arc::new(AtomicBool::new(false)));
-    let leads = Arc::clone(&leading);
-    // Who waits for the lease does its work by waiting.
-    let synced = Check::new("sched-handler-sync", move || !leads.load(Ordering::Relaxed) || *synced.borrow());
-    let health = Health { ready: vec![synced], metrics: Arc::new(metrics), config: Some(shown.into()), gate };
+    let is_leader = Arc::clone(&leading);
+    // A standby that is waiting for the leader lease counts as ready.
+    let synced =
+        Check::new("sched-handler-sync", move || !is_leader.load(Ordering::Relaxed) || *synced.borrow());
+    let health =
+        Health { ready: vec![synced], metrics: Arc::new(metrics), config: Some(configz.into()), gate };
     let serving = flags.serving.serve(health, PORT, shutdown.clone());
     let work = roles::lead_with(client, lease, shutdown, |token| async {
         leading.store(true, Ordering::Relaxed);

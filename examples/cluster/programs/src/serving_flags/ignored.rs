@@ -1,8 +1,8 @@
-//! Flags that upstream's scheduler and controller manager share and that have no effect here.
+//! Flags shared by upstream's scheduler and controller manager that are accepted but ignored.
 
 use crate::stock_flags::Ignored;
 
-/// Each with the reason.
+/// The ignored flags, each with a reason.
 pub const IGNORED: &[Ignored] = &[
     ("allow-metric-labels", METRICS),
     ("allow-metric-labels-manifest", METRICS),

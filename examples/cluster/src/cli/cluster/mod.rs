@@ -1,6 +1,7 @@
-//! The command line of the program `cluster`. It turns flags and `config.yaml` into a [`MachineConfig`](crate::machine::MachineConfig).
+//! The command line of the `cluster` binary. Converts flags and `config.yaml` to a
+//! [`MachineConfig`](crate::machine::MachineConfig).
 
-/// Sets fields of a non-exhaustive struct to the variables of the same names.
+/// Assigns fields of a `#[non_exhaustive]` struct from local variables of the same names.
 macro_rules! assign {
     ($value:expr; $($field:ident),+ $(,)?) => {{
         let mut value = $value;
@@ -26,12 +27,13 @@ pub use flags::{
 };
 pub use kube_cluster_machine::{Runtime, Store};
 
-/// Runs the program `cluster`. Call it first in `main`: the process may have been started as the supervisor of a pod.
+/// The entry point of the `cluster` binary. Call it first in `main`, because the process may have been
+/// started as a pod's supervisor.
 pub fn main() -> ExitCode {
     Runner::default().main()
 }
 
-/// The whole program `cluster`, with all its flags and subcommands, over the caller's backends.
+/// Runs the complete `cluster` CLI, with all flags and subcommands, on custom backends.
 ///
 /// ```no_run
 /// use kube_cluster::cli::cluster::Runner;
@@ -48,12 +50,12 @@ pub struct Runner {
 }
 
 impl Runner {
-    /// `backends` apply to `cluster`, `cluster join` and `--clean`.
+    /// Creates a runner that uses `backends` for `cluster`, `cluster join` and `--clean`.
     pub fn new(backends: Backends) -> Self {
         Self { backends }
     }
 
-    /// As [`main`].
+    /// Runs the CLI like [`main`], but with this runner's backends.
     pub fn main(self) -> ExitCode {
         machine::main(|shutdown| {
             let command =
@@ -63,10 +65,10 @@ impl Runner {
     }
 }
 
-/// Starts a cluster, shows what it does, and runs it until `shutdown`.
+/// Starts a cluster, prints its progress, and runs it until `shutdown` is cancelled.
 ///
 /// # Errors
-/// If a part can't start, or fails later.
+/// Returns an error if a component fails to start, or fails while running.
 pub async fn run(flags: Flags, shutdown: CancellationToken) -> Result<(), Failure> {
     run_with(flags, Backends::default(), shutdown).await
 }

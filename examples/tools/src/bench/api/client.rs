@@ -1,4 +1,4 @@
-//! A client that costs little: JSON over HTTP/1.1 and TLS, answers unread but for their status.
+//! A low-overhead API client: JSON over HTTP/1.1 and TLS, checking only the response status.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -17,11 +17,11 @@ use tokio_rustls::TlsConnector;
 
 use crate::Failure;
 
-/// Contents that are asked for in the answer, too.
+/// The protobuf media subtype. Like `DISCOVERY`, it is also sent in the `Accept` header.
 pub(super) const PROTOBUF: &str = "vnd.kubernetes.protobuf";
 pub(super) const DISCOVERY: &str = "json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
 
-/// An administrator of a server.
+/// An API client with admin credentials.
 #[derive(Clone)]
 pub(super) struct Client {
     address: SocketAddr,
@@ -41,13 +41,13 @@ impl Client {
     }
 
     pub(super) async fn connect(&self) -> Result<Connection, Failure> {
-        self.connect_as(1).await
+        self.connect_from(1).await
     }
 
-    /// Connects from one of the machine's own addresses, as our server gives each only its share of places.
-    pub(super) async fn connect_as(&self, machine: u8) -> Result<Connection, Failure> {
+    /// Connects from `127.0.0.<last_octet>`, because our server limits the connections per source address.
+    pub(super) async fn connect_from(&self, last_octet: u8) -> Result<Connection, Failure> {
         let socket = TcpSocket::new_v4()?;
-        socket.bind((Ipv4Addr::new(127, 0, 0, machine), 0).into())?;
+        socket.bind((Ipv4Addr::new(127, 0, 0, last_octet), 0).into())?;
         let stream = socket.connect(self.address).await?;
         stream.set_nodelay(true)?;
         let stream = self.tls.connect(ServerName::IpAddress(self.address.ip().into()), stream).await?;
@@ -56,7 +56,7 @@ impl Client {
         Ok(Connection(sender))
     }
 
-    pub(super) async fn several(&self, count: usize) -> Result<Vec<Connection>, Failure> {
+    pub(super) async fn connect_many(&self, count: usize) -> Result<Vec<Connection>, Failure> {
         let mut all = Vec::with_capacity(count);
         for _ in 0..count {
             all.push(self.connect().await?);
@@ -65,12 +65,12 @@ impl Client {
     }
 }
 
-/// One connection, for one request at a time.
+/// An HTTP/1.1 connection, which carries one request at a time.
 #[derive(Debug)]
 pub(super) struct Connection(SendRequest<Full<Bytes>>);
 
 impl Connection {
-    /// Asks for something and answers the body; anything but success is an error.
+    /// Sends a request and returns the response body. Fails on a non-2xx status.
     pub(super) async fn call(
         &mut self,
         method: Method,
@@ -78,11 +78,11 @@ impl Connection {
         content: &str,
         body: impl Into<Bytes>,
     ) -> Result<Bytes, Failure> {
-        let answer = self.send(method, path, content, body.into()).await?;
-        Ok(answer.into_body().collect().await?.to_bytes())
+        let response = self.send(method, path, content, body.into()).await?;
+        Ok(response.into_body().collect().await?.to_bytes())
     }
 
-    /// The same for an answer without an end.
+    /// Like `call`, but returns the response with its body unread, for watches.
     pub(super) async fn send(
         &mut self,
         method: Method,
@@ -98,12 +98,12 @@ impl Connection {
             _ => request,
         };
         self.0.ready().await?;
-        let answer = self.0.send_request(request.body(Full::new(body))?).await?;
-        let status = answer.status();
+        let response = self.0.send_request(request.body(Full::new(body))?).await?;
+        let status = response.status();
         if status.is_success() {
-            return Ok(answer);
+            return Ok(response);
         }
-        let body = answer.into_body().collect().await?.to_bytes();
+        let body = response.into_body().collect().await?.to_bytes();
         Err(format!("{path}: {status}: {}", String::from_utf8_lossy(&body)).into())
     }
 }

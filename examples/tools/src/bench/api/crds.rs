@@ -1,4 +1,4 @@
-//! 1,000 large CRDs in 50 groups, as the providers of a cloud's resources bring them.
+//! Benchmarks 1,000 large CRDs in 50 groups, as installed by cloud resource providers.
 
 use std::time::Duration;
 
@@ -7,16 +7,16 @@ use serde_json::{Map, Value, json};
 use tokio::time::{Instant, sleep};
 
 use super::client::{Connection, DISCOVERY};
-use super::programs::{Program, Server};
+use super::programs::{ApiServerBinary, ApiServerProcess};
 use crate::Failure;
-use crate::store::compare::{Better, Workload};
+use crate::store::compare::{OptimizationGoal, Workload};
 use crate::store::machine;
 
 const CRDS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 const COUNT: usize = 1_000;
 const CLIENTS: usize = 4;
-const PATIENCE: Duration = Duration::from_secs(900);
-const FIGURES: [&str; 7] = [
+const INSTALL_TIMEOUT: Duration = Duration::from_secs(900);
+const MEASUREMENTS: [&str; 7] = [
     "install-s",
     "install-cpu-s",
     "discovery-ms",
@@ -26,24 +26,25 @@ const FIGURES: [&str; 7] = [
     "rss-mib",
 ];
 
-pub(super) struct Crds;
+pub(super) struct CrdWorkload;
 
-impl Workload<Program> for Crds {
-    /// All figures: each is of something done for the first time, and a server that has ended takes no time from the other.
+impl Workload<ApiServerBinary> for CrdWorkload {
+    /// All results, measured during setup: each is a first-time operation, and stopping the server early
+    /// keeps it from competing with the other for CPU.
     type Ready = Vec<f64>;
 
-    fn figures(&self) -> Vec<(String, Better)> {
-        FIGURES.map(|name| (format!("crds-{name}"), Better::Less)).into()
+    fn measurements(&self) -> Vec<(String, OptimizationGoal)> {
+        MEASUREMENTS.map(|name| (format!("crds-{name}"), OptimizationGoal::Minimize)).into()
     }
 
     fn pairs(&self, _: usize) -> usize {
         1
     }
 
-    async fn prepare(&self, program: &Program) -> Result<Self::Ready, Failure> {
-        let server = Server::start(program).await?;
+    async fn prepare(&self, program: &ApiServerBinary) -> Result<Self::Ready, Failure> {
+        let server = ApiServerProcess::start(program).await?;
         let (started, cpu) = (Instant::now(), server.cpu()?);
-        tokio::time::timeout(PATIENCE, install(&server))
+        tokio::time::timeout(INSTALL_TIMEOUT, install(&server))
             .await
             .map_err(|_| "the CRDs are not established")??;
         let mut figures = vec![started.elapsed().as_secs_f64(), server.cpu()? - cpu];
@@ -67,16 +68,18 @@ impl Workload<Program> for Crds {
     }
 }
 
-/// Creates all, and waits until discovery has them.
-async fn install(server: &Server) -> Result<(), Failure> {
+/// Creates all CRDs and waits until discovery lists them.
+async fn install(server: &ApiServerProcess) -> Result<(), Failure> {
     let worker = async |(worker, mut connection): (usize, Connection)| {
         for n in (worker..COUNT).step_by(CLIENTS) {
             connection.call(Method::POST, CRDS, "json", crd(n).to_string()).await?;
         }
         Ok::<_, Failure>(())
     };
-    futures::future::try_join_all(server.client.several(CLIENTS).await?.into_iter().enumerate().map(worker))
-        .await?;
+    futures::future::try_join_all(
+        server.client.connect_many(CLIENTS).await?.into_iter().enumerate().map(worker),
+    )
+    .await?;
     let mut connection = server.client.connect().await?;
     loop {
         let discovery = connection.call(Method::GET, "/apis", DISCOVERY, "").await?;
@@ -91,7 +94,7 @@ fn group(n: usize) -> String {
     format!("service{}.example.com", n % 50)
 }
 
-/// About 50 KB: 300 described fields, some with a pattern or a CEL rule.
+/// Returns a CRD of about 50 KB with 300 documented fields, some with a pattern or a CEL rule.
 fn crd(n: usize) -> Value {
     let field = |at: usize| {
         let description =

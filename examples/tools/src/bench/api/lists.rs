@@ -1,33 +1,33 @@
-//! A list of 10,000 pods.
+//! Benchmarks listing 10,000 pods.
 
 use http::Method;
 use tokio::time::Instant;
 
 use super::client::Connection;
 use super::objects::{self, PODS};
-use super::programs::{Program, Server};
+use super::programs::{ApiServerBinary, ApiServerProcess};
 use crate::Failure;
-use crate::store::compare::{Better, Workload};
+use crate::store::compare::{OptimizationGoal, Workload};
 use crate::store::machine;
 
 const COUNT: usize = 10_000;
 const LISTS: usize = 4;
 const CLIENTS: usize = 16;
 
-pub(super) struct Lists;
+pub(super) struct ListWorkload;
 
-impl Workload<Program> for Lists {
-    /// With the MiB that the server had before the pods.
-    type Ready = (Server, Connection, f64);
+impl Workload<ApiServerBinary> for ListWorkload {
+    /// The server, a connection, and the server's RSS in MiB before the pods were created.
+    type Ready = (ApiServerProcess, Connection, f64);
 
-    fn figures(&self) -> Vec<(String, Better)> {
+    fn measurements(&self) -> Vec<(String, OptimizationGoal)> {
         let names = ["list-10000-ms", "list-10000-cpu-ms", "list-10000-rss-mib", "resident-per-100-bytes"];
-        names.map(|name| (name.to_owned(), Better::Less)).into()
+        names.map(|name| (name.to_owned(), OptimizationGoal::Minimize)).into()
     }
 
-    async fn prepare(&self, program: &Program) -> Result<Self::Ready, Failure> {
-        let server = Server::start(program).await?;
-        objects::account(&server).await?;
+    async fn prepare(&self, program: &ApiServerBinary) -> Result<Self::Ready, Failure> {
+        let server = ApiServerProcess::start(program).await?;
+        objects::create_service_account(&server).await?;
         let before = machine::memory(server.pid(), "VmRSS")?;
         let worker = async |(worker, mut connection): (usize, Connection)| {
             for n in (worker..COUNT).step_by(CLIENTS) {
@@ -35,7 +35,7 @@ impl Workload<Program> for Lists {
             }
             Ok::<_, Failure>(())
         };
-        let connections = server.client.several(CLIENTS).await?;
+        let connections = server.client.connect_many(CLIENTS).await?;
         futures::future::try_join_all(connections.into_iter().enumerate().map(worker)).await?;
         let connection = server.client.connect().await?;
         Ok((server, connection, before))
@@ -51,10 +51,10 @@ impl Workload<Program> for Lists {
                 return Err(format!("a list of {} bytes", list.len()).into());
             }
         }
-        let each = |seconds: f64| seconds * 1e3 / LISTS as f64;
-        let cpu = each(server.cpu()? - cpu);
+        let ms_per_list = |seconds: f64| seconds * 1e3 / LISTS as f64;
+        let cpu = ms_per_list(server.cpu()? - cpu);
         Ok(vec![
-            each(started.elapsed().as_secs_f64()),
+            ms_per_list(started.elapsed().as_secs_f64()),
             cpu,
             machine::memory(server.pid(), "VmHWM")?,
             100.0 * grown / size,

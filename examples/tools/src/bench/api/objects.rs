@@ -1,4 +1,4 @@
-//! Pods made, read, changed and deleted by 16 clients.
+//! Benchmarks pod create, get, update, patch and delete with 16 clients.
 
 use bytes::Bytes;
 use http::Method;
@@ -6,46 +6,51 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use super::client::Connection;
-use super::programs::{Program, Server};
+use super::programs::{ApiServerBinary, ApiServerProcess};
 use crate::Failure;
-use crate::store::compare::{Better, Workload};
+use crate::store::compare::{OptimizationGoal, Workload};
 
 pub(super) const PODS: &str = "/api/v1/namespaces/default/pods";
 const COUNT: usize = 3_200;
 const CLIENTS: usize = 16;
 const STEPS: [&str; 5] = ["create", "get", "update", "patch", "delete"];
 
-pub(super) struct Objects;
+pub(super) struct PodCrudWorkload;
 
-impl Workload<Program> for Objects {
-    type Ready = Server;
+impl Workload<ApiServerBinary> for PodCrudWorkload {
+    type Ready = ApiServerProcess;
 
-    fn figures(&self) -> Vec<(String, Better)> {
-        let both =
-            |step| [(format!("{step}-pod"), Better::More), (format!("{step}-pod-cpu-us"), Better::Less)];
+    fn measurements(&self) -> Vec<(String, OptimizationGoal)> {
+        let both = |step| {
+            [
+                (format!("{step}-pod"), OptimizationGoal::Maximize),
+                (format!("{step}-pod-cpu-us"), OptimizationGoal::Minimize),
+            ]
+        };
         STEPS.into_iter().flat_map(both).collect()
     }
 
-    async fn prepare(&self, program: &Program) -> Result<Self::Ready, Failure> {
-        let server = Server::start(program).await?;
-        account(&server).await?;
+    async fn prepare(&self, program: &ApiServerBinary) -> Result<Self::Ready, Failure> {
+        let server = ApiServerProcess::start(program).await?;
+        create_service_account(&server).await?;
         Ok(server)
     }
 
     async fn sample(&self, server: &mut Self::Ready) -> Result<Vec<f64>, Failure> {
-        // A server ends connections that are idle for as long as two samples of the other one take.
-        let mut connections = server.client.several(CLIENTS).await?;
+        // Reconnects for each sample, because a server closes connections that idle through two samples of
+        // the other server.
+        let mut connections = server.client.connect_many(CLIENTS).await?;
         let (mut figures, mut pods) = (Vec::new(), vec![Bytes::new(); COUNT]);
         for step in STEPS {
             let (started, cpu) = (Instant::now(), server.cpu()?);
-            let shares = connections.iter_mut().zip(pods.chunks_mut(COUNT / CLIENTS)).enumerate();
-            let share = async |(client, (connection, pods)): (usize, (&mut Connection, &mut [Bytes]))| {
+            let batches = connections.iter_mut().zip(pods.chunks_mut(COUNT / CLIENTS)).enumerate();
+            let run_batch = async |(client, (connection, pods)): (usize, (&mut Connection, &mut [Bytes]))| {
                 for (n, pod) in pods.iter_mut().enumerate() {
-                    *pod = ask(connection, step, &format!("pod-{client}-{n}"), pod).await?;
+                    *pod = run_step(connection, step, &format!("pod-{client}-{n}"), pod).await?;
                 }
                 Ok::<_, Failure>(())
             };
-            futures::future::try_join_all(shares.map(share)).await?;
+            futures::future::try_join_all(batches.map(run_batch)).await?;
             figures.push(COUNT as f64 / started.elapsed().as_secs_f64());
             figures.push((server.cpu()? - cpu) * 1e6 / COUNT as f64);
         }
@@ -53,15 +58,21 @@ impl Workload<Program> for Objects {
     }
 }
 
-/// Does one step with one pod, of which `known` is the last answer.
-async fn ask(connection: &mut Connection, step: &str, name: &str, known: &Bytes) -> Result<Bytes, Failure> {
+/// Performs one operation on a pod. `last_response` is the previous response for that pod.
+async fn run_step(
+    connection: &mut Connection,
+    step: &str,
+    name: &str,
+    last_response: &Bytes,
+) -> Result<Bytes, Failure> {
     let target = format!("{PODS}/{name}");
     match step {
         "create" => connection.call(Method::POST, PODS, "json", pod(name)).await,
         "get" => connection.call(Method::GET, &target, "json", "").await,
         "update" => {
-            let known = std::str::from_utf8(known)?;
-            let changed = known.replacen("\"metadata\":{", "\"metadata\":{\"annotations\":{\"a\":\"b\"},", 1);
+            let last_response = std::str::from_utf8(last_response)?;
+            let changed =
+                last_response.replacen("\"metadata\":{", "\"metadata\":{\"annotations\":{\"a\":\"b\"},", 1);
             connection.call(Method::PUT, &target, "json", changed).await
         }
         "patch" => {
@@ -72,8 +83,8 @@ async fn ask(connection: &mut Connection, step: &str, name: &str, known: &Bytes)
     }
 }
 
-/// Pods need the account that only a controller makes.
-pub(super) async fn account(server: &Server) -> Result<(), Failure> {
+/// Creates the `default` ServiceAccount, which pods need and no controller creates here.
+pub(super) async fn create_service_account(server: &ApiServerProcess) -> Result<(), Failure> {
     let account = r#"{"apiVersion":"v1","kind":"ServiceAccount","metadata":{"name":"default"}}"#;
     let accounts = "/api/v1/namespaces/default/serviceaccounts";
     server.client.connect().await?.call(Method::POST, accounts, "json", account).await.map(drop)

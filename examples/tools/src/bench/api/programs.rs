@@ -1,4 +1,4 @@
-//! API servers as processes.
+//! Runs API servers as child processes.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
@@ -13,34 +13,33 @@ use super::client::Client;
 use crate::Failure;
 use crate::store::machine;
 
-/// What both are called.
+/// The binary name of both our API server and upstream's.
 pub(super) const NAME: &str = "kube-apiserver";
-/// One line with the metadata of each request.
-const AUDIT: &str =
+/// An audit policy that logs one `Metadata` event per request.
+const AUDIT_POLICY: &str =
     "apiVersion: audit.k8s.io/v1\nkind: Policy\nomitStages: [RequestReceived]\nrules: [{level: Metadata}]";
-/// How long a start may take.
-const PATIENCE: Duration = Duration::from_secs(60);
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A program that takes a kube-apiserver's flags, and the store for it.
+/// A kube-apiserver binary and the etcd binary to run it with.
 #[derive(Clone, Debug)]
-pub(super) struct Program {
+pub(super) struct ApiServerBinary {
     path: PathBuf,
     etcd: PathBuf,
-    is_stock: bool,
+    is_upstream: bool,
 }
 
-impl Program {
+impl ApiServerBinary {
     pub(super) fn ours(path: PathBuf, etcd: PathBuf) -> Self {
-        Self { path, etcd, is_stock: false }
+        Self { path, etcd, is_upstream: false }
     }
 
-    pub(super) fn stock(path: PathBuf, etcd: PathBuf) -> Self {
-        Self { path, etcd, is_stock: true }
+    pub(super) fn upstream(path: PathBuf, etcd: PathBuf) -> Self {
+        Self { path, etcd, is_upstream: true }
     }
 
-    /// The flags that only one of them needs to be told.
-    fn extra(&self, pki: &Path) -> Vec<String> {
-        if !self.is_stock {
+    /// Returns the extra flags that only upstream's kube-apiserver requires.
+    fn extra_flags(&self, pki: &Path) -> Vec<String> {
+        if !self.is_upstream {
             return Vec::new();
         }
         let key = format!("--service-account-key-file={}", pki.join("sa.pub").display());
@@ -50,42 +49,42 @@ impl Program {
     }
 }
 
-/// A running API server over a store of its own; both end with the value.
+/// A running API server with its own etcd. Both are killed on drop.
 #[derive(Debug)]
-pub(super) struct Server {
+pub(super) struct ApiServerProcess {
     pub(super) client: Client,
-    /// Where its store answers.
+    /// The etcd client URL.
     pub(super) store: String,
-    /// From its start until it was ready.
+    /// The time from process start until `/readyz` passed.
     pub(super) start: Duration,
     api: Child,
     etcd: Child,
     _dir: tempfile::TempDir,
 }
 
-impl Server {
-    pub(super) async fn start(program: &Program) -> Result<Self, Failure> {
+impl ApiServerProcess {
+    pub(super) async fn start(program: &ApiServerBinary) -> Result<Self, Failure> {
         let dir = tempfile::tempdir()?;
-        let (etcd, store) = store(&program.etcd, dir.path())?;
+        let (etcd, store) = spawn_etcd(&program.etcd, dir.path())?;
         let pki = Pki::open(dir.path().join("pki"), jiff::Timestamp::now())?;
-        // Stock servers read no public key out of a private one of this form.
+        // Upstream's server cannot derive the public key from a private key in this format.
         let accounts = rcgen::KeyPair::from_pem(pki.service_account_key())?;
         std::fs::write(pki.dir().join("sa.pub"), accounts.public_key_pem())?;
         let address = free_address()?;
         pki.server("apiserver", NAME, &["localhost"], &[address.ip()])?;
         let admin = pki.client("admin", &Subject::new("admin").organization("system:masters"))?;
         let client = Client::new(address, &admin, pki.ca_pem())?;
-        std::fs::write(pki.dir().join("audit.yaml"), AUDIT)?;
-        // The election of the store, which is not measured, takes up to a second.
+        std::fs::write(pki.dir().join("audit.yaml"), AUDIT_POLICY)?;
+        // Waits out etcd's leader election, which takes up to a second and is not measured.
         sleep(Duration::from_millis(1500)).await;
-        machine::pin(machine::SERVERS)?;
+        machine::pin(machine::SERVER_CPU)?;
         let started = Instant::now();
         let api = command(program, &store, address, pki.dir()).spawn();
-        machine::pin(machine::LOAD)?;
+        machine::pin(machine::LOAD_CPU)?;
         let api = api.map_err(|error| format!("{}: {error}", program.path.display()))?;
         let mut server = Self { client, store, start: Duration::ZERO, api, etcd, _dir: dir };
         while !server.is_ready().await {
-            if started.elapsed() > PATIENCE || server.api.try_wait()?.is_some() {
+            if started.elapsed() > STARTUP_TIMEOUT || server.api.try_wait()?.is_some() {
                 return Err(format!("{} does not start", program.path.display()).into());
             }
             sleep(Duration::from_millis(2)).await;
@@ -103,23 +102,23 @@ impl Server {
         self.api.id()
     }
 
-    /// Processor time of the API server alone, in seconds.
+    /// Returns the API server's CPU time in seconds, excluding etcd.
     pub(super) fn cpu(&self) -> Result<f64, Failure> {
         machine::cpu_seconds(self.api.id())
     }
 }
 
-impl Drop for Server {
+impl Drop for ApiServerProcess {
     fn drop(&mut self) {
         for process in [&mut self.api, &mut self.etcd] {
-            // One that has ended already cannot be killed, and is not there to be waited for.
+            // Errors are ignored because the process may already have exited.
             let _ = process.kill();
             let _ = process.wait();
         }
     }
 }
 
-fn store(etcd: &Path, dir: &Path) -> Result<(Child, String), Failure> {
+fn spawn_etcd(etcd: &Path, dir: &Path) -> Result<(Child, String), Failure> {
     let [clients, peers] = [free_address()?, free_address()?].map(|address| format!("http://{address}"));
     let mut command = Command::new(etcd);
     command.arg("--data-dir").arg(dir.join("etcd")).args(["--logger", "zap", "--log-level", "error"]);
@@ -130,7 +129,7 @@ fn store(etcd: &Path, dir: &Path) -> Result<(Child, String), Failure> {
     Ok((command.spawn().map_err(|error| format!("{}: {error}", etcd.display()))?, clients))
 }
 
-fn command(program: &Program, store: &str, address: SocketAddr, pki: &Path) -> Command {
+fn command(program: &ApiServerBinary, store: &str, address: SocketAddr, pki: &Path) -> Command {
     let mut command = Command::new(&program.path);
     command.args([
         "--etcd-servers",
@@ -150,7 +149,7 @@ fn command(program: &Program, store: &str, address: SocketAddr, pki: &Path) -> C
         ("--service-account-signing-key-file", "sa.key"),
     ];
     files.iter().for_each(|(flag, file)| _ = command.arg(flag).arg(pki.join(file)));
-    command.args(program.extra(pki)).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+    command.args(program.extra_flags(pki)).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     command
 }
 

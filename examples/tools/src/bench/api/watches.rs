@@ -1,4 +1,4 @@
-//! One writer, and many who watch what it writes.
+//! Benchmarks watch fan-out from one writer to many watchers.
 
 use bytes::Bytes;
 use http::Method;
@@ -7,49 +7,54 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::client::Connection;
-use super::programs::{Program, Server};
+use super::programs::{ApiServerBinary, ApiServerProcess};
 use crate::Failure;
-use crate::store::compare::{Better, Workload};
+use crate::store::compare::{OptimizationGoal, Workload};
 
-/// Watchers of one address.
-const OF_ONE: usize = 1_000;
-const MAPS: &str = "/api/v1/namespaces/default/configmaps";
+/// The number of watchers per source address.
+const WATCHERS_PER_ADDRESS: usize = 1_000;
+const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
 
-pub(super) struct Watches {
+pub(super) struct WatchWorkload {
     pub(super) watchers: usize,
     pub(super) writes: usize,
-    /// How many writes the watchers may be behind the writer, who waits for them then.
-    pub(super) lead: usize,
+    /// How many writes the watchers may lag behind before the writer waits for them.
+    pub(super) max_lag: usize,
 }
 
-pub(super) struct Ready {
-    server: Server,
+pub(super) struct WatchFixture {
+    server: ApiServerProcess,
     writer: Connection,
-    /// Events that all watchers together have seen.
+    /// The total number of events received by all watchers.
     seen: watch::Receiver<usize>,
     written: usize,
 }
 
-impl Workload<Program> for Watches {
-    type Ready = Ready;
+impl Workload<ApiServerBinary> for WatchWorkload {
+    type Ready = WatchFixture;
 
-    fn figures(&self) -> Vec<(String, Better)> {
-        let name = format!("watch-{}-lead-{}", self.watchers, self.lead);
-        let delay = (format!("{name}-delay-us"), Better::Less);
-        vec![(format!("{name}-events"), Better::More), (format!("{name}-cpu-us"), Better::Less), delay]
+    fn measurements(&self) -> Vec<(String, OptimizationGoal)> {
+        let name = format!("watch-{}-lead-{}", self.watchers, self.max_lag);
+        let delay = (format!("{name}-delay-us"), OptimizationGoal::Minimize);
+        vec![
+            (format!("{name}-events"), OptimizationGoal::Maximize),
+            (format!("{name}-cpu-us"), OptimizationGoal::Minimize),
+            delay,
+        ]
     }
 
-    async fn prepare(&self, program: &Program) -> Result<Ready, Failure> {
-        let server = Server::start(program).await?;
+    async fn prepare(&self, program: &ApiServerBinary) -> Result<WatchFixture, Failure> {
+        let server = ApiServerProcess::start(program).await?;
         let (count, mut seen) = watch::channel(0);
         for watcher in 0..self.watchers {
-            let machine = u8::try_from(1 + watcher / OF_ONE)?;
-            let mut connection = server.client.connect_as(machine).await?;
-            let target = format!("{MAPS}?watch=1&resourceVersion=0&labelSelector=bench&timeoutSeconds=3600");
-            let answer = connection.send(Method::GET, &target, "json", Bytes::new()).await?;
+            let last_octet = u8::try_from(1 + watcher / WATCHERS_PER_ADDRESS)?;
+            let mut connection = server.client.connect_from(last_octet).await?;
+            let target =
+                format!("{CONFIG_MAPS}?watch=1&resourceVersion=0&labelSelector=bench&timeoutSeconds=3600");
+            let response = connection.send(Method::GET, &target, "json", Bytes::new()).await?;
             let count = count.clone();
             tokio::spawn(async move {
-                let (_connection, mut body) = (connection, answer.into_body());
+                let (_connection, mut body) = (connection, response.into_body());
                 while let Some(Ok(frame)) = body.frame().await {
                     let data = frame.into_data().unwrap_or_default();
                     let events = data.iter().filter(|byte| **byte == b'\n').count();
@@ -58,19 +63,23 @@ impl Workload<Program> for Watches {
             });
         }
         let mut writer = server.client.connect().await?;
-        writer.call(Method::POST, MAPS, "json", map()).await?;
+        writer.call(Method::POST, CONFIG_MAPS, "json", config_map()).await?;
         seen.wait_for(|seen| *seen == self.watchers).await?;
-        Ok(Ready { server, writer, seen, written: 1 })
+        Ok(WatchFixture { server, writer, seen, written: 1 })
     }
 
-    async fn sample(&self, ready: &mut Ready) -> Result<Vec<f64>, Failure> {
+    async fn sample(&self, ready: &mut WatchFixture) -> Result<Vec<f64>, Failure> {
         let (started, cpu) = (Instant::now(), ready.server.cpu()?);
         for left in (0..self.writes).rev() {
             ready.written += 1;
             let patch = format!(r#"{{"data":{{"n":"{}"}}}}"#, ready.written);
-            ready.writer.call(Method::PATCH, &format!("{MAPS}/map"), "merge-patch+json", patch).await?;
-            let wanted = ready.written.saturating_sub(if left == 0 { 0 } else { self.lead }) * self.watchers;
-            ready.seen.wait_for(|seen| *seen >= wanted).await?;
+            ready
+                .writer
+                .call(Method::PATCH, &format!("{CONFIG_MAPS}/map"), "merge-patch+json", patch)
+                .await?;
+            let expected =
+                ready.written.saturating_sub(if left == 0 { 0 } else { self.max_lag }) * self.watchers;
+            ready.seen.wait_for(|seen| *seen >= expected).await?;
         }
         let (seconds, cpu) = (started.elapsed().as_secs_f64(), ready.server.cpu()? - cpu);
         let events = (self.writes * self.watchers) as f64;
@@ -78,7 +87,7 @@ impl Workload<Program> for Watches {
     }
 }
 
-fn map() -> String {
+fn config_map() -> String {
     let metadata = r#"{"name":"map","labels":{"bench":"yes"}}"#;
     let text = "x".repeat(1024);
     format!(r#"{{"apiVersion":"v1","kind":"ConfigMap","metadata":{metadata},"data":{{"text":"{text}"}}}}"#)

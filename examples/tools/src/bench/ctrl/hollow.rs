@@ -1,4 +1,4 @@
-//! Nodes that run nothing, and the scheduler: each pod is bound, ready and gone as soon as it can be.
+//! Hollow nodes and a trivial scheduler, which bind, ready and delete each pod as fast as possible.
 
 use std::time::Duration;
 
@@ -11,33 +11,33 @@ use serde_json::{Value, json};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::stage::Stage;
+use super::harness::ControllerHarness;
 use crate::Failure;
 
-/// Pods looked after at a time.
-const HANDS: usize = 16;
+/// The number of pods processed concurrently.
+const POD_WORKERS: usize = 16;
 const HEARTBEAT: Duration = Duration::from_secs(10);
 const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases";
 
-/// Working nodes; they stop with the value.
-pub(super) struct Nodes {
-    _work: JoinSet<()>,
+/// Running hollow nodes, which stop on drop.
+pub(super) struct HollowNodes {
+    _tasks: JoinSet<()>,
 }
 
-impl Nodes {
-    /// Registers nodes, and lets them work.
-    pub(super) async fn start(stage: &Stage, count: usize) -> Result<Self, Failure> {
+impl HollowNodes {
+    /// Registers `count` nodes and starts their heartbeats and pod handling.
+    pub(super) async fn start(harness: &ControllerHarness, count: usize) -> Result<Self, Failure> {
         let object = |number| json!({"metadata": {"name": name(number)}});
-        stage.fill("/api/v1/nodes", count, object).await?;
-        stage.fill(LEASES, count, object).await?;
+        harness.create_many("/api/v1/nodes", count, object).await?;
+        harness.create_many(LEASES, count, object).await?;
         let ready = json!({"status": {"conditions": [{"type": "Ready", "status": "True", "reason": "KubeletReady"}]}});
         for number in 0..count {
-            patch(&stage.client, &format!("/api/v1/nodes/{}/status", name(number)), &ready).await?;
+            patch(&harness.client, &format!("/api/v1/nodes/{}/status", name(number)), &ready).await?;
         }
-        let mut work = JoinSet::new();
-        work.spawn(beat(stage.client.clone(), count));
-        work.spawn(look_after(stage.client.clone(), count));
-        Ok(Self { _work: work })
+        let mut tasks = JoinSet::new();
+        tasks.spawn(renew_leases(harness.client.clone(), count));
+        tasks.spawn(sync_pods(harness.client.clone(), count));
+        Ok(Self { _tasks: tasks })
     }
 }
 
@@ -51,33 +51,33 @@ async fn patch(client: &Client, path: &str, body: &Value) -> Result<(), Failure>
     Ok(())
 }
 
-async fn beat(client: Client, count: usize) {
+async fn renew_leases(client: Client, count: usize) {
     loop {
         let now = jiff::Timestamp::now().strftime("%Y-%m-%dT%H:%M:%S%.6fZ").to_string();
         for name in (0..count).map(name) {
             let renewal = json!({"spec": {"holderIdentity": name, "renewTime": now}});
-            // One that gets lost is followed by another one.
+            // A failed lease renewal is covered by the next one.
             _ = patch(&client, &format!("{LEASES}/{name}"), &renewal).await;
         }
         sleep(HEARTBEAT).await;
     }
 }
 
-async fn look_after(client: Client, nodes: usize) {
+async fn sync_pods(client: Client, nodes: usize) {
     let events = Source::all::<Pod>(client.clone(), 1).events(decode::<Pod>).enumerate();
-    let work = events.for_each_concurrent(HANDS, |(number, event)| {
+    let work = events.for_each_concurrent(POD_WORKERS, |(number, event)| {
         let client = &client;
         async move {
             if let Event::Applied(pod) = event {
-                // What fails has changed meanwhile, and comes again.
-                _ = advance(client, &pod, number, nodes).await;
+                // A failure means that the pod has changed, so another event will follow.
+                _ = advance_pod(client, &pod, number, nodes).await;
             }
         }
     });
     work.await;
 }
 
-async fn advance(client: &Client, pod: &Pod, number: usize, nodes: usize) -> Result<(), Failure> {
+async fn advance_pod(client: &Client, pod: &Pod, number: usize, nodes: usize) -> Result<(), Failure> {
     let pods = Api::<Pod>::namespaced(client.clone(), &pod.namespace().unwrap_or_default());
     let is_bound = pod.spec.as_ref().is_some_and(|spec| spec.node_name.is_some());
     let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
@@ -89,14 +89,14 @@ async fn advance(client: &Client, pod: &Pod, number: usize, nodes: usize) -> Res
         let binding = json!({"metadata": {"name": pod_name}, "target": target});
         pods.create_subresource::<_, Value>("binding", pod_name, &PostParams::default(), &binding).await?;
     } else if phase != Some("Running") {
-        let status = Patch::Merge(json!({"status": running(number)}));
+        let status = Patch::Merge(json!({"status": running_status(number)}));
         pods.patch_status(pod_name, &PatchParams::default(), &status).await?;
     }
     Ok(())
 }
 
-/// The status of a pod that is ready, as a node agent tells it.
-fn running(number: usize) -> Value {
+/// Returns the status that a kubelet reports for a ready pod.
+fn running_status(number: usize) -> Value {
     let now = jiff::Timestamp::now().strftime("%Y-%m-%dT%H:%M:%SZ").to_string();
     let [.., high, middle, low] = number.to_be_bytes();
     let address = format!("10.{high}.{middle}.{low}");

@@ -1,4 +1,4 @@
-//! The process that is measured.
+//! The controller manager process under test.
 
 use std::path::Path;
 use std::process::Stdio;
@@ -8,7 +8,7 @@ use tokio::process::{Child, Command};
 use crate::Failure;
 use crate::store::machine;
 
-/// What controllers get to know, but for where the API server is: they wait neither for a lease nor for their own client, and act as one user.
+/// Flags that disable leader election, client-side rate limiting and per-controller credentials.
 const FLAGS: [&str; 5] = [
     "--leader-elect=false",
     "--secure-port=0",
@@ -17,10 +17,10 @@ const FLAGS: [&str; 5] = [
     "--kube-api-burst=100000",
 ];
 
-/// Running controllers; killed when dropped.
-pub(super) struct Program(Child);
+/// A running controller manager, which is killed on drop.
+pub(super) struct ControllerProcess(Child);
 
-impl Program {
+impl ControllerProcess {
     pub(super) fn start(path: &Path, kubeconfig: &Path) -> Result<Self, Failure> {
         let mut command = Command::new(path);
         command.arg("--kubeconfig").arg(kubeconfig).args(FLAGS).kill_on_drop(true);
@@ -28,8 +28,8 @@ impl Program {
         Ok(Self(command.spawn()?))
     }
 
-    /// Waits for something that they do, unless they end.
-    pub(super) async fn until<T>(
+    /// Awaits `done`, failing if the controller manager exits first.
+    pub(super) async fn wait_for<T>(
         &mut self,
         done: impl Future<Output = Result<T, Failure>>,
     ) -> Result<T, Failure> {
@@ -43,12 +43,12 @@ impl Program {
         self.0.id().ok_or_else(|| "the controllers have ended".into())
     }
 
-    /// Processor time by now, in seconds.
+    /// Returns the CPU time used so far, in seconds.
     pub(super) fn cpu(&self) -> Result<f64, Failure> {
         machine::cpu_seconds(self.pid()?)
     }
 
-    /// Resident memory, in MiB.
+    /// Returns the resident memory in MiB.
     pub(super) fn memory(&self) -> Result<f64, Failure> {
         machine::memory(self.pid()?, "VmRSS")
     }

@@ -1,4 +1,4 @@
-//! What the controllers have to do.
+//! The workloads of the controller manager benchmark.
 
 use std::path::Path;
 use std::time::Duration;
@@ -6,19 +6,19 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use super::hollow::Nodes;
-use super::program::Program;
-use super::stage::Stage;
-use crate::{Failure, Figure};
+use super::harness::ControllerHarness;
+use super::hollow::HollowNodes;
+use super::program::ControllerProcess;
+use crate::{Failure, Measurement};
 
 const NODES: usize = 100;
 const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/default/deployments";
 const PODS: &str = "/api/v1/namespaces/default/pods";
-/// How long what has begun is given to end before anything is measured.
-const PAUSE: Duration = Duration::from_secs(2);
-/// How long a process is left alone before its memory and its idle processor time are read.
-const SETTLE: Duration = Duration::from_secs(10);
+/// The delay that lets setup work finish before measuring.
+const SETUP_DELAY: Duration = Duration::from_secs(2);
+/// How long the process idles before its memory and idle CPU time are read.
+const SETTLE_TIME: Duration = Duration::from_secs(10);
 
 /// One of the workloads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -36,8 +36,8 @@ pub(super) enum Workload {
 impl Workload {
     pub(super) const ALL: [Self; 4] = [Self::Pods, Self::Namespace, Self::Dependents, Self::Restart];
 
-    /// Measures a program with so many percent of the objects.
-    pub(super) async fn run(self, program: &Path, percent: usize) -> Result<Vec<Figure>, Failure> {
+    /// Runs the workload against `program` with `percent` percent of the objects.
+    pub(super) async fn run(self, program: &Path, percent: usize) -> Result<Vec<Measurement>, Failure> {
         let measured = match self {
             Self::Pods => pods(program, 50 * percent).await,
             Self::Namespace => namespace(program, 100 * percent).await,
@@ -48,24 +48,24 @@ impl Workload {
     }
 }
 
-/// What it has cost since a moment.
-struct Bill<'a> {
-    stage: &'a Stage,
-    program: &'a Program,
+/// Measures time, CPU time and writes from a starting point.
+struct CostMeter<'a> {
+    harness: &'a ControllerHarness,
+    program: &'a ControllerProcess,
     since: Instant,
     cpu: f64,
     calls: [f64; 2],
 }
 
-impl<'a> Bill<'a> {
-    fn open(stage: &'a Stage, program: &'a Program) -> Result<Self, Failure> {
-        Ok(Self { stage, program, since: Instant::now(), cpu: program.cpu()?, calls: stage.calls() })
+impl<'a> CostMeter<'a> {
+    fn start(harness: &'a ControllerHarness, program: &'a ControllerProcess) -> Result<Self, Failure> {
+        Ok(Self { harness, program, since: Instant::now(), cpu: program.cpu()?, calls: harness.calls() })
     }
 
-    /// Time, processor time, and writes for each thousand of so many objects.
-    fn close(self, name: &str, objects: usize) -> Result<Vec<Figure>, Failure> {
-        let (took, [writes, events]) = (self.since.elapsed(), self.stage.calls());
-        let figure = |unit: &str, value| Figure::new(format!("{name}-{objects}-{unit}"), value);
+    /// Returns the elapsed time, the CPU time, and the writes per 1,000 objects.
+    fn finish(self, name: &str, objects: usize) -> Result<Vec<Measurement>, Failure> {
+        let (took, [writes, events]) = (self.since.elapsed(), self.harness.calls());
+        let figure = |unit: &str, value| Measurement::new(format!("{name}-{objects}-{unit}"), value);
         let thousands = objects as f64 / 1e3;
         Ok(vec![
             figure("ms", took.as_secs_f64() * 1e3),
@@ -76,19 +76,23 @@ impl<'a> Bill<'a> {
     }
 }
 
-/// Starts the controllers, and waits until they work: they make an account and look at a Deployment.
-async fn begin(stage: &Stage, program: &Path) -> Result<Program, Failure> {
-    let mut program = Program::start(program, &stage.kubeconfig)?;
-    let works = async {
-        stage
-            .until("/api/v1/namespaces/default/serviceaccounts/default", |account| !account.is_null())
+/// Starts the controller manager and waits until it has created the default ServiceAccount and observed a
+/// Deployment.
+async fn start_controllers(
+    harness: &ControllerHarness,
+    program: &Path,
+) -> Result<ControllerProcess, Failure> {
+    let mut program = ControllerProcess::start(program, &harness.kubeconfig)?;
+    let ready = async {
+        harness
+            .wait_until("/api/v1/namespaces/default/serviceaccounts/default", |account| !account.is_null())
             .await?;
-        stage.create(DEPLOYMENTS, &deployment("first", 0)).await?;
+        harness.create(DEPLOYMENTS, &deployment("first", 0)).await?;
         let first = format!("{DEPLOYMENTS}/first");
-        stage.until(&first, |first| first["status"]["observedGeneration"] == 1).await
+        harness.wait_until(&first, |first| first["status"]["observedGeneration"] == 1).await
     };
-    program.until(works).await?;
-    sleep(PAUSE).await;
+    program.wait_for(ready).await?;
+    sleep(SETUP_DELAY).await;
     Ok(program)
 }
 
@@ -110,34 +114,36 @@ fn is_empty(list: &Value) -> bool {
     list["items"].as_array().is_some_and(Vec::is_empty)
 }
 
-async fn pods(program: &Path, count: usize) -> Result<Vec<Figure>, Failure> {
-    let stage = Stage::new().await?;
-    let program = begin(&stage, program).await?;
-    let _nodes = Nodes::start(&stage, NODES).await?;
-    sleep(PAUSE).await;
-    let bill = Bill::open(&stage, &program)?;
-    stage.create(DEPLOYMENTS, &deployment("many", count)).await?;
-    stage.until(&format!("{DEPLOYMENTS}/many"), |many| many["status"]["readyReplicas"] == count).await?;
-    bill.close("pods", count)
+async fn pods(program: &Path, count: usize) -> Result<Vec<Measurement>, Failure> {
+    let harness = ControllerHarness::new().await?;
+    let program = start_controllers(&harness, program).await?;
+    let _nodes = HollowNodes::start(&harness, NODES).await?;
+    sleep(SETUP_DELAY).await;
+    let meter = CostMeter::start(&harness, &program)?;
+    harness.create(DEPLOYMENTS, &deployment("many", count)).await?;
+    harness
+        .wait_until(&format!("{DEPLOYMENTS}/many"), |many| many["status"]["readyReplicas"] == count)
+        .await?;
+    meter.finish("pods", count)
 }
 
-async fn namespace(program: &Path, count: usize) -> Result<Vec<Figure>, Failure> {
-    let stage = Stage::new().await?;
-    let program = begin(&stage, program).await?;
-    stage.create("/api/v1/namespaces", &json!({"metadata": {"name": "full"}})).await?;
-    stage.fill("/api/v1/namespaces/full/configmaps", count, config_map).await?;
-    sleep(PAUSE).await;
-    let bill = Bill::open(&stage, &program)?;
-    stage.remove("/api/v1/namespaces/full").await?;
-    stage.until("/api/v1/namespaces/full", Value::is_null).await?;
-    bill.close("namespace", count)
+async fn namespace(program: &Path, count: usize) -> Result<Vec<Measurement>, Failure> {
+    let harness = ControllerHarness::new().await?;
+    let program = start_controllers(&harness, program).await?;
+    harness.create("/api/v1/namespaces", &json!({"metadata": {"name": "full"}})).await?;
+    harness.create_many("/api/v1/namespaces/full/configmaps", count, config_map).await?;
+    sleep(SETUP_DELAY).await;
+    let meter = CostMeter::start(&harness, &program)?;
+    harness.delete("/api/v1/namespaces/full").await?;
+    harness.wait_until("/api/v1/namespaces/full", Value::is_null).await?;
+    meter.finish("namespace", count)
 }
 
-async fn dependents(program: &Path, count: usize) -> Result<Vec<Figure>, Failure> {
-    let stage = Stage::new().await?;
-    let program = begin(&stage, program).await?;
-    stage.create(CONFIG_MAPS, &json!({"metadata": {"name": "owner"}})).await?;
-    let uid = stage.get(&format!("{CONFIG_MAPS}/owner")).await?["metadata"]["uid"].take();
+async fn dependents(program: &Path, count: usize) -> Result<Vec<Measurement>, Failure> {
+    let harness = ControllerHarness::new().await?;
+    let program = start_controllers(&harness, program).await?;
+    harness.create(CONFIG_MAPS, &json!({"metadata": {"name": "owner"}})).await?;
+    let uid = harness.get(&format!("{CONFIG_MAPS}/owner")).await?["metadata"]["uid"].take();
     let owners = json!([{"apiVersion": "v1", "kind": "ConfigMap", "name": "owner", "uid": uid}]);
     let owned = |number| {
         let mut object = config_map(number);
@@ -145,50 +151,52 @@ async fn dependents(program: &Path, count: usize) -> Result<Vec<Figure>, Failure
         object["metadata"]["labels"] = json!({"owned": "yes"});
         object
     };
-    stage.fill(CONFIG_MAPS, count, owned).await?;
-    sleep(PAUSE).await;
-    let bill = Bill::open(&stage, &program)?;
-    stage.remove(&format!("{CONFIG_MAPS}/owner")).await?;
-    stage.until(&format!("{CONFIG_MAPS}?labelSelector=owned&limit=1"), is_empty).await?;
-    bill.close("dependents", count)
+    harness.create_many(CONFIG_MAPS, count, owned).await?;
+    sleep(SETUP_DELAY).await;
+    let meter = CostMeter::start(&harness, &program)?;
+    harness.delete(&format!("{CONFIG_MAPS}/owner")).await?;
+    harness.wait_until(&format!("{CONFIG_MAPS}?labelSelector=owned&limit=1"), is_empty).await?;
+    meter.finish("dependents", count)
 }
 
-/// Controllers that find a Deployment for which nothing has been done yet among all that they have to read.
-async fn restart(program: &Path, count: usize) -> Result<Vec<Figure>, Failure> {
-    let stage = Stage::new().await?;
+/// Measures a controller manager that starts with many existing objects and one unreconciled Deployment.
+async fn restart(program: &Path, count: usize) -> Result<Vec<Measurement>, Failure> {
+    let harness = ControllerHarness::new().await?;
     let empty = {
-        let program = begin(&stage, program).await?;
-        sleep(SETTLE).await;
+        let program = start_controllers(&harness, program).await?;
+        sleep(SETTLE_TIME).await;
         program.memory()?
     };
-    let _nodes = Nodes::start(&stage, NODES).await?;
-    stage.fill(CONFIG_MAPS, count / 2, config_map).await?;
-    stage.fill(PODS, count / 2, pod).await?;
-    stage.until(&format!("{PODS}?fieldSelector=status.phase%21%3DRunning&limit=1"), is_empty).await?;
-    stage.create(DEPLOYMENTS, &deployment("waiting", 1)).await?;
+    let _nodes = HollowNodes::start(&harness, NODES).await?;
+    harness.create_many(CONFIG_MAPS, count / 2, config_map).await?;
+    harness.create_many(PODS, count / 2, pod).await?;
+    harness.wait_until(&format!("{PODS}?fieldSelector=status.phase%21%3DRunning&limit=1"), is_empty).await?;
+    harness.create(DEPLOYMENTS, &deployment("waiting", 1)).await?;
     let started = Instant::now();
-    let mut program = Program::start(program, &stage.kubeconfig)?;
+    let mut program = ControllerProcess::start(program, &harness.kubeconfig)?;
     let sets = "/apis/apps/v1/namespaces/default/replicasets?labelSelector=app%3Dwaiting";
-    program.until(stage.until(sets, |sets| !is_empty(sets))).await?;
+    program.wait_for(harness.wait_until(sets, |sets| !is_empty(sets))).await?;
     let first = started.elapsed();
-    // This takes the list of all pods, which the first does not.
-    program.until(stage.until(sets, |sets| sets["items"][0]["status"]["observedGeneration"] == 1)).await?;
+    // Unlike the first action, this step needs the full pod list.
+    program
+        .wait_for(harness.wait_until(sets, |sets| sets["items"][0]["status"]["observedGeneration"] == 1))
+        .await?;
     let first_pod = started.elapsed();
-    sleep(SETTLE).await;
+    sleep(SETTLE_TIME).await;
     let (start, memory) = (program.cpu()?, program.memory()?);
-    sleep(SETTLE).await;
+    sleep(SETTLE_TIME).await;
     let idle = program.cpu()? - start;
-    let figure = |unit: &str, value| Figure::new(format!("restart-{count}-{unit}"), value);
+    let figure = |unit: &str, value| Measurement::new(format!("restart-{count}-{unit}"), value);
     Ok(vec![
         figure("first-action-ms", first.as_secs_f64() * 1e3),
         figure("first-pod-ms", first_pod.as_secs_f64() * 1e3),
         figure("cpu-ms", start * 1e3),
-        figure("idle-cpu-ms-per-s", idle * 1e3 / SETTLE.as_secs_f64()),
+        figure("idle-cpu-ms-per-s", idle * 1e3 / SETTLE_TIME.as_secs_f64()),
         figure("bytes-per-object", (memory - empty) * 1024.0 * 1024.0 / count as f64),
     ])
 }
 
-/// One of its own, which no controller has made.
+/// Returns a standalone pod that no controller owns.
 fn pod(number: usize) -> Value {
     let mut pod = deployment("single", 0)["spec"]["template"].take();
     pod["metadata"]["name"] = format!("single-{number}").into();

@@ -1,4 +1,4 @@
-//! nginx with one rule.
+//! Runs nginx as a reverse proxy with one rule.
 
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 
-use super::{ADDRESS, Proxy, processor_time};
+use super::{ADDRESS, ProxyUnderTest, thread_cpu_time};
 use crate::Failure;
-use crate::netproxy::place::Place;
+use crate::netproxy::netns::NetNamespace;
 
-/// One worker that keeps its connections and writes no log, as ours; killed when dropped.
+/// An nginx process with one worker, keepalive and no access log, to match our proxy. It is killed on drop.
 pub(super) struct Nginx {
     child: Child,
     address: SocketAddr,
@@ -19,19 +19,23 @@ pub(super) struct Nginx {
 }
 
 impl Nginx {
-    pub(super) async fn start(place: &Place, program: &Path, server: SocketAddr) -> Result<Self, Failure> {
+    pub(super) async fn start(
+        netns: &NetNamespace,
+        program: &Path,
+        server: SocketAddr,
+    ) -> Result<Self, Failure> {
         let dir = tempfile::tempdir()?;
-        // It opens its socket itself.
-        let address = place.run(|| TcpListener::bind(SocketAddr::from((ADDRESS, 0)))?.local_addr())??;
+        // Only picks a free port, because nginx binds its socket itself.
+        let address = netns.run(|| TcpListener::bind(SocketAddr::from((ADDRESS, 0)))?.local_addr())??;
         std::fs::write(dir.path().join("nginx.conf"), config(address, server))?;
         let mut command = Command::new(program);
         command.arg("-p").arg(dir.path()).args(["-c", "nginx.conf", "-e", "error.log"]);
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-        let child = place.run(move || command.spawn())?;
+        let child = netns.run(move || command.spawn())?;
         let child = child.map_err(|error| format!("{}: {error}", program.display()))?;
         let nginx = Self { child, address, _dir: dir };
         for _ in 0..500 {
-            if place.run(move || TcpStream::connect(address).is_ok())? {
+            if netns.run(move || TcpStream::connect(address).is_ok())? {
                 return Ok(nginx);
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -41,7 +45,7 @@ impl Nginx {
 }
 
 fn config(address: SocketAddr, server: SocketAddr) -> String {
-    let folders =
+    let temp_paths =
         ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map(|name| format!("{name}_temp_path {name};"));
     format!(
         "daemon off; master_process off; pid nginx.pid;
@@ -60,23 +64,23 @@ http {{
     }}
 }}
 ",
-        folders.join(" ")
+        temp_paths.join(" ")
     )
 }
 
-impl Proxy for Nginx {
+impl ProxyUnderTest for Nginx {
     fn address(&self) -> SocketAddr {
         self.address
     }
 
-    fn used(&self) -> Result<Duration, Failure> {
-        processor_time(&self.child.id().to_string())
+    fn cpu_time(&self) -> Result<Duration, Failure> {
+        thread_cpu_time(&self.child.id().to_string())
     }
 }
 
 impl Drop for Nginx {
     fn drop(&mut self) {
-        // One that has ended already cannot be killed, and is not there to be waited for.
+        // Errors are ignored because the process may already have exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

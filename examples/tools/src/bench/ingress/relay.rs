@@ -1,4 +1,4 @@
-//! The least that any proxy over sockets does: two reads and two writes for a request, of which it understands nothing.
+//! A plain TCP relay as the baseline for any socket proxy: two reads and two writes per request, with no parsing.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -6,21 +6,21 @@ use std::time::Duration;
 use examples::cores::Cores;
 use tokio::net::{TcpListener, TcpStream};
 
-use super::{ADDRESS, Proxy, time_of_threads};
+use super::{ADDRESS, ProxyUnderTest, cpu_time_of_threads};
 use crate::Failure;
-use crate::netproxy::place::Place;
+use crate::netproxy::netns::NetNamespace;
 
 const THREAD: &str = "relay";
 
-/// Copies bytes on one thread; ends when dropped.
-pub(super) struct Relay {
+/// A single-threaded TCP relay, which stops on drop.
+pub(super) struct TcpRelay {
     address: SocketAddr,
     _cores: Cores,
 }
 
-impl Relay {
-    pub(super) async fn start(place: &Place, server: SocketAddr) -> Result<Self, Failure> {
-        let cores = place.run(|| Cores::start(THREAD))??;
+impl TcpRelay {
+    pub(super) async fn start(netns: &NetNamespace, server: SocketAddr) -> Result<Self, Failure> {
+        let cores = netns.run(|| Cores::start(THREAD))??;
         let runtime = cores.runtimes().pop().ok_or("a machine without processors")?;
         let listener = runtime.spawn(TcpListener::bind(SocketAddr::from((ADDRESS, 0)))).await??;
         let address = listener.local_addr()?;
@@ -40,12 +40,12 @@ async fn copy(mut client: TcpStream, server: SocketAddr) -> std::io::Result<()> 
     tokio::io::copy_bidirectional(&mut client, &mut server).await.map(drop)
 }
 
-impl Proxy for Relay {
+impl ProxyUnderTest for TcpRelay {
     fn address(&self) -> SocketAddr {
         self.address
     }
 
-    fn used(&self) -> Result<Duration, Failure> {
-        time_of_threads(THREAD)
+    fn cpu_time(&self) -> Result<Duration, Failure> {
+        cpu_time_of_threads(THREAD)
     }
 }

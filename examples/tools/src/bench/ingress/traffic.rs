@@ -1,29 +1,29 @@
-//! Servers that answer at once, and clients that ask as soon as they have an answer.
+//! A backend that responds immediately, and closed-loop clients that send the next request on each response.
 
 use std::io::{Error, Read, Result, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 
 use super::ADDRESS;
 
-/// Connections of clients.
+/// The number of client connections.
 const CLIENTS: usize = 16;
 const REQUEST: &[u8] = b"GET /path HTTP/1.1\r\nhost: a.test\r\nuser-agent: bench\r\naccept: */*\r\n\r\n";
 const RESPONSE: &[u8] = b"HTTP/1.1 200 OK\r\ncontent-type: text/plain\r\ncontent-length: 5\r\n\r\nhello";
 
-/// Answers every request with a few bytes, for ever.
+/// Starts a backend that answers every request with a few bytes and never stops.
 pub(super) fn serve() -> Result<SocketAddr> {
     let listener = TcpListener::bind(SocketAddr::from((ADDRESS, 0)))?;
     let address = listener.local_addr()?;
     std::thread::spawn(move || {
         for stream in listener.incoming().flatten() {
-            // Whoever leaves ends it.
-            std::thread::spawn(move || answer(stream));
+            // The thread exits when the peer disconnects.
+            std::thread::spawn(move || serve_connection(stream));
         }
     });
     Ok(address)
 }
 
-fn answer(mut stream: TcpStream) -> Result<()> {
+fn serve_connection(mut stream: TcpStream) -> Result<()> {
     stream.set_nodelay(true)?;
     while read_until(&mut stream, b"\r\n\r\n")? {
         stream.write_all(RESPONSE)?;
@@ -31,7 +31,7 @@ fn answer(mut stream: TcpStream) -> Result<()> {
     Ok(())
 }
 
-/// Reads one message; false at the end of the stream.
+/// Reads one message ending in `end`. Returns false at the end of the stream.
 fn read_until(stream: &mut TcpStream, end: &[u8]) -> Result<bool> {
     let (mut buffer, mut length) = ([0; 4096], 0);
     loop {
@@ -45,14 +45,14 @@ fn read_until(stream: &mut TcpStream, end: &[u8]) -> Result<bool> {
     }
 }
 
-/// Sends so many requests and wants the right answer to each.
-pub(super) fn ask(address: SocketAddr, requests: usize) -> Result<()> {
+/// Sends `requests` requests and checks each response.
+pub(super) fn send_requests(address: SocketAddr, requests: usize) -> Result<()> {
     let clients: Vec<_> =
-        (0..CLIENTS).map(|_| std::thread::spawn(move || converse(address, requests / CLIENTS))).collect();
+        (0..CLIENTS).map(|_| std::thread::spawn(move || run_client(address, requests / CLIENTS))).collect();
     clients.into_iter().try_for_each(|client| client.join().map_err(|_| Error::other("a client panicked"))?)
 }
 
-fn converse(address: SocketAddr, requests: usize) -> Result<()> {
+fn run_client(address: SocketAddr, requests: usize) -> Result<()> {
     let mut stream = TcpStream::connect(address)?;
     stream.set_nodelay(true)?;
     for _ in 0..requests {

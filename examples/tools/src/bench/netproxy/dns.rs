@@ -1,4 +1,4 @@
-//! Questions about Services that cluster DNS answers for each second of processor time, over a socket; and how soon answers follow changes.
+//! Benchmarks cluster DNS over a socket: Service queries per CPU second, and how quickly responses reflect changes.
 
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::sync::Arc;
@@ -15,20 +15,19 @@ use serde_json::{from_value, json};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::{Figure, median};
+use super::{Measurement, median};
 use crate::Failure;
-use crate::ingress::processor_time;
+use crate::ingress::thread_cpu_time;
 
 const SERVICES: usize = 1_000;
-const QUESTIONS: usize = 300_000;
-/// Questions under way at a time.
+const QUERIES: usize = 300_000;
+/// The number of queries in flight.
 const WINDOW: usize = 32;
-/// Changes whose answers are waited for.
+/// The number of endpoint changes whose propagation is timed.
 const CHANGES: u8 = 50;
-/// For an answer.
-const PATIENCE: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub(super) async fn run() -> Result<Vec<Figure>, Failure> {
+pub(super) async fn run() -> Result<Vec<Measurement>, Failure> {
     let server = ApiServer::builder(Arc::new(MemoryStore::new())).build().await?;
     let client = Client::new(server.as_user(User::admin()), "default");
     let services = Api::<Service>::default_namespaced(client.clone());
@@ -36,45 +35,45 @@ pub(super) async fn run() -> Result<Vec<Figure>, Failure> {
         let service = json!({"metadata": {"name": format!("s{n}")}, "spec": {"ports": [{"port": 80}]}});
         services.create(&PostParams::default(), &from_value(service)?).await?;
     }
-    let (address, serving) = Serving::start(client.clone()).await?;
-    tokio::task::spawn_blocking(move || ask(address)).await??;
-    let answers = QUESTIONS as f64 / serving.end()?.as_secs_f64();
-    let (address, serving) = Serving::start(client.clone()).await?;
-    let times = follow(&client, address).await?;
-    serving.end()?;
+    let (address, serving) = DnsServerThread::start(client.clone()).await?;
+    tokio::task::spawn_blocking(move || send_queries(address)).await??;
+    let answers = QUERIES as f64 / serving.stop()?.as_secs_f64();
+    let (address, serving) = DnsServerThread::start(client.clone()).await?;
+    let times = measure_propagation(&client, address).await?;
+    serving.stop()?;
     let worst = times.iter().copied().fold(0.0, f64::max);
     Ok(vec![
-        Figure::new("netproxy/dns-answers-per-core", answers),
-        Figure::new("netproxy/dns-after-change-ms", median(times)),
-        Figure::new("netproxy/dns-after-change-worst-ms", worst),
+        Measurement::new("netproxy/dns-answers-per-core", answers),
+        Measurement::new("netproxy/dns-after-change-ms", median(times)),
+        Measurement::new("netproxy/dns-after-change-worst-ms", worst),
     ])
 }
 
-/// A server on a thread of its own, whose processor time is that of the server alone.
-struct Serving {
+/// A DNS server on its own thread, so that its CPU time can be measured separately.
+struct DnsServerThread {
     thread: std::thread::JoinHandle<Result<Duration, String>>,
     shutdown: CancellationToken,
 }
 
-impl Serving {
+impl DnsServerThread {
     async fn start(client: Client) -> Result<(SocketAddr, Self), Failure> {
         let (ready, address) = tokio::sync::oneshot::channel();
         let shutdown = CancellationToken::new();
-        let until = shutdown.clone();
+        let stop = shutdown.clone();
         let thread =
-            std::thread::spawn(move || serve(client, ready, until).map_err(|error| error.to_string()));
+            std::thread::spawn(move || serve(client, ready, stop).map_err(|error| error.to_string()));
         Ok((address.await?, Self { thread, shutdown }))
     }
 
-    /// The processor time that it took.
-    fn end(self) -> Result<Duration, Failure> {
+    /// Stops the server and returns the CPU time that it used.
+    fn stop(self) -> Result<Duration, Failure> {
         self.shutdown.cancel();
         Ok(self.thread.join().map_err(|_| "cluster DNS panicked")??)
     }
 }
 
-/// Milliseconds from the API server's answer to a change of an endpoint until the new address is the answer.
-async fn follow(client: &Client, server: SocketAddr) -> Result<Vec<f64>, Failure> {
+/// Returns the milliseconds from each acknowledged endpoint update until DNS returns the new address.
+async fn measure_propagation(client: &Client, server: SocketAddr) -> Result<Vec<f64>, Failure> {
     let headless =
         json!({"metadata": {"name": "headless"}, "spec": {"clusterIP": "None", "ports": [{"port": 80}]}});
     let services = Api::<Service>::default_namespaced(client.clone());
@@ -85,17 +84,17 @@ async fn follow(client: &Client, server: SocketAddr) -> Result<Vec<f64>, Failure
     slices.create(&PostParams::default(), &from_value(slice)?).await?;
     let socket = tokio::net::UdpSocket::bind("127.0.0.1:0").await?;
     socket.connect(server).await?;
-    let (mut times, mut answer) = (Vec::new(), [0; 512]);
+    let (mut times, mut response) = (Vec::new(), [0; 512]);
     for n in 0..CHANGES {
         let address = Ipv4Addr::new(10, 0, 1, n);
         let patch = Patch::Merge(json!({"endpoints": [{"addresses": [address]}]}));
         slices.patch("headless", &PatchParams::default(), &patch).await?;
         let started = Instant::now();
         loop {
-            socket.send(&question("headless")).await?;
-            let length = timeout(PATIENCE, socket.recv(&mut answer)).await??;
-            // The only answer ends with the address.
-            if answer[..length].ends_with(&address.octets()) {
+            socket.send(&encode_query("headless")).await?;
+            let length = timeout(RESPONSE_TIMEOUT, socket.recv(&mut response)).await??;
+            // The response has one record, so it ends with the address.
+            if response[..length].ends_with(&address.octets()) {
                 break;
             }
         }
@@ -104,7 +103,7 @@ async fn follow(client: &Client, server: SocketAddr) -> Result<Vec<f64>, Failure
     Ok(times)
 }
 
-/// Serves until the shutdown; the processor time since it was ready.
+/// Serves DNS until `shutdown`, and returns the CPU time used since it became ready.
 fn serve(
     client: Client,
     ready: tokio::sync::oneshot::Sender<SocketAddr>,
@@ -119,15 +118,15 @@ fn serve(
         let mut complete = dns.ready();
         let serving = tokio::spawn(dns.run(udp, tcp, shutdown));
         complete.wait_for(|complete| *complete).await?;
-        let before = processor_time("thread-self")?;
+        let before = thread_cpu_time("thread-self")?;
         ready.send(address).map_err(|_| "nobody asks")?;
         serving.await??;
-        Ok(processor_time("thread-self")?.saturating_sub(before))
+        Ok(thread_cpu_time("thread-self")?.saturating_sub(before))
     })
 }
 
-/// A question for the address of a Service.
-fn question(service: &str) -> Vec<u8> {
+/// Encodes a DNS query for a Service's A record.
+fn encode_query(service: &str) -> Vec<u8> {
     let mut bytes = vec![0, 1, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0];
     for label in [service, "default", "svc", "cluster", "local", ""] {
         bytes.push(label.len() as u8);
@@ -137,21 +136,21 @@ fn question(service: &str) -> Vec<u8> {
     bytes
 }
 
-/// Asks everything and wants an answer to each.
-fn ask(server: SocketAddr) -> Result<(), String> {
+/// Sends all queries and checks each response.
+fn send_queries(server: SocketAddr) -> Result<(), String> {
     let socket = UdpSocket::bind("127.0.0.1:0").map_err(|error| error.to_string())?;
-    let prepared = socket.connect(server).and_then(|()| socket.set_read_timeout(Some(PATIENCE)));
+    let prepared = socket.connect(server).and_then(|()| socket.set_read_timeout(Some(RESPONSE_TIMEOUT)));
     prepared.map_err(|error| error.to_string())?;
-    let mut answer = [0; 512];
-    for n in 0..QUESTIONS + WINDOW {
-        if n < QUESTIONS {
-            socket.send(&question(&format!("s{}", n % SERVICES))).map_err(|error| error.to_string())?;
+    let mut response = [0; 512];
+    for n in 0..QUERIES + WINDOW {
+        if n < QUERIES {
+            socket.send(&encode_query(&format!("s{}", n % SERVICES))).map_err(|error| error.to_string())?;
         }
         if n >= WINDOW {
-            socket.recv(&mut answer).map_err(|error| format!("no answer: {error}"))?;
-            // No error, and one answer.
-            if answer[3] & 15 != 0 || answer[7] != 1 {
-                return Err(format!("a wrong answer: {:?}", &answer[..12]));
+            socket.recv(&mut response).map_err(|error| format!("no answer: {error}"))?;
+            // Expects RCODE 0 and exactly one answer record.
+            if response[3] & 15 != 0 || response[7] != 1 {
+                return Err(format!("a wrong answer: {:?}", &response[..12]));
             }
         }
     }

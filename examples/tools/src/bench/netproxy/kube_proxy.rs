@@ -1,5 +1,5 @@
-//! A stock kube-proxy in nftables mode, over TLS on our API server, in a network namespace of its own. Its times are those that it counts
-//! itself: from the objects in memory to rules in force, as ours are taken.
+//! Runs upstream's kube-proxy in nftables mode against our API server over TLS, in its own network namespace.
+//! Times come from its own metrics and, like ours, span from objects in memory to active rules.
 
 use std::collections::HashMap;
 use std::io::{Read, Write};
@@ -21,39 +21,40 @@ use tempfile::TempDir;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::objects::{PODS, Shape, service, slice};
-use super::place::Place;
-use super::{Figure, changes, cold, median};
+use super::netns::NetNamespace;
+use super::objects::{POD_CIDR, ServiceSet, service, slice};
+use super::{Measurement, measure_full_sync, median, partial_sync_times};
 use crate::Failure;
 
 const USER: &str = "system:kube-proxy";
 const NODE: &str = "n1";
 const METRICS: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 10249);
-/// Each takes it most of a second with a thousand Services, and more with more.
+/// The number of endpoint changes. Each takes kube-proxy nearly a second with 1,000 Services, and longer with more.
 const CHANGES: usize = 5;
-/// How long one step of it may take.
-const PATIENCE: Duration = Duration::from_secs(300);
+/// The timeout for measuring kube-proxy at one size.
+const TIMEOUT: Duration = Duration::from_secs(300);
 
-pub(super) async fn run(peer_bin: &Path, sizes: &[usize]) -> Result<Vec<Figure>, Failure> {
-    let (ours, mut figures) = (Place::new()?, Vec::new());
+pub(super) async fn run(peer_bin: &Path, sizes: &[usize]) -> Result<Vec<Measurement>, Failure> {
+    let (ours, mut figures) = (NetNamespace::new()?, Vec::new());
     for &services in sizes {
-        let shape = Shape::usual(services, "TCP");
+        let shape = ServiceSet::standard(services, "TCP");
         let (full, partial) = measure(&peer_bin.join("kube-proxy"), shape).await?;
-        let own = (cold(&ours, None, shape).await?, median(changes(&ours, shape).await?));
+        let own =
+            (measure_full_sync(&ours, None, shape).await?, median(partial_sync_times(&ours, shape).await?));
         let name = |what: &str, unit: &str| format!("netproxy/kube-proxy-{what}-{services}-{unit}");
-        figures.push(Figure::new(name("cold", "ms"), own.0.ours).beside(full * 1e3));
-        figures.push(Figure::new(name("change-at", "us"), own.1).beside(partial * 1e6));
+        figures.push(Measurement::new(name("cold", "ms"), own.0.ours).with_peer(full * 1e3));
+        figures.push(Measurement::new(name("change-at", "us"), own.1).with_peer(partial * 1e6));
     }
     Ok(figures)
 }
 
-/// Seconds from nothing to all rules, and for a change of one endpoint.
-async fn measure(program: &Path, shape: Shape) -> Result<(f64, f64), Failure> {
-    let cluster = Cluster::new(shape).await?;
+/// Returns the seconds for a full sync and for a partial sync of one endpoint.
+async fn measure(program: &Path, shape: ServiceSet) -> Result<(f64, f64), Failure> {
+    let cluster = KubeProxyFixture::new(shape).await?;
     let mut proxy = cluster.start(program)?;
-    let (started, mut first) = (Instant::now(), Sync::default());
+    let (started, mut first) = (Instant::now(), SyncMetrics::default());
     while first.count < 1.0 {
-        proxy.works_since(started)?;
+        proxy.check_running(started)?;
         sleep(Duration::from_millis(200)).await;
         first = proxy.syncs("full")?;
     }
@@ -64,9 +65,9 @@ async fn measure(program: &Path, shape: Shape) -> Result<(f64, f64), Failure> {
         let changed = slice(n, shape.protocol, [3 * n, 3 * n + 1, 3 * shape.services + round])?;
         let patch = Patch::Merge(json!({"endpoints": changed.endpoints}));
         slices.patch(&format!("s{n}"), &PatchParams::default(), &patch).await?;
-        // One after another, so that each is a sync of its own.
+        // Waits after each change, so that each causes its own sync.
         while proxy.syncs("partial")?.count < before.count + (round + 1) as f64 {
-            proxy.works_since(started)?;
+            proxy.check_running(started)?;
             sleep(Duration::from_millis(5)).await;
         }
     }
@@ -74,17 +75,17 @@ async fn measure(program: &Path, shape: Shape) -> Result<(f64, f64), Failure> {
     Ok((first.sum / first.count, (after.sum - before.sum) / (after.count - before.count)))
 }
 
-/// An API server with objects, which a namespace can reach.
-struct Cluster {
+/// An API server with Services and EndpointSlices, reachable from a network namespace.
+struct KubeProxyFixture {
     client: Client,
-    place: Place,
+    netns: NetNamespace,
     dir: TempDir,
     kubeconfig: PathBuf,
     _stop: DropGuard,
 }
 
-impl Cluster {
-    async fn new(shape: Shape) -> Result<Self, Failure> {
+impl KubeProxyFixture {
+    async fn new(shape: ServiceSet) -> Result<Self, Failure> {
         let api = ApiServer::builder(Arc::new(MemoryStore::new())).build().await?;
         let client = Client::new(api.as_user(User::admin()), "default");
         let node: Node = from_value(json!({"metadata": {"name": NODE}}))?;
@@ -99,20 +100,20 @@ impl Cluster {
             let endpoints = n * shape.endpoints..(n + 1) * shape.endpoints;
             slices.create(&PostParams::default(), &slice(n, shape.protocol, endpoints)?).await?;
         }
-        let (place, dir, stop) = (Place::new()?, tempfile::tempdir()?, CancellationToken::new());
-        let listener = place.run(|| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)))??;
+        let (netns, dir, stop) = (NetNamespace::new()?, tempfile::tempdir()?, CancellationToken::new());
+        let listener = netns.run(|| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)))??;
         listener.set_nonblocking(true)?;
         let listener = tokio::net::TcpListener::from_std(listener)?;
         let kubeconfig = served::on(listener, USER, api.clone(), dir.path(), stop.clone())?;
-        Ok(Self { client, place, dir, kubeconfig, _stop: stop.drop_guard() })
+        Ok(Self { client, netns, dir, kubeconfig, _stop: stop.drop_guard() })
     }
 
-    /// Starts one that leaves the machine's settings alone.
-    fn start(&self, program: &Path) -> Result<Proxy<'_>, Failure> {
+    /// Starts kube-proxy without letting it change the host's conntrack settings.
+    fn start(&self, program: &Path) -> Result<KubeProxyProcess<'_>, Failure> {
         let config = json!({
             "apiVersion": "kubeproxy.config.k8s.io/v1alpha1", "kind": "KubeProxyConfiguration", "mode": "nftables",
             "clientConnection": {"kubeconfig": self.kubeconfig, "qps": 10_000, "burst": 10_000},
-            "hostnameOverride": NODE, "clusterCIDR": PODS, "metricsBindAddress": METRICS, "healthzBindAddress": "127.0.0.1:10256",
+            "hostnameOverride": NODE, "clusterCIDR": POD_CIDR, "metricsBindAddress": METRICS, "healthzBindAddress": "127.0.0.1:10256",
             "conntrack": {"maxPerCore": 0, "min": 0, "tcpEstablishedTimeout": "0s", "tcpCloseWaitTimeout": "0s"},
             "nftables": {"minSyncPeriod": "1ms", "syncPeriod": "1h"}});
         let path = self.dir.path().join("kube-proxy.yaml");
@@ -121,41 +122,41 @@ impl Cluster {
         let mut command = Command::new(program);
         command.arg("--config").arg(path).stdin(Stdio::null()).stdout(Stdio::null());
         command.stderr(std::fs::File::create(&log)?);
-        let child = self.place.run(move || command.spawn())?;
-        Ok(Proxy {
+        let child = self.netns.run(move || command.spawn())?;
+        Ok(KubeProxyProcess {
             child: child.map_err(|error| format!("{}: {error}", program.display()))?,
-            place: &self.place,
+            netns: &self.netns,
             log,
         })
     }
 }
 
-/// A running kube-proxy; killed when dropped.
-struct Proxy<'a> {
+/// A running kube-proxy, which is killed on drop.
+struct KubeProxyProcess<'a> {
     child: Child,
-    place: &'a Place,
+    netns: &'a NetNamespace,
     log: PathBuf,
 }
 
-impl Drop for Proxy<'_> {
+impl Drop for KubeProxyProcess<'_> {
     fn drop(&mut self) {
-        // One that has ended already cannot be killed, and is not there to be waited for.
+        // Errors are ignored because the process may already have exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 }
 
-/// Applications of rules: how many, and seconds in all.
+/// The number of rule syncs and their total duration in seconds.
 #[derive(Debug, Default, PartialEq)]
-struct Sync {
+struct SyncMetrics {
     count: f64,
     sum: f64,
 }
 
-impl Proxy<'_> {
-    /// Fails with its last words if it has ended, or has had time enough.
-    fn works_since(&mut self, started: Instant) -> Result<(), Failure> {
-        if started.elapsed() < PATIENCE && self.child.try_wait()?.is_none() {
+impl KubeProxyProcess<'_> {
+    /// Fails with the tail of kube-proxy's log if it has exited or timed out.
+    fn check_running(&mut self, started: Instant) -> Result<(), Failure> {
+        if started.elapsed() < TIMEOUT && self.child.try_wait()?.is_none() {
             return Ok(());
         }
         let log = std::fs::read_to_string(&self.log)?;
@@ -164,20 +165,20 @@ impl Proxy<'_> {
             .into())
     }
 
-    /// What it has counted so far; nothing before it serves metrics.
-    fn syncs(&self, kind: &str) -> Result<Sync, Failure> {
-        let text = self.place.run(|| {
+    /// Scrapes kube-proxy's sync metrics. Returns zeros until it serves metrics.
+    fn syncs(&self, kind: &str) -> Result<SyncMetrics, Failure> {
+        let text = self.netns.run(|| {
             let mut stream = TcpStream::connect(METRICS)?;
             stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n")?;
             let mut text = String::new();
             stream.read_to_string(&mut text).map(|_| text)
         })?;
-        Ok(text.map(|text| Sync::read(&text, kind)).unwrap_or_default())
+        Ok(text.map(|text| SyncMetrics::parse(&text, kind)).unwrap_or_default())
     }
 }
 
-impl Sync {
-    fn read(metrics: &str, kind: &str) -> Self {
+impl SyncMetrics {
+    fn parse(metrics: &str, kind: &str) -> Self {
         let values: HashMap<_, _> = metrics.lines().filter_map(|line| line.rsplit_once(' ')).collect();
         let value = |part: &str| {
             let name =
@@ -193,10 +194,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn metrics_are_read() {
+    fn sync_metrics_parse_count_and_sum() {
         let text = "# HELP x\nkubeproxy_sync_full_proxy_rules_duration_seconds_sum{ip_family=\"IPv4\"} 1.5\n\
             kubeproxy_sync_full_proxy_rules_duration_seconds_count{ip_family=\"IPv4\"} 2\r\n";
-        assert_eq!(Sync::read(text, "full"), Sync { count: 2.0, sum: 1.5 });
-        assert_eq!(Sync::read(text, "partial"), Sync::default());
+        assert_eq!(SyncMetrics::parse(text, "full"), SyncMetrics { count: 2.0, sum: 1.5 });
+        assert_eq!(SyncMetrics::parse(text, "partial"), SyncMetrics::default());
     }
 }

@@ -1,4 +1,4 @@
-//! Services and their endpoints.
+//! Generates Services and EndpointSlices for the benchmark.
 
 use std::net::IpAddr;
 
@@ -9,21 +9,21 @@ use serde_json::json;
 
 use crate::Failure;
 
-/// Address range of pods.
-pub(super) const PODS: &str = "10.0.0.0/8";
+/// The pod CIDR.
+pub(super) const POD_CIDR: &str = "10.0.0.0/8";
 
-/// How many Services there are, and of what kind.
+/// The number, size and protocol of the generated Services.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Shape {
+pub(super) struct ServiceSet {
     pub(super) services: usize,
-    /// Of each.
+    /// The number of endpoints per Service.
     pub(super) endpoints: usize,
     pub(super) protocol: &'static str,
 }
 
-impl Shape {
-    /// Three endpoints each.
-    pub(super) fn usual(services: usize, protocol: &'static str) -> Self {
+impl ServiceSet {
+    /// Returns a set of Services with three endpoints each.
+    pub(super) fn standard(services: usize, protocol: &'static str) -> Self {
         Self { services, endpoints: 3, protocol }
     }
 }
@@ -33,17 +33,17 @@ pub(super) fn address(network: u8, n: usize) -> IpAddr {
     IpAddr::from([network, b, c, d])
 }
 
-/// The address of a Service.
+/// Returns the cluster IP of Service `n`.
 pub(super) fn service_ip(n: usize) -> IpAddr {
     address(172, n + 1)
 }
 
-/// The address of an endpoint.
+/// Returns the IP address of endpoint `n`.
 pub(super) fn endpoint_ip(n: usize) -> IpAddr {
     address(10, n + 1)
 }
 
-/// Without an address the server gives it one.
+/// Builds Service `n`. If `ip` is `None`, the API server allocates a cluster IP.
 pub(super) fn service(n: usize, protocol: &str, ip: Option<IpAddr>) -> Result<Service, Failure> {
     Ok(serde_json::from_value(json!({
         "metadata": {"name": format!("s{n}"), "namespace": "default"},
@@ -64,9 +64,10 @@ pub(super) fn slice(
     }))?)
 }
 
-/// A compiler that has been told of these Services and has compiled none.
-pub(super) fn filled(shape: Shape) -> Result<Compiler, Failure> {
-    let config = Config { node_name: "n1".into(), cluster_cidrs: vec![PODS.parse()?], ..Config::default() };
+/// Returns a rule compiler loaded with these Services, none of them compiled yet.
+pub(super) fn loaded_compiler(shape: ServiceSet) -> Result<Compiler, Failure> {
+    let config =
+        Config { node_name: "n1".into(), cluster_cidrs: vec![POD_CIDR.parse()?], ..Config::default() };
     let mut compiler = Compiler::new(config);
     for n in 0..shape.services {
         let endpoints = n * shape.endpoints..(n + 1) * shape.endpoints;

@@ -1,4 +1,4 @@
-//! How long the first packet of a connection takes there and back, and how even connections spread.
+//! Measures the round-trip time of a connection's first packet, and how evenly connections are balanced.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
@@ -7,26 +7,26 @@ use std::time::Duration;
 use kube_netproxy::Dataplane;
 use tokio::time::Instant;
 
-use super::objects::{Shape, endpoint_ip, filled, service_ip};
-use super::peer::{self, Script};
-use super::place::Place;
-use super::{Figure, dataplane};
+use super::netns::NetNamespace;
+use super::objects::{ServiceSet, endpoint_ip, loaded_compiler, service_ip};
+use super::peer::{self, NftScript};
+use super::{Measurement, dataplane};
 use crate::Failure;
 
-/// Sizes of clusters, and whether the peer's rules are tried at them too.
+/// The Service counts, each with whether kube-proxy's rules are measured too.
 const SIZES: [(usize, bool); 3] = [(100, true), (5_000, true), (44_000, false)];
 const CONNECTIONS: usize = 3_000;
 
-/// A node between a client and the first Service's endpoints.
-struct Network {
-    client: Place,
-    node: Place,
-    _pods: Place,
+/// Network namespaces for a client, a node, and the first Service's endpoints.
+struct TestTopology {
+    client: NetNamespace,
+    node: NetNamespace,
+    _pods: NetNamespace,
 }
 
-impl Network {
+impl TestTopology {
     fn new() -> Result<Self, Failure> {
-        let (client, node, pods) = (Place::new()?, Place::new()?, Place::new()?);
+        let (client, node, pods) = (NetNamespace::new()?, NetNamespace::new()?, NetNamespace::new()?);
         node.sh("echo 1 > /proc/sys/net/ipv4/ip_forward")?;
         for (other, name, here, there) in
             [(&client, "client", "192.168.9.1", "192.168.9.2"), (&pods, "pods", "10.255.0.1", "10.255.0.2")]
@@ -46,69 +46,74 @@ impl Network {
         Ok(Self { client, node, _pods: pods })
     }
 
-    /// Times in microseconds, sorted, and how often each endpoint answered.
-    fn ask(&self) -> Result<(Vec<f64>, BTreeMap<u8, usize>), Failure> {
-        self.client.run(|| connect_often(SocketAddr::new(service_ip(0), 80)))?.map_err(Into::into)
+    /// Returns the sorted round-trip times in microseconds, and the number of replies from each endpoint.
+    fn probe(&self) -> Result<(Vec<f64>, BTreeMap<u8, usize>), Failure> {
+        self.client.run(|| probe_service(SocketAddr::new(service_ip(0), 80)))?.map_err(Into::into)
     }
 }
 
-/// Answers with the last part of its address.
+/// Starts a UDP server that replies with the last octet of its address.
 fn echo(ip: IpAddr) -> std::io::Result<()> {
     let socket = UdpSocket::bind((ip, 8080))?;
     std::thread::spawn(move || {
         let IpAddr::V4(ip) = ip else { return };
         let mut buffer = [0; 16];
         while let Ok((_, peer)) = socket.recv_from(&mut buffer) {
-            // A client that does not get it says so.
+            // A lost reply is reported by the client as a timeout.
             let _ = socket.send_to(&ip.octets()[3..], peer);
         }
     });
     Ok(())
 }
 
-fn connect_often(service: SocketAddr) -> std::io::Result<(Vec<f64>, BTreeMap<u8, usize>)> {
-    let (mut times, mut answers) = (Vec::new(), BTreeMap::new());
+fn probe_service(service: SocketAddr) -> std::io::Result<(Vec<f64>, BTreeMap<u8, usize>)> {
+    let (mut times, mut replies) = (Vec::new(), BTreeMap::new());
     for _ in 0..CONNECTIONS {
         let socket = UdpSocket::bind("0.0.0.0:0")?;
         socket.connect(service)?;
         socket.set_read_timeout(Some(Duration::from_secs(2)))?;
-        let (started, mut answer) = (Instant::now(), [0]);
+        let (started, mut reply) = (Instant::now(), [0]);
         socket.send(b"?")?;
-        socket.recv(&mut answer)?;
+        socket.recv(&mut reply)?;
         times.push(started.elapsed().as_secs_f64() * 1e6);
-        *answers.entry(answer[0]).or_default() += 1;
+        *replies.entry(reply[0]).or_default() += 1;
     }
     times.sort_by(f64::total_cmp);
-    Ok((times, answers))
+    Ok((times, replies))
 }
 
-/// Pearson's statistic for equal chances; with three endpoints 95 of 100 honest runs stay below 5.99.
-fn chi_square(answers: &BTreeMap<u8, usize>) -> f64 {
+/// Returns Pearson's chi-squared statistic against a uniform distribution. With three endpoints, 95% of fair
+/// runs stay below 5.99.
+fn chi_square(replies: &BTreeMap<u8, usize>) -> f64 {
     let expected = CONNECTIONS as f64 / 3.0;
-    let missing = 3_usize.saturating_sub(answers.len()) as f64 * expected;
-    answers.values().map(|count| (*count as f64 - expected).powi(2) / expected).sum::<f64>() + missing
+    let missing = 3_usize.saturating_sub(replies.len()) as f64 * expected;
+    replies.values().map(|count| (*count as f64 - expected).powi(2) / expected).sum::<f64>() + missing
 }
 
-pub(super) async fn run() -> Result<Vec<Figure>, Failure> {
-    let (network, mut figures) = (Network::new()?, Vec::new());
+pub(super) async fn run() -> Result<Vec<Measurement>, Failure> {
+    let (network, mut figures) = (TestTopology::new()?, Vec::new());
     for (services, compared) in SIZES {
         let (dataplane, mut compiler) =
-            (dataplane(&network.node).await?, filled(Shape::usual(services, "UDP"))?);
+            (dataplane(&network.node).await?, loaded_compiler(ServiceSet::standard(services, "UDP"))?);
         dataplane.apply(compiler.refresh()).await?;
-        let (times, answers) = network.ask()?;
+        let (times, replies) = network.probe()?;
         dataplane.cleanup().await?;
         let mut theirs = None;
-        if compared && peer::is_there() {
-            Script::of(services)?.load(&network.node)?;
-            theirs = Some(network.ask()?.0);
+        if compared && peer::has_nft() {
+            NftScript::full_sync(services)?.load(&network.node)?;
+            theirs = Some(network.probe()?.0);
             network.node.sh("nft delete table ip kube-proxy")?;
         }
         for (name, part) in [("p50", 0.5), ("p99", 0.99)] {
             let at = |times: &Vec<f64>| times[(times.len() as f64 * part) as usize];
-            let figure = Figure::new(format!("netproxy/first-packet-at-{services}-{name}-us"), at(&times));
-            figures.push(theirs.iter().fold(figure, |figure, theirs| figure.beside(at(theirs))));
+            let figure =
+                Measurement::new(format!("netproxy/first-packet-at-{services}-{name}-us"), at(&times));
+            figures.push(theirs.iter().fold(figure, |figure, theirs| figure.with_peer(at(theirs))));
         }
-        figures.push(Figure::new(format!("netproxy/spread-at-{services}-chi-square"), chi_square(&answers)));
+        figures.push(Measurement::new(
+            format!("netproxy/spread-at-{services}-chi-square"),
+            chi_square(&replies),
+        ));
     }
     Ok(figures)
 }
@@ -118,7 +123,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_even_spread_has_nothing_to_say() {
+    fn chi_square_detects_uneven_load_balancing() {
         let third = CONNECTIONS / 3;
         assert!(chi_square(&[(1, third), (2, third), (3, third)].into()) < 0.01);
         assert!(chi_square(&[(1, third + 100), (2, third - 100), (3, third)].into()) > 5.99);

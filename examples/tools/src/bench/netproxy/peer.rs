@@ -1,4 +1,5 @@
-//! Rules of the shape that a kube-proxy in nftables mode gives them: a chain for each port of a Service and one for each of its endpoints.
+//! Generates rules laid out like those of kube-proxy's nftables mode: one chain per Service port and one per
+//! endpoint.
 
 use std::fmt::Write;
 use std::process::Command;
@@ -7,15 +8,15 @@ use std::time::Duration;
 use tempfile::NamedTempFile;
 use tokio::time::Instant;
 
-use super::objects::{PODS, endpoint_ip, service_ip};
-use super::place::Place;
+use super::netns::NetNamespace;
+use super::objects::{POD_CIDR, endpoint_ip, service_ip};
 use crate::Failure;
 
-/// Input of the `nft` program.
-pub(super) struct Script(NamedTempFile);
+/// A script for `nft -f`.
+pub(super) struct NftScript(NamedTempFile);
 
-/// Whether there is such a program.
-pub(super) fn is_there() -> bool {
+/// Whether the `nft` binary is installed.
+pub(super) fn has_nft() -> bool {
     Command::new("nft").arg("--version").output().is_ok()
 }
 
@@ -55,7 +56,7 @@ fn write_service(out: &mut String, n: usize, endpoints: [usize; 3]) -> std::fmt:
     let (chain, ip) = (service_chain(n), service_ip(n));
     writeln!(
         out,
-        "add rule ip kube-proxy {chain} ip daddr {ip} udp dport 80 ip saddr != {PODS} jump mark-for-masquerade"
+        "add rule ip kube-proxy {chain} ip daddr {ip} udp dport 80 ip saddr != {POD_CIDR} jump mark-for-masquerade"
     )?;
     let [a, b, c] = endpoints.map(|endpoint| endpoint_chain(n, endpoint));
     writeln!(
@@ -64,9 +65,9 @@ fn write_service(out: &mut String, n: usize, endpoints: [usize; 3]) -> std::fmt:
     )
 }
 
-impl Script {
-    /// The rules of so many Services, in place of those that are there.
-    pub(super) fn of(services: usize) -> Result<Self, Failure> {
+impl NftScript {
+    /// Returns a script that replaces all rules with those for `services` Services.
+    pub(super) fn full_sync(services: usize) -> Result<Self, Failure> {
         let mut out = BASE.to_owned();
         for n in 0..services {
             let endpoints = [3 * n, 3 * n + 1, 3 * n + 2];
@@ -79,8 +80,8 @@ impl Script {
         Self::new(&out)
     }
 
-    /// One Service gets another third endpoint.
-    pub(super) fn change(n: usize, endpoints: [usize; 3]) -> Result<Self, Failure> {
+    /// Returns a script that replaces the third endpoint of Service `n`.
+    pub(super) fn partial_sync(n: usize, endpoints: [usize; 3]) -> Result<Self, Failure> {
         let mut out = String::new();
         write_endpoint(&mut out, n, endpoints[2])?;
         writeln!(out, "flush chain ip kube-proxy {}", service_chain(n))?;
@@ -94,10 +95,10 @@ impl Script {
         Ok(Self(file))
     }
 
-    /// Loads it, and says how long that took.
-    pub(super) fn load(&self, place: &Place) -> Result<Duration, Failure> {
+    /// Loads the script in a network namespace and returns how long that took.
+    pub(super) fn load(&self, netns: &NetNamespace) -> Result<Duration, Failure> {
         let path = self.0.path().to_owned();
-        let (output, took) = place.run(move || {
+        let (output, took) = netns.run(move || {
             let started = Instant::now();
             (Command::new("nft").arg("-f").arg(path).output(), started.elapsed())
         })?;

@@ -1,5 +1,5 @@
-//! Network, mount and PID namespaces for the run: every process in them is the benchmark's and ends with it, and what a stock kubelet or
-//! containerd writes to fixed paths goes to memory.
+//! Isolates the benchmark in network, mount and PID namespaces. All its processes end with it, and writes by
+//! upstream's kubelet or containerd to fixed paths go to tmpfs.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -9,14 +9,14 @@ use tokio::process::Command;
 
 use crate::Failure;
 
-/// Set for the program inside, to its folder.
-const INSIDE: &str = "BENCH_NODE_DIR";
+/// The environment variable that marks the re-executed process and holds its working directory.
+const BENCH_DIR_VAR: &str = "BENCH_NODE_DIR";
 
-/// The node's address.
+/// The node's IP address.
 pub(super) const IP: &str = "192.0.2.10";
 
-/// The shell stays the first process, and so reaps the supervisors. A stock kubelet sets sysctls of the whole host: it gets files
-/// in their place.
+/// The namespace setup script. The shell stays PID 1 so that it reaps the shims. Upstream's kubelet sets
+/// host-wide sysctls, so plain files replace them.
 const SETUP: &str = r#"set -e
 ip link set lo up
 ip link add eth0 type veth peer name eth1
@@ -48,23 +48,24 @@ cd - > /dev/null
 exit
 "#;
 
-/// The image of every pod, and its process's command line.
+/// The image of every pod, and the command line of its process.
 pub(super) const WORKLOAD: (&str, &str) = ("localhost/workload:1", "/bin/busybox\0sleep\x001000001\0");
 
-/// What the run has of the machine.
-pub(super) struct Machine {
-    /// With `images.tar`.
+/// The directory and cgroup reserved for a benchmark run.
+pub(super) struct BenchEnvironment {
+    /// The working directory, which contains `images.tar`.
     pub(super) dir: PathBuf,
-    /// A cgroup for the kubelets' `kubepods`. A stock one removes the pod cgroups that it does not know.
+    /// The parent cgroup of `kubepods`. It must be private, because upstream's kubelet removes pod cgroups
+    /// that it does not know.
     pub(super) cgroup: String,
 }
 
-impl Machine {
-    fn at(dir: PathBuf) -> Self {
+impl BenchEnvironment {
+    fn new(dir: PathBuf) -> Self {
         Self { cgroup: format!("/{}", dir.file_name().unwrap_or_default().display()), dir }
     }
 
-    /// The cgroup's folder in each hierarchy.
+    /// Returns the cgroup's directory in each hierarchy.
     pub(super) fn cgroups(&self) -> Result<Vec<PathBuf>, Failure> {
         let mounts = std::fs::read_to_string("/proc/self/mounts")?;
         let fields = mounts.lines().map(|line| line.split(' ').collect::<Vec<_>>());
@@ -73,16 +74,17 @@ impl Machine {
     }
 }
 
-/// Inside the namespaces, the machine. Outside, it runs this program there with the same arguments and returns nothing.
-pub(super) async fn enter() -> Result<Option<Machine>, Failure> {
-    if let Some(dir) = std::env::var_os(INSIDE) {
-        return Ok(Some(Machine::at(dir.into())));
+/// Inside the namespaces, returns the environment. Outside, re-executes this binary in them with the same
+/// arguments and returns `None`.
+pub(super) async fn enter() -> Result<Option<BenchEnvironment>, Failure> {
+    if let Some(dir) = std::env::var_os(BENCH_DIR_VAR) {
+        return Ok(Some(BenchEnvironment::new(dir.into())));
     }
     if !machine::is_root() {
         return Err("bench node needs root".into());
     }
     let dir = tempfile::Builder::new().prefix("bench-node-").tempdir()?;
-    let cgroups = Machine::at(dir.path().to_owned()).cgroups()?;
+    let cgroups = BenchEnvironment::new(dir.path().to_owned()).cgroups()?;
     cgroups.iter().try_for_each(std::fs::create_dir_all)?;
     let mut command = Command::new("unshare");
     command.args([
@@ -97,19 +99,19 @@ pub(super) async fn enter() -> Result<Option<Machine>, Failure> {
         SETUP,
         "sh",
     ]);
-    command.arg(std::env::current_exe()?).args(std::env::args_os().skip(1)).env(INSIDE, dir.path());
-    let ended = command.status().await;
+    command.arg(std::env::current_exe()?).args(std::env::args_os().skip(1)).env(BENCH_DIR_VAR, dir.path());
+    let status = command.status().await;
     // Killed processes take a moment to leave their cgroups.
     tokio::time::sleep(Duration::from_secs(1)).await;
-    for cgroup in cgroups.iter().flat_map(|root| tree(root.clone())) {
+    for cgroup in cgroups.iter().flat_map(|root| dirs_deepest_first(root.clone())) {
         std::fs::remove_dir(&cgroup).map_err(|error| format!("remove {}: {error}", cgroup.display()))?;
     }
-    if ended?.success() { Ok(None) } else { Err("bench node failed".into()) }
+    if status?.success() { Ok(None) } else { Err("bench node failed".into()) }
 }
 
-/// A folder and those below it, the deepest first.
-pub(super) fn tree(folder: PathBuf) -> Vec<PathBuf> {
-    let entries = std::fs::read_dir(&folder).into_iter().flatten().flatten();
+/// Returns a directory and all its subdirectories, deepest first.
+pub(super) fn dirs_deepest_first(dir: PathBuf) -> Vec<PathBuf> {
+    let entries = std::fs::read_dir(&dir).into_iter().flatten().flatten();
     let below = entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
-    below.flat_map(|entry| tree(entry.path())).chain([folder]).collect()
+    below.flat_map(|entry| dirs_deepest_first(entry.path())).chain([dir]).collect()
 }

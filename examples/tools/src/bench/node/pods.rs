@@ -1,4 +1,4 @@
-//! The pods that are started, and the clock around that.
+//! Creates the benchmark's pods and times their startup.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -16,40 +16,41 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::machine::WORKLOAD;
-use super::side::{LIMIT, NODE, Side};
+use super::node_under_test::{NODE, NodeUnderTest, TIMEOUT};
 use crate::Failure;
 
-/// The class of the volumes that are made for a stock kubelet, which has no provisioner.
-const PREMADE: &str = "premade";
+/// The StorageClass of the pre-provisioned PVs for upstream's kubelet, which has no provisioner.
+const PREPROVISIONED_CLASS: &str = "premade";
 
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Volumes {
-    /// The ServiceAccount's token, which every pod has.
+pub(super) enum PodVolumes {
+    /// Only the ServiceAccount token, which every pod has.
     Token,
-    /// That and a new PVC: of the default class on our node. On a stock one it binds to a `local` PV that was made before the clock
-    /// started, as if a provisioner took no time.
+    /// The token and a new PVC. On our node the PVC uses the default class. On upstream's it binds to a
+    /// `local` PV created before timing starts, as if provisioning were instant.
     Claim,
-    /// These, an `emptyDir` in memory, and a ConfigMap with a `subPath`.
+    /// The token, a PVC, a memory-backed `emptyDir`, and a ConfigMap with a `subPath`.
     All,
 }
 
-pub(super) struct Pods<'a> {
-    side: &'a Side,
+pub(super) struct PodLauncher<'a> {
+    node: &'a NodeUnderTest,
     pods: Api<Pod>,
     claims: Api<PersistentVolumeClaim>,
 }
 
-/// No name is used twice.
+/// A counter that keeps pod names unique.
 static SERIAL: AtomicU32 = AtomicU32::new(0);
 
-impl<'a> Pods<'a> {
-    pub(super) fn new(side: &'a Side) -> Self {
-        let client = || side.client.clone();
-        Self { side, pods: Api::default_namespaced(client()), claims: Api::default_namespaced(client()) }
+impl<'a> PodLauncher<'a> {
+    pub(super) fn new(node: &'a NodeUnderTest) -> Self {
+        let client = || node.client.clone();
+        Self { node, pods: Api::default_namespaced(client()), claims: Api::default_namespaced(client()) }
     }
 
-    /// Creates pods at once; the time from the first request until a watch has shown each one Running.
-    pub(super) async fn start(&self, count: u8, volumes: Volumes) -> Result<Duration, Failure> {
+    /// Creates `count` pods concurrently. Returns the time from the first request until a watch has seen all
+    /// of them `Running`.
+    pub(super) async fn start(&self, count: u8, volumes: PodVolumes) -> Result<Duration, Failure> {
         let serial = SERIAL.fetch_add(1, Ordering::Relaxed);
         let mut waiting: BTreeSet<String> = (0..count).map(|number| format!("p{serial}-{number}")).collect();
         let names = waiting.clone();
@@ -72,32 +73,32 @@ impl<'a> Pods<'a> {
         Ok(tokio::try_join!(running, try_join_all(names.iter().map(|name| self.create(name, volumes))))?.0)
     }
 
-    async fn prepare(&self, names: &BTreeSet<String>, volumes: Volumes) -> Result<(), Failure> {
-        let client = || self.side.client.clone();
+    async fn prepare(&self, names: &BTreeSet<String>, volumes: PodVolumes) -> Result<(), Failure> {
+        let client = || self.node.client.clone();
         apply::<ConfigMap>(Api::default_namespaced(client()), "settings", json!({"data": {"a": "1"}}))
             .await?;
-        if volumes == Volumes::Token || !self.side.premade {
+        if volumes == PodVolumes::Token || !self.node.uses_preprovisioned_pvs {
             return Ok(());
         }
         let class = json!({"provisioner": "kubernetes.io/no-provisioner", "volumeBindingMode": "WaitForFirstConsumer"});
-        apply::<StorageClass>(Api::all(client()), PREMADE, class).await?;
-        let here = json!({"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": [NODE]}]});
+        apply::<StorageClass>(Api::all(client()), PREPROVISIONED_CLASS, class).await?;
+        let node_selector_term = json!({"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": [NODE]}]});
         for name in names {
-            let path = self.side.root.with_file_name(name);
+            let path = self.node.root.with_file_name(name);
             std::fs::create_dir(&path)?;
-            let spec = json!({"storageClassName": PREMADE, "capacity": {"storage": "1Mi"}, "accessModes": ["ReadWriteOnce"],
-                "local": {"path": path}, "nodeAffinity": {"required": {"nodeSelectorTerms": [here]}}});
+            let spec = json!({"storageClassName": PREPROVISIONED_CLASS, "capacity": {"storage": "1Mi"}, "accessModes": ["ReadWriteOnce"],
+                "local": {"path": path}, "nodeAffinity": {"required": {"nodeSelectorTerms": [node_selector_term]}}});
             apply::<PersistentVolume>(Api::all(client()), name, json!({"spec": spec})).await?;
         }
-        // Until the PV controller has made them Available.
+        // Gives the PV controller time to mark the PVs `Available`.
         sleep(Duration::from_millis(500)).await;
         Ok(())
     }
 
-    async fn create(&self, name: &str, volumes: Volumes) -> Result<(), Failure> {
-        if volumes != Volumes::Token {
+    async fn create(&self, name: &str, volumes: PodVolumes) -> Result<(), Failure> {
+        if volumes != PodVolumes::Token {
             let spec = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}},
-                "storageClassName": self.side.premade.then_some(PREMADE)});
+                "storageClassName": self.node.uses_preprovisioned_pvs.then_some(PREPROVISIONED_CLASS)});
             let claim = serde_json::from_value(json!({"metadata": {"name": name}, "spec": spec}))?;
             self.claims.create(&Default::default(), &claim).await?;
         }
@@ -105,11 +106,11 @@ impl<'a> Pods<'a> {
         Ok(())
     }
 
-    /// Deletes all pods and claims, and waits until they are gone.
+    /// Deletes all pods and PVCs, and waits until they are gone.
     pub(super) async fn delete(&self) -> Result<(), Failure> {
-        let (how, all) = (DeleteParams::default(), ListParams::default());
-        self.pods.delete_collection(&how, &all).await?;
-        self.claims.delete_collection(&how, &all).await?;
+        let (params, all) = (DeleteParams::default(), ListParams::default());
+        self.pods.delete_collection(&params, &all).await?;
+        self.claims.delete_collection(&params, &all).await?;
         let gone = async {
             while self.pods.list_metadata(&all).await?.items.len()
                 + self.claims.list_metadata(&all).await?.items.len()
@@ -119,11 +120,11 @@ impl<'a> Pods<'a> {
             }
             Ok(())
         };
-        timeout(LIMIT, gone).await.map_err(|_| "deleted pods or claims do not go")?
+        timeout(TIMEOUT, gone).await.map_err(|_| "deleted pods or claims do not go")?
     }
 }
 
-fn pod(name: &str, volumes: Volumes) -> Value {
+fn pod(name: &str, volumes: PodVolumes) -> Value {
     let all = [
         (
             json!({"name": "data", "persistentVolumeClaim": {"claimName": name}}),
@@ -139,9 +140,9 @@ fn pod(name: &str, volumes: Volumes) -> Value {
         ),
     ];
     let count = match volumes {
-        Volumes::Token => 0,
-        Volumes::Claim => 1,
-        Volumes::All => all.len(),
+        PodVolumes::Token => 0,
+        PodVolumes::Claim => 1,
+        PodVolumes::All => all.len(),
     };
     let (volumes, mounts): (Vec<_>, Vec<_>) = all.into_iter().take(count).unzip();
     json!({"metadata": {"name": name}, "spec": {

@@ -1,17 +1,18 @@
-//! The load, in the shape of ClusterLoader2's: a namespace for each 100 nodes, with a quarter of its pods in Deployments of 250, a
-//! quarter in those of 30, and the rest in those of 5.
+//! The load, modelled on ClusterLoader2: one namespace per 100 nodes, with a quarter of its pods in
+//! Deployments of 250, a quarter in Deployments of 30, and the rest in Deployments of 5.
 
 use serde_json::{Value, json};
 
-use super::objects::{IMAGE, SIMULATED};
+use super::objects::{IMAGE, SIMULATED_LABEL};
 
-/// Beside that of the DaemonSet.
+/// The pods per node, excluding the DaemonSet's pod.
 const PODS_PER_NODE: usize = 29;
-/// The completions of each namespace's Jobs.
-pub(super) const JOBS: [usize; 2] = [5, 30];
+/// The `completions` of the Jobs in each namespace.
+pub(super) const JOB_COMPLETIONS: [usize; 2] = [5, 30];
 
-/// A Deployment with a ConfigMap and a Secret. Every second has a Service; every tenth mounts the two, and every tenth is updated.
-pub(super) struct App {
+/// A Deployment with a ConfigMap and a Secret. One in two has a Service, one in ten mounts both volumes, and
+/// one in ten gets a rolling update.
+pub(super) struct LoadApp {
     pub(super) namespace: String,
     number: usize,
     pub(super) replicas: usize,
@@ -21,10 +22,10 @@ pub(super) fn namespaces(nodes: usize) -> impl Iterator<Item = String> {
     (0..nodes.div_ceil(100)).map(|number| format!("load-{number}"))
 }
 
-pub(super) fn apps(nodes: usize) -> Vec<App> {
+pub(super) fn apps(nodes: usize) -> Vec<LoadApp> {
     let of_namespace = |(at, namespace): (usize, String)| {
         let sizes = sizes((nodes - 100 * at).min(100) * PODS_PER_NODE).into_iter().enumerate();
-        sizes.map(move |(number, replicas)| App { namespace: namespace.clone(), number, replicas })
+        sizes.map(move |(number, replicas)| LoadApp { namespace: namespace.clone(), number, replicas })
     };
     namespaces(nodes).enumerate().flat_map(of_namespace).collect()
 }
@@ -32,11 +33,11 @@ pub(super) fn apps(nodes: usize) -> Vec<App> {
 fn sizes(pods: usize) -> Vec<usize> {
     let mut sizes = [vec![250; (pods / 4 + 50) / 250], vec![30; pods / 4 / 30]].concat();
     let rest = pods - sizes.iter().sum::<usize>();
-    sizes.extend((0..rest).step_by(5).map(|made| (rest - made).min(5)));
+    sizes.extend((0..rest).step_by(5).map(|assigned| (rest - assigned).min(5)));
     sizes
 }
 
-impl App {
+impl LoadApp {
     fn name(&self) -> String {
         format!("app{}", self.number)
     }
@@ -53,7 +54,7 @@ impl App {
         format!("/apis/apps/v1/namespaces/{}/deployments/{}", self.namespace, self.name())
     }
 
-    /// Each with the collection that it is created in.
+    /// Returns the app's objects, each with the collection path to create it in.
     pub(super) fn objects(&self) -> Vec<(String, Value)> {
         let (name, namespace) = (self.name(), &self.namespace);
         let core = |plural: &str| format!("/api/v1/namespaces/{namespace}/{plural}");
@@ -90,7 +91,7 @@ fn template(name: &str, wave: &str) -> Value {
     let container =
         json!({"name": "main", "image": IMAGE, "resources": {"requests": {"cpu": "10m", "memory": "10Mi"}}});
     json!({"metadata": {"labels": {"group": "load", "name": name, "wave": wave}},
-        "spec": {"nodeSelector": {SIMULATED: ""}, "terminationGracePeriodSeconds": 1, "containers": [container]}})
+        "spec": {"nodeSelector": {SIMULATED_LABEL: ""}, "terminationGracePeriodSeconds": 1, "containers": [container]}})
 }
 
 pub(super) fn daemon_set() -> Value {
@@ -109,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_size_has_its_pods() {
+    fn deployment_replicas_sum_to_pod_target() {
         for nodes in [1, 10, 100, 250, 5000] {
             assert_eq!(apps(nodes).iter().map(|app| app.replicas).sum::<usize>(), nodes * PODS_PER_NODE);
         }

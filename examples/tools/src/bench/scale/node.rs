@@ -1,5 +1,5 @@
-//! A kubelet that runs nothing. For each pod it requests a token, watches its ConfigMap and Secret, patches the status and sends an
-//! Event; it renews its Lease every 10 s and its status every 5 minutes.
+//! A hollow kubelet. For each pod it requests a token, watches the ConfigMap and Secret, patches the status
+//! and sends an Event. It renews its Lease every 10 s and reports its status every 5 minutes.
 
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -11,81 +11,90 @@ use serde_json::json;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
-use super::ledger::Trail;
-use super::link::Link;
-use super::objects::{self, Object};
-use super::observer::World;
-use super::reflector::{Reflector, Seen};
+use super::client::SimulatedClient;
+use super::objects::{self, PartialObject};
+use super::observer::ObservedState;
+use super::reflector::{Reflector, ReflectorEvent};
+use super::stats::WatchChecker;
 
 const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases";
-const RENEWAL: Duration = Duration::from_secs(10);
-const REPORT: Duration = Duration::from_secs(300);
+const LEASE_RENEW_INTERVAL: Duration = Duration::from_secs(10);
+const STATUS_REPORT_INTERVAL: Duration = Duration::from_secs(300);
 
-pub(super) struct Node {
+pub(super) struct HollowKubelet {
     number: usize,
     name: String,
-    link: Rc<Link>,
-    world: Rc<RefCell<World>>,
-    /// By uid.
-    pub(super) pods: RefCell<HashMap<String, Held>>,
-    pub(super) trail: RefCell<Trail>,
+    client: Rc<SimulatedClient>,
+    observed: Rc<RefCell<ObservedState>>,
+    /// The node's pods, by UID.
+    pub(super) pods: RefCell<HashMap<String, TrackedPod>>,
+    pub(super) watch_checker: RefCell<WatchChecker>,
 }
 
-/// A pod of the node.
-pub(super) struct Held {
+/// A hollow kubelet's state for one pod.
+pub(super) struct TrackedPod {
     pub(super) revision: u64,
-    /// Whether it is no Job's.
-    pub(super) runs: bool,
-    /// Of our last write, before which events are outdated.
+    /// Whether the pod keeps running, as opposed to a Job's pod.
+    pub(super) is_long_running: bool,
+    /// The revision of the last status write. Older events are stale.
     written: u64,
     address: u8,
     _watches: JoinSet<()>,
 }
 
-impl Node {
-    /// Starts a node, which is lost when the set is dropped.
+impl HollowKubelet {
+    /// Starts a hollow node, which stops when the returned `JoinSet` is dropped.
     pub(super) fn start(
         number: usize,
-        link: Rc<Link>,
-        world: &Rc<RefCell<World>>,
+        client: Rc<SimulatedClient>,
+        observed: &Rc<RefCell<ObservedState>>,
         has_proxy: bool,
     ) -> (Rc<Self>, JoinSet<()>) {
-        let (name, world) = (objects::node_name(number), Rc::clone(world));
-        let node =
-            Rc::new(Self { number, name, link, world, pods: RefCell::default(), trail: RefCell::default() });
+        let (name, observed) = (objects::node_name(number), Rc::clone(observed));
+        let node = Rc::new(Self {
+            number,
+            name,
+            client,
+            observed,
+            pods: RefCell::default(),
+            watch_checker: RefCell::default(),
+        });
         let mut tasks = JoinSet::new();
         if has_proxy {
             for path in ["/api/v1/services?", "/apis/discovery.k8s.io/v1/endpointslices?"] {
-                tasks.spawn_local(Reflector::new(&node.link, path).ignore());
+                tasks.spawn_local(Reflector::new(&node.client, path).discard_events());
             }
         }
         let running = Rc::clone(&node);
         tasks.spawn_local(async move {
-            running.link.write(Method::POST, "/api/v1/nodes", &objects::node(number)).await;
-            tokio::join!(running.renew(), running.report(), running.follow_pods());
+            running.client.write(Method::POST, "/api/v1/nodes", &objects::node(number)).await;
+            tokio::join!(running.renew_lease(), running.report_status(), running.watch_pods());
         });
         (node, tasks)
     }
 
-    async fn renew(&self) {
-        let (_, own, _) =
-            self.link.insist(&Method::GET, &format!("/api/v1/nodes/{}", self.name), Default::default()).await;
-        let uid = read(&own).metadata.uid;
-        // Spread over the period, as nodes that were started one by one are.
-        let mut next = Instant::now() + RENEWAL.mul_f64((self.number * 37 % 1000) as f64 / 1000.0);
-        self.link.write(Method::POST, LEASES, &objects::lease(&self.name, &uid, None)).await;
+    async fn renew_lease(&self) {
+        let (_, node, _) = self
+            .client
+            .send_with_retry(&Method::GET, &format!("/api/v1/nodes/{}", self.name), Default::default())
+            .await;
+        let uid = decode(&node).metadata.uid;
+        // Spreads renewals over the period, as with nodes that started at different times.
+        let mut next =
+            Instant::now() + LEASE_RENEW_INTERVAL.mul_f64((self.number * 37 % 1000) as f64 / 1000.0);
+        self.client.write(Method::POST, LEASES, &objects::lease(&self.name, &uid, None)).await;
         let (mut renewed, mut revision) = (Instant::now(), None);
         loop {
-            // A kubelet gives up an attempt after the period, whatever Retry-After says.
-            match timeout(RENEWAL, self.renew_once(&uid, &mut revision)).await {
+            // A kubelet abandons an attempt after the renewal period, regardless of `Retry-After`.
+            match timeout(LEASE_RENEW_INTERVAL, self.renew_once(&uid, &mut revision)).await {
                 Ok(true) => {
                     let gap = std::mem::replace(&mut renewed, Instant::now()).elapsed();
-                    self.link.ledger.lease_gap.update(|longest| longest.max(gap));
+                    self.client.stats.lease_gap.update(|longest| longest.max(gap));
                     sleep_until(next).await;
-                    next = Instant::now() + RENEWAL;
+                    next = Instant::now() + LEASE_RENEW_INTERVAL;
                 }
-                Ok(false) => self.link.back_off().await,
-                Err(_) => self.link.ledger.calls.borrow_mut().push(RENEWAL),
+                Ok(false) => self.client.back_off().await,
+                Err(_) => self.client.stats.request_latencies.borrow_mut().push(LEASE_RENEW_INTERVAL),
             }
         }
     }
@@ -93,56 +102,62 @@ impl Node {
     async fn renew_once(&self, uid: &str, revision: &mut Option<u64>) -> bool {
         let path = format!("{LEASES}/{}", self.name);
         if revision.is_none() {
-            let (_, lease, _) = self.link.insist(&Method::GET, &path, Default::default()).await;
-            *revision = Some(read(&lease).metadata.revision());
+            let (_, lease, _) = self.client.send_with_retry(&Method::GET, &path, Default::default()).await;
+            *revision = Some(decode(&lease).metadata.revision());
         }
-        let renewed = self.link.write(Method::PUT, &path, &objects::lease(&self.name, uid, *revision)).await;
-        *revision = renewed.map(|lease| read(&lease).metadata.revision());
+        let renewed =
+            self.client.write(Method::PUT, &path, &objects::lease(&self.name, uid, *revision)).await;
+        *revision = renewed.map(|lease| decode(&lease).metadata.revision());
         revision.is_some()
     }
 
-    /// Patches the status when it is due, or when the Node says that it is not ready.
-    async fn report(&self) {
-        let mut own =
-            Reflector::new(&self.link, format!("/api/v1/nodes?fieldSelector=metadata.name%3D{}&", self.name));
-        let mut due = Instant::now() + REPORT.mul_f64((1 + self.number * 37 % 1000) as f64 / 1000.0);
+    /// Patches the node status when a report is due or the Node is not ready.
+    async fn report_status(&self) {
+        let mut reflector = Reflector::new(
+            &self.client,
+            format!("/api/v1/nodes?fieldSelector=metadata.name%3D{}&", self.name),
+        );
+        let mut due =
+            Instant::now() + STATUS_REPORT_INTERVAL.mul_f64((1 + self.number * 37 % 1000) as f64 / 1000.0);
         loop {
-            match timeout_at(due, own.next()).await {
-                Ok(Seen::Listed(all, _)) if all.iter().all(Object::is_ready) => continue,
-                Ok(Seen::Applied(node)) if node.is_ready() => continue,
-                _ => due = Instant::now() + REPORT,
+            match timeout_at(due, reflector.next()).await {
+                Ok(ReflectorEvent::Listed(all, _)) if all.iter().all(PartialObject::is_ready) => continue,
+                Ok(ReflectorEvent::Applied(node)) if node.is_ready() => continue,
+                _ => due = Instant::now() + STATUS_REPORT_INTERVAL,
             }
             let status = json!({"status": objects::node_status(self.number)});
-            self.link.write(Method::PATCH, &format!("/api/v1/nodes/{}/status", self.name), &status).await;
+            self.client.write(Method::PATCH, &format!("/api/v1/nodes/{}/status", self.name), &status).await;
             sleep(Duration::from_secs(1)).await;
         }
     }
 
-    async fn follow_pods(&self) {
-        let mut pods =
-            Reflector::new(&self.link, format!("/api/v1/pods?fieldSelector=spec.nodeName%3D{}&", self.name));
+    async fn watch_pods(&self) {
+        let mut pods = Reflector::new(
+            &self.client,
+            format!("/api/v1/pods?fieldSelector=spec.nodeName%3D{}&", self.name),
+        );
         loop {
             match pods.next().await {
-                Seen::Listed(all, revision) => {
-                    self.trail.borrow_mut().list(revision);
+                ReflectorEvent::Listed(all, revision) => {
+                    self.watch_checker.borrow_mut().record_list(revision);
                     self.pods.borrow_mut().retain(|uid, _| all.iter().any(|pod| pod.metadata.uid == *uid));
                     futures::future::join_all(all.iter().map(|pod| self.sync(pod))).await;
                 }
-                Seen::Applied(pod) => {
-                    self.trail.borrow_mut().event(pod.metadata.revision());
+                ReflectorEvent::Applied(pod) => {
+                    self.watch_checker.borrow_mut().record_event(pod.metadata.revision());
                     self.sync(&pod).await;
                 }
-                Seen::Deleted(pod) => _ = self.pods.borrow_mut().remove(&pod.metadata.uid),
+                ReflectorEvent::Deleted(pod) => _ = self.pods.borrow_mut().remove(&pod.metadata.uid),
             }
         }
     }
 
-    async fn sync(&self, pod: &Object) {
+    async fn sync(&self, pod: &PartialObject) {
         let (namespace, uid) = (format!("/api/v1/namespaces/{}", pod.metadata.namespace), &pod.metadata.uid);
         let path = format!("{namespace}/pods/{}", pod.metadata.name);
-        let (written, address) = self.hold(pod);
+        let (written, address) = self.track_pod(pod);
         if pod.metadata.deletion_timestamp.is_some() {
-            self.link
+            self.client
                 .write(
                     Method::DELETE,
                     &path,
@@ -151,7 +166,7 @@ impl Node {
                 .await;
         } else if !pod.is_ready() && !pod.has_succeeded() && pod.metadata.revision() >= written {
             if written == 0 {
-                self.link
+                self.client
                     .write(
                         Method::POST,
                         &format!("{namespace}/serviceaccounts/default/token"),
@@ -161,38 +176,42 @@ impl Node {
             }
             let [.., high, low] = self.number.to_be_bytes();
             let status = objects::pod_status(pod, &format!("10.{high}.{low}.{address}"));
-            if let Some(answer) = self.link.write(Method::PATCH, &format!("{path}/status"), &status).await {
-                self.wrote(uid, read(&answer).metadata.revision());
+            if let Some(response) = self.client.write(Method::PATCH, &format!("{path}/status"), &status).await
+            {
+                self.record_write(uid, decode(&response).metadata.revision());
             }
             if written == 0 {
-                self.link.write(Method::POST, &format!("{namespace}/events"), &objects::started(pod)).await;
+                self.client
+                    .write(Method::POST, &format!("{namespace}/events"), &objects::started_event(pod))
+                    .await;
             }
         }
     }
 
-    fn wrote(&self, uid: &str, revision: u64) {
-        self.pods.borrow_mut().get_mut(uid).into_iter().for_each(|held| held.written = revision);
-        self.trail.borrow_mut().written.push(revision);
-        self.world.borrow_mut().trail.written.push(revision);
+    fn record_write(&self, uid: &str, revision: u64) {
+        self.pods.borrow_mut().get_mut(uid).into_iter().for_each(|tracked| tracked.written = revision);
+        self.watch_checker.borrow_mut().written.push(revision);
+        self.observed.borrow_mut().watch_checker.written.push(revision);
     }
 
-    /// Takes note of a pod; answers the revision of our last write and the end of its address.
-    fn hold(&self, pod: &Object) -> (u64, u8) {
+    /// Tracks a pod. Returns the revision of its last status write and the last octet of its IP.
+    fn track_pod(&self, pod: &PartialObject) -> (u64, u8) {
         let mut pods = self.pods.borrow_mut();
-        let address = (2..u8::MAX).find(|free| pods.values().all(|held| held.address != *free)).unwrap_or(1);
-        let new = || Held {
+        let address =
+            (2..u8::MAX).find(|free| pods.values().all(|tracked| tracked.address != *free)).unwrap_or(1);
+        let new = || TrackedPod {
             revision: 0,
-            runs: pod.metadata.labels.wave != "job",
+            is_long_running: pod.metadata.labels.wave != "job",
             written: 0,
             address,
             _watches: self.watch_volumes(pod),
         };
-        let held = pods.entry(pod.metadata.uid.clone()).or_insert_with(new);
-        held.revision = pod.metadata.revision();
-        (held.written, held.address)
+        let tracked = pods.entry(pod.metadata.uid.clone()).or_insert_with(new);
+        tracked.revision = pod.metadata.revision();
+        (tracked.written, tracked.address)
     }
 
-    fn watch_volumes(&self, pod: &Object) -> JoinSet<()> {
+    fn watch_volumes(&self, pod: &PartialObject) -> JoinSet<()> {
         let mut watches = JoinSet::new();
         for volume in &pod.spec.volumes {
             let (plural, name) = match volume.name.split_once('-') {
@@ -204,12 +223,12 @@ impl Node {
                 "/api/v1/namespaces/{}/{plural}?fieldSelector=metadata.name%3D{name}&",
                 pod.metadata.namespace
             );
-            watches.spawn_local(Reflector::new(&self.link, path).ignore());
+            watches.spawn_local(Reflector::new(&self.client, path).discard_events());
         }
         watches
     }
 }
 
-fn read(object: &[u8]) -> Object {
+fn decode(object: &[u8]) -> PartialObject {
     serde_json::from_slice(object).unwrap_or_default()
 }

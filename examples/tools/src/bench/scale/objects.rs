@@ -1,16 +1,16 @@
-//! What the clients read of objects, and what a kubelet writes.
+//! Minimal object types for the clients to decode, and the objects that a kubelet writes.
 
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-/// The label of the simulated nodes, by which pods keep off the node of `cluster` itself.
-pub(super) const SIMULATED: &str = "example.com/simulated";
+/// The label of the simulated nodes. Pods select it to stay off the node of `cluster` itself.
+pub(super) const SIMULATED_LABEL: &str = "example.com/simulated";
 pub(super) const IMAGE: &str = "registry.k8s.io/pause:3.10.1";
 
-/// An object of any kind.
+/// The fields that the benchmark reads from an object of any kind.
 #[derive(Deserialize, Default)]
 #[serde(default)]
-pub(super) struct Object {
+pub(super) struct PartialObject {
     pub(super) metadata: Metadata,
     pub(super) spec: Spec,
     status: Status,
@@ -32,7 +32,7 @@ pub(super) struct Metadata {
 #[derive(Deserialize, Default)]
 #[serde(default)]
 pub(super) struct Labels {
-    /// Only the pods of the load have one: `first`, `second`, `daemon` or `job`.
+    /// The `wave` label, set only on the load's pods: `first`, `second`, `daemon` or `job`.
     pub(super) wave: String,
 }
 
@@ -45,7 +45,7 @@ pub(super) struct Spec {
 
 #[derive(Deserialize)]
 pub(super) struct Volume {
-    /// A pod's ConfigMap and Secret are named like their volumes, after `config-` and `secret-`.
+    /// The volume name: `config-` or `secret-`, followed by the name of the ConfigMap or Secret.
     pub(super) name: String,
 }
 
@@ -68,7 +68,7 @@ impl Metadata {
     }
 }
 
-impl Object {
+impl PartialObject {
     pub(super) fn is_ready(&self) -> bool {
         self.status
             .conditions
@@ -91,7 +91,7 @@ fn now() -> String {
 
 pub(super) fn node(number: usize) -> Value {
     let (name, zone) = (node_name(number), format!("zone-{}", number % 3));
-    let labels = json!({SIMULATED: "", "kubernetes.io/hostname": name, "kubernetes.io/os": "linux", "topology.kubernetes.io/zone": zone});
+    let labels = json!({SIMULATED_LABEL: "", "kubernetes.io/hostname": name, "kubernetes.io/os": "linux", "topology.kubernetes.io/zone": zone});
     json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": name, "labels": labels}, "status": node_status(number)})
 }
 
@@ -101,8 +101,8 @@ pub(super) fn node_status(number: usize) -> Value {
         json!({"type": name, "status": status, "reason": format!("Kubelet{name}"), "message": "as the kubelet has found it",
             "lastHeartbeatTime": now, "lastTransitionTime": now})
     });
-    let room = json!({"cpu": "16", "memory": "64Gi", "ephemeral-storage": "100Gi", "pods": "110"});
-    json!({"capacity": room, "allocatable": room, "conditions": conditions,
+    let capacity = json!({"cpu": "16", "memory": "64Gi", "ephemeral-storage": "100Gi", "pods": "110"});
+    json!({"capacity": capacity, "allocatable": capacity, "conditions": conditions,
         "addresses": [{"type": "InternalIP", "address": format!("198.18.{high}.{low}")}],
         "images": [{"names": [IMAGE], "sizeBytes": 320_448}],
         "nodeInfo": {"architecture": "amd64", "operatingSystem": "linux", "kubeletVersion": "v1.34.0"}})
@@ -116,8 +116,8 @@ pub(super) fn lease(name: &str, uid: &str, revision: Option<u64>) -> Value {
         "spec": {"holderIdentity": name, "leaseDurationSeconds": 40, "renewTime": now}})
 }
 
-/// The patch for a pod that runs, or that of a Job that has run.
-pub(super) fn pod_status(pod: &Object, address: &str) -> Value {
+/// Returns the status patch for a running pod, or for a Job's completed pod.
+pub(super) fn pod_status(pod: &PartialObject, address: &str) -> Value {
     let (now, runs) = (now(), pod.metadata.labels.wave != "job");
     let ready = if runs { "True" } else { "False" };
     let conditions = [
@@ -142,7 +142,7 @@ pub(super) fn pod_status(pod: &Object, address: &str) -> Value {
         "containerStatuses": [container]}})
 }
 
-pub(super) fn started(pod: &Object) -> Value {
+pub(super) fn started_event(pod: &PartialObject) -> Value {
     let (Metadata { name, namespace, uid, .. }, now) = (&pod.metadata, now());
     json!({"apiVersion": "v1", "kind": "Event", "metadata": {"name": format!("{name}.started")}, "type": "Normal", "reason": "Started",
         "involvedObject": {"apiVersion": "v1", "kind": "Pod", "name": name, "namespace": namespace, "uid": uid},
@@ -150,7 +150,7 @@ pub(super) fn started(pod: &Object) -> Value {
         "firstTimestamp": now, "lastTimestamp": now, "count": 1})
 }
 
-pub(super) fn token_request(pod: &Object) -> Value {
+pub(super) fn token_request(pod: &PartialObject) -> Value {
     let bound =
         json!({"apiVersion": "v1", "kind": "Pod", "name": pod.metadata.name, "uid": pod.metadata.uid});
     json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": {"expirationSeconds": 3607, "boundObjectRef": bound}})

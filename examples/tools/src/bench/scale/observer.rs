@@ -1,4 +1,4 @@
-//! An administrator who watches all pods and nodes.
+//! An admin client that watches all pods and nodes.
 
 use std::cell::RefCell;
 use std::collections::{HashMap, HashSet};
@@ -6,64 +6,65 @@ use std::rc::Rc;
 
 use tokio::time::Instant;
 
-use super::ledger::{Ledger, Trail};
-use super::link::Link;
-use super::objects::{Object, SIMULATED};
-use super::reflector::{Reflector, Seen};
+use super::client::SimulatedClient;
+use super::objects::{PartialObject, SIMULATED_LABEL};
+use super::reflector::{Reflector, ReflectorEvent};
+use super::stats::{ClientStats, WatchChecker};
 
-/// The pods of the load.
+/// The list path for the load's pods.
 pub(super) const PODS: &str = "/api/v1/pods?labelSelector=wave&";
 
 #[derive(Default)]
-pub(super) struct World {
-    /// By uid.
-    pub(super) pods: HashMap<String, Known>,
-    /// Pods that are ready or have succeeded, by wave.
+pub(super) struct ObservedState {
+    /// The observed pods, by UID.
+    pub(super) pods: HashMap<String, ObservedPod>,
+    /// The number of ready or succeeded pods, by wave.
     done: HashMap<String, usize>,
-    pub(super) trail: Trail,
+    pub(super) watch_checker: WatchChecker,
     pub(super) ready_nodes: HashSet<String>,
-    /// The nodes that are stopped on purpose.
+    /// The nodes that were stopped on purpose.
     pub(super) lost: HashSet<String>,
-    /// How often another one has become NotReady.
+    /// How often a node that was not stopped became NotReady.
     pub(super) false_alarms: usize,
 }
 
-pub(super) struct Known {
+pub(super) struct ObservedPod {
     pub(super) revision: u64,
-    /// Its wave, while it is ready or has succeeded.
+    /// The pod's wave, while it is ready or has succeeded.
     done: Option<String>,
-    /// Until it is so for the first time.
+    /// When the pod was first seen. Cleared once it is first ready or has succeeded.
     created: Option<Instant>,
 }
 
-impl World {
+impl ObservedState {
     pub(super) fn done(&self, wave: &str) -> usize {
         self.done.get(wave).copied().unwrap_or_default()
     }
 
-    fn apply(&mut self, pod: Object, ledger: &Ledger) {
+    fn apply(&mut self, pod: PartialObject, stats: &ClientStats) {
         let is_done = (pod.is_ready() || pod.has_succeeded()) && pod.metadata.deletion_timestamp.is_none();
-        let mut created = self.remove(&pod.metadata.uid).map_or(Some(Instant::now()), |known| known.created);
+        let mut created =
+            self.remove(&pod.metadata.uid).map_or(Some(Instant::now()), |observed| observed.created);
         let (revision, done) = (pod.metadata.revision(), is_done.then_some(pod.metadata.labels.wave));
         if let Some(wave) = &done {
             *self.done.entry(wave.clone()).or_default() += 1;
-            ledger.starts.borrow_mut().extend(created.take().map(|created| created.elapsed()));
+            stats.pod_startup_latencies.borrow_mut().extend(created.take().map(|created| created.elapsed()));
         }
-        self.pods.insert(pod.metadata.uid, Known { revision, done, created });
+        self.pods.insert(pod.metadata.uid, ObservedPod { revision, done, created });
     }
 
-    fn remove(&mut self, uid: &str) -> Option<Known> {
-        let known = self.pods.remove(uid)?;
-        known
+    fn remove(&mut self, uid: &str) -> Option<ObservedPod> {
+        let observed = self.pods.remove(uid)?;
+        observed
             .done
             .as_ref()
             .and_then(|wave| self.done.get_mut(wave))
             .into_iter()
             .for_each(|count| *count -= 1);
-        Some(known)
+        Some(observed)
     }
 
-    fn node(&mut self, node: Object) {
+    fn apply_node(&mut self, node: PartialObject) {
         if node.is_ready() {
             self.ready_nodes.insert(node.metadata.name);
         } else if self.ready_nodes.remove(&node.metadata.name) {
@@ -72,32 +73,36 @@ impl World {
     }
 }
 
-pub(super) async fn follow_pods(link: Rc<Link>, world: Rc<RefCell<World>>) {
-    let mut pods = Reflector::new(&link, PODS);
+pub(super) async fn watch_pods(client: Rc<SimulatedClient>, state: Rc<RefCell<ObservedState>>) {
+    let mut pods = Reflector::new(&client, PODS);
     loop {
-        let seen = pods.next().await;
-        let mut world = world.borrow_mut();
-        match seen {
-            Seen::Listed(all, revision) => {
-                world.trail.list(revision);
-                (world.pods, world.done) = Default::default();
-                all.into_iter().for_each(|pod| world.apply(pod, &Ledger::default()));
+        let event = pods.next().await;
+        let mut state = state.borrow_mut();
+        match event {
+            ReflectorEvent::Listed(all, revision) => {
+                state.watch_checker.record_list(revision);
+                (state.pods, state.done) = Default::default();
+                all.into_iter().for_each(|pod| state.apply(pod, &ClientStats::default()));
             }
-            Seen::Applied(pod) => {
-                world.trail.event(pod.metadata.revision());
-                world.apply(pod, &link.ledger);
+            ReflectorEvent::Applied(pod) => {
+                state.watch_checker.record_event(pod.metadata.revision());
+                state.apply(pod, &client.stats);
             }
-            Seen::Deleted(pod) => _ = world.remove(&pod.metadata.uid),
+            ReflectorEvent::Deleted(pod) => _ = state.remove(&pod.metadata.uid),
         }
     }
 }
 
-pub(super) async fn follow_nodes(link: Rc<Link>, world: Rc<RefCell<World>>) {
-    let mut nodes = Reflector::new(&link, format!("/api/v1/nodes?labelSelector={SIMULATED}&"));
+pub(super) async fn watch_nodes(client: Rc<SimulatedClient>, state: Rc<RefCell<ObservedState>>) {
+    let mut nodes = Reflector::new(&client, format!("/api/v1/nodes?labelSelector={SIMULATED_LABEL}&"));
     loop {
         match nodes.next().await {
-            Seen::Listed(all, _) => all.into_iter().for_each(|node| world.borrow_mut().node(node)),
-            Seen::Applied(node) | Seen::Deleted(node) => world.borrow_mut().node(node),
+            ReflectorEvent::Listed(all, _) => {
+                all.into_iter().for_each(|node| state.borrow_mut().apply_node(node))
+            }
+            ReflectorEvent::Applied(node) | ReflectorEvent::Deleted(node) => {
+                state.borrow_mut().apply_node(node)
+            }
         }
     }
 }

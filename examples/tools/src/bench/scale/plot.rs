@@ -1,8 +1,8 @@
-//! The curves as SVG.
+//! Plots the scale benchmark's results as SVG.
 
-use crate::figures::Figure;
+use crate::measurement::Measurement;
 
-/// The figure of each panel, and its title.
+/// The measurement name and title of each panel.
 const PANELS: [(&str, &str); 4] = [
     ("cpu-per-pod-ms", "CPU for a pod, ms"),
     ("create-peak-mib", "peak memory, MiB"),
@@ -12,7 +12,7 @@ const PANELS: [(&str, &str); 4] = [
 const WIDTH: usize = 240;
 const BASE: f64 = 190.0;
 
-pub(super) fn svg(sizes: &[usize], figures: &[Figure]) -> String {
+pub(super) fn svg(sizes: &[usize], figures: &[Measurement]) -> String {
     let panels = PANELS.iter().enumerate().map(|(at, (name, title))| {
         let find = |size: &usize| {
             Some((*size, figures.iter().find(|figure| figure.name == format!("{size}-{name}"))?))
@@ -30,15 +30,15 @@ pub(super) fn svg(sizes: &[usize], figures: &[Figure]) -> String {
     )
 }
 
-/// Both axes are linear and start at zero.
-fn panel(title: &str, points: &[(usize, &Figure)]) -> String {
+/// Draws one panel. Both axes are linear and start at zero.
+fn panel(title: &str, points: &[(usize, &Measurement)]) -> String {
     let widest = points.iter().map(|(size, _)| *size).max().unwrap_or(1) as f64;
     let highest = points
         .iter()
         .map(|(_, figure)| figure.ours.max(figure.peer.unwrap_or(0.0)))
         .fold(f64::MIN_POSITIVE, f64::max);
     let x = |size: usize| 20.0 + 190.0 * size as f64 / widest;
-    let curve = |colour: &str, value: fn(&Figure) -> Option<f64>| {
+    let curve = |colour: &str, value: fn(&Measurement) -> Option<f64>| {
         let values = points.iter().filter_map(|(size, figure)| Some((x(*size), value(figure)?)));
         let marks: Vec<_> = values.map(|(x, value)| (x, BASE - 140.0 * value / highest, value)).collect();
         let line: String = marks.iter().map(|(x, y, _)| format!("{x:.0},{y:.0} ")).collect();
@@ -67,9 +67,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_value_is_a_labelled_point() {
-        let figures =
-            [Figure::new("500-cpu-per-pod-ms", 2.5).beside(50.0), Figure::new("5000-cpu-per-pod-ms", 3.0)];
+    fn plot_draws_labelled_point_per_value() {
+        let figures = [
+            Measurement::new("500-cpu-per-pod-ms", 2.5).with_peer(50.0),
+            Measurement::new("5000-cpu-per-pod-ms", 3.0),
+        ];
         let svg = svg(&[500, 5000], &figures);
         assert_eq!(svg.matches("<circle").count(), 3);
         assert!(

@@ -1,4 +1,4 @@
-//! List and watch, as client-go does.
+//! Lists and watches like client-go's reflector.
 
 use std::rc::Rc;
 
@@ -8,48 +8,49 @@ use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use serde::Deserialize;
 
-use super::link::{JSON, Link};
-use super::objects::{Metadata, Object};
+use super::client::{JSON, SimulatedClient};
+use super::objects::{Metadata, PartialObject};
 
-pub(super) enum Seen {
-    /// Everything, at a revision.
-    Listed(Vec<Object>, u64),
-    Applied(Object),
-    Deleted(Object),
+pub(super) enum ReflectorEvent {
+    /// A full list and its resourceVersion.
+    Listed(Vec<PartialObject>, u64),
+    Applied(PartialObject),
+    Deleted(PartialObject),
 }
 
 #[derive(Deserialize)]
-struct Page {
+struct ListPage {
     metadata: Metadata,
-    items: Vec<Object>,
+    items: Vec<PartialObject>,
 }
 
 #[derive(Deserialize)]
-struct Event<'a> {
+struct WatchEvent<'a> {
     #[serde(rename = "type")]
     kind: &'a str,
-    object: Object,
+    object: PartialObject,
 }
 
 pub(super) struct Reflector {
-    link: Rc<Link>,
-    /// Ends in `?` or `&`.
+    client: Rc<SimulatedClient>,
+    /// The request path, ending in `?` or `&`.
     path: String,
     revision: Option<u64>,
     stream: Option<Incoming>,
     unread: BytesMut,
 }
 
-/// A collection in pages of 500, and its revision. `path` ends in `?` or `&`.
-pub(super) async fn list(link: &Link, path: &str) -> (Vec<Object>, u64) {
+/// Lists a collection in pages of 500, and returns it with its resourceVersion. `path` ends in `?` or `&`.
+pub(super) async fn list(client: &SimulatedClient, path: &str) -> (Vec<PartialObject>, u64) {
     let (mut all, mut token) = (Vec::new(), String::new());
     loop {
-        let (_, page, _) =
-            link.insist(&Method::GET, &format!("{path}limit=500&continue={token}"), Bytes::new()).await;
-        let Ok(Page { metadata, items }) = serde_json::from_slice(&page) else {
-            // Expired, or the Node authorizer does not know of the pod yet.
+        let (_, page, _) = client
+            .send_with_retry(&Method::GET, &format!("{path}limit=500&continue={token}"), Bytes::new())
+            .await;
+        let Ok(ListPage { metadata, items }) = serde_json::from_slice(&page) else {
+            // The continue token has expired, or the Node authorizer does not know the pod yet.
             (all, token) = Default::default();
-            link.back_off().await;
+            client.back_off().await;
             continue;
         };
         all.extend(items);
@@ -61,9 +62,9 @@ pub(super) async fn list(link: &Link, path: &str) -> (Vec<Object>, u64) {
 }
 
 impl Reflector {
-    pub(super) fn new(link: &Rc<Link>, path: impl Into<String>) -> Self {
+    pub(super) fn new(client: &Rc<SimulatedClient>, path: impl Into<String>) -> Self {
         Self {
-            link: Rc::clone(link),
+            client: Rc::clone(client),
             path: path.into(),
             revision: None,
             stream: None,
@@ -71,46 +72,46 @@ impl Reflector {
         }
     }
 
-    /// Follows for the load alone.
-    pub(super) async fn ignore(mut self) {
+    /// Watches and discards all events, only to generate load.
+    pub(super) async fn discard_events(mut self) {
         loop {
             self.next().await;
         }
     }
 
-    pub(super) async fn next(&mut self) -> Seen {
+    pub(super) async fn next(&mut self) -> ReflectorEvent {
         loop {
             let Some(revision) = self.revision else {
-                let (objects, revision) = list(&self.link, &self.path).await;
+                let (objects, revision) = list(&self.client, &self.path).await;
                 self.revision = Some(revision);
-                return Seen::Listed(objects, revision);
+                return ReflectorEvent::Listed(objects, revision);
             };
-            let line = self.line(revision).await;
-            let event = line.as_deref().and_then(|line| serde_json::from_slice::<Event<'_>>(line).ok());
-            let Some(Event { kind, object }) = event.filter(|event| event.kind != "ERROR") else {
-                self.lost(line.is_some()).await;
+            let line = self.next_line(revision).await;
+            let event = line.as_deref().and_then(|line| serde_json::from_slice::<WatchEvent<'_>>(line).ok());
+            let Some(WatchEvent { kind, object }) = event.filter(|event| event.kind != "ERROR") else {
+                self.reset(line.is_some()).await;
                 continue;
             };
             self.revision = Some(object.metadata.revision());
             match kind {
                 "BOOKMARK" => {}
-                "DELETED" => return Seen::Deleted(object),
-                _ => return Seen::Applied(object),
+                "DELETED" => return ReflectorEvent::Deleted(object),
+                _ => return ReflectorEvent::Applied(object),
             }
         }
     }
 
-    async fn lost(&mut self, is_expired: bool) {
+    async fn reset(&mut self, is_expired: bool) {
         (self.stream, self.unread) = Default::default();
         if is_expired {
             self.revision = None;
-            self.link.ledger.relists.update(|count| count + 1);
+            self.client.stats.relists.update(|count| count + 1);
         }
-        self.link.back_off().await;
+        self.client.back_off().await;
     }
 
-    /// The next event; `None` when the watch has ended or cannot begin.
-    async fn line(&mut self, revision: u64) -> Option<BytesMut> {
+    /// Returns the next event's line, or `None` if the watch has ended or cannot start.
+    async fn next_line(&mut self, revision: u64) -> Option<BytesMut> {
         loop {
             if let Some(end) = memchr::memchr(b'\n', &self.unread) {
                 return Some(self.unread.split_to(end + 1));
@@ -119,7 +120,7 @@ impl Reflector {
                 let path =
                     format!("{}watch=1&allowWatchBookmarks=true&resourceVersion={revision}", self.path);
                 self.stream =
-                    Some(self.link.send(&Method::GET, &path, JSON, Bytes::new()).await.ok()?.into_body());
+                    Some(self.client.send(&Method::GET, &path, JSON, Bytes::new()).await.ok()?.into_body());
             }
             self.unread.extend_from_slice(self.stream.as_mut()?.frame().await?.ok()?.data_ref()?);
         }

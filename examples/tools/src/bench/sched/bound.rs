@@ -1,4 +1,4 @@
-//! How many pods have a node, as the API server tells it.
+//! Counts bound pods by watching the API server.
 
 use futures::{AsyncBufReadExt, TryStreamExt};
 use k8s_openapi::api::core::v1::Pod;
@@ -10,19 +10,20 @@ use tokio::task::JoinSet;
 
 use crate::Failure;
 
-/// Counts the pods that are bound from its beginning on.
+/// Counts the pods that are bound after it starts.
 #[derive(Debug)]
-pub(super) struct Bound {
+pub(super) struct BoundPodCounter {
     count: watch::Receiver<usize>,
     _task: JoinSet<()>,
 }
 
-impl Bound {
-    /// Begins with the pods that are bound next.
-    pub(super) async fn after_now(client: &Client) -> Result<Self, Failure> {
+impl BoundPodCounter {
+    /// Starts counting from the current resourceVersion.
+    pub(super) async fn start(client: &Client) -> Result<Self, Failure> {
         let pods = Api::<Pod>::all(client.clone()).list_metadata(&ListParams::default().limit(1)).await?;
         let version = pods.metadata.resource_version.unwrap_or_default();
-        // A pod comes into such a watch when it gets its node. Nothing has to be read of it for that to be counted.
+        // With this field selector, a pod is `ADDED` when it is bound, so events can be counted without
+        // decoding them.
         let params = WatchParams::default().fields("spec.nodeName!=");
         let request = Request::new("/api/v1/pods").watch(&params, &version)?;
         let mut lines = client.request_stream(request).await?.lines();
@@ -38,13 +39,13 @@ impl Bound {
         Ok(Self { count, _task: task })
     }
 
-    /// Waits until there are so many.
-    pub(super) async fn reach(&mut self, number: usize) -> Result<(), Failure> {
+    /// Waits until `number` pods are bound.
+    pub(super) async fn wait_for(&mut self, number: usize) -> Result<(), Failure> {
         let reached = self.count.wait_for(|count| *count >= number).await;
         reached.map(drop).map_err(|_| "the watch for pods was cut".into())
     }
 
-    pub(super) fn now(&self) -> usize {
+    pub(super) fn current(&self) -> usize {
         *self.count.borrow()
     }
 }

@@ -1,81 +1,87 @@
-//! Until a server answers.
+//! Benchmarks the time from process start to the first response.
 
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use super::client::Connection;
-use super::compare::{Better, Workload};
+use super::client::GrpcConnection;
+use super::compare::{OptimizationGoal, Workload};
 use super::machine;
-use super::programs::{Program, Server};
-use super::range::Filled;
+use super::programs::{StoreBinary, StoreCluster};
+use super::range::PopulatedStore;
 use crate::Failure;
 
-/// How long a server is left alone before its memory is looked at.
-const IDLE: Duration = Duration::from_secs(1);
-/// Keys of 4 KiB in one GiB.
-const GIB: usize = 1 << 18;
+/// How long a server idles before its memory is read.
+const IDLE_TIME: Duration = Duration::from_secs(1);
+/// The number of 4 KiB values in 1 GiB.
+const KEYS_PER_GIB: usize = 1 << 18;
 
-/// A server without data, from the start of its process to the first answer; and what it takes when it has nothing to do.
-pub(super) struct Empty;
+/// Measures an empty server's time to first response, and its idle memory.
+pub(super) struct EmptyStartWorkload;
 
-impl Workload for Empty {
-    type Ready = Program;
+impl Workload for EmptyStartWorkload {
+    type Ready = StoreBinary;
 
-    fn figures(&self) -> Vec<(String, Better)> {
-        vec![("start-empty-ms".into(), Better::Less), ("idle-rss-mib".into(), Better::Less)]
+    fn measurements(&self) -> Vec<(String, OptimizationGoal)> {
+        vec![
+            ("start-empty-ms".into(), OptimizationGoal::Minimize),
+            ("idle-rss-mib".into(), OptimizationGoal::Minimize),
+        ]
     }
 
-    async fn prepare(&self, program: &Program) -> Result<Program, Failure> {
+    async fn prepare(&self, program: &StoreBinary) -> Result<StoreBinary, Failure> {
         Ok(program.clone())
     }
 
-    async fn sample(&self, program: &mut Program) -> Result<Vec<f64>, Failure> {
+    async fn sample(&self, program: &mut StoreBinary) -> Result<Vec<f64>, Failure> {
         let started = Instant::now();
-        let server = Server::start(program, 1)?;
-        let answered = until_answered(&server, started).await?;
-        sleep(IDLE).await;
-        Ok(vec![answered, resident(&server)?])
+        let server = StoreCluster::start(program, 1)?;
+        let startup_ms = time_to_first_response(&server, started).await?;
+        sleep(IDLE_TIME).await;
+        Ok(vec![startup_ms, resident(&server)?])
     }
 }
 
-/// A server with 1 GiB of values, started again.
-pub(super) struct Full;
+/// Measures the restart of a server that holds 1 GiB of values.
+pub(super) struct RestartWorkload;
 
-impl Workload for Full {
-    type Ready = Filled;
+impl Workload for RestartWorkload {
+    type Ready = PopulatedStore;
 
-    fn figures(&self) -> Vec<(String, Better)> {
-        vec![("start-1g-ms".into(), Better::Less), ("rss-1g-mib".into(), Better::Less)]
+    fn measurements(&self) -> Vec<(String, OptimizationGoal)> {
+        vec![
+            ("start-1g-ms".into(), OptimizationGoal::Minimize),
+            ("rss-1g-mib".into(), OptimizationGoal::Minimize),
+        ]
     }
 
-    fn pairs(&self, asked: usize) -> usize {
-        asked.min(4)
+    fn pairs(&self, requested: usize) -> usize {
+        requested.min(4)
     }
 
-    async fn prepare(&self, program: &Program) -> Result<Filled, Failure> {
-        let mut filled = Filled::start(program, GIB).await?;
-        filled.server.stop()?;
-        Ok(filled)
+    async fn prepare(&self, program: &StoreBinary) -> Result<PopulatedStore, Failure> {
+        let mut populated = PopulatedStore::start(program, KEYS_PER_GIB).await?;
+        populated.server.stop()?;
+        Ok(populated)
     }
 
-    async fn sample(&self, filled: &mut Filled) -> Result<Vec<f64>, Failure> {
+    async fn sample(&self, populated: &mut PopulatedStore) -> Result<Vec<f64>, Failure> {
         let started = Instant::now();
-        filled.server.restart()?;
-        let answered = until_answered(&filled.server, started).await?;
-        let resident = resident(&filled.server)?;
-        // The other one is not to share the machine with it.
-        filled.server.stop()?;
-        Ok(vec![answered, resident])
+        populated.server.restart()?;
+        let startup_ms = time_to_first_response(&populated.server, started).await?;
+        let resident = resident(&populated.server)?;
+        // Stops the server so that it does not compete with the other one.
+        populated.server.stop()?;
+        Ok(vec![startup_ms, resident])
     }
 }
 
-/// In milliseconds.
-async fn until_answered(server: &Server, started: Instant) -> Result<f64, Failure> {
-    Connection::first(server.addresses().first().ok_or("no member")?).await?;
+/// Waits for the first response and returns the milliseconds since `started`.
+async fn time_to_first_response(server: &StoreCluster, started: Instant) -> Result<f64, Failure> {
+    GrpcConnection::connect_when_ready(server.addresses().first().ok_or("no member")?).await?;
     Ok(started.elapsed().as_secs_f64() * 1e3)
 }
 
-fn resident(server: &Server) -> Result<f64, Failure> {
+fn resident(server: &StoreCluster) -> Result<f64, Failure> {
     machine::memory(*server.pids().first().ok_or("no member")?, "VmRSS")
 }

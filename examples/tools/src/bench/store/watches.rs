@@ -1,4 +1,4 @@
-//! Many watchers of the same keys.
+//! Benchmarks many watchers of the same keys.
 
 use std::cell::Cell;
 
@@ -6,71 +6,72 @@ use bytes::Bytes;
 use futures::future::{try_join, try_join_all};
 use tokio::time::Instant;
 
-use super::client::{Answers, Connection};
-use super::compare::{Better, Workload};
+use super::client::{GrpcConnection, ResponseStream};
+use super::compare::{OptimizationGoal, Workload};
 use super::machine;
-use super::programs::{Program, Server};
+use super::programs::{StoreBinary, StoreCluster};
 use super::txns::{CONNECTIONS, write};
-use super::wire::{self, Field, Message, fields};
+use super::wire::{self, FieldValue, MessageBuilder, fields};
 use crate::Failure;
 
 const WATCHERS: usize = 10_000;
-/// Watchers on one stream: those of one client share one, as etcd's own client has it.
-const ON_A_STREAM: usize = 125;
+/// The watchers per gRPC stream. As in etcd's client, one client's watchers share a stream.
+const WATCHERS_PER_STREAM: usize = 125;
 const PUTS: u64 = 50;
 
-/// 10,000 watchers of one prefix and a client that writes 256 bytes again and again.
-pub(super) struct Watches;
+/// 10,000 watchers of one prefix, and one client that repeatedly writes 256 bytes.
+pub(super) struct WatchWorkload;
 
-/// A server and everybody who watches it.
-pub(super) struct Watched {
-    server: Server,
-    writer: Connection,
-    streams: Vec<Stream>,
+/// A server with its writer and watch streams.
+pub(super) struct WatchFixture {
+    server: StoreCluster,
+    writer: GrpcConnection,
+    streams: Vec<WatchStream>,
     written: u64,
-    /// Resident memory that each watcher takes, in bytes.
-    each: f64,
+    /// The server's RSS growth per watcher, in bytes.
+    bytes_per_watcher: f64,
 }
 
-/// A stream of watchers.
-struct Stream {
-    answers: Answers,
-    /// The stream ends with it.
+/// A gRPC watch stream that carries several watchers.
+struct WatchStream {
+    responses: ResponseStream,
+    /// The request half of the stream. Dropping it closes the stream.
     _requests: h2::SendStream<Bytes>,
-    /// What each watcher has seen last.
+    /// The last sequence number that each watcher received.
     seen: Vec<u64>,
 }
 
-impl Workload for Watches {
-    type Ready = Watched;
+impl Workload for WatchWorkload {
+    type Ready = WatchFixture;
 
-    fn figures(&self) -> Vec<(String, Better)> {
+    fn measurements(&self) -> Vec<(String, OptimizationGoal)> {
         let name = |what: &str| format!("watch-10k{what}");
         vec![
-            (name(""), Better::More),
-            (name("-cpu-us"), Better::Less),
-            (name("-puts"), Better::More),
-            (name("-bytes"), Better::Less),
+            (name(""), OptimizationGoal::Maximize),
+            (name("-cpu-us"), OptimizationGoal::Minimize),
+            (name("-puts"), OptimizationGoal::Maximize),
+            (name("-bytes"), OptimizationGoal::Minimize),
         ]
     }
 
-    async fn prepare(&self, program: &Program) -> Result<Watched, Failure> {
-        let server = Server::start(program, 1)?;
-        let connections = Connection::several(&server.addresses(), CONNECTIONS + 1).await?;
+    async fn prepare(&self, program: &StoreBinary) -> Result<WatchFixture, Failure> {
+        let server = StoreCluster::start(program, 1)?;
+        let connections = GrpcConnection::connect_many(&server.addresses(), CONNECTIONS + 1).await?;
         let (writer, connections) = connections.split_first().ok_or("no connection")?;
         write(writer, b"/watched/other", &[0; 8]).await?;
         let pid = *server.pids().first().ok_or("no member")?;
         let before = machine::memory(pid, "VmRSS")?;
         let mut streams = Vec::new();
-        for connection in connections.iter().cycle().take(WATCHERS / ON_A_STREAM) {
-            streams.push(Stream::open(connection).await?);
+        for connection in connections.iter().cycle().take(WATCHERS / WATCHERS_PER_STREAM) {
+            streams.push(WatchStream::open(connection).await?);
         }
-        let each = (machine::memory(pid, "VmRSS")? - before) * f64::from(1 << 20) / WATCHERS as f64;
-        Ok(Watched { server, writer: writer.clone(), streams, written: 0, each })
+        let bytes_per_watcher =
+            (machine::memory(pid, "VmRSS")? - before) * f64::from(1 << 20) / WATCHERS as f64;
+        Ok(WatchFixture { server, writer: writer.clone(), streams, written: 0, bytes_per_watcher })
     }
 
-    /// Events per second, processor time per event, puts per second while all that happens, and memory per watcher.
-    async fn sample(&self, ready: &mut Watched) -> Result<Vec<f64>, Failure> {
+    /// Measures events per second, CPU time per event, concurrent puts per second, and memory per watcher.
+    async fn sample(&self, ready: &mut WatchFixture) -> Result<Vec<f64>, Failure> {
         let (started, cpu, from) = (Instant::now(), ready.server.cpu()?, ready.written);
         let took = Cell::new(0.0);
         let writing = async {
@@ -87,45 +88,49 @@ impl Workload for Watches {
         ready.written += PUTS;
         let (seconds, cpu) = (started.elapsed().as_secs_f64(), ready.server.cpu()? - cpu);
         let events = (WATCHERS as u64 * PUTS) as f64;
-        Ok(vec![events / seconds, cpu * 1e6 / events, PUTS as f64 / took.get(), ready.each])
+        Ok(vec![events / seconds, cpu * 1e6 / events, PUTS as f64 / took.get(), ready.bytes_per_watcher])
     }
 }
 
-impl Stream {
-    async fn open(connection: &Connection) -> Result<Self, Failure> {
+impl WatchStream {
+    async fn open(connection: &GrpcConnection) -> Result<Self, Failure> {
         let create = || {
-            let create = Message::default().bytes(1, b"/watched/").bytes(2, b"/watched0");
-            Message::default().message(1, create).framed()
+            let create = MessageBuilder::default().bytes(1, b"/watched/").bytes(2, b"/watched0");
+            MessageBuilder::default().message(1, create).framed()
         };
-        let creates: Vec<_> = (0..ON_A_STREAM).map(|_| create()).collect();
-        let (mut answers, requests) =
+        let creates: Vec<_> = (0..WATCHERS_PER_STREAM).map(|_| create()).collect();
+        let (mut responses, requests) =
             connection.stream("/etcdserverpb.Watch/Watch", creates.concat().into()).await?;
         let mut created = 0;
-        while created < ON_A_STREAM {
-            answers
-                .next(|answer| {
+        while created < WATCHERS_PER_STREAM {
+            responses
+                .next(|response| {
                     created += 1;
-                    if wire::number(answer, 3)? == 1 { Ok(()) } else { Err("a watch was not created".into()) }
+                    if wire::number(response, 3)? == 1 {
+                        Ok(())
+                    } else {
+                        Err("a watch was not created".into())
+                    }
                 })
                 .await?;
         }
-        Ok(Self { answers, _requests: requests, seen: vec![0; ON_A_STREAM] })
+        Ok(Self { responses, _requests: requests, seen: vec![0; WATCHERS_PER_STREAM] })
     }
 
-    /// Reads until every watcher has seen every number up to `last`, each once and in order.
+    /// Reads until every watcher has received each sequence number up to `last`, exactly once and in order.
     async fn read_to(&mut self, last: u64) -> Result<(), Failure> {
         self.seen.iter_mut().filter(|seen| **seen == 0).for_each(|seen| *seen = last - PUTS);
-        let mut left = PUTS * ON_A_STREAM as u64;
+        let mut left = PUTS * WATCHERS_PER_STREAM as u64;
         let seen = &mut self.seen;
         while left > 0 {
-            self.answers
-                .next(|answer| {
-                    let watcher = usize::try_from(wire::number(answer, 2)?)?;
+            self.responses
+                .next(|response| {
+                    let watcher = usize::try_from(wire::number(response, 2)?)?;
                     let seen = seen.get_mut(watcher).ok_or("an unknown watcher")?;
-                    fields(answer, |field, event| match (field, event) {
-                        (11, Field::Bytes(event)) => {
+                    fields(response, |field, event| match (field, event) {
+                        (11, FieldValue::Bytes(event)) => {
                             left = left.checked_sub(1).ok_or("too many events")?;
-                            check(event, seen)
+                            check_event(event, seen)
                         }
                         _ => Ok(()),
                     })
@@ -136,8 +141,8 @@ impl Stream {
     }
 }
 
-/// The event of the next number after `seen`.
-fn check(event: &[u8], seen: &mut u64) -> Result<(), Failure> {
+/// Checks that an event carries the sequence number after `seen`, and advances `seen`.
+fn check_event(event: &[u8], seen: &mut u64) -> Result<(), Failure> {
     let value = wire::bytes(wire::bytes(event, 2)?, 5)?;
     let number = value.first_chunk().map_or(0, |number| u64::from_be_bytes(*number));
     if number != *seen + 1 {

@@ -1,21 +1,22 @@
-//! As much of etcd's encoding as the load needs: generated messages would cost it more than the servers spend.
+//! A minimal protobuf codec for etcd's messages. Generated code would cost the load generator more CPU than
+//! the servers use.
 
 use bytes::Bytes;
 
 use crate::Failure;
 
-/// A message being written; a field that is 0 or empty is left out, as it is by everybody.
+/// A protobuf message builder. As in proto3, zero and empty fields are omitted.
 #[derive(Debug, Default)]
-pub(super) struct Message(Vec<u8>);
+pub(super) struct MessageBuilder(Vec<u8>);
 
-/// What a field holds.
+/// The value of a protobuf field: a varint or length-delimited bytes.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) enum Field<'a> {
+pub(super) enum FieldValue<'a> {
     Number(i64),
     Bytes(&'a [u8]),
 }
 
-impl Message {
+impl MessageBuilder {
     pub(super) fn number(mut self, field: u8, number: i64) -> Self {
         if number != 0 {
             self.0.push(field << 3);
@@ -37,7 +38,7 @@ impl Message {
         self.bytes(field, &message.0)
     }
 
-    /// The message as gRPC sends it: whether it is compressed, its length, itself.
+    /// Returns the message in a gRPC frame: the compression flag, the length and the payload.
     pub(super) fn framed(self) -> Bytes {
         let length = u32::try_from(self.0.len()).unwrap_or(u32::MAX);
         [&[0], length.to_be_bytes().as_slice(), &self.0].concat().into()
@@ -55,17 +56,17 @@ impl Message {
 /// Calls `visit` with each field of a message.
 pub(super) fn fields<'a>(
     mut message: &'a [u8],
-    mut visit: impl FnMut(u64, Field<'a>) -> Result<(), Failure>,
+    mut visit: impl FnMut(u64, FieldValue<'a>) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     while !message.is_empty() {
         let tag = varint(&mut message)?;
         let field = match tag & 7 {
-            0 => Field::Number(varint(&mut message)?.cast_signed()),
+            0 => FieldValue::Number(varint(&mut message)?.cast_signed()),
             2 => {
                 let length = usize::try_from(varint(&mut message)?)?;
                 let (bytes, rest) = message.split_at_checked(length).ok_or("a message is cut")?;
                 message = rest;
-                Field::Bytes(bytes)
+                FieldValue::Bytes(bytes)
             }
             other => return Err(format!("wire type {other} is not in etcd's messages").into()),
         };
@@ -87,11 +88,11 @@ fn varint(message: &mut &[u8]) -> Result<u64, Failure> {
     Err("a number is too long".into())
 }
 
-/// The number in a field, 0 if it is left out.
-pub(super) fn number(message: &[u8], wanted: u64) -> Result<i64, Failure> {
+/// Returns an integer field, or 0 if it is absent.
+pub(super) fn number(message: &[u8], field_number: u64) -> Result<i64, Failure> {
     let mut found = 0;
     fields(message, |field, value| {
-        if let (true, Field::Number(number)) = (field == wanted, value) {
+        if let (true, FieldValue::Number(number)) = (field == field_number, value) {
             found = number;
         }
         Ok(())
@@ -99,11 +100,11 @@ pub(super) fn number(message: &[u8], wanted: u64) -> Result<i64, Failure> {
     Ok(found)
 }
 
-/// The bytes in a field, empty if it is left out.
-pub(super) fn bytes(message: &[u8], wanted: u64) -> Result<&[u8], Failure> {
+/// Returns a bytes field, or an empty slice if it is absent.
+pub(super) fn bytes(message: &[u8], field_number: u64) -> Result<&[u8], Failure> {
     let mut found = &[][..];
     fields(message, |field, value| {
-        if let (true, Field::Bytes(bytes)) = (field == wanted, value) {
+        if let (true, FieldValue::Bytes(bytes)) = (field == field_number, value) {
             found = bytes;
         }
         Ok(())
@@ -111,9 +112,9 @@ pub(super) fn bytes(message: &[u8], wanted: u64) -> Result<&[u8], Failure> {
     Ok(found)
 }
 
-/// The revision that an answer's header tells.
-pub(super) fn revision(answer: &[u8]) -> Result<i64, Failure> {
-    number(bytes(answer, 1)?, 3)
+/// Returns the revision in a response's header.
+pub(super) fn revision(response: &[u8]) -> Result<i64, Failure> {
+    number(bytes(response, 1)?, 3)
 }
 
 #[cfg(test)]
@@ -121,9 +122,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_is_read() {
-        let header = Message::default().number(3, 300);
-        let message = Message::default().message(1, header).number(2, -1).bytes(5, b"value").framed();
+    fn protobuf_fields_round_trip() {
+        let header = MessageBuilder::default().number(3, 300);
+        let message = MessageBuilder::default().message(1, header).number(2, -1).bytes(5, b"value").framed();
         assert_eq!(message.get(..5), Some(&[0, 0, 0, 0, 23][..]));
         let message = &message[5..];
         assert_eq!(revision(message).unwrap(), 300);

@@ -1,35 +1,36 @@
-//! Where two schedulers differ.
+//! Finds the differences between two schedulers' decisions.
 
 use std::fmt::Debug;
 
-use super::outcome::Outcome;
-use super::picture::Advice;
+use super::outcome::SchedulingOutcome;
+use super::prediction::SchedulingPrediction;
 
-/// Both outcomes for a pod, and what the library says of it.
+/// Both schedulers' outcomes for a pod, and the scheduling library's prediction.
 #[derive(Debug)]
-pub(super) struct Pair<'a> {
-    pub(super) peer: &'a Outcome,
-    pub(super) ours: &'a Outcome,
-    pub(super) advice: &'a Advice,
-    /// The scores that the peer has told.
+pub(super) struct OutcomePair<'a> {
+    pub(super) peer: &'a SchedulingOutcome,
+    pub(super) ours: &'a SchedulingOutcome,
+    pub(super) prediction: &'a SchedulingPrediction,
+    /// The plugin scores that upstream's scheduler logged.
     pub(super) scores: std::collections::BTreeMap<(String, String), i64>,
 }
 
-impl Pair<'_> {
-    /// Every difference, in words.
+impl OutcomePair<'_> {
+    /// Returns a description of each difference.
     pub(super) fn differences(&self) -> Vec<String> {
         let mut found = Vec::new();
         let (peer, ours) = (self.peer, self.ours);
         let mut differ = |what: &str, peer: &dyn Debug, ours: &dyn Debug| {
             found.push(format!("{what}\n    peer {peer:?}\n    ours {ours:?}"))
         };
-        if self.is_overtaken() {
+        if self.was_bound_before_nomination() {
             return found;
         }
         if peer.node.is_some() != ours.node.is_some() {
             differ("bound", &(&peer.node, &peer.condition[2]), &(&ours.node, &ours.condition[2]));
-            // Which of them sees what is there is told by what we decide on a fresh list of our side.
-            found.push(format!("expected {:?} of {:?}", self.advice.best, self.advice.feasible));
+            // The prediction from a fresh snapshot of our cluster shows which scheduler saw the true state.
+            found
+                .push(format!("expected {:?} of {:?}", self.prediction.best_nodes, self.prediction.feasible));
             return found;
         }
         if peer.condition != ours.condition {
@@ -37,16 +38,17 @@ impl Pair<'_> {
         }
         match (&peer.node, &ours.node) {
             (Some(node), Some(our_node)) => {
-                for (whose, node) in [("the peer's node", node), ("our node", our_node)] {
-                    if !self.advice.best.contains(node) {
-                        differ(whose, &node, &self.advice.best);
+                for (label, node) in [("the peer's node", node), ("our node", our_node)] {
+                    if !self.prediction.best_nodes.contains(node) {
+                        differ(label, &node, &self.prediction.best_nodes);
                     }
                 }
             }
             _ if peer.nominated.is_some() => {
-                let said =
-                    |outcome: &Outcome| outcome.events.iter().any(|event| event[3] == outcome.condition[2]);
-                if !said(peer) || !said(ours) {
+                let has_event = |outcome: &SchedulingOutcome| {
+                    outcome.events.iter().any(|event| event[3] == outcome.condition[2])
+                };
+                if !has_event(peer) || !has_event(ours) {
                     differ("events", &peer.events, &ours.events);
                 }
             }
@@ -55,29 +57,33 @@ impl Pair<'_> {
             }
             _ => {}
         }
-        found.extend(self.scores());
-        found.extend(self.claims());
-        found.extend(self.preemption());
+        found.extend(self.score_differences());
+        found.extend(self.claim_difference());
+        found.extend(self.preemption_differences());
         found
     }
 
-    /// Whether ours was bound where it makes room before it was told that it has to: the victims were gone at once.
-    fn is_overtaken(&self) -> bool {
-        let made = |node: &String| self.advice.ways.iter().any(|(way, _)| way == node);
-        self.peer.nominated.is_some() && self.ours.node.as_ref().is_some_and(made)
+    /// Whether our pod was bound to a preemption node before its nomination was observed, because the victims
+    /// vanished at once.
+    fn was_bound_before_nomination(&self) -> bool {
+        let is_candidate = |node: &String| {
+            self.prediction.preemption_candidates.iter().any(|(candidate, _)| candidate == node)
+        };
+        self.peer.nominated.is_some() && self.ours.node.as_ref().is_some_and(is_candidate)
     }
 
-    fn scores(&self) -> Vec<String> {
-        let both = self.scores.keys().chain(self.advice.scores.keys());
+    fn score_differences(&self) -> Vec<String> {
+        let both = self.scores.keys().chain(self.prediction.scores.keys());
         let mut keys: Vec<_> = both
             .filter(|key| {
                 self.scores.get(*key).copied().unwrap_or(0)
-                    != self.advice.scores.get(*key).copied().unwrap_or(0)
+                    != self.prediction.scores.get(*key).copied().unwrap_or(0)
             })
             .collect();
         keys.sort_unstable();
         keys.dedup();
-        // Where one node is feasible nobody scores, and a peer that has tried again tells more than we know.
+        // Nothing is scored if only one node is feasible, and an upstream retry logs scores that the
+        // prediction lacks.
         if keys.is_empty() || self.peer.node.is_none() {
             return Vec::new();
         }
@@ -87,21 +93,21 @@ impl Pair<'_> {
                 key.0,
                 key.1,
                 self.scores.get(key),
-                self.advice.scores.get(key)
+                self.prediction.scores.get(key)
             )
         };
         vec![format!("scores\n    {}", keys.iter().map(|key| line(key)).collect::<Vec<_>>().join("\n    "))]
     }
 
-    /// On the same node claims are given the same.
-    fn claims(&self) -> Option<String> {
+    /// Checks that both schedulers allocated the claims identically if they chose the same node.
+    fn claim_difference(&self) -> Option<String> {
         let (peer, ours) = (self.peer, self.ours);
         (peer.node == ours.node && peer.claims != ours.claims)
             .then(|| format!("claims\n    peer {:?}\n    ours {:?}", peer.claims, ours.claims))
     }
 
-    /// Of ways to make room that cost the same any will do.
-    fn preemption(&self) -> Vec<String> {
+    /// Compares the preemption results. Equally good candidates are interchangeable.
+    fn preemption_differences(&self) -> Vec<String> {
         let (peer, ours) = (self.peer, self.ours);
         let mut found = Vec::new();
         if peer.nominated.is_some() != ours.nominated.is_some() {
@@ -110,10 +116,10 @@ impl Pair<'_> {
                 peer.nominated, peer.victims, ours.nominated, ours.victims
             )];
         }
-        if peer.nominated == ours.nominated && peer.then != ours.then {
+        if peer.nominated == ours.nominated && peer.node_after_preemption != ours.node_after_preemption {
             found.push(format!(
                 "bound after preemption\n    peer {:?} {:?}\n    ours {:?} {:?}",
-                peer.then, peer.victims, ours.then, ours.victims
+                peer.node_after_preemption, peer.victims, ours.node_after_preemption, ours.victims
             ));
         }
         if peer.nominated == ours.nominated && peer.victims != ours.victims {
@@ -122,7 +128,11 @@ impl Pair<'_> {
         if peer.nominated != ours.nominated {
             found.push(format!(
                 "nominated another node\n    peer {:?} {:?}\n    ours {:?} {:?}\n    ways {:?}",
-                peer.nominated, peer.victims, ours.nominated, ours.victims, self.advice.ways
+                peer.nominated,
+                peer.victims,
+                ours.nominated,
+                ours.victims,
+                self.prediction.preemption_candidates
             ));
         }
         found

@@ -1,31 +1,34 @@
-//! What both schedulers serve over HTTPS.
+//! Compares the HTTPS endpoints of both schedulers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use examples::Failure;
 
-use super::side::Side;
+use super::harness::SchedulerHarness;
 
-/// The paths whose answers are compared as they are.
+/// The paths whose responses are compared verbatim.
 const PATHS: &[&str] = &["/healthz", "/livez", "/readyz", "/configz", "/statusz", "/flagz"];
 
-/// How the metrics begin that are compared.
-const OURS: &[&str] = &["scheduler_", "leader_election_"];
+/// The name prefixes of the compared metrics.
+const METRIC_PREFIXES: &[&str] = &["scheduler_", "leader_election_"];
 
-/// The type and the names of the labels of each family of metrics.
-type Families = BTreeMap<String, (String, BTreeSet<String>)>;
+/// The type and label names of each metric family.
+type MetricFamilies = BTreeMap<String, (String, BTreeSet<String>)>;
 
-/// Every difference between what both serve after the same pods.
-pub(super) async fn differences(peer: &Side, ours: &Side) -> Result<Vec<String>, Failure> {
+/// Returns the differences between both schedulers' endpoints after the same pods.
+pub(super) async fn differences(
+    peer: &SchedulerHarness,
+    ours: &SchedulerHarness,
+) -> Result<Vec<String>, Failure> {
     let mut found = Vec::new();
     for path in PATHS {
-        let (peer, ours) = (peer.served(path).await?, ours.served(path).await?);
+        let (peer, ours) = (peer.http_get(path).await?, ours.http_get(path).await?);
         if peer != ours {
             found.push(format!("{path}\n    peer {peer:?}\n    ours {ours:?}"));
         }
     }
     let (peer, ours) =
-        (families(&peer.served("/metrics").await?.1), families(&ours.served("/metrics").await?.1));
+        (families(&peer.http_get("/metrics").await?.1), families(&ours.http_get("/metrics").await?.1));
     let names: BTreeSet<_> = peer.keys().chain(ours.keys()).collect();
     for name in names.into_iter().filter(|name| peer.get(*name) != ours.get(*name)) {
         found.push(format!("/metrics {name}: peer {:?}, ours {:?}", peer.get(name), ours.get(name)));
@@ -33,14 +36,15 @@ pub(super) async fn differences(peer: &Side, ours: &Side) -> Result<Vec<String>,
     Ok(found)
 }
 
-/// Both formats of Prometheus: one of them names a counter without `_total` where it tells its type.
-fn families(text: &str) -> Families {
-    let mut found = Families::new();
+/// Parses the metric families from Prometheus text or OpenMetrics, which omits a counter's `_total` in its
+/// `TYPE` line.
+fn families(text: &str) -> MetricFamilies {
+    let mut found = MetricFamilies::new();
     let types = text.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split_once(' '));
     let types: BTreeMap<_, _> = types.map(|(name, kind)| (name.trim_end_matches("_total"), kind)).collect();
-    // What Go and the libraries of an API server count is not what a scheduler counts.
-    let of_schedulers = |line: &&str| OURS.iter().any(|prefix| line.starts_with(prefix));
-    for line in text.lines().filter(of_schedulers) {
+    // Skips metrics of the Go runtime and the API server libraries.
+    let is_scheduler_metric = |line: &&str| METRIC_PREFIXES.iter().any(|prefix| line.starts_with(prefix));
+    for line in text.lines().filter(is_scheduler_metric) {
         let end = line.find(['{', ' ']).unwrap_or(line.len());
         let (sample, rest) = line.split_at(end);
         let name = ["_bucket", "_sum", "_count", "_total", ""]
@@ -62,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_formats_tell_the_same() {
+    fn prometheus_text_and_openmetrics_parse_alike() {
         let plain = "# HELP scheduler_a_total As.\n# TYPE scheduler_a_total counter\nscheduler_a_total{b=\"x\",c=\"y,z\"} 1\n# TYPE scheduler_h histogram\nscheduler_h_bucket{le=\"1\"} 0\nscheduler_h_sum 0\n";
         let open = "# TYPE scheduler_a counter\nscheduler_a_total{b=\"x\",c=\"y,z\"} 1\n# TYPE scheduler_h histogram\nscheduler_h_bucket{le=\"1.0\"} 0\nscheduler_h_sum 0\n# EOF\n";
         assert_eq!(families(plain), families(open));

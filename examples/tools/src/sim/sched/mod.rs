@@ -1,14 +1,14 @@
-//! Our kube-scheduler beside a stock one, decision by decision: both are shown the same random cluster and the same pods, one at a
-//! time, and what becomes of each is compared.
+//! Differential testing of our kube-scheduler against upstream's. Both get the same random cluster and the
+//! same pods, one at a time, and each outcome is compared.
 
+mod cluster;
 mod compare;
 mod endpoints;
+mod harness;
 mod outcome;
-mod picture;
+mod prediction;
 mod scores;
-mod side;
 mod volumes;
-mod world;
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -18,12 +18,12 @@ use futures::{StreamExt, stream};
 use kube_sched::framework::Profile;
 use serde_json::{Value, json};
 
-use compare::Pair;
-use outcome::{Outcome, path, pods};
-use side::Side;
-use world::{Theme, World};
+use cluster::{RandomCluster, Theme};
+use compare::OutcomePair;
+use harness::SchedulerHarness;
+use outcome::{SchedulingOutcome, list_pod_keys, path};
 
-/// What both programs are called.
+/// The binary name of both our scheduler and upstream's.
 const PROGRAM: &str = "kube-scheduler";
 
 /// What is compared.
@@ -55,29 +55,29 @@ pub(crate) struct Flags {
     jobs: usize,
 }
 
-/// What came of a seed.
+/// The pod counts and differences from one seed.
 #[derive(Debug, Default)]
-struct Compared {
+struct ComparisonSummary {
     pods: usize,
     bound: usize,
     preempted: usize,
     differences: Vec<String>,
 }
 
-/// Compares seed after seed and tells every difference; says whether there was none.
+/// Compares the schedulers for each seed and prints every difference. Returns whether there were none.
 ///
 /// # Errors
-/// If there is no runtime.
+/// Fails if the tokio runtime cannot be created.
 #[expect(clippy::print_stdout, reason = "a command-line tool")]
 pub(crate) fn run(flags: &Flags) -> Result<bool, Failure> {
     if flags.show {
-        let world = World::new(flags.seeds.start, flags.theme, flags.pods);
-        world
+        let cluster = RandomCluster::new(flags.seeds.start, flags.theme, flags.pods);
+        cluster
             .items
             .iter()
             .for_each(|item| println!("{} {} {:?} {:?}", item.path, item.object, item.spec, item.status));
-        world.pods.iter().for_each(|pod| println!("{pod}"));
-        println!("{}", world.profiles);
+        cluster.pods.iter().for_each(|pod| println!("{pod}"));
+        println!("{}", cluster.profiles);
         return Ok(true);
     }
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
@@ -86,24 +86,25 @@ pub(crate) fn run(flags: &Flags) -> Result<bool, Failure> {
         None => std::env::current_exe()?.with_file_name(PROGRAM),
     };
     let peer = flags.peer_bin.join(PROGRAM);
-    let (mut total, mut failed) = (Compared::default(), 0);
+    let (mut total, mut failed) = (ComparisonSummary::default(), 0);
     runtime.block_on(async {
-        let one = |seed| {
-            let world = World::new(seed, flags.theme, flags.pods);
+        let compare_seed = |seed| {
+            let cluster = RandomCluster::new(seed, flags.theme, flags.pods);
             let (peer, ours) = (&peer, &ours);
-            async move { (seed, compare(peer, ours, &world, flags.endpoints).await) }
+            async move { (seed, compare(peer, ours, &cluster, flags.endpoints).await) }
         };
-        let mut seeds = stream::iter(flags.seeds.clone()).map(one).buffer_unordered(flags.jobs.max(1));
-        while let Some((seed, compared)) = seeds.next().await {
-            let compared = compared.unwrap_or_else(|error| Compared {
+        let mut seeds =
+            stream::iter(flags.seeds.clone()).map(compare_seed).buffer_unordered(flags.jobs.max(1));
+        while let Some((seed, summary)) = seeds.next().await {
+            let summary = summary.unwrap_or_else(|error| ComparisonSummary {
                 differences: vec![format!("failed: {error}")],
-                ..Compared::default()
+                ..ComparisonSummary::default()
             });
-            compared.differences.iter().for_each(|difference| println!("seed {seed}: {difference}"));
-            failed += usize::from(!compared.differences.is_empty());
-            total.pods += compared.pods;
-            total.bound += compared.bound;
-            total.preempted += compared.preempted;
+            summary.differences.iter().for_each(|difference| println!("seed {seed}: {difference}"));
+            failed += usize::from(!summary.differences.is_empty());
+            total.pods += summary.pods;
+            total.bound += summary.bound;
+            total.preempted += summary.preempted;
         }
     });
     let count = flags.seeds.end.saturating_sub(flags.seeds.start);
@@ -114,72 +115,88 @@ pub(crate) fn run(flags: &Flags) -> Result<bool, Failure> {
     Ok(failed == 0)
 }
 
-async fn compare(peer: &Path, ours: &Path, world: &World, endpoints: bool) -> Result<Compared, Failure> {
-    let profile = picture::profile(world)?;
-    let (peer, ours) = futures::future::try_join(Side::new(peer, world), Side::new(ours, world)).await?;
-    let mut compared = Compared::default();
-    let both = Both { peer, ours, profile };
-    for pod in &world.pods {
-        if !both.show(pod, &mut compared).await? {
+async fn compare(
+    peer: &Path,
+    ours: &Path,
+    cluster: &RandomCluster,
+    endpoints: bool,
+) -> Result<ComparisonSummary, Failure> {
+    let profile = prediction::profile(cluster)?;
+    let (peer, ours) =
+        futures::future::try_join(SchedulerHarness::new(peer, cluster), SchedulerHarness::new(ours, cluster))
+            .await?;
+    let mut summary = ComparisonSummary::default();
+    let both = SchedulerPair { peer, ours, profile };
+    for pod in &cluster.pods {
+        if !both.compare_pod(pod, &mut summary).await? {
             break;
         }
     }
     if endpoints {
-        compared.differences.extend(endpoints::differences(&both.peer, &both.ours).await?);
+        summary.differences.extend(endpoints::differences(&both.peer, &both.ours).await?);
     }
-    Ok(compared)
+    Ok(summary)
 }
 
-/// Both schedulers.
-struct Both {
-    peer: Side,
-    ours: Side,
+/// Both schedulers under comparison, and their profile.
+struct SchedulerPair {
+    peer: SchedulerHarness,
+    ours: SchedulerHarness,
     profile: Profile,
 }
 
-impl Both {
-    /// Shows a pod to both, compares what they do, and makes both clusters the same again; says whether that was possible.
-    async fn show(&self, pod: &Value, compared: &mut Compared) -> Result<bool, Failure> {
-        let snapshot = picture::snapshot(self.ours.api()).await?;
-        let before = pods(self.ours.api()).await?;
+impl SchedulerPair {
+    /// Submits a pod to both schedulers, compares the outcomes, and resynchronizes the clusters. Returns
+    /// whether that succeeded.
+    async fn compare_pod(&self, pod: &Value, summary: &mut ComparisonSummary) -> Result<bool, Failure> {
+        let snapshot = prediction::snapshot(self.ours.api()).await?;
+        let before = list_pod_keys(self.ours.api()).await?;
         let namespace = pod["metadata"]["namespace"].as_str().unwrap_or_default();
         let create = format!("/api/v1/namespaces/{namespace}/pods");
-        let of = async |side: &Side| {
+        let schedule_on = async |side: &SchedulerHarness| {
             let pod = side.api().create(&create, pod).await?;
-            Ok::<_, Failure>((Outcome::of(side, &pod, &before).await?, pod))
+            Ok::<_, Failure>((SchedulingOutcome::observe(side, &pod, &before).await?, pod))
         };
-        let ((peer, _), (ours, stored)) = futures::future::try_join(of(&self.peer), of(&self.ours)).await?;
-        let advice = picture::advise(&snapshot, &self.profile, stored)?;
+        let ((peer, _), (ours, stored)) =
+            futures::future::try_join(schedule_on(&self.peer), schedule_on(&self.ours)).await?;
+        let prediction = prediction::predict(&snapshot, &self.profile, stored)?;
         let key = format!("{namespace}/{}", pod["metadata"]["name"].as_str().unwrap_or_default());
-        let scores = scores::scores(&self.peer.log(), &key);
-        let differences = Pair { peer: &peer, ours: &ours, advice: &advice, scores }.differences();
-        compared.pods += 1;
-        compared.bound += usize::from(peer.node.is_some());
-        compared.preempted += usize::from(peer.nominated.is_some());
+        let scores = scores::parse_scores(&self.peer.log(), &key);
+        let differences =
+            OutcomePair { peer: &peer, ours: &ours, prediction: &prediction, scores }.differences();
+        summary.pods += 1;
+        summary.bound += usize::from(peer.node.is_some());
+        summary.preempted += usize::from(peer.nominated.is_some());
         if !differences.is_empty() {
-            compared.differences.push(format!("{key}: {}\n    pod {pod}", differences.join("\n  ")));
+            summary.differences.push(format!("{key}: {}\n    pod {pod}", differences.join("\n  ")));
         }
-        if !self.settle(pod, &peer, &ours).await? {
+        if !self.resync(pod, &peer, &ours).await? {
             return Ok(false);
         }
-        // As a kubelet would.
-        let started = format!("2026-01-02T00:{:02}:{:02}Z", compared.pods / 60, compared.pods % 60);
+        // Marks the pod `Running`, as a kubelet would.
+        let started = format!("2026-01-02T00:{:02}:{:02}Z", summary.pods / 60, summary.pods % 60);
         let status = json!({"status": {"phase": "Running", "startTime": started}});
         for side in [&self.peer, &self.ours] {
             let path = path(pod);
             if side.api().get(&path).await?.is_some() {
-                side.api().merge(&format!("{path}/status"), &status).await?;
+                side.api().merge_patch(&format!("{path}/status"), &status).await?;
             }
         }
         Ok(true)
     }
 
-    /// Makes both clusters the same again; says whether that was possible.
-    async fn settle(&self, pod: &Value, peer: &Outcome, ours: &Outcome) -> Result<bool, Failure> {
+    /// Brings both clusters back to the same state. Returns whether that succeeded.
+    async fn resync(
+        &self,
+        pod: &Value,
+        peer: &SchedulingOutcome,
+        ours: &SchedulingOutcome,
+    ) -> Result<bool, Failure> {
         let path = path(pod);
-        let place = |outcome: &Outcome| outcome.node.clone().or(outcome.then.clone());
+        let final_node =
+            |outcome: &SchedulingOutcome| outcome.node.clone().or(outcome.node_after_preemption.clone());
         let same = peer.claims == ours.claims && peer.victims == ours.victims;
-        match (place(peer), place(ours)) {
+        match (final_node(peer), final_node(ours)) {
             (Some(node), Some(our_node)) if node == our_node => return Ok(same),
             (Some(node), Some(_)) if peer.nominated.is_none() && ours.nominated.is_none() => {
                 self.ours.api().delete(&path).await?;

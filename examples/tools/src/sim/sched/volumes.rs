@@ -1,27 +1,27 @@
-//! What the controllers of volumes do, as far as schedulers wait for it.
+//! A minimal fake PV controller and provisioner, covering only the steps that a scheduler waits for.
 
 use examples::Failure;
 use serde_json::{Value, json};
 
-use super::side::Objects;
+use super::harness::RawApiClient;
 
 const VOLUMES: &str = "/api/v1/persistentvolumes";
 const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
 
-/// Binds claims to the volumes that were chosen for them, and makes volumes for claims that have a node.
-pub(super) async fn bind(api: &Objects) -> Result<(), Failure> {
+/// Binds PVCs to the PVs that the scheduler chose for them, and provisions PVs for PVCs with a selected node.
+pub(super) async fn bind(api: &RawApiClient) -> Result<(), Failure> {
     let claims = api.list("/api/v1/persistentvolumeclaims").await?;
-    let free: Vec<_> = claims.iter().filter(|claim| !claim["spec"]["volumeName"].is_string()).collect();
-    if free.is_empty() {
+    let unbound: Vec<_> = claims.iter().filter(|claim| !claim["spec"]["volumeName"].is_string()).collect();
+    if unbound.is_empty() {
         return Ok(());
     }
     let volumes = api.list(VOLUMES).await?;
-    for claim in free {
-        let volume = volumes.iter().find(|volume| is_for(volume, claim));
+    for claim in unbound {
+        let volume = volumes.iter().find(|volume| is_reserved_for(volume, claim));
         match volume {
-            Some(volume) => tie(api, volume, claim).await?,
+            Some(volume) => bind_claim(api, volume, claim).await?,
             None if claim["metadata"]["annotations"][SELECTED_NODE].is_string() => {
-                provide(api, claim).await?
+                provision(api, claim).await?
             }
             None => {}
         }
@@ -29,22 +29,22 @@ pub(super) async fn bind(api: &Objects) -> Result<(), Failure> {
     Ok(())
 }
 
-fn is_for(volume: &Value, claim: &Value) -> bool {
+fn is_reserved_for(volume: &Value, claim: &Value) -> bool {
     let (reference, metadata) = (&volume["spec"]["claimRef"], &claim["metadata"]);
     reference["name"] == metadata["name"] && reference["namespace"] == metadata["namespace"]
 }
 
-async fn tie(api: &Objects, volume: &Value, claim: &Value) -> Result<(), Failure> {
+async fn bind_claim(api: &RawApiClient, volume: &Value, claim: &Value) -> Result<(), Failure> {
     let path = path(claim);
     let name = &volume["metadata"]["name"];
     let patch = json!({"metadata": {"annotations": {"pv.kubernetes.io/bind-completed": "yes"}}, "spec": {"volumeName": name}});
     let phase = json!({"status": {"phase": "Bound"}});
-    api.merge(&format!("{VOLUMES}/{}/status", name.as_str().unwrap_or_default()), &phase).await?;
-    api.merge(&path, &patch).await?;
-    api.merge(&format!("{path}/status"), &phase).await
+    api.merge_patch(&format!("{VOLUMES}/{}/status", name.as_str().unwrap_or_default()), &phase).await?;
+    api.merge_patch(&path, &patch).await?;
+    api.merge_patch(&format!("{path}/status"), &phase).await
 }
 
-async fn provide(api: &Objects, claim: &Value) -> Result<(), Failure> {
+async fn provision(api: &RawApiClient, claim: &Value) -> Result<(), Failure> {
     let metadata = &claim["metadata"];
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let (namespace, name) = (text(&metadata["namespace"]), text(&metadata["name"]));

@@ -1,33 +1,33 @@
-//! The `kube-store` binary, a group of one, used by the `etcd-client` crate as others use etcd by it.
+//! Tests a single-member `kube-store` process through the `etcd-client` crate.
 
-mod access;
+mod auth;
 mod keys;
-mod queues;
-mod service;
+mod leases;
+mod maintenance;
 
 use std::process::{Command, Stdio};
 
 use etcd_client::{Client, ConnectOptions, Error, GetResponse};
 use test_support::Deadline;
 
-use crate::process::{Process, free_address};
+use crate::process::{ChildGuard, free_address};
 
-/// A running server.
-struct Server {
+/// A running single-member `kube-store` process.
+struct StoreProcess {
     address: String,
-    _process: Process,
+    _process: ChildGuard,
     dir: tempfile::TempDir,
 }
 
-impl Server {
+impl StoreProcess {
     async fn start() -> Self {
         let server = Self::spawn(tempfile::tempdir().unwrap(), "http", &[]);
-        server.ready(None).await;
+        server.wait_ready(None).await;
         server
     }
 
-    /// Starts a process that keeps its data in `dir` and serves clients by this scheme.
-    fn spawn(dir: tempfile::TempDir, scheme: &str, others: &[String]) -> Self {
+    /// Spawns `kube-store` with its data in `dir`, serving clients over the URL scheme `scheme`.
+    fn spawn(dir: tempfile::TempDir, scheme: &str, extra_args: &[String]) -> Self {
         let (address, peers) = (free_address(), free_address());
         let child = Command::new(env!("CARGO_BIN_EXE_kube-store"))
             .args(["--name", "one", "--data-dir", dir.path().join("data").to_str().unwrap()])
@@ -36,17 +36,17 @@ impl Server {
             .arg(format!("--listen-peer-urls=http://{peers}"))
             .arg(format!("--initial-advertise-peer-urls=http://{peers}"))
             .arg(format!("--initial-cluster=one=http://{peers}"))
-            // The cheapest hash: passwords of tests are no secrets.
+            // The minimum bcrypt cost, since test passwords need no protection.
             .arg("--bcrypt-cost=4")
-            .args(others)
+            .args(extra_args)
             .env("RUST_LOG", "error")
             .stdin(Stdio::null())
             .spawn();
-        Self { address, _process: Process(child.unwrap()), dir }
+        Self { address, _process: ChildGuard(child.unwrap()), dir }
     }
 
-    /// Waits until it answers; a client.
-    async fn ready(&self, options: Option<ConnectOptions>) -> Client {
+    /// Waits until the server serves reads, and returns the connected client.
+    async fn wait_ready(&self, options: Option<ConnectOptions>) -> Client {
         let deadline = Deadline::start();
         loop {
             let client = Client::connect([&self.address], options.clone()).await;
@@ -60,25 +60,25 @@ impl Server {
     }
 
     async fn client(&self) -> Client {
-        // As the crate's own tests: who would rather hear that nobody leads than wait.
+        // As in `etcd-client`'s own tests, requests fail instead of blocking when there is no leader.
         let options = ConnectOptions::new().with_require_leader(true);
         Client::connect([&self.address], Some(options)).await.unwrap()
     }
 
-    async fn as_user(&self, name: &str, password: &str) -> Result<Client, Error> {
+    async fn connect_as(&self, name: &str, password: &str) -> Result<Client, Error> {
         let options = ConnectOptions::new().with_user(name, password);
         Client::connect([&self.address], Some(options)).await
     }
 }
 
-/// `key=value` of what was found, in order.
-fn found(response: &GetResponse) -> Vec<String> {
+/// Returns the pairs of a range response as `key=value` strings, in order.
+fn key_values(response: &GetResponse) -> Vec<String> {
     let pair = |kv: &etcd_client::KeyValue| format!("{}={}", kv.key_str().unwrap(), kv.value_str().unwrap());
     response.kvs().iter().map(pair).collect()
 }
 
-/// The text with which the server refuses something.
-fn refusal<T>(result: Result<T, Error>) -> String {
+/// Returns the gRPC error message of a request that is expected to fail.
+fn error_message<T>(result: Result<T, Error>) -> String {
     match result {
         Ok(_) => panic!("it was done"),
         Err(Error::GRpcStatus(status)) => status.message().to_owned(),

@@ -1,4 +1,4 @@
-//! Clocks that are set, and clocks that begin anew.
+//! Tests a store cluster under wall clock jumps and monotonic clock resets.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -7,36 +7,36 @@ use std::time::Duration;
 use kube_store::{EtcdStore, LeaseRequest, LeaseResponse, PutRequest, Store, StoreExt};
 use test_support::skip;
 
-use super::cluster::{Cluster, SIZE};
-use super::load::Load;
-use super::{PROGRESS, inside, judge};
+use super::cluster::{CLUSTER_SIZE, StoreCluster};
+use super::workload::Workload;
+use super::{WRITES_PER_FAULT, assert_consistent, run_in_namespaces};
 
 const HOUR: i64 = 3600;
 
-/// A library that stands before the system's own clock of the time of day; `None` when nothing here can make it.
-fn shim(dir: &Path) -> Option<PathBuf> {
+/// Compiles an `LD_PRELOAD` library that fakes the wall clock. Returns `None` if there is no working C compiler.
+fn build_clock_shim(dir: &Path) -> Option<PathBuf> {
     let (source, library) = (dir.join("clock.c"), dir.join("clock.so"));
     std::fs::write(&source, include_str!("clock.c")).unwrap();
-    let made = Command::new("cc").args(["-shared", "-fPIC", "-o"]).arg(&library).arg(&source).status();
-    made.is_ok_and(|status| status.success()).then_some(library)
+    let compiled = Command::new("cc").args(["-shared", "-fPIC", "-o"]).arg(&library).arg(&source).status();
+    compiled.is_ok_and(|status| status.success()).then_some(library)
 }
 
-/// Sets the clock of everything that was started with this file.
-fn set(file: &Path, seconds: i64) {
-    // In place, since processes have it mapped.
+/// Sets the wall clock offset, in seconds, of all processes whose `FAKE_CLOCK` names this file.
+fn set_clock_offset(file: &Path, seconds: i64) {
+    // Writes in place, because the processes have the file memory-mapped.
     let clock = std::fs::OpenOptions::new().write(true).create(true).truncate(false).open(file).unwrap();
     std::os::unix::fs::FileExt::write_all_at(&clock, &seconds.to_ne_bytes(), 0).unwrap();
 }
 
-/// A key bound to a lease that lasts for minutes, and what is left of it.
-struct Leased {
+/// A key attached to a ten-minute lease, for checking the remaining TTL.
+struct LeasedKey {
     store: EtcdStore,
     id: i64,
 }
 
 const TTL: Duration = Duration::from_secs(600);
 
-impl Leased {
+impl LeasedKey {
     async fn new(endpoint: String) -> Self {
         let store = EtcdStore::connect(endpoint).await.unwrap();
         let granted = store.lease(LeaseRequest::Grant { id: 0, ttl: TTL }).await.unwrap();
@@ -45,71 +45,72 @@ impl Leased {
         Self { store, id }
     }
 
-    /// It has not ended, and has no more time than it was given.
-    async fn is_there(&self) {
+    /// Asserts that the lease has not expired and that its remaining TTL does not exceed the granted TTL.
+    async fn assert_alive(&self) {
         assert!(self.store.get("/leased").await.unwrap().is_some());
-        let told = self.store.lease(LeaseRequest::TimeToLive { id: self.id }).await.unwrap();
-        let LeaseResponse::TimeToLive { remaining, .. } = told else { panic!("{told:?}") };
+        let response = self.store.lease(LeaseRequest::TimeToLive { id: self.id }).await.unwrap();
+        let LeaseResponse::TimeToLive { remaining, .. } = response else { panic!("{response:?}") };
         assert!(remaining <= TTL && remaining > TTL / 2, "{remaining:?}");
     }
 }
 
-/// The time of day is no matter to leases, elections and reads, whoever's is set and in whichever direction.
+/// Wall clock jumps on any member, forward or backward, do not affect leases, elections or reads.
 #[test]
-fn the_time_of_day_is_set() {
-    inside("clock::the_time_of_day_is_set", async {
-        let mut cluster = Cluster::start().await;
-        let Some(library) = shim(cluster.scratch()) else {
+fn wall_clock_jumps_do_not_affect_leases_or_elections() {
+    run_in_namespaces("clock::wall_clock_jumps_do_not_affect_leases_or_elections", async {
+        let mut cluster = StoreCluster::start().await;
+        let Some(library) = build_clock_shim(cluster.temp_dir()) else {
             return skip("needs a C compiler");
         };
         let clocks: Vec<PathBuf> =
-            (0..SIZE).map(|member| cluster.scratch().join(format!("clock{member}"))).collect();
+            (0..CLUSTER_SIZE).map(|member| cluster.temp_dir().join(format!("clock{member}"))).collect();
         for (member, clock) in clocks.iter().enumerate() {
-            set(clock, 0);
+            set_clock_offset(clock, 0);
             let env = [("LD_PRELOAD", library.to_str().unwrap()), ("FAKE_CLOCK", clock.to_str().unwrap())];
             cluster.stop(member).await;
-            cluster.run_as(member, &[], &env);
+            cluster.set_launch_options(member, &[], &env);
             cluster.spawn(member);
-            cluster.in_step().await;
+            cluster.wait_in_sync().await;
         }
-        let load = Load::start(cluster.endpoints());
-        let leader = cluster.pick(true).await;
-        let leased = Leased::new(cluster.endpoints().swap_remove(leader)).await;
+        let load = Workload::start(cluster.endpoints());
+        let leader = cluster.find_member(true).await;
+        let leased = LeasedKey::new(cluster.endpoints().swap_remove(leader)).await;
         let term = cluster.term(leader).await;
         for hours in [1, -1, 24 * 365, 0] {
-            set(&clocks[leader], hours * HOUR);
-            load.progress(PROGRESS).await;
-            clocks.iter().for_each(|clock| set(clock, -hours * HOUR));
-            load.progress(PROGRESS).await;
-            leased.is_there().await;
+            set_clock_offset(&clocks[leader], hours * HOUR);
+            load.wait_for_writes(WRITES_PER_FAULT).await;
+            clocks.iter().for_each(|clock| set_clock_offset(clock, -hours * HOUR));
+            load.wait_for_writes(WRITES_PER_FAULT).await;
+            leased.assert_alive().await;
         }
         assert_eq!(cluster.term(leader).await, term, "nobody stood for election");
-        judge(&cluster, load).await;
+        assert_consistent(&cluster, load).await;
     });
 }
 
-/// As after a restart of its machine, a member's own clock stands elsewhere, and with it those of the times it kept.
+/// A member restarts with a shifted monotonic clock, as after a reboot, which invalidates any monotonic
+/// timestamps it has stored.
 #[test]
-fn clocks_begin_anew() {
-    inside("clock::clocks_begin_anew", async {
+fn monotonic_clock_reset_preserves_leases() {
+    run_in_namespaces("clock::monotonic_clock_reset_preserves_leases", async {
         if !Path::new("/proc/self/ns/time").exists() {
             return skip("needs time namespaces");
         }
-        let mut cluster = Cluster::start().await;
-        let load = Load::start(cluster.endpoints());
-        let leased = Leased::new(cluster.endpoints().swap_remove(0)).await;
+        let mut cluster = StoreCluster::start().await;
+        let load = Workload::start(cluster.endpoints());
+        let leased = LeasedKey::new(cluster.endpoints().swap_remove(0)).await;
         for (member, seconds) in [(2, "10000000"), (1, "-1000"), (2, "0")] {
             cluster.stop(member).await;
-            cluster.run_as(
+            cluster.set_launch_options(
                 member,
                 &["unshare", "--time", "--monotonic", seconds, "--boottime", seconds, "--"],
                 &[],
             );
             cluster.spawn(member);
-            cluster.in_step().await;
-            load.progress(PROGRESS).await;
-            leased.is_there().await;
+            cluster.wait_in_sync().await;
+            load.wait_for_writes(WRITES_PER_FAULT).await;
+            leased.assert_alive().await;
         }
-        judge(&cluster, load).await;
+        assert_consistent(&cluster, load).await;
     });
 }

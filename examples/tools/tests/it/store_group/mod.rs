@@ -1,39 +1,40 @@
-//! Three members of the real `kube-store` in network namespaces of their own, under load while things go wrong.
+//! Fault injection tests of a three-member `kube-store` cluster under load, with each member in its own
+//! network namespace.
 //!
-//! The test runs itself again in a namespace that has the cable ends of all members, so nothing touches the machine's own
-//! network, and everything is gone with the processes.
+//! Each test re-executes itself in a new network namespace that holds the bridge between the members. The
+//! host network is never touched, and all state disappears with the processes.
 
+mod checker;
 mod clock;
 mod cluster;
 mod disk;
-mod judge;
-mod lies;
-mod load;
+mod fault_injection;
 mod network;
+mod workload;
 
 use std::process::{Command, Stdio};
 
 use test_support::{require_programs, require_root};
 
-use self::cluster::Cluster;
-use self::load::{Load, histories};
+use self::cluster::StoreCluster;
+use self::workload::{Workload, read_histories};
 
-/// Says that the process is in the namespace made for it.
-const INSIDE: &str = "KUBE_STORE_GROUP_TEST";
+/// The environment variable that marks the re-executed test process inside its namespaces.
+const IN_NAMESPACE_ENV: &str = "KUBE_STORE_GROUP_TEST";
 
-/// Writes that have to be acknowledged while something is wrong, before it is mended.
-const PROGRESS: usize = 100;
+/// The number of writes that must be acknowledged during a fault before it is healed.
+const WRITES_PER_FAULT: usize = 100;
 
-/// Runs a test of this binary in namespaces of its own, for networks and mounts: calls itself again in them.
-fn inside(test: &str, scenario: impl Future<Output = ()>) {
-    if std::env::var_os(INSIDE).is_none() {
-        return run_inside(&format!("store_group::{test}"));
+/// Runs `scenario` in new network and mount namespaces by re-executing the test binary for the named test.
+fn run_in_namespaces(test: &str, scenario: impl Future<Output = ()>) {
+    if std::env::var_os(IN_NAMESPACE_ENV).is_none() {
+        return reexec_in_namespaces(&format!("store_group::{test}"));
     }
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().unwrap();
     runtime.block_on(scenario);
 }
 
-fn run_inside(test: &str) {
+fn reexec_in_namespaces(test: &str) {
     if !require_root() || !require_programs(&["ip", "nsenter", "unshare", "etcdctl", "mount", "nft", "tc"]) {
         return;
     }
@@ -41,11 +42,11 @@ fn run_inside(test: &str) {
         .args(["--net", "--mount", "--"])
         .arg(std::env::current_exe().unwrap())
         .args([test, "--exact", "--nocapture"])
-        .env(INSIDE, "1")
+        .env(IN_NAMESPACE_ENV, "1")
         .stderr(Stdio::inherit())
         .output()
         .unwrap();
-    // A name that matches no test would succeed too.
+    // Checks the pass count, because a filter that matches no test also exits successfully.
     let report = String::from_utf8_lossy(&output.stdout);
     assert!(
         output.status.success() && report.contains(" 1 passed;"),
@@ -54,65 +55,70 @@ fn run_inside(test: &str) {
 }
 
 #[test]
-fn nothing_acknowledged_is_lost_whatever_fails() {
-    inside("nothing_acknowledged_is_lost_whatever_fails", async {
-        let mut cluster = Cluster::start().await;
-        let load = Load::start(cluster.endpoints());
-        members_fail(&mut cluster, &load).await;
-        members_are_cut_off(&cluster, &load).await;
-        members_are_restarted(&mut cluster, &load).await;
-        a_member_is_replaced(&mut cluster, &load).await;
-        judge(&cluster, load).await;
+fn acknowledged_writes_survive_crashes_and_partitions() {
+    run_in_namespaces("acknowledged_writes_survive_crashes_and_partitions", async {
+        let mut cluster = StoreCluster::start().await;
+        let load = Workload::start(cluster.endpoints());
+        kill_and_pause_members(&mut cluster, &load).await;
+        partition_members(&cluster, &load).await;
+        restart_members(&mut cluster, &load).await;
+        replace_member(&mut cluster, &load).await;
+        assert_consistent(&cluster, load).await;
     });
 }
 
-/// Ends the load and looks at what was seen.
-async fn judge(cluster: &Cluster, load: Load) {
-    let seen = load.stop().await;
-    let judged = seen.judge(&histories(&cluster.endpoints()).await);
-    judged.unwrap_or_else(|defect| panic!("{defect}"));
+/// Stops the workload and checks its observations against the members' histories.
+async fn assert_consistent(cluster: &StoreCluster, load: Workload) {
+    let observations = load.stop().await;
+    let result = observations.check(&read_histories(&cluster.endpoints()).await);
+    result.unwrap_or_else(|violation| panic!("{violation}"));
 }
 
 #[test]
-fn etcdctl_manages_the_members() {
-    inside("etcdctl_manages_the_members", async {
-        let mut cluster = Cluster::start().await;
-        leadership_moves(&cluster).await;
-        a_learner_comes_and_goes(&mut cluster).await;
-        users_are_known_to_every_member(&cluster).await;
+fn etcdctl_manages_membership_leadership_and_users() {
+    run_in_namespaces("etcdctl_manages_membership_leadership_and_users", async {
+        let mut cluster = StoreCluster::start().await;
+        check_leadership_transfer(&cluster).await;
+        check_learner_lifecycle(&mut cluster).await;
+        check_auth_replication(&cluster).await;
     });
 }
 
-async fn leadership_moves(cluster: &Cluster) {
-    let (leader, follower) = (cluster.pick(true).await, cluster.pick(false).await);
-    let (from, to) = (cluster.id(leader).await, cluster.id(follower).await);
-    let said = cluster.etcdctl(leader, &["move-leader", &to]).await;
-    assert_eq!(said.trim(), format!("Leadership transferred from {from} to {to}"));
-    assert_eq!(cluster.pick(true).await, follower);
+async fn check_leadership_transfer(cluster: &StoreCluster) {
+    let (leader, follower) = (cluster.find_member(true).await, cluster.find_member(false).await);
+    let (from, to) = (cluster.member_id(leader).await, cluster.member_id(follower).await);
+    let output = cluster.etcdctl(leader, &["move-leader", &to]).await;
+    assert_eq!(output.trim(), format!("Leadership transferred from {from} to {to}"));
+    assert_eq!(cluster.find_member(true).await, follower);
 }
 
-async fn a_learner_comes_and_goes(cluster: &mut Cluster) {
-    let member = cluster.add_machine();
+async fn check_learner_lifecycle(cluster: &mut StoreCluster) {
+    let member = cluster.add_host();
     let url = cluster.peer_url(member);
-    cluster.insist(0, &["member", "add", "new", "--learner", "--peer-urls", &url], "added to cluster").await;
+    cluster
+        .retry_etcdctl(0, &["member", "add", "new", "--learner", "--peer-urls", &url], "added to cluster")
+        .await;
     let again = ["member", "add", "other", "--learner", "--peer-urls", "http://10.99.0.99:1"];
-    let said = cluster.etcdctl(1, &again).await;
-    assert!(said.contains("etcdserver: too many learner members in cluster"), "{said}");
+    let output = cluster.etcdctl(1, &again).await;
+    assert!(output.contains("etcdserver: too many learner members in cluster"), "{output}");
     cluster.spawn(member);
-    let id = cluster.listed(1, &url).await;
-    // It gets a vote once it has caught up, and not before.
-    cluster.insist(2, &["member", "promote", &id], "promoted in cluster").await;
-    let said = cluster.etcdctl(2, &["member", "promote", &id]).await;
-    assert!(said.contains("etcdserver: can only promote a learner member"), "{said}");
-    cluster.in_step().await;
-    cluster.insist(1, &["member", "remove", &id], "removed from cluster").await;
-    assert!(cluster.ended(member).await.success(), "as etcd's, a removed member has done what it had to");
-    let said = cluster.etcdctl(1, &["member", "remove", &id]).await;
-    assert!(said.contains("etcdserver: member not found"), "{said}");
+    let id = cluster.member_id_by_url(1, &url).await;
+    // Promotion succeeds only once the learner has caught up.
+    cluster.retry_etcdctl(2, &["member", "promote", &id], "promoted in cluster").await;
+    let output = cluster.etcdctl(2, &["member", "promote", &id]).await;
+    assert!(output.contains("etcdserver: can only promote a learner member"), "{output}");
+    cluster.wait_in_sync().await;
+    cluster.retry_etcdctl(1, &["member", "remove", &id], "removed from cluster").await;
+    assert!(
+        cluster.wait_for_exit(member).await.success(),
+        "as etcd's, a removed member has done what it had to"
+    );
+    let output = cluster.etcdctl(1, &["member", "remove", &id]).await;
+    assert!(output.contains("etcdserver: member not found"), "{output}");
 }
 
-async fn users_are_known_to_every_member(cluster: &Cluster) {
-    let all = cluster.endpoints()[..cluster::SIZE].join(",");
+async fn check_auth_replication(cluster: &StoreCluster) {
+    let all = cluster.endpoints()[..cluster::CLUSTER_SIZE].join(",");
     for (member, args) in [
         (0, "user add root:pw"),
         (1, "user grant-role root root"),
@@ -123,70 +129,70 @@ async fn users_are_known_to_every_member(cluster: &Cluster) {
         (0, "auth enable"),
     ] {
         let args: Vec<&str> = args.split(' ').collect();
-        let said = cluster.etcdctl(member, &args).await;
-        assert!(!said.contains("Error"), "{args:?}: {said}");
+        let output = cluster.etcdctl(member, &args).await;
+        assert!(!output.contains("Error"), "{args:?}: {output}");
     }
-    for member in 0..cluster::SIZE {
-        cluster.insist(member, &["--user", "u:pw", "put", "/u/a", "1"], "OK").await;
-        let said = cluster.etcdctl(member, &["--user", "u:pw", "put", "/other", "1"]).await;
-        assert!(said.contains("etcdserver: permission denied"), "{said}");
+    for member in 0..cluster::CLUSTER_SIZE {
+        cluster.retry_etcdctl(member, &["--user", "u:pw", "put", "/u/a", "1"], "OK").await;
+        let output = cluster.etcdctl(member, &["--user", "u:pw", "put", "/other", "1"]).await;
+        assert!(output.contains("etcdserver: permission denied"), "{output}");
     }
-    // One token is used at all of them.
+    // One auth token is valid on all members.
     let args = ["--endpoints", &all, "--user", "u:pw", "put", "/u/b", "1"];
-    for _ in 0..cluster::SIZE {
+    for _ in 0..cluster::CLUSTER_SIZE {
         assert_eq!(cluster::etcdctl(&args).await.trim(), "OK");
     }
 }
 
-/// Leader and follower in turn are killed, and stopped.
-async fn members_fail(cluster: &mut Cluster, load: &Load) {
+/// Kills the leader and a follower in turn, then pauses each with SIGSTOP.
+async fn kill_and_pause_members(cluster: &mut StoreCluster, load: &Workload) {
     for is_leader in [true, false] {
-        let member = cluster.pick(is_leader).await;
+        let member = cluster.find_member(is_leader).await;
         cluster.kill(member).await;
-        load.progress(PROGRESS).await;
+        load.wait_for_writes(WRITES_PER_FAULT).await;
         cluster.spawn(member);
-        cluster.in_step().await;
+        cluster.wait_in_sync().await;
     }
     for is_leader in [true, false] {
-        let member = cluster.pick(is_leader).await;
+        let member = cluster.find_member(is_leader).await;
         cluster.pause(member);
-        load.progress(PROGRESS).await;
+        load.wait_for_writes(WRITES_PER_FAULT).await;
         cluster.resume(member);
-        cluster.in_step().await;
+        cluster.wait_in_sync().await;
     }
 }
 
-async fn members_are_cut_off(cluster: &Cluster, load: &Load) {
+async fn partition_members(cluster: &StoreCluster, load: &Workload) {
     for is_leader in [true, false] {
-        let member = cluster.pick(is_leader).await;
-        cluster.cut(member);
-        load.progress(PROGRESS).await;
-        cluster.join(member);
-        cluster.in_step().await;
+        let member = cluster.find_member(is_leader).await;
+        cluster.partition(member);
+        load.wait_for_writes(WRITES_PER_FAULT).await;
+        cluster.reconnect(member);
+        cluster.wait_in_sync().await;
     }
 }
 
-/// One after the other in good order, and all at once in none.
-async fn members_are_restarted(cluster: &mut Cluster, load: &Load) {
-    for member in 0..cluster::SIZE {
+/// Performs a graceful rolling restart, then kills and restarts all members at once.
+async fn restart_members(cluster: &mut StoreCluster, load: &Workload) {
+    for member in 0..cluster::CLUSTER_SIZE {
         cluster.stop(member).await;
         cluster.spawn(member);
-        cluster.in_step().await;
-        load.progress(PROGRESS).await;
+        cluster.wait_in_sync().await;
+        load.wait_for_writes(WRITES_PER_FAULT).await;
     }
-    for member in 0..cluster::SIZE {
+    for member in 0..cluster::CLUSTER_SIZE {
         cluster.kill(member).await;
     }
-    (0..cluster::SIZE).for_each(|member| cluster.spawn(member));
-    cluster.in_step().await;
-    load.progress(PROGRESS).await;
+    (0..cluster::CLUSTER_SIZE).for_each(|member| cluster.spawn(member));
+    cluster.wait_in_sync().await;
+    load.wait_for_writes(WRITES_PER_FAULT).await;
 }
 
-/// A member loses its disk, and another takes its place.
-async fn a_member_is_replaced(cluster: &mut Cluster, load: &Load) {
-    let member = cluster.pick(false).await;
+/// Kills a follower, wipes its data, and replaces it with a new member.
+async fn replace_member(cluster: &mut StoreCluster, load: &Workload) {
+    let member = cluster.find_member(false).await;
     cluster.kill(member).await;
     cluster.replace(member).await;
-    cluster.in_step().await;
-    load.progress(PROGRESS).await;
+    cluster.wait_in_sync().await;
+    load.wait_for_writes(WRITES_PER_FAULT).await;
 }

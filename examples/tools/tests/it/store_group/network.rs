@@ -1,72 +1,75 @@
-//! Networks that are bad in one direction only.
+//! Tests a store cluster under asymmetric network faults.
 
-use super::cluster::{Cluster, SIZE};
-use super::load::Load;
-use super::{PROGRESS, inside, judge};
+use super::cluster::{CLUSTER_SIZE, StoreCluster};
+use super::workload::Workload;
+use super::{WRITES_PER_FAULT, assert_consistent, run_in_namespaces};
 
-/// Which way packets go, as a member sees it.
+/// The direction of traffic, from a member's point of view.
 #[derive(Debug, Clone, Copy)]
-enum Way {
+enum TrafficDirection {
     In,
     Out,
 }
 
-impl Cluster {
-    /// What nftables does with packets between a member and the others, in one direction; clients are not concerned.
-    fn filter(&self, member: usize, way: Way, verdict: &str) {
-        let (hook, side) = match way {
-            Way::In => ("input", "saddr"),
-            Way::Out => ("output", "daddr"),
+impl StoreCluster {
+    /// Applies an nftables verdict to one direction of the traffic between a member and its peers. Client
+    /// traffic is unaffected.
+    fn add_packet_filter(&self, member: usize, direction: TrafficDirection, verdict: &str) {
+        let (hook, address_field) = match direction {
+            TrafficDirection::In => ("input", "saddr"),
+            TrafficDirection::Out => ("output", "daddr"),
         };
-        self.inside(member, "nft add table ip faults");
+        self.run_in_netns(member, "nft add table ip faults");
         let chain = format!("nft add chain ip faults {hook} {{ type filter hook {hook} priority 0 ; }}");
-        self.inside(member, &chain);
-        for other in (0..SIZE).filter(|other| *other != member) {
+        self.run_in_netns(member, &chain);
+        for other in (0..CLUSTER_SIZE).filter(|other| *other != member) {
             let address = self.address(other);
-            self.inside(member, &format!("nft add rule ip faults {hook} ip {side} {address} {verdict}"));
+            self.run_in_netns(
+                member,
+                &format!("nft add rule ip faults {hook} ip {address_field} {address} {verdict}"),
+            );
         }
     }
 
-    fn unfilter(&self, member: usize) {
-        self.inside(member, "nft delete table ip faults");
+    fn remove_packet_filter(&self, member: usize) {
+        self.run_in_netns(member, "nft delete table ip faults");
     }
 }
 
-/// A member that hears nobody goes on being heard for a while, and the other way round: neither keeps the others from work,
-/// and no read is stale meanwhile.
+/// A member that can send but not receive, or the reverse, neither blocks the other members nor causes stale reads.
 #[test]
-fn members_are_cut_off_in_one_direction() {
-    inside("network::members_are_cut_off_in_one_direction", async {
-        let cluster = Cluster::start().await;
-        let load = Load::start(cluster.endpoints());
-        for way in [Way::In, Way::Out] {
+fn cluster_tolerates_asymmetric_partitions() {
+    run_in_namespaces("network::cluster_tolerates_asymmetric_partitions", async {
+        let cluster = StoreCluster::start().await;
+        let load = Workload::start(cluster.endpoints());
+        for direction in [TrafficDirection::In, TrafficDirection::Out] {
             for is_leader in [true, false] {
-                let member = cluster.pick(is_leader).await;
-                cluster.filter(member, way, "drop");
-                load.progress(PROGRESS).await;
-                cluster.unfilter(member);
-                cluster.in_step().await;
+                let member = cluster.find_member(is_leader).await;
+                cluster.add_packet_filter(member, direction, "drop");
+                load.wait_for_writes(WRITES_PER_FAULT).await;
+                cluster.remove_packet_filter(member);
+                cluster.wait_in_sync().await;
             }
         }
-        judge(&cluster, load).await;
+        assert_consistent(&cluster, load).await;
     });
 }
 
-/// The kernel that this is made for has no `netem`: packets are lost by nftables, by chance, and held up by a slow line.
+/// The target kernel lacks `netem`, so nftables drops packets at random and a `tbf` rate limit delays them.
 #[test]
-fn members_lose_packets_and_are_slow() {
-    inside("network::members_lose_packets_and_are_slow", async {
-        let cluster = Cluster::start().await;
-        let load = Load::start(cluster.endpoints());
-        for (way, is_leader) in [(Way::In, true), (Way::Out, false)] {
-            let member = cluster.pick(is_leader).await;
-            cluster.filter(member, way, "numgen random mod 100 < 20 drop");
-            cluster.inside(member, "tc qdisc add dev eth0 root tbf rate 1mbit burst 16k latency 300ms");
-            load.progress(PROGRESS).await;
-            cluster.inside(member, "tc qdisc del dev eth0 root");
-            cluster.unfilter(member);
-            cluster.in_step().await;
+fn cluster_tolerates_packet_loss_and_slow_links() {
+    run_in_namespaces("network::cluster_tolerates_packet_loss_and_slow_links", async {
+        let cluster = StoreCluster::start().await;
+        let load = Workload::start(cluster.endpoints());
+        for (direction, is_leader) in [(TrafficDirection::In, true), (TrafficDirection::Out, false)] {
+            let member = cluster.find_member(is_leader).await;
+            cluster.add_packet_filter(member, direction, "numgen random mod 100 < 20 drop");
+            cluster.run_in_netns(member, "tc qdisc add dev eth0 root tbf rate 1mbit burst 16k latency 300ms");
+            load.wait_for_writes(WRITES_PER_FAULT).await;
+            cluster.run_in_netns(member, "tc qdisc del dev eth0 root");
+            cluster.remove_packet_filter(member);
+            cluster.wait_in_sync().await;
         }
-        judge(&cluster, load).await;
+        assert_consistent(&cluster, load).await;
     });
 }

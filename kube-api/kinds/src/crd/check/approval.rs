@@ -1,67 +1,71 @@
-//! Groups that belong to the Kubernetes community want an approval.
+//! Checks the `api-approved.kubernetes.io` annotation, which CRDs in the protected `k8s.io` and
+//! `kubernetes.io` groups need.
 
 use kube_api_schema::field::FieldError;
 use kube_api_schema::object::text;
-use kube_api_schema::pointer::Reach;
+use kube_api_schema::pointer::ValueExt;
 use serde_json::Value;
 
-const ANNOTATION: &str = "api-approved.kubernetes.io";
-const ENHANCEMENT: &str = "see https://github.com/kubernetes/enhancements/pull/1111";
+const APPROVAL_ANNOTATION: &str = "api-approved.kubernetes.io";
+const KEP_REFERENCE: &str = "see https://github.com/kubernetes/enhancements/pull/1111";
 
-/// What the annotation of a definition says.
+/// The state of a CRD's API approval annotation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::crd) enum Approval {
-    Given,
+pub(in crate::crd) enum ApprovalState {
+    Approved,
     Bypassed,
     Missing,
     Invalid,
 }
 
-/// Whether the group is one of them.
-pub(in crate::crd) fn is_protected(group: &str) -> bool {
+/// Whether `group` is `k8s.io`, `kubernetes.io` or a subdomain of either.
+pub(in crate::crd) fn is_protected_group(group: &str) -> bool {
     ["k8s.io", "kubernetes.io"]
         .iter()
         .any(|domain| group.strip_suffix(domain).is_some_and(|rest| rest.is_empty() || rest.ends_with('.')))
 }
 
-fn annotation(definition: &Value) -> &str {
-    let annotations = definition.at("/metadata/annotations");
+fn annotation(crd: &Value) -> &str {
+    let annotations = crd.at("/metadata/annotations");
     annotations
-        .and_then(|annotations| annotations.get(ANNOTATION))
+        .and_then(|annotations| annotations.get(APPROVAL_ANNOTATION))
         .and_then(Value::as_str)
         .unwrap_or_default()
 }
 
-/// The approval and what to say about it.
-pub(in crate::crd) fn of(definition: &Value) -> (Approval, String) {
-    let given = annotation(definition);
-    let is_address =
-        given.parse::<http::Uri>().is_ok_and(|uri| uri.scheme().is_some() && uri.host().is_some());
+/// Returns a CRD's approval state, with the message for its condition or validation error.
+pub(in crate::crd) fn approval_state(crd: &Value) -> (ApprovalState, String) {
+    let given = annotation(crd);
+    let is_url = given.parse::<http::Uri>().is_ok_and(|uri| uri.scheme().is_some() && uri.host().is_some());
     match given {
         "" => (
-            Approval::Missing,
-            format!("protected groups must have approval annotation {ANNOTATION:?}, {ENHANCEMENT}"),
-        ),
-        given if given.starts_with("unapproved") => (Approval::Bypassed, format!("not approved: {given:?}")),
-        given if is_address => (Approval::Given, format!("approved in {given}")),
-        _ => (
-            Approval::Invalid,
+            ApprovalState::Missing,
             format!(
-                "protected groups must have approval annotation {ANNOTATION:?} with either a URL or a reason starting with \"unapproved\", {ENHANCEMENT}"
+                "protected groups must have approval annotation {APPROVAL_ANNOTATION:?}, {KEP_REFERENCE}"
+            ),
+        ),
+        given if given.starts_with("unapproved") => {
+            (ApprovalState::Bypassed, format!("not approved: {given:?}"))
+        }
+        given if is_url => (ApprovalState::Approved, format!("approved in {given}")),
+        _ => (
+            ApprovalState::Invalid,
+            format!(
+                "protected groups must have approval annotation {APPROVAL_ANNOTATION:?} with either a URL or a reason starting with \"unapproved\", {KEP_REFERENCE}"
             ),
         ),
     }
 }
 
-/// What is wrong with the approval of a definition.
-pub(super) fn validate(definition: &Value) -> Option<FieldError> {
-    if !is_protected(text(definition, "/spec/group")) {
+/// Validates the approval annotation of a CRD in a protected group.
+pub(super) fn validate(crd: &Value) -> Option<FieldError> {
+    if !is_protected_group(text(crd, "/spec/group")) {
         return None;
     }
-    let path = format!("metadata.annotations[{ANNOTATION}]");
-    match of(definition) {
-        (Approval::Missing, reason) => Some(FieldError::required(path, reason)),
-        (Approval::Invalid, reason) => Some(FieldError::invalid(path, annotation(definition), reason)),
+    let path = format!("metadata.annotations[{APPROVAL_ANNOTATION}]");
+    match approval_state(crd) {
+        (ApprovalState::Missing, reason) => Some(FieldError::required(path, reason)),
+        (ApprovalState::Invalid, reason) => Some(FieldError::invalid(path, annotation(crd), reason)),
         _ => None,
     }
 }

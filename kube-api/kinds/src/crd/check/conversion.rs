@@ -1,12 +1,12 @@
-//! How versions are converted.
+//! Validates a CRD's `spec.conversion`.
 
 use kube_api_schema::field::FieldError;
 use kube_api_schema::names::dns1035_label;
 use kube_api_schema::object::text;
-use kube_api_schema::pointer::Reach;
+use kube_api_schema::pointer::ValueExt;
 use serde_json::Value;
 
-use super::one_of;
+use super::validate_enum;
 use crate::crd::definition::items;
 
 const PATH: &str = "spec.conversion";
@@ -17,12 +17,12 @@ pub(super) fn validate(spec: &Value) -> Vec<FieldError> {
     };
     let strategy = text(conversion, "/strategy");
     let mut errors: Vec<FieldError> =
-        one_of("spec.conversion.strategy", strategy, &["None", "Webhook"]).into_iter().collect();
+        validate_enum("spec.conversion.strategy", strategy, &["None", "Webhook"]).into_iter().collect();
     let client = conversion.at("/webhook/clientConfig").filter(|client| client.is_object());
     let versions = items(conversion, "/webhook/conversionReviewVersions");
     if strategy == "Webhook" {
-        errors.extend(client_errors(client));
-        errors.extend(review_errors(versions));
+        errors.extend(validate_client_config(client));
+        errors.extend(validate_review_versions(versions));
         return errors;
     }
     let detail = "should not be set when strategy is not set to Webhook";
@@ -36,37 +36,37 @@ pub(super) fn validate(spec: &Value) -> Vec<FieldError> {
     errors
 }
 
-fn client_errors(client: Option<&Value>) -> Option<FieldError> {
+fn validate_client_config(client: Option<&Value>) -> Option<FieldError> {
     let path = format!("{PATH}.webhookClientConfig");
     let Some(client) = client else {
         return Some(FieldError::required(path, "required when strategy is set to Webhook"));
     };
     let has = |key: &str| client.get(key).is_some_and(|value| !value.is_null());
-    let address = text(client, "/url");
+    let url = text(client, "/url");
     if has("url") == has("service") {
         Some(FieldError::required(path, "exactly one of url or service is required"))
-    } else if has("url") && !address.starts_with("https://") {
+    } else if has("url") && !url.starts_with("https://") {
         let detail = "'https' is the only allowed URL scheme; desired format: https://host[/path]";
-        Some(FieldError::invalid(format!("{path}.url"), address, detail))
+        Some(FieldError::invalid(format!("{path}.url"), url, detail))
     } else {
         None
     }
 }
 
-fn review_errors(versions: &[Value]) -> Vec<FieldError> {
+fn validate_review_versions(versions: &[Value]) -> Vec<FieldError> {
     let path = format!("{PATH}.conversionReviewVersions");
     if versions.is_empty() {
         return vec![FieldError::required(path, "")];
     }
     let mut errors = Vec::new();
     for (at, version) in versions.iter().enumerate() {
-        let place = format!("{path}[{at}]");
+        let item_path = format!("{path}[{at}]");
         if versions[..at].contains(version) {
-            errors.push(FieldError::invalid(place, version.clone(), "duplicate version"));
+            errors.push(FieldError::invalid(item_path, version.clone(), "duplicate version"));
             continue;
         }
-        let complaints = dns1035_label(version.as_str().unwrap_or_default()).into_iter();
-        errors.extend(complaints.map(|c| FieldError::invalid(place.as_str(), version.clone(), c)));
+        let messages = dns1035_label(version.as_str().unwrap_or_default()).into_iter();
+        errors.extend(messages.map(|c| FieldError::invalid(item_path.as_str(), version.clone(), c)));
     }
     if !versions.iter().any(|version| version == "v1" || version == "v1beta1") {
         let detail = "must include at least one of v1, v1beta1";

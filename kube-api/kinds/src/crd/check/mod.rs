@@ -1,5 +1,6 @@
-//! Whether a definition makes sense, in upstream's words and under the paths that it names: what all versions have in common it shows
-//! in the specification itself, as `spec.validation` and not `spec.versions[0].schema`.
+//! CRD defaulting and validation, with upstream's error messages and field paths. Fields that are equal in
+//! all versions are reported at the top of the spec, as upstream does: `spec.validation` rather than
+//! `spec.versions[0].schema`.
 
 pub(super) mod approval;
 mod conversion;
@@ -14,16 +15,16 @@ mod tests;
 
 use kube_api_schema::field::FieldError;
 use kube_api_schema::object::{field_mut, text};
-use kube_api_schema::pointer::Reach;
+use kube_api_schema::pointer::ValueExt;
 use kube_api_schema::schema::{Definition, builtin};
 use serde_json::{Value, json};
 
-use super::definition::{is_in_condition, is_true, items, versions};
+use super::definition::{is_condition_true, is_true, items, versions};
 
-/// Fills in what a definition leaves out.
-pub fn default(definition: &mut Value) {
-    let kind = text(definition, "/spec/names/kind").to_owned();
-    let spec = field_mut(definition, "spec");
+/// Sets a CRD's defaults.
+pub fn default(crd: &mut Value) {
+    let kind = text(crd, "/spec/names/kind").to_owned();
+    let spec = field_mut(crd, "spec");
     if let Some(names) = spec.get_mut("names").and_then(Value::as_object_mut) {
         let mut fill = |key: &str, name: String| {
             if names.get(key).and_then(Value::as_str).unwrap_or_default().is_empty() && !name.is_empty() {
@@ -42,69 +43,70 @@ pub fn default(definition: &mut Value) {
     }
 }
 
-/// Notes the version that objects are stored in from now on.
-pub(crate) fn note_stored(definition: &mut Value) {
-    let stored = versions(definition).iter().find(|version| is_true(version, "/storage"));
+/// Adds the current storage version to `status.storedVersions`.
+pub(crate) fn record_stored_version(crd: &mut Value) {
+    let stored = versions(crd).iter().find(|version| is_true(version, "/storage"));
     let Some(name) = stored.map(|version| version["name"].clone()) else { return };
-    let known = field_mut(definition, "status").entry("storedVersions").or_insert(Value::Null);
-    match known {
-        Value::Array(known) if known.contains(&name) => {}
-        Value::Array(known) => known.push(name),
+    let stored_versions = field_mut(crd, "status").entry("storedVersions").or_insert(Value::Null);
+    match stored_versions {
+        Value::Array(stored_versions) if stored_versions.contains(&name) => {}
+        Value::Array(stored_versions) => stored_versions.push(name),
         other => *other = json!([name]),
     }
 }
 
-/// Brings the schemas below `items` and `additionalProperties` into shape, which may be something else than schemas.
-pub fn shape(definition: &mut Value) -> Vec<String> {
+/// Normalizes the schemas under `items` and `additionalProperties`, which decoding skips because these fields
+/// may also hold an array or a boolean.
+pub fn normalize_schemas(crd: &mut Value) -> Vec<String> {
     let name = "io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.JSONSchemaProps";
     if let Some(properties) = builtin(name) {
-        let versions = definition.pointer_mut("/spec/versions").and_then(Value::as_array_mut);
+        let versions = crd.pointer_mut("/spec/versions").and_then(Value::as_array_mut);
         for version in versions.into_iter().flatten() {
             if let Some(schema) = version.pointer_mut("/schema/openAPIV3Schema") {
-                nested(&properties, schema);
+                normalize_nested_schemas(&properties, schema);
             }
         }
     }
     Vec::new()
 }
 
-fn nested(properties: &Definition, schema: &mut Value) {
+fn normalize_nested_schemas(properties: &Definition, schema: &mut Value) {
     let Value::Object(map) = schema else { return };
     for (key, value) in map {
         match (key.as_str(), value) {
             ("items" | "additionalProperties", schema @ Value::Object(_)) => {
-                properties.mend(schema);
-                nested(properties, schema);
+                properties.coerce(schema);
+                normalize_nested_schemas(properties, schema);
             }
-            ("not", schema) => nested(properties, schema),
+            ("not", schema) => normalize_nested_schemas(properties, schema),
             ("properties", Value::Object(schemas)) => {
-                schemas.values_mut().for_each(|schema| nested(properties, schema));
+                schemas.values_mut().for_each(|schema| normalize_nested_schemas(properties, schema));
             }
             ("allOf" | "anyOf" | "oneOf", Value::Array(schemas)) => {
-                schemas.iter_mut().for_each(|schema| nested(properties, schema));
+                schemas.iter_mut().for_each(|schema| normalize_nested_schemas(properties, schema));
             }
             _ => {}
         }
     }
 }
 
-/// What is wrong with a definition.
-pub fn validate(definition: &Value) -> Vec<FieldError> {
+/// Validates a CRD.
+pub fn validate(crd: &Value) -> Vec<FieldError> {
     let mut errors = Vec::new();
     let empty = Value::Null;
-    let spec = definition.get("spec").unwrap_or(&empty);
-    errors.extend(names::own(definition));
-    errors.extend(names::group(text(spec, "/group")));
-    errors.extend(one_of("spec.scope", text(spec, "/scope"), &["Cluster", "Namespaced"]));
-    errors.extend(version::all(spec));
-    errors.extend(names::required(spec));
+    let spec = crd.get("spec").unwrap_or(&empty);
+    errors.extend(names::validate_object_name(crd));
+    errors.extend(names::validate_group(text(spec, "/group")));
+    errors.extend(validate_enum("spec.scope", text(spec, "/scope"), &["Cluster", "Namespaced"]));
+    errors.extend(version::validate_versions(spec));
+    errors.extend(names::validate_required(spec));
     errors.extend(names::validate(spec.get("names").unwrap_or(&empty), "spec.names"));
-    errors.extend(version::shared(spec));
+    errors.extend(version::validate_shared_fields(spec));
     errors.extend(conversion::validate(spec));
-    let accepted = definition.at("/status/acceptedNames").unwrap_or(&empty);
+    let accepted = crd.at("/status/acceptedNames").unwrap_or(&empty);
     errors.extend(names::validate(accepted, "status.acceptedNames"));
-    errors.extend(stored_versions(definition));
-    errors.extend(approval::validate(definition));
+    errors.extend(validate_stored_versions(crd));
+    errors.extend(approval::validate(crd));
     if is_true(spec, "/preserveUnknownFields") {
         let detail = "cannot set to true, set x-kubernetes-preserve-unknown-fields to true in spec.versions[*].schema instead";
         errors.push(FieldError::invalid("spec.preserveUnknownFields", true, detail));
@@ -112,28 +114,28 @@ pub fn validate(definition: &Value) -> Vec<FieldError> {
     errors
 }
 
-/// What is wrong with changing a definition.
+/// Validates that a CRD update changes no immutable field.
 pub(crate) fn validate_update(new: &Value, old: &Value) -> Vec<FieldError> {
-    let fixed: &[&str] = if is_in_condition(old, "Established") {
+    let immutable: &[&str] = if is_condition_true(old, "Established") {
         &["scope", "names/kind", "group", "names/plural"]
     } else {
         &["group", "names/plural"]
     };
-    let changed = fixed.iter().filter_map(|key| {
-        let [now, then] = [new, old].map(|definition| definition.at(&format!("/spec/{key}")));
-        let value = now.cloned().unwrap_or_default();
+    let changed = immutable.iter().filter_map(|key| {
+        let [new_value, old_value] = [new, old].map(|crd| crd.at(&format!("/spec/{key}")));
+        let value = new_value.cloned().unwrap_or_default();
         let path = format!("spec.{}", key.replace('/', "."));
-        (now != then).then(|| FieldError::invalid(path, value, "field is immutable"))
+        (new_value != old_value).then(|| FieldError::invalid(path, value, "field is immutable"))
     });
     changed.collect()
 }
 
-/// Formats of texts that nobody checks.
-pub fn warnings(definition: &Value) -> Vec<String> {
+/// Returns a warning for each unrecognized string format in a CRD's schemas.
+pub fn warnings(crd: &Value) -> Vec<String> {
     let mut found = Vec::new();
-    for version in versions(definition) {
+    for version in versions(crd) {
         if let Some(schema) = version.at("/schema/openAPIV3Schema") {
-            schema::each(schema, &mut |schema| {
+            schema::visit_schemas(schema, &mut |schema| {
                 let format = text(schema, "/format");
                 if text(schema, "/type") == "string" && !super::values::is_known_format(format) {
                     let warning = format!("unrecognized format {format:?}");
@@ -147,32 +149,32 @@ pub fn warnings(definition: &Value) -> Vec<String> {
     found
 }
 
-/// A text that must be one of these.
-fn one_of(path: &str, value: &str, known: &[&str]) -> Option<FieldError> {
+/// Validates that `value` is one of `allowed`.
+fn validate_enum(path: &str, value: &str, allowed: &[&str]) -> Option<FieldError> {
     match value {
         "" => Some(FieldError::required(path, "")),
-        value if known.contains(&value) => None,
-        value => Some(FieldError::not_supported(path, value, known)),
+        value if allowed.contains(&value) => None,
+        value => Some(FieldError::not_supported(path, value, allowed)),
     }
 }
 
-/// Versions in which objects may be stored must stay.
-fn stored_versions(definition: &Value) -> Vec<FieldError> {
+/// Validates that every version in `status.storedVersions` is still in `spec.versions`.
+fn validate_stored_versions(crd: &Value) -> Vec<FieldError> {
     const PATH: &str = "status.storedVersions";
-    let stored = items(definition, "/status/storedVersions");
+    let stored = items(crd, "/status/storedVersions");
     if stored.is_empty() {
         return vec![FieldError::invalid(PATH, Value::Null, "must have at least one stored version")];
     }
     let missing = stored
         .iter()
         .enumerate()
-        .filter(|(_, name)| !versions(definition).iter().any(|version| version.get("name") == Some(name)));
-    let complaint = |(at, name): (usize, &Value)| {
+        .filter(|(_, name)| !versions(crd).iter().any(|version| version.get("name") == Some(name)));
+    let to_error = |(at, name): (usize, &Value)| {
         let version = name.as_str().unwrap_or_default();
         let detail = format!(
             "missing from spec.versions; {version} was previously a storage version, and must remain in spec.versions until a storage migration ensures no data remains persisted in {version} and removes {version} from status.storedVersions"
         );
         FieldError::invalid(format!("{PATH}[{at}]"), version, detail)
     };
-    missing.map(complaint).collect()
+    missing.map(to_error).collect()
 }

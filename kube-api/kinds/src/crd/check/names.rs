@@ -1,4 +1,4 @@
-//! The names of a definition.
+//! Validates a CRD's name, group and `spec.names`.
 
 use kube_api_schema::field::FieldError;
 use kube_api_schema::names::{dns1035_label, dns1123_subdomain};
@@ -6,23 +6,23 @@ use kube_api_schema::object::{meta, text};
 use serde_json::Value;
 
 use crate::crd::definition::items;
-use crate::crd::names::mixed_case;
+use crate::crd::names::validate_kind_name;
 
-/// A definition is called by its plural and its group.
-pub(super) fn own(definition: &Value) -> Option<FieldError> {
-    let name = meta(definition, "name");
-    let right = [text(definition, "/spec/names/plural"), text(definition, "/spec/group")].join(".");
+/// Validates that a CRD's name is `<plural>.<group>`.
+pub(super) fn validate_object_name(crd: &Value) -> Option<FieldError> {
+    let name = meta(crd, "name");
+    let expected = [text(crd, "/spec/names/plural"), text(crd, "/spec/group")].join(".");
     let detail = r#"must be spec.names.plural+"."+spec.group"#;
-    (name != right).then(|| FieldError::invalid("metadata.name", name, detail))
+    (name != expected).then(|| FieldError::invalid("metadata.name", name, detail))
 }
 
-pub(super) fn group(group: &str) -> Option<FieldError> {
+pub(super) fn validate_group(group: &str) -> Option<FieldError> {
     const PATH: &str = "spec.group";
-    let complaints = dns1123_subdomain(group);
+    let messages = dns1123_subdomain(group);
     if group.is_empty() {
         Some(FieldError::required(PATH, ""))
-    } else if !complaints.is_empty() {
-        Some(FieldError::invalid(PATH, group, complaints.join(",")))
+    } else if !messages.is_empty() {
+        Some(FieldError::invalid(PATH, group, messages.join(",")))
     } else if !group.contains('.') {
         Some(FieldError::invalid(PATH, group, "should be a domain with at least one dot"))
     } else {
@@ -30,19 +30,19 @@ pub(super) fn group(group: &str) -> Option<FieldError> {
     }
 }
 
-pub(super) fn required(spec: &Value) -> Vec<FieldError> {
+pub(super) fn validate_required(spec: &Value) -> Vec<FieldError> {
     let missing = ["plural", "singular", "kind", "listKind"].into_iter();
     let missing = missing.filter(|key| text(spec, &format!("/names/{key}")).is_empty());
     missing.map(|key| FieldError::required(format!("spec.names.{key}"), "")).collect()
 }
 
-/// What is wrong with names that are given.
+/// Validates the non-empty names in `spec.names` or `status.acceptedNames`.
 pub(super) fn validate(names: &Value, path: &str) -> Vec<FieldError> {
     let mut errors = Vec::new();
     let mut label = |path: String, name: &str| {
-        let complaints = dns1035_label(name);
-        if !complaints.is_empty() {
-            errors.push(FieldError::invalid(path, name, complaints.join(",")));
+        let messages = dns1035_label(name);
+        if !messages.is_empty() {
+            errors.push(FieldError::invalid(path, name, messages.join(",")));
         }
     };
     for key in ["plural", "singular"] {
@@ -58,8 +58,8 @@ pub(super) fn validate(names: &Value, path: &str) -> Vec<FieldError> {
     }
     let (kind, list) = (text(names, "/kind"), text(names, "/listKind"));
     for (key, name) in [("kind", kind), ("listKind", list)] {
-        let complaint = mixed_case(name).filter(|_| !name.is_empty());
-        errors.extend(complaint.map(|detail| FieldError::invalid(format!("{path}.{key}"), name, detail)));
+        let message = validate_kind_name(name).filter(|_| !name.is_empty());
+        errors.extend(message.map(|detail| FieldError::invalid(format!("{path}.{key}"), name, detail)));
     }
     if !kind.is_empty() && kind == list {
         let detail = "kind and listKind may not be the same";

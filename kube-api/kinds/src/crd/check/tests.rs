@@ -19,19 +19,19 @@ fn object(spec: Value) -> Value {
 }
 
 #[track_caller]
-fn check(definition: &Value, expected: &[&str]) {
+fn assert_errors(definition: &Value, expected: &[&str]) {
     let found: Vec<String> = validate(definition).iter().map(ToString::to_string).collect();
     assert_eq!(found, expected, "{definition}");
 }
 
 #[test]
-fn definitions_need_names_versions_and_schemas() {
-    check(&definition(object(json!({"type": "string"}))), &[]);
+fn crd_requires_valid_names_versions_and_schemas() {
+    assert_errors(&definition(object(json!({"type": "string"}))), &[]);
     let mut wrong = definition(object(json!({"type": "string"})));
     wrong["metadata"]["name"] = "x.example.com".into();
     wrong["spec"]["scope"] = "Everywhere".into();
     wrong["spec"]["names"]["kind"] = "widget_".into();
-    check(
+    assert_errors(
         &wrong,
         &[
             r#"metadata.name: Invalid value: "x.example.com": must be spec.names.plural+"."+spec.group"#,
@@ -52,7 +52,7 @@ fn definitions_need_names_versions_and_schemas() {
 }
 
 #[test]
-fn schemas_are_structural() {
+fn crd_schema_must_be_structural() {
     const ROOT: &str = "spec.validation.openAPIV3Schema.properties[spec]";
     for (schema, expected) in [
         (json!({"properties": {}}), "type: Required value: must not be empty for specified object fields"),
@@ -75,7 +75,7 @@ fn schemas_are_structural() {
             "default: Invalid value: {\"b\":1}: must not have unknown fields",
         ),
     ] {
-        check(&definition(object(schema)), &[&format!("{ROOT}.{expected}")]);
+        assert_errors(&definition(object(schema)), &[&format!("{ROOT}.{expected}")]);
     }
     for schema in [
         json!({"x-kubernetes-int-or-string": true, "anyOf": [{"type": "integer"}, {"type": "string"}], "pattern": "^a"}),
@@ -83,24 +83,24 @@ fn schemas_are_structural() {
         json!({"type": "object", "properties": {"a": {"type": "string"}}, "oneOf": [{"required": ["a"]}, {"not": {"required": ["a"]}}]}),
         json!({"type": "object", "additionalProperties": {"type": "string"}, "default": {}}),
     ] {
-        check(&definition(object(schema)), &[]);
+        assert_errors(&definition(object(schema)), &[]);
     }
 }
 
 #[test]
-fn what_is_left_out_is_filled_in() {
+fn crd_defaulting_fills_names_conversion_and_stored_versions() {
     let mut given = json!({"spec": {"names": {"plural": "widgets", "kind": "Widget"}, "versions": [{"name": "v2", "storage": true}]}});
     default(&mut given);
-    note_stored(&mut given);
-    note_stored(&mut given);
+    record_stored_version(&mut given);
+    record_stored_version(&mut given);
     assert_eq!(given["spec"]["names"]["listKind"], "WidgetList");
     assert_eq!(given["spec"]["conversion"], json!({"strategy": "None"}));
     assert_eq!(given["status"]["storedVersions"], json!(["v2"]));
 }
 
 #[test]
-fn an_empty_default_is_one() {
+fn empty_string_counts_as_default_for_list_map_key() {
     let item = json!({"type": "object", "properties": {"name": {"type": "string", "default": ""}}});
     let list = json!({"type": "array", "items": item, "x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["name"]});
-    check(&definition(object(list)), &[]);
+    assert_errors(&definition(object(list)), &[]);
 }

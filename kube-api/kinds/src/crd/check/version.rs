@@ -1,34 +1,35 @@
-//! The versions of a definition, and what they have in common.
+//! Validates a CRD's `spec.versions`.
 
 use kube_api_schema::field::FieldError;
 use kube_api_schema::names::dns1035_label;
 use kube_api_schema::object::text;
-use kube_api_schema::pointer::Reach;
+use kube_api_schema::pointer::ValueExt;
 use serde_json::{Value, json};
 
 use super::schema;
 use crate::crd::columns::{FORMATS, TYPES};
 use crate::crd::definition::{is_true, items};
 
-/// How many fields can be selected by.
-const MAX_SELECTABLE: usize = 8;
+/// The maximum number of `selectableFields` in a version.
+const MAX_SELECTABLE_FIELDS: usize = 8;
 
-/// What a version says of itself, and where upstream shows it when all say the same.
-const PARTS: [(&str, &str); 4] = [
+/// The per-version fields, each with the top-level name under which upstream reports it when it is equal in
+/// all versions.
+const PER_VERSION_FIELDS: [(&str, &str); 4] = [
     ("schema", "validation"),
     ("subresources", "subresources"),
     ("additionalPrinterColumns", "additionalPrinterColumns"),
     ("selectableFields", "selectableFields"),
 ];
 
-fn is_shared(spec: &Value, part: &str) -> bool {
-    let mut versions = items(spec, "/versions").iter().map(|version| version.get(part));
+fn is_shared(spec: &Value, field: &str) -> bool {
+    let mut versions = items(spec, "/versions").iter().map(|version| version.get(field));
     let first = versions.next();
     first.is_some() && versions.all(|other| Some(other) == first)
 }
 
-/// What is wrong with the versions, apart from what they have in common.
-pub(super) fn all(spec: &Value) -> Vec<FieldError> {
+/// Validates the versions, except for the fields that are equal in all of them.
+pub(super) fn validate_versions(spec: &Value) -> Vec<FieldError> {
     let (mut errors, versions) = (Vec::new(), items(spec, "/versions"));
     for (at, version) in versions.iter().enumerate() {
         let path = format!("spec.versions[{at}]");
@@ -38,13 +39,13 @@ pub(super) fn all(spec: &Value) -> Vec<FieldError> {
     }
     for (at, version) in versions.iter().enumerate() {
         let (path, name) = (format!("spec.versions[{at}]"), text(version, "/name"));
-        let complaints = dns1035_label(name);
-        if !complaints.is_empty() {
-            errors.push(FieldError::invalid(format!("{path}.name"), name, complaints.join(",")));
+        let messages = dns1035_label(name);
+        if !messages.is_empty() {
+            errors.push(FieldError::invalid(format!("{path}.name"), name, messages.join(",")));
         }
-        errors.extend(deprecation(version, &path));
-        for (part, _) in PARTS.iter().filter(|(part, _)| !is_shared(spec, part)) {
-            errors.extend(one(version, part, &format!("{path}.{part}")));
+        errors.extend(validate_deprecation_warning(version, &path));
+        for (field, _) in PER_VERSION_FIELDS.iter().filter(|(field, _)| !is_shared(spec, field)) {
+            errors.extend(validate_version_field(version, field, &format!("{path}.{field}")));
         }
     }
     let name = |version: &Value| version.get("name").cloned();
@@ -52,24 +53,28 @@ pub(super) fn all(spec: &Value) -> Vec<FieldError> {
         versions.iter().map(name).map(|name| name.unwrap_or_default().to_string()).collect();
     names.sort();
     if names.windows(2).any(|pair| pair[0] == pair[1]) {
-        errors.push(about_all(versions, "must contain unique version names"));
+        errors.push(versions_error(versions, "must contain unique version names"));
     }
     if versions.iter().filter(|version| is_true(version, "/storage")).count() != 1 {
-        errors.push(about_all(versions, "must have exactly one version marked as storage version"));
+        errors.push(versions_error(versions, "must have exactly one version marked as storage version"));
     }
     errors
 }
 
-/// What is wrong with what all versions have in common.
-pub(super) fn shared(spec: &Value) -> Vec<FieldError> {
+/// Validates the fields that are equal in all versions.
+pub(super) fn validate_shared_fields(spec: &Value) -> Vec<FieldError> {
     let Some(version) = items(spec, "/versions").first() else { return Vec::new() };
-    let shared = PARTS.iter().filter(|(part, _)| is_shared(spec, part));
-    shared.flat_map(|(part, shown)| one(version, part, &format!("spec.{shown}"))).collect()
+    let shared = PER_VERSION_FIELDS.iter().filter(|(field, _)| is_shared(spec, field));
+    shared
+        .flat_map(|(field, top_level_name)| {
+            validate_version_field(version, field, &format!("spec.{top_level_name}"))
+        })
+        .collect()
 }
 
-/// The list as Go shows it.
-fn about_all(versions: &[Value], detail: &str) -> FieldError {
-    let shown = versions.iter().map(|version| {
+/// Creates an error on `spec.versions`, with the list formatted as upstream prints it.
+fn versions_error(versions: &[Value], detail: &str) -> FieldError {
+    let formatted = versions.iter().map(|version| {
         let of = |key: &str| version.get(key).cloned().unwrap_or(json!(false));
         format!(
             r#"{{"Name":{},"Served":{},"Storage":{},"Deprecated":{},"DeprecationWarning":null,"Schema":null,"Subresources":null,"AdditionalPrinterColumns":null,"SelectableFields":null}}"#,
@@ -79,32 +84,34 @@ fn about_all(versions: &[Value], detail: &str) -> FieldError {
             of("deprecated"),
         )
     });
-    let shown = match versions {
+    let formatted = match versions {
         [] => "null".to_owned(),
-        _ => format!("[{}]", shown.collect::<Vec<_>>().join(",")),
+        _ => format!("[{}]", formatted.collect::<Vec<_>>().join(",")),
     };
-    let mut error = FieldError::invalid("spec.versions", Value::Null, format!("{shown}: {detail}"));
+    let mut error = FieldError::invalid("spec.versions", Value::Null, format!("{formatted}: {detail}"));
     error.value = None;
     error
 }
 
-fn one(version: &Value, part: &str, path: &str) -> Vec<FieldError> {
+fn validate_version_field(version: &Value, field: &str, path: &str) -> Vec<FieldError> {
     let has_status = version.at("/subresources/status").is_some_and(Value::is_object);
-    match part {
+    match field {
         "schema" => {
             let schema = version.at("/schema/openAPIV3Schema").filter(|schema| schema.is_object());
-            schema.map_or_else(Vec::new, |s| schema::root(s, &format!("{path}.openAPIV3Schema"), has_status))
+            schema.map_or_else(Vec::new, |s| {
+                schema::validate_root(s, &format!("{path}.openAPIV3Schema"), has_status)
+            })
         }
-        "subresources" => scale(version, path),
+        "subresources" => validate_scale(version, path),
         "additionalPrinterColumns" => {
             let columns = items(version, "/additionalPrinterColumns").iter().enumerate();
-            columns.flat_map(|(at, column)| self::column(column, &format!("{path}[{at}]"))).collect()
+            columns.flat_map(|(at, column)| self::validate_column(column, &format!("{path}[{at}]"))).collect()
         }
-        _ => selectable(version, path),
+        _ => validate_selectable_fields(version, path),
     }
 }
 
-fn deprecation(version: &Value, path: &str) -> Option<FieldError> {
+fn validate_deprecation_warning(version: &Value, path: &str) -> Option<FieldError> {
     let warning = version.get("deprecationWarning").and_then(Value::as_str)?;
     let detail = if !is_true(version, "/deprecated") {
         "can only be set for deprecated versions".to_owned()
@@ -119,8 +126,8 @@ fn deprecation(version: &Value, path: &str) -> Option<FieldError> {
     Some(FieldError::invalid(format!("{path}.deprecationWarning"), warning, detail))
 }
 
-/// What is wrong with a path that should begin with one of these.
-fn json_path(path: String, given: &str, roots: &[&str], detail: &str) -> Option<FieldError> {
+/// Validates a simple JSON path that must start with one of `roots`, if any are given.
+fn validate_json_path(path: String, given: &str, roots: &[&str], detail: &str) -> Option<FieldError> {
     if given.is_empty() {
         Some(FieldError::required(path, ""))
     } else if !given.starts_with('.') {
@@ -132,7 +139,7 @@ fn json_path(path: String, given: &str, roots: &[&str], detail: &str) -> Option<
     }
 }
 
-fn scale(version: &Value, path: &str) -> Vec<FieldError> {
+fn validate_scale(version: &Value, path: &str) -> Vec<FieldError> {
     let Some(scale) = version.at("/subresources/scale").filter(|scale| scale.is_object()) else {
         return Vec::new();
     };
@@ -146,12 +153,12 @@ fn scale(version: &Value, path: &str) -> Vec<FieldError> {
     let given = given.filter(|(key, given, ..)| *key != "labelSelectorPath" || !given.is_empty());
     given
         .filter_map(|(key, given, roots, detail)| {
-            json_path(format!("{path}.scale.{key}"), given, roots, detail)
+            validate_json_path(format!("{path}.scale.{key}"), given, roots, detail)
         })
         .collect()
 }
 
-fn column(column: &Value, path: &str) -> Vec<FieldError> {
+fn validate_column(column: &Value, path: &str) -> Vec<FieldError> {
     let mut errors = Vec::new();
     if text(column, "/name").is_empty() {
         errors.push(FieldError::required(format!("{path}.name"), ""));
@@ -167,11 +174,11 @@ fn column(column: &Value, path: &str) -> Vec<FieldError> {
         let detail = format!("must be one of {}", FORMATS.join(","));
         errors.push(FieldError::invalid(format!("{path}.format"), format, detail));
     }
-    errors.extend(json_path(format!("{path}.JSONPath"), text(column, "/jsonPath"), &[], ""));
+    errors.extend(validate_json_path(format!("{path}.JSONPath"), text(column, "/jsonPath"), &[], ""));
     errors
 }
 
-fn selectable(version: &Value, path: &str) -> Vec<FieldError> {
+fn validate_selectable_fields(version: &Value, path: &str) -> Vec<FieldError> {
     let (mut errors, fields) = (Vec::new(), items(version, "/selectableFields"));
     let schema = version.at("/schema/openAPIV3Schema").unwrap_or(&Value::Null);
     for (at, field) in fields.iter().enumerate() {
@@ -190,8 +197,8 @@ fn selectable(version: &Value, path: &str) -> Vec<FieldError> {
             Some(_) => None,
         });
     }
-    if fields.len() > MAX_SELECTABLE {
-        errors.push(FieldError::too_many(path, fields.len(), MAX_SELECTABLE));
+    if fields.len() > MAX_SELECTABLE_FIELDS {
+        errors.push(FieldError::too_many(path, fields.len(), MAX_SELECTABLE_FIELDS));
     }
     errors
 }

@@ -1,4 +1,4 @@
-//! Formats of texts. What upstream does not know is not checked.
+//! Validates OpenAPI string formats. Formats that upstream does not recognize are not checked.
 
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::LazyLock;
@@ -7,8 +7,8 @@ use kube_api_compat::base64;
 use kube_api_compat::regexp::Regex;
 use kube_api_schema::names;
 
-/// Formats that a regular expression describes.
-const PATTERNS: &[(&str, &str)] = &[
+/// The formats that are validated by a regular expression.
+const REGEX_FORMATS: &[(&str, &str)] = &[
     ("bsonobjectid", "^[0-9a-fA-F]{24}$"),
     (
         "creditcard",
@@ -32,7 +32,7 @@ const PATTERNS: &[(&str, &str)] = &[
     ("uuid5", "(?i)^[0-9a-f]{8}-?[0-9a-f]{4}-?5[0-9a-f]{3}-?[89ab][0-9a-f]{3}-?[0-9a-f]{12}$"),
 ];
 
-const OTHERS: [&str; 15] = [
+const OTHER_FORMATS: [&str; 15] = [
     "byte",
     "cidr",
     "date",
@@ -50,34 +50,35 @@ const OTHERS: [&str; 15] = [
     "",
 ];
 
-/// Dashes in names of formats mean nothing.
-fn normal(format: &str) -> String {
+/// Normalizes a format name by removing dashes, which are insignificant.
+fn normalize_name(format: &str) -> String {
     format.replace('-', "")
 }
 
-/// Whether values are compared with it.
+/// Whether `format` is a recognized string format.
 pub(in crate::crd) fn is_known(format: &str) -> bool {
-    let format = normal(format);
-    OTHERS.contains(&format.as_str()) || PATTERNS.iter().any(|(name, _)| *name == format)
+    let format = normalize_name(format);
+    OTHER_FORMATS.contains(&format.as_str()) || REGEX_FORMATS.iter().any(|(name, _)| *name == format)
 }
 
-fn matches(format: &str, text: &str) -> bool {
-    static COMPILED: LazyLock<Vec<(&str, Option<Regex>)>> =
-        LazyLock::new(|| PATTERNS.iter().map(|(name, pattern)| (*name, Regex::new(pattern).ok())).collect());
-    let known = COMPILED.iter().find(|(name, _)| *name == format);
-    known.and_then(|(_, regex)| regex.as_ref()).is_none_or(|regex| regex.is_match(text))
+fn matches_regex_format(format: &str, text: &str) -> bool {
+    static COMPILED: LazyLock<Vec<(&str, Option<Regex>)>> = LazyLock::new(|| {
+        REGEX_FORMATS.iter().map(|(name, pattern)| (*name, Regex::new(pattern).ok())).collect()
+    });
+    let entry = COMPILED.iter().find(|(name, _)| *name == format);
+    entry.and_then(|(_, regex)| regex.as_ref()).is_none_or(|regex| regex.is_match(text))
 }
 
-/// Whether a text is in a format.
-pub(super) fn fits(format: &str, text: &str) -> bool {
+/// Whether `text` is valid in `format`. Any string is valid in an unrecognized format.
+pub(super) fn is_valid(format: &str, text: &str) -> bool {
     let digits: String = text.chars().filter(|c| !matches!(c, '-' | ' ')).collect();
-    match normal(format).as_str() {
+    match normalize_name(format).as_str() {
         "" | "password" => true,
         "byte" => !text.is_empty() && !text.contains(['\r', '\n']) && base64::decode(text).is_ok(),
-        "cidr" => text.split_once('/').is_some_and(|(address, length)| is_range(address, length)),
+        "cidr" => text.split_once('/').is_some_and(|(address, length)| is_cidr(address, length)),
         "date" => text.len() == 10 && text.parse::<jiff::civil::Date>().is_ok(),
-        "datetime" => is_time(text),
-        "ipv4" => text.contains('.') && address(text).is_some(),
+        "datetime" => is_date_time(text),
+        "ipv4" => text.contains('.') && parse_ip_lenient(text).is_some(),
         "ipv6" => text.parse::<Ipv6Addr>().is_ok(),
         "isbn" => is_isbn10(&digits) || is_isbn13(&digits),
         "isbn10" => is_isbn10(&digits),
@@ -85,27 +86,28 @@ pub(super) fn fits(format: &str, text: &str) -> bool {
         "k8slongname" => names::dns1123_subdomain(text).is_empty(),
         "k8sshortname" => names::dns1123_label(text).is_empty(),
         "uri" => text.starts_with('/') || text.parse::<http::Uri>().is_ok_and(|uri| uri.scheme().is_some()),
-        "hostname" => is_host(text),
-        "creditcard" => matches("creditcard", &digits),
-        other => matches(other, text),
+        "hostname" => is_hostname(text),
+        "creditcard" => matches_regex_format("creditcard", &digits),
+        other => matches_regex_format(other, text),
     }
 }
 
-/// The numbers of an IPv4 address may have leading zeros.
-fn address(text: &str) -> Option<IpAddr> {
+/// Parses an IP address, allowing leading zeros in IPv4 octets.
+fn parse_ip_lenient(text: &str) -> Option<IpAddr> {
     let number = |part: &str| part.parse::<u8>().ok().filter(|_| !part.starts_with('+'));
     let numbers: Option<Vec<u8>> = text.split('.').map(number).collect();
-    let sloppy = numbers.and_then(|numbers| <[u8; 4]>::try_from(numbers).ok());
-    sloppy.map(IpAddr::from).or_else(|| text.parse().ok())
+    let octets = numbers.and_then(|numbers| <[u8; 4]>::try_from(numbers).ok());
+    octets.map(IpAddr::from).or_else(|| text.parse().ok())
 }
 
-fn is_range(address: &str, length: &str) -> bool {
-    let bits = self::address(address).map(|address| if address.is_ipv4() { 32 } else { 128 });
+fn is_cidr(address: &str, length: &str) -> bool {
+    let bits = self::parse_ip_lenient(address).map(|address| if address.is_ipv4() { 32 } else { 128 });
     bits.is_some_and(|bits| length.parse::<u8>().is_ok_and(|length| length <= bits))
 }
 
-/// Labels of letters, digits, symbols and dashes; the last of several has letters alone.
-fn is_host(text: &str) -> bool {
+/// Whether `text` is a host name: labels of letters, digits, non-ASCII symbols and dashes. If there are
+/// several labels, the last has only letters.
+fn is_hostname(text: &str) -> bool {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || (!c.is_ascii() && !c.is_whitespace());
     let is_label = |label: &str| {
         (1..=63).contains(&label.len())
@@ -119,8 +121,8 @@ fn is_host(text: &str) -> bool {
         && text.rsplit_once('.').is_none_or(|(_, last)| is_last(last))
 }
 
-/// A date and a time with a zone.
-fn is_time(text: &str) -> bool {
+/// Whether `text` is a date and time with a time zone.
+fn is_date_time(text: &str) -> bool {
     let text = text.to_ascii_uppercase();
     text.contains('T') && text.parse::<jiff::Timestamp>().is_ok()
 }
@@ -145,8 +147,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn texts_are_in_their_format_or_not() {
-        for (format, right, wrong) in [
+    fn string_formats_accept_valid_and_reject_invalid() {
+        for (format, valid, invalid) in [
             ("date-time", "2024-01-02T03:04:05.1Z", "2024-01-02"),
             ("date", "2024-01-02", "2024-13-02"),
             ("duration", "1h30m", "soon"),
@@ -166,10 +168,10 @@ mod tests {
             ("k8s-short-name", "a-b", "A"),
             ("int-or-string", "anything", ""),
         ] {
-            assert!(fits(format, right), "{format} {right}");
-            assert_eq!(fits(format, wrong), !is_known(format), "{format} {wrong}");
+            assert!(is_valid(format, valid), "{format} {valid}");
+            assert_eq!(is_valid(format, invalid), !is_known(format), "{format} {invalid}");
         }
-        for (name, pattern) in PATTERNS {
+        for (name, pattern) in REGEX_FORMATS {
             assert!(Regex::new(pattern).is_ok(), "{name}");
         }
     }

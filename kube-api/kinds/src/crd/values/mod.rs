@@ -1,6 +1,7 @@
-//! Whether values are those that a schema allows, and what is wrong with others in the words that clients know from upstream's validator.
+//! Validates custom resources against their OpenAPI schema, with the error messages of upstream's validator.
 //!
-//! Of several alternatives (`anyOf`, `oneOf`) the complaints of the one are shown that fits best: the more checks were passed, the better.
+//! For `anyOf` and `oneOf`, only the errors of the best-matching alternative are reported: the one that
+//! passed the most checks.
 
 mod formats;
 mod number;
@@ -9,89 +10,92 @@ mod scalar;
 #[cfg(test)]
 mod tests;
 
-use kube_api_schema::budget::errors::{charged, exempt, size};
+use kube_api_schema::budget::errors::{charge_error, size, without_error_budget};
 use kube_api_schema::field::{FieldError, FieldErrorKind};
 use serde_json::Value;
 
 use super::lists;
-use super::node::{Additional, Limits, Node};
+use super::structural_schema::{AdditionalProperties, StructuralSchema, ValueValidations};
 
 pub(super) use formats::is_known as is_known_format;
 
-/// More complaints are not named: each is compared with those before it, and a long list can be wrong in every element.
-const MAX_COMPLAINTS: usize = 200;
-/// Nor are more once they take so many bytes: each may show a whole value, or all that an `enum` allows.
-const MAX_BYTES: usize = 1 << 20;
+/// The maximum number of errors reported. Each is compared with all earlier errors for deduplication, and
+/// every item of a long list can be invalid.
+const MAX_VIOLATIONS: usize = 200;
+/// The maximum total size of the reported errors in bytes. Each may quote a whole value, or all values of an
+/// `enum`.
+const MAX_VIOLATION_BYTES: usize = 1 << 20;
 
-/// What is wrong with a value that lies at `base`; empty for a whole object.
-pub(super) fn validate(schema: &Node, value: &Value, base: &str) -> Vec<FieldError> {
-    validate_change(schema, value, None, base)
+/// Validates a value at the field path `base`, which is empty for a whole object.
+pub(super) fn validate(schema: &StructuralSchema, value: &Value, base: &str) -> Vec<FieldError> {
+    validate_with_ratcheting(schema, value, None, base)
 }
 
-/// The same with validation ratcheting: a part that equals its counterpart in `old` is not looked at. Fields have one by name and items of
-/// a map list by key; items of other lists have none.
-pub(super) fn validate_change(
-    schema: &Node,
+/// Validates a value with validation ratcheting: parts that equal their correlated part in `old` are skipped.
+/// Fields are correlated by name and the items of a `map` list by key; the items of other lists are not
+/// correlated.
+pub(super) fn validate_with_ratcheting(
+    schema: &StructuralSchema,
     value: &Value,
     old: Option<&Value>,
     base: &str,
 ) -> Vec<FieldError> {
-    let found = exempt(|| Place { base, path: "", old }.check(schema, value));
-    found.complaints.into_iter().map(|complaint| charged(complaint.error)).collect()
+    let found = without_error_budget(|| ValueContext { base, path: "", old }.validate_value(schema, value));
+    found.violations.into_iter().map(|violation| charge_error(violation.error)).collect()
 }
 
-/// A complaint, and the text by which upstream tells it from others.
-struct Complaint {
-    text: String,
+/// A schema validation error, with the message by which upstream deduplicates it.
+struct Violation {
+    message: String,
     error: FieldError,
 }
 
-/// What checks say.
+/// The result of validating a value against a schema.
 #[derive(Default)]
-struct Outcome {
-    complaints: Vec<Complaint>,
+struct ValidationResult {
+    violations: Vec<Violation>,
     bytes: usize,
-    /// How many checks were passed, or at least made.
+    /// The number of checks that passed or at least ran, which ranks the alternatives of `anyOf` and `oneOf`.
     passed: usize,
 }
 
-impl Outcome {
+impl ValidationResult {
     fn passed() -> Self {
         Self { passed: 1, ..Self::default() }
     }
 
-    fn add(&mut self, complaint: Complaint) {
-        if self.complaints.len() < MAX_COMPLAINTS
-            && self.bytes < MAX_BYTES
-            && self.complaints.iter().all(|known| known.text != complaint.text)
+    fn add(&mut self, violation: Violation) {
+        if self.violations.len() < MAX_VIOLATIONS
+            && self.bytes < MAX_VIOLATION_BYTES
+            && self.violations.iter().all(|existing| existing.message != violation.message)
         {
-            self.bytes += size(&complaint.error);
-            self.complaints.push(complaint);
+            self.bytes += size(&violation.error);
+            self.violations.push(violation);
         }
     }
 
     fn merge(&mut self, other: Self) {
         self.passed += other.passed;
-        other.complaints.into_iter().for_each(|complaint| self.add(complaint));
+        other.violations.into_iter().for_each(|violation| self.add(violation));
     }
 
-    fn is_fine(&self) -> bool {
-        self.complaints.is_empty()
+    fn is_valid(&self) -> bool {
+        self.violations.is_empty()
     }
 }
 
-/// Where a value is: `path` below `base`. Messages name the path alone.
+/// The position of the value being validated: `path` under `base`. Error messages mention only `path`.
 #[derive(Clone, Copy)]
-struct Place<'p> {
+struct ValueContext<'p> {
     base: &'p str,
     path: &'p str,
-    /// What was there before.
+    /// The correlated value in the old object, for ratcheting.
     old: Option<&'p Value>,
 }
 
-impl Place<'_> {
-    /// The path of errors; that of a whole object is none.
-    fn whole(self, path: &str) -> String {
+impl ValueContext<'_> {
+    /// Returns the full field path for an error; `<nil>` for the root of an object.
+    fn full_path(self, path: &str) -> String {
         match (self.base, path.trim_start_matches('.')) {
             ("", "") => "<nil>".to_owned(),
             ("", path) => path.to_owned(),
@@ -100,197 +104,224 @@ impl Place<'_> {
         }
     }
 
-    /// `path in body …`
-    fn invalid(self, value: impl Into<Value>, words: &str) -> Complaint {
-        let text = format!("{} in body {words}", self.path);
-        Complaint { error: FieldError::invalid(self.whole(self.path), value, text.as_str()), text }
-    }
-
-    /// A value of another type, or in another format.
-    fn mistyped(self, wanted: &str, value: &str) -> Complaint {
-        let text = format!("{} in body must be of type {wanted}: {value:?}", self.path);
-        let (kind, path) = (FieldErrorKind::TypeInvalid, self.whole(self.path));
-        Complaint { error: FieldError { kind, path, value: Some(value.into()), detail: text.clone() }, text }
-    }
-
-    /// A complaint about all alternatives together.
-    fn alternatives(self, words: &str) -> Complaint {
-        let text = format!("{:?} {words}", self.path);
-        Complaint { error: FieldError::invalid(self.whole(""), "", text.as_str()), text }
-    }
-
-    fn check(self, schema: &Node, value: &Value) -> Outcome {
-        if self.old == Some(value) {
-            return Outcome::passed();
+    /// Creates an `Invalid` error with the message `<path> in body <detail>`.
+    fn invalid(self, value: impl Into<Value>, detail: &str) -> Violation {
+        let text = format!("{} in body {detail}", self.path);
+        Violation {
+            error: FieldError::invalid(self.full_path(self.path), value, text.as_str()),
+            message: text,
         }
-        let mut all = Outcome::default();
-        let limits = schema.limits.as_deref();
-        let mistyped = scalar::mistyped(self, schema, value);
-        let has_type =
-            !schema.ty.is_empty() || schema.is_int_or_string || limits.is_some_and(|l| !l.format.is_empty());
+    }
+
+    /// Creates an error for a value of the wrong type or format.
+    fn type_violation(self, expected: &str, value: &str) -> Violation {
+        let text = format!("{} in body must be of type {expected}: {value:?}", self.path);
+        let (kind, path) = (FieldErrorKind::TypeInvalid, self.full_path(self.path));
+        Violation {
+            error: FieldError { kind, path, value: Some(value.into()), detail: text.clone() },
+            message: text,
+        }
+    }
+
+    /// Creates an error for a failed `anyOf`, `oneOf`, `allOf` or `not`.
+    fn junctor_violation(self, detail: &str) -> Violation {
+        let text = format!("{:?} {detail}", self.path);
+        Violation { error: FieldError::invalid(self.full_path(""), "", text.as_str()), message: text }
+    }
+
+    fn validate_value(self, schema: &StructuralSchema, value: &Value) -> ValidationResult {
+        if self.old == Some(value) {
+            return ValidationResult::passed();
+        }
+        let mut result = ValidationResult::default();
+        let validations = schema.validations.as_deref();
+        let mistyped = scalar::validate_type(self, schema, value);
+        let has_type = !schema.ty.is_empty()
+            || schema.is_int_or_string
+            || validations.is_some_and(|l| !l.format.is_empty());
         match mistyped {
-            Some(complaint) => all.add(complaint),
-            None if has_type => all.passed += 1,
+            Some(violation) => result.add(violation),
+            None if has_type => result.passed += 1,
             None => {}
         }
-        if let Some(limits) = limits {
+        if let Some(validations) = validations {
             if !value.is_null() {
-                all.merge(Place { old: None, ..self }.combined(limits, value));
+                result.merge(ValueContext { old: None, ..self }.validate_junctors(validations, value));
             }
-            all.merge(self.limited(limits, value));
+            result.merge(self.validate_scalar_constraints(validations, value));
         }
         if value.is_null() {
-            return all;
+            return result;
         }
         match value {
-            Value::Object(map) => all.merge(self.object(schema, map)),
-            Value::Array(items) => all.merge(self.list(schema, items)),
+            Value::Object(map) => result.merge(self.validate_object(schema, map)),
+            Value::Array(items) => result.merge(self.validate_list(schema, items)),
             _ => {}
         }
-        // Each check counts as made.
-        all.passed += 5;
-        all
+        // Count each of the checks as having run.
+        result.passed += 5;
+        result
     }
 
-    /// What has to do with one value alone.
-    fn limited(self, limits: &Limits, value: &Value) -> Outcome {
-        let mut all = Outcome::default();
+    /// Validates the string, number and `enum` constraints of a single value.
+    fn validate_scalar_constraints(self, validations: &ValueValidations, value: &Value) -> ValidationResult {
+        let mut result = ValidationResult::default();
         match value {
-            Value::String(text) => scalar::text(self, limits, text).into_iter().for_each(|c| all.add(c)),
-            Value::Number(number) => number::check(self, limits, number).into_iter().for_each(|c| all.add(c)),
+            Value::String(text) => {
+                scalar::validate_string(self, validations, text).into_iter().for_each(|c| result.add(c))
+            }
+            Value::Number(number) => {
+                number::validate_number(self, validations, number).into_iter().for_each(|c| result.add(c))
+            }
             _ => {}
         }
-        if !limits.values.is_empty() && !limits.values.iter().any(|known| number::is_same(known, value)) {
+        if !validations.enum_values.is_empty()
+            && !validations.enum_values.iter().any(|allowed| number::values_equal(allowed, value))
+        {
             let named = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-            let values: Vec<String> = limits.values.iter().map(named).collect();
+            let values: Vec<String> = validations.enum_values.iter().map(named).collect();
             let text = format!("{} in body should be one of {values:?}", self.path);
-            all.add(Complaint {
-                error: FieldError::not_supported(self.whole(self.path), value.clone(), &values),
-                text,
+            result.add(Violation {
+                error: FieldError::not_supported(self.full_path(self.path), value.clone(), &values),
+                message: text,
             });
         }
-        all
+        result
     }
 
-    fn combined(self, limits: &Limits, value: &Value) -> Outcome {
-        let mut all = Outcome::passed();
-        if !limits.any_of.is_empty() {
-            let (fitting, best) = self.alternative(&limits.any_of, value);
-            if fitting == 0 {
-                all.add(self.alternatives("must validate at least one schema (anyOf)"));
+    fn validate_junctors(self, validations: &ValueValidations, value: &Value) -> ValidationResult {
+        let mut result = ValidationResult::passed();
+        if !validations.any_of.is_empty() {
+            let (valid_count, best) = self.best_alternative(&validations.any_of, value);
+            if valid_count == 0 {
+                result.add(self.junctor_violation("must validate at least one schema (anyOf)"));
             }
-            all.merge(best);
+            result.merge(best);
         }
-        if !limits.one_of.is_empty() {
-            let (fitting, best) = self.alternative(&limits.one_of, value);
-            if fitting != 1 {
-                let found = if fitting == 0 {
+        if !validations.one_of.is_empty() {
+            let (valid_count, best) = self.best_alternative(&validations.one_of, value);
+            if valid_count != 1 {
+                let found = if valid_count == 0 {
                     "Found none valid".to_owned()
                 } else {
-                    format!("Found {fitting} valid alternatives")
+                    format!("Found {valid_count} valid alternatives")
                 };
-                all.add(
-                    self.alternatives(&format!("must validate one and only one schema (oneOf). {found}")),
+                result.add(
+                    self.junctor_violation(&format!(
+                        "must validate one and only one schema (oneOf). {found}"
+                    )),
                 );
             }
-            all.merge(best);
+            result.merge(best);
         }
-        if !limits.all_of.is_empty() {
-            let mut fitting = 0;
-            for outcome in limits.all_of.iter().map(|schema| self.check(schema, value)) {
-                fitting += usize::from(outcome.is_fine());
-                all.merge(outcome);
+        if !validations.all_of.is_empty() {
+            let mut valid_count = 0;
+            for outcome in validations.all_of.iter().map(|schema| self.validate_value(schema, value)) {
+                valid_count += usize::from(outcome.is_valid());
+                result.merge(outcome);
             }
-            if fitting < limits.all_of.len() {
-                let none = if fitting == 0 { ". None validated" } else { "" };
-                all.add(self.alternatives(&format!("must validate all the schemas (allOf){none}")));
+            if valid_count < validations.all_of.len() {
+                let none = if valid_count == 0 { ". None validated" } else { "" };
+                result.add(self.junctor_violation(&format!("must validate all the schemas (allOf){none}")));
             }
         }
-        if limits.not.as_ref().is_some_and(|schema| self.check(schema, value).is_fine()) {
-            all.add(self.alternatives("must not validate the schema (not)"));
+        if validations.not.as_ref().is_some_and(|schema| self.validate_value(schema, value).is_valid()) {
+            result.add(self.junctor_violation("must not validate the schema (not)"));
         }
-        all
+        result
     }
 
-    /// How many alternatives fit, and what the first of these says, or else the one that fits best.
-    fn alternative(self, schemas: &[Node], value: &Value) -> (usize, Outcome) {
-        let (mut fitting, mut best): (usize, Option<Outcome>) = (0, None);
+    /// Returns the number of valid alternatives, and the result of the first valid one, or else of the best match.
+    fn best_alternative(self, schemas: &[StructuralSchema], value: &Value) -> (usize, ValidationResult) {
+        let (mut valid_count, mut best): (usize, Option<ValidationResult>) = (0, None);
         for schema in schemas {
-            let outcome = self.check(schema, value);
-            if outcome.is_fine() {
-                if fitting == 0 {
+            let outcome = self.validate_value(schema, value);
+            if outcome.is_valid() {
+                if valid_count == 0 {
                     best = Some(outcome);
                 }
-                fitting += 1;
-            } else if fitting == 0 && best.as_ref().is_none_or(|best| outcome.passed > best.passed) {
+                valid_count += 1;
+            } else if valid_count == 0 && best.as_ref().is_none_or(|best| outcome.passed > best.passed) {
                 best = Some(outcome);
             }
         }
-        (fitting, best.unwrap_or_default())
+        (valid_count, best.unwrap_or_default())
     }
 
-    fn object(self, schema: &Node, map: &serde_json::Map<String, Value>) -> Outcome {
-        let mut all = Outcome::default();
-        let below =
+    fn validate_object(
+        self,
+        schema: &StructuralSchema,
+        map: &serde_json::Map<String, Value>,
+    ) -> ValidationResult {
+        let mut result = ValidationResult::default();
+        let child_path =
             |name: &str| if self.path.is_empty() { name.to_owned() } else { format!("{}.{name}", self.path) };
-        let limits = schema.limits.as_deref();
-        if let Some((least, most)) = limits.map(|limits| limits.properties) {
+        let validations = schema.validations.as_deref();
+        if let Some((min, max)) = validations.map(|validations| validations.properties) {
             let size = i64::try_from(map.len()).unwrap_or(i64::MAX);
-            if let Some(least) = least.filter(|least| size < *least) {
-                all.add(self.invalid(size, &format!("should have at least {least} properties")));
+            if let Some(min) = min.filter(|min| size < *min) {
+                result.add(self.invalid(size, &format!("should have at least {min} properties")));
             }
-            if let Some(most) = most.filter(|most| size > *most) {
-                all.add(self.too_many(size, most, "properties"));
+            if let Some(max) = max.filter(|max| size > *max) {
+                result.add(self.too_many(size, max, "properties"));
             }
         }
         for (name, value) in map {
-            let path = below(name);
-            let place = Place { path: &path, old: self.old.and_then(|old| old.get(name)), ..self };
-            match (schema.properties.get(name), &schema.additional) {
-                (Some(schema), _) => all.merge(place.check(schema, value)),
-                (None, Additional::Schema(schema)) => all.merge(place.check(schema, value)),
-                (None, Additional::Allowed(false)) => {
+            let path = child_path(name);
+            let context = ValueContext { path: &path, old: self.old.and_then(|old| old.get(name)), ..self };
+            match (schema.properties.get(name), &schema.additional_properties) {
+                (Some(schema), _) => result.merge(context.validate_value(schema, value)),
+                (None, AdditionalProperties::Schema(schema)) => {
+                    result.merge(context.validate_value(schema, value))
+                }
+                (None, AdditionalProperties::Allowed(false)) => {
                     let text = format!("{}.{name} in body is a forbidden property", self.path);
-                    let error = FieldError::invalid(self.whole(self.path), name.as_str(), text.as_str());
-                    all.add(Complaint { error, text });
+                    let error = FieldError::invalid(self.full_path(self.path), name.as_str(), text.as_str());
+                    result.add(Violation { error, message: text });
                 }
                 _ => {}
             }
         }
-        let required = limits.into_iter().flat_map(|limits| &limits.required);
+        let required = validations.into_iter().flat_map(|validations| &validations.required);
         for name in required.filter(|name| !map.contains_key(*name)) {
             let path = format!("{}.{name}", self.path);
-            let error = FieldError::required(self.whole(&path), "");
-            all.add(Complaint { error, text: format!("{path} in body is required") });
+            let error = FieldError::required(self.full_path(&path), "");
+            result.add(Violation { error, message: format!("{path} in body is required") });
         }
-        all
+        result
     }
 
-    fn list(self, schema: &Node, items: &[Value]) -> Outcome {
-        let (mut all, counterpart) = (Outcome::passed(), lists::counterparts(&schema.list, self.old));
+    fn validate_list(self, schema: &StructuralSchema, items: &[Value]) -> ValidationResult {
+        let (mut result, old_item) =
+            (ValidationResult::passed(), lists::correlate_old_items(&schema.list_type, self.old));
         if let Some(schema) = schema.items.as_deref() {
             for (at, value) in items.iter().enumerate() {
                 let path = format!("{}[{at}]", self.path);
-                all.merge(Place { path: &path, old: counterpart(value), ..self }.check(schema, value));
+                result.merge(
+                    ValueContext { path: &path, old: old_item(value), ..self }.validate_value(schema, value),
+                );
             }
         }
-        let Some(limits) = schema.limits.as_deref() else { return all };
+        let Some(validations) = schema.validations.as_deref() else { return result };
         let size = i64::try_from(items.len()).unwrap_or(i64::MAX);
-        if let Some(least) = limits.items.0.filter(|least| size < *least) {
-            all.add(self.invalid(size, &format!("should have at least {least} items")));
+        if let Some(min) = validations.items.0.filter(|min| size < *min) {
+            result.add(self.invalid(size, &format!("should have at least {min} items")));
         }
-        if let Some(most) = limits.items.1.filter(|most| size > *most) {
-            all.add(self.too_many(size, most, "items"));
+        if let Some(max) = validations.items.1.filter(|max| size > *max) {
+            result.add(self.too_many(size, max, "items"));
         }
-        if limits.has_unique_items && (1..items.len()).any(|at| items[..at].contains(&items[at])) {
-            all.add(self.invalid("", "shouldn't contain duplicates"));
+        if validations.has_unique_items && (1..items.len()).any(|at| items[..at].contains(&items[at])) {
+            result.add(self.invalid("", "shouldn't contain duplicates"));
         }
-        all
+        result
     }
 
-    fn too_many(self, size: i64, most: i64, of: &str) -> Complaint {
+    fn too_many(self, size: i64, max: i64, of: &str) -> Violation {
         let count = |number: i64| usize::try_from(number).unwrap_or_default();
-        let text = format!("{} in body should have at most {most} {of}", self.path);
-        Complaint { error: FieldError::too_many(self.whole(self.path), count(size), count(most)), text }
+        let text = format!("{} in body should have at most {max} {of}", self.path);
+        Violation {
+            error: FieldError::too_many(self.full_path(self.path), count(size), count(max)),
+            message: text,
+        }
     }
 }

@@ -1,15 +1,15 @@
-//! Types, texts and formats.
+//! Validates a value's type, and a string's length, pattern and format.
 
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-use super::{Complaint, Place, formats};
-use crate::crd::node::{Limits, Node};
+use super::{ValueContext, Violation, formats};
+use crate::crd::structural_schema::{StructuralSchema, ValueValidations};
 
-/// From here on a float does not stand for one integer.
-const MAX_EXACT: f64 = 9_007_199_254_740_992.0;
+/// 2^53: from this magnitude on, an `f64` cannot represent every integer.
+const MAX_EXACT_INTEGER: f64 = 9_007_199_254_740_992.0;
 
-/// The type of a value, and the format that says how it is held.
+/// Returns a JSON value's OpenAPI type, and the format of its Go representation.
 fn type_of(value: &Value) -> (&'static str, &'static str) {
     match value {
         Value::Null => ("null", ""),
@@ -22,51 +22,65 @@ fn type_of(value: &Value) -> (&'static str, &'static str) {
     }
 }
 
-/// What is said of a value of another type.
-pub(super) fn mistyped(place: Place<'_>, schema: &Node, value: &Value) -> Option<Complaint> {
+/// Returns a violation if the value does not have the schema's type.
+pub(super) fn validate_type(
+    context: ValueContext<'_>,
+    schema: &StructuralSchema,
+    value: &Value,
+) -> Option<Violation> {
     let own = [schema.ty];
-    let wanted: &[&str] = match schema.ty {
+    let expected: &[&str] = match schema.ty {
         _ if schema.is_int_or_string => &["integer", "string"],
         "" => return None,
         _ => &own,
     };
-    let (found, held) = type_of(value);
+    let (actual, actual_format) = type_of(value);
     if value.is_null() {
-        return (!schema.is_nullable).then(|| place.mistyped(&wanted.join(","), found));
+        return (!schema.is_nullable).then(|| context.type_violation(&expected.join(","), actual));
     }
-    let is_whole = value.as_f64().is_some_and(|number| number.fract() == 0.0 && number.abs() < MAX_EXACT);
-    let fits = wanted.contains(&found)
-        || (found == "number" && is_whole && wanted.contains(&"integer"))
-        || (found == "integer" && wanted.contains(&"number"));
-    let format = schema.limits.as_deref().map_or("", |limits| limits.format.as_str());
+    let is_integer =
+        value.as_f64().is_some_and(|number| number.fract() == 0.0 && number.abs() < MAX_EXACT_INTEGER);
+    let fits = expected.contains(&actual)
+        || (actual == "number" && is_integer && expected.contains(&"integer"))
+        || (actual == "integer" && expected.contains(&"number"));
+    let format = schema.validations.as_deref().map_or("", |limits| limits.format.as_str());
     let is_plain = !matches!(value, Value::String(_) | Value::Array(_));
     if fits {
         None
     } else if is_plain && !format.is_empty() {
-        Some(place.mistyped(format, held))
-    } else if !is_plain && !format.is_empty() && !wanted.contains(&"number") && !wanted.contains(&"integer") {
+        Some(context.type_violation(format, actual_format))
+    } else if !is_plain
+        && !format.is_empty()
+        && !expected.contains(&"number")
+        && !expected.contains(&"integer")
+    {
         None
     } else {
-        Some(place.mistyped(&wanted.join(","), found))
+        Some(context.type_violation(&expected.join(","), actual))
     }
 }
 
-/// What is wrong with a text: its length or else its characters, and its format.
-pub(super) fn text(place: Place<'_>, limits: &Limits, text: &str) -> Vec<Complaint> {
-    let mut found = Vec::new();
+/// Validates a string's length, or its pattern if the length is valid, and its format.
+pub(super) fn validate_string(
+    context: ValueContext<'_>,
+    limits: &ValueValidations,
+    text: &str,
+) -> Vec<Violation> {
+    let mut violations = Vec::new();
     let length = i64::try_from(text.chars().count()).unwrap_or(i64::MAX);
-    let (least, most) = limits.length;
-    if let Some(most) = most.filter(|most| length > *most) {
-        let message = format!("{} in body should be at most {most} chars long", place.path);
-        let error = FieldError::too_long(place.whole(place.path), usize::try_from(most).unwrap_or_default());
-        found.push(Complaint { error, text: message });
-    } else if let Some(least) = least.filter(|least| length < *least) {
-        found.push(place.invalid(text, &format!("should be at least {least} chars long")));
+    let (min, max) = limits.length;
+    if let Some(max) = max.filter(|max| length > *max) {
+        let message = format!("{} in body should be at most {max} chars long", context.path);
+        let error =
+            FieldError::too_long(context.full_path(context.path), usize::try_from(max).unwrap_or_default());
+        violations.push(Violation { error, message });
+    } else if let Some(min) = min.filter(|min| length < *min) {
+        violations.push(context.invalid(text, &format!("should be at least {min} chars long")));
     } else if let Some(pattern) = limits.pattern.as_ref().filter(|pattern| !pattern.matches(text)) {
-        found.push(place.invalid(text, &format!("should match '{}'", pattern.text)));
+        violations.push(context.invalid(text, &format!("should match '{}'", pattern.text)));
     }
-    if !formats::fits(&limits.format, text) {
-        found.push(place.mistyped(&limits.format, text));
+    if !formats::is_valid(&limits.format, text) {
+        violations.push(context.type_violation(&limits.format, text));
     }
-    found
+    violations
 }

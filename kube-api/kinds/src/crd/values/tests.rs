@@ -3,31 +3,31 @@ use serde_json::json;
 use super::*;
 
 #[track_caller]
-fn check(schema: Value, value: Value, expected: &[&str]) {
+fn assert_errors(schema: Value, value: Value, expected: &[&str]) {
     let schema = json!({"type": "object", "properties": {"spec": schema}});
-    let found = validate(&Node::parse(&schema), &json!({"spec": value}), "");
+    let found = validate(&StructuralSchema::parse(&schema), &json!({"spec": value}), "");
     let found: Vec<String> = found.iter().map(ToString::to_string).collect();
     assert_eq!(found, expected, "{schema}");
 }
 
 #[test]
-fn types_are_named_as_upstream_names_them() {
-    check(
+fn schema_type_errors_match_upstream() {
+    assert_errors(
         json!({"type": "integer"}),
         json!("3"),
         &[r#"spec: Invalid value: "string": spec in body must be of type integer: "string""#],
     );
-    check(
+    assert_errors(
         json!({"type": "object", "properties": {"a": {"type": "array", "items": {"type": "string"}}}}),
         json!({"a": ["x", 1]}),
         &[r#"spec.a[1]: Invalid value: "integer": spec.a[1] in body must be of type string: "integer""#],
     );
-    check(
+    assert_errors(
         json!({"x-kubernetes-int-or-string": true}),
         json!(true),
         &[r#"spec: Invalid value: "boolean": spec in body must be of type integer,string: "boolean""#],
     );
-    check(
+    assert_errors(
         json!({"type": "string"}),
         Value::Null,
         &[r#"spec: Invalid value: "null": spec in body must be of type string: "null""#],
@@ -39,48 +39,48 @@ fn types_are_named_as_upstream_names_them() {
         (json!({"type": "number"}), json!(3)),
         (json!({}), json!([1, "a"])),
     ] {
-        check(schema, value, &[]);
+        assert_errors(schema, value, &[]);
     }
 }
 
 #[test]
-fn limits_are_named_as_upstream_names_them() {
-    check(
+fn schema_constraint_errors_match_upstream() {
+    assert_errors(
         json!({"type": "object", "required": ["image", "size"]}),
         json!({"size": 1}),
         &["spec.image: Required value"],
     );
-    check(
+    assert_errors(
         json!({"type": "string", "enum": ["a", "b"]}),
         json!("c"),
         &[r#"spec: Unsupported value: "c": supported values: "a", "b""#],
     );
-    check(
+    assert_errors(
         json!({"type": "string", "pattern": "^a+$", "minLength": 1}),
         json!("b"),
         &[r#"spec: Invalid value: "b": spec in body should match '^a+$'"#],
     );
-    check(
+    assert_errors(
         json!({"type": "string", "maxLength": 1}),
         json!("bc"),
         &["spec: Too long: may not be more than 1 byte"],
     );
-    check(
+    assert_errors(
         json!({"type": "integer", "minimum": 1, "maximum": 10}),
         json!(11),
         &["spec: Invalid value: 11: spec in body should be less than or equal to 10"],
     );
-    check(
+    assert_errors(
         json!({"type": "integer", "minimum": 1, "exclusiveMinimum": true}),
         json!(1),
         &["spec: Invalid value: 1: spec in body should be greater than 1"],
     );
-    check(
+    assert_errors(
         json!({"type": "array", "maxItems": 1, "items": {"type": "integer"}}),
         json!([1, 2]),
         &["spec: Too many: 2: must have at most 1 item"],
     );
-    check(
+    assert_errors(
         json!({"type": "string", "format": "date-time"}),
         json!("now"),
         &[r#"spec: Invalid value: "now": spec in body must be of type date-time: "now""#],
@@ -88,10 +88,10 @@ fn limits_are_named_as_upstream_names_them() {
 }
 
 #[test]
-fn the_best_alternative_is_explained() {
+fn one_of_reports_errors_of_best_alternative() {
     let one_of = json!({"type": "object", "oneOf": [{"required": ["a"]}, {"required": ["b"]}]});
-    check(one_of.clone(), json!({"a": 1}), &[]);
-    check(
+    assert_errors(one_of.clone(), json!({"a": 1}), &[]);
+    assert_errors(
         one_of.clone(),
         json!({}),
         &[
@@ -99,14 +99,14 @@ fn the_best_alternative_is_explained() {
             "spec.a: Required value",
         ],
     );
-    check(
+    assert_errors(
         one_of,
         json!({"a": 1, "b": 1}),
         &[
             r#"<nil>: Invalid value: "": "spec" must validate one and only one schema (oneOf). Found 2 valid alternatives"#,
         ],
     );
-    check(
+    assert_errors(
         json!({"type": "object", "not": {"required": ["a"]}}),
         json!({"a": 1}),
         &[r#"<nil>: Invalid value: "": "spec" must not validate the schema (not)"#],
@@ -114,13 +114,13 @@ fn the_best_alternative_is_explained() {
 }
 
 #[test]
-fn not_every_element_of_a_long_list_is_named() {
-    let schema = Node::parse(&json!({"type": "array", "items": {"type": "string"}}));
-    assert_eq!(validate(&schema, &json!(vec![1; 100_000]), "").len(), MAX_COMPLAINTS);
+fn schema_errors_for_long_list_are_capped() {
+    let schema = StructuralSchema::parse(&json!({"type": "array", "items": {"type": "string"}}));
+    assert_eq!(validate(&schema, &json!(vec![1; 100_000]), "").len(), MAX_VIOLATIONS);
 }
 
 #[test]
-fn numbers_and_formats_are_as_lenient_as_upstream() {
+fn number_and_format_validation_is_as_lenient_as_upstream() {
     let multiple = |of: f64| json!({"type": "number", "multipleOf": of});
     for (schema, value, is_valid) in [
         (multiple(0.1), json!(0.3), true),
@@ -133,15 +133,19 @@ fn numbers_and_formats_are_as_lenient_as_upstream() {
         (json!({"type": "string", "format": "byte"}), json!("YR=="), true),
         (json!({"type": "string", "pattern": r"^[\w-_]+$"}), json!("a-b"), true),
     ] {
-        assert_eq!(validate(&Node::parse(&schema), &value, "").is_empty(), is_valid, "{schema} {value}");
+        assert_eq!(
+            validate(&StructuralSchema::parse(&schema), &value, "").is_empty(),
+            is_valid,
+            "{schema} {value}"
+        );
     }
 }
 
 #[test]
-fn only_values_with_an_equal_counterpart_are_ratcheted() {
+fn ratcheting_skips_only_unchanged_correlated_values() {
     let short = json!({"type": "string", "maxLength": 1});
     let item = json!({"type": "object", "properties": {"k": {"type": "integer"}, "v": short}});
-    let schema = Node::parse(&json!({"type": "object", "properties": {
+    let schema = StructuralSchema::parse(&json!({"type": "object", "properties": {
         "plain": short,
         "set": {"type": "array", "x-kubernetes-list-type": "set", "items": short},
         "map": {"type": "array", "x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["k"], "items": item},
@@ -155,7 +159,7 @@ fn only_values_with_an_equal_counterpart_are_ratcheted() {
     ] {
         let mut new = old.clone();
         json_patch::merge(&mut new, &change);
-        let errors = validate_change(&schema, &new, Some(&old), "");
+        let errors = validate_with_ratcheting(&schema, &new, Some(&old), "");
         assert_eq!(errors.iter().map(|error| error.path.as_str()).collect::<Vec<_>>(), expected, "{change}");
     }
 }

@@ -1,31 +1,36 @@
-//! AppArmor profiles that a pod's annotations name, as the fields that took their place.
+//! Converts a pod's deprecated AppArmor annotations to `appArmorProfile` fields.
 
 use std::collections::BTreeMap;
 
-use kube_api_schema::pointer::Reach;
+use kube_api_schema::pointer::ValueExt;
 use serde_json::Value;
 
 use super::object_at;
-use super::pod::{CONTAINERS, items};
-use crate::kinds::validate::annotations::{APP_ARMOR, app_armor_of};
+use super::pod::{CONTAINER_LISTS, items};
+use crate::kinds::validate::annotations::{APP_ARMOR_ANNOTATION_PREFIX, app_armor_profile_from_annotation};
 
-/// Gives containers without a profile the one that their annotation names, unless the whole pod has it.
+/// Sets each container's missing `appArmorProfile` from its annotation, unless the pod-level profile is the same.
 pub(super) fn fields_from_annotations(pod: &mut Value) {
     let annotations = pod.at("/metadata/annotations").and_then(Value::as_object).into_iter().flatten();
-    let named: BTreeMap<String, Value> = annotations
-        .filter_map(|(key, told)| {
-            Some((key.strip_prefix(APP_ARMOR)?.to_owned(), app_armor_of(told.as_str()?)?))
+    let profiles: BTreeMap<String, Value> = annotations
+        .filter_map(|(key, annotation)| {
+            Some((
+                key.strip_prefix(APP_ARMOR_ANNOTATION_PREFIX)?.to_owned(),
+                app_armor_profile_from_annotation(annotation.as_str()?)?,
+            ))
         })
         .collect();
-    if named.is_empty() || pod.at("/spec/os/name").is_some_and(|os| os == "windows") {
+    if profiles.is_empty() || pod.at("/spec/os/name").is_some_and(|os| os == "windows") {
         return;
     }
-    let whole = pod.at("/spec/securityContext/appArmorProfile").cloned();
+    let pod_profile = pod.at("/spec/securityContext/appArmorProfile").cloned();
     let Some(spec) = pod.get_mut("spec") else { return };
-    for list in CONTAINERS {
+    for list in CONTAINER_LISTS {
         for container in items(spec, list) {
-            let profile = named.get(container.get("name").and_then(Value::as_str).unwrap_or_default());
-            let Some(profile) = profile.filter(|profile| Some(*profile) != whole.as_ref()) else { continue };
+            let profile = profiles.get(container.get("name").and_then(Value::as_str).unwrap_or_default());
+            let Some(profile) = profile.filter(|profile| Some(*profile) != pod_profile.as_ref()) else {
+                continue;
+            };
             if let Some(context) = object_at(container, &["securityContext"]) {
                 context.entry("appArmorProfile").or_insert_with(|| profile.clone());
             }
@@ -40,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn annotations_become_fields() {
+    fn app_armor_annotations_become_profile_fields() {
         let mut pod = json!({
             "metadata": {"annotations": {
                 "container.apparmor.security.beta.kubernetes.io/a": "localhost/x",

@@ -1,52 +1,64 @@
-//! Jobs and cron jobs.
+//! The strategies for Jobs and CronJobs.
 
-use kube_api_schema::pointer::Reach;
+use kube_api_schema::pointer::ValueExt;
 use serde_json::Value;
 
-use super::{Rules, fill, object_at, pod, text, warnings};
+use super::{BuiltinStrategy, object_at, pod, set_default, text, warnings};
 
-pub(super) fn job() -> Rules {
-    Rules { default, create, pods: "/spec/template", warnings: warnings::job, ..Rules::NONE }
+pub(super) fn job() -> BuiltinStrategy {
+    BuiltinStrategy {
+        set_defaults: default,
+        on_create: generate_selector,
+        pod_pointer: "/spec/template",
+        warnings: warnings::job,
+        ..BuiltinStrategy::NONE
+    }
 }
 
-pub(super) fn cron_job() -> Rules {
-    Rules {
-        default: |o| pod::default_template(o, "/spec/jobTemplate/spec/template"),
-        pods: "/spec/jobTemplate/spec/template",
+pub(super) fn cron_job() -> BuiltinStrategy {
+    BuiltinStrategy {
+        set_defaults: |o| pod::default_template(o, "/spec/jobTemplate/spec/template"),
+        pod_pointer: "/spec/jobTemplate/spec/template",
         warnings: warnings::cron_job,
-        ..Rules::NONE
+        ..BuiltinStrategy::NONE
     }
 }
 
 fn default(job: &mut Value) {
     pod::default_template(job, "/spec/template");
     let Some(spec) = job.get_mut("spec").and_then(Value::as_object_mut) else { return };
-    // One pod for whoever says nothing. Who says how many run at once does not say how many there are.
+    // With neither field set, the Job runs one pod. If only `parallelism` is set, `completions` stays unset.
     if spec.get("parallelism").is_none() {
         spec.entry("completions").or_insert_with(|| 1.into());
         spec.insert("parallelism".to_owned(), 1.into());
     }
     let given = |field: &str| spec.get(field).is_some();
-    let (by_index, by_reason) = (given("backoffLimitPerIndex"), given("podFailurePolicy"));
-    // Who counts failures by index does not count them together; who looks at their reasons waits until they are known.
-    fill(spec, "backoffLimit", if by_index { i32::MAX } else { 6 });
-    fill(spec, "podReplacementPolicy", if by_reason { "Failed" } else { "TerminatingOrFailed" });
-    // The pods of a new job get more labels first.
+    let (has_per_index_limit, has_failure_policy) =
+        (given("backoffLimitPerIndex"), given("podFailurePolicy"));
+    // With `backoffLimitPerIndex` there is no overall backoff limit. With a `podFailurePolicy`, pods are
+    // replaced only once they have failed.
+    set_default(spec, "backoffLimit", if has_per_index_limit { i32::MAX } else { 6 });
+    set_default(
+        spec,
+        "podReplacementPolicy",
+        if has_failure_policy { "Failed" } else { "TerminatingOrFailed" },
+    );
+    // A new Job without a selector copies the labels later, after the generated labels are added.
     if spec.contains_key("selector") {
-        label(job);
+        default_labels(job);
     }
 }
 
-/// A job without labels has those of its pods.
-fn label(job: &mut Value) {
+/// Defaults a Job's labels to those of its pod template.
+fn default_labels(job: &mut Value) {
     let labels = job.at("/spec/template/metadata/labels").cloned();
     if let (Some(labels), Some(metadata)) = (labels, object_at(job, &["metadata"])) {
         metadata.entry("labels").or_insert(labels);
     }
 }
 
-/// Unless the client brings a selector, the job selects its pods by its own uid.
-fn create(job: &mut Value) {
+/// Generates a Job's selector and pod labels from its UID and name, unless `manualSelector` is set.
+fn generate_selector(job: &mut Value) {
     if job.at("/spec/manualSelector") == Some(&Value::Bool(true)) {
         return;
     }
@@ -56,14 +68,14 @@ fn create(job: &mut Value) {
     }
     if let Some(labels) = object_at(job, &["spec", "template", "metadata", "labels"]) {
         for prefix in ["", "batch.kubernetes.io/"] {
-            fill(labels, &format!("{prefix}job-name"), name.as_str());
-            fill(labels, &format!("{prefix}controller-uid"), uid.as_str());
+            set_default(labels, &format!("{prefix}job-name"), name.as_str());
+            set_default(labels, &format!("{prefix}controller-uid"), uid.as_str());
         }
     }
     if let Some(selector) = object_at(job, &["spec", "selector", "matchLabels"]) {
-        fill(selector, "batch.kubernetes.io/controller-uid", uid);
+        set_default(selector, "batch.kubernetes.io/controller-uid", uid);
     }
-    label(job);
+    default_labels(job);
 }
 
 #[cfg(test)]
@@ -81,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn only_who_says_nothing_wants_one_pod() {
+    fn job_completions_default_only_without_parallelism() {
         check(json!({}), 1, Some(1));
         check(json!({"parallelism": 1}), 1, None);
         check(json!({"completions": 3}), 1, Some(3));

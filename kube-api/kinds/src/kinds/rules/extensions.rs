@@ -1,29 +1,33 @@
-//! Kinds that extend the server itself, or say how it serves.
+//! The strategies for APIServices, CSRs, ResourceClaims and other kinds that extend or configure the API server.
 
-use kube_api_schema::pointer::Reach;
+use kube_api_schema::pointer::ValueExt;
 use serde_json::{Value, json};
 
-use super::{Rules, object_at};
-use crate::kinds::validate::allocation::forget_released;
+use super::{BuiltinStrategy, object_at};
+use crate::kinds::validate::allocation::drop_deallocated_device_statuses;
 
-/// What these kinds have beyond their lines in the tables.
-pub(super) fn own(group: &str, kind: &str) -> Option<Rules> {
+/// Returns the hand-written hooks of these kinds, in addition to their table-driven defaults and validation.
+pub(super) fn hooks_for(group: &str, kind: &str) -> Option<BuiltinStrategy> {
     Some(match (group, kind) {
         ("admissionregistration.k8s.io", "ValidatingAdmissionPolicy")
         | ("flowcontrol.apiserver.k8s.io", _)
         | ("certificates.k8s.io", "PodCertificateRequest")
         | ("networking.k8s.io", "ServiceCIDR")
         | ("resource.k8s.io", "DeviceTaintRule")
-        | ("storage.k8s.io", "VolumeAttachment") => Rules { status: only_status, ..Rules::NONE },
-        ("resource.k8s.io", "ResourceClaim") => Rules { status: device_status, ..Rules::NONE },
+        | ("storage.k8s.io", "VolumeAttachment") => {
+            BuiltinStrategy { on_status_update: restore_metadata, ..BuiltinStrategy::NONE }
+        }
+        ("resource.k8s.io", "ResourceClaim") => {
+            BuiltinStrategy { on_status_update: prepare_resource_claim_status, ..BuiltinStrategy::NONE }
+        }
         ("apiregistration.k8s.io", "APIService") => api_service(),
-        ("certificates.k8s.io", "CertificateSigningRequest") => certificate_request(),
+        ("certificates.k8s.io", "CertificateSigningRequest") => certificate_signing_request(),
         _ => return None,
     })
 }
 
-/// What this server answers itself is available from the start.
-fn api_service() -> Rules {
+/// The APIService strategy: a local APIService is `Available` from its creation.
+fn api_service() -> BuiltinStrategy {
     let create = |service: &mut Value| {
         let since = service.at("/metadata/creationTimestamp").cloned().unwrap_or_default();
         if service.at("/spec/service").is_some_and(|service| !service.is_null()) {
@@ -37,27 +41,28 @@ fn api_service() -> Rules {
             status.insert("conditions".to_owned(), json!([condition]));
         }
     };
-    Rules { create, ..Rules::NONE }
+    BuiltinStrategy { on_create: create, ..BuiltinStrategy::NONE }
 }
 
-/// What is asked for stays as it was asked, and what became of it changes through its parts only.
-fn certificate_request() -> Rules {
+/// The CertificateSigningRequest strategy: an update keeps the old spec, and the status changes only through
+/// subresources.
+fn certificate_signing_request() -> BuiltinStrategy {
     let update = |new: &mut Value, old: &Value| {
         if let (Value::Object(new), Some(spec)) = (new, old.get("spec")) {
             new.insert("spec".to_owned(), spec.clone());
         }
     };
-    Rules { update, ..Rules::NONE }
+    BuiltinStrategy { on_update: update, ..BuiltinStrategy::NONE }
 }
 
-/// Whoever reports on these has no say in their metadata.
-fn only_status(new: &mut Value, old: &Value) {
+/// Restores the labels, annotations and finalizers on a status update.
+fn restore_metadata(new: &mut Value, old: &Value) {
     for key in ["labels", "annotations", "finalizers"] {
         super::restore(new, old, "metadata", key);
     }
 }
 
-fn device_status(new: &mut Value, old: &Value) {
-    only_status(new, old);
-    forget_released(new, old);
+fn prepare_resource_claim_status(new: &mut Value, old: &Value) {
+    restore_metadata(new, old);
+    drop_deallocated_device_statuses(new, old);
 }

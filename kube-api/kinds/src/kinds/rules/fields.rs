@@ -1,9 +1,9 @@
-//! Reading and writing fields of objects.
+//! Helpers for reading and writing the fields of JSON objects.
 
-use kube_api_schema::pointer::Reach;
+use kube_api_schema::pointer::ValueExt;
 use serde_json::{Value, json};
 
-/// The object at a JSON pointer, made (with everything above it) when it is not there.
+/// Returns the object at `path`, creating it and its parents if they are absent.
 pub(super) fn object_at<'v>(
     value: &'v mut Value,
     path: &[&str],
@@ -21,44 +21,51 @@ pub(super) fn object_at<'v>(
     at.as_object_mut()
 }
 
-/// Inserts a value where none (or only null or the empty string) is.
-pub(super) fn fill(map: &mut serde_json::Map<String, Value>, key: &str, value: impl Into<Value>) {
+/// Sets a field if it is absent, `null` or the empty string.
+pub(super) fn set_default(map: &mut serde_json::Map<String, Value>, key: &str, value: impl Into<Value>) {
     if map.get(key).is_none_or(|v| v.is_null() || v == "") {
         map.insert(key.to_owned(), value.into());
     }
 }
 
-/// The text at a JSON pointer; empty when there is none.
+/// Returns the string at a JSON pointer; empty if there is none.
 pub(super) fn text<'v>(value: &'v Value, pointer: &str) -> &'v str {
     value.at(pointer).and_then(Value::as_str).unwrap_or_default()
 }
 
-/// The list at a JSON pointer; empty when there is none.
+/// Returns the array at a JSON pointer; empty if there is none.
 pub(super) fn list<'v>(value: &'v Value, pointer: &str) -> &'v [Value] {
     value.at(pointer).and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default()
 }
 
-/// Sets a field of the metadata, the specification or the status back to what it was.
-pub(super) fn restore(new: &mut Value, old: &Value, part: &str, key: &str) {
-    let (Some(Value::Object(now)), then) = (new.get_mut(part), old[part].get(key)) else { return };
-    match then {
-        Some(then) if now.get(key) == Some(then) => None,
-        Some(then) => now.insert(key.to_owned(), then.clone()),
-        None => now.remove(key),
+/// Restores a field of `metadata`, `spec` or `status` from the old object.
+pub(super) fn restore(new: &mut Value, old: &Value, section: &str, key: &str) {
+    let (Some(Value::Object(new_section)), old_value) = (new.get_mut(section), old[section].get(key)) else {
+        return;
+    };
+    match old_value {
+        Some(old_value) if new_section.get(key) == Some(old_value) => None,
+        Some(old_value) => new_section.insert(key.to_owned(), old_value.clone()),
+        None => new_section.remove(key),
     };
 }
 
-/// A field that became a list is its first element. Where they differ the field is right: its writer knows no list.
-/// `inner`: the field of an element that holds the text, if it is none itself.
-pub(super) fn first_of(holder: Option<&mut Value>, (one, all): (&str, &str), inner: Option<&str>) {
-    let Some(Value::Object(holder)) = holder else { return };
-    let first = holder.get(all).and_then(|all| inner.map_or(all.get(0), |inner| all[0].get(inner)));
-    let (key, value) = match (holder.get(one), first) {
+/// Syncs a singular field with the first item of its plural list, such as `podIP` and `podIPs`. If they
+/// differ, the singular field wins, because an older client wrote it. `inner` is the item's field that holds
+/// the value, if items are objects.
+pub(super) fn sync_singular_and_plural(
+    parent: Option<&mut Value>,
+    (one, all): (&str, &str),
+    inner: Option<&str>,
+) {
+    let Some(Value::Object(parent)) = parent else { return };
+    let first = parent.get(all).and_then(|all| inner.map_or(all.get(0), |inner| all[0].get(inner)));
+    let (key, value) = match (parent.get(one), first) {
         (None, Some(first)) if first != "" => (one, first.clone()),
         (Some(given), first) if first != Some(given) => {
             (all, inner.map_or_else(|| json!([given]), |inner| json!([{inner: given}])))
         }
         _ => return,
     };
-    holder.insert(key.to_owned(), value);
+    parent.insert(key.to_owned(), value);
 }

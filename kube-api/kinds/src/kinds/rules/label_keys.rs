@@ -1,16 +1,16 @@
-//! Keys of labels that a pod's terms match by: a new pod's own values of them become demands of the terms' selectors, so
-//! that everybody who counts pods reads selectors only.
+//! Merges a new pod's `matchLabelKeys` and `mismatchLabelKeys` into the label selectors of its terms, using
+//! the pod's own label values, so that components that count pods need to read only selectors.
 
-use kube_api_schema::pointer::Reach;
+use kube_api_schema::pointer::ValueExt;
 use serde_json::{Value, json};
 
 use super::pod::items;
 
-/// Lists of keys, and what a selector demands of them.
-const KEYS: [(&str, &str); 2] = [("matchLabelKeys", "In"), ("mismatchLabelKeys", "NotIn")];
+/// Each label key field, with the selector operator that it becomes.
+const LABEL_KEY_FIELDS: [(&str, &str); 2] = [("matchLabelKeys", "In"), ("mismatchLabelKeys", "NotIn")];
 
-/// Does so for every term of pod affinity and every spread constraint.
-pub(super) fn merge(pod: &mut Value) {
+/// Merges the label keys of every pod affinity term and topology spread constraint into its selector.
+pub(super) fn merge_into_selectors(pod: &mut Value) {
     let spec = pod.get("spec").unwrap_or(&Value::Null);
     if spec.get("affinity").is_none() && spec.get("topologySpreadConstraints").is_none() {
         return;
@@ -20,36 +20,37 @@ pub(super) fn merge(pod: &mut Value) {
     for kind in ["/affinity/podAffinity", "/affinity/podAntiAffinity"] {
         let Some(affinity) = spec.pointer_mut(kind) else { continue };
         for term in items(affinity, "requiredDuringSchedulingIgnoredDuringExecution") {
-            merge_into(term, &labels);
+            merge_into_term(term, &labels);
         }
         for weighted in items(affinity, "preferredDuringSchedulingIgnoredDuringExecution") {
             if let Some(term) = weighted.get_mut("podAffinityTerm") {
-                merge_into(term, &labels);
+                merge_into_term(term, &labels);
             }
         }
     }
     for constraint in items(spec, "topologySpreadConstraints") {
-        merge_into(constraint, &labels);
+        merge_into_term(constraint, &labels);
     }
 }
 
-/// A term without a selector matches nothing and stays so; keys that the pod lacks demand nothing.
-fn merge_into(term: &mut Value, labels: &Value) {
-    let mut demands = Vec::new();
-    for (field, operator) in KEYS {
+/// Merges one term's label keys. A term without a selector matches nothing and is left unchanged; keys that
+/// the pod lacks are skipped.
+fn merge_into_term(term: &mut Value, labels: &Value) {
+    let mut requirements = Vec::new();
+    for (field, operator) in LABEL_KEY_FIELDS {
         let keys = term.get(field).and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str);
-        demands.extend(keys.filter_map(|key| {
+        requirements.extend(keys.filter_map(|key| {
             let value = labels.get(key)?;
             Some(json!({"key": key, "operator": operator, "values": [value]}))
         }));
     }
     let Some(Value::Object(selector)) = term.get_mut("labelSelector") else { return };
-    if demands.is_empty() {
+    if requirements.is_empty() {
         return;
     }
     let expressions = selector.entry("matchExpressions").or_insert_with(|| json!([]));
     if let Some(expressions) = expressions.as_array_mut() {
-        expressions.extend(demands);
+        expressions.extend(requirements);
     }
 }
 
@@ -60,7 +61,8 @@ mod tests {
     const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
     const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
 
-    /// What becomes of a term of a pod with the labels `a=1` and `b=` (no value), wherever the term stands.
+    /// Asserts the merged selector of `term` on a pod with the labels `a=1` and `b=`, in every position where
+    /// a term can occur.
     #[track_caller]
     fn check(term: Value, selector: Value) {
         let affinity = json!({REQUIRED: [term], PREFERRED: [{"weight": 1, "podAffinityTerm": term}]});
@@ -68,7 +70,7 @@ mod tests {
             "affinity": {"podAffinity": affinity, "podAntiAffinity": affinity},
             "topologySpreadConstraints": [term],
         }});
-        merge(&mut pod);
+        merge_into_selectors(&mut pod);
         let spec = &pod["spec"];
         for kind in ["podAffinity", "podAntiAffinity"] {
             let affinity = &spec["affinity"][kind];
@@ -78,12 +80,12 @@ mod tests {
         assert_eq!(spec["topologySpreadConstraints"][0]["labelSelector"], selector);
     }
 
-    fn demand(key: &str, operator: &str, value: &str) -> Value {
+    fn requirement(key: &str, operator: &str, value: &str) -> Value {
         json!({"key": key, "operator": operator, "values": [value]})
     }
 
     #[test]
-    fn keys_become_demands_of_the_selector() {
+    fn match_label_keys_merge_into_selector() {
         let exists = json!({"key": "c", "operator": "Exists"});
         let labels = json!({"matchLabels": {"c": "3"}});
         check(json!({"matchLabelKeys": ["a"]}), Value::Null);
@@ -91,11 +93,11 @@ mod tests {
         check(json!({"labelSelector": {}, "matchLabelKeys": ["none"]}), json!({}));
         check(
             json!({"labelSelector": labels, "matchLabelKeys": ["a", "none", "b"]}),
-            json!({"matchLabels": {"c": "3"}, "matchExpressions": [demand("a", "In", "1"), demand("b", "In", "")]}),
+            json!({"matchLabels": {"c": "3"}, "matchExpressions": [requirement("a", "In", "1"), requirement("b", "In", "")]}),
         );
         check(
             json!({"labelSelector": {"matchExpressions": [exists]}, "mismatchLabelKeys": ["a"], "matchLabelKeys": ["b"]}),
-            json!({"matchExpressions": [exists, demand("b", "In", ""), demand("a", "NotIn", "1")]}),
+            json!({"matchExpressions": [exists, requirement("b", "In", ""), requirement("a", "NotIn", "1")]}),
         );
     }
 }

@@ -1,20 +1,20 @@
-//! The strategies of the built-in kinds that have rules of their own: one row of functions per kind.
+//! The strategies of the built-in kinds: one set of hook functions per kind.
 
 mod app_armor;
 mod batch;
-mod configuration;
+mod cleanup;
+mod custom_resource_definition;
 mod defaults;
-mod definition;
 mod extensions;
 mod fields;
+mod image_reference;
 mod label_keys;
-mod later;
 mod lifecycle;
 mod pod;
-mod reference;
 mod service;
-mod stored;
-mod tidy;
+mod small_strategies;
+mod stored_pod_spec;
+mod versioned;
 mod warnings;
 mod workload;
 
@@ -26,96 +26,99 @@ use kube_api_schema::field::FieldError;
 use kube_api_schema::schema::SchemaRef;
 use serde_json::Value;
 
-use super::validate::tables::Table;
+use super::validate::tables::KindValidator;
 use super::{Lifecycle, Strategy, convert};
 use defaults::Defaults;
-use fields::{fill, first_of, list, object_at, restore, text};
-pub(super) use pod::quality_of_service;
+use fields::{list, object_at, restore, set_default, sync_singular_and_plural, text};
+pub(super) use pod::qos_class;
 
-/// A strategy made of functions; each row names those it needs.
-struct Rules {
-    /// Brings into shape what the schema does not describe; returns unknown fields.
-    shape: fn(&mut Value) -> Vec<String>,
-    /// Defaults that are plain facts, see [`Defaults`].
-    defaults: Defaults,
-    /// Defaults that depend on other fields; run after the plain ones.
-    default: fn(&mut Value),
-    create: fn(&mut Value),
-    /// Where in an object a description of pods lies, which changes only when somebody changes it, see [`stored`].
-    pods: &'static str,
-    /// What objects with such a place look like.
+/// A [`Strategy`] built from hook functions. Each kind overrides only the hooks that it needs.
+struct BuiltinStrategy {
+    /// Normalizes the fields that the schema does not describe, and returns the paths of unknown fields.
+    normalize: fn(&mut Value) -> Vec<String>,
+    /// The constant, table-driven defaults; see [`Defaults`].
+    table_defaults: Defaults,
+    /// Sets the defaults that depend on other fields. Runs after the table-driven defaults.
+    set_defaults: fn(&mut Value),
+    on_create: fn(&mut Value),
+    /// The JSON pointer of the object's pod spec or pod template, which must change only when a client
+    /// changes it; see [`stored_pod_spec`].
+    pod_pointer: &'static str,
+    /// The kind's schema, if it has a pod spec or pod template.
     schema: Option<SchemaRef>,
-    update: fn(&mut Value, &Value),
-    /// Restores what an update of the status may not touch.
-    status: fn(&mut Value, &Value),
-    /// What is taken out or rounded when an object comes in.
-    tidy: &'static [tidy::Line],
+    on_update: fn(&mut Value, &Value),
+    /// Restores the fields that a status update may not change.
+    on_status_update: fn(&mut Value, &Value),
+    /// The fields that are dropped or rounded when an object is received.
+    cleanups: &'static [cleanup::CleanupRule],
     deprecation: Option<&'static str>,
-    checks: Table,
+    checks: KindValidator,
     warnings: fn(&Value) -> Vec<String>,
     lifecycle: Lifecycle,
-    grace: fn(&Value) -> Option<i64>,
-    versions: convert::Versions,
+    grace_period: fn(&Value) -> Option<i64>,
+    conversion: convert::VersionConversion,
 }
 
-impl fmt::Debug for Rules {
+impl fmt::Debug for BuiltinStrategy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Rules").field("defaults", &self.defaults).finish_non_exhaustive()
+        f.debug_struct("BuiltinStrategy")
+            .field("table_defaults", &self.table_defaults)
+            .finish_non_exhaustive()
     }
 }
 
-impl Rules {
-    /// No rules at all; what a row starts from.
+impl BuiltinStrategy {
+    /// A strategy without hooks, as the base for each kind's strategy.
     const NONE: Self = Self {
-        shape: |_| Vec::new(),
-        defaults: Defaults::NONE,
-        default: |_| {},
-        create: |_| {},
-        pods: "",
+        normalize: |_| Vec::new(),
+        table_defaults: Defaults::NONE,
+        set_defaults: |_| {},
+        on_create: |_| {},
+        pod_pointer: "",
         schema: None,
-        update: |_, _| {},
-        status: |_, _| {},
-        tidy: &[],
+        on_update: |_, _| {},
+        on_status_update: |_, _| {},
+        cleanups: &[],
         deprecation: None,
-        checks: Table::NONE,
+        checks: KindValidator::NONE,
         warnings: |_| Vec::new(),
         lifecycle: Lifecycle::DEFAULT,
-        grace: |_| None,
-        versions: convert::SAME,
+        grace_period: |_| None,
+        conversion: convert::IDENTITY_CONVERSION,
     };
 }
 
-/// The bytes of all warnings about an object. They travel in headers, of which clients read only so much.
-const MAX_WARNINGS: usize = 4096;
+/// The maximum total size of an object's warnings, in bytes. They are sent as headers, whose size clients limit.
+const MAX_WARNINGS_BYTES: usize = 4096;
 
-impl Strategy for Rules {
+impl Strategy for BuiltinStrategy {
     fn prune(&self, object: &mut Value) -> Vec<String> {
-        (self.shape)(object)
+        (self.normalize)(object)
     }
 
     fn default(&self, object: &mut Value) {
-        tidy::apply(self.tidy, object);
-        self.defaults.apply(object);
-        (self.default)(object);
+        cleanup::apply(self.cleanups, object);
+        self.table_defaults.apply(object);
+        (self.set_defaults)(object);
     }
 
     fn prepare_create(&self, object: &mut Value) {
-        (self.create)(object);
+        (self.on_create)(object);
     }
 
     fn prepare_update(&self, new: &mut Value, old: &Value) {
-        if !self.pods.is_empty() {
-            stored::keep(self, self.pods, new, old);
+        if !self.pod_pointer.is_empty() {
+            stored_pod_spec::restore_if_only_defaulted(self, self.pod_pointer, new, old);
         }
-        (self.update)(new, old);
+        (self.on_update)(new, old);
     }
 
     fn validate(&self, object: &Value) -> Vec<FieldError> {
-        self.checks.object(object)
+        self.checks.validate_object(object)
     }
 
     fn prepare_status_update(&self, new: &mut Value, old: &Value) {
-        (self.status)(new, old);
+        (self.on_status_update)(new, old);
     }
 
     fn deprecation(&self) -> Option<&str> {
@@ -123,30 +126,32 @@ impl Strategy for Rules {
     }
 
     fn validate_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {
-        let mut found = self.checks.changes(new, old);
+        let mut found = self.checks.validate_update(new, old);
         if !found.is_empty() {
-            // What is filled in today may not have been when the object was stored; that is no change.
+            // The stored object may predate a default, and adding that default is not a change.
             let mut old = old.clone();
             self.default(&mut old);
-            let real = self.checks.changes(new, &old);
+            let errors_after_defaulting = self.checks.validate_update(new, &old);
             found.retain(|error| {
-                real.iter().any(|other| (other.kind, &other.path) == (error.kind, &error.path))
+                errors_after_defaulting
+                    .iter()
+                    .any(|other| (other.kind, &other.path) == (error.kind, &error.path))
             });
         }
         found
     }
 
     fn warnings(&self, object: &Value) -> Vec<String> {
-        let (mut found, mut room) = ((self.warnings)(object), MAX_WARNINGS);
+        let (mut found, mut remaining) = ((self.warnings)(object), MAX_WARNINGS_BYTES);
         found.retain(|warning| {
-            room = room.saturating_sub(warning.len());
-            room > 0
+            remaining = remaining.saturating_sub(warning.len());
+            remaining > 0
         });
         found
     }
 
     fn validate_status_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {
-        self.checks.status(new, old)
+        self.checks.validate_status_update(new, old)
     }
 
     fn lifecycle(&self) -> Lifecycle {
@@ -154,69 +159,87 @@ impl Strategy for Rules {
     }
 
     fn grace(&self, object: &Value) -> Option<i64> {
-        (self.grace)(object)
+        (self.grace_period)(object)
     }
 
     fn write_stored(&self, object: &mut Value) {
-        (self.versions.to_storage)(object);
+        (self.conversion.to_storage)(object);
     }
 
     fn read_stored(&self, object: &mut Value) {
-        (self.versions.from_storage)(object);
+        (self.conversion.from_storage)(object);
     }
 }
 
-/// The strategy of a built-in kind.
+/// Builds the strategy of a built-in kind.
 pub(super) fn strategy(level: Level, group: &str, kind: &str) -> Arc<dyn Strategy> {
     let (defaults, checks) =
-        (Defaults::of(level, &format!("{group}/{kind}")), Table::builtin(level, group, kind));
-    let (lifecycle, versions) = (lifecycle::lifecycle(group, kind), convert::versions(group, kind));
-    let rules = Rules { tidy: tidy::lines(group, kind), ..own(group, kind).unwrap_or(Rules::NONE) };
-    let rules = later::at(level, group, kind, rules);
-    let schema = if rules.pods.is_empty() { None } else { schema_of(level, group, kind) };
-    let versions = versions.unwrap_or(convert::SAME);
-    Arc::new(Rules { defaults, checks, schema, lifecycle, versions, ..rules })
+        (Defaults::from_table(level, &format!("{group}/{kind}")), KindValidator::builtin(level, group, kind));
+    let (lifecycle, versions) = (lifecycle::lifecycle(group, kind), convert::builtin_conversion(group, kind));
+    let rules = BuiltinStrategy {
+        cleanups: cleanup::rules_for(group, kind),
+        ..hooks_for(group, kind).unwrap_or(BuiltinStrategy::NONE)
+    };
+    let rules = versioned::with_version_changes(level, group, kind, rules);
+    let schema = if rules.pod_pointer.is_empty() { None } else { schema_of(level, group, kind) };
+    let versions = versions.unwrap_or(convert::IDENTITY_CONVERSION);
+    Arc::new(BuiltinStrategy {
+        table_defaults: defaults,
+        checks,
+        schema,
+        lifecycle,
+        conversion: versions,
+        ..rules
+    })
 }
 
-/// What a kind has beyond its lines in the tables.
-fn own(group: &str, kind: &str) -> Option<Rules> {
+/// Returns a kind's hand-written hooks, in addition to its table-driven defaults and validation.
+fn hooks_for(group: &str, kind: &str) -> Option<BuiltinStrategy> {
     Some(match (group, kind) {
-        ("", "Pod") => Rules { grace: lifecycle::pod_grace, ..pod::rules() },
+        ("", "Pod") => BuiltinStrategy { grace_period: lifecycle::pod_grace_period, ..pod::rules() },
         ("", "Service") => service::rules(),
-        ("", "Namespace") => configuration::namespace(),
-        ("", "Node") => configuration::node(),
-        ("", "PersistentVolume") => configuration::persistent_volume(),
-        ("", "PersistentVolumeClaim") => configuration::claim(),
-        ("", "Secret") => configuration::secret(),
-        ("", "LimitRange") => configuration::limit_range(),
-        ("", "PodTemplate") => Rules {
-            default: |o| pod::default_template(o, "/template"),
-            pods: "/template",
-            warnings: warnings::lone_template,
-            ..Rules::NONE
+        ("", "Namespace") => small_strategies::namespace(),
+        ("", "Node") => small_strategies::node(),
+        ("", "PersistentVolume") => small_strategies::persistent_volume(),
+        ("", "PersistentVolumeClaim") => small_strategies::persistent_volume_claim(),
+        ("", "Secret") => small_strategies::secret(),
+        ("", "LimitRange") => small_strategies::limit_range(),
+        ("", "PodTemplate") => BuiltinStrategy {
+            set_defaults: |o| pod::default_template(o, "/template"),
+            pod_pointer: "/template",
+            warnings: warnings::pod_template,
+            ..BuiltinStrategy::NONE
         },
         ("", "ReplicationController") => workload::replication_controller(),
-        ("", "Endpoints") => {
-            Rules { warnings: warnings::endpoints, deprecation: Some(warnings::ENDPOINTS), ..Rules::NONE }
+        ("", "Endpoints") => BuiltinStrategy {
+            warnings: warnings::endpoints,
+            deprecation: Some(warnings::ENDPOINTS_DEPRECATION),
+            ..BuiltinStrategy::NONE
+        },
+        ("discovery.k8s.io", "EndpointSlice") => {
+            BuiltinStrategy { warnings: warnings::endpoint_slice, ..BuiltinStrategy::NONE }
         }
-        ("discovery.k8s.io", "EndpointSlice") => Rules { warnings: warnings::endpoint_slice, ..Rules::NONE },
         ("apps", "Deployment") => workload::deployment(),
         ("apps", "ReplicaSet" | "StatefulSet") => workload::with_template(),
         ("apps", "DaemonSet") => workload::daemon_set(),
         ("batch", "Job") => batch::job(),
         ("batch", "CronJob") => batch::cron_job(),
         ("autoscaling", "HorizontalPodAutoscaler") => {
-            Rules { default: convert::autoscaler::default, ..Rules::NONE }
+            BuiltinStrategy { set_defaults: convert::autoscaler::default, ..BuiltinStrategy::NONE }
         }
-        ("networking.k8s.io", "NetworkPolicy") => configuration::network_policy(),
-        ("rbac.authorization.k8s.io", "RoleBinding" | "ClusterRoleBinding") => configuration::role_binding(),
-        ("networking.k8s.io", "Ingress") => Rules { warnings: warnings::ingress, ..Rules::NONE },
-        ("apiextensions.k8s.io", "CustomResourceDefinition") => definition::rules(),
-        _ => return extensions::own(group, kind),
+        ("networking.k8s.io", "NetworkPolicy") => small_strategies::network_policy(),
+        ("rbac.authorization.k8s.io", "RoleBinding" | "ClusterRoleBinding") => {
+            small_strategies::role_binding()
+        }
+        ("networking.k8s.io", "Ingress") => {
+            BuiltinStrategy { warnings: warnings::ingress, ..BuiltinStrategy::NONE }
+        }
+        ("apiextensions.k8s.io", "CustomResourceDefinition") => custom_resource_definition::rules(),
+        _ => return extensions::hooks_for(group, kind),
     })
 }
 
-/// Every kind that describes pods is of version 1.
+/// Returns the schema of a kind with a pod spec or pod template. All such kinds have the version `v1`.
 fn schema_of(level: Level, group: &str, kind: &str) -> Option<SchemaRef> {
     let package = if group.is_empty() { "core" } else { group };
     kube_api_schema::schema::builtin_at(level, &format!("io.k8s.api.{package}.v1.{kind}"))

@@ -1,4 +1,5 @@
-//! Pods and pod templates: defaults that depend on other fields, the initial status, the quality-of-service class.
+//! The strategy for pods and pod templates: defaults that depend on other fields, the initial status and the
+//! QoS class.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -6,23 +7,31 @@ use std::sync::LazyLock;
 use serde_json::{Value, json};
 
 use super::defaults::Defaults;
-use super::reference::is_latest;
-use super::{Rules, app_armor, label_keys, list, tidy, warnings};
+use super::image_reference::is_latest;
+use super::{BuiltinStrategy, app_armor, cleanup, label_keys, list, warnings};
 use kube_api_schema::Level;
-use kube_api_schema::pointer::Reach;
+use kube_api_schema::pointer::ValueExt;
 use kube_api_values::quantity::Quantity;
 use kube_api_values::totals::{is_shared, of_containers};
 
-static SPEC: LazyLock<Defaults> = LazyLock::new(|| Defaults::of(Level::default(), "PodSpec"));
+static POD_SPEC_DEFAULTS: LazyLock<Defaults> =
+    LazyLock::new(|| Defaults::from_table(Level::default(), "PodSpec"));
 
-/// Every list of containers in a pod's specification.
-pub(super) const CONTAINERS: [&str; 3] = ["initContainers", "containers", "ephemeralContainers"];
+/// The container lists of a pod spec.
+pub(super) const CONTAINER_LISTS: [&str; 3] = ["initContainers", "containers", "ephemeralContainers"];
 
-pub(super) fn rules() -> Rules {
-    Rules { default, create, pods: "/spec", status: same_class, warnings: warnings::pod, ..Rules::NONE }
+pub(super) fn rules() -> BuiltinStrategy {
+    BuiltinStrategy {
+        set_defaults: default,
+        on_create: prepare_create,
+        pod_pointer: "/spec",
+        on_status_update: keep_qos_class,
+        warnings: warnings::pod,
+        ..BuiltinStrategy::NONE
+    }
 }
 
-/// Fills in the specification of the template at a JSON pointer.
+/// Applies the defaults to the pod template at a JSON pointer.
 pub(super) fn default_template(object: &mut Value, pointer: &str) {
     if let Some(template) = object.pointer_mut(pointer) {
         if let Value::Object(map) = &mut *template {
@@ -34,15 +43,15 @@ pub(super) fn default_template(object: &mut Value, pointer: &str) {
     }
 }
 
-/// A status that says nothing about the class leaves it as it is.
-pub(super) fn same_class(new: &mut Value, old: &Value) {
+/// Keeps a pod's `qosClass` if a status update omits it.
+pub(super) fn keep_qos_class(new: &mut Value, old: &Value) {
     if new["status"]["qosClass"].is_null() {
         super::restore(new, old, "status", "qosClass");
     }
 }
 
 fn default(pod: &mut Value) {
-    super::first_of(pod.get_mut("status"), ("podIP", "podIPs"), Some("ip"));
+    super::sync_singular_and_plural(pod.get_mut("status"), ("podIP", "podIPs"), Some("ip"));
     let Some(spec) = pod.get_mut("spec") else { return };
     default_spec(spec);
     if let Some(grace) = spec
@@ -54,34 +63,38 @@ fn default(pod: &mut Value) {
     let host_network = spec.field("hostNetwork") == Some(&Value::Bool(true));
     for key in ["containers", "initContainers"] {
         for container in items(spec, key) {
-            requests_from_limits(container);
+            default_requests_from_limits(container);
             if host_network {
-                ports_on_host(container);
+                default_host_ports(container);
             }
         }
     }
     if spec.field("resources").is_some() {
-        shared_resources(spec);
+        default_pod_level_resources(spec);
     }
 }
 
-/// A pod that has resources as a whole has at least what its containers ask for, and asks for what it may have.
-fn shared_resources(spec: &mut Value) {
-    let (asked, most) = (of_containers(spec, "requests"), of_containers(spec, "limits"));
+/// Defaults the pod-level resources: hugepage limits from the containers' totals, and requests from the
+/// containers' totals or else from the pod-level limits.
+fn default_pod_level_resources(spec: &mut Value) {
+    let (container_requests, container_limits) =
+        (of_containers(spec, "requests"), of_containers(spec, "limits"));
     let Some(Value::Object(resources)) = spec.get_mut("resources") else { return };
     let given = |list: &str| resources.get(list).and_then(Value::as_object).cloned().unwrap_or_default();
     let (mut limits, mut requests) = (given("limits"), given("requests"));
     if limits.is_empty() && requests.is_empty() {
         return;
     }
-    let huge = |name: &str| name.starts_with("hugepages-");
-    for (name, amount) in most.into_iter().filter(|(name, _)| huge(name)) {
+    let is_hugepages = |name: &str| name.starts_with("hugepages-");
+    for (name, amount) in container_limits.into_iter().filter(|(name, _)| is_hugepages(name)) {
         limits.entry(name).or_insert_with(|| amount.to_string().into());
     }
     if limits.is_empty() {
         return;
     }
-    for (name, amount) in asked.into_iter().filter(|(name, _)| is_shared(name) && !huge(name)) {
+    for (name, amount) in
+        container_requests.into_iter().filter(|(name, _)| is_shared(name) && !is_hugepages(name))
+    {
         requests.entry(name).or_insert_with(|| amount.to_string().into());
     }
     for (name, amount) in limits.iter().filter(|(name, _)| is_shared(name)) {
@@ -91,17 +104,17 @@ fn shared_resources(spec: &mut Value) {
     resources.insert("requests".to_owned(), requests.into());
 }
 
-/// The elements of a list.
+/// Iterates mutably over the items of the list field `key`.
 pub(super) fn items<'v>(object: &'v mut Value, key: &str) -> impl Iterator<Item = &'v mut Value> {
     object.get_mut(key).and_then(Value::as_array_mut).into_iter().flatten()
 }
 
 fn default_spec(spec: &mut Value) {
-    tidy::apply(tidy::POD_SPEC, spec);
-    SPEC.apply(spec);
-    for key in CONTAINERS {
+    cleanup::apply(cleanup::POD_SPEC, spec);
+    POD_SPEC_DEFAULTS.apply(spec);
+    for key in CONTAINER_LISTS {
         for container in items(spec, key) {
-            pull_policy(container, "image", "imagePullPolicy");
+            default_pull_policy(container, "image", "imagePullPolicy");
         }
     }
     for volume in items(spec, "volumes") {
@@ -110,14 +123,14 @@ fn default_spec(spec: &mut Value) {
             map.insert("emptyDir".to_owned(), json!({}));
         }
         if let Some(image) = map.get_mut("image") {
-            pull_policy(image, "reference", "pullPolicy");
+            default_pull_policy(image, "reference", "pullPolicy");
         }
     }
-    account_alias(spec);
+    sync_service_account_alias(spec);
 }
 
-/// `serviceAccount` is the old name of `serviceAccountName`; both are served.
-fn account_alias(spec: &mut Value) {
+/// Syncs `serviceAccountName` with its deprecated alias `serviceAccount`.
+fn sync_service_account_alias(spec: &mut Value) {
     let Value::Object(map) = spec else { return };
     let given = |key: &str| map.get(key).filter(|v| *v != "").cloned();
     match given("serviceAccountName").or_else(|| given("serviceAccount")) {
@@ -131,15 +144,15 @@ fn account_alias(spec: &mut Value) {
     }
 }
 
-/// `Always` for images without a tag and for `:latest`, otherwise `IfNotPresent`.
-fn pull_policy(holder: &mut Value, image: &str, policy: &str) {
+/// Defaults an image pull policy: `Always` for an image without a tag or with `:latest`, otherwise `IfNotPresent`.
+fn default_pull_policy(holder: &mut Value, image: &str, policy: &str) {
     let latest = is_latest(holder.get(image).and_then(Value::as_str).unwrap_or_default());
     if let Value::Object(map) = holder {
-        super::fill(map, policy, if latest { "Always" } else { "IfNotPresent" });
+        super::set_default(map, policy, if latest { "Always" } else { "IfNotPresent" });
     }
 }
 
-fn requests_from_limits(container: &mut Value) {
+fn default_requests_from_limits(container: &mut Value) {
     let limits = container.at("/resources/limits").and_then(Value::as_object).cloned();
     let Some(limits) = limits.filter(|l| !l.is_empty()) else { return };
     let Some(requests) = super::object_at(container, &["resources", "requests"]) else { return };
@@ -148,7 +161,7 @@ fn requests_from_limits(container: &mut Value) {
     }
 }
 
-fn ports_on_host(container: &mut Value) {
+fn default_host_ports(container: &mut Value) {
     for port in items(container, "ports") {
         let number = port.field("containerPort").cloned();
         if let (Value::Object(map), Some(number)) = (port, number)
@@ -159,11 +172,12 @@ fn ports_on_host(container: &mut Value) {
     }
 }
 
-/// A new pod's selectors are completed; it is pending, and says so if its gates keep it from being scheduled: schedulers do not look at it.
-fn create(pod: &mut Value) {
-    label_keys::merge(pod);
+/// Prepares a new pod: merges label keys into its selectors and sets the phase `Pending`. A pod with
+/// scheduling gates gets the `SchedulingGated` condition here, because schedulers ignore it.
+fn prepare_create(pod: &mut Value) {
+    label_keys::merge_into_selectors(pod);
     app_armor::fields_from_annotations(pod);
-    let class = quality_of_service(pod.field("spec").unwrap_or(&Value::Null));
+    let class = qos_class(pod.field("spec").unwrap_or(&Value::Null));
     let mut status = json!({"phase": "Pending", "qosClass": class});
     if !list(pod, "/spec/schedulingGates").is_empty() {
         status["conditions"] = json!([{
@@ -177,17 +191,17 @@ fn create(pod: &mut Value) {
     }
 }
 
-/// `Guaranteed` when every container's CPU and memory limits are given and equal the requests, `BestEffort` when nothing
-/// is given, otherwise `Burstable`.
-pub(in crate::kinds) fn quality_of_service(spec: &Value) -> &'static str {
+/// Computes a pod's QoS class: `Guaranteed` if every container has CPU and memory limits equal to its
+/// requests, `BestEffort` if there are no requests or limits, otherwise `Burstable`.
+pub(in crate::kinds) fn qos_class(spec: &Value) -> &'static str {
     let (mut requests, mut limits) = (BTreeMap::new(), BTreeMap::new());
     let mut guaranteed = true;
-    // A pod that has resources as a whole is judged by them.
-    let whole = spec.field("resources").map(|_| spec);
+    // Pod-level resources, if set, determine the class instead of the containers' resources.
+    let pod_level = spec.field("resources").map(|_| spec);
     let containers = list(spec, "/containers").iter().chain(list(spec, "/initContainers"));
-    for holder in whole.into_iter().chain(containers.filter(|_| whole.is_none())) {
-        add(&mut requests, holder.at("/resources/requests"));
-        let limited = add(&mut limits, holder.at("/resources/limits"));
+    for holder in pod_level.into_iter().chain(containers.filter(|_| pod_level.is_none())) {
+        add_cpu_and_memory(&mut requests, holder.at("/resources/requests"));
+        let limited = add_cpu_and_memory(&mut limits, holder.at("/resources/limits"));
         guaranteed &= limited == 2;
     }
     if requests.is_empty() && limits.is_empty() {
@@ -199,8 +213,8 @@ pub(in crate::kinds) fn quality_of_service(spec: &Value) -> &'static str {
     }
 }
 
-/// Adds up CPU and memory; answers how many of the two were given.
-fn add<'v>(total: &mut BTreeMap<&'v str, i128>, resources: Option<&'v Value>) -> usize {
+/// Adds the CPU and memory quantities to `total`, and returns how many of the two were set.
+fn add_cpu_and_memory<'v>(total: &mut BTreeMap<&'v str, i128>, resources: Option<&'v Value>) -> usize {
     let mut given = 0;
     for (name, quantity) in resources.and_then(Value::as_object).into_iter().flatten() {
         let nanos = quantity.as_str().and_then(|q| q.parse::<Quantity>().ok()).map_or(0, Quantity::nanos);

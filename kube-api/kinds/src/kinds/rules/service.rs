@@ -1,14 +1,21 @@
-//! Services: what the server filled in stays when an update leaves it out, and goes with the type that needed it.
+//! The Service strategy. Allocated values are kept when an update omits them, and dropped when the new type
+//! no longer needs them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value, json};
 
-use super::{Rules, list, object_at, text, warnings};
-use crate::kinds::needs;
+use super::{BuiltinStrategy, list, object_at, text, warnings};
+use crate::kinds::service_needs;
 
-pub(super) fn rules() -> Rules {
-    Rules { default, create, update, warnings: warnings::service, ..Rules::NONE }
+pub(super) fn rules() -> BuiltinStrategy {
+    BuiltinStrategy {
+        set_defaults: default,
+        on_create: prepare_create,
+        on_update: prepare_update,
+        warnings: warnings::service,
+        ..BuiltinStrategy::NONE
+    }
 }
 
 fn default(service: &mut Value) {
@@ -20,43 +27,45 @@ fn default(service: &mut Value) {
             port.insert("targetPort".to_owned(), number);
         }
     }
-    if service.get("spec").is_some_and(needs::balancer) {
+    if service.get("spec").is_some_and(service_needs::is_load_balancer) {
         let ingress = service.pointer_mut("/status/loadBalancer/ingress").and_then(Value::as_array_mut);
         for ingress in ingress.into_iter().flatten().filter(|ingress| !text(ingress, "/ip").is_empty()) {
             if let Value::Object(ingress) = ingress {
-                super::fill(ingress, "ipMode", "VIP");
+                super::set_default(ingress, "ipMode", "VIP");
             }
         }
     }
     let Some(spec) = service.get_mut("spec") else { return };
-    let (external, unaffine) = (needs::external_policy(spec), text(spec, "/sessionAffinity") == "None");
-    let named = !needs::address(spec);
+    let (external, has_no_affinity) =
+        (service_needs::needs_external_traffic_policy(spec), text(spec, "/sessionAffinity") == "None");
+    let is_external_name = !service_needs::needs_cluster_ip(spec);
     let Value::Object(spec) = spec else { return };
     if external {
-        super::fill(spec, "externalTrafficPolicy", "Cluster");
+        super::set_default(spec, "externalTrafficPolicy", "Cluster");
     }
-    if unaffine {
+    if has_no_affinity {
         spec.remove("sessionAffinityConfig");
     }
-    if named {
+    if is_external_name {
         spec.remove("internalTrafficPolicy");
     }
 }
 
-/// A new service has no load balancer yet. Whoever knows only `clusterIP` gives that; the rest is allocated afterwards.
-fn create(service: &mut Value) {
+/// Resets a new Service's load balancer status, and copies `clusterIP` to `clusterIPs` for older clients.
+/// Allocation happens later.
+fn prepare_create(service: &mut Value) {
     if let Value::Object(map) = &mut *service {
         map.insert("status".to_owned(), json!({"loadBalancer": {}}));
     }
     let Some(spec) = object_at(service, &["spec"]) else { return };
-    let address = spec.get("clusterIP").filter(|address| !is_nothing(address)).cloned();
+    let address = spec.get("clusterIP").filter(|address| !is_zero_value(address)).cloned();
     if let (Some(address), true) = (address, is_absent(spec, "clusterIPs")) {
         spec.insert("clusterIPs".to_owned(), json!([address]));
     }
 }
 
-/// What is the same as absent.
-fn is_nothing(value: &Value) -> bool {
+/// Whether a value is `null` or a zero value, which counts as unset.
+fn is_zero_value(value: &Value) -> bool {
     match value {
         Value::Null => true,
         Value::String(text) => text.is_empty(),
@@ -67,100 +76,106 @@ fn is_nothing(value: &Value) -> bool {
 }
 
 fn is_absent(map: &Map<String, Value>, key: &str) -> bool {
-    map.get(key).is_none_or(is_nothing)
+    map.get(key).is_none_or(is_zero_value)
 }
 
-fn same(now: &Map<String, Value>, then: &Value, key: &str) -> bool {
-    let given = |value: Option<&Value>| value.filter(|value| !is_nothing(value)).cloned();
-    given(now.get(key)) == given(then.get(key))
+fn is_unchanged(new_spec: &Map<String, Value>, old_spec: &Value, key: &str) -> bool {
+    let given = |value: Option<&Value>| value.filter(|value| !is_zero_value(value)).cloned();
+    given(new_spec.get(key)) == given(old_spec.get(key))
 }
 
-fn update(new: &mut Value, old: &Value) {
-    let then = old.get("spec").unwrap_or(&Value::Null);
+fn prepare_update(new: &mut Value, old: &Value) {
+    let old_spec = old.get("spec").unwrap_or(&Value::Null);
     let Some(spec) = new.get_mut("spec").filter(|spec| spec.is_object()) else { return };
-    keep(spec, then);
-    drop_unneeded(spec, then);
-    if !needs::balancer(spec)
+    keep_allocated_values(spec, old_spec);
+    drop_type_dependent_fields(spec, old_spec);
+    if !service_needs::is_load_balancer(spec)
         && let Some(status) = object_at(new, &["status"])
     {
         status.insert("loadBalancer".to_owned(), json!({}));
     }
 }
 
-/// Fills in what the server had filled in before, so that the same manifest can be sent again.
-fn keep(now: &mut Value, then: &Value) {
-    let both = |needed: fn(&Value) -> bool| needed(now) && needed(then);
+/// Copies the allocated IPs and ports that an update omits from the old spec, so that the same manifest can
+/// be applied again.
+fn keep_allocated_values(new_spec: &mut Value, old_spec: &Value) {
+    let both = |needed: fn(&Value) -> bool| needed(new_spec) && needed(old_spec);
     let fields: [(bool, &[&str]); 2] = [
-        (both(needs::address), &["clusterIP", "clusterIPs"]),
-        (both(needs::health_check), &["healthCheckNodePort"]),
+        (both(service_needs::needs_cluster_ip), &["clusterIP", "clusterIPs"]),
+        (both(service_needs::needs_health_check_node_port), &["healthCheckNodePort"]),
     ];
-    let ports = both(needs::free_node_ports);
-    let Value::Object(now) = now else { return };
+    let ports = both(service_needs::allocates_node_ports);
+    let Value::Object(new_spec) = new_spec else { return };
     for key in fields.into_iter().filter(|(kept, _)| *kept).flat_map(|(_, keys)| keys) {
-        if let (true, Some(value)) = (is_absent(now, key), then.get(*key)) {
-            now.insert((*key).to_owned(), value.clone());
+        if let (true, Some(value)) = (is_absent(new_spec, key), old_spec.get(*key)) {
+            new_spec.insert((*key).to_owned(), value.clone());
         }
     }
-    // Whoever knows only the one address changes that, and means both.
-    if !same(now, then, "clusterIP") && same(now, then, "clusterIPs") {
-        match now.get("clusterIP").filter(|address| !is_nothing(address)).cloned() {
-            Some(address) => _ = now.insert("clusterIPs".to_owned(), json!([address])),
-            None => _ = now.remove("clusterIPs"),
+    // An older client changes only `clusterIP`, so update `clusterIPs` to match.
+    if !is_unchanged(new_spec, old_spec, "clusterIP") && is_unchanged(new_spec, old_spec, "clusterIPs") {
+        match new_spec.get("clusterIP").filter(|address| !is_zero_value(address)).cloned() {
+            Some(address) => _ = new_spec.insert("clusterIPs".to_owned(), json!([address])),
+            None => _ = new_spec.remove("clusterIPs"),
         }
     }
     if ports {
-        keep_node_ports(now, then);
+        keep_node_ports(new_spec, old_spec);
     }
 }
 
-/// Ports are known by their names; what another port has taken over is not given twice.
-fn keep_node_ports(spec: &mut Map<String, Value>, then: &Value) {
+/// Copies omitted node ports from the old ports with the same name, unless another port already uses the number.
+fn keep_node_ports(spec: &mut Map<String, Value>, old_spec: &Value) {
     let node_port = |port: &Value| port.get("nodePort").and_then(Value::as_u64).filter(|port| *port != 0);
-    let now = spec.get("ports").map(|ports| list(ports, "")).unwrap_or_default();
-    let used: BTreeSet<u64> = now.iter().filter_map(node_port).collect();
-    let before = list(then, "/ports").iter();
-    let known: BTreeMap<&str, u64> =
+    let new_spec = spec.get("ports").map(|ports| list(ports, "")).unwrap_or_default();
+    let used: BTreeSet<u64> = new_spec.iter().filter_map(node_port).collect();
+    let before = list(old_spec, "/ports").iter();
+    let old_node_port: BTreeMap<&str, u64> =
         before.filter_map(|port| Some((text(port, "/name"), node_port(port)?))).collect();
     let ports = spec.get_mut("ports").and_then(Value::as_array_mut).into_iter().flatten();
     for port in ports.filter(|port| node_port(port).is_none()) {
-        if let Some(known) = known.get(text(port, "/name")).filter(|known| !used.contains(*known)) {
-            port["nodePort"] = (*known).into();
+        if let Some(old_node_port) =
+            old_node_port.get(text(port, "/name")).filter(|old_node_port| !used.contains(*old_node_port))
+        {
+            port["nodePort"] = (*old_node_port).into();
         }
     }
 }
 
-/// Whether what a spec describes needs something.
-type Need = fn(&Value) -> bool;
+/// A predicate on a Service spec: whether the Service needs a field.
+type NeedsField = fn(&Value) -> bool;
 
-/// Fields that only some types have, together as they are taken and given back.
-const DEPENDENT: [(Need, &[&str]); 7] = [
-    (needs::address, &["clusterIP", "clusterIPs"]),
-    (needs::address, &["ipFamilies"]),
-    (needs::address, &["ipFamilyPolicy"]),
-    (needs::health_check, &["healthCheckNodePort"]),
-    (needs::balancer, &["allocateLoadBalancerNodePorts"]),
-    (needs::balancer, &["loadBalancerClass"]),
-    (needs::external_policy, &["externalTrafficPolicy"]),
+/// The fields that only some Service types have, grouped by how they are kept or dropped together.
+const TYPE_DEPENDENT_FIELDS: [(NeedsField, &[&str]); 7] = [
+    (service_needs::needs_cluster_ip, &["clusterIP", "clusterIPs"]),
+    (service_needs::needs_cluster_ip, &["ipFamilies"]),
+    (service_needs::needs_cluster_ip, &["ipFamilyPolicy"]),
+    (service_needs::needs_health_check_node_port, &["healthCheckNodePort"]),
+    (service_needs::is_load_balancer, &["allocateLoadBalancerNodePorts"]),
+    (service_needs::is_load_balancer, &["loadBalancerClass"]),
+    (service_needs::needs_external_traffic_policy, &["externalTrafficPolicy"]),
 ];
 
-/// Takes out what the old type needed and the new one does not, as far as the client did not change it: then it means it,
-/// and is told that it is wrong.
-fn drop_unneeded(now: &mut Value, then: &Value) {
-    for (needed, fields) in DEPENDENT {
-        if !needed(then) || needed(now) {
+/// Drops the fields that the old type needed and the new type does not. A field that the client changed is
+/// kept, for validation to reject.
+fn drop_type_dependent_fields(new_spec: &mut Value, old_spec: &Value) {
+    for (needed, fields) in TYPE_DEPENDENT_FIELDS {
+        if !needed(old_spec) || needed(new_spec) {
             continue;
         }
-        let Value::Object(now) = now else { return };
-        if fields.iter().all(|field| same(now, then, field)) {
-            now.retain(|key, _| !fields.contains(&key.as_str()));
+        let Value::Object(new_spec) = new_spec else { return };
+        if fields.iter().all(|field| is_unchanged(new_spec, old_spec, field)) {
+            new_spec.retain(|key, _| !fields.contains(&key.as_str()));
         }
     }
     let ports = |spec: &Value| -> BTreeSet<u64> {
         let ports = list(spec, "/ports").iter().filter_map(|port| port.get("nodePort")?.as_u64());
         ports.filter(|port| *port != 0).collect()
     };
-    if needs::node_ports(then) && !needs::node_ports(now) && ports(now).is_subset(&ports(then)) {
-        let ports = now.get_mut("ports").and_then(Value::as_array_mut).into_iter().flatten();
+    if service_needs::needs_node_ports(old_spec)
+        && !service_needs::needs_node_ports(new_spec)
+        && ports(new_spec).is_subset(&ports(old_spec))
+    {
+        let ports = new_spec.get_mut("ports").and_then(Value::as_array_mut).into_iter().flatten();
         ports.filter_map(Value::as_object_mut).for_each(|port| _ = port.remove("nodePort"));
     }
 }
@@ -169,7 +184,7 @@ fn drop_unneeded(now: &mut Value, then: &Value) {
 mod tests {
     use super::*;
 
-    fn balancer() -> Value {
+    fn load_balancer_spec() -> Value {
         json!({
             "type": "LoadBalancer", "clusterIP": "10.0.0.1", "clusterIPs": ["10.0.0.1"], "ipFamilies": ["IPv4"],
             "ipFamilyPolicy": "SingleStack", "externalTrafficPolicy": "Local", "healthCheckNodePort": 30001,
@@ -178,16 +193,15 @@ mod tests {
         })
     }
 
-    /// What an update makes of the specification that `edit` makes of the balancer's.
+    /// Applies `edit` to a LoadBalancer Service's spec as an update, and returns the resulting spec.
     fn updated(edit: impl Fn(&mut Value)) -> Value {
-        let mut old =
-            json!({"spec": balancer(), "status": {"loadBalancer": {"ingress": [{"ip": "1.2.3.4"}]}}});
+        let mut old = json!({"spec": load_balancer_spec(), "status": {"loadBalancer": {"ingress": [{"ip": "1.2.3.4"}]}}});
         default(&mut old);
         assert_eq!(old["status"]["loadBalancer"]["ingress"][0]["ipMode"], "VIP");
         let mut new = old.clone();
         edit(&mut new["spec"]);
         default(&mut new);
-        update(&mut new, &old);
+        prepare_update(&mut new, &old);
         assert_eq!(new["status"] == old["status"], new["spec"]["type"] == "LoadBalancer");
         new["spec"].take()
     }
@@ -197,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn a_type_takes_along_what_only_it_needs() {
+    fn service_type_change_drops_dependent_fields() {
         let kept = [
             "clusterIP",
             "clusterIPs",
@@ -224,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_left_out_stays_and_what_is_changed_is_meant() {
+    fn service_update_keeps_omitted_allocations_and_explicit_changes() {
         let spec = updated(
             |spec| *spec = json!({"type": "LoadBalancer", "externalTrafficPolicy": "Local", "ports": [{"name": "a", "port": 81}]}),
         );

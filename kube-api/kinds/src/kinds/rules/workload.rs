@@ -1,48 +1,66 @@
-//! Kinds that hold a pod template and keep replicas of it.
+//! The strategies for workloads that run replicas of a pod template.
 
-use kube_api_schema::pointer::Reach;
+use kube_api_schema::pointer::ValueExt;
 use serde_json::Value;
 
-use super::{Rules, pod, warnings};
+use super::{BuiltinStrategy, pod, warnings};
 
 fn default_template(object: &mut Value) {
     pod::default_template(object, "/spec/template");
 }
 
-pub(super) fn with_template() -> Rules {
-    Rules { default: default_template, pods: "/spec/template", warnings: warnings::template, ..Rules::NONE }
-}
-
-pub(super) fn deployment() -> Rules {
-    Rules { status: |new, old| super::restore(new, old, "metadata", "labels"), ..with_template() }
-}
-
-pub(super) fn daemon_set() -> Rules {
-    Rules { create: |set| set_generation(set, 1), update: count_templates, ..with_template() }
-}
-
-/// Tells how often the template of a daemon set has changed; controllers of old read it.
-const GENERATION: &str = "deprecated.daemonset.template.generation";
-
-fn set_generation(set: &mut Value, generation: i64) {
-    if let Some(annotations) = super::object_at(set, &["metadata", "annotations"]) {
-        annotations.insert(GENERATION.to_owned(), generation.to_string().into());
+pub(super) fn with_template() -> BuiltinStrategy {
+    BuiltinStrategy {
+        set_defaults: default_template,
+        pod_pointer: "/spec/template",
+        warnings: warnings::workload,
+        ..BuiltinStrategy::NONE
     }
 }
 
-fn count_templates(new: &mut Value, old: &Value) {
+pub(super) fn deployment() -> BuiltinStrategy {
+    BuiltinStrategy {
+        on_status_update: |new, old| super::restore(new, old, "metadata", "labels"),
+        ..with_template()
+    }
+}
+
+pub(super) fn daemon_set() -> BuiltinStrategy {
+    BuiltinStrategy {
+        on_create: |set| set_template_generation(set, 1),
+        on_update: update_template_generation,
+        ..with_template()
+    }
+}
+
+/// The annotation that counts changes of a DaemonSet's template; legacy controllers read it.
+const TEMPLATE_GENERATION_ANNOTATION: &str = "deprecated.daemonset.template.generation";
+
+fn set_template_generation(set: &mut Value, generation: i64) {
+    if let Some(annotations) = super::object_at(set, &["metadata", "annotations"]) {
+        annotations.insert(TEMPLATE_GENERATION_ANNOTATION.to_owned(), generation.to_string().into());
+    }
+}
+
+fn update_template_generation(new: &mut Value, old: &Value) {
     let annotations = old.at("/metadata/annotations");
-    let before = annotations.and_then(|annotations| annotations.get(GENERATION)?.as_str()?.parse().ok());
+    let before = annotations
+        .and_then(|annotations| annotations.get(TEMPLATE_GENERATION_ANNOTATION)?.as_str()?.parse().ok());
     let changed = new.at("/spec/template") != old.at("/spec/template");
-    set_generation(new, before.unwrap_or(1).max(1) + i64::from(changed));
+    set_template_generation(new, before.unwrap_or(1).max(1) + i64::from(changed));
 }
 
-pub(super) fn replication_controller() -> Rules {
-    Rules { default: default_controller, pods: "/spec/template", warnings: warnings::template, ..Rules::NONE }
+pub(super) fn replication_controller() -> BuiltinStrategy {
+    BuiltinStrategy {
+        set_defaults: default_replication_controller,
+        pod_pointer: "/spec/template",
+        warnings: warnings::workload,
+        ..BuiltinStrategy::NONE
+    }
 }
 
-/// Selector and labels default to the template's labels.
-fn default_controller(object: &mut Value) {
+/// Defaults a ReplicationController's selector and labels to its template's labels.
+fn default_replication_controller(object: &mut Value) {
     default_template(object);
     let Some(labels) = object.at("/spec/template/metadata/labels").filter(|l| l.is_object()).cloned() else {
         return;

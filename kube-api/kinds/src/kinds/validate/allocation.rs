@@ -1,4 +1,4 @@
-//! The devices that a claim has got, who uses them, and what their drivers say.
+//! Validates a ResourceClaim's status: its allocation, its consumers and the device statuses that drivers report.
 
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
@@ -7,120 +7,129 @@ use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
 use super::check::Check::{
-    Forbidden, Like, MaxBytes, MaxItems, OneOf, Required, Text, Unique, Update, When, With,
+    Forbidden, Include, MaxBytes, MaxItems, OneOf, Required, StrictFormat, Unique, Update, When, With,
 };
 use super::{
-    Check, Checks, Errors, Line, Path, affinity, device, device_slice, each, formats, has, items, names,
-    status, storage, text,
+    Check, Checks, ErrorList, FieldPath, FieldRule, affinity, device, each, formats, has, items, names,
+    resource_slice, status, storage, text,
 };
 
-pub(super) const STATUS: &[Line] = &[
+pub(super) const STATUS: &[FieldRule] = &[
     ("status.reservedFor", MaxItems(256)),
     ("status.reservedFor[].resource|name|uid", Required("")),
     ("status.reservedFor", Unique("uid")),
-    ("status.devices[]", Like(DEVICE)),
-    ("status.devices[]", Like(status::CONDITIONS)),
-    ("status.devices[].data", With(device::small)),
-    ("status.devices[].networkData", Like(NETWORK)),
-    ("status", With(allocated)),
-    ("status", When(|status| !has(status, "allocation"), &[("reservedFor", UNALLOCATED)])),
-    ("", Update(changes)),
+    ("status.devices[]", Include(DEVICE)),
+    ("status.devices[]", Include(status::CONDITIONS)),
+    ("status.devices[].data", With(device::validate_data_size)),
+    ("status.devices[].networkData", Include(NETWORK_DATA)),
+    ("status", With(validate_device_statuses)),
+    ("status", When(|status| !has(status, "allocation"), &[("reservedFor", FORBIDDEN_WITHOUT_ALLOCATION)])),
+    ("", Update(validate_status_update)),
 ];
 
-const UNALLOCATED: Check = Forbidden("may not be specified when `allocated` is not set");
-const DEVICE: &[Line] = &[
+const FORBIDDEN_WITHOUT_ALLOCATION: Check = Forbidden("may not be specified when `allocated` is not set");
+const DEVICE: &[FieldRule] = &[
     ("driver", storage::DRIVER_NAME),
-    ("pool", device_slice::POOL_NAME),
-    ("device", Text(names::dns1123_label)),
+    ("pool", resource_slice::POOL_NAME),
+    ("device", StrictFormat(names::dns1123_label)),
 ];
-const NETWORK: &[Line] = &[
+const NETWORK_DATA: &[FieldRule] = &[
     ("interfaceName", MaxBytes(256)),
     ("hardwareAddress", MaxBytes(128)),
     ("ips", MaxItems(16)),
-    ("ips[]", Text(address)),
+    ("ips[]", StrictFormat(interface_address_errors)),
     ("ips", Unique("")),
 ];
-const ALLOCATION: &[Line] = &[
+const ALLOCATION: &[FieldRule] = &[
     ("devices.results", MaxItems(32)),
-    ("devices.results[]", Like(DEVICE)),
+    ("devices.results[]", Include(DEVICE)),
     ("devices.config", MaxItems(64)),
     ("devices.config[].source", OneOf(&["FromClaim", "FromClass"])),
-    ("devices.config[]", Like(device::OPAQUE)),
-    ("nodeSelector", With(affinity::node_selector)),
+    ("devices.config[]", Include(device::OPAQUE_CONFIG)),
+    ("nodeSelector", With(affinity::validate_node_selector)),
 ];
 
-fn address(given: &str) -> Vec<String> {
-    match formats::range(given).map(|found| found.to_string()) {
+fn interface_address_errors(given: &str) -> Vec<String> {
+    match formats::parse_cidr(given).map(|found| found.to_string()) {
         None => vec!["must be a valid address in CIDR form, (e.g. 10.9.8.7/24 or 2001:db8::1/64)".to_owned()],
-        Some(right) if right != given => vec![format!("must be in canonical form ({right:?})")],
+        Some(canonical) if canonical != given => vec![format!("must be in canonical form ({canonical:?})")],
         Some(_) => Vec::new(),
     }
 }
 
-fn identity(device: &Value) -> [&str; 4] {
+fn device_id(device: &Value) -> [&str; 4] {
     ["driver", "pool", "device", "shareID"].map(|key| text(device, key))
 }
 
-/// What drivers said about devices goes with them, also when whoever takes them away does not think of it.
-pub(in crate::kinds) fn forget_released(new: &mut Value, old: &Value) {
-    let mut released = given_devices(&old["status"]);
+/// Removes the `status.devices` entries of deallocated devices, even if the client that deallocates them does not.
+pub(in crate::kinds) fn drop_deallocated_device_statuses(new: &mut Value, old: &Value) {
+    let mut released = allocated_devices(&old["status"]);
     for result in items(&new["status"]["allocation"]["devices"], "results") {
-        released.retain(|id| *id != identity(result));
+        released.retain(|id| *id != device_id(result));
     }
     let Some(Value::Object(status)) = new.get_mut("status") else { return };
     let Some(Value::Array(devices)) = status.get_mut("devices") else { return };
-    devices.retain(|device| !released.iter().any(|id| *id == identity(device)));
+    devices.retain(|device| !released.iter().any(|id| *id == device_id(device)));
     if devices.is_empty() {
         status.remove("devices");
     }
 }
 
-fn given_devices(status: &Value) -> BTreeSet<[&str; 4]> {
-    items(&status["allocation"]["devices"], "results").iter().map(identity).collect()
+fn allocated_devices(status: &Value) -> BTreeSet<[&str; 4]> {
+    items(&status["allocation"]["devices"], "results").iter().map(device_id).collect()
 }
 
-/// Drivers speak of the claim's devices, once of each.
-fn allocated(errors: &mut Errors, status: &Value, path: &Path<'_>) {
-    let known = given_devices(status);
+/// Validates that each entry of `status.devices` is for an allocated device, and is unique.
+fn validate_device_statuses(errors: &mut ErrorList, status: &Value, path: &FieldPath<'_>) {
+    let allocated_ids = allocated_devices(status);
     let mut seen = BTreeSet::new();
     for (path, device) in each(status, path, "devices") {
-        let id = identity(device);
-        errors.must(&path, id, known.contains(&id), "must be an allocated device in the claim");
+        let id = device_id(device);
+        errors.ensure(&path, id, allocated_ids.contains(&id), "must be an allocated device in the claim");
         if !seen.insert(id) {
-            errors.add(FieldError::duplicate(path.to("deviceID"), id.to_vec()));
+            errors.add(FieldError::duplicate(path.child("deviceID"), id.to_vec()));
         }
     }
 }
 
-/// Devices are given at once and taken away at once, and a claim that goes gets no more users.
-fn changes(new: &Value, old: &Value) -> Vec<FieldError> {
-    let (mut errors, now, then) = (Errors::default(), &new["status"], &old["status"]);
-    let is_added = |user: &Value| !items(then, "reservedFor").contains(user);
-    if has(now, "allocation")
+/// Validates a status update: an allocation can only be set or cleared as a whole, and a claim that is being
+/// deleted gets no new consumers.
+fn validate_status_update(new: &Value, old: &Value) -> Vec<FieldError> {
+    let (mut errors, new_value, old_value) = (ErrorList::default(), &new["status"], &old["status"]);
+    let is_added = |consumer: &Value| !items(old_value, "reservedFor").contains(consumer);
+    if has(new_value, "allocation")
         && has(&new["metadata"], "deletionTimestamp")
-        && items(now, "reservedFor").iter().any(is_added)
+        && items(new_value, "reservedFor").iter().any(is_added)
     {
-        let why = "new entries may not be added while `deallocationRequested` or `deletionTimestamp` are set";
-        errors.add(FieldError::forbidden("status.reservedFor", why));
+        let detail =
+            "new entries may not be added while `deallocationRequested` or `deletionTimestamp` are set";
+        errors.add(FieldError::forbidden("status.reservedFor", detail));
     }
-    let path = &Path::new("status.allocation");
-    match (&now["allocation"], &then["allocation"]) {
+    let path = &FieldPath::new("status.allocation");
+    match (&new_value["allocation"], &old_value["allocation"]) {
         (Value::Null, _) => {}
-        (now, Value::Null) => given(&mut errors, now, path, &new["spec"]["devices"]),
-        (now, then) => errors.immutable(now, then, path),
+        (new_value, Value::Null) => {
+            validate_allocation(&mut errors, new_value, path, &new["spec"]["devices"])
+        }
+        (new_value, old_value) => errors.immutable(new_value, old_value, path),
     }
     errors.0
 }
 
-fn given(errors: &mut Errors, allocation: &Value, path: &Path<'_>, asked: &Value) {
+fn validate_allocation(
+    errors: &mut ErrorList,
+    allocation: &Value,
+    path: &FieldPath<'_>,
+    device_claim: &Value,
+) {
     static CHECKS: LazyLock<Checks> = LazyLock::new(|| Checks::new(ALLOCATION));
-    let (devices, here) = (&allocation["devices"], path.to("devices"));
+    let (devices, here) = (&allocation["devices"], path.child("devices"));
     for (path, result) in each(devices, &here, "results") {
-        device::reference(errors, &result["request"], &path.to("request"), asked);
+        device::validate_request_reference(errors, &result["request"], &path.child("request"), device_claim);
     }
     for (path, config) in each(devices, &here, "config") {
         each(config, &path, "requests")
-            .for_each(|(path, name)| device::reference(errors, name, &path, asked));
+            .for_each(|(path, name)| device::validate_request_reference(errors, name, &path, device_claim));
     }
     CHECKS.apply(errors, allocation, path);
 }

@@ -1,60 +1,75 @@
-//! Annotations of pods that mean something: some still do, others say what fields say today.
+//! Validates well-known pod annotations, including the deprecated ones that fields have replaced.
 
 use std::collections::BTreeSet;
 
 use kube_api_schema::field::FieldError;
 use serde_json::{Map, Value, json};
 
-use super::{Errors, Path, Reach, SPEC, each, formats, has, items, text};
+use super::{ErrorList, FieldPath, SPEC, ValueExt, each, formats, has, items, text};
 
-/// What the name of a container follows in annotations about its AppArmor profile.
-pub(in crate::kinds) const APP_ARMOR: &str = "container.apparmor.security.beta.kubernetes.io/";
-/// As [`APP_ARMOR`], for seccomp.
-pub(in crate::kinds) const SECCOMP: &str = "container.seccomp.security.alpha.kubernetes.io/";
-/// The seccomp profile of the whole pod.
-pub(in crate::kinds) const SECCOMP_OF_POD: &str = "seccomp.security.alpha.kubernetes.io/pod";
+/// The prefix of AppArmor profile annotations; the container's name follows it.
+pub(in crate::kinds) const APP_ARMOR_ANNOTATION_PREFIX: &str =
+    "container.apparmor.security.beta.kubernetes.io/";
+/// The prefix of per-container seccomp profile annotations; the container's name follows it.
+pub(in crate::kinds) const SECCOMP_ANNOTATION_PREFIX: &str =
+    "container.seccomp.security.alpha.kubernetes.io/";
+/// The annotation for a pod-level seccomp profile.
+pub(in crate::kinds) const POD_SECCOMP_ANNOTATION: &str = "seccomp.security.alpha.kubernetes.io/pod";
 
-/// Marks the copy of a pod that a node has from a file.
-pub(super) const MIRROR: &str = "kubernetes.io/config.mirror";
+/// The annotation that marks a mirror pod, the API copy of a kubelet's static pod.
+pub(super) const MIRROR_POD_ANNOTATION: &str = "kubernetes.io/config.mirror";
 
-const CONTAINERS: [&str; 3] = ["initContainers", "containers", "ephemeralContainers"];
+const CONTAINER_LISTS: [&str; 3] = ["initContainers", "containers", "ephemeralContainers"];
 
-/// What is wrong with the annotations of a pod or a template, which lie at `path`.
-pub(super) fn annotations(errors: &mut Errors, pod: &Value, path: &Path<'_>) {
-    const COST: &str = "controller.kubernetes.io/pod-deletion-cost";
+/// Validates the annotations of a pod or pod template, at the field path `path`.
+pub(super) fn validate_pod_annotations(errors: &mut ErrorList, pod: &Value, path: &FieldPath<'_>) {
+    const DELETION_COST_ANNOTATION: &str = "controller.kubernetes.io/pod-deletion-cost";
     let mut containers = None;
     for (key, value) in pod.at("/metadata/annotations").and_then(Value::as_object).into_iter().flatten() {
         let value = value.as_str().unwrap_or_default();
-        if key == COST && value.parse::<i32>().is_err() {
+        if key == DELETION_COST_ANNOTATION && value.parse::<i32>().is_err() {
             errors.add(FieldError::invalid(path.key(key), value, "must be a 32bit integer"));
         }
-        let why = "must set spec.nodeName if mirror pod annotation is set";
-        errors.must(&path.key(key), value, key != MIRROR || has(&pod["spec"], "nodeName"), why);
-        if key == SECCOMP_OF_POD || key.starts_with(SECCOMP) {
-            errors.complaints(&path.to(key), value, seccomp(value));
+        let detail = "must set spec.nodeName if mirror pod annotation is set";
+        errors.ensure(
+            &path.key(key),
+            value,
+            key != MIRROR_POD_ANNOTATION || has(&pod["spec"], "nodeName"),
+            detail,
+        );
+        if key == POD_SECCOMP_ANNOTATION || key.starts_with(SECCOMP_ANNOTATION_PREFIX) {
+            errors.add_invalid(&path.child(key), value, seccomp_annotation_errors(value));
         }
-        let Some(name) = key.strip_prefix(APP_ARMOR) else { continue };
-        if !containers.get_or_insert_with(|| names(pod)).contains(name) {
+        let Some(name) = key.strip_prefix(APP_ARMOR_ANNOTATION_PREFIX) else { continue };
+        if !containers.get_or_insert_with(|| container_names(pod)).contains(name) {
             errors.add(FieldError::invalid(path.key(key), name, "container not found"));
         }
-        let known = matches!(value, "" | "runtime/default" | "unconfined") || value.starts_with("localhost/");
-        if !known {
+        let is_valid =
+            matches!(value, "" | "runtime/default" | "unconfined") || value.starts_with("localhost/");
+        if !is_valid {
             let detail = format!("invalid AppArmor profile name: {value:?}");
             errors.add(FieldError::invalid(path.key(key), value, detail));
         }
     }
 }
 
-/// The names of all containers.
-fn names(pod: &Value) -> BTreeSet<&str> {
+/// Returns the names of all containers of a pod.
+fn container_names(pod: &Value) -> BTreeSet<&str> {
     let spec = pod.get("spec").unwrap_or(&Value::Null);
-    CONTAINERS.iter().flat_map(|list| items(spec, list)).map(|container| text(container, "name")).collect()
+    CONTAINER_LISTS
+        .iter()
+        .flat_map(|list| items(spec, list))
+        .map(|container| text(container, "name"))
+        .collect()
 }
 
-/// What the old annotations said, which nobody reads any more, must not contradict the fields of a new pod.
-pub(super) fn match_fields(errors: &mut Errors, pod: &Value, _: &Path<'_>) {
-    let is_profile =
-        |key: &String| key == SECCOMP_OF_POD || key.starts_with(SECCOMP) || key.starts_with(APP_ARMOR);
+/// Validates that a new pod's deprecated seccomp and AppArmor annotations match the corresponding fields.
+pub(super) fn validate_annotations_match_fields(errors: &mut ErrorList, pod: &Value, _: &FieldPath<'_>) {
+    let is_profile = |key: &String| {
+        key == POD_SECCOMP_ANNOTATION
+            || key.starts_with(SECCOMP_ANNOTATION_PREFIX)
+            || key.starts_with(APP_ARMOR_ANNOTATION_PREFIX)
+    };
     let Some(annotations) =
         pod["metadata"]["annotations"].as_object().filter(|all| all.keys().any(is_profile))
     else {
@@ -62,48 +77,69 @@ pub(super) fn match_fields(errors: &mut Errors, pod: &Value, _: &Path<'_>) {
     };
     let spec = pod.get("spec").unwrap_or(&Value::Null);
     let context = "securityContext";
-    let of_pod = spec.get(context).unwrap_or(&Value::Null);
-    let said = |key: &str| annotations.get(key).and_then(Value::as_str);
-    let mut compare =
-        |told: Option<&str>, profile: Option<&Value>, (path, field): (Path<'_>, &str), kind: &Kind| {
-            if let (Some(told), Some(profile)) = (told, profile)
-                && let Some(wrong) = contradiction(told, profile, kind)
-            {
-                let detail = format!("{} {} in annotation and field must match", kind.name, wrong.1);
-                errors.add(FieldError::forbidden(format!("{path}.{context}.{field}.{}", wrong.0), detail));
-            }
-        };
-    compare(said(SECCOMP_OF_POD), of_pod.get("seccompProfile"), (*SPEC, "seccompProfile"), &KINDS[0]);
-    for list in CONTAINERS {
+    let pod_context = spec.get(context).unwrap_or(&Value::Null);
+    let get_annotation = |key: &str| annotations.get(key).and_then(Value::as_str);
+    let mut compare = |annotation: Option<&str>,
+                       profile: Option<&Value>,
+                       (path, field): (FieldPath<'_>, &str),
+                       kind: &ProfileType| {
+        if let (Some(annotation), Some(profile)) = (annotation, profile)
+            && let Some(mismatch) = find_mismatch(annotation, profile, kind)
+        {
+            let detail = format!("{} {} in annotation and field must match", kind.name, mismatch.1);
+            errors.add(FieldError::forbidden(format!("{path}.{context}.{field}.{}", mismatch.0), detail));
+        }
+    };
+    compare(
+        get_annotation(POD_SECCOMP_ANNOTATION),
+        pod_context.get("seccompProfile"),
+        (*SPEC, "seccompProfile"),
+        &PROFILE_TYPES[0],
+    );
+    for list in CONTAINER_LISTS {
         for (path, container) in each(spec, SPEC, list) {
             let name = text(container, "name");
             let own = |field: &str| container.at(&format!("/{context}/{field}"));
-            let told = |prefix: &str| said(&format!("{prefix}{name}"));
-            compare(told(SECCOMP), own("seccompProfile"), (path, "seccompProfile"), &KINDS[0]);
-            let profile = own("appArmorProfile").or_else(|| of_pod.get("appArmorProfile"));
-            compare(told(APP_ARMOR), profile, (path, "appArmorProfile"), &KINDS[1]);
+            let annotation = |prefix: &str| get_annotation(&format!("{prefix}{name}"));
+            compare(
+                annotation(SECCOMP_ANNOTATION_PREFIX),
+                own("seccompProfile"),
+                (path, "seccompProfile"),
+                &PROFILE_TYPES[0],
+            );
+            let profile = own("appArmorProfile").or_else(|| pod_context.get("appArmorProfile"));
+            compare(
+                annotation(APP_ARMOR_ANNOTATION_PREFIX),
+                profile,
+                (path, "appArmorProfile"),
+                &PROFILE_TYPES[1],
+            );
         }
     }
 }
 
-/// A kind of profile, and how annotations called the runtime's own.
-struct Kind {
+/// A type of security profile, with the annotation values that mean `RuntimeDefault`.
+struct ProfileType {
     name: &'static str,
-    runtime: &'static [&'static str],
+    runtime_default_values: &'static [&'static str],
 }
 
-const KINDS: [Kind; 2] = [
-    Kind { name: "seccomp", runtime: &["runtime/default", "docker/default"] },
-    Kind { name: "apparmor", runtime: &["runtime/default"] },
+const PROFILE_TYPES: [ProfileType; 2] = [
+    ProfileType { name: "seccomp", runtime_default_values: &["runtime/default", "docker/default"] },
+    ProfileType { name: "apparmor", runtime_default_values: &["runtime/default"] },
 ];
 
-/// The field that an annotation contradicts, and what it holds.
-fn contradiction(told: &str, profile: &Value, kind: &Kind) -> Option<(&'static str, &'static str)> {
+/// Returns the profile field that an annotation contradicts, and that field's name in the error message.
+fn find_mismatch(
+    annotation: &str,
+    profile: &Value,
+    kind: &ProfileType,
+) -> Option<(&'static str, &'static str)> {
     let file = profile.get("localhostProfile").and_then(Value::as_str);
     match text(profile, "type") {
-        "Unconfined" if told != "unconfined" => Some(("type", "type")),
-        "RuntimeDefault" if !kind.runtime.contains(&told) => Some(("type", "type")),
-        "Localhost" => match told.strip_prefix("localhost/") {
+        "Unconfined" if annotation != "unconfined" => Some(("type", "type")),
+        "RuntimeDefault" if !kind.runtime_default_values.contains(&annotation) => Some(("type", "type")),
+        "Localhost" => match annotation.strip_prefix("localhost/") {
             None => Some(("type", "type")),
             Some(named) if Some(named) != file => Some(("localhostProfile", "profile")),
             Some(_) => None,
@@ -112,8 +148,8 @@ fn contradiction(told: &str, profile: &Value, kind: &Kind) -> Option<(&'static s
     }
 }
 
-/// The profile that an old annotation means.
-pub(in crate::kinds) fn app_armor_of(annotation: &str) -> Option<Value> {
+/// Converts a deprecated AppArmor annotation value to an `appArmorProfile`.
+pub(in crate::kinds) fn app_armor_profile_from_annotation(annotation: &str) -> Option<Value> {
     match annotation {
         "unconfined" => Some(json!({"type": "Unconfined"})),
         "runtime/default" => Some(json!({"type": "RuntimeDefault"})),
@@ -125,25 +161,27 @@ pub(in crate::kinds) fn app_armor_of(annotation: &str) -> Option<Value> {
     }
 }
 
-fn seccomp(profile: &str) -> Vec<String> {
+fn seccomp_annotation_errors(profile: &str) -> Vec<String> {
     let is_known = matches!(profile, "runtime/default" | "docker/default" | "unconfined");
-    profile
-        .strip_prefix("localhost/")
-        .map_or_else(|| formats::complaint(is_known, "must be a valid seccomp profile"), formats::descending)
+    profile.strip_prefix("localhost/").map_or_else(
+        || formats::error_unless(is_known, "must be a valid seccomp profile"),
+        formats::descending_path,
+    )
 }
 
-/// What confines a pod, and whose it is, stays as it was admitted.
-pub(super) fn kept(now: &Value, then: &Value) -> Vec<FieldError> {
+/// Validates that an update does not change a pod's AppArmor or mirror pod annotations.
+pub(super) fn validate_annotations_update(new: &Value, old: &Value) -> Vec<FieldError> {
     let keys = |all| Value::as_object(all).into_iter().flat_map(Map::keys);
-    let changed = keys(then).filter(|key| now[*key] != then[*key]).map(|key| (key, "remove or update"));
-    let added = keys(now).filter(|key| !has(then, key)).map(|key| (key, "add"));
-    let refusal = |(key, verb): (&String, &str)| {
-        let what = if key == MIRROR { "mirror pod annotation" } else { "AppArmor annotations" };
+    let changed = keys(old).filter(|key| new[*key] != old[*key]).map(|key| (key, "remove or update"));
+    let added = keys(new).filter(|key| !has(old, key)).map(|key| (key, "add"));
+    let to_error = |(key, verb): (&String, &str)| {
+        let what =
+            if key == MIRROR_POD_ANNOTATION { "mirror pod annotation" } else { "AppArmor annotations" };
         FieldError::forbidden(format!("metadata.annotations[{key}]"), format!("may not {verb} {what}"))
     };
     changed
         .chain(added)
-        .filter(|(key, _)| *key == MIRROR || key.starts_with(APP_ARMOR))
-        .map(refusal)
+        .filter(|(key, _)| *key == MIRROR_POD_ANNOTATION || key.starts_with(APP_ARMOR_ANNOTATION_PREFIX))
+        .map(to_error)
         .collect()
 }

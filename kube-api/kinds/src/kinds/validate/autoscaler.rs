@@ -1,4 +1,4 @@
-//! Horizontal pod autoscalers, in both of their versions.
+//! Validates HorizontalPodAutoscalers in `autoscaling/v1` and `v2`.
 
 use std::sync::LazyLock;
 
@@ -8,55 +8,58 @@ use kube_api_values::quantity::Quantity;
 use serde_json::Value;
 
 use super::check::Check::{
-    AtLeast, AtMost, Before, Forbidden, Format, Known, Like, Must, Named, NotNegative, Required, Since,
-    Supported, When, With,
+    AtLeast, AtMost, Before, Forbidden, Format, Include, NotNegative, OneOfIfSet, Required, RequiredFormat,
+    Satisfies, Since, Supported, When, With,
 };
-use super::{Check, Checks, Errors, Line, Path, SPEC, formats, has, items, names, number, resources, text};
+use super::{
+    Check, Checks, ErrorList, FieldPath, FieldRule, SPEC, formats, has, items, names, number, resources, text,
+};
 use crate::kinds::convert::autoscaler::to_v2;
 
-pub(super) const AUTOSCALER: &[Line] = &[
+pub(super) const AUTOSCALER: &[FieldRule] = &[
     ("spec!.minReplicas", Before(V1_37, &[("", AtLeast(1, "must be greater than or equal to 1"))])),
-    ("", Since(V1_37, &[("spec.minReplicas", NotNegative), ("", With(wakes_up))])),
-    ("spec!", With(most)),
-    ("spec.scaleTargetRef", Like(REFERENCE)),
-    ("spec.scaleTargetRef", With(grouped)),
-    ("spec", Like(SECOND)),
-    ("", When(|autoscaler| autoscaler["apiVersion"] == "autoscaling/v1", &[("", With(as_second))])),
+    ("", Since(V1_37, &[("spec.minReplicas", NotNegative), ("", With(validate_scale_to_zero))])),
+    ("spec!", With(validate_max_replicas)),
+    ("spec.scaleTargetRef", Include(OBJECT_REFERENCE)),
+    ("spec.scaleTargetRef", With(validate_target_group)),
+    ("spec", Include(V2_SPEC)),
+    ("", When(|autoscaler| autoscaler["apiVersion"] == "autoscaling/v1", &[("", With(validate_as_v2))])),
 ];
 
-/// What only the second version has fields for.
-const SECOND: &[Line] = &[
+/// The checks for the spec fields that only `autoscaling/v2` has.
+const V2_SPEC: &[FieldRule] = &[
     ("metrics[].type", Required("must specify a metric source type")),
     ("metrics[].type", Supported(&["ContainerResource", "External", "Object", "Pods", "Resource"])),
-    ("metrics[]", With(metric)),
-    ("behavior.scaleUp|scaleDown", Like(SCALING)),
+    ("metrics[]", With(validate_metric)),
+    ("behavior.scaleUp|scaleDown", Include(SCALING_RULES)),
 ];
 
-const SCALING: &[Line] = &[
+const SCALING_RULES: &[FieldRule] = &[
     ("stabilizationWindowSeconds", AtLeast(0, "must be greater than or equal to zero")),
     ("stabilizationWindowSeconds", AtMost(3600, "must be less than or equal to 3600")),
-    ("selectPolicy", Known(&["Disabled", "Max", "Min"])),
+    ("selectPolicy", OneOfIfSet(&["Disabled", "Max", "Min"])),
     ("policies", Required("must specify at least one Policy")),
-    ("policies[].type", Known(&["Percent", "Pods"])),
+    ("policies[].type", OneOfIfSet(&["Percent", "Pods"])),
     ("policies[].value|periodSeconds", AtLeast(1, "must be greater than zero")),
     ("policies[].periodSeconds", AtMost(1800, "must be less than or equal to 1800")),
     ("tolerance", NotNegative),
 ];
 
-const REFERENCE: &[Line] = &[("kind|name", Named(formats::path_segment)), ("apiVersion", Format(version))];
+const OBJECT_REFERENCE: &[FieldRule] =
+    &[("kind|name", RequiredFormat(formats::path_segment)), ("apiVersion", Format(api_version_errors))];
 
-/// Types of metrics, where their source lies, and what it needs.
-const SOURCES: [(&str, &str, &[Line]); 5] = [
-    ("Object", "object", OBJECT),
-    ("External", "external", EXTERNAL),
-    ("Pods", "pods", PODS),
-    ("Resource", "resource", RESOURCE),
-    ("ContainerResource", "containerResource", CONTAINER),
+/// Each metric source type, with its field name and its checks.
+const METRIC_SOURCES: [(&str, &str, &[FieldRule]); 5] = [
+    ("Object", "object", OBJECT_METRIC),
+    ("External", "external", EXTERNAL_METRIC),
+    ("Pods", "pods", PODS_METRIC),
+    ("Resource", "resource", RESOURCE_METRIC),
+    ("ContainerResource", "containerResource", CONTAINER_RESOURCE_METRIC),
 ];
 
-const OBJECT: &[Line] = &[
-    ("describedObject", Like(REFERENCE)),
-    ("", Like(MEASURED)),
+const OBJECT_METRIC: &[FieldRule] = &[
+    ("describedObject", Include(OBJECT_REFERENCE)),
+    ("", Include(METRIC_AND_TARGET)),
     (
         "target",
         When(
@@ -65,8 +68,8 @@ const OBJECT: &[Line] = &[
         ),
     ),
 ];
-const EXTERNAL: &[Line] = &[
-    ("", Like(MEASURED)),
+const EXTERNAL_METRIC: &[FieldRule] = &[
+    ("", Include(METRIC_AND_TARGET)),
     (
         "target",
         When(
@@ -82,65 +85,71 @@ const EXTERNAL: &[Line] = &[
         ),
     ),
 ];
-const PODS: &[Line] =
-    &[("", Like(MEASURED)), ("target.averageValue", Required("must specify a positive target averageValue"))];
-const RESOURCE: &[Line] = &[
-    ("name", Required("must specify a resource name")),
-    ("", Like(MEASURED)),
-    ("target", When(|to| !has(to, "averageValue"), &[("averageUtilization", NEITHER)])),
-    ("target", When(|to| has(to, "averageUtilization"), &[("averageValue", BOTH)])),
+const PODS_METRIC: &[FieldRule] = &[
+    ("", Include(METRIC_AND_TARGET)),
+    ("target.averageValue", Required("must specify a positive target averageValue")),
 ];
-const NEITHER: Check = Required("must set either a target raw value or a target utilization");
-const BOTH: Check = Forbidden("may not set both a target raw value and a target utilization");
-const CONTAINER: &[Line] = &[
-    ("name", With(resource)),
+const RESOURCE_METRIC: &[FieldRule] = &[
+    ("name", Required("must specify a resource name")),
+    ("", Include(METRIC_AND_TARGET)),
+    ("target", When(|to| !has(to, "averageValue"), &[("averageUtilization", TARGET_REQUIRED)])),
+    ("target", When(|to| has(to, "averageUtilization"), &[("averageValue", BOTH_TARGETS_FORBIDDEN)])),
+];
+const TARGET_REQUIRED: Check = Required("must set either a target raw value or a target utilization");
+const BOTH_TARGETS_FORBIDDEN: Check =
+    Forbidden("may not set both a target raw value and a target utilization");
+const CONTAINER_RESOURCE_METRIC: &[FieldRule] = &[
+    ("name", With(validate_resource_name)),
     ("container", Required("must specify a container")),
     ("container", Format(names::dns1123_label)),
-    ("", Like(RESOURCE)),
+    ("", Include(RESOURCE_METRIC)),
 ];
 
-const MEASURED: &[Line] = &[
+const METRIC_AND_TARGET: &[FieldRule] = &[
     ("metric.name", Required("must specify a metric name")),
     ("metric.name", Format(formats::path_segment)),
     ("target!.type", Required("must specify a metric target type")),
-    ("target.type", Must(is_target, "must be either Utilization, Value, or AverageValue")),
-    ("target.value|averageValue", With(positive)),
+    ("target.type", Satisfies(is_target_type, "must be either Utilization, Value, or AverageValue")),
+    ("target.value|averageValue", With(validate_positive_quantity)),
     ("target.averageUtilization", AtLeast(1, "must be greater than 0")),
 ];
 
-fn as_second(errors: &mut Errors, first: &Value, _: &Path<'_>) {
-    static CHECKS: LazyLock<Checks> = LazyLock::new(|| Checks::new(SECOND));
-    let mut second = first.clone();
-    to_v2(&mut second);
-    CHECKS.apply(errors, &second["spec"], SPEC);
+fn validate_as_v2(errors: &mut ErrorList, v1: &Value, _: &FieldPath<'_>) {
+    static CHECKS: LazyLock<Checks> = LazyLock::new(|| Checks::new(V2_SPEC));
+    let mut v2 = v1.clone();
+    to_v2(&mut v2);
+    CHECKS.apply(errors, &v2["spec"], SPEC);
 }
 
-fn metric(errors: &mut Errors, metric: &Value, path: &Path<'_>) {
-    static CHECKS: LazyLock<[Checks; 5]> = LazyLock::new(|| SOURCES.map(|(.., lines)| Checks::new(lines)));
-    let given = || SOURCES.iter().zip(&*CHECKS).filter(|((_, field, _), _)| has(metric, field));
+fn validate_metric(errors: &mut ErrorList, metric: &Value, path: &FieldPath<'_>) {
+    static CHECKS: LazyLock<[Checks; 5]> =
+        LazyLock::new(|| METRIC_SOURCES.map(|(.., lines)| Checks::new(lines)));
+    let given = || METRIC_SOURCES.iter().zip(&*CHECKS).filter(|((_, field, _), _)| has(metric, field));
     if let Some(((_, field, _), checks)) = given().next() {
-        checks.apply(errors, &metric[*field], &path.to(field));
+        checks.apply(errors, &metric[*field], &path.child(field));
     }
-    for (ty, field, _) in SOURCES {
+    for (ty, field, _) in METRIC_SOURCES {
         if metric["type"] == ty && !has(metric, field) {
             errors.add(FieldError::required(
-                path.to(field),
+                path.child(field),
                 "must populate information for the given metric source",
             ));
         } else if metric["type"] != ty && has(metric, field) && given().count() > 1 {
-            errors.add(FieldError::forbidden(path.to(field), "must populate the given metric source only"));
+            errors
+                .add(FieldError::forbidden(path.child(field), "must populate the given metric source only"));
         }
     }
 }
 
-/// Of what can be scaled only replication controllers are of the core group.
-fn grouped(errors: &mut Errors, target: &Value, path: &Path<'_>) {
+/// Validates that `scaleTargetRef.apiVersion` has an API group. ReplicationController is the only scalable
+/// kind in the core group.
+fn validate_target_group(errors: &mut ErrorList, target: &Value, path: &FieldPath<'_>) {
     let version = text(target, "apiVersion");
     let holds = target["kind"] == "ReplicationController" || version.contains('/');
-    errors.must(&path.to("apiVersion"), version, holds, "apiVersion must specify API group");
+    errors.ensure(&path.child("apiVersion"), version, holds, "apiVersion must specify API group");
 }
 
-fn version(given: &str) -> Vec<String> {
+fn api_version_errors(given: &str) -> Vec<String> {
     given
         .matches('/')
         .nth(1)
@@ -149,45 +158,47 @@ fn version(given: &str) -> Vec<String> {
         .collect()
 }
 
-fn is_target(ty: &Value) -> bool {
+fn is_target_type(ty: &Value) -> bool {
     matches!(ty.as_str(), Some("Utilization" | "Value" | "AverageValue"))
 }
 
-fn resource(errors: &mut Errors, name: &Value, path: &Path<'_>) {
+fn validate_resource_name(errors: &mut ErrorList, name: &Value, path: &FieldPath<'_>) {
     if let Some(name) = name.as_str().filter(|name| !name.is_empty()) {
-        resources::container_resource_name(errors, name, path);
+        resources::validate_container_resource_name(errors, name, path);
     }
 }
 
-fn most(errors: &mut Errors, spec: &Value, path: &Path<'_>) {
-    let path = path.to("maxReplicas");
-    let most = number(spec, "maxReplicas").unwrap_or_default();
-    if most < 1 {
-        errors.add(FieldError::invalid(path, most, "must be greater than 0"));
+fn validate_max_replicas(errors: &mut ErrorList, spec: &Value, path: &FieldPath<'_>) {
+    let path = path.child("maxReplicas");
+    let max_replicas = number(spec, "maxReplicas").unwrap_or_default();
+    if max_replicas < 1 {
+        errors.add(FieldError::invalid(path, max_replicas, "must be greater than 0"));
     }
-    if number(spec, "minReplicas").is_some_and(|least| most < least) {
-        errors.add(FieldError::invalid(path, most, "must be greater than or equal to `minReplicas`"));
+    if number(spec, "minReplicas").is_some_and(|min_replicas| max_replicas < min_replicas) {
+        errors.add(FieldError::invalid(path, max_replicas, "must be greater than or equal to `minReplicas`"));
     }
 }
 
-fn positive(errors: &mut Errors, amount: &Value, path: &Path<'_>) {
+fn validate_positive_quantity(errors: &mut ErrorList, amount: &Value, path: &FieldPath<'_>) {
     let parsed = amount.as_str().and_then(|amount| amount.parse::<Quantity>().ok());
     if parsed.is_some_and(|amount| amount.nanos() <= 0) {
         errors.add(FieldError::invalid(path, amount.clone(), "must be positive"));
     }
 }
 
-/// Without pods only a metric from elsewhere can ask for one.
-fn wakes_up(errors: &mut Errors, autoscaler: &Value, _: &Path<'_>) {
+/// Validates that an HPA with `minReplicas: 0` has an `Object` or `External` metric, because no other metric
+/// can scale up from zero pods.
+fn validate_scale_to_zero(errors: &mut ErrorList, autoscaler: &Value, _: &FieldPath<'_>) {
     if number(&autoscaler["spec"], "minReplicas") != Some(0) {
         return;
     }
-    let mut second = autoscaler.clone();
-    if second["apiVersion"] == "autoscaling/v1" {
-        to_v2(&mut second);
+    let mut v2 = autoscaler.clone();
+    if v2["apiVersion"] == "autoscaling/v1" {
+        to_v2(&mut v2);
     }
-    if !items(&second["spec"], "metrics").iter().any(|it| matches!(text(it, "type"), "Object" | "External")) {
-        let why = "must specify at least one Object or External metric to support scaling to zero replicas";
-        errors.add(FieldError::forbidden("spec.metrics", why));
+    if !items(&v2["spec"], "metrics").iter().any(|it| matches!(text(it, "type"), "Object" | "External")) {
+        let detail =
+            "must specify at least one Object or External metric to support scaling to zero replicas";
+        errors.add(FieldError::forbidden("spec.metrics", detail));
     }
 }

@@ -1,4 +1,4 @@
-//! Requests for certificates.
+//! Validates CertificateSigningRequests.
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
@@ -12,17 +12,17 @@ use x509_parser::certification_request::X509CertificationRequest;
 use x509_parser::pem::Pem;
 use x509_parser::prelude::FromDer;
 
-use super::check::Check::{AtLeast, Known, Required, Unique, With};
-use super::formats::Format;
-use super::{Check, Errors, Line, Path, Reach, each, names, text};
+use super::check::Check::{AtLeast, OneOfIfSet, Required, Unique, With};
+use super::formats::FormatValidator;
+use super::{Check, ErrorList, FieldPath, FieldRule, ValueExt, each, names, text};
 
-pub(super) const REQUEST: &[Line] = &[
-    ("spec!", With(certificate_request)),
+pub(super) const SIGNING_REQUEST: &[FieldRule] = &[
+    ("spec!", With(validate_request_pem)),
     ("spec!.usages", Required("")),
-    ("spec.usages[]", Known(USAGES)),
+    ("spec.usages[]", OneOfIfSet(USAGES)),
     ("spec.usages", Unique("")),
     ("spec!.signerName", Required("")),
-    ("spec.signerName", Check::Format(signer_name)),
+    ("spec.signerName", Check::Format(signer_name_errors)),
     ("spec.expirationSeconds", AtLeast(600, "may not specify a duration less than 600 seconds (10 minutes)")),
 ];
 
@@ -34,7 +34,7 @@ const USAGES: &[&str] = &[
     "server auth", "signing", "timestamping",
 ];
 
-fn certificate_request(errors: &mut Errors, spec: &Value, path: &Path<'_>) {
+fn validate_request_pem(errors: &mut ErrorList, spec: &Value, path: &FieldPath<'_>) {
     let given = text(spec, "request");
     let bytes = STANDARD.decode(given).unwrap_or_default();
     let detail = match x509_parser::pem::parse_x509_pem(&bytes) {
@@ -47,101 +47,103 @@ fn certificate_request(errors: &mut Errors, spec: &Value, path: &Path<'_>) {
         }
         _ => "PEM block type must be CERTIFICATE REQUEST",
     };
-    errors.add(FieldError::invalid(path.to("request"), spec["request"].clone(), detail));
+    errors.add(FieldError::invalid(path.child("request"), spec["request"].clone(), detail));
 }
 
-/// `example.com/name`: who signs.
-pub(super) fn signer_name(name: &str) -> Vec<String> {
+/// Validates a `signerName` of the form `example.com/name`.
+pub(super) fn signer_name_errors(name: &str) -> Vec<String> {
     let mut parts = name.split('/');
     let (Some(domain), Some(path), None) = (parts.next(), parts.next(), parts.next()) else {
         return vec![
             "must be a fully qualified domain and path of the form 'example.com/signer-name'".to_owned(),
         ];
     };
-    let mut complaints = Vec::new();
-    for (part, check) in [(domain, names::dns1123_label as Format), (path, names::dns1123_subdomain)] {
+    let mut messages = Vec::new();
+    for (part, check) in [(domain, names::dns1123_label as FormatValidator), (path, names::dns1123_subdomain)]
+    {
         let wrong = part.split('.').find_map(|label| Some((label, check(label).into_iter().next()?)));
-        complaints.extend(wrong.map(|(label, why)| format!("validating label {label:?}: {why}")));
+        messages.extend(wrong.map(|(label, why)| format!("validating label {label:?}: {why}")));
     }
     if !domain.contains('.') {
-        complaints.push("should be a domain with at least two segments separated by dots".to_owned());
+        messages.push("should be a domain with at least two segments separated by dots".to_owned());
     }
-    complaints
+    messages
 }
 
-/// What can be said of a request, and whether it can be taken back.
-const CONDITIONS: [(&str, bool); 3] = [("Approved", true), ("Denied", true), ("Failed", false)];
+/// The well-known CSR condition types, each with whether it is an approval decision.
+const CONDITION_TYPES: [(&str, bool); 3] = [("Approved", true), ("Denied", true), ("Failed", false)];
 
-/// The conditions of a type.
-fn of_type<'v>(request: &'v Value, ty: &str) -> Vec<&'v Value> {
+/// Returns a CSR's conditions of the given type.
+fn conditions_of_type<'v>(request: &'v Value, ty: &str) -> Vec<&'v Value> {
     let list = request.at("/status/conditions").and_then(Value::as_array).into_iter().flatten();
     list.filter(|condition| text(condition, "type") == ty).collect()
 }
 
-fn conditions(errors: &mut Errors, request: &Value, old: &Value) {
+fn validate_conditions(errors: &mut ErrorList, request: &Value, old: &Value) {
     const PATH: &str = "status.conditions";
     let status = request.get("status").unwrap_or(&Value::Null);
     let mut seen = BTreeSet::new();
-    for (path, condition) in each(status, &Path::new("status"), "conditions") {
+    for (path, condition) in each(status, &FieldPath::new("status"), "conditions") {
         let ty = text(condition, "type");
         errors.required(condition, &path, "type");
-        let decided = CONDITIONS.iter().any(|(known, _)| *known == ty);
-        let known: &[&str] = if decided { &["True"] } else { &["False", "True", "Unknown"] };
+        let is_well_known = CONDITION_TYPES.iter().any(|(known, _)| *known == ty);
+        let known: &[&str] = if is_well_known { &["True"] } else { &["False", "True", "Unknown"] };
         errors.one_of(condition, &path, "status", known);
         if !seen.insert(ty) {
-            errors.add(FieldError::duplicate(path.to("type"), ty));
+            errors.add(FieldError::duplicate(path.child("type"), ty));
         }
     }
     if seen.contains("Approved") && seen.contains("Denied") {
         let detail = "Approved and Denied conditions are mutually exclusive";
         errors.add(FieldError::invalid(PATH, "Denied", detail));
     }
-    for (ty, _) in CONDITIONS {
-        if of_type(request, ty).len() < of_type(old, ty).len() {
+    for (ty, _) in CONDITION_TYPES {
+        if conditions_of_type(request, ty).len() < conditions_of_type(old, ty).len() {
             let detail = format!("updates may not remove a condition of type {ty:?}");
             errors.add(FieldError::forbidden(PATH, detail));
         }
     }
 }
 
-/// What is wrong with a decision about a request.
-pub(in crate::kinds) fn approved(new: &Value, old: &Value) -> Vec<FieldError> {
-    let mut errors = Errors::default();
-    conditions(&mut errors, new, old);
+/// Validates an update through a CSR's `approval` subresource.
+pub(in crate::kinds) fn validate_approval_update(new: &Value, old: &Value) -> Vec<FieldError> {
+    let mut errors = ErrorList::default();
+    validate_conditions(&mut errors, new, old);
     errors.0
 }
 
-/// What is wrong with what a signer says about a request: it signs, and decides nothing.
-pub(super) fn signed(new: &Value, old: &Value) -> Vec<FieldError> {
-    let mut errors = Errors::default();
-    conditions(&mut errors, new, old);
-    for (ty, _) in CONDITIONS.into_iter().filter(|(_, is_decision)| *is_decision) {
-        let (now, then) = (of_type(new, ty), of_type(old, ty));
-        let what = match now.len().cmp(&then.len()) {
+/// Validates an update of a CSR's status: a signer may set the certificate, but may not approve or deny the
+/// request.
+pub(super) fn validate_status_update(new: &Value, old: &Value) -> Vec<FieldError> {
+    let mut errors = ErrorList::default();
+    validate_conditions(&mut errors, new, old);
+    for (ty, _) in CONDITION_TYPES.into_iter().filter(|(_, is_decision)| *is_decision) {
+        let (new_value, old_value) = (conditions_of_type(new, ty), conditions_of_type(old, ty));
+        let action = match new_value.len().cmp(&old_value.len()) {
             Ordering::Greater => "add",
-            Ordering::Equal if now != then => "modify",
+            Ordering::Equal if new_value != old_value => "modify",
             _ => continue,
         };
-        let detail = format!("updates may not {what} a condition of type {ty:?}");
+        let detail = format!("updates may not {action} a condition of type {ty:?}");
         errors.add(FieldError::forbidden("status.conditions", detail));
     }
     let certificate =
         |object: &Value| object.at("/status/certificate").and_then(Value::as_str).unwrap_or("").to_owned();
-    let (now, then) = (certificate(new), certificate(old));
-    if now != then && !then.is_empty() {
+    let (new_value, old_value) = (certificate(new), certificate(old));
+    if new_value != old_value && !old_value.is_empty() {
         let detail = "updates may not modify existing certificate content";
         errors.add(FieldError::forbidden("status.certificate", detail));
     }
-    if now != then
-        && let Some(detail) = not_certificates(&now)
+    if new_value != old_value
+        && let Some(detail) = certificate_chain_error(&new_value)
     {
         errors.add(FieldError::invalid("status.certificate", "<certificate data>", detail));
     }
     errors.0
 }
 
-/// Why base64 text is no chain of certificates.
-fn not_certificates(encoded: &str) -> Option<String> {
+/// Returns the reason why base64 text is not a PEM certificate chain, if it is not.
+fn certificate_chain_error(encoded: &str) -> Option<String> {
     let bytes = STANDARD.decode(encoded).unwrap_or_default();
     let mut count = 0;
     for block in Pem::iter_from_buffer(&bytes) {

@@ -1,4 +1,4 @@
-//! What a line of a table can ask of a value.
+//! The checks that a rule in a validation table can apply to a value.
 
 use std::collections::BTreeSet;
 
@@ -6,126 +6,139 @@ use kube_api_schema::Level;
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-use super::checks::Spot;
-use super::{Errors, Path, formats, number};
+use super::checks::FieldCursor;
+use super::{ErrorList, FieldPath, formats, number};
 
-/// Where a value lies (see [`super::checks`]), and what it must be.
-pub(super) type Line = (&'static str, Check);
+/// One rule of a validation table: a field path (see [`super::checks`]) and its check.
+pub(super) type FieldRule = (&'static str, Check);
 
-/// What a value must be. That it is missing is a fault only for those that say so.
+/// A constraint on a value. An absent value passes, unless the variant says otherwise.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Check {
-    /// There and not empty; the text says why.
+    /// The value must be present and non-empty; the string is the error detail.
     Required(&'static str),
-    /// Not there; the text says why.
+    /// The value must be absent, or else it is a `Forbidden` error with this detail.
     Forbidden(&'static str),
-    /// Not there, or else invalid for this reason.
+    /// The value must be absent, or else it is an `Invalid` error with this detail.
     Invalid(&'static str),
-    /// Such that this holds, or else invalid for this reason.
-    Must(fn(&Value) -> bool, &'static str),
-    /// One of these; it is required.
+    /// The value must satisfy the predicate, or else it is an `Invalid` error with this detail.
+    Satisfies(fn(&Value) -> bool, &'static str),
+    /// The value is required and must be one of these strings.
     OneOf(&'static [&'static str]),
-    /// One of these.
-    Known(&'static [&'static str]),
-    /// One of these; nothing is unsupported, too.
+    /// The value, if present, must be one of these strings.
+    OneOfIfSet(&'static [&'static str]),
+    /// The value must be one of these strings; an absent value is reported as unsupported too.
     Supported(&'static [&'static str]),
-    /// A number from the first to the second.
-    Within(i64, i64),
-    /// A number or an amount that is not negative.
+    /// The number must be in this inclusive range.
+    InRange(i64, i64),
+    /// The number or quantity must not be negative.
     NotNegative,
-    /// A number not below this, or else the text.
+    /// The number must be at least this minimum; the string is the error detail.
     AtLeast(i64, &'static str),
-    /// A number not above this, or else the text.
+    /// The number must be at most this maximum; the string is the error detail.
     AtMost(i64, &'static str),
-    /// A number not above that in this field beside it, or else the text. What is missing is 0.
+    /// The number must not exceed the named sibling field; the second string is the error detail. An absent
+    /// value counts as 0.
     NotAbove(&'static str, &'static str),
-    /// A text that this has no complaints about.
-    Text(formats::Format),
-    /// The same, or the empty text.
-    Format(formats::Format),
-    /// The same, and required.
-    Named(formats::Format),
-    /// A text of at most so many bytes.
+    /// The string must match this format, even if it is empty.
+    StrictFormat(formats::FormatValidator),
+    /// The string must match this format or be empty.
+    Format(formats::FormatValidator),
+    /// The string is required and must match this format.
+    RequiredFormat(formats::FormatValidator),
+    /// The string must have at most this many bytes.
     MaxBytes(usize),
-    /// A list of at most so many elements.
+    /// The list must have at most this many items.
     MaxItems(usize),
-    /// A list whose elements differ in this field; without one, a list of different texts.
+    /// The list's items must be unique in this field. With an empty field name, the items are unique strings.
     Unique(&'static str),
-    /// Whatever this says about a value and its path.
-    With(fn(&mut Errors, &Value, &Path<'_>)),
-    /// Whatever this says about a whole object.
+    /// Runs a custom validation function on the value and its path.
+    With(fn(&mut ErrorList, &Value, &FieldPath<'_>)),
+    /// Runs a custom validation function on a whole object.
     Object(fn(&Value) -> Vec<FieldError>),
-    /// What these lines say.
-    Like(&'static [Line]),
-    /// What these lines say, if this holds of the value.
-    When(fn(&Value) -> bool, &'static [Line]),
-    /// What these lines say, from this level on.
-    Since(Level, &'static [Line]),
-    /// What these lines say, below this level.
-    Before(Level, &'static [Line]),
-    /// What this says, under the name that upstream's complaints give the field.
-    Called(&'static str, &'static Check),
-    /// In an update: as it was.
+    /// Applies another table of rules to the value.
+    Include(&'static [FieldRule]),
+    /// Applies these rules if the value satisfies the predicate.
+    When(fn(&Value) -> bool, &'static [FieldRule]),
+    /// Applies these rules from this Kubernetes version on.
+    Since(Level, &'static [FieldRule]),
+    /// Applies these rules before this Kubernetes version.
+    Before(Level, &'static [FieldRule]),
+    /// Applies a check, reporting its errors under the field name that upstream uses.
+    ReportAs(&'static str, &'static Check),
+    /// On update, the value must not change.
     Immutable,
-    /// In an update: as it was, or else forbidden for this reason.
-    Frozen(&'static str),
-    /// In an update: a number that is not less than it was, or else the text.
-    Grows(&'static str),
-    /// In an update: whatever this says about the new value and the old one.
+    /// On update, the value must not change, or else it is a `Forbidden` error with this detail.
+    ForbidChange(&'static str),
+    /// On update, the number must not decrease; the string is the error detail.
+    NonDecreasing(&'static str),
+    /// On update, runs a custom validation function on the new and the old value.
     Update(fn(&Value, &Value) -> Vec<FieldError>),
 }
 
 impl Check {
-    /// Whether it is about what an update changes.
-    pub(super) fn compares(self) -> bool {
-        matches!(self, Self::Immutable | Self::Frozen(_) | Self::Grows(_) | Self::Update(_))
+    /// Whether this check compares the new value with the old one.
+    pub(super) fn is_update_check(self) -> bool {
+        matches!(self, Self::Immutable | Self::ForbidChange(_) | Self::NonDecreasing(_) | Self::Update(_))
     }
 
-    pub(super) fn run(self, errors: &mut Errors, spot: Spot<'_>, path: &Path<'_>) {
-        let (value, text) = (spot.value, spot.value.as_str().unwrap_or_default());
+    pub(super) fn run(self, errors: &mut ErrorList, cursor: FieldCursor<'_>, path: &FieldPath<'_>) {
+        let (value, text) = (cursor.value, cursor.value.as_str().unwrap_or_default());
         match self {
-            Self::Required(why) if is_empty(value) => errors.add(FieldError::required(path, why)),
-            Self::OneOf(_) | Self::Named(_) if text.is_empty() => errors.add(FieldError::required(path, "")),
-            Self::OneOf(list) | Self::Supported(list) => errors.supported(path, text, list),
-            Self::NotAbove(field, why) => {
-                errors.must(path, spot.count(), spot.count() <= number(spot.holder, field).unwrap_or(0), why)
+            Self::Required(detail) if is_empty(value) => errors.add(FieldError::required(path, detail)),
+            Self::OneOf(_) | Self::RequiredFormat(_) if text.is_empty() => {
+                errors.add(FieldError::required(path, ""))
             }
-            Self::Grows(why) => {
-                errors.must(path, spot.count(), spot.count() >= spot.old.as_i64().unwrap_or(0), why)
+            Self::OneOf(list) | Self::Supported(list) => errors.check_supported(path, text, list),
+            Self::NotAbove(field, detail) => errors.ensure(
+                path,
+                cursor.as_number(),
+                cursor.as_number() <= number(cursor.parent, field).unwrap_or(0),
+                detail,
+            ),
+            Self::NonDecreasing(detail) => errors.ensure(
+                path,
+                cursor.as_number(),
+                cursor.as_number() >= cursor.old.as_i64().unwrap_or(0),
+                detail,
+            ),
+            Self::Immutable => errors.immutable(value, cursor.old, path),
+            Self::ForbidChange(detail) if value != cursor.old => {
+                errors.add(FieldError::forbidden(path, detail))
             }
-            Self::Immutable => errors.immutable(value, spot.old, path),
-            Self::Frozen(why) if value != spot.old => errors.add(FieldError::forbidden(path, why)),
-            Self::Update(check) => errors.0.extend(check(value, spot.old)),
+            Self::Update(check) => errors.0.extend(check(value, cursor.old)),
             _ if value.is_null() => {}
-            _ => self.given(errors, value, text, path),
+            _ => self.run_if_present(errors, value, text, path),
         }
     }
 
-    /// The checks of a value that is there.
-    fn given(self, errors: &mut Errors, value: &Value, text: &str, path: &Path<'_>) {
+    /// Runs the checks that apply only to a present value.
+    fn run_if_present(self, errors: &mut ErrorList, value: &Value, text: &str, path: &FieldPath<'_>) {
         let (n, list) = (value.as_i64().unwrap_or(0), value.as_array().map_or(&[][..], Vec::as_slice));
         match self {
-            Self::Forbidden(why) => errors.add(FieldError::forbidden(path, why)),
-            Self::Invalid(why) => errors.must(path, value, false, why),
-            Self::Must(holds, why) => errors.must(path, value, holds(value), why),
-            Self::Known(list) => errors.supported(path, text, list),
-            Self::Within(from, to) if !(from..=to).contains(&n) => {
+            Self::Forbidden(detail) => errors.add(FieldError::forbidden(path, detail)),
+            Self::Invalid(detail) => errors.ensure(path, value, false, detail),
+            Self::Satisfies(predicate, detail) => errors.ensure(path, value, predicate(value), detail),
+            Self::OneOfIfSet(list) => errors.check_supported(path, text, list),
+            Self::InRange(from, to) if !(from..=to).contains(&n) => {
                 errors.add(FieldError::invalid(
                     path,
                     n,
                     format!("must be between {from} and {to}, inclusive"),
                 ));
             }
-            Self::NotNegative => errors.must(path, value, n >= 0 && !text.starts_with('-'), NOT_NEGATIVE),
-            Self::AtLeast(least, why) => errors.must(path, n, n >= least, why),
-            Self::AtMost(most, why) => errors.must(path, n, n <= most, why),
+            Self::NotNegative => errors.ensure(path, value, n >= 0 && !text.starts_with('-'), NOT_NEGATIVE),
+            Self::AtLeast(min, detail) => errors.ensure(path, n, n >= min, detail),
+            Self::AtMost(max, detail) => errors.ensure(path, n, n <= max, detail),
             Self::Format(_) if text.is_empty() => {}
-            Self::Text(of) | Self::Format(of) | Self::Named(of) => errors.complaints(path, text, of(text)),
-            Self::MaxBytes(most) if text.len() > most => errors.add(FieldError::too_long(path, most)),
-            Self::MaxItems(most) if list.len() > most => {
-                errors.add(FieldError::too_many(path, list.len(), most))
+            Self::StrictFormat(of) | Self::Format(of) | Self::RequiredFormat(of) => {
+                errors.add_invalid(path, text, of(text))
             }
-            Self::Unique(key) if list.len() > 1 => unique(errors, list, key, path),
+            Self::MaxBytes(max) if text.len() > max => errors.add(FieldError::too_long(path, max)),
+            Self::MaxItems(max) if list.len() > max => {
+                errors.add(FieldError::too_many(path, list.len(), max))
+            }
+            Self::Unique(key) if list.len() > 1 => validate_unique(errors, list, key, path),
             Self::With(check) => check(errors, value, path),
             Self::Object(check) => errors.0.extend(check(value)),
             _ => {}
@@ -135,12 +148,12 @@ impl Check {
 
 const NOT_NEGATIVE: &str = "must be greater than or equal to 0";
 
-fn unique(errors: &mut Errors, list: &[Value], key: &str, path: &Path<'_>) {
+fn validate_unique(errors: &mut ErrorList, list: &[Value], key: &str, path: &FieldPath<'_>) {
     let mut seen = BTreeSet::new();
     for (at, element) in list.iter().enumerate() {
         let name = element.get(key).unwrap_or(element).as_str().unwrap_or_default();
         if !seen.insert(name) {
-            errors.add(FieldError::duplicate(path.item(at).to(key), name));
+            errors.add(FieldError::duplicate(path.index(at).child(key), name));
         }
     }
 }

@@ -1,55 +1,55 @@
-//! Checks as data: where a value lies, and what it must be.
+//! Table-driven validation: each rule is a field path and a check.
 //!
-//! A path is relative to the object and made of names joined by dots:
-//! - `name`: go into the field; without it what lies deeper is not checked,
-//! - `name!`: go into the field as if it were an empty object when it is not there,
-//! - `name[]`: each element of the list, or each entry of the map,
-//! - `one|other`: the line with each of them.
+//! A path is relative to the object and consists of names joined by dots:
+//! - `name`: descends into the field; if it is absent, nested fields are not checked,
+//! - `name!`: descends into the field, treating an absent field as an empty object,
+//! - `name[]`: descends into each item of the list, or each entry of the map,
+//! - `one|other`: applies the rule to each of these fields.
 //!
-//! Lines that begin alike are walked together, so that complaints come in the order in which upstream finds them: all about
-//! one element, then all about the next. Nothing is written down as long as nothing is wrong.
+//! Consecutive rules with a common prefix are walked together, so that errors come in upstream's order: all
+//! errors of one item, then those of the next. No field path is formatted unless there is an error.
 
 use kube_api_schema::Level;
 use serde_json::Value;
 
-use super::{Check, Errors, Line, Path, ROOT, Reach};
+use super::{Check, ErrorList, FieldPath, FieldRule, ROOT, ValueExt};
 
-/// A table, ready to be applied.
+/// A validation table, compiled into a tree.
 #[derive(Debug)]
-pub(super) struct Checks(Vec<Node>);
+pub(super) struct Checks(Vec<CheckNode>);
 
 #[derive(Debug, Clone)]
-enum Node {
-    Inside(Step, Vec<Node>),
-    When(fn(&Value) -> bool, Vec<Node>),
-    Called(&'static str, Vec<Node>),
-    Here(Check),
+enum CheckNode {
+    Field(FieldStep, Vec<CheckNode>),
+    When(fn(&Value) -> bool, Vec<CheckNode>),
+    ReportAs(&'static str, Vec<CheckNode>),
+    Leaf(Check),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq)]
-struct Step {
+struct FieldStep {
     name: &'static str,
-    made: bool,
-    each: bool,
+    default_to_empty: bool,
+    each_item: bool,
 }
 
-/// What a walk has reached.
+/// The current position of a walk over an object.
 #[derive(Clone, Copy)]
-pub(super) struct Spot<'v> {
+pub(super) struct FieldCursor<'v> {
     pub(super) value: &'v Value,
-    /// What was there before an update; not known inside of lists and maps.
+    /// The value before an update; `null` inside lists and maps, whose items are not correlated.
     pub(super) old: &'v Value,
-    pub(super) holder: &'v Value,
-    /// Whether nothing is here, so that nothing lies deeper.
-    is_end: bool,
+    pub(super) parent: &'v Value,
+    /// Whether the value is absent, so that nested fields are skipped.
+    is_absent: bool,
 }
 
-impl<'v> Spot<'v> {
+impl<'v> FieldCursor<'v> {
     fn new(value: &'v Value) -> Self {
-        Self { value, old: &Value::Null, holder: &Value::Null, is_end: false }
+        Self { value, old: &Value::Null, parent: &Value::Null, is_absent: false }
     }
 
-    pub(super) fn count(self) -> i64 {
+    pub(super) fn as_number(self) -> i64 {
         self.value.as_i64().unwrap_or(0)
     }
 }
@@ -57,95 +57,106 @@ impl<'v> Spot<'v> {
 impl Checks {
     pub(super) const NONE: Self = Self(Vec::new());
 
-    /// The lines that are about a value as it stands, if they are the same at every level.
-    pub(super) fn new(lines: &[Line]) -> Self {
-        Self::at(Level::LATEST, lines)
+    /// Compiles the rules that validate a single value, for a table that is the same in all Kubernetes versions.
+    pub(super) fn new(rules: &[FieldRule]) -> Self {
+        Self::for_level(Level::LATEST, rules)
     }
 
-    /// The lines that are about a value as it stands.
-    pub(super) fn at(level: Level, lines: &[Line]) -> Self {
-        Self(nodes(level, lines, |check| !check.compares()))
+    /// Compiles the rules that validate a single value, for a Kubernetes version.
+    pub(super) fn for_level(level: Level, rules: &[FieldRule]) -> Self {
+        Self(compile_rules(level, rules, |check| !check.is_update_check()))
     }
 
-    /// The lines that are about what an update changes.
-    pub(super) fn of_changes(level: Level, lines: &[Line]) -> Self {
-        Self(nodes(level, lines, Check::compares))
+    /// Compiles the rules that compare the new and the old value of an update.
+    pub(super) fn for_update(level: Level, rules: &[FieldRule]) -> Self {
+        Self(compile_rules(level, rules, Check::is_update_check))
     }
 
-    /// Whatever is wrong with `value`, which lies at `path`.
-    pub(super) fn apply(&self, errors: &mut Errors, value: &Value, path: &Path<'_>) {
-        walk(&self.0, errors, Spot::new(value), path);
+    /// Validates `value`, which is at the field path `path`.
+    pub(super) fn apply(&self, errors: &mut ErrorList, value: &Value, path: &FieldPath<'_>) {
+        walk(&self.0, errors, FieldCursor::new(value), path);
     }
 
-    /// Whatever is wrong with an object that takes the place of `old`.
-    pub(super) fn of(&self, new: &Value, old: &Value) -> Errors {
-        let mut errors = Errors::default();
-        walk(&self.0, &mut errors, Spot { old, ..Spot::new(new) }, ROOT);
+    /// Validates an object that replaces `old`.
+    pub(super) fn validate_object(&self, new: &Value, old: &Value) -> ErrorList {
+        let mut errors = ErrorList::default();
+        walk(&self.0, &mut errors, FieldCursor { old, ..FieldCursor::new(new) }, ROOT);
         errors
     }
 }
 
-fn nodes(level: Level, lines: &[Line], wanted: fn(Check) -> bool) -> Vec<Node> {
+fn compile_rules(level: Level, rules: &[FieldRule], filter: fn(Check) -> bool) -> Vec<CheckNode> {
     let mut all = Vec::new();
-    for (path, check) in lines {
-        let inside = |lines: &[Line]| Some(nodes(level, lines, wanted)).filter(|nodes| !nodes.is_empty());
+    for (path, check) in rules {
+        let inside =
+            |rules: &[FieldRule]| Some(compile_rules(level, rules, filter)).filter(|nodes| !nodes.is_empty());
         let node = match *check {
             Check::Since(first, _) if level < first => None,
             Check::Before(end, _) if level >= end => None,
-            Check::Like(lines) | Check::Since(_, lines) | Check::Before(_, lines) => {
-                inside(lines).map(|nodes| Node::When(|_| true, nodes))
+            Check::Include(rules) | Check::Since(_, rules) | Check::Before(_, rules) => {
+                inside(rules).map(|nodes| CheckNode::When(|_| true, nodes))
             }
-            Check::When(holds, lines) => inside(lines).map(|nodes| Node::When(holds, nodes)),
-            Check::Called(name, check) => inside(&[("", *check)]).map(|nodes| Node::Called(name, nodes)),
-            check => wanted(check).then_some(Node::Here(check)),
+            Check::When(predicate, rules) => inside(rules).map(|nodes| CheckNode::When(predicate, nodes)),
+            Check::ReportAs(name, check) => {
+                inside(&[("", *check)]).map(|nodes| CheckNode::ReportAs(name, nodes))
+            }
+            check => filter(check).then_some(CheckNode::Leaf(check)),
         };
         node.iter().for_each(|node| insert(&mut all, path, node));
     }
     all
 }
 
-fn insert(nodes: &mut Vec<Node>, path: &'static str, node: &Node) {
+fn insert(nodes: &mut Vec<CheckNode>, path: &'static str, node: &CheckNode) {
     if path.is_empty() {
         return nodes.push(node.clone());
     }
     let (first, rest) = path.split_once('.').unwrap_or((path, ""));
     for part in first.split('|') {
         let name = part.trim_end_matches(['!', '[', ']']);
-        let step = Step { name, made: part.ends_with('!'), each: part.ends_with(']') };
-        if !matches!(nodes.last(), Some(Node::Inside(last, _)) if *last == step) {
-            nodes.push(Node::Inside(step, Vec::new()));
+        let step = FieldStep { name, default_to_empty: part.ends_with('!'), each_item: part.ends_with(']') };
+        if !matches!(nodes.last(), Some(CheckNode::Field(last, _)) if *last == step) {
+            nodes.push(CheckNode::Field(step, Vec::new()));
         }
-        if let Some(Node::Inside(_, inside)) = nodes.last_mut() {
+        if let Some(CheckNode::Field(_, inside)) = nodes.last_mut() {
             insert(inside, rest, node);
         }
     }
 }
 
-fn walk(nodes: &[Node], errors: &mut Errors, spot: Spot<'_>, path: &Path<'_>) {
+fn walk(nodes: &[CheckNode], errors: &mut ErrorList, cursor: FieldCursor<'_>, path: &FieldPath<'_>) {
     for node in nodes {
         match node {
-            Node::Here(check) => check.run(errors, spot, path),
-            Node::When(holds, inside) if holds(spot.value) => walk(inside, errors, spot, path),
-            Node::Called(name, inside) => walk(inside, errors, spot, &path.called(name)),
-            Node::Inside(step, inside) if !spot.is_end => {
-                enter(*step, inside, errors, spot, &path.to(step.name))
+            CheckNode::Leaf(check) => check.run(errors, cursor, path),
+            CheckNode::When(predicate, inside) if predicate(cursor.value) => {
+                walk(inside, errors, cursor, path)
             }
-            Node::When(..) | Node::Inside(..) => {}
+            CheckNode::ReportAs(name, inside) => walk(inside, errors, cursor, &path.with_name(name)),
+            CheckNode::Field(step, inside) if !cursor.is_absent => {
+                walk_field(*step, inside, errors, cursor, &path.child(step.name))
+            }
+            CheckNode::When(..) | CheckNode::Field(..) => {}
         }
     }
 }
 
-fn enter(step: Step, inside: &[Node], errors: &mut Errors, from: Spot<'_>, path: &Path<'_>) {
+fn walk_field(
+    step: FieldStep,
+    inside: &[CheckNode],
+    errors: &mut ErrorList,
+    from: FieldCursor<'_>,
+    path: &FieldPath<'_>,
+) {
     let [value, old] = [from.value, from.old].map(|holder| holder.field(step.name).unwrap_or(&Value::Null));
-    if !step.each {
-        let is_end = value.is_null() && old.is_null() && !step.made;
-        return walk(inside, errors, Spot { value, old, holder: from.value, is_end }, path);
+    if !step.each_item {
+        let is_end = value.is_null() && old.is_null() && !step.default_to_empty;
+        return walk(inside, errors, FieldCursor { value, old, parent: from.value, is_absent: is_end }, path);
     }
     for (at, element) in value.as_array().into_iter().flatten().enumerate() {
-        walk(inside, errors, Spot::new(element), &path.item(at));
+        walk(inside, errors, FieldCursor::new(element), &path.index(at));
     }
     for (key, entry) in value.as_object().into_iter().flatten() {
-        walk(inside, errors, Spot::new(entry), &path.key(key));
+        walk(inside, errors, FieldCursor::new(entry), &path.key(key));
     }
 }
 
@@ -162,12 +173,12 @@ mod tests {
             ("made!.kind", Check::Required("say which")),
             ("list[].name", Check::Format(names::dns1123_label)),
             ("list[].mode", Check::OneOf(&["a", "b"])),
-            ("list[].deep.size", Check::Within(1, 9)),
+            ("list[].deep.size", Check::InRange(1, 9)),
             ("list", Check::Required("")),
-            ("policy", Check::Known(&["x"])),
+            ("policy", Check::OneOfIfSet(&["x"])),
         ]);
-        let mut errors = Errors::default();
-        checks.apply(&mut errors, &object, &Path::new(path));
+        let mut errors = ErrorList::default();
+        checks.apply(&mut errors, &object, &FieldPath::new(path));
         let found: Vec<_> = errors.0.iter().map(ToString::to_string).collect();
         assert_eq!(found.len(), expected.len(), "{found:?}");
         for (found, expected) in found.iter().zip(expected) {
@@ -176,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn complaints_come_element_by_element() {
+    fn table_errors_are_ordered_by_list_item() {
         check(
             json!({"list": [{"name": "A", "mode": ""}, {"mode": "c", "deep": {"size": 0}}], "policy": "y"}),
             "",

@@ -1,48 +1,51 @@
-//! What pods can be a member of: classes of priority and runtimes, and groups that keep some members.
+//! Validates PriorityClasses, RuntimeClasses and PodDisruptionBudgets.
 
 use std::collections::BTreeSet;
 
 use kube_api_schema::field::FieldError;
 use serde_json::{Value, json};
 
-use super::check::Check::{Called, Frozen, Immutable, OneOf, Text, With};
-use super::requirements::{Owner, requirements};
-use super::workload::{int_or_percent, not_above_all};
-use super::{Errors, Line, Path, Reach, each, label_selector, names, number, pod_spec, pod_update, selector};
+use super::check::Check::{ForbidChange, Immutable, OneOf, ReportAs, StrictFormat, With};
+use super::requirements::{RequirementsScope, validate_resource_requirements};
+use super::workload::{validate_at_most_100_percent, validate_int_or_percent};
+use super::{
+    ErrorList, FieldPath, FieldRule, ValueExt, each, label_selector, names, number, pod_spec, pod_update,
+    selector,
+};
 
-pub(super) const PRIORITY: &[Line] = &[
-    ("", With(priority_class)),
-    ("value", Frozen("may not be changed in an update.")),
+pub(super) const PRIORITY_CLASS: &[FieldRule] = &[
+    ("", With(validate_priority_class)),
+    ("value", ForbidChange("may not be changed in an update.")),
     ("preemptionPolicy", OneOf(&["PreemptLowerPriority", "Never"])),
     ("preemptionPolicy", Immutable),
 ];
 
-pub(super) const RUNTIME: &[Line] = &[
-    ("handler", Text(names::dns1123_label)),
+pub(super) const RUNTIME_CLASS: &[FieldRule] = &[
+    ("handler", StrictFormat(names::dns1123_label)),
     ("handler", Immutable),
-    ("overhead.podFixed", Called("", &With(overhead))),
+    ("overhead.podFixed", ReportAs("", &With(validate_overhead))),
     ("scheduling.nodeSelector", With(selector::labels)),
-    ("scheduling", With(tolerations)),
+    ("scheduling", With(validate_scheduling_tolerations)),
 ];
 
-/// Priorities that Kubernetes itself uses.
+/// The built-in system PriorityClasses and their values.
 const SYSTEM_PRIORITIES: [(&str, i64); 2] =
     [("system-node-critical", 2_000_001_000), ("system-cluster-critical", 2_000_000_000)];
-const MAX_PRIORITY: i64 = 1_000_000_000;
+const MAX_USER_PRIORITY: i64 = 1_000_000_000;
 
-fn priority_class(errors: &mut Errors, class: &Value, _: &Path<'_>) {
+fn validate_priority_class(errors: &mut ErrorList, class: &Value, _: &FieldPath<'_>) {
     let name = class.at("/metadata/name").and_then(Value::as_str).unwrap_or_default();
     let value = number(class, "value").unwrap_or_default();
     if !name.starts_with("system-") {
-        if value > MAX_PRIORITY {
-            let detail = format!("maximum allowed value of a user defined priority is {MAX_PRIORITY}");
+        if value > MAX_USER_PRIORITY {
+            let detail = format!("maximum allowed value of a user defined priority is {MAX_USER_PRIORITY}");
             errors.add(FieldError::forbidden("value", detail));
         }
         return;
     }
-    let reason = match SYSTEM_PRIORITIES.iter().find(|(known, _)| *known == name) {
+    let reason = match SYSTEM_PRIORITIES.iter().find(|(system, _)| *system == name) {
         None => format!("{name} is not a known system priority class"),
-        Some((_, known)) if *known != value => format!("value of {name} PriorityClass must be {known}"),
+        Some((_, system)) if *system != value => format!("value of {name} PriorityClass must be {system}"),
         Some(_) if class.get("globalDefault") == Some(&Value::Bool(true)) => {
             format!("globalDefault of {name} PriorityClass must be false")
         }
@@ -54,23 +57,28 @@ fn priority_class(errors: &mut Errors, class: &Value, _: &Path<'_>) {
     errors.add(FieldError::forbidden("metadata.name", detail));
 }
 
-/// What a runtime takes for itself.
-pub(super) fn overhead(errors: &mut Errors, amounts: &Value, path: &Path<'_>) {
-    requirements(errors, &json!({"limits": amounts}), path, &Owner::Container(&BTreeSet::new()));
+/// Validates the pod overhead of a RuntimeClass or pod.
+pub(super) fn validate_overhead(errors: &mut ErrorList, amounts: &Value, path: &FieldPath<'_>) {
+    validate_resource_requirements(
+        errors,
+        &json!({"limits": amounts}),
+        path,
+        &RequirementsScope::Container(&BTreeSet::new()),
+    );
 }
 
-fn tolerations(errors: &mut Errors, scheduling: &Value, path: &Path<'_>) {
-    // Upstream names the list twice.
-    pod_spec::tolerations(errors, scheduling, &path.to("tolerations"));
+fn validate_scheduling_tolerations(errors: &mut ErrorList, scheduling: &Value, path: &FieldPath<'_>) {
+    // Upstream's field path has `tolerations` twice.
+    pod_spec::validate_tolerations(errors, scheduling, &path.child("tolerations"));
     let mut seen = BTreeSet::new();
     for (path, toleration) in each(scheduling, path, "tolerations") {
-        if !seen.insert(pod_update::tolerated(toleration)) {
+        if !seen.insert(pod_update::toleration_identity(toleration)) {
             errors.add(FieldError::duplicate(path, toleration.clone()));
         }
     }
 }
 
-pub(super) fn disruption_budget(errors: &mut Errors, spec: &Value, path: &Path<'_>) {
+pub(super) fn validate_disruption_budget(errors: &mut ErrorList, spec: &Value, path: &FieldPath<'_>) {
     const FIELDS: [&str; 4] = ["minAvailable", "selector", "maxUnavailable", "unhealthyPodEvictionPolicy"];
     let bounds = ["minAvailable", "maxUnavailable"].map(|key| (key, spec.get(key)));
     if bounds.iter().all(|(_, bound)| bound.is_some()) {
@@ -78,11 +86,11 @@ pub(super) fn disruption_budget(errors: &mut Errors, spec: &Value, path: &Path<'
         errors.add(FieldError::invalid_struct(path, &FIELDS, spec, detail));
     }
     for (key, bound) in bounds.into_iter().filter_map(|(key, bound)| Some((key, bound?))) {
-        int_or_percent(errors, bound, &path.to(key));
-        not_above_all(errors, bound, &path.to(key));
+        validate_int_or_percent(errors, bound, &path.child(key));
+        validate_at_most_100_percent(errors, bound, &path.child(key));
     }
     if let Some(selector) = spec.get("selector") {
-        label_selector(errors, selector, &path.to("selector"));
+        label_selector(errors, selector, &path.child("selector"));
     }
-    errors.one_of_if_given(spec, path, "unhealthyPodEvictionPolicy", &["AlwaysAllow", "IfHealthyBudget"]);
+    errors.one_of_if_set(spec, path, "unhealthyPodEvictionPolicy", &["AlwaysAllow", "IfHealthyBudget"]);
 }

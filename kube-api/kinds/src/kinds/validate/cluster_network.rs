@@ -1,4 +1,4 @@
-//! Addresses of services, and servers behind this one.
+//! Validates IPAddresses, ServiceCIDRs and APIServices.
 
 use std::net::IpAddr;
 
@@ -6,10 +6,10 @@ use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
 use super::check::Check::{Format, Immutable, Required, Update, With};
-use super::{Errors, Line, Path, Reach, SPEC, formats, is_true, items, names, number, text};
+use super::{ErrorList, FieldPath, FieldRule, SPEC, ValueExt, formats, is_true, items, names, number, text};
 
-pub(super) const ADDRESS: &[Line] = &[
-    ("metadata.name", Format(strict_address)),
+pub(super) const IP_ADDRESS: &[FieldRule] = &[
+    ("metadata.name", Format(canonical_ip_errors)),
     ("spec!.parentRef", Required("")),
     ("spec!.parentRef.group", Format(names::dns1123_subdomain)),
     ("spec!.parentRef.resource", Required("")),
@@ -20,17 +20,17 @@ pub(super) const ADDRESS: &[Line] = &[
     ("spec.parentRef", Immutable),
 ];
 
-pub(super) const RANGES: &[Line] = &[
+pub(super) const SERVICE_CIDR: &[FieldRule] = &[
     ("spec!.cidrs", Required("at least one CIDR required")),
-    ("spec!", With(ranges)),
-    ("", Update(ranges_update)),
+    ("spec!", With(validate_cidrs)),
+    ("", Update(validate_cidrs_update)),
 ];
 
-pub(super) const API_SERVICE: &[Line] = &[("", With(api_service))];
+pub(super) const API_SERVICE: &[FieldRule] = &[("", With(validate_api_service))];
 
-/// An address in the one form that it is written in.
-fn strict_address(text: &str) -> Vec<String> {
-    let Some(address) = formats::address(text) else { return formats::ip(text) };
+/// Validates that `text` is an IP address in canonical form.
+fn canonical_ip_errors(text: &str) -> Vec<String> {
+    let Some(address) = formats::parse_ip(text) else { return formats::ip(text) };
     let mapped = matches!(address, IpAddr::V6(v6) if v6.to_ipv4_mapped().is_some());
     let detail = match () {
         () if text.parse::<IpAddr>().is_err() => "must not have leading 0s".to_owned(),
@@ -41,8 +41,8 @@ fn strict_address(text: &str) -> Vec<String> {
     vec![detail]
 }
 
-fn strict_range(text: &str) -> Vec<String> {
-    let Some(range) = formats::range(text) else { return formats::cidr(text) };
+fn canonical_cidr_errors(text: &str) -> Vec<String> {
+    let Some(range) = formats::parse_cidr(text) else { return formats::cidr(text) };
     let mapped = matches!(range.addr(), IpAddr::V6(v6) if v6.to_ipv4_mapped().is_some());
     let detail = match () {
         () if text.split('/').next().is_some_and(|start| start.parse::<IpAddr>().is_err()) => {
@@ -56,17 +56,18 @@ fn strict_range(text: &str) -> Vec<String> {
     vec![detail]
 }
 
-/// One range, or one of each family.
-fn ranges(errors: &mut Errors, spec: &Value, _: &Path<'_>) {
-    let (path, list) = (&SPEC.to("cidrs"), items(spec, "cidrs"));
+/// Validates a ServiceCIDR's `cidrs`: one CIDR, or one of each IP family.
+fn validate_cidrs(errors: &mut ErrorList, spec: &Value, _: &FieldPath<'_>) {
+    let (path, list) = (&SPEC.child("cidrs"), items(spec, "cidrs"));
     if list.len() > 2 {
         return errors.add(FieldError::invalid(path, spec.clone(), "may only hold up to 2 values"));
     }
     for (at, range) in list.iter().enumerate() {
-        let complaints = strict_range(range.as_str().unwrap_or_default());
-        errors.complaints(&path.item(at), range, complaints);
+        let messages = canonical_cidr_errors(range.as_str().unwrap_or_default());
+        errors.add_invalid(&path.index(at), range, messages);
     }
-    let families = list.iter().filter_map(|range| Some(formats::range(range.as_str()?)?.addr().is_ipv4()));
+    let families =
+        list.iter().filter_map(|range| Some(formats::parse_cidr(range.as_str()?)?.addr().is_ipv4()));
     if let [first, second] = families.collect::<Vec<_>>()[..]
         && first == second
     {
@@ -76,51 +77,57 @@ fn ranges(errors: &mut Errors, spec: &Value, _: &Path<'_>) {
     }
 }
 
-/// Ranges stay; one of the other family may come.
-fn ranges_update(new: &Value, old: &Value) -> Vec<FieldError> {
+/// Validates a ServiceCIDR update: existing CIDRs are immutable, but one of the other IP family may be added.
+fn validate_cidrs_update(new: &Value, old: &Value) -> Vec<FieldError> {
     const IMMUTABLE: &str = "field is immutable";
     let list = |object: &Value| -> Vec<Value> {
         object.at("/spec/cidrs").and_then(Value::as_array).cloned().unwrap_or_default()
     };
-    let (now, then) = (list(new), list(old));
-    if now.len() != then.len() && (then.len(), now.len()) != (1, 2) {
-        return vec![FieldError::invalid("spec.cidrs", now, IMMUTABLE)];
+    let (new_value, old_value) = (list(new), list(old));
+    if new_value.len() != old_value.len() && (old_value.len(), new_value.len()) != (1, 2) {
+        return vec![FieldError::invalid("spec.cidrs", new_value, IMMUTABLE)];
     }
-    let changed = now.iter().zip(&then).enumerate().filter(|(_, (now, then))| now != then);
+    let changed = new_value
+        .iter()
+        .zip(&old_value)
+        .enumerate()
+        .filter(|(_, (new_value, old_value))| new_value != old_value);
     changed
-        .map(|(at, (now, _))| FieldError::invalid(format!("spec.cidrs[{at}]"), now.clone(), IMMUTABLE))
+        .map(|(at, (new_value, _))| {
+            FieldError::invalid(format!("spec.cidrs[{at}]"), new_value.clone(), IMMUTABLE)
+        })
         .collect()
 }
 
-/// A version of a group, served here or by a service.
-fn api_service(errors: &mut Errors, object: &Value, _: &Path<'_>) {
+/// Validates an APIService, which is either local or backed by a Service.
+fn validate_api_service(errors: &mut ErrorList, object: &Value, _: &FieldPath<'_>) {
     let name = object.at("/metadata/name").and_then(Value::as_str).unwrap_or_default();
     let spec = object.get("spec").unwrap_or(&Value::Null);
     let (group, version) = (text(spec, "group"), text(spec, "version"));
-    let wanted = format!("{version}.{group}");
-    if name != wanted {
-        let detail = format!("must be `spec.version+\".\"+spec.group`: {wanted:?}");
+    let expected = format!("{version}.{group}");
+    if name != expected {
+        let detail = format!("must be `spec.version+\".\"+spec.group`: {expected:?}");
         errors.add(FieldError::invalid("metadata.name", name, detail));
     }
     if group.is_empty() && version != "v1" {
         let detail = "only v1 may have an empty group and it better be legacy kube";
         errors.add(FieldError::required("spec.group", detail));
     } else if !group.is_empty() {
-        errors.format(SPEC, "group", group, names::dns1123_subdomain);
+        errors.check_format(SPEC, "group", group, names::dns1123_subdomain);
     }
-    errors.format(SPEC, "version", version, names::dns1035_label);
-    for (key, most) in [("groupPriorityMinimum", 20_000), ("versionPriority", 1_000)] {
+    errors.check_format(SPEC, "version", version, names::dns1035_label);
+    for (key, max) in [("groupPriorityMinimum", 20_000), ("versionPriority", 1_000)] {
         let priority = number(spec, key).unwrap_or_default();
-        if !(1..=most).contains(&priority) {
-            let detail = format!("must be positive and less than {most}");
+        if !(1..=max).contains(&priority) {
+            let detail = format!("must be positive and less than {max}");
             errors.add(FieldError::invalid(format!("spec.{key}"), priority, detail));
         }
     }
-    connection(errors, spec);
+    validate_service_and_tls(errors, spec);
 }
 
-fn connection(errors: &mut Errors, spec: &Value) {
-    let (bundle, trusting) = (text(spec, "caBundle"), is_true(spec, "insecureSkipTLSVerify"));
+fn validate_service_and_tls(errors: &mut ErrorList, spec: &Value) {
+    let (bundle, skips_tls_verify) = (text(spec, "caBundle"), is_true(spec, "insecureSkipTLSVerify"));
     let Some(service) = spec.get("service") else {
         if !bundle.is_empty() {
             let value = format!("{} bytes", bundle.len() / 4 * 3);
@@ -130,21 +137,21 @@ fn connection(errors: &mut Errors, spec: &Value) {
                 "local APIServices may not have a caBundle",
             ));
         }
-        if trusting {
+        if skips_tls_verify {
             let detail = "local APIServices may not have insecureSkipTLSVerify";
             errors.add(FieldError::invalid("spec.insecureSkipTLSVerify", true, detail));
         }
         return;
     };
-    errors.required(service, &Path::new("spec.service"), "namespace");
-    errors.required(service, &Path::new("spec.service"), "name");
+    errors.required(service, &FieldPath::new("spec.service"), "namespace");
+    errors.required(service, &FieldPath::new("spec.service"), "name");
     let port = number(service, "port").unwrap_or_default();
-    let complaints = names::port_number(port);
-    if !complaints.is_empty() {
-        let detail = format!("port is not valid: {}", complaints.join(", "));
+    let messages = names::port_number(port);
+    if !messages.is_empty() {
+        let detail = format!("port is not valid: {}", messages.join(", "));
         errors.add(FieldError::invalid("spec.service.port", port, detail));
     }
-    if trusting && !bundle.is_empty() {
+    if skips_tls_verify && !bundle.is_empty() {
         let detail = "may not be true if caBundle is present";
         errors.add(FieldError::invalid("spec.insecureSkipTLSVerify", true, detail));
     }

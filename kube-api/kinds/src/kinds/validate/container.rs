@@ -1,88 +1,103 @@
-//! Containers of every list of a pod.
+//! Validates a pod's regular, init and ephemeral containers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use kube_api_schema::field::FieldError;
 use serde_json::{Value, json};
 
-use super::mounts::{devices, mounts};
-use super::requirements::{Owner, requirements};
+use super::mounts::{validate_volume_devices, validate_volume_mounts};
+use super::requirements::{RequirementsScope, validate_resource_requirements};
 use super::{
-    Errors, PROTOCOLS, Path, Reach, each, environment, has, items, names, number, pod_spec, probe, restart,
-    security, text,
+    ErrorList, FieldPath, PROTOCOLS, ValueExt, each, environment, has, items, names, number, pod_spec, probe,
+    restart, security, text,
 };
 
-/// What containers are checked against: the rest of their pod.
-pub(super) struct Pod<'v> {
-    /// The volumes by name.
+/// The pod-level information that container validation needs.
+pub(super) struct PodContext<'v> {
+    /// The pod's volumes by name.
     pub(super) volumes: BTreeMap<&'v str, &'v Value>,
     /// The names of the pod's resource claims.
     pub(super) claims: BTreeSet<&'v str>,
-    /// Seconds that the pod has to end, if they are known.
-    pub(super) grace: Option<i64>,
-    /// Whether its users are the node's.
+    /// The pod's `terminationGracePeriodSeconds`, if set.
+    pub(super) grace_period: Option<i64>,
+    /// The pod's `hostUsers`: whether it uses the host's user namespace.
     pub(super) host_users: bool,
-    /// Whether it is a pod, and not the template of some.
+    /// Whether this is a pod rather than a pod template.
     pub(super) is_pod: bool,
-    /// Its `restartPolicy`.
+    /// The pod's `restartPolicy`.
     pub(super) restart_policy: &'v str,
 }
 
-/// What every container must look like.
-fn container(errors: &mut Errors, container: &Value, path: &Path<'_>, pod: &Pod<'_>) {
+/// Validates the fields that all types of container share.
+fn validate_container_common(
+    errors: &mut ErrorList,
+    container: &Value,
+    path: &FieldPath<'_>,
+    pod: &PodContext<'_>,
+) {
     if errors.required(container, path, "name") {
         let name = text(container, "name");
-        errors.format(path, "name", name, names::dns1123_label);
+        errors.check_format(path, "name", name, names::dns1123_label);
     }
     let image = text(container, "image");
     if image.is_empty() {
-        errors.add(FieldError::required(path.to("image"), ""));
+        errors.add(FieldError::required(path.child("image"), ""));
     } else if pod.is_pod && image.trim() != image {
         let detail = "must not have leading or trailing whitespace";
-        errors.add(FieldError::invalid(path.to("image"), image, detail));
+        errors.add(FieldError::invalid(path.child("image"), image, detail));
     }
     errors.one_of(container, path, "terminationMessagePolicy", &["File", "FallbackToLogsOnError"]);
-    ports(errors, container, path);
-    environment::variables(errors, container, path);
-    environment::files(errors, container, path, pod);
-    mounts(errors, container, path, pod);
-    devices(errors, container, path, pod);
+    validate_ports(errors, container, path);
+    environment::validate_env(errors, container, path);
+    environment::validate_file_key_ref_volumes(errors, container, path, pod);
+    validate_volume_mounts(errors, container, path, pod);
+    validate_volume_devices(errors, container, path, pod);
     errors.one_of(container, path, "imagePullPolicy", &["Always", "IfNotPresent", "Never"]);
     if let Some(resources) = container.field("resources") {
-        requirements(errors, resources, &path.to("resources"), &Owner::Container(&pod.claims));
+        validate_resource_requirements(
+            errors,
+            resources,
+            &path.child("resources"),
+            &RequirementsScope::Container(&pod.claims),
+        );
     }
-    errors.one_of_if_given(container, path, "restartPolicy", &["Always", "Never", "OnFailure"]);
-    resize_policy(errors, container, path, pod.restart_policy);
-    security::container(errors, container, path, pod.host_users);
+    errors.one_of_if_set(container, path, "restartPolicy", &["Always", "Never", "OnFailure"]);
+    validate_resize_policy(errors, container, path, pod.restart_policy);
+    security::validate_container_security_context(errors, container, path, pod.host_users);
 }
 
-fn ports(errors: &mut Errors, container: &Value, path: &Path<'_>) {
+fn validate_ports(errors: &mut ErrorList, container: &Value, path: &FieldPath<'_>) {
     let mut seen = BTreeSet::new();
     for (path, port) in each(container, path, "ports") {
         let name = text(port, "name");
         if !name.is_empty() {
-            let complaints = names::port_name(name);
-            if complaints.is_empty() && !seen.insert(name) {
-                errors.add(FieldError::duplicate(path.to("name"), name));
+            let messages = names::port_name(name);
+            if messages.is_empty() && !seen.insert(name) {
+                errors.add(FieldError::duplicate(path.child("name"), name));
             }
-            errors.complaints(&path.to("name"), name, complaints);
+            errors.add_invalid(&path.child("name"), name, messages);
         }
         match number(port, "containerPort").unwrap_or_default() {
-            0 => errors.add(FieldError::required(path.to("containerPort"), "")),
-            n => errors.port(&path, "containerPort", n),
+            0 => errors.add(FieldError::required(path.child("containerPort"), "")),
+            n => errors.check_port(&path, "containerPort", n),
         }
         if let Some(n) = number(port, "hostPort").filter(|n| *n != 0) {
-            errors.port(&path, "hostPort", n);
+            errors.check_port(&path, "hostPort", n);
         }
         errors.one_of(port, &path, "protocol", PROTOCOLS);
     }
 }
 
-fn resize_policy(errors: &mut Errors, container: &Value, path: &Path<'_>, restart_policy: &str) {
+fn validate_resize_policy(
+    errors: &mut ErrorList,
+    container: &Value,
+    path: &FieldPath<'_>,
+    restart_policy: &str,
+) {
     if container.field("resizePolicy").is_none() {
         return;
     }
-    let list = path.to("resizePolicy");
+    let list = path.child("resizePolicy");
     let mut seen = BTreeSet::new();
     for (path, policy) in each(container, path, "resizePolicy") {
         let (resource, restart) = (text(policy, "resourceName"), text(policy, "restartPolicy"));
@@ -105,65 +120,81 @@ fn resize_policy(errors: &mut Errors, container: &Value, path: &Path<'_>, restar
     }
 }
 
-pub(super) fn containers(errors: &mut Errors, spec: &Value, path: &Path<'_>, pod: &Pod<'_>) {
+pub(super) fn validate_containers(
+    errors: &mut ErrorList,
+    spec: &Value,
+    path: &FieldPath<'_>,
+    pod: &PodContext<'_>,
+) {
     if items(spec, "containers").is_empty() {
-        errors.add(FieldError::required(path.to("containers"), ""));
+        errors.add(FieldError::required(path.child("containers"), ""));
     }
     let mut seen = BTreeSet::new();
     for key in ["containers", "initContainers", "ephemeralContainers"] {
         let before =
             if key == "ephemeralContainers" && has(spec, key) { seen.clone() } else { BTreeSet::new() };
         for (path, value) in each(spec, path, key) {
-            container(errors, value, &path, pod);
+            validate_container_common(errors, value, &path, pod);
             let name = text(value, "name");
             if !name.is_empty() && !seen.insert(name) {
-                errors.add(FieldError::duplicate(path.to("name"), name));
+                errors.add(FieldError::duplicate(path.child("name"), name));
             }
             match key {
                 "containers" => {
-                    probe::hooks_and_probes(errors, value, &path, pod.grace);
-                    restart::rules(errors, value, &path);
+                    probe::validate_hooks_and_probes(errors, value, &path, pod.grace_period);
+                    restart::validate_restart_rules(errors, value, &path);
                 }
-                "initContainers" => init_container(errors, value, &path, pod),
-                _ => ephemeral_container(errors, value, &path, &before),
+                "initContainers" => validate_init_container(errors, value, &path, pod),
+                _ => validate_ephemeral_container(errors, value, &path, &before),
             }
         }
         if key == "containers" {
-            pod_spec::host_ports(errors, items(spec, key), &path.to(key));
+            pod_spec::validate_host_ports(errors, items(spec, key), &path.child(key));
         }
     }
 }
 
-/// Only sidecars (`restartPolicy: Always`) among the init containers may have probes and hooks.
-fn init_container(errors: &mut Errors, container: &Value, path: &Path<'_>, pod: &Pod<'_>) {
-    restart::rules_of_init(errors, container, path);
+/// Validates an init container. Only sidecars (`restartPolicy: Always`) may have probes and lifecycle hooks.
+fn validate_init_container(
+    errors: &mut ErrorList,
+    container: &Value,
+    path: &FieldPath<'_>,
+    pod: &PodContext<'_>,
+) {
+    restart::validate_init_restart_rules(errors, container, path);
     if text(container, "restartPolicy") == "Always" {
-        return probe::hooks_and_probes(errors, container, path, pod.grace);
+        return probe::validate_hooks_and_probes(errors, container, path, pod.grace_period);
     }
     for key in ["lifecycle", "livenessProbe", "readinessProbe", "startupProbe"] {
         if container.field(key).is_some() {
             let detail = "may not be set for init containers without restartPolicy=Always";
-            errors.add(FieldError::forbidden(path.to(key), detail));
+            errors.add(FieldError::forbidden(path.child(key), detail));
         }
     }
 }
 
-/// What is put into a running pod to look around, into one of `others` maybe, gets nothing of its own.
-fn ephemeral_container(errors: &mut Errors, container: &Value, path: &Path<'_>, others: &BTreeSet<&str>) {
+/// Validates an ephemeral container, which may target one of `others` but may not have ports, resources,
+/// probes or hooks.
+fn validate_ephemeral_container(
+    errors: &mut ErrorList,
+    container: &Value,
+    path: &FieldPath<'_>,
+    others: &BTreeSet<&str>,
+) {
     const DETAIL: &str = "cannot be set for an Ephemeral Container";
     let target = text(container, "targetContainerName");
     if !target.is_empty() && !others.contains(target) {
-        errors.add(FieldError::not_found(path.to("targetContainerName"), target));
+        errors.add(FieldError::not_found(path.child("targetContainerName"), target));
     }
-    let own = "ports resources resizePolicy restartPolicy restartPolicyRules lifecycle livenessProbe readinessProbe startupProbe";
-    for key in own.split(' ').filter(|key| has(container, key)) {
+    let forbidden_fields = "ports resources resizePolicy restartPolicy restartPolicyRules lifecycle livenessProbe readinessProbe startupProbe";
+    for key in forbidden_fields.split(' ').filter(|key| has(container, key)) {
         if key != "resources" || container[key] != json!({}) {
-            errors.add(FieldError::forbidden(path.to(key), DETAIL));
+            errors.add(FieldError::forbidden(path.child(key), DETAIL));
         }
     }
     for (path, mount) in each(container, path, "volumeMounts") {
         for key in ["subPath", "subPathExpr"].into_iter().filter(|key| !text(mount, key).is_empty()) {
-            errors.add(FieldError::forbidden(path.to(key), DETAIL));
+            errors.add(FieldError::forbidden(path.child(key), DETAIL));
         }
     }
 }

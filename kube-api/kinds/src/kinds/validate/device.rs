@@ -1,4 +1,4 @@
-//! Classes of devices, and claims for them.
+//! Validates DeviceClasses, ResourceClaims and ResourceClaimTemplates (DRA).
 
 use std::sync::LazyLock;
 
@@ -7,40 +7,40 @@ use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
 use super::check::Check::{
-    AtLeast, Format, Immutable, Invalid, Known, Like, MaxItems, Named, OneOf, Required, Supported, Text,
-    Unique, When, With,
+    AtLeast, Format, Immutable, Include, Invalid, MaxItems, OneOf, OneOfIfSet, Required, RequiredFormat,
+    StrictFormat, Supported, Unique, When, With,
 };
-use super::{Errors, Line, Path, claim, device_slice, each, has, items, names, storage};
+use super::{ErrorList, FieldPath, FieldRule, each, has, items, names, pvc, resource_slice, storage};
 
-pub(super) const CLASS: &[Line] = &[("spec", Like(SELECTORS)), ("spec", Like(CONFIG))];
-pub(super) const CLAIM: &[Line] = &[("spec.devices", Like(DEVICES)), ("spec", Immutable)];
-pub(super) const TEMPLATE: &[Line] = &[
-    ("spec.metadata", With(claim::template_metadata)),
-    ("spec.spec.devices", Like(DEVICES)),
+pub(super) const CLASS: &[FieldRule] = &[("spec", Include(SELECTORS)), ("spec", Include(CONFIG))];
+pub(super) const CLAIM: &[FieldRule] = &[("spec.devices", Include(DEVICES)), ("spec", Immutable)];
+pub(super) const TEMPLATE: &[FieldRule] = &[
+    ("spec.metadata", With(pvc::validate_template_metadata)),
+    ("spec.spec.devices", Include(DEVICES)),
     ("spec", Immutable),
 ];
 
-const DEVICES: &[Line] = &[
+const DEVICES: &[FieldRule] = &[
     ("requests", MaxItems(32)),
-    ("requests[].name", Text(names::dns1123_label)),
-    ("requests[]", With(either)),
+    ("requests[].name", StrictFormat(names::dns1123_label)),
+    ("requests[]", With(validate_exactly_or_first_available)),
     ("requests[].firstAvailable", MaxItems(8)),
-    ("requests[].firstAvailable[].name", Text(names::dns1123_label)),
-    ("requests[].firstAvailable[]|exactly", Like(WANTED)),
+    ("requests[].firstAvailable[].name", StrictFormat(names::dns1123_label)),
+    ("requests[].firstAvailable[]|exactly", Include(DEVICE_REQUEST)),
     ("requests[].firstAvailable", Unique("name")),
     ("requests", Unique("name")),
-    ("", With(references)),
+    ("", With(validate_request_references)),
     ("constraints", MaxItems(32)),
     ("constraints[]|config[].requests", Unique("")),
     ("constraints[]", When(|it| !has(it, "distinctAttribute"), &[("matchAttribute", Required(""))])),
-    ("constraints[].matchAttribute|distinctAttribute", With(attribute)),
-    ("", Like(CONFIG)),
+    ("constraints[].matchAttribute|distinctAttribute", With(validate_attribute_name)),
+    ("", Include(CONFIG)),
 ];
 
-/// A class of devices, how many of them, and which.
-const WANTED: &[Line] = &[
-    ("deviceClassName", Named(names::dns1123_subdomain)),
-    ("", Like(SELECTORS)),
+/// The checks for an exact device request or a subrequest: its class, selectors, count and tolerations.
+const DEVICE_REQUEST: &[FieldRule] = &[
+    ("deviceClassName", RequiredFormat(names::dns1123_subdomain)),
+    ("", Include(SELECTORS)),
     ("allocationMode", Supported(&["All", "ExactCount"])),
     (
         "",
@@ -63,83 +63,90 @@ const WANTED: &[Line] = &[
         "tolerations[]",
         When(|it| it["operator"] == "Exists", &[("value", Invalid("must be empty for operator `Exists`"))]),
     ),
-    ("tolerations[].value", Text(names::label_value)),
-    ("tolerations[].effect", Known(EFFECTS)),
+    ("tolerations[].value", StrictFormat(names::label_value)),
+    ("tolerations[].effect", OneOfIfSet(TAINT_EFFECTS)),
 ];
 
-pub(super) const EFFECTS: &[&str] = &["NoExecute", "NoSchedule", "None"];
+pub(super) const TAINT_EFFECTS: &[&str] = &["NoExecute", "NoSchedule", "None"];
 
-const SELECTORS: &[Line] = &[
+const SELECTORS: &[FieldRule] = &[
     ("selectors", MaxItems(32)),
     ("selectors[].cel", Required("")),
-    ("selectors[].cel.expression", With(expression)),
+    ("selectors[].cel.expression", With(validate_selector_expression)),
 ];
-const CONFIG: &[Line] = &[("config", MaxItems(32)), ("config[]", Like(OPAQUE))];
-pub(super) const OPAQUE: &[Line] = &[
+const CONFIG: &[FieldRule] = &[("config", MaxItems(32)), ("config[]", Include(OPAQUE_CONFIG))];
+pub(super) const OPAQUE_CONFIG: &[FieldRule] = &[
     ("opaque", Required("")),
     ("opaque.driver", storage::DRIVER_NAME),
     ("opaque.parameters", When(Value::is_null, &[("", Required(""))])),
-    ("opaque.parameters", With(small)),
+    ("opaque.parameters", With(validate_data_size)),
 ];
 
-/// Bytes of an expression, and of what only a driver understands.
-const LONGEST: usize = 10 * 1024;
+/// The maximum size in bytes of a CEL selector expression, and of opaque driver data.
+const MAX_DATA_BYTES: usize = 10 * 1024;
 
-pub(super) fn small(errors: &mut Errors, data: &Value, path: &Path<'_>) {
-    if data.to_string().len() > LONGEST {
-        errors.add(FieldError::too_long(path, LONGEST));
+pub(super) fn validate_data_size(errors: &mut ErrorList, data: &Value, path: &FieldPath<'_>) {
+    if data.to_string().len() > MAX_DATA_BYTES {
+        errors.add(FieldError::too_long(path, MAX_DATA_BYTES));
     }
 }
 
-static DEVICE: LazyLock<Environment> = LazyLock::new(|| {
+static SELECTOR_ENVIRONMENT: LazyLock<Environment> = LazyLock::new(|| {
     let facts = || Type::map(Type::map(Type::dynamic()));
     let fields = [("driver", Type::text()), ("attributes", facts()), ("capacity", facts())];
     Environment::new().with("device", Type::object("kubernetes.DRADevice", fields))
 });
 
-/// It is read as the scheduler reads it; whether its types fit shows with the devices.
-fn expression(errors: &mut Errors, source: &Value, path: &Path<'_>) {
+/// Validates a CEL device selector by parsing it, as the scheduler does. Type errors appear only when it is
+/// evaluated against devices.
+fn validate_selector_expression(errors: &mut ErrorList, source: &Value, path: &FieldPath<'_>) {
     let source = source.as_str().unwrap_or_default();
-    if source.len() > LONGEST {
-        errors.add(FieldError::too_long(path, LONGEST));
-    } else if let Err(error) = DEVICE.parse(source) {
+    if source.len() > MAX_DATA_BYTES {
+        errors.add(FieldError::too_long(path, MAX_DATA_BYTES));
+    } else if let Err(error) = SELECTOR_ENVIRONMENT.parse(source) {
         errors.add(FieldError::invalid(path, source, format!("compilation failed: {error}")));
     }
 }
 
-fn either(errors: &mut Errors, request: &Value, path: &Path<'_>) {
-    let why = "exactly one of `exactly` or `firstAvailable` is required";
+fn validate_exactly_or_first_available(errors: &mut ErrorList, request: &Value, path: &FieldPath<'_>) {
+    let detail = "exactly one of `exactly` or `firstAvailable` is required";
     match (has(request, "exactly"), items(request, "firstAvailable").is_empty()) {
-        (false, true) => errors.add(FieldError::required(path, why)),
-        (true, false) => errors.must(path, (), false, &format!("{why}, but multiple fields are set")),
+        (false, true) => errors.add(FieldError::required(path, detail)),
+        (true, false) => errors.ensure(path, (), false, &format!("{detail}, but multiple fields are set")),
         _ => {}
     }
 }
 
-fn attribute(errors: &mut Errors, name: &Value, path: &Path<'_>) {
+fn validate_attribute_name(errors: &mut ErrorList, name: &Value, path: &FieldPath<'_>) {
     let Some(name) = name.as_str().filter(|name| !name.is_empty()) else { return };
-    device_slice::fact_name(errors, name, path);
-    errors.must(path, name, name.contains('/'), "must include a domain");
+    resource_slice::validate_qualified_name(errors, name, path);
+    errors.ensure(path, name, name.contains('/'), "must include a domain");
 }
 
-fn references(errors: &mut Errors, devices: &Value, path: &Path<'_>) {
+fn validate_request_references(errors: &mut ErrorList, devices: &Value, path: &FieldPath<'_>) {
     for (path, holder) in each(devices, path, "constraints").chain(each(devices, path, "config")) {
-        each(holder, &path, "requests").for_each(|(path, name)| reference(errors, name, &path, devices));
+        each(holder, &path, "requests")
+            .for_each(|(path, name)| validate_request_reference(errors, name, &path, devices));
     }
 }
 
-/// `request` or `request/alternative`, among those of `devices`.
-pub(super) fn reference(errors: &mut Errors, name: &Value, path: &Path<'_>, devices: &Value) {
+/// Validates that `name` is `request` or `request/subrequest` for one of the requests in `devices`.
+pub(super) fn validate_request_reference(
+    errors: &mut ErrorList,
+    name: &Value,
+    path: &FieldPath<'_>,
+    devices: &Value,
+) {
     let name = name.as_str().unwrap_or_default();
     let (mut found, mut list) = (Some(devices), "requests");
     for part in name.splitn(3, '/') {
         if name.matches('/').count() < 2 {
-            errors.complaints(path, name, names::dns1123_label(part));
+            errors.add_invalid(path, name, names::dns1123_label(part));
         }
-        // Longer lists are refused anyway.
+        // Search at most 64 entries: longer lists are rejected anyway.
         found = found.and_then(|holder| items(holder, list).iter().take(64).find(|it| it["name"] == part));
         list = "firstAvailable";
     }
-    let why = "must be the name of a request in the claim or the name of a request and a subrequest separated by '/'";
-    errors.must(path, name, found.is_some(), why);
+    let detail = "must be the name of a request in the claim or the name of a request and a subrequest separated by '/'";
+    errors.ensure(path, name, found.is_some(), detail);
 }

@@ -1,4 +1,4 @@
-//! Endpoints and endpoint slices.
+//! Validates Endpoints and EndpointSlices.
 
 use std::net::IpAddr;
 
@@ -6,83 +6,109 @@ use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
 use super::check::Check::{
-    Format, Immutable, Like, MaxItems, Named, OneOf, Required, Text, Unique, When, With, Within,
+    Format, Immutable, InRange, Include, MaxItems, OneOf, Required, RequiredFormat, StrictFormat, Unique,
+    When, With,
 };
-use super::{Errors, Line, PROTOCOLS, Path, formats, items, names};
+use super::{ErrorList, FieldPath, FieldRule, PROTOCOLS, formats, items, names};
 
-pub(super) const ENDPOINTS: &[Line] = &[
-    ("subsets[]", With(filled)),
-    ("subsets[].addresses[]|notReadyAddresses[]", Like(ADDRESS)),
+pub(super) const ENDPOINTS: &[FieldRule] = &[
+    ("subsets[]", With(validate_subset_has_addresses)),
+    ("subsets[].addresses[]|notReadyAddresses[]", Include(ADDRESS)),
     ("subsets[]", When(|subset| items(subset, "ports").len() > 1, &[("ports[].name", Required(""))])),
-    ("subsets[].ports[].port", Within(1, 65535)),
-    ("subsets[].ports[]", Like(PORT)),
+    ("subsets[].ports[].port", InRange(1, 65535)),
+    ("subsets[].ports[]", Include(PORT)),
 ];
 
-pub(super) const SLICE: &[Line] = &[
+pub(super) const SLICE: &[FieldRule] = &[
     ("addressType", OneOf(&["FQDN", "IPv4", "IPv6"])),
     ("addressType", Immutable),
     ("ports", MaxItems(20_000)),
-    ("ports[]", Like(PORT)),
+    ("ports[]", Include(PORT)),
     ("ports", Unique("name")),
     ("endpoints", MaxItems(1000)),
-    ("", When(|slice| slice["addressType"] == "IPv4", &[("endpoints[].addresses[]", With(of_family::<4>))])),
-    ("", When(|slice| slice["addressType"] == "IPv6", &[("endpoints[].addresses[]", With(of_family::<6>))])),
-    ("", When(|slice| slice["addressType"] == "FQDN", &[("endpoints[].addresses[]", Named(domain))])),
+    (
+        "",
+        When(
+            |slice| slice["addressType"] == "IPv4",
+            &[("endpoints[].addresses[]", With(validate_ip_family::<4>))],
+        ),
+    ),
+    (
+        "",
+        When(
+            |slice| slice["addressType"] == "IPv6",
+            &[("endpoints[].addresses[]", With(validate_ip_family::<6>))],
+        ),
+    ),
+    (
+        "",
+        When(
+            |slice| slice["addressType"] == "FQDN",
+            &[("endpoints[].addresses[]", RequiredFormat(fqdn_errors))],
+        ),
+    ),
     ("endpoints[].addresses", Required("must contain at least 1 address")),
     ("endpoints[].addresses", MaxItems(100)),
-    ("endpoints[]", Like(NAMES)),
-    ("endpoints[].hints.forZones|forNodes", Like(&[("", MaxItems(8)), ("", Unique("name"))])),
-    ("endpoints[].hints.forZones[].name", Text(names::label_value)),
-    ("endpoints[].hints.forNodes[].name", Text(names::dns1123_subdomain)),
+    ("endpoints[]", Include(HOST_AND_NODE_NAMES)),
+    ("endpoints[].hints.forZones|forNodes", Include(&[("", MaxItems(8)), ("", Unique("name"))])),
+    ("endpoints[].hints.forZones[].name", StrictFormat(names::label_value)),
+    ("endpoints[].hints.forNodes[].name", StrictFormat(names::dns1123_subdomain)),
 ];
 
-const ADDRESS: &[Line] = &[("ip", Text(formats::ip)), ("", Like(NAMES)), ("ip", With(reachable))];
-const NAMES: &[Line] =
-    &[("hostname", Text(names::dns1123_label)), ("nodeName", Text(names::dns1123_subdomain))];
-const PORT: &[Line] = &[
+const ADDRESS: &[FieldRule] = &[
+    ("ip", StrictFormat(formats::ip)),
+    ("", Include(HOST_AND_NODE_NAMES)),
+    ("ip", With(validate_endpoint_ip)),
+];
+const HOST_AND_NODE_NAMES: &[FieldRule] =
+    &[("hostname", StrictFormat(names::dns1123_label)), ("nodeName", StrictFormat(names::dns1123_subdomain))];
+const PORT: &[FieldRule] = &[
     ("name", Format(names::dns1123_label)),
     ("protocol", OneOf(PROTOCOLS)),
-    ("appProtocol", Text(names::label_key)),
+    ("appProtocol", StrictFormat(names::label_key)),
 ];
 
-fn filled(errors: &mut Errors, subset: &Value, path: &Path<'_>) {
+fn validate_subset_has_addresses(errors: &mut ErrorList, subset: &Value, path: &FieldPath<'_>) {
     if items(subset, "addresses").is_empty() && items(subset, "notReadyAddresses").is_empty() {
         errors.add(FieldError::required(path, "must specify `addresses` or `notReadyAddresses`"));
     }
 }
 
-fn reachable(errors: &mut Errors, address: &Value, path: &Path<'_>) {
-    match address.as_str().filter(|address| formats::address(address).is_some()) {
-        Some(address) => special_address(errors, address, path),
-        None => errors.must(path, address, false, "must be a valid IP address"),
+fn validate_endpoint_ip(errors: &mut ErrorList, address: &Value, path: &FieldPath<'_>) {
+    match address.as_str().filter(|address| formats::parse_ip(address).is_some()) {
+        Some(address) => validate_non_special_ip(errors, address, path),
+        None => errors.ensure(path, address, false, "must be a valid IP address"),
     }
 }
 
-fn of_family<const VERSION: u8>(errors: &mut Errors, address: &Value, path: &Path<'_>) {
+fn validate_ip_family<const VERSION: u8>(errors: &mut ErrorList, address: &Value, path: &FieldPath<'_>) {
     let address = address.as_str().unwrap_or_default();
-    if formats::address(address).is_some_and(|found| found.to_canonical().is_ipv4() != (VERSION == 4)) {
+    if formats::parse_ip(address).is_some_and(|found| found.to_canonical().is_ipv4() != (VERSION == 4)) {
         return errors.add(FieldError::invalid(
-            path.list(),
+            path.without_subscript(),
             address,
             format!("must be an IPv{VERSION} address"),
         ));
     }
-    special_address(errors, address, path);
+    validate_non_special_ip(errors, address, path);
 }
 
-fn domain(name: &str) -> Vec<String> {
+fn fqdn_errors(name: &str) -> Vec<String> {
     let name = name.strip_suffix('.').unwrap_or(name);
-    let complaints = names::dns1123_subdomain(name);
-    if !complaints.is_empty() {
-        return vec![complaints.join(",")];
+    let messages = names::dns1123_subdomain(name);
+    if !messages.is_empty() {
+        return vec![messages.join(",")];
     }
-    formats::complaint(name.contains('.'), "should be a domain with at least two segments separated by dots")
+    formats::error_unless(
+        name.contains('.'),
+        "should be a domain with at least two segments separated by dots",
+    )
 }
 
-/// An address that traffic may be sent to: not this machine, not the link, not a group.
-pub(super) fn special_address(errors: &mut Errors, text: &str, path: &Path<'_>) {
-    let Some(address) = formats::address(text).map(|address| address.to_canonical()) else {
-        return errors.complaints(path, text, formats::ip(text));
+/// Validates that an endpoint IP is not unspecified, loopback, link-local or link-local multicast.
+pub(super) fn validate_non_special_ip(errors: &mut ErrorList, text: &str, path: &FieldPath<'_>) {
+    let Some(address) = formats::parse_ip(text).map(|address| address.to_canonical()) else {
+        return errors.add_invalid(path, text, formats::ip(text));
     };
     let link_local = match address {
         IpAddr::V4(v4) => v4.is_link_local(),

@@ -1,46 +1,46 @@
-//! Environments of containers.
+//! Validates containers' environment variables.
 
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-use super::downward::{FIELDS, field_reference, resource_reference};
-use super::formats::{self, Format};
-use super::{Errors, Path, Reach, container, each, has, names, text};
+use super::downward::{ENV_FIELDS, validate_field_ref, validate_resource_field_ref};
+use super::formats::{self, FormatValidator};
+use super::{ErrorList, FieldPath, ValueExt, container, each, has, names, text};
 
-/// Variables, and sources of many.
-pub(super) fn variables(errors: &mut Errors, container: &Value, path: &Path<'_>) {
+/// Validates a container's `env` and `envFrom`.
+pub(super) fn validate_env(errors: &mut ErrorList, container: &Value, path: &FieldPath<'_>) {
     for (path, variable) in each(container, path, "env") {
         if errors.required(variable, &path, "name") {
-            errors.format(&path, "name", text(variable, "name"), names::env_name);
+            errors.check_format(&path, "name", text(variable, "name"), names::env_name);
         }
         if let Some(source) = variable.field("valueFrom") {
-            value_from(errors, variable, source, &path.to("valueFrom"));
+            validate_value_from(errors, variable, source, &path.child("valueFrom"));
         }
     }
     for (path, source) in each(container, path, "envFrom") {
-        env_from(errors, source, &path);
+        validate_env_from(errors, source, &path);
     }
 }
 
-fn value_from(errors: &mut Errors, variable: &Value, source: &Value, path: &Path<'_>) {
+fn validate_value_from(errors: &mut ErrorList, variable: &Value, source: &Value, path: &FieldPath<'_>) {
     const SOURCES: [&str; 5] =
         ["fieldRef", "resourceFieldRef", "configMapKeyRef", "secretKeyRef", "fileKeyRef"];
-    let given = SOURCES.iter().filter(|key| source.get(**key).is_some()).count();
+    let source_count = SOURCES.iter().filter(|key| source.get(**key).is_some()).count();
     if let Some(reference) = source.field("fieldRef") {
-        field_reference(errors, reference, &path.to("fieldRef"), FIELDS);
+        validate_field_ref(errors, reference, &path.child("fieldRef"), ENV_FIELDS);
     }
     if let Some(reference) = source.field("resourceFieldRef") {
-        resource_reference(errors, reference, &path.to("resourceFieldRef"), false);
+        validate_resource_field_ref(errors, reference, &path.child("resourceFieldRef"), false);
     }
     for key in ["configMapKeyRef", "secretKeyRef"] {
         if let Some(reference) = source.field(key) {
-            key_reference(errors, reference, &path.to(key));
+            validate_key_ref(errors, reference, &path.child(key));
         }
     }
     if let Some(reference) = source.field("fileKeyRef") {
-        file_reference(errors, reference, &path.to("fileKeyRef"));
+        validate_file_key_ref(errors, reference, &path.child("fileKeyRef"));
     }
-    let detail = match given {
+    let detail = match source_count {
         0 => {
             "must specify one of: `fieldRef`, `resourceFieldRef`, `configMapKeyRef`, `secretKeyRef` or `fileKeyRef`"
         }
@@ -51,40 +51,40 @@ fn value_from(errors: &mut Errors, variable: &Value, source: &Value, path: &Path
     errors.add(FieldError::invalid(path, "", detail));
 }
 
-fn key_reference(errors: &mut Errors, reference: &Value, path: &Path<'_>) {
-    errors.format(path, "name", text(reference, "name"), names::dns1123_subdomain);
+fn validate_key_ref(errors: &mut ErrorList, reference: &Value, path: &FieldPath<'_>) {
+    errors.check_format(path, "name", text(reference, "name"), names::dns1123_subdomain);
     if errors.required(reference, path, "key") {
-        errors.format(path, "key", text(reference, "key"), names::config_key);
+        errors.check_format(path, "key", text(reference, "key"), names::config_key);
     }
 }
 
-fn file_reference(errors: &mut Errors, reference: &Value, path: &Path<'_>) {
-    let checks: [(&str, Format); 3] =
+fn validate_file_key_ref(errors: &mut ErrorList, reference: &Value, path: &FieldPath<'_>) {
+    let checks: [(&str, FormatValidator); 3] =
         [("key", names::env_name), ("volumeName", names::dns1123_label), ("path", formats::no_backsteps)];
     for (key, format) in checks {
         if errors.required(reference, path, key) {
-            errors.format(path, key, text(reference, key), format);
+            errors.check_format(path, key, text(reference, key), format);
         }
     }
 }
 
-fn env_from(errors: &mut Errors, source: &Value, path: &Path<'_>) {
+fn validate_env_from(errors: &mut ErrorList, source: &Value, path: &FieldPath<'_>) {
     let prefix = text(source, "prefix");
     if !prefix.is_empty() {
-        errors.format(path, "prefix", prefix, names::env_name);
+        errors.check_format(path, "prefix", prefix, names::env_name);
     }
-    let mut given = 0;
+    let mut source_count = 0;
     for key in ["configMapRef", "secretRef"] {
         let Some(reference) = source.field(key) else { continue };
-        given += 1;
-        let path = path.to(key);
+        source_count += 1;
+        let path = path.child(key);
         if errors.required(reference, &path, "name") {
-            errors.format(&path, "name", text(reference, "name"), names::dns1123_subdomain);
+            errors.check_format(&path, "name", text(reference, "name"), names::dns1123_subdomain);
         }
     }
-    // Upstream names the list here, and not the element.
-    let list = path.list();
-    match given {
+    // Upstream reports this error on the list, without the item's index.
+    let list = path.without_subscript();
+    match source_count {
         0 => errors.add(FieldError::invalid(list, "", "must specify one of: `configMapRef` or `secretRef`")),
         1 => {}
         _ => {
@@ -93,13 +93,18 @@ fn env_from(errors: &mut Errors, source: &Value, path: &Path<'_>) {
     }
 }
 
-/// Files with variables lie where an init container can have written them.
-pub(super) fn files(errors: &mut Errors, holder: &Value, path: &Path<'_>, pod: &container::Pod<'_>) {
+/// Validates that each `fileKeyRef` names an `emptyDir` volume, which an init container can write to.
+pub(super) fn validate_file_key_ref_volumes(
+    errors: &mut ErrorList,
+    holder: &Value,
+    path: &FieldPath<'_>,
+    pod: &container::PodContext<'_>,
+) {
     for (path, variable) in each(holder, path, "env") {
         let Some(name) = variable["valueFrom"]["fileKeyRef"]["volumeName"].as_str() else { continue };
-        let path = path.to("valueFrom.fileKeyRef.volumeName");
+        let path = path.child("valueFrom.fileKeyRef.volumeName");
         match pod.volumes.get(name) {
-            Some(volume) => errors.must(
+            Some(volume) => errors.ensure(
                 &path,
                 name,
                 has(volume, "emptyDir"),

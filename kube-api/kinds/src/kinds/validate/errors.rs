@@ -1,102 +1,120 @@
-//! The complaints about one object.
+//! Collects the validation errors of one object.
 
-use kube_api_schema::budget::errors::is_spent;
+use kube_api_schema::budget::errors::is_exhausted;
 use kube_api_schema::field::FieldError;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::{Path, formats, names, number, text};
+use super::{FieldPath, formats, names, number, text};
 
-/// The errors found so far.
+/// A list of field errors, like upstream's `field.ErrorList`.
 #[derive(Default)]
-pub(super) struct Errors(pub(super) Vec<FieldError>);
+pub(super) struct ErrorList(pub(super) Vec<FieldError>);
 
-impl Errors {
+impl ErrorList {
     pub(super) fn add(&mut self, error: FieldError) {
-        if !is_spent() {
+        if !is_exhausted() {
             self.0.push(error);
         }
     }
 
-    /// One error per complaint about a value.
-    pub(super) fn complaints(&mut self, path: &Path<'_>, value: impl Serialize, complaints: Vec<String>) {
-        for complaint in complaints.into_iter().take_while(|_| !is_spent()) {
-            self.add(FieldError::invalid(path, json!(value), complaint));
+    /// Adds an `Invalid` error for each message about a value.
+    pub(super) fn add_invalid(&mut self, path: &FieldPath<'_>, value: impl Serialize, messages: Vec<String>) {
+        for message in messages.into_iter().take_while(|_| !is_exhausted()) {
+            self.add(FieldError::invalid(path, json!(value), message));
         }
     }
 
-    /// Whatever `complaints` says about the text of a field.
-    pub(super) fn format(&mut self, path: &Path<'_>, key: &str, text: &str, complaints: formats::Format) {
-        self.complaints(&path.to(key), text, complaints(text));
+    /// Validates the string `text` of the field `key` against a format.
+    pub(super) fn check_format(
+        &mut self,
+        path: &FieldPath<'_>,
+        key: &str,
+        text: &str,
+        validate: formats::FormatValidator,
+    ) {
+        self.add_invalid(&path.child(key), text, validate(text));
     }
 
-    /// A number that must be a port's.
-    pub(super) fn port(&mut self, path: &Path<'_>, key: &str, number: i64) {
-        self.complaints(&path.to(key), number, names::port_number(number));
+    /// Validates that `number` is a valid port number.
+    pub(super) fn check_port(&mut self, path: &FieldPath<'_>, key: &str, number: i64) {
+        self.add_invalid(&path.child(key), number, names::port_number(number));
     }
 
-    /// A text that must be given; whether it was.
-    pub(super) fn required(&mut self, object: &Value, path: &Path<'_>, key: &str) -> bool {
+    /// Requires the string field `key` to be non-empty, and returns whether it is.
+    pub(super) fn required(&mut self, object: &Value, path: &FieldPath<'_>, key: &str) -> bool {
         let given = !text(object, key).is_empty();
         if !given {
-            self.add(FieldError::required(path.to(key), ""));
+            self.add(FieldError::required(path.child(key), ""));
         }
         given
     }
 
-    /// A text that must be one of these.
-    pub(super) fn one_of(&mut self, object: &Value, path: &Path<'_>, key: &str, allowed: &[&str]) {
+    /// Requires the string field `key` to be one of `allowed`.
+    pub(super) fn one_of(&mut self, object: &Value, path: &FieldPath<'_>, key: &str, allowed: &[&str]) {
         let value = text(object, key);
         if value.is_empty() {
-            self.add(FieldError::required(path.to(key), ""));
+            self.add(FieldError::required(path.child(key), ""));
         } else if !allowed.contains(&value) {
-            self.add(FieldError::not_supported(path.to(key), value, allowed));
+            self.add(FieldError::not_supported(path.child(key), value, allowed));
         }
     }
 
-    /// As [`Errors::one_of`], but it may be missing.
-    pub(super) fn one_of_if_given(&mut self, object: &Value, path: &Path<'_>, key: &str, allowed: &[&str]) {
+    /// Like [`ErrorList::one_of`], but the field may be absent.
+    pub(super) fn one_of_if_set(
+        &mut self,
+        object: &Value,
+        path: &FieldPath<'_>,
+        key: &str,
+        allowed: &[&str],
+    ) {
         if let Some(value) = object[key].as_str() {
-            self.supported(&path.to(key), value, allowed);
+            self.check_supported(&path.child(key), value, allowed);
         }
     }
 
-    /// A number that must not be negative.
-    pub(super) fn nonnegative(&mut self, object: &Value, path: &Path<'_>, key: &str) {
+    /// Validates that the number field `key` is not negative.
+    pub(super) fn nonnegative(&mut self, object: &Value, path: &FieldPath<'_>, key: &str) {
         if let Some(value) = number(object, key).filter(|n| *n < 0) {
             let detail = "must be greater than or equal to 0";
-            self.add(FieldError::invalid(path.to(key), value, detail));
+            self.add(FieldError::invalid(path.child(key), value, detail));
         }
     }
 
-    /// A field that no update changes.
-    pub(super) fn immutable(&mut self, new: &Value, old: &Value, path: &Path<'_>) {
+    /// Validates that an update does not change a field.
+    pub(super) fn immutable(&mut self, new: &Value, old: &Value, path: &FieldPath<'_>) {
         if new != old {
             let shown = if new.is_null() && old.is_string() { "".into() } else { new.clone() };
             self.add(FieldError::invalid(path, shown, "field is immutable"));
         }
     }
 
-    /// A value that is invalid unless something holds.
-    pub(super) fn must(&mut self, path: &Path<'_>, value: impl Serialize, holds: bool, why: &str) {
-        if !holds && !is_spent() {
-            self.add(FieldError::invalid(path, json!(value), why));
+    /// Adds an `Invalid` error with `detail` unless `is_valid` is true.
+    pub(super) fn ensure(
+        &mut self,
+        path: &FieldPath<'_>,
+        value: impl Serialize,
+        is_valid: bool,
+        detail: &str,
+    ) {
+        if !is_valid && !is_exhausted() {
+            self.add(FieldError::invalid(path, json!(value), detail));
         }
     }
 
-    /// A text that is unsupported unless it is one of these.
-    pub(super) fn supported(&mut self, path: &Path<'_>, value: &str, allowed: &[&str]) {
+    /// Adds a `NotSupported` error unless `value` is one of `allowed`.
+    pub(super) fn check_supported(&mut self, path: &FieldPath<'_>, value: &str, allowed: &[&str]) {
         if !allowed.contains(&value) {
             self.add(FieldError::not_supported(path, value, allowed));
         }
     }
 
-    /// A port that is a number or the name of one.
-    pub(super) fn port_or_name(&mut self, port: &Value, path: &Path<'_>) {
-        let complaints = match port {
+    /// Validates a port given as a number or a name.
+    pub(super) fn check_port_or_name(&mut self, port: &Value, path: &FieldPath<'_>) {
+        let messages = match port {
             Value::String(name) => names::port_name(name),
             other => names::port_number(other.as_i64().unwrap_or_default()),
         };
-        self.complaints(path, port, complaints);
+        self.add_invalid(path, port, messages);
     }
 }

@@ -1,84 +1,95 @@
-//! Events, in both of their forms. Complaints use the names of the older one.
+//! Validates Events of core `v1` and `events.k8s.io/v1`. Errors use the core `v1` field names.
 
 use kube_api_schema::field::FieldError;
 use serde_json::{Map, Value};
 
-use super::check::Check::{Called, Immutable, Like, Required, Text, When, With};
-use super::{Errors, Line, Path, has, is_new, names, text};
+use super::check::Check::{Immutable, Include, ReportAs, Required, StrictFormat, When, With};
+use super::{ErrorList, FieldPath, FieldRule, has, is_new, names, text};
 
-/// `v1`: anything goes, unless it has the exact time of the newer form.
-pub(super) const COUNTED: &[Line] = &[
-    ("", With(namespace)),
+/// The checks for a core `v1` Event, which is barely validated unless it has an `eventTime`.
+pub(super) const CORE_EVENT: &[FieldRule] = &[
+    ("", With(validate_namespace)),
     (
         "",
         When(
-            is_timed,
-            &[("reportingComponent", Like(REPORTER)), ("", Like(TIMED)), ("message", With(short::<1024>))],
+            has_event_time,
+            &[
+                ("reportingComponent", Include(REPORTER)),
+                ("", Include(WITH_EVENT_TIME)),
+                ("message", With(validate_max_len::<1024>)),
+            ],
         ),
     ),
 ];
 
-/// `events.k8s.io/v1`: all that changes is how often it happened.
-pub(super) const IN_SERIES: &[Line] = &[
-    ("", With(namespace)),
-    ("", When(is_timed, &[("reportingController", Like(REPORTER)), ("", Like(TIMED))])),
-    ("", When(is_timed, &[("note", Called("message", &With(short::<1024>)))])),
-    ("series.count", With(repeated)),
+/// The checks for an `events.k8s.io/v1` Event, in which only `series` is mutable.
+pub(super) const EVENTS_V1_EVENT: &[FieldRule] = &[
+    ("", With(validate_namespace)),
+    ("", When(has_event_time, &[("reportingController", Include(REPORTER)), ("", Include(WITH_EVENT_TIME))])),
+    ("", When(has_event_time, &[("note", ReportAs("message", &With(validate_max_len::<1024>)))])),
+    ("series.count", With(validate_series_count)),
     ("series.lastObservedTime", Required("")),
-    ("", When(is_new, NEW)),
-    ("regarding", Called("involvedObject", &Immutable)),
+    ("", When(is_new, ON_CREATE)),
+    ("regarding", ReportAs("involvedObject", &Immutable)),
     ("reason", Immutable),
-    ("note", Called("message", &Immutable)),
-    ("deprecatedSource", Called("source", &Immutable)),
-    ("deprecatedFirstTimestamp", Called("firstTimestamp", &Immutable)),
-    ("deprecatedLastTimestamp", Called("lastTimestamp", &Immutable)),
-    ("deprecatedCount", Called("count", &Immutable)),
+    ("note", ReportAs("message", &Immutable)),
+    ("deprecatedSource", ReportAs("source", &Immutable)),
+    ("deprecatedFirstTimestamp", ReportAs("firstTimestamp", &Immutable)),
+    ("deprecatedLastTimestamp", ReportAs("lastTimestamp", &Immutable)),
+    ("deprecatedCount", ReportAs("count", &Immutable)),
     ("type|eventTime|action|related|reportingController|reportingInstance", Immutable),
 ];
 
-const REPORTER: &[Line] = &[("", Required("")), ("", Text(names::label_key))];
-const TIMED: &[Line] =
-    &[("reportingInstance|action|reason", Like(&[("", Required("")), ("", With(short::<128>))]))];
-const NEW: &[Line] = &[
+const REPORTER: &[FieldRule] = &[("", Required("")), ("", StrictFormat(names::label_key))];
+const WITH_EVENT_TIME: &[FieldRule] = &[(
+    "reportingInstance|action|reason",
+    Include(&[("", Required("")), ("", With(validate_max_len::<128>))]),
+)];
+const ON_CREATE: &[FieldRule] = &[
     ("eventTime", Required("")),
-    ("", With(severity)),
-    ("deprecatedFirstTimestamp", Called("firstTimestamp", &With(unset))),
-    ("deprecatedLastTimestamp", Called("lastTimestamp", &With(unset))),
-    ("deprecatedCount", Called("count", &With(unset))),
-    ("deprecatedSource", Called("source", &With(unset))),
+    ("", With(validate_event_type)),
+    ("deprecatedFirstTimestamp", ReportAs("firstTimestamp", &With(validate_unset))),
+    ("deprecatedLastTimestamp", ReportAs("lastTimestamp", &With(validate_unset))),
+    ("deprecatedCount", ReportAs("count", &With(validate_unset))),
+    ("deprecatedSource", ReportAs("source", &With(validate_unset))),
 ];
 
-fn is_timed(event: &Value) -> bool {
+fn has_event_time(event: &Value) -> bool {
     has(event, "eventTime")
 }
 
-fn namespace(errors: &mut Errors, event: &Value, path: &Path<'_>) {
-    let about = text(event.get("regarding").unwrap_or(&event["involvedObject"]), "namespace");
-    let fits = match (about, text(&event["metadata"], "namespace")) {
+fn validate_namespace(errors: &mut ErrorList, event: &Value, path: &FieldPath<'_>) {
+    let object_namespace = text(event.get("regarding").unwrap_or(&event["involvedObject"]), "namespace");
+    let is_valid = match (object_namespace, text(&event["metadata"], "namespace")) {
         (_, "") | ("", "default") => true,
-        ("", own) => own == "kube-system" && is_timed(event),
-        (about, own) => about == own || is_timed(event),
+        ("", event_namespace) => event_namespace == "kube-system" && has_event_time(event),
+        (object_namespace, event_namespace) => object_namespace == event_namespace || has_event_time(event),
     };
-    errors.must(&path.to("involvedObject.namespace"), about, fits, "does not match event.namespace");
+    errors.ensure(
+        &path.child("involvedObject.namespace"),
+        object_namespace,
+        is_valid,
+        "does not match event.namespace",
+    );
 }
 
-fn short<const MOST: usize>(errors: &mut Errors, words: &Value, path: &Path<'_>) {
-    if words.as_str().is_some_and(|words| words.len() > MOST) {
+fn validate_max_len<const MOST: usize>(errors: &mut ErrorList, value: &Value, path: &FieldPath<'_>) {
+    if value.as_str().is_some_and(|value| value.len() > MOST) {
         errors.add(FieldError::invalid(path, "", format!("can have at most {MOST} characters")));
     }
 }
 
-fn repeated(errors: &mut Errors, count: &Value, path: &Path<'_>) {
-    errors.must(path, "", count.as_i64() >= Some(2), "should be at least 2");
+fn validate_series_count(errors: &mut ErrorList, count: &Value, path: &FieldPath<'_>) {
+    errors.ensure(path, "", count.as_i64() >= Some(2), "should be at least 2");
 }
 
-fn severity(errors: &mut Errors, event: &Value, path: &Path<'_>) {
+fn validate_event_type(errors: &mut ErrorList, event: &Value, path: &FieldPath<'_>) {
     let ty = text(event, "type");
     if !matches!(ty, "Normal" | "Warning") {
-        errors.add(FieldError::invalid(path.to("type"), "", format!("has invalid value: {ty}")));
+        errors.add(FieldError::invalid(path.child("type"), "", format!("has invalid value: {ty}")));
     }
 }
 
-fn unset(errors: &mut Errors, value: &Value, path: &Path<'_>) {
-    errors.must(path, "", value.as_object().is_some_and(Map::is_empty), "needs to be unset");
+fn validate_unset(errors: &mut ErrorList, value: &Value, path: &FieldPath<'_>) {
+    errors.ensure(path, "", value.as_object().is_some_and(Map::is_empty), "needs to be unset");
 }

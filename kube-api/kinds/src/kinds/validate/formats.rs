@@ -1,19 +1,21 @@
-//! What texts may look like beyond [`names`]: addresses, host names, percentages. One complaint per text in the list.
+//! Validates string formats other than [`names`]: IP addresses, host names, percentages and paths. Each
+//! validator returns a list of error messages.
 
 use std::net::{IpAddr, Ipv4Addr};
 
 use ipnet::IpNet;
 use kube_api_schema::names;
-use kube_api_schema::names::pattern_complaint;
+use kube_api_schema::names::regex_error;
 
-/// What is wrong with a text.
-pub(in crate::kinds) type Format = fn(&str) -> Vec<String>;
+/// A format validator: returns the error messages for a string.
+pub(in crate::kinds) type FormatValidator = fn(&str) -> Vec<String>;
 
-const LABEL: &str = "[a-z0-9]([-a-z0-9]*[a-z0-9])?";
-const UNDERSCORED: &str = "_?[a-z0-9]([-_a-z0-9]*[a-z0-9])?";
+const LABEL_REGEX: &str = "[a-z0-9]([-a-z0-9]*[a-z0-9])?";
+const UNDERSCORE_LABEL_REGEX: &str = "_?[a-z0-9]([-_a-z0-9]*[a-z0-9])?";
 
-/// An IP address. Leading zeros are read as decimals, as they always were, though they are frowned upon.
-pub(in crate::kinds) fn address(text: &str) -> Option<IpAddr> {
+/// Parses an IP address. Leading zeros are discouraged, but are accepted and read as decimal for backward
+/// compatibility.
+pub(in crate::kinds) fn parse_ip(text: &str) -> Option<IpAddr> {
     text.parse().ok().or_else(|| {
         let mut parts = text.split('.');
         let mut part = || parts.next().filter(|part| part.len() <= 3)?.parse::<u8>().ok();
@@ -22,26 +24,29 @@ pub(in crate::kinds) fn address(text: &str) -> Option<IpAddr> {
     })
 }
 
-/// An address and the length of its prefix.
-pub(in crate::kinds) fn range(text: &str) -> Option<IpNet> {
+/// Parses a CIDR.
+pub(in crate::kinds) fn parse_cidr(text: &str) -> Option<IpNet> {
     let (start, length) = text.split_once('/')?;
-    IpNet::new(address(start)?, length.parse().ok()?).ok()
+    IpNet::new(parse_ip(start)?, length.parse().ok()?).ok()
 }
 
 pub(super) fn ip(text: &str) -> Vec<String> {
-    complaint(address(text).is_some(), "must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)")
+    error_unless(parse_ip(text).is_some(), "must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)")
 }
 
 pub(super) fn cidr(text: &str) -> Vec<String> {
-    complaint(range(text).is_some(), "must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)")
+    error_unless(
+        parse_cidr(text).is_some(),
+        "must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)",
+    )
 }
 
-pub(super) fn complaint(right: bool, text: &str) -> Vec<String> {
-    if right { Vec::new() } else { vec![text.to_owned()] }
+pub(super) fn error_unless(valid: bool, text: &str) -> Vec<String> {
+    if valid { Vec::new() } else { vec![text.to_owned()] }
 }
 
-/// A host name, in which the first label may be `*`.
-pub(super) fn host(text: &str) -> Vec<String> {
+/// Validates a host name whose first label may be the wildcard `*`.
+pub(super) fn wildcard_host(text: &str) -> Vec<String> {
     if !text.contains('*') {
         return names::dns1123_subdomain(text);
     }
@@ -50,10 +55,11 @@ pub(super) fn host(text: &str) -> Vec<String> {
     }
     let message = "a wildcard DNS-1123 subdomain must start with '*.', followed by a valid DNS subdomain, which must \
         consist of lower case alphanumeric characters, '-' or '.' and end with an alphanumeric character";
-    vec![pattern_complaint(message, &format!("\\*\\.{LABEL}(\\.{LABEL})*"), &["*.example.com"])]
+    vec![regex_error(message, &format!("\\*\\.{LABEL_REGEX}(\\.{LABEL_REGEX})*"), &["*.example.com"])]
 }
 
-/// A domain that names are searched in, in which labels may have underscores; `.` alone searches nowhere else.
+/// Validates a DNS search domain. Labels may contain underscores, and `.` alone means that no other domain is
+/// searched.
 pub(super) fn search_domain(text: &str) -> Vec<String> {
     let (is_root, text) = (text == ".", text.strip_suffix('.').unwrap_or(text));
     let label = |label: &str| {
@@ -65,11 +71,15 @@ pub(super) fn search_domain(text: &str) -> Vec<String> {
             && label.bytes().all(inner)
     };
     if is_root || text.split('.').all(label) {
-        return complaint(text.len() <= 253, "must be no more than 253 bytes");
+        return error_unless(text.len() <= 253, "must be no more than 253 bytes");
     }
     let message = "a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '_', '-' or '.', \
         and must start and end with an alphanumeric character";
-    vec![pattern_complaint(message, &format!("{UNDERSCORED}(\\.{UNDERSCORED})*"), &["example.com"])]
+    vec![regex_error(
+        message,
+        &format!("{UNDERSCORE_LABEL_REGEX}(\\.{UNDERSCORE_LABEL_REGEX})*"),
+        &["example.com"],
+    )]
 }
 
 pub(super) fn percent(text: &str) -> Vec<String> {
@@ -78,7 +88,7 @@ pub(super) fn percent(text: &str) -> Vec<String> {
         return Vec::new();
     }
     let message = "a valid percent string must be a numeric string followed by an ending '%'";
-    vec![pattern_complaint(message, "[0-9]+%", &["1%", "93%"])]
+    vec![regex_error(message, "[0-9]+%", &["1%", "93%"])]
 }
 
 pub(super) fn http_header(text: &str) -> Vec<String> {
@@ -86,43 +96,44 @@ pub(super) fn http_header(text: &str) -> Vec<String> {
         return Vec::new();
     }
     let message = "a valid HTTP header must consist of alphanumeric characters or '-'";
-    vec![pattern_complaint(message, "[-A-Za-z0-9]+", &["X-Header-Name"])]
+    vec![regex_error(message, "[-A-Za-z0-9]+", &["X-Header-Name"])]
 }
 
 pub(super) fn path_segment(text: &str) -> Vec<String> {
     names::path_segment(text, false)
 }
 
-/// A qualified name in which the case does not matter.
-pub(in crate::kinds) fn caseless_name(text: &str) -> Vec<String> {
-    caseless(text, names::label_key)
+/// Validates a qualified name, ignoring case.
+pub(in crate::kinds) fn case_insensitive_name(text: &str) -> Vec<String> {
+    ignoring_case(text, names::label_key)
 }
 
-pub(super) fn caseless_domain(text: &str) -> Vec<String> {
-    caseless(text, names::dns1123_subdomain)
+pub(super) fn case_insensitive_domain(text: &str) -> Vec<String> {
+    ignoring_case(text, names::dns1123_subdomain)
 }
 
-fn caseless(text: &str, format: Format) -> Vec<String> {
+fn ignoring_case(text: &str, format: FormatValidator) -> Vec<String> {
     if text.contains(char::is_uppercase) { format(&text.to_lowercase()) } else { format(text) }
 }
 
-/// A relative path that never leads upwards.
-pub(super) fn descending(text: &str) -> Vec<String> {
-    let mut complaints = complaint(!text.starts_with('/'), "must be a relative path");
-    complaints.extend(no_backsteps(text));
-    complaints
+/// Validates a relative path without `..` components.
+pub(super) fn descending_path(text: &str) -> Vec<String> {
+    let mut messages = error_unless(!text.starts_with('/'), "must be a relative path");
+    messages.extend(no_backsteps(text));
+    messages
 }
 
 pub(super) fn no_backsteps(text: &str) -> Vec<String> {
-    complaint(!text.split('/').any(|part| part == ".."), "must not contain '..'")
+    error_unless(!text.split('/').any(|part| part == ".."), "must not contain '..'")
 }
 
-/// The path of a file in a volume that the node agent fills; it keeps its own files under names with two dots.
-pub(super) fn file(text: &str) -> Vec<String> {
-    let mut complaints = descending(text);
+/// Validates a file path in a volume that the kubelet populates. Names that start with `..` are reserved for
+/// the kubelet's own files.
+pub(super) fn volume_file_path(text: &str) -> Vec<String> {
+    let mut messages = descending_path(text);
     let reserved = text.starts_with("..") && !text.starts_with("../") && text != "..";
-    complaints.extend(complaint(!reserved, "must not start with '..'"));
-    complaints
+    messages.extend(error_unless(!reserved, "must not start with '..'"));
+    messages
 }
 
 #[cfg(test)]
@@ -130,20 +141,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn texts_are_right_or_wrong() {
-        let cases: [(Format, &[&str], &[&str]); 8] = [
+    fn format_validators_accept_valid_and_reject_invalid() {
+        let cases: [(FormatValidator, &[&str], &[&str]); 8] = [
             (ip, &["10.1.2.3", "010.001.02.3", "::1"], &["10.1.2", "10.1.2.256", "a", "1.2.3.0004"]),
             (cidr, &["10.0.0.0/8", "10.1.2.3/8", "fd00::/64"], &["10.0.0.0", "10.0.0.0/33", "x/8"]),
-            (host, &["a.b", "*.a.b"], &["*", "a.*.b", "A", "a:80"]),
+            (wildcard_host, &["a.b", "*.a.b"], &["*", "a.*.b", "A", "a:80"]),
             (search_domain, &[".", "a.b.", "_tcp.a", "a_b.c"], &["-a", "a..b", "A"]),
             (percent, &["0%", "150%"], &["%", "1", "a%"]),
             (http_header, &["X-Y"], &["", "a b", "a:"]),
-            (descending, &["a/b", "..a"], &["/a", "a/../b", ".."]),
-            (file, &["a/b", ".a"], &["..a", "../a", "/a", ".."]),
+            (descending_path, &["a/b", "..a"], &["/a", "a/../b", ".."]),
+            (volume_file_path, &["a/b", ".a"], &["..a", "../a", "/a", ".."]),
         ];
-        for (format, right, wrong) in cases {
-            assert!(right.iter().all(|text| format(text).is_empty()), "{right:?}");
-            assert!(wrong.iter().all(|text| format(text).len() == 1), "{wrong:?}");
+        for (format, valid, invalid) in cases {
+            assert!(valid.iter().all(|text| format(text).is_empty()), "{valid:?}");
+            assert!(invalid.iter().all(|text| format(text).len() == 1), "{invalid:?}");
         }
     }
 }

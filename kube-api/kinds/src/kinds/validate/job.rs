@@ -1,4 +1,4 @@
-//! Jobs.
+//! Validates Jobs.
 
 use std::sync::LazyLock;
 
@@ -7,38 +7,46 @@ use kube_api_schema::field::FieldError;
 use kube_api_schema::selector::LabelSelector;
 use serde_json::{Value, json};
 
-use super::check::Check::{Before, Immutable, Known, MaxBytes, NotNegative, Since, Update, When, With};
-use super::network::domain_prefixed;
+use super::check::Check::{Before, Immutable, MaxBytes, NotNegative, OneOfIfSet, Since, Update, When, With};
+use super::ingress::validate_domain_prefixed_path;
 use super::{
-    Checks, Errors, Line, Path, Reach, SPEC, failure, has, indexes, is_new, is_true, items, names, number,
-    pod, selector_of_template, text,
+    Checks, ErrorList, FieldPath, FieldRule, SPEC, ValueExt, has, indexed_job, is_new, is_true, items,
+    job_policies, names, number, pod, text, validate_workload_selector,
 };
 
-pub(super) const JOB: &[Line] = &[
-    ("", When(|job| !is_true(&job["spec"], "manualSelector"), &[("", With(generated))])),
-    ("spec", With(job_spec)),
-    ("", With(selected)),
-    ("", With(host_names)),
-    ("spec", Update(completions)),
+pub(super) const JOB: &[FieldRule] = &[
+    ("", When(|job| !is_true(&job["spec"], "manualSelector"), &[("", With(validate_generated_selector))])),
+    ("spec", With(validate_job_spec)),
+    ("", With(validate_selector)),
+    ("", With(validate_pod_hostnames)),
+    ("spec", Update(validate_completions_update)),
     ("spec.selector", Immutable),
-    ("", Before(V1_36, &[("", Update(same_pods))])),
-    ("", Since(V1_36, &[("", Update(same_pods_unless_suspended))])),
+    ("", Before(V1_36, &[("", Update(validate_template_update))])),
+    ("", Since(V1_36, &[("", Update(validate_template_update_since_1_36))])),
     ("spec.completionMode|podFailurePolicy|backoffLimitPerIndex|managedBy|successPolicy", Immutable),
 ];
 
-/// What a job's pods look like is decided once. Until it starts, it may still be said where they run.
-fn same_pods(new: &Value, old: &Value) -> Vec<FieldError> {
-    same_but(new, old, is_true(&old["spec"], "suspend") && !has(&old["status"], "startTime"), directives)
+/// Validates that a Job's pod template is unchanged. A suspended Job that has never started may change its
+/// scheduling directives.
+fn validate_template_update(new: &Value, old: &Value) -> Vec<FieldError> {
+    validate_template_unchanged_except(
+        new,
+        old,
+        is_true(&old["spec"], "suspend") && !has(&old["status"], "startTime"),
+        strip_scheduling_directives,
+    )
 }
 
-/// Whenever a suspended job has no pods, it may be said where they run and with which resources.
-fn same_pods_unless_suspended(new: &Value, old: &Value) -> Vec<FieldError> {
+/// Validates that a Job's pod template is unchanged. A suspended Job without active pods may change its
+/// scheduling directives and container resources.
+fn validate_template_update_since_1_36(new: &Value, old: &Value) -> Vec<FieldError> {
     let status = &old["status"];
-    let is_seen =
+    let has_suspended_condition =
         items(status, "conditions").iter().any(|it| it["type"] == "Suspended" && it["status"] == "True");
-    let is_idle = number(status, "active").unwrap_or(0) == 0 && (is_seen || !has(status, "startTime"));
-    same_but(new, old, is_true(&old["spec"], "suspend") && is_idle, |template| {
-        directives(template);
+    let is_idle =
+        number(status, "active").unwrap_or(0) == 0 && (has_suspended_condition || !has(status, "startTime"));
+    validate_template_unchanged_except(new, old, is_true(&old["spec"], "suspend") && is_idle, |template| {
+        strip_scheduling_directives(template);
         for list in ["/spec/containers", "/spec/initContainers"] {
             for container in template.pointer_mut(list).and_then(Value::as_array_mut).into_iter().flatten() {
                 if let Some(Value::Object(resources)) = container.get_mut("resources") {
@@ -49,34 +57,42 @@ fn same_pods_unless_suspended(new: &Value, old: &Value) -> Vec<FieldError> {
     })
 }
 
-/// While a job `waits`, what `strip` takes out of its template may change.
-fn same_but(new: &Value, old: &Value, waits: bool, strip: fn(&mut Value)) -> Vec<FieldError> {
-    let (now, then) = (&new["spec"]["template"], &old["spec"]["template"]);
+/// Validates that the pod template is unchanged, except for the fields that `strip` removes if `is_mutable` is set.
+fn validate_template_unchanged_except(
+    new: &Value,
+    old: &Value,
+    is_mutable: bool,
+    strip: fn(&mut Value),
+) -> Vec<FieldError> {
+    let (new_value, old_value) = (&new["spec"]["template"], &old["spec"]["template"]);
     let rest = |template: &Value| {
         let mut template = template.clone();
         strip(&mut template);
         template
     };
-    if now == then || (waits && rest(now) == rest(then)) {
+    if new_value == old_value || (is_mutable && rest(new_value) == rest(old_value)) {
         return Vec::new();
     }
-    vec![FieldError::invalid("spec.template", now.clone(), "field is immutable")]
+    vec![FieldError::invalid("spec.template", new_value.clone(), "field is immutable")]
 }
 
-/// Only a job whose numbered pods all run at once grows and shrinks.
-fn completions(now: &Value, then: &Value) -> Vec<FieldError> {
-    let (mut errors, path, count) = (Errors::default(), &SPEC.to("completions"), &now["completions"]);
-    if now["completionMode"] == "Indexed" {
-        let may = count.is_null() || *count == then["completions"] || *count == now["parallelism"];
-        errors.must(path, count, may, "can only be modified in tandem with spec.parallelism");
+/// Validates a change of `completions`, which only an indexed Job allows, and only to the
+/// value of `parallelism`.
+fn validate_completions_update(new_value: &Value, old_value: &Value) -> Vec<FieldError> {
+    let (mut errors, path, count) =
+        (ErrorList::default(), &SPEC.child("completions"), &new_value["completions"]);
+    if new_value["completionMode"] == "Indexed" {
+        let is_allowed =
+            count.is_null() || *count == old_value["completions"] || *count == new_value["parallelism"];
+        errors.ensure(path, count, is_allowed, "can only be modified in tandem with spec.parallelism");
     } else {
-        errors.immutable(count, &then["completions"], path);
+        errors.immutable(count, &old_value["completions"], path);
     }
     errors.0
 }
 
-/// Takes out what says where pods run.
-fn directives(template: &mut Value) {
+/// Removes the mutable scheduling directives from a pod template.
+fn strip_scheduling_directives(template: &mut Value) {
     if let Some(Value::Object(metadata)) = template.get_mut("metadata") {
         metadata.retain(|key, _| !matches!(key.as_str(), "labels" | "annotations"));
     }
@@ -90,59 +106,61 @@ fn directives(template: &mut Value) {
     }
 }
 
-static NUMBERS: LazyLock<Checks> = LazyLock::new(|| {
+static JOB_SPEC: LazyLock<Checks> = LazyLock::new(|| {
     Checks::new(&[
         ("parallelism|completions|activeDeadlineSeconds|backoffLimit|ttlSecondsAfterFinished", NotNegative),
         ("backoffLimitPerIndex|maxFailedIndexes", NotNegative),
-        ("managedBy", With(domain_prefixed)),
+        ("managedBy", With(validate_domain_prefixed_path)),
         ("managedBy", MaxBytes(63)),
-        ("completionMode", Known(&["NonIndexed", "Indexed"])),
-        ("", With(indexes::indexes)),
-        ("", With(failure::policies)),
-        ("", With(replacement)),
+        ("completionMode", OneOfIfSet(&["NonIndexed", "Indexed"])),
+        ("", With(indexed_job::validate_indexed_fields)),
+        ("", With(job_policies::validate_policies)),
+        ("", With(validate_replacement_policy)),
     ])
 });
 
-/// Until it is prepared, a job has no selector unless it brings one.
-fn selected(errors: &mut Errors, job: &Value, _: &Path<'_>) {
+/// Validates a Job's selector. A new Job may lack one until the server generates it, unless `manualSelector`
+/// is set.
+fn validate_selector(errors: &mut ErrorList, job: &Value, _: &FieldPath<'_>) {
     let spec = &job["spec"];
     if has(spec, "selector") || is_true(spec, "manualSelector") || !is_new(job) {
-        selector_of_template(errors, spec, "job");
+        validate_workload_selector(errors, spec, "job");
     }
 }
 
-/// A job selects by its own name and uid. A copy of another job would take that one's pods.
-fn generated(errors: &mut Errors, job: &Value, path: &Path<'_>) {
-    let (spec, path) = (&job["spec"], path.to("spec.template.metadata.labels"));
+/// Validates that a Job's generated selector and labels use its own name and UID. A copy of another Job would
+/// otherwise adopt that Job's pods.
+fn validate_generated_selector(errors: &mut ErrorList, job: &Value, path: &FieldPath<'_>) {
+    let (spec, path) = (&job["spec"], path.child("spec.template.metadata.labels"));
     let Some(selector) = spec.get("selector").filter(|_| has(&job["metadata"], "uid")) else { return };
-    let own = LABELS.map(|(key, field)| (key, text(&job["metadata"], field)));
-    for (key, due) in own {
+    let own = GENERATED_LABELS.map(|(key, field)| (key, text(&job["metadata"], field)));
+    for (key, expected) in own {
         match spec["template"]["metadata"]["labels"][key].as_str() {
-            None => errors.add(FieldError::required(path.key(key), format!("must be '{due}'"))),
-            Some(other) if other != due => errors.must(
+            None => errors.add(FieldError::required(path.key(key), format!("must be '{expected}'"))),
+            Some(other) if other != expected => errors.ensure(
                 &path.key(key),
                 &spec["template"]["metadata"]["labels"],
                 false,
-                &format!("must be '{due}'"),
+                &format!("must be '{expected}'"),
             ),
             Some(_) => {}
         }
     }
     let is_foreign =
         LabelSelector::from_object(selector).is_ok_and(|it| !it.matches_object(&Value::from_iter(own)));
-    errors.must(&SPEC.to("selector"), selector, !is_foreign, "`selector` not auto-generated");
+    errors.ensure(&SPEC.child("selector"), selector, !is_foreign, "`selector` not auto-generated");
 }
 
-/// The labels of a job's pods, and the metadata of the job that they repeat.
-const LABELS: [(&str, &str); 4] = [
+/// The generated labels of a Job's pods, each with the Job metadata field that provides its value.
+const GENERATED_LABELS: [(&str, &str); 4] = [
     ("controller-uid", "uid"),
     ("job-name", "name"),
     ("batch.kubernetes.io/controller-uid", "uid"),
     ("batch.kubernetes.io/job-name", "name"),
 ];
 
-/// Numbered pods are called after the job and their number, and so are their hosts.
-fn host_names(errors: &mut Errors, object: &Value, _: &Path<'_>) {
+/// Validates that an indexed Job's pod hostnames, `<name>-<index>`, are valid DNS labels.
+fn validate_pod_hostnames(errors: &mut ErrorList, object: &Value, _: &FieldPath<'_>) {
     let spec = &object["spec"];
     let name = object.at("/metadata/name").and_then(Value::as_str).unwrap_or_default();
     let last = number(spec, "completions").filter(|n| *n > 0 && text(spec, "completionMode") == "Indexed");
@@ -153,17 +171,17 @@ fn host_names(errors: &mut Errors, object: &Value, _: &Path<'_>) {
     }
 }
 
-pub(super) fn job_spec(errors: &mut Errors, spec: &Value, path: &Path<'_>) {
-    let nothing = json!({});
-    NUMBERS.apply(errors, if spec.is_null() { &nothing } else { spec }, path);
-    let template = path.to("template");
+pub(super) fn validate_job_spec(errors: &mut ErrorList, spec: &Value, path: &FieldPath<'_>) {
+    let empty = json!({});
+    JOB_SPEC.apply(errors, if spec.is_null() { &empty } else { spec }, path);
+    let template = path.child("template");
     let Some(value) = spec.get("template") else {
-        errors.add(FieldError::required(template.to("spec.containers"), ""));
+        errors.add(FieldError::required(template.child("spec.containers"), ""));
         return;
     };
-    pod::template(errors, value, &template, &[]);
+    pod::validate_pod_template(errors, value, &template, &[]);
     let policy = value.at("/spec/restartPolicy").and_then(Value::as_str).unwrap_or_default();
-    let path = template.to("spec.restartPolicy");
+    let path = template.child("spec.restartPolicy");
     match policy {
         "Always" | "" => errors.add(FieldError::required(path, "valid values: \"OnFailure\", \"Never\"")),
         "OnFailure" if spec.get("podFailurePolicy").is_some() => {
@@ -175,9 +193,9 @@ pub(super) fn job_spec(errors: &mut Errors, spec: &Value, path: &Path<'_>) {
     }
 }
 
-/// When a pod is replaced; a policy for failures needs to see them first.
-fn replacement(errors: &mut Errors, spec: &Value, path: &Path<'_>) {
-    let known: &[&str] =
+/// Validates `podReplacementPolicy`, which must be `Failed` if the Job has a `podFailurePolicy`.
+fn validate_replacement_policy(errors: &mut ErrorList, spec: &Value, path: &FieldPath<'_>) {
+    let allowed: &[&str] =
         if spec.get("podFailurePolicy").is_some() { &["Failed"] } else { &["Failed", "TerminatingOrFailed"] };
-    errors.one_of_if_given(spec, path, "podReplacementPolicy", known);
+    errors.one_of_if_set(spec, path, "podReplacementPolicy", allowed);
 }

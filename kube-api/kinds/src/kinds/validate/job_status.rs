@@ -1,4 +1,4 @@
-//! What may be said about a job, by whichever controller manages it.
+//! Validates a Job's status, regardless of which controller manages the Job.
 
 use std::collections::BTreeSet;
 
@@ -6,105 +6,115 @@ use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
 use super::check::Check::{
-    AtMost, Grows, Invalid, Must, NotAbove, NotNegative, Required, Update, When, With,
+    AtMost, Invalid, NonDecreasing, NotAbove, NotNegative, Required, Satisfies, Update, When, With,
 };
-use super::{Check, Errors, Line, Path, each, has, indexes, is_true, items, number, text};
+use super::{Check, ErrorList, FieldPath, FieldRule, each, has, indexed_job, is_true, items, number, text};
 
-pub(super) const STATUS: &[Line] = &[
+pub(super) const STATUS: &[FieldRule] = &[
     ("status.active|succeeded|failed|ready|terminating", NotNegative),
-    ("status.uncountedTerminatedPods", With(uncounted)),
-    ("status", When(|status| is(status, "Complete"), COMPLETE)),
-    ("status", When(|status| !is(status, "Complete"), &[("completionTime", NOT_YET)])),
-    ("status", With(conditions)),
-    ("status", When(is_over, OVER)),
-    ("", With(times)),
-    ("", With(listed)),
+    ("status.uncountedTerminatedPods", With(validate_uncounted_pods)),
+    ("status", When(|status| has_condition(status, "Complete"), WHEN_COMPLETE)),
+    ("status", When(|status| !has_condition(status, "Complete"), &[("completionTime", REQUIRES_COMPLETE)])),
+    ("status", With(validate_conditions)),
+    ("status", When(is_finished, WHEN_FINISHED)),
+    ("", With(validate_times)),
+    ("", With(validate_index_lists)),
     (
         "status.ready",
         When(Value::is_number, &[("", NotAbove("active", "cannot set more ready pods than active"))]),
     ),
-    ("", Update(for_good)),
-    ("status.failed", Grows("cannot decrease the failed counter")),
-    ("", When(|job| !may_shrink(&job["spec"]), &[("status.succeeded", SUCCEEDED)])),
+    ("", Update(validate_irreversible_fields)),
+    ("status.failed", NonDecreasing("cannot decrease the failed counter")),
+    ("", When(|job| !is_elastic(&job["spec"]), &[("status.succeeded", SUCCEEDED_NON_DECREASING)])),
 ];
 
-const SUCCEEDED: Check = Grows("cannot decrease the succeeded counter");
-const NOT_YET: Check = Invalid("cannot set completionTime when there is no Complete=True condition");
-const COMPLETE: &[Line] = &[("completionTime", Required("completionTime is required for Complete jobs"))];
-const OVER: &[Line] = &[
+const SUCCEEDED_NON_DECREASING: Check = NonDecreasing("cannot decrease the succeeded counter");
+const REQUIRES_COMPLETE: Check =
+    Invalid("cannot set completionTime when there is no Complete=True condition");
+const WHEN_COMPLETE: &[FieldRule] =
+    &[("completionTime", Required("completionTime is required for Complete jobs"))];
+const WHEN_FINISHED: &[FieldRule] = &[
     ("active", AtMost(0, "active>0 is invalid for finished job")),
     (
         "uncountedTerminatedPods",
-        Must(|pods| !has(pods, "succeeded") && !has(pods, "failed"), "must be empty for finished job"),
+        Satisfies(|pods| !has(pods, "succeeded") && !has(pods, "failed"), "must be empty for finished job"),
     ),
     ("terminating", AtMost(0, "terminating>0 is invalid for finished job")),
 ];
 
-/// Conditions that are never true together.
-const EXCLUDE: [(&str, &str); 4] = [
+/// The pairs of Job conditions that must not both be true.
+const EXCLUSIVE_CONDITIONS: [(&str, &str); 4] = [
     ("Complete", "Failed"),
     ("Complete", "FailureTarget"),
     ("SuccessCriteriaMet", "Failed"),
     ("SuccessCriteriaMet", "FailureTarget"),
 ];
-/// Ends, and what announces them.
-const ANNOUNCED: [(&str, &str); 2] = [("Failed", "FailureTarget"), ("Complete", "SuccessCriteriaMet")];
+/// Each terminal Job condition, with the interim condition that must precede it.
+const TERMINAL_CONDITIONS: [(&str, &str); 2] =
+    [("Failed", "FailureTarget"), ("Complete", "SuccessCriteriaMet")];
 
-fn is(status: &Value, ty: &str) -> bool {
+fn has_condition(status: &Value, ty: &str) -> bool {
     items(status, "conditions")
         .iter()
         .any(|condition| condition["type"] == ty && condition["status"] == "True")
 }
 
-fn is_over(status: &Value) -> bool {
-    is(status, "Complete") || is(status, "Failed")
+fn is_finished(status: &Value) -> bool {
+    has_condition(status, "Complete") || has_condition(status, "Failed")
 }
 
-/// Indexes that are taken away take their successes along.
-fn may_shrink(spec: &Value) -> bool {
+/// Whether `status.succeeded` may decrease: scaling down an elastic indexed Job removes succeeded indexes.
+fn is_elastic(spec: &Value) -> bool {
     spec["completionMode"] == "Indexed" && spec["completions"] == spec["parallelism"]
 }
 
-fn contradiction(detail: String) -> FieldError {
+fn conditions_error(detail: String) -> FieldError {
     FieldError { value: None, ..FieldError::invalid("status.conditions", "", detail) }
 }
 
-fn conditions(errors: &mut Errors, status: &Value, _: &Path<'_>) {
-    for (one, other) in EXCLUDE.iter().filter(|(one, other)| is(status, one) && is(status, other)) {
-        errors.add(contradiction(format!("cannot set {one}=True and {other}=true conditions")));
+fn validate_conditions(errors: &mut ErrorList, status: &Value, _: &FieldPath<'_>) {
+    for (one, other) in EXCLUSIVE_CONDITIONS
+        .iter()
+        .filter(|(one, other)| has_condition(status, one) && has_condition(status, other))
+    {
+        errors.add(conditions_error(format!("cannot set {one}=True and {other}=true conditions")));
     }
-    for (end, first) in ANNOUNCED.iter().filter(|(end, first)| is(status, end) && !is(status, first)) {
-        errors.add(contradiction(format!(
+    for (end, first) in TERMINAL_CONDITIONS
+        .iter()
+        .filter(|(end, first)| has_condition(status, end) && !has_condition(status, first))
+    {
+        errors.add(conditions_error(format!(
             "cannot set {end}=True condition without the {first}=true condition"
         )));
     }
 }
 
-fn uncounted(errors: &mut Errors, pods: &Value, path: &Path<'_>) {
+fn validate_uncounted_pods(errors: &mut ErrorList, pods: &Value, path: &FieldPath<'_>) {
     let mut seen = BTreeSet::new();
     for (path, uid) in each(pods, path, "succeeded").chain(each(pods, path, "failed")) {
-        errors.must(&path, uid, uid != "", "must not be empty");
+        errors.ensure(&path, uid, uid != "", "must not be empty");
         if uid != "" && !seen.insert(uid.as_str()) {
             errors.add(FieldError::duplicate(path, uid.clone()));
         }
     }
 }
 
-fn times(errors: &mut Errors, job: &Value, path: &Path<'_>) {
-    // Times are in one form by now, which sorts as text.
+fn validate_times(errors: &mut ErrorList, job: &Value, path: &FieldPath<'_>) {
+    // Timestamps are normalized by this point, so they can be compared as strings.
     let (start, end) = (text(&job["status"], "startTime"), text(&job["status"], "completionTime"));
-    let why = "must be equal to or after `startTime`";
-    errors.must(&path.to("status.completionTime"), end, end.is_empty() || start <= end, why);
-    if start.is_empty() && is_over(&job["status"]) && !is_true(&job["spec"], "suspend") {
+    let detail = "must be equal to or after `startTime`";
+    errors.ensure(&path.child("status.completionTime"), end, end.is_empty() || start <= end, detail);
+    if start.is_empty() && is_finished(&job["status"]) && !is_true(&job["spec"], "suspend") {
         errors.add(FieldError::required("status.startTime", "startTime is required for finished job"));
     }
 }
 
-/// The lists of indexes.
-fn listed(errors: &mut Errors, job: &Value, path: &Path<'_>) {
-    let (spec, path) = (&job["spec"], path.to("status"));
-    let (is_indexed, is_retried) = (spec["completionMode"] == "Indexed", has(spec, "backoffLimitPerIndex"));
-    for (key, is_read, may, why) in [
+/// Validates `completedIndexes` and `failedIndexes`.
+fn validate_index_lists(errors: &mut ErrorList, job: &Value, path: &FieldPath<'_>) {
+    let (spec, path) = (&job["spec"], path.child("status"));
+    let (is_indexed, has_per_index_limit) =
+        (spec["completionMode"] == "Indexed", has(spec, "backoffLimitPerIndex"));
+    for (key, is_read, may, detail) in [
         (
             "completedIndexes",
             true,
@@ -113,38 +123,41 @@ fn listed(errors: &mut Errors, job: &Value, path: &Path<'_>) {
         ),
         (
             "failedIndexes",
-            is_retried,
-            is_retried,
+            has_per_index_limit,
+            has_per_index_limit,
             "cannot set non-null failedIndexes when backoffLimitPerIndex is null",
         ),
     ] {
         let Some(list) = job["status"][key].as_str() else { continue };
         if let Some(Err(fault)) =
-            number(spec, "completions").filter(|_| is_read).map(|all| indexes::count(list, all))
+            number(spec, "completions").filter(|_| is_read).map(|all| indexed_job::count_indexes(list, all))
         {
-            errors.add(FieldError::invalid(path.to(key), list, format!("error parsing {key}: {fault}")));
+            errors.add(FieldError::invalid(path.child(key), list, format!("error parsing {key}: {fault}")));
         }
-        errors.must(&path.to(key), list, may, why);
+        errors.ensure(&path.child(key), list, may, detail);
     }
 }
 
-/// What cannot be taken back. A job that is resumed starts anew.
-fn for_good(new: &Value, old: &Value) -> Vec<FieldError> {
-    let (mut errors, now, then) = (Errors::default(), &new["status"], &old["status"]);
-    let lasting = ["Failed", "Complete", "FailureTarget", "SuccessCriteriaMet"];
-    for ty in lasting.into_iter().filter(|ty| is(then, ty) && !is(now, ty)) {
+/// Validates that final conditions, `completionTime` and `startTime` do not change. A suspended Job gets a
+/// new `startTime` when it is resumed.
+fn validate_irreversible_fields(new: &Value, old: &Value) -> Vec<FieldError> {
+    let (mut errors, new_status, old_status) = (ErrorList::default(), &new["status"], &old["status"]);
+    let irreversible = ["Failed", "Complete", "FailureTarget", "SuccessCriteriaMet"];
+    for ty in
+        irreversible.into_iter().filter(|ty| has_condition(old_status, ty) && !has_condition(new_status, ty))
+    {
         let terminal = if ty == "SuccessCriteriaMet" { "" } else { "terminal " };
-        errors.add(contradiction(format!("cannot disable the {terminal}{ty}=True condition")));
+        errors.add(conditions_error(format!("cannot disable the {terminal}{ty}=True condition")));
     }
-    if has(now, "completionTime") && has(then, "completionTime") {
+    if has(new_status, "completionTime") && has(old_status, "completionTime") {
         errors.immutable(
-            &now["completionTime"],
-            &then["completionTime"],
-            &Path::new("status.completionTime"),
+            &new_status["completionTime"],
+            &old_status["completionTime"],
+            &FieldPath::new("status.completionTime"),
         );
     }
-    let rests = is_true(&new["spec"], "suspend") || is(then, "Suspended");
-    if has(then, "startTime") && now["startTime"] != then["startTime"] && !rests {
+    let is_suspended = is_true(&new["spec"], "suspend") || has_condition(old_status, "Suspended");
+    if has(old_status, "startTime") && new_status["startTime"] != old_status["startTime"] && !is_suspended {
         errors
             .add(FieldError::required("status.startTime", "startTime cannot be removed for unsuspended job"));
     }

@@ -1,36 +1,37 @@
-//! Keys of labels that terms of pod affinity and spread constraints match by. In new pods the server has merged them into
-//! the selectors already, so a key that a user gave in both places is one that a selector names twice.
+//! Validates `matchLabelKeys` and `mismatchLabelKeys` in pod affinity terms and topology spread constraints.
+//! In a new pod the server has already merged them into the selectors, so a key that the user put in both
+//! places appears twice in the selector.
 
 use std::collections::{BTreeSet, HashMap};
 
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-use super::{Errors, Path, Reach, each, names, text};
+use super::{ErrorList, FieldPath, ValueExt, each, names, text};
 
-pub(super) fn label_keys(errors: &mut Errors, spec: &Value, path: &Path<'_>) {
+pub(super) fn validate_label_keys(errors: &mut ErrorList, spec: &Value, path: &FieldPath<'_>) {
     for kind in ["podAffinity", "podAntiAffinity"] {
         let Some(affinity) = spec["affinity"].get(kind) else { continue };
-        let path = path.to("affinity");
-        let path = path.to(kind);
+        let path = path.child("affinity");
+        let path = path.child(kind);
         for (path, term) in each(affinity, &path, "requiredDuringSchedulingIgnoredDuringExecution") {
-            term_keys(errors, term, &path);
+            validate_term_keys(errors, term, &path);
         }
         for (path, weighted) in each(affinity, &path, "preferredDuringSchedulingIgnoredDuringExecution") {
             if let Some(term) = weighted.field("podAffinityTerm") {
-                term_keys(errors, term, &path.to("podAffinityTerm"));
+                validate_term_keys(errors, term, &path.child("podAffinityTerm"));
             }
         }
     }
     for (path, constraint) in each(spec, path, "topologySpreadConstraints") {
-        term_keys(errors, constraint, &path);
+        validate_term_keys(errors, constraint, &path);
     }
 }
 
-fn term_keys(errors: &mut Errors, term: &Value, path: &Path<'_>) {
-    well_formed(errors, term, path, "matchLabelKeys");
-    well_formed(errors, term, path, "mismatchLabelKeys");
-    not_in_selector(errors, term, path);
+fn validate_term_keys(errors: &mut ErrorList, term: &Value, path: &FieldPath<'_>) {
+    validate_key_list(errors, term, path, "matchLabelKeys");
+    validate_key_list(errors, term, path, "mismatchLabelKeys");
+    validate_not_in_selector(errors, term, path);
     let others: BTreeSet<_> = keys(term, "mismatchLabelKeys").collect();
     for (at, key) in keys(term, "matchLabelKeys").enumerate().filter(|(_, key)| others.contains(key)) {
         let detail = "exists in both matchLabelKeys and mismatchLabelKeys";
@@ -42,26 +43,28 @@ fn keys<'v>(term: &'v Value, field: &str) -> impl Iterator<Item = &'v str> {
     term.field(field).and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str)
 }
 
-fn well_formed(errors: &mut Errors, term: &Value, path: &Path<'_>, field: &str) {
-    let path = path.to(field);
+fn validate_key_list(errors: &mut ErrorList, term: &Value, path: &FieldPath<'_>, field: &str) {
+    let path = path.child(field);
     if term.field("labelSelector").is_none() && keys(term, field).next().is_some() {
         errors.add(FieldError::forbidden(path, "must not be specified when labelSelector is not set"));
         return;
     }
     for (at, key) in keys(term, field).enumerate() {
-        errors.complaints(&path.item(at), key, names::label_key(key));
+        errors.add_invalid(&path.index(at), key, names::label_key(key));
     }
 }
 
-/// The path of this error lacks the field's name in upstream, too.
-fn not_in_selector(errors: &mut Errors, term: &Value, path: &Path<'_>) {
-    let places: HashMap<_, _> = keys(term, "matchLabelKeys").enumerate().map(|(at, key)| (key, at)).collect();
-    let Some(selector) = term.field("labelSelector").filter(|_| !places.is_empty()) else { return };
+/// Rejects keys that are in both `matchLabelKeys` and the selector. As upstream, the error's path omits the
+/// field name.
+fn validate_not_in_selector(errors: &mut ErrorList, term: &Value, path: &FieldPath<'_>) {
+    let index_by_key: HashMap<_, _> =
+        keys(term, "matchLabelKeys").enumerate().map(|(at, key)| (key, at)).collect();
+    let Some(selector) = term.field("labelSelector").filter(|_| !index_by_key.is_empty()) else { return };
     let labels = selector.field("matchLabels").and_then(Value::as_object).into_iter().flatten();
-    let mut named: BTreeSet<&str> = labels.map(|(key, _)| key.as_str()).collect();
+    let mut selector_keys: BTreeSet<&str> = labels.map(|(key, _)| key.as_str()).collect();
     for (_, expression) in each(selector, path, "matchExpressions") {
         let key = text(expression, "key");
-        if let (Some(at), false) = (places.get(key), named.insert(key)) {
+        if let (Some(at), false) = (index_by_key.get(key), selector_keys.insert(key)) {
             let detail = "exists in both matchLabelKeys and labelSelector";
             errors.add(FieldError::invalid(format!("{path}[{at}]"), key, detail));
         }
@@ -79,7 +82,7 @@ mod tests {
     const WEIGHTED: &str =
         "spec.affinity.podAntiAffinity.preferredDuringSchedulingIgnoredDuringExecution[0].podAffinityTerm";
 
-    /// A term, and what is wrong with it after its path.
+    /// Asserts the errors for `term`, given without their path prefix, in every position where a term can occur.
     #[track_caller]
     fn check(term: Value, wrong: &[&str]) {
         let spec = json!({
@@ -89,8 +92,8 @@ mod tests {
             },
             "topologySpreadConstraints": [term],
         });
-        let mut errors = Errors::default();
-        label_keys(&mut errors, &spec, SPEC);
+        let mut errors = ErrorList::default();
+        validate_label_keys(&mut errors, &spec, SPEC);
         let found: Vec<_> = errors.0.iter().map(ToString::to_string).collect();
         let expected: Vec<_> = [TERM, WEIGHTED, "spec.topologySpreadConstraints[0]"]
             .iter()
@@ -100,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_are_refused_in_upstreams_words() {
+    fn match_label_keys_errors_match_upstream() {
         let merged = json!({"key": "a", "operator": "In", "values": ["1"]});
         let selector = json!({"matchExpressions": [merged]});
         check(json!({"labelSelector": selector, "matchLabelKeys": ["a"]}), &[]);
@@ -124,9 +127,9 @@ mod tests {
                 ".matchLabelKeys[0]: Invalid value: \"a\": exists in both matchLabelKeys and mismatchLabelKeys",
             ],
         );
-        let mut errors = Errors::default();
+        let mut errors = ErrorList::default();
         let term = json!({"labelSelector": {}, "mismatchLabelKeys": ["-"]});
-        label_keys(&mut errors, &json!({"topologySpreadConstraints": [term]}), SPEC);
+        validate_label_keys(&mut errors, &json!({"topologySpreadConstraints": [term]}), SPEC);
         let path = "spec.topologySpreadConstraints[0].mismatchLabelKeys[0]: Invalid value: \"-\": ";
         assert!(errors.0[0].to_string().starts_with(path), "{}", errors.0[0]);
     }

@@ -1,71 +1,72 @@
-//! What is wrong with objects of the built-in kinds, in upstream's words and, as far as clients can tell, its order.
+//! Validates objects of the built-in kinds, with upstream's error messages and, as far as clients can tell,
+//! in upstream's order.
 //!
-//! [`tables`] names each kind's lines: a path ([`checks`]) and what the value there must be or stay ([`check`]). An update
-//! that leaves a wrong field as it was passes ([`ratchet`]).
+//! [`tables`] lists each kind's rules: a field path ([`checks`]) and a constraint on its value or its updates
+//! ([`check`]). An update that leaves an invalid field unchanged passes ([`ratchet`]).
 //!
-//! Unlike upstream, most complaints show a structure as the client wrote it and not as Go holds it, and no list of differences
-//! follows a complaint about a change.
+//! Unlike upstream, most errors show a struct as the client wrote it rather than in Go's format, and errors
+//! about immutable fields include no diff.
 
-mod access;
 mod affinity;
 pub(super) mod allocation;
 pub(super) mod annotations;
 mod autoscaler;
-mod balancer;
 pub(super) mod certificate;
 mod check;
 mod checks;
-mod claim;
 mod classes;
 mod cluster_network;
 mod container;
 mod device;
-mod device_slice;
 mod downward;
 mod endpoints;
 mod environment;
 mod errors;
 mod event;
-mod failure;
-mod flow;
+mod flow_control;
 pub(super) mod formats;
-mod gated;
-mod indexes;
+mod indexed_job;
+mod ingress;
 mod job;
+mod job_policies;
 mod job_status;
 mod label_keys;
+mod load_balancer;
 mod mounts;
-mod network;
 mod network_policy;
 mod node;
 mod object;
 pub(super) mod path;
-mod persistent;
+mod persistent_volume;
 mod pod;
 mod pod_certificate;
-mod pod_level;
 mod pod_spec;
 mod pod_status;
 mod pod_update;
 mod probe;
+mod pvc;
 mod quota;
 mod ratchet;
+mod rbac;
 mod registration;
 mod requirements;
+mod resource_slice;
 mod resources;
 mod restart;
 mod schedule;
+mod scheduling_gates;
 mod security;
 mod selector;
 mod service;
-mod source;
 mod stateful;
 mod status;
 mod storage;
 mod strict_ip;
 pub(super) mod tables;
 mod trust_bundle;
+mod versioned_pod_spec;
 mod volume;
+mod volume_source;
 mod windows;
 mod workload;
 
@@ -73,23 +74,23 @@ mod workload;
 mod tests;
 
 use kube_api_schema::names;
-use kube_api_schema::pointer::Reach;
+use kube_api_schema::pointer::ValueExt;
 use serde_json::Value;
 
-use check::{Check, Line};
+use check::{Check, FieldRule};
 use checks::Checks;
-use errors::Errors;
-use path::{Path, ROOT, SPEC};
-use selector::{label_selector, selector_of_template};
+use errors::ErrorList;
+use path::{FieldPath, ROOT, SPEC};
+use selector::{label_selector, validate_workload_selector};
 
 pub(super) const PROTOCOLS: &[&str] = &["SCTP", "TCP", "UDP"];
 
-/// Whether nobody has stored the object yet: some checks are about new ones only.
+/// Whether the object has not been stored yet. Some checks apply only on create.
 pub(super) fn is_new(object: &Value) -> bool {
     object.at("/metadata/resourceVersion").and_then(Value::as_str).is_none_or(str::is_empty)
 }
 
-/// The text of a field; empty when there is none.
+/// Returns a string field; empty if it is absent.
 pub(super) fn text<'v>(object: &'v Value, key: &str) -> &'v str {
     object.field(key).and_then(Value::as_str).unwrap_or_default()
 }
@@ -102,21 +103,21 @@ pub(super) fn is_true(object: &Value, key: &str) -> bool {
     object.field(key) == Some(&Value::Bool(true))
 }
 
-/// The elements of a list.
+/// Returns the items of a list field; empty if it is absent.
 pub(super) fn items<'v>(object: &'v Value, key: &str) -> &'v [Value] {
     object.field(key).and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default()
 }
 
-/// The elements of a list with their paths.
+/// Iterates over the items of a list field, with their field paths.
 pub(super) fn each<'v, 'p>(
     object: &'v Value,
-    path: &'p Path<'p>,
+    path: &'p FieldPath<'p>,
     key: &'p str,
-) -> impl Iterator<Item = (Path<'p>, &'v Value)> {
-    items(object, key).iter().enumerate().map(move |(at, element)| (path.to(key).item(at), element))
+) -> impl Iterator<Item = (FieldPath<'p>, &'v Value)> {
+    items(object, key).iter().enumerate().map(move |(at, element)| (path.child(key).index(at), element))
 }
 
-/// Whether a field is there.
+/// Whether a field is present and not `null`.
 fn has(object: &Value, key: &str) -> bool {
     object.field(key).is_some_and(|value| !value.is_null())
 }

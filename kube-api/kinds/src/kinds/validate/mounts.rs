@@ -1,120 +1,153 @@
-//! Where containers find the volumes of their pod.
+//! Validates a container's `volumeMounts` and `volumeDevices`.
 
 use std::collections::BTreeSet;
 
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-use super::container::Pod;
-use super::{Errors, Path, Reach, each, formats, is_true, items, text};
+use super::container::PodContext;
+use super::{ErrorList, FieldPath, ValueExt, each, formats, is_true, items, text};
 
-pub(super) fn mounts(errors: &mut Errors, container: &Value, path: &Path<'_>, pod: &Pod<'_>) {
-    let [names, places] = ["name", "devicePath"].map(|key| texts(container, "volumeDevices", key));
+pub(super) fn validate_volume_mounts(
+    errors: &mut ErrorList,
+    container: &Value,
+    path: &FieldPath<'_>,
+    pod: &PodContext<'_>,
+) {
+    let [names, device_paths] =
+        ["name", "devicePath"].map(|key| field_values(container, "volumeDevices", key));
     let mut paths = BTreeSet::new();
-    for (here, mount) in each(container, path, "volumeMounts") {
+    for (mount_path, mount) in each(container, path, "volumeMounts") {
         let (name, target) = (text(mount, "name"), text(mount, "mountPath"));
-        errors.required(mount, &here, "name");
+        errors.required(mount, &mount_path, "name");
         if !pod.volumes.contains_key(name) {
-            errors.add(FieldError::not_found(here.to("name"), name));
+            errors.add(FieldError::not_found(mount_path.child("name"), name));
         }
-        errors.required(mount, &here, "mountPath");
+        errors.required(mount, &mount_path, "mountPath");
         if !paths.insert(target) {
-            errors.add(FieldError::invalid(here.to("mountPath"), target, "must be unique"));
+            errors.add(FieldError::invalid(mount_path.child("mountPath"), target, "must be unique"));
         }
         if names.contains(name) {
             let detail = "must not already exist in volumeDevices";
-            errors.add(FieldError::invalid(here.to("name"), name, detail));
+            errors.add(FieldError::invalid(mount_path.child("name"), name, detail));
         }
-        if places.contains(target) {
+        if device_paths.contains(target) {
             let detail = "must not already exist as a path in volumeDevices";
-            errors.add(FieldError::invalid(here.to("mountPath"), target, detail));
+            errors.add(FieldError::invalid(mount_path.child("mountPath"), target, detail));
         }
-        sub_path(errors, mount, &here, path);
-        propagation(errors, mount, path, container);
+        validate_sub_path(errors, mount, &mount_path, path);
+        validate_propagation(errors, mount, path, container);
     }
 }
 
-/// Some complaints name the list of mounts, and not the mount, in upstream, too.
-fn sub_path(errors: &mut Errors, mount: &Value, here: &Path<'_>, container: &Path<'_>) {
+/// Validates `subPath` and `subPathExpr`. As upstream, some errors have the path of the list rather than of
+/// the mount.
+fn validate_sub_path(
+    errors: &mut ErrorList,
+    mount: &Value,
+    mount_path: &FieldPath<'_>,
+    container: &FieldPath<'_>,
+) {
     let (plain, expanded) = (text(mount, "subPath"), text(mount, "subPathExpr"));
 
     if !plain.is_empty() {
-        errors.complaints(&container.to("volumeMounts.subPath"), plain, formats::descending(plain));
+        errors.add_invalid(&container.child("volumeMounts.subPath"), plain, formats::descending_path(plain));
     }
     if !expanded.is_empty() {
         if !plain.is_empty() {
             let detail = "subPathExpr and subPath are mutually exclusive";
-            errors.add(FieldError::invalid(here.to("subPathExpr"), expanded, detail));
+            errors.add(FieldError::invalid(mount_path.child("subPathExpr"), expanded, detail));
         }
-        let complaints = formats::descending(expanded);
-        errors.complaints(&container.to("volumeMounts.subPathExpr"), expanded, complaints);
+        let messages = formats::descending_path(expanded);
+        errors.add_invalid(&container.child("volumeMounts.subPathExpr"), expanded, messages);
     }
 }
 
-fn propagation(errors: &mut Errors, mount: &Value, container_path: &Path<'_>, container: &Value) {
+fn validate_propagation(
+    errors: &mut ErrorList,
+    mount: &Value,
+    container_path: &FieldPath<'_>,
+    container: &Value,
+) {
     let (mode, recursive) = (text(mount, "mountPropagation"), text(mount, "recursiveReadOnly"));
 
-    let list = container_path.to("volumeMounts");
-    errors.one_of_if_given(mount, &list, "mountPropagation", &["Bidirectional", "HostToContainer", "None"]);
+    let list = container_path.child("volumeMounts");
+    errors.one_of_if_set(mount, &list, "mountPropagation", &["Bidirectional", "HostToContainer", "None"]);
     let privileged = container.at("/securityContext/privileged") == Some(&Value::Bool(true));
     if mode == "Bidirectional" && !privileged {
         let detail = "Bidirectional mount propagation is available only to privileged containers";
-        errors.add(FieldError::forbidden(list.to("mountPropagation"), detail));
+        errors.add(FieldError::forbidden(list.child("mountPropagation"), detail));
     }
     let modes = &["Disabled", "Enabled", "IfPossible"];
-    errors.one_of_if_given(mount, &list, "recursiveReadOnly", modes);
+    errors.one_of_if_set(mount, &list, "recursiveReadOnly", modes);
     if !matches!(recursive, "Enabled" | "IfPossible") {
         return;
     }
-    let mut refuse = |detail: &str| {
-        errors.add(FieldError::forbidden(list.to("recursiveReadOnly"), detail));
+    let mut reject = |detail: &str| {
+        errors.add(FieldError::forbidden(list.child("recursiveReadOnly"), detail));
     };
     if !is_true(mount, "readOnly") {
-        refuse("may only be specified when readOnly is true");
+        reject("may only be specified when readOnly is true");
     }
     if !matches!(mode, "" | "None") {
-        refuse("may only be specified when mountPropagation is None or not specified");
+        reject("may only be specified when mountPropagation is None or not specified");
     }
 }
 
-/// Volumes that containers get as devices, without a file system.
-pub(super) fn devices(errors: &mut Errors, container: &Value, path: &Path<'_>, pod: &Pod<'_>) {
+/// Validates a container's `volumeDevices`: volumes attached as raw block devices.
+pub(super) fn validate_volume_devices(
+    errors: &mut ErrorList,
+    container: &Value,
+    path: &FieldPath<'_>,
+    pod: &PodContext<'_>,
+) {
     if items(container, "volumeDevices").is_empty() {
         return;
     }
-    let [mounted, places] = ["name", "mountPath"].map(|key| texts(container, "volumeMounts", key));
+    let [mounted, mount_paths] =
+        ["name", "mountPath"].map(|key| field_values(container, "volumeMounts", key));
     let (mut names, mut paths) = (BTreeSet::new(), BTreeSet::new());
     for (path, device) in each(container, path, "volumeDevices") {
         let (name, target) = (text(device, "name"), text(device, "devicePath"));
-        let (named, placed) = (path.to("name"), path.to("devicePath"));
+        let (name_field, path_field) = (path.child("name"), path.child("devicePath"));
         errors.required(device, &path, "name");
         errors.required(device, &path, "devicePath");
         let volume = pod.volumes.get(name);
         if volume.is_none() {
-            errors.add(FieldError::not_found(named, name));
+            errors.add(FieldError::not_found(name_field, name));
         }
-        let a_claim =
+        let is_claim =
             |volume: &&Value| volume.field("persistentVolumeClaim").or(volume.field("ephemeral")).is_some();
-        let faults = [
-            (!name.is_empty() && !names.insert(name), &named, name, "must be unique"),
+        let cases = [
+            (!name.is_empty() && !names.insert(name), &name_field, name, "must be unique"),
             (
-                volume.is_some_and(|volume| !a_claim(volume)),
-                &named,
+                volume.is_some_and(|volume| !is_claim(volume)),
+                &name_field,
                 name,
                 "can only use volume source type of PersistentVolumeClaim or Ephemeral for block mode",
             ),
-            (!paths.insert(target), &placed, target, "must be unique"),
-            (!formats::no_backsteps(target).is_empty(), &placed, target, "can not contain backsteps ('..')"),
-            (mounted.contains(name), &named, name, "must not already exist in volumeMounts"),
-            (places.contains(target), &placed, target, "must not already exist as a path in volumeMounts"),
+            (!paths.insert(target), &path_field, target, "must be unique"),
+            (
+                !formats::no_backsteps(target).is_empty(),
+                &path_field,
+                target,
+                "can not contain backsteps ('..')",
+            ),
+            (mounted.contains(name), &name_field, name, "must not already exist in volumeMounts"),
+            (
+                mount_paths.contains(target),
+                &path_field,
+                target,
+                "must not already exist as a path in volumeMounts",
+            ),
         ];
-        for (_, path, value, detail) in faults.into_iter().filter(|(wrong, ..)| *wrong) {
+        for (_, path, value, detail) in cases.into_iter().filter(|(wrong, ..)| *wrong) {
             errors.add(FieldError::invalid(path, value, detail));
         }
     }
 }
 
-/// A field of every element of a list.
-fn texts<'v>(container: &'v Value, list: &str, key: &str) -> BTreeSet<&'v str> {
+/// Collects the string field `key` of every item in a list.
+fn field_values<'v>(container: &'v Value, list: &str, key: &str) -> BTreeSet<&'v str> {
     items(container, list).iter().map(|element| text(element, key)).collect()
 }

@@ -1,38 +1,46 @@
-//! Nodes.
+//! Validates Nodes.
 
 use std::collections::BTreeSet;
 
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-use super::check::Check::{Called, Frozen, Like, Must, OneOf, Text, Update, With};
-use super::{Errors, Line, Path, SPEC, each, formats, has, names, quota, text};
+use super::check::Check::{ForbidChange, Include, OneOf, ReportAs, Satisfies, StrictFormat, Update, With};
+use super::{ErrorList, FieldPath, FieldRule, SPEC, each, formats, has, names, quota, text};
 
-pub(super) const NODE: &[Line] = &[
-    // Taints were annotations once, and complaints still say so.
-    ("spec", Called("metadata", &Like(TAINTS))),
-    ("", Like(AMOUNTS)),
-    ("spec.podCIDRs[]", Text(formats::cidr)),
-    ("spec.podCIDRs", Must(one_of_each, "may specify no more than one CIDR for each IP family")),
-    ("spec", Update(assigned)),
-    ("spec.externalID", Frozen("may not be updated")),
+pub(super) const NODE: &[FieldRule] = &[
+    // Upstream reports taint errors under `metadata`, because taints were once annotations.
+    ("spec", ReportAs("metadata", &Include(TAINTS))),
+    ("", Include(RESOURCES)),
+    ("spec.podCIDRs[]", StrictFormat(formats::cidr)),
+    (
+        "spec.podCIDRs",
+        Satisfies(has_one_cidr_per_family, "may specify no more than one CIDR for each IP family"),
+    ),
+    ("spec", Update(validate_set_once_fields)),
+    ("spec.externalID", ForbidChange("may not be updated")),
 ];
 
-pub(super) const STATUS: &[Line] = &[("", Like(AMOUNTS))];
+pub(super) const STATUS: &[FieldRule] = &[("", Include(RESOURCES))];
 
-const AMOUNTS: &[Line] = &[("status.capacity[]|allocatable[]", With(amount))];
-const TAINTS: &[Line] = &[
-    ("taints[].key", Text(names::label_key)),
-    ("taints[].value", Text(names::label_value)),
+const RESOURCES: &[FieldRule] = &[("status.capacity[]|allocatable[]", With(validate_resource_quantity))];
+const TAINTS: &[FieldRule] = &[
+    ("taints[].key", StrictFormat(names::label_key)),
+    ("taints[].value", StrictFormat(names::label_value)),
     ("taints[].effect", OneOf(&["NoSchedule", "PreferNoSchedule", "NoExecute"])),
-    ("", With(distinct)),
+    ("", With(validate_unique_taints)),
 ];
 
-fn amount(errors: &mut Errors, amount: &Value, path: &Path<'_>) {
-    quota::amount(errors, path.entry(), amount, &path.list().to(path.entry()));
+fn validate_resource_quantity(errors: &mut ErrorList, amount: &Value, path: &FieldPath<'_>) {
+    quota::validate_resource_quantity(
+        errors,
+        path.map_key(),
+        amount,
+        &path.without_subscript().child(path.map_key()),
+    );
 }
 
-fn distinct(errors: &mut Errors, spec: &Value, path: &Path<'_>) {
+fn validate_unique_taints(errors: &mut ErrorList, spec: &Value, path: &FieldPath<'_>) {
     let mut seen = BTreeSet::new();
     for (path, taint) in each(spec, path, "taints") {
         if !seen.insert((text(taint, "key"), text(taint, "effect"))) {
@@ -42,15 +50,15 @@ fn distinct(errors: &mut Errors, spec: &Value, path: &Path<'_>) {
     }
 }
 
-fn one_of_each(ranges: &Value) -> bool {
+fn has_one_cidr_per_family(ranges: &Value) -> bool {
     let is_v6 = |at: usize| ranges[at].as_str().map(|range| range.contains(':'));
     is_v6(1).is_none() || (is_v6(0) != is_v6(1) && is_v6(2).is_none())
 }
 
-/// Once assigned, a node's address ranges and its identity at the provider stay.
-fn assigned(now: &Value, then: &Value) -> Vec<FieldError> {
+/// Validates that a node's `podCIDRs` and `providerID` do not change once they are set.
+fn validate_set_once_fields(new: &Value, old: &Value) -> Vec<FieldError> {
     let changed =
-        ["podCIDRs", "providerID"].into_iter().filter(|key| has(then, key) && now[*key] != then[*key]);
-    let why = |name: &str| format!("node updates may not change {name} except from \"\" to valid");
-    changed.map(|key| FieldError::forbidden(SPEC.to(key), why(key.trim_end_matches('s')))).collect()
+        ["podCIDRs", "providerID"].into_iter().filter(|key| has(old, key) && new[*key] != old[*key]);
+    let detail = |name: &str| format!("node updates may not change {name} except from \"\" to valid");
+    changed.map(|key| FieldError::forbidden(SPEC.child(key), detail(key.trim_end_matches('s')))).collect()
 }

@@ -1,88 +1,89 @@
-//! Where a value lies. Checks run on every write, so a path is a chain on the stack that is written down only for a complaint.
+//! Field paths for validation errors. Validation runs on every write, so a path is a linked list on the stack
+//! that is formatted only for an error.
 
 use std::fmt;
 
-/// The place of a value, as in `spec.containers[0].name`.
+/// A field path, such as `spec.containers[0].name`.
 #[derive(Debug, Clone, Copy)]
-pub(in crate::kinds) struct Path<'p> {
-    before: Option<&'p Path<'p>>,
+pub(in crate::kinds) struct FieldPath<'p> {
+    parent: Option<&'p FieldPath<'p>>,
     name: &'p str,
-    slot: Slot<'p>,
+    subscript: Subscript<'p>,
 }
 
-/// What follows a name in brackets.
+/// The subscript in brackets after a field name.
 #[derive(Debug, Clone, Copy)]
-enum Slot<'p> {
-    Whole,
-    Item(usize),
+enum Subscript<'p> {
+    Absent,
+    Index(usize),
     Key(&'p str),
 }
 
-pub(in crate::kinds) const ROOT: &Path<'static> = &Path::new("");
-pub(in crate::kinds) const SPEC: &Path<'static> = &Path::new("spec");
+pub(in crate::kinds) const ROOT: &FieldPath<'static> = &FieldPath::new("");
+pub(in crate::kinds) const SPEC: &FieldPath<'static> = &FieldPath::new("spec");
 
-impl<'p> Path<'p> {
-    /// A field of the object itself; `name` may have dots.
+impl<'p> FieldPath<'p> {
+    /// Creates the path of a top-level field; `name` may contain dots.
     pub(in crate::kinds) const fn new(name: &'p str) -> Self {
-        Self { before: None, name, slot: Slot::Whole }
+        Self { parent: None, name, subscript: Subscript::Absent }
     }
 
-    /// A field of what lies here.
-    pub(in crate::kinds) fn to(&'p self, name: &'p str) -> Self {
-        Self { before: Some(self), name, slot: Slot::Whole }
+    /// Returns the path of a child field.
+    pub(in crate::kinds) fn child(&'p self, name: &'p str) -> Self {
+        Self { parent: Some(self), name, subscript: Subscript::Absent }
     }
 
-    /// An element of the list that this path ends in.
-    pub(in crate::kinds) fn item(self, at: usize) -> Self {
-        Self { slot: Slot::Item(at), ..self }
+    /// Returns the path of an item of the list at this path.
+    pub(in crate::kinds) fn index(self, at: usize) -> Self {
+        Self { subscript: Subscript::Index(at), ..self }
     }
 
-    /// An entry of the map that this path ends in.
+    /// Returns the path of an entry of the map at this path.
     pub(in crate::kinds) fn key(self, key: &'p str) -> Self {
-        Self { slot: Slot::Key(key), ..self }
+        Self { subscript: Subscript::Key(key), ..self }
     }
 
-    /// The list of an element.
-    pub(super) fn list(self) -> Self {
-        Self { slot: Slot::Whole, ..self }
+    /// Returns this path without its final subscript.
+    pub(super) fn without_subscript(self) -> Self {
+        Self { subscript: Subscript::Absent, ..self }
     }
 
-    /// The same place under another last name; without one, what holds it.
-    pub(super) fn called(self, name: &'p str) -> Self {
+    /// Replaces the last field name. An empty name yields the parent's path.
+    pub(super) fn with_name(self, name: &'p str) -> Self {
         Self { name, ..self }
     }
 
-    /// The key of the entry that this path ends in.
-    pub(super) fn entry(&self) -> &'p str {
-        if let Slot::Key(key) = self.slot { key } else { "" }
+    /// Returns the map key that this path ends in; empty if there is none.
+    pub(super) fn map_key(&self) -> &'p str {
+        if let Subscript::Key(key) = self.subscript { key } else { "" }
     }
 
     fn is_empty(&self) -> bool {
-        self.name.is_empty() && self.before.is_none_or(Path::is_empty)
+        self.name.is_empty() && self.parent.is_none_or(FieldPath::is_empty)
     }
 }
 
-impl fmt::Display for Path<'_> {
+impl fmt::Display for FieldPath<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if let Some(before) = self.before.filter(|before| !before.is_empty()) {
-            write!(f, "{before}{}", if self.name.is_empty() { "" } else { "." })?;
+        if let Some(parent) = self.parent.filter(|parent| !parent.is_empty()) {
+            write!(f, "{parent}{}", if self.name.is_empty() { "" } else { "." })?;
         }
-        match self.slot {
-            Slot::Whole => f.write_str(self.name),
-            Slot::Item(at) => write!(f, "{}[{at}]", self.name),
-            Slot::Key(key) => write!(f, "{}[{key}]", self.name),
+        match self.subscript {
+            Subscript::Absent => f.write_str(self.name),
+            Subscript::Index(at) => write!(f, "{}[{at}]", self.name),
+            Subscript::Key(key) => write!(f, "{}[{key}]", self.name),
         }
     }
 }
 
-impl From<Path<'_>> for String {
-    fn from(path: Path<'_>) -> Self {
+impl From<FieldPath<'_>> for String {
+    fn from(path: FieldPath<'_>) -> Self {
         path.to_string()
     }
 }
 
-impl From<&Path<'_>> for String {
-    fn from(path: &Path<'_>) -> Self {
+impl From<&FieldPath<'_>> for String {
+    fn from(path: &FieldPath<'_>) -> Self {
         path.to_string()
     }
 }

@@ -1,4 +1,4 @@
-//! Pods and pod templates.
+//! Validates pods and pod templates.
 
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
@@ -6,36 +6,40 @@ use std::sync::LazyLock;
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-use super::annotations::{annotations, kept, match_fields};
-use super::check::Check::{
-    Forbidden, Format, Known, MaxBytes, OneOf, Required, Text, Update, When, With, Within,
+use super::annotations::{
+    validate_annotations_match_fields, validate_annotations_update, validate_pod_annotations,
 };
-use super::container::{Pod, containers};
-use super::label_keys::label_keys;
-use super::requirements::{Owner, covers_containers, requirements};
-use super::volume::volumes;
+use super::check::Check::{
+    Forbidden, Format, InRange, MaxBytes, OneOf, OneOfIfSet, Required, StrictFormat, Update, When, With,
+};
+use super::container::{PodContext, validate_containers};
+use super::label_keys::validate_label_keys;
+use super::requirements::{
+    RequirementsScope, validate_pod_resource_consistency, validate_resource_requirements,
+};
+use super::volume::validate_volumes;
 use super::{
-    Check, Checks, Errors, Line, Path, Reach, SPEC, affinity, classes, each, formats, has, is_new, is_true,
-    names, number, pod_spec, pod_update, security, text, windows,
+    Check, Checks, ErrorList, FieldPath, FieldRule, SPEC, ValueExt, affinity, classes, each, formats, has,
+    is_new, is_true, names, number, pod_spec, pod_update, security, text, windows,
 };
 use crate::kinds::metadata;
 
-pub(super) const POD: &[Line] = &[
-    ("", With(pod)),
+pub(super) const POD: &[FieldRule] = &[
+    ("", With(validate_pod)),
     ("spec.volumes[].image.reference", Required("")),
-    ("", When(is_new, NEW)),
-    ("metadata.annotations", Update(kept)),
+    ("", When(is_new, ON_CREATE)),
+    ("metadata.annotations", Update(validate_annotations_update)),
     ("", Update(pod_update::pod_update)),
 ];
 
-const NEW: &[Line] = &[
+const ON_CREATE: &[FieldRule] = &[
     ("spec.ephemeralContainers", Forbidden("cannot be set on create")),
-    ("spec", When(|spec| has(spec, "schedulingGates"), &[("nodeName", GATED)])),
-    ("", With(match_fields)),
+    ("spec", When(|spec| has(spec, "schedulingGates"), &[("nodeName", FORBIDDEN_WHILE_GATED)])),
+    ("", With(validate_annotations_match_fields)),
 ];
-const GATED: Check = Forbidden("cannot be set until all schedulingGates have been cleared");
+const FORBIDDEN_WHILE_GATED: Check = Forbidden("cannot be set until all schedulingGates have been cleared");
 
-const OVERRIDE: &[Line] = &[
+const HOSTNAME_OVERRIDE: &[FieldRule] = &[
     (
         "",
         When(
@@ -51,7 +55,7 @@ const OVERRIDE: &[Line] = &[
         ),
     ),
     ("hostnameOverride", MaxBytes(64)),
-    ("hostnameOverride", Text(names::dns1123_subdomain)),
+    ("hostnameOverride", StrictFormat(names::dns1123_subdomain)),
 ];
 
 static POLICIES: LazyLock<Checks> = LazyLock::new(|| {
@@ -63,10 +67,10 @@ static POLICIES: LazyLock<Checks> = LazyLock::new(|| {
 
 static NAMES: LazyLock<Checks> = LazyLock::new(|| {
     Checks::new(&[
-        ("", When(|spec| has(spec, "hostnameOverride"), OVERRIDE)),
+        ("", When(|spec| has(spec, "hostnameOverride"), HOSTNAME_OVERRIDE)),
         ("serviceAccountName", Format(names::dns1123_subdomain)),
         ("nodeName", Format(names::dns1123_subdomain)),
-        ("activeDeadlineSeconds", Within(1, i32::MAX as i64)),
+        ("activeDeadlineSeconds", InRange(1, i32::MAX as i64)),
         ("hostname", Format(names::dns1123_label)),
         ("subdomain", Format(names::dns1123_label)),
     ])
@@ -74,96 +78,113 @@ static NAMES: LazyLock<Checks> = LazyLock::new(|| {
 
 static CLASSES: LazyLock<Checks> = LazyLock::new(|| {
     Checks::new(&[
-        ("hostAliases[].ip", Text(formats::ip)),
-        ("hostAliases[].hostnames[]", Text(names::dns1123_subdomain)),
+        ("hostAliases[].ip", StrictFormat(formats::ip)),
+        ("hostAliases[].hostnames[]", StrictFormat(names::dns1123_subdomain)),
         ("priorityClassName", Format(names::dns1123_subdomain)),
-        ("runtimeClassName", Text(names::dns1123_subdomain)),
-        ("preemptionPolicy", Known(&["PreemptLowerPriority", "Never"])),
-        ("overhead", With(classes::overhead)),
+        ("runtimeClassName", StrictFormat(names::dns1123_subdomain)),
+        ("preemptionPolicy", OneOfIfSet(&["PreemptLowerPriority", "Never"])),
+        ("overhead", With(classes::validate_overhead)),
     ])
 });
 
-fn pod(errors: &mut Errors, object: &Value, path: &Path<'_>) {
-    annotations(errors, object, &path.to("metadata.annotations"));
+fn validate_pod(errors: &mut ErrorList, object: &Value, path: &FieldPath<'_>) {
+    validate_pod_annotations(errors, object, &path.child("metadata.annotations"));
     match object.field("spec") {
-        Some(spec) => pod_spec(errors, spec, SPEC, &Scope { is_pod: true, claims: &[] }),
+        Some(spec) => validate_pod_spec(errors, spec, SPEC, &PodSpecContext { is_pod: true, claims: &[] }),
         None => errors.add(FieldError::required("spec.containers", "")),
     }
 }
 
-/// A template that is an object of its own.
-pub(super) fn lone_template(errors: &mut Errors, value: &Value, path: &Path<'_>) {
-    template(errors, value, path, &[]);
+/// Validates the template of a PodTemplate object.
+pub(super) fn validate_standalone_template(errors: &mut ErrorList, value: &Value, path: &FieldPath<'_>) {
+    validate_pod_template(errors, value, path, &[]);
 }
 
-/// A pod template: labels, annotations and specification. `claims`: volumes that its pods get besides their own.
-pub(super) fn template(errors: &mut Errors, template: &Value, path: &Path<'_>, claims: &[Value]) {
+/// Validates a pod template's labels, annotations and spec. `claims` are the extra volumes that its pods get
+/// from `volumeClaimTemplates`.
+pub(super) fn validate_pod_template(
+    errors: &mut ErrorList,
+    template: &Value,
+    path: &FieldPath<'_>,
+    claims: &[Value],
+) {
     let at = |pointer: &str| template.at(pointer);
-    errors.0.extend(metadata::labels(at("/metadata/labels"), &path.to("labels")));
-    errors.0.extend(metadata::annotations(at("/metadata/annotations"), &path.to("annotations")));
-    annotations(errors, template, &path.to("annotations"));
+    errors.0.extend(metadata::validate_labels(at("/metadata/labels"), &path.child("labels")));
+    errors.0.extend(metadata::validate_annotations(at("/metadata/annotations"), &path.child("annotations")));
+    validate_pod_annotations(errors, template, &path.child("annotations"));
     match template.field("spec") {
-        Some(spec) => pod_spec(errors, spec, &path.to("spec"), &Scope { is_pod: false, claims }),
-        None => errors.add(FieldError::required(path.to("spec.containers"), "")),
+        Some(spec) => {
+            validate_pod_spec(errors, spec, &path.child("spec"), &PodSpecContext { is_pod: false, claims })
+        }
+        None => errors.add(FieldError::required(path.child("spec.containers"), "")),
     }
     if has(&template["spec"], "ephemeralContainers") {
         let detail = "ephemeral containers not allowed in pod template";
-        errors.add(FieldError::forbidden(path.to("spec.ephemeralContainers"), detail));
+        errors.add(FieldError::forbidden(path.child("spec.ephemeralContainers"), detail));
     }
 }
 
-/// Whose specification it is.
-struct Scope<'v> {
-    /// A pod's, and not a template's.
+/// The context in which a pod spec is validated.
+struct PodSpecContext<'v> {
+    /// Whether the spec belongs to a pod rather than a template.
     is_pod: bool,
-    /// Volumes that are not in the specification.
+    /// The extra volumes from a StatefulSet's `volumeClaimTemplates`, which are not in the spec.
     claims: &'v [Value],
 }
 
-fn pod_spec(errors: &mut Errors, spec: &Value, path: &Path<'_>, scope: &Scope<'_>) {
-    let mut volumes = volumes(errors, spec, path);
-    volumes.extend(scope.claims.iter().map(|claim| (text(claim, "name"), claim)));
-    let pod = Pod {
+fn validate_pod_spec(
+    errors: &mut ErrorList,
+    spec: &Value,
+    path: &FieldPath<'_>,
+    context: &PodSpecContext<'_>,
+) {
+    let mut volumes = validate_volumes(errors, spec, path);
+    volumes.extend(context.claims.iter().map(|claim| (text(claim, "name"), claim)));
+    let pod = PodContext {
         volumes,
-        claims: resource_claims(errors, spec, path),
-        grace: number(spec, "terminationGracePeriodSeconds"),
+        claims: validate_resource_claims(errors, spec, path),
+        grace_period: number(spec, "terminationGracePeriodSeconds"),
         host_users: spec.field("hostUsers") != Some(&Value::Bool(false)),
-        is_pod: scope.is_pod,
+        is_pod: context.is_pod,
         restart_policy: text(spec, "restartPolicy"),
     };
-    containers(errors, spec, path, &pod);
+    validate_containers(errors, spec, path, &pod);
     if spec.at("/os/name").is_some_and(|name| name == "windows") && spec.field("resources").is_some() {
-        errors.add(FieldError::forbidden(path.to("resources"), "may not be set for a windows pod"));
+        errors.add(FieldError::forbidden(path.child("resources"), "may not be set for a windows pod"));
     } else if let Some(resources) = spec.field("resources") {
-        requirements(errors, resources, &path.to("resources"), &Owner::Pod);
-        covers_containers(errors, spec, &path.to("resources"));
+        validate_resource_requirements(errors, resources, &path.child("resources"), &RequirementsScope::Pod);
+        validate_pod_resource_consistency(errors, spec, &path.child("resources"));
     }
-    pod_spec::ports_on_host(errors, spec, path, scope.is_pod);
+    pod_spec::validate_host_network_ports(errors, spec, path, context.is_pod);
     POLICIES.apply(errors, spec, path);
-    errors.0.extend(metadata::labels(spec.field("nodeSelector"), &path.to("nodeSelector")));
-    security::pod(errors, spec, path);
-    affinity::affinity(errors, spec, path);
-    pod_spec::dns_config(errors, spec, path);
-    pod_spec::gates(errors, spec, path);
-    affinity::spread(errors, spec, path);
-    label_keys(errors, spec, path);
-    windows::host_process(errors, spec, path);
-    security::own_users(errors, spec, path);
+    errors.0.extend(metadata::validate_labels(spec.field("nodeSelector"), &path.child("nodeSelector")));
+    security::validate_pod_security_context(errors, spec, path);
+    affinity::validate_affinity(errors, spec, path);
+    pod_spec::validate_dns_config(errors, spec, path);
+    pod_spec::validate_pod_gates(errors, spec, path);
+    affinity::validate_topology_spread(errors, spec, path);
+    validate_label_keys(errors, spec, path);
+    windows::validate_host_process(errors, spec, path);
+    security::validate_host_users(errors, spec, path);
     NAMES.apply(errors, spec, path);
-    pod_spec::tolerations(errors, spec, path);
+    pod_spec::validate_tolerations(errors, spec, path);
     CLASSES.apply(errors, spec, path);
-    windows::system(errors, spec, path);
+    windows::validate_pod_os(errors, spec, path);
 }
 
-/// Claims for devices; answers their names.
-fn resource_claims<'v>(errors: &mut Errors, spec: &'v Value, path: &Path<'_>) -> BTreeSet<&'v str> {
+/// Validates a pod's `resourceClaims` and returns their names.
+fn validate_resource_claims<'v>(
+    errors: &mut ErrorList,
+    spec: &'v Value,
+    path: &FieldPath<'_>,
+) -> BTreeSet<&'v str> {
     let mut seen = BTreeSet::new();
     for (path, claim) in each(spec, path, "resourceClaims") {
         let name = text(claim, "name");
         if errors.required(claim, &path, "name") {
-            errors.format(&path, "name", name, names::dns1123_label);
+            errors.check_format(&path, "name", name, names::dns1123_label);
             if !seen.insert(name) {
-                errors.add(FieldError::duplicate(path.to("name"), name));
+                errors.add(FieldError::duplicate(path.child("name"), name));
             }
         }
         let sources = ["resourceClaimName", "resourceClaimTemplateName"];
@@ -177,7 +198,7 @@ fn resource_claims<'v>(errors: &mut Errors, spec: &'v Value, path: &Path<'_>) ->
             errors.add(FieldError::invalid_struct(path, &fields, claim, detail));
         }
         for source in sources.into_iter().filter(|source| claim.field(source).is_some()) {
-            errors.format(&path, source, text(claim, source), names::dns1123_subdomain);
+            errors.check_format(&path, source, text(claim, source), names::dns1123_subdomain);
         }
     }
     seen

@@ -1,67 +1,80 @@
-//! What node agents and schedulers say about pods.
+//! Validates the pod status that kubelets and schedulers write.
 //!
-//! A status that is refused leaves a pod showing an old one for good. So, unlike upstream, a pod may have several addresses of
-//! a family, and a container that had ended may be said to run again: node agents report what their runtime tells them.
+//! A rejected status update leaves the pod with a stale status permanently. So, unlike upstream, this accepts
+//! several pod IPs of one family, and a terminated container that is reported as running again: kubelets
+//! report whatever their container runtime returns.
 
 use std::collections::BTreeSet;
 
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-use super::check::Check::{AtLeast, Called, Format, Frozen, Like, Text, Unique, Update, When, With};
-use super::{Check, Errors, Line, Path, annotations, each, formats, has, items, names, security, text};
-use crate::kinds::rules::quality_of_service;
+use super::check::Check::{
+    AtLeast, ForbidChange, Format, Include, ReportAs, StrictFormat, Unique, Update, When, With,
+};
+use super::{
+    Check, ErrorList, FieldPath, FieldRule, annotations, each, formats, has, items, names, security, text,
+};
+use crate::kinds::rules::qos_class;
 
-const COUNTER: Check = AtLeast(0, "must be a non-negative integer");
-const USER: &[Line] = &[("user.linux.uid|gid|supplementalGroups[]", security::ID)];
+const NON_NEGATIVE: Check = AtLeast(0, "must be a non-negative integer");
+const CONTAINER_USER: &[FieldRule] = &[("user.linux.uid|gid|supplementalGroups[]", security::ID)];
 
-pub(super) const STATUS: &[Line] = &[
-    ("metadata.annotations", Update(annotations::kept)),
-    ("status.conditions[].type", Called("Type", &Text(names::label_key))),
-    ("status.conditions[].observedGeneration", COUNTER),
+pub(super) const STATUS: &[FieldRule] = &[
+    ("metadata.annotations", Update(annotations::validate_annotations_update)),
+    ("status.conditions[].type", ReportAs("Type", &StrictFormat(names::label_key))),
+    ("status.conditions[].observedGeneration", NON_NEGATIVE),
     ("status.nominatedNodeName", Format(names::dns1123_subdomain)),
-    ("", When(is_bound_and_nominated, &[("status.nominatedNodeName", BOUND)])),
-    ("status.observedGeneration", COUNTER),
-    ("", Update(class)),
-    ("", With(claims)),
+    ("", When(is_bound_and_nominated, &[("status.nominatedNodeName", FROZEN_WHEN_BOUND)])),
+    ("status.observedGeneration", NON_NEGATIVE),
+    ("", Update(validate_qos_class_update)),
+    ("", With(validate_claim_statuses)),
     ("status.resourceClaimStatuses", Unique("name")),
-    ("status.resourceClaimStatuses[].resourceClaimName", Called("name", &Text(names::dns1123_subdomain))),
-    ("status", With(host)),
-    ("status.podIPs[]|hostIPs[].ip", Called("", &Text(formats::ip))),
-    ("status.containerStatuses[]|initContainerStatuses[]|ephemeralContainerStatuses[]", Like(USER)),
+    (
+        "status.resourceClaimStatuses[].resourceClaimName",
+        ReportAs("name", &StrictFormat(names::dns1123_subdomain)),
+    ),
+    ("status", With(validate_host_ips)),
+    ("status.podIPs[]|hostIPs[].ip", ReportAs("", &StrictFormat(formats::ip))),
+    (
+        "status.containerStatuses[]|initContainerStatuses[]|ephemeralContainerStatuses[]",
+        Include(CONTAINER_USER),
+    ),
 ];
 
-const BOUND: Check = Frozen("may not be set on pods that are already bound to a node");
+const FROZEN_WHEN_BOUND: Check = ForbidChange("may not be set on pods that are already bound to a node");
 
 fn is_bound_and_nominated(pod: &Value) -> bool {
     has(&pod["spec"], "nodeName") && has(&pod["status"], "nominatedNodeName")
 }
 
-/// The class stays, unless it is corrected: to what the specification makes it, or by the node that has the pod's original.
-fn class(new: &Value, old: &Value) -> Vec<FieldError> {
-    let (mut errors, now, then) = (Errors::default(), &new["status"]["qosClass"], &old["status"]["qosClass"]);
-    if now != then
-        && now != quality_of_service(&new["spec"])
-        && !has(&new["metadata"]["annotations"], annotations::MIRROR)
+/// `qosClass` is immutable, unless the update sets the class computed from the spec, or the pod is a mirror pod.
+fn validate_qos_class_update(new: &Value, old: &Value) -> Vec<FieldError> {
+    let (mut errors, new_class, old_class) =
+        (ErrorList::default(), &new["status"]["qosClass"], &old["status"]["qosClass"]);
+    if new_class != old_class
+        && new_class != qos_class(&new["spec"])
+        && !has(&new["metadata"]["annotations"], annotations::MIRROR_POD_ANNOTATION)
     {
-        errors.immutable(now, then, &Path::new("status.qosClass"));
+        errors.immutable(new_class, old_class, &FieldPath::new("status.qosClass"));
     }
     errors.0
 }
 
-fn claims(errors: &mut Errors, pod: &Value, path: &Path<'_>) {
-    let known: BTreeSet<_> =
+fn validate_claim_statuses(errors: &mut ErrorList, pod: &Value, path: &FieldPath<'_>) {
+    let spec_claims: BTreeSet<_> =
         items(&pod["spec"], "resourceClaims").iter().map(|claim| text(claim, "name")).collect();
-    for (path, claim) in each(&pod["status"], &path.to("status"), "resourceClaimStatuses") {
-        let (name, why) = (text(claim, "name"), "must match the name of an entry in `spec.resourceClaims`");
-        errors.must(&path.to("name"), name, known.contains(name), why);
+    for (path, claim) in each(&pod["status"], &path.child("status"), "resourceClaimStatuses") {
+        let (name, detail) =
+            (text(claim, "name"), "must match the name of an entry in `spec.resourceClaims`");
+        errors.ensure(&path.child("name"), name, spec_claims.contains(name), detail);
     }
 }
 
-fn host(errors: &mut Errors, status: &Value, path: &Path<'_>) {
+fn validate_host_ips(errors: &mut ErrorList, status: &Value, path: &FieldPath<'_>) {
     let Some(first) = status["hostIPs"][0]["ip"].as_str() else { return };
-    errors.must(
-        &path.to("hostIPs[0].ip"),
+    errors.ensure(
+        &path.child("hostIPs[0].ip"),
         first,
         first == text(status, "hostIP"),
         "must be equal to `hostIP`",

@@ -1,33 +1,33 @@
-//! What an update of a pod may change.
+//! Validates pod updates, which may change only a few fields of the spec.
 
 use std::collections::BTreeSet;
 
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-use super::{Errors, SPEC, each, gated, items, number, text};
+use super::{ErrorList, SPEC, each, items, number, scheduling_gates, text};
 
 pub(super) fn pod_update(new: &Value, old: &Value) -> Vec<FieldError> {
-    let mut errors = Errors::default();
-    let (Some(now), Some(then)) = (new.get("spec"), old.get("spec")) else { return Vec::new() };
-    if now == then {
+    let mut errors = ErrorList::default();
+    let (Some(new_spec), Some(old_spec)) = (new.get("spec"), old.get("spec")) else { return Vec::new() };
+    if new_spec == old_spec {
         return Vec::new();
     }
     for key in ["containers", "initContainers"] {
         let count = |spec: &Value| spec.get(key).and_then(Value::as_array).map_or(0, Vec::len);
-        if count(now) != count(then) {
+        if count(new_spec) != count(old_spec) {
             let detail = "pod updates may not add or remove containers";
             errors.add(FieldError::forbidden(format!("spec.{key}"), detail));
             return errors.0;
         }
     }
-    deadline_update(&mut errors, now, then);
-    tolerations_update(&mut errors, now, then);
-    gates_update(&mut errors, now, then);
-    if !items(then, "schedulingGates").is_empty() {
-        gated::narrowed(&mut errors, now, then);
+    validate_deadline_update(&mut errors, new_spec, old_spec);
+    validate_tolerations_update(&mut errors, new_spec, old_spec);
+    validate_scheduling_gates_update(&mut errors, new_spec, old_spec);
+    if !items(old_spec, "schedulingGates").is_empty() {
+        scheduling_gates::validate_only_narrowed(&mut errors, new_spec, old_spec);
     }
-    if masked(now, then) != *then {
+    if mask_mutable_fields(new_spec, old_spec) != *old_spec {
         errors.add(FieldError::forbidden(
             "spec",
             "pod updates may not change fields other than `spec.containers[*].image`,`spec.initContainers[*].image`,\
@@ -38,10 +38,10 @@ pub(super) fn pod_update(new: &Value, old: &Value) -> Vec<FieldError> {
     errors.0
 }
 
-fn deadline_update(errors: &mut Errors, now: &Value, then: &Value) {
+fn validate_deadline_update(errors: &mut ErrorList, new_spec: &Value, old_spec: &Value) {
     const KEY: &str = "activeDeadlineSeconds";
-    let path = SPEC.to(KEY);
-    match (number(now, KEY), number(then, KEY)) {
+    let path = SPEC.child(KEY);
+    match (number(new_spec, KEY), number(old_spec, KEY)) {
         (None, Some(_)) => {
             let detail = "must not update from a positive integer to nil value";
             errors.add(FieldError::invalid(path, Value::Null, detail));
@@ -53,54 +53,55 @@ fn deadline_update(errors: &mut Errors, now: &Value, then: &Value) {
     }
 }
 
-fn tolerations_update(errors: &mut Errors, now: &Value, then: &Value) {
-    let now: BTreeSet<_> = items(now, "tolerations").iter().map(tolerated).collect();
-    if items(then, "tolerations").iter().any(|old| !now.contains(&tolerated(old))) {
+fn validate_tolerations_update(errors: &mut ErrorList, new_spec: &Value, old_spec: &Value) {
+    let new_spec: BTreeSet<_> = items(new_spec, "tolerations").iter().map(toleration_identity).collect();
+    if items(old_spec, "tolerations").iter().any(|old| !new_spec.contains(&toleration_identity(old))) {
         let detail = "existing toleration can not be modified except its tolerationSeconds";
         errors.add(FieldError::forbidden("spec.tolerations", detail));
     }
 }
 
-/// What may not change about a toleration: all but its seconds.
-pub(super) fn tolerated(toleration: &Value) -> [&str; 4] {
+/// Returns the immutable fields of a toleration: all except `tolerationSeconds`.
+pub(super) fn toleration_identity(toleration: &Value) -> [&str; 4] {
     ["key", "operator", "value", "effect"].map(|field| text(toleration, field))
 }
 
-fn gates_update(errors: &mut Errors, now: &Value, then: &Value) {
-    let known: BTreeSet<_> = items(then, "schedulingGates").iter().map(|gate| text(gate, "name")).collect();
-    for (path, gate) in each(now, SPEC, "schedulingGates") {
+fn validate_scheduling_gates_update(errors: &mut ErrorList, new_spec: &Value, old_spec: &Value) {
+    let old_gates: BTreeSet<_> =
+        items(old_spec, "schedulingGates").iter().map(|gate| text(gate, "name")).collect();
+    for (path, gate) in each(new_spec, SPEC, "schedulingGates") {
         let name = text(gate, "name");
-        if !known.contains(name) {
+        if !old_gates.contains(name) {
             let detail = format!("only deletion is allowed, but found new scheduling gate '{name}'");
-            errors.add(FieldError::forbidden(path.to("name"), detail));
+            errors.add(FieldError::forbidden(path.child("name"), detail));
         }
     }
 }
 
-/// The new specification with everything that may change set back.
-fn masked(now: &Value, then: &Value) -> Value {
-    let mut masked = now.clone();
+/// Returns the new spec with every mutable field reset to its old value.
+fn mask_mutable_fields(new_spec: &Value, old_spec: &Value) -> Value {
+    let mut masked = new_spec.clone();
     for key in ["containers", "initContainers"] {
         let containers = masked.get_mut(key).and_then(Value::as_array_mut).into_iter().flatten();
-        for (new, old) in containers.zip(items(then, key)) {
-            put(new, old, "image");
+        for (new, old) in containers.zip(items(old_spec, key)) {
+            restore_field(new, old, "image");
         }
     }
     for key in ["activeDeadlineSeconds", "schedulingGates", "tolerations"] {
-        put(&mut masked, then, key);
+        restore_field(&mut masked, old_spec, key);
     }
     let grace = "terminationGracePeriodSeconds";
-    if number(then, grace).is_some_and(|g| g < 0) && number(now, grace) == Some(1) {
-        put(&mut masked, then, grace);
+    if number(old_spec, grace).is_some_and(|g| g < 0) && number(new_spec, grace) == Some(1) {
+        restore_field(&mut masked, old_spec, grace);
     }
-    if !items(then, "schedulingGates").is_empty() {
-        gated::set_back(&mut masked, then);
+    if !items(old_spec, "schedulingGates").is_empty() {
+        scheduling_gates::mask_mutable_fields(&mut masked, old_spec);
     }
     masked
 }
 
-/// Sets a field back to what it was.
-pub(super) fn put(new: &mut Value, old: &Value, key: &str) {
+/// Restores the field `key` to its value in `old`, or removes the field if `old` lacks it.
+pub(super) fn restore_field(new: &mut Value, old: &Value, key: &str) {
     let Value::Object(map) = new else { return };
     match old.get(key) {
         Some(value) => map.insert(key.to_owned(), value.clone()),

@@ -1,53 +1,59 @@
-//! Probes and hooks of containers.
+//! Validates container probes and lifecycle hooks.
 
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-use super::{Errors, Path, Reach, each, formats, number, text};
+use super::{ErrorList, FieldPath, ValueExt, each, formats, number, text};
 
-/// What containers may have that run as long as their pod. `grace`: seconds that the pod has to end.
-pub(super) fn hooks_and_probes(errors: &mut Errors, container: &Value, path: &Path<'_>, grace: Option<i64>) {
+/// Validates the lifecycle hooks and probes of a long-running container. `grace` is the pod's termination
+/// grace period in seconds.
+pub(super) fn validate_hooks_and_probes(
+    errors: &mut ErrorList,
+    container: &Value,
+    path: &FieldPath<'_>,
+    grace: Option<i64>,
+) {
     for key in ["postStart", "preStop"] {
         if let Some(value) = container["lifecycle"].field(key) {
-            handler(errors, value, &path.to("lifecycle").to(key), grace);
+            validate_handler(errors, value, &path.child("lifecycle").child(key), grace);
         }
     }
     for key in ["livenessProbe", "readinessProbe", "startupProbe"] {
         if let Some(value) = container.field(key) {
-            probe(errors, value, &path.to(key), key == "readinessProbe");
+            validate_probe(errors, value, &path.child(key), key == "readinessProbe");
         }
     }
 }
 
-fn probe(errors: &mut Errors, probe: &Value, path: &Path<'_>, readiness: bool) {
-    handler(errors, probe, path, None);
+fn validate_probe(errors: &mut ErrorList, probe: &Value, path: &FieldPath<'_>, readiness: bool) {
+    validate_handler(errors, probe, path, None);
     for key in
         ["initialDelaySeconds", "timeoutSeconds", "periodSeconds", "successThreshold", "failureThreshold"]
     {
         errors.nonnegative(probe, path, key);
     }
     let grace = "terminationGracePeriodSeconds";
-    let mut refuse =
-        |key: &str, n: i64, detail: &str| errors.add(FieldError::invalid(path.to(key), n, detail));
+    let mut reject =
+        |key: &str, n: i64, detail: &str| errors.add(FieldError::invalid(path.child(key), n, detail));
     if let Some(seconds) = number(probe, grace) {
         if seconds <= 0 {
-            refuse(grace, seconds, "must be greater than 0");
+            reject(grace, seconds, "must be greater than 0");
         }
         if readiness {
-            refuse(grace, seconds, "must not be set for readinessProbes");
+            reject(grace, seconds, "must not be set for readinessProbes");
         }
     }
     if let Some(n) = number(probe, "successThreshold").filter(|n| !readiness && *n != 1) {
-        refuse("successThreshold", n, "must be 1");
+        reject("successThreshold", n, "must be 1");
     }
 }
 
-/// What a probe or a lifecycle hook does: exactly one thing.
-fn handler(errors: &mut Errors, handler: &Value, path: &Path<'_>, grace: Option<i64>) {
+/// Validates the handler of a probe or lifecycle hook, which must have exactly one action.
+fn validate_handler(errors: &mut ErrorList, handler: &Value, path: &FieldPath<'_>, grace: Option<i64>) {
     let mut found = false;
     for key in ["exec", "httpGet", "tcpSocket", "grpc", "sleep"] {
         let Some(action) = handler.field(key) else { continue };
-        let path = path.to(key);
+        let path = path.child(key);
         if found {
             errors.add(FieldError::forbidden(path, "may not specify more than 1 handler type"));
             continue;
@@ -55,17 +61,17 @@ fn handler(errors: &mut Errors, handler: &Value, path: &Path<'_>, grace: Option<
         found = true;
         match key {
             "exec" if action.field("command").and_then(Value::as_array).is_none_or(Vec::is_empty) => {
-                errors.add(FieldError::required(path.to("command"), ""));
+                errors.add(FieldError::required(path.child("command"), ""));
             }
             "exec" => {}
-            "sleep" => sleep(errors, action, &path, grace),
+            "sleep" => validate_sleep_action(errors, action, &path, grace),
             _ => {
                 if key == "httpGet" {
                     errors.required(action, &path, "path");
                 }
-                errors.port_or_name(action.field("port").unwrap_or(&Value::Null), &path.to("port"));
+                errors.check_port_or_name(action.field("port").unwrap_or(&Value::Null), &path.child("port"));
                 if key == "httpGet" {
-                    http(errors, action, &path);
+                    validate_http_get(errors, action, &path);
                 }
             }
         }
@@ -75,15 +81,15 @@ fn handler(errors: &mut Errors, handler: &Value, path: &Path<'_>, grace: Option<
     }
 }
 
-fn http(errors: &mut Errors, action: &Value, path: &Path<'_>) {
+fn validate_http_get(errors: &mut ErrorList, action: &Value, path: &FieldPath<'_>) {
     errors.one_of(action, path, "scheme", &["HTTP", "HTTPS"]);
     for (_, header) in each(action, path, "httpHeaders") {
         let name = text(header, "name");
-        errors.complaints(&path.to("httpHeaders"), name, formats::http_header(name));
+        errors.add_invalid(&path.child("httpHeaders"), name, formats::http_header(name));
     }
 }
 
-fn sleep(errors: &mut Errors, action: &Value, path: &Path<'_>, grace: Option<i64>) {
+fn validate_sleep_action(errors: &mut ErrorList, action: &Value, path: &FieldPath<'_>, grace: Option<i64>) {
     let seconds = number(action, "seconds").unwrap_or_default();
     if let Some(grace) = grace.filter(|grace| !(0..=*grace).contains(&seconds)) {
         let detail = format!("must be non-negative and less than terminationGracePeriodSeconds ({grace})");

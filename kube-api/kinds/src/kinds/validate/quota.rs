@@ -1,32 +1,32 @@
-//! Resource quotas.
+//! Validates `ResourceQuota` objects.
 
 use std::collections::BTreeSet;
 
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-use super::check::Check::{Like, Update, With};
-use super::resources::{is_quota, is_whole, resource_name};
-use super::{Errors, Line, Path, Reach, claim, text};
+use super::check::Check::{Include, Update, With};
+use super::resources::{is_integer_resource, is_standard_quota_resource, validate_resource_name};
+use super::{ErrorList, FieldPath, FieldRule, ValueExt, pvc, text};
 
-/// What counts pods, and what their containers ask for.
-const OF_PODS: [&str; 7] =
+/// Quota resources that track pods: their count, and their containers' requests and limits.
+const POD_RESOURCES: [&str; 7] =
     ["pods", "cpu", "memory", "limits.cpu", "limits.memory", "requests.cpu", "requests.memory"];
-const OF_CLAIMS: [&str; 2] = ["persistentvolumeclaims", "requests.storage"];
-/// Scopes that an object is in or is not, so that they have no values.
-const PLAIN: [&str; 5] =
+const PVC_RESOURCES: [&str; 2] = ["persistentvolumeclaims", "requests.storage"];
+/// Quota scopes that take no values: an object either matches the scope or does not.
+const VALUELESS_SCOPES: [&str; 5] =
     ["BestEffort", "NotBestEffort", "Terminating", "NotTerminating", "CrossNamespacePodAffinity"];
 
-pub(super) const QUOTA: &[Line] = &[
-    ("spec.hard[]", With(counted)),
-    ("spec", With(scopes)),
-    ("spec", With(selector)),
-    ("", Like(STATUS)),
-    ("", Update(same_scopes)),
+pub(super) const QUOTA: &[FieldRule] = &[
+    ("spec.hard[]", With(validate_quota_entry)),
+    ("spec", With(validate_scopes)),
+    ("spec", With(validate_scope_selector)),
+    ("", Include(STATUS)),
+    ("", Update(validate_scopes_unchanged)),
 ];
-pub(super) const STATUS: &[Line] = &[("status.hard[]|used[]", With(counted))];
+pub(super) const STATUS: &[FieldRule] = &[("status.hard[]|used[]", With(validate_quota_entry))];
 
-fn same_scopes(new: &Value, old: &Value) -> Vec<FieldError> {
+fn validate_scopes_unchanged(new: &Value, old: &Value) -> Vec<FieldError> {
     let scopes = |object: &Value| -> BTreeSet<String> {
         let scopes = object.at("/spec/scopes").and_then(Value::as_array).into_iter().flatten();
         scopes.filter_map(|scope| scope.as_str().map(str::to_owned)).collect()
@@ -38,41 +38,53 @@ fn same_scopes(new: &Value, old: &Value) -> Vec<FieldError> {
     vec![FieldError::invalid("spec.scopes", value, "field is immutable")]
 }
 
-fn counted(errors: &mut Errors, value: &Value, path: &Path<'_>) {
-    let name = path.entry();
-    resource_name(errors, name, path);
-    errors.must(path, name, name.contains('/') || is_quota(name), "must be a standard resource for quota");
-    amount(errors, name, value, path);
+fn validate_quota_entry(errors: &mut ErrorList, value: &Value, path: &FieldPath<'_>) {
+    let name = path.map_key();
+    validate_resource_name(errors, name, path);
+    errors.ensure(
+        path,
+        name,
+        name.contains('/') || is_standard_quota_resource(name),
+        "must be a standard resource for quota",
+    );
+    validate_resource_quantity(errors, name, value, path);
 }
 
-/// An amount that there can be of a resource.
-pub(super) fn amount(errors: &mut Errors, name: &str, value: &Value, path: &Path<'_>) {
-    let Some(amount) = claim::amount(Some(value)) else { return };
-    errors.must(path, value, amount.nanos() >= 0, "must be greater than or equal to 0");
-    errors.must(path, value, !amount.is_fractional() || !is_whole(name), "must be an integer");
+/// Validates a resource quantity: non-negative, and an integer for countable resources.
+pub(super) fn validate_resource_quantity(
+    errors: &mut ErrorList,
+    name: &str,
+    value: &Value,
+    path: &FieldPath<'_>,
+) {
+    let Some(amount) = pvc::parse_quantity(Some(value)) else { return };
+    errors.ensure(path, value, amount.nanos() >= 0, "must be greater than or equal to 0");
+    errors.ensure(path, value, !amount.is_fractional() || !is_integer_resource(name), "must be an integer");
 }
 
 fn is_scope(scope: &str) -> bool {
-    PLAIN.contains(&scope) || matches!(scope, "PriorityClass" | "VolumeAttributesClass")
+    VALUELESS_SCOPES.contains(&scope) || matches!(scope, "PriorityClass" | "VolumeAttributesClass")
 }
 
-/// Whether a scope tells apart objects that the resource counts.
-fn applies(scope: &str, resource: &str) -> bool {
+/// Returns whether a quota scope is valid for a resource.
+fn is_scope_valid_for_resource(scope: &str, resource: &str) -> bool {
     match scope {
         "BestEffort" => resource == "pods",
-        "VolumeAttributesClass" => OF_CLAIMS.contains(&resource),
-        scope if is_scope(scope) => OF_PODS.contains(&resource),
+        "VolumeAttributesClass" => PVC_RESOURCES.contains(&resource),
+        scope if is_scope(scope) => POD_RESOURCES.contains(&resource),
         _ => true,
     }
 }
 
-/// How many of a quota's resources a scope does not apply to.
-fn beside(spec: &Value, scope: &str) -> usize {
+/// Counts the resources in `spec.hard` for which `scope` is not valid.
+fn count_unsupported_resources(spec: &Value, scope: &str) -> usize {
     let names = spec.get("hard").and_then(Value::as_object).into_iter().flatten();
-    names.filter(|(name, _)| is_quota(name) && !applies(scope, name)).count()
+    names
+        .filter(|(name, _)| is_standard_quota_resource(name) && !is_scope_valid_for_resource(scope, name))
+        .count()
 }
 
-fn conflicts(errors: &mut Errors, scopes: &[&str], path: &Path<'_>, value: &Value) {
+fn validate_scope_conflicts(errors: &mut ErrorList, scopes: &[&str], path: &FieldPath<'_>, value: &Value) {
     for pair in [["BestEffort", "NotBestEffort"], ["NotTerminating", "Terminating"]] {
         if pair.iter().all(|scope| scopes.contains(scope)) {
             errors.add(FieldError::invalid(path, value.clone(), "conflicting scopes"));
@@ -80,61 +92,61 @@ fn conflicts(errors: &mut Errors, scopes: &[&str], path: &Path<'_>, value: &Valu
     }
 }
 
-fn scopes(errors: &mut Errors, spec: &Value, path: &Path<'_>) {
+fn validate_scopes(errors: &mut ErrorList, spec: &Value, path: &FieldPath<'_>) {
     let value = spec.get("scopes").unwrap_or(&Value::Null);
     let scopes: Vec<_> = value.as_array().into_iter().flatten().filter_map(Value::as_str).collect();
     for scope in &scopes {
         if !is_scope(scope) {
             errors.add(FieldError::invalid("spec.scopes", value.clone(), "unsupported scope"));
         }
-        for _ in 0..beside(spec, scope) {
+        for _ in 0..count_unsupported_resources(spec, scope) {
             let detail = "unsupported scope applied to resource";
             errors.add(FieldError::invalid("spec.scopes", value.clone(), detail));
         }
     }
-    conflicts(errors, &scopes, &path.to("scopes"), value);
+    validate_scope_conflicts(errors, &scopes, &path.child("scopes"), value);
 }
 
-/// The paths are upstream's, which do not say which of the expressions is meant.
-fn selector(errors: &mut Errors, spec: &Value, path: &Path<'_>) {
+/// Validates `scopeSelector`. As upstream, error paths omit the index of the expression.
+fn validate_scope_selector(errors: &mut ErrorList, spec: &Value, path: &FieldPath<'_>) {
     let Some(selector) = spec.get("scopeSelector") else { return };
-    let path = &path.to("scopeSelector.matchExpressions");
+    let path = &path.child("scopeSelector.matchExpressions");
     let mut scopes = Vec::new();
     for expression in selector.get("matchExpressions").and_then(Value::as_array).into_iter().flatten() {
         let scope = text(expression, "scopeName");
         if !is_scope(scope) {
-            errors.add(FieldError::invalid(path.to("scopeName"), scope, "unsupported scope"));
+            errors.add(FieldError::invalid(path.child("scopeName"), scope, "unsupported scope"));
         }
-        for _ in 0..beside(spec, scope) {
+        for _ in 0..count_unsupported_resources(spec, scope) {
             let detail = "unsupported scope applied to resource";
             errors.add(FieldError::invalid(path, selector.clone(), detail));
         }
-        operator(errors, expression, path);
+        validate_scope_operator(errors, expression, path);
         scopes.push(scope);
     }
-    conflicts(errors, &scopes, path, spec.get("scopes").unwrap_or(&Value::Null));
+    validate_scope_conflicts(errors, &scopes, path, spec.get("scopes").unwrap_or(&Value::Null));
 }
 
-fn operator(errors: &mut Errors, expression: &Value, path: &Path<'_>) {
+fn validate_scope_operator(errors: &mut ErrorList, expression: &Value, path: &FieldPath<'_>) {
     let operator = text(expression, "operator");
-    if PLAIN.contains(&text(expression, "scopeName")) && operator != "Exists" {
+    if VALUELESS_SCOPES.contains(&text(expression, "scopeName")) && operator != "Exists" {
         let detail = "must be 'Exists' when scope is any of ResourceQuotaScopeTerminating, ResourceQuotaScopeNotTerminating, ResourceQuotaScopeBestEffort, ResourceQuotaScopeNotBestEffort or ResourceQuotaScopeCrossNamespacePodAffinity";
-        errors.add(FieldError::invalid(path.to("operator"), operator, detail));
+        errors.add(FieldError::invalid(path.child("operator"), operator, detail));
     }
     let values = expression.get("values").filter(|values| values.as_array().is_some_and(|v| !v.is_empty()));
     match (operator, values) {
         ("In" | "NotIn", None) => {
             let detail = "must be at least one value when `operator` is 'In' or 'NotIn' for scope selector";
-            errors.add(FieldError::required(path.to("values"), detail));
+            errors.add(FieldError::required(path.child("values"), detail));
         }
         ("Exists" | "DoesNotExist", Some(values)) => {
             let detail = "must be no value when `operator` is 'Exist' or 'DoesNotExist' for scope selector";
-            errors.add(FieldError::invalid(path.to("values"), values.clone(), detail));
+            errors.add(FieldError::invalid(path.child("values"), values.clone(), detail));
         }
         ("In" | "NotIn" | "Exists" | "DoesNotExist", _) => {}
         _ => {
             let detail = "not a valid selector operator";
-            errors.add(FieldError::invalid(path.to("operator"), operator, detail));
+            errors.add(FieldError::invalid(path.child("operator"), operator, detail));
         }
     }
 }

@@ -1,9 +1,9 @@
-//! What an update may leave as it is.
+//! Validation ratcheting: an update may keep invalid values that it does not change.
 //!
-//! Checks become stricter, and what was stored before stays. An update of such an object would be refused for a field that it
-//! does not touch, and not even a finalizer could be removed, so that the object could never be deleted. So only those
-//! complaints count that there are more of than before: of the same kind, about the same value in the same field, wherever
-//! in its list the element stands.
+//! Validation gets stricter over time, while stored objects stay as they are. Without ratcheting, an update
+//! would be rejected for a field that it does not touch. Even removing a finalizer would fail, so the object
+//! could never be deleted. Therefore only errors in excess of the old object's count. Two errors match if
+//! they have the same type, field and value, regardless of list indices.
 
 use std::collections::HashMap;
 
@@ -13,58 +13,58 @@ use serde_json::Value;
 use crate::kinds::Kind;
 
 impl Kind {
-    /// What is wrong with `new` as it stands, less what was wrong with `old` already.
-    pub(in crate::kinds) fn new_complaints(&self, new: &Value, old: &Value) -> Vec<FieldError> {
+    /// Returns the validation errors of `new`, minus those that `old` already had.
+    pub(in crate::kinds) fn validate_with_ratcheting(&self, new: &Value, old: &Value) -> Vec<FieldError> {
         if let Some(errors) = self.strategy.validate_ratcheting(new, old) {
             return errors;
         }
         if self.strategy.validate(new).is_empty() {
             return Vec::new();
         }
-        // Both as if they had come today: what was stored may lack defaults.
-        let today = |object: &Value| {
+        // Default both objects first: the stored object may lack newer defaults.
+        let default_and_validate = |object: &Value| {
             let mut object = object.clone();
             self.default(&mut object);
-            let complaints = self.strategy.validate(&object);
-            (object, complaints)
+            let errors = self.strategy.validate(&object);
+            (object, errors)
         };
-        let ((new, found), (old, known)) = (today(new), today(old));
-        beyond((&new, found), (&old, known))
+        let ((new, new_errors), (old, old_errors)) = (default_and_validate(new), default_and_validate(old));
+        subtract_existing_errors((&new, new_errors), (&old, old_errors))
     }
 }
 
-/// The complaints about a new object, less those about the old one.
-pub(super) fn beyond(
+/// Removes from the new object's errors those that the old object had too.
+pub(super) fn subtract_existing_errors(
     (new, mut found): (&Value, Vec<FieldError>),
     (old, known): (&Value, Vec<FieldError>),
 ) -> Vec<FieldError> {
-    let mut before: HashMap<_, Vec<FieldError>> = HashMap::new();
-    known.into_iter().for_each(|error| before.entry(complaint(&error)).or_default().push(error));
+    let mut old_by_key: HashMap<_, Vec<FieldError>> = HashMap::new();
+    known.into_iter().for_each(|error| old_by_key.entry(error_key(&error)).or_default().push(error));
     found.retain(|error| {
-        let Some(alike) = before.get_mut(&complaint(error)) else { return true };
-        let known = alike.iter().position(|known| unchanged(new, error, old, known));
-        known.map(|at| alike.swap_remove(at)).is_none()
+        let Some(same_key) = old_by_key.get_mut(&error_key(error)) else { return true };
+        let known = same_key.iter().position(|known| is_value_unchanged(new, error, old, known));
+        known.map(|at| same_key.swap_remove(at)).is_none()
     });
     found
 }
 
-/// What an error says, wherever in its lists the element stands.
-fn complaint(error: &FieldError) -> (FieldErrorKind, String) {
-    let names: Vec<_> = steps(&error.path).filter(|step| !is_index(step)).collect();
+/// Returns a key that identifies an error regardless of list indices.
+fn error_key(error: &FieldError) -> (FieldErrorKind, String) {
+    let names: Vec<_> = path_segments(&error.path).filter(|step| !is_index(step)).collect();
     (error.kind, format!("{names:?} {:?} {}", error.value, error.detail))
 }
 
-/// Complaints that do not show the value are the same only if it is.
-fn unchanged(new: &Value, now: &FieldError, old: &Value, before: &FieldError) -> bool {
-    now.value.is_some() || at(new, &now.path) == at(old, &before.path)
+/// Errors that omit the field's value match only if that value is unchanged.
+fn is_value_unchanged(new: &Value, new_error: &FieldError, old: &Value, old_error: &FieldError) -> bool {
+    new_error.value.is_some() || value_at(new, &new_error.path) == value_at(old, &old_error.path)
 }
 
 fn is_index(step: &str) -> bool {
     step.bytes().all(|b| b.is_ascii_digit())
 }
 
-/// The parts of `spec.list[0].map[a.b/c]`: names, places and keys.
-fn steps(path: &str) -> impl Iterator<Item = &str> {
+/// Splits a path such as `spec.list[0].map[a.b/c]` into field names, indices and map keys.
+fn path_segments(path: &str) -> impl Iterator<Item = &str> {
     let mut rest = path;
     std::iter::from_fn(move || {
         rest = rest.trim_start_matches('.');
@@ -77,8 +77,8 @@ fn steps(path: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-fn at<'v>(object: &'v Value, path: &str) -> Option<&'v Value> {
-    steps(path).try_fold(object, |value, step| match value {
+fn value_at<'v>(object: &'v Value, path: &str) -> Option<&'v Value> {
+    path_segments(path).try_fold(object, |value, step| match value {
         Value::Array(list) => list.get(step.parse::<usize>().ok()?),
         value => value.get(step),
     })
@@ -91,8 +91,8 @@ mod tests {
     use super::*;
     use crate::kinds::Kinds;
 
-    /// Stored before sysctls and resources of volumes were checked.
-    fn stored() -> Value {
+    /// A pod that was stored before its sysctls and volumes were validated, and is invalid today.
+    fn invalid_stored_pod() -> Value {
         let container = json!({"name": "a", "image": "i", "imagePullPolicy": "Always", "volumeMounts": [{"name": "v", "mountPath": "/v"}]});
         let sysctls = json!([{"name": "net.core.somaxconn", "value": "1"}]);
         let spec = json!({
@@ -103,22 +103,23 @@ mod tests {
     }
 
     #[track_caller]
-    fn check(edit: impl Fn(&mut Value), complaints: &[&str]) {
+    fn check(edit: impl Fn(&mut Value), errors: &[&str]) {
         let kind = Kinds::builtin().find("", "v1", "pods").unwrap();
-        assert!(kind.validate(&stored()).len() > 1, "the object is one that is refused today");
-        let mut new = stored();
+        assert!(kind.validate(&invalid_stored_pod()).len() > 1, "the object is one that is refused today");
+        let mut new = invalid_stored_pod();
         edit(&mut new);
         kind.default(&mut new);
-        kind.prepare_update(&mut new, &stored());
-        let found: Vec<_> = kind.validate_update(&new, &stored()).iter().map(ToString::to_string).collect();
-        assert_eq!(found.len(), complaints.len(), "{found:?}");
-        for (found, expected) in found.iter().zip(complaints) {
+        kind.prepare_update(&mut new, &invalid_stored_pod());
+        let found: Vec<_> =
+            kind.validate_update(&new, &invalid_stored_pod()).iter().map(ToString::to_string).collect();
+        assert_eq!(found.len(), errors.len(), "{found:?}");
+        for (found, expected) in found.iter().zip(errors) {
             assert!(found.starts_with(expected), "{found}");
         }
     }
 
     #[test]
-    fn what_was_stored_never_locks_itself_up() {
+    fn ratcheting_allows_updates_of_invalid_stored_object() {
         check(|_| (), &[]);
         check(|pod| _ = pod["metadata"].as_object_mut().unwrap().remove("finalizers"), &[]);
         check(|pod| pod["spec"]["containers"][0]["image"] = "j".into(), &[]);
@@ -126,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_changed_must_be_right() {
+    fn ratcheting_validates_changed_fields() {
         check(
             |pod| pod["spec"]["securityContext"]["sysctls"][0]["name"] = "net.core.rmem_max".into(),
             &[
@@ -141,9 +142,9 @@ mod tests {
     }
 
     #[test]
-    fn paths_lead_to_values() {
+    fn field_paths_resolve_to_values() {
         let object = json!({"a": [{"b": {"c.d/e": 1}}], "f": 2});
-        assert_eq!(at(&object, "a[0].b[c.d/e]"), Some(&json!(1)));
-        assert_eq!((at(&object, "f"), at(&object, "a[1].b")), (Some(&json!(2)), None));
+        assert_eq!(value_at(&object, "a[0].b[c.d/e]"), Some(&json!(1)));
+        assert_eq!((value_at(&object, "f"), value_at(&object, "a[1].b")), (Some(&json!(2)), None));
     }
 }

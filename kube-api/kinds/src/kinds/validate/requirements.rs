@@ -1,52 +1,62 @@
-//! What containers and whole pods ask for and may have.
+//! Validates resource requests and limits of containers and pods.
 
 use std::collections::BTreeSet;
 
 use serde_json::{Map, Value};
 
-use super::resources::{CONTAINER, container_resource_name, is_native, is_whole, resource_name};
-use super::{Errors, Path, Reach, each, names, text};
+use super::resources::{
+    CONTAINER_RESOURCES, is_integer_resource, is_native, validate_container_resource_name,
+    validate_resource_name,
+};
+use super::{ErrorList, FieldPath, ValueExt, each, names, text};
 use kube_api_schema::field::FieldError;
 use kube_api_values::quantity::Quantity;
 use kube_api_values::totals::of_containers;
 
-/// Whose requirements they are.
-pub(super) enum Owner<'a> {
-    /// A container's of a pod with these claims for devices.
+/// Whether resource requirements are container-level or pod-level.
+pub(super) enum RequirementsScope<'a> {
+    /// Container-level, with the names in the pod's `resourceClaims`.
     Container(&'a BTreeSet<&'a str>),
-    /// A whole pod's.
+    /// Pod-level (`spec.resources`).
     Pod,
 }
 
-/// Resources that whole pods can have, besides huge pages.
-const OF_PODS: [&str; 2] = ["cpu", "memory"];
+/// The resources allowed at pod level, besides huge pages.
+const POD_LEVEL_RESOURCES: [&str; 2] = ["cpu", "memory"];
 
-pub(super) fn requirements(errors: &mut Errors, resources: &Value, path: &Path<'_>, owner: &Owner<'_>) {
+pub(super) fn validate_resource_requirements(
+    errors: &mut ErrorList,
+    resources: &Value,
+    path: &FieldPath<'_>,
+    scope: &RequirementsScope<'_>,
+) {
     let list = |name: &str| resources.field(name).and_then(Value::as_object).filter(|list| !list.is_empty());
     let (limits, requests) = (list("limits"), list("requests"));
     for (key, list) in [("limits", limits), ("requests", requests)] {
         for (name, amount) in list.into_iter().flatten() {
-            resource(errors, name, amount, &path.to(key).key(name), owner);
+            validate_resource(errors, name, amount, &path.child(key).key(name), scope);
             if key == "requests" {
-                within(errors, name, amount, limits, path);
+                validate_request_within_limit(errors, name, amount, limits, path);
             }
         }
     }
     let names = || limits.into_iter().chain(requests).flat_map(Map::keys);
-    if names().any(|name| is_huge(name)) && !names().any(|name| OF_PODS.contains(&name.as_str())) {
+    if names().any(|name| is_huge_page_resource(name))
+        && !names().any(|name| POD_LEVEL_RESOURCES.contains(&name.as_str()))
+    {
         errors.add(FieldError::forbidden(path, "HugePages require cpu or memory"));
     }
-    match owner {
-        Owner::Container(claims) => devices(errors, resources, path, claims),
-        Owner::Pod if resources.field("claims").is_some() => {
+    match scope {
+        RequirementsScope::Container(claims) => validate_container_claims(errors, resources, path, claims),
+        RequirementsScope::Pod if resources.field("claims").is_some() => {
             let detail = "claims may not be set for Resources at pod-level";
-            errors.add(FieldError::forbidden(path.to("claims"), detail));
+            errors.add(FieldError::forbidden(path.child("claims"), detail));
         }
-        Owner::Pod => {}
+        RequirementsScope::Pod => {}
     }
 }
 
-fn is_huge(name: &str) -> bool {
+fn is_huge_page_resource(name: &str) -> bool {
     name.starts_with("hugepages-")
 }
 
@@ -54,18 +64,24 @@ fn quantity(value: &Value) -> Option<Quantity> {
     value.as_str()?.parse().ok()
 }
 
-/// A resource that there is, and an amount that there can be of it.
-fn resource(errors: &mut Errors, name: &str, value: &Value, path: &Path<'_>, owner: &Owner<'_>) {
-    match owner {
-        // Nearly every name is one of these.
-        Owner::Container(_) if CONTAINER.contains(&name) => {}
-        Owner::Container(_) => container_resource_name(errors, name, path),
-        Owner::Pod if OF_PODS.contains(&name) || is_huge(name) => {}
-        Owner::Pod => {
+/// Validates one resource name and its quantity.
+fn validate_resource(
+    errors: &mut ErrorList,
+    name: &str,
+    value: &Value,
+    path: &FieldPath<'_>,
+    scope: &RequirementsScope<'_>,
+) {
+    match scope {
+        // Fast path: nearly every name is a standard container resource.
+        RequirementsScope::Container(_) if CONTAINER_RESOURCES.contains(&name) => {}
+        RequirementsScope::Container(_) => validate_container_resource_name(errors, name, path),
+        RequirementsScope::Pod if POD_LEVEL_RESOURCES.contains(&name) || is_huge_page_resource(name) => {}
+        RequirementsScope::Pod => {
             let before = errors.0.len();
-            resource_name(errors, name, path);
+            validate_resource_name(errors, name, path);
             if errors.0.len() == before {
-                errors.supported(path, name, &["cpu", "hugepages-", "memory"]);
+                errors.check_supported(path, name, &["cpu", "hugepages-", "memory"]);
             }
         }
     }
@@ -74,7 +90,7 @@ fn resource(errors: &mut Errors, name: &str, value: &Value, path: &Path<'_>, own
         let detail = "must be greater than or equal to 0";
         errors.add(FieldError::invalid(path, amount.to_string(), detail));
     }
-    if amount.is_fractional() && is_whole(name) {
+    if amount.is_fractional() && is_integer_resource(name) {
         errors.add(FieldError::invalid(path, amount.to_string(), "must be an integer"));
     }
     let page = name.strip_prefix("hugepages-").and_then(|size| size.parse::<Quantity>().ok());
@@ -84,34 +100,43 @@ fn resource(errors: &mut Errors, name: &str, value: &Value, path: &Path<'_>, own
     }
 }
 
-/// No more is asked for than there may be; of what cannot be shared it is the same.
-fn within(
-    errors: &mut Errors,
+/// A request must not exceed its limit, and must equal the limit if the resource cannot be overcommitted.
+fn validate_request_within_limit(
+    errors: &mut ErrorList,
     name: &str,
     value: &Value,
     limits: Option<&Map<String, Value>>,
-    path: &Path<'_>,
+    path: &FieldPath<'_>,
 ) {
-    let exact = !is_native(name) || is_huge(name);
-    let Some(asked) = quantity(value) else { return };
-    let how = match limits.and_then(|limits| limits.get(name)).map(quantity) {
-        Some(Some(limit)) if exact && asked != limit => format!("equal to {name} limit of {limit}"),
-        Some(Some(limit)) if asked > limit => format!("less than or equal to {name} limit of {limit}"),
+    let exact = !is_native(name) || is_huge_page_resource(name);
+    let Some(request) = quantity(value) else { return };
+    let relation = match limits.and_then(|limits| limits.get(name)).map(quantity) {
+        Some(Some(limit)) if exact && request != limit => format!("equal to {name} limit of {limit}"),
+        Some(Some(limit)) if request > limit => format!("less than or equal to {name} limit of {limit}"),
         None if exact => {
             let detail = "Limit must be set for non overcommitable resources";
-            errors.add(FieldError::required(path.to("limits"), detail));
+            errors.add(FieldError::required(path.child("limits"), detail));
             return;
         }
         _ => return,
     };
-    errors.add(FieldError::invalid(path.to("requests"), asked.to_string(), format!("must be {how}")));
+    errors.add(FieldError::invalid(
+        path.child("requests"),
+        request.to_string(),
+        format!("must be {relation}"),
+    ));
 }
 
-/// More names than pods have are not listed, since every complaint lists them.
-const LISTED: usize = 16;
+/// The maximum number of claim names in an error message. Every error repeats the list, so it is bounded.
+const MAX_LISTED_CLAIMS: usize = 16;
 
-/// Claims that the container uses; each, or each request of it, once.
-fn devices(errors: &mut Errors, resources: &Value, path: &Path<'_>, claims: &BTreeSet<&str>) {
+/// Validates a container's resource claims. Each claim, or each request of a claim, may appear only once.
+fn validate_container_claims(
+    errors: &mut ErrorList,
+    resources: &Value,
+    path: &FieldPath<'_>,
+    claims: &BTreeSet<&str>,
+) {
     let mut used: BTreeSet<(&str, &str)> = BTreeSet::new();
     for (path, claim) in each(resources, path, "claims") {
         let (name, request) = (text(claim, "name"), text(claim, "request"));
@@ -120,7 +145,7 @@ fn devices(errors: &mut Errors, resources: &Value, path: &Path<'_>, claims: &BTr
             continue;
         }
         if !request.is_empty() {
-            errors.format(&path, "request", request, names::dns1123_label);
+            errors.check_format(&path, "request", request, names::dns1123_label);
         }
         let whole = used.contains(&(name, ""));
         let part = used.range((name, "")..).next().is_some_and(|(other, _)| *other == name);
@@ -132,7 +157,7 @@ fn devices(errors: &mut Errors, resources: &Value, path: &Path<'_>, claims: &BTr
         used.insert((name, request));
         if !claims.contains(name) {
             let mut error = FieldError::not_found(path, name);
-            let listed = claims.iter().copied().filter(|claim| claim.len() < 64).take(LISTED);
+            let listed = claims.iter().copied().filter(|claim| claim.len() < 64).take(MAX_LISTED_CLAIMS);
             let listed = listed.collect::<Vec<_>>().join(", ");
             let known = if claims.is_empty() { " which is empty".to_owned() } else { format!(": {listed}") };
             error.detail = format!("must be one of the names in pod.spec.resourceClaims{known}");
@@ -141,25 +166,30 @@ fn devices(errors: &mut Errors, resources: &Value, path: &Path<'_>, claims: &BTr
     }
 }
 
-/// What a pod has as a whole is enough for its containers.
-pub(super) fn covers_containers(errors: &mut Errors, spec: &Value, path: &Path<'_>) {
-    let whole = |list: &str, name: &str| quantity(&spec["resources"][list][name]);
+/// Checks that pod-level resources cover those of the pod's containers.
+pub(super) fn validate_pod_resource_consistency(errors: &mut ErrorList, spec: &Value, path: &FieldPath<'_>) {
+    let pod_quantity = |list: &str, name: &str| quantity(&spec["resources"][list][name]);
     for list in ["requests", "limits"] {
-        for (name, sum) in
-            of_containers(spec, list).into_iter().filter(|(name, _)| list == "requests" || is_huge(name))
+        for (name, sum) in of_containers(spec, list)
+            .into_iter()
+            .filter(|(name, _)| list == "requests" || is_huge_page_resource(name))
         {
-            let Some(own) = whole(list, &name).filter(|own| *own < sum) else { continue };
-            let why = format!("must be greater than or equal to aggregate container {list} of {sum}");
-            errors.add(FieldError::invalid(path.to(list).key(&name), own.to_string(), why));
+            let Some(pod_level) = pod_quantity(list, &name).filter(|pod_level| *pod_level < sum) else {
+                continue;
+            };
+            let detail = format!("must be greater than or equal to aggregate container {list} of {sum}");
+            errors.add(FieldError::invalid(path.child(list).key(&name), pod_level.to_string(), detail));
         }
     }
     for (path, container) in each(spec, path, "containers") {
         for (name, limit) in container["resources"]["limits"].as_object().into_iter().flatten() {
-            let Some(own) = whole("limits", name).filter(|own| Some(*own) < quantity(limit)) else {
+            let Some(pod_level) =
+                pod_quantity("limits", name).filter(|pod_level| Some(*pod_level) < quantity(limit))
+            else {
                 continue;
             };
-            let why = format!("must be less than or equal to pod limits of {own}");
-            errors.add(FieldError::invalid(format!("{path}[{name}].limits"), limit.clone(), why));
+            let detail = format!("must be less than or equal to pod limits of {pod_level}");
+            errors.add(FieldError::invalid(format!("{path}[{name}].limits"), limit.clone(), detail));
         }
     }
 }

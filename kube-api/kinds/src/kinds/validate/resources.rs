@@ -1,4 +1,4 @@
-//! Names of resources, and limit ranges.
+//! Validates resource names and `LimitRange` objects.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,11 +6,11 @@ use kube_api_schema::field::FieldError;
 use kube_api_values::quantity::Quantity;
 use serde_json::Value;
 
-use super::{Errors, Path, Reach, SPEC, each, names, text};
+use super::{ErrorList, FieldPath, SPEC, ValueExt, each, names, text};
 
-pub(super) const CONTAINER: [&str; 3] = ["cpu", "memory", "ephemeral-storage"];
-/// What is counted per namespace, in whole numbers.
-const COUNTED: [&str; 9] = [
+pub(super) const CONTAINER_RESOURCES: [&str; 3] = ["cpu", "memory", "ephemeral-storage"];
+/// Object count quota resources, whose quantities are integers.
+const OBJECT_COUNT_RESOURCES: [&str; 9] = [
     "pods",
     "resourcequotas",
     "services",
@@ -21,7 +21,7 @@ const COUNTED: [&str; 9] = [
     "services.nodeports",
     "services.loadbalancers",
 ];
-const BOUNDED: [&str; 7] = [
+const REQUEST_AND_LIMIT_RESOURCES: [&str; 7] = [
     "requests.cpu",
     "requests.memory",
     "requests.storage",
@@ -31,9 +31,12 @@ const BOUNDED: [&str; 7] = [
     "limits.ephemeral-storage",
 ];
 
-/// Whether a name without a prefix can stand in a resource quota.
-pub(super) fn is_quota(name: &str) -> bool {
-    CONTAINER.contains(&name) || BOUNDED.contains(&name) || COUNTED.contains(&name) || is_huge_pages(name)
+/// Returns whether an unprefixed name is a standard `ResourceQuota` resource.
+pub(super) fn is_standard_quota_resource(name: &str) -> bool {
+    CONTAINER_RESOURCES.contains(&name)
+        || REQUEST_AND_LIMIT_RESOURCES.contains(&name)
+        || OBJECT_COUNT_RESOURCES.contains(&name)
+        || is_huge_pages(name)
 }
 
 fn is_huge_pages(name: &str) -> bool {
@@ -49,26 +52,26 @@ fn is_extended(name: &str) -> bool {
     !is_native(name) && !name.starts_with("requests.") && counted()
 }
 
-/// Whether there are only whole numbers of it.
-pub(super) fn is_whole(name: &str) -> bool {
-    COUNTED.contains(&name) || is_extended(name)
+/// Returns whether quantities of the resource must be integers.
+pub(super) fn is_integer_resource(name: &str) -> bool {
+    OBJECT_COUNT_RESOURCES.contains(&name) || is_extended(name)
 }
 
-/// The name of any resource.
-pub(super) fn resource_name(errors: &mut Errors, name: &str, path: &Path<'_>) {
-    let complaints = names::label_key(name);
-    if complaints.is_empty() && !name.contains('/') && !is_quota(name) && name != "storage" {
+/// Validates a resource name, which must be standard or fully qualified.
+pub(super) fn validate_resource_name(errors: &mut ErrorList, name: &str, path: &FieldPath<'_>) {
+    let messages = names::label_key(name);
+    if messages.is_empty() && !name.contains('/') && !is_standard_quota_resource(name) && name != "storage" {
         let detail = "must be a standard resource type or fully qualified";
         errors.add(FieldError::invalid(path, name, detail));
     }
-    errors.complaints(path, name, complaints);
+    errors.add_invalid(path, name, messages);
 }
 
-/// The name of a resource that containers can have.
-pub(super) fn container_resource_name(errors: &mut Errors, name: &str, path: &Path<'_>) {
-    resource_name(errors, name, path);
+/// Validates a resource name in a container's requests or limits.
+pub(super) fn validate_container_resource_name(errors: &mut ErrorList, name: &str, path: &FieldPath<'_>) {
+    validate_resource_name(errors, name, path);
     if !name.contains('/') {
-        if !CONTAINER.contains(&name) && !name.starts_with("hugepages-") {
+        if !CONTAINER_RESOURCES.contains(&name) && !name.starts_with("hugepages-") {
             errors.add(FieldError::invalid(path, name, "must be a standard resource for containers"));
         }
     } else if !is_native(name) && !is_extended(name) {
@@ -77,45 +80,46 @@ pub(super) fn container_resource_name(errors: &mut Errors, name: &str, path: &Pa
 }
 
 pub(super) fn limit_range(object: &Value) -> Vec<FieldError> {
-    let mut errors = Errors::default();
+    let mut errors = ErrorList::default();
     let mut seen = BTreeSet::new();
     for (path, limit) in each(&object["spec"], SPEC, "limits") {
         let kind = text(limit, "type");
-        limit_type(&mut errors, kind, &path.to("type"));
+        validate_limit_type(&mut errors, kind, &path.child("type"));
         if !seen.insert(kind) {
-            errors.add(FieldError::duplicate(path.to("type"), kind));
+            errors.add(FieldError::duplicate(path.child("type"), kind));
         }
-        let lists = lists(&mut errors, limit, kind, &path);
+        let lists = parse_limit_quantities(&mut errors, limit, kind, &path);
         let bounded = |list: &str| limit.at(&format!("/{list}/storage")).is_some();
         if kind == "PersistentVolumeClaim" && !bounded("min") && !bounded("max") {
             let detail = "either minimum or maximum storage value is required, but neither was provided";
-            errors.add(FieldError::required(path.to("limits"), detail));
+            errors.add(FieldError::required(path.child("limits"), detail));
         }
         let names: BTreeSet<_> = lists.values().flat_map(BTreeMap::keys).copied().collect();
         for name in names {
-            let of = |list: &str| lists.get(list).and_then(|list| list.get(name)).copied();
-            Limit { name, path: &path, of: &of }.check(&mut errors);
+            let quantity_in = |list: &str| lists.get(list).and_then(|list| list.get(name)).copied();
+            ResourceConstraints { name, path: &path, quantity_in: &quantity_in }.check(&mut errors);
         }
     }
     errors.0
 }
 
-fn limit_type(errors: &mut Errors, kind: &str, path: &Path<'_>) {
-    let complaints = names::label_key(kind);
+fn validate_limit_type(errors: &mut ErrorList, kind: &str, path: &FieldPath<'_>) {
+    let messages = names::label_key(kind);
     let standard = ["Pod", "Container", "PersistentVolumeClaim"];
-    if complaints.is_empty() && !kind.contains('/') && !standard.contains(&kind) {
+    if messages.is_empty() && !kind.contains('/') && !standard.contains(&kind) {
         let detail = "must be a standard limit type or fully qualified";
         errors.add(FieldError::invalid(path, kind, detail));
     }
-    errors.complaints(path, kind, complaints);
+    errors.add_invalid(path, kind, messages);
 }
 
-/// The amounts of an item by list and resource.
-fn lists<'v>(
-    errors: &mut Errors,
+/// Validates the resource names of a `LimitRangeItem`, and returns its quantities by field (such as `max`)
+/// and resource.
+fn parse_limit_quantities<'v>(
+    errors: &mut ErrorList,
     limit: &'v Value,
     kind: &str,
-    path: &Path<'_>,
+    path: &FieldPath<'_>,
 ) -> BTreeMap<&'static str, BTreeMap<&'v str, Quantity>> {
     let mut found = BTreeMap::new();
     for list in ["max", "min", "default", "defaultRequest", "maxLimitRequestRatio"] {
@@ -124,14 +128,14 @@ fn lists<'v>(
         };
         if kind == "Pod" && list.starts_with("default") {
             let detail = "may not be specified when `type` is 'Pod'";
-            errors.add(FieldError::forbidden(path.to(list), detail));
+            errors.add(FieldError::forbidden(path.child(list), detail));
             continue;
         }
         for name in amounts.keys() {
-            let path = path.to(list).key(name);
+            let path = path.child(list).key(name);
             match kind {
-                "Pod" | "Container" => container_resource_name(errors, name, &path),
-                _ => resource_name(errors, name, &path),
+                "Pod" | "Container" => validate_container_resource_name(errors, name, &path),
+                _ => validate_resource_name(errors, name, &path),
             }
         }
         let amount = |(name, amount): (&'v String, &Value)| {
@@ -142,63 +146,64 @@ fn lists<'v>(
     found
 }
 
-/// What an item says about one resource.
-struct Limit<'a> {
+/// The constraints that a `LimitRangeItem` puts on one resource.
+struct ResourceConstraints<'a> {
     name: &'a str,
-    path: &'a Path<'a>,
-    /// The amount in one of the lists.
-    of: &'a dyn Fn(&str) -> Option<Quantity>,
+    path: &'a FieldPath<'a>,
+    /// Looks up the resource's quantity in a field such as `min` or `max`.
+    quantity_in: &'a dyn Fn(&str) -> Option<Quantity>,
 }
 
-impl Limit<'_> {
-    fn check(&self, errors: &mut Errors) {
-        let no_more =
-            |errors: &mut Errors, (small, small_is), (large, large_is), (at, shown): (&str, &str)| {
-                if let (Some(a), Some(b)) = ((self.of)(small), (self.of)(large))
+impl ResourceConstraints<'_> {
+    fn check(&self, errors: &mut ErrorList) {
+        let check_order =
+            |errors: &mut ErrorList, (small, small_is), (large, large_is), (at, shown): (&str, &str)| {
+                if let (Some(a), Some(b)) = ((self.quantity_in)(small), (self.quantity_in)(large))
                     && a > b
                 {
                     let detail = format!("{small_is} value {a} is greater than {large_is} value {b}");
-                    self.refuse(errors, at, (self.of)(shown), detail);
+                    self.reject(errors, at, (self.quantity_in)(shown), detail);
                 }
             };
         let (min, max) = (("min", "min"), ("max", "max"));
         let request = ("defaultRequest", "default request");
-        no_more(errors, min, max, ("min", "min"));
-        no_more(errors, min, request, ("defaultRequest", "defaultRequest"));
-        no_more(errors, request, max, ("defaultRequest", "defaultRequest"));
-        no_more(errors, request, ("default", "default limit"), ("defaultRequest", "defaultRequest"));
-        no_more(errors, min, ("default", "default"), ("default", "min"));
-        no_more(errors, ("default", "default"), max, ("default", "max"));
+        check_order(errors, min, max, ("min", "min"));
+        check_order(errors, min, request, ("defaultRequest", "defaultRequest"));
+        check_order(errors, request, max, ("defaultRequest", "defaultRequest"));
+        check_order(errors, request, ("default", "default limit"), ("defaultRequest", "defaultRequest"));
+        check_order(errors, min, ("default", "default"), ("default", "min"));
+        check_order(errors, ("default", "default"), max, ("default", "max"));
         self.check_ratio(errors);
         let exact = !is_native(self.name) || self.name.starts_with("hugepages-");
-        if let (true, Some(limit), Some(request)) = (exact, (self.of)("default"), (self.of)("defaultRequest"))
+        if let (true, Some(limit), Some(request)) =
+            (exact, (self.quantity_in)("default"), (self.quantity_in)("defaultRequest"))
             && limit != request
         {
             let detail = format!(
                 "default value {limit} must equal to defaultRequest value {request} in {}",
                 self.name
             );
-            self.refuse(errors, "defaultRequest", Some(request), detail);
+            self.reject(errors, "defaultRequest", Some(request), detail);
         }
     }
 
     #[expect(clippy::cast_precision_loss, reason = "upstream compares ratios as floating-point numbers too")]
-    fn check_ratio(&self, errors: &mut Errors) {
-        let Some(ratio) = (self.of)("maxLimitRequestRatio") else { return };
+    fn check_ratio(&self, errors: &mut ErrorList) {
+        let Some(ratio) = (self.quantity_in)("maxLimitRequestRatio") else { return };
         let units = |amount: Quantity| amount.nanos() as f64 / 1e9;
         if units(ratio) < 1.0 {
-            self.refuse(errors, "maxLimitRequestRatio", Some(ratio), format!("ratio {ratio} is less than 1"));
+            self.reject(errors, "maxLimitRequestRatio", Some(ratio), format!("ratio {ratio} is less than 1"));
         }
-        if let (Some(min), Some(max)) = ((self.of)("min"), (self.of)("max")) {
-            let most = units(max) / units(min);
-            if units(ratio) > most {
-                let detail = format!("ratio {ratio} is greater than max/min = {most:.6}");
-                self.refuse(errors, "maxLimitRequestRatio", Some(ratio), detail);
+        if let (Some(min), Some(max)) = ((self.quantity_in)("min"), (self.quantity_in)("max")) {
+            let max_ratio = units(max) / units(min);
+            if units(ratio) > max_ratio {
+                let detail = format!("ratio {ratio} is greater than max/min = {max_ratio:.6}");
+                self.reject(errors, "maxLimitRequestRatio", Some(ratio), detail);
             }
         }
     }
 
-    fn refuse(&self, errors: &mut Errors, list: &str, amount: Option<Quantity>, detail: String) {
+    fn reject(&self, errors: &mut ErrorList, list: &str, amount: Option<Quantity>, detail: String) {
         let amount = amount.map(|amount| amount.to_string()).unwrap_or_default();
         errors.add(FieldError::invalid(format!("{}.{list}[{}]", self.path, self.name), amount, detail));
     }

@@ -1,4 +1,4 @@
-//! When a job by the clock runs: five fields, or a word for them, in a time zone.
+//! Validates a `CronJob`, including its schedule (five cron fields or a descriptor such as `@daily`) and time zone.
 
 use std::sync::LazyLock;
 
@@ -6,39 +6,39 @@ use jiff::tz::TimeZoneDatabase;
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-use super::check::Check::{Format, Invalid, Named, NotNegative, OneOf, With};
-use super::{Errors, Line, Path, formats, is_true, job};
+use super::check::Check::{Format, Invalid, NotNegative, OneOf, RequiredFormat, With};
+use super::{ErrorList, FieldPath, FieldRule, formats, is_true, job};
 
-pub(super) const CRON_JOB: &[Line] = &[
-    ("spec!.schedule", Named(schedule)),
+pub(super) const CRON_JOB: &[FieldRule] = &[
+    ("spec!.schedule", RequiredFormat(validate_schedule)),
     ("spec.startingDeadlineSeconds", NotNegative),
-    ("spec", With(|errors, spec, _| time_zone(errors, spec))),
+    ("spec", With(|errors, spec, _| validate_time_zone(errors, spec))),
     ("spec.concurrencyPolicy", OneOf(&["Allow", "Forbid", "Replace"])),
-    ("spec.jobTemplate.spec", With(job::job_spec)),
+    ("spec.jobTemplate.spec", With(job::validate_job_spec)),
     ("spec.jobTemplate.spec.selector", Invalid("`selector` will be auto-generated")),
-    ("spec.jobTemplate.spec", With(not_manual)),
+    ("spec.jobTemplate.spec", With(forbid_manual_selector)),
     ("spec.successfulJobsHistoryLimit|failedJobsHistoryLimit", NotNegative),
-    // With a time behind it, it must still be the name of a job.
+    // The name must still be a valid Job name once the timestamp suffix is appended.
     (
         "metadata.name",
-        Format(|name| formats::complaint(name.len() <= 52, "must be no more than 52 characters")),
+        Format(|name| formats::error_unless(name.len() <= 52, "must be no more than 52 characters")),
     ),
 ];
 
-fn not_manual(errors: &mut Errors, job: &Value, path: &Path<'_>) {
+fn forbid_manual_selector(errors: &mut ErrorList, job: &Value, path: &FieldPath<'_>) {
     if is_true(job, "manualSelector") {
-        errors.add(FieldError::not_supported(path.to("manualSelector"), true, &["nil", "false"]));
+        errors.add(FieldError::not_supported(path.child("manualSelector"), true, &["nil", "false"]));
     }
 }
 
 static ZONES: LazyLock<TimeZoneDatabase> = LazyLock::new(TimeZoneDatabase::bundled);
 
-fn schedule(given: &str) -> Vec<String> {
-    let why = "cannot use TZ or CRON_TZ in schedule, use timeZone field instead";
-    parse(given).err().into_iter().chain(formats::complaint(!given.contains("TZ"), why)).collect()
+fn validate_schedule(given: &str) -> Vec<String> {
+    let detail = "cannot use TZ or CRON_TZ in schedule, use timeZone field instead";
+    parse(given).err().into_iter().chain(formats::error_unless(!given.contains("TZ"), detail)).collect()
 }
 
-fn time_zone(errors: &mut Errors, spec: &Value) {
+fn validate_time_zone(errors: &mut ErrorList, spec: &Value) {
     let Some(zone) = spec.get("timeZone").and_then(Value::as_str) else { return };
     let detail = if zone.is_empty() {
         "timeZone must be nil or non-empty string".to_owned()
@@ -52,28 +52,29 @@ fn time_zone(errors: &mut Errors, spec: &Value) {
     errors.add(FieldError::invalid("spec.timeZone", zone, detail));
 }
 
-/// A field of a schedule: its least and greatest number, and names for the numbers from the least on.
-struct Field {
-    least: u32,
-    greatest: u32,
+/// A cron field: its minimum, its maximum, and names for its values starting at the minimum.
+struct CronField {
+    min: u32,
+    max: u32,
     names: &'static [&'static str],
 }
 
-const FIELDS: [Field; 5] = [
-    Field { least: 0, greatest: 59, names: &[] },
-    Field { least: 0, greatest: 23, names: &[] },
-    Field { least: 1, greatest: 31, names: &[] },
-    Field {
-        least: 1,
-        greatest: 12,
+const FIELDS: [CronField; 5] = [
+    CronField { min: 0, max: 59, names: &[] },
+    CronField { min: 0, max: 23, names: &[] },
+    CronField { min: 1, max: 31, names: &[] },
+    CronField {
+        min: 1,
+        max: 12,
         names: &["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"],
     },
-    Field { least: 0, greatest: 6, names: &["sun", "mon", "tue", "wed", "thu", "fri", "sat"] },
+    CronField { min: 0, max: 6, names: &["sun", "mon", "tue", "wed", "thu", "fri", "sat"] },
 ];
 
-const WORDS: [&str; 7] = ["@yearly", "@annually", "@monthly", "@weekly", "@daily", "@midnight", "@hourly"];
+const DESCRIPTORS: [&str; 7] =
+    ["@yearly", "@annually", "@monthly", "@weekly", "@daily", "@midnight", "@hourly"];
 
-/// What is wrong with a schedule, in the words of the library that upstream reads it with.
+/// Validates a cron schedule. The error messages match those of the cron library that upstream uses.
 fn parse(schedule: &str) -> Result<(), String> {
     let rest = match schedule.strip_prefix("CRON_TZ=").or_else(|| schedule.strip_prefix("TZ=")) {
         Some(zoned) => zoned.split_once(' ').map_or("", |(_, rest)| rest.trim()),
@@ -81,7 +82,7 @@ fn parse(schedule: &str) -> Result<(), String> {
     };
     if rest.starts_with('@') {
         let every = rest.strip_prefix("@every ").is_some_and(is_duration);
-        return if every || WORDS.contains(&rest) {
+        return if every || DESCRIPTORS.contains(&rest) {
             Ok(())
         } else {
             Err(format!("unrecognized descriptor: {rest}"))
@@ -95,10 +96,10 @@ fn parse(schedule: &str) -> Result<(), String> {
     let mut ranges = fields.iter().zip(&FIELDS).flat_map(|(text, field)| {
         text.split(',').filter(|range| !range.is_empty()).map(move |range| (range, field))
     });
-    ranges.try_for_each(|(text, field)| range(text, field))
+    ranges.try_for_each(|(text, field)| validate_range(text, field))
 }
 
-/// `1h30m`, in the units that Go knows.
+/// Returns whether `text` is a Go duration, such as `1h30m`.
 fn is_duration(text: &str) -> bool {
     let mut rest = text;
     while let Some(digits) = rest.find(|c: char| !c.is_ascii_digit() && c != '.').filter(|at| *at > 0) {
@@ -110,8 +111,8 @@ fn is_duration(text: &str) -> bool {
     rest.is_empty() && !text.is_empty()
 }
 
-/// `*`, `5`, `mon-fri` or any of them with a `/step`.
-fn range(text: &str, field: &Field) -> Result<(), String> {
+/// Validates one range of a cron field: `*`, `5` or `mon-fri`, each with an optional `/step`.
+fn validate_range(text: &str, field: &CronField) -> Result<(), String> {
     let mut parts = text.split('/');
     let (bounds, step) = (parts.next().unwrap_or_default(), parts.next());
     if parts.next().is_some() {
@@ -122,20 +123,20 @@ fn range(text: &str, field: &Field) -> Result<(), String> {
         return Err(format!("too many hyphens: {text}"));
     }
     let (start, mut end) = if matches!(low, "*" | "?") {
-        (field.least, field.greatest)
+        (field.min, field.max)
     } else {
-        let start = value(low, field)?;
-        (start, high.map_or(Ok(start), |high| value(high, field))?)
+        let start = parse_value(low, field)?;
+        (start, high.map_or(Ok(start), |high| parse_value(high, field))?)
     };
-    let step = step.map_or(Ok(1), number)?;
+    let step = step.map_or(Ok(1), parse_number)?;
     if text.contains('/') && high.is_none() {
-        end = field.greatest;
+        end = field.max;
     }
-    let (least, greatest) = (field.least, field.greatest);
-    if start < least {
-        Err(format!("beginning of range ({start}) below minimum ({least}): {text}"))
-    } else if end > greatest {
-        Err(format!("end of range ({end}) above maximum ({greatest}): {text}"))
+    let (min, max) = (field.min, field.max);
+    if start < min {
+        Err(format!("beginning of range ({start}) below minimum ({min}): {text}"))
+    } else if end > max {
+        Err(format!("end of range ({end}) above maximum ({max}): {text}"))
     } else if start > end {
         Err(format!("beginning of range ({start}) beyond end of range ({end}): {text}"))
     } else if step == 0 {
@@ -145,12 +146,12 @@ fn range(text: &str, field: &Field) -> Result<(), String> {
     }
 }
 
-fn value(text: &str, field: &Field) -> Result<u32, String> {
-    let named = (field.least..).zip(field.names).find(|(_, name)| text.eq_ignore_ascii_case(name));
-    named.map_or_else(|| number(text), |(number, _)| Ok(number))
+fn parse_value(text: &str, field: &CronField) -> Result<u32, String> {
+    let named = (field.min..).zip(field.names).find(|(_, name)| text.eq_ignore_ascii_case(name));
+    named.map_or_else(|| parse_number(text), |(number, _)| Ok(number))
 }
 
-fn number(text: &str) -> Result<u32, String> {
+fn parse_number(text: &str) -> Result<u32, String> {
     text.parse().map_err(|_| {
         format!("failed to parse int from {text}: strconv.Atoi: parsing {text:?}: invalid syntax")
     })
@@ -163,11 +164,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn schedules_are_read_as_upstream_reads_them() {
-        for right in ["* * * * *", "*/5 0-6,22 1 jan-MAR mon", "5/10 ? * * 0", "@daily", "@every 1h30m"] {
-            assert_eq!(parse(right), Ok(()), "{right}");
+    fn cron_schedule_errors_match_upstream() {
+        for valid in ["* * * * *", "*/5 0-6,22 1 jan-MAR mon", "5/10 ? * * 0", "@daily", "@every 1h30m"] {
+            assert_eq!(parse(valid), Ok(()), "{valid}");
         }
-        for (wrong, detail) in [
+        for (invalid, detail) in [
             ("* * *", "expected exactly 5 fields, found 3: [* * *]"),
             ("60 * * * *", "end of range (60) above maximum (59): 60"),
             ("* * 0 * *", "beginning of range (0) below minimum (1): 0"),
@@ -179,18 +180,18 @@ mod tests {
             ("@never", "unrecognized descriptor: @never"),
             ("@every x", "unrecognized descriptor: @every x"),
         ] {
-            assert_eq!(parse(wrong), Err(detail.to_owned()));
+            assert_eq!(parse(invalid), Err(detail.to_owned()));
         }
     }
 
     #[test]
-    fn time_zones_are_those_that_there_are() {
-        for (zone, wrong) in
+    fn cron_time_zone_must_be_known_iana_name() {
+        for (zone, invalid) in
             [("Europe/Berlin", false), ("Etc/UTC", false), ("Mars/Base", true), ("", true), ("local", true)]
         {
-            let mut errors = Errors::default();
-            time_zone(&mut errors, &json!({"timeZone": zone}));
-            assert_eq!(errors.0.len(), usize::from(wrong), "{zone}");
+            let mut errors = ErrorList::default();
+            validate_time_zone(&mut errors, &json!({"timeZone": zone}));
+            assert_eq!(errors.0.len(), usize::from(invalid), "{zone}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What a pod asks of its node's kernel: users and groups, profiles, sysctls and the host's own namespaces.
+//! Validates security contexts: user and group IDs, seccomp and `AppArmor` profiles, sysctls and host namespaces.
 
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
@@ -6,46 +6,46 @@ use std::sync::LazyLock;
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-use super::{Check, Checks, Errors, Path, Reach, each, formats, is_true, text, windows};
+use super::{Check, Checks, ErrorList, FieldPath, ValueExt, each, formats, is_true, text, windows};
 
 const MAX_ID: i64 = i32::MAX as i64;
-pub(super) const ID: Check = Check::Within(0, MAX_ID);
-const PROFILES: &[&str] = &["Localhost", "RuntimeDefault", "Unconfined"];
+pub(super) const ID: Check = Check::InRange(0, MAX_ID);
+const PROFILE_TYPES: &[&str] = &["Localhost", "RuntimeDefault", "Unconfined"];
 
 static IDS: LazyLock<Checks> = LazyLock::new(|| {
     Checks::new(&[("fsGroup", ID), ("runAsUser", ID), ("runAsGroup", ID), ("supplementalGroups[]", ID)])
 });
 static POLICIES: LazyLock<Checks> = LazyLock::new(|| {
     Checks::new(&[
-        ("fsGroupChangePolicy", Check::Known(&["Always", "OnRootMismatch"])),
-        ("seccompProfile", Check::With(seccomp)),
-        ("windowsOptions", Check::With(windows::options)),
-        ("appArmorProfile", Check::With(app_armor)),
-        ("supplementalGroupsPolicy", Check::Known(&["Merge", "Strict"])),
-        ("seLinuxChangePolicy", Check::Known(&["MountOption", "Recursive"])),
+        ("fsGroupChangePolicy", Check::OneOfIfSet(&["Always", "OnRootMismatch"])),
+        ("seccompProfile", Check::With(validate_seccomp_profile)),
+        ("windowsOptions", Check::With(windows::validate_windows_options)),
+        ("appArmorProfile", Check::With(validate_app_armor_profile)),
+        ("supplementalGroupsPolicy", Check::OneOfIfSet(&["Merge", "Strict"])),
+        ("seLinuxChangePolicy", Check::OneOfIfSet(&["MountOption", "Recursive"])),
     ])
 });
 static CONTAINER: LazyLock<Checks> = LazyLock::new(|| {
     Checks::new(&[
         ("runAsUser", ID),
         ("runAsGroup", ID),
-        ("procMount", Check::Known(&["Default", "Unmasked"])),
-        ("seccompProfile", Check::With(seccomp)),
-        ("windowsOptions", Check::With(windows::options)),
-        ("appArmorProfile", Check::With(app_armor)),
+        ("procMount", Check::OneOfIfSet(&["Default", "Unmasked"])),
+        ("seccompProfile", Check::With(validate_seccomp_profile)),
+        ("windowsOptions", Check::With(windows::validate_windows_options)),
+        ("appArmorProfile", Check::With(validate_app_armor_profile)),
     ])
 });
 
-/// The security context of a pod's specification, which lies at `path`.
-pub(super) fn pod(errors: &mut Errors, spec: &Value, path: &Path<'_>) {
+/// Validates the `securityContext` of the pod spec at `path`.
+pub(super) fn validate_pod_security_context(errors: &mut ErrorList, spec: &Value, path: &FieldPath<'_>) {
     let context = &spec["securityContext"];
-    let path = path.to("securityContext");
+    let path = path.child("securityContext");
     IDS.apply(errors, context, &path);
     if is_true(spec, "shareProcessNamespace") && is_true(spec, "hostPID") {
         let detail = "ShareProcessNamespace and HostPID cannot both be enabled";
-        errors.add(FieldError::invalid(path.to("shareProcessNamespace"), true, detail));
+        errors.add(FieldError::invalid(path.child("shareProcessNamespace"), true, detail));
     }
-    sysctls(errors, spec, context, &path);
+    validate_sysctls(errors, spec, context, &path);
     POLICIES.apply(errors, context, &path);
 }
 
@@ -53,33 +53,38 @@ fn is_empty(context: &Value) -> bool {
     context.as_object().is_none_or(serde_json::Map::is_empty)
 }
 
-/// The security context of one container. `host_users`: it has the node's users, and not its own.
-pub(super) fn container(errors: &mut Errors, container: &Value, path: &Path<'_>, host_users: bool) {
+/// Validates a container's `securityContext`. `host_users` is true if the pod uses the host's user namespace.
+pub(super) fn validate_container_security_context(
+    errors: &mut ErrorList,
+    container: &Value,
+    path: &FieldPath<'_>,
+    host_users: bool,
+) {
     let Some(context) = container.field("securityContext").filter(|context| !is_empty(context)) else {
         return;
     };
-    let path = path.to("securityContext");
+    let path = path.child("securityContext");
     CONTAINER.apply(errors, context, &path);
     if host_users && text(context, "procMount") == "Unmasked" {
         let detail = "`hostUsers` must be false to use `Unmasked`";
-        errors.add(FieldError::invalid(path.to("procMount"), "Unmasked", detail));
+        errors.add(FieldError::invalid(path.child("procMount"), "Unmasked", detail));
     }
     if context.field("allowPrivilegeEscalation") != Some(&Value::Bool(false)) {
         return;
     }
-    let mut refuse = |what: &str| {
+    let mut reject = |what: &str| {
         let detail = format!("cannot set `allowPrivilegeEscalation` to false and {what}");
-        errors.add(FieldError::invalid_struct(path, &CONTEXT, context, &detail));
+        errors.add(FieldError::invalid_struct(path, &SECURITY_CONTEXT_FIELDS, context, &detail));
     };
     if is_true(context, "privileged") {
-        refuse("`privileged` to true");
+        reject("`privileged` to true");
     }
     let added = context.at("/capabilities/add").and_then(Value::as_array).into_iter().flatten();
-    added.filter(|name| *name == "CAP_SYS_ADMIN").for_each(|_| refuse("`capabilities.Add` CAP_SYS_ADMIN"));
+    added.filter(|name| *name == "CAP_SYS_ADMIN").for_each(|_| reject("`capabilities.Add` CAP_SYS_ADMIN"));
 }
 
-/// The fields of a container's security context, in upstream's order.
-const CONTEXT: [&str; 12] = [
+/// The fields of a container's `SecurityContext`, in upstream's order.
+const SECURITY_CONTEXT_FIELDS: [&str; 12] = [
     "capabilities",
     "privileged",
     "seLinuxOptions",
@@ -94,15 +99,15 @@ const CONTEXT: [&str; 12] = [
     "appArmorProfile",
 ];
 
-fn seccomp(errors: &mut Errors, profile: &Value, path: &Path<'_>) {
-    let at = path.to("localhostProfile");
-    profile_type(errors, profile, path, "seccompProfile");
+fn validate_seccomp_profile(errors: &mut ErrorList, profile: &Value, path: &FieldPath<'_>) {
+    let at = path.child("localhostProfile");
+    validate_profile_type(errors, profile, path, "seccompProfile");
     match (text(profile, "type"), profile.field("localhostProfile")) {
         ("Localhost", None) => {
             errors.add(FieldError::required(at, "must be set when seccomp type is Localhost"));
         }
         ("Localhost", Some(file)) => {
-            errors.complaints(&at, file, formats::descending(file.as_str().unwrap_or_default()));
+            errors.add_invalid(&at, file, formats::descending_path(file.as_str().unwrap_or_default()));
         }
         (_, Some(_)) => {
             let detail = "can only be set when seccomp type is Localhost";
@@ -112,10 +117,10 @@ fn seccomp(errors: &mut Errors, profile: &Value, path: &Path<'_>) {
     }
 }
 
-fn app_armor(errors: &mut Errors, profile: &Value, path: &Path<'_>) {
+fn validate_app_armor_profile(errors: &mut ErrorList, profile: &Value, path: &FieldPath<'_>) {
     const MAX: usize = 4095;
-    let at = path.to("localhostProfile");
-    profile_type(errors, profile, path, "appArmorProfile");
+    let at = path.child("localhostProfile");
+    validate_profile_type(errors, profile, path, "appArmorProfile");
     let name = profile.field("localhostProfile").and_then(Value::as_str);
     match (text(profile, "type"), name) {
         ("Localhost", None | Some("")) => {
@@ -137,24 +142,24 @@ fn app_armor(errors: &mut Errors, profile: &Value, path: &Path<'_>) {
     }
 }
 
-fn profile_type(errors: &mut Errors, profile: &Value, path: &Path<'_>, field: &str) {
+fn validate_profile_type(errors: &mut ErrorList, profile: &Value, path: &FieldPath<'_>, field: &str) {
     let ty = text(profile, "type");
-    let path = path.to("type");
+    let path = path.child("type");
     if ty.is_empty() {
         errors.add(FieldError::required(path, format!("type is required when {field} is set")));
-    } else if !PROFILES.contains(&ty) {
-        errors.add(FieldError::not_supported(path, ty, PROFILES));
+    } else if !PROFILE_TYPES.contains(&ty) {
+        errors.add(FieldError::not_supported(path, ty, PROFILE_TYPES));
     }
 }
 
 const MAX_SYSCTL: usize = 253;
 const SYSCTL: &str = r"^([a-z0-9]([-_a-z0-9]*[a-z0-9])?[\./])*[a-z0-9]([-_a-z0-9]*[a-z0-9])?$";
 
-fn sysctls(errors: &mut Errors, spec: &Value, context: &Value, path: &Path<'_>) {
+fn validate_sysctls(errors: &mut ErrorList, spec: &Value, context: &Value, path: &FieldPath<'_>) {
     let (host_network, host_ipc) = (is_true(spec, "hostNetwork"), is_true(spec, "hostIPC"));
     let mut seen = BTreeSet::new();
     for (path, sysctl) in each(context, path, "sysctls") {
-        let (name, path) = (text(sysctl, "name"), path.to("name"));
+        let (name, path) = (text(sysctl, "name"), path.child("name"));
         if name.is_empty() {
             errors.add(FieldError::required(path, ""));
         } else if !is_sysctl(name) {
@@ -163,16 +168,16 @@ fn sysctls(errors: &mut Errors, spec: &Value, context: &Value, path: &Path<'_>) 
         } else if !seen.insert(name) {
             errors.add(FieldError::duplicate(path, name));
         }
-        let shared = match namespace(name) {
-            Some(Namespace::Network) if host_network => "hostNetwork",
-            Some(Namespace::Ipc) if host_ipc => "hostIPC",
+        let shared = match sysctl_namespace(name) {
+            Some(SysctlNamespace::Network) if host_network => "hostNetwork",
+            Some(SysctlNamespace::Ipc) if host_ipc => "hostIPC",
             _ => continue,
         };
         errors.add(FieldError::invalid(path, name, format!("may not be specified when '{shared}' is true")));
     }
 }
 
-/// Written by hand what [`SYSCTL`] says.
+/// A hand-written matcher for the regex [`SYSCTL`].
 fn is_sysctl(name: &str) -> bool {
     let plain = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit();
     let segment = |segment: &str| {
@@ -184,13 +189,13 @@ fn is_sysctl(name: &str) -> bool {
     name.len() <= MAX_SYSCTL && name.split(['.', '/']).all(segment)
 }
 
-/// The kernel's namespaces that have sysctls of their own.
-enum Namespace {
+/// A Linux namespace that has its own sysctls.
+enum SysctlNamespace {
     Network,
     Ipc,
 }
 
-fn namespace(name: &str) -> Option<Namespace> {
+fn sysctl_namespace(name: &str) -> Option<SysctlNamespace> {
     const IPC: [&str; 10] = [
         "kernel.sem",
         "kernel.shmall",
@@ -203,34 +208,34 @@ fn namespace(name: &str) -> Option<Namespace> {
         "kernel.msgmni",
         "kernel.msg",
     ];
-    // In a name whose first separator is a slash, the other slashes separate and the dots do not.
+    // If the first separator is a slash, then only slashes are separators and dots are literal.
     let slashes = name.find(['.', '/']).is_some_and(|at| name.as_bytes().get(at) == Some(&b'/'));
     let name =
         if slashes { name.replace('.', "\0").replace('/', ".").replace('\0', "/") } else { name.to_owned() };
     if name.starts_with("net.") {
-        Some(Namespace::Network)
+        Some(SysctlNamespace::Network)
     } else if IPC.contains(&name.as_str()) || name.starts_with("fs.mqueue.") {
-        Some(Namespace::Ipc)
+        Some(SysctlNamespace::Ipc)
     } else {
         None
     }
 }
 
-/// With users of its own a pod shares none of the node's other namespaces.
-pub(super) fn own_users(errors: &mut Errors, spec: &Value, path: &Path<'_>) {
+/// A pod with `hostUsers: false` may not share other host namespaces or use `volumeDevices`.
+pub(super) fn validate_host_users(errors: &mut ErrorList, spec: &Value, path: &FieldPath<'_>) {
     if spec.field("hostUsers") != Some(&Value::Bool(false)) {
         return;
     }
     let detail = "when `hostUsers` is false";
     for (field, named) in [("hostNetwork", "hostNetwork"), ("hostPID", "HostPID"), ("hostIPC", "HostIPC")] {
         if is_true(spec, field) {
-            errors.add(FieldError::forbidden(path.to(named), detail));
+            errors.add(FieldError::forbidden(path.child(named), detail));
         }
     }
     for list in ["initContainers", "containers", "ephemeralContainers"] {
         for (path, container) in each(spec, path, list) {
             if each(container, &path, "volumeDevices").next().is_some() {
-                errors.add(FieldError::forbidden(path.to("volumeDevices"), detail));
+                errors.add(FieldError::forbidden(path.child("volumeDevices"), detail));
             }
         }
     }

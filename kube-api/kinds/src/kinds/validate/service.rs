@@ -1,4 +1,4 @@
-//! Services.
+//! Validates `Service` objects.
 
 use std::collections::BTreeSet;
 
@@ -6,19 +6,23 @@ use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
 use super::check::Check::{Object, Update};
-use super::endpoints::special_address;
-use super::{Errors, Line, PROTOCOLS, Path, Reach, SPEC, each, formats, has, items, names, number, text};
+use super::endpoints::validate_non_special_ip;
+use super::{
+    ErrorList, FieldPath, FieldRule, PROTOCOLS, SPEC, ValueExt, each, formats, has, items, names, number,
+    text,
+};
 use crate::kinds::metadata;
-use crate::kinds::needs;
+use crate::kinds::service_needs;
 
 const TYPES: &[&str] = &["ClusterIP", "ExternalName", "LoadBalancer", "NodePort"];
 const HEALTH_CHECK: &str = "healthCheckNodePort";
-const POLICIES: &[&str] = &["Cluster", "Local"];
+const TRAFFIC_POLICIES: &[&str] = &["Cluster", "Local"];
 
-pub(super) const SERVICE: &[Line] = &[("", Object(service)), ("", Update(service_update))];
+pub(super) const SERVICE: &[FieldRule] =
+    &[("", Object(validate_service)), ("", Update(validate_service_update))];
 
-fn service(object: &Value) -> Vec<FieldError> {
-    let mut errors = Errors::default();
+fn validate_service(object: &Value) -> Vec<FieldError> {
+    let mut errors = ErrorList::default();
     let spec = object.get("spec").unwrap_or(&Value::Null);
     let headless = text(spec, "clusterIP") == "None";
     let no_ports = spec.get("ports").and_then(Value::as_array).is_none_or(Vec::is_empty);
@@ -26,27 +30,27 @@ fn service(object: &Value) -> Vec<FieldError> {
     if no_ports && !headless && ty != "ExternalName" {
         errors.add(FieldError::required("spec.ports", ""));
     }
-    of_type(&mut errors, spec, ty, headless);
-    ports(&mut errors, spec);
-    errors.0.extend(metadata::labels(spec.get("selector"), "spec.selector"));
+    validate_type_specific_fields(&mut errors, spec, ty, headless);
+    validate_service_ports(&mut errors, spec);
+    errors.0.extend(metadata::validate_labels(spec.get("selector"), "spec.selector"));
     errors.one_of(spec, SPEC, "sessionAffinity", &["ClientIP", "None"]);
-    affinity_timeout(&mut errors, spec);
-    cluster_addresses(&mut errors, spec);
+    validate_affinity_timeout(&mut errors, spec);
+    validate_cluster_ips(&mut errors, spec);
     for (path, address) in each(spec, SPEC, "externalIPs") {
-        special_address(&mut errors, address.as_str().unwrap_or_default(), &path);
+        validate_non_special_ip(&mut errors, address.as_str().unwrap_or_default(), &path);
     }
     errors.one_of(spec, SPEC, "type", TYPES);
-    node_ports(&mut errors, spec, ty);
-    of_balancer(&mut errors, spec);
-    external_policy(&mut errors, spec);
-    errors.one_of_if_given(spec, SPEC, "internalTrafficPolicy", POLICIES);
+    validate_node_ports(&mut errors, spec, ty);
+    validate_load_balancer_fields(&mut errors, spec);
+    validate_external_traffic_policy(&mut errors, spec);
+    errors.one_of_if_set(spec, SPEC, "internalTrafficPolicy", TRAFFIC_POLICIES);
     let distributions = &["PreferClose", "PreferSameZone", "PreferSameNode"];
-    errors.one_of_if_given(spec, SPEC, "trafficDistribution", distributions);
+    errors.one_of_if_set(spec, SPEC, "trafficDistribution", distributions);
     errors.0
 }
 
-/// What only load balancers have.
-fn of_balancer(errors: &mut Errors, spec: &Value) {
+/// Validates the fields that only a `LoadBalancer` Service may set.
+fn validate_load_balancer_fields(errors: &mut ErrorList, spec: &Value) {
     let ranges = "LoadBalancerSourceRanges";
     let detail = "may only be used when `type` is 'LoadBalancer'";
     for (field, named) in [
@@ -54,40 +58,41 @@ fn of_balancer(errors: &mut Errors, spec: &Value) {
         ("allocateLoadBalancerNodePorts", "allocateLoadBalancerNodePorts"),
         ("loadBalancerClass", "loadBalancerClass"),
     ] {
-        let given = spec.get(field).is_some_and(|value| !value.as_array().is_some_and(Vec::is_empty));
-        if given && !needs::balancer(spec) {
+        let is_set = spec.get(field).is_some_and(|value| !value.as_array().is_some_and(Vec::is_empty));
+        if is_set && !service_needs::is_load_balancer(spec) {
             errors.add(FieldError::forbidden(format!("spec.{named}"), detail));
         }
     }
     for (at, range) in items(spec, "loadBalancerSourceRanges").iter().enumerate() {
         let text = range.as_str().unwrap_or_default().trim();
-        errors.complaints(&SPEC.to(ranges).item(at), text, formats::cidr(text));
+        errors.add_invalid(&SPEC.child(ranges).index(at), text, formats::cidr(text));
     }
     let class = text(spec, "loadBalancerClass");
-    if has(spec, "loadBalancerClass") && needs::balancer(spec) {
-        errors.format(SPEC, "loadBalancerClass", class, names::label_key);
+    if has(spec, "loadBalancerClass") && service_needs::is_load_balancer(spec) {
+        errors.check_format(SPEC, "loadBalancerClass", class, names::label_key);
     }
 }
 
-/// How traffic from outside is spread; the port for health checks is given afterwards.
-fn external_policy(errors: &mut Errors, spec: &Value) {
+/// Validates `externalTrafficPolicy` and `healthCheckNodePort`. The port may be unset, because it is
+/// allocated after validation.
+fn validate_external_traffic_policy(errors: &mut ErrorList, spec: &Value) {
     let policy = text(spec, "externalTrafficPolicy");
-    if needs::external_policy(spec) {
-        errors.one_of(spec, SPEC, "externalTrafficPolicy", POLICIES);
+    if service_needs::needs_external_traffic_policy(spec) {
+        errors.one_of(spec, SPEC, "externalTrafficPolicy", TRAFFIC_POLICIES);
     } else if !policy.is_empty() {
         let detail = "may only be set for externally-accessible services";
         errors.add(FieldError::invalid("spec.externalTrafficPolicy", policy, detail));
     }
     let Some(port) = number(spec, HEALTH_CHECK).filter(|port| *port != 0) else { return };
-    if needs::health_check(spec) {
-        errors.port(SPEC, HEALTH_CHECK, port);
+    if service_needs::needs_health_check_node_port(spec) {
+        errors.check_port(SPEC, HEALTH_CHECK, port);
     } else {
         let detail = "may only be set when `type` is 'LoadBalancer' and `externalTrafficPolicy` is 'Local'";
         errors.add(FieldError::invalid(format!("spec.{HEALTH_CHECK}"), port, detail));
     }
 }
 
-fn of_type(errors: &mut Errors, spec: &Value, ty: &str, headless: bool) {
+fn validate_type_specific_fields(errors: &mut ErrorList, spec: &Value, ty: &str, headless: bool) {
     if headless && matches!(ty, "LoadBalancer" | "NodePort") {
         let detail = format!("may not be set to 'None' for {ty} services");
         errors.add(FieldError::invalid("spec.clusterIPs[0]", "None", detail));
@@ -103,38 +108,38 @@ fn of_type(errors: &mut Errors, spec: &Value, ty: &str, headless: bool) {
     }
     let name = text(spec, "externalName");
     if errors.required(spec, SPEC, "externalName") {
-        let complaints = names::dns1123_subdomain(name.strip_suffix('.').unwrap_or(name));
-        errors.complaints(&Path::new("spec.externalName"), name, complaints);
+        let messages = names::dns1123_subdomain(name.strip_suffix('.').unwrap_or(name));
+        errors.add_invalid(&FieldPath::new("spec.externalName"), name, messages);
     }
 }
 
-fn ports(errors: &mut Errors, spec: &Value) {
+fn validate_service_ports(errors: &mut ErrorList, spec: &Value) {
     let many = spec.get("ports").and_then(Value::as_array).is_some_and(|p| p.len() > 1);
     let mut seen = BTreeSet::new();
     for (path, port) in each(spec, SPEC, "ports") {
         let name = text(port, "name");
         if name.is_empty() {
             if many {
-                errors.add(FieldError::required(path.to("name"), ""));
+                errors.add(FieldError::required(path.child("name"), ""));
             }
         } else {
-            errors.complaints(&path.to("name"), name, names::dns1123_label(name));
+            errors.add_invalid(&path.child("name"), name, names::dns1123_label(name));
             if !seen.insert(name) {
-                errors.add(FieldError::duplicate(path.to("name"), name));
+                errors.add(FieldError::duplicate(path.child("name"), name));
             }
         }
         let n = number(port, "port").unwrap_or_default();
-        errors.complaints(&path.to("port"), n, names::port_number(n));
+        errors.add_invalid(&path.child("port"), n, names::port_number(n));
         errors.one_of(port, &path, "protocol", PROTOCOLS);
-        errors.port_or_name(port.get("targetPort").unwrap_or(&Value::Null), &path.to("targetPort"));
+        errors.check_port_or_name(port.get("targetPort").unwrap_or(&Value::Null), &path.child("targetPort"));
         let protocol = text(port, "appProtocol");
         if has(port, "appProtocol") {
-            errors.complaints(&path.to("appProtocol"), protocol, names::label_key(protocol));
+            errors.add_invalid(&path.child("appProtocol"), protocol, names::label_key(protocol));
         }
     }
 }
 
-fn affinity_timeout(errors: &mut Errors, spec: &Value) {
+fn validate_affinity_timeout(errors: &mut ErrorList, spec: &Value) {
     let timeout = spec.at("/sessionAffinityConfig/clientIP/timeoutSeconds").and_then(Value::as_i64);
     if let Some(timeout) = timeout.filter(|t| !(1..=86_400).contains(t)) {
         let path = "spec.sessionAffinityConfig.clientIP.timeoutSeconds";
@@ -142,25 +147,25 @@ fn affinity_timeout(errors: &mut Errors, spec: &Value) {
     }
 }
 
-/// `clusterIP` is the first of `clusterIPs`, which are addresses of different families or only `None`.
-fn cluster_addresses(errors: &mut Errors, spec: &Value) {
-    if !needs::address(spec) {
+/// Validates cluster IPs: `clusterIP` must be the first of `clusterIPs`, which holds up to two IPs or only `None`.
+fn validate_cluster_ips(errors: &mut ErrorList, spec: &Value) {
+    if !service_needs::needs_cluster_ip(spec) {
         return;
     }
     let (list, address) = (items(spec, "clusterIPs"), text(spec, "clusterIP"));
-    let mut refuse = |detail: &str| {
+    let mut reject = |detail: &str| {
         errors.add(FieldError::invalid("spec.clusterIPs", list.to_vec(), detail));
     };
     match list.first().and_then(Value::as_str) {
-        Some(_) if address.is_empty() => refuse("must be empty when `clusterIP` is not specified"),
-        Some(first) if first != address => refuse("first value must match `clusterIP`"),
+        Some(_) if address.is_empty() => reject("must be empty when `clusterIP` is not specified"),
+        Some(first) if first != address => reject("first value must match `clusterIP`"),
         _ => {}
     }
     if list.len() > 1 && list.first().is_some_and(|first| first == "None") {
-        refuse("'None' must be the first and only value");
+        reject("'None' must be the first and only value");
     }
     if list.len() > 2 {
-        refuse("may only hold up to 2 values");
+        reject("may only hold up to 2 values");
     }
     let mut seen = BTreeSet::new();
     for (path, family) in each(spec, SPEC, "ipFamilies") {
@@ -173,13 +178,13 @@ fn cluster_addresses(errors: &mut Errors, spec: &Value) {
         }
     }
     let policies = &["PreferDualStack", "RequireDualStack", "SingleStack"];
-    errors.one_of_if_given(spec, SPEC, "ipFamilyPolicy", policies);
+    errors.one_of_if_set(spec, SPEC, "ipFamilyPolicy", policies);
     for (path, value) in each(spec, SPEC, "clusterIPs").filter(|(_, value)| *value != "None") {
-        errors.complaints(&path, value, formats::ip(value.as_str().unwrap_or_default()));
+        errors.add_invalid(&path, value, formats::ip(value.as_str().unwrap_or_default()));
     }
 }
 
-fn node_ports(errors: &mut Errors, spec: &Value, ty: &str) {
+fn validate_node_ports(errors: &mut ErrorList, spec: &Value, ty: &str) {
     let (mut nodes, mut taken) = (BTreeSet::new(), BTreeSet::new());
     let mut duplicates = Vec::new();
     for (path, port) in each(spec, SPEC, "ports") {
@@ -187,10 +192,10 @@ fn node_ports(errors: &mut Errors, spec: &Value, ty: &str) {
         if let Some(node) = number(port, "nodePort").filter(|p| *p != 0) {
             if ty == "ClusterIP" {
                 let detail = "may not be used when `type` is 'ClusterIP'";
-                errors.add(FieldError::forbidden(path.to("nodePort"), detail));
+                errors.add(FieldError::forbidden(path.child("nodePort"), detail));
             }
             if !nodes.insert((protocol, node)) {
-                errors.add(FieldError::duplicate(path.to("nodePort"), node));
+                errors.add(FieldError::duplicate(path.child("nodePort"), node));
             }
         }
         let number = number(port, "port").unwrap_or_default();
@@ -204,30 +209,34 @@ fn node_ports(errors: &mut Errors, spec: &Value, ty: &str) {
     errors.0.extend(duplicates);
 }
 
-/// Addresses stay as long as the service has any, and so does what a load balancer was made with.
-fn service_update(new: &Value, old: &Value) -> Vec<FieldError> {
-    let mut errors = Errors::default();
+/// Validates a Service update. The primary cluster IP and IP family, `loadBalancerClass` and
+/// `healthCheckNodePort` are immutable while the Service needs them.
+fn validate_service_update(new: &Value, old: &Value) -> Vec<FieldError> {
+    let mut errors = ErrorList::default();
     let nothing = Value::Null;
-    let (now, then) = (new.get("spec").unwrap_or(&nothing), old.get("spec").unwrap_or(&nothing));
-    let both = |needed: fn(&Value) -> bool| needed(now) && needed(then);
-    let same = |key: &str| now.get(key) == then.get(key);
-    let (before, after) = (text(then, "clusterIP"), text(now, "clusterIP"));
-    if both(needs::address) {
+    let (new_spec, old_spec) = (new.get("spec").unwrap_or(&nothing), old.get("spec").unwrap_or(&nothing));
+    let both = |needed: fn(&Value) -> bool| needed(new_spec) && needed(old_spec);
+    let same = |key: &str| new_spec.get(key) == old_spec.get(key);
+    let (before, after) = (text(old_spec, "clusterIP"), text(new_spec, "clusterIP"));
+    if both(service_needs::needs_cluster_ip) {
         if !before.is_empty() && before != after {
-            let value = now.get("clusterIPs").cloned().unwrap_or_default();
+            let value = new_spec.get("clusterIPs").cloned().unwrap_or_default();
             errors.add(FieldError::invalid("spec.clusterIPs[0]", value, "may not change once set"));
         }
-        let (families, old) = (items(now, "ipFamilies"), items(then, "ipFamilies"));
+        let (families, old) = (items(new_spec, "ipFamilies"), items(old_spec, "ipFamilies"));
         if before != "None" && !families.is_empty() && !old.is_empty() && families.first() != old.first() {
-            let value = now.get("ipFamilies").cloned().unwrap_or_default();
+            let value = new_spec.get("ipFamilies").cloned().unwrap_or_default();
             errors.add(FieldError::invalid("spec.ipFamilies[0]", value, "may not change once set"));
         }
     }
-    if both(needs::balancer) && !same("loadBalancerClass") {
-        let value = now.get("loadBalancerClass").cloned().unwrap_or_default();
+    if both(service_needs::is_load_balancer) && !same("loadBalancerClass") {
+        let value = new_spec.get("loadBalancerClass").cloned().unwrap_or_default();
         errors.add(FieldError::invalid("spec.loadBalancerClass", value, "may not change once set"));
     }
-    if both(needs::health_check) && then.get(HEALTH_CHECK).is_some() && !same(HEALTH_CHECK) {
+    if both(service_needs::needs_health_check_node_port)
+        && old_spec.get(HEALTH_CHECK).is_some()
+        && !same(HEALTH_CHECK)
+    {
         errors.add(FieldError::forbidden(format!("spec.{HEALTH_CHECK}"), "field is immutable"));
     }
     errors.0

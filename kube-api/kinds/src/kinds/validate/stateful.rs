@@ -1,67 +1,72 @@
-//! Stateful sets.
+//! Validates `StatefulSet` objects.
 
 use kube_api_schema::field::FieldError;
 use serde_json::{Value, json};
 
-use super::check::Check::{Format, Must, NotNegative, Supported, Update, When, With};
-use super::workload::{STRATEGY, always_running, amount, int_or_percent, not_above_all};
-use super::{Errors, Line, Path, claim, is_new, items, names, selector_of_template, text, volume};
+use super::check::Check::{Format, NotNegative, Satisfies, Supported, Update, When, With};
+use super::workload::{
+    STRATEGY_FIELDS, int_or_percent_value, validate_at_most_100_percent, validate_int_or_percent,
+    validate_long_running_template,
+};
+use super::{
+    ErrorList, FieldPath, FieldRule, is_new, items, names, pvc, text, validate_workload_selector, volume,
+};
 
-pub(super) const STATEFUL_SET: &[Line] = &[
+pub(super) const STATEFUL_SET: &[FieldRule] = &[
     (
         "spec.podManagementPolicy",
-        Must(|it| it == "OrderedReady" || it == "Parallel", "must be 'OrderedReady' or 'Parallel'"),
+        Satisfies(|it| it == "OrderedReady" || it == "Parallel", "must be 'OrderedReady' or 'Parallel'"),
     ),
-    ("spec.updateStrategy", With(stateful_strategy)),
+    ("spec.updateStrategy", With(validate_update_strategy)),
     ("spec.persistentVolumeClaimRetentionPolicy.whenDeleted|whenScaled", Supported(&["Retain", "Delete"])),
-    ("", When(is_new, &[("spec.volumeClaimTemplates[].spec", With(claim::claim_spec))])),
+    ("", When(is_new, &[("spec.volumeClaimTemplates[].spec", With(pvc::validate_claim_spec))])),
     ("spec.replicas|minReadySeconds", NotNegative),
     ("spec.ordinals.start", NotNegative),
     ("", When(is_new, &[("spec.serviceName", Format(names::dns1123_label))])),
-    ("spec", With(pods)),
-    ("spec", Update(changes)),
+    ("spec", With(validate_selector_and_template)),
+    ("spec", Update(validate_spec_update)),
 ];
 
-fn pods(errors: &mut Errors, spec: &Value, path: &Path<'_>) {
-    selector_of_template(errors, spec, "statefulset");
-    let claims = json!({"volumes": claim::volumes(spec)});
-    volume::volumes(errors, &claims, &path.to("template.spec"));
-    always_running(errors, spec, "StatefulSet", items(&claims, "volumes"));
+fn validate_selector_and_template(errors: &mut ErrorList, spec: &Value, path: &FieldPath<'_>) {
+    validate_workload_selector(errors, spec, "statefulset");
+    let claims = json!({"volumes": pvc::claim_template_volumes(spec)});
+    volume::validate_volumes(errors, &claims, &path.child("template.spec"));
+    validate_long_running_template(errors, spec, "StatefulSet", items(&claims, "volumes"));
     errors.0.retain(|error| !OVERWRITTEN.contains(&error.path.as_str()));
 }
 
-/// What the controller gives to each pod, whatever the template says.
+/// Pod fields that the `StatefulSet` controller overwrites, so errors in the template are ignored.
 const OVERWRITTEN: [&str; 2] = ["spec.template.spec.hostname", "spec.template.spec.subdomain"];
 
-fn stateful_strategy(errors: &mut Errors, strategy: &Value, path: &Path<'_>) {
+fn validate_update_strategy(errors: &mut ErrorList, strategy: &Value, path: &FieldPath<'_>) {
     let rolling = strategy.get("rollingUpdate");
     match (text(strategy, "type"), rolling) {
         ("RollingUpdate", Some(rolling)) => {
-            let path = path.to("rollingUpdate");
+            let path = path.child("rollingUpdate");
             errors.nonnegative(rolling, &path, "partition");
             if let Some(unavailable) = rolling.get("maxUnavailable") {
-                let path = path.to("maxUnavailable");
-                int_or_percent(errors, unavailable, &path);
-                if amount(unavailable) == 0 {
+                let path = path.child("maxUnavailable");
+                validate_int_or_percent(errors, unavailable, &path);
+                if int_or_percent_value(unavailable) == 0 {
                     errors.add(FieldError::invalid(path, unavailable.clone(), "cannot be 0"));
                 }
-                not_above_all(errors, unavailable, &path);
+                validate_at_most_100_percent(errors, unavailable, &path);
             }
         }
         ("OnDelete", Some(rolling)) => {
             let detail = "only allowed for updateStrategy 'RollingUpdate'";
-            errors.add(FieldError::invalid(path.to("rollingUpdate"), rolling.clone(), detail));
+            errors.add(FieldError::invalid(path.child("rollingUpdate"), rolling.clone(), detail));
         }
         ("RollingUpdate" | "OnDelete", None) => {}
         _ => {
             let detail = "must be 'RollingUpdate' or 'OnDelete'";
-            errors.add(FieldError::invalid_struct(path, &STRATEGY, strategy, detail));
+            errors.add(FieldError::invalid_struct(path, &STRATEGY_FIELDS, strategy, detail));
         }
     }
 }
 
-/// What of a stateful set may change.
-const CHANGEABLE: [&str; 7] = [
+/// The mutable fields of a `StatefulSet` spec.
+const MUTABLE_FIELDS: [&str; 7] = [
     "replicas",
     "ordinals",
     "template",
@@ -71,12 +76,12 @@ const CHANGEABLE: [&str; 7] = [
     "minReadySeconds",
 ];
 
-fn changes(new: &Value, old: &Value) -> Vec<FieldError> {
-    let fixed = |spec| {
+fn validate_spec_update(new: &Value, old: &Value) -> Vec<FieldError> {
+    let immutable_fields = |spec| {
         let fields = Value::as_object(spec).into_iter().flatten();
-        fields.filter(|(field, _)| !CHANGEABLE.contains(&field.as_str()))
+        fields.filter(|(field, _)| !MUTABLE_FIELDS.contains(&field.as_str()))
     };
-    if fixed(new).eq(fixed(old)) {
+    if immutable_fields(new).eq(immutable_fields(old)) {
         return Vec::new();
     }
     let detail = "updates to statefulset spec for fields other than 'replicas', 'ordinals', 'template', \

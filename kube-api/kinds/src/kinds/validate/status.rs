@@ -1,96 +1,97 @@
-//! What controllers say about objects.
+//! Validates the `status` that controllers write on built-in kinds.
 
 use kube_api_schema::Level;
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
 use super::check::Check::{
-    AtLeast, Grows, Like, MaxBytes, MaxItems, Named, NotAbove, NotNegative, Required, Since, Supported, Text,
-    Unique, With,
+    AtLeast, Include, MaxBytes, MaxItems, NonDecreasing, NotAbove, NotNegative, Required, RequiredFormat,
+    Since, StrictFormat, Supported, Unique, With,
 };
-use super::{Check, Errors, Line, Path, has, names, persistent, resources, text};
+use super::{Check, ErrorList, FieldPath, FieldRule, has, names, persistent_volume, resources, text};
 
-const OF_ALL: Check = NotAbove("replicas", "cannot be greater than status.replicas");
-const OF_READY: Check = NotAbove("readyReplicas", "cannot be greater than readyReplicas");
-const STATES: Check = Supported(&["False", "True", "Unknown"]);
+const AT_MOST_REPLICAS: Check = NotAbove("replicas", "cannot be greater than status.replicas");
+const AT_MOST_READY_REPLICAS: Check = NotAbove("readyReplicas", "cannot be greater than readyReplicas");
+const CONDITION_STATUSES: Check = Supported(&["False", "True", "Unknown"]);
 
-const COUNTS: &[Line] = &[
+const REPLICA_COUNTS: &[FieldRule] = &[
     ("observedGeneration|replicas|readyReplicas|availableReplicas|terminatingReplicas", NotNegative),
     ("collisionCount", NotNegative),
-    ("collisionCount", Grows("cannot be decremented")),
+    ("collisionCount", NonDecreasing("cannot be decremented")),
 ];
 
-pub(super) const REPLICA_SET: &[Line] = &[
-    ("status", Like(COUNTS)),
+pub(super) const REPLICA_SET: &[FieldRule] = &[
+    ("status", Include(REPLICA_COUNTS)),
     ("status.fullyLabeledReplicas", NotNegative),
-    ("status.fullyLabeledReplicas|readyReplicas|availableReplicas", OF_ALL),
-    ("status.availableReplicas", OF_READY),
+    ("status.fullyLabeledReplicas|readyReplicas|availableReplicas", AT_MOST_REPLICAS),
+    ("status.availableReplicas", AT_MOST_READY_REPLICAS),
 ];
 
-pub(super) const DEPLOYMENT: &[Line] = &[
-    ("status", Like(COUNTS)),
+pub(super) const DEPLOYMENT: &[FieldRule] = &[
+    ("status", Include(REPLICA_COUNTS)),
     ("status.updatedReplicas|unavailableReplicas", NotNegative),
-    ("status.updatedReplicas|readyReplicas|availableReplicas", OF_ALL),
-    ("status.availableReplicas", OF_READY),
+    ("status.updatedReplicas|readyReplicas|availableReplicas", AT_MOST_REPLICAS),
+    ("status.availableReplicas", AT_MOST_READY_REPLICAS),
 ];
 
-pub(super) const STATEFUL_SET: &[Line] = &[
-    ("status", Like(COUNTS)),
+pub(super) const STATEFUL_SET: &[FieldRule] = &[
+    ("status", Include(REPLICA_COUNTS)),
     ("status.currentReplicas|updatedReplicas", NotNegative),
-    ("status.readyReplicas|currentReplicas|updatedReplicas|availableReplicas", OF_ALL),
+    ("status.readyReplicas|currentReplicas|updatedReplicas|availableReplicas", AT_MOST_REPLICAS),
     ("status.availableReplicas", NotAbove("readyReplicas", "cannot be greater than status.readyReplicas")),
 ];
 
-pub(super) const DAEMON_SET: &[Line] = &[
+pub(super) const DAEMON_SET: &[FieldRule] = &[
     ("status.currentNumberScheduled|numberMisscheduled|desiredNumberScheduled|numberReady", NotNegative),
     ("status.updatedNumberScheduled|numberAvailable|numberUnavailable", NotNegative),
-    ("status", Like(COUNTS)),
+    ("status", Include(REPLICA_COUNTS)),
 ];
 
-pub(super) const AUTOSCALER: &[Line] = &[("status.currentReplicas|desiredReplicas", NotNegative)];
+pub(super) const AUTOSCALER: &[FieldRule] = &[("status.currentReplicas|desiredReplicas", NotNegative)];
 
-pub(super) const BUDGET: &[Line] = &[
-    ("status", Like(CONDITIONS)),
+pub(super) const DISRUPTION_BUDGET: &[FieldRule] = &[
+    ("status", Include(CONDITIONS)),
     ("status.disruptionsAllowed|currentHealthy|desiredHealthy|expectedPods", NotNegative),
 ];
 
-pub(super) const POLICY: &[Line] = &[
+pub(super) const POLICY: &[FieldRule] = &[
     ("status.typeChecking.expressionWarnings[].warning|fieldRef", Required("")),
-    ("status", Like(CONDITIONS)),
+    ("status", Include(CONDITIONS)),
 ];
 
-pub(super) const TAINT_RULE: &[Line] = &[("status.conditions", MaxItems(8)), ("status", Like(CONDITIONS))];
+pub(super) const TAINT_RULE: &[FieldRule] =
+    &[("status.conditions", MaxItems(8)), ("status", Include(CONDITIONS))];
 
-pub(super) const MIGRATION: &[Line] = &[("status", Since(Level::V1_37, CONDITIONS))];
+pub(super) const MIGRATION: &[FieldRule] = &[("status", Since(Level::V1_37, CONDITIONS))];
 
-pub(super) const API_SERVICE: &[Line] =
+pub(super) const API_SERVICE: &[FieldRule] =
     &[("status.conditions[].status", Supported(&["True", "False", "Unknown"]))];
 
-pub(super) const FLOW: &[Line] =
+pub(super) const FLOW_CONTROL: &[FieldRule] =
     &[("status.conditions", Unique("type")), ("status.conditions[].type", Required(""))];
 
-pub(super) const NAMESPACE: &[Line] = &[("", With(phase))];
+pub(super) const NAMESPACE: &[FieldRule] = &[("", With(validate_namespace_phase))];
 
-pub(super) const CLAIM: &[Line] = &[
-    ("status.capacity[]", With(persistent::amount)),
-    ("status.allocatedResources[]|allocatedResourceStatuses[]", With(of_storage)),
-    ("status.allocatedResources[]", With(persistent::amount)),
-    ("status.allocatedResourceStatuses[]", With(resizing)),
+pub(super) const CLAIM: &[FieldRule] = &[
+    ("status.capacity[]", With(persistent_volume::validate_quantity)),
+    ("status.allocatedResources[]|allocatedResourceStatuses[]", With(validate_pvc_resource_name)),
+    ("status.allocatedResources[]", With(persistent_volume::validate_quantity)),
+    ("status.allocatedResourceStatuses[]", With(validate_resize_status)),
 ];
 
-/// Conditions in the form that newer kinds share.
-pub(super) const CONDITIONS: &[Line] = &[
+/// Validation rules for a list of standard `metav1.Condition` entries.
+pub(super) const CONDITIONS: &[FieldRule] = &[
     ("conditions", Unique("type")),
-    ("conditions[].type", Text(names::label_key)),
-    ("conditions[].status", STATES),
+    ("conditions[].type", StrictFormat(names::label_key)),
+    ("conditions[].status", CONDITION_STATUSES),
     ("conditions[].observedGeneration", AtLeast(0, "must be greater than or equal to zero")),
     ("conditions[].lastTransitionTime", Required("")),
-    ("conditions[].reason", Named(reason)),
+    ("conditions[].reason", RequiredFormat(validate_condition_reason)),
     ("conditions[].reason", MaxBytes(1024)),
     ("conditions[].message", MaxBytes(32 * 1024)),
 ];
 
-fn reason(reason: &str) -> Vec<String> {
+fn validate_condition_reason(reason: &str) -> Vec<String> {
     let is_word = reason.bytes().all(|b| b.is_ascii_alphanumeric() || b"_,:".contains(&b));
     if is_word && reason.starts_with(char::is_alphabetic) && !reason.ends_with([',', ':']) {
         return Vec::new();
@@ -98,28 +99,28 @@ fn reason(reason: &str) -> Vec<String> {
     let message = "a condition reason must start with alphabetic character, optionally followed by a string of \
         alphanumeric characters or '_,:', and must end with an alphanumeric character or '_'";
     let examples = ["my_name", "MY_NAME", "MyName", "ReasonA,ReasonB", "ReasonA:ReasonB"];
-    vec![names::pattern_complaint(message, "[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?", &examples)]
+    vec![names::regex_error(message, "[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?", &examples)]
 }
 
-fn phase(errors: &mut Errors, namespace: &Value, path: &Path<'_>) {
-    let (due, why) = match has(&namespace["metadata"], "deletionTimestamp") {
+fn validate_namespace_phase(errors: &mut ErrorList, namespace: &Value, path: &FieldPath<'_>) {
+    let (expected, detail) = match has(&namespace["metadata"], "deletionTimestamp") {
         true => ("Terminating", "may only be 'Terminating' if `deletionTimestamp` is not empty"),
         false => ("Active", "may only be 'Active' if `deletionTimestamp` is empty"),
     };
     let phase = text(&namespace["status"], "phase");
-    errors.must(&path.to("status.Phase"), phase, phase == due, why);
+    errors.ensure(&path.child("status.Phase"), phase, phase == expected, detail);
 }
 
-/// Of Kubernetes' own resources a claim has only one.
-fn of_storage(errors: &mut Errors, _: &Value, path: &Path<'_>) {
-    let (name, complaints) = (path.entry(), names::label_key(path.entry()));
-    if complaints.is_empty() && resources::is_native(name) {
-        errors.supported(&path.list(), name, &["storage"]);
+/// Validates a resource name in a PVC's status. `storage` is the only native resource allowed.
+fn validate_pvc_resource_name(errors: &mut ErrorList, _: &Value, path: &FieldPath<'_>) {
+    let (name, messages) = (path.map_key(), names::label_key(path.map_key()));
+    if messages.is_empty() && resources::is_native(name) {
+        errors.check_supported(&path.without_subscript(), name, &["storage"]);
     }
-    errors.complaints(&path.list(), name, complaints);
+    errors.add_invalid(&path.without_subscript(), name, messages);
 }
 
-fn resizing(errors: &mut Errors, state: &Value, path: &Path<'_>) {
+fn validate_resize_status(errors: &mut ErrorList, state: &Value, path: &FieldPath<'_>) {
     let known = [
         "ControllerResizeInProgress",
         "ControllerResizeInfeasible",
@@ -128,6 +129,6 @@ fn resizing(errors: &mut Errors, state: &Value, path: &Path<'_>) {
         "NodeResizePending",
     ];
     if !known.iter().any(|known| state == known) {
-        errors.add(FieldError::not_supported(path.list(), path.entry(), &known));
+        errors.add(FieldError::not_supported(path.without_subscript(), path.map_key(), &known));
     }
 }

@@ -1,35 +1,36 @@
-//! Which kind has which checks.
+//! Maps each built-in kind to its validation rules.
 
 use kube_api_schema::Level;
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-use super::check::Check::{Object, Since, Text, Update, With};
+use super::check::Check::{Object, Since, StrictFormat, Update, With};
 use super::{
-    Checks, Line, access, allocation, autoscaler, balancer, certificate, claim, classes, cluster_network,
-    device, device_slice, endpoints, event, flow, job, job_status, network, network_policy, node, object,
-    persistent, pod, pod_certificate, pod_level, pod_status, quota, ratchet, registration, resources,
-    schedule, service, stateful, status, storage, strict_ip, trust_bundle, workload,
+    Checks, FieldRule, allocation, autoscaler, certificate, classes, cluster_network, device, endpoints,
+    event, flow_control, ingress, job, job_status, load_balancer, network_policy, node, object,
+    persistent_volume, pod, pod_certificate, pod_status, pvc, quota, ratchet, rbac, registration,
+    resource_slice, resources, schedule, service, stateful, status, storage, strict_ip, trust_bundle,
+    versioned_pod_spec, workload,
 };
 use crate::crd::check::{validate, validate_update};
 
-/// The first word of the group, the kind, its lines, and those for updates of its status.
+/// One row per kind: the first segment of its API group, its name, its object rules and its status rules.
 #[rustfmt::skip]
-const KINDS: &[(&str, &str, &[Line], &[Line])] = &[
+const KINDS: &[(&str, &str, &[FieldRule], &[FieldRule])] = &[
     ("", "ConfigMap", object::CONFIG_MAP, &[]),
     ("", "Endpoints", endpoints::ENDPOINTS, &[]),
-    ("", "Event", event::COUNTED, &[]),
+    ("", "Event", event::CORE_EVENT, &[]),
     ("", "LimitRange", &[("", Object(resources::limit_range))], &[]),
     ("", "Namespace", object::NAMESPACE, status::NAMESPACE),
     ("", "Node", node::NODE, node::STATUS),
-    ("", "PersistentVolume", persistent::VOLUME, &[]),
-    ("", "PersistentVolumeClaim", claim::CLAIM, status::CLAIM),
+    ("", "PersistentVolume", persistent_volume::PERSISTENT_VOLUME, &[]),
+    ("", "PersistentVolumeClaim", pvc::CLAIM, status::CLAIM),
     ("", "Pod", pod::POD, pod_status::STATUS),
-    ("", "PodTemplate", &[("template", With(pod::lone_template))], &[]),
-    ("", "ReplicationController", &[("", Object(workload::replication_controller))], status::REPLICA_SET),
+    ("", "PodTemplate", &[("template", With(pod::validate_standalone_template))], &[]),
+    ("", "ReplicationController", &[("", Object(workload::validate_replication_controller))], status::REPLICA_SET),
     ("", "ResourceQuota", quota::QUOTA, quota::STATUS),
     ("", "Secret", object::SECRET, &[]),
-    ("", "Service", service::SERVICE, balancer::SERVICE),
+    ("", "Service", service::SERVICE, load_balancer::SERVICE),
     ("admissionregistration", "MutatingAdmissionPolicy", registration::MUTATING_POLICY, &[]),
     ("admissionregistration", "MutatingAdmissionPolicyBinding", registration::MUTATING_BINDING, &[]),
     ("admissionregistration", "MutatingWebhookConfiguration", registration::WEBHOOKS, &[]),
@@ -38,7 +39,7 @@ const KINDS: &[(&str, &str, &[Line], &[Line])] = &[
     ("admissionregistration", "ValidatingWebhookConfiguration", registration::WEBHOOKS, &[]),
     ("apiextensions", "CustomResourceDefinition", &[("", Object(validate)), ("", Update(validate_update))], &[]),
     ("apiregistration", "APIService", cluster_network::API_SERVICE, status::API_SERVICE),
-    ("apps", "ControllerRevision", object::REVISION, &[]),
+    ("apps", "ControllerRevision", object::CONTROLLER_REVISION, &[]),
     ("apps", "DaemonSet", workload::DAEMON_SET, status::DAEMON_SET),
     ("apps", "Deployment", workload::DEPLOYMENT, status::DEPLOYMENT),
     ("apps", "ReplicaSet", workload::REPLICA_SET, status::REPLICA_SET),
@@ -46,55 +47,55 @@ const KINDS: &[(&str, &str, &[Line], &[Line])] = &[
     ("autoscaling", "HorizontalPodAutoscaler", autoscaler::AUTOSCALER, status::AUTOSCALER),
     ("batch", "CronJob", schedule::CRON_JOB, &[]),
     ("batch", "Job", job::JOB, job_status::STATUS),
-    ("certificates", "CertificateSigningRequest", certificate::REQUEST, &[("", Update(certificate::signed))]),
+    ("certificates", "CertificateSigningRequest", certificate::SIGNING_REQUEST, &[("", Update(certificate::validate_status_update))]),
     ("certificates", "ClusterTrustBundle", trust_bundle::BUNDLE, &[]),
     ("certificates", "PodCertificateRequest", pod_certificate::REQUEST, pod_certificate::STATUS),
     ("coordination", "Lease", object::LEASE, &[]),
     ("discovery", "EndpointSlice", endpoints::SLICE, &[]),
-    ("events", "Event", event::IN_SERIES, &[]),
-    ("flowcontrol", "FlowSchema", flow::SCHEMA, status::FLOW),
-    ("flowcontrol", "PriorityLevelConfiguration", flow::LEVEL, status::FLOW),
-    ("networking", "IPAddress", cluster_network::ADDRESS, &[]),
-    ("networking", "Ingress", network::INGRESS, balancer::INGRESS),
-    ("networking", "IngressClass", network::INGRESS_CLASS, &[]),
+    ("events", "Event", event::EVENTS_V1_EVENT, &[]),
+    ("flowcontrol", "FlowSchema", flow_control::FLOW_SCHEMA, status::FLOW_CONTROL),
+    ("flowcontrol", "PriorityLevelConfiguration", flow_control::PRIORITY_LEVEL, status::FLOW_CONTROL),
+    ("networking", "IPAddress", cluster_network::IP_ADDRESS, &[]),
+    ("networking", "Ingress", ingress::INGRESS, load_balancer::INGRESS),
+    ("networking", "IngressClass", ingress::INGRESS_CLASS, &[]),
     ("networking", "NetworkPolicy", network_policy::NETWORK_POLICY, &[]),
-    ("networking", "ServiceCIDR", cluster_network::RANGES, &[]),
-    ("node", "RuntimeClass", classes::RUNTIME, &[]),
-    ("policy", "PodDisruptionBudget", &[("spec", With(classes::disruption_budget))], status::BUDGET),
-    ("rbac", "ClusterRole", access::CLUSTER_ROLE, &[]),
-    ("rbac", "ClusterRoleBinding", access::CLUSTER_ROLE_BINDING, &[]),
-    ("rbac", "Role", access::ROLE, &[]),
-    ("rbac", "RoleBinding", access::ROLE_BINDING, &[]),
+    ("networking", "ServiceCIDR", cluster_network::SERVICE_CIDR, &[]),
+    ("node", "RuntimeClass", classes::RUNTIME_CLASS, &[]),
+    ("policy", "PodDisruptionBudget", &[("spec", With(classes::validate_disruption_budget))], status::DISRUPTION_BUDGET),
+    ("rbac", "ClusterRole", rbac::CLUSTER_ROLE, &[]),
+    ("rbac", "ClusterRoleBinding", rbac::CLUSTER_ROLE_BINDING, &[]),
+    ("rbac", "Role", rbac::ROLE, &[]),
+    ("rbac", "RoleBinding", rbac::ROLE_BINDING, &[]),
     ("resource", "DeviceClass", device::CLASS, &[]),
-    ("resource", "DeviceTaintRule", device_slice::TAINT_RULE, status::TAINT_RULE),
+    ("resource", "DeviceTaintRule", resource_slice::TAINT_RULE, status::TAINT_RULE),
     ("resource", "ResourceClaim", device::CLAIM, allocation::STATUS),
     ("resource", "ResourceClaimTemplate", device::TEMPLATE, &[]),
-    ("resource", "ResourceSlice", device_slice::SLICE, &[]),
-    ("scheduling", "PriorityClass", classes::PRIORITY, &[]),
-    ("storage", "CSIDriver", storage::DRIVER, &[]),
-    ("storage", "CSINode", storage::NODE, &[]),
-    ("storage", "CSIStorageCapacity", storage::CAPACITY, &[]),
-    ("storage", "StorageClass", storage::CLASS, &[]),
-    ("storage", "VolumeAttachment", storage::ATTACHMENT, storage::ATTACHED),
-    ("storage", "VolumeAttributesClass", storage::ATTRIBUTES, &[]),
-    ("storagemigration", "StorageVersionMigration", object::MIGRATION, status::MIGRATION),
+    ("resource", "ResourceSlice", resource_slice::SLICE, &[]),
+    ("scheduling", "PriorityClass", classes::PRIORITY_CLASS, &[]),
+    ("storage", "CSIDriver", storage::CSI_DRIVER, &[]),
+    ("storage", "CSINode", storage::CSI_NODE, &[]),
+    ("storage", "CSIStorageCapacity", storage::CSI_STORAGE_CAPACITY, &[]),
+    ("storage", "StorageClass", storage::STORAGE_CLASS, &[]),
+    ("storage", "VolumeAttachment", storage::VOLUME_ATTACHMENT, storage::VOLUME_ATTACHMENT_STATUS),
+    ("storage", "VolumeAttributesClass", storage::VOLUME_ATTRIBUTES_CLASS, &[]),
+    ("storagemigration", "StorageVersionMigration", object::STORAGE_VERSION_MIGRATION, status::MIGRATION),
 ];
 
-/// Groups in which a finalizer needs no domain.
-const ANY_FINALIZER: [&str; 6] =
+/// API groups in which finalizer names need no domain prefix.
+const UNQUALIFIED_FINALIZER_GROUPS: [&str; 6] =
     ["admissionregistration", "apiextensions", "apiregistration", "coordination", "node", "policy"];
-const FINALIZERS: &[Line] = &[("metadata.finalizers[]", Text(object::finalizer))];
+const FINALIZERS: &[FieldRule] = &[("metadata.finalizers[]", StrictFormat(object::finalizer_name_errors))];
 
-/// All checks of a kind.
+/// The compiled validation rules of one kind.
 #[derive(Debug)]
-pub(in crate::kinds) struct Table {
+pub(in crate::kinds) struct KindValidator {
     object: Checks,
     changes: Checks,
     status: Checks,
     status_changes: Checks,
 }
 
-impl Table {
+impl KindValidator {
     pub(in crate::kinds) const NONE: Self = Self {
         object: Checks::NONE,
         changes: Checks::NONE,
@@ -106,37 +107,40 @@ impl Table {
         let group = group.split('.').next().unwrap_or(group);
         let row = KINDS.iter().find(|row| (row.0, row.1) == (group, kind));
         let (lines, status) = row.map(|row| (row.2, row.3)).unwrap_or_default();
-        let is_lax = ANY_FINALIZER.contains(&group) || (group, kind) == ("", "Event");
-        let (ips, status_ips) = strict_ip::lines(kind);
+        let is_lax = UNQUALIFIED_FINALIZER_GROUPS.contains(&group) || (group, kind) == ("", "Event");
+        let (ips, status_ips) = strict_ip::rules_for_kind(kind);
         let mut lines =
             [if is_lax { &[] } else { FINALIZERS }, lines, &[("", Since(Level::V1_36, ips))]].concat();
-        lines.extend(pod_level::line(group, kind));
+        lines.extend(versioned_pod_spec::rule_for(group, kind));
         let status = [status, &[("", Since(Level::V1_36, status_ips))]].concat();
         Self {
-            object: Checks::at(level, &lines),
-            changes: Checks::of_changes(level, &lines),
-            status: Checks::at(level, &status),
-            status_changes: Checks::of_changes(level, &status),
+            object: Checks::for_level(level, &lines),
+            changes: Checks::for_update(level, &lines),
+            status: Checks::for_level(level, &status),
+            status_changes: Checks::for_update(level, &status),
         }
     }
 
-    /// What is wrong with an object as it stands.
-    pub(in crate::kinds) fn object(&self, object: &Value) -> Vec<FieldError> {
-        self.object.of(object, &Value::Null).0
+    /// Validates an object on its own, without a previous version.
+    pub(in crate::kinds) fn validate_object(&self, object: &Value) -> Vec<FieldError> {
+        self.object.validate_object(object, &Value::Null).0
     }
 
-    /// What is wrong with the differences between two objects.
-    pub(in crate::kinds) fn changes(&self, new: &Value, old: &Value) -> Vec<FieldError> {
-        self.changes.of(new, old).0
+    /// Validates the changes from `old` to `new`, such as to immutable fields.
+    pub(in crate::kinds) fn validate_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {
+        self.changes.validate_object(new, old).0
     }
 
-    /// What is wrong with a new status, and was not with the old one.
-    pub(in crate::kinds) fn status(&self, new: &Value, old: &Value) -> Vec<FieldError> {
-        let mut found = self.status.of(new, &Value::Null).0;
-        if !found.is_empty() {
-            found = ratchet::beyond((new, found), (old, self.status.of(old, &Value::Null).0));
+    /// Validates a status update, ignoring errors that the old status already had.
+    pub(in crate::kinds) fn validate_status_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {
+        let mut errors = self.status.validate_object(new, &Value::Null).0;
+        if !errors.is_empty() {
+            errors = ratchet::subtract_existing_errors(
+                (new, errors),
+                (old, self.status.validate_object(old, &Value::Null).0),
+            );
         }
-        found.extend(self.status_changes.of(new, old).0);
-        found
+        errors.extend(self.status_changes.validate_object(new, old).0);
+        errors
     }
 }

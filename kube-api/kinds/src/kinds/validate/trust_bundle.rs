@@ -1,4 +1,4 @@
-//! ClusterTrustBundles, and the volume source that shows them to pods.
+//! Validates `ClusterTrustBundle` objects and the projected volume source that mounts them into pods.
 
 use std::collections::BTreeSet;
 
@@ -6,25 +6,25 @@ use kube_api_schema::field::FieldError;
 use serde_json::Value;
 use x509_parser::pem::Pem;
 
-use super::certificate::signer_name;
-use super::check::Check::{Format, Immutable, Invalid, Named, Required, Text, When, With};
-use super::{Errors, Line, Path, formats, has, label_selector, names, text};
+use super::certificate::signer_name_errors;
+use super::check::Check::{Format, Immutable, Invalid, Required, RequiredFormat, StrictFormat, When, With};
+use super::{ErrorList, FieldPath, FieldRule, formats, has, label_selector, names, text};
 
-pub(super) const BUNDLE: &[Line] = &[
-    ("", With(named)),
-    ("spec.signerName", Format(signer_name)),
-    ("spec!", With(anchors)),
+pub(super) const BUNDLE: &[FieldRule] = &[
+    ("", With(validate_bundle_name)),
+    ("spec.signerName", Format(signer_name_errors)),
+    ("spec!", With(validate_trust_anchors)),
     ("spec.signerName", Immutable),
 ];
 
-pub(super) const PROJECTION: &[Line] = &[
-    ("", With(one_selection)),
+pub(super) const PROJECTION: &[FieldRule] = &[
+    ("", With(validate_name_or_signer)),
     ("", When(|it| has(it, "name"), BY_NAME)),
-    ("signerName", Text(signer_name)),
+    ("signerName", StrictFormat(signer_name_errors)),
     ("labelSelector", With(label_selector)),
-    ("path", Named(formats::file)),
+    ("path", RequiredFormat(formats::volume_file_path)),
 ];
-const BY_NAME: &[Line] = &[
+const BY_NAME: &[FieldRule] = &[
     ("name", Required("must be a valid object name")),
     ("name", Format(|name| names::dns1123_subdomain(name.rsplit(':').next().unwrap_or(name)))),
     ("labelSelector", Invalid("labelSelector must be unset if name is specified")),
@@ -32,22 +32,22 @@ const BY_NAME: &[Line] = &[
 
 const MAX_BYTES: usize = 1 << 20;
 
-fn one_selection(errors: &mut Errors, source: &Value, path: &Path<'_>) {
+fn validate_name_or_signer(errors: &mut ErrorList, source: &Value, path: &FieldPath<'_>) {
     match (has(source, "name"), has(source, "signerName")) {
         (false, false) => {
             errors.add(FieldError::required(path, "either name or signerName must be specified"))
         }
         (name, signer) => {
-            errors.must(path, source, name != signer, "only one of name and signerName may be used")
+            errors.ensure(path, source, name != signer, "only one of name and signerName may be used")
         }
     }
 }
 
-/// A signer's bundles begin with its name, so that nobody else can take theirs.
-fn named(errors: &mut Errors, bundle: &Value, _: &Path<'_>) {
+/// A bundle's name must start with its signer's name, so that other signers cannot claim that name.
+fn validate_bundle_name(errors: &mut ErrorList, bundle: &Value, _: &FieldPath<'_>) {
     let (name, signer) = (text(&bundle["metadata"], "name"), text(&bundle["spec"], "signerName"));
     let prefix = if signer.is_empty() { String::new() } else { format!("{}:", signer.replace('/', ":")) };
-    let complaints = match name.strip_prefix(&prefix) {
+    let messages = match name.strip_prefix(&prefix) {
         None => {
             vec![format!("ClusterTrustBundle for signerName {signer} must be named with prefix {prefix}")]
         }
@@ -56,17 +56,17 @@ fn named(errors: &mut Errors, bundle: &Value, _: &Path<'_>) {
         }
         Some(rest) => names::dns1123_subdomain(rest),
     };
-    errors.complaints(&Path::new("metadata.name"), name, complaints);
+    errors.add_invalid(&FieldPath::new("metadata.name"), name, messages);
 }
 
-fn anchors(errors: &mut Errors, spec: &Value, path: &Path<'_>) {
-    let (bundle, path) = (text(spec, "trustBundle"), &path.to("trustBundle"));
+fn validate_trust_anchors(errors: &mut ErrorList, spec: &Value, path: &FieldPath<'_>) {
+    let (bundle, path) = (text(spec, "trustBundle"), &path.child("trustBundle"));
     if bundle.len() > MAX_BYTES {
         return errors.add(FieldError::too_long(path, MAX_BYTES));
     }
     let mut seen = BTreeSet::new();
-    let fault = Pem::iter_from_buffer(bundle.as_bytes()).enumerate().find_map(|(at, block)| {
-        let why = match block {
+    let error = Pem::iter_from_buffer(bundle.as_bytes()).enumerate().find_map(|(at, block)| {
+        let detail = match block {
             Err(_) => "is malformed or has PEM block headers".to_owned(),
             Ok(block) if block.label != "CERTIFICATE" => format!("has bad block type: {}", block.label),
             Ok(block) => match block.parse_x509().map(|certificate| certificate.is_ca()) {
@@ -76,10 +76,10 @@ fn anchors(errors: &mut Errors, spec: &Value, path: &Path<'_>) {
                 Ok(true) => "is a duplicate trust anchor".to_owned(),
             },
         };
-        Some(format!("entry {at} {why}"))
+        Some(format!("entry {at} {detail}"))
     });
-    let fault =
-        fault.or_else(|| seen.is_empty().then(|| "at least one trust anchor must be provided".to_owned()));
-    // What was sent may hold a private key.
-    errors.complaints(path, "<value omitted>", fault.into_iter().collect());
+    let error =
+        error.or_else(|| seen.is_empty().then(|| "at least one trust anchor must be provided".to_owned()));
+    // Omit the value from the error: it might contain a private key.
+    errors.add_invalid(path, "<value omitted>", error.into_iter().collect());
 }

@@ -1,4 +1,4 @@
-//! Volumes of pods, and the files that a node agent puts into them.
+//! Validates pod volumes and the files that the kubelet projects into them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
@@ -7,32 +7,32 @@ use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
 use super::check::Check::{AtLeast, AtMost, When};
-use super::downward::{FILE_FIELDS, field_reference, resource_reference};
+use super::downward::{VOLUME_FIELDS, validate_field_ref, validate_resource_field_ref};
 use super::{
-    Checks, Errors, Line, Path, Reach, each, formats, items, names, pod_certificate, source, text,
-    trust_bundle,
+    Checks, ErrorList, FieldPath, FieldRule, ValueExt, each, formats, items, names, pod_certificate, text,
+    trust_bundle, volume_source,
 };
 
-/// The volumes of a pod's specification; answers those that containers can use, by name.
-pub(super) fn volumes<'v>(
-    errors: &mut Errors,
+/// Validates the volumes of a pod spec, and returns the valid ones by name.
+pub(super) fn validate_volumes<'v>(
+    errors: &mut ErrorList,
     spec: &'v Value,
-    path: &Path<'_>,
+    path: &FieldPath<'_>,
 ) -> BTreeMap<&'v str, &'v Value> {
     let mut usable = BTreeMap::new();
     for (path, volume) in each(spec, path, "volumes") {
         let before = errors.0.len();
         let name = text(volume, "name");
-        // Most volumes have a name and one source.
+        // Fast path: most volumes have only a name and one source field.
         let mut fields =
             volume.as_object().into_iter().flat_map(serde_json::Map::keys).filter(|key| *key != "name");
         let only = fields.next().filter(|_| fields.next().is_none());
-        source::of_pod(errors, volume, &path, only.map(String::as_str));
+        volume_source::validate_pod_volume_source(errors, volume, &path, only.map(String::as_str));
         if errors.required(volume, &path, "name") {
-            errors.format(&path, "name", name, names::dns1123_label);
+            errors.check_format(&path, "name", name, names::dns1123_label);
         }
         if usable.contains_key(name) {
-            errors.add(FieldError::duplicate(path.to("name"), name));
+            errors.add(FieldError::duplicate(path.child("name"), name));
         }
         if errors.0.len() == before {
             usable.insert(name, volume);
@@ -41,40 +41,40 @@ pub(super) fn volumes<'v>(
     usable
 }
 
-pub(super) fn mode(errors: &mut Errors, mode: &Value, path: &Path<'_>) {
+pub(super) fn validate_file_mode(errors: &mut ErrorList, mode: &Value, path: &FieldPath<'_>) {
     if mode.as_i64().is_some_and(|mode| !(0..=0o777).contains(&mode)) {
         let detail = "must be a number between 0 and 0777 (octal), both inclusive";
         errors.add(FieldError::invalid(path, mode.clone(), detail));
     }
 }
 
-fn file(errors: &mut Errors, holder: &Value, path: &Path<'_>) {
-    if errors.required(holder, path, "path") {
-        errors.format(path, "path", text(holder, "path"), formats::file);
+fn validate_file_path(errors: &mut ErrorList, parent: &Value, path: &FieldPath<'_>) {
+    if errors.required(parent, path, "path") {
+        errors.check_format(path, "path", text(parent, "path"), formats::volume_file_path);
     }
 }
 
-/// A key and the file it becomes.
-pub(super) fn key_to_path(errors: &mut Errors, item: &Value, path: &Path<'_>) {
+/// Validates a `KeyToPath` item of a Secret or `ConfigMap` volume.
+pub(super) fn validate_key_to_path(errors: &mut ErrorList, item: &Value, path: &FieldPath<'_>) {
     errors.required(item, path, "key");
-    file(errors, item, path);
+    validate_file_path(errors, item, path);
     if let Some(value) = item.field("mode") {
-        mode(errors, value, &path.to("mode"));
+        validate_file_mode(errors, value, &path.child("mode"));
     }
 }
 
-/// A field and the file it becomes. The path is the volume's, as in upstream.
-fn downward_file(errors: &mut Errors, item: &Value, path: &Path<'_>) {
-    file(errors, item, path);
+/// Validates a `DownwardAPIVolumeFile`. As upstream, errors carry the volume's path rather than the item's.
+fn validate_downward_api_file(errors: &mut ErrorList, item: &Value, path: &FieldPath<'_>) {
+    validate_file_path(errors, item, path);
     match (item.field("fieldRef"), item.field("resourceFieldRef")) {
         (None, None) => {
             errors.add(FieldError::required(path, "one of fieldRef and resourceFieldRef is required"));
         }
         (None, Some(reference)) => {
-            resource_reference(errors, reference, &path.to("resourceFieldRef"), true);
+            validate_resource_field_ref(errors, reference, &path.child("resourceFieldRef"), true);
         }
         (Some(reference), other) => {
-            field_reference(errors, reference, &path.to("fieldRef"), FILE_FIELDS);
+            validate_field_ref(errors, reference, &path.child("fieldRef"), VOLUME_FIELDS);
             if other.is_some() {
                 let detail = "fieldRef and resourceFieldRef can not be specified simultaneously";
                 errors.add(FieldError::invalid(path, "resource", detail));
@@ -82,54 +82,55 @@ fn downward_file(errors: &mut Errors, item: &Value, path: &Path<'_>) {
         }
     }
     if let Some(value) = item.field("mode") {
-        mode(errors, value, &path.to("mode"));
+        validate_file_mode(errors, value, &path.child("mode"));
     }
 }
 
-/// Several sources in one volume, whose files must not hide each other.
-pub(super) fn projected<'v>(errors: &mut Errors, volume: &'v Value, path: &Path<'_>) {
+/// Validates a projected volume, whose sources must not have conflicting file paths.
+pub(super) fn validate_projected_volume<'v>(errors: &mut ErrorList, volume: &'v Value, path: &FieldPath<'_>) {
     let mut files = BTreeSet::new();
-    for (here, source) in each(volume, path, "sources") {
-        let mut distinct = |errors: &mut Errors, file: &'v str, shown: &str| {
+    for (item_path, source) in each(volume, path, "sources") {
+        let mut check_unique_path = |errors: &mut ErrorList, file: &'v str, shown: &str| {
             if !file.is_empty() && !files.insert(file) {
                 errors.add(FieldError::invalid(path, shown, "conflicting duplicate paths"));
             }
         };
         for key in ["secret", "configMap"] {
             let Some(projection) = source.field(key) else { continue };
-            let here = here.to(key);
-            errors.required(projection, &here, "name");
-            for (here, item) in each(projection, &here, "items") {
-                key_to_path(errors, item, &here);
-                distinct(errors, text(item, "path"), text(projection, "name"));
+            let item_path = item_path.child(key);
+            errors.required(projection, &item_path, "name");
+            for (item_path, item) in each(projection, &item_path, "items") {
+                validate_key_to_path(errors, item, &item_path);
+                check_unique_path(errors, text(item, "path"), text(projection, "name"));
             }
         }
         for item in source.field("downwardAPI").map(|api| items(api, "items")).into_iter().flatten() {
-            downward_file(errors, item, &here.to("downwardAPI"));
-            distinct(errors, text(item, "path"), text(item, "path"));
+            validate_downward_api_file(errors, item, &item_path.child("downwardAPI"));
+            check_unique_path(errors, text(item, "path"), text(item, "path"));
         }
         if let Some(token) = source.field("serviceAccountToken") {
             TOKEN.apply(
                 errors,
                 &token["expirationSeconds"],
-                &here.to("serviceAccountToken.expirationSeconds"),
+                &item_path.child("serviceAccountToken.expirationSeconds"),
             );
-            file(errors, token, path);
+            validate_file_path(errors, token, path);
         }
-        CERTIFICATES.apply(errors, source, &here);
-        let of_pod = pod_certificate::FILES.map(|key| text(&source["podCertificate"], key));
-        for file in of_pod.into_iter().chain([text(&source["clusterTrustBundle"], "path")]) {
-            distinct(errors, file, file);
+        CERTIFICATES.apply(errors, source, &item_path);
+        let certificate_files =
+            pod_certificate::FILE_PATH_FIELDS.map(|key| text(&source["podCertificate"], key));
+        for file in certificate_files.into_iter().chain([text(&source["clusterTrustBundle"], "path")]) {
+            check_unique_path(errors, file, file);
         }
         if source.as_object().is_some_and(|source| source.len() > 1) {
             let detail = "may not specify more than 1 volume type per source";
-            errors.add(FieldError::forbidden(here, detail));
+            errors.add(FieldError::forbidden(item_path, detail));
         }
     }
 }
 
-pub(super) fn downward(errors: &mut Errors, volume: &Value, path: &Path<'_>) {
-    items(volume, "items").iter().for_each(|file| downward_file(errors, file, path));
+pub(super) fn validate_downward_api_volume(errors: &mut ErrorList, volume: &Value, path: &FieldPath<'_>) {
+    items(volume, "items").iter().for_each(|file| validate_downward_api_file(errors, file, path));
 }
 
 static CERTIFICATES: LazyLock<Checks> = LazyLock::new(|| {
@@ -139,9 +140,9 @@ static CERTIFICATES: LazyLock<Checks> = LazyLock::new(|| {
     ])
 });
 
-/// How long a token may last.
-pub(super) const TOKEN_SECONDS: &[Line] = &[
+/// Bounds for a service account token's `expirationSeconds`.
+pub(super) const TOKEN_EXPIRATION_SECONDS: &[FieldRule] = &[
     ("", AtLeast(600, "may not specify a duration less than 10 minutes")),
     ("", AtMost(1 << 32, "may not specify a duration larger than 2^32 seconds")),
 ];
-static TOKEN: LazyLock<Checks> = LazyLock::new(|| Checks::new(TOKEN_SECONDS));
+static TOKEN: LazyLock<Checks> = LazyLock::new(|| Checks::new(TOKEN_EXPIRATION_SECONDS));

@@ -1,23 +1,23 @@
-//! Which system a pod's node runs, and what only Windows knows.
+//! Validates a pod's `os` field and its Windows-specific options.
 
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-use super::{Errors, Path, Reach, each, is_true, names, text};
+use super::{ErrorList, FieldPath, ValueExt, each, is_true, names, text};
 
-/// The longest credentials, domain and user, in bytes.
+/// The maximum lengths of a GMSA credential spec, a domain and a user name, in bytes.
 const MAX_CREDENTIALS: usize = 64 * 1024;
 const MAX_DOMAIN: usize = 255;
 const MAX_USER: usize = 104;
 
-/// The `windowsOptions` of a security context.
-pub(super) fn options(errors: &mut Errors, options: &Value, path: &Path<'_>) {
+/// Validates the `windowsOptions` of a security context.
+pub(super) fn validate_windows_options(errors: &mut ErrorList, options: &Value, path: &FieldPath<'_>) {
     let given = |key: &str| options.field(key).and_then(Value::as_str);
     if let Some(name) = given("gmsaCredentialSpecName") {
-        errors.format(path, "gmsaCredentialSpecName", name, names::dns1123_subdomain);
+        errors.check_format(path, "gmsaCredentialSpecName", name, names::dns1123_subdomain);
     }
     if let Some(credentials) = given("gmsaCredentialSpec") {
-        let path = path.to("gmsaCredentialSpec");
+        let path = path.child("gmsaCredentialSpec");
         if credentials.is_empty() {
             let detail = "gmsaCredentialSpec cannot be an empty string";
             errors.add(FieldError::invalid(path, credentials, detail));
@@ -27,14 +27,14 @@ pub(super) fn options(errors: &mut Errors, options: &Value, path: &Path<'_>) {
         }
     }
     if let Some(name) = given("runAsUserName") {
-        for detail in user(name) {
-            errors.add(FieldError::invalid(path.to("runAsUserName"), name, detail));
+        for detail in validate_run_as_user_name(name) {
+            errors.add(FieldError::invalid(path.child("runAsUserName"), name, detail));
         }
     }
 }
 
-/// Whatever is wrong with `DOMAIN\USER` or `USER`.
-fn user(name: &str) -> Vec<&'static str> {
+/// Returns the errors in a `runAsUserName`, which has the form `DOMAIN\USER` or `USER`.
+fn validate_run_as_user_name(name: &str) -> Vec<&'static str> {
     if name.is_empty() {
         return vec!["runAsUserName cannot be an empty string"];
     }
@@ -83,26 +83,30 @@ fn is_dns(domain: &str) -> bool {
     })
 }
 
-fn containers<'v, 'p>(spec: &'v Value, path: &'p Path<'p>) -> impl Iterator<Item = (Path<'p>, &'v Value)> {
+fn all_containers<'v, 'p>(
+    spec: &'v Value,
+    path: &'p FieldPath<'p>,
+) -> impl Iterator<Item = (FieldPath<'p>, &'v Value)> {
     let lists = ["initContainers", "containers", "ephemeralContainers"];
     lists.into_iter().flat_map(move |list| each(spec, path, list))
 }
 
-/// Containers that are processes of the node: all of a pod are, or none.
-pub(super) fn host_process(errors: &mut Errors, spec: &Value, path: &Path<'_>) {
-    let wanted = |holder: &Value| holder.at("/securityContext/windowsOptions/hostProcess")?.as_bool();
-    let of_pod = wanted(spec);
+/// Validates `hostProcess`: it must apply to all of a pod's containers or to none, and it requires `hostNetwork`.
+pub(super) fn validate_host_process(errors: &mut ErrorList, spec: &Value, path: &FieldPath<'_>) {
+    let host_process_of =
+        |parent: &Value| parent.at("/securityContext/windowsOptions/hostProcess")?.as_bool();
+    let pod_value = host_process_of(spec);
     let (mut any, mut all) = (false, true);
-    for (path, container) in containers(spec, path) {
-        let own = wanted(container);
-        if let (Some(pod), Some(own)) = (of_pod, own)
-            && pod != own
+    for (path, container) in all_containers(spec, path) {
+        let container_value = host_process_of(container);
+        if let (Some(pod), Some(container_value)) = (pod_value, container_value)
+            && pod != container_value
         {
             let detail = format!("pod hostProcess value must be identical if both are specified, was {pod}");
-            let path = path.to("securityContext.windowsOptions.hostProcess");
-            errors.add(FieldError::invalid(path, own, detail));
+            let path = path.child("securityContext.windowsOptions.hostProcess");
+            errors.add(FieldError::invalid(path, container_value, detail));
         }
-        let on_host = own.or(of_pod) == Some(true);
+        let on_host = container_value.or(pod_value) == Some(true);
         (any, all) = (any || on_host, all && on_host);
     }
     if !any {
@@ -115,12 +119,12 @@ pub(super) fn host_process(errors: &mut Errors, spec: &Value, path: &Path<'_>) {
     }
     if !is_true(spec, "hostNetwork") {
         let detail = "hostNetwork must be true if pod contains any hostProcess containers";
-        errors.add(FieldError::invalid(path.to("hostNetwork"), false, detail));
+        errors.add(FieldError::invalid(path.child("hostNetwork"), false, detail));
     }
 }
 
-/// What a pod on Windows does not have.
-const NOT_OF_PODS: [&str; 15] = [
+/// Pod spec fields that are forbidden when `os.name` is `windows`.
+const WINDOWS_FORBIDDEN_POD_FIELDS: [&str; 15] = [
     "securityContext.appArmorProfile",
     "securityContext.seLinuxOptions",
     "hostUsers",
@@ -137,7 +141,7 @@ const NOT_OF_PODS: [&str; 15] = [
     "securityContext.supplementalGroupsPolicy",
     "securityContext.seLinuxChangePolicy",
 ];
-const NOT_OF_CONTAINERS: [&str; 10] = [
+const WINDOWS_FORBIDDEN_CONTAINER_FIELDS: [&str; 10] = [
     "securityContext.appArmorProfile",
     "securityContext.seLinuxOptions",
     "securityContext.seccompProfile",
@@ -149,31 +153,39 @@ const NOT_OF_CONTAINERS: [&str; 10] = [
     "securityContext.runAsUser",
     "securityContext.runAsGroup",
 ];
-const NOT_OF_LINUX: [&str; 1] = ["securityContext.windowsOptions"];
+const LINUX_FORBIDDEN_FIELDS: [&str; 1] = ["securityContext.windowsOptions"];
 
-/// The system that a pod names, and what it does not have.
-pub(super) fn system(errors: &mut Errors, spec: &Value, path: &Path<'_>) {
+/// Validates `spec.os`, and rejects fields that the named operating system does not support.
+pub(super) fn validate_pod_os(errors: &mut ErrorList, spec: &Value, path: &FieldPath<'_>) {
     let Some(os) = spec.field("os") else { return };
-    let (of_pods, of_containers, detail): (&[&str], &[&str], _) = match text(os, "name") {
-        "" => return errors.add(FieldError::required(path.to("os.name"), "")),
-        "linux" => (&NOT_OF_LINUX, &NOT_OF_LINUX, "windows options cannot be set for a linux pod"),
-        "windows" => (&NOT_OF_PODS, &NOT_OF_CONTAINERS, "cannot be set for a windows pod"),
+    let (pod_fields, of_containers, detail): (&[&str], &[&str], _) = match text(os, "name") {
+        "" => return errors.add(FieldError::required(path.child("os.name"), "")),
+        "linux" => (
+            &LINUX_FORBIDDEN_FIELDS,
+            &LINUX_FORBIDDEN_FIELDS,
+            "windows options cannot be set for a linux pod",
+        ),
+        "windows" => (
+            &WINDOWS_FORBIDDEN_POD_FIELDS,
+            &WINDOWS_FORBIDDEN_CONTAINER_FIELDS,
+            "cannot be set for a windows pod",
+        ),
         other => {
             let systems = ["linux", "windows"];
-            return errors.add(FieldError::not_supported(path.to("os"), other, &systems));
+            return errors.add(FieldError::not_supported(path.child("os"), other, &systems));
         }
     };
-    let mut refuse = |holder: &Value, path: &Path<'_>, fields: &[&str]| {
-        for field in fields.iter().filter(|field| is_given(holder, field)) {
-            errors.add(FieldError::forbidden(path.to(field), detail));
+    let mut forbid = |parent: &Value, path: &FieldPath<'_>, fields: &[&str]| {
+        for field in fields.iter().filter(|field| is_field_set(parent, field)) {
+            errors.add(FieldError::forbidden(path.child(field), detail));
         }
     };
-    refuse(spec, path, of_pods);
-    containers(spec, path).for_each(|(path, container)| refuse(container, &path, of_containers));
+    forbid(spec, path, pod_fields);
+    all_containers(spec, path).for_each(|(path, container)| forbid(container, &path, of_containers));
 }
 
-fn is_given(holder: &Value, field: &str) -> bool {
-    match field.split('.').try_fold(holder, |holder, name| holder.field(name)) {
+fn is_field_set(parent: &Value, field: &str) -> bool {
+    match field.split('.').try_fold(parent, |parent, name| parent.field(name)) {
         None | Some(Value::Null) => false,
         Some(Value::Bool(false)) => !matches!(field, "hostPID" | "hostIPC"),
         Some(Value::Array(list)) => !list.is_empty(),

@@ -7,7 +7,7 @@ fn days(days: i64) -> Timestamp {
 }
 
 fn admin(dir: &Path, day: i64) -> Identity {
-    reopened(dir, days(day)).client("admin", &Subject::new("admin")).unwrap()
+    open_pki(dir, days(day)).client("admin", &Subject::new("admin")).unwrap()
 }
 
 fn is_valid(pem: &str, day: i64) -> bool {
@@ -15,13 +15,13 @@ fn is_valid(pem: &str, day: i64) -> bool {
 }
 
 #[test]
-fn certificates_follow_the_clock_and_the_ca_keeps_its_key() {
+fn renewal_keeps_certificates_valid_and_preserves_ca_key() {
     let dir = tempfile::tempdir().unwrap();
-    let first = reopened(dir.path(), now()).ca_pem().to_owned();
+    let first = open_pki(dir.path(), now()).ca_pem().to_owned();
     let mut kubeconfig = merge_kubeconfig("", "https://one", &first, &admin(dir.path(), 0), "admin").unwrap();
     kubeconfig = kubeconfig.replace("current-context: admin@kubernetes", "current-context: work");
     for day in [276, 11 * 365, 0, 30 * 365] {
-        let (leaf, pki) = (admin(dir.path(), day), reopened(dir.path(), days(day)));
+        let (leaf, pki) = (admin(dir.path(), day), open_pki(dir.path(), days(day)));
         assert!(is_valid(&leaf.cert_pem, day) && is_valid(pki.ca_pem(), day), "day {day}");
         assert!(is_signed_by(&leaf.cert_pem, &first), "day {day}");
         let renewed =
@@ -33,41 +33,41 @@ fn certificates_follow_the_clock_and_the_ca_keeps_its_key() {
 }
 
 #[test]
-fn an_operators_certificate_is_never_replaced() {
+fn externally_provided_certificate_is_never_replaced() {
     let dir = tempfile::tempdir().unwrap();
     let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let mut params = rcgen::CertificateParams::new(["api.example.test".to_owned()]).unwrap();
     params.not_after = rcgen::date_time_ymd(2026, 6, 1);
-    let own = params.self_signed(&key).unwrap().pem().replace('\n', "\r\n");
-    std::fs::write(dir.path().join("admin.crt"), format!("\u{feff}{own}")).unwrap();
-    let pki = reopened(dir.path(), now());
+    let external = params.self_signed(&key).unwrap().pem().replace('\n', "\r\n");
+    std::fs::write(dir.path().join("admin.crt"), format!("\u{feff}{external}")).unwrap();
+    let pki = open_pki(dir.path(), now());
     assert!(pki.client("admin", &Subject::new("admin")).is_err(), "its key has not been copied yet");
     std::fs::write(dir.path().join("admin.key"), key.serialize_pem()).unwrap();
     assert!(!pki.reissue("admin").unwrap());
-    assert_eq!([0, 400].map(|day| admin(dir.path(), day).cert_pem), [own.clone(), own]);
+    assert_eq!([0, 400].map(|day| admin(dir.path(), day).cert_pem), [external.clone(), external]);
 }
 
 #[test]
-fn a_reissued_certificate_has_the_same_subject() {
+fn reissued_certificate_keeps_subject() {
     let dir = tempfile::tempdir().unwrap();
     let subject = Subject::new("a").organization("b").serving(&["c"], &[[10, 0, 0, 1].into()]).also_client();
-    let pki = reopened(dir.path(), now());
+    let pki = open_pki(dir.path(), now());
     let before = pki.client("a", &subject).unwrap();
     assert!(pki.reissue("a").unwrap() && !pki.reissue("ca").unwrap() && !pki.reissue("none").unwrap());
     let after = std::fs::read_to_string(dir.path().join("a.crt")).unwrap();
     assert_ne!(before.cert_pem, after);
-    assert_eq!(Subject::of(&after), Some(subject));
+    assert_eq!(Subject::from_cert_pem(&after), Some(subject));
 }
 
 #[test]
-fn keys_are_rotated_with_an_overlap() {
-    let folder = tempfile::tempdir().unwrap();
-    let dir = folder.path();
-    let old = reopened(dir, now());
+fn rotation_trusts_old_and_new_keys_until_finished() {
+    let temp_dir = tempfile::tempdir().unwrap();
+    let dir = temp_dir.path();
+    let old = open_pki(dir, now());
     let new = || Rotation::default().with_service_account_key().unwrap().with_ca("", now()).unwrap();
-    // How many CAs and keys are trusted, and whether the old ones sign.
+    // Returns the number of trusted CAs and keys, whether the old ones still sign, and the rotation step.
     let state = || {
-        let pki = reopened(dir, now());
+        let pki = open_pki(dir, now());
         let count = |pem: &str| pem.matches("-----BEGIN").count();
         assert!(is_signed_by(&admin(dir, 0).cert_pem, pki.ca_pem()));
         let signs = [
@@ -96,10 +96,10 @@ fn new_keys() -> Rotation {
 }
 
 #[test]
-fn rotation_can_be_aborted_until_it_switches() {
-    let folder = tempfile::tempdir().unwrap();
-    let dir = folder.path();
-    reopened(dir, now());
+fn rotation_can_be_aborted_only_before_switch() {
+    let temp_dir = tempfile::tempdir().unwrap();
+    let dir = temp_dir.path();
+    open_pki(dir, now());
     let files = || ["ca.crt", "ca.key", "sa.key"].map(|file| std::fs::read(dir.join(file)).unwrap());
     let (before, right) = (files(), new_keys());
     new_keys().trust(dir).unwrap();
@@ -116,22 +116,22 @@ fn rotation_can_be_aborted_until_it_switches() {
 }
 
 #[test]
-fn interrupted_rotation_step_is_found_and_signs_with_a_matching_key() {
-    let folder = tempfile::tempdir().unwrap();
-    let (dir, rotation) = (folder.path(), new_keys());
-    reopened(dir, now());
+fn interrupted_rotation_is_detected_and_signs_with_matching_key() {
+    let temp_dir = tempfile::tempdir().unwrap();
+    let (dir, rotation) = (temp_dir.path(), new_keys());
+    open_pki(dir, now());
     let steps: [(&dyn Fn() -> Result<(), PkiError>, _); 2] = [
         (&|| rotation.trust(dir), RotationStep::Trusted),
         (&|| Rotation::switch(dir), RotationStep::Switched),
     ];
     for (take, step) in steps {
-        // A directory in the place of the temporary file makes the write of `sa.key` fail.
+        // A directory at the temporary file's path makes the write of `sa.key` fail.
         std::fs::create_dir(dir.join("sa.new")).unwrap();
         let key = std::fs::read(dir.join("ca.key")).unwrap();
         take().unwrap_err();
         std::fs::write(dir.join("ca.key"), key).unwrap();
         assert_eq!(Rotation::interrupted(dir).unwrap(), Some(step));
-        assert!(is_signed_by(&admin(dir, 0).cert_pem, reopened(dir, now()).ca_pem()));
+        assert!(is_signed_by(&admin(dir, 0).cert_pem, open_pki(dir, now()).ca_pem()));
         std::fs::remove_dir(dir.join("sa.new")).unwrap();
         take().unwrap();
         assert_eq!(Rotation::interrupted(dir).unwrap(), None);

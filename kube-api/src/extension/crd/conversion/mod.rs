@@ -1,11 +1,12 @@
-//! Versions that a webhook rewrites (`conversion.strategy: Webhook`).
+//! CRD conversion webhooks (`conversion.strategy: Webhook`).
 //!
-//! An object is read by the schema of the version that it is in, whose defaults it gets. If it is wanted in another one, the webhook is asked,
-//! about many objects at once; what comes back keeps its metadata but labels and annotations, and loses what the schema of its version does
-//! not know. A webhook that says something else than upstream allows has failed, in upstream's words.
+//! An object is first pruned and defaulted with the schema of its current version. Objects that are needed in
+//! another version are sent to the webhook in batches. Each result keeps its original metadata, except for
+//! labels and annotations, and is pruned with the target version's schema. A response that upstream would
+//! reject fails with upstream's error message.
 
-mod accept;
 mod review;
+mod validate;
 
 #[cfg(test)]
 mod tests;
@@ -15,97 +16,104 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use kube_api_kinds::convert::Converter;
+use kube_api_kinds::crd::crd_kinds::VersionSchemas;
 use kube_api_kinds::crd::definition::items;
-use kube_api_kinds::crd::node::Node;
-use kube_api_kinds::crd::rows::Schemas;
-use kube_api_kinds::crd::shape;
+use kube_api_kinds::crd::pruning;
+use kube_api_kinds::crd::structural_schema::StructuralSchema;
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::text;
-use kube_api_schema::pointer::Reach;
+use kube_api_schema::pointer::ValueExt;
 use serde_json::Value;
 
-use crate::net::outbound::{Client, Target};
+use crate::net::outbound::{OutboundClient, OutboundTarget};
 
-/// How long a webhook may take for one answer.
+/// The timeout for one conversion webhook request.
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// How many objects it gets at once, and about how many bytes: its answer has to be short enough to be read.
-const TOGETHER: usize = 500;
-const BYTES: usize = 1024 * 1024;
+/// The maximum number of objects and the approximate number of bytes per request, which keep the response
+/// within the size limit.
+const MAX_BATCH_OBJECTS: usize = 500;
+const MAX_BATCH_BYTES: usize = 1024 * 1024;
 
-/// See the module.
+/// Converts custom resources between versions by calling the CRD's conversion webhook.
 #[derive(Debug)]
-pub(super) struct Webhook {
-    schemas: Schemas,
-    /// The version of reviews that it gets: `v1` or `v1beta1`.
-    review: Option<&'static str>,
-    client: Result<Client, String>,
+pub(super) struct WebhookConverter {
+    schemas: VersionSchemas,
+    /// The `ConversionReview` version sent to the webhook: `v1` or `v1beta1`.
+    review_version: Option<&'static str>,
+    client: Result<OutboundClient, String>,
 }
 
 /// The converter of a CRD, if it has a conversion webhook.
-pub(super) fn webhook(definition: &Value, schemas: &Schemas) -> Option<Arc<dyn Converter>> {
-    Some(Arc::new(Webhook::new(definition, schemas)?))
+pub(super) fn webhook(crd: &Value, schemas: &VersionSchemas) -> Option<Arc<dyn Converter>> {
+    Some(Arc::new(WebhookConverter::new(crd, schemas)?))
 }
 
-impl Webhook {
-    /// What a definition says about converting, if a webhook does it.
-    pub(super) fn new(definition: &Value, schemas: &Schemas) -> Option<Self> {
-        let conversion = definition.at("/spec/conversion")?;
+impl WebhookConverter {
+    /// Creates the converter from `spec.conversion`, or returns `None` if the strategy is not `Webhook`.
+    pub(super) fn new(crd: &Value, schemas: &VersionSchemas) -> Option<Self> {
+        let conversion = crd.at("/spec/conversion")?;
         if text(conversion, "/strategy") != "Webhook" {
             return None;
         }
         let mut versions = items(conversion, "/webhook/conversionReviewVersions").iter();
-        let known = |version: &Value| ["v1", "v1beta1"].into_iter().find(|known| version == known);
+        let supported =
+            |version: &Value| ["v1", "v1beta1"].into_iter().find(|supported| version == supported);
         let config = conversion.at("/webhook/clientConfig").unwrap_or(&Value::Null);
         Some(Self {
             schemas: schemas.clone(),
-            review: versions.find_map(known),
-            client: Target::new(&trimmed(config)).map(Client::new),
+            review_version: versions.find_map(supported),
+            client: OutboundTarget::new(&without_blank_ca_bundle(config)).map(OutboundClient::new),
         })
     }
 
-    fn schema(&self, version: &str, way: &str) -> Result<&Node> {
-        let unknown = || format!("request to convert CR {way} an invalid group/version: {version}");
+    fn schema(&self, version: &str, direction: &str) -> Result<&StructuralSchema> {
+        let unknown = || format!("request to convert CR {direction} an invalid group/version: {version}");
         self.schemas.get(version).map(Arc::as_ref).ok_or_else(|| Error::Conversion(unknown()))
     }
 
-    /// Asks about objects that are all in another version.
-    async fn ask(&self, objects: &[&Value], version: &str, lookup: &dyn Lookup) -> Result<Vec<Value>> {
+    /// Calls the webhook for one batch of objects, none of which is in `version` yet, and validates the results.
+    async fn convert_batch(
+        &self,
+        objects: &[&Value],
+        version: &str,
+        lookup: &dyn Lookup,
+    ) -> Result<Vec<Value>> {
         let kind = objects.first().map_or_else(String::new, |object| {
             format!("{}, Kind={}", text(object, "/apiVersion"), text(object, "/kind"))
         });
         let failed = |reason| Error::Conversion(format!("conversion webhook for {kind} failed: {reason}"));
-        let answer = self.exchange(objects, version, lookup).await.map_err(failed)?;
+        let results = self.call_webhook(objects, version, lookup).await.map_err(failed)?;
         let returned = |what| Error::Conversion(format!("conversion webhook for {kind} returned {what}"));
-        if answer.len() != objects.len() {
-            return Err(returned(format!("{} objects, expected {}", answer.len(), objects.len())));
+        if results.len() != objects.len() {
+            return Err(returned(format!("{} objects, expected {}", results.len(), objects.len())));
         }
-        let pairs = objects.iter().zip(answer).enumerate();
-        let accepted = pairs.map(|(at, (object, converted))| {
-            let accepted = accept::accept(object, converted, version);
-            accepted.map_err(|fault| returned(fault.words(at, objects.len())))
+        let pairs = objects.iter().zip(results).enumerate();
+        let accepted = pairs.map(|(index, (object, converted))| {
+            let accepted = validate::validate_converted(object, converted, version);
+            accepted.map_err(|error| returned(error.message(index, objects.len())))
         });
         accepted.collect()
     }
 
-    async fn exchange(
+    async fn call_webhook(
         &self,
         objects: &[&Value],
         version: &str,
         lookup: &dyn Lookup,
     ) -> Result<Vec<Value>, String> {
-        let review = self.review.ok_or("no supported conversion review versions")?;
+        let review = self.review_version.ok_or("no supported conversion review versions")?;
         let client = self.client.as_ref().map_err(Clone::clone)?;
         let uid = uuid::Uuid::new_v4().to_string();
-        let question = review::question(review, &uid, version, objects);
-        let reply = client.post(lookup, question.into(), TIMEOUT).await?;
-        review::refusal(reply.status).map_or(Ok(()), Err)?;
-        review::answer(review, &uid, &reply.body)
+        let request = review::encode_request(review, &uid, version, objects);
+        let response = client.post(lookup, request.into(), TIMEOUT).await?;
+        review::status_error(response.status).map_or(Ok(()), Err)?;
+        review::decode_response(review, &uid, &response.body)
     }
 }
 
-/// A bundle that holds nothing but space counts as none.
-fn trimmed(config: &Value) -> Value {
+/// Removes a `caBundle` that contains only whitespace.
+fn without_blank_ca_bundle(config: &Value) -> Value {
     use base64::Engine;
     let mut config = config.clone();
     let bundle = base64::engine::general_purpose::STANDARD.decode(text(&config, "/caBundle"));
@@ -117,42 +125,42 @@ fn trimmed(config: &Value) -> Value {
     config
 }
 
-/// How many of the next objects go together.
-fn together(objects: &[&Value]) -> usize {
+/// Returns how many leading objects fit in one request, and at least one.
+fn batch_len(objects: &[&Value]) -> usize {
     let mut bytes = 0;
     let fits = |object: &&&Value| {
         bytes += object.to_string().len();
-        bytes <= BYTES
+        bytes <= MAX_BATCH_BYTES
     };
-    objects.iter().take(TOGETHER).take_while(fits).count().max(1)
+    objects.iter().take(MAX_BATCH_OBJECTS).take_while(fits).count().max(1)
 }
 
 #[async_trait]
-impl Converter for Webhook {
+impl Converter for WebhookConverter {
     async fn convert(
         &self,
         mut objects: Vec<Value>,
         version: &str,
         lookup: &dyn Lookup,
     ) -> Result<Vec<Value>> {
-        let wanted = self.schema(version, "to")?;
+        let target_schema = self.schema(version, "to")?;
         for object in &mut objects {
-            let own = self.schema(text(object, "/apiVersion"), "from")?;
-            shape::prune(own, object);
-            shape::default(own, object);
+            let source_schema = self.schema(text(object, "/apiVersion"), "from")?;
+            pruning::prune(source_schema, object);
+            pruning::apply_defaults(source_schema, object);
         }
-        let is_foreign = |object: &&Value| text(object, "/apiVersion") != version;
-        let foreign: Vec<&Value> = objects.iter().filter(is_foreign).collect();
-        let (mut rest, mut converted) = (foreign.as_slice(), Vec::with_capacity(foreign.len()));
+        let needs_conversion = |object: &&Value| text(object, "/apiVersion") != version;
+        let to_convert: Vec<&Value> = objects.iter().filter(needs_conversion).collect();
+        let (mut rest, mut converted) = (to_convert.as_slice(), Vec::with_capacity(to_convert.len()));
         while !rest.is_empty() {
-            let (now, later) = rest.split_at(together(rest));
-            converted.extend(self.ask(now, version, lookup).await?);
+            let (batch, later) = rest.split_at(batch_len(rest));
+            converted.extend(self.convert_batch(batch, version, lookup).await?);
             rest = later;
         }
         let mut converted = converted.into_iter();
-        for object in objects.iter_mut().filter(|object| is_foreign(&&**object)) {
+        for object in objects.iter_mut().filter(|object| needs_conversion(&&**object)) {
             *object = converted.next().unwrap_or_default();
-            shape::prune(wanted, object);
+            pruning::prune(target_schema, object);
         }
         Ok(objects)
     }

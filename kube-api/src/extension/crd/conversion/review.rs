@@ -1,4 +1,4 @@
-//! `ConversionReview`s: what a webhook is asked, and what it may answer.
+//! Encodes `ConversionReview` requests and validates the webhook's responses.
 
 use http::StatusCode;
 use kube_api_schema::nesting;
@@ -7,21 +7,22 @@ use serde_json::{Value, json};
 
 const GROUP: &str = "apiextensions.k8s.io";
 
-/// The question for objects in another version. Who owns their fields is no business of the webhook, and is often half of an object.
-pub(super) fn question(review: &str, uid: &str, version: &str, objects: &[&Value]) -> String {
-    let bare = |object: &&Value| {
+/// Encodes a request to convert `objects` to `version`. Strips `managedFields`, which the webhook does not
+/// need and which is often half of an object.
+pub(super) fn encode_request(review_version: &str, uid: &str, version: &str, objects: &[&Value]) -> String {
+    let strip_managed_fields = |object: &&Value| {
         let mut object = Value::clone(object);
         clear_meta(&mut object, "managedFields");
         object
     };
-    let objects: Vec<Value> = objects.iter().map(bare).collect();
+    let objects: Vec<Value> = objects.iter().map(strip_managed_fields).collect();
     let request = json!({"uid": uid, "desiredAPIVersion": version, "objects": objects});
-    json!({"kind": "ConversionReview", "apiVersion": format!("{GROUP}/{review}"), "request": request})
+    json!({"kind": "ConversionReview", "apiVersion": format!("{GROUP}/{review_version}"), "request": request})
         .to_string()
 }
 
-/// Why an answer with this status is none. What stands in it is not repeated.
-pub(super) fn refusal(status: StatusCode) -> Option<String> {
+/// Returns the error message for an unsuccessful HTTP status. The message never includes the response body.
+pub(super) fn status_error(status: StatusCode) -> Option<String> {
     Some(match status {
         StatusCode::OK | StatusCode::CREATED | StatusCode::ACCEPTED => return None,
         StatusCode::BAD_REQUEST => "the server rejected our request for an unknown reason".to_owned(),
@@ -33,24 +34,24 @@ pub(super) fn refusal(status: StatusCode) -> Option<String> {
     })
 }
 
-/// Reads an answer, or says in upstream's words why there is none.
-pub(super) fn answer(review: &str, uid: &str, body: &[u8]) -> Result<Vec<Value>, String> {
-    let mut answer = nesting::parse(body).map_err(|error| error.to_string())?;
-    let (version, kind) = (text(&answer, "/apiVersion"), text(&answer, "/kind"));
-    if review == "v1" && (version != "apiextensions.k8s.io/v1" || kind != "ConversionReview") {
+/// Parses a response into the converted objects, or fails with upstream's error message.
+pub(super) fn decode_response(review_version: &str, uid: &str, body: &[u8]) -> Result<Vec<Value>, String> {
+    let mut parsed = nesting::parse(body).map_err(|error| error.to_string())?;
+    let (version, kind) = (text(&parsed, "/apiVersion"), text(&parsed, "/kind"));
+    if review_version == "v1" && (version != "apiextensions.k8s.io/v1" || kind != "ConversionReview") {
         let expected = format!("{GROUP}/v1, Kind=ConversionReview");
         return Err(format!("expected webhook response of {expected}, got {version}, Kind={kind}"));
     }
-    let response = answer.get_mut("response").filter(|response| response.is_object());
+    let response = parsed.get_mut("response").filter(|response| response.is_object());
     let response = response.ok_or("no response provided")?;
-    let found = text(response, "/uid");
-    if review == "v1" && found != uid {
-        return Err(format!("expected response.uid={uid:?}, got {found:?}"));
+    let response_uid = text(response, "/uid");
+    if review_version == "v1" && response_uid != uid {
+        return Err(format!("expected response.uid={uid:?}, got {response_uid:?}"));
     }
     let (status, message) = (text(response, "/result/status"), text(response, "/result/message"));
     if status != "Success" {
-        let said = format!("response.result.status was '{status}', not 'Success'");
-        return Err(if message.is_empty() { said } else { message.to_owned() });
+        let default_message = format!("response.result.status was '{status}', not 'Success'");
+        return Err(if message.is_empty() { default_message } else { message.to_owned() });
     }
     match response.get_mut("convertedObjects").map(Value::take) {
         Some(Value::Array(objects)) => Ok(objects),

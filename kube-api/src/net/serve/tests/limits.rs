@@ -1,4 +1,4 @@
-//! SECURITY: clients that connect and ask nothing, and clients that ask too much, against small limits.
+//! SECURITY: tests idle clients and abusive clients against small connection limits.
 
 use std::time::Duration;
 
@@ -11,13 +11,13 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use super::*;
 use crate::Body;
 
-/// Longer than anything here takes, on a machine that is busy with other things.
-const PATIENCE: Duration = Duration::from_secs(60);
-const SHORT: Duration = Duration::from_millis(500);
+/// A timeout that no test should reach, even on a heavily loaded machine.
+const TEST_TIMEOUT: Duration = Duration::from_secs(60);
+const SHORT_TIMEOUT: Duration = Duration::from_millis(500);
 
 type AnyBody = UnsyncBoxBody<Bytes, Infallible>;
 
-/// Says everything back that comes over the connection from now on.
+/// Upgrades the connection and echoes everything that it receives.
 fn echo(request: Request<Incoming>) -> Response<AnyBody> {
     tokio::spawn(async move {
         let (mut reader, mut writer) =
@@ -32,9 +32,9 @@ fn echo(request: Request<Incoming>) -> Response<AnyBody> {
         .unwrap()
 }
 
-/// Answers `/watch` with one piece and no end, `/never` not at all, `/long` with a megabyte, `/echo` with a session, and everything else
-/// with the size of its headers.
-async fn answer(request: Request<Incoming>) -> Result<Response<AnyBody>, Infallible> {
+/// The test handler: `/watch` sends one chunk and stays open, `/never` never responds, `/long` sends 1 MiB,
+/// `/echo` upgrades, and any other path returns the size of the request headers.
+async fn handle(request: Request<Incoming>) -> Result<Response<AnyBody>, Infallible> {
     if request.uri().path() == "/echo" {
         return Ok(echo(request));
     }
@@ -45,26 +45,26 @@ async fn answer(request: Request<Incoming>) -> Result<Response<AnyBody>, Infalli
             StreamBody::new(futures::StreamExt::chain(first, futures::stream::pending())).boxed_unsync()
         }
         "/long" => {
-            let pieces = std::iter::repeat_n(Bytes::from_static(&[b'x'; 16 * 1024]), 64);
-            Body::made(pieces, Some(1024 * 1024)).boxed_unsync()
+            let chunks = std::iter::repeat_n(Bytes::from_static(&[b'x'; 16 * 1024]), 64);
+            Body::lazy(chunks, Some(1024 * 1024)).boxed_unsync()
         }
         "/never" => std::future::pending().await,
         _ => Full::from(size.to_string()).boxed_unsync(),
     }))
 }
 
-struct Fixture {
+struct ServerFixture {
     pki: Pki,
     address: SocketAddr,
     _dir: tempfile::TempDir,
     _stop: tokio_util::sync::DropGuard,
 }
 
-impl Fixture {
+impl ServerFixture {
     async fn start(config: ServeConfig) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let pki = pki(dir.path());
-        let (address, stop, _) = start(&pki, tower::service_fn(answer), config).await;
+        let (address, stop, _) = start(&pki, tower::service_fn(handle), config).await;
         Self { pki, address, _dir: dir, _stop: stop.drop_guard() }
     }
 
@@ -87,7 +87,10 @@ impl Fixture {
     }
 
     async fn is_served(&self) -> bool {
-        matches!(tokio::time::timeout(PATIENCE, get(self.address, self.pki.ca_pem(), None)).await, Ok(Ok(_)))
+        matches!(
+            tokio::time::timeout(TEST_TIMEOUT, get(self.address, self.pki.ca_pem(), None)).await,
+            Ok(Ok(_))
+        )
     }
 }
 
@@ -96,89 +99,89 @@ fn request(path: &str, header: usize) -> Request<Empty<Bytes>> {
     Request::get(uri).header("x-long", "x".repeat(header)).body(Empty::new()).unwrap()
 }
 
-/// Reads until the other side closes.
-async fn ends(mut stream: impl tokio::io::AsyncRead + Unpin) -> bool {
+/// Returns whether the server closes the connection before the test timeout.
+async fn is_closed_by_server(mut stream: impl tokio::io::AsyncRead + Unpin) -> bool {
     let mut rest = Vec::new();
-    // An end without a farewell is an error of TLS, and an end.
-    tokio::time::timeout(PATIENCE, stream.read_to_end(&mut rest)).await.is_ok()
+    // A close without `close_notify` is a TLS error, but still counts as closed.
+    tokio::time::timeout(TEST_TIMEOUT, stream.read_to_end(&mut rest)).await.is_ok()
 }
 
 #[tokio::test]
-async fn security_46_silent_connections_lock_nobody_out_and_end() {
+async fn security_idle_connections_are_closed_without_blocking_others() {
     let config = ServeConfig {
         max_connections: 12,
         max_connections_per_peer: 12,
-        handshake_timeout: SHORT,
-        header_timeout: SHORT,
-        idle_timeout: SHORT,
+        handshake_timeout: SHORT_TIMEOUT,
+        header_timeout: SHORT_TIMEOUT,
+        idle_timeout: SHORT_TIMEOUT,
         ..ServeConfig::default()
     };
-    let server = Fixture::start(config).await;
+    let server = ServerFixture::start(config).await;
     let mut watches = (server.http1().await, server.http2().await);
     let mut bodies = vec![
         watches.0.send_request(request("/watch", 0)).await.unwrap().into_body(),
         watches.1.send_request(request("/watch", 0)).await.unwrap().into_body(),
     ];
-    let (mut no_hello, mut half_heads, mut idle) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut no_hello, mut partial_headers, mut idle) = (Vec::new(), Vec::new(), Vec::new());
     for _ in 0..10 {
         no_hello.push(TcpStream::connect(server.address).await.unwrap());
         let mut stream = server.connect(b"http/1.1").await;
         stream.write_all(b"GET / HTTP/1.1\r\nhost: localhost\r\nx-a").await.unwrap();
-        half_heads.push(stream);
+        partial_headers.push(stream);
         let mut stream = server.connect(b"h2").await;
         stream.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0").await.unwrap();
         idle.push(stream);
         assert!(server.is_served().await, "others are served meanwhile");
     }
     for stream in no_hello {
-        assert!(ends(stream).await);
+        assert!(is_closed_by_server(stream).await);
     }
-    for stream in half_heads.into_iter().chain(idle) {
-        assert!(ends(stream).await);
+    for stream in partial_headers.into_iter().chain(idle) {
+        assert!(is_closed_by_server(stream).await);
     }
     for body in &mut bodies {
         assert_eq!(body.frame().await.unwrap().unwrap().into_data().unwrap(), "x");
-        let more = tokio::time::timeout(3 * SHORT, body.frame()).await;
+        let more = tokio::time::timeout(3 * SHORT_TIMEOUT, body.frame()).await;
         assert!(more.is_err(), "a watch is not idle: {more:?}");
     }
 }
 
 #[tokio::test]
-async fn security_46_without_pressure_it_is_the_times_that_end_them() {
+async fn security_timeouts_close_idle_connections_below_limit() {
     let config = ServeConfig {
-        handshake_timeout: SHORT,
-        header_timeout: SHORT,
-        idle_timeout: SHORT,
+        handshake_timeout: SHORT_TIMEOUT,
+        header_timeout: SHORT_TIMEOUT,
+        idle_timeout: SHORT_TIMEOUT,
         ..ServeConfig::default()
     };
-    let server = Fixture::start(config).await;
-    assert!(ends(TcpStream::connect(server.address).await.unwrap()).await, "no hello");
+    let server = ServerFixture::start(config).await;
+    assert!(is_closed_by_server(TcpStream::connect(server.address).await.unwrap()).await, "no hello");
     let mut half = server.connect(b"http/1.1").await;
     half.write_all(b"GET / HTT").await.unwrap();
-    assert!(ends(half).await, "half a head");
-    assert!(ends(server.connect(b"h2").await).await, "no preface");
+    assert!(is_closed_by_server(half).await, "half a head");
+    assert!(is_closed_by_server(server.connect(b"h2").await).await, "no preface");
     let mut served = server.connect(b"http/1.1").await;
     served.write_all(b"GET / HTTP/1.1\r\nhost: localhost\r\n\r\n").await.unwrap();
-    assert!(ends(served).await, "no second request");
+    assert!(is_closed_by_server(served).await, "no second request");
     let mut sender = server.http2().await;
     sender.send_request(request("/", 0)).await.unwrap();
     let closed = async {
         while !sender.is_closed() {
-            tokio::time::sleep(SHORT / 10).await;
+            tokio::time::sleep(SHORT_TIMEOUT / 10).await;
         }
     };
-    tokio::time::timeout(PATIENCE, closed).await.expect("no second request over HTTP/2");
+    tokio::time::timeout(TEST_TIMEOUT, closed).await.expect("no second request over HTTP/2");
 }
 
 #[tokio::test]
-async fn a_session_is_not_idle_and_needs_no_place() {
+async fn upgraded_connection_is_exempt_from_idle_timeout_and_limit() {
     let config = ServeConfig {
         max_connections: 1,
-        idle_timeout: SHORT,
-        header_timeout: SHORT,
+        idle_timeout: SHORT_TIMEOUT,
+        header_timeout: SHORT_TIMEOUT,
         ..ServeConfig::default()
     };
-    let server = Fixture::start(config).await;
+    let server = ServerFixture::start(config).await;
     let mut session = server.connect(b"http/1.1").await;
     let request = b"GET /echo HTTP/1.1\r\nhost: localhost\r\nconnection: upgrade\r\nupgrade: echo\r\n\r\n";
     session.write_all(request).await.unwrap();
@@ -187,17 +190,18 @@ async fn a_session_is_not_idle_and_needs_no_place() {
         head.push(session.read_u8().await.unwrap());
     }
     assert!(head.starts_with(b"HTTP/1.1 101"));
-    tokio::time::sleep(3 * SHORT).await;
+    tokio::time::sleep(3 * SHORT_TIMEOUT).await;
     assert!(server.is_served().await);
     session.write_all(b"still here").await.unwrap();
     let mut answer = [0; 10];
-    tokio::time::timeout(PATIENCE, session.read_exact(&mut answer)).await.unwrap().unwrap();
+    tokio::time::timeout(TEST_TIMEOUT, session.read_exact(&mut answer)).await.unwrap().unwrap();
     assert_eq!(&answer, b"still here");
 }
 
 #[tokio::test]
-async fn answers_that_nobody_reads_end_and_watches_beside_them_go_on() {
-    let server = Fixture::start(ServeConfig { idle_timeout: SHORT, ..ServeConfig::default() }).await;
+async fn unread_http2_response_is_aborted_while_watch_continues() {
+    let server =
+        ServerFixture::start(ServeConfig { idle_timeout: SHORT_TIMEOUT, ..ServeConfig::default() }).await;
     let stream = TokioIo::new(server.connect(b"h2").await);
     let mut client = http2::Builder::new(TokioExecutor::new());
     let (mut sender, connection) = client.initial_stream_window_size(65_535).handshake(stream).await.unwrap();
@@ -207,53 +211,54 @@ async fn answers_that_nobody_reads_end_and_watches_beside_them_go_on() {
     let read = sender.send_request(request("/long", 0)).await.unwrap().into_body();
     assert_eq!(read.collect().await.unwrap().to_bytes().len(), 1024 * 1024);
     let unread = sender.send_request(request("/long", 0)).await.unwrap().into_body();
-    assert!(tokio::time::timeout(6 * SHORT, watch.frame()).await.is_err(), "the watch goes on");
+    assert!(tokio::time::timeout(6 * SHORT_TIMEOUT, watch.frame()).await.is_err(), "the watch goes on");
     assert!(unread.collect().await.is_err(), "the answer was cut");
     assert_eq!(sender.send_request(request("/", 3)).await.unwrap().status(), 200);
 }
 
 #[tokio::test]
-async fn security_20_a_short_answer_that_nobody_takes_ends_too() {
-    let server = Fixture::start(ServeConfig { idle_timeout: SHORT, ..ServeConfig::default() }).await;
+async fn security_unread_short_response_is_aborted() {
+    let server =
+        ServerFixture::start(ServeConfig { idle_timeout: SHORT_TIMEOUT, ..ServeConfig::default() }).await;
     let stream = TokioIo::new(server.connect(b"h2").await);
     let mut client = http2::Builder::new(TokioExecutor::new());
     let (mut sender, connection) = client.initial_stream_window_size(0).handshake(stream).await.unwrap();
     tokio::spawn(connection);
-    // So that it is not the connection that is idle.
+    // Keep a watch open, so that the connection's idle timeout does not apply.
     let _watch = sender.send_request(request("/watch", 0)).await.unwrap();
     let unread = sender.send_request(request("/", 3)).await.unwrap().into_body();
-    assert!(tokio::time::timeout(PATIENCE, unread.collect()).await.expect("it ends").is_err());
+    assert!(tokio::time::timeout(TEST_TIMEOUT, unread.collect()).await.expect("it ends").is_err());
 }
 
 #[tokio::test]
-async fn security_20_heads_are_long_and_not_endless() {
-    let server = Fixture::start(ServeConfig::default()).await;
-    let (long, endless) = (900 * 1024, 1200 * 1024);
+async fn security_header_size_limit_allows_large_rejects_oversized() {
+    let server = ServerFixture::start(ServeConfig::default()).await;
+    let (long, oversized) = (900 * 1024, 1200 * 1024);
     let size = async |response: Response<Incoming>| {
         let text = response.into_body().collect().await.unwrap().to_bytes();
         String::from_utf8_lossy(&text).parse::<usize>().unwrap_or_default()
     };
     assert!(size(server.http1().await.send_request(request("/", long)).await.unwrap()).await >= long);
     assert!(size(server.http2().await.send_request(request("/", long)).await.unwrap()).await >= long);
-    let refused = |answer: hyper::Result<Response<Incoming>>| {
+    let is_rejected = |answer: hyper::Result<Response<Incoming>>| {
         answer.map_or(true, |answer| answer.status() == http::StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE)
     };
-    assert!(refused(server.http1().await.send_request(request("/", endless)).await));
-    assert!(refused(server.http2().await.send_request(request("/", endless)).await));
+    assert!(is_rejected(server.http1().await.send_request(request("/", oversized)).await));
+    assert!(is_rejected(server.http2().await.send_request(request("/", oversized)).await));
     assert!(server.is_served().await);
 }
 
 #[tokio::test]
-async fn security_20_rapid_resets_end_the_connection() {
-    let server = Fixture::start(ServeConfig::default()).await;
+async fn security_http2_rapid_reset_closes_connection() {
+    let server = ServerFixture::start(ServeConfig::default()).await;
     let mut sender = server.http2().await;
     let resets = async {
         while sender.ready().await.is_ok() {
-            // Given up once it is on its way.
+            // Cancel the request right after sending it.
             let _ = tokio::time::timeout(Duration::from_millis(1), sender.send_request(request("/never", 0)))
                 .await;
         }
     };
-    tokio::time::timeout(PATIENCE, resets).await.expect("the connection ends");
+    tokio::time::timeout(TEST_TIMEOUT, resets).await.expect("the connection ends");
     assert!(server.is_served().await);
 }

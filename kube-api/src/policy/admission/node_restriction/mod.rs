@@ -1,5 +1,5 @@
-//! NodeRestriction: the agent of a node writes what belongs to its node. The node authorizer sees only addresses; this sees what is
-//! written.
+//! The `NodeRestriction` admission plugin: a kubelet may write only objects that belong to its node. The node
+//! authorizer sees only the request path, while this plugin sees the object.
 
 mod node;
 mod pod;
@@ -22,19 +22,19 @@ use x509_parser::certification_request::X509CertificationRequest;
 use x509_parser::prelude::FromDer;
 
 use super::{Admission, Operation, Review};
-use crate::policy::auth::{Authorizer, node_of};
+use crate::policy::auth::{Authorizer, node_identity};
 
-/// Concerns the agents of nodes only.
+/// The `NodeRestriction` plugin, which applies only to requests from kubelets.
 #[derive(Debug)]
 pub(crate) struct NodeRestriction {
     pub(crate) authorizer: Arc<dyn Authorizer>,
 }
 
-/// A write by the agent of a node.
-struct Write<'w> {
+/// A write request from a kubelet.
+struct KubeletRequest<'w> {
     node: &'w str,
     review: &'w Review<'w>,
-    /// Absent for a deletion.
+    /// The new object, or `None` for a delete.
     object: Option<&'w Value>,
     old: Option<&'w Value>,
     lookup: &'w dyn Lookup,
@@ -43,7 +43,7 @@ struct Write<'w> {
 #[async_trait]
 impl Admission for NodeRestriction {
     fn handles(&self, review: &Review<'_>) -> bool {
-        node_of(review.user).is_some()
+        node_identity(review.user).is_some()
     }
 
     async fn admit(
@@ -53,10 +53,11 @@ impl Admission for NodeRestriction {
         old: Option<&Value>,
         lookup: &dyn Lookup,
     ) -> Result<()> {
-        self.look(review, Some(object), old, lookup).await
+        self.check(review, Some(object), old, lookup).await
     }
 
-    /// Only a deletion is not looked at before others have changed what is written.
+    /// Checks deletes, which skip `admit`. All other writes are checked in `admit`, before later plugins
+    /// mutate the object.
     async fn validate(
         &self,
         review: &Review<'_>,
@@ -64,99 +65,100 @@ impl Admission for NodeRestriction {
         old: Option<&Value>,
         lookup: &dyn Lookup,
     ) -> Result<()> {
-        if object.is_none() { self.look(review, None, old, lookup).await } else { Ok(()) }
+        if object.is_none() { self.check(review, None, old, lookup).await } else { Ok(()) }
     }
 }
 
 impl NodeRestriction {
-    async fn look(
+    async fn check(
         &self,
         review: &Review<'_>,
         object: Option<&Value>,
         old: Option<&Value>,
         lookup: &dyn Lookup,
     ) -> Result<()> {
-        let node = node_of(review.user).unwrap_or_default();
-        let write = Write { node, review, object, old, lookup };
+        let node = node_identity(review.user).unwrap_or_default();
+        let request = KubeletRequest { node, review, object, old, lookup };
         if node.is_empty() {
-            return write.refuse(format!("could not determine node from user {:?}", review.user.name));
+            return request.forbid(format!("could not determine node from user {:?}", review.user.name));
         }
         match (review.kind.group.as_ref(), review.kind.plural.as_ref(), review.subresource) {
-            ("", "pods", "") => write.pod().await,
-            ("", "pods", "status") => write.pod_status(),
-            ("", "pods", "eviction") => write.eviction().await,
-            ("", "pods", part) => write.refuse(format!(
-                "unexpected pod subresource {part:?}, only 'status' and 'eviction' are allowed"
+            ("", "pods", "") => request.admit_pod().await,
+            ("", "pods", "status") => request.admit_pod_status(),
+            ("", "pods", "eviction") => request.admit_eviction().await,
+            ("", "pods", subresource) => request.forbid(format!(
+                "unexpected pod subresource {subresource:?}, only 'status' and 'eviction' are allowed"
             )),
-            ("", "nodes", _) => write.own_node(),
-            ("", "persistentvolumeclaims", "status") => write.claim_status(),
-            ("", "persistentvolumeclaims", _) => write.refuse("may only update PVC status"),
-            ("", "serviceaccounts", "token") => write.token(&*self.authorizer).await,
-            ("coordination.k8s.io", "leases", _) => write.lease(),
-            ("storage.k8s.io", "csinodes", _) => write.named("CSINode"),
-            ("resource.k8s.io", "resourceslices", _) => write.slice(),
-            ("certificates.k8s.io", "certificatesigningrequests", "") => write.certificate(),
+            ("", "nodes", _) => request.admit_node(),
+            ("", "persistentvolumeclaims", "status") => request.admit_pvc_status(),
+            ("", "persistentvolumeclaims", _) => request.forbid("may only update PVC status"),
+            ("", "serviceaccounts", "token") => request.admit_token_request(&*self.authorizer).await,
+            ("coordination.k8s.io", "leases", _) => request.admit_lease(),
+            ("storage.k8s.io", "csinodes", _) => request.require_node_name("CSINode"),
+            ("resource.k8s.io", "resourceslices", _) => request.admit_resource_slice(),
+            ("certificates.k8s.io", "certificatesigningrequests", "") => request.admit_csr(),
             ("certificates.k8s.io", "podcertificaterequests", _) => {
-                write.pod_certificate(&*self.authorizer).await
+                request.admit_pod_certificate_request(&*self.authorizer).await
             }
             _ => Ok(()),
         }
     }
 }
 
-impl Write<'_> {
-    fn refuse<T>(&self, detail: impl std::fmt::Display) -> Result<T> {
+impl KubeletRequest<'_> {
+    fn forbid<T>(&self, detail: impl std::fmt::Display) -> Result<T> {
         Err(Error::forbidden(self.review.target(), detail))
     }
 
-    fn lease(&self) -> Result<()> {
+    fn admit_lease(&self) -> Result<()> {
         if self.review.namespace != "kube-node-lease" {
-            return self.refuse("can only access leases in the \"kube-node-lease\" system namespace");
+            return self.forbid("can only access leases in the \"kube-node-lease\" system namespace");
         }
-        self.named("node lease")
+        self.require_node_name("node lease")
     }
 
-    /// Refuses an object that is not called as the node.
-    fn named(&self, what: &str) -> Result<()> {
+    /// Rejects an object whose name differs from the node's name.
+    fn require_node_name(&self, what: &str) -> Result<()> {
         let name = self.object.map_or(self.review.name, |object| meta(object, "name"));
         if name == self.node {
             return Ok(());
         }
-        self.refuse(format!("can only access {what} with the same name as the requesting node"))
+        self.forbid(format!("can only access {what} with the same name as the requesting node"))
     }
 
-    fn slice(&self) -> Result<()> {
+    fn admit_resource_slice(&self) -> Result<()> {
         let (verb, slice) = match self.review.operation {
             Operation::Create => ("create", self.object),
             Operation::Delete => ("delete", self.old),
-            // Whether an existing one is the node's is known without a look at it.
+            // The node authorizer has already checked that an existing ResourceSlice belongs to the node.
             Operation::Update => return Ok(()),
         };
         if slice.is_some_and(|slice| text(slice, "/spec/nodeName") == self.node) {
             return Ok(());
         }
-        self.refuse(format!("can only {verb} ResourceSlice with the same NodeName as the requesting node"))
+        self.forbid(format!("can only {verb} ResourceSlice with the same NodeName as the requesting node"))
     }
 
-    /// Of a claim, a node may write how large it is and what happens to it.
-    fn claim_status(&self) -> Result<()> {
-        const FREE: [&str; 4] = ["capacity", "conditions", "allocatedResourceStatuses", "allocatedResources"];
-        let rest = |claim: &Value| {
+    /// Allows a node to update only the capacity, conditions and allocated resources in a PVC's status.
+    fn admit_pvc_status(&self) -> Result<()> {
+        const MUTABLE_FIELDS: [&str; 4] =
+            ["capacity", "conditions", "allocatedResourceStatuses", "allocatedResources"];
+        let immutable_fields = |claim: &Value| {
             let mut claim = claim.clone();
-            field_mut(&mut claim, "status").retain(|key, _| !FREE.contains(&key.as_str()));
+            field_mut(&mut claim, "status").retain(|key, _| !MUTABLE_FIELDS.contains(&key.as_str()));
             field_mut(&mut claim, "metadata")
                 .retain(|key, _| key != "resourceVersion" && key != "managedFields");
             claim
         };
-        if self.object.map(rest) == self.old.map(rest) {
+        if self.object.map(immutable_fields) == self.old.map(immutable_fields) {
             return Ok(());
         }
         let detail = "is not allowed to update fields other than status.quantity and status.conditions";
-        self.refuse(format!("node {:?} {detail}", self.node))
+        self.forbid(format!("node {:?} {detail}", self.node))
     }
 
-    /// A certificate for a node is for this one.
-    fn certificate(&self) -> Result<()> {
+    /// Requires a kubelet CSR to have the requesting node's common name.
+    fn admit_csr(&self) -> Result<()> {
         const SIGNERS: [&str; 2] =
             ["kubernetes.io/kubelet-serving", "kubernetes.io/kube-apiserver-client-kubelet"];
         let Some(request) = self.object.filter(|_| self.review.operation == Operation::Create) else {
@@ -168,13 +170,13 @@ impl Write<'_> {
         let expected = format!("system:node:{}", self.node);
         match common_name(text(request, "/spec/request")) {
             Some(name) if name == expected => Ok(()),
-            Some(_) => self.refuse(format!("can only create a node CSR with CN={expected}")),
-            None => self.refuse("unable to parse csr: PEM block type must be CERTIFICATE REQUEST"),
+            Some(_) => self.forbid(format!("can only create a node CSR with CN={expected}")),
+            None => self.forbid("unable to parse csr: PEM block type must be CERTIFICATE REQUEST"),
         }
     }
 }
 
-/// The only common name in a request for a certificate.
+/// Returns a CSR's common name, if it has exactly one.
 fn common_name(request: &str) -> Option<String> {
     let bytes = STANDARD.decode(request).ok()?;
     let (_, pem) = x509_parser::pem::parse_x509_pem(&bytes).ok()?;

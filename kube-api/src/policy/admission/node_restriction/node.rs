@@ -1,15 +1,15 @@
-//! What a node may change about itself.
+//! `NodeRestriction` rules for a kubelet's writes to its own Node object.
 
 use kube_api_schema::error::Result;
 use kube_api_schema::object::text;
-use kube_api_schema::pointer::Reach;
+use kube_api_schema::pointer::ValueExt;
 use serde_json::Value;
 
-use super::Write;
+use super::KubeletRequest;
 use crate::policy::admission::Operation;
 
-/// Labels of Kubernetes' own that a node may have from its agent.
-const LABELS: [&str; 11] = [
+/// The labels in Kubernetes' reserved domains that a kubelet may set.
+const KUBELET_LABELS: [&str; 11] = [
     "kubernetes.io/hostname",
     "kubernetes.io/os",
     "kubernetes.io/arch",
@@ -22,58 +22,57 @@ const LABELS: [&str; 11] = [
     "failure-domain.beta.kubernetes.io/zone",
     "failure-domain.beta.kubernetes.io/region",
 ];
-/// Labels that no node has from its agent.
-const RESTRICTED: &str = "node-restriction.kubernetes.io";
-const PREFIXES: [&str; 2] = ["kubelet.kubernetes.io", "node.kubernetes.io"];
+/// The label prefix that a kubelet may never set.
+const RESTRICTED_PREFIX: &str = "node-restriction.kubernetes.io";
+const KUBELET_PREFIXES: [&str; 2] = ["kubelet.kubernetes.io", "node.kubernetes.io"];
 
-impl Write<'_> {
-    pub(super) fn own_node(&self) -> Result<()> {
+impl KubeletRequest<'_> {
+    pub(super) fn admit_node(&self) -> Result<()> {
         let (node, name) = (self.node, self.review.name);
         if name != node {
-            return self.refuse(format!("node {node:?} is not allowed to modify node {name:?}"));
+            return self.forbid(format!("node {node:?} is not allowed to modify node {name:?}"));
         }
-        let Some(object) = self.object else { return self.own_end() };
+        let Some(object) = self.object else { return self.admit_node_delete() };
         let source = object.at("/spec/configSource").filter(|source| !source.is_null());
         let old_source = self.old.and_then(|old| old.at("/spec/configSource"));
         if source.is_some() && source != old_source {
-            return self.refuse(format!("node {node:?} is not allowed to set configSource"));
+            return self.forbid(format!("node {node:?} is not allowed to set configSource"));
         }
-        let forbidden = forbidden(object, self.old);
+        let forbidden = forbidden_labels(object, self.old);
         if self.review.operation == Operation::Create {
             if forbidden.is_empty() {
                 return Ok(());
             }
             let detail = format!("node {node:?} is not allowed to set the following labels: {forbidden}");
-            return self.refuse(detail);
+            return self.forbid(detail);
         }
-        for (what, pointer) in [("taints", "/spec/taints"), ("ownerReferences", "/metadata/ownerReferences")]
+        for (field, pointer) in [("taints", "/spec/taints"), ("ownerReferences", "/metadata/ownerReferences")]
         {
             if items(Some(object), pointer) != items(self.old, pointer) {
-                return self.refuse(format!("node {node:?} is not allowed to modify {what}"));
+                return self.forbid(format!("node {node:?} is not allowed to modify {field}"));
             }
         }
         if forbidden.is_empty() {
             return Ok(());
         }
-        self.refuse(format!("is not allowed to modify labels: {forbidden}"))
+        self.forbid(format!("is not allowed to modify labels: {forbidden}"))
     }
 }
 
-impl Write<'_> {
-    /// Nodes may delete themselves only where somebody lets them (Kubernetes' own roles do not), and then not if they could come again
-    /// without something that they may not take away.
-    fn own_end(&self) -> Result<()> {
+impl KubeletRequest<'_> {
+    /// Checks a node's deletion of itself, which the default roles do not permit anyway. Rejects it if
+    /// re-registering would shed a taint or label that the kubelet may not remove.
+    fn admit_node_delete(&self) -> Result<()> {
         let taints = items(self.old, "/spec/taints").iter().map(|taint| text(taint, "/key"));
         let labels = self.old.and_then(|old| old.at("/metadata/labels")?.as_object());
         let labels = labels.into_iter().flat_map(|labels| labels.keys()).map(String::as_str);
-        // Kubernetes itself sets and removes these taints with the node's state.
-        let mut kept = taints
+        // Kubernetes itself adds and removes these taints according to the node's conditions.
+        let mut protected = taints
             .filter(|key| !key.starts_with("node.kubernetes.io/"))
-            .chain(labels.filter(|key| is_below(prefix(key), RESTRICTED)));
-        match kept.next() {
-            Some(kept) => {
-                self.refuse(format!("node {:?} is not allowed to delete itself: it has {kept}", self.node))
-            }
+            .chain(labels.filter(|key| is_in_domain(label_prefix(key), RESTRICTED_PREFIX)));
+        match protected.next() {
+            Some(protected) => self
+                .forbid(format!("node {:?} is not allowed to delete itself: it has {protected}", self.node)),
             None => Ok(()),
         }
     }
@@ -84,31 +83,34 @@ fn items<'v>(object: Option<&'v Value>, pointer: &str) -> &'v [Value] {
     list.map_or(&[], Vec::as_slice)
 }
 
-/// The labels that differ and that a node may not decide: they could steer work to it that is not meant for it.
-fn forbidden(object: &Value, old: Option<&Value>) -> String {
+/// Returns the changed labels that a kubelet may not set, because they could attract workloads that are not
+/// meant for the node.
+fn forbidden_labels(object: &Value, old: Option<&Value>) -> String {
     let label = |object: Option<&Value>, key: &str| object?.at("/metadata/labels")?.get(key).cloned();
     let labels = [Some(object), old].into_iter().flatten();
     let keys = labels.filter_map(|object| object.at("/metadata/labels")?.as_object()).flat_map(|l| l.keys());
     let differs = |key: &&String| label(Some(object), key) != label(old, key);
     let mut forbidden: Vec<&str> =
-        keys.filter(differs).map(String::as_str).filter(|key| !is_free(key)).collect();
+        keys.filter(differs).map(String::as_str).filter(|key| !is_kubelet_settable(key)).collect();
     forbidden.sort_unstable();
     forbidden.dedup();
     forbidden.join(", ")
 }
 
-fn prefix(key: &str) -> &str {
+fn label_prefix(key: &str) -> &str {
     key.split_once('/').map_or("", |(prefix, _)| prefix)
 }
 
-fn is_below(prefix: &str, root: &str) -> bool {
+fn is_in_domain(prefix: &str, root: &str) -> bool {
     prefix.strip_suffix(root).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
 }
 
-fn is_free(key: &str) -> bool {
-    let below = |root: &str| is_below(prefix(key), root);
-    if below(RESTRICTED) {
+fn is_kubelet_settable(key: &str) -> bool {
+    let in_domain = |root: &str| is_in_domain(label_prefix(key), root);
+    if in_domain(RESTRICTED_PREFIX) {
         return false;
     }
-    !(below("kubernetes.io") || below("k8s.io")) || LABELS.contains(&key) || PREFIXES.into_iter().any(below)
+    !(in_domain("kubernetes.io") || in_domain("k8s.io"))
+        || KUBELET_LABELS.contains(&key)
+        || KUBELET_PREFIXES.into_iter().any(in_domain)
 }

@@ -1,17 +1,18 @@
-//! What a node may do with pods: show its static ones, and say how its own are.
+//! `NodeRestriction` rules for pods: a kubelet may create mirror pods, and may delete, evict and update the
+//! status of its own pods.
 
 use kube_api_schema::error::{Error, Result, Target};
 use kube_api_schema::object::{meta, text};
-use kube_api_schema::pointer::Reach;
+use kube_api_schema::pointer::ValueExt;
 use serde_json::Value;
 
-use super::Write;
+use super::KubeletRequest;
 use crate::policy::admission::Operation;
-use crate::policy::auth::{What, of_pod};
+use crate::policy::auth::{VertexType, visit_pod_references};
 
-const MIRROR: &str = "kubernetes.io/config.mirror";
-/// Volumes that reach for something in the cluster, and what that is.
-const REACHING: [(&str, &str); 8] = [
+const MIRROR_ANNOTATION: &str = "kubernetes.io/config.mirror";
+/// The volume types that reference API objects, each with its description for error messages.
+const API_VOLUME_TYPES: [(&str, &str); 8] = [
     ("configMap", "configmaps (via configmap volumes)"),
     ("secret", "secrets (via secret volumes)"),
     ("csi", "csidrivers (via CSI volumes)"),
@@ -22,43 +23,43 @@ const REACHING: [(&str, &str); 8] = [
     ("projected", "projected volumes"),
 ];
 
-impl Write<'_> {
-    pub(super) async fn pod(&self) -> Result<()> {
+impl KubeletRequest<'_> {
+    pub(super) async fn admit_pod(&self) -> Result<()> {
         match (self.review.operation, self.object) {
-            (Operation::Delete, _) => self.own_pod("delete"),
-            (Operation::Create, Some(pod)) => self.mirror(pod).await,
-            _ => self.refuse(format!(
+            (Operation::Delete, _) => self.require_own_pod("delete"),
+            (Operation::Create, Some(pod)) => self.admit_mirror_pod(pod).await,
+            _ => self.forbid(format!(
                 "unexpected operation \"UPDATE\", node {:?} can only create and delete mirror pods",
                 self.node
             )),
         }
     }
 
-    /// Refuses to do something to a pod that is elsewhere.
-    pub(super) fn own_pod(&self, verb: &str) -> Result<()> {
+    /// Rejects the request unless the pod is bound to the requesting node.
+    pub(super) fn require_own_pod(&self, verb: &str) -> Result<()> {
         if self.old.is_some_and(|pod| text(pod, "/spec/nodeName") == self.node) {
             return Ok(());
         }
-        self.refuse(format!("node {:?} can only {verb} pods with spec.nodeName set to itself", self.node))
+        self.forbid(format!("node {:?} can only {verb} pods with spec.nodeName set to itself", self.node))
     }
 
-    /// An eviction says only by its name which pod it is about.
-    pub(super) async fn eviction(&self) -> Result<()> {
+    /// Checks an eviction. It identifies the pod only by name, so the pod has to be looked up.
+    pub(super) async fn admit_eviction(&self) -> Result<()> {
         if self.review.operation == Operation::Delete {
-            return self.own_pod("evict");
+            return self.require_own_pod("evict");
         }
         let name = self.review.name;
         let pod = self.lookup.get("", "pods", self.review.namespace, name).await?;
         let pod = pod.ok_or_else(|| Error::NotFound(Target::new("", "pods", name)))?;
         let (node, review, object, lookup) = (self.node, self.review, self.object, self.lookup);
-        Write { node, review, object, old: Some(&pod), lookup }.own_pod("evict")
+        KubeletRequest { node, review, object, old: Some(&pod), lookup }.require_own_pod("evict")
     }
 
-    pub(super) fn pod_status(&self) -> Result<()> {
+    pub(super) fn admit_pod_status(&self) -> Result<()> {
         let node = self.node;
         if self.old.is_none_or(|pod| text(pod, "/spec/nodeName") != node) {
             let detail = "can only update pod status for pods with spec.nodeName set to itself";
-            return self.refuse(format!("node {node:?} {detail}"));
+            return self.forbid(format!("node {node:?} {detail}"));
         }
         for (pointer, what) in [
             ("/metadata/labels", "labels through pod status"),
@@ -68,20 +69,21 @@ impl Write<'_> {
             let value =
                 |pod: Option<&Value>| pod.and_then(|pod| pod.at(pointer)).filter(|v| !is_empty(v)).cloned();
             if value(self.object) != value(self.old) {
-                return self.refuse(format!("node {node:?} cannot update {what}"));
+                return self.forbid(format!("node {node:?} cannot update {what}"));
             }
         }
         Ok(())
     }
 
-    /// Lets a node show a static pod, which belongs to it and reaches for nothing in the cluster.
-    async fn mirror(&self, pod: &Value) -> Result<()> {
+    /// Admits a mirror pod, which must be owned by the node and reference no API objects.
+    async fn admit_mirror_pod(&self, pod: &Value) -> Result<()> {
         let node = self.node;
-        let only = |detail: &str| self.refuse(format!("node {node:?} can only create pods with {detail}"));
-        if pod.at("/metadata/annotations").and_then(|all| all.get(MIRROR)).is_none() {
-            let detail =
-                format!("pod does not have {MIRROR:?} annotation, node {node:?} can only create mirror pods");
-            return self.refuse(detail);
+        let only = |detail: &str| self.forbid(format!("node {node:?} can only create pods with {detail}"));
+        if pod.at("/metadata/annotations").and_then(|all| all.get(MIRROR_ANNOTATION)).is_none() {
+            let detail = format!(
+                "pod does not have {MIRROR_ANNOTATION:?} annotation, node {node:?} can only create mirror pods"
+            );
+            return self.forbid(detail);
         }
         if text(pod, "/spec/nodeName") != node {
             return only("spec.nodeName set to itself");
@@ -100,16 +102,16 @@ impl Write<'_> {
         }
         if owner["blockOwnerDeletion"] == true {
             return self
-                .refuse(format!("node {node:?} must not set blockOwnerDeletion on an owner reference"));
+                .forbid(format!("node {node:?} must not set blockOwnerDeletion on an owner reference"));
         }
         let found = self.lookup.get("", "nodes", "", node).await?;
         let found = found.ok_or_else(|| Error::NotFound(Target::new("", "nodes", node)))?;
         let (uid, actual) = (text(owner, "/uid"), meta(&found, "uid"));
         if uid != actual {
-            return self.refuse(format!("node {node} UID mismatch: expected {uid} got {actual}"));
+            return self.forbid(format!("node {node} UID mismatch: expected {uid} got {actual}"));
         }
-        match reaches_for(&pod["spec"]) {
-            Some(what) => self.refuse(format!("node {node:?} can not create pods that reference {what}")),
+        match referenced_api_object(&pod["spec"]) {
+            Some(what) => self.forbid(format!("node {node:?} can not create pods that reference {what}")),
             None => Ok(()),
         }
     }
@@ -124,33 +126,34 @@ fn is_empty(value: &Value) -> bool {
     }
 }
 
-/// What in the cluster a pod would need.
-fn reaches_for(spec: &Value) -> Option<&'static str> {
-    /// Of several the first is named.
-    const NEEDS: [(What, &str); 5] = [
-        (What::Account, "serviceaccounts"),
-        (What::Secret, "secrets"),
-        (What::ConfigMap, "configmaps"),
-        (What::Claim, "persistentvolumeclaims"),
-        (What::ResourceClaim, "resourceclaims"),
+/// Returns a type of API object that a pod references, if any.
+fn referenced_api_object(spec: &Value) -> Option<&'static str> {
+    /// In priority order: the error names the first match.
+    const REFERENCE_TYPES: [(VertexType, &str); 5] = [
+        (VertexType::ServiceAccount, "serviceaccounts"),
+        (VertexType::Secret, "secrets"),
+        (VertexType::ConfigMap, "configmaps"),
+        (VertexType::Pvc, "persistentvolumeclaims"),
+        (VertexType::ResourceClaim, "resourceclaims"),
     ];
-    let mut needed = Vec::new();
-    of_pod(spec, &mut |what, _| needed.push(what));
-    let mut found = NEEDS.iter().find(|(what, _)| needed.contains(what)).map(|(_, name)| *name);
+    let mut referenced = Vec::new();
+    visit_pod_references(spec, &mut |what, _| referenced.push(what));
+    let mut found = REFERENCE_TYPES.iter().find(|(what, _)| referenced.contains(what)).map(|(_, name)| *name);
     let list = |key: &str| spec.get(key).and_then(Value::as_array).into_iter().flatten();
     found = found.or_else(|| list("resourceClaims").next().map(|_| "resourceclaims"));
-    found.or_else(|| list("volumes").find_map(volume_reaches_for))
+    found.or_else(|| list("volumes").find_map(volume_api_reference))
 }
 
-fn volume_reaches_for(volume: &Value) -> Option<&'static str> {
-    let (key, what) = REACHING.iter().find(|(key, _)| volume.get(key).is_some_and(|of| !of.is_null()))?;
+fn volume_api_reference(volume: &Value) -> Option<&'static str> {
+    let (key, what) =
+        API_VOLUME_TYPES.iter().find(|(key, _)| volume.get(key).is_some_and(|of| !of.is_null()))?;
     if *key != "projected" {
         return Some(what);
     }
-    // What a pod is told about itself needs nobody.
+    // The downward API references no other API object.
     let mut sources = volume["projected"]["sources"].as_array().into_iter().flatten();
-    let is_own = |source: &Value| {
+    let is_downward_api = |source: &Value| {
         source.as_object().is_some_and(|of| of.iter().all(|(k, v)| k == "downwardAPI" || v.is_null()))
     };
-    sources.any(|source| !is_own(source)).then_some(what)
+    sources.any(|source| !is_downward_api(source)).then_some(what)
 }

@@ -5,11 +5,11 @@ use serde_json::json;
 use super::*;
 use crate::policy::auth::SystemAuthorizer;
 
-/// One node and its pods.
-struct Cluster;
+/// A `Lookup` with one node, `n`, and its pods.
+struct FakeLookup;
 
 #[async_trait]
-impl Lookup for Cluster {
+impl Lookup for FakeLookup {
     async fn get(&self, _: &str, plural: &str, _: &str, name: &str) -> Result<Option<Arc<Value>>> {
         let node = if name == "theirs" { "other" } else { "n" };
         let object = json!({"metadata": {"name": name, "uid": "u"}, "spec": {"nodeName": node, "volumes": [
@@ -27,10 +27,17 @@ impl Lookup for Cluster {
     }
 }
 
-/// Lets a node write, and expects this in the refusal, or none.
+/// Runs admission for a write by node `n`. Expects an error that contains `expected_error`, or success if
+/// that is empty.
 #[track_caller]
-fn check(what: [&str; 3], operation: Operation, object: Option<Value>, old: Option<Value>, refusal: &str) {
-    let [group, plural, subresource] = what;
+fn check(
+    resource: [&str; 3],
+    operation: Operation,
+    object: Option<Value>,
+    old: Option<Value>,
+    expected_error: &str,
+) {
+    let [group, plural, subresource] = resource;
     let kinds = Kinds::builtin();
     let kind = kinds.iter().find(|kind| kind.group == group && kind.plural == plural).unwrap();
     let user = User::new("system:node:n", ["system:nodes"]);
@@ -45,22 +52,24 @@ fn check(what: [&str; 3], operation: Operation, object: Option<Value>, old: Opti
         user: &user,
         dry_run: false,
     };
-    let step = NodeRestriction { authorizer: Arc::new(SystemAuthorizer) };
-    assert!(step.handles(&review));
-    let answer = tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
+    let plugin = NodeRestriction { authorizer: Arc::new(SystemAuthorizer) };
+    assert!(plugin.handles(&review));
+    let result = tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
         match object {
-            Some(mut object) => step.admit(&review, &mut object, old.as_ref(), &Cluster).await,
-            None => step.validate(&review, None, old.as_ref(), &Cluster).await,
+            Some(mut object) => plugin.admit(&review, &mut object, old.as_ref(), &FakeLookup).await,
+            None => plugin.validate(&review, None, old.as_ref(), &FakeLookup).await,
         }
     });
-    match answer {
-        Ok(()) => assert_eq!(refusal, "", "{what:?} {named} was allowed"),
-        Err(error) => assert!(!refusal.is_empty() && error.to_string().contains(refusal), "{error}"),
+    match result {
+        Ok(()) => assert_eq!(expected_error, "", "{resource:?} {named} was allowed"),
+        Err(error) => {
+            assert!(!expected_error.is_empty() && error.to_string().contains(expected_error), "{error}")
+        }
     }
 }
 
 #[test]
-fn security_30_a_node_does_not_choose_its_work() {
+fn security_node_restriction_protects_labels_and_taints() {
     let node = |name: &str, labels: Value, spec: Value| json!({"metadata": {"name": name, "labels": labels}, "spec": spec});
     let (taint, none) = (json!({"taints": [{"key": "a", "effect": "NoSchedule"}]}), || json!({}));
     let nodes = ["", "nodes", ""];
@@ -119,11 +128,11 @@ fn security_30_a_node_does_not_choose_its_work() {
 }
 
 #[test]
-fn security_30_a_node_does_not_lose_its_taints_by_coming_again() {
-    let check = |labels: Value, key: &str, refusal: &str| {
+fn security_node_restriction_denies_self_deletion_to_shed_taints() {
+    let check = |labels: Value, key: &str, expected_error: &str| {
         let taints = json!([{"key": key, "effect": "NoSchedule"}]);
         let node = json!({"metadata": {"name": "n", "labels": labels}, "spec": {"taints": taints}});
-        check(["", "nodes", ""], Operation::Delete, None, Some(node), refusal);
+        check(["", "nodes", ""], Operation::Delete, None, Some(node), expected_error);
     };
     let cordoned = "node.kubernetes.io/unschedulable";
     check(json!({"a": "b"}), cordoned, "");
@@ -132,7 +141,7 @@ fn security_30_a_node_does_not_lose_its_taints_by_coming_again() {
 }
 
 #[test]
-fn security_31_a_mirror_reaches_for_nothing() {
+fn security_mirror_pod_cannot_reference_api_objects() {
     let mirror = |change: &dyn Fn(&mut Value)| {
         let owner = json!({"apiVersion": "v1", "kind": "Node", "name": "n", "uid": "u", "controller": true});
         let mut pod = json!({"metadata": {"name": "p", "annotations": {"kubernetes.io/config.mirror": "x"}, "ownerReferences": [owner]},
@@ -140,8 +149,8 @@ fn security_31_a_mirror_reaches_for_nothing() {
         change(&mut pod);
         Some(pod)
     };
-    let refused = |change: &dyn Fn(&mut Value), refusal: &str| {
-        check(["", "pods", ""], Operation::Create, mirror(change), None, refusal);
+    let refused = |change: &dyn Fn(&mut Value), expected_error: &str| {
+        check(["", "pods", ""], Operation::Create, mirror(change), None, expected_error);
     };
     refused(&|_| {}, "");
     refused(&|pod| pod["metadata"]["annotations"] = json!({}), "can only create mirror pods");
@@ -162,12 +171,12 @@ fn security_31_a_mirror_reaches_for_nothing() {
 }
 
 #[test]
-fn a_node_speaks_for_its_pods_only() {
+fn node_restriction_limits_kubelet_to_own_pods() {
     let pod = |node: &str, labels: Value| json!({"metadata": {"name": "p", "labels": labels}, "spec": {"nodeName": node}});
     let (mine, theirs) = (|| Some(pod("n", json!({}))), || Some(pod("m", json!({}))));
-    for part in ["", "eviction"] {
-        check(["", "pods", part], Operation::Delete, None, mine(), "");
-        check(["", "pods", part], Operation::Delete, None, theirs(), "set to itself");
+    for subresource in ["", "eviction"] {
+        check(["", "pods", subresource], Operation::Delete, None, mine(), "");
+        check(["", "pods", subresource], Operation::Delete, None, theirs(), "set to itself");
     }
     let eviction = |pod: &str| Some(json!({"metadata": {"name": pod}}));
     check(["", "pods", "eviction"], Operation::Create, eviction("mine"), None, "");
@@ -186,7 +195,7 @@ fn a_node_speaks_for_its_pods_only() {
         let bound = json!({"apiVersion": "v1", "kind": "Pod", "name": pod, "uid": uid});
         Some(json!({"metadata": {"name": "s"}, "spec": {"boundObjectRef": bound, "audiences": audiences}}))
     };
-    for (request, refusal) in [
+    for (request, expected_error) in [
         (token("mine", "u", json!([])), ""),
         (token("mine", "u", json!(["vault"])), ""),
         (token("mine", "u", json!(["other"])), "not found in pod spec volume"),
@@ -195,6 +204,6 @@ fn a_node_speaks_for_its_pods_only() {
         (token("theirs", "u", json!([])), "scheduled on a different node"),
         (Some(json!({"metadata": {"name": "s"}, "spec": {}})), "not bound to a pod"),
     ] {
-        check(["", "serviceaccounts", "token"], Operation::Create, request, None, refusal);
+        check(["", "serviceaccounts", "token"], Operation::Create, request, None, expected_error);
     }
 }

@@ -1,59 +1,62 @@
-//! Which tokens a node gets: for the accounts of its pods, bound to those pods, and for audiences that they name.
+//! `NodeRestriction` rules for TokenRequests: a token must be bound to one of the node's pods, and have an
+//! audience that the pod references.
 
 use kube_api_schema::error::{Error, Result, Target};
 use kube_api_schema::object::{meta, text};
-use kube_api_schema::pointer::Reach;
+use kube_api_schema::pointer::ValueExt;
 use serde_json::Value;
 
-use super::Write;
+use super::KubeletRequest;
 use crate::policy::auth::{Authorizer, Question};
 
-impl Write<'_> {
-    pub(super) async fn token(&self, authorizer: &dyn Authorizer) -> Result<()> {
+impl KubeletRequest<'_> {
+    pub(super) async fn admit_token_request(&self, authorizer: &dyn Authorizer) -> Result<()> {
         let Some(request) = self.object else { return Ok(()) };
-        let part = |key: &str| text(request, &format!("/spec/boundObjectRef/{key}"));
-        let (name, uid) = (part("name"), part("uid"));
-        if (part("apiVersion"), part("kind")) != ("v1", "Pod") || name.is_empty() {
-            return self.refuse("node requested token not bound to a pod");
+        let bound_field = |key: &str| text(request, &format!("/spec/boundObjectRef/{key}"));
+        let (name, uid) = (bound_field("name"), bound_field("uid"));
+        if (bound_field("apiVersion"), bound_field("kind")) != ("v1", "Pod") || name.is_empty() {
+            return self.forbid("node requested token not bound to a pod");
         }
         if uid.is_empty() {
-            return self.refuse("node requested token with a pod binding without a uid");
+            return self.forbid("node requested token with a pod binding without a uid");
         }
         let pod = self.lookup.get("", "pods", self.review.namespace, name).await?;
         let pod = pod.ok_or_else(|| Error::NotFound(Target::new("", "pods", name)))?;
         if meta(&pod, "uid") != uid {
-            return self.refuse(format!(
+            return self.forbid(format!(
                 "the UID in the bound object reference ({uid}) does not match the UID in record. The object might have been deleted and then recreated"
             ));
         }
         if text(&pod, "/spec/nodeName") != self.node {
-            return self.refuse("node requested token bound to a pod scheduled on a different node");
+            return self.forbid("node requested token bound to a pod scheduled on a different node");
         }
         let audiences =
             request.at("/spec/audiences").and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
         let audience = match audiences {
             [] => "",
             [one] => one.as_str().unwrap_or_default(),
-            _ => return self.refuse("node may only request 0 or 1 audiences"),
+            _ => return self.forbid("node may only request 0 or 1 audiences"),
         };
-        if self.is_named(&pod, audience).await? || self.may_ask_for(authorizer, audience).await {
+        if self.pod_references_audience(&pod, audience).await?
+            || self.is_authorized_for_audience(authorizer, audience).await
+        {
             return Ok(());
         }
         let user = &self.review.user.name;
-        self.refuse(format!(
+        self.forbid(format!(
             "audience {audience:?} not found in pod spec volume, {user} is not authorized to request tokens for this audience"
         ))
     }
 
-    async fn may_ask_for(&self, authorizer: &dyn Authorizer, audience: &str) -> bool {
+    async fn is_authorized_for_audience(&self, authorizer: &dyn Authorizer, audience: &str) -> bool {
         let (verb, resource) = ("request-serviceaccounts-token-audience", ["", audience, ""]);
         let review = self.review;
-        let question = Question::of_resource(review.user, verb, resource, review.namespace, review.name);
-        authorizer.judge(&question).await.is_allowed()
+        let attributes = Question::of_resource(review.user, verb, resource, review.namespace, review.name);
+        authorizer.judge(&attributes).await.is_allowed()
     }
 
-    /// Whether a volume of the pod, or the driver of one, wants tokens for this audience.
-    async fn is_named(&self, pod: &Value, audience: &str) -> Result<bool> {
+    /// Whether a projected volume of the pod, or a volume's CSI driver, requests tokens for this audience.
+    async fn pod_references_audience(&self, pod: &Value, audience: &str) -> Result<bool> {
         let volumes = pod.at("/spec/volumes").and_then(Value::as_array).into_iter().flatten();
         for volume in volumes {
             let sources = volume.at("/projected/sources").and_then(Value::as_array).into_iter().flatten();
@@ -61,7 +64,7 @@ impl Write<'_> {
             if tokens.any(|token| text(token, "/audience") == audience) {
                 return Ok(true);
             }
-            let driver = self.driver(pod, volume).await?;
+            let driver = self.csi_driver(pod, volume).await?;
             if driver.is_empty() {
                 continue;
             }
@@ -74,8 +77,8 @@ impl Write<'_> {
         Ok(false)
     }
 
-    /// The driver of a volume; empty if it has none.
-    async fn driver(&self, pod: &Value, volume: &Value) -> Result<String> {
+    /// Returns the name of a volume's CSI driver, or an empty string if it has none.
+    async fn csi_driver(&self, pod: &Value, volume: &Value) -> Result<String> {
         let claim = match text(volume, "/persistentVolumeClaim/claimName") {
             "" if volume.get("ephemeral").is_some_and(Value::is_object) => {
                 format!("{}-{}", meta(pod, "name"), text(volume, "/name"))

@@ -1,19 +1,19 @@
-//! A pod as the checks look at it, and the words in which they say what is wrong.
+//! The view of a pod that Pod Security checks use, and helpers that format violation messages.
 
 use std::collections::BTreeSet;
 
-use kube_api_schema::pointer::Reach;
+use kube_api_schema::pointer::ValueExt;
 use serde_json::Value;
 
-/// A pod, or the description of one.
+/// The annotations, spec and containers of a pod or pod template.
 #[derive(Debug)]
-pub(super) struct Pod<'p> {
+pub(super) struct PodView<'p> {
     pub(super) annotations: &'p Value,
     pub(super) spec: &'p Value,
     pub(super) containers: Vec<&'p Value>,
 }
 
-impl<'p> Pod<'p> {
+impl<'p> PodView<'p> {
     pub(super) fn new(pod: &'p Value) -> Self {
         let spec = pod.get("spec").unwrap_or(&Value::Null);
         let lists = ["initContainers", "containers", "ephemeralContainers"].into_iter();
@@ -26,8 +26,8 @@ impl<'p> Pod<'p> {
         self.spec.at("/os/name").is_some_and(|name| name == "windows")
     }
 
-    /// The names of the containers of which this is true.
-    pub(super) fn which(&self, is_bad: impl Fn(&Value) -> bool) -> Vec<&'p str> {
+    /// Returns the names of the containers for which `is_bad` is true.
+    pub(super) fn container_names_where(&self, is_bad: impl Fn(&Value) -> bool) -> Vec<&'p str> {
         self.containers
             .iter()
             .filter(|container| is_bad(container))
@@ -35,11 +35,12 @@ impl<'p> Pod<'p> {
             .collect()
     }
 
-    /// Who sets a field of its security context to what is bad: `pod and container "a"`; `None`: nobody.
-    pub(super) fn setters(&self, is_bad: impl Fn(&Value) -> bool) -> Option<String> {
-        let containers = self.which(|container| is_bad(context(container)));
-        let pod = is_bad(context(self.spec)).then(|| "pod".to_owned());
-        let named = (!containers.is_empty()).then(|| several("container", &containers));
+    /// Describes the security contexts for which `is_bad` is true, such as `pod and container "a"`. Returns
+    /// `None` if there are none.
+    pub(super) fn bad_setters(&self, is_bad: impl Fn(&Value) -> bool) -> Option<String> {
+        let containers = self.container_names_where(|container| is_bad(security_context(container)));
+        let pod = is_bad(security_context(self.spec)).then(|| "pod".to_owned());
+        let named = (!containers.is_empty()).then(|| describe_names("container", &containers));
         let setters: Vec<String> = pod.into_iter().chain(named).collect();
         (!setters.is_empty()).then(|| setters.join(" and "))
     }
@@ -49,21 +50,21 @@ fn name(object: &Value) -> &str {
     object.get("name").and_then(Value::as_str).unwrap_or_default()
 }
 
-/// The security context of a container, or of a pod's specification.
-pub(super) fn context(of: &Value) -> &Value {
-    of.get("securityContext").unwrap_or(&Value::Null)
+/// Returns the `securityContext` of a container or a pod spec.
+pub(super) fn security_context(parent: &Value) -> &Value {
+    parent.get("securityContext").unwrap_or(&Value::Null)
 }
 
-/// `container "a"`, `containers "a", "b"`.
-pub(super) fn several(what: &str, names: &[&str]) -> String {
-    format!("{} {}", plural(what, names.len()), quoted(names))
+/// Formats a noun with quoted names: `container "a"` or `containers "a", "b"`.
+pub(super) fn describe_names(noun: &str, names: &[&str]) -> String {
+    format!("{} {}", pluralize(noun, names.len()), quoted(names))
 }
 
-pub(super) fn plural(what: &str, count: usize) -> String {
-    if count == 1 { what.to_owned() } else { format!("{what}s") }
+pub(super) fn pluralize(noun: &str, count: usize) -> String {
+    if count == 1 { noun.to_owned() } else { format!("{noun}s") }
 }
 
-/// `use` of several, `uses` of one.
+/// Returns `uses` for a count of one, otherwise `use`.
 pub(super) fn uses(count: usize) -> &'static str {
     if count == 1 { "uses" } else { "use" }
 }
@@ -72,7 +73,7 @@ pub(super) fn quoted(names: &[impl AsRef<str>]) -> String {
     names.iter().map(|name| format!("\"{}\"", name.as_ref())).collect::<Vec<_>>().join(", ")
 }
 
-/// Each text once, in order.
-pub(super) fn distinct<'t>(texts: impl Iterator<Item = &'t str>) -> Vec<&'t str> {
+/// Sorts and deduplicates strings.
+pub(super) fn sorted_unique<'t>(texts: impl Iterator<Item = &'t str>) -> Vec<&'t str> {
     texts.collect::<BTreeSet<_>>().into_iter().collect()
 }

@@ -1,7 +1,8 @@
-//! PodSecurity: pods keep to the standard that their namespace names.
+//! The `PodSecurity` admission plugin, which checks pods against the Pod Security Standards set by their
+//! namespace's labels.
 //!
-//! A namespace's labels name up to three standards. What a pod does beyond the first is refused, beyond the third its author is warned,
-//! and so is who creates what makes such pods. What goes beyond the second stands in the audit log.
+//! A namespace's labels set a standard for each of three modes. `enforce` rejects violating pods, `audit`
+//! records violations in the audit log, and `warn` returns a warning for violating pods and pod templates.
 
 mod baseline;
 mod containers;
@@ -14,37 +15,37 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 
 use async_trait::async_trait;
+use kube_api_kinds::admission_context;
 use kube_api_kinds::lookup::Lookup;
-use kube_api_kinds::notes;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::{meta, text};
-use kube_api_schema::pointer::Reach;
+use kube_api_schema::pointer::ValueExt;
 use serde_json::Value;
 
 use super::{Admission, Operation, Review, namespace};
-use containers::Pod;
-use standard::{Level, Policy, Standard};
+use containers::PodView;
+use standard::{NamespacePolicy, SecurityLevel, SecurityStandard};
 
-/// Which standards pods keep to, beyond what the labels of their namespaces say.
+/// Cluster-wide defaults and exemptions for Pod Security admission.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PodSecurityConfig {
-    /// Labels that a namespace has unless it says otherwise, such as `pod-security.kubernetes.io/enforce: baseline`. Default: none, by
-    /// which everything is allowed.
+    /// Default labels for namespaces that do not set them, such as
+    /// `pod-security.kubernetes.io/enforce: baseline`. Default: none, which allows every pod.
     pub defaults: BTreeMap<String, String>,
-    /// Namespaces in which nothing is checked. Default: none.
+    /// Namespaces that are exempt from all checks. Default: none.
     pub exempt_namespaces: Vec<String>,
-    /// Users whose pods are not checked. Default: none.
+    /// Users whose requests are exempt from all checks. Default: none.
     pub exempt_users: Vec<String>,
-    /// Runtime classes whose pods are not checked. Default: none.
+    /// RuntimeClasses whose pods are exempt from all checks. Default: none.
     pub exempt_runtime_classes: Vec<String>,
 }
 
 #[derive(Debug)]
 pub(super) struct PodSecurity(pub(super) PodSecurityConfig);
 
-/// Where the kinds that hold a description of pods have it.
-const TEMPLATES: [(&str, &str, &str); 8] = [
+/// The workload resources, each with the JSON pointer to its pod template.
+const POD_TEMPLATE_POINTERS: [(&str, &str, &str); 8] = [
     ("", "replicationcontrollers", "/spec/template"),
     ("", "podtemplates", "/template"),
     ("apps", "replicasets", "/spec/template"),
@@ -55,44 +56,45 @@ const TEMPLATES: [(&str, &str, &str); 8] = [
     ("batch", "cronjobs", "/spec/jobTemplate/spec/template"),
 ];
 
-/// What a write is about.
-enum Concern {
+/// The type of object that Pod Security checks in a request.
+enum CheckedObject {
     Namespace,
     Pod,
     Template(&'static str),
 }
 
-fn concern(review: &Review<'_>) -> Option<Concern> {
+fn checked_object(review: &Review<'_>) -> Option<CheckedObject> {
     let is = |group: &str, plural: &str| review.kind.group == group && review.kind.plural == plural;
     if review.operation == Operation::Delete {
         return None;
     }
     if is("", "pods") {
-        return matches!(review.subresource, "" | "ephemeralcontainers" | "resize").then_some(Concern::Pod);
+        return matches!(review.subresource, "" | "ephemeralcontainers" | "resize")
+            .then_some(CheckedObject::Pod);
     }
     if !review.subresource.is_empty() {
         return None;
     }
     if is("", "namespaces") {
-        return Some(Concern::Namespace);
+        return Some(CheckedObject::Namespace);
     }
-    let template = TEMPLATES.iter().find(|(group, plural, _)| is(group, plural));
-    template.map(|(.., pointer)| Concern::Template(pointer))
+    let template = POD_TEMPLATE_POINTERS.iter().find(|(group, plural, _)| is(group, plural));
+    template.map(|(.., pointer)| CheckedObject::Template(pointer))
 }
 
-/// Where the object of a write describes a pod, as a JSON pointer.
-pub(super) fn pod_place(review: &Review<'_>) -> Option<&'static str> {
-    match concern(review)? {
-        Concern::Namespace => None,
-        Concern::Pod => Some(""),
-        Concern::Template(pointer) => Some(pointer),
+/// Returns the JSON pointer to the pod or pod template in a request's object.
+pub(super) fn pod_pointer(review: &Review<'_>) -> Option<&'static str> {
+    match checked_object(review)? {
+        CheckedObject::Namespace => None,
+        CheckedObject::Pod => Some(""),
+        CheckedObject::Template(pointer) => Some(pointer),
     }
 }
 
 #[async_trait]
 impl Admission for PodSecurity {
     fn handles(&self, review: &Review<'_>) -> bool {
-        concern(review).is_some()
+        checked_object(review).is_some()
     }
 
     async fn validate(
@@ -103,25 +105,25 @@ impl Admission for PodSecurity {
         lookup: &dyn Lookup,
     ) -> Result<()> {
         let Some(object) = object else { return Ok(()) };
-        let Some(place) = pod_place(review) else { return self.labels(review, object, old) };
-        let (is_pod, pod) = (place.is_empty(), object.at(place).unwrap_or_default());
-        if is_pod && old.is_some_and(|old| !is_significant(pod, old)) {
+        let Some(pointer) = pod_pointer(review) else { return self.validate_labels(review, object, old) };
+        let (is_pod, pod) = (pointer.is_empty(), object.at(pointer).unwrap_or_default());
+        if is_pod && old.is_some_and(|old| !is_significant_update(pod, old)) {
             return Ok(());
         }
         let Some(policy) = self.policy(review, pod, lookup).await? else { return Ok(()) };
-        let pod = Pod::new(pod);
-        if let Some(found) = violated(policy.audit, &pod) {
-            note("audit-violations", format!("would violate {found}"));
+        let pod = PodView::new(pod);
+        if let Some(message) = violation_message(policy.audit, &pod) {
+            add_audit_annotation("audit-violations", format!("would violate {message}"));
         }
         if is_pod {
-            note("enforce-policy", policy.enforce.to_string());
-            if let Some(found) = violated(policy.enforce, &pod) {
-                return Err(Error::forbidden(review.target(), format!("violates {found}")));
+            add_audit_annotation("enforce-policy", policy.enforce.to_string());
+            if let Some(message) = violation_message(policy.enforce, &pod) {
+                return Err(Error::forbidden(review.target(), format!("violates {message}")));
             }
         }
-        violated(policy.warn, &pod)
+        violation_message(policy.warn, &pod)
             .into_iter()
-            .for_each(|found| notes::warn(format!("would violate {found}")));
+            .for_each(|message| admission_context::warn(format!("would violate {message}")));
         Ok(())
     }
 
@@ -132,39 +134,44 @@ impl Admission for PodSecurity {
         old: Option<&Value>,
         lookup: &dyn Lookup,
     ) -> Result<Vec<String>> {
-        if pod_place(review).is_some() { Ok(Vec::new()) } else { self.existing(object, old, lookup).await }
+        if pod_pointer(review).is_some() {
+            Ok(Vec::new())
+        } else {
+            self.existing_pod_warnings(object, old, lookup).await
+        }
     }
 }
 
-/// The standard and what a pod does beyond it, if anything.
-fn violated(standard: Standard, pod: &Pod<'_>) -> Option<String> {
+/// Returns a message with the standard and the pod's violations of it, if there are any.
+fn violation_message(standard: SecurityStandard, pod: &PodView<'_>) -> Option<String> {
     let violations = standard.violations(pod);
-    (!violations.is_empty()).then(|| format!("PodSecurity \"{standard}\": {}", details(&violations)))
+    (!violations.is_empty())
+        .then(|| format!("PodSecurity \"{standard}\": {}", format_violations(&violations)))
 }
 
-fn note(key: &str, value: String) {
-    notes::annotate([standard::PREFIX, key].concat(), value);
+fn add_audit_annotation(key: &str, value: String) {
+    admission_context::annotate([standard::LABEL_PREFIX, key].concat(), value);
 }
 
-/// What is wrong with a pod: in a few words, and where.
+/// A failed Pod Security check, with a short reason and the details.
 #[derive(Debug, PartialEq, Eq)]
 struct Violation {
     reason: &'static str,
     detail: String,
 }
 
-fn details(violations: &[Violation]) -> String {
-    let words = violations.iter().map(|violation| format!("{} ({})", violation.reason, violation.detail));
-    words.collect::<Vec<_>>().join(", ")
+fn format_violations(violations: &[Violation]) -> String {
+    let messages = violations.iter().map(|violation| format!("{} ({})", violation.reason, violation.detail));
+    messages.collect::<Vec<_>>().join(", ")
 }
 
-/// Whether an update brings other containers or images; what else may change was checked before.
-fn is_significant(new: &Value, old: &Value) -> bool {
+/// Whether an update changes the pod's containers or images. Other updates need no new check.
+fn is_significant_update(new: &Value, old: &Value) -> bool {
     images(new) != images(old)
 }
 
 fn images(pod: &Value) -> Vec<[&Value; 2]> {
-    let containers = Pod::new(pod).containers.into_iter();
+    let containers = PodView::new(pod).containers.into_iter();
     containers.map(|container| [&container["name"], &container["image"]]).collect()
 }
 
@@ -173,8 +180,14 @@ impl PodSecurity {
         self.0.exempt_namespaces.iter().any(|exempt| exempt == namespace)
     }
 
-    /// The standards that a pod has to keep to; `None`: nobody asks.
-    async fn policy(&self, review: &Review<'_>, pod: &Value, lookup: &dyn Lookup) -> Result<Option<Policy>> {
+    /// Returns the namespace's Pod Security policy, or `None` if the request is exempt or the namespace does
+    /// not exist.
+    async fn policy(
+        &self,
+        review: &Review<'_>,
+        pod: &Value,
+        lookup: &dyn Lookup,
+    ) -> Result<Option<NamespacePolicy>> {
         let class = text(pod, "/spec/runtimeClassName");
         let exemptions = [
             ("namespace", self.is_exempt(review.namespace)),
@@ -182,60 +195,74 @@ impl PodSecurity {
             ("runtimeClass", self.0.exempt_runtime_classes.iter().any(|exempt| exempt == class)),
         ];
         if let Some((reason, _)) = exemptions.into_iter().find(|(_, holds)| *holds) {
-            note("exempt", reason.to_owned());
+            add_audit_annotation("exempt", reason.to_owned());
             return Ok(None);
         }
         let namespace = namespace::read(review.namespace, lookup).await?;
-        Ok(namespace.map(|namespace| Policy::of(&self.0.defaults, &namespace).0))
+        Ok(namespace.map(|namespace| NamespacePolicy::from_namespace(&self.0.defaults, &namespace).0))
     }
 
-    /// Labels that name a standard must name one that there is.
-    fn labels(&self, review: &Review<'_>, namespace: &Value, old: Option<&Value>) -> Result<()> {
-        let errors = Policy::of(&self.0.defaults, namespace).1;
-        if errors.is_empty() || old.is_some_and(|old| Policy::of(&self.0.defaults, old).1 == errors) {
+    /// Rejects a namespace whose Pod Security labels are newly invalid.
+    fn validate_labels(&self, review: &Review<'_>, namespace: &Value, old: Option<&Value>) -> Result<()> {
+        let errors = NamespacePolicy::from_namespace(&self.0.defaults, namespace).1;
+        if errors.is_empty()
+            || old.is_some_and(|old| NamespacePolicy::from_namespace(&self.0.defaults, old).1 == errors)
+        {
             return Ok(());
         }
         let (kind, name) = (review.kind.kind.to_string(), review.name.to_owned());
         Err(Error::Invalid { kind, group: String::new(), name, errors })
     }
 
-    /// Which pods would be refused by the stricter standard that a namespace gets.
-    async fn existing(
+    /// Returns warnings about existing pods that violate a namespace's new, stricter `enforce` standard.
+    async fn existing_pod_warnings(
         &self,
         namespace: &Value,
         old: Option<&Value>,
         lookup: &dyn Lookup,
     ) -> Result<Vec<String>> {
-        const MOST: usize = 3000;
+        const MAX_PODS_TO_CHECK: usize = 3000;
         let name = meta(namespace, "name");
-        let policy = Policy::of(&self.0.defaults, namespace).0;
+        let policy = NamespacePolicy::from_namespace(&self.0.defaults, namespace).0;
         if self.is_exempt(name) {
-            return Ok(policy.ignored(name, namespace).into_iter().collect());
+            return Ok(policy.exempt_warning(name, namespace).into_iter().collect());
         }
-        let Some(before) = old.map(|old| Policy::of(&self.0.defaults, old).0.enforce) else {
+        let Some(before) = old.map(|old| NamespacePolicy::from_namespace(&self.0.defaults, old).0.enforce)
+        else {
             return Ok(Vec::new());
         };
-        let now = policy.enforce;
-        if now.level == Level::Privileged || (now.version == before.version && now.level <= before.level) {
+        let new_standard = policy.enforce;
+        if new_standard.level == SecurityLevel::Privileged
+            || (new_standard.version == before.version && new_standard.level <= before.level)
+        {
             return Ok(Vec::new());
         }
         let pods = lookup.list("", "pods", name).await?;
-        let mut found = Vec::new();
-        if pods.len() > MOST {
-            found.push(format!(
-                "new PodSecurity enforce level only checked against the first {MOST} of {} existing pods",
+        let mut warnings = Vec::new();
+        if pods.len() > MAX_PODS_TO_CHECK {
+            warnings.push(format!(
+                "new PodSecurity enforce level only checked against the first {MAX_PODS_TO_CHECK} of {} existing pods",
                 pods.len()
             ));
         }
-        found.extend(self.violators(name, now, pods.iter().take(MOST).map(AsRef::as_ref)));
-        Ok(found)
+        warnings.extend(self.violating_pod_warnings(
+            name,
+            new_standard,
+            pods.iter().take(MAX_PODS_TO_CHECK).map(AsRef::as_ref),
+        ));
+        Ok(warnings)
     }
 
-    fn violators<'p>(&self, name: &str, now: Standard, pods: impl Iterator<Item = &'p Value>) -> Vec<String> {
+    fn violating_pod_warnings<'p>(
+        &self,
+        name: &str,
+        new_standard: SecurityStandard,
+        pods: impl Iterator<Item = &'p Value>,
+    ) -> Vec<String> {
         let mut by_reason: BTreeMap<String, BTreeSet<&str>> = BTreeMap::new();
         for pod in pods {
             let class = text(pod, "/spec/runtimeClassName");
-            let violations = now.violations(&Pod::new(pod));
+            let violations = new_standard.violations(&PodView::new(pod));
             if violations.is_empty() || self.0.exempt_runtime_classes.iter().any(|exempt| exempt == class) {
                 continue;
             }
@@ -258,7 +285,7 @@ impl PodSecurity {
             .collect();
         lines.sort();
         let head = format!(
-            "existing pods in namespace {name:?} violate the new PodSecurity enforce level \"{now}\""
+            "existing pods in namespace {name:?} violate the new PodSecurity enforce level \"{new_standard}\""
         );
         lines.insert(0, head);
         lines

@@ -3,31 +3,31 @@ use serde_json::json;
 
 use super::*;
 
-fn standard(level: Level, version: u32) -> Standard {
-    Standard { level, version }
+fn standard(level: SecurityLevel, version: u32) -> SecurityStandard {
+    SecurityStandard { level, version }
 }
 
-/// What is wrong with a pod by a standard.
-fn words(level: Level, version: u32, pod: &Value) -> String {
-    details(&standard(level, version).violations(&Pod::new(pod)))
+/// Returns the formatted violations of a pod under a standard.
+fn violations_text(level: SecurityLevel, version: u32, pod: &Value) -> String {
+    format_violations(&standard(level, version).violations(&PodView::new(pod)))
 }
 
 #[track_caller]
 fn check(spec: Value, expected: &str) {
     let pod = json!({"spec": spec});
-    assert_eq!(words(Level::Baseline, standard::LATEST, &pod), expected, "{pod}");
+    assert_eq!(violations_text(SecurityLevel::Baseline, standard::LATEST, &pod), expected, "{pod}");
 }
 
-fn one(container: Value) -> Value {
+fn spec_with_container(container: Value) -> Value {
     let mut container = container;
     container["name"] = json!("a");
     json!({"containers": [container]})
 }
 
 #[test]
-fn security_25_baseline_closes_the_ways_to_the_node() {
-    let context = |context: Value| one(json!({"securityContext": context}));
-    check(one(json!({})), "");
+fn security_pod_security_baseline_blocks_host_access() {
+    let context = |context: Value| spec_with_container(json!({"securityContext": context}));
+    check(spec_with_container(json!({})), "");
     check(json!({"hostPID": true, "hostNetwork": true}), "host namespaces (hostNetwork=true, hostPID=true)");
     check(json!({"volumes": [{"name": "v", "hostPath": {"path": "/"}}]}), "hostPath volumes (volume \"v\")");
     check(
@@ -59,11 +59,11 @@ fn security_25_baseline_closes_the_ways_to_the_node() {
         "seccompProfile (container \"a\" must not set securityContext.seccompProfile.type to \"Unconfined\")",
     );
     check(
-        one(json!({"ports": [{"hostPort": 80}, {"hostPort": 443}]})),
+        spec_with_container(json!({"ports": [{"hostPort": 80}, {"hostPort": 443}]})),
         "hostPort (container \"a\" uses hostPorts 443, 80)",
     );
     check(
-        one(json!({"livenessProbe": {"httpGet": {"host": "169.254.169.254"}}})),
+        spec_with_container(json!({"livenessProbe": {"httpGet": {"host": "169.254.169.254"}}})),
         "probe or lifecycle host (container \"a\" uses probe or lifecycle host \"169.254.169.254\")",
     );
     check(
@@ -73,16 +73,17 @@ fn security_25_baseline_closes_the_ways_to_the_node() {
 }
 
 #[test]
-fn security_25_restricted_pods_give_up_what_they_can() {
-    let latest = |spec: Value| words(Level::Restricted, standard::LATEST, &json!({"spec": spec}));
+fn security_pod_security_restricted_requires_least_privilege() {
+    let latest =
+        |spec: Value| violations_text(SecurityLevel::Restricted, standard::LATEST, &json!({"spec": spec}));
     assert_eq!(
-        latest(one(json!({}))),
+        latest(spec_with_container(json!({}))),
         "allowPrivilegeEscalation != false (container \"a\" must set securityContext.allowPrivilegeEscalation=false), \
          unrestricted capabilities (container \"a\" must set securityContext.capabilities.drop=[\"ALL\"]), \
          runAsNonRoot != true (pod or container \"a\" must set securityContext.runAsNonRoot=true), \
          seccompProfile (pod or container \"a\" must set securityContext.seccompProfile.type to \"RuntimeDefault\" or \"Localhost\")"
     );
-    let mut good = one(json!({"securityContext": {
+    let mut good = spec_with_container(json!({"securityContext": {
         "allowPrivilegeEscalation": false, "capabilities": {"drop": ["ALL"]}, "runAsNonRoot": true,
         "seccompProfile": {"type": "RuntimeDefault"},
     }}));
@@ -101,14 +102,14 @@ fn security_25_restricted_pods_give_up_what_they_can() {
 }
 
 #[test]
-fn a_standard_stays_as_its_version_had_it() {
+fn pod_security_checks_follow_pinned_version() {
     let sysctl = json!({"spec": {"securityContext": {"sysctls": [{"name": "net.ipv4.tcp_rmem"}]}}});
-    assert!(words(Level::Baseline, 31, &sysctl).starts_with("forbidden sysctls"));
-    assert_eq!(words(Level::Baseline, 32, &sysctl), "");
-    let probe = json!({"spec": one(json!({"livenessProbe": {"tcpSocket": {"host": "h"}}}))});
-    assert_eq!(words(Level::Baseline, 33, &probe), "");
-    assert_ne!(words(Level::Baseline, 34, &probe), "");
-    assert_eq!(words(Level::Privileged, 34, &probe), "");
+    assert!(violations_text(SecurityLevel::Baseline, 31, &sysctl).starts_with("forbidden sysctls"));
+    assert_eq!(violations_text(SecurityLevel::Baseline, 32, &sysctl), "");
+    let probe = json!({"spec": spec_with_container(json!({"livenessProbe": {"tcpSocket": {"host": "h"}}}))});
+    assert_eq!(violations_text(SecurityLevel::Baseline, 33, &probe), "");
+    assert_ne!(violations_text(SecurityLevel::Baseline, 34, &probe), "");
+    assert_eq!(violations_text(SecurityLevel::Privileged, 34, &probe), "");
 }
 
 fn namespace(labels: &[(&str, &str)]) -> Value {
@@ -118,10 +119,10 @@ fn namespace(labels: &[(&str, &str)]) -> Value {
 }
 
 #[test]
-fn labels_name_standards() {
+fn pod_security_policy_is_parsed_from_namespace_labels() {
     let none = BTreeMap::new();
     let policy = |labels: &[(&str, &str)]| {
-        let (policy, errors) = Policy::of(&none, &namespace(labels));
+        let (policy, errors) = NamespacePolicy::from_namespace(&none, &namespace(labels));
         let modes = [policy.enforce, policy.audit, policy.warn].map(|standard| standard.to_string());
         (modes.join(" "), errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))
     };
@@ -143,11 +144,11 @@ fn labels_name_standards() {
 }
 
 #[test]
-fn whoever_makes_a_standard_stricter_learns_who_breaks_it() {
+fn pod_security_stricter_enforce_level_warns_about_existing_pods() {
     let pods = ["b", "a", "c"].map(|name| json!({"metadata": {"name": name}, "spec": {"hostPID": true}}));
     let step = PodSecurity(PodSecurityConfig::default());
     assert_eq!(
-        step.violators("n", standard(Level::Baseline, standard::LATEST), pods.iter()),
+        step.violating_pod_warnings("n", standard(SecurityLevel::Baseline, standard::LATEST), pods.iter()),
         [
             "existing pods in namespace \"n\" violate the new PodSecurity enforce level \"baseline:latest\"",
             "a (and 2 other pods): host namespaces",
@@ -156,8 +157,8 @@ fn whoever_makes_a_standard_stricter_learns_who_breaks_it() {
 }
 
 #[test]
-fn every_kind_that_makes_pods_is_known() {
-    for (group, plural, pointer) in TEMPLATES {
+fn pod_security_template_pointers_locate_pod_specs() {
+    for (group, plural, pointer) in POD_TEMPLATE_POINTERS {
         let kind = Kinds::builtin().find(group, "v1", plural).unwrap();
         let mut object = json!({});
         let mut at = &mut object;

@@ -1,7 +1,8 @@
-//! Admission policies: what expressions say about writes.
+//! CEL admission policies: ValidatingAdmissionPolicy and MutatingAdmissionPolicy.
 //!
-//! Policies and their bindings are compiled together whenever one of them changes. A policy without a binding does nothing. What is wrong with
-//! one shows when it matches a write, and counts as its failure policy says.
+//! Policies and their bindings are compiled together whenever any of them changes. A policy without a binding
+//! has no effect. An error in a policy surfaces only when the policy matches a request, and is handled
+//! according to its `failurePolicy`.
 
 mod mutating;
 mod mutation;
@@ -17,11 +18,11 @@ use kube_api_schema::object::{meta, text};
 use serde_json::Value;
 use tokio::time::Instant;
 
-use super::Counts;
-use super::expression::{Conditions, Data, environment};
-use super::matching::{Matched, Matching, Write};
+use super::AdmissionMetrics;
+use super::expression::{CelInputs, MatchConditions, environment};
+use super::matching::{AdmissionAttributes, MatchedVersion, RequestMatcher};
 use super::webhook::GROUP;
-use crate::catalog::view::{KindName, Objects, View};
+use crate::catalog::view::{KindName, View, ViewObjects};
 use crate::policy::auth::Authorizer;
 
 use mutation::Mutations;
@@ -36,152 +37,161 @@ pub(super) const VALIDATING: &[KindName] =
 pub(super) const MUTATING: &[KindName] =
     &[(GROUP, "mutatingadmissionpolicies"), (GROUP, "mutatingadmissionpolicybindings")];
 
-/// A policy with what is particular to its kind, and where it applies.
+/// A compiled admission policy with its bindings. `R` holds its validations or mutations.
 #[derive(Debug)]
-pub(super) struct Policy<R> {
+pub(super) struct CompiledPolicy<R> {
     name: String,
-    matching: Option<Matching>,
+    matcher: Option<RequestMatcher>,
     environment: Environment,
-    conditions: Conditions,
-    /// Whether a write goes on when the policy cannot be evaluated.
+    conditions: MatchConditions,
+    /// Whether `failurePolicy` is `Ignore`, so that a request proceeds if the policy cannot be evaluated.
     ignores_failures: bool,
-    param: Option<ParamKind>,
+    param_kind: Option<ParamKind>,
     rules: R,
-    bindings: Vec<Binding>,
-    counts: Counts,
+    bindings: Vec<PolicyBinding>,
+    metrics: AdmissionMetrics,
 }
 
 #[derive(Debug)]
-struct Binding {
+struct PolicyBinding {
     name: String,
-    matching: Option<Matching>,
-    param: Option<ParamRef>,
-    /// `Deny`, `Warn`, `Audit`.
+    matcher: Option<RequestMatcher>,
+    param_ref: Option<ParamRef>,
+    /// The binding's `validationActions`: `Deny`, `Warn` or `Audit`.
     actions: Vec<String>,
 }
 
-/// What both kinds of policies need.
+/// The compiled policies and the authorizer, as used by both the validating and the mutating policy plugin.
 #[derive(Debug)]
-pub(super) struct Policies<R> {
-    pub(super) view: View<Vec<Policy<R>>>,
+pub(super) struct PolicySource<R> {
+    pub(super) view: View<Vec<CompiledPolicy<R>>>,
     pub(super) authorizer: Arc<dyn Authorizer>,
 }
 
-/// The mutating policies.
-pub(super) fn mutations(objects: &Objects, counts: &Counts) -> Vec<Policy<Mutations>> {
-    policies(objects, MUTATING, Mutations::new, counts)
+/// Compiles all MutatingAdmissionPolicies.
+pub(super) fn compile_mutating(
+    objects: &ViewObjects,
+    metrics: &AdmissionMetrics,
+) -> Vec<CompiledPolicy<Mutations>> {
+    compile_policies(objects, MUTATING, Mutations::new, metrics)
 }
 
-/// The validating policies.
-pub(super) fn validations(objects: &Objects, counts: &Counts) -> Vec<Policy<Validations>> {
-    policies(objects, VALIDATING, Validations::new, counts)
+/// Compiles all ValidatingAdmissionPolicies.
+pub(super) fn compile_validating(
+    objects: &ViewObjects,
+    metrics: &AdmissionMetrics,
+) -> Vec<CompiledPolicy<Validations>> {
+    compile_policies(objects, VALIDATING, Validations::new, metrics)
 }
 
-/// The policies of one kind with their bindings, in the order of their names.
-fn policies<R>(
-    objects: &Objects,
+/// Compiles the policies of one kind with their bindings, sorted by name.
+fn compile_policies<R>(
+    objects: &ViewObjects,
     kinds: &[KindName],
     rules: fn(&Value, &Environment) -> R,
-    counts: &Counts,
-) -> Vec<Policy<R>> {
+    metrics: &AdmissionMetrics,
+) -> Vec<CompiledPolicy<R>> {
     let [policies, bindings] = kinds else { return Vec::new() };
-    let bound = |name: &str| {
-        let all = objects.of(bindings.0, bindings.1);
-        all.filter(|binding| text(binding, "/spec/policyName") == name).map(Binding::new).collect()
+    let bindings_for = |name: &str| {
+        let all = objects.list(bindings.0, bindings.1);
+        all.filter(|binding| text(binding, "/spec/policyName") == name).map(PolicyBinding::new).collect()
     };
     let policy = |policy: &Value| {
         let name = meta(policy, "name");
-        Policy::new(policy, rules, kinds == MUTATING, bound(name), counts.clone())
+        CompiledPolicy::new(policy, rules, kinds == MUTATING, bindings_for(name), metrics.clone())
     };
-    objects.of(policies.0, policies.1).map(policy).collect()
+    objects.list(policies.0, policies.1).map(policy).collect()
 }
 
-impl<R> Policy<R> {
+impl<R> CompiledPolicy<R> {
     fn new(
         policy: &Value,
         rules: fn(&Value, &Environment) -> R,
-        patches: bool,
-        bindings: Vec<Binding>,
-        counts: Counts,
+        is_mutating: bool,
+        bindings: Vec<PolicyBinding>,
+        metrics: AdmissionMetrics,
     ) -> Self {
         let spec = policy.get("spec").unwrap_or(&Value::Null);
         let param = spec.get("paramKind").filter(|kind| kind.is_object()).map(ParamKind::new);
         let mut environment = environment(param.is_some());
-        if patches {
+        if is_mutating {
             environment = environment.with_patches();
         }
         let variables = spec.get("variables").and_then(Value::as_array).into_iter().flatten();
         for variable in variables {
-            // One that is wrong complains where it is used.
+            // An invalid variable reports its error in the expressions that use it.
             let _ = environment.define(text(variable, "/name"), text(variable, "/expression"));
         }
         Self {
             name: meta(policy, "name").to_owned(),
-            matching: spec.get("matchConstraints").filter(|of| of.is_object()).map(Matching::new),
-            conditions: Conditions::new(&environment, spec.get("matchConditions")),
+            matcher: spec.get("matchConstraints").filter(|of| of.is_object()).map(RequestMatcher::new),
+            conditions: MatchConditions::new(&environment, spec.get("matchConditions")),
             ignores_failures: text(spec, "/failurePolicy") == "Ignore",
-            param,
+            param_kind: param,
             rules: rules(spec, &environment),
             environment,
             bindings,
-            counts,
+            metrics,
         }
     }
 
-    /// As what a write matches, if it does; an error is one of the policy.
-    async fn matches(&self, write: &Write<'_>) -> Result<Option<Matched>, String> {
+    /// Returns the version in which the request matches the policy's `matchConstraints`, if any. An error
+    /// means that the policy is misconfigured.
+    async fn matches(&self, attrs: &AdmissionAttributes<'_>) -> Result<Option<MatchedVersion>, String> {
         let matching =
-            self.matching.as_ref().ok_or("policy contained no match constraints, a required field")?;
-        matching.matches(write, false).await.map_err(|error| error.to_string())
+            self.matcher.as_ref().ok_or("policy contained no match constraints, a required field")?;
+        matching.matches(attrs, false).await.map_err(|error| error.to_string())
     }
 
-    /// The data for each parameter with which a binding wants the policy evaluated.
-    async fn data(
+    /// Returns the CEL inputs for each parameter object of a binding, or none if the binding does not match
+    /// the request.
+    async fn inputs_for_binding(
         &self,
-        binding: &Binding,
-        write: &Write<'_>,
-        matched: &Matched,
-    ) -> Result<Vec<Data>, String> {
+        binding: &PolicyBinding,
+        attrs: &AdmissionAttributes<'_>,
+        matched: &MatchedVersion,
+    ) -> Result<Vec<CelInputs>, String> {
         let text = |error: kube_api_schema::error::Error| error.to_string();
-        if let Some(matching) = &binding.matching
-            && matching.matches(write, true).await.map_err(text)?.is_none()
+        if let Some(matching) = &binding.matcher
+            && matching.matches(attrs, true).await.map_err(text)?.is_none()
         {
             return Ok(Vec::new());
         }
-        let params = params::collect(self.param.as_ref(), binding.param.as_ref(), write).await?;
+        let params = params::collect(self.param_kind.as_ref(), binding.param_ref.as_ref(), attrs).await?;
         let mut all = Vec::with_capacity(params.len());
         for params in params {
-            all.push(Data { params, ..Data::new(write, matched).await.map_err(text)? });
+            all.push(CelInputs { params, ..CelInputs::new(attrs, matched).await.map_err(text)? });
         }
         Ok(all)
     }
 
-    /// Whether its conditions hold.
-    async fn applies(
+    /// Evaluates the policy's `matchConditions`.
+    async fn conditions_match(
         &self,
-        write: &Write<'_>,
+        attrs: &AdmissionAttributes<'_>,
         authorizer: &dyn Authorizer,
-        data: &Data,
+        inputs: &CelInputs,
     ) -> Result<bool, String> {
         if self.conditions.is_empty() {
             return Ok(true);
         }
         let started = Instant::now();
-        let holds = self.conditions.hold(authorizer, write.review.user, &self.environment, data).await;
-        let labels = [self.name.as_str(), "policy", "validate", write.action.0];
-        self.counts.condition(labels, started.elapsed(), &holds);
-        holds
+        let result =
+            self.conditions.all_match(authorizer, attrs.review.user, &self.environment, inputs).await;
+        let labels = [self.name.as_str(), "policy", "validate", attrs.operation.0];
+        self.metrics.record_match_conditions(labels, started.elapsed(), &result);
+        result
     }
 }
 
-impl Binding {
+impl PolicyBinding {
     fn new(binding: &Value) -> Self {
         let spec = binding.get("spec").unwrap_or(&Value::Null);
         let actions = spec.get("validationActions").and_then(Value::as_array).into_iter().flatten();
         Self {
             name: meta(binding, "name").to_owned(),
-            matching: spec.get("matchResources").filter(|of| of.is_object()).map(Matching::new),
-            param: spec.get("paramRef").filter(|of| of.is_object()).map(ParamRef::new),
+            matcher: spec.get("matchResources").filter(|of| of.is_object()).map(RequestMatcher::new),
+            param_ref: spec.get("paramRef").filter(|of| of.is_object()).map(ParamRef::new),
             actions: actions.filter_map(|action| Some(action.as_str()?.to_owned())).collect(),
         }
     }

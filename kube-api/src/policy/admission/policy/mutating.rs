@@ -1,30 +1,30 @@
-//! MutatingAdmissionPolicy.
+//! The `MutatingAdmissionPolicy` admission plugin.
 
 use async_trait::async_trait;
+use kube_api_kinds::admission_context;
 use kube_api_kinds::lookup::Lookup;
-use kube_api_kinds::notes;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::meta;
 use serde_json::{Value, json};
 
-use super::super::expression::{BUDGET, Data, evaluated};
-use super::super::matching::{Matched, Write};
+use super::super::expression::{COST_BUDGET, CelInputs, evaluate_with_authorizer};
+use super::super::matching::{AdmissionAttributes, MatchedVersion};
 use super::super::webhook::is_exempt;
-use super::super::{Admission, Review, action};
+use super::super::{Admission, Review, operation_name};
 use super::mutation::Mutations;
-use super::{Binding, Policies, Policy};
+use super::{CompiledPolicy, PolicyBinding, PolicySource};
 
-const STEP: &str = "MutatingAdmissionPolicy";
+const PLUGIN_NAME: &str = "MutatingAdmissionPolicy";
 
 #[derive(Debug)]
 pub(in crate::policy::admission) struct MutatingPolicies(
-    pub(in crate::policy::admission) Policies<Mutations>,
+    pub(in crate::policy::admission) PolicySource<Mutations>,
 );
 
 #[async_trait]
 impl Admission for MutatingPolicies {
     fn name(&self) -> &str {
-        STEP
+        PLUGIN_NAME
     }
 
     fn handles(&self, review: &Review<'_>) -> bool {
@@ -39,115 +39,134 @@ impl Admission for MutatingPolicies {
         lookup: &dyn Lookup,
     ) -> Result<()> {
         let policies = self.0.view.get();
-        notes::round(|round| round.begin(STEP, object));
+        admission_context::with_reinvocation(|round| round.begin(PLUGIN_NAME, object));
         for policy in policies.iter() {
-            let write = Write { review, action: action(review.operation), object: Some(object), old, lookup };
-            let matched = match policy.matches(&write).await {
+            let attrs = AdmissionAttributes {
+                review,
+                operation: operation_name(review.operation),
+                object: Some(object),
+                old,
+                lookup,
+            };
+            let matched = match policy.matches(&attrs).await {
                 Ok(Some(matched)) => matched,
                 Ok(None) => continue,
                 Err(error) => {
-                    misconfigured(policy, None, &write, &error)?;
+                    handle_config_error(policy, None, &attrs, &error)?;
                     continue;
                 }
             };
             for binding in &policy.bindings {
-                *object = self.bound(policy, binding, &matched, (review, object, old, lookup)).await?;
+                *object =
+                    self.apply_binding(policy, binding, &matched, (review, object, old, lookup)).await?;
             }
         }
-        notes::round(|round| round.end(STEP, object));
+        admission_context::with_reinvocation(|round| round.end(PLUGIN_NAME, object));
         Ok(())
     }
 }
 
-/// A write whose object changes meanwhile.
-type Changing<'w> = (&'w Review<'w>, &'w Value, Option<&'w Value>, &'w dyn Lookup);
+/// The review, current object, old object and lookup of a request that is being mutated.
+type MutationContext<'w> = (&'w Review<'w>, &'w Value, Option<&'w Value>, &'w dyn Lookup);
 
 impl MutatingPolicies {
-    /// What a policy makes of the object where it is bound, with one parameter after another.
-    async fn bound(
+    /// Applies a policy through one binding, once per parameter object, and returns the mutated object.
+    async fn apply_binding(
         &self,
-        policy: &Policy<Mutations>,
-        binding: &Binding,
-        matched: &Matched,
-        (review, object, old, lookup): Changing<'_>,
+        policy: &CompiledPolicy<Mutations>,
+        binding: &PolicyBinding,
+        matched: &MatchedVersion,
+        (review, object, old, lookup): MutationContext<'_>,
     ) -> Result<Value> {
-        let write = Write { review, action: action(review.operation), object: Some(object), old, lookup };
+        let attrs = AdmissionAttributes {
+            review,
+            operation: operation_name(review.operation),
+            object: Some(object),
+            old,
+            lookup,
+        };
         let mut object = object.clone();
-        let all = match policy.data(binding, &write, matched).await {
-            Ok(all) => all,
+        let all_inputs = match policy.inputs_for_binding(binding, &attrs, matched).await {
+            Ok(all_inputs) => all_inputs,
             Err(error) => {
-                misconfigured(policy, Some(binding), &write, &error)?;
+                handle_config_error(policy, Some(binding), &attrs, &error)?;
                 return Ok(object);
             }
         };
-        for data in all {
-            let params = format!("{}/{}", meta(&data.params, "namespace"), meta(&data.params, "name"));
-            let id = format!("{STEP}/{}/{}/{params}", policy.name, binding.name);
-            if notes::round(|round| Some(round.calls(&id))) == Some(false) {
+        for inputs in all_inputs {
+            let params = format!("{}/{}", meta(&inputs.params, "namespace"), meta(&inputs.params, "name"));
+            let id = format!("{PLUGIN_NAME}/{}/{}/{params}", policy.name, binding.name);
+            if admission_context::with_reinvocation(|round| Some(round.should_invoke(&id))) == Some(false) {
                 continue;
             }
             let before = object.clone();
-            match self.mutated(policy, &write, matched, data, object).await {
+            match self.apply_mutations(policy, &attrs, matched, inputs, object).await {
                 Ok(after) => object = after,
                 Err(error) => {
-                    refuse(policy, Some(binding), &write, &error)?;
+                    apply_failure_policy(policy, Some(binding), &attrs, &error)?;
                     object = before;
                     continue;
                 }
             }
             if object != before {
-                notes::round(notes::Round::changed);
+                admission_context::with_reinvocation(admission_context::ReinvocationContext::record_mutation);
             }
-            if policy.rules.wants_again {
-                notes::round(|round| round.called.push(id));
+            if policy.rules.reinvoke_if_needed {
+                admission_context::with_reinvocation(|round| round.previously_invoked.push(id));
             }
         }
         Ok(object)
     }
 
-    async fn mutated(
+    async fn apply_mutations(
         &self,
-        policy: &Policy<Mutations>,
-        write: &Write<'_>,
-        matched: &Matched,
-        mut data: Data,
+        policy: &CompiledPolicy<Mutations>,
+        attrs: &AdmissionAttributes<'_>,
+        matched: &MatchedVersion,
+        mut inputs: CelInputs,
         mut object: Value,
     ) -> Result<Value, String> {
         let text = |error: Error| error.to_string();
-        data.object = matched.convert(write, Some(&object)).await.map_err(text)?;
-        let (authorizer, user) = (&*self.0.authorizer, write.review.user);
-        if !policy.applies(write, authorizer, &data).await? {
+        inputs.object = matched.convert(attrs, Some(&object)).await.map_err(text)?;
+        let (authorizer, user) = (&*self.0.authorizer, attrs.review.user);
+        if !policy.conditions_match(attrs, authorizer, &inputs).await? {
             return Ok(object);
         }
         for mutation in &policy.rules.list {
-            let patch =
-                evaluated(authorizer, user, &policy.environment, &data, BUDGET, |run| mutation.patch(run))
-                    .await??;
-            let patched = mutation.apply(&matched.schema(write), &data.object, &patch)?;
-            if patched != data.object {
-                object = matched.restore(write, patched).await.map_err(text)?;
-                data.object = matched.convert(write, Some(&object)).await.map_err(text)?;
+            let patch = evaluate_with_authorizer(
+                authorizer,
+                user,
+                &policy.environment,
+                &inputs,
+                COST_BUDGET,
+                |run| mutation.patch(run),
+            )
+            .await??;
+            let patched = mutation.apply(&matched.schema(attrs), &inputs.object, &patch)?;
+            if patched != inputs.object {
+                object = matched.convert_back(attrs, patched).await.map_err(text)?;
+                inputs.object = matched.convert(attrs, Some(&object)).await.map_err(text)?;
             }
         }
         Ok(object)
     }
 }
 
-fn misconfigured(
-    policy: &Policy<Mutations>,
-    binding: Option<&Binding>,
-    write: &Write<'_>,
+fn handle_config_error(
+    policy: &CompiledPolicy<Mutations>,
+    binding: Option<&PolicyBinding>,
+    attrs: &AdmissionAttributes<'_>,
     error: &str,
 ) -> Result<()> {
     let what = if binding.is_some() { "binding" } else { "policy" };
-    refuse(policy, binding, write, &format!("failed to configure {what}: {error}"))
+    apply_failure_policy(policy, binding, attrs, &format!("failed to configure {what}: {error}"))
 }
 
-/// Refuses the write if the policy does not ignore its failures.
-fn refuse(
-    policy: &Policy<Mutations>,
-    binding: Option<&Binding>,
-    write: &Write<'_>,
+/// Rejects the request, unless the policy's `failurePolicy` is `Ignore`.
+fn apply_failure_policy(
+    policy: &CompiledPolicy<Mutations>,
+    binding: Option<&PolicyBinding>,
+    attrs: &AdmissionAttributes<'_>,
     error: &str,
 ) -> Result<()> {
     if policy.ignores_failures {
@@ -158,7 +177,7 @@ fn refuse(
         Some(binding) => format!("policy '{name}' with binding '{}' denied request: {error}", binding.name),
         None => format!("policy {name:?} denied request: {error}"),
     };
-    let mut status = Error::forbidden(write.review.target(), &message).status();
+    let mut status = Error::forbidden(attrs.review.target(), &message).status();
     (status["reason"], status["code"]) = ("Invalid".into(), 422.into());
     status["message"] = message.as_str().into();
     status["details"]["causes"] = json!([{"message": message}]);

@@ -1,4 +1,4 @@
-//! What a mutating policy makes of an object: a function of its data.
+//! Compiles and applies the mutations of a MutatingAdmissionPolicy, as pure functions of the CEL inputs.
 
 use kube_api_cel::{Environment, Value as Cel};
 use kube_api_schema::object::text;
@@ -6,21 +6,21 @@ use kube_api_schema::patch::{PatchError, json_patch};
 use kube_api_schema::schema::SchemaRef;
 use serde_json::Value;
 
-use super::super::expression::{Compiled, Evaluation, Stop, compile};
+use super::super::expression::{CompiledExpression, EvalInterrupt, Evaluation, compile};
 
-/// The mutations of a policy, in their order, and whether it wants to see what others change after it.
+/// A policy's mutations in order, and whether its `reinvocationPolicy` is `IfNeeded`.
 #[derive(Debug)]
 pub(in crate::policy::admission) struct Mutations {
     pub(super) list: Vec<Mutation>,
-    pub(super) wants_again: bool,
+    pub(super) reinvoke_if_needed: bool,
 }
 
-/// One mutation.
+/// A compiled `JSONPatch` or `ApplyConfiguration` mutation.
 #[derive(Debug)]
 pub(super) struct Mutation {
     is_json_patch: bool,
-    text: String,
-    program: Compiled,
+    expression: String,
+    program: CompiledExpression,
 }
 
 impl Mutations {
@@ -35,33 +35,36 @@ impl Mutations {
             } else {
                 compile(environment, &expression, "Object", |of| of.to_string() == "Object")
             };
-            Mutation { is_json_patch, text: expression, program }
+            Mutation { is_json_patch, expression, program }
         };
         let list = spec.get("mutations").and_then(Value::as_array).into_iter().flatten();
-        let wants_again = text(spec, "/reinvocationPolicy") == "IfNeeded";
-        Self { list: list.map(mutation).collect(), wants_again }
+        let reinvoke_if_needed = text(spec, "/reinvocationPolicy") == "IfNeeded";
+        Self { list: list.map(mutation).collect(), reinvoke_if_needed }
     }
 }
 
 impl Mutation {
-    /// The patch for the data.
-    pub(super) fn patch(&self, run: &mut Evaluation<'_>) -> Result<Result<Value, String>, Stop> {
-        let found = run.value(&self.text, &self.program)?;
-        Ok(found
-            .and_then(|found: Cel<'_>| found.to_json().map_err(|error| format!("type mismatch: {error}"))))
+    /// Evaluates the mutation's expression to a patch.
+    pub(super) fn patch(
+        &self,
+        evaluation: &mut Evaluation<'_>,
+    ) -> Result<Result<Value, String>, EvalInterrupt> {
+        let value = evaluation.evaluate(&self.expression, &self.program)?;
+        Ok(value
+            .and_then(|value: Cel<'_>| value.to_json().map_err(|error| format!("type mismatch: {error}"))))
     }
 
-    /// What the patch makes of the object. A patch of which a test fails changes nothing.
+    /// Applies the patch to an object. A JSON patch with a failing `test` operation leaves the object unchanged.
     pub(super) fn apply(&self, schema: &SchemaRef, object: &Value, patch: &Value) -> Result<Value, String> {
         if !self.is_json_patch {
             let patched = kube_api_kinds::apply::overlay(object, patch, schema);
             return patched.map_err(|error| format!("error applying patch: {error}"));
         }
         let mut patched = object.clone();
-        let tests = patch.as_array().into_iter().flatten().any(|operation| operation["op"] == "test");
+        let has_test_op = patch.as_array().into_iter().flatten().any(|operation| operation["op"] == "test");
         match json_patch(&mut patched, patch.to_string().as_bytes()) {
             Ok(()) => Ok(patched),
-            Err(PatchError::Unprocessable(_)) if tests => Ok(object.clone()),
+            Err(PatchError::Unprocessable(_)) if has_test_op => Ok(object.clone()),
             Err(error) => Err(format!("JSON Patch: {error}")),
         }
     }

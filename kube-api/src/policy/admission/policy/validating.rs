@@ -1,25 +1,25 @@
-//! ValidatingAdmissionPolicy.
+//! The `ValidatingAdmissionPolicy` admission plugin.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use kube_api_kinds::admission_context;
 use kube_api_kinds::lookup::Lookup;
-use kube_api_kinds::notes;
 use kube_api_schema::error::{Error, Result};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use super::super::expression::{BUDGET, Data, evaluated};
-use super::super::matching::Write;
+use super::super::expression::{COST_BUDGET, CelInputs, evaluate_with_authorizer};
+use super::super::matching::AdmissionAttributes;
 use super::super::webhook::is_exempt;
-use super::super::{Admission, CONNECT, Review, action};
-use super::validation::{Objection, Validations};
-use super::{Binding, Policies, Policy};
+use super::super::{Admission, CONNECT, Review, operation_name};
+use super::validation::{ValidationFailure, Validations};
+use super::{CompiledPolicy, PolicyBinding, PolicySource};
 
 #[derive(Debug)]
 pub(in crate::policy::admission) struct ValidatingPolicies(
-    pub(in crate::policy::admission) Policies<Validations>,
+    pub(in crate::policy::admission) PolicySource<Validations>,
 );
 
 #[async_trait]
@@ -39,138 +39,154 @@ impl Admission for ValidatingPolicies {
         old: Option<&Value>,
         lookup: &dyn Lookup,
     ) -> Result<()> {
-        self.all(&Write { review, action: action(review.operation), object, old, lookup }).await
+        self.validate_all(&AdmissionAttributes {
+            review,
+            operation: operation_name(review.operation),
+            object,
+            old,
+            lookup,
+        })
+        .await
     }
 
     async fn connect(&self, review: &Review<'_>, options: &Value, lookup: &dyn Lookup) -> Result<()> {
         let (action, object) = (CONNECT, Some(options));
-        self.all(&Write { review, action, object, old: None, lookup }).await
+        self.validate_all(&AdmissionAttributes { review, operation: action, object, old: None, lookup }).await
     }
 }
 
 impl ValidatingPolicies {
-    /// Evaluates every policy, so that all warnings and annotations are there, and refuses with the first objection.
-    async fn all(&self, write: &Write<'_>) -> Result<()> {
-        let mut refusal = Ok(());
+    /// Evaluates every policy, so that all warnings and audit annotations are recorded, and returns the first
+    /// denial.
+    async fn validate_all(&self, attrs: &AdmissionAttributes<'_>) -> Result<()> {
+        let mut result = Ok(());
         for policy in self.0.view.get().iter() {
-            refusal = refusal.and(self.one(policy, write).await);
+            result = result.and(self.validate_policy(policy, attrs).await);
         }
-        refusal
+        result
     }
 
-    async fn one(&self, policy: &Policy<Validations>, write: &Write<'_>) -> Result<()> {
-        let matched = match policy.matches(write).await {
+    async fn validate_policy(
+        &self,
+        policy: &CompiledPolicy<Validations>,
+        attrs: &AdmissionAttributes<'_>,
+    ) -> Result<()> {
+        let matched = match policy.matches(attrs).await {
             Ok(Some(matched)) => matched,
             Ok(None) => return Ok(()),
-            Err(error) => return misconfigured(policy, None, write, &error),
+            Err(error) => return handle_config_error(policy, None, attrs, &error),
         };
-        let mut refusal = Ok(());
+        let mut result = Ok(());
         let mut annotations: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for binding in &policy.bindings {
-            let all = match policy.data(binding, write, &matched).await {
-                Ok(all) => all,
+            let all_inputs = match policy.inputs_for_binding(binding, attrs, &matched).await {
+                Ok(all_inputs) => all_inputs,
                 Err(error) => {
-                    refusal = refusal.and(misconfigured(policy, Some(binding), write, &error));
+                    result = result.and(handle_config_error(policy, Some(binding), attrs, &error));
                     continue;
                 }
             };
-            for data in &all {
+            for inputs in &all_inputs {
                 let started = Instant::now();
-                let found = self.evaluate(policy, write, data, &mut annotations).await;
-                let took = started.elapsed();
-                for objection in found {
-                    refusal = refusal.and(act(policy, binding, write, &objection, took));
+                let failures = self.evaluate(policy, attrs, inputs, &mut annotations).await;
+                let elapsed = started.elapsed();
+                for failure in failures {
+                    result = result.and(apply_validation_actions(policy, binding, attrs, &failure, elapsed));
                 }
             }
         }
         for (key, values) in annotations {
-            notes::annotate(format!("{}/{key}", policy.name), values.join(", "));
+            admission_context::annotate(format!("{}/{key}", policy.name), values.join(", "));
         }
-        refusal
+        result
     }
 
     async fn evaluate(
         &self,
-        policy: &Policy<Validations>,
-        write: &Write<'_>,
-        data: &Data,
+        policy: &CompiledPolicy<Validations>,
+        attrs: &AdmissionAttributes<'_>,
+        inputs: &CelInputs,
         annotations: &mut BTreeMap<String, Vec<String>>,
-    ) -> Vec<Objection> {
+    ) -> Vec<ValidationFailure> {
         let strict = !policy.ignores_failures;
-        let failed = |message| vec![Objection::failed(0, message)];
-        let (authorizer, user) = (&*self.0.authorizer, write.review.user);
-        match policy.applies(write, authorizer, data).await {
+        let failed = |message| vec![ValidationFailure::from_error(0, message)];
+        let (authorizer, user) = (&*self.0.authorizer, attrs.review.user);
+        match policy.conditions_match(attrs, authorizer, inputs).await {
             Ok(true) => {}
             Ok(false) => return Vec::new(),
             Err(error) => return failed(error),
         }
         let (environment, rules) = (&policy.environment, &policy.rules);
-        let objections =
-            evaluated(authorizer, user, environment, data, BUDGET, |run| rules.objections(run)).await;
-        let mut objections = objections.unwrap_or_else(failed);
-        let texts =
-            evaluated(authorizer, user, environment, data, BUDGET, |run| rules.annotations(run, strict))
-                .await;
-        match texts.and_then(|texts| texts) {
-            Ok(texts) => {
-                for (key, value) in texts {
+        let failures = evaluate_with_authorizer(authorizer, user, environment, inputs, COST_BUDGET, |run| {
+            rules.failures(run)
+        })
+        .await;
+        let mut failures = failures.unwrap_or_else(failed);
+        let audit_annotations =
+            evaluate_with_authorizer(authorizer, user, environment, inputs, COST_BUDGET, |run| {
+                rules.annotations(run, strict)
+            })
+            .await;
+        match audit_annotations.and_then(|audit_annotations| audit_annotations) {
+            Ok(audit_annotations) => {
+                for (key, value) in audit_annotations {
                     let values = annotations.entry(key).or_default();
                     if !values.contains(&value) {
                         values.push(value);
                     }
                 }
             }
-            Err(error) => objections.extend(failed(error)),
+            Err(error) => failures.extend(failed(error)),
         }
-        objections
+        failures
     }
 }
 
-/// Does what a binding wants done about an objection, which was found within a time.
-fn act(
-    policy: &Policy<Validations>,
-    binding: &Binding,
-    write: &Write<'_>,
-    objection: &Objection,
-    took: Duration,
+/// Applies a binding's `validationActions` to a failed validation. `elapsed` is the evaluation time, for metrics.
+fn apply_validation_actions(
+    policy: &CompiledPolicy<Validations>,
+    binding: &PolicyBinding,
+    attrs: &AdmissionAttributes<'_>,
+    failure: &ValidationFailure,
+    elapsed: Duration,
 ) -> Result<()> {
     let count = |action: &str| {
-        let labels = [policy.name.as_str(), &binding.name, objection.error.unwrap_or("no_error"), action];
-        policy.counts.checks.all.of(labels).inc();
-        policy.counts.checks.times.of(labels).observe(took.as_secs_f64());
+        let labels = [policy.name.as_str(), &binding.name, failure.error_type.unwrap_or("no_error"), action];
+        policy.metrics.checks.total.with_label_values(labels).inc();
+        policy.metrics.checks.durations.with_label_values(labels).observe(elapsed.as_secs_f64());
     };
-    if objection.error.is_some() && policy.ignores_failures {
+    if failure.error_type.is_some() && policy.ignores_failures {
         count("allow");
         return Ok(());
     }
-    let mut refusal = Ok(());
+    let mut result = Ok(());
     for action in &binding.actions {
         count(&action.to_lowercase());
         match action.as_str() {
-            "Deny" => refusal = Err(denial(policy, Some(binding), write, objection)),
-            "Warn" => notes::warn(format!(
+            "Deny" => result = Err(denial(policy, Some(binding), attrs, failure)),
+            "Warn" => admission_context::warn(format!(
                 "Validation failed for ValidatingAdmissionPolicy '{}' with binding '{}': {}",
-                policy.name, binding.name, objection.message
+                policy.name, binding.name, failure.message
             )),
             _ => {
                 let value = json!([{
-                    "message": objection.message, "policy": policy.name, "binding": binding.name,
-                    "expressionIndex": objection.rule, "validationActions": binding.actions,
+                    "message": failure.message, "policy": policy.name, "binding": binding.name,
+                    "expressionIndex": failure.index, "validationActions": binding.actions,
                 }]);
-                notes::annotate(
+                admission_context::annotate(
                     "validation.policy.admission.k8s.io/validation_failure".to_owned(),
                     value.to_string(),
                 );
             }
         }
     }
-    refusal
+    result
 }
 
-fn misconfigured(
-    policy: &Policy<Validations>,
-    binding: Option<&Binding>,
-    write: &Write<'_>,
+fn handle_config_error(
+    policy: &CompiledPolicy<Validations>,
+    binding: Option<&PolicyBinding>,
+    attrs: &AdmissionAttributes<'_>,
     error: &str,
 ) -> Result<()> {
     if policy.ignores_failures {
@@ -178,26 +194,26 @@ fn misconfigured(
     }
     let what = if binding.is_some() { "binding" } else { "policy" };
     let message = format!("failed to configure {what}: {error}");
-    Err(denial(policy, binding, write, &Objection::failed(0, message)))
+    Err(denial(policy, binding, attrs, &ValidationFailure::from_error(0, message)))
 }
 
 fn denial(
-    policy: &Policy<Validations>,
-    binding: Option<&Binding>,
-    write: &Write<'_>,
-    objection: &Objection,
+    policy: &CompiledPolicy<Validations>,
+    binding: Option<&PolicyBinding>,
+    attrs: &AdmissionAttributes<'_>,
+    failure: &ValidationFailure,
 ) -> Error {
     let with = binding.map(|binding| format!(" with binding '{}'", binding.name)).unwrap_or_default();
     let name = &policy.name;
-    let message = format!("ValidatingAdmissionPolicy '{name}'{with} denied request: {}", objection.message);
-    let (reason, code) = match objection.reason.as_str() {
+    let message = format!("ValidatingAdmissionPolicy '{name}'{with} denied request: {}", failure.message);
+    let (reason, code) = match failure.reason.as_str() {
         "" | "Invalid" => ("Invalid", 422),
         "Forbidden" => ("Forbidden", 403),
         "Unauthorized" => ("Unauthorized", 401),
         "RequestEntityTooLarge" => ("RequestEntityTooLarge", 413),
         other => (other, 422),
     };
-    let mut status = Error::forbidden(write.review.target(), &message).status();
+    let mut status = Error::forbidden(attrs.review.target(), &message).status();
     status["reason"] = reason.into();
     status["code"] = code.into();
     status["details"]["causes"] = json!([{"message": message}]);

@@ -1,53 +1,53 @@
-//! What a validating policy says about data: a function of both.
+//! Compiles and evaluates the validations of a ValidatingAdmissionPolicy, as pure functions of the CEL inputs.
 
 use kube_api_cel::{Environment, Type, Value as Cel};
 use kube_api_schema::object::text;
 use serde_json::Value;
 
-use super::super::expression::{Compiled, Evaluation, Stop, compile};
+use super::super::expression::{CompiledExpression, EvalInterrupt, Evaluation, compile};
 
-/// The longest message that an expression may make, in bytes, and the longest annotation.
-const MAX_MESSAGE: usize = 5 * 1024;
-const MAX_ANNOTATION: usize = 10 * 1024;
+/// The maximum lengths of a `messageExpression` result and of an audit annotation value, in bytes.
+const MAX_MESSAGE_BYTES: usize = 5 * 1024;
+const MAX_ANNOTATION_BYTES: usize = 10 * 1024;
 
-/// The rules of a policy.
+/// A policy's compiled `validations` and `auditAnnotations`.
 #[derive(Debug)]
 pub(in crate::policy::admission) struct Validations {
-    rules: Vec<Rule>,
-    /// Key, expression.
-    annotations: Vec<(String, String, Compiled)>,
+    rules: Vec<ValidationRule>,
+    /// The key, source expression and compiled program of each audit annotation.
+    annotations: Vec<(String, String, CompiledExpression)>,
 }
 
 #[derive(Debug)]
-struct Rule {
-    text: String,
-    program: Compiled,
+struct ValidationRule {
+    expression: String,
+    program: CompiledExpression,
     message: String,
-    message_program: Option<(String, Compiled)>,
+    message_program: Option<(String, CompiledExpression)>,
     reason: String,
 }
 
-/// Something that a policy objects to.
+/// A validation that evaluated to false or could not be evaluated.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Objection {
-    /// The place of the rule.
-    pub(super) rule: usize,
+pub(super) struct ValidationFailure {
+    /// The index of the validation in the policy.
+    pub(super) index: usize,
     pub(super) message: String,
-    /// As in a `Status`; empty for `Invalid`.
+    /// The `Status` reason. Empty means `Invalid`.
     pub(super) reason: String,
-    /// What metrics call its cause, if that is no rule but one that could not be evaluated.
-    pub(super) error: Option<&'static str>,
+    /// The `error_type` metric label, if the validation could not be evaluated.
+    pub(super) error_type: Option<&'static str>,
 }
 
-impl Objection {
-    /// Something has no value.
-    pub(super) fn failed(rule: usize, message: String) -> Self {
+impl ValidationFailure {
+    /// Creates the failure for an expression that could not be evaluated.
+    pub(super) fn from_error(rule: usize, message: String) -> Self {
         let error = match message.as_str() {
             text if text.starts_with("compilation error") => "compile_error",
             text if text.contains("running out of cost budget") => "out_of_budget",
             _ => "invalid_error",
         };
-        Self { rule, message, reason: String::new(), error: Some(error) }
+        Self { index: rule, message, reason: String::new(), error_type: Some(error) }
     }
 }
 
@@ -60,9 +60,9 @@ impl Validations {
         let rule = |rule: &Value| {
             let expression = text(rule, "/expression").to_owned();
             let message = text(rule, "/messageExpression");
-            Rule {
+            ValidationRule {
                 program: compile(environment, &expression, "bool", Type::is_bool),
-                text: expression,
+                expression,
                 message: text(rule, "/message").trim().to_owned(),
                 message_program: (!message.is_empty())
                     .then(|| (message.to_owned(), compile(environment, message, "string", Type::is_text))),
@@ -71,7 +71,7 @@ impl Validations {
         };
         let annotation = |annotation: &Value| {
             let expression = text(annotation, "/valueExpression").to_owned();
-            // A text or null.
+            // Accept any type here. Evaluation checks that the value is a string or null.
             let program = compile(environment, &expression, "string", |_| true);
             (text(annotation, "/key").to_owned(), expression, program)
         };
@@ -81,37 +81,41 @@ impl Validations {
         }
     }
 
-    /// What the rules object to, and which ones have no value.
-    pub(super) fn objections(&self, run: &mut Evaluation<'_>) -> Result<Vec<Objection>, Stop> {
-        let mut found = Vec::new();
-        for (place, rule) in self.rules.iter().enumerate() {
-            found.push(match run.value(&rule.text, &rule.program)? {
+    /// Evaluates the validations, and returns those that are false or fail to evaluate.
+    pub(super) fn failures(
+        &self,
+        evaluation: &mut Evaluation<'_>,
+    ) -> Result<Vec<ValidationFailure>, EvalInterrupt> {
+        let mut failures = Vec::new();
+        for (position, rule) in self.rules.iter().enumerate() {
+            failures.push(match evaluation.evaluate(&rule.expression, &rule.program)? {
                 Ok(Cel::Bool(true)) => continue,
                 Ok(_) => {
-                    let (message, reason) = (rule.message(run)?, rule.reason.clone());
-                    Objection { rule: place, message, reason, error: None }
+                    let (message, reason) = (rule.message(evaluation)?, rule.reason.clone());
+                    ValidationFailure { index: position, message, reason, error_type: None }
                 }
-                Err(error) => Objection::failed(place, error),
+                Err(error) => ValidationFailure::from_error(position, error),
             });
         }
-        Ok(found)
+        Ok(failures)
     }
 
-    /// Keys and values for the audit event. `strict`: one that has no value is an error.
+    /// Evaluates the audit annotations to keys and values. If `strict` is set, an expression that fails to
+    /// evaluate is an error.
     pub(super) fn annotations(
         &self,
-        run: &mut Evaluation<'_>,
+        evaluation: &mut Evaluation<'_>,
         strict: bool,
-    ) -> Result<Result<Vec<(String, String)>, String>, Stop> {
-        let mut found = Vec::new();
+    ) -> Result<Result<Vec<(String, String)>, String>, EvalInterrupt> {
+        let mut values = Vec::new();
         for (key, expression, program) in &self.annotations {
-            match run.value(expression, program)? {
+            match evaluation.evaluate(expression, program)? {
                 Ok(Cel::Null) => {}
                 Ok(Cel::Text(value)) if value.trim().is_empty() => {}
                 Ok(Cel::Text(value)) => {
                     let value = value.trim().to_owned();
-                    let end = value.floor_char_boundary(MAX_ANNOTATION);
-                    found.push((key.clone(), value[..end].to_owned()));
+                    let end = value.floor_char_boundary(MAX_ANNOTATION_BYTES);
+                    values.push((key.clone(), value[..end].to_owned()));
                 }
                 Ok(other) => {
                     let rule = "Return type must be either string or null.";
@@ -124,22 +128,24 @@ impl Validations {
                 Err(_) => {}
             }
         }
-        Ok(Ok(found))
+        Ok(Ok(values))
     }
 }
 
-impl Rule {
-    /// What the author of the write reads.
-    fn message(&self, run: &mut Evaluation<'_>) -> Result<String, Stop> {
+impl ValidationRule {
+    /// Returns the message for a failed validation: from `messageExpression`, else from `message`, else a default.
+    fn message(&self, evaluation: &mut Evaluation<'_>) -> Result<String, EvalInterrupt> {
         if let Some((text, program)) = &self.message_program {
-            match run.value(text, program) {
+            match evaluation.evaluate(text, program) {
                 Ok(Ok(Cel::Text(message))) => {
                     let message = message.trim();
-                    if !message.is_empty() && message.len() <= MAX_MESSAGE && !message.contains('\n') {
+                    if !message.is_empty() && message.len() <= MAX_MESSAGE_BYTES && !message.contains('\n') {
                         return Ok(message.to_owned());
                     }
                 }
-                Err(Stop::Budget(error)) => return Ok(format!("failed messageExpression: {error}")),
+                Err(EvalInterrupt::OutOfBudget(error)) => {
+                    return Ok(format!("failed messageExpression: {error}"));
+                }
                 Err(stop) => return Err(stop),
                 Ok(_) => {}
             }
@@ -147,6 +153,6 @@ impl Rule {
         if !self.message.is_empty() {
             return Ok(self.message.clone());
         }
-        Ok(format!("failed expression: {}", self.text.trim()))
+        Ok(format!("failed expression: {}", self.expression.trim()))
     }
 }

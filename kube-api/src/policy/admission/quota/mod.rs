@@ -1,7 +1,7 @@
-//! ResourceQuota: what the objects of a namespace may add up to.
+//! ResourceQuota admission, which limits the total resource usage of a namespace.
 //!
-//! Everything here is a function of values. The registry writes an object and what its quotas say after it in one transaction (see
-//! `registry/charge.rs`), so that however many are created at once, none gets what is not there.
+//! This module contains only pure functions. The registry writes an object and its updated quotas in one
+//! transaction (see `registry/quota_write.rs`), so concurrent creates cannot exceed a quota.
 
 mod charge;
 mod scope;
@@ -10,5 +10,5 @@ mod usage;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use charge::{Change, charge, constraints, count, uncounted};
+pub(crate) use charge::{QuotaChange, calculate_usage, charge, check_constraints, resources_without_usage};
 pub(crate) use usage::is_counted;

@@ -1,23 +1,24 @@
-//! Which objects a quota is about.
+//! Matches objects against ResourceQuota scopes.
 
-use kube_api_schema::pointer::Reach;
+use kube_api_schema::pointer::ValueExt;
 use serde_json::Value;
 
-use super::usage::Name;
+use super::usage::GroupResource;
 
-/// Where scopes look, besides the specification of an object.
-const STATUS: [&str; 3] = [
+/// The status fields that quota scopes depend on, in addition to the `spec`.
+const SCOPE_STATUS_FIELDS: [&str; 3] = [
     "/status/qosClass",
     "/status/currentVolumeAttributesClassName",
     "/status/modifyVolumeStatus/targetVolumeAttributesClassName",
 ];
 
-/// Whether two versions of an object are in the same scopes, whatever these are.
-pub(super) fn is_same(old: &Value, new: &Value) -> bool {
-    old.get("spec") == new.get("spec") && STATUS.iter().all(|place| old.at(place) == new.at(place))
+/// Whether two versions of an object are certain to match the same quota scopes.
+pub(super) fn has_same_scopes(old: &Value, new: &Value) -> bool {
+    old.get("spec") == new.get("spec")
+        && SCOPE_STATUS_FIELDS.iter().all(|pointer| old.at(pointer) == new.at(pointer))
 }
 
-/// Whether an object is in all the scopes of a quota.
-pub(super) fn covers(quota: &Value, kind: Name<'_>, object: &Value) -> bool {
+/// Whether an object matches all the scopes of a quota.
+pub(super) fn matches_scopes(quota: &Value, kind: GroupResource<'_>, object: &Value) -> bool {
     kube_api_values::quota::is_about(&quota["spec"], kind.0, kind.1, object)
 }

@@ -1,4 +1,4 @@
-//! What an object uses of what a quota limits.
+//! Computes an object's usage of quota resources.
 
 use jiff::Timestamp;
 use kube_api_schema::object::text;
@@ -8,21 +8,22 @@ use serde_json::Value;
 use super::super::totals::Amounts;
 use crate::quantity::Quantity;
 
-/// Group and plural of a kind.
-pub(super) type Name<'n> = (&'n str, &'n str);
+/// An API group and plural resource name.
+pub(super) type GroupResource<'n> = (&'n str, &'n str);
 
-/// Whether any quota counts objects of a kind.
-pub(crate) fn is_counted((group, plural): Name<'_>) -> bool {
+/// Whether objects of a kind count toward quotas.
+pub(crate) fn is_counted((group, plural): GroupResource<'_>) -> bool {
     !matches!((group, plural), ("", "events" | "bindings") | ("events.k8s.io", "events"))
 }
 
-/// Whether a name in a quota is about objects of a kind.
-pub(super) fn is_about(kind: Name<'_>, name: &str) -> bool {
+/// Whether the quota resource `name` applies to objects of `kind`.
+pub(super) fn applies_to_kind(kind: GroupResource<'_>, name: &str) -> bool {
     quota::kind_of(name) == kind
 }
 
-/// What an object uses. A pod that its node does not give up is not held against anybody.
-pub(super) fn usage((group, plural): Name<'_>, object: &Value, now: Timestamp) -> Amounts {
+/// Returns an object's quota usage. A pod that is stuck terminating past its grace period counts only toward
+/// the object count.
+pub(super) fn usage((group, plural): GroupResource<'_>, object: &Value, now: Timestamp) -> Amounts {
     let grace =
         object["metadata"]["deletionGracePeriodSeconds"].as_i64().filter(|_| (group, plural) == ("", "pods"));
     let until = text(object, "/metadata/deletionTimestamp").parse::<Timestamp>().ok().zip(grace);
@@ -32,8 +33,8 @@ pub(super) fn usage((group, plural): Name<'_>, object: &Value, now: Timestamp) -
     quota::usage(group, plural, object)
 }
 
-/// Adds to a sum, which is written as the first amount in it that is not zero.
-pub(super) fn add(sums: &mut Amounts, name: String, more: Quantity) {
-    let sum = sums.entry(name).or_insert(more.zero());
-    *sum = if sum.nanos() == 0 { more } else { *sum + more };
+/// Adds an amount to a total. The total keeps the format of its first non-zero amount.
+pub(super) fn add_usage(sums: &mut Amounts, name: String, amount: Quantity) {
+    let sum = sums.entry(name).or_insert(amount.zero());
+    *sum = if sum.nanos() == 0 { amount } else { *sum + amount };
 }

@@ -1,94 +1,100 @@
-//! Asking one webhook.
+//! Calls a single admission webhook.
 
 use http::StatusCode;
-use kube_api_kinds::notes;
+use kube_api_kinds::admission_context;
 use kube_api_schema::error::Error;
 use serde_json::Value;
 use tokio::time::Instant;
 
-use super::super::expression::request;
-use super::super::matching::{Matched, Write};
-use super::Hook;
-use super::review::{self, Answer};
+use super::super::expression::admission_request;
+use super::super::matching::{AdmissionAttributes, MatchedVersion};
+use super::AdmissionWebhook;
+use super::review::{self, AdmissionResponse};
 
-/// Why there is no answer that lets a write go on.
+/// The reason why a webhook call did not admit the request.
 #[derive(Debug)]
-pub(super) enum Trouble {
-    /// The webhook could not be asked.
-    Failed(String),
-    /// It says no, or may not be asked.
-    Refused(Error),
+pub(super) enum WebhookError {
+    /// The call failed, so the webhook's `failurePolicy` applies.
+    CallFailed(String),
+    /// The webhook denied the request, or does not support dry run.
+    Rejected(Error),
 }
 
-impl Hook {
-    /// Asks about a write; `object` is what it is about now.
-    pub(super) async fn ask(
+impl AdmissionWebhook {
+    /// Calls the webhook with the current `object`, and records metrics.
+    pub(super) async fn call(
         &self,
-        write: &Write<'_>,
-        matched: &Matched,
+        attrs: &AdmissionAttributes<'_>,
+        matched: &MatchedVersion,
         object: Value,
         mutating: bool,
-    ) -> Result<Answer, Trouble> {
+    ) -> Result<AdmissionResponse, WebhookError> {
         let started = Instant::now();
-        let answer = self.asked(write, matched, object, mutating).await;
-        self.count(write.action.0, started.elapsed(), &answer);
-        answer
+        let response = self.call_unmetered(attrs, matched, object, mutating).await;
+        self.record_metrics(attrs.operation.0, started.elapsed(), &response);
+        response
     }
 
-    async fn asked(
+    async fn call_unmetered(
         &self,
-        write: &Write<'_>,
-        matched: &Matched,
+        attrs: &AdmissionAttributes<'_>,
+        matched: &MatchedVersion,
         object: Value,
         mutating: bool,
-    ) -> Result<Answer, Trouble> {
+    ) -> Result<AdmissionResponse, WebhookError> {
         let name = &self.name;
-        if write.review.dry_run && !self.takes_dry_run {
+        if attrs.review.dry_run && !self.supports_dry_run {
             let reason = format!("admission webhook {name:?} does not support dry run");
-            return Err(Trouble::Refused(Error::bad_request(reason)));
+            return Err(WebhookError::Rejected(Error::bad_request(reason)));
         }
-        let answer = self.exchange(write, matched, object, mutating).await;
-        let answer =
-            answer.map_err(|reason| Trouble::Failed(format!("failed calling webhook {name:?}: {reason}")))?;
-        for (key, value) in &answer.annotations {
-            notes::annotate(format!("{name}/{key}"), value.clone());
+        let response = self.send_review(attrs, matched, object, mutating).await;
+        let response = response.map_err(|reason| {
+            WebhookError::CallFailed(format!("failed calling webhook {name:?}: {reason}"))
+        })?;
+        for (key, value) in &response.annotations {
+            admission_context::annotate(format!("{name}/{key}"), value.clone());
         }
-        answer.warnings.iter().cloned().for_each(notes::warn);
-        if answer.allowed {
-            return Ok(answer);
+        response.warnings.iter().cloned().for_each(admission_context::warn);
+        if response.allowed {
+            return Ok(response);
         }
-        Err(Trouble::Refused(Error::Refused(Box::new(review::refusal(name, answer.status)))))
+        Err(WebhookError::Rejected(Error::Refused(Box::new(review::denial_status(name, response.status)))))
     }
 
-    async fn exchange(
+    async fn send_review(
         &self,
-        write: &Write<'_>,
-        matched: &Matched,
+        attrs: &AdmissionAttributes<'_>,
+        matched: &MatchedVersion,
         object: Value,
         mutating: bool,
-    ) -> Result<Answer, String> {
-        let none = "could not create admission objects: webhook does not accept known AdmissionReview versions (v1, v1beta1)";
-        let version = self.version.ok_or(none)?;
+    ) -> Result<AdmissionResponse, String> {
+        let no_version = "could not create admission objects: webhook does not accept known AdmissionReview versions (v1, v1beta1)";
+        let version = self.review_version.ok_or(no_version)?;
         let client = self.client.as_ref().map_err(|error| format!("could not get REST client: {error}"))?;
-        let old = matched.convert(write, write.old).await.map_err(|error| error.to_string())?;
+        let old = matched.convert(attrs, attrs.old).await.map_err(|error| error.to_string())?;
         let uid = uuid::Uuid::new_v4().to_string();
-        let question = review::question(version, &uid, request(write, matched), object, old);
-        let reply = client.post(write.lookup, question.to_string().into(), self.timeout).await;
+        let admission_review =
+            review::build_request(version, &uid, admission_request(attrs, matched), object, old);
+        let reply = client.post(attrs.lookup, admission_review.to_string().into(), self.timeout).await;
         let reply = reply.map_err(|error| format!("failed to call webhook: {error}"))?;
-        // What stands in any other answer is a stranger's, and not repeated.
+        // The body of an error response is untrusted, so it is left out of the message.
         if !matches!(reply.status, StatusCode::OK | StatusCode::CREATED | StatusCode::ACCEPTED) {
             return Err(format!("failed to call webhook: the server answered {}", reply.status));
         }
-        let answer = review::answer(version, &uid, mutating, &reply.body);
-        answer.map_err(|error| format!("received invalid webhook response: {error}"))
+        let response = review::parse_response(version, &uid, mutating, &reply.body);
+        response.map_err(|error| format!("received invalid webhook response: {error}"))
     }
 
-    /// Whether a failure is overlooked; it is named in the audit event then.
-    pub(super) fn overlooks(&self, failure: &str, prefix: &str, place: usize) -> bool {
+    /// Returns whether a failed call is ignored (fail open). If so, records the failure in the log, the
+    /// metrics and the audit event.
+    pub(super) fn fail_open(&self, failure: &str, prefix: &str, index: usize) -> bool {
         if self.ignores_failures {
             tracing::warn!(webhook = self.name, failure, "admission webhook call failed, failing open");
-            self.counts.webhooks.overlooked.of([&self.name, self.ty]).inc();
-            notes::annotate(format!("failed-open.{prefix}round_0_index_{place}"), self.name.clone());
+            self.metrics.webhooks.fail_open.with_label_values([&self.name, self.metric_type]).inc();
+            admission_context::annotate(
+                format!("failed-open.{prefix}round_0_index_{index}"),
+                self.name.clone(),
+            );
         }
         self.ignores_failures
     }

@@ -1,11 +1,12 @@
-//! Webhooks: servers that are asked about writes.
+//! Mutating and validating admission webhooks.
 //!
-//! [`Hooks`] are compiled from the configurations whenever one changes. [`mutating`] webhooks are called one after another, in the order of
-//! their configurations' names, [`validating`] ones all at once. Writes of the configurations themselves, and of policies, are never asked
-//! about: who locks himself out could not help himself.
+//! The [`AdmissionWebhooks`] are recompiled whenever a webhook configuration changes. The [`mutating`]
+//! webhooks are called sequentially, in the order of their configurations' names, and the [`validating`] ones
+//! in parallel. Writes to webhook configurations and admission policies bypass all webhooks, so that a
+//! lockout can always be undone.
 
 mod call;
-mod count;
+mod metrics;
 mod mutating;
 mod review;
 mod validating;
@@ -19,11 +20,11 @@ use kube_api_schema::object::{meta, text};
 use serde_json::Value;
 use tokio::time::Instant;
 
-use super::Counts;
-use super::expression::{Conditions, Data, environment};
-use super::matching::{Matched, Matching, Write};
-use crate::catalog::view::{KindName, Objects, View};
-use crate::net::outbound::{Client, Target};
+use super::AdmissionMetrics;
+use super::expression::{CelInputs, MatchConditions, environment};
+use super::matching::{AdmissionAttributes, MatchedVersion, RequestMatcher};
+use crate::catalog::view::{KindName, View, ViewObjects};
+use crate::net::outbound::{OutboundClient, OutboundTarget};
 use crate::policy::auth::Authorizer;
 
 pub(super) use mutating::MutatingWebhooks;
@@ -35,93 +36,103 @@ pub(super) const VALIDATING: &[KindName] = &[(GROUP, "validatingwebhookconfigura
 
 static ENVIRONMENT: LazyLock<Environment> = LazyLock::new(|| environment(false));
 
-/// The webhooks of all configurations.
-pub(super) type Hooks = Vec<Hook>;
+/// The webhooks of all configurations of one kind.
+pub(super) type AdmissionWebhooks = Vec<AdmissionWebhook>;
 
-/// A webhook.
+/// One compiled webhook from a mutating or validating webhook configuration.
 #[derive(Debug)]
-pub(super) struct Hook {
+pub(super) struct AdmissionWebhook {
     configuration: String,
     name: String,
-    matching: Matching,
-    conditions: Conditions,
-    /// Whether a write goes on when the webhook cannot be asked.
+    matcher: RequestMatcher,
+    conditions: MatchConditions,
+    /// Whether `failurePolicy` is `Ignore`, so that a request proceeds if the call fails.
     ignores_failures: bool,
-    /// Whether it may be asked about writes that do not happen.
-    takes_dry_run: bool,
-    /// Whether it wants to see what others change after it.
-    wants_again: bool,
+    /// Whether `sideEffects` allows calling the webhook for dry-run requests.
+    supports_dry_run: bool,
+    /// Whether `reinvocationPolicy` is `IfNeeded`.
+    reinvoke_if_needed: bool,
     timeout: Duration,
-    /// The version of reviews that it gets: `v1` or `v1beta1`.
-    version: Option<&'static str>,
-    /// What metrics call its kind: `admit` or `validating`.
-    ty: &'static str,
-    counts: Counts,
-    client: Result<Client, String>,
+    /// The `AdmissionReview` version sent to the webhook: `v1` or `v1beta1`.
+    review_version: Option<&'static str>,
+    /// The `type` metric label: `admit` or `validating`.
+    metric_type: &'static str,
+    metrics: AdmissionMetrics,
+    client: Result<OutboundClient, String>,
 }
 
-/// The webhooks of the configurations of one kind.
-pub(super) fn hooks(objects: &Objects, kind: KindName, counts: &Counts) -> Hooks {
+/// Compiles the webhooks of all configurations of one kind.
+pub(super) fn compile_webhooks(
+    objects: &ViewObjects,
+    kind: KindName,
+    metrics: &AdmissionMetrics,
+) -> AdmissionWebhooks {
     let ty = if kind == MUTATING[0] { "admit" } else { "validating" };
-    let configurations = objects.of(kind.0, kind.1);
+    let configurations = objects.list(kind.0, kind.1);
     let webhooks = configurations.flat_map(|configuration| {
         let webhooks = configuration.get("webhooks").and_then(Value::as_array).into_iter().flatten();
-        webhooks.map(|webhook| Hook::new(meta(configuration, "name"), webhook, ty, counts.clone()))
+        webhooks
+            .map(|webhook| AdmissionWebhook::new(meta(configuration, "name"), webhook, ty, metrics.clone()))
     });
     webhooks.collect()
 }
 
-impl Hook {
-    fn new(configuration: &str, webhook: &Value, ty: &'static str, counts: Counts) -> Self {
+impl AdmissionWebhook {
+    fn new(configuration: &str, webhook: &Value, ty: &'static str, metrics: AdmissionMetrics) -> Self {
         let versions = webhook.get("admissionReviewVersions").and_then(Value::as_array);
         let mut versions = versions.into_iter().flatten().filter_map(Value::as_str);
         let seconds = webhook.get("timeoutSeconds").and_then(Value::as_u64).unwrap_or(10);
         Self {
             configuration: configuration.to_owned(),
             name: text(webhook, "/name").to_owned(),
-            matching: Matching::new(webhook),
-            conditions: Conditions::new(&ENVIRONMENT, webhook.get("matchConditions")),
+            matcher: RequestMatcher::new(webhook),
+            conditions: MatchConditions::new(&ENVIRONMENT, webhook.get("matchConditions")),
             ignores_failures: text(webhook, "/failurePolicy") == "Ignore",
-            takes_dry_run: matches!(text(webhook, "/sideEffects"), "None" | "NoneOnDryRun"),
-            wants_again: text(webhook, "/reinvocationPolicy") == "IfNeeded",
+            supports_dry_run: matches!(text(webhook, "/sideEffects"), "None" | "NoneOnDryRun"),
+            reinvoke_if_needed: text(webhook, "/reinvocationPolicy") == "IfNeeded",
             timeout: Duration::from_secs(seconds.clamp(1, 30)),
-            version: versions
-                .find_map(|version| ["v1", "v1beta1"].into_iter().find(|known| *known == version)),
-            ty,
-            counts,
-            client: Target::new(webhook.get("clientConfig").unwrap_or(&Value::Null)).map(Client::new),
+            review_version: versions
+                .find_map(|version| ["v1", "v1beta1"].into_iter().find(|supported| *supported == version)),
+            metric_type: ty,
+            metrics,
+            client: OutboundTarget::new(webhook.get("clientConfig").unwrap_or(&Value::Null))
+                .map(OutboundClient::new),
         }
     }
 
-    /// As what it is asked about a write, if it is.
-    async fn concerns(&self, write: &Write<'_>, authorizer: &dyn Authorizer) -> Result<Option<Matched>> {
-        let Some(matched) = self.matching.matches(write, false).await? else { return Ok(None) };
+    /// Returns the version in which to call the webhook, if its rules and `matchConditions` match the request.
+    async fn should_call(
+        &self,
+        attrs: &AdmissionAttributes<'_>,
+        authorizer: &dyn Authorizer,
+    ) -> Result<Option<MatchedVersion>> {
+        let Some(matched) = self.matcher.matches(attrs, false).await? else { return Ok(None) };
         if self.conditions.is_empty() {
             return Ok(Some(matched));
         }
-        let data = Data::new(write, &matched).await?;
+        let inputs = CelInputs::new(attrs, &matched).await?;
         let started = Instant::now();
-        let holds = self.conditions.hold(authorizer, write.review.user, &ENVIRONMENT, &data).await;
-        let labels = [self.name.as_str(), "webhook", self.ty, write.action.0];
-        self.counts.condition(labels, started.elapsed(), &holds);
-        match holds {
-            Ok(holds) => Ok(holds.then_some(matched)),
+        let result = self.conditions.all_match(authorizer, attrs.review.user, &ENVIRONMENT, &inputs).await;
+        let labels = [self.name.as_str(), "webhook", self.metric_type, attrs.operation.0];
+        self.metrics.record_match_conditions(labels, started.elapsed(), &result);
+        match result {
+            Ok(result) => Ok(result.then_some(matched)),
             Err(_) if self.ignores_failures => Ok(None),
-            Err(error) => Err(Error::forbidden(write.review.target(), error)),
+            Err(error) => Err(Error::forbidden(attrs.review.target(), error)),
         }
     }
 }
 
-/// What both steps need.
+/// The compiled webhooks and the authorizer, as used by both the mutating and the validating webhook plugin.
 #[derive(Debug)]
-pub(super) struct Asking {
-    pub(super) hooks: View<Hooks>,
+pub(super) struct WebhookSource {
+    pub(super) hooks: View<AdmissionWebhooks>,
     pub(super) authorizer: Arc<dyn Authorizer>,
 }
 
-/// Whether nobody is asked about writes of this kind: it says whom to ask.
-pub(super) fn is_exempt(write: &super::Review<'_>) -> bool {
-    const KINDS: [&str; 6] = [
+/// Whether the request writes admission configuration, which is exempt from webhooks and policies.
+pub(super) fn is_exempt(review: &super::Review<'_>) -> bool {
+    const EXEMPT_RESOURCES: [&str; 6] = [
         "mutatingadmissionpolicies",
         "mutatingadmissionpolicybindings",
         "mutatingwebhookconfigurations",
@@ -129,5 +140,5 @@ pub(super) fn is_exempt(write: &super::Review<'_>) -> bool {
         "validatingadmissionpolicybindings",
         "validatingwebhookconfigurations",
     ];
-    write.kind.group == GROUP && KINDS.contains(&write.kind.plural.as_ref())
+    review.kind.group == GROUP && EXEMPT_RESOURCES.contains(&review.kind.plural.as_ref())
 }

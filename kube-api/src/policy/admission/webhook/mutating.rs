@@ -1,27 +1,27 @@
-//! Webhooks that may change an object, asked one after another.
+//! The `MutatingAdmissionWebhook` plugin, which calls mutating webhooks sequentially.
 
 use async_trait::async_trait;
+use kube_api_kinds::admission_context;
 use kube_api_kinds::lookup::Lookup;
-use kube_api_kinds::notes;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::patch::{PatchError, json_patch};
 use serde_json::{Value, json};
 
-use super::super::matching::{Matched, Write};
-use super::super::{Admission, Review, action};
-use super::call::Trouble;
-use super::{Asking, Hook, is_exempt};
+use super::super::matching::{AdmissionAttributes, MatchedVersion};
+use super::super::{Admission, Review, operation_name};
+use super::call::WebhookError;
+use super::{AdmissionWebhook, WebhookSource, is_exempt};
 
-const PREFIX: &str = "mutation.webhook.admission.k8s.io/";
-const STEP: &str = "MutatingAdmissionWebhook";
+const AUDIT_ANNOTATION_PREFIX: &str = "mutation.webhook.admission.k8s.io/";
+const PLUGIN_NAME: &str = "MutatingAdmissionWebhook";
 
 #[derive(Debug)]
-pub(in crate::policy::admission) struct MutatingWebhooks(pub(in crate::policy::admission) Asking);
+pub(in crate::policy::admission) struct MutatingWebhooks(pub(in crate::policy::admission) WebhookSource);
 
 #[async_trait]
 impl Admission for MutatingWebhooks {
     fn name(&self) -> &str {
-        STEP
+        PLUGIN_NAME
     }
 
     fn handles(&self, review: &Review<'_>) -> bool {
@@ -36,32 +36,40 @@ impl Admission for MutatingWebhooks {
         lookup: &dyn Lookup,
     ) -> Result<()> {
         let hooks = self.0.hooks.get();
-        notes::round(|round| round.begin(STEP, object));
-        for (place, hook) in hooks.iter().enumerate() {
-            let write = Write { review, action: action(review.operation), object: Some(object), old, lookup };
-            let Some(matched) = hook.concerns(&write, &*self.0.authorizer).await? else { continue };
-            let id = format!("{STEP}/{}/{place}/{}", hook.configuration, hook.name);
-            let (calls, second) = notes::round(|round| (Some(round.calls(&id)), round.is_second));
-            if calls == Some(false) {
+        admission_context::with_reinvocation(|round| round.begin(PLUGIN_NAME, object));
+        for (index, hook) in hooks.iter().enumerate() {
+            let attrs = AdmissionAttributes {
+                review,
+                operation: operation_name(review.operation),
+                object: Some(object),
+                old,
+                lookup,
+            };
+            let Some(matched) = hook.should_call(&attrs, &*self.0.authorizer).await? else { continue };
+            let id = format!("{PLUGIN_NAME}/{}/{index}/{}", hook.configuration, hook.name);
+            let (should_invoke, is_reinvocation) = admission_context::with_reinvocation(|round| {
+                (Some(round.should_invoke(&id)), round.is_reinvocation)
+            });
+            if should_invoke == Some(false) {
                 continue;
             }
-            let changed = one(hook, &matched, &write, place).await?;
-            let key = format!("{PREFIX}round_{}_index_{place}", u8::from(second));
+            let changed = call_and_patch(hook, &matched, &attrs, index).await?;
+            let key = format!("{AUDIT_ANNOTATION_PREFIX}round_{}_index_{index}", u8::from(is_reinvocation));
             let value = json!({"configuration": hook.configuration, "webhook": hook.name, "mutated": changed.is_some()});
-            notes::annotate(key, value.to_string());
+            admission_context::annotate(key, value.to_string());
             if let Some(changed) = changed {
                 *object = changed;
-                notes::round(notes::Round::changed);
+                admission_context::with_reinvocation(admission_context::ReinvocationContext::record_mutation);
             }
-            if hook.wants_again {
-                notes::round(|round| round.called.push(id));
+            if hook.reinvoke_if_needed {
+                admission_context::with_reinvocation(|round| round.previously_invoked.push(id));
             }
         }
-        notes::round(|round| round.end(STEP, object));
+        admission_context::with_reinvocation(|round| round.end(PLUGIN_NAME, object));
         Ok(())
     }
 
-    /// Nothing can be changed about a deletion, but who is registered for it is asked, and may refuse.
+    /// Calls the mutating webhooks for a delete. They cannot mutate anything, but may deny the request.
     async fn validate(
         &self,
         review: &Review<'_>,
@@ -72,20 +80,34 @@ impl Admission for MutatingWebhooks {
         if object.is_some() {
             return Ok(());
         }
-        self.refuse(&Write { review, action: action(review.operation), object, old, lookup }).await
+        self.call_without_mutation(&AdmissionAttributes {
+            review,
+            operation: operation_name(review.operation),
+            object,
+            old,
+            lookup,
+        })
+        .await
     }
 
     async fn connect(&self, review: &Review<'_>, options: &Value, lookup: &dyn Lookup) -> Result<()> {
         let (action, object) = (super::super::CONNECT, Some(options));
-        self.refuse(&Write { review, action, object, old: None, lookup }).await
+        self.call_without_mutation(&AdmissionAttributes {
+            review,
+            operation: action,
+            object,
+            old: None,
+            lookup,
+        })
+        .await
     }
 }
 
 impl MutatingWebhooks {
-    async fn refuse(&self, write: &Write<'_>) -> Result<()> {
-        for (place, hook) in self.0.hooks.get().iter().enumerate() {
-            if let Some(matched) = hook.concerns(write, &*self.0.authorizer).await?
-                && one(hook, &matched, write, place).await?.is_some()
+    async fn call_without_mutation(&self, attrs: &AdmissionAttributes<'_>) -> Result<()> {
+        for (index, hook) in self.0.hooks.get().iter().enumerate() {
+            if let Some(matched) = hook.should_call(attrs, &*self.0.authorizer).await?
+                && call_and_patch(hook, &matched, attrs, index).await?.is_some()
             {
                 let name = &hook.name;
                 let reason = "attempted to modify the object, which is not supported for this operation";
@@ -96,20 +118,29 @@ impl MutatingWebhooks {
     }
 }
 
-/// What a webhook makes of the object, if it changes it.
-async fn one(hook: &Hook, matched: &Matched, write: &Write<'_>, place: usize) -> Result<Option<Value>> {
-    let before = matched.convert(write, write.object).await?;
-    let answer = match hook.ask(write, matched, before.clone(), true).await {
-        Ok(answer) => answer,
-        Err(Trouble::Refused(error)) => return Err(error),
-        Err(Trouble::Failed(failure)) if hook.overlooks(&failure, PREFIX, place) => return Ok(None),
-        Err(Trouble::Failed(failure)) => return Err(Error::internal(failure)),
+/// Calls one webhook and returns the patched object, or `None` if it is unchanged.
+async fn call_and_patch(
+    hook: &AdmissionWebhook,
+    matched: &MatchedVersion,
+    attrs: &AdmissionAttributes<'_>,
+    index: usize,
+) -> Result<Option<Value>> {
+    let before = matched.convert(attrs, attrs.object).await?;
+    let response = match hook.call(attrs, matched, before.clone(), true).await {
+        Ok(response) => response,
+        Err(WebhookError::Rejected(error)) => return Err(error),
+        Err(WebhookError::CallFailed(failure))
+            if hook.fail_open(&failure, AUDIT_ANNOTATION_PREFIX, index) =>
+        {
+            return Ok(None);
+        }
+        Err(WebhookError::CallFailed(failure)) => return Err(Error::internal(failure)),
     };
-    if answer.patch.is_empty() {
+    if response.patch.is_empty() {
         return Ok(None);
     }
     let mut after = before.clone();
-    json_patch(&mut after, &answer.patch).map_err(|error| match error {
+    json_patch(&mut after, &response.patch).map_err(|error| match error {
         PatchError::TooDeep => {
             Error::bad_request(format!("the patch of a mutating webhook was refused: {error}"))
         }
@@ -118,5 +149,5 @@ async fn one(hook: &Hook, matched: &Matched, write: &Write<'_>, place: usize) ->
     if after == before {
         return Ok(None);
     }
-    matched.restore(write, after).await.map(Some)
+    matched.convert_back(attrs, after).await.map(Some)
 }

@@ -1,31 +1,42 @@
-//! `AdmissionReview`s: what a webhook is asked, and what it may answer.
+//! Builds `AdmissionReview` requests and validates the webhook's responses.
 
 use kube_api_compat::base64;
 use kube_api_schema::nesting;
 use serde_json::{Value, json};
 
-/// What a webhook answers.
+/// The parsed `response` of an `AdmissionReview`.
 #[derive(Debug, Default)]
-pub(super) struct Answer {
+pub(super) struct AdmissionResponse {
     pub(super) allowed: bool,
-    /// The `Status` of a refusal.
+    /// The `Status` that explains a denial.
     pub(super) status: Option<Value>,
-    /// JSON patch.
+    /// The JSON patch, or empty if there is none.
     pub(super) patch: Vec<u8>,
     pub(super) warnings: Vec<String>,
     pub(super) annotations: Vec<(String, String)>,
 }
 
-/// The question about a write.
-pub(super) fn question(version: &str, uid: &str, mut request: Value, object: Value, old: Value) -> Value {
+/// Builds the `AdmissionReview` for a request.
+pub(super) fn build_request(
+    version: &str,
+    uid: &str,
+    mut request: Value,
+    object: Value,
+    old: Value,
+) -> Value {
     request["uid"] = uid.into();
     request["object"] = object;
     request["oldObject"] = old;
     json!({"kind": "AdmissionReview", "apiVersion": format!("admission.k8s.io/{version}"), "request": request})
 }
 
-/// Reads an answer, or says in upstream's words why it is none.
-pub(super) fn answer(version: &str, uid: &str, mutating: bool, body: &[u8]) -> Result<Answer, String> {
+/// Parses and validates a webhook's response. Errors use upstream's messages.
+pub(super) fn parse_response(
+    version: &str,
+    uid: &str,
+    mutating: bool,
+    body: &[u8],
+) -> Result<AdmissionResponse, String> {
     let review = nesting::parse(body).map_err(|error| error.to_string())?;
     let response = review.get("response").filter(|response| response.is_object());
     let response = response.ok_or("webhook response was absent")?;
@@ -42,10 +53,10 @@ pub(super) fn answer(version: &str, uid: &str, mutating: bool, body: &[u8]) -> R
             return Err(format!("expected webhook response of {expected}, got {group}, Kind={kind}"));
         }
     }
-    let patch = patch(response, version == "v1", mutating)?;
+    let patch = decode_patch(response, version == "v1", mutating)?;
     let map = response.get("auditAnnotations").and_then(Value::as_object).into_iter().flatten();
     let warnings = response.get("warnings").and_then(Value::as_array).into_iter().flatten();
-    Ok(Answer {
+    Ok(AdmissionResponse {
         allowed: response.get("allowed").is_some_and(|allowed| *allowed == true),
         status: response.get("status").filter(|status| status.is_object()).cloned(),
         patch,
@@ -54,10 +65,10 @@ pub(super) fn answer(version: &str, uid: &str, mutating: bool, body: &[u8]) -> R
     })
 }
 
-fn patch(response: &Value, strict: bool, mutating: bool) -> Result<Vec<u8>, String> {
+fn decode_patch(response: &Value, strict: bool, mutating: bool) -> Result<Vec<u8>, String> {
     let patch = response.get("patch").and_then(Value::as_str).unwrap_or_default();
     let kind = response.get("patchType").filter(|kind| !kind.is_null());
-    let wrong = match (mutating, patch.is_empty(), kind) {
+    let problem = match (mutating, patch.is_empty(), kind) {
         _ if !strict => None,
         (false, false, _) => Some("validating webhook may not return response.patch"),
         (false, true, Some(_)) => Some("validating webhook may not return response.patchType"),
@@ -65,8 +76,8 @@ fn patch(response: &Value, strict: bool, mutating: bool) -> Result<Vec<u8>, Stri
         (true, true, Some(_)) => Some("webhook returned response.patchType but not response.patch"),
         _ => None,
     };
-    if let Some(wrong) = wrong {
-        return Err(wrong.to_owned());
+    if let Some(problem) = problem {
+        return Err(problem.to_owned());
     }
     if !mutating || patch.is_empty() {
         return Ok(Vec::new());
@@ -77,8 +88,8 @@ fn patch(response: &Value, strict: bool, mutating: bool) -> Result<Vec<u8>, Stri
     }
 }
 
-/// The `Status` of a refusal, in which the webhook is named.
-pub(super) fn refusal(webhook: &str, status: Option<Value>) -> Value {
+/// Builds the `Status` for a denied request, with the webhook's name in the message.
+pub(super) fn denial_status(webhook: &str, status: Option<Value>) -> Value {
     let mut status = status.unwrap_or_else(|| json!({}));
     let denied = format!("admission webhook {webhook:?} denied the request");
     let given = |key: &str| status.get(key).and_then(Value::as_str).filter(|text| !text.is_empty());
@@ -103,17 +114,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn answers_are_checked() {
-        let ask = |mutating, response: Value| {
+    fn admission_webhook_response_is_validated() {
+        let parse = |mutating, response: Value| {
             let review =
                 json!({"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "response": response});
-            answer("v1", "u", mutating, review.to_string().as_bytes()).map(|answer| answer.allowed)
+            parse_response("v1", "u", mutating, review.to_string().as_bytes()).map(|answer| answer.allowed)
         };
         assert_eq!(
-            ask(true, json!({"uid": "u", "allowed": true, "patch": "W10=", "patchType": "JSONPatch"})),
+            parse(true, json!({"uid": "u", "allowed": true, "patch": "W10=", "patchType": "JSONPatch"})),
             Ok(true)
         );
-        assert_eq!(ask(false, json!({"uid": "u"})), Ok(false));
+        assert_eq!(parse(false, json!({"uid": "u"})), Ok(false));
         for (mutating, response, reason) in [
             (true, json!(null), "webhook response was absent"),
             (true, json!({"uid": "x"}), "expected response.uid=\"u\", got \"x\""),
@@ -129,22 +140,23 @@ mod tests {
             ),
             (false, json!({"uid": "u", "patch": "W10="}), "validating webhook may not return response.patch"),
         ] {
-            assert_eq!(ask(mutating, response).unwrap_err(), reason);
+            assert_eq!(parse(mutating, response).unwrap_err(), reason);
         }
         assert!(
-            answer("v1", "u", true, br#"{"response": {"uid": "u"}}"#)
+            parse_response("v1", "u", true, br#"{"response": {"uid": "u"}}"#)
                 .unwrap_err()
                 .starts_with("expected webhook response of")
         );
     }
 
     #[test]
-    fn refusals_name_the_webhook_and_are_errors() {
-        let refused = refusal("a.b.c", Some(json!({"code": 200, "status": "Success", "reason": "Because"})));
-        assert_eq!((&refused["code"], &refused["status"]), (&json!(400), &json!("Failure")));
-        assert_eq!(refused["message"], "admission webhook \"a.b.c\" denied the request: Because");
+    fn admission_webhook_denial_is_error_status_naming_webhook() {
+        let denial =
+            denial_status("a.b.c", Some(json!({"code": 200, "status": "Success", "reason": "Because"})));
+        assert_eq!((&denial["code"], &denial["status"]), (&json!(400), &json!("Failure")));
+        assert_eq!(denial["message"], "admission webhook \"a.b.c\" denied the request: Because");
         assert_eq!(
-            refusal("a", None)["message"],
+            denial_status("a", None)["message"],
             "admission webhook \"a\" denied the request without explanation"
         );
     }

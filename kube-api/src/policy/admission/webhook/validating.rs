@@ -1,4 +1,4 @@
-//! Webhooks that may refuse a write, asked all at once.
+//! The `ValidatingAdmissionWebhook` plugin, which calls validating webhooks in parallel.
 
 use async_trait::async_trait;
 use futures::future::join_all;
@@ -6,15 +6,15 @@ use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::{Error, Result};
 use serde_json::Value;
 
-use super::super::matching::{Matched, Write};
-use super::super::{Admission, Review, action};
-use super::call::Trouble;
-use super::{Asking, Hook, is_exempt};
+use super::super::matching::{AdmissionAttributes, MatchedVersion};
+use super::super::{Admission, Review, operation_name};
+use super::call::WebhookError;
+use super::{AdmissionWebhook, WebhookSource, is_exempt};
 
-const PREFIX: &str = "validating.webhook.admission.k8s.io/";
+const AUDIT_ANNOTATION_PREFIX: &str = "validating.webhook.admission.k8s.io/";
 
 #[derive(Debug)]
-pub(in crate::policy::admission) struct ValidatingWebhooks(pub(in crate::policy::admission) Asking);
+pub(in crate::policy::admission) struct ValidatingWebhooks(pub(in crate::policy::admission) WebhookSource);
 
 #[async_trait]
 impl Admission for ValidatingWebhooks {
@@ -33,35 +33,52 @@ impl Admission for ValidatingWebhooks {
         old: Option<&Value>,
         lookup: &dyn Lookup,
     ) -> Result<()> {
-        self.all(&Write { review, action: action(review.operation), object, old, lookup }).await
+        self.call_all(&AdmissionAttributes {
+            review,
+            operation: operation_name(review.operation),
+            object,
+            old,
+            lookup,
+        })
+        .await
     }
 
     async fn connect(&self, review: &Review<'_>, options: &Value, lookup: &dyn Lookup) -> Result<()> {
         let (action, object) = (super::super::CONNECT, Some(options));
-        self.all(&Write { review, action, object, old: None, lookup }).await
+        self.call_all(&AdmissionAttributes { review, operation: action, object, old: None, lookup }).await
     }
 }
 
 impl ValidatingWebhooks {
-    async fn all(&self, write: &Write<'_>) -> Result<()> {
+    async fn call_all(&self, attrs: &AdmissionAttributes<'_>) -> Result<()> {
         let hooks = self.0.hooks.get();
-        let mut concerned = Vec::new();
+        let mut matching = Vec::new();
         for hook in hooks.iter() {
-            if let Some(matched) = hook.concerns(write, &*self.0.authorizer).await? {
-                concerned.push((hook, matched));
+            if let Some(matched) = hook.should_call(attrs, &*self.0.authorizer).await? {
+                matching.push((hook, matched));
             }
         }
-        let answers = concerned.iter().enumerate().map(|(at, (hook, matched))| one(hook, matched, write, at));
-        join_all(answers).await.into_iter().collect()
+        let calls =
+            matching.iter().enumerate().map(|(at, (hook, matched))| call_webhook(hook, matched, attrs, at));
+        join_all(calls).await.into_iter().collect()
     }
 }
 
-async fn one(hook: &Hook, matched: &Matched, write: &Write<'_>, place: usize) -> Result<()> {
-    let object = matched.convert(write, write.object).await?;
-    match hook.ask(write, matched, object, false).await {
+async fn call_webhook(
+    hook: &AdmissionWebhook,
+    matched: &MatchedVersion,
+    attrs: &AdmissionAttributes<'_>,
+    index: usize,
+) -> Result<()> {
+    let object = matched.convert(attrs, attrs.object).await?;
+    match hook.call(attrs, matched, object, false).await {
         Ok(_) => Ok(()),
-        Err(Trouble::Refused(error)) => Err(error),
-        Err(Trouble::Failed(failure)) if hook.overlooks(&failure, PREFIX, place) => Ok(()),
-        Err(Trouble::Failed(failure)) => Err(Error::internal(failure)),
+        Err(WebhookError::Rejected(error)) => Err(error),
+        Err(WebhookError::CallFailed(failure))
+            if hook.fail_open(&failure, AUDIT_ANNOTATION_PREFIX, index) =>
+        {
+            Ok(())
+        }
+        Err(WebhookError::CallFailed(failure)) => Err(Error::internal(failure)),
     }
 }

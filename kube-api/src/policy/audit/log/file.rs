@@ -1,4 +1,4 @@
-//! A file that is put aside when it is large.
+//! An audit log file with size-based rotation.
 
 use std::fs::{DirBuilder, File, OpenOptions};
 use std::io::{self, Write};
@@ -8,53 +8,53 @@ use std::path::Path;
 use kube_api_clock::Clock;
 
 use super::LogConfig;
-use super::old::Old;
+use super::backups::LogBackups;
 
-/// A log that begins anew before it grows beyond its size.
+/// A log file that is rotated before it would exceed its maximum size.
 #[derive(Debug)]
-pub(super) struct LogFile {
+pub(super) struct RotatingLogFile {
     config: LogConfig,
     clock: Clock,
     file: File,
     size: u64,
-    old: Old,
+    backups: LogBackups,
 }
 
-/// The file, which only its owner may read.
+/// Opens the log file for appending, creating it with mode 0600.
 fn open(path: &Path) -> io::Result<File> {
     OpenOptions::new().create(true).append(true).mode(0o600).open(path)
 }
 
-impl LogFile {
+impl RotatingLogFile {
     pub(super) fn open(config: &LogConfig) -> io::Result<Self> {
         if let Some(dir) = config.path.parent().filter(|dir| !dir.as_os_str().is_empty()) {
             DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
         }
         let file = open(&config.path)?;
         let size = file.metadata()?.len();
-        let old = Old::start(config)?;
-        Ok(Self { config: config.clone(), clock: Clock::system(), file, size, old })
+        let backups = LogBackups::start(config)?;
+        Ok(Self { config: config.clone(), clock: Clock::system(), file, size, backups })
     }
 
-    /// Puts the file aside under a name with the time, and begins another.
+    /// Renames the log file to a timestamped backup and opens a new one.
     fn rotate(&mut self) -> io::Result<()> {
-        let aside = self.old.name(self.clock.now());
-        std::fs::rename(&self.config.path, aside)?;
+        let backup = self.backups.next_path(self.clock.now());
+        std::fs::rename(&self.config.path, backup)?;
         self.file = open(&self.config.path)?;
         self.size = 0;
-        self.old.tidy();
+        self.backups.request_cleanup();
         Ok(())
     }
 }
 
-impl Write for LogFile {
+impl Write for RotatingLogFile {
     fn write(&mut self, text: &[u8]) -> io::Result<usize> {
-        let grown = self.size.saturating_add(text.len() as u64);
+        let new_size = self.size.saturating_add(text.len() as u64);
         if self.size > 0
-            && grown > self.config.max_bytes
+            && new_size > self.config.max_bytes
             && let Err(error) = self.rotate()
         {
-            // A log that is too long is better than none.
+            // Keep writing if rotation fails, since an oversized log is better than lost events.
             tracing::error!(path = %self.config.path.display(), %error, "audit log rotation failed");
         }
         let written = self.file.write(text)?;
@@ -75,7 +75,7 @@ mod tests {
 
     use super::*;
 
-    /// Names and contents of the files in a folder.
+    /// Returns the names and decompressed contents of the files in a directory.
     fn files(dir: &Path) -> BTreeMap<String, String> {
         let read = |entry: io::Result<std::fs::DirEntry>| {
             let path = entry.unwrap().path();
@@ -92,14 +92,14 @@ mod tests {
     }
 
     #[test]
-    fn a_large_file_is_put_aside_and_few_are_kept() {
+    fn audit_log_rotates_and_keeps_max_backups() {
         for compress in [false, true] {
             let dir = tempfile::tempdir().unwrap();
             let path = dir.path().join("logs/audit.log");
             let config = LogConfig { max_bytes: 10, max_backups: 2, compress, ..LogConfig::new(&path) };
             std::fs::create_dir(path.parent().unwrap()).unwrap();
             std::fs::write(path.with_file_name("other-2026-01-01T00-00-00.000.log"), "not ours").unwrap();
-            let mut log = LogFile::open(&config).unwrap();
+            let mut log = RotatingLogFile::open(&config).unwrap();
             for text in ["one\n", "two\n", "three\n", "a long line that has no room\n", "four\n", "five\n"] {
                 log.write_all(text.as_bytes()).unwrap();
             }
@@ -113,12 +113,12 @@ mod tests {
                 ["three\n", "a long line that has no room\n", "four\nfive\n", "not ours"],
                 "{found:?}"
             );
-            let aside = found.keys().next().unwrap();
+            let backup = found.keys().next().unwrap();
             assert!(
-                aside.starts_with("audit-2") && aside.ends_with(if compress { ".log.gz" } else { ".log" })
+                backup.starts_with("audit-2") && backup.ends_with(if compress { ".log.gz" } else { ".log" })
             );
-            // A file that is there is continued, as far as it has room.
-            LogFile::open(&config).unwrap().write_all(b"six\n").unwrap();
+            // Reopening counts the existing file's size, so this write triggers a rotation.
+            RotatingLogFile::open(&config).unwrap().write_all(b"six\n").unwrap();
             assert_eq!(std::fs::read_to_string(&path).unwrap(), "six\n");
         }
     }

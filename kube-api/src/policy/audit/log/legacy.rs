@@ -1,15 +1,15 @@
-//! Events as people read them.
+//! The human-readable `legacy` audit log format.
 
 use crate::policy::audit::Event;
 
-/// A few words of an event, as upstream's old format has them.
-pub(super) fn line(event: &Event) -> String {
+/// Formats an event as a one-line summary in upstream's `legacy` format.
+pub(super) fn format_event(event: &Event) -> String {
     let quoted =
         |groups: &[String]| groups.iter().map(|group| format!("{group:?}")).collect::<Vec<_>>().join(",");
     let or = |text: &str, absent: &str| if text.is_empty() { absent } else { text }.to_owned();
     let user = &event.user;
     let groups = if user.name.is_empty() { String::new() } else { quoted(&user.groups) };
-    let (acting, their_groups) = match &event.impersonated_user {
+    let (as_user, as_groups) = match &event.impersonated_user {
         Some(user) => (user.name.clone(), quoted(&user.groups)),
         None => ("<self>".to_owned(), "<lookup>".to_owned()),
     };
@@ -18,7 +18,7 @@ pub(super) fn line(event: &Event) -> String {
         event.response_status.as_ref().map_or("<deferred>".to_owned(), |status| status.code.to_string());
     let ip = event.source_ips.first().map_or("<unknown>".to_owned(), ToString::to_string);
     format!(
-        "{} AUDIT: id={:?} stage=\"{:?}\" ip={ip:?} method={:?} user={:?} groups={:?} as={acting:?} asgroups={their_groups:?} user-agent={:?} namespace={:?} uri={:?} response={response:?}",
+        "{} AUDIT: id={:?} stage=\"{:?}\" ip={ip:?} method={:?} user={:?} groups={:?} as={as_user:?} asgroups={as_groups:?} user-agent={:?} namespace={:?} uri={:?} response={response:?}",
         event.request_received_timestamp,
         event.audit_id,
         event.stage,

@@ -1,8 +1,8 @@
-//! A log file, or standard output.
+//! The audit log backend, which writes to a file or to standard output.
 
+mod backups;
 mod file;
 mod legacy;
-mod old;
 
 use std::fmt;
 use std::io::{self, Write};
@@ -14,22 +14,22 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot};
 
-use super::outlet::{Channel, Outlet};
+use super::backend::{AuditBackend, BackendSink};
 use super::{AuditSink, Delivery, Event};
-use file::LogFile;
+use file::RotatingLogFile;
 
-/// What lines of a log look like, under the names of upstream's flag `--audit-log-format`.
+/// The audit log format, as in upstream's `--audit-log-format`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 #[non_exhaustive]
 pub enum LogFormat {
-    /// `json`: an event a line.
+    /// `json`: one JSON event per line.
     #[default]
     Json,
-    /// `legacy`: a few words of each event.
+    /// `legacy`: a one-line text summary of each event.
     Legacy,
 }
 
-/// Another word than the name of a format.
+/// The error for a string that is not the name of a log format.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("invalid audit log format {0}, allowed formats are json and legacy")]
 pub struct UnknownFormat(String);
@@ -52,28 +52,28 @@ impl fmt::Display for LogFormat {
     }
 }
 
-/// Settings of a log.
+/// The settings of the audit log backend.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct LogConfig {
-    /// The file, which only its owner may read; `-` is standard output.
+    /// The path of the log file, which only its owner may read. `-` means standard output.
     pub path: PathBuf,
-    /// What its lines look like. Default: JSON.
+    /// The log format. Default: JSON.
     pub format: LogFormat,
-    /// From this size on, in bytes, the file is put aside and another begun. Default: 100 MB, as upstream.
+    /// The size in bytes at which the log file is rotated. Default: 100 MB, as upstream.
     pub max_bytes: u64,
-    /// How many files are kept that were put aside; 0 for any number. Default: 0.
+    /// The maximum number of rotated files to keep, or 0 for no limit. Default: 0.
     pub max_backups: usize,
-    /// For how many days; 0 for ever. Default: 0.
+    /// The maximum age of rotated files in days, or 0 for no limit. Default: 0.
     pub max_age_days: u32,
-    /// Whether they are compressed. Default: no.
+    /// Whether rotated files are compressed with gzip. Default: false.
     pub compress: bool,
-    /// Whether requests wait for it. Default: [`Delivery::to_log`].
+    /// The delivery mode and batching. Default: [`Delivery::to_log`].
     pub delivery: Delivery,
 }
 
 impl LogConfig {
-    /// A log in this file with the defaults.
+    /// Creates the default settings for a log at `path`.
     pub fn new(path: impl Into<PathBuf>) -> Self {
         Self {
             path: path.into(),
@@ -87,37 +87,40 @@ impl LogConfig {
     }
 }
 
-/// Writes events into a log, on a thread of its own. Must be called within a tokio runtime.
+/// Creates a sink that writes events to a log on a dedicated thread. Must be called within a tokio runtime.
 ///
 /// # Errors
-/// If the file cannot be opened or written, or the settings make no sense.
+/// Fails if the file cannot be opened for writing, or the settings are invalid.
 pub fn log(config: LogConfig) -> io::Result<Arc<dyn AuditSink>> {
     config.delivery.validate().map_err(io::Error::other)?;
-    let ((sender, jobs), (gathered, due)) = (mpsc::channel(MOST), mpsc::channel(1));
+    let ((sender, requests), (batch_sender, batch_receiver)) =
+        (mpsc::channel(MAX_COALESCED_WRITES), mpsc::channel(1));
     let writer: Box<dyn Write + Send> = if config.path.as_os_str() == "-" {
         Box::new(io::stdout())
     } else {
-        Box::new(LogFile::open(&config)?)
+        Box::new(RotatingLogFile::open(&config)?)
     };
-    std::thread::Builder::new().name("audit-log".to_owned()).spawn(move || write(writer, due))?;
-    tokio::spawn(gather(jobs, gathered));
-    Ok(Arc::new(Channel::new(Arc::new(Log { format: config.format, sender }), &config.delivery)))
+    std::thread::Builder::new()
+        .name("audit-log".to_owned())
+        .spawn(move || write_loop(writer, batch_receiver))?;
+    tokio::spawn(coalesce_writes(requests, batch_sender));
+    Ok(Arc::new(BackendSink::new(Arc::new(LogBackend { format: config.format, sender }), &config.delivery)))
 }
 
-/// How many deliveries are written at once.
-const MOST: usize = 256;
+/// The maximum number of queued write requests that are combined into one write.
+const MAX_COALESCED_WRITES: usize = 256;
 
-/// Some lines, and who waits until they are written.
-type Job = (Vec<Bytes>, oneshot::Sender<Result<(), String>>);
+/// The lines to write, and the channel that reports the result.
+type WriteRequest = (Vec<Bytes>, oneshot::Sender<Result<(), String>>);
 
 #[derive(Debug)]
-struct Log {
+struct LogBackend {
     format: LogFormat,
-    sender: mpsc::Sender<Job>,
+    sender: mpsc::Sender<WriteRequest>,
 }
 
 #[async_trait]
-impl Outlet for Log {
+impl AuditBackend for LogBackend {
     fn name(&self) -> &'static str {
         "log"
     }
@@ -125,35 +128,41 @@ impl Outlet for Log {
     fn encode(&self, event: &Event) -> Bytes {
         match self.format {
             LogFormat::Json => event.to_json(),
-            LogFormat::Legacy => legacy::line(event).into(),
+            LogFormat::Legacy => legacy::format_event(event).into(),
         }
     }
 
     async fn deliver(&self, events: &[Bytes]) -> Result<(), String> {
         let (done, written) = oneshot::channel();
-        let gone = || "the log is closed".to_owned();
-        self.sender.send((events.to_vec(), done)).await.map_err(|_| gone())?;
-        written.await.map_err(|_| gone())?
+        let closed = || "the log is closed".to_owned();
+        self.sender.send((events.to_vec(), done)).await.map_err(|_| closed())?;
+        written.await.map_err(|_| closed())?
     }
 }
 
-/// Lets the requests that can run add their lines first: to wake a thread for each costs more than the line does.
-async fn gather(mut jobs: mpsc::Receiver<Job>, gathered: mpsc::Sender<Vec<Job>>) {
-    while let (Some(first), Ok(place)) = (jobs.recv().await, gathered.reserve().await) {
+/// Combines write requests, first yielding so that runnable tasks can add theirs. Waking the writer thread
+/// for each line would cost more than writing it.
+async fn coalesce_writes(
+    mut requests: mpsc::Receiver<WriteRequest>,
+    batch_sender: mpsc::Sender<Vec<WriteRequest>>,
+) {
+    while let (Some(first), Ok(permit)) = (requests.recv().await, batch_sender.reserve().await) {
         tokio::task::yield_now().await;
-        place.send(
-            std::iter::once(first).chain(std::iter::from_fn(|| jobs.try_recv().ok()).take(MOST)).collect(),
+        permit.send(
+            std::iter::once(first)
+                .chain(std::iter::from_fn(|| requests.try_recv().ok()).take(MAX_COALESCED_WRITES))
+                .collect(),
         );
     }
 }
 
-/// Writes until nobody is left who could send something. A disk that hangs keeps this thread and nobody else.
-fn write(mut writer: Box<dyn Write + Send>, mut jobs: mpsc::Receiver<Vec<Job>>) {
-    while let Some(due) = jobs.blocking_recv() {
-        let lines = due.iter().flat_map(|(lines, _)| lines);
+/// Writes lines until all senders are dropped. A hung disk blocks only this thread, not the runtime.
+fn write_loop(mut writer: Box<dyn Write + Send>, mut requests: mpsc::Receiver<Vec<WriteRequest>>) {
+    while let Some(batch) = requests.blocking_recv() {
+        let lines = batch.iter().flat_map(|(lines, _)| lines);
         let text: Vec<u8> = lines.flat_map(|line| [line.as_ref(), b"\n"]).collect::<Vec<_>>().concat();
         let result = writer.write_all(&text).and_then(|()| writer.flush()).map_err(|error| error.to_string());
-        for (_, done) in due {
+        for (_, done) in batch {
             let _ = done.send(result.clone());
         }
     }

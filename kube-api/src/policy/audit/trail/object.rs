@@ -1,4 +1,4 @@
-//! Bodies as events show them.
+//! Decodes request and response bodies for audit events.
 
 use bytes::Bytes;
 use http::HeaderMap;
@@ -6,24 +6,24 @@ use http::header::CONTENT_TYPE;
 use kube_api_schema::decode::{MediaType, decode};
 use kube_api_schema::nesting;
 use kube_api_schema::object::meta_mut;
-use kube_api_storage::body::HEAVY;
+use kube_api_storage::body::LARGE_BODY_BYTES;
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::policy::audit::policy::Scope;
+use crate::policy::audit::policy::RequestAuditConfig;
 use crate::policy::audit::{Event, Level};
 
-fn media(headers: &HeaderMap) -> Option<MediaType> {
+fn media_type(headers: &HeaderMap) -> Option<MediaType> {
     let header = headers.get(CONTENT_TYPE).and_then(|header| header.to_str().ok());
     MediaType::from_content_type(header.unwrap_or_default())
 }
 
-/// Reads a body; a large one on a thread that serves nobody.
-async fn reading<T: Default + Send + 'static>(
+/// Runs `read` on a body, on the blocking thread pool if the body is large.
+async fn read_body<T: Default + Send + 'static>(
     body: &Bytes,
     read: impl FnOnce(&[u8]) -> T + Send + 'static,
 ) -> T {
-    if body.len() < HEAVY {
+    if body.len() < LARGE_BODY_BYTES {
         return read(body);
     }
     let body = body.clone();
@@ -32,44 +32,44 @@ async fn reading<T: Default + Send + 'static>(
         .unwrap_or_default()
 }
 
-fn value(body: &[u8], media: MediaType) -> Option<Value> {
+fn decode_value(body: &[u8], media: MediaType) -> Option<Value> {
     decode(body, media).ok().map(|decoded| decoded.value)
 }
 
-/// A response body as a value, if it is one. It may be nested deeper than a request.
-pub(super) async fn decoded(headers: &HeaderMap, body: &Bytes) -> Option<Value> {
-    let media = media(headers)?;
-    reading(body, move |body| match media {
+/// Decodes a response body, if possible. A response may be nested deeper than a request.
+pub(super) async fn decode_response(headers: &HeaderMap, body: &Bytes) -> Option<Value> {
+    let media = media_type(headers)?;
+    read_body(body, move |body| match media {
         MediaType::Json if nesting::depth(body) > nesting::PARSER_LIMIT => nesting::parse(body).ok(),
-        _ => value(body, media),
+        _ => decode_value(body, media),
     })
     .await
 }
 
-/// A value without who owns its fields, if that is not wanted.
-pub(super) fn shown(mut object: Value, omits_managed_fields: bool) -> Value {
+/// Removes `managedFields` from an object, list or table if `omits_managed_fields` is set.
+pub(super) fn prepare_for_audit(mut object: Value, omits_managed_fields: bool) -> Value {
     if !omits_managed_fields {
         return object;
     }
-    forget_owners(&mut object);
+    strip_managed_fields(&mut object);
     for key in ["items", "rows"] {
         for item in object.get_mut(key).and_then(Value::as_array_mut).into_iter().flatten() {
-            forget_owners(if key == "rows" { &mut item["object"] } else { item });
+            strip_managed_fields(if key == "rows" { &mut item["object"] } else { item });
         }
     }
     object
 }
 
-fn forget_owners(object: &mut Value) {
+fn strip_managed_fields(object: &mut Value) {
     if object.get("metadata").is_some_and(Value::is_object) {
         meta_mut(object).map(|metadata| metadata.remove("managedFields"));
     }
 }
 
-/// What a body says about which object it is.
+/// The metadata fields that identify the object in a request body.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-struct Identity {
+struct ObjectIdentity {
     name: Option<String>,
     namespace: Option<String>,
     uid: Option<String>,
@@ -77,40 +77,50 @@ struct Identity {
 }
 
 #[derive(Debug, Deserialize)]
-struct Identified {
-    metadata: Option<Identity>,
+struct PartialObject {
+    metadata: Option<ObjectIdentity>,
 }
 
-/// Takes over a request's body as far as its event tells of it.
-pub(super) async fn asked(event: &mut Event, headers: &HeaderMap, body: &Bytes, scope: Scope) {
-    let writes = matches!(event.verb.as_str(), "create" | "update");
-    let is_told = writes || scope.level >= Level::Request;
-    if body.is_empty() || event.object_ref.is_none() || !is_told {
+/// Adds a request body's object identity to the event, and the body itself if the audit level includes it.
+pub(super) async fn record_request_body(
+    event: &mut Event,
+    headers: &HeaderMap,
+    body: &Bytes,
+    config: RequestAuditConfig,
+) {
+    let is_write = matches!(event.verb.as_str(), "create" | "update");
+    let is_needed = is_write || config.level >= Level::Request;
+    if body.is_empty() || event.object_ref.is_none() || !is_needed {
         return;
     }
-    let Some(media) = media(headers) else { return };
-    let (identity, object) = reading(body, move |body| told(body, media, scope)).await;
-    if let Some(identity) = identity.filter(|_| writes) {
-        identify(event, identity);
+    let Some(media) = media_type(headers) else { return };
+    let (identity, object) = read_body(body, move |body| parse_request_body(body, media, config)).await;
+    if let Some(identity) = identity.filter(|_| is_write) {
+        fill_object_ref(event, identity);
     }
     event.request_object = object;
 }
 
-/// Which object a body is about, and all of it if that is wanted.
-fn told(body: &[u8], media: MediaType, scope: Scope) -> (Option<Identity>, Option<Value>) {
-    let whole = scope.level >= Level::Request;
-    let (identified, object) = if whole || media != MediaType::Json {
-        let object = value(body, media);
-        (object.as_ref().and_then(|object| Identified::deserialize(object).ok()), object)
+/// Extracts the object's identity from a body, and the whole object if the audit level includes it.
+fn parse_request_body(
+    body: &[u8],
+    media: MediaType,
+    config: RequestAuditConfig,
+) -> (Option<ObjectIdentity>, Option<Value>) {
+    let includes_body = config.level >= Level::Request;
+    let (identified, object) = if includes_body || media != MediaType::Json {
+        let object = decode_value(body, media);
+        (object.as_ref().and_then(|object| PartialObject::deserialize(object).ok()), object)
     } else {
-        // The name is all that is needed, so nothing else is kept.
-        (serde_json::from_slice::<Identified>(body).ok(), None)
+        // Only the identity is needed, so skip decoding the rest.
+        (serde_json::from_slice::<PartialObject>(body).ok(), None)
     };
-    let object = object.filter(|_| whole).map(|object| shown(object, scope.omits_managed_fields));
+    let object =
+        object.filter(|_| includes_body).map(|object| prepare_for_audit(object, config.omits_managed_fields));
     (identified.and_then(|object| object.metadata), object)
 }
 
-fn identify(event: &mut Event, identity: Identity) {
+fn fill_object_ref(event: &mut Event, identity: ObjectIdentity) {
     let Some(target) = &mut event.object_ref else { return };
     let given = [
         (&mut target.name, identity.name),
@@ -118,9 +128,9 @@ fn identify(event: &mut Event, identity: Identity) {
         (&mut target.uid, identity.uid),
         (&mut target.resource_version, identity.resource_version),
     ];
-    for (known, given) in given {
-        if known.is_empty() {
-            *known = given.unwrap_or_default();
+    for (field, given) in given {
+        if field.is_empty() {
+            *field = given.unwrap_or_default();
         }
     }
 }
@@ -131,21 +141,23 @@ mod tests {
     use jiff::Timestamp;
     use serde_json::json;
 
-    use super::super::sender;
+    use super::super::request_head;
     use super::*;
     use kube_api_storage::request::RequestInfo;
 
     #[tokio::test]
-    async fn large_bodies_are_told_as_small_ones_are() {
-        for (level, size) in [(Level::Request, 1), (Level::Request, HEAVY), (Level::Metadata, HEAVY)] {
+    async fn audit_records_large_and_small_request_bodies_alike() {
+        for (level, size) in
+            [(Level::Request, 1), (Level::Request, LARGE_BODY_BYTES), (Level::Metadata, LARGE_BODY_BYTES)]
+        {
             let request = Request::post("/api/v1/namespaces/a/configmaps");
             let request = request.header(CONTENT_TYPE, "application/json").body(()).unwrap();
             let (parts, ()) = request.into_parts();
             let info = RequestInfo::parse(&parts.method, parts.uri.path(), "").unwrap();
-            let mut event = sender::event("id", &parts, &info, Timestamp::UNIX_EPOCH);
+            let mut event = request_head::event("id", &parts, &info, Timestamp::UNIX_EPOCH);
             let object = json!({"metadata": {"name": "b"}, "data": {"c": "d".repeat(size)}});
-            let scope = Scope { level, omitted: 0, omits_managed_fields: false };
-            asked(&mut event, &parts.headers, &object.to_string().into(), scope).await;
+            let config = RequestAuditConfig { level, omitted_stages: 0, omits_managed_fields: false };
+            record_request_body(&mut event, &parts.headers, &object.to_string().into(), config).await;
             assert_eq!(event.object_ref.unwrap().name, "b");
             assert!(event.request_object == (level == Level::Request).then_some(object), "{level:?} {size}");
         }

@@ -1,4 +1,4 @@
-//! Posting over a connection that is kept.
+//! An HTTP client with connection reuse for the audit webhook.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -15,35 +15,34 @@ use parking_lot::Mutex;
 use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
 
-use super::place::Place;
+use super::endpoint::WebhookEndpoint;
+use crate::net::outbound::blocked_address_reason;
 use crate::net::outbound::egress;
 use crate::net::outbound::egress::Stream;
-use crate::net::outbound::refusal;
 
 type Connection = SendRequest<Full<Bytes>>;
 
-/// What is read of an answer, in bytes, so that its connection can be used again. Nobody looks at it.
-const MAX_ANSWER: usize = 64 * 1024;
-/// Connections that are kept.
-const MAX_IDLE: usize = 8;
+/// The maximum bytes of a response body to drain so that the connection can be reused. The body is discarded.
+const MAX_RESPONSE_BYTES: usize = 64 * 1024;
+const MAX_IDLE_CONNECTIONS: usize = 8;
 
 #[derive(Debug)]
-pub(super) struct Client {
-    place: Place,
+pub(super) struct AuditWebhookClient {
+    endpoint: WebhookEndpoint,
     idle: Mutex<Vec<Connection>>,
 }
 
-impl Client {
-    pub(super) fn new(place: Place) -> Self {
-        Self { place, idle: Mutex::default() }
+impl AuditWebhookClient {
+    pub(super) fn new(endpoint: WebhookEndpoint) -> Self {
+        Self { endpoint, idle: Mutex::default() }
     }
 
-    /// Sends JSON; an error says what went wrong, and nothing of what the server answered.
+    /// POSTs a JSON body. An error message never includes the response body.
     pub(super) async fn post(&self, body: Bytes) -> Result<(), String> {
-        // A connection that was kept may have ended meanwhile; the request has not gone anywhere then.
-        while let Some(mut connection) = self.kept() {
-            match connection.try_send_request(self.request(body.clone())?).await {
-                Ok(response) => return self.read(response, connection).await,
+        // A pooled connection may have closed while idle. The request is then unsent and safe to retry.
+        while let Some(mut connection) = self.take_idle_connection() {
+            match connection.try_send_request(self.build_request(body.clone())?).await {
+                Ok(response) => return self.read_response(response, connection).await,
                 Err(mut error) => {
                     if error.take_message().is_none() {
                         return Err(error.into_error().to_string());
@@ -52,51 +51,55 @@ impl Client {
             }
         }
         let mut connection = self.dial().await?;
-        let sent = connection.send_request(self.request(body)?).await;
-        self.read(sent.map_err(|error| error.to_string())?, connection).await
+        let sent = connection.send_request(self.build_request(body)?).await;
+        self.read_response(sent.map_err(|error| error.to_string())?, connection).await
     }
 
-    async fn read(&self, response: Response<Incoming>, connection: Connection) -> Result<(), String> {
+    async fn read_response(
+        &self,
+        response: Response<Incoming>,
+        connection: Connection,
+    ) -> Result<(), String> {
         let status = response.status();
-        if Limited::new(response.into_body(), MAX_ANSWER).collect().await.is_ok() {
+        if Limited::new(response.into_body(), MAX_RESPONSE_BYTES).collect().await.is_ok() {
             let mut idle = self.idle.lock();
-            if idle.len() < MAX_IDLE {
+            if idle.len() < MAX_IDLE_CONNECTIONS {
                 idle.push(connection);
             }
         }
         if status.is_success() { Ok(()) } else { Err(format!("the server answered {status}")) }
     }
 
-    fn kept(&self) -> Option<Connection> {
+    fn take_idle_connection(&self) -> Option<Connection> {
         let mut idle = self.idle.lock();
         idle.retain(SendRequest::is_ready);
         idle.pop()
     }
 
-    fn request(&self, body: Bytes) -> Result<Request<Full<Bytes>>, String> {
-        let Place { host, port, path, .. } = &self.place;
+    fn build_request(&self, body: Bytes) -> Result<Request<Full<Bytes>>, String> {
+        let WebhookEndpoint { host, port, path, .. } = &self.endpoint;
         let host = if host.contains(':') { format!("[{host}]") } else { host.clone() };
         let mut request = Request::post(path)
             .header(HOST, format!("{host}:{port}"))
             .header(CONTENT_TYPE, "application/json")
             .header(USER_AGENT, "kube-apiserver");
-        if let Some(authorization) = &self.place.authorization {
+        if let Some(authorization) = &self.endpoint.authorization {
             request = request.header(AUTHORIZATION, authorization);
         }
         request.body(Full::new(body)).map_err(|error| error.to_string())
     }
 
     async fn dial(&self) -> Result<Connection, String> {
-        let stream = self.stream().await?;
-        let Some(tls) = &self.place.tls else { return open(TokioIo::new(stream)).await };
-        let name = ServerName::try_from(self.place.host.clone()).map_err(|error| error.to_string())?;
+        let stream = self.open_stream().await?;
+        let Some(tls) = &self.endpoint.tls else { return http1_handshake(TokioIo::new(stream)).await };
+        let name = ServerName::try_from(self.endpoint.host.clone()).map_err(|error| error.to_string())?;
         let connector = tokio_rustls::TlsConnector::from(Arc::clone(tls));
         let stream = connector.connect(name, stream).await.map_err(|error| format!("tls: {error}"))?;
-        open(TokioIo::new(stream)).await
+        http1_handshake(TokioIo::new(stream)).await
     }
 
-    async fn stream(&self) -> Result<Box<dyn Stream>, String> {
-        let Place { host, port, tls, .. } = &self.place;
+    async fn open_stream(&self) -> Result<Box<dyn Stream>, String> {
+        let WebhookEndpoint { host, port, tls, .. } = &self.endpoint;
         let text = |error: std::io::Error| error.to_string();
         if let Some(tunnel) = tls.as_ref().and_then(|_| egress::tunnel(host, *port)) {
             return tunnel.await.map_err(text);
@@ -107,11 +110,11 @@ impl Client {
     }
 }
 
-/// Dials the first address that may be called and answers.
+/// Connects to the first allowed address that accepts the connection.
 async fn connect(addresses: impl Iterator<Item = SocketAddr>) -> Result<TcpStream, String> {
-    let mut last = "no such host".to_owned();
+    let mut last_error = "no such host".to_owned();
     for address in addresses {
-        last = match refusal(address.ip(), true) {
+        last_error = match blocked_address_reason(address.ip(), true) {
             Some(reason) => format!("dial tcp {address}: {reason}"),
             None => match TcpStream::connect(address).await {
                 Ok(stream) => return Ok(stream),
@@ -119,12 +122,12 @@ async fn connect(addresses: impl Iterator<Item = SocketAddr>) -> Result<TcpStrea
             },
         };
     }
-    Err(last)
+    Err(last_error)
 }
 
-async fn open(io: impl Read + Write + Unpin + Send + 'static) -> Result<Connection, String> {
+async fn http1_handshake(io: impl Read + Write + Unpin + Send + 'static) -> Result<Connection, String> {
     let (sender, connection) = handshake(io).await.map_err(|error| error.to_string())?;
-    // It ends when the sender is dropped.
+    // The connection task ends when the sender is dropped.
     tokio::spawn(async move { drop(connection.await) });
     Ok(sender)
 }

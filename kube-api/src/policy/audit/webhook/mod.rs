@@ -1,7 +1,7 @@
-//! An HTTP server that takes lists of events.
+//! The audit webhook backend, which POSTs lists of events to an HTTP server.
 
 mod client;
-mod place;
+mod endpoint;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -10,84 +10,85 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 
-use super::outlet::{Channel, Outlet};
+use super::backend::{AuditBackend, BackendSink};
 use super::{AuditError, AuditSink, Delivery};
-use client::Client;
-use place::Place;
+use client::AuditWebhookClient;
+use endpoint::WebhookEndpoint;
 
-/// How often a batch is tried, and by how much longer each pause is than the one before: as upstream.
-const ATTEMPTS: u32 = 5;
-const FACTOR: f64 = 1.5;
-/// The longest one attempt may take.
-const PATIENCE: Duration = Duration::from_secs(30);
-/// Batches on their way at once.
-const AT_ONCE: usize = 8;
+/// The maximum attempts per batch, and the backoff factor between them. Both match upstream's.
+const MAX_ATTEMPTS: u32 = 5;
+const BACKOFF_FACTOR: f64 = 1.5;
+/// The timeout for one delivery attempt.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+/// The maximum number of batches in flight.
+const MAX_IN_FLIGHT: usize = 8;
 
-/// Settings of a webhook.
+/// The settings of the audit webhook backend.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct WebhookConfig {
-    /// A kubeconfig that says where the server is, whom to trust and what to show it.
+    /// The path of a kubeconfig with the webhook's URL, CA and client credentials.
     pub kubeconfig: PathBuf,
-    /// The pause after the first attempt that failed; the following are longer. Default: 10 s.
+    /// The backoff after the first failed attempt, which grows with each retry. Default: 10 s.
     pub initial_backoff: Duration,
-    /// Whether requests wait for it. Default: [`Delivery::to_webhook`].
+    /// The delivery mode and batching. Default: [`Delivery::to_webhook`].
     pub delivery: Delivery,
 }
 
 impl WebhookConfig {
-    /// The server of a kubeconfig with the defaults.
+    /// Creates the default settings for the webhook described by a kubeconfig.
     pub fn new(kubeconfig: impl Into<PathBuf>) -> Self {
         let (initial_backoff, delivery) = (Duration::from_secs(10), Delivery::to_webhook());
         Self { kubeconfig: kubeconfig.into(), initial_backoff, delivery }
     }
 }
 
-/// Sends events as `EventList`s of `audit.k8s.io/v1`. Must be called within a tokio runtime.
+/// Creates a sink that sends events as `audit.k8s.io/v1` `EventList`s. Must be called within a tokio runtime.
 ///
 /// # Errors
-/// If the kubeconfig cannot be read or the settings make no sense.
+/// Fails if the kubeconfig cannot be read, or the settings are invalid.
 pub fn webhook(config: &WebhookConfig) -> Result<Arc<dyn AuditSink>, AuditError> {
     config.delivery.validate().map_err(AuditError)?;
-    let client = Client::new(Place::read(&config.kubeconfig).map_err(AuditError)?);
-    let outlet = Webhook { client, initial_backoff: config.initial_backoff };
-    Ok(Arc::new(Channel::new(Arc::new(outlet), &config.delivery)))
+    let client =
+        AuditWebhookClient::new(WebhookEndpoint::from_kubeconfig(&config.kubeconfig).map_err(AuditError)?);
+    let backend = WebhookBackend { client, initial_backoff: config.initial_backoff };
+    Ok(Arc::new(BackendSink::new(Arc::new(backend), &config.delivery)))
 }
 
 #[derive(Debug)]
-struct Webhook {
-    client: Client,
+struct WebhookBackend {
+    client: AuditWebhookClient,
     initial_backoff: Duration,
 }
 
 #[async_trait]
-impl Outlet for Webhook {
+impl AuditBackend for WebhookBackend {
     fn name(&self) -> &'static str {
         "webhook"
     }
 
-    fn at_once(&self) -> usize {
-        AT_ONCE
+    fn max_in_flight(&self) -> usize {
+        MAX_IN_FLIGHT
     }
 
     async fn deliver(&self, events: &[Bytes]) -> Result<(), String> {
-        let (list, mut pause) = (list(events), self.initial_backoff);
+        let (list, mut backoff) = (encode_event_list(events), self.initial_backoff);
         let mut attempt = 1;
         loop {
-            let sent = tokio::time::timeout(PATIENCE, self.client.post(list.clone())).await;
-            let Err(why) = sent.unwrap_or_else(|_| Err("context deadline exceeded".to_owned())) else {
+            let sent = tokio::time::timeout(REQUEST_TIMEOUT, self.client.post(list.clone())).await;
+            let Err(reason) = sent.unwrap_or_else(|_| Err("context deadline exceeded".to_owned())) else {
                 return Ok(());
             };
-            if attempt == ATTEMPTS {
-                return Err(why);
+            if attempt == MAX_ATTEMPTS {
+                return Err(reason);
             }
-            tokio::time::sleep(pause).await;
-            (attempt, pause) = (attempt + 1, pause.mul_f64(FACTOR));
+            tokio::time::sleep(backoff).await;
+            (attempt, backoff) = (attempt + 1, backoff.mul_f64(BACKOFF_FACTOR));
         }
     }
 }
 
-fn list(events: &[Bytes]) -> Bytes {
+fn encode_event_list(events: &[Bytes]) -> Bytes {
     const HEAD: &[u8] = br#"{"kind":"EventList","apiVersion":"audit.k8s.io/v1","metadata":{},"items":["#;
     let mut out =
         Vec::with_capacity(HEAD.len() + events.iter().map(|event| event.len() + 1).sum::<usize>() + 2);

@@ -1,4 +1,4 @@
-//! Whether what a token is bound to is still there.
+//! Checks that the objects that a service account token is bound to still exist.
 
 use std::sync::Arc;
 
@@ -8,11 +8,12 @@ use kube_api_schema::error::Result;
 use kube_api_schema::object::meta;
 use serde_json::Value;
 
-use super::LEEWAY;
+use super::CLOCK_SKEW_SECONDS;
 use crate::catalog::Reader;
 
-/// Whether the account and the one thing besides that a token is bound to exist. The node of a pod is only told, and may go before the pod.
-pub(super) async fn is_alive(bound: &Kubernetes, reader: &Reader) -> Result<bool> {
+/// Whether a token's ServiceAccount and its bound object still exist. The node in a pod-bound token is
+/// informational only, and may be deleted before the pod.
+pub(super) async fn bound_objects_exist(bound: &Kubernetes, reader: &Reader) -> Result<bool> {
     let namespace = bound.namespace.as_str();
     let node = bound.node.as_ref().filter(|_| bound.pod.is_none());
     let objects = [
@@ -24,12 +25,14 @@ pub(super) async fn is_alive(bound: &Kubernetes, reader: &Reader) -> Result<bool
     let now = reader.config.clock.now();
     for (plural, namespace, reference) in objects {
         let Some(reference) = reference else { continue };
-        let is_there =
-            |object: Option<Arc<Value>>| object.is_some_and(|object| is_it(&object, reference, now));
+        let is_valid = |object: Option<Arc<Value>>| {
+            object.is_some_and(|object| matches_reference(&object, reference, now))
+        };
         let name = reference.name.as_str();
-        // Another server may have made it a moment ago, in the place of one that is known here.
-        if !is_there(reader.nearby("", plural, namespace, name).await?)
-            && !is_there(reader.lookup("", plural, namespace, name).await?)
+        // Fall back to the store, because another API server may just have recreated an object that is stale
+        // in this cache.
+        if !is_valid(reader.get_cached("", plural, namespace, name).await?)
+            && !is_valid(reader.lookup("", plural, namespace, name).await?)
         {
             return Ok(false);
         }
@@ -37,11 +40,12 @@ pub(super) async fn is_alive(bound: &Kubernetes, reader: &Reader) -> Result<bool
     Ok(true)
 }
 
-/// Whether an object is the one that is meant: another one of its name is not, nor is one that should be gone by now.
-fn is_it(object: &Value, reference: &Bound, now: Timestamp) -> bool {
+/// Whether an object has the referenced UID, and is not past its `deletionTimestamp` by more than the leeway.
+fn matches_reference(object: &Value, reference: &Bound, now: Timestamp) -> bool {
     let end = meta(object, "deletionTimestamp").parse::<Timestamp>();
-    let is_over = end.is_ok_and(|end| end.as_second().saturating_add(LEEWAY) < now.as_second());
-    meta(object, "uid") == reference.uid && !is_over
+    let is_deleted =
+        end.is_ok_and(|end| end.as_second().saturating_add(CLOCK_SKEW_SECONDS) < now.as_second());
+    meta(object, "uid") == reference.uid && !is_deleted
 }
 
 #[cfg(test)]
@@ -51,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn security_14_another_object_of_the_name_is_not_it() {
+    fn security_bound_token_rejects_recreated_or_deleted_object() {
         let now = "2026-01-01T00:02:00Z".parse().unwrap();
         for (metadata, expected) in [
             (json!({"uid": "1"}), true),
@@ -61,7 +65,11 @@ mod tests {
             (json!({"uid": "1", "deletionTimestamp": "2026-01-01T00:00:30Z"}), false),
         ] {
             let reference = Bound { name: "a".to_owned(), uid: "1".to_owned() };
-            assert_eq!(is_it(&json!({"metadata": metadata}), &reference, now), expected, "{metadata}");
+            assert_eq!(
+                matches_reference(&json!({"metadata": metadata}), &reference, now),
+                expected,
+                "{metadata}"
+            );
         }
     }
 }

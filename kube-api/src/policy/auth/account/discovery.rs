@@ -1,18 +1,18 @@
-//! How others find the keys that verify service account tokens (OpenID Connect Discovery).
+//! OpenID Connect discovery of the keys that verify service account tokens.
 
 use kube_api_storage::config::Config;
 use serde_json::{Value, json};
 
-use super::Tokens;
+use super::ServiceAccountAuthenticator;
 
-impl Tokens {
-    /// The public keys, each once.
+impl ServiceAccountAuthenticator {
+    /// Returns the JWKS with each public key once.
     pub(crate) fn jwks(&self) -> Value {
         json!({"keys": self.keys.iter().map(|key| key.jwk()).collect::<Vec<_>>()})
     }
 
-    /// What the issuer says about itself; `None` if it is no URL that anybody could ask.
-    pub(crate) fn openid(&self, config: &Config) -> Option<Value> {
+    /// Returns the OpenID provider configuration, or `None` if the issuer is not a valid HTTPS URL.
+    pub(crate) fn openid_configuration(&self, config: &Config) -> Option<Value> {
         let issuer = &config.issuer;
         if !issuer.starts_with("https://") || issuer.contains(['?', '#']) {
             return None;
@@ -20,11 +20,11 @@ impl Tokens {
         let mut algorithms: Vec<&str> = self.keys.iter().map(|key| key.algorithm()).collect();
         algorithms.sort_unstable();
         algorithms.dedup();
-        let place = std::net::SocketAddr::new(config.advertise_address, config.advertise_port);
-        let own = || format!("https://{place}/openid/v1/jwks");
+        let address = std::net::SocketAddr::new(config.advertise_address, config.advertise_port);
+        let default_jwks_uri = || format!("https://{address}/openid/v1/jwks");
         Some(json!({
             "issuer": issuer,
-            "jwks_uri": self.settings.jwks_uri.clone().unwrap_or_else(own),
+            "jwks_uri": self.settings.jwks_uri.clone().unwrap_or_else(default_jwks_uri),
             "response_types_supported": ["id_token"],
             "subject_types_supported": ["public"],
             "id_token_signing_alg_values_supported": algorithms,

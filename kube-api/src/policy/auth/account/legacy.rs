@@ -1,23 +1,24 @@
-//! Tokens of the first kind, which stand in Secrets and never end: a stock controller manager still makes them for who asks.
+//! Legacy service account tokens, which are stored in Secrets and never expire. The upstream controller
+//! manager still creates them on request.
 
 use std::collections::BTreeMap;
 
-use kube_api_pki::token::{Bound, Kubernetes, Signed, TokenError};
+use kube_api_pki::token::{Bound, Kubernetes, TokenError, UnverifiedToken};
 use kube_api_schema::error::Result;
 use kube_api_schema::object::{meta, text};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{Accepted, Tokens, account, bound};
-use crate::policy::auth::bearer::data;
-use crate::policy::auth::{Objects, TokenOwner};
+use super::{AuthenticatedToken, ServiceAccountAuthenticator, bound, service_account_user};
+use crate::policy::auth::bearer::secret_data;
+use crate::policy::auth::{AuthnStorage, TokenOwner};
 
 pub(super) const ISSUER: &str = "kubernetes/serviceaccount";
-const LAST_USED: &str = "kubernetes.io/legacy-token-last-used";
+const LAST_USED_LABEL: &str = "kubernetes.io/legacy-token-last-used";
 const INVALID_SINCE: &str = "/metadata/labels/kubernetes.io~1legacy-token-invalid-since";
 
 #[derive(Debug, Deserialize)]
-struct Claims {
+struct LegacyClaims {
     #[serde(rename = "kubernetes.io/serviceaccount/namespace")]
     namespace: String,
     #[serde(rename = "kubernetes.io/serviceaccount/service-account.name")]
@@ -28,54 +29,56 @@ struct Claims {
     secret: String,
 }
 
-impl Tokens {
-    /// Whose such a token is. It is good for this server alone, and for as long as it stands in its Secret.
-    pub(super) async fn legacy(
+impl ServiceAccountAuthenticator {
+    /// Authenticates a legacy token. It is valid only for this server's audiences, and only while its Secret
+    /// still holds it.
+    pub(super) async fn authenticate_legacy(
         &self,
-        signed: &Signed<'_>,
+        signed: &UnverifiedToken<'_>,
         token: &str,
         audiences: &[String],
-        objects: &dyn Objects,
-    ) -> Result<Result<Option<Accepted>, TokenError>> {
-        let claims: Claims = match signed.claims() {
+        objects: &dyn AuthnStorage,
+    ) -> Result<Result<Option<AuthenticatedToken>, TokenError>> {
+        let claims: LegacyClaims = match signed.claims() {
             Ok(claims) => claims,
             Err(error) => return Ok(Err(error)),
         };
-        let shared = audiences.iter().filter(|wanted| self.audiences.contains(wanted)).cloned();
-        let shared: Vec<String> = shared.collect();
-        if shared.is_empty() {
+        let valid_audiences = audiences.iter().filter(|audience| self.audiences.contains(audience)).cloned();
+        let valid_audiences: Vec<String> = valid_audiences.collect();
+        if valid_audiences.is_empty() {
             return Ok(Err(TokenError::Audience));
         }
         let secret = objects.lookup("", "secrets", &claims.namespace, &claims.secret).await?;
         let secret = secret.unwrap_or_default();
-        let copy = data(&secret, "token");
+        let stored_token = secret_data(&secret, "token");
         let bound = Kubernetes {
             namespace: claims.namespace,
             serviceaccount: Bound { name: claims.name, uid: claims.uid },
             ..Kubernetes::default()
         };
-        // Both were signed by a trusted key, so that the time of this comparison tells nothing.
-        if copy.as_deref() != Some(token) || !bound::is_alive(&bound, objects).await? {
+        // The token is already verified as signed by a trusted key, so this comparison need not be constant-time.
+        if stored_token.as_deref() != Some(token) || !bound::bound_objects_exist(&bound, objects).await? {
             return Ok(Err(TokenError::Bound));
         }
-        if let Err(error) = Box::pin(note_use(objects, &secret)).await {
+        if let Err(error) = Box::pin(record_last_used(objects, &secret)).await {
             tracing::warn!(%error, secret = claims.secret, "failed to record legacy token use in its Secret");
         }
         if !text(&secret, INVALID_SINCE).is_empty() {
             return Ok(Err(TokenError::Bound));
         }
-        let owner = TokenOwner::new(account(&bound.namespace, &bound.serviceaccount)).with_audiences(shared);
-        let note = ("authentication.k8s.io/legacy-token".to_owned(), owner.user.name.clone());
-        Ok(Ok(Some(Accepted { owner, notes: BTreeMap::from([note]) })))
+        let owner = TokenOwner::new(service_account_user(&bound.namespace, &bound.serviceaccount))
+            .with_audiences(valid_audiences);
+        let annotation = ("authentication.k8s.io/legacy-token".to_owned(), owner.user.name.clone());
+        Ok(Ok(Some(AuthenticatedToken { owner, audit_annotations: BTreeMap::from([annotation]) })))
     }
 }
 
-/// Writes the day into the Secret, so that no controller takes its token for unused.
-async fn note_use(objects: &dyn Objects, secret: &Value) -> Result<()> {
+/// Sets the Secret's last-used label to today, so that the legacy token cleaner does not treat the token as unused.
+async fn record_last_used(objects: &dyn AuthnStorage, secret: &Value) -> Result<()> {
     let today = objects.config.clock.now().strftime("%Y-%m-%d").to_string();
-    if secret["metadata"]["labels"][LAST_USED] == today {
+    if secret["metadata"]["labels"][LAST_USED_LABEL] == today {
         return Ok(());
     }
-    let patch = json!({"metadata": {"labels": {LAST_USED: today}}});
+    let patch = json!({"metadata": {"labels": {LAST_USED_LABEL: today}}});
     objects.patch_secret(meta(secret, "namespace"), meta(secret, "name"), patch).await
 }

@@ -1,4 +1,4 @@
-//! Bootstrap tokens: `ID.SECRET`, by which a machine that is no node yet asks for its certificate.
+//! Bootstrap tokens (`ID.SECRET`), with which a joining node authenticates to request its client certificate.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -12,51 +12,54 @@ use kube_api_storage::user::User;
 use ring::hmac::Tag;
 use serde_json::Value;
 
-use super::seal::Sealer;
-use super::{TokenAuthenticator, TokenOwner, data};
+use super::secret_hasher::SecretHasher;
+use super::{TokenAuthenticator, TokenOwner, secret_data};
 use crate::catalog::Reader;
-use crate::catalog::view::{KindName, Objects, View};
+use crate::catalog::view::{KindName, View, ViewObjects};
 
 const SECRETS: KindName = ("", "secrets");
-const TYPE: &str = "bootstrap.kubernetes.io/token";
-const NAME: &str = "bootstrap-token-";
+const SECRET_TYPE: &str = "bootstrap.kubernetes.io/token";
+const SECRET_NAME_PREFIX: &str = "bootstrap-token-";
 const GROUP: &str = "system:bootstrappers";
 
-/// What the Secrets of this type say at the moment.
+/// Authenticates bootstrap tokens against the current bootstrap token Secrets.
 #[derive(Debug, Clone)]
 pub(in crate::policy::auth) struct BootstrapTokens {
-    tokens: View<Tokens>,
+    tokens: View<BootstrapTokenIndex>,
     clock: Clock,
 }
 
-/// Tokens by their IDs, which are no secret.
+/// The bootstrap tokens by ID. The IDs are not secret.
 #[derive(Debug)]
-struct Tokens {
-    sealer: Sealer,
-    by_id: HashMap<String, Token>,
+struct BootstrapTokenIndex {
+    hasher: SecretHasher,
+    by_id: HashMap<String, BootstrapToken>,
 }
 
 #[derive(Debug)]
-struct Token {
-    secret: Tag,
+struct BootstrapToken {
+    secret_hash: Tag,
     expires: Option<Timestamp>,
     groups: Vec<String>,
 }
 
 impl BootstrapTokens {
-    /// Follows the Secrets. Those that there are count from the start, if they can be read.
-    pub(in crate::policy::auth) async fn follow(reader: &Reader) -> Result<Self> {
-        let sealer = Sealer::new()?;
-        let query = format!("fieldSelector=type%3D{TYPE}");
-        let compile = move |objects: &Objects| Tokens::new(objects.of(SECRETS.0, SECRETS.1), sealer.clone());
-        let tokens = reader.view_within(&[SECRETS], "kube-system", &query, compile);
-        let listed = match reader.source(SECRETS) {
+    /// Starts watching the bootstrap token Secrets, and waits for the initial list if they can be read.
+    pub(in crate::policy::auth) async fn start(reader: &Reader) -> Result<Self> {
+        let hasher = SecretHasher::new()?;
+        let query = format!("fieldSelector=type%3D{SECRET_TYPE}");
+        let compile = move |objects: &ViewObjects| {
+            BootstrapTokenIndex::new(objects.list(SECRETS.0, SECRETS.1), hasher.clone())
+        };
+        let tokens = reader.filtered_view(&[SECRETS], "kube-system", &query, compile);
+        let listed = match reader.watch_source(SECRETS) {
             Some((cache, _)) => cache.wait_ready().await,
             None => Ok(()),
         };
         match listed {
             Ok(()) => tokens.ready().await,
-            // The view waits for as long as it takes, and a server that does not start helps nobody to mend that.
+            // Start anyway: the view would wait indefinitely, and a server that fails to start cannot be used
+            // to fix the problem.
             Err(error) => {
                 tracing::warn!(%error, "bootstrap tokens are unavailable until Secrets can be read");
             }
@@ -77,43 +80,45 @@ impl TokenAuthenticator for BootstrapTokens {
     }
 }
 
-/// Whether a text has this length and only small letters and digits.
-fn is_word(text: &str, length: usize) -> bool {
+/// Whether `text` has exactly `length` characters, all lower-case letters or digits.
+fn is_token_part(text: &str, length: usize) -> bool {
     text.len() == length && text.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit())
 }
 
-impl Tokens {
-    fn new<'o>(secrets: impl Iterator<Item = &'o Value>, sealer: Sealer) -> Self {
-        let by_id = secrets.filter_map(|secret| Token::read(secret, &sealer)).collect();
-        Self { sealer, by_id }
+impl BootstrapTokenIndex {
+    fn new<'o>(secrets: impl Iterator<Item = &'o Value>, hasher: SecretHasher) -> Self {
+        let by_id = secrets.filter_map(|secret| BootstrapToken::from_secret(secret, &hasher)).collect();
+        Self { hasher, by_id }
     }
 
     fn user(&self, token: &str, now: Timestamp) -> Option<User> {
         let (id, secret) = token.split_once('.')?;
-        if !is_word(id, 6) || !is_word(secret, 16) {
+        if !is_token_part(id, 6) || !is_token_part(secret, 16) {
             return None;
         }
-        let known = self.by_id.get(id)?;
-        let is_good = self.sealer.opens(&known.secret, secret) && known.expires.is_none_or(|end| now < end);
-        is_good.then(|| User {
+        let stored = self.by_id.get(id)?;
+        let is_valid =
+            self.hasher.matches(&stored.secret_hash, secret) && stored.expires.is_none_or(|end| now < end);
+        is_valid.then(|| User {
             name: format!("system:bootstrap:{id}"),
-            groups: known.groups.clone(),
+            groups: stored.groups.clone(),
             ..User::default()
         })
     }
 }
 
-impl Token {
-    /// The ID of a token and what else its Secret says; `None` if it is none that anybody may show. The reason is logged without the token.
-    fn read(secret: &Value, sealer: &Sealer) -> Option<(String, Self)> {
+impl BootstrapToken {
+    /// Parses a Secret into a token ID and its token. Returns `None` if the token is unusable for
+    /// authentication, and logs the reason without the token.
+    fn from_secret(secret: &Value, hasher: &SecretHasher) -> Option<(String, Self)> {
         let name = meta(secret, "name");
-        let id = name.strip_prefix(NAME).filter(|id| is_word(id, 6))?;
-        let data = |key: &str| data(secret, key).unwrap_or_default();
+        let id = name.strip_prefix(SECRET_NAME_PREFIX).filter(|id| is_token_part(id, 6))?;
+        let data = |key: &str| secret_data(secret, key).unwrap_or_default();
         let ignored = |why: &str| {
             tracing::debug!(name, why, "ignoring bootstrap token");
             None
         };
-        if is_deleting(secret) || text(secret, "/type") != TYPE || data("token-id") != id {
+        if is_deleting(secret) || text(secret, "/type") != SECRET_TYPE || data("token-id") != id {
             return ignored("its Secret is being deleted, of another type or named after another token");
         }
         if data("usage-bootstrap-authentication") != "true" {
@@ -126,22 +131,23 @@ impl Token {
                 Err(_) => return ignored("its expiration is no time"),
             },
         };
-        let Some(groups) = groups(&data("auth-extra-groups")) else {
+        let Some(groups) = parse_groups(&data("auth-extra-groups")) else {
             return ignored("auth-extra-groups has a group that is not system:bootstrappers:NAME");
         };
         let secret = data("token-secret");
-        is_word(&secret, 16).then(|| (id.to_owned(), Self { secret: sealer.seal(&secret), expires, groups }))
+        is_token_part(&secret, 16)
+            .then(|| (id.to_owned(), Self { secret_hash: hasher.hash_secret(&secret), expires, groups }))
     }
 }
 
-/// The groups of a token, those that it adds among them.
-fn groups(more: &str) -> Option<Vec<String>> {
+/// Returns `system:bootstrappers` and the groups in `auth-extra-groups`, or `None` if an extra group is invalid.
+fn parse_groups(extra_groups: &str) -> Option<Vec<String>> {
     let mut groups = BTreeSet::from([GROUP.to_owned()]);
-    for group in more.split(',').filter(|_| !more.is_empty()) {
+    for group in extra_groups.split(',').filter(|_| !extra_groups.is_empty()) {
         let name = group.strip_prefix(GROUP)?.strip_prefix(':')?;
-        let is_plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
-        let is_known = name.bytes().all(|byte| is_plain(byte) || b":-".contains(&byte));
-        if name.len() > 256 || !is_known || !name.bytes().last().is_some_and(is_plain) {
+        let is_alphanumeric = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
+        let has_valid_chars = name.bytes().all(|byte| is_alphanumeric(byte) || b":-".contains(&byte));
+        if name.len() > 256 || !has_valid_chars || !name.bytes().last().is_some_and(is_alphanumeric) {
             return None;
         }
         groups.insert(group.to_owned());
@@ -159,19 +165,19 @@ mod tests {
 
     fn secret(changes: &[(&str, &str)]) -> Value {
         let mut data = json!({});
-        let known = [
+        let defaults = [
             ("token-id", "abcdef"),
             ("token-secret", "0123456789abcdef"),
             ("usage-bootstrap-authentication", "true"),
         ];
-        for (key, value) in known.iter().chain(changes) {
+        for (key, value) in defaults.iter().chain(changes) {
             data[*key] = STANDARD.encode(value).into();
         }
-        json!({"metadata": {"name": "bootstrap-token-abcdef", "namespace": "kube-system"}, "type": TYPE, "data": data})
+        json!({"metadata": {"name": "bootstrap-token-abcdef", "namespace": "kube-system"}, "type": SECRET_TYPE, "data": data})
     }
 
     fn user(secret: &Value, token: &str) -> Option<Vec<String>> {
-        let tokens = Tokens::new([secret].into_iter(), Sealer::new().unwrap());
+        let tokens = BootstrapTokenIndex::new([secret].into_iter(), SecretHasher::new().unwrap());
         let user = tokens.user(token, "2026-01-01T00:00:00Z".parse().unwrap())?;
         assert_eq!(user.name, "system:bootstrap:abcdef");
         Some(user.groups)
@@ -180,18 +186,18 @@ mod tests {
     const TOKEN: &str = "abcdef.0123456789abcdef";
 
     #[test]
-    fn a_secret_says_whose_a_token_is() {
-        let more = "system:bootstrappers:x:y-1,system:bootstrappers:a,system:bootstrappers:a";
-        let (plain, ordered) = (secret(&[]), secret(&[("auth-extra-groups", more)]));
+    fn bootstrap_token_authenticates_with_groups_from_secret() {
+        let extra_groups = "system:bootstrappers:x:y-1,system:bootstrappers:a,system:bootstrappers:a";
+        let (plain, ordered) = (secret(&[]), secret(&[("auth-extra-groups", extra_groups)]));
         assert_eq!(user(&plain, TOKEN).unwrap(), [GROUP]);
         let expected = [GROUP, "system:bootstrappers:a", "system:bootstrappers:x:y-1"];
         assert_eq!(user(&ordered, TOKEN).unwrap(), expected);
         assert!(user(&secret(&[("expiration", "2026-01-01T00:00:01Z")]), TOKEN).is_some());
     }
 
-    /// See also [`Sealer`], which compares.
+    /// See also [`SecretHasher`], which does the constant-time comparison.
     #[test]
-    fn security_15_other_tokens_are_nobodys() {
+    fn security_bootstrap_token_rejects_wrong_expired_or_unusable_tokens() {
         for token in [
             "abcdef.0123456789abcdeg",
             "abcdef.0123456789abcde",
@@ -218,8 +224,8 @@ mod tests {
         let mut other = secret(&[]);
         other["type"] = "Opaque".into();
         assert_eq!(user(&other, TOKEN), None);
-        let mut leaving = secret(&[]);
-        leaving["metadata"]["deletionTimestamp"] = "2025-01-01T00:00:00Z".into();
-        assert_eq!(user(&leaving, TOKEN), None);
+        let mut terminating = secret(&[]);
+        terminating["metadata"]["deletionTimestamp"] = "2025-01-01T00:00:00Z".into();
+        assert_eq!(user(&terminating, TOKEN), None);
     }
 }

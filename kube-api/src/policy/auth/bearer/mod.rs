@@ -1,8 +1,8 @@
-//! Whose a bearer token is: the seam, and those who know it without asking anybody.
+//! The [`TokenAuthenticator`] trait, and the bearer token authenticators that need no remote call.
 
 mod bootstrap;
-mod listed;
-mod seal;
+mod secret_hasher;
+mod static_tokens;
 
 use std::fmt::Debug;
 
@@ -15,33 +15,34 @@ use kube_api_storage::user::User;
 use serde_json::Value;
 
 pub(super) use bootstrap::BootstrapTokens;
-pub use listed::{StaticTokens, StaticTokensError};
+pub use static_tokens::{StaticTokens, StaticTokensError};
 
-/// Knows whose some bearer tokens are. A call is made for every request that carries a token which nobody before knew.
+/// Authenticates bearer tokens. Called for every request with a token that no earlier authenticator accepted.
 #[async_trait]
 pub trait TokenAuthenticator: Send + Sync + Debug + 'static {
-    /// The owner of a token that is good for one of these audiences; `None` if it is no token of this authenticator's, so that others are
-    /// asked. The server itself adds the group `system:authenticated`.
+    /// Returns the owner of a token that is valid for one of `audiences`, or `None` to pass an unrecognized
+    /// token to the next authenticator. The server itself adds the group `system:authenticated`.
     ///
     /// # Errors
-    /// Why a token that would be this authenticator's is refused; others are asked all the same. The reason reaches the log and whoever may
-    /// review tokens, so it must not contain the token.
+    /// Returns the reason why a recognized token is rejected; the next authenticator is still tried. The
+    /// reason appears in logs and TokenReview responses, so it must not contain the token.
     async fn authenticate(&self, token: &str, audiences: &[String])
     -> Result<Option<TokenOwner>, TokenError>;
 }
 
-/// Whose a token is.
+/// The user and audiences of an authenticated token.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TokenOwner {
-    /// The owner.
+    /// The user that the token authenticates as.
     pub user: User,
-    /// Whom the token may be shown to; `None`: the server's own audiences, since the token says nothing of any.
+    /// The audiences that the token is valid for. `None` means that it names none, so the server's own
+    /// audiences apply.
     pub audiences: Option<Vec<String>>,
 }
 
 impl TokenOwner {
-    /// The owner of a token that knows no audiences.
+    /// Creates the owner of a token that names no audiences.
     pub fn new(user: User) -> Self {
         Self { user, audiences: None }
     }
@@ -53,8 +54,8 @@ impl TokenOwner {
     }
 }
 
-/// A text in a Secret.
-pub(super) fn data(secret: &Value, key: &str) -> Option<String> {
+/// Returns a value from a Secret's `data`, decoded as UTF-8.
+pub(super) fn secret_data(secret: &Value, key: &str) -> Option<String> {
     let bytes = STANDARD.decode(text(secret, &format!("/data/{key}"))).ok()?;
     String::from_utf8(bytes).ok()
 }

@@ -1,25 +1,31 @@
-//! Constrained impersonation: one permission names whom a caller may be, and another what it may do as them.
+//! Constrained impersonation: one permission names the identity that a caller may impersonate, and another
+//! the actions allowed under that identity.
 
 use kube_api_schema::names;
 use kube_api_storage::request::Verb;
 use kube_api_storage::user::User;
 
-use super::{AUTHENTICATION, Wanted, account, first_refusal};
+use super::{AUTHENTICATION_GROUP, ImpersonationRequest, authorize_all, parse_service_account};
 use crate::policy::auth::{Authorizer, Question};
 
-const NODE_NAME: &str = "authentication.kubernetes.io/node-name";
+const NODE_NAME_KEY: &str = "authentication.kubernetes.io/node-name";
 
-/// The node that the pod of a service account's token runs on.
+/// Returns the node that a service account token's pod runs on.
 pub(crate) fn associated_node(user: &User) -> Option<&str> {
-    match user.extra.get(NODE_NAME)?.as_slice() {
-        [node] if account(&user.name).is_some() => Some(node),
+    match user.extra.get(NODE_NAME_KEY)?.as_slice() {
+        [node] if parse_service_account(&user.name).is_some() => Some(node),
         _ => None,
     }
 }
 
-impl Wanted {
-    /// The verb, such as `impersonate:user-info`, by which the sender of `request` may make it as this user.
-    pub(super) async fn constraint(&self, request: &Question, authorizer: &dyn Authorizer) -> Option<String> {
+impl ImpersonationRequest {
+    /// Returns the verb, such as `impersonate:user-info`, that allows the caller to make `request` as this
+    /// identity.
+    pub(super) async fn authorize_constrained(
+        &self,
+        request: &Question,
+        authorizer: &dyn Authorizer,
+    ) -> Option<String> {
         let caller = &request.attributes.user;
         for (mode, resource, namespace, name) in self.modes(caller) {
             let mut action = request.clone();
@@ -27,39 +33,44 @@ impl Wanted {
             info.verb = Verb::Http(format!("impersonate-on:{mode}:{}", info.verb.as_str()));
             let verb = format!("impersonate:{mode}");
             let identity =
-                Question::of_resource(caller, &verb, [AUTHENTICATION, resource, ""], namespace, name);
-            let questions = [action, identity].into_iter().chain(self.details(caller, &verb, AUTHENTICATION));
-            if first_refusal(questions.collect(), authorizer).await.is_ok() {
+                Question::of_resource(caller, &verb, [AUTHENTICATION_GROUP, resource, ""], namespace, name);
+            let checks = [action, identity].into_iter().chain(self.attribute_checks(
+                caller,
+                &verb,
+                AUTHENTICATION_GROUP,
+            ));
+            if authorize_all(checks.collect(), authorizer).await.is_ok() {
                 return Some(verb);
             }
         }
         None
     }
 
-    pub(super) fn node(&self) -> Option<&str> {
+    pub(super) fn node_name(&self) -> Option<&str> {
         self.user.strip_prefix("system:node:").filter(|name| names::dns1123_subdomain(name).is_empty())
     }
 
-    /// The modes that can grant this user, each with the resource, namespace and name to ask for. Nodes and service accounts have
-    /// their own groups and nothing else.
+    /// Returns the impersonation modes that apply to this identity, each with the resource, namespace and
+    /// name to authorize. Nodes and service accounts may not have custom groups, extras or a UID.
     fn modes(&self, caller: &User) -> Vec<(&'static str, &'static str, &str, &str)> {
-        let is_bare = self.groups.is_empty() && self.uid.is_empty() && self.extra.is_empty();
-        match (self.node(), account(&self.user)) {
-            (Some(node), _) if is_bare => {
-                let own =
+        let is_name_only = self.groups.is_empty() && self.uid.is_empty() && self.extra.is_empty();
+        match (self.node_name(), parse_service_account(&self.user)) {
+            (Some(node), _) if is_name_only => {
+                let associated =
                     (associated_node(caller) == Some(node)).then_some(("associated-node", "nodes", "", "*"));
-                own.into_iter().chain([("arbitrary-node", "nodes", "", node)]).collect()
+                associated.into_iter().chain([("arbitrary-node", "nodes", "", node)]).collect()
             }
-            (_, Some((namespace, name))) if is_bare => {
+            (_, Some((namespace, name))) if is_name_only => {
                 vec![("serviceaccount", "serviceaccounts", namespace, name)]
             }
-            (None, None) if self.is_ordinary() => vec![("user-info", "users", "", &self.user)],
+            (None, None) if self.has_valid_groups_and_extra() => vec![("user-info", "users", "", &self.user)],
             _ => Vec::new(),
         }
     }
 
-    /// An empty name in a question would stand for all names, and `system:masters` is beyond every constraint.
-    fn is_ordinary(&self) -> bool {
+    /// Whether the groups and extras are allowed in `user-info` mode. An empty name would match all names in
+    /// an authorization check, and `system:masters` bypasses every constraint.
+    fn has_valid_groups_and_extra(&self) -> bool {
         let is_key = |key: &str| {
             let is_prefixed = |(domain, rest): (&str, &str)| {
                 names::dns1123_subdomain(domain).is_empty() && !rest.is_empty()

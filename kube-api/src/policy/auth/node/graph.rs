@@ -1,4 +1,4 @@
-//! Which objects each node has to do with.
+//! The node authorizer's graph of the objects that each node may access.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
@@ -8,122 +8,125 @@ use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use super::references::{What, of_pod, secrets_of_volume};
+use super::references::{VertexType, pv_secrets, visit_pod_references};
 
-/// An object by its names.
+/// A vertex of the graph: an object's type, namespace and name.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(super) struct Thing {
-    pub(super) what: What,
+pub(super) struct Vertex {
+    pub(super) vertex_type: VertexType,
     pub(super) namespace: Box<str>,
     pub(super) name: Box<str>,
 }
 
-impl Thing {
-    pub(super) fn new(what: What, namespace: &str, name: &str) -> Self {
-        Self { what, namespace: namespace.into(), name: name.into() }
+impl Vertex {
+    pub(super) fn new(vertex_type: VertexType, namespace: &str, name: &str) -> Self {
+        Self { vertex_type, namespace: namespace.into(), name: name.into() }
     }
 }
 
-/// What an object gives to the node that it is on.
+/// The objects that a node may access because of one object bound to it, such as a pod.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Given {
+pub(super) struct NodeEdges {
     node: Box<str>,
-    things: Vec<Thing>,
+    vertices: Vec<Vertex>,
 }
 
-/// A volume, which belongs to the nodes of the pods that use its claim.
+/// A PersistentVolume, which is accessible to the nodes whose pods use its PVC.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Volume {
+pub(super) struct VolumeEdges {
     name: Box<str>,
-    claim: Thing,
-    secrets: Vec<Thing>,
+    claim: Vertex,
+    secrets: Vec<Vertex>,
 }
 
-/// What is known of one object.
+/// The graph edges that one stored object contributes.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Fact {
-    Given(Given),
-    Volume(Volume),
+pub(super) enum ObjectEdges {
+    Node(NodeEdges),
+    VolumeEdges(VolumeEdges),
 }
 
-/// Objects by node, kept up to date object by object: there are too many pods to go through them all at every change.
+/// The objects that each node may access. Updated incrementally, because there are too many pods to rescan on
+/// every change.
 #[derive(Debug, Default)]
-pub(super) struct Graph {
-    facts: HashMap<Bytes, Fact>,
-    /// How often each thing is given to a node.
-    nodes: HashMap<Box<str>, HashMap<Thing, usize>>,
+pub(super) struct NodeGraph {
+    edges: HashMap<Bytes, ObjectEdges>,
+    /// The reference count of each accessible object, by node.
+    nodes: HashMap<Box<str>, HashMap<Vertex, usize>>,
 }
 
-impl Graph {
-    /// Whether a thing has to do with a node.
-    pub(super) fn reaches(&self, node: &str, thing: &Thing) -> bool {
-        let Some(given) = self.nodes.get(node) else { return false };
-        if given.contains_key(thing) {
+impl NodeGraph {
+    /// Whether the graph has a path from an object to a node.
+    pub(super) fn has_path(&self, node: &str, vertex: &Vertex) -> bool {
+        let Some(accessible) = self.nodes.get(node) else { return false };
+        if accessible.contains_key(vertex) {
             return true;
         }
-        if !matches!(thing.what, What::Volume | What::Secret) {
+        if !matches!(vertex.vertex_type, VertexType::Pv | VertexType::Secret) {
             return false;
         }
-        self.facts.values().any(|fact| match fact {
-            Fact::Volume(volume) => volume.gives(thing) && given.contains_key(&volume.claim),
-            Fact::Given(_) => false,
+        self.edges.values().any(|edges| match edges {
+            ObjectEdges::VolumeEdges(volume) => {
+                volume.grants(vertex) && accessible.contains_key(&volume.claim)
+            }
+            ObjectEdges::Node(_) => false,
         })
     }
 
-    /// Takes over what is known of an object, if it changed. An object of which nothing is known is forgotten.
-    pub(super) fn set(&mut self, key: &Bytes, fact: Option<Fact>) {
-        let known = self.facts.get(key);
-        if known == fact.as_ref() {
+    /// Replaces the edges of the object at `key`. `None` removes the object.
+    pub(super) fn set(&mut self, key: &Bytes, edges: Option<ObjectEdges>) {
+        let existing = self.edges.get(key);
+        if existing == edges.as_ref() {
             return;
         }
-        if let Some(Fact::Given(old)) = known.cloned() {
-            self.count(&old, false);
+        if let Some(ObjectEdges::Node(old)) = existing.cloned() {
+            self.update_ref_counts(&old, false);
         }
-        if let Some(Fact::Given(new)) = &fact {
-            self.count(new, true);
+        if let Some(ObjectEdges::Node(new)) = &edges {
+            self.update_ref_counts(new, true);
         }
-        match fact {
-            Some(fact) => self.facts.insert(key.clone(), fact),
-            None => self.facts.remove(key),
+        match edges {
+            Some(edges) => self.edges.insert(key.clone(), edges),
+            None => self.edges.remove(key),
         };
     }
 
-    /// The keys that begin like this.
-    pub(super) fn keys(&self, prefix: &[u8]) -> Vec<Bytes> {
-        self.facts.keys().filter(|key| key.starts_with(prefix)).cloned().collect()
+    /// Returns the storage keys that start with `prefix`.
+    pub(super) fn keys_with_prefix(&self, prefix: &[u8]) -> Vec<Bytes> {
+        self.edges.keys().filter(|key| key.starts_with(prefix)).cloned().collect()
     }
 
-    fn count(&mut self, given: &Given, more: bool) {
-        let node = self.nodes.entry(given.node.clone()).or_default();
-        for thing in &given.things {
-            let count = node.entry(thing.clone()).or_default();
-            *count = if more { *count + 1 } else { count.saturating_sub(1) };
+    fn update_ref_counts(&mut self, node_edges: &NodeEdges, increment: bool) {
+        let node = self.nodes.entry(node_edges.node.clone()).or_default();
+        for vertex in &node_edges.vertices {
+            let count = node.entry(vertex.clone()).or_default();
+            *count = if increment { *count + 1 } else { count.saturating_sub(1) };
             if *count == 0 {
-                node.remove(thing);
+                node.remove(vertex);
             }
         }
         if node.is_empty() {
-            self.nodes.remove(&given.node);
+            self.nodes.remove(&node_edges.node);
         }
     }
 }
 
-impl Volume {
-    fn gives(&self, thing: &Thing) -> bool {
-        match thing.what {
-            What::Volume => self.name == thing.name,
-            _ => self.secrets.contains(thing),
+impl VolumeEdges {
+    fn grants(&self, vertex: &Vertex) -> bool {
+        match vertex.vertex_type {
+            VertexType::Pv => self.name == vertex.name,
+            _ => self.secrets.contains(vertex),
         }
     }
 }
 
 #[derive(Debug, Deserialize)]
-struct Object {
+struct GraphObject {
     metadata: Metadata,
     #[serde(default)]
     spec: Value,
     #[serde(default)]
-    status: Status,
+    status: PodClaimStatuses,
 }
 
 #[derive(Debug, Deserialize)]
@@ -135,10 +138,10 @@ struct Metadata {
     annotations: Option<HashMap<String, serde::de::IgnoredAny>>,
 }
 
-/// The claims that were made for a pod.
+/// The ResourceClaims generated for a pod, from its status.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-struct Status {
+struct PodClaimStatuses {
     resource_claim_statuses: Option<Vec<ClaimStatus>>,
     extended_resource_claim_status: Option<ClaimStatus>,
 }
@@ -149,94 +152,96 @@ struct ClaimStatus {
     resource_claim_name: Option<String>,
 }
 
-/// What decides about the fact of an object, as it is written.
+/// The raw JSON fields that determine an object's graph edges.
 #[derive(Debug, Deserialize)]
-struct Outline<'o> {
+struct RawEdgeFields<'o> {
     #[serde(borrow)]
-    metadata: Marks<'o>,
+    metadata: RawMetadata<'o>,
     #[serde(borrow, default)]
     spec: Option<&'o RawValue>,
     #[serde(borrow, default)]
-    status: Claims<'o>,
+    status: RawClaimStatuses<'o>,
 }
 
 #[derive(Debug, Deserialize)]
-struct Marks<'o> {
+struct RawMetadata<'o> {
     #[serde(borrow, default)]
     annotations: Option<&'o RawValue>,
 }
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Claims<'o> {
+struct RawClaimStatuses<'o> {
     #[serde(borrow, default)]
     resource_claim_statuses: Option<&'o RawValue>,
     #[serde(borrow, default)]
     extended_resource_claim_status: Option<&'o RawValue>,
 }
 
-/// A number that stays as long as the fact of an object does: pods tell much about themselves that changes nothing here, and to decode all
-/// of it would cost far more.
-pub(super) fn outline(bytes: &[u8], state: &RandomState) -> Option<u64> {
-    let Outline { metadata, spec, status } = serde_json::from_slice(bytes).ok()?;
+/// Hashes the fields that determine an object's edges. Most pod status updates leave them unchanged, and
+/// hashing is far cheaper than decoding.
+pub(super) fn fingerprint(bytes: &[u8], state: &RandomState) -> Option<u64> {
+    let RawEdgeFields { metadata, spec, status } = serde_json::from_slice(bytes).ok()?;
     let claims = [status.resource_claim_statuses, status.extended_resource_claim_status];
     let [first, second] = claims.map(|claims| claims.map(RawValue::get));
     Some(state.hash_one((metadata.annotations.map(RawValue::get), spec.map(RawValue::get), first, second)))
 }
 
-/// What an object of one of the followed kinds means for nodes, from its bytes.
-pub(super) fn fact(plural: &str, bytes: &[u8]) -> serde_json::Result<Option<Fact>> {
-    let object: Object = serde_json::from_slice(bytes)?;
+/// Decodes the graph edges of a stored object of one of the watched kinds.
+pub(super) fn decode_edges(plural: &str, bytes: &[u8]) -> serde_json::Result<Option<ObjectEdges>> {
+    let object: GraphObject = serde_json::from_slice(bytes)?;
     let field = |key: &str| object.spec.get(key).and_then(Value::as_str).unwrap_or_default();
     let name = object.metadata.name.as_str();
-    let given = |what, namespace| {
-        let things = vec![Thing::new(what, namespace, name)];
-        Given { node: field("nodeName").into(), things }
+    let node_edges = |vertex_type, namespace| {
+        let vertices = vec![Vertex::new(vertex_type, namespace, name)];
+        NodeEdges { node: field("nodeName").into(), vertices }
     };
-    let given = match plural {
-        "persistentvolumes" => return Ok(volume(&object).map(Fact::Volume)),
-        "volumeattachments" => given(What::Attachment, ""),
-        "resourceslices" => given(What::Slice, ""),
-        "podcertificaterequests" => given(What::Certificate, &object.metadata.namespace),
+    let node_edges = match plural {
+        "persistentvolumes" => return Ok(volume_edges(&object).map(ObjectEdges::VolumeEdges)),
+        "volumeattachments" => node_edges(VertexType::VolumeAttachment, ""),
+        "resourceslices" => node_edges(VertexType::ResourceSlice, ""),
+        "podcertificaterequests" => node_edges(VertexType::PodCertificateRequest, &object.metadata.namespace),
         _ => {
-            let mut given = given(What::Pod, &object.metadata.namespace);
-            given.things.extend(object.references());
-            given
+            let mut node_edges = node_edges(VertexType::Pod, &object.metadata.namespace);
+            node_edges.vertices.extend(object.references());
+            node_edges
         }
     };
-    Ok((!given.node.is_empty()).then_some(Fact::Given(given)))
+    Ok((!node_edges.node.is_empty()).then_some(ObjectEdges::Node(node_edges)))
 }
 
-impl Object {
-    /// What a pod refers to. What a node made itself gives it nothing.
-    fn references(&self) -> Vec<Thing> {
+impl GraphObject {
+    /// Returns the objects that a pod references. A mirror pod grants no access, because the node created it.
+    fn references(&self) -> Vec<Vertex> {
         let Metadata { name, namespace, annotations } = &self.metadata;
         if annotations.as_ref().is_some_and(|all| all.contains_key("kubernetes.io/config.mirror")) {
             return Vec::new();
         }
-        let mut things = Vec::new();
-        let mut take = |what, name: &str| things.push(Thing::new(what, namespace, name));
-        of_pod(&self.spec, &mut take);
+        let mut vertices = Vec::new();
+        let mut add = |vertex_type, name: &str| vertices.push(Vertex::new(vertex_type, namespace, name));
+        visit_pod_references(&self.spec, &mut add);
         let volumes = self.spec.get("volumes").and_then(Value::as_array).into_iter().flatten();
         for volume in volumes.filter(|volume| volume.get("ephemeral").is_some_and(Value::is_object)) {
             let volume = volume.get("name").and_then(Value::as_str).unwrap_or_default();
-            take(What::Claim, &format!("{name}-{volume}"));
+            add(VertexType::Pvc, &format!("{name}-{volume}"));
         }
-        let made = self.status.resource_claim_statuses.iter().flatten();
-        for claim in made.chain(&self.status.extended_resource_claim_status) {
-            claim.resource_claim_name.iter().for_each(|name| take(What::ResourceClaim, name));
+        let generated = self.status.resource_claim_statuses.iter().flatten();
+        for claim in generated.chain(&self.status.extended_resource_claim_status) {
+            claim.resource_claim_name.iter().for_each(|name| add(VertexType::ResourceClaim, name));
         }
-        things
+        vertices
     }
 }
 
-fn volume(object: &Object) -> Option<Volume> {
+fn volume_edges(object: &GraphObject) -> Option<VolumeEdges> {
     let claim = object.spec.get("claimRef")?;
     let text = |key: &str| claim.get(key).and_then(Value::as_str).unwrap_or_default();
-    let secrets = secrets_of_volume(&object.spec, text("namespace")).into_iter();
-    Some(Volume {
+    let secrets = pv_secrets(&object.spec, text("namespace")).into_iter();
+    Some(VolumeEdges {
         name: object.metadata.name.as_str().into(),
-        claim: Thing::new(What::Claim, text("namespace"), text("name")),
-        secrets: secrets.map(|(namespace, name)| Thing::new(What::Secret, &namespace, &name)).collect(),
+        claim: Vertex::new(VertexType::Pvc, text("namespace"), text("name")),
+        secrets: secrets
+            .map(|(namespace, name)| Vertex::new(VertexType::Secret, &namespace, &name))
+            .collect(),
     })
 }

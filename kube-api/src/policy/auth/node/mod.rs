@@ -1,10 +1,10 @@
-//! What the agents of nodes may do: each for its own node, and for what the pods there refer to.
+//! The node authorizer: each kubelet may access its own Node, and the objects that the node's pods reference.
 //!
-//! What a request is for can be seen before it is read, and the rest is checked when it is:
-//! [`NodeRestriction`](crate::policy::admission) looks at what a node writes.
+//! The authorizer sees only a request's path and selectors. The [`NodeRestriction`](crate::policy::admission)
+//! admission plugin checks the objects that a node writes.
 
-mod follow;
 mod graph;
+mod graph_sync;
 mod references;
 
 #[cfg(test)]
@@ -18,115 +18,137 @@ use kube_api_storage::user::User;
 
 use super::{Attributes, Authorizer, Decision, PolicyRule, Question, RuleList, Verdict, rbac};
 use crate::catalog::Reader;
-use follow::Relations;
-use graph::Thing;
-pub(crate) use references::{What, of_pod};
+use graph::Vertex;
+use graph_sync::SyncedGraph;
+pub(crate) use references::{VertexType, visit_pod_references};
 
-/// The node that a user is the agent of, empty for one that nobody knows; `None` for everybody else.
-pub(crate) fn node_of(user: &User) -> Option<&str> {
+/// Returns the node name of a kubelet's user, which is empty if the user name has none. Returns `None` for
+/// all other users.
+pub(crate) fn node_identity(user: &User) -> Option<&str> {
     user.name.strip_prefix("system:node:").filter(|_| user.is_in("system:nodes"))
 }
 
-/// Decides about the agents of nodes.
+/// Authorizes requests from kubelets.
 #[derive(Debug)]
 pub(crate) struct NodeAuthorizer {
-    relations: Arc<Relations>,
-    /// What every node may do.
+    graph: Arc<SyncedGraph>,
+    /// The static rules that apply to every node.
     rules: Vec<PolicyRule>,
 }
 
-/// Why not; empty for no reason.
-type Refusal = String;
+/// The reason why a request is not allowed, or empty if none is given.
+type DenialReason = String;
 
-const READ: &[&str] = &["get", "list", "watch"];
-const CHANGE: &[&str] = &["update", "patch"];
-const OWN: &[&str] = &["get", "create", "update", "patch", "delete"];
-const LEASES: &str = "kube-node-lease";
+const READ_VERBS: &[&str] = &["get", "list", "watch"];
+const UPDATE_VERBS: &[&str] = &["update", "patch"];
+const OWNER_VERBS: &[&str] = &["get", "create", "update", "patch", "delete"];
+const NODE_LEASE_NAMESPACE: &str = "kube-node-lease";
 
 impl NodeAuthorizer {
     pub(crate) fn new(reader: &Reader) -> Self {
-        Self { relations: Relations::follow(reader), rules: rbac::role_rules(reader.level(), "system:node") }
+        Self { graph: SyncedGraph::start(reader), rules: rbac::role_rules(reader.level(), "system:node") }
     }
 
-    async fn decide(&self, node: &str, question: &Question) -> Result<(), Refusal> {
+    async fn authorize_kubelet(&self, node: &str, question: &Question) -> Result<(), DenialReason> {
         let info = &question.attributes.info;
         match (info.group.as_str(), info.resource.as_str(), info.subresource.as_str()) {
-            _ if !info.is_resource => self.by_rules(info),
-            ("", "secrets", _) => self.read(node, What::Secret, info).await,
-            ("", "configmaps", _) => self.read(node, What::ConfigMap, info).await,
+            _ if !info.is_resource => self.authorize_by_static_rules(info),
+            ("", "secrets", _) => self.authorize_read_namespaced(node, VertexType::Secret, info).await,
+            ("", "configmaps", _) => self.authorize_read_namespaced(node, VertexType::ConfigMap, info).await,
             ("", "serviceaccounts", "") if info.verb.as_str() == "get" => {
-                self.read(node, What::Account, info).await
+                self.authorize_read_namespaced(node, VertexType::ServiceAccount, info).await
             }
-            ("", "serviceaccounts", _) => self.token(node, info).await,
+            ("", "serviceaccounts", _) => self.authorize_create_token(node, info).await,
             ("", "persistentvolumeclaims", "status") => {
-                only(CHANGE, info, "can only get/update/patch this type")?;
-                self.related(node, What::Claim, info).await
+                require_verb(UPDATE_VERBS, info, "can only get/update/patch this type")?;
+                self.authorize_related(node, VertexType::Pvc, info).await
             }
-            ("", "persistentvolumeclaims", _) => self.get(node, What::Claim, info).await,
-            ("", "persistentvolumes", _) => self.get(node, What::Volume, info).await,
-            ("resource.k8s.io", "resourceclaims", _) => self.get(node, What::ResourceClaim, info).await,
-            ("storage.k8s.io", "volumeattachments", _) => self.get(node, What::Attachment, info).await,
-            ("resource.k8s.io", "resourceslices", _) => self.slice(node, question).await,
-            ("certificates.k8s.io", "podcertificaterequests", _) => self.certificate(node, question).await,
-            ("coordination.k8s.io", "leases", _) => lease(node, info),
-            ("storage.k8s.io", "csinodes", _) => csi_node(node, info),
-            ("", "nodes", part) => own_node(node, part, info),
-            ("", "pods", part) => self.pod(node, part, question).await,
-            _ => self.by_rules(info),
+            ("", "persistentvolumeclaims", _) => self.authorize_get(node, VertexType::Pvc, info).await,
+            ("", "persistentvolumes", _) => self.authorize_get(node, VertexType::Pv, info).await,
+            ("resource.k8s.io", "resourceclaims", _) => {
+                self.authorize_get(node, VertexType::ResourceClaim, info).await
+            }
+            ("storage.k8s.io", "volumeattachments", _) => {
+                self.authorize_get(node, VertexType::VolumeAttachment, info).await
+            }
+            ("resource.k8s.io", "resourceslices", _) => self.authorize_resource_slice(node, question).await,
+            ("certificates.k8s.io", "podcertificaterequests", _) => {
+                self.authorize_pod_certificate_request(node, question).await
+            }
+            ("coordination.k8s.io", "leases", _) => authorize_lease(node, info),
+            ("storage.k8s.io", "csinodes", _) => authorize_csi_node(node, info),
+            ("", "nodes", subresource) => authorize_node(node, subresource, info),
+            ("", "pods", subresource) => self.authorize_pod(node, subresource, question).await,
+            _ => self.authorize_by_static_rules(info),
         }
     }
 
-    fn by_rules(&self, info: &RequestInfo) -> Result<(), Refusal> {
-        if self.rules.iter().any(|rule| rule.allows(info)) { Ok(()) } else { Err(Refusal::new()) }
+    fn authorize_by_static_rules(&self, info: &RequestInfo) -> Result<(), DenialReason> {
+        if self.rules.iter().any(|rule| rule.allows(info)) { Ok(()) } else { Err(DenialReason::new()) }
     }
 
-    /// Whether the object has to do with the node.
-    async fn related(&self, node: &str, what: What, info: &RequestInfo) -> Result<(), Refusal> {
+    /// Allows the request if the graph has a path from the object to the node.
+    async fn authorize_related(
+        &self,
+        node: &str,
+        vertex_type: VertexType,
+        info: &RequestInfo,
+    ) -> Result<(), DenialReason> {
         if info.name.is_empty() {
             return Err("No Object name found".to_owned());
         }
-        let thing = Thing::new(what, &info.namespace, &info.name);
-        if self.relations.reaches(node, &thing).await {
+        let vertex = Vertex::new(vertex_type, &info.namespace, &info.name);
+        if self.graph.wait_for_path(node, &vertex).await {
             return Ok(());
         }
         Err(format!("no relationship found between node '{node}' and this object"))
     }
 
-    async fn get(&self, node: &str, what: What, info: &RequestInfo) -> Result<(), Refusal> {
-        only(&["get"], info, "can only get individual resources of this type")?;
-        whole(info, "cannot get subresource")?;
-        self.related(node, what, info).await
+    async fn authorize_get(
+        &self,
+        node: &str,
+        vertex_type: VertexType,
+        info: &RequestInfo,
+    ) -> Result<(), DenialReason> {
+        require_verb(&["get"], info, "can only get individual resources of this type")?;
+        require_no_subresource(info, "cannot get subresource")?;
+        self.authorize_related(node, vertex_type, info).await
     }
 
-    async fn read(&self, node: &str, what: What, info: &RequestInfo) -> Result<(), Refusal> {
-        only(READ, info, "can only read resources of this type")?;
-        whole(info, "cannot read subresource")?;
+    async fn authorize_read_namespaced(
+        &self,
+        node: &str,
+        vertex_type: VertexType,
+        info: &RequestInfo,
+    ) -> Result<(), DenialReason> {
+        require_verb(READ_VERBS, info, "can only read resources of this type")?;
+        require_no_subresource(info, "cannot read subresource")?;
         if info.namespace.is_empty() {
             return Err("can only read namespaced object of this type".to_owned());
         }
-        self.related(node, what, info).await
+        self.authorize_related(node, vertex_type, info).await
     }
 
-    async fn token(&self, node: &str, info: &RequestInfo) -> Result<(), Refusal> {
+    async fn authorize_create_token(&self, node: &str, info: &RequestInfo) -> Result<(), DenialReason> {
         let detail = "can only create tokens for individual service accounts";
-        only(&["create"], info, detail)?;
+        require_verb(&["create"], info, detail)?;
         if info.name.is_empty() {
             return Err(detail.to_owned());
         }
         if info.subresource != "token" {
             return Err("can only create token subresource of serviceaccount".to_owned());
         }
-        self.related(node, What::Account, info).await
+        self.authorize_related(node, VertexType::ServiceAccount, info).await
     }
 
-    async fn slice(&self, node: &str, question: &Question) -> Result<(), Refusal> {
+    async fn authorize_resource_slice(&self, node: &str, question: &Question) -> Result<(), DenialReason> {
         let info = &question.attributes.info;
-        whole(info, "cannot authorize ResourceSlice subresources")?;
+        require_no_subresource(info, "cannot authorize ResourceSlice subresources")?;
         match info.verb.as_str() {
-            // What is created is looked at when it is read.
+            // `NodeRestriction` admission checks the created object.
             "create" => Ok(()),
-            "get" | "update" | "patch" | "delete" => self.related(node, What::Slice, info).await,
-            "watch" | "list" | "deletecollection" if is_selected(question, node) => Ok(()),
+            "get" | "update" | "patch" | "delete" => self.authorize_related(node, VertexType::ResourceSlice, info).await,
+            "watch" | "list" | "deletecollection" if has_node_field_selector(question, node) => Ok(()),
             "watch" | "list" | "deletecollection" => Err(
                 "can only list/watch/deletecollection resourceslices with nodeName field selector".to_owned(),
             ),
@@ -134,14 +156,21 @@ impl NodeAuthorizer {
         }
     }
 
-    async fn certificate(&self, node: &str, question: &Question) -> Result<(), Refusal> {
+    async fn authorize_pod_certificate_request(
+        &self,
+        node: &str,
+        question: &Question,
+    ) -> Result<(), DenialReason> {
         let info = &question.attributes.info;
-        whole(info, "nodes may not access the status subresource of PodCertificateRequests")?;
+        require_no_subresource(
+            info,
+            "nodes may not access the status subresource of PodCertificateRequests",
+        )?;
         match info.verb.as_str() {
-            // What is created is looked at when it is read.
+            // `NodeRestriction` admission checks the created object.
             "create" => Ok(()),
-            "get" => self.related(node, What::Certificate, info).await,
-            "list" | "watch" if is_selected(question, node) => Ok(()),
+            "get" => self.authorize_related(node, VertexType::PodCertificateRequest, info).await,
+            "list" | "watch" if has_node_field_selector(question, node) => Ok(()),
             "list" | "watch" => {
                 Err("can only list/watch podcertificaterequests with nodeName field selector".to_owned())
             }
@@ -149,57 +178,65 @@ impl NodeAuthorizer {
         }
     }
 
-    async fn pod(&self, node: &str, part: &str, question: &Question) -> Result<(), Refusal> {
+    async fn authorize_pod(
+        &self,
+        node: &str,
+        subresource: &str,
+        question: &Question,
+    ) -> Result<(), DenialReason> {
         let info = &question.attributes.info;
-        match (part, info.verb.as_str()) {
-            ("", "get") => self.related(node, What::Pod, info).await,
-            ("", "list" | "watch") if is_selected(question, node) => Ok(()),
-            ("", "list" | "watch") if !info.name.is_empty() => self.related(node, What::Pod, info).await,
+        match (subresource, info.verb.as_str()) {
+            ("", "get") => self.authorize_related(node, VertexType::Pod, info).await,
+            ("", "list" | "watch") if has_node_field_selector(question, node) => Ok(()),
+            ("", "list" | "watch") if !info.name.is_empty() => {
+                self.authorize_related(node, VertexType::Pod, info).await
+            }
             ("", "list" | "watch") => {
                 Err("can only list/watch pods with spec.nodeName field selector".to_owned())
             }
-            // Whose pods they are is looked at when they are read.
+            // `NodeRestriction` admission checks that the pod belongs to the node.
             ("", "create" | "delete") | ("status", "update" | "patch") | ("eviction", "create") => Ok(()),
-            _ => Err(Refusal::new()),
+            _ => Err(DenialReason::new()),
         }
     }
 }
 
-/// Whether a collection is limited to what is on the node.
-fn is_selected(question: &Question, node: &str) -> bool {
+/// Whether the request has a field selector that limits `spec.nodeName` to this node.
+fn has_node_field_selector(question: &Question, node: &str) -> bool {
     question.fields.exact("spec.nodeName") == Some(node)
 }
 
-fn only(verbs: &[&str], info: &RequestInfo, detail: &str) -> Result<(), Refusal> {
+fn require_verb(verbs: &[&str], info: &RequestInfo, detail: &str) -> Result<(), DenialReason> {
     if verbs.contains(&info.verb.as_str()) { Ok(()) } else { Err(detail.to_owned()) }
 }
 
-fn whole(info: &RequestInfo, detail: &str) -> Result<(), Refusal> {
+fn require_no_subresource(info: &RequestInfo, detail: &str) -> Result<(), DenialReason> {
     if info.subresource.is_empty() { Ok(()) } else { Err(detail.to_owned()) }
 }
 
-/// The name of what is created is looked at when it is read.
-fn named(node: &str, info: &RequestInfo, detail: &str) -> Result<(), Refusal> {
+/// Requires the object to have the node's name. For a create, `NodeRestriction` admission checks the name instead.
+fn require_node_name(node: &str, info: &RequestInfo, detail: &str) -> Result<(), DenialReason> {
     if info.verb.as_str() == "create" || info.name == node { Ok(()) } else { Err(detail.to_owned()) }
 }
 
-fn lease(node: &str, info: &RequestInfo) -> Result<(), Refusal> {
-    only(OWN, info, "can only get, create, update, patch, or delete a node lease")?;
-    if info.namespace != LEASES {
-        return Err(format!("can only access leases in the {LEASES:?} system namespace"));
+fn authorize_lease(node: &str, info: &RequestInfo) -> Result<(), DenialReason> {
+    require_verb(OWNER_VERBS, info, "can only get, create, update, patch, or delete a node lease")?;
+    if info.namespace != NODE_LEASE_NAMESPACE {
+        return Err(format!("can only access leases in the {NODE_LEASE_NAMESPACE:?} system namespace"));
     }
-    named(node, info, "can only access node lease with the same name as the requesting node")
+    require_node_name(node, info, "can only access node lease with the same name as the requesting node")
 }
 
-fn csi_node(node: &str, info: &RequestInfo) -> Result<(), Refusal> {
-    only(OWN, info, "can only get, create, update, patch, or delete a CSINode")?;
-    whole(info, "cannot authorize CSINode subresources")?;
-    named(node, info, "can only access CSINode with the same name as the requesting node")
+fn authorize_csi_node(node: &str, info: &RequestInfo) -> Result<(), DenialReason> {
+    require_verb(OWNER_VERBS, info, "can only get, create, update, patch, or delete a CSINode")?;
+    require_no_subresource(info, "cannot authorize CSINode subresources")?;
+    require_node_name(node, info, "can only access CSINode with the same name as the requesting node")
 }
 
-/// Which node is written is looked at when it is read.
-fn own_node(node: &str, part: &str, info: &RequestInfo) -> Result<(), Refusal> {
-    match (part, info.verb.as_str(), info.name.as_str()) {
+/// Authorizes access to Node objects. For writes, `NodeRestriction` admission checks that the Node is the
+/// kubelet's own.
+fn authorize_node(node: &str, subresource: &str, info: &RequestInfo) -> Result<(), DenialReason> {
+    match (subresource, info.verb.as_str(), info.name.as_str()) {
         ("", "create" | "update" | "patch", _) | ("status", "update" | "patch", _) => Ok(()),
         ("", "get" | "list" | "watch", name) if name == node => Ok(()),
         ("", "get" | "list" | "watch", "") => {
@@ -208,11 +245,11 @@ fn own_node(node: &str, part: &str, info: &RequestInfo) -> Result<(), Refusal> {
         ("", "get" | "list" | "watch", other) => {
             Err(format!("node '{node}' cannot read '{other}', only its own Node object"))
         }
-        _ => Err(Refusal::new()),
+        _ => Err(DenialReason::new()),
     }
 }
 
-fn deletes_another(node: &str, info: &RequestInfo) -> bool {
+fn deletes_other_node(node: &str, info: &RequestInfo) -> bool {
     (info.group.as_str(), info.resource.as_str(), info.verb.as_str()) == ("", "nodes", "delete")
         && info.name != node
 }
@@ -225,20 +262,21 @@ impl Authorizer for NodeAuthorizer {
 
     async fn judge(&self, question: &Question) -> Verdict {
         let user = &question.attributes.user;
-        let decided = match node_of(user) {
-            None => Err(Refusal::new()),
+        let result = match node_identity(user) {
+            None => Err(DenialReason::new()),
             Some("") => Err(format!("unknown node for user {:?}", user.name)),
-            // A role may let nodes delete Nodes so that each can leave. Admission would only refuse those that exist.
-            Some(node) if deletes_another(node, &question.attributes.info) => {
+            // Deny explicitly: a role may let nodes delete Nodes so that each can deregister itself, and
+            // admission would reject only deletes of Nodes that exist.
+            Some(node) if deletes_other_node(node, &question.attributes.info) => {
                 return Verdict::Deny(format!("node '{node}' cannot delete another node").into());
             }
-            Some(node) => self.decide(node, question).await,
+            Some(node) => self.authorize_kubelet(node, question).await,
         };
-        decided.map_or_else(|why| Verdict::NoOpinion(why.into()), |()| Verdict::Allow(Arc::default()))
+        result.map_or_else(|reason| Verdict::NoOpinion(reason.into()), |()| Verdict::Allow(Arc::default()))
     }
 
     async fn rules(&self, user: &User, _namespace: &str) -> RuleList {
-        match node_of(user) {
+        match node_identity(user) {
             None => RuleList::default(),
             Some(_) => RuleList {
                 is_incomplete: true,

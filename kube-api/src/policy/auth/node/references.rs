@@ -1,66 +1,66 @@
-//! What the specification of a pod or a volume refers to.
+//! Finds the objects that a pod spec or a PersistentVolume spec references.
 
-use kube_api_schema::pointer::{Reach, step};
+use kube_api_schema::pointer::{ValueExt, split_first_segment};
 use serde_json::Value;
 
-/// What a node may have to do with.
+/// The type of an object in the node authorizer's graph.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(crate) enum What {
+pub(crate) enum VertexType {
     Pod,
     Secret,
     ConfigMap,
-    Claim,
-    Volume,
+    Pvc,
+    Pv,
     ResourceClaim,
-    Account,
-    Attachment,
-    Slice,
-    Certificate,
+    ServiceAccount,
+    VolumeAttachment,
+    ResourceSlice,
+    PodCertificateRequest,
 }
 
-/// Where in a pod's specification names are; `[]` stands for every item of a list.
-const OF_POD: &[(What, &str)] = &[
-    (What::Account, "serviceAccountName"),
-    (What::Secret, "imagePullSecrets[].name"),
-    (What::ResourceClaim, "resourceClaims[].resourceClaimName"),
+/// The paths to object references in a pod spec. `[]` stands for every item of a list.
+const POD_REFERENCES: &[(VertexType, &str)] = &[
+    (VertexType::ServiceAccount, "serviceAccountName"),
+    (VertexType::Secret, "imagePullSecrets[].name"),
+    (VertexType::ResourceClaim, "resourceClaims[].resourceClaimName"),
 ];
 
-/// The same in each of its volumes.
-const OF_POD_VOLUME: &[(What, &str)] = &[
-    (What::Secret, "secret.secretName"),
-    (What::Secret, "projected.sources[].secret.name"),
-    (What::Secret, "csi.nodePublishSecretRef.name"),
-    (What::Secret, "azureFile.secretName"),
-    (What::Secret, "cephfs.secretRef.name"),
-    (What::Secret, "cinder.secretRef.name"),
-    (What::Secret, "flexVolume.secretRef.name"),
-    (What::Secret, "iscsi.secretRef.name"),
-    (What::Secret, "rbd.secretRef.name"),
-    (What::Secret, "scaleIO.secretRef.name"),
-    (What::Secret, "storageos.secretRef.name"),
-    (What::ConfigMap, "configMap.name"),
-    (What::ConfigMap, "projected.sources[].configMap.name"),
-    (What::Claim, "persistentVolumeClaim.claimName"),
+/// The paths to object references in each of a pod's volumes.
+const POD_VOLUME_REFERENCES: &[(VertexType, &str)] = &[
+    (VertexType::Secret, "secret.secretName"),
+    (VertexType::Secret, "projected.sources[].secret.name"),
+    (VertexType::Secret, "csi.nodePublishSecretRef.name"),
+    (VertexType::Secret, "azureFile.secretName"),
+    (VertexType::Secret, "cephfs.secretRef.name"),
+    (VertexType::Secret, "cinder.secretRef.name"),
+    (VertexType::Secret, "flexVolume.secretRef.name"),
+    (VertexType::Secret, "iscsi.secretRef.name"),
+    (VertexType::Secret, "rbd.secretRef.name"),
+    (VertexType::Secret, "scaleIO.secretRef.name"),
+    (VertexType::Secret, "storageos.secretRef.name"),
+    (VertexType::ConfigMap, "configMap.name"),
+    (VertexType::ConfigMap, "projected.sources[].configMap.name"),
+    (VertexType::Pvc, "persistentVolumeClaim.claimName"),
 ];
 
-/// The same in each container.
-const OF_CONTAINER: &[(What, &str)] = &[
-    (What::Secret, "env[].valueFrom.secretKeyRef.name"),
-    (What::Secret, "envFrom[].secretRef.name"),
-    (What::ConfigMap, "env[].valueFrom.configMapKeyRef.name"),
-    (What::ConfigMap, "envFrom[].configMapRef.name"),
+/// The paths to object references in each container.
+const CONTAINER_REFERENCES: &[(VertexType, &str)] = &[
+    (VertexType::Secret, "env[].valueFrom.secretKeyRef.name"),
+    (VertexType::Secret, "envFrom[].secretRef.name"),
+    (VertexType::ConfigMap, "env[].valueFrom.configMapKeyRef.name"),
+    (VertexType::ConfigMap, "envFrom[].configMapRef.name"),
 ];
 
-/// The lists of a specification, and where names are in their items.
-const LISTS: [(&str, &[(What, &str)]); 4] = [
-    ("volumes", OF_POD_VOLUME),
-    ("initContainers", OF_CONTAINER),
-    ("containers", OF_CONTAINER),
-    ("ephemeralContainers", OF_CONTAINER),
+/// The list fields of a pod spec, each with the reference paths within its items.
+const LIST_REFERENCES: [(&str, &[(VertexType, &str)]); 4] = [
+    ("volumes", POD_VOLUME_REFERENCES),
+    ("initContainers", CONTAINER_REFERENCES),
+    ("containers", CONTAINER_REFERENCES),
+    ("ephemeralContainers", CONTAINER_REFERENCES),
 ];
 
-/// The secrets of a volume that its node needs, beside that of an Azure file share.
-const OF_VOLUME: [&str; 10] = [
+/// The paths to the Secrets that a node needs to mount a PersistentVolume. Azure File is handled separately.
+const PV_SECRET_REFERENCES: [&str; 10] = [
     "csi.nodePublishSecretRef",
     "csi.nodeStageSecretRef",
     "csi.nodeExpandSecretRef",
@@ -73,36 +73,48 @@ const OF_VOLUME: [&str; 10] = [
     "storageos.secretRef",
 ];
 
-/// Tells everything in its own namespace that a pod's specification names.
-pub(crate) fn of_pod<'v>(spec: &'v Value, take: &mut impl FnMut(What, &'v str)) {
-    let mut look = |value, places: &[(What, &str)]| {
-        places.iter().for_each(|(what, path)| texts(value, path, &mut |name| take(*what, name)));
+/// Calls `visit` for every object in the pod's namespace that a pod spec references.
+pub(crate) fn visit_pod_references<'v>(spec: &'v Value, visit: &mut impl FnMut(VertexType, &'v str)) {
+    let mut visit_paths = |value, paths: &[(VertexType, &str)]| {
+        paths.iter().for_each(|(vertex_type, path)| {
+            visit_strings(value, path, &mut |name| visit(*vertex_type, name))
+        });
     };
-    look(spec, OF_POD);
-    for (list, places) in LISTS {
-        spec.field(list).and_then(Value::as_array).into_iter().flatten().for_each(|item| look(item, places));
+    visit_paths(spec, POD_REFERENCES);
+    for (list, paths) in LIST_REFERENCES {
+        spec.field(list)
+            .and_then(Value::as_array)
+            .into_iter()
+            .flatten()
+            .for_each(|item| visit_paths(item, paths));
     }
 }
 
-/// Namespaces and names of the secrets that a node needs for a volume; they are in the claim's namespace unless they say otherwise.
-pub(super) fn secrets_of_volume(spec: &Value, home: &str) -> Vec<(String, String)> {
+/// Returns the namespace and name of each Secret that a node needs for a PersistentVolume. The namespace
+/// defaults to the PVC's.
+pub(super) fn pv_secrets(spec: &Value, claim_namespace: &str) -> Vec<(String, String)> {
     let text =
         |value: &Value, key: &str| value.field(key).and_then(Value::as_str).unwrap_or_default().to_owned();
-    let at_home = |namespace: String| if namespace.is_empty() { home.to_owned() } else { namespace };
+    let or_claim_namespace =
+        |namespace: String| if namespace.is_empty() { claim_namespace.to_owned() } else { namespace };
     let mut secrets = Vec::new();
-    for path in OF_VOLUME {
+    for path in PV_SECRET_REFERENCES {
         let reference = path.split('.').try_fold(spec, |value, key| value.field(key));
-        secrets.extend(reference.map(|found| (at_home(text(found, "namespace")), text(found, "name"))));
+        secrets.extend(
+            reference.map(|found| (or_claim_namespace(text(found, "namespace")), text(found, "name"))),
+        );
     }
     let share = spec.field("azureFile");
-    secrets.extend(share.map(|share| (at_home(text(share, "secretNamespace")), text(share, "secretName"))));
+    secrets.extend(
+        share.map(|share| (or_claim_namespace(text(share, "secretNamespace")), text(share, "secretName"))),
+    );
     secrets.retain(|(_, name)| !name.is_empty());
     secrets
 }
 
-/// Tells every text at a path that is not empty.
-fn texts<'v>(value: &'v Value, path: &str, take: &mut impl FnMut(&'v str)) {
-    let (head, rest) = step(path, b'.');
+/// Calls `visit` for every non-empty string at `path`.
+fn visit_strings<'v>(value: &'v Value, path: &str, visit: &mut impl FnMut(&'v str)) {
+    let (head, rest) = split_first_segment(path, b'.');
     let key = head.strip_suffix("[]").unwrap_or(head);
     let Some(found) = value.field(key) else { return };
     let items = if key == head {
@@ -112,8 +124,8 @@ fn texts<'v>(value: &'v Value, path: &str, take: &mut impl FnMut(&'v str)) {
     };
     for item in items {
         match item.as_str() {
-            _ if !rest.is_empty() => texts(item, rest, take),
-            Some(text) if !text.is_empty() => take(text),
+            _ if !rest.is_empty() => visit_strings(item, rest, visit),
+            Some(text) if !text.is_empty() => visit(text),
             _ => {}
         }
     }

@@ -1,12 +1,12 @@
 use bytes::Bytes;
 use serde_json::{Value, json};
 
-use super::graph::{Graph, fact, outline};
+use super::graph::{NodeGraph, decode_edges, fingerprint};
 use super::*;
 
-fn put(graph: &mut Graph, plural: &str, object: &Value) {
+fn put(graph: &mut NodeGraph, plural: &str, object: &Value) {
     let key = Bytes::from(format!("{plural}/{}", object["metadata"]["name"]));
-    graph.set(&key, fact(plural, object.to_string().as_bytes()).unwrap());
+    graph.set(&key, decode_edges(plural, object.to_string().as_bytes()).unwrap());
 }
 
 fn pod(name: &str, node: &str, spec: Value) -> Value {
@@ -15,8 +15,8 @@ fn pod(name: &str, node: &str, spec: Value) -> Value {
     pod
 }
 
-/// A pod that refers to everything that one can.
-fn greedy() -> Value {
+/// Returns a pod with every type of object reference.
+fn pod_with_all_references() -> Value {
     let spec = json!({
         "serviceAccountName": "account",
         "imagePullSecrets": [{"name": "pull"}],
@@ -45,78 +45,86 @@ fn volume(name: &str, claim: &str) -> Value {
     json!({"metadata": {"name": name}, "spec": {"claimRef": claim, "csi": source}})
 }
 
-const REACHED: [(What, &str, &str); 15] = [
-    (What::Pod, "n", "p"),
-    (What::Account, "n", "account"),
-    (What::Secret, "n", "pull"),
-    (What::Secret, "n", "init"),
-    (What::Secret, "n", "late"),
-    (What::Secret, "n", "mounted"),
-    (What::ConfigMap, "n", "env"),
-    (What::ConfigMap, "n", "projected"),
-    (What::Claim, "n", "claim"),
-    (What::Claim, "n", "p-e"),
-    (What::ResourceClaim, "n", "device"),
-    (What::ResourceClaim, "n", "p-t"),
-    (What::Volume, "", "v"),
-    (What::Secret, "m", "v"),
-    (What::Attachment, "", "a"),
+const REACHABLE: [(VertexType, &str, &str); 15] = [
+    (VertexType::Pod, "n", "p"),
+    (VertexType::ServiceAccount, "n", "account"),
+    (VertexType::Secret, "n", "pull"),
+    (VertexType::Secret, "n", "init"),
+    (VertexType::Secret, "n", "late"),
+    (VertexType::Secret, "n", "mounted"),
+    (VertexType::ConfigMap, "n", "env"),
+    (VertexType::ConfigMap, "n", "projected"),
+    (VertexType::Pvc, "n", "claim"),
+    (VertexType::Pvc, "n", "p-e"),
+    (VertexType::ResourceClaim, "n", "device"),
+    (VertexType::ResourceClaim, "n", "p-t"),
+    (VertexType::Pv, "", "v"),
+    (VertexType::Secret, "m", "v"),
+    (VertexType::VolumeAttachment, "", "a"),
 ];
 
-const UNREACHED: [(What, &str, &str); 7] = [
-    (What::Account, "n", "other"),
-    (What::Secret, "n", "env"),
-    (What::Secret, "m", "pull"),
-    (What::Volume, "", "w"),
-    (What::Secret, "m", "w"),
-    (What::Secret, "m", "no"),
-    (What::ResourceClaim, "n", "x"),
+const UNREACHABLE: [(VertexType, &str, &str); 7] = [
+    (VertexType::ServiceAccount, "n", "other"),
+    (VertexType::Secret, "n", "env"),
+    (VertexType::Secret, "m", "pull"),
+    (VertexType::Pv, "", "w"),
+    (VertexType::Secret, "m", "w"),
+    (VertexType::Secret, "m", "no"),
+    (VertexType::ResourceClaim, "n", "x"),
 ];
 
 #[test]
-fn a_node_has_to_do_with_what_its_pods_refer_to() {
-    let mut graph = Graph::default();
-    put(&mut graph, "pods", &greedy());
+fn node_graph_links_node_to_objects_its_pods_reference() {
+    let mut graph = NodeGraph::default();
+    put(&mut graph, "pods", &pod_with_all_references());
     put(&mut graph, "pods", &pod("q", "two", json!({"serviceAccountName": "other"})));
     put(&mut graph, "persistentvolumes", &volume("v", "claim"));
     put(&mut graph, "persistentvolumes", &volume("w", "free"));
     let attachment = json!({"metadata": {"name": "a"}, "spec": {"nodeName": "one"}});
     put(&mut graph, "volumeattachments", &attachment);
-    for (what, namespace, name) in REACHED {
-        let thing = Thing::new(what, namespace, name);
-        assert_eq!([graph.reaches("one", &thing), graph.reaches("two", &thing)], [true, false], "{thing:?}");
+    for (vertex_type, namespace, name) in REACHABLE {
+        let vertex = Vertex::new(vertex_type, namespace, name);
+        assert_eq!(
+            [graph.has_path("one", &vertex), graph.has_path("two", &vertex)],
+            [true, false],
+            "{vertex:?}"
+        );
     }
-    for (what, namespace, name) in UNREACHED {
-        assert!(!graph.reaches("one", &Thing::new(what, namespace, name)), "{name}");
+    for (vertex_type, namespace, name) in UNREACHABLE {
+        assert!(!graph.has_path("one", &Vertex::new(vertex_type, namespace, name)), "{name}");
     }
 }
 
 #[test]
-fn it_ends_with_the_last_pod() {
-    let (mut graph, mut greedy) = (Graph::default(), greedy());
-    let secret = Thing::new(What::Secret, "n", "pull");
+fn node_graph_drops_access_with_last_referencing_pod() {
+    let (mut graph, mut greedy) = (NodeGraph::default(), pod_with_all_references());
+    let secret = Vertex::new(VertexType::Secret, "n", "pull");
     put(&mut graph, "pods", &greedy);
     put(&mut graph, "pods", &pod("r", "one", json!({"imagePullSecrets": [{"name": "pull"}]})));
     graph.set(&"pods/\"p\"".into(), None);
-    assert!(graph.reaches("one", &secret) && !graph.reaches("one", &Thing::new(What::Pod, "n", "p")));
+    assert!(
+        graph.has_path("one", &secret) && !graph.has_path("one", &Vertex::new(VertexType::Pod, "n", "p"))
+    );
     graph.set(&"pods/\"r\"".into(), None);
-    assert!(!graph.reaches("one", &secret));
-    // What a node makes gives it nothing.
+    assert!(!graph.has_path("one", &secret));
+    // A mirror pod grants no access to the objects that it references.
     greedy["metadata"]["annotations"] = json!({"kubernetes.io/config.mirror": "x"});
     put(&mut graph, "pods", &greedy);
-    assert!(!graph.reaches("one", &secret) && graph.reaches("one", &Thing::new(What::Pod, "n", "p")));
+    assert!(
+        !graph.has_path("one", &secret) && graph.has_path("one", &Vertex::new(VertexType::Pod, "n", "p"))
+    );
 }
 
 #[test]
-fn what_a_pod_tells_of_itself_is_not_looked_at() {
+fn node_graph_fingerprint_ignores_unrelated_pod_changes() {
     let state = std::hash::RandomState::new();
-    let outline = |pod: &Value| outline(pod.to_string().as_bytes(), &state).unwrap();
-    let mut told = greedy();
-    told["status"]["phase"] = "Running".into();
-    told["metadata"]["labels"] = json!({"a": "b"});
-    assert_eq!(outline(&told), outline(&greedy()));
-    let (mut moved, mut claimed) = (greedy(), greedy());
+    let outline = |pod: &Value| fingerprint(pod.to_string().as_bytes(), &state).unwrap();
+    let mut updated = pod_with_all_references();
+    updated["status"]["phase"] = "Running".into();
+    updated["metadata"]["labels"] = json!({"a": "b"});
+    assert_eq!(outline(&updated), outline(&pod_with_all_references()));
+    let (mut moved, mut claimed) = (pod_with_all_references(), pod_with_all_references());
     moved["spec"]["nodeName"] = "two".into();
     claimed["status"]["resourceClaimStatuses"] = json!([]);
-    assert!(outline(&moved) != outline(&told) && outline(&claimed) != outline(&told));
+    assert!(outline(&moved) != outline(&updated) && outline(&claimed) != outline(&updated));
 }

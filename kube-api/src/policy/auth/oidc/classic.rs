@@ -1,33 +1,36 @@
-//! The one provider that flags describe.
+//! The single OIDC provider configured by the `--oidc-*` flags.
 
 use std::collections::BTreeMap;
 
 use kube_api_clock::Clock;
 
-use super::file::{ClaimRule, File, Issuer, Jwt, Mappings, Source};
+use super::file::{
+    AuthenticationConfigFile, ClaimMappings, ClaimValidationRule, Issuer, JwtAuthenticatorConfig,
+    PrefixedClaimOrExpression,
+};
 use super::{ConfigurationError, OidcUsers};
 
-/// What upstream's flags `--oidc-…` say.
+/// An OIDC provider, as configured by upstream's `--oidc-*` flags.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct ClassicProvider {
-    /// The provider's URL.
+    /// The provider's issuer URL.
     pub issuer_url: String,
-    /// The audience that tokens must name.
+    /// The client ID, which tokens must have as an audience.
     pub client_id: String,
-    /// Its CAs, PEM. Default: those of the machine.
+    /// The CA bundle for the provider, in PEM. Default: the system roots.
     pub ca_pem: String,
-    /// The claim with the user's name. Default: `sub`.
+    /// The claim that holds the user name. Default: `sub`.
     pub username_claim: String,
-    /// What is put before the name; `-` for nothing. Default: the URL and `#`, but for addresses (`email`).
+    /// The prefix for user names, or `-` for none. Default: the issuer URL and `#`, or none for the `email` claim.
     pub username_prefix: String,
-    /// The claim with the user's groups. Default: none.
+    /// The claim that holds the user's groups. Default: none.
     pub groups_claim: String,
-    /// What is put before each group. Default: nothing.
+    /// The prefix for each group. Default: none.
     pub groups_prefix: String,
-    /// The algorithms that tokens may be signed by. Default: `RS256`.
+    /// The accepted signing algorithms. Default: `RS256`.
     pub signing_algorithms: Vec<String>,
-    /// Claims that must have these values. Default: none.
+    /// Claims that a token must have, with their required values. Default: none.
     pub required_claims: BTreeMap<String, String>,
 }
 
@@ -35,7 +38,7 @@ const ALGORITHMS: [&str; 9] =
     ["ES256", "ES384", "ES512", "PS256", "PS384", "PS512", "RS256", "RS384", "RS512"];
 
 impl ClassicProvider {
-    /// A provider by its URL, and whom its tokens have to be meant for.
+    /// Creates a provider from its issuer URL and client ID, with default settings.
     pub fn new(issuer_url: impl Into<String>, client_id: impl Into<String>) -> Self {
         Self {
             issuer_url: issuer_url.into(),
@@ -50,12 +53,14 @@ impl ClassicProvider {
         }
     }
 
-    /// Its users. `own` are the issuers of service account tokens, which nobody else may be.
+    /// Builds the token authenticator. `own` lists the service account token issuers, which the provider may
+    /// not use.
     ///
     /// # Errors
-    /// Everything that is wrong with it.
+    /// Returns the validation errors if the settings are invalid.
     pub fn users(self, own: &[String], clock: Clock) -> Result<OidcUsers, ConfigurationError> {
-        let unknown = self.signing_algorithms.iter().find(|known| !ALGORITHMS.contains(&known.as_str()));
+        let unknown =
+            self.signing_algorithms.iter().find(|algorithm| !ALGORITHMS.contains(&algorithm.as_str()));
         if let Some(unknown) = unknown {
             return Err(ConfigurationError::Shape(format!("oidc: unsupported signing alg: {unknown:?}")));
         }
@@ -66,15 +71,15 @@ impl ClassicProvider {
         };
         let source = |claim: String, prefix: String| {
             let prefix = (!claim.is_empty()).then_some(prefix);
-            Source { claim, prefix, expression: String::new() }
+            PrefixedClaimOrExpression { claim, prefix, expression: String::new() }
         };
         let required = self.required_claims.into_iter();
-        let required = required.map(|(claim, required_value)| ClaimRule {
+        let required = required.map(|(claim, required_value)| ClaimValidationRule {
             claim,
             required_value,
-            ..ClaimRule::default()
+            ..ClaimValidationRule::default()
         });
-        let jwt = Jwt {
+        let jwt = JwtAuthenticatorConfig {
             issuer: Issuer {
                 url: self.issuer_url,
                 audiences: vec![self.client_id],
@@ -82,13 +87,18 @@ impl ClassicProvider {
                 ..Issuer::default()
             },
             claim_validation_rules: required.collect(),
-            claim_mappings: Mappings {
+            claim_mappings: ClaimMappings {
                 username: source(self.username_claim, username_prefix),
                 groups: source(self.groups_claim, self.groups_prefix),
-                ..Mappings::default()
+                ..ClaimMappings::default()
             },
             user_validation_rules: Vec::new(),
         };
-        OidcUsers::new(File { jwt: vec![jwt], anonymous: None }, own, &self.signing_algorithms, clock)
+        OidcUsers::new(
+            AuthenticationConfigFile { jwt: vec![jwt], anonymous: None },
+            own,
+            &self.signing_algorithms,
+            clock,
+        )
     }
 }

@@ -1,39 +1,39 @@
-//! The shape of an `AuthenticationConfiguration`.
+//! The serialized format of an `AuthenticationConfiguration`.
 
 use serde::Deserialize;
 
-/// The whole file.
+/// The top level of an `AuthenticationConfiguration` file.
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct File {
+pub(super) struct AuthenticationConfigFile {
     #[serde(default)]
-    pub(super) jwt: Vec<Jwt>,
-    pub(super) anonymous: Option<AnonymousUsers>,
+    pub(super) jwt: Vec<JwtAuthenticatorConfig>,
+    pub(super) anonymous: Option<AnonymousAuthConfig>,
 }
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct AnonymousUsers {
+pub(super) struct AnonymousAuthConfig {
     #[serde(default)]
     pub(super) enabled: bool,
     #[serde(default)]
-    pub(super) conditions: Vec<Condition>,
+    pub(super) conditions: Vec<AnonymousAuthCondition>,
 }
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Condition {
+pub(super) struct AnonymousAuthCondition {
     pub(super) path: String,
 }
 
-/// One provider and what its tokens mean.
+/// One entry of `jwt`: an issuer with its claim mappings and validation rules.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]
-pub(super) struct Jwt {
+pub(super) struct JwtAuthenticatorConfig {
     pub(super) issuer: Issuer,
-    pub(super) claim_validation_rules: Vec<ClaimRule>,
-    pub(super) claim_mappings: Mappings,
-    pub(super) user_validation_rules: Vec<UserRule>,
+    pub(super) claim_validation_rules: Vec<ClaimValidationRule>,
+    pub(super) claim_mappings: ClaimMappings,
+    pub(super) user_validation_rules: Vec<UserValidationRule>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -50,7 +50,7 @@ pub(super) struct Issuer {
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]
-pub(super) struct ClaimRule {
+pub(super) struct ClaimValidationRule {
     pub(super) claim: String,
     pub(super) required_value: String,
     pub(super) expression: String,
@@ -59,17 +59,17 @@ pub(super) struct ClaimRule {
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(super) struct Mappings {
-    pub(super) username: Source,
-    pub(super) groups: Source,
-    pub(super) uid: Source,
-    pub(super) extra: Vec<Extra>,
+pub(super) struct ClaimMappings {
+    pub(super) username: PrefixedClaimOrExpression,
+    pub(super) groups: PrefixedClaimOrExpression,
+    pub(super) uid: PrefixedClaimOrExpression,
+    pub(super) extra: Vec<ExtraMapping>,
 }
 
-/// A claim, or an expression over all of them.
+/// The source of a user attribute: a claim with a prefix, or a CEL expression over all claims.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(super) struct Source {
+pub(super) struct PrefixedClaimOrExpression {
     pub(super) claim: String,
     pub(super) prefix: Option<String>,
     pub(super) expression: String,
@@ -77,14 +77,14 @@ pub(super) struct Source {
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]
-pub(super) struct Extra {
+pub(super) struct ExtraMapping {
     pub(super) key: String,
     pub(super) value_expression: String,
 }
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(super) struct UserRule {
+pub(super) struct UserValidationRule {
     pub(super) expression: String,
     pub(super) message: String,
 }

@@ -1,130 +1,133 @@
-//! The keys of a provider, fetched when they are first needed.
+//! An OIDC provider's signing keys (JWKS), fetched on first use.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use kube_api_pki::token::{PublicKey, Signed, TokenError};
+use kube_api_pki::token::{PublicKey, TokenError, UnverifiedToken};
 use kube_api_schema::object::text;
 use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::time::Instant;
 
-use crate::net::outbound::{Client, Target};
+use crate::net::outbound::{OutboundClient, OutboundTarget};
 
-/// How long one document may take.
-pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
-/// After this time keys are fetched again, so that a withdrawn one stops verifying. While the provider is down they stay good.
-const GOOD: Duration = Duration::from_secs(3600);
-/// How soon a provider is asked again, whatever tokens come.
-const PAUSE: Duration = Duration::from_secs(10);
-/// More keys than any provider has.
+/// The timeout for fetching one document from a provider.
+pub(super) const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
+/// The age at which keys are refetched, so that a revoked key stops verifying. Cached keys stay valid while
+/// the provider is down.
+const KEY_TTL: Duration = Duration::from_secs(3600);
+/// The minimum interval between fetches from a provider, whatever tokens arrive.
+const MIN_REFRESH_INTERVAL: Duration = Duration::from_secs(10);
+/// The maximum number of keys read from a JWKS, more than any real provider has.
 const MAX_KEYS: usize = 256;
 
-/// Where a provider publishes its keys, and those that are known.
+/// A provider's discovery endpoint and its cached signing keys.
 #[derive(Debug)]
-pub(super) struct Keys {
+pub(super) struct RemoteKeySet {
     issuer: String,
-    /// The document that says where the keys are.
-    document: Client,
-    known: Mutex<Known>,
-    /// Whoever asks the provider has it; others wait and find what came.
-    turn: Arc<tokio::sync::Mutex<()>>,
+    /// The client for the discovery document, which names the `jwks_uri`.
+    discovery: OutboundClient,
+    cached: Mutex<CachedKeys>,
+    /// Held during a fetch, so that concurrent requests wait and reuse its result.
+    refresh_lock: Arc<tokio::sync::Mutex<()>>,
 }
 
 #[derive(Debug, Clone, Default)]
-struct Known {
+struct CachedKeys {
     keys: Arc<[PublicKey]>,
-    fetched: Option<Instant>,
-    /// When the provider was last asked, and why that failed, if it did.
-    asked: Option<Instant>,
-    failure: Option<String>,
+    fetched_at: Option<Instant>,
+    /// The time of the last fetch attempt, and its error if it failed.
+    last_attempt: Option<Instant>,
+    last_error: Option<String>,
 }
 
-impl Known {
-    fn verify(&self, signed: &Signed<'_>) -> bool {
-        self.keys.iter().any(|key| signed.is_by(key))
+impl CachedKeys {
+    fn verify(&self, signed: &UnverifiedToken<'_>) -> bool {
+        self.keys.iter().any(|key| signed.is_signed_by(key))
     }
 
     fn is_fresh(&self) -> bool {
-        self.fetched.is_some_and(|fetched| fetched.elapsed() < GOOD)
+        self.fetched_at.is_some_and(|fetched| fetched.elapsed() < KEY_TTL)
     }
 
-    fn may_ask(&self) -> bool {
-        self.asked.is_none_or(|asked| asked.elapsed() >= PAUSE)
+    fn can_refresh(&self) -> bool {
+        self.last_attempt.is_none_or(|last_attempt| last_attempt.elapsed() >= MIN_REFRESH_INTERVAL)
     }
 }
 
-impl Keys {
-    /// `document` may stand elsewhere than the issuer says.
-    pub(super) fn new(issuer: &str, document: Target) -> Arc<Self> {
-        let (issuer, document) = (issuer.to_owned(), Client::new(document));
-        Arc::new(Self { issuer, document, known: Mutex::default(), turn: Arc::default() })
+impl RemoteKeySet {
+    /// Creates an empty key set. The `discovery` URL may differ from the issuer's default.
+    pub(super) fn new(issuer: &str, discovery: OutboundTarget) -> Arc<Self> {
+        let (issuer, discovery) = (issuer.to_owned(), OutboundClient::new(discovery));
+        Arc::new(Self { issuer, discovery, cached: Mutex::default(), refresh_lock: Arc::default() })
     }
 
-    /// Where an issuer's discovery document usually is.
+    /// Returns an issuer's default discovery URL.
     pub(super) fn discovery_url(issuer: &str) -> String {
         format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'))
     }
 
-    /// A URL that the provider has named.
-    pub(super) fn referred(&self, url: &str) -> Result<Target, String> {
-        self.document.target.referred(url)
+    /// Creates a target for a URL that the provider returned.
+    pub(super) fn target_for(&self, url: &str) -> Result<OutboundTarget, String> {
+        self.discovery.target.for_referenced_url(url)
     }
 
-    /// Whether the provider has signed a token. A key that is not known yet is a reason to ask, but not often.
-    pub(super) async fn verify(self: &Arc<Self>, signed: &Signed<'_>) -> Result<(), TokenError> {
-        let mut known = self.known();
-        if (known.is_fresh() || known.failure.is_some()) && known.verify(signed) {
-            if !known.is_fresh() && known.may_ask() {
-                self.ask_meanwhile();
+    /// Verifies a token's signature. An unknown key triggers a rate-limited refetch.
+    pub(super) async fn verify(self: &Arc<Self>, signed: &UnverifiedToken<'_>) -> Result<(), TokenError> {
+        let mut cached = self.cached();
+        if (cached.is_fresh() || cached.last_error.is_some()) && cached.verify(signed) {
+            if !cached.is_fresh() && cached.can_refresh() {
+                self.refresh_in_background();
             }
             return Ok(());
         }
-        let _turn = self.turn.lock().await;
-        known = self.known();
-        if known.may_ask() {
-            known = self.ask(known).await;
+        let _guard = self.refresh_lock.lock().await;
+        cached = self.cached();
+        if cached.can_refresh() {
+            cached = self.refresh(cached).await;
         }
-        match known.failure {
-            _ if known.verify(signed) => Ok(()),
+        match cached.last_error {
+            _ if cached.verify(signed) => Ok(()),
             Some(reason) => Err(TokenError::Unavailable(reason)),
             None => Err(TokenError::Signature),
         }
     }
 
-    /// No request waits for a provider that is known to be down.
-    fn ask_meanwhile(self: &Arc<Self>) {
-        let (Ok(turn), this) = (Arc::clone(&self.turn).try_lock_owned(), Arc::clone(self)) else { return };
+    /// Refreshes the keys in the background, so that no request waits for a provider that is known to be down.
+    fn refresh_in_background(self: &Arc<Self>) {
+        let (Ok(guard), this) = (Arc::clone(&self.refresh_lock).try_lock_owned(), Arc::clone(self)) else {
+            return;
+        };
         tokio::spawn(async move {
-            this.ask(this.known()).await;
-            drop(turn);
+            this.refresh(this.cached()).await;
+            drop(guard);
         });
     }
 
-    fn known(&self) -> Known {
-        self.known.lock().clone()
+    fn cached(&self) -> CachedKeys {
+        self.cached.lock().clone()
     }
 
-    async fn ask(&self, before: Known) -> Known {
-        let (fetched, asked) = (self.fetch().await, Some(Instant::now()));
-        let known = match fetched {
-            Ok(keys) => Known { keys, fetched: asked, asked, failure: None },
+    async fn refresh(&self, before: CachedKeys) -> CachedKeys {
+        let (fetched, last_attempt) = (self.fetch().await, Some(Instant::now()));
+        let cached = match fetched {
+            Ok(keys) => CachedKeys { keys, fetched_at: last_attempt, last_attempt, last_error: None },
             Err(reason) => {
                 tracing::warn!(issuer = self.issuer, reason, "failed to fetch OIDC provider keys");
-                Known { asked, failure: Some(reason), ..before }
+                CachedKeys { last_attempt, last_error: Some(reason), ..before }
             }
         };
-        self.known.lock().clone_from(&known);
-        known
+        self.cached.lock().clone_from(&cached);
+        cached
     }
 
     async fn fetch(&self) -> Result<Arc<[PublicKey]>, String> {
-        let document = self.document.document(TIMEOUT).await?;
+        let document = self.discovery.fetch_json(FETCH_TIMEOUT).await?;
         if text(&document, "/issuer") != self.issuer {
             return Err(format!("the document is that of another issuer than {:?}", self.issuer));
         }
-        let keys = Client::new(self.referred(text(&document, "/jwks_uri"))?);
-        let keys = keys.document(TIMEOUT).await?;
+        let keys = OutboundClient::new(self.target_for(text(&document, "/jwks_uri"))?);
+        let keys = keys.fetch_json(FETCH_TIMEOUT).await?;
         let keys = keys.get("keys").and_then(Value::as_array).into_iter().flatten().take(MAX_KEYS);
         Ok(keys.filter_map(PublicKey::from_jwk).collect())
     }

@@ -1,4 +1,4 @@
-//! From the claims of a token to a user: a function of values.
+//! Maps a token's claims to a user, as a pure function.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -9,12 +9,12 @@ use serde_json::{Map, Value, json};
 
 use super::super::expression::Expression;
 
-/// What expressions over claims speak of.
-pub(super) static CLAIMS: LazyLock<Environment> =
+/// The CEL environment for expressions over `claims`.
+pub(super) static CLAIMS_ENV: LazyLock<Environment> =
     LazyLock::new(|| Environment::new().with("claims", Type::map(Type::dynamic())));
 
-/// What expressions over the user speak of.
-pub(super) static USER: LazyLock<Environment> = LazyLock::new(|| {
+/// The CEL environment for expressions over `user`.
+pub(super) static USER_ENV: LazyLock<Environment> = LazyLock::new(|| {
     let texts = || Type::list(Type::text());
     let fields = [
         ("username", Type::text()),
@@ -25,49 +25,53 @@ pub(super) static USER: LazyLock<Environment> = LazyLock::new(|| {
     Environment::new().with("user", Type::object("kubernetes.UserInfo", fields))
 });
 
-/// Where a part of the user comes from.
+/// The source of a user attribute.
 #[derive(Debug)]
-pub(super) enum Origin {
-    /// From a claim, with something put before it.
+pub(super) enum AttributeSource {
+    /// A claim name, and the prefix for its value.
     Claim(String, String),
-    /// From an expression over all claims.
+    /// A CEL expression over all claims.
     Expression(Expression),
 }
 
-/// A condition, and what is said when it does not hold.
+/// A CEL validation rule and its failure message.
 #[derive(Debug)]
-pub(super) struct Rule {
+pub(super) struct CompiledRule {
     pub(super) condition: Expression,
     pub(super) message: String,
 }
 
-/// What the tokens of one provider mean.
+/// The compiled claim mappings and validation rules of one provider.
 #[derive(Debug)]
-pub(super) struct Mapping {
-    pub(super) username: Origin,
-    pub(super) groups: Option<Origin>,
-    pub(super) uid: Option<Origin>,
+pub(super) struct ClaimMapper {
+    pub(super) username: AttributeSource,
+    pub(super) groups: Option<AttributeSource>,
+    pub(super) uid: Option<AttributeSource>,
     pub(super) extra: Vec<(String, Expression)>,
-    /// Claims that must have a value.
-    pub(super) required: Vec<(String, String)>,
-    pub(super) claim_rules: Vec<Rule>,
-    pub(super) user_rules: Vec<Rule>,
+    /// The required claims and their values.
+    pub(super) required_claims: Vec<(String, String)>,
+    pub(super) claim_rules: Vec<CompiledRule>,
+    pub(super) user_rules: Vec<CompiledRule>,
 }
 
-impl Mapping {
-    /// The user, or why the claims make none.
+impl ClaimMapper {
+    /// Maps claims to a user, or returns the reason why they are rejected.
     pub(super) fn user(&self, claims: &Map<String, Value>) -> Result<User, String> {
-        let shown = Value::Object(renamed(claims));
-        let mut scope = Scope::new(&CLAIMS, vec![Cel::json(&shown)]);
-        let name = self.name(claims, &mut scope)?;
-        let groups = self.groups.as_ref().map(|from| groups(from, claims, &mut scope)).transpose()?;
-        let uid = self.uid.as_ref().map(|from| text(from, claims, &mut scope, "uid")).transpose()?;
+        let cel_claims = Value::Object(with_escaped_keys(claims));
+        let mut scope = Scope::new(&CLAIMS_ENV, vec![Cel::json(&cel_claims)]);
+        let name = self.map_username(claims, &mut scope)?;
+        let groups = self.groups.as_ref().map(|source| map_groups(source, claims, &mut scope)).transpose()?;
+        let uid = self
+            .uid
+            .as_ref()
+            .map(|source| string_attribute(source, claims, &mut scope, "uid"))
+            .transpose()?;
         let mut extra = BTreeMap::new();
         if let Some(id) = claims.get("jti").and_then(Value::as_str).filter(|id| !id.is_empty()) {
             extra.insert("authentication.kubernetes.io/credential-id".to_owned(), vec![format!("JTI={id}")]);
         }
         for (key, expression) in &self.extra {
-            let values = texts(expression, &mut scope)?;
+            let values = evaluate_strings(expression, &mut scope)?;
             if !values.is_empty() {
                 extra.insert(key.clone(), values);
             }
@@ -78,14 +82,14 @@ impl Mapping {
         Ok(user)
     }
 
-    fn name(&self, claims: &Map<String, Value>, scope: &mut Scope<'_>) -> Result<String, String> {
-        let name = text(&self.username, claims, scope, "username")?;
+    fn map_username(&self, claims: &Map<String, Value>, scope: &mut Scope<'_>) -> Result<String, String> {
+        let name = string_attribute(&self.username, claims, scope, "username")?;
         match &self.username {
-            Origin::Expression(_) if name.is_empty() => {
+            AttributeSource::Expression(_) if name.is_empty() => {
                 Err("empty username via CEL expression is not allowed".to_owned())
             }
-            // Who may choose an address freely must not be taken for its owner.
-            Origin::Claim(claim, _) if claim == "email" => match claims.get("email_verified") {
+            // An unverified email address must not authenticate as the address's owner.
+            AttributeSource::Claim(claim, _) if claim == "email" => match claims.get("email_verified") {
                 None | Some(Value::Bool(true)) => Ok(name),
                 Some(_) => Err("email not verified".to_owned()),
             },
@@ -94,14 +98,14 @@ impl Mapping {
     }
 
     fn check_claims(&self, claims: &Map<String, Value>, scope: &mut Scope<'_>) -> Result<(), String> {
-        for (claim, wanted) in &self.required {
+        for (claim, required_value) in &self.required_claims {
             match claims.get(claim) {
                 None => return Err(format!("required claim {claim} not present in ID token")),
-                Some(Value::String(value)) if value == wanted => {}
+                Some(Value::String(value)) if value == required_value => {}
                 Some(_) => return Err(format!("required claim {claim} value does not match")),
             }
         }
-        check(&self.claim_rules, scope)
+        check_rules(&self.claim_rules, scope)
     }
 
     fn check_user(&self, user: &User) -> Result<(), String> {
@@ -111,63 +115,67 @@ impl Mapping {
         let extra: Map<String, Value> =
             user.extra.iter().map(|(key, values)| (key.clone(), json!(values))).collect();
         let user = json!({
-            "username": user.name, "uid": user.uid, "groups": user.groups, "extra": renamed(&extra),
+            "username": user.name, "uid": user.uid, "groups": user.groups, "extra": with_escaped_keys(&extra),
         });
-        check(&self.user_rules, &mut Scope::new(&USER, vec![Cel::json(&user)]))
+        check_rules(&self.user_rules, &mut Scope::new(&USER_ENV, vec![Cel::json(&user)]))
     }
 }
 
-fn check(rules: &[Rule], scope: &mut Scope<'_>) -> Result<(), String> {
-    for Rule { condition, message } in rules {
-        if !condition.holds(scope)? {
+fn check_rules(rules: &[CompiledRule], scope: &mut Scope<'_>) -> Result<(), String> {
+    for CompiledRule { condition, message } in rules {
+        if !condition.evaluate_bool(scope)? {
             return Err(format!("validation expression '{}' failed: {message}", condition.text));
         }
     }
     Ok(())
 }
 
-fn text(
-    from: &Origin,
+fn string_attribute(
+    source: &AttributeSource,
     claims: &Map<String, Value>,
     scope: &mut Scope<'_>,
-    called: &str,
+    attribute: &str,
 ) -> Result<String, String> {
-    match from {
-        Origin::Claim(claim, prefix) => {
+    match source {
+        AttributeSource::Claim(claim, prefix) => {
             let value = claims
                 .get(claim)
-                .ok_or_else(|| format!("parse {called} claims {claim:?}: claim not present"))?;
+                .ok_or_else(|| format!("parse {attribute} claims {claim:?}: claim not present"))?;
             let value =
-                value.as_str().ok_or_else(|| format!("parse {called} claims {claim:?}: it is no text"))?;
+                value.as_str().ok_or_else(|| format!("parse {attribute} claims {claim:?}: it is no text"))?;
             Ok(format!("{prefix}{value}"))
         }
-        Origin::Expression(expression) => match expression.value(scope)? {
+        AttributeSource::Expression(expression) => match expression.evaluate(scope)? {
             Cel::Text(text) => Ok(text.to_string()),
-            _ => Err(format!("{called} claim expression must return a string")),
+            _ => Err(format!("{attribute} claim expression must return a string")),
         },
     }
 }
 
-fn groups(from: &Origin, claims: &Map<String, Value>, scope: &mut Scope<'_>) -> Result<Vec<String>, String> {
-    let (claim, prefix) = match from {
-        Origin::Claim(claim, prefix) => (claim, prefix),
-        Origin::Expression(expression) => return texts(expression, scope),
+fn map_groups(
+    source: &AttributeSource,
+    claims: &Map<String, Value>,
+    scope: &mut Scope<'_>,
+) -> Result<Vec<String>, String> {
+    let (claim, prefix) = match source {
+        AttributeSource::Claim(claim, prefix) => (claim, prefix),
+        AttributeSource::Expression(expression) => return evaluate_strings(expression, scope),
     };
     let Some(value) = claims.get(claim) else { return Ok(Vec::new()) };
-    let groups =
-        strings(value).ok_or_else(|| format!("parse groups claim {claim:?}: it is no list of texts"))?;
+    let groups = to_string_list(value)
+        .ok_or_else(|| format!("parse groups claim {claim:?}: it is no list of texts"))?;
     Ok(groups.into_iter().map(|group| format!("{prefix}{group}")).collect())
 }
 
-/// The texts that an expression gives; empty ones are none.
-fn texts(expression: &Expression, scope: &mut Scope<'_>) -> Result<Vec<String>, String> {
-    let value = expression.value(scope)?.to_json()?;
-    let texts = strings(&value).ok_or("expression must return a string or a list of strings")?;
+/// Evaluates an expression to a string or a list of strings, and drops the empty ones.
+fn evaluate_strings(expression: &Expression, scope: &mut Scope<'_>) -> Result<Vec<String>, String> {
+    let value = expression.evaluate(scope)?.to_json()?;
+    let texts = to_string_list(&value).ok_or("expression must return a string or a list of strings")?;
     Ok(texts.into_iter().filter(|text| !text.is_empty()).collect())
 }
 
-/// A text or a list of texts.
-fn strings(value: &Value) -> Option<Vec<String>> {
+/// Converts a string, a list of strings or `null` to a list.
+fn to_string_list(value: &Value) -> Option<Vec<String>> {
     match value {
         Value::Null => Some(Vec::new()),
         Value::String(text) => Some(vec![text.clone()]),
@@ -176,8 +184,9 @@ fn strings(value: &Value) -> Option<Vec<String>> {
     }
 }
 
-/// The same with a second name for each field that expressions cannot write after a dot. What lies deeper is reached in brackets.
-fn renamed(map: &Map<String, Value>) -> Map<String, Value> {
+/// Copies a map, adding an escaped alias for each key that is not a valid CEL field name. Nested keys need
+/// bracket syntax instead.
+fn with_escaped_keys(map: &Map<String, Value>) -> Map<String, Value> {
     let other = |(name, value): (&String, &Value)| {
         let other = escape(name).filter(|other| other != name)?;
         Some((other.into_owned(), value.clone()))

@@ -1,14 +1,14 @@
-//! Users whom an OpenID Connect provider vouches for.
+//! Authentication with OpenID Connect ID tokens.
 //!
-//! A token is a provider's if it names the provider; then its keys verify it ([`keys`]), and [`mapping`] makes a user of its claims.
-//! [`check`] says beforehand what is wrong with a configuration.
+//! A token's issuer selects the provider. The provider's keys then verify the token ([`keys`]), and
+//! [`mapping`] maps its claims to a user. [`check`] validates the configuration beforehand.
 
-mod check;
 mod classic;
 mod distributed;
 mod file;
 mod keys;
 mod mapping;
+mod validation;
 
 #[cfg(test)]
 mod tests;
@@ -17,66 +17,68 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use kube_api_clock::Clock;
-use kube_api_pki::token::{Audiences, Signed, TokenError};
+use kube_api_pki::token::{Audiences, TokenError, UnverifiedToken};
 use kube_api_storage::user::User;
 use serde_json::{Map, Value};
 
 pub use classic::ClassicProvider;
 
-use super::configuration::{ConfigurationError, read};
+use super::configuration::{ConfigurationError, parse_config};
 use super::{Anonymous, TokenAuthenticator, TokenOwner};
-use crate::net::outbound::{Target, client_config};
-use check::{Checked, check};
-use file::{AnonymousUsers, File};
-use keys::Keys;
-use mapping::Mapping;
+use crate::net::outbound::{OutboundTarget, client_config};
+use file::{AnonymousAuthConfig, AuthenticationConfigFile};
+use keys::RemoteKeySet;
+use mapping::ClaimMapper;
+use validation::{ValidatedProvider, validate_configuration};
 
-/// By how many seconds the clock of a provider may be ahead.
-const LEEWAY: f64 = 60.0;
-/// What there is, and a Google account's token may say it in two ways.
-const GOOGLE: (&str, &str) = ("accounts.google.com", "https://accounts.google.com");
+/// The allowed clock skew for a token's `nbf` claim, in seconds.
+const CLOCK_SKEW_SECONDS: f64 = 60.0;
+/// Google's issuer without and with the scheme. Its tokens may use either form.
+const GOOGLE_ISSUERS: (&str, &str) = ("accounts.google.com", "https://accounts.google.com");
 
-/// The users of OpenID Connect providers. Their keys are fetched when the first token comes, and again when one comes that names another.
+/// Authenticates ID tokens from OpenID Connect providers. A provider's keys are fetched for the first token,
+/// and again for a token signed by an unknown key.
 #[derive(Debug)]
-pub struct OidcUsers(Vec<Provider>);
+pub struct OidcUsers(Vec<OidcProvider>);
 
-/// What an `AuthenticationConfiguration` says.
+/// A parsed `AuthenticationConfiguration` file.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct AuthenticationConfiguration {
-    /// The users of its providers, for [`Authentication::tokens`](super::Authentication::tokens).
+    /// The authenticator for the configured JWT providers, for
+    /// [`Authentication::tokens`](super::Authentication::tokens).
     pub users: OidcUsers,
-    /// Who may come without credentials, if it says so.
+    /// The anonymous authentication settings, if the file has them.
     pub anonymous: Option<Anonymous>,
 }
 
 #[derive(Debug)]
-struct Provider {
+struct OidcProvider {
     issuer: String,
     audiences: Vec<String>,
-    /// The algorithms that its tokens may name; any that fits the key if there are none here.
+    /// The accepted signing algorithms. If empty, any algorithm that fits the key is accepted.
     algorithms: Vec<String>,
-    mapping: Mapping,
-    keys: Arc<Keys>,
-    others: distributed::Issuers,
+    mapping: ClaimMapper,
+    keys: Arc<RemoteKeySet>,
+    distributed_issuers: distributed::IssuerKeySets,
     clock: Clock,
 }
 
 impl AuthenticationConfiguration {
-    /// Reads the file of `--authentication-config`. `own` are the issuers of service account tokens, which nobody else may be. Times of tokens
-    /// are compared with `clock`.
+    /// Parses an `--authentication-config` file. `own` lists the service account token issuers, which no
+    /// provider may use. Token lifetimes are checked against `clock`.
     ///
     /// # Errors
-    /// Everything that is wrong with it.
+    /// Returns all the errors in an invalid configuration.
     pub fn from_yaml(yaml: &str, own: &[String], clock: Clock) -> Result<Self, ConfigurationError> {
-        let file: File = read(yaml, "AuthenticationConfiguration")?;
-        let anonymous = file.anonymous.as_ref().map(AnonymousUsers::allowed);
+        let file: AuthenticationConfigFile = parse_config(yaml, "AuthenticationConfiguration")?;
+        let anonymous = file.anonymous.as_ref().map(AnonymousAuthConfig::to_anonymous);
         Ok(Self { users: OidcUsers::new(file, own, &[], clock)?, anonymous })
     }
 }
 
-impl AnonymousUsers {
-    fn allowed(&self) -> Anonymous {
+impl AnonymousAuthConfig {
+    fn to_anonymous(&self) -> Anonymous {
         match (self.enabled, self.conditions.is_empty()) {
             (false, _) => Anonymous::Nowhere,
             (true, true) => Anonymous::Everywhere,
@@ -89,54 +91,64 @@ impl AnonymousUsers {
 
 impl OidcUsers {
     fn new(
-        file: File,
+        file: AuthenticationConfigFile,
         own: &[String],
         algorithms: &[String],
         clock: Clock,
     ) -> Result<Self, ConfigurationError> {
-        let checked = check(file, own).map_err(ConfigurationError::Fields)?;
-        let providers = checked.into_iter().map(|checked| Provider::new(checked, algorithms.to_vec(), clock));
+        let validated = validate_configuration(file, own).map_err(ConfigurationError::Fields)?;
+        let providers =
+            validated.into_iter().map(|validated| OidcProvider::new(validated, algorithms.to_vec(), clock));
         providers.collect::<Result<_, _>>().map(Self).map_err(ConfigurationError::Connection)
     }
 }
 
-impl Provider {
-    fn new(checked: Checked, algorithms: Vec<String>, clock: Clock) -> Result<Self, String> {
-        let Checked { issuer, mapping } = checked;
-        let authorities = Some(issuer.certificate_authority.as_str()).filter(|pem| !pem.is_empty());
-        let tls = client_config(authorities, None)?;
-        let usual = || Keys::discovery_url(&issuer.url);
-        let document = issuer.discovery_url.clone().filter(|url| !url.is_empty()).unwrap_or_else(usual);
-        let keys = Keys::new(&issuer.url, Target::named(&document, tls)?);
-        let others = distributed::Issuers::default();
-        Ok(Self { issuer: issuer.url, audiences: issuer.audiences, algorithms, mapping, keys, others, clock })
+impl OidcProvider {
+    fn new(validated: ValidatedProvider, algorithms: Vec<String>, clock: Clock) -> Result<Self, String> {
+        let ValidatedProvider { issuer, mapping } = validated;
+        let ca_pem = Some(issuer.certificate_authority.as_str()).filter(|pem| !pem.is_empty());
+        let tls = client_config(ca_pem, None)?;
+        let default_url = || RemoteKeySet::discovery_url(&issuer.url);
+        let discovery_url =
+            issuer.discovery_url.clone().filter(|url| !url.is_empty()).unwrap_or_else(default_url);
+        let keys = RemoteKeySet::new(&issuer.url, OutboundTarget::from_url(&discovery_url, tls)?);
+        let distributed_issuers = distributed::IssuerKeySets::default();
+        Ok(Self {
+            issuer: issuer.url,
+            audiences: issuer.audiences,
+            algorithms,
+            mapping,
+            keys,
+            distributed_issuers,
+            clock,
+        })
     }
 
-    async fn user(&self, signed: &Signed<'_>) -> Result<User, TokenError> {
-        let mut claims = self.verified(signed, &self.keys).await?;
-        let refused =
+    async fn authenticate(&self, signed: &UnverifiedToken<'_>) -> Result<User, TokenError> {
+        let mut claims = self.verify(signed, &self.keys).await?;
+        let claims_error =
             |reason| TokenError::Claims(format!("oidc: could not expand distributed claims: {reason}"));
-        Box::pin(self.expand(&mut claims)).await.map_err(refused)?;
+        Box::pin(self.resolve_distributed_claims(&mut claims)).await.map_err(claims_error)?;
         self.mapping.user(&claims).map_err(|reason| TokenError::Claims(format!("oidc: {reason}")))
     }
 
-    /// The claims of a token that one of these keys has signed for this cluster.
-    async fn verified(
+    /// Verifies a token's signature with `keys`, validates it for this cluster, and returns its claims.
+    async fn verify(
         &self,
-        signed: &Signed<'_>,
-        keys: &Arc<Keys>,
+        signed: &UnverifiedToken<'_>,
+        keys: &Arc<RemoteKeySet>,
     ) -> Result<Map<String, Value>, TokenError> {
         if !self.algorithms.is_empty() && !self.algorithms.iter().any(|known| known == signed.algorithm()) {
             return Err(TokenError::Foreign);
         }
         keys.verify(signed).await?;
         let claims: Map<String, Value> = signed.claims()?;
-        self.check(&claims)?;
+        self.validate_claims(&claims)?;
         Ok(claims)
     }
 
-    /// Whether a token is meant for this cluster, now.
-    fn check(&self, claims: &Map<String, Value>) -> Result<(), TokenError> {
+    /// Validates a token's audience, expiry and not-before time.
+    fn validate_claims(&self, claims: &Map<String, Value>) -> Result<(), TokenError> {
         let audiences = claims.get("aud").cloned().unwrap_or_default();
         let Audiences(audiences) = serde_json::from_value(audiences).map_err(|_| TokenError::Audience)?;
         if !audiences.iter().any(|audience| self.audiences.contains(audience)) {
@@ -144,9 +156,9 @@ impl Provider {
         }
         let time = |name: &str| claims.get(name).and_then(Value::as_f64);
         let now = self.clock.now().as_duration().as_secs_f64();
-        let is_over = time("exp").is_none_or(|end| end <= now);
-        let is_early = time("nbf").is_some_and(|start| now + LEEWAY < start);
-        if is_over || is_early { Err(TokenError::Time) } else { Ok(()) }
+        let is_expired = time("exp").is_none_or(|end| end <= now);
+        let is_not_yet_valid = time("nbf").is_some_and(|start| now + CLOCK_SKEW_SECONDS < start);
+        if is_expired || is_not_yet_valid { Err(TokenError::Time) } else { Ok(()) }
     }
 }
 
@@ -157,12 +169,12 @@ impl TokenAuthenticator for OidcUsers {
         token: &str,
         _audiences: &[String],
     ) -> Result<Option<TokenOwner>, TokenError> {
-        let Ok(signed) = Signed::parse(token) else { return Ok(None) };
+        let Ok(signed) = UnverifiedToken::parse(token) else { return Ok(None) };
         let issuer = signed.issuer();
-        let issuer = if issuer == GOOGLE.0 { GOOGLE.1 } else { issuer.as_str() };
+        let issuer = if issuer == GOOGLE_ISSUERS.0 { GOOGLE_ISSUERS.1 } else { issuer.as_str() };
         let Some(provider) = self.0.iter().find(|provider| provider.issuer == issuer) else {
             return Ok(None);
         };
-        provider.user(&signed).await.map(|user| Some(TokenOwner::new(user)))
+        provider.authenticate(&signed).await.map(|user| Some(TokenOwner::new(user)))
     }
 }

@@ -1,9 +1,9 @@
 use serde_json::json;
 
-use super::check::check;
+use super::validation::validate_configuration;
 use super::*;
 
-/// A configuration with one provider, changed at some places.
+/// Builds a configuration with one provider, with `changes` applied at JSON pointers.
 fn file(changes: &[(&str, Value)]) -> Value {
     let mut jwt = json!({
         "issuer": {"url": "https://issuer.example.com", "audiences": ["a"]},
@@ -16,24 +16,24 @@ fn file(changes: &[(&str, Value)]) -> Value {
     json!({"jwt": [jwt]})
 }
 
-fn checked(changes: &[(&str, Value)]) -> Result<Vec<Checked>, String> {
+fn validate_with(changes: &[(&str, Value)]) -> Result<Vec<ValidatedProvider>, String> {
     let file = serde_json::from_value(file(changes)).map_err(|error| error.to_string())?;
     let errors = |errors: Vec<kube_api_schema::field::FieldError>| {
         errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")
     };
-    check(file, &["https://own".to_owned()]).map_err(errors)
+    validate_configuration(file, &["https://own".to_owned()]).map_err(errors)
 }
 
-/// The user of some claims, as `name uid groups extra`.
-fn user(changes: &[(&str, Value)], claims: Value) -> Result<String, String> {
-    let user = checked(changes).unwrap()[0].mapping.user(claims.as_object().unwrap())?;
+/// Maps claims to a user, formatted as `name|uid|groups|extra`.
+fn mapped_user(changes: &[(&str, Value)], claims: Value) -> Result<String, String> {
+    let user = validate_with(changes).unwrap()[0].mapping.user(claims.as_object().unwrap())?;
     let extra: Vec<String> =
         user.extra.iter().map(|(key, values)| format!("{key}={}", values.join("+"))).collect();
     Ok([user.name, user.uid, user.groups.join(","), extra.join(",")].join("|"))
 }
 
 #[test]
-fn claims_make_a_user() {
+fn oidc_claims_map_to_user() {
     let username = |text: &str| ("/claimMappings/username", json!({"expression": text}));
     let groups = |value: Value| ("/claimMappings/groups", value);
     let all = [
@@ -67,12 +67,12 @@ fn claims_make_a_user() {
         ),
         (&[groups(json!({"claim": "g", "prefix": ""}))], json!({"sub": "a"}), "x:a|||"),
     ] {
-        assert_eq!(user(changes, claims.clone()).as_deref(), Ok(expected), "{claims}");
+        assert_eq!(mapped_user(changes, claims.clone()).as_deref(), Ok(expected), "{claims}");
     }
 }
 
 #[test]
-fn some_claims_make_nobody() {
+fn oidc_rejects_invalid_claims_and_failed_rules() {
     let email = [("/claimMappings/username", json!({"claim": "email", "prefix": ""}))];
     let rules = |value: Value| ("/claimValidationRules", value);
     let masters =
@@ -104,12 +104,12 @@ fn some_claims_make_nobody() {
             "validation expression '!user.groups.exists(g, g.startsWith('system:'))' failed: reserved",
         ),
     ] {
-        assert_eq!(user(changes, claims.clone()), Err(reason.to_owned()), "{claims}");
+        assert_eq!(mapped_user(changes, claims.clone()), Err(reason.to_owned()), "{claims}");
     }
 }
 
 #[test]
-fn mistakes_are_found_before_anybody_comes() {
+fn oidc_configuration_validation_reports_field_errors() {
     let username = |value: Value| ("/claimMappings/username", value);
     for (change, reason) in [
         (
@@ -145,17 +145,17 @@ fn mistakes_are_found_before_anybody_comes() {
             "jwt[0].userValidationRules[0].expression: Invalid value: \"user.username\": must evaluate to bool but got string",
         ),
     ] {
-        assert_eq!(checked(&[change]).err().as_deref(), Some(reason));
+        assert_eq!(validate_with(&[change]).err().as_deref(), Some(reason));
     }
-    let unverified = checked(&[username(json!({"expression": "claims.email"}))]).unwrap_err();
+    let unverified = validate_with(&[username(json!({"expression": "claims.email"}))]).unwrap_err();
     assert!(unverified.contains("claims.email_verified must be used"), "{unverified}");
     let verified = json!({"expression": "claims.email_verified ? claims.email : claims.sub"});
-    assert!(checked(&[username(verified)]).is_ok());
-    assert!(checked(&[("/issuer/unknown", json!(1))]).unwrap_err().contains("unknown field"));
+    assert!(validate_with(&[username(verified)]).is_ok());
+    assert!(validate_with(&[("/issuer/unknown", json!(1))]).unwrap_err().contains("unknown field"));
 }
 
 #[test]
-fn a_file_says_who_may_come_without_credentials() {
+fn authentication_config_parses_anonymous_settings() {
     let read = |anonymous: &str| {
         let yaml =
             format!("apiVersion: apiserver.config.k8s.io/v1\nkind: AuthenticationConfiguration\n{anonymous}");

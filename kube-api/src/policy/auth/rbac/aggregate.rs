@@ -1,4 +1,5 @@
-//! Cluster roles that are the sum of others: `admin`, `edit`, `view`, and whatever else has an `aggregationRule`.
+//! ClusterRole aggregation: computes the rules of `admin`, `edit`, `view` and any other role with an
+//! `aggregationRule`.
 
 use std::collections::HashSet;
 
@@ -9,9 +10,9 @@ use serde_json::{Map, Value};
 use super::PolicyRule;
 use super::rule::list;
 
-/// An aggregated role whose rules are not the sum of its parts'.
+/// The new rules for an aggregated ClusterRole whose stored rules are out of date.
 #[derive(Debug, PartialEq)]
-pub(crate) struct Due {
+pub(crate) struct AggregatedRoleUpdate {
     pub(crate) name: String,
     pub(crate) rules: Vec<PolicyRule>,
 }
@@ -38,19 +39,19 @@ struct AggregationRule {
     cluster_role_selectors: Vec<Value>,
 }
 
-/// The aggregated roles whose rules have to change. One may be a part of another.
-pub(crate) fn due<'o>(roles: impl Iterator<Item = &'o Value>) -> Vec<Due> {
+/// Returns the aggregated ClusterRoles whose rules need an update. Aggregated roles may select each other.
+pub(crate) fn pending_aggregations<'o>(roles: impl Iterator<Item = &'o Value>) -> Vec<AggregatedRoleUpdate> {
     let mut roles: Vec<Role> = roles.filter_map(|role| Role::deserialize(role).ok()).collect();
     roles.sort_by(|a, b| a.metadata.name.cmp(&b.metadata.name));
-    let sums: Vec<(usize, Vec<usize>)> =
-        (0..roles.len()).filter_map(|at| Some((at, parts(&roles, at)?))).collect();
+    let aggregated: Vec<(usize, Vec<usize>)> =
+        (0..roles.len()).filter_map(|at| Some((at, selected_roles(&roles, at)?))).collect();
     let mut changed = HashSet::new();
-    // Each round settles at least one more of those that are made of each other.
-    for _ in 0..=sums.len() {
+    // Each pass resolves at least one more level of nested aggregation.
+    for _ in 0..=aggregated.len() {
         let before = changed.len();
         let mut is_settled = true;
-        for (at, parts) in &sums {
-            let sum = sum(&roles, parts);
+        for (at, parts) in &aggregated {
+            let sum = union_of_rules(&roles, parts);
             if let Some(role) = roles.get_mut(*at).filter(|role| role.rules != sum) {
                 role.rules = sum;
                 changed.insert(*at);
@@ -61,12 +62,13 @@ pub(crate) fn due<'o>(roles: impl Iterator<Item = &'o Value>) -> Vec<Due> {
             break;
         }
     }
-    let due = roles.into_iter().enumerate().filter(|(at, _)| changed.contains(at));
-    due.map(|(_, role)| Due { name: role.metadata.name, rules: role.rules }).collect()
+    let updated = roles.into_iter().enumerate().filter(|(at, _)| changed.contains(at));
+    updated.map(|(_, role)| AggregatedRoleUpdate { name: role.metadata.name, rules: role.rules }).collect()
 }
 
-/// The places of the roles that an aggregated one is made of; `None` for one that is not, or whose selectors make no sense.
-fn parts(roles: &[Role], at: usize) -> Option<Vec<usize>> {
+/// Returns the indices of the roles that an aggregated role selects, or `None` if it has no `aggregationRule`
+/// or an invalid selector.
+fn selected_roles(roles: &[Role], at: usize) -> Option<Vec<usize>> {
     let rule = roles.get(at)?.aggregation_rule.as_ref()?;
     let selectors = rule.cluster_role_selectors.iter().map(LabelSelector::from_object);
     let selectors: Vec<LabelSelector> = selectors.collect::<Result<_, _>>().ok()?;
@@ -80,8 +82,8 @@ fn parts(roles: &[Role], at: usize) -> Option<Vec<usize>> {
     Some(selectors.into_iter().flat_map(selected).collect())
 }
 
-fn sum(roles: &[Role], parts: &[usize]) -> Vec<PolicyRule> {
-    let mut known = HashSet::new();
+fn union_of_rules(roles: &[Role], parts: &[usize]) -> Vec<PolicyRule> {
+    let mut seen = HashSet::new();
     let rules = parts.iter().filter_map(|part| roles.get(*part)).flat_map(|role| &role.rules);
-    rules.filter(|rule| known.insert(*rule)).cloned().collect()
+    rules.filter(|rule| seen.insert(*rule)).cloned().collect()
 }

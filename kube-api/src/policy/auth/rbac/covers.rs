@@ -1,40 +1,43 @@
-//! Whether some rules allow all that others do.
+//! Checks whether one set of RBAC rules covers every permission of another.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::PolicyRule;
 use super::rule::url_covers;
 
-/// How many single rights a role's rules are taken apart into at most: verbs, groups, resources and names multiply.
-const MAX_RIGHTS: usize = 20_000;
-/// How many missing rights are named.
-const MAX_NAMED: usize = 100;
+/// The limit on atomic rules that a role is expanded into, since verbs, groups, resources and names multiply.
+const MAX_ATOMIC_RULES: usize = 20_000;
+/// The maximum number of lines of missing permissions in an error message.
+const MAX_LISTED: usize = 100;
 
-/// The rules have too many combinations to be compared.
+/// The rules expand into too many combinations to compare.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the rules have more than {MAX_RIGHTS} combinations of verbs, groups, resources and names")]
-pub(super) struct TooMany;
+#[error("the rules have more than {MAX_ATOMIC_RULES} combinations of verbs, groups, resources and names")]
+pub(super) struct TooManyCombinations;
 
-/// The single rights among `wanted` that none of the `owned` rules covers.
-pub(super) fn missing(owned: &[PolicyRule], wanted: &[PolicyRule]) -> Result<Vec<PolicyRule>, TooMany> {
-    let open = wanted.iter().filter(|rule| !owned.iter().any(|own| covers(own, rule)));
+/// Returns the atomic rules in `requested` that none of the `owned` rules covers.
+pub(super) fn uncovered_rules(
+    owned: &[PolicyRule],
+    requested: &[PolicyRule],
+) -> Result<Vec<PolicyRule>, TooManyCombinations> {
+    let uncovered = requested.iter().filter(|rule| !owned.iter().any(|own| covers(own, rule)));
     let (mut missing, mut seen) = (Vec::new(), 0);
-    for rule in open {
-        for right in rights(rule) {
+    for rule in uncovered {
+        for atomic_rule in expand_rule(rule) {
             seen += 1;
-            if seen > MAX_RIGHTS {
-                return Err(TooMany);
+            if seen > MAX_ATOMIC_RULES {
+                return Err(TooManyCombinations);
             }
-            if !owned.iter().any(|own| covers(own, &right)) {
-                missing.push(right);
+            if !owned.iter().any(|own| covers(own, &atomic_rule)) {
+                missing.push(atomic_rule);
             }
         }
     }
     Ok(missing)
 }
 
-/// A rule taken apart into rules of one verb on one thing.
-fn rights(rule: &PolicyRule) -> impl Iterator<Item = PolicyRule> {
+/// Expands a rule into atomic rules, each with one verb and one resource or URL.
+fn expand_rule(rule: &PolicyRule) -> impl Iterator<Item = PolicyRule> {
     let names: Vec<Option<&String>> = match rule.resource_names.as_slice() {
         [] => vec![None],
         names => names.iter().map(Some).collect(),
@@ -56,65 +59,69 @@ fn rights(rule: &PolicyRule) -> impl Iterator<Item = PolicyRule> {
     resources.chain(urls)
 }
 
-/// Whether one rule allows all that another does.
-fn covers(own: &PolicyRule, wanted: &PolicyRule) -> bool {
-    let all = |own: &[String], wanted: &[String]| {
-        own.iter().any(|item| item == "*") || wanted.iter().all(|item| own.contains(item))
+/// Whether the rule `own` grants every permission of `requested`.
+fn covers(own: &PolicyRule, requested: &PolicyRule) -> bool {
+    let all = |own: &[String], requested: &[String]| {
+        own.iter().any(|item| item == "*") || requested.iter().all(|item| own.contains(item))
     };
-    let resource = |wanted: &String| {
+    let resource = |requested: &String| {
         own.resources.iter().any(|own| {
-            let part = own.strip_prefix("*/").zip(wanted.split_once('/'));
-            own == "*" || own == wanted || part.is_some_and(|(own, (_, part))| own == part)
+            let part = own.strip_prefix("*/").zip(requested.split_once('/'));
+            own == "*" || own == requested || part.is_some_and(|(own, (_, part))| own == part)
         })
     };
-    let url = |wanted: &String| own.non_resource_urls.iter().any(|own| url_covers(own, wanted));
+    let url = |requested: &String| own.non_resource_urls.iter().any(|own| url_covers(own, requested));
     let names = &own.resource_names;
-    all(&own.verbs, &wanted.verbs)
-        && all(&own.api_groups, &wanted.api_groups)
-        && wanted.resources.iter().all(resource)
-        && wanted.non_resource_urls.iter().all(url)
-        && (names.is_empty() || (!wanted.resource_names.is_empty() && all_in(names, &wanted.resource_names)))
+    all(&own.verbs, &requested.verbs)
+        && all(&own.api_groups, &requested.api_groups)
+        && requested.resources.iter().all(resource)
+        && requested.non_resource_urls.iter().all(url)
+        && (names.is_empty()
+            || (!requested.resource_names.is_empty() && all_in(names, &requested.resource_names)))
 }
 
-fn all_in(names: &[String], wanted: &[String]) -> bool {
-    wanted.iter().all(|name| names.contains(name))
+fn all_in(names: &[String], requested: &[String]) -> bool {
+    requested.iter().all(|name| names.contains(name))
 }
 
-/// Single rights as upstream names them: those on the same resource in one line, the lines sorted.
-pub(super) fn described(rights: &[PolicyRule]) -> String {
+/// Formats atomic rules like upstream's escalation error: one line per resource, sorted.
+pub(super) fn format_rules(rules: &[PolicyRule]) -> String {
     let mut verbs: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     let mut lines = BTreeSet::new();
-    let line = |thing: &str, verbs: &[&str]| format!("{{{thing}, Verbs:{}}}", quoted(verbs));
-    for right in rights {
-        let (thing, own) = (thing(right), right.verbs.iter().map(String::as_str));
-        if right.non_resource_urls.is_empty() {
-            verbs.entry(thing).or_default().extend(own);
+    let line = |target: &str, verbs: &[&str]| format!("{{{target}, Verbs:{}}}", format_quoted_list(verbs));
+    for atomic_rule in rules {
+        let (target, own) = (format_target(atomic_rule), atomic_rule.verbs.iter().map(String::as_str));
+        if atomic_rule.non_resource_urls.is_empty() {
+            verbs.entry(target).or_default().extend(own);
         } else {
-            lines.insert(line(&thing, &own.collect::<Vec<_>>()));
+            lines.insert(line(&target, &own.collect::<Vec<_>>()));
         }
     }
-    lines.extend(verbs.iter().map(|(thing, verbs)| line(thing, verbs)));
-    let rest = lines.len().saturating_sub(MAX_NAMED);
-    let mut named: Vec<String> = lines.into_iter().take(MAX_NAMED).collect();
+    lines.extend(verbs.iter().map(|(target, verbs)| line(target, verbs)));
+    let rest = lines.len().saturating_sub(MAX_LISTED);
+    let mut listed: Vec<String> = lines.into_iter().take(MAX_LISTED).collect();
     if rest > 0 {
-        named.push(format!("and {rest} more"));
+        listed.push(format!("and {rest} more"));
     }
-    named.join("\n")
+    listed.join("\n")
 }
 
-fn thing(right: &PolicyRule) -> String {
+fn format_target(atomic_rule: &PolicyRule) -> String {
     let parts = [
-        ("APIGroups", &right.api_groups),
-        ("Resources", &right.resources),
-        ("NonResourceURLs", &right.non_resource_urls),
-        ("ResourceNames", &right.resource_names),
+        ("APIGroups", &atomic_rule.api_groups),
+        ("Resources", &atomic_rule.resources),
+        ("NonResourceURLs", &atomic_rule.non_resource_urls),
+        ("ResourceNames", &atomic_rule.resource_names),
     ];
     let given = parts.into_iter().filter(|(_, values)| !values.is_empty());
-    given.map(|(name, values)| format!("{name}:{}", quoted(values))).collect::<Vec<_>>().join(", ")
+    given
+        .map(|(name, values)| format!("{name}:{}", format_quoted_list(values)))
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
-/// A list of texts as upstream writes it.
-pub(super) fn quoted(texts: impl IntoIterator<Item = impl AsRef<str>>) -> String {
+/// Formats strings like Go's `%q` for a slice: `["a" "b"]`.
+pub(super) fn format_quoted_list(texts: impl IntoIterator<Item = impl AsRef<str>>) -> String {
     let quoted: Vec<String> = texts.into_iter().map(|text| format!("{:?}", text.as_ref())).collect();
     format!("[{}]", quoted.join(" "))
 }

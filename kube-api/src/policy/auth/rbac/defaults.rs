@@ -1,46 +1,51 @@
-//! The table of default roles as objects.
+//! Builds the bootstrap RBAC roles and bindings from their text table.
 
 use kube_api_schema::Level;
 use serde_json::{Map, Value, json};
 
-use super::aggregate::due;
+use super::aggregate::pending_aggregations;
 use super::{GROUP, PolicyRule};
 
-/// A line that begins at the margin names a role, one with a namespace before a slash being no cluster role. After it comes what
-/// holds for the role: `part-of=NAME` and `sum-of=NAME` for aggregation, and the subjects that it is bound to, `bound` alone for a binding
-/// without any. The binding is called like the role unless `as=NAME` says otherwise. The lines below are its rules: verbs, API groups
-/// (`core` has no name), resources and names; or verbs and paths. A role that a later level names again gets more rules.
-fn table(level: Level) -> Vec<(&'static str, Vec<PolicyRule>)> {
+/// Parses the table of bootstrap roles. An unindented line starts a role: `NAME` for a ClusterRole,
+/// `NAMESPACE/NAME` for a Role. The rest of that line holds options: `part-of=NAME` and `sum-of=NAME` for
+/// aggregation, and the subjects to bind, or just `bound` for a binding without subjects. The binding has the
+/// role's name unless `as=NAME` overrides it. The indented lines below are the rules: verbs, API groups
+/// (`core` for the empty group), resources and names; or verbs and non-resource URLs. If a later API level
+/// repeats a role, its rules are appended.
+fn parse_table(level: Level) -> Vec<(&'static str, Vec<PolicyRule>)> {
     let (mut roles, mut lines) = (Vec::<(&str, Vec<_>)>::new(), level.roles().peekable());
     while let Some(head) = lines.next() {
-        let rules = std::iter::from_fn(|| lines.next_if(|line| line.starts_with(' '))).filter_map(rule);
-        match roles.iter_mut().find(|(known, _)| is_of(known, head)) {
-            Some((_, known)) => known.extend(rules),
+        let rules = std::iter::from_fn(|| lines.next_if(|line| line.starts_with(' '))).filter_map(parse_rule);
+        match roles.iter_mut().find(|(existing, _)| is_header_of(existing, head)) {
+            Some((_, existing)) => existing.extend(rules),
             None => roles.push((head, rules.collect())),
         }
     }
     roles
 }
 
-fn is_of(head: &str, name: &str) -> bool {
+fn is_header_of(head: &str, name: &str) -> bool {
     head.split(' ').next() == Some(name)
 }
 
-/// One object that every cluster has.
+/// A bootstrap role or binding that every cluster has.
 #[derive(Debug)]
-pub(crate) struct Default {
+pub(crate) struct BootstrapRbacObject {
     pub(crate) plural: &'static str,
     pub(crate) namespace: String,
     pub(crate) name: String,
     pub(crate) object: Value,
 }
 
-/// All of them, the aggregated roles filled.
-pub(crate) fn defaults(level: Level) -> Vec<Default> {
-    let mut defaults = Vec::from_iter(table(level).iter().flat_map(|(head, rules)| objects(head, rules)));
-    let due = due(defaults.iter().filter(|made| made.plural == "clusterroles").map(|made| &made.object));
+/// Returns all bootstrap roles and bindings, with the rules of aggregated roles filled in.
+pub(crate) fn defaults(level: Level) -> Vec<BootstrapRbacObject> {
+    let mut defaults =
+        Vec::from_iter(parse_table(level).iter().flat_map(|(head, rules)| role_and_binding(head, rules)));
+    let due = pending_aggregations(
+        defaults.iter().filter(|entry| entry.plural == "clusterroles").map(|entry| &entry.object),
+    );
     for due in due {
-        let role = defaults.iter_mut().find(|made| made.plural == "clusterroles" && made.name == due.name);
+        let role = defaults.iter_mut().find(|entry| entry.plural == "clusterroles" && entry.name == due.name);
         if let Some(role) = role {
             role.object["rules"] = json!(due.rules);
         }
@@ -48,12 +53,16 @@ pub(crate) fn defaults(level: Level) -> Vec<Default> {
     defaults
 }
 
-/// The rules of a cluster role that is no sum of others.
+/// Returns the rules of a bootstrap ClusterRole that is not aggregated.
 pub(crate) fn role_rules(level: Level, name: &str) -> Vec<PolicyRule> {
-    table(level).into_iter().find(|(head, _)| is_of(head, name)).map(|(_, rules)| rules).unwrap_or_default()
+    parse_table(level)
+        .into_iter()
+        .find(|(head, _)| is_header_of(head, name))
+        .map(|(_, rules)| rules)
+        .unwrap_or_default()
 }
 
-fn rule(line: &str) -> Option<PolicyRule> {
+fn parse_rule(line: &str) -> Option<PolicyRule> {
     let words: Vec<Vec<&str>> = line.split_whitespace().map(|word| word.split(',').collect()).collect();
     match words.as_slice() {
         [verbs, urls] => Some(PolicyRule::of_urls(verbs.clone(), urls.clone())),
@@ -69,18 +78,19 @@ fn group_names<'t>(words: &[&'t str]) -> Vec<&'t str> {
     words.iter().map(|word| if *word == "core" { "" } else { word }).collect()
 }
 
-fn objects(head: &str, rules: &[PolicyRule]) -> Vec<Default> {
+fn role_and_binding(head: &str, rules: &[PolicyRule]) -> Vec<BootstrapRbacObject> {
     let mut words = head.split_whitespace();
-    let place = words.next().unwrap_or_default();
-    let (namespace, name) = place.split_once('/').unwrap_or(("", place));
+    let qualified_name = words.next().unwrap_or_default();
+    let (namespace, name) = qualified_name.split_once('/').unwrap_or(("", qualified_name));
     let mut labels = Map::from_iter([("kubernetes.io/bootstrapping".to_owned(), "rbac-defaults".into())]);
-    let (mut binding, mut is_bound, mut subjects, mut sum) = (name, false, Vec::new(), None);
+    let (mut binding, mut is_bound, mut subjects, mut aggregation_rule) = (name, false, Vec::new(), None);
     for word in words {
         let label = |name: &str| format!("rbac.authorization.k8s.io/aggregate-to-{name}");
         match word.split_once('=') {
             Some(("part-of", whole)) => _ = labels.insert(label(whole), "true".into()),
             Some(("sum-of", parts)) => {
-                sum = Some(json!({"clusterRoleSelectors": [{"matchLabels": {label(parts): "true"}}]}));
+                aggregation_rule =
+                    Some(json!({"clusterRoleSelectors": [{"matchLabels": {label(parts): "true"}}]}));
             }
             Some(("as", name)) => binding = name,
             Some((kind, name)) => subjects.push(subject(kind, name)),
@@ -92,21 +102,21 @@ fn objects(head: &str, rules: &[PolicyRule]) -> Vec<Default> {
     } else {
         (("Role", "roles"), ("RoleBinding", "rolebindings"))
     };
-    let mut made = vec![object(role, namespace, name, &labels)];
-    made[0].object["rules"] = json!(rules);
-    if let Some(sum) = sum {
-        made[0].object["aggregationRule"] = sum;
+    let mut built = vec![object(role, namespace, name, &labels)];
+    built[0].object["rules"] = json!(rules);
+    if let Some(aggregation_rule) = aggregation_rule {
+        built[0].object["aggregationRule"] = aggregation_rule;
     }
     if is_bound || !subjects.is_empty() {
         labels.retain(|label, _| label == "kubernetes.io/bootstrapping");
-        let mut made_binding = object(bound, namespace, binding, &labels);
-        made_binding.object["roleRef"] = json!({"apiGroup": GROUP, "kind": role.0, "name": name});
+        let mut binding_object = object(bound, namespace, binding, &labels);
+        binding_object.object["roleRef"] = json!({"apiGroup": GROUP, "kind": role.0, "name": name});
         if !subjects.is_empty() {
-            made_binding.object["subjects"] = subjects.into();
+            binding_object.object["subjects"] = subjects.into();
         }
-        made.push(made_binding);
+        built.push(binding_object);
     }
-    made
+    built
 }
 
 fn subject(kind: &str, name: &str) -> Value {
@@ -119,7 +129,12 @@ fn subject(kind: &str, name: &str) -> Value {
     }
 }
 
-fn object(kind: (&str, &'static str), namespace: &str, name: &str, labels: &Map<String, Value>) -> Default {
+fn object(
+    kind: (&str, &'static str),
+    namespace: &str,
+    name: &str,
+    labels: &Map<String, Value>,
+) -> BootstrapRbacObject {
     let annotations = json!({"rbac.authorization.kubernetes.io/autoupdate": "true"});
     let mut object = json!({
         "apiVersion": format!("{GROUP}/v1"), "kind": kind.0,
@@ -128,5 +143,5 @@ fn object(kind: (&str, &'static str), namespace: &str, name: &str, labels: &Map<
     if !namespace.is_empty() {
         object["metadata"]["namespace"] = namespace.into();
     }
-    Default { plural: kind.1, namespace: namespace.to_owned(), name: name.to_owned(), object }
+    BootstrapRbacObject { plural: kind.1, namespace: namespace.to_owned(), name: name.to_owned(), object }
 }

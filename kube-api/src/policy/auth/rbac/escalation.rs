@@ -1,31 +1,31 @@
-//! Nobody grants more than they have.
+//! RBAC privilege escalation prevention: users cannot grant permissions that they do not hold.
 
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use kube_api_kinds::admission_context;
 use kube_api_kinds::lookup::Lookup;
-use kube_api_kinds::notes;
 use kube_api_schema::error::{Error, Result, Target};
 use kube_api_schema::object::{meta_mut, text};
-use kube_api_schema::pointer::Reach;
+use kube_api_schema::pointer::ValueExt;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::covers::{described, missing, quoted};
-use super::{GROUP, PolicyRule, Rights};
+use super::covers::{format_quoted_list, format_rules, uncovered_rules};
+use super::{GROUP, PolicyRule, RbacIndex};
 use crate::catalog::view::View;
 use crate::policy::admission::{Admission, Operation, Review};
 use crate::policy::auth::{Authorizer, Question, RuleList};
 
-/// Fields that the garbage collector changes, which give nobody anything.
-const COLLECTED: [&str; 4] = ["ownerReferences", "finalizers", "managedFields", "resourceVersion"];
+/// Metadata fields that the garbage collector updates. Changing them grants no permissions.
+const GC_FIELDS: [&str; 4] = ["ownerReferences", "finalizers", "managedFields", "resourceVersion"];
 
-/// Refuses roles with rights that their author does not have, and bindings to such roles. Who may `escalate` roles, or `bind` this one,
-/// and the group `system:masters` are free to.
+/// Rejects roles with permissions that the requester does not hold, and bindings to such roles. Exempts
+/// `system:masters` and users with the `escalate` or `bind` verb on the role.
 #[derive(Debug)]
 pub(crate) struct NoEscalation {
     pub(crate) authorizer: Arc<dyn Authorizer>,
-    pub(crate) rights: View<Rights>,
+    pub(crate) rbac_index: View<RbacIndex>,
 }
 
 #[async_trait]
@@ -44,61 +44,68 @@ impl Admission for NoEscalation {
         lookup: &dyn Lookup,
     ) -> Result<()> {
         let Some(object) = object else { return Ok(()) };
-        if old.is_some_and(|old| without_collected(old) == without_collected(object)) {
+        if old.is_some_and(|old| without_gc_fields(old) == without_gc_fields(object)) {
             return Ok(());
         }
         match object.get("roleRef") {
-            Some(reference) => self.binding(review, reference, lookup).await,
-            None => self.role(review, object, old).await,
+            Some(reference) => self.validate_binding(review, reference, lookup).await,
+            None => self.validate_role(review, object, old).await,
         }
     }
 }
 
 impl NoEscalation {
-    async fn role(&self, review: &Review<'_>, role: &Value, old: Option<&Value>) -> Result<()> {
-        // As for any verb, `resourceNames` only match the name in the URL.
-        let name = if old.is_some() || notes::is_addressed() { review.name } else { "" };
-        if self.may(review, "escalate", &review.kind.plural, name).await {
+    async fn validate_role(&self, review: &Review<'_>, role: &Value, old: Option<&Value>) -> Result<()> {
+        // As for any verb, `resourceNames` only match the name in the request URL.
+        let name = if old.is_some() || admission_context::has_name_in_url() { review.name } else { "" };
+        if self.is_authorized(review, "escalate", &review.kind.plural, name).await {
             return Ok(());
         }
-        self.covered(review, &rules(role)?)?;
+        self.confirm_no_escalation(review, &rules(role)?)?;
         if [Some(role), old].into_iter().flatten().any(is_aggregated) {
             let everything = RuleList::everything().rules;
             let detail = "must have cluster-admin privileges to use the aggregationRule";
-            self.covered(review, &everything).map_err(|_| Error::forbidden(review.target(), detail))?;
+            self.confirm_no_escalation(review, &everything)
+                .map_err(|_| Error::forbidden(review.target(), detail))?;
         }
         Ok(())
     }
 
-    async fn binding(&self, review: &Review<'_>, reference: &Value, lookup: &dyn Lookup) -> Result<()> {
+    async fn validate_binding(
+        &self,
+        review: &Review<'_>,
+        reference: &Value,
+        lookup: &dyn Lookup,
+    ) -> Result<()> {
         let (plural, namespace) = match text(reference, "/kind") {
             "Role" => ("roles", review.namespace),
             _ => ("clusterroles", ""),
         };
         let name = text(reference, "/name");
-        if self.may(review, "bind", plural, name).await {
+        if self.is_authorized(review, "bind", plural, name).await {
             return Ok(());
         }
-        // From the store: it may have been created a moment ago.
+        // Read from the store, because the role may have just been created.
         let role = lookup.get(GROUP, plural, namespace, name).await?;
         let role = role.ok_or_else(|| Error::NotFound(Target::new(GROUP, plural, name)))?;
-        self.covered(review, &rules(&role)?)
+        self.confirm_no_escalation(review, &rules(&role)?)
     }
 
-    async fn may(&self, review: &Review<'_>, verb: &str, plural: &str, name: &str) -> bool {
-        let question = Question::of_resource(review.user, verb, [GROUP, plural, ""], review.namespace, name);
-        self.authorizer.judge(&question).await.is_allowed()
+    async fn is_authorized(&self, review: &Review<'_>, verb: &str, plural: &str, name: &str) -> bool {
+        let request = Question::of_resource(review.user, verb, [GROUP, plural, ""], review.namespace, name);
+        self.authorizer.judge(&request).await.is_allowed()
     }
 
-    /// Refuses rules that the author's own do not cover.
-    fn covered(&self, review: &Review<'_>, rules: &[PolicyRule]) -> Result<()> {
-        let own = self.rights.get().list(review.user, review.namespace);
+    /// Rejects rules that the requester's own rules do not cover.
+    fn confirm_no_escalation(&self, review: &Review<'_>, rules: &[PolicyRule]) -> Result<()> {
+        let own = self.rbac_index.get().rules_for(review.user, review.namespace);
         let refuse = |detail: String| Error::forbidden(review.target(), detail);
-        let missing = missing(&own.rules, rules).map_err(|error| refuse(error.to_string()))?;
+        let missing = uncovered_rules(&own.rules, rules).map_err(|error| refuse(error.to_string()))?;
         if missing.is_empty() {
             return Ok(());
         }
-        let (user, groups, missing) = (&review.user.name, quoted(&review.user.groups), described(&missing));
+        let (user, groups, missing) =
+            (&review.user.name, format_quoted_list(&review.user.groups), format_rules(&missing));
         let mut detail = format!(
             "user {user:?} (groups={groups}) is attempting to grant RBAC permissions not currently held:\n{missing}"
         );
@@ -119,10 +126,10 @@ fn is_aggregated(role: &Value) -> bool {
     selectors.is_some_and(|selectors| !selectors.is_empty())
 }
 
-fn without_collected(object: &Value) -> Value {
+fn without_gc_fields(object: &Value) -> Value {
     let mut object = object.clone();
     if let Some(metadata) = meta_mut(&mut object) {
-        metadata.retain(|key, _| !COLLECTED.contains(&key.as_str()));
+        metadata.retain(|key, _| !GC_FIELDS.contains(&key.as_str()));
     }
     object
 }

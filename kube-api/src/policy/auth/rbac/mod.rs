@@ -1,15 +1,15 @@
-//! Rights from Roles, ClusterRoles and their bindings.
+//! The RBAC authorizer: permissions from Roles, ClusterRoles and their bindings.
 //!
-//! [`Rights`] is what they mean at the moment, a value that a view compiles whenever one of them changes. No request reads the store to
-//! learn what it may do, and a change counts without a restart. `defaults` has the roles that every cluster has, `aggregate` fills
-//! those that are sums of others, and `escalation` keeps everybody from granting more than they have.
+//! [`RbacIndex`] is recompiled by a view whenever one of these objects changes. Authorization therefore never
+//! reads the store, and changes apply without a restart. `defaults` holds the bootstrap roles, `aggregate`
+//! fills in aggregated ClusterRoles, and `escalation` prevents privilege escalation.
 
 pub(crate) mod aggregate;
 mod covers;
 pub(crate) mod defaults;
 mod escalation;
+mod index;
 pub(crate) mod reconcile;
-mod rights;
 mod rule;
 
 #[cfg(test)]
@@ -20,7 +20,7 @@ use kube_api_storage::user::User;
 
 pub(crate) use defaults::role_rules;
 pub(crate) use escalation::NoEscalation;
-pub(crate) use rights::Rights;
+pub(crate) use index::RbacIndex;
 pub use rule::PolicyRule;
 
 use super::{Attributes, Authorizer, Decision, Question, RuleList, Verdict};
@@ -28,25 +28,25 @@ use crate::catalog::view::{KindName, View};
 
 pub(crate) const GROUP: &str = "rbac.authorization.k8s.io";
 
-/// What rights are made of.
+/// The resources that the RBAC index is built from.
 pub(crate) const KINDS: &[KindName] =
     &[(GROUP, "clusterroles"), (GROUP, "clusterrolebindings"), (GROUP, "roles"), (GROUP, "rolebindings")];
 
-/// Decides by roles and bindings.
+/// Authorizes requests by RBAC roles and bindings.
 #[derive(Debug, Clone)]
-pub(crate) struct Rbac(pub(crate) View<Rights>);
+pub(crate) struct RbacAuthorizer(pub(crate) View<RbacIndex>);
 
 #[async_trait]
-impl Authorizer for Rbac {
+impl Authorizer for RbacAuthorizer {
     async fn authorize(&self, attributes: &Attributes) -> Decision {
-        self.0.get().judge(attributes).into()
+        self.0.get().authorize(attributes).into()
     }
 
     async fn judge(&self, question: &Question) -> Verdict {
-        self.0.get().judge(&question.attributes)
+        self.0.get().authorize(&question.attributes)
     }
 
     async fn rules(&self, user: &User, namespace: &str) -> RuleList {
-        self.0.get().list(user, namespace)
+        self.0.get().rules_for(user, namespace)
     }
 }

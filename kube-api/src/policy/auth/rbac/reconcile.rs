@@ -1,51 +1,52 @@
-//! What a stored default role or binding lacks.
+//! Reconciles stored bootstrap roles and bindings with their defaults.
 
 use kube_api_schema::object::{field_mut, map_mut, text};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::PolicyRule;
-use super::covers::missing;
+use super::covers::uncovered_rules;
 
-/// What has to be done about an object.
+/// The write needed to reconcile a bootstrap role or binding.
 #[derive(Debug, PartialEq)]
-pub(crate) enum Change {
-    /// There is none.
+pub(crate) enum ReconcileAction {
+    /// The object does not exist.
     Create,
-    /// It lacks something, and should be this.
+    /// The object lacks some defaults and must be updated to this value.
     Update(Value),
-    /// It is bound to another role, which cannot be changed.
+    /// The binding has a different `roleRef`, which is immutable, so it must be recreated.
     Replace,
 }
 
-const PROTECTED: &str = "/metadata/annotations/rbac.authorization.kubernetes.io~1autoupdate";
+const AUTOUPDATE_ANNOTATION: &str = "/metadata/annotations/rbac.authorization.kubernetes.io~1autoupdate";
 const SELECTORS: &str = "/aggregationRule/clusterRoleSelectors";
 
-/// What has to be done about a stored object for it to have all that `wanted` has. What else it has stays.
-pub(crate) fn change(found: &Value, wanted: &Value) -> Option<Change> {
-    if text(found, PROTECTED) == "false" {
+/// Returns the write that adds everything in `desired` to a stored object. Extra rules, subjects and metadata
+/// are kept.
+pub(crate) fn reconcile_action(stored: &Value, desired: &Value) -> Option<ReconcileAction> {
+    if text(stored, AUTOUPDATE_ANNOTATION) == "false" {
         return None;
     }
-    if found.get("roleRef") != wanted.get("roleRef") {
-        return Some(Change::Replace);
+    if stored.get("roleRef") != desired.get("roleRef") {
+        return Some(ReconcileAction::Replace);
     }
-    let mut object = found.clone();
+    let mut object = stored.clone();
     for key in ["labels", "annotations"] {
-        let wanted = wanted["metadata"][key].as_object().into_iter().flatten();
-        let known = field_mut(field_value(&mut object, "metadata"), key);
-        wanted.for_each(|(key, value)| _ = known.entry(key).or_insert_with(|| value.clone()));
+        let desired = desired["metadata"][key].as_object().into_iter().flatten();
+        let existing = field_mut(field_value(&mut object, "metadata"), key);
+        desired.for_each(|(key, value)| _ = existing.entry(key).or_insert_with(|| value.clone()));
     }
-    if wanted.get("roleRef").is_some() {
-        complete(&mut object, "subjects", items(&wanted["subjects"]));
-    } else if let Some(selectors) = wanted.pointer(SELECTORS) {
-        // The rules of such a role are the sum of others'.
-        complete(field_value(&mut object, "aggregationRule"), "clusterRoleSelectors", items(selectors));
+    if desired.get("roleRef").is_some() {
+        append_missing(&mut object, "subjects", items(&desired["subjects"]));
+    } else if let Some(selectors) = desired.pointer(SELECTORS) {
+        // The rules of an aggregated role are computed from other roles.
+        append_missing(field_value(&mut object, "aggregationRule"), "clusterRoleSelectors", items(selectors));
     } else {
         map_mut(&mut object).remove("aggregationRule");
-        let lacking = missing(&rules(found), &rules(wanted)).unwrap_or_default();
-        complete(&mut object, "rules", lacking.iter().map(|rule| json!(rule)));
+        let absent = uncovered_rules(&rules(stored), &rules(desired)).unwrap_or_default();
+        append_missing(&mut object, "rules", absent.iter().map(|rule| json!(rule)));
     }
-    (object != *found).then_some(Change::Update(object))
+    (object != *stored).then_some(ReconcileAction::Update(object))
 }
 
 fn field_value<'v>(object: &'v mut Value, key: &str) -> &'v mut Value {
@@ -56,12 +57,12 @@ fn items(list: &Value) -> impl Iterator<Item = Value> {
     list.as_array().into_iter().flatten().cloned()
 }
 
-/// Adds to a list what it does not have.
-fn complete(object: &mut Value, key: &str, wanted: impl Iterator<Item = Value>) {
-    let known = object.get(key).and_then(Value::as_array).cloned().unwrap_or_default();
-    let lacking: Vec<Value> = wanted.filter(|item| !known.contains(item)).collect();
-    if !lacking.is_empty() {
-        map_mut(object).insert(key.to_owned(), [known, lacking].concat().into());
+/// Appends the missing items to the list at `key`.
+fn append_missing(object: &mut Value, key: &str, desired: impl Iterator<Item = Value>) {
+    let existing = object.get(key).and_then(Value::as_array).cloned().unwrap_or_default();
+    let absent: Vec<Value> = desired.filter(|item| !existing.contains(item)).collect();
+    if !absent.is_empty() {
+        map_mut(object).insert(key.to_owned(), [existing, absent].concat().into());
     }
 }
 

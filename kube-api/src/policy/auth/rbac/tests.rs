@@ -1,17 +1,17 @@
 use serde_json::{Value, json};
 
-use super::aggregate::due;
-use super::covers::{described, missing};
+use super::aggregate::pending_aggregations;
+use super::covers::{format_rules, uncovered_rules};
 use super::*;
-use crate::catalog::view::Objects;
+use crate::catalog::view::ViewObjects;
 use crate::policy::auth::Question;
 
-fn rights(objects: &[(&str, Value)]) -> Rights {
-    let mut all = Objects::new(KINDS);
+fn build_index(objects: &[(&str, Value)]) -> RbacIndex {
+    let mut all = ViewObjects::new(KINDS);
     for (plural, object) in objects {
         all.add((GROUP, plural), object.clone());
     }
-    Rights::new(&all)
+    RbacIndex::new(&all)
 }
 
 fn role(namespace: &str, name: &str, rules: Value) -> Value {
@@ -23,10 +23,10 @@ fn binding(namespace: &str, name: &str, role: [&str; 2], subjects: Value) -> Val
     json!({"metadata": {"namespace": namespace, "name": name}, "roleRef": role, "subjects": subjects})
 }
 
-fn ask(rights: &Rights, user: &User, question: &str) -> Verdict {
-    // verb group resource namespace name, a dash for none; or verb path.
-    let words: Vec<&str> = question.split(' ').map(|word| if word == "-" { "" } else { word }).collect();
-    let question = match words.as_slice() {
+fn authorize(index: &RbacIndex, user: &User, request: &str) -> Verdict {
+    // The format is `verb group resource namespace name`, with `-` for an empty value, or `verb path`.
+    let words: Vec<&str> = request.split(' ').map(|word| if word == "-" { "" } else { word }).collect();
+    let request = match words.as_slice() {
         [verb, path] => Question::of_path(user, verb, path),
         [verb, group, resource, namespace, name] => {
             let (resource, part) = resource.split_once('/').unwrap_or((resource, ""));
@@ -34,11 +34,11 @@ fn ask(rights: &Rights, user: &User, question: &str) -> Verdict {
         }
         other => panic!("{other:?}"),
     };
-    rights.judge(&question.attributes)
+    index.authorize(&request.attributes)
 }
 
 #[test]
-fn a_rule_allows_what_it_names() {
+fn rbac_rule_matches_verbs_resources_names_and_urls() {
     let rules = json!([
         {"verbs": ["get"], "apiGroups": [""], "resources": ["pods", "pods/log", "*/scale"]},
         {"verbs": ["*"], "apiGroups": ["apps"], "resources": ["*"]},
@@ -47,12 +47,12 @@ fn a_rule_allows_what_it_names() {
         {"verbs": null, "apiGroups": null, "resources": null},
     ]);
     let subjects = json!([{"kind": "User", "name": "u"}]);
-    let rights = rights(&[
+    let index = build_index(&[
         ("clusterroles", role("", "r", rules)),
         ("clusterrolebindings", binding("", "b", ["ClusterRole", "r"], subjects)),
     ]);
     let user = User::new("u", [] as [&str; 0]);
-    for (question, expected) in [
+    for (request, expected) in [
         ("get - pods n x", true),
         ("list - pods n -", false),
         ("get - pods/log n x", true),
@@ -71,18 +71,18 @@ fn a_rule_allows_what_it_names() {
         ("get /b", false),
         ("post /a", false),
     ] {
-        assert_eq!(ask(&rights, &user, question).is_allowed(), expected, "{question}");
+        assert_eq!(authorize(&index, &user, request).is_allowed(), expected, "{request}");
     }
 }
 
 #[test]
-fn a_binding_gives_to_its_subjects_in_its_place() {
+fn rbac_binding_applies_only_to_its_subjects_and_scope() {
     let rules = || json!([{"verbs": ["get"], "apiGroups": [""], "resources": ["pods"]}]);
     let subjects = json!([
         {"kind": "User", "name": "u"}, {"kind": "Group", "name": "g"}, {"kind": "ServiceAccount", "name": "s"},
         {"kind": "ServiceAccount", "name": "t", "namespace": "m"},
     ]);
-    let rights = rights(&[
+    let index = build_index(&[
         ("clusterroles", role("", "all", rules())),
         ("roles", role("n", "some", rules())),
         ("rolebindings", binding("n", "b", ["Role", "some"], subjects.clone())),
@@ -96,7 +96,7 @@ fn a_binding_gives_to_its_subjects_in_its_place() {
     ]);
     let user = |name: &str, group: &str| User::new(name, [group]);
     let allowed =
-        |user: &User, namespace| ask(&rights, user, &format!("get - pods {namespace} x")).is_allowed();
+        |user: &User, namespace| authorize(&index, user, &format!("get - pods {namespace} x")).is_allowed();
     for (user, places) in [
         (user("u", "x"), "no"),
         (user("x", "g"), "no"),
@@ -109,15 +109,15 @@ fn a_binding_gives_to_its_subjects_in_its_place() {
             assert_eq!(allowed(&user, place), places.contains(place), "{} in {place}", user.name);
         }
     }
-    let verdict = ask(&rights, &user("u", "x"), "get - pods n x");
+    let verdict = authorize(&index, &user("u", "x"), "get - pods n x");
     assert_eq!(verdict.reason(), r#"RBAC: allowed by RoleBinding "b/n" of Role "some" to User "u""#);
-    let verdict = ask(&rights, &user("u", "x"), "get - pods p x");
+    let verdict = authorize(&index, &user("u", "x"), "get - pods p x");
     let expected = r#"RBAC: [clusterrole.rbac.authorization.k8s.io "gone" not found, role.rbac.authorization.k8s.io "some" not found]"#;
     assert_eq!(verdict.reason(), expected);
 }
 
 #[test]
-fn rights_are_covered_by_as_many_rules_as_it_takes() {
+fn rbac_coverage_check_reports_missing_permissions() {
     let own = [
         PolicyRule::new(["get", "list"], [""], ["pods"]),
         PolicyRule::new(["create"], [""], ["*/scale", "secrets"]),
@@ -145,14 +145,18 @@ fn rights_are_covered_by_as_many_rules_as_it_takes() {
         (PolicyRule::of_urls(["get"], ["/a"]), r#"{NonResourceURLs:["/a"], Verbs:["get"]}"#),
     ];
     for (wanted, expected) in cases {
-        assert_eq!(described(&missing(&own, std::slice::from_ref(&wanted)).unwrap()), expected, "{wanted:?}");
+        assert_eq!(
+            format_rules(&uncovered_rules(&own, std::slice::from_ref(&wanted)).unwrap()),
+            expected,
+            "{wanted:?}"
+        );
     }
     let many: Vec<String> = (0..40).map(|n| n.to_string()).collect();
-    assert!(missing(&own, &[PolicyRule::new(&many, &many, &many)]).is_err());
+    assert!(uncovered_rules(&own, &[PolicyRule::new(&many, &many, &many)]).is_err());
 }
 
 #[test]
-fn aggregated_roles_are_the_sum_of_their_parts() {
+fn aggregated_cluster_role_gets_union_of_selected_rules() {
     let rule = |verb: &str| json!({"verbs": [verb], "apiGroups": [""], "resources": ["pods"]});
     let part = |name: &str, label: &str, rules: Value| json!({"metadata": {"name": name, "labels": {label: "true"}}, "rules": rules});
     let sum = |name: &str, label: &str, of: &str| {
@@ -160,14 +164,14 @@ fn aggregated_roles_are_the_sum_of_their_parts() {
         role["aggregationRule"] = json!({"clusterRoleSelectors": [{"matchLabels": {of: "true"}}]});
         role
     };
-    // The sum of a sum comes first.
+    // Role `a` aggregates `b`, which is itself aggregated and sorts after it.
     let roles = [
         sum("a", "x", "to-a"),
         sum("b", "to-a", "to-b"),
         part("c", "to-b", json!([rule("get"), rule("get")])),
         part("d", "to-b", json!([rule("list")])),
     ];
-    let found = due(roles.iter());
+    let found = pending_aggregations(roles.iter());
     let expected = json!([rule("get"), rule("list")]);
     assert_eq!(found.iter().map(|due| due.name.as_str()).collect::<Vec<_>>(), ["a", "b"]);
     assert!(found.iter().all(|due| json!(due.rules) == expected), "{found:?}");
@@ -175,13 +179,13 @@ fn aggregated_roles_are_the_sum_of_their_parts() {
     for role in &mut settled[..2] {
         role["rules"] = expected.clone();
     }
-    assert_eq!(due(settled.iter()), []);
+    assert_eq!(pending_aggregations(settled.iter()), []);
 }
 
-/// `cargo test --release -p kube-api --lib a_decision_is_quick -- --ignored --nocapture`
+/// Run with `cargo test --release -p kube-api --lib rbac_decision_is_fast -- --ignored --nocapture`.
 #[test]
 #[ignore = "it measures"]
-fn a_decision_is_quick() {
+fn rbac_decision_is_fast_with_many_bindings() {
     let rules =
         json!([{"verbs": ["get", "list"], "apiGroups": ["", "apps"], "resources": ["pods", "deployments"]}]);
     let subject = |n: usize| json!([{"kind": "ServiceAccount", "name": format!("s{n}"), "namespace": "n"}]);
@@ -191,14 +195,14 @@ fn a_decision_is_quick() {
             ("clusterrolebindings", binding("", &format!("b{n}"), ["ClusterRole", "r"], subject(n)))
         }),
     );
-    let rights = rights(&objects);
+    let index = build_index(&objects);
     let user =
         User::new("system:serviceaccount:n:s42", ["system:serviceaccounts", "system:serviceaccounts:n"]);
     for verb in ["get", "delete"] {
-        let question = Question::of_resource(&user, verb, ["apps", "deployments", ""], "n", "x");
+        let request = Question::of_resource(&user, verb, ["apps", "deployments", ""], "n", "x");
         let (rounds, started) = (1_000_000, tokio::time::Instant::now());
         for _ in 0..rounds {
-            std::hint::black_box(rights.judge(std::hint::black_box(&question.attributes)));
+            std::hint::black_box(index.authorize(std::hint::black_box(&request.attributes)));
         }
         let each = started.elapsed() / rounds;
         let _ = std::io::Write::write_all(&mut std::io::stderr(), format!("{verb}: {each:?}\n").as_bytes());

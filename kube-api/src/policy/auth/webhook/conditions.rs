@@ -1,4 +1,4 @@
-//! Which questions a webhook is asked at all.
+//! CEL `matchConditions` that select the requests sent to an authorization webhook.
 
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
@@ -7,12 +7,12 @@ use kube_api_cel::{Environment, Scope, Type, Value as Cel};
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-use crate::policy::auth::configuration::sort;
+use crate::policy::auth::configuration::ok_or_collect;
 use crate::policy::auth::expression::Expression;
 
-const MAX: usize = 64;
+const MAX_CONDITIONS: usize = 64;
 
-/// What the conditions speak of: the specification of the review.
+/// The CEL environment, in which `request` is the `SubjectAccessReview` spec.
 static ENVIRONMENT: LazyLock<Environment> = LazyLock::new(|| {
     let texts = || Type::list(Type::text());
     let requirement = Type::object(
@@ -39,35 +39,36 @@ static ENVIRONMENT: LazyLock<Environment> = LazyLock::new(|| {
     Environment::new().with("request", Type::object("kubernetes.SubjectAccessReviewSpec", request))
 });
 
-/// Conditions that must all hold.
+/// Compiled match conditions, all of which must be true.
 #[derive(Debug, Default)]
-pub(super) struct Conditions(Vec<Expression>);
+pub(super) struct AuthzMatchConditions(Vec<Expression>);
 
-impl Conditions {
-    pub(super) fn new(texts: &[String], path: &str, errors: &mut Vec<FieldError>) -> Self {
-        if texts.len() > MAX {
-            errors.push(FieldError::too_many(path, texts.len(), MAX));
+impl AuthzMatchConditions {
+    pub(super) fn new(expressions: &[String], path: &str, errors: &mut Vec<FieldError>) -> Self {
+        if expressions.len() > MAX_CONDITIONS {
+            errors.push(FieldError::too_many(path, expressions.len(), MAX_CONDITIONS));
             return Self::default();
         }
         let (mut seen, mut conditions) = (BTreeSet::new(), Vec::new());
-        for (at, text) in texts.iter().enumerate() {
+        for (at, text) in expressions.iter().enumerate() {
             let path = format!("{path}[{at}].expression");
             if text.trim().is_empty() {
                 errors.push(FieldError::required(path, ""));
             } else if !seen.insert(text) {
                 errors.push(FieldError::duplicate(path, text.as_str()));
             } else {
-                conditions.extend(sort(Expression::condition(&ENVIRONMENT, &path, text), errors));
+                conditions.extend(ok_or_collect(Expression::condition(&ENVIRONMENT, &path, text), errors));
             }
         }
         Self(conditions)
     }
 
-    /// Whether all hold for a review. One that does not counts more than errors.
-    pub(super) fn hold(&self, spec: &Value) -> Result<bool, String> {
+    /// Whether all conditions are true for a review spec. A false condition takes precedence over evaluation
+    /// errors.
+    pub(super) fn matches(&self, spec: &Value) -> Result<bool, String> {
         let (mut scope, mut errors) = (Scope::new(&ENVIRONMENT, vec![Cel::json(spec)]), Vec::new());
         for condition in &self.0 {
-            match condition.holds(&mut scope) {
+            match condition.evaluate_bool(&mut scope) {
                 Ok(true) => {}
                 Ok(false) => return Ok(false),
                 Err(error) => errors.push(error),
@@ -81,15 +82,15 @@ impl Conditions {
 mod tests {
     use super::*;
     use crate::policy::auth::Question;
-    use crate::policy::auth::webhook::review::spec;
+    use crate::policy::auth::webhook::review::review_spec;
     use kube_api_storage::user::User;
 
     #[test]
-    fn conditions_look_at_the_question() {
+    fn match_conditions_evaluate_subject_access_review_spec() {
         let ann = User::new("ann", ["people"]);
-        let pods = spec(&Question::of_resource(&ann, "get", ["", "pods", ""], "n", "a"));
-        let path = spec(&Question::of_path(&ann, "get", "/metrics"));
-        for (texts, of_pods, of_path) in [
+        let pods = review_spec(&Question::of_resource(&ann, "get", ["", "pods", ""], "n", "a"));
+        let path = review_spec(&Question::of_path(&ann, "get", "/metrics"));
+        for (expressions, of_pods, of_path) in [
             (&["has(request.resourceAttributes)"][..], Ok(true), Ok(false)),
             (&["request.resourceAttributes.namespace == 'n'"], Ok(true), Err(())),
             (&["request.resourceAttributes.namespace == 'n'", "request.user != 'ann'"], Ok(false), Ok(false)),
@@ -102,15 +103,15 @@ mod tests {
             (&[], Ok(true), Ok(true)),
         ] {
             let mut errors = Vec::new();
-            let texts: Vec<String> = texts.iter().map(|text| (*text).to_owned()).collect();
-            let conditions = Conditions::new(&texts, "matchConditions", &mut errors);
+            let expressions: Vec<String> = expressions.iter().map(|text| (*text).to_owned()).collect();
+            let conditions = AuthzMatchConditions::new(&expressions, "matchConditions", &mut errors);
             assert_eq!(errors, []);
-            assert_eq!(conditions.hold(&pods).map_err(drop), of_pods, "{texts:?}");
-            assert_eq!(conditions.hold(&path).map_err(drop), of_path, "{texts:?}");
+            assert_eq!(conditions.matches(&pods).map_err(drop), of_pods, "{expressions:?}");
+            assert_eq!(conditions.matches(&path).map_err(drop), of_path, "{expressions:?}");
         }
         let mut errors = Vec::new();
         let wrong = ["request.name == 'a'", "request.user", " "].map(str::to_owned);
-        Conditions::new(&wrong, "matchConditions", &mut errors);
+        AuthzMatchConditions::new(&wrong, "matchConditions", &mut errors);
         assert_eq!(errors.len(), 3);
     }
 }

@@ -1,4 +1,4 @@
-//! An `AuthorizationConfiguration`: who decides, in which order.
+//! Parses an `AuthorizationConfiguration` file into an ordered authorizer chain.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -11,38 +11,38 @@ use kube_api_schema::names::dns1123_subdomain;
 use serde::Deserialize;
 
 use super::{ReviewVersion, WebhookAuthorizer, WebhookSettings};
-use crate::policy::auth::configuration::{ConfigurationError, read};
+use crate::policy::auth::configuration::{ConfigurationError, parse_config};
 use crate::policy::auth::{AuthorizationMode, AuthorizationStep, Authorizer};
 
 const TYPES: [&str; 5] = ["AlwaysAllow", "AlwaysDeny", "Node", "RBAC", "Webhook"];
 
-/// Who decides what somebody may do, as a file says it.
+/// The authorizer chain described by an `--authorization-config` file.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct AuthorizationConfiguration {
-    /// In their order, for [`Builder::authorizers`](crate::Builder::authorizers).
+    /// The authorizers in order, for [`Builder::authorizers`](crate::Builder::authorizers).
     pub authorizers: Vec<AuthorizationStep>,
 }
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct File {
+struct ConfigFile {
     #[serde(default)]
-    authorizers: Vec<Entry>,
+    authorizers: Vec<AuthorizerEntry>,
 }
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-struct Entry {
+struct AuthorizerEntry {
     #[serde(rename = "type")]
     kind: String,
     name: String,
-    webhook: Option<Webhook>,
+    webhook: Option<WebhookEntry>,
 }
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]
-struct Webhook {
+struct WebhookEntry {
     #[serde(rename = "authorizedTTL")]
     authorized_ttl: String,
     cache_authorized_requests: Option<bool>,
@@ -53,13 +53,13 @@ struct Webhook {
     subject_access_review_version: String,
     match_condition_subject_access_review_version: String,
     failure_policy: String,
-    connection_info: Connection,
-    match_conditions: Vec<Condition>,
+    connection_info: ConnectionInfo,
+    match_conditions: Vec<MatchCondition>,
 }
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]
-struct Connection {
+struct ConnectionInfo {
     #[serde(rename = "type")]
     kind: String,
     kube_config_file: Option<PathBuf>,
@@ -67,17 +67,17 @@ struct Connection {
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-struct Condition {
+struct MatchCondition {
     expression: String,
 }
 
 impl AuthorizationConfiguration {
-    /// Reads the file of `--authorization-config`, and the kubeconfigs that it names.
+    /// Parses an `--authorization-config` file and loads the kubeconfigs that it references.
     ///
     /// # Errors
-    /// Everything that is wrong with it.
+    /// Fails if the file is invalid, listing all field errors.
     pub fn from_yaml(yaml: &str) -> Result<Self, ConfigurationError> {
-        let File { authorizers: entries } = read(yaml, "AuthorizationConfiguration")?;
+        let ConfigFile { authorizers: entries } = parse_config(yaml, "AuthorizationConfiguration")?;
         let mut errors = Vec::new();
         if entries.is_empty() {
             let detail = "at least one authorization mode must be defined";
@@ -87,7 +87,7 @@ impl AuthorizationConfiguration {
         let mut steps = Vec::new();
         for (at, entry) in entries.into_iter().enumerate() {
             let path = format!("authorizers[{at}]");
-            steps.extend(entry.step(&path, &mut errors).transpose()?);
+            steps.extend(entry.into_step(&path, &mut errors).transpose()?);
         }
         if errors.is_empty() {
             Ok(Self { authorizers: steps })
@@ -97,10 +97,10 @@ impl AuthorizationConfiguration {
     }
 }
 
-fn check_names(entries: &[Entry], errors: &mut Vec<FieldError>) {
+fn check_names(entries: &[AuthorizerEntry], errors: &mut Vec<FieldError>) {
     let (mut kinds, mut names) = (BTreeSet::new(), BTreeSet::new());
-    for (at, Entry { kind, name, .. }) in entries.iter().enumerate() {
-        let (path, place) = (format!("authorizers[{at}].type"), format!("authorizers[{at}].name"));
+    for (at, AuthorizerEntry { kind, name, .. }) in entries.iter().enumerate() {
+        let (path, name_path) = (format!("authorizers[{at}].type"), format!("authorizers[{at}].name"));
         let expected = kind.to_lowercase();
         if kind.is_empty() {
             errors.push(FieldError::required(path, ""));
@@ -109,40 +109,40 @@ fn check_names(entries: &[Entry], errors: &mut Vec<FieldError>) {
         } else if !kinds.insert(kind) && kind != "Webhook" {
             errors.push(FieldError::duplicate(path, kind.as_str()));
         } else if name.is_empty() {
-            errors.push(FieldError::required(place, ""));
+            errors.push(FieldError::required(name_path, ""));
         } else if !names.insert(name) {
-            errors.push(FieldError::duplicate(place, name.as_str()));
+            errors.push(FieldError::duplicate(name_path, name.as_str()));
         } else if kind != "Webhook" && *name != expected {
             let detail = format!("expected name {expected} for authorizer {kind}");
-            errors.push(FieldError::invalid(place, name.as_str(), detail));
-        } else if let [complaint, ..] = dns1123_subdomain(name).as_slice() {
-            let detail = format!("authorizer name is invalid: {complaint}");
-            errors.push(FieldError::invalid(place, name.as_str(), detail));
+            errors.push(FieldError::invalid(name_path, name.as_str(), detail));
+        } else if let [message, ..] = dns1123_subdomain(name).as_slice() {
+            let detail = format!("authorizer name is invalid: {message}");
+            errors.push(FieldError::invalid(name_path, name.as_str(), detail));
         }
     }
 }
 
-impl Entry {
-    /// The authorizer, if it can be made; what is wrong with its fields is among the errors.
-    fn step(
+impl AuthorizerEntry {
+    /// Builds the authorizer for this entry. Returns `None` and appends to `errors` if its fields are invalid.
+    fn into_step(
         self,
         path: &str,
         errors: &mut Vec<FieldError>,
     ) -> Option<Result<AuthorizationStep, ConfigurationError>> {
-        let place = format!("{path}.webhook");
+        let webhook_path = format!("{path}.webhook");
         if self.kind != "Webhook" {
             if self.webhook.is_some() {
                 let detail = "may only be specified when type=Webhook";
-                errors.push(FieldError::invalid(place, "non-null", detail));
+                errors.push(FieldError::invalid(webhook_path, "non-null", detail));
             }
             return self.kind.parse::<AuthorizationMode>().ok().map(|mode| Ok(mode.into()));
         }
         let Some(webhook) = self.webhook else {
-            errors.push(FieldError::required(place, "required when type=Webhook"));
+            errors.push(FieldError::required(webhook_path, "required when type=Webhook"));
             return None;
         };
         let before = errors.len();
-        let (kubeconfig, settings) = webhook.settings(self.name, path, errors);
+        let (kubeconfig, settings) = webhook.into_settings(self.name, path, errors);
         if errors.len() > before {
             return None;
         }
@@ -151,45 +151,47 @@ impl Entry {
     }
 }
 
-impl Webhook {
-    fn settings(
+impl WebhookEntry {
+    fn into_settings(
         self,
         name: String,
         path: &str,
         errors: &mut Vec<FieldError>,
     ) -> (Option<PathBuf>, WebhookSettings) {
-        let usual = WebhookSettings::default();
-        let mut time = |field: &str, text: &str, usual: Duration, most: Duration| {
-            let found = if text.is_empty() { Some(usual) } else { duration(text) };
-            let is_good = found.is_some_and(|found| !found.is_zero() && found <= most);
-            if !is_good {
-                let detail = if most == Duration::MAX { "must be > 0s" } else { "must be > 0s and <= 30s" };
+        let default = WebhookSettings::default();
+        let mut time = |field: &str, text: &str, default: Duration, max: Duration| {
+            let found = if text.is_empty() { Some(default) } else { parse_duration(text) };
+            let is_valid = found.is_some_and(|found| !found.is_zero() && found <= max);
+            if !is_valid {
+                let detail = if max == Duration::MAX { "must be > 0s" } else { "must be > 0s and <= 30s" };
                 errors.push(FieldError::invalid(format!("{path}.{field}"), text, detail));
             }
             found.unwrap_or_default()
         };
         let timeout = time("timeout", &self.timeout, Duration::ZERO, Duration::from_secs(30));
-        let yes = time("authorizedTTL", &self.authorized_ttl, usual.authorized_time, Duration::MAX);
-        let no = time("unauthorizedTTL", &self.unauthorized_ttl, usual.unauthorized_time, Duration::MAX);
-        let kept = |is_kept: Option<bool>, time| if is_kept == Some(false) { Duration::ZERO } else { time };
+        let allow_ttl = time("authorizedTTL", &self.authorized_ttl, default.authorized_time, Duration::MAX);
+        let deny_ttl =
+            time("unauthorizedTTL", &self.unauthorized_ttl, default.unauthorized_time, Duration::MAX);
+        let effective_ttl =
+            |is_cached: Option<bool>, time| if is_cached == Some(false) { Duration::ZERO } else { time };
         let conditions: Vec<String> = self.match_conditions.into_iter().map(|c| c.expression).collect();
-        super::conditions::Conditions::new(&conditions, &format!("{path}.matchConditions"), errors);
-        let chosen = |field: &str, given: &str, known: &[&str], errors: &mut Vec<FieldError>| {
+        super::conditions::AuthzMatchConditions::new(&conditions, &format!("{path}.matchConditions"), errors);
+        let check_enum = |field: &str, given: &str, supported: &[&str], errors: &mut Vec<FieldError>| {
             let path = format!("{path}.{field}");
             if given.is_empty() {
                 errors.push(FieldError::required(path, ""));
-            } else if !known.contains(&given) {
-                errors.push(FieldError::not_supported(path, given, known));
+            } else if !supported.contains(&given) {
+                errors.push(FieldError::not_supported(path, given, supported));
             }
         };
         let version = self.subject_access_review_version;
-        chosen("subjectAccessReviewVersion", &version, &["v1", "v1beta1"], errors);
-        let of_conditions = self.match_condition_subject_access_review_version;
-        if !(conditions.is_empty() && of_conditions.is_empty()) {
-            chosen("matchConditionSubjectAccessReviewVersion", &of_conditions, &["v1"], errors);
+        check_enum("subjectAccessReviewVersion", &version, &["v1", "v1beta1"], errors);
+        let conditions_version = self.match_condition_subject_access_review_version;
+        if !(conditions.is_empty() && conditions_version.is_empty()) {
+            check_enum("matchConditionSubjectAccessReviewVersion", &conditions_version, &["v1"], errors);
         }
-        chosen("failurePolicy", &self.failure_policy, &["NoOpinion", "Deny"], errors);
-        chosen("connectionInfo.type", &self.connection_info.kind, &["KubeConfigFile"], errors);
+        check_enum("failurePolicy", &self.failure_policy, &["NoOpinion", "Deny"], errors);
+        check_enum("connectionInfo.type", &self.connection_info.kind, &["KubeConfigFile"], errors);
         let kubeconfig = self.connection_info.kube_config_file;
         if !kubeconfig.as_ref().is_some_and(|path| path.is_absolute()) {
             let detail = "must be an absolute path";
@@ -199,8 +201,8 @@ impl Webhook {
             name,
             version: version.parse().unwrap_or(ReviewVersion::V1),
             timeout,
-            authorized_time: kept(self.cache_authorized_requests, yes),
-            unauthorized_time: kept(self.cache_unauthorized_requests, no),
+            authorized_time: effective_ttl(self.cache_authorized_requests, allow_ttl),
+            unauthorized_time: effective_ttl(self.cache_unauthorized_requests, deny_ttl),
             denies_on_failure: self.failure_policy == "Deny",
             match_conditions: conditions,
         };
@@ -208,8 +210,8 @@ impl Webhook {
     }
 }
 
-/// A time as Go writes it: `1m30s`.
-fn duration(text: &str) -> Option<Duration> {
+/// Parses a Go duration such as `1m30s`.
+fn parse_duration(text: &str) -> Option<Duration> {
     text.parse::<SignedDuration>().ok()?.try_into().ok()
 }
 
@@ -240,13 +242,13 @@ mod tests {
     }
 
     #[test]
-    fn modes_are_named_after_themselves() {
+    fn authorization_config_parses_builtin_modes() {
         let steps = read_file(json!([{"type": "Node", "name": "node"}, {"type": "RBAC", "name": "rbac"}]));
         assert_eq!(steps.unwrap(), ["Mode(Node)", "Mode(Rbac)"]);
     }
 
     #[test]
-    fn mistakes_are_named() {
+    fn authorization_config_reports_invalid_fields() {
         let twice = json!([{"type": "RBAC", "name": "rbac"}, {"type": "RBAC", "name": "other"}]);
         let conditions = json!([{"expression": "request.user == 1"}]);
         for (authorizers, reason) in [

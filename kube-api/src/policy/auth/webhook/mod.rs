@@ -1,34 +1,34 @@
-//! Servers that are asked whose a token is, or what somebody may do.
+//! Token authentication webhooks and authorization webhooks.
 //!
-//! Both are described by a kubeconfig and get a review, which they send back answered ([`ask`]). What they said is good for a while
-//! ([`answers`]).
+//! Both are configured by a kubeconfig, receive a review and return it with a status ([`send`]). Responses
+//! are cached with a TTL ([`cache`]).
 
-mod answers;
-mod ask;
+mod authorizer;
+mod cache;
 mod conditions;
 mod file;
 mod review;
-mod rights;
+mod send;
 mod tokens;
 
 use std::str::FromStr;
 
+pub use authorizer::{WebhookAuthorizer, WebhookSettings};
 pub use file::AuthorizationConfiguration;
-pub use rights::{WebhookAuthorizer, WebhookSettings};
 pub use tokens::TokenWebhook;
 
-/// The version of the reviews that a server understands.
+/// The API version of the reviews sent to a webhook.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ReviewVersion {
     /// `v1`.
     #[default]
     V1,
-    /// `v1beta1`, which upstream's flags choose unless they say otherwise.
+    /// `v1beta1`, the default of upstream's command-line flags.
     V1beta1,
 }
 
-/// Another word than the version of a review.
+/// The error for a review version other than `v1` or `v1beta1`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("unsupported version {0:?}: expected v1 or v1beta1")]
 pub struct UnknownVersion(String);

@@ -1,13 +1,13 @@
-//! A question about rights as others read it: `SubjectAccessReview`.
+//! Encodes an authorization request as a `SubjectAccessReview`.
 
 use serde_json::{Map, Value, json};
 
 use super::ReviewVersion;
 use crate::policy::auth::{Attributes, Question};
 
-/// What a `SubjectAccessReview` asks. Empty fields are there too, since conditions may look at them.
-pub(super) fn spec(question: &Question) -> Value {
-    let Attributes { user, info } = &question.attributes;
+/// Builds the `SubjectAccessReview` spec. Empty fields are included, because match conditions may read them.
+pub(super) fn review_spec(request: &Question) -> Value {
+    let Attributes { user, info } = &request.attributes;
     let mut spec = json!({"user": user.name, "uid": user.uid, "groups": user.groups, "extra": user.extra});
     if !info.is_resource {
         spec["nonResourceAttributes"] = json!({"path": info.path, "verb": info.verb.as_str()});
@@ -17,7 +17,7 @@ pub(super) fn spec(question: &Question) -> Value {
         "namespace": info.namespace, "verb": info.verb.as_str(), "group": info.group, "version": info.version,
         "resource": info.resource, "subresource": info.subresource, "name": info.name,
     });
-    let requirements = question.fields.requirements.iter().map(|requirement| {
+    let requirements = request.fields.requirements.iter().map(|requirement| {
         let operator = if requirement.equal { "In" } else { "NotIn" };
         json!({"key": requirement.field, "operator": operator, "values": [requirement.value]})
     });
@@ -29,11 +29,11 @@ pub(super) fn spec(question: &Question) -> Value {
     spec
 }
 
-/// The review that is sent, without what is empty.
-pub(super) fn review(spec: &Value, version: ReviewVersion) -> Value {
-    let mut spec = full(spec);
+/// Builds the `SubjectAccessReview` to send, omitting empty fields.
+pub(super) fn build_review(spec: &Value, version: ReviewVersion) -> Value {
+    let mut spec = without_empty_fields(spec);
     if let (ReviewVersion::V1beta1, Some(fields)) = (version, spec.as_object_mut()) {
-        // The one field that was called otherwise.
+        // `v1beta1` calls this field `group`. It is the only difference.
         let groups = fields.remove("groups");
         fields.extend(groups.map(|groups| ("group".to_owned(), groups)));
     }
@@ -41,7 +41,7 @@ pub(super) fn review(spec: &Value, version: ReviewVersion) -> Value {
     json!({"apiVersion": version, "kind": "SubjectAccessReview", "metadata": {}, "spec": spec, "status": {"allowed": false}})
 }
 
-fn full(value: &Value) -> Value {
+fn without_empty_fields(value: &Value) -> Value {
     let Value::Object(fields) = value else { return value.clone() };
     let is_empty = |value: &Value| match value {
         Value::String(text) => text.is_empty(),
@@ -50,7 +50,9 @@ fn full(value: &Value) -> Value {
         _ => false,
     };
     let fields = fields.iter().filter(|(_, value)| !is_empty(value));
-    Value::Object(fields.map(|(name, value)| (name.clone(), full(value))).collect::<Map<_, _>>())
+    Value::Object(
+        fields.map(|(name, value)| (name.clone(), without_empty_fields(value))).collect::<Map<_, _>>(),
+    )
 }
 
 #[cfg(test)]
@@ -60,20 +62,21 @@ mod tests {
     use kube_api_storage::user::User;
 
     #[test]
-    fn a_question_becomes_a_review() {
+    fn authorization_request_encodes_as_subject_access_review() {
         let ann = User { uid: "1".to_owned(), ..User::new("ann", ["g"]) };
-        let mut question = Question::of_resource(&ann, "list", ["", "pods", ""], "n", "");
-        question.fields = FieldSelector::parse("spec.nodeName=a").unwrap();
-        let asked = spec(&question);
-        assert_eq!(asked["resourceAttributes"]["name"], "");
+        let mut request = Question::of_resource(&ann, "list", ["", "pods", ""], "n", "");
+        request.fields = FieldSelector::parse("spec.nodeName=a").unwrap();
+        let pods_spec = review_spec(&request);
+        assert_eq!(pods_spec["resourceAttributes"]["name"], "");
         let selector = json!({"requirements": [{"key": "spec.nodeName", "operator": "In", "values": ["a"]}]});
         let attributes =
             json!({"namespace": "n", "verb": "list", "resource": "pods", "fieldSelector": selector});
         let expected = json!({
             "user": "ann", "uid": "1", "groups": ["g", "system:authenticated"], "resourceAttributes": attributes,
         });
-        assert_eq!(review(&asked, ReviewVersion::V1)["spec"], expected);
-        let old = review(&spec(&Question::of_path(&ann, "get", "/healthz")), ReviewVersion::V1beta1);
+        assert_eq!(build_review(&pods_spec, ReviewVersion::V1)["spec"], expected);
+        let old =
+            build_review(&review_spec(&Question::of_path(&ann, "get", "/healthz")), ReviewVersion::V1beta1);
         assert_eq!(old["apiVersion"], "authorization.k8s.io/v1beta1");
         assert_eq!(old["spec"]["group"], json!(["g", "system:authenticated"]));
         assert_eq!(old["spec"]["nonResourceAttributes"], json!({"path": "/healthz", "verb": "get"}));

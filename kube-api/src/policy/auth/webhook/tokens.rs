@@ -1,4 +1,4 @@
-//! Whose a token is, from somebody else.
+//! The webhook token authenticator.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -11,36 +11,35 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::ReviewVersion;
-use super::answers::Answers;
-use super::ask::ask;
-use crate::net::outbound::{Client, Target};
+use super::cache::WebhookResponseCache;
+use super::send::send_review;
+use crate::net::outbound::{OutboundClient, OutboundTarget};
 use crate::policy::auth::configuration::ConfigurationError;
 use crate::policy::auth::{TokenAuthenticator, TokenOwner};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A server that is sent a `TokenReview` for every token that nobody before it knows.
+/// Authenticates tokens that no earlier authenticator recognizes by sending a `TokenReview` to a webhook.
 #[derive(Debug)]
 pub struct TokenWebhook {
-    client: Client,
+    client: OutboundClient,
     version: ReviewVersion,
-    answers: Answers<Option<TokenOwner>>,
-    time: Duration,
+    cache: WebhookResponseCache<Option<TokenOwner>>,
+    cache_ttl: Duration,
 }
 
-/// The status of such a review.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-struct Status {
+struct TokenReviewStatus {
     authenticated: bool,
-    user: Info,
+    user: ReviewedUserInfo,
     audiences: Option<Vec<String>>,
     error: String,
 }
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-struct Info {
+struct ReviewedUserInfo {
     username: String,
     uid: String,
     groups: Option<Vec<String>>,
@@ -48,27 +47,32 @@ struct Info {
 }
 
 impl TokenWebhook {
-    /// The server that a kubeconfig describes. Its answers are good for `time`.
+    /// Creates an authenticator for the webhook that a kubeconfig describes. Responses are cached for `cache_ttl`.
     ///
     /// # Errors
-    /// [`ConfigurationError::Connection`] if the file describes no server that can be called.
+    /// Returns [`ConfigurationError::Connection`] if the kubeconfig describes no usable server.
     pub fn new(
         kubeconfig: &Path,
         version: ReviewVersion,
-        time: Duration,
+        cache_ttl: Duration,
     ) -> Result<Self, ConfigurationError> {
-        let target = Target::of_kubeconfig(kubeconfig).map_err(ConfigurationError::Connection)?;
-        Ok(Self { client: Client::new(target), version, answers: Answers::default(), time })
+        let target = OutboundTarget::from_kubeconfig(kubeconfig).map_err(ConfigurationError::Connection)?;
+        Ok(Self {
+            client: OutboundClient::new(target),
+            version,
+            cache: WebhookResponseCache::default(),
+            cache_ttl,
+        })
     }
 }
 
-impl Status {
-    /// A token that the server does not know is nobody's, and one that it refuses is so for a reason.
-    fn owner(self) -> Result<Option<TokenOwner>, TokenError> {
+impl TokenReviewStatus {
+    /// Returns the token's owner, `None` for an unknown token, or the webhook's error for a rejected token.
+    fn into_owner(self) -> Result<Option<TokenOwner>, TokenError> {
         if !self.authenticated {
             return if self.error.is_empty() { Ok(None) } else { Err(TokenError::Claims(self.error)) };
         }
-        let Info { username: name, uid, groups, extra } = self.user;
+        let ReviewedUserInfo { username: name, uid, groups, extra } = self.user;
         let (groups, extra) = (groups.unwrap_or_default(), extra.unwrap_or_default());
         let audiences = self.audiences.filter(|audiences| !audiences.is_empty());
         Ok(Some(TokenOwner { user: User { name, uid, groups, extra }, audiences }))
@@ -85,20 +89,21 @@ impl TokenAuthenticator for TokenWebhook {
         let version = format!("authentication.k8s.io/{}", self.version.name());
         let spec = json!({"token": token, "audiences": audiences});
         let review = json!({"apiVersion": version, "kind": "TokenReview", "metadata": {}, "spec": spec});
-        let question = review.to_string();
-        if let Some(known) = self.answers.get(question.as_bytes()) {
-            return Ok(known);
+        let cache_key = review.to_string();
+        if let Some(cached) = self.cache.get(cache_key.as_bytes()) {
+            return Ok(cached);
         }
-        let status = ask(&self.client, &review, TIMEOUT).await.map_err(TokenError::Unavailable)?;
+        let status = send_review(&self.client, &review, TIMEOUT).await.map_err(TokenError::Unavailable)?;
         let size = status.to_string().len();
-        let status: Option<Status> = kube_api_compat::json::from_value(status).map_err(|_| unread())?;
-        let owner = status.unwrap_or_default().owner()?;
-        self.answers.put(question.as_bytes(), owner.clone(), size, self.time);
+        let status: Option<TokenReviewStatus> =
+            kube_api_compat::json::from_value(status).map_err(|_| malformed_response())?;
+        let owner = status.unwrap_or_default().into_owner()?;
+        self.cache.put(cache_key.as_bytes(), owner.clone(), size, self.cache_ttl);
         Ok(owner)
     }
 }
 
-fn unread() -> TokenError {
+fn malformed_response() -> TokenError {
     TokenError::Unavailable("the response is not a review".to_owned())
 }
 
@@ -107,8 +112,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_names_the_owner() {
-        let read = |status: serde_json::Value| serde_json::from_value::<Status>(status).unwrap().owner();
+    fn token_review_status_yields_user_and_audiences() {
+        let read = |status: serde_json::Value| {
+            serde_json::from_value::<TokenReviewStatus>(status).unwrap().into_owner()
+        };
         let user = json!({"username": "ann", "uid": "1", "groups": ["g"], "extra": {"k": ["v"]}});
         let owner = read(json!({"authenticated": true, "user": user, "audiences": ["a"]})).unwrap().unwrap();
         assert_eq!((owner.user.name.as_str(), owner.audiences), ("ann", Some(vec!["a".to_owned()])));

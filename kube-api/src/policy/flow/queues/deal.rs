@@ -1,26 +1,26 @@
-//! Shuffle sharding: who uses which queues.
+//! Shuffle sharding: assigns queues to flows.
 
-/// More than so many cards would take more bits than a hash has.
-pub(super) const MOST: usize = 20;
+/// The maximum hand size. A larger hand would need more bits than the hash has.
+pub(super) const MAX_HAND_SIZE: usize = 20;
 
-/// So many different queues, chosen by a hash, in ascending order; the number says how many of the array count. Two flows have few queues
-/// in common, so that one which fills all of its own leaves room for the other.
-pub(super) fn deal(mut hash: u64, queues: usize, hand: usize) -> ([usize; MOST], usize) {
-    let count = hand.min(queues).min(MOST);
-    let mut dealt = [usize::MAX; MOST];
+/// Deals a hand of distinct queue indices from a hash, in ascending order, and returns it with its length.
+/// Two flows share few queues, so a flow that fills its own queues leaves room for the other.
+pub(super) fn deal(mut hash: u64, queues: usize, hand: usize) -> ([usize; MAX_HAND_SIZE], usize) {
+    let count = hand.min(queues).min(MAX_HAND_SIZE);
+    let mut dealt = [usize::MAX; MAX_HAND_SIZE];
     for at in 0..count {
-        let left = (queues - at) as u64;
-        let mut card = usize::try_from(hash % left).unwrap_or_default();
-        hash /= left;
-        // The card is one of those that are left: those dealt before it in the deck are passed over.
-        let mut place = 0;
-        while let Some(before) = dealt.get(place).filter(|before| **before <= card) {
+        let remaining = (queues - at) as u64;
+        let mut card = usize::try_from(hash % remaining).unwrap_or_default();
+        hash /= remaining;
+        // `card` indexes the remaining cards, so skip over those already dealt.
+        let mut position = 0;
+        while let Some(before) = dealt.get(position).filter(|before| **before <= card) {
             debug_assert!(*before < queues);
             card += 1;
-            place += 1;
+            position += 1;
         }
-        dealt.copy_within(place..at, place + 1);
-        if let Some(slot) = dealt.get_mut(place) {
+        dealt.copy_within(position..at, position + 1);
+        if let Some(slot) = dealt.get_mut(position) {
             *slot = card;
         }
     }
@@ -34,7 +34,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_hand_is_dealt_equally_often() {
+    fn shuffle_sharding_deals_every_possible_hand() {
         let mut hands = BTreeSet::new();
         for hash in 0..6 * 5 * 4 {
             let (hand, count) = deal(hash, 6, 3);

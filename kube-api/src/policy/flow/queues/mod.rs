@@ -1,7 +1,8 @@
-//! Fair queuing for one level of priority: a pure value that is told what happens and when.
+//! Fair queuing for one priority level, as a pure state machine driven by timestamped events.
 //!
-//! Every queue has a clock of its own that runs by the work it was given, and the queue whose next request would be done first is served.
-//! A queue that had nothing to do begins at the present time, so that silence saves up nothing.
+//! Each queue has a virtual clock that advances with the work it dispatches, and the queue with the earliest
+//! virtual finish time goes next. An idle queue restarts at the current virtual time, so it accumulates no
+//! credit.
 
 mod deal;
 
@@ -9,52 +10,52 @@ use std::collections::VecDeque;
 
 use tokio::time::Instant;
 
-use super::demand::Demand;
+use super::demand::DemandIntegrator;
 use deal::deal;
 
-/// How long a request is thought to take, in seconds, until it is known.
-const GUESS: f64 = 0.003;
+/// The estimated service time of a request, in seconds, used until the actual time is known.
+const ESTIMATED_SERVICE_SECS: f64 = 0.003;
 
-/// How many requests a level serves, and how the others wait.
+/// The concurrency limit and queuing configuration of a priority level.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Limits {
-    /// Places; `None` for any number.
+pub(super) struct QueueSetLimits {
+    /// The number of seats. `None` means unlimited.
     pub(super) seats: Option<u32>,
-    /// Queues; 0: nobody waits.
+    /// The number of queues. 0 disables queuing.
     pub(super) queues: usize,
-    /// How many of them somebody may use.
-    pub(super) hand: usize,
-    /// Requests in one of them.
-    pub(super) length: usize,
+    /// The number of queues that one flow may use.
+    pub(super) hand_size: usize,
+    /// The maximum number of requests per queue.
+    pub(super) queue_length_limit: usize,
 }
 
-/// See the module. `T` is what wakes somebody who waits.
+/// The fair queues of one priority level. `T` is the handle that wakes a queued request.
 #[derive(Debug)]
-pub(super) struct Queues<T> {
-    limits: Limits,
+pub(super) struct QueueSet<T> {
+    limits: QueueSetLimits,
     queues: Vec<Queue<T>>,
-    /// Requests that are served, and the places that they have.
+    /// The number of executing requests, and the seats that they occupy.
     pub(super) running: u32,
     pub(super) seats: u32,
-    /// Those that wait, and the places that they want.
+    /// The number of queued requests, and the seats that they need.
     pub(super) waiting: u32,
-    wanted: u32,
-    /// Queues that have something to do.
-    active: u32,
-    /// What every active queue was given since the start, in places times seconds.
-    progress: f64,
+    waiting_seats: u32,
+    /// The number of queues with queued or executing requests.
+    active_queues: u32,
+    /// The virtual time: the work offered to each active queue since the start, in seat-seconds.
+    virtual_time: f64,
     now: Instant,
     last_served: usize,
     arrivals: u64,
-    pub(super) demand: Demand,
+    pub(super) demand: DemandIntegrator,
 }
 
 #[derive(Debug)]
 struct Queue<T> {
     waiting: VecDeque<Waiter<T>>,
     running: u32,
-    /// When its next request begins, by its own clock.
-    next: f64,
+    /// The virtual start time of the queue's next request.
+    virtual_start: f64,
 }
 
 #[derive(Debug)]
@@ -65,21 +66,21 @@ struct Waiter<T> {
     wake: T,
 }
 
-/// A request that is served.
+/// The record of an executing request, needed to release its seats.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(super) struct Ticket {
+pub(super) struct ExecutionTicket {
     queue: Option<usize>,
     pub(super) seats: u32,
-    since: Instant,
+    started_at: Instant,
 }
 
-/// What is to become of a request.
+/// The decision for an arriving request.
 #[derive(Debug, PartialEq)]
-pub(super) enum Verdict {
-    Serve(Ticket),
-    /// It has to wait in this queue.
+pub(super) enum QueueDecision {
+    Serve(ExecutionTicket),
+    /// The request must wait in the queue with this index.
     Wait(usize),
-    /// There is no room; why, as metrics say it.
+    /// The request is rejected, with the `reason` label for the metrics.
     Refuse(&'static str),
 }
 
@@ -88,64 +89,65 @@ impl<T> Queue<T> {
         self.running > 0 || !self.waiting.is_empty()
     }
 
-    /// Nobody is served before they came, also by the queue's own clock.
-    fn bound(&mut self) {
+    /// Ensures that the virtual start time is not before the first request's arrival.
+    fn clamp_virtual_start(&mut self) {
         if let Some(first) = self.waiting.front() {
-            self.next = self.next.max(first.arrival);
+            self.virtual_start = self.virtual_start.max(first.arrival);
         }
     }
 }
 
-impl<T> Queues<T> {
-    pub(super) fn new(limits: Limits, now: Instant) -> Self {
+impl<T> QueueSet<T> {
+    pub(super) fn new(limits: QueueSetLimits, now: Instant) -> Self {
         let mut queues = Self {
             limits,
             queues: Vec::new(),
             running: 0,
             seats: 0,
             waiting: 0,
-            wanted: 0,
-            active: 0,
-            progress: 0.0,
+            waiting_seats: 0,
+            active_queues: 0,
+            virtual_time: 0.0,
             now,
             last_served: 0,
             arrivals: 0,
-            demand: Demand::new(now),
+            demand: DemandIntegrator::new(now),
         };
         queues.grow();
         queues
     }
 
     fn grow(&mut self) {
-        let queue = || Queue { waiting: VecDeque::new(), running: 0, next: 0.0 };
+        let queue = || Queue { waiting: VecDeque::new(), running: 0, virtual_start: 0.0 };
         if self.queues.len() < self.limits.queues {
             self.queues.resize_with(self.limits.queues, queue);
         }
     }
 
-    pub(super) fn limits(&self) -> Limits {
+    pub(super) fn limits(&self) -> QueueSetLimits {
         self.limits
     }
 
-    /// Changes the limits; what waits in a queue that there is no more is served as before. [`Queues::next`] may have something now.
-    pub(super) fn limit(&mut self, limits: Limits, now: Instant) {
+    /// Changes the limits. Requests in removed queues are still served. Call [`QueueSet::dispatch_next`]
+    /// afterwards.
+    pub(super) fn set_limits(&mut self, limits: QueueSetLimits, now: Instant) {
         self.advance(now);
         self.limits = limits;
         self.grow();
     }
 
-    /// Takes over what time has brought.
+    /// Advances the virtual time to `now`.
     fn advance(&mut self, now: Instant) {
-        let passed = now.saturating_duration_since(self.now).as_secs_f64();
+        let elapsed = now.saturating_duration_since(self.now).as_secs_f64();
         self.now = self.now.max(now);
-        if self.active > 0 {
-            let asked = self.seats + self.wanted;
-            let given = self.limits.seats.map_or(asked, |limit| limit.min(asked));
-            self.progress += passed * f64::from(given) / f64::from(self.active);
+        if self.active_queues > 0 {
+            let demand = self.seats + self.waiting_seats;
+            let allocated = self.limits.seats.map_or(demand, |limit| limit.min(demand));
+            self.virtual_time += elapsed * f64::from(allocated) / f64::from(self.active_queues);
         }
     }
 
-    /// Whether somebody may have so many places now. Who wants more than there are has to be alone.
+    /// Whether this many seats are free. A request wider than the limit may only run alone.
     fn fits(&self, seats: u32) -> bool {
         match self.limits.seats {
             None => true,
@@ -154,29 +156,31 @@ impl<T> Queues<T> {
         }
     }
 
-    /// Decides about a request that wants so many places. `flow` is a hash of whose it is.
-    pub(super) fn arrive(&mut self, seats: u32, flow: u64, now: Instant) -> Verdict {
+    /// Admits, queues or rejects a request that needs `seats` seats. `flow` is its flow hash.
+    pub(super) fn arrive(&mut self, seats: u32, flow: u64, now: Instant) -> QueueDecision {
         self.advance(now);
         if self.limits.seats.is_none() || self.limits.queues == 0 {
             return match self.fits(seats) {
-                true => Verdict::Serve(self.serve(None, seats)),
-                false => Verdict::Refuse("concurrency-limit"),
+                true => QueueDecision::Serve(self.serve(None, seats)),
+                false => QueueDecision::Refuse("concurrency-limit"),
             };
         }
-        let queue = self.choose(flow);
+        let queue = self.choose_queue(flow);
         if self.waiting == 0 && self.fits(seats) {
-            return Verdict::Serve(self.serve(Some(queue), seats));
+            return QueueDecision::Serve(self.serve(Some(queue), seats));
         }
         let length = self.queues.get(queue).map_or(0, |queue| queue.waiting.len());
-        if length >= self.limits.length && self.limits.seats.is_some_and(|limit| self.seats >= limit) {
-            return Verdict::Refuse("queue-full");
+        if length >= self.limits.queue_length_limit
+            && self.limits.seats.is_some_and(|limit| self.seats >= limit)
+        {
+            return QueueDecision::Refuse("queue-full");
         }
-        Verdict::Wait(queue)
+        QueueDecision::Wait(queue)
     }
 
-    /// Of the queues that somebody may use, the one where least waits; they take turns when that is the same.
-    fn choose(&mut self, flow: u64) -> usize {
-        let (hand, count) = deal(flow, self.limits.queues, self.limits.hand);
+    /// Picks the queue with the least queued work from the flow's hand, breaking ties round-robin.
+    fn choose_queue(&mut self, flow: u64) -> usize {
+        let (hand, count) = deal(flow, self.limits.queues, self.limits.hand_size);
         let count = count.max(1);
         let turn = usize::try_from(self.arrivals % count as u64).unwrap_or_default();
         self.arrivals = self.arrivals.wrapping_add(1);
@@ -188,68 +192,68 @@ impl<T> Queues<T> {
         dealt.min_by_key(work).unwrap_or_default()
     }
 
-    fn serve(&mut self, at: Option<usize>, seats: u32) -> Ticket {
+    fn serve(&mut self, at: Option<usize>, seats: u32) -> ExecutionTicket {
         (self.running, self.seats) = (self.running + 1, self.seats + seats);
         if let Some(queue) = at.and_then(|at| self.queues.get_mut(at)) {
             if !queue.is_active() {
-                queue.next = self.progress;
-                self.active += 1;
+                queue.virtual_start = self.virtual_time;
+                self.active_queues += 1;
             }
             queue.running += 1;
-            queue.next += f64::from(seats) * GUESS;
+            queue.virtual_start += f64::from(seats) * ESTIMATED_SERVICE_SECS;
         }
-        self.demand.set(self.seats + self.wanted, self.now);
-        Ticket { queue: at, seats, since: self.now }
+        self.demand.set(self.seats + self.waiting_seats, self.now);
+        ExecutionTicket { queue: at, seats, started_at: self.now }
     }
 
-    /// Lets somebody wait where [`Queues::arrive`] has said, and says how to take them out again.
-    pub(super) fn wait(&mut self, at: usize, seats: u32, wake: T) -> u64 {
+    /// Adds a request to the queue that [`QueueSet::arrive`] chose, and returns an ID for cancelling it.
+    pub(super) fn enqueue(&mut self, at: usize, seats: u32, wake: T) -> u64 {
         let id = self.arrivals;
         let Some(queue) = self.queues.get_mut(at) else { return id };
         if !queue.is_active() {
-            queue.next = self.progress;
-            self.active += 1;
+            queue.virtual_start = self.virtual_time;
+            self.active_queues += 1;
         }
-        queue.waiting.push_back(Waiter { id, seats, arrival: self.progress, wake });
-        queue.bound();
-        (self.waiting, self.wanted) = (self.waiting + 1, self.wanted + seats);
-        self.demand.set(self.seats + self.wanted, self.now);
+        queue.waiting.push_back(Waiter { id, seats, arrival: self.virtual_time, wake });
+        queue.clamp_virtual_start();
+        (self.waiting, self.waiting_seats) = (self.waiting + 1, self.waiting_seats + seats);
+        self.demand.set(self.seats + self.waiting_seats, self.now);
         id
     }
 
-    /// Takes out somebody who does not want to wait any longer, if they were still waiting.
-    pub(super) fn leave(&mut self, at: usize, id: u64, now: Instant) -> Option<T> {
+    /// Removes a cancelled request, if it is still queued.
+    pub(super) fn cancel(&mut self, at: usize, id: u64, now: Instant) -> Option<T> {
         self.advance(now);
         let queue = self.queues.get_mut(at)?;
-        let place = queue.waiting.iter().position(|waiter| waiter.id == id)?;
-        let waiter = queue.waiting.remove(place)?;
-        queue.bound();
-        self.active -= u32::from(!queue.is_active());
-        self.left(waiter.seats);
+        let position = queue.waiting.iter().position(|waiter| waiter.id == id)?;
+        let waiter = queue.waiting.remove(position)?;
+        queue.clamp_virtual_start();
+        self.active_queues -= u32::from(!queue.is_active());
+        self.record_dequeue(waiter.seats);
         Some(waiter.wake)
     }
 
-    fn left(&mut self, seats: u32) {
-        (self.waiting, self.wanted) = (self.waiting - 1, self.wanted - seats);
-        self.demand.set(self.seats + self.wanted, self.now);
+    fn record_dequeue(&mut self, seats: u32) {
+        (self.waiting, self.waiting_seats) = (self.waiting - 1, self.waiting_seats - seats);
+        self.demand.set(self.seats + self.waiting_seats, self.now);
     }
 
-    /// A request was served. [`Queues::next`] may have something now.
-    pub(super) fn finish(&mut self, ticket: Ticket, now: Instant) {
+    /// Releases the seats of a finished request. Call [`QueueSet::dispatch_next`] afterwards.
+    pub(super) fn finish(&mut self, ticket: ExecutionTicket, now: Instant) {
         self.advance(now);
         (self.running, self.seats) = (self.running - 1, self.seats - ticket.seats);
         if let Some(queue) = ticket.queue.and_then(|at| self.queues.get_mut(at)) {
             queue.running -= 1;
-            let took = now.saturating_duration_since(ticket.since).as_secs_f64();
-            queue.next += f64::from(ticket.seats) * (took - GUESS);
-            queue.bound();
-            self.active -= u32::from(!queue.is_active());
+            let took = now.saturating_duration_since(ticket.started_at).as_secs_f64();
+            queue.virtual_start += f64::from(ticket.seats) * (took - ESTIMATED_SERVICE_SECS);
+            queue.clamp_virtual_start();
+            self.active_queues -= u32::from(!queue.is_active());
         }
-        self.demand.set(self.seats + self.wanted, self.now);
+        self.demand.set(self.seats + self.waiting_seats, self.now);
     }
 
-    /// Whoever is served next, if there is room for them now.
-    pub(super) fn next(&mut self) -> Option<(T, Ticket)> {
+    /// Dispatches the next queued request, if enough seats are free.
+    pub(super) fn dispatch_next(&mut self) -> Option<(T, ExecutionTicket)> {
         if self.waiting == 0 || self.limits.seats.is_some_and(|limit| self.seats >= limit) {
             return None;
         }
@@ -257,9 +261,10 @@ impl<T> Queues<T> {
         let mut best: Option<(f64, usize)> = None;
         for at in (1..=count).map(|step| (self.last_served + step) % count) {
             let Some(first) = self.queues.get(at).and_then(|queue| queue.waiting.front()) else { continue };
-            let done = self.queues.get(at).map_or(0.0, |queue| queue.next) + f64::from(first.seats) * GUESS;
-            if best.is_none_or(|(earliest, _)| done < earliest) {
-                best = Some((done, at));
+            let virtual_finish = self.queues.get(at).map_or(0.0, |queue| queue.virtual_start)
+                + f64::from(first.seats) * ESTIMATED_SERVICE_SECS;
+            if best.is_none_or(|(earliest, _)| virtual_finish < earliest) {
+                best = Some((virtual_finish, at));
             }
         }
         let (_, at) = best?;
@@ -268,15 +273,15 @@ impl<T> Queues<T> {
             return None;
         }
         let waiter = self.queues.get_mut(at)?.waiting.pop_front()?;
-        self.left(waiter.seats);
+        self.record_dequeue(waiter.seats);
         self.last_served = at;
-        // The queue was active until a moment ago, and goes on by its own clock.
+        // The queue was already active, so it keeps its virtual time.
         let queue = self.queues.get_mut(at)?;
         queue.running += 1;
-        queue.next += f64::from(seats) * GUESS;
-        queue.bound();
+        queue.virtual_start += f64::from(seats) * ESTIMATED_SERVICE_SECS;
+        queue.clamp_virtual_start();
         (self.running, self.seats) = (self.running + 1, self.seats + seats);
-        self.demand.set(self.seats + self.wanted, self.now);
-        Some((waiter.wake, Ticket { queue: Some(at), seats, since: self.now }))
+        self.demand.set(self.seats + self.waiting_seats, self.now);
+        Some((waiter.wake, ExecutionTicket { queue: Some(at), seats, started_at: self.now }))
     }
 }

@@ -2,13 +2,13 @@ use super::*;
 
 #[track_caller]
 fn check(mut spec: Value, old: Option<Value>, expected: Result<Value, &str>) {
-    let done = complete(&mut spec, old.as_ref(), &["IPv4"]);
+    let done = init_ip_families(&mut spec, old.as_ref(), &["IPv4"]);
     let found = done.map(|()| json!([spec["ipFamilyPolicy"], spec["ipFamilies"]]));
     assert_eq!(found.map_err(|errors| errors[0].to_string()), expected.map_err(str::to_owned));
 }
 
 #[test]
-fn services_have_the_clusters_family() {
+fn service_ip_families_default_to_cluster_family() {
     let single = || Ok(json!([SINGLE, ["IPv4"]]));
     check(json!({"type": "ClusterIP"}), None, single());
     check(json!({"type": "ClusterIP", "clusterIPs": ["None"], "selector": {"a": "b"}}), None, single());
@@ -20,7 +20,7 @@ fn services_have_the_clusters_family() {
 }
 
 #[test]
-fn what_was_stored_stays_until_somebody_changes_it() {
+fn stored_ip_families_are_kept_until_changed() {
     let stored = json!({"ipFamilyPolicy": REQUIRE, "ipFamilies": ["IPv4"], "clusterIPs": ["10.0.0.1"]});
     check(stored.clone(), Some(stored.clone()), Ok(json!([REQUIRE, ["IPv4"]])));
     check(json!({}), Some(stored.clone()), Ok(json!([REQUIRE, ["IPv4"]])));
@@ -32,7 +32,7 @@ fn what_was_stored_stays_until_somebody_changes_it() {
 }
 
 #[test]
-fn what_the_cluster_lacks_is_refused() {
+fn unconfigured_ip_family_is_rejected() {
     check(
         json!({"ipFamilies": ["IPv6"]}),
         None,

@@ -8,15 +8,15 @@ use serde_json::json;
 
 use super::*;
 
-/// Labels objects with their version, or fails.
+/// A fake converter that labels objects with the target version, or fails on demand.
 #[derive(Debug, Default)]
-struct Labels {
+struct LabelingConverter {
     fails: AtomicBool,
     converted: AtomicUsize,
 }
 
 #[async_trait]
-impl Converter for Labels {
+impl Converter for LabelingConverter {
     async fn convert(&self, mut objects: Vec<Value>, version: &str, _: &dyn Lookup) -> Result<Vec<Value>> {
         if self.fails.load(Ordering::Relaxed) {
             return Err(Error::Conversion("not now".to_owned()));
@@ -30,9 +30,9 @@ impl Converter for Labels {
 }
 
 #[derive(Debug)]
-struct Converted(Arc<Labels>);
+struct ConvertingStrategy(Arc<LabelingConverter>);
 
-impl Strategy for Converted {
+impl Strategy for ConvertingStrategy {
     fn reading(&self) -> u64 {
         1
     }
@@ -43,36 +43,38 @@ impl Strategy for Converted {
 }
 
 #[tokio::test]
-async fn a_converter_that_fails_stops_nobody_else_and_goes_on_where_it_was() {
+async fn conversion_failure_spares_source_cache_and_resumes() {
     let store: Arc<dyn Store> = Arc::new(MemoryStore::new());
     let maps = Kinds::builtin().find("", "v1", "configmaps").expect("it is built in");
-    let labels = Arc::new(Labels::default());
-    let strategy: Arc<dyn Strategy> = Arc::new(Converted(Arc::clone(&labels)));
+    let labels = Arc::new(LabelingConverter::default());
+    let strategy: Arc<dyn Strategy> = Arc::new(ConvertingStrategy(Arc::clone(&labels)));
     let kind = Kind { strategy, version: "v2".into(), ..Kind::clone(maps) };
     let (config, stop) = (Config::default(), CancellationToken::new());
     let stored = Arc::new(Kind { version: "v1".into(), ..kind.clone() });
-    let first = Cache::start(stored, "/x/".into(), Arc::clone(&store), &config, stop.clone());
+    let first = WatchCache::start(stored, "/x/".into(), Arc::clone(&store), &config, stop.clone());
     let with = (
         Arc::clone(&labels) as Arc<dyn Converter>,
-        Arc::new(Services::new(Arc::clone(&store), &Config::default())),
+        Arc::new(StoreLookup::new(Arc::clone(&store), &Config::default())),
     );
-    let cache = first.converted(&kind, with, &config, stop.clone());
+    let cache = first.start_converted(&kind, with, &config, stop.clone());
     let put = async |name: &str| {
         let object = format!(r#"{{"kind":"ConfigMap","apiVersion":"v1","metadata":{{"name":"{name}"}}}}"#);
         store.put(format!("/x/{name}"), object).await.expect("written")
     };
     cache.wait_for(put("a").await).await.expect("it is converted");
     let selector = LabelSelector::parse("in=v2").expect("it is one");
-    let filter = Filter {
+    let filter = ObjectFilter {
         kind: Arc::clone(cache.kind()),
         prefix: "/x/".into(),
         labels: selector,
         fields: Default::default(),
     };
     assert_eq!(cache.list(&filter, 0).1.len(), 1);
-    let mut watcher = cache.watch(filter.clone(), Start::Now, false).expect("it begins");
+    let mut watcher = cache.watch(filter.clone(), WatchStart::Now, false).expect("it begins");
     cache.wait_for(put("b").await).await.expect("it is converted");
-    assert!(matches!(watcher.next().await, Some(Delivery::Change(told)) if told.kind == ChangeKind::Added));
+    assert!(
+        matches!(watcher.next().await, Some(WatchMessage::Change(event)) if event.kind == ChangeKind::Added)
+    );
     labels.fails.store(true, Ordering::Relaxed);
     let revision = put("c").await;
     first.wait_for(revision).await.expect("it waits for no converter");

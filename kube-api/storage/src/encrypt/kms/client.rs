@@ -1,4 +1,4 @@
-//! The service's API: `v2.KeyManagementService` over gRPC on a unix socket.
+//! A gRPC client for the KMS v2 plugin API (`v2.KeyManagementService`) on a Unix socket.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -63,9 +63,9 @@ pub(super) struct DecryptResponse {
     pub(super) plaintext: Vec<u8>,
 }
 
-/// A connection that is made when it is needed, and again when it is lost.
+/// A client for a KMS plugin. It connects lazily, and reconnects when the connection is lost.
 #[derive(Debug)]
-pub(super) struct Client {
+pub(super) struct KmsClient {
     channel: Channel,
     timeout: Duration,
 }
@@ -74,8 +74,8 @@ fn uid() -> String {
     uuid::Uuid::new_v4().to_string()
 }
 
-impl Client {
-    /// `endpoint` is the address of a socket: `unix:///run/kms.sock`, or `unix:///@name` for one without a file.
+impl KmsClient {
+    /// Creates a client for `endpoint`: `unix:///run/kms.sock`, or `unix:///@name` for an abstract socket.
     pub(super) fn new(endpoint: &str, timeout: Duration) -> Result<Self, String> {
         let path =
             endpoint.strip_prefix("unix://").ok_or_else(|| format!("invalid endpoint {endpoint:?}"))?;
@@ -95,20 +95,20 @@ impl Client {
         self.call("/v2.KeyManagementService/Status", StatusRequest {}).await
     }
 
-    /// Has a seed encrypted. The answer is what is stored with each value.
+    /// Asks the KMS plugin to encrypt a DEK seed. The result is stored with each encrypted value.
     pub(super) async fn encrypt(&self, seed: &[u8]) -> Result<EncryptedObject, String> {
         let request = EncryptRequest { plaintext: seed.to_vec(), uid: uid() };
-        let answer: EncryptResponse = self.call("/v2.KeyManagementService/Encrypt", request).await?;
+        let response: EncryptResponse = self.call("/v2.KeyManagementService/Encrypt", request).await?;
         Ok(EncryptedObject {
             data: Vec::new(),
-            key_id: answer.key_id,
-            seed: answer.ciphertext,
-            annotations: answer.annotations,
+            key_id: response.key_id,
+            seed: response.ciphertext,
+            annotations: response.annotations,
             source_type: 1,
         })
     }
 
-    /// Has the seed of a value decrypted.
+    /// Asks the KMS plugin to decrypt the DEK seed of a stored value.
     pub(super) async fn decrypt(&self, object: &EncryptedObject) -> Result<Vec<u8>, String> {
         let request = DecryptRequest {
             ciphertext: object.seed.clone(),
@@ -116,26 +116,26 @@ impl Client {
             key_id: object.key_id.clone(),
             annotations: object.annotations.clone(),
         };
-        let answer: DecryptResponse = self.call("/v2.KeyManagementService/Decrypt", request).await?;
-        Ok(answer.plaintext)
+        let response: DecryptResponse = self.call("/v2.KeyManagementService/Decrypt", request).await?;
+        Ok(response.plaintext)
     }
 
-    async fn call<Q, A>(&self, method: &'static str, question: Q) -> Result<A, String>
+    async fn call<Q, A>(&self, method: &'static str, request: Q) -> Result<A, String>
     where
         Q: Message + Default + 'static,
         A: Message + Default + 'static,
     {
         let mut client = Grpc::new(self.channel.clone());
         let codec = ProstCodec::<Q, A>::default();
-        let answered = tokio::time::timeout(self.timeout, async {
+        let pending = tokio::time::timeout(self.timeout, async {
             client.ready().await.map_err(|error| tonic::Status::unavailable(error.to_string()))?;
-            client.unary(tonic::Request::new(question), PathAndQuery::from_static(method), codec).await
+            client.unary(tonic::Request::new(request), PathAndQuery::from_static(method), codec).await
         });
-        let late = || tonic::Status::deadline_exceeded("context deadline exceeded");
-        let answer = answered.await.unwrap_or_else(|_| Err(late()));
+        let deadline_exceeded = || tonic::Status::deadline_exceeded("context deadline exceeded");
+        let response = pending.await.unwrap_or_else(|_| Err(deadline_exceeded()));
         let failed = |status: tonic::Status| {
             format!("rpc error: code = {:?} desc = {}", status.code(), status.message())
         };
-        answer.map(tonic::Response::into_inner).map_err(failed)
+        response.map(tonic::Response::into_inner).map_err(failed)
     }
 }

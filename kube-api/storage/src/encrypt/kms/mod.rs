@@ -1,8 +1,8 @@
-//! Keys that a key management service (KMS) keeps.
+//! The KMS v2 provider: envelope encryption with an external key management service.
 //!
-//! Values are encrypted here, each with a key of its own that is derived from a random seed; the service encrypts the seed, which is stored
-//! with every value. So it is asked about seeds only: for a new one when its own key changes, and for an old one when a value is read whose seed
-//! is not known.
+//! Each value is encrypted locally with its own data encryption key (DEK), derived from a random seed. The
+//! KMS plugin encrypts the seed, which is stored with every value. The plugin thus handles only seeds: it
+//! encrypts a new one when its key ID changes, and decrypts an old one when a read misses the seed cache.
 
 mod client;
 mod object;
@@ -20,61 +20,61 @@ use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use tokio::time::Instant;
 
-use super::chain::Opened;
-use super::check::timeout;
-use super::config::Service;
-use client::{Client, StatusResponse};
-use object::{EncryptedObject, check_key_id, shown};
-use seed::Seed;
+use super::chain::Decrypted;
+use super::config::KmsConfiguration;
+use super::validation::kms_timeout;
+use client::{KmsClient, StatusResponse};
+use object::{EncryptedObject, check_key_id, key_id_hash};
+use seed::DekSource;
 
-/// How often a service is asked how it is: while it is well, and otherwise.
-const WELL: Duration = Duration::from_secs(60);
-const UNWELL: Duration = Duration::from_secs(10);
-/// How long a seed may be used for writing after the service was last well.
-const USABLE: Duration = Duration::from_secs(180);
-/// Seeds that are kept for reading; when there are more, all are forgotten and the wanted ones soon known again.
+/// The intervals between KMS status probes, while the plugin is healthy and while it is not.
+const HEALTHY_PROBE_INTERVAL: Duration = Duration::from_secs(60);
+const UNHEALTHY_PROBE_INTERVAL: Duration = Duration::from_secs(10);
+/// How long a seed may be used for writes after the last successful status probe.
+const SEED_WRITE_TTL: Duration = Duration::from_secs(180);
+/// The maximum number of cached seeds. A full cache is cleared, and refills on demand.
 const MAX_SEEDS: usize = 1000;
 
-/// See the module.
+/// A KMS v2 provider, with its plugin connection and its cache of decrypted seeds.
 #[derive(Debug)]
-pub(in crate::encrypt) struct Kms {
+pub(in crate::encrypt) struct KmsProvider {
     name: String,
     prefix: String,
-    client: Client,
-    now: RwLock<Option<Writing>>,
-    /// By what the service has made of them.
-    seeds: Mutex<HashMap<Vec<u8>, Arc<Seed>>>,
+    client: KmsClient,
+    write_state: RwLock<Option<WriteState>>,
+    /// Decrypted seeds, keyed by their encrypted form.
+    seeds: Mutex<HashMap<Vec<u8>, Arc<DekSource>>>,
     is_healthy: AtomicBool,
 }
 
-/// What new values are encrypted with.
+/// The seed that currently encrypts new values, and its expiry.
 #[derive(Debug, Clone)]
-struct Writing {
-    seed: Arc<Seed>,
-    /// What is stored with each value.
+struct WriteState {
+    seed: Arc<DekSource>,
+    /// The encrypted seed and key ID, which are stored with each value.
     object: EncryptedObject,
-    until: Instant,
+    expires_at: Instant,
 }
 
-impl Kms {
-    /// Begins to use a service. It need not be there yet.
-    pub(in crate::encrypt) async fn start(config: &Service) -> Result<Arc<Self>, String> {
+impl KmsProvider {
+    /// Starts the provider and its health probes. The KMS plugin need not be reachable yet.
+    pub(in crate::encrypt) async fn start(config: &KmsConfiguration) -> Result<Arc<Self>, String> {
         let name = config.name.clone();
         if config.api_version == "v1" {
             return Err("KMSv1 is deprecated and will only receive security updates going forward. Use KMSv2 instead.".to_owned());
         }
-        let timeout = timeout(config).unwrap_or(Duration::from_secs(3));
-        let service = Arc::new(Self {
+        let timeout = kms_timeout(config).unwrap_or(Duration::from_secs(3));
+        let provider = Arc::new(Self {
             prefix: format!("k8s:enc:kms:v2:{name}:"),
-            client: Client::new(&config.endpoint, timeout)?,
+            client: KmsClient::new(&config.endpoint, timeout)?,
             name,
-            now: RwLock::default(),
+            write_state: RwLock::default(),
             seeds: Mutex::default(),
             is_healthy: AtomicBool::new(false),
         });
-        service.look().await;
-        tokio::spawn(follow(Arc::downgrade(&service)));
-        Ok(service)
+        provider.check_health().await;
+        tokio::spawn(probe_loop(Arc::downgrade(&provider)));
+        Ok(provider)
     }
 
     pub(in crate::encrypt) fn prefix(&self) -> &str {
@@ -85,15 +85,15 @@ impl Kms {
         self.is_healthy.load(Ordering::Relaxed)
     }
 
-    /// Asks the service how it is. Returns when to ask again.
-    async fn look(&self) -> Duration {
+    /// Probes the KMS plugin and updates its health. Returns the delay until the next probe.
+    async fn check_health(&self) -> Duration {
         let probed = self.probe().await;
         self.is_healthy.store(probed.is_ok(), Ordering::Relaxed);
         match probed {
-            Ok(()) => WELL,
+            Ok(()) => HEALTHY_PROBE_INTERVAL,
             Err(error) => {
                 tracing::warn!(name = self.name, error, "KMS provider is unhealthy");
-                UNWELL
+                UNHEALTHY_PROBE_INTERVAL
             }
         }
     }
@@ -108,26 +108,30 @@ impl Kms {
             return Err(format!("expected KMSv2 API version v2, got {version}"));
         }
         check_key_id(&key_id)?;
-        let until = started + USABLE;
-        if let Some(now) = self.now.write().as_mut().filter(|now| now.object.key_id == key_id) {
-            now.until = until;
+        let expires_at = started + SEED_WRITE_TTL;
+        if let Some(write_state) =
+            self.write_state.write().as_mut().filter(|write_state| write_state.object.key_id == key_id)
+        {
+            write_state.expires_at = expires_at;
             return Ok(());
         }
-        let seed = Seed::new()?;
+        let seed = DekSource::new()?;
         let object = self.client.encrypt(seed.bytes()).await;
         let object = object.map_err(|error| format!("failed to encrypt DEK, error: {error}"))?;
         object.check_source()?;
         if object.key_id != key_id {
-            let (told, used) = (shown(&key_id), shown(&object.key_id));
-            return Err(format!("failed to rotate DEK, statusKeyIDHash={told:?}, encryptKeyIDHash={used:?}"));
+            let (status_hash, encrypt_hash) = (key_id_hash(&key_id), key_id_hash(&object.key_id));
+            return Err(format!(
+                "failed to rotate DEK, statusKeyIDHash={status_hash:?}, encryptKeyIDHash={encrypt_hash:?}"
+            ));
         }
         let seed = Arc::new(seed);
-        self.keep(object.source(), Arc::clone(&seed));
-        *self.now.write() = Some(Writing { seed, object, until });
+        self.cache_seed(object.seed_cache_key(), Arc::clone(&seed));
+        *self.write_state.write() = Some(WriteState { seed, object, expires_at });
         Ok(())
     }
 
-    fn keep(&self, source: Vec<u8>, seed: Arc<Seed>) {
+    fn cache_seed(&self, source: Vec<u8>, seed: Arc<DekSource>) {
         let mut seeds = self.seeds.lock();
         if seeds.len() >= MAX_SEEDS {
             seeds.clear();
@@ -135,45 +139,52 @@ impl Kms {
         seeds.insert(source, seed);
     }
 
-    pub(in crate::encrypt) fn seal(&self, data: &[u8], place: &[u8]) -> Result<Vec<u8>, String> {
-        let now = self.now.read().clone();
-        let Writing { seed, object, until } = now.ok_or_else(|| {
+    pub(in crate::encrypt) fn encrypt(&self, data: &[u8], storage_key: &[u8]) -> Result<Vec<u8>, String> {
+        let write_state = self.write_state.read().clone();
+        let WriteState { seed, object, expires_at } = write_state.ok_or_else(|| {
             format!("kmsv2 Provider {} is not healthy, and no key is known to write with", self.name)
         })?;
-        if Instant::now() > until {
-            return Err(format!("encryptedDEKSource with keyID hash {:?} expired", shown(&object.key_id)));
+        if Instant::now() > expires_at {
+            return Err(format!(
+                "encryptedDEKSource with keyID hash {:?} expired",
+                key_id_hash(&object.key_id)
+            ));
         }
-        Ok(object.with(seed.seal(data, place)?))
+        Ok(object.encode_with_data(seed.seal(data, storage_key)?))
     }
 
-    pub(in crate::encrypt) async fn open(&self, data: &[u8], place: &[u8]) -> Result<Opened, String> {
-        let object = EncryptedObject::read(data)?;
-        let source = object.source();
-        let known = self.seeds.lock().get(&source).cloned();
-        let seed = match known {
+    pub(in crate::encrypt) async fn decrypt(
+        &self,
+        data: &[u8],
+        storage_key: &[u8],
+    ) -> Result<Decrypted, String> {
+        let object = EncryptedObject::decode_and_validate(data)?;
+        let source = object.seed_cache_key();
+        let cached = self.seeds.lock().get(&source).cloned();
+        let seed = match cached {
             Some(seed) => seed,
             None => {
                 let seed = self.client.decrypt(&object).await;
                 let seed = seed.map_err(|error| format!("failed to decrypt DEK, error: {error}"))?;
-                let seed = Arc::new(Seed::of(seed, object.source_type)?);
-                self.keep(source, Arc::clone(&seed));
+                let seed = Arc::new(DekSource::from_decrypted(seed, object.source_type)?);
+                self.cache_seed(source, Arc::clone(&seed));
                 seed
             }
         };
-        let plain = Bytes::from(seed.open(&object.data, place)?);
-        let now = self.now.read();
-        let is_current = |now: &Writing| {
-            now.object.key_id == object.key_id && now.object.source_type == object.source_type
+        let plain = Bytes::from(seed.open(&object.data, storage_key)?);
+        let write_state = self.write_state.read();
+        let is_current = |write_state: &WriteState| {
+            write_state.object.key_id == object.key_id && write_state.object.source_type == object.source_type
         };
-        Ok((plain, !now.as_ref().is_some_and(is_current)))
+        Ok((plain, !write_state.as_ref().is_some_and(is_current)))
     }
 }
 
-async fn follow(service: Weak<Kms>) {
-    let mut pause = UNWELL;
+async fn probe_loop(provider: Weak<KmsProvider>) {
+    let mut delay = UNHEALTHY_PROBE_INTERVAL;
     loop {
-        tokio::time::sleep(pause).await;
-        let Some(service) = service.upgrade() else { return };
-        pause = service.look().await;
+        tokio::time::sleep(delay).await;
+        let Some(provider) = provider.upgrade() else { return };
+        delay = provider.check_health().await;
     }
 }

@@ -12,99 +12,101 @@ use tokio::net::UnixListener;
 use super::client::{DecryptRequest, DecryptResponse, EncryptRequest, EncryptResponse};
 use super::*;
 
-/// A service that turns bytes around; what it calls its key may change.
+/// A fake KMS plugin that encrypts by inverting bits, and whose key ID can be changed.
 #[derive(Debug)]
-struct Turning {
+struct FakeKmsPlugin {
     key_id: Mutex<&'static str>,
     calls: Mutex<Vec<String>>,
 }
 
-impl Turning {
-    fn answer(&self, method: &str, question: &[u8]) -> Vec<u8> {
+impl FakeKmsPlugin {
+    fn respond(&self, method: &str, request_bytes: &[u8]) -> Vec<u8> {
         let key_id = (*self.key_id.lock()).to_owned();
-        let turned = |bytes: Vec<u8>| bytes.into_iter().map(|byte| !byte).collect();
+        let invert = |bytes: Vec<u8>| bytes.into_iter().map(|byte| !byte).collect();
         match method {
             "Encrypt" => {
-                let ciphertext = turned(EncryptRequest::decode(question).unwrap().plaintext);
+                let ciphertext = invert(EncryptRequest::decode(request_bytes).unwrap().plaintext);
                 let annotations = [("turned.example.com".to_owned(), b"yes".to_vec())].into();
                 EncryptResponse { ciphertext, key_id, annotations }.encode_to_vec()
             }
             "Decrypt" => {
-                let request = DecryptRequest::decode(question).unwrap();
+                let request = DecryptRequest::decode(request_bytes).unwrap();
                 assert_eq!(request.annotations["turned.example.com"], b"yes");
-                DecryptResponse { plaintext: turned(request.ciphertext) }.encode_to_vec()
+                DecryptResponse { plaintext: invert(request.ciphertext) }.encode_to_vec()
             }
             _ => StatusResponse { version: "v2".into(), healthz: "ok".into(), key_id }.encode_to_vec(),
         }
     }
 }
 
-async fn answer(
+async fn handle_request(
     request: Request<Incoming>,
-    service: Arc<Turning>,
+    service: Arc<FakeKmsPlugin>,
 ) -> Result<Response<impl http_body::Body<Data = Bytes, Error = Infallible>>, Infallible> {
     let method = request.uri().path().trim_start_matches("/v2.KeyManagementService/").to_owned();
     let body = request.into_body().collect().await.unwrap().to_bytes();
     service.calls.lock().push(method.clone());
-    let message = service.answer(&method, &body[5..]);
+    let message = service.respond(&method, &body[5..]);
     let length = u32::try_from(message.len()).unwrap().to_be_bytes();
-    let ended = HeaderMap::from_iter([("grpc-status".parse().unwrap(), HeaderValue::from_static("0"))]);
+    let trailers = HeaderMap::from_iter([("grpc-status".parse().unwrap(), HeaderValue::from_static("0"))]);
     let body = Full::new(Bytes::from([&[0][..], &length, &message].concat()));
-    let body = body.with_trailers(std::future::ready(Some(Ok(ended))));
+    let body = body.with_trailers(std::future::ready(Some(Ok(trailers))));
     Ok(Response::builder().header("content-type", "application/grpc").body(body).unwrap())
 }
 
-fn serve(socket: &Path, service: &Arc<Turning>) {
+fn serve(socket: &Path, service: &Arc<FakeKmsPlugin>) {
     let (listener, service) = (UnixListener::bind(socket).unwrap(), Arc::clone(service));
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
             let service = Arc::clone(&service);
-            let answering = service_fn(move |request| answer(request, Arc::clone(&service)));
+            let handler = service_fn(move |request| handle_request(request, Arc::clone(&service)));
             let server = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
-            tokio::spawn(server.serve_connection(TokioIo::new(stream), answering));
+            tokio::spawn(server.serve_connection(TokioIo::new(stream), handler));
         }
     });
 }
 
-async fn start(socket: &Path) -> Arc<Kms> {
+async fn start(socket: &Path) -> Arc<KmsProvider> {
     let endpoint = format!("unix://{}", socket.display());
     let (name, timeout) = ("a".to_owned(), "3s".to_owned());
-    let config = Service { api_version: "v2".to_owned(), name, cachesize: None, endpoint, timeout };
-    Kms::start(&config).await.unwrap()
+    let config = KmsConfiguration { api_version: "v2".to_owned(), name, cachesize: None, endpoint, timeout };
+    KmsProvider::start(&config).await.unwrap()
 }
 
 #[tokio::test]
-async fn the_service_sees_seeds_and_only_when_they_are_new() {
-    let folder = tempfile::tempdir().unwrap();
-    let socket = folder.path().join("kms");
-    let service = Arc::new(Turning { key_id: Mutex::new("1"), calls: Mutex::default() });
+async fn kms_plugin_is_called_only_for_new_seeds() {
+    let dir = tempfile::tempdir().unwrap();
+    let socket = dir.path().join("kms");
+    let service = Arc::new(FakeKmsPlugin { key_id: Mutex::new("1"), calls: Mutex::default() });
     serve(&socket, &service);
     let kms = start(&socket).await;
-    let (place, plain) = (b"/registry/a", b"secret");
-    let stored = kms.seal(plain, place).unwrap();
-    assert_ne!(stored, kms.seal(plain, place).unwrap());
-    assert_eq!(kms.open(&stored, place).await.unwrap(), (Bytes::from_static(plain), false));
-    assert!(kms.open(&stored, b"/registry/b").await.unwrap_err().ends_with("message authentication failed"));
+    let (storage_key, plain) = (b"/registry/a", b"secret");
+    let stored = kms.encrypt(plain, storage_key).unwrap();
+    assert_ne!(stored, kms.encrypt(plain, storage_key).unwrap());
+    assert_eq!(kms.decrypt(&stored, storage_key).await.unwrap(), (Bytes::from_static(plain), false));
+    assert!(
+        kms.decrypt(&stored, b"/registry/b").await.unwrap_err().ends_with("message authentication failed")
+    );
     assert_eq!(*service.calls.lock(), ["Status", "Encrypt"]);
-    // Whoever starts anew asks once.
+    // A newly started provider decrypts the seed only once.
     let other = start(&socket).await;
     service.calls.lock().clear();
     for _ in 0..2 {
-        assert_eq!(other.open(&stored, place).await.unwrap().0, &plain[..]);
+        assert_eq!(other.decrypt(&stored, storage_key).await.unwrap().0, &plain[..]);
     }
     assert_eq!(*service.calls.lock(), ["Decrypt"]);
     *service.key_id.lock() = "2";
-    other.look().await;
+    other.check_health().await;
     assert!(
-        other.is_healthy() && other.open(&stored, place).await.unwrap().1,
+        other.is_healthy() && other.decrypt(&stored, storage_key).await.unwrap().1,
         "it would be written otherwise"
     );
 }
 
 #[tokio::test]
-async fn without_the_service_nothing_is_written() {
-    let folder = tempfile::tempdir().unwrap();
-    let kms = start(&folder.path().join("none")).await;
+async fn kms_write_fails_while_plugin_is_unreachable() {
+    let dir = tempfile::tempdir().unwrap();
+    let kms = start(&dir.path().join("none")).await;
     assert!(!kms.is_healthy());
-    assert!(kms.seal(b"x", b"y").unwrap_err().contains("is not healthy"));
+    assert!(kms.encrypt(b"x", b"y").unwrap_err().contains("is not healthy"));
 }

@@ -1,33 +1,34 @@
-//! What CDI devices change in a specification.
+//! Applies the container edits of CDI devices to an OCI runtime spec.
 
 use kube_node_host::oci;
 use kube_node_host::oci::{DeviceKind, DeviceRule, Hooks, Spec, User};
 use kube_node_seam::Device;
 
 use super::devices;
-use crate::cdi::{DeviceNode, Edits, Hook, Mount};
+use crate::cdi::{ContainerEdits, DeviceNode, Hook, Mount};
 
-/// Puts what a container's CDI devices need into its specification, as other runtimes do; hooks are beside it. What the container says itself counts less.
-pub(in crate::embedded) fn inject(spec: &mut Spec, edits: Edits) -> Result<Hooks, String> {
+/// Applies CDI container edits to the spec, as other runtimes do, and returns the hooks separately. The edits
+/// override the container's own settings.
+pub(in crate::embedded) fn inject(spec: &mut Spec, edits: ContainerEdits) -> Result<Hooks, String> {
     for entry in edits.env {
         let Some((name, _)) = entry.split_once('=').filter(|(name, _)| !name.is_empty()) else {
             return Err(format!("CDI: invalid environment variable {entry:?}"));
         };
-        let start = format!("{name}=");
-        spec.process.env.retain(|known| !known.starts_with(&start));
+        let prefix = format!("{name}=");
+        spec.process.env.retain(|existing| !existing.starts_with(&prefix));
         spec.process.env.push(entry);
     }
-    for wanted in &edits.device_nodes {
-        let node = node(wanted, &spec.process.user)?;
-        spec.linux.resources.devices.extend(rule(wanted, &node));
-        spec.linux.devices.retain(|known| known.path != node.path);
+    for requested in &edits.device_nodes {
+        let node = node(requested, &spec.process.user)?;
+        spec.linux.resources.devices.extend(cgroup_rule(requested, &node));
+        spec.linux.devices.retain(|existing| existing.path != node.path);
         spec.linux.devices.push(node);
     }
-    for wanted in edits.mounts {
-        spec.mounts.retain(|known| known.destination != wanted.container_path);
-        spec.mounts.push(mount(wanted));
+    for requested in edits.mounts {
+        spec.mounts.retain(|existing| existing.destination != requested.container_path);
+        spec.mounts.push(mount(requested));
     }
-    // A folder comes before what is mounted in it, and so does not hide it.
+    // Mount parent directories first, so that they do not hide nested mounts.
     spec.mounts.sort_by_key(|mount| mount.destination.components().count());
     let groups = &mut spec.process.user.additional_gids;
     for group in edits.additional_gids {
@@ -38,40 +39,40 @@ pub(in crate::embedded) fn inject(spec: &mut Spec, edits: Edits) -> Result<Hooks
     hooks(edits.hooks)
 }
 
-fn node(wanted: &DeviceNode, user: &User) -> Result<oci::Device, String> {
-    let path = wanted.path.display();
-    let kind = match wanted.kind.as_str() {
+fn node(requested: &DeviceNode, user: &User) -> Result<oci::Device, String> {
+    let path = requested.path.display();
+    let kind = match requested.kind.as_str() {
         "" => None,
         "c" | "u" => Some(DeviceKind::Character),
         "b" => Some(DeviceKind::Block),
         other => return Err(format!("CDI device {path}: type {other:?} is not supported")),
     };
     let (kind, major, minor) = match kind {
-        Some(kind) if wanted.major != 0 => (kind, wanted.major, wanted.minor),
+        Some(kind) if requested.major != 0 => (kind, requested.major, requested.minor),
         _ => {
-            let host_path = wanted.host_path.clone().unwrap_or_else(|| wanted.path.clone());
+            let host_path = requested.host_path.clone().unwrap_or_else(|| requested.path.clone());
             let found = devices::node(&Device { host_path, ..Device::default() })?;
             if kind.is_some_and(|kind| kind != found.kind) {
                 return Err(format!("CDI device {path}: it is of another type on the host"));
             }
-            let or = |said, there| if said == 0 { there } else { said };
-            (found.kind, or(wanted.major, found.major), or(wanted.minor, found.minor))
+            let or = |specified, on_host| if specified == 0 { on_host } else { specified };
+            (found.kind, or(requested.major, found.major), or(requested.minor, found.minor))
         }
     };
     Ok(oci::Device {
-        path: wanted.path.clone(),
+        path: requested.path.clone(),
         kind,
         major,
         minor,
-        file_mode: wanted.file_mode.unwrap_or(0o666),
-        uid: wanted.uid.unwrap_or(user.uid),
-        gid: wanted.gid.unwrap_or(user.gid),
+        file_mode: requested.file_mode.unwrap_or(0o666),
+        uid: requested.uid.unwrap_or(user.uid),
+        gid: requested.gid.unwrap_or(user.gid),
     })
 }
 
-/// What a container may do with a node; nothing more than others where it may not use it.
-fn rule(wanted: &DeviceNode, node: &oci::Device) -> Option<DeviceRule> {
-    let access = match wanted.permissions.as_str() {
+/// Returns the device cgroup rule for a CDI device node, or `None` if its permissions are `none`.
+fn cgroup_rule(requested: &DeviceNode, node: &oci::Device) -> Option<DeviceRule> {
+    let access = match requested.permissions.as_str() {
         "none" => return None,
         "" => "rwm",
         some => some,
@@ -80,20 +81,20 @@ fn rule(wanted: &DeviceNode, node: &oci::Device) -> Option<DeviceRule> {
     Some(DeviceRule { allow: true, kind, major, minor, access: access.to_owned() })
 }
 
-fn mount(wanted: Mount) -> oci::Mount {
+fn mount(requested: Mount) -> oci::Mount {
     let binds = |option: &String| matches!(option.as_str(), "bind" | "rbind");
-    let is_bind = matches!(wanted.kind.as_str(), "" | "none") || wanted.options.iter().any(binds);
+    let is_bind = matches!(requested.kind.as_str(), "" | "none") || requested.options.iter().any(binds);
     oci::Mount {
-        destination: wanted.container_path,
-        kind: if is_bind { "bind".to_owned() } else { wanted.kind },
-        source: wanted.host_path,
-        options: wanted.options,
+        destination: requested.container_path,
+        kind: if is_bind { "bind".to_owned() } else { requested.kind },
+        source: requested.host_path,
+        options: requested.options,
     }
 }
 
-fn hooks(wanted: Vec<Hook>) -> Result<Hooks, String> {
+fn hooks(requested: Vec<Hook>) -> Result<Hooks, String> {
     let mut hooks = Hooks::default();
-    for Hook { hook_name, path, args, env, timeout } in wanted {
+    for Hook { hook_name, path, args, env, timeout } in requested {
         let list = match hook_name.as_str() {
             "createContainer" => &mut hooks.create_container,
             "startContainer" => &mut hooks.start_container,

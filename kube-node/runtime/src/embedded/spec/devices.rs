@@ -1,4 +1,4 @@
-//! Devices: a container's nodes, and the rules about them.
+//! A container's device nodes and device cgroup rules.
 
 use std::path::PathBuf;
 
@@ -6,10 +6,10 @@ use kube_node_host::oci;
 use kube_node_host::oci::{DeviceKind, DeviceRule};
 use kube_node_seam::Device;
 
-use super::Inputs;
+use super::SpecInputs;
 
-/// The nodes a container gets besides those that every one has.
-pub(super) fn nodes(inputs: &Inputs<'_>) -> Result<Vec<oci::Device>, String> {
+/// Returns the device nodes that a container gets in addition to the default ones.
+pub(super) fn nodes(inputs: &SpecInputs<'_>) -> Result<Vec<oci::Device>, String> {
     let mut devices = inputs.config.devices.iter().map(node).collect::<Result<Vec<_>, _>>()?;
     if inputs.config.linux.security.privileged {
         devices.extend(host_devices());
@@ -37,7 +37,7 @@ pub(super) fn node(device: &Device) -> Result<oci::Device, String> {
     })
 }
 
-/// The devices directly in the host's `/dev`, for privileged containers; those every container has are not repeated.
+/// Lists the devices directly under the host's `/dev` for privileged containers, skipping the default devices.
 fn host_devices() -> Vec<oci::Device> {
     const STANDARD: [&str; 8] = ["null", "zero", "full", "random", "urandom", "tty", "console", "ptmx"];
     let entries = std::fs::read_dir("/dev").into_iter().flatten().flatten();
@@ -53,11 +53,12 @@ fn host_devices() -> Vec<oci::Device> {
         .collect()
 }
 
-/// What a container may do with which devices: everything if it is privileged, otherwise make any node, and use the standard ones and
-/// those it was given.
-pub(super) fn rules(inputs: &Inputs<'_>, devices: &[oci::Device]) -> Vec<DeviceRule> {
-    /// null, zero, full, random, urandom, tty, console, ptmx, tun; any pseudo-terminal.
-    const USABLE: [(u32, Option<u32>); 10] = [
+/// Returns the device cgroup rules. A privileged container may access every device; any other may `mknod` any
+/// device, but use only the default devices and those assigned to it.
+pub(super) fn rules(inputs: &SpecInputs<'_>, devices: &[oci::Device]) -> Vec<DeviceRule> {
+    /// The major and minor numbers of null, zero, full, random, urandom, tty, console, ptmx, tun and all
+    /// pseudo-terminals.
+    const DEFAULT_ALLOWED: [(u32, Option<u32>); 10] = [
         (1, Some(3)),
         (1, Some(5)),
         (1, Some(7)),
@@ -76,15 +77,17 @@ pub(super) fn rules(inputs: &Inputs<'_>, devices: &[oci::Device]) -> Vec<DeviceR
         minor,
         access: access.to_owned(),
     };
-    let everything = rule(None, None, None, "rwm");
+    let allow_all = rule(None, None, None, "rwm");
     if inputs.config.linux.security.privileged {
-        return vec![everything];
+        return vec![allow_all];
     }
-    let mut rules = vec![DeviceRule { allow: false, ..everything }];
+    let mut rules = vec![DeviceRule { allow: false, ..allow_all }];
     rules.extend([DeviceKind::Character, DeviceKind::Block].map(|kind| rule(Some(kind), None, None, "m")));
-    rules.extend(USABLE.map(|(major, minor)| rule(Some(DeviceKind::Character), Some(major), minor, "rwm")));
-    rules.extend(inputs.config.devices.iter().zip(devices).map(|(wanted, device)| {
-        let access = if wanted.permissions.is_empty() { "rwm" } else { &wanted.permissions };
+    rules.extend(
+        DEFAULT_ALLOWED.map(|(major, minor)| rule(Some(DeviceKind::Character), Some(major), minor, "rwm")),
+    );
+    rules.extend(inputs.config.devices.iter().zip(devices).map(|(requested, device)| {
+        let access = if requested.permissions.is_empty() { "rwm" } else { &requested.permissions };
         rule(Some(device.kind), Some(device.major), Some(device.minor), access)
     }));
     rules

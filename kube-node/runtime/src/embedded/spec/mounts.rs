@@ -1,4 +1,4 @@
-//! A container's mounts.
+//! Builds the mounts of a container's OCI runtime spec.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Component, Path, PathBuf};
@@ -6,20 +6,20 @@ use std::path::{Component, Path, PathBuf};
 use kube_node_host::oci;
 use kube_node_seam::{IdRange, Mount, MountPropagation};
 
-use super::Inputs;
+use super::SpecInputs;
 
-/// What mounts are made of besides the container's configuration.
+/// The inputs for a container's mounts that are not part of its config.
 #[derive(Clone, Debug, Default)]
-pub(in crate::embedded) struct Storage {
-    /// Where the image's `VOLUME`s are kept; `None` in a sandbox that makes none.
+pub(in crate::embedded) struct MountInputs {
+    /// The directory that backs the image's `VOLUME`s, or `None` if the sandbox does not create them.
     pub(in crate::embedded) volumes: Option<PathBuf>,
-    /// The layers of image volumes, the topmost first.
+    /// The layers of each image volume, topmost first.
     pub(in crate::embedded) images: BTreeMap<String, Vec<String>>,
-    /// The IDs of the pod's user namespace.
+    /// The ID range of the pod's user namespace.
     pub(in crate::embedded) users: Option<IdRange>,
 }
 
-pub(super) fn special(destination: &str, kind: &str, source: &str, options: &[&str]) -> oci::Mount {
+pub(super) fn oci_mount(destination: &str, kind: &str, source: &str, options: &[&str]) -> oci::Mount {
     oci::Mount {
         destination: destination.into(),
         kind: kind.to_owned(),
@@ -28,21 +28,21 @@ pub(super) fn special(destination: &str, kind: &str, source: &str, options: &[&s
     }
 }
 
-pub(super) fn mounts(inputs: &Inputs<'_>) -> Vec<oci::Mount> {
-    let mut mounts = standard_mounts(inputs);
+pub(super) fn mounts(inputs: &SpecInputs<'_>) -> Vec<oci::Mount> {
+    let mut mounts = default_mounts(inputs);
     let own: Vec<&Path> = inputs.config.mounts.iter().map(|mount| mount.container_path.as_path()).collect();
     mounts.retain(|mount| !own.contains(&mount.destination.as_path()));
     mounts.extend(declared_volumes(inputs, &mounts));
-    mounts.extend(inputs.config.mounts.iter().map(|mount| of_pod(mount, &inputs.storage)));
-    // A folder comes before what is mounted in it, and so does not hide it.
+    mounts.extend(inputs.config.mounts.iter().map(|mount| pod_mount(mount, &inputs.storage)));
+    // Mount parent directories first, so that they do not hide nested mounts.
     mounts.sort_by_key(|mount| mount.destination.components().count());
     mounts
 }
 
-/// The image's `VOLUME`s. Unlike containerd's, none is made inside a mount of the pod: it would hide the pod's data behind a folder that goes with the
-/// container.
-fn declared_volumes(inputs: &Inputs<'_>, standard: &[oci::Mount]) -> Vec<oci::Mount> {
-    let Some(folder) = &inputs.storage.volumes else { return Vec::new() };
+/// Returns the mounts for the image's `VOLUME`s. Unlike containerd, skips those inside a pod mount, which
+/// would hide the pod's data behind a directory that is deleted with the container.
+fn declared_volumes(inputs: &SpecInputs<'_>, standard: &[oci::Mount]) -> Vec<oci::Mount> {
+    let Some(dir) = &inputs.storage.volumes else { return Vec::new() };
     let taken = || {
         inputs
             .config
@@ -51,20 +51,21 @@ fn declared_volumes(inputs: &Inputs<'_>, standard: &[oci::Mount]) -> Vec<oci::Mo
             .map(|mount| &mount.container_path)
             .chain(standard.iter().map(|mount| &mount.destination))
     };
-    let places: BTreeSet<PathBuf> = inputs.image.volumes.keys().map(|path| absolute(path)).collect();
-    let free = places
+    let paths: BTreeSet<PathBuf> =
+        inputs.image.volumes.keys().map(|path| clean_absolute_path(path)).collect();
+    let free = paths
         .into_iter()
-        .filter(|place| place.parent().is_some() && !taken().any(|mount| place.starts_with(mount)));
+        .filter(|path| path.parent().is_some() && !taken().any(|mount| path.starts_with(mount)));
     let mount = |(number, destination): (usize, PathBuf)| oci::Mount {
         destination,
-        source: folder.join(number.to_string()),
-        ..special("", "bind", "", &["rbind", "rprivate", "rw", oci::COPY_UP])
+        source: dir.join(number.to_string()),
+        ..oci_mount("", "bind", "", &["rbind", "rprivate", "rw", oci::COPY_UP])
     };
     free.enumerate().map(mount).collect()
 }
 
-/// A path as an image spells it, from the root and without dots.
-fn absolute(path: &str) -> PathBuf {
+/// Normalizes a path from an image config to an absolute path without `.` or `..`.
+fn clean_absolute_path(path: &str) -> PathBuf {
     let mut clean = PathBuf::from("/");
     for part in Path::new(path).components() {
         match part {
@@ -76,24 +77,25 @@ fn absolute(path: &str) -> PathBuf {
     clean
 }
 
-/// What every container has.
-fn standard_mounts(inputs: &Inputs<'_>) -> Vec<oci::Mount> {
+/// Returns the default mounts that every container gets.
+fn default_mounts(inputs: &SpecInputs<'_>) -> Vec<oci::Mount> {
     let security = &inputs.config.linux.security;
     let access = if security.privileged { "rw" } else { "ro" };
-    let terminals = format!("gid={}", inputs.storage.users.and_then(|users| users.on_host(5)).unwrap_or(5));
-    let plain = |destination, kind, options: &[&str]| special(destination, kind, kind, options);
+    let tty_gid_option =
+        format!("gid={}", inputs.storage.users.and_then(|users| users.map_to_host(5)).unwrap_or(5));
+    let plain = |destination, kind, options: &[&str]| oci_mount(destination, kind, kind, options);
     let mut mounts = vec![
         plain("/proc", "proc", &["nosuid", "noexec", "nodev"]),
         plain("/dev", "tmpfs", &["nosuid", "strictatime", "mode=755", "size=65536k"]),
         plain(
             "/dev/pts",
             "devpts",
-            &["nosuid", "noexec", "newinstance", "ptmxmode=0666", "mode=0620", &terminals],
+            &["nosuid", "noexec", "newinstance", "ptmxmode=0666", "mode=0620", &tty_gid_option],
         ),
         match &inputs.shm {
             Some(shared) => oci::Mount {
                 source: shared.clone(),
-                ..special("/dev/shm", "bind", "", &["rbind", "rprivate", "nosuid", "noexec", "nodev"])
+                ..oci_mount("/dev/shm", "bind", "", &["rbind", "rprivate", "nosuid", "noexec", "nodev"])
             },
             None => plain("/dev/shm", "tmpfs", &["nosuid", "noexec", "nodev", "mode=1777", "size=65536k"]),
         },
@@ -102,8 +104,8 @@ fn standard_mounts(inputs: &Inputs<'_>) -> Vec<oci::Mount> {
         plain("/sys/fs/cgroup", "cgroup", &["nosuid", "noexec", "nodev", "relatime", access]),
     ];
     mounts.extend(["resolv.conf", "hostname"].map(|file| {
-        let (host_path, container_path) = (inputs.sandbox.join(file), Path::new("/etc").join(file));
-        of_pod(
+        let (host_path, container_path) = (inputs.sandbox_dir.join(file), Path::new("/etc").join(file));
+        pod_mount(
             &Mount { host_path, container_path, read_only: security.readonly_rootfs, ..Mount::default() },
             &inputs.storage,
         )
@@ -111,17 +113,19 @@ fn standard_mounts(inputs: &Inputs<'_>) -> Vec<oci::Mount> {
     mounts
 }
 
-fn of_pod(mount: &Mount, storage: &Storage) -> oci::Mount {
+fn pod_mount(mount: &Mount, storage: &MountInputs) -> oci::Mount {
     let Some(image) = &mount.image else {
-        let mut made = bind(mount);
-        made.options.extend((storage.users.is_some() && !mount.host_ids).then(|| oci::ID_MAP.to_owned()));
-        return made;
+        let mut bind_mount = bind(mount);
+        bind_mount
+            .options
+            .extend((storage.users.is_some() && !mount.host_ids).then(|| oci::ID_MAP.to_owned()));
+        return bind_mount;
     };
     let layers = storage.images.get(&image.image).map(|layers| layers.join(":")).unwrap_or_default();
     oci::Mount {
         destination: mount.container_path.clone(),
         source: Path::new("/").join(&image.sub_path),
-        ..special("", oci::IMAGE, "", &["ro", "nosuid", "nodev", &format!("lowerdir={layers}")])
+        ..oci_mount("", oci::IMAGE_MOUNT_TYPE, "", &["ro", "nosuid", "nodev", &format!("lowerdir={layers}")])
     }
 }
 

@@ -1,15 +1,16 @@
-//! Which images run on this machine, ranked as containerd does.
+//! Matches image platforms against the host, ranking them as containerd does.
 
 use std::sync::LazyLock;
 
 use serde::Deserialize;
 
-/// Architectures with their variants, each before those that it runs too.
+/// Families of compatible `(architecture, variant)` pairs. Each entry can also run the entries after it.
 const FAMILIES: [&[(&str, &str)]; 2] =
     [&[("amd64", ""), ("386", "")], &[("arm64", ""), ("arm", "8"), ("arm", "7"), ("arm", "6"), ("arm", "5")]];
 
-/// This machine's architecture and variant. Of 32-bit ARM the kernel knows more than the compiler did.
-static OURS: LazyLock<(&str, &str)> = LazyLock::new(|| match architecture() {
+/// The host's architecture and variant. The 32-bit ARM variant comes from `uname`, because it is not known at
+/// compile time.
+static HOST_PLATFORM: LazyLock<(&str, &str)> = LazyLock::new(|| match architecture() {
     "arm" => {
         let machine = rustix::system::uname().machine().to_string_lossy().into_owned();
         (
@@ -23,7 +24,7 @@ static OURS: LazyLock<(&str, &str)> = LazyLock::new(|| match architecture() {
     other => (other, ""),
 });
 
-/// What an index says that a manifest is for.
+/// The `platform` of a manifest in an image index.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub(super) struct Platform {
@@ -33,23 +34,26 @@ pub(super) struct Platform {
 }
 
 impl Platform {
-    /// How well it suits this machine, 0 being best; `None` if it does not run here.
+    /// Ranks how well this platform matches the host, with 0 as the best, or returns `None` if it is incompatible.
     pub(super) fn rank(&self) -> Option<usize> {
-        self.rank_on(*OURS)
+        self.rank_on(*HOST_PLATFORM)
     }
 
-    fn rank_on(&self, machine: (&str, &str)) -> Option<usize> {
+    fn rank_on(&self, host: (&str, &str)) -> Option<usize> {
         let (architecture, variant) = (self.architecture.to_lowercase(), self.variant.to_lowercase());
-        let offered = canonical(&architecture, variant.trim_start_matches('v'));
-        let alone = [machine];
-        let family = FAMILIES.into_iter().find(|family| family.contains(&machine)).unwrap_or(&alone);
-        let rank = family.iter().skip_while(|known| **known != machine).position(|known| *known == offered);
+        let offered = normalize_platform(&architecture, variant.trim_start_matches('v'));
+        let alone = [host];
+        let family = FAMILIES.into_iter().find(|family| family.contains(&host)).unwrap_or(&alone);
+        let rank = family
+            .iter()
+            .skip_while(|candidate| **candidate != host)
+            .position(|candidate| *candidate == offered);
         rank.filter(|_| self.os.is_empty() || self.os.eq_ignore_ascii_case("linux"))
     }
 }
 
-/// One spelling for each platform.
-fn canonical<'a>(architecture: &'a str, variant: &'a str) -> (&'a str, &'a str) {
+/// Normalizes aliases of an architecture and variant.
+fn normalize_platform<'a>(architecture: &'a str, variant: &'a str) -> (&'a str, &'a str) {
     match (architecture, variant) {
         ("amd64" | "x86_64" | "x86-64", "" | "1") => ("amd64", ""),
         ("386" | "i386", _) => ("386", ""),
@@ -60,7 +64,7 @@ fn canonical<'a>(architecture: &'a str, variant: &'a str) -> (&'a str, &'a str) 
     }
 }
 
-/// This machine's architecture as images name it.
+/// Returns the host architecture's OCI name, such as `amd64`.
 pub(in crate::image) fn architecture() -> &'static str {
     match std::env::consts::ARCH {
         "x86_64" => "amd64",
@@ -77,8 +81,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_best_variant_that_runs_is_chosen() {
-        for (machine, offered, expected) in [
+    fn platform_ranking_picks_best_compatible_variant() {
+        for (host, offered, expected) in [
             (("amd64", ""), "amd64/v3 386 amd64", Some("amd64")),
             (("amd64", ""), "amd64/v2 x86_64/v1", Some("x86_64/v1")),
             (("amd64", ""), "arm64 386", Some("386")),
@@ -92,10 +96,10 @@ mod tests {
             let rank = |text: &&str| {
                 let (architecture, variant) = text.split_once('/').unwrap_or((text, ""));
                 Platform { architecture: architecture.into(), variant: variant.into(), os: "linux".into() }
-                    .rank_on(machine)
+                    .rank_on(host)
             };
             let best = offered.split(' ').filter(|text| rank(text).is_some()).min_by_key(rank);
-            assert_eq!(best, expected, "{offered} on {machine:?}");
+            assert_eq!(best, expected, "{offered} on {host:?}");
         }
     }
 }

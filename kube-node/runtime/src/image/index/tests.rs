@@ -5,8 +5,8 @@ use serde_json::json;
 
 use super::*;
 
-/// A folder as the first version left it, with two layers and one image of both.
-fn first_version() -> tempfile::TempDir {
+/// Creates a store in the first release's format, with one image of two layers.
+fn legacy_store() -> tempfile::TempDir {
     let dir = tempfile::tempdir().unwrap();
     let layer = |digit: &str| format!("sha256:{}", digit.repeat(64));
     for digit in ["a", "b"] {
@@ -28,40 +28,40 @@ fn first_version() -> tempfile::TempDir {
 }
 
 #[test]
-fn the_first_versions_list_opens_unchanged_and_outlives_its_damage() {
-    let dir = first_version();
+fn legacy_index_loads_unchanged_and_recovers_from_corruption() {
+    let dir = legacy_store();
     let list = dir.path().join("images.json");
-    let (text, index) = (fs::read(&list).unwrap(), Index::load(dir.path()).unwrap());
+    let (text, index) = (fs::read(&list).unwrap(), ImageIndex::load(dir.path()).unwrap());
     assert_eq!((index.images.len(), index.sources.len(), index.layers.len()), (1, 1, 2));
     assert_eq!(index.images[0].config.working_dir, "/srv");
     assert_eq!(fs::read(&list).unwrap(), text);
     fs::write(&list, &text[..100]).unwrap();
-    let again = Index::load(dir.path()).unwrap();
+    let again = ImageIndex::load(dir.path()).unwrap();
     assert_eq!((&again.images, &again.layers), (&index.images, &index.layers));
     assert_eq!(fs::read(dir.path().join("images.json.damaged")).unwrap(), text[..100]);
-    assert_eq!(Index::load(dir.path()).unwrap(), again, "it was written too");
+    assert_eq!(ImageIndex::load(dir.path()).unwrap(), again, "it was written too");
 }
 
 #[test]
-fn an_image_is_there_only_with_all_of_its_layers() {
-    let dir = first_version();
+fn image_with_missing_layer_is_dropped_from_index() {
+    let dir = legacy_store();
     fs::remove_dir(dir.path().join("layers").join("b".repeat(24))).unwrap();
-    let index = Index::load(dir.path()).unwrap();
+    let index = ImageIndex::load(dir.path()).unwrap();
     assert_eq!((index.images.len(), index.sources.len(), index.layers.len()), (0, 0, 1));
 }
 
 #[test]
-fn records_follow_their_images() {
+fn index_rebuilt_from_records_reflects_tag_changes() {
     let dir = tempfile::tempdir().unwrap();
     let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<BTreeSet<_>>();
     let image = |id: &str, tags: &[&str]| Image { id: id.to_owned(), tags: names(tags), ..Image::default() };
-    let mut index = Index::default();
-    let change = |index: &mut Index, change: &dyn Fn(&mut Index)| {
+    let mut index = ImageIndex::default();
+    let change = |index: &mut ImageIndex, change: &dyn Fn(&mut ImageIndex)| {
         let before = index.clone();
         change(index);
         index.save(dir.path(), &before).unwrap();
         fs::remove_file(dir.path().join("images.json")).unwrap();
-        let mut found = Index::load(dir.path()).unwrap();
+        let mut found = ImageIndex::load(dir.path()).unwrap();
         found.images.sort_by_key(|image| image.id.clone());
         assert_eq!(found.images, index.images);
     };

@@ -1,4 +1,4 @@
-//! Writing the entries of an archive.
+//! Writes tar entries into a layer directory.
 
 use std::ffi::OsStr;
 use std::fs::File;
@@ -14,41 +14,42 @@ use rustix::fs::{
 };
 use tar::{Entry, EntryType};
 
-use super::CHUNK;
-use super::attributes::Attributes;
-use super::fields::{Fields, device, times};
+use super::CHUNK_BYTES;
+use super::fields::{EntryMetadata, device, times};
 use super::sparse;
-use super::tree::{Tree, clean};
+use super::tree::{LayerTree, clean};
+use super::xattrs::XattrWriter;
 
-const WHITEOUT: &[u8] = b".wh.";
-const OPAQUE: &[u8] = b".wh..wh..opq";
-/// From this size on a file's writeback is started at once, so that the disk works meanwhile and the layer's sync finds little to do.
-const LARGE: u64 = 1 << 20;
+const WHITEOUT_PREFIX: &[u8] = b".wh.";
+const OPAQUE_WHITEOUT: &[u8] = b".wh..wh..opq";
+/// Files of at least this size start writeback immediately, so that disk I/O overlaps with extraction and the
+/// layer's final sync is short.
+const EARLY_WRITEBACK_BYTES: u64 = 1 << 20;
 
-pub(super) struct Writer {
-    tree: Tree,
-    attributes: Attributes,
+pub(super) struct EntryWriter {
+    tree: LayerTree,
+    xattrs: XattrWriter,
     buffer: Vec<u8>,
 }
 
-impl Writer {
-    pub(super) fn new(tree: Tree) -> Self {
-        Self { tree, attributes: Attributes::default(), buffer: vec![0; CHUNK] }
+impl EntryWriter {
+    pub(super) fn new(tree: LayerTree) -> Self {
+        Self { tree, xattrs: XattrWriter::default(), buffer: vec![0; CHUNK_BYTES] }
     }
 
-    /// Writes an entry with this extended header at `path`.
+    /// Writes a tar entry at `path`, applying its PAX header.
     pub(super) fn write(
         &mut self,
         entry: &mut Entry<'_, impl Read>,
         path: &Path,
-        extended: &[u8],
+        pax_header: &[u8],
     ) -> io::Result<()> {
-        let Some(kind) = kind(entry) else { return Ok(()) };
-        let fields = Fields::of(entry.header())?;
-        let Some(name) = path.file_name() else { return self.folder(path, &fields, extended) };
+        let Some(kind) = entry_file_type(entry) else { return Ok(()) };
+        let fields = EntryMetadata::from_header(entry.header())?;
+        let Some(name) = path.file_name() else { return self.apply_dir_metadata(path, &fields, pax_header) };
         self.tree.enter(path.parent().unwrap_or(Path::new("")))?;
-        if let Some(hidden) = name.as_bytes().strip_prefix(WHITEOUT) {
-            let is_opaque = name.as_bytes() == OPAQUE;
+        if let Some(hidden) = name.as_bytes().strip_prefix(WHITEOUT_PREFIX) {
+            let is_opaque = name.as_bytes() == OPAQUE_WHITEOUT;
             return if is_opaque {
                 self.tree.make_opaque(None)
             } else {
@@ -57,91 +58,102 @@ impl Writer {
         }
         match kind {
             FileType::Directory => {
-                self.tree.make_folder(name).and_then(|()| self.folder(path, &fields, extended))
+                self.tree.create_dir(name).and_then(|()| self.apply_dir_metadata(path, &fields, pax_header))
             }
             FileType::RegularFile if entry.header().entry_type() == EntryType::Link => {
-                self.link(entry, path, name)
+                self.write_hard_link(entry, path, name)
             }
-            FileType::RegularFile => self.file(entry, name, &fields, extended),
-            _ => self.special(entry, kind, name, &fields),
+            FileType::RegularFile => self.write_file(entry, name, &fields, pax_header),
+            _ => self.write_special_file(entry, kind, name, &fields),
         }
     }
 
-    /// The folders that the archive did not name.
+    /// Finishes the layer and returns the directories that had no archive entry.
     pub(super) fn finish(self) -> io::Result<Vec<PathBuf>> {
-        self.attributes.tell();
+        self.xattrs.log_skipped();
         self.tree.finish()
     }
 
-    fn folder(&mut self, path: &Path, fields: &Fields, extended: &[u8]) -> io::Result<()> {
-        let folder = self.tree.folder(path)?;
-        self.describe(&folder, fields, extended)?;
-        self.tree.remember(path, Some(fields.mtime))
+    fn apply_dir_metadata(
+        &mut self,
+        path: &Path,
+        fields: &EntryMetadata,
+        pax_header: &[u8],
+    ) -> io::Result<()> {
+        let dir = self.tree.open_dir(path)?;
+        self.apply_metadata(&dir, fields, pax_header)?;
+        self.tree.record_dir(path, Some(fields.mtime))
     }
 
-    fn file(
+    fn write_file(
         &mut self,
         entry: &mut Entry<'_, impl Read>,
         name: &OsStr,
-        fields: &Fields,
-        extended: &[u8],
+        fields: &EntryMetadata,
+        pax_header: &[u8],
     ) -> io::Result<()> {
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         let file = File::from(
             self.tree.replace(name, |parent| openat(parent, name, flags, Mode::from_raw_mode(0o600)))?,
         );
         let stored = entry.size();
-        let layout = sparse::layout(extended, entry, stored)?;
-        layout.pieces.into_iter().try_for_each(|piece| self.copy(entry, &file, piece))?;
+        let layout = sparse::layout(pax_header, entry, stored)?;
+        layout.extents.into_iter().try_for_each(|piece| self.copy_extent(entry, &file, piece))?;
         layout.size.map_or(Ok(()), |size| file.set_len(size))?;
-        if entry.size() >= LARGE {
-            // Pages that are being written stay in the cache.
-            let _only_advice = fadvise(&file, 0, None, Advice::DontNeed);
+        if entry.size() >= EARLY_WRITEBACK_BYTES {
+            // `DONTNEED` starts writeback; pages that are being written stay in the page cache.
+            let _best_effort = fadvise(&file, 0, None, Advice::DontNeed);
         }
-        self.describe(&file, fields, extended)?;
+        self.apply_metadata(&file, fields, pax_header)?;
         Ok(futimens(&file, &times(fields.mtime))?)
     }
 
-    fn copy(
+    fn copy_extent(
         &mut self,
         content: &mut impl Read,
         file: &File,
-        (mut offset, mut left): (u64, u64),
+        (mut offset, mut remaining): (u64, u64),
     ) -> io::Result<()> {
-        while left > 0 {
-            let piece = &mut self.buffer[..usize::try_from(left).map_or(CHUNK, |left| left.min(CHUNK))];
-            content.read_exact(piece)?;
-            file.write_all_at(piece, offset)?;
-            (offset, left) = (offset.saturating_add(piece.len() as u64), left - piece.len() as u64);
+        while remaining > 0 {
+            let chunk = &mut self.buffer
+                [..usize::try_from(remaining).map_or(CHUNK_BYTES, |remaining| remaining.min(CHUNK_BYTES))];
+            content.read_exact(chunk)?;
+            file.write_all_at(chunk, offset)?;
+            (offset, remaining) = (offset.saturating_add(chunk.len() as u64), remaining - chunk.len() as u64);
         }
         Ok(())
     }
 
-    fn describe(&mut self, file: &impl AsFd, fields: &Fields, extended: &[u8]) -> io::Result<()> {
+    fn apply_metadata(
+        &mut self,
+        file: &impl AsFd,
+        fields: &EntryMetadata,
+        pax_header: &[u8],
+    ) -> io::Result<()> {
         fchown(file, fields.uid, fields.gid)?;
-        // After the owner, because changing the owner clears the set-user-id bit and capabilities.
+        // Set the mode and xattrs after the owner, because `chown` clears the setuid bit and file capabilities.
         fchmod(file, fields.mode)?;
-        self.attributes.set(file, extended)
+        self.xattrs.set(file, pax_header)
     }
 
-    fn link(&self, entry: &Entry<'_, impl Read>, path: &Path, name: &OsStr) -> io::Result<()> {
+    fn write_hard_link(&self, entry: &Entry<'_, impl Read>, path: &Path, name: &OsStr) -> io::Result<()> {
         let target = clean(&link_target(entry)?);
-        // GNU tar writes this for a file that it was given twice.
+        // GNU tar writes a hard link to itself for a file that was listed twice.
         if target == path {
             return Ok(());
         }
         let target_name = target.file_name().ok_or(io::ErrorKind::InvalidData)?;
-        let folder = self.tree.folder(target.parent().unwrap_or(Path::new("")))?;
-        self.tree.replace(name, |parent| linkat(&folder, target_name, parent, name, AtFlags::empty()))
+        let dir = self.tree.open_dir(target.parent().unwrap_or(Path::new("")))?;
+        self.tree.replace(name, |parent| linkat(&dir, target_name, parent, name, AtFlags::empty()))
     }
 
-    /// A symbolic link, a device or a FIFO.
-    fn special(
+    /// Creates a symlink, device node or FIFO.
+    fn write_special_file(
         &self,
         entry: &Entry<'_, impl Read>,
         kind: FileType,
         name: &OsStr,
-        fields: &Fields,
+        fields: &EntryMetadata,
     ) -> io::Result<()> {
         if kind == FileType::Symlink {
             let target = link_target(entry)?;
@@ -149,7 +161,7 @@ impl Writer {
         } else {
             let device = device(entry.header())?;
             self.tree.replace(name, |parent| mknodat(parent, name, kind, fields.mode, device))?;
-            // Whatever the umask.
+            // Set the mode explicitly, because `mknod` applies the umask.
             chmodat(self.tree.parent(), name, fields.mode, AtFlags::empty())?;
         }
         chownat(self.tree.parent(), name, fields.uid, fields.gid, AtFlags::SYMLINK_NOFOLLOW)?;
@@ -157,10 +169,11 @@ impl Writer {
     }
 }
 
-/// What an entry makes, a hard link counting as a file; `None` for those that make nothing, as global headers.
-fn kind(entry: &Entry<'_, impl Read>) -> Option<FileType> {
+/// Returns the file type that a tar entry creates, counting a hard link as a regular file, or `None` for
+/// entries such as global headers.
+fn entry_file_type(entry: &Entry<'_, impl Read>) -> Option<FileType> {
     Some(match entry.header().entry_type() {
-        // The oldest format has no type for folders.
+        // The V7 tar format has no directory type and uses a trailing slash instead.
         EntryType::Regular if entry.path_bytes().ends_with(b"/") => FileType::Directory,
         EntryType::Directory => FileType::Directory,
         EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse | EntryType::Link => {

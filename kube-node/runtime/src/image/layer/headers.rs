@@ -1,48 +1,49 @@
-//! The headers before an entry, as they are in the archive.
+//! Captures the raw tar headers that precede each entry.
 //!
-//! The tar library is wrong about them in two ways. It keeps long names and attributes in memory however long a hostile archive makes them, and it
-//! ends the value of an attribute at its first line break, which capabilities of files may contain. It is also stricter than Go's, so headers are
-//! mended on their way to it.
+//! This works around two problems in the `tar` crate. It buffers long names and xattrs without a size limit,
+//! and it truncates an xattr value at the first newline, which file capabilities may contain. The crate is
+//! also stricter than Go's `archive/tar`, so headers are normalized before it reads them.
 
 use std::cell::RefCell;
 use std::io::{self, Read};
 use std::rc::Rc;
 
-/// The most bytes that all headers of one entry may have. Go's library, which other runtimes use, takes 1 MiB of each of four kinds.
-const MAX_HEADERS: usize = 4 << 20;
+/// The size limit for all headers of one entry, in bytes. Go's `archive/tar`, which other runtimes use,
+/// allows 1 MiB for each of four header types.
+const MAX_HEADER_BYTES: usize = 4 << 20;
 const BLOCK: usize = 512;
 
-/// Notes the headers while the library reads them.
+/// Records the raw header bytes as the `tar` crate reads them.
 #[derive(Debug, Default)]
-pub(super) struct Headers {
-    /// How much of the archive has been read.
+pub(super) struct HeaderRecorder {
+    /// The current byte offset in the archive.
     position: usize,
-    /// What was read since the last entry's content; `None` while content is read.
-    noted: Option<Vec<u8>>,
-    /// Where the padding of the last entry's content ends.
-    padded: usize,
-    /// Where the next header begins, while that is known.
-    next: Option<usize>,
+    /// The bytes read since the previous entry's content, or `None` while content is being read.
+    recorded: Option<Vec<u8>>,
+    /// The offset at which the previous entry's padding ends.
+    padding_end: usize,
+    /// The offset of the next header, if known.
+    next_header: Option<usize>,
 }
 
-impl Headers {
-    /// What follows are headers.
+impl HeaderRecorder {
+    /// Starts recording the next entry's headers.
     pub(super) fn begin(&mut self) {
-        self.noted = Some(Vec::new());
-        self.padded = self.position.next_multiple_of(BLOCK);
-        self.next = Some(self.padded);
+        self.recorded = Some(Vec::new());
+        self.padding_end = self.position.next_multiple_of(BLOCK);
+        self.next_header = Some(self.padding_end);
     }
 
-    /// What follows is content. Returns the records of the extended header (POSIX.1-2001, `pax`) that came before it, if there was one.
+    /// Stops recording, and returns the records of the entry's PAX (POSIX.1-2001) extended header, if it has one.
     pub(super) fn end(&mut self) -> Vec<u8> {
-        let noted = self.noted.take().unwrap_or_default();
-        // The last entry's padding comes first.
-        let began = self.position.saturating_sub(noted.len());
-        extended(noted.get(began.next_multiple_of(BLOCK) - began..).unwrap_or_default()).to_vec()
+        let recorded = self.recorded.take().unwrap_or_default();
+        // Skip the previous entry's padding.
+        let began = self.position.saturating_sub(recorded.len());
+        find_pax_header(recorded.get(began.next_multiple_of(BLOCK) - began..).unwrap_or_default()).to_vec()
     }
 }
 
-fn extended(mut headers: &[u8]) -> &[u8] {
+fn find_pax_header(mut headers: &[u8]) -> &[u8] {
     while let Some((header, rest)) = headers.split_first_chunk::<BLOCK>() {
         let header = tar::Header::from_byte_slice(header);
         let size = header.entry_size().ok().and_then(|size| usize::try_from(size).ok()).unwrap_or(usize::MAX);
@@ -57,48 +58,49 @@ fn extended(mut headers: &[u8]) -> &[u8] {
     &[]
 }
 
-/// The keys and values of an extended header: `LENGTH KEY=VALUE\n`, the length being that of the whole record. What is none ends them.
-pub(super) fn records(mut header: &[u8]) -> impl Iterator<Item = (&str, &[u8])> {
+/// Iterates over the `LENGTH KEY=VALUE\n` records of a PAX header, where the length covers the whole record.
+/// Stops at the first malformed record.
+pub(super) fn pax_records(mut header: &[u8]) -> impl Iterator<Item = (&str, &[u8])> {
     std::iter::from_fn(move || {
-        let blank = header.iter().position(|byte| *byte == b' ')?;
-        let length: usize = str::from_utf8(header.get(..blank)?).ok()?.parse().ok()?;
-        let record = header.get(blank + 1..length.checked_sub(1)?)?;
+        let space = header.iter().position(|byte| *byte == b' ')?;
+        let length: usize = str::from_utf8(header.get(..space)?).ok()?.parse().ok()?;
+        let record = header.get(space + 1..length.checked_sub(1)?)?;
         header = header.get(length..)?;
         let equals = record.iter().position(|byte| *byte == b'=')?;
         Some((str::from_utf8(record.get(..equals)?).ok()?, record.get(equals + 1..)?))
     })
 }
 
-/// Reads an archive for the library.
-pub(super) struct Noting<R> {
+/// A reader for the `tar` crate that normalizes and records the headers passing through it.
+pub(super) struct RecordingReader<R> {
     pub(super) inner: R,
-    pub(super) headers: Rc<RefCell<Headers>>,
+    pub(super) headers: Rc<RefCell<HeaderRecorder>>,
 }
 
-impl<R: Read> Read for Noting<R> {
+impl<R: Read> Read for RecordingReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let mut n = self.inner.read(buffer)?;
         let mut headers = self.headers.borrow_mut();
         if n > 0
-            && headers.next == Some(headers.position)
+            && headers.next_header == Some(headers.position)
             && let Some(block) = buffer.first_chunk_mut::<BLOCK>()
         {
             self.inner.read_exact(block.get_mut(n..).unwrap_or_default())?;
             n = n.max(BLOCK);
-            headers.next = super::fields::mend(block).and_then(|extension| {
+            headers.next_header = super::fields::normalize_header(block).and_then(|extension| {
                 (headers.position + BLOCK)
                     .checked_add(usize::try_from(extension).ok()?.checked_next_multiple_of(BLOCK)?)
             });
         }
-        // Some tools end an archive with its last byte of content, which Go's library takes.
+        // Some tools omit the padding after the last entry. Go's `archive/tar` accepts that, so supply the padding.
         if n == 0 {
-            n = headers.padded.saturating_sub(headers.position).min(buffer.len());
+            n = headers.padding_end.saturating_sub(headers.position).min(buffer.len());
             buffer[..n].fill(0);
         }
         headers.position += n;
-        if let Some(noted) = &mut headers.noted {
-            noted.extend_from_slice(buffer.get(..n).unwrap_or_default());
-            if noted.len() > MAX_HEADERS {
+        if let Some(recorded) = &mut headers.recorded {
+            recorded.extend_from_slice(buffer.get(..n).unwrap_or_default());
+            if recorded.len() > MAX_HEADER_BYTES {
                 return Err(io::Error::new(
                     io::ErrorKind::InvalidData,
                     "the headers of an entry are too long",
@@ -114,11 +116,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_are_read_to_their_ends() {
-        let found: Vec<(&str, &[u8])> = records(b"8 a=b=c\n8 d=\n\n\n\n6 e=f\nx").collect();
+    fn pax_records_allow_newlines_and_reject_bad_lengths() {
+        let found: Vec<(&str, &[u8])> = pax_records(b"8 a=b=c\n8 d=\n\n\n\n6 e=f\nx").collect();
         assert_eq!(found, [("a", &b"b=c"[..]), ("d", b"\n\n\n"), ("e", b"f")]);
         for broken in [&b""[..], b"x", b"1 a=b\n", b"99 a=b\n", b" a=b\n", b"6 abc\n", b"0 a=b\n"] {
-            assert_eq!(records(broken).count(), 0, "{broken:?}");
+            assert_eq!(pax_records(broken).count(), 0, "{broken:?}");
         }
     }
 }

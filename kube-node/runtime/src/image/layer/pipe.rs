@@ -1,33 +1,33 @@
-//! Bytes from one thread to another, in large pieces.
+//! An in-memory pipe that passes large byte chunks between two threads.
 
 use std::io::{self, Cursor, Read};
 use std::sync::mpsc::{Receiver, Sender, SyncSender, channel, sync_channel};
 
-use super::CHUNK;
+use super::CHUNK_BYTES;
 
-/// Pieces on their way: enough that a run of small files does not stop the other thread.
-const DEPTH: usize = 16;
+/// The maximum number of chunks in flight, enough that a run of small files does not stall decompression.
+const MAX_CHUNKS_IN_FLIGHT: usize = 16;
 
-pub(super) fn pipe() -> (Sink, Source) {
-    let ((full, arriving), (used, empty)) = (sync_channel(DEPTH), channel());
-    (Sink { full, empty }, Source { arriving, used, piece: Cursor::default() })
+pub(super) fn pipe() -> (ChunkWriter, ChunkReader) {
+    let ((full, incoming), (recycle, empty)) = (sync_channel(MAX_CHUNKS_IN_FLIGHT), channel());
+    (ChunkWriter { full, empty }, ChunkReader { incoming, recycle, chunk: Cursor::default() })
 }
 
-/// The writing end.
-pub(super) struct Sink {
+/// The write half of the pipe.
+pub(super) struct ChunkWriter {
     full: SyncSender<Vec<u8>>,
     empty: Receiver<Vec<u8>>,
 }
 
-impl Sink {
-    /// Sends all of `source`; `BrokenPipe` when the other end is gone.
+impl ChunkWriter {
+    /// Sends all of `source` through the pipe. Fails with `BrokenPipe` if the reader was dropped.
     pub(super) fn fill_from(self, source: &mut impl Read) -> io::Result<()> {
         loop {
-            let mut piece = self.empty.try_recv().unwrap_or_default();
-            piece.resize(CHUNK, 0);
+            let mut chunk = self.empty.try_recv().unwrap_or_default();
+            chunk.resize(CHUNK_BYTES, 0);
             let mut filled = 0;
-            while filled < CHUNK {
-                match source.read(&mut piece[filled..])? {
+            while filled < CHUNK_BYTES {
+                match source.read(&mut chunk[filled..])? {
                     0 => break,
                     n => filled += n,
                 }
@@ -35,26 +35,26 @@ impl Sink {
             if filled == 0 {
                 return Ok(());
             }
-            piece.truncate(filled);
-            self.full.send(piece).map_err(|_| io::ErrorKind::BrokenPipe)?;
+            chunk.truncate(filled);
+            self.full.send(chunk).map_err(|_| io::ErrorKind::BrokenPipe)?;
         }
     }
 }
 
-/// The reading end.
-pub(super) struct Source {
-    arriving: Receiver<Vec<u8>>,
-    used: Sender<Vec<u8>>,
-    piece: Cursor<Vec<u8>>,
+/// The read half of the pipe.
+pub(super) struct ChunkReader {
+    incoming: Receiver<Vec<u8>>,
+    recycle: Sender<Vec<u8>>,
+    chunk: Cursor<Vec<u8>>,
 }
 
-impl Read for Source {
+impl Read for ChunkReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        if self.piece.position() == self.piece.get_ref().len() as u64
-            && let Ok(next) = self.arriving.recv()
+        if self.chunk.position() == self.chunk.get_ref().len() as u64
+            && let Ok(next) = self.incoming.recv()
         {
-            let _done = self.used.send(std::mem::replace(&mut self.piece, Cursor::new(next)).into_inner());
+            let _done = self.recycle.send(std::mem::replace(&mut self.chunk, Cursor::new(next)).into_inner());
         }
-        self.piece.read(buffer)
+        self.chunk.read(buffer)
     }
 }

@@ -1,67 +1,69 @@
-//! Sparse files in extended headers (GNU's formats 0.0, 0.1 and 1.0), which bsdtar and `tar --posix -S` write and the tar library does not know.
+//! Parses PAX sparse files (GNU formats 0.0, 0.1 and 1.0), which bsdtar and `tar --posix -S` write but the
+//! `tar` crate does not support.
 
 use std::ffi::OsStr;
 use std::io::{self, Read};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
-use super::headers::records;
+use super::headers::pax_records;
 
-/// The most pieces of one file.
-const MAX_PIECES: u64 = 1 << 20;
+/// The maximum number of extents in one sparse file.
+const MAX_EXTENTS: u64 = 1 << 20;
 const BLOCK: usize = 512;
 
-/// Where the content of an entry goes in its file.
-pub(super) struct Layout {
-    /// Offsets and lengths.
-    pub(super) pieces: Vec<(u64, u64)>,
-    /// The file's size, if it has holes.
+/// The positions of a tar entry's data within the extracted file.
+pub(super) struct SparseMap {
+    /// The `(offset, length)` of each data extent.
+    pub(super) extents: Vec<(u64, u64)>,
+    /// The file's full size, if it is sparse.
     pub(super) size: Option<u64>,
 }
 
-/// The name of a sparse file, whose entry has another one.
-pub(super) fn name(extended: &[u8]) -> Option<&Path> {
-    records(extended)
+/// Returns the real name of a sparse file, whose tar entry has a placeholder name.
+pub(super) fn name(pax_header: &[u8]) -> Option<&Path> {
+    pax_records(pax_header)
         .find(|(key, _)| *key == "GNU.sparse.name")
         .map(|(_, name)| Path::new(OsStr::from_bytes(name)))
 }
 
-/// The layout of an entry with `stored` bytes of content. Format 1.0 has it at the beginning of these.
-pub(super) fn layout(extended: &[u8], content: &mut impl Read, stored: u64) -> io::Result<Layout> {
+/// Returns the sparse map of an entry with `stored` bytes of content. Format 1.0 stores the map at the start
+/// of that content.
+pub(super) fn layout(pax_header: &[u8], content: &mut impl Read, stored: u64) -> io::Result<SparseMap> {
     let (mut numbers, mut size, mut is_in_content) = (Vec::new(), None, false);
-    for (key, value) in records(extended) {
+    for (key, value) in pax_records(pax_header) {
         match key.strip_prefix("GNU.sparse.") {
-            Some("size" | "realsize") => size = Some(number(value)?),
+            Some("size" | "realsize") => size = Some(parse_number(value)?),
             Some("major") => is_in_content = value == b"1",
-            Some("offset" | "numbytes") => numbers.push(number(value)?),
+            Some("offset" | "numbytes") => numbers.push(parse_number(value)?),
             Some("map") => {
-                numbers = value.split(|byte| *byte == b',').map(number).collect::<io::Result<_>>()?
+                numbers = value.split(|byte| *byte == b',').map(parse_number).collect::<io::Result<_>>()?
             }
             _ => {}
         }
     }
     if size.is_none() {
-        return Ok(Layout { pieces: vec![(0, stored)], size });
+        return Ok(SparseMap { extents: vec![(0, stored)], size });
     }
-    let numbers = if is_in_content { map(content)? } else { numbers };
-    Ok(Layout {
-        pieces: numbers.as_chunks().0.iter().map(|[offset, length]| (*offset, *length)).collect(),
+    let numbers = if is_in_content { read_inline_map(content)? } else { numbers };
+    Ok(SparseMap {
+        extents: numbers.as_chunks().0.iter().map(|[offset, length]| (*offset, *length)).collect(),
         size,
     })
 }
 
-/// A count and as many pairs, a number a line, in whole blocks.
-fn map(content: &mut impl Read) -> io::Result<Vec<u64>> {
+/// Reads a format 1.0 sparse map: a count and that many pairs, one number per line, padded to whole blocks.
+fn read_inline_map(content: &mut impl Read) -> io::Result<Vec<u64>> {
     let (mut numbers, mut line, mut block) = (Vec::new(), Vec::new(), [0; BLOCK]);
     loop {
         content.read_exact(&mut block)?;
         for byte in block {
             match byte {
-                b'\n' => numbers.push(number(&std::mem::take(&mut line))?),
+                b'\n' => numbers.push(parse_number(&std::mem::take(&mut line))?),
                 _ => line.push(byte),
             }
             match numbers.first() {
-                count if count.is_some_and(|count| *count > MAX_PIECES) || line.len() > 20 => {
+                count if count.is_some_and(|count| *count > MAX_EXTENTS) || line.len() > 20 => {
                     return Err(invalid());
                 }
                 Some(count) if numbers.len() as u64 > 2 * count => return Ok(numbers.split_off(1)),
@@ -71,7 +73,7 @@ fn map(content: &mut impl Read) -> io::Result<Vec<u64>> {
     }
 }
 
-fn number(text: &[u8]) -> io::Result<u64> {
+fn parse_number(text: &[u8]) -> io::Result<u64> {
     str::from_utf8(text).ok().and_then(|text| text.parse().ok()).ok_or_else(invalid)
 }
 

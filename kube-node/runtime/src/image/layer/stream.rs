@@ -1,4 +1,4 @@
-//! The bytes of a layer on their way to the disk: recognised, uncompressed, hashed, and bounded.
+//! Readers that detect a layer's compression, decompress it, hash it and limit its size.
 
 use std::io::{self, BufRead, Read};
 
@@ -7,69 +7,71 @@ use ruzstd::decoding::errors::{FrameDecoderError, ReadFrameHeaderError};
 use ruzstd::decoding::{BlockDecodingStrategy, FrameDecoder};
 use sha2::{Digest, Sha256};
 
-use super::digest_text;
+use super::format_digest;
 
-/// The most bytes a layer may unpack to.
-const MAX_BYTES: u64 = 64 << 30;
+/// The maximum uncompressed size of a layer, in bytes.
+const MAX_LAYER_BYTES: u64 = 64 << 30;
 
-/// Counts and hashes what is read through it.
-pub(super) struct Hashing<R> {
+/// A reader that hashes and counts the bytes it reads.
+pub(super) struct HashingReader<R> {
     inner: R,
     hasher: Sha256,
     bytes: u64,
 }
 
-impl<R: Read> Hashing<R> {
+impl<R: Read> HashingReader<R> {
     pub(super) fn new(inner: R) -> Self {
         Self { inner, hasher: Sha256::new(), bytes: 0 }
     }
 
-    /// Reads to the end and returns the digest (`sha256:…`) and the number of bytes.
+    /// Reads to EOF and returns the digest (`sha256:…`) and the byte count.
     pub(super) fn finish(mut self) -> io::Result<(String, u64)> {
         io::copy(&mut self, &mut io::sink())?;
-        Ok((digest_text(&self.hasher.finalize()), self.bytes))
+        Ok((format_digest(&self.hasher.finalize()), self.bytes))
     }
 }
 
-impl<R: Read> Read for Hashing<R> {
+impl<R: Read> Read for HashingReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let n = self.inner.read(buffer)?;
         self.hasher.update(buffer.get(..n).unwrap_or_default());
         self.bytes += n as u64;
-        if self.bytes > MAX_BYTES {
+        if self.bytes > MAX_LAYER_BYTES {
             return Err(io::Error::other("the layer is too large"));
         }
         Ok(n)
     }
 }
 
-/// Uncompresses an archive. How it is compressed is seen from its first bytes: media types are not always true, and archives of images have
-/// none.
-pub(super) fn uncompress<'a>(mut source: impl BufRead + 'a) -> io::Result<Box<dyn Read + 'a>> {
+/// Wraps an archive in a decompressor chosen by its magic bytes, because media types can be wrong and image
+/// archives have none.
+pub(super) fn decompress<'a>(mut source: impl BufRead + 'a) -> io::Result<Box<dyn Read + 'a>> {
     Ok(match source.fill_buf()? {
         [0x1f, 0x8b, ..] => Box::new(MultiGzDecoder::new(source)),
-        // A frame, or one of those to skip, which indexes of chunks are in.
-        [0x28, 0xb5, 0x2f, 0xfd, ..] | [0x50..=0x5f, 0x2a, 0x4d, 0x18, ..] => Box::new(Zstd::new(source)),
+        // A Zstandard frame, or a skippable frame such as those holding a chunk index.
+        [0x28, 0xb5, 0x2f, 0xfd, ..] | [0x50..=0x5f, 0x2a, 0x4d, 0x18, ..] => {
+            Box::new(MultiZstdDecoder::new(source))
+        }
         _ => Box::new(source),
     })
 }
 
-/// All frames of a Zstandard stream, one after the other (RFC 8878, section 3); the library's own reader ends after the first.
+/// Decodes all frames of a Zstandard stream in sequence (RFC 8878, section 3), whereas the `ruzstd` reader
+/// stops after the first.
 ///
-/// A frame says how much of what it has put out must be kept for it. More than 128 MiB is refused, which is the most that `zstd` itself
-/// uncompresses without being told to.
-struct Zstd<R> {
+/// Frames that declare a window larger than 128 MiB are rejected, which matches the default limit of `zstd`.
+struct MultiZstdDecoder<R> {
     source: R,
     frame: FrameDecoder,
 }
 
-impl<R: BufRead> Zstd<R> {
+impl<R: BufRead> MultiZstdDecoder<R> {
     fn new(source: R) -> Self {
         Self { source, frame: FrameDecoder::new() }
     }
 
-    /// Goes on to the next frame, if there is one.
-    fn advance(&mut self) -> io::Result<bool> {
+    /// Advances to the next data frame, and returns `false` at the end of the stream.
+    fn next_frame(&mut self) -> io::Result<bool> {
         while !self.source.fill_buf()?.is_empty() {
             match self.frame.reset(&mut self.source) {
                 Ok(()) => return Ok(true),
@@ -89,7 +91,7 @@ impl<R: BufRead> Zstd<R> {
     }
 }
 
-impl<R: BufRead> Read for Zstd<R> {
+impl<R: BufRead> Read for MultiZstdDecoder<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         loop {
             let n = self.frame.read(buffer)?;
@@ -99,7 +101,7 @@ impl<R: BufRead> Read for Zstd<R> {
             if !self.frame.is_finished() {
                 let one = BlockDecodingStrategy::UptoBlocks(1);
                 self.frame.decode_blocks(&mut self.source, one).map_err(invalid)?;
-            } else if !self.advance()? {
+            } else if !self.next_frame()? {
                 return Ok(0);
             }
         }

@@ -1,4 +1,4 @@
-mod odd;
+mod compat;
 
 use std::io::Write;
 use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt};
@@ -8,19 +8,20 @@ use tar::EntryType;
 
 use super::*;
 
-/// Both steps.
-fn unpack(archive: &[u8], target: &Path, beneath: &[PathBuf]) -> io::Result<Extracted> {
-    extract(archive, target).and_then(|extracted| extracted.lay_on(target, beneath).map(|()| extracted))
+/// Extracts a layer and inherits directory metadata from the lower layers.
+fn unpack(archive: &[u8], target: &Path, lower_dirs: &[PathBuf]) -> io::Result<ExtractedLayer> {
+    extract(archive, target)
+        .and_then(|extracted| extracted.inherit_from_lower(target, lower_dirs).map(|()| extracted))
 }
 
-struct Tar(tar::Builder<Vec<u8>>);
+struct TarBuilder(tar::Builder<Vec<u8>>);
 
-impl Tar {
+impl TarBuilder {
     fn new() -> Self {
         Self(tar::Builder::new(Vec::new()))
     }
 
-    /// Adds an entry whose name is written as it is, also a hostile one.
+    /// Adds an entry with its name written verbatim, even if the name is malicious.
     fn entry(self, kind: EntryType, name: &str, link: &str, content: &str) -> Self {
         let mut header = header(kind, content.len());
         header.as_old_mut().name[..name.len()].copy_from_slice(name.as_bytes());
@@ -45,8 +46,8 @@ impl Tar {
         self.0.into_inner().unwrap()
     }
 
-    /// Adds a folder with this mode.
-    fn folder(self, name: &str, mode: u32) -> Self {
+    /// Adds a directory with the given mode.
+    fn dir(self, name: &str, mode: u32) -> Self {
         let mut header = header(EntryType::Directory, 0);
         header.set_mode(mode);
         header.set_path(name).unwrap();
@@ -54,11 +55,11 @@ impl Tar {
         self.append(&header, b"")
     }
 
-    /// Adds an extended header for the next entry, with these attributes.
-    fn attributes(self, attributes: &[(&str, &[u8])]) -> Self {
+    /// Adds a PAX header that sets these xattrs on the next entry.
+    fn xattrs(self, attributes: &[(&str, &[u8])]) -> Self {
         let record = |(name, value): &(&str, &[u8])| {
             let rest = [format!(" SCHILY.xattr.{name}=").as_bytes(), value, b"\n"].concat();
-            // The length counts its own digits.
+            // A PAX record's length includes its own digits.
             let length = (1..).find(|digits| (rest.len() + digits).to_string().len() == *digits).unwrap();
             [(rest.len() + length).to_string().as_bytes(), &rest].concat()
         };
@@ -74,11 +75,11 @@ impl Tar {
         self
     }
 
-    /// Unpacks into `layer/` of a fresh folder.
-    fn unpack(self) -> (tempfile::TempDir, io::Result<Extracted>) {
-        let folder = tempfile::tempdir().unwrap();
-        let result = unpack_to(&folder.path().join("layer"), &self.bytes(), &[]);
-        (folder, result)
+    /// Unpacks the archive into `layer/` in a new temporary directory.
+    fn unpack(self) -> (tempfile::TempDir, io::Result<ExtractedLayer>) {
+        let dir = tempfile::tempdir().unwrap();
+        let result = unpack_to(&dir.path().join("layer"), &self.bytes(), &[]);
+        (dir, result)
     }
 }
 
@@ -93,30 +94,33 @@ fn header(kind: EntryType, size: usize) -> tar::Header {
     header
 }
 
-fn unpack_to(folder: &Path, archive: &[u8], beneath: &[PathBuf]) -> io::Result<Extracted> {
-    std::fs::create_dir(folder).unwrap();
-    unpack(archive, folder, beneath)
+fn unpack_to(dir: &Path, archive: &[u8], lower_dirs: &[PathBuf]) -> io::Result<ExtractedLayer> {
+    std::fs::create_dir(dir).unwrap();
+    unpack(archive, dir, lower_dirs)
 }
 
 #[test]
-fn files_links_and_folders_come_out_as_they_went_in() {
-    let tar =
-        Tar::new().file("./a/b/file", "text").symlink("a/link", "b/file").hard_link("a/hard", "/a/b/file");
-    let (folder, result) = tar.unpack();
+fn extract_preserves_files_links_and_metadata() {
+    let tar = TarBuilder::new()
+        .file("./a/b/file", "text")
+        .symlink("a/link", "b/file")
+        .hard_link("a/hard", "/a/b/file");
+    let (dir, result) = tar.unpack();
     result.unwrap();
-    let layer = folder.path().join("layer");
+    let layer = dir.path().join("layer");
     assert_eq!(std::fs::read_to_string(layer.join("a/link")).unwrap(), "text");
     let meta = std::fs::metadata(layer.join("a/hard")).unwrap();
     assert_eq!((meta.nlink(), meta.mode() & 0o7777, meta.mtime()), (2, 0o640, 1000));
 }
 
 #[test]
-fn digests_are_those_of_the_archive_compressed_and_not() {
-    let bytes = Tar::new().file("f", &"text".repeat(100_000)).bytes();
+fn diff_id_is_independent_of_compression() {
+    let bytes = TarBuilder::new().file("f", &"text".repeat(100_000)).bytes();
     let unpack_fresh = |bytes: &[u8]| unpack(bytes, tempfile::tempdir().unwrap().path(), &[]).unwrap();
     let plain = unpack_fresh(&bytes);
-    assert_eq!(plain.diff_id, digest_text(&Sha256::digest(&bytes)));
-    // Both formats may have their content in several parts, and Zstandard parts without any, as indexes of chunks are.
+    assert_eq!(plain.diff_id, format_digest(&Sha256::digest(&bytes)));
+    // Both gzip and Zstandard allow multiple frames, and Zstandard also allows skippable frames such as chunk
+    // indexes.
     let (one, other) = bytes.split_at(300_000);
     let index = [&[0x50, 0x2a, 0x4d, 0x18, 3, 0, 0, 0][..], b"abc"].concat();
     for packed in [
@@ -142,44 +146,45 @@ fn zstd(bytes: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn an_archive_cannot_make_the_node_keep_much_in_memory() {
-    // A frame whose window, by RFC 8878, section 3.1.1.1.2, is 256 MiB.
+fn extract_rejects_oversized_zstd_window_and_headers() {
+    // A frame with a 256 MiB window (RFC 8878, section 3.1.1.1.2).
     let frame = [0x28, 0xb5, 0x2f, 0xfd, 0, 18 << 3, 1, 0, 0];
     let refused =
         |bytes: &[u8]| unpack(bytes, tempfile::tempdir().unwrap().path(), &[]).unwrap_err().to_string();
     assert!(refused(&frame).contains("indow"), "{}", refused(&frame));
     let long = "x".repeat(5 << 20);
-    let named = Tar::new().entry(EntryType::GNULongName, "././@LongLink", "", &long).file("f", "");
+    let named = TarBuilder::new().entry(EntryType::GNULongName, "././@LongLink", "", &long).file("f", "");
     assert!(refused(&named.bytes()).contains("headers of an entry are too long"));
 }
 
 #[test]
-fn nothing_is_written_outside_of_the_layer() {
-    for (what, tar) in [
-        ("parent", Tar::new().file("../out", "x")),
-        ("parent inside", Tar::new().file("a/../../out", "x")),
-        ("symlink", Tar::new().symlink("up", "..").file("up/out", "x")),
-        ("absolute symlink", Tar::new().symlink("up", "/").file("up/tmp-kube-node-escape", "x")),
-        ("symlink chain", Tar::new().symlink("a", "../..").symlink("b", "a/..").file("b/out", "x")),
-        ("symlink as file", Tar::new().symlink("f", "../out").file("f", "x")),
+fn extract_prevents_path_traversal_and_symlink_escape() {
+    for (case, tar) in [
+        ("parent", TarBuilder::new().file("../out", "x")),
+        ("parent inside", TarBuilder::new().file("a/../../out", "x")),
+        ("symlink", TarBuilder::new().symlink("up", "..").file("up/out", "x")),
+        ("absolute symlink", TarBuilder::new().symlink("up", "/").file("up/tmp-kube-node-escape", "x")),
+        ("symlink chain", TarBuilder::new().symlink("a", "../..").symlink("b", "a/..").file("b/out", "x")),
+        ("symlink as file", TarBuilder::new().symlink("f", "../out").file("f", "x")),
     ] {
-        let (folder, _any) = tar.unpack();
-        assert!(!folder.path().join("out").exists(), "{what}");
-        assert!(!Path::new("/tmp-kube-node-escape").exists(), "{what}");
+        let (dir, _any) = tar.unpack();
+        assert!(!dir.path().join("out").exists(), "{case}");
+        assert!(!Path::new("/tmp-kube-node-escape").exists(), "{case}");
     }
 }
 
 #[test]
-fn a_hard_link_cannot_reach_outside() {
-    let (folder, result) = Tar::new().symlink("up", "../..").hard_link("passwd", "up/etc/passwd").unpack();
+fn hard_link_cannot_escape_layer() {
+    let (dir, result) =
+        TarBuilder::new().symlink("up", "../..").hard_link("passwd", "up/etc/passwd").unpack();
     assert!(result.is_err());
-    assert!(!folder.path().join("layer/passwd").exists());
-    assert!(Tar::new().hard_link("x", "../../etc/passwd").unpack().1.is_err());
+    assert!(!dir.path().join("layer/passwd").exists());
+    assert!(TarBuilder::new().hard_link("x", "../../etc/passwd").unpack().1.is_err());
 }
 
 #[test]
-fn a_cut_archive_is_an_error() {
-    let bytes = Tar::new().file("f", &"x".repeat(5000)).bytes();
+fn truncated_archive_is_rejected() {
+    let bytes = TarBuilder::new().file("f", &"x".repeat(5000)).bytes();
     let zstd = zstd(&bytes);
     for cut in [&bytes[..2000], &gzip(&bytes)[..50], &zstd[..zstd.len() - 5], &zstd[..5]] {
         assert!(unpack(cut, tempfile::tempdir().unwrap().path(), &[]).is_err());
@@ -187,13 +192,13 @@ fn a_cut_archive_is_an_error() {
 }
 
 #[test]
-fn root_whiteouts_become_overlayfs_own() {
+fn root_whiteouts_are_converted_to_overlayfs_format() {
     if !test_support::require_root() {
         return;
     }
-    let (folder, result) = Tar::new().file("a/.wh.gone", "").file("b/.wh..wh..opq", "").unpack();
+    let (dir, result) = TarBuilder::new().file("a/.wh.gone", "").file("b/.wh..wh..opq", "").unpack();
     result.unwrap();
-    let layer = folder.path().join("layer");
+    let layer = dir.path().join("layer");
     let meta = std::fs::symlink_metadata(layer.join("a/gone")).unwrap();
     assert!(meta.file_type().is_char_device() && meta.rdev() == 0);
     let mut value = [0; 8];
@@ -201,17 +206,17 @@ fn root_whiteouts_become_overlayfs_own() {
     assert_eq!(&value[..n], b"y");
 }
 
-fn attribute(path: &Path, name: &str) -> Option<Vec<u8>> {
+fn get_xattr(path: &Path, name: &str) -> Option<Vec<u8>> {
     let mut value = [0; 100];
     rustix::fs::lgetxattr(path, name, &mut value).ok().map(|length| value[..length].to_vec())
 }
 
 #[test]
-fn root_attributes_that_are_the_nodes_are_left_out() {
+fn root_forbidden_xattrs_are_skipped() {
     if !test_support::require_root() {
         return;
     }
-    // `cap_dac_override,cap_fowner=ep`: its second word begins with a line break.
+    // The file capabilities `cap_dac_override,cap_fowner=ep`, whose second word starts with a newline byte.
     let capability = [&[1, 0, 0, 2, 0x0a][..], &[0; 15]].concat();
     let attributes: [(&str, &[u8]); 5] = [
         ("trusted.overlay.opaque", b"y"),
@@ -221,63 +226,63 @@ fn root_attributes_that_are_the_nodes_are_left_out() {
         ("security.selinux", b"system_u:object_r:etc_t:s0"),
     ];
     let tar =
-        Tar::new().attributes(&attributes).folder("folder", 0o755).attributes(&attributes).file("file", "x");
-    let (folder, result) = tar.unpack();
+        TarBuilder::new().xattrs(&attributes).dir("folder", 0o755).xattrs(&attributes).file("file", "x");
+    let (dir, result) = tar.unpack();
     result.unwrap();
     for name in ["folder", "file"] {
-        let path = folder.path().join("layer").join(name);
-        let set = attributes.map(|(name, _)| attribute(&path, name));
+        let path = dir.path().join("layer").join(name);
+        let set = attributes.map(|(name, _)| get_xattr(&path, name));
         assert_eq!(set, [None, None, None, Some(capability.clone()), None], "{name}");
     }
 }
 
-/// Mode, owner and time of a folder.
-fn looks(folder: &Path) -> (u32, u32, i64) {
-    let meta = std::fs::metadata(folder).unwrap();
+/// Returns a directory's mode, UID and mtime.
+fn dir_metadata(dir: &Path) -> (u32, u32, i64) {
+    let meta = std::fs::metadata(dir).unwrap();
     (meta.mode() & 0o7777, meta.uid(), meta.mtime())
 }
 
 #[test]
-fn folders_that_a_layer_does_not_name_are_as_beneath() {
+fn implicit_directories_inherit_metadata_from_lower_layers() {
     let data = tempfile::tempdir().unwrap();
-    let place = |name: &str| data.path().join(name);
-    let base =
-        Tar::new().folder("tmp", 0o1777).folder("srv", 0o750).folder("srv/in", 0o700).folder("own", 0o711);
-    unpack_to(&place("base"), &base.bytes(), &[]).unwrap();
-    std::fs::set_permissions(place("base"), std::fs::Permissions::from_mode(0o751)).unwrap();
-    let next = Tar::new().file("tmp/a", "").file("srv/in/a", "").folder("own", 0o700).file("fresh/a", "");
-    unpack_to(&place("next"), &next.bytes(), &[place("base")]).unwrap();
-    let me = rustix::process::geteuid().as_raw();
-    let next = place("next");
-    assert_eq!(looks(&next.join("tmp")), (0o1777, me, 1000));
-    assert_eq!(looks(&next.join("srv")), (0o750, me, 1000));
-    assert_eq!(looks(&next.join("srv/in")), (0o700, me, 1000));
-    assert_eq!(looks(&next.join("own")).0, 0o700, "this one is named");
-    assert_eq!(looks(&next.join("fresh")).0, 0o755, "nothing is beneath");
-    assert_eq!(looks(&next).0, 0o751, "the root is a folder too");
-    // Through a layer that does not have the folder, from the uppermost that does.
-    unpack_to(&place("empty"), &Tar::new().bytes(), &[place("base"), next.clone()]).unwrap();
-    let beneath = [place("base"), next, place("empty")];
-    unpack_to(&place("last"), &Tar::new().file("own/b", "").file("srv/b", "").bytes(), &beneath).unwrap();
-    assert_eq!(looks(&place("last/own")), (0o700, me, 1000));
-    assert_eq!(looks(&place("last/srv")), (0o750, me, 1000));
+    let path_of = |name: &str| data.path().join(name);
+    let base = TarBuilder::new().dir("tmp", 0o1777).dir("srv", 0o750).dir("srv/in", 0o700).dir("own", 0o711);
+    unpack_to(&path_of("base"), &base.bytes(), &[]).unwrap();
+    std::fs::set_permissions(path_of("base"), std::fs::Permissions::from_mode(0o751)).unwrap();
+    let next = TarBuilder::new().file("tmp/a", "").file("srv/in/a", "").dir("own", 0o700).file("fresh/a", "");
+    unpack_to(&path_of("next"), &next.bytes(), &[path_of("base")]).unwrap();
+    let euid = rustix::process::geteuid().as_raw();
+    let next = path_of("next");
+    assert_eq!(dir_metadata(&next.join("tmp")), (0o1777, euid, 1000));
+    assert_eq!(dir_metadata(&next.join("srv")), (0o750, euid, 1000));
+    assert_eq!(dir_metadata(&next.join("srv/in")), (0o700, euid, 1000));
+    assert_eq!(dir_metadata(&next.join("own")).0, 0o700, "this one is named");
+    assert_eq!(dir_metadata(&next.join("fresh")).0, 0o755, "nothing is beneath");
+    assert_eq!(dir_metadata(&next).0, 0o751, "the root is a folder too");
+    // Metadata comes from the topmost lower layer that has the directory, skipping layers without it.
+    unpack_to(&path_of("empty"), &TarBuilder::new().bytes(), &[path_of("base"), next.clone()]).unwrap();
+    let lower_dirs = [path_of("base"), next, path_of("empty")];
+    unpack_to(&path_of("last"), &TarBuilder::new().file("own/b", "").file("srv/b", "").bytes(), &lower_dirs)
+        .unwrap();
+    assert_eq!(dir_metadata(&path_of("last/own")), (0o700, euid, 1000));
+    assert_eq!(dir_metadata(&path_of("last/srv")), (0o750, euid, 1000));
 }
 
 #[test]
-fn root_what_is_hidden_beneath_is_not_taken_over() {
+fn root_hidden_lower_directories_are_not_inherited() {
     if !test_support::require_root() {
         return;
     }
     let data = tempfile::tempdir().unwrap();
-    let place = |name: &str| data.path().join(name);
-    let base = Tar::new().folder("gone", 0o700).folder("all", 0o711).folder("all/in", 0o700);
-    unpack_to(&place("base"), &base.bytes(), &[]).unwrap();
-    let hiding = Tar::new().file(".wh.gone", "").file("all/.wh..wh..opq", "");
-    unpack_to(&place("hiding"), &hiding.bytes(), &[place("base")]).unwrap();
-    assert_eq!(looks(&place("hiding/all")), (0o711, 0, 1000), "only what is in it is hidden");
-    let last = Tar::new().file("gone/a", "").file("all/in/a", "");
-    unpack_to(&place("last"), &last.bytes(), &[place("base"), place("hiding")]).unwrap();
-    assert_eq!(looks(&place("last/gone")).0, 0o755);
-    assert_eq!(looks(&place("last/all/in")).0, 0o755);
-    assert_eq!(looks(&place("last/all")).0, 0o711);
+    let path_of = |name: &str| data.path().join(name);
+    let base = TarBuilder::new().dir("gone", 0o700).dir("all", 0o711).dir("all/in", 0o700);
+    unpack_to(&path_of("base"), &base.bytes(), &[]).unwrap();
+    let hiding = TarBuilder::new().file(".wh.gone", "").file("all/.wh..wh..opq", "");
+    unpack_to(&path_of("hiding"), &hiding.bytes(), &[path_of("base")]).unwrap();
+    assert_eq!(dir_metadata(&path_of("hiding/all")), (0o711, 0, 1000), "only what is in it is hidden");
+    let last = TarBuilder::new().file("gone/a", "").file("all/in/a", "");
+    unpack_to(&path_of("last"), &last.bytes(), &[path_of("base"), path_of("hiding")]).unwrap();
+    assert_eq!(dir_metadata(&path_of("last/gone")).0, 0o755);
+    assert_eq!(dir_metadata(&path_of("last/all/in")).0, 0o755);
+    assert_eq!(dir_metadata(&path_of("last/all")).0, 0o711);
 }

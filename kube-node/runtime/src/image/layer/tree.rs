@@ -1,5 +1,5 @@
-//! The folders of a layer while it is written. A later entry replaces an earlier one of the same name, and a whiteout is about the layers
-//! beneath only.
+//! The directory tree of a layer during extraction. A later entry replaces an earlier one with the same name,
+//! and whiteouts affect only lower layers.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -15,63 +15,68 @@ use rustix::io::Errno;
 
 use super::{OPAQUE_ATTRIBUTE, fields::times};
 
-/// The most bytes of memory for names of folders.
-const MAX_FOLDERS: usize = 128 << 20;
-const PLACE: OFlags = OFlags::PATH.union(OFlags::DIRECTORY).union(OFlags::CLOEXEC);
-const FOLDER: OFlags = OFlags::RDONLY.union(OFlags::DIRECTORY).union(OFlags::CLOEXEC);
+/// The memory budget for tracked directory paths, in bytes.
+const MAX_DIR_PATH_BYTES: usize = 128 << 20;
+const DIR_PATH_FLAGS: OFlags = OFlags::PATH.union(OFlags::DIRECTORY).union(OFlags::CLOEXEC);
+const DIR_READ_FLAGS: OFlags = OFlags::RDONLY.union(OFlags::DIRECTORY).union(OFlags::CLOEXEC);
 
-/// What has a name.
+/// The type of an existing directory entry.
 #[derive(PartialEq)]
-enum Occupant {
-    Folder,
+enum ExistingEntry {
+    Directory,
     Whiteout,
     Other,
 }
 
-pub(super) struct Tree {
+pub(super) struct LayerTree {
     root: OwnedFd,
-    /// The current parent and its path: archives list folder by folder.
+    /// The current parent directory's path and descriptor, cached because archives group entries by directory.
     parent: (PathBuf, OwnedFd),
-    /// The folders with their modification times, which are set last because filling a folder changes them. Those without one were made only
-    /// because something is in them.
-    folders: BTreeMap<PathBuf, Option<u64>>,
-    /// Bytes of memory that are left for the names of more.
-    room: usize,
+    /// Each directory's mtime, applied last because adding entries changes it. `None` marks a directory that
+    /// was created implicitly as a parent.
+    dir_mtimes: BTreeMap<PathBuf, Option<u64>>,
+    /// The remaining memory budget for directory paths, in bytes.
+    remaining_bytes: usize,
 }
 
-impl Tree {
+impl LayerTree {
     pub(super) fn open(target: &Path) -> io::Result<Self> {
-        let root = open(target, PLACE, Mode::empty())?;
+        let root = open(target, DIR_PATH_FLAGS, Mode::empty())?;
         let parent = (PathBuf::new(), root.try_clone()?);
-        Ok(Self { root, parent, folders: [(PathBuf::new(), None)].into(), room: MAX_FOLDERS })
+        Ok(Self {
+            root,
+            parent,
+            dir_mtimes: [(PathBuf::new(), None)].into(),
+            remaining_bytes: MAX_DIR_PATH_BYTES,
+        })
     }
 
     pub(super) fn parent(&self) -> &OwnedFd {
         &self.parent.1
     }
 
-    pub(super) fn folder(&self, path: &Path) -> Result<OwnedFd, Errno> {
-        self.resolve(path, FOLDER)
+    pub(super) fn open_dir(&self, path: &Path) -> Result<OwnedFd, Errno> {
+        self.resolve(path, DIR_READ_FLAGS)
     }
 
-    /// `None` when a later entry has replaced it.
-    pub(super) fn folder_if_any(&self, path: &Path) -> Result<Option<OwnedFd>, Errno> {
-        match self.folder(path) {
+    /// Opens a directory, or returns `None` if a later entry replaced it.
+    pub(super) fn open_dir_if_exists(&self, path: &Path) -> Result<Option<OwnedFd>, Errno> {
+        match self.open_dir(path) {
             Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP) => Ok(None),
             found => found.map(Some),
         }
     }
 
-    /// Makes `folder`, and what is missing of it, the current parent.
-    pub(super) fn enter(&mut self, folder: &Path) -> io::Result<()> {
-        if self.parent.0.as_os_str() == folder.as_os_str() {
+    /// Makes `dir` the current parent, creating any missing components.
+    pub(super) fn enter(&mut self, dir: &Path) -> io::Result<()> {
+        if self.parent.0.as_os_str() == dir.as_os_str() {
             return Ok(());
         }
-        match self.resolve(folder, PLACE) {
-            Ok(fd) => self.parent = (folder.to_owned(), fd),
+        match self.resolve(dir, DIR_PATH_FLAGS) {
+            Ok(fd) => self.parent = (dir.to_owned(), fd),
             Err(Errno::NOENT | Errno::NOTDIR) => {
                 self.parent = (PathBuf::new(), self.root.try_clone()?);
-                folder.iter().try_for_each(|name| self.descend(name))?;
+                dir.iter().try_for_each(|name| self.descend(name))?;
             }
             Err(error) => return Err(error.into()),
         }
@@ -80,32 +85,33 @@ impl Tree {
 
     fn descend(&mut self, name: &OsStr) -> io::Result<()> {
         let path = self.parent.0.join(name);
-        if let found @ (None | Some(Occupant::Whiteout)) = self.occupant(name)? {
-            self.make_folder(name)?;
-            // Whatever the umask.
+        if let found @ (None | Some(ExistingEntry::Whiteout)) = self.existing_entry(name)? {
+            self.create_dir(name)?;
+            // Set the mode explicitly, because `mkdir` applies the umask.
             chmodat(self.parent(), name, Mode::from_raw_mode(0o755), AtFlags::empty())?;
-            // After its whiteout it has nothing to take over from beneath.
-            self.remember(&path, found.map(|_| 0))?;
+            // A directory that replaces a whiteout inherits nothing from lower layers.
+            self.record_dir(&path, found.map(|_| 0))?;
         }
-        let fd = self.resolve(&path, PLACE)?;
+        let fd = self.resolve(&path, DIR_PATH_FLAGS)?;
         self.parent = (path, fd);
         Ok(())
     }
 
-    /// Makes a folder in the current parent, unless it is there. What it replaces has hidden the layers beneath, and so does it.
-    pub(super) fn make_folder(&self, name: &OsStr) -> io::Result<()> {
+    /// Creates a directory in the current parent unless it exists. A directory that replaces a non-directory
+    /// is made opaque, so that the lower layers stay hidden.
+    pub(super) fn create_dir(&self, name: &OsStr) -> io::Result<()> {
         let make = || mkdirat(self.parent(), name, Mode::from_raw_mode(0o755));
         match make() {
-            Err(Errno::EXIST) if self.occupant(name)? == Some(Occupant::Folder) => Ok(()),
+            Err(Errno::EXIST) if self.existing_entry(name)? == Some(ExistingEntry::Directory) => Ok(()),
             Err(Errno::EXIST) => {
                 unlinkat(self.parent(), name, AtFlags::empty()).and_then(|()| make())?;
                 self.make_opaque(Some(name))
             }
-            made => Ok(made?),
+            result => Ok(result?),
         }
     }
 
-    /// Makes something else than a folder in the current parent, in the place of what has its name.
+    /// Creates a non-directory in the current parent, replacing any existing entry with that name.
     pub(super) fn replace<T>(
         &self,
         name: &OsStr,
@@ -113,7 +119,7 @@ impl Tree {
     ) -> io::Result<T> {
         match make(self.parent()) {
             Err(Errno::EXIST) => {}
-            made => return Ok(made?),
+            result => return Ok(result?),
         }
         match unlinkat(self.parent(), name, AtFlags::empty()) {
             Err(Errno::ISDIR) => std::fs::remove_dir_all(
@@ -124,59 +130,59 @@ impl Tree {
         Ok(make(self.parent())?)
     }
 
-    /// Hides what the layers beneath have under this name in the current parent.
+    /// Hides `name` in the current parent from the lower layers.
     pub(super) fn whiteout(&self, name: &OsStr) -> io::Result<()> {
         if Path::new(name).file_name() != Some(name) {
             return Err(io::Error::new(io::ErrorKind::InvalidData, "invalid whiteout"));
         }
-        match self.occupant(name)? {
+        match self.existing_entry(name)? {
             None => {
                 Ok(mknodat(self.parent(), name, FileType::CharacterDevice, Mode::empty(), makedev(0, 0))?)
             }
-            Some(Occupant::Folder) => self.make_opaque(Some(name)),
-            Some(Occupant::Whiteout | Occupant::Other) => Ok(()),
+            Some(ExistingEntry::Directory) => self.make_opaque(Some(name)),
+            Some(ExistingEntry::Whiteout | ExistingEntry::Other) => Ok(()),
         }
     }
 
-    /// Hides what the layers beneath have in the current parent, or in one of its folders.
+    /// Marks the current parent, or its subdirectory `name`, as opaque to hide its lower-layer contents.
     pub(super) fn make_opaque(&self, name: Option<&OsStr>) -> io::Result<()> {
-        let folder = self.folder(&self.parent.0.join(name.unwrap_or_default()))?;
-        Ok(fsetxattr(folder, OPAQUE_ATTRIBUTE, b"y", XattrFlags::empty())?)
+        let dir = self.open_dir(&self.parent.0.join(name.unwrap_or_default()))?;
+        Ok(fsetxattr(dir, OPAQUE_ATTRIBUTE, b"y", XattrFlags::empty())?)
     }
 
-    pub(super) fn remember(&mut self, folder: &Path, mtime: Option<u64>) -> io::Result<()> {
-        let size = folder.as_os_str().len() + size_of::<(PathBuf, Option<u64>)>();
-        self.room = self
-            .room
+    pub(super) fn record_dir(&mut self, dir: &Path, mtime: Option<u64>) -> io::Result<()> {
+        let size = dir.as_os_str().len() + size_of::<(PathBuf, Option<u64>)>();
+        self.remaining_bytes = self
+            .remaining_bytes
             .checked_sub(size)
             .ok_or_else(|| io::Error::other("the layer has too many directories"))?;
-        self.folders.insert(folder.to_owned(), mtime);
+        self.dir_mtimes.insert(dir.to_owned(), mtime);
         Ok(())
     }
 
-    /// Gives the folders their times, and returns those that have none, inner ones first.
+    /// Applies the directories' mtimes and returns the implicit directories, children first.
     pub(super) fn finish(mut self) -> io::Result<Vec<PathBuf>> {
-        let mut implied = Vec::new();
-        for (path, mtime) in std::mem::take(&mut self.folders).into_iter().rev() {
+        let mut implicit_dirs = Vec::new();
+        for (path, mtime) in std::mem::take(&mut self.dir_mtimes).into_iter().rev() {
             match mtime {
                 Some(mtime) => {
-                    self.folder_if_any(&path)?.map_or(Ok(()), |folder| futimens(folder, &times(mtime)))?
+                    self.open_dir_if_exists(&path)?.map_or(Ok(()), |dir| futimens(dir, &times(mtime)))?
                 }
-                None => implied.push(path),
+                None => implicit_dirs.push(path),
             }
         }
-        Ok(implied)
+        Ok(implicit_dirs)
     }
 
-    fn occupant(&self, name: &OsStr) -> Result<Option<Occupant>, Errno> {
-        let seen = match statat(self.parent(), name, AtFlags::SYMLINK_NOFOLLOW) {
+    fn existing_entry(&self, name: &OsStr) -> Result<Option<ExistingEntry>, Errno> {
+        let stat = match statat(self.parent(), name, AtFlags::SYMLINK_NOFOLLOW) {
             Err(Errno::NOENT) => return Ok(None),
-            seen => seen?,
+            stat => stat?,
         };
-        Ok(Some(match FileType::from_raw_mode(seen.st_mode) {
-            FileType::Directory => Occupant::Folder,
-            FileType::CharacterDevice if seen.st_rdev == 0 => Occupant::Whiteout,
-            _ => Occupant::Other,
+        Ok(Some(match FileType::from_raw_mode(stat.st_mode) {
+            FileType::Directory => ExistingEntry::Directory,
+            FileType::CharacterDevice if stat.st_rdev == 0 => ExistingEntry::Whiteout,
+            _ => ExistingEntry::Other,
         }))
     }
 
@@ -191,7 +197,8 @@ impl Tree {
                 ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS,
             )
         };
-        // The kernel gives up on a link with `..` when anything on the machine is renamed or mounted meanwhile.
+        // Retry on `EAGAIN`, which `openat2` returns for a symlink with `..` if any rename or mount happens
+        // concurrently on the host.
         (0..64)
             .map(|_| open())
             .find(|opened| !matches!(opened, Err(Errno::AGAIN)))
@@ -199,7 +206,7 @@ impl Tree {
     }
 }
 
-/// A path relative to the layer's root, which `..` does not leave.
+/// Normalizes a path relative to the layer root, which `..` cannot escape.
 pub(super) fn clean(path: &Path) -> PathBuf {
     let mut out = PathBuf::new();
     for part in path.components() {

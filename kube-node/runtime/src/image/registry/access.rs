@@ -1,4 +1,4 @@
-//! How a node gets to registries.
+//! The node's registry configuration: mirrors, credentials, TLS and proxies.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -7,51 +7,53 @@ use kube_api_dial::Proxies;
 use kube_node_seam::RegistryAuth;
 use kube_node_seam::{Error, Result};
 
-use super::config::Registries;
-use super::connect::Trust;
+use super::config::RegistriesConfig;
+use super::connect::TlsSettings;
 use super::endpoint::Endpoint;
-use super::reference::Reference;
+use super::reference::ImageReference;
 
-/// The largest `registries.yaml`, in bytes.
-const MAX_FILE: u64 = 1 << 20;
+/// The maximum size of `registries.yaml`, in bytes.
+const MAX_FILE_BYTES: u64 = 1 << 20;
 
-/// How an [`ImageStore`](crate::image::ImageStore) gets to registries. The default goes to each directly, and trusts the system's CAs.
+/// Configures how an [`ImageStore`](crate::image::ImageStore) connects to registries. By default it connects
+/// directly and trusts the system CAs.
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct RegistryAccess {
-    /// A `registries.yaml` in k3s's format: mirrors, credentials, certificates. It and the files that it names are read for each pull; while it
-    /// does not exist it counts as empty, and while it is invalid pulls fail.
+    /// The path of a k3s-format `registries.yaml` with mirrors, credentials and certificates. It and the
+    /// files it references are read on every pull. A missing file counts as empty, and an invalid file makes
+    /// pulls fail.
     pub registries_file: Option<PathBuf>,
-    /// The proxies to go through.
+    /// The HTTP proxies for registry connections.
     pub proxies: Proxies,
 }
 
-/// An endpoint, and what the file has for it.
-pub(super) struct Route {
+/// A registry endpoint with its credentials and TLS settings from `registries.yaml`.
+pub(super) struct RegistryRoute {
     pub(super) endpoint: Endpoint,
     pub(super) auth: Option<RegistryAuth>,
-    pub(super) trust: Trust,
+    pub(super) trust: TlsSettings,
 }
 
 impl RegistryAccess {
-    /// Checks the file and the certificates that it names. Blocks.
+    /// Validates `registries.yaml` and the certificates it references. Blocks the thread.
     ///
     /// # Errors
-    /// [`Error::Invalid`] with the file's name and the cause.
+    /// Returns [`Error::Invalid`] with the file name and the cause.
     pub fn validate(&self) -> Result<()> {
-        for (name, host) in &self.read()?.hosts {
-            self.trust(name, host.tls.as_ref())?;
+        for (name, host) in &self.read_config()?.hosts {
+            self.load_tls(name, host.tls.as_ref())?;
         }
         Ok(())
     }
 
-    /// Where an image is looked for, in order. Blocks.
-    pub(super) fn routes(&self, reference: &Reference) -> Result<Vec<Route>> {
-        let registries = self.read()?;
+    /// Returns the endpoints to try for an image, in order. Blocks the thread.
+    pub(super) fn routes(&self, reference: &ImageReference) -> Result<Vec<RegistryRoute>> {
+        let registries = self.read_config()?;
         let route = |endpoint: Endpoint| {
             let host = registries.host(&endpoint);
-            Ok(Route {
-                trust: self.trust(&endpoint.authority, host.tls.as_ref())?,
+            Ok(RegistryRoute {
+                trust: self.load_tls(&endpoint.authority, host.tls.as_ref())?,
                 auth: host.auth,
                 endpoint,
             })
@@ -59,21 +61,21 @@ impl RegistryAccess {
         registries.endpoints(reference).into_iter().map(route).collect()
     }
 
-    fn read(&self) -> Result<Registries> {
-        let Some(path) = &self.registries_file else { return Ok(Registries::default()) };
-        match fs::metadata(path)
-            .and_then(|meta| (meta.len() <= MAX_FILE).then(|| kube_api_compat::text::read(path)).transpose())
-        {
-            Ok(Some(text)) => Registries::parse(&text).map_err(|cause| self.invalid(&cause)),
-            Ok(None) => Err(self.invalid(&format!("larger than {MAX_FILE} bytes"))),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Registries::default()),
+    fn read_config(&self) -> Result<RegistriesConfig> {
+        let Some(path) = &self.registries_file else { return Ok(RegistriesConfig::default()) };
+        match fs::metadata(path).and_then(|meta| {
+            (meta.len() <= MAX_FILE_BYTES).then(|| kube_api_compat::text::read(path)).transpose()
+        }) {
+            Ok(Some(text)) => RegistriesConfig::parse(&text).map_err(|cause| self.invalid(&cause)),
+            Ok(None) => Err(self.invalid(&format!("larger than {MAX_FILE_BYTES} bytes"))),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(RegistriesConfig::default()),
             Err(error) => Err(self.invalid(&error.to_string())),
         }
     }
 
-    fn trust(&self, host: &str, tls: Option<&super::config::Tls>) -> Result<Trust> {
-        let folder = self.registries_file.as_deref().and_then(Path::parent).unwrap_or(Path::new(""));
-        let trust = tls.map_or_else(|| Ok(Trust::default()), |tls| Trust::read(tls, folder));
+    fn load_tls(&self, host: &str, tls: Option<&super::config::Tls>) -> Result<TlsSettings> {
+        let dir = self.registries_file.as_deref().and_then(Path::parent).unwrap_or(Path::new(""));
+        let trust = tls.map_or_else(|| Ok(TlsSettings::default()), |tls| TlsSettings::read(tls, dir));
         trust.map_err(|cause| self.invalid(&format!("tls of {host:?}: {cause}")))
     }
 

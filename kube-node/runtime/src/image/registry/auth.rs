@@ -1,4 +1,4 @@
-//! Credentials, and the tokens they get: Docker's token protocol, which all public registries speak.
+//! Registry credentials and Docker's bearer token protocol, which all public registries use.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -11,33 +11,33 @@ use sha2::{Digest, Sha256};
 use tokio::time::Instant;
 
 use super::{
-    Endpoint, Fault,
-    address::may_follow,
+    Endpoint, RegistryError,
     challenge::Challenge,
-    transport::{Ask, Transport},
+    redirect::is_redirect_allowed,
+    transport::{RegistryRequest, Transport},
 };
 
-/// The largest answer of a token service, in bytes.
-const MAX_TOKEN: u64 = 1 << 20;
-/// How long a token is good when the service does not say.
-const DEFAULT_LIFE: Duration = Duration::from_secs(60);
-/// No token is believed to live longer than this.
-const LONGEST_LIFE: Duration = Duration::from_secs(24 * 3600);
-/// How many tokens are kept.
-const MAX_GRANTS: usize = 1024;
-/// What this client calls itself to token services.
-const CLIENT: &str = "kube-node";
+/// The maximum size of a token service response, in bytes.
+const MAX_TOKEN_RESPONSE_BYTES: u64 = 1 << 20;
+/// The token lifetime assumed when the response has no `expires_in`.
+const DEFAULT_TOKEN_TTL: Duration = Duration::from_secs(60);
+/// The upper bound on a token's lifetime.
+const MAX_TOKEN_TTL: Duration = Duration::from_secs(24 * 3600);
+/// The capacity of the token cache.
+const MAX_CACHED_TOKENS: usize = 1024;
+/// The OAuth `client_id` sent to token services.
+const CLIENT_ID: &str = "kube-node";
 
-/// Who pulls.
+/// The credentials used for an image pull.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) enum Credentials {
-    /// Nobody in particular.
+    /// No credentials.
     Anonymous,
-    /// The value of a Basic `Authorization` header, without its first word.
+    /// The base64-encoded `user:password` of a Basic `Authorization` header.
     Basic(String),
-    /// What a token service takes instead of a password.
+    /// An identity token, which a token service accepts as an OAuth refresh token.
     Identity(String),
-    /// A token for the registry itself.
+    /// A bearer token sent directly to the registry.
     Token(String),
 }
 
@@ -52,61 +52,61 @@ impl std::fmt::Debug for Credentials {
     }
 }
 
-/// Where a repository is, and a digest of the credentials.
-pub(super) type Key = (String, [u8; 32]);
+/// The token cache key: the repository URL and a digest of the credentials.
+pub(super) type TokenCacheKey = (String, [u8; 32]);
 
-/// What opens a repository, for how long.
+/// An `Authorization` header for a repository, with its expiry time.
 #[derive(Debug, Clone)]
-pub(super) struct Grant {
+pub(super) struct AuthToken {
     pub(super) header: HeaderValue,
-    until: Option<Instant>,
+    expires_at: Option<Instant>,
 }
 
-/// The grants that were given so far.
+/// A cache of `Authorization` headers by repository and credentials.
 #[derive(Debug, Default)]
-pub(super) struct Grants {
-    known: Mutex<HashMap<Key, Grant>>,
+pub(super) struct TokenCache {
+    entries: Mutex<HashMap<TokenCacheKey, AuthToken>>,
 }
 
-impl Grants {
-    pub(super) fn get(&self, key: &Key) -> Option<HeaderValue> {
-        let known = self.known.lock();
-        known.get(key).filter(|grant| grant.is_good(Instant::now())).map(|grant| grant.header.clone())
+impl TokenCache {
+    pub(super) fn get(&self, key: &TokenCacheKey) -> Option<HeaderValue> {
+        let entries = self.entries.lock();
+        entries.get(key).filter(|grant| grant.is_valid(Instant::now())).map(|grant| grant.header.clone())
     }
 
-    pub(super) fn forget(&self, key: &Key) {
-        self.known.lock().remove(key);
+    pub(super) fn remove(&self, key: &TokenCacheKey) {
+        self.entries.lock().remove(key);
     }
 
-    pub(super) fn keep(&self, key: Key, grant: Grant) {
-        let (mut known, now) = (self.known.lock(), Instant::now());
-        if known.len() >= MAX_GRANTS {
-            known.retain(|_, grant| grant.is_good(now));
+    pub(super) fn insert(&self, key: TokenCacheKey, grant: AuthToken) {
+        let (mut entries, now) = (self.entries.lock(), Instant::now());
+        if entries.len() >= MAX_CACHED_TOKENS {
+            entries.retain(|_, grant| grant.is_valid(now));
         }
-        if known.len() < MAX_GRANTS {
-            known.insert(key, grant);
+        if entries.len() < MAX_CACHED_TOKENS {
+            entries.insert(key, grant);
         }
     }
 }
 
-impl Grant {
-    fn is_good(&self, now: Instant) -> bool {
-        self.until.is_none_or(|until| now < until)
+impl AuthToken {
+    fn is_valid(&self, now: Instant) -> bool {
+        self.expires_at.is_none_or(|until| now < until)
     }
 
-    fn new(scheme: &str, secret: &str, life: Option<Duration>) -> Result<Self, Fault> {
-        Ok(Self { header: header(scheme, secret)?, until: life.map(|life| Instant::now() + life) })
+    fn new(scheme: &str, secret: &str, ttl: Option<Duration>) -> Result<Self, RegistryError> {
+        Ok(Self { header: header(scheme, secret)?, expires_at: ttl.map(|ttl| Instant::now() + ttl) })
     }
 }
 
-fn header(scheme: &str, secret: &str) -> Result<HeaderValue, Fault> {
+fn header(scheme: &str, secret: &str) -> Result<HeaderValue, RegistryError> {
     let mut header = HeaderValue::try_from(format!("{scheme} {secret}"))
-        .map_err(|_| Fault::Content("credentials contain invalid characters".to_owned()))?;
+        .map_err(|_| RegistryError::Content("credentials contain invalid characters".to_owned()))?;
     header.set_sensitive(true);
     Ok(header)
 }
 
-/// A token service's answer.
+/// The JSON response of a token service.
 #[derive(Deserialize)]
 struct Token {
     #[serde(default)]
@@ -117,7 +117,7 @@ struct Token {
 }
 
 impl Credentials {
-    /// The first of these that is there, as in the seam.
+    /// Picks the first credential that is set: registry token, identity token, then username and password.
     pub(super) fn new(auth: Option<&RegistryAuth>) -> Self {
         match auth {
             Some(auth) if !auth.registry_token.is_empty() => Self::Token(auth.registry_token.clone()),
@@ -129,8 +129,8 @@ impl Credentials {
         }
     }
 
-    /// Under which the grants of these credentials are kept. It holds no secret.
-    pub(super) fn key(&self, asked: &Uri, endpoint: &Endpoint) -> Key {
+    /// Returns the token cache key for these credentials and this endpoint. The key contains no secret.
+    pub(super) fn cache_key(&self, request_uri: &Uri, endpoint: &Endpoint) -> TokenCacheKey {
         let (kind, secret) = match self {
             Self::Anonymous => ("anonymous", ""),
             Self::Basic(secret) => ("basic", secret.as_str()),
@@ -138,28 +138,29 @@ impl Credentials {
             Self::Token(secret) => ("token", secret.as_str()),
         };
         let digest = Sha256::digest(format!("{kind} {secret}"));
-        (endpoint.url(asked.scheme_str() == Some("https"), "", ""), digest.into())
+        (endpoint.url(request_uri.scheme_str() == Some("https"), "", ""), digest.into())
     }
 
-    /// What is sent without having been asked for.
-    pub(super) fn given(&self) -> Option<HeaderValue> {
+    /// Returns the `Authorization` header to send without waiting for a challenge, if any.
+    pub(super) fn preemptive_header(&self) -> Option<HeaderValue> {
         match self {
             Self::Token(token) => header("Bearer", token).ok(),
             _ => None,
         }
     }
 
-    /// Answers a challenge of the server that was asked for `asked`; `None` when these credentials are none for it.
-    pub(super) async fn answer(
+    /// Responds to the authentication challenge for `request_uri`. Returns `None` if these credentials do not
+    /// fit its scheme.
+    pub(super) async fn authorize(
         &self,
         transport: &Transport,
         challenge: &Challenge,
-        asked: &Uri,
+        request_uri: &Uri,
         repository: &str,
-    ) -> Result<Option<Grant>, Fault> {
+    ) -> Result<Option<AuthToken>, RegistryError> {
         let Challenge::Bearer { realm, service, scope, .. } = challenge else {
             let Self::Basic(secret) = self else { return Ok(None) };
-            return Grant::new("Basic", secret, None).map(Some);
+            return AuthToken::new("Basic", secret, None).map(Some);
         };
         if matches!(self, Self::Token(_)) {
             return Ok(None);
@@ -168,60 +169,64 @@ impl Credentials {
         let mut query = vec![("scope", scope.as_str())];
         query.extend(service.as_deref().map(|service| ("service", service)));
         let realm: Uri =
-            realm.parse().map_err(|_| Fault::Content(format!("no token service at {realm:?}")))?;
-        if !may_follow(asked, &realm) {
-            return Err(Fault::Content(format!("the token service {realm} is not safe")));
+            realm.parse().map_err(|_| RegistryError::Content(format!("no token service at {realm:?}")))?;
+        if !is_redirect_allowed(request_uri, &realm) {
+            return Err(RegistryError::Content(format!("the token service {realm} is not safe")));
         }
-        let token = self.token(transport, &realm, &query).await?;
+        let token = self.fetch_token(transport, &realm, &query).await?;
         let secret = if token.token.is_empty() { &token.access_token } else { &token.token };
         if secret.is_empty() {
-            return Err(Fault::Content(format!("the token service {realm} returned no token")));
+            return Err(RegistryError::Content(format!("the token service {realm} returned no token")));
         }
-        let life = token.expires_in.map_or(DEFAULT_LIFE, Duration::from_secs).min(LONGEST_LIFE);
-        Grant::new("Bearer", secret, Some(life)).map(Some)
+        let ttl = token.expires_in.map_or(DEFAULT_TOKEN_TTL, Duration::from_secs).min(MAX_TOKEN_TTL);
+        AuthToken::new("Bearer", secret, Some(ttl)).map(Some)
     }
 
-    async fn token(
+    async fn fetch_token(
         &self,
         transport: &Transport,
         realm: &Uri,
         query: &[(&str, &str)],
-    ) -> Result<Token, Fault> {
-        let answer = if let Self::Identity(secret) = self {
-            let (kind, who) = (("grant_type", "refresh_token"), ("client_id", CLIENT));
-            let grant = [kind, who, ("refresh_token", secret.as_str())];
-            transport.post(realm, form(query.iter().chain(&grant))).await?
+    ) -> Result<Token, RegistryError> {
+        let response = if let Self::Identity(secret) = self {
+            let (kind, client_id) = (("grant_type", "refresh_token"), ("client_id", CLIENT_ID));
+            let grant = [kind, client_id, ("refresh_token", secret.as_str())];
+            transport.post(realm, form_encode(query.iter().chain(&grant))).await?
         } else {
-            let joint = if realm.query().is_some() { '&' } else { '?' };
-            let full = format!("{realm}{joint}{}", form(query));
-            let uri = full.parse().map_err(|_| Fault::Content(format!("no token service at {realm}")))?;
+            let separator = if realm.query().is_some() { '&' } else { '?' };
+            let full = format!("{realm}{separator}{}", form_encode(query));
+            let uri =
+                full.parse().map_err(|_| RegistryError::Content(format!("no token service at {realm}")))?;
             let basic = if let Self::Basic(secret) = self { Some(header("Basic", secret)?) } else { None };
-            transport.get(&Ask { uri, ..Ask::default() }, basic.as_ref()).await?
+            transport.get(&RegistryRequest { uri, ..RegistryRequest::default() }, basic.as_ref()).await?
         };
-        if answer.status() != StatusCode::OK {
-            let whose = if *self == Self::Anonymous { "anonymous" } else { "oauth" };
-            let failed = format!("failed to fetch {whose} token: unexpected status from {}", answer.asked);
-            return Err(match (answer.status(), answer.refusal().await) {
-                (_, busy @ Fault::Busy { .. }) => busy,
+        if response.status() != StatusCode::OK {
+            let token_kind = if *self == Self::Anonymous { "anonymous" } else { "oauth" };
+            let failed = format!(
+                "failed to fetch {token_kind} token: unexpected status from {}",
+                response.request_label
+            );
+            return Err(match (response.status(), response.into_error().await) {
+                (_, busy @ RegistryError::Busy { .. }) => busy,
                 (status @ (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN), _) => {
-                    Fault::Denied(format!("{failed}: {status}"))
+                    RegistryError::Denied(format!("{failed}: {status}"))
                 }
-                (status, _) => Fault::Content(format!("{failed}: {status}")),
+                (status, _) => RegistryError::Content(format!("{failed}: {status}")),
             });
         }
-        let body = answer.read(MAX_TOKEN).await?;
+        let body = response.read_body(MAX_TOKEN_RESPONSE_BYTES).await?;
         serde_json::from_slice(&body)
-            .map_err(|error| Fault::Content(format!("token service {realm}: {error}")))
+            .map_err(|error| RegistryError::Content(format!("token service {realm}: {error}")))
     }
 }
 
-/// `application/x-www-form-urlencoded`.
-fn form<'a>(pairs: impl IntoIterator<Item = &'a (&'a str, &'a str)>) -> String {
-    let pairs = pairs.into_iter().map(|(key, value)| format!("{key}={}", encode(value)));
+/// Encodes key-value pairs as `application/x-www-form-urlencoded`.
+fn form_encode<'a>(pairs: impl IntoIterator<Item = &'a (&'a str, &'a str)>) -> String {
+    let pairs = pairs.into_iter().map(|(key, value)| format!("{key}={}", percent_encode(value)));
     pairs.collect::<Vec<_>>().join("&")
 }
 
-fn encode(text: &str) -> String {
+fn percent_encode(text: &str) -> String {
     let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
     let one = |byte: u8| if plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") };
     text.bytes().map(one).collect()

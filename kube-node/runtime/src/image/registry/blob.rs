@@ -1,87 +1,99 @@
-//! Blobs: checked while they arrive, resumed where a connection broke.
+//! Downloads blobs, verifying them as they stream in and resuming after connection failures.
 
 use http::{StatusCode, Uri, header::CONTENT_RANGE};
 
 use super::{
-    Download, Fault, Repository,
-    answer::Answer,
-    manifest::check,
-    patience::{Patience, persist},
-    transport::Ask,
+    Download, RegistryError, RepositoryClient,
+    manifest::verify_digest,
+    response::RegistryResponse,
+    retry::{Backoff, with_retries},
+    transport::RegistryRequest,
 };
-use crate::image::document::{Document, MAX_DOCUMENT};
+use crate::image::document::{MAX_DOCUMENT_BYTES, OciDocument};
 
-/// A connection that brought as much as this counts as one that works: what comes after gets all attempts again.
-const PROGRESS: u64 = 1 << 20;
+/// The number of downloaded bytes that counts as progress and resets the retry budget.
+const MIN_PROGRESS_BYTES: u64 = 1 << 20;
 
-impl Repository<'_> {
-    /// Fetches an image's configuration.
-    pub(super) async fn config(&self, blob: &Document) -> Result<Vec<u8>, Fault> {
+impl RepositoryClient<'_> {
+    /// Fetches an image's config blob.
+    pub(super) async fn fetch_config(&self, blob: &OciDocument) -> Result<Vec<u8>, RegistryError> {
         if !super::is_digest(&blob.digest) {
-            return Err(Fault::Content(format!("unsupported digest algorithm {:?}", blob.digest)));
+            return Err(RegistryError::Content(format!("unsupported digest algorithm {:?}", blob.digest)));
         }
         let uri = self.uri("blobs", &blob.digest)?;
         let attempt = || async {
-            match self.ask(Ask { uri: uri.clone(), ..Ask::default() }).await? {
-                answer if answer.status() == StatusCode::OK => answer.read(MAX_DOCUMENT).await,
-                answer => Err(refusal(answer, &uri).await),
+            match self.send(RegistryRequest { uri: uri.clone(), ..RegistryRequest::default() }).await? {
+                response if response.status() == StatusCode::OK => {
+                    response.read_body(MAX_DOCUMENT_BYTES).await
+                }
+                response => Err(blob_error(response, &uri).await),
             }
         };
-        let bytes = persist(&self.transport.limits, attempt).await?;
-        check("blob", &bytes, &blob.digest).map(|()| bytes)
+        let bytes = with_retries(&self.transport.limits, attempt).await?;
+        verify_digest("blob", &bytes, &blob.digest).map(|()| bytes)
     }
 
-    /// Fetches what a download lacks. When this fails, the download has what came, and another server may go on.
-    pub(super) async fn blob(&self, download: &mut Download) -> Result<(), Fault> {
+    /// Fetches the remainder of a download. On failure the received bytes are kept, so that another endpoint
+    /// can resume.
+    pub(super) async fn fetch_blob(&self, download: &mut Download) -> Result<(), RegistryError> {
         let limits = &self.transport.limits;
-        // The mark only rises, so that a download that starts again and again comes to an end.
-        let (mut patience, mut mark, mut has_ranges) = (Patience::new(limits), download.received, true);
+        // The high-water mark only rises, so a download that keeps restarting eventually gives up.
+        let (mut backoff, mut high_water, mut supports_ranges) =
+            (Backoff::new(limits), download.received, true);
         while download.received < download.size {
-            let result = self.continue_blob(download, &mut has_ranges).await;
+            let result = self.resume_blob(download, &mut supports_ranges).await;
             download.flush().await?;
-            if download.received >= mark + PROGRESS {
-                (patience, mark) = (Patience::new(limits), download.received);
+            if download.received >= high_water + MIN_PROGRESS_BYTES {
+                (backoff, high_water) = (Backoff::new(limits), download.received);
             }
-            if let Err(fault) = result {
-                patience.wait(fault).await?;
+            if let Err(error) = result {
+                backoff.wait(error).await?;
             }
         }
         Ok(())
     }
 
-    async fn continue_blob(&self, download: &mut Download, has_ranges: &mut bool) -> Result<(), Fault> {
+    async fn resume_blob(
+        &self,
+        download: &mut Download,
+        supports_ranges: &mut bool,
+    ) -> Result<(), RegistryError> {
         let (uri, from) =
-            (self.uri("blobs", &download.digest)?, if *has_ranges { download.received } else { 0 });
-        let mut answer = self.ask(Ask { uri: uri.clone(), from, ..Ask::default() }).await?;
-        let mut known = match answer.status() {
-            StatusCode::PARTIAL_CONTENT if starts_at(answer.headers(), download.received) => 0,
+            (self.uri("blobs", &download.digest)?, if *supports_ranges { download.received } else { 0 });
+        let mut response = self
+            .send(RegistryRequest { uri: uri.clone(), range_start: from, ..RegistryRequest::default() })
+            .await?;
+        let mut to_skip = match response.status() {
+            StatusCode::PARTIAL_CONTENT if starts_at(response.headers(), download.received) => 0,
             StatusCode::OK => download.received,
             StatusCode::PARTIAL_CONTENT | StatusCode::RANGE_NOT_SATISFIABLE if from > 0 => {
-                *has_ranges = false;
-                return Err(Fault::Broken(format!("{}: cannot be resumed", answer.asked)));
+                *supports_ranges = false;
+                return Err(RegistryError::Broken(format!("{}: cannot be resumed", response.request_label)));
             }
-            _ => return Err(refusal(answer, &uri).await),
+            _ => return Err(blob_error(response, &uri).await),
         };
-        while let Some(bytes) = answer.next().await? {
-            let skipped = usize::try_from(known).map_or(bytes.len(), |known| known.min(bytes.len()));
-            known -= skipped as u64;
-            download.take(bytes.slice(skipped..)).await?;
+        while let Some(bytes) = response.next_chunk().await? {
+            let skipped = usize::try_from(to_skip).map_or(bytes.len(), |to_skip| to_skip.min(bytes.len()));
+            to_skip -= skipped as u64;
+            download.push_chunk(bytes.slice(skipped..)).await?;
         }
         match download.received == download.size {
             true => Ok(()),
-            false => Err(Fault::Broken(format!("{}: the response ended early", answer.asked))),
+            false => {
+                Err(RegistryError::Broken(format!("{}: the response ended early", response.request_label)))
+            }
         }
     }
 }
 
-async fn refusal(answer: Answer, uri: &Uri) -> Fault {
-    match answer.refusal().await {
-        Fault::NotFound => Fault::Content(format!("content at {uri} not found: not found")),
+async fn blob_error(response: RegistryResponse, uri: &Uri) -> RegistryError {
+    match response.into_error().await {
+        RegistryError::NotFound => RegistryError::Content(format!("content at {uri} not found: not found")),
         other => other,
     }
 }
 
-/// Whether a partial answer is the part that was asked for.
+/// Returns whether a partial response's `Content-Range` starts at `offset`.
 fn starts_at(headers: &http::HeaderMap, offset: u64) -> bool {
     let range = headers.get(CONTENT_RANGE).and_then(|value| value.to_str().ok());
     let start = range.and_then(|range| range.strip_prefix("bytes ")?.split('-').next()?.trim().parse().ok());

@@ -1,33 +1,34 @@
-//! What a registry wants to know before it answers: the `WWW-Authenticate` header (RFC 9110, section 11).
+//! Parses a registry's `WWW-Authenticate` header (RFC 9110, section 11).
 
 use std::collections::BTreeMap;
 
-/// A challenge that this client can answer.
+/// A supported HTTP authentication challenge.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Challenge {
-    /// A token from a token service.
+    /// The registry requires a bearer token from a token service.
     Bearer {
-        /// Where that is.
+        /// The URL of the token service.
         realm: String,
-        /// For whom the token is.
+        /// The service that the token is issued for.
         service: Option<String>,
-        /// What the token is to allow.
+        /// The scope that the token must grant.
         scope: Option<String>,
-        /// What was wrong with the token that was sent.
+        /// The reason the presented token was rejected.
         error: Option<String>,
     },
-    /// User name and password.
+    /// The registry requires a username and password.
     Basic,
 }
 
-/// The best challenge in these header lines: a token before a password, which it spares from being sent often.
+/// Picks the best challenge from the header values. Bearer is preferred to Basic, so that the password is
+/// sent less often.
 pub(super) fn parse<'a>(lines: impl Iterator<Item = &'a str>) -> Option<Challenge> {
     let mut basic = None;
-    for (scheme, mut words) in lines.flat_map(challenges) {
+    for (scheme, mut params) in lines.flat_map(challenges) {
         if scheme == "basic" {
             basic = Some(Challenge::Basic);
-        } else if scheme == "bearer" && words.contains_key("realm") {
-            let mut take = |key| words.remove(key).filter(|word: &String| !word.is_empty());
+        } else if scheme == "bearer" && params.contains_key("realm") {
+            let mut take = |key| params.remove(key).filter(|word: &String| !word.is_empty());
             let (service, scope, error) = (take("service"), take("scope"), take("error"));
             return Some(Challenge::Bearer {
                 realm: take("realm").unwrap_or_default(),
@@ -40,10 +41,11 @@ pub(super) fn parse<'a>(lines: impl Iterator<Item = &'a str>) -> Option<Challeng
     basic
 }
 
-/// Schemes in lower case, each with its parameters. One header line may hold several, with commas between parameters and challenges alike.
+/// Parses a header value into lowercase schemes with their parameters. One value may hold several challenges,
+/// and commas separate both challenges and parameters.
 fn challenges(line: &str) -> Vec<(String, BTreeMap<String, String>)> {
     let mut found: Vec<(String, BTreeMap<String, String>)> = Vec::new();
-    for item in split(line) {
+    for item in split_unquoted_commas(line) {
         let (before, value) = item.split_once('=').map_or((item, None), |(key, value)| (key, Some(value)));
         let (scheme, key) = match before.trim().rsplit_once(char::is_whitespace) {
             Some((scheme, key)) => (Some(scheme.trim()), key),
@@ -51,15 +53,15 @@ fn challenges(line: &str) -> Vec<(String, BTreeMap<String, String>)> {
             None => (None, before.trim()),
         };
         found.extend(scheme.filter(|s| !s.is_empty()).map(|s| (s.to_lowercase(), BTreeMap::new())));
-        if let (Some(value), Some((_, words))) = (value, found.last_mut()) {
-            words.insert(key.to_lowercase(), unquote(value.trim()));
+        if let (Some(value), Some((_, params))) = (value, found.last_mut()) {
+            params.insert(key.to_lowercase(), unquote(value.trim()));
         }
     }
     found
 }
 
-/// The parts between commas that are not inside quotes.
-fn split(line: &str) -> Vec<&str> {
+/// Splits a header value at the commas outside quoted strings.
+fn split_unquoted_commas(line: &str) -> Vec<&str> {
     let (mut quoted, mut escaped) = (false, false);
     let is_comma = |c: char| {
         let comma = c == ',' && !quoted;
@@ -92,16 +94,17 @@ mod tests {
     }
 
     #[test]
-    fn challenges_are_understood() {
+    fn www_authenticate_header_is_parsed() {
         let check = |lines: &[&str], expected: Option<Challenge>| {
             assert_eq!(parse(lines.iter().copied()), expected, "{lines:?}");
         };
         let hub = r#"Bearer realm="https://auth.docker.io/token",service="registry.docker.io",scope="repository:a/b:pull,push""#;
-        let answer = bearer("https://auth.docker.io/token", "registry.docker.io", "repository:a/b:pull,push");
-        check(&[hub], Some(answer.clone()));
+        let hub_challenge =
+            bearer("https://auth.docker.io/token", "registry.docker.io", "repository:a/b:pull,push");
+        check(&[hub], Some(hub_challenge.clone()));
         check(&[r#"Basic realm="x""#], Some(Challenge::Basic));
         check(&["Basic"], Some(Challenge::Basic));
-        check(&[r#"basic REALM="x""#, hub], Some(answer));
+        check(&[r#"basic REALM="x""#, hub], Some(hub_challenge));
         check(
             &[r#"Basic realm="a, b", Bearer realm=https://t , scope="s""#],
             Some(bearer("https://t", "", "s")),

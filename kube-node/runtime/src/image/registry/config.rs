@@ -1,4 +1,4 @@
-//! k3s's `registries.yaml`. Pure.
+//! Parses the k3s `registries.yaml` format. Does no I/O.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -10,12 +10,12 @@ use kube_node_seam::RegistryAuth;
 use serde::Deserialize;
 
 use super::endpoint::Endpoint;
-use super::reference::Reference;
+use super::reference::ImageReference;
 
-/// The key for every registry that has none of its own.
-const ANY: &str = "*";
-/// Docker Hub's names.
-const HUB: [&str; 3] = ["docker.io", "registry-1.docker.io", "index.docker.io"];
+/// The key that matches any registry without its own entry.
+const WILDCARD: &str = "*";
+/// The hostnames of Docker Hub.
+const DOCKER_HUB_HOSTS: [&str; 3] = ["docker.io", "registry-1.docker.io", "index.docker.io"];
 
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -49,7 +49,7 @@ struct AuthEntry {
     token: Option<String>,
 }
 
-/// How a host's certificate is verified, and which one it is shown.
+/// A registry host's TLS settings: server verification and the client certificate.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(super) struct Tls {
@@ -59,9 +59,9 @@ pub(super) struct Tls {
     pub(super) insecure_skip_verify: bool,
 }
 
-/// What is said about one host.
+/// The credentials and TLS settings for one registry host.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Host {
+pub(super) struct HostConfig {
     pub(super) auth: Option<RegistryAuth>,
     pub(super) tls: Option<Tls>,
 }
@@ -72,37 +72,39 @@ struct Mirror {
     rewrites: Vec<(Regex, String)>,
 }
 
-/// Mirrors, credentials and TLS settings.
+/// A parsed `registries.yaml`: mirrors, credentials and TLS settings.
 #[derive(Debug, Default)]
-pub(super) struct Registries {
+pub(super) struct RegistriesConfig {
     mirrors: BTreeMap<String, Mirror>,
-    pub(super) hosts: BTreeMap<String, Host>,
+    pub(super) hosts: BTreeMap<String, HostConfig>,
 }
 
-impl Registries {
-    /// The error quotes no lines, since it ends up in pods' events and the file has passwords.
+impl RegistriesConfig {
+    /// Parses `registries.yaml`. Errors never quote the file, because they appear in pod events and the file
+    /// contains passwords.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         let document: Option<Document> =
-            yaml::from_str(text).map_err(|error| without_values(&error.to_string()))?;
+            yaml::from_str(text).map_err(|error| redact_values(&error.to_string()))?;
         let (Document { mirrors, configs }, mut registries) = (document.unwrap_or_default(), Self::default());
         for (name, entry) in mirrors.into_iter().flatten() {
             let mirror =
                 mirror(entry.unwrap_or_default()).map_err(|cause| format!("mirrors.{name:?}: {cause}"))?;
-            registries.mirrors.insert(key(&name)?, mirror);
+            registries.mirrors.insert(parse_key(&name)?, mirror);
         }
         for (name, entry) in configs.into_iter().flatten() {
             let HostEntry { auth, tls } = entry.unwrap_or_default();
             let auth =
                 auth.map(credentials).transpose().map_err(|cause| format!("configs.{name:?}: {cause}"))?;
-            registries.hosts.insert(key(&name)?, Host { auth, tls });
+            registries.hosts.insert(parse_key(&name)?, HostConfig { auth, tls });
         }
         Ok(registries)
     }
 
-    /// Where an image is looked for, in order. The registry itself comes last, with the name unchanged, unless it is listed.
-    pub(super) fn endpoints(&self, reference: &Reference) -> Vec<Endpoint> {
-        let own = Endpoint::of_registry(reference);
-        let Some(mirror) = find(&self.mirrors, reference.registry()) else { return vec![own] };
+    /// Returns the endpoints to try for an image, in order. The origin registry comes last, without rewrites,
+    /// unless it is listed as a mirror.
+    pub(super) fn endpoints(&self, reference: &ImageReference) -> Vec<Endpoint> {
+        let origin = Endpoint::from_reference(reference);
+        let Some(mirror) = find(&self.mirrors, reference.registry()) else { return vec![origin] };
         let rewrite = mirror.rewrites.iter().find(|(pattern, _)| pattern.is_match(reference.repository()));
         let repository = rewrite.map_or(reference.repository().to_owned(), |(pattern, to)| {
             pattern.replace_all(reference.repository(), to)
@@ -110,34 +112,35 @@ impl Registries {
         let mut endpoints: Vec<_> = mirror
             .endpoints
             .iter()
-            .map(|endpoint| endpoint.mirroring(reference, &own, &repository))
+            .map(|endpoint| endpoint.to_mirror(reference, &origin, &repository))
             .collect();
-        if !endpoints.iter().any(|endpoint| endpoint.stands_for(&own)) {
-            endpoints.push(own);
+        if !endpoints.iter().any(|endpoint| endpoint.is_equivalent(&origin)) {
+            endpoints.push(origin);
         }
         endpoints
     }
 
-    pub(super) fn host(&self, endpoint: &Endpoint) -> Host {
+    pub(super) fn host(&self, endpoint: &Endpoint) -> HostConfig {
         find(&self.hosts, &endpoint.authority).cloned().unwrap_or_default()
     }
 }
 
 fn find<'a, T>(entries: &'a BTreeMap<String, T>, host: &str) -> Option<&'a T> {
-    entries.get(&canonical(host)).or_else(|| entries.get(ANY))
+    entries.get(&canonical_host(host)).or_else(|| entries.get(WILDCARD))
 }
 
-fn canonical(host: &str) -> String {
+fn canonical_host(host: &str) -> String {
     let host = host.to_lowercase();
     let host = host.strip_suffix(":443").unwrap_or(&host);
-    if HUB.contains(&host) { HUB[0] } else { host }.to_owned()
+    if DOCKER_HUB_HOSTS.contains(&host) { DOCKER_HUB_HOSTS[0] } else { host }.to_owned()
 }
 
-/// A key is a host with its port, or `*`. A scheme before it is a common slip with one meaning.
-fn key(name: &str) -> Result<String, String> {
+/// Validates and normalizes a config key, which is `HOST[:PORT]` or `*`. A leading scheme is a common,
+/// unambiguous mistake and is ignored.
+fn parse_key(name: &str) -> Result<String, String> {
     let host = name.split_once("://").map_or(name, |(_, host)| host).trim_end_matches('/');
-    match host == ANY || super::reference::is_registry(host) {
-        true => Ok(canonical(host)),
+    match host == WILDCARD || super::reference::is_registry(host) {
+        true => Ok(canonical_host(host)),
         false => Err(format!("{name:?} is neither HOST[:PORT] nor \"*\"")),
     }
 }
@@ -178,8 +181,8 @@ fn credentials(entry: AuthEntry) -> Result<RegistryAuth, &'static str> {
     Ok(RegistryAuth { username, password, identity_token, registry_token })
 }
 
-/// `{password:secret}` reads as a field of that name.
-fn without_values(error: &str) -> String {
+/// Redacts values from a parse error, because YAML reads `{password:secret}` as a field name.
+fn redact_values(error: &str) -> String {
     let cut = |(number, part): (usize, &str)| match part.split_once([':', '=', ' ']) {
         Some((name, _)) if number % 2 == 1 => format!("{name}…"),
         _ => part.to_owned(),

@@ -1,4 +1,4 @@
-//! Connections to registries.
+//! Opens TCP, proxy and TLS connections to registries.
 
 use std::{
     io,
@@ -21,34 +21,34 @@ use tokio::sync::OnceCell;
 
 use super::config::Tls;
 
-/// How long a server on this machine may take to show that it speaks TLS.
-const PROBE: Duration = Duration::from_secs(5);
+/// The timeout for probing whether a localhost registry speaks TLS.
+const TLS_PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Whom connections trust beside the system's CAs, and as whom they come.
+/// The TLS settings for a registry: CAs trusted in addition to the system's, and the client certificate.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Trust {
+pub(super) struct TlsSettings {
     certificates: Vec<CertificateDer<'static>>,
     identity: Option<Arc<CertifiedKey>>,
     is_insecure: bool,
 }
 
-impl Trust {
-    /// Reads the files, whose paths are relative to `folder`. Blocks.
-    pub(super) fn read(tls: &Tls, folder: &Path) -> Result<Self, String> {
+impl TlsSettings {
+    /// Loads the certificate and key files, resolving their paths relative to `dir`. Blocks the thread.
+    pub(super) fn read(tls: &Tls, dir: &Path) -> Result<Self, String> {
         let path = |file: &Option<PathBuf>| {
-            file.as_ref().filter(|file| **file != Path::new("")).map(|file| folder.join(file))
+            file.as_ref().filter(|file| **file != Path::new("")).map(|file| dir.join(file))
         };
         let identity = match (path(&tls.cert_file), path(&tls.key_file)) {
             (None, None) => None,
-            (Some(certificate), Some(key)) => Some(Arc::new(identity(&certificate, &key)?)),
+            (Some(certificate), Some(key)) => Some(Arc::new(read_identity(&certificate, &key)?)),
             _ => return Err("cert_file and key_file go together".to_owned()),
         };
         let certificates =
-            path(&tls.ca_file).map(|file| certificates(&file)).transpose()?.unwrap_or_default();
+            path(&tls.ca_file).map(|file| read_certificates(&file)).transpose()?.unwrap_or_default();
         Ok(Self { certificates, identity, is_insecure: tls.insecure_skip_verify })
     }
 
-    fn configuration(self) -> io::Result<Arc<ClientConfig>> {
+    fn client_config(self) -> io::Result<Arc<ClientConfig>> {
         let verifier = if self.is_insecure {
             Verifier::insecure()
         } else {
@@ -62,49 +62,49 @@ impl Trust {
     }
 }
 
-fn pem(path: &Path) -> Result<Vec<u8>, String> {
+fn read_pem(path: &Path) -> Result<Vec<u8>, String> {
     let bytes = std::fs::read(path).map_err(|error| format!("{}: {error}", path.display()))?;
     Ok(kube_api_compat::text::to_utf8(bytes))
 }
 
-fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
-    let found: Option<Vec<_>> = CertificateDer::pem_slice_iter(&pem(path)?).map(Result::ok).collect();
+fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
+    let found: Option<Vec<_>> = CertificateDer::pem_slice_iter(&read_pem(path)?).map(Result::ok).collect();
     found.filter(|found| !found.is_empty()).ok_or_else(|| format!("{}: no PEM certificate", path.display()))
 }
 
-fn identity(certificate: &Path, key: &Path) -> Result<CertifiedKey, String> {
-    let parsed = PrivateKeyDer::from_pem_slice(&pem(key)?)
+fn read_identity(certificate: &Path, key: &Path) -> Result<CertifiedKey, String> {
+    let parsed = PrivateKeyDer::from_pem_slice(&read_pem(key)?)
         .map_err(|_| format!("{}: no unencrypted PEM key", key.display()))?;
     let bad = |error: rustls::Error| format!("{} with {}: {error}", certificate.display(), key.display());
     let signer = rustls::crypto::ring::sign::any_supported_type(&parsed).map_err(bad)?;
-    let identity = CertifiedKey::new(certificates(certificate)?, signer);
+    let identity = CertifiedKey::new(read_certificates(certificate)?, signer);
     match identity.keys_match() {
         Err(error @ rustls::Error::InconsistentKeys(rustls::InconsistentKeys::KeyMismatch)) => {
             Err(bad(error))
         }
-        // `openssl x509 -req` makes version 1 certificates, which rustls cannot read and servers take.
+        // `openssl x509 -req` creates X.509 v1 certificates, which rustls cannot parse but servers accept.
         _ => Ok(identity),
     }
 }
 
-/// Makes connections, with TLS for `https`.
+/// An HTTP connector that uses TLS for `https` URIs.
 #[derive(Debug, Clone)]
 pub(super) struct Connector {
-    trust: Trust,
+    trust: TlsSettings,
     proxies: Proxies,
-    /// Made when it is needed first, since the system's CAs are read for it.
+    /// The TLS client config, built lazily because it loads the system CAs.
     tls: Arc<OnceCell<Arc<ClientConfig>>>,
     timeout: Duration,
 }
 
 impl Connector {
-    pub(super) fn new(trust: Trust, proxies: Proxies, timeout: Duration) -> Self {
+    pub(super) fn new(trust: TlsSettings, proxies: Proxies, timeout: Duration) -> Self {
         Self { trust, proxies, tls: Arc::default(), timeout }
     }
 
-    /// What a request needs for a proxy that reads it.
+    /// Returns the `Proxy-Authorization` header for a plain HTTP request that goes through a proxy.
     pub(super) fn proxy_authorization(&self, uri: &Uri) -> Option<HeaderValue> {
-        let (host, port) = place(uri);
+        let (host, port) = host_and_port(uri);
         self.proxies
             .for_http(host, port)
             .ok()??
@@ -113,7 +113,7 @@ impl Connector {
     }
 
     async fn connect(&self, uri: &Uri) -> io::Result<Stream> {
-        let (host, port) = place(uri);
+        let (host, port) = host_and_port(uri);
         if uri.scheme() != Some(&Scheme::HTTPS) {
             return match self.proxies.for_http(host, port)? {
                 Some(proxy) => proxy.forward(host, port).await,
@@ -125,25 +125,25 @@ impl Connector {
             None => Stream::connect(host, port).await?,
         };
         let trust = self.trust.clone();
-        let configure = || async { tokio::task::spawn_blocking(|| trust.configuration()).await? };
+        let configure = || async { tokio::task::spawn_blocking(|| trust.client_config()).await? };
         stream.secure(host, self.tls.get_or_try_init(configure).await?.clone()).await
     }
 }
 
-/// Whether the server at an address of this machine answers a TLS handshake, with whatever certificate or refusal.
-pub(super) async fn speaks_tls(uri: &Uri, patience: Duration) -> bool {
-    let (host, port) = place(uri);
+/// Returns whether a localhost server responds to a TLS handshake, with any certificate or an alert.
+pub(super) async fn speaks_tls(uri: &Uri, timeout: Duration) -> bool {
+    let (host, port) = host_and_port(uri);
     let handshake = async {
-        let tls = Trust { is_insecure: true, ..Trust::default() }.configuration()?;
+        let tls = TlsSettings { is_insecure: true, ..TlsSettings::default() }.client_config()?;
         Stream::connect(host, port).await?.secure(host, tls).await
     };
     let is_alert = |error: io::Error| matches!(error.downcast(), Ok(rustls::Error::AlertReceived(_)));
-    tokio::time::timeout(PROBE.min(patience), handshake)
+    tokio::time::timeout(TLS_PROBE_TIMEOUT.min(timeout), handshake)
         .await
-        .is_ok_and(|shaken| shaken.map_or_else(is_alert, |_| true))
+        .is_ok_and(|result| result.map_or_else(is_alert, |_| true))
 }
 
-fn place(uri: &Uri) -> (&str, u16) {
+fn host_and_port(uri: &Uri) -> (&str, u16) {
     let default = if uri.scheme() == Some(&Scheme::HTTPS) { 443 } else { 80 };
     (uri.host().unwrap_or_default(), uri.port_u16().unwrap_or(default))
 }
@@ -158,10 +158,13 @@ impl tower::Service<Uri> for Connector {
     }
 
     fn call(&mut self, uri: Uri) -> Self::Future {
-        let me = self.clone();
+        let connector = self.clone();
         Box::pin(async move {
-            let late = |_| io::Error::new(io::ErrorKind::TimedOut, "connection timed out");
-            tokio::time::timeout(me.timeout, me.connect(&uri)).await.map_err(late)?.map(TokioIo::new)
+            let timed_out = |_| io::Error::new(io::ErrorKind::TimedOut, "connection timed out");
+            tokio::time::timeout(connector.timeout, connector.connect(&uri))
+                .await
+                .map_err(timed_out)?
+                .map(TokioIo::new)
         })
     }
 }

@@ -1,4 +1,4 @@
-//! A blob on its way to a file, which only grows, and is read while it does.
+//! Downloads a blob to an append-only file that can be read while it grows.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -10,35 +10,36 @@ use bytes::Bytes;
 use kube_node_seam::Error;
 use kube_node_seam::progress::Meter;
 
-use super::{Fault, digest::Hasher};
-use crate::image::document::Document;
+use super::{RegistryError, digest::DigestVerifier};
+use crate::image::document::OciDocument;
 use crate::image::store::blocking;
 
-/// Bytes that are written at once.
-const BATCH: u64 = 512 << 10;
+/// The number of buffered bytes that triggers a write.
+const WRITE_BATCH_BYTES: u64 = 512 << 10;
 
-/// The writing side.
+/// The write side of a blob download.
 pub(crate) struct Download {
     pub(super) digest: String,
     pub(super) size: u64,
-    /// Bytes that are in the file or in `pending`.
+    /// The number of bytes received, whether written to the file or still in `pending`.
     pub(super) received: u64,
     pending: Vec<Bytes>,
     path: PathBuf,
     meter: Meter,
-    /// Absent while a thread has it, and after a write that failed.
-    stored: Option<Stored>,
+    /// The file and hash state. `None` while a blocking write owns it, and after a write has failed.
+    stored: Option<DownloadFile>,
 }
 
-struct Stored {
+struct DownloadFile {
     file: File,
-    hasher: Hasher,
+    hasher: DigestVerifier,
     length: u64,
     lengths: Sender<u64>,
 }
 
-/// The reading side: blocks until there is more, and fails when the download ends early. What it reads is not verified yet.
-pub(crate) struct Arriving {
+/// The read side of a blob download. Blocks until more data arrives, and fails if the download ends early.
+/// The data is not yet verified.
+pub(crate) struct DownloadReader {
     file: File,
     size: u64,
     position: u64,
@@ -47,65 +48,76 @@ pub(crate) struct Arriving {
 }
 
 impl Download {
-    /// A name for the file of a blob.
-    pub(crate) fn file_name(blob: &Document) -> Result<String, Fault> {
-        expectations(blob).map(|(_, size)| format!("{}-{size}", blob.digest.replace(':', "-")))
+    /// Returns the name of a blob's download file.
+    pub(crate) fn file_name(blob: &OciDocument) -> Result<String, RegistryError> {
+        verifier_and_size(blob).map(|(_, size)| format!("{}-{size}", blob.digest.replace(':', "-")))
     }
 
-    /// Goes on after what the file has, if it is there.
-    pub(crate) async fn open(blob: &Document, path: &Path, meter: Meter) -> Result<(Self, Arriving), Fault> {
-        let ((hasher, size), (sender, lengths)) = (expectations(blob)?, channel());
-        let (owned, doing) = (path.to_owned(), format!("open {}", path.display()));
-        let open = move || Stored::open(&owned, hasher, sender).map_err(Error::io(doing));
-        let (stored, file) = blocking(open).await.map_err(Fault::Local)?;
+    /// Opens a download, resuming from the file's existing content if there is any.
+    pub(crate) async fn open(
+        blob: &OciDocument,
+        path: &Path,
+        meter: Meter,
+    ) -> Result<(Self, DownloadReader), RegistryError> {
+        let ((hasher, size), (sender, lengths)) = (verifier_and_size(blob)?, channel());
+        let (owned, context) = (path.to_owned(), format!("open {}", path.display()));
+        let open = move || DownloadFile::open(&owned, hasher, sender).map_err(Error::io(context));
+        let (stored, file) = blocking(open).await.map_err(RegistryError::Local)?;
         let (digest, path, received) = (blob.digest.clone(), path.to_owned(), stored.length);
         meter.set(received);
         let download =
             Self { digest, size, received, pending: Vec::new(), path, meter, stored: Some(stored) };
-        Ok((download, Arriving { file, size, position: 0, available: received, lengths }))
+        Ok((download, DownloadReader { file, size, position: 0, available: received, lengths }))
     }
 
-    /// Takes the next bytes.
-    pub(super) async fn take(&mut self, bytes: Bytes) -> Result<(), Fault> {
+    /// Buffers the next chunk, and flushes when enough is pending.
+    pub(super) async fn push_chunk(&mut self, bytes: Bytes) -> Result<(), RegistryError> {
         if self.received + bytes.len() as u64 > self.size {
-            return Err(Fault::Content(format!("blob {} is larger than {} bytes", self.digest, self.size)));
+            return Err(RegistryError::Content(format!(
+                "blob {} is larger than {} bytes",
+                self.digest, self.size
+            )));
         }
         self.received += bytes.len() as u64;
         self.pending.push(bytes);
         self.meter.set(self.received);
         let written = self.stored.as_ref().map_or(0, |stored| stored.length);
-        // Each piece may keep a whole buffer of the connection alive.
-        if self.received - written >= BATCH || self.pending.len() >= 64 { self.flush().await } else { Ok(()) }
+        // Limit the chunk count too, because each chunk may pin a whole connection buffer.
+        if self.received - written >= WRITE_BATCH_BYTES || self.pending.len() >= 64 {
+            self.flush().await
+        } else {
+            Ok(())
+        }
     }
 
-    /// Writes what has been taken.
-    pub(super) async fn flush(&mut self) -> Result<(), Fault> {
+    /// Writes the pending chunks to the file.
+    pub(super) async fn flush(&mut self) -> Result<(), RegistryError> {
         let Some(mut stored) = self.stored.take() else { return Ok(()) };
-        let (pieces, doing) = (std::mem::take(&mut self.pending), format!("write {}", self.path.display()));
-        let write = move || stored.append(&pieces).map(|()| stored).map_err(Error::io(doing));
-        self.stored = Some(blocking(write).await.map_err(Fault::Local)?);
+        let (chunks, context) = (std::mem::take(&mut self.pending), format!("write {}", self.path.display()));
+        let write = move || stored.append(&chunks).map(|()| stored).map_err(Error::io(context));
+        self.stored = Some(blocking(write).await.map_err(RegistryError::Local)?);
         Ok(())
     }
 
-    /// Compares the whole with its digest. A file that has other content is removed.
-    pub(crate) fn verify(self) -> Result<(), Fault> {
+    /// Verifies the complete blob against its digest, and removes the file on a mismatch.
+    pub(crate) fn verify(self) -> Result<(), RegistryError> {
         if self.stored.is_some_and(|stored| stored.hasher.matches()) {
             return Ok(());
         }
         let _pruned_later = std::fs::remove_file(&self.path);
-        Err(Fault::Content(format!("blob {}: digest mismatch", self.digest)))
+        Err(RegistryError::Content(format!("blob {}: digest mismatch", self.digest)))
     }
 }
 
-fn expectations(blob: &Document) -> Result<(Hasher, u64), Fault> {
+fn verifier_and_size(blob: &OciDocument) -> Result<(DigestVerifier, u64), RegistryError> {
     let digest = &blob.digest;
-    let hasher = Hasher::expecting(digest)
-        .ok_or_else(|| Fault::Content(format!("unsupported digest algorithm {digest:?}")))?;
-    Ok((hasher, blob.size.ok_or_else(|| Fault::Content(format!("blob {digest} without a size")))?))
+    let hasher = DigestVerifier::for_digest(digest)
+        .ok_or_else(|| RegistryError::Content(format!("unsupported digest algorithm {digest:?}")))?;
+    Ok((hasher, blob.size.ok_or_else(|| RegistryError::Content(format!("blob {digest} without a size")))?))
 }
 
-impl Stored {
-    fn open(path: &Path, mut hasher: Hasher, lengths: Sender<u64>) -> io::Result<(Self, File)> {
+impl DownloadFile {
+    fn open(path: &Path, mut hasher: DigestVerifier, lengths: Sender<u64>) -> io::Result<(Self, File)> {
         let mut file = File::options().read(true).write(true).create(true).truncate(false).open(path)?;
         let (mut buffer, mut length) = (vec![0; 128 << 10], 0);
         while let n @ 1.. = file.read(&mut buffer)? {
@@ -115,27 +127,27 @@ impl Stored {
         Ok((Self { file: file.try_clone()?, hasher, length, lengths }, file))
     }
 
-    /// Writes at positions: the last write of a pull that was cancelled may come late, and then changes nothing.
-    fn append(&mut self, pieces: &[Bytes]) -> io::Result<()> {
-        for piece in pieces {
-            self.hasher.update(piece);
-            self.file.write_all_at(piece, self.length)?;
-            self.length += piece.len() as u64;
+    /// Appends with positional writes, so that a late write from a cancelled pull is harmless.
+    fn append(&mut self, chunks: &[Bytes]) -> io::Result<()> {
+        for chunk in chunks {
+            self.hasher.update(chunk);
+            self.file.write_all_at(chunk, self.length)?;
+            self.length += chunk.len() as u64;
         }
         let _reader_has_failed = self.lengths.send(self.length);
         Ok(())
     }
 }
 
-impl Read for Arriving {
+impl Read for DownloadReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         while self.position == self.available && self.position < self.size {
             self.available =
                 self.lengths.recv().map_err(|_| io::Error::other("the download has ended early"))?;
         }
-        let most = usize::try_from(self.available - self.position)
-            .map_or(buffer.len(), |most| most.min(buffer.len()));
-        let n = self.file.read_at(&mut buffer[..most], self.position)?;
+        let limit = usize::try_from(self.available - self.position)
+            .map_or(buffer.len(), |limit| limit.min(buffer.len()));
+        let n = self.file.read_at(&mut buffer[..limit], self.position)?;
         self.position += n as u64;
         Ok(n)
     }

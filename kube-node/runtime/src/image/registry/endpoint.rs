@@ -1,33 +1,33 @@
-//! One place where a repository is served. Pure.
+//! A registry or mirror endpoint that serves a repository. Does no I/O.
 
 use http::Uri;
 
-use super::reference::{Reference, host_of, is_local};
+use super::reference::{ImageReference, host_of, is_localhost};
 
-const PREFIX: &str = "/v2";
+const DEFAULT_PATH_PREFIX: &str = "/v2";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Endpoint {
-    /// Whether it speaks TLS; `None` for one on this machine, which may or may not.
+    /// Whether the endpoint uses TLS. `None` for a localhost endpoint, where this must be detected.
     pub(super) is_secure: Option<bool>,
-    /// Host and port.
+    /// The endpoint's host and port.
     pub(super) authority: String,
-    /// What paths begin with.
+    /// The API path prefix, normally `/v2`.
     prefix: String,
     pub(super) repository: String,
-    /// The registry that it mirrors, if it is another host.
+    /// The origin registry, if this endpoint is a mirror on another host.
     pub(super) mirrored: Option<String>,
 }
 
 impl Endpoint {
-    /// The registry that an image's name has.
-    pub(super) fn of_registry(reference: &Reference) -> Self {
+    /// Returns the endpoint of the registry named in an image reference.
+    pub(super) fn from_reference(reference: &ImageReference) -> Self {
         let authority =
             if reference.registry() == "docker.io" { "registry-1.docker.io" } else { reference.registry() };
-        Self { repository: reference.repository().to_owned(), ..Self::at(authority) }
+        Self { repository: reference.repository().to_owned(), ..Self::from_authority(authority) }
     }
 
-    /// `[SCHEME://]HOST[:PORT][/PATH]`. A path takes the place of `/v2`, as in k3s.
+    /// Parses `[SCHEME://]HOST[:PORT][/PATH]`. As in k3s, a path replaces `/v2`.
     pub(super) fn parse(url: &str) -> Result<Self, String> {
         let (scheme, rest) = url.split_once("://").map_or((None, url), |(scheme, rest)| (Some(scheme), rest));
         if rest.contains('@') {
@@ -36,7 +36,7 @@ impl Endpoint {
         let bad = || format!("endpoint {url:?} is not an http or https URL");
         let uri: Uri = format!("https://{rest}").parse().map_err(|_| bad())?;
         let mut endpoint =
-            Self::at(uri.authority().filter(|_| uri.query().is_none()).ok_or_else(bad)?.as_str());
+            Self::from_authority(uri.authority().filter(|_| uri.query().is_none()).ok_or_else(bad)?.as_str());
         match scheme {
             None => {}
             Some("http" | "https") => endpoint.is_secure = Some(scheme == Some("https")),
@@ -49,34 +49,35 @@ impl Endpoint {
         Ok(endpoint)
     }
 
-    fn at(authority: &str) -> Self {
-        let is_secure = (!is_local(host_of(authority))).then_some(true);
+    fn from_authority(authority: &str) -> Self {
+        let is_secure = (!is_localhost(host_of(authority))).then_some(true);
         Self {
             is_secure,
             authority: authority.to_owned(),
-            prefix: PREFIX.to_owned(),
+            prefix: DEFAULT_PATH_PREFIX.to_owned(),
             repository: String::new(),
             mirrored: None,
         }
     }
 
-    /// This endpoint for an image whose registry is at `own`, and whose repository is called so here.
-    pub(super) fn mirroring(&self, reference: &Reference, own: &Self, repository: &str) -> Self {
-        let mirrored = (self.authority != own.authority).then(|| reference.registry().to_owned());
+    /// Returns this endpoint as a mirror of the registry at `origin`, serving the image as `repository`.
+    pub(super) fn to_mirror(&self, reference: &ImageReference, origin: &Self, repository: &str) -> Self {
+        let mirrored = (self.authority != origin.authority).then(|| reference.registry().to_owned());
         Self { repository: repository.to_owned(), mirrored, ..self.clone() }
     }
 
-    /// Whether asking `other` would be asking this one again.
-    pub(super) fn stands_for(&self, other: &Self) -> bool {
+    /// Returns whether `other` has the same host, path prefix and repository.
+    pub(super) fn is_equivalent(&self, other: &Self) -> bool {
         (&self.authority, &self.prefix, &self.repository)
             == (&other.authority, &other.prefix, &other.repository)
     }
 
-    /// Where a manifest or blob is. A mirror of several registries learns from `ns` which one is meant.
-    pub(super) fn url(&self, is_secure: bool, what: &str, which: &str) -> String {
+    /// Returns the URL of a manifest or blob. The `ns` query parameter tells a mirror which origin registry
+    /// is meant.
+    pub(super) fn url(&self, is_secure: bool, kind: &str, target: &str) -> String {
         let (scheme, Self { authority, prefix, repository, .. }) =
             (if is_secure { "https" } else { "http" }, self);
         let query = self.mirrored.as_ref().map(|registry| format!("?ns={registry}")).unwrap_or_default();
-        format!("{scheme}://{authority}{prefix}/{repository}/{what}/{which}{query}")
+        format!("{scheme}://{authority}{prefix}/{repository}/{kind}/{target}{query}")
     }
 }

@@ -1,135 +1,158 @@
-//! Manifests.
+//! Resolves image references and fetches manifests.
 
 use http::{Method, StatusCode};
 
-use super::{Fault, Repository, answer::Answer, digest::Hasher, patience::persist, transport::Ask};
+use super::{
+    RegistryError, RepositoryClient, digest::DigestVerifier, response::RegistryResponse, retry::with_retries,
+    transport::RegistryRequest,
+};
 use crate::image::{
-    document::{Document, MAX_DOCUMENT, architecture, decode},
-    layer::digest_text,
+    document::{MAX_DOCUMENT_BYTES, OciDocument, architecture, decode},
+    layer::format_digest,
 };
 
-/// What this client understands, the kinds with a choice of platforms first.
+/// The `Accept` header listing the supported manifest media types, multi-platform indexes first.
 const ACCEPT: &str = "application/vnd.oci.image.index.v1+json, \
     application/vnd.docker.distribution.manifest.list.v2+json, \
     application/vnd.oci.image.manifest.v1+json, \
     application/vnd.docker.distribution.manifest.v2+json, */*";
-/// How many indexes one inside the other are looked through.
-const MAX_DEPTH: usize = 4;
+/// The maximum nesting depth of image indexes.
+const MAX_INDEX_DEPTH: usize = 4;
 
-/// What an image's name stands for.
+/// The result of resolving an image reference.
 #[derive(Debug, Clone)]
-pub(crate) struct Resolved {
-    /// The image's digest: of an index, when there are several platforms.
+pub(crate) struct ResolvedReference {
+    /// The image's digest, which is the index digest for a multi-platform image.
     pub(crate) digest: String,
-    /// The manifest or index itself, if the registry had to be asked for it.
-    document: Option<Document>,
+    /// The manifest or index, if resolving had to fetch it.
+    document: Option<OciDocument>,
 }
 
-impl Repository<'_> {
-    /// Finds out what the image's name stands for now. Registries count a manifest that is fetched as a pull, and only so many are free: they
-    /// are asked for its digest (HEAD), and for itself only where they do not tell that.
-    pub(super) async fn resolve(&self) -> Result<Resolved, Fault> {
+impl RepositoryClient<'_> {
+    /// Resolves the image reference to its current digest. Registries count a manifest GET against the pull
+    /// rate limit, so this uses HEAD, and falls back to GET only if no digest is returned.
+    pub(super) async fn resolve(&self) -> Result<ResolvedReference, RegistryError> {
         let (target, limits) = (self.reference.target(), &self.transport.limits);
-        let promised = self.reference.names_digest().then_some(target);
-        if let Some(digest) = persist(limits, || self.digest(target)).await? {
-            return Ok(Resolved { digest: promised.map_or(digest, str::to_owned), document: None });
+        let pinned_digest = self.reference.has_digest().then_some(target);
+        if let Some(digest) = with_retries(limits, || self.head_digest(target)).await? {
+            return Ok(ResolvedReference {
+                digest: pinned_digest.map_or(digest, str::to_owned),
+                document: None,
+            });
         }
-        persist(limits, || self.fetch(target, promised)).await
+        with_retries(limits, || self.fetch_manifest(target, pinned_digest)).await
     }
 
-    /// The manifest for this machine.
-    pub(super) async fn manifest(&self, resolved: Resolved) -> Result<Document, Fault> {
-        let Resolved { mut digest, document: mut known } = resolved;
-        for _ in 0..MAX_DEPTH {
-            let document = match known.take() {
+    /// Fetches the manifest for the host platform.
+    pub(super) async fn manifest(&self, resolved: ResolvedReference) -> Result<OciDocument, RegistryError> {
+        let ResolvedReference { mut digest, document: mut fetched } = resolved;
+        for _ in 0..MAX_INDEX_DEPTH {
+            let document = match fetched.take() {
                 Some(document) => document,
-                None => self.part(&digest).await?,
+                None => self.fetch_by_digest(&digest).await?,
             };
             if document.config.is_some() {
                 return Ok(document);
             }
-            let none = || {
-                let ours = format!("linux/{}", architecture());
-                Fault::Content(format!("no match for platform {ours} in manifest: not found"))
+            let no_match = || {
+                let host_platform = format!("linux/{}", architecture());
+                RegistryError::Content(format!(
+                    "no match for platform {host_platform} in manifest: not found"
+                ))
             };
-            digest.clone_from(&document.for_this_machine().ok_or_else(none)?.digest);
+            digest.clone_from(&document.best_manifest().ok_or_else(no_match)?.digest);
         }
-        Err(Fault::Content(format!("more than {MAX_DEPTH} nested indexes")))
+        Err(RegistryError::Content(format!("more than {MAX_INDEX_DEPTH} nested indexes")))
     }
 
-    async fn part(&self, digest: &str) -> Result<Document, Fault> {
+    async fn fetch_by_digest(&self, digest: &str) -> Result<OciDocument, RegistryError> {
         let limits = &self.transport.limits;
-        match persist(limits, || self.fetch(digest, Some(digest))).await {
-            // The image is there, only in pieces.
-            Err(Fault::NotFound) => Err(Fault::Content(format!("content at {digest} not found"))),
+        match with_retries(limits, || self.fetch_manifest(digest, Some(digest))).await {
+            // The image exists, but one of the manifests it references is missing.
+            Err(RegistryError::NotFound) => {
+                Err(RegistryError::Content(format!("content at {digest} not found")))
+            }
             fetched => Ok(fetched?.document.unwrap_or_default()),
         }
     }
 
-    /// The digest that a registry has for a name. `None` when it does not say, or refuses: what it answers to GET has the reason in words.
-    async fn digest(&self, target: &str) -> Result<Option<String>, Fault> {
-        let ask = Ask { method: Method::HEAD, uri: self.uri("manifests", target)?, accept: ACCEPT, from: 0 };
-        let mut answer = self.ask(ask.clone()).await;
-        let is_garbled = |answer: &Answer| answer.status() == StatusCode::BAD_REQUEST;
-        if answer.as_ref().map_or_else(|fault| matches!(fault, Fault::Broken(_)), is_garbled)
-            && self.switch_to_tls(&ask.uri).await
-        {
-            answer = self.ask(Ask { uri: self.uri("manifests", target)?, ..ask }).await;
-        }
-        let answer = match answer {
-            Err(Fault::Broken(_)) => return Ok(None),
-            answer => answer?,
+    /// Looks up a reference's digest with HEAD. Returns `None` if the registry omits the digest or rejects
+    /// the request, since a GET response explains the reason in its body.
+    async fn head_digest(&self, target: &str) -> Result<Option<String>, RegistryError> {
+        let request = RegistryRequest {
+            method: Method::HEAD,
+            uri: self.uri("manifests", target)?,
+            accept: ACCEPT,
+            range_start: 0,
         };
-        match answer.status() {
-            StatusCode::TOO_MANY_REQUESTS => Err(answer.refusal().await),
-            status if status.is_success() => Ok(said(&answer)),
+        let mut response = self.send(request.clone()).await;
+        let is_bad_request = |response: &RegistryResponse| response.status() == StatusCode::BAD_REQUEST;
+        if response.as_ref().map_or_else(|error| matches!(error, RegistryError::Broken(_)), is_bad_request)
+            && self.switch_to_tls(&request.uri).await
+        {
+            response = self.send(RegistryRequest { uri: self.uri("manifests", target)?, ..request }).await;
+        }
+        let response = match response {
+            Err(RegistryError::Broken(_)) => return Ok(None),
+            response => response?,
+        };
+        match response.status() {
+            StatusCode::TOO_MANY_REQUESTS => Err(response.into_error().await),
+            status if status.is_success() => Ok(content_digest(&response)),
             _ => Ok(None),
         }
     }
 
-    async fn fetch(&self, target: &str, promised: Option<&str>) -> Result<Resolved, Fault> {
+    async fn fetch_manifest(
+        &self,
+        target: &str,
+        pinned_digest: Option<&str>,
+    ) -> Result<ResolvedReference, RegistryError> {
         let uri = self.uri("manifests", target)?;
-        let answer = self.ask(Ask { uri, accept: ACCEPT, ..Ask::default() }).await?;
-        if !answer.status().is_success() {
-            return Err(answer.refusal().await);
+        let response =
+            self.send(RegistryRequest { uri, accept: ACCEPT, ..RegistryRequest::default() }).await?;
+        if !response.status().is_success() {
+            return Err(response.into_error().await);
         }
-        let expected = promised.map(str::to_owned).or_else(|| said(&answer));
-        let body = answer.read(MAX_DOCUMENT).await?;
+        let expected = pinned_digest.map(str::to_owned).or_else(|| content_digest(&response));
+        let body = response.read_body(MAX_DOCUMENT_BYTES).await?;
         if let Some(expected) = &expected {
-            check("manifest", &body, expected)?;
+            verify_digest("manifest", &body, expected)?;
         }
         let digest = expected.unwrap_or_else(|| digest_of(&body));
-        let document: Document =
-            decode(&body).map_err(|error| Fault::Content(format!("manifest {digest}: {error}")))?;
+        let document: OciDocument =
+            decode(&body).map_err(|error| RegistryError::Content(format!("manifest {digest}: {error}")))?;
         match (document.schema_version, document.config.is_some(), document.manifests.is_empty()) {
-            (1, ..) => Err(Fault::Content(format!("manifest {digest}: schema version 1 is not supported"))),
-            // Two readers might each see the half they look for.
-            (_, true, false) => {
-                Err(Fault::Content(format!("manifest {digest}: both an index and a manifest")))
+            (1, ..) => {
+                Err(RegistryError::Content(format!("manifest {digest}: schema version 1 is not supported")))
             }
-            _ => Ok(Resolved { digest, document: Some(document) }),
+            // Reject the ambiguous document: different clients could read it as an index or as a manifest.
+            (_, true, false) => {
+                Err(RegistryError::Content(format!("manifest {digest}: both an index and a manifest")))
+            }
+            _ => Ok(ResolvedReference { digest, document: Some(document) }),
         }
     }
 }
 
-/// The digest that an answer says its manifest has.
-fn said(answer: &Answer) -> Option<String> {
-    let digest = answer.headers().get("docker-content-digest")?.to_str().ok()?;
-    Hasher::expecting(digest).is_some().then(|| digest.to_owned())
+/// Returns the digest from a response's `Docker-Content-Digest` header, if it is valid.
+fn content_digest(response: &RegistryResponse) -> Option<String> {
+    let digest = response.headers().get("docker-content-digest")?.to_str().ok()?;
+    DigestVerifier::for_digest(digest).is_some().then(|| digest.to_owned())
 }
 
-pub(super) fn check(what: &str, body: &[u8], expected: &str) -> Result<(), Fault> {
-    let hasher = Hasher::expecting(expected);
+pub(super) fn verify_digest(kind: &str, body: &[u8], expected: &str) -> Result<(), RegistryError> {
+    let hasher = DigestVerifier::for_digest(expected);
     let mut hasher =
-        hasher.ok_or_else(|| Fault::Content(format!("unsupported digest algorithm {expected:?}")))?;
+        hasher.ok_or_else(|| RegistryError::Content(format!("unsupported digest algorithm {expected:?}")))?;
     hasher.update(body);
     match hasher.matches() {
         true => Ok(()),
-        false => Err(Fault::Content(format!("{what} {expected}: digest mismatch"))),
+        false => Err(RegistryError::Content(format!("{kind} {expected}: digest mismatch"))),
     }
 }
 
 fn digest_of(body: &[u8]) -> String {
     use sha2::Digest;
-    digest_text(&sha2::Sha256::digest(body))
+    format_digest(&sha2::Sha256::digest(body))
 }

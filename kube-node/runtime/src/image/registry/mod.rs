@@ -1,28 +1,27 @@
-//! A client of image registries: the OCI distribution specification, which is Docker's registry protocol, version 2.
+//! An image registry client for the OCI distribution spec (Docker Registry HTTP API V2).
 //!
-//! It asks for nothing but what pulling needs: manifests (following an index to this machine's platform) and blobs. A registry is hostile
-//! input: every answer has a bound, every content is compared with its digest while it arrives, credentials go to the registry
-//! and to the token service that it names and nowhere else, and nothing that began over TLS goes on without.
+//! The client implements only what a pull needs: manifests (following an index to the host platform) and
+//! blobs. Registries are untrusted: every response has a size limit, all content is verified against its
+//! digest as it streams in, credentials go only to the registry and the token service it names, and HTTPS is
+//! never downgraded to HTTP.
 //!
-//! | module | what |
+//! | module | purpose |
 //! |---|---|
-//! | `reference` | where an image is: registry, repository, tag or digest |
-//! | `access`, `config`, `endpoint` | `registries.yaml`, and the endpoints that it gives an image |
-//! | `sources` | asking one endpoint after the other |
-//! | `digest` | comparing content with its digest |
-//! | `fault` | what can go wrong, and what containerd would call it |
-//! | `patience` | how long to wait, and how often to try again |
-//! | `connect` | TCP, proxies and TLS |
-//! | `transport`, `answer` | one request, its redirects, its bounded answer |
-//! | `address` | which address may lead to which |
-//! | `challenge` | what a registry wants to know first |
-//! | `auth` | credentials and tokens |
-//! | `manifest`, `blob` | the two things that are fetched |
-//! | `download` | a blob's file, which is read while it grows |
+//! | `reference` | image references: registry, repository, and tag or digest |
+//! | `access`, `config`, `endpoint` | `registries.yaml` and the endpoints it selects for an image |
+//! | `sources` | falling back from one endpoint to the next |
+//! | `digest` | digest verification |
+//! | `error` | registry errors, worded as in containerd |
+//! | `retry` | timeouts, retries and backoff |
+//! | `connect` | TCP, proxy and TLS connections |
+//! | `transport`, `response` | HTTP requests, redirects and size-limited responses |
+//! | `redirect` | URL and redirect validation |
+//! | `challenge` | `WWW-Authenticate` parsing |
+//! | `auth` | registry credentials and bearer tokens |
+//! | `manifest`, `blob` | fetching manifests and blobs |
+//! | `download` | a blob's download file, which is read while it grows |
 
 mod access;
-mod address;
-mod answer;
 mod auth;
 mod blob;
 mod challenge;
@@ -31,10 +30,12 @@ mod connect;
 mod digest;
 mod download;
 mod endpoint;
-mod fault;
+mod error;
 mod manifest;
-mod patience;
+mod redirect;
 mod reference;
+mod response;
+mod retry;
 mod sources;
 #[cfg(test)]
 pub(super) mod tests;
@@ -47,63 +48,70 @@ use kube_node_seam::RegistryAuth;
 use parking_lot::RwLock;
 
 use self::{
-    access::Route,
-    answer::Answer,
-    auth::{Credentials, Grants},
+    access::RegistryRoute,
+    auth::{Credentials, TokenCache},
     endpoint::Endpoint,
-    transport::{Ask, Transport},
+    response::RegistryResponse,
+    transport::{RegistryRequest, Transport},
 };
 use super::store::blocking;
 
 pub use self::access::RegistryAccess;
 pub(super) use self::{
     download::Download,
-    fault::Fault,
-    manifest::Resolved,
-    patience::Limits,
-    reference::{Reference, is_digest},
-    sources::Sources,
+    error::RegistryError,
+    manifest::ResolvedReference,
+    reference::{ImageReference, is_digest},
+    retry::RetryPolicy,
+    sources::PullSources,
 };
 
-/// Attempts at an endpoint that is not the last one.
+/// The number of attempts at each endpoint except the last.
 const MIRROR_ATTEMPTS: u32 = 2;
 
-/// Speaks to registries. It keeps tokens, so one serves all pulls of a node. Connections are each pull's own, so that edited certificates count.
+/// A registry client shared by all pulls on a node, so that tokens are cached. Each pull opens its own
+/// connections, so that certificate changes take effect.
 #[derive(Debug, Default)]
 pub(super) struct RegistryClient {
     pub(super) access: RwLock<RegistryAccess>,
-    limits: Limits,
-    grants: Grants,
+    limits: RetryPolicy,
+    tokens: TokenCache,
 }
 
 impl RegistryClient {
-    /// The places that may have an image, as somebody with these credentials sees them.
+    /// Returns the mirrors and registry to pull an image from with the given credentials.
     pub(super) async fn sources<'a>(
         &'a self,
-        reference: &'a Reference,
+        reference: &'a ImageReference,
         auth: Option<&RegistryAuth>,
-    ) -> Result<Sources<'a>, Fault> {
-        let (access, wanted) = (self.access.read().clone(), reference.clone());
-        let routes = blocking(move || access.routes(&wanted)).await.map_err(Fault::Local)?;
+    ) -> Result<PullSources<'a>, RegistryError> {
+        let (access, owned_reference) = (self.access.read().clone(), reference.clone());
+        let routes = blocking(move || access.routes(&owned_reference)).await.map_err(RegistryError::Local)?;
         let last = routes.len().saturating_sub(1);
         let repository = |(number, route)| {
-            let attempts = if number == last { self.limits.attempts } else { MIRROR_ATTEMPTS };
-            self.repository(reference, route, auth, Limits { attempts, ..self.limits.clone() })
+            let attempts = if number == last { self.limits.max_attempts } else { MIRROR_ATTEMPTS };
+            self.repository(
+                reference,
+                route,
+                auth,
+                RetryPolicy { max_attempts: attempts, ..self.limits.clone() },
+            )
         };
-        Ok(Sources::new(routes.into_iter().enumerate().map(repository).collect()))
+        Ok(PullSources::new(routes.into_iter().enumerate().map(repository).collect()))
     }
 
-    /// A pull secret is for the registry that it names, and not for its mirrors.
+    /// Creates the client for one endpoint. An image pull secret is sent only to the registry it names, never
+    /// to its mirrors.
     fn repository<'a>(
         &'a self,
-        reference: &'a Reference,
-        route: Route,
+        reference: &'a ImageReference,
+        route: RegistryRoute,
         auth: Option<&RegistryAuth>,
-        limits: Limits,
-    ) -> Repository<'a> {
+        limits: RetryPolicy,
+    ) -> RepositoryClient<'a> {
         let auth = auth.filter(|_| route.endpoint.mirrored.is_none()).or(route.auth.as_ref());
-        Repository {
-            grants: &self.grants,
+        RepositoryClient {
+            tokens: &self.tokens,
             transport: Transport::new(route.trust, self.access.read().proxies.clone(), limits),
             reference,
             credentials: Credentials::new(auth),
@@ -113,51 +121,54 @@ impl RegistryClient {
     }
 }
 
-/// A repository at one endpoint.
+/// A client for one repository at one registry endpoint.
 #[derive(Debug)]
-struct Repository<'a> {
-    grants: &'a Grants,
+struct RepositoryClient<'a> {
+    tokens: &'a TokenCache,
     transport: Transport,
-    reference: &'a Reference,
+    reference: &'a ImageReference,
     endpoint: Endpoint,
     credentials: Credentials,
     is_secure: AtomicBool,
 }
 
-impl Repository<'_> {
-    fn uri(&self, what: &str, which: &str) -> Result<Uri, Fault> {
-        let text = self.endpoint.url(self.is_secure.load(Ordering::Relaxed), what, which);
-        text.parse().map_err(|error| Fault::Content(format!("{text}: {error}")))
+impl RepositoryClient<'_> {
+    fn uri(&self, kind: &str, target: &str) -> Result<Uri, RegistryError> {
+        let text = self.endpoint.url(self.is_secure.load(Ordering::Relaxed), kind, target);
+        text.parse().map_err(|error| RegistryError::Content(format!("{text}: {error}")))
     }
 
-    /// Goes on with TLS if this is a registry on this machine that turns out to speak it. Plain HTTP is tried first, since some such servers
-    /// wait for ever for the end of a handshake's first line.
-    async fn switch_to_tls(&self, asked: &Uri) -> bool {
-        let is_open = self.endpoint.is_secure.is_none() && !self.is_secure.load(Ordering::Relaxed);
-        let patience = self.transport.limits.idle.min(self.transport.limits.connect);
-        let switches = is_open && connect::speaks_tls(asked, patience).await;
+    /// Switches to TLS if this is a localhost registry that turns out to speak it. Plain HTTP is tried first,
+    /// because some HTTP servers hang on a TLS handshake while waiting for the end of a request line.
+    async fn switch_to_tls(&self, uri: &Uri) -> bool {
+        let is_undetermined = self.endpoint.is_secure.is_none() && !self.is_secure.load(Ordering::Relaxed);
+        let timeout = self.transport.limits.idle_timeout.min(self.transport.limits.connect_timeout);
+        let switches = is_undetermined && connect::speaks_tls(uri, timeout).await;
         self.is_secure.fetch_or(switches, Ordering::Relaxed);
         switches
     }
 
-    /// Asks once, and a second time with what the registry wants to know, if it does.
-    async fn ask(&self, ask: Ask) -> Result<Answer, Fault> {
-        let (transport, grants) = (&self.transport, self.grants);
-        let key = self.credentials.key(&ask.uri, &self.endpoint);
-        let known = self.credentials.given().or_else(|| grants.get(&key));
-        let answer = transport.get(&ask, known.as_ref()).await?;
-        if answer.status() != http::StatusCode::UNAUTHORIZED || answer.strayed {
-            return Ok(answer);
+    /// Sends a request, and retries it once with credentials if the registry responds with an authentication
+    /// challenge.
+    async fn send(&self, request: RegistryRequest) -> Result<RegistryResponse, RegistryError> {
+        let (transport, tokens) = (&self.transport, self.tokens);
+        let key = self.credentials.cache_key(&request.uri, &self.endpoint);
+        let authorization = self.credentials.preemptive_header().or_else(|| tokens.get(&key));
+        let response = transport.get(&request, authorization.as_ref()).await?;
+        if response.status() != http::StatusCode::UNAUTHORIZED || response.is_cross_origin {
+            return Ok(response);
         }
-        grants.forget(&key);
-        let Some(challenge) = answer.challenge() else { return Ok(answer) };
-        let Some(grant) =
-            self.credentials.answer(transport, &challenge, &ask.uri, &self.endpoint.repository).await?
+        tokens.remove(&key);
+        let Some(challenge) = response.challenge() else { return Ok(response) };
+        let Some(token) = self
+            .credentials
+            .authorize(transport, &challenge, &request.uri, &self.endpoint.repository)
+            .await?
         else {
-            return Ok(answer);
+            return Ok(response);
         };
-        let header = grant.header.clone();
-        grants.keep(key, grant);
-        transport.get(&ask, Some(&header)).await
+        let header = token.header.clone();
+        tokens.insert(key, token);
+        transport.get(&request, Some(&header)).await
     }
 }

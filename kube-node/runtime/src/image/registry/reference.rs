@@ -1,32 +1,33 @@
-//! Image references.
+//! Parses and validates image references.
 
 use kube_node_seam::image_name::repository;
 use kube_node_seam::{Error, Result};
 
-/// The longest name that is taken, in bytes.
-const MAX_NAME: usize = 255;
-/// The longest tag.
-const MAX_TAG: usize = 128;
+/// The maximum length of a registry or repository name, in bytes.
+const MAX_NAME_LEN: usize = 255;
+/// The maximum length of a tag.
+const MAX_TAG_LEN: usize = 128;
 
-/// An image name in full form, taken apart.
+/// A fully qualified image reference, split into registry, repository, and tag or digest.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Reference {
+pub(crate) struct ImageReference {
     registry: String,
     repository: String,
     target: String,
 }
 
-impl Reference {
-    /// Takes a [normalized](kube_node_seam::image_name::normalize) name apart.
+impl ImageReference {
+    /// Parses a [normalized](kube_node_seam::image_name::normalize) image name.
     ///
     /// # Errors
-    /// [`Error::Invalid`] when it is none: its parts end up in the path of a request, so nothing else may be in them.
+    /// Returns [`Error::Invalid`] for a malformed reference. Validation is strict because the parts end up in
+    /// request paths.
     pub(crate) fn parse(normalized: &str) -> Result<Self> {
-        let place = repository(normalized);
-        let rest = normalized.get(place.len()..).unwrap_or_default();
+        let full_repository = repository(normalized);
+        let rest = normalized.get(full_repository.len()..).unwrap_or_default();
         let target = rest.strip_prefix(['@', ':']).unwrap_or_default();
         let is_target = if rest.starts_with('@') { is_digest(target) } else { is_tag(target) };
-        match place.split_once('/') {
+        match full_repository.split_once('/') {
             Some((registry, path)) if is_registry(registry) && is_repository(path) && is_target => Ok(Self {
                 registry: registry.to_owned(),
                 repository: path.to_owned(),
@@ -38,28 +39,28 @@ impl Reference {
         }
     }
 
-    /// Host and port, as the name has them.
+    /// Returns the registry's host and port, as written in the reference.
     pub(super) fn registry(&self) -> &str {
         &self.registry
     }
 
-    /// The repository's path in its registry.
+    /// Returns the repository path within the registry.
     pub(super) fn repository(&self) -> &str {
         &self.repository
     }
 
-    /// Tag or digest.
+    /// Returns the tag or digest.
     pub(super) fn target(&self) -> &str {
         &self.target
     }
 
-    /// Whether the image is named by its digest.
-    pub(super) fn names_digest(&self) -> bool {
+    /// Returns whether the reference uses a digest rather than a tag.
+    pub(super) fn has_digest(&self) -> bool {
         self.target.contains(':')
     }
 }
 
-/// The host of `host:port`; brackets stay.
+/// Returns the host part of `host:port`, keeping IPv6 brackets.
 pub(super) fn host_of(authority: &str) -> &str {
     match authority.rsplit_once(':') {
         Some((host, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => host,
@@ -67,17 +68,18 @@ pub(super) fn host_of(authority: &str) -> &str {
     }
 }
 
-/// Whether a host is this machine.
-pub(super) fn is_local(host: &str) -> bool {
+/// Returns whether a host is `localhost`, `127.0.0.1` or `[::1]`.
+pub(super) fn is_localhost(host: &str) -> bool {
     matches!(host, "localhost" | "127.0.0.1" | "[::1]")
 }
 
 pub(super) fn is_registry(text: &str) -> bool {
     let plain = |byte: u8| byte.is_ascii_alphanumeric() || b".-:[]".contains(&byte);
-    !text.is_empty() && text.len() <= MAX_NAME && text.bytes().all(plain)
+    !text.is_empty() && text.len() <= MAX_NAME_LEN && text.bytes().all(plain)
 }
 
-/// Lower-case words between slashes, joined by `.`, `_`, `__` or dashes.
+/// Validates a repository path: slash-separated components of lowercase alphanumerics joined by `.`, `_`,
+/// `__` or dashes.
 fn is_repository(text: &str) -> bool {
     let lower = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
     let is_part = |part: &str| {
@@ -86,18 +88,18 @@ fn is_repository(text: &str) -> bool {
             && part.bytes().all(|byte| lower(byte) || b"._-".contains(&byte))
             && !part.contains("..")
     };
-    text.len() <= MAX_NAME && text.split('/').all(is_part)
+    text.len() <= MAX_NAME_LEN && text.split('/').all(is_part)
 }
 
 fn is_tag(text: &str) -> bool {
     let word = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
     text.bytes().next().is_some_and(word)
-        && text.len() <= MAX_TAG
+        && text.len() <= MAX_TAG_LEN
         && text.bytes().all(|byte| word(byte) || b".-".contains(&byte))
 }
 
 pub(crate) fn is_digest(text: &str) -> bool {
-    super::digest::Hasher::expecting(text).is_some()
+    super::digest::DigestVerifier::for_digest(text).is_some()
 }
 
 #[cfg(test)]
@@ -105,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_lead_to_places() {
+    fn image_reference_maps_to_manifest_url() {
         let digest = format!("sha256:{}", "0".repeat(64));
         for (name, origin, repository, target) in [
             ("docker.io/library/nginx:1", "https://registry-1.docker.io", "library/nginx", "1"),
@@ -116,16 +118,16 @@ mod tests {
             ("[::1]/a:x", "http://[::1]", "a", "x"),
             (&format!("ghcr.io/a@{digest}"), "https://ghcr.io", "a", &digest),
         ] {
-            let found = Reference::parse(name).expect(name);
-            let at = super::super::Endpoint::of_registry(&found);
+            let found = ImageReference::parse(name).expect(name);
+            let at = super::super::Endpoint::from_reference(&found);
             let url = at.url(at.is_secure.unwrap_or_default(), "manifests", found.target());
             assert_eq!(url, format!("{origin}/v2/{repository}/manifests/{target}"));
-            assert_eq!(found.names_digest(), name.contains('@'));
+            assert_eq!(found.has_digest(), name.contains('@'));
         }
     }
 
     #[test]
-    fn what_is_no_name_is_refused() {
+    fn invalid_image_reference_is_rejected() {
         for name in [
             "docker.io/library/Nginx:1",
             "docker.io/library/../x:1",
@@ -138,7 +140,7 @@ mod tests {
             "docker.io/library/x@sha256:12",
             "docker.io/library/x@md5:00000000000000000000000000000000",
         ] {
-            assert!(matches!(Reference::parse(name), Err(Error::Invalid(_))), "{name}");
+            assert!(matches!(ImageReference::parse(name), Err(Error::Invalid(_))), "{name}");
         }
     }
 }

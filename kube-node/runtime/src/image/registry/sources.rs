@@ -1,73 +1,81 @@
-//! The places that may have an image: its mirrors, then its registry.
+//! Pulls an image from its mirrors in order, falling back to its registry.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use super::{Download, Fault, Repository, Resolved};
-use crate::image::document::Document;
+use super::{Download, RegistryError, RepositoryClient, ResolvedReference};
+use crate::image::document::OciDocument;
 
-/// Each thing is asked of one place after the other, beginning with the one that knew the image's name.
+/// The endpoints for one pull. Each fetch tries them in order, starting with the endpoint that resolved the
+/// image reference.
 #[derive(Debug)]
-pub(crate) struct Sources<'a> {
-    repositories: Vec<Repository<'a>>,
+pub(crate) struct PullSources<'a> {
+    repositories: Vec<RepositoryClient<'a>>,
     first: AtomicUsize,
 }
 
-/// What the places so far have said.
+/// The errors of the endpoints tried so far.
 #[derive(Default)]
-struct Faults(Vec<(String, Fault)>);
+struct EndpointErrors(Vec<(String, RegistryError)>);
 
-impl<'a> Sources<'a> {
-    pub(super) fn new(repositories: Vec<Repository<'a>>) -> Self {
+impl<'a> PullSources<'a> {
+    pub(super) fn new(repositories: Vec<RepositoryClient<'a>>) -> Self {
         Self { repositories, first: AtomicUsize::new(0) }
     }
 
-    /// What the image's name stands for now.
-    pub(crate) async fn resolve(&self) -> Result<Resolved, Fault> {
-        let mut faults = Faults::default();
+    /// Resolves the image reference to its current digest.
+    pub(crate) async fn resolve(&self) -> Result<ResolvedReference, RegistryError> {
+        let mut errors = EndpointErrors::default();
         for (number, repository) in self.repositories.iter().enumerate() {
-            if let Some(resolved) = faults.note(repository, repository.resolve().await)? {
+            if let Some(resolved) = errors.record(repository, repository.resolve().await)? {
                 self.first.store(number, Ordering::Relaxed);
                 return Ok(resolved);
             }
         }
-        Err(faults.all())
+        Err(errors.into_error())
     }
 
-    /// The manifest for this machine, and the image's configuration.
-    pub(crate) async fn describe(&self, resolved: Resolved) -> Result<(Document, Vec<u8>), Fault> {
-        let mut faults = Faults::default();
+    /// Fetches the manifest for the host platform, and the image config.
+    pub(crate) async fn manifest_and_config(
+        &self,
+        resolved: ResolvedReference,
+    ) -> Result<(OciDocument, Vec<u8>), RegistryError> {
+        let mut errors = EndpointErrors::default();
         for repository in self.remaining() {
             let described = async {
                 let manifest = repository.manifest(resolved.clone()).await?;
-                let config = repository.config(&manifest.config.clone().unwrap_or_default()).await?;
+                let config = repository.fetch_config(&manifest.config.clone().unwrap_or_default()).await?;
                 Ok((manifest, config))
             };
-            if let Some(described) = faults.note(repository, described.await)? {
+            if let Some(described) = errors.record(repository, described.await)? {
                 return Ok(described);
             }
         }
-        Err(faults.all())
+        Err(errors.into_error())
     }
 
-    /// Completes a download.
-    pub(crate) async fn blob(&self, download: &mut Download) -> Result<(), Fault> {
-        let mut faults = Faults::default();
+    /// Downloads the remainder of a blob.
+    pub(crate) async fn fetch_blob(&self, download: &mut Download) -> Result<(), RegistryError> {
+        let mut errors = EndpointErrors::default();
         for repository in self.remaining() {
-            if faults.note(repository, repository.blob(download).await)?.is_some() {
+            if errors.record(repository, repository.fetch_blob(download).await)?.is_some() {
                 return Ok(());
             }
         }
-        Err(faults.all())
+        Err(errors.into_error())
     }
 
-    fn remaining(&self) -> &[Repository<'a>] {
+    fn remaining(&self) -> &[RepositoryClient<'a>] {
         self.repositories.get(self.first.load(Ordering::Relaxed)..).unwrap_or_default()
     }
 }
 
-impl Faults {
-    /// `None` when the next place is to be asked.
-    fn note<T>(&mut self, repository: &Repository<'_>, result: Result<T, Fault>) -> Result<Option<T>, Fault> {
+impl EndpointErrors {
+    /// Records one endpoint's result. Returns `None` if the next endpoint should be tried.
+    fn record<T>(
+        &mut self,
+        repository: &RepositoryClient<'_>,
+        result: Result<T, RegistryError>,
+    ) -> Result<Option<T>, RegistryError> {
         match result {
             Ok(value) => {
                 for (endpoint, fault) in &self.0 {
@@ -75,7 +83,7 @@ impl Faults {
                 }
                 Ok(Some(value))
             }
-            Err(fault @ Fault::Local(_)) => Err(fault),
+            Err(fault @ RegistryError::Local(_)) => Err(fault),
             Err(fault) => {
                 self.0.push((repository.endpoint.authority.clone(), fault));
                 Ok(None)
@@ -83,10 +91,10 @@ impl Faults {
         }
     }
 
-    fn all(mut self) -> Fault {
+    fn into_error(mut self) -> RegistryError {
         match self.0.len() {
             1 => self.0.remove(0).1,
-            _ => Fault::Content(
+            _ => RegistryError::Content(
                 Vec::from_iter(self.0.iter().map(|(at, fault)| format!("{at}: {}", fault.reason())))
                     .join("; "),
             ),

@@ -1,4 +1,4 @@
-//! One request to a registry.
+//! Sends HTTP requests to a registry and follows redirects.
 
 use std::{error::Error as StdError, io};
 
@@ -15,118 +15,137 @@ use hyper_util::{
 use kube_api_dial::Proxies;
 
 use super::{
-    Fault, Limits,
-    address::{authority, is_same_server},
-    answer::Answer,
-    connect::{Connector, Trust},
+    RegistryError, RetryPolicy,
+    connect::{Connector, TlsSettings},
+    redirect::{authority, is_same_origin},
+    response::RegistryResponse,
 };
 
-/// How many redirects are followed.
+/// The maximum number of redirects to follow.
 const MAX_REDIRECTS: usize = 5;
-/// How many connections to a server are kept for the next request.
-const MAX_IDLE: usize = 4;
+/// The maximum number of idle pooled connections per host.
+const MAX_IDLE_PER_HOST: usize = 4;
 
-/// What to get.
+/// A GET or HEAD request to a registry.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Ask {
-    /// GET, or HEAD for what is only to be looked at.
+pub(super) struct RegistryRequest {
+    /// The HTTP method: GET or HEAD.
     pub(super) method: Method,
     pub(super) uri: Uri,
-    /// The media types that will do; empty: any.
+    /// The `Accept` header, or empty for any media type.
     pub(super) accept: &'static str,
-    /// From which byte on.
-    pub(super) from: u64,
+    /// The start offset for a `Range` request, or 0 for the whole body.
+    pub(super) range_start: u64,
 }
 
-/// Sends requests.
+/// The HTTP client for one registry endpoint.
 #[derive(Debug)]
 pub(super) struct Transport {
     client: Client<Connector, Full<Bytes>>,
     connector: Connector,
-    pub(super) limits: Limits,
+    pub(super) limits: RetryPolicy,
 }
 
 impl Transport {
-    pub(super) fn new(trust: Trust, proxies: Proxies, limits: Limits) -> Self {
-        let connector = Connector::new(trust, proxies, limits.connect);
+    pub(super) fn new(trust: TlsSettings, proxies: Proxies, limits: RetryPolicy) -> Self {
+        let connector = Connector::new(trust, proxies, limits.connect_timeout);
         let client = Client::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())
-            .pool_max_idle_per_host(MAX_IDLE)
+            .pool_max_idle_per_host(MAX_IDLE_PER_HOST)
             .build(connector.clone());
         Self { client, connector, limits }
     }
 
-    /// Gets something and follows redirects. `authorization` is for the server asked and is sent to no other.
-    pub(super) async fn get(&self, ask: &Ask, authorization: Option<&HeaderValue>) -> Result<Answer, Fault> {
-        let (mut uri, mut authorization) = (ask.uri.clone(), authorization);
-        let mut strayed = false;
+    /// Sends a request and follows redirects. `authorization` is sent only to the original origin.
+    pub(super) async fn get(
+        &self,
+        params: &RegistryRequest,
+        authorization: Option<&HeaderValue>,
+    ) -> Result<RegistryResponse, RegistryError> {
+        let (mut uri, mut authorization) = (params.uri.clone(), authorization);
+        let mut is_cross_origin = false;
         for _ in 0..=MAX_REDIRECTS {
-            let answer = self.send(request(ask, &uri, authorization)?, strayed).await?;
-            let Some(next) = answer.redirect(&uri)? else { return Ok(answer) };
-            if !is_same_server(&next, &uri) {
-                // Once it has been elsewhere, it stays away: who redirects back decides what is asked with the credentials.
-                (authorization, strayed) = (None, true);
+            let response = self.send(build_request(params, &uri, authorization)?, is_cross_origin).await?;
+            let Some(next) = response.redirect(&uri)? else { return Ok(response) };
+            if !is_same_origin(&next, &uri) {
+                // Drop the credentials for good after a cross-origin redirect. Otherwise the other server
+                // could redirect back and choose the authenticated request.
+                (authorization, is_cross_origin) = (None, true);
             }
             uri = next;
         }
-        Err(Fault::Content(format!(
+        Err(RegistryError::Content(format!(
             "{} request to {}: stopped after {MAX_REDIRECTS} redirects",
-            ask.method, ask.uri
+            params.method, params.uri
         )))
     }
 
-    /// Sends a form. Redirects are not followed: the form may hold a secret.
-    pub(super) async fn post(&self, uri: &Uri, form: String) -> Result<Answer, Fault> {
+    /// POSTs a form. Redirects are not followed, because the form may contain a secret.
+    pub(super) async fn post(&self, uri: &Uri, form: String) -> Result<RegistryResponse, RegistryError> {
         let request = Request::builder()
             .method(Method::POST)
             .uri(uri)
             .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
             .body(Full::new(Bytes::from(form)));
-        self.send(request.map_err(|error| senseless(uri, &error))?, false).await
+        self.send(request.map_err(|error| invalid_request(uri, &error))?, false).await
     }
 
-    async fn send(&self, mut request: Request<Full<Bytes>>, strayed: bool) -> Result<Answer, Fault> {
+    async fn send(
+        &self,
+        mut request: Request<Full<Bytes>>,
+        is_cross_origin: bool,
+    ) -> Result<RegistryResponse, RegistryError> {
         request.headers_mut().insert(USER_AGENT, HeaderValue::from_static("kube-node"));
         if let Some(value) = self.connector.proxy_authorization(request.uri()) {
             request.headers_mut().insert(PROXY_AUTHORIZATION, value);
         }
-        // Queries are left out: those of storage services are secrets.
+        // Omit the query from messages, because it is a secret in presigned storage URLs.
         let uri = request.uri();
-        let place = format!("{}://{}{}", uri.scheme_str().unwrap_or_default(), authority(uri), uri.path());
-        let asked = format!("{} request to {place}", request.method());
-        let sent = tokio::time::timeout(self.limits.idle, self.client.request(request)).await;
-        let response = sent.map_err(|_| Fault::Broken(format!("{asked}: timed out")))?;
+        let redacted_url =
+            format!("{}://{}{}", uri.scheme_str().unwrap_or_default(), authority(uri), uri.path());
+        let request_label = format!("{} request to {redacted_url}", request.method());
+        let sent = tokio::time::timeout(self.limits.idle_timeout, self.client.request(request)).await;
+        let response = sent.map_err(|_| RegistryError::Broken(format!("{request_label}: timed out")))?;
         let response = response.map_err(|error| {
-            let reason = format!("failed to do request: {asked}: {}", cause(&error));
+            let reason = format!("failed to do request: {request_label}: {}", root_cause(&error));
             match error.is_connect() && !is_reset(&error) {
-                true => Fault::Unreachable(reason),
-                false => Fault::Broken(reason),
+                true => RegistryError::Unreachable(reason),
+                false => RegistryError::Broken(reason),
             }
         })?;
-        Ok(Answer { response, asked, strayed, idle: self.limits.idle })
+        Ok(RegistryResponse {
+            response,
+            request_label,
+            is_cross_origin,
+            idle_timeout: self.limits.idle_timeout,
+        })
     }
 }
 
-fn request(ask: &Ask, uri: &Uri, authorization: Option<&HeaderValue>) -> Result<Request<Full<Bytes>>, Fault> {
-    let mut request = Request::builder().method(&ask.method).uri(uri);
-    if !ask.accept.is_empty() {
-        request = request.header(ACCEPT, ask.accept);
+fn build_request(
+    params: &RegistryRequest,
+    uri: &Uri,
+    authorization: Option<&HeaderValue>,
+) -> Result<Request<Full<Bytes>>, RegistryError> {
+    let mut request = Request::builder().method(&params.method).uri(uri);
+    if !params.accept.is_empty() {
+        request = request.header(ACCEPT, params.accept);
     }
-    if ask.from > 0 {
-        request = request.header(RANGE, format!("bytes={}-", ask.from));
+    if params.range_start > 0 {
+        request = request.header(RANGE, format!("bytes={}-", params.range_start));
     }
     if let Some(header) = authorization {
         request = request.header(AUTHORIZATION, header);
     }
-    request.body(Full::default()).map_err(|error| senseless(uri, &error))
+    request.body(Full::default()).map_err(|error| invalid_request(uri, &error))
 }
 
-fn senseless(uri: &Uri, error: &http::Error) -> Fault {
-    Fault::Content(format!("{uri}: {error}"))
+fn invalid_request(uri: &Uri, error: &http::Error) -> RegistryError {
+    RegistryError::Content(format!("{uri}: {error}"))
 }
 
-/// The innermost reason, which says what happened; the outer ones only say where.
-pub(super) fn cause(error: &(dyn StdError + 'static)) -> String {
+/// Returns the innermost error's message, since the outer errors only say where it happened.
+pub(super) fn root_cause(error: &(dyn StdError + 'static)) -> String {
     let mut inner = error;
     while let Some(source) = inner.source() {
         inner = source;

@@ -5,14 +5,14 @@ use serde_json::json;
 use sha2::{Digest, Sha256};
 
 use super::*;
-use crate::image::layer::digest_text;
+use crate::image::layer::format_digest;
 use crate::image::{ImageConfig, ImageFile, Source};
 
 fn digest(bytes: &[u8]) -> String {
-    digest_text(&Sha256::digest(bytes))
+    format_digest(&Sha256::digest(bytes))
 }
 
-/// A layer with one file, owned by whoever runs the test.
+/// Builds a layer with one file, owned by the user running the test.
 fn layer(name: &str, content: &str) -> Vec<u8> {
     let mut builder = tar::Builder::new(Vec::new());
     let mut header = tar::Header::new_gnu();
@@ -29,9 +29,9 @@ fn config(layer: &[u8]) -> Vec<u8> {
     config.to_string().into_bytes()
 }
 
-/// Writes an OCI layout with one image called `name`.
-fn write_layout(folder: &Path, name: &str, layer: &[u8]) {
-    let blobs = folder.join("blobs/sha256");
+/// Writes an OCI layout with one image named `name`.
+fn write_layout(dir: &Path, name: &str, layer: &[u8]) {
+    let blobs = dir.join("blobs/sha256");
     fs::create_dir_all(&blobs).unwrap();
     let put = |bytes: &[u8]| {
         let digest = digest(bytes);
@@ -40,21 +40,21 @@ fn write_layout(folder: &Path, name: &str, layer: &[u8]) {
     };
     let manifest = json!({"config": {"digest": put(&config(layer))}, "layers": [{"digest": put(layer)}]});
     let entry = json!({"digest": put(manifest.to_string().as_bytes()), "annotations": {"org.opencontainers.image.ref.name": name}});
-    fs::write(folder.join("index.json"), json!({"manifests": [entry]}).to_string()).unwrap();
+    fs::write(dir.join("index.json"), json!({"manifests": [entry]}).to_string()).unwrap();
 }
 
-fn archive(folder: &Path, to: &Path) {
+fn archive(dir: &Path, to: &Path) {
     let mut builder = tar::Builder::new(fs::File::create(to).unwrap());
-    builder.append_dir_all(".", folder).unwrap();
+    builder.append_dir_all(".", dir).unwrap();
     builder.finish().unwrap();
 }
 
-fn file_of(store: &ImageStore, image: &Image, name: &str) -> String {
+fn read_layer_file(store: &ImageStore, image: &Image, name: &str) -> String {
     fs::read_to_string(store.layers_dir().join(ImageStore::layer_name(&image.layers[0])).join(name)).unwrap()
 }
 
 #[tokio::test]
-async fn layouts_and_archives_in_the_images_folder_are_imported_at_start() {
+async fn images_directory_is_imported_at_startup() {
     let data = tempfile::tempdir().unwrap();
     let images = data.path().join("images");
     write_layout(&images.join("one"), "v1", &layer("one", "1"));
@@ -64,10 +64,10 @@ async fn layouts_and_archives_in_the_images_folder_are_imported_at_start() {
     fs::write(images.join("broken.tar"), "no archive").unwrap();
     let store = ImageStore::open(data.path()).await.unwrap();
     let one = store.get("localhost/one:v1").expect("the layout");
-    assert_eq!(file_of(&store, &one, "one"), "1");
+    assert_eq!(read_layer_file(&store, &one, "one"), "1");
     assert_eq!(one.config.cmd, ["run"]);
     let two = store.get("example.com/two:2").expect("the archive");
-    assert_eq!(file_of(&store, &two, "two"), "2");
+    assert_eq!(read_layer_file(&store, &two, "two"), "2");
     assert_eq!(store.get(&two.id).as_ref(), Some(&two));
     let again = ImageStore::open(data.path()).await.unwrap();
     assert!(again.get(&two.id).unwrap().config.volumes.keys().eq(["/data"]));
@@ -76,7 +76,7 @@ async fn layouts_and_archives_in_the_images_folder_are_imported_at_start() {
 }
 
 #[tokio::test]
-async fn a_damaged_list_of_images_is_put_aside() {
+async fn corrupt_image_index_is_moved_aside() {
     let data = tempfile::tempdir().unwrap();
     write_layout(&data.path().join("images/one"), "v1", &layer("one", "1"));
     fs::write(data.path().join("images.json"), "").unwrap();
@@ -86,7 +86,7 @@ async fn a_damaged_list_of_images_is_put_aside() {
 }
 
 #[tokio::test]
-async fn docker_save_archives_are_imported() {
+async fn docker_save_archive_is_imported() {
     let data = tempfile::tempdir().unwrap();
     let scratch = tempfile::tempdir().unwrap();
     let bytes = layer("f", "x");
@@ -104,7 +104,7 @@ async fn docker_save_archives_are_imported() {
 }
 
 #[tokio::test]
-async fn content_that_is_not_what_its_digest_says_is_refused() {
+async fn import_rejects_digest_mismatch_and_escaping_symlink() {
     let data = tempfile::tempdir().unwrap();
     let store = ImageStore::open(data.path()).await.unwrap();
     let layout = data.path().join("layout");
@@ -121,7 +121,7 @@ async fn content_that_is_not_what_its_digest_says_is_refused() {
 }
 
 #[tokio::test]
-async fn a_built_image_is_found_and_its_layer_is_collected_after_its_removal() {
+async fn built_image_layer_is_garbage_collected_after_removal() {
     let data = tempfile::tempdir().unwrap();
     let store = ImageStore::open(data.path()).await.unwrap();
     let file =
@@ -133,7 +133,7 @@ async fn a_built_image_is_found_and_its_layer_is_collected_after_its_removal() {
     assert_ne!(first, second);
     assert_eq!(store.get("localhost/demo:latest").unwrap().id, second);
     let image = store.get("localhost/demo").unwrap();
-    assert_eq!(file_of(&store, &image, "a/b"), "2");
+    assert_eq!(read_layer_file(&store, &image, "a/b"), "2");
     store.remove("localhost/demo").await.unwrap();
     store.remove("localhost/demo").await.unwrap();
     let used: BTreeSet<String> = [ImageStore::layer_name(&image.layers[0])].into();
@@ -145,14 +145,14 @@ async fn a_built_image_is_found_and_its_layer_is_collected_after_its_removal() {
 }
 
 #[tokio::test]
-async fn a_file_outside_of_the_image_is_refused() {
+async fn build_rejects_path_outside_image() {
     let data = tempfile::tempdir().unwrap();
     let store = ImageStore::open(data.path()).await.unwrap();
     let file = ImageFile { path: "/../../out".into(), source: Source::Bytes(Vec::new()), mode: 0o644 };
     assert!(store.build("localhost/x", vec![file], ImageConfig::default()).await.is_err());
 }
 
-/// Serves these paths over HTTP until the test ends; everything else is not found.
+/// Serves the given paths over HTTP until the test ends, and 404 for all others.
 async fn registry(files: BTreeMap<String, (&'static str, Vec<u8>)>) -> u16 {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -176,7 +176,7 @@ async fn registry(files: BTreeMap<String, (&'static str, Vec<u8>)>) -> u16 {
     port
 }
 
-/// The files of a registry with one image `demo:latest`; `sent` is what it sends for the layer `bytes`.
+/// Returns the files of a registry with one image, `demo:latest`, that serves `sent` in place of the layer `bytes`.
 fn registry_files(bytes: &[u8], sent: &[u8]) -> BTreeMap<String, (&'static str, Vec<u8>)> {
     const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
     let config = config(bytes);
@@ -198,7 +198,7 @@ fn registry_files(bytes: &[u8], sent: &[u8]) -> BTreeMap<String, (&'static str, 
 }
 
 #[tokio::test]
-async fn images_are_pulled_by_tag_and_by_digest() {
+async fn store_pulls_images_by_tag_and_digest() {
     let data = tempfile::tempdir().unwrap();
     let store = ImageStore::open(data.path()).await.unwrap();
     let bytes = layer("f", "pulled");
@@ -208,7 +208,7 @@ async fn images_are_pulled_by_tag_and_by_digest() {
     let image = store.get(&name).unwrap();
     assert_eq!(image.id, id);
     assert!(!image.status().pinned);
-    assert_eq!(file_of(&store, &image, "f"), "pulled");
+    assert_eq!(read_layer_file(&store, &image, "f"), "pulled");
     let by_digest = image.digests.first().unwrap();
     assert_eq!(store.pull(by_digest, None).await.unwrap(), id);
     assert_eq!(store.get(by_digest).unwrap().tags, image.tags);
@@ -220,7 +220,7 @@ async fn images_are_pulled_by_tag_and_by_digest() {
 }
 
 #[tokio::test]
-async fn a_registry_that_sends_other_content_is_not_believed() {
+async fn pull_rejects_layer_with_digest_mismatch() {
     let data = tempfile::tempdir().unwrap();
     let store = ImageStore::open(data.path()).await.unwrap();
     let port = registry(registry_files(&layer("f", "good"), &layer("f", "evil"))).await;
@@ -230,7 +230,7 @@ async fn a_registry_that_sends_other_content_is_not_believed() {
 }
 
 #[tokio::test]
-async fn a_layer_on_another_one_is_another_layer() {
+async fn same_archive_on_different_base_is_separate_layer() {
     let data = tempfile::tempdir().unwrap();
     let store = ImageStore::open(data.path()).await.unwrap();
     let top = layer("srv/file", "x");
@@ -268,7 +268,7 @@ async fn a_layer_on_another_one_is_another_layer() {
 }
 
 #[tokio::test]
-async fn the_index_forgets_imported_files_that_are_gone() {
+async fn index_drops_deleted_import_sources() {
     let data = tempfile::tempdir().unwrap();
     let store = ImageStore::open(data.path()).await.unwrap();
     for name in ["one", "two"] {

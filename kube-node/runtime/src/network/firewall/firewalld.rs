@@ -1,13 +1,13 @@
-//! firewalld, which forgets at every reload what it was told at run time.
+//! Adds the pod interfaces to firewalld's `trusted` zone. firewalld drops such runtime changes on every reload.
 
-use super::{Aim, Finding, program};
+use super::{Finding, FirewallAction, command};
 
-pub(super) async fn visit(prefix: &str, has_interfaces: bool, aim: Aim) -> Finding {
+pub(super) async fn reconcile(prefix: &str, has_interfaces: bool, action: FirewallAction) -> Finding {
     let change = |verb| format!("--{verb}-interface={prefix}+");
-    let command = async |verb| program::run("firewall-cmd", &["--zone=trusted", &change(verb)], "").await;
-    let is_open = match (aim, has_interfaces) {
-        (Aim::Open, false) => command("add").await.map(|_| true),
-        (Aim::Close, true) => command("remove").await.map(|_| false),
+    let command = async |verb| command::run("firewall-cmd", &["--zone=trusted", &change(verb)], "").await;
+    let is_open = match (action, has_interfaces) {
+        (FirewallAction::Open, false) => command("add").await.map(|_| true),
+        (FirewallAction::Close, true) => command("remove").await.map(|_| false),
         _ => Ok(has_interfaces),
     };
     let firewall = "firewalld".to_owned();

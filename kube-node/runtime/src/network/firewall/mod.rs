@@ -1,20 +1,21 @@
-//! Lets pods through the firewall that the machine already has.
+//! Allows pod traffic through the host's existing firewall.
 //!
-//! A packet has to pass every base chain of its hook, so accepting it in a table of our own would not overrule another table's drop: the rules go
-//! into the firewall itself. They name the interfaces and addresses of the pod network and nothing else. No port of the machine is opened to the outside, and
-//! NetworkPolicies stay in force.
+//! A packet must pass every base chain of its hook, so an accept in a separate table cannot override another
+//! table's drop; the rules have to go into the host firewall itself. They match only the pod network's
+//! interfaces and addresses. No host port is opened to the outside, and NetworkPolicies stay in force.
 //!
-//! | firewall | what is done |
+//! | firewall | action |
 //! |---|---|
-//! | iptables ([and ip6tables](Firewall::with_ipv6)), legacy or over nftables: Docker, ufw | `INPUT -i`, `FORWARD -i`, `FORWARD -o` and `OUTPUT -o` accept, in chains that can drop; after the administrator's own rules, before the chain's end |
-//! | firewalld | the interfaces join the zone `trusted`, at run time |
-//! | any other nftables chain with `policy drop` | nothing: its owner would overwrite it; [`Finding::Blocked`] has the commands |
+//! | iptables ([and ip6tables](Firewall::with_ipv6)), legacy or nft, as used by Docker and ufw | adds `INPUT -i`, `FORWARD -i`, `FORWARD -o` and `OUTPUT -o` accept rules to chains that can drop, after the administrator's rules and before the final drop |
+//! | firewalld | adds the pod interfaces to the `trusted` zone in the runtime configuration |
+//! | any other nftables chain with `policy drop` | none, because its owner would overwrite the change; [`Finding::Blocked`] lists the commands to run |
 //!
-//! Firewalls are reloaded and switched on later, so call [`Firewall::open`] again every few seconds. Where nothing has to change it changes nothing.
+//! A firewall can be reloaded or enabled at any time, so call [`Firewall::open`] every few seconds. It
+//! changes nothing if the rules are already in place.
 
+mod command;
 mod firewalld;
 mod iptables;
-mod program;
 mod tables;
 
 use std::fmt;
@@ -23,29 +24,29 @@ use ipnet::IpNet;
 use kube_node_seam::Result;
 use tokio::sync::Mutex;
 
-use super::family::Family;
-use tables::Tables;
+use super::family::IpFamily;
+use tables::DetectedFirewalls;
 
-/// The state of one firewall of the machine.
+/// The state of one host firewall with respect to pod traffic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Finding {
-    /// It lets pods through.
+    /// The firewall allows pod traffic.
     Open {
-        /// The firewall, as `ufw`.
+        /// The firewall's name, such as `ufw`.
         firewall: String,
-        /// The rules that do it, for a person.
+        /// A human-readable description of the rules that allow the traffic.
         rules: String,
     },
-    /// It may drop the packets of pods.
+    /// The firewall may drop pod traffic.
     Blocked {
-        /// The firewall, or its chain.
+        /// The name of the firewall or of its nftables chain.
         firewall: String,
-        /// Whether [`Firewall::open`] knows how to open it.
+        /// Whether [`Firewall::open`] supports this firewall.
         can_open: bool,
-        /// Why nothing was done about it; empty if nothing was to be done.
+        /// The reason that updating the firewall failed, or empty if no update was attempted.
         cause: String,
-        /// Shell commands that let pods through.
+        /// The shell commands that would allow pod traffic.
         remedy: String,
     },
 }
@@ -62,81 +63,85 @@ impl fmt::Display for Finding {
     }
 }
 
-/// What is to be done about a firewall.
+/// The operation to perform on a host firewall.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Aim {
+enum FirewallAction {
     Open,
     Inspect,
     Close,
 }
 
-/// The firewalls of the calling process's network namespace. Needs `CAP_NET_ADMIN`, and the firewall's own program on `PATH`.
+/// The host firewalls in this process's network namespace. Requires `CAP_NET_ADMIN` and each firewall's CLI
+/// on `PATH`.
 #[derive(Debug)]
 pub struct Firewall {
     prefix: String,
     ipv6: bool,
     pods: Vec<IpNet>,
-    /// The last answer of `open` and the generation of nftables that it is good for.
-    opened: Mutex<Option<(u32, Vec<Finding>)>>,
+    /// The cached result of `open`, with the nftables generation it is valid for.
+    cached_findings: Mutex<Option<(u32, Vec<Finding>)>>,
 }
 
 impl Firewall {
-    /// For the interfaces whose names begin with `prefix`: `kube` for the built-in network.
+    /// Creates a manager for the interfaces whose names start with `prefix`, which is `kube` for the built-in
+    /// network.
     pub fn new(prefix: impl Into<String>) -> Self {
-        Self { prefix: prefix.into(), ipv6: false, pods: Vec::new(), opened: Mutex::default() }
+        Self { prefix: prefix.into(), ipv6: false, pods: Vec::new(), cached_findings: Mutex::default() }
     }
 
-    /// Opens and inspects IPv6's firewalls too. [`cleanup`](Self::cleanup) always covers them.
+    /// Also opens and inspects the IPv6 firewalls. [`cleanup`](Self::cleanup) always covers them.
     #[must_use]
     pub fn with_ipv6(self) -> Self {
         Self { ipv6: true, ..self }
     }
 
-    /// Also has iptables forward what a Service sends to a pod in these ranges, as a NodePort does whose pod is on another node.
+    /// Also makes iptables forward Service traffic to pods in these CIDRs, as a NodePort needs when its pod
+    /// is on another node.
     #[must_use]
     pub fn with_pod_cidrs(self, pods: Vec<IpNet>) -> Self {
         Self { pods, ..self }
     }
 
-    fn families(&self, aim: Aim) -> impl Iterator<Item = Family> {
-        Family::BOTH.into_iter().take(if self.ipv6 || aim == Aim::Close { 2 } else { 1 })
+    fn families(&self, action: FirewallAction) -> impl Iterator<Item = IpFamily> {
+        IpFamily::BOTH.into_iter().take(if self.ipv6 || action == FirewallAction::Close { 2 } else { 1 })
     }
 
-    /// Adds the rules that are missing; one finding for each firewall, none on a machine without any.
+    /// Adds any missing rules and returns one finding per firewall on the host, if it has any.
     ///
     /// # Errors
-    /// When nftables cannot be read. A firewall that refuses is a [`Finding::Blocked`].
+    /// Fails if nftables cannot be read. A firewall that rejects the change is reported as [`Finding::Blocked`].
     pub async fn open(&self) -> Result<Vec<Finding>> {
-        let mut opened = self.opened.lock().await;
+        let mut cached = self.cached_findings.lock().await;
         let generation = tables::generation()?;
-        // Legacy iptables has no generation.
-        if let Some((_, findings)) = opened.as_ref().filter(|(known, _)| *known == generation)
-            && !self.families(Aim::Open).any(iptables::has_legacy)
+        // Legacy iptables has no generation counter, so the cache cannot be used with it.
+        if let Some((_, findings)) =
+            cached.as_ref().filter(|(cached_generation, _)| *cached_generation == generation)
+            && !self.families(FirewallAction::Open).any(iptables::has_legacy)
         {
             return Ok(findings.clone());
         }
-        let findings = self.visit(Aim::Open).await?;
+        let findings = self.reconcile(FirewallAction::Open).await?;
         let failed =
             |finding: &Finding| matches!(finding, Finding::Blocked { cause, .. } if !cause.is_empty());
-        *opened = (!findings.iter().any(failed)).then(|| (generation, findings.clone()));
+        *cached = (!findings.iter().any(failed)).then(|| (generation, findings.clone()));
         Ok(findings)
     }
 
-    /// The findings, without changing anything.
+    /// Reports the state of each firewall without changing anything.
     ///
     /// # Errors
-    /// When nftables cannot be read.
+    /// Fails if nftables cannot be read.
     pub async fn inspect(&self) -> Result<Vec<Finding>> {
-        self.visit(Aim::Inspect).await
+        self.reconcile(FirewallAction::Inspect).await
     }
 
-    /// Removes the rules, also those of an earlier process.
+    /// Removes the pod network's rules, including those added by an earlier process.
     ///
     /// # Errors
-    /// When nftables cannot be read, or a firewall keeps a rule.
+    /// Fails if nftables cannot be read or a rule cannot be removed.
     pub async fn cleanup(&self) -> Result<()> {
-        *self.opened.lock().await = None;
-        self.visit(Aim::Close).await?.into_iter().try_for_each(|finding| match finding {
+        *self.cached_findings.lock().await = None;
+        self.reconcile(FirewallAction::Close).await?.into_iter().try_for_each(|finding| match finding {
             Finding::Blocked { firewall, cause, .. } if !cause.is_empty() => {
                 Err(kube_node_seam::Error::Failed(format!(
                     "remove the pod network's rules from {firewall}: {cause}"
@@ -146,20 +151,20 @@ impl Firewall {
         })
     }
 
-    async fn visit(&self, aim: Aim) -> Result<Vec<Finding>> {
-        let (tables, mut findings) = (Tables::read(&self.prefix)?, Vec::new());
-        for family in self.families(aim) {
-            let pods = family.ranges(&self.pods);
+    async fn reconcile(&self, action: FirewallAction) -> Result<Vec<Finding>> {
+        let (tables, mut findings) = (DetectedFirewalls::read(&self.prefix)?, Vec::new());
+        for family in self.families(action) {
+            let pods = family.filter_cidrs(&self.pods);
             for variant in iptables::variants(family, tables.iptables.contains(&family)).collect::<Vec<_>>() {
-                findings.extend(iptables::visit(variant, &self.prefix, &pods, aim).await);
+                findings.extend(iptables::reconcile(variant, &self.prefix, &pods, action).await);
             }
         }
         if let Some(has_interfaces) = tables.firewalld {
-            findings.push(firewalld::visit(&self.prefix, has_interfaces, aim).await);
+            findings.push(firewalld::reconcile(&self.prefix, has_interfaces, action).await);
         }
         findings.extend(
             tables
-                .dropping
+                .drop_chains
                 .iter()
                 .filter(|chain| self.ipv6 || !chain.is_ipv6())
                 .map(|chain| chain.finding(&self.prefix)),

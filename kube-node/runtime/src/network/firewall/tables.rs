@@ -1,52 +1,56 @@
-//! What others have put into nftables, as far as it can drop the packets of pods.
+//! Detects third-party nftables chains that can drop pod traffic.
 
 use kube_node_seam::{Error, Result};
 
 use super::Finding;
-use crate::network::family::Family;
-use crate::network::netlink::{Part, Socket};
-use crate::network::nft::{self, Chain, Hook};
+use crate::network::family::IpFamily;
+use crate::network::netlink::{NetlinkSocket, NetlinkSubsystem};
+use crate::network::nft::{self, BaseChain, Hook};
 
-/// The firewalls that nftables shows.
+/// The host firewalls detected in nftables.
 #[derive(Debug, Default)]
-pub(super) struct Tables {
-    /// The families for which iptables has its table `filter` here.
-    pub(super) iptables: Vec<Family>,
-    /// firewalld runs; whether one of its zones has our interfaces.
+pub(super) struct DetectedFirewalls {
+    /// The IP families in which iptables-nft has a `filter` table.
+    pub(super) iptables: Vec<IpFamily>,
+    /// Whether a firewalld zone includes the pod interfaces, or `None` if firewalld is not running.
     pub(super) firewalld: Option<bool>,
-    /// Other chains that drop by default and have no rule about our interfaces.
-    pub(super) dropping: Vec<Dropping>,
+    /// Other chains with a drop policy and no rule for the pod interfaces.
+    pub(super) drop_chains: Vec<DropPolicyChain>,
 }
 
-/// A base chain with `policy drop`.
+/// An nftables base chain with `policy drop`.
 #[derive(Debug)]
-pub(super) struct Dropping(Chain);
+pub(super) struct DropPolicyChain(BaseChain);
 
-fn socket() -> Result<Socket> {
-    Socket::open(None, Part::Netfilter).map_err(Error::io("open a netfilter socket"))
+fn socket() -> Result<NetlinkSocket> {
+    NetlinkSocket::open(None, NetlinkSubsystem::Netfilter).map_err(Error::io("open a netfilter socket"))
 }
 
-/// A number that changes with every change of nftables.
+/// Returns the nftables generation ID, which changes with every ruleset update.
 pub(super) fn generation() -> Result<u32> {
     nft::generation(&socket()?).map_err(Error::io("read the generation of nftables"))
 }
 
-impl Tables {
+impl DetectedFirewalls {
     pub(super) fn read(prefix: &str) -> Result<Self> {
         let socket = socket()?;
         let read = || {
             let (chains, mut tables) = (nft::chains(&socket)?, Self::default());
-            let names = |chain: &Chain| nft::compares(&socket, chain.family, &chain.table, prefix.as_bytes());
+            let mentions_prefix = |chain: &BaseChain| {
+                nft::has_rule_comparing(&socket, chain.family, &chain.table, prefix.as_bytes())
+            };
             for chain in chains {
                 match (chain.table.as_str(), chain.name.as_str()) {
                     ("filter", "INPUT" | "FORWARD" | "OUTPUT") if chain.family == nft::IPV4 => {
-                        tables.iptables.push(Family::V4)
+                        tables.iptables.push(IpFamily::V4)
                     }
                     ("filter", "INPUT" | "FORWARD" | "OUTPUT") if chain.family == nft::IPV6 => {
-                        tables.iptables.push(Family::V6)
+                        tables.iptables.push(IpFamily::V6)
                     }
-                    ("firewalld", "filter_INPUT") => tables.firewalld = Some(names(&chain)?),
-                    _ if chain.drops && !names(&chain)? => tables.dropping.push(Dropping(chain)),
+                    ("firewalld", "filter_INPUT") => tables.firewalld = Some(mentions_prefix(&chain)?),
+                    _ if chain.has_drop_policy && !mentions_prefix(&chain)? => {
+                        tables.drop_chains.push(DropPolicyChain(chain))
+                    }
                     _ => {}
                 }
             }
@@ -56,25 +60,25 @@ impl Tables {
     }
 }
 
-impl Dropping {
+impl DropPolicyChain {
     pub(super) fn is_ipv6(&self) -> bool {
         self.0.family == nft::IPV6
     }
 
     pub(super) fn finding(&self, prefix: &str) -> Finding {
-        let Chain { family, table, name, hook, .. } = &self.0;
+        let BaseChain { family, table, name, hook, .. } = &self.0;
         let family = match *family {
             nft::IPV4 => "ip",
             nft::IPV6 => "ip6",
             _ => "inet",
         };
         let chain = format!("{family} {table} {name}");
-        let ways: &[&str] = match hook {
+        let keys: &[&str] = match hook {
             Hook::Input => &["iifname"],
             Hook::Forward => &["iifname", "oifname"],
             _ => &["oifname"],
         };
-        let commands = ways.iter().map(|way| format!("nft 'insert rule {chain} {way} \"{prefix}*\" accept'"));
+        let commands = keys.iter().map(|key| format!("nft 'insert rule {chain} {key} \"{prefix}*\" accept'"));
         let remedy = commands.collect::<Vec<_>>().join("; ");
         Finding::Blocked {
             firewall: format!("the nftables chain {chain}"),

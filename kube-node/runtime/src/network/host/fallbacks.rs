@@ -1,4 +1,4 @@
-//! What a machine without a network lacks for a cluster.
+//! The fallback address and routes that let a cluster run on a host without a network.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
@@ -12,97 +12,107 @@ use rustix::io::Errno;
 
 use super::HostNetwork;
 use crate::network::link::{LOOPBACK, address, destination, route};
-use crate::network::netlink::{Part, Socket};
+use crate::network::netlink::{NetlinkSocket, NetlinkSubsystem};
 
 const ADDRESS: Ipv4Addr = Ipv4Addr::new(192, 0, 0, 8);
 
-/// An address and routes on `lo` that stand in for a network.
+/// An address and routes on `lo` that substitute for a real network.
 ///
-/// A connection is routed before nftables can redirect it, so a machine without a default route needs some route to cluster IPs. And pods cannot
-/// reach a node whose only address is 127.0.0.1.
+/// A connection is routed before nftables can DNAT it, so a host without a default route needs a route to the
+/// cluster IPs. Pods also cannot reach a node whose only address is 127.0.0.1.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Fallbacks {
-    /// Whether the machine gets [`Fallbacks::ADDRESS`]. Default: false.
+    /// Whether to assign [`Fallbacks::ADDRESS`] to the host. Defaults to false.
     pub address: bool,
-    /// Ranges that get a route, each with the source address of connections to it. Default: none.
+    /// The CIDRs to add routes for, each with the source address to use. Defaults to none.
     pub routes: Vec<(IpNet, IpAddr)>,
 }
 
 impl Fallbacks {
-    /// The address of a node that has no other: RFC 7600's dummy address, which no network uses.
+    /// The node IP for a host without any other address: the RFC 7600 dummy address, which no network uses.
     pub const ADDRESS: IpAddr = IpAddr::V4(ADDRESS);
-    /// The protocol number that marks the routes.
-    pub(super) const ROUTES: u8 = 108;
+    /// The route protocol number that identifies the fallback routes.
+    pub(super) const ROUTE_PROTOCOL: u8 = 108;
 
-    /// Makes the calling thread's network namespace have exactly these; the default value removes all. Idempotent.
+    /// Reconciles the calling thread's network namespace to exactly these fallbacks; the default value
+    /// removes them all. Idempotent.
     ///
     /// # Errors
-    /// When the kernel refuses.
+    /// Fails if the kernel rejects a change.
     pub fn apply(&self) -> Result<()> {
-        let socket = Socket::open(None, Part::Routing).map_err(Error::io("open a routing socket"))?;
+        let socket = NetlinkSocket::open(None, NetlinkSubsystem::Routing)
+            .map_err(Error::io("open a routing socket"))?;
         let own = address(LOOPBACK, Self::ADDRESS);
         let change = match self.address {
             true => (NLM_F_CREATE, Message::NewAddress(own)),
             false => (0, Message::DelAddress(own)),
         };
-        let done = socket.execute_unless(change, &[Errno::EXIST, Errno::ADDRNOTAVAIL]);
+        let done = socket.execute_ignoring(change, &[Errno::EXIST, Errno::ADDRNOTAVAIL]);
         done.map_err(Error::io(format!("change the address {ADDRESS} of lo")))?;
         self.apply_routes(&socket)
     }
 
-    fn apply_routes(&self, socket: &Socket) -> Result<()> {
+    fn apply_routes(&self, socket: &NetlinkSocket) -> Result<()> {
         let failed = || Error::io("change the fallback routes to Services");
         let has_ipv6 = self.routes.iter().any(|(to, _)| to.addr().is_ipv6());
         let host = if has_ipv6 { HostNetwork::read_in(None)? } else { HostNetwork::default() };
-        let wanted = self
+        let desired = self
             .routes
             .iter()
-            .filter_map(|(to, source)| Some((to.trunc(), way(*to, *source, &host, socket)?)));
-        let (wanted, mut present) = (wanted.collect::<BTreeMap<_, _>>(), BTreeSet::new());
+            .filter_map(|(to, source)| Some((to.trunc(), next_hop_attributes(*to, *source, &host, socket)?)));
+        let (desired, mut present) = (desired.collect::<BTreeMap<_, _>>(), BTreeSet::new());
         let listed =
-            socket.ask(NLM_F_DUMP, Message::GetRoute(RouteMessage::default()), |answer| match answer {
-                Message::NewRoute(route) if route.header.protocol == RouteProtocol::Other(Self::ROUTES) => {
+            socket.query(NLM_F_DUMP, Message::GetRoute(RouteMessage::default()), |reply| match reply {
+                Message::NewRoute(route)
+                    if route.header.protocol == RouteProtocol::Other(Self::ROUTE_PROTOCOL) =>
+                {
                     present.extend(destination(&route));
                 }
                 _ => {}
             });
         listed.map_err(failed())?;
-        for surplus in present.iter().filter(|range| !wanted.contains_key(range)) {
+        for stale in present.iter().filter(|range| !desired.contains_key(range)) {
             socket
-                .execute_unless((0, Message::DelRoute(fallback(*surplus))), &[Errno::SRCH])
+                .execute_ignoring((0, Message::DelRoute(fallback_route(*stale))), &[Errno::SRCH])
                 .map_err(failed())?;
         }
-        for (to, way) in wanted.into_iter().filter(|(to, _)| !present.contains(to)) {
-            let mut missing = fallback(to);
-            missing.attributes.extend(way);
+        for (to, attributes) in desired.into_iter().filter(|(to, _)| !present.contains(to)) {
+            let mut missing = fallback_route(to);
+            missing.attributes.extend(attributes);
             socket
-                .execute_unless((NLM_F_CREATE, Message::NewRoute(missing)), &[Errno::EXIST, Errno::NETDOWN])
+                .execute_ignoring((NLM_F_CREATE, Message::NewRoute(missing)), &[Errno::EXIST, Errno::NETDOWN])
                 .map_err(failed())?;
         }
         Ok(())
     }
 }
 
-/// Linux makes an IPv6 route over `lo` unreachable, so that one takes the interface of its source address.
-fn way(to: IpNet, source: IpAddr, host: &HostNetwork, socket: &Socket) -> Option<Vec<RouteAttribute>> {
+/// Returns a fallback route's next-hop attributes. Linux treats an IPv6 route via `lo` as unreachable, so
+/// IPv6 uses the interface of the source address.
+fn next_hop_attributes(
+    to: IpNet,
+    source: IpAddr,
+    host: &HostNetwork,
+    socket: &NetlinkSocket,
+) -> Option<Vec<RouteAttribute>> {
     match (to, source) {
         (IpNet::V4(_), IpAddr::V4(_)) => {
             Some(vec![RouteAttribute::Oif(LOOPBACK), RouteAttribute::PrefSource(source.into())])
         }
         (IpNet::V6(_), IpAddr::V6(_)) => {
             let (_, interface) = host.addresses().find(|(address, _)| *address == source)?;
-            let index = socket.index(interface).ok()??;
+            let index = socket.interface_index(interface).ok()??;
             (index != LOOPBACK).then(|| vec![RouteAttribute::Oif(index)])
         }
         _ => None,
     }
 }
 
-/// With the worst metric, so that any other route to the same range wins.
-fn fallback(to: IpNet) -> RouteMessage {
+/// Builds a fallback route with the highest metric, so that any other route to the same CIDR wins.
+fn fallback_route(to: IpNet) -> RouteMessage {
     let mut message = route(to, RouteType::Unicast, RouteScope::Link);
-    message.header.protocol = RouteProtocol::Other(Fallbacks::ROUTES);
+    message.header.protocol = RouteProtocol::Other(Fallbacks::ROUTE_PROTOCOL);
     message.attributes.push(RouteAttribute::Priority(u32::MAX));
     message
 }

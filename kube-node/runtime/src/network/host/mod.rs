@@ -1,7 +1,7 @@
-//! The networks that a machine has of its own, which a cluster must keep out of.
+//! The host's own networks, which cluster CIDRs must not overlap.
 //!
-//! [`HostNetwork::read`] asks the kernel and needs no privileges; everything else about it is pure. [`Fallbacks`] supplies what a machine without a
-//! network lacks for a cluster: an address, and a route to Services.
+//! [`HostNetwork::read`] queries the kernel and needs no privileges; the other methods do no I/O.
+//! [`Fallbacks`] gives a host without a network what a cluster needs: a node IP and a route to Services.
 
 mod fallbacks;
 mod read;
@@ -15,27 +15,27 @@ use ipnet::IpNet;
 
 pub use fallbacks::Fallbacks;
 
-/// Beginnings of the names of interfaces that belong to a pod network, ours or a CNI plugin's.
-const POD_INTERFACES: [&str; 8] = ["kube", "cni", "veth", "flannel", "cali", "cilium", "lxc", "tunl"];
-/// Beginnings of the names of bridges that lead to containers and virtual machines of this machine alone.
-const LOCAL_BRIDGES: [&str; 5] = ["docker", "br-", "virbr", "lxdbr", "podman"];
-/// Shorter prefixes are default routes: VPNs cover everything with two routes of length 1.
-const SHORTEST_PREFIX: u8 = 8;
+/// The name prefixes of pod network interfaces, whether built-in or from a CNI plugin.
+const POD_INTERFACE_PREFIXES: [&str; 8] = ["kube", "cni", "veth", "flannel", "cali", "cilium", "lxc", "tunl"];
+/// The name prefixes of host-local bridges for containers and VMs.
+const LOCAL_BRIDGE_PREFIXES: [&str; 5] = ["docker", "br-", "virbr", "lxdbr", "podman"];
+/// Routes with a shorter prefix count as default routes, because VPNs cover everything with two `/1` routes.
+const MIN_PREFIX_LEN: u8 = 8;
 
-/// A network that the machine uses.
+/// A network that the host uses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Network {
-    /// An address with its subnet, on an interface.
+    /// An address with its subnet, and the name of its interface.
     Address(IpNet, String),
-    /// A route other than a default one, with its gateway if it has one.
+    /// A non-default route, with its gateway if it has one.
     Route(IpNet, Option<IpAddr>),
     /// A DNS server.
     Resolver(IpAddr),
 }
 
 impl Network {
-    /// The addresses that it takes up.
+    /// Returns the CIDR that this network occupies.
     #[must_use]
     pub fn range(&self) -> IpNet {
         match self {
@@ -44,7 +44,7 @@ impl Network {
         }
     }
 
-    /// Whether it has an address in common with `range`.
+    /// Returns whether this network overlaps `range`.
     #[must_use]
     pub fn overlaps(&self, range: IpNet) -> bool {
         self.range().contains(&range) || range.contains(&self.range())
@@ -62,48 +62,48 @@ impl fmt::Display for Network {
     }
 }
 
-/// A machine's networks at one moment, without loopback, link-local and pod networks.
+/// A snapshot of the host's networks, excluding loopback, link-local and pod networks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct HostNetwork {
-    /// Addresses first, then routes, then DNS servers.
+    /// The host's addresses, followed by its routes and its DNS servers.
     pub networks: Vec<Network>,
-    /// Whether a default route for IPv4 exists.
+    /// Whether the host has an IPv4 default route.
     pub has_default_route: bool,
 }
 
 impl HostNetwork {
-    /// A machine with these networks and a default route.
+    /// Creates a snapshot with the given networks and a default route.
     pub fn new(networks: impl IntoIterator<Item = Network>) -> Self {
         Self { networks: networks.into_iter().collect(), has_default_route: true }
     }
 
-    /// The first network that overlaps `range`.
+    /// Returns the first network that overlaps `range`.
     #[must_use]
     pub fn overlap(&self, range: IpNet) -> Option<&Network> {
         self.networks.iter().find(|network| network.overlaps(range))
     }
 
-    /// Whether an interface has this address.
+    /// Returns whether any interface has this address.
     #[must_use]
     pub fn has(&self, address: IpAddr) -> bool {
         self.addresses().any(|(own, _)| own == address)
     }
 
-    /// The IPv4 address that other machines most likely reach, for a machine whose routes do not tell.
+    /// Guesses the IPv4 address that other hosts can reach, for when the routes do not determine it.
     #[must_use]
     pub fn first_address(&self) -> Option<Ipv4Addr> {
         self.addresses().find_map(|(address, interface)| match address {
-            IpAddr::V4(address) if !starts_with_any(interface, &LOCAL_BRIDGES) => Some(address),
+            IpAddr::V4(address) if !starts_with_any(interface, &LOCAL_BRIDGE_PREFIXES) => Some(address),
             _ => None,
         })
     }
 
-    /// The IPv6 address that other machines most likely reach, for a machine whose routes do not tell.
+    /// Guesses the IPv6 address that other hosts can reach, for when the routes do not determine it.
     #[must_use]
     pub fn first_ipv6_address(&self) -> Option<Ipv6Addr> {
         self.addresses().find_map(|(address, interface)| match address {
-            IpAddr::V6(address) if !starts_with_any(interface, &LOCAL_BRIDGES) => Some(address),
+            IpAddr::V6(address) if !starts_with_any(interface, &LOCAL_BRIDGE_PREFIXES) => Some(address),
             _ => None,
         })
     }
@@ -116,6 +116,6 @@ impl HostNetwork {
     }
 }
 
-fn starts_with_any(interface: &str, beginnings: &[&str]) -> bool {
-    beginnings.iter().any(|beginning| interface.starts_with(beginning))
+fn starts_with_any(interface: &str, prefixes: &[&str]) -> bool {
+    prefixes.iter().any(|prefix| interface.starts_with(prefix))
 }

@@ -1,4 +1,4 @@
-//! From the kernel's lists of addresses and routes to a [`HostNetwork`].
+//! Builds a [`HostNetwork`] from netlink dumps of addresses and routes.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -12,54 +12,58 @@ use netlink_packet_route::RouteNetlinkMessage as Message;
 use netlink_packet_route::address::{AddressAttribute, AddressMessage, AddressScope};
 use netlink_packet_route::route::{RouteAttribute, RouteMessage, RouteProtocol, RouteType};
 
-use super::{Fallbacks, HostNetwork, Network, POD_INTERFACES, SHORTEST_PREFIX, starts_with_any};
+use super::{Fallbacks, HostNetwork, MIN_PREFIX_LEN, Network, POD_INTERFACE_PREFIXES, starts_with_any};
 use crate::network::MESH_ROUTES;
 use crate::network::link::ip;
-use crate::network::netlink::{Part, Socket};
+use crate::network::netlink::{NetlinkSocket, NetlinkSubsystem};
 
 impl HostNetwork {
-    /// The networks of the calling thread's namespace, and the DNS servers of this machine. Blocks for about a millisecond.
+    /// Reads the networks of the calling thread's namespace and the host's DNS servers. Blocks for about a
+    /// millisecond.
     ///
     /// # Errors
-    /// When the kernel cannot be asked.
+    /// Fails if the netlink query fails.
     pub fn read() -> Result<Self> {
         let mut host = Self::read_in(None)?;
         host.networks.extend(resolv::remote_servers().into_iter().map(Network::Resolver));
         Ok(host)
     }
 
-    /// The addresses and routes of a network namespace.
+    /// Reads the addresses and routes of a network namespace.
     pub(in crate::network) fn read_in(netns: Option<&Path>) -> Result<Self> {
-        let socket = Socket::open(netns, Part::Routing).map_err(Error::io("open a routing socket"))?;
-        let mut reader = Reader { socket: &socket, names: BTreeMap::new(), host: Self::default() };
-        let questions =
+        let socket = NetlinkSocket::open(netns, NetlinkSubsystem::Routing)
+            .map_err(Error::io("open a routing socket"))?;
+        let mut reader = HostNetworkReader { socket: &socket, names: BTreeMap::new(), host: Self::default() };
+        let requests =
             [Message::GetAddress(AddressMessage::default()), Message::GetRoute(RouteMessage::default())];
-        for question in questions {
-            let asked = socket.ask(NLM_F_DUMP, question, |answer| match answer {
-                Message::NewAddress(address) => _ = reader.address(&address),
-                Message::NewRoute(route) => _ = reader.route(&route),
+        for request in requests {
+            let result = socket.query(NLM_F_DUMP, request, |reply| match reply {
+                Message::NewAddress(address) => _ = reader.add_address(&address),
+                Message::NewRoute(route) => _ = reader.add_route(&route),
                 _ => {}
             });
-            asked.map_err(Error::io("list addresses and routes"))?;
+            result.map_err(Error::io("list addresses and routes"))?;
         }
         Ok(reader.host)
     }
 }
 
-struct Reader<'a> {
-    socket: &'a Socket,
+struct HostNetworkReader<'a> {
+    socket: &'a NetlinkSocket,
     names: BTreeMap<u32, Option<String>>,
     host: HostNetwork,
 }
 
-impl Reader<'_> {
-    /// The name of an interface, unless it leads to pods.
-    fn interface(&mut self, index: u32) -> Option<String> {
-        let name = || self.socket.name(index).filter(|name| !starts_with_any(name, &POD_INTERFACES));
+impl HostNetworkReader<'_> {
+    /// Returns an interface's name, or `None` for a pod interface.
+    fn interface_name(&mut self, index: u32) -> Option<String> {
+        let name = || {
+            self.socket.interface_name(index).filter(|name| !starts_with_any(name, &POD_INTERFACE_PREFIXES))
+        };
         self.names.entry(index).or_insert_with(name).clone()
     }
 
-    fn address(&mut self, message: &AddressMessage) -> Option<()> {
+    fn add_address(&mut self, message: &AddressMessage) -> Option<()> {
         let find = |local: bool| {
             message.attributes.iter().find_map(|attribute| match attribute {
                 AddressAttribute::Local(address) if local => Some(*address),
@@ -70,25 +74,26 @@ impl Reader<'_> {
         let address = find(true).or_else(|| find(false)).filter(|address| is_routable(*address))?;
         (message.header.scope == AddressScope::Universe && address != Fallbacks::ADDRESS).then_some(())?;
         let address = IpNet::new(address, message.header.prefix_len).ok()?;
-        let interface = self.interface(message.header.index)?;
+        let interface = self.interface_name(message.header.index)?;
         self.host.networks.push(Network::Address(address, interface));
         Some(())
     }
 
-    fn route(&mut self, message: &RouteMessage) -> Option<()> {
+    fn add_route(&mut self, message: &RouteMessage) -> Option<()> {
         let header = &message.header;
-        let is_ours = [MESH_ROUTES, Fallbacks::ROUTES].map(RouteProtocol::Other).contains(&header.protocol);
+        let is_ours =
+            [MESH_ROUTES, Fallbacks::ROUTE_PROTOCOL].map(RouteProtocol::Other).contains(&header.protocol);
         (header.kind == RouteType::Unicast && !is_ours).then_some(())?;
         let (mut to, mut via) = (None, None);
         for attribute in &message.attributes {
             match attribute {
                 RouteAttribute::Destination(address) => to = ip(address),
                 RouteAttribute::Gateway(address) => via = ip(address),
-                RouteAttribute::Oif(index) => _ = self.interface(*index)?,
+                RouteAttribute::Oif(index) => _ = self.interface_name(*index)?,
                 _ => {}
             }
         }
-        if header.destination_prefix_length < SHORTEST_PREFIX {
+        if header.destination_prefix_length < MIN_PREFIX_LEN {
             self.host.has_default_route |= header.address_family == netlink_packet_route::AddressFamily::Inet;
             return None;
         }

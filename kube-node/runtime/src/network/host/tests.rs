@@ -5,7 +5,7 @@ fn address(text: &str, interface: &str) -> Network {
 }
 
 #[test]
-fn ranges_overlap_whichever_is_the_wider() {
+fn cidr_overlap_is_detected_in_both_directions() {
     let host = HostNetwork::new([
         address("10.99.0.1/24", "eth0"),
         Network::Route("172.16.0.0/12".parse().unwrap(), Some("10.99.0.254".parse().unwrap())),
@@ -25,7 +25,7 @@ fn ranges_overlap_whichever_is_the_wider() {
 }
 
 #[test]
-fn a_bridge_of_containers_is_no_address_of_the_node() {
+fn container_bridge_is_not_chosen_as_node_ip() {
     let local = [address("172.17.0.1/16", "docker0"), address("fd00::1/64", "eth0")];
     assert_eq!(HostNetwork::new(local.clone()).first_address(), None);
     let host = HostNetwork::new(local.into_iter().chain([address("192.0.2.2/24", "eth0")]));

@@ -1,83 +1,86 @@
 use super::*;
 
 #[test]
-fn addresses_are_used_up_one_by_one_and_never_twice() {
-    let folder = tempfile::tempdir().unwrap();
+fn pod_ips_are_allocated_sequentially_until_exhausted() {
+    let dir = tempfile::tempdir().unwrap();
     let range: IpNet = "10.1.0.0/29".parse().unwrap();
-    let mut leases = Leases::open(folder.path()).unwrap();
+    let mut leases = IpAllocator::open(dir.path()).unwrap();
     let taken: Vec<_> =
-        (2..7).map(|n| leases.take(range, &n.to_string(), &[]).unwrap().address.to_string()).collect();
+        (2..7).map(|n| leases.allocate(range, &n.to_string(), &[]).unwrap().address.to_string()).collect();
     assert_eq!(taken, ["10.1.0.2", "10.1.0.3", "10.1.0.4", "10.1.0.5", "10.1.0.6"]);
-    assert!(leases.take(range, "more", &[]).is_err());
+    assert!(leases.allocate(range, "more", &[]).is_err());
     leases.release("3").unwrap();
-    assert_eq!(leases.take(range, "more", &[]).unwrap().address.to_string(), "10.1.0.3");
+    assert_eq!(leases.allocate(range, "more", &[]).unwrap().address.to_string(), "10.1.0.3");
 }
 
 #[test]
-fn a_second_take_is_the_first_ones_address_also_after_a_restart() {
-    let folder = tempfile::tempdir().unwrap();
+fn ip_allocation_is_idempotent_across_restart() {
+    let dir = tempfile::tempdir().unwrap();
     let range: IpNet = "10.1.0.0/24".parse().unwrap();
-    let first = Leases::open(folder.path()).unwrap().take(range, "a", &[]).unwrap();
-    let mut again = Leases::open(folder.path()).unwrap();
-    assert_eq!(again.take(range, "a", &[]).unwrap(), first);
-    assert_ne!(again.take(range, "b", &[]).unwrap(), first);
+    let first = IpAllocator::open(dir.path()).unwrap().allocate(range, "a", &[]).unwrap();
+    let mut again = IpAllocator::open(dir.path()).unwrap();
+    assert_eq!(again.allocate(range, "a", &[]).unwrap(), first);
+    assert_ne!(again.allocate(range, "b", &[]).unwrap(), first);
 }
 
 #[test]
-fn a_sandbox_has_one_address_of_each_family() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut leases = Leases::open(folder.path()).unwrap();
+fn sandbox_gets_one_ip_per_family() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut leases = IpAllocator::open(dir.path()).unwrap();
     for range in ["fd00:1::/64", "10.1.0.0/24", "fd00:2::/64"] {
-        leases.take(range.parse().unwrap(), "a", &[]).unwrap();
+        leases.allocate(range.parse().unwrap(), "a", &[]).unwrap();
     }
-    let mut again = Leases::open(folder.path()).unwrap();
+    let mut again = IpAllocator::open(dir.path()).unwrap();
     let own: Vec<_> =
-        again.of("a").iter().map(|own| format!("{} via {}", own.address, own.gateway)).collect();
+        again.addresses_of("a").iter().map(|own| format!("{} via {}", own.address, own.gateway)).collect();
     assert_eq!(own, ["10.1.0.2 via 10.1.0.1", "fd00:1::2 via fd00:1::1"]);
     again.release("a").unwrap();
-    assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
+    assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
 }
 
 #[test]
-fn a_released_address_rests_before_it_is_used_again() {
-    let folder = tempfile::tempdir().unwrap();
+fn released_ip_is_not_reused_immediately() {
+    let dir = tempfile::tempdir().unwrap();
     let range: IpNet = "10.1.0.0/24".parse().unwrap();
-    let mut leases = Leases::open(folder.path()).unwrap();
-    leases.take(range, "a", &[]).unwrap();
+    let mut leases = IpAllocator::open(dir.path()).unwrap();
+    leases.allocate(range, "a", &[]).unwrap();
     leases.release("a").unwrap();
-    assert_eq!(leases.take(range, "b", &[]).unwrap().address.to_string(), "10.1.0.3");
+    assert_eq!(leases.allocate(range, "b", &[]).unwrap().address.to_string(), "10.1.0.3");
 }
 
 #[test]
-fn a_damaged_lease_is_put_aside_and_its_address_free() {
-    let folder = tempfile::tempdir().unwrap();
+fn corrupt_ip_lease_is_moved_aside_and_freed() {
+    let dir = tempfile::tempdir().unwrap();
     let range: IpNet = "10.1.0.0/24".parse().unwrap();
-    fs::write(folder.path().join("10.1.0.2"), "{").unwrap();
-    fs::create_dir(folder.path().join("10.1.0.3")).unwrap();
-    let mut leases = Leases::open(folder.path()).unwrap();
+    fs::write(dir.path().join("10.1.0.2"), "{").unwrap();
+    fs::create_dir(dir.path().join("10.1.0.3")).unwrap();
+    let mut leases = IpAllocator::open(dir.path()).unwrap();
     assert_eq!(leases.iter().count(), 0);
-    assert_eq!(fs::read_to_string(folder.path().join("10.1.0.2.damaged")).unwrap(), "{");
-    assert_eq!(leases.take(range, "a", &[]).unwrap().address.to_string(), "10.1.0.2");
-    assert!(leases.take(range, "b", &[]).is_err(), "a folder is in the way");
-    assert_eq!(leases.take(range, "b", &[]).unwrap().address.to_string(), "10.1.0.4");
+    assert_eq!(fs::read_to_string(dir.path().join("10.1.0.2.damaged")).unwrap(), "{");
+    assert_eq!(leases.allocate(range, "a", &[]).unwrap().address.to_string(), "10.1.0.2");
+    assert!(leases.allocate(range, "b", &[]).is_err(), "a folder is in the way");
+    assert_eq!(leases.allocate(range, "b", &[]).unwrap().address.to_string(), "10.1.0.4");
 }
 
 #[test]
-fn what_is_left_of_a_lease_that_was_never_taken_stops_nobody() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut leases = Leases::open(folder.path()).unwrap();
-    fs::write(folder.path().join("10.1.0.2"), "").unwrap();
-    assert!(leases.take("10.1.0.0/30".parse().unwrap(), "a", &[]).is_ok());
+fn leftover_lease_file_does_not_block_allocation() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut leases = IpAllocator::open(dir.path()).unwrap();
+    fs::write(dir.path().join("10.1.0.2"), "").unwrap();
+    assert!(leases.allocate("10.1.0.0/30".parse().unwrap(), "a", &[]).is_ok());
 }
 
 #[test]
-fn the_first_versions_leases_are_read() {
-    let folder = tempfile::tempdir().unwrap();
-    // As the first version wrote them.
+fn legacy_ip_lease_format_is_read() {
+    let dir = tempfile::tempdir().unwrap();
+    // A lease file in the first release's format.
     let text = r#"{"sandbox":"ab12","ports":[{"protocol":"Tcp","container_port":80,"host_port":8080,"host_ip":null}],"gateway":"10.1.0.1"}"#;
-    fs::write(folder.path().join("10.1.0.7"), text).unwrap();
-    let leases = Leases::open(folder.path()).unwrap();
-    assert_eq!(leases.of("ab12"), [Leased { address: [10, 1, 0, 7].into(), gateway: [10, 1, 0, 1].into() }]);
+    fs::write(dir.path().join("10.1.0.7"), text).unwrap();
+    let leases = IpAllocator::open(dir.path()).unwrap();
+    assert_eq!(
+        leases.addresses_of("ab12"),
+        [LeasedAddress { address: [10, 1, 0, 7].into(), gateway: [10, 1, 0, 1].into() }]
+    );
     assert_eq!(leases.iter().next().unwrap().1.ports[0].host_port, 8080);
-    assert_eq!(fs::read_to_string(folder.path().join("10.1.0.7")).unwrap(), text);
+    assert_eq!(fs::read_to_string(dir.path().join("10.1.0.7")).unwrap(), text);
 }

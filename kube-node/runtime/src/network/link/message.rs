@@ -1,4 +1,4 @@
-//! rtnetlink messages for links, addresses, neighbours and routes.
+//! Builds rtnetlink messages for links, addresses, neighbours and routes.
 
 use std::net::IpAddr;
 
@@ -22,7 +22,7 @@ pub(super) fn link(index: u32, name: &str, mtu: u32, mac: [u8; 6]) -> LinkMessag
     link
 }
 
-pub(super) fn up(index: u32) -> Message {
+pub(super) fn set_link_up(index: u32) -> Message {
     let mut link = LinkMessage::default();
     link.header.index = index;
     link.header.flags = LinkFlags::Up;
@@ -30,7 +30,8 @@ pub(super) fn up(index: u32) -> Message {
     Message::SetLink(link)
 }
 
-/// A single address. An IPv6 one is usable at once: duplicate address detection would hold a pod up for a second.
+/// Builds the message for a `/32` or `/128` address. IPv6 duplicate address detection is disabled, because it
+/// would delay pod startup by a second.
 pub(in crate::network) fn address(index: u32, address: IpAddr) -> AddressMessage {
     let mut message = AddressMessage::default();
     message.header.family = address.into();
@@ -70,7 +71,7 @@ pub(in crate::network) fn route(to: IpNet, kind: RouteType, scope: RouteScope) -
     message
 }
 
-/// Where a route leads; `None` for a default route.
+/// Returns a route's destination CIDR, or `None` for a default route.
 pub(in crate::network) fn destination(route: &RouteMessage) -> Option<IpNet> {
     let to = route.attributes.iter().find_map(|attribute| match attribute {
         RouteAttribute::Destination(to) => ip(to),

@@ -1,4 +1,4 @@
-//! The host's side of the network as it has to be, whatever became of it.
+//! Restores the host side of the pod network after external changes.
 
 use std::collections::BTreeSet;
 
@@ -9,41 +9,43 @@ use netlink_packet_route::RouteNetlinkMessage as Message;
 use netlink_packet_route::route::{RouteAttribute, RouteHeader, RouteMessage, RouteScope, RouteType};
 use rustix::io::Errno;
 
-use super::{CREATE, Host, REPLACE, address, destination, neighbour, route, up};
-use crate::network::family::{Family, folded};
+use super::{CREATE, HostNetns, REPLACE, address, destination, neighbour, route, set_link_up};
+use crate::network::family::{IpFamily, fold_to_mac_suffix};
 use crate::network::host::{HostNetwork, Network};
-use crate::network::lease::Leased;
-use crate::network::netlink::Socket;
+use crate::network::lease::LeasedAddress;
+use crate::network::netlink::NetlinkSocket;
 
-/// The host's end of a pod's veth pair.
+/// The host side of a pod's veth pair.
 #[derive(Clone, Debug)]
-pub(in crate::network) struct HostEnd {
+pub(in crate::network) struct HostVeth {
     pub(in crate::network) interface: String,
-    /// The pod's addresses, IPv4 first.
-    pub(in crate::network) addresses: Vec<Leased>,
+    /// The pod IPs, IPv4 first.
+    pub(in crate::network) addresses: Vec<LeasedAddress>,
     /// Whether the pod has host ports.
-    pub(in crate::network) has_ports: bool,
+    pub(in crate::network) has_host_ports: bool,
 }
 
-impl HostEnd {
-    /// The pod's hardware address, made of its first address as the reference plugins do.
+impl HostVeth {
+    /// Derives the pod's MAC address from its first IP, as the reference CNI plugins do.
     pub(super) fn pod_mac(&self) -> [u8; 6] {
-        let [a, b, c, d] = self.addresses.first().map(|first| folded(first.address)).unwrap_or_default();
+        let [a, b, c, d] =
+            self.addresses.first().map(|first| fold_to_mac_suffix(first.address)).unwrap_or_default();
         [0x0a, 0x58, a, b, c, d]
     }
 
-    pub(super) fn has(&self, family: Family) -> bool {
-        self.addresses.iter().any(|leased| family.has(leased.address))
+    pub(super) fn has_family(&self, family: IpFamily) -> bool {
+        self.addresses.iter().any(|leased| family.matches(leased.address))
     }
 
     pub(super) fn messages(&self, index: u32) -> Vec<(u16, Message)> {
-        let mut messages = vec![(0, up(index))];
-        for Leased { address: pod, gateway } in self.addresses.iter().copied() {
+        let mut messages = vec![(0, set_link_up(index))];
+        for LeasedAddress { address: pod, gateway } in self.addresses.iter().copied() {
             let mut route = route(pod.into(), RouteType::Unicast, RouteScope::Link);
             route.attributes.extend([RouteAttribute::Oif(index), RouteAttribute::PrefSource(gateway.into())]);
             messages.extend([
                 (CREATE, Message::NewAddress(address(index, gateway))),
-                // Not replaced: another pod's address stays that pod's, whatever the leases say.
+                // Never replace the route: an IP that is routed to another pod stays with that pod, whatever
+                // the leases say.
                 (CREATE, Message::NewRoute(route)),
                 (REPLACE, neighbour(index, pod, self.pod_mac())),
             ]);
@@ -52,40 +54,46 @@ impl HostEnd {
     }
 }
 
-impl Host {
-    /// Switches forwarding on and adds the routes that are missing.
-    pub(in crate::network) fn restore(&self, ranges: &[IpNet], ends: &[HostEnd]) -> Result<()> {
-        ranges.iter().try_for_each(|range| self.start_forwarding(Family::of(range.addr())))?;
-        let socket = self.routes()?;
+impl HostNetns {
+    /// Enables IP forwarding and adds any missing routes.
+    pub(in crate::network) fn restore(&self, ranges: &[IpNet], veths: &[HostVeth]) -> Result<()> {
+        ranges.iter().try_for_each(|range| self.enable_forwarding(IpFamily::from_address(range.addr())))?;
+        let socket = self.route_socket()?;
         let (unreachable, routed) = destinations(&socket).map_err(Error::io("list routes"))?;
-        self.close_ranges(&socket, ranges, &unreachable)?;
-        for end in ends {
-            let failed = || Error::io(format!("restore {}", end.interface));
-            let is_routed = end.addresses.iter().all(|leased| routed.contains(&leased.address.into()));
-            if is_routed && !end.has_ports {
+        self.sync_unreachable_routes(&socket, ranges, &unreachable)?;
+        for veth in veths {
+            let failed = || Error::io(format!("restore {}", veth.interface));
+            let is_routed = veth.addresses.iter().all(|leased| routed.contains(&leased.address.into()));
+            if is_routed && !veth.has_host_ports {
                 continue;
             }
-            let Some(index) = socket.index(&end.interface).map_err(failed())? else { continue };
-            self.tune(end)?;
-            for message in end.messages(index).into_iter().filter(|_| !is_routed) {
-                socket.execute_unless(message, &[Errno::EXIST, Errno::NODEV]).map_err(failed())?;
+            let Some(index) = socket.interface_index(&veth.interface).map_err(failed())? else { continue };
+            self.set_veth_sysctls(veth)?;
+            for message in veth.messages(index).into_iter().filter(|_| !is_routed) {
+                socket.execute_ignoring(message, &[Errno::EXIST, Errno::NODEV]).map_err(failed())?;
             }
         }
         Ok(())
     }
 
-    /// Makes the unused addresses of the ranges unreachable, so that packets to pods that are gone do not leave by the default route. A range that
-    /// has come to overlap a network of the machine stays open: the neighbours there come first.
-    fn close_ranges(&self, socket: &Socket, ranges: &[IpNet], closed: &BTreeSet<IpNet>) -> Result<()> {
+    /// Adds an `unreachable` route for each pod CIDR, so that packets to deleted pods do not leave by the
+    /// default route. A CIDR that overlaps a host network gets none, so that the neighbours on that network
+    /// stay reachable.
+    fn sync_unreachable_routes(
+        &self,
+        socket: &NetlinkSocket,
+        ranges: &[IpNet],
+        unreachable_cidrs: &BTreeSet<IpNet>,
+    ) -> Result<()> {
         let host = HostNetwork::read_in(self.netns.as_deref())?;
         for range in ranges.iter().copied() {
             let is_lan =
                 |network: &Network| matches!(network, Network::Address(..)) && network.overlaps(range);
             let unreachable = Message::NewRoute(route(range, RouteType::Unreachable, RouteScope::Universe));
-            match (host.networks.iter().any(is_lan), closed.contains(&range)) {
-                (true, true) => self.forget(range)?,
+            match (host.networks.iter().any(is_lan), unreachable_cidrs.contains(&range)) {
+                (true, true) => self.remove_unreachable_route(range)?,
                 (false, false) => socket
-                    .execute_unless((CREATE, unreachable), &[Errno::EXIST])
+                    .execute_ignoring((CREATE, unreachable), &[Errno::EXIST])
                     .map_err(Error::io("add the pod CIDR's route"))?,
                 _ => {}
             }
@@ -93,16 +101,18 @@ impl Host {
         Ok(())
     }
 
-    /// The kernel parameters of a host end.
-    pub(super) fn tune(&self, end: &HostEnd) -> Result<()> {
-        for name in ["accept_ra", "disable_ipv6"].into_iter().filter(|_| end.has(Family::V6)) {
-            self.ensure_sysctl(&format!("net/ipv6/conf/{}/{name}", end.interface), "0")?;
+    /// Sets the sysctls of a host-side veth.
+    pub(super) fn set_veth_sysctls(&self, veth: &HostVeth) -> Result<()> {
+        for name in ["accept_ra", "disable_ipv6"].into_iter().filter(|_| veth.has_family(IpFamily::V6)) {
+            self.ensure_sysctl(&format!("net/ipv6/conf/{}/{name}", veth.interface), "0")?;
         }
-        let parameter = |name| format!("net/ipv4/conf/{}/{name}", end.interface);
-        // A packet that leaves where it came in (a pod's own Service) is meant to; telling the pod about a shorter way would be wrong.
+        let parameter = |name| format!("net/ipv4/conf/{}/{name}", veth.interface);
+        // Hairpin traffic (a pod reaching itself through a Service) leaves by the interface it came in on, so
+        // an ICMP redirect would be wrong.
         self.ensure_sysctl(&parameter("send_redirects"), "0")?;
-        // A connection to a host port at 127.0.0.1 has that source until it is masqueraded. The table keeps the pod from the host's loopback.
-        if end.has_ports && end.has(Family::V4) {
+        // A connection to a host port on 127.0.0.1 keeps that source address until it is masqueraded. The
+        // nftables rules keep the pod away from the host's loopback.
+        if veth.has_host_ports && veth.has_family(IpFamily::V4) {
             self.ensure_sysctl(&parameter("route_localnet"), "1")
         } else {
             Ok(())
@@ -110,10 +120,10 @@ impl Host {
     }
 }
 
-/// The destinations of the main table: the unreachable ones, and the others.
-fn destinations(socket: &Socket) -> std::io::Result<(BTreeSet<IpNet>, BTreeSet<IpNet>)> {
+/// Returns the main routing table's destinations: those with an `unreachable` route, and all others.
+fn destinations(socket: &NetlinkSocket) -> std::io::Result<(BTreeSet<IpNet>, BTreeSet<IpNet>)> {
     let (mut unreachable, mut routed) = (BTreeSet::new(), BTreeSet::new());
-    socket.ask(NLM_F_DUMP, Message::GetRoute(RouteMessage::default()), |answer| match answer {
+    socket.query(NLM_F_DUMP, Message::GetRoute(RouteMessage::default()), |reply| match reply {
         Message::NewRoute(route) if route.header.table == RouteHeader::RT_TABLE_MAIN => {
             let is_unreachable = route.header.kind == RouteType::Unreachable;
             if is_unreachable { &mut unreachable } else { &mut routed }.extend(destination(&route));

@@ -1,34 +1,39 @@
-//! The host's kernel parameters.
+//! Reads and sets the host's network sysctls.
 
 use std::path::Path;
 use std::{fs, io};
 
 use kube_node_seam::{Error, Result};
 
-use super::Host;
-use crate::network::family::Family;
-use crate::network::netlink::within;
+use super::HostNetns;
+use crate::network::family::IpFamily;
+use crate::network::netlink::run_in_netns;
 
-/// Linux forgets a half-closed connection after a minute, and with it its NAT. kube-proxy gives it an hour.
-const CLOSE_WAIT: &str = "net/netfilter/nf_conntrack_tcp_timeout_close_wait";
-const KERNELS_CLOSE_WAIT: &str = "60";
+/// The conntrack CLOSE_WAIT timeout. By default Linux drops a half-closed connection and its NAT mapping
+/// after a minute; kube-proxy raises this to an hour.
+const CLOSE_WAIT_SYSCTL: &str = "net/netfilter/nf_conntrack_tcp_timeout_close_wait";
+const DEFAULT_CLOSE_WAIT: &str = "60";
 
-fn forwarding(family: Family) -> &'static str {
-    if family == Family::V4 { "net/ipv4/ip_forward" } else { "net/ipv6/conf/all/forwarding" }
+fn forwarding_sysctl(family: IpFamily) -> &'static str {
+    if family == IpFamily::V4 { "net/ipv4/ip_forward" } else { "net/ipv6/conf/all/forwarding" }
 }
 
-impl Host {
-    /// Works on the file of a kernel parameter, by its path below `/proc/sys`, which shows the namespace of the thread.
-    fn with_sysctl<T: Send>(&self, path: &str, act: impl FnOnce(&Path) -> io::Result<T> + Send) -> Result<T> {
-        let act = || act(&Path::new("/proc/sys").join(path));
+impl HostNetns {
+    /// Runs `action` on a sysctl file under `/proc/sys`, which reflects the calling thread's network namespace.
+    fn with_sysctl<T: Send>(
+        &self,
+        path: &str,
+        action: impl FnOnce(&Path) -> io::Result<T> + Send,
+    ) -> Result<T> {
+        let action = || action(&Path::new("/proc/sys").join(path));
         let done = match &self.netns {
-            Some(netns) => within(netns, act),
-            None => act(),
+            Some(netns) => run_in_netns(netns, action),
+            None => action(),
         };
         done.map_err(Error::io(format!("sysctl {path}")))
     }
 
-    /// Writes only what differs: writing `ip_forward` resets other parameters.
+    /// Sets a sysctl only if its value differs, because writing `ip_forward` resets other sysctls.
     pub(super) fn ensure_sysctl(&self, path: &str, value: &str) -> Result<()> {
         self.with_sysctl(path, |file| match fs::read_to_string(file)?.trim() == value {
             true => Ok(()),
@@ -36,42 +41,45 @@ impl Host {
         })
     }
 
-    /// Whether packets of others are passed on.
-    pub(in crate::network) fn forwards(&self, family: Family) -> Result<bool> {
-        self.with_sysctl(forwarding(family), |file| Ok(fs::read_to_string(file)?.trim() != "0"))
+    /// Returns whether IP forwarding is enabled.
+    pub(in crate::network) fn is_forwarding_enabled(&self, family: IpFamily) -> Result<bool> {
+        self.with_sysctl(forwarding_sysctl(family), |file| Ok(fs::read_to_string(file)?.trim() != "0"))
     }
 
-    pub(super) fn start_forwarding(&self, family: Family) -> Result<()> {
-        if self.forwards(family)? {
+    pub(super) fn enable_forwarding(&self, family: IpFamily) -> Result<()> {
+        if self.is_forwarding_enabled(family)? {
             return Ok(());
         }
-        if family == Family::V6 {
-            // With 1, forwarding would cost the host the default route that its router advertises.
-            self.set_accept_ra(&self.accepting_ra()?, "2")?;
+        if family == IpFamily::V6 {
+            // With `accept_ra=1`, enabling forwarding would make the host lose the default route from router
+            // advertisements.
+            self.set_accept_ra(&self.interfaces_accepting_ra()?, "2")?;
         }
-        self.ensure_sysctl(forwarding(family), "1")
+        self.ensure_sysctl(forwarding_sysctl(family), "1")
     }
 
-    pub(in crate::network) fn stop_forwarding(&self, family: Family) -> Result<()> {
-        self.ensure_sysctl(forwarding(family), "0")
+    pub(in crate::network) fn disable_forwarding(&self, family: IpFamily) -> Result<()> {
+        self.ensure_sysctl(forwarding_sysctl(family), "0")
     }
 
-    /// Whether conntrack's CLOSE_WAIT timeout is the kernel's default. Another one is the administrator's choice.
-    pub(in crate::network) fn has_short_close_wait(&self) -> bool {
-        self.with_sysctl(CLOSE_WAIT, |file| fs::read_to_string(file))
-            .is_ok_and(|now| now.trim() == KERNELS_CLOSE_WAIT)
+    /// Returns whether the conntrack CLOSE_WAIT timeout is the kernel default. Any other value is assumed to
+    /// be the administrator's choice.
+    pub(in crate::network) fn has_default_close_wait(&self) -> bool {
+        self.with_sysctl(CLOSE_WAIT_SYSCTL, |file| fs::read_to_string(file))
+            .is_ok_and(|now| now.trim() == DEFAULT_CLOSE_WAIT)
     }
 
-    pub(in crate::network) fn lengthen_close_wait(&self) -> Result<()> {
-        self.ensure_sysctl(CLOSE_WAIT, "3600")
+    pub(in crate::network) fn raise_close_wait(&self) -> Result<()> {
+        self.ensure_sysctl(CLOSE_WAIT_SYSCTL, "3600")
     }
 
-    pub(in crate::network) fn shorten_close_wait(&self) -> Result<()> {
-        self.ensure_sysctl(CLOSE_WAIT, KERNELS_CLOSE_WAIT)
+    pub(in crate::network) fn reset_close_wait(&self) -> Result<()> {
+        self.ensure_sysctl(CLOSE_WAIT_SYSCTL, DEFAULT_CLOSE_WAIT)
     }
 
-    /// The interfaces that accept router advertisements only while IPv6 forwarding is off.
-    pub(in crate::network) fn accepting_ra(&self) -> Result<Vec<String>> {
+    /// Returns the interfaces with `accept_ra=1`, which accept router advertisements only while IPv6
+    /// forwarding is off.
+    pub(in crate::network) fn interfaces_accepting_ra(&self) -> Result<Vec<String>> {
         self.with_sysctl("net/ipv6/conf", |dir| {
             let names = fs::read_dir(dir)?.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
             let accepts =
@@ -83,7 +91,7 @@ impl Host {
         })
     }
 
-    /// Sets `accept_ra` of those interfaces that still exist.
+    /// Sets `accept_ra` on the given interfaces, skipping those that no longer exist.
     pub(in crate::network) fn set_accept_ra(&self, interfaces: &[String], value: &str) -> Result<()> {
         for name in interfaces {
             self.with_sysctl(&format!("net/ipv6/conf/{name}/accept_ra"), |file| {

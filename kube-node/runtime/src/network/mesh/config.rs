@@ -1,4 +1,4 @@
-//! Configuration of routing between nodes.
+//! Configuration of pod routing between nodes.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -8,20 +8,22 @@ use std::time::Duration;
 use ipnet::IpNet;
 use kube_node_seam::{Error, Result};
 
-use crate::network::family::Family;
+use crate::network::family::IpFamily;
 
-/// How the pods of other machines are reached.
+/// The method used to reach pods on other nodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Mode {
-    /// Directly where the machines share a link, else through a tunnel.
+    /// Uses direct routes to nodes on the same L2 network, and VXLAN to all others.
     #[default]
     Auto,
-    /// Directly; machines beyond a router are left to that router, which has to know the pod CIDRs.
+    /// Uses direct routes only. Nodes behind a router are left to that router, which must have routes for the
+    /// pod CIDRs.
     Direct,
-    /// Through a tunnel, whatever is between: for networks that pass on no packets of addresses that they do not know.
+    /// Always uses VXLAN, for networks that drop packets with unknown addresses.
     Vxlan,
-    /// Not at all: somebody else does it. What was made here before is removed.
+    /// Disables routing between nodes, because another component provides it. Previously created routes are
+    /// removed.
     None,
 }
 
@@ -29,8 +31,8 @@ impl Mode {
     const ALL: [(Self, &str); 4] =
         [(Self::Auto, "auto"), (Self::Direct, "direct"), (Self::Vxlan, "vxlan"), (Self::None, "none")];
 
-    /// Whether there may be a tunnel.
-    pub(super) fn tunnels(self) -> bool {
+    /// Returns whether this mode may use a VXLAN tunnel.
+    pub(super) fn may_use_tunnel(self) -> bool {
         matches!(self, Self::Auto | Self::Vxlan)
     }
 }
@@ -52,36 +54,37 @@ impl fmt::Display for Mode {
     }
 }
 
-/// Settings of a [`Mesh`](super::Mesh) or a [`Router`](super::Router).
+/// The configuration of a [`Mesh`](super::Mesh) or a [`Router`](super::Router).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct MeshConfig {
-    /// The name of this machine's Node.
+    /// The name of the local Node.
     pub node_name: String,
-    /// How other machines are reached. Default: [`Mode::Auto`].
+    /// The method used to reach other nodes. Defaults to [`Mode::Auto`].
     pub mode: Mode,
-    /// Where pods may be, normally the cluster CIDR: what a node says of itself outside of it is not believed. Default: none,
-    /// which means anywhere.
+    /// The allowed pod address ranges, normally the cluster CIDR. Pod CIDRs outside them are ignored.
+    /// Defaults to none, which allows any.
     pub cluster_cidrs: Vec<IpNet>,
-    /// Whether what this machine's pods send out of the cluster gets the machine's address here. Default: false, as
-    /// [`RoutedNetwork`](crate::network::RoutedNetwork) sees to that itself.
+    /// Whether to masquerade traffic from local pods that leaves the cluster. Defaults to false, because
+    /// [`RoutedNetwork`](crate::network::RoutedNetwork) does that itself.
     pub masquerade: bool,
-    /// The tunnel's interface on this machine, at most 15 letters, digits, dots and dashes; IPv6's has a `6` appended. Default: `kube-vxlan`.
+    /// The VXLAN interface name, of at most 15 letters, digits, dots and dashes. The IPv6 interface has `6`
+    /// appended. Defaults to `kube-vxlan`.
     pub interface: String,
-    /// The tunnel's number (VNI), the same on all machines. Default: 1.
+    /// The VXLAN network identifier (VNI), which must match on all nodes. Defaults to 1.
     pub vni: u32,
-    /// The UDP port between the machines, the same on all. Default: 8472.
+    /// The VXLAN UDP port, which must match on all nodes. Defaults to 8472.
     pub port: u16,
-    /// Time between two looks whether everything still is as it ought to be. Default: 10 s.
+    /// The interval between resyncs with the kernel's state. Defaults to 10 s.
     pub audit: Duration,
-    /// Time after which a failed change is tried again. Default: 1 s.
+    /// The delay before a failed sync is retried. Defaults to 1 s.
     pub retry: Duration,
-    /// The network namespace that is the machine's, as a path. Default: the one of this process. Tests set it.
+    /// The path of the host's network namespace, for tests. Defaults to this process's namespace.
     pub host_netns: Option<PathBuf>,
 }
 
 impl MeshConfig {
-    /// The defaults for this machine.
+    /// Creates the default configuration for the given node.
     #[must_use]
     pub fn new(node_name: impl Into<String>) -> Self {
         Self {
@@ -98,25 +101,26 @@ impl MeshConfig {
         }
     }
 
-    pub(super) fn tunnel_name(&self, family: Family) -> String {
+    pub(super) fn tunnel_name(&self, family: IpFamily) -> String {
         match family {
-            Family::V4 => self.interface.clone(),
-            // At full length the last character makes room, and the names still have to differ.
-            Family::V6 if self.interface.get(14..) == Some("6") => format!("{:.14}v", self.interface),
-            Family::V6 => format!("{:.14}6", self.interface),
+            IpFamily::V4 => self.interface.clone(),
+            // A 15-character name is truncated to fit the suffix, and must still differ from the IPv4 name.
+            IpFamily::V6 if self.interface.get(14..) == Some("6") => format!("{:.14}v", self.interface),
+            IpFamily::V6 => format!("{:.14}6", self.interface),
         }
     }
 
-    /// The IP families in which there may be pods, and IPv4 in any case.
-    pub(super) fn families(&self) -> impl Iterator<Item = Family> + use<> {
-        let has_ipv6 = self.cluster_cidrs.is_empty() || !Family::V6.ranges(&self.cluster_cidrs).is_empty();
-        Family::BOTH.into_iter().take(if has_ipv6 { 2 } else { 1 })
+    /// Returns the IP families that pods may use, always including IPv4.
+    pub(super) fn families(&self) -> impl Iterator<Item = IpFamily> + use<> {
+        let has_ipv6 =
+            self.cluster_cidrs.is_empty() || !IpFamily::V6.filter_cidrs(&self.cluster_cidrs).is_empty();
+        IpFamily::BOTH.into_iter().take(if has_ipv6 { 2 } else { 1 })
     }
 
-    /// Checks the values.
+    /// Validates the configuration.
     ///
     /// # Errors
-    /// [`Error::Invalid`] with the field's name.
+    /// Returns [`Error::Invalid`] naming the invalid field.
     pub fn validate(&self) -> Result<()> {
         let invalid = |text: String| Err(Error::Invalid(text));
         let letter = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.');
@@ -138,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_mode_is_one_of_four_words() {
+    fn mesh_mode_round_trips_through_string() {
         for (mode, name) in Mode::ALL {
             assert_eq!((name.parse::<Mode>().unwrap(), mode.to_string().as_str()), (mode, name));
         }
@@ -146,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_settings_are_named() {
+    fn mesh_config_validation_names_invalid_field() {
         let check = |change: fn(&mut MeshConfig), field: &str| {
             let mut config = MeshConfig::new("n1");
             config.validate().unwrap();

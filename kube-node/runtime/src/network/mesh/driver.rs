@@ -1,4 +1,4 @@
-//! Follows the cluster's Nodes.
+//! Watches Nodes and keeps the routes to their pod CIDRs in sync.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use futures::future::BoxFuture;
 use k8s_openapi::api::core::v1::Node;
 use kube::Client;
-use kube_ctrl_informer::{Known, Source, seed_for};
+use kube_ctrl_informer::{Source, WatchedMap, seed_for};
 use kube_node_seam::Result;
 use tokio::sync::watch;
 use tokio::time::sleep;
@@ -15,12 +15,12 @@ use tokio_util::sync::CancellationToken;
 
 use super::machine::Peer;
 use super::{Applied, MeshConfig, Mode, Router};
-use crate::network::family::Family;
+use crate::network::family::IpFamily;
 
-/// What each node is in each IP family.
-type Machines = BTreeMap<String, [Option<Peer>; 2]>;
+/// Each node's routing information per IP family, by node name.
+type PeersByNode = BTreeMap<String, [Option<Peer>; 2]>;
 
-/// Keeps the ways from this machine to the pods of all others.
+/// Maintains the routes from this node to the pods on all other nodes.
 pub struct Mesh {
     client: Client,
     config: MeshConfig,
@@ -36,93 +36,94 @@ impl fmt::Debug for Mesh {
 }
 
 impl Mesh {
-    /// One that does nothing until it is run. The client has to list and watch all Nodes, which a service proxy may
-    /// (`system:node-proxier`) and a kubelet may not.
+    /// Creates a mesh that does nothing until it is run. The client must be able to list and watch all Nodes,
+    /// which kube-proxy's `system:node-proxier` role allows but a kubelet's permissions do not.
     ///
     /// # Errors
-    /// [`Error::Invalid`](kube_node_seam::Error::Invalid) for the configuration.
+    /// Returns [`Error::Invalid`](kube_node_seam::Error::Invalid) if the configuration is invalid.
     pub fn new(client: Client, config: MeshConfig) -> Result<Self> {
         let router = Router::new(config.clone())?;
         let (ready, others) = (watch::Sender::default(), watch::Sender::default());
         Ok(Self { client, config, router, ready, others })
     }
 
-    /// Becomes true when all machines that there are have been seen to once, as far as the kernel let that be: what it refuses for one of them
-    /// should keep nobody from beginning.
+    /// Returns a receiver that becomes true after the first sync of all nodes, even a partly failed one, so
+    /// that a kernel error for one node does not block startup.
     #[must_use]
     pub fn ready(&self) -> watch::Receiver<bool> {
         self.ready.subscribe()
     }
 
-    /// The addresses of all other machines, as they change.
+    /// Returns a receiver for the IPs of all other nodes.
     #[must_use]
     pub fn others(&self) -> watch::Receiver<Vec<IpAddr>> {
         self.others.subscribe()
     }
 
-    /// Runs until `shutdown`. The ways stay afterwards, as the pods do; see [`Router::cleanup`]. What the kernel refuses is logged and tried again.
+    /// Runs until `shutdown`. Kernel errors are logged and retried. The routes remain afterwards, like the
+    /// pods; see [`Router::cleanup`].
     ///
     /// # Errors
-    /// None; the signature is that of other parts.
+    /// Never fails. The `Result` matches the signature of other components.
     pub fn run(self, shutdown: CancellationToken) -> BoxFuture<'static, Result<()>> {
         Box::pin(async move {
             tokio::select! {
                 () = shutdown.cancelled() => {}
-                () = self.follow() => {}
+                () = self.sync_loop() => {}
             }
             Ok(())
         })
     }
 
-    async fn follow(self) {
+    async fn sync_loop(self) {
         let mut last = <[Applied; 2]>::default();
-        // Nobody's nodes are asked for where nothing is to be done with them.
+        // Do not watch Nodes when routing is disabled.
         if self.config.mode == Mode::None {
             loop {
-                sleep(self.apply(&Machines::new(), &mut last).await).await;
+                sleep(self.sync_routes(&PeersByNode::new(), &mut last).await).await;
             }
         }
         let source = Source::all::<Node>(self.client.clone(), seed_for(&self.config.node_name) ^ 6);
-        let peers = |node: &Node| Some(Family::BOTH.map(|family| Peer::of(node, family)));
-        let (mut nodes, mut again) = (Known::of(source, peers), None);
+        let peers = |node: &Node| Some(IpFamily::BOTH.map(|family| Peer::from_node(node, family)));
+        let (mut nodes, mut resync_after) = (WatchedMap::of(source, peers), None);
         loop {
-            let machines = nodes.changed(again).await;
-            self.tell(machines);
-            again = Some(self.apply(machines, &mut last).await);
+            let nodes_by_name = nodes.changed(resync_after).await;
+            self.publish_node_ips(nodes_by_name);
+            resync_after = Some(self.sync_routes(nodes_by_name, &mut last).await);
         }
     }
 
-    fn tell(&self, machines: &Machines) {
-        let others = machines.iter().filter(|(name, _)| **name != self.config.node_name);
+    fn publish_node_ips(&self, nodes_by_name: &PeersByNode) {
+        let others = nodes_by_name.iter().filter(|(name, _)| **name != self.config.node_name);
         let others: Vec<_> = others.flat_map(|(_, peers)| peers).flatten().map(|peer| peer.address).collect();
-        self.others.send_if_modified(|known| {
-            let changed = *known != others;
-            *known = others;
+        self.others.send_if_modified(|current| {
+            let changed = *current != others;
+            *current = others;
             changed
         });
     }
 
-    /// Applies what is known; how long it is good for.
-    async fn apply(&self, machines: &Machines, last: &mut [Applied; 2]) -> std::time::Duration {
-        let mut good_for = self.config.audit;
+    /// Syncs the routes for the given nodes, and returns the delay until the next sync.
+    async fn sync_routes(&self, nodes_by_name: &PeersByNode, last: &mut [Applied; 2]) -> std::time::Duration {
+        let mut resync_after = self.config.audit;
         for (family, last) in self.config.families().zip(last) {
-            let peers = machines
+            let peers = nodes_by_name
                 .iter()
                 .filter_map(|(name, peers)| Some((name.clone(), peers[family as usize].clone()?)));
             match self.router.apply_family(family, peers.collect()).await {
-                Ok(applied) => log(&applied, &std::mem::replace(last, applied.clone())),
+                Ok(applied) => log_changes(&applied, &std::mem::replace(last, applied.clone())),
                 Err(error) => {
                     tracing::warn!(%error, "pod route sync failed, retrying");
-                    good_for = self.config.retry;
+                    resync_after = self.config.retry;
                 }
             }
         }
         self.ready.send_replace(true);
-        good_for
+        resync_after
     }
 }
 
-fn log(applied: &Applied, last: &Applied) {
+fn log_changes(applied: &Applied, last: &Applied) {
     if applied.added + applied.removed > 0 {
         tracing::info!(applied.added, applied.removed, "updated the routes to other nodes' pod CIDRs");
     }

@@ -1,4 +1,4 @@
-//! Routes, neighbor and FDB entries as values, and the diff between actual and desired entries.
+//! Models routes, neighbour entries and FDB entries, and diffs the actual entries against the desired ones.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -6,120 +6,131 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 
-use crate::network::family::folded;
+use crate::network::family::fold_to_mac_suffix;
 
-/// A hardware address.
+/// A MAC address.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Mac(pub(super) [u8; 6]);
+pub(super) struct MacAddress(pub(super) [u8; 6]);
 
-impl Mac {
-    /// That of the tunnel's end with this address: one that nobody sells, so that everybody can tell it.
-    pub(super) fn of(end: IpAddr) -> Self {
-        let [a, b, c, d] = folded(end);
+impl MacAddress {
+    /// Derives a VXLAN endpoint's locally administered MAC address from its IP, so that every node can compute it.
+    pub(super) fn from_ip(end: IpAddr) -> Self {
+        let [a, b, c, d] = fold_to_mac_suffix(end);
         Self([0x0e, 0x58, a, b, c, d])
     }
 }
 
-impl fmt::Display for Mac {
+impl fmt::Display for MacAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0.map(|byte| format!("{byte:02x}")).join(":"))
     }
 }
 
-impl fmt::Debug for Mac {
+impl fmt::Debug for MacAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
     }
 }
 
-/// This machine's end of the tunnel.
+/// The settings of the local VXLAN interface.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Tunnel {
+pub(super) struct VxlanDevice {
     pub(super) vni: u32,
     pub(super) port: u16,
-    /// The machine's address, which packets between machines bear.
-    pub(super) outer: IpAddr,
-    /// The end's own address, which this machine's packets to pods bear.
-    pub(super) inner: IpAddr,
+    /// The node IP, used as the source of encapsulated packets.
+    pub(super) underlay_ip: IpAddr,
+    /// The interface's own IP, used as the source of this node's packets to remote pods.
+    pub(super) overlay_ip: IpAddr,
     pub(super) mtu: u32,
 }
 
-/// Through what a route leads.
+/// A route's output interface: an interface index or the VXLAN interface.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Link {
-    Number(u32),
-    Tunnel,
+pub(super) enum RouteDevice {
+    Index(u32),
+    VxlanDevice,
 }
 
-/// Something that the kernel has to know. The order is that in which they are made: each needs those before it.
+/// A kernel networking entry. Variants are in creation order, since each depends on those before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Entry {
-    /// The hardware address of a tunnel's end.
-    Neighbour { end: IpAddr, mac: Mac },
-    /// The machine that a tunnel's end is on.
-    Forward { mac: Mac, to: IpAddr },
-    /// The way to a machine's pods.
-    Route { to: IpNet, via: IpAddr, link: Link },
+pub(super) enum KernelEntry {
+    /// A neighbour entry that maps a remote VXLAN endpoint's IP to its MAC address.
+    Neighbour { end: IpAddr, mac: MacAddress },
+    /// An FDB entry that maps a remote VXLAN endpoint's MAC address to its node IP.
+    Fdb { mac: MacAddress, to: IpAddr },
+    /// A route to a node's pod CIDR.
+    Route { to: IpNet, via: IpAddr, link: RouteDevice },
 }
 
-/// What there can be one of.
+/// The key that uniquely identifies an entry in the kernel.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Place {
+enum EntryKey {
     Neighbour(IpAddr),
-    Forward(Mac),
+    Fdb(MacAddress),
     Route(IpNet),
 }
 
-impl Entry {
-    /// The pods that it is the way to.
-    pub(super) fn range(&self) -> Option<IpNet> {
+impl KernelEntry {
+    /// Returns the destination pod CIDR, if this entry is a route.
+    pub(super) fn pod_cidr(&self) -> Option<IpNet> {
         if let Self::Route { to, .. } = self { Some(*to) } else { None }
     }
 
-    fn place(&self) -> Place {
+    fn key(&self) -> EntryKey {
         match *self {
-            Self::Neighbour { end, .. } => Place::Neighbour(end),
-            Self::Forward { mac, .. } => Place::Forward(mac),
-            Self::Route { to, .. } => Place::Route(to),
+            Self::Neighbour { end, .. } => EntryKey::Neighbour(end),
+            Self::Fdb { mac, .. } => EntryKey::Fdb(mac),
+            Self::Route { to, .. } => EntryKey::Route(to),
         }
     }
 }
 
-impl fmt::Display for Entry {
+impl fmt::Display for KernelEntry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Neighbour { end, mac } => write!(f, "{end} is {mac}"),
-            Self::Forward { mac, to } => write!(f, "{mac} is on {to}"),
-            Self::Route { to, via, link: Link::Number(link) } => write!(f, "{to} via {via} on link {link}"),
-            Self::Route { to, via, link: Link::Tunnel } => write!(f, "{to} via {via} in the tunnel"),
+            Self::Fdb { mac, to } => write!(f, "{mac} is on {to}"),
+            Self::Route { to, via, link: RouteDevice::Index(link) } => {
+                write!(f, "{to} via {via} on link {link}")
+            }
+            Self::Route { to, via, link: RouteDevice::VxlanDevice } => {
+                write!(f, "{to} via {via} in the tunnel")
+            }
         }
     }
 }
 
-/// A step from what there is to what there ought to be.
+/// One change that moves the kernel's entries towards the desired state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Step {
-    Remove(Entry),
-    /// Where nothing of ours is.
-    Add(Entry),
-    /// In the place of what is ours.
-    Replace(Entry),
+pub(super) enum EntryChange {
+    Remove(KernelEntry),
+    /// Adds an entry for a key that has no mesh-managed entry yet.
+    Add(KernelEntry),
+    /// Replaces the mesh-managed entry with the same key.
+    Replace(KernelEntry),
 }
 
-/// The steps, in their order.
-pub(super) fn difference(wanted: &BTreeSet<Entry>, present: &BTreeSet<Entry>) -> Vec<Step> {
-    let places = |entries: &BTreeSet<Entry>| entries.iter().map(Entry::place).collect::<BTreeSet<_>>();
-    let (kept, had) = (places(wanted), places(present));
-    let gone =
-        present.iter().rev().filter(|entry| !kept.contains(&entry.place())).map(|entry| Step::Remove(*entry));
-    let made = wanted.difference(present).map(|entry| match had.contains(&entry.place()) {
-        true => Step::Replace(*entry),
-        false => Step::Add(*entry),
+/// Returns the changes that turn `present` into `desired`, in the order they must be applied.
+pub(super) fn diff_entries(
+    desired: &BTreeSet<KernelEntry>,
+    present: &BTreeSet<KernelEntry>,
+) -> Vec<EntryChange> {
+    let keys =
+        |entries: &BTreeSet<KernelEntry>| entries.iter().map(KernelEntry::key).collect::<BTreeSet<_>>();
+    let (desired_keys, present_keys) = (keys(desired), keys(present));
+    let removals = present
+        .iter()
+        .rev()
+        .filter(|entry| !desired_keys.contains(&entry.key()))
+        .map(|entry| EntryChange::Remove(*entry));
+    let upserts = desired.difference(present).map(|entry| match present_keys.contains(&entry.key()) {
+        true => EntryChange::Replace(*entry),
+        false => EntryChange::Add(*entry),
     });
-    gone.chain(made).collect()
+    removals.chain(upserts).collect()
 }
 
-impl fmt::Display for Step {
+impl fmt::Display for EntryChange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Remove(entry) => write!(f, "remove {entry}"),
@@ -129,10 +140,10 @@ impl fmt::Display for Step {
     }
 }
 
-impl Step {
-    /// The pods that the step is about the way to.
-    pub(super) fn range(self) -> Option<IpNet> {
+impl EntryChange {
+    /// Returns the destination pod CIDR, if this change concerns a route.
+    pub(super) fn pod_cidr(self) -> Option<IpNet> {
         let (Self::Remove(entry) | Self::Add(entry) | Self::Replace(entry)) = self;
-        entry.range()
+        entry.pod_cidr()
     }
 }

@@ -1,4 +1,4 @@
-//! Netlink requests for routes and the VXLAN interface.
+//! Netlink operations on routes and the VXLAN interface.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -15,99 +15,102 @@ use netlink_packet_route::link::{LinkFlags, LinkMessage};
 use netlink_packet_route::route::RouteMessage;
 use rustix::io::Errno;
 
-use super::entry::{Entry, Step, Tunnel};
+use super::entry::{EntryChange, KernelEntry, VxlanDevice};
 use super::message;
-use super::plan::Way;
-use crate::network::family::Family;
-use crate::network::netlink::{Part, Socket};
+use super::plan::Reachability;
+use crate::network::family::IpFamily;
+use crate::network::netlink::{NetlinkSocket, NetlinkSubsystem};
 
-/// An interface that has the tunnel's name.
+/// The result of looking up the VXLAN interface by name.
 #[derive(Debug)]
-pub(super) enum Found {
-    Nothing,
-    Tunnel(u32, Tunnel),
-    /// Somebody else's, of another kind.
+pub(super) enum TunnelLookup {
+    Missing,
+    Tunnel(u32, VxlanDevice),
+    /// An interface with that name exists but is not a VXLAN interface.
     Foreign,
 }
 
-/// The routing part of the kernel, for one IP family. Its methods block for as long as that works.
+/// A blocking rtnetlink client for one IP family.
 #[derive(Debug)]
-pub(super) struct Kernel {
-    socket: Socket,
-    family: Family,
+pub(super) struct RouteClient {
+    socket: NetlinkSocket,
+    family: IpFamily,
 }
 
-impl Kernel {
-    pub(super) fn open(netns: Option<&Path>, family: Family) -> Result<Self> {
-        Socket::open(netns, Part::Routing)
+impl RouteClient {
+    pub(super) fn open(netns: Option<&Path>, family: IpFamily) -> Result<Self> {
+        NetlinkSocket::open(netns, NetlinkSubsystem::Routing)
             .map(|socket| Self { socket, family })
             .map_err(Error::io("open a routing socket"))
     }
 
-    /// How a machine's address is reached.
-    pub(super) fn way(&self, to: IpAddr) -> Way {
-        let mut way = Way::Nowhere;
-        let asked = self.socket.ask(0, message::way_to(to), |answer| {
-            if let Message::NewRoute(route) = answer {
-                way = message::way_of(&route);
+    /// Looks up how the kernel routes to a node IP.
+    pub(super) fn reachability(&self, to: IpAddr) -> Reachability {
+        let mut reachability = Reachability::Unreachable;
+        let result = self.socket.query(0, message::route_lookup(to), |reply| {
+            if let Message::NewRoute(route) = reply {
+                reachability = message::parse_reachability(&route);
             }
         });
-        asked.map_or(Way::Nowhere, |()| way)
+        result.map_or(Reachability::Unreachable, |()| reachability)
     }
 
-    /// Whether an interface has no neighbours to choose from.
-    pub(super) fn is_pipe(&self, index: u32) -> bool {
+    /// Returns whether an interface has the `NOARP` flag, as point-to-point links do.
+    pub(super) fn is_noarp(&self, index: u32) -> bool {
         let link = self.link(index).ok().flatten();
         link.is_some_and(|link| link.header.flags.contains(LinkFlags::Noarp))
     }
 
-    /// The interfaces that have addresses.
+    /// Lists this IP family's addresses with their interface indexes.
     fn addresses(&self) -> Result<Vec<(IpAddr, u32)>> {
-        let mut question = AddressMessage::default();
-        question.header.family = self.family.netlink();
+        let mut request = AddressMessage::default();
+        request.header.family = self.family.netlink();
         let mut found = Vec::new();
-        let asked = self.socket.ask(NLM_F_DUMP, Message::GetAddress(question), |answer| {
-            if let Message::NewAddress(address) = answer {
-                found.extend(message::address_of(&address).filter(|(address, _)| self.family.has(*address)));
+        let result = self.socket.query(NLM_F_DUMP, Message::GetAddress(request), |reply| {
+            if let Message::NewAddress(address) = reply {
+                found.extend(
+                    message::address_of(&address).filter(|(address, _)| self.family.matches(*address)),
+                );
             }
         });
-        asked.map(|()| found).map_err(Error::io("list this machine's addresses"))
+        result.map(|()| found).map_err(Error::io("list this machine's addresses"))
     }
 
     fn link(&self, index: u32) -> Result<Option<LinkMessage>> {
         let mut found = None;
-        let asked = self.socket.ask(0, Message::GetLink(message::link(index)), |answer| {
-            if let Message::NewLink(link) = answer {
+        let result = self.socket.query(0, Message::GetLink(message::link(index)), |reply| {
+            if let Message::NewLink(link) = reply {
                 found = Some(link);
             }
         });
-        asked.map(|()| found).map_err(Error::io(format!("get interface {index}")))
+        result.map(|()| found).map_err(Error::io(format!("get interface {index}")))
     }
 
-    /// The largest packet of the link that has this address, `None` where none has it, or the loopback interface, by which nothing leaves.
+    /// Returns the MTU of the interface that has this address, or `None` if no interface or only loopback has it.
     pub(super) fn mtu_at(&self, address: IpAddr) -> Result<Option<u32>> {
         let addresses = self.addresses()?;
-        let Some((_, index)) = addresses.into_iter().find(|(known, _)| *known == address) else {
+        let Some((_, index)) = addresses.into_iter().find(|(candidate, _)| *candidate == address) else {
             return Ok(None);
         };
         let link = self.link(index)?.filter(|link| !link.header.flags.contains(LinkFlags::Loopback));
         Ok(link.as_ref().and_then(message::mtu_of))
     }
 
-    /// What is called `name`.
-    pub(super) fn find(&self, name: &str) -> Result<Found> {
-        let index = self.socket.index(name).map_err(Error::io(format!("find {name}")))?;
-        let Some(index) = index else { return Ok(Found::Nothing) };
+    /// Looks up the interface called `name`.
+    pub(super) fn find_tunnel(&self, name: &str) -> Result<TunnelLookup> {
+        let index = self.socket.interface_index(name).map_err(Error::io(format!("find {name}")))?;
+        let Some(index) = index else { return Ok(TunnelLookup::Missing) };
         let inner =
             self.addresses()?.into_iter().find(|(_, link)| *link == index).map(|(address, _)| address);
-        let tunnel = self.link(index)?.and_then(|link| message::tunnel_of(&link, inner));
-        Ok(tunnel.map_or(Found::Foreign, |tunnel| Found::Tunnel(index, tunnel)))
+        let tunnel = self.link(index)?.and_then(|link| message::parse_vxlan(&link, inner));
+        Ok(tunnel.map_or(TunnelLookup::Foreign, |tunnel| TunnelLookup::Tunnel(index, tunnel)))
     }
 
-    /// Makes the tunnel's interface, or nothing; its number.
-    pub(super) fn make(&self, name: &str, tunnel: &Tunnel) -> Result<u32> {
-        let made = self.socket.execute(vec![(NLM_F_CREATE | NLM_F_EXCL, message::new_tunnel(name, tunnel))]);
-        made.map_err(|error| match error.kind() {
+    /// Creates the VXLAN interface and returns its index, rolling back on failure.
+    pub(super) fn create_tunnel(&self, name: &str, tunnel: &VxlanDevice) -> Result<u32> {
+        let created =
+            self.socket.execute(vec![(NLM_F_CREATE | NLM_F_EXCL, message::new_tunnel(name, tunnel))]);
+        created.map_err(|error| match error.kind() {
             io::ErrorKind::AlreadyExists => Error::Conflict(format!(
                 "another interface already uses VNI {} on UDP port {}",
                 tunnel.vni, tunnel.port
@@ -115,40 +118,45 @@ impl Kernel {
             _ => Error::io(format!("create the VXLAN interface {name}"))(error),
         })?;
         let failed = |error| Error::io(format!("set up the VXLAN interface {name}"))(error);
-        let index =
-            self.socket.index(name).map_err(failed)?.ok_or_else(|| Error::not_found("interface", name))?;
-        let begun = self.socket.execute(message::begin(index, tunnel.inner)).map_err(failed);
-        if begun.is_err() {
-            // The first error is the one to tell.
-            let _ = self.remove(index);
+        let index = self
+            .socket
+            .interface_index(name)
+            .map_err(failed)?
+            .ok_or_else(|| Error::not_found("interface", name))?;
+        let configured =
+            self.socket.execute(message::address_and_link_up(index, tunnel.overlay_ip)).map_err(failed);
+        if configured.is_err() {
+            // Ignore cleanup errors and report the original error.
+            let _ = self.delete_link(index);
         }
-        begun.map(|()| index)
+        configured.map(|()| index)
     }
 
-    pub(super) fn remove(&self, index: u32) -> Result<()> {
+    pub(super) fn delete_link(&self, index: u32) -> Result<()> {
         let removed = self.socket.execute(vec![(0, Message::DelLink(message::link(index)))]);
         removed.map_err(Error::io(format!("remove interface {index}")))
     }
 
-    /// What there is of ours, and to which of the `wanted` ranges somebody else's route leads, of whatever metric.
-    pub(super) fn entries(
+    /// Returns the mesh-managed entries, and the `desired` CIDRs that have a foreign route of any metric.
+    pub(super) fn list_entries(
         &self,
         tunnel: Option<u32>,
-        wanted: &BTreeSet<IpNet>,
-    ) -> Result<(BTreeSet<Entry>, BTreeSet<IpNet>)> {
+        desired: &BTreeSet<IpNet>,
+    ) -> Result<(BTreeSet<KernelEntry>, BTreeSet<IpNet>)> {
         let (mut found, mut foreign) = (BTreeSet::new(), BTreeSet::new());
         let mut routes = RouteMessage::default();
         routes.header.address_family = self.family.netlink();
-        let questions = [
+        let requests = [
             Message::GetRoute(routes),
-            message::neighbours(self.family.netlink()),
-            message::neighbours(Bridge),
+            message::dump_neighbours(self.family.netlink()),
+            message::dump_neighbours(Bridge),
         ];
-        for question in questions {
-            let asked = self.socket.ask(NLM_F_DUMP, question, |answer| match answer {
-                // A kernel without IPv6 answers with the other families.
+        for request in requests {
+            let result = self.socket.query(NLM_F_DUMP, request, |reply| match reply {
+                // A kernel without IPv6 dumps the routes of other families instead.
                 Message::NewRoute(route) if route.header.address_family == self.family.netlink() => {
-                    let theirs = message::range_of(&route).filter(|(to, ours)| !ours && wanted.contains(to));
+                    let theirs =
+                        message::route_destination(&route).filter(|(to, ours)| !ours && desired.contains(to));
                     foreign.extend(theirs.map(|(to, _)| to));
                     found.extend(message::route_entry(&route, tunnel));
                 }
@@ -157,24 +165,31 @@ impl Kernel {
                 }
                 _ => {}
             });
-            asked.map_err(Error::io("list routes and neighbours"))?;
+            result.map_err(Error::io("list routes and neighbours"))?;
         }
         Ok((found, foreign))
     }
 
-    /// Takes a step; says whether somebody else's route is where ours should be.
-    pub(super) fn take(&self, step: Step, tunnel: Option<u32>, foreign: &BTreeSet<IpNet>) -> Result<bool> {
-        // The kernel would take ours beside one of another metric, and prefer it.
-        if matches!(step, Step::Add(_)) && step.range().is_some_and(|range| foreign.contains(&range)) {
+    /// Applies one change. Returns `true` if it was skipped because a foreign route to the same CIDR exists.
+    pub(super) fn apply_change(
+        &self,
+        step: EntryChange,
+        tunnel: Option<u32>,
+        foreign: &BTreeSet<IpNet>,
+    ) -> Result<bool> {
+        // The kernel would accept the route alongside a foreign route with another metric, and prefer it.
+        if matches!(step, EntryChange::Add(_))
+            && step.pod_cidr().is_some_and(|range| foreign.contains(&range))
+        {
             return Ok(true);
         }
-        let refusal = self.socket.execute(vec![message::step(step, tunnel.unwrap_or_default())]).err();
-        let errno = refusal.as_ref().and_then(Errno::from_io_error);
+        let failure = self.socket.execute(vec![message::for_change(step, tunnel.unwrap_or_default())]).err();
+        let errno = failure.as_ref().and_then(Errno::from_io_error);
         match (step, errno) {
-            (Step::Add(Entry::Route { .. }), Some(Errno::EXIST)) => Ok(true),
-            // It went by itself, as with a link.
-            (Step::Remove(_), Some(Errno::SRCH | Errno::NOENT | Errno::NODEV)) => Ok(false),
-            _ => refusal.map_or(Ok(false), |error| Err(Error::io(step.to_string())(error))),
+            (EntryChange::Add(KernelEntry::Route { .. }), Some(Errno::EXIST)) => Ok(true),
+            // The entry is already gone, for example because its interface was removed.
+            (EntryChange::Remove(_), Some(Errno::SRCH | Errno::NOENT | Errno::NODEV)) => Ok(false),
+            _ => failure.map_or(Ok(false), |error| Err(Error::io(step.to_string())(error))),
         }
     }
 }

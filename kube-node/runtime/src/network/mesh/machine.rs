@@ -1,4 +1,4 @@
-//! The fields of a Node that routing between nodes needs.
+//! Extracts the Node fields that routing between nodes needs.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
@@ -7,35 +7,36 @@ use ipnet::{IpNet, Ipv4Net};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Node;
 
-use crate::network::family::Family;
+use crate::network::family::IpFamily;
 
-/// How the simulated runtime calls itself: its pods are nowhere.
-const SIMULATED: &str = "fake://";
+/// The `containerRuntimeVersion` prefix of the simulated runtime, whose pods need no routes.
+const FAKE_RUNTIME_PREFIX: &str = "fake://";
 
-/// A machine with pods, in IPv4.
+/// A node's IPv4 address and pod CIDRs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Machine {
-    /// Its address, as other machines reach it.
+    /// The node IP that other nodes connect to.
     pub address: Ipv4Addr,
-    /// The ranges that its pods' addresses are from.
+    /// The node's pod CIDRs.
     pub ranges: Vec<Ipv4Net>,
-    /// When its Node was made. Of nodes that claim the same pods the oldest is believed, which is one without this.
+    /// The Node's creation timestamp. If pod CIDRs conflict, the oldest node wins; `None` counts as oldest.
     pub created: Option<Timestamp>,
 }
 
 impl Machine {
-    /// A machine with these pods.
+    /// Creates an entry with the given node IP and pod CIDRs.
     #[must_use]
     pub fn new(address: Ipv4Addr, ranges: Vec<Ipv4Net>) -> Self {
         Self { address, ranges, created: None }
     }
 
-    /// The machine behind a Node: its first internal address of IPv4, and the pod CIDRs of IPv4 that it has been given. `None` as long as it has
-    /// not both, and for a node that only simulates its pods.
+    /// Reads a Node's first IPv4 `InternalIP` and its IPv4 pod CIDRs. Returns `None` until it has both, and
+    /// for a node that only simulates pods.
     #[must_use]
     pub fn of(node: &Node) -> Option<Self> {
-        let Peer { address: IpAddr::V4(address), ranges, created } = Peer::of(node, Family::V4)? else {
+        let Peer { address: IpAddr::V4(address), ranges, created } = Peer::from_node(node, IpFamily::V4)?
+        else {
             return None;
         };
         let ranges = ranges
@@ -45,7 +46,7 @@ impl Machine {
     }
 }
 
-/// A machine in one IP family.
+/// A node's IP and pod CIDRs in one IP family.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Peer {
     pub(super) address: IpAddr,
@@ -53,7 +54,7 @@ pub(super) struct Peer {
     pub(super) created: Option<Timestamp>,
 }
 
-/// The machines of one IP family, by their nodes' names.
+/// The nodes of one IP family, by name.
 pub(super) type Peers = BTreeMap<String, Peer>;
 
 impl From<&Machine> for Peer {
@@ -64,22 +65,26 @@ impl From<&Machine> for Peer {
 }
 
 impl Peer {
-    /// `None` as long as the node has not both an internal address and a pod CIDR of the family.
-    pub(super) fn of(node: &Node, family: Family) -> Option<Self> {
+    /// Returns `None` until the Node has both an `InternalIP` and a pod CIDR in this IP family.
+    pub(super) fn from_node(node: &Node, family: IpFamily) -> Option<Self> {
         let (spec, status) = (node.spec.as_ref()?, node.status.as_ref()?);
         let runtime = status.node_info.as_ref().map_or("", |info| &info.container_runtime_version);
         let internal = status.addresses.iter().flatten().filter(|address| address.type_ == "InternalIP");
         let mut internal = internal.filter_map(|address| address.address.parse().ok());
-        let address = internal.find(|address| family.has(*address) && is_a_machines(*address))?;
+        let address = internal.find(|address| family.matches(*address) && is_valid_node_ip(*address))?;
         let ranges = spec.pod_cidrs.iter().flatten();
         let ranges = ranges.chain(spec.pod_cidr.iter().filter(|_| spec.pod_cidrs.is_none()));
-        let ranges = family.ranges(&ranges.filter_map(|range| range.parse().ok()).collect::<Vec<_>>());
+        let ranges = family.filter_cidrs(&ranges.filter_map(|range| range.parse().ok()).collect::<Vec<_>>());
         let created = node.metadata.creation_timestamp.as_ref().map(|time| time.0);
-        (!ranges.is_empty() && !runtime.starts_with(SIMULATED)).then_some(Self { address, ranges, created })
+        (!ranges.is_empty() && !runtime.starts_with(FAKE_RUNTIME_PREFIX)).then_some(Self {
+            address,
+            ranges,
+            created,
+        })
     }
 }
 
-fn is_a_machines(address: IpAddr) -> bool {
+fn is_valid_node_ip(address: IpAddr) -> bool {
     let is_special = match address {
         IpAddr::V4(address) => address.is_broadcast(),
         IpAddr::V6(address) => address.is_unicast_link_local() || address.to_ipv4_mapped().is_some(),
@@ -103,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn a_machine_has_an_address_and_a_range() {
+    fn mesh_peer_requires_internal_ip_and_pod_cidr() {
         let spec = json!({"podCIDR": "10.1.2.0/24", "podCIDRs": ["10.1.2.0/24", "fd00:2::/64"]});
         let address = |kind: &str, address: &str| json!({"type": kind, "address": address});
         let at = |addresses: Value| json!({"addresses": addresses});
@@ -122,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn simulated_pods_are_nowhere() {
+    fn mesh_ignores_simulated_nodes() {
         let info = |runtime: &str| {
             json!({"architecture": "", "bootID": "", "containerRuntimeVersion": runtime, "kernelVersion": "", "kubeProxyVersion": "",
                 "kubeletVersion": "", "machineID": "", "operatingSystem": "", "osImage": "", "systemUUID": ""})

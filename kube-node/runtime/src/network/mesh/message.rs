@@ -1,4 +1,4 @@
-//! Netlink messages for entries and the VXLAN interface.
+//! Builds and parses the netlink messages for routes, neighbours, FDB entries and the VXLAN interface.
 
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -17,46 +17,50 @@ use netlink_packet_route::route::{
     RouteAttribute, RouteFlags, RouteHeader, RouteMessage, RouteProtocol, RouteScope, RouteType,
 };
 
-use super::entry::{Entry, Link, Mac, Step, Tunnel};
-use super::plan::Way;
+use super::entry::{EntryChange, KernelEntry, MacAddress, RouteDevice, VxlanDevice};
+use super::plan::Reachability;
 
-/// By which our routes are known: a number that no routing program has.
-const OURS: RouteProtocol = RouteProtocol::Other(crate::network::MESH_ROUTES);
+/// The route protocol that identifies mesh routes, a number that no routing daemon uses.
+const MESH_PROTOCOL: RouteProtocol = RouteProtocol::Other(crate::network::MESH_ROUTES);
 
-const NOBODY: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
+const UNSPECIFIED_IP: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
 
-/// What takes a step, with its flags. `tunnel` is the number of the tunnel's interface.
-pub(super) fn step(step: Step, tunnel: u32) -> (u16, Message) {
+/// Returns the netlink flags and message for a change. `tunnel` is the VXLAN interface's index.
+pub(super) fn for_change(step: EntryChange, tunnel: u32) -> (u16, Message) {
     let (entry, flags) = match step {
-        Step::Remove(entry) => (entry, None),
-        // A route of somebody else's stands.
-        Step::Add(entry @ Entry::Route { .. }) => (entry, Some(NLM_F_CREATE | NLM_F_EXCL)),
-        Step::Add(entry) | Step::Replace(entry) => (entry, Some(NLM_F_CREATE | NLM_F_REPLACE)),
+        EntryChange::Remove(entry) => (entry, None),
+        // Never overwrite a foreign route.
+        EntryChange::Add(entry @ KernelEntry::Route { .. }) => (entry, Some(NLM_F_CREATE | NLM_F_EXCL)),
+        EntryChange::Add(entry) | EntryChange::Replace(entry) => (entry, Some(NLM_F_CREATE | NLM_F_REPLACE)),
     };
     let message = match (entry, flags) {
-        (Entry::Neighbour { end, mac }, Some(_)) => {
+        (KernelEntry::Neighbour { end, mac }, Some(_)) => {
             Message::NewNeighbour(neighbour(end.into(), tunnel, mac, end))
         }
-        (Entry::Neighbour { end, mac }, None) => {
+        (KernelEntry::Neighbour { end, mac }, None) => {
             Message::DelNeighbour(neighbour(end.into(), tunnel, mac, end))
         }
-        (Entry::Forward { mac, to }, Some(_)) => Message::NewNeighbour(neighbour(Bridge, tunnel, mac, to)),
-        (Entry::Forward { mac, to }, None) => Message::DelNeighbour(neighbour(Bridge, tunnel, mac, to)),
-        (Entry::Route { to, via, link }, Some(_)) => Message::NewRoute(route(to, via, number(link, tunnel))),
-        (Entry::Route { to, via, link }, None) => Message::DelRoute(route(to, via, number(link, tunnel))),
+        (KernelEntry::Fdb { mac, to }, Some(_)) => Message::NewNeighbour(neighbour(Bridge, tunnel, mac, to)),
+        (KernelEntry::Fdb { mac, to }, None) => Message::DelNeighbour(neighbour(Bridge, tunnel, mac, to)),
+        (KernelEntry::Route { to, via, link }, Some(_)) => {
+            Message::NewRoute(route(to, via, interface_index(link, tunnel)))
+        }
+        (KernelEntry::Route { to, via, link }, None) => {
+            Message::DelRoute(route(to, via, interface_index(link, tunnel)))
+        }
     };
     (flags.unwrap_or_default(), message)
 }
 
-fn number(link: Link, tunnel: u32) -> u32 {
+fn interface_index(link: RouteDevice, tunnel: u32) -> u32 {
     match link {
-        Link::Number(number) => number,
-        Link::Tunnel => tunnel,
+        RouteDevice::Index(number) => number,
+        RouteDevice::VxlanDevice => tunnel,
     }
 }
 
-/// The two kinds differ in their family: what an address' hardware address is, and on which machine that is.
-fn neighbour(family: AddressFamily, link: u32, mac: Mac, address: IpAddr) -> NeighbourMessage {
+/// Builds a neighbour entry (IP to MAC) or, with the `Bridge` family, an FDB entry (MAC to node IP).
+fn neighbour(family: AddressFamily, link: u32, mac: MacAddress, address: IpAddr) -> NeighbourMessage {
     let mut message = NeighbourMessage::default();
     message.header.family = family;
     message.header.ifindex = link;
@@ -77,10 +81,10 @@ fn route(to: IpNet, via: IpAddr, link: u32) -> RouteMessage {
         address_family: to.addr().into(),
         destination_prefix_length: to.prefix_len(),
         table: RouteHeader::RT_TABLE_MAIN,
-        protocol: OURS,
+        protocol: MESH_PROTOCOL,
         scope: RouteScope::Universe,
         kind: RouteType::Unicast,
-        // The other end is on the link, whatever range the link's own address is from.
+        // `onlink` treats the gateway as directly reachable, whatever the interface's own subnet is.
         flags: RouteFlags::Onlink,
         ..RouteHeader::default()
     };
@@ -92,8 +96,8 @@ fn route(to: IpNet, via: IpAddr, link: u32) -> RouteMessage {
     message
 }
 
-/// Asks how an address is reached.
-pub(super) fn way_to(address: IpAddr) -> Message {
+/// Builds a route lookup request for an address.
+pub(super) fn route_lookup(address: IpAddr) -> Message {
     let mut message = RouteMessage::default();
     (message.header.address_family, message.header.destination_prefix_length) =
         (address.into(), IpNet::from(address).prefix_len());
@@ -101,14 +105,14 @@ pub(super) fn way_to(address: IpAddr) -> Message {
     Message::GetRoute(message)
 }
 
-/// The answer to that.
-pub(super) fn way_of(route: &RouteMessage) -> Way {
+/// Classifies the reply to a route lookup.
+pub(super) fn parse_reachability(route: &RouteMessage) -> Reachability {
     let (link, via) = (link_of(route), gateway_of(route));
     match (route.header.kind, link, via) {
-        (RouteType::Local, ..) => Way::Here,
-        (RouteType::Unicast, Some(link), None) => Way::Link(link),
-        (RouteType::Unicast, ..) => Way::Router,
-        _ => Way::Nowhere,
+        (RouteType::Local, ..) => Reachability::Local,
+        (RouteType::Unicast, Some(link), None) => Reachability::OnLink(link),
+        (RouteType::Unicast, ..) => Reachability::ViaGateway,
+        _ => Reachability::Unreachable,
     }
 }
 
@@ -126,33 +130,33 @@ fn gateway_of(route: &RouteMessage) -> Option<IpAddr> {
     })
 }
 
-/// Where a route of the main table leads, and whether it is one of ours.
-pub(super) fn range_of(route: &RouteMessage) -> Option<(IpNet, bool)> {
+/// Returns a main-table route's destination, and whether it is a mesh route.
+pub(super) fn route_destination(route: &RouteMessage) -> Option<(IpNet, bool)> {
     let header = &route.header;
     let to = crate::network::link::destination(route)?;
-    (header.table == RouteHeader::RT_TABLE_MAIN).then_some((to, header.protocol == OURS))
+    (header.table == RouteHeader::RT_TABLE_MAIN).then_some((to, header.protocol == MESH_PROTOCOL))
 }
 
-/// A route as an entry, if it is one of ours.
-pub(super) fn route_entry(route: &RouteMessage, tunnel: Option<u32>) -> Option<Entry> {
-    let (to, _) = range_of(route).filter(|(_, ours)| *ours)?;
+/// Converts a route to an entry, if it is a mesh route.
+pub(super) fn route_entry(route: &RouteMessage, tunnel: Option<u32>) -> Option<KernelEntry> {
+    let (to, _) = route_destination(route).filter(|(_, ours)| *ours)?;
     let (via, link) = (gateway_of(route)?, link_of(route)?);
-    let link = if Some(link) == tunnel { Link::Tunnel } else { Link::Number(link) };
-    Some(Entry::Route { to, via, link })
+    let link = if Some(link) == tunnel { RouteDevice::VxlanDevice } else { RouteDevice::Index(link) };
+    Some(KernelEntry::Route { to, via, link })
 }
 
-/// Asks for everything that is known of neighbours, of one of the two kinds.
-pub(super) fn neighbours(family: AddressFamily) -> Message {
+/// Builds a request to dump the neighbour table or, with the `Bridge` family, the FDB.
+pub(super) fn dump_neighbours(family: AddressFamily) -> Message {
     let mut message = NeighbourMessage::default();
     message.header.family = family;
     Message::GetNeighbour(message)
 }
 
-/// A neighbour as an entry, if it is the tunnel's.
-pub(super) fn neighbour_entry(neighbour: &NeighbourMessage, tunnel: u32) -> Option<Entry> {
+/// Converts a neighbour or FDB message to an entry, if it belongs to the VXLAN interface.
+pub(super) fn neighbour_entry(neighbour: &NeighbourMessage, tunnel: u32) -> Option<KernelEntry> {
     let header = &neighbour.header;
     let mac = neighbour.attributes.iter().find_map(|attribute| match attribute {
-        NeighbourAttribute::LinkLayerAddress(bytes) => Some(Mac(bytes.as_slice().try_into().ok()?)),
+        NeighbourAttribute::LinkLayerAddress(bytes) => Some(MacAddress(bytes.as_slice().try_into().ok()?)),
         _ => None,
     })?;
     let address = neighbour.attributes.iter().find_map(|attribute| match attribute {
@@ -166,52 +170,52 @@ pub(super) fn neighbour_entry(neighbour: &NeighbourMessage, tunnel: u32) -> Opti
     })?;
     match header.family {
         _ if header.ifindex != tunnel => None,
-        Bridge => Some(Entry::Forward { mac, to: address }),
+        Bridge => Some(KernelEntry::Fdb { mac, to: address }),
         Inet | Inet6 if header.state == NeighbourState::Permanent => {
-            Some(Entry::Neighbour { end: address, mac })
+            Some(KernelEntry::Neighbour { end: address, mac })
         }
         _ => None,
     }
 }
 
-/// Makes the tunnel's interface.
-pub(super) fn new_tunnel(name: &str, tunnel: &Tunnel) -> Message {
+/// Builds the message that creates the VXLAN interface.
+pub(super) fn new_tunnel(name: &str, tunnel: &VxlanDevice) -> Message {
     let mut link = LinkMessage::default();
     let data = vec![
         InfoVxlan::Id(tunnel.vni),
-        match tunnel.outer {
+        match tunnel.underlay_ip {
             IpAddr::V4(outer) => InfoVxlan::Local(outer),
             IpAddr::V6(outer) => InfoVxlan::Local6(outer),
         },
         InfoVxlan::Port(tunnel.port),
-        // Who is where is told by the cluster, not by whoever sends.
+        // Disable MAC learning: endpoints come from Node objects, not from incoming packets.
         InfoVxlan::Learning(false),
     ];
     link.attributes = vec![
         LinkAttribute::IfName(name.to_owned()),
         LinkAttribute::Mtu(tunnel.mtu),
-        LinkAttribute::Address(Mac::of(tunnel.inner).0.to_vec()),
+        LinkAttribute::Address(MacAddress::from_ip(tunnel.overlay_ip).0.to_vec()),
         LinkAttribute::LinkInfo(vec![LinkInfo::Kind(InfoKind::Vxlan), LinkInfo::Data(InfoData::Vxlan(data))]),
     ];
     Message::NewLink(link)
 }
 
-/// Gives an interface its address and switches it on.
-pub(super) fn begin(index: u32, address: IpAddr) -> Vec<(u16, Message)> {
+/// Builds the messages that assign an interface's address and bring it up.
+pub(super) fn address_and_link_up(index: u32, address: IpAddr) -> Vec<(u16, Message)> {
     let message = crate::network::link::address(index, address);
     let mut link = LinkMessage::default();
     (link.header.index, link.header.flags, link.header.change_mask) = (index, LinkFlags::Up, LinkFlags::Up);
     vec![(NLM_F_CREATE | NLM_F_EXCL, Message::NewAddress(message)), (0, Message::SetLink(link))]
 }
 
-/// Names an interface.
+/// Builds a link message that identifies an interface by index.
 pub(super) fn link(index: u32) -> LinkMessage {
     let mut link = LinkMessage::default();
     link.header.index = index;
     link
 }
 
-/// The address of a machine that a message tells of, with the interface that has it; none that is link-local in IPv6.
+/// Returns the address and interface index in an address message, ignoring IPv6 link-local addresses.
 pub(super) fn address_of(message: &AddressMessage) -> Option<(IpAddr, u32)> {
     message.attributes.iter().find_map(|attribute| match *attribute {
         AddressAttribute::Local(address @ IpAddr::V4(_)) => Some((address, message.header.index)),
@@ -222,7 +226,7 @@ pub(super) fn address_of(message: &AddressMessage) -> Option<(IpAddr, u32)> {
     })
 }
 
-/// The largest packet of an interface.
+/// Returns an interface's MTU.
 pub(super) fn mtu_of(link: &LinkMessage) -> Option<u32> {
     link.attributes.iter().find_map(|attribute| match attribute {
         LinkAttribute::Mtu(mtu) => Some(*mtu),
@@ -230,10 +234,16 @@ pub(super) fn mtu_of(link: &LinkMessage) -> Option<u32> {
     })
 }
 
-/// What a VXLAN interface is like, `None` for one of another kind. One that is off, or half made, is like no tunnel that anybody wants.
-pub(super) fn tunnel_of(link: &LinkMessage, inner: Option<IpAddr>) -> Option<Tunnel> {
-    let mut found =
-        Tunnel { vni: 0, port: 0, outer: NOBODY, inner: NOBODY, mtu: mtu_of(link).unwrap_or_default() };
+/// Parses a VXLAN interface's settings, or returns `None` for another link type. An interface that is down or
+/// only partly configured gets an unspecified IP, so it never matches the desired state.
+pub(super) fn parse_vxlan(link: &LinkMessage, inner: Option<IpAddr>) -> Option<VxlanDevice> {
+    let mut found = VxlanDevice {
+        vni: 0,
+        port: 0,
+        underlay_ip: UNSPECIFIED_IP,
+        overlay_ip: UNSPECIFIED_IP,
+        mtu: mtu_of(link).unwrap_or_default(),
+    };
     let info = link.attributes.iter().find_map(|attribute| match attribute {
         LinkAttribute::LinkInfo(info) => Some(info),
         _ => None,
@@ -247,14 +257,16 @@ pub(super) fn tunnel_of(link: &LinkMessage, inner: Option<IpAddr>) -> Option<Tun
         match value {
             InfoVxlan::Id(vni) => found.vni = *vni,
             InfoVxlan::Port(port) => found.port = *port,
-            InfoVxlan::Local(outer) => found.outer = (*outer).into(),
-            InfoVxlan::Local6(outer) => found.outer = (*outer).into(),
+            InfoVxlan::Local(outer) => found.underlay_ip = (*outer).into(),
+            InfoVxlan::Local6(outer) => found.underlay_ip = (*outer).into(),
             _ => {}
         }
     }
-    let has = |inner: &IpAddr| link.attributes.contains(&LinkAttribute::Address(Mac::of(*inner).0.to_vec()));
+    let has = |inner: &IpAddr| {
+        link.attributes.contains(&LinkAttribute::Address(MacAddress::from_ip(*inner).0.to_vec()))
+    };
     if link.header.flags.contains(LinkFlags::Up) {
-        found.inner = inner.filter(has).unwrap_or(NOBODY);
+        found.overlay_ip = inner.filter(has).unwrap_or(UNSPECIFIED_IP);
     }
     Some(found)
 }

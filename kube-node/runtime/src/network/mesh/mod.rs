@@ -1,8 +1,8 @@
-//! Routing between the pod networks of a cluster's nodes.
+//! Routes pod traffic between a cluster's nodes.
 //!
-//! [`Mesh`] follows the cluster's Nodes and keeps, on its own machine, the routes to the pods of all others. [`Router`] does one step of
-//! that from a list of [`Machine`]s and needs no cluster. Pods keep their own addresses on the way, so that network policies and logs on the other
-//! machine see who it is.
+//! [`Mesh`] watches Nodes and maintains the local node's routes to the pods on all other nodes. [`Router`]
+//! performs one sync from a list of [`Machine`]s and needs no cluster. Pod source IPs are preserved, so that
+//! NetworkPolicies and logs on the other node see the real client.
 //!
 //! ```no_run
 //! # async fn example(client: kube::Client) -> kube_node_seam::Result<()> {
@@ -14,43 +14,49 @@
 //! ```
 //!
 //! # Rules
-//! - A machine whose address is on one of this machine's links is reached directly, by a route through that address. Any other is reached
-//!   through a VXLAN tunnel: one interface, with a route, a fixed neighbour and a forwarding entry for each machine. So is one on a link
-//!   without neighbours, as WireGuard's, which drops what is for pods. [`Mode`] narrows that.
-//! - Nothing is negotiated: a tunnel's end has the first address of its machine's pod CIDR, and a hardware address made of that. So
-//!   machines only have to agree on [`MeshConfig::vni`] and [`MeshConfig::port`], and that UDP port has to be open between them.
-//! - Routes are known by their number of a protocol (107, as `ip route` shows it), the rest by the tunnel's interface. A start
-//!   changes nothing that is right, and what belongs to a machine that left is removed. Nobody else's route is changed: where one leads
-//!   to a machine's pods already, it stays, and is named in the log.
-//! - What somebody removes, or the kernel with a link that went down, comes back within [`MeshConfig::audit`].
-//! - A node says itself what its addresses are, and may register with a pod CIDR of its choice. A range is believed only if it is within
-//!   [`MeshConfig::cluster_cidrs`], holds no machine's address, and overlaps none of an older node. A node whose own address is within
-//!   `cluster_cidrs` is not believed at all: Kubernetes wants machines and pods apart.
-//! - While there is a tunnel, pods cannot send to its UDP port, neither on machines nor elsewhere outside of the cluster: they could reach
-//!   any pod so, under any address, whatever the network policies say. For the same reason a machine takes what comes to that port from the
-//!   addresses of the cluster's machines alone. They are a set of the table `kube-mesh`, which follows the Nodes.
-//! - Each IP family is routed by itself, over the nodes' addresses of that family, with a tunnel and a table of its own.
-//! - A packet in the tunnel is 50 bytes longer than it was, 70 in IPv6: [`Router::pod_mtu`] says what fits.
+//! - A node on the same L2 network is reached by a direct route via its IP. Any other node is reached over
+//!   VXLAN, using one interface with a route, a permanent neighbour entry and an FDB entry per node. VXLAN is
+//!   also used on `NOARP` links such as WireGuard, which would drop packets for pod IPs. [`Mode`] restricts
+//!   these choices.
+//! - Nothing is negotiated: a node's VXLAN endpoint uses the first address of its pod CIDR and a MAC address
+//!   derived from it. Nodes only need to agree on [`MeshConfig::vni`] and [`MeshConfig::port`], and that UDP
+//!   port must be open between them.
+//! - Mesh routes are identified by route protocol 107 (as shown by `ip route`), and the other entries by the
+//!   VXLAN interface. A restart leaves correct entries untouched, and the entries of deleted nodes are
+//!   removed. Foreign routes are never changed: an existing route to a node's pod CIDR is kept and logged.
+//! - Entries that are removed externally, or by the kernel when a link goes down, are restored within
+//!   [`MeshConfig::audit`].
+//! - A node reports its own addresses and may register with any pod CIDR. A CIDR is accepted only if it lies
+//!   within [`MeshConfig::cluster_cidrs`], contains no node IP, and does not overlap an older node's CIDR. A
+//!   node whose IP is within `cluster_cidrs` is ignored entirely, because Kubernetes requires separate node
+//!   and pod ranges.
+//! - While a tunnel exists, pods cannot send to the VXLAN port on nodes or anywhere else outside the cluster,
+//!   since they could otherwise reach any pod from a spoofed address and bypass NetworkPolicies. For the same
+//!   reason, a node accepts traffic on that port only from node IPs, which are kept in sync with the Nodes as
+//!   a set in the nftables table `kube-mesh`.
+//! - Each IP family is routed independently over the node IPs of that family, with its own tunnel and
+//!   nftables table.
+//! - VXLAN adds 50 bytes per packet, or 70 for IPv6. [`Router::pod_mtu`] returns the resulting pod MTU.
 //!
 //! # Limits
-//! - The pods of a node without an address of their IP family are not reached in that family. [`Router::apply`] is for IPv4 alone.
-//! - A tunnel is not encrypted, and who can send under a machine's address can send to pods: the network between the machines has to drop
-//!   forged addresses, or only machines may be on it.
-//! - Two machines should agree on whether they share a link. If only one of them sees the other on it (their netmasks differ), answers
-//!   come another way than questions go, and a strict `rp_filter` drops them.
-//! - Forwarding between interfaces is switched on by the pod network, not here.
+//! - Pods are unreachable in an IP family in which their node has no address. [`Router::apply`] handles only IPv4.
+//! - The tunnel is not encrypted, and any host that can spoof a node IP can send to pods. The node network
+//!   must drop spoofed addresses or contain only nodes.
+//! - Two nodes must agree on whether they share an L2 network. If their netmasks differ so that only one sees
+//!   the other as on-link, routing is asymmetric and a strict `rp_filter` drops the replies.
+//! - IP forwarding is enabled by the pod network, not by this module.
 //!
-//! | module | what |
+//! | module | purpose |
 //! |---|---|
 //! | `config` | [`MeshConfig`], [`Mode`] |
-//! | `machine` | [`Machine`]: what of a Node matters here |
-//! | `plan`, `belief` | what there ought to be, and which nodes' word counts: pure |
-//! | `entry` | what the kernel has to know, and the steps to there: pure |
-//! | `message`, `kernel` | the kernel's words for it, and their exchange |
-//! | `rules` | the packet filter's part: only machines reach the tunnel's port, and pods get the machine's address where their network is somebody else's |
+//! | `machine` | [`Machine`]: the Node fields that routing needs |
+//! | `plan`, `cidr_validator` | the desired state and pod CIDR validation (no I/O) |
+//! | `entry` | kernel entries and their diff (no I/O) |
+//! | `message`, `kernel` | netlink messages and the netlink client |
+//! | `rules` | nftables rules that restrict the VXLAN port to nodes, and masquerade pod traffic when another plugin provides the pod network |
 //! | `router`, `driver` | [`Router`], [`Mesh`] |
 
-mod belief;
+mod cidr_validator;
 mod config;
 mod driver;
 mod entry;

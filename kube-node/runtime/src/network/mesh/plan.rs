@@ -1,95 +1,108 @@
-//! The desired routes of this node.
+//! Computes the local node's desired routes and VXLAN state.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use ipnet::IpNet;
 
-use super::belief::Beliefs;
-use super::entry::{Entry, Link, Mac, Tunnel};
+use super::cidr_validator::PodCidrValidator;
+use super::entry::{KernelEntry, MacAddress, RouteDevice, VxlanDevice};
 use super::machine::Peers;
 use super::{MeshConfig, Mode};
-use crate::network::family::Family;
+use crate::network::family::IpFamily;
 
-/// What the headers around a packet in the tunnel take of the link's largest packet: Ethernet, IP, UDP and VXLAN.
-fn overhead(family: Family) -> u32 {
-    if family == Family::V4 { 50 } else { 70 }
+/// Returns the VXLAN encapsulation overhead in bytes: the Ethernet, IP, UDP and VXLAN headers.
+fn vxlan_overhead(family: IpFamily) -> u32 {
+    if family == IpFamily::V4 { 50 } else { 70 }
 }
 
-/// How the kernel reaches an address by itself.
+/// The way the kernel's existing routes reach a node IP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Way {
-    /// It is on this link.
-    Link(u32),
-    /// It is on this link, which may take packets for machines only: one without neighbours, as of WireGuard.
-    Pipe(u32),
-    /// Through somebody else.
-    Router,
-    /// It is this machine's own.
-    Here,
-    /// Not at all.
-    Nowhere,
+pub(super) enum Reachability {
+    /// The address is directly reachable on the interface with this index.
+    OnLink(u32),
+    /// The address is on a `NOARP` interface such as WireGuard, which may carry only packets for node IPs.
+    PointToPoint(u32),
+    /// The address is reached through a gateway.
+    ViaGateway,
+    /// The address belongs to the local node.
+    Local,
+    /// The address has no route.
+    Unreachable,
 }
 
-/// What there ought to be.
+/// The desired VXLAN interface and kernel entries.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Plan {
-    pub(super) tunnel: Option<Tunnel>,
-    pub(super) entries: BTreeSet<Entry>,
-    /// Ranges that are not believed, with the reason.
+pub(super) struct RoutePlan {
+    pub(super) tunnel: Option<VxlanDevice>,
+    pub(super) entries: BTreeSet<KernelEntry>,
+    /// A message for each rejected pod CIDR, with the reason.
     pub(super) refused: Vec<String>,
 }
 
-/// What there ought to be, where the link to others takes packets of up to `mtu` bytes. Nothing while this machine is none of the cluster's.
+/// Computes the desired state for an underlay with the given MTU. The plan is empty while the local node is
+/// not among `peers`.
 pub(super) fn plan(
     config: &MeshConfig,
-    machines: &Peers,
+    peers: &Peers,
     mtu: u32,
-    mut way: impl FnMut(IpAddr) -> Way,
-) -> Plan {
-    let mut plan = Plan::default();
-    let Some((own, end)) = machines.get(&config.node_name).and_then(|own| Some((own, own.ranges.first()?)))
+    mut reachability: impl FnMut(IpAddr) -> Reachability,
+) -> RoutePlan {
+    let mut plan = RoutePlan::default();
+    let Some((own, first_cidr)) =
+        peers.get(&config.node_name).and_then(|own| Some((own, own.ranges.first()?)))
     else {
         return plan;
     };
-    let mut beliefs = Beliefs::new(config, own, machines);
-    let mut others: Vec<_> = machines.iter().filter(|(name, _)| **name != config.node_name).collect();
-    others.sort_by_key(|(_, machine)| machine.created);
-    for (name, machine) in others {
-        let ranges = beliefs.believed(name, machine, &mut plan.refused);
-        match (config.mode, way(machine.address)) {
-            (Mode::None, _) | (_, Way::Here) | (Mode::Direct, Way::Router | Way::Nowhere) => {}
-            (Mode::Auto | Mode::Direct, Way::Link(link)) | (Mode::Direct, Way::Pipe(link)) => {
-                let route = |to| Entry::Route { to, via: machine.address, link: Link::Number(link) };
+    let mut validator = PodCidrValidator::new(config, own, peers);
+    let mut others: Vec<_> = peers.iter().filter(|(name, _)| **name != config.node_name).collect();
+    others.sort_by_key(|(_, peer)| peer.created);
+    for (name, peer) in others {
+        let ranges = validator.accept_cidrs(name, peer, &mut plan.refused);
+        match (config.mode, reachability(peer.address)) {
+            (Mode::None, _)
+            | (_, Reachability::Local)
+            | (Mode::Direct, Reachability::ViaGateway | Reachability::Unreachable) => {}
+            (Mode::Auto | Mode::Direct, Reachability::OnLink(link))
+            | (Mode::Direct, Reachability::PointToPoint(link)) => {
+                let route = |to| KernelEntry::Route { to, via: peer.address, link: RouteDevice::Index(link) };
                 plan.entries.extend(ranges.into_iter().map(route));
             }
-            (Mode::Vxlan, _) | (Mode::Auto, Way::Pipe(_) | Way::Router | Way::Nowhere) => {
-                plan.entries.extend(through_tunnel(machine.address, &ranges));
+            (Mode::Vxlan, _)
+            | (
+                Mode::Auto,
+                Reachability::PointToPoint(_) | Reachability::ViaGateway | Reachability::Unreachable,
+            ) => {
+                plan.entries.extend(vxlan_entries(peer.address, &ranges));
             }
         }
     }
-    let tunnels = plan.entries.iter().any(|entry| matches!(entry, Entry::Forward { .. }));
-    plan.tunnel = tunnels.then(|| Tunnel {
+    let tunnels = plan.entries.iter().any(|entry| matches!(entry, KernelEntry::Fdb { .. }));
+    plan.tunnel = tunnels.then(|| VxlanDevice {
         vni: config.vni,
         port: config.port,
-        outer: own.address,
-        inner: end.network(),
-        mtu: mtu.saturating_sub(overhead(Family::of(own.address))),
+        underlay_ip: own.address,
+        overlay_ip: first_cidr.network(),
+        mtu: mtu.saturating_sub(vxlan_overhead(IpFamily::from_address(own.address))),
     });
     plan
 }
 
-/// The other end has the first address of the machine's first range.
-fn through_tunnel(machine: IpAddr, ranges: &[IpNet]) -> Vec<Entry> {
+/// Returns the entries that reach a node over VXLAN. Its endpoint IP is the first address of its first pod CIDR.
+fn vxlan_entries(node_ip: IpAddr, ranges: &[IpNet]) -> Vec<KernelEntry> {
     let Some(end) = ranges.first().map(IpNet::network) else { return Vec::new() };
-    let mac = Mac::of(end);
-    let routes = ranges.iter().map(|to| Entry::Route { to: *to, via: end, link: Link::Tunnel });
-    [Entry::Neighbour { end, mac }, Entry::Forward { mac, to: machine }].into_iter().chain(routes).collect()
+    let mac = MacAddress::from_ip(end);
+    let routes =
+        ranges.iter().map(|to| KernelEntry::Route { to: *to, via: end, link: RouteDevice::VxlanDevice });
+    [KernelEntry::Neighbour { end, mac }, KernelEntry::Fdb { mac, to: node_ip }]
+        .into_iter()
+        .chain(routes)
+        .collect()
 }
 
-/// The largest packet of pods that fits every way on a link which takes `mtu` bytes.
-pub(super) fn pod_mtu(mode: Mode, family: Family, mtu: u32) -> u32 {
-    let least = if family == Family::V4 { 576 } else { 1280 };
-    let taken = if mode.tunnels() { overhead(family) } else { 0 };
-    mtu.saturating_sub(taken).max(least)
+/// Returns the largest pod MTU that fits every path over an underlay with the given MTU.
+pub(super) fn pod_mtu(mode: Mode, family: IpFamily, mtu: u32) -> u32 {
+    let min_mtu = if family == IpFamily::V4 { 576 } else { 1280 };
+    let header_bytes = if mode.may_use_tunnel() { vxlan_overhead(family) } else { 0 };
+    mtu.saturating_sub(header_bytes).max(min_mtu)
 }

@@ -8,100 +8,109 @@ use parking_lot::Mutex;
 
 use super::machine::Peers;
 use super::{MeshConfig, Mode};
-use crate::network::family::Family;
-use crate::network::filter::{self, Content, Rules};
-use crate::network::link::Host;
-use crate::network::nft::{self, Hook, Set};
+use crate::network::family::IpFamily;
+use crate::network::filter::{self, DesiredTable, Rules};
+use crate::network::link::HostNetns;
+use crate::network::nft::{self, AddressSet, Hook};
 
-/// The nftables table, and the chains that it may have.
+/// The name of the nftables table, and the hooks it may have chains for.
 const TABLE: &str = "kube-mesh";
 const HOOKS: [Hook; 3] = [Hook::Input, Hook::Forward, Hook::Postrouting];
-/// The set with the addresses of the cluster's machines.
-const MACHINES: &str = "machines";
+/// The name of the nftables set of node IPs.
+const NODE_IP_SET: &str = "machines";
 
-/// What the table has to say.
+/// The desired sets and rules of the mesh's nftables table.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Wanted {
-    sets: Vec<Set>,
+pub(super) struct DesiredRuleset {
+    sets: Vec<AddressSet>,
     rules: Rules,
 }
 
-/// What the table in the kernel says; `None` when that is not known.
+/// The last state applied to the nftables table, or `None` if it is unknown.
 #[derive(Debug, Default)]
-pub(super) struct Table(Mutex<Option<Wanted>>);
+pub(super) struct MeshTable(Mutex<Option<DesiredRuleset>>);
 
-impl Table {
-    /// Sees to it that the kernel has these rules, also after somebody has removed them. Without any there is no table.
-    pub(super) fn apply(&self, config: &MeshConfig, family: Family, wanted: Wanted) -> Result<()> {
-        let (mut applied, host) = (self.0.lock(), host(config));
-        let is_known = applied.as_ref() == Some(&wanted);
-        if is_known
-            && (wanted.rules.is_empty() || filter::count_rules(&host, family, TABLE)? == wanted.rules.len())
+impl MeshTable {
+    /// Ensures that the kernel has these rules, restoring them if they were removed externally. With no
+    /// rules, the table is deleted.
+    pub(super) fn apply(&self, config: &MeshConfig, family: IpFamily, desired: DesiredRuleset) -> Result<()> {
+        let (mut applied, host) = (self.0.lock(), host_netns(config));
+        let is_unchanged = applied.as_ref() == Some(&desired);
+        if is_unchanged
+            && (desired.rules.is_empty() || filter::count_rules(&host, family, TABLE)? == desired.rules.len())
         {
             return Ok(());
         }
         *applied = None;
-        if !wanted.rules.is_empty() {
-            let is_used = |hook: &Hook| wanted.rules.iter().any(|(used, _)| used == hook);
+        if !desired.rules.is_empty() {
+            let is_used = |hook: &Hook| desired.rules.iter().any(|(used, _)| used == hook);
             let hooks: Vec<_> = HOOKS.into_iter().filter(is_used).collect();
-            filter::replace(&host, family, TABLE, &hooks, &wanted.sets, &wanted.rules)?;
+            filter::replace(&host, family, TABLE, &hooks, &desired.sets, &desired.rules)?;
         } else if let Err(error) = filter::remove(&host, family, TABLE) {
-            // A kernel without nftables has no table either.
+            // A kernel without nftables has no table to remove.
             tracing::debug!(%error, "failed to remove stale nftables rules");
         }
-        *applied = Some(wanted);
+        *applied = Some(desired);
         Ok(())
     }
 
-    /// Removes the table, whoever made it.
-    pub(super) fn remove(&self, config: &MeshConfig, family: Family) -> Result<()> {
+    /// Removes the table, even if another process created it.
+    pub(super) fn remove(&self, config: &MeshConfig, family: IpFamily) -> Result<()> {
         *self.0.lock() = None;
-        filter::remove(&host(config), family, TABLE)
+        filter::remove(&host_netns(config), family, TABLE)
     }
 }
 
-fn host(config: &MeshConfig) -> Host {
-    Host { netns: config.host_netns.clone() }
+fn host_netns(config: &MeshConfig) -> HostNetns {
+    HostNetns { netns: config.host_netns.clone() }
 }
 
-/// For this machine's pods: the machine's address for what they send out of the cluster, where their network does not see to that, and
-/// no way of their own into a tunnel. Into that only the cluster's machines have one.
-pub(super) fn rules(config: &MeshConfig, machines: &Peers, has_tunnel: bool) -> Wanted {
-    let own = machines.get(&config.node_name).filter(|_| config.mode != Mode::None);
-    let Some(own) = own else { return Wanted::default() };
-    let family = Family::of(own.address);
+/// Builds the desired rules: masquerading of local pod traffic that leaves the cluster (if enabled), and
+/// restricting the VXLAN port to the cluster's nodes.
+pub(super) fn rules(config: &MeshConfig, peers: &Peers, has_tunnel: bool) -> DesiredRuleset {
+    let own = peers.get(&config.node_name).filter(|_| config.mode != Mode::None);
+    let Some(own) = own else { return DesiredRuleset::default() };
+    let family = IpFamily::from_address(own.address);
     let cluster: Vec<IpNet> = match config.cluster_cidrs.as_slice() {
-        [] => machines.values().flat_map(|machine| &machine.ranges).copied().collect(),
-        ranges => family.ranges(ranges),
+        [] => peers.values().flat_map(|peer| &peer.ranges).copied().collect(),
+        ranges => family.filter_cidrs(ranges),
     };
-    let mut wanted = Wanted::default();
+    let mut desired = DesiredRuleset::default();
     if has_tunnel {
-        let addresses: BTreeSet<_> = machines.values().map(|machine| machine.address).collect();
-        wanted.sets.push(Set { name: MACHINES, addresses: addresses.into_iter().collect() });
-        wanted.rules = guard(family, config.port, &own.ranges, &cluster);
+        let addresses: BTreeSet<_> = peers.values().map(|peer| peer.address).collect();
+        desired.sets.push(AddressSet { name: NODE_IP_SET, addresses: addresses.into_iter().collect() });
+        desired.rules = vxlan_port_guard(family, config.port, &own.ranges, &cluster);
     }
     if config.masquerade {
-        let content = Content { family, pods: own.ranges.clone(), cluster, ..Content::default() };
-        wanted.rules.extend(filter::rules(&content));
+        let content = DesiredTable {
+            family,
+            pod_cidrs: own.ranges.clone(),
+            cluster_cidrs: cluster,
+            ..DesiredTable::default()
+        };
+        desired.rules.extend(filter::rules(&content));
     }
-    wanted
+    desired
 }
 
-/// Keeps pods from the tunnel's port on every machine, and everybody but the cluster's machines from this one's: who reaches it sends to any
-/// pod under any address, past all network policies.
-fn guard(family: Family, port: u16, own: &[IpNet], cluster: &[IpNet]) -> Rules {
+/// Blocks pods from the VXLAN port on every node, and all non-nodes from the local one. Access to the port
+/// allows sending to any pod from any address, bypassing NetworkPolicies.
+fn vxlan_port_guard(family: IpFamily, port: u16, own: &[IpNet], cluster: &[IpNet]) -> Rules {
     const UDP: u8 = 17;
     let mut rules = Rules::new();
-    // Nearly every packet is none of these, and is let go at once.
+    // Accept early the vast majority of packets, which are not for the VXLAN port.
     for hook in [Hook::Input, Hook::Forward] {
         rules.extend(nft::to_other_port(UDP, port).map(|other| (hook, [other, nft::accept()].concat())));
     }
-    let from = |hook, pods: &IpNet| (hook, [nft::from(*pods), nft::discard()].concat());
-    // Pods before machines: a node that says that it has the address of a pod lets nobody in.
+    let from = |hook, pods: &IpNet| (hook, [nft::source_in(*pods), nft::drop_packet()].concat());
+    // Drop pod sources before checking the node set, so that a node claiming a pod's IP cannot let that pod in.
     rules.extend(cluster.iter().chain(own).map(|pods| from(Hook::Input, pods)));
-    rules.push((Hook::Input, [nft::from_none_of(family, MACHINES), nft::discard()].concat()));
-    // Pods may have tunnels between them. Where a machine has an address among its pods', its own rules see to it.
-    rules.extend(cluster.iter().map(|pods| (Hook::Forward, [nft::to(*pods), nft::accept()].concat())));
+    rules.push((Hook::Input, [nft::source_not_in_set(family, NODE_IP_SET), nft::drop_packet()].concat()));
+    // Pods may run their own VXLAN tunnels to each other. A node that has an address inside its pod CIDR is
+    // protected by its own input rules.
+    rules.extend(
+        cluster.iter().map(|pods| (Hook::Forward, [nft::destination_in(*pods), nft::accept()].concat())),
+    );
     rules.extend(own.iter().map(|pods| from(Hook::Forward, pods)));
     rules
 }

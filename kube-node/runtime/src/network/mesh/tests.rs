@@ -1,18 +1,18 @@
-//! The plan as tables: who is where, and what follows.
+//! Table-driven tests of the route plan for different node topologies.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use jiff::Timestamp;
 
-use super::entry::{Entry, Link, Mac, Step, difference};
+use super::entry::{EntryChange, KernelEntry, MacAddress, RouteDevice, diff_entries};
 use super::machine::{Peer, Peers};
-use super::plan::{Plan, Way, plan, pod_mtu};
+use super::plan::{Reachability, RoutePlan, plan, pod_mtu};
 use super::{MeshConfig, Mode};
-use crate::network::family::{Family, octets};
+use crate::network::family::{IpFamily, octets};
 
-/// `name address range...` in each line; this machine is `here`.
-fn machines(text: &str) -> Peers {
+/// Parses one `name address cidr...` node per line. The local node is named `here`.
+fn parse_peers(text: &str) -> Peers {
     let machine = |line: &str| {
         let mut words = line.split_whitespace();
         let name = words.next()?.to_owned();
@@ -25,43 +25,44 @@ fn machines(text: &str) -> Peers {
     text.lines().filter_map(machine).collect()
 }
 
-/// 192.0.2.0/24 is on link 2, 100.64.0.0/16 on a pipe, whatever else there is behind a router.
-fn way(address: IpAddr) -> Way {
+/// A fake route lookup: 192.0.2.0/24 is on link 2, 100.64.0.0/16 is on a `NOARP` link, and most other
+/// addresses are behind a gateway.
+fn fake_reachability(address: IpAddr) -> Reachability {
     match octets(address)[..] {
-        [0x20, 1, 0x0d, 0xb8, 0, 0, ..] => Way::Link(2),
-        [192, 0, 2, 10] => Way::Here,
-        [192, 0, 2, _] => Way::Link(2),
-        [100, 64, ..] => Way::Pipe(3),
-        [203, ..] => Way::Nowhere,
-        _ => Way::Router,
+        [0x20, 1, 0x0d, 0xb8, 0, 0, ..] => Reachability::OnLink(2),
+        [192, 0, 2, 10] => Reachability::Local,
+        [192, 0, 2, _] => Reachability::OnLink(2),
+        [100, 64, ..] => Reachability::PointToPoint(3),
+        [203, ..] => Reachability::Unreachable,
+        _ => Reachability::ViaGateway,
     }
 }
 
-fn planned(mode: Mode, text: &str) -> Plan {
-    planned_of(mode, &machines(text))
+fn plan_from_text(mode: Mode, text: &str) -> RoutePlan {
+    plan_for_peers(mode, &parse_peers(text))
 }
 
-fn planned_of(mode: Mode, machines: &Peers) -> Plan {
+fn plan_for_peers(mode: Mode, machines: &Peers) -> RoutePlan {
     let mut config = MeshConfig::new("here");
     (config.mode, config.cluster_cidrs) =
         (mode, ["10.1.0.0/16", "fd00:1::/56"].map(|range| range.parse().unwrap()).into());
-    plan(&config, machines, 1500, way)
+    plan(&config, machines, 1500, fake_reachability)
 }
 
 #[track_caller]
 fn check(mode: Mode, text: &str, expected: &[&str]) {
-    let plan = planned(mode, text);
+    let plan = plan_from_text(mode, text);
     let found: Vec<String> = plan.entries.iter().map(ToString::to_string).collect();
     assert_eq!(found, expected, "{mode}");
     let tunnels = expected.iter().any(|entry| entry.contains("tunnel"));
     assert_eq!(plan.tunnel.is_some(), tunnels, "a tunnel only for those who need it");
 }
 
-const OWN: &str = "here 192.0.2.10 10.1.0.0/24\n";
+const LOCAL_NODE: &str = "here 192.0.2.10 10.1.0.0/24\n";
 
 #[test]
-fn a_machine_on_a_link_is_reached_directly_and_others_through_the_tunnel() {
-    let three = format!("{OWN}near 192.0.2.11 10.1.1.0/24\nfar 198.51.100.7 10.1.2.0/24");
+fn on_link_node_is_routed_directly_and_others_via_vxlan() {
+    let three = format!("{LOCAL_NODE}near 192.0.2.11 10.1.1.0/24\nfar 198.51.100.7 10.1.2.0/24");
     let direct = "10.1.1.0/24 via 192.0.2.11 on link 2";
     let tunnel = [
         "10.1.2.0 is 0e:58:0a:01:02:00",
@@ -86,7 +87,7 @@ fn a_machine_on_a_link_is_reached_directly_and_others_through_the_tunnel() {
 }
 
 #[test]
-fn ipv6_is_planned_alike() {
+fn ipv6_routes_are_planned_like_ipv4() {
     let nodes = "here 2001:db8::10 fd00:1::/64\nnear 2001:db8::11 fd00:1:0:1::/64\nfar 2001:db8:7::7 fd00:1:0:2::/64\nliar 2001:db8::12 ::/0";
     let expected = [
         "fd00:1:0:2:: is 0e:58:fd:00:00:03",
@@ -95,12 +96,12 @@ fn ipv6_is_planned_alike() {
         "fd00:1:0:2::/64 via fd00:1:0:2:: in the tunnel",
     ];
     check(Mode::Auto, nodes, &expected);
-    assert_eq!(planned(Mode::Auto, nodes).tunnel.unwrap().mtu, 1430);
+    assert_eq!(plan_from_text(Mode::Auto, nodes).tunnel.unwrap().mtu, 1430);
 }
 
 #[test]
-fn a_link_without_neighbours_takes_pods_packets_in_the_tunnel_only() {
-    let two = format!("{OWN}far 100.64.0.7 10.1.2.0/24");
+fn noarp_link_uses_vxlan_in_auto_mode() {
+    let two = format!("{LOCAL_NODE}far 100.64.0.7 10.1.2.0/24");
     let tunnel = [
         "10.1.2.0 is 0e:58:0a:01:02:00",
         "0e:58:0a:01:02:00 is on 100.64.0.7",
@@ -111,17 +112,18 @@ fn a_link_without_neighbours_takes_pods_packets_in_the_tunnel_only() {
 }
 
 #[test]
-fn the_tunnel_has_the_machines_own_ends() {
-    let tunnel = planned(Mode::Auto, &format!("{OWN}far 198.51.100.7 10.1.2.0/24")).tunnel.unwrap();
+fn vxlan_device_uses_local_addresses_and_reduced_mtu() {
+    let tunnel =
+        plan_from_text(Mode::Auto, &format!("{LOCAL_NODE}far 198.51.100.7 10.1.2.0/24")).tunnel.unwrap();
     assert_eq!(
-        (tunnel.outer.to_string(), tunnel.inner.to_string()),
+        (tunnel.underlay_ip.to_string(), tunnel.overlay_ip.to_string()),
         ("192.0.2.10".into(), "10.1.0.0".into())
     );
     assert_eq!((tunnel.mtu, tunnel.vni, tunnel.port), (1450, 1, 8472));
     assert_eq!(
         [(Mode::Auto, 1500), (Mode::Vxlan, 9001), (Mode::Direct, 1500)].map(|(mode, mtu)| pod_mtu(
             mode,
-            Family::V4,
+            IpFamily::V4,
             mtu
         )),
         [1450, 8951, 1500]
@@ -129,18 +131,18 @@ fn the_tunnel_has_the_machines_own_ends() {
 }
 
 #[test]
-fn nothing_is_made_for_machines_without_pods_or_by_one_outside_of_the_cluster() {
-    check(Mode::Auto, OWN, &[]);
+fn plan_is_empty_without_remote_nodes_or_local_node() {
+    check(Mode::Auto, LOCAL_NODE, &[]);
     check(Mode::Auto, "near 192.0.2.11 10.1.1.0/24", &[]);
-    // A second agent of this machine: its pods are here.
-    check(Mode::Vxlan, &format!("{OWN}other 192.0.2.10 10.1.1.0/24"), &[]);
+    // A second kubelet on the same host has local pods, which need no routes.
+    check(Mode::Vxlan, &format!("{LOCAL_NODE}other 192.0.2.10 10.1.1.0/24"), &[]);
 }
 
 #[test]
-fn a_machine_with_two_ranges_has_one_end() {
+fn node_with_two_pod_cidrs_has_one_vxlan_endpoint() {
     check(
         Mode::Auto,
-        &format!("{OWN}far 198.51.100.7 10.1.2.0/24 10.1.9.0/24"),
+        &format!("{LOCAL_NODE}far 198.51.100.7 10.1.2.0/24 10.1.9.0/24"),
         &[
             "10.1.2.0 is 0e:58:0a:01:02:00",
             "0e:58:0a:01:02:00 is on 198.51.100.7",
@@ -151,9 +153,12 @@ fn a_machine_with_two_ranges_has_one_end() {
 }
 
 #[test]
-fn no_node_draws_others_traffic_to_itself() {
+fn overlapping_or_out_of_range_pod_cidrs_are_rejected() {
     let check = |range: &str, reason: &str| {
-        let plan = planned(Mode::Auto, &format!("{OWN}a 192.0.2.11 10.1.1.0/24\nb 192.0.2.12 {range}"));
+        let plan = plan_from_text(
+            Mode::Auto,
+            &format!("{LOCAL_NODE}a 192.0.2.11 10.1.1.0/24\nb 192.0.2.12 {range}"),
+        );
         assert!(plan.refused.len() == 1 && plan.refused[0].contains(reason), "{range}: {:?}", plan.refused);
         assert!(!plan.entries.iter().any(|entry| entry.to_string().contains("192.0.2.12")), "{range}");
     };
@@ -167,16 +172,17 @@ fn no_node_draws_others_traffic_to_itself() {
 }
 
 #[test]
-fn no_node_keeps_others_traffic_from_them() {
-    let entries = |plan: &Plan| plan.entries.iter().map(ToString::to_string).collect::<Vec<_>>();
+fn node_cannot_blackhole_another_nodes_pod_cidr() {
+    let entries = |plan: &RoutePlan| plan.entries.iter().map(ToString::to_string).collect::<Vec<_>>();
     let expected = ["10.1.7.0/24 via 192.0.2.12 on link 2"];
-    let plan = planned(Mode::Auto, &format!("{OWN}b 192.0.2.12 10.1.7.0/24\nc 10.1.7.7 10.1.8.0/24"));
+    let plan =
+        plan_from_text(Mode::Auto, &format!("{LOCAL_NODE}b 192.0.2.12 10.1.7.0/24\nc 10.1.7.7 10.1.8.0/24"));
     assert_eq!(entries(&plan), expected, "no machine is among the pods");
     assert!(plan.refused[0].contains("10.1.8.0/24 of node c: the node's IP is inside"), "{:?}", plan.refused);
-    // Whatever the younger one is called.
-    let mut both = machines(&format!("{OWN}a 192.0.2.11 10.1.7.128/25\nb 192.0.2.12 10.1.7.0/24"));
+    // The older node wins the conflict, regardless of name order.
+    let mut both = parse_peers(&format!("{LOCAL_NODE}a 192.0.2.11 10.1.7.128/25\nb 192.0.2.12 10.1.7.0/24"));
     both.get_mut("a").unwrap().created = Some(Timestamp::UNIX_EPOCH);
-    let plan = planned_of(Mode::Auto, &both);
+    let plan = plan_for_peers(Mode::Auto, &both);
     assert_eq!(entries(&plan), expected);
     assert!(
         plan.refused[0].contains("10.1.7.128/25 of node a: it overlaps another node's pod CIDR"),
@@ -186,27 +192,35 @@ fn no_node_keeps_others_traffic_from_them() {
 }
 
 #[test]
-fn without_a_range_of_the_cluster_machines_still_keep_their_own_addresses() {
-    let all = machines(&format!("{OWN}a 192.0.2.11 10.1.1.0/24\nb 192.0.2.12 192.0.2.8/29"));
-    let plan = plan(&MeshConfig::new("here"), &all, 1500, way);
+fn pod_cidr_containing_node_ip_is_rejected_without_cluster_cidr() {
+    let all = parse_peers(&format!("{LOCAL_NODE}a 192.0.2.11 10.1.1.0/24\nb 192.0.2.12 192.0.2.8/29"));
+    let plan = plan(&MeshConfig::new("here"), &all, 1500, fake_reachability);
     assert!(plan.refused[0].contains("192.0.2.8/29 of node b: it contains a node's IP"));
 }
 
-fn route(to: &str, via: &str) -> Entry {
-    Entry::Route { to: to.parse().unwrap(), via: via.parse().unwrap(), link: Link::Number(2) }
+fn route(to: &str, via: &str) -> KernelEntry {
+    KernelEntry::Route { to: to.parse().unwrap(), via: via.parse().unwrap(), link: RouteDevice::Index(2) }
 }
 
 #[test]
-fn the_difference_removes_first_and_replaces_what_is_ours() {
+fn entry_diff_removes_first_then_replaces_and_adds() {
     let end = IpAddr::from([10, 1, 2, 0]);
-    let neighbour = Entry::Neighbour { end, mac: Mac::of(end) };
+    let neighbour = KernelEntry::Neighbour { end, mac: MacAddress::from_ip(end) };
     let (moved, gone, new) = (
         route("10.1.1.0/24", "192.0.2.11"),
         route("10.1.3.0/24", "192.0.2.13"),
         route("10.1.4.0/24", "192.0.2.14"),
     );
     let there = route("10.1.1.0/24", "192.0.2.99");
-    let steps = difference(&BTreeSet::from([moved, new]), &BTreeSet::from([there, gone, neighbour]));
-    assert_eq!(steps, [Step::Remove(gone), Step::Remove(neighbour), Step::Replace(moved), Step::Add(new)]);
-    assert_eq!(difference(&BTreeSet::from([moved, new]), &BTreeSet::from([moved, new])), []);
+    let steps = diff_entries(&BTreeSet::from([moved, new]), &BTreeSet::from([there, gone, neighbour]));
+    assert_eq!(
+        steps,
+        [
+            EntryChange::Remove(gone),
+            EntryChange::Remove(neighbour),
+            EntryChange::Replace(moved),
+            EntryChange::Add(new)
+        ]
+    );
+    assert_eq!(diff_entries(&BTreeSet::from([moved, new]), &BTreeSet::from([moved, new])), []);
 }

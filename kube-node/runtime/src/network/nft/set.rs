@@ -1,38 +1,44 @@
-//! Sets of addresses: a rule looks one up as fast among thousands as among two.
+//! nftables address sets, whose lookup cost does not grow with their size.
 
 use std::net::IpAddr;
 
-use super::{DATA, DefaultNla, Expressions, Message, expression, nested, number, source, text, value};
-use crate::network::family::{Family, octets};
+use super::{
+    DATA_REGISTER, DefaultNla, Expressions, NftMessage, expression, nested, number, source, text, value,
+};
+use crate::network::family::{IpFamily, octets};
 
-/// Addresses under a name, which is the table's own.
+/// A named set of IP addresses, scoped to one nftables table.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::network) struct Set {
+pub(in crate::network) struct AddressSet {
     pub(in crate::network) name: &'static str,
     pub(in crate::network) addresses: Vec<IpAddr>,
 }
 
-/// Elements in one message: its list may have 64 KiB, and each takes up to 28 bytes.
-const ELEMENTS: usize = 2048;
+/// The maximum number of set elements per message: the list is limited to 64 KiB, and an element takes up to
+/// 28 bytes.
+const MAX_ELEMENTS_PER_MESSAGE: usize = 2048;
 
-impl Set {
-    /// Makes the set with all that is in it. `id` is its number in the transaction.
-    pub(in crate::network) fn messages(&self, family: Family, table: &str, id: u32) -> Vec<Message> {
-        // What the nft program calls `ipv4_addr` and `ipv6_addr`, and their lengths.
-        let (kind, length) = if family == Family::V4 { (7, 4) } else { (8, 16) };
-        let of_set = || vec![text(1, table), text(2, self.name)];
-        let form = [number(4, kind), number(5, length), number(10, id)];
+impl AddressSet {
+    /// Builds the messages that create and fill the set. `id` identifies the set within the transaction.
+    pub(in crate::network) fn messages(&self, family: IpFamily, table: &str, id: u32) -> Vec<NftMessage> {
+        // The `nft` type IDs of `ipv4_addr` and `ipv6_addr`, with their lengths.
+        let (kind, length) = if family == IpFamily::V4 { (7, 4) } else { (8, 16) };
+        let set_attributes = || vec![text(1, table), text(2, self.name)];
+        let type_attributes = [number(4, kind), number(5, length), number(10, id)];
         let element = |address: &IpAddr| nested(1, &[value(1, octets(*address))]);
-        let elements = self.addresses.chunks(ELEMENTS).map(|some| {
-            let some: Vec<DefaultNla> = some.iter().map(element).collect();
-            Message::new(12, [of_set(), vec![nested(3, &some)]].concat())
+        let elements = self.addresses.chunks(MAX_ELEMENTS_PER_MESSAGE).map(|chunk| {
+            let chunk: Vec<DefaultNla> = chunk.iter().map(element).collect();
+            NftMessage::new(12, [set_attributes(), vec![nested(3, &chunk)]].concat())
         });
-        [Message::new(9, [of_set(), form.into()].concat())].into_iter().chain(elements).collect()
+        [NftMessage::new(9, [set_attributes(), type_attributes.into()].concat())]
+            .into_iter()
+            .chain(elements)
+            .collect()
     }
 }
 
-/// The packet comes from no address of the set.
-pub(in crate::network) fn from_none_of(family: Family, set: &str) -> Expressions {
+/// Matches packets whose source address is not in the set.
+pub(in crate::network) fn source_not_in_set(family: IpFamily, set: &str) -> Expressions {
     const INVERTED: u32 = 1;
-    vec![source(family), expression("lookup", &[text(1, set), number(2, DATA), number(5, INVERTED)])]
+    vec![source(family), expression("lookup", &[text(1, set), number(2, DATA_REGISTER), number(5, INVERTED)])]
 }

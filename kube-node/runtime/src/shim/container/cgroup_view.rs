@@ -1,59 +1,60 @@
-//! What a container sees of its cgroups.
+//! Mounts `/sys/fs/cgroup` inside a container.
 
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::Path;
 
-use kube_node_host::cgroup::Hierarchies;
+use kube_node_host::cgroup::CgroupHierarchies;
 use kube_node_host::oci::Mount;
 use rustix::fs::{Mode, OFlags, mkdirat, openat, symlinkat};
 use rustix::mount::MountAttrFlags;
 
-use super::mounts::{self, Options};
-use super::resolve::{Kind, Root};
-use super::{During, Result};
-use crate::shim::sys::Depth;
+use super::mounts::{self, MountOptions};
+use super::resolve::{PathKind, RootDir};
+use super::{ErrorContext, Result};
+use crate::shim::sys::MountDepth;
 
-/// Mounts the view. With version 2 that is the hierarchy as the container's cgroup namespace shows it; with version 1, which has had no
-/// namespaces for most of its life, a folder with the container's own group of every version 1 hierarchy.
+/// Mounts the container's view of its cgroups. With cgroup v2 that is the hierarchy as seen from its cgroup
+/// namespace. With v1, which long lacked namespaces, it is a tmpfs with the container's own cgroup from each
+/// hierarchy.
 pub(super) fn mount(
-    root: &Root,
+    root: &RootDir,
     mount: &Mount,
-    options: &Options,
-    hierarchies: &Hierarchies,
+    options: &MountOptions,
+    hierarchies: &CgroupHierarchies,
     group: &str,
 ) -> Result<()> {
     if hierarchies.is_unified() {
         let unified = Mount { kind: "cgroup2".to_owned(), ..mount.clone() };
-        return mounts::filesystem(root, &unified, options);
+        return mounts::mount_filesystem(root, &unified, options);
     }
-    let what = || format!("mount {}", mount.destination.display());
-    let folder = mounts::new_filesystem("tmpfs", &mount.source, &tmpfs()).during(what)?;
-    mounts::attach(&folder, &mounts::target(root, mount, Kind::Folder)?).during(what)?;
+    let context = || format!("mount {}", mount.destination.display());
+    let dir = mounts::new_filesystem("tmpfs", &mount.source, &tmpfs_options()).during(context)?;
+    mounts::attach(&dir, &mounts::resolve_mount_point(root, mount, PathKind::Directory)?).during(context)?;
     let mut access = MountAttrFlags::MOUNT_ATTR_NOSUID
         | MountAttrFlags::MOUNT_ATTR_NODEV
         | MountAttrFlags::MOUNT_ATTR_NOEXEC;
-    access.set(MountAttrFlags::MOUNT_ATTR_RDONLY, options.read_only());
-    for (hierarchy, path) in hierarchies.views(group) {
-        view(&folder, hierarchy, &path, access)?;
+    access.set(MountAttrFlags::MOUNT_ATTR_RDONLY, options.is_read_only());
+    for (hierarchy, path) in hierarchies.v1_dirs(group) {
+        bind_hierarchy(&dir, hierarchy, &path, access)?;
     }
-    for (name, target) in hierarchies.aliases() {
-        // One that is there already is the hierarchy itself.
-        let _exists = symlinkat(target, &folder, name);
+    for (name, target) in hierarchies.v1_controller_dir_names() {
+        // An existing entry with this name is the hierarchy itself.
+        let _exists = symlinkat(target, &dir, name);
     }
-    mounts::restrict(folder.as_fd(), Depth::One, access).during(what)
+    mounts::add_attributes(dir.as_fd(), MountDepth::Single, access).during(context)
 }
 
-fn tmpfs() -> Options {
-    Options::parse(&["mode=755", "nosuid", "nodev", "noexec"].map(str::to_owned))
+fn tmpfs_options() -> MountOptions {
+    MountOptions::parse(&["mode=755", "nosuid", "nodev", "noexec"].map(str::to_owned))
 }
 
-fn view(folder: &OwnedFd, hierarchy: &Path, group: &Path, access: MountAttrFlags) -> Result<()> {
-    let what = || format!("mount cgroup {}", group.display());
+fn bind_hierarchy(dir: &OwnedFd, hierarchy: &Path, group: &Path, access: MountAttrFlags) -> Result<()> {
+    let context = || format!("mount cgroup {}", group.display());
     let Some(name) = hierarchy.file_name() else { return Ok(()) };
-    let tree = mounts::clone_tree(group, Depth::All).during(what)?;
-    mounts::restrict(tree.as_fd(), Depth::All, access).during(what)?;
-    mkdirat(folder, name, Mode::from_raw_mode(0o755)).during(what)?;
+    let tree = mounts::clone_tree(group, MountDepth::Recursive).during(context)?;
+    mounts::add_attributes(tree.as_fd(), MountDepth::Recursive, access).during(context)?;
+    mkdirat(dir, name, Mode::from_raw_mode(0o755)).during(context)?;
     let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-    let target = openat(folder, name, flags, Mode::empty()).during(what)?;
-    mounts::attach(&tree, &target).during(what)
+    let target = openat(dir, name, flags, Mode::empty()).during(context)?;
+    mounts::attach(&tree, &target).during(context)
 }

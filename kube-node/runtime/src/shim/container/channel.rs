@@ -1,4 +1,4 @@
-//! What the children of a start say to the supervisor.
+//! The socket over which forked children report a container's startup to the shim.
 
 use std::io::{self, IoSlice, IoSliceMut};
 use std::mem::MaybeUninit;
@@ -11,23 +11,23 @@ use rustix::net::{
 };
 use rustix::process::Pid;
 
-/// The longest text of an error in bytes; what is longer is cut.
-const LONGEST: usize = 4096;
+/// The maximum length of an error message, in bytes. Longer messages are truncated.
+const MAX_ERROR_BYTES: usize = 4096;
 
-/// One thing said.
+/// A startup message from a forked child to the shim.
 #[derive(Debug)]
-pub(super) enum Message {
-    /// The container's process exists.
+pub(super) enum SyncMessage {
+    /// The container process was forked with this PID.
     Forked(Pid),
-    /// The master of its terminal.
+    /// The master side of the container's pty.
     Terminal(OwnedFd),
-    /// All is prepared; the next step is to execute the program.
+    /// Setup is complete, and the child is about to call `exec`.
     Ready,
-    /// It went wrong.
+    /// Startup failed with this error message.
     Failed(String),
 }
 
-impl Message {
+impl SyncMessage {
     const FORKED: u8 = 1;
     const TERMINAL: u8 = 2;
     const READY: u8 = 3;
@@ -40,7 +40,7 @@ impl Message {
             Self::Ready => vec![Self::READY],
             Self::Failed(text) => {
                 let text = text.as_bytes();
-                [&[Self::FAILED][..], text.get(..LONGEST).unwrap_or(text)].concat()
+                [&[Self::FAILED][..], text.get(..MAX_ERROR_BYTES).unwrap_or(text)].concat()
             }
         }
     }
@@ -59,11 +59,11 @@ impl Message {
     }
 }
 
-/// One end; closed by itself in a program that is executed.
+/// One end of the startup socket pair. It is closed automatically on `exec`.
 #[derive(Debug)]
-pub(super) struct Channel(OwnedFd);
+pub(super) struct SyncChannel(OwnedFd);
 
-impl Channel {
+impl SyncChannel {
     pub(super) fn pair() -> io::Result<(Self, Self)> {
         let (one, other) =
             socketpair(AddressFamily::UNIX, SocketType::SEQPACKET, SocketFlags::CLOEXEC, None)?;
@@ -74,11 +74,11 @@ impl Channel {
         self.0.as_fd()
     }
 
-    pub(super) fn send(&self, message: &Message) -> io::Result<()> {
+    pub(super) fn send(&self, message: &SyncMessage) -> io::Result<()> {
         let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
         let mut control = SendAncillaryBuffer::new(&mut space);
         let descriptors;
-        if let Message::Terminal(master) = message {
+        if let SyncMessage::Terminal(master) = message {
             descriptors = [master.as_fd()];
             control.push(SendAncillaryMessage::ScmRights(&descriptors));
         }
@@ -87,9 +87,9 @@ impl Channel {
         Ok(())
     }
 
-    /// The next message; `None` once every copy of the other end is closed.
-    pub(super) fn receive(&self) -> io::Result<Option<Message>> {
-        let mut data = [0; LONGEST + 1];
+    /// Receives the next message, or `None` once all copies of the other end are closed.
+    pub(super) fn receive(&self) -> io::Result<Option<SyncMessage>> {
+        let mut data = [0; MAX_ERROR_BYTES + 1];
         let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
         let mut control = RecvAncillaryBuffer::new(&mut space);
         let received = retry_on_intr(|| {
@@ -102,7 +102,7 @@ impl Channel {
             RecvAncillaryMessage::ScmRights(mut descriptors) => descriptors.next(),
             _ => None,
         });
-        let message = Message::decode(data.get(..received.bytes).unwrap_or_default(), descriptor);
+        let message = SyncMessage::decode(data.get(..received.bytes).unwrap_or_default(), descriptor);
         message.map(Some).ok_or_else(|| io::ErrorKind::InvalidData.into())
     }
 }
@@ -112,24 +112,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn messages_arrive_whole_and_then_the_end() {
-        let (ours, theirs) = Channel::pair().unwrap();
+    fn sync_channel_delivers_messages_then_eof() {
+        let (ours, theirs) = SyncChannel::pair().unwrap();
         let file = std::fs::File::open("/dev/null").unwrap();
-        let long = "x".repeat(LONGEST + 100);
+        let long = "x".repeat(MAX_ERROR_BYTES + 100);
         let pid = rustix::process::getpid();
         for message in [
-            Message::Forked(pid),
-            Message::Terminal(file.into()),
-            Message::Ready,
-            Message::Failed(long.clone()),
+            SyncMessage::Forked(pid),
+            SyncMessage::Terminal(file.into()),
+            SyncMessage::Ready,
+            SyncMessage::Failed(long.clone()),
         ] {
             theirs.send(&message).unwrap();
         }
         drop(theirs);
-        assert!(matches!(ours.receive().unwrap(), Some(Message::Forked(known)) if known == pid));
-        assert!(matches!(ours.receive().unwrap(), Some(Message::Terminal(_))));
-        assert!(matches!(ours.receive().unwrap(), Some(Message::Ready)));
-        assert!(matches!(ours.receive().unwrap(), Some(Message::Failed(text)) if text == long[..LONGEST]));
+        assert!(matches!(ours.receive().unwrap(), Some(SyncMessage::Forked(forked)) if forked == pid));
+        assert!(matches!(ours.receive().unwrap(), Some(SyncMessage::Terminal(_))));
+        assert!(matches!(ours.receive().unwrap(), Some(SyncMessage::Ready)));
+        assert!(
+            matches!(ours.receive().unwrap(), Some(SyncMessage::Failed(text)) if text == long[..MAX_ERROR_BYTES])
+        );
         assert!(ours.receive().unwrap().is_none());
     }
 }

@@ -1,4 +1,4 @@
-//! The first content of an image's `VOLUME`.
+//! Populates an image `VOLUME` with the image's content at that path.
 
 use std::fs::{self, Metadata};
 use std::io;
@@ -12,40 +12,42 @@ use rustix::fs::{
     mknodat, utimensat,
 };
 
-use super::resolve::Root;
-use super::{During, Result};
+use super::resolve::RootDir;
+use super::{ErrorContext, Result};
 
-/// The kernel's limit for a list of extended attributes, and for one's value.
-const ATTRIBUTES: usize = 64 << 10;
+/// The kernel's size limit for an xattr name list and for an xattr value.
+const MAX_XATTR_BYTES: usize = 64 << 10;
 
-/// Makes a mount's source as a copy of what the root has at its destination, or empty.
+/// Creates a mount's source directory as a copy of the rootfs content at its destination, or empty if there
+/// is none.
 ///
-/// No process of the container exists yet, so nothing changes on either side meanwhile, and it is enough to follow no link.
-pub(super) fn up(root: &Root, mount: &Mount) -> Result<()> {
-    let what = || format!("copy the image's {} to its volume", mount.destination.display());
-    fs::create_dir_all(&mount.source).during(what)?;
-    let Some(found) = root.find(&mount.destination).during(what)? else { return Ok(()) };
-    tree(Path::new(&format!("/proc/self/fd/{}/.", found.as_raw_fd())), &mount.source).during(what)
+/// The container has no processes yet, so neither tree can change concurrently, and it is enough not to
+/// follow symlinks.
+pub(super) fn copy_up(root: &RootDir, mount: &Mount) -> Result<()> {
+    let context = || format!("copy the image's {} to its volume", mount.destination.display());
+    fs::create_dir_all(&mount.source).during(context)?;
+    let Some(found) = root.find(&mount.destination).during(context)? else { return Ok(()) };
+    copy_tree(Path::new(&format!("/proc/self/fd/{}/.", found.as_raw_fd())), &mount.source).during(context)
 }
 
-fn tree(from: &Path, to: &Path) -> io::Result<()> {
-    let (mut folders, mut next) = (vec![PathBuf::new()], 0);
-    while let Some(folder) = folders.get(next).cloned() {
-        for entry in fs::read_dir(from.join(&folder))? {
-            let name = folder.join(entry?.file_name());
-            if one(&from.join(&name), &to.join(&name))? {
-                folders.push(name);
+fn copy_tree(from: &Path, to: &Path) -> io::Result<()> {
+    let (mut dirs, mut next) = (vec![PathBuf::new()], 0);
+    while let Some(dir) = dirs.get(next).cloned() {
+        for entry in fs::read_dir(from.join(&dir))? {
+            let name = dir.join(entry?.file_name());
+            if copy_entry(&from.join(&name), &to.join(&name))? {
+                dirs.push(name);
             }
         }
-        // After its content, which changes its time.
-        attributes(&from.join(&folder), &to.join(&folder))?;
+        // Copy a directory's metadata after its content, because adding entries changes its mtime.
+        copy_metadata(&from.join(&dir), &to.join(&dir))?;
         next += 1;
     }
     Ok(())
 }
 
-/// Copies one entry; true for a folder, which is still to be filled.
-fn one(from: &Path, to: &Path) -> io::Result<bool> {
+/// Copies one directory entry. Returns `true` for a directory, whose content must still be copied.
+fn copy_entry(from: &Path, to: &Path) -> io::Result<bool> {
     let meta = fs::symlink_metadata(from)?;
     match FileType::from_raw_mode(meta.mode()) {
         FileType::Directory => return fs::create_dir(to).map(|()| true),
@@ -53,30 +55,30 @@ fn one(from: &Path, to: &Path) -> io::Result<bool> {
         FileType::Symlink => symlink(fs::read_link(from)?, to)?,
         other => mknodat(CWD, to, other, Mode::empty(), meta.rdev())?,
     }
-    attributes(from, to).map(|()| false)
+    copy_metadata(from, to).map(|()| false)
 }
 
-fn attributes(from: &Path, to: &Path) -> io::Result<()> {
+fn copy_metadata(from: &Path, to: &Path) -> io::Result<()> {
     let meta = fs::symlink_metadata(from)?;
-    // The owner first: a change of that takes set-user-id bits and capabilities away.
+    // Set the owner first, because `chown` clears setuid bits and file capabilities.
     lchown(to, Some(meta.uid()), Some(meta.gid()))?;
     if !meta.is_symlink() {
         fs::set_permissions(to, meta.permissions())?;
-        extended_attributes(from, to);
+        copy_xattrs(from, to);
     }
     Ok(utimensat(CWD, to, &times(&meta), AtFlags::SYMLINK_NOFOLLOW)?)
 }
 
-/// As far as the file system takes them.
-fn extended_attributes(from: &Path, to: &Path) {
-    let mut names = vec![0; ATTRIBUTES];
+/// Copies xattrs, ignoring those that the target filesystem rejects.
+fn copy_xattrs(from: &Path, to: &Path) {
+    let mut names = vec![0; MAX_XATTR_BYTES];
     let length = llistxattr(from, &mut names[..]).unwrap_or(0);
     names.truncate(length);
     for name in names.split(|byte| *byte == 0).filter(|name| !name.is_empty()) {
-        let mut value = vec![0; ATTRIBUTES];
+        let mut value = vec![0; MAX_XATTR_BYTES];
         let Ok(length) = lgetxattr(from, name, &mut value[..]) else { continue };
         value.truncate(length);
-        let _refused = lsetxattr(to, name, &value, XattrFlags::empty());
+        let _ignored = lsetxattr(to, name, &value, XattrFlags::empty());
     }
 }
 
@@ -92,18 +94,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_volume_gets_the_images_files_and_nothing_that_links_lead_to() {
-        let folder = tempfile::tempdir().unwrap();
-        let at = |path: &str| folder.path().join(path);
+    fn volume_copy_up_preserves_files_without_following_symlinks() {
+        let dir = tempfile::tempdir().unwrap();
+        let at = |path: &str| dir.path().join(path);
         fs::create_dir_all(at("root/real/inner")).unwrap();
         fs::write(at("root/real/inner/file"), "text").unwrap();
         fs::set_permissions(at("root/real"), fs::Permissions::from_mode(0o1770)).unwrap();
         mknodat(CWD, at("root/real/pipe"), FileType::Fifo, Mode::RUSR, 0).unwrap();
         symlink("/real", at("root/data")).unwrap();
-        symlink(folder.path(), at("root/real/out")).unwrap();
-        let root = Root::open(&at("root")).unwrap();
+        symlink(dir.path(), at("root/real/out")).unwrap();
+        let root = RootDir::open(&at("root")).unwrap();
         for (destination, source) in [("/data", "copy"), ("/missing", "empty")] {
-            up(
+            copy_up(
                 &root,
                 &Mount {
                     destination: destination.into(),

@@ -1,4 +1,4 @@
-//! The user, groups and capabilities of a container's process.
+//! Sets the user, groups and capabilities of a container process.
 
 use kube_node_host::oci::{Capabilities, Process, User};
 use rustix::process::{Gid, Uid};
@@ -8,46 +8,47 @@ use rustix::thread::{
     set_keep_capabilities, set_no_new_privs, set_thread_groups, set_thread_res_gid, set_thread_res_uid,
 };
 
-use super::{During, Result};
+use super::{ErrorContext, Result};
 
-/// Takes on the process's identity and gives up everything it is not to have, but for `kept`, which it has until it executes a program.
+/// Switches to the process's user and groups and drops all capabilities it was not granted, except `kept`,
+/// which lasts until `exec`.
 pub(super) fn apply(process: &Process, kept: CapabilitySet) -> Result<()> {
-    let mut wanted = Sets::parse(&process.capabilities)?;
-    wanted.sets.effective |= kept;
-    wanted.sets.permitted |= kept;
-    // In this order: dropping from the bounding set and changing ids need capabilities that the last step takes away.
-    bound(wanted.bounding).during(|| "limit capabilities".into())?;
+    let mut desired = ProcessCapabilities::parse(&process.capabilities)?;
+    desired.sets.effective |= kept;
+    desired.sets.permitted |= kept;
+    // The order matters: shrinking the bounding set and changing IDs need capabilities that the last step drops.
+    limit_bounding_set(desired.bounding).during(|| "limit capabilities".into())?;
     set_keep_capabilities(true).during(|| "keep capabilities".into())?;
-    identify(&process.user).during(|| "change user".into())?;
+    switch_user(&process.user).during(|| "change user".into())?;
     set_keep_capabilities(false).during(|| "keep capabilities".into())?;
     if process.no_new_privileges {
         set_no_new_privs(true).during(|| "set no_new_privs".into())?;
     }
-    set_capabilities(None, wanted.sets).during(|| "set capabilities".into())?;
+    set_capabilities(None, desired.sets).during(|| "set capabilities".into())?;
     clear_ambient_capability_set().during(|| "set ambient capabilities".into())?;
-    for (_, capability) in wanted.ambient.iter_names() {
+    for (_, capability) in desired.ambient.iter_names() {
         configure_capability_in_ambient_set(capability, true).during(|| "set ambient capabilities".into())?;
     }
     Ok(())
 }
 
-/// Gives up what [`apply`] has kept.
-pub(super) fn relinquish(process: &Process) -> Result<()> {
-    let wanted = Sets::parse(&process.capabilities)?;
-    set_capabilities(None, wanted.sets).during(|| "set capabilities".into())
+/// Drops the extra capabilities that [`apply`] kept.
+pub(super) fn drop_kept_capabilities(process: &Process) -> Result<()> {
+    let desired = ProcessCapabilities::parse(&process.capabilities)?;
+    set_capabilities(None, desired.sets).during(|| "set capabilities".into())
 }
 
-fn bound(wanted: CapabilitySet) -> rustix::io::Result<()> {
+fn limit_bounding_set(desired: CapabilitySet) -> rustix::io::Result<()> {
     for (_, capability) in CapabilitySet::all().iter_names() {
-        // The question fails for a capability that this kernel does not know, and nobody has.
-        if !wanted.contains(capability) && capability_is_in_bounding_set(capability) == Ok(true) {
+        // The query fails for a capability that this kernel does not know, which no process can hold.
+        if !desired.contains(capability) && capability_is_in_bounding_set(capability) == Ok(true) {
             remove_capability_from_bounding_set(capability)?;
         }
     }
     Ok(())
 }
 
-fn identify(user: &User) -> rustix::io::Result<()> {
+fn switch_user(user: &User) -> rustix::io::Result<()> {
     let (uid, gid) = (Uid::from_raw(user.uid), Gid::from_raw(user.gid));
     let groups: Vec<Gid> = user.additional_gids.iter().map(|gid| Gid::from_raw(*gid)).collect();
     set_thread_groups(&groups)?;
@@ -56,13 +57,13 @@ fn identify(user: &User) -> rustix::io::Result<()> {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-struct Sets {
+struct ProcessCapabilities {
     bounding: CapabilitySet,
     ambient: CapabilitySet,
     sets: CapabilitySets,
 }
 
-impl Sets {
+impl ProcessCapabilities {
     fn parse(names: &Capabilities) -> Result<Self> {
         Ok(Self {
             bounding: parse(&names.bounding)?,
@@ -90,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn capabilities_have_names() {
+    fn capability_names_parse_and_unknown_names_fail() {
         let names = ["CAP_CHOWN", "CAP_KILL"].map(str::to_owned);
         assert_eq!(parse(&names), Ok(CapabilitySet::CHOWN | CapabilitySet::KILL));
         assert!(parse(&["CAP_FLY".to_owned()]).is_err());

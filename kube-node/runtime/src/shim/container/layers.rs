@@ -1,4 +1,4 @@
-//! Image layers as file systems: a container's root, and its image volumes.
+//! Mounts image layers with overlayfs, for a container's rootfs and its image volumes.
 
 use std::ffi::CString;
 use std::fs;
@@ -11,59 +11,67 @@ use kube_node_host::oci::Mount;
 use rustix::mount::{MountFlags, UnmountFlags, mount, unmount};
 use rustix::process::chdir;
 
-use super::mounts::{self, Options};
-use super::resolve::Root;
-use super::rootfs::Plan;
+use super::mounts::{self, MountOptions};
+use super::resolve::RootDir;
+use super::rootfs::RootfsPlan;
 use crate::shim::protocol::Overlay;
-use crate::shim::sys::Depth;
+use crate::shim::sys::MountDepth;
 
-/// The folder of all layers as a container is to see them.
+/// The layers directory, with file ownership as the container should see it.
 #[derive(Debug)]
-pub(super) struct Layers(PathBuf);
+pub(super) struct LayersDir(PathBuf);
 
-impl Layers {
-    /// In a user namespace that is an idmapped mount of it, so that no file is copied or changed for a pod.
-    pub(super) fn open(plan: &Plan<'_>) -> io::Result<Self> {
+impl LayersDir {
+    /// Opens the layers directory. For a pod with a user namespace this is an idmapped mount, so that no
+    /// files are copied or chowned.
+    pub(super) fn open(plan: &RootfsPlan<'_>) -> io::Result<Self> {
         let Some(users) = plan.users else { return Ok(Self(plan.layers.to_owned())) };
-        let (mapped, place) = (mounts::clone_tree(plan.layers, Depth::One)?, plan.bundle.join("layers"));
-        users.map(&mapped)?;
-        fs::create_dir_all(&place)?;
-        mounts::attach(&mapped, Root::open(&place)?.fd())?;
+        let (mapped, mount_point) =
+            (mounts::clone_tree(plan.layers, MountDepth::Single)?, plan.bundle.join("layers"));
+        users.idmap_mount(&mapped)?;
+        fs::create_dir_all(&mount_point)?;
+        mounts::attach(&mapped, RootDir::open(&mount_point)?.fd())?;
         chown(&plan.overlay.upper, Some(users.ids.host_id), Some(users.ids.host_id))?;
-        Ok(Self(place))
+        Ok(Self(mount_point))
     }
 
-    /// Mounts the container's root at `place`.
+    /// Mounts the container's rootfs at `mount_point`.
     pub(super) fn mount_root(
         &self,
         Overlay { lower, upper, work }: &Overlay,
-        place: &Path,
+        mount_point: &Path,
     ) -> io::Result<()> {
         self.mount(
             &format!("lowerdir={},upperdir={},workdir={}", lower.join(":"), upper.display(), work.display()),
-            place,
+            mount_point,
         )
     }
 
-    /// What a mount of an image mounts, attached nowhere.
-    pub(super) fn image(&self, volume: &Mount, options: &Options, bundle: &Path) -> io::Result<OwnedFd> {
-        let (empty, place) = (bundle.join("empty"), bundle.join("image"));
+    /// Returns a detached mount for an image volume.
+    pub(super) fn image_volume(
+        &self,
+        volume: &Mount,
+        options: &MountOptions,
+        bundle: &Path,
+    ) -> io::Result<OwnedFd> {
+        let (empty, mount_point) = (bundle.join("empty"), bundle.join("image"));
         fs::create_dir_all(&empty)?;
-        fs::create_dir_all(&place)?;
-        // Without an upper folder overlayfs wants two lower ones.
-        self.mount(&format!("lowerdir={}:{}", options.value("lowerdir"), empty.display()), &place)?;
-        let part = Root::open(&place)?
+        fs::create_dir_all(&mount_point)?;
+        // Without an `upperdir`, overlayfs requires at least two lower directories.
+        self.mount(&format!("lowerdir={}:{}", options.value("lowerdir"), empty.display()), &mount_point)?;
+        let sub_path = RootDir::open(&mount_point)?
             .find(&volume.source)?
             .ok_or_else(|| io::Error::other("the image has no such path"))?;
-        let tree = mounts::clone_at(part.as_fd(), Depth::One)?;
-        unmount(&place, UnmountFlags::DETACH)?;
+        let tree = mounts::clone_at(sub_path.as_fd(), MountDepth::Single)?;
+        unmount(&mount_point, UnmountFlags::DETACH)?;
         Ok(tree)
     }
 
-    /// Layers are named relative to their folder because the kernel takes one page of options only.
-    fn mount(&self, options: &str, place: &Path) -> io::Result<()> {
+    /// Mounts an overlay with layer paths relative to the layers directory, because mount options must fit in
+    /// one page.
+    fn mount(&self, options: &str, mount_point: &Path) -> io::Result<()> {
         chdir(&self.0)?;
-        mount("overlay", place, "overlay", MountFlags::empty(), CString::new(options)?.as_c_str())?;
+        mount("overlay", mount_point, "overlay", MountFlags::empty(), CString::new(options)?.as_c_str())?;
         Ok(chdir("/")?)
     }
 }

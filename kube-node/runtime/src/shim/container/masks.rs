@@ -1,4 +1,4 @@
-//! Masked and read-only paths.
+//! Applies a container's masked and read-only paths.
 
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
@@ -6,46 +6,47 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{FileType, fstat, major, minor};
 use rustix::mount::MountAttrFlags;
 
-use super::mounts::{self, Options};
-use super::resolve::Root;
-use super::{During, Result};
-use crate::shim::sys::Depth;
+use super::mounts::{self, MountOptions};
+use super::resolve::RootDir;
+use super::{ErrorContext, Result};
+use crate::shim::sys::MountDepth;
 
-/// Covers each path with something empty; those that are not there need nothing.
-pub(super) fn mask(root: &Root, paths: &[PathBuf]) -> Result<()> {
+/// Masks each existing path with an empty directory or `/dev/null`.
+pub(super) fn mask(root: &RootDir, paths: &[PathBuf]) -> Result<()> {
     for path in paths {
-        let what = || format!("mask {}", path.display());
-        let Some(target) = root.find(path).during(what)? else { continue };
-        let is_folder = FileType::from_raw_mode(fstat(&target).during(what)?.st_mode) == FileType::Directory;
-        let cover = if is_folder { empty_folder() } else { null() };
-        mounts::attach(&cover.during(what)?, &target).during(what)?;
+        let context = || format!("mask {}", path.display());
+        let Some(target) = root.find(path).during(context)? else { continue };
+        let is_dir = FileType::from_raw_mode(fstat(&target).during(context)?.st_mode) == FileType::Directory;
+        let cover = if is_dir { empty_tmpfs() } else { host_dev_null() };
+        mounts::attach(&cover.during(context)?, &target).during(context)?;
     }
     Ok(())
 }
 
-/// A file system with nothing in it that takes nothing in.
-pub(super) fn empty_folder() -> std::io::Result<OwnedFd> {
+/// Creates a detached, empty, read-only tmpfs.
+pub(super) fn empty_tmpfs() -> std::io::Result<OwnedFd> {
     let options = ["ro", "nosuid", "nodev", "noexec", "size=0k", "mode=755"].map(str::to_owned);
-    mounts::new_filesystem("tmpfs", Path::new("tmpfs"), &Options::parse(&options))
+    mounts::new_filesystem("tmpfs", Path::new("tmpfs"), &MountOptions::parse(&options))
 }
 
-/// The host's null device: the container's own could be something else by now.
-fn null() -> std::io::Result<OwnedFd> {
-    let tree = mounts::clone_tree(Path::new("/dev/null"), Depth::One)?;
+/// Returns a detached bind mount of the host's `/dev/null`, because the container's may have been replaced.
+fn host_dev_null() -> std::io::Result<OwnedFd> {
+    let tree = mounts::clone_tree(Path::new("/dev/null"), MountDepth::Single)?;
     let stat = fstat(&tree)?;
     let is_null = FileType::from_raw_mode(stat.st_mode) == FileType::CharacterDevice
         && (major(stat.st_rdev), minor(stat.st_rdev)) == (1, 3);
     if is_null { Ok(tree) } else { Err(std::io::Error::other("the host's /dev/null is not the null device")) }
 }
 
-/// Mounts each path, with everything below it, over itself and read-only.
-pub(super) fn protect(root: &Root, paths: &[PathBuf]) -> Result<()> {
+/// Bind-mounts each path onto itself, recursively read-only.
+pub(super) fn make_read_only(root: &RootDir, paths: &[PathBuf]) -> Result<()> {
     for path in paths {
-        let what = || format!("make {} read-only", path.display());
-        let Some(target) = root.find(path).during(what)? else { continue };
-        let tree = mounts::clone_at(target.as_fd(), Depth::All).during(what)?;
-        mounts::restrict(tree.as_fd(), Depth::All, MountAttrFlags::MOUNT_ATTR_RDONLY).during(what)?;
-        mounts::attach(&tree, &target).during(what)?;
+        let context = || format!("make {} read-only", path.display());
+        let Some(target) = root.find(path).during(context)? else { continue };
+        let tree = mounts::clone_at(target.as_fd(), MountDepth::Recursive).during(context)?;
+        mounts::add_attributes(tree.as_fd(), MountDepth::Recursive, MountAttrFlags::MOUNT_ATTR_RDONLY)
+            .during(context)?;
+        mounts::attach(&tree, &target).during(context)?;
     }
     Ok(())
 }

@@ -1,26 +1,27 @@
-//! Starting a container and executing a further process in one. Only ever called in the single-threaded supervisor.
+//! Starts containers and executes additional processes in them. Must be called only from the single-threaded shim.
 //!
-//! The supervisor forks a helper. The helper goes to the container's cgroup and aims at its process namespace, forks once more (only a
-//! child enters a process namespace) and ends; what it forked becomes the container's process and the supervisor's child. Everything
-//! that goes wrong on the way travels back as text over one socket, which closes by itself when the program is executed.
+//! The shim forks an intermediate process, which joins the container's cgroup, selects its PID namespace,
+//! forks again (only children enter a PID namespace) and exits. The grandchild becomes the container process
+//! and is reparented to the shim. Errors along the way are sent back as text over a socket that closes on
+//! `exec`.
 //!
-//! Nothing of the container's file system is trusted: every path in it is walked component by component below its root
-//! ([`resolve`]), every mount is made detached and then attached to the file descriptor that walk ended at, and no name is resolved
-//! twice. The processes on the way are not dumpable, so that nobody in a shared process namespace can look into them, and their program
-//! is mounted read-only ([`seal`](super::seal)).
+//! The container's filesystem is untrusted: every path is resolved component by component under its root
+//! ([`resolve`]), every mount is created detached and attached to the resolved file descriptor, and no name
+//! is resolved twice. The setup processes are non-dumpable, so that other processes in a shared PID namespace
+//! cannot inspect them, and their binary is mounted read-only ([`seal`](super::seal)).
 //!
-//! | module | what |
+//! | module | purpose |
 //! |---|---|
-//! | `start` | a container's first process: the steps in their order |
-//! | `exec` | a further process: the steps in their order |
-//! | `spawn`, `channel` | the two forks, and what the children say |
-//! | `rootfs` | from the host's file system to the container's |
-//! | `resolve` | paths below a root |
-//! | `layers`, `mounts`, `copy`, `cgroup_view`, `masks`, `devices` | what is put there |
-//! | `stdio`, `terminal` | standard streams |
-//! | `credentials`, `apparmor` | ids, groups, capabilities; the profile |
-//! | `hooks` | programs that are run on the way |
-//! | `program` | working directory, search, execution |
+//! | `start` | the steps that start a container's init process |
+//! | `exec` | the steps that start an exec process |
+//! | `spawn`, `channel` | the double fork and the children's startup messages |
+//! | `rootfs` | setting up and pivoting into the container's rootfs |
+//! | `resolve` | safe path resolution under a root |
+//! | `layers`, `mounts`, `copy`, `cgroup_view`, `masks`, `devices` | the mounts, volumes and devices in the rootfs |
+//! | `stdio`, `terminal` | stdio streams and the pty |
+//! | `credentials`, `apparmor` | user, groups, capabilities and the AppArmor profile |
+//! | `hooks` | OCI hooks |
+//! | `program` | the working directory, `PATH` lookup and `exec` |
 
 mod apparmor;
 mod cgroup_view;
@@ -43,29 +44,29 @@ mod terminal;
 
 use std::io;
 
-pub(super) use exec::{Target, exec};
-pub(super) use rootfs::renounce;
+pub(super) use exec::{ExecTarget, exec};
+pub(super) use rootfs::drop_privileges_and_rootfs;
 pub(super) use start::start;
 
-/// Errors are texts: they are made in another process, and their only reader is a person.
+/// Errors are plain strings, because they come from another process and are only shown to users.
 type Result<T> = std::result::Result<T, String>;
 
-/// An error's text as users know it from other runtimes: lower case and without its number.
-fn reason(error: &io::Error) -> String {
+/// Formats an I/O error as other runtimes do: starting in lowercase and without the errno.
+fn error_message(error: &io::Error) -> String {
     let text = error.to_string();
     let text = text.split(" (os error").next().unwrap_or_default();
     let mut letters = text.chars();
     letters.next().map_or_else(String::new, |first| first.to_lowercase().chain(letters).collect())
 }
 
-/// Says what was being done when an error came.
-trait During<T> {
-    fn during(self, what: impl FnOnce() -> String) -> Result<T>;
+/// Adds the failed operation to an error message.
+trait ErrorContext<T> {
+    fn during(self, context: impl FnOnce() -> String) -> Result<T>;
 }
 
-impl<T, E: Into<io::Error>> During<T> for std::result::Result<T, E> {
-    fn during(self, what: impl FnOnce() -> String) -> Result<T> {
-        self.map_err(|error| format!("{}: {}", what(), reason(&error.into())))
+impl<T, E: Into<io::Error>> ErrorContext<T> for std::result::Result<T, E> {
+    fn during(self, context: impl FnOnce() -> String) -> Result<T> {
+        self.map_err(|error| format!("{}: {}", context(), error_message(&error.into())))
     }
 }
 
@@ -74,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_error_says_what_was_done_and_why_it_failed() {
+    fn error_context_names_operation_and_cause() {
         let result: std::result::Result<(), _> = Err(rustix::io::Errno::NOENT);
         assert_eq!(result.during(|| "open x".into()), Err("open x: no such file or directory".to_owned()));
     }

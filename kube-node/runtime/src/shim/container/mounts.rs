@@ -1,4 +1,5 @@
-//! Mounts: made detached, changed while nobody can reach them, then attached where a walk below the root ended.
+//! Creates mounts detached, configures them while they are unreachable, and attaches them to targets resolved
+//! under the rootfs.
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -11,25 +12,25 @@ use rustix::mount::{
     fsconfig_set_flag, fsconfig_set_string, fsmount, fsopen, move_mount, open_tree,
 };
 
-use super::resolve::{Kind, Root};
-use super::{During, Result};
-use crate::shim::sys::{Depth, MountChange, change_mount};
+use super::resolve::{PathKind, RootDir};
+use super::{ErrorContext, Result};
+use crate::shim::sys::{MountChange, MountDepth, change_mount};
 
-/// What a mount's options ask for.
+/// The parsed options of a mount.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Options {
-    /// The kernel's general attributes.
+pub(super) struct MountOptions {
+    /// The `MOUNT_ATTR_*` flags for the top mount.
     attributes: u32,
-    /// Those that mounts below get too.
+    /// The `MOUNT_ATTR_*` flags that also apply to submounts.
     recursive: u32,
     pub(super) propagation: Option<Propagation>,
-    /// Whether what is mounted below a folder of the host is left out.
-    shallow: bool,
-    /// The file system's own.
+    /// Whether a bind mount is non-recursive, leaving out the source's submounts.
+    non_recursive: bool,
+    /// The filesystem-specific options.
     data: Vec<(String, Option<String>)>,
 }
 
-impl Options {
+impl MountOptions {
     const ATTRIBUTES: [(&str, MountAttrFlags); 8] = [
         ("ro", MountAttrFlags::MOUNT_ATTR_RDONLY),
         ("nosuid", MountAttrFlags::MOUNT_ATTR_NOSUID),
@@ -40,7 +41,8 @@ impl Options {
         ("nodiratime", MountAttrFlags::MOUNT_ATTR_NODIRATIME),
         ("nosymfollow", MountAttrFlags::MOUNT_ATTR_NOSYMFOLLOW),
     ];
-    /// What a mount has anyway. A writable one is not made so: that would override a read-only mount of the host.
+    /// Options that are already the default and are ignored. Applying `rw` explicitly would override a
+    /// read-only host mount.
     const DEFAULTS: [&str; 6] = ["rw", "suid", "dev", "exec", "relatime", "rbind"];
 
     pub(super) fn parse(options: &[String]) -> Self {
@@ -57,12 +59,12 @@ impl Options {
             return;
         }
         match option {
-            "bind" => self.shallow = true,
+            "bind" => self.non_recursive = true,
             "rro" => self.recursive |= MountAttrFlags::MOUNT_ATTR_RDONLY.bits(),
             "private" | "rprivate" => self.propagation = Some(Propagation::Private),
             "slave" | "rslave" => self.propagation = Some(Propagation::Slave),
             "shared" | "rshared" => self.propagation = Some(Propagation::Shared),
-            known if Self::DEFAULTS.contains(&known) => {}
+            key if Self::DEFAULTS.contains(&key) => {}
             other => self.data.push(match other.split_once('=') {
                 Some((name, value)) => (name.to_owned(), Some(value.to_owned())),
                 None => (other.to_owned(), None),
@@ -70,27 +72,27 @@ impl Options {
         }
     }
 
-    /// Whether there is an option of this name that is not one of the kernel's general ones.
+    /// Returns whether the filesystem-specific option `name` is present.
     pub(super) fn has(&self, name: &str) -> bool {
-        self.data.iter().any(|(known, _)| known == name)
+        self.data.iter().any(|(key, _)| key == name)
     }
 
-    /// The value of such an option; empty without one.
+    /// Returns the value of a filesystem-specific option, or an empty string.
     pub(super) fn value(&self, name: &str) -> &str {
         self.data
             .iter()
-            .find(|(known, _)| known == name)
+            .find(|(key, _)| key == name)
             .and_then(|(_, value)| value.as_deref())
             .unwrap_or_default()
     }
 
     /// Whether the mount is read-only.
-    pub(super) fn read_only(&self) -> bool {
+    pub(super) fn is_read_only(&self) -> bool {
         (self.attributes | self.recursive) & MountAttrFlags::MOUNT_ATTR_RDONLY.bits() != 0
     }
 }
 
-/// The kernel's number for a propagation type.
+/// Returns the `MS_*` flag for a mount propagation type.
 pub(super) fn propagation_flag(propagation: Propagation) -> u64 {
     match propagation {
         Propagation::Private => libc::MS_PRIVATE,
@@ -99,28 +101,28 @@ pub(super) fn propagation_flag(propagation: Propagation) -> u64 {
     }
 }
 
-/// A copy of the host's mounts at `path`, attached nowhere.
-pub(super) fn clone_tree(path: &Path, depth: Depth) -> io::Result<OwnedFd> {
+/// Clones the host's mount tree at `path` as a detached mount.
+pub(super) fn clone_tree(path: &Path, depth: MountDepth) -> io::Result<OwnedFd> {
     let mut flags = OpenTreeFlags::OPEN_TREE_CLONE | OpenTreeFlags::OPEN_TREE_CLOEXEC;
-    flags.set(OpenTreeFlags::AT_RECURSIVE, depth == Depth::All);
+    flags.set(OpenTreeFlags::AT_RECURSIVE, depth == MountDepth::Recursive);
     Ok(open_tree(CWD, path, flags)?)
 }
 
-/// What a mount of a file or folder of the host mounts.
-pub(super) fn source(mount: &Mount, options: &Options) -> io::Result<OwnedFd> {
-    clone_tree(&mount.source, if options.shallow { Depth::One } else { Depth::All })
+/// Clones the host source of a bind mount as a detached mount.
+pub(super) fn clone_bind_source(mount: &Mount, options: &MountOptions) -> io::Result<OwnedFd> {
+    clone_tree(&mount.source, if options.non_recursive { MountDepth::Single } else { MountDepth::Recursive })
 }
 
-/// A copy of the mounts at a file or folder that is open already.
-pub(super) fn clone_at(fd: BorrowedFd<'_>, depth: Depth) -> io::Result<OwnedFd> {
+/// Clones the mount tree at an open file descriptor as a detached mount.
+pub(super) fn clone_at(fd: BorrowedFd<'_>, depth: MountDepth) -> io::Result<OwnedFd> {
     let mut flags =
         OpenTreeFlags::OPEN_TREE_CLONE | OpenTreeFlags::OPEN_TREE_CLOEXEC | OpenTreeFlags::AT_EMPTY_PATH;
-    flags.set(OpenTreeFlags::AT_RECURSIVE, depth == Depth::All);
+    flags.set(OpenTreeFlags::AT_RECURSIVE, depth == MountDepth::Recursive);
     Ok(open_tree(fd, "", flags)?)
 }
 
-/// A new file system, attached nowhere.
-pub(super) fn new_filesystem(kind: &str, source: &Path, options: &Options) -> io::Result<OwnedFd> {
+/// Creates a new filesystem as a detached mount.
+pub(super) fn new_filesystem(kind: &str, source: &Path, options: &MountOptions) -> io::Result<OwnedFd> {
     let context = fsopen(kind, FsOpenFlags::FSOPEN_CLOEXEC)?;
     fsconfig_set_string(&context, "source", source)?;
     for (name, value) in &options.data {
@@ -134,67 +136,82 @@ pub(super) fn new_filesystem(kind: &str, source: &Path, options: &Options) -> io
     Ok(fsmount(&context, FsMountFlags::FSMOUNT_CLOEXEC, attributes)?)
 }
 
-/// Puts a detached mount on top of what `target` is.
+/// Attaches a detached mount on top of `target`.
 pub(super) fn attach(mount: &OwnedFd, target: impl AsFd) -> io::Result<()> {
     let both = MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH | MoveMountFlags::MOVE_MOUNT_T_EMPTY_PATH;
     Ok(move_mount(mount, "", target, "", both)?)
 }
 
-/// Adds attributes to one mount.
-pub(super) fn restrict(mount: BorrowedFd<'_>, depth: Depth, attributes: MountAttrFlags) -> io::Result<()> {
+/// Adds `MOUNT_ATTR_*` flags to a mount.
+pub(super) fn add_attributes(
+    mount: BorrowedFd<'_>,
+    depth: MountDepth,
+    attributes: MountAttrFlags,
+) -> io::Result<()> {
     change_mount(mount, depth, MountChange { attributes: attributes.bits(), propagation: 0 })
 }
 
-/// Mounts `tree`, the copy of a file or folder.
-pub(super) fn bind(root: &Root, mount: &Mount, options: &Options, tree: io::Result<OwnedFd>) -> Result<()> {
-    let what = || format!("mount {} at {}", mount.source.display(), mount.destination.display());
-    let tree = tree.during(what)?;
-    change_tree(&tree, options).during(what)?;
-    let is_folder = FileType::from_raw_mode(fstat(&tree).during(what)?.st_mode) == FileType::Directory;
-    let kind = if is_folder { Kind::Folder } else { Kind::File };
-    let target = target(root, mount, kind)?;
-    attach(&tree, &target).during(what)
+/// Applies the options to the detached bind mount `tree` and attaches it at its destination.
+pub(super) fn bind(
+    root: &RootDir,
+    mount: &Mount,
+    options: &MountOptions,
+    tree: io::Result<OwnedFd>,
+) -> Result<()> {
+    let context = || format!("mount {} at {}", mount.source.display(), mount.destination.display());
+    let tree = tree.during(context)?;
+    change_tree(&tree, options).during(context)?;
+    let is_dir = FileType::from_raw_mode(fstat(&tree).during(context)?.st_mode) == FileType::Directory;
+    let kind = if is_dir { PathKind::Directory } else { PathKind::File };
+    let target = resolve_mount_point(root, mount, kind)?;
+    attach(&tree, &target).during(context)
 }
 
-fn change_tree(tree: &OwnedFd, options: &Options) -> io::Result<()> {
+fn change_tree(tree: &OwnedFd, options: &MountOptions) -> io::Result<()> {
     let propagation = propagation_flag(options.propagation.unwrap_or(Propagation::Private));
     let all = MountChange { attributes: options.recursive, propagation };
-    change_mount(tree.as_fd(), Depth::All, all)?;
+    change_mount(tree.as_fd(), MountDepth::Recursive, all)?;
     if options.attributes == 0 {
         return Ok(());
     }
-    change_mount(tree.as_fd(), Depth::One, MountChange { attributes: options.attributes, propagation: 0 })
+    change_mount(
+        tree.as_fd(),
+        MountDepth::Single,
+        MountChange { attributes: options.attributes, propagation: 0 },
+    )
 }
 
-/// Mounts a new file system.
-pub(super) fn filesystem(root: &Root, mount: &Mount, options: &Options) -> Result<()> {
-    let what = || format!("mount {} at {}", mount.kind, mount.destination.display());
-    let fresh = new_filesystem(&mount.kind, &mount.source, options).during(what)?;
-    let target = target(root, mount, Kind::Folder)?;
-    attach(&fresh, &target).during(what)
+/// Mounts a new filesystem at its destination.
+pub(super) fn mount_filesystem(root: &RootDir, mount: &Mount, options: &MountOptions) -> Result<()> {
+    let context = || format!("mount {} at {}", mount.kind, mount.destination.display());
+    let fresh = new_filesystem(&mount.kind, &mount.source, options).during(context)?;
+    let target = resolve_mount_point(root, mount, PathKind::Directory)?;
+    attach(&fresh, &target).during(context)
 }
 
-/// The place to mount at, made when it is missing.
-pub(super) fn target(root: &Root, mount: &Mount, kind: Kind) -> Result<OwnedFd> {
+/// Resolves a mount point, creating it if it is missing.
+pub(super) fn resolve_mount_point(root: &RootDir, mount: &Mount, kind: PathKind) -> Result<OwnedFd> {
     let destination = mount.destination.as_path();
-    let what = || format!("mount point {}", destination.display());
-    let found = root.make(destination, kind).during(what)?;
-    let refuse = |why: &str| Err(format!("{}: {why}", what()));
-    // An image with a link there could otherwise say what the container's own processes read and write as theirs.
-    let of_kernel = matches!(mount.kind.as_str(), "proc" | "sysfs") || destination == Path::new("/proc");
-    if of_kernel && found.linked {
+    let context = || format!("mount point {}", destination.display());
+    let found = root.create(destination, kind).during(context)?;
+    let refuse = |reason: &str| Err(format!("{}: {reason}", context()));
+    // A symlink here would let the image control what the container's processes see as procfs or sysfs.
+    let is_kernel_fs = matches!(mount.kind.as_str(), "proc" | "sysfs") || destination == Path::new("/proc");
+    if is_kernel_fs && found.followed_symlink {
         return refuse("is a symbolic link, and must be an ordinary directory");
     }
     let same = |one: rustix::fs::Stat, other: rustix::fs::Stat| {
         (one.st_dev, one.st_ino) == (other.st_dev, other.st_ino)
     };
-    if same(fstat(&found.fd).during(what)?, fstat(root.fd()).during(what)?) {
+    if same(fstat(&found.fd).during(context)?, fstat(root.fd()).during(context)?) {
         return refuse("is the root");
     }
-    // A file directly in it (as lxcfs replaces some) may be covered, a process's or the kernel's folders not.
-    let in_proc = fstatfs(&found.fd).during(what)?.f_type == PROC_SUPER_MAGIC;
-    let direct = destination.parent() == Some(Path::new("/proc")) && kind == Kind::File && !found.linked;
-    if in_proc && !direct && !of_kernel {
+    // A file directly in `/proc` may be mounted over, as lxcfs does, but per-process and kernel directories
+    // may not.
+    let in_proc = fstatfs(&found.fd).during(context)?.f_type == PROC_SUPER_MAGIC;
+    let direct =
+        destination.parent() == Some(Path::new("/proc")) && kind == PathKind::File && !found.followed_symlink;
+    if in_proc && !direct && !is_kernel_fs {
         return refuse("is inside /proc");
     }
     Ok(found.fd)
@@ -204,28 +221,31 @@ pub(super) fn target(root: &Root, mount: &Mount, kind: Kind) -> Result<OwnedFd> 
 mod tests {
     use super::*;
 
-    fn check(options: &[&str], expected: &Options) {
+    fn check(options: &[&str], expected: &MountOptions) {
         let options: Vec<String> = options.iter().map(|option| (*option).to_owned()).collect();
-        assert_eq!(Options::parse(&options), *expected);
+        assert_eq!(MountOptions::parse(&options), *expected);
     }
 
     #[test]
-    fn options_are_attributes_propagation_or_the_file_systems() {
-        check(&["rbind", "rw"], &Options::default());
-        check(&["bind", "ro"], &Options { attributes: 1, shallow: true, ..Options::default() });
+    fn mount_options_parse_into_flags_propagation_and_data() {
+        check(&["rbind", "rw"], &MountOptions::default());
+        check(
+            &["bind", "ro"],
+            &MountOptions { attributes: 1, non_recursive: true, ..MountOptions::default() },
+        );
         check(
             &["nosuid", "strictatime", "mode=755", "newinstance"],
-            &Options {
+            &MountOptions {
                 attributes: 0x22,
                 data: vec![("mode".into(), Some("755".into())), ("newinstance".into(), None)],
-                ..Options::default()
+                ..MountOptions::default()
             },
         );
         check(
             &["rbind", "rslave", "rro"],
-            &Options { recursive: 1, propagation: Some(Propagation::Slave), ..Options::default() },
+            &MountOptions { recursive: 1, propagation: Some(Propagation::Slave), ..MountOptions::default() },
         );
-        assert!(Options { recursive: 1, ..Options::default() }.read_only());
-        assert!(!Options::default().read_only());
+        assert!(MountOptions { recursive: 1, ..MountOptions::default() }.is_read_only());
+        assert!(!MountOptions::default().is_read_only());
     }
 }

@@ -1,4 +1,4 @@
-//! The last steps: the working directory, the search for the program, its execution.
+//! The final steps of starting a container process: the working directory, `PATH` lookup and `exec`.
 
 use std::convert::Infallible;
 use std::ffi::CString;
@@ -12,108 +12,117 @@ use rustix::io::Errno;
 use rustix::process::{chdir, getcwd};
 use rustix::thread::CapabilitySet;
 
-use super::channel::{Channel, Message};
-use super::{During, Result, credentials, reason};
-use crate::shim::seccomp::Filter;
+use super::channel::{SyncChannel, SyncMessage};
+use super::{ErrorContext, Result, credentials, error_message};
+use crate::shim::seccomp::SeccompFilter;
 use crate::shim::sys;
 
-/// A program to execute, and who and what is around it.
+/// A process to execute, with its seccomp filter and AppArmor profile.
 #[derive(Debug)]
-pub(super) struct Program {
+pub(super) struct ContainerProcess {
     pub(super) process: Process,
-    pub(super) filter: Option<Filter>,
+    pub(super) filter: Option<SeccompFilter>,
     pub(super) apparmor: AppArmor,
 }
 
-impl Program {
-    /// Whether only a privileged process may install the filter: one could otherwise mislead a program that brings privileges.
+impl ContainerProcess {
+    /// Returns whether installing the seccomp filter needs `CAP_SYS_ADMIN`. Without `no_new_privs` it does,
+    /// because a filter could subvert a setuid binary.
     fn needs_privilege(&self) -> bool {
         self.filter.is_some() && !self.process.no_new_privileges
     }
 
-    /// Goes to the working directory and becomes the process's user. Keeps what installing the filter takes.
-    pub(super) fn settle(&self) -> Result<()> {
+    /// Changes to the working directory and switches to the process's user, keeping any capability needed to
+    /// install the seccomp filter.
+    pub(super) fn enter_cwd_and_switch_user(&self) -> Result<()> {
         let cwd = self.process.cwd.as_path();
-        let what = || format!("chdir to cwd ({cwd:?}) set in config.json failed");
-        // First as root, who may enter what the user may not; on network file systems it can be the other way round.
+        let context = || format!("chdir to cwd ({cwd:?}) set in config.json failed");
+        // Try as root first, since root can enter directories that the user cannot. On network filesystems
+        // the reverse can be true.
         let entered = match chdir(cwd) {
             Err(Errno::ACCESS | Errno::PERM) => false,
-            other => other.map(|()| true).during(what)?,
+            other => other.map(|()| true).during(context)?,
         };
         let kept = if self.needs_privilege() { CapabilitySet::SYS_ADMIN } else { CapabilitySet::empty() };
         credentials::apply(&self.process, kept)?;
         if !entered {
-            chdir(cwd).during(what)?;
+            chdir(cwd).during(context)?;
         }
-        // A folder outside the root (through a descriptor that should not have been open) has no path from it.
+        // A working directory outside the root, reached through a leaked file descriptor, has no absolute path.
         match getcwd(Vec::new()) {
             Ok(path) if path.as_bytes().starts_with(b"/") => Ok(()),
             _ => Err(format!("cwd {cwd:?} is outside of the container's root")),
         }
     }
 
-    /// For a process whose child will execute the program among others that might look into it: installs the filter if that takes a privilege, and
-    /// gives that up. Returns the filter that is still to be installed.
-    pub(super) fn confine(&self) -> Result<Option<&Filter>> {
+    /// Installs the seccomp filter if that needs privileges, and then drops them, before forking a child that
+    /// other container processes could inspect. Returns the filter if it is still to be installed.
+    pub(super) fn install_filter_if_privileged(&self) -> Result<Option<&SeccompFilter>> {
         match &self.filter {
             Some(filter) if self.needs_privilege() => {
                 install(filter)?;
-                credentials::relinquish(&self.process).map(|()| None)
+                credentials::drop_kept_capabilities(&self.process).map(|()| None)
             }
             filter => Ok(filter.as_ref()),
         }
     }
 
-    /// Installs the filter at once, so that it holds for hooks too.
-    pub(super) fn confine_now(&self) -> Result<()> {
-        self.confine()?.map_or(Ok(()), install)
+    /// Installs the seccomp filter immediately, so that it also applies to hooks.
+    pub(super) fn install_filter_now(&self) -> Result<()> {
+        self.install_filter_if_privileged()?.map_or(Ok(()), install)
     }
 }
 
-fn install(filter: &Filter) -> Result<()> {
+fn install(filter: &SeccompFilter) -> Result<()> {
     sys::install_filter(filter).during(|| "install the seccomp filter".into())
 }
 
-/// Executes the program; the text that comes back is what users know from other runtimes.
-pub(super) fn execute(channel: &Channel, process: &Process, filter: Option<&Filter>) -> Result<Infallible> {
+/// Executes the process. Returns only on failure, with the same error messages as other runtimes.
+pub(super) fn execute(
+    channel: &SyncChannel,
+    process: &Process,
+    filter: Option<&SeccompFilter>,
+) -> Result<Infallible> {
     let failed = |text: String| format!("unable to start container process: {text}");
     let name = process.args.first().ok_or_else(|| failed("args must not be empty".to_owned()))?;
-    let search = process.env.iter().rev().find_map(|entry| entry.strip_prefix("PATH=")).unwrap_or_default();
-    let program = find(name, search).map_err(failed)?;
+    let search_path =
+        process.env.iter().rev().find_map(|entry| entry.strip_prefix("PATH=")).unwrap_or_default();
+    let program = find_executable(name, search_path).map_err(failed)?;
     let text = |text: &[u8]| {
         CString::new(text).during(|| "argument or environment variable contains a NUL byte".into())
     };
     let args = process.args.iter().map(|arg| text(arg.as_bytes())).collect::<Result<Vec<_>>>()?;
     let env = process.env.iter().map(|entry| text(entry.as_bytes())).collect::<Result<Vec<_>>>()?;
     let path = text(program.as_os_str().as_bytes())?;
-    channel.send(&Message::Ready).during(|| "report readiness".into())?;
-    // The last thing before the program, so that a profile needs to allow nothing that is only done for it.
+    channel.send(&SyncMessage::Ready).during(|| "report readiness".into())?;
+    // Install the filter right before `exec`, so that a seccomp profile need not allow the runtime's setup
+    // syscalls.
     if let Some(filter) = filter {
         install(filter)?;
     }
     let error = sys::execute(&path, &args, &env);
-    Err(failed(format!("exec {}: {}", program.display(), reason(&error))))
+    Err(failed(format!("exec {}: {}", program.display(), error_message(&error))))
 }
 
-/// The file of a program given by path or, without a slash in it, by name.
-fn find(name: &str, search: &str) -> Result<PathBuf> {
+/// Resolves an executable by path, or through `PATH` if its name has no slash.
+fn find_executable(name: &str, search_path: &str) -> Result<PathBuf> {
     if name.contains('/') {
-        return match check(Path::new(name)) {
+        return match check_executable(Path::new(name)) {
             Ok(()) => Ok(name.into()),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                Err(format!("exec: {name:?}: stat {name}: {}", reason(&error)))
+                Err(format!("exec: {name:?}: stat {name}: {}", error_message(&error)))
             }
-            Err(error) => Err(format!("exec: {name:?}: {}", reason(&error))),
+            Err(error) => Err(format!("exec: {name:?}: {}", error_message(&error))),
         };
     }
-    // An empty folder in the list would mean the working directory, which is whatever the image says.
+    // Skip empty `PATH` entries, which would mean the image-controlled working directory.
     let mut candidates =
-        search.split(':').filter(|folder| !folder.is_empty()).map(|folder| Path::new(folder).join(name));
-    let found = candidates.find(|path| !name.is_empty() && check(path).is_ok());
+        search_path.split(':').filter(|dir| !dir.is_empty()).map(|dir| Path::new(dir).join(name));
+    let found = candidates.find(|path| !name.is_empty() && check_executable(path).is_ok());
     found.ok_or_else(|| format!("exec: {name:?}: executable file not found in $PATH"))
 }
 
-fn check(path: &Path) -> io::Result<()> {
+fn check_executable(path: &Path) -> io::Result<()> {
     let meta = std::fs::metadata(path)?;
     if meta.is_dir() {
         return Err(Errno::ISDIR.into());
@@ -129,21 +138,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_program_is_found_by_name_or_path_or_said_to_be_missing() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = |name: &str| folder.path().join(name).display().to_string();
+    fn executable_lookup_searches_path_and_reports_errors() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = |name: &str| dir.path().join(name).display().to_string();
         std::fs::create_dir(path("folder")).unwrap();
         std::fs::write(path("plain"), "").unwrap();
         std::fs::write(path("program"), "").unwrap();
         std::fs::set_permissions(path("program"), std::fs::Permissions::from_mode(0o711)).unwrap();
-        let search = format!("/no/such::{}", folder.path().display());
-        assert_eq!(find("program", &search), Ok(path("program").into()));
-        assert_eq!(find(&path("program"), ""), Ok(path("program").into()));
+        let search_path = format!("/no/such::{}", dir.path().display());
+        assert_eq!(find_executable("program", &search_path), Ok(path("program").into()));
+        assert_eq!(find_executable(&path("program"), ""), Ok(path("program").into()));
         for name in ["missing", "plain", "folder", ""] {
             let expected = format!("exec: {name:?}: executable file not found in $PATH");
-            assert_eq!(find(name, &search), Err(expected));
+            assert_eq!(find_executable(name, &search_path), Err(expected));
         }
-        let named = |name: &str| find(&path(name), "").unwrap_err();
+        let named = |name: &str| find_executable(&path(name), "").unwrap_err();
         let missing = path("missing");
         assert_eq!(named("missing"), format!("exec: {missing:?}: stat {missing}: no such file or directory"));
         assert_eq!(named("plain"), format!("exec: {:?}: permission denied", path("plain")));

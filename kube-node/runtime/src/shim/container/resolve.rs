@@ -1,4 +1,4 @@
-//! Paths below a root that belongs to somebody else.
+//! Resolves paths safely inside an untrusted root filesystem.
 
 use std::ffi::{OsStr, OsString};
 use std::io;
@@ -9,41 +9,43 @@ use std::path::{Component, Path, PathBuf};
 use rustix::fs::{CWD, FileType, Mode, OFlags, fstat, mkdirat, openat, readlinkat};
 use rustix::io::Errno;
 
-/// Symbolic links in one path before it is taken for a loop; the kernel's number.
-const MOST_LINKS: u32 = 40;
+/// The maximum number of symlinks in one path before it counts as a loop. Matches the kernel's limit.
+const MAX_SYMLINKS: u32 = 40;
 
-/// What to do about a component that is not there.
+/// The action to take when a path component does not exist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Missing {
-    Refuse,
-    /// Make folders, and at the end this.
-    Make(Kind),
+enum OnMissing {
+    Fail,
+    /// Creates missing parent directories, and a final component of this type.
+    Create(PathKind),
 }
 
-/// What stands at the end of a path.
+/// The type of a path's final component.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
-    Folder,
+pub(super) enum PathKind {
+    Directory,
     File,
 }
 
-/// The root folder of a file system in which others may make symbolic links and move folders while it is walked.
+/// The root directory of a filesystem in which other processes may create symlinks and move directories
+/// during path resolution.
 ///
-/// A path is walked one component at a time, each opened in the folder before it and never through a link. A link is read and its text
-/// walked as if it stood in the path, an absolute one from the root; `..` goes back to the folder the walk came from. So no path
-/// leads out, also one that does not exist yet and is made on the way, which `openat2` alone could not do.
+/// A path is resolved one component at a time, each opened relative to its parent without following symlinks.
+/// A symlink's target is spliced into the path, restarting at the root if it is absolute, and `..` returns to
+/// the previously visited directory. No path can escape the root, even one that is created along the way,
+/// which `openat2` alone cannot do.
 #[derive(Debug)]
-pub(super) struct Root(OwnedFd);
+pub(super) struct RootDir(OwnedFd);
 
-/// Where a walk ended.
+/// The result of resolving a path.
 #[derive(Debug)]
-pub(super) struct Found {
+pub(super) struct ResolvedPath {
     pub(super) fd: OwnedFd,
-    /// Whether a symbolic link was on the way.
-    pub(super) linked: bool,
+    /// Whether resolution followed a symlink.
+    pub(super) followed_symlink: bool,
 }
 
-impl Root {
+impl RootDir {
     pub(super) fn open(path: &Path) -> io::Result<Self> {
         Ok(Self(openat(CWD, path, OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?))
     }
@@ -52,60 +54,60 @@ impl Root {
         self.0.as_fd()
     }
 
-    /// What is at `path`; `None` when nothing is.
+    /// Opens `path`, or returns `None` if it does not exist.
     pub(super) fn find(&self, path: &Path) -> io::Result<Option<OwnedFd>> {
-        match self.walk(path, Missing::Refuse) {
+        match self.walk(path, OnMissing::Fail) {
             Ok(found) => Ok(Some(found.fd)),
             Err(Errno::NOENT | Errno::NOTDIR) => Ok(None),
             Err(error) => Err(error.into()),
         }
     }
 
-    /// What is at `path`, made with its folders when it is not there.
-    pub(super) fn make(&self, path: &Path, kind: Kind) -> io::Result<Found> {
-        Ok(self.walk(path, Missing::Make(kind))?)
+    /// Opens `path`, creating it and its parent directories if they are missing.
+    pub(super) fn create(&self, path: &Path, kind: PathKind) -> io::Result<ResolvedPath> {
+        Ok(self.walk(path, OnMissing::Create(kind))?)
     }
 
-    /// The folder of `path`, made when it is not there, and the last name.
-    pub(super) fn make_parent<'a>(&self, path: &'a Path) -> io::Result<(OwnedFd, &'a OsStr)> {
+    /// Opens or creates the parent directory of `path`, and returns it with the file name.
+    pub(super) fn create_parent<'a>(&self, path: &'a Path) -> io::Result<(OwnedFd, &'a OsStr)> {
         let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
             return Err(io::ErrorKind::InvalidInput.into());
         };
-        Ok((self.make(parent, Kind::Folder)?.fd, name))
+        Ok((self.create(parent, PathKind::Directory)?.fd, name))
     }
 
-    fn walk(&self, path: &Path, missing: Missing) -> rustix::io::Result<Found> {
-        let mut rest = names(path);
-        let mut trail: Vec<OwnedFd> = Vec::new();
+    fn walk(&self, path: &Path, missing: OnMissing) -> rustix::io::Result<ResolvedPath> {
+        let mut rest = reversed_components(path);
+        let mut ancestors: Vec<OwnedFd> = Vec::new();
         let mut links = 0;
         while let Some(name) = rest.pop() {
             if name == ".." {
-                trail.pop();
+                ancestors.pop();
                 continue;
             }
-            let here = trail.last().map_or(self.fd(), OwnedFd::as_fd);
-            let next = open_or_make(here, &name, missing, rest.is_empty())?;
+            let current = ancestors.last().map_or(self.fd(), OwnedFd::as_fd);
+            let next = open_or_create(current, &name, missing, rest.is_empty())?;
             if FileType::from_raw_mode(fstat(&next)?.st_mode) != FileType::Symlink {
-                trail.push(next);
+                ancestors.push(next);
                 continue;
             }
             links += 1;
-            if links > MOST_LINKS {
+            if links > MAX_SYMLINKS {
                 return Err(Errno::LOOP);
             }
             let target = PathBuf::from(OsString::from_vec(readlinkat(&next, "", Vec::new())?.into_bytes()));
             if target.is_absolute() {
-                trail.clear();
+                ancestors.clear();
             }
-            rest.extend(names(&target));
+            rest.extend(reversed_components(&target));
         }
-        let fd = trail.pop().map_or_else(|| rustix::io::fcntl_dupfd_cloexec(&self.0, 0), Ok)?;
-        Ok(Found { fd, linked: links > 0 })
+        let fd = ancestors.pop().map_or_else(|| rustix::io::fcntl_dupfd_cloexec(&self.0, 0), Ok)?;
+        Ok(ResolvedPath { fd, followed_symlink: links > 0 })
     }
 }
 
-/// A path's components with the first one last.
-fn names(path: &Path) -> Vec<OsString> {
+/// Returns a path's components in reverse order.
+fn reversed_components(path: &Path) -> Vec<OsString> {
     let name = |component: Component<'_>| match component {
         Component::Normal(name) => Some(name.to_owned()),
         Component::ParentDir => Some("..".into()),
@@ -114,25 +116,25 @@ fn names(path: &Path) -> Vec<OsString> {
     path.components().rev().filter_map(name).collect()
 }
 
-fn open_or_make(
-    folder: BorrowedFd<'_>,
+fn open_or_create(
+    dir: BorrowedFd<'_>,
     name: &OsStr,
-    missing: Missing,
+    missing: OnMissing,
     last: bool,
 ) -> rustix::io::Result<OwnedFd> {
-    let open = || openat(folder, name, OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty());
+    let open = || openat(dir, name, OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty());
     let kind = match (open(), missing) {
-        (Err(Errno::NOENT), Missing::Make(kind)) => kind,
+        (Err(Errno::NOENT), OnMissing::Create(kind)) => kind,
         (result, _) => return result,
     };
-    let made = if last && kind == Kind::File {
+    let created = if last && kind == PathKind::File {
         let flags = OFlags::CREATE | OFlags::EXCL | OFlags::NOFOLLOW | OFlags::CLOEXEC | OFlags::WRONLY;
-        openat(folder, name, flags, Mode::from_raw_mode(0o644)).map(drop)
+        openat(dir, name, flags, Mode::from_raw_mode(0o644)).map(drop)
     } else {
-        mkdirat(folder, name, Mode::from_raw_mode(0o755))
+        mkdirat(dir, name, Mode::from_raw_mode(0o755))
     };
-    // Somebody else may have made it in the meantime; then that is what is found.
-    match made {
+    // Another process may have created the entry concurrently; if so, open that one.
+    match created {
         Ok(()) | Err(Errno::EXIST) => open(),
         Err(error) => Err(error),
     }
@@ -145,53 +147,53 @@ mod tests {
 
     use super::*;
 
-    /// A root with an outside beside it, and links that try to get there.
-    fn root() -> (tempfile::TempDir, Root) {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("root");
+    /// Creates a root next to an `outside` directory, with symlinks that try to escape to it.
+    fn root() -> (tempfile::TempDir, RootDir) {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("root");
         fs::create_dir_all(path.join("etc")).unwrap();
-        fs::create_dir(folder.path().join("outside")).unwrap();
+        fs::create_dir(dir.path().join("outside")).unwrap();
         fs::write(path.join("etc/file"), "").unwrap();
-        symlink(folder.path().join("outside"), path.join("absolute")).unwrap();
+        symlink(dir.path().join("outside"), path.join("absolute")).unwrap();
         symlink("../../../../outside", path.join("etc/relative")).unwrap();
         symlink("/etc", path.join("inside")).unwrap();
         symlink("/new/folder", path.join("dangling")).unwrap();
         symlink("loop", path.join("loop")).unwrap();
-        let root = Root::open(&path).unwrap();
-        (folder, root)
+        let root = RootDir::open(&path).unwrap();
+        (dir, root)
     }
 
-    /// Where `path` leads, relative to the root's parent folder.
-    fn made(path: &str, kind: Kind) -> String {
-        let (folder, root) = root();
-        let found = root.make(Path::new(path), kind).unwrap();
+    /// Creates `path` and returns where it resolved to, relative to the root's parent directory.
+    fn resolved_path(path: &str, kind: PathKind) -> String {
+        let (dir, root) = root();
+        let found = root.create(Path::new(path), kind).unwrap();
         let name =
             fs::read_link(format!("/proc/self/fd/{}", std::os::fd::AsRawFd::as_raw_fd(&found.fd))).unwrap();
-        assert_eq!(fs::read_dir(folder.path().join("outside")).unwrap().count(), 0, "{path} led out");
-        name.strip_prefix(folder.path().canonicalize().unwrap()).unwrap().display().to_string()
+        assert_eq!(fs::read_dir(dir.path().join("outside")).unwrap().count(), 0, "{path} led out");
+        name.strip_prefix(dir.path().canonicalize().unwrap()).unwrap().display().to_string()
     }
 
     #[test]
-    fn a_path_ends_inside_the_root_whatever_links_say() {
-        assert_eq!(made("/etc/file", Kind::File), "root/etc/file");
-        assert_eq!(made("/../../etc/../../outside", Kind::Folder), "root/outside");
-        assert_eq!(made("inside/file", Kind::File), "root/etc/file");
-        assert_eq!(made("/etc/relative/x", Kind::File), "root/outside/x");
-        assert_eq!(made("/dangling/x/y", Kind::File), "root/new/folder/x/y");
-        assert_eq!(made("/dangling", Kind::Folder), "root/new/folder");
-        assert_eq!(made("/", Kind::Folder), "root");
-        let absolute = made("/absolute/x", Kind::Folder);
+    fn path_resolution_never_escapes_root() {
+        assert_eq!(resolved_path("/etc/file", PathKind::File), "root/etc/file");
+        assert_eq!(resolved_path("/../../etc/../../outside", PathKind::Directory), "root/outside");
+        assert_eq!(resolved_path("inside/file", PathKind::File), "root/etc/file");
+        assert_eq!(resolved_path("/etc/relative/x", PathKind::File), "root/outside/x");
+        assert_eq!(resolved_path("/dangling/x/y", PathKind::File), "root/new/folder/x/y");
+        assert_eq!(resolved_path("/dangling", PathKind::Directory), "root/new/folder");
+        assert_eq!(resolved_path("/", PathKind::Directory), "root");
+        let absolute = resolved_path("/absolute/x", PathKind::Directory);
         assert!(absolute.starts_with("root/tmp/") && absolute.ends_with("outside/x"), "{absolute}");
     }
 
     #[test]
-    fn what_is_not_there_is_found_missing_and_a_loop_is_an_error() {
-        let (_folder, root) = root();
+    fn missing_path_is_none_and_symlink_loop_fails() {
+        let (_dir, root) = root();
         assert!(root.find(Path::new("/no/such")).unwrap().is_none());
         assert!(root.find(Path::new("/etc/file/below")).unwrap().is_none());
         assert!(root.find(Path::new("/inside/file")).unwrap().is_some());
         assert!(root.find(Path::new("/loop/x")).is_err());
-        assert!(root.make(Path::new("/inside"), Kind::Folder).unwrap().linked);
-        assert!(!root.make(Path::new("/etc"), Kind::Folder).unwrap().linked);
+        assert!(root.create(Path::new("/inside"), PathKind::Directory).unwrap().followed_symlink);
+        assert!(!root.create(Path::new("/etc"), PathKind::Directory).unwrap().followed_symlink);
     }
 }

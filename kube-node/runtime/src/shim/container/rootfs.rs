@@ -1,163 +1,169 @@
-//! From the host's file system to the container's, in a mount namespace of its own.
+//! Builds a container's rootfs in its own mount namespace and pivots into it.
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::Path;
 
-use kube_node_host::cgroup::Hierarchies;
+use kube_node_host::cgroup::CgroupHierarchies;
 use kube_node_host::oci;
 use kube_node_host::oci::{Hooks, Mount, Process, Propagation, Spec};
 use rustix::mount::{MountAttrFlags, MountPropagationFlags, UnmountFlags, mount_change, unmount};
 use rustix::process::{chdir, fchdir, pivot_root};
 use rustix::thread::CapabilitySet;
 
-use super::layers::Layers;
-use super::mounts::{self, Options};
-use super::resolve::{Kind, Root};
-use super::{During, Result, cgroup_view, copy, credentials, devices, hooks, masks, terminal};
+use super::layers::LayersDir;
+use super::mounts::{self, MountOptions};
+use super::resolve::{PathKind, RootDir};
+use super::{ErrorContext, Result, cgroup_view, copy, credentials, devices, hooks, masks, terminal};
 use crate::shim::protocol::Overlay;
-use crate::shim::sys::{self, Depth, MountChange, Namespaces, change_mount};
+use crate::shim::sys::{self, MountChange, MountDepth, Namespaces, change_mount};
 use crate::shim::users::{self, UserNamespace};
 
-/// What a root is built from.
+/// The inputs for building a container's rootfs.
 #[derive(Debug)]
-pub(super) struct Plan<'a> {
+pub(super) struct RootfsPlan<'a> {
     pub(super) spec: &'a Spec,
-    /// The folder whose sub-folders are image layers.
+    /// The directory whose subdirectories are the image layers.
     pub(super) layers: &'a Path,
     pub(super) overlay: &'a Overlay,
-    /// Where the layers are mounted before that becomes `/`.
+    /// The mount point of the overlay before it becomes `/`.
     pub(super) rootfs: &'a Path,
-    pub(super) hierarchies: &'a Hierarchies,
+    pub(super) hierarchies: &'a CgroupHierarchies,
     pub(super) users: Option<&'a UserNamespace>,
     pub(super) hooks: &'a Hooks,
-    /// The container's id and bundle, for its hooks.
+    /// The container's ID and bundle directory, which are passed to its hooks.
     pub(super) id: &'a str,
     pub(super) bundle: &'a Path,
 }
 
-impl Plan<'_> {
-    /// What hooks are told.
-    pub(super) fn state(&self, status: &'static str) -> hooks::State<'_> {
-        hooks::State { oci_version: &self.spec.oci_version, id: self.id, status, bundle: self.bundle }
+impl RootfsPlan<'_> {
+    /// Returns the OCI state that is passed to hooks.
+    pub(super) fn oci_state(&self, status: &'static str) -> hooks::OciState<'_> {
+        hooks::OciState { oci_version: &self.spec.oci_version, id: self.id, status, bundle: self.bundle }
     }
 }
 
-/// Builds the root and makes it this process's. Returns the two ends of the container's terminal, if it has one.
-pub(super) fn enter(plan: &Plan<'_>) -> Result<Option<terminal::Terminal>> {
+/// Builds the rootfs and pivots into it. Returns the container's pty, if it has one.
+pub(super) fn enter(plan: &RootfsPlan<'_>) -> Result<Option<terminal::Terminal>> {
     let spec = plan.spec;
-    let shared = shared_trees(&spec.mounts)?;
-    cut_propagation()?;
-    let layers = Layers::open(plan).during(|| "mount the image's layers".into())?;
-    // What is made for a pod with a user namespace belongs to its root. Device nodes do not: they keep their owners of the host.
+    let shared = clone_shared_mounts(&spec.mounts)?;
+    make_root_rslave()?;
+    let layers = LayersDir::open(plan).during(|| "mount the image's layers".into())?;
+    // In a user namespace, create files as the pod's root user. Device nodes are the exception and keep their
+    // host owners.
     let act_as = |id: fn(&UserNamespace) -> u32| {
-        plan.users.map(id).map_or(Ok(()), users::act_as).during(|| "change user".into())
+        plan.users.map(id).map_or(Ok(()), users::set_effective_ids).during(|| "change user".into())
     };
     act_as(|users| users.ids.host_id)?;
     layers.mount_root(plan.overlay, plan.rootfs).during(|| format!("mount {}", plan.rootfs.display()))?;
-    let root = Root::open(plan.rootfs).during(|| "open the root".into())?;
+    let root = RootDir::open(plan.rootfs).during(|| "open the root".into())?;
     for (mount, tree) in spec.mounts.iter().zip(shared) {
-        place(plan, &layers, &root, mount, tree)?;
+        apply_mount(plan, &layers, &root, mount, tree)?;
     }
-    let terminal = furnish(&root, spec)?;
-    root.make(&spec.process.cwd, Kind::Folder)
+    let terminal = set_up_dev(&root, spec)?;
+    root.create(&spec.process.cwd, PathKind::Directory)
         .during(|| format!("create working directory {}", spec.process.cwd.display()))?;
-    masks::protect(&root, &spec.linux.readonly_paths)?;
+    masks::make_read_only(&root, &spec.linux.readonly_paths)?;
     masks::mask(&root, &spec.linux.masked_paths)?;
     act_as(|_| 0)?;
-    hooks::run(&plan.hooks.create_container, &plan.state("creating"))?;
-    switch(&root, spec).during(|| "change the root".into())?;
+    hooks::run(&plan.hooks.create_container, &plan.oci_state("creating"))?;
+    switch_root(&root, spec).during(|| "change the root".into())?;
     Ok(terminal)
 }
 
-/// Copies of the trees whose mounts travel back to the host: taken while the mounts they come from still do.
-fn shared_trees(mounts: &[Mount]) -> Result<Vec<Option<OwnedFd>>> {
+/// Clones the sources of `rshared` bind mounts, which must happen before propagation to the host is cut.
+fn clone_shared_mounts(mounts: &[Mount]) -> Result<Vec<Option<OwnedFd>>> {
     let tree = |mount: &Mount| {
-        let options = Options::parse(&mount.options);
+        let options = MountOptions::parse(&mount.options);
         if mount.kind != "bind" || options.propagation != Some(Propagation::Shared) {
             return Ok(None);
         }
-        mounts::source(mount, &options).map(Some).during(|| format!("mount {}", mount.source.display()))
+        mounts::clone_bind_source(mount, &options)
+            .map(Some)
+            .during(|| format!("mount {}", mount.source.display()))
     };
     mounts.iter().map(tree).collect()
 }
 
-/// `shared` is the copy of a bind mount's source, where it had to be taken before propagation from the host was cut.
-fn place(
-    plan: &Plan<'_>,
-    layers: &Layers,
-    root: &Root,
+/// Applies one mount of the spec. `shared` is the bind source, if it had to be cloned before propagation was cut.
+fn apply_mount(
+    plan: &RootfsPlan<'_>,
+    layers: &LayersDir,
+    root: &RootDir,
     mount: &Mount,
     shared: Option<OwnedFd>,
 ) -> Result<()> {
-    let options = Options::parse(&mount.options);
+    let options = MountOptions::parse(&mount.options);
     let source = || {
-        let tree = shared.map_or_else(|| mounts::source(mount, &options), Ok)?;
-        plan.users.filter(|_| options.has(oci::ID_MAP)).map_or(Ok(()), |users| users.map(&tree))?;
+        let tree = shared.map_or_else(|| mounts::clone_bind_source(mount, &options), Ok)?;
+        plan.users.filter(|_| options.has(oci::ID_MAP)).map_or(Ok(()), |users| users.idmap_mount(&tree))?;
         Ok(tree)
     };
     if options.has(oci::COPY_UP) {
-        copy::up(root, mount)?;
+        copy::copy_up(root, mount)?;
     }
     match mount.kind.as_str() {
         "bind" => mounts::bind(root, mount, &options, source()),
-        oci::IMAGE => mounts::bind(root, mount, &options, layers.image(mount, &options, plan.bundle)),
+        oci::IMAGE_MOUNT_TYPE => {
+            mounts::bind(root, mount, &options, layers.image_volume(mount, &options, plan.bundle))
+        }
         "cgroup" => {
             cgroup_view::mount(root, mount, &options, plan.hierarchies, &plan.spec.linux.cgroups_path)
         }
-        _ => mounts::filesystem(root, mount, &options),
+        _ => mounts::mount_filesystem(root, mount, &options),
     }
 }
 
-/// Devices and terminal, unless `/dev` is the host's: that has its own, and must not get ours.
-fn furnish(root: &Root, spec: &Spec) -> Result<Option<terminal::Terminal>> {
-    let is_hosts = |mount: &Mount| mount.destination == Path::new("/dev") && mount.kind == "bind";
-    let foreign = spec.mounts.iter().any(is_hosts);
-    if !foreign {
+/// Creates the device nodes and the pty. A `/dev` that is bind-mounted from the host is left unmodified.
+fn set_up_dev(root: &RootDir, spec: &Spec) -> Result<Option<terminal::Terminal>> {
+    let is_dev_bind = |mount: &Mount| mount.destination == Path::new("/dev") && mount.kind == "bind";
+    let has_host_dev = spec.mounts.iter().any(is_dev_bind);
+    if !has_host_dev {
         devices::populate(root, &spec.linux.devices)?;
     }
     if !spec.process.terminal {
         return Ok(None);
     }
     let terminal = terminal::open(root.fd()).during(|| "open a terminal".into())?;
-    if !foreign {
-        terminal::show_as_console(root, &terminal).during(|| "mount /dev/console".into())?;
+    if !has_host_dev {
+        terminal::mount_console(root, &terminal).during(|| "mount /dev/console".into())?;
     }
     Ok(Some(terminal))
 }
 
-/// Gives up capabilities and the host's file system, for an empty one that cannot be written; `at` is any folder.
-pub(in crate::shim) fn renounce(at: &Path) -> Result<()> {
-    let what = || "detach the host's root file system".to_owned();
-    sys::unshare(Namespaces::NEWNS).during(what)?;
-    cut_propagation()?;
-    let empty = masks::empty_folder().during(what)?;
-    mounts::attach(&empty, Root::open(at).during(what)?.fd()).during(what)?;
-    pivot(empty.as_fd()).during(what)?;
+/// Drops all capabilities and pivots from the host filesystem to an empty read-only one. `at` can be any directory.
+pub(in crate::shim) fn drop_privileges_and_rootfs(at: &Path) -> Result<()> {
+    let context = || "detach the host's root file system".to_owned();
+    sys::unshare(Namespaces::NEWNS).during(context)?;
+    make_root_rslave()?;
+    let empty = masks::empty_tmpfs().during(context)?;
+    mounts::attach(&empty, RootDir::open(at).during(context)?.fd()).during(context)?;
+    pivot(empty.as_fd()).during(context)?;
     credentials::apply(&Process { no_new_privileges: true, ..Process::default() }, CapabilitySet::empty())
 }
 
-/// Nothing mounted here may reach the host; what the host mounts still comes in, for the volumes that want it.
-fn cut_propagation() -> Result<()> {
+/// Makes `/` `rslave`, so that no mount leaks to the host while host mounts still reach `HostToContainer` volumes.
+fn make_root_rslave() -> Result<()> {
     mount_change("/", MountPropagationFlags::DOWNSTREAM | MountPropagationFlags::REC)
         .during(|| "set the root's mount propagation".into())
 }
 
-/// Makes the mount that `root` is the top of `/`, and drops everything outside.
+/// Makes the mount at `root` the root filesystem, and detaches everything outside it.
 fn pivot(root: BorrowedFd<'_>) -> io::Result<()> {
     fchdir(root)?;
-    // The old root lands on top of the new one, where `.` finds and removes it; no folder is needed for it.
+    // `pivot_root(".", ".")` stacks the old root on top of the new one, where it can be unmounted without a
+    // temporary directory.
     pivot_root(".", ".")?;
     unmount(".", UnmountFlags::DETACH)?;
     Ok(chdir("/")?)
 }
 
-/// Makes the finished root `/`.
-fn switch(root: &Root, spec: &Spec) -> io::Result<()> {
+/// Pivots into the finished rootfs, applying its read-only and propagation settings.
+fn switch_root(root: &RootDir, spec: &Spec) -> io::Result<()> {
     if spec.root.readonly {
-        mounts::restrict(root.fd(), Depth::One, MountAttrFlags::MOUNT_ATTR_RDONLY)?;
+        mounts::add_attributes(root.fd(), MountDepth::Single, MountAttrFlags::MOUNT_ATTR_RDONLY)?;
     }
     pivot(root.fd())?;
     let propagation = mounts::propagation_flag(spec.linux.rootfs_propagation.unwrap_or(Propagation::Private));
-    change_mount(root.fd(), Depth::One, MountChange { attributes: 0, propagation })
+    change_mount(root.fd(), MountDepth::Single, MountChange { attributes: 0, propagation })
 }

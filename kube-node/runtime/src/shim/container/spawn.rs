@@ -1,4 +1,4 @@
-//! The two forks that make a container's process.
+//! Creates a container process with a double fork.
 
 use std::convert::Infallible;
 use std::os::fd::OwnedFd;
@@ -7,83 +7,84 @@ use rustix::process::{
     DumpableBehavior, Pid, Signal, WaitOptions, kill_process, set_dumpable_behavior, waitpid,
 };
 
-use super::channel::{Channel, Message};
-use super::{During, Result};
+use super::channel::{SyncChannel, SyncMessage};
+use super::{ErrorContext, Result};
 use crate::shim::sys;
 
-/// A process that executes its program.
+/// A process that has successfully called `exec`.
 #[derive(Debug)]
-pub(super) struct Spawned {
+pub(super) struct SpawnedProcess {
     pub(super) pid: Pid,
-    /// The master of its terminal, if it has one.
+    /// The master side of the process's pty, if it has one.
     pub(super) terminal: Option<OwnedFd>,
 }
 
-/// Makes a process. `outside` runs in the helper, where it may choose the process namespace of its children; `inside` runs in the
-/// helper's child, and executes the program. Returns when that has been executed.
+/// Spawns a process and waits for its `exec`. `outside` runs in the intermediate process and may select the
+/// PID namespace for its children; `inside` runs in that process's child and calls `exec`.
 pub(super) fn spawn<T>(
-    outside: impl FnOnce(&Channel) -> Result<T>,
-    inside: impl FnOnce(&Channel, T) -> Result<Infallible>,
-) -> Result<Spawned> {
-    let (ours, theirs) = Channel::pair().during(|| "create a socket pair".into())?;
-    let helper = sys::fork(move || {
-        if let Err(text) = help(&theirs, outside, inside) {
-            // The supervisor waits for the end of all messages, so it is there.
-            let _sent = theirs.send(&Message::Failed(text));
+    outside: impl FnOnce(&SyncChannel) -> Result<T>,
+    inside: impl FnOnce(&SyncChannel, T) -> Result<Infallible>,
+) -> Result<SpawnedProcess> {
+    let (shim_end, child_end) = SyncChannel::pair().during(|| "create a socket pair".into())?;
+    let intermediate = sys::fork(move || {
+        if let Err(text) = run_intermediate(&child_end, outside, inside) {
+            // Sending does not fail, because the shim reads the channel until EOF.
+            let _sent = child_end.send(&SyncMessage::Failed(text));
         }
     })
     .during(|| "fork".into())?;
-    let heard = Heard::listen(&ours);
-    let _reaped = waitpid(Some(helper), WaitOptions::empty());
-    heard.and_then(Heard::outcome)
+    let messages = StartupMessages::receive_all(&shim_end);
+    let _reaped = waitpid(Some(intermediate), WaitOptions::empty());
+    messages.and_then(StartupMessages::into_result)
 }
 
-fn help<T>(
-    channel: &Channel,
-    outside: impl FnOnce(&Channel) -> Result<T>,
-    inside: impl FnOnce(&Channel, T) -> Result<Infallible>,
+fn run_intermediate<T>(
+    channel: &SyncChannel,
+    outside: impl FnOnce(&SyncChannel) -> Result<T>,
+    inside: impl FnOnce(&SyncChannel, T) -> Result<Infallible>,
 ) -> Result<()> {
-    // From here on both children run beside processes of the container, or become one: they are not to be looked into.
+    // Both children will run alongside the container's processes or become one, so prevent them from being
+    // inspected.
     set_dumpable_behavior(DumpableBehavior::NotDumpable).during(|| "make the process non-dumpable".into())?;
     let prepared = outside(channel)?;
     let pid = sys::fork(|| {
         let Err(text) = inside(channel, prepared);
-        let _sent = channel.send(&Message::Failed(text));
+        let _sent = channel.send(&SyncMessage::Failed(text));
     })
     .during(|| "fork the container's process".into())?;
-    channel.send(&Message::Forked(pid)).during(|| "report the PID".into())
+    channel.send(&SyncMessage::Forked(pid)).during(|| "report the PID".into())
 }
 
-/// What the children have said.
+/// The startup messages received from the forked children.
 #[derive(Debug, Default)]
-struct Heard {
+struct StartupMessages {
     pid: Option<Pid>,
     terminal: Option<OwnedFd>,
     ready: bool,
     failure: Option<String>,
 }
 
-impl Heard {
-    fn listen(channel: &Channel) -> Result<Self> {
-        let mut heard = Self::default();
+impl StartupMessages {
+    fn receive_all(channel: &SyncChannel) -> Result<Self> {
+        let mut messages = Self::default();
         while let Some(message) = channel.receive().during(|| "listen to the container's process".into())? {
             match message {
-                Message::Forked(pid) => heard.pid = Some(pid),
-                Message::Terminal(master) => heard.terminal = Some(master),
-                Message::Ready => heard.ready = true,
-                Message::Failed(text) => heard.failure = Some(text),
+                SyncMessage::Forked(pid) => messages.pid = Some(pid),
+                SyncMessage::Terminal(master) => messages.terminal = Some(master),
+                SyncMessage::Ready => messages.ready = true,
+                SyncMessage::Failed(text) => messages.failure = Some(text),
             }
         }
-        Ok(heard)
+        Ok(messages)
     }
 
-    fn outcome(self) -> Result<Spawned> {
+    fn into_result(self) -> Result<SpawnedProcess> {
         let failure = self.failure.or_else(|| {
-            // Something killed it, most likely for want of memory; nobody else would say so.
+            // The process died without a message, most likely from an OOM kill, which nothing else would report.
             (!self.ready).then(|| "the process was killed before it could execute its program".to_owned())
         });
         match (self.pid, failure) {
-            (Some(pid), None) => Ok(Spawned { pid, terminal: self.terminal }),
+            (Some(pid), None) => Ok(SpawnedProcess { pid, terminal: self.terminal }),
             (None, None) => Err("the process has no PID".to_owned()),
             (pid, Some(text)) => {
                 if let Some(pid) = pid {

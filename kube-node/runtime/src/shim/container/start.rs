@@ -1,38 +1,38 @@
-//! A container's first process: the steps in their order.
+//! Starts a container's init process.
 
 use std::convert::Infallible;
 use std::fs::{self, File};
 use std::os::fd::AsFd;
 use std::path::Path;
 
-use kube_node_host::cgroup::Hierarchies;
+use kube_node_host::cgroup::CgroupHierarchies;
 use kube_node_host::oci::{AppArmor, Hooks, NamespaceKind, Process, Seccomp, Spec};
 use rustix::fs::Mode;
 use rustix::process::{getpid, umask};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
-use super::channel::Channel;
-use super::program::{self, Program};
-use super::rootfs::{self, Plan};
+use super::channel::SyncChannel;
+use super::program::{self, ContainerProcess};
+use super::rootfs::{self, RootfsPlan};
 use super::spawn::spawn;
-use super::stdio::{self, Theirs};
-use super::{During, Result, apparmor, hooks};
+use super::stdio::{self, ChildStdio};
+use super::{ErrorContext, Result, apparmor, hooks};
 use crate::shim::protocol::{ShimConfig, StartContainer, Streams};
-use crate::shim::seccomp::Filter;
+use crate::shim::seccomp::SeccompFilter;
 use crate::shim::sys::{self, Namespaces};
-use crate::shim::task::Launched;
+use crate::shim::task::LaunchedProcess;
 use crate::shim::users::UserNamespace;
 
-/// Creates and starts a container from its bundle.
+/// Creates and starts a container from its OCI bundle.
 pub(in crate::shim) fn start(
     config: &ShimConfig,
-    hierarchies: &Hierarchies,
+    hierarchies: &CgroupHierarchies,
     users: Option<&UserNamespace>,
     request: &StartContainer,
-) -> Result<Launched> {
+) -> Result<LaunchedProcess> {
     let (spec, program) = read_bundle(&request.bundle)?;
     let (rootfs, hooks) = (request.bundle.join(&spec.root.path), read_hooks(&request.bundle)?);
-    let plan = Plan {
+    let plan = RootfsPlan {
         spec: &spec,
         layers: &config.layers,
         overlay: &request.overlay,
@@ -44,110 +44,117 @@ pub(in crate::shim) fn start(
         bundle: &request.bundle,
     };
     let started =
-        make_group(hierarchies, &request.cgroup, &spec).and_then(|()| run(&plan, &program, request));
+        create_cgroup(hierarchies, &request.cgroup, &spec).and_then(|()| run(&plan, &program, request));
     started.map_err(|text| {
         let killed = hierarchies.oom_kills(&request.cgroup) > 0;
-        // What the container's processes could not start in is not left behind.
+        // Remove the cgroup of a container that failed to start.
         let _busy = hierarchies.remove(&request.cgroup);
         if killed { format!("container init was OOM-killed (memory limit too low?): {text}") } else { text }
     })
 }
 
-/// A bundle's specification, and its program.
-pub(super) fn read_bundle(bundle: &Path) -> Result<(Spec, Program)> {
+/// Reads a bundle's OCI runtime spec, and its process with the seccomp filter and AppArmor profile.
+pub(super) fn read_bundle(bundle: &Path) -> Result<(Spec, ContainerProcess)> {
     let path = bundle.join("config.json");
-    let what = || format!("read {}", path.display());
-    let text = fs::read(&path).during(what)?;
-    let spec: Spec = serde_json::from_slice(&text).during(what)?;
-    let filter = Seccomp::of(&text).during(what)?.as_ref().map(Filter::compile).transpose()?;
+    let context = || format!("read {}", path.display());
+    let text = fs::read(&path).during(context)?;
+    let spec: Spec = serde_json::from_slice(&text).during(context)?;
+    let filter =
+        Seccomp::from_config(&text).during(context)?.as_ref().map(SeccompFilter::compile).transpose()?;
     let process = spec.process.clone();
-    Ok((spec, Program { process, filter, apparmor: AppArmor::of(&text).during(what)? }))
+    Ok((spec, ContainerProcess { process, filter, apparmor: AppArmor::from_config(&text).during(context)? }))
 }
 
-/// What is run while the container is made.
+/// Reads the OCI hooks from a bundle.
 fn read_hooks(bundle: &Path) -> Result<Hooks> {
     let path = bundle.join("config.json");
-    let what = || format!("read {}", path.display());
-    Hooks::of(&fs::read(&path).during(what)?).during(what)
+    let context = || format!("read {}", path.display());
+    Hooks::from_config(&fs::read(&path).during(context)?).during(context)
 }
 
-fn make_group(hierarchies: &Hierarchies, group: &str, spec: &Spec) -> Result<()> {
+fn create_cgroup(hierarchies: &CgroupHierarchies, group: &str, spec: &Spec) -> Result<()> {
     let resources = &spec.linux.resources;
     hierarchies.create(group).during(|| format!("create cgroup {group}"))?;
-    hierarchies.limit(group, resources).during(|| "apply limits".into())?;
+    hierarchies.apply_limits(group, resources).during(|| "apply limits".into())?;
     hierarchies.restrict_devices(group, &resources.devices).during(|| "restrict devices".into())
 }
 
-fn run(plan: &Plan<'_>, program: &Program, request: &StartContainer) -> Result<Launched> {
+fn run(
+    plan: &RootfsPlan<'_>,
+    program: &ContainerProcess,
+    request: &StartContainer,
+) -> Result<LaunchedProcess> {
     let process = &program.process;
-    let (ours, theirs) = stdio::open(process.terminal, Streams::new(request.stdin, true, true))?;
+    let (shim_stdio, child_stdio) = stdio::open(process.terminal, Streams::new(request.stdin, true, true))?;
     let spawned = spawn(
         |_| {
-            join_group(plan.hierarchies, &request.cgroup, process)?;
+            join_cgroup(plan.hierarchies, &request.cgroup, process)?;
             choose_pid_namespace(plan.spec)?;
-            Ok(theirs)
+            Ok(child_stdio)
         },
-        |channel, theirs| become_container(channel, plan, program, theirs),
+        |channel, child_stdio| init_container(channel, plan, program, child_stdio),
     )?;
-    ours.launched(spawned)
+    shim_stdio.into_launched(spawned)
 }
 
-/// Puts this process under the container's limits.
-pub(super) fn join_group(hierarchies: &Hierarchies, group: &str, process: &Process) -> Result<()> {
-    const SCORE: &str = "/proc/self/oom_score_adj";
+/// Moves this process into the container's cgroup, and sets its umask and `oom_score_adj`.
+pub(super) fn join_cgroup(hierarchies: &CgroupHierarchies, group: &str, process: &Process) -> Result<()> {
+    const OOM_SCORE_ADJ: &str = "/proc/self/oom_score_adj";
     umask(Mode::from_raw_mode(0o022));
-    hierarchies.join(group, getpid()).during(|| format!("join cgroup {group}"))?;
-    if fs::write(SCORE, process.oom_score_adj.to_string()).is_err() {
-        // Lowering it needs a privilege that not every machine gives; 0 needs none.
-        let _refused = fs::write(SCORE, process.oom_score_adj.max(0).to_string());
+    hierarchies.add_process(group, getpid()).during(|| format!("join cgroup {group}"))?;
+    if fs::write(OOM_SCORE_ADJ, process.oom_score_adj.to_string()).is_err() {
+        // Lowering `oom_score_adj` needs a privilege that not every host grants, whereas 0 needs none.
+        let _ignored = fs::write(OOM_SCORE_ADJ, process.oom_score_adj.max(0).to_string());
     }
     Ok(())
 }
 
-/// Makes children enter the container's process namespace; this process stays outside.
+/// Makes this process's children enter the container's PID namespace. The process itself stays outside.
 fn choose_pid_namespace(spec: &Spec) -> Result<()> {
-    let what = || "enter the PID namespace".to_owned();
-    let wanted = spec.linux.namespaces.iter().find(|namespace| namespace.kind == NamespaceKind::Pid);
-    match wanted.map(|namespace| &namespace.path) {
+    let context = || "enter the PID namespace".to_owned();
+    let pid_namespace = spec.linux.namespaces.iter().find(|namespace| namespace.kind == NamespaceKind::Pid);
+    match pid_namespace.map(|namespace| &namespace.path) {
         None => Ok(()),
-        Some(None) => sys::unshare(Namespaces::NEWPID).during(what),
+        Some(None) => sys::unshare(Namespaces::NEWPID).during(context),
         Some(Some(path)) => {
             let file = File::open(path).during(|| format!("open {}", path.display()))?;
-            move_into_link_name_space(file.as_fd(), Some(LinkNameSpaceType::ProcessID)).during(what)
+            move_into_link_name_space(file.as_fd(), Some(LinkNameSpaceType::ProcessID)).during(context)
         }
     }
 }
 
-fn become_container(
-    channel: &Channel,
-    plan: &Plan<'_>,
-    program: &Program,
-    theirs: Theirs,
+fn init_container(
+    channel: &SyncChannel,
+    plan: &RootfsPlan<'_>,
+    program: &ContainerProcess,
+    child_stdio: ChildStdio,
 ) -> Result<Infallible> {
     let process = &program.process;
     let mut namespaces = Namespaces::NEWNS;
-    let own_view = plan.spec.linux.namespaces.iter().any(|namespace| namespace.kind == NamespaceKind::Cgroup);
-    namespaces.set(Namespaces::NEWCGROUP, own_view);
+    let has_cgroup_namespace =
+        plan.spec.linux.namespaces.iter().any(|namespace| namespace.kind == NamespaceKind::Cgroup);
+    namespaces.set(Namespaces::NEWCGROUP, has_cgroup_namespace);
     sys::unshare(namespaces).during(|| "make namespaces".into())?;
-    let profile = apparmor::Change::prepare(&program.apparmor)?;
+    let profile = apparmor::ProfileChange::prepare(&program.apparmor)?;
     let terminal = rootfs::enter(plan)?;
-    // After the hooks that are programs of the host.
+    // Apply the AppArmor profile after the `createContainer` hooks, which are host binaries.
     profile.apply()?;
-    theirs.install(channel, process, plan.users, terminal)?;
+    child_stdio.install(channel, process, plan.users, terminal)?;
     if let Some(users) = plan.users {
-        // In a mount namespace of the pod's own a container may mount, and the kernel locks what has been mounted for it.
+        // In a mount namespace owned by the pod's user namespace, the container may mount, while the kernel
+        // locks the mounts made for it.
         let entered = users.enter().and_then(|()| sys::unshare(Namespaces::NEWNS));
         entered.during(|| "enter the user namespace".into())?;
     }
     sys::close_all_but(channel.fd()).during(|| "close files".into())?;
     stdio::begin_session(process)?;
-    program.settle()?;
+    program.enter_cwd_and_switch_user()?;
     let hooks = &plan.hooks.start_container;
     if hooks.is_empty() {
         return program::execute(channel, process, program.filter.as_ref());
     }
-    // They are programs of the container, and may do no more than its own.
-    program.confine_now()?;
-    hooks::run(hooks, &plan.state("created"))?;
+    // `startContainer` hooks are container binaries, so they run under the container's seccomp filter.
+    program.install_filter_now()?;
+    hooks::run(hooks, &plan.oci_state("created"))?;
     program::execute(channel, process, None)
 }

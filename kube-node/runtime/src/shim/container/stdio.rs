@@ -1,4 +1,4 @@
-//! The standard streams of a process about to start.
+//! Sets up the stdio streams of a new container process.
 
 use std::fs;
 use std::io::{self, PipeReader, PipeWriter, pipe};
@@ -9,64 +9,64 @@ use rustix::fs::{FileType, Uid, fchown, fstat};
 use rustix::process::{ioctl_tiocsctty, setsid};
 use rustix::stdio::{dup2_stderr, dup2_stdin, dup2_stdout, stdin};
 
-use super::channel::{Channel, Message};
-use super::spawn::Spawned;
+use super::channel::{SyncChannel, SyncMessage};
+use super::spawn::SpawnedProcess;
 use super::terminal::Terminal;
-use super::{During, Result};
+use super::{ErrorContext, Result};
 use crate::shim::protocol::Streams;
-use crate::shim::task::Launched;
+use crate::shim::task::LaunchedProcess;
 use crate::shim::users::UserNamespace;
 
-/// The supervisor's ends. A terminal has none before its process has made it.
+/// The shim's ends of the stdio pipes. Empty for a TTY, because the child creates the pty.
 #[derive(Debug, Default)]
-pub(super) struct Ours {
+pub(super) struct ShimStdio {
     stdin: Option<PipeWriter>,
     stdout: Option<PipeReader>,
     stderr: Option<PipeReader>,
 }
 
-/// The process's ends.
+/// The child process's ends of the stdio streams.
 #[derive(Debug)]
-pub(super) enum Theirs {
+pub(super) enum ChildStdio {
     Pipes([OwnedFd; 3]),
     Terminal,
 }
 
-/// Opens streams: pipes for those that are wanted, or none yet for a terminal.
-pub(super) fn open(terminal: bool, streams: Streams) -> Result<(Ours, Theirs)> {
+/// Opens pipes for the requested streams, or nothing yet for a TTY.
+pub(super) fn open(terminal: bool, streams: Streams) -> Result<(ShimStdio, ChildStdio)> {
     if terminal {
-        return Ok((Ours::default(), Theirs::Terminal));
+        return Ok((ShimStdio::default(), ChildStdio::Terminal));
     }
     pipes(streams).during(|| "open pipes".into())
 }
 
-fn pipes(streams: Streams) -> io::Result<(Ours, Theirs)> {
+fn pipes(streams: Streams) -> io::Result<(ShimStdio, ChildStdio)> {
     let null = || fs::File::options().read(true).write(true).open("/dev/null").map(OwnedFd::from);
-    let output = |wanted: bool| -> io::Result<(Option<PipeReader>, OwnedFd)> {
-        if !wanted {
+    let output = |enabled: bool| -> io::Result<(Option<PipeReader>, OwnedFd)> {
+        if !enabled {
             return Ok((None, null()?));
         }
         let (reader, writer) = pipe()?;
         Ok((Some(reader), writer.into()))
     };
-    let (stdin, their_stdin) = if streams.stdin {
+    let (stdin, child_stdin) = if streams.stdin {
         let (reader, writer) = pipe()?;
         (Some(writer), OwnedFd::from(reader))
     } else {
         (None, null()?)
     };
-    let (stdout, their_stdout) = output(streams.stdout)?;
-    let (stderr, their_stderr) = output(streams.stderr)?;
-    Ok((Ours { stdin, stdout, stderr }, Theirs::Pipes([their_stdin, their_stdout, their_stderr])))
+    let (stdout, child_stdout) = output(streams.stdout)?;
+    let (stderr, child_stderr) = output(streams.stderr)?;
+    Ok((ShimStdio { stdin, stdout, stderr }, ChildStdio::Pipes([child_stdin, child_stdout, child_stderr])))
 }
 
-impl Ours {
-    /// The process with the supervisor's ends of its streams.
-    pub(super) fn launched(self, spawned: Spawned) -> Result<Launched> {
-        let Spawned { pid, terminal } = spawned;
+impl ShimStdio {
+    /// Combines a spawned process with the shim's ends of its streams.
+    pub(super) fn into_launched(self, spawned: SpawnedProcess) -> Result<LaunchedProcess> {
+        let SpawnedProcess { pid, terminal } = spawned;
         let Some(master) = terminal else {
             let Self { stdin, stdout, stderr } = self;
-            return Ok(Launched {
+            return Ok(LaunchedProcess {
                 pid,
                 stdin: stdin.map(OwnedFd::from),
                 stdout: stdout.map(OwnedFd::from),
@@ -74,39 +74,41 @@ impl Ours {
             });
         };
         let stdin = master.try_clone().during(|| "terminal".into())?;
-        Ok(Launched { pid, stdin: Some(stdin), stdout: Some(master), stderr: None })
+        Ok(LaunchedProcess { pid, stdin: Some(stdin), stdout: Some(master), stderr: None })
     }
 }
 
-impl Theirs {
-    /// Makes these, or `terminal`, this process's standard streams, and its user's; a terminal's master goes to the supervisor.
+impl ChildStdio {
+    /// Installs the pipes or `terminal` as this process's stdio, owned by the container's user. A pty's
+    /// master is sent to the shim.
     pub(super) fn install(
         self,
-        channel: &Channel,
+        channel: &SyncChannel,
         process: &Process,
         users: Option<&UserNamespace>,
         terminal: Option<Terminal>,
     ) -> Result<()> {
-        let uid = users.map_or(Some(process.user.uid), |users| users.ids.on_host(process.user.uid));
+        let uid = users.map_or(Some(process.user.uid), |users| users.ids.map_to_host(process.user.uid));
         let uid = uid.ok_or("the user is not in the pod's user namespace")?;
-        let what = || "set standard streams".to_owned();
+        let context = || "set standard streams".to_owned();
         match (self, terminal) {
             (Self::Pipes([stdin, stdout, stderr]), _) => {
-                connect([stdin.as_fd(), stdout.as_fd(), stderr.as_fd()], uid).during(what)
+                dup_to_stdio([stdin.as_fd(), stdout.as_fd(), stderr.as_fd()], uid).during(context)
             }
             (Self::Terminal, Some(Terminal { master, slave })) => {
-                connect([slave.as_fd(); 3], uid).during(what)?;
-                channel.send(&Message::Terminal(master)).during(what)
+                dup_to_stdio([slave.as_fd(); 3], uid).during(context)?;
+                channel.send(&SyncMessage::Terminal(master)).during(context)
             }
             (Self::Terminal, None) => Err("the process has no terminal".to_owned()),
         }
     }
 }
 
-fn connect(streams: [BorrowedFd<'_>; 3], uid: u32) -> io::Result<()> {
+fn dup_to_stdio(streams: [BorrowedFd<'_>; 3], uid: u32) -> io::Result<()> {
     let [stdin, stdout, stderr] = streams;
     for stream in streams {
-        // Programs open `/dev/stdout` and the like anew, as their own user. The null device belongs to the host.
+        // Chown the streams, because processes reopen `/dev/stdout` and the like as their own user. Skip
+        // `/dev/null`, which belongs to the host.
         let stat = fstat(stream)?;
         let is_null = FileType::from_raw_mode(stat.st_mode) == FileType::CharacterDevice
             && stat.st_rdev == rustix::fs::makedev(1, 3);
@@ -119,7 +121,7 @@ fn connect(streams: [BorrowedFd<'_>; 3], uid: u32) -> io::Result<()> {
     Ok(dup2_stderr(stderr)?)
 }
 
-/// Begins a session, whose controlling terminal is the standard input if that is a terminal.
+/// Starts a new session, with stdin as the controlling terminal if the process has a TTY.
 pub(super) fn begin_session(process: &Process) -> Result<()> {
     setsid().during(|| "create a session".into())?;
     if process.terminal {

@@ -1,4 +1,4 @@
-//! Terminals, made in the container's own `devpts` so that their names mean something there.
+//! Allocates ptys from the container's own `devpts`, so that their names are valid inside it.
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -8,17 +8,17 @@ use rustix::fs::{FileType, Mode, OFlags, ResolveFlags, fstat, major, minor, open
 use rustix::pty::{OpenptFlags, ioctl_tiocgptpeer, unlockpt};
 
 use super::mounts;
-use super::resolve::{Kind, Root};
-use crate::shim::sys::Depth;
+use super::resolve::{PathKind, RootDir};
+use crate::shim::sys::MountDepth;
 
-/// The two ends of a terminal.
+/// The master and slave ends of a pty.
 #[derive(Debug)]
 pub(super) struct Terminal {
     pub(super) master: OwnedFd,
     pub(super) slave: OwnedFd,
 }
 
-/// Opens a terminal of the container whose root is `root`.
+/// Opens a new pty in the container whose rootfs is `root`.
 pub(super) fn open(root: BorrowedFd<'_>) -> io::Result<Terminal> {
     let flags = OFlags::RDWR | OFlags::NOCTTY | OFlags::CLOEXEC;
     let resolve = ResolveFlags::IN_ROOT | ResolveFlags::NO_SYMLINKS | ResolveFlags::NO_MAGICLINKS;
@@ -30,14 +30,14 @@ pub(super) fn open(root: BorrowedFd<'_>) -> io::Result<Terminal> {
         return Err(io::Error::other("/dev/pts/ptmx is not a terminal"));
     }
     unlockpt(&master)?;
-    // By the master and not by name, which could mean another terminal.
+    // Open the slave through the master rather than by name, which could refer to another terminal.
     let slave = ioctl_tiocgptpeer(&master, OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC)?;
     Ok(Terminal { master, slave })
 }
 
-/// Puts the terminal at `/dev/console` too.
-pub(super) fn show_as_console(root: &Root, terminal: &Terminal) -> io::Result<()> {
-    let target = root.make(Path::new("/dev/console"), Kind::File)?;
-    let tree = mounts::clone_at(terminal.slave.as_fd(), Depth::One)?;
+/// Bind-mounts the pty at `/dev/console`.
+pub(super) fn mount_console(root: &RootDir, terminal: &Terminal) -> io::Result<()> {
+    let target = root.create(Path::new("/dev/console"), PathKind::File)?;
+    let tree = mounts::clone_at(terminal.slave.as_fd(), MountDepth::Single)?;
     mounts::attach(&tree, &target.fd)
 }

@@ -1,21 +1,21 @@
-//! What a profile's rules about one call come to.
+//! Compiles a seccomp profile's rules for one syscall into BPF.
 
 use std::collections::BTreeMap;
 
 use kube_node_host::oci::{Action, Arg, Operator, Seccomp, Syscall};
 
 use super::instruction::{
-    EQUAL, GREATER, Instruction, KILL_PROCESS, NOT_LESS, and, compare, jump_if_equal, load, outcome,
+    EQUAL, GREATER, GREATER_OR_EQUAL, Instruction, KILL_PROCESS, and, compare, jump_if_equal, load, ret,
 };
 
-/// The call fails as on a kernel without it.
-pub(super) const NO_SUCH_CALL: u32 = ERRNO | libc::ENOSYS as u32;
+/// The action that fails a syscall with `ENOSYS`, as if the kernel lacked it.
+pub(super) const RET_ENOSYS: u32 = ERRNO | libc::ENOSYS as u32;
 const ERRNO: u32 = 0x0005_0000;
-/// The largest error number that the kernel hands on.
-const LARGEST: u32 = 4095;
+/// The largest errno that a seccomp filter can return.
+const MAX_ERRNO: u32 = 4095;
 
-fn value(action: Action, errno: Option<u32>) -> u32 {
-    let errno = errno.unwrap_or(libc::EPERM.unsigned_abs()).min(LARGEST);
+fn action_value(action: Action, errno: Option<u32>) -> u32 {
+    let errno = errno.unwrap_or(libc::EPERM.unsigned_abs()).min(MAX_ERRNO);
     match action {
         Action::KillThread => 0,
         Action::KillProcess => KILL_PROCESS,
@@ -27,22 +27,22 @@ fn value(action: Action, errno: Option<u32>) -> u32 {
     }
 }
 
-/// What happens to calls that no rule is about.
-pub(super) fn default(profile: &Seccomp) -> u32 {
-    value(profile.default_action, profile.default_errno_ret)
+/// Returns the action for syscalls that match no rule.
+pub(super) fn default_action(profile: &Seccomp) -> u32 {
+    action_value(profile.default_action, profile.default_errno_ret)
 }
 
-/// Whether a call can be made in spite of an action.
+/// Returns whether an action can let the syscall proceed.
 pub(super) fn is_permissive(action: Action) -> bool {
     matches!(action, Action::Trace | Action::Log | Action::Allow)
 }
 
-/// The rules about one call.
+/// The rules for one syscall.
 #[derive(Debug, Default)]
-pub(super) struct Rules<'a>(Vec<&'a Syscall>);
+pub(super) struct SyscallRules<'a>(Vec<&'a Syscall>);
 
-impl<'a> Rules<'a> {
-    /// A profile's rules by the calls that they are about.
+impl<'a> SyscallRules<'a> {
+    /// Groups a profile's rules by syscall name.
     pub(super) fn by_name(profile: &'a Seccomp) -> BTreeMap<&'a str, Self> {
         let mut all: BTreeMap<&str, Self> = BTreeMap::new();
         for rule in &profile.syscalls {
@@ -59,42 +59,43 @@ impl<'a> Rules<'a> {
         self.0.iter().filter(|rule| !rule.args.is_empty()).copied()
     }
 
-    /// Whether some arguments let the call through.
+    /// Returns whether the syscall is permitted for at least some arguments.
     pub(super) fn can_permit(&self, profile: &Seccomp) -> bool {
         let otherwise = self.unconditional().map_or(profile.default_action, |rule| rule.action);
         is_permissive(otherwise) || self.conditional().any(|rule| is_permissive(rule.action))
     }
 
-    /// Conditions first: a rule without any says what happens otherwise.
+    /// Compiles the conditional rules first, with an unconditional rule or the default action as the fallback.
     pub(super) fn instructions(&self, profile: &Seccomp) -> Result<Vec<Instruction>, String> {
         let mut all = Vec::new();
         for rule in self.conditional() {
-            let then = value(rule.action, rule.errno_ret);
+            let then = action_value(rule.action, rule.errno_ret);
             for conditions in alternatives(&rule.args) {
                 all.extend(conditional(&conditions, then)?);
             }
         }
-        let otherwise = self.unconditional().map(|rule| value(rule.action, rule.errno_ret));
-        all.push(outcome(otherwise.unwrap_or_else(|| default(profile))));
+        let otherwise = self.unconditional().map(|rule| action_value(rule.action, rule.errno_ret));
+        all.push(ret(otherwise.unwrap_or_else(|| default_action(profile))));
         Ok(all)
     }
 }
 
-/// Conditions that hold together; each for itself when an argument has several.
+/// Groups a rule's conditions: they are ANDed, unless an argument has several, in which case each is a
+/// separate alternative.
 fn alternatives(args: &[Arg]) -> Vec<Vec<Arg>> {
     let repeated = |arg: &Arg| args.iter().filter(|other| other.index == arg.index).count() > 1;
     if args.iter().any(repeated) { args.iter().map(|arg| vec![*arg]).collect() } else { vec![args.to_vec()] }
 }
 
-/// Ends with an outcome if all conditions hold, and goes on behind it if not.
+/// Emits code that returns the action if all conditions match, and otherwise falls through.
 fn conditional(conditions: &[Arg], then: u32) -> Result<Vec<Instruction>, String> {
-    // From the end, since a condition that fails skips all that follows it.
-    let mut all = vec![outcome(then)];
+    // Build from the end, because a failed condition must jump over everything after it.
+    let mut all = vec![ret(then)];
     for arg in conditions.iter().rev() {
         if arg.index > 5 {
             return Err(format!("a system call has no argument {}", arg.index));
         }
-        // At most 6 conditions of 6 instructions.
+        // There are at most 6 conditions of 6 instructions each, so the offset fits in a `u8`.
         let rest =
             u8::try_from(all.len()).map_err(|_| "too many conditions about a system call".to_owned())?;
         all.splice(0..0, condition(arg, rest));
@@ -102,8 +103,9 @@ fn conditional(conditions: &[Arg], then: u32) -> Result<Vec<Instruction>, String
     Ok(all)
 }
 
-/// Goes on behind itself if the condition holds, and else skips `rest` instructions more. Arguments have 64 bits and comparisons 32, so the upper half
-/// comes first and the lower one decides when that is the same.
+/// Emits code that falls through if the condition matches, and otherwise skips `rest` further instructions.
+/// Arguments are 64-bit but BPF compares 32 bits, so the high half is compared first and the low half breaks
+/// ties.
 fn condition(arg: &Arg, rest: u8) -> Vec<Instruction> {
     let low = 16 + 8 * arg.index;
     let half = |value: u64| {
@@ -111,7 +113,7 @@ fn condition(arg: &Arg, rest: u8) -> Vec<Instruction> {
     };
     let (load_high, load_low) = (load(low + 4), load(low));
     let (high_value, low_value) = half(arg.value);
-    // Both orders are one comparison, with its two ways exchanged for "less".
+    // "Less than" uses the same comparison as "greater than", with the jump targets swapped.
     let order = |code: u16, holds: bool| {
         let (above, below) = if holds { (3, 2 + rest) } else { (3 + rest, 2) };
         let (reached, missed) = if holds { (0, rest) } else { (rest, 0) };
@@ -125,8 +127,8 @@ fn condition(arg: &Arg, rest: u8) -> Vec<Instruction> {
     };
     match arg.op {
         Operator::Greater => order(GREATER, true),
-        Operator::GreaterOrEqual => order(NOT_LESS, true),
-        Operator::Less => order(NOT_LESS, false),
+        Operator::GreaterOrEqual => order(GREATER_OR_EQUAL, true),
+        Operator::Less => order(GREATER_OR_EQUAL, false),
         Operator::LessOrEqual => order(GREATER, false),
         Operator::Equal => {
             vec![

@@ -1,4 +1,4 @@
-//! What the kubelet asks for.
+//! The shim's handlers for kubelet requests.
 
 use std::os::fd::AsFd;
 
@@ -6,30 +6,30 @@ use jiff::Timestamp;
 use kube_node_host::oci::Resources;
 use rustix::process::Signal;
 
-use super::{Server, reply};
-use crate::shim::conn::Role;
-use crate::shim::container::{self, Target};
-use crate::shim::forward::Forward;
+use super::{ShimServer, encode_reply};
+use crate::shim::conn::ConnectionRole;
+use crate::shim::container::{self, ExecTarget};
+use crate::shim::forward::PortForward;
 use crate::shim::log::LogFile;
 use crate::shim::protocol::{ContainerReport, Event, Reply, Request, StartContainer, StartExec, Streams};
 use crate::shim::task::Task;
 
-impl Server {
-    pub(super) fn answer(&mut self, id: u64, answer: &Reply) {
+impl ShimServer {
+    pub(super) fn send_reply(&mut self, id: u64, response: &Reply) {
         if let Some(conn) = self.conns.get_mut(&id) {
-            conn.send_bytes(&reply(answer));
+            conn.send_bytes(&encode_reply(response));
         }
     }
 
     pub(super) fn on_request(&mut self, conn: u64, request: Request) {
-        let answer = match request {
+        let response = match request {
             Request::Report => Reply::Report(self.report.clone()),
-            Request::Start(request) => done(self.start(&request)),
+            Request::Start(request) => to_reply(self.start(&request)),
             Request::Kill { id, signal } => self.with_init(&id, |task| {
                 let signal = Signal::from_named_raw(signal).ok_or(format!("{signal} is not a signal"))?;
                 task.signal(signal).map_err(|error| error.to_string())
             }),
-            Request::Delete { id } => done(self.delete(&id)),
+            Request::Delete { id } => to_reply(self.delete(&id)),
             Request::ReopenLog { id } => self.with_init(&id, |task| match &mut task.log {
                 Some(log) => log.reopen().map_err(|error| error.to_string()),
                 None => Ok(()),
@@ -40,18 +40,18 @@ impl Server {
             Request::Update { id, resources } => self.update(&id, &resources),
             Request::Subscribe => {
                 if let Some(conn) = self.conns.get_mut(&conn) {
-                    conn.role = Role::Subscriber;
+                    conn.role = ConnectionRole::Subscriber;
                 }
                 Reply::Done
             }
             Request::Shutdown => return self.begin_shutdown(conn),
         };
-        self.answer(conn, &answer);
+        self.send_reply(conn, &response);
     }
 
-    fn with_init(&mut self, id: &str, act: impl FnOnce(&mut Task) -> Result<(), String>) -> Reply {
-        match self.tasks.values_mut().find(|task| task.init && task.container == id) {
-            Some(task) => done(act(task)),
+    fn with_init(&mut self, id: &str, action: impl FnOnce(&mut Task) -> Result<(), String>) -> Reply {
+        match self.tasks.values_mut().find(|task| task.is_init && task.container == id) {
+            Some(task) => to_reply(action(task)),
             None => Reply::NotFound(id.to_owned()),
         }
     }
@@ -60,7 +60,7 @@ impl Server {
         if self.bundles.contains_key(&request.id) || self.shutdown.is_some() {
             return Err("the container has been started before".to_owned());
         }
-        // Before the container runs: one that cannot be logged must not.
+        // Open the log file first, so that a container never runs without its log.
         let log =
             request.log.as_ref().map(|path| LogFile::open(path, self.config.log_line_bytes)).transpose();
         let log = log.map_err(|error| format!("log file: {error}"))?;
@@ -74,83 +74,85 @@ impl Server {
         if !request.stdin && !request.tty {
             task.stdin = None;
         }
-        let number = self.number();
-        self.tasks.insert(number, task);
+        let task_id = self.allocate_id();
+        self.tasks.insert(task_id, task);
         self.bundles.insert(request.id.clone(), (request.bundle.clone(), request.cgroup.clone()));
         let started_at = Timestamp::now();
         self.report.containers.push(ContainerReport { id: request.id.clone(), pid, started_at, exit: None });
-        // It runs, also when a full disk does not take that: who was told otherwise would start another one.
-        let _unsaved = self.save();
+        // Report success even if a full disk prevents saving: the container is running, and an error would
+        // make the kubelet start another.
+        let _unsaved = self.save_state();
         self.publish(&Event::Started { id: request.id.clone() });
         Ok(())
     }
 
     fn delete(&mut self, id: &str) -> Result<(), String> {
-        if self.tasks.values().any(|task| task.init && task.container == id) {
+        if self.tasks.values().any(|task| task.is_init && task.container == id) {
             return Err("the container is running".to_owned());
         }
         if let Some((_, cgroup)) = self.bundles.remove(id) {
-            // A process that is still dying keeps the group busy; the agent removes the pod's whole group later.
+            // A process that is still dying keeps the cgroup busy. The kubelet removes the pod's whole cgroup
+            // later.
             let _busy = self.hierarchies.remove(&cgroup);
         }
         self.report.containers.retain(|container| container.id != id);
-        // A full disk must not keep what takes its room.
-        let _unsaved = self.save();
+        // Ignore the error: a full disk must not block the deletion that frees space.
+        let _unsaved = self.save_state();
         Ok(())
     }
 
     fn exec(&mut self, conn: u64, request: &StartExec) {
-        let number = self.number();
-        let answer = match self.start_exec(conn, request, number) {
+        let task_id = self.allocate_id();
+        let response = match self.start_exec(conn, request, task_id) {
             Ok(()) => Reply::Done,
             Err(None) => Reply::NotFound(request.id.clone()),
             Err(Some(error)) => Reply::Failed(error),
         };
-        self.answer(conn, &answer);
+        self.send_reply(conn, &response);
     }
 
-    fn start_exec(&mut self, conn: u64, request: &StartExec, number: u64) -> Result<(), Option<String>> {
-        let runs = |task: &&Task| task.init && task.container == request.id && task.exit.is_none();
-        let init = self.tasks.values().find(runs).ok_or(None)?;
+    fn start_exec(&mut self, conn: u64, request: &StartExec, task_id: u64) -> Result<(), Option<String>> {
+        let is_running = |task: &&Task| task.is_init && task.container == request.id && task.exit.is_none();
+        let init = self.tasks.values().find(is_running).ok_or(None)?;
         let (bundle, cgroup) = self.bundles.get(&request.id).ok_or(None)?;
-        let target = Target { bundle, cgroup, init: init.pidfd.as_fd(), users: self.users.as_ref() };
+        let target = ExecTarget { bundle, cgroup, init: init.pidfd.as_fd(), users: self.users.as_ref() };
         let launched = container::exec(&self.hierarchies, target, request).map_err(Some)?;
         let mut task =
             Task::new(&request.id, false, request.tty, launched).map_err(|error| Some(error.to_string()))?;
         task.conns.push((conn, request.streams));
-        self.tasks.insert(number, task);
+        self.tasks.insert(task_id, task);
         if let Some(conn) = self.conns.get_mut(&conn) {
-            conn.role = Role::Streams(number);
+            conn.role = ConnectionRole::Streams(task_id);
         }
         Ok(())
     }
 
     fn attach(&mut self, conn: u64, id: &str, streams: Streams) -> Reply {
-        let found = self.tasks.iter_mut().find(|(_, task)| task.init && task.container == id);
-        let (Some((number, task)), Some(connection)) = (found, self.conns.get_mut(&conn)) else {
+        let found = self.tasks.iter_mut().find(|(_, task)| task.is_init && task.container == id);
+        let (Some((task_id, task)), Some(connection)) = (found, self.conns.get_mut(&conn)) else {
             return Reply::NotFound(id.to_owned());
         };
         task.conns.push((conn, streams));
-        connection.role = Role::Streams(*number);
+        connection.role = ConnectionRole::Streams(*task_id);
         Reply::Done
     }
 
     fn forward(&mut self, conn: u64, port: u16) {
-        match Forward::connect(port) {
+        match PortForward::connect(port) {
             Ok(forward) => {
                 if let Some(conn) = self.conns.get_mut(&conn) {
-                    conn.role = Role::Forward(Box::new(forward));
+                    conn.role = ConnectionRole::Forward(Box::new(forward));
                 }
-                self.answer(conn, &Reply::Done);
+                self.send_reply(conn, &Reply::Done);
             }
-            Err(error) => self.answer(conn, &Reply::Failed(format!("connect to port {port}: {error}"))),
+            Err(error) => self.send_reply(conn, &Reply::Failed(format!("connect to port {port}: {error}"))),
         }
     }
 
     fn update(&self, id: &str, resources: &Resources) -> Reply {
         match self.bundles.get(id) {
             Some((_, cgroup)) => {
-                done(self.hierarchies.limit(cgroup, resources).map_err(|error| error.to_string()))
+                to_reply(self.hierarchies.apply_limits(cgroup, resources).map_err(|error| error.to_string()))
             }
             None => Reply::NotFound(id.to_owned()),
         }
@@ -159,12 +161,12 @@ impl Server {
     fn begin_shutdown(&mut self, conn: u64) {
         self.shutdown.get_or_insert_default().push(conn);
         for task in self.tasks.values() {
-            // Already ended is as good as killed.
+            // Ignore the error: the process may already have exited.
             let _ended = task.signal(Signal::KILL);
         }
     }
 }
 
-fn done(result: Result<(), String>) -> Reply {
+fn to_reply(result: Result<(), String>) -> Reply {
     result.map_or_else(Reply::Failed, |()| Reply::Done)
 }

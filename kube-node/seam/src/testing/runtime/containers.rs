@@ -1,11 +1,11 @@
-use super::harness::{RuntimeHarness, SuitePod, until};
+use super::harness::{RuntimeHarness, TestPod, wait_until};
 use crate::Error;
 use crate::{
     ContainerConfig, ContainerFilter, ContainerId, ContainerReason, ContainerState, Resources, SandboxId,
 };
 
 pub(super) async fn are_listed_as_made(harness: &RuntimeHarness) {
-    let pod = harness.pod("made").await;
+    let pod = harness.run_pod("made").await;
     let config = ContainerConfig { attempt: 7, ..pod.config("c", &harness.polite).await };
     let id = harness.runtime.create_container(&pod.id, &config, &pod.config).await.unwrap();
     let status = pod.container(&id).await;
@@ -22,21 +22,21 @@ pub(super) async fn are_listed_as_made(harness: &RuntimeHarness) {
 }
 
 pub(super) async fn are_selected(harness: &RuntimeHarness) {
-    let (one, two) = (harness.pod("one").await, harness.pod("two").await);
+    let (one, two) = (harness.run_pod("one").await, harness.run_pod("two").await);
     let created = one.create("created", &harness.polite).await;
     let running = two.run("running", &harness.polite).await;
     let labelled = |name: &str| ContainerFilter {
         labels: [("io.kubernetes.container.name".to_owned(), name.to_owned())].into(),
         ..ContainerFilter::default()
     };
-    let of =
-        |pod: &SuitePod<'_>| ContainerFilter { sandbox: Some(pod.id.clone()), ..ContainerFilter::default() };
+    let in_pod =
+        |pod: &TestPod<'_>| ContainerFilter { sandbox: Some(pod.id.clone()), ..ContainerFilter::default() };
     let in_state = |state| ContainerFilter { state: Some(state), ..ContainerFilter::default() };
     let cases = [
         (ContainerFilter::default(), vec![&created, &running]),
         (ContainerFilter::by_id(running.clone()), vec![&running]),
         (ContainerFilter::by_id(ContainerId("none".into())), vec![]),
-        (of(&one), vec![&created]),
+        (in_pod(&one), vec![&created]),
         (ContainerFilter { sandbox: Some(SandboxId("none".into())), ..ContainerFilter::default() }, vec![]),
         (in_state(ContainerState::Created), vec![&created]),
         (in_state(ContainerState::Running), vec![&running]),
@@ -57,13 +57,13 @@ pub(super) async fn are_selected(harness: &RuntimeHarness) {
 }
 
 pub(super) async fn have_one_name_each(harness: &RuntimeHarness) {
-    let pod = harness.pod("names").await;
+    let pod = harness.run_pod("names").await;
     let config = pod.config("c", &harness.polite).await;
     let create =
         async |config: &ContainerConfig| harness.runtime.create_container(&pod.id, config, &pod.config).await;
     let first = create(&config).await.unwrap();
-    let twin = create(&config).await;
-    assert!(matches!(twin, Err(Error::Conflict(_))), "a second one of name and attempt: {twin:?}");
+    let duplicate = create(&config).await;
+    assert!(matches!(duplicate, Err(Error::Conflict(_))), "a second one of name and attempt: {duplicate:?}");
     let next = create(&ContainerConfig { attempt: 1, ..config.clone() }).await.unwrap();
     assert_ne!(first, next);
     harness.runtime.remove_container(&first).await.unwrap();
@@ -72,20 +72,20 @@ pub(super) async fn have_one_name_each(harness: &RuntimeHarness) {
 }
 
 pub(super) async fn need_a_ready_sandbox(harness: &RuntimeHarness) {
-    let pod = harness.pod("late").await;
+    let pod = harness.run_pod("late").await;
     let config = pod.config("c", &harness.polite).await;
-    let nowhere = SandboxId("none".into());
-    let homeless = harness.runtime.create_container(&nowhere, &config, &pod.config).await;
-    assert!(matches!(homeless, Err(Error::NotFound { .. })), "without a sandbox: {homeless:?}");
+    let unknown_sandbox = SandboxId("none".into());
+    let without_sandbox = harness.runtime.create_container(&unknown_sandbox, &config, &pod.config).await;
+    assert!(matches!(without_sandbox, Err(Error::NotFound { .. })), "without a sandbox: {without_sandbox:?}");
     harness.runtime.stop_sandbox(&pod.id).await.unwrap();
-    let late = harness.runtime.create_container(&pod.id, &config, &pod.config).await;
-    assert!(matches!(late, Err(Error::Conflict(_))), "in a stopped sandbox: {late:?}");
+    let after_stop = harness.runtime.create_container(&pod.id, &config, &pod.config).await;
+    assert!(matches!(after_stop, Err(Error::Conflict(_))), "in a stopped sandbox: {after_stop:?}");
     pod.remove().await;
 }
 
 pub(super) async fn start_once(harness: &RuntimeHarness) {
     let runtime = &harness.runtime;
-    let pod = harness.pod("start").await;
+    let pod = harness.run_pod("start").await;
     let id = pod.run("c", &harness.polite).await;
     let status = pod.container(&id).await;
     assert_eq!(status.state, ContainerState::Running, "it runs when starting returns");
@@ -103,15 +103,15 @@ pub(super) async fn start_once(harness: &RuntimeHarness) {
 
 pub(super) async fn print_into_their_log(harness: &RuntimeHarness) {
     let runtime = &harness.runtime;
-    let pod = harness.pod("log").await;
-    let id = pod.run_up("c", &harness.polite).await;
+    let pod = harness.run_pod("log").await;
+    let id = pod.run_until_up("c", &harness.polite).await;
     let path = pod.container(&id).await.log_path;
     let text = std::fs::read_to_string(&path).unwrap();
-    let stamp = text.split(' ').next().unwrap_or_default();
-    assert!(stamp.parse::<jiff::Timestamp>().is_ok(), "an entry begins with its time: {text}");
+    let timestamp = text.split(' ').next().unwrap_or_default();
+    assert!(timestamp.parse::<jiff::Timestamp>().is_ok(), "an entry begins with its time: {text}");
     std::fs::rename(&path, path.with_extension("old")).unwrap();
     runtime.reopen_log(&id).await.unwrap();
-    until("the log is opened again", || async { path.exists() }).await;
+    wait_until("the log is opened again", || async { path.exists() }).await;
     let missing = runtime.reopen_log(&ContainerId("none".into())).await;
     assert!(matches!(missing, Err(Error::NotFound { .. })), "the log of none: {missing:?}");
     let silent = ContainerConfig { log_path: "".into(), ..pod.config("silent", &harness.polite).await };
@@ -126,7 +126,7 @@ pub(super) async fn print_into_their_log(harness: &RuntimeHarness) {
 }
 
 pub(super) async fn get_other_resources(harness: &RuntimeHarness) {
-    let (runtime, pod) = (&harness.runtime, harness.pod("resources").await);
+    let (runtime, pod) = (&harness.runtime, harness.run_pod("resources").await);
     let created = pod.create("created", &harness.polite).await;
     let id = pod.run("c", &harness.polite).await;
     let resources = Resources {
@@ -136,23 +136,26 @@ pub(super) async fn get_other_resources(harness: &RuntimeHarness) {
         ..Resources::default()
     };
     match runtime.update_container(&id, &resources).await {
-        // It is not asked of a runtime, but then it says so.
+        // In-place resize is optional, but a runtime without it must return `Unsupported`.
         Err(Error::Unsupported(_)) => return pod.remove().await,
-        given => given.expect("a running container gets other resources"),
+        result => result.expect("a running container gets other resources"),
     }
     if let Some(found) = runtime.container_resources(&id).await.unwrap() {
         assert_eq!((found.memory_limit, found.cpu_quota), (resources.memory_limit, resources.cpu_quota));
     }
-    let early = runtime.update_container(&created, &resources).await;
-    // Some runtimes, containerd among them, keep them for the start.
-    assert!(matches!(early, Ok(()) | Err(Error::Conflict(_))), "a container that does not run: {early:?}");
+    let before_start = runtime.update_container(&created, &resources).await;
+    // Some runtimes, including containerd, accept the update and apply it when the container starts.
+    assert!(
+        matches!(before_start, Ok(()) | Err(Error::Conflict(_))),
+        "a container that does not run: {before_start:?}"
+    );
     runtime.update_sandbox(&pod.id, &resources).await.unwrap();
     pod.remove().await;
 }
 
 pub(super) async fn are_measured_while_they_run(harness: &RuntimeHarness) {
-    let pod = harness.pod("stats").await;
-    let id = pod.run_up("c", &harness.polite).await;
+    let pod = harness.run_pod("stats").await;
+    let id = pod.run_until_up("c", &harness.polite).await;
     let filter = ContainerFilter { sandbox: Some(pod.id.clone()), ..ContainerFilter::default() };
     let stats = harness.runtime.stats(&filter).await.unwrap();
     assert_eq!(stats.iter().map(|stats| &stats.id).collect::<Vec<_>>(), [&id]);

@@ -7,44 +7,47 @@ use crate::{
     Runtime, SandboxConfig, SandboxFilter, SandboxId, SandboxStatus,
 };
 
-/// Longer than anything takes that ends at all.
-pub(super) const LIMIT: Duration = Duration::from_secs(60);
+/// The timeout for every wait in the suite; only a hung operation should reach it.
+pub(super) const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What a container of the suite runs.
+/// The image and command of a test container.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Workload {
-    /// A name of an image that is there, as a user would write it.
+    /// The name of an image that is present, as written in a pod spec.
     pub image: String,
-    /// Program and arguments; empty runs the image's own.
+    /// The executable and its arguments; if empty, the image's default command runs.
     pub command: Vec<String>,
 }
 
-/// A runtime to examine, with what the suite needs to know about its machine.
+/// The runtime under test and its test environment.
 #[derive(Clone)]
 pub struct RuntimeHarness {
-    /// The runtime.
+    /// The runtime under test.
     pub runtime: Arc<dyn Runtime>,
-    /// A folder for logs that runtime and suite both see.
+    /// A log directory that both the runtime and the suite can access.
     pub logs: PathBuf,
-    /// The parent of the pods' cgroups; empty lets the runtime choose.
+    /// The parent of the pod cgroups; if empty, the runtime chooses.
     pub cgroup_parent: String,
-    /// Prints the line `up`, then runs until it gets the stop signal, and ends with 0.
+    /// A workload that prints the line `up`, runs until it receives the stop signal, and exits with code 0.
     pub polite: Workload,
-    /// Prints the line `up`, then runs whatever signal it gets.
+    /// A workload that prints the line `up` and keeps running, ignoring the stop signal.
     pub deaf: Workload,
-    /// Prints the line `up` and ends with exit code 3.
+    /// A workload that prints the line `up` and exits with code 3.
     pub exits: Workload,
-    /// Prints every line that it reads, until it is killed.
+    /// A workload that echoes every input line until it is killed.
     pub echoes: Workload,
-    /// Cannot be executed.
+    /// A workload whose command cannot be executed.
     pub broken: Workload,
-    /// A command that prints what it reads until the end of its input, run in [`polite`](Self::polite) as all commands.
+    /// A command that copies standard input to standard output until EOF. Like all exec commands, it runs in
+    /// a [`polite`](Self::polite) container.
     pub cat: Vec<String>,
-    /// A command that prints `out` on standard output and `err` on standard error, both with a line feed, and ends with exit code 5.
+    /// A command that prints the line `out` to standard output and the line `err` to standard error, and
+    /// exits with code 5.
     pub fails: Vec<String>,
-    /// A command that takes at least ten minutes.
+    /// A command that runs for at least ten minutes.
     pub lasts: Vec<String>,
-    /// Whether the runtime can tell a command the end of its input. CRI runtimes can't that stream in a version before `v5.channel.k8s.io`.
+    /// Whether the runtime can close a command's standard input. CRI runtimes with a streaming protocol older
+    /// than `v5.channel.k8s.io` cannot.
     pub ends_input: bool,
 }
 
@@ -55,11 +58,12 @@ impl std::fmt::Debug for RuntimeHarness {
 }
 
 impl RuntimeHarness {
-    /// A harness whose workloads are scripts for the `shell` (program and arguments before `-c`) of `image`, which also has `cat` and `sleep`.
+    /// Creates a harness whose workloads are shell scripts. `shell` is the executable and the arguments
+    /// before `-c`; `image` must provide that shell, `cat` and `sleep`.
     pub fn with_shell(runtime: Arc<dyn Runtime>, image: &str, shell: &[&str], logs: PathBuf) -> Self {
         let command = |script: &str| {
-            let words = shell.iter().copied().chain(["-c", script]);
-            words.map(str::to_owned).collect::<Vec<_>>()
+            let args = shell.iter().copied().chain(["-c", script]);
+            args.map(str::to_owned).collect::<Vec<_>>()
         };
         let workload = |script: &str| Workload { image: image.to_owned(), command: command(script) };
         Self {
@@ -78,7 +82,7 @@ impl RuntimeHarness {
         }
     }
 
-    /// A pod of the suite.
+    /// Returns the sandbox configuration for a test pod.
     pub(super) fn pod_config(&self, name: &str) -> SandboxConfig {
         let uid = format!("uid-{name}");
         let mut config = SandboxConfig {
@@ -96,33 +100,33 @@ impl RuntimeHarness {
         config
     }
 
-    pub(super) async fn pod(&self, name: &str) -> SuitePod<'_> {
+    pub(super) async fn run_pod(&self, name: &str) -> TestPod<'_> {
         let config = self.pod_config(name);
         let id = self.runtime.run_sandbox(&config).await.unwrap();
-        SuitePod { harness: self, id, config }
+        TestPod { harness: self, id, config }
     }
 
-    /// Checks that nothing of the suite is left.
-    pub(super) async fn is_empty(&self) {
+    /// Asserts that the runtime has no sandboxes or containers left.
+    pub(super) async fn assert_empty(&self) {
         assert_eq!(self.runtime.sandboxes(&SandboxFilter::default()).await.unwrap(), []);
         assert_eq!(self.runtime.containers(&ContainerFilter::default()).await.unwrap(), []);
     }
 }
 
-/// A sandbox of the suite.
-pub(super) struct SuitePod<'a> {
+/// A pod sandbox created by the test suite.
+pub(super) struct TestPod<'a> {
     pub(super) harness: &'a RuntimeHarness,
     pub(super) id: SandboxId,
     pub(super) config: SandboxConfig,
 }
 
-impl SuitePod<'_> {
+impl TestPod<'_> {
     pub(super) async fn status(&self) -> Option<SandboxStatus> {
         let filter = SandboxFilter { id: Some(self.id.clone()), ..SandboxFilter::default() };
         self.harness.runtime.sandboxes(&filter).await.unwrap().pop()
     }
 
-    /// What to make a container of.
+    /// Returns the configuration for a container that runs `workload`.
     pub(super) async fn config(&self, name: &str, workload: &Workload) -> ContainerConfig {
         let image = self.harness.runtime.images().status(&workload.image).await.unwrap();
         let mut config = ContainerConfig {
@@ -150,12 +154,12 @@ impl SuitePod<'_> {
         id
     }
 
-    /// As [`run`](Self::run), until the workload says that it is up.
-    pub(super) async fn run_up(&self, name: &str, workload: &Workload) -> ContainerId {
+    /// Like [`run`](Self::run), but also waits until the workload logs `up`.
+    pub(super) async fn run_until_up(&self, name: &str, workload: &Workload) -> ContainerId {
         let id = self.run(name, workload).await;
         let log = self.container(&id).await.log_path;
         let is_up = || async { std::fs::read_to_string(&log).unwrap_or_default().contains(" stdout F up\n") };
-        until(&format!("{name} prints up into {}", log.display()), is_up).await;
+        wait_until(&format!("{name} prints up into {}", log.display()), is_up).await;
         id
     }
 
@@ -170,10 +174,12 @@ impl SuitePod<'_> {
         found.unwrap_or_else(|| panic!("container {id} is listed"))
     }
 
-    /// Waits for a container's end.
-    pub(super) async fn ended(&self, id: &ContainerId) -> ContainerStatus {
-        until("the container ends", || async { self.container(id).await.state == ContainerState::Exited })
-            .await;
+    /// Waits for a container to exit and returns its status.
+    pub(super) async fn wait_for_exit(&self, id: &ContainerId) -> ContainerStatus {
+        wait_until("the container ends", || async {
+            self.container(id).await.state == ContainerState::Exited
+        })
+        .await;
         self.container(id).await
     }
 
@@ -184,17 +190,21 @@ impl SuitePod<'_> {
     }
 }
 
-/// Waits for a condition.
-pub(super) async fn until<F: Future<Output = bool>>(what: &str, holds: impl Fn() -> F) {
+/// Polls until a condition is true; panics on timeout.
+pub(super) async fn wait_until<F: Future<Output = bool>>(description: &str, condition: impl Fn() -> F) {
     let wait = async {
-        while !holds().await {
+        while !condition().await {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    tokio::time::timeout(LIMIT, wait).await.unwrap_or_else(|_| panic!("within {LIMIT:?}, {what}"));
+    tokio::time::timeout(WAIT_TIMEOUT, wait)
+        .await
+        .unwrap_or_else(|_| panic!("within {WAIT_TIMEOUT:?}, {description}"));
 }
 
-/// Waits for something that must not take for ever.
-pub(super) async fn within<T>(what: &str, work: impl Future<Output = T>) -> T {
-    tokio::time::timeout(LIMIT, work).await.unwrap_or_else(|_| panic!("within {LIMIT:?}, {what}"))
+/// Awaits a future; panics on timeout.
+pub(super) async fn with_timeout<T>(description: &str, future: impl Future<Output = T>) -> T {
+    tokio::time::timeout(WAIT_TIMEOUT, future)
+        .await
+        .unwrap_or_else(|_| panic!("within {WAIT_TIMEOUT:?}, {description}"))
 }

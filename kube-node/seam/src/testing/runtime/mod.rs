@@ -1,4 +1,4 @@
-//! What every runtime has to pass.
+//! The contract test suite for container runtimes.
 
 mod containers;
 mod ends;
@@ -11,16 +11,17 @@ use kube_store_contract::{Suite, suite};
 
 pub use harness::{RuntimeHarness, Workload};
 
-/// Examines a runtime that holds no sandbox, and leaves it so.
+/// Tests a runtime that has no sandboxes, and leaves it without sandboxes.
 ///
 /// # Panics
-/// When the runtime breaks the contract of [`Runtime`](crate::Runtime); the message says where.
+/// Panics with a description of the violation if the runtime breaks the [`Runtime`](crate::Runtime) contract.
 pub async fn runtime_suite(harness: &RuntimeHarness) {
     runtime_checks().run(harness).await;
-    harness.is_empty().await;
+    harness.assert_empty().await;
 }
 
-/// The checks of [`runtime_suite`], to select from: a runtime without `exec` and `attach` skips the group `streams`.
+/// Returns the checks of [`runtime_suite`], for running a subset. For example, a runtime without `exec` and
+/// `attach` skips the group `streams`.
 pub fn runtime_checks() -> Suite<RuntimeHarness> {
     suite![
         sandboxes::the_runtime_is_ready,

@@ -9,7 +9,7 @@ pub(super) async fn the_runtime_is_ready(harness: &RuntimeHarness) {
 }
 
 pub(super) async fn are_listed_as_made(harness: &RuntimeHarness) {
-    let pod = harness.pod("listed").await;
+    let pod = harness.run_pod("listed").await;
     let status = pod.status().await.unwrap();
     assert_eq!((&status.id, status.state), (&pod.id, SandboxState::Ready), "a new sandbox is ready");
     assert_eq!((&status.pod, status.attempt), (&pod.config.pod, pod.config.attempt));
@@ -29,11 +29,11 @@ pub(super) async fn are_listed_as_made(harness: &RuntimeHarness) {
 }
 
 pub(super) async fn are_selected(harness: &RuntimeHarness) {
-    let (ready, stopped) = (harness.pod("ready").await, harness.pod("stopped").await);
+    let (ready, stopped) = (harness.run_pod("ready").await, harness.run_pod("stopped").await);
     harness.runtime.stop_sandbox(&stopped.id).await.unwrap();
     let in_state = |state| SandboxFilter { state: Some(state), ..SandboxFilter::default() };
     let by_id = |id: &SandboxId| SandboxFilter { id: Some(id.clone()), ..SandboxFilter::default() };
-    let nobody = SandboxFilter { id: Some(ready.id.clone()), ..in_state(SandboxState::NotReady) };
+    let no_match = SandboxFilter { id: Some(ready.id.clone()), ..in_state(SandboxState::NotReady) };
     let cases = [
         (SandboxFilter::default(), vec![&ready.id, &stopped.id]),
         (by_id(&ready.id), vec![&ready.id]),
@@ -42,7 +42,7 @@ pub(super) async fn are_selected(harness: &RuntimeHarness) {
         (SandboxFilter::of_pod("uid-none"), vec![]),
         (in_state(SandboxState::Ready), vec![&ready.id]),
         (in_state(SandboxState::NotReady), vec![&stopped.id]),
-        (nobody, vec![]),
+        (no_match, vec![]),
     ];
     for (filter, mut expected) in cases {
         let listed = harness.runtime.sandboxes(&filter).await.unwrap();
@@ -57,15 +57,15 @@ pub(super) async fn are_selected(harness: &RuntimeHarness) {
 
 pub(super) async fn unknown_handlers_are_invalid(harness: &RuntimeHarness) {
     let config = SandboxConfig { runtime_handler: "no-such-handler".into(), ..harness.pod_config("handler") };
-    let refused = harness.runtime.run_sandbox(&config).await;
-    assert!(matches!(refused, Err(Error::Invalid(_))), "an unknown handler is invalid: {refused:?}");
-    harness.is_empty().await;
+    let result = harness.runtime.run_sandbox(&config).await;
+    assert!(matches!(result, Err(Error::Invalid(_))), "an unknown handler is invalid: {result:?}");
+    harness.assert_empty().await;
 }
 
 pub(super) async fn take_their_containers_along(harness: &RuntimeHarness) {
     let runtime = &harness.runtime;
-    let pod = harness.pod("whole").await;
-    let running = pod.run_up("running", &harness.polite).await;
+    let pod = harness.run_pod("whole").await;
+    let running = pod.run_until_up("running", &harness.polite).await;
     for _ in 0..2 {
         runtime.stop_sandbox(&pod.id).await.unwrap();
         let status = pod.status().await.expect("a stopped sandbox stays listed");
@@ -78,10 +78,10 @@ pub(super) async fn take_their_containers_along(harness: &RuntimeHarness) {
     }
     assert!(log.exists(), "logs stay");
     pod.remove().await;
-    let running = harness.pod("whole").await;
+    let running = harness.run_pod("whole").await;
     running.run("running", &harness.deaf).await;
     running.remove().await;
-    let gone = SandboxId("none".into());
-    runtime.stop_sandbox(&gone).await.unwrap();
-    runtime.remove_sandbox(&gone).await.unwrap();
+    let unknown = SandboxId("none".into());
+    runtime.stop_sandbox(&unknown).await.unwrap();
+    runtime.remove_sandbox(&unknown).await.unwrap();
 }

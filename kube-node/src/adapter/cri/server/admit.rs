@@ -1,4 +1,5 @@
-//! Refuses what a runtime does not say that it honours. Our kubelet checks that itself; over CRI it is the runtime's duty.
+//! Rejects requests for features that the runtime does not report as supported. This crate's kubelet checks
+//! that itself, but CRI clients expect the runtime to do so.
 
 use kube_node_host::kernel;
 
@@ -6,34 +7,39 @@ use crate::pod::isolation::check_selinux;
 use crate::seam::{ContainerConfig, Isolation, SandboxConfig, SecurityProfile};
 use crate::{Error, Result};
 
-pub(super) fn sandbox(config: &SandboxConfig, given: Isolation) -> Result<()> {
+pub(super) fn sandbox(config: &SandboxConfig, supported: Isolation) -> Result<()> {
     check([
-        ("runtime handlers", !config.runtime_handler.is_empty(), given.handlers),
-        ("user namespaces", config.linux.user_namespace.is_some(), given.user_namespaces),
+        ("runtime handlers", !config.runtime_handler.is_empty(), supported.handlers),
+        ("user namespaces", config.linux.user_namespace.is_some(), supported.user_namespaces),
     ])
 }
 
-pub(super) fn container(config: &ContainerConfig, given: Isolation, knows_cdi: bool) -> Result<()> {
+pub(super) fn container(config: &ContainerConfig, supported: Isolation, knows_cdi: bool) -> Result<()> {
     let (security, mounts) = (&config.linux.security, &config.mounts);
-    let confines = |profile| profile != &SecurityProfile::Unconfined;
-    check_selinux(security, given, kernel::has_selinux)?;
+    let is_confined = |profile| profile != &SecurityProfile::Unconfined;
+    check_selinux(security, supported, kernel::has_selinux)?;
     check([
-        ("seccomp profiles", confines(&security.seccomp) && !security.privileged, given.seccomp),
-        ("AppArmor profiles", confines(&security.apparmor) && !security.apparmor_optional, given.apparmor),
-        ("supplementalGroupsPolicy Strict", security.strict_groups, given.strict_groups),
+        ("seccomp profiles", is_confined(&security.seccomp) && !security.privileged, supported.seccomp),
+        (
+            "AppArmor profiles",
+            is_confined(&security.apparmor) && !security.apparmor_optional,
+            supported.apparmor,
+        ),
+        ("supplementalGroupsPolicy Strict", security.strict_groups, supported.strict_groups),
         (
             "recursive read-only mounts",
-            mounts.iter().any(|one| one.recursive_read_only),
-            given.recursive_read_only,
+            mounts.iter().any(|mount| mount.recursive_read_only),
+            supported.recursive_read_only,
         ),
-        ("image volumes", mounts.iter().any(|one| one.image.is_some()), given.image_volumes),
+        ("image volumes", mounts.iter().any(|mount| mount.image.is_some()), supported.image_volumes),
         ("CDI devices", !config.cdi_devices.is_empty(), knows_cdi),
     ])
 }
 
-/// Rows of a feature, whether it is asked for, and whether the runtime has it.
+/// Fails on the first feature that is requested but unsupported. Each tuple is
+/// `(name, is_requested, is_supported)`.
 fn check<const N: usize>(features: [(&str, bool, bool); N]) -> Result<()> {
-    match features.into_iter().find(|(_, is_asked, is_given)| *is_asked && !is_given) {
+    match features.into_iter().find(|(_, is_requested, is_supported)| *is_requested && !is_supported) {
         Some((feature, ..)) => Err(Error::Invalid(format!("the runtime does not support {feature}"))),
         None => Ok(()),
     }
@@ -45,8 +51,8 @@ mod tests {
     use crate::seam::{IdRange, Mount};
 
     #[test]
-    fn a_runtime_that_reports_nothing_gets_no_restriction() {
-        let asks: [fn(&mut ContainerConfig); 6] = [
+    fn unsupported_isolation_features_are_rejected() {
+        let mutations: [fn(&mut ContainerConfig); 6] = [
             |config| config.linux.security.seccomp = SecurityProfile::RuntimeDefault,
             |config| config.linux.security.apparmor = SecurityProfile::Localhost("mine".into()),
             |config| config.linux.security.strict_groups = true,
@@ -55,9 +61,9 @@ mod tests {
             |config| config.cdi_devices.push("example.com/gpu=0".into()),
         ];
         container(&ContainerConfig::default(), Isolation::default(), false).unwrap();
-        for ask in asks {
+        for mutate in mutations {
             let mut config = ContainerConfig::default();
-            ask(&mut config);
+            mutate(&mut config);
             assert!(container(&config, Isolation::default(), false).is_err(), "{config:?}");
         }
         let mut pod = SandboxConfig::default();

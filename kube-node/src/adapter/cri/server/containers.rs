@@ -1,12 +1,12 @@
-//! The RPCs of containers.
+//! Handlers for the CRI container RPCs.
 
 use std::io::ErrorKind;
 use std::time::Duration;
 
 use cri_client::v1;
 
-use super::find::{optional, selects};
-use super::{Service, admit, parse, report};
+use super::lookup::{matches_id_filter, optional};
+use super::{CriService, admit, parse, report};
 use crate::adapter::cri::container;
 use crate::seam::{
     ContainerConfig, ContainerFilter, ContainerStatus, ImageRef, ImageStatus, Mount, NamespaceMode,
@@ -14,44 +14,44 @@ use crate::seam::{
 };
 use crate::{Error, Result};
 
-impl Service {
+impl CriService {
     pub(super) async fn create_container(
         &self,
         request: v1::CreateContainerRequest,
     ) -> Result<v1::CreateContainerResponse> {
         let sandbox = self.sandbox(&request.pod_sandbox_id).await?.id;
-        let pod = self.config_of(&sandbox, request.sandbox_config).await?;
+        let pod = self.sandbox_config(&sandbox, request.sandbox_config).await?;
         let mut config = parse::container(request.config.unwrap_or_default(), &pod)?;
         admit::container(
             &config,
             self.runtime.isolation(&pod.runtime_handler).await?,
             self.runtime.knows_cdi(),
         )?;
-        self.resolve(&mut config).await?;
+        self.resolve_references(&mut config).await?;
         let _lock = self.locks.lock(&sandbox.0).await;
         Ok(v1::CreateContainerResponse {
             container_id: self.runtime.create_container(&sandbox, &config, &pod).await?.0,
         })
     }
 
-    /// What a sandbox was made with: as the runtime has it, else as the client repeats it.
-    async fn config_of(
+    /// Returns a sandbox's configuration from the runtime, falling back to the copy in the client's request.
+    async fn sandbox_config(
         &self,
         id: &SandboxId,
-        repeated: Option<v1::PodSandboxConfig>,
+        from_request: Option<v1::PodSandboxConfig>,
     ) -> Result<SandboxConfig> {
         match self.runtime.inspect_sandbox(id).await? {
             Some(config) => Ok(config),
             None => parse::sandbox(
-                repeated.unwrap_or_default(),
+                from_request.unwrap_or_default(),
                 String::new(),
                 self.runtime.isolation("").await?.cgroups,
             ),
         }
     }
 
-    /// Turns what a client names into what a runtime is given: IDs of images and containers, and host paths without symlinks.
-    async fn resolve(&self, config: &mut ContainerConfig) -> Result<()> {
+    /// Resolves image and container references to IDs, and symlinks in host paths.
+    async fn resolve_references(&self, config: &mut ContainerConfig) -> Result<()> {
         config.image = self.image_id(&config.image).await?;
         for mount in &mut config.mounts {
             match &mut mount.image {
@@ -85,7 +85,7 @@ impl Service {
     ) -> Result<v1::StopContainerResponse> {
         if let Some(container) = optional(self.container(&request.container_id).await)? {
             let grace = Duration::from_secs(u64::try_from(request.timeout).unwrap_or(0));
-            let signal = container.annotations.get(parse::STOP_SIGNAL).map(String::as_str);
+            let signal = container.annotations.get(parse::STOP_SIGNAL_ANNOTATION).map(String::as_str);
             self.runtime.stop_container(&container.id, grace, signal).await?;
         }
         Ok(v1::StopContainerResponse {})
@@ -138,20 +138,20 @@ impl Service {
         let container = self.container(&request.container_id).await?;
         let config =
             if request.verbose { self.runtime.inspect_container(&container.id).await? } else { None };
-        let status = self.describe(container, &self.runtime.images().list().await?).await?;
+        let status = self.build_container_status(container, &self.runtime.images().list().await?).await?;
         Ok(v1::ContainerStatusResponse { status: Some(status), info: report::info(config.as_ref()) })
     }
 
-    /// The containers of a sandbox, without those that are removed meanwhile.
+    /// Returns the statuses of a sandbox's containers, skipping any that are removed concurrently.
     pub(super) async fn container_statuses(&self, sandbox: &SandboxId) -> Result<Vec<v1::ContainerStatus>> {
         let (images, mut statuses) = (self.runtime.images().list().await?, Vec::new());
         for container in self.containers_of(sandbox).await? {
-            statuses.extend(optional(self.describe(container, &images).await)?);
+            statuses.extend(optional(self.build_container_status(container, &images).await)?);
         }
         Ok(statuses)
     }
 
-    async fn describe(
+    async fn build_container_status(
         &self,
         container: ContainerStatus,
         images: &[ImageStatus],
@@ -168,18 +168,22 @@ impl Service {
         &self,
         filter: &v1::ContainerFilter,
     ) -> Result<Vec<ContainerStatus>> {
-        let wanted = ContainerFilter {
-            state: filter.state.map(|wanted| container::state(wanted.state())),
+        let selector = ContainerFilter {
+            state: filter.state.map(|selector| container::state(selector.state())),
             labels: filter.label_selector.clone().into_iter().collect(),
             ..ContainerFilter::default()
         };
-        let mut all = self.runtime.containers(&wanted).await?;
-        all.retain(|one| selects(&filter.id, &one.id.0) && selects(&filter.pod_sandbox_id, &one.sandbox.0));
+        let mut all = self.runtime.containers(&selector).await?;
+        all.retain(|container| {
+            matches_id_filter(&filter.id, &container.id.0)
+                && matches_id_filter(&filter.pod_sandbox_id, &container.sandbox.0)
+        });
         Ok(all)
     }
 }
 
-/// A missing host path becomes a directory: kubelets leave that to the runtime for a `hostPath` volume without a type.
+/// Canonicalizes a mount's host path, and creates a directory if the path is missing. Kubelets leave that to
+/// the runtime for a `hostPath` volume without a type.
 async fn resolve_host_path(mount: &mut Mount) -> Result<()> {
     let path = mount.host_path.clone();
     let resolve = async {

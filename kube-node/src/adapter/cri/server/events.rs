@@ -1,17 +1,18 @@
-//! `GetContainerEvents`.
+//! The handler for the `GetContainerEvents` RPC.
 
 use std::sync::Arc;
 
 use cri_client::v1::{self, ContainerEventType as Type};
 use futures::stream::{BoxStream, StreamExt};
 
-use super::find::optional;
-use super::{Service, report};
+use super::lookup::optional;
+use super::{CriService, report};
 use crate::seam::{RuntimeEvent, RuntimeEventKind as Kind, SandboxFilter, SandboxState, SandboxStatus};
 use crate::{Error, Result};
 
-impl Service {
-    /// CRI has no event that says to relist. The stream fails instead, and clients relist when they open it again.
+impl CriService {
+    /// Streams container events. CRI has no event that requests a relist, so the stream fails if events are
+    /// lost, and clients relist when they reconnect.
     pub(super) fn events(self: Arc<Self>) -> BoxStream<'static, Result<v1::ContainerEventResponse>> {
         let events = self.runtime.events();
         let describe = move |event| {
@@ -25,8 +26,8 @@ impl Service {
         &self,
         RuntimeEvent { pod_uid, kind }: RuntimeEvent,
     ) -> Result<v1::ContainerEventResponse> {
-        let created_at = report::nanos(self.clock.now());
-        let (id, what) = match kind {
+        let created_at = report::unix_nanos(self.clock.now());
+        let (id, event_type) = match kind {
             Kind::ContainerCreated(id) => (id.0, Some(Type::ContainerCreatedEvent)),
             Kind::ContainerStarted(id) => (id.0, Some(Type::ContainerStartedEvent)),
             Kind::ContainerExited(id) => (id.0, Some(Type::ContainerStoppedEvent)),
@@ -34,33 +35,35 @@ impl Service {
             Kind::SandboxChanged(id) => (id.0, None),
             _ => return Err(Error::Unavailable { what: "event stream", reason: "events were lost".into() }),
         };
-        let sandbox = match what {
-            Some(_) => self.sandbox_of(&id, &pod_uid).await?,
+        let sandbox = match event_type {
+            Some(_) => self.container_sandbox(&id, &pod_uid).await?,
             None => optional(self.sandbox(&id).await)?,
         };
-        let what = what.unwrap_or(match sandbox.as_ref().map(|sandbox| sandbox.state) {
+        let event_type = event_type.unwrap_or(match sandbox.as_ref().map(|sandbox| sandbox.state) {
             Some(SandboxState::Ready) => Type::ContainerStartedEvent,
             Some(SandboxState::NotReady) => Type::ContainerStoppedEvent,
             None => Type::ContainerDeletedEvent,
         });
-        // Of a sandbox that is gone, clients still need the pod's UID.
+        // Clients need the pod UID even if the sandbox has been removed.
         let mut sandbox = sandbox.unwrap_or_default();
         sandbox.pod.uid = pod_uid;
         let config = optional(self.runtime.inspect_sandbox(&sandbox.id).await)?.flatten();
         Ok(v1::ContainerEventResponse {
             container_id: id,
-            container_event_type: what.into(),
+            container_event_type: event_type.into(),
             created_at,
             containers_statuses: self.container_statuses(&sandbox.id).await?,
             pod_sandbox_status: Some(report::sandbox_status(sandbox, config.as_ref())),
         })
     }
 
-    /// The sandbox of a container; of one that is gone, its pod's newest.
-    async fn sandbox_of(&self, container: &str, pod_uid: &str) -> Result<Option<SandboxStatus>> {
-        let own = optional(self.container(container).await)?.map(|container| container.sandbox);
-        let found =
-            self.runtime.sandboxes(&SandboxFilter { id: own, ..SandboxFilter::of_pod(pod_uid) }).await?;
+    /// Returns a container's sandbox, or the pod's newest sandbox if the container has been removed.
+    async fn container_sandbox(&self, container: &str, pod_uid: &str) -> Result<Option<SandboxStatus>> {
+        let sandbox_id = optional(self.container(container).await)?.map(|container| container.sandbox);
+        let found = self
+            .runtime
+            .sandboxes(&SandboxFilter { id: sandbox_id, ..SandboxFilter::of_pod(pod_uid) })
+            .await?;
         Ok(found.into_iter().max_by_key(|sandbox| sandbox.attempt))
     }
 }

@@ -1,5 +1,6 @@
-//! The table of RPCs. Messages pass tonic as bytes and every answer as a stream, which on the wire is the same as a unary one: the
-//! generated server would compile tonic's machinery once for each of 35 methods.
+//! Dispatches CRI RPCs to their handlers. Messages go through tonic as raw bytes, and every response as a
+//! stream, which is wire-compatible with a unary response. A generated server would instantiate tonic's
+//! generic code for each of the 35 methods.
 
 use std::sync::Arc;
 
@@ -11,16 +12,17 @@ use prost::Message;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::{Code, Request, Response, Status};
 
-use super::Service;
+use super::CriService;
 use crate::Error;
 
-/// The largest request in bytes; that of kubelets and containerd.
-const MAX_REQUEST: usize = 16 << 20;
+/// The maximum request size in bytes, the same as in the kubelet and containerd.
+const MAX_REQUEST_BYTES: usize = 16 << 20;
 
-const EVENTS: &str = "/runtime.v1.RuntimeService/GetContainerEvents";
+const EVENTS_PATH: &str = "/runtime.v1.RuntimeService/GetContainerEvents";
 
-/// Calls that are finished without their client, which would otherwise leave half a sandbox, or a container that is never killed.
-const UNCANCELLED: [&str; 7] = [
+/// RPCs that run to completion even if the client cancels. Cancelling them could leave a half-created sandbox
+/// or a container that is never killed.
+const UNCANCELLABLE_RPCS: [&str; 7] = [
     "RunPodSandbox",
     "StopPodSandbox",
     "RemovePodSandbox",
@@ -32,7 +34,7 @@ const UNCANCELLED: [&str; 7] = [
 
 macro_rules! rpcs {
     ($($service:ident { $($name:ident => $method:ident,)* })*) => {
-        async fn unary(service: &Service, path: &str, message: Bytes) -> Result<Bytes, Status> {
+        async fn unary(service: &CriService, path: &str, message: Bytes) -> Result<Bytes, Status> {
             match path {
                 $($(concat!("/runtime.v1.", stringify!($service), "/", stringify!($name)) => {
                     let request = Message::decode(message).map_err(malformed)?;
@@ -82,10 +84,10 @@ rpcs! {
     }
 }
 
-type Replies = BoxStream<'static, Result<Bytes, Status>>;
+type ResponseStream = BoxStream<'static, Result<Bytes, Status>>;
 
-impl Service {
-    pub(super) fn answer(
+impl CriService {
+    pub(super) fn handle_request(
         self: Arc<Self>,
         request: http::Request<Incoming>,
     ) -> BoxFuture<'static, http::Response<tonic::body::Body>> {
@@ -94,20 +96,20 @@ impl Service {
             let replies = self.clone().call(path.clone(), request.into_inner());
             async move { replies.await.map(Response::new) }
         });
-        let mut grpc = tonic::server::Grpc::new(Raw).max_decoding_message_size(MAX_REQUEST);
+        let mut grpc = tonic::server::Grpc::new(BytesCodec).max_decoding_message_size(MAX_REQUEST_BYTES);
         Box::pin(async move { grpc.server_streaming(call, request).await })
     }
 
-    async fn call(self: Arc<Self>, path: String, message: Bytes) -> Result<Replies, Status> {
-        if path == EVENTS {
+    async fn call(self: Arc<Self>, path: String, message: Bytes) -> Result<ResponseStream, Status> {
+        if path == EVENTS_PATH {
             return Ok(self.events().map_ok(|event| event.encode_to_vec().into()).map_err(status).boxed());
         }
-        let is_uncancelled = path.rsplit('/').next().is_some_and(|name| UNCANCELLED.contains(&name));
+        let is_uncancellable = path.rsplit('/').next().is_some_and(|name| UNCANCELLABLE_RPCS.contains(&name));
         let reply = async move {
             let reply = unary(&self, &path, message).await;
             reply.inspect_err(|status| tracing::debug!(path, error = status.message(), "CRI call failed"))
         };
-        let reply = match is_uncancelled {
+        let reply = match is_uncancellable {
             true => tokio::spawn(reply).await.map_err(|error| Status::internal(error.to_string()))??,
             false => reply.await?,
         };
@@ -132,10 +134,10 @@ fn status(error: Error) -> Status {
     Status::new(code, error.to_string())
 }
 
-/// Messages as they are.
-struct Raw;
+/// A gRPC codec that passes messages through as bytes.
+struct BytesCodec;
 
-impl Codec for Raw {
+impl Codec for BytesCodec {
     type Encode = Bytes;
     type Decode = Bytes;
     type Encoder = Self;
@@ -150,7 +152,7 @@ impl Codec for Raw {
     }
 }
 
-impl Encoder for Raw {
+impl Encoder for BytesCodec {
     type Item = Bytes;
     type Error = Status;
 
@@ -160,7 +162,7 @@ impl Encoder for Raw {
     }
 }
 
-impl Decoder for Raw {
+impl Decoder for BytesCodec {
     type Item = Bytes;
     type Error = Status;
 

@@ -1,15 +1,15 @@
-//! The image service.
+//! Handlers for the CRI image service RPCs.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use cri_client::v1;
 
-use super::report::{count, nanos};
-use super::{Service, parse};
+use super::report::{uint64_value, unix_nanos};
+use super::{CriService, parse};
 use crate::seam::{FsUsage, ImageStatus, RegistryAuth};
 use crate::{Error, Result};
 
-impl Service {
+impl CriService {
     pub(super) async fn list_images(&self, request: v1::ListImagesRequest) -> Result<v1::ListImagesResponse> {
         let images = match request.filter.and_then(|filter| filter.image).unwrap_or_default().image.as_str() {
             "" => self.runtime.images().list().await?,
@@ -29,7 +29,7 @@ impl Service {
     pub(super) async fn pull_image(&self, request: v1::PullImageRequest) -> Result<v1::PullImageResponse> {
         let (name, auth) = (parse::image(request.image)?.0, request.auth.map(auth).transpose()?.flatten());
         match self.runtime.images().pull(&name, auth.as_ref()).await {
-            // The status `Unavailable` would say that the runtime is.
+            // The gRPC status `Unavailable` would tell the client that the runtime itself is down.
             Err(error @ Error::Unavailable { .. }) => Err(Error::Failed(error.to_string())),
             pulled => Ok(v1::PullImageResponse { image_ref: pulled? }),
         }
@@ -54,12 +54,12 @@ impl Service {
 
     pub(super) fn filesystem(&self, bytes: u64, inodes: u64) -> v1::FilesystemUsage {
         v1::FilesystemUsage {
-            timestamp: nanos(self.clock.now()),
+            timestamp: unix_nanos(self.clock.now()),
             fs_id: Some(v1::FilesystemIdentifier {
                 mountpoint: self.image_dir.to_string_lossy().into_owned(),
             }),
-            used_bytes: count(bytes),
-            inodes_used: count(inodes),
+            used_bytes: uint64_value(bytes),
+            inodes_used: uint64_value(inodes),
         }
     }
 }
@@ -73,14 +73,14 @@ fn image(from: ImageStatus) -> v1::Image {
         id: from.id,
         repo_tags: from.repo_tags,
         repo_digests: from.repo_digests,
-        // Kubelets take an image without a size for a broken answer.
+        // The kubelet treats an image of size 0 as an invalid response.
         size: from.size.max(1),
         spec: None,
         pinned: from.pinned,
     }
 }
 
-/// `None` if no field is set.
+/// Converts registry credentials from CRI. Returns `None` if no field is set.
 fn auth(from: v1::AuthConfig) -> Result<Option<RegistryAuth>> {
     let v1::AuthConfig { mut username, mut password, auth, identity_token, registry_token, .. } = from;
     if username.is_empty() && !auth.is_empty() {
@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_image_has_a_uid_or_a_user_name() {
+    fn image_user_maps_to_uid_or_username() {
         for (user, uid, name) in [("", None, ""), ("7:8", Some(7), ""), ("www:users", None, "www")] {
             let image = image(ImageStatus { user: user.into(), ..ImageStatus::default() });
             assert_eq!((image.uid.map(|uid| uid.value), image.username.as_str()), (uid, name));
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn credentials_may_come_encoded() {
+    fn registry_auth_decodes_base64_credentials() {
         let read = |text: &str| auth(v1::AuthConfig { auth: text.into(), ..Default::default() });
         let found = read(&BASE64_STANDARD.encode("me:a:b")).unwrap().unwrap();
         assert_eq!((found.username.as_str(), found.password.as_str()), ("me", "a:b"));

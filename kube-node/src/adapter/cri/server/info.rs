@@ -1,24 +1,24 @@
-//! The runtime's version, status and configuration.
+//! Handlers for the CRI RPCs that report the runtime's version, status and configuration.
 
 use std::io::ErrorKind;
 
 use cri_client::v1;
 use kube_node_host::private::replace;
 
-use super::Service;
+use super::CriService;
 use crate::seam::{CgroupDriver, RuntimeInfo};
 use crate::{Error, Result};
 
 /// The only version of the kubelet's runtime API that kubelets accept.
-const KUBELET_API: &str = "0.1.0";
+const KUBELET_API_VERSION: &str = "0.1.0";
 
-impl Service {
+impl CriService {
     pub(super) async fn version(&self, _: v1::VersionRequest) -> Result<v1::VersionResponse> {
         let RuntimeInfo { name, version, .. } = self.runtime.info().await?;
         Ok(v1::VersionResponse {
-            version: KUBELET_API.to_owned(),
+            version: KUBELET_API_VERSION.to_owned(),
             runtime_name: name,
-            // Kubelets refuse an empty one.
+            // The kubelet rejects an empty runtime version.
             runtime_version: if version.is_empty() { "0.0.0".to_owned() } else { version },
             runtime_api_version: "v1".to_owned(),
         })
@@ -32,10 +32,10 @@ impl Service {
         ];
         let mut runtime_handlers = Vec::new();
         for name in self.runtime.handlers().await? {
-            let given = self.runtime.isolation(&name).await?;
+            let isolation = self.runtime.isolation(&name).await?;
             let features = v1::RuntimeHandlerFeatures {
-                recursive_read_only_mounts: given.recursive_read_only,
-                user_namespaces: given.user_namespaces,
+                recursive_read_only_mounts: isolation.recursive_read_only,
+                user_namespaces: isolation.user_namespaces,
             };
             runtime_handlers.push(v1::RuntimeHandler { name, features: Some(features) });
         }
@@ -65,14 +65,14 @@ impl Service {
         &self,
         request: v1::UpdateRuntimeConfigRequest,
     ) -> Result<v1::UpdateRuntimeConfigResponse> {
-        let given =
+        let pod_cidr =
             request.runtime_config.and_then(|config| config.network_config).unwrap_or_default().pod_cidr;
-        // CRI says to ignore an empty one.
-        if !given.is_empty() {
+        // CRI specifies that an empty pod CIDR is ignored.
+        if !pod_cidr.is_empty() {
             let _lock = self.locks.lock("").await;
-            self.set_pod_cidrs(&given).await?;
+            self.set_pod_cidrs(&pod_cidr).await?;
             if let Some(file) = &self.pod_cidr_file {
-                replace(file, given.as_bytes()).map_err(Error::io(format!("write {}", file.display())))?;
+                replace(file, pod_cidr.as_bytes()).map_err(Error::io(format!("write {}", file.display())))?;
             }
         }
         Ok(v1::UpdateRuntimeConfigResponse {})
@@ -82,7 +82,7 @@ impl Service {
         let Some(file) = &self.pod_cidr_file else { return Ok(()) };
         match tokio::fs::read_to_string(file).await {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-            kept => self.set_pod_cidrs(&kept.map_err(Error::io(format!("read {}", file.display())))?).await,
+            saved => self.set_pod_cidrs(&saved.map_err(Error::io(format!("read {}", file.display())))?).await,
         }
     }
 

@@ -1,15 +1,16 @@
-//! One change at a time for each pod. A runtime may rely on that, and a client that retries after a timeout does not keep to it.
+//! Serializes mutating RPCs per pod. A runtime may rely on that, and a client that retries after a timeout
+//! sends overlapping requests.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
-/// A mutex for each key that somebody holds or waits for.
+/// One mutex per key, kept only while it is held or awaited.
 #[derive(Default)]
-pub(super) struct Locks(parking_lot::Mutex<BTreeMap<String, Weak<Mutex<()>>>>);
+pub(super) struct KeyedMutex(parking_lot::Mutex<BTreeMap<String, Weak<Mutex<()>>>>);
 
-impl Locks {
+impl KeyedMutex {
     pub(super) async fn lock(&self, key: &str) -> OwnedMutexGuard<()> {
         self.mutex(key).lock_owned().await
     }

@@ -1,21 +1,21 @@
-//! The server side of CRI v1.
+//! A CRI v1 server.
 //!
-//! | module | what |
+//! | module | purpose |
 //! |---|---|
-//! | `grpc` | the table of RPCs, and errors as status codes |
-//! | `sandboxes`, `containers`, `sessions`, `stats`, `events`, `images`, `info` | the RPCs |
-//! | `parse`, `report` | messages to the seam's values, and back |
-//! | `admit` | what a runtime would not honour is refused |
-//! | `find`, `locks` | objects by ID or prefix; one change at a time for each pod |
+//! | `grpc` | dispatches RPCs and maps errors to gRPC status codes |
+//! | `sandboxes`, `containers`, `sessions`, `stats`, `events`, `images`, `info` | the RPC handlers |
+//! | `parse`, `report` | convert CRI messages to and from the `Runtime` trait's types |
+//! | `admit` | rejects features that the runtime does not support |
+//! | `lookup`, `locks` | look up objects by ID or prefix; serialize mutations per pod |
 
 mod admit;
 mod containers;
 mod events;
-mod find;
 mod grpc;
 mod images;
 mod info;
 mod locks;
+mod lookup;
 mod parse;
 mod report;
 mod sandboxes;
@@ -46,10 +46,13 @@ use crate::{Clock, Error, Result};
 /// # }
 /// ```
 ///
-/// - Whoever can connect to the socket can run privileged containers: keep it in a directory that only root can enter.
-/// - A request for isolation that [`Runtime::isolation`] does not report is refused with `InvalidArgument`.
-/// - An RPC that changes a sandbox or container runs to its end when the client cancels it. Pulls and `ExecSync` are cancelled.
-/// - An ID of 64 hexadecimal digits may be shortened to any unique prefix.
+/// - Any process that can connect to the socket can run privileged containers, so keep the socket in a
+///   directory that only root can access.
+/// - A request for an isolation feature that [`Runtime::isolation`] does not report is rejected with
+///   `InvalidArgument`.
+/// - An RPC that modifies a sandbox or container runs to completion even if the client cancels it. Image
+///   pulls and `ExecSync` can be cancelled.
+/// - A sandbox or container ID of 64 hexadecimal digits may be shortened to any unique prefix.
 /// - The client owns the pod's cgroup, as a kubelet does, so a sandbox's `resources` are not applied. A `cgroup_parent` that is not
 ///   named `pod<uid>` gets a child of that name.
 /// - `CheckpointContainer`, `ListMetricDescriptors` and `ListPodSandboxMetrics` are `Unimplemented`.
@@ -66,40 +69,43 @@ impl std::fmt::Debug for CriServer {
     }
 }
 
-/// What the RPCs share.
-struct Service {
+/// The state shared by all RPC handlers.
+struct CriService {
     runtime: Arc<dyn Runtime>,
     clock: Clock,
     image_dir: PathBuf,
     pod_cidr_file: Option<PathBuf>,
     streaming: Arc<StreamingServer>,
-    locks: locks::Locks,
+    locks: locks::KeyedMutex,
 }
 
 impl CriServer {
-    /// A server for `runtime`.
+    /// Creates a CRI server for `runtime`.
     pub fn new(runtime: Arc<dyn Runtime>, clock: Clock) -> Self {
         Self { runtime, clock, image_dir: PathBuf::from("/"), pod_cidr_file: None }
     }
 
-    /// Names a directory on the file system of images and writable layers, which a kubelet watches for disk pressure. Default: `/`.
+    /// Sets a directory on the filesystem that holds images and writable layers. The kubelet monitors that
+    /// filesystem for disk pressure. Default: `/`.
     #[must_use]
     pub fn with_image_dir(self, image_dir: impl Into<PathBuf>) -> Self {
         Self { image_dir: image_dir.into(), ..self }
     }
 
-    /// Keeps the pod CIDRs of `UpdateRuntimeConfig` in this file, and gives them to the runtime again at the next start. A stock kubelet
-    /// sends them once, so a runtime that forgets them would stay without a network after its restart. Default: they are not kept.
+    /// Persists the pod CIDRs from `UpdateRuntimeConfig` in this file and passes them to the runtime again at
+    /// the next start. The upstream kubelet sends them only once, so a runtime that lost them would have no
+    /// pod network after a restart. Default: not persisted.
     #[must_use]
     pub fn with_pod_cidr_file(self, file: impl Into<PathBuf>) -> Self {
         Self { pod_cidr_file: Some(file.into()), ..self }
     }
 
-    /// Serves gRPC on `socket`, and exec, attach and port-forward on `streams`, until `shutdown`. `streams` speaks plain HTTP and belongs
-    /// on loopback; each of its URLs is random, and valid once and for a minute.
+    /// Serves gRPC on `socket`, and exec, attach and port-forward on `streams`, until `shutdown` is
+    /// cancelled. `streams` uses plain HTTP and should be bound to loopback. Each streaming URL is random,
+    /// single-use and valid for one minute.
     ///
     /// # Errors
-    /// [`Error::Io`] if `streams` has no address.
+    /// Returns [`Error::Io`] if the local address of `streams` cannot be read.
     pub fn serve(
         self,
         socket: UnixListener,
@@ -111,7 +117,7 @@ impl CriServer {
             let address = streams.local_addr().map_err(Error::io("get the streaming server's address"))?;
             let streaming = Arc::new(StreamingServer::new(runtime.clone(), address));
             let sessions = streaming.clone().serve(streams);
-            let service = Arc::new(Service {
+            let service = Arc::new(CriService {
                 runtime,
                 clock,
                 image_dir,
@@ -122,7 +128,7 @@ impl CriServer {
             if let Err(error) = service.restore_pod_cidrs().await {
                 tracing::warn!(%error, "failed to restore the pod CIDRs");
             }
-            let calls = crate::rpc::serve(socket, move |request| service.clone().answer(request));
+            let calls = crate::rpc::serve(socket, move |request| service.clone().handle_request(request));
             shutdown.run_until_cancelled(futures::future::join(calls, sessions)).await;
             Ok(())
         })

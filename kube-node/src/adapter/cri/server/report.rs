@@ -1,4 +1,4 @@
-//! The seam's values as the messages that a server sends.
+//! Converts the `Runtime` trait's types to CRI response messages.
 
 use std::collections::HashMap;
 
@@ -6,22 +6,22 @@ use cri_client::v1;
 use jiff::Timestamp;
 use serde::Serialize;
 
-use super::parse::STOP_SIGNAL;
+use super::parse::STOP_SIGNAL_ANNOTATION;
 use crate::adapter::cri::{container, linux};
 use crate::seam::{
     ContainerStatus, ContainerUser, ImageStatus, Mount, NamespaceMode, Namespaces, Resources, SandboxConfig,
     SandboxState, SandboxStatus,
 };
 
-pub(super) fn nanos(at: Timestamp) -> i64 {
+pub(super) fn unix_nanos(at: Timestamp) -> i64 {
     i64::try_from(at.as_nanosecond()).unwrap_or(i64::MAX)
 }
 
-pub(super) fn count(value: u64) -> Option<v1::UInt64Value> {
+pub(super) fn uint64_value(value: u64) -> Option<v1::UInt64Value> {
     Some(v1::UInt64Value { value })
 }
 
-/// What `crictl inspect` shows beside the status; values are JSON.
+/// Builds the verbose `info` map that `crictl inspect` shows next to the status. Its values are JSON.
 pub(super) fn info(config: Option<&impl Serialize>) -> HashMap<String, String> {
     let json = config.and_then(|config| serde_json::to_string(config).ok());
     json.map(|json| ("info".to_owned(), format!("{{\"config\":{json}}}"))).into_iter().collect()
@@ -45,7 +45,7 @@ pub(super) fn sandbox(from: SandboxStatus, runtime_handler: String) -> v1::PodSa
             attempt,
         }),
         state: sandbox_state(from.state).into(),
-        created_at: nanos(from.created_at),
+        created_at: unix_nanos(from.created_at),
         labels: from.labels.into_iter().collect(),
         annotations: from.annotations.into_iter().collect(),
         runtime_handler,
@@ -76,7 +76,8 @@ pub(super) fn sandbox_status(from: SandboxStatus, config: Option<&SandboxConfig>
     }
 }
 
-/// A kubelet replaces a sandbox whose network mode is not its pod's. Where the runtime does not say, one without addresses has the host's.
+/// Returns a sandbox's namespace options. The kubelet recreates a sandbox whose network mode differs from its
+/// pod's, so if the configuration is unknown, a sandbox without IPs is reported as host network.
 fn namespaces(status: &SandboxStatus, config: Option<&SandboxConfig>) -> v1::NamespaceOption {
     let Some(config) = config else {
         let network = if status.ips.is_empty() { NamespaceMode::Node } else { NamespaceMode::Pod };
@@ -86,7 +87,8 @@ fn namespaces(status: &SandboxStatus, config: Option<&SandboxConfig>) -> v1::Nam
     v1::NamespaceOption { userns_options, ..linux::namespaces(&config.linux.namespaces) }
 }
 
-/// A kubelet's image garbage collection spares the images whose IDs it finds in `image_id`, so a digest there is looked up in `images`.
+/// Converts a container to CRI, resolving a digest to its image ID through `images`. The kubelet's image
+/// garbage collection uses `image_id` to tell which images are in use.
 pub(super) fn container(from: ContainerStatus, images: &[ImageStatus]) -> v1::Container {
     let image_id = images.iter().find(|image| image.repo_digests.contains(&from.image_ref));
     let image = if from.image.is_empty() { from.image_ref.clone() } else { from.image };
@@ -98,9 +100,9 @@ pub(super) fn container(from: ContainerStatus, images: &[ImageStatus]) -> v1::Co
         image_id: image_id.map_or(&from.image_ref, |image| &image.id).clone(),
         image_ref: from.image_ref,
         state: container::cri_state(from.state).into(),
-        created_at: nanos(from.created_at),
+        created_at: unix_nanos(from.created_at),
         labels: from.labels.into_iter().collect(),
-        annotations: from.annotations.into_iter().filter(|(key, _)| key != STOP_SIGNAL).collect(),
+        annotations: from.annotations.into_iter().filter(|(key, _)| key != STOP_SIGNAL_ANNOTATION).collect(),
     }
 }
 
@@ -110,11 +112,13 @@ pub(super) fn container_status(
     mounts: &[Mount],
     resources: Option<&Resources>,
 ) -> v1::ContainerStatus {
-    let signal =
-        from.annotations.get(STOP_SIGNAL).map(|name| name.replace('+', "PLUS").replace('-', "MINUS"));
+    let signal = from
+        .annotations
+        .get(STOP_SIGNAL_ANNOTATION)
+        .map(|name| name.replace('+', "PLUS").replace('-', "MINUS"));
     let details = v1::ContainerStatus {
-        started_at: from.started_at.map_or(0, nanos),
-        finished_at: from.finished_at.map_or(0, nanos),
+        started_at: from.started_at.map_or(0, unix_nanos),
+        finished_at: from.finished_at.map_or(0, unix_nanos),
         exit_code: from.exit_code,
         reason: from.reason.as_str().to_owned(),
         message: from.message.clone(),

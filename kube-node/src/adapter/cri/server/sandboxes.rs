@@ -1,28 +1,28 @@
-//! The RPCs of sandboxes.
+//! Handlers for the CRI pod sandbox RPCs.
 
 use cri_client::v1;
 
-use super::find::{optional, selects};
-use super::{Service, admit, parse, report};
+use super::lookup::{matches_id_filter, optional};
+use super::{CriService, admit, parse, report};
 use crate::seam::{SandboxFilter, SandboxStatus};
 use crate::{Error, Result};
 
-impl Service {
+impl CriService {
     pub(super) async fn run_pod_sandbox(
         &self,
         request: v1::RunPodSandboxRequest,
     ) -> Result<v1::RunPodSandboxResponse> {
-        let given = self.runtime.isolation(&request.runtime_handler).await?;
+        let isolation = self.runtime.isolation(&request.runtime_handler).await?;
         let config =
-            parse::sandbox(request.config.unwrap_or_default(), request.runtime_handler, given.cgroups)?;
-        admit::sandbox(&config, given)?;
+            parse::sandbox(request.config.unwrap_or_default(), request.runtime_handler, isolation.cgroups)?;
+        admit::sandbox(&config, isolation)?;
         let _lock = self.locks.lock(&config.pod.uid).await;
-        // A kubelet that has timed out asks again, and must not get a second sandbox.
+        // A kubelet retries after a timeout, and the retry must not create a second sandbox.
         let others = self.runtime.sandboxes(&SandboxFilter::of_pod(&config.pod.uid)).await?;
-        if let Some(twin) =
+        if let Some(duplicate) =
             others.iter().find(|other| (&other.pod, other.attempt) == (&config.pod, config.attempt))
         {
-            let SandboxStatus { pod, attempt, id, .. } = twin;
+            let SandboxStatus { pod, attempt, id, .. } = duplicate;
             return Err(Error::Conflict(format!("sandbox {pod} attempt {attempt} already exists as {id}")));
         }
         Ok(v1::RunPodSandboxResponse { pod_sandbox_id: self.runtime.run_sandbox(&config).await?.0 })
@@ -54,7 +54,7 @@ impl Service {
         &self,
         request: v1::PodSandboxStatusRequest,
     ) -> Result<v1::PodSandboxStatusResponse> {
-        let timestamp = report::nanos(self.clock.now());
+        let timestamp = report::unix_nanos(self.clock.now());
         let sandbox = self.sandbox(&request.pod_sandbox_id).await?;
         let config = self.runtime.inspect_sandbox(&sandbox.id).await?;
         Ok(v1::PodSandboxStatusResponse {
@@ -71,7 +71,7 @@ impl Service {
     ) -> Result<v1::ListPodSandboxResponse> {
         let mut items = Vec::new();
         for sandbox in self.select_sandboxes(&request.filter.unwrap_or_default()).await? {
-            // One that is gone by now has no handler.
+            // A sandbox that was removed concurrently is listed without a runtime handler.
             let config = optional(self.runtime.inspect_sandbox(&sandbox.id).await)?.flatten();
             items.push(report::sandbox(
                 sandbox,
@@ -81,7 +81,8 @@ impl Service {
         Ok(v1::ListPodSandboxResponse { items })
     }
 
-    /// A notification: the kubelet has changed the pod's cgroup itself.
+    /// Only checks that the sandbox exists. The RPC is a notification: the kubelet has already updated the
+    /// pod's cgroup.
     pub(super) async fn update_pod_sandbox_resources(
         &self,
         request: v1::UpdatePodSandboxResourcesRequest,
@@ -92,8 +93,10 @@ impl Service {
     pub(super) async fn select_sandboxes(&self, filter: &v1::PodSandboxFilter) -> Result<Vec<SandboxStatus>> {
         let mut all = self.runtime.sandboxes(&SandboxFilter::default()).await?;
         all.retain(|sandbox| {
-            selects(&filter.id, &sandbox.id.0)
-                && filter.state.is_none_or(|wanted| wanted.state() == report::sandbox_state(sandbox.state))
+            matches_id_filter(&filter.id, &sandbox.id.0)
+                && filter
+                    .state
+                    .is_none_or(|selected| selected.state() == report::sandbox_state(sandbox.state))
                 && filter.label_selector.iter().all(|(key, value)| sandbox.labels.get(key) == Some(value))
         });
         Ok(all)

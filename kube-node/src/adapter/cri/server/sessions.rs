@@ -1,33 +1,41 @@
-//! Exec, attach and port-forward.
+//! Handlers for the CRI exec, attach and port-forward RPCs.
 
 use std::time::Duration;
 
 use cri_client::v1;
 use tokio::io::AsyncReadExt;
 
-use super::Service;
+use super::CriService;
 use crate::seam::{ContainerId, ContainerState, ExecOutput, ExecRequest, OutputStream, SandboxState};
-use crate::server::Prepared;
+use crate::server::PreparedSession;
 use crate::{Error, Result};
 
-/// Bytes kept of each output of `ExecSync`, so that both fit into the 16 MiB that clients accept.
-const MAX_OUTPUT: u64 = (8 << 20) - 1024;
-/// The timeout of a command that has none.
-const UNLIMITED: Duration = Duration::from_secs(365 * 24 * 3600);
+/// The maximum bytes kept of each of stdout and stderr in `ExecSync`, so that both fit in the 16 MiB message
+/// that clients accept.
+const MAX_OUTPUT_BYTES: u64 = (8 << 20) - 1024;
+/// The timeout applied to a command that specifies none.
+const MAX_EXEC_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 3600);
 
-impl Service {
+impl CriService {
     pub(super) async fn exec_sync(&self, request: v1::ExecSyncRequest) -> Result<v1::ExecSyncResponse> {
-        let (id, command) = (self.running(&request.container_id).await?, command(request.cmd)?);
+        let (id, command) =
+            (self.running_container_id(&request.container_id).await?, validate_command(request.cmd)?);
         let seconds = u64::try_from(request.timeout).ok().filter(|seconds| *seconds > 0);
-        let timeout = seconds.map_or(UNLIMITED, Duration::from_secs).min(UNLIMITED);
-        let output = tokio::time::timeout(timeout, self.output(&id, &command, timeout)).await;
-        let late = |_| Error::Deadline(format!("command {command:?} after {timeout:?}"));
-        let ExecOutput { stdout, stderr, exit_code } = output.map_err(late)??;
+        let timeout = seconds.map_or(MAX_EXEC_TIMEOUT, Duration::from_secs).min(MAX_EXEC_TIMEOUT);
+        let output = tokio::time::timeout(timeout, self.run_and_capture(&id, &command, timeout)).await;
+        let timed_out = |_| Error::Deadline(format!("command {command:?} after {timeout:?}"));
+        let ExecOutput { stdout, stderr, exit_code } = output.map_err(timed_out)??;
         Ok(v1::ExecSyncResponse { stdout, stderr, exit_code })
     }
 
-    /// By `exec` where the runtime has it, since `exec_sync` keeps no more than a probe needs.
-    async fn output(&self, id: &ContainerId, command: &[String], timeout: Duration) -> Result<ExecOutput> {
+    /// Runs a command and collects its output. Prefers the runtime's `exec`, because `exec_sync` truncates
+    /// output to what a probe needs.
+    async fn run_and_capture(
+        &self,
+        id: &ContainerId,
+        command: &[String],
+        timeout: Duration,
+    ) -> Result<ExecOutput> {
         let request =
             ExecRequest { command: command.to_vec(), stdout: true, stderr: true, ..ExecRequest::default() };
         let session = match self.runtime.exec(id, request).await {
@@ -35,20 +43,20 @@ impl Service {
             session => session?,
         };
         let (stdout, stderr, exit_code) =
-            tokio::try_join!(head(session.stdout), head(session.stderr), session.exit)?;
+            tokio::try_join!(read_truncated(session.stdout), read_truncated(session.stderr), session.exit)?;
         Ok(ExecOutput { stdout, stderr, exit_code })
     }
 
     pub(super) async fn exec(&self, request: v1::ExecRequest) -> Result<v1::ExecResponse> {
         let v1::ExecRequest { container_id, cmd, tty, stdin, stdout, stderr } = request;
-        let request = ExecRequest { command: command(cmd)?, tty, stdin, stdout, stderr };
-        Ok(v1::ExecResponse { url: self.prepare(&container_id, request).await? })
+        let request = ExecRequest { command: validate_command(cmd)?, tty, stdin, stdout, stderr };
+        Ok(v1::ExecResponse { url: self.prepare_exec_url(&container_id, request).await? })
     }
 
     pub(super) async fn attach(&self, request: v1::AttachRequest) -> Result<v1::AttachResponse> {
         let v1::AttachRequest { container_id, tty, stdin, stdout, stderr } = request;
         let request = ExecRequest { command: Vec::new(), tty, stdin, stdout, stderr };
-        Ok(v1::AttachResponse { url: self.prepare(&container_id, request).await? })
+        Ok(v1::AttachResponse { url: self.prepare_exec_url(&container_id, request).await? })
     }
 
     pub(super) async fn port_forward(
@@ -61,21 +69,21 @@ impl Service {
         }
         let ports = request.port.into_iter().map(super::parse::port).collect::<Result<_>>()?;
         Ok(v1::PortForwardResponse {
-            url: self.streaming.prepare(Prepared::Forward(sandbox.id, sandbox.pod, ports))?,
+            url: self.streaming.prepare(PreparedSession::PortForward(sandbox.id, sandbox.pod, ports))?,
         })
     }
 
-    async fn prepare(&self, container: &str, request: ExecRequest) -> Result<String> {
+    async fn prepare_exec_url(&self, container: &str, request: ExecRequest) -> Result<String> {
         if request.tty && request.stderr {
             return Err(Error::Invalid("tty and stderr cannot both be true".into()));
         }
         if !(request.stdin || request.stdout || request.stderr) {
             return Err(Error::Invalid("one of stdin, stdout and stderr must be set".into()));
         }
-        self.streaming.prepare(Prepared::Exec(self.running(container).await?, request))
+        self.streaming.prepare(PreparedSession::Exec(self.running_container_id(container).await?, request))
     }
 
-    async fn running(&self, id: &str) -> Result<ContainerId> {
+    async fn running_container_id(&self, id: &str) -> Result<ContainerId> {
         let container = self.container(id).await?;
         match container.state {
             ContainerState::Running => Ok(container.id),
@@ -84,17 +92,17 @@ impl Service {
     }
 }
 
-fn command(words: Vec<String>) -> Result<Vec<String>> {
-    if words.is_empty() { Err(Error::Invalid("no command to execute".into())) } else { Ok(words) }
+fn validate_command(args: Vec<String>) -> Result<Vec<String>> {
+    if args.is_empty() { Err(Error::Invalid("no command to execute".into())) } else { Ok(args) }
 }
 
-/// The beginning of a stream. The rest is read too, or the process would block.
-async fn head(stream: Option<OutputStream>) -> Result<Vec<u8>> {
-    let (Some(mut stream), mut kept) = (stream, Vec::new()) else { return Ok(Vec::new()) };
+/// Reads up to `MAX_OUTPUT_BYTES` from a stream, and drains the rest so that the process does not block.
+async fn read_truncated(stream: Option<OutputStream>) -> Result<Vec<u8>> {
+    let (Some(mut stream), mut output) = (stream, Vec::new()) else { return Ok(Vec::new()) };
     let read = async {
-        (&mut stream).take(MAX_OUTPUT).read_to_end(&mut kept).await?;
+        (&mut stream).take(MAX_OUTPUT_BYTES).read_to_end(&mut output).await?;
         tokio::io::copy(&mut stream, &mut tokio::io::sink()).await
     };
     read.await.map_err(Error::io("read the output of exec"))?;
-    Ok(kept)
+    Ok(output)
 }

@@ -1,22 +1,22 @@
 use cri_client::v1;
 
-use crate::adapter::cri::watch::Listing;
+use crate::adapter::cri::watch::RuntimeSnapshot;
 use crate::seam::{ContainerId, ContainerState, RuntimeEventKind, SandboxId};
 
-fn listing(ready: bool, containers: &[(&str, ContainerState)]) -> Listing {
+fn listing(ready: bool, containers: &[(&str, ContainerState)]) -> RuntimeSnapshot {
     let containers = containers.iter().map(|(id, state)| ((*id).to_owned(), ("u".to_owned(), *state)));
-    Listing {
+    RuntimeSnapshot {
         sandboxes: [("s".to_owned(), ("u".to_owned(), ready))].into(),
         containers: containers.collect(),
     }
 }
 
 #[test]
-fn events_are_the_difference_of_listings() {
+fn relist_diff_produces_runtime_events() {
     use ContainerState::{Created, Exited, Running};
     let id = || ContainerId("c".to_owned());
-    let check = |old: &Listing, new: &Listing, expected: &[RuntimeEventKind]| {
-        let events = old.changes(new);
+    let check = |old: &RuntimeSnapshot, new: &RuntimeSnapshot, expected: &[RuntimeEventKind]| {
+        let events = old.diff(new);
         assert!(events.iter().all(|event| event.pod_uid == "u"), "{events:?}");
         let kinds: Vec<_> = events.into_iter().map(|event| event.kind).collect();
         assert_eq!(kinds, expected);
@@ -25,7 +25,7 @@ fn events_are_the_difference_of_listings() {
     let created = RuntimeEventKind::ContainerCreated(id());
     let sandbox = || RuntimeEventKind::SandboxChanged(SandboxId("s".to_owned()));
     check(&none, &none, &[]);
-    check(&Listing::default(), &none, &[sandbox()]);
+    check(&RuntimeSnapshot::default(), &none, &[sandbox()]);
     check(&none, &listing(true, &[("c", Created)]), std::slice::from_ref(&created));
     check(&none, &listing(true, &[("c", Exited)]), &[created, RuntimeEventKind::ContainerExited(id())]);
     check(
@@ -38,22 +38,22 @@ fn events_are_the_difference_of_listings() {
         &listing(false, &[]),
         &[sandbox(), RuntimeEventKind::ContainerRemoved(id())],
     );
-    check(&none, &Listing::default(), &[sandbox()]);
+    check(&none, &RuntimeSnapshot::default(), &[sandbox()]);
 }
 
 #[test]
-fn a_pushed_event_is_not_found_again_by_the_next_listing() {
-    let mut known = listing(true, &[("c", ContainerState::Running)]);
+fn streamed_event_is_not_repeated_by_next_relist() {
+    let mut cached = listing(true, &[("c", ContainerState::Running)]);
     let event = |kind: v1::ContainerEventType| v1::ContainerEventResponse {
         container_id: "c".into(),
         container_event_type: kind.into(),
         ..Default::default()
     };
     let stopped = event(v1::ContainerEventType::ContainerStoppedEvent);
-    let events = known.apply(&stopped);
+    let events = cached.apply(&stopped);
     assert_eq!((events.len(), events[0].pod_uid.as_str()), (1, "u"), "the pod is known from the listing");
-    assert_eq!(known, listing(true, &[("c", ContainerState::Exited)]));
-    assert!(known.apply(&stopped).is_empty(), "no news");
-    assert_eq!(known.apply(&event(v1::ContainerEventType::ContainerDeletedEvent)).len(), 1);
-    assert_eq!(known, listing(true, &[]));
+    assert_eq!(cached, listing(true, &[("c", ContainerState::Exited)]));
+    assert!(cached.apply(&stopped).is_empty(), "no news");
+    assert_eq!(cached.apply(&event(v1::ContainerEventType::ContainerDeletedEvent)).len(), 1);
+    assert_eq!(cached, listing(true, &[]));
 }

@@ -9,10 +9,10 @@ fn secret(kind: &str, config: &Value) -> Secret {
     Secret { type_: Some(format!("kubernetes.io/{kind}")), data: Some(data), ..Secret::default() }
 }
 
-/// A secret whose entry for each place has the place as its user.
-fn for_places(places: &[&str]) -> Secret {
-    let entry = |place: &&str| ((*place).to_owned(), json!({"username": place, "password": "x"}));
-    secret("dockerconfigjson", &json!({"auths": places.iter().map(entry).collect::<Map<_, _>>()}))
+/// Builds a pull Secret in which each entry's user name is its registry pattern.
+fn secret_for_patterns(patterns: &[&str]) -> Secret {
+    let entry = |pattern: &&str| ((*pattern).to_owned(), json!({"username": pattern, "password": "x"}));
+    secret("dockerconfigjson", &json!({"auths": patterns.iter().map(entry).collect::<Map<_, _>>()}))
 }
 
 fn users(secrets: &[Secret], image: &str) -> Vec<String> {
@@ -20,9 +20,9 @@ fn users(secrets: &[Secret], image: &str) -> Vec<String> {
 }
 
 #[test]
-fn passwords_go_where_they_are_meant_for() {
-    for (place, image, expected) in [
-        // Hosts.
+fn keyring_matches_images_by_host_port_and_path() {
+    for (pattern, image, expected) in [
+        // Host names must match exactly.
         ("example.com", "example.com/app", true),
         ("https://example.com", "example.com/app:1", true),
         ("http://example.com/", "example.com/app", true),
@@ -30,7 +30,7 @@ fn passwords_go_where_they_are_meant_for() {
         ("example.co", "example.com/app", false),
         ("example.com", "a.example.com/app", false),
         ("a.example.com", "example.com/app", false),
-        // Labels with wildcards.
+        // Wildcards match within one host label.
         ("*.example.com", "a.example.com/app", true),
         ("*.example.com", "example.com/app", false),
         ("*.example.com", "a.b.example.com/app", false),
@@ -41,7 +41,7 @@ fn passwords_go_where_they_are_meant_for() {
         ("r[1-3].example.com", "r2.example.com/app", true),
         ("r?.example.com", "r22.example.com/app", false),
         ("*", "localhost/app", true),
-        // Ports.
+        // Ports must be equal.
         ("example.com:5000", "example.com:5000/app", true),
         ("*.example.com:5000", "a.example.com:5000/app", true),
         ("example.com", "example.com:5000/app", false),
@@ -49,7 +49,7 @@ fn passwords_go_where_they_are_meant_for() {
         ("example.com:5000", "example.com:50001/app", false),
         ("[::1]:5000", "[::1]:5000/app", true),
         ("[::1]:5000", "[::2]:5000/app", false),
-        // Paths.
+        // Path prefixes match by whole segments.
         ("example.com/team", "example.com/team/app", true),
         ("example.com/team/", "example.com/team/app", true),
         ("example.com/team", "example.com/team", true),
@@ -58,7 +58,7 @@ fn passwords_go_where_they_are_meant_for() {
         ("example.com/team", "example.com/app", false),
         ("https://example.com/v2/", "example.com/app", true),
         ("https://example.com/v1/team", "example.com/team/app", true),
-        // Docker Hub's names.
+        // Docker Hub has several host names.
         ("https://index.docker.io/v1/", "nginx", true),
         ("https://index.docker.io/v1/", "docker.io/library/nginx", true),
         ("index.docker.io", "index.docker.io/team/app", true),
@@ -71,16 +71,20 @@ fn passwords_go_where_they_are_meant_for() {
         ("", "nginx", false),
         ("[", "example.com/app", false),
     ] {
-        assert_eq!(!users(&[for_places(&[place])], image).is_empty(), expected, "{place:?} for {image:?}");
+        assert_eq!(
+            !users(&[secret_for_patterns(&[pattern])], image).is_empty(),
+            expected,
+            "{pattern:?} for {image:?}"
+        );
     }
 }
 
 #[test]
-fn the_most_specific_comes_first_and_all_that_match_are_tried() {
-    let places =
+fn keyring_returns_all_matches_most_specific_first() {
+    let patterns =
         ["*.example.com", "a.example.com", "a.example.com/team", "a.example.com/team/app", "b.example.com"];
     let expected = ["a.example.com/team/app", "a.example.com/team", "a.example.com", "*.example.com"];
-    assert_eq!(users(&[for_places(&places)], "a.example.com/team/app"), expected);
+    assert_eq!(users(&[secret_for_patterns(&patterns)], "a.example.com/team/app"), expected);
     let named =
         |user: &str| secret("dockercfg", &json!({"example.com": {"username": user, "password": "x"}}));
     assert_eq!(
@@ -88,25 +92,25 @@ fn the_most_specific_comes_first_and_all_that_match_are_tried() {
         ["old", "new"],
         "as the pod names them"
     );
-    // The old name counts where nothing else does.
-    let hub = for_places(&["https://index.docker.io/v1/", "docker.io/team"]);
+    // The legacy Docker Hub name is used only if nothing else matches.
+    let hub = secret_for_patterns(&["https://index.docker.io/v1/", "docker.io/team"]);
     assert_eq!(users(std::slice::from_ref(&hub), "team/app"), ["docker.io/team"]);
     assert_eq!(users(&[hub], "nginx"), ["https://index.docker.io/v1/"]);
 }
 
 #[test]
-fn credentials_are_read_in_all_their_forms() {
+fn keyring_parses_all_docker_config_auth_forms() {
     let check = |entry: Value, expected: Option<(&str, &str, &str)>| {
         let found = matching(&[secret("dockercfg", &json!({"example.com": entry}))], "example.com/app");
-        let words = |auth: RegistryAuth| (auth.username, auth.password, auth.identity_token);
+        let fields = |auth: RegistryAuth| (auth.username, auth.password, auth.identity_token);
         let expected =
-            expected.map(|(user, word, token)| (user.to_owned(), word.to_owned(), token.to_owned()));
-        assert_eq!(found.into_iter().map(|found| words(found.auth)).next(), expected, "{entry}");
+            expected.map(|(user, password, token)| (user.to_owned(), password.to_owned(), token.to_owned()));
+        assert_eq!(found.into_iter().map(|found| fields(found.auth)).next(), expected, "{entry}");
     };
-    let packed = STANDARD.encode("me:a:b");
-    check(json!({"auth": packed}), Some(("me", "a:b", "")));
-    check(json!({"auth": packed.trim_end_matches('=')}), Some(("me", "a:b", "")));
-    check(json!({"auth": packed, "username": "you", "password": "c"}), Some(("me", "a:b", "")));
+    let encoded = STANDARD.encode("me:a:b");
+    check(json!({"auth": encoded}), Some(("me", "a:b", "")));
+    check(json!({"auth": encoded.trim_end_matches('=')}), Some(("me", "a:b", "")));
+    check(json!({"auth": encoded, "username": "you", "password": "c"}), Some(("me", "a:b", "")));
     check(json!({"username": "me", "password": "a", "email": "me@example.com"}), Some(("me", "a", "")));
     check(json!({"auth": STANDARD.encode("<token>:"), "identitytoken": "t"}), Some(("<token>", "", "t")));
     check(json!({"identitytoken": "t"}), Some(("", "", "t")));
@@ -115,7 +119,7 @@ fn credentials_are_read_in_all_their_forms() {
 }
 
 #[test]
-fn a_secrets_type_says_what_it_is() {
+fn keyring_ignores_malformed_and_wrongly_typed_secrets() {
     let config = json!({"example.com": {"username": "me", "password": "x"}});
     let json = secret("dockerconfigjson", &json!({"auths": config}));
     assert_eq!(users(std::slice::from_ref(&json), "example.com/a"), ["me"]);

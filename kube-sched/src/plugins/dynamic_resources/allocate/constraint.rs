@@ -1,32 +1,32 @@
-//! What the devices of a claim must have in common.
+//! The `matchAttribute` and `distinctAttribute` constraints of a ResourceClaim.
 
 use k8s_openapi::api::resource::v1::DeviceConstraint;
 
-use super::needs::Alternative;
+use super::requests::RequestAlternative;
 use crate::snapshot::{DeviceFacts, Fact};
 
-/// All devices must have the same value of an attribute, or each another one.
+/// Requires an attribute to have the same value on all devices, or a distinct value on each.
 #[derive(Debug)]
-pub(super) struct Constraint<'a> {
-    /// The requests it is about; none means all.
+pub(super) struct AttributeConstraint<'a> {
+    /// The requests that the constraint applies to; empty means all.
     requests: &'a [String],
     domain: &'a str,
     id: &'a str,
     is_distinct: bool,
 }
 
-impl<'a> Constraint<'a> {
-    /// `None` for a constraint of a type that is not known.
+impl<'a> AttributeConstraint<'a> {
+    /// Returns `None` for an unknown constraint type.
     pub(super) fn new(constraint: &'a DeviceConstraint) -> Option<Self> {
         let name = constraint.match_attribute.as_deref().or(constraint.distinct_attribute.as_deref())?;
-        // An attribute without a domain is one that no device has.
+        // An attribute name without a domain matches no device.
         let (domain, id) = name.split_once('/').unwrap_or_default();
         let requests = constraint.requests.as_deref().unwrap_or_default();
         Some(Self { requests, domain, id, is_distinct: constraint.match_attribute.is_none() })
     }
 
-    pub(super) fn concerns(&self, alternative: &Alternative<'_>) -> bool {
-        self.requests.is_empty() || alternative.is_meant_by(self.requests)
+    pub(super) fn applies_to(&self, alternative: &RequestAlternative<'_>) -> bool {
+        self.requests.is_empty() || alternative.is_named_in(self.requests)
     }
 
     fn value<'d>(&self, device: &'d DeviceFacts) -> Option<&'d Fact> {
@@ -34,13 +34,13 @@ impl<'a> Constraint<'a> {
     }
 }
 
-/// The values of the devices so far.
+/// The attribute values of the devices allocated so far under one constraint.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Common<'d>(Vec<&'d Fact>);
+pub(super) struct ConstraintState<'d>(Vec<&'d Fact>);
 
-impl<'d> Common<'d> {
-    /// Adds a device, if the constraint holds with it.
-    pub(super) fn add(&mut self, constraint: &Constraint<'_>, device: &'d DeviceFacts) -> bool {
+impl<'d> ConstraintState<'d> {
+    /// Adds a device if the constraint still holds with it, and returns whether it does.
+    pub(super) fn try_push(&mut self, constraint: &AttributeConstraint<'_>, device: &'d DeviceFacts) -> bool {
         let Some(value) = constraint.value(device).filter(|value| **value != Fact::Unknown) else {
             return false;
         };
@@ -49,8 +49,8 @@ impl<'d> Common<'d> {
         holds
     }
 
-    /// Takes the last device back.
-    pub(super) fn remove(&mut self) {
+    /// Removes the most recently added device.
+    pub(super) fn pop(&mut self) {
         self.0.pop();
     }
 }

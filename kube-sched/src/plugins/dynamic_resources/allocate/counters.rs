@@ -1,47 +1,52 @@
-//! Counters that the devices of a pool share, such as the slices of a card that its partitions are made of.
+//! Shared counters of partitionable devices, such as the memory that the partitions of a GPU consume.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::snapshot::{Counters, Device, Pool};
 
-/// What is left of a pool's counters.
+/// The remaining amounts of a pool's shared counters.
 #[derive(Debug)]
-pub(super) struct Left(Counters);
+pub(super) struct AvailableCounters(Counters);
 
-impl Left {
-    /// What the devices that are taken leave.
-    pub(super) fn of(pool: &Pool, taken: Option<&BTreeMap<Arc<str>, u32>>) -> Self {
-        let mut left = pool.counters().clone();
+impl AvailableCounters {
+    /// Subtracts the consumption of the allocated devices from the pool's counters.
+    pub(super) fn new(pool: &Pool, allocated: Option<&BTreeMap<Arc<str>, u32>>) -> Self {
+        let mut available = pool.counters().clone();
         let devices = pool.slices().flat_map(|slice| &slice.devices);
-        for device in devices.filter(|device| taken.is_some_and(|taken| taken.contains_key(&device.name))) {
+        for device in
+            devices.filter(|device| allocated.is_some_and(|allocated| allocated.contains_key(&device.name)))
+        {
             for (name, amount) in &device.consumes {
-                if let Some(left) = left.get_mut(name) {
-                    *left = left.saturating_sub(*amount);
+                if let Some(available) = available.get_mut(name) {
+                    *available = available.saturating_sub(*amount);
                 }
             }
         }
-        Self(left)
+        Self(available)
     }
 
-    /// Takes what a device needs, if there is enough of everything. There is nothing of a counter that does not exist.
-    pub(super) fn take(&mut self, device: &Device) -> bool {
-        let enough =
-            device.consumes.iter().all(|(name, amount)| self.0.get(name).is_some_and(|left| left >= amount));
+    /// Consumes a device's counters if all of them suffice, and returns whether they did. A missing counter
+    /// never suffices.
+    pub(super) fn try_consume(&mut self, device: &Device) -> bool {
+        let enough = device
+            .consumes
+            .iter()
+            .all(|(name, amount)| self.0.get(name).is_some_and(|available| available >= amount));
         if enough {
-            self.shift(device, -1);
+            self.adjust(device, -1);
         }
         enough
     }
 
-    pub(super) fn give_back(&mut self, device: &Device) {
-        self.shift(device, 1);
+    pub(super) fn release(&mut self, device: &Device) {
+        self.adjust(device, 1);
     }
 
-    fn shift(&mut self, device: &Device, sign: i128) {
+    fn adjust(&mut self, device: &Device, sign: i128) {
         for (name, amount) in &device.consumes {
-            if let Some(left) = self.0.get_mut(name) {
-                *left = left.saturating_add(amount.saturating_mul(sign));
+            if let Some(available) = self.0.get_mut(name) {
+                *available = available.saturating_add(amount.saturating_mul(sign));
             }
         }
     }

@@ -1,17 +1,18 @@
-//! Finding devices for claims: which devices of a node's pools meet all requests and constraints at once.
+//! The DRA allocator: finds devices in a node's pools that satisfy all requests and constraints of a pod's claims.
 //!
-//! The search takes one request after the other and tries each suitable device, backing out where that leads nowhere; the first solution is
-//! taken, as upstream does. Devices of one request are tried in the order of their pools only, since it does not matter which of
-//! them is called the first: a request for half of sixteen devices has 12,870 choices and not 518,918,400.
+//! The backtracking search tries each matching device for one request after another, and returns the first
+//! solution, as upstream does. It enumerates combinations of devices for a request rather than permutations,
+//! since their order does not matter: a request for 8 of 16 devices has 12,870 choices instead of
+//! 518,918,400.
 
+mod allocation_result;
 mod constraint;
 mod counters;
-mod needs;
-mod outcome;
+mod requests;
 mod search;
 
 #[cfg(test)]
-mod agreement;
+mod differential;
 #[cfg(test)]
 mod reference;
 #[cfg(test)]
@@ -20,33 +21,33 @@ mod tests;
 use k8s_openapi::api::resource::v1::{AllocationResult, ResourceClaim};
 
 use super::DeviceFeatures;
-use super::selector::Selectors;
+use super::selector::SelectorCache;
 use crate::node::NodeInfo;
 use crate::snapshot::Devices;
-use needs::ClaimNeeds;
-use search::Search;
+use requests::ParsedClaim;
+use search::DeviceSearch;
 
-/// Devices that a claim can have at most.
+/// The maximum number of devices that can be allocated to one claim.
 pub(super) const MAX_RESULTS: usize = 32;
 
-/// Why devices are not even looked for to the end.
+/// An error that aborts the search for devices.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Failure {
-    /// Something is wrong with a claim or class.
+pub(super) enum AllocationError {
+    /// A claim or DeviceClass is invalid.
     Fatal(String),
-    /// This node is out of the question.
+    /// Allocation is impossible on this node only.
     OnNode(String),
-    /// The search takes too long.
-    Exhausted,
+    /// The search exceeded its cost budget.
+    BudgetExceeded,
 }
 
-/// Claims that are to be given devices, prepared for being tried on many nodes.
+/// Allocates devices to a pod's claims, which are prepared once and then tried on many nodes.
 #[derive(Debug)]
 pub(super) struct Allocator<'a> {
     devices: &'a Devices,
-    claims: Vec<ClaimNeeds<'a>>,
+    claims: Vec<ParsedClaim<'a>>,
     features: DeviceFeatures,
-    /// What the search may still cost on all nodes together, in the unit of selectors.
+    /// The remaining search budget across all nodes, in CEL cost units.
     budget: u64,
 }
 
@@ -54,47 +55,51 @@ impl<'a> Allocator<'a> {
     pub(super) fn new(
         devices: &'a Devices,
         claims: impl IntoIterator<Item = &'a ResourceClaim>,
-        selectors: &Selectors,
+        selectors: &SelectorCache,
         features: DeviceFeatures,
         budget: u64,
-    ) -> Result<Self, Failure> {
+    ) -> Result<Self, AllocationError> {
         let mut alternatives = 0;
         let claims = claims
             .into_iter()
-            .map(|claim| ClaimNeeds::new(claim, devices, selectors, &mut alternatives))
+            .map(|claim| ParsedClaim::new(claim, devices, selectors, &mut alternatives))
             .collect::<Result<_, _>>()
-            .map_err(Failure::Fatal)?;
+            .map_err(AllocationError::Fatal)?;
         Ok(Self { devices, claims, features, budget })
     }
 
-    /// Whether there are devices for all claims. Cheaper than saying which.
-    pub(super) fn fits(&mut self, node: &NodeInfo) -> Result<bool, Failure> {
+    /// Whether all claims can be allocated on the node. Cheaper than building the allocation results.
+    pub(super) fn fits(&mut self, node: &NodeInfo) -> Result<bool, AllocationError> {
         self.search(node).map(|found| found.is_some())
     }
 
-    /// One allocation for each claim, if there are devices for all of them.
-    pub(super) fn allocate(&mut self, node: &NodeInfo) -> Result<Option<Vec<AllocationResult>>, Failure> {
+    /// Returns one allocation per claim, or `None` if not all claims can be allocated on the node.
+    pub(super) fn allocate(
+        &mut self,
+        node: &NodeInfo,
+    ) -> Result<Option<Vec<AllocationResult>>, AllocationError> {
         self.search(node)?.map(|search| search.results()).transpose()
     }
 
-    /// Whether a request has several.
+    /// Whether any request has more than one `firstAvailable` subrequest.
     pub(super) fn has_alternatives(&self) -> bool {
         self.claims.iter().flat_map(|claim| &claim.requests).any(|request| request.alternatives.len() > 1)
     }
 
-    /// Eight points for each prioritized list that the node meets with its first alternative, down to one for the eighth and last.
-    pub(super) fn preference(&mut self, node: &NodeInfo) -> i64 {
+    /// Scores a node: 8 points for each prioritized list whose first subrequest is selected, down to 1 point
+    /// for the eighth and last.
+    pub(super) fn score(&mut self, node: &NodeInfo) -> i64 {
         let Ok(Some(search)) = self.search(node) else { return 0 };
-        let selected = search.selected().filter(|(alternative, _)| alternative.sub.is_some());
-        selected.map(|(_, place)| i64::try_from(8_usize.saturating_sub(place)).unwrap_or(0)).sum()
+        let selected = search.selected().filter(|(alternative, _)| alternative.subrequest.is_some());
+        selected.map(|(_, index)| i64::try_from(8_usize.saturating_sub(index)).unwrap_or(0)).sum()
     }
 
-    /// A search that has found devices.
-    fn search(&mut self, node: &NodeInfo) -> Result<Option<Search<'_, 'a>>, Failure> {
-        let mut search = Search::new(self.devices, &self.claims, self.features, node, &mut self.budget);
+    /// Runs the search on a node, and returns its final state if it found a solution.
+    fn search(&mut self, node: &NodeInfo) -> Result<Option<DeviceSearch<'_, 'a>>, AllocationError> {
+        let mut search = DeviceSearch::new(self.devices, &self.claims, self.features, node, &mut self.budget);
         if search.run()? {
             return Ok(Some(search));
         }
-        search.fault_of_pools().map_or(Ok(None), |reason| Err(Failure::OnNode(reason)))
+        search.invalid_pool_error().map_or(Ok(None), |reason| Err(AllocationError::OnNode(reason)))
     }
 }

@@ -1,52 +1,53 @@
-//! Allocation by trying every set of devices for every request, and looking at the whole at the end.
+//! A brute-force reference allocator for tests: tries every device set for every request, and validates each
+//! complete solution.
 
 use std::collections::BTreeMap;
 
-/// A node's devices and a pod's claims, in numbers.
+/// A simplified model of a node's devices and a pod's claims.
 #[derive(Debug, Clone)]
-pub(super) struct Problem {
-    pub(super) devices: Vec<DeviceShape>,
-    pub(super) claims: Vec<ClaimShape>,
-    /// What there is of the counter that devices share; `None` if nothing is counted.
+pub(super) struct AllocationProblem {
+    pub(super) devices: Vec<DeviceModel>,
+    pub(super) claims: Vec<ClaimModel>,
+    /// The capacity of the shared counter; `None` if devices consume no counters.
     pub(super) counter: Option<i64>,
-    pub(super) taints_count: bool,
+    pub(super) taints_enabled: bool,
 }
 
 #[derive(Debug, Clone)]
-pub(super) struct DeviceShape {
+pub(super) struct DeviceModel {
     pub(super) model: &'static str,
     pub(super) numa: Option<i64>,
-    pub(super) taken: bool,
+    pub(super) allocated: bool,
     pub(super) tainted: bool,
     pub(super) consumes: i64,
 }
 
 #[derive(Debug, Clone)]
-pub(super) struct ClaimShape {
+pub(super) struct ClaimModel {
     /// The alternatives of each request.
-    pub(super) requests: Vec<Vec<Wish>>,
-    /// The requests whose devices must be of one NUMA node; `None` if there is no such constraint, empty for all.
+    pub(super) requests: Vec<Vec<SubRequestModel>>,
+    /// The requests whose devices must share a NUMA node; `None` for no constraint, empty for all requests.
     pub(super) aligned: Option<Vec<usize>>,
 }
 
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Wish {
-    /// Zero means all.
+pub(super) struct SubRequestModel {
+    /// The number of devices; zero means allocation mode `All`.
     pub(super) count: usize,
-    pub(super) wanted: Wanted,
+    pub(super) selector: SelectorModel,
     pub(super) admin: bool,
     pub(super) tolerates: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Wanted {
+pub(super) enum SelectorModel {
     Any,
     Model,
     Numa,
 }
 
-impl Wanted {
-    pub(super) fn suits(self, device: &DeviceShape) -> bool {
+impl SelectorModel {
+    pub(super) fn matches(self, device: &DeviceModel) -> bool {
         match self {
             Self::Any => true,
             Self::Model => device.model == "a",
@@ -55,20 +56,20 @@ impl Wanted {
     }
 }
 
-/// For each request of each claim, in their order: the alternative and the devices.
+/// The selected alternative and devices, by claim and request.
 pub(super) type Solution = Vec<Vec<(usize, Vec<usize>)>>;
 
-impl Problem {
-    /// Whether there is any solution.
+impl AllocationProblem {
+    /// Whether any valid allocation exists.
     pub(super) fn is_solvable(&self) -> bool {
-        let spots: Vec<_> = (0..self.claims.len())
+        let positions: Vec<_> = (0..self.claims.len())
             .flat_map(|c| (0..self.claims[c].requests.len()).map(move |r| (c, r)))
             .collect();
-        self.extend(&spots, &mut self.claims.iter().map(|_| Vec::new()).collect())
+        self.extend(&positions, &mut self.claims.iter().map(|_| Vec::new()).collect())
     }
 
-    fn extend(&self, spots: &[(usize, usize)], solution: &mut Solution) -> bool {
-        let Some(((claim, request), rest)) = spots.split_first() else { return self.accepts(solution) };
+    fn extend(&self, positions: &[(usize, usize)], solution: &mut Solution) -> bool {
+        let Some(((claim, request), rest)) = positions.split_first() else { return self.accepts(solution) };
         for alternative in 0..self.claims[*claim].requests[*request].len() {
             for set in 0_u32..1 << self.devices.len() {
                 let devices = (0..self.devices.len()).filter(|device| set & 1 << device != 0).collect();
@@ -83,15 +84,15 @@ impl Problem {
         false
     }
 
-    /// Whether a solution keeps all the rules.
+    /// Whether a solution satisfies all selectors, counts, taints, counters and constraints.
     pub(super) fn accepts(&self, solution: &Solution) -> bool {
         let mut before: Vec<(usize, usize)> = Vec::new();
         let mut used =
-            self.devices.iter().filter(|device| device.taken).map(|device| device.consumes).sum::<i64>();
+            self.devices.iter().filter(|device| device.allocated).map(|device| device.consumes).sum::<i64>();
         for (claim, requests) in solution.iter().enumerate() {
             for (request, (alternative, devices)) in requests.iter().enumerate() {
-                let wish = self.claims[claim].requests[request][*alternative];
-                if !self.is_amount(wish, devices) {
+                let sub_request = self.claims[claim].requests[request][*alternative];
+                if !self.has_requested_count(sub_request, devices) {
                     return false;
                 }
                 for device in devices {
@@ -99,9 +100,10 @@ impl Problem {
                     let held = |by: Option<usize>| {
                         before.iter().any(|(c, d)| d == device && by.is_none_or(|claim| claim == *c))
                     };
-                    let free = if wish.admin { !held(Some(claim)) } else { !shape.taken && !held(None) };
-                    let tolerable = !self.taints_count || !shape.tainted || wish.tolerates;
-                    if !free || !tolerable || !wish.wanted.suits(shape) {
+                    let free =
+                        if sub_request.admin { !held(Some(claim)) } else { !shape.allocated && !held(None) };
+                    let tolerable = !self.taints_enabled || !shape.tainted || sub_request.tolerates;
+                    if !free || !tolerable || !sub_request.selector.matches(shape) {
                         return false;
                     }
                     before.push((claim, *device));
@@ -118,16 +120,22 @@ impl Problem {
         true
     }
 
-    fn is_amount(&self, wish: Wish, devices: &[usize]) -> bool {
-        let all = (0..self.devices.len()).filter(|device| wish.wanted.suits(&self.devices[*device])).count();
-        if wish.count == 0 { devices.len() == all && all > 0 } else { devices.len() == wish.count }
+    fn has_requested_count(&self, sub_request: SubRequestModel, devices: &[usize]) -> bool {
+        let all = (0..self.devices.len())
+            .filter(|device| sub_request.selector.matches(&self.devices[*device]))
+            .count();
+        if sub_request.count == 0 {
+            devices.len() == all && all > 0
+        } else {
+            devices.len() == sub_request.count
+        }
     }
 
     fn is_aligned(&self, claim: usize, requests: &[(usize, Vec<usize>)]) -> bool {
-        let Some(concerned) = &self.claims[claim].aligned else { return true };
+        let Some(constrained) = &self.claims[claim].aligned else { return true };
         let mut nodes: BTreeMap<Option<i64>, usize> = BTreeMap::new();
         for (request, (_, devices)) in requests.iter().enumerate() {
-            if concerned.is_empty() || concerned.contains(&request) {
+            if constrained.is_empty() || constrained.contains(&request) {
                 devices.iter().for_each(|device| *nodes.entry(self.devices[*device].numa).or_default() += 1);
             }
         }

@@ -7,7 +7,7 @@ use super::super::selector::BuiltinSelectors;
 use super::*;
 
 pub(super) const DRIVER: &str = "gpu.example.com";
-const ALL: DeviceFeatures = DeviceFeatures { device_taints: true, partitionable_devices: true };
+const ALL_FEATURES: DeviceFeatures = DeviceFeatures { device_taints: true, partitionable_devices: true };
 
 pub(super) fn slice(name: &str, spec: Value) -> Value {
     let mut slice = json!({"metadata": {"name": name}, "spec": {"driver": DRIVER, "nodeName": "n",
@@ -42,7 +42,7 @@ fn node(name: &str) -> NodeInfo {
     NodeInfo::parse(&from_value(node).unwrap()).unwrap()
 }
 
-/// A class for all devices and these slices.
+/// Builds a device state from these slices and a `gpu` DeviceClass that matches all devices.
 pub(super) fn devices(slices: &[Value]) -> Devices {
     let mut devices = Devices::default();
     let config = json!([{"opaque": {"driver": DRIVER, "parameters": {"from": "class"}}}]);
@@ -54,7 +54,7 @@ pub(super) fn devices(slices: &[Value]) -> Devices {
     devices
 }
 
-fn four() -> Value {
+fn four_device_slice() -> Value {
     let numbered = |number: i64| {
         device(
             &format!("d{number}"),
@@ -68,8 +68,8 @@ pub(super) fn allocate(
     devices: &Devices,
     claims: &[ResourceClaim],
     features: DeviceFeatures,
-) -> Result<Option<Vec<AllocationResult>>, Failure> {
-    let selectors = Selectors::new(Arc::new(BuiltinSelectors));
+) -> Result<Option<Vec<AllocationResult>>, AllocationError> {
+    let selectors = SelectorCache::new(Arc::new(BuiltinSelectors));
     Allocator::new(devices, claims, &selectors, features, 1_000_000)?.allocate(&node("n"))
 }
 
@@ -77,16 +77,16 @@ pub(super) fn results(allocation: &AllocationResult) -> &[DeviceRequestAllocatio
     allocation.devices.as_ref().unwrap().results.as_deref().unwrap_or_default()
 }
 
-/// `claim: request=device ...` for each claim, or why not.
-fn found(devices: &Devices, claims: &[ResourceClaim]) -> String {
-    found_with(devices, claims, DeviceFeatures::default())
+/// Runs the allocator, and formats the `request=device` pairs of each claim, or the error.
+fn describe_allocation(devices: &Devices, claims: &[ResourceClaim]) -> String {
+    describe_allocation_with(devices, claims, DeviceFeatures::default())
 }
 
-fn found_with(devices: &Devices, claims: &[ResourceClaim], features: DeviceFeatures) -> String {
+fn describe_allocation_with(devices: &Devices, claims: &[ResourceClaim], features: DeviceFeatures) -> String {
     match allocate(devices, claims, features) {
-        Err(Failure::Fatal(reason)) => format!("fatal: {reason}"),
-        Err(Failure::OnNode(reason)) => format!("on node: {reason}"),
-        Err(Failure::Exhausted) => "exhausted".to_owned(),
+        Err(AllocationError::Fatal(reason)) => format!("fatal: {reason}"),
+        Err(AllocationError::OnNode(reason)) => format!("on node: {reason}"),
+        Err(AllocationError::BudgetExceeded) => "exhausted".to_owned(),
         Ok(None) => "none".to_owned(),
         Ok(Some(allocations)) => {
             let text = |allocation: &AllocationResult| {
@@ -99,7 +99,7 @@ fn found_with(devices: &Devices, claims: &[ResourceClaim], features: DeviceFeatu
     }
 }
 
-fn one(devices: Value) -> Vec<ResourceClaim> {
+fn single_claim(devices: Value) -> Vec<ResourceClaim> {
     vec![claim("c", devices)]
 }
 
@@ -108,16 +108,16 @@ fn cel(expression: &str) -> Value {
 }
 
 #[test]
-fn attributes_may_have_to_differ() {
+fn distinct_attribute_requires_different_values() {
     let distinct = json!([{"distinctAttribute": format!("{DRIVER}/numa")}]);
     for (count, expected) in [(2, "r=d0 r=d2"), (3, "none")] {
         let wanted = json!({"requests": [request("r", json!({"count": count}))], "constraints": distinct});
-        assert_eq!(found(&devices(&[four()]), &one(wanted)), expected);
+        assert_eq!(describe_allocation(&devices(&[four_device_slice()]), &single_claim(wanted)), expected);
     }
 }
 
 #[test]
-fn a_device_has_the_capacity_that_is_asked_for_and_is_rather_ready() {
+fn allocator_checks_capacity_and_prefers_no_binding_conditions() {
     let sized = |name: &str, size: &str| json!({"name": name, "capacity": {"memory": {"value": size}}});
     let mut slow = sized("slow", "8Gi");
     slow["bindingConditions"] = json!(["Attached"]);
@@ -125,13 +125,13 @@ fn a_device_has_the_capacity_that_is_asked_for_and_is_rather_ready() {
         devices(&[slice("s", json!({"devices": [slow, sized("small", "1Gi"), sized("large", "4Gi")]}))]);
     for (size, expected) in [("1Gi", "r=small"), ("2Gi", "r=large"), ("8Gi", "r=slow"), ("9Gi", "none")] {
         let wanted = json!({"requests": [request("r", json!({"capacity": {"requests": {"memory": size}}}))]});
-        assert_eq!(found(&devices, &one(wanted)), expected);
+        assert_eq!(describe_allocation(&devices, &single_claim(wanted)), expected);
     }
 }
 
 #[test]
-fn requests_get_the_first_devices_that_suit() {
-    let devices = devices(&[four()]);
+fn allocator_picks_first_matching_devices() {
+    let devices = devices(&[four_device_slice()]);
     let model_b = format!(r#"device.attributes["{DRIVER}"].model == "b""#);
     let numa = json!([{"matchAttribute": format!("{DRIVER}/numa")}]);
     for (wanted, expected) in [
@@ -157,66 +157,75 @@ fn requests_get_the_first_devices_that_suit() {
             "none",
         ),
     ] {
-        assert_eq!(found(&devices, &one(wanted.clone())), expected, "{wanted}");
+        assert_eq!(describe_allocation(&devices, &single_claim(wanted.clone())), expected, "{wanted}");
     }
     let two = [
         claim("c1", json!({"requests": [request("r", json!({"count": 2}))]})),
         claim("c2", json!({"requests": [request("r", json!({}))]})),
     ];
-    assert_eq!(found(&devices, &two), "r=d0 r=d1; r=d2");
+    assert_eq!(describe_allocation(&devices, &two), "r=d0 r=d1; r=d2");
 }
 
 #[test]
-fn the_first_alternative_that_works_is_taken() {
-    let devices = devices(&[four()]);
+fn prioritized_list_selects_first_satisfiable_subrequest() {
+    let devices = devices(&[four_device_slice()]);
     let alternatives = |counts: &[i64]| {
         let alternative = |(place, count): (usize, &i64)| json!({"name": format!("s{place}"), "deviceClassName": "gpu", "count": count});
         json!({"name": "r", "firstAvailable": counts.iter().enumerate().map(alternative).collect::<Vec<_>>()})
     };
-    let wanted = |counts: &[i64]| one(json!({"requests": [alternatives(counts)]}));
-    assert_eq!(found(&devices, &wanted(&[5, 2, 1])), "r/s1=d0 r/s1=d1");
-    assert_eq!(found(&devices, &wanted(&[5, 6])), "none");
-    // An alternative may fail because of what comes after it.
-    let both = one(json!({"requests": [alternatives(&[3, 1]), request("x", json!({"count": 2}))]}));
-    assert_eq!(found(&devices, &both), "r/s1=d0 x=d1 x=d2");
-    let limit = one(json!({"requests": [alternatives(&[20, 30]), request("x", json!({"count": 13}))]}));
+    let wanted = |counts: &[i64]| single_claim(json!({"requests": [alternatives(counts)]}));
+    assert_eq!(describe_allocation(&devices, &wanted(&[5, 2, 1])), "r/s1=d0 r/s1=d1");
+    assert_eq!(describe_allocation(&devices, &wanted(&[5, 6])), "none");
+    // A later request can force backtracking to the next subrequest.
+    let both = single_claim(json!({"requests": [alternatives(&[3, 1]), request("x", json!({"count": 2}))]}));
+    assert_eq!(describe_allocation(&devices, &both), "r/s1=d0 x=d1 x=d2");
+    let limit =
+        single_claim(json!({"requests": [alternatives(&[20, 30]), request("x", json!({"count": 13}))]}));
     let reason = "fatal: claim ns/c: number of requested devices 33 exceeds the claim limit of 32";
-    assert_eq!(found(&devices, &limit), reason);
+    assert_eq!(describe_allocation(&devices, &limit), reason);
 }
 
 #[test]
-fn devices_that_others_have_are_watched_by_administrators_only() {
-    let mut devices = devices(&[four()]);
+fn allocated_devices_are_available_only_with_admin_access() {
+    let mut devices = devices(&[four_device_slice()]);
     let result = |device: &str, admin: bool| json!({"request": "r", "driver": DRIVER, "pool": "n", "device": device, "adminAccess": admin});
     let holder = |name: &str, result: Value| {
         from_value(json!({"metadata": {"name": name, "namespace": "ns"}, "spec": {}, "status": {"allocation": {"devices": {"results": [result]}}}})).unwrap()
     };
     devices.upsert_claim(holder("other", result("d0", false)));
     devices.upsert_claim(holder("admin", result("d1", true)));
-    assert_eq!(found(&devices, &one(json!({"requests": [request("r", json!({}))]}))), "r=d1");
+    assert_eq!(
+        describe_allocation(&devices, &single_claim(json!({"requests": [request("r", json!({}))]}))),
+        "r=d1"
+    );
     let admin = json!({"adminAccess": true, "allocationMode": "All"});
     assert_eq!(
-        found(&devices, &one(json!({"requests": [request("r", admin.clone())]}))),
+        describe_allocation(&devices, &single_claim(json!({"requests": [request("r", admin.clone())]}))),
         "r=d0 r=d1 r=d2 r=d3"
     );
     assert_eq!(
-        found(
+        describe_allocation(
             &devices,
-            &one(json!({"requests": [request("r", json!({})), request("a", json!({"adminAccess": true}))]}))
+            &single_claim(
+                json!({"requests": [request("r", json!({})), request("a", json!({"adminAccess": true}))]})
+            )
         ),
         "r=d1 a=d0",
         "a claim has each device once"
     );
-    let allocations =
-        allocate(&devices, &one(json!({"requests": [request("r", admin)]})), DeviceFeatures::default());
+    let allocations = allocate(
+        &devices,
+        &single_claim(json!({"requests": [request("r", admin)]})),
+        DeviceFeatures::default(),
+    );
     assert!(
         results(&allocations.unwrap().unwrap()[0]).iter().all(|result| result.admin_access == Some(true))
     );
 }
 
 #[test]
-fn faulty_claims_and_classes_are_named() {
-    let mut devices = devices(&[four()]);
+fn allocator_errors_name_invalid_claim_or_class() {
+    let mut devices = devices(&[four_device_slice()]);
     for (name, expression) in [("broken", "nobody"), ("failing", r#"device.attributes["x"].y == 1"#)] {
         let class = json!({"metadata": {"name": name}, "spec": cel(expression)});
         devices.upsert_class(from_value(class).unwrap());
@@ -259,52 +268,60 @@ fn faulty_claims_and_classes_are_named() {
             "claim ns/c, request r: cannot add device gpu.example.com/n/d3 because a claim constraint would not be satisfied",
         ),
     ] {
-        assert_eq!(found(&devices, &one(wanted.clone())), format!("fatal: {reason}"), "{wanted}");
+        assert_eq!(
+            describe_allocation(&devices, &single_claim(wanted.clone())),
+            format!("fatal: {reason}"),
+            "{wanted}"
+        );
     }
 }
 
 #[test]
-fn only_the_newest_generation_of_a_pool_counts() {
+fn allocator_uses_only_newest_pool_generation() {
     let part = |name: &str, generation: i64, count: i64, device_name: &str| {
         slice(
             name,
             json!({"pool": {"name": "n", "generation": generation, "resourceSliceCount": count}, "devices": [device(device_name, json!({}))]}),
         )
     };
-    let some = one(json!({"requests": [request("r", json!({}))]}));
-    let all = one(json!({"requests": [request("r", json!({"allocationMode": "All"}))]}));
+    let some = single_claim(json!({"requests": [request("r", json!({}))]}));
+    let all = single_claim(json!({"requests": [request("r", json!({"allocationMode": "All"}))]}));
     let mut devices = devices(&[part("s1", 1, 2, "old1"), part("s2", 1, 2, "old2")]);
-    assert_eq!(found(&devices, &all), "r=old1 r=old2");
+    assert_eq!(describe_allocation(&devices, &all), "r=old1 r=old2");
     devices.upsert_slice(&from_value(part("s3", 2, 2, "new1")).unwrap());
-    assert_eq!(found(&devices, &some), "r=new1", "part of a pool is enough for those who want some");
     assert_eq!(
-        found(&devices, &all),
+        describe_allocation(&devices, &some),
+        "r=new1",
+        "part of a pool is enough for those who want some"
+    );
+    assert_eq!(
+        describe_allocation(&devices, &all),
         format!(
             "fatal: claim ns/c, request r: asks for all devices, but resource pool {DRIVER}/n is currently being updated"
         )
     );
     devices.upsert_slice(&from_value(part("s1", 2, 2, "new1")).unwrap());
     assert_eq!(
-        found(&devices, &some),
+        describe_allocation(&devices, &some),
         "on node: invalid resource pools were encountered",
         "a name stands for one device"
     );
     assert_eq!(
-        found(&devices, &all),
+        describe_allocation(&devices, &all),
         format!(
             "fatal: claim ns/c, request r: asks for all devices, but resource pool {DRIVER}/n is currently invalid"
         )
     );
     devices.upsert_slice(&from_value(part("s1", 2, 2, "new2")).unwrap());
-    assert_eq!(found(&devices, &all), "r=new2 r=new1");
+    assert_eq!(describe_allocation(&devices, &all), "r=new2 r=new1");
     for slice in ["s3", "s1"] {
         devices.remove_slice(slice);
     }
-    assert_eq!(found(&devices, &some), "r=old2", "a generation that a driver has set back");
+    assert_eq!(describe_allocation(&devices, &some), "r=old2", "a generation that a driver has set back");
 }
 
 #[test]
-fn devices_are_reached_from_some_nodes() {
+fn allocator_honors_device_node_selection() {
     let rack = |value: &str| json!({"nodeSelectorTerms": [{"matchExpressions": [{"key": "rack", "operator": "In", "values": [value]}]}]});
     let reach = |pool: &str, reach: Value, extra: Value| {
         let mut spec = json!({"nodeName": null, "pool": {"name": pool, "generation": 1, "resourceSliceCount": 1}, "devices": [device(pool, json!({}))]});
@@ -317,7 +334,7 @@ fn devices_are_reached_from_some_nodes() {
         slice(pool, spec)
     };
     let per_device = json!({"perDeviceNodeSelection": true});
-    let want = one(json!({"requests": [request("r", json!({}))]}));
+    let want = single_claim(json!({"requests": [request("r", json!({}))]}));
     let here = json!({"nodeSelectorTerms": [{"matchFields": [{"key": "metadata.name", "operator": "In", "values": ["n"]}]}]});
     let cases = [
         (json!({"nodeName": "n"}), json!({}), "r=p", here.clone()),
@@ -333,34 +350,35 @@ fn devices_are_reached_from_some_nodes() {
     ];
     for (where_, extra, expected, selector) in cases {
         let devices = devices(&[reach("p", where_.clone(), extra.clone())]);
-        assert_eq!(found_with(&devices, &want, ALL), expected, "{where_} {extra}");
-        if let Ok(Some(allocations)) = allocate(&devices, &want, ALL) {
+        assert_eq!(describe_allocation_with(&devices, &want, ALL_FEATURES), expected, "{where_} {extra}");
+        if let Ok(Some(allocations)) = allocate(&devices, &want, ALL_FEATURES) {
             assert_eq!(json!(allocations[0].node_selector), selector, "{where_} {extra}");
         }
         if where_ == per_device {
-            assert_eq!(found(&devices, &want), "none", "the feature is off");
+            assert_eq!(describe_allocation(&devices, &want), "none", "the feature is off");
         }
     }
-    // A node's own devices go first, and all selectors count.
+    // Node-local devices are allocated before network-attached devices.
     let devices = devices(&[
         reach("a", json!({"allNodes": true}), json!({})),
         reach("b", json!({"nodeSelector": rack("r1")}), json!({})),
         reach("z", json!({"nodeName": "n"}), json!({})),
     ]);
-    assert_eq!(found(&devices, &want), "r=z");
-    let others = one(
+    assert_eq!(describe_allocation(&devices, &want), "r=z");
+    let others = single_claim(
         json!({"requests": [request("r", json!({"count": 2, "selectors": [{"cel": {"expression": "device.driver != ''"}}]}))]}),
     );
-    assert_eq!(found(&devices, &others), "r=z r=a");
+    assert_eq!(describe_allocation(&devices, &others), "r=z r=a");
 }
 
 #[test]
-fn taints_and_counters_count_when_they_are_turned_on() {
+fn device_taints_and_counters_follow_feature_gates() {
     let taint = |effect: &str| json!([{"key": "broken", "value": "fan", "effect": effect}]);
     let tainted =
         |effect: &str| devices(&[slice("s", json!({"devices": [{"name": "d0", "taints": taint(effect)}]}))]);
-    let tolerate =
-        |toleration: Value| one(json!({"requests": [request("r", json!({"tolerations": [toleration]}))]}));
+    let tolerate = |toleration: Value| {
+        single_claim(json!({"requests": [request("r", json!({"tolerations": [toleration]}))]}))
+    };
     for (effect, toleration, expected) in [
         ("NoSchedule", json!({"key": "x", "operator": "Exists"}), "none"),
         ("NoSchedule", json!({"key": "broken", "operator": "Exists"}), "r=d0"),
@@ -371,11 +389,15 @@ fn taints_and_counters_count_when_they_are_turned_on() {
         ("None", json!({"key": "x", "operator": "Exists"}), "r=d0"),
     ] {
         assert_eq!(
-            found_with(&tainted(effect), &tolerate(toleration.clone()), ALL),
+            describe_allocation_with(&tainted(effect), &tolerate(toleration.clone()), ALL_FEATURES),
             expected,
             "{effect} {toleration}"
         );
-        assert_eq!(found(&tainted(effect), &tolerate(toleration)), "r=d0", "the feature is off");
+        assert_eq!(
+            describe_allocation(&tainted(effect), &tolerate(toleration)),
+            "r=d0",
+            "the feature is off"
+        );
     }
     let part = |name: &str, amount: &str| json!({"name": name, "consumesCounters": [{"counterSet": "card", "counters": {"memory": {"value": amount}}}]});
     let pool = |device_list: Value| {
@@ -392,18 +414,18 @@ fn taints_and_counters_count_when_they_are_turned_on() {
         part("half2", "20Gi"),
         part("more", "41Gi")
     ]));
-    let want = |count: i64| one(json!({"requests": [request("r", json!({"count": count}))]}));
-    assert_eq!(found_with(&parts, &want(1), ALL), "r=whole");
-    assert_eq!(found_with(&parts, &want(2), ALL), "r=half1 r=half2");
-    assert_eq!(found_with(&parts, &want(3), ALL), "none");
-    assert_eq!(found(&parts, &want(1)), "none", "the feature is off");
+    let want = |count: i64| single_claim(json!({"requests": [request("r", json!({"count": count}))]}));
+    assert_eq!(describe_allocation_with(&parts, &want(1), ALL_FEATURES), "r=whole");
+    assert_eq!(describe_allocation_with(&parts, &want(2), ALL_FEATURES), "r=half1 r=half2");
+    assert_eq!(describe_allocation_with(&parts, &want(3), ALL_FEATURES), "none");
+    assert_eq!(describe_allocation(&parts, &want(1)), "none", "the feature is off");
 }
 
 #[test]
-fn configuration_comes_from_classes_and_claims() {
-    let devices = devices(&[four()]);
+fn allocation_config_combines_class_and_claim() {
+    let devices = devices(&[four_device_slice()]);
     let config = |requests: Value| json!({"requests": requests, "opaque": {"driver": DRIVER, "parameters": {"from": "claim"}}});
-    let claims = one(json!({
+    let claims = single_claim(json!({
         "requests": [request("a", json!({})), {"name": "b", "firstAvailable": [{"name": "x", "deviceClassName": "gpu", "count": 9}, {"name": "y", "deviceClassName": "gpu"}]}],
         "config": [config(json!([])), config(json!(["b/y"])), config(json!(["b/x"])), config(json!(["a", "b"]))],
     }));
@@ -417,8 +439,8 @@ fn configuration_comes_from_classes_and_claims() {
 }
 
 #[test]
-fn a_search_without_end_ends() {
-    // Sixteen devices of sixteen kinds, and eight of them are to be of one kind.
+fn allocator_stops_when_budget_is_exhausted() {
+    // Sixteen devices in pairs of one kind, and nine requests that must all get the same kind.
     let kinds = (0..16)
         .map(|number| device(&format!("d{number}"), json!({"kind": {"int": number / 2}})))
         .collect::<Vec<_>>();
@@ -428,15 +450,15 @@ fn a_search_without_end_ends() {
     let constraints: Vec<_> = (0..8)
         .map(|n| json!({"matchAttribute": kind, "requests": [format!("r{n}"), format!("r{}", n + 1)]}))
         .collect();
-    let claims = one(json!({"requests": pairs, "constraints": constraints}));
-    let selectors = Selectors::new(Arc::new(BuiltinSelectors));
+    let claims = single_claim(json!({"requests": pairs, "constraints": constraints}));
+    let selectors = SelectorCache::new(Arc::new(BuiltinSelectors));
     let mut allocator =
         Allocator::new(&devices, &claims, &selectors, DeviceFeatures::default(), 100).unwrap();
-    assert_eq!(allocator.allocate(&node("n")), Err(Failure::Exhausted));
+    assert_eq!(allocator.allocate(&node("n")), Err(AllocationError::BudgetExceeded));
     assert_eq!(
         allocator.allocate(&node("n")),
-        Err(Failure::Exhausted),
+        Err(AllocationError::BudgetExceeded),
         "the budget is for all nodes together"
     );
-    assert_eq!(found(&devices, &claims), "none", "with enough of it the answer is known");
+    assert_eq!(describe_allocation(&devices, &claims), "none", "with enough of it the answer is known");
 }

@@ -1,13 +1,13 @@
-//! Devices as CEL sees them.
+//! Compiles CEL device selectors, and exposes devices to them as the `device` variable.
 
 use std::sync::{Arc, LazyLock};
 
-use kube_api_cel::{Environment, Foreign, Place, Program, Scope, Type, Value};
+use kube_api_cel::{Environment, Foreign, ForeignPosition, Program, Scope, Type, Value};
 
 use super::DeviceSelector;
 use crate::snapshot::{DeviceFacts, Fact, Facts};
 
-/// Parts of a device.
+/// The tags for the `attributes` and `capacity` fields of the CEL `device` value.
 const ATTRIBUTES: u8 = 1;
 const CAPACITY: u8 = 2;
 
@@ -17,19 +17,19 @@ static ENVIRONMENT: LazyLock<Environment> = LazyLock::new(|| {
     Environment::new().with("device", Type::object("kubernetes.DRADevice", fields))
 });
 
-/// An expression that is ready to be evaluated.
+/// A compiled CEL selector expression.
 #[derive(Debug)]
-pub(super) struct Selector(Program);
+pub(super) struct CelSelector(Program);
 
-pub(super) fn compile(text: &str) -> Result<Selector, String> {
-    ENVIRONMENT.parse(text).map(Selector).map_err(|error| error.message().to_owned())
+pub(super) fn compile(text: &str) -> Result<CelSelector, String> {
+    ENVIRONMENT.parse(text).map(CelSelector).map_err(|error| error.message().to_owned())
 }
 
-impl DeviceSelector for Selector {
+impl DeviceSelector for CelSelector {
     fn matches(&self, device: &DeviceFacts, budget: &mut u64) -> Result<bool, String> {
-        let device = Value::Foreign(device, Place::default());
+        let device = Value::Foreign(device, ForeignPosition::default());
         match Scope::new(&ENVIRONMENT, vec![device]).evaluate(&self.0, budget) {
-            Ok(Value::Bool(answer)) => Ok(answer),
+            Ok(Value::Bool(result)) => Ok(result),
             Ok(other) => {
                 Err(format!("CEL result of type {} could not be converted to bool", other.type_name()))
             }
@@ -39,7 +39,7 @@ impl DeviceSelector for Selector {
 }
 
 impl DeviceFacts {
-    fn part(&self, place: &Place) -> Option<&Facts> {
+    fn part(&self, place: &ForeignPosition) -> Option<&Facts> {
         match place.part {
             ATTRIBUTES => Some(&self.attributes),
             CAPACITY => Some(&self.capacity),
@@ -48,16 +48,16 @@ impl DeviceFacts {
     }
 }
 
-/// The device itself, or its attributes or capacities: all of them by domain, or those of one domain, which may have none.
+/// Exposes the device, its `attributes` or `capacity` map by domain, or the possibly empty map of one domain.
 impl Foreign for DeviceFacts {
-    fn type_name(&self, place: &Place) -> &'static str {
+    fn type_name(&self, place: &ForeignPosition) -> &'static str {
         if self.part(place).is_some() { "map" } else { "kubernetes.DRADevice" }
     }
 
-    fn get(&self, place: &Place, key: &str) -> Result<Option<Value<'_>>, String> {
-        let inside = |part, name| Ok(Some(Value::Foreign(self, Place { part, name })));
+    fn get(&self, place: &ForeignPosition, key: &str) -> Result<Option<Value<'_>>, String> {
+        let inside = |part, name| Ok(Some(Value::Foreign(self, ForeignPosition { part, name })));
         match (self.part(place), &place.name, key) {
-            (Some(facts), Some(domain), id) => facts.find(domain, id).map(value).transpose(),
+            (Some(facts), Some(domain), id) => facts.find(domain, id).map(to_cel_value).transpose(),
             (Some(_), None, domain) => inside(place.part, Some(domain.into())),
             (None, _, "driver") => Ok(Some(Value::text(Arc::clone(&self.driver)))),
             (None, _, "attributes") => inside(ATTRIBUTES, None),
@@ -66,7 +66,7 @@ impl Foreign for DeviceFacts {
         }
     }
 
-    fn keys(&self, place: &Place) -> Option<Vec<Arc<str>>> {
+    fn keys(&self, place: &ForeignPosition) -> Option<Vec<Arc<str>>> {
         let facts = self.part(place)?;
         Some(match &place.name {
             Some(domain) => facts.ids(domain).collect(),
@@ -75,7 +75,7 @@ impl Foreign for DeviceFacts {
     }
 }
 
-fn value(fact: &Fact) -> Result<Value<'static>, String> {
+fn to_cel_value(fact: &Fact) -> Result<Value<'static>, String> {
     Ok(match fact {
         Fact::Bool(value) => Value::Bool(*value),
         Fact::Int(value) => Value::Int(*value),

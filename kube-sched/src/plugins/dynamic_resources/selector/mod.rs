@@ -1,8 +1,8 @@
-//! Device selectors: expressions in the Common Expression Language (CEL) that say which devices suit.
+//! DRA device selectors: Common Expression Language (CEL) expressions that match devices.
 //!
-//! The language is [`kube_api_cel`]'s; types are not checked before a device is looked at, so that what upstream finds when it compiles, such as
-//! a sum of a text and a number, is found here when the expression is evaluated. Another implementation can be put in its place: see
-//! [`SelectorCompiler`].
+//! Expressions are evaluated by [`kube_api_cel`], which does not type-check at compile time. Errors that
+//! upstream finds when compiling, such as adding a string and a number, are found here during evaluation. To
+//! use another implementation, see [`SelectorCompiler`].
 
 mod compile;
 
@@ -17,12 +17,12 @@ use parking_lot::Mutex;
 
 use crate::snapshot::DeviceFacts;
 
-/// Longest expression, in bytes, as upstream.
+/// The maximum length of a selector expression in bytes, as in upstream.
 pub const MAX_SELECTOR_LENGTH: usize = 10 * 1024;
 /// The CEL cost limit of one expression for one device, as upstream.
 pub const MAX_SELECTOR_COST: u64 = kube_api_cel::MAX_COST;
-/// Expressions that are kept compiled. A cluster has a handful.
-const MAX_KEPT: usize = 256;
+/// The capacity of the compiled selector cache. A cluster has only a few distinct expressions.
+const MAX_CACHED_SELECTORS: usize = 256;
 
 /// A compiled CEL device selector.
 pub trait DeviceSelector: Debug + Send + Sync {
@@ -54,35 +54,35 @@ impl SelectorCompiler for BuiltinSelectors {
     }
 }
 
-/// A selector, or why there is none.
-pub(super) type Compiled = Result<Arc<dyn DeviceSelector>, Arc<str>>;
+/// A compiled selector, or its compilation error.
+pub(super) type CompiledSelector = Result<Arc<dyn DeviceSelector>, Arc<str>>;
 
-/// Selectors by their text, each compiled once.
+/// A cache of compiled selectors, keyed by expression.
 #[derive(Debug)]
-pub(super) struct Selectors {
+pub(super) struct SelectorCache {
     compiler: Arc<dyn SelectorCompiler>,
-    kept: Mutex<HashMap<String, Compiled>>,
+    cache: Mutex<HashMap<String, CompiledSelector>>,
 }
 
-impl Selectors {
+impl SelectorCache {
     pub(super) fn new(compiler: Arc<dyn SelectorCompiler>) -> Self {
-        Self { compiler, kept: Mutex::default() }
+        Self { compiler, cache: Mutex::default() }
     }
 
-    pub(super) fn get(&self, expression: &str) -> Compiled {
+    pub(super) fn get(&self, expression: &str) -> CompiledSelector {
         if expression.len() > MAX_SELECTOR_LENGTH {
             return Err(format!("expression is longer than {MAX_SELECTOR_LENGTH} bytes").into());
         }
-        let mut kept = self.kept.lock();
-        if let Some(compiled) = kept.get(expression) {
+        let mut cache = self.cache.lock();
+        if let Some(compiled) = cache.get(expression) {
             return compiled.clone();
         }
         let compiled = self.compiler.compile(expression).map_err(Arc::from);
-        if kept.len() >= MAX_KEPT {
-            // Users who make up ever new expressions pay with compilations, not with memory.
-            kept.clear();
+        if cache.len() >= MAX_CACHED_SELECTORS {
+            // Bound memory: a stream of new expressions only costs recompilation.
+            cache.clear();
         }
-        kept.insert(expression.to_owned(), compiled.clone());
+        cache.insert(expression.to_owned(), compiled.clone());
         compiled
     }
 }

@@ -1,9 +1,9 @@
-//! Who calls, and whether they may.
+//! Authentication and authorization for the etcd API.
 
+pub(super) mod auth_errors;
 mod jwt;
 mod model;
-mod needs;
-pub(super) mod refusal;
+mod required_access;
 mod rpc;
 mod span;
 mod token;
@@ -19,101 +19,106 @@ use tokio::time::Instant;
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Status};
 
-use self::model::Model;
-use self::token::{Now, Tokens};
-use super::certified::Certified;
+use self::model::AuthState;
+use self::token::{AuthTime, TokenCache};
+use super::client_identity::ClientIdentity;
 use super::convert;
 use super::etcd_server::EtcdServer;
 use crate::{LeaseRequest, LeaseResponse, Store};
 
 pub use self::jwt::{JsonWebTokens, TokenKeyError};
 pub(super) use self::model::Access;
-pub(super) use self::needs::Needs;
+pub(super) use self::required_access::RequiredAccess;
 
-/// Passwords hashed at once; each takes a thread for a tenth of a second.
-const HASHING: usize = 2;
+/// The maximum number of concurrent bcrypt operations. Each occupies a thread for about 100 ms.
+const MAX_CONCURRENT_HASHES: usize = 2;
 
-/// Users, roles and tokens of a server. The store keeps all but the tokens; they are read when its
-/// records changed.
+/// A server's users, roles and tokens. All but the tokens are persisted as metadata records, and reloaded
+/// when those change.
 #[derive(Debug)]
 pub(super) struct Auth {
     store: Arc<dyn Store>,
-    /// What the records said when they had this version.
-    model: RwLock<Option<(u64, Arc<Model>)>>,
-    tokens: Mutex<Tokens>,
-    /// Changes go one after the other.
-    turn: tokio::sync::Mutex<()>,
-    hashing: Arc<Semaphore>,
+    /// The cached users and roles, with the records version that they were loaded at.
+    model: RwLock<Option<(u64, Arc<AuthState>)>>,
+    tokens: Mutex<TokenCache>,
+    /// Serializes changes to users and roles.
+    change_lock: tokio::sync::Mutex<()>,
+    hash_permits: Arc<Semaphore>,
     config: AuthConfig,
 }
 
-/// How users are known.
+/// Authentication settings.
 #[derive(Debug, Clone)]
 pub(super) struct AuthConfig {
     pub(super) bcrypt_cost: u32,
     pub(super) token_ttl: Duration,
-    /// Instead of the own kind of tokens.
+    /// If set, JWTs replace the built-in tokens.
     pub(super) jwt: Option<Arc<JsonWebTokens>>,
-    /// Whether the name in a client's certificate is a user.
+    /// Whether a client certificate's common name authenticates a user.
     pub(super) trusts_certificates: bool,
     pub(super) clock: fn() -> SystemTime,
 }
 
-/// A key that nobody knows.
-fn new_key() -> Result<Bytes, Status> {
+/// Generates a random key for signing tokens.
+fn generate_token_key() -> Result<Bytes, Status> {
     let mut key = vec![0; 32];
     let filled = SystemRandom::new().fill(&mut key);
     filled.map_err(|_| Status::unavailable("etcdserver: no randomness"))?;
     Ok(key.into())
 }
 
-/// Who calls, and what they may as of now.
+/// An authenticated caller, with a snapshot of the current users and roles.
 #[derive(Debug)]
 pub(super) struct Caller {
-    model: Arc<Model>,
+    model: Arc<AuthState>,
     user: Option<String>,
-    /// Of users and roles, when a token was given out that does not know of what came later.
-    as_of: Option<u64>,
+    /// The auth revision in the caller's JWT; `None` for other credentials.
+    token_revision: Option<u64>,
 }
 
 impl Caller {
-    /// Whether nobody asks who calls.
-    pub(super) fn is_free(&self) -> bool {
+    /// Whether authentication is disabled.
+    pub(super) fn is_auth_disabled(&self) -> bool {
         !self.model.enabled
     }
 
     fn user(&self) -> Result<&str, Status> {
-        self.user.as_deref().ok_or_else(refusal::no_user)
+        self.user.as_deref().ok_or_else(auth_errors::no_user)
     }
 
-    /// Refuses a token from before users or roles changed: for keys, and not, as in etcd, for what root or every user may.
-    fn require_recent(&self) -> Result<(), Status> {
-        let is_old = self.as_of.is_some_and(|revision| revision < self.model.revision);
-        if is_old { Err(refusal::old_revision()) } else { Ok(()) }
+    /// Rejects a JWT issued before the last change to users or roles. As in etcd, this applies to key access
+    /// only, not to requests that just require root or any user.
+    fn require_current_revision(&self) -> Result<(), Status> {
+        let is_old = self.token_revision.is_some_and(|revision| revision < self.model.revision);
+        if is_old { Err(auth_errors::old_revision()) } else { Ok(()) }
     }
 
-    /// For what every user may. A certificate may name somebody who is none.
+    /// Requires an existing user. A client certificate may name a user that does not exist.
     pub(super) fn require_user(&self) -> Result<(), Status> {
-        if self.is_free() || self.model.password(self.user()?).is_ok() {
+        if self.is_auth_disabled() || self.model.password_hash(self.user()?).is_ok() {
             Ok(())
         } else {
-            Err(refusal::denied())
+            Err(auth_errors::denied())
         }
     }
 
-    /// For what only root may.
+    /// Requires the root role.
     pub(super) fn require_root(&self) -> Result<(), Status> {
-        if self.is_free() || self.model.is_root(self.user()?) { Ok(()) } else { Err(refusal::denied()) }
+        if self.is_auth_disabled() || self.model.is_root(self.user()?) {
+            Ok(())
+        } else {
+            Err(auth_errors::denied())
+        }
     }
 
-    /// For doing this with all keys from `key` to `range_end`.
+    /// Requires `access` to all keys from `key` to `range_end`.
     pub(super) fn require(&self, access: Access, key: &Bytes, range_end: &Bytes) -> Result<(), Status> {
-        if self.is_free() {
+        if self.is_auth_disabled() {
             return Ok(());
         }
         let user = self.user()?;
-        self.require_recent()?;
-        if self.model.allows(user, access, key, range_end) { Ok(()) } else { Err(refusal::denied()) }
+        self.require_current_revision()?;
+        if self.model.allows(user, access, key, range_end) { Ok(()) } else { Err(auth_errors::denied()) }
     }
 }
 
@@ -122,190 +127,192 @@ impl Auth {
         Self {
             store,
             model: RwLock::default(),
-            tokens: Mutex::new(Tokens::new(config.token_ttl)),
-            turn: tokio::sync::Mutex::default(),
-            hashing: Arc::new(Semaphore::new(HASHING)),
+            tokens: Mutex::new(TokenCache::new(config.token_ttl)),
+            change_lock: tokio::sync::Mutex::default(),
+            hash_permits: Arc::new(Semaphore::new(MAX_CONCURRENT_HASHES)),
             config,
         }
     }
 
-    /// Who sent a request: whom its token names, or if it has none, the certificate of its connection.
+    /// Authenticates a request by its token or, if it has none, by the connection's client certificate.
     pub(super) async fn caller(
         &self,
         metadata: &MetadataMap,
-        certified: &Certified,
+        certified: &ClientIdentity,
     ) -> Result<Caller, Status> {
         let model = self.model().await?;
-        let (mut user, mut as_of) = (None, None);
+        let (mut user, mut token_revision) = (None, None);
         if model.enabled
             && let Some(token) = metadata.get("token").or_else(|| metadata.get("authorization"))
         {
-            let token = token.to_str().map_err(|_| refusal::invalid_token())?;
-            let named = self.named(&model, token).ok_or_else(refusal::invalid_token)?;
-            (user, as_of) = (Some(named.0), named.1);
+            let token = token.to_str().map_err(|_| auth_errors::invalid_token())?;
+            let identity = self.identify_token(&model, token).ok_or_else(auth_errors::invalid_token)?;
+            (user, token_revision) = (Some(identity.0), identity.1);
         } else if model.enabled && self.config.trusts_certificates {
             user = certified.name().map(str::to_owned);
         }
-        Ok(Caller { model, user, as_of })
+        Ok(Caller { model, user, token_revision })
     }
 
-    /// Whose token it is, and as of which revision, if it says so.
-    fn named(&self, model: &Model, token: &str) -> Option<(String, Option<u64>)> {
+    /// Verifies a token and returns its user and, for a JWT, its auth revision.
+    fn identify_token(&self, model: &AuthState, token: &str) -> Option<(String, Option<u64>)> {
         match &self.config.jwt {
-            Some(jwt) => {
-                jwt.named(token, self.now().seconds()).map(|named| (named.user, Some(named.revision)))
-            }
-            None => Some((self.tokens.lock().user(model, token, self.now())?, None)),
+            Some(jwt) => jwt
+                .verify(token, self.now().unix_seconds())
+                .map(|identity| (identity.user, Some(identity.revision))),
+            None => Some((self.tokens.lock().authenticate(model, token, self.now())?, None)),
         }
     }
 
-    /// Refuses what the caller may not. A lease counts as its keys: whoever binds a key to it, or ends it, decides over them.
-    pub(super) async fn require(&self, caller: &Caller, needs: Needs) -> Result<(), Status> {
-        if caller.is_free() {
+    /// Authorizes a request. Attaching a key to a lease, or revoking one, requires write access to all keys
+    /// of that lease.
+    pub(super) async fn require(&self, caller: &Caller, required: RequiredAccess) -> Result<(), Status> {
+        if caller.is_auth_disabled() {
             return Ok(());
         }
         caller.user()?;
-        caller.require_recent()?;
-        needs.keys.iter().try_for_each(|(access, key, end)| caller.require(*access, key, end))?;
-        for lease in needs.leases {
+        caller.require_current_revision()?;
+        required.keys.iter().try_for_each(|(access, key, end)| caller.require(*access, key, end))?;
+        for lease in required.leases {
             self.require_lease(caller, Access::Write, lease).await?;
         }
         Ok(())
     }
 
-    /// For doing this with all keys of a lease.
+    /// Requires `access` to all keys attached to a lease.
     pub(super) async fn require_lease(&self, caller: &Caller, access: Access, id: i64) -> Result<(), Status> {
         caller.require_user()?;
-        if caller.is_free() {
+        if caller.is_auth_disabled() {
             return Ok(());
         }
         let keys = match self.store.lease(LeaseRequest::TimeToLive { id }).await {
             Ok(LeaseResponse::TimeToLive { keys, .. }) => keys,
-            // A lease that does not exist has none.
+            // A nonexistent lease has no keys.
             _ => Vec::new(),
         };
         keys.iter().try_for_each(|key| caller.require(access, key, &Bytes::new()))
     }
 
-    /// Rises when users or roles change.
+    /// Returns the auth revision, which increases whenever users or roles change.
     pub(super) async fn revision(&self) -> Result<u64, Status> {
         Ok(self.model().await?.revision)
     }
 
-    async fn model(&self) -> Result<Arc<Model>, Status> {
+    async fn model(&self) -> Result<Arc<AuthState>, Status> {
         let version = self.store.records_version();
-        if let Some((known, model)) = &*self.model.read()
-            && *known == version
+        if let Some((cached_version, model)) = &*self.model.read()
+            && *cached_version == version
         {
             return Ok(model.clone());
         }
         let records = self.store.records(Vec::new()).await.map_err(convert::status)?;
-        // Without knowing who may what, nobody may anything.
-        let model = Model::load(&records).map_err(|error| Status::data_loss(error.to_string()))?;
+        // Fail closed if the auth records are corrupt.
+        let model = AuthState::load(&records).map_err(|error| Status::data_loss(error.to_string()))?;
         let model = Arc::new(model);
         *self.model.write() = Some((version, model.clone()));
         Ok(model)
     }
 
-    /// Changes users or roles, durably.
-    async fn change<T>(&self, change: impl FnOnce(&mut Model) -> Result<T, Status>) -> Result<T, Status> {
-        let _turn = self.turn.lock().await;
+    /// Applies a change to users or roles and persists it.
+    async fn change<T>(&self, change: impl FnOnce(&mut AuthState) -> Result<T, Status>) -> Result<T, Status> {
+        let _guard = self.change_lock.lock().await;
         let old = self.model().await?;
-        let mut new = Model::clone(&old);
-        let answer = change(&mut new)?;
+        let mut new = AuthState::clone(&old);
+        let output = change(&mut new)?;
         let changes = old.changes_to(&mut new);
         if changes.is_empty() {
-            return Ok(answer);
+            return Ok(output);
         }
-        // Another member may have made a change since, of which this one would not take note.
+        // Compare-and-swap on the auth revision, to avoid overwriting a concurrent change by another member.
         let swapped = self.store.swap_records(old.revision_record(), changes).await;
-        if swapped.map_err(convert::status)? { Ok(answer) } else { Err(refusal::old_revision()) }
+        if swapped.map_err(convert::status)? { Ok(output) } else { Err(auth_errors::old_revision()) }
     }
 
     async fn authenticate(&self, user: &str, password: String) -> Result<String, Status> {
         let model = self.model().await?;
         if !model.enabled {
-            return Err(refusal::not_enabled());
+            return Err(auth_errors::not_enabled());
         }
         if model.token_key.is_none() && self.config.jwt.is_none() {
-            // Users that came with a snapshot of etcd's have none.
-            let key = new_key()?;
+            // Auth data restored from an etcd snapshot has no token key.
+            let key = generate_token_key()?;
             self.change(|model| Ok(_ = model.token_key.get_or_insert(key))).await?;
         }
-        let hash = model.password(user)?.ok_or_else(refusal::auth_failed)?;
-        let hash = String::from_utf8(hash.to_vec()).map_err(|_| refusal::auth_failed())?;
-        let same = self.hash(move || bcrypt::verify(password, &hash)).await?;
-        // The password may have been changed while it was compared.
-        let now = self.model().await?;
-        if !same || now.password(user)? != model.password(user)? {
-            return Err(refusal::auth_failed());
+        let hash = model.password_hash(user)?.ok_or_else(auth_errors::auth_failed)?;
+        let hash = String::from_utf8(hash.to_vec()).map_err(|_| auth_errors::auth_failed())?;
+        let is_match = self.run_bcrypt(move || bcrypt::verify(password, &hash)).await?;
+        // The password may have changed during the bcrypt comparison.
+        let latest = self.model().await?;
+        if !is_match || latest.password_hash(user)? != model.password_hash(user)? {
+            return Err(auth_errors::auth_failed());
         }
         match &self.config.jwt {
-            Some(jwt) => {
-                jwt.sign(user, now.revision, self.now().seconds()).ok_or_else(refusal::only_verifies)
-            }
+            Some(jwt) => jwt
+                .sign(user, latest.revision, self.now().unix_seconds())
+                .ok_or_else(auth_errors::verify_only_key),
             None => {
-                let token = token::sign(&now, user, self.now(), self.config.token_ttl);
-                token.ok_or_else(refusal::auth_failed)
+                let token = token::sign(&latest, user, self.now(), self.config.token_ttl);
+                token.ok_or_else(auth_errors::auth_failed)
             }
         }
     }
 
-    fn now(&self) -> Now {
-        Now { here: Instant::now(), everywhere: (self.config.clock)() }
+    fn now(&self) -> AuthTime {
+        AuthTime { monotonic: Instant::now(), wall: (self.config.clock)() }
     }
 
-    /// The stored form of a password.
+    /// Hashes a password with bcrypt for storage.
     async fn hash_password(&self, password: String) -> Result<Bytes, Status> {
         let cost = self.config.bcrypt_cost;
-        let hash = self.hash(move || bcrypt::non_truncating_hash(password, cost)).await?;
+        let hash = self.run_bcrypt(move || bcrypt::non_truncating_hash(password, cost)).await?;
         Ok(hash.into())
     }
 
-    async fn hash<T: Send + 'static>(
+    async fn run_bcrypt<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> Result<T, bcrypt::BcryptError> + Send + 'static,
     ) -> Result<T, Status> {
-        let broken = |error: &dyn std::fmt::Display| Status::invalid_argument(format!("etcdserver: {error}"));
-        let _permit = self.hashing.acquire().await.map_err(|error| broken(&error))?;
-        let done = tokio::task::spawn_blocking(work).await.map_err(|error| broken(&error))?;
-        done.map_err(|error| broken(&error))
+        let to_status =
+            |error: &dyn std::fmt::Display| Status::invalid_argument(format!("etcdserver: {error}"));
+        let _permit = self.hash_permits.acquire().await.map_err(|error| to_status(&error))?;
+        let done = tokio::task::spawn_blocking(work).await.map_err(|error| to_status(&error))?;
+        done.map_err(|error| to_status(&error))
     }
 }
 
-/// Looks at a token as a server does that has one user, `a`.
+/// Verifies a token against an auth state with the single user `a`.
 #[cfg(any(test, feature = "testing"))]
 pub(super) fn verify_token(text: &str) -> bool {
-    token::verify(&one_user(), text).is_some()
+    token::verify(&single_user_state(), text).is_some()
 }
 
-/// The token of that user.
+/// Issues a token for the test user `a`.
 #[cfg(any(test, feature = "testing"))]
 pub(super) fn sign_token() -> Option<String> {
-    let now = Now { everywhere: SystemTime::UNIX_EPOCH, here: Instant::now() };
-    token::sign(&one_user(), "a", now, Duration::from_secs(300))
+    let now = AuthTime { wall: SystemTime::UNIX_EPOCH, monotonic: Instant::now() };
+    token::sign(&single_user_state(), "a", now, Duration::from_secs(300))
 }
 
 #[cfg(any(test, feature = "testing"))]
-fn one_user() -> Model {
-    let mut model = Model::default();
+fn single_user_state() -> AuthState {
+    let mut model = AuthState::default();
     model.token_key = Some(Bytes::from_static(b"key"));
-    // There is no other of that name.
+    // Adding the first user cannot fail.
     let _ = model.add_user("a".into(), Bytes::from_static(b"hash"), None);
     model
 }
 
-/// Knows the caller of a stream for as long as it lasts; what they may can change meanwhile.
+/// Keeps a stream's credentials, so that it can be reauthorized when permissions change.
 #[derive(Debug, Clone)]
-pub(super) struct Guard {
+pub(super) struct StreamAuth {
     auth: Arc<Auth>,
     metadata: MetadataMap,
-    certified: Certified,
+    certified: ClientIdentity,
 }
 
-impl Guard {
+impl StreamAuth {
     pub(super) fn new<T>(server: &EtcdServer, request: &Request<T>) -> Self {
-        let certified = server.certified(request).clone();
+        let certified = server.client_identity(request).clone();
         Self { auth: server.auth.clone(), metadata: request.metadata().clone(), certified }
     }
 
@@ -313,15 +320,18 @@ impl Guard {
         self.auth.caller(&self.metadata, &self.certified).await
     }
 
-    /// Whoever began the stream, as of now. A JSON Web Token that was good then may be over by now: nothing makes one live longer,
-    /// and etcd does not look at it again.
-    pub(super) async fn still(&self, beginner: &Caller) -> Result<Caller, Status> {
-        let Caller { user, as_of: as_of @ Some(_), .. } = beginner else { return self.caller().await };
-        Ok(Caller { model: self.auth.model().await?, user: user.clone(), as_of: *as_of })
+    /// Returns the stream's original caller with current permissions. A JWT is not verified again, as in
+    /// etcd, because it cannot be extended and may have expired since.
+    pub(super) async fn refresh_caller(&self, original: &Caller) -> Result<Caller, Status> {
+        let Caller { user, token_revision: token_revision @ Some(_), .. } = original else {
+            return self.caller().await;
+        };
+        Ok(Caller { model: self.auth.model().await?, user: user.clone(), token_revision: *token_revision })
     }
 
-    /// Whether the stream should end when the group has no leader, instead of waiting for one.
-    pub(super) fn wants_leader(&self) -> bool {
+    /// Whether the client set `hasleader`, which ends the stream when the cluster has no leader instead of
+    /// waiting for one.
+    pub(super) fn requires_leader(&self) -> bool {
         self.metadata.get("hasleader").is_some_and(|value| value == "true")
     }
 }

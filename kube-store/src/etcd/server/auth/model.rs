@@ -1,5 +1,5 @@
-//! Users, roles and whether they count: a value, and what each administrative call makes of it. Records are etcd's own, in
-//! its own buckets, so that a snapshot takes them along in either direction.
+//! The auth state (users, roles and whether auth is enabled) and the administrative operations on it. Records
+//! use etcd's own format and buckets, so snapshots carry them in both directions.
 
 use std::collections::BTreeMap;
 
@@ -7,39 +7,39 @@ use bytes::Bytes;
 use prost::Message;
 use tonic::Status;
 
-use super::refusal;
-use super::span::Span;
+use super::auth_errors;
+use super::span::KeyInterval;
 use crate::etcd::r#gen::etcdserverpb as pb;
 use pb::permission::Type;
 
-/// Name of the user, and of the role, that may do everything.
+/// The name of the superuser and of its role.
 pub(super) const ROOT: &str = "root";
 
-const ENABLED: &str = "auth/authEnabled";
-const REVISION: &str = "auth/authRevision";
-/// Not etcd's, which overlooks it.
-const TOKEN_KEY: &str = "auth/tokenKey";
-const USERS: &str = "authUsers/";
-const ROLES: &str = "authRoles/";
+const ENABLED_RECORD: &str = "auth/authEnabled";
+const REVISION_RECORD: &str = "auth/authRevision";
+/// The record for the token signing key. It is an extension that etcd ignores.
+const TOKEN_KEY_RECORD: &str = "auth/tokenKey";
+const USERS_PREFIX: &str = "authUsers/";
+const ROLES_PREFIX: &str = "authRoles/";
 
-/// Records to write.
-pub(super) type Changes = Vec<(Bytes, Option<Bytes>)>;
+/// Metadata records to write, or to delete where the value is `None`.
+pub(super) type RecordChanges = Vec<(Bytes, Option<Bytes>)>;
 
-/// All users and roles.
+/// A snapshot of all etcd users and roles.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Model {
+pub(super) struct AuthState {
     pub(super) enabled: bool,
-    /// Counts the changes.
+    /// The auth revision, which every change increments.
     pub(super) revision: u64,
-    /// The record of that; `None` when there is none yet.
+    /// The stored record of the auth revision; `None` before the first change.
     revision_record: Option<Bytes>,
-    /// What tokens are signed with.
+    /// The HMAC key that signs the built-in tokens.
     pub(super) token_key: Option<Bytes>,
     users: BTreeMap<String, pb::User>,
     roles: BTreeMap<String, pb::Role>,
 }
 
-/// What an operation does with keys.
+/// The kind of access that an operation needs to keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::etcd::server) enum Access {
     Read,
@@ -47,7 +47,7 @@ pub(in crate::etcd::server) enum Access {
 }
 
 impl Access {
-    fn is_in(self, permission: &pb::Permission) -> bool {
+    fn is_granted_by(self, permission: &pb::Permission) -> bool {
         match permission.perm_type() {
             Type::Readwrite => true,
             Type::Read => self == Self::Read,
@@ -56,21 +56,21 @@ impl Access {
     }
 }
 
-impl Model {
-    /// Reads the records that there are.
+impl AuthState {
+    /// Decodes the auth state from the store's metadata records.
     pub(super) fn load(records: &BTreeMap<Bytes, Bytes>) -> Result<Self, prost::DecodeError> {
         let mut model = Self { revision: 1, ..Self::default() };
         for (name, value) in records {
             let name = String::from_utf8_lossy(name);
-            if let Some(user) = name.strip_prefix(USERS) {
+            if let Some(user) = name.strip_prefix(USERS_PREFIX) {
                 model.users.insert(user.to_owned(), pb::User::decode(value.clone())?);
-            } else if let Some(role) = name.strip_prefix(ROLES) {
+            } else if let Some(role) = name.strip_prefix(ROLES_PREFIX) {
                 model.roles.insert(role.to_owned(), pb::Role::decode(value.clone())?);
-            } else if name == ENABLED {
+            } else if name == ENABLED_RECORD {
                 model.enabled = value.as_ref() == [1];
-            } else if name == TOKEN_KEY {
+            } else if name == TOKEN_KEY_RECORD {
                 model.token_key = Some(value.clone());
-            } else if name == REVISION {
+            } else if name == REVISION_RECORD {
                 let number = value.first_chunk().map(|number| u64::from_be_bytes(*number));
                 model.revision = number.unwrap_or(model.revision);
                 model.revision_record = Some(value.clone());
@@ -79,40 +79,41 @@ impl Model {
         Ok(model)
     }
 
-    /// The record that every change makes another.
+    /// Returns the auth revision's record, which serves as the compare-and-swap precondition for changes.
     pub(super) fn revision_record(&self) -> (Bytes, Option<Bytes>) {
-        (REVISION.into(), self.revision_record.clone())
+        (REVISION_RECORD.into(), self.revision_record.clone())
     }
 
-    /// The records that turn the one into the other, with the next revision; none when nothing is different.
-    pub(super) fn changes_to(&self, new: &mut Self) -> Changes {
-        let mut changes = Changes::new();
-        difference(USERS, &self.users, &new.users, &mut changes);
-        difference(ROLES, &self.roles, &new.roles, &mut changes);
+    /// Returns the record changes that turn `self` into `new`, and bumps the revision of `new`. Empty if
+    /// nothing differs.
+    pub(super) fn changes_to(&self, new: &mut Self) -> RecordChanges {
+        let mut changes = RecordChanges::new();
+        diff_bucket(USERS_PREFIX, &self.users, &new.users, &mut changes);
+        diff_bucket(ROLES_PREFIX, &self.roles, &new.roles, &mut changes);
         if self.enabled != new.enabled {
-            changes.push((ENABLED.into(), Some(Bytes::from(vec![u8::from(new.enabled)]))));
+            changes.push((ENABLED_RECORD.into(), Some(Bytes::from(vec![u8::from(new.enabled)]))));
         }
         if self.token_key != new.token_key {
-            changes.push((TOKEN_KEY.into(), new.token_key.clone()));
+            changes.push((TOKEN_KEY_RECORD.into(), new.token_key.clone()));
         }
         if !changes.is_empty() {
             new.revision = self.revision + 1;
-            changes.push((REVISION.into(), Some(new.revision.to_be_bytes().to_vec().into())));
+            changes.push((REVISION_RECORD.into(), Some(new.revision.to_be_bytes().to_vec().into())));
         }
         changes
     }
 
-    /// The stored form of a user's password, `None` for one who has none.
-    pub(super) fn password(&self, user: &str) -> Result<Option<Bytes>, Status> {
-        let user = self.users.get(user).ok_or_else(refusal::auth_failed)?;
-        let none = user.options.as_ref().is_some_and(|options| options.no_password);
-        Ok((!none).then(|| user.password.clone()))
+    /// Returns a user's password hash, or `None` for a user created with `no_password`.
+    pub(super) fn password_hash(&self, user: &str) -> Result<Option<Bytes>, Status> {
+        let user = self.users.get(user).ok_or_else(auth_errors::auth_failed)?;
+        let no_password = user.options.as_ref().is_some_and(|options| options.no_password);
+        Ok((!no_password).then(|| user.password.clone()))
     }
 
     pub(super) fn enable(&mut self) -> Result<(), Status> {
-        let root = self.users.get(ROOT).ok_or_else(refusal::no_root_user)?;
+        let root = self.users.get(ROOT).ok_or_else(auth_errors::no_root_user)?;
         if !is_root(root) {
-            return Err(refusal::no_root_role());
+            return Err(auth_errors::no_root_role());
         }
         self.enabled = true;
         Ok(())
@@ -125,10 +126,10 @@ impl Model {
         options: Option<pb::UserAddOptions>,
     ) -> Result<(), Status> {
         if name.is_empty() {
-            return Err(refusal::no_user());
+            return Err(auth_errors::no_user());
         }
         if self.users.contains_key(&name) {
-            return Err(refusal::user_exists());
+            return Err(auth_errors::user_exists());
         }
         let options = Some(options.unwrap_or_default());
         let user = pb::User { name: name.clone().into(), password, roles: Vec::new(), options };
@@ -137,7 +138,7 @@ impl Model {
     }
 
     pub(super) fn user_roles(&self, name: &str) -> Result<Vec<String>, Status> {
-        self.users.get(name).map(|user| user.roles.clone()).ok_or_else(refusal::user_not_found)
+        self.users.get(name).map(|user| user.roles.clone()).ok_or_else(auth_errors::user_not_found)
     }
 
     pub(super) fn users(&self) -> Vec<String> {
@@ -146,14 +147,14 @@ impl Model {
 
     pub(super) fn delete_user(&mut self, name: &str) -> Result<(), Status> {
         if self.enabled && name == ROOT {
-            return Err(refusal::invalid_management());
+            return Err(auth_errors::invalid_management());
         }
-        self.users.remove(name).map(drop).ok_or_else(refusal::user_not_found)
+        self.users.remove(name).map(drop).ok_or_else(auth_errors::user_not_found)
     }
 
     pub(super) fn change_password(&mut self, name: &str, password: Bytes) -> Result<(), Status> {
-        let user = self.user(name)?;
-        // Who has none does not get one by this.
+        let user = self.user_mut(name)?;
+        // A user created with `no_password` never gets a password.
         if !user.options.as_ref().is_some_and(|options| options.no_password) {
             user.password = password;
         }
@@ -161,10 +162,10 @@ impl Model {
     }
 
     pub(super) fn grant_role(&mut self, user: &str, role: String) -> Result<(), Status> {
-        let known = role == ROOT || self.roles.contains_key(&role);
-        let user = self.user(user)?;
-        if !known {
-            return Err(refusal::role_not_found());
+        let role_exists = role == ROOT || self.roles.contains_key(&role);
+        let user = self.user_mut(user)?;
+        if !role_exists {
+            return Err(auth_errors::role_not_found());
         }
         if let Err(at) = user.roles.binary_search(&role) {
             user.roles.insert(at, role);
@@ -174,20 +175,20 @@ impl Model {
 
     pub(super) fn revoke_role(&mut self, user: &str, role: &str) -> Result<(), Status> {
         if self.enabled && user == ROOT && role == ROOT {
-            return Err(refusal::invalid_management());
+            return Err(auth_errors::invalid_management());
         }
-        let user = self.user(user)?;
+        let user = self.user_mut(user)?;
         let before = user.roles.len();
         user.roles.retain(|has| has != role);
-        if user.roles.len() < before { Ok(()) } else { Err(refusal::role_not_granted()) }
+        if user.roles.len() < before { Ok(()) } else { Err(auth_errors::role_not_granted()) }
     }
 
     pub(super) fn add_role(&mut self, name: String) -> Result<(), Status> {
         if name.is_empty() {
-            return Err(refusal::no_role());
+            return Err(auth_errors::no_role());
         }
         if self.roles.contains_key(&name) {
-            return Err(refusal::role_exists());
+            return Err(auth_errors::role_exists());
         }
         let role = pb::Role { name: name.clone().into(), key_permission: Vec::new() };
         self.roles.insert(name, role);
@@ -195,7 +196,7 @@ impl Model {
     }
 
     pub(super) fn permissions(&self, role: &str) -> Result<Vec<pb::Permission>, Status> {
-        let found = self.roles.get(role).ok_or_else(refusal::role_not_found)?;
+        let found = self.roles.get(role).ok_or_else(auth_errors::role_not_found)?;
         Ok(found.key_permission.clone())
     }
 
@@ -205,18 +206,18 @@ impl Model {
 
     pub(super) fn delete_role(&mut self, name: &str) -> Result<(), Status> {
         if self.enabled && name == ROOT {
-            return Err(refusal::invalid_management());
+            return Err(auth_errors::invalid_management());
         }
-        self.roles.remove(name).ok_or_else(refusal::role_not_found)?;
+        self.roles.remove(name).ok_or_else(auth_errors::role_not_found)?;
         self.users.values_mut().for_each(|user| user.roles.retain(|role| role != name));
         Ok(())
     }
 
     pub(super) fn grant(&mut self, role: &str, permission: pb::Permission) -> Result<(), Status> {
-        let role = self.role(role)?;
+        let role = self.role_mut(role)?;
         let same = |p: &&mut pb::Permission| p.key == permission.key && p.range_end == permission.range_end;
         match role.key_permission.iter_mut().find(same) {
-            Some(known) => known.perm_type = permission.perm_type,
+            Some(existing) => existing.perm_type = permission.perm_type,
             None => {
                 role.key_permission.push(permission);
                 role.key_permission.sort_by(|a, b| a.key.cmp(&b.key));
@@ -226,13 +227,13 @@ impl Model {
     }
 
     pub(super) fn revoke(&mut self, role: &str, key: &[u8], range_end: &[u8]) -> Result<(), Status> {
-        let role = self.role(role)?;
+        let role = self.role_mut(role)?;
         let before = role.key_permission.len();
         role.key_permission.retain(|p| p.key != key || p.range_end != range_end);
-        if role.key_permission.len() < before { Ok(()) } else { Err(refusal::permission_not_granted()) }
+        if role.key_permission.len() < before { Ok(()) } else { Err(auth_errors::permission_not_granted()) }
     }
 
-    /// Whether a user may do everything.
+    /// Whether the user has the root role.
     pub(super) fn is_root(&self, user: &str) -> bool {
         self.users.get(user).is_some_and(is_root)
     }
@@ -241,24 +242,24 @@ impl Model {
         self.users.get(user).is_some_and(|user| user.roles.iter().any(|has| has == role))
     }
 
-    /// Whether a user may do this with all of these keys.
+    /// Whether the user has `access` to every key from `key` to `range_end`.
     pub(super) fn allows(&self, user: &str, access: Access, key: &Bytes, range_end: &Bytes) -> bool {
         let Some(user) = self.users.get(user) else { return false };
         if is_root(user) {
             return true;
         }
         let roles = user.roles.iter().filter_map(|role| self.roles.get(role));
-        let permissions = roles.flat_map(|role| &role.key_permission).filter(|p| access.is_in(p));
-        let spans = permissions.map(|p| Span::new(&p.key, &p.range_end)).collect();
-        Span::new(key, range_end).is_covered(spans)
+        let permissions = roles.flat_map(|role| &role.key_permission).filter(|p| access.is_granted_by(p));
+        let spans = permissions.map(|p| KeyInterval::new(&p.key, &p.range_end)).collect();
+        KeyInterval::new(key, range_end).is_covered(spans)
     }
 
-    fn user(&mut self, name: &str) -> Result<&mut pb::User, Status> {
-        self.users.get_mut(name).ok_or_else(refusal::user_not_found)
+    fn user_mut(&mut self, name: &str) -> Result<&mut pb::User, Status> {
+        self.users.get_mut(name).ok_or_else(auth_errors::user_not_found)
     }
 
-    fn role(&mut self, name: &str) -> Result<&mut pb::Role, Status> {
-        self.roles.get_mut(name).ok_or_else(refusal::role_not_found)
+    fn role_mut(&mut self, name: &str) -> Result<&mut pb::Role, Status> {
+        self.roles.get_mut(name).ok_or_else(auth_errors::role_not_found)
     }
 }
 
@@ -266,15 +267,15 @@ fn is_root(user: &pb::User) -> bool {
     user.roles.iter().any(|role| role == ROOT)
 }
 
-fn difference<T: Message + PartialEq>(
+fn diff_bucket<T: Message + PartialEq>(
     bucket: &str,
     old: &BTreeMap<String, T>,
     new: &BTreeMap<String, T>,
-    changes: &mut Changes,
+    changes: &mut RecordChanges,
 ) {
     let name = |key: &String| Bytes::from([bucket, key].concat());
-    let gone = old.keys().filter(|key| !new.contains_key(*key));
-    changes.extend(gone.map(|key| (name(key), None)));
+    let deleted = old.keys().filter(|key| !new.contains_key(*key));
+    changes.extend(deleted.map(|key| (name(key), None)));
     let changed = new.iter().filter(|(key, value)| old.get(*key) != Some(*value));
     changes.extend(changed.map(|(key, value)| (name(key), Some(value.encode_to_vec().into()))));
 }

@@ -1,12 +1,12 @@
-//! The service of users and roles.
+//! etcd's `Auth` gRPC service, which manages users and roles.
 
 use tonic::{Request, Response, async_trait};
 
-use super::refusal;
+use super::auth_errors;
 use crate::etcd::r#gen::etcdserverpb as pb;
-use crate::etcd::server::etcd_server::{Answer, EtcdServer};
+use crate::etcd::server::etcd_server::{EtcdServer, RpcResult};
 
-/// Answers with a header and what else is given.
+/// Builds a response with the standard header and the given fields.
 macro_rules! answer {
     ($server:expr, $response:ident $(, $field:ident: $value:expr)* $(,)?) => {
         Ok(Response::new(pb::$response { header: $server.header().await?, $($field: $value,)* }))
@@ -15,13 +15,16 @@ macro_rules! answer {
 
 #[async_trait]
 impl pb::auth_server::Auth for EtcdServer {
-    async fn auth_enable(&self, request: Request<pb::AuthEnableRequest>) -> Answer<pb::AuthEnableResponse> {
-        self.administrator(request).await?;
-        let key = super::new_key()?;
+    async fn auth_enable(
+        &self,
+        request: Request<pb::AuthEnableRequest>,
+    ) -> RpcResult<pb::AuthEnableResponse> {
+        self.authorize_admin(request).await?;
+        let key = super::generate_token_key()?;
         self.auth
             .change(|model| {
                 model.enable()?;
-                // Nobody may come back with a token of before.
+                // Rotate the signing key to invalidate all earlier tokens.
                 model.token_key = Some(key);
                 Ok(())
             })
@@ -32,8 +35,8 @@ impl pb::auth_server::Auth for EtcdServer {
     async fn auth_disable(
         &self,
         request: Request<pb::AuthDisableRequest>,
-    ) -> Answer<pb::AuthDisableResponse> {
-        self.administrator(request).await?;
+    ) -> RpcResult<pb::AuthDisableResponse> {
+        self.authorize_admin(request).await?;
         self.auth
             .change(|model| {
                 model.enabled = false;
@@ -43,8 +46,11 @@ impl pb::auth_server::Auth for EtcdServer {
         answer!(self, AuthDisableResponse)
     }
 
-    async fn auth_status(&self, request: Request<pb::AuthStatusRequest>) -> Answer<pb::AuthStatusResponse> {
-        self.administrator(request).await?;
+    async fn auth_status(
+        &self,
+        request: Request<pb::AuthStatusRequest>,
+    ) -> RpcResult<pb::AuthStatusResponse> {
+        self.authorize_admin(request).await?;
         let model = self.auth.model().await?;
         answer!(self, AuthStatusResponse, enabled: model.enabled, auth_revision: model.revision)
     }
@@ -52,22 +58,22 @@ impl pb::auth_server::Auth for EtcdServer {
     async fn authenticate(
         &self,
         request: Request<pb::AuthenticateRequest>,
-    ) -> Answer<pb::AuthenticateResponse> {
+    ) -> RpcResult<pb::AuthenticateResponse> {
         let request = request.into_inner();
         let token = self.auth.authenticate(&request.name, request.password).await?;
         answer!(self, AuthenticateResponse, token: token)
     }
 
-    async fn user_add(&self, request: Request<pb::AuthUserAddRequest>) -> Answer<pb::AuthUserAddResponse> {
-        let request = self.administrator(request).await?;
-        let none = request.options.as_ref().is_some_and(|options| options.no_password);
+    async fn user_add(&self, request: Request<pb::AuthUserAddRequest>) -> RpcResult<pb::AuthUserAddResponse> {
+        let request = self.authorize_admin(request).await?;
+        let no_password = request.options.as_ref().is_some_and(|options| options.no_password);
         let password =
-            if none { Default::default() } else { self.auth.hash_password(request.password).await? };
+            if no_password { Default::default() } else { self.auth.hash_password(request.password).await? };
         self.auth.change(|model| model.add_user(request.name, password, request.options)).await?;
         answer!(self, AuthUserAddResponse)
     }
 
-    async fn user_get(&self, request: Request<pb::AuthUserGetRequest>) -> Answer<pb::AuthUserGetResponse> {
+    async fn user_get(&self, request: Request<pb::AuthUserGetRequest>) -> RpcResult<pb::AuthUserGetResponse> {
         let caller = self.caller(&request).await?;
         let name = request.into_inner().name;
         if caller.user.as_ref() != Some(&name) {
@@ -76,16 +82,19 @@ impl pb::auth_server::Auth for EtcdServer {
         answer!(self, AuthUserGetResponse, roles: self.auth.model().await?.user_roles(&name)?)
     }
 
-    async fn user_list(&self, request: Request<pb::AuthUserListRequest>) -> Answer<pb::AuthUserListResponse> {
-        self.administrator(request).await?;
+    async fn user_list(
+        &self,
+        request: Request<pb::AuthUserListRequest>,
+    ) -> RpcResult<pb::AuthUserListResponse> {
+        self.authorize_admin(request).await?;
         answer!(self, AuthUserListResponse, users: self.auth.model().await?.users())
     }
 
     async fn user_delete(
         &self,
         request: Request<pb::AuthUserDeleteRequest>,
-    ) -> Answer<pb::AuthUserDeleteResponse> {
-        let request = self.administrator(request).await?;
+    ) -> RpcResult<pb::AuthUserDeleteResponse> {
+        let request = self.authorize_admin(request).await?;
         self.auth.change(|model| model.delete_user(&request.name)).await?;
         answer!(self, AuthUserDeleteResponse)
     }
@@ -93,8 +102,8 @@ impl pb::auth_server::Auth for EtcdServer {
     async fn user_change_password(
         &self,
         request: Request<pb::AuthUserChangePasswordRequest>,
-    ) -> Answer<pb::AuthUserChangePasswordResponse> {
-        let request = self.administrator(request).await?;
+    ) -> RpcResult<pb::AuthUserChangePasswordResponse> {
+        let request = self.authorize_admin(request).await?;
         let password = self.auth.hash_password(request.password).await?;
         self.auth.change(|model| model.change_password(&request.name, password)).await?;
         answer!(self, AuthUserChangePasswordResponse)
@@ -103,8 +112,8 @@ impl pb::auth_server::Auth for EtcdServer {
     async fn user_grant_role(
         &self,
         request: Request<pb::AuthUserGrantRoleRequest>,
-    ) -> Answer<pb::AuthUserGrantRoleResponse> {
-        let request = self.administrator(request).await?;
+    ) -> RpcResult<pb::AuthUserGrantRoleResponse> {
+        let request = self.authorize_admin(request).await?;
         self.auth.change(|model| model.grant_role(&request.user, request.role)).await?;
         answer!(self, AuthUserGrantRoleResponse)
     }
@@ -112,38 +121,41 @@ impl pb::auth_server::Auth for EtcdServer {
     async fn user_revoke_role(
         &self,
         request: Request<pb::AuthUserRevokeRoleRequest>,
-    ) -> Answer<pb::AuthUserRevokeRoleResponse> {
-        let request = self.administrator(request).await?;
+    ) -> RpcResult<pb::AuthUserRevokeRoleResponse> {
+        let request = self.authorize_admin(request).await?;
         self.auth.change(|model| model.revoke_role(&request.name, &request.role)).await?;
         answer!(self, AuthUserRevokeRoleResponse)
     }
 
-    async fn role_add(&self, request: Request<pb::AuthRoleAddRequest>) -> Answer<pb::AuthRoleAddResponse> {
-        let request = self.administrator(request).await?;
+    async fn role_add(&self, request: Request<pb::AuthRoleAddRequest>) -> RpcResult<pb::AuthRoleAddResponse> {
+        let request = self.authorize_admin(request).await?;
         self.auth.change(|model| model.add_role(request.name)).await?;
         answer!(self, AuthRoleAddResponse)
     }
 
-    async fn role_get(&self, request: Request<pb::AuthRoleGetRequest>) -> Answer<pb::AuthRoleGetResponse> {
+    async fn role_get(&self, request: Request<pb::AuthRoleGetRequest>) -> RpcResult<pb::AuthRoleGetResponse> {
         let caller = self.caller(&request).await?;
         let role = request.into_inner().role;
-        let own = caller.user.as_deref().is_some_and(|user| caller.model.has_role(user, &role));
-        if !own {
+        let has_role = caller.user.as_deref().is_some_and(|user| caller.model.has_role(user, &role));
+        if !has_role {
             caller.require_root()?;
         }
         answer!(self, AuthRoleGetResponse, perm: self.auth.model().await?.permissions(&role)?)
     }
 
-    async fn role_list(&self, request: Request<pb::AuthRoleListRequest>) -> Answer<pb::AuthRoleListResponse> {
-        self.administrator(request).await?;
+    async fn role_list(
+        &self,
+        request: Request<pb::AuthRoleListRequest>,
+    ) -> RpcResult<pb::AuthRoleListResponse> {
+        self.authorize_admin(request).await?;
         answer!(self, AuthRoleListResponse, roles: self.auth.model().await?.roles())
     }
 
     async fn role_delete(
         &self,
         request: Request<pb::AuthRoleDeleteRequest>,
-    ) -> Answer<pb::AuthRoleDeleteResponse> {
-        let request = self.administrator(request).await?;
+    ) -> RpcResult<pb::AuthRoleDeleteResponse> {
+        let request = self.authorize_admin(request).await?;
         self.auth.change(|model| model.delete_role(&request.role)).await?;
         answer!(self, AuthRoleDeleteResponse)
     }
@@ -151,9 +163,9 @@ impl pb::auth_server::Auth for EtcdServer {
     async fn role_grant_permission(
         &self,
         request: Request<pb::AuthRoleGrantPermissionRequest>,
-    ) -> Answer<pb::AuthRoleGrantPermissionResponse> {
-        let request = self.administrator(request).await?;
-        let permission = request.perm.ok_or_else(refusal::no_permission)?;
+    ) -> RpcResult<pb::AuthRoleGrantPermissionResponse> {
+        let request = self.authorize_admin(request).await?;
+        let permission = request.perm.ok_or_else(auth_errors::no_permission)?;
         self.auth.change(|model| model.grant(&request.name, permission)).await?;
         answer!(self, AuthRoleGrantPermissionResponse)
     }
@@ -161,8 +173,8 @@ impl pb::auth_server::Auth for EtcdServer {
     async fn role_revoke_permission(
         &self,
         request: Request<pb::AuthRoleRevokePermissionRequest>,
-    ) -> Answer<pb::AuthRoleRevokePermissionResponse> {
-        let request = self.administrator(request).await?;
+    ) -> RpcResult<pb::AuthRoleRevokePermissionResponse> {
+        let request = self.authorize_admin(request).await?;
         self.auth.change(|model| model.revoke(&request.role, &request.key, &request.range_end)).await?;
         answer!(self, AuthRoleRevokePermissionResponse)
     }

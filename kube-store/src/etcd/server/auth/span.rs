@@ -1,16 +1,17 @@
-//! Sets of keys, and whether some together cover another.
+//! Key intervals, for checking whether permissions cover a requested range.
 
 use bytes::Bytes;
 
-/// All keys from `start` to before `end`, or without an end.
+/// A half-open key interval, which is unbounded if `end` is `None`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Span {
+pub(super) struct KeyInterval {
     start: Bytes,
     end: Option<Bytes>,
 }
 
-impl Span {
-    /// etcd's way to name a set of keys: no end is one key, an end of one zero byte is open.
+impl KeyInterval {
+    /// Converts etcd's range notation: an empty `range_end` means a single key, and a single zero byte means
+    /// no upper bound.
     pub(super) fn new(key: &Bytes, range_end: &Bytes) -> Self {
         let end = match range_end.as_ref() {
             [] => Some([key.as_ref(), &[0]].concat().into()),
@@ -20,7 +21,7 @@ impl Span {
         Self { start: key.clone(), end }
     }
 
-    /// Whether the sets together have every key of this one. One that ends before it starts has its start.
+    /// Whether the union of `by` contains this interval. An inverted interval counts as its start key.
     pub(super) fn is_covered(&self, mut by: Vec<Self>) -> bool {
         by.sort();
         let mut reached = self.start.clone();
@@ -45,12 +46,12 @@ impl Span {
 mod tests {
     use super::*;
 
-    fn span(key: &'static str, end: &'static str) -> Span {
-        Span::new(&Bytes::from(key), &Bytes::from(end))
+    fn span(key: &'static str, end: &'static str) -> KeyInterval {
+        KeyInterval::new(&Bytes::from(key), &Bytes::from(end))
     }
 
     #[test]
-    fn only_what_is_allowed_from_end_to_end_is_covered() {
+    fn key_range_is_covered_only_without_gaps() {
         let allowed = [span("a", "c"), span("c", "e"), span("k", ""), span("x", "\0")];
         for (key, end, covered) in [
             ("a", "", true),

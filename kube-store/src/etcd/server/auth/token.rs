@@ -1,8 +1,9 @@
-//! Tokens: text that stands for a user until it was not used for a while.
+//! The built-in auth tokens, which expire after a period without use.
 //!
-//! Every member of a group has to know the tokens that another gave out. So a token says whose it is and until when, and is
-//! signed with a key that the store keeps; a member that it was used at honours it for longer, as etcd does. The user's
-//! stored password is signed as well, so another password, or another key, ends all tokens of before.
+//! Every member must accept tokens that another member issued. A token therefore carries its user and expiry
+//! time, and is signed with a key kept in the store. A member extends a token's lifetime on each use, as etcd
+//! does. The signature also covers the user's password hash, so changing the password or the key invalidates
+//! all earlier tokens.
 
 use std::collections::HashMap;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -11,35 +12,35 @@ use bytes::Bytes;
 use ring::hmac;
 use tokio::time::Instant;
 
-use super::model::Model;
+use super::model::AuthState;
 
-/// Most tokens remembered at once; beyond it the one that would end first is forgotten.
-const MOST: usize = 10_000;
+/// The maximum number of cached tokens. Beyond it, the token that expires first is evicted.
+const MAX_CACHED_TOKENS: usize = 10_000;
 
-/// When which tokens end that were used here.
+/// The extended expiry times of the tokens used on this member.
 #[derive(Debug)]
-pub(super) struct Tokens {
-    ends: HashMap<String, Instant>,
-    /// How long one lives after its last use.
+pub(super) struct TokenCache {
+    expiries: HashMap<String, Instant>,
+    /// The lifetime of a token after its last use.
     ttl: Duration,
 }
 
-/// The moment, by the clock that measures and by the one that members share.
+/// The current time on both the local monotonic clock and the wall clock that members share.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Now {
-    pub(super) here: Instant,
-    pub(super) everywhere: SystemTime,
+pub(super) struct AuthTime {
+    pub(super) monotonic: Instant,
+    pub(super) wall: SystemTime,
 }
 
-impl Now {
-    pub(super) fn seconds(self) -> u64 {
-        self.everywhere.duration_since(UNIX_EPOCH).map_or(0, |time| time.as_secs())
+impl AuthTime {
+    pub(super) fn unix_seconds(self) -> u64 {
+        self.wall.duration_since(UNIX_EPOCH).map_or(0, |time| time.as_secs())
     }
 }
 
-/// What is signed: length first, so that nothing of one part passes for another's.
-fn signed(ends: u64, user: &str, password: &[u8]) -> Vec<u8> {
-    [&ends.to_be_bytes()[..], &(user.len() as u64).to_be_bytes(), user.as_bytes(), password].concat()
+/// Builds the signed payload. The user name is length-prefixed so that field boundaries are unambiguous.
+fn signing_payload(expiry: u64, user: &str, password: &[u8]) -> Vec<u8> {
+    [&expiry.to_be_bytes()[..], &(user.len() as u64).to_be_bytes(), user.as_bytes(), password].concat()
 }
 
 fn to_hex(bytes: &[u8]) -> String {
@@ -51,57 +52,57 @@ fn from_hex(text: &str) -> Option<Vec<u8>> {
     pairs.map(|pair| u8::from_str_radix(pair.filter(|pair| pair.len() == 2)?, 16).ok()).collect()
 }
 
-/// A new token of a user who has a password; `None` when there is no key yet, or no such user.
-pub(super) fn sign(model: &Model, user: &str, now: Now, ttl: Duration) -> Option<String> {
-    let password = model.password(user).ok()??;
-    let ends = now.seconds().saturating_add(ttl.as_secs());
-    let tag = hmac::sign(&key(model)?, &signed(ends, user, &password));
-    Some(format!("{ends:x}.{}.{}", to_hex(user.as_bytes()), to_hex(tag.as_ref())))
+/// Issues a token. Returns `None` if there is no signing key yet, or the user is unknown or has no password.
+pub(super) fn sign(model: &AuthState, user: &str, now: AuthTime, ttl: Duration) -> Option<String> {
+    let password = model.password_hash(user).ok()??;
+    let expiry = now.unix_seconds().saturating_add(ttl.as_secs());
+    let tag = hmac::sign(&signing_key(model)?, &signing_payload(expiry, user, &password));
+    Some(format!("{expiry:x}.{}.{}", to_hex(user.as_bytes()), to_hex(tag.as_ref())))
 }
 
-fn key(model: &Model) -> Option<hmac::Key> {
+fn signing_key(model: &AuthState) -> Option<hmac::Key> {
     let key: &Bytes = model.token_key.as_ref()?;
     Some(hmac::Key::new(hmac::HMAC_SHA256, key))
 }
 
-/// Whose token it is, and when it would end had nobody used it; `None` when nobody gave it out.
-pub(super) fn verify(model: &Model, text: &str) -> Option<(String, u64)> {
+/// Verifies a token's signature and returns its user and original expiry time, or `None` if it is invalid.
+pub(super) fn verify(model: &AuthState, text: &str) -> Option<(String, u64)> {
     let mut parts = text.split('.');
-    let (ends, user, tag) = (parts.next()?, parts.next()?, parts.next()?);
-    let ends = u64::from_str_radix(ends, 16).ok()?;
+    let (expiry, user, tag) = (parts.next()?, parts.next()?, parts.next()?);
+    let expiry = u64::from_str_radix(expiry, 16).ok()?;
     let user = String::from_utf8(from_hex(user)?).ok()?;
-    let password = model.password(&user).ok()??;
-    hmac::verify(&key(model)?, &signed(ends, &user, &password), &from_hex(tag)?).ok()?;
-    parts.next().is_none().then_some((user, ends))
+    let password = model.password_hash(&user).ok()??;
+    hmac::verify(&signing_key(model)?, &signing_payload(expiry, &user, &password), &from_hex(tag)?).ok()?;
+    parts.next().is_none().then_some((user, expiry))
 }
 
-impl Tokens {
+impl TokenCache {
     pub(super) fn new(ttl: Duration) -> Self {
-        Self { ends: HashMap::new(), ttl }
+        Self { expiries: HashMap::new(), ttl }
     }
 
-    /// Whose token it is, which keeps it alive.
-    pub(super) fn user(&mut self, model: &Model, text: &str, now: Now) -> Option<String> {
-        let (user, ends) = verify(model, text)?;
-        let used = self.ends.get(text).is_some_and(|ends| *ends > now.here);
-        if !used && ends <= now.seconds() {
+    /// Returns the user of a valid, unexpired token and extends the token's lifetime.
+    pub(super) fn authenticate(&mut self, model: &AuthState, text: &str, now: AuthTime) -> Option<String> {
+        let (user, expiry) = verify(model, text)?;
+        let is_cached = self.expiries.get(text).is_some_and(|expiry| *expiry > now.monotonic);
+        if !is_cached && expiry <= now.unix_seconds() {
             return None;
         }
-        if !used {
-            self.make_room(now.here);
+        if !is_cached {
+            self.evict_if_full(now.monotonic);
         }
-        self.ends.insert(text.to_owned(), now.here + self.ttl);
+        self.expiries.insert(text.to_owned(), now.monotonic + self.ttl);
         Some(user)
     }
 
-    fn make_room(&mut self, now: Instant) {
-        if self.ends.len() < MOST {
+    fn evict_if_full(&mut self, now: Instant) {
+        if self.expiries.len() < MAX_CACHED_TOKENS {
             return;
         }
-        self.ends.retain(|_, ends| *ends > now);
-        if self.ends.len() >= MOST {
-            let first = self.ends.iter().min_by_key(|(_, ends)| **ends).map(|(text, _)| text.clone());
-            first.and_then(|text| self.ends.remove(&text));
+        self.expiries.retain(|_, expiry| *expiry > now);
+        if self.expiries.len() >= MAX_CACHED_TOKENS {
+            let first = self.expiries.iter().min_by_key(|(_, expiry)| **expiry).map(|(text, _)| text.clone());
+            first.and_then(|text| self.expiries.remove(&text));
         }
     }
 }
@@ -110,65 +111,67 @@ impl Tokens {
 mod tests {
     use super::*;
 
-    fn model(password: &'static str, key: &'static str) -> Model {
-        let mut model = Model::default();
+    fn model(password: &'static str, key: &'static str) -> AuthState {
+        let mut model = AuthState::default();
         model.add_user("a".into(), password.into(), None).unwrap();
         model.token_key = Some(key.into());
         model
     }
 
-    fn later(now: Now, seconds: u64) -> Now {
+    fn later(now: AuthTime, seconds: u64) -> AuthTime {
         let time = Duration::from_secs(seconds);
-        Now { here: now.here + time, everywhere: now.everywhere + time }
+        AuthTime { monotonic: now.monotonic + time, wall: now.wall + time }
     }
 
     const TTL: u64 = 300;
 
-    fn sign(model: &Model, user: &str, now: Now) -> Option<String> {
+    fn sign(model: &AuthState, user: &str, now: AuthTime) -> Option<String> {
         super::sign(model, user, now, Duration::from_secs(TTL))
     }
 
-    fn tokens() -> Tokens {
-        Tokens::new(Duration::from_secs(TTL))
+    fn tokens() -> TokenCache {
+        TokenCache::new(Duration::from_secs(TTL))
     }
 
     #[test]
-    fn a_token_is_known_to_every_member_and_ends_when_it_is_not_used() {
-        let start = Now { here: Instant::now(), everywhere: UNIX_EPOCH + Duration::from_secs(1 << 30) };
+    fn token_is_valid_on_all_members_and_expires_when_idle() {
+        let start = AuthTime { monotonic: Instant::now(), wall: UNIX_EPOCH + Duration::from_secs(1 << 30) };
         let model = model("p", "k");
         let text = sign(&model, "a", start).unwrap();
         let (mut one, mut other) = (tokens(), tokens());
         for n in 1..4 {
-            assert_eq!(one.user(&model, &text, later(start, n * (TTL - 1))).as_deref(), Some("a"));
+            assert_eq!(one.authenticate(&model, &text, later(start, n * (TTL - 1))).as_deref(), Some("a"));
         }
-        assert_eq!(other.user(&model, &text, later(start, TTL - 1)).as_deref(), Some("a"));
-        assert_eq!(other.user(&model, &text, later(start, 3 * TTL)), None);
-        assert_eq!(tokens().user(&model, &text, later(start, TTL)), None);
+        assert_eq!(other.authenticate(&model, &text, later(start, TTL - 1)).as_deref(), Some("a"));
+        assert_eq!(other.authenticate(&model, &text, later(start, 3 * TTL)), None);
+        assert_eq!(tokens().authenticate(&model, &text, later(start, TTL)), None);
     }
 
     #[test]
-    fn another_password_key_or_text_is_refused() {
-        let start = Now { here: Instant::now(), everywhere: UNIX_EPOCH };
+    fn token_is_rejected_after_tampering_or_password_or_key_change() {
+        let start = AuthTime { monotonic: Instant::now(), wall: UNIX_EPOCH };
         let text = sign(&model("p", "k"), "a", start).unwrap();
         let mut tokens = tokens();
-        assert_eq!(tokens.user(&model("p", "k"), &text, start).as_deref(), Some("a"));
-        for model in [model("q", "k"), model("p", "l"), Model::default()] {
-            assert_eq!(tokens.user(&model, &text, start), None);
+        assert_eq!(tokens.authenticate(&model("p", "k"), &text, start).as_deref(), Some("a"));
+        for model in [model("q", "k"), model("p", "l"), AuthState::default()] {
+            assert_eq!(tokens.authenticate(&model, &text, start), None);
         }
         for text in ["", "..", &text[1..], &text[..text.len() - 1], &format!("{text}.")] {
-            assert_eq!(tokens.user(&model("p", "k"), text, start), None, "{text}");
+            assert_eq!(tokens.authenticate(&model("p", "k"), text, start), None, "{text}");
         }
     }
 
     #[test]
-    fn what_is_remembered_is_bounded() {
-        let start = Now { here: Instant::now(), everywhere: UNIX_EPOCH };
+    fn token_cache_size_is_bounded() {
+        let start = AuthTime { monotonic: Instant::now(), wall: UNIX_EPOCH };
         let (model, mut tokens) = (model("p", "k"), tokens());
-        for n in 0..MOST as u64 + 10 {
+        for n in 0..MAX_CACHED_TOKENS as u64 + 10 {
             let now = later(start, n);
             let text = sign(&model, "a", now).unwrap();
-            assert!(tokens.user(&model, &text, Now { here: start.here, ..now }).is_some());
+            assert!(
+                tokens.authenticate(&model, &text, AuthTime { monotonic: start.monotonic, ..now }).is_some()
+            );
         }
-        assert_eq!(tokens.ends.len(), MOST);
+        assert_eq!(tokens.expiries.len(), MAX_CACHED_TOKENS);
     }
 }

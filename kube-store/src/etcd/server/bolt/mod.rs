@@ -1,14 +1,14 @@
-//! The file format of etcd's database, bbolt: pages that hold B+ trees of byte strings, one tree per bucket and one of
-//! buckets. [`write`] makes a whole file in one pass; [`read`] reads one, trusting none of it.
+//! The file format of bbolt, etcd's database: pages that hold one B+ tree per bucket and a root tree of
+//! buckets. [`write`] creates a whole file in one pass; [`read`] parses an untrusted file.
 //!
 //! | page | content |
 //! |---|---|
-//! | 0, 1 | where the tree of buckets is, twice, each with a checksum |
-//! | 2 | free pages; we write none |
-//! | 3… | branches and leaves |
+//! | 0, 1 | two checksummed meta pages that point to the root bucket |
+//! | 2 | the freelist, which is written empty |
+//! | 3… | branch and leaf pages |
 //!
-//! Each page starts with its number (8 bytes), kind (2), number of elements (2) and how many pages it goes on for (4).
-//! Elements tell where their key is, counted from the element itself. Numbers are little-endian.
+//! Each page starts with its ID (8 bytes), type flags (2), element count (2) and overflow page count (4). An
+//! element stores its key's offset relative to itself. Integers are little-endian.
 
 pub(super) mod read;
 pub(super) mod write;
@@ -16,22 +16,22 @@ pub(super) mod write;
 const MAGIC: u32 = 0xED0C_DAED;
 const VERSION: u32 = 2;
 
-/// Bytes of the head of a page, and of each element.
-const HEAD: usize = 16;
+/// The size in bytes of a page header, and also of each element header.
+const HEADER_LEN: usize = 16;
 
-/// Bytes that the checksum covers.
-const META_SUMMED: usize = 56;
+/// The number of bytes of a meta page that its checksum covers.
+const META_CHECKSUMMED_LEN: usize = 56;
 
-/// Kinds of pages.
+/// The bbolt page type flags.
 const BRANCH: u16 = 0x01;
 const LEAF: u16 = 0x02;
 const META: u16 = 0x04;
-const FREE: u16 = 0x10;
+const FREELIST: u16 = 0x10;
 
-/// The flag of a leaf's element that is a bucket.
+/// The flag that marks a leaf element as a bucket.
 const IS_BUCKET: u32 = 0x01;
 
-/// The checksum of a page of kind [`META`]: FNV-1a.
+/// Computes the FNV-1a checksum of a [`META`] page.
 fn checksum(bytes: &[u8]) -> u64 {
     bytes
         .iter()

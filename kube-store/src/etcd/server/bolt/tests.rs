@@ -1,18 +1,18 @@
-//! What is written is read again, and what is broken is refused.
+//! Round-trip and corruption tests for the bbolt reader and writer.
 
 use std::io::Cursor;
 
 use proptest::prelude::*;
 
-use super::read::Reader;
-use super::write::{Bucket, Writer};
+use super::read::BoltReader;
+use super::write::{BoltWriter, BucketBuilder};
 
 type Entries = Vec<(Vec<u8>, Vec<u8>)>;
 
 fn write(buckets: &[(&str, Entries)]) -> Vec<u8> {
-    let mut writer = Writer::new(Cursor::new(Vec::new())).unwrap();
+    let mut writer = BoltWriter::new(Cursor::new(Vec::new())).unwrap();
     for (name, entries) in buckets {
-        let mut bucket = Bucket::default();
+        let mut bucket = BucketBuilder::default();
         for (key, value) in entries {
             writer.add(&mut bucket, key, value).unwrap();
         }
@@ -23,7 +23,7 @@ fn write(buckets: &[(&str, Entries)]) -> Vec<u8> {
 
 fn read(file: &[u8], bucket: &str) -> crate::Result<Option<Entries>> {
     let mut entries = Entries::new();
-    let mut reader = Reader::open(Cursor::new(file), file.len() as u64)?;
+    let mut reader = BoltReader::open(Cursor::new(file), file.len() as u64)?;
     let found = reader.visit(bucket.as_bytes(), &mut |key, value| {
         entries.push((key.to_vec(), value.to_vec()));
         Ok(())
@@ -32,7 +32,7 @@ fn read(file: &[u8], bucket: &str) -> crate::Result<Option<Entries>> {
 }
 
 #[test]
-fn buckets_of_all_sizes_come_back() {
+fn bolt_buckets_of_all_sizes_round_trip() {
     let numbered = |n: u32, size: usize| (n.to_be_bytes().to_vec(), vec![n as u8; size]);
     let many: Entries = (0..100_000).map(|n| numbered(n, 20)).collect();
     let large: Entries = (0..5).map(|n| numbered(n, 10_000 * n as usize)).collect();
@@ -45,10 +45,10 @@ fn buckets_of_all_sizes_come_back() {
 }
 
 #[test]
-fn a_tree_in_circles_is_refused() {
+fn bolt_reader_rejects_cyclic_tree() {
     let many: Entries = (0..1000u32).map(|n| (n.to_be_bytes().to_vec(), vec![0; 40])).collect();
     let mut file = write(&[("many", many)]);
-    // Some branch leads to page 3 first; let it lead to itself.
+    // Make the first child of a branch page point to the branch itself.
     let branch = (3..file.len() / 4096).find(|page| file[page * 4096 + 8] == 1).unwrap();
     file[branch * 4096 + 24] = branch as u8;
     assert!(read(&file, "many").is_err());
@@ -58,20 +58,21 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 64, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_flipped_byte_or_a_cut_never_panics(at in 0usize..30_000, flip in 1u8.., cut in 0usize..30_000) {
+    fn bolt_reader_never_panics_on_corruption_or_truncation(at in 0usize..30_000, flip in 1u8.., cut in 0usize..30_000) {
         let entries: Entries = (0..300u32).map(|n| (n.to_be_bytes().to_vec(), vec![1; 40])).collect();
         let mut file = write(&[("key", entries)]);
         if let Some(byte) = file.get_mut(at) {
             *byte ^= flip;
         }
-        // Whether it is noticed depends on where it was: only the heads have a checksum, and the whole file its own.
+        // Detection depends on the position: only meta pages have a checksum, and the snapshot's checksum is
+        // verified elsewhere.
         let _ = read(&file, "key");
         file.truncate(cut);
         let _ = read(&file, "key");
     }
 
     #[test]
-    fn noise_is_refused(noise in proptest::collection::vec(any::<u8>(), 0..10_000)) {
+    fn bolt_reader_rejects_random_bytes(noise in proptest::collection::vec(any::<u8>(), 0..10_000)) {
         prop_assert!(read(&noise, "key").is_err());
     }
 }

@@ -1,68 +1,71 @@
-//! Writing a database in one pass, bucket after bucket, with keys that come in order.
+//! Writes a bbolt database in one pass, one bucket at a time, from keys in sorted order.
 
 use std::io::{self, Seek, SeekFrom, Write};
 
-use super::{BRANCH, FREE, HEAD, IS_BUCKET, LEAF, MAGIC, META, META_SUMMED, VERSION, checksum};
+use super::{
+    BRANCH, FREELIST, HEADER_LEN, IS_BUCKET, LEAF, MAGIC, META, META_CHECKSUMMED_LEN, VERSION, checksum,
+};
 
-const PAGE: usize = 4096;
+const PAGE_SIZE: usize = 4096;
 
-/// A database being written.
+/// A streaming writer of a bbolt database file.
 #[derive(Debug)]
-pub(in crate::etcd::server) struct Writer<W> {
+pub(in crate::etcd::server) struct BoltWriter<W> {
     out: W,
-    /// Number of the next page.
-    next: u64,
+    /// The ID of the next page to write.
+    next_page_id: u64,
     buckets: Vec<(Vec<u8>, u64)>,
 }
 
-/// A bucket being written: its leaf under way, and the first key and number of each page finished.
+/// A bucket being written: its current page, and the first key and ID of each finished page.
 #[derive(Debug, Default)]
-pub(in crate::etcd::server) struct Bucket {
-    page: Page,
+pub(in crate::etcd::server) struct BucketBuilder {
+    page: PageBuilder,
     children: Vec<(Vec<u8>, u64)>,
 }
 
-/// Elements of a page under way.
+/// The elements of a page that is being filled.
 #[derive(Debug, Default)]
-struct Page {
-    elements: Vec<Element>,
+struct PageBuilder {
+    elements: Vec<PendingElement>,
     bytes: usize,
 }
 
 #[derive(Debug)]
-struct Element {
-    /// A leaf's flags, or the page that a branch leads to.
-    link: u64,
+struct PendingElement {
+    /// The flags of a leaf element, or the child page ID of a branch element.
+    flags_or_child: u64,
     key: Vec<u8>,
     value: Vec<u8>,
 }
 
-impl Page {
+impl PageBuilder {
     fn fits(&self, key: &[u8], value: &[u8]) -> bool {
-        self.elements.is_empty() || HEAD + self.bytes + HEAD + key.len() + value.len() <= PAGE
+        self.elements.is_empty()
+            || HEADER_LEN + self.bytes + HEADER_LEN + key.len() + value.len() <= PAGE_SIZE
     }
 
     fn push(&mut self, link: u64, key: &[u8], value: &[u8]) {
-        self.bytes += HEAD + key.len() + value.len();
-        self.elements.push(Element { link, key: key.to_vec(), value: value.to_vec() });
+        self.bytes += HEADER_LEN + key.len() + value.len();
+        self.elements.push(PendingElement { flags_or_child: link, key: key.to_vec(), value: value.to_vec() });
     }
 
     fn encode(&self, id: u64, kind: u16) -> Vec<u8> {
-        let length = (HEAD + self.bytes).next_multiple_of(PAGE);
+        let length = (HEADER_LEN + self.bytes).next_multiple_of(PAGE_SIZE);
         let mut page = Vec::with_capacity(length);
-        // At most one element more than fits into a page, so neither number overflows.
-        head(&mut page, id, kind, self.elements.len() as u16, (length / PAGE - 1) as u32);
-        let mut data = HEAD * self.elements.len();
+        // At most one element exceeds the page size, so neither cast overflows.
+        write_page_header(&mut page, id, kind, self.elements.len() as u16, (length / PAGE_SIZE - 1) as u32);
+        let mut data = HEADER_LEN * self.elements.len();
         for (n, element) in self.elements.iter().enumerate() {
-            let position = (data - HEAD * n) as u32;
+            let position = (data - HEADER_LEN * n) as u32;
             let (key, value) = (element.key.len() as u32, element.value.len() as u32);
             if kind == LEAF {
-                [element.link as u32, position, key, value]
+                [element.flags_or_child as u32, position, key, value]
                     .iter()
                     .for_each(|field| page.extend(field.to_le_bytes()));
             } else {
                 [position, key].iter().for_each(|field| page.extend(field.to_le_bytes()));
-                page.extend(element.link.to_le_bytes());
+                page.extend(element.flags_or_child.to_le_bytes());
             }
             data += element.key.len() + element.value.len();
         }
@@ -72,25 +75,25 @@ impl Page {
     }
 }
 
-fn head(page: &mut Vec<u8>, id: u64, kind: u16, count: u16, overflow: u32) {
+fn write_page_header(page: &mut Vec<u8>, id: u64, kind: u16, count: u16, overflow: u32) {
     page.extend(id.to_le_bytes());
     page.extend(kind.to_le_bytes());
     page.extend(count.to_le_bytes());
     page.extend(overflow.to_le_bytes());
 }
 
-impl<W: Write + Seek> Writer<W> {
-    /// Starts a database.
+impl<W: Write + Seek> BoltWriter<W> {
+    /// Starts writing a database to `out`.
     pub(in crate::etcd::server) fn new(mut out: W) -> io::Result<Self> {
-        // The first pages are known last.
-        out.write_all(&[0; 3 * PAGE])?;
-        Ok(Self { out, next: 3, buckets: Vec::new() })
+        // Reserve the meta and freelist pages, which are written last.
+        out.write_all(&[0; 3 * PAGE_SIZE])?;
+        Ok(Self { out, next_page_id: 3, buckets: Vec::new() })
     }
 
-    /// Adds an entry to a bucket under way, after all it has.
+    /// Appends an entry to `bucket`. Its key must sort after all earlier keys.
     pub(in crate::etcd::server) fn add(
         &mut self,
-        bucket: &mut Bucket,
+        bucket: &mut BucketBuilder,
         key: &[u8],
         value: &[u8],
     ) -> io::Result<()> {
@@ -101,17 +104,21 @@ impl<W: Write + Seek> Writer<W> {
         Ok(())
     }
 
-    /// Ends a bucket.
-    pub(in crate::etcd::server) fn finish_bucket(&mut self, name: &[u8], bucket: Bucket) -> io::Result<()> {
+    /// Finishes a bucket and registers it under `name`.
+    pub(in crate::etcd::server) fn finish_bucket(
+        &mut self,
+        name: &[u8],
+        bucket: BucketBuilder,
+    ) -> io::Result<()> {
         let root = self.finish_tree(bucket)?;
         self.buckets.push((name.to_vec(), root));
         Ok(())
     }
 
-    /// Ends the database.
+    /// Writes the root bucket, the meta pages and the freelist, and returns the output.
     pub(in crate::etcd::server) fn finish(mut self) -> io::Result<W> {
         self.buckets.sort();
-        let mut buckets = Bucket::default();
+        let mut buckets = BucketBuilder::default();
         for (name, root) in std::mem::take(&mut self.buckets) {
             let value = [root.to_le_bytes(), 0u64.to_le_bytes()].concat();
             if !buckets.page.fits(&name, &value) {
@@ -122,28 +129,28 @@ impl<W: Write + Seek> Writer<W> {
         let root = self.finish_tree(buckets)?;
         self.out.seek(SeekFrom::Start(0))?;
         for id in [0, 1] {
-            self.out.write_all(&meta(id, root, self.next))?;
+            self.out.write_all(&encode_meta(id, root, self.next_page_id))?;
         }
-        let mut free = Vec::with_capacity(PAGE);
-        head(&mut free, 2, FREE, 0, 0);
-        free.resize(PAGE, 0);
+        let mut free = Vec::with_capacity(PAGE_SIZE);
+        write_page_header(&mut free, 2, FREELIST, 0, 0);
+        free.resize(PAGE_SIZE, 0);
         self.out.write_all(&free)?;
         self.out.flush()?;
         Ok(self.out)
     }
 
-    fn finish_page(&mut self, bucket: &mut Bucket, kind: u16) -> io::Result<()> {
+    fn finish_page(&mut self, bucket: &mut BucketBuilder, kind: u16) -> io::Result<()> {
         let page = std::mem::take(&mut bucket.page);
-        let bytes = page.encode(self.next, kind);
+        let bytes = page.encode(self.next_page_id, kind);
         self.out.write_all(&bytes)?;
         let first = page.elements.into_iter().next().map(|element| element.key).unwrap_or_default();
-        bucket.children.push((first, self.next));
-        self.next += (bytes.len() / PAGE) as u64;
+        bucket.children.push((first, self.next_page_id));
+        self.next_page_id += (bytes.len() / PAGE_SIZE) as u64;
         Ok(())
     }
 
-    /// Writes the last leaf and the branches over all; answers the number of the root.
-    fn finish_tree(&mut self, mut bucket: Bucket) -> io::Result<u64> {
+    /// Writes the last leaf and all branch levels. Returns the root page's ID.
+    fn finish_tree(&mut self, mut bucket: BucketBuilder) -> io::Result<u64> {
         if !bucket.page.elements.is_empty() || bucket.children.is_empty() {
             self.finish_page(&mut bucket, LEAF)?;
         }
@@ -164,14 +171,15 @@ impl<W: Write + Seek> Writer<W> {
     }
 }
 
-fn meta(id: u64, root: u64, pages: u64) -> Vec<u8> {
-    let mut page = Vec::with_capacity(PAGE);
-    head(&mut page, id, META, 0, 0);
-    [MAGIC, VERSION, PAGE as u32, 0].iter().for_each(|field| page.extend(field.to_le_bytes()));
-    // Root and its sequence, the page of free pages, all pages, and the transaction; the later one counts.
+fn encode_meta(id: u64, root: u64, pages: u64) -> Vec<u8> {
+    let mut page = Vec::with_capacity(PAGE_SIZE);
+    write_page_header(&mut page, id, META, 0, 0);
+    [MAGIC, VERSION, PAGE_SIZE as u32, 0].iter().for_each(|field| page.extend(field.to_le_bytes()));
+    // The root page and its sequence, the freelist page, the page count and the transaction ID. The higher
+    // transaction ID wins.
     [root, 0, 2, pages, id + 2].iter().for_each(|field| page.extend(field.to_le_bytes()));
-    let sum = checksum(page.get(HEAD..HEAD + META_SUMMED).unwrap_or_default());
+    let sum = checksum(page.get(HEADER_LEN..HEADER_LEN + META_CHECKSUMMED_LEN).unwrap_or_default());
     page.extend(sum.to_le_bytes());
-    page.resize(PAGE, 0);
+    page.resize(PAGE_SIZE, 0);
     page
 }

@@ -1,4 +1,4 @@
-//! One call, from JSON to the services and back.
+//! Transcodes one gateway call from JSON to the gRPC services and back.
 
 use std::future::ready;
 use std::pin::Pin;
@@ -14,24 +14,24 @@ use tonic::codegen::{Service, http};
 use tonic::service::Routes;
 use tonic::{Code, Status};
 
-use super::super::certified::Certified;
+use super::super::client_identity::ClientIdentity;
 use super::super::etcd_server::EtcdServer;
-use super::super::front::admit;
-use super::super::metrics::{Flow, code_of};
-use super::super::pages::Response;
-use super::super::rpc::{PREFIX, exceeded, limit, passed};
-use super::answer;
-use super::requests::Requests;
+use super::super::http_endpoints::Response;
+use super::super::metrics::{MessageCounters, code_of};
+use super::super::router::admit;
+use super::super::rpc::{GRPC_PREFIX_LEN, deadline_exceeded, grpc_timeout, wait_for_deadline};
+use super::requests::JsonRequestDecoder;
+use super::responses;
 use super::schema::{Method, Streams};
 use super::to_json::write;
 
-/// A message that is told, or why there are no more.
-pub(super) type Told = Result<String, Status>;
+/// A response message as JSON text, or the status that ended the call.
+pub(super) type JsonResult = Result<String, Status>;
 
-/// What headers begin with that are to be the call's own.
-const METADATA: &str = "grpc-metadata-";
+/// The prefix of HTTP headers that are forwarded as gRPC metadata.
+const METADATA_PREFIX: &str = "grpc-metadata-";
 
-pub(super) struct Call {
+pub(super) struct GatewayCall {
     server: EtcdServer,
     services: Routes,
     method: &'static Method,
@@ -39,7 +39,7 @@ pub(super) struct Call {
     body: Body,
 }
 
-impl Call {
+impl GatewayCall {
     pub(super) fn new(
         server: EtcdServer,
         services: Routes,
@@ -52,114 +52,122 @@ impl Call {
 
     pub(super) async fn respond(self) -> Response {
         let metrics = self.server.metrics.clone();
-        let flow = metrics.calls.flow(self.method.path);
-        let largest = self.server.config.largest_message();
-        let requests = Requests::new(self.body, self.method, largest, flow.clone());
+        let flow = metrics.calls.message_counters(self.method.path);
+        let max_message_bytes = self.server.config.max_message_bytes();
+        let requests = JsonRequestDecoder::new(self.body, self.method, max_message_bytes, flow.clone());
         let body = match self.method.streams {
-            Streams::None | Streams::Down => requests.only().await,
-            Streams::Both => requests.all().await,
+            Streams::None | Streams::Down => requests.into_unary_body().await,
+            Streams::Both => requests.into_streaming_body().await,
         };
         let request = match body {
-            Ok(body) => request(self.method, &self.headers, body),
-            Err(status) => return answer::refusal(&status),
+            Ok(body) => grpc_request(self.method, &self.headers, body),
+            Err(status) => return responses::error_response(&status),
         };
         let (server, services, method) = (self.server, self.services, self.method);
         let (sender, receiver) = mpsc::channel(1);
-        let limit = limit(&self.headers);
+        let limit = grpc_timeout(&self.headers);
         let call = async move {
             let running = metrics.calls.begin(method.path);
             let outcome = tokio::select! {
                 outcome = forward(&server, services, method, request, &sender, flow.as_deref()) => outcome,
-                () = passed(limit) => Err(exceeded()),
+                () = wait_for_deadline(limit) => Err(deadline_exceeded()),
             };
             running.end(code_of(&outcome));
             if let Err(status) = outcome {
-                // Without a client nobody needs to know.
+                // The client may have disconnected.
                 let _ = sender.send(Err(status)).await;
             }
         };
-        // The call goes on while somebody waits for what it tells, and ends with him.
-        let nothing = call.into_stream().filter_map(|()| ready(None));
-        let told = stream::select(nothing, ReceiverStream::new(receiver));
-        respond(method.streams, Box::pin(told)).await
+        // The response stream drives the call, so dropping the stream cancels the call.
+        let call_driver = call.into_stream().filter_map(|()| ready(None));
+        let responses = stream::select(call_driver, ReceiverStream::new(receiver));
+        respond(method.streams, Box::pin(responses)).await
     }
 }
 
-async fn respond(streams: Streams, mut told: Pin<Box<dyn Stream<Item = Told> + Send>>) -> Response {
-    let first = told.next().await;
+async fn respond(
+    streams: Streams,
+    mut responses: Pin<Box<dyn Stream<Item = JsonResult> + Send>>,
+) -> Response {
+    let first = responses.next().await;
     match (streams, first) {
         (Streams::None, first) => {
-            // It may still have to end.
-            told.for_each(|_| ready(())).await;
+            // Drain the stream so that the call runs to completion.
+            responses.for_each(|_| ready(())).await;
             let none = || Err(Status::internal("missing response message"));
-            first.unwrap_or_else(none).map_or_else(|status| answer::refusal(&status), answer::message)
+            first
+                .unwrap_or_else(none)
+                .map_or_else(|status| responses::error_response(&status), responses::unary_response)
         }
-        (_, first) => answer::messages(first, told),
+        (_, first) => responses::streaming_response(first, responses),
     }
 }
 
-/// The request as a client of gRPC sends it. Of the headers it has those that etcd's gateway hands on and the server looks at.
-fn request(method: &Method, headers: &HeaderMap, body: Body) -> Request<Body> {
+/// Builds the gRPC request, with the headers that etcd's gateway forwards and the server uses.
+fn grpc_request(method: &Method, headers: &HeaderMap, body: Body) -> Request<Body> {
     let mut request = Request::new(body);
     *request.method_mut() = http::Method::POST;
     *request.uri_mut() = Uri::from_static(method.path);
     for (name, value) in headers {
-        let own = name.as_str().strip_prefix(METADATA).and_then(|name| name.parse::<HeaderName>().ok());
-        if let Some(name) = own.or_else(|| (name == header::AUTHORIZATION).then(|| name.clone())) {
+        let metadata_name =
+            name.as_str().strip_prefix(METADATA_PREFIX).and_then(|name| name.parse::<HeaderName>().ok());
+        if let Some(name) = metadata_name.or_else(|| (name == header::AUTHORIZATION).then(|| name.clone())) {
             request.headers_mut().append(name, value.clone());
         }
     }
     let grpc = HeaderValue::from_static("application/grpc");
     request.headers_mut().insert(header::CONTENT_TYPE, grpc);
-    // As in etcd, a client's certificate says nothing of who calls.
-    request.extensions_mut().insert(Certified::default());
+    // As in etcd, a client certificate does not authenticate gateway requests.
+    request.extensions_mut().insert(ClientIdentity::default());
     request
 }
 
-/// Lets the services do a call; hands on what they answer.
+/// Invokes the gRPC service and forwards each response message as JSON.
 async fn forward(
     server: &EtcdServer,
     mut services: Routes,
     method: &Method,
     request: Request<Body>,
-    told: &mpsc::Sender<Told>,
-    flow: Option<&Flow>,
+    responses: &mpsc::Sender<JsonResult>,
+    flow: Option<&MessageCounters>,
 ) -> Result<(), Status> {
     admit(server, &request)?;
     let response = match services.call(request).await {
         Ok(response) => response,
         Err(never) => match never {},
     };
-    outcome_in(response.headers())?;
-    let (mut body, mut read) = (response.into_body(), BytesMut::new());
+    check_grpc_status(response.headers())?;
+    let (mut body, mut buffer) = (response.into_body(), BytesMut::new());
     loop {
-        while let Some(message) = take_message(&mut read) {
+        while let Some(message) = take_message(&mut buffer) {
             let mut text = String::new();
             write(method.response, message, &mut text)
                 .map_err(|error| Status::internal(error.to_string()))?;
             flow.into_iter().for_each(|flow| flow.sent.add(1));
-            // Without a client, this ends as well.
-            let _ = told.send(Ok(text)).await;
+            // If the client has disconnected, this future is dropped anyway.
+            let _ = responses.send(Ok(text)).await;
         }
         match body.frame().await.transpose()?.map(http_body::Frame::into_data) {
-            Some(Ok(data)) => read.extend_from_slice(&data),
-            Some(Err(frame)) => return frame.into_trailers().map_or(Ok(()), |fields| outcome_in(&fields)),
+            Some(Ok(data)) => buffer.extend_from_slice(&data),
+            Some(Err(frame)) => {
+                return frame.into_trailers().map_or(Ok(()), |fields| check_grpc_status(&fields));
+            }
             None => return Ok(()),
         }
     }
 }
 
-/// How a call ended, as its header or its trailer says.
-fn outcome_in(fields: &HeaderMap) -> Result<(), Status> {
+/// Returns the gRPC status in the headers or trailers as a result.
+fn check_grpc_status(fields: &HeaderMap) -> Result<(), Status> {
     match Status::from_header_map(fields) {
         Some(status) if status.code() != Code::Ok => Err(status),
         _ => Ok(()),
     }
 }
 
-/// The next message that is complete.
-fn take_message(read: &mut BytesMut) -> Option<Bytes> {
-    let mut length = read.get(1..PREFIX)?;
-    let end = PREFIX.checked_add(length.get_u32() as usize).filter(|end| *end <= read.len())?;
-    Some(read.split_to(end).freeze().slice(PREFIX..))
+/// Splits the next complete gRPC message off the buffer.
+fn take_message(buffer: &mut BytesMut) -> Option<Bytes> {
+    let mut length = buffer.get(1..GRPC_PREFIX_LEN)?;
+    let end = GRPC_PREFIX_LEN.checked_add(length.get_u32() as usize).filter(|end| *end <= buffer.len())?;
+    Some(buffer.split_to(end).freeze().slice(GRPC_PREFIX_LEN..))
 }

@@ -1,19 +1,21 @@
-//! The methods of gRPC as JSON over HTTP, under `/v3/`, as etcd's gateway has them.
+//! etcd's gRPC gateway: the gRPC methods as JSON over HTTP, under `/v3/`.
 //!
-//! A request is turned from JSON into what a client of gRPC would have sent, goes the way of that through the services, and what
-//! they answer is turned into JSON: so no call is made twice here, and whatever holds for one holds for the other. A table says which
-//! path is which method ([`routes`]); what messages have is generated from the proto files (`messages.rs`, checked by a test).
+//! A JSON request is transcoded to protobuf and sent through the regular gRPC services, and their response is
+//! transcoded back to JSON. No method is implemented twice, so both protocols behave the same. [`routes`]
+//! maps paths to methods. The message descriptors in `messages.rs` are generated from the proto files and
+//! checked by a test.
 //!
-//! JSON is as in etcd 3.5. Names are told as the proto files have them, and taken in camel case too; numbers of 64 bits are told as
-//! text and taken as both; bytes are base64; values of an enumeration are told by name and taken as both; what has the usual value
-//! is not told; what nobody knows, and null, is not looked at. A stream is an object for each message, `{"result":…}`, each in a
-//! line; one that ends badly ends with `{"error":…}`. Requests of a stream follow each other in one body. Errors have the HTTP
-//! status that goes with their code.
+//! The JSON mapping follows etcd 3.5. Output uses the proto field names, strings for 64-bit integers, base64
+//! for bytes and names for enum values, and omits default values. Input may also use camelCase names, and
+//! numbers for integers and enums; unknown fields and null are ignored. A response stream has one
+//! `{"result":…}` object per line, and ends with `{"error":…}` on failure. A request stream is a sequence of
+//! objects in one body. Errors use the HTTP status that corresponds to their gRPC code.
 
-mod answer;
 mod call;
+mod responses;
 #[rustfmt::skip]
 mod messages;
+mod json_splitter;
 mod requests;
 mod routes;
 mod schema;
@@ -21,7 +23,6 @@ mod schema;
 mod tests;
 mod to_json;
 mod to_wire;
-mod values;
 
 use tonic::Status;
 use tonic::body::Body;
@@ -29,40 +30,44 @@ use tonic::codegen::http;
 use tonic::metadata::MetadataMap;
 use tonic::service::Routes;
 
-use self::call::Call;
-pub(super) use self::routes::serves;
-use super::certified::Certified;
+use self::call::GatewayCall;
+pub(super) use self::routes::is_gateway_path;
+use super::client_identity::ClientIdentity;
 use super::etcd_server::EtcdServer;
-use super::pages::{self, Response};
+use super::http_endpoints::{self, Response};
 
-/// Answers a request on a path of the gateway, by `services`; `certified` is who shows a certificate.
+/// Serves a gateway request through the gRPC `services`, for a client with the given certificate identity.
 pub(super) async fn respond(
     server: EtcdServer,
     services: Routes,
-    certified: Certified,
+    client_identity: ClientIdentity,
     request: http::Request<Body>,
 ) -> Response {
     let Some(method) = routes::find(request.uri().path()) else {
-        return pages::plain(404, "Not Found\n");
+        return http_endpoints::plain(404, "Not Found\n");
     };
     if request.method() != http::Method::POST {
-        return pages::plain(405, "Method Not Allowed\n");
+        return http_endpoints::plain(405, "Method Not Allowed\n");
     }
-    match is_misnamed(&server, &certified).await {
-        Ok(false) => Call::new(server, services, method, request).respond().await,
-        Ok(true) => pages::plain(
+    match has_ignored_common_name(&server, &client_identity).await {
+        Ok(false) => GatewayCall::new(server, services, method, request).respond().await,
+        Ok(true) => http_endpoints::plain(
             400,
             "CommonName of client sending a request against gateway will be ignored and not used as expected\n",
         ),
-        Err(status) => answer::refusal(&status),
+        Err(status) => responses::error_response(&status),
     }
 }
 
-/// Whether a client might take itself for a user that it is not.
-async fn is_misnamed(server: &EtcdServer, certified: &Certified) -> Result<bool, Status> {
-    if !server.config.client_cert_auth || certified.name().is_none() {
+/// Whether the client's certificate has a Common Name that would authenticate it over gRPC, but that the
+/// gateway ignores.
+async fn has_ignored_common_name(
+    server: &EtcdServer,
+    client_identity: &ClientIdentity,
+) -> Result<bool, Status> {
+    if !server.config.client_cert_auth || client_identity.name().is_none() {
         return Ok(false);
     }
-    let nobody = server.auth.caller(&MetadataMap::new(), &Certified::default()).await?;
-    Ok(!nobody.is_free())
+    let anonymous = server.auth.caller(&MetadataMap::new(), &ClientIdentity::default()).await?;
+    Ok(!anonymous.is_auth_disabled())
 }

@@ -1,4 +1,4 @@
-//! What a client sends, as gRPC has it.
+//! Transcodes a JSON request body to gRPC messages.
 
 use std::sync::Arc;
 
@@ -9,84 +9,91 @@ use http_body_util::{BodyExt, StreamBody};
 use tonic::Status;
 use tonic::body::Body;
 
-use super::super::metrics::Flow;
-use super::super::rpc::{PREFIX, too_large};
+use super::super::metrics::MessageCounters;
+use super::super::rpc::{GRPC_PREFIX_LEN, too_large};
+use super::json_splitter::JsonSplitter;
 use super::schema::{Message, Method};
 use super::to_wire::encode;
-use super::values::Values;
 
-/// The requests in one body.
-pub(super) struct Requests {
+/// Decodes the JSON requests in one HTTP body.
+pub(super) struct JsonRequestDecoder {
     body: Body,
-    values: Values,
+    splitter: JsonSplitter,
     message: &'static Message,
-    /// Most bytes of one, as gRPC has it.
-    largest: usize,
-    flow: Option<Arc<Flow>>,
+    /// The maximum size of one request in protobuf encoding, in bytes.
+    max_bytes: usize,
+    flow: Option<Arc<MessageCounters>>,
 }
 
-/// Most characters that are said of a request that makes no sense; a text in place of an object would be repeated.
-const WORDS: usize = 256;
+/// The maximum length of a parse error message, in characters. serde would otherwise echo a whole string
+/// given in place of an object.
+const MAX_ERROR_CHARS: usize = 256;
 
-fn nonsense(error: &serde_json::Error) -> Status {
-    Status::invalid_argument(error.to_string().chars().take(WORDS).collect::<String>())
+fn invalid_json(error: &serde_json::Error) -> Status {
+    Status::invalid_argument(error.to_string().chars().take(MAX_ERROR_CHARS).collect::<String>())
 }
 
-/// How much larger a request may be as JSON: base64 takes a third more, names and numbers some.
-const SPACE: usize = 2;
+/// The factor by which a JSON request may exceed the gRPC size limit. Base64 adds a third, and field names
+/// and numbers add more.
+const JSON_SIZE_FACTOR: usize = 2;
 
-impl Requests {
-    pub(super) fn new(body: Body, method: &Method, largest: usize, flow: Option<Arc<Flow>>) -> Self {
-        let values = Values::new(largest.saturating_mul(SPACE));
-        Self { body, values, message: method.request, largest, flow }
+impl JsonRequestDecoder {
+    pub(super) fn new(
+        body: Body,
+        method: &Method,
+        max_bytes: usize,
+        flow: Option<Arc<MessageCounters>>,
+    ) -> Self {
+        let values = JsonSplitter::new(max_bytes.saturating_mul(JSON_SIZE_FACTOR));
+        Self { body, splitter: values, message: method.request, max_bytes, flow }
     }
 
-    /// The only one; an empty body is one in which nothing is said.
-    pub(super) async fn only(mut self) -> Result<Body, Status> {
-        let request = match self.next().await? {
+    /// Returns the gRPC body of a call with a single request. An empty HTTP body counts as an empty message.
+    pub(super) async fn into_unary_body(mut self) -> Result<Body, Status> {
+        let request = match self.next_request().await? {
             Some(request) => request,
-            None => self.framed(b"null")?,
+            None => self.transcode(b"null")?,
         };
         Ok(Body::new(http_body_util::Full::new(request)))
     }
 
-    /// All of them. The first is waited for, so that one that makes no sense can be told; a later one only ends the stream, as in
-    /// etcd.
-    pub(super) async fn all(mut self) -> Result<Body, Status> {
-        // In etcd this is an error that has no code.
-        let first = self.next().await.map_err(|status| Status::unknown(status.message()))?;
+    /// Returns the gRPC body of a client-streaming call. Waits for the first request so that a parse error
+    /// can be reported; a later parse error only ends the stream, as in etcd.
+    pub(super) async fn into_streaming_body(mut self) -> Result<Body, Status> {
+        // etcd reports this error with the code `Unknown`.
+        let first = self.next_request().await.map_err(|status| Status::unknown(status.message()))?;
         let more = first.is_some();
-        let requests = stream::iter(first).chain(self.rest().take_while(move |_| async move { more }));
+        let requests = stream::iter(first).chain(self.into_stream().take_while(move |_| async move { more }));
         Ok(Body::new(StreamBody::new(requests.map(|request| Ok::<_, Status>(Frame::data(request))))))
     }
 
-    fn rest(self) -> impl Stream<Item = Bytes> + Send {
+    fn into_stream(self) -> impl Stream<Item = Bytes> + Send {
         stream::unfold(self, |mut requests| async {
-            let request = requests.next().await.ok().flatten()?;
+            let request = requests.next_request().await.ok().flatten()?;
             Some((request, requests))
         })
     }
 
-    async fn next(&mut self) -> Result<Option<Bytes>, Status> {
+    async fn next_request(&mut self) -> Result<Option<Bytes>, Status> {
         loop {
-            if let Some(text) = self.values.next()? {
-                return self.framed(&text).map(Some);
+            if let Some(text) = self.splitter.next_value()? {
+                return self.transcode(&text).map(Some);
             }
             match self.body.frame().await.transpose()? {
-                Some(frame) => frame.into_data().iter().for_each(|data| self.values.push(data)),
-                None => return self.values.last()?.map(|text| self.framed(&text)).transpose(),
+                Some(frame) => frame.into_data().iter().for_each(|data| self.splitter.push(data)),
+                None => return self.splitter.finish()?.map(|text| self.transcode(&text)).transpose(),
             }
         }
     }
 
-    fn framed(&self, text: &[u8]) -> Result<Bytes, Status> {
-        let mut request = vec![0; PREFIX];
-        encode(self.message, text, &mut request).map_err(|error| nonsense(&error))?;
-        let length = request.len() - PREFIX;
-        if length > self.largest {
-            return Err(too_large(length, self.largest));
+    fn transcode(&self, text: &[u8]) -> Result<Bytes, Status> {
+        let mut request = vec![0; GRPC_PREFIX_LEN];
+        encode(self.message, text, &mut request).map_err(|error| invalid_json(&error))?;
+        let length = request.len() - GRPC_PREFIX_LEN;
+        if length > self.max_bytes {
+            return Err(too_large(length, self.max_bytes));
         }
-        if let Some(prefix) = request.get_mut(1..PREFIX) {
+        if let Some(prefix) = request.get_mut(1..GRPC_PREFIX_LEN) {
             prefix.copy_from_slice(&u32::try_from(length).unwrap_or(u32::MAX).to_be_bytes());
         }
         self.flow.iter().for_each(|flow| flow.received.add(1));

@@ -1,12 +1,12 @@
-//! Which path is which method.
+//! Maps gateway paths to gRPC methods.
 
 use super::messages as m;
 use super::schema::Method;
 
-/// What paths begin with, and what they began with before.
+/// The gateway's current and legacy path prefixes.
 const PREFIXES: [&str; 2] = ["/v3/", "/v3beta/"];
 
-/// Paths behind the prefix, as etcd's proto files have them.
+/// The paths after the prefix, as declared in etcd's proto files.
 const ROUTES: [(&str, &Method); 51] = [
     ("kv/range", &m::KV_RANGE),
     ("kv/put", &m::KV_PUT),
@@ -61,18 +61,18 @@ const ROUTES: [(&str, &Method); 51] = [
     ("election/resign", &m::ELECTION_RESIGN),
 ];
 
-fn behind_prefix(path: &str) -> Option<&str> {
+fn strip_gateway_prefix(path: &str) -> Option<&str> {
     PREFIXES.iter().find_map(|prefix| path.strip_prefix(prefix))
 }
 
-/// Whether a path is the gateway's, be there something or not.
-pub(in super::super) fn serves(path: &str) -> bool {
-    behind_prefix(path).is_some()
+/// Whether a path has a gateway prefix, even if it matches no route.
+pub(in super::super) fn is_gateway_path(path: &str) -> bool {
+    strip_gateway_prefix(path).is_some()
 }
 
-/// The method of a path.
+/// Returns the gRPC method for a gateway path.
 pub(super) fn find(path: &str) -> Option<&'static Method> {
-    let name = behind_prefix(path)?;
+    let name = strip_gateway_prefix(path)?;
     ROUTES.iter().find(|(route, _)| *route == name).map(|(_, method)| *method)
 }
 
@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn paths_are_etcds() {
+    fn gateway_paths_match_etcd() {
         for (path, method) in [
             ("/v3/kv/range", Some("/etcdserverpb.KV/Range")),
             ("/v3beta/kv/range", Some("/etcdserverpb.KV/Range")),
@@ -96,11 +96,15 @@ mod tests {
         ] {
             assert_eq!(find(path).map(|method| method.path), method, "{path}");
         }
-        assert!(serves("/v3/other") && !serves("/v3") && !serves("/etcdserverpb.KV/Range"));
+        assert!(
+            is_gateway_path("/v3/other")
+                && !is_gateway_path("/v3")
+                && !is_gateway_path("/etcdserverpb.KV/Range")
+        );
     }
 
     #[test]
-    fn every_method_has_a_path() {
+    fn gateway_routes_every_grpc_method() {
         for method in m::METHODS {
             assert!(ROUTES.iter().any(|(_, routed)| routed.path == method.path), "{}", method.path);
         }

@@ -1,15 +1,15 @@
-//! What JSON and the wire need to know of messages and methods. Those of etcd are in `messages.rs`.
+//! Descriptor types for transcoding between JSON and protobuf. etcd's descriptors are in `messages.rs`.
 
-/// A message: its fields, in the order in which they are told.
-pub(super) struct Message(pub(super) &'static [Field]);
+/// A protobuf message descriptor: its fields in JSON output order.
+pub(super) struct Message(pub(super) &'static [FieldDescriptor]);
 
-pub(super) struct Field {
+pub(super) struct FieldDescriptor {
     pub(super) number: u32,
-    /// As the proto file has it, and as it is told.
+    /// The field's name in the proto file, which JSON output also uses.
     pub(super) name: &'static str,
     pub(super) kind: Kind,
-    /// Whether it is a list.
-    pub(super) many: bool,
+    /// Whether the field is repeated.
+    pub(super) repeated: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -20,20 +20,20 @@ pub(super) enum Kind {
     Uint32,
     Text,
     Bytes,
-    /// The names of its values, from 0.
+    /// An enum, with the names of its values starting at 0.
     Enum(&'static [&'static str]),
     Message(&'static Message),
 }
 
-pub(super) const fn one(number: u32, name: &'static str, kind: Kind) -> Field {
-    Field { number, name, kind, many: false }
+pub(super) const fn one(number: u32, name: &'static str, kind: Kind) -> FieldDescriptor {
+    FieldDescriptor { number, name, kind, repeated: false }
 }
 
-pub(super) const fn many(number: u32, name: &'static str, kind: Kind) -> Field {
-    Field { number, name, kind, many: true }
+pub(super) const fn many(number: u32, name: &'static str, kind: Kind) -> FieldDescriptor {
+    FieldDescriptor { number, name, kind, repeated: true }
 }
 
-/// A method of a service of gRPC.
+/// A gRPC method descriptor.
 pub(super) struct Method {
     pub(super) path: &'static str,
     pub(super) request: &'static Message,
@@ -41,11 +41,11 @@ pub(super) struct Method {
     pub(super) streams: Streams,
 }
 
-/// Which messages of a method are many.
+/// The directions in which a gRPC method streams.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Streams {
     None,
-    /// Those to the client.
+    /// Server streaming: only the responses are a stream.
     Down,
     Both,
 }
@@ -60,20 +60,20 @@ pub(super) const fn method(
 }
 
 impl Message {
-    /// The field that JSON calls so: by its own name, or by that in camel case.
-    pub(super) fn field(&self, name: &str) -> Option<&'static Field> {
-        self.0.iter().find(|field| field.name == name || camel(field.name).eq(name.chars()))
+    /// Looks up a field by its proto name or its camelCase name.
+    pub(super) fn field(&self, name: &str) -> Option<&'static FieldDescriptor> {
+        self.0.iter().find(|field| field.name == name || camel_case(field.name).eq(name.chars()))
     }
 }
 
-/// A name without underscores, the letters behind them large.
-fn camel(name: &str) -> impl Iterator<Item = char> {
-    let mut begins = false;
+/// Converts a `snake_case` name to camelCase.
+fn camel_case(name: &str) -> impl Iterator<Item = char> {
+    let mut after_underscore = false;
     name.chars().filter_map(move |letter| {
-        let begun = std::mem::replace(&mut begins, letter == '_');
+        let capitalize = std::mem::replace(&mut after_underscore, letter == '_');
         match letter {
             '_' => None,
-            _ if begun => Some(letter.to_ascii_uppercase()),
+            _ if capitalize => Some(letter.to_ascii_uppercase()),
             _ => Some(letter),
         }
     })
@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_field_has_two_names() {
+    fn field_is_found_by_proto_or_camel_case_name() {
         static FIELDS: Message = Message(&[
             one(1, "min_mod_revision", Kind::Int64),
             one(2, "ID", Kind::Int64),

@@ -1,7 +1,8 @@
-//! From the wire to JSON, as Go's libraries write it.
+//! Transcodes protobuf to JSON, matching the output of Go's libraries.
 //!
-//! Fields have the names and the order of the proto file. 64-bit numbers are text, bytes are base64, values of an enumeration are
-//! their names. What is not on the wire is left out; that is what has the usual value, but for a choice that was made.
+//! Fields use the names and order of the proto file. 64-bit integers are strings, bytes are base64, and enum
+//! values are names. Fields absent from the encoding are omitted, which covers all default values except
+//! those set in a oneof.
 
 use std::fmt::Write;
 
@@ -13,14 +14,14 @@ use prost::encoding::{self, DecodeContext, WireType, decode_key, skip_field};
 
 use super::schema::{Kind, Message};
 
-/// Appends the text of a message.
+/// Appends the JSON form of an encoded protobuf message to `out`.
 pub(super) fn write(message: &Message, mut wire: Bytes, out: &mut String) -> Result<(), DecodeError> {
     let mut texts = vec![String::new(); message.0.len()];
     while wire.has_remaining() {
         let (number, wire_type) = decode_key(&mut wire)?;
         match message.0.iter().zip(&mut texts).find(|(field, _)| field.number == number) {
             None => skip_field(wire_type, number, &mut wire, DecodeContext::default())?,
-            Some((field, text)) if field.many => {
+            Some((field, text)) if field.repeated => {
                 text.push(if text.is_empty() { '[' } else { ',' });
                 write_value(field.kind, wire_type, &mut wire, text)?;
             }
@@ -30,14 +31,14 @@ pub(super) fn write(message: &Message, mut wire: Bytes, out: &mut String) -> Res
             }
         }
     }
-    let mut before = '{';
+    let mut separator = '{';
     for (field, text) in message.0.iter().zip(&texts).filter(|(_, text)| !text.is_empty()) {
-        let after = if field.many { "]" } else { "" };
-        // Writing to a string does not fail.
-        let _ = write!(out, "{before}\"{}\":{text}{after}", field.name);
-        before = ',';
+        let after = if field.repeated { "]" } else { "" };
+        // Writing to a `String` cannot fail.
+        let _ = write!(out, "{separator}\"{}\":{text}{after}", field.name);
+        separator = ',';
     }
-    out.push_str(if before == '{' { "{}" } else { "}" });
+    out.push_str(if separator == '{' { "{}" } else { "}" });
     Ok(())
 }
 
@@ -75,7 +76,7 @@ fn write_number(kind: Kind, value: u64, out: &mut String) {
         Kind::Enum(names) => usize::try_from(value).ok().and_then(|value| names.get(value)),
         _ => None,
     };
-    // Writing to a string does not fail.
+    // Writing to a `String` cannot fail.
     let _ = match (kind, name) {
         (Kind::Bool, _) => write!(out, "{}", value != 0),
         (Kind::Enum(_), Some(name)) => write!(out, "\"{name}\""),
@@ -85,7 +86,7 @@ fn write_number(kind: Kind, value: u64, out: &mut String) {
     };
 }
 
-/// Appends a text in quotes. As in Go, what HTML would take for its own is written by number.
+/// Appends a quoted JSON string. As in Go, characters that are special in HTML are written as Unicode escapes.
 pub(super) fn quote(text: &str, out: &mut String) {
     out.push('"');
     for letter in text.chars() {
@@ -96,7 +97,7 @@ pub(super) fn quote(text: &str, out: &mut String) {
             '\r' => out.push_str("\\r"),
             '\t' => out.push_str("\\t"),
             '\0'..' ' | '<' | '>' | '&' | '\u{2028}' | '\u{2029}' => {
-                // Writing to a string does not fail.
+                // Writing to a `String` cannot fail.
                 let _ = write!(out, "\\u{:04x}", u32::from(letter));
             }
             _ => out.push(letter),

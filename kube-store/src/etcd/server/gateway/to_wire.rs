@@ -1,7 +1,8 @@
-//! From JSON to the wire, without anything in between: a request may be large, and what it is made of small.
+//! Transcodes JSON directly to protobuf. It builds no intermediate tree, because a large request may consist
+//! of many small values.
 //!
-//! A field is known by either of its names; one that is not known, or is null, is as if it were not there. Numbers may be written
-//! as text, values of an enumeration as their numbers.
+//! A field may use its proto name or its camelCase name. Unknown and null fields are ignored. Integers may be
+//! given as strings, and enum values as numbers.
 
 use std::fmt::{self, Display};
 
@@ -10,19 +11,19 @@ use base64::engine::general_purpose::STANDARD;
 use prost::encoding::{WireType, encode_key, encode_varint};
 use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 
-use super::schema::{Field, Kind, Message};
+use super::schema::{FieldDescriptor, Kind, Message};
 
-/// Appends the message that a JSON text tells; null tells an empty one.
+/// Appends the protobuf encoding of a JSON message to `out`. `null` encodes as an empty message.
 pub(super) fn encode(message: &'static Message, text: &[u8], out: &mut Vec<u8>) -> serde_json::Result<()> {
     let mut json = serde_json::Deserializer::from_slice(text);
-    Any(Fields { message, out }).deserialize(&mut json)?;
+    AnySeed(MessageVisitor { message, out }).deserialize(&mut json)?;
     json.end()
 }
 
-/// Lets a visitor see what there is.
-struct Any<V>(V);
+/// A `DeserializeSeed` that passes its visitor to `deserialize_any`.
+struct AnySeed<V>(V);
 
-impl<'de, V: Visitor<'de>> DeserializeSeed<'de> for Any<V> {
+impl<'de, V: Visitor<'de>> DeserializeSeed<'de> for AnySeed<V> {
     type Value = V::Value;
 
     fn deserialize<D: Deserializer<'de>>(self, json: D) -> Result<V::Value, D::Error> {
@@ -30,13 +31,13 @@ impl<'de, V: Visitor<'de>> DeserializeSeed<'de> for Any<V> {
     }
 }
 
-/// Takes an object for a message.
-struct Fields<'a> {
+/// Encodes a JSON object as a message.
+struct MessageVisitor<'a> {
     message: &'static Message,
     out: &'a mut Vec<u8>,
 }
 
-impl<'de> Visitor<'de> for Fields<'_> {
+impl<'de> Visitor<'de> for MessageVisitor<'_> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -50,8 +51,10 @@ impl<'de> Visitor<'de> for Fields<'_> {
     fn visit_map<A: MapAccess<'de>>(self, mut object: A) -> Result<(), A::Error> {
         while let Some(name) = object.next_key::<String>()? {
             match self.message.field(&name) {
-                Some(field) if field.many => object.next_value_seed(Any(List { field, out: self.out }))?,
-                Some(field) => object.next_value_seed(Any(Value { field, out: self.out }))?,
+                Some(field) if field.repeated => {
+                    object.next_value_seed(AnySeed(RepeatedVisitor { field, out: self.out }))?
+                }
+                Some(field) => object.next_value_seed(AnySeed(FieldVisitor { field, out: self.out }))?,
                 None => _ = object.next_value::<IgnoredAny>()?,
             }
         }
@@ -59,13 +62,13 @@ impl<'de> Visitor<'de> for Fields<'_> {
     }
 }
 
-/// Takes an array for the values of a field.
-struct List<'a> {
-    field: &'static Field,
+/// Encodes a JSON array as a repeated field.
+struct RepeatedVisitor<'a> {
+    field: &'static FieldDescriptor,
     out: &'a mut Vec<u8>,
 }
 
-impl<'de> Visitor<'de> for List<'_> {
+impl<'de> Visitor<'de> for RepeatedVisitor<'_> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -77,18 +80,19 @@ impl<'de> Visitor<'de> for List<'_> {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut array: A) -> Result<(), A::Error> {
-        while array.next_element_seed(Any(Value { field: self.field, out: self.out }))?.is_some() {}
+        while array.next_element_seed(AnySeed(FieldVisitor { field: self.field, out: self.out }))?.is_some() {
+        }
         Ok(())
     }
 }
 
-/// Takes what there is for a value of a field.
-struct Value<'a> {
-    field: &'static Field,
+/// Encodes a JSON value as one value of a field.
+struct FieldVisitor<'a> {
+    field: &'static FieldDescriptor,
     out: &'a mut Vec<u8>,
 }
 
-impl Value<'_> {
+impl FieldVisitor<'_> {
     fn put_number(self, number: u64) {
         encode_key(self.field.number, WireType::Varint, self.out);
         encode_varint(number, self.out);
@@ -100,7 +104,7 @@ impl Value<'_> {
         self.out.extend_from_slice(bytes);
     }
 
-    /// A number, if this kind of field can have it.
+    /// Encodes an integer. Returns `None` if the field's type cannot hold it.
     fn put_integer(self, number: i128) -> Option<()> {
         let encoded = match self.field.kind {
             Kind::Int64 => i64::try_from(number).ok()?.cast_unsigned(),
@@ -113,7 +117,7 @@ impl Value<'_> {
         Some(())
     }
 
-    /// A text, if this kind of field can be written so.
+    /// Encodes a JSON string. Returns `None` if it is not valid for the field's type.
     fn put_text(self, text: &str) -> Option<()> {
         match self.field.kind {
             Kind::Text => self.put_bytes(text.as_bytes()),
@@ -128,19 +132,19 @@ impl Value<'_> {
     }
 }
 
-/// What a field can have.
-struct Wanted(&'static Field);
+/// Describes the JSON type that a field expects, for error messages.
+struct ExpectedType(&'static FieldDescriptor);
 
-impl Wanted {
-    /// What is said of a value that it cannot have. The value is not repeated, for it may be long.
-    fn missed<E: Error>(&self) -> E {
+impl ExpectedType {
+    /// Returns the error for an invalid value. It omits the value, which may be long.
+    fn error<E: Error>(&self) -> E {
         E::custom(format_args!("expected {self}"))
     }
 }
 
-impl fmt::Display for Wanted {
+impl fmt::Display for ExpectedType {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let wanted = match self.0.kind {
+        let expected = match self.0.kind {
             Kind::Bool => "a boolean",
             Kind::Int64 | Kind::Uint64 | Kind::Uint32 => "a number in its range",
             Kind::Text => "a string",
@@ -150,15 +154,15 @@ impl fmt::Display for Wanted {
             }
             Kind::Message(_) => "an object",
         };
-        write!(f, "{wanted} for the field {}", self.0.name)
+        write!(f, "{expected} for the field {}", self.0.name)
     }
 }
 
-impl<'de> Visitor<'de> for Value<'_> {
+impl<'de> Visitor<'de> for FieldVisitor<'_> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        Wanted(self.field).fmt(f)
+        ExpectedType(self.field).fmt(f)
     }
 
     fn visit_unit<E>(self) -> Result<(), E> {
@@ -171,31 +175,31 @@ impl<'de> Visitor<'de> for Value<'_> {
                 self.put_number(value.into());
                 Ok(())
             }
-            _ => Err(Wanted(self.field).missed()),
+            _ => Err(ExpectedType(self.field).error()),
         }
     }
 
     fn visit_u64<E: Error>(self, value: u64) -> Result<(), E> {
-        let wanted = Wanted(self.field);
-        self.put_integer(value.into()).ok_or_else(|| wanted.missed())
+        let expected = ExpectedType(self.field);
+        self.put_integer(value.into()).ok_or_else(|| expected.error())
     }
 
     fn visit_i64<E: Error>(self, value: i64) -> Result<(), E> {
-        let wanted = Wanted(self.field);
-        self.put_integer(value.into()).ok_or_else(|| wanted.missed())
+        let expected = ExpectedType(self.field);
+        self.put_integer(value.into()).ok_or_else(|| expected.error())
     }
 
     fn visit_str<E: Error>(self, value: &str) -> Result<(), E> {
-        let wanted = Wanted(self.field);
-        self.put_text(value).ok_or_else(|| wanted.missed())
+        let expected = ExpectedType(self.field);
+        self.put_text(value).ok_or_else(|| expected.error())
     }
 
     fn visit_map<A: MapAccess<'de>>(self, object: A) -> Result<(), A::Error> {
         let Kind::Message(message) = self.field.kind else {
-            return Err(Wanted(self.field).missed());
+            return Err(ExpectedType(self.field).error());
         };
         let mut inner = Vec::new();
-        Fields { message, out: &mut inner }.visit_map(object)?;
+        MessageVisitor { message, out: &mut inner }.visit_map(object)?;
         self.put_bytes(&inner);
         Ok(())
     }

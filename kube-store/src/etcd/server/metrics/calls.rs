@@ -1,160 +1,170 @@
-//! Calls by method and outcome.
+//! gRPC server metrics by method and status code.
 
 use std::sync::Arc;
 
 use tokio::time::Instant;
 use tonic::{Code, Status};
 
-use super::page::Page;
-use crate::measure::{Counter, Histogram};
+use super::exposition::MetricsEncoder;
+use crate::metric_types::{Counter, Histogram};
 
-/// All methods, in order; those that are streams say so.
-const METHODS: [(&str, &str, Kind); 41] = {
-    use Kind::{Both, Down, One};
+/// The service, name and streaming type of each gRPC method, sorted for binary search.
+const METHODS: [(&str, &str, RpcType); 41] = {
+    use RpcType::{BidiStream, ServerStream, Unary};
     [
-        ("etcdserverpb.Auth", "AuthDisable", One),
-        ("etcdserverpb.Auth", "AuthEnable", One),
-        ("etcdserverpb.Auth", "AuthStatus", One),
-        ("etcdserverpb.Auth", "Authenticate", One),
-        ("etcdserverpb.Auth", "RoleAdd", One),
-        ("etcdserverpb.Auth", "RoleDelete", One),
-        ("etcdserverpb.Auth", "RoleGet", One),
-        ("etcdserverpb.Auth", "RoleGrantPermission", One),
-        ("etcdserverpb.Auth", "RoleList", One),
-        ("etcdserverpb.Auth", "RoleRevokePermission", One),
-        ("etcdserverpb.Auth", "UserAdd", One),
-        ("etcdserverpb.Auth", "UserChangePassword", One),
-        ("etcdserverpb.Auth", "UserDelete", One),
-        ("etcdserverpb.Auth", "UserGet", One),
-        ("etcdserverpb.Auth", "UserGrantRole", One),
-        ("etcdserverpb.Auth", "UserList", One),
-        ("etcdserverpb.Auth", "UserRevokeRole", One),
-        ("etcdserverpb.Cluster", "MemberAdd", One),
-        ("etcdserverpb.Cluster", "MemberList", One),
-        ("etcdserverpb.Cluster", "MemberPromote", One),
-        ("etcdserverpb.Cluster", "MemberRemove", One),
-        ("etcdserverpb.Cluster", "MemberUpdate", One),
-        ("etcdserverpb.KV", "Compact", One),
-        ("etcdserverpb.KV", "DeleteRange", One),
-        ("etcdserverpb.KV", "Put", One),
-        ("etcdserverpb.KV", "Range", One),
-        ("etcdserverpb.KV", "Txn", One),
-        ("etcdserverpb.Lease", "LeaseGrant", One),
-        ("etcdserverpb.Lease", "LeaseKeepAlive", Both),
-        ("etcdserverpb.Lease", "LeaseLeases", One),
-        ("etcdserverpb.Lease", "LeaseRevoke", One),
-        ("etcdserverpb.Lease", "LeaseTimeToLive", One),
-        ("etcdserverpb.Maintenance", "Alarm", One),
-        ("etcdserverpb.Maintenance", "Defragment", One),
-        ("etcdserverpb.Maintenance", "Downgrade", One),
-        ("etcdserverpb.Maintenance", "Hash", One),
-        ("etcdserverpb.Maintenance", "HashKV", One),
-        ("etcdserverpb.Maintenance", "MoveLeader", One),
-        ("etcdserverpb.Maintenance", "Snapshot", Down),
-        ("etcdserverpb.Maintenance", "Status", One),
-        ("etcdserverpb.Watch", "Watch", Both),
+        ("etcdserverpb.Auth", "AuthDisable", Unary),
+        ("etcdserverpb.Auth", "AuthEnable", Unary),
+        ("etcdserverpb.Auth", "AuthStatus", Unary),
+        ("etcdserverpb.Auth", "Authenticate", Unary),
+        ("etcdserverpb.Auth", "RoleAdd", Unary),
+        ("etcdserverpb.Auth", "RoleDelete", Unary),
+        ("etcdserverpb.Auth", "RoleGet", Unary),
+        ("etcdserverpb.Auth", "RoleGrantPermission", Unary),
+        ("etcdserverpb.Auth", "RoleList", Unary),
+        ("etcdserverpb.Auth", "RoleRevokePermission", Unary),
+        ("etcdserverpb.Auth", "UserAdd", Unary),
+        ("etcdserverpb.Auth", "UserChangePassword", Unary),
+        ("etcdserverpb.Auth", "UserDelete", Unary),
+        ("etcdserverpb.Auth", "UserGet", Unary),
+        ("etcdserverpb.Auth", "UserGrantRole", Unary),
+        ("etcdserverpb.Auth", "UserList", Unary),
+        ("etcdserverpb.Auth", "UserRevokeRole", Unary),
+        ("etcdserverpb.Cluster", "MemberAdd", Unary),
+        ("etcdserverpb.Cluster", "MemberList", Unary),
+        ("etcdserverpb.Cluster", "MemberPromote", Unary),
+        ("etcdserverpb.Cluster", "MemberRemove", Unary),
+        ("etcdserverpb.Cluster", "MemberUpdate", Unary),
+        ("etcdserverpb.KV", "Compact", Unary),
+        ("etcdserverpb.KV", "DeleteRange", Unary),
+        ("etcdserverpb.KV", "Put", Unary),
+        ("etcdserverpb.KV", "Range", Unary),
+        ("etcdserverpb.KV", "Txn", Unary),
+        ("etcdserverpb.Lease", "LeaseGrant", Unary),
+        ("etcdserverpb.Lease", "LeaseKeepAlive", BidiStream),
+        ("etcdserverpb.Lease", "LeaseLeases", Unary),
+        ("etcdserverpb.Lease", "LeaseRevoke", Unary),
+        ("etcdserverpb.Lease", "LeaseTimeToLive", Unary),
+        ("etcdserverpb.Maintenance", "Alarm", Unary),
+        ("etcdserverpb.Maintenance", "Defragment", Unary),
+        ("etcdserverpb.Maintenance", "Downgrade", Unary),
+        ("etcdserverpb.Maintenance", "Hash", Unary),
+        ("etcdserverpb.Maintenance", "HashKV", Unary),
+        ("etcdserverpb.Maintenance", "MoveLeader", Unary),
+        ("etcdserverpb.Maintenance", "Snapshot", ServerStream),
+        ("etcdserverpb.Maintenance", "Status", Unary),
+        ("etcdserverpb.Watch", "Watch", BidiStream),
     ]
 };
 
-/// How many messages a call has.
+/// The streaming type of a gRPC method.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Kind {
-    One,
-    /// Many to the client.
-    Down,
-    /// Many both ways.
-    Both,
+enum RpcType {
+    Unary,
+    /// The server sends a stream of responses.
+    ServerStream,
+    /// Both sides send a stream of messages.
+    BidiStream,
 }
 
-/// Codes of outcomes.
-const CODES: usize = 17;
+/// The number of gRPC status codes.
+const STATUS_CODE_COUNT: usize = 17;
 
-/// How long calls take that are measured.
-const TIMES: [f64; 11] = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0];
+/// The bucket bounds of the request latency histogram, in seconds.
+const LATENCY_BUCKETS: [f64; 11] = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0];
 
-/// Calls by method and outcome.
+/// The `grpc_server_*` metrics of all methods.
 #[derive(Debug)]
-pub(in super::super) struct Calls(Box<[Method]>);
+pub(in super::super) struct GrpcMetrics(Box<[MethodMetrics]>);
 
-/// Messages of the calls of a method that are streams.
+/// The message counters of a streaming gRPC method.
 #[derive(Debug, Default)]
-pub(in super::super) struct Flow {
+pub(in super::super) struct MessageCounters {
     pub(in super::super) received: Counter,
     pub(in super::super) sent: Counter,
 }
 
 #[derive(Debug, Default)]
-struct Method {
+struct MethodMetrics {
     started: Counter,
-    /// Of streams. What a unary call received and sent follows from that it began, and ended well.
-    flow: Option<Arc<Flow>>,
-    handled: [Counter; CODES],
-    times: Option<Histogram>,
+    /// Set for streaming methods only. A unary method's message counts follow from its started and successful
+    /// calls.
+    messages: Option<Arc<MessageCounters>>,
+    handled: [Counter; STATUS_CODE_COUNT],
+    latency: Option<Histogram>,
 }
 
-impl Calls {
+impl GrpcMetrics {
     pub(super) fn new(extensive: bool) -> Self {
-        let times = || extensive.then(|| Histogram::new(TIMES));
-        let flow = |kind: &Kind| (*kind != Kind::One).then(Arc::default);
-        let method = |kind| Method { times: times(), flow: flow(kind), ..Method::default() };
+        let times = || extensive.then(|| Histogram::new(LATENCY_BUCKETS));
+        let flow = |kind: &RpcType| (*kind != RpcType::Unary).then(Arc::default);
+        let method =
+            |kind| MethodMetrics { latency: times(), messages: flow(kind), ..MethodMetrics::default() };
         Self(METHODS.iter().map(|(_, _, kind)| method(kind)).collect())
     }
 
-    /// Counts a call that begins, by its path.
-    pub(in super::super) fn begin(&self, path: &str) -> Running<'_> {
-        let method = number(path).and_then(|number| self.0.get(number));
-        let begun = method.filter(|method| method.times.is_some()).map(|_| Instant::now());
+    /// Records the start of a call to the method at `path`.
+    pub(in super::super) fn begin(&self, path: &str) -> InFlightCall<'_> {
+        let method = method_index(path).and_then(|number| self.0.get(number));
+        let start = method.filter(|method| method.latency.is_some()).map(|_| Instant::now());
         if let Some(method) = method {
             method.started.add(1);
         }
-        Running { method, begun }
+        InFlightCall { method, start }
     }
 
-    /// Where the messages of a stream are counted, by the path of its method; `None` for one that is not a stream of etcd's.
-    pub(in super::super) fn flow(&self, path: &str) -> Option<Arc<Flow>> {
-        self.0.get(number(path)?)?.flow.clone()
+    /// Returns the message counters of the method at `path`, or `None` if it is not one of etcd's streaming
+    /// methods.
+    pub(in super::super) fn message_counters(&self, path: &str) -> Option<Arc<MessageCounters>> {
+        self.0.get(method_index(path)?)?.messages.clone()
     }
 
-    /// Tells what there is to tell.
-    pub(super) fn put(&self, page: &mut Page) {
+    /// Encodes the `grpc_server_*` metric families.
+    pub(super) fn encode(&self, encoder: &mut MetricsEncoder) {
         let all = || self.0.iter().zip(&METHODS);
-        let ok = |method: &Method| method.handled.first().map_or(0, Counter::get);
-        let received =
-            |method: &Method| method.flow.as_ref().map_or(method.started.get(), |flow| flow.received.get());
-        let sent = |method: &Method| method.flow.as_ref().map_or(ok(method), |flow| flow.sent.get());
-        page.family("grpc_server_started_total", "counter");
-        all().for_each(|(method, labels)| page.sample("", &labelled(labels, None), method.started.get()));
-        page.family("grpc_server_msg_received_total", "counter");
-        all().for_each(|(method, labels)| page.sample("", &labelled(labels, None), received(method)));
-        page.family("grpc_server_msg_sent_total", "counter");
-        all().for_each(|(method, labels)| page.sample("", &labelled(labels, None), sent(method)));
-        page.family("grpc_server_handled_total", "counter");
+        let ok = |method: &MethodMetrics| method.handled.first().map_or(0, Counter::get);
+        let received = |method: &MethodMetrics| {
+            method.messages.as_ref().map_or(method.started.get(), |flow| flow.received.get())
+        };
+        let sent =
+            |method: &MethodMetrics| method.messages.as_ref().map_or(ok(method), |flow| flow.sent.get());
+        encoder.family("grpc_server_started_total", "counter");
+        all().for_each(|(method, labels)| {
+            encoder.sample("", &format_labels(labels, None), method.started.get())
+        });
+        encoder.family("grpc_server_msg_received_total", "counter");
+        all().for_each(|(method, labels)| encoder.sample("", &format_labels(labels, None), received(method)));
+        encoder.family("grpc_server_msg_sent_total", "counter");
+        all().for_each(|(method, labels)| encoder.sample("", &format_labels(labels, None), sent(method)));
+        encoder.family("grpc_server_handled_total", "counter");
         for (method, labels) in all() {
             for (count, code) in method.handled.iter().zip(0..).filter(|(count, _)| count.get() > 0) {
-                page.sample("", &labelled(labels, Some(Code::from_i32(code))), count.get());
+                encoder.sample("", &format_labels(labels, Some(Code::from_i32(code))), count.get());
             }
         }
-        if self.0.iter().any(|method| method.times.is_some()) {
-            page.family("grpc_server_handling_seconds", "histogram");
+        if self.0.iter().any(|method| method.latency.is_some()) {
+            encoder.family("grpc_server_handling_seconds", "histogram");
             for (method, labels) in all() {
-                method.times.iter().for_each(|times| page.histogram(&labelled(labels, None), times));
+                method
+                    .latency
+                    .iter()
+                    .for_each(|times| encoder.histogram(&format_labels(labels, None), times));
             }
         }
     }
 }
 
-fn labelled((service, name, kind): &(&str, &str, Kind), code: Option<Code>) -> String {
+fn format_labels((service, name, kind): &(&str, &str, RpcType), code: Option<Code>) -> String {
     let kind = match kind {
-        Kind::One => "unary",
-        Kind::Down => "server_stream",
-        Kind::Both => "bidi_stream",
+        RpcType::Unary => "unary",
+        RpcType::ServerStream => "server_stream",
+        RpcType::BidiStream => "bidi_stream",
     };
-    let code = code.map(|code| format!("grpc_code=\"{}\",", go_name(code))).unwrap_or_default();
+    let code = code.map(|code| format!("grpc_code=\"{}\",", go_code_name(code))).unwrap_or_default();
     format!("{code}grpc_method=\"{name}\",grpc_service=\"{service}\",grpc_type=\"{kind}\"")
 }
 
-/// What Go calls a code.
-fn go_name(code: Code) -> String {
+/// Returns the name of a status code as grpc-go spells it.
+fn go_code_name(code: Code) -> String {
     match code {
         Code::Ok => "OK".into(),
         Code::Cancelled => "Canceled".into(),
@@ -162,43 +172,43 @@ fn go_name(code: Code) -> String {
     }
 }
 
-/// The number of a method by its path, as `/etcdserverpb.KV/Txn`.
-fn number(path: &str) -> Option<usize> {
-    let asked = path.strip_prefix('/')?.split_once('/')?;
-    METHODS.binary_search_by(|(service, name, _)| (*service, *name).cmp(&asked)).ok()
+/// Returns the index of the method with a path such as `/etcdserverpb.KV/Txn`.
+fn method_index(path: &str) -> Option<usize> {
+    let key = path.strip_prefix('/')?.split_once('/')?;
+    METHODS.binary_search_by(|(service, name, _)| (*service, *name).cmp(&key)).ok()
 }
 
-/// The code of an outcome.
+/// Returns the gRPC status code of a result.
 pub(in super::super) fn code_of<T>(outcome: &Result<T, Status>) -> Code {
     outcome.as_ref().map_or_else(Status::code, |_| Code::Ok)
 }
 
-/// A call that is under way. One that is dropped was given up by its client.
+/// Tracks an in-flight call. Dropping it records the call as cancelled by the client.
 #[derive(Debug)]
-pub(in super::super) struct Running<'a> {
-    method: Option<&'a Method>,
-    begun: Option<Instant>,
+pub(in super::super) struct InFlightCall<'a> {
+    method: Option<&'a MethodMetrics>,
+    start: Option<Instant>,
 }
 
-impl Running<'_> {
+impl InFlightCall<'_> {
     pub(in super::super) fn end(mut self, code: Code) {
-        self.note(code);
+        self.record(code);
     }
 
-    fn note(&mut self, code: Code) {
+    fn record(&mut self, code: Code) {
         let Some(method) = self.method.take() else { return };
         if let Some(count) = method.handled.get(code as usize) {
             count.add(1);
         }
-        if let (Some(times), Some(begun)) = (&method.times, self.begun) {
-            times.note(begun.elapsed());
+        if let (Some(times), Some(start)) = (&method.latency, self.start) {
+            times.observe_duration(start.elapsed());
         }
     }
 }
 
-impl Drop for Running<'_> {
+impl Drop for InFlightCall<'_> {
     fn drop(&mut self) {
-        self.note(Code::Cancelled);
+        self.record(Code::Cancelled);
     }
 }
 
@@ -207,24 +217,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_method_is_found_by_its_path() {
+    fn grpc_metrics_find_every_method_by_path() {
         for (at, (service, name, _)) in METHODS.iter().enumerate() {
-            assert_eq!(number(&format!("/{service}/{name}")), Some(at));
+            assert_eq!(method_index(&format!("/{service}/{name}")), Some(at));
         }
         for path in ["", "/", "/etcdserverpb.KV/Tx", "etcdserverpb.KV/Txn", "/etcdserverpb.KV/Txn/"] {
-            assert_eq!(number(path), None, "{path}");
+            assert_eq!(method_index(path), None, "{path}");
         }
     }
 
     #[test]
-    fn calls_are_counted_once_with_how_they_ended() {
-        let calls = Calls::new(true);
+    fn grpc_metrics_count_each_call_once_with_its_code() {
+        let calls = GrpcMetrics::new(true);
         calls.begin("/etcdserverpb.KV/Put").end(Code::Ok);
         drop(calls.begin("/etcdserverpb.KV/Put"));
         calls.begin("/etcdserverpb.KV/None").end(Code::Ok);
-        let mut page = Page::default();
-        calls.put(&mut page);
-        let text = page.finish();
+        let mut encoder = MetricsEncoder::default();
+        calls.encode(&mut encoder);
+        let text = encoder.finish();
         let labels = "grpc_method=\"Put\",grpc_service=\"etcdserverpb.KV\",grpc_type=\"unary\"";
         for line in [
             format!("grpc_server_started_total{{{labels}}} 2"),

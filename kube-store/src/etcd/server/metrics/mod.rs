@@ -1,27 +1,28 @@
-//! What `/metrics` tells, by etcd's names.
+//! The server's Prometheus metrics, which use etcd's metric names.
 
 mod calls;
-mod page;
+mod exposition;
 mod process;
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-pub(super) use self::calls::{Calls, Flow, Running, code_of};
-use crate::measure::{Counter, Gauge, Histogram};
+pub(super) use self::calls::{GrpcMetrics, InFlightCall, MessageCounters, code_of};
+use crate::metric_types::{Counter, Gauge, Histogram};
 use crate::{Error, OpResult, RangeResponse, TxnResponse};
 
-/// What the server counts.
+/// The counters, gauges and histograms of the etcd server.
 #[derive(Debug)]
 pub(super) struct Metrics {
-    pub(super) calls: Calls,
-    /// Bytes on connections of clients.
-    pub(super) traffic: Arc<Traffic>,
+    pub(super) calls: GrpcMetrics,
+    /// The bytes sent and received on client connections.
+    pub(super) traffic: Arc<TrafficCounters>,
     pub(super) puts: Counter,
     pub(super) deletes: Counter,
     pub(super) ranges: Counter,
     pub(super) txns: Counter,
-    /// Writes that are under way, those that failed as a group fails, and those that took long.
+    /// The number of in-flight writes. The next two fields count writes that failed as unavailable, and slow
+    /// writes.
     pub(super) pending: Gauge,
     pub(super) failed: Counter,
     pub(super) slow: Counter,
@@ -32,14 +33,15 @@ pub(super) struct Metrics {
     pub(super) lease_ttls: Histogram,
     pub(super) watch_streams: Gauge,
     pub(super) watchers: Gauge,
-    /// Watchers that have yet to read what is not new.
+    /// The number of watchers that are still catching up with the history.
     pub(super) slow_watchers: Gauge,
     pub(super) events: Counter,
     pub(super) leader_changes: Counter,
     pub(super) promoted: Counter,
     pub(super) healthy: Counter,
     pub(super) unhealthy: Counter,
-    /// How long compactions took that were asked for, in milliseconds, and when the last one was, in seconds of Unix.
+    /// The duration of client-requested compactions in milliseconds. The next field is the Unix time of the
+    /// last one, in seconds.
     pub(super) compactions: Histogram,
     pub(super) compacted_at: Gauge,
     pub(super) snapshots: Histogram,
@@ -49,18 +51,18 @@ pub(super) struct Metrics {
     pub(super) revision_hashes: Histogram,
 }
 
-/// Bytes that came and went.
+/// Counters of the bytes sent and received.
 #[derive(Debug, Default)]
-pub(crate) struct Traffic {
+pub(crate) struct TrafficCounters {
     pub(crate) received: Counter,
     pub(crate) sent: Counter,
 }
 
 impl Metrics {
-    /// Counts from nothing; `extensive` as well how long calls take.
+    /// Creates zeroed metrics. `extensive` adds request latency histograms.
     pub(super) fn new(extensive: bool) -> Self {
         Self {
-            calls: Calls::new(extensive),
+            calls: GrpcMetrics::new(extensive),
             traffic: Arc::default(),
             puts: Counter::default(),
             deletes: Counter::default(),
@@ -73,7 +75,7 @@ impl Metrics {
             leases_granted: Counter::default(),
             leases_renewed: Counter::default(),
             leases_revoked: Counter::default(),
-            lease_ttls: Histogram::doubling(1.0, 24),
+            lease_ttls: Histogram::exponential(1.0, 24),
             watch_streams: Gauge::default(),
             watchers: Gauge::default(),
             slow_watchers: Gauge::default(),
@@ -82,70 +84,76 @@ impl Metrics {
             promoted: Counter::default(),
             healthy: Counter::default(),
             unhealthy: Counter::default(),
-            compactions: Histogram::doubling(100.0, 14),
+            compactions: Histogram::exponential(100.0, 14),
             compacted_at: Gauge::default(),
-            snapshots: Histogram::doubling(0.01, 17),
-            defragmentations: Histogram::doubling(0.1, 13),
+            snapshots: Histogram::exponential(0.01, 17),
+            defragmentations: Histogram::exponential(0.1, 13),
             defragmenting: Gauge::default(),
-            hashes: Histogram::doubling(0.01, 15),
-            revision_hashes: Histogram::doubling(0.01, 15),
+            hashes: Histogram::exponential(0.01, 15),
+            revision_hashes: Histogram::exponential(0.01, 15),
         }
     }
 
-    /// Notes a read that has ended, for which a group had to agree unless it was `serializable`.
-    pub(super) fn read(&self, done: &Result<RangeResponse, Error>, serializable: bool) {
-        match done {
+    /// Records a completed range read. Only linearizable reads count as read index failures.
+    pub(super) fn record_read(&self, result: &Result<RangeResponse, Error>, serializable: bool) {
+        match result {
             Ok(_) => self.ranges.add(1),
             Err(Error::Unavailable { .. }) if !serializable => self.reads_failed.add(1),
             Err(_) => {}
         }
     }
 
-    /// Notes a write that has ended.
-    pub(super) fn wrote(&self, done: &Result<TxnResponse, Error>, took: Duration, limit: Duration) {
-        if took > limit {
+    /// Records a completed write, which counts as slow if it exceeded `limit`.
+    pub(super) fn record_write(
+        &self,
+        result: &Result<TxnResponse, Error>,
+        elapsed: Duration,
+        limit: Duration,
+    ) {
+        if elapsed > limit {
             self.slow.add(1);
         }
-        match done {
-            Ok(response) => self.count(response),
+        match result {
+            Ok(response) => self.count_ops(response),
             Err(Error::Unavailable { .. }) => self.failed.add(1),
             Err(_) => {}
         }
     }
 
-    /// Notes a compaction that was asked for and is done.
-    pub(super) fn compacted(&self, took: Duration, at: SystemTime) {
-        self.compactions.note_number(u32::try_from(took.as_millis()).unwrap_or(u32::MAX));
+    /// Records a completed client-requested compaction.
+    pub(super) fn record_compaction(&self, elapsed: Duration, at: SystemTime) {
+        self.compactions.observe(u32::try_from(elapsed.as_millis()).unwrap_or(u32::MAX));
         let at = at.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
         self.compacted_at.set(i64::try_from(at).unwrap_or(i64::MAX));
     }
 
-    /// Counts what a transaction did, with those inside; one of several operations counts as such, as etcd has it.
-    fn count(&self, response: &TxnResponse) {
-        let mut done = Done::default();
-        done.add(&response.results);
+    /// Counts a transaction's operations, including nested ones. As in etcd, it counts as a transaction only
+    /// if it has several.
+    fn count_ops(&self, response: &TxnResponse) {
+        let mut counts = OpCounts::default();
+        counts.add(&response.results);
         for (counter, amount) in
-            [(&self.puts, done.puts), (&self.deletes, done.deletes), (&self.ranges, done.ranges)]
+            [(&self.puts, counts.puts), (&self.deletes, counts.deletes), (&self.ranges, counts.ranges)]
         {
             if amount > 0 {
                 counter.add(amount);
             }
         }
-        if done.puts + done.deletes + done.ranges > 1 {
+        if counts.puts + counts.deletes + counts.ranges > 1 {
             self.txns.add(1);
         }
     }
 }
 
-/// How many operations a transaction did.
+/// The numbers of operations that a transaction executed.
 #[derive(Default)]
-struct Done {
+struct OpCounts {
     puts: u64,
     deletes: u64,
     ranges: u64,
 }
 
-impl Done {
+impl OpCounts {
     fn add(&mut self, results: &[OpResult]) {
         for result in results {
             match result {
@@ -158,18 +166,18 @@ impl Done {
     }
 }
 
-/// Counts one more for as long as it lives.
+/// Increments a gauge and decrements it on drop.
 #[derive(Debug)]
-pub(super) struct Counted<'a>(&'a Gauge);
+pub(super) struct GaugeGuard<'a>(&'a Gauge);
 
-impl<'a> Counted<'a> {
-    pub(super) fn in_gauge(gauge: &'a Gauge) -> Self {
+impl<'a> GaugeGuard<'a> {
+    pub(super) fn new(gauge: &'a Gauge) -> Self {
         gauge.add(1);
         Self(gauge)
     }
 }
 
-impl Drop for Counted<'_> {
+impl Drop for GaugeGuard<'_> {
     fn drop(&mut self) {
         self.0.add(-1);
     }

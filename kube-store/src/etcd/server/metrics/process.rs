@@ -1,48 +1,49 @@
-//! What the kernel says of this process.
+//! The `process_*` metrics, read from `/proc`.
 
 use rustix::process::{Resource, getrlimit};
 
-use super::page::Page;
+use super::exposition::MetricsEncoder;
 
-/// Fields of `/proc/self/stat`, counted from behind the name in brackets: ticks of user and system time, and the tick of the start.
-const FIELDS: [usize; 3] = [11, 12, 19];
+/// The indexes of `utime`, `stime` and `starttime` in `/proc/self/stat`, counted after the parenthesized
+/// command name.
+const STAT_FIELDS: [usize; 3] = [11, 12, 19];
 
-/// Ticks of a second as the kernel shows them, whatever it counts in.
-const TICKS: f64 = 100.0;
+/// The clock ticks per second in `/proc` (`USER_HZ`), independent of the kernel's own tick rate.
+const TICKS_PER_SECOND: f64 = 100.0;
 
-/// Adds what can be found out; nothing where there is no `/proc`.
-pub(super) fn put(page: &mut Page) {
+/// Encodes the process metrics, or nothing if `/proc` is unavailable.
+pub(super) fn encode(encoder: &mut MetricsEncoder) {
     let Ok(stat) = std::fs::read_to_string("/proc/self/stat") else { return };
-    let Some([user, system, start]) = ticks(&stat) else { return };
-    page.one("process_cpu_seconds_total", "counter", (user + system) / TICKS);
-    if let Some(booted) = number("/proc/stat", "btime") {
-        page.one("process_start_time_seconds", "gauge", booted + start / TICKS);
+    let Some([user, system, start]) = parse_stat_ticks(&stat) else { return };
+    encoder.single("process_cpu_seconds_total", "counter", (user + system) / TICKS_PER_SECOND);
+    if let Some(booted) = read_proc_value("/proc/stat", "btime") {
+        encoder.single("process_start_time_seconds", "gauge", booted + start / TICKS_PER_SECOND);
     }
     for (name, field) in
         [("process_resident_memory_bytes", "VmRSS:"), ("process_virtual_memory_bytes", "VmSize:")]
     {
-        page.one(name, "gauge", number("/proc/self/status", field).unwrap_or(0.0) * 1024.0);
+        encoder.single(name, "gauge", read_proc_value("/proc/self/status", field).unwrap_or(0.0) * 1024.0);
     }
-    // No limit is the largest number.
+    // An unlimited resource is reported as `u64::MAX`.
     let limit = |resource| getrlimit(resource).current.unwrap_or(u64::MAX);
-    page.one("process_virtual_memory_max_bytes", "gauge", limit(Resource::As));
-    page.one("process_max_fds", "gauge", limit(Resource::Nofile));
-    page.one("os_fd_limit", "gauge", limit(Resource::Nofile));
-    // The one that lists them is not there any more when it is counted.
+    encoder.single("process_virtual_memory_max_bytes", "gauge", limit(Resource::As));
+    encoder.single("process_max_fds", "gauge", limit(Resource::Nofile));
+    encoder.single("os_fd_limit", "gauge", limit(Resource::Nofile));
+    // Exclude the file descriptor that is used to list the directory.
     let open = std::fs::read_dir("/proc/self/fd").map_or(0, |all| all.count().saturating_sub(1));
-    page.one("process_open_fds", "gauge", open);
-    page.one("os_fd_used", "gauge", open);
+    encoder.single("process_open_fds", "gauge", open);
+    encoder.single("os_fd_used", "gauge", open);
 }
 
-fn ticks(stat: &str) -> Option<[f64; 3]> {
+fn parse_stat_ticks(stat: &str) -> Option<[f64; 3]> {
     let (_, rest) = stat.rsplit_once(')')?;
     let fields: Vec<&str> = rest.split_whitespace().collect();
-    let [user, system, start] = FIELDS.map(|at| fields.get(at).and_then(|field| field.parse().ok()));
+    let [user, system, start] = STAT_FIELDS.map(|at| fields.get(at).and_then(|field| field.parse().ok()));
     Some([user?, system?, start?])
 }
 
-/// The number behind a word that begins a line of a file.
-fn number(file: &str, word: &str) -> Option<f64> {
+/// Returns the number after the prefix `word` on the first line of `file` that starts with it.
+fn read_proc_value(file: &str, word: &str) -> Option<f64> {
     let text = std::fs::read_to_string(file).ok()?;
     let rest = text.lines().find_map(|line| line.strip_prefix(word))?;
     rest.split_whitespace().next()?.parse().ok()

@@ -1,4 +1,4 @@
-//! Calls for the general server's services.
+//! Forwards HTTP/2 requests that have no fast path to the tonic services.
 
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
@@ -11,71 +11,71 @@ use tonic::body::Body;
 use tonic::codegen::{Body as HttpBody, Service, http};
 use tonic::{Code, Status};
 
-use super::super::front::Front;
 use super::super::gateway;
-use super::super::metrics::Flow;
-use super::connection::{Request, Respond};
-use super::deadline::{exceeded, limit, passed};
-use super::messages::Framing;
-use super::output::{Gone, refuse, trailers};
+use super::super::metrics::MessageCounters;
+use super::super::router::RequestRouter;
+use super::connection::{Request, Responder};
+use super::deadline::{deadline_exceeded, grpc_timeout, wait_for_deadline};
+use super::messages::FramingScanner;
+use super::output::{Disconnected, send_error, trailers};
 
-/// Lets `front` do a call.
-pub(super) async fn call(mut front: Front, request: Request, mut respond: Respond) {
-    let (metrics, path) = (front.metrics().clone(), request.uri().path().to_owned());
-    let running = metrics.calls.begin(&path);
-    let flow = metrics.calls.flow(&path);
-    // What is not gRPC is not framed as that, and how long it may take is seen where it is answered.
-    let is_json = gateway::serves(&path);
-    let framing = (!is_json).then(|| Framing::new(front.largest_message()));
-    let received = |body| Body::new(Received { body, framing, flow: flow.clone(), refused: false });
-    let mut expired = pin!(passed(limit(request.headers()).filter(|_| !is_json)));
-    let answered = async {
-        let response = match front.call(request.map(received)).await {
+/// Serves one request through the router and sends its response.
+pub(super) async fn call(mut router: RequestRouter, request: Request, mut respond: Responder) {
+    let (metrics, path) = (router.metrics().clone(), request.uri().path().to_owned());
+    let in_flight = metrics.calls.begin(&path);
+    let flow = metrics.calls.message_counters(&path);
+    // JSON gateway requests have no gRPC framing, and the gateway enforces their deadline itself.
+    let is_json = gateway::is_gateway_path(&path);
+    let framing = (!is_json).then(|| FramingScanner::new(router.max_message_bytes()));
+    let received = |body| Body::new(RequestBody { body, framing, flow: flow.clone(), rejected: false });
+    let mut expired = pin!(wait_for_deadline(grpc_timeout(request.headers()).filter(|_| !is_json)));
+    let handled = async {
+        let response = match router.call(request.map(received)).await {
             Ok(response) => response,
             Err(never) => match never {},
         };
         let (parts, body) = response.into_parts();
         (http::Response::from_parts(parts, ()), body)
     };
-    let gone = async |respond: &mut Respond| {
-        // Why does not matter.
+    let reset = async |respond: &mut Responder| {
+        // The reason for the reset is irrelevant.
         let _ = poll_fn(|cx| respond.poll_reset(cx)).await;
     };
     let (head, body) = tokio::select! {
-        answered = answered => answered,
-        () = gone(&mut respond) => return,
+        handled = handled => handled,
+        () = reset(&mut respond) => return,
         () = &mut expired => {
-            running.end(Code::DeadlineExceeded);
-            return refuse(&mut respond, &exceeded());
+            in_flight.end(Code::DeadlineExceeded);
+            return send_error(&mut respond, &deadline_exceeded());
         }
     };
-    // The client may go away meanwhile.
+    // Sending fails if the client has disconnected.
     if let Ok(code) = send(&mut respond, head, body, flow.as_deref(), expired).await {
-        running.end(code);
+        in_flight.end(code);
     }
 }
 
-/// Sends an answer, until the client does not wait any more; answers how the call ended.
+/// Sends a response until it ends or the deadline expires. Returns the call's gRPC status code.
 async fn send(
-    respond: &mut Respond,
+    respond: &mut Responder,
     head: http::Response<()>,
     body: Body,
-    flow: Option<&Flow>,
+    flow: Option<&MessageCounters>,
     mut expired: Pin<&mut impl Future<Output = ()>>,
-) -> Result<Code, Gone> {
+) -> Result<Code, Disconnected> {
     let mut body = pin!(body);
-    let code = code_in(head.headers());
+    let code = grpc_code(head.headers());
     let mut stream = respond.send_response(head, body.is_end_stream())?;
-    let mut framing = Framing::new(usize::MAX);
+    let mut framing = FramingScanner::new(usize::MAX);
     if body.is_end_stream() {
         return Ok(code);
     }
     loop {
         let frame = tokio::select! {
             frame = poll_fn(|cx| body.as_mut().poll_frame(cx)) => frame,
-            _ = poll_fn(|cx| stream.poll_reset(cx)) => return Err(Gone),
+            _ = poll_fn(|cx| stream.poll_reset(cx)) => return Err(Disconnected),
             () = &mut expired => {
-                stream.send_trailers(trailers(&exceeded()))?;
+                stream.send_trailers(trailers(&deadline_exceeded()))?;
                 return Ok(Code::DeadlineExceeded);
             }
         };
@@ -83,18 +83,18 @@ async fn send(
             stream.send_data(Bytes::new(), true)?;
             return Ok(code);
         };
-        // A body that breaks is an answer that does not end well.
-        let frame = frame.map_err(|_: Status| Gone)?;
+        // A body error aborts the response.
+        let frame = frame.map_err(|_: Status| Disconnected)?;
         match frame.into_data() {
             Ok(data) => {
-                if let (Some(flow), Ok(messages)) = (flow, framing.messages(&data)) {
+                if let (Some(flow), Ok(messages)) = (flow, framing.count_messages(&data)) {
                     flow.sent.add(messages);
                 }
                 send_data(&mut stream, data).await?;
             }
             Err(other) => {
                 if let Ok(trailers) = other.into_trailers() {
-                    let code = code_in(&trailers);
+                    let code = grpc_code(&trailers);
                     stream.send_trailers(trailers)?;
                     return Ok(code);
                 }
@@ -103,42 +103,42 @@ async fn send(
     }
 }
 
-/// How a call ended, as its header or its trailer says; well if they do not.
-fn code_in(fields: &http::HeaderMap) -> Code {
+/// Returns the gRPC status code in headers or trailers, or `Ok` if there is none.
+fn grpc_code(fields: &http::HeaderMap) -> Code {
     fields.get("grpc-status").map_or(Code::Ok, |code| Code::from_bytes(code.as_bytes()))
 }
 
-async fn send_data(stream: &mut SendStream<Bytes>, mut data: Bytes) -> Result<(), Gone> {
+async fn send_data(stream: &mut SendStream<Bytes>, mut data: Bytes) -> Result<(), Disconnected> {
     while !data.is_empty() {
         stream.reserve_capacity(data.len());
-        let fits = poll_fn(|cx| stream.poll_capacity(cx)).await.ok_or(Gone)??;
+        let fits = poll_fn(|cx| stream.poll_capacity(cx)).await.ok_or(Disconnected)??;
         stream.send_data(data.split_to(fits.min(data.len())), false)?;
     }
     Ok(())
 }
 
-/// What a client sends, as the services read it.
-struct Received {
+/// A request body that handles flow control and enforces the message size limit.
+struct RequestBody {
     body: h2::RecvStream,
-    framing: Option<Framing>,
-    flow: Option<Arc<Flow>>,
-    /// Whether a message was too large; then nothing more is read.
-    refused: bool,
+    framing: Option<FramingScanner>,
+    flow: Option<Arc<MessageCounters>>,
+    /// Whether a message exceeded the size limit, which ends the body.
+    rejected: bool,
 }
 
-impl Received {
-    fn take(&mut self, data: Bytes) -> Result<http_body::Frame<Bytes>, Status> {
-        let broken = |error: h2::Error| Status::cancelled(error.to_string());
-        self.body.flow_control().release_capacity(data.len()).map_err(broken)?;
+impl RequestBody {
+    fn accept_data(&mut self, data: Bytes) -> Result<http_body::Frame<Bytes>, Status> {
+        let to_status = |error: h2::Error| Status::cancelled(error.to_string());
+        self.body.flow_control().release_capacity(data.len()).map_err(to_status)?;
         if let Some(framing) = &mut self.framing {
-            let messages = framing.messages(&data).inspect_err(|_| self.refused = true)?;
+            let messages = framing.count_messages(&data).inspect_err(|_| self.rejected = true)?;
             self.flow.iter().for_each(|flow| flow.received.add(messages));
         }
         Ok(http_body::Frame::data(data))
     }
 }
 
-impl HttpBody for Received {
+impl HttpBody for RequestBody {
     type Data = Bytes;
     type Error = Box<dyn std::error::Error + Send + Sync>;
 
@@ -146,11 +146,11 @@ impl HttpBody for Received {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<http_body::Frame<Bytes>, Self::Error>>> {
-        if self.refused {
+        if self.rejected {
             return Poll::Ready(None);
         }
         let frame = match ready!(self.body.poll_data(cx)) {
-            Some(Ok(data)) => self.take(data).map_err(Into::into),
+            Some(Ok(data)) => self.accept_data(data).map_err(Into::into),
             Some(Err(error)) => Err(error.into()),
             None => match ready!(self.body.poll_trailers(cx)) {
                 Ok(Some(trailers)) => Ok(http_body::Frame::trailers(trailers)),

@@ -12,48 +12,52 @@ use tokio_util::sync::CancellationToken;
 use tonic::codegen::http;
 
 use super::super::etcd_server::EtcdServer;
-use super::super::front::{Front, admit};
 use super::super::gateway;
+use super::super::router::{RequestRouter, admit};
 use super::super::watch;
-use super::batched::{Batched, Writing, batched};
-use super::output::refuse;
-use super::unary::Asked;
+use super::batched::{BufferedConnection, FlushHandle, batched};
+use super::output::send_error;
+use super::unary::UnaryCall;
 use super::{bridge, unary};
 
-/// What a client may send of one call, and on the connection, before it is read. A request of the largest size fits.
+/// The HTTP/2 receive windows per stream and per connection. A request of the maximum size fits in one window.
 const STREAM_WINDOW: u32 = 2 << 20;
 const CONNECTION_WINDOW: u32 = 8 << 20;
-/// Calls at once on one connection.
-const CALLS: u32 = 1 << 16;
-/// Calls that go on at once, with those that the client has given up; a client that leaves more behind is let go, for else it
-/// could begin calls and give them up without end.
-const UNDER_WAY: usize = 2 * CALLS as usize;
-/// Largest list of header fields.
-const HEADERS: u32 = 16 << 10;
-/// What one call may have waiting to be sent.
-const UNSENT: usize = 256 << 10;
+/// The maximum number of concurrent streams per connection.
+const MAX_CONCURRENT_STREAMS: u32 = 1 << 16;
+/// The maximum number of running handlers, including those of reset streams. Beyond it the connection is
+/// closed, to stop a client from opening and resetting streams without limit.
+const MAX_RUNNING_HANDLERS: usize = 2 * MAX_CONCURRENT_STREAMS as usize;
+/// The maximum size of a request's header list, in bytes.
+const MAX_HEADER_LIST_SIZE: u32 = 16 << 10;
+/// The maximum number of unsent response bytes buffered per stream.
+const MAX_SEND_BUFFER_SIZE: usize = 256 << 10;
 
-/// What arrives of a call.
+/// An incoming HTTP/2 request.
 pub(in super::super) type Request = http::Request<h2::RecvStream>;
-/// Where its answer goes.
-pub(in super::super) type Respond = SendResponse<Bytes>;
+/// The handle for sending the response to an HTTP/2 request.
+pub(in super::super) type Responder = SendResponse<Bytes>;
 
-type Http<I> = h2::server::Connection<Batched<I>, Bytes>;
+type H2Connection<I> = h2::server::Connection<BufferedConnection<I>, Bytes>;
 
-/// Serves one connection until the client ends it, or until `shutdown` and the end of the calls that run then.
-pub(in super::super) async fn serve<I>(io: I, server: EtcdServer, front: Front, shutdown: CancellationToken)
-where
+/// Serves one HTTP/2 connection until the client closes it. On `shutdown`, lets in-flight calls finish first.
+pub(in super::super) async fn serve<I>(
+    io: I,
+    server: EtcdServer,
+    router: RequestRouter,
+    shutdown: CancellationToken,
+) where
     I: AsyncRead + AsyncWrite + Unpin,
 {
-    let (io, writing) = batched(io);
+    let (io, flusher) = batched(io);
     let handshake = h2::server::Builder::new()
         .initial_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
-        .max_concurrent_streams(CALLS)
-        .max_header_list_size(HEADERS)
-        .max_send_buffer_size(UNSENT)
+        .max_concurrent_streams(MAX_CONCURRENT_STREAMS)
+        .max_header_list_size(MAX_HEADER_LIST_SIZE)
+        .max_send_buffer_size(MAX_SEND_BUFFER_SIZE)
         .handshake(io);
-    // A client that does not come to the point is not waited for after the end.
+    // Do not let a stalled handshake delay shutdown.
     let Some(Ok(mut http)) = shutdown.run_until_cancelled(handshake).await else { return };
     let mut calls = FuturesUnordered::new();
     let mut stop = pin!(shutdown.cancelled());
@@ -63,22 +67,22 @@ where
             stopping = true;
             http.graceful_shutdown();
         }
-        let polled = poll(&mut http, &mut calls, &server, &front, &writing, cx);
+        let polled = poll_connection(&mut http, &mut calls, &server, &router, &flusher, cx);
         if polled.is_pending() && calls.is_empty() {
-            writing.rest();
+            flusher.shrink_buffer();
         }
         polled
     })
     .await;
 }
 
-/// Takes what has arrived, works on it as far as that goes, and sends what came of it.
-fn poll<'a, I>(
-    http: &mut Http<I>,
+/// Accepts new streams, polls their handlers until none makes progress, and flushes the output.
+fn poll_connection<'a, I>(
+    http: &mut H2Connection<I>,
     calls: &mut FuturesUnordered<BoxFuture<'a, ()>>,
     server: &'a EtcdServer,
-    front: &'a Front,
-    writing: &Writing<I>,
+    router: &'a RequestRouter,
+    flusher: &FlushHandle<I>,
     cx: &mut Context<'_>,
 ) -> Poll<()>
 where
@@ -87,11 +91,11 @@ where
     loop {
         while let Poll::Ready(accepted) = http.poll_accept(cx) {
             match accepted {
-                Some(Ok(_)) if calls.len() >= UNDER_WAY => {
+                Some(Ok(_)) if calls.len() >= MAX_RUNNING_HANDLERS => {
                     tracing::debug!("too many cancelled requests in flight, closing connection");
                     return Poll::Ready(());
                 }
-                Some(Ok((request, respond))) => calls.push(call(server, front, request, respond)),
+                Some(Ok((request, respond))) => calls.push(dispatch(server, router, request, respond)),
                 Some(Err(error)) => {
                     tracing::debug!(%error, "HTTP/2 connection failed");
                     return Poll::Ready(());
@@ -104,47 +108,47 @@ where
             ended = true;
         }
         if !ended {
-            return match writing.poll_flush(cx) {
+            return match flusher.poll_flush(cx) {
                 Poll::Ready(Err(error)) => {
                     tracing::debug!(%error, "failed to flush HTTP/2 connection");
                     Poll::Ready(())
                 }
-                // Either it is written, or the connection says when more can be.
+                // Either everything was written, or the socket wakes this task when it is writable.
                 Poll::Ready(Ok(())) | Poll::Pending => Poll::Pending,
             };
         }
     }
 }
 
-fn call<'a>(
+fn dispatch<'a>(
     server: &'a EtcdServer,
-    front: &'a Front,
+    router: &'a RequestRouter,
     request: Request,
-    mut respond: Respond,
+    mut respond: Responder,
 ) -> BoxFuture<'a, ()> {
     let method = request.uri().path();
-    if request.method() != http::Method::POST || gateway::serves(method) {
-        return Box::pin(bridge::call(front.clone(), request, respond));
+    if request.method() != http::Method::POST || gateway::is_gateway_path(method) {
+        return Box::pin(bridge::call(router.clone(), request, respond));
     }
     if let Err(status) = admit(server, &request) {
-        return Box::pin(async move { refuse(&mut respond, &status) });
+        return Box::pin(async move { send_error(&mut respond, &status) });
     }
     match method {
         "/etcdserverpb.KV/Txn" => {
-            let mut asked = Asked::new(server, request);
-            Box::pin(async move { unary::txn(server, &mut asked, &mut respond).await })
+            let mut unary_call = UnaryCall::new(server, request);
+            Box::pin(async move { unary::txn(server, &mut unary_call, &mut respond).await })
         }
         "/etcdserverpb.KV/Range" => {
-            let mut asked = Asked::new(server, request);
-            Box::pin(async move { unary::range(server, &mut asked, &mut respond).await })
+            let mut unary_call = UnaryCall::new(server, request);
+            Box::pin(async move { unary::range(server, &mut unary_call, &mut respond).await })
         }
         "/etcdserverpb.KV/Put" => {
-            let mut asked = Asked::new(server, request);
-            Box::pin(async move { unary::put(server, &mut asked, &mut respond).await })
+            let mut unary_call = UnaryCall::new(server, request);
+            Box::pin(async move { unary::put(server, &mut unary_call, &mut respond).await })
         }
         "/etcdserverpb.Watch/Watch" => Box::pin(watch::call(server, request, respond)),
-        // What takes long is not to keep the others from going on.
-        _ => Box::pin(bridge::call(front.clone(), request, respond)),
+        // All other methods go through the tonic services, and must not block this connection's task.
+        _ => Box::pin(bridge::call(router.clone(), request, respond)),
     }
 }
 
@@ -152,19 +156,19 @@ fn call<'a>(
 mod tests {
     use super::*;
 
-    /// Size of the future that a function makes of what arrives.
-    fn size<F: Future>(_: impl Fn(&'static EtcdServer, Asked<'static>, Respond) -> F) -> usize {
+    /// Returns the size of the future that a handler returns.
+    fn future_size<F: Future>(_: impl Fn(&'static EtcdServer, UnaryCall<'static>, Responder) -> F) -> usize {
         size_of::<F>()
     }
 
-    /// The allocator of the C library serves up to 1032 bytes from what a thread keeps, and takes much longer for more.
+    /// The C library's allocator serves up to 1032 bytes from its thread cache, and is much slower beyond that.
     #[test]
-    fn a_call_takes_little_memory() {
-        let txn = size(|server, mut asked, mut respond| async move {
-            unary::txn(server, &mut asked, &mut respond).await;
+    fn unary_handler_futures_fit_allocator_thread_cache() {
+        let txn = future_size(|server, mut unary_call, mut respond| async move {
+            unary::txn(server, &mut unary_call, &mut respond).await;
         });
-        let put = size(|server, mut asked, mut respond| async move {
-            unary::put(server, &mut asked, &mut respond).await;
+        let put = future_size(|server, mut unary_call, mut respond| async move {
+            unary::put(server, &mut unary_call, &mut respond).await;
         });
         assert!(txn <= 1000 && put <= 1000, "{txn} {put}");
     }

@@ -1,18 +1,18 @@
-//! How long a client waits for an answer.
+//! gRPC deadlines from the `grpc-timeout` header.
 
 use std::time::Duration;
 
 use tonic::Status;
 use tonic::codegen::http::HeaderMap;
 
-/// Most digits of a time.
-const DIGITS: usize = 8;
+/// The maximum number of digits in a `grpc-timeout` value.
+const MAX_DIGITS: usize = 8;
 
-/// The time that a client allows, if it says one. One that makes no sense is no time, as for Go's servers it is no call.
-pub(in super::super) fn limit(headers: &HeaderMap) -> Option<Duration> {
+/// Parses the `grpc-timeout` header. A malformed value means no timeout, whereas Go servers reject the call.
+pub(in super::super) fn grpc_timeout(headers: &HeaderMap) -> Option<Duration> {
     let text = headers.get("grpc-timeout")?.to_str().ok()?;
     let (amount, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
-    if amount.len() > DIGITS || !amount.bytes().all(|byte| byte.is_ascii_digit()) {
+    if amount.len() > MAX_DIGITS || !amount.bytes().all(|byte| byte.is_ascii_digit()) {
         return None;
     }
     let amount: u64 = amount.parse().ok()?;
@@ -27,27 +27,29 @@ pub(in super::super) fn limit(headers: &HeaderMap) -> Option<Duration> {
     })
 }
 
-/// Works for as long as the client waits.
-pub(super) async fn within<T>(
-    limit: Option<Duration>,
+/// Runs `work`, and fails with `DeadlineExceeded` if the timeout elapses first.
+pub(super) async fn with_timeout<T>(
+    timeout: Option<Duration>,
     work: impl Future<Output = Result<T, Status>>,
 ) -> Result<T, Status> {
-    match limit {
+    match timeout {
         None => work.await,
-        Some(limit) => tokio::time::timeout(limit, work).await.unwrap_or_else(|_| Err(exceeded())),
+        Some(timeout) => {
+            tokio::time::timeout(timeout, work).await.unwrap_or_else(|_| Err(deadline_exceeded()))
+        }
     }
 }
 
-/// Resolves when the client does not wait any more.
-pub(in super::super) async fn passed(limit: Option<Duration>) {
-    match limit {
+/// Resolves when the timeout elapses, or never if there is none.
+pub(in super::super) async fn wait_for_deadline(timeout: Option<Duration>) {
+    match timeout {
         None => std::future::pending().await,
-        Some(limit) => tokio::time::sleep(limit).await,
+        Some(timeout) => tokio::time::sleep(timeout).await,
     }
 }
 
-/// What a client hears that has stopped waiting, in Go's words.
-pub(in super::super) fn exceeded() -> Status {
+/// The `DeadlineExceeded` status, with Go's message.
+pub(in super::super) fn deadline_exceeded() -> Status {
     Status::deadline_exceeded("context deadline exceeded")
 }
 
@@ -58,8 +60,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_read_as_grpc_writes_them() {
-        for (text, wanted) in [
+    fn grpc_timeout_header_is_parsed() {
+        for (text, expected) in [
             ("1H", Some(3_600_000_000_000)),
             ("2M", Some(120_000_000_000)),
             ("3S", Some(3_000_000_000)),
@@ -76,8 +78,8 @@ mod tests {
         ] {
             let mut headers = HeaderMap::new();
             headers.insert("grpc-timeout", HeaderValue::from_bytes(text.as_bytes()).unwrap());
-            assert_eq!(limit(&headers), wanted.map(Duration::from_nanos), "{text}");
+            assert_eq!(grpc_timeout(&headers), expected.map(Duration::from_nanos), "{text}");
         }
-        assert_eq!(limit(&HeaderMap::new()), None);
+        assert_eq!(grpc_timeout(&HeaderMap::new()), None);
     }
 }

@@ -1,9 +1,9 @@
-//! HTTP/2 connections, served with as little as gRPC needs.
+//! A minimal gRPC server directly on HTTP/2, for the hot methods.
 //!
-//! A general server costs several times what a transaction itself does: a task for each request, a router, bodies behind pointers.
-//! Here one task serves a connection with all its calls. So whatever one commit answers is written to the connection at once, and
-//! the calls that matter go from bytes to the store and back without stopping in between. All other calls, and what is not gRPC,
-//! are handed to the general server's services.
+//! A general-purpose server costs several times as much as a transaction: a task per request, a router and
+//! boxed bodies. Here one task serves a connection and all its calls. All responses completed by one commit
+//! are therefore written together, and the hot methods go from bytes to the store and back without hand-offs.
+//! Other methods and non-gRPC requests are forwarded to the tonic services.
 
 mod batched;
 mod bridge;
@@ -11,10 +11,10 @@ mod connection;
 mod deadline;
 mod messages;
 mod output;
-mod page;
+mod range_encoder;
 mod unary;
 
-pub(super) use self::connection::{Respond, serve};
-pub(super) use self::deadline::{exceeded, limit, passed};
-pub(super) use self::messages::{Messages, PREFIX, too_large};
-pub(super) use self::output::{Gone, Output, refuse};
+pub(super) use self::connection::{Responder, serve};
+pub(super) use self::deadline::{deadline_exceeded, grpc_timeout, wait_for_deadline};
+pub(super) use self::messages::{GRPC_PREFIX_LEN, MessageDecoder, too_large};
+pub(super) use self::output::{Disconnected, ResponseSender, send_error};

@@ -6,60 +6,60 @@ use http::{HeaderMap, HeaderValue, Response, StatusCode, header};
 use tonic::Status;
 use tonic::codegen::http;
 
-use super::connection::Respond;
+use super::connection::Responder;
 
-/// The client does not want the answer any more.
+/// The error for a client that has disconnected or reset the stream.
 #[derive(Debug)]
-pub(in super::super) struct Gone;
+pub(in super::super) struct Disconnected;
 
-impl From<h2::Error> for Gone {
+impl From<h2::Error> for Disconnected {
     fn from(_: h2::Error) -> Self {
         Self
     }
 }
 
-/// Where the messages of an answer go.
-pub(in super::super) struct Output(SendStream<Bytes>);
+/// The sending half of a gRPC response stream.
+pub(in super::super) struct ResponseSender(SendStream<Bytes>);
 
-impl Output {
-    /// Begins an answer.
-    pub(in super::super) fn begin(respond: &mut Respond) -> Result<Self, Gone> {
-        Ok(Self(respond.send_response(head(), false)?))
+impl ResponseSender {
+    /// Sends the response headers and returns the stream.
+    pub(in super::super) fn begin(respond: &mut Responder) -> Result<Self, Disconnected> {
+        Ok(Self(respond.send_response(response_head(), false)?))
     }
 
-    /// Sends as much as fits of what is in `buffer`, at least something; waits while nothing fits.
-    pub(in super::super) async fn send(&mut self, buffer: &mut BytesMut) -> Result<(), Gone> {
+    /// Waits for flow control capacity, then sends as much of `buffer` as fits.
+    pub(in super::super) async fn send(&mut self, buffer: &mut BytesMut) -> Result<(), Disconnected> {
         self.0.reserve_capacity(buffer.len());
-        let fits = poll_fn(|cx| self.0.poll_capacity(cx)).await.ok_or(Gone)??;
+        let fits = poll_fn(|cx| self.0.poll_capacity(cx)).await.ok_or(Disconnected)??;
         let part = buffer.split_to(fits.min(buffer.len())).freeze();
         Ok(self.0.send_data(part, false)?)
     }
 
-    /// Sends something small, whether or not it fits.
-    pub(super) fn send_now(&mut self, message: Bytes) -> Result<(), Gone> {
+    /// Queues a small message without waiting for flow control capacity.
+    pub(super) fn send_now(&mut self, message: Bytes) -> Result<(), Disconnected> {
         Ok(self.0.send_data(message, false)?)
     }
 
-    /// Resolves when the client has given up.
-    pub(in super::super) async fn gone(&mut self) {
-        // Why does not matter.
+    /// Resolves when the client resets the stream or disconnects.
+    pub(in super::super) async fn closed(&mut self) {
+        // The reason for the reset is irrelevant.
         let _ = poll_fn(|cx| self.0.poll_reset(cx)).await;
     }
 
-    /// Ends an answer.
+    /// Ends the response with the gRPC status trailers.
     pub(in super::super) fn end(mut self, outcome: Result<(), Status>) {
         let trailers = match outcome {
             Ok(()) => HeaderMap::from_iter([(GRPC_STATUS, HeaderValue::from_static("0"))]),
             Err(status) => trailers(&status),
         };
-        // Without a client nobody needs to know how it ended.
+        // The client may have disconnected.
         let _ = self.0.send_trailers(trailers);
     }
 }
 
 const GRPC_STATUS: header::HeaderName = header::HeaderName::from_static("grpc-status");
 
-fn head() -> Response<()> {
+fn response_head() -> Response<()> {
     let mut response = Response::new(());
     *response.status_mut() = StatusCode::OK;
     response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
@@ -74,10 +74,10 @@ pub(super) fn trailers(status: &Status) -> HeaderMap {
     trailers
 }
 
-/// Answers that a call has failed.
-pub(in super::super) fn refuse(respond: &mut Respond, status: &Status) {
-    let mut response = head();
+/// Sends a trailers-only response with an error status.
+pub(in super::super) fn send_error(respond: &mut Responder, status: &Status) {
+    let mut response = response_head();
     response.headers_mut().extend(trailers(status));
-    // Without a client nobody needs to know.
+    // The client may have disconnected.
     let _ = respond.send_response(response, true);
 }

@@ -1,4 +1,4 @@
-//! Calls with one message there and one back.
+//! The fast path for the unary Txn, Put and Range methods.
 
 use std::time::Duration;
 
@@ -9,104 +9,104 @@ use tonic::metadata::MetadataMap;
 use tonic::{Extensions, Response, Status};
 
 use super::super::etcd_server::EtcdServer;
-use super::super::metrics::{Running, code_of};
-use super::connection::{Request, Respond};
-use super::deadline::{limit, within};
-use super::messages::{Messages, PREFIX};
-use super::output::{Gone, Output, refuse};
-use super::page::Page;
+use super::super::metrics::{InFlightCall, code_of};
+use super::connection::{Request, Responder};
+use super::deadline::{grpc_timeout, with_timeout};
+use super::messages::{GRPC_PREFIX_LEN, MessageDecoder};
+use super::output::{Disconnected, ResponseSender, send_error};
+use super::range_encoder::RangeEncoder;
 use crate::etcd::r#gen::etcdserverpb as pb;
 use pb::kv_server::Kv;
 
-/// What arrives of a call, and how long the client waits. Its parts are taken out of the request before a future is made: there is
-/// one for each call, and one that is small enough costs less memory and much less time.
-pub(super) struct Asked<'a> {
+/// The state of an incoming unary call. It is extracted from the request before the handler's future is
+/// created, because a small future uses less memory and is much faster to allocate.
+pub(super) struct UnaryCall<'a> {
     headers: HeaderMap,
-    messages: Messages,
-    limit: Option<Duration>,
-    running: Option<Running<'a>>,
+    messages: MessageDecoder,
+    timeout: Option<Duration>,
+    in_flight: Option<InFlightCall<'a>>,
 }
 
-impl<'a> Asked<'a> {
+impl<'a> UnaryCall<'a> {
     pub(super) fn new(server: &'a EtcdServer, request: Request) -> Self {
-        let running = Some(server.metrics.calls.begin(request.uri().path()));
+        let in_flight = Some(server.metrics.calls.begin(request.uri().path()));
         let (parts, body) = request.into_parts();
-        let limit = limit(&parts.headers);
+        let timeout = grpc_timeout(&parts.headers);
         Self {
             headers: parts.headers,
-            messages: Messages::new(body, server.config.largest_message()),
-            limit,
-            running,
+            messages: MessageDecoder::new(body, server.config.max_message_bytes()),
+            timeout,
+            in_flight,
         }
     }
 
-    /// Reads a request with what says who sent it.
-    async fn take<M: Message + Default>(&mut self) -> Result<tonic::Request<M>, Status> {
-        let message = self.messages.only().await?;
+    /// Reads the request message and attaches the caller's metadata.
+    async fn read_request<M: Message + Default>(&mut self) -> Result<tonic::Request<M>, Status> {
+        let message = self.messages.read_unary().await?;
         let metadata = MetadataMap::from_headers(std::mem::take(&mut self.headers));
         Ok(tonic::Request::from_parts(metadata, Extensions::new(), message))
     }
 
-    fn end<T>(&mut self, answered: &Result<T, Status>) {
-        if let Some(running) = self.running.take() {
-            running.end(code_of(answered));
+    fn end<T>(&mut self, result: &Result<T, Status>) {
+        if let Some(running) = self.in_flight.take() {
+            running.end(code_of(result));
         }
     }
 }
 
-pub(super) async fn txn(server: &EtcdServer, asked: &mut Asked<'_>, respond: &mut Respond) {
-    let answered = match asked.take().await {
-        Ok(request) => within(asked.limit, server.txn(request)).await,
+pub(super) async fn txn(server: &EtcdServer, call: &mut UnaryCall<'_>, respond: &mut Responder) {
+    let result = match call.read_request().await {
+        Ok(request) => with_timeout(call.timeout, server.txn(request)).await,
         Err(status) => Err(status),
     };
-    asked.end(&answered);
-    answer(respond, answered.map(Response::into_inner));
+    call.end(&result);
+    send_response(respond, result.map(Response::into_inner));
 }
 
-pub(super) async fn put(server: &EtcdServer, asked: &mut Asked<'_>, respond: &mut Respond) {
-    let answered = match asked.take().await {
-        Ok(request) => within(asked.limit, server.put(request)).await,
+pub(super) async fn put(server: &EtcdServer, call: &mut UnaryCall<'_>, respond: &mut Responder) {
+    let result = match call.read_request().await {
+        Ok(request) => with_timeout(call.timeout, server.put(request)).await,
         Err(status) => Err(status),
     };
-    asked.end(&answered);
-    answer(respond, answered.map(Response::into_inner));
+    call.end(&result);
+    send_response(respond, result.map(Response::into_inner));
 }
 
-pub(super) async fn range(server: &EtcdServer, asked: &mut Asked<'_>, respond: &mut Respond) {
-    let answered = match asked.take().await {
-        Ok(request) => within(asked.limit, server.range(request)).await,
+pub(super) async fn range(server: &EtcdServer, call: &mut UnaryCall<'_>, respond: &mut Responder) {
+    let result = match call.read_request().await {
+        Ok(request) => with_timeout(call.timeout, server.range(request)).await,
         Err(status) => Err(status),
     };
-    asked.end(&answered);
-    match answered {
+    call.end(&result);
+    match result {
         Ok(response) => {
-            // The client may go away meanwhile.
-            let _ = send(respond, Page::new(response.into_inner())).await;
+            // Sending fails if the client has disconnected.
+            let _ = send_range(respond, RangeEncoder::new(response.into_inner())).await;
         }
-        Err(status) => refuse(respond, &status),
+        Err(status) => send_error(respond, &status),
     }
 }
 
-fn answer<M: Message>(respond: &mut Respond, answered: Result<M, Status>) {
-    match answered {
+fn send_response<M: Message>(respond: &mut Responder, result: Result<M, Status>) {
+    match result {
         Ok(message) => {
-            // The client may be gone.
-            let _ = Output::begin(respond).and_then(|mut output| {
-                output.send_now(framed(&message))?;
+            // The client may have disconnected.
+            let _ = ResponseSender::begin(respond).and_then(|mut output| {
+                output.send_now(encode_grpc_message(&message))?;
                 output.end(Ok(()));
-                Ok::<_, Gone>(())
+                Ok::<_, Disconnected>(())
             });
         }
-        Err(status) => refuse(respond, &status),
+        Err(status) => send_error(respond, &status),
     }
 }
 
-/// A message as gRPC sends it.
-fn framed(message: &impl Message) -> Bytes {
+/// Encodes a message with its gRPC prefix.
+fn encode_grpc_message(message: &impl Message) -> Bytes {
     let length = message.encoded_len();
-    let mut bytes = BytesMut::with_capacity(PREFIX + length);
+    let mut bytes = BytesMut::with_capacity(GRPC_PREFIX_LEN + length);
     put_prefix(&mut bytes, length);
-    // The memory it needs is there.
+    // The buffer was allocated with enough capacity.
     message.encode_raw(&mut bytes);
     bytes.freeze()
 }
@@ -116,15 +116,15 @@ pub(super) fn put_prefix(bytes: &mut BytesMut, length: usize) {
     bytes.put_u32(u32::try_from(length).unwrap_or(u32::MAX));
 }
 
-/// Sends a page as the client takes it.
-async fn send(respond: &mut Respond, mut page: Page) -> Result<(), Gone> {
-    let mut output = Output::begin(respond)?;
+/// Sends a Range response in chunks, respecting flow control.
+async fn send_range(respond: &mut Responder, mut encoder: RangeEncoder) -> Result<(), Disconnected> {
+    let mut output = ResponseSender::begin(respond)?;
     let mut buffer = BytesMut::new();
-    if page.is_small() {
-        page.fill(&mut buffer);
+    if encoder.is_single_chunk() {
+        encoder.encode_chunk(&mut buffer);
         output.send_now(buffer.freeze())?;
     } else {
-        while page.fill(&mut buffer) {
+        while encoder.encode_chunk(&mut buffer) {
             while !buffer.is_empty() {
                 output.send(&mut buffer).await?;
             }

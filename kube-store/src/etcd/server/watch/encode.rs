@@ -1,4 +1,4 @@
-//! The responses of watches, as they are sent.
+//! Encodes watch responses in the gRPC wire format.
 
 use std::ops::Range;
 
@@ -7,99 +7,100 @@ use prost::Message;
 use prost::encoding::{encode_varint, encoded_len_varint, message};
 
 use super::super::convert;
-use super::super::group::Stamp;
-use super::subscription::Member;
+use super::super::group::HeaderFields;
+use super::subscription::SubscribedWatch;
 use crate::etcd::r#gen::etcdserverpb as pb;
 use crate::{Revision, WatchResponse};
 
-/// Numbers of the fields of a response, with their wire types.
+/// The protobuf field numbers and tags of `WatchResponse`.
 const HEADER: u32 = 1;
 const WATCH_ID: u8 = 2 << 3;
 const FRAGMENT: [u8; 2] = [7 << 3, 1];
 const EVENTS: u32 = 11;
 
-/// Events that are sent together: those of one revision, or to who reads the past, of several.
+/// Events that are sent together: one revision's, or several revisions' for a watch that is catching up.
 #[derive(Debug)]
-pub(super) struct Entry {
-    /// The newest that an event is of.
+pub(super) struct FeedEntry {
+    /// The revision of the newest event.
     pub(super) revision: Revision,
-    events: Events,
-    /// Where each event ends once it is encoded.
+    events: EntryEvents,
+    /// The end offset of each event in the encoded form.
     ends: Box<[usize]>,
 }
 
 #[derive(Debug)]
-enum Events {
-    /// Of one revision, for many to read.
+enum EntryEvents {
+    /// One revision's events, encoded once for all readers of a shared feed.
     Encoded(Bytes),
-    /// For one to read: keys and values are the store's own until they are sent.
-    Plain(Box<[pb::Event]>),
+    /// Events for a single reader, whose keys and values are shared with the store until they are sent.
+    Unencoded(Box<[pb::Event]>),
 }
 
-impl Entry {
-    /// Encodes what a watch reported.
-    pub(super) fn of_one(response: WatchResponse) -> Self {
+impl FeedEntry {
+    /// Encodes one watch response for a shared feed.
+    pub(super) fn encoded(response: WatchResponse) -> Self {
         let WatchResponse { revision, events } = response;
         let events: Vec<_> = events.into_iter().map(convert::event).collect();
-        let ends = ends(&events);
+        let ends = event_end_offsets(&events);
         let mut encoded = BytesMut::with_capacity(ends.last().copied().unwrap_or(0));
         events.iter().for_each(|event| message::encode(EVENTS, event, &mut encoded));
-        Self { revision, events: Events::Encoded(encoded.freeze()), ends }
+        Self { revision, events: EntryEvents::Encoded(encoded.freeze()), ends }
     }
 
-    /// Puts together what a watch reported in turn.
-    pub(super) fn of_several(responses: Vec<WatchResponse>) -> Self {
+    /// Merges consecutive watch responses for a private feed, without encoding them yet.
+    pub(super) fn merged(responses: Vec<WatchResponse>) -> Self {
         let revision = responses.last().map_or(0, |response| response.revision);
         let events: Box<[_]> =
             responses.into_iter().flat_map(|response| response.events).map(convert::event).collect();
-        let ends = ends(&events);
-        Self { revision, events: Events::Plain(events), ends }
+        let ends = event_end_offsets(&events);
+        Self { revision, events: EntryEvents::Unencoded(events), ends }
     }
 
-    /// Bytes that it takes.
-    pub(super) fn cost(&self) -> usize {
+    /// Returns the approximate memory use, in bytes.
+    pub(super) fn size_bytes(&self) -> usize {
         let in_place = match &self.events {
-            Events::Encoded(_) => 0,
-            Events::Plain(events) => size_of_val(&**events),
+            EntryEvents::Encoded(_) => 0,
+            EntryEvents::Unencoded(events) => size_of_val(&**events),
         };
-        size_of::<Self>() + in_place + self.end_of(self.ends.len()) + size_of_val(&*self.ends)
+        size_of::<Self>() + in_place + self.encoded_len(self.ends.len()) + size_of_val(&*self.ends)
     }
 
-    /// The first event of this revision or a later one.
+    /// Returns the index of the first event at or after revision `from`.
     fn first_from(&self, from: Revision) -> usize {
         match &self.events {
-            Events::Encoded(_) if self.revision >= from => 0,
-            Events::Encoded(_) => self.ends.len(),
-            Events::Plain(events) => {
+            EntryEvents::Encoded(_) if self.revision >= from => 0,
+            EntryEvents::Encoded(_) => self.ends.len(),
+            EntryEvents::Unencoded(events) => {
                 events.partition_point(|event| event.kv.as_ref().is_some_and(|kv| kv.mod_revision < from))
             }
         }
     }
 
-    /// Where the first events end, when they are encoded.
-    fn end_of(&self, count: usize) -> usize {
+    /// Returns the encoded size of the first `count` events.
+    fn encoded_len(&self, count: usize) -> usize {
         count.checked_sub(1).and_then(|last| self.ends.get(last)).copied().unwrap_or(0)
     }
 
-    /// Up to which event a response goes that begins with the event `at`: it is below the limit, or has a single event.
-    fn part(&self, at: usize, largest: usize) -> usize {
-        let begin = self.end_of(at);
-        let fits = self.ends.partition_point(|end| end.saturating_sub(begin) < largest);
+    /// Returns the end index of the fragment that starts at event `at`. A fragment stays below the size
+    /// limit, or has a single event.
+    fn fragment_end(&self, at: usize, max_bytes: usize) -> usize {
+        let begin = self.encoded_len(at);
+        let fits = self.ends.partition_point(|end| end.saturating_sub(begin) < max_bytes);
         fits.clamp((at + 1).min(self.ends.len()), self.ends.len())
     }
 
-    /// Adds events to `buffer` until it has `enough`; answers which is next.
-    fn put(&self, events: Range<usize>, buffer: &mut BytesMut, enough: usize) -> usize {
+    /// Encodes events into `buffer` until it reaches the size limit. Returns the index of the next event.
+    fn encode_events(&self, events: Range<usize>, buffer: &mut BytesMut, buffer_limit: usize) -> usize {
         match &self.events {
-            Events::Encoded(encoded) => {
-                let bytes = encoded.get(self.end_of(events.start)..self.end_of(events.end));
+            EntryEvents::Encoded(encoded) => {
+                let bytes = encoded.get(self.encoded_len(events.start)..self.encoded_len(events.end));
                 buffer.put_slice(bytes.unwrap_or_default());
                 events.end
             }
-            Events::Plain(all) => {
+            EntryEvents::Unencoded(all) => {
                 let mut next = events.start;
                 for event in all.get(events).unwrap_or_default() {
-                    if buffer.len() >= enough {
+                    if buffer.len() >= buffer_limit {
                         break;
                     }
                     message::encode(EVENTS, event, buffer);
@@ -111,8 +112,8 @@ impl Entry {
     }
 }
 
-/// Where each event ends once it is encoded.
-fn ends(events: &[pb::Event]) -> Box<[usize]> {
+/// Returns the end offset of each event in the encoded form.
+fn event_end_offsets(events: &[pb::Event]) -> Box<[usize]> {
     let end = |end: &mut usize, event| {
         *end += message::encoded_len(EVENTS, event);
         Some(*end)
@@ -120,67 +121,67 @@ fn ends(events: &[pb::Event]) -> Box<[usize]> {
     events.iter().scan(0, end).collect()
 }
 
-/// An entry on its way to one watch.
+/// The progress of sending one feed entry to one watch.
 #[derive(Debug)]
-pub(super) struct Sending {
-    /// Which event is next, and where the response ends that is on its way.
+pub(super) struct SendCursor {
+    /// The index of the next event, and the end index of the response being written.
     next: usize,
     end: usize,
 }
 
-impl Sending {
-    /// To a watch of everything from a revision on.
-    pub(super) fn new(entry: &Entry, from: Revision) -> Self {
+impl SendCursor {
+    /// Starts at the first event at or after revision `from`.
+    pub(super) fn new(entry: &FeedEntry, from: Revision) -> Self {
         let next = entry.first_from(from);
         Self { next, end: next }
     }
 
-    /// How many events it still has to send.
-    pub(super) fn left(&self, entry: &Entry) -> u64 {
+    /// Returns the number of events still to be sent.
+    pub(super) fn remaining(&self, entry: &FeedEntry) -> u64 {
         (entry.ends.len() - self.next) as u64
     }
 
-    /// Whether a part of a response was sent, so that nothing but the rest may follow.
-    pub(super) fn is_amid(&self) -> bool {
+    /// Whether a response is partly written, so that only its remainder may follow.
+    pub(super) fn is_mid_response(&self) -> bool {
         self.next < self.end
     }
 
-    /// Adds responses, the parts of one if it is larger than `to` takes, to `buffer` until it has `enough`; answers whether that
-    /// was all. `begun` is told of each.
-    pub(super) fn put(
+    /// Encodes responses into `buffer` until it reaches the size limit, fragmenting those too large for the
+    /// watch. Calls `on_response` for each, and returns whether the entry is finished.
+    pub(super) fn encode(
         &mut self,
-        entry: &Entry,
+        entry: &FeedEntry,
         header: &[u8],
-        to: &Member,
-        (buffer, enough): (&mut BytesMut, usize),
-        mut begun: impl FnMut(),
+        to: &SubscribedWatch,
+        (buffer, buffer_limit): (&mut BytesMut, usize),
+        mut on_response: impl FnMut(),
     ) -> bool {
         while self.next < entry.ends.len() {
-            if buffer.len() >= enough {
+            if buffer.len() >= buffer_limit {
                 return false;
             }
-            if !self.is_amid() {
-                self.end = entry.part(self.next, to.largest);
-                let length = entry.end_of(self.end) - entry.end_of(self.next);
-                put_head(buffer, header, to.id, self.end < entry.ends.len(), length);
-                begun();
+            if !self.is_mid_response() {
+                self.end = entry.fragment_end(self.next, to.max_bytes);
+                let length = entry.encoded_len(self.end) - entry.encoded_len(self.next);
+                put_response_head(buffer, header, to.id, self.end < entry.ends.len(), length);
+                on_response();
             }
-            self.next = entry.put(self.next..self.end, buffer, enough);
+            self.next = entry.encode_events(self.next..self.end, buffer, buffer_limit);
         }
         true
     }
 }
 
-/// The header of a response, as a field of it.
-pub(super) fn header(stamp: Stamp, revision: Revision) -> Bytes {
-    let header = stamp.header(revision).unwrap_or_default();
+/// Encodes a response header as the `header` field of a `WatchResponse`.
+pub(super) fn header(header_fields: HeaderFields, revision: Revision) -> Bytes {
+    let header = header_fields.header(revision).unwrap_or_default();
     let mut field = BytesMut::new();
     message::encode(HEADER, &header, &mut field);
     field.freeze()
 }
 
-/// Adds all of a response of one watch but its events, which have so many bytes.
-fn put_head(buffer: &mut BytesMut, header: &[u8], id: i64, more: bool, events: usize) {
+/// Writes the gRPC prefix and all fields of a response except its events, which take `events` bytes.
+fn put_response_head(buffer: &mut BytesMut, header: &[u8], id: i64, more: bool, events: usize) {
     let id = id.cast_unsigned();
     let id_length = if id == 0 { 0 } else { 1 + encoded_len_varint(id) };
     let more = if more { &FRAGMENT[..] } else { &[] };
@@ -193,17 +194,17 @@ fn put_head(buffer: &mut BytesMut, header: &[u8], id: i64, more: bool, events: u
     buffer.put_slice(more);
 }
 
-/// Adds any other response.
+/// Encodes a complete response with its gRPC prefix.
 pub(super) fn put(buffer: &mut BytesMut, response: &pb::WatchResponse) {
     put_prefix(buffer, response.encoded_len());
-    // The buffer grows.
+    // The buffer grows as needed.
     response.encode_raw(buffer);
 }
 
 fn put_prefix(buffer: &mut BytesMut, length: usize) {
-    /// A large response comes piece by piece.
-    const MOST: usize = 128 << 10;
-    buffer.reserve(5 + length.min(MOST));
+    /// The most that is reserved up front, because a large response is written in chunks.
+    const MAX_RESERVE: usize = 128 << 10;
+    buffer.reserve(5 + length.min(MAX_RESERVE));
     buffer.put_u8(0);
     buffer.put_u32(u32::try_from(length).unwrap_or(u32::MAX));
 }
@@ -227,15 +228,19 @@ mod tests {
         WatchResponse { revision: 9, events: values.iter().map(event).collect() }
     }
 
-    /// The responses to a watch, of pieces that are no larger than `enough` allows.
-    fn sent(entry: &Entry, to: &Member, enough: usize) -> Vec<pb::WatchResponse> {
+    /// Encodes `entry` for a watch with the given buffer limit, and decodes the resulting responses.
+    fn encode_and_decode(
+        entry: &FeedEntry,
+        to: &SubscribedWatch,
+        buffer_limit: usize,
+    ) -> Vec<pb::WatchResponse> {
         let header = pb::ResponseHeader { revision: 9, ..Default::default() };
         let mut field = BytesMut::new();
         message::encode(HEADER, &header, &mut field);
-        let (mut sending, mut stream, mut begun) = (Sending::new(entry, to.from), BytesMut::new(), 0);
+        let (mut cursor, mut stream, mut begun) = (SendCursor::new(entry, to.from), BytesMut::new(), 0);
         loop {
             let mut buffer = BytesMut::new();
-            let done = sending.put(entry, &field, to, (&mut buffer, enough), || begun += 1);
+            let done = cursor.encode(entry, &field, to, (&mut buffer, buffer_limit), || begun += 1);
             stream.extend_from_slice(&buffer);
             if done {
                 break;
@@ -247,35 +252,38 @@ mod tests {
             let message = stream.split_to(5 + length);
             all.push(pb::WatchResponse::decode(&message[5..]).unwrap());
         }
-        assert!(!sending.is_amid() && begun == all.len());
+        assert!(!cursor.is_mid_response() && begun == all.len());
         all
     }
 
-    /// The same of both kinds of entries, however it is cut into pieces.
-    fn sent_anyhow(values: &[usize], to: &Member) -> Vec<pb::WatchResponse> {
-        let first = sent(&Entry::of_one(response(values)), to, usize::MAX);
-        for enough in [1, 1000, usize::MAX] {
-            assert_eq!(sent(&Entry::of_several(vec![response(values)]), to, enough), first);
+    /// Returns the responses after asserting that they are the same for both entry kinds and several buffer limits.
+    fn responses_for(values: &[usize], to: &SubscribedWatch) -> Vec<pb::WatchResponse> {
+        let first = encode_and_decode(&FeedEntry::encoded(response(values)), to, usize::MAX);
+        for buffer_limit in [1, 1000, usize::MAX] {
+            assert_eq!(
+                encode_and_decode(&FeedEntry::merged(vec![response(values)]), to, buffer_limit),
+                first
+            );
         }
         first
     }
 
     #[test]
-    fn a_response_is_what_its_message_would_be() {
+    fn encoded_watch_response_matches_protobuf_message() {
         for id in [0, 1, 300, -1] {
             let events = response(&[1, 2]).events.into_iter().map(convert::event).collect();
             let header = Some(pb::ResponseHeader { revision: 9, ..Default::default() });
-            let wanted = pb::WatchResponse { header, watch_id: id, events, ..Default::default() };
-            assert_eq!(sent_anyhow(&[1, 2], &Member { id, from: 9, largest: 1000 }), [wanted]);
+            let expected = pb::WatchResponse { header, watch_id: id, events, ..Default::default() };
+            assert_eq!(responses_for(&[1, 2], &SubscribedWatch { id, from: 9, max_bytes: 1000 }), [expected]);
         }
     }
 
     #[test]
-    fn fragments_are_below_the_limit_and_say_that_more_follow() {
+    fn watch_fragments_stay_below_limit_and_set_fragment_flag() {
         const LARGEST: usize = 10_000;
         let large = LARGEST / 2 - 100;
-        let shape = |values: &[usize], largest| -> Vec<_> {
-            let parts = sent_anyhow(values, &Member { id: 1, from: 1, largest });
+        let shape = |values: &[usize], max_bytes| -> Vec<_> {
+            let parts = responses_for(values, &SubscribedWatch { id: 1, from: 1, max_bytes });
             parts.iter().map(|part| (part.events.len(), part.fragment)).collect()
         };
         assert_eq!(shape(&[large; 5], LARGEST), [(2, true), (2, true), (1, false)]);
@@ -284,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn a_watch_gets_no_event_from_before_it_began() {
+    fn watch_gets_no_events_before_start_revision() {
         let several: Vec<_> = (7..12)
             .map(|revision| {
                 let mut response = response(&[1, 2]);
@@ -293,14 +301,21 @@ mod tests {
                 response
             })
             .collect();
-        let entry = Entry::of_several(several);
+        let entry = FeedEntry::merged(several);
         assert_eq!(entry.revision, 11);
         for (from, events) in [(1, 10), (7, 10), (8, 8), (11, 2), (12, 0)] {
-            let to = Member { id: 1, from, largest: usize::MAX };
-            let found = sent(&entry, &to, usize::MAX);
+            let to = SubscribedWatch { id: 1, from, max_bytes: usize::MAX };
+            let found = encode_and_decode(&entry, &to, usize::MAX);
             assert_eq!(found.iter().map(|part| part.events.len()).sum::<usize>(), events, "{from}");
-            assert_eq!(Sending::new(&entry, from).left(&entry), events as u64);
+            assert_eq!(SendCursor::new(&entry, from).remaining(&entry), events as u64);
         }
-        assert!(sent(&Entry::of_one(response(&[1])), &Member { id: 1, from: 10, largest: 1 }, 1).is_empty());
+        assert!(
+            encode_and_decode(
+                &FeedEntry::encoded(response(&[1])),
+                &SubscribedWatch { id: 1, from: 10, max_bytes: 1 },
+                1
+            )
+            .is_empty()
+        );
     }
 }

@@ -1,8 +1,8 @@
-//! One watch of the store for all clients that watch the same.
+//! Fans out one store watch to all clients with the same watch parameters.
 //!
-//! A feed encodes each event once, and keeps the newest in a ring. Clients are not sent anything by it: each reads from where it is,
-//! so one that is slow holds up nobody, and when the ring has gone past it, it gets a feed of its own, which waits for it. What such
-//! a one has to read it is sent many revisions at once, as by etcd.
+//! A feed encodes each event once and keeps the newest events in a ring buffer. Clients pull from their own
+//! position, so a slow client blocks no others. A client that the ring overtakes moves to a private feed with
+//! backpressure, which batches many revisions per response, as etcd does.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,118 +13,118 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::encode::Entry;
+use super::encode::FeedEntry;
 use crate::{
     Error, Event, EventFilter, KeyRange, Revision, Store, WatchProgress, WatchRequest, WatchResponse,
     WatchStream,
 };
 
-/// Bytes of encoded events kept for those who share a feed, and entries, with or without events.
-const SHARED: Limits = Limits { bytes: 4 << 20, entries: 4096 };
-/// The same of a feed for one client, which does not go on before they are read.
-const PRIVATE: Limits = Limits { bytes: 1 << 20, entries: 256 };
-/// What one response to who reads the past holds, in bytes of keys and values and in revisions, as etcd's, which knows no limit
-/// of bytes. A single revision may have more.
-const BATCH: Limits = Limits { bytes: 16 << 20, entries: 1000 };
+/// The ring buffer limits of a shared feed: bytes of encoded events, and number of entries.
+const SHARED_LIMITS: FeedLimits = FeedLimits { bytes: 4 << 20, entries: 4096 };
+/// The ring buffer limits of a private feed, which pauses until its client has read the entries.
+const PRIVATE_LIMITS: FeedLimits = FeedLimits { bytes: 1 << 20, entries: 256 };
+/// The limits of one catch-up response, in bytes of keys and values and in revisions. The revision limit is
+/// etcd's, which has no byte limit. A single revision may exceed the byte limit.
+const CATCH_UP_BATCH_LIMITS: FeedLimits = FeedLimits { bytes: 16 << 20, entries: 1000 };
 
-/// What makes two watches the same, but for where they start.
+/// The watch parameters that must match for a feed to be shared: all but the start revision.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(super) struct Shape {
+pub(super) struct WatchParams {
     range: KeyRange,
     filter: EventFilter,
     prev_kv: bool,
     pub(super) progress_notify: bool,
 }
 
-impl Shape {
-    pub(super) fn of(request: &WatchRequest) -> Self {
+impl WatchParams {
+    pub(super) fn from_request(request: &WatchRequest) -> Self {
         let WatchRequest { range, filter, prev_kv, progress_notify, start_revision: _ } = request.clone();
         Self { range, filter, prev_kv, progress_notify }
     }
 
-    fn from(&self, start_revision: Option<Revision>) -> WatchRequest {
+    fn to_request(&self, start_revision: Option<Revision>) -> WatchRequest {
         let Self { range, filter, prev_kv, progress_notify } = self.clone();
         WatchRequest { range, filter, prev_kv, progress_notify, start_revision }
     }
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Limits {
+struct FeedLimits {
     bytes: usize,
     entries: usize,
 }
 
-/// For those who share a feed, each revision is encoded once.
-const ONE: Limits = Limits { bytes: 0, entries: 1 };
+/// A shared feed makes one entry per revision.
+const SINGLE_REVISION: FeedLimits = FeedLimits { bytes: 0, entries: 1 };
 
-/// All feeds that are shared.
+/// The registry of shared feeds, by watch parameters.
 #[derive(Debug, Default)]
-pub(in super::super) struct Feeds(Mutex<HashMap<Shape, Weak<Feed>>>);
+pub(in super::super) struct SharedFeeds(Mutex<HashMap<WatchParams, Weak<WatchFeed>>>);
 
-impl Feeds {
-    /// The feed of a shape, if there is one that has not ended.
-    pub(super) fn find(&self, shape: &Shape) -> Option<Arc<Feed>> {
-        let feed = self.0.lock().get(shape)?.upgrade()?;
+impl SharedFeeds {
+    /// Returns the shared feed for these watch parameters, unless it has ended.
+    pub(super) fn find(&self, params: &WatchParams) -> Option<Arc<WatchFeed>> {
+        let feed = self.0.lock().get(params)?.upgrade()?;
         let ended = feed.state.lock().ended.is_some();
         (!ended).then_some(feed)
     }
 
-    /// Lets others share a feed, and forgets those that are gone.
-    fn insert(&self, shape: Shape, feed: &Arc<Feed>) {
+    /// Registers a shared feed, and prunes dropped feeds when the map is full.
+    fn insert(&self, params: WatchParams, feed: &Arc<WatchFeed>) {
         let mut all = self.0.lock();
         if all.len() == all.capacity() {
             all.retain(|_, feed| feed.strong_count() > 0);
         }
-        all.insert(shape, Arc::downgrade(feed));
+        all.insert(params, Arc::downgrade(feed));
     }
 }
 
-/// Events of one shape.
+/// Buffers the events of one store watch for one or more readers.
 #[derive(Debug)]
-pub(super) struct Feed {
-    state: Mutex<State>,
-    /// Says that a feed for one client may go on.
+pub(super) struct WatchFeed {
+    state: Mutex<FeedState>,
+    /// Notified when a private feed has room again.
     room: Arc<Notify>,
-    limits: Limits,
+    limits: FeedLimits,
     is_shared: bool,
-    /// The store has more than was read.
+    /// Whether the store has events that the feed has not read yet.
     is_behind: AtomicBool,
     progress: WatchProgress,
-    reading: Mutex<Option<AbortOnDropHandle<()>>>,
+    read_task: Mutex<Option<AbortOnDropHandle<()>>>,
 }
 
 #[derive(Debug)]
-struct State {
-    ring: VecDeque<Arc<Entry>>,
+struct FeedState {
+    ring: VecDeque<Arc<FeedEntry>>,
     bytes: usize,
-    /// All entries after this revision are in the ring.
+    /// The ring holds all entries after this revision.
     floor: Revision,
-    /// Everything up to this revision was put there.
+    /// The revision up to which events have been added to the ring.
     position: Revision,
-    /// Reports of progress that have come.
-    reports: u64,
+    /// The number of progress notifications received.
+    progress_count: u64,
     ended: Option<Error>,
-    readers: HashMap<u64, Reader>,
+    readers: HashMap<u64, FeedReader>,
     next_reader: u64,
 }
 
 #[derive(Debug)]
-struct Reader {
-    wake: Arc<Wake>,
-    /// What the reader calls itself.
+struct FeedReader {
+    wake: Arc<SessionWaker>,
+    /// The ID of the reader's subscription within its session.
     key: u64,
-    /// It was told that there is something, and has not read that yet.
-    told: bool,
+    /// Whether the reader has been woken and has not caught up since.
+    woken: bool,
 }
 
-/// Wakes a client's session, and says for which of its subscriptions.
+/// Wakes a watch session and records which of its subscriptions have new data.
 #[derive(Debug, Default)]
-pub(super) struct Wake {
+pub(super) struct SessionWaker {
     notify: Notify,
     keys: Mutex<Vec<u64>>,
 }
 
-impl Wake {
+impl SessionWaker {
     pub(super) fn wake(&self, key: u64) {
         self.keys.lock().push(key);
         self.notify.notify_one();
@@ -139,131 +139,136 @@ impl Wake {
     }
 }
 
-/// What a reader finds.
+/// The result of reading from a feed.
 #[derive(Debug)]
-pub(super) enum Found {
-    /// The next entry.
-    Entry(Arc<Entry>),
-    /// Nothing more than everything up to a revision; and how many reports of progress have come.
-    Nothing(Revision, u64),
-    /// What comes next is not kept any more.
-    Lost,
-    /// The watch has ended.
+pub(super) enum FeedRead {
+    /// The next entry after the reader's position.
+    Entry(Arc<FeedEntry>),
+    /// The reader has caught up to this revision. The second field is the number of progress notifications
+    /// received.
+    CaughtUp(Revision, u64),
+    /// The next entry has already been evicted from the ring.
+    Evicted,
+    /// The store watch has ended with this error.
     Ended(Error),
 }
 
-impl Feed {
-    /// Opens the feed that others of the same shape share, from now on.
-    pub(super) async fn shared(feeds: &Feeds, store: &dyn Store, shape: Shape) -> crate::Result<Arc<Self>> {
-        let stream = store.watch(shape.from(None)).await?;
+impl WatchFeed {
+    /// Opens and registers a shared feed that starts at the current revision.
+    pub(super) async fn shared(
+        feeds: &SharedFeeds,
+        store: &dyn Store,
+        params: WatchParams,
+    ) -> crate::Result<Arc<Self>> {
+        let stream = store.watch(params.to_request(None)).await?;
         let position = stream.revision();
-        let feed = Self::start(stream, position, SHARED, true);
-        feeds.insert(shape, &feed);
+        let feed = Self::start(stream, position, SHARED_LIMITS, true);
+        feeds.insert(params, &feed);
         Ok(feed)
     }
 
-    /// Opens a feed for one client that begins in the past; answers with it the store's revision.
+    /// Opens a private feed that starts at revision `from`. Also returns the store's current revision.
     pub(super) async fn private(
         store: &dyn Store,
-        shape: &Shape,
+        params: &WatchParams,
         from: Revision,
     ) -> crate::Result<(Arc<Self>, Revision)> {
-        let stream = store.watch(shape.from(Some(from))).await?;
+        let stream = store.watch(params.to_request(Some(from))).await?;
         let now = stream.revision();
-        Ok((Self::start(stream, from - 1, PRIVATE, false), now))
+        Ok((Self::start(stream, from - 1, PRIVATE_LIMITS, false), now))
     }
 
-    fn start(stream: WatchStream, position: Revision, limits: Limits, is_shared: bool) -> Arc<Self> {
+    fn start(stream: WatchStream, position: Revision, limits: FeedLimits, is_shared: bool) -> Arc<Self> {
         let feed = Arc::new(Self {
-            state: Mutex::new(State::at(position)),
+            state: Mutex::new(FeedState::new(position)),
             room: Arc::default(),
             limits,
             is_shared,
-            // One that begins ahead of the store finds that there is nothing as soon as it looks.
+            // A private feed that starts at a future revision clears this flag on its first poll.
             is_behind: AtomicBool::new(!is_shared),
             progress: stream.progress(),
-            reading: Mutex::default(),
+            read_task: Mutex::default(),
         });
-        let reading = tokio::spawn(read(Arc::downgrade(&feed), stream));
-        *feed.reading.lock() = Some(AbortOnDropHandle::new(reading));
+        let reading = tokio::spawn(run_feed(Arc::downgrade(&feed), stream));
+        *feed.read_task.lock() = Some(AbortOnDropHandle::new(reading));
         feed
     }
 
-    /// Whether the store is to wait for its client, which falls behind then.
+    /// Whether a private feed must pause for its client. If so, marks the feed as behind.
     fn is_full(&self) -> bool {
-        let is_full = !self.is_shared && self.state.lock().is_over(self.limits);
+        let is_full = !self.is_shared && self.state.lock().exceeds(self.limits);
         if is_full {
             self.is_behind.store(true, Ordering::Relaxed);
         }
         is_full
     }
 
-    /// Notes that the store has nothing more for now.
-    fn catch_up(&self) {
+    /// Records that the store has no more events for the moment.
+    fn mark_caught_up(&self) {
         if self.is_behind.swap(false, Ordering::Relaxed) {
-            self.state.lock().tell();
+            self.state.lock().wake_readers();
         }
     }
 
-    /// Takes what was read; answers whether that was the last.
-    fn put(&self, batch: Batch) -> bool {
-        let Batch { responses, then } = batch;
+    /// Adds a batch to the ring and wakes the readers. Returns whether the watch has ended.
+    fn push_batch(&self, batch: WatchBatch) -> bool {
+        let WatchBatch { responses, end } = batch;
         let entry = match (self.is_shared, responses.len()) {
             (_, 0) => None,
-            (true, _) => responses.into_iter().next().map(Entry::of_one),
-            (false, _) => Some(Entry::of_several(responses)),
+            (true, _) => responses.into_iter().next().map(FeedEntry::encoded),
+            (false, _) => Some(FeedEntry::merged(responses)),
         };
         let mut state = self.state.lock();
         entry.into_iter().for_each(|entry| state.push(entry));
-        match &then {
-            Then::Nothing | Then::More => {}
-            // A report that says nothing new is only counted.
-            Then::Report(revision) => {
-                state.reports += 1;
+        match &end {
+            BatchEnd::Drained | BatchEnd::LimitReached => {}
+            // Count every progress notification, even if it does not advance the position.
+            BatchEnd::Progress(revision) => {
+                state.progress_count += 1;
                 state.position = state.position.max(*revision);
             }
-            Then::Ended(error) => state.ended = Some(error.clone()),
+            BatchEnd::Closed(error) => state.ended = Some(error.clone()),
         }
-        while self.is_shared && state.is_over(self.limits) {
+        while self.is_shared && state.exceeds(self.limits) {
             state.drop_first();
         }
-        state.tell();
-        matches!(then, Then::Ended(_))
+        state.wake_readers();
+        matches!(end, BatchEnd::Closed(_))
     }
 
     pub(super) fn is_shared(&self) -> bool {
         self.is_shared
     }
 
-    /// Whether its client is still told what is not new: of a feed that is shared it never is.
+    /// Whether the feed's client is still catching up. Always false for a shared feed.
     pub(super) fn is_behind(&self) -> bool {
         self.is_behind.load(Ordering::Relaxed)
     }
 
-    /// Everything up to this revision was read from the store.
+    /// Returns the revision up to which the store's events have been read.
     pub(super) fn position(&self) -> Revision {
         self.state.lock().position
     }
 
-    /// Whether a reader that has seen everything up to `revision` can go on here, without going back.
-    pub(super) fn has_after(&self, revision: Revision) -> bool {
+    /// Whether a reader at `revision` can continue on this feed without missing or repeating events.
+    pub(super) fn can_resume_at(&self, revision: Revision) -> bool {
         let state = self.state.lock();
         (state.floor..=state.position).contains(&revision)
     }
 
-    /// Asks for a report of progress; answers how many there will be when it has come.
-    pub(super) fn ask(&self) -> u64 {
-        let awaited = self.state.lock().reports + 1;
+    /// Requests a progress notification. Returns the notification count that will include it.
+    pub(super) fn request_progress(&self) -> u64 {
+        let awaited = self.state.lock().progress_count + 1;
         self.progress.request();
         awaited
     }
 
-    /// Adds a reader that is told, as `key`, when there is something.
-    pub(super) fn add_reader(&self, wake: Arc<Wake>, key: u64) -> u64 {
+    /// Registers a reader that is woken with `key` when there is new data, and returns its ID.
+    pub(super) fn add_reader(&self, wake: Arc<SessionWaker>, key: u64) -> u64 {
         let mut state = self.state.lock();
         let id = state.next_reader;
         state.next_reader += 1;
-        state.readers.insert(id, Reader { wake, key, told: false });
+        state.readers.insert(id, FeedReader { wake, key, woken: false });
         id
     }
 
@@ -271,58 +276,58 @@ impl Feed {
         self.state.lock().readers.remove(&id);
     }
 
-    /// What follows after `position`.
-    pub(super) fn after(&self, reader: u64, position: Revision) -> Found {
+    /// Returns what follows revision `position` for a reader.
+    pub(super) fn read_after(&self, reader: u64, position: Revision) -> FeedRead {
         let mut state = self.state.lock();
         if position < state.floor {
-            return Found::Lost;
+            return FeedRead::Evicted;
         }
         if !self.is_shared {
             state.drop_to(position);
             self.room.notify_one();
         }
-        // Revisions rise in the ring, a report of progress may repeat the last one and is not kept.
+        // Revisions in the ring are strictly increasing, because progress notifications are not stored.
         let at = state.ring.partition_point(|entry| entry.revision <= position);
         if let Some(entry) = state.ring.get(at) {
-            return Found::Entry(entry.clone());
+            return FeedRead::Entry(entry.clone());
         }
         if let Some(error) = &state.ended {
-            return Found::Ended(error.clone());
+            return FeedRead::Ended(error.clone());
         }
         if let Some(reader) = state.readers.get_mut(&reader) {
-            reader.told = false;
+            reader.woken = false;
         }
-        Found::Nothing(state.position, state.reports)
+        FeedRead::CaughtUp(state.position, state.progress_count)
     }
 }
 
-impl State {
-    fn at(position: Revision) -> Self {
+impl FeedState {
+    fn new(position: Revision) -> Self {
         Self {
             ring: VecDeque::new(),
             bytes: 0,
             floor: position,
             position,
-            reports: 0,
+            progress_count: 0,
             ended: None,
             readers: HashMap::new(),
             next_reader: 0,
         }
     }
 
-    fn push(&mut self, entry: Entry) {
+    fn push(&mut self, entry: FeedEntry) {
         self.position = entry.revision;
-        self.bytes += entry.cost();
+        self.bytes += entry.size_bytes();
         self.ring.push_back(Arc::new(entry));
     }
 
-    fn is_over(&self, limits: Limits) -> bool {
+    fn exceeds(&self, limits: FeedLimits) -> bool {
         self.bytes > limits.bytes || self.ring.len() > limits.entries
     }
 
     fn drop_first(&mut self) {
         if let Some(first) = self.ring.pop_front() {
-            self.bytes -= first.cost();
+            self.bytes -= first.size_bytes();
             self.floor = first.revision;
         }
     }
@@ -333,83 +338,93 @@ impl State {
         }
     }
 
-    fn tell(&mut self) {
-        for reader in self.readers.values_mut().filter(|reader| !reader.told) {
-            reader.told = true;
+    fn wake_readers(&mut self) {
+        for reader in self.readers.values_mut().filter(|reader| !reader.woken) {
+            reader.woken = true;
             reader.wake.wake(reader.key);
         }
     }
 }
 
-/// What was read from the store at once.
+/// The responses read from the store watch without waiting.
 #[derive(Debug)]
-struct Batch {
+struct WatchBatch {
     responses: Vec<WatchResponse>,
-    then: Then,
+    end: BatchEnd,
 }
 
-/// What follows events.
+/// The reason why a batch ended.
 #[derive(Debug)]
-enum Then {
-    /// The store has no more.
-    Nothing,
-    /// It may have more.
-    More,
-    /// A report of progress, up to a revision.
-    Report(Revision),
-    /// The end.
-    Ended(Error),
+enum BatchEnd {
+    /// The store has no more events for the moment.
+    Drained,
+    /// A batch limit was reached, so more events may be ready.
+    LimitReached,
+    /// A progress notification for this revision arrived.
+    Progress(Revision),
+    /// The store watch ended with this error.
+    Closed(Error),
 }
 
-impl Batch {
-    /// Takes what there is behind the first, up to a limit.
-    fn take(stream: &mut WatchStream, first: Option<crate::Result<WatchResponse>>, limits: Limits) -> Self {
+impl WatchBatch {
+    /// Collects `first` and the responses that are immediately ready after it, up to `limits`.
+    fn take(
+        stream: &mut WatchStream,
+        first: Option<crate::Result<WatchResponse>>,
+        limits: FeedLimits,
+    ) -> Self {
         let (mut responses, mut bytes, mut next) = (Vec::new(), 0, Some(first));
-        let then = loop {
+        let end = loop {
             match next {
-                None => break Then::Nothing,
-                Some(Some(Ok(report))) if report.events.is_empty() => break Then::Report(report.revision),
+                None => break BatchEnd::Drained,
+                Some(Some(Ok(report))) if report.events.is_empty() => {
+                    break BatchEnd::Progress(report.revision);
+                }
                 Some(Some(Ok(response))) => {
-                    bytes += response.events.iter().map(size).sum::<usize>();
+                    bytes += response.events.iter().map(event_size).sum::<usize>();
                     responses.push(response);
                 }
-                Some(Some(Err(error))) => break Then::Ended(error),
-                Some(None) => break Then::Ended(Error::closed()),
+                Some(Some(Err(error))) => break BatchEnd::Closed(error),
+                Some(None) => break BatchEnd::Closed(Error::closed()),
             }
             if bytes >= limits.bytes || responses.len() >= limits.entries {
-                break Then::More;
+                break BatchEnd::LimitReached;
             }
             next = stream.next().now_or_never();
         };
-        Self { responses, then }
+        Self { responses, end }
     }
 }
 
-fn size(event: &Event) -> usize {
+fn event_size(event: &Event) -> usize {
     event.kv.bytes() + event.prev.as_ref().map_or(0, |kv| kv.bytes())
 }
 
-/// Reads the store's events into a feed for as long as somebody has it.
-async fn read(feed: Weak<Feed>, mut stream: WatchStream) {
+/// Reads a store watch into a feed until the feed is dropped or the watch ends.
+async fn run_feed(feed: Weak<WatchFeed>, mut stream: WatchStream) {
     loop {
         let first = match stream.next().now_or_never() {
             Some(first) => first,
             None => {
                 let Some(feed) = feed.upgrade() else { return };
-                feed.catch_up();
+                feed.mark_caught_up();
                 drop(feed);
                 stream.next().await
             }
         };
         let Some(feed) = feed.upgrade() else { return };
-        let batch = Batch::take(&mut stream, first, if feed.is_shared { ONE } else { BATCH });
-        if feed.put(batch) {
+        let batch = WatchBatch::take(
+            &mut stream,
+            first,
+            if feed.is_shared { SINGLE_REVISION } else { CATCH_UP_BATCH_LIMITS },
+        );
+        if feed.push_batch(batch) {
             return;
         }
-        // Nobody may be there any more when there is room, so the feed is not held meanwhile.
-        let (room, kept) = (feed.room.clone(), Arc::downgrade(&feed));
+        // Hold only a weak reference while waiting for room, so that the feed can be dropped meanwhile.
+        let (room, weak) = (feed.room.clone(), Arc::downgrade(&feed));
         drop(feed);
-        while kept.upgrade().is_some_and(|feed| feed.is_full()) {
+        while weak.upgrade().is_some_and(|feed| feed.is_full()) {
             room.notified().await;
         }
     }

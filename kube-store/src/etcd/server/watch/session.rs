@@ -1,4 +1,4 @@
-//! All watches of one stream.
+//! The state of all watches on one gRPC Watch stream.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -6,165 +6,169 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use tonic::Status;
 
-use super::super::auth::{Access, Guard};
+use super::super::auth::{Access, StreamAuth};
 use super::super::convert;
 use super::super::etcd_server::EtcdServer;
-use super::super::group::Stamp;
-use super::super::metrics::Flow;
+use super::super::group::HeaderFields;
+use super::super::metrics::MessageCounters;
 use super::encode;
-use super::feed::{Feed, Shape, Wake};
-use super::subscription::{Member, Sent, Subscription};
+use super::feed::{SessionWaker, WatchFeed, WatchParams};
+use super::subscription::{SendOutcome, SubscribedWatch, Subscription};
 use crate::etcd::r#gen::etcdserverpb as pb;
-use crate::measure::Gauge;
+use crate::metric_types::Gauge;
 use crate::{Error, RangeRequest, Revision, WatchRequest};
 
-/// By which name messages of watches are counted.
-const METHOD: &str = "/etcdserverpb.Watch/Watch";
+/// The method path under which watch messages are counted in the metrics.
+const WATCH_PATH: &str = "/etcdserverpb.Watch/Watch";
 
-/// What stands for a watch that there is none, or for all.
+/// The watch ID of a response that concerns no watch, or all watches of the stream.
 const NO_WATCH: i64 = -1;
 
-/// Bytes that are encoded before they are sent.
-const ENOUGH: usize = 64 << 10;
+/// The number of bytes to encode before sending.
+const BUFFER_LIMIT: usize = 64 << 10;
 
-/// The watches of a stream, and what it is about to be sent.
-pub(super) struct Session<'a> {
+/// The watches of one stream and its buffer of encoded responses.
+pub(super) struct WatchSession<'a> {
     server: &'a EtcdServer,
-    guard: Guard,
+    guard: StreamAuth,
     pub(super) buffer: BytesMut,
-    pub(super) wake: Arc<Wake>,
-    /// By number, the subscription; `None` for one that ended. It keeps its number until it is cancelled.
+    pub(super) wake: Arc<SessionWaker>,
+    /// The subscription of each watch ID, or `None` for a watch that has ended. Its ID stays taken until the
+    /// client cancels it.
     watches: HashMap<i64, Option<u64>>,
-    counted: Watching<'a>,
-    /// Counts messages.
-    flow: Arc<Flow>,
+    watcher_gauge: WatcherGauge<'a>,
+    /// The gRPC message counters of the Watch method.
+    messages: Arc<MessageCounters>,
     subscriptions: HashMap<u64, Subscription>,
-    /// Subscriptions that may have something.
+    /// The subscriptions that may have new events.
     dirty: VecDeque<u64>,
     next_id: i64,
     next_subscription: u64,
-    asked: Option<Asked>,
+    pending_progress: Option<PendingProgress>,
 }
 
-/// Whose reports of progress the answer to the client's last request waits for. The answer is one for the whole stream and
-/// says that all its watches have reported everything up to its revision.
+/// A progress request that is waiting for the stream's subscriptions. Its single response states that all
+/// watches of the stream have delivered everything up to its revision.
 #[derive(Debug)]
-struct Asked {
-    /// By subscription, how many reports there will be.
+struct PendingProgress {
+    /// The progress notification count that each subscription has to reach.
     waiting: HashMap<u64, u64>,
-    /// The store's revision when the client asked: a report that was on its way already may be of an earlier one.
-    asked_at: Revision,
-    /// The least that was reported.
+    /// The store's revision at the time of the request. A notification that was already in flight may be older.
+    requested_at: Revision,
+    /// The lowest revision reported so far.
     revision: Revision,
 }
 
-/// How many of a stream's watches have not ended, among all of the server.
-struct Watching<'a> {
-    all: &'a Gauge,
-    here: i64,
+/// Tracks one stream's share of the server's gauge of active watchers.
+struct WatcherGauge<'a> {
+    total: &'a Gauge,
+    own: i64,
 }
 
-impl Watching<'_> {
+impl WatcherGauge<'_> {
     fn add(&mut self, amount: i64) {
-        self.here += amount;
-        self.all.add(amount);
+        self.own += amount;
+        self.total.add(amount);
     }
 }
 
-impl Drop for Watching<'_> {
+impl Drop for WatcherGauge<'_> {
     fn drop(&mut self) {
-        self.all.add(-self.here);
+        self.total.add(-self.own);
     }
 }
 
-/// Where a new watch begins.
-struct Start {
-    feed: Arc<Feed>,
-    /// Everything up to this revision is behind it.
+/// The feed and position at which a new watch starts.
+struct WatchStart {
+    feed: Arc<WatchFeed>,
+    /// The feed position after which the watch reads.
     position: Revision,
-    /// The first revision that it wants.
+    /// The watch's start revision.
     from: Revision,
-    /// The store's revision.
+    /// The store's current revision.
     now: Revision,
 }
 
-impl<'a> Session<'a> {
-    pub(super) fn new(server: &'a EtcdServer, guard: Guard) -> Self {
+impl<'a> WatchSession<'a> {
+    pub(super) fn new(server: &'a EtcdServer, guard: StreamAuth) -> Self {
         Self {
             server,
             guard,
             buffer: BytesMut::new(),
             wake: Arc::default(),
             watches: HashMap::new(),
-            counted: Watching { all: &server.metrics.watchers, here: 0 },
-            flow: server.metrics.calls.flow(METHOD).unwrap_or_default(),
+            watcher_gauge: WatcherGauge { total: &server.metrics.watchers, own: 0 },
+            messages: server.metrics.calls.message_counters(WATCH_PATH).unwrap_or_default(),
             subscriptions: HashMap::new(),
             dirty: VecDeque::new(),
             next_id: 0,
             next_subscription: 0,
-            asked: None,
+            pending_progress: None,
         }
     }
 
-    /// Encodes what the watches have to report; answers whether that was all.
+    /// Encodes pending events into the buffer. Returns whether all of them fit.
     pub(super) async fn collect(&mut self) -> bool {
         self.dirty.extend(self.wake.take());
         while let Some(key) = self.dirty.pop_front() {
             let Some(subscription) = self.subscriptions.get_mut(&key) else { continue };
-            let asked = self.asked.as_ref().is_some_and(|asked| asked.waiting.contains_key(&key));
-            let sent = subscription.send(&self.server.group, asked, &mut self.buffer, ENOUGH);
+            let pending =
+                self.pending_progress.as_ref().is_some_and(|pending| pending.waiting.contains_key(&key));
+            let sent = subscription.send(&self.server.group, pending, &mut self.buffer, BUFFER_LIMIT);
             self.server.metrics.events.add(std::mem::take(&mut subscription.events));
-            self.flow.sent.add(std::mem::take(&mut subscription.responses));
+            self.messages.sent.add(std::mem::take(&mut subscription.responses));
             match sent {
-                Sent::Full => {
-                    // The others have their turn first.
+                SendOutcome::BufferFull => {
+                    // Requeue at the back, for fairness among subscriptions.
                     self.dirty.push_back(key);
                     return false;
                 }
-                Sent::Part => {
+                SendOutcome::MidResponse => {
                     self.dirty.push_front(key);
                     return false;
                 }
-                Sent::All(reports) => {
+                SendOutcome::CaughtUp(reports) => {
                     let revision = subscription.position;
-                    self.reported(key, revision, Some(reports));
-                    self.catch_up(key);
+                    self.record_progress(key, revision, Some(reports));
+                    self.rejoin_shared_feed(key);
                 }
-                Sent::Lost => self.go_back(key).await,
-                Sent::Ended(error) => self.end(key, &error),
+                SendOutcome::Evicted => self.move_to_private_feed(key).await,
+                SendOutcome::Ended(error) => self.end_subscription(key, &error),
             }
         }
         true
     }
 
-    /// Lets a subscription share a feed again; not while a report of the one that it has is waited for.
-    fn catch_up(&mut self, key: u64) {
-        if self.asked.is_none()
+    /// Moves a subscription back to a shared feed if possible, unless a progress request is pending.
+    fn rejoin_shared_feed(&mut self, key: u64) {
+        if self.pending_progress.is_none()
             && let Some(subscription) = self.subscriptions.get_mut(&key)
         {
-            subscription.catch_up(&self.server.feeds);
+            subscription.rejoin_shared_feed(&self.server.feeds);
         }
     }
 
-    /// Lets a subscription read what its feed has forgotten.
-    async fn go_back(&mut self, key: u64) {
+    /// Moves a subscription to a private feed after its shared feed has evicted events that it needs.
+    async fn move_to_private_feed(&mut self, key: u64) {
         let Some(subscription) = self.subscriptions.get_mut(&key) else { return };
-        if let Err(error) = subscription.go_back(&*self.server.store).await {
-            return self.end(key, &error);
+        if let Err(error) = subscription.move_to_private_feed(&*self.server.store).await {
+            return self.end_subscription(key, &error);
         }
-        if let Some(awaited) = self.asked.as_mut().and_then(|asked| asked.waiting.get_mut(&key)) {
-            *awaited = subscription.feed().ask();
+        if let Some(awaited) =
+            self.pending_progress.as_mut().and_then(|pending| pending.waiting.get_mut(&key))
+        {
+            *awaited = subscription.feed().request_progress();
         }
     }
 
-    /// Does what the client asks for.
+    /// Handles a create, cancel or progress request.
     pub(super) async fn handle(&mut self, request: pb::WatchRequest) {
-        self.flow.received.add(1);
+        self.messages.received.add(1);
         use pb::watch_request::RequestUnion;
         match request.request_union {
             Some(RequestUnion::CreateRequest(create)) => self.create(create).await,
             Some(RequestUnion::CancelRequest(cancel)) => self.cancel(cancel.watch_id).await,
-            Some(RequestUnion::ProgressRequest(_)) => self.progress().await,
+            Some(RequestUnion::ProgressRequest(_)) => self.handle_progress_request().await,
             None => {}
         }
     }
@@ -173,169 +177,175 @@ impl<'a> Session<'a> {
         if create.key.is_empty() {
             create.key = Bytes::from_static(&[0]);
         }
-        if let Err(status) = self.permit(&create).await {
-            // The form in which etcd, and Go, print a status.
+        if let Err(status) = self.authorize(&create).await {
+            // Format the status as etcd and grpc-go print it.
             let reason = format!("rpc error: code = {:?} desc = {}", status.code(), status.message());
-            return self.refuse(create.watch_id, &reason).await;
+            return self.reject_watch(create.watch_id, &reason).await;
         }
-        if let Some(reason) = refusal(&create, &self.watches) {
-            return self.refuse(NO_WATCH, reason).await;
+        if let Some(reason) = rejection_reason(&create, &self.watches) {
+            return self.reject_watch(NO_WATCH, reason).await;
         }
-        let id = if create.watch_id == 0 { self.free_id() } else { create.watch_id };
-        let largest = if create.fragment { self.server.config.largest_message() } else { usize::MAX };
+        let id = if create.watch_id == 0 { self.next_free_id() } else { create.watch_id };
+        let max_bytes = if create.fragment { self.server.config.max_message_bytes() } else { usize::MAX };
         let request = convert::watch_request(create);
-        let start = self.start(&request).await;
+        let start = self.select_feed(&request).await;
         let now = match &start {
             Ok(start) => start.now,
             Err(_) => self.revision().await,
         };
-        let header = self.stamp().header(now);
-        self.put(&pb::WatchResponse { created: true, watch_id: id, header, ..Default::default() });
+        let header = self.header_fields().header(now);
+        self.push_response(&pb::WatchResponse { created: true, watch_id: id, header, ..Default::default() });
         match start {
             Ok(start) => {
-                let member = Member { id, from: start.from, largest };
-                let key = self.subscribe(Shape::of(&request), start, member);
+                let watch = SubscribedWatch { id, from: start.from, max_bytes };
+                let key = self.subscribe(WatchParams::from_request(&request), start, watch);
                 self.watches.insert(id, Some(key));
-                self.counted.add(1);
+                self.watcher_gauge.add(1);
             }
             Err(error) => {
                 self.watches.insert(id, None);
-                self.put(&closed(self.stamp(), id, Some(&error)));
+                self.push_response(&canceled_response(self.header_fields(), id, Some(&error)));
             }
         }
     }
 
-    /// What the caller may is looked at for each watch anew, since the stream may last long.
-    async fn permit(&self, create: &pb::WatchCreateRequest) -> Result<(), Status> {
+    /// Authorizes a watch. Each one is checked separately, because permissions may change during a long-lived
+    /// stream.
+    async fn authorize(&self, create: &pb::WatchCreateRequest) -> Result<(), Status> {
         self.guard.caller().await?.require(Access::Read, &create.key, &create.range_end)
     }
 
-    /// Finds the feed for a watch. Who begins in the past gets one alone, until it has caught up; so does who begins in the
-    /// future, since others hear of progress before.
-    async fn start(&self, request: &WatchRequest) -> crate::Result<Start> {
+    /// Selects the feed for a new watch. A watch from a past revision gets a private feed until it catches
+    /// up. So does one from a future revision, which must not see a shared feed's earlier progress
+    /// notifications.
+    async fn select_feed(&self, request: &WatchRequest) -> crate::Result<WatchStart> {
         let store = &*self.server.store;
-        let wanted = request.start_revision.filter(|revision| *revision > 0);
-        let shape = Shape::of(request);
-        let found = self.server.feeds.find(&shape);
-        let now = match (&found, wanted) {
-            // It is told by the watch that has to be made.
+        let start_revision = request.start_revision.filter(|revision| *revision > 0);
+        let params = WatchParams::from_request(request);
+        let found = self.server.feeds.find(&params);
+        let now = match (&found, start_revision) {
+            // The new store watch supplies the current revision.
             (None, None) => 0,
-            // Who says where to begin hears what this member has, also while nobody leads.
+            // A watch with a start revision uses this member's local revision, so it works without a leader.
             (_, Some(_)) => store.status().await?.revision,
             (Some(_), None) => store.range(RangeRequest::key(&b"\0"[..]).count_only()).await?.revision,
         };
-        if let Some(from) = wanted.filter(|from| *from != now + 1) {
-            let (feed, now) = Feed::private(store, &shape, from).await?;
-            return Ok(Start { feed, position: from - 1, from, now });
+        if let Some(from) = start_revision.filter(|from| *from != now + 1) {
+            let (feed, now) = WatchFeed::private(store, &params, from).await?;
+            return Ok(WatchStart { feed, position: from - 1, from, now });
         }
         let feed = match found {
             Some(feed) => feed,
-            None => Feed::shared(&self.server.feeds, store, shape.clone()).await?,
+            None => WatchFeed::shared(&self.server.feeds, store, params.clone()).await?,
         };
-        // What the feed has had by now is seen by everybody, so it may as well be the moment of the call.
+        // The feed's position is already visible to all clients, so it is a valid revision for this request.
         let position = feed.position();
         let now = now.max(position);
-        match wanted {
+        match start_revision {
             Some(from) if from <= position => {
-                let (feed, now) = Feed::private(store, &shape, from).await?;
-                Ok(Start { feed, position: from - 1, from, now })
+                let (feed, now) = WatchFeed::private(store, &params, from).await?;
+                Ok(WatchStart { feed, position: from - 1, from, now })
             }
-            wanted => Ok(Start { feed, position, from: wanted.unwrap_or(now + 1), now }),
+            start_revision => Ok(WatchStart { feed, position, from: start_revision.unwrap_or(now + 1), now }),
         }
     }
 
-    /// Adds a watch to those that read the same, if there are any.
-    fn subscribe(&mut self, shape: Shape, start: Start, member: Member) -> u64 {
-        let Start { feed, position, .. } = start;
+    /// Adds a watch to a compatible subscription on the same feed, or creates one. Returns the subscription's key.
+    fn subscribe(&mut self, params: WatchParams, start: WatchStart, watch: SubscribedWatch) -> u64 {
+        let WatchStart { feed, position, .. } = start;
         let same = self.subscriptions.iter_mut().find(|(_, subscription)| {
-            Arc::ptr_eq(subscription.feed(), &feed) && subscription.position < member.from
+            Arc::ptr_eq(subscription.feed(), &feed) && subscription.position < watch.from
         });
         if let Some((key, subscription)) = same {
-            subscription.add(member);
+            subscription.add(watch);
             return *key;
         }
         let key = self.next_subscription;
         self.next_subscription += 1;
         let metrics = self.server.metrics.clone();
-        let mut subscription = Subscription::new(shape, feed, position, self.wake.clone(), key, metrics);
-        subscription.add(member);
+        let mut subscription = Subscription::new(params, feed, position, self.wake.clone(), key, metrics);
+        subscription.add(watch);
         self.subscriptions.insert(key, subscription);
         self.dirty.push_back(key);
         key
     }
 
-    async fn refuse(&mut self, watch_id: i64, reason: &str) {
-        let header = self.stamp().header(self.revision().await);
+    async fn reject_watch(&mut self, watch_id: i64, reason: &str) {
+        let header = self.header_fields().header(self.revision().await);
         let cancel_reason = reason.to_owned();
-        let closed = closed(self.stamp(), watch_id, None);
-        self.put(&pb::WatchResponse { created: true, header, cancel_reason, ..closed });
+        let closed = canceled_response(self.header_fields(), watch_id, None);
+        self.push_response(&pb::WatchResponse { created: true, header, cancel_reason, ..closed });
     }
 
     async fn cancel(&mut self, id: i64) {
         let Some(key) = self.watches.remove(&id) else { return };
-        self.counted.add(if key.is_some() { -1 } else { 0 });
+        self.watcher_gauge.add(if key.is_some() { -1 } else { 0 });
         let revision = self.revision().await;
-        let header = self.stamp().header(revision);
-        self.put(&pb::WatchResponse { header, ..closed(self.stamp(), id, None) });
+        let header = self.header_fields().header(revision);
+        self.push_response(&pb::WatchResponse {
+            header,
+            ..canceled_response(self.header_fields(), id, None)
+        });
         if let Some(key) = key
             && self.subscriptions.get_mut(&key).is_some_and(|subscription| subscription.remove(id))
         {
             self.subscriptions.remove(&key);
-            self.reported(key, revision, None);
+            self.record_progress(key, revision, None);
         }
     }
 
-    async fn progress(&mut self) {
-        let asked_at = self.revision().await;
-        // Subscriptions to one feed share a report.
+    async fn handle_progress_request(&mut self) {
+        let requested_at = self.revision().await;
+        // Subscriptions on the same feed share one progress request.
         let mut feeds = HashMap::new();
         let mut waiting = HashMap::new();
         for (key, subscription) in &self.subscriptions {
             let feed = subscription.feed();
-            waiting.insert(*key, *feeds.entry(Arc::as_ptr(feed)).or_insert_with(|| feed.ask()));
+            waiting.insert(*key, *feeds.entry(Arc::as_ptr(feed)).or_insert_with(|| feed.request_progress()));
         }
         if waiting.is_empty() {
-            return self.put(&progress_of_all(self.stamp(), asked_at));
+            return self.push_response(&stream_progress_response(self.header_fields(), requested_at));
         }
-        self.asked = Some(Asked { waiting, asked_at, revision: Revision::MAX });
+        self.pending_progress = Some(PendingProgress { waiting, requested_at, revision: Revision::MAX });
     }
 
-    /// A subscription has sent everything up to a revision, after so many reports; or it is gone.
-    fn reported(&mut self, key: u64, revision: Revision, reports: Option<u64>) {
-        let Some(asked) = &mut self.asked else { return };
-        let Some(awaited) = asked.waiting.get(&key) else { return };
-        if reports.is_some_and(|reports| reports < *awaited || revision < asked.asked_at) {
+    /// Records that a subscription has sent everything up to `revision`, or has ended if `reports` is `None`.
+    /// Answers the pending progress request once all subscriptions have reported.
+    fn record_progress(&mut self, key: u64, revision: Revision, reports: Option<u64>) {
+        let Some(pending) = &mut self.pending_progress else { return };
+        let Some(awaited) = pending.waiting.get(&key) else { return };
+        if reports.is_some_and(|reports| reports < *awaited || revision < pending.requested_at) {
             return;
         }
-        asked.waiting.remove(&key);
-        asked.revision = asked.revision.min(revision);
-        if asked.waiting.is_empty() {
-            let revision = asked.revision;
-            self.asked = None;
-            self.put(&progress_of_all(self.stamp(), revision));
+        pending.waiting.remove(&key);
+        pending.revision = pending.revision.min(revision);
+        if pending.waiting.is_empty() {
+            let revision = pending.revision;
+            self.pending_progress = None;
+            self.push_response(&stream_progress_response(self.header_fields(), revision));
         }
     }
 
-    /// Ends the watches of a subscription.
-    fn end(&mut self, key: u64, error: &Error) {
+    /// Cancels all watches of a subscription with `error`.
+    fn end_subscription(&mut self, key: u64, error: &Error) {
         let Some(subscription) = self.subscriptions.remove(&key) else { return };
-        for member in &subscription.members {
-            self.counted.add(-1);
-            self.watches.insert(member.id, None);
-            self.put(&closed(self.stamp(), member.id, Some(error)));
+        for watch in &subscription.watches {
+            self.watcher_gauge.add(-1);
+            self.watches.insert(watch.id, None);
+            self.push_response(&canceled_response(self.header_fields(), watch.id, Some(error)));
         }
-        self.reported(key, subscription.position, None);
+        self.record_progress(key, subscription.position, None);
     }
 
     async fn revision(&self) -> Revision {
         self.server.store.status().await.map_or(0, |status| status.revision)
     }
 
-    fn stamp(&self) -> Stamp {
-        self.server.group.stamp()
+    fn header_fields(&self) -> HeaderFields {
+        self.server.group.header_fields()
     }
 
-    fn free_id(&mut self) -> i64 {
+    fn next_free_id(&mut self) -> i64 {
         loop {
             let id = self.next_id;
             self.next_id += 1;
@@ -345,14 +355,17 @@ impl<'a> Session<'a> {
         }
     }
 
-    fn put(&mut self, response: &pb::WatchResponse) {
-        self.flow.sent.add(1);
+    fn push_response(&mut self, response: &pb::WatchResponse) {
+        self.messages.sent.add(1);
         encode::put(&mut self.buffer, response);
     }
 }
 
-/// Why a watch cannot be made, before the store is asked.
-fn refusal(create: &pb::WatchCreateRequest, watches: &HashMap<i64, Option<u64>>) -> Option<&'static str> {
+/// Returns the reason for rejecting a create request that has an empty range or a duplicate watch ID.
+fn rejection_reason(
+    create: &pb::WatchCreateRequest,
+    watches: &HashMap<i64, Option<u64>>,
+) -> Option<&'static str> {
     let (key, end) = (create.key.as_ref(), create.range_end.as_ref());
     if !matches!(end, [] | [0]) && key >= end {
         return Some("mvcc: watcher range is empty");
@@ -361,22 +374,22 @@ fn refusal(create: &pb::WatchCreateRequest, watches: &HashMap<i64, Option<u64>>)
     taken.then_some("mvcc: duplicate watch ID provided on the WatchStream")
 }
 
-/// The response that is about all watches of a stream.
-fn progress_of_all(stamp: Stamp, revision: Revision) -> pb::WatchResponse {
-    pb::WatchResponse { header: stamp.header(revision), watch_id: NO_WATCH, ..Default::default() }
+/// Builds a progress notification for all watches of a stream.
+fn stream_progress_response(header_fields: HeaderFields, revision: Revision) -> pb::WatchResponse {
+    pb::WatchResponse { header: header_fields.header(revision), watch_id: NO_WATCH, ..Default::default() }
 }
 
-/// The last response of a watch.
-fn closed(stamp: Stamp, watch_id: i64, why: Option<&Error>) -> pb::WatchResponse {
+/// Builds the final response of a cancelled watch.
+fn canceled_response(header_fields: HeaderFields, watch_id: i64, cause: Option<&Error>) -> pb::WatchResponse {
     let mut response = pb::WatchResponse { watch_id, canceled: true, ..Default::default() };
-    match why {
-        // etcd says neither its revision nor the reason, which the revision is.
+    match cause {
+        // For a compacted watch, etcd sends only `compact_revision`, without a header revision or a reason.
         Some(Error::Compacted { compacted }) => {
-            response.header = stamp.header(0);
+            response.header = header_fields.header(0);
             response.compact_revision = *compacted;
         }
         Some(error) => {
-            response.header = stamp.header(0);
+            response.header = header_fields.header(0);
             response.cancel_reason = convert::status(error.clone()).message().to_owned();
         }
         None => {}

@@ -1,217 +1,229 @@
-//! The watches of one client that read the same feed from the same place.
+//! Groups the watches of one stream that read the same feed at the same position.
 
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 
-use super::encode::{self, Entry, Sending};
-use super::feed::{Feed, Feeds, Found, Shape, Wake};
+use super::encode::{self, FeedEntry, SendCursor};
+use super::feed::{FeedRead, SessionWaker, SharedFeeds, WatchFeed, WatchParams};
 use crate::etcd::r#gen::etcdserverpb as pb;
-use crate::etcd::server::group::Group;
+use crate::etcd::server::group::ClusterMembership;
 use crate::etcd::server::metrics::Metrics;
 use crate::{Error, Revision, Store};
 
-/// One watch.
+/// One watch within a subscription.
 #[derive(Debug)]
-pub(super) struct Member {
+pub(super) struct SubscribedWatch {
     pub(super) id: i64,
-    /// First revision that it wants.
+    /// The watch's start revision.
     pub(super) from: Revision,
-    /// Largest response that it takes in one part; the others come in several.
-    pub(super) largest: usize,
+    /// The response size in bytes above which responses are fragmented.
+    pub(super) max_bytes: usize,
 }
 
-/// Where watches of one client are in a feed.
+/// A cursor in a feed, shared by one or more watches of a stream.
 #[derive(Debug)]
 pub(super) struct Subscription {
-    shape: Shape,
-    feed: Arc<Feed>,
+    params: WatchParams,
+    feed: Arc<WatchFeed>,
     reader: u64,
-    wake: Arc<Wake>,
+    wake: Arc<SessionWaker>,
     key: u64,
-    pub(super) members: Vec<Member>,
-    /// Everything up to this revision was sent.
+    pub(super) watches: Vec<SubscribedWatch>,
+    /// All events up to this revision have been sent.
     pub(super) position: Revision,
-    /// What is being sent.
-    current: Option<Current>,
-    /// Events and responses that were encoded and not counted.
+    /// The feed entry that is being sent.
+    current: Option<EntryInProgress>,
+    /// The numbers of events and responses encoded but not yet added to the metrics.
     pub(super) events: u64,
     pub(super) responses: u64,
     metrics: Arc<Metrics>,
-    /// How many members are counted as slow.
+    /// The number of this subscription's watches in the slow watcher gauge.
     slow: i64,
-    /// Reports of progress that were seen; none before the first look.
-    reports: Option<u64>,
+    /// The feed's progress notification count when last read; `None` before the first read.
+    progress_count: Option<u64>,
 }
 
-/// What is being sent to each member in turn.
+/// A feed entry that is being sent to each watch in turn.
 #[derive(Debug)]
-struct Current {
-    entry: Arc<Entry>,
+struct EntryInProgress {
+    entry: Arc<FeedEntry>,
     header: Bytes,
-    /// To how many members it was.
+    /// The number of watches that have received the whole entry.
     done: usize,
-    /// How far it is to the next one, once it has begun.
-    sending: Option<Sending>,
+    /// The progress for the next watch, once sending to it has started.
+    cursor: Option<SendCursor>,
 }
 
-/// How far sending came.
+/// The reason why a subscription stopped encoding responses.
 #[derive(Debug)]
-pub(super) enum Sent {
-    /// The buffer is full.
-    Full,
-    /// The buffer is full with a part of a response, which nothing but its rest may follow.
-    Part,
-    /// Everything, with so many reports of progress.
-    All(u64),
-    /// What follows is not in the feed.
-    Lost,
-    /// The watches have ended.
+pub(super) enum SendOutcome {
+    /// The buffer is full at a response boundary.
+    BufferFull,
+    /// The buffer is full in the middle of a response, so only that response's remainder may follow.
+    MidResponse,
+    /// All events were sent. The field is the feed's progress notification count.
+    CaughtUp(u64),
+    /// The feed has already evicted the next events.
+    Evicted,
+    /// The store watch has ended with this error.
     Ended(Error),
 }
 
 impl Subscription {
     pub(super) fn new(
-        shape: Shape,
-        feed: Arc<Feed>,
+        params: WatchParams,
+        feed: Arc<WatchFeed>,
         position: Revision,
-        wake: Arc<Wake>,
+        wake: Arc<SessionWaker>,
         key: u64,
         metrics: Arc<Metrics>,
     ) -> Self {
         let reader = feed.add_reader(wake.clone(), key);
         Self {
-            shape,
+            params,
             feed,
             reader,
             wake,
             key,
-            members: Vec::new(),
+            watches: Vec::new(),
             position,
             current: None,
             events: 0,
             responses: 0,
             metrics,
             slow: 0,
-            reports: None,
+            progress_count: None,
         }
     }
 
-    pub(super) fn add(&mut self, member: Member) {
-        self.members.push(member);
-        self.count_slow();
+    pub(super) fn add(&mut self, watch: SubscribedWatch) {
+        self.watches.push(watch);
+        self.update_slow_gauge();
     }
 
-    /// Counts its members as slow while what they have to read is not new.
-    fn count_slow(&mut self) {
-        let members = i64::try_from(self.members.len()).unwrap_or(i64::MAX);
+    /// Updates the slow watcher gauge: the watches count as slow while their feed is behind.
+    fn update_slow_gauge(&mut self) {
+        let members = i64::try_from(self.watches.len()).unwrap_or(i64::MAX);
         let slow = if self.feed.is_behind() { members } else { 0 };
         self.metrics.slow_watchers.add(slow - std::mem::replace(&mut self.slow, slow));
     }
 
-    /// Takes a member out; answers whether it was the last.
+    /// Removes a watch and returns whether the subscription is empty.
     pub(super) fn remove(&mut self, id: i64) -> bool {
-        if let Some(at) = self.members.iter().position(|member| member.id == id) {
-            self.members.remove(at);
+        if let Some(at) = self.watches.iter().position(|watch| watch.id == id) {
+            self.watches.remove(at);
             if let Some(current) = &mut self.current
                 && at < current.done
             {
                 current.done -= 1;
             }
         }
-        self.count_slow();
-        self.members.is_empty()
+        self.update_slow_gauge();
+        self.watches.is_empty()
     }
 
-    pub(super) fn feed(&self) -> &Arc<Feed> {
+    pub(super) fn feed(&self) -> &Arc<WatchFeed> {
         &self.feed
     }
 
-    /// Encodes what there is for all members, until the buffer has `enough`. `asked` says that the client waits for one answer
-    /// about all of its watches, to which reports of progress go.
-    pub(super) fn send(&mut self, group: &Group, asked: bool, buffer: &mut BytesMut, enough: usize) -> Sent {
+    /// Encodes pending events for all watches until the buffer reaches its limit. While a stream-wide
+    /// progress request is pending, progress notifications answer it instead of going to each watch.
+    pub(super) fn send(
+        &mut self,
+        group: &ClusterMembership,
+        progress_pending: bool,
+        buffer: &mut BytesMut,
+        buffer_limit: usize,
+    ) -> SendOutcome {
         loop {
-            if let Some(full) = self.send_entry(buffer, enough) {
+            if let Some(full) = self.send_entry(buffer, buffer_limit) {
                 return full;
             }
-            let found = self.feed.after(self.reader, self.position);
+            let found = self.feed.read_after(self.reader, self.position);
             if self.slow > 0 || !self.feed.is_shared() {
-                self.count_slow();
+                self.update_slow_gauge();
             }
             match found {
-                Found::Entry(entry) => {
-                    let header = encode::header(group.stamp(), entry.revision);
-                    self.current = Some(Current { entry, header, done: 0, sending: None });
+                FeedRead::Entry(entry) => {
+                    let header = encode::header(group.header_fields(), entry.revision);
+                    self.current = Some(EntryInProgress { entry, header, done: 0, cursor: None });
                 }
-                Found::Nothing(position, reports) => {
+                FeedRead::CaughtUp(position, reports) => {
                     self.position = position;
-                    let is_news = self.reports.replace(reports).is_some_and(|seen| seen != reports);
-                    if is_news && !asked && self.shape.progress_notify {
-                        self.report(group, buffer);
+                    let has_new_progress =
+                        self.progress_count.replace(reports).is_some_and(|seen| seen != reports);
+                    if has_new_progress && !progress_pending && self.params.progress_notify {
+                        self.notify_progress(group, buffer);
                     }
-                    return Sent::All(reports);
+                    return SendOutcome::CaughtUp(reports);
                 }
-                Found::Lost => return Sent::Lost,
-                Found::Ended(error) => return Sent::Ended(error),
+                FeedRead::Evicted => return SendOutcome::Evicted,
+                FeedRead::Ended(error) => return SendOutcome::Ended(error),
             }
         }
     }
 
-    /// Goes on with the entry that is being sent; answers why it is not done.
-    fn send_entry(&mut self, buffer: &mut BytesMut, enough: usize) -> Option<Sent> {
-        let Current { entry, header, done, sending } = self.current.as_mut()?;
-        while let Some(member) = self.members.get(*done) {
-            if buffer.len() >= enough && sending.is_none() {
-                return Some(Sent::Full);
+    /// Continues sending the current entry. Returns the reason if the buffer fills up first.
+    fn send_entry(&mut self, buffer: &mut BytesMut, buffer_limit: usize) -> Option<SendOutcome> {
+        let EntryInProgress { entry, header, done, cursor } = self.current.as_mut()?;
+        while let Some(watch) = self.watches.get(*done) {
+            if buffer.len() >= buffer_limit && cursor.is_none() {
+                return Some(SendOutcome::BufferFull);
             }
-            let to_member = sending.get_or_insert_with(|| Sending::new(entry, member.from));
-            let left = to_member.left(entry);
-            let put = to_member.put(entry, header, member, (buffer, enough), || self.responses += 1);
-            self.events += left - to_member.left(entry);
-            if !put {
-                return Some(if to_member.is_amid() { Sent::Part } else { Sent::Full });
+            let watch_cursor = cursor.get_or_insert_with(|| SendCursor::new(entry, watch.from));
+            let left = watch_cursor.remaining(entry);
+            let finished =
+                watch_cursor.encode(entry, header, watch, (buffer, buffer_limit), || self.responses += 1);
+            self.events += left - watch_cursor.remaining(entry);
+            if !finished {
+                return Some(if watch_cursor.is_mid_response() {
+                    SendOutcome::MidResponse
+                } else {
+                    SendOutcome::BufferFull
+                });
             }
             *done += 1;
-            *sending = None;
+            *cursor = None;
         }
         self.position = entry.revision;
         self.current = None;
         None
     }
 
-    /// Passes on a report of progress.
-    fn report(&mut self, group: &Group, buffer: &mut BytesMut) {
-        let header = group.stamp().header(self.position);
-        self.responses += self.members.len() as u64;
-        for member in &self.members {
-            encode::put(buffer, &pb::WatchResponse { header, watch_id: member.id, ..Default::default() });
+    /// Sends a progress notification to each watch.
+    fn notify_progress(&mut self, group: &ClusterMembership, buffer: &mut BytesMut) {
+        let header = group.header_fields().header(self.position);
+        self.responses += self.watches.len() as u64;
+        for watch in &self.watches {
+            encode::put(buffer, &pb::WatchResponse { header, watch_id: watch.id, ..Default::default() });
         }
     }
 
-    /// Goes on in another feed after this one has lost what follows.
-    pub(super) async fn go_back(&mut self, store: &dyn Store) -> crate::Result<()> {
-        let (feed, _) = Feed::private(store, &self.shape, self.position + 1).await?;
+    /// Switches to a private feed after the current feed has evicted the next events.
+    pub(super) async fn move_to_private_feed(&mut self, store: &dyn Store) -> crate::Result<()> {
+        let (feed, _) = WatchFeed::private(store, &self.params, self.position + 1).await?;
         self.move_to(feed);
         Ok(())
     }
 
-    /// Shares a feed again, once it is not behind.
-    pub(super) fn catch_up(&mut self, feeds: &Feeds) {
+    /// Switches back to the shared feed once it covers this subscription's position.
+    pub(super) fn rejoin_shared_feed(&mut self, feeds: &SharedFeeds) {
         if !self.feed.is_shared()
-            && let Some(feed) = feeds.find(&self.shape)
-            && feed.has_after(self.position)
+            && let Some(feed) = feeds.find(&self.params)
+            && feed.can_resume_at(self.position)
         {
             self.move_to(feed);
         }
     }
 
-    fn move_to(&mut self, feed: Arc<Feed>) {
+    fn move_to(&mut self, feed: Arc<WatchFeed>) {
         self.feed.remove_reader(self.reader);
         self.reader = feed.add_reader(self.wake.clone(), self.key);
         self.feed = feed;
-        self.reports = None;
-        self.count_slow();
-        // Whatever is there already is not told.
+        self.progress_count = None;
+        self.update_slow_gauge();
+        // Wake the session, because the new feed does not signal entries that it already holds.
         self.wake.wake(self.key);
     }
 }

@@ -1,52 +1,52 @@
-//! Adds the stored values to a configuration, and records where each is from.
+//! Merges stored settings into a configuration, and records the source of each value.
 
 use std::collections::BTreeMap;
 
 use kube_cluster_compose::Failure;
 use serde_json::json;
 
-use super::values::values;
-use super::{Origin, Setting, is_founded};
-use crate::join::{self, Joined};
+use super::values::flag_values;
+use super::{Origin, Setting, cluster_exists};
+use crate::join::{self, JoinRecord};
 use crate::settings::{self, PublishedSettings};
 use crate::{MachineConfig, Store, ha, node_name, ranges};
 
-const RANGES: [&str; 3] = ["service-cidr", "cluster-cidr", "load-balancer-cidr"];
+const CIDR_FLAGS: [&str; 3] = ["service-cidr", "cluster-cidr", "load-balancer-cidr"];
 
-/// A machine's configuration while the stored values are added, in the order of a start.
-pub(super) struct Resolution {
+/// A machine's configuration while stored settings are merged into it, in the same order as at startup.
+pub(super) struct ResolvedConfig {
     pub(super) machine: MachineConfig,
     pub(super) settings: BTreeMap<String, Setting>,
 }
 
-impl Resolution {
-    pub(super) async fn of(stated: MachineConfig) -> Result<Self, Failure> {
-        let given = values(&stated);
+impl ResolvedConfig {
+    pub(super) async fn resolve(configured: MachineConfig) -> Result<Self, Failure> {
+        let configured_values = flag_values(&configured);
         let setting = |value: &String| Setting {
             value: value.clone(),
             origin: Origin::Configuration,
             overrides: false,
         };
-        let settings = given.iter().map(|(key, value)| (key.clone(), setting(value))).collect();
-        let mut resolution = Self { machine: stated, settings };
-        match Joined::read(&resolution.machine.data_dir)? {
-            Some(joined) => resolution.add_joined(joined)?,
-            None => resolution.add_first()?,
+        let settings = configured_values.iter().map(|(key, value)| (key.clone(), setting(value))).collect();
+        let mut resolution = Self { machine: configured, settings };
+        match JoinRecord::read(&resolution.machine.data_dir)? {
+            Some(joined) => resolution.merge_joined_state(joined)?,
+            None => resolution.merge_first_machine_state()?,
         }
-        resolution.advance(
+        resolution.apply_layer(
             ha::with_membership(resolution.machine.clone())?,
             &Origin::Cluster { owners: Vec::new() },
         );
-        resolution.add_cluster_wide().await?;
+        resolution.merge_cluster_settings().await?;
         for (key, setting) in &mut resolution.settings {
-            setting.overrides = given.get(key) != Some(&setting.value);
+            setting.overrides = configured_values.get(key) != Some(&setting.value);
         }
         Ok(resolution)
     }
 
-    /// Takes the next configuration; `origin` is that of the values which it changes.
-    fn advance(&mut self, machine: MachineConfig, origin: &Origin) {
-        for (key, value) in values(&machine) {
+    /// Replaces the configuration with `machine`, and records `origin` as the source of every value that changed.
+    fn apply_layer(&mut self, machine: MachineConfig, origin: &Origin) {
+        for (key, value) in flag_values(&machine) {
             if self.settings.get(&key).is_none_or(|setting| setting.value != value) {
                 self.settings.insert(key, Setting { value, origin: origin.clone(), overrides: true });
             }
@@ -59,39 +59,42 @@ impl Resolution {
         settings.for_each(|(_, setting)| setting.origin = origin.clone());
     }
 
-    fn add_joined(&mut self, joined: Joined) -> Result<(), Failure> {
-        let mut stated = self.machine.clone();
-        stated.maintenance = stated.maintenance.or_stored(&stated.data_dir)?;
-        let cluster = stated.cluster.clone();
-        self.advance(MachineConfig { cluster, ..joined.again(&stated)?.apply(stated) }, &Origin::Remembered);
+    fn merge_joined_state(&mut self, joined: JoinRecord) -> Result<(), Failure> {
+        let mut configured = self.machine.clone();
+        configured.maintenance = configured.maintenance.or_stored(&configured.data_dir)?;
+        let cluster = configured.cluster.clone();
+        self.apply_layer(
+            MachineConfig { cluster, ..joined.updated_from(&configured)?.apply(configured) },
+            &Origin::Remembered,
+        );
         self.set_origin(&["node-name"], &Origin::Remembered);
-        self.set_origin(&RANGES, &Origin::Cluster { owners: Vec::new() });
+        self.set_origin(&CIDR_FLAGS, &Origin::Cluster { owners: Vec::new() });
         Ok(())
     }
 
-    fn add_first(&mut self) -> Result<(), Failure> {
-        self.advance(join::with_former_settings(self.machine.clone())?, &Origin::Remembered);
+    fn merge_first_machine_state(&mut self) -> Result<(), Failure> {
+        self.apply_layer(join::with_former_settings(self.machine.clone())?, &Origin::Remembered);
         let mut machine = self.machine.clone();
-        machine.node.name = Some(node_name::chosen(&machine)?);
-        if is_founded(&machine) {
+        machine.node.name = Some(node_name::resolve(&machine)?);
+        if cluster_exists(&machine) {
             self.set_origin(&["node-name"], &Origin::FirstStart);
-            if let Some(remembered) = ranges::remembered(&machine)? {
-                self.set_origin(&RANGES, &Origin::FirstStart);
+            if let Some(remembered) = ranges::load_saved(&machine)? {
+                self.set_origin(&CIDR_FLAGS, &Origin::FirstStart);
                 machine = remembered;
             }
         }
-        self.advance(machine.clone(), &Origin::FirstStart);
-        // The first start replaces a default range that overlaps a host network.
-        if !is_founded(&machine)
-            && let Ok(chosen) = ranges::first(&machine, drop)
+        self.apply_layer(machine.clone(), &Origin::FirstStart);
+        // The first start replaces a default CIDR that overlaps a host network.
+        if !cluster_exists(&machine)
+            && let Ok(chosen) = ranges::choose_initial(&machine, drop)
         {
             [machine.ranges.services, machine.ranges.pods, machine.ranges.load_balancers] = chosen;
-            self.advance(machine, &Origin::Configuration);
+            self.apply_layer(machine, &Origin::Configuration);
         }
         Ok(())
     }
 
-    async fn add_cluster_wide(&mut self) -> Result<(), Failure> {
+    async fn merge_cluster_settings(&mut self) -> Result<(), Failure> {
         let mut machine = self.machine.clone();
         let cached =
             settings::cached(&machine.data_dir)?.filter(|_| machine.control_plane.store != Store::Memory);
@@ -100,19 +103,19 @@ impl Resolution {
             true => settings::resolve(&mut machine, None).await?,
             false => machine.cluster = stored.settings(),
         }
-        self.advance(machine, &Origin::Cluster { owners: Vec::new() });
+        self.apply_layer(machine, &Origin::Cluster { owners: Vec::new() });
         self.set_owners(&stored);
         Ok(())
     }
 
     fn set_owners(&mut self, stored: &PublishedSettings) {
-        let (in_force, own) = (json!(self.machine.cluster), self.machine.node_name());
-        for (key, value) in in_force.as_object().into_iter().flatten() {
+        let (effective, local_node) = (json!(self.machine.cluster), self.machine.node_name());
+        for (key, value) in effective.as_object().into_iter().flatten() {
             let owners = stored
                 .owners
                 .iter()
-                .filter(|(owner, stated)| **owner != own && stated.get(key) == Some(value));
-            // An earlier release's settings are owned by `@` and the first machine's endpoint.
+                .filter(|(owner, configured)| **owner != local_node && configured.get(key) == Some(value));
+            // Settings from an earlier release have the owner `@` followed by the first machine's endpoint.
             let owners = Vec::from_iter(owners.map(|(owner, _)| owner.trim_start_matches('@').to_owned()));
             if !owners.is_empty() {
                 self.set_origin(&[key], &Origin::Cluster { owners });

@@ -1,4 +1,4 @@
-//! A configuration's values as their flags take them.
+//! Formats the values of a configuration in the syntax of their flags.
 
 use std::collections::BTreeMap;
 
@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 
 use crate::MachineConfig;
 
-/// The values by the names of their flags, with the defaults filled in.
-pub(super) fn values(machine: &MachineConfig) -> BTreeMap<String, String> {
+/// Returns the configuration's values by flag name, with defaults filled in.
+pub(super) fn flag_values(machine: &MachineConfig) -> BTreeMap<String, String> {
     let (node, maintenance) = (&machine.node, &machine.maintenance);
     let parts = [
         json!(machine.cluster),
@@ -16,16 +16,16 @@ pub(super) fn values(machine: &MachineConfig) -> BTreeMap<String, String> {
         json!(node.cni),
         json!(node.images),
     ];
-    let parts = parts.into_iter().chain([of_node(machine), of_control_plane(machine)]);
+    let parts = parts.into_iter().chain([node_values(machine), control_plane_values(machine)]);
     let fields =
         parts.filter_map(|part| if let Value::Object(fields) = part { Some(fields) } else { None }).flatten();
     fields
         .map(|(name, value)| (kebab_case(&name), value))
-        .map(|(flag, value)| (flag.clone(), text(&flag, &value)))
+        .map(|(flag, value)| (flag.clone(), format_value(&flag, &value)))
         .collect()
 }
 
-fn of_node(machine: &MachineConfig) -> Value {
+fn node_values(machine: &MachineConfig) -> Value {
     let (node, dir) = (&machine.node, &machine.data_dir);
     let registries = node.images.private_registry.clone().unwrap_or_else(|| dir.join("registries.yaml"));
     json!({
@@ -41,7 +41,7 @@ fn of_node(machine: &MachineConfig) -> Value {
     })
 }
 
-fn of_control_plane(machine: &MachineConfig) -> Value {
+fn control_plane_values(machine: &MachineConfig) -> Value {
     let (config, dir, schedule) = (&machine.control_plane, &machine.data_dir, machine.maintenance.schedule());
     json!({
         "service-cidr": machine.service_cidrs(),
@@ -67,7 +67,7 @@ fn kebab_case(name: &str) -> String {
     name.chars().flat_map(part).collect()
 }
 
-fn text(flag: &str, value: &Value) -> String {
+fn format_value(flag: &str, value: &Value) -> String {
     let (separator, relation) = match flag {
         "load-balancer-range" => ("-", "="),
         "eviction-hard" => (",", "<"),
@@ -77,9 +77,11 @@ fn text(flag: &str, value: &Value) -> String {
     match value {
         Value::Null => String::new(),
         Value::String(text) => text.trim_start_matches("--").to_owned(),
-        Value::Array(items) => Vec::from_iter(items.iter().map(|item| text(flag, item))).join(separator),
+        Value::Array(items) => {
+            Vec::from_iter(items.iter().map(|item| format_value(flag, item))).join(separator)
+        }
         Value::Object(entries) => {
-            let entry = |(key, value)| format!("{key}{relation}{}", text(flag, value));
+            let entry = |(key, value)| format!("{key}{relation}{}", format_value(flag, value));
             Vec::from_iter(entries.iter().map(entry)).join(separator)
         }
         scalar => scalar.to_string(),

@@ -1,15 +1,15 @@
-//! Decides which etcd member to remove. Pure.
+//! Decides which etcd member to remove. Does no I/O.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Longer than a restart of etcd's pod.
+/// The delay before a member is removed. Longer than a restart of the etcd pod.
 const GRACE_PERIOD: Duration = Duration::from_secs(15);
 
-pub(super) struct Facts {
-    /// The UID of the Node that a member has had, by member ID.
+pub(super) struct RemovalFacts {
+    /// The last recorded Node UID of each member, by member ID.
     pub(super) records: BTreeMap<String, String>,
     pub(super) members: Vec<MemberFacts>,
 }
@@ -18,33 +18,34 @@ pub(super) struct MemberFacts {
     pub(super) id: String,
     pub(super) name: String,
     pub(super) is_learner: bool,
-    /// Of the Node with its name, if there is one.
+    /// The UID of the Node with this member's name, if it exists.
     pub(super) node_uid: Option<String>,
     pub(super) is_listening: bool,
 }
 
-impl Facts {
+impl RemovalFacts {
     fn others<'f>(&'f self, member: &'f MemberFacts) -> impl Iterator<Item = &'f MemberFacts> {
         self.members.iter().filter(move |other| other.id != member.id)
     }
 
-    fn namesakes<'f>(&'f self, member: &'f MemberFacts) -> impl Iterator<Item = &'f MemberFacts> {
+    fn others_with_same_name<'f>(&'f self, member: &'f MemberFacts) -> impl Iterator<Item = &'f MemberFacts> {
         self.others(member).filter(move |other| !other.name.is_empty() && other.name == member.name)
     }
 }
 
-/// Whether anything depends on which members are listening. In a settled cluster nothing does.
-pub(super) fn needs_probe(facts: &Facts) -> bool {
+/// Whether any decision depends on which members are listening. Always `false` in a steady state.
+pub(super) fn needs_probe(facts: &RemovalFacts) -> bool {
     facts.members.iter().any(|member| {
-        facts.records.get(&member.id) != member.node_uid.as_ref() || facts.namesakes(member).next().is_some()
+        facts.records.get(&member.id) != member.node_uid.as_ref()
+            || facts.others_with_same_name(member).next().is_some()
     })
 }
 
-/// A merge patch of the records.
-pub(super) fn record_changes(facts: &Facts) -> BTreeMap<&str, Option<&str>> {
+/// Returns a JSON merge patch that brings the member records up to date.
+pub(super) fn record_changes(facts: &RemovalFacts) -> BTreeMap<&str, Option<&str>> {
     let owns_node = |member: &&MemberFacts| {
         let is_only_candidate =
-            !facts.records.contains_key(&member.id) && facts.namesakes(member).next().is_none();
+            !facts.records.contains_key(&member.id) && facts.others_with_same_name(member).next().is_none();
         member.node_uid.is_some() && (member.is_listening || is_only_candidate)
     };
     let changed = facts.members.iter().filter(owns_node);
@@ -56,20 +57,21 @@ pub(super) fn record_changes(facts: &Facts) -> BTreeMap<&str, Option<&str>> {
         .collect()
 }
 
-/// A silent member whose Node was deleted or now belongs to another member, if the rest keep a quorum.
-pub(super) fn removal(facts: &Facts) -> Option<&MemberFacts> {
+/// Returns an unreachable member whose Node was deleted or belongs to another member, provided that the
+/// remaining voters keep quorum.
+pub(super) fn member_to_remove(facts: &RemovalFacts) -> Option<&MemberFacts> {
     facts.members.iter().filter(|member| !member.is_listening).find(|member| {
         let is_deleted = member.node_uid.is_none() && facts.records.contains_key(&member.id);
         let is_replaced =
             member.node_uid.as_ref().is_some_and(|uid| facts.records.get(&member.id) != Some(uid))
-                && facts.namesakes(member).any(|other| other.is_listening);
+                && facts.others_with_same_name(member).any(|other| other.is_listening);
         let voters = Vec::from_iter(facts.others(member).filter(|other| !other.is_learner));
         let listening = voters.iter().filter(|voter| voter.is_listening).count();
         (is_deleted || is_replaced) && listening > voters.len() / 2
     })
 }
 
-/// Delays a removal until the same member has been the candidate for some time without a break.
+/// Delays a removal until the same member has been the candidate for the whole grace period.
 #[derive(Default)]
 pub(super) struct GracePeriod(Option<(String, Instant)>);
 
@@ -90,9 +92,10 @@ impl GracePeriod {
 mod tests {
     use super::*;
 
-    /// Each member as `NAME RECORD NODE STATE`, with `-` for nothing. Its ID is its position.
-    fn facts(members: &[&str]) -> Facts {
-        let mut facts = Facts { records: BTreeMap::new(), members: Vec::new() };
+    /// Parses one member per `NAME RECORD NODE STATE` line, with `-` for an absent value. A member's ID is
+    /// its index.
+    fn facts(members: &[&str]) -> RemovalFacts {
+        let mut facts = RemovalFacts { records: BTreeMap::new(), members: Vec::new() };
         for (id, line) in members.iter().enumerate() {
             let words = Vec::from_iter(line.splitn(4, ' '));
             let word = |at: usize| (words[at] != "-").then(|| words[at].to_owned());
@@ -109,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn member_is_removed_only_on_positive_evidence() {
+    fn etcd_member_removal_requires_positive_evidence() {
         for (case, members, expected) in [
             ("lost, and its Node deleted", &["c u - down"][..], Some("0")),
             ("lost, with its Node", &["c u u down"], None),
@@ -129,13 +132,13 @@ mod tests {
             ),
         ] {
             let facts = facts(&[members, &["a y y up", "b z z up"]].concat());
-            assert_eq!(removal(&facts).map(|member| &*member.id), expected, "{case}");
+            assert_eq!(member_to_remove(&facts).map(|member| &*member.id), expected, "{case}");
             assert!(expected.is_none() || needs_probe(&facts), "{case}");
         }
     }
 
     #[test]
-    fn member_records_follow_the_nodes() {
+    fn etcd_member_records_track_node_uids() {
         let mut facts =
             facts(&["a - u up", "b v w up", "c x y down", "d - z down", "e - n down", "e - n up"]);
         facts.records.insert("restored".into(), "u".into());
@@ -145,13 +148,13 @@ mod tests {
     }
 
     #[test]
-    fn settled_members_are_neither_probed_nor_written() {
+    fn steady_state_members_need_no_probe_or_write() {
         let facts = facts(&["a u u up", "- - - down learner"]);
         assert!(!needs_probe(&facts) && record_changes(&facts).is_empty());
     }
 
     #[test]
-    fn grace_period_starts_again_when_the_member_answers() {
+    fn removal_grace_period_resets_when_member_responds() {
         let (facts, start, mut grace) = (facts(&["c u - down"]), Instant::now(), GracePeriod::default());
         let mut expired = |is_candidate: bool, seconds| {
             grace

@@ -1,4 +1,4 @@
-//! Applies the steps of joining. Each can be repeated.
+//! Executes the steps of a join. Each step is idempotent.
 
 use std::path::Path;
 
@@ -7,21 +7,21 @@ use kube_cluster_programs::json_file;
 use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::state_dir::make_private;
 
-use super::plan::Step;
+use super::plan::JoinStep;
 use crate::fence::{self, Epoch};
 use crate::ha::{EtcdMembers, Membership, SharedKeys};
-use crate::join::{FORMER_JOIN_FILE, Joined, discover};
+use crate::join::{FORMER_JOIN_FILE, JoinRecord, discover};
 use crate::maintenance::{state, store};
 use crate::{JoinRequest, MachineConfig, settings};
 
-const CREDENTIALS: [&str; 2] = ["kubelet/pki", "kubelet.kubeconfig"];
-/// These describe a cluster of the machine's own. Beside its store they stay.
-const OWN_CLUSTER: [&str; 5] =
+const CREDENTIAL_FILES: [&str; 2] = ["kubelet/pki", "kubelet.kubeconfig"];
+/// The files that describe a cluster that this machine created. They are kept if that cluster's store still exists.
+const OWN_CLUSTER_FILES: [&str; 5] =
     [state::FILE, crate::version::FILE, settings::CACHE_FILE, FORMER_JOIN_FILE, "ranges.json"];
 
 /// The results of discovery, before any of them is saved.
 pub(super) struct Enrollment {
-    pub(super) joined: Joined,
+    pub(super) joined: JoinRecord,
     pub(super) control_plane: Option<ControlPlaneEnrollment>,
 }
 
@@ -31,31 +31,32 @@ pub(super) struct ControlPlaneEnrollment {
     pub(super) epochs: Vec<Epoch>,
 }
 
-pub(super) struct Executor<'a> {
+pub(super) struct JoinExecutor<'a> {
     pub(super) machine: &'a MachineConfig,
     pub(super) request: &'a JoinRequest,
     pub(super) enrollment: Enrollment,
 }
 
-impl Executor<'_> {
-    pub(super) async fn apply(&self, step: Step) -> Result<(), Failure> {
+impl JoinExecutor<'_> {
+    pub(super) async fn apply(&self, step: JoinStep) -> Result<(), Failure> {
         let dir = self.machine.data_dir.as_path();
         match step {
-            Step::DiscardKeys => remove(dir, &["pki"]).and_then(|()| Membership::forget(dir)),
-            Step::RemoveLeftovers if store::exists(dir) => remove(dir, &CREDENTIALS),
-            Step::RemoveLeftovers => remove(dir, &[&CREDENTIALS[..], &OWN_CLUSTER].concat()),
-            Step::RequestCertificate => {
+            JoinStep::DiscardKeys => remove(dir, &["pki"]).and_then(|()| Membership::forget(dir)),
+            JoinStep::RemoveLeftovers if store::exists(dir) => remove(dir, &CREDENTIAL_FILES),
+            JoinStep::RemoveLeftovers => remove(dir, &[&CREDENTIAL_FILES[..], &OWN_CLUSTER_FILES].concat()),
+            JoinStep::RequestCertificate => {
                 let token = self.request.token.as_ref().ok_or("a certificate needs a token")?;
                 discover::request_certificate(&self.enrollment.joined, dir, token).await
             }
-            Step::RemoveMember { id, name } => self.remove_member(&id, &name).await,
-            Step::WriteMembership => self.control_plane()?.membership.write(dir),
-            Step::WriteKeys => self.write_keys(dir),
-            Step::Save => self.save(dir),
-            // The caller starts the components, and keeps running them.
-            Step::StartWorker | Step::StartLearner | Step::StartControlPlane | Step::StartOwnCluster => {
-                Ok(())
-            }
+            JoinStep::RemoveMember { id, name } => self.remove_member(&id, &name).await,
+            JoinStep::WriteMembership => self.control_plane()?.membership.write(dir),
+            JoinStep::WriteKeys => self.write_keys(dir),
+            JoinStep::Save => self.save(dir),
+            // The caller starts and runs the components.
+            JoinStep::StartWorker
+            | JoinStep::StartLearner
+            | JoinStep::StartControlPlane
+            | JoinStep::StartOwnCluster => Ok(()),
         }
     }
 
@@ -71,7 +72,8 @@ impl Executor<'_> {
         Ok(())
     }
 
-    /// The keys come last, since a complete set of them counts as a complete enrollment.
+    /// Writes the epochs and then the keys. The keys come last, because a complete set marks the enrollment
+    /// as complete.
     fn write_keys(&self, dir: &Path) -> Result<(), Failure> {
         let ControlPlaneEnrollment { keys, epochs, .. } = self.control_plane()?;
         make_private(&dir.join("pki"))?;
@@ -82,7 +84,7 @@ impl Executor<'_> {
     fn save(&self, dir: &Path) -> Result<(), Failure> {
         self.machine.maintenance.store(dir)?;
         self.enrollment.joined.write(dir)?;
-        // From now on `joined.json` has the name.
+        // `joined.json` holds the node name from here on.
         remove(dir, &["node.json"])
     }
 }

@@ -1,4 +1,4 @@
-//! Gathers the facts for joining. It changes nothing.
+//! Gathers the facts that the join plan needs, without changing anything.
 
 use std::net::IpAddr;
 
@@ -10,23 +10,25 @@ use kube_cluster_programs::{reach, state_dir};
 use kube_node::identity::KeyHash;
 
 use super::executor::{ControlPlaneEnrollment, Enrollment};
-use super::plan::{Conflict, ControlPlane, Discovery, Facts, NodeObject};
+use super::plan::{ControlPlaneJoin, DiscoveryOutcome, ExistingNode, JoinFacts, MemberConflict};
 use crate::ha::{EtcdMembers, Member, Membership, SharedKeys};
-use crate::join::discover::{self, Discovered};
-use crate::join::{Joined, Records, Role};
-use crate::maintenance::keys::{TRUSTED_CAS, each_ca, short};
+use crate::join::discover::{self, DiscoveredCluster};
+use crate::join::{JoinRecord, MachineRecords, Role};
+use crate::maintenance::keys::{TRUSTED_CAS, short_hash, split_certificates};
 use crate::maintenance::{s3, store};
 use crate::{CertificateKey, JoinRequest, MachineConfig, fence, node_name, settings};
 
-/// The enrollment is missing only where the plan refuses, or starts the machine's own cluster.
+/// Returns the facts and the enrollment. The enrollment is `None` only if the plan will refuse the join or
+/// start the machine's own cluster.
 pub(super) async fn observe(
     machine: &MachineConfig,
     request: &JoinRequest,
-) -> Result<(Facts, Option<Enrollment>), Failure> {
-    let (records, mut machine) = (Records::read(&machine.data_dir)?, machine.clone());
+) -> Result<(JoinFacts, Option<Enrollment>), Failure> {
+    let (records, mut machine) = (MachineRecords::read(&machine.data_dir)?, machine.clone());
     if records.joined.is_none() {
-        // A first machine that has left keeps the name to which its volumes are bound.
-        node_name::recall(&mut machine);
+        // A first machine that has left its cluster keeps its node name, because its volumes are bound to
+        // that name.
+        node_name::load_into(&mut machine);
     }
     let mut facts = local_facts(&machine, &records, request);
     if facts.is_running || matches!(facts.role, Role::First | Role::FirstMember | Role::Leaving) {
@@ -38,26 +40,32 @@ pub(super) async fn observe(
         machine.roles.check_worker()?;
     }
     let joined = match records.joined {
-        Some(joined) => Some(known_cluster(&mut facts, joined.again(&machine)?, request).await?),
-        None => new_cluster(&mut facts, &machine, request).await?,
+        Some(joined) => {
+            Some(observe_joined_cluster(&mut facts, joined.updated_from(&machine)?, request).await?)
+        }
+        None => observe_new_cluster(&mut facts, &machine, request).await?,
     };
     let Some(joined) = joined else { return Ok((facts, None)) };
     let mut enrollment = Enrollment { joined, control_plane: None };
     if let Some(key) = request.certificate_key.as_ref().filter(|_| !is_control_plane) {
-        match control_plane(&machine, &enrollment.joined, request, key).await {
+        match observe_control_plane(&machine, &enrollment.joined, request, key).await {
             Ok((found, conflicts)) => {
                 (enrollment.control_plane, facts.control_plane) =
-                    (Some(found), ControlPlane::Available(conflicts));
+                    (Some(found), ControlPlaneJoin::Available(conflicts));
             }
-            Err(error) => facts.control_plane = ControlPlane::Failed(reach::explained(&*error)),
+            Err(error) => facts.control_plane = ControlPlaneJoin::Failed(reach::explained(&*error)),
         }
     }
     Ok((facts, Some(enrollment)))
 }
 
-pub(super) fn local_facts(machine: &MachineConfig, records: &Records, request: &JoinRequest) -> Facts {
+pub(super) fn local_facts(
+    machine: &MachineConfig,
+    records: &MachineRecords,
+    request: &JoinRequest,
+) -> JoinFacts {
     let dir = &machine.data_dir;
-    Facts {
+    JoinFacts {
         dir: dir.clone(),
         role: records.role,
         was_restored: records.was_restored,
@@ -66,24 +74,24 @@ pub(super) fn local_facts(machine: &MachineConfig, records: &Records, request: &
         node: records.joined.as_ref().map_or_else(|| machine.node_name(), |joined| joined.node_name.clone()),
         joined_server: records.joined.as_ref().map(|joined| joined.server.clone()),
         is_hash_known: true,
-        discovery: Discovery::Skipped,
-        control_plane: ControlPlane::NotRequested,
+        discovery: DiscoveryOutcome::Skipped,
+        control_plane: ControlPlaneJoin::NotRequested,
         force: request.force,
     }
 }
 
-async fn new_cluster(
-    facts: &mut Facts,
+async fn observe_new_cluster(
+    facts: &mut JoinFacts,
     machine: &MachineConfig,
     request: &JoinRequest,
-) -> Result<Option<Joined>, Failure> {
-    if request.invitation().is_some() {
+) -> Result<Option<JoinRecord>, Failure> {
+    if request.discovery_params().is_some() {
         discover::check_name(&facts.node)?;
     }
-    let Some(Discovered { info, settings, .. }) = run_discovery(facts, None, request).await else {
+    let Some(DiscoveredCluster { info, settings, .. }) = run_discovery(facts, None, request).await else {
         return Ok(None);
     };
-    let joined = Joined::new(info, settings, machine);
+    let joined = JoinRecord::new(info, settings, machine);
     discover::check_ranges(&joined, machine)?;
     if request.certificate_key.is_none() {
         settings::check_worker(machine, &joined.settings)?;
@@ -91,16 +99,19 @@ async fn new_cluster(
     Ok(Some(joined))
 }
 
-/// The cluster that the machine has joined, with a newer address or CA if the request has one.
-async fn known_cluster(
-    facts: &mut Facts,
-    mut joined: Joined,
+/// Returns the record of the cluster that the machine has already joined, updated with a newer address or CA
+/// from the request.
+async fn observe_joined_cluster(
+    facts: &mut JoinFacts,
+    mut joined: JoinRecord,
     request: &JoinRequest,
-) -> Result<Joined, Failure> {
-    // A control plane node follows a rotation in its own PKI directory.
+) -> Result<JoinRecord, Failure> {
+    // A control plane node tracks a CA rotation in its own PKI directory.
     let own_cas = std::fs::read_to_string(facts.dir.join("pki/ca.crt")).unwrap_or_default();
     let hashes = Vec::from_iter(
-        each_ca(&joined.ca).chain(each_ca(&own_cas)).filter_map(|ca| KeyHash::of_certificate(ca).ok()),
+        split_certificates(&joined.ca)
+            .chain(split_certificates(&own_cas))
+            .filter_map(|ca| KeyHash::of_certificate(ca).ok()),
     );
     facts.is_hash_known = request.ca_hash.is_none_or(|hash| hashes.contains(&hash));
     let certificate = std::fs::read_to_string(discover::config(&joined, &facts.dir).client_file());
@@ -108,15 +119,17 @@ async fn known_cluster(
         && certificate.ok().is_none_or(|certificate| is_signed_by(&certificate, &joined.ca));
     if facts.role == Role::Worker
         && !is_current
-        && let Some(Discovered { info, .. }) = run_discovery(facts, Some(&joined), request).await
+        && let Some(DiscoveredCluster { info, .. }) = run_discovery(facts, Some(&joined), request).await
     {
         (joined.server, joined.ca) = (info.server, info.ca_pem);
         return Ok(joined);
     }
-    let Some(typed) = request.address.as_deref().map(discover::url).transpose()? else { return Ok(joined) };
-    if typed != joined.server || !facts.is_hash_known {
-        // A configuration file still has the address and the hash of the first join.
-        match discover::with_known_ca(&typed, &format!("{}\n{own_cas}", joined.ca)).await {
+    let Some(requested) = request.address.as_deref().map(discover::url).transpose()? else {
+        return Ok(joined);
+    };
+    if requested != joined.server || !facts.is_hash_known {
+        // A config file may still contain the address and CA hash of the original join.
+        match discover::fetch_cluster_info_with_ca(&requested, &format!("{}\n{own_cas}", joined.ca)).await {
             Ok(info) => (joined.server, facts.is_hash_known) = (info.server, true),
             Err(error) if facts.is_hash_known => {
                 tracing::warn!("{}; continuing with {}", reach::explained(&*error), joined.server);
@@ -128,16 +141,16 @@ async fn known_cluster(
 }
 
 async fn run_discovery(
-    facts: &mut Facts,
-    joined: Option<&Joined>,
+    facts: &mut JoinFacts,
+    joined: Option<&JoinRecord>,
     request: &JoinRequest,
-) -> Option<Discovered> {
-    let found = discover::discover(&request.invitation()?, &facts.node).await;
-    facts.discovery = match &found {
-        Ok(Discovered { info, settings, node }) => Discovery::Verified {
+) -> Option<DiscoveredCluster> {
+    let discovered = discover::discover(&request.discovery_params()?, &facts.node).await;
+    facts.discovery = match &discovered {
+        Ok(DiscoveredCluster { info, settings, node }) => DiscoveryOutcome::Verified {
             server: info.server.clone(),
-            node: node.as_ref().map_or(NodeObject::Absent, |node| {
-                attribute(
+            node: node.as_ref().map_or(ExistingNode::Absent, |node| {
+                classify_node(
                     node.annotations().get(TRUSTED_CAS).map(String::as_str),
                     joined.map_or("", |joined| &joined.ca),
                 )
@@ -147,28 +160,30 @@ async fn run_discovery(
                 (before.pods, before.services) != (now.pods, now.services)
             }),
         },
-        Err(error) => Discovery::Failed(reach::explained(&**error)),
+        Err(error) => DiscoveryOutcome::Failed(reach::explained(&**error)),
     };
-    found.ok()
+    discovered.ok()
 }
 
-/// Tells from a Node's annotation whether it is that of the machine which trusts `ca_pem`.
-pub(super) fn attribute(trusted_cas: Option<&str>, ca_pem: &str) -> NodeObject {
-    let Some(listed) = trusted_cas else { return NodeObject::Unattributed };
-    let own = each_ca(ca_pem).filter_map(|ca| KeyHash::of_certificate(ca).ok());
-    match own.map(|hash| short(hash.to_string().as_bytes())).any(|own| listed.split(',').any(|ca| ca == own))
+/// Uses a Node's trusted CAs annotation to decide whether the Node belongs to the machine that trusts `ca_pem`.
+pub(super) fn classify_node(trusted_cas: Option<&str>, ca_pem: &str) -> ExistingNode {
+    let Some(listed) = trusted_cas else { return ExistingNode::Unattributed };
+    let own = split_certificates(ca_pem).filter_map(|ca| KeyHash::of_certificate(ca).ok());
+    match own
+        .map(|hash| short_hash(hash.to_string().as_bytes()))
+        .any(|own| listed.split(',').any(|ca| ca == own))
     {
-        true => NodeObject::Own,
-        false => NodeObject::Foreign,
+        true => ExistingNode::Own,
+        false => ExistingNode::Foreign,
     }
 }
 
-async fn control_plane(
+async fn observe_control_plane(
     machine: &MachineConfig,
-    joined: &Joined,
+    joined: &JoinRecord,
     request: &JoinRequest,
     key: &CertificateKey,
-) -> Result<(ControlPlaneEnrollment, Vec<Conflict>), Failure> {
+) -> Result<(ControlPlaneEnrollment, Vec<MemberConflict>), Failure> {
     let token = request.token.as_ref().ok_or("a certificate key needs a token")?;
     let client = discover::bootstrap_client(&joined.server, &joined.ca, token).await?;
     let (keys, membership) =
@@ -180,18 +195,23 @@ async fn control_plane(
     let members = EtcdMembers::with_ca(&keys.etcd_ca(), &membership)?.quorum_view(&[sponsor]).await?.members;
     let mut conflicts = Vec::new();
     for member in &members {
-        conflicts.extend(conflict(&client, member, &membership).await?);
+        conflicts.extend(find_conflict(&client, member, &membership).await?);
     }
     Ok((ControlPlaneEnrollment { keys, membership, epochs }, conflicts))
 }
 
-/// A member without a name has never run. If it has this machine's address, the machine becomes it.
-async fn conflict(client: &Client, member: &Member, own: &Membership) -> Result<Option<Conflict>, Failure> {
+/// Returns the conflict if an etcd member has this machine's name or address. An unnamed member has never run
+/// and is no conflict: if it has this machine's address, the machine takes it over.
+async fn find_conflict(
+    client: &Client,
+    member: &Member,
+    own: &Membership,
+) -> Result<Option<MemberConflict>, Failure> {
     let collides = |address: &IpAddr| *address == own.address || member.name == own.node;
     let Some(address) = member.address().filter(collides).filter(|_| !member.name.is_empty()) else {
         return Ok(None);
     };
     let (id, name) = (member.id.clone(), member.name.clone());
     let has_node = name != own.node && objects::all::<Node>(client).get_metadata_opt(&name).await?.is_some();
-    Ok(Some(Conflict { id, name, address, is_listening: member.is_listening().await, has_node }))
+    Ok(Some(MemberConflict { id, name, address, is_listening: member.is_listening().await, has_node }))
 }

@@ -1,4 +1,4 @@
-//! The steps by which a machine joins, or resumes as a node. Pure.
+//! Plans the steps by which a machine joins a cluster or resumes as a node. Does no I/O.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -6,64 +6,64 @@ use std::path::PathBuf;
 
 use crate::join::{ADVICE, Role};
 
-pub(super) struct Facts {
+pub(super) struct JoinFacts {
     pub(super) dir: PathBuf,
     pub(super) role: Role,
     pub(super) was_restored: bool,
     pub(super) has_store: bool,
     pub(super) is_running: bool,
     pub(super) node: String,
-    /// The API server that the machine has joined before, if it has.
+    /// The URL of the API server that the machine has already joined, if any.
     pub(super) joined_server: Option<String>,
-    /// False if a CA hash was given that nothing connects with the cluster that the machine has joined.
+    /// `false` if the given CA hash cannot be linked to the cluster that the machine has already joined.
     pub(super) is_hash_known: bool,
-    pub(super) discovery: Discovery,
-    pub(super) control_plane: ControlPlane,
+    pub(super) discovery: DiscoveryOutcome,
+    pub(super) control_plane: ControlPlaneJoin,
     pub(super) force: bool,
 }
 
 /// The outcome of token discovery.
-pub(super) enum Discovery {
-    /// No token was given, or the machine's credentials are of that CA already.
+pub(super) enum DiscoveryOutcome {
+    /// No token was given, or the machine already has credentials from that CA.
     Skipped,
     Failed(String),
     Verified {
         server: String,
-        node: NodeObject,
+        node: ExistingNode,
         has_other_ranges: bool,
     },
 }
 
-/// The Node of this machine's name in the discovered cluster.
+/// The state of the Node with this machine's name in the discovered cluster.
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum NodeObject {
+pub(super) enum ExistingNode {
     Absent,
-    /// It lists no trusted CAs.
+    /// The Node has no trusted CAs annotation.
     Unattributed,
-    /// It lists a CA that this machine trusts, which only the same cluster can know.
+    /// The Node lists a CA that this machine trusts, which proves that it is the same cluster.
     Own,
     Foreign,
 }
 
-/// The request to become a control plane node.
-pub(super) enum ControlPlane {
+/// The outcome of a request to join as a control plane node.
+pub(super) enum ControlPlaneJoin {
     NotRequested,
     Failed(String),
-    /// The keys are decrypted. These etcd members have this machine's name or address.
-    Available(Vec<Conflict>),
+    /// The shared keys were decrypted. Holds the etcd members that have this machine's name or address.
+    Available(Vec<MemberConflict>),
 }
 
-pub(super) struct Conflict {
+pub(super) struct MemberConflict {
     pub(super) id: String,
     pub(super) name: String,
     pub(super) address: IpAddr,
     pub(super) is_listening: bool,
-    /// Whether another machine's Node has its name.
+    /// Whether another machine's Node has this etcd member's name.
     pub(super) has_node: bool,
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum Step {
+pub(super) enum JoinStep {
     DiscardKeys,
     RemoveLeftovers,
     RequestCertificate,
@@ -77,7 +77,7 @@ pub(super) enum Step {
     StartOwnCluster,
 }
 
-impl fmt::Display for Step {
+impl fmt::Display for JoinStep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::DiscardKeys => "delete the keys that an interrupted join has left",
@@ -101,10 +101,10 @@ impl fmt::Display for Step {
     }
 }
 
-pub(super) fn plan(facts: &Facts) -> Result<Vec<Step>, String> {
+pub(super) fn plan(facts: &JoinFacts) -> Result<Vec<JoinStep>, String> {
     let dir = facts.dir.display();
     match facts.role {
-        Role::First | Role::FirstMember if facts.was_restored => return Ok(vec![Step::StartOwnCluster]),
+        Role::First | Role::FirstMember if facts.was_restored => return Ok(vec![JoinStep::StartOwnCluster]),
         Role::First | Role::FirstMember => {
             return Err(format!(
                 "{dir} belongs to this machine's own cluster: start `cluster` without `join`, or set --data-dir to another directory"
@@ -120,86 +120,92 @@ pub(super) fn plan(facts: &Facts) -> Result<Vec<Step>, String> {
     };
     let promotion = become_control_plane(facts)?;
     let start = match facts.role {
-        Role::ControlPlane => Step::StartControlPlane,
-        Role::Learner => Step::StartLearner,
-        _ if promotion.is_empty() => Step::StartWorker,
-        _ => Step::StartLearner,
+        Role::ControlPlane => JoinStep::StartControlPlane,
+        Role::Learner => JoinStep::StartLearner,
+        _ if promotion.is_empty() => JoinStep::StartWorker,
+        _ => JoinStep::StartLearner,
     };
     // A control plane node signs its own certificates.
-    steps.retain(|step| *step != Step::RequestCertificate || start == Step::StartWorker);
-    Ok([steps, promotion, vec![Step::Save, start]].concat())
+    steps.retain(|step| *step != JoinStep::RequestCertificate || start == JoinStep::StartWorker);
+    Ok([steps, promotion, vec![JoinStep::Save, start]].concat())
 }
 
-fn interrupted(facts: &Facts) -> String {
-    facts.role.interruption(&facts.dir).unwrap_or_default()
+fn interrupted(facts: &JoinFacts) -> String {
+    facts.role.interruption_message(&facts.dir).unwrap_or_default()
 }
 
-fn first_join(facts: &Facts) -> Result<Vec<Step>, String> {
+fn first_join(facts: &JoinFacts) -> Result<Vec<JoinStep>, String> {
     let (dir, name) = (facts.dir.display(), &facts.node);
     match &facts.discovery {
-        Discovery::Skipped if facts.role == Role::Enrolling => Err(interrupted(facts)),
-        Discovery::Skipped => Err(format!(
+        DiscoveryOutcome::Skipped if facts.role == Role::Enrolling => Err(interrupted(facts)),
+        DiscoveryOutcome::Skipped => Err(format!(
             "{dir} has not joined a cluster yet; joining needs an address, a token and a CA hash: {ADVICE}"
         )),
-        Discovery::Failed(why) => Err(why.clone()),
-        Discovery::Verified { node: NodeObject::Absent, .. } => {
-            let discard = (facts.role == Role::Enrolling).then_some(Step::DiscardKeys);
-            Ok(discard.into_iter().chain([Step::RemoveLeftovers, Step::RequestCertificate]).collect())
+        DiscoveryOutcome::Failed(reason) => Err(reason.clone()),
+        DiscoveryOutcome::Verified { node: ExistingNode::Absent, .. } => {
+            let discard = (facts.role == Role::Enrolling).then_some(JoinStep::DiscardKeys);
+            Ok(discard.into_iter().chain([JoinStep::RemoveLeftovers, JoinStep::RequestCertificate]).collect())
         }
-        // A second machine of the same name would take the first one's pods.
-        Discovery::Verified { server, .. } => Err(format!(
+        // A second machine with the same node name would take over the first one's pods.
+        DiscoveryOutcome::Verified { server, .. } => Err(format!(
             "{server} has a node {name} already: choose another name with --node-name, or `kubectl delete node {name}` if that machine is gone"
         )),
     }
 }
 
-/// A worker that has missed a rotation of the CA enrolls again, but only in the same cluster: its pods and volumes stay.
-fn rejoin(facts: &Facts, joined_server: &str) -> Result<Vec<Step>, String> {
-    let doubt = match &facts.discovery {
-        Discovery::Skipped | Discovery::Failed(_) if facts.is_hash_known => return Ok(Vec::new()),
-        Discovery::Skipped => String::new(),
-        Discovery::Failed(why) => {
-            format!(". The CA hash is not that of its CA, and could not be verified: {why}")
+/// Plans the start of an already joined machine. A worker that missed a CA rotation enrolls again, but only
+/// in the same cluster, because it keeps its pods and volumes.
+fn rejoin(facts: &JoinFacts, joined_server: &str) -> Result<Vec<JoinStep>, String> {
+    let detail = match &facts.discovery {
+        DiscoveryOutcome::Skipped | DiscoveryOutcome::Failed(_) if facts.is_hash_known => {
+            return Ok(Vec::new());
         }
-        Discovery::Verified { node, .. } if facts.is_hash_known || *node == NodeObject::Own => {
-            return Ok(vec![Step::RequestCertificate]);
+        DiscoveryOutcome::Skipped => String::new(),
+        DiscoveryOutcome::Failed(reason) => {
+            format!(". The CA hash is not that of its CA, and could not be verified: {reason}")
         }
-        Discovery::Verified { server, node, has_other_ranges }
-            if *has_other_ranges || *node == NodeObject::Foreign =>
+        DiscoveryOutcome::Verified { node, .. } if facts.is_hash_known || *node == ExistingNode::Own => {
+            return Ok(vec![JoinStep::RequestCertificate]);
+        }
+        DiscoveryOutcome::Verified { server, node, has_other_ranges }
+            if *has_other_ranges || *node == ExistingNode::Foreign =>
         {
             format!(". {server} is another cluster")
         }
-        Discovery::Verified { .. } if facts.force => return Ok(vec![Step::RequestCertificate]),
-        Discovery::Verified { server, .. } => format!(
+        DiscoveryOutcome::Verified { .. } if facts.force => return Ok(vec![JoinStep::RequestCertificate]),
+        DiscoveryOutcome::Verified { server, .. } => format!(
             ". {server} has another CA and no record of this node: use --force if it is the same cluster after a rotation of its CA"
         ),
     };
     let (dir, name) = (facts.dir.display(), &facts.node);
-    Err(format!("{dir} belongs to the node {name} of {joined_server}: `cluster leave` ends that{doubt}"))
+    Err(format!("{dir} belongs to the node {name} of {joined_server}: `cluster leave` ends that{detail}"))
 }
 
-/// The membership comes before the keys, which alone would look like a cluster of the machine's own, or be left on a worker.
-fn become_control_plane(facts: &Facts) -> Result<Vec<Step>, String> {
+/// Plans the steps to become a control plane node. The membership is written before the keys, because keys
+/// alone would look like the machine's own cluster, or be left behind on a worker.
+fn become_control_plane(facts: &JoinFacts) -> Result<Vec<JoinStep>, String> {
     let conflicts = match &facts.control_plane {
         _ if matches!(facts.role, Role::Learner | Role::ControlPlane) => return Ok(Vec::new()),
-        ControlPlane::NotRequested if facts.role == Role::Enrolling && facts.joined_server.is_some() => {
+        ControlPlaneJoin::NotRequested if facts.role == Role::Enrolling && facts.joined_server.is_some() => {
             return Err(interrupted(facts));
         }
-        ControlPlane::NotRequested => return Ok(Vec::new()),
-        ControlPlane::Failed(why) => return Err(why.clone()),
-        ControlPlane::Available(_) if facts.has_store => {
+        ControlPlaneJoin::NotRequested => return Ok(Vec::new()),
+        ControlPlaneJoin::Failed(reason) => return Err(reason.clone()),
+        ControlPlaneJoin::Available(_) if facts.has_store => {
             let store = facts.dir.join("store");
             return Err(format!("{} holds the data of an earlier cluster: move it away", store.display()));
         }
-        ControlPlane::Available(conflicts) => conflicts,
+        ControlPlaneJoin::Available(conflicts) => conflicts,
     };
-    let removals = conflicts.iter().map(replace);
-    removals.chain([Step::WriteMembership, Step::WriteKeys].map(Ok)).collect()
+    let removals = conflicts.iter().map(replace_member);
+    removals.chain([JoinStep::WriteMembership, JoinStep::WriteKeys].map(Ok)).collect()
 }
 
-fn replace(Conflict { id, name, address, is_listening, has_node }: &Conflict) -> Result<Step, String> {
+fn replace_member(
+    MemberConflict { id, name, address, is_listening, has_node }: &MemberConflict,
+) -> Result<JoinStep, String> {
     let remedy = match (is_listening, has_node) {
-        (false, false) => return Ok(Step::RemoveMember { id: id.clone(), name: name.clone() }),
+        (false, false) => return Ok(JoinStep::RemoveMember { id: id.clone(), name: name.clone() }),
         (true, _) => {
             "it is running, so run `cluster leave` there, or use another --node-name and --node-ip".to_owned()
         }

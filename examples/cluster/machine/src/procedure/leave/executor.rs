@@ -1,4 +1,4 @@
-//! Applies the steps of leaving.
+//! Executes the steps of `cluster leave`.
 
 use std::net::IpAddr;
 use std::path::Path;
@@ -14,33 +14,34 @@ use kube_cluster_programs::state_dir::{StateDir, holder};
 use rustix::process::{Signal, kill_process};
 use tokio::time::{Instant, sleep};
 
-use super::plan::{Facts, Step, refusal};
+use super::plan::{LeaveFacts, LeaveStep, refusal_message};
 use super::{Leave, files};
 use crate::ha::EtcdMembers;
-use crate::join::{Departure, Records, Role};
+use crate::join::{Departure, MachineRecords, Role};
 use crate::procedure::drain::drain;
 use crate::static_pods::ROLES;
 use crate::{MachineConfig, clean, pki, static_pods};
 
-/// How long the node's process may take to end.
+/// How long to wait for the node's process to exit.
 const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 
-pub(super) struct Executor<'a, F> {
+pub(super) struct LeaveExecutor<'a, F> {
     leave: &'a Leave,
-    records: &'a Records,
-    facts: &'a Facts,
+    records: &'a MachineRecords,
+    facts: &'a LeaveFacts,
     remove_service: F,
     lock: Option<StateDir>,
     server: String,
-    /// `--force` has passed over a failed removal of the etcd member, so the data is kept although the plan deletes it.
+    /// Whether `--force` skipped a failed etcd member removal. If so, the data is kept even though the plan
+    /// deletes it.
     is_still_member: bool,
 }
 
-impl<'a, F: AsyncFn() -> Result<(), Failure>> Executor<'a, F> {
+impl<'a, F: AsyncFn() -> Result<(), Failure>> LeaveExecutor<'a, F> {
     pub(super) fn new(
         leave: &'a Leave,
-        records: &'a Records,
-        facts: &'a Facts,
+        records: &'a MachineRecords,
+        facts: &'a LeaveFacts,
         remove_service: F,
     ) -> Result<Self, Failure> {
         let lock =
@@ -56,39 +57,39 @@ impl<'a, F: AsyncFn() -> Result<(), Failure>> Executor<'a, F> {
         })
     }
 
-    /// An API server of the cluster that the machine has left.
+    /// Returns the URL of an API server of the cluster that the machine has left.
     pub(super) fn server(&self) -> &str {
         &self.server
     }
 
-    pub(super) async fn apply(&mut self, step: Step) -> Result<(), Failure> {
+    pub(super) async fn apply(&mut self, step: LeaveStep) -> Result<(), Failure> {
         let dir = self.leave.data_dir.as_path();
         match step {
-            Step::Override(obstacle) => Progress::new().say(&format!("  continuing: {obstacle}")),
-            Step::Drain { server } => self.unless_forced(self.drain(&server).await)?,
-            Step::StopProcess => self.lock = Some(stop_process(dir).await?),
-            Step::DeleteNode { server } => self.unless_forced(self.delete_node(&server).await)?,
-            Step::StopRoles => static_pods::stop(&self.machine()?, &ROLES[1..]).await.map(drop)?,
-            Step::RemoveMember { id, through } => {
+            LeaveStep::Override(obstacle) => Progress::new().say(&format!("  continuing: {obstacle}")),
+            LeaveStep::Drain { server } => self.ignore_if_forced(self.drain(&server).await)?,
+            LeaveStep::StopProcess => self.lock = Some(stop_process(dir).await?),
+            LeaveStep::DeleteNode { server } => self.ignore_if_forced(self.delete_node(&server).await)?,
+            LeaveStep::StopRoles => static_pods::stop(&self.machine()?, &ROLES[1..]).await.map(drop)?,
+            LeaveStep::RemoveMember { id, through } => {
                 let removed = self.remove_member(&id, through).await;
                 self.is_still_member = removed.is_err();
-                self.unless_forced(removed)?;
+                self.ignore_if_forced(removed)?;
             }
-            Step::RecordDeparture(Departure { server, keeps_data }) => {
+            LeaveStep::RecordDeparture(Departure { server, keeps_data }) => {
                 self.server.clone_from(&server);
                 files::record_departure(
                     dir,
                     Departure { server, keeps_data: keeps_data || self.is_still_member },
                 )?;
             }
-            Step::CleanHost => clean::clean_locked(&self.machine()?).await?,
-            Step::SetDataAside => files::set_data_aside(dir)?,
-            Step::RemoveFiles if self.is_still_member => {
+            LeaveStep::CleanHost => clean::clean_locked(&self.machine()?).await?,
+            LeaveStep::SetDataAside => files::set_data_aside(dir)?,
+            LeaveStep::RemoveFiles if self.is_still_member => {
                 files::set_data_aside(dir).and_then(|()| files::remove(dir))?
             }
-            Step::RemoveFiles => files::remove(dir)?,
-            Step::RemoveService => (self.remove_service)().await?,
-            Step::Forget => files::forget(dir)?,
+            LeaveStep::RemoveFiles => files::remove(dir)?,
+            LeaveStep::RemoveService => (self.remove_service)().await?,
+            LeaveStep::Forget => files::remove_records(dir)?,
         }
         Ok(())
     }
@@ -103,7 +104,7 @@ impl<'a, F: AsyncFn() -> Result<(), Failure>> Executor<'a, F> {
     async fn client(&self, server: &str) -> Result<Client, Failure> {
         match (self.records.role, &self.records.joined) {
             (Role::Worker | Role::Enrolling, Some(joined)) => joined.node_client(&self.leave.data_dir).await,
-            _ => pki::admin_of(&self.machine()?, server).await,
+            _ => pki::admin_client(&self.machine()?, server).await,
         }
     }
 
@@ -128,26 +129,26 @@ impl<'a, F: AsyncFn() -> Result<(), Failure>> Executor<'a, F> {
         EtcdMembers::new(&self.leave.data_dir, membership)?.remove(id, through).await
     }
 
-    fn unless_forced(&self, outcome: Result<(), Failure>) -> Result<(), Failure> {
+    fn ignore_if_forced(&self, outcome: Result<(), Failure>) -> Result<(), Failure> {
         let Err(error) = outcome else { return Ok(()) };
         let obstacle = reach::explained(&*error);
         if !self.leave.force {
-            return Err(refusal(&self.server, &obstacle).into());
+            return Err(refusal_message(&self.server, &obstacle).into());
         }
         Progress::new().say(&format!("  continuing: {obstacle}"));
         Ok(())
     }
 }
 
-/// Ends the process that has the data directory, and takes its lock.
+/// Terminates the process that holds the data directory's lock, then acquires the lock.
 async fn stop_process(dir: &Path) -> Result<StateDir, Failure> {
     if let Some(process) = holder(dir) {
         kill_process(process, Signal::TERM).map_err(|error| format!("stopping the kubelet: {error}"))?;
     }
-    let began = Instant::now();
+    let started = Instant::now();
     loop {
         match StateDir::open(dir) {
-            Err(_) if began.elapsed() <= STOP_TIMEOUT => sleep(Duration::from_millis(50)).await,
+            Err(_) if started.elapsed() <= STOP_TIMEOUT => sleep(Duration::from_millis(50)).await,
             lock => return lock,
         }
     }

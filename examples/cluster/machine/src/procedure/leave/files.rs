@@ -1,4 +1,4 @@
-//! The steps of leaving that change the data directory. Each can be repeated.
+//! The steps of `cluster leave` that modify the data directory. Each step is idempotent.
 
 use std::path::Path;
 
@@ -8,13 +8,14 @@ use kube_cluster_programs::progress::Progress;
 
 use crate::MachineConfig;
 use crate::ha::Membership;
-use crate::join::{Departure, Joined, Records};
+use crate::join::{Departure, JoinRecord, MachineRecords};
 use crate::maintenance::state;
 use crate::static_pods::ROLES;
 
-const DATA: [&str; 2] = ["store", "pki"];
+const DATA_DIRS: [&str; 2] = ["store", "pki"];
 const NODE_FILES: [&str; 2] = ["kubelet.kubeconfig", "kubelet/pki"];
-/// `node.json` stays, so that a first machine that joins again keeps the name to which its volumes are bound.
+/// The files to remove from a control plane node. `node.json` is kept, so that a first machine that rejoins
+/// keeps the name to which its volumes are bound.
 const CONTROL_PLANE_FILES: [&str; 9] = [
     crate::version::FILE,
     crate::settings::CACHE_FILE,
@@ -28,7 +29,7 @@ const CONTROL_PLANE_FILES: [&str; 9] = [
 ];
 
 pub(super) fn record_departure(dir: &Path, departure: Departure) -> Result<(), Failure> {
-    let Records { joined, membership, .. } = Records::read(dir)?;
+    let MachineRecords { joined, membership, .. } = MachineRecords::read(dir)?;
     match (membership, joined) {
         (Some(mut membership), _) => {
             (membership.departure, membership.votes) = (Some(departure), false);
@@ -43,7 +44,7 @@ pub(super) fn record_departure(dir: &Path, departure: Departure) -> Result<(), F
 }
 
 pub(super) fn set_data_aside(dir: &Path) -> Result<(), Failure> {
-    let present = Vec::from_iter(DATA.into_iter().filter(|name| dir.join(name).exists()));
+    let present = Vec::from_iter(DATA_DIRS.into_iter().filter(|name| dir.join(name).exists()));
     if present.is_empty() {
         return Ok(());
     }
@@ -60,16 +61,17 @@ pub(super) fn remove(dir: &Path) -> Result<(), Failure> {
     let mut paths = Vec::from(NODE_FILES.map(|file| dir.join(file)));
     if Membership::read(dir)?.is_some() {
         let manifests = MachineConfig::new(dir).manifests();
-        let names = ROLES.iter().flat_map(|role| ["yaml", "yaml.old"].map(|end| format!("{role}.{end}")));
+        let names =
+            ROLES.iter().flat_map(|role| ["yaml", "yaml.old"].map(|extension| format!("{role}.{extension}")));
         paths.extend(names.map(|name| manifests.join(name)));
-        paths.extend(DATA.iter().chain(&CONTROL_PLANE_FILES).map(|file| dir.join(file)));
+        paths.extend(DATA_DIRS.iter().chain(&CONTROL_PLANE_FILES).map(|file| dir.join(file)));
     }
     paths.iter().try_for_each(|path| json_file::remove(path))
 }
 
-/// The record that holds the departure goes last.
-pub(super) fn forget(dir: &Path) -> Result<(), Failure> {
+/// Removes the state file and the join records. The record that holds the departure marker is removed last.
+pub(super) fn remove_records(dir: &Path) -> Result<(), Failure> {
     json_file::remove(&dir.join(state::FILE))?;
-    Joined::forget(dir)?;
+    JoinRecord::forget(dir)?;
     Membership::forget(dir)
 }

@@ -1,4 +1,4 @@
-//! Gathers the facts for leaving. It changes nothing.
+//! Gathers the facts that the leave plan needs, without changing anything.
 
 use std::path::Path;
 use std::time::Duration;
@@ -10,13 +10,13 @@ use kube_cluster_compose::{Failure, objects};
 use kube_cluster_programs::{reach, state_dir};
 
 use super::Leave;
-use super::plan::{Api, Facts, MemberFacts, Standing};
-use crate::ha::{EtcdMembers, LocalView, Member, Membership};
-use crate::join::{Joined, Records, Role};
+use super::plan::{LeaveFacts, MemberFacts, MembershipStatus, NodeDeletionCheck};
+use crate::ha::{EtcdMembers, LocalMemberList, Member, Membership};
+use crate::join::{JoinRecord, MachineRecords, Role};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-pub(super) async fn observe(leave: &Leave, records: &Records) -> Facts {
+pub(super) async fn observe(leave: &Leave, records: &MachineRecords) -> LeaveFacts {
     let dir = leave.data_dir.as_path();
     let own_server = records.membership.as_ref().map(|own| own.server(own.address));
     let joined_server = records.joined.as_ref().map(|joined| joined.server.clone());
@@ -25,52 +25,54 @@ pub(super) async fn observe(leave: &Leave, records: &Records) -> Facts {
         Role::Worker | Role::Enrolling => joined_server.or(sponsor),
         _ => own_server.or(joined_server),
     };
-    Facts {
+    LeaveFacts {
         dir: dir.to_owned(),
         node: records.node().unwrap_or_default().to_owned(),
         server: server.unwrap_or_default(),
-        standing: standing(dir, records).await,
+        standing: observe_standing(dir, records).await,
         is_running: state_dir::holder(dir).is_some(),
         force: leave.force,
     }
 }
 
-async fn standing(dir: &Path, records: &Records) -> Standing {
+async fn observe_standing(dir: &Path, records: &MachineRecords) -> MembershipStatus {
     if let Some(departure) = records.departure() {
-        return Standing::Departed(departure.clone());
+        return MembershipStatus::Departed(departure.clone());
     }
     match (records.role, &records.joined, &records.membership) {
-        (Role::Worker | Role::Enrolling, Some(joined), membership) => Standing::Worker {
-            api: ask_api(dir, joined).await,
+        (Role::Worker | Role::Enrolling, Some(joined), membership) => MembershipStatus::Worker {
+            api: dry_run_node_deletion(dir, joined).await,
             has_stray_keys: membership.is_none() && dir.join("pki/ca.key").exists(),
         },
-        (Role::Enrolling, None, _) => Standing::Unregistered,
-        (_, _, Some(membership)) => {
-            Standing::Member(members(dir, membership).await.map_err(|error| reach::explained(&*error)))
-        }
-        _ => Standing::NotJoined,
+        (Role::Enrolling, None, _) => MembershipStatus::Unregistered,
+        (_, _, Some(membership)) => MembershipStatus::Member(
+            observe_members(dir, membership).await.map_err(|error| reach::explained(&*error)),
+        ),
+        _ => MembershipStatus::NotJoined,
     }
 }
 
-async fn ask_api(dir: &Path, joined: &Joined) -> Api {
+async fn dry_run_node_deletion(dir: &Path, joined: &JoinRecord) -> NodeDeletionCheck {
     let delete = async {
         let nodes = objects::all::<Node>(&joined.node_client(dir).await?);
         match nodes.delete(&joined.node_name, &DeleteParams::default().dry_run()).await {
-            Err(kube::Error::Api(status)) if status.code == 404 => Ok(Api::Allows),
-            Err(kube::Error::Api(status)) if status.code == 403 => Ok(Api::Forbids(status.message.clone())),
-            answer => Ok::<_, Failure>(answer.map(|_| Api::Allows)?),
+            Err(kube::Error::Api(status)) if status.code == 404 => Ok(NodeDeletionCheck::Allows),
+            Err(kube::Error::Api(status)) if status.code == 403 => {
+                Ok(NodeDeletionCheck::Forbids(status.message.clone()))
+            }
+            result => Ok::<_, Failure>(result.map(|_| NodeDeletionCheck::Allows)?),
         }
     };
-    let answer = tokio::time::timeout(TIMEOUT, delete).await;
-    let answer = answer.unwrap_or_else(|_| Err(format!("no answer within {} s", TIMEOUT.as_secs()).into()));
-    answer.unwrap_or_else(|error| Api::Unreachable(reach::explained(&*error)))
+    let result = tokio::time::timeout(TIMEOUT, delete).await;
+    let result = result.unwrap_or_else(|_| Err(format!("no answer within {} s", TIMEOUT.as_secs()).into()));
+    result.unwrap_or_else(|error| NodeDeletionCheck::Unreachable(reach::explained(&*error)))
 }
 
-async fn members(dir: &Path, own: &Membership) -> Result<Vec<MemberFacts>, Failure> {
-    // A damaged store is a reason to leave.
-    let (etcd, local) = (EtcdMembers::new(dir, own)?, LocalView::read(dir).await.unwrap_or_default());
-    let known = local.iter().flat_map(LocalView::other_voters).filter_map(Member::address);
-    let candidates = Vec::from_iter(known.chain(own.sponsor).chain([own.address]));
+async fn observe_members(dir: &Path, own: &Membership) -> Result<Vec<MemberFacts>, Failure> {
+    // Ignore a read error, because a corrupt store is a valid reason to leave.
+    let (etcd, local) = (EtcdMembers::new(dir, own)?, LocalMemberList::read(dir).await.unwrap_or_default());
+    let voters = local.iter().flat_map(LocalMemberList::other_voters).filter_map(Member::address);
+    let candidates = Vec::from_iter(voters.chain(own.sponsor).chain([own.address]));
     let (members, has_quorum) = match (etcd.quorum_view(&candidates).await, &local) {
         (Ok(view), _) => (view.members, true),
         (Err(_), Some(local)) => (local.members.clone(), false),
@@ -81,7 +83,8 @@ async fn members(dir: &Path, own: &Membership) -> Result<Vec<MemberFacts>, Failu
             member.address().ok_or_else(|| format!("the etcd member {} has no IP address", member.name))?;
         let is_own = match &local {
             Some(local) => local.own_id == member.id,
-            // A machine that could not join because its address is taken must not remove the member that has it.
+            // A machine that failed to join because its address is taken must not remove the member that has
+            // that address.
             None => address == own.address && (member.name.is_empty() || member.name == own.node),
         };
         let Member { id, name, is_learner, .. } = member;

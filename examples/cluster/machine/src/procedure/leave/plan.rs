@@ -1,4 +1,4 @@
-//! The steps by which a machine leaves. Pure.
+//! Plans the steps by which a machine leaves its cluster. Does no I/O.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -6,34 +6,35 @@ use std::path::PathBuf;
 
 use crate::join::Departure;
 
-pub(super) struct Facts {
+pub(super) struct LeaveFacts {
     pub(super) dir: PathBuf,
     pub(super) node: String,
-    /// The API server that the machine itself uses.
+    /// The URL of the API server that the machine uses.
     pub(super) server: String,
-    pub(super) standing: Standing,
+    pub(super) standing: MembershipStatus,
     pub(super) is_running: bool,
     pub(super) force: bool,
 }
 
-/// The machine's relation to a cluster.
-pub(super) enum Standing {
-    /// It belongs to none, or is the only control plane node of its own.
+/// The machine's membership status in a cluster.
+pub(super) enum MembershipStatus {
+    /// The machine belongs to no cluster, or is the only control plane node of its own cluster.
     NotJoined,
-    /// The cluster has not heard of it yet.
+    /// The machine started to join, but has not registered with the cluster yet.
     Unregistered,
-    /// An earlier release may have left the cluster's keys on a worker, when a join was interrupted.
+    /// A worker. `has_stray_keys` is set if an interrupted join under an earlier release left the cluster's
+    /// keys on it.
     Worker {
-        api: Api,
+        api: NodeDeletionCheck,
         has_stray_keys: bool,
     },
-    /// The etcd members, or why they are unknown.
+    /// A control plane node, with the etcd member list or the error from reading it.
     Member(Result<Vec<MemberFacts>, String>),
     Departed(Departure),
 }
 
-/// The API server's answer to a dry run of deleting the Node.
-pub(super) enum Api {
+/// The API server's response to a dry-run deletion of the Node.
+pub(super) enum NodeDeletionCheck {
     Allows,
     Forbids(String),
     Unreachable(String),
@@ -43,17 +44,17 @@ pub(super) struct MemberFacts {
     pub(super) id: String,
     pub(super) name: String,
     pub(super) address: IpAddr,
-    /// The API server on its machine.
+    /// The URL of the API server on this member's machine.
     pub(super) server: String,
     pub(super) is_own: bool,
     pub(super) is_learner: bool,
-    /// Whether it answers a linearizable read.
+    /// Whether the member serves a linearizable read.
     pub(super) has_quorum: bool,
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum Step {
-    /// `--force` passes over this obstacle.
+pub(super) enum LeaveStep {
+    /// Reports a failed check that `--force` overrides.
     Override(String),
     Drain {
         server: String,
@@ -75,7 +76,7 @@ pub(super) enum Step {
     Forget,
 }
 
-impl fmt::Display for Step {
+impl fmt::Display for LeaveStep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Override(obstacle) => write!(f, "go on, as --force says, although: {obstacle}"),
@@ -94,23 +95,23 @@ impl fmt::Display for Step {
     }
 }
 
-pub(super) fn plan(facts: &Facts) -> Result<Vec<Step>, String> {
+pub(super) fn plan(facts: &LeaveFacts) -> Result<Vec<LeaveStep>, String> {
     let (mut steps, departure) = match &facts.standing {
-        Standing::NotJoined => {
+        MembershipStatus::NotJoined => {
             let dir = facts.dir.display();
             return Err(format!("{dir} has joined no cluster; `cluster --clean` is for a first machine"));
         }
-        Standing::Unregistered => (leave_node(facts, None, None), departure(&facts.server, false)),
-        Standing::Worker { api, has_stray_keys } => {
+        MembershipStatus::Unregistered => (leave_node(facts, None, None), departure(&facts.server, false)),
+        MembershipStatus::Worker { api, has_stray_keys } => {
             (leave_worker(facts, api)?, departure(&facts.server, *has_stray_keys))
         }
-        Standing::Member(members) => leave_control_plane(facts, members)?,
-        Standing::Departed(departure) => (leave_node(facts, None, None), departure.clone()),
+        MembershipStatus::Member(members) => leave_control_plane(facts, members)?,
+        MembershipStatus::Departed(departure) => (leave_node(facts, None, None), departure.clone()),
     };
-    let set_aside = departure.keeps_data.then_some(Step::SetDataAside);
-    steps.extend([Step::RecordDeparture(departure), Step::CleanHost]);
+    let set_aside = departure.keeps_data.then_some(LeaveStep::SetDataAside);
+    steps.extend([LeaveStep::RecordDeparture(departure), LeaveStep::CleanHost]);
     steps.extend(set_aside);
-    steps.extend([Step::RemoveFiles, Step::RemoveService, Step::Forget]);
+    steps.extend([LeaveStep::RemoveFiles, LeaveStep::RemoveService, LeaveStep::Forget]);
     Ok(steps)
 }
 
@@ -118,49 +119,63 @@ fn departure(server: &str, keeps_data: bool) -> Departure {
     Departure { server: server.to_owned(), keeps_data }
 }
 
-/// A stopped node is not drained: its pods could not end, and are replaced once the Node is deleted.
-fn leave_node(facts: &Facts, drain_through: Option<&str>, delete_through: Option<&str>) -> Vec<Step> {
+/// Plans the drain, the process stop and the Node deletion. A stopped node is not drained: its pods could not
+/// terminate, and are replaced once the Node is deleted.
+fn leave_node(
+    facts: &LeaveFacts,
+    drain_through: Option<&str>,
+    delete_through: Option<&str>,
+) -> Vec<LeaveStep> {
     let drain =
-        drain_through.filter(|_| facts.is_running).map(|server| Step::Drain { server: server.into() });
-    let delete = delete_through.map(|server| Step::DeleteNode { server: server.into() });
-    [drain, facts.is_running.then_some(Step::StopProcess), delete].into_iter().flatten().collect()
+        drain_through.filter(|_| facts.is_running).map(|server| LeaveStep::Drain { server: server.into() });
+    let delete = delete_through.map(|server| LeaveStep::DeleteNode { server: server.into() });
+    [drain, facts.is_running.then_some(LeaveStep::StopProcess), delete].into_iter().flatten().collect()
 }
 
-fn leave_worker(facts: &Facts, api: &Api) -> Result<Vec<Step>, String> {
+fn leave_worker(facts: &LeaveFacts, api: &NodeDeletionCheck) -> Result<Vec<LeaveStep>, String> {
     let server = Some(facts.server.as_str());
     Ok(match api {
-        Api::Allows => leave_node(facts, server, server),
-        Api::Forbids(why) => [vec![forced(facts, why)?], leave_node(facts, server, None)].concat(),
-        Api::Unreachable(why) => [vec![forced(facts, why)?], leave_node(facts, None, None)].concat(),
+        NodeDeletionCheck::Allows => leave_node(facts, server, server),
+        NodeDeletionCheck::Forbids(reason) => {
+            [vec![override_or_refuse(facts, reason)?], leave_node(facts, server, None)].concat()
+        }
+        NodeDeletionCheck::Unreachable(reason) => {
+            [vec![override_or_refuse(facts, reason)?], leave_node(facts, None, None)].concat()
+        }
     })
 }
 
 fn leave_control_plane(
-    facts: &Facts,
+    facts: &LeaveFacts,
     members: &Result<Vec<MemberFacts>, String>,
-) -> Result<(Vec<Step>, Departure), String> {
+) -> Result<(Vec<LeaveStep>, Departure), String> {
     let found =
         members.as_ref().map_err(String::clone).and_then(|members| Ok((members, successor(members)?)));
     let (members, successor) = match found {
         Ok(found) => found,
-        Err(why) => {
-            let steps = [vec![forced(facts, &why)?], leave_node(facts, None, None), vec![Step::StopRoles]];
+        Err(reason) => {
+            let steps = [
+                vec![override_or_refuse(facts, &reason)?],
+                leave_node(facts, None, None),
+                vec![LeaveStep::StopRoles],
+            ];
             return Ok((steps.concat(), departure(&facts.server, true)));
         }
     };
     let (own, server) = (members.iter().find(|member| member.is_own), Some(successor.server.as_str()));
-    // The Node of this name may by now be that of a replacement.
+    // The Node with this name may already belong to a replacement machine.
     let is_replaced = members.iter().any(|member| !member.is_own && member.name == facts.node);
     let through = server.filter(|_| !is_replaced);
     let mut steps = leave_node(facts, through.filter(|_| own.is_some()), through);
-    // While they have a store they release their leases, and the API server leaves its Service.
-    steps.push(Step::StopRoles);
-    steps.extend(own.map(|own| Step::RemoveMember { id: own.id.clone(), through: successor.address }));
-    // A member that a recovery has removed may hold writes that the cluster lacks.
+    // Stop the components while etcd still serves them, so that they release their Leases and the API server
+    // withdraws from its Service's endpoints.
+    steps.push(LeaveStep::StopRoles);
+    steps.extend(own.map(|own| LeaveStep::RemoveMember { id: own.id.clone(), through: successor.address }));
+    // Keep the data of a member that a recovery removed, because it may hold writes that the cluster lacks.
     Ok((steps, departure(&successor.server, own.is_none())))
 }
 
-/// Another voter that answers, if enough of them do to go on without this machine.
+/// Returns another reachable voter, provided that enough voters are reachable to keep quorum without this machine.
 fn successor(members: &[MemberFacts]) -> Result<&MemberFacts, String> {
     let others = Vec::from_iter(members.iter().filter(|member| !member.is_own && !member.is_learner));
     let reachable = Vec::from_iter(others.iter().filter(|member| member.has_quorum));
@@ -173,10 +188,14 @@ fn successor(members: &[MemberFacts]) -> Result<&MemberFacts, String> {
     }
 }
 
-fn forced(facts: &Facts, obstacle: &str) -> Result<Step, String> {
-    if facts.force { Ok(Step::Override(obstacle.to_owned())) } else { Err(refusal(&facts.server, obstacle)) }
+fn override_or_refuse(facts: &LeaveFacts, obstacle: &str) -> Result<LeaveStep, String> {
+    if facts.force {
+        Ok(LeaveStep::Override(obstacle.to_owned()))
+    } else {
+        Err(refusal_message(&facts.server, obstacle))
+    }
 }
 
-pub(super) fn refusal(server: &str, obstacle: &str) -> String {
+pub(super) fn refusal_message(server: &str, obstacle: &str) -> String {
     format!("the machine is still a node of {server}: {obstacle} (use --force to leave anyway)")
 }

@@ -1,16 +1,16 @@
 use std::path::Path;
 
-use super::executor::Executor;
-use super::plan::{Api, Facts, MemberFacts, Standing, Step, plan};
+use super::executor::LeaveExecutor;
+use super::plan::{LeaveFacts, LeaveStep, MemberFacts, MembershipStatus, NodeDeletionCheck, plan};
 use super::{Leave, observe};
-use crate::join::{Records, Role, refuse_joined};
+use crate::join::{MachineRecords, Role, refuse_joined};
 
 const LOCAL_STEPS: &str = "RecordDeparture CleanHost RemoveFiles RemoveService Forget";
 const LOCAL_STEPS_KEEPING: &str = "RecordDeparture CleanHost SetDataAside RemoveFiles RemoveService Forget";
 
-/// One member for each letter: this machine as a voter (`o`) or learner (`l`), another voter with a quorum (`q`) or without (`-`),
-/// another learner (`L`), or a voter that has taken this machine's name (`r`).
-fn members(letters: &str) -> Standing {
+/// Builds one etcd member per letter: this machine as a voter (`o`) or learner (`l`), another voter with
+/// quorum (`q`) or without (`-`), another learner (`L`), or a voter that has taken this machine's name (`r`).
+fn members(letters: &str) -> MembershipStatus {
     let member = |(letter, host): (char, u8)| MemberFacts {
         id: host.to_string(),
         name: if "olr".contains(letter) { "two".into() } else { format!("other-{host}") },
@@ -20,15 +20,15 @@ fn members(letters: &str) -> Standing {
         is_learner: "lL".contains(letter),
         has_quorum: "qr".contains(letter),
     };
-    Standing::Member(Ok(letters.chars().zip(1..).map(member).collect()))
+    MembershipStatus::Member(Ok(letters.chars().zip(1..).map(member).collect()))
 }
 
-fn worker(api: Api) -> Standing {
-    Standing::Worker { api, has_stray_keys: false }
+fn worker(api: NodeDeletionCheck) -> MembershipStatus {
+    MembershipStatus::Worker { api, has_stray_keys: false }
 }
 
-fn facts(standing: Standing, is_running: bool, force: bool) -> Facts {
-    Facts {
+fn facts(standing: MembershipStatus, is_running: bool, force: bool) -> LeaveFacts {
+    LeaveFacts {
         dir: "/data".into(),
         node: "two".into(),
         server: "https://own".into(),
@@ -38,21 +38,22 @@ fn facts(standing: Standing, is_running: bool, force: bool) -> Facts {
     }
 }
 
-/// The names of the steps, or the refusal.
-fn outcome(facts: &Facts) -> String {
-    let name =
-        |step: &Step| String::from_iter(format!("{step:?}").chars().take_while(char::is_ascii_alphabetic));
+/// Returns the planned step names, or the error message.
+fn outcome(facts: &LeaveFacts) -> String {
+    let name = |step: &LeaveStep| {
+        String::from_iter(format!("{step:?}").chars().take_while(char::is_ascii_alphabetic))
+    };
     plan(facts).map_or_else(|refusal| refusal, |steps| Vec::from_iter(steps.iter().map(name)).join(" "))
 }
 
 #[test]
-fn leave_of_a_healthy_machine_is_the_same_with_force() {
+fn leave_plan_for_healthy_machine_is_unaffected_by_force() {
     let as_member = "Drain StopProcess DeleteNode StopRoles RemoveMember";
     for force in [false, true] {
         for (standing, is_running, expected) in [
-            (worker(Api::Allows), true, "Drain StopProcess DeleteNode"),
-            (worker(Api::Allows), false, "DeleteNode"),
-            (Standing::Unregistered, true, "StopProcess"),
+            (worker(NodeDeletionCheck::Allows), true, "Drain StopProcess DeleteNode"),
+            (worker(NodeDeletionCheck::Allows), false, "DeleteNode"),
+            (MembershipStatus::Unregistered, true, "StopProcess"),
             (members("oq"), true, as_member),
             (members("qoq-"), true, as_member),
             (members("qlL"), true, as_member),
@@ -61,21 +62,21 @@ fn leave_of_a_healthy_machine_is_the_same_with_force() {
         ] {
             assert_eq!(outcome(&facts(standing, is_running, force)), format!("{expected} {LOCAL_STEPS}"));
         }
-        assert!(outcome(&facts(Standing::NotJoined, true, force)).contains("has joined no cluster"));
+        assert!(outcome(&facts(MembershipStatus::NotJoined, true, force)).contains("has joined no cluster"));
     }
 }
 
 #[test]
-fn leave_past_an_obstacle_needs_force_and_keeps_a_members_data() {
+fn blocked_leave_requires_force_and_keeps_member_data() {
     let as_member = format!("Override StopProcess StopRoles {LOCAL_STEPS_KEEPING}");
-    let cases: [(fn() -> Standing, _, _); 8] = [
+    let cases: [(fn() -> MembershipStatus, _, _); 8] = [
         (
-            || worker(Api::Unreachable("timed out".into())),
+            || worker(NodeDeletionCheck::Unreachable("timed out".into())),
             "timed out",
             format!("Override StopProcess {LOCAL_STEPS}"),
         ),
         (
-            || worker(Api::Forbids("taints".into())),
+            || worker(NodeDeletionCheck::Forbids("taints".into())),
             "taints",
             format!("Override Drain StopProcess {LOCAL_STEPS}"),
         ),
@@ -84,7 +85,7 @@ fn leave_past_an_obstacle_needs_force_and_keeps_a_members_data() {
         (|| members("oq-"), "etcd would lose quorum: only 1 of its 2", as_member.clone()),
         (|| members("o--"), "etcd would lose quorum: only 0 of its 2", as_member.clone()),
         (|| members("-l"), "etcd would lose quorum", as_member.clone()),
-        (|| Standing::Member(Err("refused".into())), "refused", as_member.clone()),
+        (|| MembershipStatus::Member(Err("refused".into())), "refused", as_member.clone()),
     ];
     for (standing, obstacle, forced) in cases {
         let refusal = outcome(&facts(standing(), true, false));
@@ -94,7 +95,7 @@ fn leave_past_an_obstacle_needs_force_and_keeps_a_members_data() {
 }
 
 #[test]
-fn leave_of_a_removed_member_spares_its_replacement() {
+fn leave_of_removed_member_keeps_replacement_node() {
     for (letters, force, expected) in [
         ("qq", false, format!("StopProcess DeleteNode StopRoles {LOCAL_STEPS_KEEPING}")),
         ("qq", true, format!("StopProcess DeleteNode StopRoles {LOCAL_STEPS_KEEPING}")),
@@ -104,32 +105,34 @@ fn leave_of_a_removed_member_spares_its_replacement() {
     }
 }
 
-/// A cluster that is only a model, around a real data directory.
-struct Model {
+/// A simulated cluster, used with a real data directory.
+struct FakeCluster {
     is_reachable: bool,
     has_member: bool,
     has_service: bool,
 }
 
-impl Model {
-    /// Observes, plans, and applies at most `limit` steps. Returns whether that was all.
+impl FakeCluster {
+    /// Gathers facts, plans, and applies at most `limit` steps. Returns whether the leave completed.
     async fn leave(&mut self, dir: &Path, limit: usize) -> bool {
         let leave = Leave { data_dir: dir.into(), force: !self.is_reachable, ..Leave::default() };
-        let records = Records::read(dir).unwrap();
+        let records = MachineRecords::read(dir).unwrap();
         let facts = match (records.role, self.is_reachable) {
             (Role::Leaving, _) => observe::observe(&leave, &records).await,
-            (Role::Worker, true) => facts(worker(Api::Allows), false, false),
-            (Role::Worker, false) => facts(worker(Api::Unreachable("down".into())), false, true),
+            (Role::Worker, true) => facts(worker(NodeDeletionCheck::Allows), false, false),
+            (Role::Worker, false) => {
+                facts(worker(NodeDeletionCheck::Unreachable("down".into())), false, true)
+            }
             (_, true) => facts(members(if self.has_member { "oqq" } else { "qq" }), false, false),
             (_, false) => facts(members("o--"), false, true),
         };
         let steps = plan(&facts).unwrap();
-        let mut executor = Executor::new(&leave, &records, &facts, async || Ok(())).unwrap();
+        let mut executor = LeaveExecutor::new(&leave, &records, &facts, async || Ok(())).unwrap();
         for step in steps.iter().take(limit).cloned() {
             match step {
-                Step::DeleteNode { .. } | Step::StopRoles | Step::CleanHost => {}
-                Step::RemoveMember { .. } => self.has_member = false,
-                Step::RemoveService => self.has_service = false,
+                LeaveStep::DeleteNode { .. } | LeaveStep::StopRoles | LeaveStep::CleanHost => {}
+                LeaveStep::RemoveMember { .. } => self.has_member = false,
+                LeaveStep::RemoveService => self.has_service = false,
                 step => executor.apply(step).await.unwrap(),
             }
         }
@@ -145,29 +148,30 @@ fn entries(dir: &Path) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn interrupted_leave_starts_as_nothing_else_and_completes() {
+async fn interrupted_leave_never_starts_in_wrong_role_and_resumes() {
     let roles = [Role::Worker, Role::FirstMember, Role::Learner, Role::ControlPlane];
     for (role, is_reachable) in roles.into_iter().flat_map(|role| [(role, true), (role, false)]) {
         for limit in 0.. {
-            let (temporary, case) = (role.example_dir(), format!("{role:?} after {limit} steps"));
+            let (temp_dir, case) = (role.example_dir(), format!("{role:?} after {limit} steps"));
             let (dir, mut model) =
-                (temporary.path(), Model { is_reachable, has_member: true, has_service: true });
+                (temp_dir.path(), FakeCluster { is_reachable, has_member: true, has_service: true });
             let is_done = model.leave(dir, limit).await;
             let mut keeps_data = !is_reachable;
             if !is_done {
-                match Records::read(dir).unwrap().role {
+                match MachineRecords::read(dir).unwrap().role {
                     Role::Leaving => {
                         assert!(refuse_joined(dir).unwrap_err().to_string().contains("interrupted"))
                     }
                     now => {
-                        // Nothing shows who has removed the member, so its data may be newer than the cluster's.
+                        // The rerun cannot tell what removed the member, so its data may be newer than the
+                        // cluster's.
                         keeps_data |= !model.has_member;
                         assert!(now == role && dir.join("store").exists() == (role != Role::Worker), "{case}")
                     }
                 }
                 assert!(model.leave(dir, usize::MAX).await);
             }
-            assert!(Records::read(dir).unwrap().role == Role::New && !model.has_service, "{case}");
+            assert!(MachineRecords::read(dir).unwrap().role == Role::New && !model.has_service, "{case}");
             let (aside, rest): (Vec<_>, Vec<_>) =
                 entries(dir).into_iter().partition(|name| name.starts_with("left-"));
             assert!(
@@ -189,12 +193,12 @@ async fn interrupted_leave_starts_as_nothing_else_and_completes() {
 
 #[tokio::test]
 async fn leave_dry_run_changes_nothing() {
-    // The example keys are empty, so nothing is sent anywhere.
+    // The example keys are empty, so no request is sent.
     for (role, is_allowed) in [(Role::New, false), (Role::First, false), (Role::ControlPlane, true)] {
         let dir = role.example_dir();
         let before = entries(dir.path());
         let leave = Leave { data_dir: dir.path().into(), force: true, dry_run: true, ..Leave::default() };
         assert_eq!(leave.run_with(async || Err("the service was removed".into())).await.is_ok(), is_allowed);
-        assert_eq!((entries(dir.path()), Records::read(dir.path()).unwrap().role), (before, role));
+        assert_eq!((entries(dir.path()), MachineRecords::read(dir.path()).unwrap().role), (before, role));
     }
 }

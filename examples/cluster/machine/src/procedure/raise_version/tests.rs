@@ -4,22 +4,22 @@ fn level(minor: u8) -> Level {
     format!("1.{minor}").parse().unwrap()
 }
 
-/// A cluster at 1.35 with this machine, and peers that are up, down or of another build.
-fn running(peers: &[&str]) -> Facts {
-    let server = |(n, state): (usize, &&str)| Server {
+/// Returns the facts of a 1.35 cluster with this machine and peers that are `up`, `down` or on an `other` build.
+fn running(peers: &[&str]) -> RaiseVersionFacts {
+    let server = |(n, state): (usize, &&str)| ApiServerInfo {
         node: format!("node-{n}"),
         url: String::new(),
-        serves: (*state != "down").then(|| level(35)),
+        served_version: (*state != "down").then(|| level(35)),
         build: Some(if *state == "other" { "b" } else { "a" }.to_owned()),
     };
-    Facts::Running {
+    RaiseVersionFacts::Running {
         stored: level(35),
         obstacle: None,
         servers: ["up"].iter().chain(peers).enumerate().map(server).collect(),
     }
 }
 
-fn outcome(facts: &Facts, minor: u8, force: bool) -> String {
+fn outcome(facts: &RaiseVersionFacts, minor: u8, force: bool) -> String {
     let steps = plan(facts, level(minor), force);
     steps.map_or_else(
         |refusal| refusal,
@@ -28,14 +28,17 @@ fn outcome(facts: &Facts, minor: u8, force: bool) -> String {
 }
 
 #[test]
-fn raise_is_planned_or_refused_for_every_role_and_peer_state() {
-    let blocked =
-        Facts::Running { stored: level(35), obstacle: Some("has workloads".into()), servers: Vec::new() };
-    let newer = Facts::Running { stored: level(37), obstacle: None, servers: Vec::new() };
+fn raise_version_plan_covers_every_role_and_peer_state() {
+    let blocked = RaiseVersionFacts::Running {
+        stored: level(35),
+        obstacle: Some("has workloads".into()),
+        servers: Vec::new(),
+    };
+    let newer = RaiseVersionFacts::Running { stored: level(37), obstacle: None, servers: Vec::new() };
     for (facts, force, expected) in [
-        (Facts::Worker, true, "run this on a control plane node"),
-        (Facts::Stopped, true, "not running"),
-        (Facts::OtherStore, true, "--emulated-version"),
+        (RaiseVersionFacts::Worker, true, "run this on a control plane node"),
+        (RaiseVersionFacts::Stopped, true, "not running"),
+        (RaiseVersionFacts::OtherStore, true, "--emulated-version"),
         (blocked, true, "has workloads"),
         (newer, true, "restore a backup from before"),
         (running(&[]), false, "take a backup; store the version 1.36; wait until node-0 serves 1.36"),
@@ -52,17 +55,18 @@ fn raise_is_planned_or_refused_for_every_role_and_peer_state() {
 }
 
 #[test]
-fn interrupted_raise_continues_with_the_remaining_steps() {
+fn interrupted_raise_version_resumes_with_remaining_steps() {
     let mut facts = running(&["up", "up"]);
     let steps = plan(&facts, level(37), false).unwrap();
     for (n, step) in steps.iter().enumerate() {
-        let Facts::Running { stored, servers, .. } = &mut facts else { unreachable!() };
+        let RaiseVersionFacts::Running { stored, servers, .. } = &mut facts else { unreachable!() };
         match step {
-            // Another one is taken, since the cluster may have changed meanwhile.
-            Step::Backup => continue,
-            Step::Store(version) => *stored = *version,
-            Step::Await { node, version, .. } => {
-                servers.iter_mut().find(|server| server.node == *node).unwrap().serves = Some(*version)
+            // A rerun takes another backup, because the cluster may have changed in the meantime.
+            RaiseVersionStep::Backup => continue,
+            RaiseVersionStep::Store(version) => *stored = *version,
+            RaiseVersionStep::Await { node, version, .. } => {
+                servers.iter_mut().find(|server| server.node == *node).unwrap().served_version =
+                    Some(*version)
             }
         }
         assert_eq!(plan(&facts, level(37), false).unwrap(), steps[n + 1..]);
@@ -70,7 +74,7 @@ fn interrupted_raise_continues_with_the_remaining_steps() {
 }
 
 #[tokio::test]
-async fn feature_gate_that_the_new_version_locks_is_an_obstacle() {
+async fn raise_version_is_blocked_by_locked_feature_gate() {
     let gates = || vec!["--feature-gates=UserNamespacesSupport=false".to_owned()];
     check_features(gates(), level(35)).await.unwrap();
     assert!(

@@ -1,4 +1,4 @@
-//! Applies the steps of a recovery. Each can be repeated.
+//! Executes the steps of a recovery. Each step is idempotent.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -9,54 +9,57 @@ use kube_cluster_compose::Failure;
 use kube_cluster_programs::progress::Progress;
 use kube_store::raft::force_new_cluster;
 
-use super::plan::Step;
+use super::plan::RecoverStep;
 use crate::admin::status;
 use crate::ha::{Membership, retry};
 use crate::maintenance::{backups, store};
 use crate::{MachineConfig, fence, pki, static_pods};
 
-pub(super) struct Executor {
+pub(super) struct RecoverExecutor {
     machine: MachineConfig,
 }
 
-impl Executor {
+impl RecoverExecutor {
     pub(super) fn new(machine: MachineConfig) -> Self {
         Self { machine }
     }
 
-    pub(super) async fn apply(&self, step: Step) -> Result<(), Failure> {
+    pub(super) async fn apply(&self, step: RecoverStep) -> Result<(), Failure> {
         let (machine, dir) = (&self.machine, &self.machine.data_dir);
         match step {
-            Step::StopEtcd => stop_static_pods(machine, &["etcd"]).await?,
-            Step::RemoveEtcdManifest => {
+            RecoverStep::StopEtcd => stop_static_pods(machine, &["etcd"]).await?,
+            RecoverStep::RemoveEtcdManifest => {
                 let [manifest, aside] = manifest_paths(machine, "etcd");
                 manifest.exists().then(|| std::fs::rename(&manifest, aside)).transpose()?;
                 drop(retry(|| store::open(dir)).await?);
             }
-            Step::BackUp => {
+            RecoverStep::BackUp => {
                 let (_, file) = backups::take(dir, &machine.maintenance, Reason::Recovery, None).await?;
                 Progress::new().say(&format!("{} is written and verified", file.display()));
             }
-            Step::AdvanceEpoch => _ = fence::advance(dir, Timestamp::now())?,
-            Step::ForceNewCluster(_) => self.force_new_cluster().await?,
-            Step::ReissueCertificate => self.reissue_certificate().await?,
-            Step::RenewKubeconfigs => {
+            RecoverStep::AdvanceEpoch => _ = fence::advance(dir, Timestamp::now())?,
+            RecoverStep::ForceNewCluster(_) => self.force_new_cluster().await?,
+            RecoverStep::ReissueCertificate => self.reissue_certificate().await?,
+            RecoverStep::RenewKubeconfigs => {
                 pki::renew_kubeconfigs(machine)?;
                 Progress::new().say(
                     "hand out admin.kubeconfig again: earlier copies would also trust the removed machines",
                 );
             }
-            Step::RestoreEtcdManifest => restore_manifest(machine, "etcd")?,
-            Step::WaitForApiServer => {
-                retry(|| async { Ok(status::client(dir).await?.request_text(status::readyz()?).await?) })
-                    .await?;
+            RecoverStep::RestoreEtcdManifest => restore_manifest(machine, "etcd")?,
+            RecoverStep::WaitForApiServer => {
+                retry(|| async {
+                    Ok(status::admin_client(dir).await?.request_text(status::readyz_request()?).await?)
+                })
+                .await?;
                 Progress::new().say("the API server is ready");
             }
         }
         Ok(())
     }
 
-    /// Lets a running kubelet start etcd again, unless that would serve a recovered store without its fence.
+    /// Restores etcd's manifest so that a running kubelet restarts it, unless that would serve a recovered
+    /// store whose epoch is not yet in the certificate.
     pub(super) fn restart_etcd_after_failure(&self) {
         let dir = &self.machine.data_dir;
         if fence::epoch_in_certificate(dir) == fence::read_epochs(dir).unwrap_or_default().pop()
@@ -77,7 +80,8 @@ impl Executor {
         Ok(())
     }
 
-    /// Also waits for a running API server to reload it, so that no worker sees the recovered cluster without its epoch.
+    /// Reissues the API server's certificate and waits for a running API server to reload it, so that no
+    /// worker sees the recovered cluster without its epoch.
     async fn reissue_certificate(&self) -> Result<(), Failure> {
         let dir = &self.machine.data_dir;
         fence::reissue(dir)?;
@@ -95,7 +99,8 @@ impl Executor {
     }
 }
 
-/// Stops these roles while no kubelet runs, also those of which an interrupted call has only put the manifests aside.
+/// Stops these components' static pods while no kubelet is running, including pods whose manifests an
+/// interrupted call had only moved aside.
 pub(in crate::procedure) async fn stop_static_pods(
     machine: &MachineConfig,
     roles: &[&str],
@@ -113,5 +118,5 @@ fn restore_manifest(machine: &MachineConfig, role: &str) -> Result<(), Failure> 
 }
 
 fn manifest_paths(machine: &MachineConfig, role: &str) -> [PathBuf; 2] {
-    ["yaml", "yaml.old"].map(|ending| machine.manifests().join(format!("{role}.{ending}")))
+    ["yaml", "yaml.old"].map(|extension| machine.manifests().join(format!("{role}.{extension}")))
 }

@@ -1,35 +1,35 @@
-//! The steps of a recovery. Pure.
+//! Plans the steps of a recovery. Does no I/O.
 
 use std::fmt;
 
 use crate::ha::peers::{self, Peer};
 
 #[derive(Debug)]
-pub(super) struct Facts {
-    pub(super) member: Member,
-    /// Whether a recovery or restore has fenced this cluster before.
+pub(super) struct RecoverFacts {
+    pub(super) member: LocalMemberState,
+    /// Whether an earlier recovery or restore has already started an epoch.
     pub(super) has_epoch: bool,
-    /// Whether this machine's `cluster` runs, and with it the kubelet.
+    /// Whether this machine's `cluster` process, and therefore its kubelet, is running.
     pub(super) is_running: bool,
     pub(super) force: bool,
 }
 
-/// This machine's etcd member.
+/// The state of this machine's etcd member.
 #[derive(Debug)]
-pub(super) enum Member {
-    /// There is none with a vote and a store.
+pub(super) enum LocalMemberState {
+    /// The machine has no voting member with a store.
     None,
     Removed,
     HasQuorum,
-    /// With the other voters that it knows of.
+    /// The member has no quorum. Holds the other voters in its member list.
     NoQuorum(Vec<Peer>),
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum Step {
-    /// Through the runtime, since no kubelet runs.
+pub(super) enum RecoverStep {
+    /// Stops etcd through the container runtime, because no kubelet is running.
     StopEtcd,
-    /// The kubelet stops the pod.
+    /// Moves etcd's manifest aside, so that the kubelet stops the pod.
     RemoveEtcdManifest,
     BackUp,
     AdvanceEpoch,
@@ -40,34 +40,42 @@ pub(super) enum Step {
     WaitForApiServer,
 }
 
-pub(super) fn plan(facts: &Facts) -> Result<Vec<Step>, String> {
+pub(super) fn plan(facts: &RecoverFacts) -> Result<Vec<RecoverStep>, String> {
     let peers = lost_peers(facts)?;
-    let mut steps = vec![if facts.is_running { Step::RemoveEtcdManifest } else { Step::StopEtcd }];
-    // Without peers, an interrupted recovery has come past these.
-    steps.extend((!peers.is_empty()).then_some(Step::BackUp));
-    // Before the members are removed: whatever starts the recovered store then finds the epoch, and fences the cluster.
-    steps.extend((!peers.is_empty() || !facts.has_epoch).then_some(Step::AdvanceEpoch));
-    steps.push(Step::ForceNewCluster(peers.iter().map(|peer| peer.name.clone()).collect()));
-    steps.extend([Step::ReissueCertificate, Step::RenewKubeconfigs, Step::RestoreEtcdManifest]);
-    steps.extend(facts.is_running.then_some(Step::WaitForApiServer));
+    let mut steps =
+        vec![if facts.is_running { RecoverStep::RemoveEtcdManifest } else { RecoverStep::StopEtcd }];
+    // If no peers are left, an interrupted recovery has already completed the backup and the new epoch.
+    steps.extend((!peers.is_empty()).then_some(RecoverStep::BackUp));
+    // Advance the epoch before removing members, so that any start of the recovered store finds the epoch and
+    // fences off the old nodes.
+    steps.extend((!peers.is_empty() || !facts.has_epoch).then_some(RecoverStep::AdvanceEpoch));
+    steps.push(RecoverStep::ForceNewCluster(peers.iter().map(|peer| peer.name.clone()).collect()));
+    steps.extend([
+        RecoverStep::ReissueCertificate,
+        RecoverStep::RenewKubeconfigs,
+        RecoverStep::RestoreEtcdManifest,
+    ]);
+    steps.extend(facts.is_running.then_some(RecoverStep::WaitForApiServer));
     Ok(steps)
 }
 
-fn lost_peers(facts: &Facts) -> Result<&[Peer], String> {
+fn lost_peers(facts: &RecoverFacts) -> Result<&[Peer], String> {
     let refusal = match &facts.member {
-        Member::NoQuorum(peers) => return peers::check_recovery(peers, facts.force).map(|()| &peers[..]),
-        Member::None => "the data directory holds no member of a control plane of several machines",
-        Member::Removed => {
+        LocalMemberState::NoQuorum(peers) => {
+            return peers::check_recovery(peers, facts.force).map(|()| &peers[..]);
+        }
+        LocalMemberState::None => "the data directory holds no member of a control plane of several machines",
+        LocalMemberState::Removed => {
             "this machine's etcd member was removed from the cluster: run `cluster leave --force`, then join again"
         }
-        Member::HasQuorum => {
+        LocalMemberState::HasQuorum => {
             "etcd has a quorum, so nothing was changed: remove a lost member with `kubectl delete node`"
         }
     };
     Err(refusal.into())
 }
 
-impl fmt::Display for Step {
+impl fmt::Display for RecoverStep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::StopEtcd | Self::RemoveEtcdManifest => "stop etcd",

@@ -3,31 +3,31 @@ use std::path::Path;
 use kube_store::raft::{LocalNetwork, RaftConfig, RaftStore};
 use tokio::net::TcpSocket;
 
-use super::plan::Step;
+use super::plan::RecoverStep;
 use super::*;
 use crate::ha::peers::example;
 use crate::pki;
 
-fn facts(member: Member) -> Facts {
-    Facts { member, has_epoch: false, is_running: false, force: false }
+fn facts(member: LocalMemberState) -> RecoverFacts {
+    RecoverFacts { member, has_epoch: false, is_running: false, force: false }
 }
 
 #[test]
-fn recover_is_refused_unless_the_quorum_is_lost() {
-    type Row = (fn() -> Member, &'static str, &'static str);
+fn recover_is_refused_unless_quorum_is_lost() {
+    type Row = (fn() -> LocalMemberState, &'static str, &'static str);
     let rows: [Row; 7] = [
-        // A new machine, a worker, or the only control plane node.
-        (|| Member::None, "holds no member", "holds no member"),
-        (|| Member::Removed, "was removed", "was removed"),
-        (|| Member::HasQuorum, "has a quorum", "has a quorum"),
-        (|| Member::NoQuorum(example("qq")), "has a quorum", "has a quorum"),
-        (|| Member::NoQuorum(example("rs")), "are a quorum", ""),
-        (|| Member::NoQuorum(example("??")), "cannot tell", ""),
-        (|| Member::NoQuorum(example("ss")), "", ""),
+        // Covers a new machine, a worker, and a single control plane node.
+        (|| LocalMemberState::None, "holds no member", "holds no member"),
+        (|| LocalMemberState::Removed, "was removed", "was removed"),
+        (|| LocalMemberState::HasQuorum, "has a quorum", "has a quorum"),
+        (|| LocalMemberState::NoQuorum(example("qq")), "has a quorum", "has a quorum"),
+        (|| LocalMemberState::NoQuorum(example("rs")), "are a quorum", ""),
+        (|| LocalMemberState::NoQuorum(example("??")), "cannot tell", ""),
+        (|| LocalMemberState::NoQuorum(example("ss")), "", ""),
     ];
     for (member, plain, forced) in rows {
         for (force, expected) in [(false, plain), (true, forced)] {
-            let refusal = plan(&Facts { force, ..facts(member()) }).err().unwrap_or_default();
+            let refusal = plan(&RecoverFacts { force, ..facts(member()) }).err().unwrap_or_default();
             assert!(
                 refusal.contains(expected) && refusal.is_empty() == expected.is_empty(),
                 "{:?}: {refusal}",
@@ -38,16 +38,17 @@ fn recover_is_refused_unless_the_quorum_is_lost() {
 }
 
 #[test]
-fn recover_fences_once_for_each_loss_of_peers() {
+fn recover_advances_epoch_once_per_peer_loss() {
     for (peers, has_epoch, fences) in
         [("ss", false, true), ("ss", true, true), ("", false, true), ("", true, false)]
     {
-        let steps = plan(&Facts { has_epoch, ..facts(Member::NoQuorum(example(peers))) }).unwrap();
-        assert_eq!(steps.contains(&Step::AdvanceEpoch), fences, "{peers:?} {has_epoch}");
+        let steps =
+            plan(&RecoverFacts { has_epoch, ..facts(LocalMemberState::NoQuorum(example(peers))) }).unwrap();
+        assert_eq!(steps.contains(&RecoverStep::AdvanceEpoch), fences, "{peers:?} {has_epoch}");
     }
 }
 
-/// A stopped member of three, whose API server would listen on `port`.
+/// Creates a stopped member of a three-member control plane, whose API server would listen on `port`.
 async fn survivor(dir: &Path, has_joined: bool, port: u16) -> MachineConfig {
     let mut machine = MachineConfig::new(dir);
     (machine.node.name, machine.node.ip) = (Some("one".into()), Some([192, 0, 2, 1].into()));
@@ -67,28 +68,28 @@ async fn peer_count(dir: &Path) -> usize {
     RaftStore::stored_members(&engine).unwrap().len() - 1
 }
 
-/// The steps beside stopped peers, without the wait for an API server.
-async fn steps(dir: &Path, is_running: bool) -> Vec<Step> {
-    let member = Member::NoQuorum(example(&"s".repeat(peer_count(dir).await)));
+/// Plans a recovery in which all peers are stopped, without the step that waits for the API server.
+async fn steps(dir: &Path, is_running: bool) -> Vec<RecoverStep> {
+    let member = LocalMemberState::NoQuorum(example(&"s".repeat(peer_count(dir).await)));
     let has_epoch = !fence::read_epochs(dir).unwrap().is_empty();
-    let mut steps = plan(&Facts { member, has_epoch, is_running, force: false }).unwrap();
-    steps.retain(|step| *step != Step::WaitForApiServer);
+    let mut steps = plan(&RecoverFacts { member, has_epoch, is_running, force: false }).unwrap();
+    steps.retain(|step| *step != RecoverStep::WaitForApiServer);
     steps
 }
 
 #[tokio::test]
-async fn interrupted_recovery_is_never_unfenced_and_completes() {
-    // Bound but not listening, as the port of a stopped API server.
+async fn interrupted_recovery_stays_fenced_and_resumes() {
+    // The socket is bound but not listening, so it refuses connections like a stopped API server.
     let socket = TcpSocket::new_v4().unwrap();
     socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
     for (is_running, has_joined) in [(false, false), (true, true)] {
         for done in 0..=7 {
-            let folder = tempfile::tempdir().unwrap();
-            let dir = folder.path();
+            let temp_dir = tempfile::tempdir().unwrap();
+            let dir = temp_dir.path();
             let machine = survivor(dir, has_joined, socket.local_addr().unwrap().port()).await;
             let manifest = machine.manifests().join("etcd.yaml");
             is_running.then(|| std::fs::write(&manifest, "").unwrap());
-            let (executor, first) = (Executor::new(machine), steps(dir, is_running).await);
+            let (executor, first) = (RecoverExecutor::new(machine), steps(dir, is_running).await);
             assert_eq!(first.len(), 7);
             for step in first.into_iter().take(done) {
                 executor.apply(step).await.unwrap();
@@ -96,7 +97,7 @@ async fn interrupted_recovery_is_never_unfenced_and_completes() {
             let is_recovered = peer_count(dir).await == 0;
             assert!(!is_recovered || !fence::read_epochs(dir).unwrap().is_empty(), "after {done} steps");
             assert!(!(is_recovered && manifest.exists()) || fence::epoch_in_certificate(dir).is_some());
-            // Two backups of the same second have the same name.
+            // Move the backups aside, because two backups taken in the same second have the same name.
             _ = std::fs::rename(dir.join("backups"), dir.join("earlier"));
             for step in steps(dir, is_running).await {
                 executor.apply(step).await.unwrap();

@@ -12,12 +12,12 @@ use serde_json::{Map, Value};
 use super::facts::is_local;
 
 const FILE: &str = "config.yaml";
-/// The backup's file, on a machine that keeps its own.
-const ASIDE: &str = "config.yaml.from-backup";
-/// The keys that only `cluster join` has.
+/// The name under which the backup's config file is saved if the machine keeps its own.
+const BACKUP_CONFIG_FILE: &str = "config.yaml.from-backup";
+/// The config keys that only `cluster join` accepts.
 pub(super) const JOIN_KEYS: [&str; 5] = ["address", "token", "ca-hash", "control-plane", "certificate-key"];
 
-/// The keys of a file, as far as they tie it to a machine.
+/// The keys of a config file, and those of its values that tie it to a particular machine.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ConfigKeys {
     keys: BTreeSet<String>,
@@ -27,7 +27,7 @@ pub(super) struct ConfigKeys {
 }
 
 impl ConfigKeys {
-    /// Those of the file in `dir`, for the machine with `data_dir`. A file that cannot be parsed has none.
+    /// Reads the keys of the config file in `dir`, for the machine with `data_dir`. An unparsable file has no keys.
     pub(super) fn read(dir: &Path, data_dir: &Path) -> Option<Self> {
         let file = Some(dir.join(FILE)).filter(|file| file.exists())?;
         Some(Self::parse(&text::read(file).unwrap_or_default(), data_dir))
@@ -50,8 +50,9 @@ impl ConfigKeys {
         self.keys.contains(key)
     }
 
-    /// The keys with which this machine would not start. One that has no node name yet takes over the file's, and its volumes.
-    pub(super) fn unfit_keys(&self, node_name: Option<&str>) -> Vec<&'static str> {
+    /// Returns the keys that would prevent this machine from starting. A machine without a node name adopts
+    /// the file's name, and that node's volumes.
+    pub(super) fn incompatible_keys(&self, node_name: Option<&str>) -> Vec<&'static str> {
         let is_other_name = node_name.is_some() && self.node_name.as_deref() != node_name;
         let own = [
             ("node-name", is_other_name),
@@ -68,7 +69,7 @@ fn entries(text: &str) -> Map<String, Value> {
 }
 
 pub(super) fn set_aside(staged_dir: &Path, data_dir: &Path) -> Result<(), Failure> {
-    let aside = data_dir.join(ASIDE);
+    let aside = data_dir.join(BACKUP_CONFIG_FILE);
     std::fs::rename(staged_dir.join(FILE), &aside)?;
     Progress::new()
         .say(&format!("this machine keeps its own configuration; the backup's is in {}", aside.display()));
@@ -77,13 +78,14 @@ pub(super) fn set_aside(staged_dir: &Path, data_dir: &Path) -> Result<(), Failur
 
 pub(super) fn comment_out(dir: &Path, keys: &[&str]) -> Result<(), Failure> {
     let file = dir.join(FILE);
-    kubeconfig::replace(&file, &without(&text::read(&file)?, keys))?;
+    kubeconfig::replace(&file, &comment_out_keys(&text::read(&file)?, keys))?;
     Progress::new().say(&format!("{FILE}: commented out {}, which no longer apply", keys.join(", ")));
     Ok(())
 }
 
-/// The text without these keys. All other lines stay as they were typed, unless the keys have no lines of their own, as in JSON.
-fn without(text: &str, keys: &[&str]) -> String {
+/// Comments out `keys` in `text` and preserves all other lines. Re-serializes the document if the keys are
+/// not on their own lines, as in JSON.
+fn comment_out_keys(text: &str, keys: &[&str]) -> String {
     let mut is_removed = false;
     let commented = String::from_iter(text.split_inclusive('\n').map(|line| {
         if !line.starts_with([' ', '\t', '\r', '\n', '#']) && !line.starts_with("- ") {
@@ -103,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn config_keys_are_commented_out_and_the_rest_stays_as_typed() {
+    fn config_keys_are_commented_out_preserving_other_lines() {
         for (text, expected) in [
             ("token: a.b\nnode-name: 007 # mine\n", "# token: a.b\nnode-name: 007 # mine\n"),
             ("node-ip:\n- 192.0.2.1\n\ndisable:\n- dns", "# node-ip:\n# - 192.0.2.1\n\ndisable:\n- dns"),
@@ -113,7 +115,7 @@ mod tests {
             ),
             (r#"{"token": "a.b", "x": "1"}"#, "{\n  \"x\": \"1\"\n}\n"),
         ] {
-            assert_eq!(without(text, &["token", "node-ip"]), expected);
+            assert_eq!(comment_out_keys(text, &["token", "node-ip"]), expected);
         }
     }
 }

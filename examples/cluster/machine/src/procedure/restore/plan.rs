@@ -1,4 +1,4 @@
-//! The steps of a restore. Pure.
+//! Plans the steps of a restore. Does no I/O.
 
 use std::fmt;
 
@@ -6,73 +6,73 @@ use super::config_file::{ConfigKeys, JOIN_KEYS};
 use crate::ha::peers::{self, Peer};
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Facts {
-    pub(super) role: Role,
-    /// The name of this machine's node, if it has been one.
+pub(super) struct RestoreFacts {
+    pub(super) role: RestoreRole,
+    /// This machine's node name, if it has ever been a node.
     pub(super) node_name: Option<String>,
     pub(super) host_name: String,
     pub(super) store: StoreKind,
-    /// Whether the machine has a CA, and whether it differs from the backup's.
+    /// Whether the machine has a CA. `ca_differs` tells whether that CA differs from the backup's.
     pub(super) has_ca: bool,
     pub(super) ca_differs: bool,
-    /// The machine's own `config.yaml`.
+    /// The keys of the machine's own `config.yaml`.
     pub(super) config: Option<ConfigKeys>,
-    /// Files that would keep the restored cluster from starting.
+    /// The corrupt files that would prevent the restored cluster from starting.
     pub(super) damaged: Vec<&'static str>,
-    /// `None` for an etcd snapshot.
-    pub(super) backup: Option<Backup>,
+    /// The backup's metadata, or `None` for a plain etcd snapshot.
+    pub(super) backup: Option<BackupFacts>,
     pub(super) preflight: Preflight,
     pub(super) force: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(super) enum Role {
-    /// It has joined no cluster: a new machine, or the one that founded its cluster.
+pub(super) enum RestoreRole {
+    /// The machine has not joined a cluster: it is new, or it created its cluster.
     #[default]
     Founder,
-    /// A control plane node that `cluster join` starts, also since an earlier restore.
+    /// A control plane node that is started by `cluster join`, including after an earlier restore.
     JoinedControlPlane,
     Worker,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(super) enum StoreKind {
-    /// In the data directory, or none yet.
+    /// The store is in the data directory, or does not exist yet.
     #[default]
     Local,
-    /// The last start had an external etcd, or was of a program with its own store.
+    /// The last start used an external etcd, or a binary with a custom store.
     External,
-    /// This program has its own store.
+    /// This binary uses a custom store backend.
     Custom,
 }
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Backup {
-    /// The node on which it was taken.
+pub(super) struct BackupFacts {
+    /// The node on which the backup was taken.
     pub(super) node: String,
     pub(super) config: Option<ConfigKeys>,
     pub(super) has_addons: bool,
 }
 
-/// The checks that `--force` skips.
+/// The results of the preflight checks, which `--force` skips.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Preflight {
-    /// The other voters of this machine's etcd member.
+    /// The other voters in the local etcd member's list.
     pub(super) members: Vec<Peer>,
-    /// The API servers that the backup names, and that answer.
+    /// The API servers that the backup lists and that respond.
     pub(super) servers: Vec<Peer>,
-    /// Why one of these lists is incomplete.
+    /// The error that left `members` or `servers` incomplete.
     pub(super) unknown: Option<String>,
-    /// How the cluster's ranges conflict with the host's networks.
+    /// A description of an overlap between the cluster's CIDRs and the host's networks.
     pub(super) overlap: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum Step {
+pub(super) enum RestoreStep {
     ExpectStore,
     KeepNodeName(String),
     KeepJoinSettings,
-    /// Sets the backup's `config.yaml` aside.
+    /// Keeps the machine's `config.yaml`, and moves the backup's aside.
     KeepOwnConfig,
     CommentOutOwnKeys(Vec<&'static str>),
     CommentOutBackupKeys(Vec<&'static str>),
@@ -85,8 +85,9 @@ pub(super) enum Step {
     ResetState,
 }
 
-/// Until the store is set aside the machine starts as it was, and from then until the backup is installed it refuses to start.
-pub(super) fn plan(facts: &Facts) -> Result<Vec<Step>, String> {
+/// Plans a restore that is safe to interrupt. Until the store is moved aside, the machine starts unchanged.
+/// From then until the backup is installed, it refuses to start.
+pub(super) fn plan(facts: &RestoreFacts) -> Result<Vec<RestoreStep>, String> {
     if facts.store == StoreKind::Custom {
         return Err("this program keeps the cluster's objects in its own store, which a restore cannot write; nothing was changed: \
             restore that store with its own tools, and take pki/ from the backup with `tar -xf`"
@@ -95,21 +96,21 @@ pub(super) fn plan(facts: &Facts) -> Result<Vec<Step>, String> {
     if !facts.force {
         check(facts)?;
     }
-    let mut steps = vec![Step::ExpectStore];
-    steps.extend(facts.node_name.clone().map(Step::KeepNodeName));
-    steps.extend((facts.role != Role::Founder).then_some(Step::KeepJoinSettings));
+    let mut steps = vec![RestoreStep::ExpectStore];
+    steps.extend(facts.node_name.clone().map(RestoreStep::KeepNodeName));
+    steps.extend((facts.role != RestoreRole::Founder).then_some(RestoreStep::KeepJoinSettings));
     steps.extend(config_steps(facts));
-    steps.extend([Step::StopStaticPods, Step::SetStoreAside, Step::SetMembershipAside]);
-    steps.extend((!facts.damaged.is_empty()).then(|| Step::SetDamagedAside(facts.damaged.clone())));
-    // Without a CA the first start makes a new one, which no former node has.
-    steps.extend(facts.will_have_ca().then_some(Step::AdvanceEpoch));
-    steps.extend([Step::Install, Step::ResetState]);
+    steps.extend([RestoreStep::StopStaticPods, RestoreStep::SetStoreAside, RestoreStep::SetMembershipAside]);
+    steps.extend((!facts.damaged.is_empty()).then(|| RestoreStep::SetDamagedAside(facts.damaged.clone())));
+    // Without a CA no fencing is needed: the first start creates a new CA, which no former node has.
+    steps.extend(facts.will_have_ca().then_some(RestoreStep::AdvanceEpoch));
+    steps.extend([RestoreStep::Install, RestoreStep::ResetState]);
     Ok(steps)
 }
 
-fn check(facts: &Facts) -> Result<(), String> {
+fn check(facts: &RestoreFacts) -> Result<(), String> {
     let Preflight { members, servers, unknown, overlap } = &facts.preflight;
-    if facts.role == Role::Worker {
+    if facts.role == RestoreRole::Worker {
         return Err("this machine is a worker, and a restore would found a second cluster with the same CA; nothing was changed: \
             restore on a control plane node, or run `cluster leave --force` first, or use --force"
             .into());
@@ -122,8 +123,8 @@ fn check(facts: &Facts) -> Result<(), String> {
     peers::check_restore(members)?;
     peers::check_restore(servers)?;
     match (unknown, overlap) {
-        (Some(why), _) => Err(format!(
-            "cannot tell whether the other control plane nodes run ({why}): stop them, and use --force"
+        (Some(error), _) => Err(format!(
+            "cannot tell whether the other control plane nodes run ({error}): stop them, and use --force"
         )),
         (_, Some(conflict)) => {
             Err(format!("{conflict}; nothing was changed: restore on another network, or use --force"))
@@ -132,37 +133,38 @@ fn check(facts: &Facts) -> Result<(), String> {
     }
 }
 
-fn config_steps(facts: &Facts) -> Vec<Step> {
+fn config_steps(facts: &RestoreFacts) -> Vec<RestoreStep> {
     if let Some(config) = facts.restored_config() {
-        let keys = config.unfit_keys(facts.node_name.as_deref());
-        return Vec::from_iter((!keys.is_empty()).then_some(Step::CommentOutBackupKeys(keys)));
+        let keys = config.incompatible_keys(facts.node_name.as_deref());
+        return Vec::from_iter((!keys.is_empty()).then_some(RestoreStep::CommentOutBackupKeys(keys)));
     }
     let keys = Vec::from_iter(
         JOIN_KEYS.into_iter().filter(|key| facts.config.as_ref().is_some_and(|own| own.has(key))),
     );
     let has_other = facts.backup.as_ref().is_some_and(|backup| backup.config.is_some());
     let steps = [
-        has_other.then_some(Step::KeepOwnConfig),
-        (!keys.is_empty()).then_some(Step::CommentOutOwnKeys(keys)),
+        has_other.then_some(RestoreStep::KeepOwnConfig),
+        (!keys.is_empty()).then_some(RestoreStep::CommentOutOwnKeys(keys)),
     ];
     steps.into_iter().flatten().collect()
 }
 
-impl Facts {
+impl RestoreFacts {
     pub(super) fn will_have_ca(&self) -> bool {
         self.has_ca || self.backup.is_some()
     }
 
-    /// The backup's `config.yaml`, if it is installed. `cluster join` would not understand a first machine's.
+    /// Returns the backup's `config.yaml` if it will be installed. It is not installed on a joined machine,
+    /// because `cluster join` cannot read a first machine's config.
     fn restored_config(&self) -> Option<&ConfigKeys> {
-        let backup = self.backup.as_ref().filter(|_| self.role == Role::Founder)?;
+        let backup = self.backup.as_ref().filter(|_| self.role == RestoreRole::Founder)?;
         backup
             .config
             .as_ref()
             .filter(|_| self.config.is_none() || self.node_name.as_ref() == Some(&backup.node))
     }
 
-    /// The name of this machine's node after the restore, unless a flag gives it another.
+    /// Returns this machine's node name after the restore, unless a flag overrides it.
     pub(super) fn future_node_name(&self) -> &str {
         let configured =
             self.restored_config().or(self.config.as_ref()).and_then(|config| config.node_name.as_ref());
@@ -170,7 +172,7 @@ impl Facts {
     }
 }
 
-impl fmt::Display for Step {
+impl fmt::Display for RestoreStep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::ExpectStore => {

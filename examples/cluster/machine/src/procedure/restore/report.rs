@@ -1,4 +1,4 @@
-//! The nodes and volumes that need attention after a restore.
+//! Reports the nodes and volumes that need attention after a restore.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -7,19 +7,19 @@ use kube_cluster_compose::Failure;
 use kube_store::{RangeRequest, Store};
 use serde_json::Value;
 
-use super::plan::{Facts, Role, StoreKind};
+use super::plan::{RestoreFacts, RestoreRole, StoreKind};
 use crate::ha;
 use crate::maintenance::store::peek;
 
 const HOSTNAME: &str = "kubernetes.io/hostname";
 
-/// The restored cluster's nodes and PersistentVolumes, and this machine's volumes.
+/// The restored cluster's Nodes and PersistentVolumes, and the volumes on this machine's disk.
 #[derive(Debug, Default)]
 pub(super) struct Inventory {
     pub(super) data_dir: PathBuf,
     pub(super) nodes: BTreeMap<String, Value>,
     pub(super) persistent_volumes: BTreeMap<String, Value>,
-    /// The entries of `volumes/`.
+    /// The entry names in the `volumes/` directory.
     pub(super) on_disk: BTreeSet<String>,
 }
 
@@ -39,7 +39,7 @@ impl Inventory {
         self.data_dir.join("volumes")
     }
 
-    /// The entry of `volumes/` that a PersistentVolume would use.
+    /// Returns the entry in `volumes/` that a PersistentVolume uses.
     fn entry_of<'v>(&self, volume: &'v Value) -> Option<&'v str> {
         let spec = &volume["spec"];
         if spec["csi"]["driver"] == kube_ctrl::localpath::DRIVER {
@@ -50,17 +50,17 @@ impl Inventory {
     }
 }
 
-/// Cluster-scoped objects of the core group by name; null if encrypted. A stock cluster keeps them below `stock_prefix`.
+/// Lists cluster-scoped objects of the core group by name; encrypted objects are null. Upstream's API server
+/// stores them under `upstream_prefix`.
 async fn list(
     store: &dyn Store,
     plural: &str,
-    stock_prefix: &str,
+    upstream_prefix: &str,
 ) -> Result<BTreeMap<String, Value>, Failure> {
     let mut objects = BTreeMap::new();
-    for prefix in [format!("/registry/core/{plural}/"), format!("/registry/{stock_prefix}/")] {
-        for found in store.range(RangeRequest::prefix(prefix.clone()).keys_only()).await?.kvs {
-            let name =
-                String::from_utf8_lossy(found.key.get(prefix.len()..).unwrap_or_default()).into_owned();
+    for prefix in [format!("/registry/core/{plural}/"), format!("/registry/{upstream_prefix}/")] {
+        for kv in store.range(RangeRequest::prefix(prefix.clone()).keys_only()).await?.kvs {
+            let name = String::from_utf8_lossy(kv.key.get(prefix.len()..).unwrap_or_default()).into_owned();
             let object = peek(store, &format!("core/{plural}/{name}")).await?;
             objects.insert(name, object);
         }
@@ -68,12 +68,12 @@ async fn list(
     Ok(objects)
 }
 
-pub(super) fn how_to_start(facts: &Facts) -> String {
+pub(super) fn how_to_start(facts: &RestoreFacts) -> String {
     let start = match facts.store {
         StoreKind::External => {
             "start `cluster` without --store, since no external etcd or other program's store was changed"
         }
-        _ if facts.role != Role::Founder && facts.will_have_ca() => {
+        _ if facts.role != RestoreRole::Founder && facts.will_have_ca() => {
             "start this machine as before, with its systemd unit or `cluster join` without a token"
         }
         _ => "start `cluster`",
@@ -81,8 +81,8 @@ pub(super) fn how_to_start(facts: &Facts) -> String {
     format!("{start}, then `kubectl delete node` those that are gone")
 }
 
-/// The lines before the closing one.
-pub(super) fn notes(facts: &Facts, inventory: &Inventory) -> Vec<String> {
+/// Returns the notes to print before the final line of a restore.
+pub(super) fn notes(facts: &RestoreFacts, inventory: &Inventory) -> Vec<String> {
     let addons = facts.backup.as_ref().filter(|backup| backup.has_addons).map(|_| {
         let dir = inventory.data_dir.join("addons");
         format!(
@@ -97,23 +97,23 @@ pub(super) fn notes(facts: &Facts, inventory: &Inventory) -> Vec<String> {
     addons.into_iter().chain(others).chain(volumes(facts, inventory)).collect()
 }
 
-fn former_control_plane<'a>(facts: &'a Facts, inventory: &'a Inventory) -> BTreeSet<&'a str> {
+fn former_control_plane<'a>(facts: &'a RestoreFacts, inventory: &'a Inventory) -> BTreeSet<&'a str> {
     let labelled =
         inventory.nodes.iter().filter(|(_, node)| node["metadata"]["labels"].get(ha::LABEL).is_some());
     let names = labelled.map(|(name, _)| name).chain(facts.backup.as_ref().map(|backup| &backup.node));
     names.map(String::as_str).filter(|name| *name != facts.future_node_name()).collect()
 }
 
-/// PersistentVolumes without their node or their data, and data without a PersistentVolume.
-pub(super) fn volumes(facts: &Facts, inventory: &Inventory) -> Vec<String> {
-    let (own, dir) = (facts.future_node_name(), inventory.volumes_dir());
+/// Reports PersistentVolumes whose node or data is missing, and data that no PersistentVolume refers to.
+pub(super) fn volumes(facts: &RestoreFacts, inventory: &Inventory) -> Vec<String> {
+    let (node_name, dir) = (facts.future_node_name(), inventory.volumes_dir());
     let (former, mut lost, mut empty) =
         (former_control_plane(facts, inventory), BTreeMap::<_, Vec<_>>::new(), Vec::new());
     for (name, volume) in &inventory.persistent_volumes {
         let is_missing =
             || inventory.entry_of(volume).is_some_and(|entry| !inventory.on_disk.contains(entry));
         match pinned_node(volume, inventory) {
-            Some(node) if node == own => empty.extend(is_missing().then(|| describe(name, volume))),
+            Some(node) if node == node_name => empty.extend(is_missing().then(|| describe(name, volume))),
             Some(node) if former.contains(node) || !inventory.nodes.contains_key(node) => {
                 lost.entry(node).or_default().push(describe(name, volume));
             }
@@ -125,21 +125,21 @@ pub(super) fn volumes(facts: &Facts, inventory: &Inventory) -> Vec<String> {
         "these PersistentVolumes of this node have no data in {}; copy it there before the start",
         dir.display()
     );
-    lines.extend(listed(&heading, &empty));
+    lines.extend(format_list(&heading, &empty));
     let heading =
         "no PersistentVolume refers to these volumes; delete them, or create PersistentVolumes for them";
-    lines.extend(listed(heading, &unreferenced(inventory)));
+    lines.extend(format_list(heading, &unreferenced(inventory)));
     lines
 }
 
-fn lost_node(facts: &Facts, node: &str, volumes: &[String]) -> String {
-    let who =
+fn lost_node(facts: &RestoreFacts, node: &str, volumes: &[String]) -> String {
+    let action =
         if facts.node_name.is_none() { "start this machine, or join another," } else { "join a machine" };
     let heading = format!(
-        "these PersistentVolumes are pinned to the node {node}, and their pods run nowhere else; to get them back, {who} with \
+        "these PersistentVolumes are pinned to the node {node}, and their pods run nowhere else; to get them back, {action} with \
          --node-name {node} and their data at the same paths, or else delete their claims"
     );
-    listed(&heading, volumes).unwrap_or_default()
+    format_list(&heading, volumes).unwrap_or_default()
 }
 
 fn unreferenced(inventory: &Inventory) -> Vec<String> {
@@ -152,7 +152,7 @@ fn unreferenced(inventory: &Inventory) -> Vec<String> {
     unused.map(|entry| inventory.volumes_dir().join(entry).display().to_string()).collect()
 }
 
-/// The only node that a PersistentVolume's affinity allows.
+/// Returns the node to which a PersistentVolume's node affinity pins it, if there is exactly one.
 fn pinned_node<'v>(volume: &'v Value, inventory: &'v Inventory) -> Option<&'v str> {
     let [term] = &volume["spec"]["nodeAffinity"]["required"]["nodeSelectorTerms"].as_array()?[..] else {
         return None;
@@ -176,6 +176,6 @@ fn describe(name: &str, volume: &Value) -> String {
     format!("{name}{claim}  {}", path.unwrap_or_default()).trim_end().to_owned()
 }
 
-fn listed(heading: &str, items: &[String]) -> Option<String> {
+fn format_list(heading: &str, items: &[String]) -> Option<String> {
     (!items.is_empty()).then(|| format!("{heading}:\n  {}", items.join("\n  ")))
 }

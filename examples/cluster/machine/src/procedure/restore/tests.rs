@@ -3,29 +3,30 @@ mod interruption;
 use serde_json::{Value, json};
 
 use super::config_file::ConfigKeys;
-use super::plan::{Backup, Preflight, Role, Step, StoreKind};
+use super::plan::{BackupFacts, Preflight, RestoreRole, RestoreStep, StoreKind};
 use super::*;
 use crate::ha::peers::example;
 
-/// A machine in this role, named `two` unless it is new, and a backup of `one`.
-fn facts(role: Option<Role>) -> Facts {
-    Facts {
+/// Returns the facts for restoring a backup of node `one` on a machine with this role, which is named `two`
+/// unless it is new.
+fn facts(role: Option<RestoreRole>) -> RestoreFacts {
+    RestoreFacts {
         role: role.unwrap_or_default(),
         node_name: role.map(|_| "two".into()),
         host_name: "host".into(),
-        backup: Some(Backup { node: "one".into(), ..Backup::default() }),
-        ..Facts::default()
+        backup: Some(BackupFacts { node: "one".into(), ..BackupFacts::default() }),
+        ..RestoreFacts::default()
     }
 }
 
 #[track_caller]
-fn check(facts: &Facts, expected: &str) {
+fn check(facts: &RestoreFacts, expected: &str) {
     let refusal = plan(facts).err().unwrap_or_default();
     assert!(refusal.contains(expected) && refusal.is_empty() == expected.is_empty(), "{facts:?}: {refusal}");
 }
 
 #[test]
-fn restore_needs_evidence_that_no_other_control_plane_runs() {
+fn restore_requires_evidence_that_other_control_planes_are_stopped() {
     let members = |states| Preflight { members: example(states), ..Preflight::default() };
     for (preflight, expected) in [
         (Preflight::default(), ""),
@@ -37,57 +38,62 @@ fn restore_needs_evidence_that_no_other_control_plane_runs() {
         (Preflight { unknown: Some("damaged".into()), ..members("") }, "cannot tell"),
         (Preflight { overlap: Some("it overlaps".into()), ..members("") }, "it overlaps"),
     ] {
-        for role in [None, Some(Role::Founder), Some(Role::JoinedControlPlane), Some(Role::Worker)] {
-            let facts = Facts { preflight: preflight.clone(), ..facts(role) };
-            check(&facts, if role == Some(Role::Worker) { "is a worker" } else { expected });
-            check(&Facts { force: true, ..facts }, "");
+        for role in [
+            None,
+            Some(RestoreRole::Founder),
+            Some(RestoreRole::JoinedControlPlane),
+            Some(RestoreRole::Worker),
+        ] {
+            let facts = RestoreFacts { preflight: preflight.clone(), ..facts(role) };
+            check(&facts, if role == Some(RestoreRole::Worker) { "is a worker" } else { expected });
+            check(&RestoreFacts { force: true, ..facts }, "");
         }
     }
 }
 
 #[test]
-fn restore_does_not_pretend_to_write_another_store() {
+fn restore_refuses_custom_store_and_external_ca_change() {
     for (store, ca_differs, plain, forced) in [
         (StoreKind::Custom, false, "its own store", "its own store"),
         (StoreKind::External, true, "would replace its CA", ""),
         (StoreKind::External, false, "", ""),
     ] {
-        let facts = Facts { store, ca_differs, ..facts(Some(Role::Founder)) };
+        let facts = RestoreFacts { store, ca_differs, ..facts(Some(RestoreRole::Founder)) };
         check(&facts, plain);
-        check(&Facts { force: true, ..facts }, forced);
+        check(&RestoreFacts { force: true, ..facts }, forced);
     }
     assert!(
-        report::how_to_start(&Facts { store: StoreKind::External, ..facts(None) })
+        report::how_to_start(&RestoreFacts { store: StoreKind::External, ..facts(None) })
             .contains("without --store")
     );
-    assert!(report::how_to_start(&facts(Some(Role::JoinedControlPlane))).contains("as before"));
+    assert!(report::how_to_start(&facts(Some(RestoreRole::JoinedControlPlane))).contains("as before"));
 }
 
 #[test]
-fn restore_gives_no_machine_the_config_of_another() {
+fn restore_does_not_apply_another_machines_config() {
     let config = |text| Some(ConfigKeys::parse(text, Path::new("/data")));
     let (theirs, joined) = (
         "node-name: one\nnode-ip: 203.0.113.77\ntoken: a.b\ndata-dir: /data",
-        Some(Role::JoinedControlPlane),
+        Some(RestoreRole::JoinedControlPlane),
     );
-    let filtered = |keys: &[&'static str]| vec![Step::CommentOutBackupKeys(keys.to_vec())];
+    let filtered = |keys: &[&'static str]| vec![RestoreStep::CommentOutBackupKeys(keys.to_vec())];
     for (role, own, taken_on, expected, name) in [
         (None, None, "one", filtered(&["token", "node-ip"]), "one"),
-        (None, config("node-name: mine"), "one", vec![Step::KeepOwnConfig], "mine"),
-        (Some(Role::Founder), None, "one", filtered(&["token", "node-name", "node-ip"]), "two"),
-        (Some(Role::Founder), config(""), "one", vec![Step::KeepOwnConfig], "two"),
-        (Some(Role::Founder), config(""), "two", filtered(&["token", "node-name", "node-ip"]), "two"),
-        (joined, None, "one", vec![Step::KeepOwnConfig], "two"),
+        (None, config("node-name: mine"), "one", vec![RestoreStep::KeepOwnConfig], "mine"),
+        (Some(RestoreRole::Founder), None, "one", filtered(&["token", "node-name", "node-ip"]), "two"),
+        (Some(RestoreRole::Founder), config(""), "one", vec![RestoreStep::KeepOwnConfig], "two"),
+        (Some(RestoreRole::Founder), config(""), "two", filtered(&["token", "node-name", "node-ip"]), "two"),
+        (joined, None, "one", vec![RestoreStep::KeepOwnConfig], "two"),
         (
             joined,
             config("address: a"),
             "two",
-            vec![Step::KeepOwnConfig, Step::CommentOutOwnKeys(vec!["address"])],
+            vec![RestoreStep::KeepOwnConfig, RestoreStep::CommentOutOwnKeys(vec!["address"])],
             "two",
         ),
     ] {
-        let backup = Some(Backup { node: taken_on.into(), config: config(theirs), has_addons: false });
-        let facts = Facts { config: own, backup, ..facts(role) };
+        let backup = Some(BackupFacts { node: taken_on.into(), config: config(theirs), has_addons: false });
+        let facts = RestoreFacts { config: own, backup, ..facts(role) };
         let mut steps = plan(&facts).unwrap();
         steps.retain(|step| step.to_string().contains("config.yaml"));
         assert_eq!((steps, facts.future_node_name()), (expected, name), "{facts:?}");
@@ -103,7 +109,7 @@ fn volume(name: &str, node: &str) -> (String, Value) {
 }
 
 #[test]
-fn restore_reports_volumes_without_a_node_data_or_object() {
+fn restore_reports_volumes_missing_node_data_or_pv() {
     let volumes = [
         ("of-one", "one"),
         ("of-deleted", "deleted"),
@@ -117,7 +123,7 @@ fn restore_reports_volumes_without_a_node_data_or_object() {
         persistent_volumes: volumes.map(|(name, node)| volume(name, node)).into(),
         on_disk: ["kept", "later"].map(String::from).into(),
     };
-    let lines = report::volumes(&facts(Some(Role::Founder)), &inventory);
+    let lines = report::volumes(&facts(Some(RestoreRole::Founder)), &inventory);
     let expected = [
         (
             "join a machine with --node-name deleted",

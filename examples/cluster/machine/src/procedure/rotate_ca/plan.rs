@@ -1,11 +1,11 @@
-//! The steps of each phase of a CA rotation. Pure.
+//! Plans the steps of each phase of a CA rotation. Does no I/O.
 
 use std::fmt;
 
 use kube_api::pki::{Rotation, RotationStep};
 
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum Phase {
+pub(super) enum RotationPhase {
     Trust(Rotation),
     Switch,
     Finish,
@@ -13,75 +13,77 @@ pub(super) enum Phase {
 }
 
 #[derive(Debug)]
-pub(super) struct Facts {
-    /// How far this machine's files are.
-    pub(super) taken: Option<RotationStep>,
+pub(super) struct RotationFacts {
+    /// The rotation step that this machine's PKI files have reached.
+    pub(super) reached_step: Option<RotationStep>,
     pub(super) interrupted: Option<RotationStep>,
-    /// Whether no key overlaps with another, as after trusting the file of a finished rotation.
+    /// Whether the old and new keys are identical, as after trusting the key file of a finished rotation.
     pub(super) is_redundant: bool,
-    /// Whether this machine's `cluster` runs.
+    /// Whether this machine's `cluster` process is running.
     pub(super) is_running: bool,
-    /// Whether it is one of several control plane nodes.
+    /// Whether this machine is part of an HA control plane.
     pub(super) has_peers: bool,
-    /// The nodes that lag behind, or for an abort those that have switched; or why they cannot be listed.
-    pub(super) obstacles: Result<Vec<String>, String>,
+    /// The nodes that lag behind (for an abort: that have already switched), or the error from listing the Nodes.
+    pub(super) blocking_nodes: Result<Vec<String>, String>,
     pub(super) force: bool,
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum Step {
-    /// Changes the files of the PKI.
-    Edit(Phase),
+pub(super) enum RotateCaStep {
+    /// Applies the phase to the PKI files.
+    Edit(RotationPhase),
     WaitForRestart,
 }
 
-pub(super) fn plan(phase: &Phase, facts: &Facts) -> Result<Vec<Step>, String> {
+pub(super) fn plan(phase: &RotationPhase, facts: &RotationFacts) -> Result<Vec<RotateCaStep>, String> {
     check_files(phase, facts)?;
-    if asks_nodes(phase, facts) {
+    if needs_node_check(phase, facts) {
         check_nodes(phase, facts)?;
     }
-    let is_done = *phase == Phase::Abort && facts.taken.is_none();
-    let edit = (!is_done).then(|| Step::Edit(phase.clone()));
-    Ok(edit.into_iter().chain(facts.is_running.then_some(Step::WaitForRestart)).collect())
+    let is_done = *phase == RotationPhase::Abort && facts.reached_step.is_none();
+    let edit = (!is_done).then(|| RotateCaStep::Edit(phase.clone()));
+    Ok(edit.into_iter().chain(facts.is_running.then_some(RotateCaStep::WaitForRestart)).collect())
 }
 
-/// Whether the plan depends on [`Facts::obstacles`].
-pub(super) fn asks_nodes(phase: &Phase, facts: &Facts) -> bool {
-    let is_trusted = facts.taken == Some(RotationStep::Trusted);
+/// Whether the plan depends on [`RotationFacts::blocking_nodes`].
+pub(super) fn needs_node_check(phase: &RotationPhase, facts: &RotationFacts) -> bool {
+    let is_trusted = facts.reached_step == Some(RotationStep::Trusted);
     let matters = match phase {
-        Phase::Trust(_) => false,
-        Phase::Switch => is_trusted,
-        Phase::Finish => facts.taken == Some(RotationStep::Switched),
-        // Only another control plane node can have switched.
-        Phase::Abort => is_trusted && facts.has_peers,
+        RotationPhase::Trust(_) => false,
+        RotationPhase::Switch => is_trusted,
+        RotationPhase::Finish => facts.reached_step == Some(RotationStep::Switched),
+        // Only another control plane node can have switched to the new keys.
+        RotationPhase::Abort => is_trusted && facts.has_peers,
     };
     matters && !facts.force && check_files(phase, facts).is_ok()
 }
 
-fn check_files(phase: &Phase, facts: &Facts) -> Result<(), &'static str> {
+fn check_files(phase: &RotationPhase, facts: &RotationFacts) -> Result<(), &'static str> {
     use RotationStep::{Switched, Trusted};
-    match (phase, facts.taken, facts.interrupted) {
-        (Phase::Switch | Phase::Finish, None, _) => {
+    match (phase, facts.reached_step, facts.interrupted) {
+        (RotationPhase::Switch | RotationPhase::Finish, None, _) => {
             Err("this machine has no rotation in progress: trust new keys first")
         }
-        (Phase::Switch | Phase::Finish, _, Some(Trusted)) => {
+        (RotationPhase::Switch | RotationPhase::Finish, _, Some(Trusted)) => {
             Err("`trust` or `abort` was interrupted: run it again first")
         }
-        (Phase::Finish, Some(Trusted), _) => Err("the new keys do not sign yet: switch to them first"),
-        (Phase::Abort, _, Some(Switched)) => {
+        (RotationPhase::Finish, Some(Trusted), _) => {
+            Err("the new keys do not sign yet: switch to them first")
+        }
+        (RotationPhase::Abort, _, Some(Switched)) => {
             Err("the new keys sign in part: run `switch` again, `finish`, and then rotate again")
         }
-        (Phase::Abort, Some(Switched), _) if !facts.is_redundant => {
+        (RotationPhase::Abort, Some(Switched), _) if !facts.is_redundant => {
             Err("the new keys sign already: run `finish`, and then rotate again")
         }
         _ => Ok(()),
     }
 }
 
-fn check_nodes(phase: &Phase, facts: &Facts) -> Result<(), String> {
-    match facts.obstacles.as_ref().map(|nodes| nodes.join(", ")) {
+fn check_nodes(phase: &RotationPhase, facts: &RotationFacts) -> Result<(), String> {
+    match facts.blocking_nodes.as_ref().map(|nodes| nodes.join(", ")) {
         Ok(none) if none.is_empty() => Ok(()),
-        Ok(nodes) if *phase == Phase::Abort => Err(format!(
+        Ok(nodes) if *phase == RotationPhase::Abort => Err(format!(
             "nothing was changed, since these nodes have switched to the new keys: {nodes}; complete the rotation, or use --force and join them again"
         )),
         Ok(nodes) => {
@@ -93,7 +95,7 @@ fn check_nodes(phase: &Phase, facts: &Facts) -> Result<(), String> {
     }
 }
 
-impl Phase {
+impl RotationPhase {
     pub(super) fn closing_message(&self) -> &'static str {
         match self {
             Self::Trust(_) => {
@@ -110,15 +112,15 @@ impl Phase {
     }
 }
 
-impl fmt::Display for Step {
+impl fmt::Display for RotateCaStep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Edit(Phase::Trust(rotation)) => {
+            Self::Edit(RotationPhase::Trust(rotation)) => {
                 return write!(f, "add the new keys to {rotation:?} in pki/");
             }
-            Self::Edit(Phase::Switch) => "sign with the new keys",
-            Self::Edit(Phase::Finish) => "delete the old keys",
-            Self::Edit(Phase::Abort) => "delete the new keys",
+            Self::Edit(RotationPhase::Switch) => "sign with the new keys",
+            Self::Edit(RotationPhase::Finish) => "delete the old keys",
+            Self::Edit(RotationPhase::Abort) => "delete the new keys",
             Self::WaitForRestart => "wait until `cluster` has started again with the changed keys",
         })
     }

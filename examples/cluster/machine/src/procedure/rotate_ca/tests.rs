@@ -3,20 +3,20 @@ use RotationStep::{Switched, Trusted};
 use super::*;
 use crate::{MachineConfig, pki};
 
-fn facts(taken: Option<RotationStep>, obstacles: Result<Vec<String>, String>) -> Facts {
-    Facts {
-        taken,
+fn facts(taken: Option<RotationStep>, obstacles: Result<Vec<String>, String>) -> RotationFacts {
+    RotationFacts {
+        reached_step: taken,
         interrupted: None,
         is_redundant: false,
         is_running: true,
         has_peers: true,
-        obstacles,
+        blocking_nodes: obstacles,
         force: false,
     }
 }
 
 #[track_caller]
-fn check(phase: &Phase, facts: &Facts, expected: &str) {
+fn check(phase: &RotationPhase, facts: &RotationFacts, expected: &str) {
     let refusal = plan(phase, facts).err().unwrap_or_default();
     assert!(
         refusal.contains(expected) && refusal.is_empty() == expected.is_empty(),
@@ -25,7 +25,7 @@ fn check(phase: &Phase, facts: &Facts, expected: &str) {
 }
 
 #[test]
-fn rotation_phase_needs_the_one_before_on_this_machine() {
+fn rotation_phase_requires_previous_phase_locally() {
     for (taken, interrupted, expected) in [
         (None, None, ["no rotation", "no rotation", ""]),
         (Some(Trusted), Some(Trusted), ["was interrupted", "was interrupted", ""]),
@@ -33,32 +33,34 @@ fn rotation_phase_needs_the_one_before_on_this_machine() {
         (Some(Trusted), Some(Switched), ["", "do not sign yet", "sign in part"]),
         (Some(Switched), None, ["", "", "sign already"]),
     ] {
-        for (phase, expected) in [Phase::Switch, Phase::Finish, Phase::Abort].iter().zip(expected) {
+        for (phase, expected) in
+            [RotationPhase::Switch, RotationPhase::Finish, RotationPhase::Abort].iter().zip(expected)
+        {
             for force in [false, true] {
-                check(phase, &Facts { interrupted, force, ..facts(taken, Ok(Vec::new())) }, expected);
+                check(phase, &RotationFacts { interrupted, force, ..facts(taken, Ok(Vec::new())) }, expected);
             }
         }
     }
 }
 
 #[test]
-fn rotation_phase_needs_evidence_from_the_other_nodes() {
+fn rotation_phase_requires_evidence_from_other_nodes() {
     let (two, down) = (|| Ok(vec!["two".to_owned()]), || Err("refused".to_owned()));
     for (phase, taken, expected) in [
-        (Phase::Switch, Trusted, "have not taken the step before: two"),
-        (Phase::Finish, Switched, "have not taken the step before: two"),
-        (Phase::Abort, Trusted, "have switched to the new keys: two"),
+        (RotationPhase::Switch, Trusted, "have not taken the step before: two"),
+        (RotationPhase::Finish, Switched, "have not taken the step before: two"),
+        (RotationPhase::Abort, Trusted, "have switched to the new keys: two"),
     ] {
         for (obstacles, expected) in [(two(), expected), (down(), "cannot tell")] {
             check(&phase, &facts(Some(taken), obstacles.clone()), expected);
-            check(&phase, &Facts { force: true, ..facts(Some(taken), obstacles) }, "");
+            check(&phase, &RotationFacts { force: true, ..facts(Some(taken), obstacles) }, "");
         }
     }
-    check(&Phase::Abort, &Facts { has_peers: false, ..facts(Some(Trusted), down()) }, "");
-    check(&Phase::Trust(Rotation::default()), &facts(None, down()), "");
+    check(&RotationPhase::Abort, &RotationFacts { has_peers: false, ..facts(Some(Trusted), down()) }, "");
+    check(&RotationPhase::Trust(Rotation::default()), &facts(None, down()), "");
 }
 
-/// A stopped first machine, and the files `right` and `wrong` with new keys.
+/// Creates a stopped first machine, and two files with new keys, `right` and `wrong`.
 fn machine(dir: &Path) -> RotateCa {
     let machine = MachineConfig::new(dir);
     pki::write_all(&machine).unwrap();
@@ -70,9 +72,9 @@ fn machine(dir: &Path) -> RotateCa {
 }
 
 #[tokio::test]
-async fn rotation_is_aborted_after_trusting_the_wrong_file() {
-    let folder = tempfile::tempdir().unwrap();
-    let dir = folder.path();
+async fn rotation_abort_undoes_trust_of_wrong_key_file() {
+    let temp_dir = tempfile::tempdir().unwrap();
+    let dir = temp_dir.path();
     let (rotate, before) = (RotateCa { force: false, ..machine(dir) }, keys::digest(dir));
     let dry_run = RotateCa { data_dir: dir.to_owned(), force: false, dry_run: true };
     dry_run.trust(&dir.join("wrong")).await.unwrap();
@@ -88,22 +90,30 @@ async fn rotation_is_aborted_after_trusting_the_wrong_file() {
 }
 
 #[tokio::test]
-async fn rotation_is_refused_on_a_machine_without_a_ca() {
-    let folder = tempfile::tempdir().unwrap();
-    let rotate = RotateCa { data_dir: folder.path().to_owned(), ..RotateCa::default() };
+async fn rotation_is_refused_without_ca() {
+    let temp_dir = tempfile::tempdir().unwrap();
+    let rotate = RotateCa { data_dir: temp_dir.path().to_owned(), ..RotateCa::default() };
     assert!(rotate.abort().await.unwrap_err().to_string().contains("is this a control plane node?"));
 }
 
 #[tokio::test]
-async fn rotation_interrupted_at_any_file_completes() {
+async fn rotation_resumes_after_interruption_at_any_file() {
     for file in ["ca", "etcd/ca", "front-proxy/ca", "sa"] {
-        let folder = tempfile::tempdir().unwrap();
-        let (dir, rotate) = (folder.path(), machine(folder.path()));
-        let [right, wrong] =
-            ["right", "wrong"].map(|name| Phase::Trust(json_file::read(&dir.join(name)).unwrap().unwrap()));
+        let temp_dir = tempfile::tempdir().unwrap();
+        let (dir, rotate) = (temp_dir.path(), machine(temp_dir.path()));
+        let [right, wrong] = ["right", "wrong"]
+            .map(|name| RotationPhase::Trust(json_file::read(&dir.join(name)).unwrap().unwrap()));
         let old = std::fs::read_to_string(dir.join("pki/ca.crt")).unwrap();
-        for phase in [wrong, Phase::Abort, right.clone(), Phase::Switch, Phase::Finish, right, Phase::Abort] {
-            // A directory in the place of the temporary file makes the write fail.
+        for phase in [
+            wrong,
+            RotationPhase::Abort,
+            right.clone(),
+            RotationPhase::Switch,
+            RotationPhase::Finish,
+            right,
+            RotationPhase::Abort,
+        ] {
+            // A directory at the temporary file's path makes the write fail.
             let obstacle = dir.join(format!("pki/{file}.new"));
             std::fs::create_dir(&obstacle).unwrap();
             rotate.run(phase.clone()).await.unwrap_err();
@@ -112,7 +122,7 @@ async fn rotation_interrupted_at_any_file_completes() {
             rotate.run(phase).await.unwrap();
         }
         let new = std::fs::read_to_string(dir.join("pki/ca.crt")).unwrap();
-        assert!(keys::each_ca(&new).count() == 1 && new != old, "{file}");
+        assert!(keys::split_certificates(&new).count() == 1 && new != old, "{file}");
         assert_eq!(Rotation::step(&dir.join("pki")).unwrap(), None);
     }
 }

@@ -1,4 +1,4 @@
-//! A member of a group, as the settings have it.
+//! Runs the server as a member of a Raft cluster.
 
 use std::time::Duration;
 
@@ -12,19 +12,19 @@ use super::flags::Settings;
 use super::listen::Listener;
 use super::server::Listeners;
 use super::{listen, server, tls};
-use crate::etcd_member::{GroupMember, Place, Removed};
+use crate::etcd_member::{BoundListener, GroupMember, Removed};
 
-/// Where a member listens for others when nothing is said.
-const LISTEN: &str = "http://127.0.0.1:2380";
+/// The peer listen URL used when `--listen-peer-urls` is not set.
+const DEFAULT_PEER_URL: &str = "http://127.0.0.1:2380";
 
-/// Serves the member that `engine` holds, or is to hold, until `shutdown`.
+/// Runs the cluster member stored in `engine`, initializing it if needed, until `shutdown`.
 pub(crate) async fn serve<E: Engine>(
     settings: Settings,
     engine: Measured<E>,
     clients: Listeners,
     shutdown: CancellationToken,
 ) -> Result<(), Failure> {
-    // Other members are needed until the last client has its answer.
+    // Peer connections must stay up until the last client request has been answered.
     let stop = CancellationToken::new();
     let _stop = stop.clone().drop_guard();
     let tls = settings.peer_tls()?.map(|files| tls::watch_client(files, stop.clone())).transpose()?;
@@ -35,9 +35,9 @@ pub(crate) async fn serve<E: Engine>(
         Removed::mark(&settings.data_dir())?;
     }
     let member = member?;
-    let was_removed = member.removal();
-    let place = |Listener { listener, tls, file }| (Place { listener, tls }, file);
-    let (peers, _files): (Vec<_>, Vec<_>) = peers.into_iter().map(place).unzip();
+    let was_removed = member.removal_check();
+    let split_listener = |Listener { listener, tls, file }| (BoundListener { listener, tls }, file);
+    let (peers, _files): (Vec<_>, Vec<_>) = peers.into_iter().map(split_listener).unzip();
     let config = ServerConfig { disk, ..server::server_config(&settings)? };
     member.run(config, peers, |server| server::serve_clients(server, clients, shutdown)).await?;
     if was_removed() { Removed::mark(&settings.data_dir()) } else { Ok(()) }
@@ -45,7 +45,7 @@ pub(crate) async fn serve<E: Engine>(
 
 fn listen(settings: &Settings, stop: &CancellationToken) -> Result<Vec<Listener>, Failure> {
     let urls = match settings.listen_peer_urls.as_slice() {
-        [] => vec![LISTEN.to_owned()],
+        [] => vec![DEFAULT_PEER_URL.to_owned()],
         urls => urls.to_vec(),
     };
     let tls = |stop| {

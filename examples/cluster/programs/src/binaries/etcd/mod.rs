@@ -1,4 +1,4 @@
-//! The store as an etcd-compatible server.
+//! Runs the store as an etcd-compatible server.
 
 mod flags;
 mod group;
@@ -13,12 +13,12 @@ use clap::Parser;
 use kube_store::EtcdServer;
 
 use crate::roles;
-use flags::{Command, Read, Refused, Settings};
+use flags::{Command, FlagError, ParsedSettings, Settings};
 
-/// What Go's flags end with when the command line is none.
-const USAGE: u8 = 2;
+/// The exit code of Go's `flag` package for an invalid command line.
+const USAGE_EXIT_CODE: u8 = 2;
 
-/// Runs `etcd`: the limits that a control plane needs are its defaults, and only the owner may open its Unix sockets.
+/// Runs `etcd` with default limits sized for a control plane, and with Unix sockets accessible only to their owner.
 pub fn main() -> ExitCode {
     let (max_request_bytes, quota_backend_bytes) = (crate::etcd_member::MAX_REQUEST_BYTES, 8 << 30);
     run(Settings { max_request_bytes, quota_backend_bytes, private_sockets: true, ..Settings::default() })
@@ -38,21 +38,21 @@ fn run(defaults: Settings) -> ExitCode {
     let env = std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
     match flags::read(defaults, args(), env) {
-        Ok(Command::Serve(read)) => serve(*read),
-        Ok(Command::Help) => say(&flags::usage()),
-        Ok(Command::Version) => say(&format!(
+        Ok(Command::Serve(parsed)) => serve(*parsed),
+        Ok(Command::Help) => print_output(&flags::usage()),
+        Ok(Command::Version) => print_output(&format!(
             "kube-store Version: {}\netcd Version: {}\n",
             env!("CARGO_PKG_VERSION"),
             EtcdServer::RELEASE
         )),
-        Err(refused) => refuse(&refused),
+        Err(flag_error) => report_flag_error(&flag_error),
     }
 }
 
-fn serve(read: Read) -> ExitCode {
-    let Read { settings, notes } = read;
+fn serve(parsed: ParsedSettings) -> ExitCode {
+    let ParsedSettings { settings, notes } = parsed;
     if let Err(error) = settings.redirect_log() {
-        return refuse(&Refused::Value(error.to_string()));
+        return report_flag_error(&FlagError::Value(error.to_string()));
     }
     roles::main_logging(settings.log_level, |shutdown| {
         notes.iter().for_each(|note| tracing::warn!("{note}"));
@@ -61,20 +61,20 @@ fn serve(read: Read) -> ExitCode {
 }
 
 #[expect(clippy::print_stdout, reason = "what was asked for")]
-fn say(text: &str) -> ExitCode {
+fn print_output(text: &str) -> ExitCode {
     print!("{text}");
     ExitCode::SUCCESS
 }
 
 #[expect(clippy::print_stderr, reason = "a binary says why it ends")]
-fn refuse(refused: &Refused) -> ExitCode {
-    match refused {
-        Refused::Usage(why) => {
-            eprintln!("{why}\n{}", flags::usage());
-            ExitCode::from(USAGE)
+fn report_flag_error(flag_error: &FlagError) -> ExitCode {
+    match flag_error {
+        FlagError::Usage(reason) => {
+            eprintln!("{reason}\n{}", flags::usage());
+            ExitCode::from(USAGE_EXIT_CODE)
         }
-        Refused::Value(why) => {
-            eprintln!("error: failed to verify flags: {why}");
+        FlagError::Value(reason) => {
+            eprintln!("error: failed to verify flags: {reason}");
             ExitCode::FAILURE
         }
     }

@@ -1,4 +1,4 @@
-//! What the `kube-store` binary serves: the store that the settings name, on the listeners that they name.
+//! Opens the configured store and serves it on the configured listeners.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -13,27 +13,27 @@ use kube_store::{
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use super::flags::{Engine as EngineKind, Settings, TokenFlags};
+use super::flags::{Engine as EngineKind, JwtFlags, Settings};
 use super::listen::{Listener, listen};
 use super::{group, tls};
 use crate::etcd_member::Removed;
 use crate::state_dir::make_private;
 
-/// What etcd has in its data folder.
-const ETCDS: [&str; 2] = ["member/wal", "member/snap/db"];
+/// Paths whose presence identifies a data directory written by upstream etcd.
+const ETCD_DATA_PATHS: [&str; 2] = ["member/wal", "member/snap/db"];
 
-/// Where a server listens for its clients, and where for those of its pages alone.
+/// The server's client listeners and its metrics-only listeners.
 pub(crate) struct Listeners {
     clients: Vec<Listener>,
-    pages: Vec<Listener>,
+    metrics: Vec<Listener>,
 }
 
-/// Serves until `shutdown`.
+/// Runs the etcd server until `shutdown`.
 ///
 /// # Errors
-/// Those of the store and of the listeners.
+/// Fails if the store or a listener fails.
 pub(crate) async fn serve(settings: Settings, shutdown: CancellationToken) -> Result<(), Failure> {
-    settings.make_certificates((ServerConfig::default().clock)())?;
+    settings.generate_certificates((ServerConfig::default().clock)())?;
     let tls = |stop| {
         let files = settings.client_tls()?.ok_or(
             "TLS key/cert (--cert-file, --key-file) must be provided for a client url with HTTPS scheme",
@@ -42,7 +42,7 @@ pub(crate) async fn serve(settings: Settings, shutdown: CancellationToken) -> Re
     };
     let listeners = Listeners {
         clients: listen(&settings, &settings.listen_client_urls, tls, &shutdown)?,
-        pages: listen(&settings, &settings.listen_metrics_urls, tls, &shutdown)?,
+        metrics: listen(&settings, &settings.listen_metrics_urls, tls, &shutdown)?,
     };
     match settings.engine {
         EngineKind::Embedded => serve_on(settings, LogEngine::open, listeners, shutdown).await,
@@ -50,7 +50,7 @@ pub(crate) async fn serve(settings: Settings, shutdown: CancellationToken) -> Re
         EngineKind::Rocksdb => {
             serve_on(settings, kube_store::engine::RocksDbEngine::open, listeners, shutdown).await
         }
-        EngineKind::Memory if settings.in_group() => {
+        EngineKind::Memory if settings.is_clustered() => {
             Err("--engine memory: a cluster member needs a disk".into())
         }
         EngineKind::Memory => {
@@ -61,7 +61,7 @@ pub(crate) async fn serve(settings: Settings, shutdown: CancellationToken) -> Re
     }
 }
 
-/// Serves what an engine in the data folder holds: a member of a group, or a store that is alone.
+/// Opens the storage engine in the data directory and serves it as a cluster member or a standalone store.
 async fn serve_on<E: Engine>(
     settings: Settings,
     open: fn(&Path) -> std::io::Result<E>,
@@ -69,17 +69,17 @@ async fn serve_on<E: Engine>(
     shutdown: CancellationToken,
 ) -> Result<(), Failure> {
     let dir = settings.data_dir();
-    let named = dir.display().to_string();
-    // Serving none of the keys that are in there would be worse than serving nothing.
-    if ETCDS.iter().any(|path| dir.join(path).exists()) {
+    let dir_name = dir.display().to_string();
+    // Refusing to start is safer than serving an empty store while etcd's keys are in the directory.
+    if ETCD_DATA_PATHS.iter().any(|path| dir.join(path).exists()) {
         return Err(format!(
-            "{named} is an etcd data directory: save a snapshot of it, and restore that into another with `kube-store snapshot restore`"
+            "{dir_name} is an etcd data directory: save a snapshot of it, and restore that into another with `kube-store snapshot restore`"
         )
         .into());
     }
     make_private(&dir)?;
     let opened = tokio::task::spawn_blocking(move || open(&dir));
-    let mut engine = Measured::new(opened.await?.map_err(|error| format!("{named}: {error}"))?);
+    let mut engine = Measured::new(opened.await?.map_err(|error| format!("{dir_name}: {error}"))?);
     Removed::check(&settings.data_dir())?;
     let is_member = RaftStore::identity(&engine)?.is_some();
     if is_member && settings.force_new_cluster {
@@ -89,7 +89,7 @@ async fn serve_on<E: Engine>(
             "forced a new cluster; start without --force-new-cluster before adding members"
         );
     }
-    if settings.in_group() || is_member {
+    if settings.is_clustered() || is_member {
         return group::serve(settings, engine, listeners, shutdown).await;
     }
     let disk = Some(engine.metrics());
@@ -98,8 +98,8 @@ async fn serve_on<E: Engine>(
     serve_clients(EtcdServer::with_config(store, config), listeners, shutdown).await
 }
 
-/// How often what is left of leases is noted, where it is, as etcd.
-const LEASE_CHECKPOINTS: Duration = Duration::from_secs(300);
+/// The interval between checkpoints of leases' remaining TTL, if enabled. Matches etcd.
+const LEASE_CHECKPOINT_INTERVAL: Duration = Duration::from_secs(300);
 
 pub(crate) fn config(settings: &Settings) -> Result<Config, Failure> {
     Ok(Config {
@@ -110,14 +110,14 @@ pub(crate) fn config(settings: &Settings) -> Result<Config, Failure> {
         quota_reserve_prefixes: settings.quota_reserve_prefixes.clone(),
         auto_compaction: settings.auto_compaction()?,
         progress_interval: settings.watch_progress_notify_interval,
-        lease_checkpoints: settings.lease_checkpoints.then_some(LEASE_CHECKPOINTS),
+        lease_checkpoints: settings.lease_checkpoints.then_some(LEASE_CHECKPOINT_INTERVAL),
         ..Config::default()
     })
 }
 
-/// What signs tokens, if they are JSON Web Tokens.
-fn json_web_tokens(flags: &TokenFlags) -> Result<Arc<JsonWebTokens>, Failure> {
-    let TokenFlags { method, ttl, unknown, .. } = flags;
+/// Builds the JWT auth token provider from the `--auth-token` options.
+fn json_web_tokens(flags: &JwtFlags) -> Result<Arc<JsonWebTokens>, Failure> {
+    let JwtFlags { method, ttl, unknown, .. } = flags;
     if !unknown.is_empty() {
         tracing::warn!(keys = ?unknown, "unknown JWT options");
     }
@@ -136,7 +136,7 @@ pub(crate) fn server_config(settings: &Settings) -> Result<ServerConfig, Failure
     Ok(ServerConfig {
         member: Member {
             name: settings.name.clone(),
-            client_urls: settings.advertised(),
+            client_urls: settings.advertised_client_urls(),
             peer_urls: settings.initial_advertise_peer_urls.clone(),
         },
         max_txn_ops: settings.max_txn_ops,
@@ -146,7 +146,7 @@ pub(crate) fn server_config(settings: &Settings) -> Result<ServerConfig, Failure
         bcrypt_cost: settings.bcrypt_cost,
         token_ttl: Duration::from_secs(settings.auth_token_ttl),
         json_web_tokens: settings.json_web_tokens.as_ref().map(json_web_tokens).transpose()?,
-        client_cert_auth: settings.client_tls.asks_clients,
+        client_cert_auth: settings.client_tls.client_cert_auth,
         slow: settings.warning_apply_duration,
         extensive_metrics: settings.extensive_metrics,
         json_gateway: settings.json_gateway,
@@ -172,12 +172,12 @@ pub(crate) async fn serve_clients(
             }
         });
     }
-    for Listener { listener, tls, file } in listeners.pages {
+    for Listener { listener, tls, file } in listeners.metrics {
         files.extend(file);
         serving.spawn(server.clone().serve_pages(listener, tls, shutdown.clone()));
     }
-    while let Some(ended) = serving.join_next().await {
-        ended??;
+    while let Some(result) = serving.join_next().await {
+        result??;
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! What is done with snapshots.
+//! The `snapshot restore` subcommand.
 
 use std::path::PathBuf;
 
@@ -12,11 +12,11 @@ use kube_store::{EmbeddedStore, SnapshotCheck, snapshot};
 #[command(version)]
 pub(crate) struct Arguments {
     #[command(subcommand)]
-    command: Part,
+    command: Subcommands,
 }
 
 #[derive(Debug, Subcommand)]
-enum Part {
+enum Subcommands {
     /// Manages snapshots.
     Snapshot {
         /// Which way.
@@ -56,12 +56,12 @@ enum Engine {
     Rocksdb,
 }
 
-/// Does what the command line says.
+/// Runs the parsed `snapshot` subcommand.
 ///
 /// # Errors
-/// Those of the snapshot and of the folder.
+/// Fails if the snapshot cannot be read or the data directory cannot be written.
 pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
-    let Part::Snapshot { command } = arguments.command;
+    let Subcommands::Snapshot { command } = arguments.command;
     let Snapshot::Restore { file, data_dir, skip_hash_check, engine, bump_revision, .. } = command;
     let check = if skip_hash_check { SnapshotCheck::Skipped } else { SnapshotCheck::Required };
     let revision = match engine {

@@ -1,8 +1,8 @@
-//! TLS from files, which are read again when they change.
+//! Loads TLS configuration from files and reloads it when they change.
 
-mod limits;
-pub(super) mod made;
-mod rooted;
+mod ca_as_leaf;
+mod policy;
+pub(super) mod self_signed;
 mod verifier;
 
 use std::path::PathBuf;
@@ -21,47 +21,47 @@ use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use self::rooted::Rooted;
-use self::verifier::{Allowed, Anybody, Clients, Servers};
+use self::ca_as_leaf::CaAsLeafVerifier;
+use self::verifier::{ClientAllowlist, ClientVerifier, InsecureServerVerifier, ServerVerifier};
 
-pub(super) use self::limits::Limits;
+pub(super) use self::policy::TlsPolicy;
 
-/// How often to look whether a file changed.
-const LOOK: Duration = Duration::from_secs(1);
+/// The interval at which the files are checked for changes.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The configuration of the moment.
-pub(super) type Current<T = ServerConfig> = watch::Receiver<Arc<T>>;
+/// A watch receiver that holds the latest TLS configuration.
+pub(super) type TlsReceiver<T = ServerConfig> = watch::Receiver<Arc<T>>;
 
-/// Where the parts of an identity are, and who is let in with what.
+/// The certificate, key and CA paths, and the restrictions on client certificates.
 #[derive(Debug, Clone)]
 pub(super) struct TlsFiles {
-    /// Certificate and key of the server.
-    pub(super) server: Pair,
-    /// The same where this process is the client.
-    pub(super) client: Pair,
-    /// Who vouches for others. A server that knows one lets in nobody else, as etcd.
-    pub(super) authority: Option<PathBuf>,
-    /// Whether any server is believed, as where certificates are made by who shows them.
-    pub(super) believes_all: bool,
-    /// What it does not vouch for any more.
-    pub(super) revoked: Option<PathBuf>,
-    /// Names of which a client's certificate must have one, if there are any.
+    /// The serving certificate and key.
+    pub(super) server: CertKeyPaths,
+    /// The certificate and key for outgoing connections.
+    pub(super) client: CertKeyPaths,
+    /// The trusted CA. As in etcd, a server with a CA accepts only client certificates signed by it.
+    pub(super) trusted_ca: Option<PathBuf>,
+    /// Whether to skip server certificate verification, as needed with self-signed certificates.
+    pub(super) insecure_skip_verify: bool,
+    /// The certificate revocation list.
+    pub(super) crl: Option<PathBuf>,
+    /// Allowed common names. If not empty, a client certificate must have one of them.
     pub(super) allowed_names: Vec<String>,
-    /// Hosts of which a client's certificate must be for one, if there are any.
+    /// Allowed hostnames. If not empty, a client certificate must be valid for one of them.
     pub(super) allowed_hosts: Vec<String>,
-    pub(super) limits: Limits,
+    pub(super) limits: TlsPolicy,
 }
 
-pub(super) type Pair = (PathBuf, PathBuf);
+pub(super) type CertKeyPaths = (PathBuf, PathBuf);
 
 impl TlsFiles {
-    /// What a server shows, and whom it lets in.
+    /// Builds the server configuration: the serving certificate and client verification.
     fn server(&self) -> Result<Arc<ServerConfig>, Failure> {
         let provider = Arc::new(self.limits.provider());
         let builder = ServerConfig::builder_with_provider(provider.clone())
             .with_protocol_versions(&self.limits.versions())?;
-        let builder = match &self.authority {
-            Some(_) => builder.with_client_cert_verifier(self.verifier(provider)?),
+        let builder = match &self.trusted_ca {
+            Some(_) => builder.with_client_cert_verifier(self.client_verifier(provider)?),
             None => builder.with_no_client_auth(),
         };
         let (chain, key) = load(&self.server)?;
@@ -70,123 +70,127 @@ impl TlsFiles {
         Ok(Arc::new(config))
     }
 
-    fn verifier(&self, provider: Arc<CryptoProvider>) -> Result<Arc<dyn ClientCertVerifier>, Failure> {
-        let authorities = self.authorities()?;
-        let roots = Arc::new(roots(&authorities)?);
+    fn client_verifier(&self, provider: Arc<CryptoProvider>) -> Result<Arc<dyn ClientCertVerifier>, Failure> {
+        let cas = self.ca_certificates()?;
+        let roots = Arc::new(roots(&cas)?);
         let mut builder = WebPkiClientVerifier::builder_with_provider(roots, provider);
-        let lists = self.revoked.as_ref().map(|file| revocations(file)).transpose()?.unwrap_or_default();
-        let rooted = Rooted::new(authorities, &lists)?;
-        if !lists.is_empty() {
-            // A list says what was revoked, and not that nothing else was.
+        let crls = self.crl.as_ref().map(|file| load_crls(file)).transpose()?.unwrap_or_default();
+        let rooted = CaAsLeafVerifier::new(cas, &crls)?;
+        if !crls.is_empty() {
+            // Only certificates listed in a CRL are rejected. An unknown revocation status is accepted.
             builder =
-                builder.with_crls(lists).only_check_end_entity_revocation().allow_unknown_revocation_status();
+                builder.with_crls(crls).only_check_end_entity_revocation().allow_unknown_revocation_status();
         }
-        let allowed = Allowed::new(&self.allowed_names, &self.allowed_hosts)?;
-        Ok(Arc::new(Clients { vouched: builder.build()?, rooted, allowed }))
+        let allowed = ClientAllowlist::new(&self.allowed_names, &self.allowed_hosts)?;
+        Ok(Arc::new(ClientVerifier { webpki: builder.build()?, ca_as_leaf: rooted, allowed }))
     }
 
-    /// What a client shows, and whom it believes.
+    /// Builds the client configuration: the client certificate and server verification.
     fn client(&self) -> Result<Arc<ClientConfig>, Failure> {
         let provider = Arc::new(self.limits.provider());
         let builder = ClientConfig::builder_with_provider(provider.clone())
             .with_protocol_versions(&self.limits.versions())?;
         let (chain, key) = load(&self.client)?;
-        let builder = builder.dangerous().with_custom_certificate_verifier(self.believed(provider)?);
+        let builder = builder.dangerous().with_custom_certificate_verifier(self.server_verifier(provider)?);
         let mut config = builder.with_client_auth_cert(chain, key)?;
         config.alpn_protocols = vec![b"h2".to_vec()];
         Ok(Arc::new(config))
     }
 
-    fn believed(&self, provider: Arc<CryptoProvider>) -> Result<Arc<dyn ServerCertVerifier>, Failure> {
-        if self.believes_all {
-            return Ok(Arc::new(Anybody(provider)));
+    fn server_verifier(&self, provider: Arc<CryptoProvider>) -> Result<Arc<dyn ServerCertVerifier>, Failure> {
+        if self.insecure_skip_verify {
+            return Ok(Arc::new(InsecureServerVerifier(provider)));
         }
-        let authorities = self.authorities()?;
-        let roots = Arc::new(roots(&authorities)?);
-        let vouched = WebPkiServerVerifier::builder_with_provider(roots, provider).build()?;
-        Ok(Arc::new(Servers { vouched, rooted: Rooted::new(authorities, &[])? }))
+        let cas = self.ca_certificates()?;
+        let roots = Arc::new(roots(&cas)?);
+        let webpki = WebPkiServerVerifier::builder_with_provider(roots, provider).build()?;
+        Ok(Arc::new(ServerVerifier { webpki, ca_as_leaf: CaAsLeafVerifier::new(cas, &[])? }))
     }
 
-    fn authorities(&self) -> Result<Vec<CertificateDer<'static>>, Failure> {
-        certificates(self.authority.as_ref().ok_or("no trusted CA is configured")?)
+    fn ca_certificates(&self) -> Result<Vec<CertificateDer<'static>>, Failure> {
+        certificates(self.trusted_ca.as_ref().ok_or("no trusted CA is configured")?)
     }
 
-    /// When each file was changed last.
-    fn changed(&self) -> Vec<Option<SystemTime>> {
-        let ((shown, key), (other, other_key)) = (&self.server, &self.client);
-        let optional = [self.authority.as_ref(), self.revoked.as_ref()];
-        let files = [shown, key, other, other_key].into_iter().chain(optional.into_iter().flatten());
+    /// Returns each file's modification time.
+    fn modification_times(&self) -> Vec<Option<SystemTime>> {
+        let ((server_cert, key), (client_cert, client_key)) = (&self.server, &self.client);
+        let optional = [self.trusted_ca.as_ref(), self.crl.as_ref()];
+        let files =
+            [server_cert, key, client_cert, client_key].into_iter().chain(optional.into_iter().flatten());
         let time = |file: &PathBuf| std::fs::metadata(file).and_then(|data| data.modified()).ok();
         files.map(time).collect()
     }
 }
 
-fn roots(authorities: &[CertificateDer<'static>]) -> Result<RootCertStore, Failure> {
+fn roots(cas: &[CertificateDer<'static>]) -> Result<RootCertStore, Failure> {
     let mut roots = RootCertStore::empty();
-    authorities.iter().try_for_each(|certificate| roots.add(certificate.clone()))?;
+    cas.iter().try_for_each(|certificate| roots.add(certificate.clone()))?;
     Ok(roots)
 }
 
-/// A certificate with those that vouch for it, and its key.
-fn load((chain, key): &Pair) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), Failure> {
-    let pem = PrivateKeyDer::from_pem_slice(&read(key)?).map_err(|e| told(key, &e))?;
+/// Loads a certificate chain and its private key.
+fn load(
+    (chain, key): &CertKeyPaths,
+) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), Failure> {
+    let pem = PrivateKeyDer::from_pem_slice(&read(key)?).map_err(|e| file_error(key, &e))?;
     Ok((certificates(chain)?, pem))
 }
 
-/// The lists of a file, in PEM, or one in DER, as etcd takes it. What is neither is refused when the list is used: taken for no
-/// list at all, it would let in whom it names.
-fn revocations(file: &std::path::Path) -> Result<Vec<CertificateRevocationListDer<'static>>, Failure> {
+/// Loads the CRLs in a PEM file, or a single DER CRL, as etcd does. Other content fails when the CRL is used,
+/// because treating it as no CRL would admit revoked certificates.
+fn load_crls(file: &std::path::Path) -> Result<Vec<CertificateRevocationListDer<'static>>, Failure> {
     let bytes = read(file)?;
-    let lists = CertificateRevocationListDer::pem_slice_iter(&bytes).collect::<Result<Vec<_>, _>>();
-    let lists = lists.map_err(|e| told(file, &e))?;
-    Ok(if lists.is_empty() { vec![bytes.into()] } else { lists })
+    let crls = CertificateRevocationListDer::pem_slice_iter(&bytes).collect::<Result<Vec<_>, _>>();
+    let crls = crls.map_err(|e| file_error(file, &e))?;
+    Ok(if crls.is_empty() { vec![bytes.into()] } else { crls })
 }
 
 fn read(file: &std::path::Path) -> Result<Vec<u8>, Failure> {
-    std::fs::read(file).map(kube_api_compat::text::to_utf8).map_err(|e| told(file, &e))
+    std::fs::read(file).map(kube_api_compat::text::to_utf8).map_err(|e| file_error(file, &e))
 }
 
-fn told(file: &std::path::Path, error: &dyn std::fmt::Display) -> Failure {
+fn file_error(file: &std::path::Path, error: &dyn std::fmt::Display) -> Failure {
     format!("{}: {error}", file.display()).into()
 }
 
 fn certificates(file: &std::path::Path) -> Result<Vec<CertificateDer<'static>>, Failure> {
     let all = CertificateDer::pem_slice_iter(&read(file)?).collect::<Result<Vec<_>, _>>();
-    let all = all.map_err(|e| told(file, &e))?;
-    if all.is_empty() { Err(told(file, &"no certificate")) } else { Ok(all) }
+    let all = all.map_err(|e| file_error(file, &e))?;
+    if all.is_empty() { Err(file_error(file, &"no certificate")) } else { Ok(all) }
 }
 
-/// What a server shows as the files are now, and whenever one has changed.
-pub(super) fn watch_server(files: TlsFiles, shutdown: CancellationToken) -> Result<Current, Failure> {
+/// Loads the TLS server configuration and reloads it whenever a file changes.
+pub(super) fn watch_server(files: TlsFiles, shutdown: CancellationToken) -> Result<TlsReceiver, Failure> {
     watch(files, TlsFiles::server, shutdown)
 }
 
-/// The same of a client.
+/// Loads the TLS client configuration and reloads it whenever a file changes.
 pub(super) fn watch_client(
     files: TlsFiles,
     shutdown: CancellationToken,
-) -> Result<Current<ClientConfig>, Failure> {
+) -> Result<TlsReceiver<ClientConfig>, Failure> {
     watch(files, TlsFiles::client, shutdown)
 }
 
-/// A change that does not fit together is told and not used.
+/// Polls the files and rebuilds the configuration when they change. A failed reload is logged and keeps the
+/// previous configuration.
 fn watch<T: Send + Sync + 'static>(
     files: TlsFiles,
-    make: fn(&TlsFiles) -> Result<Arc<T>, Failure>,
+    build: fn(&TlsFiles) -> Result<Arc<T>, Failure>,
     shutdown: CancellationToken,
-) -> Result<Current<T>, Failure> {
-    let mut seen = files.changed();
-    let (sender, current) = watch::channel(make(&files)?);
+) -> Result<TlsReceiver<T>, Failure> {
+    let mut last_mtimes = files.modification_times();
+    let (sender, current) = watch::channel(build(&files)?);
     tokio::spawn(async move {
-        let look = async {
+        let poll = async {
             loop {
-                tokio::time::sleep(LOOK).await;
-                let changed = files.changed();
-                if changed == seen {
+                tokio::time::sleep(POLL_INTERVAL).await;
+                let mtimes = files.modification_times();
+                if mtimes == last_mtimes {
                     continue;
                 }
-                seen = changed;
-                match make(&files) {
+                last_mtimes = mtimes;
+                match build(&files) {
                     Ok(config) => {
                         tracing::info!("reloaded TLS certificates");
                         sender.send_replace(config);
@@ -195,7 +199,7 @@ fn watch<T: Send + Sync + 'static>(
                 }
             }
         };
-        shutdown.run_until_cancelled(look).await;
+        shutdown.run_until_cancelled(poll).await;
     });
     Ok(current)
 }

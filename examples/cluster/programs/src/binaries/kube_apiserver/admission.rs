@@ -1,4 +1,4 @@
-//! Upstream's flags about admission.
+//! The admission flags of kube-apiserver.
 
 use std::path::{Path, PathBuf};
 
@@ -33,25 +33,25 @@ pub(crate) struct AdmissionFlags {
     admission_control_config_file: Option<PathBuf>,
 }
 
-/// An `AdmissionConfiguration`.
+/// The contents of `--admission-control-config-file`.
 #[derive(Deserialize)]
-struct Configuration {
+struct AdmissionConfiguration {
     #[serde(default)]
-    plugins: Vec<Plugin>,
+    plugins: Vec<PluginConfiguration>,
 }
 
 #[derive(Deserialize)]
-struct Plugin {
+struct PluginConfiguration {
     name: String,
     #[serde(default)]
     path: PathBuf,
     configuration: Option<Value>,
 }
 
-/// A `PodSecurityConfiguration`.
+/// The PodSecurity admission plugin's `PodSecurityConfiguration`.
 #[derive(Deserialize, Default)]
 #[serde(rename_all = "camelCase", default)]
-struct PodSecurity {
+struct PodSecurityConfiguration {
     defaults: std::collections::BTreeMap<String, String>,
     exemptions: Exemptions,
 }
@@ -65,10 +65,10 @@ struct Exemptions {
 }
 
 fn read<T: serde::de::DeserializeOwned>(path: &Path) -> Result<T, Failure> {
-    let named = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
-    let text = std::fs::read(path).map(kube_api_compat::text::to_utf8).map_err(|error| named(&error))?;
-    let read = decode(&text, MediaType::Yaml).map_err(|error| named(&error))?;
-    Ok(serde_json::from_value(read.value).map_err(|error| named(&error))?)
+    let with_path = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
+    let text = std::fs::read(path).map(kube_api_compat::text::to_utf8).map_err(|error| with_path(&error))?;
+    let read = decode(&text, MediaType::Yaml).map_err(|error| with_path(&error))?;
+    Ok(serde_json::from_value(read.value).map_err(|error| with_path(&error))?)
 }
 
 impl AdmissionFlags {
@@ -82,29 +82,32 @@ impl AdmissionFlags {
         config
     }
 
-    /// The standards that pods keep to.
+    /// Returns the PodSecurity defaults and exemptions from the admission configuration file.
     ///
     /// # Errors
-    /// What is wrong with the file, and plugins in it that are not there: what they forbid would be allowed.
+    /// Fails if the file is invalid or configures any other plugin, because ignoring that would allow what
+    /// the plugin forbids.
     pub(crate) fn pod_security(&self) -> Result<PodSecurityConfig, Failure> {
         let mut standards = PodSecurityConfig::default();
         let Some(path) = &self.admission_control_config_file else { return Ok(standards) };
-        for Plugin { name, path: at, configuration } in read::<Configuration>(path)?.plugins {
+        for PluginConfiguration { name, path: plugin_path, configuration } in
+            read::<AdmissionConfiguration>(path)?.plugins
+        {
             if name != "PodSecurity" {
                 return Err(
                     format!("{}: there is no configuration of the plugin {name}", path.display()).into()
                 );
             }
-            // As upstream, a path is that of a file beside this one.
-            let said: PodSecurity = match configuration {
+            // As upstream, a plugin's `path` is relative to the admission configuration file.
+            let plugin_config: PodSecurityConfiguration = match configuration {
                 Some(inline) => serde_json::from_value(inline)?,
-                None => read(&path.parent().unwrap_or(Path::new("")).join(at))?,
+                None => read(&path.parent().unwrap_or(Path::new("")).join(plugin_path))?,
             };
             let label = |(mode, level)| (format!("pod-security.kubernetes.io/{mode}"), level);
-            standards.defaults = said.defaults.into_iter().map(label).collect();
-            standards.exempt_namespaces = said.exemptions.namespaces;
-            standards.exempt_users = said.exemptions.usernames;
-            standards.exempt_runtime_classes = said.exemptions.runtime_classes;
+            standards.defaults = plugin_config.defaults.into_iter().map(label).collect();
+            standards.exempt_namespaces = plugin_config.exemptions.namespaces;
+            standards.exempt_users = plugin_config.exemptions.usernames;
+            standards.exempt_runtime_classes = plugin_config.exemptions.runtime_classes;
         }
         Ok(standards)
     }

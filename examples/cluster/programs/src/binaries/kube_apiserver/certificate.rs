@@ -1,4 +1,4 @@
-//! The serving certificate: given, found in `--cert-dir`, or self-signed.
+//! The serving certificate: given by flags, found in `--cert-dir`, or self-signed.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;
@@ -7,7 +7,7 @@ use kube_api::pki::Pki;
 use kube_cluster_compose::Failure;
 
 #[derive(clap::Args, Debug)]
-pub(super) struct Certificate {
+pub(super) struct ServingCertFlags {
     /// The serving certificate, PEM. It, its key and the CAs of clients and front proxies are reloaded when they change.
     #[arg(
         long,
@@ -24,8 +24,8 @@ pub(super) struct Certificate {
     cert_dir: Option<PathBuf>,
 }
 
-impl Certificate {
-    /// The certificate and its key; one that is made is for localhost and `address`.
+impl ServingCertFlags {
+    /// Returns the certificate and key paths. A missing certificate is generated for localhost and `address`.
     pub(super) fn files(&self, address: IpAddr) -> Result<(PathBuf, PathBuf), Failure> {
         if let Some(given) = self.tls_cert_file.clone().zip(self.tls_private_key_file.clone()) {
             return Ok(given);

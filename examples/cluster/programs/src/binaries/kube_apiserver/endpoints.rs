@@ -1,4 +1,4 @@
-//! Upstream's flags about several servers of one cluster.
+//! The endpoint reconciler flags, for clusters with several API servers.
 
 use clap::{Args, ValueEnum};
 use kube_api::EndpointReconciler;
@@ -8,15 +8,15 @@ use kube_api::EndpointReconciler;
 pub(crate) struct EndpointFlags {
     /// How the endpoints of the Service `kubernetes` are reconciled: from leases in the store, from --apiserver-count, or not at
     /// all.
-    #[arg(long, value_enum, default_value_t = Reconciler::Lease, value_name = "TYPE")]
-    endpoint_reconciler_type: Reconciler,
+    #[arg(long, value_enum, default_value_t = ReconcilerType::Lease, value_name = "TYPE")]
+    endpoint_reconciler_type: ReconcilerType,
     /// The number of API servers, for --endpoint-reconciler-type=master-count.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..), value_name = "NUMBER")]
     apiserver_count: u16,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
-enum Reconciler {
+enum ReconcilerType {
     Lease,
     MasterCount,
     None,
@@ -25,9 +25,9 @@ enum Reconciler {
 impl EndpointFlags {
     pub(crate) fn reconciler(&self) -> EndpointReconciler {
         match self.endpoint_reconciler_type {
-            Reconciler::Lease => EndpointReconciler::Lease,
-            Reconciler::MasterCount => EndpointReconciler::MasterCount(self.apiserver_count.into()),
-            Reconciler::None => EndpointReconciler::None,
+            ReconcilerType::Lease => EndpointReconciler::Lease,
+            ReconcilerType::MasterCount => EndpointReconciler::MasterCount(self.apiserver_count.into()),
+            ReconcilerType::None => EndpointReconciler::None,
         }
     }
 }

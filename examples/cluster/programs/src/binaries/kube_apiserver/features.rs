@@ -1,4 +1,4 @@
-//! Upstream's flags about what is not stable.
+//! The flags for the emulated version, runtime config and feature gates.
 
 use std::sync::Arc;
 
@@ -28,7 +28,7 @@ pub(crate) struct FeatureFlags {
 }
 
 impl FeatureFlags {
-    /// Tells a builder the level and the kinds.
+    /// Sets the emulated version and the enabled APIs on the builder.
     pub(crate) fn apply(&self, builder: Builder) -> Builder {
         let settings = self.runtime_config.clone();
         let kinds =
@@ -39,7 +39,7 @@ impl FeatureFlags {
             .kinds_at(kinds)
     }
 
-    /// The default settings with these features.
+    /// Returns the default config with the feature gates applied.
     pub(crate) fn config(&self) -> Result<Config, Failure> {
         let mut feature_gates = FeatureGates::default();
         let known: Vec<_> = feature_gates.names().chain([CBOR]).collect();
@@ -50,7 +50,7 @@ impl FeatureFlags {
     }
 }
 
-/// `1.36`, or as upstream also has it, `kube=1.36`.
+/// Parses an emulated version: `1.36`, or upstream's long form `kube=1.36`.
 pub fn emulated_version(text: &str) -> kube_api::Result<Level> {
     text.strip_prefix("kube=").unwrap_or(text).parse()
 }

@@ -1,4 +1,4 @@
-//! What the command line says.
+//! The command-line flags of kube-apiserver.
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -43,7 +43,7 @@ pub(crate) struct Flags {
     #[arg(long, value_name = "IP")]
     advertise_address: Option<IpAddr>,
     #[command(flatten)]
-    certificate: super::certificate::Certificate,
+    certificate: super::certificate::ServingCertFlags,
     #[command(flatten)]
     pub(crate) simulation: super::simulation::Simulation,
     #[command(flatten)]
@@ -110,16 +110,16 @@ fn read(path: &Path) -> Result<String, Failure> {
 }
 
 impl Flags {
-    /// Reads the command line; says on stderr which flags have no effect.
+    /// Parses the command line and warns on stderr about flags that have no effect.
     ///
     /// # Errors
-    /// As clap has them, among them the wish for help.
+    /// Returns clap's errors, including the one for `--help`.
     pub(crate) fn read() -> Result<Self, clap::Error> {
         stock_flags::read(ignored::FLAGS)
     }
 
-    /// The log level in the subscriber's words.
-    pub(crate) fn level(&self) -> Option<&'static str> {
+    /// Returns the `tracing` log level for `-v`.
+    pub(crate) fn log_level(&self) -> Option<&'static str> {
         stock_flags::level(self.v)
     }
 
@@ -137,7 +137,8 @@ impl Flags {
         })
     }
 
-    /// There always is one: controllers act as service accounts, and could do nothing without tokens.
+    /// Returns the service account signing key, generating one if needed, because controllers cannot work
+    /// without tokens.
     fn signing_key(&self) -> Result<String, Failure> {
         if let Some(path) = &self.service_account_signing_key_file {
             return read(path);
@@ -145,12 +146,12 @@ impl Flags {
         tracing::warn!(
             "without --service-account-signing-key-file, service account tokens become invalid when this process exits"
         );
-        let folder = tempfile::tempdir()?;
-        let pki = Pki::open(folder.path(), Timestamp::now())?;
+        let dir = tempfile::tempdir()?;
+        let pki = Pki::open(dir.path(), Timestamp::now())?;
         Ok(pki.service_account_key().to_owned())
     }
 
-    /// A server over the store that the flags name.
+    /// Opens the store that the flags select and returns an API server builder for it.
     pub(crate) async fn builder(&self) -> Result<kube_api::Builder, Failure> {
         let (store, stock_prefix) = match self.etcd_servers.as_slice() {
             [] => (Arc::new(MemoryStore::new()) as Arc<dyn Store>, None),
@@ -162,7 +163,7 @@ impl Flags {
             .fold(kube_api::ApiServer::builder(store), kube_api::Builder::stock_prefix))
     }
 
-    /// How to serve, and with which TLS at first.
+    /// Returns the serving config and the initial TLS config.
     pub(crate) fn serving(&self) -> Result<(ServeConfig, Arc<rustls::ServerConfig>), Failure> {
         let mut config = ServeConfig::default();
         config.drain = self.options.request_timeout.unsigned_abs();
@@ -188,7 +189,8 @@ impl Flags {
         headers
     }
 
-    /// What aggregated servers have to know of this one, and it of front proxies.
+    /// Configures API aggregation: the client CA published to aggregated servers, front proxy authentication
+    /// and the proxy client certificate.
     pub(crate) fn aggregation(&self, builder: Builder, serving: &ServeConfig) -> Result<Builder, Failure> {
         let mut builder = match &serving.client_ca {
             Some(authorities) => builder.client_authorities(authorities.clone()),
@@ -205,7 +207,7 @@ impl Flags {
         Ok(builder)
     }
 
-    pub(crate) fn nodes(&self) -> Result<Option<TlsConnector>, Failure> {
+    pub(crate) fn kubelet_connector(&self) -> Result<Option<TlsConnector>, Failure> {
         let Some((cert, key)) =
             self.kubelet_client_certificate.as_ref().zip(self.kubelet_client_key.as_ref())
         else {
@@ -223,7 +225,7 @@ mod tests {
 
     use super::*;
 
-    /// As kubeadm 1.35 writes them into its manifest.
+    /// The flags in kubeadm 1.35's static pod manifest.
     const KUBEADM: &str = "--advertise-address=192.0.2.1 --allow-privileged=true --authorization-mode=Node,RBAC
         --client-ca-file=/p/ca.crt --enable-admission-plugins=NodeRestriction --enable-bootstrap-token-auth=true
         --etcd-cafile=/p/etcd/ca.crt --etcd-certfile=/p/apiserver-etcd-client.crt --etcd-keyfile=/p/apiserver-etcd-client.key
@@ -238,15 +240,15 @@ mod tests {
         --tls-private-key-file=/p/apiserver.key";
 
     #[test]
-    fn kubeadm_s_manifest_is_understood() {
-        let words = ["kube-apiserver"].into_iter().chain(KUBEADM.split_whitespace());
-        let flags = Flags::try_parse_from(words).map_err(|error| error.to_string()).unwrap();
+    fn kubeadm_manifest_flags_parse() {
+        let args = ["kube-apiserver"].into_iter().chain(KUBEADM.split_whitespace());
+        let flags = Flags::try_parse_from(args).map_err(|error| error.to_string()).unwrap();
         assert_eq!(flags.etcd_servers, ["https://127.0.0.1:2379"]);
         assert_eq!(flags.options.kubelet_preferred_address_types, ["InternalIP", "ExternalIP", "Hostname"]);
     }
 
     #[test]
-    fn every_flag_of_upstream_is_honoured_or_named_as_without_effect() {
+    fn every_upstream_flag_is_supported_or_ignored() {
         let command = stock_flags::command::<Flags>(ignored::FLAGS);
         command.clone().debug_assert();
         let known: Vec<&str> = command.get_arguments().filter_map(|arg| arg.get_long()).collect();
@@ -255,7 +257,7 @@ mod tests {
         let upstream = include_str!("upstream.txt").split_whitespace();
         let missing: Vec<&str> = upstream.filter(|name| !known.contains(name)).collect();
         assert!(missing.is_empty(), "{missing:?}");
-        let twice = ignored::FLAGS.iter().find(|(name, _)| own.iter().any(|own| own == name));
-        assert_eq!(twice, None, "has an effect and is said to have none");
+        let duplicate = ignored::FLAGS.iter().find(|(name, _)| own.iter().any(|own| own == name));
+        assert_eq!(duplicate, None, "has an effect and is said to have none");
     }
 }

@@ -1,8 +1,8 @@
-//! Flags of upstream that have no effect here, so that its manifests work unchanged.
+//! Upstream kube-apiserver flags that are accepted but ignored, so that existing manifests work unchanged.
 
 use crate::stock_flags::Ignored;
 
-/// Each with the reason. `upstream.txt` lists all flags of upstream's: what is not here has an effect.
+/// The ignored flags, each with a reason. Every other flag in `upstream.txt` is supported.
 pub(crate) const FLAGS: &[Ignored] = &[
     ("admission-control", "use --enable-admission-plugins"),
     ("aggregator-reject-forwarding-redirect", "redirects from aggregated API servers are never followed"),

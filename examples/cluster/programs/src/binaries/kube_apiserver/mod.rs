@@ -1,4 +1,4 @@
-//! The API server as a process of its own.
+//! The standalone `kube-apiserver` binary.
 
 mod admission;
 mod certificate;
@@ -31,19 +31,24 @@ pub(crate) use ignored::FLAGS as IGNORED;
 #[doc(hidden)]
 pub use options::Options;
 
-/// Cancelled when the server has prepared its end, which it begins at `shutdown`.
-fn drained(api: ApiServer, delay: SignedDuration, shutdown: CancellationToken) -> CancellationToken {
-    let end = CancellationToken::new();
-    let ends = end.clone().drop_guard();
+/// Drains the server once `shutdown` is cancelled. Returns a token that is cancelled when draining has finished.
+fn drain_on_shutdown(
+    api: ApiServer,
+    delay: SignedDuration,
+    shutdown: CancellationToken,
+) -> CancellationToken {
+    let drained = CancellationToken::new();
+    let guard = drained.clone().drop_guard();
     tokio::spawn(async move {
         shutdown.cancelled().await;
         api.drain(delay.unsigned_abs()).await;
-        drop(ends);
+        drop(guard);
     });
-    end
+    drained
 }
 
-/// Lets a controller manager work that acts as itself. Others do without, so that a failure is no reason to end.
+/// Grants permissions to a controller manager that does not use per-controller service accounts. Other setups
+/// do not need them, so a failure is only logged.
 async fn grant_controllers(api: &ApiServer) {
     let admin = Client::new(api.as_user(User::admin()), "default");
     if let Err(error) = rbac::grant_controllers(&admin).await {
@@ -51,23 +56,23 @@ async fn grant_controllers(api: &ApiServer) {
     }
 }
 
-/// Runs the program.
+/// Runs `kube-apiserver`.
 pub fn main() -> ExitCode {
     let flags = match Flags::read() {
         Ok(flags) => flags,
         Err(error) => return crate::stock_flags::ended(&error),
     };
-    roles::main_logging(flags.level(), |shutdown| run(flags, shutdown))
+    roles::main_logging(flags.log_level(), |shutdown| run(flags, shutdown))
 }
 
 async fn run(flags: Flags, shutdown: CancellationToken) -> Result<(), Failure> {
     let builder = flags.builder().await?.config(flags.config()?);
-    let (builder, steps, audit) = flags.options.apply(builder).await?;
+    let (builder, authorization_steps, audit) = flags.options.apply(builder).await?;
     let (config, tls) = flags.serving()?;
     let builder = flags.aggregation(builder, &config)?.endpoint_reconciler(flags.endpoints.reconciler());
-    let (api, _cluster) = flags.simulation.start(builder, flags.nodes()?).await?;
-    if authorizers::has(&steps, AuthorizationMode::Rbac) {
-        // Nobody has to wait for that.
+    let (api, _cluster) = flags.simulation.start(builder, flags.kubelet_connector()?).await?;
+    if authorizers::has(&authorization_steps, AuthorizationMode::Rbac) {
+        // Runs in the background so that it does not delay startup.
         let api = api.clone();
         tokio::spawn(async move { grant_controllers(&api).await });
     }
@@ -75,7 +80,14 @@ async fn run(flags: Flags, shutdown: CancellationToken) -> Result<(), Failure> {
         tokio::spawn(serve_metrics(&api, shutdown.clone()).await);
     }
     let listener = TcpListener::bind((flags.bind_address, flags.secure_port)).await?;
-    serve(listener, tls, api.clone(), config, drained(api, flags.shutdown_delay_duration, shutdown)).await;
+    serve(
+        listener,
+        tls,
+        api.clone(),
+        config,
+        drain_on_shutdown(api, flags.shutdown_delay_duration, shutdown),
+    )
+    .await;
     if let Some(sink) = audit {
         sink.flush().await;
     }

@@ -1,4 +1,4 @@
-//! The flags that say how the server behaves, wherever it listens and whatever it stores in. `cluster` passes them on.
+//! The API server flags that are independent of listeners and storage. `cluster` passes them through.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use kube_cluster_compose::Failure;
 use super::admission::AdmissionFlags;
 use super::features::FeatureFlags;
 use crate::audit_flags::AuditFlags;
-use crate::authorizers::DeciderFlags;
+use crate::authorizers::AuthorizationFlags;
 use crate::encryption::EncryptionFlags;
 use crate::users::UserFlags;
 
@@ -28,7 +28,7 @@ pub struct Options {
     #[arg(long, value_name = "BOOL", default_value_t = false, action = ArgAction::Set, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     enable_aggregator_routing: bool,
     /// The port range for NodePort Services.
-    #[arg(long, default_value = "30000-32767", value_parser = ports, value_name = "FIRST-LAST")]
+    #[arg(long, default_value = "30000-32767", value_parser = parse_port_range, value_name = "FIRST-LAST")]
     service_node_port_range: RangeInclusive<u16>,
     /// How long events are kept.
     #[arg(long, default_value = "1h", value_name = "DURATION")]
@@ -36,7 +36,7 @@ pub struct Options {
     #[command(flatten)]
     users: UserFlags,
     #[command(flatten)]
-    deciders: DeciderFlags,
+    deciders: AuthorizationFlags,
     #[command(flatten)]
     admission: AdmissionFlags,
     /// The maximum number of non-mutating requests in flight; 0 for no limit.
@@ -72,7 +72,7 @@ pub struct Options {
 }
 
 impl Options {
-    /// The default settings, as far as these flags do not change them.
+    /// Returns the default config with these flags applied.
     pub fn config(&self) -> Result<Config, Failure> {
         Ok(Config {
             dial_endpoints: self.enable_aggregator_routing,
@@ -89,7 +89,8 @@ impl Options {
         })
     }
 
-    /// Tells a builder the rest; with it come the authorizers, and the audit sink to flush at the end.
+    /// Applies the remaining flags to the builder. Also returns the authorizer chain and the audit sink to
+    /// flush at shutdown.
     pub async fn apply(
         &self,
         builder: Builder,
@@ -109,14 +110,14 @@ impl Options {
     }
 }
 
-/// `30000-32767`, `30000+100` or one port.
-fn ports(text: &str) -> Result<RangeInclusive<u16>, String> {
+/// Parses a port range: `30000-32767`, `30000+100` or a single port.
+fn parse_port_range(text: &str) -> Result<RangeInclusive<u16>, String> {
     let number = |text: &str| text.trim().parse::<u16>().map_err(|error| format!("{text:?}: {error}"));
     let (first, last) = match (text.split_once('-'), text.split_once('+')) {
         (Some((first, last)), _) => (number(first)?, number(last)?),
-        (_, Some((first, more))) => {
+        (_, Some((first, offset))) => {
             let first = number(first)?;
-            (first, first.saturating_add(number(more)?))
+            (first, first.saturating_add(number(offset)?))
         }
         _ => (number(text)?, number(text)?),
     };
@@ -128,12 +129,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ports_are_a_range() {
+    fn node_port_range_parses_all_forms() {
         for (text, range) in [("30000-32767", 30000..=32767), ("30000+9", 30000..=30009), ("80", 80..=80)] {
-            assert_eq!(ports(text), Ok(range), "{text}");
+            assert_eq!(parse_port_range(text), Ok(range), "{text}");
         }
-        for wrong in ["", "0", "2-1", "a-b", "70000"] {
-            assert!(ports(wrong).is_err(), "{wrong}");
+        for invalid in ["", "0", "2-1", "a-b", "70000"] {
+            assert!(parse_port_range(invalid).is_err(), "{invalid}");
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Controllers and simulated nodes beside the API server, for envtest, which starts nothing but etcd and kube-apiserver.
+//! Runs controllers and simulated nodes inside the API server process, for envtest, which starts only etcd
+//! and kube-apiserver.
 
 use std::sync::Arc;
 
@@ -17,13 +18,13 @@ pub struct Simulation {
 }
 
 impl Simulation {
-    /// The flags that say the same.
+    /// Converts these settings back to command-line arguments.
     pub fn args(&self) -> Vec<String> {
         let nodes = (self.simulated_nodes > 0).then(|| format!("--simulated-nodes={}", self.simulated_nodes));
         self.with_controllers.then(|| "--with-controllers".to_owned()).into_iter().chain(nodes).collect()
     }
 
-    /// Starts the server, and the cluster around it if the flags ask for one: that runs until it is dropped.
+    /// Starts the API server and, if the flags request it, an in-process cluster that runs until it is dropped.
     pub(super) async fn start(
         &self,
         api: kube_api::Builder,
@@ -33,7 +34,7 @@ impl Simulation {
         if self.args().is_empty() {
             return Ok((kubelets.fold(api, kube_api::Builder::node_connector).build().await?, None));
         }
-        // envtest runs no Node authorizer.
+        // envtest does not enable the Node authorizer.
         let builder = Cluster::builder().api_server(|_| api).privileged_components();
         let builder = kubelets
             .fold(builder, kube_cluster_compose::Builder::node_connector)

@@ -1,4 +1,4 @@
-//! What the command line says about the lease.
+//! The leader election flags of kube-controller-manager.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use kube_ctrl::leader::LeaderConfig;
 use super::settings::duration;
 
 #[derive(clap::Args)]
-pub(crate) struct Election {
+pub(crate) struct LeaderElectionFlags {
     /// Enable leader election.
     #[arg(long, default_value_t = true, action = ArgAction::Set, num_args = 0..=1, default_missing_value = "true")]
     leader_elect: bool,
@@ -29,7 +29,7 @@ pub(crate) struct Election {
     leader_elect_retry_period: Duration,
 }
 
-impl Election {
+impl LeaderElectionFlags {
     pub(crate) fn lease(&self) -> Option<LeaderConfig> {
         self.leader_elect.then(|| LeaderConfig {
             name: self.leader_elect_resource_name.clone(),

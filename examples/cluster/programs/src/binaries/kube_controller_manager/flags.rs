@@ -1,4 +1,4 @@
-//! What the command line says.
+//! The command-line flags of kube-controller-manager.
 
 use std::path::PathBuf;
 
@@ -8,9 +8,9 @@ use kube_cluster_compose::Failure;
 use kube_ctrl::{Config, ControllerManager};
 use tokio::runtime::Handle;
 
-use super::election::Election;
+use super::election::LeaderElectionFlags;
 use super::settings::Settings;
-use super::signers::Signers;
+use super::signers::SignerFlags;
 use super::{ignored, multiplex};
 use crate::accounts::Accounts;
 use crate::serving_flags::ServingFlags;
@@ -27,7 +27,7 @@ pub(crate) struct Flags {
     #[arg(long, value_name = "URL")]
     master: Option<String>,
     #[command(flatten)]
-    pub(crate) election: Election,
+    pub(crate) election: LeaderElectionFlags,
     /// Run each controller as its own service account, with the permissions of its role. Otherwise all run as the kubeconfig's
     /// user, who then needs the permissions of all of them.
     #[arg(long, default_value_t = true, action = ArgAction::Set, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
@@ -38,7 +38,7 @@ pub(crate) struct Flags {
     #[arg(long, value_name = "FILE")]
     root_ca_file: Option<PathBuf>,
     #[command(flatten)]
-    signers: Signers,
+    signers: SignerFlags,
     #[command(flatten)]
     pub(crate) serving: ServingFlags,
     /// Log verbosity: 2 and above for activity, 4 and above for everything [default: warnings, or what RUST_LOG says].
@@ -47,31 +47,31 @@ pub(crate) struct Flags {
 }
 
 impl Flags {
-    /// Reads the command line; says on stderr which flags have no effect.
+    /// Parses the command line and warns on stderr about flags that have no effect.
     ///
     /// # Errors
-    /// As clap has them, among them the wish for help.
+    /// Returns clap's errors, including the one for `--help`.
     pub(crate) fn read() -> Result<Self, clap::Error> {
         stock_flags::read(&ignored::flags())
     }
 
-    /// The log level in the subscriber's words.
-    pub(crate) fn level(&self) -> Option<&'static str> {
+    /// Returns the `tracing` log level for `-v`.
+    pub(crate) fn log_level(&self) -> Option<&'static str> {
         stock_flags::level(self.v)
     }
 
-    /// Where the API server is, and who we are there.
-    pub(crate) async fn cluster(&self) -> Result<kube::Config, Failure> {
+    /// Loads the client config: the API server's address and the credentials.
+    pub(crate) async fn client_config(&self) -> Result<kube::Config, Failure> {
         client::find(self.kubeconfig.as_deref(), self.master.as_deref()).await
     }
 
-    /// The controllers, with clients whose tasks are in `runtime`.
+    /// Builds the controller manager, with clients whose background tasks run on `runtime`.
     pub(crate) fn manager(
         &self,
         cluster: &kube::Config,
         runtime: &Handle,
     ) -> Result<ControllerManager, Failure> {
-        let _within = runtime.enter();
+        let _runtime_guard = runtime.enter();
         let root_ca =
             self.root_ca_file.as_ref().map(kube_api_compat::text::read).transpose()?.unwrap_or_default();
         let (client, config) =
@@ -91,7 +91,7 @@ impl Flags {
 mod tests {
     use super::*;
 
-    /// As kubeadm 1.35 writes them into its manifest.
+    /// The flags in kubeadm 1.35's static pod manifest.
     const KUBEADM: &str = "--allocate-node-cidrs=true --authentication-kubeconfig=/k/controller-manager.conf
         --authorization-kubeconfig=/k/controller-manager.conf --bind-address=127.0.0.1 --client-ca-file=/p/ca.crt
         --cluster-cidr=10.244.0.0/16 --cluster-name=kubernetes --cluster-signing-cert-file=/p/ca.crt
@@ -101,18 +101,18 @@ mod tests {
         --use-service-account-credentials=true";
 
     fn config(line: &str) -> Result<Config, Failure> {
-        let words = ["kube-controller-manager"].into_iter().chain(line.split_whitespace());
-        let matches = stock_flags::command::<Flags>(&ignored::flags()).try_get_matches_from(words)?;
+        let args = ["kube-controller-manager"].into_iter().chain(line.split_whitespace());
+        let matches = stock_flags::command::<Flags>(&ignored::flags()).try_get_matches_from(args)?;
         <Flags as clap::FromArgMatches>::from_arg_matches(&matches)?.settings.config()
     }
 
     #[test]
-    fn kubeadm_s_manifest_is_understood() {
+    fn kubeadm_manifest_flags_parse() {
         assert_eq!(config(KUBEADM).unwrap().controllers, ["*", "bootstrapsigner", "tokencleaner"]);
     }
 
     #[test]
-    fn every_flag_of_upstream_is_honoured_or_named_as_without_effect() {
+    fn every_upstream_flag_is_supported_or_ignored() {
         let command = stock_flags::command::<Flags>(&ignored::flags());
         command.clone().debug_assert();
         let is_known = |name: &&str| command.get_arguments().any(|arg| arg.get_long() == Some(name));
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn a_recycler_s_template_is_read_as_people_save_it() {
+    fn recycler_template_accepts_bom_and_crlf() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let flag = format!("--pv-recycler-pod-template-filepath-nfs={}", file.path().display());
         std::fs::write(&file, "\u{feff}---\r\napiVersion: v1\r\nkind: Pod\r\nmetadata: {namespace: a}\r\n")
@@ -132,20 +132,20 @@ mod tests {
     }
 
     #[test]
-    fn periods_and_limits_reach_the_controllers() {
-        let told = |config: Config| {
+    fn period_and_limit_flags_set_controller_config() {
+        let summary = |config: Config| {
             let periods =
                 [config.node_startup_grace, config.legacy_token_period].map(|period| period.as_secs());
             (periods, config.max_mirrored_endpoints, config.force_detach_after)
         };
-        assert_eq!(told(config("").unwrap()), told(Config::default()));
+        assert_eq!(summary(config("").unwrap()), summary(Config::default()));
         let flags = "--node-startup-grace-period=7s --legacy-service-account-token-clean-up-period=1h
             --mirroring-max-endpoints-per-subset=9 --disable-force-detach-on-timeout";
-        assert_eq!(told(config(flags).unwrap()), ([7, 3600], 9, None));
+        assert_eq!(summary(config(flags).unwrap()), ([7, 3600], 9, None));
     }
 
     #[test]
-    fn autoscalers_are_tuned() {
+    fn hpa_flags_set_autoscaling_config() {
         let tuned =
             |flags: &str| config(&format!("--kubeconfig=k --horizontal-pod-autoscaler-{flags}")).unwrap();
         assert_eq!(config("--kubeconfig=k").unwrap().autoscaling, Config::default().autoscaling);
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn each_family_has_its_mask() {
+    fn node_cidr_mask_is_set_per_ip_family() {
         let dual =
             |more: &str| config(&format!("--kubeconfig=k --cluster-cidr=10.0.0.0/16,fd00::/64 {more}"));
         let both =

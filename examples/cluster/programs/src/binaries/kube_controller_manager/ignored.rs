@@ -1,19 +1,19 @@
-//! Flags of upstream that have no effect here, so that its manifests work unchanged.
+//! Upstream kube-controller-manager flags that are accepted but ignored, so that existing manifests work unchanged.
 
 use crate::serving_flags::IGNORED;
 use crate::stock_flags::Ignored;
 
-/// All of them, each with the reason.
+/// Returns all ignored flags, each with a reason.
 pub(crate) fn flags() -> Vec<Ignored> {
-    [IGNORED, OWN].concat()
+    [IGNORED, CONTROLLER_FLAGS].concat()
 }
 
-const OWN: &[Ignored] = &[
+const CONTROLLER_FLAGS: &[Ignored] = &[
     ("cloud-provider", CLOUDS),
     ("cluster-name", "the cluster name is not used"),
     ("configure-cloud-routes", CLOUDS),
-    ("kube-api-burst", REQUESTS),
-    ("kube-api-qps", REQUESTS),
+    ("kube-api-burst", RATE_LIMITS),
+    ("kube-api-qps", RATE_LIMITS),
     ("service-account-private-key-file", "the API server signs tokens"),
     ("concurrent-cron-job-syncs", WORKERS),
     ("concurrent-daemonset-syncs", WORKERS),
@@ -33,19 +33,19 @@ const OWN: &[Ignored] = &[
     ("concurrent-statefulset-syncs", WORKERS),
     ("concurrent-ttl-after-finished-syncs", WORKERS),
     ("concurrent-validating-admission-policy-status-syncs", WORKERS),
-    ("attach-detach-reconcile-sync-period", CHANGES),
-    ("min-resync-period", CHANGES),
-    ("namespace-sync-period", CHANGES),
-    ("pvclaimbinder-sync-period", CHANGES),
+    ("attach-detach-reconcile-sync-period", NO_RESYNC),
+    ("min-resync-period", NO_RESYNC),
+    ("namespace-sync-period", NO_RESYNC),
+    ("pvclaimbinder-sync-period", NO_RESYNC),
     ("enable-dynamic-provisioning", PROVISIONERS),
     ("enable-hostpath-provisioner", PROVISIONERS),
     ("flex-volume-plugin-dir", "volumes come from CSI drivers"),
     ("leader-elect-resource-lock", "the lock is always a Lease"),
-    ("resource-quota-sync-period", CHANGES),
-    ("disable-attach-detach-reconcile-sync", CHANGES),
-    ("endpoint-updates-batch-period", CHANGES),
-    ("endpointslice-updates-batch-period", CHANGES),
-    ("mirroring-endpointslice-updates-batch-period", CHANGES),
+    ("resource-quota-sync-period", NO_RESYNC),
+    ("disable-attach-detach-reconcile-sync", NO_RESYNC),
+    ("endpoint-updates-batch-period", NO_RESYNC),
+    ("endpointslice-updates-batch-period", NO_RESYNC),
+    ("mirroring-endpointslice-updates-batch-period", NO_RESYNC),
     ("mirroring-concurrent-service-endpoint-syncs", WORKERS),
     ("cloud-config", CLOUDS),
     ("external-cloud-volume-plugin", CLOUDS),
@@ -64,6 +64,6 @@ const OWN: &[Ignored] = &[
 const CLOUDS: &str = "cloud providers are handled by cloud-controller-manager";
 const PROVISIONERS: &str = "volumes are created by external provisioners";
 const RECYCLERS: &str = "a recycler pod has no deadline unless its template sets one";
-const REQUESTS: &str = "rate limiting is left to the API server";
-const CHANGES: &str = "controllers sync on changes, not periodically";
+const RATE_LIMITS: &str = "rate limiting is left to the API server";
+const NO_RESYNC: &str = "controllers sync on changes, not periodically";
 const WORKERS: &str = "each controller has a fixed number of workers";

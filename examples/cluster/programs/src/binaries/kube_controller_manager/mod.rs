@@ -1,4 +1,4 @@
-//! The controllers as a process of their own, against any Kubernetes API server.
+//! The standalone `kube-controller-manager` binary, which works with any Kubernetes API server.
 
 mod election;
 mod flags;
@@ -26,7 +26,7 @@ use flags::Flags;
 pub(crate) use ignored::flags as ignored_flags;
 
 const NAME: &str = "kube-controller-manager";
-/// The port that upstream serves on.
+/// Upstream's default secure port.
 const PORT: u16 = 10257;
 
 /// The flags that `cluster` passes on.
@@ -39,29 +39,29 @@ pub struct Options {
     pub settings: settings::Settings,
 }
 
-/// Runs the program.
+/// Runs `kube-controller-manager`.
 pub fn main() -> ExitCode {
     let flags = match Flags::read() {
         Ok(flags) => flags,
         Err(error) => return crate::stock_flags::ended(&error),
     };
-    roles::main_logging(flags.level(), |shutdown| run(flags, shutdown))
+    roles::main_logging(flags.log_level(), |shutdown| run(flags, shutdown))
 }
 
 async fn run(flags: Flags, shutdown: CancellationToken) -> Result<(), Failure> {
-    let config = flags.cluster().await?;
+    let config = flags.client_config().await?;
     let (client, metrics, mut registry) =
         (reach::client(config.clone())?, Metrics::default(), Registry::default());
     metrics.register(&mut registry);
-    let (lease, thread) = (flags.election.lease(), thread::Thread::start()?);
+    let (lease, thread) = (flags.election.lease(), thread::ControllerThread::start()?);
     let leader = lease.as_ref().map(|_| master(&mut registry, NAME));
     let manager = flags.manager(&config, &thread.runtime)?.counting(metrics).decoding_on(Handle::current());
-    let (working, leading) = (manager.ready(), Arc::new(AtomicBool::new(false)));
-    let leads = Arc::clone(&leading);
-    // Who waits for the lease does its work by waiting.
-    let working = Check::new("controllers", move || !leads.load(Ordering::Relaxed) || *working.borrow());
+    let (ready, leading) = (manager.ready(), Arc::new(AtomicBool::new(false)));
+    let is_leader = Arc::clone(&leading);
+    // A standby that is waiting for the leader lease counts as ready.
+    let ready = Check::new("controllers", move || !is_leader.load(Ordering::Relaxed) || *ready.borrow());
     let gate = flags.serving.gate().await?;
-    let health = Health { ready: vec![working], metrics: Arc::new(registry), config: None, gate };
+    let health = Health { ready: vec![ready], metrics: Arc::new(registry), config: None, gate };
     let serving = flags.serving.serve(health, PORT, shutdown.clone());
     let work = roles::lead_with(client, lease, shutdown, |token| async {
         leading.store(true, Ordering::Relaxed);

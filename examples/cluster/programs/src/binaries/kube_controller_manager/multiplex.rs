@@ -1,7 +1,8 @@
-//! A client whose calls share one HTTP/2 connection.
+//! A client that multiplexes its requests over one HTTP/2 connection.
 //!
-//! `kube`'s own speaks HTTP/1.1: a connection for each call under way, and system calls for each. Watches stay with that one, since a server
-//! allows only so many streams on a connection, and so does everything while there is no such connection.
+//! The `kube` client uses HTTP/1.1, which costs a connection and system calls for each request in flight.
+//! Watches still use it, because servers limit the streams per connection. All requests fall back to it while
+//! there is no HTTP/2 connection.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,31 +24,33 @@ use tower::{BoxError, Layer, ServiceExt, service_fn};
 
 use crate::reach;
 
-/// How long a connection may take, how long after that there is no other attempt, and how long one may be silent before it is asked.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// The connect timeout, the delay between connection attempts, and the keepalive ping interval.
+const CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
 
-struct Line {
+struct MultiplexedClient {
     config: Config,
     layers: (BaseUriLayer, ExtraHeadersLayer),
-    plain: Client,
-    /// The connection, and from when on another one may be tried.
+    http1: Client,
+    /// The HTTP/2 connection, and the earliest time for the next connection attempt.
     shared: Mutex<(Option<SendRequest<Body>>, Instant)>,
 }
 
-/// A client of the server that `config` names. Proxies, and credentials other than certificates, are left to `kube`.
+/// Creates a multiplexing client for `config`. Returns a plain `kube` client if a proxy or credentials other
+/// than certificates are configured.
 pub(crate) fn client(config: Config) -> Result<Client, Failure> {
-    let plain = reach::client(config.clone())?;
+    let http1 = reach::client(config.clone())?;
     let is_direct = config.proxy_url.is_none() && config.cluster_url.scheme_str() == Some("https");
     if !is_direct || config.auth_info.exec.is_some() || config.auth_layer()?.is_some() {
-        return Ok(plain);
+        return Ok(http1);
     }
     let (namespace, layers) =
         (config.default_namespace.clone(), (config.base_uri_layer(), config.extra_headers_layer()?));
-    let line = Arc::new(Line { config, layers, plain, shared: Mutex::new((None, Instant::now())) });
-    Ok(Client::new(service_fn(move |request| Arc::clone(&line).send(request)), namespace))
+    let multiplexed =
+        Arc::new(MultiplexedClient { config, layers, http1, shared: Mutex::new((None, Instant::now())) });
+    Ok(Client::new(service_fn(move |request| Arc::clone(&multiplexed).send(request)), namespace))
 }
 
-impl Line {
+impl MultiplexedClient {
     async fn send(
         self: Arc<Self>,
         request: Request<Body>,
@@ -59,22 +62,23 @@ impl Line {
         {
             let service =
                 self.layers.layer(service_fn(move |request: Request<Body>| sender.send_request(request)));
-            let answer = service.oneshot(Request::from_parts(head.clone(), copy)).await?;
-            // The other client waits for as long as a busy server asks it to.
-            if answer.status() != http::StatusCode::TOO_MANY_REQUESTS {
-                return Ok(answer.map(Either::Left));
+            let response = service.oneshot(Request::from_parts(head.clone(), copy)).await?;
+            // On 429, retries through the HTTP/1.1 client, which honours `Retry-After`.
+            if response.status() != http::StatusCode::TOO_MANY_REQUESTS {
+                return Ok(response.map(Either::Left));
             }
         }
-        Ok(Box::pin(self.plain.send(Request::from_parts(head, body))).await?.map(Either::Right))
+        Ok(Box::pin(self.http1.send(Request::from_parts(head, body))).await?.map(Either::Right))
     }
 
     async fn sender(&self) -> Option<SendRequest<Body>> {
         let (sender, next_attempt) = &mut *self.shared.lock().await;
         sender.take_if(|sender| sender.is_closed());
         if sender.is_none() && Instant::now() >= *next_attempt {
-            // What is wrong with the server the other client is going to say.
-            *sender = timeout(PATIENCE, Box::pin(connect(&self.config))).await.ok().and_then(Result::ok);
-            *next_attempt = Instant::now() + PATIENCE;
+            // Connection errors are dropped here, because the HTTP/1.1 client will report them.
+            *sender =
+                timeout(CONNECTION_TIMEOUT, Box::pin(connect(&self.config))).await.ok().and_then(Result::ok);
+            *next_attempt = Instant::now() + CONNECTION_TIMEOUT;
         }
         sender.clone()
     }
@@ -87,13 +91,13 @@ async fn connect(config: &Config) -> Result<SendRequest<Body>, BoxError> {
     let mut tls = config.rustls_client_config()?;
     tls.alpn_protocols = vec![b"h2".to_vec()];
     let name = config.tls_server_name.as_deref().unwrap_or(host).to_owned().try_into()?;
-    // Buffers on both sides of TLS: many frames make one record, and many records come with one call.
+    // Buffers on both sides of TLS, so that one record holds many frames and one system call reads many records.
     let stream = TlsConnector::from(Arc::new(tls))
         .connect(name, tokio::io::BufReader::with_capacity(1 << 16, stream))
         .await?;
     stream.get_ref().1.alpn_protocol().ok_or("the API server does not support HTTP/2")?;
     let mut builder = Builder::new(TokioExecutor::new());
-    builder.timer(TokioTimer::new()).keep_alive_interval(PATIENCE);
+    builder.timer(TokioTimer::new()).keep_alive_interval(CONNECTION_TIMEOUT);
     let (sender, connection) =
         builder.handshake(TokioIo::new(tokio::io::BufWriter::with_capacity(1 << 16, stream))).await?;
     tokio::spawn(connection);
@@ -109,7 +113,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn all_but_watches_goes_over_http_2() {
+    async fn multiplexed_client_uses_http2_except_for_watches() {
         let version = service_fn(|request: Request<Incoming>| async move {
             Ok::<_, Infallible>(Response::new(format!("{:?}", request.version())))
         });

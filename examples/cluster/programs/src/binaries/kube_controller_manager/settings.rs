@@ -1,4 +1,4 @@
-//! What the command line says about the controllers' work.
+//! The flags that configure the controllers.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use kube_ctrl::Config;
 use kube_ctrl::horizontalpodautoscaler::AutoscalingConfig;
 use kube_ctrl::nodelifecycle::EvictionRates;
 
-use super::volumes::Volumes;
+use super::volumes::VolumeFlags;
 
 #[derive(clap::Args)]
 #[doc(hidden)]
@@ -72,13 +72,13 @@ pub struct Settings {
     #[arg(long, default_value = "8760h", value_parser = duration, value_name = "DURATION")]
     legacy_service_account_token_clean_up_period: Duration,
     #[command(flatten)]
-    volumes: Volumes,
+    volumes: VolumeFlags,
     #[command(flatten)]
-    autoscaling: Autoscaling,
+    autoscaling: AutoscalingFlags,
 }
 
 #[derive(clap::Args)]
-struct Autoscaling {
+struct AutoscalingFlags {
     /// How often each HorizontalPodAutoscaler is synced.
     #[arg(long, default_value = "15s", value_parser = duration, value_name = "DURATION")]
     horizontal_pod_autoscaler_sync_period: Duration,
@@ -96,7 +96,7 @@ struct Autoscaling {
     horizontal_pod_autoscaler_initial_readiness_delay: Duration,
 }
 
-impl Autoscaling {
+impl AutoscalingFlags {
     fn config(&self) -> AutoscalingConfig {
         let mut config = AutoscalingConfig::default();
         config.sync_period = self.horizontal_pod_autoscaler_sync_period;
@@ -117,9 +117,9 @@ impl Settings {
             (self.allocate_node_cidrs, "-node-ipam-controller"),
             (self.enable_garbage_collector, "-garbage-collector-controller"),
         ];
-        let left_out = switches.into_iter().filter(|(is_on, _)| !is_on).map(|(_, name)| name.to_owned());
+        let disabled = switches.into_iter().filter(|(is_on, _)| !is_on).map(|(_, name)| name.to_owned());
         Ok(Config {
-            controllers: self.controllers.iter().cloned().chain(left_out).collect(),
+            controllers: self.controllers.iter().cloned().chain(disabled).collect(),
             cluster_cidr: self.cluster_cidr.clone(),
             node_cidr_mask: self.node_cidr_mask_size.unwrap_or(self.node_cidr_mask_size_ipv4),
             node_cidr_mask_ipv6: self.node_cidr_mask_size.unwrap_or(self.node_cidr_mask_size_ipv6),
@@ -146,7 +146,7 @@ impl Settings {
     }
 }
 
-/// Reads a time such as `1m30s`.
+/// Parses a duration such as `1m30s`.
 pub(crate) fn duration(text: &str) -> Result<Duration, jiff::Error> {
     text.parse::<jiff::SignedDuration>()?.try_into()
 }

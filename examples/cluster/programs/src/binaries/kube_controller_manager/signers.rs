@@ -1,4 +1,4 @@
-//! What the command line says about the signing of certificates.
+//! The `--cluster-signing-*` flags for signing CertificateSigningRequests.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use super::settings::duration;
 
 /// kubeadm names empty files where the CA is elsewhere, and so they are texts.
 #[derive(clap::Args)]
-pub(crate) struct Signers {
+pub(crate) struct SignerFlags {
     /// The CA that signs CertificateSigningRequests.
     #[arg(long, value_name = "FILE")]
     cluster_signing_cert_file: Option<String>,
@@ -46,16 +46,16 @@ pub(crate) struct Signers {
     cluster_signing_duration: Duration,
 }
 
-type Files<'f> = [&'f Option<String>; 2];
+type CertKeyFlags<'f> = [&'f Option<String>; 2];
 
-impl Signers {
-    /// Gives the manager its CAs.
+impl SignerFlags {
+    /// Configures the controller manager's signing CAs.
     pub(crate) fn apply(&self, mut manager: ControllerManager) -> Result<ControllerManager, Failure> {
-        let for_all =
-            self.authority("", [&self.cluster_signing_cert_file, &self.cluster_signing_key_file])?;
-        for (flag, signer, files) in self.single() {
-            let Some(authority) = self.authority(flag, files)? else { continue };
-            if for_all.is_some() {
+        let shared_ca =
+            self.load_ca("", [&self.cluster_signing_cert_file, &self.cluster_signing_key_file])?;
+        for (flag, signer, files) in self.per_signer_flags() {
+            let Some(authority) = self.load_ca(flag, files)? else { continue };
+            if shared_ca.is_some() {
                 let both = format!(
                     "--cluster-signing-{{cert,key}}-file and --cluster-signing-{flag}{{cert,key}}-file"
                 );
@@ -63,12 +63,12 @@ impl Signers {
             }
             manager = manager.signing_for(&format!("kubernetes.io/{signer}"), authority)?;
         }
-        Ok(for_all.into_iter().fold(manager, ControllerManager::signing))
+        Ok(shared_ca.into_iter().fold(manager, ControllerManager::signing))
     }
 
-    /// The middle of the flags' names, the signer, and its files.
+    /// Returns the flag name infix, signer name and CA files of each signer.
     #[rustfmt::skip]
-    fn single(&self) -> [(&'static str, &'static str, Files<'_>); 4] {
+    fn per_signer_flags(&self) -> [(&'static str, &'static str, CertKeyFlags<'_>); 4] {
         [
             ("kube-apiserver-client-", "kube-apiserver-client",
                 [&self.cluster_signing_kube_apiserver_client_cert_file, &self.cluster_signing_kube_apiserver_client_key_file]),
@@ -81,7 +81,7 @@ impl Signers {
         ]
     }
 
-    fn authority(&self, flag: &str, files: Files<'_>) -> Result<Option<Authority>, Failure> {
+    fn load_ca(&self, flag: &str, files: CertKeyFlags<'_>) -> Result<Option<Authority>, Failure> {
         let read = |path: &str| kube_api_compat::text::read(path).map_err(|error| format!("{path}: {error}"));
         match files.map(|path| path.as_deref().filter(|path| !path.is_empty())) {
             [None, None] => Ok(None),

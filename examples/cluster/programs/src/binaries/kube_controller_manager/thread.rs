@@ -1,30 +1,32 @@
-//! The thread that controllers work in.
+//! The dedicated thread that runs the controllers.
 //!
-//! They do little for each message, so that to be woken for it, and to hand it to another thread, costs more than the work. The lease and the
-//! health checks stay with the program's other threads, however busy this one is, and lists are decoded there.
+//! Controllers do so little per message that waking up and handing it to another thread costs more than the
+//! work. Leader election, health checks and list decoding stay on the main runtime, however busy this thread
+//! is.
 
 use std::time::Duration;
 
 use tokio::runtime::{Builder, Handle};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-/// How long messages may gather once all is done. One that comes later is taken at once.
-const GATHER: Duration = Duration::from_millis(2);
+/// How long the idle thread sleeps so that messages are batched. A message that arrives later is handled
+/// immediately.
+const BATCH_DELAY: Duration = Duration::from_millis(2);
 
-/// A thread with a runtime of its own. It ends with the value.
-pub(crate) struct Thread {
+/// A thread with its own single-threaded runtime, which stops on drop.
+pub(crate) struct ControllerThread {
     pub(crate) runtime: Handle,
-    _end: DropGuard,
+    _stop_guard: DropGuard,
 }
 
-impl Thread {
+impl ControllerThread {
     pub(crate) fn start() -> std::io::Result<Self> {
         #[expect(clippy::disallowed_methods, reason = "tokio's sleep would be woken by each message")]
-        let gather = || std::thread::sleep(GATHER);
-        let runtime = Builder::new_current_thread().enable_all().on_thread_park(gather).build()?;
-        let (handle, end) = (runtime.handle().clone(), CancellationToken::new());
-        let ended = end.clone().cancelled_owned();
-        std::thread::Builder::new().name("controllers".into()).spawn(move || runtime.block_on(ended))?;
-        Ok(Self { runtime: handle, _end: end.drop_guard() })
+        let batch_delay = || std::thread::sleep(BATCH_DELAY);
+        let runtime = Builder::new_current_thread().enable_all().on_thread_park(batch_delay).build()?;
+        let (handle, stop) = (runtime.handle().clone(), CancellationToken::new());
+        let stopped = stop.clone().cancelled_owned();
+        std::thread::Builder::new().name("controllers".into()).spawn(move || runtime.block_on(stopped))?;
+        Ok(Self { runtime: handle, _stop_guard: stop.drop_guard() })
     }
 }

@@ -1,4 +1,4 @@
-//! What the command line says about volumes.
+//! The flags for the PV recycler and for force-detaching volumes.
 
 use std::path::{Path, PathBuf};
 
@@ -8,7 +8,7 @@ use kube_cluster_compose::Failure;
 use kube_ctrl::Config;
 
 #[derive(clap::Args)]
-pub(crate) struct Volumes {
+pub(crate) struct VolumeFlags {
     /// The image whose `find` empties volumes with the reclaim policy Recycle.
     #[arg(long, default_value_t = Config::default().recycler_image, value_name = "IMAGE")]
     pv_recycler_image: String,
@@ -23,11 +23,11 @@ pub(crate) struct Volumes {
     disable_force_detach_on_timeout: bool,
 }
 
-impl Volumes {
-    /// The defaults with what these flags say.
+impl VolumeFlags {
+    /// Returns the default controller config with these flags applied.
     pub(crate) fn config(&self) -> Result<Config, Failure> {
         let mut config = Config { recycler_image: self.pv_recycler_image.clone(), ..Config::default() };
-        let read = |path: &Option<PathBuf>| path.as_deref().map(template).transpose();
+        let read = |path: &Option<PathBuf>| path.as_deref().map(read_pod_template).transpose();
         config.recycler_templates.host_path = read(&self.pv_recycler_pod_template_filepath_hostpath)?;
         config.recycler_templates.nfs = read(&self.pv_recycler_pod_template_filepath_nfs)?;
         config.force_detach_after.take_if(|_| self.disable_force_detach_on_timeout);
@@ -35,7 +35,7 @@ impl Volumes {
     }
 }
 
-fn template(path: &Path) -> Result<Pod, Failure> {
+fn read_pod_template(path: &Path) -> Result<Pod, Failure> {
     let read = || -> Result<Pod, Failure> {
         Ok(kube_api_compat::yaml::Document::from_slice(&std::fs::read(path)?)?.decode_as_json()?)
     };

@@ -1,4 +1,4 @@
-//! What the command line says, and with what it is combined.
+//! The command-line flags of kube-proxy, and how they combine with the config file.
 
 use std::path::PathBuf;
 
@@ -7,8 +7,8 @@ use kube_cluster_compose::Failure;
 use kube_netproxy::Settings;
 use serde_json::json;
 
+use super::conntrack::ConntrackFlags;
 use super::ignored;
-use super::tracking::TrackingFlags;
 use crate::stock_flags;
 
 /// Forwards Service traffic to endpoints.
@@ -37,12 +37,12 @@ pub(crate) struct Flags {
     #[arg(long, short, value_name = "LEVEL")]
     v: Option<u8>,
     #[command(flatten)]
-    document: DocumentFlags,
+    document: ConfigFileFlags,
 }
 
 /// What a configuration file says too.
 #[derive(Args)]
-struct DocumentFlags {
+struct ConfigFileFlags {
     /// The kubeconfig to reach the API server with [default: the in-cluster service account].
     #[arg(long, value_name = "FILE")]
     kubeconfig: Option<PathBuf>,
@@ -90,24 +90,24 @@ struct DocumentFlags {
     #[arg(long, value_name = "DURATION")]
     iptables_sync_period: Option<String>,
     #[command(flatten)]
-    tracking: TrackingFlags,
+    tracking: ConntrackFlags,
 }
 
 impl Flags {
-    /// Reads the command line; says on stderr which flags have no effect.
+    /// Parses the command line and warns on stderr about flags that have no effect.
     ///
     /// # Errors
-    /// As clap has them, among them the wish for help.
+    /// Returns clap's errors, including the one for `--help`.
     pub(crate) fn read() -> Result<Self, clap::Error> {
         stock_flags::read(ignored::FLAGS)
     }
 
-    /// The log level in the subscriber's words.
-    pub(crate) fn level(&self) -> Option<&'static str> {
+    /// Returns the `tracing` log level for `-v`.
+    pub(crate) fn log_level(&self) -> Option<&'static str> {
         stock_flags::level(self.v)
     }
 
-    /// What the file says, or the flags without one.
+    /// Returns the settings from `--config`, or from the flags if there is no config file.
     pub(crate) fn settings(&self) -> Result<Settings, Failure> {
         let text = match &self.config {
             Some(path) => kube_api_compat::text::read(path)
@@ -126,7 +126,7 @@ impl Flags {
     }
 }
 
-impl DocumentFlags {
+impl ConfigFileFlags {
     fn to_json(&self) -> String {
         let rules = json!({"masqueradeAll": self.masquerade_all, "masqueradeBit": self.iptables_masquerade_bit,
             "minSyncPeriod": self.iptables_min_sync_period, "syncPeriod": self.iptables_sync_period});
@@ -145,14 +145,14 @@ impl DocumentFlags {
 mod tests {
     use super::*;
 
-    fn settings(given: &str) -> Result<Settings, String> {
-        let given = std::iter::once("kube-proxy").chain(given.split_whitespace());
-        let flags = Flags::try_parse_from(given).map_err(|error| error.to_string())?;
+    fn settings(args: &str) -> Result<Settings, String> {
+        let args = std::iter::once("kube-proxy").chain(args.split_whitespace());
+        let flags = Flags::try_parse_from(args).map_err(|error| error.to_string())?;
         flags.settings().map_err(|error| error.to_string())
     }
 
     #[test]
-    fn flags_and_file_say_the_same() {
+    fn flags_and_config_file_give_same_settings() {
         let flags = settings("--kubeconfig /k --cluster-cidr 10.244.0.0/16,fd00::/56 --nodeport-addresses 10.0.0.0/8 --masquerade-all")
             .expect("settings");
         assert_eq!((flags.proxy.cluster_cidrs.len(), flags.proxy.masquerade_all), (2, true));
@@ -168,19 +168,22 @@ mod tests {
     }
 
     #[test]
-    fn only_limits_that_are_named_are_set() {
-        let tracking = |given| settings(given).expect("settings").tracking;
+    fn conntrack_sysctls_are_set_only_when_configured() {
+        let tracking = |args| settings(args).expect("settings").tracking;
         assert_eq!(tracking("").parameters(8), []);
         assert_eq!(tracking("--conntrack-max-per-core 0 --conntrack-udp-timeout 0").parameters(8), []);
-        let most = tracking("--conntrack-max-per-core 100 --conntrack-min 300");
-        assert_eq!([2, 8].map(|cores| most.parameters(cores)[0].1), [300, 800]);
+        let limits = tracking("--conntrack-max-per-core 100 --conntrack-min 300");
+        assert_eq!([2, 8].map(|cores| limits.parameters(cores)[0].1), [300, 800]);
         let dir = tempfile::tempdir().expect("a folder");
-        crate::binaries::kube_proxy::tracking::set(&tracking("--conntrack-udp-timeout 1h0m5s"), dir.path());
+        crate::binaries::kube_proxy::conntrack::set_sysctls(
+            &tracking("--conntrack-udp-timeout 1h0m5s"),
+            dir.path(),
+        );
         assert_eq!(std::fs::read(dir.path().join("nf_conntrack_udp_timeout")).expect("set"), b"3605");
     }
 
     #[test]
-    fn what_is_wrong_is_said() {
+    fn invalid_proxy_flags_are_rejected() {
         assert!(settings("--proxy-mode fast").expect_err("no such mode").contains("ProxyMode"));
         assert!(settings("--iptables-masquerade-bit 32").is_err());
         assert!(

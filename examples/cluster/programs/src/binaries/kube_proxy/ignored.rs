@@ -1,8 +1,8 @@
-//! Flags of upstream that have no effect here, so that its manifests work unchanged.
+//! Upstream kube-proxy flags that are accepted but ignored, so that existing manifests work unchanged.
 
 use crate::stock_flags::Ignored;
 
-/// Each with the reason.
+/// The ignored flags, each with a reason.
 pub(crate) const FLAGS: &[Ignored] = &[
     ("config-sync-period", "changes are watched, without a periodic resync"),
     ("feature-gates", "there are no feature gates"),

@@ -1,11 +1,11 @@
-//! The service proxy as a process of its own, against any Kubernetes API server.
+//! The standalone `kube-proxy` binary, which works with any Kubernetes API server.
 
+mod config_watch;
+mod conntrack;
 mod flags;
 mod ignored;
 mod node;
 mod serving;
-mod tracking;
-mod updated;
 
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -23,13 +23,13 @@ use flags::Flags;
 #[doc(hidden)]
 pub use serving::Serving;
 
-/// Runs the program.
+/// Runs `kube-proxy`.
 pub fn main() -> ExitCode {
     let flags = match Flags::read() {
         Ok(flags) => flags,
         Err(error) => return crate::stock_flags::ended(&error),
     };
-    roles::main_logging(flags.level(), |shutdown| async move {
+    roles::main_logging(flags.log_level(), |shutdown| async move {
         let settings = flags.settings()?;
         if let Some(path) = &flags.write_config_to {
             return Ok(std::fs::write(path, settings.to_yaml()?)?);
@@ -37,7 +37,7 @@ pub fn main() -> ExitCode {
         if flags.cleanup {
             return Ok(dataplane(settings.mode, &settings.proxy)?.cleanup().await?);
         }
-        // Nothing needs more privileges at the start than later.
+        // `--init-only` has nothing to do, because startup needs no extra privileges.
         if flags.init_only { Ok(()) } else { run(&flags, settings, shutdown).await }
     })
 }
@@ -51,29 +51,29 @@ fn dataplane(mode: Mode, config: &Config) -> Result<Arc<dyn Dataplane>, Failure>
 
 async fn run(flags: &Flags, settings: Settings, shutdown: CancellationToken) -> Result<(), Failure> {
     let client = client::connect(settings.kubeconfig.as_deref(), flags.master.as_deref()).await?;
-    let config = node::complete(&settings, &client, &shutdown).await?;
+    let config = node::complete_config(&settings, &client, &shutdown).await?;
     let dataplane = dataplane(settings.mode, &config)?;
-    let ports = node::health_addresses(&config);
-    let patience = settings.sync_period * 2;
+    let health_addresses = node::health_addresses(&config);
+    let health_timeout = settings.sync_period * 2;
     let proxy = Proxy::new(client, dataplane, config)
         .with_node()
         .with_service_cidrs()
-        .sparing(crate::host::networks_within(vec!["0.0.0.0/0".parse()?, "::/0".parse()?]))
-        .with_health_checks(HealthPorts::new(ports, patience));
+        .with_excluded_networks(crate::host::networks_within(vec!["0.0.0.0/0".parse()?, "::/0".parse()?]))
+        .with_health_checks(HealthPorts::new(health_addresses, health_timeout));
     let mut metrics = Registry::default();
     proxy.metrics().register(&mut metrics);
     let serving = Serving::new(&settings, proxy.status(), metrics);
     let (mut status, limits) = (proxy.status(), settings.tracking.clone());
     tokio::spawn(async move {
-        // The kernel may know nothing of connections before the first rules.
+        // The conntrack sysctls may not exist until the first rules are installed.
         if status.wait_for(|status| status.ready).await.is_ok() {
-            tracking::set(&limits, "/proc/sys/net/netfilter".as_ref());
+            conntrack::set_sysctls(&limits, "/proc/sys/net/netfilter".as_ref());
         }
     });
     let work = proxy.run(shutdown.clone());
     tokio::select! {
-        ended = work => Ok(ended?),
+        result = work => Ok(result?),
         failed = serving.run(shutdown) => Err(failed),
-        changed = updated::updated(flags.config.as_deref()) => Err(changed),
+        changed = config_watch::wait_for_change(flags.config.as_deref()) => Err(changed),
     }
 }

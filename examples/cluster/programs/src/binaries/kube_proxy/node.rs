@@ -1,4 +1,4 @@
-//! What the node's object says about this proxy's settings.
+//! Completes kube-proxy's configuration from its Node object.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
@@ -12,21 +12,22 @@ use tokio_util::sync::CancellationToken;
 
 use crate::host;
 
-/// The proxy's configuration with what only the node's object knows. Where something cannot do without, its object is waited for.
-pub(crate) async fn complete(
+/// Returns the proxy config with the node IPs and pod CIDRs from the Node. Waits for the Node if a setting
+/// depends on it.
+pub(crate) async fn complete_config(
     settings: &Settings,
     client: &Client,
     shutdown: &CancellationToken,
 ) -> Result<Config, Failure> {
     let mut config = settings.proxy.clone();
     config.node_name = settings.hostname_override.clone().unwrap_or_else(host::host_name);
-    let needed =
+    let needs_node =
         settings.node_ports == NodePorts::Primary || settings.local_traffic == LocalTraffic::NodeCidr;
     let nodes = Api::<Node>::all(client.clone());
     let node = loop {
         match nodes.get_opt(&config.node_name).await {
-            Ok(node) if node.is_some() || !needed => break node,
-            Err(error) if !needed => {
+            Ok(node) if node.is_some() || !needs_node => break node,
+            Err(error) if !needs_node => {
                 tracing::warn!(%error, "failed to get the Node");
                 break None;
             }
@@ -39,7 +40,7 @@ pub(crate) async fn complete(
         }
     };
     let node = node.unwrap_or_default();
-    config.node_ips = addresses(&node);
+    config.node_ips = internal_ips(&node);
     if let Some(ip) = settings.node_ip {
         config.node_ips.retain(|other| other.is_ipv4() != ip.is_ipv4());
         config.node_ips.push(ip);
@@ -54,8 +55,8 @@ pub(crate) async fn complete(
     Ok(config)
 }
 
-/// The first internal address of each family.
-fn addresses(node: &Node) -> Vec<IpAddr> {
+/// Returns the Node's first `InternalIP` of each IP family.
+fn internal_ips(node: &Node) -> Vec<IpAddr> {
     let listed = node.status.iter().flat_map(|status| status.addresses.iter().flatten());
     let internal = listed.filter(|address| address.type_ == "InternalIP");
     let mut addresses: Vec<IpAddr> = Vec::new();
@@ -67,12 +68,12 @@ fn addresses(node: &Node) -> Vec<IpAddr> {
     addresses
 }
 
-/// The node's addresses on which node ports are served, as far as they are known.
+/// Returns the known node addresses that serve NodePorts, for binding health check ports.
 pub(crate) fn health_addresses(config: &Config) -> Vec<IpAddr> {
     if config.node_port_addresses.is_empty() {
-        // That of IPv6 stands for both families.
-        let has_six = config.node_ips.iter().any(IpAddr::is_ipv6);
-        return vec![if has_six { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() }];
+        // The IPv6 wildcard address covers both IP families.
+        let has_ipv6 = config.node_ips.iter().any(IpAddr::is_ipv6);
+        return vec![if has_ipv6 { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() }];
     }
     let served = |ip: &IpAddr| config.node_port_addresses.iter().any(|range| range.contains(ip));
     config.node_ips.iter().copied().filter(served).collect()
@@ -83,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn health_checks_are_answered_in_the_nodes_families() {
+    fn health_check_address_matches_node_ip_family() {
         for (ip, expected) in [("192.0.2.1", "[0.0.0.0]"), ("fd00::1", "[::]")] {
             let config = Config { node_ips: vec![ip.parse().unwrap()], ..Config::default() };
             assert_eq!(format!("{:?}", health_addresses(&config)), expected);

@@ -1,4 +1,5 @@
-//! `/healthz` and `/livez` for load balancers, `/metrics` and the like for people, over HTTP as upstream has them.
+//! Serves `/healthz` and `/livez` for load balancers, and `/metrics`, `/proxyMode` and `/configz`, over plain
+//! HTTP like upstream.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -21,46 +22,46 @@ use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
-type Codes = Family<[(&'static str, &'static str); 1], Counter>;
+type StatusCodeCounters = Family<[(&'static str, &'static str); 1], Counter>;
 
 const TEXT: &str = "text/plain; charset=utf-8";
 const JSON: &str = "application/json";
-/// Questions answered at a time, and the time to ask one in.
-const CONNECTIONS: usize = 128;
-const PATIENCE: Duration = Duration::from_secs(10);
+/// The maximum number of concurrent connections per listener.
+const MAX_CONNECTIONS: usize = 128;
+const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What the process says about itself.
+/// The health and metrics servers of kube-proxy.
 #[doc(hidden)]
 #[expect(missing_debug_implementations, reason = "no public API")]
 pub struct Serving {
     health: SocketAddr,
     metrics: SocketAddr,
     hard_fail: bool,
-    state: Arc<State>,
+    state: Arc<HandlerState>,
 }
 
-struct State {
+struct HandlerState {
     status: watch::Receiver<Status>,
-    patience: Duration,
+    health_timeout: Duration,
     mode: &'static str,
     config: String,
     registry: Registry,
-    healthz: Codes,
-    livez: Codes,
+    healthz: StatusCodeCounters,
+    livez: StatusCodeCounters,
 }
 
-type Answer = (StatusCode, &'static str, String);
+type TextResponse = (StatusCode, &'static str, String);
 
 impl Serving {
-    /// The endpoints that `settings` name.
+    /// Creates the servers for the addresses in `settings`.
     pub fn new(settings: &Settings, status: watch::Receiver<Status>, mut registry: Registry) -> Self {
-        let (healthz, livez) = (Codes::default(), Codes::default());
-        let ours = registry.sub_registry_with_prefix("kubeproxy");
-        ours.register("proxy_healthz", "Cumulative proxy healthz HTTP status", healthz.clone());
-        ours.register("proxy_livez", "Cumulative proxy livez HTTP status", livez.clone());
-        let state = State {
+        let (healthz, livez) = (StatusCodeCounters::default(), StatusCodeCounters::default());
+        let sub_registry = registry.sub_registry_with_prefix("kubeproxy");
+        sub_registry.register("proxy_healthz", "Cumulative proxy healthz HTTP status", healthz.clone());
+        sub_registry.register("proxy_livez", "Cumulative proxy livez HTTP status", livez.clone());
+        let state = HandlerState {
             status,
-            patience: settings.sync_period * 2,
+            health_timeout: settings.sync_period * 2,
             mode: if settings.mode == Mode::Userspace { "userspace" } else { "nftables" },
             config: settings.to_configz(),
             registry,
@@ -75,17 +76,21 @@ impl Serving {
         }
     }
 
-    /// Answers until `shutdown`; ends before only if it cannot and has to.
+    /// Serves until `shutdown`. Returns only if a listener fails and `bindAddressHardFail` is set.
     pub async fn run(self, shutdown: CancellationToken) -> Failure {
-        let serve = async |address, answer| match listen(address, self.state.clone(), answer).await {
+        let serve = async |address, handler| match listen(address, self.state.clone(), handler).await {
             Err(error) if !self.hard_fail => {
                 tracing::error!(%error, "failed to serve kube-proxy's health or metrics");
                 Ok(())
             }
-            ended => ended,
+            result => result,
         };
-        let both =
-            async { tokio::try_join!(serve(self.health, State::health), serve(self.metrics, State::people)) };
+        let both = async {
+            tokio::try_join!(
+                serve(self.health, HandlerState::handle_health),
+                serve(self.metrics, HandlerState::handle_metrics)
+            )
+        };
         match shutdown.run_until_cancelled(both).await {
             Some(Err(error)) => error,
             _ => std::future::pending().await,
@@ -95,66 +100,70 @@ impl Serving {
 
 async fn listen(
     address: SocketAddr,
-    state: Arc<State>,
-    answer: fn(&State, &str) -> Answer,
+    state: Arc<HandlerState>,
+    handler: fn(&HandlerState, &str) -> TextResponse,
 ) -> Result<(), Failure> {
     if address.port() == 0 {
         return Ok(());
     }
     let listener =
         TcpListener::bind(address).await.map_err(|error| format!("listening on {address}: {error}"))?;
-    let slots = Arc::new(Semaphore::new(CONNECTIONS));
+    let slots = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     loop {
         let slot = slots.clone().acquire_owned().await?;
         let Ok((stream, _)) = listener.accept().await else {
-            tokio::time::sleep(PATIENCE / 100).await;
+            tokio::time::sleep(HEADER_READ_TIMEOUT / 100).await;
             continue;
         };
         let state = state.clone();
         tokio::spawn(async move {
             let service = service_fn(|request: Request<hyper::body::Incoming>| {
-                let response = respond(answer(&state, request.uri().path()));
+                let response = respond(handler(&state, request.uri().path()));
                 async move { Ok::<_, Infallible>(response) }
             });
             let mut server = http1::Builder::new();
-            server.keep_alive(false).timer(TokioTimer::new()).header_read_timeout(PATIENCE);
-            _ = tokio::time::timeout(PATIENCE * 2, server.serve_connection(TokioIo::new(stream), service))
-                .await;
+            server.keep_alive(false).timer(TokioTimer::new()).header_read_timeout(HEADER_READ_TIMEOUT);
+            _ = tokio::time::timeout(
+                HEADER_READ_TIMEOUT * 2,
+                server.serve_connection(TokioIo::new(stream), service),
+            )
+            .await;
             drop(slot);
         });
     }
 }
 
-fn respond((status, kind, text): Answer) -> Response<String> {
+fn respond((status, content_type, text): TextResponse) -> Response<String> {
     let mut response = Response::new(text);
     *response.status_mut() = status;
     let headers = response.headers_mut();
-    headers.insert(http::header::CONTENT_TYPE, http::HeaderValue::from_static(kind));
+    headers.insert(http::header::CONTENT_TYPE, http::HeaderValue::from_static(content_type));
     headers.insert(http::header::X_CONTENT_TYPE_OPTIONS, http::HeaderValue::from_static("nosniff"));
     response
 }
 
-fn missing() -> Answer {
+fn not_found() -> TextResponse {
     (StatusCode::NOT_FOUND, TEXT, "404 page not found\n".into())
 }
 
-impl State {
-    fn health(&self, path: &str) -> Answer {
+impl HandlerState {
+    fn handle_health(&self, path: &str) -> TextResponse {
         let status = self.status.borrow().clone();
         let eligible = status.node_eligible.unwrap_or(true);
-        let (well, codes) = match path {
-            "/healthz" => (status.is_well(self.patience) && eligible, &self.healthz),
-            "/livez" => (status.is_well(self.patience), &self.livez),
-            _ => return missing(),
+        let (healthy, codes) = match path {
+            "/healthz" => (status.is_healthy(self.health_timeout) && eligible, &self.healthz),
+            "/livez" => (status.is_healthy(self.health_timeout), &self.livez),
+            _ => return not_found(),
         };
-        let code = if well { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
-        codes.get_or_create(&[("code", if well { "200" } else { "503" })]).inc();
+        let code = if healthy { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+        codes.get_or_create(&[("code", if healthy { "200" } else { "503" })]).inc();
         let now = Timestamp::now();
         let ago = |at: tokio::time::Instant| now.saturating_sub(at.elapsed()).unwrap_or(now);
-        // While all is well the time is that of the question, as upstream has it for those who compare it.
-        let updated = if well { now } else { status.last_sync.map_or(Timestamp::UNIX_EPOCH, ago) };
-        let family = json!({"lastUpdated": updated, "healthy": status.is_well(self.patience)});
-        let mut text = json!({"lastUpdated": updated, "currentTime": now, "healthy": status.is_well(self.patience),
+        // While healthy, `lastUpdated` is the request time, as upstream reports it for clients that compare
+        // it with `currentTime`.
+        let updated = if healthy { now } else { status.last_sync.map_or(Timestamp::UNIX_EPOCH, ago) };
+        let family = json!({"lastUpdated": updated, "healthy": status.is_healthy(self.health_timeout)});
+        let mut text = json!({"lastUpdated": updated, "currentTime": now, "healthy": status.is_healthy(self.health_timeout),
             "status": {"IPv4": family, "IPv6": family}});
         if path == "/healthz" {
             text["nodeEligible"] = json!(eligible);
@@ -162,13 +171,13 @@ impl State {
         (code, JSON, text.to_string())
     }
 
-    fn people(&self, path: &str) -> Answer {
+    fn handle_metrics(&self, path: &str) -> TextResponse {
         match path {
             "/healthz" => (StatusCode::OK, TEXT, "ok".into()),
             "/proxyMode" => (StatusCode::OK, TEXT, self.mode.into()),
             "/configz" => (StatusCode::OK, JSON, self.config.clone()),
             "/metrics" => (StatusCode::OK, METRICS_CONTENT_TYPE, metrics_text(&self.registry)),
-            _ => missing(),
+            _ => not_found(),
         }
     }
 }

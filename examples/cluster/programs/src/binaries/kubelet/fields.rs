@@ -1,37 +1,37 @@
-//! Flags that say what a field of the configuration file says.
+//! Kubelet flags that override fields of the `KubeletConfiguration`.
 
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 use serde_json::{Map, Value, json};
 
-/// How a flag's text becomes a field's value.
+/// The type of a flag, which determines how its text is converted to a field value.
 #[derive(Clone, Copy, PartialEq)]
-enum Kind {
+enum FlagType {
     Text,
-    Truth,
+    Bool,
     Number,
-    /// A list.
-    Texts,
-    /// Names and values with this between them.
+    /// A comma-separated list of strings.
+    List,
+    /// Key-value pairs with the given separator.
     Pairs(char),
-    /// As `name=value:effect`.
+    /// Taints in the form `name=value:effect`.
     Taints,
 }
 
-use Kind::{Number, Pairs, Taints, Text, Texts, Truth};
+use FlagType::{Bool, List, Number, Pairs, Taints, Text};
 
-/// A flag, the field's path, its kind, and what help says; flags without a word are not shown there.
-type Field = (&'static str, &'static str, Kind, &'static str);
+/// A flag name, its config field path, its type and its help text. Flags with empty help text are hidden.
+type ConfigFlag = (&'static str, &'static str, FlagType, &'static str);
 
-const FIELDS: &[Field] = &[
+const CONFIG_FLAGS: &[ConfigFlag] = &[
     ("address", "address", Text, "The address of the kubelet API (logs, exec) [default: 0.0.0.0]."),
     (
         "allowed-unsafe-sysctls",
         "allowedUnsafeSysctls",
-        Texts,
+        List,
         "Unsafe sysctls that pods may set, such as net.core.*",
     ),
-    ("anonymous-auth", "authentication.anonymous.enabled", Truth, ""),
-    ("authentication-token-webhook", "authentication.webhook.enabled", Truth, ""),
+    ("anonymous-auth", "authentication.anonymous.enabled", Bool, ""),
+    ("authentication-token-webhook", "authentication.webhook.enabled", Bool, ""),
     ("authentication-token-webhook-cache-ttl", "authentication.webhook.cacheTTL", Text, ""),
     ("authorization-mode", "authorization.mode", Text, ""),
     ("authorization-webhook-cache-authorized-ttl", "authorization.webhook.cacheAuthorizedTTL", Text, ""),
@@ -43,9 +43,9 @@ const FIELDS: &[Field] = &[
         "The cgroup driver, for a CRI runtime that does not report it, such as containerd before 2.0: cgroupfs or systemd [default: cgroupfs].",
     ),
     ("cgroup-root", "cgroupRoot", Text, "The parent cgroup of kubepods [default: /]."),
-    ("cgroups-per-qos", "cgroupsPerQOS", Truth, ""),
+    ("cgroups-per-qos", "cgroupsPerQOS", Bool, ""),
     ("client-ca-file", "authentication.x509.clientCAFile", Text, "The CA of client certificates, PEM."),
-    ("cluster-dns", "clusterDNS", Texts, "IP addresses of the cluster DNS servers."),
+    ("cluster-dns", "clusterDNS", List, "IP addresses of the cluster DNS servers."),
     ("cluster-domain", "clusterDomain", Text, "The cluster's domain [default: cluster.local]."),
     (
         "container-log-max-files",
@@ -65,19 +65,19 @@ const FIELDS: &[Field] = &[
         Text,
         "The CRI runtime to use, as unix:///PATH [default: the embedded runtime].",
     ),
-    ("contention-profiling", "enableContentionProfiling", Truth, ""),
-    ("cpu-cfs-quota", "cpuCFSQuota", Truth, ""),
+    ("contention-profiling", "enableContentionProfiling", Bool, ""),
+    ("cpu-cfs-quota", "cpuCFSQuota", Bool, ""),
     ("cpu-cfs-quota-period", "cpuCFSQuotaPeriod", Text, ""),
     ("cpu-manager-policy", "cpuManagerPolicy", Text, ""),
     ("cpu-manager-policy-options", "cpuManagerPolicyOptions", Pairs('='), ""),
     ("cpu-manager-reconcile-period", "cpuManagerReconcilePeriod", Text, ""),
-    ("enable-controller-attach-detach", "enableControllerAttachDetach", Truth, ""),
-    ("enable-debugging-handlers", "enableDebuggingHandlers", Truth, ""),
-    ("enable-server", "enableServer", Truth, ""),
+    ("enable-controller-attach-detach", "enableControllerAttachDetach", Bool, ""),
+    ("enable-debugging-handlers", "enableDebuggingHandlers", Bool, ""),
+    ("enable-server", "enableServer", Bool, ""),
     (
         "enforce-node-allocatable",
         "enforceNodeAllocatable",
-        Texts,
+        List,
         "Whether node allocatable is enforced on pods: pods or none [default: pods].",
     ),
     ("event-burst", "eventBurst", Number, ""),
@@ -113,8 +113,8 @@ const FIELDS: &[Field] = &[
         Pairs('='),
         "How long each soft threshold must be met before eviction, such as memory.available=1m30s.",
     ),
-    ("fail-cgroupv1", "failCgroupV1", Truth, ""),
-    ("fail-swap-on", "failSwapOn", Truth, ""),
+    ("fail-cgroupv1", "failCgroupV1", Bool, ""),
+    ("fail-swap-on", "failSwapOn", Bool, ""),
     ("feature-gates", "featureGates", Pairs('='), ""),
     ("file-check-frequency", "fileCheckFrequency", Text, ""),
     ("hairpin-mode", "hairpinMode", Text, ""),
@@ -134,7 +134,7 @@ const FIELDS: &[Field] = &[
         "Disk usage in percent at which image garbage collection stops [default: 80].",
     ),
     ("image-service-endpoint", "imageServiceEndpoint", Text, ""),
-    ("kernel-memcg-notification", "kernelMemcgNotification", Truth, ""),
+    ("kernel-memcg-notification", "kernelMemcgNotification", Bool, ""),
     ("kube-api-burst", "kubeAPIBurst", Number, ""),
     ("kube-api-content-type", "contentType", Text, ""),
     ("kube-api-qps", "kubeAPIQPS", Number, ""),
@@ -146,8 +146,8 @@ const FIELDS: &[Field] = &[
     ),
     ("kube-reserved-cgroup", "kubeReservedCgroup", Text, ""),
     ("kubelet-cgroups", "kubeletCgroups", Text, ""),
-    ("local-storage-capacity-isolation", "localStorageCapacityIsolation", Truth, ""),
-    ("make-iptables-util-chains", "makeIPTablesUtilChains", Truth, ""),
+    ("local-storage-capacity-isolation", "localStorageCapacityIsolation", Bool, ""),
+    ("make-iptables-util-chains", "makeIPTablesUtilChains", Bool, ""),
     ("manifest-url", "staticPodURL", Text, ""),
     ("manifest-url-header", "staticPodURLHeader", Text, ""),
     ("max-open-files", "maxOpenFiles", Number, ""),
@@ -167,11 +167,11 @@ const FIELDS: &[Field] = &[
     ("pod-max-pids", "podPidsLimit", Number, "The maximum number of PIDs per pod [default: no limit]."),
     ("pods-per-core", "podsPerCore", Number, ""),
     ("port", "port", Number, "The TCP port of the kubelet API (logs, exec) [default: 10250]."),
-    ("protect-kernel-defaults", "protectKernelDefaults", Truth, ""),
+    ("protect-kernel-defaults", "protectKernelDefaults", Bool, ""),
     ("provider-id", "providerID", Text, "The node's ID at its cloud provider."),
     ("qos-reserved", "qosReserved", Pairs('='), ""),
     ("read-only-port", "readOnlyPort", Number, ""),
-    ("register-node", "registerNode", Truth, ""),
+    ("register-node", "registerNode", Bool, ""),
     (
         "register-with-taints",
         "registerWithTaints",
@@ -188,22 +188,22 @@ const FIELDS: &[Field] = &[
         Text,
         "The resolv.conf that pods inherit from [default: /etc/resolv.conf].",
     ),
-    ("rotate-certificates", "rotateCertificates", Truth, "Rotate the client certificate before it expires."),
+    ("rotate-certificates", "rotateCertificates", Bool, "Rotate the client certificate before it expires."),
     (
         "rotate-server-certificates",
         "serverTLSBootstrap",
-        Truth,
+        Bool,
         "Request the serving certificate with a CertificateSigningRequest, and rotate it before it expires. Each request needs approval.",
     ),
-    ("runonce", "runOnce", Truth, ""),
+    ("runonce", "runOnce", Bool, ""),
     ("runtime-request-timeout", "runtimeRequestTimeout", Text, ""),
     (
         "seccomp-default",
         "seccompDefault",
-        Truth,
+        Bool,
         "Use RuntimeDefault for containers without a seccomp profile.",
     ),
-    ("serialize-image-pulls", "serializeImagePulls", Truth, ""),
+    ("serialize-image-pulls", "serializeImagePulls", Bool, ""),
     ("streaming-connection-idle-timeout", "streamingConnectionIdleTimeout", Text, ""),
     ("sync-frequency", "syncFrequency", Text, ""),
     ("system-cgroups", "systemCgroups", Text, ""),
@@ -215,7 +215,7 @@ const FIELDS: &[Field] = &[
     ),
     ("system-reserved-cgroup", "systemReservedCgroup", Text, ""),
     ("tls-cert-file", "tlsCertFile", Text, "The serving certificate, PEM."),
-    ("tls-cipher-suites", "tlsCipherSuites", Texts, ""),
+    ("tls-cipher-suites", "tlsCipherSuites", List, ""),
     ("tls-min-version", "tlsMinVersion", Text, ""),
     ("tls-private-key-file", "tlsPrivateKeyFile", Text, "The private key for --tls-cert-file, PKCS#8 PEM."),
     ("topology-manager-policy", "topologyManagerPolicy", Text, ""),
@@ -225,33 +225,33 @@ const FIELDS: &[Field] = &[
     ("volume-stats-agg-period", "volumeStatsAggPeriod", Text, ""),
 ];
 
-/// What the flags say, by the path of the field.
+/// The values given by flags, keyed by config field path.
 #[derive(Clone, Debug)]
-pub(crate) struct Fields(Vec<(&'static str, Value)>);
+pub(crate) struct ConfigOverrides(Vec<(&'static str, Value)>);
 
-impl Fields {
-    /// Replaces what the document says.
+impl ConfigOverrides {
+    /// Overwrites the corresponding fields in a `KubeletConfiguration` document.
     pub(crate) fn write(&self, document: &mut Value) {
         for (path, value) in &self.0 {
-            let mut place = &mut *document;
+            let mut field = &mut *document;
             for name in path.split('.') {
-                if !place.is_object() {
-                    *place = json!({});
+                if !field.is_object() {
+                    *field = json!({});
                 }
-                place = &mut place[name];
+                field = &mut field[name];
             }
-            *place = value.clone();
+            *field = value.clone();
         }
     }
 }
 
-impl FromArgMatches for Fields {
+impl FromArgMatches for ConfigOverrides {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        let given = |(flag, path, kind, _): &Field| {
+        let given = |(flag, path, kind, _): &ConfigFlag| {
             let texts: Vec<&str> = matches.get_many::<String>(flag)?.map(String::as_str).collect();
             Some((*path, value(*kind, &texts)))
         };
-        Ok(Self(FIELDS.iter().filter_map(given).collect()))
+        Ok(Self(CONFIG_FLAGS.iter().filter_map(given).collect()))
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
@@ -260,9 +260,9 @@ impl FromArgMatches for Fields {
     }
 }
 
-impl Args for Fields {
+impl Args for ConfigOverrides {
     fn augment_args(command: Command) -> Command {
-        command.args(FIELDS.iter().map(arg))
+        command.args(CONFIG_FLAGS.iter().map(arg))
     }
 
     fn augment_args_for_update(command: Command) -> Command {
@@ -270,16 +270,16 @@ impl Args for Fields {
     }
 }
 
-fn arg((flag, _, kind, help): &Field) -> Arg {
+fn arg((flag, _, kind, help): &ConfigFlag) -> Arg {
     let arg = Arg::new(*flag).long(*flag).help(*help).hide(help.is_empty());
     match kind {
         Text => arg.value_name("TEXT"),
-        Truth => {
+        Bool => {
             let arg = arg.num_args(0..=1).require_equals(true).default_missing_value("true");
             arg.value_name("BOOL").value_parser(["true", "false"])
         }
         Number => arg.value_name("NUMBER").allow_negative_numbers(true).value_parser(number),
-        Texts | Pairs(_) | Taints => {
+        List | Pairs(_) | Taints => {
             let form = match kind {
                 Pairs('<') => "SIGNAL<VALUE,...",
                 Pairs(_) => "NAME=VALUE,...",
@@ -290,24 +290,24 @@ fn arg((flag, _, kind, help): &Field) -> Arg {
     }
 }
 
-/// A number's text.
+/// Validates and normalizes an integer flag value.
 fn number(text: &str) -> Result<String, std::num::ParseIntError> {
     text.parse::<i64>().map(|number| number.to_string())
 }
 
-fn value(kind: Kind, texts: &[&str]) -> Value {
+fn value(kind: FlagType, texts: &[&str]) -> Value {
     let last = texts.last().copied().unwrap_or_default();
-    let full = texts.iter().copied().filter(|text| !text.is_empty());
+    let non_empty = texts.iter().copied().filter(|text| !text.is_empty());
     match kind {
         Text => json!(last),
-        Truth => json!(last == "true"),
+        Bool => json!(last == "true"),
         Number => json!(last.parse::<i64>().unwrap_or_default()),
-        Texts => full.collect(),
-        Pairs(between) => {
-            let pairs = full.map(|text| text.split_once(between).unwrap_or((text, "")));
+        List => non_empty.collect(),
+        Pairs(separator) => {
+            let pairs = non_empty.map(|text| text.split_once(separator).unwrap_or((text, "")));
             pairs.map(|(name, value)| (name.to_owned(), json!(value))).collect::<Map<_, _>>().into()
         }
-        Taints => full.map(taint).collect(),
+        Taints => non_empty.map(taint).collect(),
     }
 }
 

@@ -1,4 +1,4 @@
-//! What the command line says, and with what it is combined.
+//! The command-line flags of the kubelet, and how they combine with the config file.
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -12,7 +12,7 @@ use kube_node::network::mesh::Mode;
 use kube_node::{Files, Settings};
 use serde_json::{Value, json};
 
-use super::fields::Fields;
+use super::fields::ConfigOverrides;
 use super::ignored;
 use crate::node_role::{CniFlags, ImageFlags};
 use crate::{host, stock_flags};
@@ -73,61 +73,65 @@ pub(crate) struct Flags {
     #[command(flatten)]
     pub(crate) images: ImageFlags,
     #[command(flatten)]
-    fields: Fields,
+    fields: ConfigOverrides,
 }
 
 impl Flags {
-    /// Reads the command line; says on stderr which flags have no effect.
+    /// Parses the command line and warns on stderr about flags that have no effect.
     ///
     /// # Errors
-    /// As clap has them, among them the wish for help.
+    /// Returns clap's errors, including the one for `--help`.
     pub(crate) fn read() -> Result<Self, clap::Error> {
         stock_flags::read(ignored::FLAGS)
     }
 
-    /// The log level in the subscriber's words.
-    pub(crate) fn level(&self) -> Option<&'static str> {
+    /// Returns the `tracing` log level for `-v`.
+    pub(crate) fn log_level(&self) -> Option<&'static str> {
         stock_flags::level(self.v)
     }
 
-    /// What the configuration file and the flags say.
+    /// Returns the settings from the config file, overridden by the flags.
     pub(crate) fn settings(&self) -> Result<Settings, Failure> {
         let mut document = match &self.config {
-            Some(path) => document(path)?,
+            Some(path) => read_config_file(path)?,
             None => json!({"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration"}),
         };
         self.fields.write(&mut document);
-        let mut settings =
-            Settings::from_yaml(&document.to_string()).map_err(|error| self.located(&error.to_string()))?;
-        let agent = &mut settings.agent;
-        agent.node_name = self.hostname_override.clone().unwrap_or_else(host::host_name);
-        agent.node_ips.clone_from(&self.node_ip);
-        if agent.node_ips.is_empty() {
-            agent.node_ips.push(host::node_ip());
+        let mut settings = Settings::from_yaml(&document.to_string())
+            .map_err(|error| self.with_source_line(&error.to_string()))?;
+        let kubelet = &mut settings.agent;
+        kubelet.node_name = self.hostname_override.clone().unwrap_or_else(host::host_name);
+        kubelet.node_ips.clone_from(&self.node_ip);
+        if kubelet.node_ips.is_empty() {
+            kubelet.node_ips.push(host::node_ip());
         }
         let labels =
             self.node_labels.iter().map(|label| label.split_once('=').unwrap_or((label.as_str(), "")));
-        agent.labels = labels.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
-        agent.labels.extend(self.local_volumes.iter().flat_map(|_| volumes::worker_labels()));
-        agent.taints.extend(self.taint());
-        agent.root_dir.clone_from(&self.root_dir);
+        kubelet.labels = labels.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+        kubelet.labels.extend(self.local_volumes.iter().flat_map(|_| volumes::worker_labels()));
+        kubelet.taints.extend(self.cloud_provider_taint());
+        kubelet.root_dir.clone_from(&self.root_dir);
         if document["podLogsDir"].as_str().unwrap_or_default().is_empty() {
-            agent.log_dir = self.root_dir.join("logs");
+            kubelet.log_dir = self.root_dir.join("logs");
         }
-        agent.files = if self.fake_runtime { Files::Skip } else { Files::Write };
+        kubelet.files = if self.fake_runtime { Files::Skip } else { Files::Write };
         Ok(settings)
     }
 
-    /// File and flags are read together as one line. An error that the file alone has too gets its line there.
-    fn located(&self, error: &str) -> String {
+    /// Fixes the line number in a config error. The file and flags are parsed merged as one line, so the real
+    /// line is reported only if the file alone gives the same error.
+    fn with_source_line(&self, error: &str) -> String {
         let Some((before, cause)) = error.split_once("line 1: ") else { return error.to_owned() };
         let text = self.config.as_ref().and_then(|path| kube_api_compat::text::read(path).ok());
-        let own = text.and_then(|text| Settings::from_yaml(&text).err()).map(|error| error.to_string());
-        own.filter(|own| own.ends_with(cause)).unwrap_or_else(|| format!("{before}{cause}"))
+        let file_error =
+            text.and_then(|text| Settings::from_yaml(&text).err()).map(|error| error.to_string());
+        file_error
+            .filter(|file_error| file_error.ends_with(cause))
+            .unwrap_or_else(|| format!("{before}{cause}"))
     }
 
-    /// What a cloud's controller takes away when it has seen to the node.
-    fn taint(&self) -> Option<Taint> {
+    /// Returns the `uninitialized` taint, which the cloud-controller-manager removes after initializing the node.
+    fn cloud_provider_taint(&self) -> Option<Taint> {
         let is_external = self.cloud_provider.as_deref() == Some("external");
         is_external.then(|| Taint {
             key: "node.cloudprovider.kubernetes.io/uninitialized".into(),
@@ -138,7 +142,7 @@ impl Flags {
     }
 }
 
-pub(super) fn document(path: &Path) -> Result<Value, Failure> {
+pub(super) fn read_config_file(path: &Path) -> Result<Value, Failure> {
     let text =
         kube_api_compat::text::read(path).map_err(|error| format!("open {}: {error}", path.display()))?;
     let document: Value =
@@ -162,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn flags_count_more_than_the_file() {
+    fn kubelet_flags_override_config_file() {
         let dir = tempfile::tempdir().expect("a folder");
         let file = dir.path().join("config.yaml");
         let text = "apiVersion: kubelet.config.k8s.io/v1beta1\nkind: KubeletConfiguration\nport: 1\nmaxPods: 7\n\
@@ -171,33 +175,33 @@ mod tests {
         let given =
             format!("--config {} --port 2 --cluster-dns 10.0.0.2,10.0.0.3 --node-labels a=b", file.display());
         let settings = settings(&given).expect("settings");
-        let agent = &settings.agent;
-        assert_eq!((agent.kubelet_port, agent.max_pods, agent.cluster_dns.len()), (2, 7, 2));
+        let kubelet = &settings.agent;
+        assert_eq!((kubelet.kubelet_port, kubelet.max_pods, kubelet.cluster_dns.len()), (2, 7, 2));
         assert_eq!(settings.client_ca_file, Some("/ca".into()));
-        assert_eq!(agent.shutdown_grace.total(), Duration::from_secs(30));
-        assert_eq!(agent.labels, [("a".to_owned(), "b".to_owned())].into());
+        assert_eq!(kubelet.shutdown_grace.total(), Duration::from_secs(30));
+        assert_eq!(kubelet.labels, [("a".to_owned(), "b".to_owned())].into());
     }
 
     #[test]
-    fn a_command_line_without_a_file_says_as_much() {
+    fn kubelet_flags_work_without_config_file() {
         let given = "--rotate-certificates --rotate-server-certificates=true --eviction-hard memory.available<1Gi \
             --eviction-soft memory.available<2Gi --eviction-soft-grace-period memory.available=1m30s --root-dir /r \
             --container-log-max-size 1000 --register-with-taints a=b:NoSchedule,c:NoExecute --cloud-provider external \
             --node-ip 10.0.0.1,fd00::1 --container-runtime-endpoint unix:///run/c.sock --cgroup-driver systemd \
             --pod-max-pids -1 --fake-runtime";
         let settings = settings(given).expect("settings");
-        let agent = &settings.agent;
+        let kubelet = &settings.agent;
         assert!(settings.rotate_certificates && settings.rotate_server_certificates);
-        assert_eq!(agent.eviction_hard, "memory.available<1Gi".parse().expect("thresholds"));
-        assert_eq!((agent.container_log_max_size, agent.node_ips.len()), (1000, 2));
-        assert_eq!((agent.log_dir.as_path(), agent.files), (Path::new("/r/logs"), Files::Skip));
-        let taints: Vec<_> = agent.taints.iter().map(|t| (t.key.as_str(), t.effect.as_str())).collect();
+        assert_eq!(kubelet.eviction_hard, "memory.available<1Gi".parse().expect("thresholds"));
+        assert_eq!((kubelet.container_log_max_size, kubelet.node_ips.len()), (1000, 2));
+        assert_eq!((kubelet.log_dir.as_path(), kubelet.files), (Path::new("/r/logs"), Files::Skip));
+        let taints: Vec<_> = kubelet.taints.iter().map(|t| (t.key.as_str(), t.effect.as_str())).collect();
         let cloud = "node.cloudprovider.kubernetes.io/uninitialized";
         assert_eq!(taints, [("a", "NoSchedule"), ("c", "NoExecute"), (cloud, "NoSchedule")]);
     }
 
     #[test]
-    fn what_is_wrong_is_said() {
+    fn invalid_kubelet_flags_are_rejected() {
         for (given, expected) in [
             ("--eviction-hard memory", "eviction threshold"),
             ("--port x", "--port"),

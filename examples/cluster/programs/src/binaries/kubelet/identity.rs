@@ -1,4 +1,4 @@
-//! As whom the kubelet speaks to the API server, and as whom it answers.
+//! The kubelet's client and serving certificates.
 
 use std::path::Path;
 
@@ -9,18 +9,18 @@ use kube_node::Settings;
 use kube_node::identity::{IdentityConfig, ServingIdentity};
 
 use super::flags::Flags;
-use crate::node_role::{Shown, kubelet_listener};
+use crate::node_role::{ServingCertSource, kubelet_listener};
 use crate::{client, node_identity};
 
-/// Whose certificates are kept where.
-fn config(flags: &Flags, settings: &Settings) -> IdentityConfig {
+/// Returns the node name, node IPs and directory for the kubelet's certificates.
+fn identity_config(flags: &Flags, settings: &Settings) -> IdentityConfig {
     let dir = flags.cert_dir.clone().unwrap_or_else(|| flags.root_dir.join("pki"));
     let mut identity = IdentityConfig::new(settings.agent.node_name.clone(), dir);
     identity.ips.clone_from(&settings.agent.node_ips);
     identity
 }
 
-/// The API server's client, whose certificate is kept and renewed if the settings say so.
+/// Creates the API client, bootstrapping and rotating its certificate if configured.
 pub(crate) async fn client(
     flags: &Flags,
     settings: &Settings,
@@ -31,7 +31,8 @@ pub(crate) async fn client(
     }
     let bootstrap = flags.bootstrap_kubeconfig.as_ref().filter(|file| file.exists());
     let bootstrap = bootstrap.map(|path| client::read_kubeconfig(path)).transpose()?;
-    let identity = node_identity::obtain(&flags.kubeconfig, bootstrap, &config(flags, settings)).await?;
+    let identity =
+        node_identity::obtain(&flags.kubeconfig, bootstrap, &identity_config(flags, settings)).await?;
     let client = identity.client();
     if settings.rotate_certificates {
         supervisor.spawn_infallible("client certificate", identity.run(supervisor.shutdown()));
@@ -39,7 +40,7 @@ pub(crate) async fn client(
     Ok(client)
 }
 
-/// Listens for the API server, unless the settings say not to.
+/// Starts the kubelet API listener, unless the settings disable it.
 pub(crate) async fn listen(
     flags: &Flags,
     settings: &Settings,
@@ -48,22 +49,22 @@ pub(crate) async fn listen(
     supervisor: &Supervisor,
 ) -> Result<Node, Failure> {
     let Some(address) = settings.address else { return Ok(node) };
-    let ca = read(settings.client_ca_file.as_deref(), "--client-ca-file")?;
+    let ca = read_required(settings.client_ca_file.as_deref(), "--client-ca-file")?;
     let (cert, key) = (settings.tls_cert_file.as_deref(), settings.tls_private_key_file.as_deref());
     if cert.or(key).is_some() || !settings.rotate_server_certificates {
-        let cert_pem = read(cert, "--tls-cert-file or --rotate-server-certificates")?;
-        let identity = Identity { cert_pem, key_pem: read(key, "--tls-private-key-file")? };
-        let (listener, tls) = kubelet_listener(Shown::Always(&identity), &ca, address).await?;
+        let cert_pem = read_required(cert, "--tls-cert-file or --rotate-server-certificates")?;
+        let identity = Identity { cert_pem, key_pem: read_required(key, "--tls-private-key-file")? };
+        let (listener, tls) = kubelet_listener(ServingCertSource::Always(&identity), &ca, address).await?;
         return Ok(node.listen(listener, tls));
     }
-    let serving = ServingIdentity::open(&config(flags, settings))?;
-    let (listener, tls) = kubelet_listener(Shown::Newest(&serving), &ca, address).await?;
+    let serving = ServingIdentity::open(&identity_config(flags, settings))?;
+    let (listener, tls) = kubelet_listener(ServingCertSource::Newest(&serving), &ca, address).await?;
     supervisor.spawn_infallible("serving certificate", serving.run(client, supervisor.shutdown()));
     Ok(node.listen(listener, tls))
 }
 
-/// The content of a file that `flag` or the configuration file names.
-fn read(file: Option<&Path>, flag: &str) -> Result<String, Failure> {
+/// Reads a file that must be set by `flag` or by the config file.
+fn read_required(file: Option<&Path>, flag: &str) -> Result<String, Failure> {
     let file = file.ok_or_else(|| format!("the kubelet API needs {flag}"))?;
     Ok(kube_api_compat::text::read(file).map_err(|error| format!("open {}: {error}", file.display()))?)
 }

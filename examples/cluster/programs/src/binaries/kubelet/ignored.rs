@@ -1,9 +1,10 @@
-//! Flags of upstream that have no effect here, so that its command lines work unchanged. Those that say what the configuration file says too are
-//! among the [fields](crate::binaries::kubelet::fields), which the library knows.
+//! Upstream kubelet flags that are accepted but ignored, so that existing command lines work unchanged. Flags
+//! with a config file equivalent are in [fields](crate::binaries::kubelet::fields) instead, and the library
+//! decides whether they have an effect.
 
 use crate::stock_flags::Ignored;
 
-/// Each with the reason.
+/// The ignored flags, each with a reason.
 pub(crate) const FLAGS: &[Ignored] = &[
     (
         "experimental-allocatable-ignore-eviction",

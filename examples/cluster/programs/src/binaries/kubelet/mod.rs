@@ -1,4 +1,4 @@
-//! The kubelet as a process of its own, against any Kubernetes API server.
+//! The standalone `kubelet` binary, which works with any Kubernetes API server.
 
 mod fields;
 mod flags;
@@ -24,16 +24,16 @@ pub(crate) use ignored::FLAGS as IGNORED;
 #[doc(hidden)]
 pub use options::Options;
 
-/// Runs the program.
+/// Runs `kubelet`.
 pub fn main() -> ExitCode {
-    // This executable is also the supervisor of each pod.
+    // This executable also serves as each pod's shim.
     kube_node::shim::maybe_run();
     demo::maybe_run();
     let flags = match Flags::read() {
         Ok(flags) => flags,
         Err(error) => return crate::stock_flags::ended(&error),
     };
-    roles::main_logging(flags.level(), |shutdown| async move {
+    roles::main_logging(flags.log_level(), |shutdown| async move {
         let mut settings = flags.settings()?;
         settings.agent.static_pod_validator = Some(pod_validation::validate);
         settings.agent.credential_providers = flags.images.credential_providers()?;
@@ -45,15 +45,15 @@ pub fn main() -> ExitCode {
 }
 
 async fn run(flags: &Flags, settings: Settings, shutdown: CancellationToken) -> Result<(), Failure> {
-    // Simulated nodes keep nothing, so that many may name the same folder.
-    let _ours = (!flags.fake_runtime).then(|| StateDir::open(&flags.root_dir)).transpose()?;
+    // Simulated nodes store nothing and take no lock, so many can share one root directory.
+    let _root_dir_lock = (!flags.fake_runtime).then(|| StateDir::open(&flags.root_dir)).transpose()?;
     let supervisor = Supervisor::new(&shutdown);
     let client = identity::client(flags, &settings, &supervisor).await?;
     let node = Node::with_config(runtime::open(flags, &settings, &supervisor).await?, settings.agent.clone());
     let node = network::mesh(flags, &settings).await?.into_iter().fold(node, Node::routes);
     let volumes = flags.local_volumes.clone().map(|dir| LocalVolumes::new(VolumeFolders::new(dir)));
     let node = node.hosts_api_server(async {}).configure_agent(|agent| {
-        // Logind is asked only if pods have a shutdown grace period.
+        // logind is contacted only if a shutdown grace period is configured.
         let agent = agent.with_shutdown_source(Arc::new(Logind::default()));
         Ok(volumes.into_iter().fold(agent, Agent::with_local_volumes))
     });

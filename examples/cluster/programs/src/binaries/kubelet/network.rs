@@ -1,4 +1,4 @@
-//! The pod network of this node, and the routes to other machines' pods.
+//! Sets up this node's pod network and the routes to pods on other nodes.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use super::flags::Flags;
 use crate::client;
 use crate::node_role::pod_network_with;
 
-/// The routes to other machines' pods, if they are to be made here.
+/// Returns the config for routes to pods on other nodes, if this kubelet manages them.
 fn mesh_config(flags: &Flags, settings: &Settings) -> Option<MeshConfig> {
     let mode = flags.pod_network.filter(|_| !flags.fake_runtime)?;
     let mut config = MeshConfig::new(settings.agent.node_name.clone());
@@ -28,8 +28,11 @@ pub(crate) async fn mesh(flags: &Flags, settings: &Settings) -> Result<Option<Me
     Ok(Some(Mesh::new(client::from_kubeconfig(kubeconfig).await?, config)?))
 }
 
-/// The network of the embedded runtime's pods.
-pub(crate) async fn of_pods(flags: &Flags, settings: &Settings) -> Result<Arc<dyn NetworkPlugin>, Failure> {
+/// Returns the network plugin for the embedded runtime's pods.
+pub(crate) async fn pod_network_plugin(
+    flags: &Flags,
+    settings: &Settings,
+) -> Result<Arc<dyn NetworkPlugin>, Failure> {
     let mut mtus = Vec::new();
     if let Some(router) = mesh_config(flags, settings).map(Router::new).transpose()? {
         mtus = settings

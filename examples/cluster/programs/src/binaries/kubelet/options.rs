@@ -1,4 +1,4 @@
-//! The flags that `cluster` passes on to its kubelet.
+//! The flags that `cluster` passes through to its kubelet.
 
 use std::path::PathBuf;
 
@@ -6,7 +6,7 @@ use clap::Parser;
 use kube_cluster_compose::Failure;
 use serde_json::{Value, json};
 
-use super::fields::Fields;
+use super::fields::ConfigOverrides;
 
 #[derive(Parser)]
 #[doc(hidden)]
@@ -16,13 +16,13 @@ pub struct Options {
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     #[command(flatten)]
-    fields: Fields,
+    fields: ConfigOverrides,
 }
 
 impl Options {
-    /// The fields of a `KubeletConfiguration` that the file and the flags set.
+    /// Returns the `KubeletConfiguration` fields set by the config file and the flags.
     pub fn document(&self) -> Result<Value, Failure> {
-        let mut document = self.config.as_deref().map_or(Ok(json!({})), super::flags::document)?;
+        let mut document = self.config.as_deref().map_or(Ok(json!({})), super::flags::read_config_file)?;
         self.fields.write(&mut document);
         Ok(document)
     }

@@ -1,4 +1,4 @@
-//! What runs the containers.
+//! Selects the kubelet's container runtime.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use super::flags::Flags;
 use super::network;
 use crate::node_role::open_cri;
 
-/// The runtime that the flags and settings name: a simulated one, one that speaks CRI, or the embedded one.
+/// Opens the configured container runtime: fake, CRI or embedded.
 pub(crate) async fn open(
     flags: &Flags,
     settings: &Settings,
@@ -21,14 +21,14 @@ pub(crate) async fn open(
     Ok(match &settings.runtime_endpoint {
         _ if flags.fake_runtime => Arc::new(FakeRuntime::new(Clock::system(), Vec::new())),
         Some(url) => {
-            flags.network.refuse_settings("are for the embedded runtime: a CRI runtime has its own")?;
+            flags.network.reject_settings("are for the embedded runtime: a CRI runtime has its own")?;
             let socket = Path::new(url.strip_prefix("unix://").unwrap_or(url));
             let runtime = open_cri(socket, settings.cgroup_driver).await?;
             supervisor.spawn_until_shutdown("images", flags.images.beside_cri(&flags.root_dir, &runtime)?);
             Arc::new(runtime)
         }
         None => {
-            let network = network::of_pods(flags, settings).await?;
+            let network = network::pod_network_plugin(flags, settings).await?;
             let (runtime, images) = flags.images.open_embedded(&flags.root_dir, network).await?;
             supervisor.spawn_until_shutdown("images", images);
             Arc::new(runtime)

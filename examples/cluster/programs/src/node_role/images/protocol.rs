@@ -1,5 +1,6 @@
-//! What `cluster image` and a node say to each other on `images.sock` of the data folder, which only its owner can enter: a request as a line of
-//! JSON, followed by the archive if it is one, and replies as lines of JSON.
+//! The protocol between `cluster image` and a node, on `images.sock` in the owner-only data directory. The
+//! client sends one JSON line, followed by the archive for a load request, and the node replies with JSON
+//! lines.
 
 use std::fs::File;
 use std::io;
@@ -14,25 +15,25 @@ use serde::{Deserialize, Serialize};
 pub enum Request {
     List,
     Remove(String),
-    /// The archive that follows, by the name of its file.
+    /// Loads the archive that follows the request. The path is its original file name.
     Load(PathBuf),
-    /// An OCI layout at this absolute path.
+    /// Loads the OCI layout at this absolute path.
     LoadFolder(PathBuf),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Reply {
-    /// Bytes of the archive that have come; those of its layers that are extracted, and those that are to be.
+    /// Progress in bytes: archive data received, layer data extracted, and total layer data to extract.
     Progress { received: u64, extracted: u64, layers: u64 },
-    /// The images that there are, or were loaded or removed. The last reply.
+    /// The final reply on success: the images that were listed, loaded or removed.
     Images(Vec<ImageStatus>),
-    /// The last reply too.
+    /// The final reply on failure.
     Error(String),
 }
 
-/// Acts on the socket of a data folder, by a path that is short enough for a socket however long the folder's is.
-pub fn at_socket<T>(dir: &Path, act: impl FnOnce(&Path) -> io::Result<T>) -> io::Result<T> {
-    let folder = File::open(dir)?;
-    act(Path::new(&format!("/proc/self/fd/{}/images.sock", folder.as_raw_fd())))
+/// Calls `f` with a path to `images.sock` in `dir` that fits the socket path limit, however long `dir` is.
+pub fn with_socket_path<T>(dir: &Path, f: impl FnOnce(&Path) -> io::Result<T>) -> io::Result<T> {
+    let dir_file = File::open(dir)?;
+    f(Path::new(&format!("/proc/self/fd/{}/images.sock", dir_file.as_raw_fd())))
 }

@@ -1,4 +1,4 @@
-//! The node's side of `cluster image`.
+//! The node's server for `cluster image` requests.
 
 use std::io;
 use std::io::Read;
@@ -18,41 +18,41 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-use super::protocol::{Reply, Request, at_socket};
+use super::protocol::{Reply, Request, with_socket_path};
 
-/// The longest request, in bytes.
+/// The maximum size of a request line, in bytes.
 const MAX_REQUEST: u64 = 64 << 10;
-/// Bytes of an archive that are read at once, and how many such pieces may wait.
-const PIECE: usize = 256 << 10;
-const PIECES: usize = 8;
-/// Between two reports of progress.
-const TICK: Duration = Duration::from_millis(100);
+/// The size in bytes of the chunks in which an archive is read.
+const CHUNK_SIZE: usize = 256 << 10;
+const MAX_QUEUED_CHUNKS: usize = 8;
+/// The interval between progress reports.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
-/// One client's request.
-struct Session {
+/// The state of one `cluster image` request.
+struct ImageSession {
     images: Arc<dyn ImageService>,
-    /// `None` with a CRI runtime.
+    /// The embedded image store, or `None` with a CRI runtime.
     store: Option<ImageStore>,
     received: AtomicU64,
     progress: Progress,
 }
 
-/// Listens in `dir`, which is this process's; the future serves until it is dropped.
+/// Binds `images.sock` in `dir`, which this process owns. The returned future serves until it is dropped.
 pub(super) fn listen(
     dir: &Path,
     images: Arc<dyn ImageService>,
     store: Option<ImageStore>,
 ) -> Result<BoxFuture<'static, ()>, Failure> {
     let bind = |path: &Path| {
-        let _none = std::fs::remove_file(path);
+        let _may_not_exist = std::fs::remove_file(path);
         UnixListener::bind(path)
     };
-    let listener =
-        at_socket(dir, bind).map_err(|error| format!("listen on {}/images.sock: {error}", dir.display()))?;
+    let listener = with_socket_path(dir, bind)
+        .map_err(|error| format!("listen on {}/images.sock: {error}", dir.display()))?;
     Ok(Box::pin(async move {
         let mut sessions = JoinSet::new();
         loop {
-            let session = Session {
+            let session = ImageSession {
                 images: images.clone(),
                 store: store.clone(),
                 received: 0.into(),
@@ -60,23 +60,23 @@ pub(super) fn listen(
             };
             match listener.accept().await {
                 Ok((stream, _)) => drop(sessions.spawn(session.serve(stream))),
-                Err(_out_of_descriptors) => tokio::time::sleep(TICK).await,
+                Err(_out_of_descriptors) => tokio::time::sleep(PROGRESS_INTERVAL).await,
             }
             while sessions.try_join_next().is_some() {}
         }
     }))
 }
 
-impl Session {
-    /// A client that goes away cancels its request, since the next report fails.
+impl ImageSession {
+    /// Serves one request. A client disconnect cancels it, because the next progress report fails.
     async fn serve(self, stream: UnixStream) -> io::Result<()> {
         let (input, mut output) = stream.into_split();
-        let mut answer = std::pin::pin!(self.answer(BufReader::new(input)));
+        let mut result = std::pin::pin!(self.handle_request(BufReader::new(input)));
         loop {
-            if let Ok(answer) = tokio::time::timeout(TICK, &mut answer).await {
+            if let Ok(result) = tokio::time::timeout(PROGRESS_INTERVAL, &mut result).await {
                 return send(
                     &mut output,
-                    &answer.map_or_else(|error| Reply::Error(error.to_string()), Reply::Images),
+                    &result.map_or_else(|error| Reply::Error(error.to_string()), Reply::Images),
                 )
                 .await;
             }
@@ -86,7 +86,7 @@ impl Session {
         }
     }
 
-    async fn answer(&self, mut input: BufReader<OwnedReadHalf>) -> Result<Vec<ImageStatus>, Failure> {
+    async fn handle_request(&self, mut input: BufReader<OwnedReadHalf>) -> Result<Vec<ImageStatus>, Failure> {
         let mut line = String::new();
         (&mut input).take(MAX_REQUEST).read_line(&mut line).await?;
         let before = self.images.list().await?;
@@ -97,10 +97,10 @@ impl Session {
         let loaded = match serde_json::from_str(&line)? {
             Request::List => return Ok(before),
             Request::Remove(name) => return self.remove(&name).await,
-            Request::LoadFolder(folder) => store?.load_folder(&folder, &folder, &self.progress).await?,
+            Request::LoadFolder(dir) => store?.load_folder(&dir, &dir, &self.progress).await?,
             Request::Load(origin) => self.load(store?, input, &origin).await?,
         };
-        self.release(&before).await?;
+        self.remove_replaced(&before).await?;
         let status = |image: Image| ImageStatus {
             id: image.id,
             repo_tags: image.tags.into_iter().collect(),
@@ -123,28 +123,28 @@ impl Session {
         mut input: BufReader<OwnedReadHalf>,
         origin: &Path,
     ) -> kube_node::Result<Vec<Image>> {
-        let (pieces, arriving) = mpsc::channel(PIECES);
+        let (sender, receiver) = mpsc::channel(MAX_QUEUED_CHUNKS);
         let receive = async move {
-            let mut piece = BytesMut::with_capacity(PIECE);
-            while let Ok(n @ 1..) = input.read_buf(&mut piece).await
-                && pieces.send(piece.split().freeze()).await.is_ok()
+            let mut chunk = BytesMut::with_capacity(CHUNK_SIZE);
+            while let Ok(n @ 1..) = input.read_buf(&mut chunk).await
+                && sender.send(chunk.split().freeze()).await.is_ok()
             {
                 self.received.fetch_add(n as u64, Ordering::Relaxed);
-                piece.reserve(PIECE);
+                chunk.reserve(CHUNK_SIZE);
             }
-            drop(pieces);
+            drop(sender);
             std::future::pending().await
         };
         tokio::select! {
-            loaded = store.load(Archive(arriving, Bytes::new()), origin, &self.progress) => loaded,
+            loaded = store.load(ArchiveReader(receiver, Bytes::new()), origin, &self.progress) => loaded,
             never = receive => never,
         }
     }
 
-    /// Frees the layers of the images that have lost their last name to a loaded one.
-    async fn release(&self, before: &[ImageStatus]) -> kube_node::Result<()> {
-        let now = self.images.list().await?;
-        for replaced in before.iter().filter(|image| now.iter().all(|other| other.id != image.id)) {
+    /// Frees the layers of images whose last tag was taken over by a loaded image.
+    async fn remove_replaced(&self, before: &[ImageStatus]) -> kube_node::Result<()> {
+        let after = self.images.list().await?;
+        for replaced in before.iter().filter(|image| after.iter().all(|other| other.id != image.id)) {
             self.images.remove(&replaced.id).await?;
         }
         Ok(())
@@ -155,10 +155,11 @@ async fn send(output: &mut OwnedWriteHalf, reply: &Reply) -> io::Result<()> {
     output.write_all(format!("{}\n", serde_json::to_string(reply)?).as_bytes()).await
 }
 
-/// What a client sends, for a thread that may block. It ends with the session, so that no client holds up the end of the process.
-struct Archive(mpsc::Receiver<Bytes>, Bytes);
+/// A blocking reader of the archive that the client streams. It ends with the session, so a client cannot
+/// delay process exit.
+struct ArchiveReader(mpsc::Receiver<Bytes>, Bytes);
 
-impl Read for Archive {
+impl Read for ArchiveReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if self.1.is_empty() {
             self.1 = self.0.blocking_recv().unwrap_or_default();

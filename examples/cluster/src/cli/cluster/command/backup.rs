@@ -1,4 +1,4 @@
-//! `cluster backup`.
+//! The `cluster backup` subcommand.
 
 use std::path::{Path, PathBuf};
 
@@ -6,11 +6,12 @@ use clap::Args;
 use kube_cluster_compose::Failure;
 use kube_cluster_machine::admin;
 
-use super::DataDir;
+use super::DataDirFlag;
 use crate::cli::cluster::flags::BackupFlags;
 
-/// Words that are likely meant as a subcommand. Taken for a file name, they would put all keys in an unexpected file.
-const VERBS: [&str; 22] = [
+/// Arguments that are probably meant as a subcommand. Treating one as a file name would write all private
+/// keys to an unexpected file.
+const SUBCOMMAND_LIKE_WORDS: [&str; 22] = [
     "create", "save", "new", "now", "take", "run", "restore", "delete", "remove", "rm", "prune", "clean",
     "verify", "check", "status", "show", "get", "describe", "info", "schedule", "download", "help",
 ];
@@ -24,7 +25,7 @@ pub(super) struct BackupCommand {
     #[arg(long, conflicts_with = "file")]
     list: bool,
     #[command(flatten)]
-    of: DataDir,
+    of: DataDirFlag,
     #[command(flatten)]
     flags: BackupFlags,
 }
@@ -32,7 +33,7 @@ pub(super) struct BackupCommand {
 impl BackupCommand {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let word = self.file.as_deref().and_then(Path::to_str).unwrap_or_default().to_lowercase();
-        if VERBS.contains(&word.as_str()) {
+        if SUBCOMMAND_LIKE_WORDS.contains(&word.as_str()) {
             return Err(format!("`cluster backup` has no subcommand {word}: see --help, or write ./{word} for a file of that name").into());
         }
         if self.list || ["list", "ls"].contains(&word.as_str()) {

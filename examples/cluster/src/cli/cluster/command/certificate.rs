@@ -1,4 +1,4 @@
-//! `cluster certificate`.
+//! The `cluster certificate` subcommands, which check and rotate certificates and CAs.
 
 use std::path::PathBuf;
 
@@ -6,14 +6,14 @@ use clap::{Args, Subcommand};
 use kube_cluster_compose::Failure;
 use kube_cluster_machine::{admin, procedure};
 
-use super::DataDir;
+use super::DataDirFlag;
 
 #[derive(Subcommand, Debug)]
 pub(super) enum CertificateCommand {
     /// List this machine's certificates. Fails if one expires within 30 days.
-    Check(DataDir),
+    Check(DataDirFlag),
     /// Issue this machine's certificates again, with new keys. A running cluster reloads them. The old ones stay valid.
-    Rotate(DataDir),
+    Rotate(DataDirFlag),
     /// Replace the CAs and the service account key, in steps with an overlap.
     #[command(subcommand)]
     RotateCa(RotateCa),
@@ -22,8 +22,8 @@ pub(super) enum CertificateCommand {
 impl CertificateCommand {
     pub(super) async fn run(self) -> Result<(), Failure> {
         match self {
-            Self::Check(of) => admin::check_certificates(&of.data_dir),
-            Self::Rotate(of) => admin::rotate_certificates(&of.data_dir),
+            Self::Check(dir) => admin::check_certificates(&dir.data_dir),
+            Self::Rotate(dir) => admin::rotate_certificates(&dir.data_dir),
             Self::RotateCa(step) => step.run().await,
         }
     }
@@ -46,50 +46,50 @@ pub(super) enum RotateCa {
         #[arg(value_name = "FILE")]
         file: PathBuf,
         #[command(flatten)]
-        options: Options,
+        options: RotateCaOptions,
     },
     /// Step 2, on every control plane node: sign with the new keys, and issue all certificates again.
-    Switch(Step),
+    Switch(RotateCaStepArgs),
     /// Step 3, on every control plane node: delete the old keys. What they signed is no longer accepted.
-    Finish(Step),
+    Finish(RotateCaStepArgs),
     /// Instead of step 2, on every control plane node: delete the new keys, as after trusting the wrong file.
     Abort {
         /// Do not ask whether other nodes have switched. Those have to join again.
         #[arg(long)]
         force: bool,
         #[command(flatten)]
-        options: Options,
+        options: RotateCaOptions,
     },
 }
 
 #[derive(Args, Debug)]
-pub(super) struct Step {
+pub(super) struct RotateCaStepArgs {
     /// Do not wait for nodes that have not taken the step before. They have to join again.
     #[arg(long)]
     force: bool,
     #[command(flatten)]
-    options: Options,
+    options: RotateCaOptions,
 }
 
 #[derive(Args, Debug)]
-pub(super) struct Options {
+pub(super) struct RotateCaOptions {
     /// Print the steps, and change nothing.
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
-    of: DataDir,
+    of: DataDirFlag,
 }
 
 impl RotateCa {
     async fn run(self) -> Result<(), Failure> {
-        let procedure = |Options { dry_run, of: DataDir { data_dir } }, force| assign!(procedure::RotateCa::default(); data_dir, force, dry_run);
+        let procedure = |RotateCaOptions { dry_run, of: DataDirFlag { data_dir } }, force| assign!(procedure::RotateCa::default(); data_dir, force, dry_run);
         match self {
             Self::Create { file, only_service_account_key } => {
                 procedure::RotateCa::create(&file, only_service_account_key)
             }
             Self::Trust { file, options } => procedure(options, false).trust(&file).await,
-            Self::Switch(Step { force, options }) => procedure(options, force).switch().await,
-            Self::Finish(Step { force, options }) => procedure(options, force).finish().await,
+            Self::Switch(RotateCaStepArgs { force, options }) => procedure(options, force).switch().await,
+            Self::Finish(RotateCaStepArgs { force, options }) => procedure(options, force).finish().await,
             Self::Abort { force, options } => procedure(options, force).abort().await,
         }
     }

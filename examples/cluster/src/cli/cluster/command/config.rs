@@ -1,4 +1,4 @@
-//! `cluster config`.
+//! The `cluster config` subcommands, which validate and show the configuration.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -15,11 +15,13 @@ use kube_cluster_programs::state_dir;
 use kube_cluster_programs::stock_flags::cause;
 
 use super::join::JoinFlags;
-use crate::cli::cluster::config_file::{ConfigFile, ONE_TIME, REDACTED, Resolved, SECRETS};
+use crate::cli::cluster::config_file::{
+    COMMAND_LINE_ONLY_FLAGS, ConfigFile, REDACTED, ResolvedArgs, SECRET_FLAGS,
+};
 use crate::cli::cluster::{Flags, config_file, service};
 
 const JOIN: &str = "join";
-/// Longer values do not widen their column.
+/// The maximum width of the VALUE column. Longer values overflow it.
 const MAX_VALUE_WIDTH: usize = 44;
 
 #[derive(Subcommand, Debug)]
@@ -41,90 +43,94 @@ impl ConfigCommand {
     pub(super) async fn run(self, backends: Backends) -> Result<(), Failure> {
         let (Self::Validate(arguments) | Self::Show(arguments)) = &self;
         let (root, terminal) = (config_file::with_config(super::Command::command()), Progress::new());
-        let start = Start::parse(&root, arguments.command_line(&root)?)?;
+        let start = StartCommandLine::parse(&root, arguments.command_line(&root)?)?;
         let (config, request) = start.config()?;
         let config = assign!(config; backends);
         if let Self::Validate(_) = self {
             admin::validate_config(config, request.as_ref()).await?;
             terminal.say("the configuration is valid");
         } else {
-            terminal.say(&table(&start.rows(admin::effective_settings(config).await?)));
+            terminal.say(&format_table(&start.rows(admin::effective_settings(config).await?)));
         }
         Ok(())
     }
 }
 
 impl StartArguments {
-    /// The command line that would start the machine, with `join` if it has joined or its file says so.
+    /// Returns the command line that would start the machine. It uses `join` if the machine has joined a
+    /// cluster, or if the config file names a cluster to join.
     fn command_line(&self, root: &clap::Command) -> Result<Vec<OsString>, Failure> {
-        let line = |words: &[OsString]| [&["cluster".into()], words].concat();
+        let with_argv0 = |args: &[OsString]| [&["cluster".into()], args].concat();
         if self.flags.first().is_some_and(|word| word == JOIN) {
-            return Ok(line(&self.flags));
+            return Ok(with_argv0(&self.flags));
         }
-        let typed = root.clone().ignore_errors(true).try_get_matches_from(line(&self.flags))?;
-        let file = ConfigFile::read(&typed)?;
+        let matches = root.clone().ignore_errors(true).try_get_matches_from(with_argv0(&self.flags))?;
+        let file = ConfigFile::read(&matches)?;
         let dir = &file.data_dir;
         if let Err(error) = dir.read_dir()
             && error.kind() == std::io::ErrorKind::PermissionDenied
         {
             return Err(format!("{}: {error}", dir.display()).into());
         }
-        let names_only_the_directory = match &self.flags[..] {
+        let has_only_data_dir = match &self.flags[..] {
             [flag] => flag.as_bytes().starts_with(b"--data-dir="),
             [flag, _] => flag == "--data-dir",
             flags => flags.is_empty(),
         };
-        if names_only_the_directory
-            && let Some(words) = running_command_line(root, dir).or_else(|| service::command_line(dir))
+        if has_only_data_dir
+            && let Some(args) =
+                running_command_line(root, dir).or_else(|| service::installed_command_line(dir))
         {
-            return Ok(words);
+            return Ok(args);
         }
         let joins = has_joined(dir) || (file.text("address").is_some() && !dir.join("pki/ca.key").exists());
-        Ok(line(&[Vec::from_iter(joins.then(|| JOIN.into())), self.flags.clone()].concat()))
+        Ok(with_argv0(&[Vec::from_iter(joins.then(|| JOIN.into())), self.flags.clone()].concat()))
     }
 }
 
-/// The command line of the process that runs the machine. Changes to its working directory, to which its paths are relative.
+/// Returns the command line of the process that holds the data directory's lock. Changes to that process's
+/// working directory, so that relative paths resolve.
 fn running_command_line(root: &clap::Command, data_dir: &Path) -> Option<Vec<OsString>> {
     let process = Path::new("/proc").join(state_dir::holder(data_dir)?.as_raw_nonzero().to_string());
     let bytes = std::fs::read(process.join("cmdline")).ok()?;
-    let words = bytes.strip_suffix(b"\0")?.split(|byte| *byte == 0);
-    let words = Vec::from_iter(words.map(|word| std::ffi::OsStr::from_bytes(word).to_owned()));
-    let own_dir = std::env::current_dir().ok()?;
+    let args = bytes.strip_suffix(b"\0")?.split(|byte| *byte == 0);
+    let args = Vec::from_iter(args.map(|word| std::ffi::OsStr::from_bytes(word).to_owned()));
+    let original_dir = std::env::current_dir().ok()?;
     std::env::set_current_dir(process.join("cwd")).ok()?;
-    if starts_machine(root, &words, data_dir) {
-        return Some(words);
+    if starts_machine(root, &args, data_dir) {
+        return Some(args);
     }
-    let _ = std::env::set_current_dir(own_dir);
+    let _ = std::env::set_current_dir(original_dir);
     None
 }
 
-/// The lock may also be held by another subcommand, or by a program with a command line of its own.
-fn starts_machine(root: &clap::Command, words: &[OsString], data_dir: &Path) -> bool {
-    let Ok(matches) = root.clone().ignore_errors(true).try_get_matches_from(words) else { return false };
+/// Returns whether `args` starts the machine in `data_dir`. The lock may also be held by another subcommand,
+/// or by a binary with a different CLI.
+fn starts_machine(root: &clap::Command, args: &[OsString], data_dir: &Path) -> bool {
+    let Ok(matches) = root.clone().ignore_errors(true).try_get_matches_from(args) else { return false };
     let (name, flags) = matches.subcommand().unwrap_or((JOIN, &matches));
-    // A file that has become invalid since the start is for the caller to report.
+    // If the config file has become invalid since startup, the caller reports the error.
     let is_same = |file: ConfigFile| file.data_dir.canonicalize().ok() == data_dir.canonicalize().ok();
     name == JOIN && ConfigFile::read(flags).map_or(true, is_same)
 }
 
-/// A parsed `cluster` or `cluster join`.
-struct Start<'c> {
+/// A parsed `cluster` or `cluster join` command line.
+struct StartCommandLine<'c> {
     command: &'c clap::Command,
     matches: ArgMatches,
     locations: BTreeMap<String, String>,
 }
 
-struct Row {
+struct SettingRow {
     key: String,
     value: String,
     source: String,
 }
 
-impl<'c> Start<'c> {
-    fn parse(root: &'c clap::Command, words: Vec<OsString>) -> Result<Self, Failure> {
-        let Resolved { mut matches, locations } =
-            config_file::resolve(root.clone(), words).map_err(|error| cause(&error))?;
+impl<'c> StartCommandLine<'c> {
+    fn parse(root: &'c clap::Command, args: Vec<OsString>) -> Result<Self, Failure> {
+        let ResolvedArgs { mut matches, locations } =
+            config_file::resolve(root.clone(), args).map_err(|error| cause(&error))?;
         match (matches.remove_subcommand(), root.find_subcommand(JOIN)) {
             (None, _) => Ok(Self { command: root, matches, locations }),
             (Some((name, matches)), Some(command)) if name == JOIN => {
@@ -142,13 +148,15 @@ impl<'c> Start<'c> {
         Ok((config, Some(request)))
     }
 
-    /// A row for each flag, and for what a joined machine has from the cluster without a flag.
-    fn rows(&self, mut settings: BTreeMap<String, Setting>) -> Vec<Row> {
-        let is_shown = |arg: &&Arg| !arg.is_hide_set() && !ONE_TIME.contains(&config_file::key(arg));
+    /// Returns a table row for each flag, and for each setting that a joined machine inherits from the
+    /// cluster and that has no flag.
+    fn rows(&self, mut settings: BTreeMap<String, Setting>) -> Vec<SettingRow> {
+        let is_shown =
+            |arg: &&Arg| !arg.is_hide_set() && !COMMAND_LINE_ONLY_FLAGS.contains(&config_file::key(arg));
         let flags = self.command.get_arguments().filter(is_shown);
         let mut rows = Vec::from_iter(flags.map(|arg| self.row(arg, settings.remove(config_file::key(arg)))));
         let inherited = settings.into_iter().filter(|(_, setting)| setting.origin != Origin::Configuration);
-        rows.extend(inherited.map(|(key, Setting { value, origin, .. })| Row {
+        rows.extend(inherited.map(|(key, Setting { value, origin, .. })| SettingRow {
             key,
             value,
             source: origin.to_string(),
@@ -157,45 +165,49 @@ impl<'c> Start<'c> {
         rows
     }
 
-    fn row(&self, arg: &Arg, setting: Option<Setting>) -> Row {
+    fn row(&self, arg: &Arg, setting: Option<Setting>) -> SettingRow {
         let (key, id) = (config_file::key(arg).to_owned(), arg.get_id().as_str());
-        let is_typed = self.matches.value_source(id) == Some(ValueSource::CommandLine);
-        let stated = self.locations.get(&key).cloned().or(is_typed.then(|| "command line".to_owned()));
-        let source =
-            match (stated, setting.as_ref().filter(|setting| setting.origin != Origin::Configuration)) {
-                (Some(stated), Some(setting)) if setting.overrides => {
-                    format!("{}; overrides {stated}", setting.origin)
-                }
-                (Some(stated), _) => stated,
-                (None, Some(setting)) => setting.origin.to_string(),
-                (None, None) => "default".to_owned(),
-            };
+        let is_on_command_line = self.matches.value_source(id) == Some(ValueSource::CommandLine);
+        let explicit_source =
+            self.locations.get(&key).cloned().or(is_on_command_line.then(|| "command line".to_owned()));
+        let source = match (
+            explicit_source,
+            setting.as_ref().filter(|setting| setting.origin != Origin::Configuration),
+        ) {
+            (Some(explicit_source), Some(setting)) if setting.overrides => {
+                format!("{}; overrides {explicit_source}", setting.origin)
+            }
+            (Some(explicit_source), _) => explicit_source,
+            (None, Some(setting)) => setting.origin.to_string(),
+            (None, None) => "default".to_owned(),
+        };
         let raw = self.matches.get_raw(id).into_iter().flatten().map(|value| value.to_string_lossy());
         let value = setting.map_or_else(|| Vec::from_iter(raw).join(","), |setting| setting.value);
         let value =
             documented_default(arg).filter(|_| value.is_empty() && source == "default").unwrap_or(value);
-        Row { key, value, source }
+        SettingRow { key, value, source }
     }
 }
 
-/// A default that only the flag's help has, since it is applied later.
+/// Extracts the default from a flag's help text, for defaults that are applied after parsing.
 fn documented_default(arg: &Arg) -> Option<String> {
     let help = arg.get_help()?.to_string();
     Some(format!("({})", help.split_once("[default: ")?.1.split_once(']')?.0))
 }
 
-impl Row {
-    fn shown_value(&self) -> String {
+impl SettingRow {
+    fn redacted_value(&self) -> String {
         match self.value.as_str() {
             "" => "-".to_owned(),
-            _ if SECRETS.contains(&self.key.as_str()) => REDACTED.to_owned(),
-            value => Vec::from_iter(value.split("://").enumerate().map(without_user_info)).join("://"),
+            _ if SECRET_FLAGS.contains(&self.key.as_str()) => REDACTED.to_owned(),
+            value => Vec::from_iter(value.split("://").enumerate().map(redact_user_info)).join("://"),
         }
     }
 }
 
-/// One of the parts between `://`, of which all but the first begin with a URL's authority.
-fn without_user_info((position, part): (usize, &str)) -> String {
+/// Redacts the URL userinfo in one segment of a value split at `://`. Every segment but the first starts with
+/// a URL authority.
+fn redact_user_info((position, part): (usize, &str)) -> String {
     let authority = part.split('/').next().unwrap_or_default();
     match authority.rfind('@').filter(|_| position > 0) {
         Some(at) => format!("{REDACTED}{}", &part[at..]),
@@ -203,8 +215,8 @@ fn without_user_info((position, part): (usize, &str)) -> String {
     }
 }
 
-fn table(rows: &[Row]) -> String {
-    let cells = rows.iter().map(|row| (row.key.as_str(), row.shown_value(), row.source.as_str()));
+fn format_table(rows: &[SettingRow]) -> String {
+    let cells = rows.iter().map(|row| (row.key.as_str(), row.redacted_value(), row.source.as_str()));
     let cells = Vec::from_iter([("KEY", "VALUE".to_owned(), "SOURCE")].into_iter().chain(cells));
     let keys = cells.iter().map(|(key, ..)| key.len()).max().unwrap_or_default();
     let widths = cells.iter().map(|(_, value, _)| value.len()).filter(|width| *width <= MAX_VALUE_WIDTH);
@@ -218,9 +230,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn secrets_and_passwords_in_urls_are_redacted() {
+    fn config_show_redacts_secrets_and_url_passwords() {
         let shown = |key: &str, value: &str| {
-            Row { key: key.into(), value: value.into(), source: String::new() }.shown_value()
+            SettingRow { key: key.into(), value: value.into(), source: String::new() }.redacted_value()
         };
         assert_eq!(shown("token", "abcdef.0123456789abcdef"), REDACTED);
         assert_eq!(shown("token", ""), "-");

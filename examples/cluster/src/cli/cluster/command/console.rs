@@ -1,4 +1,4 @@
-//! `cluster console`: the web view, on loopback.
+//! The `cluster console` subcommand, which serves the web UI on loopback.
 
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
@@ -33,7 +33,7 @@ pub(super) struct ConsoleCommand {
 
 impl ConsoleCommand {
     pub(super) async fn run(self, shutdown: CancellationToken) -> Result<(), Failure> {
-        let mut kubeconfig = self.read()?;
+        let mut kubeconfig = self.load_kubeconfig()?;
         kubeconfig.current_context = self.context.or(kubeconfig.current_context);
         let context = kubeconfig.current_context.clone().unwrap_or_default();
         let config = client::config(kubeconfig).await?;
@@ -50,13 +50,13 @@ impl ConsoleCommand {
         Ok(())
     }
 
-    fn read(&self) -> Result<Kubeconfig, Failure> {
-        let own = host::default_data_dir().join("admin.kubeconfig");
-        let is_named = std::env::var_os("KUBECONFIG").is_some_and(|named| !named.is_empty());
+    fn load_kubeconfig(&self) -> Result<Kubeconfig, Failure> {
+        let admin_kubeconfig = host::default_data_dir().join("admin.kubeconfig");
+        let has_env_override = std::env::var_os("KUBECONFIG").is_some_and(|value| !value.is_empty());
         Ok(match &self.kubeconfig {
             Some(path) => client::read_kubeconfig(path)?,
-            None if is_named || !own.exists() => Kubeconfig::read()?,
-            None => Kubeconfig::read().or_else(|_| Kubeconfig::read_from(own))?,
+            None if has_env_override || !admin_kubeconfig.exists() => Kubeconfig::read()?,
+            None => Kubeconfig::read().or_else(|_| Kubeconfig::read_from(admin_kubeconfig))?,
         })
     }
 }

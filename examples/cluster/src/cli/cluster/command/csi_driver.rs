@@ -1,4 +1,4 @@
-//! `cluster csi-driver`: local volumes for any kubelet.
+//! The `cluster csi-driver` subcommand, which serves local volumes over CSI to any kubelet.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use kube_node::{LocalVolumes, VolumeFolders};
 use tokio_util::sync::CancellationToken;
 
 #[derive(clap::Args, Debug)]
-pub(super) struct CsiDriver {
+pub(super) struct CsiDriverCommand {
     /// The socket to serve; one in a kubelet's plugins_registry/ registers itself.
     #[arg(long, value_name = "SOCKET")]
     endpoint: String,
@@ -25,7 +25,7 @@ pub(super) struct CsiDriver {
     node_id: String,
 }
 
-impl CsiDriver {
+impl CsiDriverCommand {
     pub(super) async fn run(self, shutdown: CancellationToken) -> Result<(), Failure> {
         let socket = PathBuf::from(self.endpoint.trim_start_matches("unix://"));
         let volumes =
@@ -33,7 +33,7 @@ impl CsiDriver {
         shutdown
             .run_until_cancelled(CsiServer::new(volumes.clone()).with_provisioner(volumes).listen(&socket)?)
             .await;
-        // A kubelet deregisters a driver when its socket goes.
+        // The kubelet deregisters a CSI driver when its socket is removed.
         Ok(std::fs::remove_file(socket)?)
     }
 }

@@ -1,30 +1,30 @@
-//! `cluster encryption`.
+//! The `cluster encryption` subcommands, which manage encryption of Secrets at rest.
 
 use clap::Subcommand;
 use kube_cluster_compose::Failure;
 use kube_cluster_machine::admin::{self, EncryptionAction};
 
-use super::token::Administrator;
+use super::token::AdminFlags;
 
 #[derive(Subcommand, Debug)]
 pub(super) enum EncryptionCommand {
     /// Encrypt all Secrets, and those written from now on.
-    Enable(Administrator),
+    Enable(AdminFlags),
     /// Encrypt all Secrets with a new key.
-    Rotate(Administrator),
+    Rotate(AdminFlags),
     /// Store all Secrets unencrypted again.
-    Disable(Administrator),
+    Disable(AdminFlags),
     /// Show the active key, and the control plane nodes that lack it.
-    Status(Administrator),
+    Status(AdminFlags),
 }
 
 impl EncryptionCommand {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let (action, administrator) = match self {
-            Self::Enable(of) => (EncryptionAction::Enable, of),
-            Self::Rotate(of) => (EncryptionAction::Rotate, of),
-            Self::Disable(of) => (EncryptionAction::Disable, of),
-            Self::Status(of) => (EncryptionAction::Status, of),
+            Self::Enable(flags) => (EncryptionAction::Enable, flags),
+            Self::Rotate(flags) => (EncryptionAction::Rotate, flags),
+            Self::Disable(flags) => (EncryptionAction::Disable, flags),
+            Self::Status(flags) => (EncryptionAction::Status, flags),
         };
         admin::encryption(&administrator.into(), action).await
     }

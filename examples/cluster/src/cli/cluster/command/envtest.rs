@@ -1,4 +1,4 @@
-//! `cluster envtest`: the binaries that controller-runtime's envtest looks for.
+//! The `cluster envtest` subcommand, which installs the binaries that controller-runtime's envtest expects.
 
 use std::fs;
 use std::io::{ErrorKind, Write};
@@ -9,11 +9,11 @@ use kube_cluster_compose::Failure;
 use kube_cluster_programs::binaries::kube_apiserver::simulation::Simulation;
 use kube_cluster_programs::host;
 
-/// Where this program's copy is, under the names that decide what it does.
-const OWN: &str = "libexec";
+/// The subdirectory for the copy of this binary, which selects its behaviour by the name it is invoked under.
+const LIBEXEC_DIR: &str = "libexec";
 
 #[derive(clap::Args, Debug)]
-pub(super) struct Envtest {
+pub(super) struct EnvtestCommand {
     /// The folder for KUBEBUILDER_ASSETS; its path is printed.
     #[arg(value_parser = host::absolute)]
     dir: PathBuf,
@@ -21,40 +21,49 @@ pub(super) struct Envtest {
     simulation: Simulation,
 }
 
-impl Envtest {
+impl EnvtestCommand {
     pub(super) fn run(&self) -> Result<(), Failure> {
-        self.fill().map_err(|error| format!("{}: {error}", self.dir.display()))?;
+        self.install_binaries().map_err(|error| format!("{}: {error}", self.dir.display()))?;
         Ok(writeln!(std::io::stdout(), "{}", self.dir.display())?)
     }
 
-    fn fill(&self) -> Result<(), Failure> {
-        let (dir, own) = (&self.dir, self.dir.join(OWN));
-        if !own.exists() && ["etcd", "kube-apiserver"].iter().any(|name| dir.join(name).exists()) {
+    fn install_binaries(&self) -> Result<(), Failure> {
+        let (dir, libexec) = (&self.dir, self.dir.join(LIBEXEC_DIR));
+        if !libexec.exists() && ["etcd", "kube-apiserver"].iter().any(|name| dir.join(name).exists()) {
             return Err("it holds other binaries, which are not replaced: name another folder".into());
         }
-        fs::create_dir_all(&own)?;
-        replace(&own.join("kube-apiserver"), |new| fs::copy(std::env::current_exe()?, new).map(drop))?;
-        replace(&dir.join("etcd"), |new| symlink(Path::new(OWN).join("kube-apiserver"), new))?;
+        fs::create_dir_all(&libexec)?;
+        replace_atomically(&libexec.join("kube-apiserver"), |temp_path| {
+            fs::copy(std::env::current_exe()?, temp_path).map(drop)
+        })?;
+        replace_atomically(&dir.join("etcd"), |temp_path| {
+            symlink(Path::new(LIBEXEC_DIR).join("kube-apiserver"), temp_path)
+        })?;
         let flags = self.simulation.args().join(" ");
-        let script = format!("#!/bin/sh\nexec \"$(dirname \"$0\")/{OWN}/kube-apiserver\" {flags} \"$@\"\n");
-        replace(&dir.join("kube-apiserver"), |new| {
-            fs::write(new, script)?;
-            fs::set_permissions(new, fs::Permissions::from_mode(0o755))
+        let script =
+            format!("#!/bin/sh\nexec \"$(dirname \"$0\")/{LIBEXEC_DIR}/kube-apiserver\" {flags} \"$@\"\n");
+        replace_atomically(&dir.join("kube-apiserver"), |temp_path| {
+            fs::write(temp_path, script)?;
+            fs::set_permissions(temp_path, fs::Permissions::from_mode(0o755))
         })?;
         let path = std::env::var_os("PATH").unwrap_or_default();
-        let mut found =
-            std::env::split_paths(&path).filter_map(|folder| folder.join("kubectl").canonicalize().ok());
-        match found.next().filter(|_| !dir.join("kubectl").exists()) {
-            Some(kubectl) => Ok(replace(&dir.join("kubectl"), |new| symlink(kubectl, new))?),
+        let mut kubectl_paths =
+            std::env::split_paths(&path).filter_map(|path_dir| path_dir.join("kubectl").canonicalize().ok());
+        match kubectl_paths.next().filter(|_| !dir.join("kubectl").exists()) {
+            Some(kubectl) => {
+                Ok(replace_atomically(&dir.join("kubectl"), |temp_path| symlink(kubectl, temp_path))?)
+            }
             None => Ok(()),
         }
     }
 }
 
-/// Makes a file beside its place and renames it, so that tests that run meanwhile find a whole one.
-fn replace(path: &Path, make: impl FnOnce(&Path) -> std::io::Result<()>) -> std::io::Result<()> {
-    let new = path.with_extension(format!("{}.new", std::process::id()));
-    fs::remove_file(&new)
+/// Replaces `path` atomically by renaming a temporary sibling, so that concurrent tests never see a partial file.
+fn replace_atomically(path: &Path, create: impl FnOnce(&Path) -> std::io::Result<()>) -> std::io::Result<()> {
+    let temp_path = path.with_extension(format!("{}.new", std::process::id()));
+    fs::remove_file(&temp_path)
         .or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) })?;
-    make(&new).and_then(|()| fs::rename(&new, path)).inspect_err(|_| drop(fs::remove_file(&new)))
+    create(&temp_path)
+        .and_then(|()| fs::rename(&temp_path, path))
+        .inspect_err(|_| drop(fs::remove_file(&temp_path)))
 }

@@ -1,7 +1,7 @@
-//! `cluster image`: the images of the node that runs on this machine.
+//! The `cluster image` subcommands, which manage the container images of the local node.
 #![expect(clippy::print_stdout, reason = "the answer is for a person or a script")]
 
-mod show;
+mod output;
 
 use std::fs::File;
 use std::io;
@@ -13,24 +13,24 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::host;
-use kube_cluster_programs::node_role::images::protocol::{Reply, Request, at_socket};
+use kube_cluster_programs::node_role::images::protocol::{Reply, Request, with_socket_path};
 use kube_node::seam::ImageStatus;
 use tokio_util::sync::CancellationToken;
 
-use self::show::Bar;
+use self::output::ProgressBar;
 
 /// What to do, and on which node.
 #[derive(Args, Clone, Debug)]
 pub(super) struct ImageCommand {
     #[command(subcommand)]
-    action: Action,
+    action: ImageAction,
     /// The data directory of the cluster or joined node on this machine.
     #[arg(long, global = true, default_value_os_t = host::default_data_dir(), value_parser = host::absolute, value_name = "DIR")]
     data_dir: PathBuf,
 }
 
 #[derive(Subcommand, Clone, Debug)]
-enum Action {
+enum ImageAction {
     /// Import images: `docker save IMAGE | cluster image load`.
     #[command(visible_alias = "import")]
     Load {
@@ -50,29 +50,38 @@ enum Action {
     },
 }
 
-type Archive = Box<dyn Read + Send>;
+type ArchiveReader = Box<dyn Read + Send>;
 
 impl ImageCommand {
     pub(super) async fn run(self, shutdown: CancellationToken) -> Result<(), Failure> {
-        let (sender, ended) = tokio::sync::oneshot::channel();
-        // Not one of tokio's threads, which Ctrl-C would have to wait for.
-        std::thread::spawn(move || sender.send(self.act()));
-        shutdown.run_until_cancelled(ended).await.ok_or("interrupted")??
+        let (sender, receiver) = tokio::sync::oneshot::channel();
+        // Uses a plain thread, because shutdown on Ctrl-C would wait for a tokio blocking thread.
+        std::thread::spawn(move || sender.send(self.run_blocking()));
+        shutdown.run_until_cancelled(receiver).await.ok_or("interrupted")??
     }
 
-    fn act(&self) -> Result<(), Failure> {
+    fn run_blocking(&self) -> Result<(), Failure> {
         match &self.action {
-            // Whoever reads only the first lines may close the pipe.
-            Action::List => {
-                _ = io::stdout()
-                    .write_all(show::table(&self.ask(&Request::List, None, &Bar::default())?).as_bytes())
+            // Ignores write errors, because a reader such as `head` may close the pipe early.
+            ImageAction::List => {
+                _ = io::stdout().write_all(
+                    output::format_table(&self.send_request(
+                        &Request::List,
+                        None,
+                        &ProgressBar::default(),
+                    )?)
+                    .as_bytes(),
+                )
             }
-            Action::Load { files } => {
-                files.iter().try_for_each(|file| self.load(file).map(|images| say("Loaded", &images)))?
-            }
-            Action::Remove { images } => {
+            ImageAction::Load { files } => files
+                .iter()
+                .try_for_each(|file| self.load(file).map(|images| print_images("Loaded", &images)))?,
+            ImageAction::Remove { images } => {
                 for image in images {
-                    say("Removed", &self.ask(&Request::Remove(image.clone()), None, &Bar::default())?);
+                    print_images(
+                        "Removed",
+                        &self.send_request(&Request::Remove(image.clone()), None, &ProgressBar::default())?,
+                    );
                 }
             }
         }
@@ -80,38 +89,46 @@ impl ImageCommand {
     }
 
     fn load(&self, path: &Path) -> Result<Vec<ImageStatus>, Failure> {
-        let named = |error: io::Error| format!("{}: {error}", path.display());
+        let with_path = |error: io::Error| format!("{}: {error}", path.display());
         if path.is_dir() {
-            return self.ask(
-                &Request::LoadFolder(path.canonicalize().map_err(named)?),
+            return self.send_request(
+                &Request::LoadFolder(path.canonicalize().map_err(with_path)?),
                 None,
-                &Bar::on_terminal(None),
+                &ProgressBar::on_terminal(None),
             );
         }
         if path != Path::new("-") {
-            let file = File::open(path).map_err(named)?;
+            let file = File::open(path).map_err(with_path)?;
             let size = file.metadata().ok().filter(|meta| meta.is_file()).map(|meta| meta.len());
-            return self.ask(&Request::Load(path.to_owned()), Some(Box::new(file)), &Bar::on_terminal(size));
+            return self.send_request(
+                &Request::Load(path.to_owned()),
+                Some(Box::new(file)),
+                &ProgressBar::on_terminal(size),
+            );
         }
         if io::stdin().is_terminal() {
             return Err("name a file, or pipe an archive in: docker save IMAGE | cluster image load".into());
         }
-        self.ask(&Request::Load("stdin".into()), Some(Box::new(io::stdin())), &Bar::on_terminal(None))
+        self.send_request(
+            &Request::Load("stdin".into()),
+            Some(Box::new(io::stdin())),
+            &ProgressBar::on_terminal(None),
+        )
     }
 
-    fn ask(
+    fn send_request(
         &self,
         request: &Request,
-        archive: Option<Archive>,
-        bar: &Bar,
+        archive: Option<ArchiveReader>,
+        bar: &ProgressBar,
     ) -> Result<Vec<ImageStatus>, Failure> {
         let mut stream = self.connect()?;
         writeln!(stream, "{}", serde_json::to_string(request)?)?;
         if let Some(mut archive) = archive {
             let mut stream = stream.try_clone()?;
             std::thread::spawn(move || {
-                // The node says what is wrong with an archive that ends early.
-                let _as_far_as_it_goes = io::copy(&mut archive, &mut stream);
+                // Ignores copy errors, because the node reports a truncated archive.
+                let _copy_result = io::copy(&mut archive, &mut stream);
                 stream.shutdown(Shutdown::Write)
             });
         }
@@ -127,7 +144,7 @@ impl ImageCommand {
 
     fn connect(&self) -> Result<UnixStream, String> {
         let dir = self.data_dir.display();
-        at_socket(&self.data_dir, |path| UnixStream::connect(path)).map_err(|error| match error.kind() {
+        with_socket_path(&self.data_dir, |path| UnixStream::connect(path)).map_err(|error| match error.kind() {
             io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused => {
                 format!("no node with real containers is running in {dir}: start it first, or set --data-dir (as root, if it runs as root)")
             }
@@ -136,10 +153,10 @@ impl ImageCommand {
     }
 }
 
-fn say(done: &str, images: &[ImageStatus]) {
+fn print_images(verb: &str, images: &[ImageStatus]) {
     for (name, image) in
-        images.iter().flat_map(|image| show::names(image).into_iter().map(move |name| (name, image)))
+        images.iter().flat_map(|image| output::image_names(image).into_iter().map(move |name| (name, image)))
     {
-        println!("{done} {name} ({})", show::size(image.size));
+        println!("{verb} {name} ({})", output::format_size(image.size));
     }
 }

@@ -1,4 +1,4 @@
-//! `cluster join`.
+//! The `cluster join` subcommand, which adds this machine to a cluster as a node.
 
 use std::ffi::OsString;
 use std::net::IpAddr;
@@ -15,7 +15,7 @@ use kube_node::adapter::cri::CgroupDriver;
 use kube_node::identity::{BootstrapToken, KeyHash};
 use tokio_util::sync::CancellationToken;
 
-use crate::cli::cluster::flags::{CLUSTER_WIDE, ClusterFlags, families};
+use crate::cli::cluster::flags::{CLUSTER_WIDE_FLAGS, ClusterFlags, families};
 use crate::cli::cluster::service::merge;
 use crate::cli::cluster::{Flags, MaintenanceFlags, RoleOptions, SecondFamily, TypedRanges};
 
@@ -55,7 +55,7 @@ pub(super) struct JoinFlags {
     #[command(flatten)]
     second_family: SecondFamily,
     /// The node's IP address, reachable from other machines, or for dual stack two [default: the source address of the default route].
-    #[arg(long, value_parser = families::first::<IpAddr>, value_name = "IP[,IP]")]
+    #[arg(long, value_parser = families::parse_primary::<IpAddr>, value_name = "IP[,IP]")]
     node_ip: Option<IpAddr>,
     #[command(flatten)]
     network: CniFlags,
@@ -84,13 +84,14 @@ pub(super) struct JoinFlags {
 impl JoinFlags {
     pub(super) async fn run(self, backends: Backends, shutdown: CancellationToken) -> Result<(), Failure> {
         let (config, mut request) = self.into_config();
-        let words =
+        let args =
             Vec::from_iter(std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned()));
-        request.restart_arguments = without_token(&words, &config.data_dir, !config.explicit.is_empty());
+        request.restart_arguments =
+            restart_args_without_token(&args, &config.data_dir, !config.explicit.is_empty());
         machine::join(assign!(config; backends), request, shutdown).await
     }
 
-    /// Whether it has a flag that must not be repeated at every start.
+    /// Returns whether `--dry-run` or `--force` is set. Neither must be repeated on every start.
     pub(super) fn is_one_time(&self) -> bool {
         self.dry_run || self.force
     }
@@ -111,14 +112,21 @@ impl JoinFlags {
     }
 }
 
-/// The arguments with which a `cluster join --token` goes on: those that the machine does not remember. `None` if the token is not among
-/// `words`, as when it is in the configuration file or another program calls this one.
-fn without_token(words: &[String], data_dir: &Path, states_settings: bool) -> Option<Vec<OsString>> {
-    let flags = words
+/// Returns the arguments to restart with after `cluster join --token`: only the flags that the machine does
+/// not persist. Returns `None` if `args` has no token, for example when the token is in the config file or
+/// another binary embeds this command.
+fn restart_args_without_token(
+    args: &[String],
+    data_dir: &Path,
+    has_explicit_settings: bool,
+) -> Option<Vec<OsString>> {
+    let flags = args
         .strip_prefix(&["join".to_owned()])
         .filter(|flags| flags.iter().any(|word| word.starts_with("--token")))?;
-    let is_kept = |name: &str| states_settings && (CLUSTER_WIDE.contains(&name) || name == "config");
-    let kept = merge::select(&Flags::command().arg(clap::Arg::new("config").long("config")), flags, is_kept);
+    let is_kept =
+        |name: &str| has_explicit_settings && (CLUSTER_WIDE_FLAGS.contains(&name) || name == "config");
+    let kept =
+        merge::select_flags(&Flags::command().arg(clap::Arg::new("config").long("config")), flags, is_kept);
     Some(
         ["join".into(), "--data-dir".into(), data_dir.into()]
             .into_iter()
@@ -132,11 +140,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn restart_drops_credentials_and_keeps_cluster_wide_flags() {
+    fn join_restart_drops_credentials_and_keeps_cluster_wide_flags() {
         let restart = |line: &str| {
-            let words = Vec::from_iter(line.split(' ').map(str::to_owned));
-            without_token(&words, Path::new("/d"), true)
-                .map(|words| words.join(" ".as_ref()).into_string().unwrap())
+            let args = Vec::from_iter(line.split(' ').map(str::to_owned));
+            restart_args_without_token(&args, Path::new("/d"), true)
+                .map(|args| args.join(" ".as_ref()).into_string().unwrap())
         };
         let line = "join 192.0.2.1 --token a.b --disable dns --control-plane --certificate-key 00 --node-ip ::1 --gateway-api --virtual-ip=::2";
         assert_eq!(restart(line).unwrap(), "join --data-dir /d --disable dns --gateway-api --virtual-ip=::2");

@@ -1,4 +1,4 @@
-//! `cluster leave`.
+//! The `cluster leave` subcommand, which removes this machine from the cluster.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,4 @@
-//! The subcommands of `cluster`.
+//! The subcommands of the `cluster` binary.
 
 mod backup;
 mod certificate;
@@ -51,7 +51,7 @@ enum Subcommands {
     #[command(subcommand)]
     Token(token::TokenCommand),
     /// Show this machine's certificates and last backup, the etcd members, and the nodes with their versions. Fails if one is unwell.
-    Status(DataDir),
+    Status(DataDirFlag),
     /// Write the store, the PKI and the settings to one verified file. Flags that are not given are those of the cluster.
     Backup(Box<backup::BackupCommand>),
     /// Replace this machine's data with a backup, and keep the old data beside it. The machine becomes the only control plane node.
@@ -79,31 +79,32 @@ enum Subcommands {
     /// Check kernel, cgroups, firewall, ports, ranges, clock, disk and certificates for a cluster with these flags, and print each remedy.
     Doctor(Box<Flags>),
     /// Fill a KUBEBUILDER_ASSETS folder with etcd, kube-apiserver and the kubectl on PATH, for controller-runtime's envtest.
-    Envtest(envtest::Envtest),
+    Envtest(envtest::EnvtestCommand),
     /// Print a link to a live web view of the cluster that the kubeconfig names, whichever Kubernetes it runs.
     Console(console::ConsoleCommand),
     /// Serve directories and sized images on this machine as a CSI driver, for any kubelet.
-    CsiDriver(csi_driver::CsiDriver),
+    CsiDriver(csi_driver::CsiDriverCommand),
 }
 
 /// Which machine's data a command is about.
 #[derive(Args, Clone, Debug)]
-struct DataDir {
+struct DataDirFlag {
     /// The cluster's data directory.
     #[arg(long, default_value_os_t = host::default_data_dir(), value_parser = host::absolute, value_name = "DIR")]
     data_dir: PathBuf,
 }
 
 impl Command {
-    /// Does what was typed.
+    /// Runs the parsed command.
     ///
     /// # Errors
-    /// Why it did not work, for a person.
+    /// Returns a human-readable error if the command fails.
     pub async fn run(self, shutdown: CancellationToken) -> Result<(), Failure> {
         self.run_with(Backends::default(), shutdown).await
     }
 
-    /// The configuration of the machine that this command starts, if it starts one.
+    /// Returns the configuration of the machine that this command starts, or `None` if the command starts no
+    /// machine.
     pub(super) fn into_config(self) -> Result<Option<MachineConfig>, Failure> {
         match self.subcommand {
             None if self.flags.clean || self.flags.certificates_only => Ok(None),
@@ -119,23 +120,27 @@ impl Command {
         backends: Backends,
         shutdown: CancellationToken,
     ) -> Result<(), Failure> {
-        const AGAIN: &str = "run it again to complete it";
+        const RETRY_HINT: &str = "run it again to complete it";
         let Some(subcommand) = self.subcommand else {
             return super::run_with(self.flags, backends, shutdown).await;
         };
         match subcommand {
             Subcommands::Join(flags) => flags.run(backends, shutdown).await,
-            Subcommands::Leave(flags) => interruptible(&shutdown, AGAIN, flags.run()).await,
+            Subcommands::Leave(flags) => interruptible(&shutdown, RETRY_HINT, flags.run()).await,
             Subcommands::Token(command) => command.run().await,
-            Subcommands::Status(of) => interruptible(&shutdown, AGAIN, admin::status(&of.data_dir)).await,
-            Subcommands::Backup(command) => interruptible(&shutdown, AGAIN, command.run()).await,
-            Subcommands::Restore(command) => interruptible(&shutdown, AGAIN, command.run(backends)).await,
-            Subcommands::Recover(command) => interruptible(&shutdown, AGAIN, command.run()).await,
-            Subcommands::RaiseVersion(command) => interruptible(&shutdown, AGAIN, command.run()).await,
-            Subcommands::Config(command) => interruptible(&shutdown, AGAIN, command.run(backends)).await,
-            Subcommands::Certificate(command) => interruptible(&shutdown, AGAIN, command.run()).await,
+            Subcommands::Status(dir) => {
+                interruptible(&shutdown, RETRY_HINT, admin::status(&dir.data_dir)).await
+            }
+            Subcommands::Backup(command) => interruptible(&shutdown, RETRY_HINT, command.run()).await,
+            Subcommands::Restore(command) => {
+                interruptible(&shutdown, RETRY_HINT, command.run(backends)).await
+            }
+            Subcommands::Recover(command) => interruptible(&shutdown, RETRY_HINT, command.run()).await,
+            Subcommands::RaiseVersion(command) => interruptible(&shutdown, RETRY_HINT, command.run()).await,
+            Subcommands::Config(command) => interruptible(&shutdown, RETRY_HINT, command.run(backends)).await,
+            Subcommands::Certificate(command) => interruptible(&shutdown, RETRY_HINT, command.run()).await,
             Subcommands::Image(command) => command.run(shutdown).await,
-            Subcommands::Encryption(command) => interruptible(&shutdown, AGAIN, command.run()).await,
+            Subcommands::Encryption(command) => interruptible(&shutdown, RETRY_HINT, command.run()).await,
             Subcommands::Runtime(command) => command.run(shutdown).await,
             Subcommands::Service(command) => {
                 interruptible(&shutdown, "see `systemctl status cluster` for its state", command.run()).await
@@ -150,42 +155,41 @@ impl Command {
 
 async fn interruptible(
     shutdown: &CancellationToken,
-    advice: &str,
+    hint: &str,
     command: impl Future<Output = Result<(), Failure>>,
 ) -> Result<(), Failure> {
-    shutdown
-        .run_until_cancelled(command)
-        .await
-        .unwrap_or_else(|| Err(format!("interrupted: {advice}").into()))
+    shutdown.run_until_cancelled(command).await.unwrap_or_else(|| Err(format!("interrupted: {hint}").into()))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn read(typed: &str) -> Result<Command, clap::Error> {
-        Command::try_parse_from(typed.split(' '))
+    fn parse_command(line: &str) -> Result<Command, clap::Error> {
+        Command::try_parse_from(line.split(' '))
     }
 
     #[test]
-    fn a_cluster_needs_no_command() {
+    fn cluster_flags_parse_without_subcommand() {
         use clap::CommandFactory;
         Command::command().debug_assert();
-        let command = read("cluster --no-demo --secure-port 7443").unwrap();
+        let command = parse_command("cluster --no-demo --secure-port 7443").unwrap();
         assert!(command.subcommand.is_none() && command.flags.no_demo && command.flags.secure_port == 7443);
-        assert!(read("cluster --no-demo token list").is_err(), "a flag of the first machine's");
+        assert!(parse_command("cluster --no-demo token list").is_err(), "a flag of the first machine's");
     }
 
     #[test]
-    fn the_address_comes_with_token_and_hash() {
+    fn join_address_requires_token_and_ca_hash() {
         let hash = format!("sha256:{}", "0".repeat(64));
-        let typed = format!("cluster join 192.0.2.1:6443 --token abcdef.0123456789abcdef --ca-hash {hash}");
-        let Some(Subcommands::Join(flags)) = read(&typed).unwrap().subcommand else { panic!("it is join") };
+        let line = format!("cluster join 192.0.2.1:6443 --token abcdef.0123456789abcdef --ca-hash {hash}");
+        let Some(Subcommands::Join(flags)) = parse_command(&line).unwrap().subcommand else {
+            panic!("it is join")
+        };
         assert_eq!(flags.into_config().1.address.as_deref(), Some("192.0.2.1:6443"));
-        assert!(read(&format!("{typed} --control-plane")).is_err(), "a token alone gets no keys");
-        read("cluster join").expect("it has joined before");
-        for wrong in ["cluster join 192.0.2.1", "cluster join --token abc", "cluster join --ca-hash 12"] {
-            assert!(read(wrong).is_err(), "{wrong}");
+        assert!(parse_command(&format!("{line} --control-plane")).is_err(), "a token alone gets no keys");
+        parse_command("cluster join").expect("it has joined before");
+        for invalid in ["cluster join 192.0.2.1", "cluster join --token abc", "cluster join --ca-hash 12"] {
+            assert!(parse_command(invalid).is_err(), "{invalid}");
         }
     }
 }

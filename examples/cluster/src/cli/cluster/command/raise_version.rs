@@ -1,4 +1,4 @@
-//! `cluster raise-version`.
+//! The `cluster raise-version` subcommand, which raises the cluster's Kubernetes version.
 
 use clap::Args;
 use kube_api::Level;
@@ -6,7 +6,7 @@ use kube_cluster_compose::Failure;
 use kube_cluster_machine::procedure::RaiseVersion;
 use kube_cluster_programs::binaries::kube_apiserver::emulated_version;
 
-use super::DataDir;
+use super::DataDirFlag;
 
 #[derive(Args, Debug)]
 pub(super) struct RaiseVersionCommand {
@@ -20,7 +20,7 @@ pub(super) struct RaiseVersionCommand {
     #[arg(long)]
     force: bool,
     #[command(flatten)]
-    of: DataDir,
+    of: DataDirFlag,
 }
 
 impl RaiseVersionCommand {

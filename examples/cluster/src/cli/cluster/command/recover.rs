@@ -1,10 +1,10 @@
-//! `cluster recover`.
+//! The `cluster recover` subcommand, which recovers from a permanent loss of etcd quorum.
 
 use clap::Args;
 use kube_cluster_compose::Failure;
 use kube_cluster_machine::procedure::Recover;
 
-use super::DataDir;
+use super::DataDirFlag;
 
 #[derive(Args, Debug)]
 pub(super) struct RecoverCommand {
@@ -15,12 +15,12 @@ pub(super) struct RecoverCommand {
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
-    of: DataDir,
+    of: DataDirFlag,
 }
 
 impl RecoverCommand {
     pub(super) async fn run(self) -> Result<(), Failure> {
-        let Self { force, dry_run, of: DataDir { data_dir } } = self;
+        let Self { force, dry_run, of: DataDirFlag { data_dir } } = self;
         assign!(Recover::default(); data_dir, force, dry_run).run().await
     }
 }

@@ -1,4 +1,4 @@
-//! `cluster restore`.
+//! The `cluster restore` subcommand, which restores a backup or an etcd snapshot.
 
 use std::path::PathBuf;
 
@@ -8,7 +8,7 @@ use kube_cluster_compose::Failure;
 use kube_cluster_machine::Backends;
 use kube_cluster_machine::procedure::Restore;
 
-use super::DataDir;
+use super::DataDirFlag;
 use crate::cli::cluster::flags::BackupFlags;
 
 #[derive(Args, Debug)]
@@ -32,7 +32,7 @@ pub(super) struct RestoreCommand {
     #[arg(long, value_name = "CIDR")]
     cluster_cidr: Option<IpNet>,
     #[command(flatten)]
-    of: DataDir,
+    of: DataDirFlag,
     #[command(flatten)]
     flags: BackupFlags,
 }
@@ -46,7 +46,7 @@ impl RestoreCommand {
             force,
             service_cidr,
             cluster_cidr,
-            of: DataDir { data_dir },
+            of: DataDirFlag { data_dir },
             flags,
         } = self;
         let target = flags.into();

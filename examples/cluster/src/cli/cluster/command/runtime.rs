@@ -1,4 +1,4 @@
-//! `cluster runtime`: the embedded runtime without a kubelet.
+//! The `cluster runtime` subcommand, which runs the embedded container runtime without a kubelet.
 
 use std::path::PathBuf;
 
@@ -32,10 +32,10 @@ pub(super) struct RuntimeCommand {
 }
 
 impl RuntimeCommand {
-    /// Serves until `shutdown`; containers keep running.
+    /// Serves CRI until `shutdown` is cancelled. Containers keep running afterwards.
     pub(super) async fn run(self, shutdown: CancellationToken) -> Result<(), Failure> {
         let (dir, mut progress) = (&self.data_dir, Progress::new());
-        let _ours = StateDir::open(dir)?;
+        let _state_dir_lock = StateDir::open(dir)?;
         let mut images = ImageFlags::default();
         images.private_registry.clone_from(&self.private_registry);
         let network = self.network.choose(dir, pod_network(dir, &self.cluster_cidr)?).await?;

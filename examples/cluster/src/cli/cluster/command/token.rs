@@ -1,4 +1,4 @@
-//! `cluster token`.
+//! The `cluster token` subcommands, which manage bootstrap tokens.
 
 use std::path::PathBuf;
 
@@ -14,7 +14,7 @@ pub(super) enum TokenCommand {
     /// Create a bootstrap token and print it.
     Create {
         /// The token's lifetime, such as 30m or 24h; 0 never expires.
-        #[arg(long, default_value = "24h", value_parser = lifetime, value_name = "TIME")]
+        #[arg(long, default_value = "24h", value_parser = parse_ttl, value_name = "TIME")]
         ttl: SignedDuration,
         /// A description of the token's purpose.
         #[arg(long, value_name = "TEXT")]
@@ -27,12 +27,12 @@ pub(super) enum TokenCommand {
         #[arg(long, requires = "print_join_command")]
         control_plane: bool,
         #[command(flatten)]
-        of: Administrator,
+        of: AdminFlags,
     },
     /// List bootstrap tokens.
     List {
         #[command(flatten)]
-        of: Administrator,
+        of: AdminFlags,
     },
     /// Delete a bootstrap token. Nodes that joined with it are not affected.
     Delete {
@@ -40,13 +40,13 @@ pub(super) enum TokenCommand {
         #[arg(value_name = "TOKEN")]
         token: String,
         #[command(flatten)]
-        of: Administrator,
+        of: AdminFlags,
     },
 }
 
 /// Whose tokens.
 #[derive(Args, Clone, Debug)]
-pub(super) struct Administrator {
+pub(super) struct AdminFlags {
     /// The cluster's data directory.
     #[arg(long, default_value_os_t = host::default_data_dir(), value_parser = host::absolute, value_name = "DIR")]
     data_dir: PathBuf,
@@ -55,15 +55,16 @@ pub(super) struct Administrator {
     kubeconfig: Option<PathBuf>,
 }
 
-fn lifetime(text: &str) -> Result<SignedDuration, String> {
-    let read = if text == "0" { Ok(SignedDuration::ZERO) } else { text.parse::<SignedDuration>() };
-    read.ok()
+fn parse_ttl(text: &str) -> Result<SignedDuration, String> {
+    let parsed = if text == "0" { Ok(SignedDuration::ZERO) } else { text.parse::<SignedDuration>() };
+    parsed
+        .ok()
         .filter(|time| !time.is_negative())
         .ok_or_else(|| "expected a duration such as 30m or 24h, or 0".to_owned())
 }
 
-impl From<Administrator> for admin::Administrator {
-    fn from(Administrator { data_dir, kubeconfig }: Administrator) -> Self {
+impl From<AdminFlags> for admin::Administrator {
+    fn from(AdminFlags { data_dir, kubeconfig }: AdminFlags) -> Self {
         Self::new(data_dir, kubeconfig)
     }
 }
@@ -90,13 +91,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn token_lifetime_is_a_duration_or_zero() {
+    fn token_ttl_parses_duration_or_zero() {
         assert_eq!(
-            (lifetime("0"), lifetime("90m")),
+            (parse_ttl("0"), parse_ttl("90m")),
             (Ok(SignedDuration::ZERO), Ok(SignedDuration::from_mins(90)))
         );
-        for wrong in ["", "soon", "-1h", "24"] {
-            assert!(lifetime(wrong).is_err(), "{wrong}");
+        for invalid in ["", "soon", "-1h", "24"] {
+            assert!(parse_ttl(invalid).is_err(), "{invalid}");
         }
     }
 }

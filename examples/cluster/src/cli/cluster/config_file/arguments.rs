@@ -1,31 +1,38 @@
-//! The arguments that an entry of the file stands for. Pure.
+//! Converts a config file entry to command-line arguments. Performs no I/O.
 
 use clap::error::ErrorKind;
 use clap::{Arg, ArgAction, Command};
 use kube_api_compat::yaml;
 use kube_cluster_programs::stock_flags::cause;
 
-use super::document::{Entry, Value};
-use super::{REDACTED, SECRETS};
-use crate::cli::cluster::flags::paths::takes;
+use super::document::{ConfigEntry, YamlValue};
+use super::{REDACTED, SECRET_FLAGS};
+use crate::cli::cluster::flags::paths::has_value_type;
 
-/// The arguments, after `command` has accepted them.
-pub(super) fn checked(command: &Command, arg: &Arg, entry: &Entry) -> Result<Vec<String>, String> {
-    let words = arguments(arg, entry).map_err(|why| format!("{}: {why}", entry.key))?;
-    let error = command.clone().no_binary_name(true).try_get_matches_from(&words).err();
+/// Converts `entry` to command-line arguments, and validates them against `command`.
+pub(super) fn validated_arguments(
+    command: &Command,
+    arg: &Arg,
+    entry: &ConfigEntry,
+) -> Result<Vec<String>, String> {
+    let args = entry_arguments(arg, entry).map_err(|reason| format!("{}: {reason}", entry.key))?;
+    let error = command.clone().no_binary_name(true).try_get_matches_from(&args).err();
     let Some(error) = error.filter(|error| error.kind() != ErrorKind::MissingRequiredArgument) else {
-        return Ok(words);
+        return Ok(args);
     };
-    Err(match SECRETS.contains(&entry.key.as_str()) {
-        true => {
-            cause(&error).replace(&format!("'{}'", items(&entry.value, &str::to_owned).join(",")), REDACTED)
-        }
+    Err(match SECRET_FLAGS.contains(&entry.key.as_str()) {
+        true => cause(&error)
+            .replace(&format!("'{}'", flatten_value(&entry.value, &str::to_owned).join(",")), REDACTED),
         false => cause(&error),
     })
 }
 
-fn arguments(arg: &Arg, Entry { key, value, .. }: &Entry) -> Result<Vec<String>, &'static str> {
-    let (items, flag) = (items(value, &|text| plain(arg, text)), |item: String| format!("--{key}={item}"));
+fn entry_arguments(
+    arg: &Arg,
+    ConfigEntry { key, value, .. }: &ConfigEntry,
+) -> Result<Vec<String>, &'static str> {
+    let (items, flag) =
+        (flatten_value(value, &|text| normalize_scalar(arg, text)), |item: String| format!("--{key}={item}"));
     Ok(match arg.get_action() {
         _ if value.is_null() || items.is_empty() => Vec::new(),
         _ if arg.is_positional() => items,
@@ -39,33 +46,40 @@ fn arguments(arg: &Arg, Entry { key, value, .. }: &Entry) -> Result<Vec<String>,
     })
 }
 
-/// A list has an item for each element, and a map a `key=value` for each entry.
-fn items(value: &Value, plain: &dyn Fn(&str) -> String) -> Vec<String> {
+/// Flattens a YAML value to flag values: one per list element, and one `key=value` per map entry.
+fn flatten_value(value: &YamlValue, normalize: &dyn Fn(&str) -> String) -> Vec<String> {
     match value {
-        Value::Plain(text) if text.is_empty() => Vec::new(),
-        Value::Plain(text) => vec![plain(text)],
-        Value::Quoted(text) => vec![text.clone()],
-        Value::List(list) => list.iter().flat_map(|item| items(item, plain)).collect(),
-        Value::Map(entries) => entries
+        YamlValue::Plain(text) if text.is_empty() => Vec::new(),
+        YamlValue::Plain(text) => vec![normalize(text)],
+        YamlValue::Quoted(text) => vec![text.clone()],
+        YamlValue::List(list) => list.iter().flat_map(|item| flatten_value(item, normalize)).collect(),
+        YamlValue::Map(entries) => entries
             .iter()
-            .map(|entry| format!("{}={}", entry.key, items(&entry.value, plain).join(",")))
+            .map(|entry| format!("{}={}", entry.key, flatten_value(&entry.value, normalize).join(",")))
             .collect(),
     }
 }
 
-/// An unquoted value as typed, but for YAML's other spellings of what the flag expects: `yes` for a boolean, `1_000` for an integer.
-fn plain(arg: &Arg, text: &str) -> String {
-    let is_integer = [takes::<u8>, takes::<u16>, takes::<u32>, takes::<u64>, takes::<usize>]
-        .iter()
-        .any(|takes| takes(arg));
-    let is_role_argument = arg.get_long().is_some_and(|name| name.ends_with("-arg"));
+/// Returns an unquoted scalar verbatim, except that it normalizes YAML's alternative spellings for the flag's
+/// type: `yes` for a boolean, `1_000` for an integer.
+fn normalize_scalar(arg: &Arg, text: &str) -> String {
+    let is_integer = [
+        has_value_type::<u8>,
+        has_value_type::<u16>,
+        has_value_type::<u32>,
+        has_value_type::<u64>,
+        has_value_type::<usize>,
+    ]
+    .iter()
+    .any(|takes| takes(arg));
+    let is_component_arg = arg.get_long().is_some_and(|name| name.ends_with("-arg"));
     let is_boolean_word = ["true", "false"].iter().any(|word| text.eq_ignore_ascii_case(word));
-    let respelled = if takes::<bool>(arg) || (is_role_argument && is_boolean_word) {
+    let normalized = if has_value_type::<bool>(arg) || (is_component_arg && is_boolean_word) {
         yaml::from_str::<bool>(text).ok().map(|value| value.to_string())
     } else if is_integer && text.parse::<u64>().is_err() {
         yaml::from_str::<u64>(text).ok().map(|value| value.to_string())
     } else {
         None
     };
-    respelled.unwrap_or_else(|| text.to_owned())
+    normalized.unwrap_or_else(|| text.to_owned())
 }

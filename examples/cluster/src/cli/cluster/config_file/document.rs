@@ -1,33 +1,33 @@
-//! The entries of the file, with every value as it was typed. Pure.
+//! Parses the YAML config file into entries, keeping every scalar verbatim. Performs no I/O.
 //!
-//! It reads the parser's events, because a YAML deserializer turns `007` and `24.10` into numbers before anybody knows the flag's type.
-//! Errors show no lines of the file, which may hold a token.
+//! This module reads parser events, because a YAML deserializer turns `007` and `24.10` into numbers before
+//! the flag's type is known. Errors never quote the file, which may contain a token.
 
 use std::collections::HashMap;
 
 use granit_parser::{Event, Parser, ScalarStyle, Span, StrInput};
 
-/// The most events in a file, with aliases counted as what they stand for.
-const MAX_SIZE: usize = 100_000;
+/// The maximum number of YAML events in a file, with aliases counted at their expanded size.
+const MAX_EVENTS: usize = 100_000;
 const MAX_DEPTH: usize = 16;
 
 #[derive(Clone, Debug)]
-pub(super) struct Entry {
+pub(super) struct ConfigEntry {
     pub(super) key: String,
     pub(super) line: usize,
-    pub(super) value: Value,
+    pub(super) value: YamlValue,
 }
 
 #[derive(Clone, Debug)]
-pub(super) enum Value {
+pub(super) enum YamlValue {
     /// A scalar without quotes or a tag.
     Plain(String),
     Quoted(String),
-    List(Vec<Value>),
-    Map(Vec<Entry>),
+    List(Vec<YamlValue>),
+    Map(Vec<ConfigEntry>),
 }
 
-impl Value {
+impl YamlValue {
     pub(super) fn text(&self) -> Option<&str> {
         match self {
             Self::Plain(text) | Self::Quoted(text) => Some(text),
@@ -50,9 +50,9 @@ fn error<T>(line: usize, cause: impl Into<String>) -> Result<T, SyntaxError> {
     Err(SyntaxError { line, cause: cause.into() })
 }
 
-/// The entries of the only document that is not empty.
-pub(super) fn entries(text: &str) -> Result<Vec<Entry>, SyntaxError> {
-    // Text from a web page has these, and they look like spaces.
+/// Parses the entries of the file's single non-empty YAML document.
+pub(super) fn parse_entries(text: &str) -> Result<Vec<ConfigEntry>, SyntaxError> {
+    // Text copied from a web page often contains no-break spaces, which look like normal spaces.
     let has_no_break_space = |line: &str| line.split('#').next().is_some_and(|line| line.contains('\u{a0}'));
     parse(text).or_else(|failure| match text.lines().position(has_no_break_space) {
         Some(index) => error(index + 1, "a no-break space (U+00A0): replace it by a space"),
@@ -60,30 +60,30 @@ pub(super) fn entries(text: &str) -> Result<Vec<Entry>, SyntaxError> {
     })
 }
 
-fn parse(text: &str) -> Result<Vec<Entry>, SyntaxError> {
+fn parse(text: &str) -> Result<Vec<ConfigEntry>, SyntaxError> {
     let events = Parser::new_from_str_with_options(text, granit_parser::options! { emit_comments: false });
-    let (mut reader, mut found) = (Reader { text, events, anchors: HashMap::new(), size: 0 }, None);
-    while let Some((line, value)) = reader.value(0)? {
+    let (mut reader, mut found) = (YamlReader { text, events, anchors: HashMap::new(), size: 0 }, None);
+    while let Some((line, value)) = reader.read_value(0)? {
         match value {
             _ if value.is_null() => {}
             _ if found.is_some() => return error(line, "a second YAML document: remove the `---` before it"),
-            Value::Map(entries) => found = Some(entries),
+            YamlValue::Map(entries) => found = Some(entries),
             _ => return error(line, "expected `key: value`, with the name of a flag as the key"),
         }
     }
     Ok(found.unwrap_or_default())
 }
 
-struct Reader<'t> {
+struct YamlReader<'t> {
     text: &'t str,
     events: Parser<'t, StrInput<'t>>,
-    /// Each with its size.
-    anchors: HashMap<usize, (Value, usize)>,
+    /// The anchored values by anchor ID, each with its size in events.
+    anchors: HashMap<usize, (YamlValue, usize)>,
     size: usize,
 }
 
-impl<'t> Reader<'t> {
-    fn event(&mut self) -> Result<(Event<'t>, Span), SyntaxError> {
+impl<'t> YamlReader<'t> {
+    fn next_event(&mut self) -> Result<(Event<'t>, Span), SyntaxError> {
         loop {
             return match self.events.next() {
                 None => Ok((Event::StreamEnd, Span::default())),
@@ -94,24 +94,24 @@ impl<'t> Reader<'t> {
         }
     }
 
-    /// The next value and its line; `None` at the end of a collection or of the text.
-    fn value(&mut self, depth: usize) -> Result<Option<(usize, Value)>, SyntaxError> {
-        let ((event, span), size_before) = (self.event()?, self.size);
+    /// Reads the next value and its line number. Returns `None` at the end of a collection or of the input.
+    fn read_value(&mut self, depth: usize) -> Result<Option<(usize, YamlValue)>, SyntaxError> {
+        let ((event, span), size_before) = (self.next_event()?, self.size);
         let line = span.start.line();
         self.size += 1;
-        if self.size > MAX_SIZE || depth > MAX_DEPTH {
+        if self.size > MAX_EVENTS || depth > MAX_DEPTH {
             return error(line, "too many values, or nested too deeply");
         }
         let (value, anchor) = match event {
             Event::Scalar(text, ScalarStyle::Plain, anchor, None) => {
                 // The parser reports an omitted value as `~`.
                 let is_omitted = text == "~" && span.slice(self.text) != Some("~");
-                (Value::Plain(if is_omitted { String::new() } else { text.into() }), anchor)
+                (YamlValue::Plain(if is_omitted { String::new() } else { text.into() }), anchor)
             }
-            Event::Scalar(text, _, anchor, _) => (Value::Quoted(text.into()), anchor),
-            Event::SequenceStart(_, anchor, _) => (self.list(depth + 1)?, anchor),
-            Event::MappingStart(_, anchor, _) => (self.map(depth + 1)?, anchor),
-            Event::Alias(anchor) => (self.alias(anchor, line)?, 0),
+            Event::Scalar(text, _, anchor, _) => (YamlValue::Quoted(text.into()), anchor),
+            Event::SequenceStart(_, anchor, _) => (self.read_list(depth + 1)?, anchor),
+            Event::MappingStart(_, anchor, _) => (self.read_map(depth + 1)?, anchor),
+            Event::Alias(anchor) => (self.resolve_alias(anchor, line)?, 0),
             _ => return Ok(None),
         };
         if anchor != 0 {
@@ -120,7 +120,7 @@ impl<'t> Reader<'t> {
         Ok(Some((line, value)))
     }
 
-    fn alias(&mut self, anchor: usize, line: usize) -> Result<Value, SyntaxError> {
+    fn resolve_alias(&mut self, anchor: usize, line: usize) -> Result<YamlValue, SyntaxError> {
         let Some((value, size)) = self.anchors.get(&anchor) else {
             return error(line, "an anchor contains itself");
         };
@@ -128,37 +128,39 @@ impl<'t> Reader<'t> {
         Ok(value.clone())
     }
 
-    fn list(&mut self, depth: usize) -> Result<Value, SyntaxError> {
+    fn read_list(&mut self, depth: usize) -> Result<YamlValue, SyntaxError> {
         let mut items = Vec::new();
-        while let Some((_, item)) = self.value(depth)? {
+        while let Some((_, item)) = self.read_value(depth)? {
             items.push(item);
         }
-        Ok(Value::List(items))
+        Ok(YamlValue::List(items))
     }
 
-    fn map(&mut self, depth: usize) -> Result<Value, SyntaxError> {
-        let mut entries = Vec::<Entry>::new();
-        while let Some((line, key)) = self.value(depth)? {
-            let (Some(key), Some((_, value))) = (key.text(), self.value(depth)?) else {
+    fn read_map(&mut self, depth: usize) -> Result<YamlValue, SyntaxError> {
+        let mut entries = Vec::<ConfigEntry>::new();
+        while let Some((line, key)) = self.read_value(depth)? {
+            let (Some(key), Some((_, value))) = (key.text(), self.read_value(depth)?) else {
                 return error(line, "a key is a list or a map");
             };
             if let Some(first) = entries.iter().find(|entry| entry.key == key) {
                 return error(line, format!("{key} is already set in line {}", first.line));
             }
-            entries.push(Entry { key: key.to_owned(), line, value });
+            entries.push(ConfigEntry { key: key.to_owned(), line, value });
         }
-        merged(entries).map(Value::Map)
+        resolve_merge_key(entries).map(YamlValue::Map)
     }
 }
 
-/// Replaces the key `<<` by those entries of its maps that are not set.
-fn merged(mut entries: Vec<Entry>) -> Result<Vec<Entry>, SyntaxError> {
+/// Resolves the YAML merge key `<<`, adding the entries of its maps whose keys are not set yet.
+fn resolve_merge_key(mut entries: Vec<ConfigEntry>) -> Result<Vec<ConfigEntry>, SyntaxError> {
     let Some(position) = entries.iter().position(|entry| entry.key == "<<") else { return Ok(entries) };
-    let Entry { line, value, .. } = entries.remove(position);
-    for source in if let Value::List(sources) = value { sources } else { vec![value] } {
-        let Value::Map(mut more) = source else { return error(line, "<< takes a map, or a list of maps") };
-        more.retain(|new| entries.iter().all(|entry| entry.key != new.key));
-        entries.extend(more);
+    let ConfigEntry { line, value, .. } = entries.remove(position);
+    for source in if let YamlValue::List(sources) = value { sources } else { vec![value] } {
+        let YamlValue::Map(mut inherited) = source else {
+            return error(line, "<< takes a map, or a list of maps");
+        };
+        inherited.retain(|new| entries.iter().all(|entry| entry.key != new.key));
+        entries.extend(inherited);
     }
     Ok(entries)
 }

@@ -1,4 +1,4 @@
-//! Finds and reads the file, and decides which of its entries a command takes.
+//! Locates and reads the config file, and selects the entries that apply to a command.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -9,64 +9,64 @@ use kube_cluster_machine::{admin, has_joined};
 use kube_cluster_programs::host;
 use kube_cluster_programs::stock_flags::nearest;
 
-use super::document::{self, Entry, Value};
-use super::{CONFIG, DATA_DIR, ONE_TIME, arguments, find, misnamed};
-use crate::cli::cluster::flags::paths::takes;
+use super::document::{self, ConfigEntry, YamlValue};
+use super::{COMMAND_LINE_ONLY_FLAGS, CONFIG, DATA_DIR, arguments, find_arg, misnamed};
+use crate::cli::cluster::flags::paths::has_value_type;
 
-/// The file in the data directory that is read unless `--config` names another.
-pub(super) const FILE: &str = "config.yaml";
+/// The name of the config file in the data directory. `--config` overrides it.
+pub(super) const CONFIG_FILE_NAME: &str = "config.yaml";
 
 /// The configuration file. A missing `config.yaml` has no entries.
 pub(crate) struct ConfigFile {
     path: PathBuf,
-    entries: Vec<Entry>,
-    /// As the command line or the file has it.
+    entries: Vec<ConfigEntry>,
+    /// The effective data directory, from the command line, the config file or the default.
     pub(crate) data_dir: PathBuf,
 }
 
-/// What the file adds to a command line.
+/// The arguments that the config file adds to a command line, with their locations and any warnings.
 #[derive(Default)]
-pub(super) struct Additions {
-    pub(super) words: Vec<String>,
+pub(super) struct ConfigFileArgs {
+    pub(super) args: Vec<String>,
     pub(super) locations: BTreeMap<String, String>,
     pub(super) warnings: Vec<String>,
 }
 
-/// How much of the file a command takes.
+/// Selects which config file entries apply to a command.
 #[derive(Clone, Copy, PartialEq)]
-enum Share {
-    /// It starts the machine's cluster or node.
+enum ConfigScope {
+    /// The command starts the machine's cluster or node, so every key is checked.
     All,
-    /// It is about either.
-    Known,
-    /// Its other flags may mean something else.
-    DataDir,
+    /// The command is `doctor` or `--clean`, which uses the keys that it knows and ignores the rest.
+    KnownKeys,
+    /// Only `data-dir` applies, because the command's other flags may have a different meaning.
+    DataDirOnly,
 }
 
-/// The command that was typed.
+/// The invoked subcommand and its parsed arguments.
 struct Invocation<'a> {
     root: &'a Command,
     command: &'a Command,
     matches: &'a ArgMatches,
 }
 
-pub(super) fn additions(root: &Command, matches: &ArgMatches) -> Result<Additions, String> {
-    let (typed, mut additions) = (Invocation::new(root, matches), Additions::default());
-    if find(typed.command, DATA_DIR).is_none() {
+pub(super) fn config_file_args(root: &Command, matches: &ArgMatches) -> Result<ConfigFileArgs, String> {
+    let (invocation, mut additions) = (Invocation::new(root, matches), ConfigFileArgs::default());
+    if find_arg(invocation.command, DATA_DIR).is_none() {
         return Ok(additions);
     }
-    let file = ConfigFile::read(typed.matches)?;
-    if typed.share() == Share::All || typed.command.get_name() == "doctor" {
-        additions.warnings = file.misnamed(&typed)?;
+    let file = ConfigFile::read(invocation.matches)?;
+    if invocation.scope() == ConfigScope::All || invocation.command.get_name() == "doctor" {
+        additions.warnings = file.check_misnamed_files(&invocation)?;
     }
     for entry in &file.entries {
         let location = format!("{}:{}", file.path.display(), entry.line);
-        let at = |text| format!("{location}: {text}");
-        match file.use_of(entry, &typed).map_err(at)? {
-            Use::Nothing => {}
-            Use::Warning(warning) => additions.warnings.push(at(warning)),
-            Use::Words(words) => {
-                additions.words.extend(words);
+        let with_location = |text| format!("{location}: {text}");
+        match file.entry_effect(entry, &invocation).map_err(with_location)? {
+            EntryEffect::Ignored => {}
+            EntryEffect::Warning(warning) => additions.warnings.push(with_location(warning)),
+            EntryEffect::Args(args) => {
+                additions.args.extend(args);
                 additions.locations.insert(entry.key.clone(), location);
             }
         }
@@ -74,10 +74,10 @@ pub(super) fn additions(root: &Command, matches: &ArgMatches) -> Result<Addition
     Ok(additions)
 }
 
-enum Use {
-    Nothing,
+enum EntryEffect {
+    Ignored,
     Warning(String),
-    Words(Vec<String>),
+    Args(Vec<String>),
 }
 
 impl<'a> Invocation<'a> {
@@ -89,41 +89,46 @@ impl<'a> Invocation<'a> {
         Self { root, command, matches }
     }
 
-    fn has(&self, arg: &Arg) -> bool {
+    fn is_on_command_line(&self, arg: &Arg) -> bool {
         self.matches.value_source(arg.get_id().as_str()) == Some(ValueSource::CommandLine)
     }
 
-    fn share(&self) -> Share {
+    fn scope(&self) -> ConfigScope {
         match self.command.get_name() {
-            _ if find(self.command, "clean").is_some_and(|clean| self.has(clean)) => Share::Known,
-            "cluster" | "join" => Share::All,
-            "doctor" => Share::Known,
-            _ => Share::DataDir,
+            _ if find_arg(self.command, "clean").is_some_and(|clean| self.is_on_command_line(clean)) => {
+                ConfigScope::KnownKeys
+            }
+            "cluster" | "join" => ConfigScope::All,
+            "doctor" => ConfigScope::KnownKeys,
+            _ => ConfigScope::DataDirOnly,
         }
     }
 }
 
-fn typed_path<'m>(matches: &'m ArgMatches, id: &str) -> Option<&'m PathBuf> {
+fn explicit_path<'m>(matches: &'m ArgMatches, id: &str) -> Option<&'m PathBuf> {
     matches.try_get_one(id).ok()?.filter(|_| matches.value_source(id) == Some(ValueSource::CommandLine))
 }
 
 impl ConfigFile {
-    /// Reads the file that a command line names, or that of its data directory.
+    /// Reads the file given by `--config`, or `config.yaml` in the data directory.
     pub(crate) fn read(matches: &ArgMatches) -> Result<Self, String> {
-        let (named, typed_dir) = (typed_path(matches, CONFIG), typed_path(matches, "data_dir"));
-        let usual_dir = typed_dir.cloned().unwrap_or_else(host::default_data_dir);
-        let path = named.cloned().unwrap_or_else(|| usual_dir.join(FILE));
-        // A dangling link is an error: its disk may be missing.
-        let text = match named.is_some() || path.symlink_metadata().is_ok() {
+        let (explicit_file, explicit_dir) =
+            (explicit_path(matches, CONFIG), explicit_path(matches, "data_dir"));
+        let default_dir = explicit_dir.cloned().unwrap_or_else(host::default_data_dir);
+        let path = explicit_file.cloned().unwrap_or_else(|| default_dir.join(CONFIG_FILE_NAME));
+        // A dangling symlink is an error, because the disk that it points to may be missing.
+        let text = match explicit_file.is_some() || path.symlink_metadata().is_ok() {
             true => {
                 kube_api_compat::text::read(&path).map_err(|error| format!("{}: {error}", path.display()))?
             }
             false => String::new(),
         };
-        let entries = document::entries(&text)
+        let entries = document::parse_entries(&text)
             .map_err(|error| format!("{}:{}: {}", path.display(), error.line, error.cause))?;
-        let mut file = Self { path, entries, data_dir: usual_dir };
-        if let (None, Some(dir)) = (typed_dir, file.text(DATA_DIR).and_then(|dir| host::absolute(dir).ok())) {
+        let mut file = Self { path, entries, data_dir: default_dir };
+        if let (None, Some(dir)) =
+            (explicit_dir, file.text(DATA_DIR).and_then(|dir| host::absolute(dir).ok()))
+        {
             file.data_dir = dir;
         }
         Ok(file)
@@ -134,16 +139,16 @@ impl ConfigFile {
         self.entries.iter().find(|entry| entry.key == key && !entry.value.is_null())?.value.text()
     }
 
-    /// Warnings about files that were meant to be read. Before the first start, which stores some settings for good, a configuration that
-    /// is only in such a file is an error.
-    fn misnamed(&self, typed: &Invocation<'_>) -> Result<Vec<String>, String> {
+    /// Returns warnings about files that look like config files but are ignored. Fails if such a file is the
+    /// only configuration before the first start, which stores some settings permanently.
+    fn check_misnamed_files(&self, invocation: &Invocation<'_>) -> Result<Vec<String>, String> {
         let mut warnings = Vec::new();
-        if let (None, Some(dir)) = (typed_path(typed.matches, CONFIG), self.path.parent()) {
+        if let (None, Some(dir)) = (explicit_path(invocation.matches, CONFIG), self.path.parent()) {
             warnings = misnamed::find(dir, "config");
             if !warnings.is_empty() && !self.path.exists() && !has_started(dir) {
                 return Err(warnings.swap_remove(0));
             }
-            let other = self.data_dir.join(FILE);
+            let other = self.data_dir.join(CONFIG_FILE_NAME);
             if other.exists() && other.canonicalize().ok() != self.path.canonicalize().ok() {
                 warnings.push(format!("{} is not read, since {} is", other.display(), self.path.display()));
             }
@@ -151,48 +156,54 @@ impl ConfigFile {
         Ok([warnings, misnamed::find(&self.data_dir, "registries")].concat())
     }
 
-    fn use_of(&self, entry: &Entry, typed: &Invocation<'_>) -> Result<Use, String> {
-        let (key, share) = (entry.key.as_str(), typed.share());
-        let arg = find(typed.command, key);
-        if ONE_TIME.contains(&key) && (arg.is_some() || share == Share::All) {
+    fn entry_effect(&self, entry: &ConfigEntry, invocation: &Invocation<'_>) -> Result<EntryEffect, String> {
+        let (key, scope) = (entry.key.as_str(), invocation.scope());
+        let arg = find_arg(invocation.command, key);
+        if COMMAND_LINE_ONLY_FLAGS.contains(&key) && (arg.is_some() || scope == ConfigScope::All) {
             return Err(format!("{key} is only for the command line"));
         }
         let Some(arg) = arg else {
-            return if share == Share::All {
-                self.foreign(key, typed).map(Use::Warning)
+            return if scope == ConfigScope::All {
+                self.check_unknown_key(key, invocation).map(EntryEffect::Warning)
             } else {
-                Ok(Use::Nothing)
+                Ok(EntryEffect::Ignored)
             };
         };
         let earlier_name = || admin::earlier_node_name(&self.data_dir, entry.value.text()?);
         Ok(match &entry.value {
-            _ if typed.has(arg) || (share == Share::DataDir && key != DATA_DIR) => Use::Nothing,
-            Value::Plain(text) if text == "~" && takes::<PathBuf>(arg) => Use::Warning(format!(
-                "{key} is not set, since ~ alone is YAML's null: the home directory is ~/"
-            )),
-            value if value.is_null() => Use::Nothing,
-            Value::Plain(_)
+            _ if invocation.is_on_command_line(arg)
+                || (scope == ConfigScope::DataDirOnly && key != DATA_DIR) =>
+            {
+                EntryEffect::Ignored
+            }
+            YamlValue::Plain(text) if text == "~" && has_value_type::<PathBuf>(arg) => EntryEffect::Warning(
+                format!("{key} is not set, since ~ alone is YAML's null: the home directory is ~/"),
+            ),
+            value if value.is_null() => EntryEffect::Ignored,
+            YamlValue::Plain(_)
                 if key == "node-name"
                     && let Some(name) = earlier_name() =>
             {
-                Use::Words(vec![format!("--{key}={name}")])
+                EntryEffect::Args(vec![format!("--{key}={name}")])
             }
-            _ => Use::Words(arguments::checked(typed.command, arg, entry)?),
+            _ => EntryEffect::Args(arguments::validated_arguments(invocation.command, arg, entry)?),
         })
     }
 
-    /// A warning about a key of the other command that starts a machine, or an error. The file outlives the machine's role: a first
-    /// machine joins again, and a joined one gets a backup restored.
-    fn foreign(&self, key: &str, typed: &Invocation<'_>) -> Result<String, String> {
-        let is_of_join = typed.root.find_subcommand("join").is_some_and(|join| find(join, key).is_some());
-        if find(typed.root, key).is_some() {
+    /// Returns a warning for a key that belongs to the other start command (`cluster` or `cluster join`), or
+    /// an error. The file outlives the machine's role: the first machine may rejoin, and a joined machine may
+    /// restore a backup.
+    fn check_unknown_key(&self, key: &str, invocation: &Invocation<'_>) -> Result<String, String> {
+        let is_join_flag =
+            invocation.root.find_subcommand("join").is_some_and(|join| find_arg(join, key).is_some());
+        if find_arg(invocation.root, key).is_some() {
             Ok(format!("{key} has no effect on `cluster join`"))
-        } else if !is_of_join {
-            Err(format!("unknown key {key:?}{}", nearest(typed.command, key)))
+        } else if !is_join_flag {
+            Err(format!("unknown key {key:?}{}", nearest(invocation.command, key)))
         } else if has_started(&self.data_dir) {
             Ok(format!("{key} has no effect without `cluster join`"))
         } else {
-            // It would found a cluster where its user wants to join one.
+            // Continuing would create a new cluster when the user meant to join an existing one.
             Err(format!("{key} is a flag of `cluster join`"))
         }
     }

@@ -1,15 +1,15 @@
-//! Entries of the data directory that look like one of its configuration files, and are not read.
+//! Detects misnamed config files in the data directory, such as `config.yml`, which would be ignored.
 
 use std::path::Path;
 
-const ENDINGS: [&str; 8] = ["yaml", "yml", "yaml.txt", "yml.txt", "yaml.yaml", "yaml.d", "json", "toml"];
+const EXTENSIONS: [&str; 8] = ["yaml", "yml", "yaml.txt", "yml.txt", "yaml.yaml", "yaml.d", "json", "toml"];
 
-/// A message for each entry of `dir` that was probably meant to be the file `STEM.yaml`.
+/// Returns a message for each entry of `dir` that is probably a misspelling of `<stem>.yaml`.
 pub(super) fn find(dir: &Path, stem: &str) -> Vec<String> {
     let expected = format!("{stem}.yaml");
     let is_misnamed = |name: &String| {
         *name != expected
-            && ENDINGS.iter().any(|ending| name.eq_ignore_ascii_case(&format!("{stem}.{ending}")))
+            && EXTENSIONS.iter().any(|extension| name.eq_ignore_ascii_case(&format!("{stem}.{extension}")))
     };
     let names =
         dir.read_dir().into_iter().flatten().filter_map(|entry| entry.ok()?.file_name().into_string().ok());

@@ -1,6 +1,7 @@
-//! The configuration file: YAML whose keys are the names of the flags.
+//! The configuration file: a YAML map whose keys are flag names.
 //!
-//! It is turned into arguments by what clap knows of the command, so every flag is a key, with the same checks.
+//! The file is converted to arguments using clap's command definition, so every flag is a valid key and gets
+//! the same validation.
 
 mod arguments;
 mod document;
@@ -22,49 +23,50 @@ pub(super) use file::ConfigFile;
 
 const CONFIG: &str = "config";
 const DATA_DIR: &str = "data-dir";
-/// Flags that a file must not have, since it is read at every start.
-pub(super) const ONE_TIME: [&str; 7] =
+/// Flags that are not allowed in the config file, because the file is read on every start.
+pub(super) const COMMAND_LINE_ONLY_FLAGS: [&str; 7] =
     [CONFIG, "clean", "certificates-only", "dry-run", "force", "help", "version"];
-/// Flags whose values are never printed.
-pub(super) const SECRETS: [&str; 2] = ["token", "certificate-key"];
+/// Flags whose values are redacted in all output.
+pub(super) const SECRET_FLAGS: [&str; 2] = ["token", "certificate-key"];
 pub(super) const REDACTED: &str = "<redacted>";
 
-/// A command line with what the file adds to it.
-pub(super) struct Resolved {
+/// A parsed command line, merged with the config file.
+pub(super) struct ResolvedArgs {
     pub(super) matches: ArgMatches,
-    /// `FILE:LINE` of each flag that the file has set.
+    /// The `FILE:LINE` location of each flag that the config file set.
     pub(super) locations: BTreeMap<String, String>,
 }
 
-/// Reads a command line, and beneath it the configuration file. Warnings go to stderr.
+/// Parses a command line merged with the config file, where the command line takes precedence. Prints
+/// warnings to stderr.
 pub(super) fn parse<C: CommandFactory + FromArgMatches>(
-    typed: impl IntoIterator<Item = impl Into<OsString>>,
+    command_line: impl IntoIterator<Item = impl Into<OsString>>,
 ) -> Result<C, clap::Error> {
-    let words = typed.into_iter().map(Into::into).collect();
-    C::from_arg_matches_mut(&mut resolve(with_config(C::command()), words)?.matches)
+    let args = command_line.into_iter().map(Into::into).collect();
+    C::from_arg_matches_mut(&mut resolve(with_config(C::command()), args)?.matches)
 }
 
 #[expect(clippy::print_stderr, reason = "a user should see these whatever the log level")]
-pub(super) fn resolve(mut command: Command, mut words: Vec<OsString>) -> Result<Resolved, clap::Error> {
-    let invalid = |why: String| clap::Error::raw(ErrorKind::InvalidValue, why + "\n");
+pub(super) fn resolve(mut command: Command, mut args: Vec<OsString>) -> Result<ResolvedArgs, clap::Error> {
+    let invalid = |reason: String| clap::Error::raw(ErrorKind::InvalidValue, reason + "\n");
     let mut locations = BTreeMap::new();
-    // What is required may be in the file.
-    if let Ok(typed) = command.clone().ignore_errors(true).try_get_matches_from(&words) {
-        let additions = file::additions(&command, &typed).map_err(invalid)?;
+    // The first pass ignores errors, because required arguments may be in the config file.
+    if let Ok(first_pass) = command.clone().ignore_errors(true).try_get_matches_from(&args) {
+        let additions = file::config_file_args(&command, &first_pass).map_err(invalid)?;
         additions.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
-        let end = words.iter().position(|word| word == "--").unwrap_or(words.len());
-        words.splice(end..end, additions.words.into_iter().map(OsString::from));
+        let end = args.iter().position(|word| word == "--").unwrap_or(args.len());
+        args.splice(end..end, additions.args.into_iter().map(OsString::from));
         locations = additions.locations;
     }
-    Ok(Resolved { matches: command.try_get_matches_from_mut(words)?, locations })
+    Ok(ResolvedArgs { matches: command.try_get_matches_from_mut(args)?, locations })
 }
 
-/// The command line of a cluster, with `--config`.
+/// Returns the clap command for the flags of `cluster`, including `--config`.
 pub(super) fn cluster_command() -> Command {
     with_config(Flags::command())
 }
 
-/// Gives `--config` to every command that has `--data-dir`, and has all paths expand `~`.
+/// Adds `--config` to every command that has `--data-dir`, and enables `~` expansion for all paths.
 pub(super) fn with_config(command: Command) -> Command {
     let help = "A YAML file whose keys are the names of flags; the command line takes precedence [default: DATA_DIR/config.yaml]";
     let config = Arg::new(CONFIG)
@@ -72,15 +74,18 @@ pub(super) fn with_config(command: Command) -> Command {
         .value_name("FILE")
         .value_parser(clap::value_parser!(PathBuf))
         .help(help);
-    let takes_it = find(&command, DATA_DIR).is_some() && find(&command, CONFIG).is_none();
-    command.args(takes_it.then_some(config)).mut_args(with_home_expansion).mut_subcommands(with_config)
+    let needs_config_flag = find_arg(&command, DATA_DIR).is_some() && find_arg(&command, CONFIG).is_none();
+    command
+        .args(needs_config_flag.then_some(config))
+        .mut_args(with_home_expansion)
+        .mut_subcommands(with_config)
 }
 
-/// A flag's key in the file.
+/// Returns a flag's key in the config file.
 pub(super) fn key(arg: &Arg) -> &str {
     arg.get_long().unwrap_or(arg.get_id().as_str())
 }
 
-fn find<'c>(command: &'c Command, name: &str) -> Option<&'c Arg> {
+fn find_arg<'c>(command: &'c Command, name: &str) -> Option<&'c Arg> {
     command.get_arguments().find(|arg| key(arg) == name)
 }

@@ -2,27 +2,27 @@ use std::path::Path;
 
 use kube_cluster_machine::MachineConfig;
 
-use super::file::FILE;
+use super::file::CONFIG_FILE_NAME;
 use super::*;
 use crate::cli::cluster::{Command as Typed, Flags};
 
-/// Reads `typed` with this text in the data directory.
-fn read<C: CommandFactory + FromArgMatches>(text: &str, typed: &str) -> Result<C, String> {
+/// Parses `args` with `text` as the config file of a temporary data directory.
+fn parse_with_config<C: CommandFactory + FromArgMatches>(text: &str, args: &str) -> Result<C, String> {
     let dir = tempfile::tempdir().unwrap();
-    std::fs::write(dir.path().join(FILE), text).unwrap();
-    read_in(dir.path(), typed)
+    std::fs::write(dir.path().join(CONFIG_FILE_NAME), text).unwrap();
+    parse_in_dir(dir.path(), args)
 }
 
-fn read_in<C: CommandFactory + FromArgMatches>(dir: &Path, typed: &str) -> Result<C, String> {
-    let line = format!("cluster {typed} --data-dir {}", dir.display());
+fn parse_in_dir<C: CommandFactory + FromArgMatches>(dir: &Path, args: &str) -> Result<C, String> {
+    let line = format!("cluster {args} --data-dir {}", dir.display());
     parse(line.split_whitespace()).map_err(|error| error.to_string())
 }
 
-fn config(text: &str) -> MachineConfig {
-    read::<Flags>(text, "").unwrap().try_into().unwrap()
+fn machine_config(text: &str) -> MachineConfig {
+    parse_with_config::<Flags>(text, "").unwrap().try_into().unwrap()
 }
 
-fn directory(files: &[(&str, &str)]) -> tempfile::TempDir {
+fn data_dir_with_files(files: &[(&str, &str)]) -> tempfile::TempDir {
     let dir = tempfile::tempdir().unwrap();
     std::fs::create_dir(dir.path().join("pki")).unwrap();
     files.iter().for_each(|(name, text)| std::fs::write(dir.path().join(name), text).unwrap());
@@ -30,20 +30,23 @@ fn directory(files: &[(&str, &str)]) -> tempfile::TempDir {
 }
 
 #[test]
-fn a_file_says_what_flags_say_and_the_command_line_counts_more() {
+fn config_file_matches_flags_and_command_line_takes_precedence() {
     let text = "\u{feff}---\r\n# mine\r\nsecure-port: 7443\r\nkubelet-port: 1\r\nno-demo: true\r\ngateway-api: false\r\nnode-ip:\r\n\
         service-cidr: [10.43.0.0/16, 'fd00::/112']\r\ndisable: [ingress, dns]\r\nnode-label: {country: no}\r\n\
         kube-apiserver-arg:\r\n  feature-gates: {A: true, B: false}\r\n";
-    let typed = "--secure-port 7443 --kubelet-port 2 --no-demo --service-cidr 10.43.0.0/16,fd00::/112 --disable ingress,dns \
+    let args = "--secure-port 7443 --kubelet-port 2 --no-demo --service-cidr 10.43.0.0/16,fd00::/112 --disable ingress,dns \
         --node-label country=no --kube-apiserver-arg feature-gates=A=true,B=false";
-    let shown = |flags: Flags| format!("{:?}", Flags { data_dir: "/".into(), ..flags });
-    assert_eq!(shown(read(text, "--kubelet-port 2").unwrap()), shown(read("", typed).unwrap()));
-    read::<Flags>("# nothing yet\n", "").unwrap();
+    let debug_text = |flags: Flags| format!("{:?}", Flags { data_dir: "/".into(), ..flags });
+    assert_eq!(
+        debug_text(parse_with_config(text, "--kubelet-port 2").unwrap()),
+        debug_text(parse_with_config("", args).unwrap())
+    );
+    parse_with_config::<Flags>("# nothing yet\n", "").unwrap();
 }
 
 #[test]
-fn a_mistake_is_named_with_its_line() {
-    for (text, typed, expected) in [
+fn config_file_errors_include_line_number() {
+    for (text, args, expected) in [
         (
             "no-demo: true\nservice-cdir: x",
             "",
@@ -74,28 +77,28 @@ fn a_mistake_is_named_with_its_line() {
         ("kubeconfig: ~no-such-user/a", "", "has no user no-such-user"),
         ("", "--config /nowhere.yaml", "/nowhere.yaml: No such file"),
     ] {
-        let error = read::<Typed>(text, typed).expect_err(text);
+        let error = parse_with_config::<Typed>(text, args).expect_err(text);
         assert!(error.contains(expected), "{text}: {error}");
     }
 }
 
 #[test]
-fn other_commands_take_their_share() {
+fn subcommands_use_only_applicable_config_keys() {
     let text =
         format!("address: 192.0.2.1\ntoken: abcdef.0123456789abcdef\nca-hash: sha256:{}\n", "0".repeat(64));
-    assert!(format!("{:?}", read::<Typed>(&text, "join").unwrap()).contains("192.0.2.1"));
-    for typed in ["--clean", "doctor", "token list", "leave"] {
-        read::<Typed>(&text, typed).expect(typed);
+    assert!(format!("{:?}", parse_with_config::<Typed>(&text, "join").unwrap()).contains("192.0.2.1"));
+    for args in ["--clean", "doctor", "token list", "leave"] {
+        parse_with_config::<Typed>(&text, args).expect(args);
     }
     with_config(Typed::command()).debug_assert();
 }
 
 #[test]
-fn values_are_taken_as_typed() {
+fn config_file_scalars_are_kept_verbatim() {
     for text in ["007", "24.10", "1e3", "0x10", "no", "1.0"] {
-        assert_eq!(config(&format!("node-name: {text}")).node_name(), text);
+        assert_eq!(machine_config(&format!("node-name: {text}")).node_name(), text);
     }
-    let roles = config(
+    let roles = machine_config(
         "node-label: &a {os: 24.10, 01: 1e3, on: True, a: null, b: , c: ''}\n\
         kube-apiserver-arg: {oidc-client-id: 0123456789012345678901, oidc-username-prefix: ~, anonymous-auth: False}",
     )
@@ -104,13 +107,13 @@ fn values_are_taken_as_typed() {
     let arguments =
         ["--oidc-client-id=0123456789012345678901", "--oidc-username-prefix=~", "--anonymous-auth=false"];
     assert_eq!(roles.kube_apiserver_arg, arguments);
-    assert_eq!(config("ingress-class: [007, 1.10]").cluster.ingress_class, ["007", "1.10"]);
-    assert_eq!(config("emulated-version: 1.36").roles.emulated_version.unwrap(), "1.36");
+    assert_eq!(machine_config("ingress-class: [007, 1.10]").cluster.ingress_class, ["007", "1.10"]);
+    assert_eq!(machine_config("emulated-version: 1.36").roles.emulated_version.unwrap(), "1.36");
 }
 
 #[test]
-fn booleans_integers_null_and_merges_keep_their_yaml_spellings() {
-    let machine = config(
+fn config_file_supports_yaml_booleans_integers_null_and_merges() {
+    let machine = machine_config(
         "---\nno-demo: yes\ncni: True\nnodes: 1_0\nsecure-port: 0443\nnode-ip: ~\nkubeconfig: ~\n---\n",
     );
     let control_plane = machine.control_plane;
@@ -119,57 +122,66 @@ fn booleans_integers_null_and_merges_keep_their_yaml_spellings() {
         (false, 10, 443)
     );
     assert_eq!((machine.node.cni.is_on(), machine.node.ip, control_plane.kubeconfig), (true, None, None));
-    let labels =
-        config("system-reserved: &a {cpu: 1, memory: 1Gi}\nnode-label: {<<: *a, cpu: 2}").roles.node_label;
+    let labels = machine_config("system-reserved: &a {cpu: 1, memory: 1Gi}\nnode-label: {<<: *a, cpu: 2}")
+        .roles
+        .node_label;
     assert_eq!(labels, ["cpu=2", "memory=1Gi"]);
 }
 
 #[test]
-fn node_keeps_the_name_that_an_earlier_release_read_as_a_number() {
+fn node_name_parsed_as_number_by_earlier_release_is_kept() {
     let joined = include_str!("../../../../machine/snapshots/joined.json");
-    for (typed, stored) in [("007", "7.0"), ("24.10", "24.1"), ("1e3", "1000.0"), ("0x10", "16")] {
-        let file = format!("node-name: {typed}");
-        let first = directory(&[(FILE, &file), ("node.json", &format!(r#"{{"name": "{stored}"}}"#))]);
-        let worker = directory(&[(FILE, &file), ("joined.json", &joined.replace("two", stored))]);
+    for (args, stored) in [("007", "7.0"), ("24.10", "24.1"), ("1e3", "1000.0"), ("0x10", "16")] {
+        let file = format!("node-name: {args}");
+        let first = data_dir_with_files(&[
+            (CONFIG_FILE_NAME, &file),
+            ("node.json", &format!(r#"{{"name": "{stored}"}}"#)),
+        ]);
+        let worker = data_dir_with_files(&[
+            (CONFIG_FILE_NAME, &file),
+            ("joined.json", &joined.replace("two", stored)),
+        ]);
         for (dir, command) in [(first, ""), (worker, "join")] {
-            let config = read_in::<Typed>(dir.path(), command).unwrap().into_config().unwrap().unwrap();
+            let config = parse_in_dir::<Typed>(dir.path(), command).unwrap().into_config().unwrap().unwrap();
             assert_eq!(config.node_name(), stored);
         }
     }
-    let renamed = directory(&[(FILE, "node-name: 008"), ("node.json", r#"{"name": "7.0"}"#)]);
-    assert_eq!(read_in::<Flags>(renamed.path(), "").unwrap().node_name.unwrap(), "008");
+    let renamed =
+        data_dir_with_files(&[(CONFIG_FILE_NAME, "node-name: 008"), ("node.json", r#"{"name": "7.0"}"#)]);
+    assert_eq!(parse_in_dir::<Flags>(renamed.path(), "").unwrap().node_name.unwrap(), "008");
 }
 
 #[test]
-fn utf16_file_is_read() {
-    let dir = directory(&[]);
+fn utf16_config_file_is_decoded() {
+    let dir = data_dir_with_files(&[]);
     let bytes = Vec::from_iter("\u{feff}nodes: 3\r\n".encode_utf16().flat_map(u16::to_le_bytes));
-    std::fs::write(dir.path().join(FILE), bytes).unwrap();
-    assert_eq!(read_in::<Flags>(dir.path(), "").unwrap().nodes, 3);
+    std::fs::write(dir.path().join(CONFIG_FILE_NAME), bytes).unwrap();
+    assert_eq!(parse_in_dir::<Flags>(dir.path(), "").unwrap().nodes, 3);
 }
 
 #[test]
-fn tilde_is_expanded_in_every_path() {
+fn tilde_is_expanded_in_all_path_flags() {
     let text = "kubeconfig: ~root/a\netcd-cafile: ~root/b\ncni-bin-dir: /c,~root/d\nruntime: cri=~root/e\nkubelet-arg: {config: ~root/f}";
-    let shown = format!("{:?}", config(text));
-    assert!(!shown.contains('~') && shown.contains("root/f"), "{shown}");
+    let debug_text = format!("{:?}", machine_config(text));
+    assert!(!debug_text.contains('~') && debug_text.contains("root/f"), "{debug_text}");
 }
 
 #[test]
-fn config_yml_stops_only_a_first_start() {
-    let dir = directory(&[("config.yml", "nodes: 1")]);
-    let error = read_in::<Typed>(dir.path(), "").unwrap_err();
+fn misnamed_config_yml_fails_only_first_start() {
+    let dir = data_dir_with_files(&[("config.yml", "nodes: 1")]);
+    let error = parse_in_dir::<Typed>(dir.path(), "").unwrap_err();
     assert!(error.contains("config.yml is not read: its contents belong in config.yaml"), "{error}");
-    read_in::<Typed>(dir.path(), &format!("--config {}/config.yml", dir.path().display())).unwrap();
+    parse_in_dir::<Typed>(dir.path(), &format!("--config {}/config.yml", dir.path().display())).unwrap();
     std::fs::write(dir.path().join("pki/ca.key"), "").unwrap();
-    assert_eq!(read_in::<Flags>(dir.path(), "").unwrap().nodes, 0);
+    assert_eq!(parse_in_dir::<Flags>(dir.path(), "").unwrap().nodes, 0);
 }
 
 #[test]
-fn keys_of_a_former_role_do_not_stop_a_start() {
+fn config_keys_of_former_node_role_do_not_fail_start() {
     let first = "no-demo: true\nservice-cidr: 10.43.0.0/16\nstore: embedded\nkubelet-port: 1";
-    let config = read::<Typed>(first, "join").unwrap().into_config().unwrap().unwrap();
+    let config = parse_with_config::<Typed>(first, "join").unwrap().into_config().unwrap().unwrap();
     assert_eq!(config.node.kubelet_port, Some(1));
     let joined = "address: 192.0.2.1\ntoken: a\nca-hash: b\ncontrol-plane: true\ncertificate-key: c";
-    read_in::<Typed>(directory(&[(FILE, joined), ("pki/ca.key", "")]).path(), "").unwrap();
+    parse_in_dir::<Typed>(data_dir_with_files(&[(CONFIG_FILE_NAME, joined), ("pki/ca.key", "")]).path(), "")
+        .unwrap();
 }

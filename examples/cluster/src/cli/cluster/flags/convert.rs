@@ -1,4 +1,5 @@
-//! From flags to a [`MachineConfig`]. Every struct is destructured whole, so that a flag that goes nowhere does not compile.
+//! Converts flags to a [`MachineConfig`]. Every struct is destructured exhaustively, so an unused flag is a
+//! compile error.
 
 use clap::Args;
 use jiff::SignedDuration;
@@ -60,21 +61,21 @@ impl From<ClusterFlags> for ClusterSettings {
 impl TryFrom<Flags> for MachineConfig {
     type Error = Failure;
 
-    /// The flags about encryption become arguments of the API server, where they work for static pods too.
+    /// Converts the encryption flags to kube-apiserver arguments, so that they also apply to static pods.
     fn try_from(flags: Flags) -> Result<Self, Failure> {
         let arguments = flags
             .encryption
             .arguments()
             .map(|text| API_SERVER.argument(&text))
             .collect::<Result<Vec<_>, _>>()?;
-        let mut config = without_encryption(flags);
+        let mut config = config_without_encryption(flags);
         config.roles.kube_apiserver_arg.extend(arguments);
         Ok(config)
     }
 }
 
 #[rustfmt::skip]
-pub(super) fn without_encryption(flags: Flags) -> MachineConfig {
+pub(super) fn config_without_encryption(flags: Flags) -> MachineConfig {
     let Flags {
         data_dir, options, maintenance, typed_ranges, encryption: _, certificates_only: _, clean: _,
         node_name: name, node_ip: ip, network: cni, kubelet_port, runtime, cgroup_driver, images, no_firewall_rules,

@@ -1,6 +1,6 @@
-//! Dual stack: the flags for CIDRs and the node's IP take one value for each IP family.
+//! Dual-stack support: the CIDR and node IP flags accept one value per IP family.
 //!
-//! The first value goes into the flag's own field, and the second into [`SecondFamily`].
+//! The first value is stored in the flag's own field, and the second in [`SecondFamily`].
 
 use std::net::IpAddr;
 use std::str::FromStr;
@@ -20,26 +20,26 @@ pub struct SecondFamily {
     pub node_ip: Option<IpAddr>,
 }
 
-/// Parses `A` or `A,B` of different IP families, and returns `A`.
-pub(crate) fn first<T: FromStr<Err: ToString>>(text: &str) -> Result<T, String> {
+/// Parses `A`, or `A,B` with values of different IP families, and returns `A`.
+pub(crate) fn parse_primary<T: FromStr<Err: ToString>>(text: &str) -> Result<T, String> {
     let parse = |text: &str| text.parse::<T>().map_err(|error| error.to_string());
-    let Some((one, other)) = text.split_once(',') else { return parse(text) };
-    if other.contains(',') || one.contains(':') == other.contains(':') {
+    let Some((primary, secondary)) = text.split_once(',') else { return parse(text) };
+    if secondary.contains(',') || primary.contains(':') == secondary.contains(':') {
         return Err("expected one value, or one for IPv4 and one for IPv6".to_owned());
     }
-    parse(other).and(parse(one))
+    parse(secondary).and(parse(primary))
 }
 
-fn second<T: FromStr>(matches: &ArgMatches, flag: &str) -> Option<T> {
+fn secondary_value<T: FromStr>(matches: &ArgMatches, flag: &str) -> Option<T> {
     matches.try_get_raw(flag).ok()??.next()?.to_str()?.split_once(',')?.1.parse().ok()
 }
 
 impl FromArgMatches for SecondFamily {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
         Ok(Self {
-            cluster_cidr: second(matches, "cluster_cidr"),
-            service_cidr: second(matches, "service_cidr"),
-            node_ip: second(matches, "node_ip"),
+            cluster_cidr: secondary_value(matches, "cluster_cidr"),
+            service_cidr: secondary_value(matches, "service_cidr"),
+            node_ip: secondary_value(matches, "node_ip"),
         })
     }
 
@@ -66,19 +66,19 @@ mod tests {
     use crate::cli::cluster::Flags;
 
     #[test]
-    fn a_flag_takes_one_value_for_each_family() {
-        let read = |line: &str| Flags::try_parse_from(line.split(' '));
-        let both = read("cluster --cluster-cidr fd00::/56,10.1.0.0/16 --node-ip fd01::1,192.0.2.1").unwrap();
+    fn dual_stack_flags_accept_one_value_per_ip_family() {
+        let parse = |line: &str| Flags::try_parse_from(line.split(' '));
+        let both = parse("cluster --cluster-cidr fd00::/56,10.1.0.0/16 --node-ip fd01::1,192.0.2.1").unwrap();
         assert_eq!(format!("{:?}", both.cluster_cidrs()), "[fd00::/56, 10.1.0.0/16]");
         assert_eq!(format!("{} {:?}", both.cluster_cidr, both.node_ips()), "fd00::/56 [fd01::1, 192.0.2.1]");
         assert_eq!(format!("{:?}", both.service_cidrs()), "[10.96.0.0/12]");
-        for wrong in [
+        for invalid in [
             "10.1.0.0/16,10.2.0.0/16",
             "10.1.0.0/16,fd00::",
             "10.1.0.0/16,",
             "10.1.0.0/16,fd00::/56,fd01::/56",
         ] {
-            assert!(read(&format!("cluster --cluster-cidr {wrong}")).is_err(), "{wrong}");
+            assert!(parse(&format!("cluster --cluster-cidr {invalid}")).is_err(), "{invalid}");
         }
     }
 }

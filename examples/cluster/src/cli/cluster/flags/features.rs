@@ -1,4 +1,4 @@
-//! Cluster-wide flags for built-in parts and addresses on the LAN.
+//! Cluster-wide flags for built-in components, the virtual IP and the LoadBalancer address range.
 
 use std::net::IpAddr;
 
@@ -22,7 +22,7 @@ pub struct Features {
     pub virtual_ip: Option<IpAddr>,
     /// Free addresses of the machines' LAN for Services of type LoadBalancer, instead of --load-balancer-cidr. Each is held by one
     /// node, and announced by ARP or NDP.
-    #[arg(long, value_parser = span, value_name = "FIRST-LAST|CIDR")]
+    #[arg(long, value_parser = parse_ip_range, value_name = "FIRST-LAST|CIDR")]
     pub load_balancer_range: Option<(IpAddr, IpAddr)>,
 }
 
@@ -53,7 +53,7 @@ pub enum Part {
 }
 
 impl Features {
-    /// Whether a part runs.
+    /// Returns whether a built-in component is enabled.
     pub fn has(&self, part: Part) -> bool {
         !self.disable.contains(&part)
     }
@@ -74,15 +74,16 @@ impl From<Part> for kube_cluster_machine::Part {
     }
 }
 
-fn span(text: &str) -> Result<(IpAddr, IpAddr), &'static str> {
-    let span = match text.split_once('-') {
+fn parse_ip_range(text: &str) -> Result<(IpAddr, IpAddr), &'static str> {
+    let bounds = match text.split_once('-') {
         Some((first, last)) => first.trim().parse().ok().zip(last.trim().parse().ok()),
         None => {
             text.parse::<IpNet>().ok().and_then(|range| range.hosts().next().zip(range.hosts().next_back()))
         }
     };
-    let is_sound = |(first, last): &(IpAddr, IpAddr)| first <= last && first.is_ipv4() == last.is_ipv4();
-    span.filter(is_sound)
+    let is_valid = |(first, last): &(IpAddr, IpAddr)| first <= last && first.is_ipv4() == last.is_ipv4();
+    bounds
+        .filter(is_valid)
         .ok_or("expected a CIDR, or a first and a last address such as 192.168.1.240-192.168.1.250")
 }
 
@@ -91,11 +92,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_range_has_two_ends_of_one_family() {
-        assert_eq!(span("192.0.2.240/29"), span("192.0.2.241-192.0.2.246"));
-        assert!(span("2001:db8::10-2001:db8::20").is_ok() && span("192.0.2.7/32").is_ok());
-        for wrong in ["", "192.0.2.9-192.0.2.1", "192.0.2.1-2001:db8::1", "192.0.2.1-9"] {
-            assert!(span(wrong).is_err(), "{wrong}");
+    fn load_balancer_range_requires_ordered_ends_of_same_family() {
+        assert_eq!(parse_ip_range("192.0.2.240/29"), parse_ip_range("192.0.2.241-192.0.2.246"));
+        assert!(
+            parse_ip_range("2001:db8::10-2001:db8::20").is_ok() && parse_ip_range("192.0.2.7/32").is_ok()
+        );
+        for invalid in ["", "192.0.2.9-192.0.2.1", "192.0.2.1-2001:db8::1", "192.0.2.1-9"] {
+            assert!(parse_ip_range(invalid).is_err(), "{invalid}");
         }
     }
 }

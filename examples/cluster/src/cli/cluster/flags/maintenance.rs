@@ -1,4 +1,4 @@
-//! Certificates and backups.
+//! Flags for certificates and backups.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
@@ -15,13 +15,13 @@ use serde::{Deserialize, Serialize};
 #[serde(default, rename_all = "camelCase")]
 pub struct MaintenanceFlags {
     /// Further DNS names and IP addresses for the API server's certificate, such as a load balancer's.
-    #[arg(long, value_delimiter = ',', value_parser = san, value_name = "NAMES")]
+    #[arg(long, value_delimiter = ',', value_parser = parse_san, value_name = "NAMES")]
     tls_san: Vec<String>,
     #[command(flatten)]
     #[serde(flatten)]
     target: BackupFlags,
     /// The time between scheduled backups; 0s takes none [default: 12h].
-    #[arg(long, value_parser = interval, value_name = "DURATION")]
+    #[arg(long, value_parser = parse_interval, value_name = "DURATION")]
     backup_interval: Option<SignedDuration>,
     /// How many scheduled backups to keep, and how many from before upgrades; 0 takes neither [default: 5].
     #[arg(long, value_name = "N")]
@@ -72,15 +72,16 @@ impl From<BackupFlags> for BackupTarget {
     }
 }
 
-fn san(text: &str) -> Result<String, &'static str> {
+fn parse_san(text: &str) -> Result<String, &'static str> {
     let (name, text) = (text.trim().trim_start_matches("*."), text.trim().to_lowercase());
     let is_valid = name.parse::<IpAddr>().is_ok() || rustls::pki_types::DnsName::try_from(name).is_ok();
     is_valid.then_some(text).ok_or("expected a DNS name or an IP address, without a scheme or port")
 }
 
-fn interval(text: &str) -> Result<SignedDuration, &'static str> {
-    let read = if text == "0" { Ok(SignedDuration::ZERO) } else { text.parse::<SignedDuration>() };
-    read.ok()
+fn parse_interval(text: &str) -> Result<SignedDuration, &'static str> {
+    let parsed = if text == "0" { Ok(SignedDuration::ZERO) } else { text.parse::<SignedDuration>() };
+    parsed
+        .ok()
         .filter(|time| time.is_zero() || time.as_secs() > 0)
         .ok_or("expected a duration such as 30m or 12h, or 0s")
 }

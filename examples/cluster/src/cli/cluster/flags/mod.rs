@@ -1,13 +1,13 @@
-//! The flags of `cluster`, and their conversion to a [`MachineConfig`].
+//! The flags of the `cluster` binary, and their conversion to a [`MachineConfig`].
 
 mod convert;
+mod explicit;
 pub(super) mod families;
 mod features;
 mod kubelet;
 mod maintenance;
 pub(super) mod paths;
 mod roles;
-mod typed;
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -24,14 +24,14 @@ use kube_node::adapter::cri::CgroupDriver;
 use kube_node::network::mesh::Mode;
 
 pub(super) use convert::ClusterFlags;
+pub(super) use explicit::CLUSTER_WIDE_FLAGS;
+pub use explicit::TypedRanges;
 pub use families::SecondFamily;
 pub use features::{Features, Part};
 pub use kubelet::KubeletFlags;
 pub(super) use maintenance::BackupFlags;
 pub use maintenance::MaintenanceFlags;
 pub use roles::RoleOptions;
-pub(super) use typed::CLUSTER_WIDE;
-pub use typed::TypedRanges;
 
 /// A whole Kubernetes cluster in one process.
 ///
@@ -102,10 +102,10 @@ pub struct Flags {
     pub nodes: usize,
     /// The pod CIDR, or for dual stack two, the primary IP family's first; each node gets a /24 or /64. The first start replaces a
     /// default CIDR that overlaps a host network; later starts remember all CIDRs.
-    #[arg(long, default_value = "10.244.0.0/16", value_parser = families::first::<IpNet>, value_name = "CIDR[,CIDR]")]
+    #[arg(long, default_value = "10.244.0.0/16", value_parser = families::parse_primary::<IpNet>, value_name = "CIDR[,CIDR]")]
     pub cluster_cidr: IpNet,
     /// The Service CIDR, or two, in the IP families of --cluster-cidr.
-    #[arg(long, default_value = "10.96.0.0/12", value_parser = families::first::<IpNet>, value_name = "CIDR[,CIDR]")]
+    #[arg(long, default_value = "10.96.0.0/12", value_parser = families::parse_primary::<IpNet>, value_name = "CIDR[,CIDR]")]
     pub service_cidr: IpNet,
     /// The CIDR for Services of type LoadBalancer. Its addresses are reachable on the cluster's machines, and from hosts with a
     /// route to one of them. If IPv6 is the primary family, the default is fd00:10:112::/112.
@@ -132,7 +132,7 @@ pub struct Flags {
     pub encryption: EncryptionFlags,
     /// The node's IP address, reachable from other machines, or for dual stack two [default: the source address of the default
     /// route, updated when it changes].
-    #[arg(long, value_parser = families::first::<IpAddr>, value_name = "IP[,IP]")]
+    #[arg(long, value_parser = families::parse_primary::<IpAddr>, value_name = "IP[,IP]")]
     pub node_ip: Option<IpAddr>,
     /// Run etcd, kube-apiserver, kube-controller-manager and kube-scheduler as static pods from DATA_DIR/manifests, instead of in
     /// this process.
@@ -155,58 +155,61 @@ pub struct Flags {
 }
 
 impl Flags {
-    /// The runtime asked for, or the best this user can have.
+    /// Returns the requested container runtime, or the default for the current user: embedded for root,
+    /// otherwise fake.
     pub fn runtime(&self) -> Runtime {
         self.config().runtime()
     }
 
-    /// Where the administrator's kubeconfig goes.
+    /// Returns the path of the admin kubeconfig.
     pub fn kubeconfig(&self) -> PathBuf {
         self.config().kubeconfig()
     }
 
-    /// Folder of static pods, which run whatever the API server says.
+    /// Returns the static pod manifest directory. Static pods run independently of the API server.
     pub fn manifests(&self) -> PathBuf {
         self.config().manifests()
     }
 
-    /// This machine's address.
+    /// Returns the node's primary IP address.
     pub fn node_ip(&self) -> IpAddr {
         self.config().node_ip()
     }
 
-    /// The address at which other machines reach the API server.
+    /// Returns the IP address at which other machines reach the API server.
     pub fn advertise_address(&self) -> IpAddr {
         self.config().advertise_address()
     }
 
-    /// The API server as other machines reach it.
+    /// Returns the API server URL for other machines.
     pub fn server(&self) -> String {
         self.config().server()
     }
 
-    /// The API server as kubeconfigs name it. On this machine they are good also when its address changes.
+    /// Returns the API server URL for generated kubeconfigs. The default is loopback, which stays valid when
+    /// this machine's address changes.
     pub fn kubeconfigs_server(&self) -> String {
         self.config().kubeconfigs_server()
     }
 
-    /// The pod CIDRs, the primary IP family's first.
+    /// Returns the pod CIDRs, primary IP family first.
     pub fn cluster_cidrs(&self) -> Vec<IpNet> {
         self.config().cluster_cidrs()
     }
 
-    /// The Service CIDRs, the primary IP family's first.
+    /// Returns the Service CIDRs, primary IP family first.
     pub fn service_cidrs(&self) -> Vec<IpNet> {
         self.config().service_cidrs()
     }
 
-    /// The node's addresses, the primary first. In a dual-stack cluster there are two, if the machine has them.
+    /// Returns the node's IP addresses, primary first. A dual-stack node has two, if the machine has an
+    /// address of each family.
     pub fn node_ips(&self) -> Vec<IpAddr> {
         self.config().node_ips()
     }
 
     fn config(&self) -> MachineConfig {
-        convert::without_encryption(self.clone())
+        convert::config_without_encryption(self.clone())
     }
 }
 
@@ -215,7 +218,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn stores_and_runtimes_are_read() {
+    fn store_and_runtime_flag_values_parse() {
         assert_eq!("memory".parse(), Ok(Store::Memory));
         assert_eq!(
             "etcd=http://a:1,http://b:2".parse(),
@@ -225,43 +228,43 @@ mod tests {
         for runtime in [Runtime::Embedded, Runtime::Cri("/run/c.sock".into()), Runtime::Fake] {
             assert_eq!(runtime.to_string().parse(), Ok(runtime));
         }
-        for wrong in ["", "etcd", "etcd=", "sqlite", "memory=1"] {
-            assert!(wrong.parse::<Store>().is_err(), "{wrong}");
+        for invalid in ["", "etcd", "etcd=", "sqlite", "memory=1"] {
+            assert!(invalid.parse::<Store>().is_err(), "{invalid}");
         }
-        for wrong in ["docker", "cri", "cri=", "fake=1"] {
-            assert!(wrong.parse::<Runtime>().is_err(), "{wrong}");
+        for invalid in ["docker", "cri", "cri=", "fake=1"] {
+            assert!(invalid.parse::<Runtime>().is_err(), "{invalid}");
         }
     }
 
     #[test]
-    fn kubeconfigs_are_for_this_machine_unless_told() {
-        let server = |given: &str| Flags::try_parse_from(given.split(' ')).unwrap().kubeconfigs_server();
+    fn kubeconfig_server_is_loopback_unless_advertise_address_is_set() {
+        let server = |input: &str| Flags::try_parse_from(input.split(' ')).unwrap().kubeconfigs_server();
         assert_eq!(server("cluster --node-ip 192.0.2.1"), "https://127.0.0.1:6443");
         assert_eq!(server("cluster --advertise-address 192.0.2.1"), "https://192.0.2.1:6443");
     }
 
     #[test]
-    fn defaults_of_flags_are_those_of_the_config() {
+    fn flag_defaults_match_machine_config_defaults() {
         let config = MachineConfig::try_from(Flags::parse_from(["cluster"])).unwrap();
         assert_eq!(format!("{config:?}"), format!("{:?}", MachineConfig::new(host::default_data_dir())));
     }
 
     #[test]
-    fn every_cluster_wide_setting_has_a_flag_that_is_noticed_when_typed() {
+    fn every_cluster_wide_setting_has_explicitly_tracked_flag() {
         let config = MachineConfig::try_from(Flags::parse_from(["cluster", "--pod-network=auto"])).unwrap();
         assert_eq!(Vec::from_iter(&config.explicit), ["pod-network"]);
         let settings = serde_json::json!(config.cluster);
         let names =
             std::collections::BTreeSet::from_iter(settings.as_object().unwrap().keys().map(String::as_str));
-        assert_eq!(names, CLUSTER_WIDE.into());
+        assert_eq!(names, CLUSTER_WIDE_FLAGS.into());
     }
 
     #[test]
-    fn invalid_maintenance_flags_are_refused() {
-        for wrong in
+    fn invalid_maintenance_flags_are_rejected() {
+        for invalid in
             ["--tls-san=https://a", "--tls-san=a:6443", "--backup-interval=-1h", "--backup-recipient=age1"]
         {
-            assert!(Flags::try_parse_from(["cluster", wrong]).is_err(), "{wrong}");
+            assert!(Flags::try_parse_from(["cluster", invalid]).is_err(), "{invalid}");
         }
         let config =
             Flags::parse_from(["cluster", "--tls-san=API.example.test,2001:db8::1,*.k.test"]).config();
@@ -269,26 +272,26 @@ mod tests {
     }
 
     #[test]
-    fn the_flags_are_consistent() {
+    fn flag_definitions_pass_clap_debug_assert() {
         use clap::CommandFactory;
         Flags::command().debug_assert();
     }
 
     #[test]
-    fn the_cgroup_driver_is_one_of_two() {
-        let driver = |given: &str| Flags::try_parse_from(given.split(' ')).map(|flags| flags.cgroup_driver);
+    fn cgroup_driver_accepts_only_cgroupfs_or_systemd() {
+        let driver = |input: &str| Flags::try_parse_from(input.split(' ')).map(|flags| flags.cgroup_driver);
         assert_eq!(driver("cluster").expect("a default"), CgroupDriver::Cgroupfs);
         assert_eq!(driver("cluster --cgroup-driver systemd").expect("a flag"), CgroupDriver::Systemd);
         assert!(driver("cluster --cgroup-driver docker").is_err());
     }
 
     #[test]
-    fn the_folder_is_where_the_program_was_started() {
-        let folder =
-            |given: &str| Flags::try_parse_from(["cluster", "--data-dir", given]).map(|flags| flags.data_dir);
-        let here = std::env::current_dir().expect("a folder");
-        assert_eq!(folder("data").expect("a flag"), here.join("data"));
-        assert_eq!(folder("/data").expect("a flag"), PathBuf::from("/data"));
-        assert!(folder("").is_err());
+    fn relative_data_dir_resolves_against_working_directory() {
+        let parse_data_dir =
+            |input: &str| Flags::try_parse_from(["cluster", "--data-dir", input]).map(|flags| flags.data_dir);
+        let cwd = std::env::current_dir().expect("a folder");
+        assert_eq!(parse_data_dir("data").expect("a flag"), cwd.join("data"));
+        assert_eq!(parse_data_dir("/data").expect("a flag"), PathBuf::from("/data"));
+        assert!(parse_data_dir("").is_err());
     }
 }

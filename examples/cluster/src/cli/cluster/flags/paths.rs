@@ -1,4 +1,4 @@
-//! `~` in the values of flags.
+//! Expands `~` in the values of path flags.
 
 use std::any::TypeId;
 use std::path::PathBuf;
@@ -9,24 +9,25 @@ use kube_cluster_compose::Failure;
 use kube_cluster_machine::Runtime;
 use kube_cluster_programs::home;
 
-/// Whether a flag's values have this type.
-pub(crate) fn takes<T: 'static>(arg: &Arg) -> bool {
+/// Returns whether a flag's values are of type `T`.
+pub(crate) fn has_value_type<T: 'static>(arg: &Arg) -> bool {
     arg.get_value_parser().type_id() == TypeId::of::<T>()
 }
 
-/// Makes a flag that names a path expand `~`. It goes by the type, so that a new flag cannot be forgotten.
+/// Enables `~` expansion for a path flag. Path flags are detected by their value type, so new flags are
+/// covered automatically.
 pub(crate) fn with_home_expansion(arg: Arg) -> Arg {
-    if takes::<PathBuf>(&arg) && !arg.is_positional() {
+    if has_value_type::<PathBuf>(&arg) && !arg.is_positional() {
         let absolute = |path: PathBuf| std::path::absolute(home::expand(&path)?);
         arg.value_parser(PathBufValueParser::new().try_map(absolute))
-    } else if takes::<Runtime>(&arg) {
-        arg.value_parser(runtime)
+    } else if has_value_type::<Runtime>(&arg) {
+        arg.value_parser(parse_runtime)
     } else {
         arg
     }
 }
 
-fn runtime(text: &str) -> Result<Runtime, Failure> {
+fn parse_runtime(text: &str) -> Result<Runtime, Failure> {
     Ok(match text.parse()? {
         Runtime::Cri(socket) => Runtime::Cri(home::expand(&socket)?),
         other => other,

@@ -1,4 +1,4 @@
-//! Labels, taints and the arguments of roles.
+//! Flags for node labels, taints and per-component arguments such as `--kubelet-arg`.
 
 use clap::Args;
 use kube_cluster_machine::{RoleConfig, parse};

@@ -1,4 +1,4 @@
-//! `cluster service`: the cluster, or this machine's node, as a unit of systemd.
+//! The `cluster service` subcommands, which run the cluster or this machine's node as a systemd unit.
 
 pub(super) mod merge;
 mod unit;
@@ -19,10 +19,10 @@ use tokio::process::Command;
 
 use super::config_file;
 
-const NAME: &str = "cluster.service";
-const UNIT: &str = "/etc/systemd/system/cluster.service";
-/// A build folder is no place to boot from.
-const PROGRAM: &str = "/usr/local/bin/cluster";
+const UNIT_NAME: &str = "cluster.service";
+const UNIT_PATH: &str = "/etc/systemd/system/cluster.service";
+/// The install path of the binary, so that the unit does not run it from a build directory.
+const BINARY_PATH: &str = "/usr/local/bin/cluster";
 
 #[derive(Subcommand, Debug)]
 pub(super) enum ServiceCommand {
@@ -48,118 +48,124 @@ impl ServiceCommand {
         if !host::is_root() {
             return Err("only root can install or remove a systemd unit".into());
         }
-        match (self, installed()?) {
+        match (self, read_installed_unit()?) {
             (Self::Install { reset_flags, mut flags }, installed) => {
-                // After another flag it is among the trailing ones.
+                // After another flag, clap puts `--reset-flags` among the trailing arguments.
                 let resets = flags.extract_if(.., |word| word == "--reset-flags").count() > 0 || reset_flags;
                 install(flags, installed.filter(|_| !resets)).await
             }
             (Self::Uninstall, Some(_)) => uninstall().await,
-            (Self::Uninstall, None) => Err(format!("{UNIT} does not exist").into()),
+            (Self::Uninstall, None) => Err(format!("{UNIT_PATH} does not exist").into()),
         }
     }
 }
 
-/// The text of our unit, if it is there.
-fn installed() -> Result<Option<String>, Failure> {
-    match fs::read_to_string(UNIT) {
-        Ok(text) if !text.starts_with(unit::MARK) => {
-            Err(format!("{UNIT} was not written by this program: remove it first").into())
+/// Reads the installed unit file, if any. Fails if `cluster service install` did not write it.
+fn read_installed_unit() -> Result<Option<String>, Failure> {
+    match fs::read_to_string(UNIT_PATH) {
+        Ok(text) if !text.starts_with(unit::GENERATED_HEADER) => {
+            Err(format!("{UNIT_PATH} was not written by this program: remove it first").into())
         }
         Ok(text) => Ok(Some(text)),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(format!("{UNIT}: {error}").into()),
+        Err(error) => Err(format!("{UNIT_PATH}: {error}").into()),
     }
 }
 
-/// The flags of the installed unit that were not typed again, and then the typed ones. Changes to the directory that they are
-/// relative to.
-fn with_earlier(mut typed: Vec<String>, unit: &str) -> Result<Vec<String>, Failure> {
+/// Returns the installed unit's flags that are not overridden, followed by the new flags. Changes to the
+/// directory that their paths are relative to.
+fn merge_installed_flags(mut args: Vec<String>, unit: &str) -> Result<Vec<String>, Failure> {
     let (command, terminal) = (config_file::cluster_command(), Progress::new());
-    let earlier = unit::arguments(unit);
-    let earlier = earlier.strip_prefix(&["join".to_owned()]).unwrap_or(&earlier);
-    let merge::Merged { kept, replaced } = merge::merge(&command, earlier, &typed);
+    let installed_args = unit::parse_arguments(unit);
+    let installed_args = installed_args.strip_prefix(&["join".to_owned()]).unwrap_or(&installed_args);
+    let merge::MergedFlags { kept, replaced } = merge::merge(&command, installed_args, &args);
     if !replaced.is_empty() {
         terminal.say(&format!("replacing {}", replaced.join(" ")));
     }
     if !kept.is_empty() {
         terminal.say(&format!("keeping {} (--reset-flags drops them)", kept.join(" ")));
-        let (here, there) = (std::env::current_dir()?, unit::working_directory(unit));
-        if here != there {
-            typed = merge::with_absolute_paths(&command, &typed, &here);
-            // As in the unit, a directory that is gone means the root.
-            std::env::set_current_dir(&there).or_else(|_| std::env::set_current_dir("/"))?;
+        let (cwd, unit_dir) = (std::env::current_dir()?, unit::working_directory(unit));
+        if cwd != unit_dir {
+            args = merge::with_absolute_paths(&command, &args, &cwd);
+            // Falls back to `/` if the working directory is missing, as the systemd unit does.
+            std::env::set_current_dir(&unit_dir).or_else(|_| std::env::set_current_dir("/"))?;
         }
     }
-    Ok([kept, typed].concat())
+    Ok([kept, args].concat())
 }
 
-async fn install(typed: Vec<String>, installed: Option<String>) -> Result<(), Failure> {
-    let mut typed = typed.into_iter().map(expand_home).collect::<Result<Vec<_>, _>>()?;
-    let mut earlier_environment = String::new();
+async fn install(args: Vec<String>, installed: Option<String>) -> Result<(), Failure> {
+    let mut args = args.into_iter().map(expand_home).collect::<Result<Vec<_>, _>>()?;
+    let mut installed_environment = String::new();
     if let Some(unit) = &installed {
-        typed = with_earlier(typed, unit)?;
-        earlier_environment = fs::read_to_string(format!("{UNIT}.env")).unwrap_or_default();
+        args = merge_installed_flags(args, unit)?;
+        installed_environment = fs::read_to_string(format!("{UNIT_PATH}.env")).unwrap_or_default();
     }
-    let (arguments, config) = unit_arguments(typed)?;
-    refuse_other_process(&config.data_dir).await?;
-    copy_program()?;
-    let environment = Vec::from_iter(std::env::vars().filter(|(name, _)| unit::is_passed_on(name)));
-    let text = unit::text(PROGRAM, &arguments, &std::env::current_dir()?, &config.data_dir);
-    write(&format!("{UNIT}.env"), &unit::environment(&earlier_environment, &environment), 0o600)?;
-    write(UNIT, &text, 0o644)?;
+    let (arguments, config) = unit_arguments(args)?;
+    check_data_dir_not_in_use(&config.data_dir).await?;
+    install_binary()?;
+    let environment = Vec::from_iter(std::env::vars().filter(|(name, _)| unit::is_inherited_variable(name)));
+    let text = unit::render(BINARY_PATH, &arguments, &std::env::current_dir()?, &config.data_dir);
+    write_with_mode(
+        &format!("{UNIT_PATH}.env"),
+        &unit::render_environment(&installed_environment, &environment),
+        0o600,
+    )?;
+    write_with_mode(UNIT_PATH, &text, 0o644)?;
     systemctl(&["daemon-reload"]).await?;
-    systemctl(&["enable", "--quiet", NAME]).await?;
-    if let Err(error) = systemctl(&["restart", NAME]).await {
+    systemctl(&["enable", "--quiet", UNIT_NAME]).await?;
+    if let Err(error) = systemctl(&["restart", UNIT_NAME]).await {
         let cause = last_error().await.unwrap_or_else(|| error.to_string());
-        return Err(format!("{NAME} is installed, but does not start: {cause}").into());
+        return Err(format!("{UNIT_NAME} is installed, but does not start: {cause}").into());
     }
     let kubeconfig = Some(config.kubeconfig()).filter(|file| file.exists());
     let export =
         kubeconfig.map(|file| format!("\n\n  export KUBECONFIG={}", file.display())).unwrap_or_default();
-    Progress::new()
-        .say(&format!("{NAME} is running, and starts at every boot; its log: journalctl -u cluster{export}"));
+    Progress::new().say(&format!(
+        "{UNIT_NAME} is running, and starts at every boot; its log: journalctl -u cluster{export}"
+    ));
     Ok(())
 }
 
-/// Expands `--flag=~/PATH`, which a shell does not, and a service cannot.
+/// Expands `--flag=~/PATH`, which neither the shell nor systemd expands.
 fn expand_home(word: String) -> Result<String, Failure> {
     let Some(at) = word.find("=~/") else { return Ok(word) };
     let (flag, path) = word.split_at(at + 1);
     Ok(format!("{flag}{}", home::expand(Path::new(path))?.display()))
 }
 
-/// The command line of the installed unit, if that runs this data directory. Changes to its working directory.
-pub(super) fn command_line(data_dir: &Path) -> Option<Vec<OsString>> {
-    let unit = installed().ok().flatten().filter(|unit| unit::is_for(unit, data_dir))?;
-    // As in the unit, a directory that is gone means the root.
+/// Returns the installed unit's command line if the unit uses `data_dir`. Changes to the unit's working directory.
+pub(super) fn installed_command_line(data_dir: &Path) -> Option<Vec<OsString>> {
+    let unit = read_installed_unit().ok().flatten().filter(|unit| unit::uses_data_dir(unit, data_dir))?;
+    // Falls back to `/` if the working directory is missing, as the systemd unit does.
     std::env::set_current_dir(unit::working_directory(&unit))
         .or_else(|_| std::env::set_current_dir("/"))
         .ok()?;
-    Some(["cluster".to_owned()].into_iter().chain(unit::arguments(&unit)).map(OsString::from).collect())
+    Some(["cluster".to_owned()].into_iter().chain(unit::parse_arguments(&unit)).map(OsString::from).collect())
 }
 
-/// What the unit's program has ended with.
+/// Returns the unit's most recent error message from the journal.
 async fn last_error() -> Option<String> {
-    let log =
-        run("journalctl", &["--unit", NAME, "--since=-1min", "--lines=20", "--output=cat"]).await.ok()?;
+    let log = run("journalctl", &["--unit", UNIT_NAME, "--since=-1min", "--lines=20", "--output=cat"])
+        .await
+        .ok()?;
     log.lines().rev().find_map(|line| line.strip_prefix("error: ")).map(str::to_owned)
 }
 
-/// What the unit starts the program with, checked as a start would, and the configuration that this means.
-fn unit_arguments(typed: Vec<String>) -> Result<(Vec<String>, MachineConfig), Failure> {
+/// Returns the unit's `ExecStart` arguments and the resulting configuration, validated as at startup.
+fn unit_arguments(args: Vec<String>) -> Result<(Vec<String>, MachineConfig), Failure> {
     let command = config_file::cluster_command();
-    let given = merge::select(&command, &typed, |name| name == "data-dir").join("=");
-    let data_dir = given
+    let data_dir_flag = merge::select_flags(&command, &args, |name| name == "data-dir").join("=");
+    let data_dir = data_dir_flag
         .rsplit_once("--data-dir=")
         .map_or_else(|| Ok(host::default_data_dir()), |(_, dir)| host::absolute(dir))?;
-    let mut arguments = typed.clone();
+    let mut arguments = args.clone();
     if has_joined(&data_dir) {
         let data_dir = ["--data-dir".to_owned(), data_dir.display().to_string()];
         arguments =
-            [&["join".to_owned()], &data_dir[..], &merge::merge(&command, &typed, &data_dir).kept].concat();
+            [&["join".to_owned()], &data_dir[..], &merge::merge(&command, &args, &data_dir).kept].concat();
     }
-    if typed.iter().any(|word| word.starts_with("--token") || word.starts_with("--certificate-key")) {
+    if args.iter().any(|word| word.starts_with("--token") || word.starts_with("--certificate-key")) {
         return Err(
             "a unit is readable by every user: join first, and then install it without the token".into()
         );
@@ -174,11 +180,11 @@ fn unit_arguments(typed: Vec<String>) -> Result<(Vec<String>, MachineConfig), Fa
     Ok((arguments, config))
 }
 
-async fn refuse_other_process(dir: &Path) -> Result<(), Failure> {
+async fn check_data_dir_not_in_use(dir: &Path) -> Result<(), Failure> {
     let Some(holder) = state_dir::holder(dir).map(|pid| pid.as_raw_nonzero().to_string()) else {
         return Ok(());
     };
-    match systemctl(&["show", "--property=MainPID", "--value", NAME]).await?.trim() == holder {
+    match systemctl(&["show", "--property=MainPID", "--value", UNIT_NAME]).await?.trim() == holder {
         true => Ok(()),
         false => Err(format!(
             "process {holder} uses {}: stop it first; its containers keep running",
@@ -188,34 +194,36 @@ async fn refuse_other_process(dir: &Path) -> Result<(), Failure> {
     }
 }
 
-/// Whole or not at all, and beside the one that runs.
-fn copy_program() -> Result<(), Failure> {
-    let new = format!("{PROGRAM}.new");
-    let copied = fs::copy("/proc/self/exe", &new).and_then(|_| fs::File::open(&new)?.sync_all());
-    let placed = copied.and_then(|()| fs::rename(&new, PROGRAM)).inspect_err(|_| _ = fs::remove_file(&new));
-    Ok(placed.map_err(|error| format!("{PROGRAM}: {error}"))?)
+/// Installs the current binary atomically, by renaming a copy, so that a running instance is not affected.
+fn install_binary() -> Result<(), Failure> {
+    let temp_path = format!("{BINARY_PATH}.new");
+    let copied = fs::copy("/proc/self/exe", &temp_path).and_then(|_| fs::File::open(&temp_path)?.sync_all());
+    let renamed = copied
+        .and_then(|()| fs::rename(&temp_path, BINARY_PATH))
+        .inspect_err(|_| _ = fs::remove_file(&temp_path));
+    Ok(renamed.map_err(|error| format!("{BINARY_PATH}: {error}"))?)
 }
 
-fn write(path: &str, text: &str, mode: u32) -> Result<(), Failure> {
+fn write_with_mode(path: &str, text: &str, mode: u32) -> Result<(), Failure> {
     let written = kubeconfig::replace(Path::new(path), text);
     let written = written.and_then(|()| fs::set_permissions(path, Permissions::from_mode(mode)));
     Ok(written.map_err(|error| format!("{path}: {error}"))?)
 }
 
 async fn uninstall() -> Result<(), Failure> {
-    systemctl(&["disable", "--quiet", "--now", NAME]).await?;
-    [UNIT.to_owned(), format!("{UNIT}.env")]
+    systemctl(&["disable", "--quiet", "--now", UNIT_NAME]).await?;
+    [UNIT_PATH.to_owned(), format!("{UNIT_PATH}.env")]
         .iter()
         .try_for_each(|file| json_file::remove(Path::new(file)))?;
     systemctl(&["daemon-reload"]).await?;
-    Progress::new().say(&format!("{NAME} is removed; {PROGRAM} and the state stay"));
+    Progress::new().say(&format!("{UNIT_NAME} is removed; {BINARY_PATH} and the state stay"));
     Ok(())
 }
 
-/// Removes the unit if it runs this data folder, whose node has left its cluster.
+/// Removes the systemd unit if it uses the data directory `dir`, whose node has left the cluster.
 pub(super) async fn uninstall_for(dir: &Path) -> Result<(), Failure> {
-    let is_for_it = installed().ok().flatten().is_some_and(|text| unit::is_for(&text, dir));
-    if is_for_it && systemd::is_running() { uninstall().await } else { Ok(()) }
+    let uses_dir = read_installed_unit().ok().flatten().is_some_and(|text| unit::uses_data_dir(&text, dir));
+    if uses_dir && systemd::is_running() { uninstall().await } else { Ok(()) }
 }
 
 async fn systemctl(arguments: &[&str]) -> Result<String, Failure> {

@@ -1,83 +1,87 @@
-//! Defaults as data: patterns of paths and the values that belong there.
+//! Table-driven defaulting: path patterns with their default values.
 //!
-//! The table is `defaults.txt` of the level and of those below: paragraphs that begin with their kinds, each as `GROUP/KIND`, or with `PodSpec`
-//! for what is relative to a pod's or template's `spec`. Then comes one rule per line, `path = JSON`. A path is relative to the object and made of:
-//! - `name`: go into the field; without it the rule does not apply,
-//! - `name!`: go into the field, making it an object when it is not there,
-//! - `name[]`: each element of the list,
-//! - `(field=value)`: go on only where the field has this value, or, without a value, where it has none,
-//! - the last name: filled when missing, null or empty. With `~=` also when it is zero.
+//! The table is the `defaults.txt` of the Kubernetes version and of all earlier versions. Each paragraph
+//! starts with its kinds, as `GROUP/KIND`, or with `PodSpec` for rules relative to the `spec` of a pod or pod
+//! template. One rule per line follows, as `path = JSON`. A path is relative to the object and consists of:
+//! - `name`: descends into the field; the rule does not apply if the field is absent,
+//! - `name!`: descends into the field, creating an empty object if it is absent,
+//! - `name[]`: descends into each item of the list,
+//! - `(field=value)`: continues only if the field has this value; `(field=)` only if it is unset,
+//! - the last name: the field that is defaulted if it is missing, null or empty, and with `~=` also if it is zero.
 //!
-//! `{a,b}.rest` stands for the rule with each of the names.
+//! `{a,b}.rest` expands to one rule for each name.
 
 mod parse;
 #[cfg(test)]
 mod tests;
 
 use kube_api_schema::Level;
-use kube_api_schema::budget::{Cost, spend};
-use kube_api_schema::pointer::key;
+use kube_api_schema::budget::{MemoryCost, spend};
+use kube_api_schema::pointer::map_key;
 use serde_json::{Map, Value};
 
-use parse::{expand, rule};
+use parse::{expand_braces, parse_rule};
 
 #[derive(Debug, Clone, PartialEq)]
-enum Step {
-    Into(String),
-    Make(String),
-    Each(String),
-    Where(String, String),
+enum DefaultPathStep {
+    Descend(String),
+    DescendOrCreate(String),
+    EachItem(String),
+    IfEquals(String, String),
 }
 
 #[derive(Debug, Clone)]
-struct Fill {
+struct FieldDefault {
     field: String,
     value: Value,
     zero_is_unset: bool,
 }
 
-/// Rules as a tree, so that a way which many begin with is gone once: a pod has over a hundred, most of them for what it does not have.
+/// A node in the tree of defaulting rules. The tree traverses a shared path prefix only once: a pod has over
+/// a hundred rules, mostly for absent fields.
 #[derive(Debug, Clone)]
-enum Rule {
-    Fill(Fill),
-    Below(Step, Defaults),
+enum DefaultRule {
+    Set(FieldDefault),
+    Nested(DefaultPathStep, Defaults),
 }
 
-/// Rules that fill in what was left out.
+/// An ordered list of defaulting rules.
 #[derive(Debug, Clone)]
-pub(super) struct Defaults(Vec<Rule>);
+pub(super) struct Defaults(Vec<DefaultRule>);
 
 impl Defaults {
     pub(super) const NONE: Self = Self(Vec::new());
 
-    /// Those that the table has under a name.
-    pub(super) fn of(level: Level, name: &str) -> Self {
+    /// Loads the rules for `name`, which is `GROUP/KIND` or `PodSpec`, from the table.
+    pub(super) fn from_table(level: Level, name: &str) -> Self {
         let paragraphs = level.defaults().filter_map(|paragraph| paragraph.split_once('\n'));
-        let own = paragraphs.filter(|(names, _)| names.split(' ').any(|named| named == name));
-        Self::parse(own.flat_map(|(_, rules)| rules.lines()))
+        let matching = paragraphs.filter(|(names, _)| names.split(' ').any(|named| named == name));
+        Self::parse(matching.flat_map(|(_, rules)| rules.lines()))
     }
 
-    /// Reads rules; lines that are none are skipped, which the tests notice.
+    /// Parses rules. Malformed lines are skipped; a test checks that the table has none.
     fn parse<'l>(lines: impl Iterator<Item = &'l str>) -> Self {
         let mut all = Self::NONE;
-        let rules = lines.flat_map(expand).filter_map(|line| rule(&line));
+        let rules = lines.flat_map(expand_braces).filter_map(|line| parse_rule(&line));
         rules.for_each(|(steps, fill)| all.add(&steps, fill));
         all
     }
 
-    /// Adds a rule after the others; it moves up past those that are about other fields only.
-    fn add(&mut self, steps: &[Step], fill: Fill) {
-        let Some((step, rest)) = steps.split_first() else { return self.0.push(Rule::Fill(fill)) };
-        let is_apart = |rule: &Rule| rule.field().zip(step.field()).is_some_and(|(one, other)| one != other);
-        match self.0.iter_mut().rfind(|rule| !is_apart(rule)) {
-            // A condition is looked at anew for each rule.
-            Some(Rule::Below(known, below)) if known == step && step.field().is_some() => {
-                below.add(rest, fill)
+    /// Appends a rule. It is merged into an earlier rule with the same prefix only if all rules in between
+    /// affect other fields.
+    fn add(&mut self, steps: &[DefaultPathStep], fill: FieldDefault) {
+        let Some((step, rest)) = steps.split_first() else { return self.0.push(DefaultRule::Set(fill)) };
+        let is_independent =
+            |rule: &DefaultRule| rule.field().zip(step.field()).is_some_and(|(one, other)| one != other);
+        match self.0.iter_mut().rfind(|rule| !is_independent(rule)) {
+            // Conditions are not merged, because each rule must evaluate its condition anew.
+            Some(DefaultRule::Nested(existing, nested)) if existing == step && step.field().is_some() => {
+                nested.add(rest, fill)
             }
             _ => {
-                let mut below = Self::NONE;
-                below.add(rest, fill);
-                self.0.push(Rule::Below(step.clone(), below));
+                let mut nested = Self::NONE;
+                nested.add(rest, fill);
+                self.0.push(DefaultRule::Nested(step.clone(), nested));
             }
         }
     }
@@ -90,64 +94,64 @@ impl Defaults {
     }
 }
 
-impl Step {
-    /// The only field that it has to do with.
+impl DefaultPathStep {
+    /// Returns the only field that this step accesses; `None` for a condition.
     fn field(&self) -> Option<&str> {
         match self {
-            Self::Into(name) | Self::Make(name) | Self::Each(name) => Some(name),
-            Self::Where(..) => None,
+            Self::Descend(name) | Self::DescendOrCreate(name) | Self::EachItem(name) => Some(name),
+            Self::IfEquals(..) => None,
         }
     }
 }
 
-impl Rule {
+impl DefaultRule {
     fn field(&self) -> Option<&str> {
         match self {
-            Self::Fill(fill) => Some(&fill.field),
-            Self::Below(step, _) => step.field(),
+            Self::Set(fill) => Some(&fill.field),
+            Self::Nested(step, _) => step.field(),
         }
     }
 
     fn apply(&self, map: &mut Map<String, Value>) {
         match self {
-            Self::Fill(rule) => fill(rule, map),
-            Self::Below(Step::Into(name), below) => {
-                map.get_mut(key(name)).into_iter().for_each(|next| below.apply(next))
+            Self::Set(rule) => set_if_unset(rule, map),
+            Self::Nested(DefaultPathStep::Descend(name), nested) => {
+                map.get_mut(map_key(name)).into_iter().for_each(|next| nested.apply(next))
             }
-            Self::Below(Step::Make(name), below) => {
-                if !map.contains_key(name) && !spend(Cost::key(map.len(), name.len())) {
+            Self::Nested(DefaultPathStep::DescendOrCreate(name), nested) => {
+                if !map.contains_key(name) && !spend(MemoryCost::key(map.len(), name.len())) {
                     return;
                 }
                 let next = map.entry(name.as_str()).or_insert(Value::Null);
                 if next.is_null() {
                     *next = Value::Object(Map::new());
                 }
-                below.apply(next);
+                nested.apply(next);
             }
-            Self::Below(Step::Each(name), below) => {
-                map.get_mut(key(name))
+            Self::Nested(DefaultPathStep::EachItem(name), nested) => {
+                map.get_mut(map_key(name))
                     .and_then(Value::as_array_mut)
                     .into_iter()
                     .flatten()
-                    .for_each(|item| below.apply(item));
+                    .for_each(|item| nested.apply(item));
             }
-            Self::Below(Step::Where(field, value), below) => {
-                if map.get(key(field)).and_then(Value::as_str).unwrap_or_default() == value.as_str() {
-                    below.0.iter().for_each(|rule| rule.apply(map));
+            Self::Nested(DefaultPathStep::IfEquals(field, value), nested) => {
+                if map.get(map_key(field)).and_then(Value::as_str).unwrap_or_default() == value.as_str() {
+                    nested.0.iter().for_each(|rule| rule.apply(map));
                 }
             }
         }
     }
 }
 
-fn fill(rule: &Fill, map: &mut Map<String, Value>) {
-    let unset = match map.get(key(&rule.field)) {
+fn set_if_unset(rule: &FieldDefault, map: &mut Map<String, Value>) {
+    let unset = match map.get(map_key(&rule.field)) {
         None | Some(Value::Null) => true,
         Some(Value::String(text)) => text.is_empty(),
         Some(Value::Number(n)) => rule.zero_is_unset && n.as_i64() == Some(0),
         _ => false,
     };
-    if unset && spend(Cost::field(map, &rule.field, &rule.value)) {
+    if unset && spend(MemoryCost::field(map, &rule.field, &rule.value)) {
         map.insert(rule.field.clone(), rule.value.clone());
     }
 }

@@ -1,41 +1,43 @@
-//! Reads a line of the table.
+//! Parses the lines of `defaults.txt`.
 
-use super::{Fill, Step};
+use super::{DefaultPathStep, FieldDefault};
 
-/// Writes out the alternatives of the first braces, and then those of the next.
-pub(super) fn expand(line: &str) -> Vec<String> {
+/// Expands each `{a,b}` in a rule's path into one line per alternative.
+pub(super) fn expand_braces(line: &str) -> Vec<String> {
     let parts =
         line.split_once('{').and_then(|(a, rest)| rest.split_once('}').map(|(names, b)| (a, names, b)));
     match parts {
         Some((before, names, after)) if !before.contains("= ") => {
-            names.split(',').flat_map(|name| expand(&format!("{before}{name}{after}"))).collect()
+            names.split(',').flat_map(|name| expand_braces(&format!("{before}{name}{after}"))).collect()
         }
         _ => vec![line.to_owned()],
     }
 }
 
-pub(super) fn rule(line: &str) -> Option<(Vec<Step>, Fill)> {
+pub(super) fn parse_rule(line: &str) -> Option<(Vec<DefaultPathStep>, FieldDefault)> {
     let (path, value) = line.split_once("= ")?;
     let (path, zero_is_unset) = path.strip_suffix('~').map_or((path, false), |path| (path, true));
     let path = path.trim();
     let (steps, field) = path.rsplit_once('.').unwrap_or(("", path));
     let value = serde_json::from_str(value.trim()).ok()?;
-    let steps = steps.split('.').filter(|s| !s.is_empty()).flat_map(step).collect();
-    Some((steps, Fill { field: field.to_owned(), value, zero_is_unset }))
+    let steps = steps.split('.').filter(|s| !s.is_empty()).flat_map(parse_steps).collect();
+    Some((steps, FieldDefault { field: field.to_owned(), value, zero_is_unset }))
 }
 
-fn step(text: &str) -> Vec<Step> {
+fn parse_steps(text: &str) -> Vec<DefaultPathStep> {
     let (name, condition) = match text.split_once('(') {
         Some((name, condition)) => (name, condition.strip_suffix(')').and_then(|c| c.split_once('='))),
         None => (text, None),
     };
     let mut steps = Vec::new();
     match (name.strip_suffix("[]"), name.strip_suffix('!')) {
-        (Some(list), _) => steps.push(Step::Each(list.to_owned())),
-        (_, Some(object)) => steps.push(Step::Make(object.to_owned())),
+        (Some(list), _) => steps.push(DefaultPathStep::EachItem(list.to_owned())),
+        (_, Some(object)) => steps.push(DefaultPathStep::DescendOrCreate(object.to_owned())),
         _ if name.is_empty() => {}
-        _ => steps.push(Step::Into(name.to_owned())),
+        _ => steps.push(DefaultPathStep::Descend(name.to_owned())),
     }
-    steps.extend(condition.map(|(field, value)| Step::Where(field.to_owned(), value.to_owned())));
+    steps.extend(
+        condition.map(|(field, value)| DefaultPathStep::IfEquals(field.to_owned(), value.to_owned())),
+    );
     steps
 }

@@ -1,49 +1,50 @@
-//! Files of one volume that are in each other's way.
+//! Warns about overlapping file paths within one volume.
 
-use kube_api_schema::pointer::Reach;
+use kube_api_schema::pointer::ValueExt;
 use serde_json::{Map, Value};
 
 use crate::kinds::validate::{items, text};
 
-/// The fields that give files, and what warnings call them.
-const SOURCES: [(&str, &str); 4] = [
+/// The volume source fields that project files, each with its name in warnings.
+const FILE_SOURCES: [(&str, &str); 4] = [
     ("configMap", "ConfigMap"),
     ("secret", "Secret"),
     ("downwardAPI", "DownwardAPI"),
     ("serviceAccountToken", "ServiceAccountToken"),
 ];
-/// Each file is compared with all before it, so only so many are looked at.
-const MOST: usize = 64;
+/// The maximum number of files checked, because each is compared with all earlier files.
+const MAX_FILES: usize = 64;
 
-/// A file's path, what its source is called, and the source.
-type File<'v> = (&'v str, &'static str, &'v Value);
+/// A projected file: its path, the name of its source's type, and the source.
+type ProjectedFile<'v> = (&'v str, &'static str, &'v Value);
 
-pub(super) fn overlaps(found: &mut Vec<String>, volume: &Value) {
+pub(super) fn warn_overlapping_paths(warnings: &mut Vec<String>, volume: &Value) {
     let (name, projected) = (text(volume, "name"), items(&volume["projected"], "sources"));
     if projected.iter().any(|source| source.as_object().is_some_and(Map::is_empty)) {
-        found.push(format!("volume {name:?} (Projected) has no sources provided"));
+        warnings.push(format!("volume {name:?} (Projected) has no sources provided"));
     }
-    let mut before: [File<'_>; MOST] = [("", "", volume); MOST];
-    for (at, file) in projected.iter().chain([volume]).flat_map(files).take(MOST).enumerate() {
+    let mut before: [ProjectedFile<'_>; MAX_FILES] = [("", "", volume); MAX_FILES];
+    for (at, file) in projected.iter().chain([volume]).flat_map(projected_files).take(MAX_FILES).enumerate() {
         before[at] = file;
-        let Some(other) =
-            before[..at].iter().find(|other| covers(other.0, file.0) || covers(file.0, other.0))
+        let Some(other) = before[..at]
+            .iter()
+            .find(|other| is_path_prefix(other.0, file.0) || is_path_prefix(file.0, other.0))
         else {
             continue;
         };
-        let (one, two, of) = (file.0, other.0, called(file));
-        found.push(match projected {
+        let (one, two, of) = (file.0, other.0, describe_source(file));
+        warnings.push(match projected {
             [] => format!("volume {name:?} ({of}): overlapping paths: {one:?} with {two:?}"),
             _ => format!(
                 "volume {name:?} (Projected): overlapping paths: {one:?} ({of}) with {two:?} ({})",
-                called(*other)
+                describe_source(*other)
             ),
         });
     }
 }
 
-fn files(holder: &Value) -> impl Iterator<Item = File<'_>> {
-    SOURCES.into_iter().flat_map(move |(field, kind)| {
+fn projected_files(holder: &Value) -> impl Iterator<Item = ProjectedFile<'_>> {
+    FILE_SOURCES.into_iter().flat_map(move |(field, kind)| {
         let source = &holder[field];
         items(source, "items")
             .iter()
@@ -52,11 +53,11 @@ fn files(holder: &Value) -> impl Iterator<Item = File<'_>> {
     })
 }
 
-fn covers(folder: &str, file: &str) -> bool {
-    file.strip_prefix(folder).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+fn is_path_prefix(dir: &str, file: &str) -> bool {
+    file.strip_prefix(dir).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
-fn called((_, kind, source): File<'_>) -> String {
+fn describe_source((_, kind, source): ProjectedFile<'_>) -> String {
     source
         .field("secretName")
         .or(source.field("name"))

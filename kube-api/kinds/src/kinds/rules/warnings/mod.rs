@@ -1,7 +1,7 @@
-//! What clients are warned about: fields that go away or mean less than they seem to.
+//! API warnings about deprecated fields, and about fields that do not have the effect they suggest.
 //!
-//! Objects are written far more often than people write them: controllers and node agents report on them all the time. So
-//! whoever only reports is spared the search, see [`is_news`].
+//! Most writes are status updates from controllers and kubelets rather than changes by users, so such writes
+//! skip the checks; see [`is_new_or_unobserved`].
 
 mod files;
 mod network;
@@ -13,28 +13,30 @@ mod tests;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use kube_api_schema::names;
-use kube_api_schema::pointer::Reach;
+use kube_api_schema::pointer::ValueExt;
 use kube_api_values::quantity::Quantity;
 use serde_json::Value;
 
 use super::{list, text};
 use crate::kinds::validate::is_new;
 
-pub(super) use network::{ENDPOINTS, endpoint_slice, endpoints, ingress, network_policy, node, service};
-pub(super) use pod::{pod, template};
+pub(super) use network::{
+    ENDPOINTS_DEPRECATION, endpoint_slice, endpoints, ingress, network_policy, node, service,
+};
+pub(super) use pod::{pod, workload};
 
-/// Whether the object is new, or nobody has acted on its specification yet.
-fn is_news(object: &Value) -> bool {
+/// Whether the object is new, or its controller has not yet observed its current generation.
+fn is_new_or_unobserved(object: &Value) -> bool {
     let number = |pointer: &str| object.at(pointer).and_then(Value::as_i64).unwrap_or_default();
-    let seen = number("/status/observedGeneration");
-    is_new(object) || (seen > 0 && number("/metadata/generation") > seen)
+    let observed = number("/status/observedGeneration");
+    is_new(object) || (observed > 0 && number("/metadata/generation") > observed)
 }
 
-/// Names that pods get a part of.
-fn name(object: &Value) -> Option<String> {
-    let complaints = names::dns1123_label(text(object, "/metadata/name"));
-    let listed = complaints.join(" ");
-    (!complaints.is_empty()).then(|| {
+/// Warns if an object's name, which becomes part of pod names, is not a DNS label.
+fn name_warning(object: &Value) -> Option<String> {
+    let messages = names::dns1123_label(text(object, "/metadata/name"));
+    let listed = messages.join(" ");
+    (!messages.is_empty()).then(|| {
         format!(
             "metadata.name: this is used in Pod names and hostnames, which can result in surprising behavior; a DNS \
              label is recommended: [{listed}]"
@@ -43,17 +45,25 @@ fn name(object: &Value) -> Option<String> {
 }
 
 pub(super) fn job(object: &Value) -> Vec<String> {
-    if is_news(object) { named(object, "spec.template") } else { Vec::new() }
+    if is_new_or_unobserved(object) {
+        name_and_template_warnings(object, "spec.template")
+    } else {
+        Vec::new()
+    }
 }
 
 pub(super) fn cron_job(object: &Value) -> Vec<String> {
-    if is_news(object) { named(object, "spec.jobTemplate.spec.template") } else { Vec::new() }
+    if is_new_or_unobserved(object) {
+        name_and_template_warnings(object, "spec.jobTemplate.spec.template")
+    } else {
+        Vec::new()
+    }
 }
 
-/// About the name and the template at this path.
-fn named(object: &Value, path: &str) -> Vec<String> {
+/// Returns the warnings about an object's name and its pod template at `path`.
+fn name_and_template_warnings(object: &Value, path: &str) -> Vec<String> {
     let template = object.at(&format!("/{}", path.replace('.', "/"))).unwrap_or(&Value::Null);
-    name(object).into_iter().chain(pod::of_template(template, path)).collect()
+    name_warning(object).into_iter().chain(pod::template_warnings(template, path)).collect()
 }
 
 const STORAGE_CLASS: (&str, &str) = (
@@ -65,39 +75,39 @@ const MOUNT_OPTIONS: (&str, &str) = (
     "deprecated since v1.31; use \"mountOptions\" attribute instead",
 );
 
-/// Annotations that something else took the place of.
-fn annotations(object: &Value, path: &str, known: &[(&str, &str)]) -> Vec<String> {
+/// Warns about each of the given deprecated annotations that the object has.
+fn deprecated_annotations(object: &Value, path: &str, deprecated: &[(&str, &str)]) -> Vec<String> {
     let given = object.at("/metadata/annotations").unwrap_or(&Value::Null);
-    let known = known.iter().filter(|(key, _)| given.field(key).is_some());
-    known.map(|(key, message)| format!("{path}metadata.annotations[{key}]: {message}")).collect()
+    let deprecated = deprecated.iter().filter(|(key, _)| given.field(key).is_some());
+    deprecated.map(|(key, message)| format!("{path}metadata.annotations[{key}]: {message}")).collect()
 }
 
 pub(super) fn claim(object: &Value) -> Vec<String> {
-    let mut found = annotations(object, "", &[STORAGE_CLASS]);
-    found.extend(object.field("spec").into_iter().flat_map(|spec| claim_spec(spec, "spec")));
-    found
+    let mut warnings = deprecated_annotations(object, "", &[STORAGE_CLASS]);
+    warnings.extend(object.field("spec").into_iter().flat_map(|spec| claim_spec_warnings(spec, "spec")));
+    warnings
 }
 
-/// Sizes of volumes are whole bytes.
-fn claim_spec(spec: &Value, path: &str) -> Vec<String> {
+/// Warns about fractional storage sizes in a PVC spec.
+fn claim_spec_warnings(spec: &Value, path: &str) -> Vec<String> {
     let lists = ["requests", "limits"].into_iter();
     let fractions = lists.filter_map(|list| {
         let size = spec.at(&format!("/resources/{list}/storage"))?;
-        fraction(size, &format!("{path}.resources.{list}[storage]"))
+        fractional_bytes_warning(size, &format!("{path}.resources.{list}[storage]"))
     });
     fractions.collect()
 }
 
-/// A size that is no whole number of bytes.
-fn fraction(size: &Value, path: &str) -> Option<String> {
+/// Warns if a quantity is not a whole number of bytes.
+fn fractional_bytes_warning(size: &Value, path: &str) -> Option<String> {
     let size: Quantity = size.as_str()?.parse().ok()?;
     size.is_fractional().then(|| {
         format!("{path}: fractional byte value {:?} is invalid, must be an integer", size.to_string())
     })
 }
 
-/// Sources of volumes that nothing mounts any more: in a persistent volume, in a pod, and since when.
-const GONE: [(&str, &str); 9] = [
+/// The volume sources of pods and PVs that no longer work, each with its deprecation message.
+const REMOVED_VOLUME_SOURCES: [(&str, &str); 9] = [
     ("photonPersistentDisk", "deprecated in v1.11, non-functional in v1.16+"),
     ("gitRepo", "deprecated in v1.11, and disabled by default in v1.33+"),
     ("scaleIO", "deprecated in v1.16, non-functional in v1.22+"),
@@ -109,33 +119,35 @@ const GONE: [(&str, &str); 9] = [
     ("rbd", "deprecated in v1.28, non-functional in v1.31+"),
 ];
 
-/// The sources of one volume that are gone.
-fn gone(volume: &Value, path: impl std::fmt::Display) -> Vec<String> {
+/// Warns about the removed volume sources that one volume uses.
+fn removed_volume_source_warnings(volume: &Value, path: impl std::fmt::Display) -> Vec<String> {
     let named = |source: &str| if source == "storageos" { "storageOS" } else { source }.to_owned();
-    let gone = GONE.iter().filter(|(source, _)| volume.field(source).is_some());
+    let gone = REMOVED_VOLUME_SOURCES.iter().filter(|(source, _)| volume.field(source).is_some());
     gone.map(|(source, since)| format!("{path}.{}: {since}", named(source))).collect()
 }
 
 pub(super) fn persistent_volume(object: &Value) -> Vec<String> {
-    let mut found = annotations(object, "", &[STORAGE_CLASS, MOUNT_OPTIONS]);
+    let mut warnings = deprecated_annotations(object, "", &[STORAGE_CLASS, MOUNT_OPTIONS]);
     if text(object, "/spec/persistentVolumeReclaimPolicy") == "Recycle" {
-        found.push(
+        warnings.push(
             "spec.persistentVolumeReclaimPolicy: The Recycle reclaim policy is deprecated. Instead, the recommended \
              approach is to use dynamic provisioning."
                 .to_owned(),
         );
     }
-    found.extend(object.field("spec").into_iter().flat_map(|spec| gone(spec, "spec")));
-    // Upstream says nothing about these two here.
-    found.retain(|warning| !warning.starts_with("spec.flocker") && !warning.starts_with("spec.quobyte"));
-    found
+    warnings.extend(
+        object.field("spec").into_iter().flat_map(|spec| removed_volume_source_warnings(spec, "spec")),
+    );
+    // Upstream does not warn about `flocker` and `quobyte` in a PersistentVolume.
+    warnings.retain(|warning| !warning.starts_with("spec.flocker") && !warning.starts_with("spec.quobyte"));
+    warnings
 }
 
-pub(super) fn lone_template(object: &Value) -> Vec<String> {
-    pod::of_template(&object["template"], "template")
+pub(super) fn pod_template(object: &Value) -> Vec<String> {
+    pod::template_warnings(&object["template"], "template")
 }
 
-/// A certificate or a key that is not even written as one.
+/// Warns if a TLS Secret's certificate or key is not PEM-encoded.
 pub(super) fn secret(secret: &Value) -> Vec<String> {
     let is_pem = |key: &str| {
         let bytes = STANDARD.decode(secret["data"][key].as_str().unwrap_or_default()).unwrap_or_default();

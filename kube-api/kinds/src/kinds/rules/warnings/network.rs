@@ -1,80 +1,80 @@
-//! Addresses that are not written as they should be, and the kinds that hold some.
+//! Warnings about non-canonical IP addresses and CIDRs, and about the networking kinds.
 
 use std::net::IpAddr;
 
-use kube_api_schema::pointer::Reach;
+use kube_api_schema::pointer::ValueExt;
 use serde_json::Value;
 
 use super::{list, text};
-use crate::kinds::validate::formats::{address, range};
+use crate::kinds::validate::formats::{parse_cidr, parse_ip};
 use crate::kinds::validate::is_new;
-use crate::kinds::validate::path::{Path, ROOT, SPEC};
+use crate::kinds::validate::path::{FieldPath, ROOT, SPEC};
 
-pub(in crate::kinds::rules) const ENDPOINTS: &str =
+pub(in crate::kinds::rules) const ENDPOINTS_DEPRECATION: &str =
     "v1 Endpoints is deprecated in v1.33+; use discovery.k8s.io/v1 EndpointSlice";
 
 pub(in crate::kinds::rules) fn ingress(object: &Value) -> Vec<String> {
     let annotation = "kubernetes.io/ingress.class";
-    let told = object.at("/metadata/annotations").is_some_and(|a| a.get(annotation).is_some());
-    if !told || !is_new(object) || object.at("/spec/ingressClassName").is_some() {
+    let has_annotation = object.at("/metadata/annotations").is_some_and(|a| a.get(annotation).is_some());
+    if !has_annotation || !is_new(object) || object.at("/spec/ingressClassName").is_some() {
         return Vec::new();
     }
     vec![format!("annotation {annotation:?} is deprecated, please use 'spec.ingressClassName' instead")]
 }
 
-/// About the addresses and ranges at the end of `way`: names joined by dots, through lists where there are some.
-pub(super) fn addresses(found: &mut Vec<String>, value: &Value, path: &Path<'_>, way: &str) {
-    let (name, rest) = way.split_once('.').unwrap_or((way, ""));
+/// Warns about the non-canonical IP addresses and CIDRs at `field_path`, a dotted path that descends through lists.
+pub(super) fn warn_addresses(found: &mut Vec<String>, value: &Value, path: &FieldPath<'_>, field_path: &str) {
+    let (name, rest) = field_path.split_once('.').unwrap_or((field_path, ""));
     match value {
-        Value::Array(list) => {
-            list.iter().enumerate().for_each(|(at, element)| addresses(found, element, &path.item(at), way))
-        }
-        Value::Object(_) => addresses(found, &value[name], &path.to(name), rest),
-        Value::String(given) => {
-            found.extend(odd_address(given).or_else(|| odd_range(given)).map(|why| format!("{path}: {why}")))
-        }
+        Value::Array(list) => list
+            .iter()
+            .enumerate()
+            .for_each(|(at, element)| warn_addresses(found, element, &path.index(at), field_path)),
+        Value::Object(_) => warn_addresses(found, &value[name], &path.child(name), rest),
+        Value::String(given) => found
+            .extend(ip_warning(given).or_else(|| cidr_warning(given)).map(|why| format!("{path}: {why}"))),
         _ => {}
     }
 }
 
-const DOOMED: &str = "will be considered invalid in a future Kubernetes release";
+const FUTURE_INVALID: &str = "will be considered invalid in a future Kubernetes release";
 
-fn odd_address(given: &str) -> Option<String> {
-    let right = address(given)?.to_canonical();
-    if given.parse::<IpAddr>() != Ok(right) {
-        return Some(format!("non-standard IP address {given:?} {DOOMED}: use \"{right}\""));
+fn ip_warning(given: &str) -> Option<String> {
+    let canonical = parse_ip(given)?.to_canonical();
+    if given.parse::<IpAddr>() != Ok(canonical) {
+        return Some(format!("non-standard IP address {given:?} {FUTURE_INVALID}: use \"{canonical}\""));
     }
-    (right.is_ipv6() && right.to_string() != given)
-        .then(|| format!("IPv6 address {given:?} should be in RFC 5952 canonical format (\"{right}\")"))
+    (canonical.is_ipv6() && canonical.to_string() != given)
+        .then(|| format!("IPv6 address {given:?} should be in RFC 5952 canonical format (\"{canonical}\")"))
 }
 
-fn odd_range(given: &str) -> Option<String> {
-    let found = range(given)?;
-    let (whole, one) = (found.trunc(), ipnet::IpNet::from(found.addr()));
-    if found != whole {
+fn cidr_warning(given: &str) -> Option<String> {
+    let cidr = parse_cidr(given)?;
+    let (network, one) = (cidr.trunc(), ipnet::IpNet::from(cidr.addr()));
+    if cidr != network {
         return Some(format!(
-            "CIDR value {given:?} is ambiguous in this context (should be \"{whole}\" or \"{one}\"?)"
+            "CIDR value {given:?} is ambiguous in this context (should be \"{network}\" or \"{one}\"?)"
         ));
     }
     let is_padded = given.split('/').next()?.parse::<IpAddr>().is_err();
-    is_padded.then(|| format!("non-standard CIDR value {given:?} {DOOMED}: use \"{whole}\""))
+    is_padded.then(|| format!("non-standard CIDR value {given:?} {FUTURE_INVALID}: use \"{network}\""))
 }
 
-fn all(value: &Value, path: &Path<'_>, ways: &[&str]) -> Vec<String> {
+fn address_warnings(value: &Value, path: &FieldPath<'_>, field_paths: &[&str]) -> Vec<String> {
     let mut found = Vec::new();
-    ways.iter().for_each(|way| addresses(&mut found, value, path, way));
+    field_paths.iter().for_each(|field_path| warn_addresses(&mut found, value, path, field_path));
     found
 }
 
 pub(in crate::kinds::rules) fn node(node: &Value) -> Vec<String> {
-    let mut found = all(node, ROOT, &["spec.podCIDRs"]);
+    let mut found = address_warnings(node, ROOT, &["spec.podCIDRs"]);
     let unused = "spec.externalID: this field is deprecated, and is unused by Kubernetes";
     found.extend(node["spec"].field("externalID").map(|_| unused.to_owned()));
     found
 }
 
 pub(in crate::kinds::rules) fn network_policy(policy: &Value) -> Vec<String> {
-    all(
+    address_warnings(
         &policy["spec"],
         SPEC,
         &[
@@ -87,12 +87,12 @@ pub(in crate::kinds::rules) fn network_policy(policy: &Value) -> Vec<String> {
 }
 
 pub(in crate::kinds::rules) fn endpoints(object: &Value) -> Vec<String> {
-    all(object, ROOT, &["subsets.addresses.ip", "subsets.notReadyAddresses.ip"])
+    address_warnings(object, ROOT, &["subsets.addresses.ip", "subsets.notReadyAddresses.ip"])
 }
 
 pub(in crate::kinds::rules) fn endpoint_slice(object: &Value) -> Vec<String> {
     if object["addressType"] != "FQDN" {
-        return all(object, ROOT, &["endpoints.addresses"]);
+        return address_warnings(object, ROOT, &["endpoints.addresses"]);
     }
     is_new(object).then(|| "spec.addressType: FQDN endpoints are deprecated".to_owned()).into_iter().collect()
 }
@@ -100,26 +100,29 @@ pub(in crate::kinds::rules) fn endpoint_slice(object: &Value) -> Vec<String> {
 pub(in crate::kinds::rules) fn service(object: &Value) -> Vec<String> {
     let spec = object.field("spec").unwrap_or(&Value::Null);
     let given = |key: &str| spec[key].as_str().is_some_and(|given| !given.is_empty());
-    let outside = !list(spec, "/externalIPs").is_empty();
+    let has_external_ips = !list(spec, "/externalIPs").is_empty();
     let (ty, headless) = (text(spec, "/type"), text(spec, "/clusterIP") == "None");
     let headless = headless && ty == "ClusterIP";
-    let named = ty == "ExternalName";
+    let is_external_name = ty == "ExternalName";
     let cases = [
         (headless && given("loadBalancerIP"), "spec.loadBalancerIP is ignored for headless services"),
-        (headless && outside, "spec.externalIPs is ignored for headless services"),
+        (headless && has_external_ips, "spec.externalIPs is ignored for headless services"),
         (
             headless && text(spec, "/sessionAffinity") != "None",
             "spec.SessionAffinity is ignored for headless services",
         ),
-        (named && outside, "spec.externalIPs is ignored when spec.type is \"ExternalName\""),
         (
-            !named && given("externalName"),
+            is_external_name && has_external_ips,
+            "spec.externalIPs is ignored when spec.type is \"ExternalName\"",
+        ),
+        (
+            !is_external_name && given("externalName"),
             "spec.externalName is ignored when spec.type is not \"ExternalName\"",
         ),
     ];
     let mut found: Vec<_> =
         cases.into_iter().filter(|(so, _)| *so).map(|(_, text)| text.to_owned()).collect();
-    found.extend(all(
+    found.extend(address_warnings(
         spec,
         SPEC,
         &["clusterIPs", "externalIPs", "loadBalancerIP", "loadBalancerSourceRanges"],

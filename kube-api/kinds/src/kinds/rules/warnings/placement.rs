@@ -1,12 +1,12 @@
-//! Where pods want to be.
+//! Warnings about a pod's node selector, affinity and topology spread constraints.
 
-use kube_api_schema::pointer::Reach;
+use kube_api_schema::pointer::ValueExt;
 use serde_json::Value;
 
 use super::{list, text};
 
-/// Labels of nodes that have other names.
-const LABELS: [(&str, &str); 8] = [
+/// The deprecated node labels, each with its warning.
+const DEPRECATED_NODE_LABELS: [(&str, &str); 8] = [
     ("beta.kubernetes.io/arch", "deprecated since v1.14; use \"kubernetes.io/arch\" instead"),
     ("beta.kubernetes.io/os", "deprecated since v1.14; use \"kubernetes.io/os\" instead"),
     (
@@ -29,40 +29,43 @@ const LABELS: [(&str, &str); 8] = [
     ("node-role.kubernetes.io/master", "use \"node-role.kubernetes.io/control-plane\" instead"),
 ];
 
-fn renamed(label: &str) -> Option<&'static str> {
-    LABELS.iter().find(|(old, _)| *old == label).map(|(_, message)| *message)
+fn deprecation_message(label: &str) -> Option<&'static str> {
+    DEPRECATED_NODE_LABELS.iter().find(|(old, _)| *old == label).map(|(_, message)| *message)
 }
 
-/// Where the pod wants to be, by labels that have other names, or by selectors that select nothing.
-pub(super) fn placement(spec: &Value, path: &str) -> Vec<String> {
-    let mut found = Vec::new();
+/// Warns about deprecated node labels and null label selectors in a pod's scheduling constraints.
+pub(super) fn scheduling_warnings(spec: &Value, path: &str) -> Vec<String> {
+    let mut warnings = Vec::new();
     for key in
         spec.field("nodeSelector").and_then(Value::as_object).into_iter().flat_map(serde_json::Map::keys)
     {
-        found.extend(renamed(key).map(|message| format!("{path}.nodeSelector[{key}]: {message}")));
+        warnings
+            .extend(deprecation_message(key).map(|message| format!("{path}.nodeSelector[{key}]: {message}")));
     }
     if let Some(affinity) = spec.field("affinity") {
-        node_affinity(&mut found, affinity, &format!("{path}.affinity.nodeAffinity"));
-        pod_affinity(&mut found, affinity, &format!("{path}.affinity"));
+        node_affinity(&mut warnings, affinity, &format!("{path}.affinity.nodeAffinity"));
+        pod_affinity(&mut warnings, affinity, &format!("{path}.affinity"));
     }
     for (at, constraint) in list(spec, "/topologySpreadConstraints").iter().enumerate() {
         let path = format!("{path}.topologySpreadConstraints[{at}]");
         let key = text(constraint, "/topologyKey");
-        found.extend(renamed(key).map(|message| format!("{path}.topologyKey: {key} is {message}")));
+        warnings.extend(
+            deprecation_message(key).map(|message| format!("{path}.topologyKey: {key} is {message}")),
+        );
         if constraint.field("labelSelector").is_none() {
-            found.push(format!("{path}.labelSelector: {NOTHING}"));
+            warnings.push(format!("{path}.labelSelector: {NULL_SELECTOR_WARNING}"));
         }
     }
-    found
+    warnings
 }
 
-const NOTHING: &str = "a null labelSelector results in matching no pod";
+const NULL_SELECTOR_WARNING: &str = "a null labelSelector results in matching no pod";
 
 const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
 
 const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
 
-fn node_affinity(found: &mut Vec<String>, affinity: &Value, path: &str) {
+fn node_affinity(warnings: &mut Vec<String>, affinity: &Value, path: &str) {
     let required = list(affinity, &format!("/nodeAffinity/{REQUIRED}/nodeSelectorTerms")).iter().enumerate();
     let required = required.map(|(at, term)| (term, format!("{path}.{REQUIRED}.nodeSelectorTerms[{at}]")));
     let preferred = list(affinity, &format!("/nodeAffinity/{PREFERRED}")).iter().enumerate();
@@ -70,27 +73,28 @@ fn node_affinity(found: &mut Vec<String>, affinity: &Value, path: &str) {
         Some((term.field("preference")?, format!("{path}.{PREFERRED}[{at}].preference")))
     });
     for (term, path) in required.chain(preferred) {
-        for (at, demand) in list(term, "/matchExpressions").iter().enumerate() {
-            let key = text(demand, "/key");
-            let message = renamed(key);
-            found.extend(
+        for (at, requirement) in list(term, "/matchExpressions").iter().enumerate() {
+            let key = text(requirement, "/key");
+            let message = deprecation_message(key);
+            warnings.extend(
                 message.map(|message| format!("{path}.matchExpressions[{at}].key: {key} is {message}")),
             );
         }
     }
 }
 
-fn pod_affinity(found: &mut Vec<String>, affinity: &Value, path: &str) {
+fn pod_affinity(warnings: &mut Vec<String>, affinity: &Value, path: &str) {
     for kind in ["podAffinity", "podAntiAffinity"] {
         for (at, term) in list(affinity, &format!("/{kind}/{REQUIRED}")).iter().enumerate() {
             if term.field("labelSelector").is_none() {
-                found.push(format!("{path}.{kind}.{REQUIRED}[{at}].labelSelector: {NOTHING}"));
+                warnings
+                    .push(format!("{path}.{kind}.{REQUIRED}[{at}].labelSelector: {NULL_SELECTOR_WARNING}"));
             }
         }
         for (at, term) in list(affinity, &format!("/{kind}/{PREFERRED}")).iter().enumerate() {
             if term.at("/podAffinityTerm/labelSelector").is_none() {
-                found.push(format!(
-                    "{path}.{kind}.{PREFERRED}[{at}].podAffinityTerm.labelSelector: {NOTHING}"
+                warnings.push(format!(
+                    "{path}.{kind}.{PREFERRED}[{at}].podAffinityTerm.labelSelector: {NULL_SELECTOR_WARNING}"
                 ));
             }
         }

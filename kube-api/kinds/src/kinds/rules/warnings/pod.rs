@@ -1,57 +1,66 @@
-//! Pods and their templates.
+//! Warnings for pods and pod templates.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use kube_api_schema::names;
-use kube_api_schema::pointer::Reach;
+use kube_api_schema::pointer::ValueExt;
 use serde_json::Value;
 
-use super::placement::placement;
-use super::{annotations, claim_spec, files, fraction, gone, is_news, list, name, network, text};
-use crate::kinds::validate::annotations::{APP_ARMOR, SECCOMP, SECCOMP_OF_POD, app_armor_of};
-use crate::kinds::validate::path::Path;
+use super::placement::scheduling_warnings;
+use super::{
+    claim_spec_warnings, deprecated_annotations, files, fractional_bytes_warning, is_new_or_unobserved, list,
+    name_warning, network, removed_volume_source_warnings, text,
+};
+use crate::kinds::validate::annotations::{
+    APP_ARMOR_ANNOTATION_PREFIX, POD_SECCOMP_ANNOTATION, SECCOMP_ANNOTATION_PREFIX,
+    app_armor_profile_from_annotation,
+};
+use crate::kinds::validate::path::FieldPath;
 use crate::kinds::validate::{each, is_new};
 
-/// People rarely change a pod, others do all the time: only new ones are looked at.
+/// Returns the warnings for a pod, on create only: most pod updates come from controllers rather than users.
 pub(in crate::kinds::rules) fn pod(object: &Value) -> Vec<String> {
     if !is_new(object) {
         return Vec::new();
     }
-    let complaints = names::dns1123_label(text(object, "/metadata/name"));
-    let mut found = Vec::new();
-    if !complaints.is_empty() {
-        let listed = complaints.join(" ");
-        found.push(format!(
+    let messages = names::dns1123_label(text(object, "/metadata/name"));
+    let mut warnings = Vec::new();
+    if !messages.is_empty() {
+        let listed = messages.join(" ");
+        warnings.push(format!(
             "metadata.name: this is used in the Pod's hostname, which can result in surprising behavior; a DNS label \
              is recommended: [{listed}]"
         ));
     }
-    found.extend(of_template(object, ""));
-    found
+    warnings.extend(template_warnings(object, ""));
+    warnings
 }
 
-/// Whatever keeps replicas of `spec.template`.
-pub(in crate::kinds::rules) fn template(object: &Value) -> Vec<String> {
-    if !is_news(object) {
+/// Returns the warnings for a workload that runs replicas of `spec.template`.
+pub(in crate::kinds::rules) fn workload(object: &Value) -> Vec<String> {
+    if !is_new_or_unobserved(object) {
         return Vec::new();
     }
     let named = !matches!(text(object, "/kind"), "DaemonSet" | "StatefulSet");
-    let mut found: Vec<String> = name(object).filter(|_| named).into_iter().collect();
-    found.extend(object.at("/spec/template").into_iter().flat_map(|t| of_template(t, "spec.template")));
-    // Only stateful sets get this far with one.
+    let mut warnings: Vec<String> = name_warning(object).filter(|_| named).into_iter().collect();
+    warnings
+        .extend(object.at("/spec/template").into_iter().flat_map(|t| template_warnings(t, "spec.template")));
+    // Only a StatefulSet passes validation with a negative `revisionHistoryLimit`.
     if object["spec"]["revisionHistoryLimit"].as_i64().is_some_and(i64::is_negative) {
         let advice = "a negative value retains all historical revisions; a value >= 0 is recommended";
-        found.push(format!("spec.revisionHistoryLimit: {advice}"));
+        warnings.push(format!("spec.revisionHistoryLimit: {advice}"));
     }
     for (at, claim) in list(object, "/spec/volumeClaimTemplates").iter().enumerate() {
         let spec = claim.field("spec").into_iter();
-        found.extend(spec.flat_map(|spec| claim_spec(spec, &format!("spec.volumeClaimTemplates[{at}]"))));
+        warnings.extend(
+            spec.flat_map(|spec| claim_spec_warnings(spec, &format!("spec.volumeClaimTemplates[{at}]"))),
+        );
     }
-    found
+    warnings
 }
 
-/// Annotations without effect.
-const DEAD: [(&str, &str); 3] = [
+/// The pod annotations that no longer have any effect, each with its warning.
+const NON_FUNCTIONAL_ANNOTATIONS: [(&str, &str); 3] = [
     (
         "scheduler.alpha.kubernetes.io/critical-pod",
         "non-functional in v1.16+; use the \"priorityClassName\" field instead",
@@ -63,67 +72,67 @@ const DEAD: [(&str, &str); 3] = [
     ),
 ];
 
-/// A pod or a template; `path` is empty for a pod.
-pub(super) fn of_template(pod: &Value, path: &str) -> Vec<String> {
+/// Returns the warnings for a pod or pod template; `path` is empty for a pod.
+pub(super) fn template_warnings(pod: &Value, path: &str) -> Vec<String> {
     let prefix = if path.is_empty() { String::new() } else { format!("{path}.") };
     let spec = pod.field("spec").unwrap_or(&Value::Null);
     let at = format!("{prefix}spec");
-    let mut found = placement(spec, &at);
-    found.extend(annotations(pod, &prefix, &DEAD));
-    for (place, volume) in list(spec, "/volumes").iter().enumerate() {
-        found.extend(gone(volume, format_args!("{at}.volumes[{place}]")));
-        files::overlaps(&mut found, volume);
+    let mut warnings = scheduling_warnings(spec, &at);
+    warnings.extend(deprecated_annotations(pod, &prefix, &NON_FUNCTIONAL_ANNOTATIONS));
+    for (index, volume) in list(spec, "/volumes").iter().enumerate() {
+        warnings.extend(removed_volume_source_warnings(volume, format_args!("{at}.volumes[{index}]")));
+        files::warn_overlapping_paths(&mut warnings, volume);
         if let Some(claim) = volume.at("/ephemeral/volumeClaimTemplate/spec") {
-            let path = format!("{at}.volumes[{place}].ephemeral.volumeClaimTemplate.spec");
-            found.extend(claim_spec(claim, &path));
+            let path = format!("{at}.volumes[{index}].ephemeral.volumeClaimTemplate.spec");
+            warnings.extend(claim_spec_warnings(claim, &path));
         }
     }
-    hosts(&mut found, spec, &Path::new(&at));
-    found.extend(pull_secrets(spec, &at));
-    found.extend(profiles(pod, spec, &prefix));
+    warn_host_aliases_and_dns(&mut warnings, spec, &FieldPath::new(&at));
+    warnings.extend(pull_secret_warnings(spec, &at));
+    warnings.extend(security_profile_warnings(pod, spec, &prefix));
     for (container, path) in containers(spec) {
-        of_container(&mut found, container, &|| format!("{at}.{path}"));
+        warn_container(&mut warnings, container, &|| format!("{at}.{path}"));
     }
-    ports(&mut found, spec, &at);
+    warn_duplicate_ports(&mut warnings, spec, &at);
     if spec.field("terminationGracePeriodSeconds").and_then(Value::as_i64).is_some_and(|seconds| seconds < 0)
     {
-        found.push(format!(
+        warnings.push(format!(
             "{at}.terminationGracePeriodSeconds: must be >= 0; negative values are invalid and will be treated as 1"
         ));
     }
-    found
+    warnings
 }
 
-/// The containers with their places, in the order in which they come to run.
-fn containers(spec: &Value) -> impl Iterator<Item = (&Value, Place)> {
+/// Iterates over a pod's containers with their field paths, in start order.
+fn containers(spec: &Value) -> impl Iterator<Item = (&Value, ContainerPath)> {
     ["initContainers", "containers", "ephemeralContainers"].into_iter().flat_map(move |key| {
         let list = spec.field(key).and_then(Value::as_array).into_iter().flatten();
-        list.enumerate().map(move |(at, container)| (container, Place(key, at)))
+        list.enumerate().map(move |(at, container)| (container, ContainerPath(key, at)))
     })
 }
 
-/// Written down only when there is something to say.
+/// A container's list name and index, formatted as a field path only if there is a warning.
 #[derive(Clone, Copy)]
-struct Place(&'static str, usize);
+struct ContainerPath(&'static str, usize);
 
-impl std::fmt::Display for Place {
+impl std::fmt::Display for ContainerPath {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{}[{}]", self.0, self.1)
     }
 }
 
-fn hosts(found: &mut Vec<String>, spec: &Value, path: &Path<'_>) {
+fn warn_host_aliases_and_dns(warnings: &mut Vec<String>, spec: &Value, path: &FieldPath<'_>) {
     let mut seen = BTreeSet::new();
     for (path, alias) in
         each(spec, path, "hostAliases").filter(|(_, alias)| !seen.insert(alias["ip"].as_str()))
     {
-        found.push(format!("{path}.ip: duplicate ip {}", alias["ip"]));
+        warnings.push(format!("{path}.ip: duplicate ip {}", alias["ip"]));
     }
-    network::addresses(found, spec, path, "dnsConfig.nameservers");
-    network::addresses(found, spec, path, "hostAliases.ip");
+    network::warn_addresses(warnings, spec, path, "dnsConfig.nameservers");
+    network::warn_addresses(warnings, spec, path, "hostAliases.ip");
 }
 
-fn pull_secrets(spec: &Value, path: &str) -> Vec<String> {
+fn pull_secret_warnings(spec: &Value, path: &str) -> Vec<String> {
     let mut seen = BTreeSet::new();
     let secrets = list(spec, "/imagePullSecrets").iter().enumerate();
     let wrong = secrets.filter_map(|(at, secret)| {
@@ -138,46 +147,51 @@ fn pull_secrets(spec: &Value, path: &str) -> Vec<String> {
     wrong.collect()
 }
 
-/// Annotations that named profiles.
-fn profiles(pod: &Value, spec: &Value, prefix: &str) -> Vec<String> {
-    const UNREAD: &str = "non-functional in v1.27+; use the \"seccompProfile\" field instead";
-    const OLD: &str = "deprecated since v1.30; use the \"appArmorProfile\" field instead";
+/// Warns about the deprecated seccomp and AppArmor annotations.
+fn security_profile_warnings(pod: &Value, spec: &Value, prefix: &str) -> Vec<String> {
+    const SECCOMP_WARNING: &str = "non-functional in v1.27+; use the \"seccompProfile\" field instead";
+    const APP_ARMOR_WARNING: &str = "deprecated since v1.30; use the \"appArmorProfile\" field instead";
     let Some(annotations) = pod.at("/metadata/annotations").and_then(Value::as_object) else {
         return Vec::new();
     };
     let field = |holder: &Value, field: &str| holder.at(&format!("/securityContext/{field}")).cloned();
     let of = |name: &str| containers(spec).map(|(c, _)| c).find(|c| text(c, "/name") == name);
-    let mut found = Vec::new();
+    let mut warnings = Vec::new();
     for (key, value) in annotations {
-        let wrong = if key == SECCOMP_OF_POD {
-            field(spec, "seccompProfile").is_none().then_some(UNREAD)
-        } else if let Some(container) = key.strip_prefix(SECCOMP).and_then(of) {
-            field(container, "seccompProfile").is_none().then_some(UNREAD)
-        } else if let Some(container) = key.strip_prefix(APP_ARMOR).and_then(of) {
-            let (named, own) =
-                (app_armor_of(value.as_str().unwrap_or_default()), field(container, "appArmorProfile"));
+        let wrong = if key == POD_SECCOMP_ANNOTATION {
+            field(spec, "seccompProfile").is_none().then_some(SECCOMP_WARNING)
+        } else if let Some(container) = key.strip_prefix(SECCOMP_ANNOTATION_PREFIX).and_then(of) {
+            field(container, "seccompProfile").is_none().then_some(SECCOMP_WARNING)
+        } else if let Some(container) = key.strip_prefix(APP_ARMOR_ANNOTATION_PREFIX).and_then(of) {
+            let (named, own) = (
+                app_armor_profile_from_annotation(value.as_str().unwrap_or_default()),
+                field(container, "appArmorProfile"),
+            );
             let of_pod = named.is_some() && named == field(spec, "appArmorProfile");
-            // The server has just given a pod the field that the annotation means.
+            // On a pod, the server has just copied the annotation into the field, so an equal field does not
+            // count as set by the user.
             let given = if prefix.is_empty() { own.is_some() && own != named } else { own.is_some() };
-            (!given && !of_pod).then_some(OLD)
+            (!given && !of_pod).then_some(APP_ARMOR_WARNING)
         } else {
             None
         };
-        found.extend(wrong.map(|message| format!("{prefix}metadata.annotations[{key}]: {message}")));
+        warnings.extend(wrong.map(|message| format!("{prefix}metadata.annotations[{key}]: {message}")));
     }
-    found
+    warnings
 }
 
-fn of_container(found: &mut Vec<String>, container: &Value, path: &dyn Fn() -> String) {
+fn warn_container(warnings: &mut Vec<String>, container: &Value, path: &dyn Fn() -> String) {
     for resource in ["memory", "ephemeral-storage"] {
         for key in ["limits", "requests"] {
             let amount =
                 container.field("resources").and_then(|resources| resources.field(key)?.field(resource));
-            let Some(amount) = amount.filter(|amount| amount.as_str().is_some_and(|text| !is_plain(text)))
+            let Some(amount) =
+                amount.filter(|amount| amount.as_str().is_some_and(|text| !is_integer_quantity(text)))
             else {
                 continue;
             };
-            found.extend(fraction(amount, &format!("{}.resources.{key}[{resource}]", path())));
+            warnings
+                .extend(fractional_bytes_warning(amount, &format!("{}.resources.{key}[{resource}]", path())));
         }
     }
     let variables = list(container, "/env");
@@ -192,7 +206,7 @@ fn of_container(found: &mut Vec<String>, container: &Value, path: &dyn Fn() -> S
         }
         let (value, before) = (text(variable, "/value"), format!("$({name})"));
         if variable.field("valueFrom").is_some() || value == before || !value.contains(&before) {
-            found.push(format!(
+            warnings.push(format!(
                 "{}.env[{at}]: hides previous definition of {name:?}, which may be dropped when using apply",
                 path()
             ));
@@ -200,38 +214,41 @@ fn of_container(found: &mut Vec<String>, container: &Value, path: &dyn Fn() -> S
     }
 }
 
-/// Whether an amount is a whole number for sure, as nearly all are.
-fn is_plain(amount: &str) -> bool {
+/// Whether a quantity is certainly an integer. A fast path that covers nearly all quantities.
+fn is_integer_quantity(amount: &str) -> bool {
     !amount.contains(['m', 'u', 'n', '.', 'e'])
 }
 
-/// More warnings than anybody reads, and more ports than containers share.
-const MOST: usize = 100;
+/// The maximum number of warnings, and of equal ports compared with each other.
+const MAX_PORT_WARNINGS: usize = 100;
 
-/// Ports that several containers have, or one container has twice.
-fn ports(found: &mut Vec<String>, spec: &Value, path: &str) {
+/// Warns about ports or port names that are duplicated within or across containers.
+fn warn_duplicate_ports(warnings: &mut Vec<String>, spec: &Value, path: &str) {
     let ports: Vec<_> = containers(spec)
-        .flat_map(|(container, place)| {
-            list(container, "/ports").iter().enumerate().map(move |(at, port)| (port, place, at))
+        .flat_map(|(container, container_path)| {
+            list(container, "/ports").iter().enumerate().map(move |(at, port)| (port, container_path, at))
         })
         .collect();
     if ports.len() < 2 {
         return;
     }
-    let at = |(_, place, at): &(&Value, Place, usize)| format!("{path}.{place}.ports[{at}]");
-    let (mut alike, mut names) = (BTreeMap::new(), BTreeMap::new());
+    let at = |(_, container_path, at): &(&Value, ContainerPath, usize)| {
+        format!("{path}.{container_path}.ports[{at}]")
+    };
+    let (mut by_number_and_protocol, mut names) = (BTreeMap::new(), BTreeMap::new());
     for (index, here) in ports.iter().enumerate() {
-        if found.len() >= MOST {
+        if warnings.len() >= MAX_PORT_WARNINGS {
             return;
         }
         let port = here.0;
         let number = port.field("containerPort").and_then(Value::as_i64);
-        let others: &mut Vec<usize> = alike.entry((number, text(port, "/protocol"))).or_default();
+        let others: &mut Vec<usize> =
+            by_number_and_protocol.entry((number, text(port, "/protocol"))).or_default();
         for other in others.iter().filter_map(|other| ports.get(*other)) {
-            let how = conflict(port, other.0).into_iter();
-            found.extend(how.map(|how| format!("{}: {how} port definition with {}", at(here), at(other))));
+            let how = port_conflict(port, other.0).into_iter();
+            warnings.extend(how.map(|how| format!("{}: {how} port definition with {}", at(here), at(other))));
         }
-        if others.len() < MOST {
+        if others.len() < MAX_PORT_WARNINGS {
             others.push(index);
         }
         let name = text(port, "/name");
@@ -241,7 +258,7 @@ fn ports(found: &mut Vec<String>, spec: &Value, path: &str) {
         let first = *names.entry(name).or_insert(index);
         if let Some(first) = ports.get(first).filter(|_| first != index) {
             let (here, first) = (at(here), at(first));
-            found.push(format!(
+            warnings.push(format!(
                 "{here}: duplicate port name {name:?} with {first}, services and probes that select ports by name will \
                  use {first}"
             ));
@@ -249,17 +266,17 @@ fn ports(found: &mut Vec<String>, spec: &Value, path: &str) {
     }
 }
 
-/// How two ports with the same number and protocol are in each other's way.
-fn conflict(port: &Value, other: &Value) -> Option<&'static str> {
-    let [(address, on_host), (other_address, other_on_host)] = [port, other].map(|port| {
+/// Describes how two ports with the same number and protocol conflict, if they do.
+fn port_conflict(port: &Value, other: &Value) -> Option<&'static str> {
+    let [(address, host_port), (other_address, other_host_port)] = [port, other].map(|port| {
         let given = |key: &str| port.field(key).filter(|value| **value != 0 && **value != "");
         (given("hostIP"), given("hostPort"))
     });
-    if address == other_address && on_host == other_on_host {
+    if address == other_address && host_port == other_host_port {
         Some("duplicate")
-    } else if on_host.is_none() || other_on_host.is_none() {
+    } else if host_port.is_none() || other_host_port.is_none() {
         Some("overlapping")
-    } else if on_host == other_on_host && address.is_none() != other_address.is_none() {
+    } else if host_port == other_host_port && address.is_none() != other_address.is_none() {
         Some("dangerously ambiguous")
     } else {
         None

@@ -3,7 +3,7 @@ use serde_json::{Value, json};
 use crate::kinds::Kinds;
 
 #[track_caller]
-fn check(group: &str, plural: &str, mut object: Value, expected: &[&str]) {
+fn assert_warnings(group: &str, plural: &str, mut object: Value, expected: &[&str]) {
     let kind = Kinds::builtin().find(group, "v1", plural).unwrap();
     kind.default(&mut object);
     kind.prepare_create(&mut object);
@@ -17,7 +17,7 @@ fn pod(spec: Value) -> Value {
 }
 
 #[test]
-fn pods_are_warned_about_once() {
+fn pod_warnings_are_returned_only_on_create() {
     let env = json!([{"name": "A", "value": "1"}, {"name": "B"}, {"name": "A", "value": "$(A)2"}, {"name": "A", "value": "3"}]);
     let ports = json!([{"containerPort": 80, "name": "p"}, {"containerPort": 80}]);
     let container = json!({"name": "a", "image": "x", "env": env, "ports": ports, "resources": {"requests": {"memory": "500m"}}});
@@ -25,7 +25,7 @@ fn pods_are_warned_about_once() {
         pod(json!({"nodeSelector": {"beta.kubernetes.io/os": "linux"}, "containers": [container]}));
     object["metadata"]["annotations"] =
         json!({"container.apparmor.security.beta.kubernetes.io/a": "unconfined"});
-    check(
+    assert_warnings(
         "",
         "pods",
         object.clone(),
@@ -38,11 +38,11 @@ fn pods_are_warned_about_once() {
         ],
     );
     object["metadata"]["resourceVersion"] = "1".into();
-    check("", "pods", object, &[]);
+    assert_warnings("", "pods", object, &[]);
 }
 
 #[test]
-fn templates_are_warned_about_when_they_are_new() {
+fn template_warnings_are_returned_only_for_unobserved_generation() {
     let template = pod(json!({"volumes": [{"name": "v", "rbd": {}}]}));
     let set = |status: Value| json!({"metadata": {"name": "a.b", "resourceVersion": "1", "generation": 2}, "spec": {"template": template}, "status": status});
     let kind = Kinds::builtin().find("apps", "v1", "deployments").unwrap();
@@ -51,9 +51,9 @@ fn templates_are_warned_about_when_they_are_new() {
 }
 
 #[test]
-fn other_kinds_are_warned_about() {
+fn ingress_pvc_and_service_return_warnings() {
     let annotated = |key: &str| json!({"metadata": {"annotations": {key: "x"}}, "spec": {}});
-    check(
+    assert_warnings(
         "networking.k8s.io",
         "ingresses",
         annotated("kubernetes.io/ingress.class"),
@@ -61,7 +61,7 @@ fn other_kinds_are_warned_about() {
             "annotation \"kubernetes.io/ingress.class\" is deprecated, please use 'spec.ingressClassName' instead",
         ],
     );
-    check(
+    assert_warnings(
         "",
         "persistentvolumeclaims",
         annotated("volume.beta.kubernetes.io/storage-class"),
@@ -69,7 +69,7 @@ fn other_kinds_are_warned_about() {
             "metadata.annotations[volume.beta.kubernetes.io/storage-class]: deprecated since v1.8; use \"storageClassName\" attribute instead",
         ],
     );
-    check(
+    assert_warnings(
         "",
         "services",
         json!({"spec": {"externalIPs": ["010.0.0.1", "fd00:0::1"], "externalName": "a"}}),
@@ -82,7 +82,7 @@ fn other_kinds_are_warned_about() {
 }
 
 #[test]
-fn warnings_fit_into_an_answer() {
+fn warnings_total_size_is_capped() {
     let ports: Vec<_> = (0..20_000).map(|_| json!({"containerPort": 80})).collect();
     let mut pod = pod(json!({"containers": [{"name": "a", "image": "x", "ports": ports}]}));
     let kind = Kinds::builtin().find("", "v1", "pods").unwrap();

@@ -1,4 +1,5 @@
-//! PodCertificateRequests, and the volume source that makes a kubelet create them.
+//! Validates PodCertificateRequests, and the `podCertificate` projected volume source for which the kubelet
+//! creates them.
 
 mod issued;
 
@@ -12,84 +13,92 @@ use x509_parser::oid_registry::{OID_EC_P256, OID_NIST_EC_P384, OID_NIST_EC_P521,
 use x509_parser::prelude::FromDer;
 use x509_parser::public_key::PublicKey;
 
-use super::certificate::signer_name;
-use super::check::Check::{Format, Immutable, MaxBytes, Named, Required, Supported, With};
-use super::network::domain_prefixed;
-use super::{Errors, Line, Path, formats, names, number, text};
+use super::certificate::signer_name_errors;
+use super::check::Check::{Format, Immutable, MaxBytes, Required, RequiredFormat, Supported, With};
+use super::ingress::validate_domain_prefixed_path;
+use super::{ErrorList, FieldPath, FieldRule, formats, names, number, text};
 use crate::kinds::metadata;
 
 pub(super) use issued::STATUS;
 
-pub(super) const REQUEST: &[Line] = &[
-    ("spec!.signerName", Named(signer_name)),
-    ("spec!.podName|serviceAccountName|nodeName", Named(names::dns1123_subdomain)),
+pub(super) const REQUEST: &[FieldRule] = &[
+    ("spec!.signerName", RequiredFormat(signer_name_errors)),
+    ("spec!.podName|serviceAccountName|nodeName", RequiredFormat(names::dns1123_subdomain)),
     ("spec!.podUID|serviceAccountUID|nodeUID", Required("")),
     ("spec.podUID|serviceAccountUID|nodeUID", MaxBytes(128)),
-    ("spec.unverifiedUserAnnotations", With(annotations)),
-    ("spec!", With(lifetime)),
-    ("spec!", With(key)),
+    ("spec.unverifiedUserAnnotations", With(validate_user_annotations)),
+    ("spec!", With(validate_max_expiration)),
+    ("spec!", With(validate_stub_csr)),
     ("spec", Immutable),
 ];
 
-pub(super) const PROJECTION: &[Line] = &[
-    ("signerName", Named(signer_name)),
+pub(super) const PROJECTION: &[FieldRule] = &[
+    ("signerName", RequiredFormat(signer_name_errors)),
     ("keyType", Supported(&["RSA3072", "RSA4096", "ECDSAP256", "ECDSAP384", "ECDSAP521", "ED25519"])),
-    ("userAnnotations", With(annotations)),
-    ("", With(lifetime)),
-    ("credentialBundlePath|keyPath|certificateChainPath", Format(formats::file)),
-    ("", With(some_file)),
+    ("userAnnotations", With(validate_user_annotations)),
+    ("", With(validate_max_expiration)),
+    ("credentialBundlePath|keyPath|certificateChainPath", Format(formats::volume_file_path)),
+    ("", With(validate_has_file_path)),
 ];
 
-/// The fields of a projection that name a file.
-pub(super) const FILES: [&str; 3] = ["credentialBundlePath", "keyPath", "certificateChainPath"];
+/// The fields of a `podCertificate` projection that hold a file path.
+pub(super) const FILE_PATH_FIELDS: [&str; 3] = ["credentialBundlePath", "keyPath", "certificateChainPath"];
 const HOUR: i64 = 3600;
 const MAX_STUB_BYTES: usize = 10 * 1024;
 
-fn some_file(errors: &mut Errors, source: &Value, path: &Path<'_>) {
-    if FILES.iter().all(|key| text(source, key).is_empty()) {
-        let why = "specify at least one of credentialBundlePath, keyPath, and certificateChainPath";
-        errors.add(FieldError::required(path, why));
+fn validate_has_file_path(errors: &mut ErrorList, source: &Value, path: &FieldPath<'_>) {
+    if FILE_PATH_FIELDS.iter().all(|key| text(source, key).is_empty()) {
+        let detail = "specify at least one of credentialBundlePath, keyPath, and certificateChainPath";
+        errors.add(FieldError::required(path, detail));
     }
 }
 
-fn annotations(errors: &mut Errors, given: &Value, path: &Path<'_>) {
-    errors.0.extend(metadata::annotations(Some(given), path));
+fn validate_user_annotations(errors: &mut ErrorList, given: &Value, path: &FieldPath<'_>) {
+    errors.0.extend(metadata::validate_annotations(Some(given), path));
     for key in given.as_object().into_iter().flat_map(|map| map.keys()).filter(|key| !key.contains('/')) {
-        domain_prefixed(errors, &key.as_str().into(), path);
+        validate_domain_prefixed_path(errors, &key.as_str().into(), path);
     }
 }
 
-/// Kubernetes' own signers sign for a day, others for 91.
-fn lifetime(errors: &mut Errors, holder: &Value, path: &Path<'_>) {
+/// Validates `maxExpirationSeconds`: at least an hour, and at most one day for `kubernetes.io` signers or 91
+/// days for others.
+fn validate_max_expiration(errors: &mut ErrorList, holder: &Value, path: &FieldPath<'_>) {
     let Some(seconds) = number(holder, "maxExpirationSeconds") else { return };
     let domain = text(holder, "signerName").split('/').next().unwrap_or_default();
     let days = if domain == "kubernetes.io" || domain.ends_with(".kubernetes.io") { 1 } else { 91 };
-    let most = days * 24 * HOUR;
-    let why = format!("must be in the range [{HOUR}, {most}]");
-    errors.must(&path.to("maxExpirationSeconds"), seconds, (HOUR..=most).contains(&seconds), &why);
+    let max_seconds = days * 24 * HOUR;
+    let detail = format!("must be in the range [{HOUR}, {max_seconds}]");
+    errors.ensure(
+        &path.child("maxExpirationSeconds"),
+        seconds,
+        (HOUR..=max_seconds).contains(&seconds),
+        &detail,
+    );
 }
 
-fn stub(spec: &Value) -> Vec<u8> {
+fn decode_stub_csr(spec: &Value) -> Vec<u8> {
     STANDARD.decode(text(spec, "stubPKCS10Request")).unwrap_or_default()
 }
 
-/// The signature proves that the kubelet has the private key.
-fn key(errors: &mut Errors, spec: &Value, path: &Path<'_>) {
-    let (bytes, path) = (stub(spec), &path.to("stubPKCS10Request"));
+/// Validates `stubPKCS10Request`, whose signature proves that the kubelet holds the private key.
+fn validate_stub_csr(errors: &mut ErrorList, spec: &Value, path: &FieldPath<'_>) {
+    let (bytes, path) = (decode_stub_csr(spec), &path.child("stubPKCS10Request"));
     if bytes.len() > MAX_STUB_BYTES {
         return errors.add(FieldError::too_long(path, MAX_STUB_BYTES));
     }
-    let fault = match X509CertificationRequest::from_der(&bytes).map(|(_, request)| is_signed(&request)) {
+    let detail = match X509CertificationRequest::from_der(&bytes)
+        .map(|(_, request)| has_valid_signature(&request))
+    {
         Err(_) => "must be a valid PKCS#10 CSR",
         Ok(None) => "the key must be RSA of 3072 or 4096 bits, ECDSA on P-256, P-384 or P-521, or Ed25519",
         Ok(Some(false)) => "invalid signature",
         Ok(Some(true)) => return,
     };
-    errors.must(path, "<value omitted>", false, fault);
+    errors.ensure(path, "<value omitted>", false, detail);
 }
 
-/// `None` for a key of another type.
-fn is_signed(request: &X509CertificationRequest<'_>) -> Option<bool> {
+/// Verifies the signature of a CSR; `None` if its key type is unsupported.
+fn has_valid_signature(request: &X509CertificationRequest<'_>) -> Option<bool> {
     let info = &request.certification_request_info;
     let key = &info.subject_pki;
     let curve = key.algorithm.parameters.as_ref().and_then(|parameters| parameters.as_oid().ok());
@@ -97,7 +106,7 @@ fn is_signed(request: &X509CertificationRequest<'_>) -> Option<bool> {
         Ok(PublicKey::RSA(rsa)) => {
             [384, 512].contains(&rsa.modulus.iter().skip_while(|byte| **byte == 0).count())
         }
-        // `x509_parser` verifies with ring, which lacks this curve.
+        // `x509_parser` verifies with ring, which lacks P-521.
         Ok(PublicKey::EC(point)) if curve == Some(OID_NIST_EC_P521) => {
             let signature = p521::ecdsa::Signature::from_der(&request.signature_value.data);
             let key = p521::ecdsa::VerifyingKey::from_sec1_bytes(point.data());

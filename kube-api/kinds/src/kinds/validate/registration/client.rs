@@ -1,65 +1,65 @@
-//! Where a webhook listens.
+//! Validates a webhook's `clientConfig`.
 
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-use crate::kinds::validate::{Errors, Path, names, number, text};
+use crate::kinds::validate::{ErrorList, FieldPath, names, number, text};
 
-pub(super) fn client(errors: &mut Errors, config: &Value, path: &Path<'_>) {
+pub(super) fn validate_client_config(errors: &mut ErrorList, config: &Value, path: &FieldPath<'_>) {
     match (config.get("url").and_then(Value::as_str), config.get("service")) {
-        (Some(address), None) => url(errors, address, &path.to("url")),
-        (None, Some(of)) => service(errors, of, &path.to("service")),
+        (Some(address), None) => validate_webhook_url(errors, address, &path.child("url")),
+        (None, Some(service_ref)) => validate_webhook_service(errors, service_ref, &path.child("service")),
         _ => errors.add(FieldError::required(path, "exactly one of url or service is required")),
     }
 }
 
-fn url(errors: &mut Errors, url: &str, path: &Path<'_>) {
-    const FORM: &str = "; desired format: https://host[/path]";
+fn validate_webhook_url(errors: &mut ErrorList, url: &str, path: &FieldPath<'_>) {
+    const FORMAT_HINT: &str = "; desired format: https://host[/path]";
     let (rest, fragment) = url.split_once('#').unwrap_or((url, ""));
     let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
     let (scheme, rest) = rest.split_once("://").unwrap_or(("", ""));
     let authority = rest.split('/').next().unwrap_or_default();
     let (user, host) = authority.rsplit_once('@').unwrap_or(("", authority));
-    let mut refuse = |wrong: bool, value: &str, detail: String| {
-        if wrong {
+    let mut reject_if = |is_invalid: bool, value: &str, detail: String| {
+        if is_invalid {
             errors.add(FieldError::invalid(path, value, detail));
         }
     };
     let is_https = scheme.eq_ignore_ascii_case("https");
-    refuse(!is_https, scheme, format!("'https' is the only allowed URL scheme{FORM}"));
-    refuse(host.is_empty(), host, format!("host must be specified{FORM}"));
+    reject_if(!is_https, scheme, format!("'https' is the only allowed URL scheme{FORMAT_HINT}"));
+    reject_if(host.is_empty(), host, format!("host must be specified{FORMAT_HINT}"));
     for (part, what) in
         [(user, "user information is"), (fragment, "fragments are"), (query, "query parameters are")]
     {
-        refuse(!part.is_empty(), part, format!("{what} not permitted in the URL"));
+        reject_if(!part.is_empty(), part, format!("{what} not permitted in the URL"));
     }
 }
 
-fn service(errors: &mut Errors, service: &Value, path: &Path<'_>) {
+fn validate_webhook_service(errors: &mut ErrorList, service: &Value, path: &FieldPath<'_>) {
     errors.required(service, path, "name");
     errors.required(service, path, "namespace");
     let port = number(service, "port").unwrap_or_default();
-    let complaints = names::port_number(port);
-    if !complaints.is_empty() {
-        let detail = format!("port is not valid: {}", complaints.join(", "));
-        errors.add(FieldError::invalid(path.to("port"), port, detail));
+    let messages = names::port_number(port);
+    if !messages.is_empty() {
+        let detail = format!("port is not valid: {}", messages.join(", "));
+        errors.add(FieldError::invalid(path.child("port"), port, detail));
     }
-    let (path, given) = (path.to("path"), text(service, "path"));
-    if matches!(given, "" | "/") {
+    let (path, url_path) = (path.child("path"), text(service, "path"));
+    if matches!(url_path, "" | "/") {
         return;
     }
-    let Some(steps) = given.strip_prefix('/') else {
-        return errors.add(FieldError::invalid(path, given, "must start with a '/'"));
+    let Some(segments) = url_path.strip_prefix('/') else {
+        return errors.add(FieldError::invalid(path, url_path, "must start with a '/'"));
     };
-    for (at, step) in steps.strip_suffix('/').unwrap_or(steps).split('/').enumerate() {
-        if step.is_empty() {
+    for (at, segment) in segments.strip_suffix('/').unwrap_or(segments).split('/').enumerate() {
+        if segment.is_empty() {
             let detail = format!("segment[{at}] may not be empty");
-            errors.add(FieldError::invalid(path, given, detail));
+            errors.add(FieldError::invalid(path, url_path, detail));
             continue;
         }
-        for complaint in names::dns1123_subdomain(step) {
-            let detail = format!("segment[{at}]: {complaint}");
-            errors.add(FieldError::invalid(path, given, detail));
+        for message in names::dns1123_subdomain(segment) {
+            let detail = format!("segment[{at}]: {message}");
+            errors.add(FieldError::invalid(path, url_path, detail));
         }
     }
 }

@@ -1,136 +1,139 @@
-//! Policies of expressions, and what they are bound to.
+//! Validates CEL admission policies (validating and mutating) and their bindings.
 
 use std::collections::BTreeSet;
 
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-use super::rule::named;
-use super::{AGAIN, FAILURE, MATCH, conditions};
-use crate::kinds::validate::check::Check::{Format, Known, Required, With};
-use crate::kinds::validate::{Errors, Line, Path, Reach, SPEC, each, items, label_selector, names, text};
+use super::rule::validate_named_rule;
+use super::{FAILURE_POLICIES, MATCH_POLICIES, REINVOCATION_POLICIES, validate_match_conditions};
+use crate::kinds::validate::check::Check::{Format, OneOfIfSet, Required, With};
+use crate::kinds::validate::{
+    ErrorList, FieldPath, FieldRule, SPEC, ValueExt, each, items, label_selector, names, text,
+};
 
 const MAX_ANNOTATIONS: usize = 20;
-/// Bytes of the expression of an audit annotation.
-const MAX_VALUE: usize = 5 * 1024;
-/// Operations that leave something to be changed.
-const CHANGES: &[&str] = &["*", "CONNECT", "CREATE", "UPDATE"];
+/// The maximum length of an audit annotation's `valueExpression`, in bytes.
+const MAX_VALUE_EXPRESSION_BYTES: usize = 5 * 1024;
+/// The operations that a mutating policy may match.
+const MUTATING_OPERATIONS: &[&str] = &["*", "CONNECT", "CREATE", "UPDATE"];
 const REASONS: &[&str] = &["Forbidden", "Invalid", "RequestEntityTooLarge"];
 
-pub(in crate::kinds::validate) const POLICY: &[Line] = &[
+pub(in crate::kinds::validate) const POLICY: &[FieldRule] = &[
     ("spec!.failurePolicy", Required("")),
-    ("spec!.failurePolicy", Known(FAILURE)),
-    ("spec!.paramKind", With(param_kind)),
+    ("spec!.failurePolicy", OneOfIfSet(FAILURE_POLICIES)),
+    ("spec!.paramKind", With(validate_param_kind)),
     ("spec!.matchConstraints", Required("")),
-    ("spec!.matchConstraints", With(matched)),
+    ("spec!.matchConstraints", With(validate_match_resources)),
     ("spec!.matchConstraints.resourceRules", Required("")),
-    ("spec!.matchConditions", With(conditions)),
-    ("spec!.variables[]", With(variable)),
-    ("spec!.validations[]", With(validation)),
-    ("", With(annotations)),
+    ("spec!.matchConditions", With(validate_match_conditions)),
+    ("spec!.variables[]", With(validate_variable)),
+    ("spec!.validations[]", With(validate_validation)),
+    ("", With(validate_audit_annotations)),
 ];
 
-pub(in crate::kinds::validate) const MUTATING_POLICY: &[Line] = &[
+pub(in crate::kinds::validate) const MUTATING_POLICY: &[FieldRule] = &[
     ("spec!.failurePolicy", Required("")),
-    ("spec!.failurePolicy", Known(FAILURE)),
-    ("spec!.paramKind", With(param_kind)),
+    ("spec!.failurePolicy", OneOfIfSet(FAILURE_POLICIES)),
+    ("spec!.paramKind", With(validate_param_kind)),
     ("spec!.matchConstraints", Required("")),
-    ("spec!.matchConstraints", With(matched)),
+    ("spec!.matchConstraints", With(validate_match_resources)),
     ("spec!.matchConstraints.resourceRules", Required("")),
-    ("spec!.matchConstraints", With(changes)),
-    ("spec!.matchConditions", With(conditions)),
-    ("spec!.variables[]", With(variable)),
+    ("spec!.matchConstraints", With(validate_mutating_operations)),
+    ("spec!.matchConditions", With(validate_match_conditions)),
+    ("spec!.variables[]", With(validate_variable)),
     ("spec!.mutations", Required("mutations must contain at least one item")),
-    ("spec!.mutations[]", With(mutation)),
+    ("spec!.mutations[]", With(validate_mutation)),
     ("spec!.reinvocationPolicy", Required("")),
-    ("spec!.reinvocationPolicy", Known(AGAIN)),
+    ("spec!.reinvocationPolicy", OneOfIfSet(REINVOCATION_POLICIES)),
 ];
 
-pub(in crate::kinds::validate) const BINDING: &[Line] = &[
+pub(in crate::kinds::validate) const BINDING: &[FieldRule] = &[
     ("spec!.policyName", Required("")),
     ("spec!.policyName", Format(names::dns1123_subdomain)),
-    ("spec!.paramRef", With(param_ref)),
-    ("spec!.matchResources", With(matched)),
+    ("spec!.paramRef", With(validate_param_ref)),
+    ("spec!.matchResources", With(validate_match_resources)),
     ("spec!.validationActions", Required("at least one validation action is required")),
-    ("spec!.validationActions", With(actions)),
+    ("spec!.validationActions", With(validate_validation_actions)),
 ];
 
-pub(in crate::kinds::validate) const MUTATING_BINDING: &[Line] = &[
+pub(in crate::kinds::validate) const MUTATING_BINDING: &[FieldRule] = &[
     ("spec!.policyName", Required("")),
     ("spec!.policyName", Format(names::dns1123_subdomain)),
-    ("spec!.paramRef", With(param_ref)),
-    ("spec!.matchResources", With(matched)),
-    ("spec!.matchResources", With(changes)),
+    ("spec!.paramRef", With(validate_param_ref)),
+    ("spec!.matchResources", With(validate_match_resources)),
+    ("spec!.matchResources", With(validate_mutating_operations)),
 ];
 
-fn matched(errors: &mut Errors, resources: &Value, path: &Path<'_>) {
-    errors.one_of(resources, path, "matchPolicy", MATCH);
+fn validate_match_resources(errors: &mut ErrorList, resources: &Value, path: &FieldPath<'_>) {
+    errors.one_of(resources, path, "matchPolicy", MATCH_POLICIES);
     for key in ["namespaceSelector", "objectSelector"] {
         match resources.get(key) {
-            None => errors.add(FieldError::required(path.to(key), "")),
-            Some(selector) => label_selector(errors, selector, &path.to(key)),
+            None => errors.add(FieldError::required(path.child(key), "")),
+            Some(selector) => label_selector(errors, selector, &path.child(key)),
         }
     }
     for key in ["resourceRules", "excludeResourceRules"] {
-        each(resources, path, key).for_each(|(path, rule)| named(errors, rule, &path));
+        each(resources, path, key).for_each(|(path, rule)| validate_named_rule(errors, rule, &path));
     }
 }
 
-/// What is deleted cannot be changed.
-fn changes(errors: &mut Errors, resources: &Value, path: &Path<'_>) {
+/// Rejects `DELETE` in the rules of a mutating policy: a deleted object cannot be mutated.
+fn validate_mutating_operations(errors: &mut ErrorList, resources: &Value, path: &FieldPath<'_>) {
     for operation in items(resources, "resourceRules").iter().flat_map(|rule| items(rule, "operations")) {
         let operation = operation.as_str().unwrap_or_default();
-        if !CHANGES.contains(&operation) {
-            let path = path.to("resourceRules.operations");
-            errors.add(FieldError::not_supported(path, operation, CHANGES));
+        if !MUTATING_OPERATIONS.contains(&operation) {
+            let path = path.child("resourceRules.operations");
+            errors.add(FieldError::not_supported(path, operation, MUTATING_OPERATIONS));
         }
     }
 }
 
-fn param_kind(errors: &mut Errors, of: &Value, path: &Path<'_>) {
-    if errors.required(of, path, "apiVersion") {
-        let (given, at) = (text(of, "apiVersion"), path.to("apiVersion"));
-        let (group, version) = given.split_once('/').unwrap_or(("", given));
+fn validate_param_kind(errors: &mut ErrorList, param_kind: &Value, path: &FieldPath<'_>) {
+    if errors.required(param_kind, path, "apiVersion") {
+        let (api_version, at) = (text(param_kind, "apiVersion"), path.child("apiVersion"));
+        let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
         if version.contains('/') {
-            let detail = format!("unexpected GroupVersion string: {given}");
-            errors.add(FieldError::invalid(at, given, detail));
+            let detail = format!("unexpected GroupVersion string: {api_version}");
+            errors.add(FieldError::invalid(at, api_version, detail));
         } else {
-            let wrong = if group.is_empty() { Vec::new() } else { names::dns1123_subdomain(group) };
-            if !wrong.is_empty() {
-                errors.add(FieldError::invalid(at, group, wrong.join(",")));
+            let messages = if group.is_empty() { Vec::new() } else { names::dns1123_subdomain(group) };
+            if !messages.is_empty() {
+                errors.add(FieldError::invalid(at, group, messages.join(",")));
             }
-            let wrong = names::dns1035_label(version);
+            let messages = names::dns1035_label(version);
             if version.is_empty() {
-                errors.add(FieldError::invalid(at, given, "version must be specified"));
-            } else if !wrong.is_empty() {
-                errors.add(FieldError::invalid(at, version, wrong.join(",")));
+                errors.add(FieldError::invalid(at, api_version, "version must be specified"));
+            } else if !messages.is_empty() {
+                errors.add(FieldError::invalid(at, version, messages.join(",")));
             }
         }
     }
-    if errors.required(of, path, "kind") {
-        let (kind, wrong) = (text(of, "kind"), names::dns1035_label(&text(of, "kind").to_lowercase()));
-        if !wrong.is_empty() {
-            let detail = format!("may have mixed case, but should otherwise match: {}", wrong.join(","));
-            errors.add(FieldError::invalid(path.to("kind"), kind, detail));
+    if errors.required(param_kind, path, "kind") {
+        let (kind, messages) =
+            (text(param_kind, "kind"), names::dns1035_label(&text(param_kind, "kind").to_lowercase()));
+        if !messages.is_empty() {
+            let detail = format!("may have mixed case, but should otherwise match: {}", messages.join(","));
+            errors.add(FieldError::invalid(path.child("kind"), kind, detail));
         }
     }
 }
 
-/// An expression that must say something; whether it does.
-fn expression(errors: &mut Errors, of: &Value, path: &Path<'_>, why: &str) {
-    if text(of, "expression").trim().is_empty() {
-        errors.add(FieldError::required(path.to("expression"), why));
+/// Requires a non-blank `expression` field.
+fn require_expression(errors: &mut ErrorList, parent: &Value, path: &FieldPath<'_>, detail: &str) {
+    if text(parent, "expression").trim().is_empty() {
+        errors.add(FieldError::required(path.child("expression"), detail));
     }
 }
 
-fn variable(errors: &mut Errors, variable: &Value, path: &Path<'_>) {
-    let (name, at) = (text(variable, "name"), path.to("name"));
+fn validate_variable(errors: &mut ErrorList, variable: &Value, path: &FieldPath<'_>) {
+    let (name, at) = (text(variable, "name"), path.child("name"));
     if name.trim().is_empty() {
         errors.add(FieldError::required(at, "name is not specified"));
     } else if !is_identifier(name) {
         errors.add(FieldError::invalid(at, name, "must be a valid CEL identifier"));
     }
-    expression(errors, variable, path, "expression is not specified");
+    require_expression(errors, variable, path, "expression is not specified");
 }
 
 fn is_identifier(name: &str) -> bool {
@@ -161,8 +164,8 @@ fn is_identifier(name: &str) -> bool {
     name.chars().all(word) && !name.starts_with(|c: char| c.is_ascii_digit()) && !RESERVED.contains(&name)
 }
 
-fn validation(errors: &mut Errors, validation: &Value, path: &Path<'_>) {
-    expression(errors, validation, path, "expression is not specified");
+fn validate_validation(errors: &mut ErrorList, validation: &Value, path: &FieldPath<'_>) {
+    require_expression(errors, validation, path, "expression is not specified");
     for key in ["messageExpression", "message"] {
         let given = text(validation, key);
         let detail = match given.trim() {
@@ -170,13 +173,14 @@ fn validation(errors: &mut Errors, validation: &Value, path: &Path<'_>) {
             message if key == "message" && message.contains(['\n', '\r']) => "must not contain line breaks",
             _ => continue,
         };
-        errors.add(FieldError::invalid(path.to(key), given, detail));
+        errors.add(FieldError::invalid(path.child(key), given, detail));
     }
-    errors.one_of_if_given(validation, path, "reason", REASONS);
+    errors.one_of_if_set(validation, path, "reason", REASONS);
 }
 
-/// A policy checks something or writes something down; its name is part of what it writes.
-fn annotations(errors: &mut Errors, policy: &Value, _: &Path<'_>) {
+/// Validates `auditAnnotations`. A policy needs at least one validation or audit annotation, and its name
+/// prefixes each annotation key.
+fn validate_audit_annotations(errors: &mut ErrorList, policy: &Value, _: &FieldPath<'_>) {
     let spec = policy.get("spec").unwrap_or(&Value::Null);
     let list = items(spec, "auditAnnotations");
     if list.is_empty() && items(spec, "validations").is_empty() {
@@ -191,16 +195,16 @@ fn annotations(errors: &mut Errors, policy: &Value, _: &Path<'_>) {
     let name = policy.at("/metadata/name").and_then(Value::as_str).unwrap_or_default();
     let mut seen = BTreeSet::new();
     for (path, annotation) in each(spec, SPEC, "auditAnnotations") {
-        let (key, at) = (text(annotation, "key"), path.to("key"));
+        let (key, at) = (text(annotation, "key"), path.child("key"));
         let full = format!("{name}/{key}");
-        errors.complaints(&at, &full, names::label_key(&full));
+        errors.add_invalid(&at, &full, names::label_key(&full));
         let value = text(annotation, "valueExpression").trim();
-        if value.is_empty() || value.len() > MAX_VALUE {
-            let why = match value {
+        if value.is_empty() || value.len() > MAX_VALUE_EXPRESSION_BYTES {
+            let detail = match value {
                 "" => "valueExpression is not specified".to_owned(),
-                _ => format!("must not exceed {MAX_VALUE} bytes in length"),
+                _ => format!("must not exceed {MAX_VALUE_EXPRESSION_BYTES} bytes in length"),
             };
-            errors.add(FieldError::required(path.to("valueExpression"), why));
+            errors.add(FieldError::required(path.child("valueExpression"), detail));
         }
         if !seen.insert(key) {
             errors.add(FieldError::duplicate(at, key));
@@ -208,7 +212,7 @@ fn annotations(errors: &mut Errors, policy: &Value, _: &Path<'_>) {
     }
 }
 
-fn mutation(errors: &mut Errors, mutation: &Value, path: &Path<'_>) {
+fn validate_mutation(errors: &mut ErrorList, mutation: &Value, path: &FieldPath<'_>) {
     const TYPES: [(&str, &str); 2] =
         [("ApplyConfiguration", "applyConfiguration"), ("JSONPatch", "jsonPatch")];
     let ty = text(mutation, "patchType");
@@ -216,11 +220,11 @@ fn mutation(errors: &mut Errors, mutation: &Value, path: &Path<'_>) {
     if !TYPES.iter().any(|(known, _)| *known == ty) {
         return;
     }
-    for (of, field) in TYPES {
-        let at = path.to(field);
+    for (patch_type, field) in TYPES {
+        let at = path.child(field);
         match mutation.get(field) {
-            Some(patch) if of == ty => expression(errors, patch, &at, ""),
-            None if of == ty => {
+            Some(patch) if patch_type == ty => require_expression(errors, patch, &at, ""),
+            None if patch_type == ty => {
                 errors.add(FieldError::required(at, format!("must be specified when patchType is {ty}")));
             }
             Some(_) => {
@@ -232,31 +236,31 @@ fn mutation(errors: &mut Errors, mutation: &Value, path: &Path<'_>) {
     }
 }
 
-fn param_ref(errors: &mut Errors, of: &Value, path: &Path<'_>) {
-    const BOTH: &str = "name and selector are mutually exclusive";
-    let (name, selector) = (text(of, "name"), of.get("selector"));
+fn validate_param_ref(errors: &mut ErrorList, param_ref: &Value, path: &FieldPath<'_>) {
+    const MUTUALLY_EXCLUSIVE: &str = "name and selector are mutually exclusive";
+    let (name, selector) = (text(param_ref, "name"), param_ref.get("selector"));
     if !name.is_empty() {
-        errors.complaints(&path.to("name"), name, names::path_segment(name, false));
+        errors.add_invalid(&path.child("name"), name, names::path_segment(name, false));
     }
     if let Some(selector) = selector {
-        label_selector(errors, selector, &path.to("selector"));
+        label_selector(errors, selector, &path.child("selector"));
         if !name.is_empty() {
-            errors.add(FieldError::forbidden(path.to("name"), BOTH));
-            errors.add(FieldError::forbidden(path.to("selector"), BOTH));
+            errors.add(FieldError::forbidden(path.child("name"), MUTUALLY_EXCLUSIVE));
+            errors.add(FieldError::forbidden(path.child("selector"), MUTUALLY_EXCLUSIVE));
         }
     } else if name.is_empty() {
         errors.add(FieldError::required(path, "one of name or selector must be specified"));
     }
-    errors.one_of(of, path, "parameterNotFoundAction", &["Deny", "Allow"]);
+    errors.one_of(param_ref, path, "parameterNotFoundAction", &["Deny", "Allow"]);
 }
 
-fn actions(errors: &mut Errors, actions: &Value, path: &Path<'_>) {
-    const KNOWN: &[&str] = &["Audit", "Deny", "Warn"];
+fn validate_validation_actions(errors: &mut ErrorList, actions: &Value, path: &FieldPath<'_>) {
+    const VALIDATION_ACTIONS: &[&str] = &["Audit", "Deny", "Warn"];
     let mut seen = BTreeSet::new();
     for (at, action) in actions.as_array().into_iter().flatten().enumerate() {
-        let (path, action) = (path.item(at), action.as_str().unwrap_or_default());
-        if !KNOWN.contains(&action) {
-            errors.add(FieldError::not_supported(path, action, KNOWN));
+        let (path, action) = (path.index(at), action.as_str().unwrap_or_default());
+        if !VALIDATION_ACTIONS.contains(&action) {
+            errors.add(FieldError::not_supported(path, action, VALIDATION_ACTIONS));
         }
         if !seen.insert(action) {
             errors.add(FieldError::duplicate(path, action));

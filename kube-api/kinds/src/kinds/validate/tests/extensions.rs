@@ -1,10 +1,11 @@
-//! Kinds that extend the server, or say how it serves.
+//! Validation tests for kinds that extend or configure the API server: admission, flow control, Service IPs
+//! and `APIService`.
 
 use serde_json::{Value, json};
 
 use crate::kinds::Kinds;
 
-/// The complaints about an object of a kind in its first version, after defaulting.
+/// Defaults and validates an object, and asserts that the errors start with the `expected` prefixes.
 #[track_caller]
 fn check(group: &str, plural: &str, name: &str, mut object: Value, expected: &[&str]) {
     let version = if plural.starts_with("mutatingadmission") { "v1beta1" } else { "v1" };
@@ -19,7 +20,7 @@ fn check(group: &str, plural: &str, name: &str, mut object: Value, expected: &[&
     }
 }
 
-const REGISTRATION: &str = "admissionregistration.k8s.io";
+const ADMISSION_REGISTRATION_GROUP: &str = "admissionregistration.k8s.io";
 
 fn webhook(edit: impl Fn(&mut Value)) -> Value {
     let rule =
@@ -33,10 +34,10 @@ fn webhook(edit: impl Fn(&mut Value)) -> Value {
 }
 
 #[test]
-fn webhooks_say_what_they_are_about_and_where_they_are() {
+fn webhook_rules_and_client_config_are_validated() {
     let check = |edit: fn(&mut Value), expected: &[&str]| {
         for plural in ["mutatingwebhookconfigurations", "validatingwebhookconfigurations"] {
-            check(REGISTRATION, plural, "w", webhook(edit), expected);
+            check(ADMISSION_REGISTRATION_GROUP, plural, "w", webhook(edit), expected);
         }
     };
     check(|_| (), &[]);
@@ -86,17 +87,17 @@ fn webhooks_say_what_they_are_about_and_where_they_are() {
 }
 
 #[test]
-fn policies_have_something_to_say() {
+fn admission_policies_and_bindings_are_validated() {
     let rule = json!({"operations": ["DELETE"], "apiGroups": ["apps"], "apiVersions": ["v1"], "resources": ["deployments"]});
     let constraints = json!({"resourceRules": [rule]});
     let policy = |spec: Value| json!({"spec": spec});
     let good = json!({"matchConstraints": constraints, "validations": [{"expression": "true"}]});
-    check(REGISTRATION, "validatingadmissionpolicies", "p", policy(good.clone()), &[]);
+    check(ADMISSION_REGISTRATION_GROUP, "validatingadmissionpolicies", "p", policy(good.clone()), &[]);
     let mut bad = good.clone();
     bad["variables"] = json!([{"name": "in", "expression": "1"}]);
     bad["validations"] = json!([{"expression": "", "message": "a\nb", "reason": "Why"}]);
     check(
-        REGISTRATION,
+        ADMISSION_REGISTRATION_GROUP,
         "validatingadmissionpolicies",
         "p",
         policy(bad),
@@ -108,7 +109,7 @@ fn policies_have_something_to_say() {
         ],
     );
     check(
-        REGISTRATION,
+        ADMISSION_REGISTRATION_GROUP,
         "validatingadmissionpolicies",
         "p",
         policy(json!({})),
@@ -122,7 +123,7 @@ fn policies_have_something_to_say() {
     let mutating =
         json!({"matchConstraints": constraints, "mutations": [mutation], "reinvocationPolicy": "Never"});
     check(
-        REGISTRATION,
+        ADMISSION_REGISTRATION_GROUP,
         "mutatingadmissionpolicies",
         "p",
         policy(mutating),
@@ -134,7 +135,7 @@ fn policies_have_something_to_say() {
     );
     let binding = json!({"policyName": "p", "paramRef": {"name": "a", "selector": {}}, "validationActions": ["Deny", "Warn"]});
     check(
-        REGISTRATION,
+        ADMISSION_REGISTRATION_GROUP,
         "validatingadmissionpolicybindings",
         "b",
         policy(binding),
@@ -148,7 +149,7 @@ fn policies_have_something_to_say() {
 }
 
 #[test]
-fn requests_are_put_in_order_by_sensible_rules() {
+fn flow_schema_subjects_and_rules_are_validated() {
     const GROUP: &str = "flowcontrol.apiserver.k8s.io";
     let all = json!({"verbs": ["*"], "apiGroups": ["*"], "resources": ["*"], "namespaces": ["*"]});
     let schema = |subject: Value, rule: Value| {
@@ -183,7 +184,7 @@ fn requests_are_put_in_order_by_sensible_rules() {
 }
 
 #[test]
-fn a_priority_level_can_hold_the_hands_that_it_deals() {
+fn priority_level_hand_size_and_type_are_validated() {
     const GROUP: &str = "flowcontrol.apiserver.k8s.io";
     let level = |queuing: Value| json!({"spec": {"type": "Limited", "limited": {"limitResponse": {"type": "Queue", "queuing": queuing}}}});
     check(GROUP, "prioritylevelconfigurations", "l", level(json!({})), &[]);
@@ -218,7 +219,7 @@ fn a_priority_level_can_hold_the_hands_that_it_deals() {
 }
 
 #[test]
-fn addresses_and_their_ranges_are_written_in_one_way() {
+fn ip_address_and_service_cidr_must_be_canonical() {
     const GROUP: &str = "networking.k8s.io";
     let address = json!({"spec": {"parentRef": {"resource": "services", "namespace": "n", "name": "s"}}});
     for (name, expected) in [
@@ -249,7 +250,7 @@ fn addresses_and_their_ranges_are_written_in_one_way() {
 }
 
 #[test]
-fn servers_behind_this_one_are_named_after_what_they_serve() {
+fn api_service_name_must_match_version_and_group() {
     const GROUP: &str = "apiregistration.k8s.io";
     let service = |spec: Value| {
         let mut object = json!({"spec": {"group": "a.b", "version": "v1", "groupPriorityMinimum": 1, "versionPriority": 1}});

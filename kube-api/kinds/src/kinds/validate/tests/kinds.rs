@@ -1,14 +1,14 @@
-//! Kinds that are mostly tables.
+//! Validation tests for kinds whose rules are mostly declarative tables.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
-use super::{complaints, refused};
+use super::{assert_first_errors, validation_errors};
 use crate::kinds::Kinds;
 
 #[test]
-fn claims_of_a_stateful_set_are_volumes_of_its_pods() {
+fn stateful_set_claim_templates_count_as_pod_volumes() {
     let set = |claims: Value| {
         let container =
             json!({"name": "a", "image": "x", "volumeMounts": [{"name": "data", "mountPath": "/d"}]});
@@ -17,7 +17,7 @@ fn claims_of_a_stateful_set_are_volumes_of_its_pods() {
     };
     let claim = |spec: Value| json!([{"metadata": {"name": "data"}, "spec": spec}]);
     let size = json!({"requests": {"storage": "1Gi"}});
-    refused(
+    assert_first_errors(
         "apps",
         "statefulsets",
         &[
@@ -32,11 +32,11 @@ fn claims_of_a_stateful_set_are_volumes_of_its_pods() {
 }
 
 #[test]
-fn ways_into_the_cluster_are_checked() {
+fn ingress_and_network_policy_are_validated() {
     let rule = |path: Value| json!({"rules": [{"http": {"paths": [path]}}]});
     let service = json!({"service": {"name": "a", "port": {"number": 80}}});
     let path = "spec.rules[0].http.paths[0]";
-    refused(
+    assert_first_errors(
         "networking.k8s.io",
         "ingresses",
         &[
@@ -66,7 +66,7 @@ fn ways_into_the_cluster_are_checked() {
     );
     let from = |peer: Value| json!({"podSelector": {}, "ingress": [{"from": [peer]}]});
     let peer = "spec.ingress[0].from[0]";
-    refused(
+    assert_first_errors(
         "networking.k8s.io",
         "networkpolicies",
         &[
@@ -87,13 +87,13 @@ fn ways_into_the_cluster_are_checked() {
 }
 
 #[test]
-fn scaling_and_budgets_are_checked() {
+fn hpa_pdb_and_daemon_set_strategy_are_validated() {
     let scaler = |more: Value| {
         let mut spec = json!({"maxReplicas": 3, "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "a"}});
         spec.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
         spec
     };
-    refused(
+    assert_first_errors(
         "autoscaling",
         "horizontalpodautoscalers",
         &[
@@ -108,7 +108,7 @@ fn scaling_and_budgets_are_checked() {
             ),
         ],
     );
-    refused(
+    assert_first_errors(
         "policy",
         "poddisruptionbudgets",
         &[
@@ -123,7 +123,7 @@ fn scaling_and_budgets_are_checked() {
             ),
         ],
     );
-    refused(
+    assert_first_errors(
         "apps",
         "daemonsets",
         &[(
@@ -135,9 +135,9 @@ fn scaling_and_budgets_are_checked() {
 }
 
 #[test]
-fn storage_is_checked() {
+fn pv_and_pvc_are_validated() {
     let claim = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
-    refused(
+    assert_first_errors(
         "",
         "persistentvolumeclaims",
         &[
@@ -151,7 +151,7 @@ fn storage_is_checked() {
         spec.as_object_mut().unwrap().extend(source.as_object().unwrap().clone());
         spec
     };
-    refused(
+    assert_first_errors(
         "",
         "persistentvolumes",
         &[
@@ -174,16 +174,16 @@ fn storage_is_checked() {
     grown["resources"]["requests"]["storage"] = "2Gi".into();
     let mut moved = claim.clone();
     moved["volumeName"] = "v".into();
-    for (new, phase, right) in [
+    for (new, phase, is_valid) in [
         (&claim, "Pending", true),
         (&moved, "Pending", true),
         (&grown, "Pending", false),
         (&grown, "Bound", true),
     ] {
         let errors = kind.strategy.validate_update(&bound(new, phase), &bound(&claim, phase));
-        assert_eq!(errors.is_empty(), right, "{new} {phase} {errors:?}");
+        assert_eq!(errors.is_empty(), is_valid, "{new} {phase} {errors:?}");
     }
-    // Stored before both names of the source were served.
+    // A PVC that was stored with `dataSource` but without `dataSourceRef`.
     let mut old = bound(&claim, "Pending");
     old["spec"]["dataSource"] = json!({"kind": "PersistentVolumeClaim", "name": "a"});
     let mut new = old.clone();
@@ -194,7 +194,7 @@ fn storage_is_checked() {
 }
 
 #[test]
-fn objects_without_a_specification_are_checked() {
+fn storage_class_rbac_secret_priority_class_and_csr_are_validated() {
     for (group, plural, object, expected) in [
         ("storage.k8s.io", "storageclasses", json!({}), "provisioner: Required value"),
         (
@@ -234,33 +234,37 @@ fn objects_without_a_specification_are_checked() {
             "spec.request: Invalid value: \"bm8=\": PEM block type must be CERTIFICATE REQUEST",
         ),
     ] {
-        assert_eq!(complaints(group, plural, object), [expected]);
+        assert_eq!(validation_errors(group, plural, object), [expected]);
     }
 }
 
 #[test]
-fn names_that_a_controller_overwrites_are_nobodys_business() {
+fn stateful_set_ignores_invalid_template_hostname() {
     let template = json!({"metadata": {"labels": {"a": "b"}}, "spec": {"hostname": "a.b", "containers": [{"name": "a", "image": "x"}]}});
     let spec = json!({"selector": {"matchLabels": {"a": "b"}}, "template": template});
-    refused("apps", "statefulsets", &[(spec.clone(), "")]);
-    refused("apps", "deployments", &[(spec, "spec.template.spec.hostname: Invalid value: \"a.b\"")]);
+    assert_first_errors("apps", "statefulsets", &[(spec.clone(), "")]);
+    assert_first_errors(
+        "apps",
+        "deployments",
+        &[(spec, "spec.template.spec.hostname: Invalid value: \"a.b\"")],
+    );
 }
 
 #[test]
-fn old_ways_to_say_it_must_agree_in_new_objects_only() {
+fn ingress_class_annotation_must_match_only_on_create() {
     let ingress = |version: &str| {
         json!({
             "metadata": {"resourceVersion": version, "annotations": {"kubernetes.io/ingress.class": "a"}},
             "spec": {"ingressClassName": "b", "defaultBackend": {"service": {"name": "s", "port": {"number": 80}}}},
         })
     };
-    let count = |version: &str| complaints("networking.k8s.io", "ingresses", ingress(version)).len();
+    let count = |version: &str| validation_errors("networking.k8s.io", "ingresses", ingress(version)).len();
     assert_eq!((count(""), count("1")), (1, 0));
 }
 
 #[test]
-fn a_secret_may_be_as_large_as_it_may_be() {
+fn secret_size_is_limited_to_1_mib() {
     let secret = |size: usize| json!({"data": {"a": STANDARD.encode(vec![0_u8; size])}});
-    let count = |size: usize| complaints("", "secrets", secret(size)).len();
+    let count = |size: usize| validation_errors("", "secrets", secret(size)).len();
     assert_eq!((count(1 << 20), count((1 << 20) + 1)), (0, 1));
 }

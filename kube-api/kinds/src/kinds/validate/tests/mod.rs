@@ -9,28 +9,28 @@ mod pods;
 mod systems;
 mod writes;
 
-/// The complaints about an object after defaulting, metadata left out.
-fn complaints(group: &str, plural: &str, mut object: Value) -> Vec<String> {
+/// Returns an object's validation errors after defaulting. Metadata is not validated.
+fn validation_errors(group: &str, plural: &str, mut object: Value) -> Vec<String> {
     let kind = Kinds::builtin().find(group, "v1", plural).unwrap();
     kind.default(&mut object);
     kind.strategy.validate(&object).iter().map(ToString::to_string).collect()
 }
 
-fn pod(spec: Value) -> Vec<String> {
-    complaints("", "pods", json!({"spec": spec}))
+fn pod_errors(spec: Value) -> Vec<String> {
+    validation_errors("", "pods", json!({"spec": spec}))
 }
 
 #[test]
-fn a_good_pod_has_no_complaints() {
+fn valid_pod_passes_validation() {
     let spec = json!({"containers": [{"name": "a", "image": "b", "ports": [{"containerPort": 80, "name": "http"}],
         "env": [{"name": "A", "valueFrom": {"fieldRef": {"fieldPath": "status.podIP"}}}],
         "volumeMounts": [{"name": "v", "mountPath": "/v"}], "readinessProbe": {"httpGet": {"port": "http"}},
         "resources": {"requests": {"cpu": "100m"}, "limits": {"cpu": "1"}}}], "volumes": [{"name": "v"}]});
-    assert_eq!(pod(spec), Vec::<String>::new());
+    assert_eq!(pod_errors(spec), Vec::<String>::new());
 }
 
 #[test]
-fn pods_are_refused_in_upstreams_words() {
+fn pod_errors_match_upstream() {
     let one = |container: Value| json!({"containers": [container]});
     let cases = [
         (json!({}), "spec.containers: Required value"),
@@ -63,12 +63,12 @@ fn pods_are_refused_in_upstreams_words() {
         ),
     ];
     for (spec, text) in cases {
-        assert_eq!(pod(spec.clone()), [text], "{spec}");
+        assert_eq!(pod_errors(spec.clone()), [text], "{spec}");
     }
 }
 
 #[test]
-fn pods_change_only_where_they_may() {
+fn pod_update_allows_only_mutable_fields() {
     let kind = Kinds::builtin().find("", "v1", "pods").unwrap();
     let old = json!({"spec": {"containers": [{"name": "a", "image": "x"}]}});
     let changed = |edit: fn(&mut Value)| {
@@ -87,9 +87,9 @@ fn pods_change_only_where_they_may() {
 }
 
 #[test]
-fn deployments_are_refused_in_upstreams_words() {
+fn deployment_errors_match_upstream() {
     let template = |labels: Value| json!({"metadata": {"labels": labels}, "spec": {"containers": [{"name": "a", "image": "x"}]}});
-    let with = |spec: Value| complaints("apps", "deployments", json!({"spec": spec}));
+    let with = |spec: Value| validation_errors("apps", "deployments", json!({"spec": spec}));
     let good = json!({"selector": {"matchLabels": {"a": "b"}}, "template": template(json!({"a": "b"}))});
     assert_eq!(with(good.clone()), Vec::<String>::new());
     assert_eq!(
@@ -127,8 +127,8 @@ fn deployments_are_refused_in_upstreams_words() {
 }
 
 #[test]
-fn services_are_refused_in_upstreams_words() {
-    let with = |spec: Value| complaints("", "services", json!({"spec": spec}));
+fn service_errors_match_upstream() {
+    let with = |spec: Value| validation_errors("", "services", json!({"spec": spec}));
     assert_eq!(with(json!({"ports": [{"port": 80}]})), Vec::<String>::new());
     assert_eq!(with(json!({})), ["spec.ports: Required value"]);
     assert_eq!(with(json!({"clusterIP": "None"})), Vec::<String>::new());
@@ -149,42 +149,43 @@ fn services_are_refused_in_upstreams_words() {
 }
 
 #[test]
-fn endpoints_never_point_at_the_machine_itself() {
+fn endpoints_reject_loopback_link_local_and_unspecified_ips() {
     for address in ["127.0.0.1", "169.254.169.254", "::1", "fe80::1", "224.0.0.1", "0.0.0.0", "x"] {
-        let endpoints = complaints("", "endpoints", json!({"subsets": [{"addresses": [{"ip": address}]}]}));
-        // Upstream says twice that a text is no address.
+        let endpoints =
+            validation_errors("", "endpoints", json!({"subsets": [{"addresses": [{"ip": address}]}]}));
+        // Upstream reports two errors for a string that is not an IP.
         assert_eq!(endpoints.len(), if address == "x" { 2 } else { 1 }, "{address}");
         let family = if address.contains(':') { "IPv6" } else { "IPv4" };
         let slice = json!({"addressType": family, "endpoints": [{"addresses": [address]}]});
-        assert_eq!(complaints("discovery.k8s.io", "endpointslices", slice).len(), 1, "{address}");
+        assert_eq!(validation_errors("discovery.k8s.io", "endpointslices", slice).len(), 1, "{address}");
     }
 }
 
 #[test]
-fn data_and_leases_are_checked() {
+fn config_map_secret_and_lease_are_validated() {
     assert_eq!(
-        complaints("", "configmaps", json!({"data": {"a/b": ""}})),
+        validation_errors("", "configmaps", json!({"data": {"a/b": ""}})),
         [
             "data[a/b]: Invalid value: \"a/b\": a valid config key must consist of alphanumeric characters, '-', '_' or '.' \
           (e.g. 'key.name',  or 'KEY_NAME',  or 'key-name', regex used for validation is '[-._a-zA-Z0-9]+')"
         ]
     );
     assert_eq!(
-        complaints("", "secrets", json!({"type": "kubernetes.io/tls"})),
+        validation_errors("", "secrets", json!({"type": "kubernetes.io/tls"})),
         ["data[tls.crt]: Required value", "data[tls.key]: Required value"]
     );
     assert_eq!(
-        complaints("coordination.k8s.io", "leases", json!({"spec": {"leaseDurationSeconds": 0}})),
+        validation_errors("coordination.k8s.io", "leases", json!({"spec": {"leaseDurationSeconds": 0}})),
         ["spec.leaseDurationSeconds: Invalid value: 0: must be greater than 0"]
     );
 }
 
-fn first(group: &str, plural: &str, spec: Value) -> String {
-    complaints(group, plural, json!({"spec": spec})).into_iter().next().unwrap_or_default()
+fn first_error(group: &str, plural: &str, spec: Value) -> String {
+    validation_errors(group, plural, json!({"spec": spec})).into_iter().next().unwrap_or_default()
 }
 
-/// A limit range for containers with these lists.
-fn container(lists: Value) -> Value {
+/// Builds a `LimitRange` spec with one `Container` item that has the given fields.
+fn container_limit_range(lists: Value) -> Value {
     let mut item = json!({"type": "Container"});
     item.as_object_mut().unwrap().extend(lists.as_object().unwrap().clone());
     json!({"limits": [item]})
@@ -195,52 +196,54 @@ fn cpu(amount: &str) -> Value {
 }
 
 #[test]
-fn limit_ranges_that_contradict_themselves_are_refused() {
+fn limit_range_rejects_inconsistent_bounds() {
     for (spec, expected) in [
         (
-            container(
+            container_limit_range(
                 json!({"min": cpu("1"), "max": cpu("2"), "default": cpu("2"), "defaultRequest": cpu("1")}),
             ),
             "",
         ),
         (
-            container(json!({"min": cpu("3"), "max": cpu("2")})),
+            container_limit_range(json!({"min": cpu("3"), "max": cpu("2")})),
             "spec.limits[0].min[cpu]: Invalid value: \"3\": min value 3 is greater than max value 2",
         ),
         (
-            container(json!({"min": cpu("2"), "defaultRequest": cpu("1")})),
+            container_limit_range(json!({"min": cpu("2"), "defaultRequest": cpu("1")})),
             "spec.limits[0].defaultRequest[cpu]: Invalid value: \"1\": min value 2 is greater than default request value 1",
         ),
         (
-            container(json!({"default": cpu("1"), "defaultRequest": cpu("2")})),
+            container_limit_range(json!({"default": cpu("1"), "defaultRequest": cpu("2")})),
             "spec.limits[0].defaultRequest[cpu]: Invalid value: \"2\": default request value 2 is greater than default limit value 1",
         ),
         (
-            container(json!({"max": cpu("1"), "default": cpu("2"), "defaultRequest": cpu("1")})),
+            container_limit_range(json!({"max": cpu("1"), "default": cpu("2"), "defaultRequest": cpu("1")})),
             "spec.limits[0].default[cpu]: Invalid value: \"1\": default value 2 is greater than max value 1",
         ),
         (
-            container(json!({"maxLimitRequestRatio": cpu("500m")})),
+            container_limit_range(json!({"maxLimitRequestRatio": cpu("500m")})),
             "spec.limits[0].maxLimitRequestRatio[cpu]: Invalid value: \"500m\": ratio 500m is less than 1",
         ),
         (
-            container(json!({"min": cpu("1"), "max": cpu("2"), "maxLimitRequestRatio": cpu("3")})),
+            container_limit_range(
+                json!({"min": cpu("1"), "max": cpu("2"), "maxLimitRequestRatio": cpu("3")}),
+            ),
             "spec.limits[0].maxLimitRequestRatio[cpu]: Invalid value: \"3\": ratio 3 is greater than max/min = 2.000000",
         ),
     ] {
-        assert_eq!(first("", "limitranges", spec.clone()), expected, "{spec}");
+        assert_eq!(first_error("", "limitranges", spec.clone()), expected, "{spec}");
     }
 }
 
 #[test]
-fn limit_ranges_for_what_has_no_limits_are_refused() {
+fn limit_range_rejects_invalid_types_and_resources() {
     for (spec, expected) in [
         (
-            container(json!({"max": {"storage": "1"}})),
+            container_limit_range(json!({"max": {"storage": "1"}})),
             "spec.limits[0].max[storage]: Invalid value: \"storage\": must be a standard resource for containers",
         ),
         (
-            container(
+            container_limit_range(
                 json!({"default": {"example.com/gpu": "2"}, "defaultRequest": {"example.com/gpu": "1"}}),
             ),
             "spec.limits[0].defaultRequest[example.com/gpu]: Invalid value: \"1\": default value 2 must equal to defaultRequest value 1 in example.com/gpu",
@@ -262,12 +265,12 @@ fn limit_ranges_for_what_has_no_limits_are_refused() {
             "spec.limits[0].limits: Required value: either minimum or maximum storage value is required, but neither was provided",
         ),
     ] {
-        assert_eq!(first("", "limitranges", spec.clone()), expected, "{spec}");
+        assert_eq!(first_error("", "limitranges", spec.clone()), expected, "{spec}");
     }
 }
 
 #[test]
-fn resource_quotas_are_refused_in_upstreams_words() {
+fn resource_quota_errors_match_upstream() {
     let scoped = |scope: &str, operator: &str, values: Value| {
         json!({"hard": {"pods": "1"}, "scopeSelector": {"matchExpressions":
             [{"scopeName": scope, "operator": operator, "values": values}]}})
@@ -310,10 +313,10 @@ fn resource_quotas_are_refused_in_upstreams_words() {
             "spec.scopeSelector.matchExpressions.values: Invalid value: [\"a\"]: must be no value when `operator` is 'Exist' or 'DoesNotExist' for scope selector",
         ),
     ] {
-        assert_eq!(first("", "resourcequotas", spec.clone()), expected, "{spec}");
+        assert_eq!(first_error("", "resourcequotas", spec.clone()), expected, "{spec}");
     }
     assert!(
-        first("", "resourcequotas", scoped("Terminating", "In", json!(["a"])))
+        first_error("", "resourcequotas", scoped("Terminating", "In", json!(["a"])))
             .contains("must be 'Exists' when scope")
     );
     let kind = Kinds::builtin().find("", "v1", "resourcequotas").unwrap();
@@ -323,7 +326,7 @@ fn resource_quotas_are_refused_in_upstreams_words() {
 }
 
 #[test]
-fn claims_for_devices_are_refused_in_upstreams_words() {
+fn resource_claim_errors_match_upstream() {
     let claim = |requests: Value| json!({"devices": {"requests": requests}});
     let exactly = |exactly: Value| claim(json!([{"name": "a", "exactly": exactly}]));
     for (spec, expected) in [
@@ -357,17 +360,17 @@ fn claims_for_devices_are_refused_in_upstreams_words() {
             "spec.devices.requests[1].name: Duplicate value: \"a\"",
         ),
     ] {
-        assert_eq!(first("resource.k8s.io", "resourceclaims", spec.clone()), expected, "{spec}");
+        assert_eq!(first_error("resource.k8s.io", "resourceclaims", spec.clone()), expected, "{spec}");
     }
     let template = json!({"spec": {"devices": {"requests": [{"name": "a"}]}}});
     assert!(
-        first("resource.k8s.io", "resourceclaimtemplates", template)
+        first_error("resource.k8s.io", "resourceclaimtemplates", template)
             .starts_with("spec.spec.devices.requests[0]: ")
     );
 }
 
 #[test]
-fn the_devices_of_a_claim_come_and_go_together() {
+fn resource_claim_allocation_and_reservation_updates_are_validated() {
     let kind = Kinds::builtin().find("resource.k8s.io", "v1", "resourceclaims").unwrap();
     let claim = |status: Value| json!({"metadata": {"name": "a"}, "spec": {}, "status": status});
     let user = |uid: &str| json!({"resource": "pods", "name": "p", "uid": uid});
@@ -387,10 +390,11 @@ fn the_devices_of_a_claim_come_and_go_together() {
         check(&claim(json!({"reservedFor": [user("u")]})), &free),
         "status.reservedFor: Forbidden: may not be specified when `allocated` is not set"
     );
-    let mut leaving = claim(json!({"allocation": {"devices": {}}, "reservedFor": [user("u"), user("v")]}));
-    leaving["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
+    let mut terminating =
+        claim(json!({"allocation": {"devices": {}}, "reservedFor": [user("u"), user("v")]}));
+    terminating["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
     assert!(
-        check(&leaving, &used).starts_with("status.reservedFor: Forbidden: new entries may not be added")
+        check(&terminating, &used).starts_with("status.reservedFor: Forbidden: new entries may not be added")
     );
     let changed = json!({"metadata": {"name": "a"}, "spec": {"devices": {"config": [{}]}}});
     assert_eq!(
@@ -399,11 +403,12 @@ fn the_devices_of_a_claim_come_and_go_together() {
     );
 }
 
-/// Some specifications of a kind, each with the first complaint about it.
+/// Validates each spec and asserts that its first error starts with the expected text. An empty text means
+/// that the spec is valid.
 #[track_caller]
-fn refused(group: &str, plural: &str, cases: &[(Value, &str)]) {
+fn assert_first_errors(group: &str, plural: &str, cases: &[(Value, &str)]) {
     for (spec, expected) in cases {
-        let found = first(group, plural, spec.clone());
+        let found = first_error(group, plural, spec.clone());
         let same = if expected.is_empty() { found.is_empty() } else { found.starts_with(expected) };
         assert!(same, "{spec}\nfound    {found}\nexpected {expected}");
     }

@@ -1,15 +1,15 @@
-//! What is special about pods.
+//! Tests for pod spec validation.
 
 use serde_json::{Value, json};
 
-use super::{complaints, refused};
+use super::{assert_first_errors, validation_errors};
 
 fn with_context(context: Value) -> Value {
     json!({"containers": [{"name": "a", "image": "x"}], "securityContext": context})
 }
 
 #[test]
-fn what_pods_ask_of_the_kernel_is_checked() {
+fn pod_sysctls_and_fs_group_are_validated() {
     let sysctls = |names: &[&str]| {
         let list: Vec<_> = names.iter().map(|name| json!({"name": name, "value": "1"})).collect();
         with_context(json!({"sysctls": list}))
@@ -20,7 +20,7 @@ fn what_pods_ask_of_the_kernel_is_checked() {
         spec
     };
     let at = "spec.securityContext.sysctls";
-    refused(
+    assert_first_errors(
         "",
         "pods",
         &[
@@ -62,11 +62,11 @@ fn what_pods_ask_of_the_kernel_is_checked() {
 }
 
 #[test]
-fn profiles_are_checked() {
+fn seccomp_and_app_armor_profiles_are_validated() {
     let seccomp = |profile: Value| with_context(json!({"seccompProfile": profile}));
     let app_armor = |profile: Value| with_context(json!({"appArmorProfile": profile}));
     let (one, other) = ("spec.securityContext.seccompProfile", "spec.securityContext.appArmorProfile");
-    refused(
+    assert_first_errors(
         "",
         "pods",
         &[
@@ -113,10 +113,10 @@ fn profiles_are_checked() {
             ),
         ],
     );
-    let told = json!({"metadata": {"annotations": {"container.apparmor.security.beta.kubernetes.io/a": "unconfined"}},
+    let annotated = json!({"metadata": {"annotations": {"container.apparmor.security.beta.kubernetes.io/a": "unconfined"}},
         "spec": app_armor(json!({"type": "RuntimeDefault"}))});
     assert_eq!(
-        complaints("", "pods", told),
+        validation_errors("", "pods", annotated),
         [
             "spec.containers[0].securityContext.appArmorProfile.type: Forbidden: apparmor type in annotation and field must match"
         ]
@@ -124,10 +124,10 @@ fn profiles_are_checked() {
 }
 
 #[test]
-fn pods_with_their_own_users_share_nothing_else() {
+fn host_users_false_forbids_host_namespaces() {
     let own =
         |field: &str| json!({"containers": [{"name": "a", "image": "x"}], "hostUsers": false, field: true});
-    refused(
+    assert_first_errors(
         "",
         "pods",
         &[
@@ -140,14 +140,14 @@ fn pods_with_their_own_users_share_nothing_else() {
 }
 
 #[test]
-fn mounts_stay_in_their_volumes() {
+fn volume_mount_sub_path_and_options_are_validated() {
     let mount = |mount: Value| {
         let mut full = json!({"name": "v", "mountPath": "/m"});
         full.as_object_mut().unwrap().extend(mount.as_object().unwrap().clone());
         json!({"containers": [{"name": "a", "image": "x", "volumeMounts": [full]}], "volumes": [{"name": "v"}]})
     };
     let at = "spec.containers[0].volumeMounts";
-    refused(
+    assert_first_errors(
         "",
         "pods",
         &[
@@ -182,11 +182,11 @@ fn mounts_stay_in_their_volumes() {
 }
 
 #[test]
-fn complaints_name_what_upstream_names() {
+fn pod_error_field_paths_match_upstream() {
     let with = |field: &str, value: Value| json!({"containers": [{"name": "a", "image": "x"}], field: value});
     let spread = json!({"maxSkew": 1, "topologyKey": "a", "whenUnsatisfiable": "DoNotSchedule"});
     let debugger = |target: &str| json!([{"name": "d", "image": "x", "targetContainerName": target}]);
-    refused(
+    assert_first_errors(
         "",
         "pods",
         &[
@@ -208,14 +208,14 @@ fn complaints_name_what_upstream_names() {
 }
 
 #[test]
-fn claims_are_used_once() {
+fn container_resource_claims_reject_duplicate_and_unknown_names() {
     let with = |claims: Value| {
         json!({"resourceClaims": [{"name": "a", "resourceClaimName": "a"}, {"name": "b", "resourceClaimName": "b"}],
             "containers": [{"name": "c", "image": "x", "resources": {"claims": claims}}]})
     };
     let at = "spec.containers[0].resources.claims[1]";
     let part = json!({"name": "a", "request": "r"});
-    refused(
+    assert_first_errors(
         "",
         "pods",
         &[
@@ -233,7 +233,7 @@ fn claims_are_used_once() {
 }
 
 #[test]
-fn containers_start_again_by_rules_that_are_known() {
+fn container_restart_policy_rules_are_validated() {
     let with = |list: &str, policy: &str, rules: Value| {
         let container =
             json!({"name": "b", "image": "x", "restartPolicy": policy, "restartPolicyRules": rules});
@@ -246,7 +246,7 @@ fn containers_start_again_by_rules_that_are_known() {
     };
     let rule = |action: &str, operator: &str| json!([{"action": action, "exitCodes": {"operator": operator, "values": [42]}}]);
     let at = "spec.containers[0].restartPolicyRules";
-    refused(
+    assert_first_errors(
         "",
         "pods",
         &[

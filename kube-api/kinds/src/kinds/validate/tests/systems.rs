@@ -1,21 +1,21 @@
-//! Pods on Windows, volumes that some nodes reach, and jobs whose pods fail.
+//! Validation tests for Windows pods, PV node affinity, and Job failure and success policies.
 
 use serde_json::{Value, json};
 
-use super::refused;
+use super::assert_first_errors;
 
 #[test]
-fn pods_on_windows_have_what_windows_has() {
+fn pod_os_and_windows_options_are_validated() {
     let on = |os: &str, context: Value| json!({"os": {"name": os}, "containers": [{"name": "a", "image": "x"}], "securityContext": context});
     let options = |options: Value| on("windows", json!({"windowsOptions": options}));
     let user = |name: &str| options(json!({"runAsUserName": name}));
     let at = "spec.securityContext.windowsOptions";
-    let fault = |text: &str| format!("{at}.runAsUserName: Invalid value: {text}");
-    let mut hosted = options(json!({"hostProcess": true}));
-    let mut mixed = hosted.clone();
-    hosted["hostNetwork"] = true.into();
+    let user_name_error = |text: &str| format!("{at}.runAsUserName: Invalid value: {text}");
+    let mut host_process_pod = options(json!({"hostProcess": true}));
+    let mut mixed = host_process_pod.clone();
+    host_process_pod["hostNetwork"] = true.into();
     mixed["containers"][0]["securityContext"] = json!({"windowsOptions": {"hostProcess": false}});
-    refused(
+    assert_first_errors(
         "",
         "pods",
         &[
@@ -36,16 +36,16 @@ fn pods_on_windows_have_what_windows_has() {
             (user("a.example\\b"), ""),
             (
                 user("a\\b\\c"),
-                &fault("\"a\\\\b\\\\c\": runAsUserName cannot contain more than one backslash"),
+                &user_name_error("\"a\\\\b\\\\c\": runAsUserName cannot contain more than one backslash"),
             ),
-            (user(".a\\b"), &fault("\".a\\\\b\": runAsUserName's Domain doesn't match")),
-            (user(". ."), &fault("\". .\": runAsUserName's User cannot contain only periods")),
-            (user("a/b"), &fault("\"a/b\": runAsUserName's User cannot contain the following")),
+            (user(".a\\b"), &user_name_error("\".a\\\\b\": runAsUserName's Domain doesn't match")),
+            (user(". ."), &user_name_error("\". .\": runAsUserName's User cannot contain only periods")),
+            (user("a/b"), &user_name_error("\"a/b\": runAsUserName's User cannot contain the following")),
             (
                 options(json!({"gmsaCredentialSpec": ""})),
                 &format!("{at}.gmsaCredentialSpec: Invalid value: \"\""),
             ),
-            (hosted, ""),
+            (host_process_pod, ""),
             (
                 options(json!({"hostProcess": true})),
                 "spec.hostNetwork: Invalid value: false: hostNetwork must be true",
@@ -59,11 +59,11 @@ fn pods_on_windows_have_what_windows_has() {
 }
 
 #[test]
-fn volumes_name_the_nodes_that_reach_them() {
+fn pv_node_affinity_is_validated() {
     let volume = |affinity: Value| json!({"accessModes": ["ReadWriteOnce"], "capacity": {"storage": "1Gi"}, "local": {"path": "/a"}, "nodeAffinity": affinity});
     let on = |operator: &str| json!({"required": {"nodeSelectorTerms": [{"matchExpressions": [{"key": "a", "operator": operator, "values": ["b"]}]}]}});
     let at = "spec.nodeAffinity.required";
-    refused(
+    assert_first_errors(
         "",
         "persistentvolumes",
         &[
@@ -91,11 +91,11 @@ fn job(with: Value) -> Value {
 }
 
 #[test]
-fn jobs_know_what_to_make_of_failures() {
+fn job_pod_failure_policy_is_validated() {
     let rule = |rule: Value| job(json!({"podFailurePolicy": {"rules": [rule]}}));
     let codes = |codes: Value| rule(json!({"action": "FailJob", "onExitCodes": codes}));
     let at = "spec.podFailurePolicy.rules[0]";
-    refused(
+    assert_first_errors(
         "batch",
         "jobs",
         &[
@@ -139,10 +139,10 @@ fn jobs_know_what_to_make_of_failures() {
 }
 
 #[test]
-fn jobs_know_when_enough_has_succeeded() {
+fn job_success_policy_is_validated() {
     let rule = |rule: Value| job(json!({"successPolicy": {"rules": [rule]}}));
     let at = "spec.successPolicy.rules[0]";
-    refused(
+    assert_first_errors(
         "batch",
         "jobs",
         &[

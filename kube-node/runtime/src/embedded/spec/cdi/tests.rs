@@ -2,7 +2,7 @@ use serde_json::{Value, from_value, json};
 
 use super::*;
 
-/// Of a container that has little.
+/// Returns a minimal OCI runtime spec.
 fn spec() -> Spec {
     let process = json!({"terminal": false, "user": {"uid": 7, "gid": 8, "additionalGids": [9]}, "args": ["x"],
         "env": ["A=old", "AB=kept"], "cwd": "/", "capabilities": {}, "noNewPrivileges": false, "oomScoreAdj": 0});
@@ -15,16 +15,16 @@ fn spec() -> Spec {
     .unwrap()
 }
 
-fn edit(edits: Value) -> Result<(Value, Hooks), String> {
+fn apply_edits(edits: Value) -> Result<(Value, Hooks), String> {
     let mut spec = spec();
     let hooks = inject(&mut spec, from_value(edits).unwrap())?;
     Ok((serde_json::to_value(spec).unwrap(), hooks))
 }
 
 #[test]
-fn a_device_changes_the_specification_as_its_vendor_says() {
+fn cdi_edits_apply_env_groups_devices_and_mounts() {
     let check = |edits: Value, pointer: &str, expected: Value| {
-        let (spec, _) = edit(edits.clone()).unwrap();
+        let (spec, _) = apply_edits(edits.clone()).unwrap();
         assert_eq!(spec.pointer(pointer), Some(&expected), "{edits}");
     };
     check(json!({"env": ["A=new=1"]}), "/process/env", json!(["AB=kept", "A=new=1"]));
@@ -51,18 +51,19 @@ fn a_device_changes_the_specification_as_its_vendor_says() {
 }
 
 #[test]
-fn hooks_stand_beside_the_fields_of_a_specification() {
+fn cdi_hooks_round_trip_alongside_spec_fields() {
     let hook =
         |name: &str| json!({"hookName": name, "path": "/bin/hook", "args": ["hook", name], "timeout": 5});
-    let (spec, hooks) = edit(json!({"hooks": [hook("createContainer"), hook("startContainer")]})).unwrap();
+    let (spec, hooks) =
+        apply_edits(json!({"hooks": [hook("createContainer"), hook("startContainer")]})).unwrap();
     assert_eq!((hooks.create_container.len(), hooks.start_container.len()), (1, 1));
-    let config = hooks.join(serde_json::to_vec(&spec).unwrap()).unwrap();
-    assert_eq!(Hooks::of(&config).unwrap(), hooks);
+    let config = hooks.add_to_config(serde_json::to_vec(&spec).unwrap()).unwrap();
+    assert_eq!(Hooks::from_config(&config).unwrap(), hooks);
     assert_eq!(serde_json::from_slice::<Spec>(&config).unwrap(), from_value(spec).unwrap());
 }
 
 #[test]
-fn what_a_container_cannot_have_is_an_error() {
+fn invalid_or_unsupported_cdi_edits_are_rejected() {
     for (edits, expected) in [
         (json!({"env": ["=x"]}), "invalid environment variable \"=x\""),
         (json!({"deviceNodes": [{"path": "/dev/x", "type": "p"}]}), "type \"p\" is not supported"),
@@ -70,7 +71,7 @@ fn what_a_container_cannot_have_is_an_error() {
         (json!({"deviceNodes": [{"path": "/dev/no-such"}]}), "device /dev/no-such: "),
         (json!({"hooks": [{"hookName": "poststop", "path": "/x"}]}), "\"poststop\" is not supported"),
     ] {
-        let error = edit(edits).unwrap_err();
+        let error = apply_edits(edits).unwrap_err();
         assert!(error.contains(expected), "{error}");
     }
 }

@@ -24,14 +24,14 @@ configs:
     tls: {ca_file: /all.pem}
 "#;
 
-fn endpoints(registries: &Registries, image: &str) -> Vec<Endpoint> {
-    registries.endpoints(&Reference::parse(&normalize(image)).unwrap())
+fn endpoints(registries: &RegistriesConfig, image: &str) -> Vec<Endpoint> {
+    registries.endpoints(&ImageReference::parse(&normalize(image)).unwrap())
 }
 
 #[test]
-fn mirrors_come_before_the_registry() {
+fn mirrors_are_listed_before_origin_registry() {
     let windows = format!("\u{feff}{}", FILE.replace('\n', "\r\n"));
-    for registries in [FILE, &windows].map(|text| Registries::parse(text).unwrap()) {
+    for registries in [FILE, &windows].map(|text| RegistriesConfig::parse(text).unwrap()) {
         let check = |image, expected: &[&str]| {
             let urls = endpoints(&registries, image)
                 .into_iter()
@@ -54,10 +54,10 @@ fn mirrors_come_before_the_registry() {
 }
 
 #[test]
-fn each_endpoint_has_the_settings_of_its_own_host() {
-    let registries = Registries::parse(FILE).unwrap();
+fn endpoint_uses_auth_and_tls_of_its_own_host() {
+    let registries = RegistriesConfig::parse(FILE).unwrap();
     let found = endpoints(&registries, "nginx").into_iter().map(|endpoint| {
-        let Host { auth, tls } = registries.host(&endpoint);
+        let HostConfig { auth, tls } = registries.host(&endpoint);
         let (auth, tls) = (auth.unwrap_or_default(), tls.unwrap_or_default());
         format!("{} {} {}", auth.username, auth.password, tls.ca_file.unwrap_or_default().display())
     });
@@ -65,9 +65,9 @@ fn each_endpoint_has_the_settings_of_its_own_host() {
 }
 
 #[test]
-fn what_is_wrong_is_named_and_secrets_are_not() {
+fn registries_yaml_errors_name_cause_without_leaking_secrets() {
     for empty in ["", "# nothing\n", "mirrors:\nconfigs:\n"] {
-        Registries::parse(empty).unwrap();
+        RegistriesConfig::parse(empty).unwrap();
     }
     for (text, expected) in [
         ("mirrors: {a: {endpoints: []}}", "unknown field `endpoints`"),
@@ -80,7 +80,7 @@ fn what_is_wrong_is_named_and_secrets_are_not() {
         ("configs: {a: {auth: {password:secret}}}", "unknown field `password"),
         ("configs:\n  a:\n    auth:\n      password: secret\n     username: me\n", "line 5"),
     ] {
-        let error = Registries::parse(text).unwrap_err();
+        let error = RegistriesConfig::parse(text).unwrap_err();
         assert!(error.contains(expected) && !error.contains("secret"), "{text}: {error}");
     }
 }

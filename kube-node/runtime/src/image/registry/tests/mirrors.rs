@@ -1,4 +1,4 @@
-//! `registries.yaml`, TLS and proxies.
+//! Tests for `registries.yaml` mirrors, TLS and proxies.
 
 use std::sync::Arc;
 
@@ -8,14 +8,14 @@ use rustls::pki_types::PrivateKeyDer;
 use rustls::server::WebPkiClientVerifier;
 
 use super::*;
-use server::Trouble;
+use server::InjectedFault;
 
 #[tokio::test]
-async fn mirrors_are_asked_in_order_with_their_own_credentials() {
-    let (empty, mirror, origin) = (Server::start().await, registry().await, registry().await);
-    mirror.lock("Basic bWU6cHc=", "Basic realm=x");
-    let (reference, first, second) = (demo(&origin, ":v1"), empty.port, mirror.port);
-    let (client, folder) = configured(
+async fn mirrors_are_tried_in_order_with_own_credentials() {
+    let (empty, mirror, origin) = (FakeRegistry::start().await, registry().await, registry().await);
+    mirror.require_auth("Basic bWU6cHc=", "Basic realm=x");
+    let (reference, first, second) = (demo_reference(&origin, ":v1"), empty.port, mirror.port);
+    let (client, dir) = client_with_config(
         &format!(
             "mirrors: {{'*': {{endpoint: ['http://localhost:{first}', 'http://localhost:{second}']}}}}\n\
              configs: {{'localhost:{second}': {{auth: {{username: me, password: pw}}}}}}"
@@ -25,35 +25,36 @@ async fn mirrors_are_asked_in_order_with_their_own_credentials() {
     let secret =
         RegistryAuth { username: "pod".into(), password: "secret".into(), ..RegistryAuth::default() };
     pull(&client, &reference, Some(&secret)).await.unwrap();
-    assert_eq!(empty.seen()[0].path, format!("/v2/demo/manifests/v1?ns=127.0.0.1:{}", origin.port));
-    assert_eq!((empty.seen().len(), origin.seen().len()), (1, 0));
-    // What a mirror lacks of an image comes from the next place.
-    mirror.trouble(
+    assert_eq!(empty.requests()[0].path, format!("/v2/demo/manifests/v1?ns=127.0.0.1:{}", origin.port));
+    assert_eq!((empty.requests().len(), origin.requests().len()), (1, 0));
+    // A blob that a mirror lacks is fetched from the next endpoint.
+    mirror.inject_faults(
         &format!("/v2/demo/blobs/{}", digest(b"layer")),
-        [Trouble::Answer(404, Vec::new(), String::new())],
+        [InjectedFault::Respond(404, Vec::new(), String::new())],
     );
     assert_eq!(pull(&client, &reference, None).await.unwrap().1[1], b"layer");
-    assert_eq!(origin.seen().len(), 1);
-    let found = text(pull(&client, &demo(&origin, ":none"), None).await.unwrap_err());
+    assert_eq!(origin.requests().len(), 1);
+    let found = error_message(pull(&client, &demo_reference(&origin, ":none"), None).await.unwrap_err());
     assert!(
         found.contains(&format!("localhost:{first}: not found; localhost:{second}: not found; 127.0.0.1")),
         "{found}"
     );
-    // A file that has become invalid does not send pulls past the mirrors.
-    std::fs::write(folder.path().join("registries.yaml"), "mirror: {}").unwrap();
-    let found = text(pull(&client, &reference, None).await.unwrap_err());
+    // An invalid `registries.yaml` fails the pull rather than bypassing the mirrors.
+    std::fs::write(dir.path().join("registries.yaml"), "mirror: {}").unwrap();
+    let found = error_message(pull(&client, &reference, None).await.unwrap_err());
     assert!(found.contains("registries.yaml: ") && found.contains("unknown field `mirror`"), "{found}");
-    std::fs::remove_file(folder.path().join("registries.yaml")).unwrap();
+    std::fs::remove_file(dir.path().join("registries.yaml")).unwrap();
     pull(&client, &reference, None).await.unwrap();
 }
 
-/// A registry on `localhost` with a certificate as `openssl req -x509` makes it, which wants one from its clients; the files for these.
-async fn guarded() -> (Server, [(&'static str, String); 3]) {
+/// Starts a localhost registry that requires client certificates and has a self-signed certificate like that
+/// of `openssl req -x509`. Also returns the CA, certificate and key files.
+async fn mtls_registry() -> (FakeRegistry, [(&'static str, String); 3]) {
     let key = || KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let (server_key, client_key, mut params) =
         (key(), key(), CertificateParams::new(["127.0.0.1".into()]).unwrap());
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    let (shown, client) = (
+    let (server_cert, client) = (
         params.self_signed(&server_key).unwrap(),
         CertificateParams::default().self_signed(&client_key).unwrap(),
     );
@@ -66,18 +67,21 @@ async fn guarded() -> (Server, [(&'static str, String); 3]) {
         .with_client_cert_verifier(
             WebPkiClientVerifier::builder_with_provider(roots.into(), provider).build().unwrap(),
         )
-        .with_single_cert(vec![shown.der().clone()], PrivateKeyDer::Pkcs8(server_key.serialize_der().into()))
+        .with_single_cert(
+            vec![server_cert.der().clone()],
+            PrivateKeyDer::Pkcs8(server_key.serialize_der().into()),
+        )
         .unwrap();
-    let server = Server::listen("127.0.0.1", Some(Arc::new(config).into())).await;
-    server.blob(b"config");
-    server.blob(b"layer");
-    server.manifest("v1", &manifest(b"config", b"layer"));
-    (server, [("ca", shown.pem()), ("cert", client.pem()), ("key", client_key.serialize_pem())])
+    let server = FakeRegistry::listen("127.0.0.1", Some(Arc::new(config).into())).await;
+    server.add_blob(b"config");
+    server.add_blob(b"layer");
+    server.add_manifest("v1", &manifest(b"config", b"layer"));
+    (server, [("ca", server_cert.pem()), ("cert", client.pem()), ("key", client_key.serialize_pem())])
 }
 
 #[tokio::test]
-async fn tls_on_this_machine_is_found_and_verified() {
-    let (server, files) = guarded().await;
+async fn localhost_registry_tls_is_detected_and_verified() {
+    let (server, files) = mtls_registry().await;
     let files = files.each_ref().map(|(name, content)| (*name, content.as_str()));
     for (tls, expected) in [
         ("ca_file: ca, cert_file: cert, key_file: key", ""),
@@ -89,21 +93,27 @@ async fn tls_on_this_machine_is_found_and_verified() {
         ("cert_file: ca, key_file: key", "KeyMismatch"),
         ("cert_file: cert", "go together"),
     ] {
-        let (client, _files) =
-            configured(&format!("configs: {{'127.0.0.1:{}': {{tls: {{{tls}}}}}}}", server.port), &files);
-        let found = pull(&client, &demo(&server, ":v1"), None).await.err().map(text).unwrap_or_default();
+        let (client, _files) = client_with_config(
+            &format!("configs: {{'127.0.0.1:{}': {{tls: {{{tls}}}}}}}", server.port),
+            &files,
+        );
+        let found = pull(&client, &demo_reference(&server, ":v1"), None)
+            .await
+            .err()
+            .map(error_message)
+            .unwrap_or_default();
         assert!(found.contains(expected) && found.is_empty() == expected.is_empty(), "{tls}: {found}");
     }
 }
 
 #[tokio::test]
-async fn plain_http_goes_through_its_proxy_in_absolute_form() {
-    // The test's server takes any host, as a proxy does.
+async fn plain_http_uses_proxy_with_absolute_form_uri() {
+    // The fake registry accepts any host, so it can act as the proxy.
     let proxy = registry().await;
-    let (client, _files) = configured("mirrors: {reg.test: {endpoint: ['http://reg.test']}}", &[]);
+    let (client, _files) = client_with_config("mirrors: {reg.test: {endpoint: ['http://reg.test']}}", &[]);
     let url = format!("127.0.0.1:{}", proxy.port);
     client.access.write().proxies =
         Proxies::from_variables(|name| (name == "HTTP_PROXY").then(|| url.clone()));
-    pull(&client, &Reference::parse("reg.test/demo:v1").unwrap(), None).await.unwrap();
-    assert_eq!(proxy.seen()[0].path, "http://reg.test/v2/demo/manifests/v1");
+    pull(&client, &ImageReference::parse("reg.test/demo:v1").unwrap(), None).await.unwrap();
+    assert_eq!(proxy.requests()[0].path, "http://reg.test/v2/demo/manifests/v1");
 }

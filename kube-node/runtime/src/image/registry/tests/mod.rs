@@ -1,58 +1,58 @@
-//! The client against registries on this machine.
+//! Tests the registry client against fake registries on localhost.
 
 mod access;
 mod content;
+mod failures;
 mod mirrors;
 pub(in crate::image) mod server;
-mod trouble;
 
 use std::time::Duration;
 
 use kube_node_seam::{Error, RegistryAuth};
 use serde_json::{Value, json};
 
-use self::server::{Server, digest};
-use super::{Download, Fault, Limits, Reference, RegistryClient, Sources};
-use crate::image::document::Document;
+use self::server::{FakeRegistry, digest};
+use super::{Download, ImageReference, PullSources, RegistryClient, RegistryError, RetryPolicy};
+use crate::image::document::OciDocument;
 
-/// Quick enough for a test, patient enough for a slow machine.
-fn limits() -> Limits {
-    Limits { first_delay: Duration::from_millis(1), ..Limits::default() }
+/// Returns a retry policy with a short backoff for speed, and the default timeouts for slow machines.
+fn retry_policy() -> RetryPolicy {
+    RetryPolicy { initial_backoff: Duration::from_millis(1), ..RetryPolicy::default() }
 }
 
 fn client() -> RegistryClient {
-    RegistryClient { limits: limits(), ..RegistryClient::default() }
+    RegistryClient { limits: retry_policy(), ..RegistryClient::default() }
 }
 
-fn demo(server: &Server, rest: &str) -> Reference {
-    Reference::parse(&format!("127.0.0.1:{}/demo{rest}", server.port)).unwrap()
+fn demo_reference(server: &FakeRegistry, rest: &str) -> ImageReference {
+    ImageReference::parse(&format!("127.0.0.1:{}/demo{rest}", server.port)).unwrap()
 }
 
-/// The manifest of an image with this configuration and this layer.
+/// Builds an image manifest with the given config and layer.
 fn manifest(config: &[u8], layer: &[u8]) -> Value {
     let blob = |bytes: &[u8]| json!({"digest": digest(bytes), "size": bytes.len()});
     json!({"schemaVersion": 2, "config": blob(config), "layers": [blob(layer)]})
 }
 
-/// A registry with the image `demo:v1`.
-async fn registry() -> Server {
-    let server = Server::start().await;
-    server.blob(b"config");
-    server.blob(b"layer");
-    server.manifest("v1", &manifest(b"config", b"layer"));
+/// Starts a fake registry that serves the image `demo:v1`.
+async fn registry() -> FakeRegistry {
+    let server = FakeRegistry::start().await;
+    server.add_blob(b"config");
+    server.add_blob(b"layer");
+    server.add_manifest("v1", &manifest(b"config", b"layer"));
     server
 }
 
-/// Everything of an image: the name's digest, configuration and layers.
+/// Pulls an image and returns its digest and its blobs: the config, then the layers.
 async fn pull(
     client: &RegistryClient,
-    reference: &Reference,
+    reference: &ImageReference,
     auth: Option<&RegistryAuth>,
-) -> Result<(String, Vec<Vec<u8>>), Fault> {
+) -> Result<(String, Vec<Vec<u8>>), RegistryError> {
     let sources = client.sources(reference, auth).await?;
     let resolved = sources.resolve().await?;
     let digest = resolved.digest.clone();
-    let (manifest, config) = sources.describe(resolved).await?;
+    let (manifest, config) = sources.manifest_and_config(resolved).await?;
     let mut blobs = vec![config];
     for layer in &manifest.layers {
         blobs.push(download(&sources, layer).await?);
@@ -60,31 +60,31 @@ async fn pull(
     Ok((digest, blobs))
 }
 
-async fn download(sources: &Sources<'_>, blob: &Document) -> Result<Vec<u8>, Fault> {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("blob");
+async fn download(sources: &PullSources<'_>, blob: &OciDocument) -> Result<Vec<u8>, RegistryError> {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("blob");
     let (mut download, _) = Download::open(blob, &path, Default::default()).await?;
-    sources.blob(&mut download).await?;
+    sources.fetch_blob(&mut download).await?;
     download.verify().map(|()| std::fs::read(&path).unwrap())
 }
 
-/// A blob by itself.
-async fn blob(server: &Server, digest: &str, size: u64) -> Result<Vec<u8>, Fault> {
-    let blob: Document = serde_json::from_value(json!({"digest": digest, "size": size})).unwrap();
-    download(&client().sources(&demo(server, ":v1"), None).await?, &blob).await
+/// Downloads a single blob.
+async fn blob(server: &FakeRegistry, digest: &str, size: u64) -> Result<Vec<u8>, RegistryError> {
+    let blob: OciDocument = serde_json::from_value(json!({"digest": digest, "size": size})).unwrap();
+    download(&client().sources(&demo_reference(server, ":v1"), None).await?, &blob).await
 }
 
-/// A client with this `registries.yaml`, and these files beside it.
-fn configured(text: &str, files: &[(&str, &str)]) -> (RegistryClient, tempfile::TempDir) {
-    let (client, folder) = (client(), tempfile::tempdir().unwrap());
+/// Creates a client with the given `registries.yaml` and extra files in the same directory.
+fn client_with_config(text: &str, files: &[(&str, &str)]) -> (RegistryClient, tempfile::TempDir) {
+    let (client, dir) = (client(), tempfile::tempdir().unwrap());
     for (name, content) in files.iter().chain([&("registries.yaml", text)]) {
-        std::fs::write(folder.path().join(name), content).unwrap();
+        std::fs::write(dir.path().join(name), content).unwrap();
     }
-    client.access.write().registries_file = Some(folder.path().join("registries.yaml"));
-    (client, folder)
+    client.access.write().registries_file = Some(dir.path().join("registries.yaml"));
+    (client, dir)
 }
 
-/// What the user reads about a fault.
-fn text(fault: Fault) -> String {
-    fault.explain("docker.io/library/x:y").to_string()
+/// Returns the user-facing message for a registry error.
+fn error_message(error: RegistryError) -> String {
+    error.into_pull_error("docker.io/library/x:y").to_string()
 }

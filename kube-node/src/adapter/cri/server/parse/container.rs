@@ -1,17 +1,18 @@
-//! `ContainerConfig`.
+//! Parses a CRI `ContainerConfig`.
 
 use std::path::PathBuf;
 
 use cri_client::v1;
 
-use super::{image, known, linux, require};
+use super::{image, linux, parse_enum, require};
 use crate::Result;
 use crate::seam::{
     ContainerConfig, ContainerLinux, Device, IdRange, ImageMount, Mount, MountPropagation, SandboxConfig,
 };
 
-/// The annotation that keeps a container's stop signal, which CRI names at its creation and the seam at its stop.
-pub(in super::super) const STOP_SIGNAL: &str = "cluster.local/stop-signal";
+/// The annotation that stores a container's stop signal. CRI passes the signal at creation, while the
+/// `Runtime` trait takes it when the container is stopped.
+pub(in super::super) const STOP_SIGNAL_ANNOTATION: &str = "cluster.local/stop-signal";
 
 pub(in super::super) fn container(
     mut from: v1::ContainerConfig,
@@ -20,8 +21,9 @@ pub(in super::super) fn container(
     let v1::ContainerMetadata { name, attempt } = from.metadata.unwrap_or_default();
     require(!name.is_empty(), "the container's metadata needs a name")?;
     let (image, user_image) = image(from.image)?;
-    from.annotations.remove(STOP_SIGNAL);
-    from.annotations.extend(stop_signal(from.stop_signal)?.map(|signal| (STOP_SIGNAL.to_owned(), signal)));
+    from.annotations.remove(STOP_SIGNAL_ANNOTATION);
+    from.annotations
+        .extend(stop_signal(from.stop_signal)?.map(|signal| (STOP_SIGNAL_ANNOTATION.to_owned(), signal)));
     let v1::LinuxContainerConfig { resources, security_context } = from.linux.unwrap_or_default();
     Ok(ContainerConfig {
         name,
@@ -35,7 +37,7 @@ pub(in super::super) fn container(
         mounts: from
             .mounts
             .into_iter()
-            .map(|one| mount(one, pod.linux.user_namespace))
+            .map(|cri_mount| mount(cri_mount, pod.linux.user_namespace))
             .collect::<Result<_>>()?,
         devices: from.devices.into_iter().map(device).collect(),
         cdi_devices: from.cdi_devices.into_iter().map(|device| device.name).collect(),
@@ -53,26 +55,27 @@ pub(in super::super) fn container(
 }
 
 fn stop_signal(number: i32) -> Result<Option<String>> {
-    Ok(match known("stop signal", number)? {
+    Ok(match parse_enum("stop signal", number)? {
         v1::Signal::RuntimeDefault => None,
         signal => Some(signal.as_str_name().replace("PLUS", "+").replace("MINUS", "-")),
     })
 }
 
 fn mount(from: v1::Mount, users: Option<IdRange>) -> Result<Mount> {
-    let propagation = match known("mount propagation", from.propagation)? {
+    let propagation = match parse_enum("mount propagation", from.propagation)? {
         v1::MountPropagation::PropagationPrivate => MountPropagation::Private,
         v1::MountPropagation::PropagationHostToContainer => MountPropagation::HostToContainer,
         v1::MountPropagation::PropagationBidirectional => MountPropagation::Bidirectional,
     };
     let (ids, is_image) = (linux::id_range(&from.uid_mappings, &from.gid_mappings)?, from.image.is_some());
-    let rule = |holds, what: &str| require(holds, &format!("mount {}: {what}", from.container_path));
+    let rule =
+        |condition, message: &str| require(condition, &format!("mount {}: {message}", from.container_path));
     rule(is_image == from.host_path.is_empty(), "it needs either a host path or an image")?;
     rule(is_image || from.host_path.starts_with('/'), "the host path must be absolute")?;
     rule(ids.is_none() || ids == users, "its ID mappings are not those of the pod's user namespace")?;
-    let is_sealed = from.readonly && propagation == MountPropagation::Private;
+    let is_private_read_only = from.readonly && propagation == MountPropagation::Private;
     rule(
-        is_sealed || !from.recursive_read_only,
+        is_private_read_only || !from.recursive_read_only,
         "recursive read-only needs readonly and private propagation",
     )?;
     Ok(Mount {

@@ -1,9 +1,9 @@
-//! Resources, namespaces and security contexts.
+//! Parses CRI resource limits, namespace options and security contexts.
 
 use cri_client::v1::{self, security_profile::ProfileType};
 
-use super::{known, require};
-use crate::adapter::cri::linux::found;
+use super::{parse_enum, require};
+use crate::adapter::cri::linux::resources_from_cri;
 use crate::seam::{
     Capabilities, ContainerSecurity, IdRange, NamespaceMode, Namespaces, Resources, SandboxLinux,
     SeLinuxLabel, SecurityProfile,
@@ -14,10 +14,10 @@ pub(in super::super) fn resources(mut from: v1::LinuxContainerResources) -> Resu
     let score = i32::try_from(from.oom_score_adj).ok().filter(|score| score.abs_diff(0) <= 1000);
     let score =
         score.ok_or_else(|| Error::Invalid(format!("invalid oom_score_adj {}", from.oom_score_adj)))?;
-    // As a field it holds with cgroup v1 too.
+    // Move `pids.max` from `unified` to the typed field, which also works with cgroup v1.
     let pids =
         from.unified.remove("pids.max").map(|limit| if limit == "max" { Ok(-1) } else { limit.parse() });
-    let (common, huge) = (found(&from), from.hugepage_limits.into_iter());
+    let (common, huge) = (resources_from_cri(&from), from.hugepage_limits.into_iter());
     Ok(Resources {
         oom_score_adj: Some(score).filter(|score| *score != 0),
         cpuset_cpus: from.cpuset_cpus,
@@ -38,7 +38,7 @@ pub(super) fn security(
     require(capabilities.add_ambient_capabilities.is_empty(), "ambient capabilities are not supported")?;
     let has_user = from.run_as_user.is_some() || !from.run_as_username.is_empty();
     require(has_user || from.run_as_group.is_none(), "run_as_group needs run_as_user or run_as_username")?;
-    let policy = known("supplemental groups policy", from.supplemental_groups_policy)?;
+    let policy = parse_enum("supplemental groups policy", from.supplemental_groups_policy)?;
     let apparmor = profile(from.apparmor, &from.apparmor_profile)?;
     Ok(ContainerSecurity {
         capabilities: Capabilities {
@@ -63,7 +63,8 @@ pub(super) fn security(
     })
 }
 
-/// A container has its sandbox's network, IPC and users. `POD`, which an unset field reads as, means the sandbox's PID mode too.
+/// Parses a container's namespace options. The network, IPC and user namespaces are always the sandbox's. The
+/// PID mode `POD`, which is the default for an unset field, inherits the sandbox's PID mode.
 fn container_namespaces(from: &v1::NamespaceOption, pod: &SandboxLinux) -> Result<Namespaces> {
     let same_users =
         from.userns_options.is_none() || user_namespace(from.userns_options.as_ref())? == pod.user_namespace;
@@ -76,7 +77,7 @@ fn container_namespaces(from: &v1::NamespaceOption, pod: &SandboxLinux) -> Resul
 
 pub(super) fn namespaces(from: &v1::NamespaceOption) -> Result<Namespaces> {
     let mode = |value| -> Result<_> {
-        Ok(match known("namespace mode", value)? {
+        Ok(match parse_enum("namespace mode", value)? {
             v1::NamespaceMode::Pod => NamespaceMode::Pod,
             v1::NamespaceMode::Container => NamespaceMode::Container,
             v1::NamespaceMode::Node => NamespaceMode::Node,
@@ -88,7 +89,7 @@ pub(super) fn namespaces(from: &v1::NamespaceOption) -> Result<Namespaces> {
 
 pub(super) fn user_namespace(from: Option<&v1::UserNamespace>) -> Result<Option<IdRange>> {
     let Some(from) = from else { return Ok(None) };
-    match (known("user namespace mode", from.mode)?, id_range(&from.uids, &from.gids)?) {
+    match (parse_enum("user namespace mode", from.mode)?, id_range(&from.uids, &from.gids)?) {
         (v1::NamespaceMode::Pod, ids @ Some(_)) | (v1::NamespaceMode::Node, ids @ None) => Ok(ids),
         _ => {
             Err(Error::Invalid("a user namespace has the mode POD with ID mappings, or NODE without".into()))
@@ -106,13 +107,16 @@ pub(super) fn id_range(uids: &[v1::IdMapping], gids: &[v1::IdMapping]) -> Result
     }
 }
 
-/// A seccomp or AppArmor profile by its message, else by the deprecated string; `None` if neither is set.
+/// Parses a seccomp or AppArmor profile from its message, falling back to the deprecated string field.
+/// Returns `None` if neither is set.
 pub(super) fn profile(
     message: Option<v1::SecurityProfile>,
     deprecated: &str,
 ) -> Result<Option<SecurityProfile>> {
     let (kind, name) = match (&message, deprecated) {
-        (Some(message), _) => (known("profile type", message.profile_type)?, message.localhost_ref.as_str()),
+        (Some(message), _) => {
+            (parse_enum("profile type", message.profile_type)?, message.localhost_ref.as_str())
+        }
         (None, "") => return Ok(None),
         (None, "runtime/default" | "docker/default") => (ProfileType::RuntimeDefault, ""),
         (None, "unconfined") => (ProfileType::Unconfined, ""),

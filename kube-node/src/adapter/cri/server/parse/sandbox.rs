@@ -1,8 +1,8 @@
-//! `PodSandboxConfig`.
+//! Parses a CRI `PodSandboxConfig`.
 
 use cri_client::v1;
 
-use super::{known, linux, port, require};
+use super::{linux, parse_enum, port, require};
 use crate::seam::{
     CgroupDriver, DnsConfig, PodRef, PortMapping, Protocol, Resources, SandboxConfig, SandboxLinux,
 };
@@ -17,7 +17,7 @@ pub(in super::super) fn sandbox(
     require(!name.is_empty() && !uid.is_empty(), "the sandbox's metadata needs a name and a UID")?;
     require(!uid.contains('/'), "the sandbox's UID must not contain a slash")?;
     let v1::DnsConfig { servers, searches, options } = from.dns_config.unwrap_or_default();
-    // Kubelets list container ports without a host port too.
+    // The kubelet also sends container ports that have no host port.
     let ports = from.port_mappings.into_iter().filter(|mapping| mapping.host_port != 0);
     let mut linux = sandbox_linux(from.linux.unwrap_or_default())?;
     linux.cgroup_parent = pod_cgroup(&linux.cgroup_parent, &uid, driver);
@@ -48,7 +48,8 @@ fn sandbox_linux(from: v1::LinuxPodSandboxConfig) -> Result<SandboxLinux> {
         run_as_group: security.run_as_group.map(|id| id.value),
         supplemental_groups: security.supplemental_groups,
         privileged: security.privileged,
-        // CRI's is the sum of the limits that containers have, also if some have none: no limit for the pod.
+        // CRI's `resources` sums the containers' limits even if some containers have none, so it cannot serve
+        // as the pod's limit.
         resources: Resources::default(),
         overhead: linux::resources(from.overhead.unwrap_or_default())?,
         user_namespace: linux::user_namespace(namespaces.userns_options.as_ref())?,
@@ -56,19 +57,24 @@ fn sandbox_linux(from: v1::LinuxPodSandboxConfig) -> Result<SandboxLinux> {
     })
 }
 
-/// A cgroup of the pod alone. A runtime may kill all that is in it, and a client may have named `/system.slice`.
+/// Returns a cgroup path dedicated to the pod. A runtime may kill every process in the pod's cgroup, and a
+/// client may have passed a shared one such as `/system.slice`.
 pub(super) fn pod_cgroup(parent: &str, uid: &str, driver: Option<CgroupDriver>) -> String {
-    let (parent, own) = (parent.trim_end_matches('/'), format!("pod{uid}"));
+    let (parent, pod_dir) = (parent.trim_end_matches('/'), format!("pod{uid}"));
     let slice = parent.rsplit('/').next().and_then(|name| name.strip_suffix(".slice"));
     let path = match slice.filter(|_| driver == Some(CgroupDriver::Systemd)) {
         Some(slice) => slice.split('-').map(|part| format!("/{}", part.replace('_', "-"))).collect(),
         None => parent.to_owned(),
     };
-    if path.is_empty() || path.rsplit('/').next() == Some(&own) { path } else { format!("{path}/{own}") }
+    if path.is_empty() || path.rsplit('/').next() == Some(&pod_dir) {
+        path
+    } else {
+        format!("{path}/{pod_dir}")
+    }
 }
 
 fn port_mapping(from: v1::PortMapping) -> Result<PortMapping> {
-    let protocol = match known("protocol", from.protocol)? {
+    let protocol = match parse_enum("protocol", from.protocol)? {
         v1::Protocol::Tcp => Protocol::Tcp,
         v1::Protocol::Udp => Protocol::Udp,
         v1::Protocol::Sctp => Protocol::Sctp,

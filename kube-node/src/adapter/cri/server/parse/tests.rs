@@ -25,7 +25,7 @@ fn pod() -> SandboxConfig {
     pod
 }
 
-fn web() -> ContainerConfig {
+fn web_container() -> ContainerConfig {
     let mut config = ContainerConfig {
         name: "c".into(),
         image: "id".into(),
@@ -53,20 +53,20 @@ fn web() -> ContainerConfig {
     config
 }
 
-fn sent(config: &ContainerConfig) -> v1::ContainerConfig {
-    let mut sent = container::config(config);
-    container::map_ids(&mut sent, config, pod().linux.user_namespace.unwrap());
-    sent
+fn to_cri(config: &ContainerConfig) -> v1::ContainerConfig {
+    let mut cri_config = container::config(config);
+    container::apply_user_namespace(&mut cri_config, config, pod().linux.user_namespace.unwrap());
+    cri_config
 }
 
 #[test]
-fn what_our_client_sends_is_read_back() {
+fn sandbox_and_container_configs_round_trip_through_cri() {
     assert_eq!(super::sandbox(sandbox::config(&pod()), String::new(), None).unwrap(), pod());
-    assert_eq!(super::container(sent(&web()), &pod()).unwrap(), web());
+    assert_eq!(super::container(to_cri(&web_container()), &pod()).unwrap(), web_container());
 }
 
 #[test]
-fn a_pod_gets_a_cgroup_of_its_own() {
+fn pod_cgroup_is_dedicated_child_of_parent() {
     for (parent, driver, expected) in [
         ("", CgroupDriver::Cgroupfs, ""),
         ("/", CgroupDriver::Cgroupfs, ""),
@@ -80,12 +80,12 @@ fn a_pod_gets_a_cgroup_of_its_own() {
 }
 
 #[test]
-fn what_cannot_be_honoured_is_refused() {
+fn invalid_or_unsupported_container_config_is_rejected() {
     fn security(config: &mut v1::ContainerConfig) -> &mut v1::LinuxContainerSecurityContext {
         config.linux.as_mut().unwrap().security_context.as_mut().unwrap()
     }
     let check = |change: fn(&mut v1::ContainerConfig), expected: &str| {
-        let mut config = sent(&web());
+        let mut config = to_cri(&web_container());
         change(&mut config);
         let error = super::container(config, &pod()).expect_err(expected).to_string();
         assert!(error.contains(expected), "{error}");

@@ -21,8 +21,8 @@ fn device() -> DeviceFacts {
     DeviceFacts::parse(&Arc::from("gpu.example.com"), &serde_json::from_value(device).unwrap())
 }
 
-/// `true`, `false` or the error.
-fn ask(expression: &str) -> String {
+/// Evaluates an expression against the test device, and returns `true`, `false` or the error message.
+fn evaluate(expression: &str) -> String {
     let mut budget = MAX_SELECTOR_COST;
     let selector = BuiltinSelectors.compile(expression);
     selector
@@ -31,7 +31,7 @@ fn ask(expression: &str) -> String {
 }
 
 #[test]
-fn devices_are_selected_by_what_is_known_of_them() {
+fn cel_selector_reads_driver_attributes_and_capacity() {
     for (expression, expected) in [
         ("device.driver == 'gpu.example.com'", "true"),
         ("device.attributes == device.attributes", "true"),
@@ -70,14 +70,14 @@ fn devices_are_selected_by_what_is_known_of_them() {
         (r#""gpu.example.com" in device.attributes && !("nobody" in device.attributes)"#, "true"),
         (r#"device.attributes.all(domain, domain.endsWith("example.com"))"#, "true"),
         (r#"size(device.attributes["gpu.example.com"]) == 5"#, "true"),
-        // A domain without facts is an empty map.
+        // A domain without attributes is an empty map.
         (r#"has(device.attributes["nobody"].model)"#, "false"),
         (r#""model" in device.attributes["nobody"]"#, "false"),
         (r#"device.attributes["nobody"].?model.orValue("none") == "none""#, "true"),
         (r#"device.attributes["gpu.example.com"].?model.hasValue()"#, "true"),
         (r#"device.attributes["gpu.example.com"].?cores.optMap(n, n > 100).orValue(false)"#, "true"),
         (r#"device.attributes["nobody"].?cores.optMap(n, n > 100).orValue(false)"#, "false"),
-        // What is larger than a quantity can be is the largest one.
+        // A quantity that overflows saturates at the maximum.
         (r#"quantity("1e2147483647").isGreaterThan(quantity("1"))"#, "true"),
         (r#"quantity("1e40").add(quantity("1e40")).sign() == 1"#, "true"),
         (r#"device.attributes["nobody"].model == "A100""#, "no such key: model"),
@@ -89,12 +89,12 @@ fn devices_are_selected_by_what_is_known_of_them() {
         ("device.capacity.all(domain, amounts, amounts.all(name, amount, amount.sign() == 1))", "true"),
         ("device.allowMultipleAllocations", "compilation failed: undefined field 'allowMultipleAllocations'"),
     ] {
-        assert_eq!(ask(expression), expected, "{expression}");
+        assert_eq!(evaluate(expression), expected, "{expression}");
     }
 }
 
 #[test]
-fn the_language_is_the_languages() {
+fn cel_selector_supports_core_language() {
     for (expression, expected) in [
         ("1 + 2 * 3 == 7 && (1 + 2) * 3 == 9", "true"),
         ("7 / 2 == 3 && -7 % 3 == -1 && 2.5 > 2", "true"),
@@ -127,12 +127,12 @@ fn the_language_is_the_languages() {
         ("[false, 1].exists(x, x)", "no such overload"),
         ("[1, true].exists(x, x)", "true"),
     ] {
-        assert_eq!(ask(expression), expected, "{expression}");
+        assert_eq!(evaluate(expression), expected, "{expression}");
     }
 }
 
 #[test]
-fn texts_and_optional_values_have_the_functions_of_the_extensions() {
+fn cel_selector_supports_string_and_optional_extensions() {
     for (expression, expected) in [
         (
             "'a-b-c'.replace('-', '+', 1) == 'a+b-c' && 'a-b'.replace('-', '+', 0) == 'a-b' && 'aa'.replace('a', 'b', -1) == 'bb'",
@@ -180,12 +180,12 @@ fn texts_and_optional_values_have_the_functions_of_the_extensions() {
         ("optional.of(2).optFlatMap(x, x > 1 ? optional.of(x) : optional.none()).value() == 2", "true"),
         ("!optional.ofNonZeroValue('').hasValue() && optional.ofNonZeroValue(3).value() == 3", "true"),
     ] {
-        assert_eq!(ask(expression), expected, "{expression}");
+        assert_eq!(evaluate(expression), expected, "{expression}");
     }
 }
 
 #[test]
-fn what_is_not_well_formed_is_refused_when_it_is_compiled() {
+fn cel_selector_rejects_malformed_expression_at_compile_time() {
     for (expression, reason) in [
         ("noSuchVar", "compilation failed: undeclared reference to 'noSuchVar' (in container '')"),
         ("device.foo == 1", "compilation failed: undefined field 'foo'"),
@@ -197,50 +197,50 @@ fn what_is_not_well_formed_is_refused_when_it_is_compiled() {
         ("has(device)", "compilation failed: invalid argument to has() macro"),
         ("[1].all(x, x > 0) && x > 0", "compilation failed: undeclared reference to 'x' (in container '')"),
     ] {
-        assert_eq!(ask(expression), reason, "{expression}");
+        assert_eq!(evaluate(expression), reason, "{expression}");
     }
 }
 
 #[test]
-fn no_expression_costs_more_than_its_budget() {
-    let too_dear = "operation cancelled: actual cost limit exceeded";
+fn cel_selector_enforces_cost_and_recursion_limits() {
+    let cost_exceeded = "operation cancelled: actual cost limit exceeded";
     let ten = "[1,2,3,4,5,6,7,8,9,10]";
     let nested = (0..8).fold("true".to_owned(), |inner, level| format!("{ten}.all(x{level}, {inner})"));
-    assert_eq!(ask(&nested), too_dear);
+    assert_eq!(evaluate(&nested), cost_exceeded);
     let doubled = (0..60).fold("['a']".to_owned(), |inner, _| format!("{inner}.map(x, x + x)"));
-    assert_eq!(ask(&format!("{doubled}.size() == 1")), too_dear);
-    // A list that is far larger than the memory that it takes.
+    assert_eq!(evaluate(&format!("{doubled}.size() == 1")), cost_exceeded);
+    // Structural sharing makes this list far larger than its memory footprint.
     let shared = (0..35).fold("v35 == v35".to_owned(), |inner, level| {
         let level = 34 - level;
         format!("cel.bind(v{}, [v{level}, v{level}], {inner})", level + 1)
     });
-    assert_eq!(ask(&format!("cel.bind(v0, [1], {shared})")), too_dear);
-    // Every look into a map passes all its entries.
+    assert_eq!(evaluate(&format!("cel.bind(v0, [1], {shared})")), cost_exceeded);
+    // Each map lookup scans all entries.
     let map = "lists.range(20000).transformMap(i, v, v)";
-    assert_eq!(ask(&format!("cel.bind(m, {map}, m.all(k, m[k] == k))")), too_dear);
+    assert_eq!(evaluate(&format!("cel.bind(m, {map}, m.all(k, m[k] == k))")), cost_exceeded);
     let brackets = format!("{}true{}", "(".repeat(5000), ")".repeat(5000));
-    assert_eq!(ask(&brackets), "compilation failed: expression recursion limit exceeded");
+    assert_eq!(evaluate(&brackets), "compilation failed: expression recursion limit exceeded");
     let sums = format!("{}1 == 0", "1 + ".repeat(2000));
-    assert_eq!(ask(&sums), "compilation failed: expression recursion limit exceeded");
+    assert_eq!(evaluate(&sums), "compilation failed: expression recursion limit exceeded");
     let conjunction = format!("{}true", "true && ".repeat(1000));
-    assert_eq!(ask(&conjunction), "true", "chains of conditions may be long");
-    assert_eq!(ask(&format!("{}true", "!".repeat(10_000))), "true");
+    assert_eq!(evaluate(&conjunction), "true", "chains of conditions may be long");
+    assert_eq!(evaluate(&format!("{}true", "!".repeat(10_000))), "true");
     let deepest = (0..38).fold("true".to_owned(), |inner, level| format!("[1].all(x{level}, {inner})"));
-    assert_eq!(ask(&deepest), "true", "what may be nested can be evaluated");
+    assert_eq!(evaluate(&deepest), "true", "what may be nested can be evaluated");
     let mut small = 1;
     let selector = BuiltinSelectors.compile("1 + 1 + 1 == 3").unwrap();
-    assert_eq!(selector.matches(&device(), &mut small), Err(too_dear.to_owned()));
+    assert_eq!(selector.matches(&device(), &mut small), Err(cost_exceeded.to_owned()));
     assert_eq!(small, 0, "the caller sees that it was its budget that ended");
 }
 
 #[test]
-fn selectors_are_compiled_once_and_not_kept_without_bound() {
-    let selectors = Selectors::new(Arc::new(BuiltinSelectors));
+fn selector_cache_reuses_compilations_and_is_bounded() {
+    let selectors = SelectorCache::new(Arc::new(BuiltinSelectors));
     let (first, again) = (selectors.get("1 == 1").unwrap(), selectors.get("1 == 1").unwrap());
     assert!(Arc::ptr_eq(&first, &again));
     assert!(selectors.get(&" ".repeat(MAX_SELECTOR_LENGTH + 1)).unwrap_err().contains("longer than"));
-    for number in 0..3 * MAX_KEPT {
+    for number in 0..3 * MAX_CACHED_SELECTORS {
         assert!(selectors.get(&format!("{number} == 1")).is_ok());
-        assert!(selectors.kept.lock().len() <= MAX_KEPT);
+        assert!(selectors.cache.lock().len() <= MAX_CACHED_SELECTORS);
     }
 }

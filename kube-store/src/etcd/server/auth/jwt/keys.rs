@@ -1,4 +1,4 @@
-//! Ways of signing, and the keys for them.
+//! JWT signing algorithms and key parsing.
 
 use ring::hmac;
 use ring::rand::SystemRandom;
@@ -14,15 +14,15 @@ use x509_parser::x509::SubjectPublicKeyInfo;
 
 use super::TokenKeyError;
 
-/// What signs and what verifies.
-pub(super) struct Keys {
+/// The keys that sign and verify JWTs.
+pub(super) struct JwtKeys {
     verifier: Verifier,
-    /// `None` where tokens are only looked at, or where the verifier's secret signs too.
+    /// `None` in verify-only mode, and for HMAC, where the verifier's secret also signs.
     signer: Option<Signer>,
 }
 
 enum Verifier {
-    Secret(hmac::Key),
+    Hmac(hmac::Key),
     Public(&'static dyn VerificationAlgorithm, Vec<u8>),
 }
 
@@ -32,89 +32,89 @@ enum Signer {
     Ed25519(Ed25519KeyPair),
 }
 
-/// A way of signing.
+/// A JWT signing algorithm.
 #[derive(Clone, Copy)]
-enum Method {
-    Secret(hmac::Algorithm),
+enum SigningMethod {
+    Hmac(hmac::Algorithm),
     Rsa(&'static dyn RsaEncoding, &'static dyn VerificationAlgorithm),
     Ecdsa(&'static Curve, &'static EcdsaSigningAlgorithm, &'static dyn VerificationAlgorithm),
     Ed25519,
 }
 
-/// An elliptic curve.
+/// The parameters that identify an elliptic curve.
 struct Curve {
-    /// Its name, encoded in DER.
-    id: &'static [u8],
-    /// Bytes of a point.
-    point: usize,
+    /// The curve's DER-encoded OID.
+    oid: &'static [u8],
+    /// The length of an uncompressed point, in bytes.
+    point_len: usize,
 }
 
-const P256: &Curve = &Curve { id: &[6, 8, 0x2a, 0x86, 0x48, 0xce, 0x3d, 3, 1, 7], point: 65 };
-const P384: &Curve = &Curve { id: &[6, 5, 0x2b, 0x81, 4, 0, 0x22], point: 97 };
-/// That a key is for elliptic curves, encoded in DER.
-const EC_KEY: &[u8] = &[6, 7, 0x2a, 0x86, 0x48, 0xce, 0x3d, 2, 1];
+const P256: &Curve = &Curve { oid: &[6, 8, 0x2a, 0x86, 0x48, 0xce, 0x3d, 3, 1, 7], point_len: 65 };
+const P384: &Curve = &Curve { oid: &[6, 5, 0x2b, 0x81, 4, 0, 0x22], point_len: 97 };
+/// The DER-encoded OID `id-ecPublicKey`.
+const EC_PUBLIC_KEY_OID: &[u8] = &[6, 7, 0x2a, 0x86, 0x48, 0xce, 0x3d, 2, 1];
 
-/// The names of RFC 7518 and RFC 8037, but for ES512, whose curve is not known to ring.
-fn method(name: &str) -> Option<Method> {
+/// Parses an algorithm name from RFC 7518 or RFC 8037. ES512 is unsupported because ring lacks its curve.
+fn parse_method(name: &str) -> Option<SigningMethod> {
     use signature::*;
     Some(match name {
-        "HS256" => Method::Secret(hmac::HMAC_SHA256),
-        "HS384" => Method::Secret(hmac::HMAC_SHA384),
-        "HS512" => Method::Secret(hmac::HMAC_SHA512),
-        "RS256" => Method::Rsa(&RSA_PKCS1_SHA256, &RSA_PKCS1_2048_8192_SHA256),
-        "RS384" => Method::Rsa(&RSA_PKCS1_SHA384, &RSA_PKCS1_2048_8192_SHA384),
-        "RS512" => Method::Rsa(&RSA_PKCS1_SHA512, &RSA_PKCS1_2048_8192_SHA512),
-        "PS256" => Method::Rsa(&RSA_PSS_SHA256, &RSA_PSS_2048_8192_SHA256),
-        "PS384" => Method::Rsa(&RSA_PSS_SHA384, &RSA_PSS_2048_8192_SHA384),
-        "PS512" => Method::Rsa(&RSA_PSS_SHA512, &RSA_PSS_2048_8192_SHA512),
-        "ES256" => Method::Ecdsa(P256, &ECDSA_P256_SHA256_FIXED_SIGNING, &ECDSA_P256_SHA256_FIXED),
-        "ES384" => Method::Ecdsa(P384, &ECDSA_P384_SHA384_FIXED_SIGNING, &ECDSA_P384_SHA384_FIXED),
-        "EdDSA" => Method::Ed25519,
+        "HS256" => SigningMethod::Hmac(hmac::HMAC_SHA256),
+        "HS384" => SigningMethod::Hmac(hmac::HMAC_SHA384),
+        "HS512" => SigningMethod::Hmac(hmac::HMAC_SHA512),
+        "RS256" => SigningMethod::Rsa(&RSA_PKCS1_SHA256, &RSA_PKCS1_2048_8192_SHA256),
+        "RS384" => SigningMethod::Rsa(&RSA_PKCS1_SHA384, &RSA_PKCS1_2048_8192_SHA384),
+        "RS512" => SigningMethod::Rsa(&RSA_PKCS1_SHA512, &RSA_PKCS1_2048_8192_SHA512),
+        "PS256" => SigningMethod::Rsa(&RSA_PSS_SHA256, &RSA_PSS_2048_8192_SHA256),
+        "PS384" => SigningMethod::Rsa(&RSA_PSS_SHA384, &RSA_PSS_2048_8192_SHA384),
+        "PS512" => SigningMethod::Rsa(&RSA_PSS_SHA512, &RSA_PSS_2048_8192_SHA512),
+        "ES256" => SigningMethod::Ecdsa(P256, &ECDSA_P256_SHA256_FIXED_SIGNING, &ECDSA_P256_SHA256_FIXED),
+        "ES384" => SigningMethod::Ecdsa(P384, &ECDSA_P384_SHA384_FIXED_SIGNING, &ECDSA_P384_SHA384_FIXED),
+        "EdDSA" => SigningMethod::Ed25519,
         _ => return None,
     })
 }
 
-impl Keys {
+impl JwtKeys {
     pub(super) fn new(
         name: &str,
         private: Option<&[u8]>,
         public: Option<&[u8]>,
     ) -> Result<Self, TokenKeyError> {
-        let method = method(name).ok_or_else(|| TokenKeyError::Method(name.to_owned()))?;
-        // An empty file is as none, as in etcd.
+        let method = parse_method(name).ok_or_else(|| TokenKeyError::Method(name.to_owned()))?;
+        // An empty key file counts as no key, as in etcd.
         let [private, public] = [private, public].map(|key| key.filter(|key| !key.is_empty()));
-        if let Method::Secret(algorithm) = method {
+        if let SigningMethod::Hmac(algorithm) = method {
             let secret = private.ok_or(TokenKeyError::Missing)?;
-            return Ok(Self { verifier: Verifier::Secret(hmac::Key::new(algorithm, secret)), signer: None });
+            return Ok(Self { verifier: Verifier::Hmac(hmac::Key::new(algorithm, secret)), signer: None });
         }
-        let refused = || TokenKeyError::Private(name.to_owned());
-        let signer = private.map(|pem| Signer::new(method, pem).ok_or_else(refused)).transpose()?;
-        let refused = || TokenKeyError::Public(name.to_owned());
-        let given = public.map(|pem| public_key(method, pem).ok_or_else(refused)).transpose()?;
-        let own = signer.as_ref().map(Signer::public_key);
-        if own.as_ref().zip(given.as_ref()).is_some_and(|(own, given)| own != given) {
+        let invalid_key = || TokenKeyError::Private(name.to_owned());
+        let signer = private.map(|pem| Signer::new(method, pem).ok_or_else(invalid_key)).transpose()?;
+        let invalid_key = || TokenKeyError::Public(name.to_owned());
+        let given = public.map(|pem| public_key(method, pem).ok_or_else(invalid_key)).transpose()?;
+        let derived = signer.as_ref().map(Signer::public_key);
+        if derived.as_ref().zip(given.as_ref()).is_some_and(|(derived, given)| derived != given) {
             return Err(TokenKeyError::Mismatch);
         }
         let algorithm: &dyn VerificationAlgorithm = match method {
-            Method::Rsa(_, algorithm) | Method::Ecdsa(_, _, algorithm) => algorithm,
-            Method::Ed25519 | Method::Secret(_) => &signature::ED25519,
+            SigningMethod::Rsa(_, algorithm) | SigningMethod::Ecdsa(_, _, algorithm) => algorithm,
+            SigningMethod::Ed25519 | SigningMethod::Hmac(_) => &signature::ED25519,
         };
-        let key = own.or(given).ok_or(TokenKeyError::Missing)?;
+        let key = derived.or(given).ok_or(TokenKeyError::Missing)?;
         Ok(Self { verifier: Verifier::Public(algorithm, key), signer })
     }
 
-    /// The signature of a text; `None` without a key for that.
+    /// Signs `text`. Returns `None` without a private key.
     pub(super) fn sign(&self, text: &[u8]) -> Option<Vec<u8>> {
         match (&self.verifier, &self.signer) {
-            (Verifier::Secret(key), _) => Some(hmac::sign(key, text).as_ref().to_vec()),
+            (Verifier::Hmac(key), _) => Some(hmac::sign(key, text).as_ref().to_vec()),
             (Verifier::Public(..), signer) => signer.as_ref()?.sign(text),
         }
     }
 
-    /// Whether this is the signature of a text.
+    /// Whether `tag` is a valid signature of `text`.
     pub(super) fn verify(&self, text: &[u8], tag: &[u8]) -> bool {
         match &self.verifier {
-            Verifier::Secret(key) => hmac::verify(key, text, tag).is_ok(),
+            Verifier::Hmac(key) => hmac::verify(key, text, tag).is_ok(),
             Verifier::Public(algorithm, key) => {
                 UnparsedPublicKey::new(*algorithm, key).verify(text, tag).is_ok()
             }
@@ -123,24 +123,24 @@ impl Keys {
 }
 
 impl Signer {
-    fn new(method: Method, pem: &[u8]) -> Option<Self> {
+    fn new(method: SigningMethod, pem: &[u8]) -> Option<Self> {
         let key = PrivateKeyDer::from_pem_slice(pem).ok()?;
         let curve_key =
             |algorithm, der: &[u8]| EcdsaKeyPair::from_pkcs8(algorithm, der, &SystemRandom::new());
         Some(match (method, &key) {
-            (Method::Rsa(encoding, _), PrivateKeyDer::Pkcs8(key)) => {
+            (SigningMethod::Rsa(encoding, _), PrivateKeyDer::Pkcs8(key)) => {
                 Self::Rsa(RsaKeyPair::from_pkcs8(key.secret_pkcs8_der()).ok()?, encoding)
             }
-            (Method::Rsa(encoding, _), PrivateKeyDer::Pkcs1(key)) => {
+            (SigningMethod::Rsa(encoding, _), PrivateKeyDer::Pkcs1(key)) => {
                 Self::Rsa(RsaKeyPair::from_der(key.secret_pkcs1_der()).ok()?, encoding)
             }
-            (Method::Ecdsa(_, algorithm, _), PrivateKeyDer::Pkcs8(key)) => {
+            (SigningMethod::Ecdsa(_, algorithm, _), PrivateKeyDer::Pkcs8(key)) => {
                 Self::Ecdsa(curve_key(algorithm, key.secret_pkcs8_der()).ok()?)
             }
-            (Method::Ecdsa(curve, algorithm, _), PrivateKeyDer::Sec1(key)) => {
+            (SigningMethod::Ecdsa(curve, algorithm, _), PrivateKeyDer::Sec1(key)) => {
                 Self::Ecdsa(curve_key(algorithm, &to_pkcs8(curve, key.secret_sec1_der())?).ok()?)
             }
-            (Method::Ed25519, PrivateKeyDer::Pkcs8(key)) => {
+            (SigningMethod::Ed25519, PrivateKeyDer::Pkcs8(key)) => {
                 Self::Ed25519(Ed25519KeyPair::from_pkcs8_maybe_unchecked(key.secret_pkcs8_der()).ok()?)
             }
             _ => return None,
@@ -169,15 +169,15 @@ impl Signer {
     }
 }
 
-/// Puts a private key of SEC 1 into the only form that ring reads.
+/// Wraps a SEC 1 private key in PKCS#8, the only format that ring reads.
 fn to_pkcs8(curve: &Curve, key: &[u8]) -> Option<Vec<u8>> {
-    let algorithm = der(0x30, &[EC_KEY, curve.id])?;
+    let algorithm = encode_der(0x30, &[EC_PUBLIC_KEY_OID, curve.oid])?;
     let version: &[u8] = &[2, 1, 0];
-    der(0x30, &[version, &algorithm, &der(4, &[key])?])
+    encode_der(0x30, &[version, &algorithm, &encode_der(4, &[key])?])
 }
 
-/// A value of DER; `None` if it is longer than that of any key.
-fn der(tag: u8, parts: &[&[u8]]) -> Option<Vec<u8>> {
+/// Encodes a DER value. Returns `None` for content over 65535 bytes, which no key reaches.
+fn encode_der(tag: u8, parts: &[&[u8]]) -> Option<Vec<u8>> {
     let content = parts.concat();
     let [high, low] = u16::try_from(content.len()).ok()?.to_be_bytes();
     let head = match (high, low) {
@@ -188,22 +188,22 @@ fn der(tag: u8, parts: &[&[u8]]) -> Option<Vec<u8>> {
     Some([head, content].concat())
 }
 
-/// The key itself, out of a public key or a certificate, if it is one for this way of signing.
-fn public_key(method: Method, pem: &[u8]) -> Option<Vec<u8>> {
+/// Extracts the raw public key from a PEM public key or certificate, if it suits the signing algorithm.
+fn public_key(method: SigningMethod, pem: &[u8]) -> Option<Vec<u8>> {
     if let Ok(info) = SubjectPublicKeyInfoDer::from_pem_slice(pem) {
-        return suited(method, &SubjectPublicKeyInfo::from_der(&info).ok()?.1);
+        return key_for_method(method, &SubjectPublicKeyInfo::from_der(&info).ok()?.1);
     }
     let certificate = CertificateDer::from_pem_slice(pem).ok()?;
-    suited(method, X509Certificate::from_der(&certificate).ok()?.1.public_key())
+    key_for_method(method, X509Certificate::from_der(&certificate).ok()?.1.public_key())
 }
 
-fn suited(method: Method, info: &SubjectPublicKeyInfo<'_>) -> Option<Vec<u8>> {
+fn key_for_method(method: SigningMethod, info: &SubjectPublicKeyInfo<'_>) -> Option<Vec<u8>> {
     let key = &info.subject_public_key.data;
     let kind = match method {
-        Method::Rsa(..) => OID_PKCS1_RSAENCRYPTION,
-        Method::Ecdsa(curve, ..) if key.len() == curve.point => OID_KEY_TYPE_EC_PUBLIC_KEY,
-        Method::Ed25519 => OID_SIG_ED25519,
-        Method::Ecdsa(..) | Method::Secret(_) => return None,
+        SigningMethod::Rsa(..) => OID_PKCS1_RSAENCRYPTION,
+        SigningMethod::Ecdsa(curve, ..) if key.len() == curve.point_len => OID_KEY_TYPE_EC_PUBLIC_KEY,
+        SigningMethod::Ed25519 => OID_SIG_ED25519,
+        SigningMethod::Ecdsa(..) | SigningMethod::Hmac(_) => return None,
     };
     (info.algorithm.algorithm == kind).then(|| key.to_vec())
 }

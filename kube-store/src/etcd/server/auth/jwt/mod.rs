@@ -1,7 +1,7 @@
-//! JSON Web Tokens (RFC 7519), which other programs can read and give out too.
+//! JSON Web Tokens (RFC 7519) as etcd auth tokens, which other services can also issue and verify.
 //!
-//! Such a token says whose it is, as of which revision of users and roles, and until when. Nothing makes it live longer, and with
-//! the next change of users or roles it is too old for keys, as in etcd: clients log in again then.
+//! A token carries the user name, the auth revision and an expiry time. It cannot be extended. As in etcd,
+//! any change to users or roles makes it too old for key access, and the client then authenticates again.
 
 mod keys;
 #[cfg(test)]
@@ -13,14 +13,14 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use serde_json::{Map, Value, json};
 
-use self::keys::Keys;
+use self::keys::JwtKeys;
 
 /// The signing method, keys and TTL of JWT auth tokens.
 #[doc(alias = "JWT")]
 pub struct JsonWebTokens {
-    /// The name of the way of signing.
+    /// The signing algorithm's name, as in the `alg` header.
     method: String,
-    keys: Keys,
+    keys: JwtKeys,
     ttl: Duration,
 }
 
@@ -45,11 +45,11 @@ pub enum TokenKeyError {
     Mismatch,
 }
 
-/// Whose a token is.
+/// The identity claimed by a verified JWT.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Named {
+pub(super) struct JwtClaims {
     pub(super) user: String,
-    /// Of users and roles, when it was given out.
+    /// The auth revision at which the token was issued.
     pub(super) revision: u64,
 }
 
@@ -60,56 +60,57 @@ impl JsonWebTokens {
     /// certificate. Without a private key, tokens are only verified and logins are rejected.
     ///
     /// # Errors
-    /// The keys are unusable with this method.
+    /// Fails if the method is unsupported or the keys are unusable with it.
     pub fn new(
         method: &str,
         private: Option<&[u8]>,
         public: Option<&[u8]>,
         ttl: Duration,
     ) -> Result<Self, TokenKeyError> {
-        Ok(Self { method: method.to_owned(), keys: Keys::new(method, private, public)?, ttl })
+        Ok(Self { method: method.to_owned(), keys: JwtKeys::new(method, private, public)?, ttl })
     }
 
-    /// A new token of a user; `None` where none are given out.
+    /// Issues a token for `user`. Returns `None` in verify-only mode.
     pub(super) fn sign(&self, user: &str, revision: u64, now: u64) -> Option<String> {
-        let head = json!({ "alg": self.method, "typ": "JWT" });
-        let ends = now.saturating_add(self.ttl.as_secs());
-        let claims = json!({ "username": user, "revision": revision, "exp": ends });
-        let text = format!("{}.{}", BASE64.encode(head.to_string()), BASE64.encode(claims.to_string()));
+        let header = json!({ "alg": self.method, "typ": "JWT" });
+        let expiry = now.saturating_add(self.ttl.as_secs());
+        let claims = json!({ "username": user, "revision": revision, "exp": expiry });
+        let text = format!("{}.{}", BASE64.encode(header.to_string()), BASE64.encode(claims.to_string()));
         let signed = self.keys.sign(text.as_bytes())?;
         Some(format!("{text}.{}", BASE64.encode(signed)))
     }
 
-    /// Whose token it is; `None` when it does not hold now, or when nobody gave it out. What its head says of how it is signed has
-    /// to be what is expected, and decides nothing.
-    pub(super) fn named(&self, text: &str, now: u64) -> Option<Named> {
+    /// Verifies a token and returns its claims, or `None` if it is forged, expired or not yet valid. The
+    /// `alg` header must match the configured method, and never selects the algorithm.
+    pub(super) fn verify(&self, text: &str, now: u64) -> Option<JwtClaims> {
         let (signed, tag) = text.rsplit_once('.')?;
-        let (head, claims) = signed.split_once('.')?;
+        let (header, claims) = signed.split_once('.')?;
         if !self.keys.verify(signed.as_bytes(), &BASE64.decode(tag).ok()?) {
             return None;
         }
-        let (head, claims) = (object(head)?, object(claims)?);
-        if head.get("alg")?.as_str()? != self.method || !holds(&claims, now) {
+        let (header, claims) = (decode_json_part(header)?, decode_json_part(claims)?);
+        if header.get("alg")?.as_str()? != self.method || !are_time_claims_valid(&claims, now) {
             return None;
         }
-        // A number that is none in Rust becomes the nearest that is.
+        // The cast saturates out-of-range numbers and truncates fractions.
         let revision = claims.get("revision")?.as_f64()? as u64;
-        Some(Named { user: claims.get("username")?.as_str()?.to_owned(), revision })
+        Some(JwtClaims { user: claims.get("username")?.as_str()?.to_owned(), revision })
     }
 }
 
-fn object(part: &str) -> Option<Map<String, Value>> {
+fn decode_json_part(part: &str) -> Option<Map<String, Value>> {
     serde_json::from_slice(&BASE64.decode(part).ok()?).ok()
 }
 
-/// Whether claims hold now: those about time need not be there, and 0 is as none, but one that is no number is not ignored.
-fn holds(claims: &Map<String, Value>, now: u64) -> bool {
-    let is = |name: &str, ok: fn(f64, f64) -> bool| match claims.get(name).map(Value::as_f64) {
+/// Validates `exp`, `nbf` and `iat`. A claim that is absent or 0 is ignored, but one that is not a number is
+/// invalid.
+fn are_time_claims_valid(claims: &Map<String, Value>, now: u64) -> bool {
+    let check = |name: &str, ok: fn(f64, f64) -> bool| match claims.get(name).map(Value::as_f64) {
         None | Some(Some(0.0)) => true,
         Some(time) => time.is_some_and(|time| ok(now as f64, time.trunc())),
     };
     let since = |now, time| now >= time;
-    is("exp", |now, time| now < time) && is("nbf", since) && is("iat", since)
+    check("exp", |now, time| now < time) && check("nbf", since) && check("iat", since)
 }
 
 impl std::fmt::Debug for JsonWebTokens {

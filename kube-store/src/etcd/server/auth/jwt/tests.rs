@@ -10,65 +10,65 @@ fn tokens(method: &str, private: Option<&str>, public: Option<&str>) -> Result<J
     JsonWebTokens::new(method, private.map(str::as_bytes), public.map(str::as_bytes), TTL)
 }
 
-fn alice() -> Option<Named> {
-    Some(Named { user: "alice".to_owned(), revision: 7 })
+fn alice() -> Option<JwtClaims> {
+    Some(JwtClaims { user: "alice".to_owned(), revision: 7 })
 }
 
-/// A way of signing, its private key, and its public key in several forms.
-struct Case(&'static str, String, Vec<String>);
+/// A signing method, its private key, and its public key in several formats.
+struct AlgorithmCase(&'static str, String, Vec<String>);
 
-fn cases() -> Vec<Case> {
-    let secret = |method| Case(method, "secret".to_owned(), Vec::new());
+fn cases() -> Vec<AlgorithmCase> {
+    let secret = |method| AlgorithmCase(method, "secret".to_owned(), Vec::new());
     let mut all = vec![secret("HS256"), secret("HS384"), secret("HS512")];
     for (method, algorithm) in
         [("ES256", &PKCS_ECDSA_P256_SHA256), ("ES384", &PKCS_ECDSA_P384_SHA384), ("EdDSA", &PKCS_ED25519)]
     {
         let key = rcgen::KeyPair::generate_for(algorithm).unwrap();
         let certificate = CertificateParams::default().self_signed(&key).unwrap().pem();
-        all.push(Case(method, key.serialize_pem(), vec![key.public_key_pem(), certificate]));
+        all.push(AlgorithmCase(method, key.serialize_pem(), vec![key.public_key_pem(), certificate]));
     }
     for method in ["RS256", "RS384", "RS512", "PS256", "PS384", "PS512"] {
-        all.push(Case(method, RSA_PRIVATE.to_owned(), vec![RSA_PUBLIC.to_owned()]));
+        all.push(AlgorithmCase(method, RSA_PRIVATE.to_owned(), vec![RSA_PUBLIC.to_owned()]));
     }
-    all.push(Case("RS256", RSA_PKCS1.to_owned(), vec![RSA_PUBLIC.to_owned()]));
-    all.push(Case("ES256", P256_SEC1.to_owned(), vec![P256_PUBLIC.to_owned()]));
-    all.push(Case("ES384", P384_SEC1.to_owned(), vec![P384_PUBLIC.to_owned()]));
+    all.push(AlgorithmCase("RS256", RSA_PKCS1.to_owned(), vec![RSA_PUBLIC.to_owned()]));
+    all.push(AlgorithmCase("ES256", P256_SEC1.to_owned(), vec![P256_PUBLIC.to_owned()]));
+    all.push(AlgorithmCase("ES384", P384_SEC1.to_owned(), vec![P384_PUBLIC.to_owned()]));
     all
 }
 
 #[test]
-fn a_token_is_whose_it_says_until_it_is_over() {
-    for Case(method, private, publics) in cases() {
-        let signs = tokens(method, Some(&private), publics.first().map(String::as_str)).unwrap();
-        let token = signs.sign("alice", 7, NOW).unwrap();
-        assert_eq!(signs.named(&token, NOW + 299), alice(), "{method}");
-        assert_eq!(signs.named(&token, NOW + 300), None, "it is over");
+fn jwt_verifies_until_expiry_for_every_algorithm() {
+    for AlgorithmCase(method, private, publics) in cases() {
+        let signer = tokens(method, Some(&private), publics.first().map(String::as_str)).unwrap();
+        let token = signer.sign("alice", 7, NOW).unwrap();
+        assert_eq!(signer.verify(&token, NOW + 299), alice(), "{method}");
+        assert_eq!(signer.verify(&token, NOW + 300), None, "it is over");
         for at in [0, token.len() / 2, token.len() - 3] {
             let mut other = token.clone().into_bytes();
             other[at] = if other[at] == b'A' { b'B' } else { b'A' };
-            assert_eq!(signs.named(std::str::from_utf8(&other).unwrap(), NOW), None, "{method} {at}");
+            assert_eq!(signer.verify(std::str::from_utf8(&other).unwrap(), NOW), None, "{method} {at}");
         }
         for public in publics {
-            let reads = tokens(method, None, Some(&public)).unwrap();
-            assert_eq!(reads.named(&token, NOW), alice());
-            assert_eq!(reads.sign("alice", 7, NOW), None, "it has no key for that");
+            let verifier = tokens(method, None, Some(&public)).unwrap();
+            assert_eq!(verifier.verify(&token, NOW), alice());
+            assert_eq!(verifier.sign("alice", 7, NOW), None, "it has no key for that");
         }
     }
 }
 
-/// Signs any head and any claims.
-fn forged(by: &JsonWebTokens, alg: &str, claims: &Value) -> String {
+/// Signs a token with an arbitrary `alg` header and arbitrary claims.
+fn sign_custom_token(by: &JsonWebTokens, alg: &str, claims: &Value) -> String {
     let text =
         format!("{}.{}", BASE64.encode(json!({ "alg": alg }).to_string()), BASE64.encode(claims.to_string()));
     let tag = by.keys.sign(text.as_bytes()).unwrap();
     format!("{text}.{}", BASE64.encode(tag))
 }
 
-/// As seen of etcd 3.5.30, by tokens made by hand.
+/// The expectations match etcd 3.5.30, as observed with hand-made tokens.
 #[test]
-fn claims_about_time_are_kept() {
+fn jwt_time_claims_are_validated_like_etcd() {
     let tokens = tokens("HS256", Some("secret"), None).unwrap();
-    for (name, value, holds) in [
+    for (name, value, is_valid) in [
         ("exp", json!(NOW), false),
         ("exp", json!(NOW + 1), true),
         ("exp", json!("soon"), false),
@@ -86,32 +86,36 @@ fn claims_about_time_are_kept() {
     ] {
         let mut claims = json!({ "username": "alice", "revision": 7 });
         claims[name] = value.clone();
-        let named = tokens.named(&forged(&tokens, "HS256", &claims), NOW);
-        assert_eq!(named, alice().filter(|_| holds), "{name} {value}");
+        let verified = tokens.verify(&sign_custom_token(&tokens, "HS256", &claims), NOW);
+        assert_eq!(verified, alice().filter(|_| is_valid), "{name} {value}");
     }
 }
 
 #[test]
-fn another_method_is_not_taken() {
+fn jwt_with_other_algorithm_is_rejected() {
     let hs = |method: &str, secret: &str| tokens(method, Some(secret), None).unwrap();
     let token = hs("HS512", "secret").sign("alice", 7, NOW).unwrap();
-    assert_eq!(hs("HS256", "secret").named(&token, NOW), None);
-    // Whose head lies, as of attackers who hope that it is believed: unsigned, or signed with the public key as a secret.
+    assert_eq!(hs("HS256", "secret").verify(&token, NOW), None);
+    // Algorithm confusion: the header claims `none`, or the token is signed with the public key as an HMAC secret.
     let claims = json!({ "username": "alice", "revision": 7 });
-    let unsigned = forged(&hs("HS256", "secret"), "none", &claims);
-    assert_eq!(hs("HS256", "secret").named(&unsigned, NOW), None);
+    let unsigned = sign_custom_token(&hs("HS256", "secret"), "none", &claims);
+    assert_eq!(hs("HS256", "secret").verify(&unsigned, NOW), None);
     let rsa = tokens("RS256", None, Some(RSA_PUBLIC)).unwrap();
     for alg in ["HS256", "RS256", "none"] {
-        assert_eq!(rsa.named(&forged(&hs("HS256", RSA_PUBLIC), alg, &claims), NOW), None, "{alg}");
+        assert_eq!(
+            rsa.verify(&sign_custom_token(&hs("HS256", RSA_PUBLIC), alg, &claims), NOW),
+            None,
+            "{alg}"
+        );
     }
     let (head, _) = unsigned.rsplit_once('.').unwrap();
     for text in ["", ".", "..", "...", "a.b.c", &format!("{head}."), head, &format!("{token}.a")] {
-        assert_eq!(hs("HS256", "secret").named(text, NOW), None, "{text}");
+        assert_eq!(hs("HS256", "secret").verify(text, NOW), None, "{text}");
     }
 }
 
 #[test]
-fn keys_have_to_fit() {
+fn jwt_keys_must_match_signing_method() {
     let error = |method, private, public| tokens(method, private, public).unwrap_err();
     let (private, public) = (TokenKeyError::Private, TokenKeyError::Public);
     assert_eq!(error("none", None, None), TokenKeyError::Method("none".into()));
@@ -130,7 +134,7 @@ fn keys_have_to_fit() {
     assert_eq!(error("ES256", Some(P256_SEC1), Some(&other)), TokenKeyError::Mismatch);
 }
 
-// Made for this test by openssl: ring makes no keys for RSA, and rcgen writes none in these forms.
+// Test keys generated with openssl, because ring cannot generate RSA keys and rcgen does not write these formats.
 const RSA_PRIVATE: &str = "\
 -----BEGIN PRIVATE KEY-----
 MIIEvQIBADANBgkqhkiG9w0BAQEFAASCBKcwggSjAgEAAoIBAQCm8Wm+lwiBMvvK

@@ -1,4 +1,4 @@
-//! The real executor on temporary data directories.
+//! Tests interrupted restores by running the real executor on temporary data directories.
 
 use std::fs;
 
@@ -7,7 +7,7 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::ha::Membership;
-use crate::maintenance::state::State;
+use crate::maintenance::state::DataDirState;
 use crate::maintenance::store;
 use crate::{Runtime, fence, join, maintenance, node_name, pki};
 
@@ -15,7 +15,7 @@ const KEY: &str = "/registry/core/namespaces/default";
 const JOINED: &str = include_str!("../../../../snapshots/joined.json");
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Kind {
+enum MachineKind {
     New,
     First,
     Joined,
@@ -23,36 +23,37 @@ enum Kind {
     ExternalStore,
 }
 
-/// A stopped machine whose node, and whose store's only value, are `name`.
-async fn create(dir: &Path, kind: Kind, name: &str) {
+/// Creates a stopped machine that uses `name` as its node name and as its store's only value.
+async fn create(dir: &Path, kind: MachineKind, name: &str) {
     make_private(dir).unwrap();
     let mut machine = MachineConfig::new(dir);
     (machine.node.name, machine.node.ip) = (Some(name.into()), Some([192, 0, 2, 1].into()));
-    if matches!(kind, Kind::Joined | Kind::Worker) {
+    if matches!(kind, MachineKind::Joined | MachineKind::Worker) {
         fs::write(dir.join("joined.json"), JOINED).unwrap();
         fs::write(dir.join("config.yaml"), "token: a.b\nnode-label: [own=file]\n").unwrap();
     }
-    if matches!(kind, Kind::New | Kind::Worker) {
+    if matches!(kind, MachineKind::New | MachineKind::Worker) {
         return;
     }
     pki::write_all(&machine).unwrap();
     let store = EmbeddedStore::open(dir.join("store"), Config::default()).await.unwrap();
-    ranges::settle(&machine, Some(&store), &Progress::new()).await.unwrap();
+    ranges::resolve_and_save(&machine, Some(&store), &Progress::new()).await.unwrap();
     store.put(KEY, name.to_owned()).await.unwrap();
-    let mut state = State::default();
-    (state.has_store, state.is_ready, state.external_store) = (true, true, kind == Kind::ExternalStore);
+    let mut state = DataDirState::default();
+    (state.has_store, state.is_ready, state.external_store) =
+        (true, true, kind == MachineKind::ExternalStore);
     state.write(dir).unwrap();
     match kind {
-        Kind::Joined => Membership::first(name.into(), &machine).write(dir).unwrap(),
-        _ => node_name::settle(&mut machine).unwrap(),
+        MachineKind::Joined => Membership::first(name.into(), &machine).write(dir).unwrap(),
+        _ => node_name::resolve_and_save(&mut machine).unwrap(),
     }
 }
 
-/// A directory with `backup`, which is of the joined machine `one`.
+/// Returns a temporary directory with the file `backup`, a backup of the machine `one`.
 async fn with_backup() -> TempDir {
     let root = tempfile::tempdir().unwrap();
     let dir = root.path().join("one");
-    create(&dir, Kind::First, "one").await;
+    create(&dir, MachineKind::First, "one").await;
     fs::write(dir.join("config.yaml"), "token: c.d\nnode-label: [from=backup]\n").unwrap();
     let (reason, file) = (kube_cluster_backup::Reason::Manual, root.path().join("backup"));
     backups::take(&dir, &Default::default(), reason, Some(file)).await.unwrap();
@@ -63,10 +64,10 @@ fn restore(root: &TempDir, dir: &Path) -> Restore {
     Restore { file: root.path().join("backup"), data_dir: dir.to_owned(), force: true, ..Restore::default() }
 }
 
-/// Applies the first steps, and returns whether more are left.
+/// Applies the first `count` steps of a restore, and returns whether any remain.
 async fn interrupt(restore: &Restore, count: usize) -> bool {
     let staged = restore.stage(&restore.data_dir).await.unwrap();
-    let Prepared { mut executor, facts, .. } = restore.prepare(staged).await.unwrap();
+    let PreparedRestore { mut executor, facts, .. } = restore.prepare(staged).await.unwrap();
     let steps = plan(&facts).unwrap();
     for step in steps.iter().take(count) {
         executor.apply(step.clone()).await.unwrap();
@@ -74,7 +75,8 @@ async fn interrupt(restore: &Restore, count: usize) -> bool {
     count < steps.len()
 }
 
-/// The cluster that the checks before a start let through: the value in its store, or `worker` or `new`.
+/// Returns what the machine would start as: the value in its store, `worker` or `new`. Returns `None` if the
+/// startup checks refuse it.
 async fn starts_as(dir: &Path) -> Option<String> {
     if join::has_joined(dir) && Membership::read(dir).ok()?.is_none() {
         return Some("worker".into());
@@ -82,7 +84,7 @@ async fn starts_as(dir: &Path) -> Option<String> {
     let (mut machine, file) = (MachineConfig::new(dir), dir.join(state::FILE));
     machine.maintenance.backup_retention = Some(0);
     let (state, checked) = (fs::read(&file), maintenance::prepare(&machine).await);
-    // Undoes the record of this start.
+    // Revert the state file that the startup checks wrote.
     state.map_or_else(|_| json_file::remove(&file), |state| Ok(fs::write(&file, state)?)).unwrap();
     checked.ok()?;
     if !store::exists(dir) {
@@ -96,15 +98,15 @@ fn ca(dir: &Path) -> Option<Vec<u8>> {
     fs::read(dir.join("pki/ca.crt")).ok()
 }
 
-async fn assert_restored(root: &TempDir, dir: &Path, kind: Kind) {
+async fn assert_restored(root: &TempDir, dir: &Path, kind: MachineKind) {
     assert_eq!(
         (starts_as(dir).await.as_deref(), ca(dir)),
         (Some("one"), ca(&root.path().join("one"))),
         "{kind:?}"
     );
     assert!(!fence::read_epochs(dir).unwrap().is_empty() && Membership::read(dir).unwrap().is_none());
-    assert!(kind == Kind::New || node_name::stored(dir).unwrap() == "two", "{kind:?}");
-    let has_joined = matches!(kind, Kind::Joined | Kind::Worker);
+    assert!(kind == MachineKind::New || node_name::stored(dir).unwrap() == "two", "{kind:?}");
+    let has_joined = matches!(kind, MachineKind::Joined | MachineKind::Worker);
     let expected = if has_joined {
         "# token: a.b\nnode-label: [own=file]\n"
     } else {
@@ -115,13 +117,19 @@ async fn assert_restored(root: &TempDir, dir: &Path, kind: Kind) {
 }
 
 #[tokio::test]
-async fn interrupted_restore_starts_as_nothing_wrong_and_completes() {
+async fn interrupted_restore_never_starts_inconsistent_and_resumes() {
     let root = with_backup().await;
-    for kind in [Kind::New, Kind::First, Kind::Joined, Kind::Worker, Kind::ExternalStore] {
+    for kind in [
+        MachineKind::New,
+        MachineKind::First,
+        MachineKind::Joined,
+        MachineKind::Worker,
+        MachineKind::ExternalStore,
+    ] {
         for count in 1.. {
             let dir = root.path().join(format!("{kind:?}-{count}"));
             create(&dir, kind, "two").await;
-            let before = (starts_as(&dir).await.filter(|_| kind != Kind::New), ca(&dir));
+            let before = (starts_as(&dir).await.filter(|_| kind != MachineKind::New), ca(&dir));
             let is_interrupted = interrupt(&restore(&root, &dir), count).await;
             match starts_as(&dir).await {
                 None => assert!(is_interrupted),
@@ -131,7 +139,10 @@ async fn interrupted_restore_starts_as_nothing_wrong_and_completes() {
             restore(&root, &dir).run().await.unwrap();
             assert_restored(&root, &dir, kind).await;
             let runtime = join::with_former_settings(MachineConfig::new(&dir)).unwrap().node.runtime;
-            assert_eq!(runtime, matches!(kind, Kind::Joined | Kind::Worker).then_some(Runtime::Fake));
+            assert_eq!(
+                runtime,
+                matches!(kind, MachineKind::Joined | MachineKind::Worker).then_some(Runtime::Fake)
+            );
             if !is_interrupted {
                 break;
             }
@@ -140,24 +151,24 @@ async fn interrupted_restore_starts_as_nothing_wrong_and_completes() {
 }
 
 #[tokio::test]
-async fn damaged_files_do_not_prevent_a_restore() {
+async fn restore_tolerates_corrupt_state_files() {
     let root = with_backup().await;
     let files = "node.json joined.json control-plane.json ranges.json settings.json state.json maintenance.json former-join.json pki/recoveries.json";
     for (number, file) in files.split(' ').enumerate() {
         let dir = root.path().join(number.to_string());
-        create(&dir, Kind::Joined, "two").await;
+        create(&dir, MachineKind::Joined, "two").await;
         fs::write(dir.join(file), "{").unwrap();
         restore(&root, &dir).run().await.unwrap_or_else(|error| panic!("{file}: {error}"));
-        assert_restored(&root, &dir, Kind::Joined).await;
+        assert_restored(&root, &dir, MachineKind::Joined).await;
         join::with_former_settings(MachineConfig::stored(&dir).unwrap()).unwrap();
     }
 }
 
 #[tokio::test]
-async fn restore_dry_run_changes_nothing_and_succeeds_where_a_restore_is_refused() {
+async fn restore_dry_run_changes_nothing_and_succeeds_despite_refusal() {
     let root = with_backup().await;
     let dir = root.path().join("worker");
-    create(&dir, Kind::Worker, "two").await;
+    create(&dir, MachineKind::Worker, "two").await;
     let _running = StateDir::open(&dir).unwrap();
     let files = || {
         Vec::from_iter(

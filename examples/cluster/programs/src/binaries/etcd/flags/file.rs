@@ -1,19 +1,19 @@
-//! A configuration file: YAML with the keys of etcd's.
+//! Parses etcd's YAML configuration file.
 
 use serde_json::Value;
 
 use super::table;
-use super::table::{Flag, Side};
-use super::value::Kind;
+use super::table::{Flag, TlsSide};
+use super::value::ValueKind;
 
-/// The sections with settings of TLS.
-const SECTIONS: [(&str, Side); 2] =
-    [("client-transport-security", Side::Clients), ("peer-transport-security", Side::Peers)];
+/// The sections of the file that hold TLS settings.
+const SECTIONS: [(&str, TlsSide); 2] =
+    [("client-transport-security", TlsSide::Clients), ("peer-transport-security", TlsSide::Peers)];
 
-type Found = Vec<(Flag, String, String)>;
+type FileValues = Vec<(Flag, String, String)>;
 
-/// The values in a file, with their flags; keys that are none are told, as etcd does not.
-pub(super) fn values(path: &str, notes: &mut Vec<String>) -> Result<Found, String> {
+/// Reads the file's values, each with its flag. Unlike etcd, reports unrecognized keys in `notes`.
+pub(super) fn read_values(path: &str, notes: &mut Vec<String>) -> Result<FileValues, String> {
     let text = kube_api_compat::text::read(path).map_err(|error| match error.kind() {
         std::io::ErrorKind::NotFound => format!("open {path}: no such file or directory"),
         _ => format!("open {path}: {error}"),
@@ -21,29 +21,29 @@ pub(super) fn values(path: &str, notes: &mut Vec<String>) -> Result<Found, Strin
     parse(&text, notes).map_err(|error| format!("{path}: {error}"))
 }
 
-pub(super) fn parse(text: &str, notes: &mut Vec<String>) -> Result<Found, String> {
-    let whole: Option<serde_json::Map<String, Value>> =
+pub(super) fn parse(text: &str, notes: &mut Vec<String>) -> Result<FileValues, String> {
+    let document: Option<serde_json::Map<String, Value>> =
         kube_api_compat::yaml::from_str(text).map_err(|error| error.to_string())?;
-    let mut found = Found::new();
-    for (key, value) in whole.unwrap_or_default() {
+    let mut values = FileValues::new();
+    for (key, value) in document.unwrap_or_default() {
         match SECTIONS.iter().find(|(section, _)| *section == key) {
-            Some((_, side)) => section(&key, *side, value, &mut found, notes)?,
-            None => add(table::find(&key), &key, &value, &mut found, notes)?,
+            Some((_, side)) => section(&key, *side, value, &mut values, notes)?,
+            None => add(table::find(&key), &key, &value, &mut values, notes)?,
         }
     }
-    Ok(found)
+    Ok(values)
 }
 
 fn section(
     name: &str,
-    side: Side,
+    side: TlsSide,
     value: Value,
-    found: &mut Found,
+    values: &mut FileValues,
     notes: &mut Vec<String>,
 ) -> Result<(), String> {
     let Value::Object(section) = value else { return Err(format!("{name}: expected a section")) };
     for (key, value) in section {
-        add(table::find_tls(side, &key), &format!("{name}.{key}"), &value, found, notes)?;
+        add(table::find_tls(side, &key), &format!("{name}.{key}"), &value, values, notes)?;
     }
     Ok(())
 }
@@ -52,29 +52,30 @@ fn add(
     flag: Option<Flag>,
     key: &str,
     value: &Value,
-    found: &mut Found,
+    values: &mut FileValues,
     notes: &mut Vec<String>,
 ) -> Result<(), String> {
     match flag {
         None => notes.push(format!("unrecognized key {key}")),
         Some(_) if value.is_null() => {}
         Some(flag) => {
-            let value = plain(value, flag.kind).ok_or_else(|| format!("{key}: expected one value"))?;
-            found.push((flag, key.to_owned(), value));
+            let value =
+                to_flag_value(value, flag.kind).ok_or_else(|| format!("{key}: expected one value"))?;
+            values.push((flag, key.to_owned(), value));
         }
     }
     Ok(())
 }
 
-/// A value as a flag would have it. A bare number of a time counts nanoseconds, as Go's YAML has it.
-fn plain(value: &Value, kind: Kind) -> Option<String> {
+/// Converts a YAML value to flag syntax. A bare number for a duration is in nanoseconds, as in Go's YAML parser.
+fn to_flag_value(value: &Value, kind: ValueKind) -> Option<String> {
     match value {
-        Value::Number(number) if kind == Kind::Time => Some(format!("{number}ns")),
+        Value::Number(number) if kind == ValueKind::Duration => Some(format!("{number}ns")),
         Value::Number(number) => Some(number.to_string()),
         Value::Bool(on) => Some(on.to_string()),
         Value::String(text) => Some(text.clone()),
         Value::Array(all) => {
-            let all: Option<Vec<_>> = all.iter().map(|one| plain(one, kind)).collect();
+            let all: Option<Vec<_>> = all.iter().map(|one| to_flag_value(one, kind)).collect();
             all.map(|all| all.join(","))
         }
         Value::Null | Value::Object(_) => None,

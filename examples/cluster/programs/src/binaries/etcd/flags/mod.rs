@@ -1,4 +1,4 @@
-//! etcd's flags, its variables and its configuration file, and what they mean.
+//! Parses etcd's flags, environment variables and configuration file into settings.
 
 mod file;
 mod read;
@@ -9,18 +9,18 @@ mod tests;
 mod tokens;
 mod value;
 
-pub(crate) use self::read::{Read, Refused, read, usage};
+pub(crate) use self::read::{FlagError, ParsedSettings, read, usage};
 pub(crate) use self::settings::{Engine, Settings};
-pub(crate) use self::tokens::TokenFlags;
-pub(crate) use self::value::{Place, address};
+pub(crate) use self::tokens::JwtFlags;
+pub(crate) use self::value::{BindAddress, address};
 
-/// What to do.
+/// The action that the etcd command line requests.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Command {
-    /// Serve.
-    Serve(Box<Read>),
-    /// Say how this is used.
+    /// Runs the server with these settings.
+    Serve(Box<ParsedSettings>),
+    /// Prints the usage.
     Help,
-    /// Say which release this is.
+    /// Prints the version.
     Version,
 }

@@ -1,84 +1,88 @@
-//! From a command line, an environment and perhaps a file to settings, by etcd's rules: a file replaces the other two; a flag
-//! and its variable are not given both.
+//! Builds the settings from the command line, the environment and an optional config file, following etcd's
+//! rules: a config file overrides both other sources, and setting both a flag and its environment variable is
+//! an error.
 
 use std::fmt::Write;
 
 use super::settings::Settings;
-use super::table::{Does, Flag, Side};
+use super::table::{Flag, FlagAction, TlsSide};
 use super::{Command, file, table};
 
-/// What variables begin with.
-const PREFIX: &str = "ETCD_";
+/// The prefix of etcd's environment variables.
+const ENV_PREFIX: &str = "ETCD_";
 
-/// Why nothing is done.
+/// An error in etcd's flags, environment variables or config file.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Refused {
-    /// The command line is none; Go's flags say so with the usage.
+pub(crate) enum FlagError {
+    /// The command line is malformed. Reported with the usage text, as Go's `flag` package does.
     Usage(String),
-    /// A value is wrong.
+    /// A value is invalid.
     Value(String),
 }
 
-/// Values as they were given, each with its flag and what to call that when it is wrong.
-type Given = Vec<(Flag, String, String)>;
+/// Raw values, each with its flag and the name to use for it in error messages.
+type RawValues = Vec<(Flag, String, String)>;
 
-/// Settings, and what to say about them.
+/// The parsed etcd settings, with the warnings that parsing produced.
 #[derive(Debug, Default, PartialEq)]
-pub(crate) struct Read {
+pub(crate) struct ParsedSettings {
     pub(crate) settings: Settings,
-    /// What is told once there is a log.
+    /// The messages to log once logging is initialized.
     pub(crate) notes: Vec<String>,
 }
 
-/// The words of a command line, taken apart.
+/// The parsed command line.
 #[derive(Default)]
-struct Line {
-    given: Given,
+struct CommandLine {
+    values: RawValues,
     file: Option<String>,
     command: Option<Command>,
 }
 
-/// Reads everything; `env` is the whole environment.
+/// Parses the arguments, the environment and the config file. `env` is the whole environment.
 pub(crate) fn read(
     defaults: Settings,
     args: impl Iterator<Item = String>,
     env: impl Iterator<Item = (String, String)>,
-) -> Result<Command, Refused> {
-    let line = line(args)?;
+) -> Result<Command, FlagError> {
+    let line = parse_command_line(args)?;
     if let Some(command) = line.command {
         return Ok(command);
     }
-    let mut env: Vec<_> = env.filter(|(name, _)| name.starts_with(PREFIX)).collect();
+    let mut env: Vec<_> = env.filter(|(name, _)| name.starts_with(ENV_PREFIX)).collect();
     env.sort();
     let from_env =
-        env.iter().find(|(name, _)| name == &variable("config-file")).map(|(_, value)| value.clone());
-    let mut read = Read { settings: defaults, notes: Vec::new() };
+        env.iter().find(|(name, _)| name == &env_var_name("config-file")).map(|(_, value)| value.clone());
+    let mut read = ParsedSettings { settings: defaults, notes: Vec::new() };
     if let Some(path) = line.file.or(from_env).filter(|path| !path.is_empty()) {
         read.notes.push(format!(
             "using the configuration file {path}: other flags and environment variables are ignored"
         ));
-        for (flag, name, value) in file::values(&path, &mut read.notes).map_err(Refused::Value)? {
-            read.set(flag, &name, &value).map_err(Refused::Value)?;
+        for (flag, name, value) in file::read_values(&path, &mut read.notes).map_err(FlagError::Value)? {
+            read.set(flag, &name, &value).map_err(FlagError::Value)?;
         }
     } else {
-        for (flag, name, value) in line.given.iter().chain(&variables(&line.given, env, &mut read.notes)?) {
-            let refused = if name.starts_with(PREFIX) { Refused::Value } else { Refused::Usage };
-            read.set(*flag, name, value).map_err(refused)?;
+        for (flag, name, value) in
+            line.values.iter().chain(&flags_from_env(&line.values, env, &mut read.notes)?)
+        {
+            let to_error = if name.starts_with(ENV_PREFIX) { FlagError::Value } else { FlagError::Usage };
+            read.set(*flag, name, value).map_err(to_error)?;
         }
     }
-    read.settings.check().map_err(Refused::Value)?;
+    read.settings.validate().map_err(FlagError::Value)?;
     Ok(Command::Serve(Box::new(read)))
 }
 
-/// Takes the command line apart as Go does: one dash or two, `--name=value` or `--name value`, a switch alone.
-fn line(args: impl Iterator<Item = String>) -> Result<Line, Refused> {
-    let mut line = Line::default();
+/// Parses the command line as Go's `flag` package does: one or two dashes, `--name=value` or `--name value`,
+/// and boolean flags without a value.
+fn parse_command_line(args: impl Iterator<Item = String>) -> Result<CommandLine, FlagError> {
+    let mut line = CommandLine::default();
     let mut args = args;
     while let Some(arg) = args.next() {
         let Some(word) =
             arg.strip_prefix("--").or_else(|| arg.strip_prefix('-')).filter(|word| !word.is_empty())
         else {
-            return Err(Refused::Value(format!("'{arg}' is not a valid flag")));
+            return Err(FlagError::Value(format!("'{arg}' is not a valid flag")));
         };
         let (name, value) = match word.split_once('=') {
             Some((name, value)) => (name, Some(value.to_owned())),
@@ -87,8 +91,8 @@ fn line(args: impl Iterator<Item = String>) -> Result<Line, Refused> {
         match name {
             "h" | "help" => line.command = Some(Command::Help),
             "version" => line.command = Some(Command::Version),
-            "config-file" => line.file = Some(needed(name, value, &mut args)?),
-            _ => line.given.push(given(name, value, &mut args)?),
+            "config-file" => line.file = Some(require_value(name, value, &mut args)?),
+            _ => line.values.push(parse_flag(name, value, &mut args)?),
         }
         if line.command.is_some() {
             break;
@@ -97,99 +101,111 @@ fn line(args: impl Iterator<Item = String>) -> Result<Line, Refused> {
     Ok(line)
 }
 
-fn given(
+fn parse_flag(
     name: &str,
     value: Option<String>,
     args: &mut impl Iterator<Item = String>,
-) -> Result<(Flag, String, String), Refused> {
-    let unknown = || Refused::Usage(format!("flag provided but not defined: -{name}"));
+) -> Result<(Flag, String, String), FlagError> {
+    let unknown = || FlagError::Usage(format!("flag provided but not defined: -{name}"));
     let flag = table::find(name).ok_or_else(unknown)?;
     let value = match (flag.kind, value) {
-        (super::value::Kind::Bool, None) => "true".into(),
-        (_, value) => needed(name, value, args)?,
+        (super::value::ValueKind::Bool, None) => "true".into(),
+        (_, value) => require_value(name, value, args)?,
     };
     Ok((flag, format!("flag -{name}"), value))
 }
 
-fn needed(
+fn require_value(
     name: &str,
     value: Option<String>,
     args: &mut impl Iterator<Item = String>,
-) -> Result<String, Refused> {
-    value.or_else(|| args.next()).ok_or_else(|| Refused::Usage(format!("flag needs an argument: -{name}")))
+) -> Result<String, FlagError> {
+    value.or_else(|| args.next()).ok_or_else(|| FlagError::Usage(format!("flag needs an argument: -{name}")))
 }
 
-/// The variable of a flag.
-pub(super) fn variable(name: &str) -> String {
-    format!("{PREFIX}{}", name.to_uppercase().replace('-', "_"))
+/// Returns the name of a flag's environment variable.
+pub(super) fn env_var_name(name: &str) -> String {
+    format!("{ENV_PREFIX}{}", name.to_uppercase().replace('-', "_"))
 }
 
-/// Those of the environment that are flags; others are told, and one whose flag is given too is refused.
-fn variables(given: &Given, env: Vec<(String, String)>, notes: &mut Vec<String>) -> Result<Given, Refused> {
-    let mut found = Given::new();
+/// Returns the environment variables that correspond to flags. Reports unrecognized `ETCD_` variables in
+/// `notes`, and rejects a variable whose flag is also set.
+fn flags_from_env(
+    from_args: &RawValues,
+    env: Vec<(String, String)>,
+    notes: &mut Vec<String>,
+) -> Result<RawValues, FlagError> {
+    let mut values = RawValues::new();
     for (name, value) in env {
-        let flag = name.strip_prefix(PREFIX).map(|rest| rest.to_lowercase().replace('_', "-"));
+        let flag = name.strip_prefix(ENV_PREFIX).map(|rest| rest.to_lowercase().replace('_', "-"));
         match flag.and_then(|flag| table::find(&flag)) {
-            // An empty one counts as none, as in etcd.
+            // An empty variable counts as unset, as in etcd.
             Some(_) if value.is_empty() => {}
-            Some(flag) if given.iter().any(|(other, _, _)| other.name == flag.name) => {
-                return Err(Refused::Value(format!(
+            Some(flag) if from_args.iter().any(|(other, _, _)| other.name == flag.name) => {
+                return Err(FlagError::Value(format!(
                     "conflicting environment variable {name:?} is shadowed by corresponding command-line flag \
                      (either unset environment variable or disable flag)"
                 )));
             }
-            Some(flag) => found.push((flag, name, value)),
-            None if name == variable("config-file") => {}
+            Some(flag) => values.push((flag, name, value)),
+            None if name == env_var_name("config-file") => {}
             None => notes.push(format!("unrecognized environment variable {name}={value}")),
         }
     }
-    Ok(found)
+    Ok(values)
 }
 
-impl Read {
-    /// Sets what a flag sets; `name` is what it was given as.
+impl ParsedSettings {
+    /// Applies a flag's value to the settings. `name` is the form in which it was given, for error messages.
     fn set(&mut self, flag: Flag, name: &str, value: &str) -> Result<(), String> {
-        let wrong = |why: String| match (flag.kind, why.as_str(), name.strip_prefix("flag ")) {
-            (super::value::Kind::Bool, "parse error", Some(name)) => {
-                format!("invalid boolean value {value:?} for {name}: {why}")
+        let invalid = |reason: String| match (flag.kind, reason.as_str(), name.strip_prefix("flag ")) {
+            (super::value::ValueKind::Bool, "parse error", Some(name)) => {
+                format!("invalid boolean value {value:?} for {name}: {reason}")
             }
-            _ => format!("invalid value {value:?} for {name}: {why}"),
+            _ => format!("invalid value {value:?} for {name}: {reason}"),
         };
-        flag.kind.check(value).map_err(wrong)?;
-        let same = |usual: &str| {
-            value == usual
-                || super::value::switch(value).is_ok_and(|on| usual == if on { "true" } else { "false" })
+        flag.kind.check(value).map_err(invalid)?;
+        let is_default = |default_value: &str| {
+            value == default_value
+                || super::value::parse_bool(value)
+                    .is_ok_and(|on| default_value == if on { "true" } else { "false" })
         };
-        match flag.does {
-            Does::Sets(set) => set(&mut self.settings, value).map_err(wrong),
-            Does::SetsTls(Side::Clients, set) => set(&mut self.settings.client_tls, value).map_err(wrong),
-            Does::SetsTls(Side::Peers, set) => set(&mut self.settings.peer_tls, value).map_err(wrong),
-            Does::Notes(usual) => {
-                if !same(usual) {
+        match flag.action {
+            FlagAction::Set(set) => set(&mut self.settings, value).map_err(invalid),
+            FlagAction::SetTls(TlsSide::Clients, set) => {
+                set(&mut self.settings.client_tls, value).map_err(invalid)
+            }
+            FlagAction::SetTls(TlsSide::Peers, set) => {
+                set(&mut self.settings.peer_tls, value).map_err(invalid)
+            }
+            FlagAction::Ignore(default_value) => {
+                if !is_default(default_value) {
                     self.notes.push(format!("--{} has no effect: {}", flag.name, flag.help));
                 }
                 Ok(())
             }
-            Does::Refuses(only) if same(only) => Ok(()),
-            Does::Refuses(_) => Err(wrong(flag.help.to_lowercase().trim_end_matches('.').to_owned())),
+            FlagAction::Reject(only) if is_default(only) => Ok(()),
+            FlagAction::Reject(_) => Err(invalid(flag.help.to_lowercase().trim_end_matches('.').to_owned())),
         }
     }
 }
 
-/// The help: every flag with what it does.
+/// Returns the help text, which describes every flag.
 pub(crate) fn usage() -> String {
     let mut text = String::from(USAGE);
-    let part = |text: &mut String, title: &str, wanted: fn(&Does) -> bool| {
+    let write_section = |text: &mut String, title: &str, include: fn(&FlagAction) -> bool| {
         text.push_str(title);
-        for flag in table::all().filter(|flag| wanted(&flag.does)) {
-            // Writing to a string does not fail.
-            let _ = writeln!(text, "  --{}{}\n        {}", flag.name, flag.kind.word(), flag.help);
+        for flag in table::all().filter(|flag| include(&flag.action)) {
+            // Writing to a `String` cannot fail.
+            let _ = writeln!(text, "  --{}{}\n        {}", flag.name, flag.kind.placeholder(), flag.help);
         }
     };
-    part(&mut text, "\nFlags:\n", |does| matches!(does, Does::Sets(_) | Does::SetsTls(..)));
-    part(&mut text, "\nAccepted but ignored:\n", |does| matches!(does, Does::Notes(_)));
-    part(&mut text, "\nRejected, except for the value that changes nothing:\n", |does| {
-        matches!(does, Does::Refuses(_))
+    write_section(&mut text, "\nFlags:\n", |does| {
+        matches!(does, FlagAction::Set(_) | FlagAction::SetTls(..))
+    });
+    write_section(&mut text, "\nAccepted but ignored:\n", |does| matches!(does, FlagAction::Ignore(_)));
+    write_section(&mut text, "\nRejected, except for the value that changes nothing:\n", |does| {
+        matches!(does, FlagAction::Reject(_))
     });
     text
 }

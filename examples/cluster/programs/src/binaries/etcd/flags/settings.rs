@@ -1,4 +1,4 @@
-//! What the flags set.
+//! The etcd server's settings, as set by its flags.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
@@ -6,25 +6,25 @@ use std::time::{Duration, SystemTime};
 use kube_cluster_compose::Failure;
 use kube_store::AutoCompaction;
 
-use super::tokens::TokenFlags;
+use super::tokens::JwtFlags;
 use super::value::{address, check_advertised, duration, host};
-use crate::binaries::etcd::tls::{Limits, TlsFiles, made};
-use crate::etcd_member::Origin;
+use crate::binaries::etcd::tls::{TlsFiles, TlsPolicy, self_signed};
+use crate::etcd_member::InitialClusterConfig;
 
-/// The sides of TLS, as their folders are named.
-const CLIENTS: &str = "client";
-const PEERS: &str = "peer";
+/// The subdirectory names for the self-signed client and peer certificates.
+const CLIENT_CERT_SUBDIR: &str = "client";
+const PEER_CERT_SUBDIR: &str = "peer";
 
-/// How to serve. Fields are named after etcd's flags.
+/// The etcd server's settings. Fields are named after etcd's flags.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Settings {
     pub(crate) name: String,
-    /// Empty for one named after the member.
+    /// The data directory. Empty means `<name>.etcd`.
     pub(crate) data_dir: PathBuf,
     pub(crate) listen_client_urls: Vec<String>,
     pub(crate) advertise_client_urls: Vec<String>,
     pub(crate) listen_peer_urls: Vec<String>,
-    /// Where only pages are served, as `/metrics`.
+    /// URLs that serve only the HTTP endpoints, such as `/metrics`.
     pub(crate) listen_metrics_urls: Vec<String>,
     pub(crate) initial_advertise_peer_urls: Vec<String>,
     pub(crate) initial_cluster: Vec<String>,
@@ -32,24 +32,24 @@ pub(crate) struct Settings {
     pub(crate) initial_cluster_token: String,
     pub(crate) client_tls: TlsFlags,
     pub(crate) peer_tls: TlsFlags,
-    pub(crate) tls: Limits,
-    /// For how many years certificates are good that are made.
-    pub(crate) made_years: u32,
+    pub(crate) tls: TlsPolicy,
+    /// The validity of self-signed certificates, in years.
+    pub(crate) self_signed_cert_years: u32,
     pub(crate) engine: Engine,
     pub(crate) max_request_bytes: usize,
     pub(crate) max_txn_ops: usize,
-    /// 0 for 2 GiB, negative for none.
+    /// The storage quota: 0 means 2 GiB, and a negative value means no limit.
     pub(crate) quota_backend_bytes: i64,
     pub(crate) quota_reserve_bytes: u64,
     pub(crate) quota_reserve_prefixes: Vec<String>,
     pub(crate) auto_compaction_mode: CompactionMode,
     pub(crate) auto_compaction_retention: String,
     pub(crate) bcrypt_cost: u32,
-    /// In seconds.
+    /// The lifetime of an auth token, in seconds.
     pub(crate) auth_token_ttl: u64,
-    pub(crate) json_web_tokens: Option<TokenFlags>,
+    pub(crate) json_web_tokens: Option<JwtFlags>,
     pub(crate) snapshot_count: u64,
-    /// In milliseconds, as the next.
+    /// The Raft heartbeat interval. This and `election_timeout` are in milliseconds.
     pub(crate) heartbeat_interval: u64,
     pub(crate) election_timeout: u64,
     pub(crate) watch_progress_notify_interval: Duration,
@@ -58,10 +58,10 @@ pub(crate) struct Settings {
     pub(crate) grpc_keepalive_timeout: Duration,
     pub(crate) socket_reuse_port: bool,
     pub(crate) force_new_cluster: bool,
-    /// Whether only their owner may open Unix sockets; no flag.
+    /// Whether Unix sockets are accessible only to their owner. No flag sets this.
     pub(crate) private_sockets: bool,
     pub(crate) lease_checkpoints: bool,
-    /// Whether metrics tell how long calls take.
+    /// Whether metrics include request latencies.
     pub(crate) extensive_metrics: bool,
     pub(crate) json_gateway: bool,
     pub(crate) log_level: Option<&'static str>,
@@ -83,8 +83,8 @@ impl Default for Settings {
             initial_cluster_token: "etcd-cluster".into(),
             client_tls: TlsFlags::default(),
             peer_tls: TlsFlags::default(),
-            tls: Limits::default(),
-            made_years: 1,
+            tls: TlsPolicy::default(),
+            self_signed_cert_years: 1,
             engine: Engine::Embedded,
             max_request_bytes: 3 << 19,
             max_txn_ops: 128,
@@ -115,39 +115,45 @@ impl Default for Settings {
     }
 }
 
-/// What one side of TLS is given: that towards clients, or that towards other members.
+/// The TLS flags for either client traffic or peer traffic.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct TlsFlags {
     pub(crate) certificate: Option<PathBuf>,
     pub(crate) key: Option<PathBuf>,
-    /// What to show where this process is the client, if not the same.
+    /// The certificate for outgoing connections, if it differs from the serving certificate.
     pub(crate) client_certificate: Option<PathBuf>,
     pub(crate) client_key: Option<PathBuf>,
-    pub(crate) authority: Option<PathBuf>,
-    pub(crate) revoked: Option<PathBuf>,
-    pub(crate) asks_clients: bool,
-    /// Whether certificate and key are made if none are given.
-    pub(crate) automatic: bool,
+    pub(crate) trusted_ca: Option<PathBuf>,
+    pub(crate) crl: Option<PathBuf>,
+    pub(crate) client_cert_auth: bool,
+    /// Whether to generate a self-signed certificate and key if none are given.
+    pub(crate) auto_tls: bool,
     pub(crate) allowed_names: Vec<String>,
     pub(crate) allowed_hosts: Vec<String>,
 }
 
 impl TlsFlags {
-    /// Whether certificate and key have to be made.
-    fn makes(&self) -> bool {
-        self.automatic && self.certificate.is_none() && self.key.is_none()
+    /// Whether a self-signed certificate and key must be generated.
+    fn needs_self_signed(&self) -> bool {
+        self.auto_tls && self.certificate.is_none() && self.key.is_none()
     }
 
-    /// The files, if a certificate is given or made in a folder; `prefix` is what the flags of this side begin with.
-    fn files(&self, prefix: &str, limits: &Limits, made: &Path) -> Result<Option<TlsFiles>, String> {
+    /// Returns the TLS files, if a certificate is given or is generated in `self_signed_dir`. `prefix` is the
+    /// flag prefix: empty or `peer-`.
+    fn files(
+        &self,
+        prefix: &str,
+        limits: &TlsPolicy,
+        self_signed_dir: &Path,
+    ) -> Result<Option<TlsFiles>, String> {
         let pair = match (&self.certificate, &self.key) {
             (Some(certificate), Some(key)) => (certificate.clone(), key.clone()),
             (None, None) => {
                 self.check_unused(prefix)?;
-                if !self.makes() {
+                if !self.needs_self_signed() {
                     return Ok(None);
                 }
-                made::pair(made)
+                self_signed::cert_key_paths(self_signed_dir)
             }
             _ => return Err(format!("--{prefix}cert-file and --{prefix}key-file go together")),
         };
@@ -156,8 +162,9 @@ impl TlsFlags {
             (None, None) => pair.clone(),
             _ => return Err(format!("--{prefix}client-cert-file and --{prefix}client-key-file go together")),
         };
-        let restricts = self.asks_clients || !self.allowed_names.is_empty() || !self.allowed_hosts.is_empty();
-        if restricts && self.authority.is_none() {
+        let restricts =
+            self.client_cert_auth || !self.allowed_names.is_empty() || !self.allowed_hosts.is_empty();
+        if restricts && self.trusted_ca.is_none() {
             return Err(format!("--{prefix}client-cert-auth needs --{prefix}trusted-ca-file"));
         }
         if !self.allowed_names.is_empty() && !self.allowed_hosts.is_empty() {
@@ -168,18 +175,19 @@ impl TlsFlags {
         Ok(Some(TlsFiles {
             server: pair,
             client,
-            authority: self.authority.clone(),
-            believes_all: self.makes(),
-            revoked: self.revoked.clone(),
+            trusted_ca: self.trusted_ca.clone(),
+            insecure_skip_verify: self.needs_self_signed(),
+            crl: self.crl.clone(),
             allowed_names: self.allowed_names.clone(),
             allowed_hosts: self.allowed_hosts.clone(),
             limits: limits.clone(),
         }))
     }
 
-    /// Whoever limits who may come must not believe that this is so when there is no TLS.
+    /// Rejects TLS flags given without a certificate, so that the operator does not assume that client
+    /// restrictions are enforced.
     fn check_unused(&self, prefix: &str) -> Result<(), String> {
-        let unused = Self { client_certificate: None, client_key: None, automatic: false, ..self.clone() };
+        let unused = Self { client_certificate: None, client_key: None, auto_tls: false, ..self.clone() };
         if unused == Self::default() {
             return Ok(());
         }
@@ -187,39 +195,39 @@ impl TlsFlags {
     }
 }
 
-/// What a member without data does.
+/// The value of `--initial-cluster-state`: how a member without data starts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ClusterState {
-    /// It founds a cluster with the others.
+    /// Bootstraps a new cluster with the other initial members.
     New,
-    /// It joins the cluster that has added it.
+    /// Joins a cluster that has already added this member.
     Existing,
 }
 
-/// What keeps the data.
+/// The storage engine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Engine {
-    /// On disk, each write synced.
+    /// Stores data on disk and syncs every write.
     Embedded,
-    /// On disk, in RocksDB.
+    /// Stores data on disk in RocksDB.
     #[cfg(feature = "rocksdb")]
     Rocksdb,
-    /// In memory: gone with the process.
+    /// Stores data in memory, so it is lost when the process exits.
     Memory,
 }
 
-/// How history is compacted by itself.
+/// The auto compaction mode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum CompactionMode {
-    /// What is older than a time.
+    /// Compacts revisions older than the retention period.
     Periodic,
-    /// What is more than a number of revisions back.
+    /// Compacts all but a number of recent revisions.
     Revision,
 }
 
 impl Settings {
-    /// Refuses what does not fit together, or what no part of the server could take.
-    pub(crate) fn check(&self) -> Result<(), String> {
+    /// Rejects conflicting settings and values that the server cannot use.
+    pub(crate) fn validate(&self) -> Result<(), String> {
         let (heartbeat, election) = (self.heartbeat_interval, self.election_timeout);
         if heartbeat == 0 {
             return Err("--heartbeat-interval must be >0 (set to 0ms)".into());
@@ -237,9 +245,9 @@ impl Settings {
                 "--election-timeout[{election}ms] is too long, and should be set less than 50000ms"
             ));
         }
-        let listened =
+        let listen_urls =
             self.listen_client_urls.iter().chain(&self.listen_peer_urls).chain(&self.listen_metrics_urls);
-        listened.map(String::as_str).try_for_each(|url| address(url).map(drop))?;
+        listen_urls.map(String::as_str).try_for_each(|url| address(url).map(drop))?;
         for (flag, urls) in [
             ("initial-advertise-peer-urls", &self.initial_advertise_peer_urls),
             ("advertise-client-urls", &self.advertise_client_urls),
@@ -252,7 +260,9 @@ impl Settings {
         if self.max_request_bytes == 0 || self.max_txn_ops == 0 {
             return Err("--max-request-bytes and --max-txn-ops must be >0".into());
         }
-        if self.made_years == 0 && (self.client_tls.makes() || self.peer_tls.makes()) {
+        if self.self_signed_cert_years == 0
+            && (self.client_tls.needs_self_signed() || self.peer_tls.needs_self_signed())
+        {
             return Err("selfSignedCertValidity is invalid,it should be greater than 0".into());
         }
         self.auto_compaction()?;
@@ -262,7 +272,7 @@ impl Settings {
         self.origin().named().map(drop)
     }
 
-    /// Where the data is.
+    /// Returns the data directory, which defaults to `<name>.etcd`.
     pub(crate) fn data_dir(&self) -> PathBuf {
         match self.data_dir.as_os_str().is_empty() {
             true => PathBuf::from(format!("{}.etcd", self.name)),
@@ -270,16 +280,16 @@ impl Settings {
         }
     }
 
-    /// Whether this server is told of other members, or might be.
-    pub(crate) fn in_group(&self) -> bool {
+    /// Whether this server has peers configured, or could have peers added later.
+    pub(crate) fn is_clustered(&self) -> bool {
         !self.listen_peer_urls.is_empty()
             || self.initial_cluster_state == ClusterState::Existing
             || self.initial_cluster.iter().any(|member| !member.starts_with(&format!("{}=", self.name)))
     }
 
-    /// How this member comes into its group.
-    pub(crate) fn origin(&self) -> Origin {
-        let mut origin = Origin::default();
+    /// Returns the settings with which this member bootstraps or joins its cluster.
+    pub(crate) fn origin(&self) -> InitialClusterConfig {
+        let mut origin = InitialClusterConfig::default();
         origin.name.clone_from(&self.name);
         origin.peer_urls.clone_from(&self.initial_advertise_peer_urls);
         origin.members.clone_from(&self.initial_cluster);
@@ -288,15 +298,15 @@ impl Settings {
         origin
     }
 
-    /// Where clients are told to reach this server.
-    pub(crate) fn advertised(&self) -> Vec<String> {
+    /// Returns the client URLs to advertise, which default to the listen URLs.
+    pub(crate) fn advertised_client_urls(&self) -> Vec<String> {
         match self.advertise_client_urls.as_slice() {
             [] => self.listen_client_urls.clone(),
             urls => urls.to_vec(),
         }
     }
 
-    /// Bytes above which writes are refused.
+    /// Returns the storage quota in bytes, above which writes are rejected.
     pub(crate) fn quota(&self) -> u64 {
         match u64::try_from(self.quota_backend_bytes) {
             Ok(0) => 2 << 30,
@@ -305,60 +315,62 @@ impl Settings {
         }
     }
 
-    /// The folder of certificates that are made for one side.
-    fn made(&self, side: &str) -> PathBuf {
+    /// Returns the directory of the self-signed client or peer certificate.
+    fn self_signed_dir(&self, side: &str) -> PathBuf {
         self.data_dir().join("fixtures").join(side)
     }
 
-    /// Makes the certificates that have to be there and are not.
-    pub(crate) fn make_certificates(&self, now: SystemTime) -> Result<(), Failure> {
+    /// Generates any missing self-signed certificates that `--auto-tls` or `--peer-auto-tls` requires.
+    pub(crate) fn generate_certificates(&self, now: SystemTime) -> Result<(), Failure> {
         for (side, flags, urls) in [
-            (CLIENTS, &self.client_tls, &self.listen_client_urls),
-            (PEERS, &self.peer_tls, &self.listen_peer_urls),
+            (CLIENT_CERT_SUBDIR, &self.client_tls, &self.listen_client_urls),
+            (PEER_CERT_SUBDIR, &self.peer_tls, &self.listen_peer_urls),
         ] {
-            if flags.makes() {
+            if flags.needs_self_signed() {
                 let hosts = urls.iter().filter_map(|url| host(url)).collect();
-                made::make(&self.made(side), hosts, self.made_years, now)?;
-            } else if flags.automatic {
+                self_signed::generate(&self.self_signed_dir(side), hosts, self.self_signed_cert_years, now)?;
+            } else if flags.auto_tls {
                 tracing::warn!("ignoring {side} auto TLS since certs given");
             }
         }
         Ok(())
     }
 
-    /// Files for what clients are shown, if any are given.
+    /// Returns the TLS files for client traffic, if TLS is configured.
     pub(crate) fn client_tls(&self) -> Result<Option<TlsFiles>, String> {
-        self.client_tls.files("", &self.tls, &self.made(CLIENTS))
+        self.client_tls.files("", &self.tls, &self.self_signed_dir(CLIENT_CERT_SUBDIR))
     }
 
-    /// Files for what members show each other, if any are given.
+    /// Returns the TLS files for peer traffic, if TLS is configured.
     pub(crate) fn peer_tls(&self) -> Result<Option<TlsFiles>, String> {
-        self.peer_tls.files("peer-", &self.tls, &self.made(PEERS))
+        self.peer_tls.files("peer-", &self.tls, &self.self_signed_dir(PEER_CERT_SUBDIR))
     }
 
-    /// When history is forgotten.
+    /// Returns the auto compaction policy parsed from the mode and retention flags.
     pub(crate) fn auto_compaction(&self) -> Result<AutoCompaction, String> {
         let text = self.auto_compaction_retention.as_str();
-        let wrong = |why: String| format!("error parsing CompactionRetention: {why}");
-        let no_time = || wrong(format!("time: invalid duration {text:?}"));
+        let parse_error = |why: String| format!("error parsing CompactionRetention: {why}");
+        let invalid_duration = || parse_error(format!("time: invalid duration {text:?}"));
         let compaction = match (self.auto_compaction_mode, text.parse::<u64>()) {
             (_, Ok(0)) => AutoCompaction::Off,
             (CompactionMode::Revision, Ok(revisions)) => AutoCompaction::Revisions(revisions),
-            (CompactionMode::Revision, Err(error)) => return Err(wrong(error.to_string())),
-            (CompactionMode::Periodic, Ok(hours)) => {
-                AutoCompaction::Age(Duration::from_secs(hours.checked_mul(3600).ok_or_else(no_time)?))
+            (CompactionMode::Revision, Err(error)) => return Err(parse_error(error.to_string())),
+            (CompactionMode::Periodic, Ok(hours)) => AutoCompaction::Age(Duration::from_secs(
+                hours.checked_mul(3600).ok_or_else(invalid_duration)?,
+            )),
+            (CompactionMode::Periodic, Err(_)) => {
+                AutoCompaction::Age(duration(text).ok_or_else(invalid_duration)?)
             }
-            (CompactionMode::Periodic, Err(_)) => AutoCompaction::Age(duration(text).ok_or_else(no_time)?),
         };
         Ok(if compaction == AutoCompaction::Age(Duration::ZERO) { AutoCompaction::Off } else { compaction })
     }
 
-    /// Sends what is logged to where it was asked for, which is standard error unless it is one other place.
+    /// Redirects the log to the single destination in `--log-outputs`. The default is stderr.
     pub(crate) fn redirect_log(&self) -> Result<(), Failure> {
         match self.log_outputs.as_slice() {
             [] => Ok(()),
-            [one] if matches!(one.as_str(), "default" | "stderr") => Ok(()),
-            [one] if one == "stdout" => Ok(rustix::stdio::dup2_stderr(rustix::stdio::stdout())?),
+            [output] if matches!(output.as_str(), "default" | "stderr") => Ok(()),
+            [output] if output == "stdout" => Ok(rustix::stdio::dup2_stderr(rustix::stdio::stdout())?),
             [file] => {
                 let opened = std::fs::OpenOptions::new().append(true).create(true).open(file);
                 let opened = opened.map_err(|error| format!("--log-outputs: {file}: {error}"))?;

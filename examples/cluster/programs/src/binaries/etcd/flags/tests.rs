@@ -3,18 +3,18 @@ use std::time::Duration;
 
 use kube_store::AutoCompaction;
 
-use super::read::variable;
+use super::read::env_var_name;
 use super::settings::{ClusterState, CompactionMode, Settings};
-use super::tokens::TokenFlags;
+use super::tokens::JwtFlags;
 use super::*;
 
-fn run(args: &[&str], env: &[(&str, &str)]) -> Result<Command, Refused> {
+fn run(args: &[&str], env: &[(&str, &str)]) -> Result<Command, FlagError> {
     let args = args.iter().map(|arg| (*arg).to_owned());
     let env = env.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
     read(Settings::default(), args, env)
 }
 
-fn served(args: &[&str], env: &[(&str, &str)]) -> Read {
+fn parse_ok(args: &[&str], env: &[(&str, &str)]) -> ParsedSettings {
     match run(args, env) {
         Ok(Command::Serve(read)) => *read,
         other => panic!("{args:?} {env:?}: {other:?}"),
@@ -22,27 +22,27 @@ fn served(args: &[&str], env: &[(&str, &str)]) -> Read {
 }
 
 fn settings(args: &[&str]) -> Settings {
-    served(args, &[]).settings
+    parse_ok(args, &[]).settings
 }
 
-fn refusal(args: &[&str], env: &[(&str, &str)]) -> Refused {
+fn parse_err(args: &[&str], env: &[(&str, &str)]) -> FlagError {
     match run(args, env) {
-        Err(refused) => refused,
+        Err(error) => error,
         other => panic!("{args:?} {env:?}: {other:?}"),
     }
 }
 
-/// What comes of a file with this text.
-fn from_file(text: &str) -> Read {
+/// Parses a config file with the given contents.
+fn from_file(text: &str) -> ParsedSettings {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), text).unwrap();
-    served(&["--config-file", file.path().to_str().unwrap()], &[])
+    parse_ok(&["--config-file", file.path().to_str().unwrap()], &[])
 }
 
 type Change = fn(&mut Settings);
 
-/// Each flag of etcd's that sets something, with a value and what it sets, and as far as it has to, with others.
-const SET: &[(&str, &str, Change)] = &[
+/// Every flag that changes a setting, with a sample value and the expected change.
+const SETTING_CASES: &[(&str, &str, Change)] = &[
     ("name", "a", |s| s.name = "a".into()),
     ("data-dir", "/d", |s| s.data_dir = "/d".into()),
     ("listen-client-urls", "http://127.0.0.1:1,http://[::1]:2", |s| {
@@ -75,13 +75,13 @@ const SET: &[(&str, &str, Change)] = &[
     ("max-request-bytes", "10", |s| s.max_request_bytes = 10),
     ("max-txn-ops", "5", |s| s.max_txn_ops = 5),
     ("engine", "memory", |s| s.engine = Engine::Memory),
-    ("self-signed-cert-validity", "3", |s| s.made_years = 3),
-    ("auto-tls", "true", |s| s.client_tls.automatic = true),
-    ("peer-auto-tls", "true", |s| s.peer_tls.automatic = true),
+    ("self-signed-cert-validity", "3", |s| s.self_signed_cert_years = 3),
+    ("auto-tls", "true", |s| s.client_tls.auto_tls = true),
+    ("peer-auto-tls", "true", |s| s.peer_tls.auto_tls = true),
     ("bcrypt-cost", "4", |s| s.bcrypt_cost = 4),
     ("auth-token-ttl", "7", |s| s.auth_token_ttl = 7),
     ("auth-token", "jwt,sign-method=ES256,pub-key=p,priv-key=k,ttl=7s,key=k", |s| {
-        s.json_web_tokens = Some(TokenFlags {
+        s.json_web_tokens = Some(JwtFlags {
             method: "ES256".into(),
             public_key: Some("p".into()),
             private_key: Some("k".into()),
@@ -104,56 +104,62 @@ const SET: &[(&str, &str, Change)] = &[
     ("debug", "true", |s| s.log_level = Some("debug")),
     ("log-outputs", "/l", |s| s.log_outputs = vec!["/l".into()]),
     ("logger", "zap", |_| {}),
-    ("tls-min-version", "TLS1.3", |s| s.tls.set_least("TLS1.3").unwrap()),
-    ("tls-max-version", "TLS1.3", |s| s.tls.set_most("TLS1.3").unwrap()),
+    ("tls-min-version", "TLS1.3", |s| s.tls.set_min_version("TLS1.3").unwrap()),
+    ("tls-max-version", "TLS1.3", |s| s.tls.set_max_version("TLS1.3").unwrap()),
     ("cipher-suites", "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256", |s| {
         s.tls.set_suites(&["TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256".into()]).unwrap();
     }),
 ];
 
-type Set = fn(&mut super::settings::TlsFlags);
+type TlsChange = fn(&mut super::settings::TlsFlags);
 
-/// Each flag of TLS with what it is in a file, and with those it needs.
-const TLS: &[(&str, &str, &str, Set)] = &[
+/// The TLS flags, each with its config file key, a sample value and the expected change. They depend on each
+/// other, so they are set together.
+const TLS_CASES: &[(&str, &str, &str, TlsChange)] = &[
     ("cert-file", "cert-file", "c", |t| t.certificate = Some("c".into())),
     ("key-file", "key-file", "k", |t| t.key = Some("k".into())),
     ("client-cert-file", "client-cert-file", "cc", |t| t.client_certificate = Some("cc".into())),
     ("client-key-file", "client-key-file", "ck", |t| t.client_key = Some("ck".into())),
-    ("trusted-ca-file", "trusted-ca-file", "ca", |t| t.authority = Some("ca".into())),
-    ("client-cert-auth", "client-cert-auth", "true", |t| t.asks_clients = true),
-    ("client-crl-file", "crl-file", "crl", |t| t.revoked = Some("crl".into())),
+    ("trusted-ca-file", "trusted-ca-file", "ca", |t| t.trusted_ca = Some("ca".into())),
+    ("client-cert-auth", "client-cert-auth", "true", |t| t.client_cert_auth = true),
+    ("client-crl-file", "crl-file", "crl", |t| t.crl = Some("crl".into())),
     ("client-cert-allowed-hostname", "allowed-hostname", "h", |t| t.allowed_hosts = vec!["h".into()]),
 ];
 
 #[test]
-fn a_flag_its_variable_and_its_key_set_the_same() {
-    for (name, value, change) in SET {
-        let mut wanted = Settings::default();
-        change(&mut wanted);
+fn flag_env_var_and_config_key_are_equivalent() {
+    for (name, value, change) in SETTING_CASES {
+        let mut expected = Settings::default();
+        change(&mut expected);
         let (one, two) = (format!("--{name}={value}"), format!("-{name}"));
-        assert_eq!(settings(&[&one]), wanted, "{one}");
-        // A switch stands alone, and so is only turned on.
-        let apart = match *value {
+        assert_eq!(settings(&[&one]), expected, "{one}");
+        // A boolean flag takes no separate argument, so `false` needs the `=` form.
+        let separate_args = match *value {
             "true" => vec![two.as_str()],
             "false" => vec![one.as_str()],
             value => vec![two.as_str(), value],
         };
-        assert_eq!(settings(&apart), wanted, "{apart:?}");
-        assert_eq!(served(&[], &[(&variable(name), value)]).settings, wanted, "{}", variable(name));
-        assert_eq!(from_file(&format!("{name}: '{value}'\n")).settings, wanted, "{name}: {value}");
+        assert_eq!(settings(&separate_args), expected, "{separate_args:?}");
+        assert_eq!(
+            parse_ok(&[], &[(&env_var_name(name), value)]).settings,
+            expected,
+            "{}",
+            env_var_name(name)
+        );
+        assert_eq!(from_file(&format!("{name}: '{value}'\n")).settings, expected, "{name}: {value}");
     }
 }
 
 #[test]
-fn every_flag_that_sets_something_is_in_this_test() {
-    let sets = |flag: &super::table::Flag| matches!(flag.does, super::table::Does::Sets(_));
+fn every_setting_flag_has_test_case() {
+    let sets = |flag: &super::table::Flag| matches!(flag.action, super::table::FlagAction::Set(_));
     for flag in super::table::all().filter(sets) {
-        assert!(SET.iter().any(|(name, _, _)| *name == flag.name), "{} is not tested", flag.name);
+        assert!(SETTING_CASES.iter().any(|(name, _, _)| *name == flag.name), "{} is not tested", flag.name);
     }
 }
 
 #[test]
-fn tls_is_set_for_clients_and_for_members_alike() {
+fn tls_flags_apply_to_both_client_and_peer() {
     for prefix in ["", "peer-"] {
         let flag = |name: &str| match (prefix, name) {
             ("", _) => name.to_owned(),
@@ -161,25 +167,26 @@ fn tls_is_set_for_clients_and_for_members_alike() {
             (_, "client-cert-allowed-hostname") => "peer-cert-allowed-hostname".into(),
             _ => format!("peer-{name}"),
         };
-        let mut wanted = Settings::default();
-        let side = if prefix.is_empty() { &mut wanted.client_tls } else { &mut wanted.peer_tls };
-        TLS.iter().for_each(|(_, _, _, change)| change(side));
+        let mut expected = Settings::default();
+        let side = if prefix.is_empty() { &mut expected.client_tls } else { &mut expected.peer_tls };
+        TLS_CASES.iter().for_each(|(_, _, _, change)| change(side));
         let args: Vec<_> =
-            TLS.iter().map(|(name, _, value, _)| format!("--{}={value}", flag(name))).collect();
-        assert_eq!(settings(&args.iter().map(String::as_str).collect::<Vec<_>>()), wanted);
-        let env: Vec<_> = TLS.iter().map(|(name, _, value, _)| (variable(&flag(name)), *value)).collect();
+            TLS_CASES.iter().map(|(name, _, value, _)| format!("--{}={value}", flag(name))).collect();
+        assert_eq!(settings(&args.iter().map(String::as_str).collect::<Vec<_>>()), expected);
+        let env: Vec<_> =
+            TLS_CASES.iter().map(|(name, _, value, _)| (env_var_name(&flag(name)), *value)).collect();
         let env: Vec<_> = env.iter().map(|(name, value)| (name.as_str(), *value)).collect();
-        assert_eq!(served(&[], &env).settings, wanted);
+        assert_eq!(parse_ok(&[], &env).settings, expected);
         let section = if prefix.is_empty() { "client" } else { "peer" };
-        let keys: String = TLS.iter().map(|(_, key, value, _)| format!("  {key}: {value}\n")).collect();
-        assert_eq!(from_file(&format!("{section}-transport-security:\n{keys}")).settings, wanted);
+        let keys: String = TLS_CASES.iter().map(|(_, key, value, _)| format!("  {key}: {value}\n")).collect();
+        assert_eq!(from_file(&format!("{section}-transport-security:\n{keys}")).settings, expected);
     }
     let pair = ["--peer-cert-file=c", "--peer-key-file=k", "--peer-trusted-ca-file=a"];
     let allowed = settings(&[&pair[..], &["--peer-cert-allowed-cn=a,b"]].concat());
     assert_eq!(allowed.peer_tls().unwrap().unwrap().allowed_names, ["a", "b"]);
 }
 
-/// What kubeadm writes into its static pod for etcd 3.5, and for 3.6.
+/// The arguments in kubeadm's static pod manifest for etcd 3.5. The test changes two of them for 3.6.
 const KUBEADM: &[&str] = &[
     "--advertise-client-urls=https://10.0.0.4:2379",
     "--cert-file=/etc/kubernetes/pki/etcd/server.crt",
@@ -203,23 +210,23 @@ const KUBEADM: &[&str] = &[
 ];
 
 #[test]
-fn kubeadms_manifest_is_taken_as_it_is() {
+fn kubeadm_manifest_flags_are_accepted() {
     let mut newer = KUBEADM.to_vec();
     newer[4] = "--feature-gates=InitialCorruptCheck=true";
     newer[5] = "--watch-progress-notify-interval=5s";
     for args in [KUBEADM, &newer] {
-        let Read { settings, notes } = served(args, &[]);
+        let ParsedSettings { settings, notes } = parse_ok(args, &[]);
         assert_eq!(settings.watch_progress_notify_interval, Duration::from_secs(5));
         assert_eq!(settings.listen_metrics_urls, ["http://127.0.0.1:2381"]);
         assert!(settings.client_tls().unwrap().is_some() && settings.peer_tls().unwrap().is_some());
-        assert!(settings.in_group(), "another member can be added later");
+        assert!(settings.is_clustered(), "another member can be added later");
         assert_eq!(notes.len(), 1, "{notes:?}");
     }
 }
 
 #[test]
-fn what_has_no_effect_is_noted_and_what_would_mislead_is_refused() {
-    for (given, noted) in [
+fn ignored_flags_warn_and_unsupported_flags_are_rejected() {
+    for (given, warns) in [
         ("--max-wals=9", true),
         ("--max-wals=5", false),
         ("--pre-vote", false),
@@ -230,7 +237,7 @@ fn what_has_no_effect_is_noted_and_what_would_mislead_is_refused() {
         ("--proxy=off", false),
         ("--force-new-cluster=f", false),
     ] {
-        assert_eq!(!served(&[given], &[]).notes.is_empty(), noted, "{given}");
+        assert_eq!(!parse_ok(&[given], &[]).notes.is_empty(), warns, "{given}");
     }
     for given in [
         "--enable-v2",
@@ -245,13 +252,13 @@ fn what_has_no_effect_is_noted_and_what_would_mislead_is_refused() {
         "--auth-token=",
         "--host-whitelist=a",
     ] {
-        assert!(matches!(refusal(&[given], &[]), Refused::Usage(_)), "{given}");
+        assert!(matches!(parse_err(&[given], &[]), FlagError::Usage(_)), "{given}");
     }
 }
 
 #[test]
-fn a_command_line_that_is_none_is_refused_as_go_does() {
-    for (args, wanted) in [
+fn malformed_flags_fail_with_go_flag_errors() {
+    for (args, expected) in [
         (&["--foo"][..], "flag provided but not defined: -foo"),
         (&["--name"], "flag needs an argument: -name"),
         (&["--client-cert-auth=maybe"], "invalid boolean value \"maybe\" for -client-cert-auth: parse error"),
@@ -270,13 +277,13 @@ fn a_command_line_that_is_none_is_refused_as_go_does() {
             "invalid value \"foo\" for flag -listen-client-urls: URL scheme must be http, https, unix, or unixs: foo",
         ),
     ] {
-        assert_eq!(refusal(args, &[]), Refused::Usage(wanted.into()), "{args:?}");
+        assert_eq!(parse_err(args, &[]), FlagError::Usage(expected.into()), "{args:?}");
     }
 }
 
 #[test]
-fn values_that_do_not_fit_are_refused_in_etcds_words() {
-    for (args, wanted) in [
+fn invalid_flag_values_fail_with_etcd_messages() {
+    for (args, expected) in [
         (&["extra"][..], "'extra' is not a valid flag"),
         (&["--heartbeat-interval=0"], "--heartbeat-interval must be >0 (set to 0ms)"),
         (
@@ -324,49 +331,49 @@ fn values_that_do_not_fit_are_refused_in_etcds_words() {
             "--client-cert-auth needs --trusted-ca-file",
         ),
     ] {
-        assert_eq!(refusal(args, &[]), Refused::Value(wanted.into()), "{args:?}");
+        assert_eq!(parse_err(args, &[]), FlagError::Value(expected.into()), "{args:?}");
     }
-    for wrong in ["default=http://b:1", "default", "default=http://localhost:2380,default=http://b:1"] {
-        assert!(run(&["--initial-cluster", wrong], &[]).is_err(), "{wrong}");
+    for invalid in ["default=http://b:1", "default", "default=http://localhost:2380,default=http://b:1"] {
+        assert!(run(&["--initial-cluster", invalid], &[]).is_err(), "{invalid}");
     }
 }
 
 #[test]
-fn variables_that_are_none_are_noted_and_one_beside_its_flag_is_refused() {
-    let read = served(&[], &[("ETCD_FOO", "1"), ("HOME", "/"), ("ETCD_NAME", ""), ("ETCD_MAX_WALS", "5")]);
+fn unknown_env_var_warns_and_conflict_with_flag_fails() {
+    let read = parse_ok(&[], &[("ETCD_FOO", "1"), ("HOME", "/"), ("ETCD_NAME", ""), ("ETCD_MAX_WALS", "5")]);
     assert_eq!(read.notes, ["unrecognized environment variable ETCD_FOO=1"]);
     assert_eq!(read.settings, Settings::default());
-    let wanted = "invalid value \"abc\" for ETCD_SNAPSHOT_COUNT: parse error";
-    assert_eq!(refusal(&[], &[("ETCD_SNAPSHOT_COUNT", "abc")]), Refused::Value(wanted.into()));
-    let wanted = "conflicting environment variable \"ETCD_NAME\" is shadowed by corresponding command-line flag \
+    let expected = "invalid value \"abc\" for ETCD_SNAPSHOT_COUNT: parse error";
+    assert_eq!(parse_err(&[], &[("ETCD_SNAPSHOT_COUNT", "abc")]), FlagError::Value(expected.into()));
+    let expected = "conflicting environment variable \"ETCD_NAME\" is shadowed by corresponding command-line flag \
                   (either unset environment variable or disable flag)";
-    assert_eq!(refusal(&["--name=a"], &[("ETCD_NAME", "b")]), Refused::Value(wanted.into()));
+    assert_eq!(parse_err(&["--name=a"], &[("ETCD_NAME", "b")]), FlagError::Value(expected.into()));
 }
 
 #[test]
-fn a_file_is_the_whole_configuration() {
+fn config_file_overrides_flags_and_env_vars() {
     let file = tempfile::NamedTempFile::new().unwrap();
     let text = "name: a\ngrpc-keepalive-min-time: 5000000000\ngrpc-keepalive-timeout: 1000000000\n\
                 cipher-suites: [TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256]\nheartbeat-interval: 50\ninitial-cluster:\n\
                 what: 1\n";
     std::fs::write(file.path(), text).unwrap();
     let path = file.path().to_str().unwrap();
-    let by_flag = served(&["--config-file", path, "--name=b"], &[("ETCD_HEARTBEAT_INTERVAL", "70")]);
-    let by_variable = served(&["--name=b"], &[("ETCD_CONFIG_FILE", path)]);
+    let by_flag = parse_ok(&["--config-file", path, "--name=b"], &[("ETCD_HEARTBEAT_INTERVAL", "70")]);
+    let by_variable = parse_ok(&["--name=b"], &[("ETCD_CONFIG_FILE", path)]);
     assert_eq!(by_flag, by_variable);
     assert_eq!((by_flag.settings.name.as_str(), by_flag.settings.heartbeat_interval), ("a", 50));
     assert_eq!(by_flag.settings.grpc_keepalive_timeout, Duration::from_secs(1));
     assert!(by_flag.notes.iter().any(|note| note == "unrecognized key what"), "{:?}", by_flag.notes);
-    for wrong in ["- a", "a: {", "client-transport-security: 1", "name: {a: 1}", "snapshot-count: x"] {
-        std::fs::write(file.path(), wrong).unwrap();
-        assert!(matches!(refusal(&["--config-file", path], &[]), Refused::Value(_)), "{wrong}");
+    for invalid in ["- a", "a: {", "client-transport-security: 1", "name: {a: 1}", "snapshot-count: x"] {
+        std::fs::write(file.path(), invalid).unwrap();
+        assert!(matches!(parse_err(&["--config-file", path], &[]), FlagError::Value(_)), "{invalid}");
     }
 }
 
 #[test]
-fn retention_is_read_as_etcd_reads_it() {
+fn auto_compaction_retention_parses_like_etcd() {
     let age = |seconds| AutoCompaction::Age(Duration::from_secs(seconds));
-    for (mode, text, wanted) in [
+    for (mode, text, expected) in [
         ("periodic", "0", Some(AutoCompaction::Off)),
         ("periodic", "2", Some(age(7200))),
         ("periodic", "1h30m", Some(age(5400))),
@@ -380,26 +387,26 @@ fn retention_is_read_as_etcd_reads_it() {
             Ok(Command::Serve(read)) => read.settings.auto_compaction().ok(),
             _ => None,
         };
-        assert_eq!(found, wanted, "{mode} {text}");
+        assert_eq!(found, expected, "{mode} {text}");
     }
 }
 
 #[test]
-fn who_hears_of_others_is_in_a_group() {
+fn peer_flags_enable_clustered_mode() {
     let alone: [&[&str]; 2] = [&[], &["--initial-cluster", "default=http://localhost:2380"]];
-    assert!(alone.iter().all(|args| !settings(args).in_group()));
+    assert!(alone.iter().all(|args| !settings(args).is_clustered()));
     let together: [&[&str]; 3] = [
         &["--listen-peer-urls", "http://127.0.0.1:2380"],
         &["--initial-cluster-state", "existing"],
         &["--initial-cluster", "default=http://localhost:2380,b=http://b:2380"],
     ];
-    assert!(together.iter().all(|args| settings(args).in_group()));
+    assert!(together.iter().all(|args| settings(args).is_clustered()));
     assert_eq!(settings(&["--name", "a"]).data_dir(), PathBuf::from("a.etcd"));
     assert_eq!(settings(&["--quota-backend-bytes=-1"]).quota(), u64::MAX);
 }
 
 #[test]
-fn help_and_version_come_before_anything_else() {
+fn help_and_version_flags_take_precedence() {
     assert_eq!(run(&["--name=a", "--help", "--foo"], &[]), Ok(Command::Help));
     assert_eq!(run(&["-version"], &[]), Ok(Command::Version));
     let usage = usage();
@@ -407,7 +414,7 @@ fn help_and_version_come_before_anything_else() {
 }
 
 #[test]
-fn the_command_lines_of_kubeadm_and_envtest_are_understood() {
+fn kubeadm_and_envtest_command_lines_parse() {
     for line in [
         "--advertise-client-urls=https://10.0.0.1:2379 --cert-file=/pki/server.crt --client-cert-auth=true --key-file=/pki/server.key \
          --listen-client-urls=https://127.0.0.1:2379,https://10.0.0.1:2379 --listen-metrics-urls=http://127.0.0.1:2381 --name=n \

@@ -1,4 +1,4 @@
-//! What kind of tokens users get.
+//! Parses the `--auth-token` flag.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -6,21 +6,21 @@ use std::time::Duration;
 
 use super::value::duration;
 
-/// How JSON Web Tokens are signed.
+/// The JWT signing options of `--auth-token`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct TokenFlags {
+pub(crate) struct JwtFlags {
     pub(crate) method: String,
     pub(crate) public_key: Option<PathBuf>,
     pub(crate) private_key: Option<PathBuf>,
     pub(crate) ttl: Duration,
-    /// Options that have no effect, as in etcd, which warns of them.
+    /// Unknown option names. As in etcd, they are ignored with a warning.
     pub(crate) unknown: Vec<String>,
 }
 
 const DEFAULT_TTL: Duration = Duration::from_secs(300);
 
-/// Reads `simple`, which is nothing, or `jwt,sign-method=RS256,priv-key=FILE` and so on.
-pub(super) fn tokens(text: &str) -> Result<Option<TokenFlags>, String> {
+/// Parses `jwt,sign-method=RS256,priv-key=FILE` and the like. Returns `None` for `simple`.
+pub(super) fn parse_auth_token(text: &str) -> Result<Option<JwtFlags>, String> {
     let invalid = || "auth: invalid auth options".to_owned();
     let mut parts = text.split(',');
     let kind = parts.next();
@@ -34,10 +34,10 @@ pub(super) fn tokens(text: &str) -> Result<Option<TokenFlags>, String> {
     if kind == Some("simple") {
         return Ok(None);
     }
-    // One that is empty is as none.
+    // An option with an empty value counts as unset.
     let mut option = |name| options.remove(name).filter(|value| !value.is_empty());
     let method = option("sign-method").filter(|_| kind == Some("jwt")).ok_or_else(invalid)?;
-    Ok(Some(TokenFlags {
+    Ok(Some(JwtFlags {
         method: method.to_owned(),
         public_key: option("pub-key").map(PathBuf::from),
         private_key: option("priv-key").map(PathBuf::from),

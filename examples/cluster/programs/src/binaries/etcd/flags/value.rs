@@ -1,49 +1,49 @@
-//! Values as Go's flags have them, and in its words when they are wrong.
+//! Parses flag values like Go's `flag` package, with the same error messages.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// What kind of value a flag takes.
+/// The type of a flag's value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
-    /// Stands alone for `true`.
+pub(super) enum ValueKind {
+    /// A boolean. The flag without a value means `true`.
     Bool,
-    /// A whole number.
+    /// An integer.
     Number,
-    /// A time as `1h30m`.
-    Time,
-    /// Anything.
+    /// A Go duration, such as `1h30m`.
+    Duration,
+    /// Any string.
     Text,
 }
 
-impl Kind {
-    /// How the help shows it.
-    pub(super) fn word(self) -> &'static str {
+impl ValueKind {
+    /// Returns the value placeholder for the help text.
+    pub(super) fn placeholder(self) -> &'static str {
         match self {
             Self::Bool => "[=BOOL]",
             Self::Number => " NUMBER",
-            Self::Time => " DURATION",
+            Self::Duration => " DURATION",
             Self::Text => " VALUE",
         }
     }
 
-    /// Refuses what is no value of this kind.
+    /// Rejects text that does not parse as this type.
     pub(super) fn check(self, text: &str) -> Result<(), String> {
         match self {
-            Self::Bool => switch(text).map(drop),
+            Self::Bool => parse_bool(text).map(drop),
             Self::Number => number::<i64>(text).map(drop),
-            Self::Time => time(text).map(drop),
+            Self::Duration => duration_flag(text).map(drop),
             Self::Text => Ok(()),
         }
     }
 }
 
-/// What Go says of most wrong values.
+/// Go's error message for most invalid flag values.
 const PARSE_ERROR: &str = "parse error";
 
-/// Reads a truth value in the spellings of Go.
-pub(super) fn switch(text: &str) -> Result<bool, String> {
+/// Parses a boolean like Go's `strconv.ParseBool`.
+pub(super) fn parse_bool(text: &str) -> Result<bool, String> {
     match text {
         "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(true),
         "0" | "f" | "F" | "false" | "FALSE" | "False" => Ok(false),
@@ -51,23 +51,23 @@ pub(super) fn switch(text: &str) -> Result<bool, String> {
     }
 }
 
-/// Reads a whole number.
+/// Parses an integer.
 pub(super) fn number<N: std::str::FromStr>(text: &str) -> Result<N, String> {
     text.parse().map_err(|_| PARSE_ERROR.into())
 }
 
-/// Reads one of a few words.
+/// Parses one of a fixed set of keywords.
 pub(super) fn word<W: Copy>(text: &str, words: &[(&str, W)]) -> Result<W, String> {
     let found = words.iter().find(|(word, _)| *word == text).map(|(_, value)| *value);
     found.ok_or_else(|| "invalid value".into())
 }
 
-/// Reads a time.
-pub(super) fn time(text: &str) -> Result<Duration, String> {
+/// Parses a duration flag, failing with Go's error message.
+pub(super) fn duration_flag(text: &str) -> Result<Duration, String> {
     duration(text).ok_or_else(|| PARSE_ERROR.into())
 }
 
-/// Reads a time as Go writes it: `1h30m`, `1.5s`, `0`; nothing negative.
+/// Parses a non-negative Go duration, such as `1h30m`, `1.5s` or `0`.
 pub(super) fn duration(text: &str) -> Option<Duration> {
     if text == "0" {
         return Some(Duration::ZERO);
@@ -78,14 +78,14 @@ pub(super) fn duration(text: &str) -> Option<Duration> {
         let (amount, unit) = rest.split_at(end);
         let end = unit.find(|c: char| c.is_ascii_digit() || c == '.').unwrap_or(unit.len());
         let (unit, next) = unit.split_at(end);
-        total = total.checked_add(part(amount, unit)?)?;
+        total = total.checked_add(duration_component(amount, unit)?)?;
         rest = next;
     }
     Some(total)
 }
 
-/// So much of a unit; exact, since a fraction has at most the digits of a nanosecond.
-fn part(amount: &str, unit: &str) -> Option<Duration> {
+/// Converts one amount and unit of a duration with integer arithmetic, exact to the nanosecond.
+fn duration_component(amount: &str, unit: &str) -> Option<Duration> {
     let nanoseconds: u64 = match unit {
         "ns" => 1,
         "us" | "µs" | "μs" => 1_000,
@@ -109,12 +109,12 @@ fn part(amount: &str, unit: &str) -> Option<Duration> {
     Some(Duration::from_nanos(total))
 }
 
-/// Reads a list with commas; nothing is an empty list.
+/// Splits a comma-separated list. An empty string gives an empty list.
 pub(super) fn list(text: &str) -> Vec<String> {
     text.split(',').map(str::trim).filter(|part| !part.is_empty()).map(str::to_owned).collect()
 }
 
-/// Reads a list of URLs without a path.
+/// Parses a comma-separated list of URLs, which must have no path.
 pub(super) fn urls(text: &str) -> Result<Vec<String>, String> {
     let urls = list(text);
     urls.iter().try_for_each(|url| check_url(url))?;
@@ -142,14 +142,15 @@ fn has_port(host: &str) -> bool {
     host.rsplit_once(':').is_some_and(|(host, port)| !host.contains('/') && port.parse::<u16>().is_ok())
 }
 
-/// The host of an address that has one.
+/// Returns the host of a URL, if it has one.
 pub(super) fn host(url: &str) -> Option<String> {
     let (_, rest) = url.split_once("://")?;
     let (host, _) = rest.trim_end_matches('/').rsplit_once(':')?;
     Some(host.trim_start_matches('[').trim_end_matches(']').to_owned()).filter(|host| !host.is_empty())
 }
 
-/// Refuses an address that others could not be told of: etcd wants a port also where it is only a part of a file's name.
+/// Rejects an advertised URL without a port. etcd requires a port even in a Unix socket URL, where it is only
+/// part of the file name.
 pub(super) fn check_advertised(flag: &str, url: &str) -> Result<(), String> {
     let host = url.split_once("://").map_or(url, |(_, rest)| rest.trim_end_matches('/'));
     if has_port(host) {
@@ -158,36 +159,36 @@ pub(super) fn check_advertised(flag: &str, url: &str) -> Result<(), String> {
     Err(format!("--{flag} {url:?} must be \"host:port\" (missing port in address)"))
 }
 
-/// Where to listen.
+/// A parsed listen URL.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Address {
-    /// Whether TLS is spoken there.
+pub(crate) struct ListenUrl {
+    /// Whether the listener uses TLS.
     pub(crate) is_secure: bool,
-    pub(crate) place: Place,
+    pub(crate) bind_address: BindAddress,
 }
 
-/// A place to listen at.
+/// A TCP address or Unix socket path to bind.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Place {
-    Socket(SocketAddr),
-    File(PathBuf),
+pub(crate) enum BindAddress {
+    Tcp(SocketAddr),
+    Unix(PathBuf),
 }
 
-/// Takes an address to listen on apart.
-pub(crate) fn address(url: &str) -> Result<Address, String> {
+/// Parses a listen URL.
+pub(crate) fn address(url: &str) -> Result<ListenUrl, String> {
     check_url(url)?;
     let (scheme, rest) = url.split_once("://").unwrap_or(("http", url));
     let is_secure = matches!(scheme, "https" | "unixs");
-    let place = match scheme {
+    let bind_address = match scheme {
         "unix" | "unixs" if rest.is_empty() => return Err(format!("a file is missing in {url}")),
-        "unix" | "unixs" => Place::File(rest.into()),
+        "unix" | "unixs" => BindAddress::Unix(rest.into()),
         _ => {
             let address = rest.trim_end_matches('/').replace("localhost:", "127.0.0.1:");
             let address = address.parse().map_err(|_| format!("expected IP in URL for binding ({url})"))?;
-            Place::Socket(address)
+            BindAddress::Tcp(address)
         }
     };
-    Ok(Address { is_secure, place })
+    Ok(ListenUrl { is_secure, bind_address })
 }
 
 #[cfg(test)]
@@ -195,8 +196,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_read_as_go_reads_them() {
-        for (text, wanted) in [
+    fn duration_parsing_matches_go() {
+        for (text, expected) in [
             ("0", Some(0)),
             ("0s", Some(0)),
             ("1h30m", Some(5_400_000_000_000)),
@@ -214,52 +215,52 @@ mod tests {
             ("", None),
             ("99999999999h", None),
         ] {
-            assert_eq!(duration(text), wanted.map(Duration::from_nanos), "{text}");
+            assert_eq!(duration(text), expected.map(Duration::from_nanos), "{text}");
         }
     }
 
     #[test]
-    fn addresses_have_a_scheme_and_a_port() {
-        let socket = |text: &str| Place::Socket(text.parse().unwrap());
-        for (url, is_secure, place) in [
+    fn listen_url_requires_scheme_and_port() {
+        let socket = |text: &str| BindAddress::Tcp(text.parse().unwrap());
+        for (url, is_secure, bind_address) in [
             ("http://127.0.0.1:1", false, socket("127.0.0.1:1")),
             ("https://[::1]:2/", true, socket("[::1]:2")),
             ("http://localhost:3", false, socket("127.0.0.1:3")),
-            ("unix:///run/a.sock", false, Place::File("/run/a.sock".into())),
-            ("unixs://localhost:4", true, Place::File("localhost:4".into())),
+            ("unix:///run/a.sock", false, BindAddress::Unix("/run/a.sock".into())),
+            ("unixs://localhost:4", true, BindAddress::Unix("localhost:4".into())),
         ] {
-            assert_eq!(address(url).unwrap(), Address { is_secure, place }, "{url}");
+            assert_eq!(address(url).unwrap(), ListenUrl { is_secure, bind_address }, "{url}");
         }
-        for (url, wanted) in [
+        for (url, expected) in [
             ("127.0.0.1:1", "URL scheme must be http, https, unix, or unixs: 127.0.0.1:1"),
             ("unix://", "a file is missing in unix://"),
             ("http://127.0.0.1", "URL address does not have the form \"host:port\": http://127.0.0.1"),
             ("http://127.0.0.1:1/a", "URL must not contain a path: http://127.0.0.1:1/a"),
             ("http://example.com:1", "expected IP in URL for binding (http://example.com:1)"),
         ] {
-            assert_eq!(address(url).unwrap_err(), wanted);
+            assert_eq!(address(url).unwrap_err(), expected);
         }
     }
 
     #[test]
-    fn hosts_are_found_in_addresses() {
-        for (url, wanted) in [
+    fn host_is_extracted_from_url() {
+        for (url, expected) in [
             ("https://127.0.0.1:1", Some("127.0.0.1")),
             ("https://[::1]:2/", Some("::1")),
             ("unixs://localhost:1", Some("localhost")),
             ("unixs:///run/a.sock", None),
         ] {
-            assert_eq!(host(url).as_deref(), wanted, "{url}");
+            assert_eq!(host(url).as_deref(), expected, "{url}");
         }
     }
 
     #[test]
-    fn what_others_are_told_has_a_port() {
+    fn advertised_url_requires_port() {
         for url in ["http://a:1", "unix://localhost:1", "unix://a:1/"] {
             assert_eq!(check_advertised("a", url), Ok(()), "{url}");
         }
-        let wanted = "--a \"unix:///a:1\" must be \"host:port\" (missing port in address)";
-        assert_eq!(check_advertised("a", "unix:///a:1").unwrap_err(), wanted);
+        let expected = "--a \"unix:///a:1\" must be \"host:port\" (missing port in address)";
+        assert_eq!(check_advertised("a", "unix:///a:1").unwrap_err(), expected);
         assert!(check_advertised("a", "unix://a").is_err());
     }
 }

@@ -1,4 +1,4 @@
-//! Who is let in, and who is believed.
+//! Client and server certificate verifiers for the etcd server.
 
 use std::sync::Arc;
 
@@ -11,9 +11,9 @@ use rustls::server::ParsedCertificate;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme, crypto};
 
-use super::rooted::{End, Rooted};
+use super::ca_as_leaf::{CaAsLeafVerifier, ConnectionSide};
 
-/// Verifies that whoever shows a certificate has its key, as the verifier in a field does.
+/// Implements the handshake signature methods by delegating to the verifier in the given field.
 macro_rules! signatures_as {
     ($verifier:ident) => {
         fn verify_tls12_signature(
@@ -40,30 +40,31 @@ macro_rules! signatures_as {
     };
 }
 
-/// Lets in clients that a CA vouches for, CAs themselves, and of those only some if so asked.
+/// Accepts client certificates that are signed by a trusted CA or are one themselves, subject to an optional
+/// allowlist.
 #[derive(Debug)]
-pub(super) struct Clients {
-    pub(super) vouched: Arc<dyn ClientCertVerifier>,
-    pub(super) rooted: Rooted,
-    pub(super) allowed: Allowed,
+pub(super) struct ClientVerifier {
+    pub(super) webpki: Arc<dyn ClientCertVerifier>,
+    pub(super) ca_as_leaf: CaAsLeafVerifier,
+    pub(super) allowed: ClientAllowlist,
 }
 
-/// Believes servers that a CA vouches for, and CAs themselves.
+/// Accepts server certificates that are signed by a trusted CA or are one themselves.
 #[derive(Debug)]
-pub(super) struct Servers {
-    pub(super) vouched: Arc<WebPkiServerVerifier>,
-    pub(super) rooted: Rooted,
+pub(super) struct ServerVerifier {
+    pub(super) webpki: Arc<WebPkiServerVerifier>,
+    pub(super) ca_as_leaf: CaAsLeafVerifier,
 }
 
-/// Who is let in of those who could be.
+/// The common names and hostnames allowed in verified client certificates.
 #[derive(Debug)]
-pub(super) struct Allowed {
+pub(super) struct ClientAllowlist {
     names: Vec<String>,
     hosts: Vec<ServerName<'static>>,
 }
 
-impl Allowed {
-    /// Those with one of the common `names`, or with one of the `hosts`; everybody if there are neither.
+impl ClientAllowlist {
+    /// Allows certificates with one of the common `names` or `hosts`, or all certificates if both are empty.
     pub(super) fn new(names: &[String], hosts: &[String]) -> Result<Self, Failure> {
         let hosts = hosts.iter().map(|host| ServerName::try_from(host.clone()));
         Ok(Self { names: names.to_vec(), hosts: hosts.collect::<Result<_, _>>()? })
@@ -79,16 +80,16 @@ impl Allowed {
     }
 }
 
-impl ClientCertVerifier for Clients {
+impl ClientCertVerifier for ClientVerifier {
     fn verify_client_cert(
         &self,
         end_entity: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        match self.rooted.check(end_entity, now, End::Client) {
+        match self.ca_as_leaf.check(end_entity, now, ConnectionSide::Client) {
             Some(checked) => checked?,
-            None => _ = self.vouched.verify_client_cert(end_entity, intermediates, now)?,
+            None => _ = self.webpki.verify_client_cert(end_entity, intermediates, now)?,
         }
         match self.allowed.allows(end_entity) {
             true => Ok(ClientCertVerified::assertion()),
@@ -97,13 +98,13 @@ impl ClientCertVerifier for Clients {
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.vouched.root_hint_subjects()
+        self.webpki.root_hint_subjects()
     }
 
-    signatures_as!(vouched);
+    signatures_as!(webpki);
 }
 
-impl ServerCertVerifier for Servers {
+impl ServerCertVerifier for ServerVerifier {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -112,8 +113,8 @@ impl ServerCertVerifier for Servers {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let Some(checked) = self.rooted.check(end_entity, now, End::Server) else {
-            return self.vouched.verify_server_cert(
+        let Some(checked) = self.ca_as_leaf.check(end_entity, now, ConnectionSide::Server) else {
+            return self.webpki.verify_server_cert(
                 end_entity,
                 intermediates,
                 server_name,
@@ -126,15 +127,15 @@ impl ServerCertVerifier for Servers {
         Ok(ServerCertVerified::assertion())
     }
 
-    signatures_as!(vouched);
+    signatures_as!(webpki);
 }
 
-/// Believes any server, as members do that make their own certificates: that it has the key of what it shows is looked at, and not
-/// who it is.
+/// Accepts any server certificate, for members with self-signed certificates. Only the handshake signature is
+/// verified, not the identity.
 #[derive(Debug)]
-pub(super) struct Anybody(pub(super) Arc<CryptoProvider>);
+pub(super) struct InsecureServerVerifier(pub(super) Arc<CryptoProvider>);
 
-impl ServerCertVerifier for Anybody {
+impl ServerCertVerifier for InsecureServerVerifier {
     fn verify_server_cert(
         &self,
         _: &CertificateDer<'_>,

@@ -1,0 +1,70 @@
+//! The built-in storage backends and container runtimes to choose from.
+
+use std::fmt;
+use std::path::PathBuf;
+use std::str::FromStr;
+
+/// The storage backend of the API server.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Store {
+    /// An in-memory store, whose data is lost when the process exits.
+    Memory,
+    /// The embedded storage engine, in the data directory.
+    Embedded,
+    /// A RocksDB database in the data directory.
+    RocksDb,
+    /// An external etcd cluster at the given endpoint URLs.
+    Etcd(Vec<String>),
+}
+
+/// The container runtime of the node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Runtime {
+    /// The built-in container runtime.
+    Embedded,
+    /// An external CRI runtime that listens on the given socket.
+    Cri(PathBuf),
+    /// A fake runtime that simulates containers.
+    Fake,
+}
+
+impl FromStr for Store {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        match text.split_once('=') {
+            None if text == "memory" => Ok(Self::Memory),
+            None if text == "embedded" => Ok(Self::Embedded),
+            None if text == "rocksdb" => Ok(Self::RocksDb),
+            Some(("etcd", urls)) if !urls.is_empty() => {
+                Ok(Self::Etcd(urls.split(',').map(str::to_owned).collect()))
+            }
+            _ => Err("expected memory, embedded, rocksdb or etcd=URL".into()),
+        }
+    }
+}
+
+impl FromStr for Runtime {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        match text.split_once('=') {
+            None if text == "embedded" => Ok(Self::Embedded),
+            None if text == "fake" => Ok(Self::Fake),
+            Some(("cri", socket)) if !socket.is_empty() => {
+                Ok(Self::Cri(socket.strip_prefix("unix://").unwrap_or(socket).into()))
+            }
+            _ => Err("expected embedded, cri=SOCKET or fake".into()),
+        }
+    }
+}
+
+impl fmt::Display for Runtime {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Embedded => f.write_str("embedded"),
+            Self::Cri(socket) => write!(f, "cri={}", socket.display()),
+            Self::Fake => f.write_str("fake"),
+        }
+    }
+}

@@ -1,0 +1,128 @@
+//! Bootstraps a new etcd cluster or joins an existing one.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use kube_cluster_compose::Failure;
+use kube_store::engine::Engine;
+use kube_store::raft::{MemberInfo, PeerTls, RaftStore, Start, ask_for_members, derive_cluster_ids};
+
+/// The values of etcd's `--initial-*` flags. They are ignored once the data directory holds a member.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct InitialClusterConfig {
+    /// This member's name.
+    pub name: String,
+    /// The peer URLs that this member advertises.
+    pub peer_urls: Vec<String>,
+    /// The initial members as `NAME=URL`. Empty means only this member.
+    pub members: Vec<String>,
+    /// The token that distinguishes a new cluster from others with the same members.
+    pub token: String,
+    /// Whether the cluster already exists and has added this member.
+    pub exists: bool,
+}
+
+/// A member's cluster ID, member ID, start mode and known peers.
+pub(super) struct MemberIdentity {
+    pub(super) cluster: u64,
+    pub(super) id: u64,
+    pub(super) start: Start,
+    pub(super) members: Vec<MemberInfo>,
+}
+
+impl InitialClusterConfig {
+    /// Returns the peer URLs of each initial member by name, including this member.
+    ///
+    /// # Errors
+    /// Fails if this member is not listed, or is listed with URLs other than its own.
+    pub fn named(&self) -> Result<BTreeMap<String, Vec<String>>, String> {
+        let mut members: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        for member in &self.members {
+            let (name, url) = member.split_once('=').ok_or("--initial-cluster: expected NAME=URL")?;
+            members.entry(name.to_owned()).or_default().push(url.to_owned());
+        }
+        if members.is_empty() {
+            members.insert(self.name.clone(), self.peer_urls.clone());
+        }
+        let this_member = members.get(&self.name).ok_or_else(|| {
+            format!("couldn't find local name {:?} in the initial cluster configuration", self.name)
+        })?;
+        let own_set: BTreeSet<&String> = this_member.iter().collect();
+        if own_set != self.peer_urls.iter().collect() {
+            return Err(format!(
+                "--initial-cluster has {}={} but missing from --initial-advertise-peer-urls={}",
+                self.name,
+                this_member.join(","),
+                self.peer_urls.join(",")
+            ));
+        }
+        Ok(members)
+    }
+
+    pub(super) async fn identity(
+        &self,
+        engine: &dyn Engine,
+        tls: Option<&PeerTls>,
+    ) -> Result<MemberIdentity, Failure> {
+        if let Some((cluster, id)) = RaftStore::identity(engine)? {
+            return Ok(MemberIdentity { cluster, id, start: Start::Join, members: Vec::new() });
+        }
+        let others = self.named()?.into_iter().filter(|(name, _)| *name != self.name);
+        let others: Vec<String> = others.flat_map(|(_, urls)| urls).collect();
+        if self.exists && others.is_empty() {
+            return Err(
+                "the data directory holds no member, and --initial-cluster-state=existing names no other \
+                member: its data is lost"
+                    .into(),
+            );
+        }
+        if self.exists {
+            return self.join(&others, tls).await;
+        }
+        if !others.is_empty() && !is_empty(engine) {
+            return Err(
+                "the data directory holds a store that the other members do not have: start it as the only member \
+                and add the others"
+                    .into(),
+            );
+        }
+        self.bootstrap(&others, tls).await
+    }
+
+    async fn bootstrap(&self, others: &[String], tls: Option<&PeerTls>) -> Result<MemberIdentity, Failure> {
+        let (cluster, known) = derive_cluster_ids(&self.token, self.named()?);
+        let this_member = known.iter().find(|member| member.name == self.name);
+        let id = this_member.ok_or("--initial-cluster does not name this member")?.id;
+        if let Ok((peer_cluster, members)) = ask_for_members(others, tls).await
+            && peer_cluster == cluster
+        {
+            members.iter().filter(|member| member.id == id).try_for_each(reject_if_started)?;
+        }
+        Ok(MemberIdentity { cluster, id, start: Start::New(known.clone()), members: known })
+    }
+
+    /// Looks up the ID under which the existing cluster has added this member.
+    async fn join(&self, others: &[String], tls: Option<&PeerTls>) -> Result<MemberIdentity, Failure> {
+        let (cluster, members) = ask_for_members(others, tls).await?;
+        let this_member =
+            members.iter().find(|member| member.peer_urls.iter().any(|url| self.peer_urls.contains(url)));
+        let this_member = this_member
+            .ok_or_else(|| format!("the cluster has no member at {:?}: add it first", self.peer_urls))?;
+        reject_if_started(this_member)?;
+        Ok(MemberIdentity { cluster, id: this_member.id, start: Start::Join, members })
+    }
+}
+
+/// Rejects a member that has started before: it may have voted before losing its disk, so it must not restart
+/// empty.
+fn reject_if_started(this_member: &MemberInfo) -> Result<(), Failure> {
+    if this_member.client_urls.is_empty() {
+        return Ok(());
+    }
+    Err(format!("member {:x} has already been bootstrapped: remove it and add another", this_member.id)
+        .into())
+}
+
+fn is_empty(engine: &dyn Engine) -> bool {
+    engine.scan(&[], &mut |_, _| Err(std::io::ErrorKind::AlreadyExists.into())).is_ok()
+}

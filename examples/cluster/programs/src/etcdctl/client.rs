@@ -1,0 +1,145 @@
+//! Sends JSON API requests to one etcd member.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use http::{Request, Response};
+use http_body_util::BodyExt;
+use hyper::body::Incoming;
+use hyper::client::conn::http1;
+use hyper_util::rt::TokioIo;
+use kube_cluster_compose::Failure;
+use rustls::ClientConfig;
+use rustls::pki_types::ServerName;
+use serde_json::{Value, json};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
+use tokio::net::{TcpStream, UnixStream};
+use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
+
+trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
+
+#[derive(Debug, PartialEq, Eq)]
+enum DialAddress {
+    Tcp(String),
+    Unix(PathBuf),
+}
+
+/// A client for one etcd endpoint.
+#[doc(hidden)]
+#[expect(missing_debug_implementations, reason = "no public API")]
+pub struct Server {
+    /// The endpoint URL as the user wrote it.
+    pub(super) url: String,
+    address: DialAddress,
+    tls: Option<(TlsConnector, ServerName<'static>)>,
+}
+
+impl Server {
+    /// Parses an endpoint URL. A URL without a scheme uses HTTPS if `tls` is given.
+    pub fn new(url: &str, tls: Option<&Arc<ClientConfig>>) -> Result<Self, Failure> {
+        let (scheme, rest) = match url.split_once("://") {
+            Some((scheme, rest)) => (scheme, rest),
+            None if tls.is_some() => ("https", url),
+            None => ("http", url),
+        };
+        let (url, address) = (url.to_owned(), rest.trim_end_matches('/').to_owned());
+        let tls = match (scheme, tls) {
+            ("unix", _) => return Ok(Self { url, address: DialAddress::Unix(rest.into()), tls: None }),
+            ("http", _) => None,
+            ("https", None) => {
+                return Err(format!("{url}: needs --cacert, and usually --cert and --key").into());
+            }
+            ("https", Some(tls)) => {
+                let host = address.rsplit_once(':').map_or(address.as_str(), |(host, _)| host);
+                let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
+                Some((TlsConnector::from(Arc::clone(tls)), ServerName::try_from(host)?))
+            }
+            _ => return Err(format!("{url}: expected http, https or unix").into()),
+        };
+        Ok(Self { url, address: DialAddress::Tcp(address), tls })
+    }
+
+    /// Sends one request and returns the parsed response body.
+    pub async fn call(&self, method: &str, request: &Value) -> Result<Value, Failure> {
+        let response = self.send(method, request).await?;
+        Ok(serde_json::from_slice(&response.into_body().collect().await?.to_bytes())?)
+    }
+
+    /// Sends one request and returns the response with its body unread.
+    pub(super) async fn send(&self, method: &str, request: &Value) -> Result<Response<Incoming>, Failure> {
+        let (mut sender, connection) = http1::handshake(TokioIo::new(self.connect().await?)).await?;
+        tokio::spawn(connection);
+        let host = match &self.address {
+            DialAddress::Tcp(address) => address,
+            DialAddress::Unix(_) => "localhost",
+        };
+        let request =
+            Request::post(format!("/v3/{method}")).header("host", host).body(request.to_string())?;
+        let response = sender.send_request(request).await?;
+        if response.status().is_success() {
+            return Ok(response);
+        }
+        let (status, text) = (response.status(), response.into_body().collect().await?.to_bytes());
+        let error_body: Value = serde_json::from_slice(&text).unwrap_or_default();
+        Err(error_body["message"].as_str().map_or_else(|| status.to_string(), str::to_owned).into())
+    }
+
+    /// Streams a snapshot to `out`. `idle_timeout` applies to each chunk, including the first.
+    pub async fn snapshot(&self, mut out: tokio::fs::File, idle_timeout: Duration) -> Result<(), Failure> {
+        let (mut body, mut buffer) =
+            (self.send("maintenance/snapshot", &json!({})).await?.into_body(), Vec::new());
+        while let Some(frame) = timeout(idle_timeout, body.frame()).await? {
+            buffer.extend_from_slice(frame?.data_ref().map(|data| &data[..]).unwrap_or_default());
+            while let Some(end) = buffer.iter().position(|byte| *byte == b'\n') {
+                let message: Value = serde_json::from_slice(buffer.drain(..=end).as_slice())?;
+                if let Some(error) = message["error"]["message"].as_str() {
+                    return Err(error.into());
+                }
+                out.write_all(&STANDARD.decode(message["result"]["blob"].as_str().unwrap_or_default())?)
+                    .await?;
+            }
+        }
+        if !buffer.is_empty() {
+            return Err(String::from_utf8_lossy(&buffer).into_owned().into());
+        }
+        out.flush().await?;
+        Ok(out.sync_all().await?)
+    }
+
+    async fn connect(&self) -> Result<Box<dyn Io>, Failure> {
+        let stream: Box<dyn Io> = match &self.address {
+            DialAddress::Tcp(address) => Box::new(TcpStream::connect(address).await?),
+            DialAddress::Unix(path) => Box::new(UnixStream::connect(path).await?),
+        };
+        Ok(match &self.tls {
+            Some((connector, name)) => Box::new(connector.connect(name.clone(), stream).await?),
+            None => stream,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn endpoint_url_parses_like_etcdctl() {
+        let parse = |url: &str| Server::new(url, None).map(|server| server.address);
+        let address = |text: &str| DialAddress::Tcp(text.to_owned());
+        for (url, expected) in [
+            ("127.0.0.1:2379", address("127.0.0.1:2379")),
+            ("http://[::1]:2379/", address("[::1]:2379")),
+            ("unix:///run/etcd.sock", DialAddress::Unix("/run/etcd.sock".into())),
+        ] {
+            assert_eq!(parse(url).expect(url), expected);
+        }
+        for invalid in ["https://127.0.0.1:2379", "ftp://x"] {
+            assert!(parse(invalid).is_err(), "{invalid}");
+        }
+    }
+}

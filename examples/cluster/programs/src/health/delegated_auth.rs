@@ -1,0 +1,110 @@
+//! Delegates authentication and authorization for a component's `/metrics` and `/configz` to the API server.
+
+use http::header::AUTHORIZATION;
+use http::{Request, StatusCode};
+use k8s_openapi::api::authentication::v1::{TokenReview, TokenReviewSpec, UserInfo};
+use k8s_openapi::api::authorization::v1::{
+    NonResourceAttributes, SubjectAccessReview, SubjectAccessReviewSpec,
+};
+use kube::Client;
+use kube::api::{Api, PostParams};
+use kube_api::serve::ClientCertificate;
+use kube_ctrl_informer::Field;
+
+/// Authenticates requests with TokenReview and authorizes them with SubjectAccessReview.
+#[derive(Clone)]
+pub struct DelegatedAuth {
+    token_reviews: Api<TokenReview>,
+    access_reviews: Api<SubjectAccessReview>,
+    /// The PEM CA that verifies client certificates.
+    pub(super) client_ca: Option<String>,
+}
+
+impl std::fmt::Debug for DelegatedAuth {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("DelegatedAuth").finish_non_exhaustive()
+    }
+}
+
+impl DelegatedAuth {
+    /// Creates a delegate that sends TokenReviews with `authn_client` and SubjectAccessReviews with `authz_client`.
+    pub fn new(authn_client: Client, authz_client: Client) -> Self {
+        Self {
+            token_reviews: Api::all(authn_client),
+            access_reviews: Api::all(authz_client),
+            client_ca: None,
+        }
+    }
+
+    /// Also authenticates client certificates signed by this PEM CA.
+    #[must_use]
+    pub fn trusting(self, client_ca: impl Into<String>) -> Self {
+        Self { client_ca: Some(client_ca.into()), ..self }
+    }
+
+    /// Authenticates and authorizes a request. Returns the status code and message if it is denied.
+    pub(super) async fn authorize<B>(&self, request: &Request<B>) -> Result<(), (StatusCode, String)> {
+        let unavailable = |error: kube::Error| (StatusCode::INTERNAL_SERVER_ERROR, error.to_string());
+        let header = request.headers().get(AUTHORIZATION).and_then(|value| value.to_str().ok());
+        let token = header.and_then(|value| value.strip_prefix("Bearer "));
+        // Without a client CA, TLS verifies against the serving CA, whose client certificates must not be trusted.
+        let certificate =
+            request.extensions().get::<ClientCertificate>().filter(|_| self.client_ca.is_some());
+        let user = match (certificate, token) {
+            (Some(certificate), _) => certificate_user(certificate),
+            (None, Some(token)) => {
+                let unauthorized = || (StatusCode::UNAUTHORIZED, "Unauthorized".to_owned());
+                self.authenticate_token(token).await.map_err(unavailable)?.ok_or_else(unauthorized)?
+            }
+            (None, None) => anonymous(),
+        };
+        let path = request.uri().path();
+        let name = user.username.clone().unwrap_or_default();
+        match self.can_get(user, path).await.map_err(unavailable)? {
+            true => Ok(()),
+            false => {
+                Err((StatusCode::FORBIDDEN, format!("forbidden: User {name:?} cannot get path {path:?}")))
+            }
+        }
+    }
+
+    async fn authenticate_token(&self, token: &str) -> kube::Result<Option<UserInfo>> {
+        let spec = TokenReviewSpec { token: Field::of(token.to_owned()), ..TokenReviewSpec::default() };
+        let review = TokenReview { spec, ..TokenReview::default() };
+        let status =
+            self.token_reviews.create(&PostParams::default(), &review).await?.status.unwrap_or_default();
+        Ok(status.user.filter(|_| status.authenticated == Some(true)))
+    }
+
+    async fn can_get(&self, user: UserInfo, path: &str) -> kube::Result<bool> {
+        let attributes = NonResourceAttributes { path: Some(path.to_owned()), verb: Some("get".to_owned()) };
+        let spec = SubjectAccessReviewSpec {
+            user: user.username,
+            groups: user.groups,
+            uid: user.uid,
+            extra: user.extra,
+            non_resource_attributes: Some(attributes),
+            ..SubjectAccessReviewSpec::default()
+        };
+        let review = SubjectAccessReview { spec, ..SubjectAccessReview::default() };
+        let response = self.access_reviews.create(&PostParams::default(), &review).await?;
+        Ok(response.status.is_some_and(|status| status.allowed))
+    }
+}
+
+fn certificate_user(certificate: &ClientCertificate) -> UserInfo {
+    let groups = certificate.organizations.iter().cloned().chain(["system:authenticated".to_owned()]);
+    UserInfo {
+        username: Some(certificate.common_name.clone()),
+        groups: Some(groups.collect()),
+        ..UserInfo::default()
+    }
+}
+
+fn anonymous() -> UserInfo {
+    UserInfo {
+        username: Some("system:anonymous".to_owned()),
+        groups: Some(vec!["system:unauthenticated".to_owned()]),
+        ..UserInfo::default()
+    }
+}

@@ -1,0 +1,63 @@
+//! Tracks which flags were set explicitly, for flags where that differs from leaving the default value.
+
+use std::collections::BTreeSet;
+
+use clap::parser::ValueSource;
+use clap::{ArgMatches, Args, Command, FromArgMatches};
+
+const CIDR_FLAGS: [&str; 3] = ["service-cidr", "cluster-cidr", "load-balancer-cidr"];
+/// The names of the flags that map to [`ClusterSettings`](kube_cluster_machine::ClusterSettings).
+pub(crate) const CLUSTER_WIDE_FLAGS: [&str; 12] = [
+    "disable",
+    "ingress-class",
+    "ingress-http-port",
+    "ingress-https-port",
+    "gateway-api",
+    "virtual-ip",
+    "load-balancer-range",
+    "pod-network",
+    "eviction-hard",
+    "image-gc-high-threshold",
+    "shutdown-grace-period",
+    "system-reserved",
+];
+
+/// Records which CIDR flags and cluster-wide flags were set explicitly instead of defaulted.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct TypedRanges([bool; CIDR_FLAGS.len() + CLUSTER_WIDE_FLAGS.len()]);
+
+fn names() -> impl Iterator<Item = &'static str> {
+    CIDR_FLAGS.into_iter().chain(CLUSTER_WIDE_FLAGS)
+}
+
+impl TypedRanges {
+    pub(crate) fn names(self) -> BTreeSet<String> {
+        names().zip(self.0).filter(|(_, is_explicit)| *is_explicit).map(|(name, _)| name.to_owned()).collect()
+    }
+}
+
+impl FromArgMatches for TypedRanges {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        let mut explicit = Self::default();
+        for (id, is_explicit) in names().map(|name| name.replace('-', "_")).zip(&mut explicit.0) {
+            *is_explicit = matches.try_contains_id(&id).is_ok_and(|has| has)
+                && matches.value_source(&id) == Some(ValueSource::CommandLine);
+        }
+        Ok(explicit)
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        *self = Self::from_arg_matches(matches)?;
+        Ok(())
+    }
+}
+
+impl Args for TypedRanges {
+    fn augment_args(command: Command) -> Command {
+        command
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        command
+    }
+}

@@ -1,0 +1,189 @@
+//! Runs one kubelet with its runtime, under a dedicated control plane.
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use examples::client;
+use k8s_openapi::api::core::v1::{Node, ServiceAccount};
+use kube::{Api, Client};
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::json;
+use tokio::process::{Child, Command};
+use tokio::time::{Instant, sleep};
+
+use super::machine::{BenchEnvironment, IP};
+use super::usage::ResourceCounts;
+use crate::Failure;
+
+/// The timeout for stopping a process or deleting a round of pods.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(300);
+pub(super) const NODE: &str = "measured";
+
+#[derive(Clone, Copy)]
+pub(super) enum KubeletKind<'a> {
+    Ours,
+    /// Upstream's kubelet, with the directory that contains its binary.
+    Upstream(&'a Path),
+}
+
+pub(super) struct NodeUnderTest {
+    /// Whether PVCs bind to pre-provisioned PVs.
+    pub(super) uses_preprovisioned_pvs: bool,
+    pub(super) client: Client,
+    /// The kubelet's root directory.
+    pub(super) root: PathBuf,
+    pub(super) cgroups: Vec<PathBuf>,
+    /// The node's resource counts before its first pod.
+    pub(super) baseline: ResourceCounts,
+    pub(super) control_plane: Child,
+    node_processes: Vec<Child>,
+}
+
+impl NodeUnderTest {
+    pub(super) async fn start(kind: KubeletKind<'_>, machine: &BenchEnvironment) -> Result<Self, Failure> {
+        let is_upstream = matches!(kind, KubeletKind::Upstream(_));
+        let dir = machine.dir.join(if is_upstream { "stock" } else { "ours" });
+        fs::create_dir_all(dir.join("kubelet/images"))?;
+        let (control_plane, client) = control_plane(&dir).await?;
+        let node = match kind {
+            KubeletKind::Ours => {
+                fs::copy(machine.dir.join("images.tar"), dir.join("kubelet/images/images.tar"))?;
+                vec![kubelet(&std::env::current_exe()?.with_file_name("kubelet"), &dir, machine, None)?]
+            }
+            KubeletKind::Upstream(bin_dir) => {
+                let (runtime, socket) = containerd(&dir, machine).await?;
+                vec![kubelet(&bin_dir.join("kubelet"), &dir, machine, Some(&socket))?, runtime]
+            }
+        };
+        let nodes = Api::<Node>::all(client.clone());
+        wait_for_start(&dir.join("kubelet.log"), async || nodes.get(NODE).await.ok().filter(is_schedulable))
+            .await?;
+        let (root, cgroups) = (dir.join("kubelet"), machine.cgroups()?);
+        let this = Self {
+            uses_preprovisioned_pvs: is_upstream,
+            client,
+            root,
+            cgroups,
+            baseline: ResourceCounts::default(),
+            control_plane,
+            node_processes: node,
+        };
+        Ok(Self { baseline: ResourceCounts::collect(&this).await?, ..this })
+    }
+
+    pub(super) async fn stop(self) -> Result<(), Failure> {
+        for mut child in self.node_processes.into_iter().chain([self.control_plane]) {
+            let pid = child
+                .id()
+                .and_then(|pid| Pid::from_raw(pid.cast_signed()))
+                .ok_or("a process has ended early")?;
+            kill_process(pid, Signal::TERM)?;
+            tokio::time::timeout(TIMEOUT, child.wait()).await??;
+        }
+        Ok(())
+    }
+}
+
+fn is_schedulable(node: &Node) -> bool {
+    let mut conditions = node.status.iter().flat_map(|status| status.conditions.iter().flatten());
+    conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True")
+        && node.spec.as_ref().is_some_and(|spec| spec.taints.as_ref().is_none_or(Vec::is_empty))
+}
+
+/// Starts `cluster` as the control plane. Its own node is simulated and gets none of the pods.
+async fn control_plane(dir: &Path) -> Result<(Child, Client), Failure> {
+    let (data, log) = (dir.join("cluster"), dir.join("cluster.log"));
+    let mut command = Command::new(std::env::current_exe()?.with_file_name("cluster"));
+    command.args(["--runtime", "fake", "--no-demo", "--kubelet-port", "10260", "--pod-network", "none"]);
+    let child = spawn(command.arg("--data-dir").arg(&data), &log)?;
+    wait_for_start(&log, async || fs::read_to_string(&log).ok().filter(|output| output.contains("Ctrl-C")))
+        .await?;
+    let client = client::from_kubeconfig(&data.join("admin.kubeconfig")).await?;
+    let accounts = Api::<ServiceAccount>::default_namespaced(client.clone());
+    wait_for_start(&log, async || accounts.get("default").await.ok()).await?;
+    Ok((child, client))
+}
+
+/// Starts a kubelet. Both implementations get the same config: the defaults, except for what this host requires.
+fn kubelet(
+    program: &Path,
+    dir: &Path,
+    machine: &BenchEnvironment,
+    socket: Option<&Path>,
+) -> Result<Child, Failure> {
+    // Reuses the certificate of the control plane's simulated node, which has the same IP address.
+    let pki = dir.join("cluster/pki");
+    let config = json!({
+        "tlsCertFile": pki.join("kubelet.crt"), "tlsPrivateKeyFile": pki.join("kubelet.key"),
+        "authentication": {"x509": {"clientCAFile": pki.join("ca.crt")}},
+        "apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration",
+        "cgroupRoot": machine.cgroup, "cgroupDriver": "cgroupfs", "failCgroupV1": false, "failSwapOn": false,
+        "maxPods": 250, "resolvConf": "/dev/null", "podLogsDir": dir.join("logs"),
+        "evictionHard": {"memory.available": "100Mi"}, "imageGCHighThresholdPercent": 100,
+    });
+    fs::write(dir.join("kubelet.json"), config.to_string())?;
+    let mut command = Command::new(program);
+    command.args(["--hostname-override", NODE, "--node-ip", IP]);
+    command.arg("--config").arg(dir.join("kubelet.json")).arg("--root-dir").arg(dir.join("kubelet"));
+    command.arg("--kubeconfig").arg(dir.join("cluster/admin.kubeconfig"));
+    command.arg(match socket {
+        Some(socket) => format!("--container-runtime-endpoint=unix://{}", socket.display()),
+        None => format!("--local-volumes={}", dir.join("volumes").display()),
+    });
+    spawn(&mut command, &dir.join("kubelet.log"))
+}
+
+/// Starts containerd with runc, overlayfs and the `ptp` and `host-local` CNI plugins, and imports the images.
+async fn containerd(dir: &Path, machine: &BenchEnvironment) -> Result<(Child, PathBuf), Failure> {
+    let plugins = ["/opt/cni/bin", "/usr/lib/cni"]
+        .into_iter()
+        .find(|candidate| Path::new(candidate).join("ptp").exists());
+    let (plugins, at, socket) =
+        (plugins.ok_or("no CNI plugins are installed")?, dir.display(), dir.join("containerd.sock"));
+    let config = format!(
+        r#"version = 2
+        root = "{at}/containerd"
+        grpc.address = "{at}/containerd.sock"
+        plugins."io.containerd.internal.v1.opt".path = "{at}/opt"
+        [plugins."io.containerd.grpc.v1.cri"]
+        sandbox_image = "localhost/pause:1"
+        restrict_oom_score_adj = true
+        cni = {{ bin_dir = "{plugins}", conf_dir = "{at}/cni", conf_template = "{at}/pods.conflist" }}"#
+    );
+    let ipam = json!({"type": "host-local", "ranges": [[{"subnet": "{{.PodCIDR}}"}]], "routes": [{"dst": "0.0.0.0/0"}]});
+    let network = json!({"cniVersion": "0.4.0", "name": "pods", "plugins": [{"type": "ptp", "ipam": ipam}]});
+    fs::write(dir.join("pods.conflist"), network.to_string())?;
+    fs::write(dir.join("containerd.toml"), config)?;
+    let log = dir.join("containerd.log");
+    let child = spawn(Command::new("containerd").arg("--config").arg(dir.join("containerd.toml")), &log)?;
+    let mut import = Command::new("ctr");
+    import
+        .arg("--address")
+        .arg(&socket)
+        .args(["--namespace", "k8s.io", "images", "import"])
+        .arg(machine.dir.join("images.tar"));
+    wait_for_start(&log, async || import.output().await.ok().filter(|output| output.status.success()))
+        .await?;
+    Ok((child, socket))
+}
+
+fn spawn(command: &mut Command, log: &Path) -> Result<Child, Failure> {
+    let log = File::create(log)?;
+    let child = command.stdout(log.try_clone()?).stderr(log).kill_on_drop(true).spawn();
+    Ok(child.map_err(|error| format!("{}: {error}", command.as_std().get_program().display()))?)
+}
+
+/// Polls until a process is ready. On timeout, the error includes the tail of its log.
+async fn wait_for_start<T>(log: &Path, mut poll: impl AsyncFnMut() -> Option<T>) -> Result<T, Failure> {
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while Instant::now() < deadline {
+        if let Some(found) = poll().await {
+            return Ok(found);
+        }
+        sleep(Duration::from_millis(100)).await;
+    }
+    let output = fs::read_to_string(log)?;
+    let last: Vec<&str> = output.lines().skip(output.lines().count().saturating_sub(20)).collect();
+    Err(format!("not ready after a minute; {} ends with:\n{}", log.display(), last.join("\n")).into())
+}

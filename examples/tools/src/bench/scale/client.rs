@@ -1,0 +1,127 @@
+//! A simulated API client with its own identity, source address and HTTP/2 connection, which reconnects when lost.
+
+use std::cell::RefCell;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::{Method, Request, Response, StatusCode, header};
+use http_body_util::{BodyExt, Full};
+use hyper::body::Incoming;
+use hyper::client::conn::http2::{self, SendRequest};
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use serde_json::Value;
+use tokio::net::TcpSocket;
+use tokio::time::{Instant, sleep};
+use tokio_rustls::TlsConnector;
+
+use super::control_plane::PORT;
+use super::stats::ClientStats;
+use crate::Failure;
+
+pub(super) const JSON: &str = "application/json";
+
+pub(super) struct SimulatedClient {
+    source_ip: Ipv4Addr,
+    tls: TlsConnector,
+    sender: tokio::sync::Mutex<Option<SendRequest<Full<Bytes>>>>,
+    jitter: RefCell<fastrand::Rng>,
+    pub(super) stats: Rc<ClientStats>,
+}
+
+impl SimulatedClient {
+    /// Creates a client whose loopback source address is derived from `number`.
+    pub(super) fn new(number: usize, mut tls: rustls::ClientConfig, stats: Rc<ClientStats>) -> Rc<Self> {
+        tls.alpn_protocols = vec![b"h2".to_vec()];
+        let [.., high, low] = number.to_be_bytes();
+        let (source_ip, jitter) =
+            (Ipv4Addr::new(127, 1, high, low), fastrand::Rng::with_seed(number as u64).into());
+        Rc::new(Self { source_ip, tls: Arc::new(tls).into(), sender: None.into(), jitter, stats })
+    }
+
+    async fn sender(&self) -> Result<SendRequest<Full<Bytes>>, Failure> {
+        let mut cached = self.sender.lock().await;
+        if let Some(sender) = cached.as_ref().filter(|sender| !sender.is_closed()) {
+            return Ok(sender.clone());
+        }
+        let socket = TcpSocket::new_v4()?;
+        socket.bind((self.source_ip, 0).into())?;
+        let stream = socket.connect(SocketAddr::from((Ipv4Addr::LOCALHOST, PORT))).await?;
+        stream.set_nodelay(true)?;
+        let stream = self.tls.connect(Ipv4Addr::LOCALHOST.into(), stream).await?;
+        let (sender, connection) = http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await?;
+        tokio::spawn(connection);
+        Ok(cached.insert(sender).clone())
+    }
+
+    /// Sends a request once. A `PATCH` is sent as a strategic merge patch.
+    pub(super) async fn send(
+        &self,
+        method: &Method,
+        path: &str,
+        accept: &str,
+        body: Bytes,
+    ) -> Result<Response<Incoming>, Failure> {
+        let content = if method == Method::PATCH { "application/strategic-merge-patch+json" } else { JSON };
+        let request = Request::builder().method(method).uri(format!("https://localhost{path}"));
+        let request = request.header(header::CONTENT_TYPE, content).header(header::ACCEPT, accept);
+        let response = self.sender().await?.send_request(request.body(Full::new(body))?).await?;
+        if response.status() == StatusCode::TOO_MANY_REQUESTS || response.status().is_server_error() {
+            self.stats.rejected.update(|count| count + 1);
+            // Honours `Retry-After` like client-go. The caller's backoff covers the last second.
+            let retry_after = response.headers().get(header::RETRY_AFTER);
+            let seconds = retry_after.and_then(|value| value.to_str().ok()?.parse::<u64>().ok());
+            sleep(Duration::from_secs(seconds.unwrap_or(1).saturating_sub(1))).await;
+            return Err(format!("{path}: {}", response.status()).into());
+        }
+        Ok(response)
+    }
+
+    /// Retries until there is a response. Also returns the duration of the successful attempt.
+    pub(super) async fn send_with_retry(
+        &self,
+        method: &Method,
+        path: &str,
+        body: Bytes,
+    ) -> (StatusCode, Bytes, Duration) {
+        loop {
+            let started = Instant::now();
+            if let Ok(response) = self.send(method, path, JSON, body.clone()).await
+                && let (head, body) = response.into_parts()
+                && let Ok(body) = body.collect().await
+            {
+                return (head.status, body.to_bytes(), started.elapsed());
+            }
+            self.back_off().await;
+        }
+    }
+
+    /// Writes one object. Returns `None` if it is gone, conflicts, or is no longer accessible to this client.
+    pub(super) async fn write(&self, method: Method, path: &str, body: &Value) -> Option<Bytes> {
+        let (status, response, took) = self.send_with_retry(&method, path, body.to_string().into()).await;
+        self.stats.request_latencies.borrow_mut().push(took);
+        if !status.is_success() && ![403, 404, 409].contains(&status.as_u16()) {
+            let message = format!("{method} {path}: {}", String::from_utf8_lossy(&response));
+            self.stats.fatal_error.borrow_mut().get_or_insert(message);
+        }
+        status.is_success().then_some(response)
+    }
+
+    /// Reads and discards a list response, and returns its size in bytes.
+    pub(super) async fn drain(&self, path: &str, accept: &str) -> Result<usize, Failure> {
+        let response = self.send(&Method::GET, path, accept, Bytes::new()).await?;
+        let (status, mut body, mut size) = (response.status(), response.into_body(), 0);
+        while let Some(frame) = body.frame().await {
+            size += frame?.data_ref().map_or(0, Bytes::len);
+        }
+        if status.is_success() { Ok(size) } else { Err(format!("{path}: {status}").into()) }
+    }
+
+    /// Sleeps for about client-go's initial backoff.
+    pub(super) async fn back_off(&self) {
+        let pause = self.jitter.borrow_mut().u64(800..1600);
+        sleep(Duration::from_millis(pause)).await;
+    }
+}

@@ -1,0 +1,161 @@
+//! A control plane with its simulated clients, and the measurements of each phase.
+
+use std::cell::RefCell;
+use std::path::Path;
+use std::rc::Rc;
+use std::time::Duration;
+
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
+
+use super::Options;
+use super::client::{JSON, SimulatedClient};
+use super::control_plane::ControlPlaneProcesses;
+use super::load::{self, LoadApp};
+use super::node::HollowKubelet;
+use super::objects::node_name;
+use super::observer::{self, ObservedState};
+use super::stats::{ClientStats, p99};
+use crate::Failure;
+use crate::measurement::Measurement;
+
+/// The first client number for clients that are not nodes.
+pub(super) const FIRST_NON_NODE_CLIENT: usize = 60_000;
+
+pub(super) struct ScaleHarness {
+    pub(super) size: usize,
+    pub(super) apps: Vec<LoadApp>,
+    /// The nodes by number. A stopped node's tasks are aborted.
+    pub(super) nodes: Vec<(Rc<HollowKubelet>, JoinSet<()>)>,
+    pub(super) observed: Rc<RefCell<ObservedState>>,
+    pub(super) admin: Rc<SimulatedClient>,
+    pub(super) figures: Vec<Measurement>,
+    options: Options,
+    /// The current phase's start time, and the CPU time at that point.
+    phase_start: (Instant, f64),
+    _observers: JoinSet<()>,
+    pub(super) control_plane: ControlPlaneProcesses,
+}
+
+impl ScaleHarness {
+    pub(super) async fn start(
+        peer_bin: Option<&Path>,
+        size: usize,
+        options: &Options,
+    ) -> Result<Self, Failure> {
+        let (control_plane, stats) =
+            (ControlPlaneProcesses::start(peer_bin).await?, Rc::<ClientStats>::default());
+        let admin = |number| {
+            Ok::<_, Failure>(SimulatedClient::new(
+                FIRST_NON_NODE_CLIENT + number,
+                control_plane.identity("admin", "system:masters")?,
+                Rc::clone(&stats),
+            ))
+        };
+        let (observed, mut observers) = (Rc::<RefCell<ObservedState>>::default(), JoinSet::new());
+        observers.spawn_local(observer::watch_pods(admin(1)?, Rc::clone(&observed)));
+        observers.spawn_local(observer::watch_nodes(admin(2)?, Rc::clone(&observed)));
+        let (admin, apps, options, phase_start) =
+            (admin(0)?, load::apps(size), options.clone(), (Instant::now(), 0.0));
+        let (nodes, figures) = Default::default();
+        let mut harness = Self {
+            size,
+            apps,
+            nodes,
+            observed,
+            admin,
+            figures,
+            options,
+            phase_start,
+            _observers: observers,
+            control_plane,
+        };
+        harness.api_ready().await?;
+        harness.phase_start = (Instant::now(), harness.control_plane.cpu()?);
+        Ok(harness)
+    }
+
+    pub(super) fn new_client(
+        &self,
+        number: usize,
+        user: &str,
+        group: &str,
+    ) -> Result<Rc<SimulatedClient>, Failure> {
+        Ok(SimulatedClient::new(
+            number,
+            self.control_plane.identity(user, group)?,
+            Rc::clone(&self.admin.stats),
+        ))
+    }
+
+    pub(super) fn start_node(&self, number: usize) -> Result<(Rc<HollowKubelet>, JoinSet<()>), Failure> {
+        let client =
+            self.new_client(number, &format!("system:node:{}", node_name(number)), "system:nodes")?;
+        Ok(HollowKubelet::start(number, client, &self.observed, number % self.options.proxy_every == 0))
+    }
+
+    pub(super) async fn api_ready(&mut self) -> Result<(), Failure> {
+        while self.admin.drain("/readyz", JSON).await.is_err() {
+            self.pause("the API server").await?;
+        }
+        Ok(())
+    }
+
+    /// Waits until `condition` holds for the observed state.
+    pub(super) async fn wait_until(
+        &mut self,
+        what: &str,
+        condition: impl Fn(&ObservedState) -> bool,
+    ) -> Result<(), Failure> {
+        while !condition(&self.observed.borrow()) {
+            self.pause(what).await?;
+        }
+        Ok(())
+    }
+
+    /// Sleeps briefly, or fails if the run has failed or timed out.
+    pub(super) async fn pause(&mut self, awaited: &str) -> Result<(), Failure> {
+        self.control_plane.check()?;
+        if let Some(error) = self.admin.stats.fatal_error.take() {
+            return Err(error.into());
+        }
+        if self.elapsed() > 60.0 * self.options.patience as f64 {
+            return Err(format!("timed out waiting for {awaited}").into());
+        }
+        sleep(Duration::from_millis(20)).await;
+        Ok(())
+    }
+
+    /// Returns the seconds since the current phase started.
+    pub(super) fn elapsed(&self) -> f64 {
+        self.phase_start.0.elapsed().as_secs_f64()
+    }
+
+    /// Ends a phase, records its measurements, and returns its CPU time.
+    pub(super) fn end_phase(&mut self, phase: &str) -> Result<f64, Failure> {
+        let (stats, cpu) = (Rc::clone(&self.admin.stats), self.control_plane.cpu()?);
+        let counted = |count: usize| (count > 0).then_some(count as f64);
+        let figures = [
+            ("s", Some(self.elapsed())),
+            ("cpu-s", Some(cpu - self.phase_start.1)),
+            ("peak-mib", Some(self.control_plane.take_peak_rss()?)),
+            ("call-p99-ms", p99(stats.request_latencies.take())),
+            ("pod-start-p99-ms", p99(stats.pod_startup_latencies.take())),
+            ("lease-gap-s", Some(stats.lease_gap.take().as_secs_f64())),
+            ("false-alarms", counted(self.observed.borrow().false_alarms)),
+            ("refused", counted(stats.rejected.take())),
+            ("relists", counted(stats.relists.take())),
+        ];
+        for (name, value) in figures {
+            value.into_iter().for_each(|value| self.record(&format!("{phase}-{name}"), value));
+        }
+        Ok(cpu - std::mem::replace(&mut self.phase_start, (Instant::now(), cpu)).1)
+    }
+
+    #[expect(clippy::print_stderr, reason = "a run takes long, and shows how far it is")]
+    pub(super) fn record(&mut self, name: &str, value: f64) {
+        let name = format!("{}-{name}", self.size);
+        eprintln!("{name} {value:.1}");
+        self.figures.push(Measurement::new(name, value));
+    }
+}

@@ -1,0 +1,84 @@
+//! Statistics recorded by the simulated clients.
+
+use std::cell::{Cell, RefCell};
+use std::collections::HashSet;
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+/// Statistics shared by all clients and reset after each phase.
+#[derive(Default)]
+pub(super) struct ClientStats {
+    /// The latency of each completed single-object request.
+    pub(super) request_latencies: RefCell<Vec<Duration>>,
+    /// Each pod's latency from creation to readiness, as seen by a watcher of all pods.
+    pub(super) pod_startup_latencies: RefCell<Vec<Duration>>,
+    /// The number of 429 and 5xx responses.
+    pub(super) rejected: Cell<usize>,
+    /// The number of watches that had to relist.
+    pub(super) relists: Cell<usize>,
+    /// The longest interval between two renewals of a node's Lease.
+    pub(super) lease_gap: Cell<Duration>,
+    /// The first unexpected response, which aborts the run.
+    pub(super) fatal_error: RefCell<Option<String>>,
+}
+
+/// Returns the 99th percentile in milliseconds.
+pub(super) fn p99(mut times: Vec<Duration>) -> Option<f64> {
+    times.sort_unstable();
+    Some(times.get((times.len() * 99).div_ceil(100).checked_sub(1)?)?.as_secs_f64() * 1e3)
+}
+
+/// Compares the revisions that a watcher must receive with those that it received.
+#[derive(Default)]
+pub(super) struct WatchChecker {
+    pub(super) written: Vec<u64>,
+    seen: HashSet<u64>,
+    /// The revision ranges covered by lists instead of events.
+    listed: Vec<RangeInclusive<u64>>,
+    last: u64,
+    out_of_order: usize,
+}
+
+impl WatchChecker {
+    pub(super) fn record_event(&mut self, revision: u64) {
+        self.out_of_order += usize::from(revision <= self.last);
+        self.seen.insert(revision);
+        self.last = revision;
+    }
+
+    pub(super) fn record_list(&mut self, revision: u64) {
+        self.listed.push(self.last + 1..=revision);
+        self.last = revision;
+    }
+
+    /// Counts the events that are missing, duplicated or out of order.
+    pub(super) fn violations(&self) -> usize {
+        let arrived =
+            |revision| self.seen.contains(revision) || self.listed.iter().any(|gap| gap.contains(revision));
+        self.out_of_order + self.written.iter().filter(|revision| !arrived(revision)).count()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn watch_checker_requires_each_write_once_unless_relisted() {
+        let mut checker = WatchChecker { written: vec![3, 5, 7, 12], ..WatchChecker::default() };
+        checker.record_event(3);
+        checker.record_event(6);
+        checker.record_list(10);
+        assert_eq!(checker.violations(), 2, "5 and 12");
+        checker.record_event(12);
+        assert_eq!(checker.violations(), 1);
+        checker.record_event(12);
+        assert_eq!(checker.violations(), 2);
+    }
+
+    #[test]
+    fn p99_returns_99th_percentile_in_milliseconds() {
+        assert_eq!(p99((1..=200).rev().map(Duration::from_secs).collect()), Some(198_000.0));
+        assert_eq!(p99(Vec::new()), None);
+    }
+}

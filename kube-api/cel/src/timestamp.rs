@@ -1,0 +1,243 @@
+//! CEL timestamps and durations.
+
+use std::cmp::Ordering;
+use std::sync::LazyLock;
+
+use jiff::civil::{Date, DateTime, Time, date};
+use jiff::tz::TimeZoneDatabase;
+use jiff::{SignedDuration, Timestamp};
+
+const NANOS_PER_SECOND: i128 = 1_000_000_000;
+/// The valid range of Unix timestamps in seconds: the years 1 to 9999.
+const VALID_SECONDS: std::ops::RangeInclusive<i64> = -62_135_596_800..=253_402_300_799;
+/// The time zone database is bundled into the binary, so that an expression's result depends only on its
+/// input and not on the host.
+static TIME_ZONES: LazyLock<TimeZoneDatabase> = LazyLock::new(TimeZoneDatabase::bundled);
+
+/// A timestamp with the UTC offset, in seconds, that it was written with.
+///
+/// [`Timestamp`] cannot be used instead, because its range ends some hours before the end of the year 9999.
+#[derive(Debug, Clone, Copy)]
+pub struct CelTimestamp {
+    seconds: i64,
+    nanos: i32,
+    offset: i32,
+}
+
+impl CelTimestamp {
+    /// Creates a timestamp from seconds since the Unix epoch.
+    pub(crate) fn from_unix_seconds(seconds: i64) -> Result<Self, String> {
+        Self { seconds, nanos: 0, offset: 0 }.check_range()
+    }
+
+    /// Parses an RFC 3339 timestamp. Returns `None` if it is malformed, and an error if it is out of range.
+    pub(crate) fn parse(text: &str) -> Option<Result<Self, String>> {
+        let (whole, rest) = text.split_at_checked(19)?;
+        let (fraction, zone) = match rest.strip_prefix(['.', ',']) {
+            Some(rest) => rest.split_at(rest.find(|c: char| !c.is_ascii_digit())?),
+            None => ("000", rest),
+        };
+        let bytes = whole.as_bytes();
+        let separators = [(4, b'-'), (7, b'-'), (10, b'T'), (13, b':'), (16, b':')];
+        if fraction.is_empty() || separators.into_iter().any(|(at, sign)| bytes.get(at) != Some(&sign)) {
+            return None;
+        }
+        let part = |from: usize| parse_digits(whole.get(from..from + 2)?);
+        let year = i16::from(parse_digits(whole.get(..2)?)?) * 100 + i16::from(part(2)?);
+        let nanos = format!("{:0<9}", fraction).get(..9)?.parse().ok()?;
+        let day = Date::new(year, part(5)?, part(8)?).ok()?;
+        let local = day.to_datetime(Time::new(part(11)?, part(14)?, part(17)?, nanos).ok()?);
+        let offset = parse_rfc3339_offset(zone)?;
+        let total = local.duration_since(epoch()).as_nanos() - i128::from(offset) * NANOS_PER_SECOND;
+        Some(Self::from_unix_nanos(total, offset))
+    }
+
+    fn from_unix_nanos(total: i128, offset: i32) -> Result<Self, String> {
+        let seconds = i64::try_from(total.div_euclid(NANOS_PER_SECOND)).ok();
+        let parts = seconds.zip(i32::try_from(total.rem_euclid(NANOS_PER_SECOND)).ok());
+        let (seconds, nanos) = parts.ok_or("timestamp overflow")?;
+        Self { seconds, nanos, offset }.check_range()
+    }
+
+    fn check_range(self) -> Result<Self, String> {
+        if VALID_SECONDS.contains(&self.seconds) { Ok(self) } else { Err("timestamp overflow".to_owned()) }
+    }
+
+    /// Whether this is the zero value of Go's `time.Time`, `0001-01-01T00:00:00Z`.
+    pub(crate) fn is_zero(self) -> bool {
+        (self.seconds, self.nanos) == (*VALID_SECONDS.start(), 0)
+    }
+
+    pub(crate) fn seconds(self) -> i64 {
+        self.seconds
+    }
+
+    fn unix_nanos(self) -> i128 {
+        i128::from(self.seconds) * NANOS_PER_SECOND + i128::from(self.nanos)
+    }
+
+    /// Adds a duration in nanoseconds.
+    pub(crate) fn add_nanos(self, nanos: i128) -> Result<Self, String> {
+        Self::from_unix_nanos(self.unix_nanos() + nanos, self.offset)
+    }
+
+    /// Returns the duration since `other`, in nanoseconds.
+    pub(crate) fn nanos_since(self, other: Self) -> Result<i64, String> {
+        i64::try_from(self.unix_nanos() - other.unix_nanos()).map_err(|_| "duration overflow".to_owned())
+    }
+
+    /// Returns the civil date and time in a time zone: UTC by default, an IANA zone, or an offset such as `+01:00`.
+    pub(crate) fn in_time_zone(self, zone: Option<&str>) -> Result<DateTime, String> {
+        let offset = match zone {
+            None | Some("" | "UTC") => 0,
+            Some(zone) => match zone.split_once(':') {
+                Some((hours, minutes)) => parse_zone_offset(zone, hours, minutes)?,
+                None => self.named_zone_offset(zone)?,
+            },
+        };
+        self.at_offset(offset).ok_or_else(|| "timestamp overflow".to_owned())
+    }
+
+    /// Returns the UTC offset of an IANA time zone at this timestamp, in seconds.
+    fn named_zone_offset(self, zone: &str) -> Result<i64, String> {
+        let time_zone = TIME_ZONES.get(zone).ok().filter(|time_zone| time_zone.iana_name() == Some(zone));
+        let time_zone = time_zone.ok_or_else(|| format!("unknown time zone {zone}"))?;
+        let last = Timestamp::MAX.as_second();
+        let at = Timestamp::from_second(self.seconds.min(last)).map_err(|error| error.to_string())?;
+        Ok(i64::from(time_zone.to_offset(at).seconds()))
+    }
+
+    fn at_offset(self, offset: i64) -> Option<DateTime> {
+        let span = SignedDuration::new(self.seconds.checked_add(offset)?, self.nanos);
+        epoch().checked_add(span).ok()
+    }
+}
+
+fn epoch() -> DateTime {
+    date(1970, 1, 1).at(0, 0, 0, 0)
+}
+
+fn parse_digits(text: &str) -> Option<i8> {
+    text.bytes().all(|b| b.is_ascii_digit()).then(|| text.parse().ok())?
+}
+
+/// Parses `Z` or an offset such as `+01:00` into seconds.
+fn parse_rfc3339_offset(zone: &str) -> Option<i32> {
+    if zone == "Z" {
+        return Some(0);
+    }
+    let (sign, rest) = zone.split_at_checked(1)?;
+    let (hours, minutes) = rest.split_once(':').filter(|(h, m)| h.len() == 2 && m.len() == 2)?;
+    let (hours, minutes) = (i32::from(parse_digits(hours)?), i32::from(parse_digits(minutes)?));
+    let seconds = (hours * 60 + minutes) * 60;
+    match sign {
+        _ if hours > 24 || minutes > 59 => None,
+        "+" => Some(seconds),
+        "-" => Some(-seconds),
+        _ => None,
+    }
+}
+
+/// Parses a time zone argument of the form `hours:minutes` into seconds. The sign applies to both parts.
+fn parse_zone_offset(zone: &str, hours: &str, minutes: &str) -> Result<i64, String> {
+    let number = |text: &str| {
+        let read = text.parse::<i32>().map(i64::from);
+        read.map_err(|_| format!("strconv.Atoi: parsing {text:?}: invalid syntax"))
+    };
+    let (hours, minutes) = (number(hours)?, number(minutes)?);
+    let minutes = if zone.starts_with('-') { hours * 60 - minutes } else { hours * 60 + minutes };
+    Ok(minutes * 60)
+}
+
+impl Ord for CelTimestamp {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.unix_nanos().cmp(&other.unix_nanos())
+    }
+}
+
+impl PartialOrd for CelTimestamp {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl PartialEq for CelTimestamp {
+    fn eq(&self, other: &Self) -> bool {
+        self.cmp(other).is_eq()
+    }
+}
+
+impl Eq for CelTimestamp {}
+
+impl std::fmt::Display for CelTimestamp {
+    /// Formats the timestamp as RFC 3339, with its original UTC offset.
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let local = self.at_offset(i64::from(self.offset)).ok_or(std::fmt::Error)?;
+        let (day, time) = (local.date(), local.time());
+        write!(f, "{:04}-{:02}-{:02}T", day.year(), day.month(), day.day())?;
+        write!(f, "{:02}:{:02}:{:02}", time.hour(), time.minute(), time.second())?;
+        if self.nanos > 0 {
+            write!(f, ".{}", format!("{:09}", self.nanos).trim_end_matches('0'))?;
+        }
+        let minutes = self.offset.abs() / 60;
+        match self.offset {
+            0 => write!(f, "Z"),
+            east => write!(f, "{}{:02}:{:02}", if east < 0 { '-' } else { '+' }, minutes / 60, minutes % 60),
+        }
+    }
+}
+
+/// Parses a Go duration such as `1h30m` or `-1.5s` into nanoseconds.
+pub(crate) fn parse_duration(text: &str) -> Option<i64> {
+    let (negative, mut rest) = match text.strip_prefix('-') {
+        Some(rest) => (true, rest),
+        None => (false, text.strip_prefix('+').unwrap_or(text)),
+    };
+    if rest == "0" {
+        return Some(0);
+    }
+    if rest.is_empty() {
+        return None;
+    }
+    let mut total = 0_i128;
+    while !rest.is_empty() {
+        let end = rest.find(|c: char| !c.is_ascii_digit() && c != '.')?;
+        let (number, unit_and_more) = rest.split_at(end);
+        let end = unit_and_more.find(|c: char| c.is_ascii_digit() || c == '.').unwrap_or(unit_and_more.len());
+        let (unit, more) = unit_and_more.split_at(end);
+        total = total.checked_add(decimal_to_nanos(number, unit_nanos(unit)?)?)?;
+        rest = more;
+    }
+    i64::try_from(if negative { -total } else { total }).ok()
+}
+
+fn unit_nanos(unit: &str) -> Option<i128> {
+    Some(match unit {
+        "ns" => 1,
+        "us" | "µs" | "μs" => 1_000,
+        "ms" => 1_000_000,
+        "s" => NANOS_PER_SECOND,
+        "m" => 60 * NANOS_PER_SECOND,
+        "h" => 3_600 * NANOS_PER_SECOND,
+        _ => return None,
+    })
+}
+
+/// Converts a decimal number of `unit`s to nanoseconds, truncating any fraction of a nanosecond.
+fn decimal_to_nanos(number: &str, unit: i128) -> Option<i128> {
+    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
+    if (whole.is_empty() && fraction.is_empty()) || fraction.contains('.') {
+        return None;
+    }
+    let read = |digits: &str| if digits.is_empty() { Some(0) } else { digits.parse::<i128>().ok() };
+    let fraction = fraction.get(..18).unwrap_or(fraction);
+    let parts = 10_i128.pow(u32::try_from(fraction.len()).ok()?);
+    read(whole)?.checked_mul(unit)?.checked_add(read(fraction)? * unit / parts)
+}
+
+/// Formats a duration in seconds, such as `61.5s`.
+#[expect(clippy::cast_precision_loss, reason = "upstream writes the seconds as a floating-point number, too")]
+pub(crate) fn format_duration(nanos: i64) -> String {
+    let second = 1_000_000_000;
+    format!("{}s", (nanos / second) as f64 + (nanos % second) as f64 / 1e9)
+}

@@ -1,0 +1,63 @@
+//! A parsed regex subexpression, with the size, height and repeat count that the limits apply to.
+
+use regex_syntax::hir::{Capture, Class, ClassUnicode, Hir, Look, Repetition};
+
+pub(super) const TOO_LARGE: &str = "expression too large";
+pub(super) const MAX_SIZE: usize = 200_000;
+/// The maximum height of the syntax tree, limited because automata are built recursively.
+pub(super) const MAX_HEIGHT: usize = 250;
+/// The maximum repetition count. The counts of nested repetitions are multiplied.
+pub(super) const MAX_REPEAT: u32 = 1000;
+
+pub(super) struct Subexpression {
+    pub(super) hir: Hir,
+    pub(super) size: usize,
+    pub(super) height: usize,
+    /// The largest product of nested repetition counts.
+    pub(super) repeat_count: u32,
+}
+
+impl Subexpression {
+    fn leaf(hir: Hir) -> Self {
+        Self { hir, size: 1, height: 1, repeat_count: 1 }
+    }
+
+    pub(super) fn class(class: ClassUnicode) -> Self {
+        Self::leaf(Hir::class(Class::Unicode(class)))
+    }
+
+    pub(super) fn look(look: Look) -> Self {
+        Self::leaf(Hir::look(look))
+    }
+
+    /// A concatenation or an alternation.
+    pub(super) fn join(parts: Vec<Self>, join: fn(Vec<Hir>) -> Hir) -> Self {
+        let size = parts.iter().fold(0_usize, |sum, part| sum.saturating_add(part.size)).max(1);
+        let height = parts.iter().map(|part| part.height).max().unwrap_or(1) + usize::from(parts.len() > 1);
+        let repeat = parts.iter().map(|part| part.repeat_count).max().unwrap_or(1);
+        Self {
+            hir: join(parts.into_iter().map(|part| part.hir).collect()),
+            size,
+            height,
+            repeat_count: repeat,
+        }
+    }
+
+    pub(super) fn captured(self, index: u32) -> Self {
+        let hir = Hir::capture(Capture { index, name: None, sub: Box::new(self.hir) });
+        Self {
+            hir,
+            size: self.size.saturating_add(2),
+            height: self.height + 1,
+            repeat_count: self.repeat_count,
+        }
+    }
+
+    pub(super) fn repeated(self, (min, max): (u32, Option<u32>), greedy: bool) -> Self {
+        let times = max.unwrap_or(min).max(1);
+        let size = self.size.saturating_add(1).saturating_mul(usize::try_from(times).unwrap_or(usize::MAX));
+        let repeat = if max == Some(0) { 1 } else { self.repeat_count.saturating_mul(times) };
+        let hir = Hir::repetition(Repetition { min, max, greedy, sub: Box::new(self.hir) });
+        Self { hir, size, height: self.height + 1, repeat_count: repeat }
+    }
+}

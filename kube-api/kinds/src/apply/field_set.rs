@@ -1,0 +1,170 @@
+//! Field sets, stored as the tree that `fieldsV1` serializes.
+
+use std::fmt;
+
+use serde::de::{Deserialize, Deserializer, IgnoredAny, MapAccess, Visitor};
+use serde::ser::{Serialize, SerializeMap, Serializer};
+
+use super::element;
+
+/// The `fieldsV1` key that marks a field as a member of the set, in addition to some of its children.
+const MEMBER_KEY: &str = ".";
+
+/// A set of fields, as a tree: whether one field is a member, and the sets of its children.
+///
+/// Children are keyed by `FieldsV1` path elements (see [`element`]). They are sorted and never empty, so that
+/// sets can be compared and merged in one pass and serialized directly.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct FieldSet {
+    pub(super) is_member: bool,
+    children: Vec<(String, Self)>,
+}
+
+impl FieldSet {
+    /// Returns a set that holds one field without children.
+    pub(super) fn member() -> Self {
+        Self { is_member: true, children: Vec::new() }
+    }
+
+    /// Builds a set from children, which may be unsorted, duplicated or empty.
+    pub(super) fn from_children(mut children: Vec<(String, Self)>) -> Self {
+        children.retain(|(_, child)| !child.is_empty());
+        children.sort_by(|(a, _), (b, _)| a.cmp(b));
+        children.dedup_by(|(element, more), (previous, child)| {
+            let same = element == previous;
+            if same {
+                child.union_with(std::mem::take(more));
+            }
+            same
+        });
+        Self { is_member: false, children }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        !self.is_member && self.children.is_empty()
+    }
+
+    /// Returns the number of fields in the set.
+    pub(super) fn len(&self) -> usize {
+        usize::from(self.is_member) + self.children.iter().map(|(_, child)| child.len()).sum::<usize>()
+    }
+
+    pub(super) fn child(&self, element: &str) -> Option<&Self> {
+        let at = self.children.binary_search_by(|(candidate, _)| candidate.as_str().cmp(element)).ok()?;
+        self.children.get(at).map(|(_, child)| child)
+    }
+
+    pub(super) fn children(&self) -> impl Iterator<Item = (&str, &Self)> {
+        self.children.iter().map(|(element, child)| (element.as_str(), child))
+    }
+
+    /// Adds the fields of `other`.
+    pub(super) fn union_with(&mut self, other: Self) {
+        let is_member = self.is_member || other.is_member;
+        let mut children = std::mem::take(&mut self.children);
+        if children.is_empty() {
+            children = other.children;
+        } else if !other.children.is_empty() {
+            children.extend(other.children);
+            children = Self::from_children(children).children;
+        }
+        *self = Self { is_member, children };
+    }
+
+    /// Removes the fields of `other`. The children of a removed field are kept unless `other` has them too.
+    pub(super) fn subtract(&mut self, other: &Self) {
+        self.is_member &= !other.is_member;
+        self.children.retain_mut(|(element, child)| {
+            if let Some(removed) = other.child(element) {
+                child.subtract(removed);
+            }
+            !child.is_empty()
+        });
+    }
+
+    /// Keeps only the fields that are also in `other`.
+    pub(super) fn intersect(&mut self, other: &Self) {
+        self.is_member &= other.is_member;
+        self.children.retain_mut(|(element, child)| {
+            other.child(element).is_some_and(|common| {
+                child.intersect(common);
+                !child.is_empty()
+            })
+        });
+    }
+
+    /// Returns up to `limit` field paths, formatted for error messages: `.spec.containers[name="a"].image`.
+    pub(super) fn paths(&self, limit: usize) -> Vec<String> {
+        let mut found = Vec::new();
+        self.collect_paths(limit, "", &mut found);
+        found.truncate(limit);
+        found
+    }
+
+    fn collect_paths(&self, limit: usize, prefix: &str, found: &mut Vec<String>) {
+        let path = |element: &str| format!("{prefix}{}", element::to_display(element));
+        let members = self.children.iter().filter(|(_, child)| child.is_member);
+        found.extend(members.take(limit).map(|(element, _)| path(element)));
+        for (element, child) in self.children.iter().filter(|(_, child)| !child.children.is_empty()) {
+            if found.len() < limit {
+                child.collect_paths(limit, &path(element), found);
+            }
+        }
+    }
+}
+
+impl Serialize for FieldSet {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut map = serializer.serialize_map(None)?;
+        if self.is_member && !self.children.is_empty() {
+            map.serialize_entry(MEMBER_KEY, &Self::default())?;
+        }
+        for (element, child) in &self.children {
+            map.serialize_entry(element, child)?;
+        }
+        map.end()
+    }
+}
+
+impl<'de> Deserialize<'de> for FieldSet {
+    /// Deserializes a subtree. For a whole `fieldsV1` use [`FieldSet::parse`], which excludes the root,
+    /// because no manager owns a whole object.
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_map(FieldSetVisitor)
+    }
+}
+
+impl FieldSet {
+    /// Parses a `fieldsV1` value.
+    pub(super) fn parse(text: &str) -> serde_json::Result<Self> {
+        let fields: Self = serde_json::from_str(text)?;
+        Ok(Self { is_member: false, ..fields })
+    }
+}
+
+struct FieldSetVisitor;
+
+impl<'de> Visitor<'de> for FieldSetVisitor {
+    type Value = FieldSet;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a tree of fields")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<FieldSet, A::Error> {
+        let (mut is_member, mut children) = (false, Vec::new());
+        while let Some(element) = entries.next_key::<String>()? {
+            if element == MEMBER_KEY {
+                is_member = true;
+                entries.next_value::<IgnoredAny>()?;
+            } else if let Some(element) = element::canonical(element) {
+                children.push((element, entries.next_value()?));
+            } else {
+                // Ignore unknown types of path element, which a later version may define.
+                entries.next_value::<IgnoredAny>()?;
+            }
+        }
+        let fields = FieldSet::from_children(children);
+        Ok(FieldSet { is_member: is_member || fields.children.is_empty(), ..fields })
+    }
+}

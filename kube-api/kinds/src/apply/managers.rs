@@ -1,0 +1,287 @@
+//! `managedFields`: which field manager owns which fields of an object.
+
+use std::borrow::Cow;
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use serde_json::value::{RawValue, to_raw_value};
+
+use super::compare::FieldChanges;
+use super::field_set::FieldSet;
+
+/// The maximum number of `Update` entries in an object's `managedFields`.
+const MAX_UPDATE_MANAGERS: usize = 10;
+/// The field manager into which the oldest `Update` entries are merged when there are too many.
+const ANCIENT_CHANGES: &str = "ancient-changes";
+
+/// The operation of a `managedFields` entry.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Operation {
+    /// A server-side apply.
+    Apply,
+    /// Any write other than a server-side apply.
+    Update,
+}
+
+/// Compares two objects in another API version; returns `None` if that version is no longer served.
+pub(crate) type CompareInVersion<'f> = &'f dyn Fn(&str, &Value, &Value) -> Option<FieldChanges>;
+
+/// A change of an object, which can be viewed in the API version of each field manager.
+pub(super) struct ObjectChange<'c> {
+    pub(super) old: &'c Value,
+    pub(super) new: &'c Value,
+    /// The `apiVersion` of `old` and `new`.
+    pub(super) version: &'c str,
+    pub(super) changes: FieldChanges,
+    pub(super) compare_in_version: CompareInVersion<'c>,
+}
+
+impl ObjectChange<'_> {
+    pub(super) fn in_version(&self, version: &str) -> Option<Cow<'_, FieldChanges>> {
+        if version == self.version {
+            return Some(Cow::Borrowed(&self.changes));
+        }
+        (self.compare_in_version)(version, self.old, self.new).map(Cow::Owned)
+    }
+}
+
+/// The field manager of a write, with its operation, API version and subresource.
+#[derive(Debug, Clone)]
+pub struct FieldManager<'w> {
+    pub name: &'w str,
+    pub operation: Operation,
+    pub api_version: String,
+    pub subresource: &'w str,
+    /// The time of the write, in RFC 3339.
+    pub time: String,
+}
+
+/// One entry of `managedFields`. Its field set stays raw JSON until it is needed. The struct's fields are in
+/// the order of the stored JSON.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct ManagerEntry {
+    #[serde(default)]
+    pub(super) api_version: String,
+    #[serde(default)]
+    fields_type: String,
+    #[serde(rename = "fieldsV1")]
+    fields: Box<RawValue>,
+    #[serde(default)]
+    pub(super) manager: String,
+    pub(super) operation: Operation,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(super) subresource: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) time: Option<String>,
+}
+
+impl ManagerEntry {
+    fn new(manager: &FieldManager<'_>, fields: &FieldSet) -> Option<Self> {
+        let fields = to_raw_value(fields).ok()?;
+        Some(Self {
+            api_version: manager.api_version.clone(),
+            fields_type: "FieldsV1".to_owned(),
+            fields,
+            manager: manager.name.to_owned(),
+            operation: manager.operation,
+            subresource: manager.subresource.to_owned(),
+            time: Some(manager.time.clone()),
+        })
+    }
+
+    pub(super) fn fields(&self) -> FieldSet {
+        FieldSet::parse(self.fields.get()).unwrap_or_default()
+    }
+
+    fn set_fields(&mut self, fields: &FieldSet) {
+        if let Ok(text) = to_raw_value(fields) {
+            self.fields = text;
+        }
+    }
+
+    /// Returns the key that identifies this entry's manager. An `Apply` manager has one entry for all API versions.
+    fn identity(&self) -> (Operation, &str, &str, &str) {
+        let version = if self.operation == Operation::Apply { "" } else { &self.api_version };
+        (self.operation, &self.manager, version, &self.subresource)
+    }
+
+    pub(super) fn belongs_to(&self, manager: &FieldManager<'_>) -> bool {
+        let version = if manager.operation == Operation::Apply { "" } else { &manager.api_version };
+        self.identity() == (manager.operation, manager.name, version, manager.subresource)
+    }
+
+    /// Formats the manager as in upstream's conflict messages.
+    pub(super) fn describe_manager(&self) -> String {
+        let mut text = format!("{:?}", self.manager);
+        if !self.subresource.is_empty() {
+            text.push_str(&format!(" with subresource {:?}", self.subresource));
+        }
+        if self.operation == Operation::Update {
+            text.push_str(&format!(" using {}", self.api_version));
+        }
+        text
+    }
+
+    /// Returns the key by which entries are sorted.
+    fn sort_key(&self) -> (Operation, Option<&str>, &str, &str, &str) {
+        (self.operation, self.time.as_deref(), &self.manager, &self.api_version, &self.subresource)
+    }
+
+    /// Merges a later entry into this one, which becomes `ancient-changes`.
+    fn absorb(&mut self, later: &Self) {
+        let mut fields = self.fields();
+        fields.union_with(later.fields());
+        self.set_fields(&fields);
+        ANCIENT_CHANGES.clone_into(&mut self.manager);
+        self.subresource.clear();
+        self.time.clone_from(&later.time);
+    }
+
+    /// Whether this entry may own any of `fields`. A fast text search that can give false positives.
+    fn may_own_any(&self, fields: &FieldSet) -> bool {
+        // A name with special characters may be escaped in several ways, so assume that it matches.
+        let is_plain = |name: &str| name.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_.:/".contains(&b));
+        let is_named = |element: &str| !is_plain(element) || self.fields.get().contains(element);
+        fields
+            .children()
+            .any(|(element, part)| is_named(element) && (part.is_member || self.may_own_any(part)))
+    }
+
+    /// Removes the changed fields from this entry, and returns whether any fields are left.
+    fn remove_changed(&mut self, changes: &FieldChanges) -> bool {
+        if !self.may_own_any(&changes.added_or_modified) && !self.may_own_any(&changes.removed) {
+            return true;
+        }
+        let mut fields = self.fields();
+        let before = fields.len();
+        fields.subtract(&changes.added_or_modified);
+        fields.subtract(&changes.removed);
+        if fields.len() != before {
+            self.set_fields(&fields);
+        }
+        !fields.is_empty()
+    }
+}
+
+/// All `managedFields` entries of an object.
+#[derive(Debug, Clone, Default)]
+pub struct FieldManagers(pub(super) Vec<ManagerEntry>);
+
+impl FieldManagers {
+    /// Parses stored `managedFields`. Malformed input counts as empty, as it does upstream.
+    pub fn parse(text: &str) -> Self {
+        Self(serde_json::from_str(text).unwrap_or_default())
+    }
+
+    /// Parses the `managedFields` that a client sent; `None` if they are malformed, which must be reported to
+    /// the client.
+    pub fn from_client(value: &Value) -> Option<Self> {
+        let mut entries: Vec<ManagerEntry> = Vec::new();
+        for entry in value.as_array()? {
+            let mut entry: ManagerEntry = serde_json::from_value(entry.clone()).ok()?;
+            if entry.fields_type != "FieldsV1" || entry.api_version.is_empty() {
+                return None;
+            }
+            if let Some(time) = &mut entry.time {
+                *time = time.parse::<Timestamp>().ok()?.strftime("%Y-%m-%dT%H:%M:%SZ").to_string();
+            }
+            let fields = FieldSet::parse(entry.fields.get()).ok()?;
+            entry.set_fields(&fields);
+            entries.retain(|other| other.identity() != entry.identity());
+            entries.push(entry);
+        }
+        Some(Self(entries))
+    }
+
+    /// Serializes the `managedFields` to JSON; an empty string if there are none.
+    pub fn into_json(mut self) -> String {
+        if self.0.is_empty() {
+            return String::new();
+        }
+        self.0.sort_by(|a, b| a.sort_key().cmp(&b.sort_key()));
+        serde_json::to_string(&self.0).unwrap_or_default()
+    }
+
+    pub(super) fn entry_for(&self, manager: &FieldManager<'_>) -> Option<&ManagerEntry> {
+        self.0.iter().find(|entry| entry.belongs_to(manager))
+    }
+
+    /// Replaces the fields that `manager` owns.
+    pub(super) fn set_owned(&mut self, manager: &FieldManager<'_>, fields: &FieldSet) {
+        self.0.retain(|entry| !entry.belongs_to(manager));
+        if !fields.is_empty() {
+            self.0.extend(ManagerEntry::new(manager, fields));
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Whether both have the same managers with the same fields, ignoring timestamps.
+    pub(super) fn eq_ignoring_timestamps(&self, other: &Self) -> bool {
+        let same = |entry: &ManagerEntry| {
+            let mut others = other.0.iter().filter(|other| other.identity() == entry.identity());
+            others.any(|other| other.fields.get() == entry.fields.get())
+        };
+        self.0.len() == other.0.len() && self.0.iter().all(same)
+    }
+
+    /// Returns the union of all managers' fields.
+    pub(super) fn all_fields(&self) -> FieldSet {
+        let mut all = FieldSet::default();
+        self.0.iter().for_each(|entry| all.union_with(entry.fields()));
+        all
+    }
+
+    /// Replaces the entry of `manager` with its earlier entry `before`.
+    pub(super) fn restore(&mut self, manager: &FieldManager<'_>, before: ManagerEntry) {
+        self.0.retain(|entry| !entry.belongs_to(manager));
+        self.0.push(before);
+    }
+
+    /// Removes the changed fields from every manager but `except`, and drops entries that become empty. An
+    /// entry of another API version loses the fields that changed in that version, and is dropped if the
+    /// version is no longer served.
+    pub(super) fn release_changed(&mut self, change: &ObjectChange<'_>, except: Option<&FieldManager<'_>>) {
+        self.0.retain_mut(|entry| {
+            except.is_some_and(|manager| entry.belongs_to(manager))
+                || change.in_version(&entry.api_version).is_some_and(|changes| entry.remove_changed(&changes))
+        });
+    }
+
+    /// Adds fields to those that `manager` owns.
+    pub(super) fn add_owned(&mut self, manager: &FieldManager<'_>, mut fields: FieldSet) {
+        if let Some(entry) = self.entry_for(manager) {
+            fields.union_with(entry.fields());
+        }
+        self.set_owned(manager, &fields);
+    }
+
+    /// Merges the oldest `Update` entries of each API version, so that `managedFields` stays bounded on
+    /// objects with many managers.
+    pub(super) fn cap_update_managers(&mut self) {
+        let is_update = |entry: &ManagerEntry| entry.operation == Operation::Update;
+        let mut surplus = self.0.iter().filter(|e| is_update(e)).count().saturating_sub(MAX_UPDATE_MANAGERS);
+        if surplus == 0 {
+            return;
+        }
+        self.0.sort_by(|a, b| {
+            (a.manager != ANCIENT_CHANGES, a.sort_key()).cmp(&(b.manager != ANCIENT_CHANGES, b.sort_key()))
+        });
+        let mut kept: Vec<ManagerEntry> = Vec::with_capacity(self.0.len());
+        for entry in std::mem::take(&mut self.0) {
+            let mut older = kept.iter_mut().filter(|e| is_update(e) && e.api_version == entry.api_version);
+            match older.next() {
+                Some(older) if surplus > 0 && is_update(&entry) => {
+                    older.absorb(&entry);
+                    surplus -= 1;
+                }
+                _ => kept.push(entry),
+            }
+        }
+        self.0 = kept;
+    }
+}

@@ -1,0 +1,271 @@
+//! Builds the [`Kind`] for each version of a CRD.
+
+use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::Arc;
+
+use kube_api_schema::Level;
+use kube_api_schema::object::text;
+use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::schema;
+use kube_api_schema::schema::{Definition, Property, Schema, SchemaRef, Type};
+use serde_json::{Value, json};
+
+use super::definition::{is_condition_true, is_true, items, storage_version, version_priority, versions};
+use super::json_path::JsonPath;
+use super::strategy::CustomResourceStrategy;
+use super::structural_schema::StructuralSchema;
+use super::{columns, ranges, rules};
+use crate::convert::Converter;
+use crate::kinds::{Kind, NameRule, ScalePaths, Scope, SelectableField, StorageKey, Subresource, Text};
+
+/// The schemas of a CRD by `apiVersion`.
+pub type VersionSchemas = BTreeMap<String, Arc<StructuralSchema>>;
+
+/// A function that creates the converter for a CRD with a conversion webhook.
+pub type ConverterFactory = fn(&Value, &VersionSchemas) -> Option<Arc<dyn Converter>>;
+
+/// The kinds that a CRD defines, one per version.
+#[derive(Debug, Default)]
+pub struct CrdKinds {
+    pub served: Vec<Arc<Kind>>,
+    /// The kind of the storage version, whether or not it is served.
+    pub storage: Option<Arc<Kind>>,
+}
+
+/// Builds the kinds of an established CRD.
+pub fn build_kinds(level: Level, crd: &Value, converter_factory: ConverterFactory) -> CrdKinds {
+    let Some(stored) = storage_version(crd) else { return CrdKinds::default() };
+    let stored_name = text(stored, "/name");
+    let decoder = StorageDecoder::new(level, crd, stored, converter_factory);
+    let mut kinds = CrdKinds::default();
+    for version in versions(crd) {
+        let (name, is_served) = (text(version, "/name"), is_true(version, "/served"));
+        let is_stored = name == stored_name;
+        if !is_stored && !is_served {
+            continue;
+        }
+        let kind = Arc::new(build_kind(crd, version, stored_name, &decoder));
+        if is_stored {
+            kinds.storage = Some(Arc::clone(&kind));
+        }
+        if is_served {
+            kinds.served.push(kind);
+        }
+    }
+    kinds.served.sort_by_key(|kind| version_priority(&kind.version));
+    kinds
+}
+
+/// The schemas and converter with which a CRD's stored objects are decoded.
+struct StorageDecoder {
+    schema: Arc<StructuralSchema>,
+    id: u64,
+    /// The schemas of all versions.
+    schemas: VersionSchemas,
+    converter: Option<Arc<dyn Converter>>,
+}
+
+/// The decoder ID of a CRD with a conversion webhook. It does not depend on the schemas, because the watch
+/// cache holds such objects as they are stored.
+const WEBHOOK_DECODER_ID: u64 = 1;
+
+/// Returns a version's `openAPIV3Schema` as JSON text.
+fn schema_json(version: &Value) -> String {
+    version.at("/schema/openAPIV3Schema").map_or_else(|| "{}".to_owned(), Value::to_string)
+}
+
+impl StorageDecoder {
+    fn new(level: Level, crd: &Value, stored: &Value, converter_factory: ConverterFactory) -> Self {
+        let schemas: VersionSchemas = versions(crd)
+            .iter()
+            .map(|version| (api_version(crd, version), Arc::new(parse_schema(level, version))))
+            .collect();
+        let converter = converter_factory(crd, &schemas);
+        let mut hasher = DefaultHasher::new();
+        schema_json(stored).hash(&mut hasher);
+        Self {
+            schema: schemas.get(&api_version(crd, stored)).cloned().unwrap_or_default(),
+            // The ID 0 is reserved for kinds whose stored objects need no decoding.
+            id: if converter.is_some() {
+                WEBHOOK_DECODER_ID
+            } else {
+                hasher.finish().max(WEBHOOK_DECODER_ID + 1)
+            },
+            schemas,
+            converter,
+        }
+    }
+}
+
+fn api_version(crd: &Value, version: &Value) -> String {
+    format!("{}/{}", text(crd, "/spec/group"), text(version, "/name"))
+}
+
+fn parse_schema(level: Level, version: &Value) -> StructuralSchema {
+    let Some(schema) = version.at("/schema/openAPIV3Schema") else { return StructuralSchema::default() };
+    if level < Level::V1_36 {
+        return StructuralSchema::parse(schema);
+    }
+    let mut schema = schema.clone();
+    ranges::apply_format_ranges(&mut schema);
+    StructuralSchema::parse(&schema)
+}
+
+fn owned_text(crd: &Value, pointer: &str) -> Text {
+    text(crd, pointer).to_owned().into()
+}
+
+fn owned_texts(crd: &Value, pointer: &str) -> Vec<Text> {
+    items(crd, pointer).iter().filter_map(|text| Some(text.as_str()?.to_owned().into())).collect()
+}
+
+fn build_kind(crd: &Value, version: &Value, stored: &str, decoder: &StorageDecoder) -> Kind {
+    const VERBS: [&str; 8] =
+        ["create", "delete", "deletecollection", "get", "list", "patch", "update", "watch"];
+    let (group, name) = (owned_text(crd, "/spec/group"), owned_text(version, "/name"));
+    let (kind, plural) =
+        (owned_text(crd, "/status/acceptedNames/kind"), owned_text(crd, "/status/acceptedNames/plural"));
+    let is_namespaced = text(crd, "/spec/scope") == "Namespaced";
+    Kind {
+        schema: envelope_schema(&group, &name, &kind),
+        subresources: subresources(version, [&group, &name, &kind]),
+        fields: items(version, "/selectableFields").iter().filter_map(selectable_field).collect(),
+        storage: StorageKey {
+            group: group.clone(),
+            plural: plural.clone(),
+            version: stored.to_owned().into(),
+        },
+        singular: owned_text(crd, "/status/acceptedNames/singular"),
+        short_names: owned_texts(crd, "/status/acceptedNames/shortNames"),
+        categories: owned_texts(crd, "/status/acceptedNames/categories"),
+        scope: if is_namespaced { Scope::Namespaced } else { Scope::Cluster },
+        verbs: VERBS.into_iter().map(Text::Borrowed).collect(),
+        is_virtual: false,
+        generation: true,
+        name_rule: NameRule::Dns1123Subdomain,
+        printer: columns::printer(version),
+        strategy: Arc::new(build_strategy(crd, version, decoder)),
+        group,
+        version: name,
+        kind,
+        plural,
+    }
+}
+
+fn build_strategy(crd: &Value, version: &Value, decoder: &StorageDecoder) -> CustomResourceStrategy {
+    let schema = decoder.schemas.get(&api_version(crd, version)).cloned().unwrap_or_default();
+    let open_api_schema = version.at("/schema/openAPIV3Schema").unwrap_or(&Value::Null);
+    let (rules, _) = rules::compile(open_api_schema, "");
+    CustomResourceStrategy {
+        apply_schema: schema::structural(text(crd, "/status/acceptedNames/kind"), open_api_schema),
+        schema,
+        storage_schema: Arc::clone(&decoder.schema),
+        reading: decoder.id,
+        open_api_json: schema_json(version).into(),
+        scale: scale_paths(version),
+        list_kind: text(crd, "/status/acceptedNames/listKind").to_owned(),
+        deprecation: deprecation_warning(crd, version),
+        is_terminating: is_condition_true(crd, "Terminating")
+            || crd.at("/metadata/deletionTimestamp").is_some_and(|time| !time.is_null()),
+        rules,
+        converter: decoder.converter.clone(),
+    }
+}
+
+fn to_json_pointer(path: &str) -> Option<Text> {
+    Some(JsonPath::parse(path)?.pointer()?.into())
+}
+
+fn selectable_field(field: &Value) -> Option<SelectableField> {
+    let path = text(field, "/jsonPath");
+    let name = path.trim_start_matches('.').to_owned().into();
+    Some(SelectableField { name, pointer: to_json_pointer(path)?, absent: "".into() })
+}
+
+fn scale_paths(version: &Value) -> ScalePaths {
+    let mut paths = ScalePaths::default();
+    if let Some(scale) = version.at("/subresources/scale").filter(|scale| scale.is_object()) {
+        let of = |key: &str| scale.get(key).and_then(Value::as_str).and_then(to_json_pointer);
+        paths.spec = of("specReplicasPath").unwrap_or_default();
+        paths.status = of("statusReplicasPath").unwrap_or_default();
+        paths.selector = Some(of("labelSelectorPath").unwrap_or_default());
+    }
+    paths
+}
+
+fn subresources(version: &Value, [group, name, kind]: [&Text; 3]) -> Vec<Subresource> {
+    let has = |part: &str| {
+        version.get("subresources").and_then(|parts| parts.get(part)).is_some_and(Value::is_object)
+    };
+    let verbs = || ["get", "patch", "update"].into_iter().map(Text::Borrowed).collect();
+    let scale = has("scale").then(|| Subresource {
+        name: "scale".into(),
+        verbs: verbs(),
+        group: "autoscaling".into(),
+        version: "v1".into(),
+        kind: "Scale".into(),
+    });
+    let status = has("status").then(|| Subresource {
+        name: "status".into(),
+        verbs: verbs(),
+        group: group.clone(),
+        version: name.clone(),
+        kind: kind.clone(),
+    });
+    scale.into_iter().chain(status).collect()
+}
+
+/// Returns the warning for clients of a deprecated CRD version.
+fn deprecation_warning(crd: &Value, version: &Value) -> Option<String> {
+    if !is_true(version, "/deprecated") {
+        return None;
+    }
+    if let Some(given) = version.get("deprecationWarning").and_then(Value::as_str) {
+        return Some(given.to_owned());
+    }
+    let (group, kind) = (text(crd, "/spec/group"), text(crd, "/spec/names/kind"));
+    let name = text(version, "/name");
+    let preferred = versions(crd).iter().filter(|v| is_true(v, "/served") && !is_true(v, "/deprecated"));
+    let preferred = preferred.map(|version| text(version, "/name")).min_by_key(|name| version_priority(name));
+    let preferred = preferred.filter(|preferred| version_priority(preferred) < version_priority(name));
+    let instead = preferred.map(|preferred| format!("; use {group}/{preferred} {kind}")).unwrap_or_default();
+    Some(format!("{group}/{name} {kind} is deprecated{instead}"))
+}
+
+/// Builds the schema of `apiVersion`, `kind` and `metadata`; the strategy handles all other fields. It has
+/// the name of the published schema, such as `com.example.v1.Widget`.
+fn envelope_schema(group: &str, version: &str, kind: &str) -> SchemaRef {
+    let domain: Vec<&str> = group.split('.').rev().collect();
+    let property =
+        |name: &str, ty: Type| Property { name: name.to_owned(), required: false, schema: Schema::of(ty) };
+    let metadata = schema::builtin("io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta");
+    SchemaRef::new(Definition {
+        name: format!("{}.{version}.{kind}", domain.join(".")),
+        kinds: vec![[group.to_owned(), version.to_owned(), kind.to_owned()]],
+        properties: vec![
+            property("apiVersion", Type::String),
+            property("kind", Type::String),
+            property("metadata", metadata.map_or(Type::Any, Type::Struct)),
+        ],
+        zeros: Vec::new(),
+        scalar: None,
+        atomic: false,
+        unions: Vec::new(),
+        preserve_unknown: true,
+        line: None,
+        level: Level::default(),
+    })
+}
+
+/// Returns the CRD fields that determine its kinds. The kinds need to be rebuilt only when this value changes.
+pub fn kinds_fingerprint(crd: &Value) -> Value {
+    let at = |pointer: &str| crd.pointer(pointer).cloned().unwrap_or_default();
+    json!([
+        at("/metadata/uid"),
+        at("/metadata/generation"),
+        at("/status/acceptedNames"),
+        is_condition_true(crd, "Established"),
+        !at("/metadata/deletionTimestamp").is_null(),
+    ])
+}

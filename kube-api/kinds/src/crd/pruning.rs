@@ -1,0 +1,237 @@
+//! Prunes unknown fields from custom resources and applies the schema's defaults.
+
+use std::fmt::Write;
+
+use kube_api_schema::budget;
+use kube_api_schema::budget::MemoryCost;
+use kube_api_schema::budget::errors::truncate_path;
+use serde_json::Value;
+
+use super::embedded;
+use super::structural_schema::StructuralSchema;
+
+/// The fields that every resource has, regardless of its schema.
+pub const META_FIELDS: [&str; 3] = ["apiVersion", "kind", "metadata"];
+
+/// The maximum number of unknown fields reported.
+pub(super) const MAX_UNKNOWN_FIELDS: usize = 100;
+
+/// Removes unknown fields, and `null` values of non-nullable fields without a default. Returns the paths of
+/// the unknown fields.
+pub fn prune(schema: &StructuralSchema, object: &mut Value) -> Vec<String> {
+    let mut pruner = Pruner::default();
+    match object {
+        Value::Object(map) if schema.preserves_unknown_fields => {
+            pruner.prune_declared_fields(map, schema, true)
+        }
+        Value::Object(map) => pruner.prune_object(map, schema, true),
+        _ => {}
+    }
+    prune_nulls(Some(schema), object);
+    pruner.unknown.extend(embedded::coerce_metadata(schema, object));
+    pruner.unknown
+}
+
+#[derive(Default)]
+struct Pruner {
+    path: String,
+    unknown: Vec<String>,
+}
+
+type Map = serde_json::Map<String, Value>;
+
+impl Pruner {
+    fn prune_value(&mut self, value: &mut Value, schema: Option<&StructuralSchema>) {
+        match (value, schema) {
+            (value, Some(schema)) if schema.preserves_unknown_fields => {
+                self.prune_preserving_unknown(value, schema)
+            }
+            (Value::Object(map), Some(schema)) => self.prune_object(map, schema, schema.is_embedded),
+            (Value::Object(map), None) => {
+                map.keys().for_each(|name| self.record_unknown(name));
+                map.clear();
+            }
+            (Value::Array(items), schema) => {
+                let schema = schema.and_then(|schema| schema.items.as_deref());
+                self.for_each_item(items, |pruner, item| pruner.prune_value(item, schema));
+            }
+            _ => {}
+        }
+    }
+
+    fn prune_object(&mut self, map: &mut Map, schema: &StructuralSchema, keeps_meta: bool) {
+        map.retain(|name, value| {
+            if keeps_meta && META_FIELDS.contains(&name.as_str()) {
+                return true;
+            }
+            let child_schema = schema.child(name);
+            match child_schema {
+                Some(schema) => self.with_field(name, |pruner| pruner.prune_value(value, schema)),
+                None => self.record_unknown(name),
+            }
+            child_schema.is_some()
+        });
+    }
+
+    /// Under `x-kubernetes-preserve-unknown-fields`, keeps unknown fields but still prunes inside the
+    /// declared fields.
+    fn prune_preserving_unknown(&mut self, value: &mut Value, schema: &StructuralSchema) {
+        match value {
+            Value::Object(map) => self.prune_declared_fields(map, schema, schema.is_embedded),
+            Value::Array(items) => {
+                if let Some(schema) = schema.items.as_deref() {
+                    self.for_each_item(items, |pruner, item| pruner.prune_preserving_unknown(item, schema));
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn prune_declared_fields(&mut self, map: &mut Map, schema: &StructuralSchema, keeps_meta: bool) {
+        for (name, value) in map.iter_mut() {
+            if !(keeps_meta && META_FIELDS.contains(&name.as_str()))
+                && let Some(schema) = schema.child(name)
+            {
+                self.with_field(name, |pruner| pruner.prune_value(value, schema));
+            }
+        }
+    }
+
+    fn for_each_item(&mut self, items: &mut [Value], visit: impl Fn(&mut Self, &mut Value)) {
+        let length = self.path.len();
+        for (at, item) in items.iter_mut().enumerate() {
+            // Writing to a `String` cannot fail.
+            _ = write!(self.path, "[{at}]");
+            visit(self, item);
+            self.path.truncate(length);
+        }
+    }
+
+    fn with_field(&mut self, name: &str, visit: impl FnOnce(&mut Self)) {
+        let length = self.path.len();
+        if !self.path.is_empty() {
+            self.path.push('.');
+        }
+        self.path.push_str(name);
+        visit(self);
+        self.path.truncate(length);
+    }
+
+    fn record_unknown(&mut self, name: &str) {
+        if self.unknown.len() < MAX_UNKNOWN_FIELDS {
+            let dot = if self.path.is_empty() { "" } else { "." };
+            self.unknown.push(format!("{}{dot}{name}", truncate_path(&self.path)));
+        }
+    }
+}
+
+/// Removes each `null` field that is neither nullable nor has a default.
+fn prune_nulls(schema: Option<&StructuralSchema>, value: &mut Value) {
+    match value {
+        Value::Object(map) => map.retain(|name, value| {
+            let schema = schema.and_then(|schema| schema.child(name)).flatten();
+            let drops_null = schema.is_some_and(|schema| !schema.is_nullable && schema.default.is_none());
+            let keep = !(value.is_null() && drops_null);
+            if keep {
+                prune_nulls(schema, value);
+            }
+            keep
+        }),
+        Value::Array(items) => {
+            let schema = schema.and_then(|schema| schema.items.as_deref());
+            items.iter_mut().for_each(|item| prune_nulls(schema, item));
+        }
+        _ => {}
+    }
+}
+
+/// Applies the schema's defaults to absent fields and non-nullable `null` values. Nested defaults can
+/// multiply, even when a stored object is read after its CRD has changed, so defaulting stops at a size
+/// budget.
+pub fn apply_defaults(schema: &StructuralSchema, value: &mut Value) {
+    budget::with_current_or_default_budget(|| _ = apply_defaults_recursively(schema, value));
+}
+
+/// Applies defaults recursively; returns `None` once the budget is exhausted.
+fn apply_defaults_recursively(schema: &StructuralSchema, value: &mut Value) -> Option<()> {
+    if let Some(default) = schema.default.as_ref().filter(|_| value.is_null() && !schema.is_nullable) {
+        *value = budget::spend(MemoryCost::of(default)).then(|| default.clone())?;
+    }
+    match (value, schema.items.as_deref()) {
+        (Value::Object(map), _) => {
+            for (name, schema) in &schema.properties {
+                if let Some(default) = schema.default.as_ref().filter(|_| !map.contains_key(name)) {
+                    budget::spend(MemoryCost::field(map, name, default)).then_some(())?;
+                    map.insert(name.clone(), default.clone());
+                }
+            }
+            let mut declared = map.iter_mut().filter_map(|(name, value)| Some((schema.child(name)??, value)));
+            declared.try_for_each(|(schema, value)| apply_defaults_recursively(schema, value))
+        }
+        (Value::Array(items), Some(schema)) => {
+            items.iter_mut().try_for_each(|item| apply_defaults_recursively(schema, item))
+        }
+        _ => Some(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[track_caller]
+    fn check(schema: Value, given: Value, expected: Value, unknown: &[&str]) {
+        let (schema, mut object) = (StructuralSchema::parse(&schema), given);
+        assert_eq!(prune(&schema, &mut object), unknown);
+        apply_defaults(&schema, &mut object);
+        assert_eq!(object, expected);
+        assert_eq!(prune(&schema, &mut object), Vec::<String>::new(), "a second time");
+    }
+
+    #[test]
+    fn pruning_removes_unknown_fields() {
+        let schema = json!({"type": "object", "properties": {
+            "spec": {"type": "object", "properties": {"a": {"type": "string"}, "open": {
+                "type": "object", "x-kubernetes-preserve-unknown-fields": true,
+                "properties": {"known": {"type": "object", "properties": {"x": {"type": "integer"}}}},
+            }}},
+            "labels": {"type": "object", "additionalProperties": {"type": "object", "properties": {"v": {"type": "string"}}}},
+            "list": {"type": "array", "items": {"type": "object", "properties": {"n": {"type": "string"}}}},
+        }});
+        check(
+            schema,
+            json!({
+                "apiVersion": "v", "kind": "k", "metadata": {"name": "m"}, "other": 1,
+                "spec": {"a": "1", "b": {"c": 1}, "open": {"any": {"thing": 1}, "known": {"x": 1, "y": 2}}},
+                "labels": {"one": {"v": "1", "w": "2"}}, "list": [{"n": "1"}, {"m": "2"}],
+            }),
+            json!({
+                "apiVersion": "v", "kind": "k", "metadata": {"name": "m"},
+                "spec": {"a": "1", "open": {"any": {"thing": 1}, "known": {"x": 1}}},
+                "labels": {"one": {"v": "1"}}, "list": [{"n": "1"}, {}],
+            }),
+            &["labels.one.w", "list[1].m", "other", "spec.b", "spec.open.known.y"],
+        );
+    }
+
+    #[test]
+    fn defaulting_fills_absent_and_null_fields() {
+        let schema = json!({"type": "object", "properties": {
+            "spec": {"type": "object", "default": {}, "properties": {
+                "size": {"type": "integer", "default": 3},
+                "name": {"type": "string", "nullable": true, "default": "n"},
+                "plain": {"type": "string"},
+            }},
+            "list": {"type": "array", "items": {"type": "object", "properties": {"p": {"type": "string", "default": "TCP"}}}},
+        }});
+        check(schema.clone(), json!({}), json!({"spec": {"size": 3, "name": "n"}}), &[]);
+        check(
+            schema,
+            json!({"spec": {"size": null, "name": null, "plain": null}, "list": [{}, {"p": "UDP"}]}),
+            json!({"spec": {"size": 3, "name": null}, "list": [{"p": "TCP"}, {"p": "UDP"}]}),
+            &[],
+        );
+    }
+}

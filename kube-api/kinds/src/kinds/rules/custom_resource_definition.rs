@@ -1,0 +1,15 @@
+//! The strategy for CustomResourceDefinitions.
+
+use super::BuiltinStrategy;
+use crate::crd::check;
+
+pub(super) fn rules() -> BuiltinStrategy {
+    BuiltinStrategy {
+        normalize: check::normalize_schemas,
+        set_defaults: check::default,
+        on_create: check::record_stored_version,
+        on_update: |new, _| check::record_stored_version(new),
+        warnings: check::warnings,
+        ..BuiltinStrategy::NONE
+    }
+}

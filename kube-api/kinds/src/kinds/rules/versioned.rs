@@ -1,0 +1,44 @@
+//! The strategy changes that Kubernetes versions after 1.35 make to existing kinds.
+
+use kube_api_schema::Level;
+use serde_json::Value;
+
+use super::{BuiltinStrategy, list, pod, restore, warnings};
+
+pub(super) fn with_version_changes(
+    level: Level,
+    group: &str,
+    kind: &str,
+    rules: BuiltinStrategy,
+) -> BuiltinStrategy {
+    match (group, kind) {
+        ("", "Service") if level >= Level::V1_36 => BuiltinStrategy { warnings: service_warnings, ..rules },
+        ("", "Pod") if level >= Level::V1_37 => {
+            BuiltinStrategy { on_status_update: prepare_pod_status, ..rules }
+        }
+        _ => rules,
+    }
+}
+
+fn service_warnings(service: &Value) -> Vec<String> {
+    let mut found = warnings::service(service);
+    if !list(service, "/spec/externalIPs").is_empty() {
+        found.push(
+            "spec.externalIPs is deprecated and may no longer be implemented in some clusters".to_owned(),
+        );
+    }
+    found
+}
+
+/// Keeps a pod's resource claim statuses if an older client omits them; the claims would otherwise never be
+/// released.
+fn prepare_pod_status(new: &mut Value, old: &Value) {
+    pod::keep_qos_class(new, old);
+    for key in
+        ["resourceClaimStatuses", "extendedResourceClaimStatus", "nodeAllocatableResourceClaimStatuses"]
+    {
+        if new["status"][key].is_null() {
+            restore(new, old, "status", key);
+        }
+    }
+}

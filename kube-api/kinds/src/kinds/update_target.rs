@@ -1,0 +1,151 @@
+//! The target of an update: the main resource or a subresource. A subresource update changes only its own
+//! fields, and otherwise takes the same path as any other update.
+
+use kube_api_schema::field::FieldError;
+use kube_api_schema::names;
+use kube_api_schema::object::{is_deleting, meta_mut};
+use kube_api_schema::pointer::ValueExt;
+use serde_json::Value;
+
+use super::{Kind, approval, metadata, resize, semantic, validate};
+
+/// The main resource or subresource that an update writes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[doc(hidden)]
+pub enum UpdateTarget {
+    /// The main resource: everything except the status.
+    MainResource,
+    /// The `status` subresource.
+    Status,
+    /// A pod's `ephemeralcontainers` subresource.
+    EphemeralContainers,
+    /// A pod's `resize` subresource.
+    Resize,
+    /// A namespace's `finalize` subresource, which writes `spec.finalizers`.
+    Finalize,
+    /// A CertificateSigningRequest's `approval` subresource.
+    Approval,
+}
+
+impl UpdateTarget {
+    /// Returns the target for a subresource name; `None` if the subresource takes objects of another kind, as
+    /// `scale` does.
+    #[doc(hidden)]
+    pub fn from_subresource(subresource: &str) -> Option<Self> {
+        Some(match subresource {
+            "" => Self::MainResource,
+            "status" => Self::Status,
+            "ephemeralcontainers" => Self::EphemeralContainers,
+            "resize" => Self::Resize,
+            "finalize" => Self::Finalize,
+            "approval" => Self::Approval,
+            _ => return None,
+        })
+    }
+
+    /// Restores every field that an update of this target may not change.
+    #[doc(hidden)]
+    pub fn prepare(self, kind: &Kind, new: &mut Value, old: &Value) {
+        match self {
+            Self::MainResource => kind.prepare_update(new, old),
+            Self::Status => kind.prepare_status_update(new, old),
+            Self::EphemeralContainers => keep_only_spec_field(kind, new, old, "ephemeralContainers"),
+            Self::Finalize => keep_only_spec_field(kind, new, old, "finalizers"),
+            Self::Approval => approval::prepare_approval_update(kind, new, old),
+            Self::Resize => {
+                let resized = resize::resized_spec(kind.level(), new, old);
+                reset_with_spec(kind, new, old, resized);
+            }
+        }
+    }
+
+    /// Validates an update of this target, after `prepare`.
+    #[doc(hidden)]
+    pub fn validate(self, kind: &Kind, new: &Value, old: &Value) -> Vec<FieldError> {
+        let object_errors =
+            || [metadata::validate_update(kind, new, old), kind.validate_with_ratcheting(new, old)].concat();
+        match self {
+            // Do not revalidate the unchanged spec of an object that is being deleted, so that its finalizers
+            // can still be removed.
+            Self::MainResource if is_deleting(old) && kind.has_same_spec(new, old) => {
+                kind.validate_status_update(new, old)
+            }
+            Self::MainResource => kind.validate_update(new, old),
+            Self::Status => kind.validate_status_update(new, old),
+            Self::EphemeralContainers => [
+                object_errors(),
+                semantic::semantic_errors(kind, new, old, validate_ephemeral_containers_update),
+            ]
+            .concat(),
+            Self::Resize => resize::validate(kind, new, old, object_errors()),
+            Self::Finalize => {
+                [metadata::validate_update(kind, new, old), validate_spec_finalizers(new)].concat()
+            }
+            Self::Approval => [
+                metadata::validate_update(kind, new, old),
+                validate::certificate::validate_approval_update(new, old),
+            ]
+            .concat(),
+        }
+    }
+}
+
+/// Resets `new` to the old object, except for one field of its spec.
+fn keep_only_spec_field(kind: &Kind, new: &mut Value, old: &Value, field: &str) {
+    let mut spec = old.get("spec").cloned().unwrap_or_default();
+    let given = new.get_mut("spec").and_then(|spec| spec.get_mut(field)).map(Value::take);
+    if let Value::Object(spec) = &mut spec {
+        match given {
+            Some(value) => spec.insert(field.to_owned(), value),
+            None => spec.remove(field),
+        };
+    }
+    reset_with_spec(kind, new, old, spec);
+}
+
+/// Resets `new` to the old object with the given `spec`, keeping the client's `resourceVersion`.
+fn reset_with_spec(kind: &Kind, new: &mut Value, old: &Value, spec: Value) {
+    let version = meta_mut(new).and_then(|metadata| metadata.remove("resourceVersion"));
+    let mut object = old.clone();
+    if let (Some(metadata), Some(version)) = (meta_mut(&mut object), version) {
+        metadata.insert("resourceVersion".to_owned(), version);
+    }
+    if let Value::Object(map) = &mut object {
+        map.insert("spec".to_owned(), spec);
+    }
+    kind.update_generation(&mut object, old);
+    *new = object;
+}
+
+fn spec_items<'v>(object: &'v Value, field: &str) -> &'v [Value] {
+    let list = object.get("spec").and_then(|spec| spec.get(field)).and_then(Value::as_array);
+    list.map(Vec::as_slice).unwrap_or_default()
+}
+
+/// Validates that existing ephemeral containers are neither changed nor removed.
+fn validate_ephemeral_containers_update(new: &Value, old: &Value) -> Vec<FieldError> {
+    const MIRROR: &str = "kubernetes.io/config.mirror";
+    if old.at("/metadata/annotations").is_some_and(|a| a.get(MIRROR).is_some()) {
+        return vec![FieldError::forbidden("", "static pods do not support ephemeral containers")];
+    }
+    let new_containers = spec_items(new, "ephemeralContainers");
+    let changed = spec_items(old, "ephemeralContainers").iter().filter_map(|container| {
+        let name = container.get("name").and_then(Value::as_str).unwrap_or_default();
+        let action = match new_containers.iter().find(|other| other.get("name") == container.get("name")) {
+            None => "removed",
+            Some(other) if other != container => "changed",
+            Some(_) => return None,
+        };
+        let detail = format!("existing ephemeral containers {name:?} may not be {action}\n");
+        Some(FieldError::forbidden("spec.ephemeralContainers", detail))
+    });
+    changed.collect()
+}
+
+fn validate_spec_finalizers(new: &Value) -> Vec<FieldError> {
+    let named = spec_items(new, "finalizers").iter().enumerate();
+    let named = named.map(|(at, name)| (at, name.as_str().unwrap_or_default()));
+    let messages =
+        named.flat_map(|(at, name)| names::label_key(name).into_iter().map(move |c| (at, name, c)));
+    messages.map(|(at, name, c)| FieldError::invalid(format!("spec.finalizers[{at}]"), name, c)).collect()
+}

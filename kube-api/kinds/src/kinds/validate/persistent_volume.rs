@@ -1,0 +1,162 @@
+//! Validates PersistentVolumes.
+
+use kube_api_schema::field::FieldError;
+use kube_api_values::quantity::Quantity;
+use serde_json::Value;
+
+use super::check::Check::{
+    ForbidChange, Forbidden, Format, Immutable, Include, OneOfIfSet, ReportAs, Required, Update, When, With,
+};
+use super::{Check, ErrorList, FieldPath, FieldRule, ValueExt, affinity, names, pvc, text, volume_source};
+
+pub(super) const PERSISTENT_VOLUME: &[FieldRule] = &[
+    ("spec!.accessModes", Required("")),
+    ("spec.accessModes", With(pvc::validate_access_modes)),
+    ("spec.capacity", Required("")),
+    ("spec", With(validate_capacity)),
+    ("spec.persistentVolumeReclaimPolicy", OneOfIfSet(&["Delete", "Recycle", "Retain"])),
+    ("spec.nodeAffinity", With(validate_node_affinity)),
+    ("spec", With(validate_source)),
+    ("spec.storageClassName", Format(names::dns1123_subdomain)),
+    ("spec.volumeMode", OneOfIfSet(pvc::VOLUME_MODES)),
+    ("spec", With(validate_attributes_class)),
+    ("spec", Update(validate_source_unchanged)),
+    ("spec", ReportAs("", &Include(&[("volumeMode", Immutable)]))),
+    ("spec.nodeAffinity", Update(validate_node_affinity_update)),
+    (
+        "spec.volumeAttributesClassName",
+        When(Value::is_null, &[("", ForbidChange("update from non-nil value to nil is forbidden"))]),
+    ),
+];
+
+/// The checks for the `inlineVolumeSpec` of a VolumeAttachment.
+pub(super) const INLINE_VOLUME_SPEC: &[FieldRule] = &[
+    (
+        "claimRef|capacity|nodeAffinity|storageClassName",
+        Forbidden("may not be specified in the context of inline volumes"),
+    ),
+    ("csi", Required("has to be specified in the context of inline volumes")),
+    ("accessModes", Required("")),
+    ("accessModes", With(pvc::validate_access_modes)),
+    ("persistentVolumeReclaimPolicy", When(|policy| policy != "Retain", &[("", ONLY_RETAIN)])),
+    ("", With(volume_source::validate_persistent_volume_source)),
+    ("volumeMode", When(|mode| mode != "Filesystem", &[("", ONLY_FILESYSTEM)])),
+];
+const ONLY_RETAIN: Check = Forbidden("may only be Retain in the context of inline volumes");
+const ONLY_FILESYSTEM: Check =
+    Forbidden("may not specify volumeMode other than Filesystem in the context of inline volumes");
+
+pub(super) fn validate_quantity(errors: &mut ErrorList, size: &Value, path: &FieldPath<'_>) {
+    let bytes = pvc::parse_quantity(Some(size)).map_or(0, Quantity::value);
+    errors.ensure(path, bytes, bytes >= 0, "must be a valid resource quantity");
+}
+
+fn validate_capacity(errors: &mut ErrorList, spec: &Value, path: &FieldPath<'_>) {
+    let path = path.child("capacity");
+    let given = spec.get("capacity").and_then(Value::as_object);
+    if given.is_none_or(|given| given.len() > 1 || !given.contains_key("storage")) {
+        let value = spec.get("capacity").cloned().unwrap_or_default();
+        errors.add(FieldError::not_supported(path, value, &["storage"]));
+    }
+    for (name, size) in given.into_iter().flatten() {
+        validate_quantity(errors, size, &path.key(name));
+        pvc::validate_positive_quantity(errors, Some(size), &path.key(name));
+    }
+}
+
+/// Validates a PV's `nodeAffinity`.
+fn validate_node_affinity(errors: &mut ErrorList, affinity: &Value, path: &FieldPath<'_>) {
+    let path = path.child("required");
+    match affinity.get("required") {
+        Some(required) => affinity::validate_node_selector(errors, required, &path),
+        None => errors.add(FieldError::required(path, "must specify required node constraints")),
+    }
+}
+
+/// Validates a PV's `volumeAttributesClassName`, which requires a CSI volume.
+fn validate_attributes_class(errors: &mut ErrorList, spec: &Value, path: &FieldPath<'_>) {
+    let Some(class) = spec.get("volumeAttributesClassName").and_then(Value::as_str) else { return };
+    if class.is_empty() {
+        let detail = "an empty string is disallowed";
+        errors.add(FieldError::required(path.child("volumeAttributesClassName"), detail));
+    } else {
+        errors.check_format(path, "volumeAttributesClassName", class, names::dns1123_subdomain);
+    }
+    if spec.get("csi").is_none() {
+        let detail = "has to be specified when using volumeAttributesClassName";
+        errors.add(FieldError::required(path.child("csi"), detail));
+    }
+}
+
+/// Validates a PV's volume source, and the node affinity and reclaim policy that the source allows.
+fn validate_source(errors: &mut ErrorList, spec: &Value, path: &FieldPath<'_>) {
+    let affinity = spec.get("nodeAffinity").is_some();
+    volume_source::validate_persistent_volume_source(errors, spec, path);
+    if spec.get("local").is_some() && !affinity {
+        let detail = "Local volume requires node affinity";
+        errors.add(FieldError::required(path.child("nodeAffinity"), detail));
+    }
+    let root = spec.at("/hostPath/path").and_then(Value::as_str);
+    let root = root
+        .is_some_and(|path| path.starts_with('/') && path.split('/').all(|part| matches!(part, "" | ".")));
+    if root && text(spec, "persistentVolumeReclaimPolicy") == "Recycle" {
+        let detail = "may not be 'recycle' for a hostPath mount of '/'";
+        errors.add(FieldError::forbidden(path.child("persistentVolumeReclaimPolicy"), detail));
+    }
+}
+
+/// The fields of a PV spec that are not part of its volume source.
+const NON_SOURCE_FIELDS: [&str; 9] = [
+    "accessModes",
+    "capacity",
+    "claimRef",
+    "mountOptions",
+    "nodeAffinity",
+    "persistentVolumeReclaimPolicy",
+    "storageClassName",
+    "volumeAttributesClassName",
+    "volumeMode",
+];
+
+/// Validates that an update does not change a PV's volume source.
+fn validate_source_unchanged(new: &Value, old: &Value) -> Vec<FieldError> {
+    let mut errors = ErrorList::default();
+    let source = |spec: &Value| {
+        let spec = spec.as_object().into_iter().flatten();
+        let source = spec.filter(|(field, _)| !NON_SOURCE_FIELDS.contains(&field.as_str()));
+        source.map(|(field, value)| (field.clone(), value.clone())).collect::<serde_json::Map<_, _>>()
+    };
+    let (mut new_value, old_value) = (source(new), source(old));
+    // `controllerExpandSecretRef` may be added after creation.
+    let secret = "controllerExpandSecretRef";
+    if old_value.get("csi").is_some_and(|csi| csi.get(secret).is_none())
+        && let Some(Value::Object(csi)) = new_value.get_mut("csi")
+    {
+        csi.remove(secret);
+    }
+    if new_value != old_value {
+        let detail = "spec.persistentvolumesource is immutable after creation\n";
+        errors.add(FieldError::forbidden("spec.persistentvolumesource", detail));
+    }
+    errors.0
+}
+
+/// Validates that a PV's `nodeAffinity` is immutable once set, except for replacing beta labels with their GA
+/// names.
+fn validate_node_affinity_update(new_value: &Value, old_value: &Value) -> Vec<FieldError> {
+    let renamed = |affinity: &Value| {
+        affinity
+            .to_string()
+            .replace("\"failure-domain.beta.kubernetes.io/", "\"topology.kubernetes.io/")
+            .replace("\"beta.kubernetes.io/instance-type", "\"node.kubernetes.io/instance-type")
+            .replace("\"beta.kubernetes.io/", "\"kubernetes.io/")
+    };
+    if old_value.is_null() || new_value == old_value || renamed(new_value) == renamed(old_value) {
+        return Vec::new();
+    }
+    vec![FieldError::invalid(
+        "nodeAffinity",
+        new_value.clone(),
+        "field is immutable, except for updating from beta label to GA",
+    )]
+}

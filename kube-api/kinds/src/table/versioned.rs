@@ -1,0 +1,70 @@
+//! Table columns that were added or changed after Kubernetes 1.35.
+
+use kube_api_schema::Level;
+use serde_json::Value;
+
+use super::cell_format::{joined, list, text};
+use super::cells::{AGE, CREATED, NAME, string, wide};
+use super::printer::CellSource::{Age, Computed, Field};
+use super::printer::{CellFallback, ColumnSpec};
+
+const EMPTY: CellFallback = CellFallback::Text("");
+
+/// Returns a kind's columns at `level`, or `None` if they are the same as in 1.35.
+pub(super) fn columns_for(level: Level, kind: &str) -> Option<Vec<ColumnSpec>> {
+    let at = |name, pointer| string(name, Field(pointer, EMPTY));
+    Some(match kind {
+        _ if level < Level::V1_37 => return None,
+        "ClusterTrustBundle" => {
+            vec![NAME, string("SignerName", Field("/spec/signerName", CellFallback::Text("<none>")))]
+        }
+        "PodCertificateRequest" => vec![
+            NAME,
+            at("PodName", "/spec/podName"),
+            at("ServiceAccountName", "/spec/serviceAccountName"),
+            at("NodeName", "/spec/nodeName"),
+            at("SignerName", "/spec/signerName"),
+            string("State", Field("/status/conditions/0/type", CellFallback::Text("Pending"))),
+        ],
+        "DeviceTaintRule" => vec![
+            NAME,
+            at("Key", "/spec/taint/key"),
+            at("Value", "/spec/taint/value"),
+            at("Effect", "/spec/taint/effect"),
+            string("TimeAdded", Age("/spec/taint/timeAdded")),
+            AGE,
+        ],
+        "StorageVersionMigration" => {
+            vec![NAME, string("Resource", Computed(|o, _| migrated_resource(o).into()))]
+        }
+        "CustomResourceDefinition" => vec![
+            NAME,
+            at("Scope", "/spec/scope"),
+            string("Versions", Computed(|o, _| versions(o).into())),
+            CREATED,
+            wide("Group", Field("/spec/group", EMPTY)),
+            wide("Kind", Field("/spec/names/kind", EMPTY)),
+            wide("ShortNames", Computed(|o, _| joined(o, "/spec/names/shortNames", "", ""))),
+            ("Established", "boolean", 1, Computed(|o, _| is_established(o).into())),
+        ],
+        _ => return None,
+    })
+}
+
+fn migrated_resource(migration: &Value) -> String {
+    let [resource, group] =
+        ["resource", "group"].map(|key| text(migration, &format!("/spec/resource/{key}")));
+    if group.is_empty() { resource.to_owned() } else { format!("{resource}.{group}") }
+}
+
+fn versions(crd: &Value) -> String {
+    let served = list(crd, "/spec/versions").iter().filter(|version| version["served"] == true);
+    let mark = |version: &Value| if version["storage"] == true { "(storage)" } else { "" };
+    let mut names = Vec::from_iter(served.map(|version| [text(version, "/name"), mark(version)].concat()));
+    names.sort();
+    names.join(",")
+}
+
+fn is_established(crd: &Value) -> bool {
+    list(crd, "/status/conditions").iter().any(|it| it["type"] == "Established" && it["status"] == "True")
+}

@@ -1,0 +1,146 @@
+//! Encodes long lists lazily, one chunk at a time as the client reads.
+
+use bytes::Bytes;
+use serde_json::Value;
+
+/// The size of one response chunk, in bytes. A client that stops reading leaves only a few chunks buffered.
+pub const CHUNK_SIZE: usize = 16 * 1024;
+
+/// An encoded item of a [`ChunkedList`].
+pub trait ChunkItem {
+    /// Returns the item's encoded length in bytes.
+    fn length(&self) -> usize;
+
+    /// Appends the whole item to `out`.
+    fn write(&self, out: &mut Vec<u8>);
+
+    /// Appends the start of the item to `head`, and returns the rest without copying it.
+    fn split(self, head: &mut Vec<u8>) -> Bytes;
+}
+
+impl ChunkItem for Bytes {
+    fn length(&self) -> usize {
+        self.len()
+    }
+
+    fn write(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(self);
+    }
+
+    fn split(self, _: &mut Vec<u8>) -> Bytes {
+        self
+    }
+}
+
+/// An iterator over the byte chunks of a list: a head, the items with separators, and a tail.
+#[derive(Debug)]
+pub struct ChunkedList<I> {
+    items: I,
+    /// The chunk that is currently being filled.
+    buffer: Vec<u8>,
+    /// A large item that is emitted next as its own chunk, without copying.
+    large_item: Option<Bytes>,
+    is_first: bool,
+    separator: &'static [u8],
+    tail: Option<Bytes>,
+}
+
+impl<I: Iterator<Item: ChunkItem>> ChunkedList<I> {
+    /// Creates a JSON list: the object `fields`, with the items appended as an array under the key `name`.
+    pub fn new(fields: &Value, name: &str, items: I) -> Self {
+        let mut head = fields.to_string();
+        head.truncate(head.len().saturating_sub(1));
+        head.push_str(&format!(",\"{name}\":["));
+        Self::with_separator(head.into_bytes(), b",", items, Bytes::from_static(b"]}"))
+    }
+
+    /// Creates a list that emits `head`, the items joined by `separator`, and `tail`.
+    pub fn with_separator(head: Vec<u8>, separator: &'static [u8], items: I, tail: Bytes) -> Self {
+        Self { items, buffer: head, large_item: None, is_first: true, separator, tail: Some(tail) }
+    }
+
+    /// Returns the total encoded size, given the number of items and their combined size in bytes.
+    pub fn size(&self, items: usize, bytes: usize) -> u64 {
+        let separators = items.saturating_sub(1) * self.separator.len();
+        (self.buffer.len() + bytes + separators + self.tail.as_ref().map_or(0, Bytes::len)) as u64
+    }
+
+    /// Preallocates the buffer for a list of `size` bytes, up to one chunk.
+    pub fn reserve(&mut self, size: u64) {
+        let capacity = usize::try_from(size).unwrap_or(CHUNK_SIZE).min(CHUNK_SIZE);
+        self.buffer.reserve_exact(capacity.saturating_sub(self.buffer.len()));
+    }
+}
+
+impl<I: Iterator<Item: ChunkItem>> Iterator for ChunkedList<I> {
+    type Item = Bytes;
+
+    fn next(&mut self) -> Option<Bytes> {
+        if let Some(item) = self.large_item.take() {
+            return Some(item);
+        }
+        while self.tail.is_some() {
+            let Some(item) = self.items.next() else {
+                self.buffer.extend_from_slice(&self.tail.take().unwrap_or_default());
+                break;
+            };
+            if !std::mem::replace(&mut self.is_first, false) {
+                self.buffer.extend_from_slice(self.separator);
+            }
+            if item.length() >= CHUNK_SIZE / 2 {
+                self.large_item = Some(item.split(&mut self.buffer));
+                break;
+            }
+            // Leave two bytes for the closing `]}`.
+            if self.buffer.len() + item.length() + 2 > CHUNK_SIZE {
+                let mut next = Vec::with_capacity(CHUNK_SIZE);
+                item.write(&mut next);
+                return Some(std::mem::replace(&mut self.buffer, next).into());
+            }
+            item.write(&mut self.buffer);
+        }
+        let chunk = std::mem::take(&mut self.buffer);
+        if chunk.is_empty() { self.large_item.take() } else { Some(chunk.into()) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn large_items_are_emitted_without_separator() {
+        let items = vec![Bytes::from(vec![b'x'; CHUNK_SIZE]); 3];
+        let list = ChunkedList::with_separator(
+            b"<".to_vec(),
+            b"",
+            items.clone().into_iter(),
+            Bytes::from_static(b">"),
+        );
+        assert_eq!(list.collect::<Vec<_>>().concat(), [b"<", &items.concat()[..], b">"].concat());
+    }
+
+    #[test]
+    fn chunks_concatenate_to_json_list_of_predicted_size() {
+        let text = |length: usize| json!({"a": "x".repeat(length)});
+        let many = (0..2_000).map(|at| text(at % 100)).collect();
+        for items in
+            [vec![], vec![text(1)], vec![text(CHUNK_SIZE); 3], vec![text(9), text(CHUNK_SIZE), text(9)], many]
+        {
+            let encoded: Vec<Bytes> = items.iter().map(|item: &Value| item.to_string().into()).collect();
+            let (count, bytes) = (encoded.len(), encoded.iter().map(Bytes::len).sum());
+            let list = ChunkedList::new(&json!({"kind": "L"}), "items", encoded.into_iter());
+            let size = list.size(count, bytes);
+            let chunks: Vec<Bytes> = list.collect();
+            assert!(chunks.iter().all(|chunk| !chunk.is_empty() && chunk.len() <= CHUNK_SIZE + 16));
+            let whole = chunks.concat();
+            assert_eq!(whole.len() as u64, size);
+            assert_eq!(
+                serde_json::from_slice::<Value>(&whole).unwrap(),
+                json!({"kind": "L", "items": items})
+            );
+        }
+    }
+}

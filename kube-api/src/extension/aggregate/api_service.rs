@@ -1,0 +1,55 @@
+use kube_api_schema::object::{meta, text};
+use kube_api_schema::pointer::ValueExt;
+use serde_json::Value;
+
+use super::{GROUP, PLURAL};
+use crate::catalog::view::ViewObjects;
+
+/// The label that marks an `APIService` as managed by this server, with the value `onstart` or `true`. Any
+/// other value means unmanaged.
+pub(super) const AUTOMANAGED_LABEL: &str = "kube-aggregator.kubernetes.io/automanaged";
+
+/// The fields of a stored `APIService` that the aggregator uses.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub(super) struct ApiServiceInfo {
+    pub(super) name: String,
+    pub(super) uid: String,
+    /// The value of the [`AUTOMANAGED_LABEL`] label.
+    pub(super) managed: String,
+    pub(super) spec: Value,
+    /// The `Available` condition, or `null`.
+    pub(super) available: Value,
+}
+
+impl ApiServiceInfo {
+    pub(super) fn list(objects: &ViewObjects) -> Vec<Self> {
+        objects.list(GROUP, PLURAL).map(Self::new).collect()
+    }
+
+    pub(super) fn new(object: &Value) -> Self {
+        let managed =
+            object.at("/metadata/labels").and_then(|labels| labels.get(AUTOMANAGED_LABEL)?.as_str());
+        let mut conditions = object.at("/status/conditions").and_then(Value::as_array).into_iter().flatten();
+        Self {
+            name: meta(object, "name").to_owned(),
+            uid: meta(object, "uid").to_owned(),
+            managed: managed.unwrap_or_default().to_owned(),
+            spec: object["spec"].clone(),
+            available: conditions
+                .find(|condition| condition["type"] == "Available")
+                .cloned()
+                .unwrap_or_default(),
+        }
+    }
+
+    /// Whether the API is served by a Service rather than locally.
+    pub(super) fn is_remote(&self) -> bool {
+        self.spec.get("service").is_some_and(Value::is_object)
+    }
+
+    /// Whether the `Available` condition has this status, reason and message. Ignores `lastTransitionTime`.
+    pub(super) fn has_condition(&self, status: &str, reason: &str, message: &str) -> bool {
+        let current = ["/status", "/reason", "/message"].map(|key| text(&self.available, key));
+        current == [status, reason, message]
+    }
+}

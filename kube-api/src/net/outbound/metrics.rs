@@ -1,0 +1,166 @@
+//! Metrics for outbound calls, under client-go's metric names. They are process-wide, like the memory
+//! metrics, so each of several servers in one process reports the calls of all.
+
+use std::io;
+use std::sync::LazyLock;
+use std::time::Duration;
+
+use http::StatusCode;
+use kube_api_storage::metrics::family::BoundedFamily;
+use kube_api_storage::metrics::histogram::{AtomicHistogram, MICROSECOND_SCALE, UNIT_SCALE};
+use prometheus_client::collector::Collector;
+use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
+use prometheus_client::metrics::MetricType;
+use prometheus_client::metrics::counter::Counter;
+use rustls::CertificateError;
+
+/// Upstream's histogram buckets, in seconds and in bytes.
+const LATENCY_BUCKETS: &[f64] = &[0.005, 0.025, 0.1, 0.25, 0.5, 1.0, 2.0, 4.0, 8.0, 15.0, 30.0, 60.0];
+const SIZE_BUCKETS: &[f64] = &[
+    64.0,
+    256.0,
+    512.0,
+    1024.0,
+    4096.0,
+    16384.0,
+    65536.0,
+    262_144.0,
+    1_048_576.0,
+    4_194_304.0,
+    16_777_216.0,
+];
+/// The OIDs of the signature algorithms SHA-1 with RSA and ECDSA with SHA-1.
+const SHA1_SIGNATURE_OIDS: [&[u8]; 2] =
+    [&[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x01, 0x05], &[0x2a, 0x86, 0x48, 0xce, 0x3d, 0x04, 0x01]];
+
+struct ClientMetrics {
+    requests: BoundedFamily<3, Counter>,
+    durations: BoundedFamily<2, AtomicHistogram>,
+    request_sizes: BoundedFamily<2, AtomicHistogram>,
+    response_sizes: BoundedFamily<2, AtomicHistogram>,
+    missing_san: Counter,
+    insecure_sha1: Counter,
+}
+
+static METRICS: LazyLock<ClientMetrics> = LazyLock::new(|| {
+    let place = ["verb", "host"];
+    ClientMetrics {
+        requests: BoundedFamily::new(
+            "rest_client_requests",
+            "Number of HTTP requests, partitioned by status code, method, and host",
+            ["code", "method", "host"],
+            Counter::default,
+        ),
+        durations: BoundedFamily::new(
+            "rest_client_request_duration_seconds",
+            "Request latency in seconds, broken down by verb and host",
+            place,
+            || AtomicHistogram::new(LATENCY_BUCKETS, MICROSECOND_SCALE),
+        ),
+        request_sizes: BoundedFamily::new(
+            "rest_client_request_size_bytes",
+            "Request size in bytes, broken down by verb and host",
+            place,
+            || AtomicHistogram::new(SIZE_BUCKETS, UNIT_SCALE),
+        ),
+        response_sizes: BoundedFamily::new(
+            "rest_client_response_size_bytes",
+            "Response size in bytes, broken down by verb and host",
+            place,
+            || AtomicHistogram::new(SIZE_BUCKETS, UNIT_SCALE),
+        ),
+        missing_san: Counter::default(),
+        insecure_sha1: Counter::default(),
+    }
+});
+
+/// Records a call with a request body of `sent` bytes. `response` holds the status and body size, if
+/// a response arrived.
+#[expect(clippy::cast_precision_loss, reason = "sizes are sorted into classes")]
+pub(super) fn record_request(
+    (method, host): (&str, &str),
+    sent: usize,
+    elapsed: Duration,
+    response: Option<(StatusCode, usize)>,
+) {
+    let code = response.map_or_else(|| "<error>".to_owned(), |(code, _)| code.as_u16().to_string());
+    METRICS.requests.with_label_values([&code, method, host]).inc();
+    METRICS.durations.with_label_values([method, host]).observe(elapsed.as_secs_f64());
+    METRICS.request_sizes.with_label_values([method, host]).observe(sent as f64);
+    if let Some((_, size)) = response {
+        METRICS.response_sizes.with_label_values([method, host]).observe(size as f64);
+    }
+}
+
+/// Counts a TLS failure caused by a deprecated kind of certificate: one without SANs, or one signed with SHA-1.
+pub(super) fn record_tls_error(error: &io::Error) {
+    let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>());
+    let Some(rustls::Error::InvalidCertificate(cause)) = cause else { return };
+    match cause {
+        CertificateError::NotValidForNameContext { presented, .. } if presented.is_empty() => {
+            METRICS.missing_san.inc();
+        }
+        CertificateError::UnsupportedSignatureAlgorithmContext { signature_algorithm_id, .. } => {
+            let has_oid = |oid: &&[u8]| signature_algorithm_id.windows(oid.len()).any(|part| part == *oid);
+            if SHA1_SIGNATURE_OIDS.iter().any(has_oid) {
+                METRICS.insecure_sha1.inc();
+            }
+        }
+        _ => {}
+    }
+}
+
+/// The Prometheus collector for the outbound call metrics.
+#[derive(Debug)]
+pub(crate) struct ClientMetricsCollector;
+
+impl Collector for ClientMetricsCollector {
+    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> std::fmt::Result {
+        let metrics = &*METRICS;
+        metrics.requests.encode(&mut encoder)?;
+        for family in [&metrics.durations, &metrics.request_sizes, &metrics.response_sizes] {
+            family.encode(&mut encoder)?;
+        }
+        for (name, help, counter) in [
+            (
+                "apiserver_webhooks_x509_missing_san",
+                "Connections to webhooks that failed since their certificate has no SAN extension",
+                &metrics.missing_san,
+            ),
+            (
+                "apiserver_webhooks_x509_insecure_sha1",
+                "Connections to webhooks that failed since their certificate has a SHA-1 signature",
+                &metrics.insecure_sha1,
+            ),
+        ] {
+            counter.encode(encoder.encode_descriptor(name, help, None, MetricType::Counter)?)?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rustls::pki_types::ServerName;
+
+    use super::*;
+
+    #[test]
+    fn metrics_count_missing_san_and_sha1_certificates() {
+        let failed = |cause| record_tls_error(&io::Error::other(rustls::Error::InvalidCertificate(cause)));
+        let expected = || ServerName::try_from("a").unwrap();
+        let name_mismatch =
+            |presented| CertificateError::NotValidForNameContext { expected: expected(), presented };
+        let signed = |id: &[u8]| CertificateError::UnsupportedSignatureAlgorithmContext {
+            signature_algorithm_id: id.to_vec(),
+            supported_algorithms: Vec::new(),
+        };
+        failed(name_mismatch(vec!["b".to_owned()]));
+        failed(signed(b"\x06\x01\x2a"));
+        failed(CertificateError::Expired);
+        assert_eq!((METRICS.missing_san.get(), METRICS.insecure_sha1.get()), (0, 0));
+        failed(name_mismatch(Vec::new()));
+        failed(signed(b"\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x01\x05\x05\x00"));
+        assert_eq!((METRICS.missing_san.get(), METRICS.insecure_sha1.get()), (1, 1));
+    }
+}

@@ -1,0 +1,88 @@
+//! Client certificate verification. A rejected certificate must not abort the handshake, because the client
+//! may have a valid token.
+//!
+//! The TLS configuration may also be passed to another server that treats every peer certificate as verified.
+//! The verifier therefore fails the handshake as usual, except inside [`accept`], which reports the rejection
+//! to its caller.
+
+use std::cell::Cell;
+use std::sync::Arc;
+
+use kube_api_dial::Verifier;
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerifier};
+use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::{DigitallySignedStruct, DistinguishedName, Error, ServerConfig, SignatureScheme};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsAcceptor;
+use tokio_rustls::server::TlsStream;
+
+tokio::task_local!(static REJECTED: Cell<Option<RejectedCertificate>>);
+
+/// A request extension recording that the client's certificate failed verification.
+#[derive(Debug, Clone)]
+pub(crate) struct RejectedCertificate(pub(crate) Error);
+
+/// A completed TLS handshake, with the verification error if the client certificate was rejected.
+pub(super) type AcceptedTls = (TlsStream<TcpStream>, Option<RejectedCertificate>);
+
+pub(super) async fn accept(config: Arc<ServerConfig>, stream: TcpStream) -> std::io::Result<AcceptedTls> {
+    // A resumed session restores its client certificate without verifying it again, so a rejection must abort
+    // the handshake.
+    let allows_resumption = config.ticketer.enabled() || config.session_storage.can_cache();
+    let handshake = TlsAcceptor::from(config).accept(stream);
+    if allows_resumption {
+        return Ok((handshake.await?, None));
+    }
+    REJECTED.scope(Cell::new(None), async { Ok((handshake.await?, REJECTED.with(Cell::take))) }).await
+}
+
+/// A verifier that requests a client certificate but does not require one.
+#[derive(Debug)]
+pub(super) struct OptionalClientVerifier(pub(super) Verifier);
+
+impl ClientCertVerifier for OptionalClientVerifier {
+    fn client_auth_mandatory(&self) -> bool {
+        false
+    }
+
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        self.0.subjects()
+    }
+
+    fn verify_client_cert(
+        &self,
+        leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        if let Err(error) = self.0.verify_client(leaf, intermediates, now) {
+            REJECTED
+                .try_with(|verdict| verdict.set(Some(RejectedCertificate(error.clone()))))
+                .map_err(|_| error)?;
+        }
+        Ok(ClientCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.0.verify_tls12_signature(message, certificate, signature)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.0.verify_tls13_signature(message, certificate, signature)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.0.supported_verify_schemes()
+    }
+}

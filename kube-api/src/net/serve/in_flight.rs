@@ -1,0 +1,103 @@
+//! Tracks one in-flight request on a connection, from its headers to the end of the response.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use bytes::Bytes;
+use http_body::{Body, Frame, SizeHint};
+use http_body_util::combinators::UnsyncBoxBody;
+
+use super::BoxError;
+use super::coalesce::ChunkCoalescer;
+use super::limiter::ConnectionState;
+use super::stall::ReadProgress;
+
+/// A guard that marks a connection as active while a request is in flight.
+#[derive(Debug)]
+pub(super) struct InFlightRequest {
+    connection: Arc<ConnectionState>,
+    is_active: bool,
+    has_response: bool,
+}
+
+impl InFlightRequest {
+    pub(super) fn begin(connection: &Arc<ConnectionState>) -> Self {
+        connection.request_started();
+        Self { connection: Arc::clone(connection), is_active: true, has_response: false }
+    }
+
+    /// Wraps the response body, which takes over tracking the request.
+    pub(super) fn track_body(mut self, body: UnsyncBoxBody<Bytes, BoxError>) -> TrackedBody {
+        self.has_response = true;
+        self.connection.response_started();
+        let is_finite = body.size_hint().upper().is_some();
+        let progress = ReadProgress::current().filter(|_| is_finite);
+        // Start the stall timer here, so that it also covers a single-chunk response.
+        if let Some(progress) = &progress {
+            progress.record_chunk();
+        }
+        TrackedBody { progress, is_finite, body, coalescer: ChunkCoalescer::new(), request: self }
+    }
+
+    fn set_active(&mut self, is_active: bool) {
+        match (std::mem::replace(&mut self.is_active, is_active), is_active) {
+            (false, true) => self.connection.request_started(),
+            (true, false) => self.connection.request_finished(),
+            _ => {}
+        }
+    }
+}
+
+impl Drop for InFlightRequest {
+    fn drop(&mut self) {
+        self.set_active(false);
+        if !self.has_response {
+            self.connection.request_cancelled();
+        }
+    }
+}
+
+/// A response body that tracks connection activity. A finite body counts as idle between yielding a chunk and
+/// being polled again, so a client that stops reading times out like an idle one. An unbounded body (a watch,
+/// a log) may stay unread indefinitely.
+#[derive(Debug)]
+pub(super) struct TrackedBody {
+    body: UnsyncBoxBody<Bytes, BoxError>,
+    coalescer: ChunkCoalescer<BoxError>,
+    request: InFlightRequest,
+    is_finite: bool,
+    progress: Option<Arc<ReadProgress>>,
+}
+
+impl Body for TrackedBody {
+    type Data = Bytes;
+    type Error = BoxError;
+
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
+        let this = self.get_mut();
+        if !this.is_finite {
+            return this.coalescer.poll(&mut this.body, cx);
+        }
+        this.request.set_active(true);
+        let polled = Pin::new(&mut this.body).poll_frame(cx);
+        if polled.is_ready() {
+            this.request.set_active(false);
+            if let Some(progress) = &this.progress {
+                progress.record_chunk();
+            }
+        }
+        polled
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.coalescer.is_empty() && self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}

@@ -1,0 +1,70 @@
+//! Aborts HTTP/2 responses that the client has stopped reading. The connection's idle timeout cannot do that,
+//! because a watch may keep the connection active.
+
+use std::future::Future;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use hyper::rt::Executor;
+use tokio::sync::Notify;
+
+tokio::task_local! {
+    static CURRENT: Arc<ReadProgress>;
+}
+
+/// Tracks a client's progress in reading a response.
+#[derive(Debug, Default)]
+pub(super) struct ReadProgress {
+    chunks: AtomicUsize,
+    started: Notify,
+}
+
+impl ReadProgress {
+    /// Returns the tracker of the current HTTP/2 stream. HTTP/1.1 has none, because an unread response leaves
+    /// its connection idle.
+    pub(super) fn current() -> Option<Arc<Self>> {
+        CURRENT.try_with(Arc::clone).ok()
+    }
+
+    /// Records that a chunk is being sent, which means that the client consumed the previous one.
+    pub(super) fn record_chunk(&self) {
+        if self.chunks.fetch_add(1, Ordering::Relaxed) == 0 {
+            self.started.notify_one();
+        }
+    }
+
+    /// Completes once no chunk has been consumed for `limit`. A response that is consumed immediately
+    /// finishes before any timer starts.
+    async fn stalled(&self, limit: Duration) {
+        self.started.notified().await;
+        let mut before = 0;
+        loop {
+            let now = self.chunks.load(Ordering::Relaxed);
+            if now == before {
+                return;
+            }
+            before = now;
+            tokio::time::sleep(limit).await;
+        }
+    }
+}
+
+/// An executor that runs each HTTP/2 stream, and aborts it if the client stops reading the response.
+#[derive(Debug, Clone)]
+pub(super) struct StreamExecutor {
+    pub(super) stall_timeout: Duration,
+}
+
+impl<F: Future<Output = ()> + Send + 'static> Executor<F> for StreamExecutor {
+    fn execute(&self, stream: F) {
+        let (progress, limit) = (Arc::new(ReadProgress::default()), self.stall_timeout);
+        tokio::spawn(async move {
+            tokio::select! {
+                biased;
+                () = CURRENT.scope(Arc::clone(&progress), stream) => {}
+                () = progress.stalled(limit) => tracing::debug!("aborting response: client stopped reading"),
+            }
+        });
+    }
+}

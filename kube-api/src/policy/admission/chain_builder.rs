@@ -1,0 +1,112 @@
+//! Assembles the admission chain: selects a server's plugins and their order.
+
+use std::sync::Arc;
+
+use kube_api_schema::error::{Error, Result};
+use kube_api_storage::config::Config;
+
+use super::admin_access::DeviceAdminAccess;
+use super::certificate::{CertificateSubjectRestriction, ConditionTimes};
+use super::claim_resize::PersistentVolumeClaimResize;
+use super::claim_status::ClaimStatusRights;
+use super::default_class;
+use super::external_ips::ServiceExternalIps;
+use super::limit_range::LimitRanger;
+use super::namespace::NamespaceLifecycle;
+use super::node_taint::TaintNodesByCondition;
+use super::pod_certificate::PodCertificateSigning;
+use super::pod_defaults::DefaultTolerationSeconds;
+use super::pod_security::{PodSecurity, PodSecurityConfig};
+use super::priority::Priority;
+use super::protection::StorageObjectInUseProtection;
+use super::registration::Expressions;
+use super::requester::CertificateRequester;
+use super::runtime_class::RuntimeClass;
+use super::service_account::ServiceAccount;
+use super::signer;
+use super::taint_time::DeviceTaintTimes;
+use super::topology_labels::PodTopologyLabels;
+use super::{Admission, AdmissionChain, AdmissionConfig, chain, optional, pod_resize};
+use crate::catalog::Reader;
+use crate::policy::auth::Authorizer;
+
+type SharedPlugin = Arc<dyn Admission>;
+
+/// The admission settings and custom plugins collected by the server's builder.
+#[derive(Debug, Default)]
+pub(crate) struct AdmissionChainBuilder {
+    pub(crate) config: AdmissionConfig,
+    pub(crate) pod_security: PodSecurityConfig,
+    /// Custom plugins, each with the name of the plugin that it runs before.
+    pub(crate) inserted_plugins: Vec<(String, SharedPlugin)>,
+    /// Custom plugins that run after the built-in ones.
+    pub(crate) appended_plugins: Vec<SharedPlugin>,
+}
+
+impl AdmissionChainBuilder {
+    /// Returns the plugins that depend only on configuration, in upstream's order. They also see the server's
+    /// own bootstrap writes.
+    pub(crate) fn static_plugins(&self, server: &Config) -> Vec<SharedPlugin> {
+        let builtin: [SharedPlugin; _] = [
+            Arc::new(NamespaceLifecycle),
+            Arc::new(LimitRanger),
+            Arc::new(ServiceAccount { has_tokens: server.service_account_key.is_some() }),
+            Arc::new(TaintNodesByCondition),
+            Arc::new(Priority),
+            Arc::new(DefaultTolerationSeconds([
+                self.config.not_ready_seconds,
+                self.config.unreachable_seconds,
+            ])),
+            Arc::new(default_class::STORAGE),
+            Arc::new(StorageObjectInUseProtection),
+            Arc::new(RuntimeClass),
+            Arc::new(PersistentVolumeClaimResize),
+            Arc::new(CertificateSubjectRestriction),
+            Arc::new(default_class::INGRESS),
+            Arc::new(PodTopologyLabels),
+            Arc::new(CertificateRequester),
+            Arc::new(DeviceAdminAccess),
+            Arc::new(DeviceTaintTimes(server.clock)),
+            Arc::new(Expressions),
+        ];
+        let builtin = builtin.into_iter().chain(pod_resize::plugins());
+        builtin
+            .chain(optional::enabled_plugins(&self.config))
+            .chain(self.appended_plugins.iter().cloned())
+            .collect()
+    }
+
+    /// Adds the plugins that need the authorizer, and the webhook and policy plugins, then removes the
+    /// disabled ones.
+    pub(crate) async fn complete(
+        self,
+        chain: &mut AdmissionChain,
+        reader: &Reader,
+        authorizer: &Arc<dyn Authorizer>,
+    ) -> Result<()> {
+        let early: [SharedPlugin; _] = [
+            Arc::new(PodSecurity(self.pod_security)),
+            Arc::new(ServiceExternalIps(Arc::clone(authorizer))),
+            Arc::new(ConditionTimes(reader.config.clock)),
+            Arc::new(PodCertificateSigning(Arc::clone(authorizer), reader.config.clock)),
+            Arc::new(ClaimStatusRights(Arc::clone(authorizer))),
+        ];
+        chain.plugins.splice(..0, early.into_iter().chain(signer::plugins(authorizer)));
+        chain::add_dynamic_plugins(chain, reader, authorizer).await?;
+        for (before, plugin) in self.inserted_plugins {
+            let at = plugin_index(&chain.plugins, &before)?;
+            chain.plugins.insert(at, plugin);
+        }
+        chain.plugins.retain(|plugin| !self.config.is_disabled(plugin.name()));
+        chain.has_quotas = !self.config.is_disabled("ResourceQuota");
+        chain.timings.register_plugins(&chain.plugins);
+        Ok(())
+    }
+}
+
+fn plugin_index(steps: &[SharedPlugin], name: &str) -> Result<usize> {
+    let names: Vec<&str> = steps.iter().map(|plugin| plugin.name()).collect();
+    let unknown =
+        || Error::bad_request(format!("there is no admission step {name:?}, only {}", names.join(", ")));
+    names.iter().position(|candidate| *candidate == name).ok_or_else(unknown)
+}

@@ -1,0 +1,73 @@
+//! The differences between the object that webhooks and policies see and the one that built-in plugins see.
+//!
+//! `managedFields` is stored separately as text, and is inserted only for webhooks and policies. A generated
+//! name is hidden from mutating ones, because upstream generates names after mutation and a webhook that
+//! assigns names expects an empty one.
+
+use kube_api_kinds::apply::{take_client_managed_fields, with_managed_fields};
+use kube_api_kinds::lookup::Lookup;
+use kube_api_schema::error::Result;
+use kube_api_schema::object::{clear_meta, meta, set_meta};
+use serde_json::Value;
+
+use super::{Admission, Review};
+
+#[derive(Debug, Default)]
+pub(crate) struct ExternalView<'s> {
+    /// The `managedFields` of the new object, which mutation may change, and of the old object.
+    pub(crate) managed_fields: String,
+    pub(crate) old_managed_fields: &'s str,
+    /// Whether the name came from `generateName`, and no webhook or policy has set another.
+    pub(crate) is_name_generated: bool,
+}
+
+impl ExternalView<'_> {
+    pub(super) async fn admit(
+        &mut self,
+        plugin: &dyn Admission,
+        review: &Review<'_>,
+        (object, old): (&mut Value, Option<&Value>),
+        lookup: &dyn Lookup,
+    ) -> Result<()> {
+        let (mut visible, old) =
+            (with_managed_fields(object.clone(), &self.managed_fields), self.old_object(old));
+        if self.is_name_generated {
+            clear_meta(&mut visible, "name");
+        }
+        let is_new = old.is_none() && review.subresource.is_empty();
+        let name = &if is_new { meta(&visible, "name") } else { review.name }.to_owned();
+        plugin.admit(&Review { name, ..*review }, &mut visible, old.as_ref(), lookup).await?;
+        self.is_name_generated &= meta(&visible, "name").is_empty();
+        if self.is_name_generated {
+            set_meta(&mut visible, "name", meta(object, "name").to_owned());
+        }
+        self.take_managed_fields(&mut visible);
+        *object = visible;
+        Ok(())
+    }
+
+    pub(super) async fn validate(
+        &self,
+        plugin: &dyn Admission,
+        review: &Review<'_>,
+        (object, old): (Option<&Value>, Option<&Value>),
+        lookup: &dyn Lookup,
+    ) -> Result<()> {
+        let object = object.map(|object| with_managed_fields(object.clone(), &self.managed_fields));
+        plugin.validate(review, object.as_ref(), self.old_object(old).as_ref(), lookup).await
+    }
+
+    fn old_object(&self, old: Option<&Value>) -> Option<Value> {
+        old.map(|old| with_managed_fields(old.clone(), self.old_managed_fields))
+    }
+
+    /// Moves `managedFields` out of a mutated object. Malformed entries leave the recorded value unchanged.
+    fn take_managed_fields(&mut self, object: &mut Value) {
+        if object["metadata"]["managedFields"].is_null() {
+            self.managed_fields.clear();
+        } else if let Some(changed) = take_client_managed_fields(object, &self.managed_fields) {
+            self.managed_fields = changed.into_json();
+        }
+        clear_meta(object, "managedFields");
+    }
+}

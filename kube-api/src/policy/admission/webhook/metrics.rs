@@ -1,0 +1,44 @@
+//! Records the metrics of an admission webhook call.
+
+use std::time::Duration;
+
+use kube_api_schema::error::Error;
+
+use super::AdmissionWebhook;
+use super::call::WebhookError;
+use super::review::AdmissionResponse;
+
+/// The cap on the status code label. A webhook may return any number, so higher codes are recorded as this value.
+const MAX_CODE_LABEL: u16 = 600;
+
+impl AdmissionWebhook {
+    /// Records the result of a call. A failure that is ignored does not count as a rejection.
+    pub(super) fn record_metrics(
+        &self,
+        operation: &str,
+        elapsed: Duration,
+        result: &Result<AdmissionResponse, WebhookError>,
+    ) {
+        let (error, code) = match result {
+            Ok(_) => (None, 200),
+            Err(WebhookError::CallFailed(_)) => (Some("calling_webhook_error"), 503),
+            Err(WebhookError::Rejected(error @ Error::Refused(_))) => {
+                (Some("no_error"), error.code().as_u16())
+            }
+            Err(WebhookError::Rejected(_)) => (Some("apiserver_internal_error"), 0),
+        };
+        let failed_open = self.ignores_failures && matches!(result, Err(WebhookError::CallFailed(_)));
+        let (name, ty, code) = (self.name.as_str(), self.metric_type, code.min(MAX_CODE_LABEL).to_string());
+        let error = error.filter(|_| !failed_open);
+        let rejected = if error.is_some() { "true" } else { "false" };
+        self.metrics
+            .webhooks
+            .durations
+            .with_label_values([name, ty, operation, rejected])
+            .observe(elapsed.as_secs_f64());
+        self.metrics.webhooks.requests.with_label_values([name, ty, operation, &code, rejected]).inc();
+        if let Some(error) = error {
+            self.metrics.webhooks.rejections.with_label_values([name, ty, operation, error, &code]).inc();
+        }
+    }
+}

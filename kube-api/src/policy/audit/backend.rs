@@ -1,0 +1,104 @@
+//! The audit backend trait, and the sink that adds truncation and batching on top of a backend.
+
+use std::fmt::Debug;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+
+use super::dropped::DroppedEvents;
+use super::queue::BatchQueue;
+use super::{AuditError, AuditSink, Delivery, DeliveryMode, Event, Level, Truncation};
+
+/// A destination for encoded audit events, such as a log file or a webhook.
+#[async_trait]
+pub(super) trait AuditBackend: Send + Sync + Debug + 'static {
+    /// The backend's name in metrics and logs.
+    fn name(&self) -> &'static str;
+
+    /// Encodes an event in the backend's format.
+    fn encode(&self, event: &Event) -> Bytes {
+        event.to_json()
+    }
+
+    /// The maximum number of batches that may be in flight at once.
+    fn max_in_flight(&self) -> usize {
+        1
+    }
+
+    /// Delivers a batch of encoded events. An error means that they are lost, and gives the reason.
+    async fn deliver(&self, events: &[Bytes]) -> Result<(), String>;
+}
+
+/// An audit sink that encodes, truncates and optionally batches events for a backend.
+#[derive(Debug)]
+pub(super) struct BackendSink {
+    backend: Arc<dyn AuditBackend>,
+    mode: DeliveryMode,
+    truncation: Option<Truncation>,
+    dropped: Arc<DroppedEvents>,
+    /// The event buffer, present only in batch mode.
+    queue: Option<BatchQueue>,
+}
+
+impl BackendSink {
+    /// Creates the sink. In batch mode, must be called within a tokio runtime.
+    pub(super) fn new(backend: Arc<dyn AuditBackend>, delivery: &Delivery) -> Self {
+        let dropped = Arc::<DroppedEvents>::default();
+        let is_batched = delivery.mode == DeliveryMode::Batch;
+        let queue =
+            is_batched.then(|| BatchQueue::start(Arc::clone(&backend), delivery, Arc::clone(&dropped)));
+        Self { backend, mode: delivery.mode, truncation: delivery.truncation, dropped, queue }
+    }
+
+    /// Encodes an event, without its bodies if it exceeds the size limit. Returns `None` if it is still too large.
+    fn encode_within_limit(&self, event: &Event) -> Option<Bytes> {
+        let line = self.backend.encode(event);
+        let Some(limit) = self.truncation.map(|limits| limits.event_bytes) else { return Some(line) };
+        if line.len() <= limit {
+            return Some(line);
+        }
+        if event.level >= Level::Request {
+            let annotations = [("audit.k8s.io/truncated".to_owned(), "true".to_owned())];
+            let annotations = event.annotations.clone().into_iter().chain(annotations).collect();
+            let (request_object, response_object) = (None, None);
+            let truncated = Event { request_object, response_object, annotations, ..event.clone() };
+            let line = self.backend.encode(&truncated);
+            if line.len() <= limit {
+                return Some(line);
+            }
+        }
+        self.dropped.add("truncate", 1, &"event is too large even after truncating");
+        None
+    }
+}
+
+#[async_trait]
+impl AuditSink for BackendSink {
+    async fn record(&self, event: &Event) -> Result<(), AuditError> {
+        let Some(line) = self.encode_within_limit(event) else { return Ok(()) };
+        if let Some(queue) = &self.queue {
+            if let Err(reason) = queue.push(line) {
+                self.dropped.add("buffered", 1, &reason);
+            }
+            return Ok(());
+        }
+        let Err(reason) = self.backend.deliver(&[line]).await else { return Ok(()) };
+        self.dropped.add(self.backend.name(), 1, &reason);
+        if self.mode == DeliveryMode::BlockingStrict { Err(AuditError(reason)) } else { Ok(()) }
+    }
+
+    async fn flush(&self) {
+        if let Some(queue) = &self.queue {
+            queue.flush().await;
+        }
+    }
+
+    fn lost(&self) -> Vec<(&'static str, u64)> {
+        self.dropped.totals()
+    }
+
+    fn waiting(&self) -> Vec<(&'static str, u64)> {
+        self.queue.iter().map(|queue| (self.backend.name(), queue.bytes() as u64)).collect()
+    }
+}

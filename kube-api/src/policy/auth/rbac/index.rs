@@ -1,0 +1,204 @@
+//! Indexes RBAC roles and bindings by subject.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use kube_api_storage::user::User;
+use serde::Deserialize;
+
+use super::rule::list;
+use super::{GROUP, PolicyRule};
+use crate::catalog::view::ViewObjects;
+use crate::policy::auth::{Attributes, RuleList, Verdict};
+
+/// RBAC permissions indexed by subject, so that the cost of a decision does not grow with the number of bindings.
+#[derive(Debug, Default)]
+pub(crate) struct RbacIndex {
+    cluster_wide: GrantsBySubject,
+    by_namespace: HashMap<Box<str>, GrantsBySubject>,
+}
+
+/// The grants of one scope: the cluster or a namespace. Service accounts are in `users`, under their full
+/// usernames.
+#[derive(Debug, Default)]
+struct GrantsBySubject {
+    users: HashMap<Box<str>, Vec<Grant>>,
+    groups: HashMap<Box<str>, Vec<Grant>>,
+}
+
+/// The rules that one binding grants to one subject.
+#[derive(Debug)]
+struct Grant {
+    /// The reason reported when this grant allows a request.
+    reason: Arc<str>,
+    /// The role's rules, or the error from resolving the `roleRef`.
+    rules: Result<Arc<[PolicyRule]>, Arc<str>>,
+}
+
+#[derive(Debug, Deserialize)]
+struct Metadata<'o> {
+    name: &'o str,
+    #[serde(default)]
+    namespace: &'o str,
+}
+
+#[derive(Debug, Deserialize)]
+struct Role<'o> {
+    #[serde(borrow)]
+    metadata: Metadata<'o>,
+    #[serde(default, deserialize_with = "list")]
+    rules: Vec<PolicyRule>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Binding<'o> {
+    #[serde(borrow)]
+    metadata: Metadata<'o>,
+    #[serde(borrow)]
+    role_ref: RoleRef<'o>,
+    #[serde(borrow, default, deserialize_with = "list")]
+    subjects: Vec<Subject<'o>>,
+}
+
+#[derive(Debug, Deserialize)]
+struct RoleRef<'o> {
+    kind: &'o str,
+    name: &'o str,
+}
+
+#[derive(Debug, Deserialize)]
+struct Subject<'o> {
+    kind: &'o str,
+    name: &'o str,
+    #[serde(default)]
+    namespace: &'o str,
+}
+
+/// Rules by role namespace and name. The namespace is empty for ClusterRoles.
+type RulesByRole<'o> = HashMap<(&'o str, &'o str), Arc<[PolicyRule]>>;
+
+impl RbacIndex {
+    pub(crate) fn new(objects: &ViewObjects) -> Self {
+        let mut roles = RulesByRole::new();
+        for plural in ["clusterroles", "roles"] {
+            let found = objects.parse_each(GROUP, plural, Role::deserialize);
+            roles.extend(found.map(|Role { metadata: m, rules }| ((m.namespace, m.name), rules.into())));
+        }
+        let mut index = Self::default();
+        for plural in ["clusterrolebindings", "rolebindings"] {
+            for binding in objects.parse_each(GROUP, plural, Binding::deserialize) {
+                index.add_binding(&binding, &roles);
+            }
+        }
+        index
+    }
+
+    fn add_binding(&mut self, binding: &Binding<'_>, roles: &RulesByRole<'_>) {
+        let namespace = binding.metadata.namespace;
+        let rules = binding.role_ref.rules(namespace, roles);
+        let scope = if namespace.is_empty() {
+            &mut self.cluster_wide
+        } else {
+            self.by_namespace.entry(namespace.into()).or_default()
+        };
+        for subject in &binding.subjects {
+            let subject_namespace = if subject.namespace.is_empty() { namespace } else { subject.namespace };
+            let (map, key) = match subject.kind {
+                "User" => (&mut scope.users, subject.name.to_owned()),
+                "Group" => (&mut scope.groups, subject.name.to_owned()),
+                "ServiceAccount" if !subject_namespace.is_empty() => {
+                    (&mut scope.users, format!("system:serviceaccount:{subject_namespace}:{}", subject.name))
+                }
+                _ => continue,
+            };
+            let grant = Grant { reason: binding.reason(subject, subject_namespace), rules: rules.clone() };
+            map.entry(key.into()).or_default().push(grant);
+        }
+    }
+
+    /// Returns a user's grants, cluster-wide and in one namespace.
+    fn grants<'r>(&'r self, user: &'r User, namespace: &str) -> impl Iterator<Item = &'r Grant> {
+        let scopes = std::iter::once(&self.cluster_wide).chain(self.by_namespace.get(namespace));
+        scopes.flat_map(|scope| {
+            let groups = user.groups.iter().filter_map(|group| scope.groups.get(group.as_str()));
+            scope.users.get(user.name.as_str()).into_iter().chain(groups).flatten()
+        })
+    }
+
+    /// Authorizes a request. If it is not allowed, the reason lists the roles that could not be resolved.
+    pub(crate) fn authorize(&self, attributes: &Attributes) -> Verdict {
+        let Attributes { user, info } = attributes;
+        let mut errors = Vec::new();
+        for grant in self.grants(user, &info.namespace) {
+            match &grant.rules {
+                Ok(rules) if rules.iter().any(|rule| rule.allows(info)) => {
+                    return Verdict::Allow(Arc::clone(&grant.reason));
+                }
+                Ok(_) => {}
+                Err(error) => errors.push(&**error),
+            }
+        }
+        let reason =
+            if errors.is_empty() { Arc::default() } else { format!("RBAC: {}", join_errors(errors)).into() };
+        Verdict::NoOpinion(reason)
+    }
+
+    /// Returns all rules that apply to a user in a namespace.
+    pub(crate) fn rules_for(&self, user: &User, namespace: &str) -> RuleList {
+        let (mut list, mut errors) = (RuleList::default(), Vec::new());
+        for grant in self.grants(user, namespace) {
+            match &grant.rules {
+                Ok(rules) => list.rules.extend(rules.iter().cloned()),
+                Err(error) => errors.push(&**error),
+            }
+        }
+        if !errors.is_empty() {
+            list.error = join_errors(errors);
+        }
+        list
+    }
+}
+
+/// Deduplicates and joins errors in the format of upstream's aggregate error.
+fn join_errors(mut errors: Vec<&str>) -> String {
+    let mut seen = Vec::new();
+    errors.retain(|error| {
+        !seen.contains(error) && {
+            seen.push(*error);
+            true
+        }
+    });
+    match errors.as_slice() {
+        [one] => (*one).to_owned(),
+        many => format!("[{}]", many.join(", ")),
+    }
+}
+
+impl RoleRef<'_> {
+    fn rules(&self, namespace: &str, roles: &RulesByRole<'_>) -> Result<Arc<[PolicyRule]>, Arc<str>> {
+        let (scope, resource) = match self.kind {
+            "ClusterRole" => ("", "clusterrole"),
+            "Role" => (namespace, "role"),
+            other => return Err(format!("unsupported role reference kind: {other:?}").into()),
+        };
+        let found = roles.get(&(scope, self.name)).filter(|_| self.kind != "Role" || !namespace.is_empty());
+        found.cloned().ok_or_else(|| format!("{resource}.{GROUP} {:?} not found", self.name).into())
+    }
+}
+
+impl Binding<'_> {
+    fn reason(&self, subject: &Subject<'_>, subject_namespace: &str) -> Arc<str> {
+        let (name, namespace) = (self.metadata.name, self.metadata.namespace);
+        let binding = match namespace {
+            "" => format!("ClusterRoleBinding {name:?}"),
+            _ => format!("RoleBinding {:?}", format!("{name}/{namespace}")),
+        };
+        let to = match subject.kind {
+            "ServiceAccount" => format!("{}/{subject_namespace}", subject.name),
+            _ => subject.name.to_owned(),
+        };
+        let RoleRef { kind, name } = &self.role_ref;
+        format!("RBAC: allowed by {binding} of {kind} {name:?} to {} {to:?}", subject.kind).into()
+    }
+}

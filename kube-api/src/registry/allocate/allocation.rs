@@ -1,0 +1,60 @@
+//! Values that at most one Service may hold: ClusterIPs and NodePorts.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use kube_api_schema::object::list;
+use serde_json::Value;
+
+/// A ClusterIP or a NodePort.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Allocation {
+    Address(IpAddr),
+    Port(i64),
+}
+
+impl Allocation {
+    /// Returns all ClusterIPs and NodePorts of a Service.
+    pub(super) fn all_in_service(service: &Value) -> BTreeSet<Self> {
+        let addresses = list(service, "/spec/clusterIPs").iter();
+        let ports = list(service, "/spec/ports").iter().map(|port| &port["nodePort"]);
+        addresses
+            .chain(ports)
+            .chain([&service["spec"]["healthCheckNodePort"]])
+            .filter_map(Self::from_field)
+            .collect()
+    }
+
+    /// Parses the value of a Service field.
+    pub(super) fn from_field(field: &Value) -> Option<Self> {
+        match field {
+            Value::String(address) => address.parse().ok().map(Self::Address),
+            port => port.as_i64().filter(|port| *port != 0).map(Self::Port),
+        }
+    }
+
+    /// Parses the name of an allocation record.
+    pub(super) fn from_record_name(name: &str) -> Option<Self> {
+        name.parse().map(Self::Address).or_else(|_| name.parse().map(Self::Port)).ok()
+    }
+
+    pub(super) fn name(self) -> String {
+        match self {
+            Self::Address(address) => address.to_string(),
+            Self::Port(port) => port.to_string(),
+        }
+    }
+
+    /// Returns the JSON value for a Service field.
+    pub(super) fn to_value(self) -> Value {
+        match self {
+            Self::Address(_) => self.name().into(),
+            Self::Port(port) => port.into(),
+        }
+    }
+}
+
+/// Returns the IP family name of an address: `IPv4` or `IPv6`.
+pub(super) fn family(address: IpAddr) -> &'static str {
+    if address.is_ipv4() { "IPv4" } else { "IPv6" }
+}

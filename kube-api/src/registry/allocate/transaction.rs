@@ -1,0 +1,193 @@
+//! Allocates ClusterIPs and NodePorts before a Service write, and releases them afterwards.
+
+use std::collections::BTreeSet;
+
+use kube_api_schema::error::Result;
+use kube_api_storage::user::User;
+use serde_json::Value;
+
+use super::allocation::Allocation;
+use super::families;
+use super::records::{OwningService, record_key};
+use super::slot::{AllocationSlot, allocation_slots};
+use crate::registry::{BodyType, Registry, RequestSubject};
+
+/// The ClusterIPs and NodePorts allocated for one write, which are released if it fails.
+#[derive(Debug)]
+pub(crate) struct AllocationTxn<'c> {
+    registry: &'c Registry,
+    subject: &'c RequestSubject,
+    dry_run: bool,
+    allocated: BTreeSet<Allocation>,
+}
+
+impl Registry {
+    /// Allocates the ClusterIPs and NodePorts that a Service needs and does not hold yet.
+    pub(crate) async fn allocate<'c>(
+        &'c self,
+        subject: &'c RequestSubject,
+        object: &mut Value,
+        old: Option<&Value>,
+        dry_run: bool,
+    ) -> Result<AllocationTxn<'c>> {
+        let mut txn = AllocationTxn { registry: self, subject, dry_run, allocated: BTreeSet::new() };
+        if subject.kind.strategy.lifecycle().allocates_ips_and_ports
+            && subject.subresource.is_empty()
+            && let Some(spec) = object.get_mut("spec").filter(|spec| spec.is_object())
+            && let Err(error) = Box::pin(txn.allocate_all(spec, old)).await
+        {
+            txn.rollback().await;
+            return Err(error);
+        }
+        Ok(txn)
+    }
+
+    /// Releases the ClusterIPs and NodePorts that `old` holds and `new` does not. `new` is `None` after a deletion.
+    pub(crate) async fn release(&self, subject: &RequestSubject, old: &Value, new: Option<&Value>) {
+        if subject.kind.strategy.lifecycle().allocates_ips_and_ports {
+            let allocated =
+                &Allocation::all_in_service(old) - &new.map(Allocation::all_in_service).unwrap_or_default();
+            AllocationTxn { registry: self, subject, dry_run: false, allocated }.rollback().await;
+        }
+    }
+}
+
+impl AllocationTxn<'_> {
+    /// Releases all allocations unless the write succeeded.
+    pub(crate) async fn rollback_unless_written<T>(self, written: Result<Option<T>>) -> Result<Option<T>> {
+        if !matches!(written, Ok(Some(_))) {
+            self.rollback().await;
+        }
+        written
+    }
+
+    /// Releases the allocations that the stored Service does not use. A failed release is repaired when the
+    /// value is next requested, or at startup.
+    async fn rollback(&self) {
+        for share in self.allocated.iter().filter(|_| !self.dry_run) {
+            if let Err(error) = Box::pin(self.release_one(*share)).await {
+                tracing::warn!(share = share.name(), %error, "failed to release cluster IP or node port");
+            }
+        }
+    }
+
+    async fn release_one(&self, share: Allocation) -> Result<()> {
+        if let Some(port) = self.registry.bitmap_port(share) {
+            return self.registry.release_bitmap_port(port, self.owner()).await;
+        }
+        match self
+            .registry
+            .get_allocation_record(share)
+            .await?
+            .filter(|record| record.owner() == self.owner())
+        {
+            Some(record) => self.registry.delete_unused_record(&record).await.map(drop),
+            None => Ok(()),
+        }
+    }
+
+    fn owner(&self) -> OwningService<'_> {
+        [&self.subject.namespace, &self.subject.name]
+    }
+
+    async fn allocate_all(&mut self, spec: &mut Value, old: Option<&Value>) -> Result<()> {
+        let subject = self.subject;
+        let invalid = |errors| BodyType::for_kind(&subject.kind).fail_if_invalid(&subject.name, errors);
+        families::init_ip_families(spec, old.map(|old| &old["spec"]), &self.registry.pool.families())
+            .or_else(invalid)?;
+        let existing = old.map(Allocation::all_in_service).unwrap_or_default();
+        for slot in allocation_slots(spec) {
+            // Entries with the same port and different protocols share one NodePort.
+            let share = match slot
+                .requested(spec)
+                .or_else(|| slot.same_port_allocation(spec).filter(|_| old.is_none()))
+            {
+                Some(share) if existing.contains(&share) => share,
+                Some(share) if self.allocated.contains(&share) && slot != AllocationSlot::HealthCheck => {
+                    share
+                }
+                Some(share) => match self.allocate_requested(share).await? {
+                    Some(reason) => return invalid(vec![slot.unavailable_error(spec, share, &reason)?]),
+                    None => share,
+                },
+                None => self.allocate_next(slot, spec).await?.ok_or_else(|| slot.range_full_error())?,
+            };
+            slot.assign(spec, share);
+        }
+        Ok(())
+    }
+
+    /// Allocates a value. Returns `false` if it is already in use.
+    async fn try_allocate(&mut self, share: Allocation) -> Result<bool> {
+        let is_free = match (self.registry.bitmap_port(share), self.dry_run) {
+            (Some(port), true) => self.registry.read_node_port_bitmap().await?.is_free(port),
+            (None, true) => self.registry.get_allocation_record(share).await?.is_none(),
+            (_, false) => self.registry.create_allocation_record(share, self.owner()).await?,
+        };
+        Ok(is_free && self.allocated.insert(share))
+    }
+
+    /// Allocates an explicitly requested value. Returns the reason if it is unavailable.
+    async fn allocate_requested(&mut self, share: Allocation) -> Result<Option<String>> {
+        if let Some(reason) = self.registry.pool.out_of_range_reason(share) {
+            return Ok(Some(reason));
+        }
+        let is_allocated =
+            self.try_allocate(share).await? || (!self.dry_run && self.reclaim_leaked(share).await?);
+        let what = if matches!(share, Allocation::Address(_)) { "IP" } else { "port" };
+        Ok((!is_allocated).then(|| format!("provided {what} is already allocated")))
+    }
+
+    /// Reclaims a value that an interrupted write leaked.
+    async fn reclaim_leaked(&mut self, share: Allocation) -> Result<bool> {
+        let Some(record) = self.registry.get_allocation_record(share).await? else {
+            return self.try_allocate(share).await;
+        };
+        // API servers that start concurrently create the same Service.
+        if record.owner() == self.owner() && self.subject.user == User::server() {
+            return Ok(true);
+        }
+        let is_leaked = record.owner() != ["", ""] && self.registry.is_past_grace_period(&record);
+        Ok(is_leaked
+            && self.registry.delete_unused_record(&record).await?
+            && self.try_allocate(share).await?)
+    }
+
+    async fn allocate_next(&mut self, slot: AllocationSlot, spec: &Value) -> Result<Option<Allocation>> {
+        let registry = self.registry;
+        let AllocationSlot::Address(at) = slot else {
+            if registry.pool.has_bitmap {
+                let bitmap = registry.read_node_port_bitmap().await?;
+                let is_free =
+                    |share: &Allocation| matches!(share, Allocation::Port(port) if bitmap.is_free(*port));
+                return self.allocate_first_free(registry.pool.ports().filter(is_free)).await;
+            }
+            let used = registry.port_keys().await?;
+            return self
+                .allocate_first_free(registry.pool.ports().filter(|port| !used.contains(&record_key(*port))))
+                .await;
+        };
+        let cache = registry.watch_source(("networking.k8s.io", "ipaddresses")).map(|(cache, _)| cache);
+        let is_free = |share: &Allocation| {
+            cache.as_ref().is_none_or(|cache| cache.object_len(&record_key(*share)) == 0)
+        };
+        let family = spec["ipFamilies"][at].as_str().unwrap_or_default();
+        let found = self.allocate_first_free(registry.pool.addresses(family.into()).filter(is_free)).await?;
+        let (None, Some(cache)) = (found, &cache) else { return Ok(found) };
+        // The cache may not yet reflect the release of the last free address.
+        cache.wait_fresh().await?;
+        self.allocate_first_free(registry.pool.addresses(family.into()).filter(is_free)).await
+    }
+
+    async fn allocate_first_free(
+        &mut self,
+        candidates: impl Iterator<Item = Allocation> + Send,
+    ) -> Result<Option<Allocation>> {
+        for share in candidates {
+            if self.try_allocate(share).await? {
+                return Ok(Some(share));
+            }
+        }
+        Ok(None)
+    }
+}

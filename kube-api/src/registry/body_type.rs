@@ -1,0 +1,133 @@
+//! Checks that a request body has the kind that its URL implies and conforms to the schema.
+
+use kube_api_kinds::kinds::{Kind, Strategy, Subresource};
+use kube_api_schema::budget;
+use kube_api_schema::error::{Error, Result};
+use kube_api_schema::field::FieldError;
+use kube_api_schema::schema::{CheckError, FieldValidation, SchemaRef};
+use kube_api_storage::request::WriteOptions;
+use serde_json::Value;
+
+use super::ProposedObject;
+
+/// The expected type of a request body: a resource's kind, or a subresource's own kind such as `Scale`.
+#[derive(Debug)]
+pub(crate) struct BodyType<'k> {
+    pub(crate) group: &'k str,
+    pub(crate) version: &'k str,
+    pub(crate) kind: &'k str,
+    pub(crate) schema: SchemaRef,
+    /// The kind's strategy, which prunes fields that the schema does not describe.
+    strategy: Option<&'k dyn Strategy>,
+}
+
+impl<'k> BodyType<'k> {
+    pub(crate) fn for_kind(kind: &'k Kind) -> Self {
+        let schema = kind.schema.clone();
+        let strategy = Some(kind.strategy.as_ref());
+        Self { group: &kind.group, version: &kind.version, kind: &kind.kind, schema, strategy }
+    }
+
+    pub(crate) fn for_subresource(subresource: &'k Subresource) -> Result<Self> {
+        // Later API levels only add `attestations` to `TokenRequest`. It is not implemented, so it stays an
+        // unknown field.
+        let schema = subresource.schema(kube_api_schema::Level::V1_35).ok_or(Error::MethodNotAllowed)?;
+        Ok(Self {
+            group: &subresource.group,
+            version: &subresource.version,
+            kind: &subresource.kind,
+            schema,
+            strategy: None,
+        })
+    }
+
+    /// Returns the `apiVersion`, such as `apps/v1`, or `v1` for the core group.
+    pub(crate) fn api_version(&self) -> String {
+        let slash = if self.group.is_empty() { "" } else { "/" };
+        format!("{}{slash}{}", self.group, self.version)
+    }
+
+    /// Rejects a body whose `kind` or `apiVersion` differs from the URL's. Both may be omitted.
+    pub(super) fn check_type_meta(&self, object: &Value) -> Result<()> {
+        let Value::Object(map) = object else {
+            return Err(Error::bad_request(
+                "couldn't get version/kind; json parse error: the body is not an object",
+            ));
+        };
+        let given = |key: &str| map.get(key).and_then(Value::as_str).unwrap_or_default();
+        let (version, kind) = (given("apiVersion"), given("kind"));
+        let (group, short) = version.split_once('/').unwrap_or(("", version));
+        if !version.is_empty() && (group, short) != (self.group, self.version) {
+            let expected = self.api_version();
+            return Err(Error::bad_request(format!(
+                "the API version in the data ({version}) does not match the expected API version ({expected})"
+            )));
+        }
+        if !kind.is_empty() && kind != self.kind {
+            let message = format!("{}, Kind={kind} cannot be handled as a {}", self.api_version(), self.kind);
+            return Err(Error::bad_request(message));
+        }
+        Ok(())
+    }
+
+    /// Checks and normalizes a proposed object against the schema. Returns it with warnings.
+    pub(crate) fn normalize(
+        &self,
+        proposal: ProposedObject,
+        options: &WriteOptions,
+    ) -> Result<(Value, Vec<String>)> {
+        let ProposedObject { mut object, duplicates, patch, .. } = proposal;
+        self.check_type_meta(&object)?;
+        let checked = self.check(&mut object, &duplicates, options.validation);
+        let warnings = checked.map_err(|error| self.malformed_error(patch.as_deref(), &error))?;
+        Ok((object, warnings))
+    }
+
+    /// Checks and prunes an object, first by the schema and then by the kind's strategy.
+    pub(super) fn check(
+        &self,
+        object: &mut Value,
+        duplicates: &[String],
+        validation: FieldValidation,
+    ) -> Result<Vec<String>, CheckError> {
+        let check = || {
+            let mut warnings = self.schema.check(object, duplicates, FieldValidation::Warn)?;
+            let unknown = self.strategy.into_iter().flat_map(|strategy| strategy.prune(object));
+            warnings.extend(unknown.map(|path| format!("unknown field \"{path}\"")));
+            Ok(warnings)
+        };
+        let warnings = budget::with_default_budget(check).unwrap_or(Err(CheckError::TooLarge))?;
+        match validation {
+            FieldValidation::Ignore => Ok(Vec::new()),
+            FieldValidation::Strict if !warnings.is_empty() => Err(CheckError::Strict(warnings)),
+            _ => Ok(warnings),
+        }
+    }
+
+    /// Converts a schema error into an API error. As upstream does, reports a patch that yields a malformed
+    /// object as an invalid patch.
+    pub(super) fn malformed_error(&self, patch: Option<&[u8]>, error: &CheckError) -> Error {
+        if *error == CheckError::TooLarge {
+            return Error::TooComplex;
+        }
+        let Some(patch) = patch else {
+            return Error::bad_request(error.for_kind(self.kind, self.version));
+        };
+        let errors = vec![FieldError::invalid("patch", String::from_utf8_lossy(patch), error.to_string())];
+        Error::Invalid { kind: String::new(), group: String::new(), name: String::new(), errors }
+    }
+
+    /// Runs a validation with a cap on the number of errors.
+    pub(crate) fn validate(&self, name: &str, step: impl FnOnce() -> Vec<FieldError>) -> Result<()> {
+        self.fail_if_invalid(name, budget::errors::with_error_budget(step))
+    }
+
+    /// Returns an `Invalid` error if `errors` is not empty.
+    pub(crate) fn fail_if_invalid(&self, name: &str, errors: Vec<FieldError>) -> Result<()> {
+        if errors.is_empty() {
+            return Ok(());
+        }
+        let (kind, group) = (self.kind.to_owned(), self.group.to_owned());
+        Err(Error::Invalid { kind, group, name: name.to_owned(), errors })
+    }
+}

@@ -1,0 +1,43 @@
+//! Optimistic reads from the watch cache. The cache has all of this server's writes and may only lack recent
+//! writes of other servers. A write that starts from the cache therefore commits with a revision check, and
+//! rechecks the store before it is rejected. Reads that must be consistent go to the store (`Reader::lookup`,
+//! `Reader::list_from_store`).
+
+use bytes::Bytes;
+use kube_api_kinds::kinds::Kind;
+use kube_api_schema::error::Result;
+use kube_api_storage::keys;
+use kube_api_storage::stored::Stored;
+use kube_store::Revision;
+
+use super::{Registry, RequestSubject};
+
+impl Registry {
+    /// Returns the cached object for a write to start from, or `None` if the store must be read.
+    pub(super) fn cached_for_write(&self, subject: &RequestSubject, dry_run: bool) -> Option<Stored> {
+        let key = keys::key(&subject.kind, &subject.namespace, &subject.name);
+        self.verbatim_cache(&subject.kind).filter(|_| !dry_run)?.get_with_own_writes(&key).map(Stored::from)
+    }
+
+    /// Whether an object read from the cache differs from the store, so that decisions based on it must be redone.
+    pub(super) async fn is_outdated(&self, subject: &RequestSubject, stored: &Stored) -> Result<bool> {
+        if !stored.is_cached {
+            return Ok(false);
+        }
+        let live = self.find(&subject.kind, &subject.namespace, &subject.name).await?;
+        Ok(live.is_none_or(|live| live.revision != stored.revision))
+    }
+
+    /// Reports a write to the watch cache ahead of the store's watch event.
+    pub(super) fn notify_cache_of_write(
+        &self,
+        kind: &Kind,
+        key: Bytes,
+        revision: Revision,
+        stored: Option<Bytes>,
+    ) {
+        if let Some(cache) = self.verbatim_cache(kind) {
+            cache.record_write(key, revision, stored);
+        }
+    }
+}

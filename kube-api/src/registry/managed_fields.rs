@@ -1,0 +1,101 @@
+//! Maintains `managedFields` on writes.
+
+use kube_api_kinds::apply::{
+    CrossVersionChanges, FieldChanges, FieldManager, FieldManagers, FieldScope, Operation,
+    managed_fields_after_create, managed_fields_after_update,
+};
+use kube_api_kinds::kinds::{Kind, UpdateTarget};
+use kube_api_storage::request::WriteOptions;
+use serde_json::Value;
+
+use super::{Registry, RequestSubject};
+
+impl Registry {
+    /// Describes the field manager of a write.
+    pub(super) fn field_writer<'w>(
+        &self,
+        subject: &'w RequestSubject,
+        options: &'w WriteOptions,
+        operation: Operation,
+    ) -> FieldManager<'w> {
+        FieldManager {
+            name: if options.manager.is_empty() { "unknown" } else { &options.manager },
+            operation,
+            api_version: subject.kind.api_version(),
+            subresource: &subject.subresource,
+            time: self.config.clock.rfc3339(),
+        }
+    }
+
+    /// Returns the `managedFields` of a new object, in which its creator owns every field.
+    pub(super) fn initial_managed_fields(
+        &self,
+        subject: &RequestSubject,
+        object: &Value,
+        options: &WriteOptions,
+    ) -> String {
+        let writer = self.field_writer(subject, options, Operation::Update);
+        managed_fields_after_create(
+            object,
+            &FieldScope::new(&subject.kind, UpdateTarget::MainResource),
+            &writer,
+        )
+    }
+
+    /// Returns the `managedFields` after an update. `given` holds the client's `managedFields`, which are
+    /// ignored for subresources.
+    pub(super) async fn updated_managed_fields(
+        &self,
+        subject: &RequestSubject,
+        part: UpdateTarget,
+        options: &WriteOptions,
+        (managed_fields, given): (String, Option<FieldManagers>),
+        change: (&Value, &Value),
+    ) -> String {
+        let managed_fields = match given {
+            Some(given) if subject.subresource.is_empty() => given.into_json(),
+            _ => managed_fields,
+        };
+        let writer = self.field_writer(subject, options, Operation::Update);
+        let compared = CrossVersionChanges::default();
+        loop {
+            let diff_in_version = |version: &str, old: &Value, new: &Value| {
+                self.changes_in_version(&subject.kind, part, version, (old, new), &compared)
+            };
+            let next = managed_fields_after_update(
+                &managed_fields,
+                change,
+                &FieldScope::new(&subject.kind, part),
+                &writer,
+                &diff_in_version,
+            );
+            // If conversion fails, the fields keep their manager, so that the write still succeeds.
+            if !self.resolve_missing_diffs(&subject.kind, part, &compared).await.unwrap_or_default() {
+                return next;
+            }
+        }
+    }
+
+    /// Diffs two objects in another API version of their kind. Returns `None` if that version does not exist.
+    pub(super) fn changes_in_version(
+        &self,
+        kind: &Kind,
+        part: UpdateTarget,
+        api_version: &str,
+        (old, new): (&Value, &Value),
+        compared: &CrossVersionChanges,
+    ) -> Option<FieldChanges> {
+        let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
+        let other = self.kind(group, version, &kind.plural).ok()?;
+        if other.strategy.converter().is_some() {
+            return Some(compared.changes(api_version, (old, new)));
+        }
+        let converted = |object: &Value| {
+            let mut object = object.clone();
+            kind.to_storage(&mut object);
+            other.from_storage(&mut object);
+            object
+        };
+        Some(FieldScope::new(other.as_ref(), part).changes(&converted(old), &converted(new)))
+    }
+}

@@ -1,0 +1,154 @@
+//! The first steps of every write: checks the body against the URL and the schema, and applies defaults.
+
+use bytes::Bytes;
+use kube_api_kinds::apply::{FieldManagers, take_client_managed_fields};
+use kube_api_kinds::kinds::Kind;
+use kube_api_schema::budget;
+use kube_api_schema::decode::{Decoded, MediaType, decode};
+use kube_api_schema::error::{Error, Result};
+use kube_api_schema::nesting::{PARSER_LIMIT, depth};
+use kube_api_schema::object::{meta, meta_mut, set_meta};
+use kube_api_schema::schema::{CheckError, MismatchedValue};
+use kube_api_storage::request::WriteOptions;
+use serde_json::Value;
+use serde_json::value::RawValue;
+
+use super::{BodyType, Registry, RequestSubject};
+
+/// The proposed new state of an object, before validation and admission.
+#[derive(Debug, Clone)]
+pub(crate) struct ProposedObject {
+    pub(crate) object: Value,
+    pub(crate) duplicates: Vec<String>,
+    /// The patch that produced the object, if any.
+    pub(crate) patch: Option<Bytes>,
+    /// The client's `managedFields`, if they were split off from the object.
+    pub(crate) client_managed_fields: Option<Box<RawValue>>,
+    /// The resulting `managedFields` as JSON text, if already computed.
+    pub(crate) managed_fields: Option<String>,
+}
+
+impl From<Value> for ProposedObject {
+    fn from(object: Value) -> Self {
+        Self {
+            object,
+            duplicates: Vec::new(),
+            patch: None,
+            client_managed_fields: None,
+            managed_fields: None,
+        }
+    }
+}
+
+impl From<Decoded> for ProposedObject {
+    fn from(body: Decoded) -> Self {
+        Self { duplicates: body.duplicates, ..body.value.into() }
+    }
+}
+
+/// A proposed object that conforms to its kind's schema.
+#[derive(Debug)]
+pub(super) struct NormalizedUpdate {
+    pub(super) object: Value,
+    /// The current object that it replaces.
+    pub(super) current: Value,
+    pub(super) warnings: Vec<String>,
+}
+
+impl Registry {
+    /// Checks a review object, such as a `TokenReview`, against its schema and applies defaults. Returns warnings.
+    pub(crate) fn normalize_and_default(
+        &self,
+        kind: &Kind,
+        object: &mut Value,
+        duplicates: &[String],
+        options: &WriteOptions,
+    ) -> Result<Vec<String>> {
+        let proposal = ProposedObject { duplicates: duplicates.to_vec(), ..object.take().into() };
+        let (normalized, warnings) = BodyType::for_kind(kind).normalize(proposal, options)?;
+        *object = normalized;
+        budget::with_default_budget(|| kind.default(object))?;
+        Ok(warnings)
+    }
+}
+
+impl ProposedObject {
+    /// Removes the client's `managedFields` from the proposal, and returns them unless they equal `stored`.
+    pub(super) fn take_client_managed_fields(&mut self, stored: &str) -> Result<Option<FieldManagers>> {
+        // An earlier release stored entries that are too deep to decode, and a client may send them back in a
+        // different order.
+        let is_too_deep = |text: &str| depth(text.as_bytes()) > PARSER_LIMIT;
+        let is_unchanged = |given: &str| given == stored || (is_too_deep(given) && is_too_deep(stored));
+        if let Some(given) = self.client_managed_fields.take().filter(|given| !is_unchanged(given.get())) {
+            let given = decode(given.get().as_bytes(), MediaType::Json)
+                .map_err(|error| Error::from_decode_error("", &error))?;
+            self.duplicates
+                .extend(given.duplicates.iter().map(|path| format!("metadata.managedFields{path}")));
+            set_meta(&mut self.object, "managedFields", given.value);
+        }
+        Ok(take_client_managed_fields(&mut self.object, stored))
+    }
+
+    /// Checks a proposed update against the schema. Malformed values that are already stored and are sent
+    /// again are dropped, so that a client can remove a finalizer without repairing the object.
+    pub(super) fn normalize_update(
+        self,
+        kind: &Kind,
+        current: Value,
+        options: &WriteOptions,
+    ) -> Result<NormalizedUpdate> {
+        let body_type = BodyType::for_kind(kind);
+        let Self { mut object, duplicates, patch, .. } = self;
+        body_type.check_type_meta(&object)?;
+        let checked = body_type.check(&mut object, &duplicates, options.validation);
+        match checked {
+            Ok(warnings) => Ok(NormalizedUpdate { object, current, warnings }),
+            Err(error) => matches!(error, CheckError::Type(_))
+                .then(|| {
+                    budget::with_default_budget(|| drop_stored_faults(&body_type, object, current)).ok()?
+                })
+                .flatten()
+                .ok_or_else(|| body_type.malformed_error(patch.as_deref(), &error)),
+        }
+    }
+}
+
+fn drop_stored_faults(
+    body_type: &BodyType<'_>,
+    mut object: Value,
+    mut current: Value,
+) -> Option<NormalizedUpdate> {
+    let stored_faults = body_type.schema.coerce(&mut current);
+    let faults = if stored_faults.is_empty() { return None } else { body_type.schema.coerce(&mut object) };
+    let warning = |(path, _): &MismatchedValue| format!("{path}: removed, the stored value was malformed");
+    let warnings = faults.iter().map(warning).collect();
+    faults.iter().all(|fault| stored_faults.contains(fault)).then_some(NormalizedUpdate {
+        object,
+        current,
+        warnings,
+    })
+}
+
+/// Fills in the object's name and namespace from the URL, and rejects a mismatch.
+pub(crate) fn ensure_name_matches_url(subject: &RequestSubject, object: &mut Value) -> Result<()> {
+    let namespace = meta(object, "namespace");
+    if subject.kind.is_namespaced() {
+        if !namespace.is_empty() && namespace != subject.namespace {
+            let message =
+                "the namespace of the provided object does not match the namespace sent on the request";
+            return Err(Error::bad_request(message));
+        }
+        set_meta(object, "namespace", subject.namespace.clone());
+    } else if let Some(metadata) = meta_mut(object) {
+        metadata.remove("namespace");
+    }
+    let (url, name) = (&subject.name, meta(object, "name"));
+    if name.is_empty() && !url.is_empty() {
+        set_meta(object, "name", url.clone());
+    } else if !url.is_empty() && name != url {
+        return Err(Error::bad_request(format!(
+            "the name of the object ({name}) does not match the name on the URL ({url})"
+        )));
+    }
+    Ok(())
+}

@@ -1,0 +1,39 @@
+//! The result of a write.
+
+use bytes::Bytes;
+use kube_api_schema::nesting;
+use kube_api_schema::object;
+use kube_store::Revision;
+use serde_json::Value;
+
+/// The response body, revision and warnings of a completed write.
+#[derive(Debug)]
+pub(crate) struct WriteResult {
+    /// The encoded object as clients see it, or a `Status`.
+    pub(crate) bytes: Bytes,
+    /// The store revision, or 0 if nothing is stored.
+    pub(crate) revision: Revision,
+    pub(crate) created: bool,
+    /// Whether the object still exists after a delete request.
+    pub(crate) is_terminating: bool,
+    pub(crate) warnings: Vec<String>,
+}
+
+impl WriteResult {
+    /// Creates a result from an object that is encoded without its resourceVersion.
+    pub(super) fn new(encoded: Bytes, revision: Revision) -> Self {
+        let bytes = if revision == 0 { encoded } else { object::with_version(&encoded, revision) };
+        Self { bytes, revision, created: false, is_terminating: false, warnings: Vec::new() }
+    }
+
+    /// Decodes the response body.
+    pub(crate) fn object(&self) -> Value {
+        nesting::parse(&self.bytes).unwrap_or_default()
+    }
+
+    /// Prepends warnings from earlier steps.
+    pub(super) fn with_warnings(mut self, mut warnings: Vec<String>) -> Self {
+        warnings.append(&mut self.warnings);
+        Self { warnings, ..self }
+    }
+}

@@ -1,0 +1,106 @@
+//! The per-request state that the request filters share.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::request::Parts;
+use http::{HeaderValue, Method};
+use kube_api_schema::error::{Error, Result};
+use kube_api_schema::selector::FieldSelector;
+use kube_api_storage::request::{Query, RequestInfo, Verb};
+use kube_api_storage::user::User;
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::Instant;
+
+use crate::policy::audit::AuditContext;
+use crate::policy::flow::{CompiledFlowSchema, SeatGuard};
+use crate::server::{Inner, node};
+
+/// The maximum length of a client-supplied audit ID, in bytes.
+const MAX_AUDIT_ID: usize = 256;
+
+/// A request that has not been routed yet. URL and authentication errors are held back until the audit log
+/// has recorded the request.
+#[derive(Debug)]
+pub(super) struct IncomingRequest<'r> {
+    pub(super) parts: Parts,
+    pub(super) info: Result<RequestInfo>,
+    pub(super) fields: FieldSelector,
+    pub(super) user: Result<User>,
+    /// The request's max-in-flight permit or APF seats.
+    pub(super) permits: (Option<OwnedSemaphorePermit>, Option<SeatGuard>),
+    pub(super) record: &'r mut RequestRecord,
+}
+
+/// The request data needed after the response is ready, for audit, metrics and response headers.
+#[derive(Debug)]
+pub(super) struct RequestRecord {
+    pub(super) audit_id: String,
+    pub(super) started: Instant,
+    pub(super) method: Method,
+    pub(super) accept: Option<HeaderValue>,
+    pub(super) is_dry_run: bool,
+    pub(super) request_info: Option<RequestInfo>,
+    pub(super) trail: AuditContext,
+    pub(super) flow_schema: Option<Arc<CompiledFlowSchema>>,
+    /// The time spent waiting for APF seats.
+    pub(super) queue_wait: Duration,
+}
+
+impl<'r> IncomingRequest<'r> {
+    pub(super) fn new(parts: Parts, record: &'r mut RequestRecord) -> Self {
+        let mut info =
+            RequestInfo::parse(&parts.method, parts.uri.path(), parts.uri.query().unwrap_or_default());
+        let fields = info.as_mut().map(|info| parse_field_selector(info, &parts)).unwrap_or_default();
+        if let Some(info) = info.as_mut().ok().filter(|info| node::is_node_proxy_upgrade(info, &parts)) {
+            info.verb = Verb::Create;
+        }
+        Self { parts, info, fields, user: Err(Error::Unauthorized), permits: (None, None), record }
+    }
+}
+
+/// Moves a value out of its slot. The filter puts it back unless it rejects the request.
+pub(super) fn take<T>(slot: &mut Result<T>) -> Result<T> {
+    std::mem::replace(slot, Err(Error::Unauthorized))
+}
+
+impl RequestRecord {
+    pub(super) fn new(server: &Inner, parts: &Parts) -> Self {
+        Self {
+            audit_id: audit_id(parts).unwrap_or_else(|| server.registry.uid()),
+            started: Instant::now(),
+            method: parts.method.clone(),
+            accept: parts.headers.get(http::header::ACCEPT).cloned(),
+            is_dry_run: parts.uri.query().is_some_and(|query| query.contains("dryRun=All")),
+            request_info: None,
+            trail: AuditContext::default(),
+            flow_schema: None,
+            queue_wait: Duration::ZERO,
+        }
+    }
+}
+
+/// Returns the `Audit-ID` header set by a proxying server, if it is valid.
+fn audit_id(parts: &Parts) -> Option<String> {
+    let given = parts.headers.get("audit-id")?.to_str().ok()?;
+    (!given.is_empty() && given.len() <= MAX_AUDIT_ID).then(|| given.to_owned())
+}
+
+/// Parses the field selector of a collection request. A list or watch that selects exactly one name is
+/// authorized as a request for that name.
+fn parse_field_selector(info: &mut RequestInfo, parts: &Parts) -> FieldSelector {
+    let is_collection = matches!(info.verb, Verb::List | Verb::Watch | Verb::DeleteCollection);
+    if !info.is_resource || !is_collection {
+        return FieldSelector::default();
+    }
+    let query = Query::parse(parts.uri.query().unwrap_or_default());
+    let selector = FieldSelector::parse(query.text("fieldSelector")).unwrap_or_default();
+    if info.name.is_empty()
+        && info.verb != Verb::DeleteCollection
+        && let Some(name) = selector.exact("metadata.name")
+        && !name.contains(['/', '%'])
+    {
+        info.name = name.to_owned();
+    }
+    selector
+}

@@ -1,0 +1,196 @@
+//! Non-resource endpoints: discovery, OpenAPI, version, health, metrics and JWKS.
+
+use http::{HeaderValue, Response, StatusCode};
+use kube_api_kinds::kinds::GroupVersion;
+use kube_api_schema::Level;
+use kube_api_schema::error::{Error, Result};
+use kube_api_storage::body::Body;
+use kube_api_storage::encode;
+use kube_api_storage::encode::Format;
+use kube_api_storage::request::{NegotiatedEncoding, SupportedEncodings, accepts_gzip, preferred_media_type};
+use serde_json::{Value, json};
+
+use super::call::ApiRequest;
+use super::{Inner, respond};
+use crate::catalog::Catalog;
+use crate::catalog::discovery;
+use crate::catalog::openapi::Document;
+
+/// The media type of aggregated discovery in each format.
+const AGGREGATED_DISCOVERY_TYPES: [(Format, &str); 4] = [
+    (Format::Json, "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"),
+    (Format::Yaml, "application/yaml;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"),
+    (
+        Format::Protobuf,
+        "application/vnd.kubernetes.protobuf;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList",
+    ),
+    (Format::Cbor, "application/cbor;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"),
+];
+
+/// The media types accepted for `/openapi/v2`. The second is the legacy name of the third.
+const OPENAPI_V2_TYPES: [&str; 3] = [
+    "application/json",
+    "application/com.github.proto-openapi.spec.v2@v1.0+protobuf",
+    "application/com.github.proto-openapi.spec.v2.v1.0+protobuf",
+];
+
+impl Inner {
+    pub(super) async fn serve_non_resource(&self, call: &ApiRequest) -> Result<Response<Body>> {
+        let path = call.parts.uri.path();
+        if !matches!(call.parts.method, http::Method::GET | http::Method::HEAD) {
+            return Err(Error::MethodNotAllowed);
+        }
+        let parts: Vec<&str> = path.split('/').filter(|s| !s.is_empty()).collect();
+        let catalog = self.registry.catalog();
+        match parts.as_slice() {
+            ["version"] => Ok(respond::value(StatusCode::OK, &version_info(self.registry.level()))),
+            ["healthz" | "livez" | "readyz", ..] => Ok(self.health(call, &parts).await),
+            ["metrics"] => Ok(self.metrics.response()),
+            ["metrics", "slis"] => Ok(self.health_metrics().await),
+            ["openid", "v1", "jwks"] => Ok(self.jwks()),
+            [".well-known", "openid-configuration"] => Ok(self.openid()),
+            ["openapi", "v2"] => match preferred_media_type(&call.parts.headers, &OPENAPI_V2_TYPES) {
+                Some(0) => Ok(self.respond_with_etag(call, catalog.openapi.v2(), OPENAPI_V2_TYPES[0])),
+                Some(_) => {
+                    Ok(self.respond_with_etag(call, catalog.openapi.v2_protobuf(), OPENAPI_V2_TYPES[2]))
+                }
+                None => Err(Error::NotAcceptable(OPENAPI_V2_TYPES.join(", "))),
+            },
+            ["openapi", "v3"] => Ok(respond::json(StatusCode::OK, catalog.openapi.v3_index())),
+            ["openapi", "v3", group_version @ ..] => {
+                let document = catalog.openapi.v3(&group_version.join("/"));
+                Ok(document.map_or_else(not_found, |document| {
+                    self.respond_with_etag(call, document, OPENAPI_V2_TYPES[0])
+                }))
+            }
+            [] => Ok(respond::value(StatusCode::OK, &root_paths(&catalog))),
+            _ => self.discover(call, &catalog, &parts),
+        }
+    }
+
+    fn discover(&self, call: &ApiRequest, catalog: &Catalog, parts: &[&str]) -> Result<Response<Body>> {
+        let kinds = &catalog.kinds;
+        let config = &self.registry.config;
+        let address = std::net::SocketAddr::new(config.advertise_address, config.advertise_port).to_string();
+        let is_root = matches!(parts, ["api" | "apis"]);
+        if let Some((format, ty)) =
+            is_root.then(|| accepted_aggregated_discovery(call, config.cbor)).flatten()
+        {
+            let document = catalog.discovery.aggregated(kinds, &catalog.apis, parts == ["api"], format);
+            return Ok(self.respond_with_etag(call, document, ty));
+        }
+        let accept =
+            NegotiatedEncoding::parse(&call.parts.headers, SupportedEncodings::for_documents(config.cbor))?;
+        let document = match parts {
+            ["api"] => Some(discovery::api_versions(&address)),
+            ["api", version] => discovery::api_resource_list(kinds, "", version),
+            ["apis"] => Some(discovery::group_list(&catalog.apis.groups(kinds))),
+            ["apis", group] => discovery::find_group(&catalog.apis.groups(kinds), group),
+            ["apis", group, version] => discovery::api_resource_list(kinds, group, version),
+            _ => None,
+        };
+        // Clients use the `Status` body to tell a missing version from a server that is not a Kubernetes API.
+        let is_known = |group: &str| kinds.iter().any(|kind| kind.group == group);
+        if document.is_none()
+            && (matches!(parts, ["api", _]) || matches!(parts, ["apis", group, _] if is_known(group)))
+        {
+            return Err(Error::UnknownResource);
+        }
+        let written =
+            |document| encode::encode_response(accept.format, respond::value(StatusCode::OK, &document));
+        Ok(document.map_or_else(not_found, written))
+    }
+
+    /// Serves a document with an `ETag`, or 304 if the client's copy is current.
+    fn respond_with_etag(&self, call: &ApiRequest, document: &Document, ty: &'static str) -> Response<Body> {
+        let headers = &call.parts.headers;
+        let tag = format!("\"{}\"", document.hash);
+        let is_current =
+            headers.get(http::header::IF_NONE_MATCH).is_some_and(|h| h.as_bytes() == tag.as_bytes());
+        let mut response = if is_current {
+            // HTTP caches adopt the headers of a 304 response, including the content type.
+            respond::with_content_type(StatusCode::NOT_MODIFIED, HeaderValue::from_static(ty), Body::empty())
+        } else {
+            let from = if accepts_gzip(headers) { self.registry.config.gzip_from_bytes } else { usize::MAX };
+            let body = Body::from(document.bytes.clone());
+            respond::compress(
+                respond::with_content_type(StatusCode::OK, HeaderValue::from_static(ty), body),
+                from,
+            )
+        };
+        // The plain and the gzipped body share one `ETag`.
+        response.headers_mut().append(http::header::VARY, HeaderValue::from_static("Accept"));
+        if let Ok(tag) = HeaderValue::from_str(&tag) {
+            response.headers_mut().insert(http::header::ETAG, tag);
+        }
+        response
+    }
+
+    fn jwks(&self) -> Response<Body> {
+        let keys = self.authenticator.tokens.as_ref().map(|tokens| tokens.jwks());
+        cacheable_response(keys, "application/jwk-set+json")
+    }
+
+    fn openid(&self) -> Response<Body> {
+        let tokens = self.authenticator.tokens.as_ref();
+        cacheable_response(
+            tokens.and_then(|tokens| tokens.openid_configuration(&self.registry.config)),
+            "application/json",
+        )
+    }
+}
+
+/// Serves an OIDC discovery or JWKS document, which token verifiers may cache for an hour.
+fn cacheable_response(document: Option<Value>, ty: &'static str) -> Response<Body> {
+    let Some(document) = document else { return not_found() };
+    let body = Body::from(bytes::Bytes::from(document.to_string()));
+    let mut response = respond::with_content_type(StatusCode::OK, HeaderValue::from_static(ty), body);
+    let cache_control = HeaderValue::from_static("public, max-age=3600");
+    response.headers_mut().insert(http::header::CACHE_CONTROL, cache_control);
+    response
+}
+
+pub(super) fn not_found() -> Response<Body> {
+    respond::text(StatusCode::NOT_FOUND, "404 page not found\n")
+}
+
+/// Returns the format and media type if the client asks for aggregated discovery.
+fn accepted_aggregated_discovery(call: &ApiRequest, cbor: bool) -> Option<(Format, &'static str)> {
+    let headers = call.parts.headers.get_all(http::header::ACCEPT).into_iter();
+    let mut accepted = headers.filter_map(|h| h.to_str().ok()).flat_map(|h| h.split(','));
+    accepted.find_map(|media_range| {
+        let (media_type, given) = media_range.trim().split_once(';')?;
+        let given: Vec<&str> = given.split(';').map(str::trim).collect();
+        let offered =
+            AGGREGATED_DISCOVERY_TYPES.into_iter().filter(|(format, _)| cbor || *format != Format::Cbor);
+        offered.into_iter().find(|(format, ty)| {
+            let mut parameters = ty.split(';').skip(1);
+            media_type.trim() == format.media_type() && parameters.all(|parameter| given.contains(&parameter))
+        })
+    })
+}
+
+/// Builds the `/version` response. Upstream reports its binary version and the emulated version. Here both
+/// are the API level, because Helm charts and clients check the binary version.
+fn version_info(level: Level) -> Value {
+    let [minor, previous] = [level.minor(), level.minor() - 1].map(|minor| minor.to_string());
+    let arch = std::env::consts::ARCH.replace("x86_64", "amd64").replace("aarch64", "arm64");
+    json!({
+        "major": "1", "minor": minor, "emulationMajor": "1", "emulationMinor": minor,
+        "minCompatibilityMajor": "1", "minCompatibilityMinor": previous,
+        "gitVersion": level.version(), "gitCommit": "", "gitTreeState": "clean", "buildDate": "1970-01-01T00:00:00Z",
+        "goVersion": "none", "compiler": "rustc", "platform": format!("{}/{arch}", std::env::consts::OS),
+    })
+}
+
+fn root_paths(catalog: &Catalog) -> Value {
+    let fixed = "/.well-known/openid-configuration /api /api/v1 /apis /healthz /livez /metrics /metrics/slis \
+        /openapi/v2 /openapi/v3 /openid/v1/jwks /readyz /version";
+    let mut paths: Vec<String> = fixed.split(' ').map(str::to_owned).collect();
+    for GroupVersion { group, versions } in catalog.apis.groups(&catalog.kinds) {
+        paths.push(format!("/apis/{group}"));
+        paths.extend(versions.iter().map(|version| format!("/apis/{group}/{version}")));
+    }
+    paths.sort();
+    json!({"paths": paths})
+}

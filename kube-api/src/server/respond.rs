@@ -1,0 +1,151 @@
+//! Helpers that build HTTP responses.
+
+use std::io::Write;
+
+use bytes::{Buf, Bytes};
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use http::header::{CONTENT_ENCODING, CONTENT_TYPE, RETRY_AFTER, VARY};
+use http::{HeaderValue, Response, StatusCode};
+use kube_api_schema::chunked::CHUNK_SIZE;
+use kube_api_schema::error::Error;
+use kube_api_storage::body::{Body, ChunkIter};
+use serde_json::Value;
+
+/// The maximum number of `Warning` headers per response.
+const MAX_WARNINGS: usize = 64;
+/// Upstream's warning limits in characters: the total, and the length per warning once the total is exceeded.
+const WARNING_CHAR_LIMITS: (usize, usize) = (4 * 1024, 256);
+
+const JSON: HeaderValue = HeaderValue::from_static("application/json");
+
+/// Builds a response from encoded JSON.
+pub(super) fn json(code: StatusCode, body: impl Into<Body>) -> Response<Body> {
+    with_content_type(code, JSON, body.into())
+}
+
+/// Builds a response from a JSON value.
+pub(super) fn value(code: StatusCode, value: &Value) -> Response<Body> {
+    json(code, value.to_string())
+}
+
+/// Builds a plain text response.
+pub(super) fn text(code: StatusCode, body: impl Into<Bytes>) -> Response<Body> {
+    with_content_type(code, HeaderValue::from_static("text/plain; charset=utf-8"), Body::from(body.into()))
+}
+
+/// Builds a response with the given content type.
+pub(super) fn with_content_type(code: StatusCode, content_type: HeaderValue, body: Body) -> Response<Body> {
+    let mut response = Response::new(body);
+    *response.status_mut() = code;
+    response.headers_mut().insert(CONTENT_TYPE, content_type);
+    response
+}
+
+/// Builds the `Status` response for an error.
+pub(super) fn error(error: &Error) -> Response<Body> {
+    let mut response = value(error.code(), &error.status());
+    if let Some(seconds) = error.retry_after() {
+        response.headers_mut().insert(RETRY_AFTER, seconds.into());
+    }
+    response
+}
+
+/// Adds `Warning` headers within the size limits. Clients reject a response with oversized headers, even
+/// though the request succeeded.
+pub(super) fn add_warnings(response: &mut Response<Body>, warnings: &[String]) {
+    let (mut remaining, truncated_len) = WARNING_CHAR_LIMITS;
+    let total: usize = warnings.iter().map(|warning| warning.chars().count()).sum();
+    let max_len = if total > remaining { truncated_len } else { remaining };
+    for warning in warnings.iter().take(MAX_WARNINGS) {
+        let text: String = warning.chars().filter(|c| !c.is_control()).take(max_len).collect();
+        let Some(rest) = remaining.checked_sub(text.chars().count()) else { return };
+        remaining = rest;
+        let text = text.replace('\\', "\\\\").replace('"', "\\\"");
+        if let Ok(header) = HeaderValue::from_bytes(format!("299 - \"{text}\"").as_bytes()) {
+            response.headers_mut().append("warning", header);
+        }
+    }
+}
+
+/// Gzips a bounded body of at least `min_bytes` bytes while it is read.
+pub(super) fn compress(response: Response<Body>, min_bytes: usize) -> Response<Body> {
+    let size = http_body::Body::size_hint(response.body());
+    if size.upper().is_none() || size.exact().is_some_and(|size| size < min_bytes as u64) {
+        return response;
+    }
+    let (mut parts, body) = response.into_parts();
+    let pieces = match body.into_chunks() {
+        Ok(pieces) => pieces,
+        Err(body) => return Response::from_parts(parts, body),
+    };
+    parts.headers.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
+    parts.headers.append(VARY, HeaderValue::from_static("Accept-Encoding"));
+    let encoder = GzEncoder::new(Vec::new(), Compression::new(1));
+    let compressed = GzipChunks { chunks: pieces, rest: Bytes::new(), encoder: Some(encoder) };
+    Response::from_parts(parts, Body::lazy(compressed, None))
+}
+
+/// An iterator that gzips body chunks.
+struct GzipChunks {
+    chunks: ChunkIter,
+    rest: Bytes,
+    encoder: Option<GzEncoder<Vec<u8>>>,
+}
+
+impl Iterator for GzipChunks {
+    type Item = Bytes;
+
+    fn next(&mut self) -> Option<Bytes> {
+        let encoder = self.encoder.as_mut()?;
+        while encoder.get_ref().len() < CHUNK_SIZE / 2 {
+            if self.rest.is_empty() {
+                let Some(piece) = self.chunks.next() else {
+                    // Writing to a `Vec` cannot fail.
+                    return self.encoder.take()?.finish().ok().map(Bytes::from);
+                };
+                self.rest = piece;
+            }
+            let part = self.rest.len().min(CHUNK_SIZE);
+            encoder.write_all(&self.rest[..part]).ok()?;
+            self.rest.advance(part);
+        }
+        Some(std::mem::take(encoder.get_mut()).into())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Read;
+
+    use http_body_util::BodyExt;
+
+    use super::*;
+
+    #[test]
+    fn warning_headers_stay_within_size_limit() {
+        // Each case is the number of warnings, the length of each, and the number sent.
+        for (many, long, sent) in [(2, 2_000, 2), (1_000, 1_000, 16), (1_000, 1, MAX_WARNINGS)] {
+            let mut response = json(StatusCode::OK, "{}");
+            add_warnings(&mut response, &vec!["x".repeat(long); many]);
+            let sizes = response.headers().get_all("warning").iter().map(HeaderValue::len);
+            let sizes: Vec<usize> = sizes.collect();
+            assert_eq!(sizes.len(), sent);
+            assert!(sizes.iter().sum::<usize>() < 6_000, "{sizes:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn gzip_response_round_trips() {
+        // Use digits that compress poorly.
+        let text: String = (0..200_000u32).map(|n| n.wrapping_mul(2_654_435_761).to_string()).collect();
+        let compressed = compress(json(StatusCode::OK, text.clone()), 1024);
+        assert_eq!(compressed.headers()[CONTENT_ENCODING], "gzip");
+        let bytes = compressed.into_body().collect().await.unwrap().to_bytes();
+        assert!(bytes.len() < text.len(), "{}", bytes.len());
+        let mut again = String::new();
+        flate2::read::GzDecoder::new(&bytes[..]).read_to_string(&mut again).unwrap();
+        assert!(again == text);
+        assert!(!compress(json(StatusCode::OK, "short"), 1024).headers().contains_key(CONTENT_ENCODING));
+    }
+}

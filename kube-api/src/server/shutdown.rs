@@ -1,0 +1,54 @@
+//! Graceful shutdown of a server.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use http::Response;
+use kube_api_storage::body::Body;
+use tokio_util::sync::CancellationToken;
+
+use super::ApiServer;
+
+/// The progress of a graceful shutdown.
+#[derive(Debug, Default)]
+pub(super) struct ShutdownState {
+    has_begun: AtomicBool,
+    streams_token: CancellationToken,
+}
+
+impl ShutdownState {
+    pub(super) fn has_begun(&self) -> bool {
+        self.has_begun.load(Ordering::Relaxed)
+    }
+
+    /// Ends a watch immediately if it starts after all others were closed, so that it cannot delay shutdown.
+    pub(super) fn end_if_shut_down(&self, response: Response<Body>) -> Response<Body> {
+        match self.streams_token.is_cancelled() {
+            true => response.map(|body| body.until_cancelled(self.streams_token())),
+            false => response,
+        }
+    }
+
+    /// Returns the token that is cancelled when streaming responses, such as followed logs, must end.
+    pub(super) fn streams_token(&self) -> CancellationToken {
+        self.streams_token.clone()
+    }
+}
+
+impl ApiServer {
+    /// Starts a graceful shutdown. `/readyz` fails and this server leaves the endpoints of the `kubernetes`
+    /// Service, so that new traffic goes elsewhere. Requests are served as usual for `delay`, and then
+    /// watches and followed logs end. Afterwards the caller should stop listening and let in-flight requests
+    /// finish.
+    pub async fn drain(&self, delay: Duration) {
+        self.0.shutdown.has_begun.store(true, Ordering::Relaxed);
+        let withdrawn = async {
+            if let Some(advertiser) = &self.0.advertiser {
+                advertiser.withdraw(&self.0.registry).await;
+            }
+        };
+        tokio::join!(tokio::time::sleep(delay), withdrawn);
+        self.0.shutdown.streams_token.cancel();
+        self.0.registry.catalog().terminate_watches();
+    }
+}

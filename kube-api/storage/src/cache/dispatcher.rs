@@ -1,0 +1,161 @@
+//! Dispatches changes to the watchers of a cache. A filter is evaluated once for all watchers that share it,
+//! and not at all if it selects a different value of a field. This matters because each kubelet watches its
+//! own pods and their Secrets.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use kube_api_kinds::kinds::Kind;
+
+use super::broadcast_queue::QueueLimits;
+use super::change::{ObjectChange, SharedWatchEvent};
+use super::filter::ObjectFilter;
+use super::watcher::{WatchChannel, WatchMessage};
+
+/// Watchers with the same filter and bookmark setting, which share one queue.
+#[derive(Debug)]
+struct WatcherGroup {
+    filter: ObjectFilter,
+    bookmarks: bool,
+    channel: Arc<WatchChannel>,
+    limits: QueueLimits,
+}
+
+impl WatcherGroup {
+    /// Queues a message for the group, and returns whether any watchers remain.
+    fn send(&self, message: WatchMessage, stats: &mut DispatchStats) -> bool {
+        let mut feed = self.channel.queue.lock();
+        stats.terminated += feed.push(message, self.limits);
+        let readers = feed.readers();
+        drop(feed);
+        self.channel.notify.notify_waiters();
+        stats.notified += readers;
+        readers > 0
+    }
+
+    fn readers(&self) -> usize {
+        self.channel.queue.lock().readers()
+    }
+}
+
+impl Drop for WatcherGroup {
+    fn drop(&mut self) {
+        self.channel.queue.lock().close();
+        self.channel.notify.notify_waiters();
+    }
+}
+
+/// How many watchers were notified, and how many were terminated because their queue was full.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+pub(super) struct DispatchStats {
+    pub(super) notified: usize,
+    pub(super) terminated: usize,
+}
+
+/// Watcher groups, indexed by the value that their field selector requires for one field.
+#[derive(Debug)]
+struct WatcherGroupIndex {
+    kind: Arc<Kind>,
+    field: String,
+    groups: HashMap<String, Vec<WatcherGroup>>,
+}
+
+/// Dispatches changes and bookmarks to all watchers of a cache. Dropping it ends their watches.
+#[derive(Debug, Default)]
+pub(super) struct WatchDispatcher {
+    indexes: Vec<WatcherGroupIndex>,
+    unindexed: Vec<WatcherGroup>,
+    /// The number of groups created since empty groups were last removed, and the number that remained then.
+    created_since_cleanup: usize,
+    kept_at_cleanup: usize,
+}
+
+impl WatchDispatcher {
+    /// Returns the channel for a new watcher, reusing a group with the same filter if there is one.
+    pub(super) fn channel_for(
+        &mut self,
+        filter: ObjectFilter,
+        bookmarks: bool,
+        limits: QueueLimits,
+    ) -> Arc<WatchChannel> {
+        if self.created_since_cleanup > self.kept_at_cleanup + 64 {
+            self.retain(|group| group.readers() > 0);
+        }
+        let groups = self.bucket_for(&filter);
+        if let Some(same) =
+            groups.iter().find(|group| group.bookmarks == bookmarks && group.filter.is_equivalent(&filter))
+        {
+            return Arc::clone(&same.channel);
+        }
+        let channel = Arc::<WatchChannel>::default();
+        groups.push(WatcherGroup { filter, bookmarks, channel: Arc::clone(&channel), limits });
+        self.created_since_cleanup += 1;
+        channel
+    }
+
+    fn bucket_for(&mut self, filter: &ObjectFilter) -> &mut Vec<WatcherGroup> {
+        let Some(exact) = filter.fields.requirements.iter().find(|requirement| requirement.equal) else {
+            return &mut self.unindexed;
+        };
+        let at = self.indexes.iter().position(|index| index.field == exact.field).unwrap_or_else(|| {
+            let (kind, field) = (Arc::clone(&filter.kind), exact.field.clone());
+            self.indexes.push(WatcherGroupIndex { kind, field, groups: HashMap::new() });
+            self.indexes.len() - 1
+        });
+        self.indexes[at].groups.entry(exact.value.clone()).or_default()
+    }
+
+    /// Sends a change to all watchers whose filter it matches.
+    pub(super) fn dispatch(&mut self, change: &ObjectChange) -> DispatchStats {
+        let (mut stats, mut views) = (DispatchStats::default(), [const { None::<Arc<SharedWatchEvent>> }; 3]);
+        let mut offer = |group: &WatcherGroup| {
+            let Some(view) = group.filter.event_type(change) else { return true };
+            let event = views[view as usize].get_or_insert_with(|| change.to_watch_event(view));
+            group.send(WatchMessage::Change(Arc::clone(event)), &mut stats)
+        };
+        self.unindexed.retain(&mut offer);
+        for WatcherGroupIndex { kind, field, groups } in &mut self.indexes {
+            let now = change.entry.field(kind, field);
+            let before =
+                change.previous.as_ref().map(|entry| entry.field(kind, field)).filter(|it| *it != now);
+            for value in before.into_iter().chain([now]) {
+                groups.get_mut(value).into_iter().for_each(|groups| groups.retain(&mut offer));
+            }
+        }
+        stats
+    }
+
+    /// Sends a bookmark to the watchers that requested bookmarks.
+    pub(super) fn bookmark(&mut self, revision: kube_store::Revision) -> DispatchStats {
+        let mut stats = DispatchStats::default();
+        self.retain(|group| match group.bookmarks {
+            true => group.send(WatchMessage::Bookmark(revision), &mut stats),
+            false => group.readers() > 0,
+        });
+        stats
+    }
+
+    fn retain(&mut self, mut keep: impl FnMut(&WatcherGroup) -> bool) {
+        self.unindexed.retain(&mut keep);
+        for index in &mut self.indexes {
+            index.groups.retain(|_, groups| {
+                groups.retain(&mut keep);
+                !groups.is_empty()
+            });
+        }
+        (self.created_since_cleanup, self.kept_at_cleanup) = (0, self.groups().count());
+    }
+
+    fn groups(&self) -> impl Iterator<Item = &WatcherGroup> {
+        self.unindexed.iter().chain(self.indexes.iter().flat_map(|index| index.groups.values().flatten()))
+    }
+
+    pub(super) fn watchers(&self) -> usize {
+        self.groups().map(WatcherGroup::readers).sum()
+    }
+
+    /// Returns the number of bytes queued for all watchers.
+    pub(super) fn queued_bytes(&self) -> usize {
+        self.groups().map(|group| group.channel.queue.lock().bytes()).sum()
+    }
+}

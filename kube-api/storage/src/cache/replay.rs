@@ -1,0 +1,134 @@
+//! Replays changes from the store, for a watch that starts before the cache's in-memory history.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::StreamExt;
+use kube_api_schema::error::{Error, Result};
+use kube_store::{RangeRequest, Revision, WatchRequest};
+use tokio::sync::OwnedSemaphorePermit;
+
+use super::change::ObjectChange;
+use super::filter::ObjectFilter;
+use super::handle::{READY_TIMEOUT, WatchCache};
+use super::state::WatchStart;
+use super::watcher::{WatchMessage, Watcher};
+
+/// A cache that can replay from the store keeps only 1/16 of its history budget in memory.
+pub(super) const IN_MEMORY_HISTORY_DIVISOR: usize = 16;
+/// The maximum number of concurrent replays for watches that select one field value. Each replay reads all
+/// changes of the resource, and after a restart every kubelet has dozens of such watches. The rest get 410
+/// Gone and relist, which the field index makes cheap.
+pub(super) const MAX_FIELD_WATCH_REPLAYS: usize = 2;
+/// How long a field watch keeps its replay permit after using its whole byte budget, so that thousands of
+/// consecutive replays do not monopolize the CPU.
+const FIELD_WATCH_COOLDOWN: Duration = Duration::from_secs(4);
+
+impl WatchCache {
+    /// Starts a watch after a revision, replaying from the store any changes that the cache no longer holds.
+    pub async fn watch_after(
+        &self,
+        filter: ObjectFilter,
+        after: Revision,
+        bookmarks: bool,
+    ) -> Result<Watcher> {
+        let expired = match self.watch(filter.clone(), WatchStart::After(after), bookmarks) {
+            Err(expired @ Error::Expired(_)) if self.0.replay_bytes > 0 => expired,
+            other => return other,
+        };
+        if let Some(watcher) = self.watch_if_unchanged(&filter, after, bookmarks).await {
+            return Ok(watcher);
+        }
+        let Some((budget, permit)) = self.replay_budget(&filter) else { return Err(expired) };
+        let mut watcher = self.watch(filter.clone(), WatchStart::Now, bookmarks)?;
+        // Replay up to an actual change, because the store's watch sends nothing else unprompted. The watcher
+        // receives later changes anyway.
+        let last = self.0.state.lock().history.last_revision();
+        let Some(last) = last.filter(|last| *last > after) else { return Err(expired) };
+        let mut remaining = budget;
+        let replayed =
+            tokio::time::timeout(READY_TIMEOUT, self.replay(&filter, after, last, &mut remaining)).await;
+        if let Some(permit) = permit {
+            release_after_cooldown(permit, 1.0 - remaining as f64 / budget as f64);
+        }
+        let mut missed = replayed.ok().flatten().ok_or(expired)?;
+        missed.retain(|delivery| delivery.revision() <= watcher.revision);
+        watcher.set_initial(missed);
+        Ok(watcher)
+    }
+
+    /// Starts a watch on a single object if it has not changed since `after`. This covers most kubelet
+    /// watches after a restart.
+    async fn watch_if_unchanged(
+        &self,
+        filter: &ObjectFilter,
+        after: Revision,
+        bookmarks: bool,
+    ) -> Option<Watcher> {
+        let (_, name) =
+            filter.exact_field().filter(|(field, name)| *field == "metadata.name" && !name.contains('/'))?;
+        let key = [&filter.prefix, name.as_bytes()].concat();
+        let watcher = self.watch(filter.clone(), WatchStart::Now, bookmarks).ok()?;
+        self.entry(&key).filter(|entry| entry.revision() <= after)?;
+        // Check that `after` is not compacted: a restored store compacts the revisions at which the client
+        // may have seen different data.
+        self.0.store.range(RangeRequest::key(key).at_revision(after).count_only()).await.ok()?;
+        Some(watcher)
+    }
+
+    /// Returns the byte budget for a replay, with a permit if one is needed, or `None` if a relist is cheaper.
+    fn replay_budget(&self, filter: &ObjectFilter) -> Option<(usize, Option<OwnedSemaphorePermit>)> {
+        let (held, history_bytes) = {
+            let state = self.0.state.lock();
+            (state.cached_bytes(), state.history.bytes)
+        };
+        if held == 0 || filter.exact_field().is_none() {
+            return Some((self.0.replay_bytes.max(held), None));
+        }
+        // A replay must read more than the in-memory history holds, so a smaller budget cannot succeed.
+        let budget = Some(self.0.replay_bytes).filter(|budget| *budget > history_bytes)?;
+        Some((budget, Some(Arc::clone(&self.0.field_watch_replays).try_acquire_owned().ok()?)))
+    }
+
+    /// Reads the changes after `after` up to `last` from the store. Returns `None` if they are
+    /// compacted or exceed `budget` bytes.
+    async fn replay(
+        &self,
+        filter: &ObjectFilter,
+        after: Revision,
+        last: Revision,
+        budget: &mut usize,
+    ) -> Option<VecDeque<WatchMessage>> {
+        let request = WatchRequest::prefix(self.0.prefix.clone()).from_revision(after + 1).with_prev();
+        let mut stream = self.0.store.watch(request).await.ok()?;
+        let (mut missed, mut revision) = (VecDeque::new(), after);
+        while revision < last {
+            let response = stream.next().await?.ok()?;
+            revision = response.revision;
+            for event in response.events {
+                *budget = budget
+                    .checked_sub(event.prev.as_ref().unwrap_or(&event.kv).bytes().max(event.kv.bytes()))?;
+                let change =
+                    ObjectChange::from_event_with_prev(event, revision, |kv| self.intern_entry(kv)).ok()?;
+                let watch_event =
+                    change.and_then(|change| Some(change.to_watch_event(filter.event_type(&change)?)));
+                missed.extend(watch_event.map(WatchMessage::Change));
+            }
+        }
+        Some(missed)
+    }
+}
+
+/// Holds a replay permit for `fraction` of [`FIELD_WATCH_COOLDOWN`]. Small replays release it immediately.
+fn release_after_cooldown(permit: OwnedSemaphorePermit, fraction: f64) {
+    if fraction > 1.0 / IN_MEMORY_HISTORY_DIVISOR as f64 {
+        tokio::spawn(async move {
+            tokio::time::sleep(FIELD_WATCH_COOLDOWN.mul_f64(fraction)).await;
+            drop(permit);
+        });
+    }
+}

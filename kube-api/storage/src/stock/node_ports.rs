@@ -1,0 +1,102 @@
+//! Upstream's NodePort allocation bitmap, which API servers update by compare-and-swap.
+
+use std::ops::RangeInclusive;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use kube_api_schema::error::{Error, Result};
+use kube_api_schema::object::text;
+use kube_store::{PutRequest, Revision, Store, StoreExt, Swap};
+use prost::Message;
+
+const KEY: &str = "/registry/ranges/servicenodeports";
+
+/// The protobuf envelope (`runtime.Unknown`) around a `RangeAllocation`.
+#[derive(Clone, PartialEq, Message)]
+struct ProtobufEnvelope {
+    #[prost(message, optional, tag = "2")]
+    allocation: Option<RangeAllocation>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct RangeAllocation {
+    /// The port range, such as `30000-32767`.
+    #[prost(string, tag = "2")]
+    range: String,
+    /// The bitmap as a big-endian integer whose lowest bit is the first port of the range.
+    #[prost(bytes = "vec", tag = "3")]
+    data: Vec<u8>,
+}
+
+/// The bitmap of allocated NodePorts.
+#[derive(Debug)]
+pub struct NodePorts {
+    allocation: RangeAllocation,
+    revision: Revision,
+}
+
+impl NodePorts {
+    /// Reads the bitmap from the store, or returns an empty bitmap for `range` if none is stored.
+    pub async fn read(store: &dyn Store, range: &RangeInclusive<u16>) -> Result<Self> {
+        let Some(kv) = store.get(KEY).await? else {
+            let range = format!("{}-{}", range.start(), range.end());
+            return Ok(Self { allocation: RangeAllocation { range, data: Vec::new() }, revision: 0 });
+        };
+        let allocation =
+            decode(&kv.value).ok_or_else(|| Error::internal(format!("{KEY} is no RangeAllocation")))?;
+        Ok(Self { allocation, revision: kv.mod_revision })
+    }
+
+    /// Whether the port is in the bitmap's range and not allocated.
+    pub fn is_free(&self, port: i64) -> bool {
+        let is_set = |bit: usize| {
+            self.allocation.data.iter().rev().nth(bit / 8).is_some_and(|byte| byte >> (bit % 8) & 1 == 1)
+        };
+        self.bit_index(port).is_some_and(|bit| !is_set(bit))
+    }
+
+    /// Allocates or releases a port. Returns `false` if the bitmap is unchanged.
+    pub async fn set(
+        store: &dyn Store,
+        range: &RangeInclusive<u16>,
+        port: i64,
+        is_allocated: bool,
+    ) -> Result<bool> {
+        loop {
+            let mut ports = Self::read(store, range).await?;
+            let Some(bit) = ports.bit_index(port).filter(|_| ports.is_free(port) == is_allocated) else {
+                return Ok(false);
+            };
+            let data = &mut ports.allocation.data;
+            data.reverse();
+            data.resize(data.len().max(bit / 8 + 1), 0);
+            data[bit / 8] ^= 1 << (bit % 8);
+            data.reverse();
+            let value = serde_json::json!({"kind": "RangeAllocation", "apiVersion": "v1", "metadata": {},
+                "range": ports.allocation.range, "data": STANDARD.encode(data)});
+            if let Swap::Done(_) =
+                store.put_if(PutRequest::new(KEY, value.to_string()), ports.revision).await?
+            {
+                return Ok(true);
+            }
+        }
+    }
+
+    fn bit_index(&self, port: i64) -> Option<usize> {
+        let (first, last) = self.allocation.range.split_once('-')?;
+        let (first, last) = (first.parse::<u16>().ok()?, last.parse::<u16>().ok()?);
+        u16::try_from(port).ok().filter(|port| *port <= last)?.checked_sub(first).map(Into::into)
+    }
+}
+
+/// Decodes a `RangeAllocation` from protobuf or JSON. Upstream writes protobuf and reads both.
+fn decode(value: &[u8]) -> Option<RangeAllocation> {
+    if let Some(envelope) = value.strip_prefix(b"k8s\0") {
+        return ProtobufEnvelope::decode(envelope).ok()?.allocation;
+    }
+    let object = serde_json::from_slice(value).ok()?;
+    Some(RangeAllocation {
+        range: text(&object, "/range").to_owned(),
+        data: STANDARD.decode(text(&object, "/data")).ok()?,
+    })
+}

@@ -1,0 +1,265 @@
+//! The list-and-watch state machine: lists a source in pages, watches it, and relists when the
+//! resourceVersion has expired.
+//!
+//! This code is not generic over the kind, so it is compiled once instead of once per object type.
+
+use std::ops::Range;
+
+use futures::TryStreamExt;
+use tokio::time::timeout;
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::backoff::WatchBackoff;
+use crate::source::{IDLE_TIMEOUT, WatchLines};
+use crate::warnings::WarningLog;
+use crate::wire::{self, ListPage, StopReason, WatchEventType};
+use crate::{Head, Source, Unreadable};
+
+/// An undecoded list or watch event. Objects are byte ranges into [`Reflector::text`], valid until the next
+/// event is requested.
+pub(crate) enum RawEvent {
+    ListStarted,
+    Applied(Range<usize>),
+    Deleted(Range<usize>),
+    Listed(String),
+    Bookmark(String),
+    Absent,
+}
+
+/// The state of the list-and-watch loop.
+enum ReflectorState {
+    /// A list is needed, either initially or because the resourceVersion has expired.
+    NeedsList,
+    /// Listing. Holds the continue token for the next page, or `None` for the first page.
+    Listing(Option<String>),
+    /// The last page has arrived. Holds the list's resourceVersion.
+    Listed(String),
+    /// Watching. Holds the resourceVersion up to which all events have been received.
+    Watching(String),
+}
+
+impl ReflectorState {
+    /// Advances the watch's resourceVersion. Ignored during a list, whose items do not determine where the
+    /// watch starts.
+    fn advance_version(&mut self, version: &str, backoff: &mut WatchBackoff) {
+        if let (Self::Watching(at), false) = (self, version.is_empty()) {
+            version.clone_into(at);
+            backoff.reset();
+        }
+    }
+}
+
+/// Lists and watches one source and yields undecoded events, like client-go's `Reflector`.
+pub(crate) struct Reflector {
+    source: Source,
+    state: ReflectorState,
+    /// The most recent list page or watch line.
+    text: String,
+    /// The items of the current page that have not been yielded yet.
+    page: std::vec::IntoIter<Range<usize>>,
+    /// The prefetch of the next page, which runs while the current page is decoded.
+    prefetch: Option<AbortOnDropHandle<Result<String, StopReason>>>,
+    lines: Option<WatchLines>,
+    /// Whether to list without pagination, because a paginated list outlived its continue token.
+    unpaginated: bool,
+    /// Whether the kind has already been reported as not served.
+    absent: bool,
+    backoff: WatchBackoff,
+    warnings: WarningLog,
+}
+
+impl Reflector {
+    pub(crate) fn new(source: Source) -> Self {
+        let backoff = WatchBackoff::new(source.random());
+        let warnings = WarningLog::new(source.path());
+        Self {
+            source,
+            state: ReflectorState::NeedsList,
+            text: String::new(),
+            page: Vec::new().into_iter(),
+            prefetch: None,
+            lines: None,
+            unpaginated: false,
+            absent: false,
+            backoff,
+            warnings,
+        }
+    }
+
+    /// Waits for the next list or watch event.
+    pub(crate) async fn next(&mut self) -> RawEvent {
+        loop {
+            if let Some(object) = self.page.next() {
+                // Decoding a page takes long, so yield to other tasks.
+                tokio::task::coop::consume_budget().await;
+                return RawEvent::Applied(object);
+            }
+            self.page = Default::default();
+            let buffer = std::mem::take(&mut self.text);
+            match self.advance(buffer).await {
+                Ok(Some(event)) => return event,
+                Ok(None) => {}
+                Err(stop) => {
+                    if let Some(event) = self.handle_stop(stop) {
+                        return event;
+                    }
+                }
+            }
+        }
+    }
+
+    /// Advances the state machine after the text in `buffer` has been consumed.
+    async fn advance(&mut self, buffer: String) -> Result<Option<RawEvent>, StopReason> {
+        // Allocating fresh memory costs more than reading, so a list alternates between two buffers. A watch
+        // may idle for long and keeps no buffer.
+        let spare = Some(buffer)
+            .filter(|_| matches!(self.state, ReflectorState::Listing(Some(_))))
+            .unwrap_or_default();
+        match &mut self.state {
+            ReflectorState::NeedsList => {
+                self.state = ReflectorState::Listing(None);
+                Ok(Some(RawEvent::ListStarted))
+            }
+            ReflectorState::Listing(token) => {
+                let token = token.clone();
+                self.fetch_page(token, spare.into_bytes()).await.map(|()| None)
+            }
+            ReflectorState::Listed(version) => {
+                let version = std::mem::take(version);
+                (self.state, self.unpaginated) = (ReflectorState::Watching(version.clone()), false);
+                Ok(Some(RawEvent::Listed(version)))
+            }
+            ReflectorState::Watching(version) => {
+                let lines = match &mut self.lines {
+                    Some(lines) => lines,
+                    None => {
+                        // This cannot happen earlier: the last pages may be decoded after the end of the list
+                        // has been reported.
+                        self.warnings.on_list_complete();
+                        self.backoff.start_attempt().await;
+                        self.lines.insert(self.source.watch(version, &mut self.backoff.random).await?)
+                    }
+                };
+                let line = timeout(IDLE_TIMEOUT, lines.try_next()).await.map_err(|_| StopReason::TimedOut)?;
+                self.text = line.map_err(kube::Error::ReadEvents)?.ok_or(StopReason::Closed)?;
+                self.parse_watch_line()
+            }
+        }
+    }
+
+    async fn fetch_page(&mut self, token: Option<String>, mut buffer: Vec<u8>) -> Result<(), StopReason> {
+        self.backoff.start_attempt().await;
+        self.text = match self.prefetch.take() {
+            Some(prefetch) => prefetch.await.map_err(|_| StopReason::TimedOut)??,
+            None => {
+                Box::pin(self.source.clone().list_page(token.clone(), self.unpaginated, Vec::new())).await?
+            }
+        };
+        let ListPage { kind, metadata, items } = ListPage::parse(&self.text)?;
+        self.warnings.on_page(&kind, token.is_none());
+        (self.page, self.absent) = (items.into_iter(), false);
+        self.state = match metadata.r#continue.filter(|token| !token.is_empty()) {
+            Some(token) => {
+                buffer.clear();
+                if buffer.capacity() < self.text.len() {
+                    buffer = Vec::with_capacity(self.text.len() + self.text.len() / 8);
+                }
+                let next = self.source.clone().list_page(Some(token.clone()), self.unpaginated, buffer);
+                self.prefetch = Some(AbortOnDropHandle::new(tokio::spawn(next)));
+                ReflectorState::Listing(Some(token))
+            }
+            None => ReflectorState::Listed(metadata.resource_version.unwrap_or_default()),
+        };
+        Ok(())
+    }
+
+    fn parse_watch_line(&mut self) -> Result<Option<RawEvent>, StopReason> {
+        match wire::parse_watch_event(&self.text)? {
+            (WatchEventType::Added | WatchEventType::Modified, at) => Ok(Some(RawEvent::Applied(at))),
+            (WatchEventType::Deleted, at) => Ok(Some(RawEvent::Deleted(at))),
+            (WatchEventType::Bookmark, at) => {
+                let version = self.advance_past(&at).version;
+                Ok((!version.is_empty()).then(|| RawEvent::Bookmark(version.into())))
+            }
+            (WatchEventType::Error, at) => {
+                Err(StopReason::from_status(serde_json::from_str(self.text(&at))?))
+            }
+        }
+    }
+
+    /// Returns the JSON of the most recently yielded object.
+    pub(crate) fn text(&self, at: &Range<usize>) -> &str {
+        self.text.get(at.clone()).unwrap_or_default()
+    }
+
+    /// Takes the current page and the ranges of its remaining items, which are then not yielded as events.
+    pub(crate) fn take_page(&mut self) -> (String, std::vec::IntoIter<Range<usize>>) {
+        (std::mem::take(&mut self.text), std::mem::take(&mut self.page))
+    }
+
+    /// Returns a page to the reflector. It is the [`Reflector::text`] until the next event is requested, and
+    /// is then reused as a buffer.
+    pub(crate) fn return_page(&mut self, text: String) {
+        self.text = text;
+    }
+
+    /// Records the resourceVersion from which an interrupted watch resumes.
+    pub(crate) fn set_resume_version(&mut self, version: Option<&str>) {
+        self.state.advance_version(version.unwrap_or_default(), &mut self.backoff);
+    }
+
+    /// Records the resourceVersion of the most recently yielded object as the watch's resume point, and
+    /// returns the object's identity.
+    pub(crate) fn advance_past(&mut self, at: &Range<usize>) -> Head<'_> {
+        let head = Head::of(self.text.get(at.clone()).unwrap_or_default());
+        self.state.advance_version(&head.version, &mut self.backoff);
+        head
+    }
+
+    /// Records a deleted object's resourceVersion as the watch's resume point, and clears its decode warning.
+    pub(crate) fn advance_past_deleted(&mut self, at: &Range<usize>) -> Head<'_> {
+        if self.warnings.has_logged_objects() {
+            self.warnings.forget(&Head::of(self.text(at)).key());
+        }
+        self.advance_past(at)
+    }
+
+    /// Wraps an object that failed to decode, and logs a warning once per resourceVersion.
+    pub(crate) fn unreadable(&mut self, at: &Range<usize>, error: &dyn std::error::Error) -> Unreadable {
+        let object = Unreadable::new(self.text(at));
+        self.warnings.warn_undecodable(&object, error);
+        object
+    }
+
+    /// Decides how to continue after a list or watch has ended or failed.
+    fn handle_stop(&mut self, stop: StopReason) -> Option<RawEvent> {
+        (self.lines, self.backoff.stopped) = (None, true);
+        match stop.for_path(self.source.path()) {
+            StopReason::Closed => {}
+            StopReason::TimedOut => tracing::debug!(path = self.source.path(), "list or watch timed out"),
+            StopReason::Expired => {
+                self.unpaginated = matches!(self.state, ReflectorState::Listing(Some(_)));
+                self.state = ReflectorState::NeedsList;
+                self.backoff.on_relist();
+            }
+            StopReason::Absent if matches!(self.state, ReflectorState::Listing(None)) => {
+                return (!std::mem::replace(&mut self.absent, true)).then_some(RawEvent::Absent);
+            }
+            StopReason::Absent => self.state = ReflectorState::NeedsList,
+            StopReason::Rejected(error) => {
+                self.warnings.warn_failure(&error);
+                // The API server may have rejected the resourceVersion or the continue token, so relist.
+                if !matches!(self.state, ReflectorState::Listing(None)) {
+                    self.state = ReflectorState::NeedsList;
+                }
+            }
+            StopReason::Failed(error) => {
+                if matches!(error, kube::Error::Service(_) | kube::Error::HyperError(_)) {
+                    self.backoff.on_unreachable();
+                }
+                self.warnings.warn_failure(&error);
+            }
+        }
+        None
+    }
+}

@@ -1,0 +1,80 @@
+//! Lenient, field-by-field decoding of objects that do not match their type.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use serde::de::DeserializeOwned;
+use serde_json::value::RawValue;
+use serde_json::{Map, Value};
+
+use crate::Key;
+
+/// An object that exists but cannot be decoded.
+///
+/// Callers can still decode individual fields that they know are safe to use in isolation.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Unreadable {
+    /// The object's metadata, without invalid fields.
+    pub metadata: ObjectMeta,
+    text: Box<str>,
+}
+
+impl Unreadable {
+    pub(crate) fn new(text: &str) -> Self {
+        Self { metadata: lenient_metadata(text), text: text.into() }
+    }
+
+    /// Returns the object's namespace and name.
+    pub fn key(&self) -> Key {
+        Key::from(&self.metadata)
+    }
+
+    /// Decodes one field, such as `spec`, dropping its invalid parts. Returns the default if the field is missing or
+    /// has the wrong type.
+    pub fn part<T: DeserializeOwned + Default>(&self, field: &str) -> T {
+        part(&self.text, field)
+    }
+}
+
+/// Decodes the metadata of any object, dropping invalid fields.
+pub(crate) fn lenient_metadata(text: &str) -> ObjectMeta {
+    #[derive(serde::Deserialize)]
+    struct MetadataOnly {
+        metadata: ObjectMeta,
+    }
+    serde_json::from_str(text).map_or_else(|_| part(text, "metadata"), |whole: MetadataOnly| whole.metadata)
+}
+
+fn part<T: DeserializeOwned + Default>(text: &str, field: &str) -> T {
+    // Raw values have no depth limit, so that one field that is nested too deeply does not hide the others.
+    let members = |text| serde_json::from_str::<BTreeMap<String, &RawValue>>(text).unwrap_or_default();
+    let Some(part) = members(text).remove(field) else { return T::default() };
+    let parse = |(name, value): (String, &RawValue)| Some((name, serde_json::from_str(value.get()).ok()?));
+    let is_valid = |field: &(String, Value)| {
+        serde_json::from_value::<T>(Value::Object(Map::from_iter([field.clone()]))).is_ok()
+    };
+    let valid: Map<String, Value> =
+        members(part.get()).into_iter().filter_map(parse).filter(is_valid).collect();
+    serde_json::from_value(Value::Object(valid)).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use k8s_openapi::api::core::v1::NodeSpec;
+
+    use super::*;
+
+    #[test]
+    fn partial_decoding_drops_only_invalid_fields() {
+        let text = r#"{"metadata": {"namespace": "ns", "name": "n", "uid": "u", "labels": {"a": 1}, "generation": "x"},
+            "spec": {"podCIDR": "10.0.0.0/24", "taints": 7}, "status": []}"#;
+        let object = Unreadable::new(text);
+        assert_eq!((object.key(), object.metadata.uid.as_deref()), (Key::new("ns", "n"), Some("u")));
+        assert_eq!((&object.metadata.labels, object.metadata.generation), (&None, None));
+        let spec: NodeSpec = object.part("spec");
+        assert_eq!((spec.pod_cidr.as_deref(), spec.taints), (Some("10.0.0.0/24"), None));
+        assert_eq!(object.part::<NodeSpec>("status"), NodeSpec::default());
+        assert_eq!(object.part::<NodeSpec>("none"), NodeSpec::default());
+    }
+}

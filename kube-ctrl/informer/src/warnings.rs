@@ -1,0 +1,99 @@
+//! Deduplicates a reflector's warnings about API server failures and undecodable objects.
+
+use std::collections::HashMap;
+use std::error::Error;
+
+use crate::{Key, unreadable::Unreadable};
+
+/// Tracks the warnings already logged, so that each is logged only once.
+#[derive(Debug)]
+pub(crate) struct WarningLog {
+    path: String,
+    /// The kind as reported by the API server, or the request path until the first list response.
+    kind: String,
+    /// Whether the previous list or watch attempt failed.
+    failing: bool,
+    /// The undecodable objects already logged. An entry is removed when its object is deleted.
+    logged: HashMap<Key, LoggedObject>,
+}
+
+#[derive(Debug)]
+struct LoggedObject {
+    version: Option<String>,
+    /// Whether the latest list contains the object.
+    listed: bool,
+}
+
+impl WarningLog {
+    pub(crate) fn new(path: &str) -> Self {
+        Self { path: path.to_owned(), kind: path.to_owned(), failing: false, logged: HashMap::new() }
+    }
+
+    /// Records the arrival of a list page, which clears the failure state.
+    pub(crate) fn on_page(&mut self, kind: &str, first: bool) {
+        self.failing = false;
+        if let Some(kind) = kind.strip_suffix("List").filter(|kind| !kind.is_empty()) {
+            kind.clone_into(&mut self.kind);
+        }
+        if first {
+            self.logged.values_mut().for_each(|entry| entry.listed = false);
+        }
+    }
+
+    /// Finishes a list by dropping the entries of objects that it did not contain.
+    pub(crate) fn on_list_complete(&mut self) {
+        self.logged.retain(|_, entry| entry.listed);
+    }
+
+    pub(crate) fn has_logged_objects(&self) -> bool {
+        !self.logged.is_empty()
+    }
+
+    pub(crate) fn forget(&mut self, key: &Key) {
+        self.logged.remove(key);
+    }
+
+    /// Logs a decode failure, once per resourceVersion of the object.
+    pub(crate) fn warn_undecodable(&mut self, object: &Unreadable, error: &dyn Error) {
+        let (key, version) = (object.key(), object.metadata.resource_version.clone());
+        if self.record_if_new(key.clone(), version.clone()) {
+            let version = version.unwrap_or_default();
+            tracing::warn!(kind = self.kind, object = %key, version, %error, "failed to decode object, skipping it");
+        }
+    }
+
+    fn record_if_new(&mut self, key: Key, version: Option<String>) -> bool {
+        let previous = self.logged.insert(key, LoggedObject { version: version.clone(), listed: true });
+        previous.is_none_or(|previous| previous.version != version)
+    }
+
+    /// Logs a list or watch failure: as a warning the first time, then at debug level until a list succeeds.
+    pub(crate) fn warn_failure(&mut self, error: &dyn Error) {
+        if std::mem::replace(&mut self.failing, true) {
+            tracing::debug!(path = self.path, %error, "list or watch still failing");
+        } else {
+            tracing::warn!(path = self.path, %error, "list or watch failed, retrying");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn decode_warning_is_logged_once_per_resource_version() {
+        let mut warnings = WarningLog::new("/api/v1/pods");
+        let is_new = |warnings: &mut WarningLog, name: &str, version: &str| {
+            warnings.record_if_new(Key::new("ns", name), Some(version.to_owned()))
+        };
+        assert!(is_new(&mut warnings, "a", "1") && is_new(&mut warnings, "b", "1"));
+        warnings.on_page("PodList", true);
+        assert!(!is_new(&mut warnings, "a", "1"), "the next list has it too");
+        warnings.on_list_complete();
+        assert_eq!(warnings.logged.len(), 1, "the list did not have the other one");
+        assert!(is_new(&mut warnings, "a", "2"));
+        warnings.forget(&Key::new("ns", "a"));
+        assert!(warnings.logged.is_empty());
+    }
+}

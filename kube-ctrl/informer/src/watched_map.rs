@@ -1,0 +1,93 @@
+//! A watched map that holds one derived value per object.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::time::Duration;
+
+use futures::StreamExt;
+use futures::stream::BoxStream;
+use kube::Resource;
+use serde::de::DeserializeOwned;
+use tokio::time::{Instant, sleep_until};
+
+use crate::{Event, Key, Source, decode};
+
+/// A watched map of values derived from a source's objects, keyed by `namespace/name`, or by name if cluster-scoped.
+///
+/// Intended for callers that recompute something whenever any value changes. An object that can no longer be
+/// decoded keeps its last value.
+pub struct WatchedMap<K, V> {
+    events: BoxStream<'static, Event<K>>,
+    read: fn(&K) -> Option<V>,
+    values: BTreeMap<String, V>,
+    /// The keys seen so far in the list in progress.
+    listed: Option<BTreeSet<String>>,
+    /// Whether the initial list has completed. Until then, objects may be missing.
+    is_synced: bool,
+    has_changed: bool,
+}
+
+impl<K, V: fmt::Debug> fmt::Debug for WatchedMap<K, V> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("WatchedMap").field("values", &self.values).finish_non_exhaustive()
+    }
+}
+
+impl<K: Resource + DeserializeOwned + Send + 'static, V: PartialEq> WatchedMap<K, V> {
+    /// Creates the map, which is empty until [`WatchedMap::changed`] is awaited. Objects for which `read` returns `None` are
+    /// omitted.
+    pub fn of(source: Source, read: fn(&K) -> Option<V>) -> Self {
+        let (events, values) = (source.events(decode::<K>), BTreeMap::new());
+        Self { events, read, values, listed: None, is_synced: false, has_changed: false }
+    }
+
+    /// Waits until the map has synced and changed, or until the timeout. Pending changes are applied as one batch.
+    /// Cancel safe.
+    pub async fn changed(&mut self, timeout: Option<Duration>) -> &BTreeMap<String, V> {
+        let began = Instant::now();
+        loop {
+            let due = if self.has_changed { Some(began) } else { timeout.map(|after| began + after) };
+            tokio::select! {
+                biased;
+                Some(event) = self.events.next() => self.has_changed |= self.apply(event),
+                () = sleep_until(due.unwrap_or(began)), if self.is_synced && due.is_some() => break,
+            }
+        }
+        self.has_changed = false;
+        &self.values
+    }
+
+    /// Applies an event and returns whether the map has changed.
+    fn apply(&mut self, event: Event<K>) -> bool {
+        match event {
+            Event::Begun => self.listed = Some(BTreeSet::new()),
+            Event::Applied(object) => {
+                let (name, value) = (self.mark_seen(Key::of(&object)), (self.read)(&object));
+                let changed = self.values.get(&name) != value.as_ref();
+                match value {
+                    Some(value) => _ = self.values.insert(name, value),
+                    None => _ = self.values.remove(&name),
+                }
+                return changed;
+            }
+            Event::Unreadable(object) => _ = self.mark_seen(object.key()),
+            Event::Deleted(metadata) => {
+                return self.values.remove(&Key::from(&*metadata).to_string()).is_some();
+            }
+            Event::Listed(_) => {
+                let (listed, before) = (self.listed.take().unwrap_or_default(), self.values.len());
+                self.values.retain(|name, _| listed.contains(name));
+                return !std::mem::replace(&mut self.is_synced, true) || self.values.len() != before;
+            }
+            Event::Passed(_) | Event::Absent => {}
+        }
+        false
+    }
+
+    /// Marks an object as seen in the list in progress, and returns its map key.
+    fn mark_seen(&mut self, key: Key) -> String {
+        let name = key.to_string();
+        self.listed.iter_mut().for_each(|listed| _ = listed.insert(name.clone()));
+        name
+    }
+}

@@ -1,0 +1,182 @@
+//! Stores the last two samples of each node and container, and computes the usage between them.
+
+use std::collections::HashMap;
+
+use crate::text::{MetricsBatch, MetricsPoint, PodKey};
+
+/// The minimum container age, in milliseconds, for computing usage from one sample. A younger container's
+/// usage is not representative.
+const MIN_CONTAINER_AGE_MILLIS: i64 = 10_000;
+
+/// The latest sample of a node or container, and an earlier one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct SamplePair {
+    last: MetricsPoint,
+    previous: Option<MetricsPoint>,
+}
+
+/// The CPU and memory usage of a node or container over a time window.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Usage {
+    /// The end of the window, in milliseconds since the Unix epoch. `window` is its length in milliseconds.
+    pub(crate) at: i64,
+    pub(crate) window: i64,
+    /// CPU usage in nanocores.
+    pub(crate) cpu: u64,
+    /// The memory working set in bytes.
+    pub(crate) memory: u64,
+}
+
+impl SamplePair {
+    /// Pairs a new sample with the most recent stored sample that is older.
+    fn with_sample(stored: Option<&Self>, last: MetricsPoint) -> Self {
+        let earlier = stored.and_then(|stored| {
+            [Some(stored.last), stored.previous].into_iter().flatten().find(|p| p.at < last.at)
+        });
+        Self { last, previous: earlier }
+    }
+
+    /// Pairs a container's new sample, discarding samples from before a restart. A newly started container is
+    /// paired with zero CPU usage at its start time.
+    fn with_container_sample(stored: Option<&Self>, last: MetricsPoint, resolution: i64) -> Self {
+        let age = last.at - last.start;
+        if last.start > 0 && (MIN_CONTAINER_AGE_MILLIS..resolution).contains(&age) {
+            let start = MetricsPoint { at: last.start, cpu_nanos: 0, ..last };
+            return Self { last, previous: Some(start) };
+        }
+        Self::with_sample(stored.filter(|stored| last.start < stored.last.at), last)
+    }
+
+    fn usage(&self) -> Option<Usage> {
+        let (last, before) = (self.last, self.previous?);
+        let window = last.at - before.at;
+        let used = last.cpu_nanos.checked_sub(before.cpu_nanos).filter(|_| last.start >= before.start)?;
+        let cpu = u128::from(used) * 1000 / u128::try_from(window).ok().filter(|window| *window > 0)?;
+        Some(Usage { at: last.at, window, cpu: u64::try_from(cpu).ok()?, memory: last.memory })
+    }
+}
+
+/// The latest samples from one kubelet.
+#[derive(Debug, Default)]
+struct NodeSamples {
+    node: Option<SamplePair>,
+    pods: HashMap<PodKey, Vec<(Box<str>, SamplePair)>>,
+}
+
+impl NodeSamples {
+    fn with_batch(stored: Option<&Self>, batch: MetricsBatch, resolution: i64) -> Self {
+        let own = batch
+            .node
+            .map(|last| SamplePair::with_sample(stored.and_then(|stored| stored.node.as_ref()), last));
+        let pods = batch.pods.into_iter().map(|(name, containers)| {
+            let before = stored.and_then(|stored| stored.pods.get(&name)).map_or(&[][..], Vec::as_slice);
+            let containers = containers.into_iter().map(|(container, last)| {
+                let before = before.iter().find(|(name, _)| **name == *container).map(|(_, pair)| pair);
+                (container.into(), SamplePair::with_container_sample(before, last, resolution))
+            });
+            (name, containers.collect())
+        });
+        Self { node: own, pods: pods.collect() }
+    }
+}
+
+/// The latest samples from all kubelets, by node name.
+#[derive(Debug, Default)]
+pub(crate) struct MetricsStore(HashMap<String, NodeSamples>);
+
+impl MetricsStore {
+    /// Stores the results of a scrape. Nodes without a result are dropped.
+    pub(crate) fn update(&mut self, batches: Vec<(String, MetricsBatch)>, resolution: i64) {
+        let next = batches.into_iter().map(|(name, batch)| {
+            let node = NodeSamples::with_batch(self.0.get(&name), batch, resolution);
+            (name, node)
+        });
+        self.0 = next.collect();
+    }
+
+    /// Whether any node has only one sample so far.
+    pub(crate) fn has_new_node(&self) -> bool {
+        self.0.values().any(|node| node.node.is_some_and(|own| own.previous.is_none()))
+    }
+
+    pub(crate) fn node(&self, name: &str) -> Option<Usage> {
+        self.0.get(name)?.node?.usage()
+    }
+
+    /// Returns the usage of a pod's containers, if its node has two samples for each container.
+    pub(crate) fn pod(&self, node: &str, name: &PodKey) -> Option<Vec<(&str, Usage)>> {
+        let containers = self.0.get(node)?.pods.get(name)?;
+        if containers.iter().any(|(_, pair)| pair.previous.is_none()) {
+            return None;
+        }
+        let usage = containers.iter().filter_map(|(name, pair)| Some((&**name, pair.usage()?)));
+        Some(usage.collect::<Vec<_>>()).filter(|usage| !usage.is_empty())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+
+    fn point(start: i64, at: i64, cpu_millis: u64) -> MetricsPoint {
+        MetricsPoint { start: start * 1000, at: at * 1000, cpu_nanos: cpu_millis * 1_000_000, memory: 5 }
+    }
+
+    /// A test case: its name, the samples, and the expected usage.
+    type Case<'a> = (&'a str, &'a [MetricsPoint], Option<(u64, i64)>);
+
+    /// Returns a container's CPU usage in millicores after these samples, and the window in seconds.
+    fn usage(points: &[MetricsPoint]) -> Option<(u64, i64)> {
+        let mut store = MetricsStore::default();
+        let pod: PodKey = ("shop".into(), "web".into());
+        for point in points {
+            let containers = BTreeMap::from([("c".to_owned(), *point)]);
+            let batch = MetricsBatch { node: None, pods: HashMap::from([(pod.clone(), containers)]) };
+            store.update(vec![("n1".into(), batch)], 15_000);
+        }
+        assert_eq!(store.pod("n2", &pod), None, "another node knows nothing of it");
+        store.pod("n1", &pod).map(|usage| (usage[0].1.cpu / 1_000_000, usage[0].1.window / 1000))
+    }
+
+    #[test]
+    fn container_usage_is_rate_between_two_samples() {
+        let cases: [Case<'_>; 8] = [
+            ("seen once", &[point(1, 100, 500)], None),
+            ("seen twice", &[point(1, 100, 500), point(1, 115, 2000)], Some((100, 15))),
+            ("the same measurement again", &[point(1, 100, 500), point(1, 100, 500)], None),
+            (
+                "and after two",
+                &[point(1, 100, 500), point(1, 115, 2000), point(1, 115, 2000)],
+                Some((100, 15)),
+            ),
+            ("just started", &[point(95, 100, 500)], None),
+            ("started 10 s ago", &[point(90, 100, 500)], Some((50, 10))),
+            ("started again since", &[point(1, 100, 500), point(101, 110, 2000)], None),
+            ("used less than before", &[point(1, 100, 500), point(1, 115, 400)], None),
+        ];
+        for (name, points, expected) in cases {
+            assert_eq!(usage(points), expected, "{name}");
+        }
+    }
+
+    #[test]
+    fn node_missing_from_scrape_loses_its_samples() {
+        let mut store = MetricsStore::default();
+        let scrape = |store: &mut MetricsStore, second: i64| {
+            let batch =
+                MetricsBatch { node: Some(point(0, second, second as u64 * 100)), pods: HashMap::new() };
+            store.update(vec![("n1".into(), batch)], 15_000);
+        };
+        scrape(&mut store, 10);
+        assert!(store.has_new_node() && store.node("n1").is_none());
+        scrape(&mut store, 12);
+        let expected = Usage { at: 12_000, window: 2000, cpu: 100_000_000, memory: 5 };
+        assert_eq!((store.has_new_node(), store.node("n1")), (false, Some(expected)));
+        store.update(Vec::new(), 15_000);
+        assert_eq!(store.node("n1"), None);
+        scrape(&mut store, 42);
+        assert_eq!(store.node("n1"), None, "it begins anew");
+    }
+}

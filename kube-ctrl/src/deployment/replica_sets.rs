@@ -1,0 +1,140 @@
+//! A working copy of a Deployment's ReplicaSets, used during planning.
+
+use super::{View, history, strategy::RolloutBounds, template};
+use crate::runner::{Action, PlannedEvent, Severity, reference};
+use k8s_openapi::api::apps::v1::{Deployment, DeploymentSpec, ReplicaSet};
+use kube_ctrl_informer::Field;
+use std::sync::Arc;
+
+/// A Deployment's ReplicaSets with the changes planned so far. Each is written at most once, however often
+/// the plan modifies it.
+#[derive(Debug)]
+pub(super) struct PlannedReplicaSets<'a> {
+    pub(super) deployment: &'a Deployment,
+    pub(super) spec: &'a DeploymentSpec,
+    pub(super) bounds: RolloutBounds,
+    all: Vec<PlannedReplicaSet>,
+    newest: Option<usize>,
+}
+
+#[derive(Debug)]
+struct PlannedReplicaSet {
+    observed: Arc<ReplicaSet>,
+    set: ReplicaSet,
+}
+
+/// Returns a ReplicaSet's `spec.replicas`, which defaults to 1.
+pub(super) fn spec_replicas(set: &ReplicaSet) -> i32 {
+    set.spec.given().and_then(|spec| spec.replicas).unwrap_or(1)
+}
+
+/// Returns a ReplicaSet's `status.availableReplicas`.
+pub(super) fn available_replicas(set: &ReplicaSet) -> i32 {
+    set.status.as_ref().and_then(|status| status.available_replicas).unwrap_or(0)
+}
+
+impl<'a> PlannedReplicaSets<'a> {
+    pub(super) fn new(view: &'a View, spec: &'a DeploymentSpec) -> Self {
+        let mut members = view.claim.members();
+        let age = |set: &Arc<ReplicaSet>| {
+            (set.metadata.creation_timestamp.as_ref().map(|time| time.0), set.metadata.name.clone())
+        };
+        members.sort_by_key(age);
+        // If several ReplicaSets match the template, the oldest is the new ReplicaSet, so that the choice is
+        // deterministic.
+        let newest = members.iter().position(|set| template::has_template(set, &spec.template));
+        let all = members
+            .into_iter()
+            .map(|observed| PlannedReplicaSet { set: observed.as_ref().clone(), observed })
+            .collect();
+        Self { deployment: &view.deployment, spec, bounds: RolloutBounds::from_spec(spec), all, newest }
+    }
+
+    /// Returns the new ReplicaSet: the one with the Deployment's current template.
+    pub(super) fn newest(&self) -> Option<&ReplicaSet> {
+        self.newest.and_then(|at| self.all.get(at)).map(|planned| &planned.set)
+    }
+
+    /// Returns all ReplicaSets, oldest first.
+    pub(super) fn all(&self) -> impl DoubleEndedIterator<Item = &ReplicaSet> {
+        self.all.iter().map(|planned| &planned.set)
+    }
+
+    /// Returns all ReplicaSets except the new ReplicaSet, oldest first.
+    pub(super) fn old(&self) -> impl DoubleEndedIterator<Item = &ReplicaSet> {
+        let newest = self.newest;
+        self.all
+            .iter()
+            .enumerate()
+            .filter(move |(at, _)| Some(*at) != newest)
+            .map(|(_, planned)| &planned.set)
+    }
+
+    /// Returns the ReplicaSets with at least one desired replica.
+    pub(super) fn active(&self) -> impl Iterator<Item = &ReplicaSet> {
+        self.all().filter(|set| spec_replicas(set) > 0)
+    }
+
+    /// Returns the sum of desired replicas over all ReplicaSets.
+    pub(super) fn total_replicas(&self) -> i32 {
+        self.all().map(spec_replicas).sum()
+    }
+
+    /// Returns the sum of available replicas over all ReplicaSets.
+    pub(super) fn total_available(&self) -> i32 {
+        self.all().map(available_replicas).sum()
+    }
+
+    /// Returns the minimum revision of the new ReplicaSet: one more than the highest old revision.
+    pub(super) fn next_revision(&self) -> i64 {
+        self.old().map(history::revision).max().unwrap_or(0) + 1
+    }
+
+    /// Applies a change to the named ReplicaSet.
+    pub(super) fn modify(&mut self, name: &str, change: impl FnOnce(&mut ReplicaSet)) {
+        let named = |planned: &&mut PlannedReplicaSet| planned.set.metadata.name.as_deref() == Some(name);
+        if let Some(planned) = self.all.iter_mut().find(named) {
+            change(&mut planned.set);
+        }
+    }
+
+    /// Sets the named ReplicaSet's replicas, and its `desired-replicas` and `max-replicas` annotations.
+    pub(super) fn scale(&mut self, name: &str, to: i32) {
+        let bounds = self.bounds;
+        self.modify(name, |set| {
+            set.spec.given_mut().replicas = Some(to.max(0));
+            history::set_replicas_annotations(set, bounds);
+        });
+    }
+
+    /// Returns the updates of the changed ReplicaSets, with an Event for each that was scaled.
+    pub(super) fn update_actions(&self) -> Vec<Action> {
+        let changed = self.all.iter().filter(|planned| planned.set != *planned.observed);
+        changed.flat_map(|planned| self.update_action(planned)).collect()
+    }
+
+    fn update_action(&self, PlannedReplicaSet { observed, set }: &PlannedReplicaSet) -> Vec<Action> {
+        let mut actions = vec![Action::Update(set.clone().into())];
+        let (from, to) = (spec_replicas(observed), spec_replicas(set));
+        if from != to {
+            actions.push(scaling_event(
+                self.deployment,
+                set.metadata.name.as_deref().unwrap_or_default(),
+                from,
+                to,
+            ));
+        }
+        actions
+    }
+}
+
+/// Builds the `ScalingReplicaSet` Event.
+pub(super) fn scaling_event(deployment: &Deployment, name: &str, from: i32, to: i32) -> Action {
+    let direction = if from < to { "up" } else { "down" };
+    Action::from(PlannedEvent {
+        about: reference(deployment),
+        severity: Severity::Normal,
+        reason: "ScalingReplicaSet",
+        message: format!("Scaled {direction} replica set {name} from {from} to {to}"),
+    })
+}

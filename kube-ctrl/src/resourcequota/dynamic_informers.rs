@@ -1,0 +1,104 @@
+//! Informers for resources without a typed informer, each started when a quota first refers to the resource.
+
+use super::affected_quotas;
+use crate::discovery::DiscoveredResource;
+use crate::runner::{Informer, Informers, Queue};
+use crate::{Error, Result};
+use k8s_openapi::api::core::v1::ResourceQuota;
+use kube::Resource;
+use kube::api::DynamicObject;
+use kube_ctrl_informer::{JsonProjection, Source, seed_for};
+use parking_lot::Mutex;
+use std::collections::HashMap;
+use std::sync::Arc;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+/// Drops `managedFields`, which may be nested too deeply to decode. An object that is not decoded would not be counted.
+const WITHOUT_MANAGED_FIELDS: JsonProjection = JsonProjection::Within(&[(
+    "metadata",
+    JsonProjection::Within(&[("managedFields", JsonProjection::Nothing)]),
+)]);
+
+#[derive(Debug)]
+pub(super) struct DynamicInformers {
+    informers: Arc<Informers>,
+    tasks: TaskTracker,
+    shutdown: CancellationToken,
+    queue: Mutex<Option<Arc<Queue>>>,
+    /// The running informers, keyed by API group and plural resource name.
+    by_resource: Mutex<HashMap<(String, String), Informer<DynamicObject>>>,
+}
+
+impl DynamicInformers {
+    pub(super) fn new(informers: Arc<Informers>, tasks: TaskTracker, shutdown: CancellationToken) -> Self {
+        Self { informers, tasks, shutdown, queue: Mutex::default(), by_resource: Mutex::default() }
+    }
+
+    /// Sets the work queue to which object changes add the affected quotas.
+    pub(super) fn wire(&self, queue: Arc<Queue>) {
+        *self.queue.lock() = Some(queue);
+    }
+
+    /// Returns the informer for a resource, starting it if needed, or `None` if the API server does not
+    /// serve the resource.
+    pub(super) async fn get(
+        &self,
+        kind: (&str, &str),
+        quotas: &Informer<ResourceQuota>,
+    ) -> Result<Option<Informer<DynamicObject>>> {
+        let name = (kind.0.to_owned(), kind.1.to_owned());
+        let known = self.by_resource.lock().get(&name).cloned();
+        let informer = match known {
+            Some(informer) => informer,
+            None => {
+                let countable = |known: &&DiscoveredResource| {
+                    (known.resource.group.as_str(), known.resource.plural.as_str()) == kind
+                        && known.namespaced
+                        && known.supports(&["list", "watch"])
+                };
+                let all = self.informers.resources().await?;
+                let Some(found) = all.resources.iter().find(countable) else { return Ok(None) };
+                // Another worker may have started the informer in the meantime.
+                self.by_resource
+                    .lock()
+                    .entry(name)
+                    .or_insert_with(|| self.watch(found, quotas.clone()))
+                    .clone()
+            }
+        };
+        match informer.is_synced() {
+            true => Ok(Some(informer)),
+            false => Err(Error::Pending(format!("informer cache for {} is not synced", kind.1))),
+        }
+    }
+
+    fn watch(
+        &self,
+        discovered: &DiscoveredResource,
+        quotas: Informer<ResourceQuota>,
+    ) -> Informer<DynamicObject> {
+        let informer = Informer::<DynamicObject>::default();
+        let (group, plural) = (discovered.resource.group.clone(), discovered.resource.plural.clone());
+        let path = DynamicObject::url_path(&discovered.resource, None);
+        let source = Source::new(self.informers.client(), path, seed_for(&plural));
+        // Only ResourceClaims are charged for more than their count, so metadata is enough for other resources.
+        let source = if plural == "resourceclaims" { source } else { source.metadata_only() };
+        if let Some(queue) = self.queue.lock().clone() {
+            informer.on_change(move |change| {
+                affected_quotas(&quotas, &queue, (&group, &plural), change)
+                    .into_iter()
+                    .for_each(|key| queue.add(key));
+            });
+        }
+        let (following, shutdown) = (informer.clone(), self.shutdown.clone());
+        self.tasks.spawn(async move {
+            shutdown
+                .run_until_cancelled(
+                    following.follow_text(source, |text| WITHOUT_MANAGED_FIELDS.decode(text)),
+                )
+                .await;
+        });
+        informer
+    }
+}

@@ -1,0 +1,213 @@
+//! Preserves pod template fields that the compiled version of `k8s-openapi` lacks.
+//!
+//! Decoding would drop these fields and lose the user's settings. They are therefore carried in an annotation
+//! on the template, which follows it into comparisons, hashes, revisions and pods, and are restored when an
+//! object is written. The annotation key is invalid, so no stored object has it.
+
+use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, ReplicaSet, StatefulSet};
+use k8s_openapi::api::batch::v1::{CronJob, Job};
+use k8s_openapi::api::core::v1::{PodTemplateSpec, ReplicationController};
+use kube_ctrl_informer::Field;
+use memchr::memmem;
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+use serde_json::{Value, json};
+use std::any::Any;
+
+const ANNOTATION: &str = "unknown fields of the spec";
+
+/// One segment of a JSON path. Controllers insert list items, so an item is identified by its `name` and the
+/// number of earlier items with that name.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(untagged)]
+enum PathSegment {
+    Field(String),
+    Item(Value, usize),
+}
+
+/// A field dropped by decoding: the path to its parent object, its name and its value.
+type UnknownField = (Vec<PathSegment>, String, Value);
+
+/// The parts of a workload that lead to the spec of its pod template.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct WorkloadEnvelope<'a> {
+    #[serde(borrow)]
+    spec: Option<Box<WorkloadEnvelope<'a>>>,
+    #[serde(borrow)]
+    job_template: Option<Box<WorkloadEnvelope<'a>>>,
+    #[serde(borrow)]
+    template: Option<RawPodTemplate<'a>>,
+}
+
+#[derive(Deserialize)]
+struct RawPodTemplate<'a> {
+    #[serde(borrow)]
+    spec: Option<&'a RawValue>,
+}
+
+impl<'a> WorkloadEnvelope<'a> {
+    fn pod_spec(self) -> Option<&'a RawValue> {
+        match self.template {
+            Some(template) => template.spec,
+            None => self.job_template.or(self.spec)?.pod_spec(),
+        }
+    }
+}
+
+/// Annotates a workload's pod template with the fields that were dropped when decoding `text`.
+pub(super) fn preserve(object: &mut dyn Any, text: &str) {
+    let Some(template) = template_of(object) else { return };
+    if let Some(spec) = serde_json::from_str(text).ok().and_then(WorkloadEnvelope::pod_spec) {
+        preserve_in_template(template, spec.get());
+    }
+}
+
+fn template_of(object: &mut dyn Any) -> Option<&mut PodTemplateSpec> {
+    macro_rules! templates {
+        ($($kind:ty: |$spec:ident| $template:expr),*) => {$(
+            if object.is::<$kind>() {
+                let spec = &mut object.downcast_mut::<$kind>()?.spec;
+                spec.given()?;
+                let $spec = spec.given_mut();
+                return Some($template);
+            }
+        )*};
+    }
+    templates! {
+        ReplicaSet: |spec| spec.template.as_mut()?,
+        Deployment: |spec| &mut spec.template,
+        StatefulSet: |spec| &mut spec.template,
+        DaemonSet: |spec| &mut spec.template,
+        Job: |spec| &mut spec.template,
+        CronJob: |spec| &mut spec.job_template.spec.as_mut()?.template,
+        ReplicationController: |spec| spec.template.as_mut()?
+    }
+    None
+}
+
+/// Annotates a pod template with the fields that were dropped when decoding its JSON `spec`.
+pub(crate) fn preserve_in_template(template: &mut PodTemplateSpec, spec: &str) {
+    let decoded = serde_json::to_string(&template.spec).unwrap_or_default();
+    // Fast path: the two texts nearly always differ only in field order. Comparing length and byte sum is far
+    // cheaper than comparing JSON trees.
+    let sum = |text: &str| text.bytes().map(u64::from).sum::<u64>();
+    if decoded.len() == spec.len() && sum(&decoded) == sum(spec) {
+        return;
+    }
+    let ([original, decoded], mut unknown_fields) =
+        ([spec, &decoded].map(|t| serde_json::from_str(t).unwrap_or_default()), Vec::new());
+    collect_unknown_fields(&original, &decoded, &mut Vec::new(), &mut unknown_fields);
+    if !unknown_fields.is_empty() {
+        unknown_fields.sort_by_cached_key(|one| json!(one).to_string());
+        let annotations = template.metadata.get_or_insert_default().annotations.get_or_insert_default();
+        annotations.insert(ANNOTATION.to_owned(), json!(unknown_fields).to_string());
+    }
+}
+
+fn collect_unknown_fields(
+    original: &Value,
+    decoded: &Value,
+    path: &mut Vec<PathSegment>,
+    unknown_fields: &mut Vec<UnknownField>,
+) {
+    for (name, value) in original.as_object().into_iter().flatten().filter(|(_, value)| !value.is_null()) {
+        let Some(decoded) = decoded.get(name) else {
+            unknown_fields.push((path.clone(), name.clone(), value.clone()));
+            continue;
+        };
+        path.push(PathSegment::Field(name.clone()));
+        collect_unknown_fields(value, decoded, path, unknown_fields);
+        path.pop();
+    }
+    let items = original.as_array().map_or(&[][..], Vec::as_slice);
+    for (index, item) in items.iter().enumerate().filter(|(_, item)| item.is_object()) {
+        let same_name_count = items.iter().take(index).filter(|other| other["name"] == item["name"]).count();
+        path.push(PathSegment::Item(item["name"].clone(), same_name_count));
+        collect_unknown_fields(item, &decoded[index], path, unknown_fields);
+        path.pop();
+    }
+}
+
+/// Moves the annotated fields back into the spec of a serialized object in API group `group`.
+pub(super) fn restore_in_json(group: &str, text: Vec<u8>) -> serde_json::Result<Vec<u8>> {
+    if !["", "apps", "batch"].contains(&group) || memmem::find(&text, ANNOTATION.as_bytes()).is_none() {
+        return Ok(text);
+    }
+    let mut object = serde_json::from_slice(&text)?;
+    restore(&mut object);
+    serde_json::to_vec(&object)
+}
+
+fn restore(object: &mut Value) {
+    let annotations = object.pointer_mut("/metadata/annotations").and_then(Value::as_object_mut);
+    let Some(annotation) = annotations.and_then(|annotations| annotations.remove(ANNOTATION)) else {
+        return object.as_object_mut().into_iter().flat_map(|fields| fields.values_mut()).for_each(restore);
+    };
+    if let Some(metadata) = object["metadata"].as_object_mut() {
+        metadata.retain(|name, value| name != "annotations" || *value != json!({}));
+    }
+    let unknown_fields: Vec<UnknownField> =
+        annotation.as_str().and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
+    for (path, name, value) in unknown_fields {
+        let parent = object.get_mut("spec").and_then(|spec| path.iter().try_fold(spec, step));
+        if let Some(fields) = parent.and_then(Value::as_object_mut) {
+            fields.insert(name, value);
+        }
+    }
+}
+
+fn step<'a>(value: &'a mut Value, step: &PathSegment) -> Option<&'a mut Value> {
+    match step {
+        PathSegment::Field(name) => value.get_mut(name),
+        PathSegment::Item(name, nth) => {
+            value.as_array_mut()?.iter_mut().filter(|item| item["name"] == *name).nth(*nth)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::deployment::is_same_template;
+    use crate::replicaset::pod_from_template;
+    use crate::runner::{Object, lean};
+
+    fn spec(novel: i32) -> Value {
+        let mounts =
+            json!([{"name": "v", "mountPath": "/a"}, {"name": "v", "mountPath": "/b", "novel": [novel]}]);
+        json!({"containers": [{"name": "c", "volumeMounts": mounts}], "volumes": [{"name": "v", "novel": {}}], "novel": "x"})
+    }
+
+    fn template(spec: Value) -> PodTemplateSpec {
+        let job = json!({"metadata": {"labels": {"a": "b"}}, "spec": spec});
+        let text = json!({"spec": {"schedule": "", "jobTemplate": {"spec": {"template": job}}}}).to_string();
+        let cron: CronJob = lean::read(&text).unwrap();
+        let sent: Value = serde_json::from_slice(&Object::from(cron.clone()).json().unwrap()).unwrap();
+        assert_eq!(sent["spec"]["jobTemplate"]["spec"]["template"], job, "an update loses nothing");
+        cron.spec.value().job_template.spec.unwrap().template
+    }
+
+    #[test]
+    fn pod_inherits_unknown_fields_from_template() {
+        let mut pod = pod_from_template(&Job::default(), Some(&template(spec(1))));
+        pod.spec
+            .as_mut()
+            .unwrap()
+            .volumes
+            .as_mut()
+            .unwrap()
+            .insert(0, serde_json::from_value(json!({"name": "own"})).unwrap());
+        let sent: Value = serde_json::from_slice(&Object::from(pod).json().unwrap()).unwrap();
+        let mut expected = spec(1);
+        expected["volumes"].as_array_mut().unwrap().insert(0, json!({"name": "own"}));
+        assert_eq!((&sent["spec"], sent["metadata"].get("annotations")), (&expected, None));
+    }
+
+    #[test]
+    fn unknown_field_change_makes_templates_differ() {
+        assert!(is_same_template(&template(spec(1)), &template(spec(1))));
+        assert!(!is_same_template(&template(spec(1)), &template(spec(2))));
+        assert_eq!(template(json!({"containers": [{"name": "c"}]})).metadata.unwrap().annotations, None);
+    }
+}

@@ -1,0 +1,173 @@
+//! Fault injection for controllers: crashes before or after any write, lost writes, delayed and duplicated
+//! watch events, and overflowing work queues.
+
+use super::cluster::{Cluster, ServerKind};
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use futures::stream::{self, StreamExt};
+use http::{Method, Request, Response};
+use http_body::Frame;
+use http_body_util::combinators::UnsyncBoxBody;
+use http_body_util::{BodyExt, StreamBody};
+use kube::client::Body;
+use kube_ctrl::Clock;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+use tokio_util::sync::CancellationToken;
+
+/// The number of unreliable-watch runs per scenario. The real API server, which is slower, gets half as many.
+const FLAKY_WATCH_RUNS: u64 = 6;
+
+/// A fault to inject into the controllers.
+#[derive(Clone, Copy, Debug)]
+enum Fault {
+    /// The controllers crash at one write, before or after the API server receives it, and are restarted.
+    Crash { write: usize, after: bool },
+    /// One write never reaches the API server, and the controllers continue with their in-memory state.
+    LostWrite { write: usize },
+    /// Watch events are randomly delayed or duplicated, and watches are closed early.
+    FlakyWatch { seed: u64 },
+    /// Each work queue has a capacity of one key.
+    TinyQueues,
+}
+
+/// A test scenario that drives a cluster until it converges and returns a summary of the final state.
+pub(crate) type Scenario = fn(Arc<Cluster>) -> BoxFuture<'static, String>;
+
+type Failure = Box<dyn std::error::Error + Send + Sync>;
+type BoxedResponse = Response<UnsyncBoxBody<Bytes, Failure>>;
+
+fn passthrough(response: Response<Body>) -> BoxedResponse {
+    response.map(|body| body.map_err(Into::into).boxed_unsync())
+}
+
+/// Wraps a watch response so that each chunk is delayed by up to three seconds and may be duplicated, and the
+/// stream may end at any chunk.
+fn make_flaky(response: Response<Body>, seed: u64) -> BoxedResponse {
+    response.map(|body| {
+        let begin = (body.into_data_stream(), fastrand::Rng::with_seed(seed), None);
+        let parts =
+            stream::unfold(begin, |(mut parts, mut rng, duplicate): (_, _, Option<Bytes>)| async move {
+                if rng.u8(..20) == 0 {
+                    return None;
+                }
+                let part = match duplicate {
+                    Some(duplicate) => duplicate,
+                    None => parts.next().await?.ok()?,
+                };
+                tokio::time::sleep(Duration::from_millis(rng.u64(..3000))).await;
+                let duplicate = rng.bool().then(|| part.clone());
+                Some((Ok::<_, Failure>(Frame::data(part)), (parts, rng, duplicate)))
+            });
+        StreamBody::new(parts).boxed_unsync()
+    })
+}
+
+/// Whether a request modifies anything other than events.
+fn is_write(request: &Request<Body>) -> bool {
+    request.method() != Method::GET && !request.uri().path().contains("/events")
+}
+
+/// The controllers' connection to the API server, which injects the fault.
+#[derive(Clone)]
+struct FaultyTransport {
+    client: kube::Client,
+    fault: Option<Fault>,
+    requests: Arc<AtomicUsize>,
+    writes: Arc<AtomicUsize>,
+    crashed: CancellationToken,
+}
+
+impl FaultyTransport {
+    async fn send(self, request: Request<Body>) -> kube::Result<BoxedResponse> {
+        let count = self.requests.fetch_add(1, Ordering::Relaxed);
+        let at = is_write(&request).then(|| self.writes.fetch_add(1, Ordering::Relaxed));
+        if self.crashed.is_cancelled() {
+            return Err(kube::Error::Service("the process has ended".into()));
+        }
+        match self.fault {
+            Some(Fault::Crash { write, after }) if at == Some(write) => {
+                if after {
+                    let _ = self.client.send(request).await;
+                }
+                self.crashed.cancel();
+                std::future::pending().await
+            }
+            Some(Fault::LostWrite { write }) if at == Some(write) => {
+                Err(kube::Error::Service("no connection".into()))
+            }
+            Some(Fault::FlakyWatch { seed })
+                if request.uri().query().is_some_and(|query| query.contains("watch=")) =>
+            {
+                Ok(make_flaky(self.client.send(request).await?, seed * 1000 + count as u64))
+            }
+            _ => self.client.send(request).await.map(passthrough),
+        }
+    }
+}
+
+/// Runs a scenario with an optional fault. Returns the final state's summary and the number of controller writes.
+async fn run(
+    server: ServerKind,
+    controllers: &'static [&'static str],
+    scenario: Scenario,
+    fault: Option<Fault>,
+) -> (String, usize) {
+    let clock = Clock::anchored("2026-01-01T00:00:00Z".parse().unwrap());
+    let client = server.admin(clock).await;
+    let (writes, crashed) = (Arc::new(AtomicUsize::new(0)), CancellationToken::new());
+    let mut cluster = Cluster::idle(client.clone(), clock);
+    if matches!(fault, Some(Fault::TinyQueues)) {
+        cluster.queue_capacity = 1;
+    }
+    let cluster = Arc::new(cluster);
+    let line = FaultyTransport {
+        client: client.clone(),
+        fault,
+        requests: Arc::default(),
+        writes: writes.clone(),
+        crashed: crashed.clone(),
+    };
+    let first = kube::Client::new(tower::service_fn(move |request| line.clone().send(request)), "default");
+    cluster.create_defaults(&[]).await;
+    let (successor, last) = (cluster.clone(), CancellationToken::new());
+    let stop = last.clone().drop_guard();
+    tokio::spawn(async move {
+        successor.run_controllers(first, controllers, crashed.clone()).await;
+        if last.run_until_cancelled(crashed.cancelled()).await.is_some() {
+            successor.run_controllers(client, controllers, last).await;
+        } else {
+            crashed.cancel();
+        }
+    });
+    cluster.run_pods();
+    let summary = tokio::spawn(scenario(cluster.clone())).await;
+    drop(stop);
+    (summary.unwrap_or_else(|_| panic!("it never settled: {fault:?}")), writes.load(Ordering::Relaxed))
+}
+
+/// Asserts that a scenario reaches the same final state under every fault: a crash before and after each
+/// write, the loss of each write, unreliable watches and tiny work queues.
+#[expect(clippy::print_stdout, reason = "how much was tried is worth knowing")]
+pub(crate) async fn assert_converges_under_faults(
+    server: ServerKind,
+    controllers: &'static [&'static str],
+    scenario: Scenario,
+) {
+    let (expected, writes) = run(server, controllers, scenario, None).await;
+    assert!(writes > 0, "nothing was written");
+    let flaky_runs = if matches!(server, ServerKind::Fake) { FLAKY_WATCH_RUNS } else { FLAKY_WATCH_RUNS / 2 };
+    let crashes = (0..writes).flat_map(|write| [false, true].map(|after| Fault::Crash { write, after }));
+    let others = (1..=flaky_runs).map(|seed| Fault::FlakyWatch { seed }).chain([Fault::TinyQueues]);
+    for fault in crashes.chain((0..writes).map(|write| Fault::LostWrite { write })).chain(others) {
+        let (summary, _) = run(server, controllers, scenario, Some(fault)).await;
+        assert_eq!(summary, expected, "{fault:?}, {writes} writes");
+    }
+    println!("{}: {} ends, {writes} losses, {flaky_runs} storms", controllers.join(", "), 2 * writes);
+}
+
+/// Sleeps long enough for in-flight reconciliations to finish.
+pub(crate) async fn settle() {
+    tokio::time::sleep(Duration::from_secs(12)).await;
+}

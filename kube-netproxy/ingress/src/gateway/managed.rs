@@ -1,0 +1,145 @@
+//! A Gateway managed by this controller: its listeners, addresses and status.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use kube_ctrl_informer::Key;
+use serde_json::json;
+
+use super::listener::ValidatedListener;
+use super::objects::{GatewayApiObject, GatewaySpec};
+use super::plan::{GatewayPlan, PlanInput};
+use super::service::GatewayService;
+use super::status::{Condition, StatusUpdate};
+use crate::ownership::{ClaimApi, Claimant, ClaimedCertificate, HostClaim};
+
+/// A Gateway managed by this controller, with its validated listeners.
+pub(super) struct ManagedGateway<'a> {
+    pub(super) gateway: &'a GatewayApiObject<GatewaySpec>,
+    pub(super) claimant: Arc<Claimant>,
+    pub(super) listeners: Vec<ValidatedListener<'a>>,
+    /// The Gateway's LoadBalancer Service, if it gets a dedicated address.
+    pub(super) service: Option<GatewayService>,
+}
+
+impl<'a> ManagedGateway<'a> {
+    pub(super) fn new(gateway: &'a GatewayApiObject<GatewaySpec>, input: &PlanInput<'_>) -> Self {
+        // A terminating Gateway gets no Service, since its deletion may be waiting for the Service to be deleted.
+        let accepts_any_address = gateway.spec.addresses.iter().all(|requested| requested.value.is_empty());
+        let has_dedicated =
+            input.dedicated_addresses && accepts_any_address && gateway.metadata.deletion_timestamp.is_none();
+        let dedicated = has_dedicated.then(|| Key::from(&gateway.metadata));
+        let listeners = gateway
+            .spec
+            .listeners
+            .iter()
+            .map(|listener| ValidatedListener::new(gateway, listener, dedicated.as_ref(), input));
+        Self {
+            gateway,
+            claimant: Arc::new(Claimant::new(ClaimApi::Gateway, gateway)),
+            listeners: listeners.collect(),
+            service: has_dedicated.then(|| GatewayService::new(&gateway.metadata, input.find)),
+        }
+    }
+
+    /// Registers the Gateway's listeners on their sockets. A listener without a certificate keeps its port,
+    /// so the Gateway keeps its address.
+    pub(super) fn register_listeners(&mut self, plan: &mut GatewayPlan) {
+        let namespace = self.gateway.metadata.namespace.as_deref().unwrap_or_default();
+        for listener in &self.listeners {
+            for listener_key in &listener.listener_keys {
+                match self.service.as_mut().filter(|_| listener_key.gateway.is_some()) {
+                    Some(service) => {
+                        let hosts = service.listeners.entry(listener_key.clone()).or_default();
+                        if let Some(certificate) = listener.certificates.first() {
+                            hosts.entry(listener.host.clone()).or_insert_with(|| certificate.clone());
+                        }
+                    }
+                    None => claim_host(listener, &self.claimant, plan),
+                }
+                if listener.is_programmed() {
+                    plan.tables.table_mut(listener_key, namespace).add_listener(&listener.host);
+                } else if listener.fails_closed {
+                    plan.tables.table_mut(listener_key, namespace).add_failing_listener(&listener.host);
+                }
+            }
+        }
+    }
+
+    pub(super) fn status(&self, input: &PlanInput<'_>) -> Option<StatusUpdate> {
+        let (gateway, addresses) = (self.gateway, self.addresses(input));
+        let (condition_context, conditions) = (
+            input.condition_context(gateway.metadata.generation),
+            [self.accepted_condition(), self.programmed_condition(&addresses)],
+        );
+        let addresses: Vec<_> =
+            addresses.iter().map(|ip| json!({"type": "IPAddress", "value": ip})).collect();
+        let listeners: Vec<_> = self
+            .listeners
+            .iter()
+            .map(|listener| listener.status(condition_context, &gateway.status["listeners"]))
+            .collect();
+        let status = json!({"addresses": addresses, "listeners": listeners,
+            "conditions": condition_context.conditions(&conditions, &gateway.status["conditions"])});
+        StatusUpdate::new::<GatewaySpec>(&gateway.metadata, &gateway.status, status)
+    }
+
+    /// Returns the addresses for the status. With a dedicated address, that comes first and the shared
+    /// addresses are never listed alone, because clients keep the first address they see.
+    fn addresses(&self, input: &PlanInput<'_>) -> Vec<IpAddr> {
+        let Some(service) = &self.service else { return input.addresses.to_vec() };
+        let (mut addresses, mut listener_keys) =
+            (service.addresses(), self.listeners.iter().flat_map(|listener| &listener.listener_keys));
+        if !addresses.is_empty() && listener_keys.any(|listener_key| listener_key.gateway.is_none()) {
+            addresses.extend(input.addresses);
+        }
+        addresses
+    }
+
+    fn accepted_condition(&self) -> Condition {
+        if self.gateway.spec.has_parameters() {
+            return Condition::new_false("Accepted", "InvalidParameters", "parametersRef is not supported");
+        }
+        if self.listeners.iter().all(ValidatedListener::is_programmed) {
+            return Condition::new_true("Accepted");
+        }
+        let is_true = self.listeners.iter().any(ValidatedListener::is_programmed);
+        Condition {
+            is_true,
+            ..Condition::new_false("Accepted", "ListenersNotValid", "see the listeners' conditions")
+        }
+    }
+
+    fn programmed_condition(&self, addresses: &[IpAddr]) -> Condition {
+        let not_programmed = |reason, message: &str| Condition::new_false("Programmed", reason, message);
+        let has = |requested: &str| {
+            requested.is_empty() || requested.parse().is_ok_and(|ip| addresses.contains(&ip))
+        };
+        match (self.gateway.spec.addresses.iter().find(|requested| !has(&requested.value)), &self.service) {
+            _ if !self.listeners.iter().any(ValidatedListener::is_programmed) => {
+                not_programmed("Invalid", "no listener can be served")
+            }
+            (Some(foreign), _) => not_programmed(
+                "AddressNotUsable",
+                &format!("{} is not an address of this proxy", foreign.value),
+            ),
+            _ if !addresses.is_empty() => Condition::new_true("Programmed"),
+            (_, Some(service)) => not_programmed(
+                "AddressNotAssigned",
+                &format!("waiting for the load balancer of Service {}", service.key),
+            ),
+            (_, None) => not_programmed("AddressNotAssigned", "the proxy's external address is unknown"),
+        }
+    }
+}
+
+/// Claims a listener's host on a shared socket. A working listener without a hostname claims hosts only
+/// through its routes, so that a new route does not inherit the age of its Gateway.
+fn claim_host(listener: &ValidatedListener<'_>, claimant: &Arc<Claimant>, plan: &mut GatewayPlan) {
+    let claim = HostClaim::new(&listener.host, claimant);
+    let key = listener.certificates.first().cloned();
+    plan.certificates.extend(key.map(|key| ClaimedCertificate { claim: claim.clone(), key }));
+    if listener.fails_closed || (listener.is_programmed() && !listener.host.is_empty()) {
+        plan.claims.push(claim);
+    }
+}

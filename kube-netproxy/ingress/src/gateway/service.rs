@@ -1,0 +1,131 @@
+//! The LoadBalancer Service that gives a Gateway its dedicated address, and the EndpointSlice that points it
+//! at this proxy.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use k8s_openapi::api::core::v1::Service;
+use k8s_openapi::api::discovery::v1::EndpointSlice;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube_ctrl_informer::Key;
+use serde_json::{Value, json};
+
+use super::objects::GROUP;
+use super::table::ListenerKey;
+use crate::ServiceWithSlices;
+use crate::certificates::HostCertificates;
+
+/// The annotation on a Gateway's Service that names the controller.
+const CONTROLLER_ANNOTATION: &str = "cluster.local/gateway-controller";
+/// The field manager and `managed-by` label value for the objects that this proxy writes.
+pub(crate) const FIELD_MANAGER: &str = "kube-netproxy-ingress";
+
+/// The desired and current state of one Gateway's LoadBalancer Service and EndpointSlice.
+#[derive(Debug)]
+pub(crate) struct GatewayService {
+    /// The namespace and name of both the Service and its EndpointSlice.
+    pub(crate) key: Key,
+    /// One listener per port, with its certificates.
+    pub(crate) listeners: BTreeMap<ListenerKey, HostCertificates>,
+    pub(crate) current: ServiceWithSlices,
+    owner_references: Value,
+}
+
+impl GatewayService {
+    pub(super) fn new(gateway: &ObjectMeta, find: &dyn Fn(&str, &str) -> ServiceWithSlices) -> Self {
+        let Key { namespace, name } = Key::from(gateway);
+        // Service names are shorter than Gateway names and cannot contain dots. The UID suffix avoids
+        // collisions with other Services.
+        let name =
+            format!("gateway-{:.46}-{:.8}", name.replace('.', "-"), gateway.uid.as_deref().unwrap_or("0"));
+        let owner = owner_references(&format!("{GROUP}/v1"), "Gateway", gateway);
+        Self {
+            current: find(&namespace, &name),
+            key: Key::new(namespace, name),
+            listeners: BTreeMap::new(),
+            owner_references: owner,
+        }
+    }
+
+    /// Whether a Service was created for a Gateway of this controller.
+    pub(crate) fn is_managed_by(service: &Service, controller: &str) -> bool {
+        let named = service.metadata.annotations.as_ref().and_then(|all| all.get(CONTROLLER_ANNOTATION));
+        let mut owners = service.metadata.owner_references.iter().flatten();
+        named.is_some_and(|named| named == controller) && owners.any(|owner| owner.kind == "Gateway")
+    }
+
+    /// Returns the Service's load balancer IPs, once its EndpointSlice exists.
+    pub(super) fn addresses(&self) -> Vec<IpAddr> {
+        let service = self.current.0.as_ref().filter(|_| self.slice().is_some());
+        let ingresses =
+            service.and_then(|service| service.status.as_ref()?.load_balancer.as_ref()?.ingress.as_ref());
+        ingresses.into_iter().flatten().filter_map(|ingress| ingress.ip.as_ref()?.parse().ok()).collect()
+    }
+
+    fn slice(&self) -> Option<&EndpointSlice> {
+        self.current
+            .1
+            .iter()
+            .map(AsRef::as_ref)
+            .find(|slice| slice.metadata.name.as_ref() == Some(&self.key.name))
+    }
+
+    /// Returns the port that the EndpointSlice assigns to a listener on every node.
+    pub(crate) fn target_port(&self, listener_key: &ListenerKey) -> Option<u16> {
+        let name = format!("port-{}", listener_key.port);
+        let named = self.slice()?.ports.as_ref()?.iter().find(|port| port.name.as_ref() == Some(&name));
+        named?.port?.try_into().ok()
+    }
+
+    /// Returns the Service to apply, or `None` if it already exists with the right ports.
+    pub(crate) fn service_to_apply(&self, controller: &str, ip: IpAddr) -> Option<Value> {
+        let existing = self.current.0.as_ref().and_then(|service| service.spec.as_ref()?.ports.as_ref());
+        if existing
+            .into_iter()
+            .flatten()
+            .map(|port| port.port)
+            .eq(self.listeners.keys().map(|listener_key| i32::from(listener_key.port)))
+        {
+            return None;
+        }
+        let ports: Vec<_> =
+            self.listeners.keys().map(|listener_key| port_entry(listener_key, listener_key.port)).collect();
+        Some(json!({"apiVersion": "v1", "kind": "Service",
+            "metadata": {"name": self.key.name, "annotations": {CONTROLLER_ANNOTATION: controller}, "ownerReferences": self.owner_references},
+            "spec": {"type": "LoadBalancer", "allocateLoadBalancerNodePorts": false, "ipFamilies": [family(ip)], "ports": ports}}))
+    }
+
+    /// Returns the EndpointSlice to apply for `sockets`, one port per listener. Returns `None` if it is up to
+    /// date, or if the Service that must own it does not exist yet.
+    pub(crate) fn slice_to_apply(&self, ip: IpAddr, endpoints: &Value, sockets: &[u16]) -> Option<Value> {
+        let ports: Value = self
+            .listeners
+            .keys()
+            .zip(sockets)
+            .map(|(listener_key, socket)| port_entry(listener_key, *socket))
+            .collect();
+        if self
+            .slice()
+            .is_some_and(|existing| json!(existing.ports) == ports && json!(existing.endpoints) == *endpoints)
+        {
+            return None;
+        }
+        let labels = json!({"kubernetes.io/service-name": self.key.name, "endpointslice.kubernetes.io/managed-by": FIELD_MANAGER});
+        let owner = owner_references("v1", "Service", &self.current.0.as_ref()?.metadata);
+        Some(json!({"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice",
+            "metadata": {"name": self.key.name, "labels": labels, "ownerReferences": owner},
+            "addressType": family(ip), "ports": ports, "endpoints": endpoints}))
+    }
+}
+
+fn family(ip: IpAddr) -> &'static str {
+    if ip.is_ipv4() { "IPv4" } else { "IPv6" }
+}
+
+fn port_entry(listener_key: &ListenerKey, number: u16) -> Value {
+    json!({"name": format!("port-{}", listener_key.port), "port": number, "protocol": "TCP"})
+}
+
+fn owner_references(version: &str, kind: &str, metadata: &ObjectMeta) -> Value {
+    json!([{"apiVersion": version, "kind": kind, "name": metadata.name, "uid": metadata.uid, "controller": true}])
+}

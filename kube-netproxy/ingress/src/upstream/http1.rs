@@ -1,0 +1,74 @@
+//! An HTTP/1.1 upstream connection that is driven by its caller instead of a dedicated task.
+
+use std::future::poll_fn;
+use std::pin::pin;
+use std::task::{Context, Poll, Waker};
+
+use futures::future::BoxFuture;
+use http::Request;
+use hyper::client::conn::http1::{Builder, SendRequest};
+use hyper_util::rt::TokioIo;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::task::unconstrained;
+
+use super::{SendResult, UpstreamBody};
+
+/// An HTTP/1.1 connection that makes progress only while a caller polls it, and closes when dropped.
+pub(super) struct Http1Connection {
+    sender: SendRequest<UpstreamBody>,
+    /// The connection future; `None` once it has completed.
+    connection: Option<BoxFuture<'static, hyper::Result<()>>>,
+}
+
+/// Returns a context with a no-op waker, for polls that need no wakeup.
+fn noop_context() -> Context<'static> {
+    Context::from_waker(Waker::noop())
+}
+
+impl Http1Connection {
+    pub(super) async fn handshake(
+        stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    ) -> hyper::Result<Self> {
+        let (sender, connection) = Builder::new().writev(false).handshake(TokioIo::new(stream)).await?;
+        // Opt out of tokio's cooperative budget: when it is exhausted, hyper sees its request queue as empty
+        // and reports a busy connection as ready.
+        Ok(Self { sender, connection: Some(Box::pin(unconstrained(connection.with_upgrades()))) })
+    }
+
+    fn drive(&mut self, context: &mut Context<'_>) {
+        // Connection errors are reported through the request or the response body.
+        self.connection.take_if(|connection| connection.as_mut().poll(context).is_ready());
+    }
+
+    /// Whether the previous request and response are complete, so that the connection can be reused.
+    pub(super) fn is_idle(&self) -> bool {
+        self.sender.is_ready()
+    }
+
+    /// Whether an idle connection is still open. This also unregisters the waker of its last user.
+    pub(super) fn is_open(&mut self) -> bool {
+        self.drive(&mut noop_context());
+        self.is_idle()
+    }
+
+    /// Sends a request and waits for the response head.
+    pub(super) async fn send(&mut self, request: Request<UpstreamBody>) -> SendResult {
+        let mut response = pin!(unconstrained(self.sender.try_send_request(request)));
+        poll_fn(|context| {
+            self.drive(context);
+            // The response can only arrive during the `drive` call above, so this poll needs no waker.
+            response.as_mut().poll(&mut noop_context()).map_err(Box::new)
+        })
+        .await
+    }
+
+    /// Drives the rest of the request and response bodies. Returns whether the connection is then reusable.
+    pub(super) async fn finish(&mut self) -> bool {
+        poll_fn(|context| {
+            self.drive(context);
+            let is_done = self.is_idle() || self.connection.is_none();
+            if is_done { Poll::Ready(self.is_idle()) } else { Poll::Pending }
+        })
+        .await
+    }
+}

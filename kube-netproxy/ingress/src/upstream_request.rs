@@ -1,0 +1,158 @@
+//! Proxies one request to a backend endpoint and returns its response.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use http::header::{CONNECTION, HOST, HeaderValue, UPGRADE};
+use http::{Method, Request, Response, StatusCode, request};
+use http_body::Body;
+use http_body_util::{BodyExt, Either, Full, LengthLimitError, Limited};
+use hyper::body::Incoming;
+use hyper::upgrade::OnUpgrade;
+use hyper_util::rt::TokioIo;
+use tokio::time::timeout;
+
+use crate::Backend;
+use crate::client_info::ClientInfo;
+use crate::forward::{ProxyResponse, text_response};
+use crate::gateway::{HeaderEdits, MirrorSender, TeeBody};
+use crate::headers::{convert_http_version, requested_upgrade, set_forwarding_headers, strip_hop_by_hop};
+use crate::upstream::UpstreamBody;
+
+/// The settings for proxying one request to a backend.
+pub(crate) struct UpstreamRequest<'a> {
+    pub(crate) client_info: &'a Arc<ClientInfo>,
+    /// The host that the client requested.
+    pub(crate) host: &'a HeaderValue,
+    /// The `Host` header to send to the endpoint instead of the client's.
+    pub(crate) host_override: Option<&'a str>,
+    /// Request header modifications. They are applied last, after the hop-by-hop headers that the client
+    /// names are removed.
+    pub(crate) edits: &'a [&'a HeaderEdits],
+    /// Timeout for the endpoint to start its response. It restarts if part of the request body was sent in
+    /// the meantime.
+    pub(crate) response_timeout: Duration,
+    /// Senders that receive a copy of the body, for mirrored requests.
+    pub(crate) mirrors: Vec<MirrorSender>,
+    /// The maximum request body size, in bytes.
+    pub(crate) body_limit: Option<u64>,
+    /// Set for session affinity, with the index of the endpoint to try first, if any. The response then
+    /// carries the chosen endpoint in its extensions.
+    pub(crate) sticky: Option<Option<usize>>,
+}
+
+/// A flag that is set whenever a frame of the request body is forwarded.
+type ProgressFlag = Arc<AtomicBool>;
+
+impl UpstreamRequest<'_> {
+    /// Sends the request to one of the backend's endpoints.
+    pub(crate) async fn send(self, backend: &Backend, mut request: Request<Incoming>) -> ProxyResponse {
+        if backend.endpoints.is_empty() {
+            return text_response(StatusCode::SERVICE_UNAVAILABLE, "the service has no endpoints");
+        }
+        if self.body_limit.is_some_and(|limit| request.body().size_hint().lower() > limit) {
+            return payload_too_large();
+        }
+        let protocol = requested_upgrade(&request);
+        let upgrade = protocol.is_some().then(|| hyper::upgrade::on(&mut request));
+        let (mut head, body) = request.into_parts();
+        if head.method == Method::CONNECT || self.rewrite_head(&mut head, protocol, backend).is_none() {
+            return text_response(StatusCode::BAD_REQUEST, "the request cannot be proxied");
+        }
+        let (body, progress) = tee_body(body, self.mirrors);
+        let (body, exceeded) = limit_body(body, self.body_limit);
+        let request = Request::from_parts(head, body);
+        let mut pending = pin!(self.client_info.pool.send_to(backend, self.sticky.flatten(), request));
+        loop {
+            match timeout(self.response_timeout, pending.as_mut()).await {
+                Ok(Some((mut response, endpoint))) => {
+                    self.sticky.inspect(|_| _ = response.extensions_mut().insert(endpoint));
+                    return finish_response(response, upgrade, self.client_info);
+                }
+                Ok(None) if exceeded.as_ref().is_some_and(|flag| flag.load(Ordering::Relaxed)) => {
+                    return payload_too_large();
+                }
+                Ok(None) => return text_response(StatusCode::BAD_GATEWAY, "the service is unreachable"),
+                Err(_)
+                    if progress.as_ref().is_some_and(|progress| progress.swap(false, Ordering::Relaxed)) => {}
+                Err(_) => return gateway_timeout(),
+            }
+        }
+    }
+
+    fn rewrite_head(
+        &self,
+        head: &mut request::Parts,
+        upgrade: Option<HeaderValue>,
+        backend: &Backend,
+    ) -> Option<()> {
+        set_forwarding_headers(&mut head.headers, self.client_info, self.host);
+        if let Some(host_override) = self.host_override {
+            head.headers.insert(HOST, host_override.parse().ok()?);
+        }
+        self.edits.iter().for_each(|edits| edits.apply(&mut head.headers));
+        if let Some(protocol) = upgrade {
+            head.headers.insert(CONNECTION, HeaderValue::from_static("upgrade"));
+            head.headers.insert(UPGRADE, protocol);
+        }
+        convert_http_version(head, backend.http2)
+    }
+}
+
+pub(crate) fn gateway_timeout() -> ProxyResponse {
+    text_response(StatusCode::GATEWAY_TIMEOUT, "the service timed out")
+}
+
+fn payload_too_large() -> ProxyResponse {
+    text_response(StatusCode::PAYLOAD_TOO_LARGE, "the request body is too large")
+}
+
+/// Wraps a body so that it fails beyond `limit`. Also returns a flag that is set when the limit is exceeded.
+fn limit_body(body: UpstreamBody, limit: Option<u64>) -> (UpstreamBody, Option<Arc<AtomicBool>>) {
+    let Some(limit) = limit.filter(|_| body.0.is_some()) else { return (body, None) };
+    let exceeded = Arc::<AtomicBool>::default();
+    let exceeded_flag = exceeded.clone();
+    let body = Limited::new(body, usize::try_from(limit).unwrap_or(usize::MAX)).map_err(move |error| {
+        exceeded_flag.store(error.is::<LengthLimitError>(), Ordering::Relaxed);
+        error
+    });
+    (UpstreamBody(Some(body.boxed_unsync())), Some(exceeded))
+}
+
+fn tee_body(body: Incoming, mirrors: Vec<MirrorSender>) -> (UpstreamBody, Option<ProgressFlag>) {
+    if body.is_end_stream() {
+        return (UpstreamBody::default(), None);
+    }
+    let progress = ProgressFlag::default();
+    (UpstreamBody(Some(TeeBody::new(body, mirrors, progress.clone()).boxed_unsync())), Some(progress))
+}
+
+fn finish_response(
+    mut response: Response<Incoming>,
+    client: Option<OnUpgrade>,
+    client_info: &Arc<ClientInfo>,
+) -> ProxyResponse {
+    // Passing on an endpoint's HTTP/1.0 version would also close the client's connection.
+    *response.version_mut() = http::Version::HTTP_11;
+    if response.status() != StatusCode::SWITCHING_PROTOCOLS {
+        strip_hop_by_hop(response.headers_mut());
+        return response.map(Either::Left);
+    }
+    let Some(client) = client else {
+        return text_response(
+            StatusCode::BAD_GATEWAY,
+            "the service switched protocols without an upgrade request",
+        );
+    };
+    tokio::spawn(tunnel(client, hyper::upgrade::on(&mut response), client_info.clone()));
+    response.map(|_| Either::Right(Full::default()))
+}
+
+async fn tunnel(client: OnUpgrade, endpoint: OnUpgrade, _counted: Arc<ClientInfo>) {
+    if let Ok((client, endpoint)) = tokio::try_join!(client, endpoint) {
+        // Either side may close or reset the tunnel, so errors are not worth reporting.
+        let _ = tokio::io::copy_bidirectional(&mut TokioIo::new(client), &mut TokioIo::new(endpoint)).await;
+    }
+}

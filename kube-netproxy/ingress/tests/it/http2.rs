@@ -1,0 +1,67 @@
+//! Tests of HTTP/2 on the client side and the backend side.
+
+use http::HeaderMap;
+
+use super::*;
+use crate::endpoints::{OK_RESPONSE, RawConnection, start_with_raw_endpoint, with_timeout};
+
+async fn http2_client(client: RawConnection) -> hyper::client::conn::http2::SendRequest<Full<Bytes>> {
+    let (sender, connection) =
+        hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(client.0)).await.unwrap();
+    tokio::spawn(connection);
+    sender
+}
+
+#[tokio::test]
+async fn grpc_keeps_authority_and_trailers_on_shared_connection() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let setup = ProxySetup { app_protocol: Some("kubernetes.io/h2c"), ..ProxySetup::default() };
+    let running = start_with(setup, &[listener.local_addr().unwrap()], vec![]).await;
+    let echo = service_fn(|request: Request<Incoming>| async {
+        let seen = format!("{} {:?}", request.uri(), request.headers()["te"]);
+        let trailers = HeaderMap::from_iter([("grpc-message".parse().unwrap(), seen.parse().unwrap())]);
+        let body = Full::new(request.collect().await?.to_bytes());
+        hyper::Result::Ok(Response::new(body.with_trailers(std::future::ready(Some(Ok(trailers))))))
+    });
+    let http = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
+    tokio::spawn(async move {
+        http.serve_connection(TokioIo::new(RawConnection::accept(&listener).await.0), echo).await
+    });
+    let mut client = http2_client(RawConnection::connect(&running).await).await;
+    for _ in 0..2 {
+        let call = Request::post("http://a.test/a.B/C").body("message".into()).unwrap();
+        let response = with_timeout(client.send_request(call)).await.unwrap().collect().await.unwrap();
+        assert_eq!(response.trailers().unwrap()["grpc-message"], "http://a.test/a.B/C \"trailers\"");
+        assert_eq!(response.to_bytes(), "message");
+    }
+}
+
+#[tokio::test]
+async fn http2_cookies_are_joined_for_http1_backend() {
+    let (_running, client, listener) = start_with_raw_endpoint(Config::default()).await;
+    let request = Request::get("http://a.test/x").header("cookie", "a=1").header("cookie", "b=2");
+    let mut client = http2_client(client).await;
+    let response = client.send_request(request.body(Full::default()).unwrap());
+    let mut endpoint = RawConnection::accept(&listener).await;
+    endpoint
+        .read_until("GET /x HTTP/1.1")
+        .await
+        .read_until("cookie: a=1; b=2\r\n")
+        .await
+        .send(OK_RESPONSE)
+        .await;
+    assert_eq!(response.await.unwrap().status(), StatusCode::OK);
+}
+
+#[tokio::test]
+async fn h2c_upgrade_and_connect_cannot_bypass_routing() {
+    let running = start(&[start_backend().await], vec![]).await;
+    let mut client = RawConnection::connect(&running).await;
+    client
+        .send("GET / HTTP/1.1\r\nhost: a.test\r\nconnection: upgrade\r\nupgrade: h2c\r\n\r\n")
+        .await
+        .read_until("HTTP/1.1 200")
+        .await;
+    let mut client = RawConnection::connect(&running).await;
+    client.send("CONNECT a.test:80 HTTP/1.1\r\n\r\n").await.read_until("HTTP/1.1 400").await;
+}

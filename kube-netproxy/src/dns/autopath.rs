@@ -1,0 +1,103 @@
+//! Resolves a pod's DNS search path server-side (autopath), so that the pod needs only one query.
+
+use std::net::IpAddr;
+
+use hickory_proto::op::{Message, Query, ResponseCode};
+use hickory_proto::rr::{Name, RecordType};
+use k8s_openapi::api::core::v1::Pod;
+
+use super::forward::Forwarder;
+use super::{Answer, Records};
+
+/// How far a pod's DNS search path is resolved server-side, like CoreDNS's `autopath`.
+///
+/// A pod in `shop` that resolves `db.other` first queries `db.other.shop.svc.cluster.local`. The response is a CNAME to
+/// the name at which its search would end, with that name's addresses. Names below a Service in the pod's own namespace
+/// are always taken literally.
+#[doc(alias = "autopath")]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Shortcuts {
+    /// Disables server-side search path resolution.
+    None,
+    /// Resolves to cluster names only.
+    #[default]
+    Cluster,
+    /// Resolves to cluster names and external names. A pod that queries `db-0.app.shop.svc.cluster.local`
+    /// while there is no Service `app` then gets the public `db-0.app`: the two queries are
+    /// indistinguishable.
+    All,
+}
+
+/// The result of walking a pod's search path through the cluster's domains.
+pub(super) enum SearchResult {
+    Cluster(Name),
+    /// The name the pod looked up, without the search suffix. It is not a cluster name.
+    External(Name),
+}
+
+/// Returns a pod's namespace and IPs, if it uses the default search path and owns those IPs (not on the host
+/// network, not terminated).
+pub(super) fn autopath_client(pod: &Pod) -> Option<(String, Vec<IpAddr>)> {
+    let (spec, status) = (pod.spec.as_ref()?, pod.status.as_ref()?);
+    let is_eligible = spec.dns_policy.as_deref().is_none_or(|policy| policy.starts_with("ClusterFirst"))
+        && spec.dns_config.as_ref().is_none_or(|config| config.searches.is_none())
+        && spec.host_network != Some(true)
+        && !matches!(status.phase.as_deref(), Some("Succeeded" | "Failed"));
+    let ips = status.pod_ips.iter().flatten().filter_map(|ip| ip.ip.parse().ok());
+    Some((pod.metadata.namespace.clone().filter(|_| is_eligible)?, ips.collect()))
+}
+
+/// Continues the search path from a name that does not exist. Returns `None` if the pod has to continue the
+/// search itself.
+pub(super) fn search_cluster(records: &Records, namespace: &str, queried: &Name) -> Option<SearchResult> {
+    let services = records.domain.prepend_label("svc").ok()?;
+    let first = services.prepend_label(namespace).ok().filter(|first| first.zone_of(queried))?;
+    let labels: Vec<_> = queried.iter().take(queried.iter().len() - first.iter().len()).collect();
+    // A single label is a missing Service, and a name below an existing Service is one of its endpoints:
+    // neither is expanded.
+    let [_, .., last] = labels[..] else { return None };
+    if records.has_service(namespace, &String::from_utf8_lossy(last).to_lowercase()) {
+        return None;
+    }
+    let relative_name = Name::from_labels(labels).ok()?;
+    for domain in [&services, &records.domain, &Name::root()] {
+        let name = relative_name.clone().append_domain(domain).ok()?;
+        match records.lookup(&name, RecordType::ANY) {
+            Answer::NoName => {}
+            Answer::Foreign => return Some(SearchResult::External(relative_name)),
+            // Stop only at a name with addresses: resolvers differ in how they treat a name without any, and
+            // a CNAME may lead to such a name.
+            Answer::Records { answers, .. }
+                if answers.iter().any(|record| record.record_type().is_ip_addr()) =>
+            {
+                return Some(SearchResult::Cluster(name));
+            }
+            _ => return None,
+        }
+    }
+    None
+}
+
+/// Tries the host's search domains upstream. Returns the first name that exists and its response, if that
+/// name has an A or AAAA record.
+pub(super) async fn search_upstream(
+    forwarder: &Forwarder,
+    relative_name: &Name,
+    kind: RecordType,
+) -> Option<(Name, Message)> {
+    let has_address = |found: &Message| found.answers.iter().any(|record| record.record_type().is_ip_addr());
+    let other_family = if kind == RecordType::A { RecordType::AAAA } else { RecordType::A };
+    for domain in &forwarder.search_domains {
+        let name = relative_name.clone().append_domain(domain).ok()?;
+        let found = forwarder.resolve(&Query::query(name.clone(), kind), false).await.ok()?;
+        if found.metadata.response_code != ResponseCode::NXDomain {
+            let is_final = has_address(&found)
+                || has_address(
+                    &forwarder.resolve(&Query::query(name.clone(), other_family), false).await.ok()?,
+                );
+            return is_final.then_some((name, found));
+        }
+    }
+    None
+}

@@ -1,0 +1,136 @@
+//! Pure functions that parse DNS requests and build and encode responses.
+
+use hickory_proto::op::{Edns, Message, MessageType, OpCode, Query, ResponseCode};
+use hickory_proto::rr::{DNSClass, RData, Record};
+
+/// The largest UDP payload that avoids IP fragmentation on common paths, in bytes.
+pub(super) const UDP_LIMIT: u16 = 1232;
+/// The largest UDP payload for clients without EDNS, in bytes.
+const UDP_LIMIT_WITHOUT_EDNS: u16 = 512;
+
+/// The result of parsing a received DNS message.
+#[derive(Debug)]
+pub(super) enum ParsedRequest {
+    /// A valid query to resolve.
+    Valid(Message, Query),
+    /// An invalid or unsupported request, with the error response to send.
+    Rejected(Message),
+    /// A message to drop without a response.
+    Ignore,
+}
+
+/// Parses and validates a DNS request.
+pub(super) fn parse_request(bytes: &[u8]) -> ParsedRequest {
+    let Ok(message) = Message::from_vec(bytes) else {
+        // Respond with `FORMERR` if the header is readable and belongs to a query.
+        return match bytes {
+            [high, low, flags, _, ..] if bytes.len() >= 12 && flags & 0x80 == 0 => {
+                let id = u16::from_be_bytes([*high, *low]);
+                ParsedRequest::Rejected(Message::error_msg(id, OpCode::Query, ResponseCode::FormErr))
+            }
+            _ => ParsedRequest::Ignore,
+        };
+    };
+    if message.metadata.message_type == MessageType::Response {
+        return ParsedRequest::Ignore;
+    }
+    if message.metadata.op_code != OpCode::Query {
+        return ParsedRequest::Rejected(empty_response(&message, ResponseCode::NotImp));
+    }
+    let edns_version = message.edns.as_ref().map_or(0, Edns::version);
+    match message.queries.as_slice() {
+        _ if edns_version > 0 => ParsedRequest::Rejected(empty_response(&message, ResponseCode::BADVERS)),
+        [query] if query.query_class != DNSClass::IN => {
+            ParsedRequest::Rejected(empty_response(&message, ResponseCode::Refused))
+        }
+        [query] => {
+            let query = query.clone();
+            ParsedRequest::Valid(message, query)
+        }
+        _ => ParsedRequest::Rejected(empty_response(&message, ResponseCode::FormErr)),
+    }
+}
+
+/// Builds an empty response to `request` with the given response code.
+pub(super) fn empty_response(request: &Message, code: ResponseCode) -> Message {
+    let mut response = Message::response(request.metadata.id, request.metadata.op_code);
+    response.metadata.recursion_desired = request.metadata.recursion_desired;
+    response.metadata.checking_disabled = request.metadata.checking_disabled;
+    response.metadata.response_code = code;
+    response.add_queries(request.queries.iter().cloned());
+    if let Some(edns) = &request.edns {
+        let mut response_edns = Edns::new();
+        response_edns.set_max_payload(UDP_LIMIT);
+        response_edns.set_dnssec_ok(edns.flags().dnssec_ok);
+        // The header holds the low four bits of the response code; EDNS carries the rest.
+        response_edns.set_rcode_high(u8::try_from(u16::from(code) >> 4).unwrap_or(u8::MAX));
+        response.set_edns(response_edns);
+    }
+    response
+}
+
+/// Builds an authoritative response for the cluster domain. The SOA record is added only if there are no answers.
+pub(super) fn authoritative_response(
+    request: &Message,
+    code: ResponseCode,
+    answers: Vec<Record>,
+    soa: impl FnOnce() -> Record,
+) -> Message {
+    let mut response = empty_response(request, code);
+    response.metadata.authoritative = true;
+    if answers.is_empty() {
+        response.add_authority(soa());
+    }
+    response.insert_answers(answers);
+    response
+}
+
+/// Returns the largest UDP response that the client accepts, in bytes.
+pub(super) fn udp_limit(request: &Message) -> u16 {
+    request
+        .edns
+        .as_ref()
+        .map_or(UDP_LIMIT_WITHOUT_EDNS, |edns| edns.max_payload().clamp(UDP_LIMIT_WITHOUT_EDNS, UDP_LIMIT))
+}
+
+/// Encodes a response within `limit` bytes. Additional records are dropped silently; dropping other records
+/// sets the TC flag. Keeps as many answers as fit, because musl before 1.2.4 never retries over TCP and
+/// treats an empty answer as no records.
+pub(super) fn encode_response(mut response: Message, limit: u16) -> Option<Vec<u8>> {
+    let fits = |bytes: &Vec<u8>| bytes.len() <= usize::from(limit);
+    let bytes = response.to_vec().ok()?;
+    if fits(&bytes) {
+        return Some(bytes);
+    }
+    response.additionals.clear();
+    let bytes = response.to_vec().ok()?;
+    if fits(&bytes) {
+        return Some(bytes);
+    }
+    let mut truncated = response.truncate();
+    let mut best = truncated.to_vec().ok()?;
+    // Binary search: `low` answers are known to fit, and `high` answers are known not to.
+    let (mut low, mut high) = (0, response.answers.len() + 1);
+    while low + 1 < high {
+        let middle = usize::midpoint(low, high);
+        truncated.answers = response.answers.iter().take(middle).cloned().collect();
+        match truncated.to_vec().ok().filter(fits) {
+            Some(bytes) => (low, best) = (middle, bytes),
+            None => high = middle,
+        }
+    }
+    Some(best)
+}
+
+/// Returns how long a response may be cached (its lowest TTL), in seconds, or `None` if it must not be cached.
+pub(super) fn cacheable_ttl(response: &Message) -> Option<u32> {
+    if !matches!(response.metadata.response_code, ResponseCode::NoError | ResponseCode::NXDomain) {
+        return None;
+    }
+    let negative = response.metadata.response_code == ResponseCode::NXDomain || response.answers.is_empty();
+    let negative_ttls = response.authorities.iter().filter_map(|record| match &record.data {
+        RData::SOA(soa) if negative => Some(record.ttl.min(soa.minimum)),
+        _ => None,
+    });
+    response.answers.iter().map(|record| record.ttl).chain(negative_ttls).min().filter(|seconds| *seconds > 0)
+}

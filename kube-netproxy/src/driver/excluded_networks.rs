@@ -1,0 +1,54 @@
+//! Excludes the host's own networks from the Service CIDRs.
+
+use std::collections::BTreeSet;
+
+use ipnet::IpNet;
+use tokio::sync::watch;
+
+/// Subtracts the `excluded` networks from `ranges`, and returns the remaining CIDRs, sorted.
+pub(super) fn subtract_cidrs(ranges: impl Iterator<Item = IpNet>, excluded: &[IpNet]) -> Vec<IpNet> {
+    let (mut pending, mut remaining): (Vec<_>, _) = (ranges.collect(), BTreeSet::new());
+    while let Some(range) = pending.pop() {
+        if excluded.iter().any(|network| network.contains(&range)) {
+            continue;
+        }
+        match excluded.iter().any(|network| range.contains(network)) {
+            true => pending.extend(range.subnets(range.prefix_len() + 1).into_iter().flatten()),
+            false => _ = remaining.insert(range),
+        }
+    }
+    remaining.into_iter().collect()
+}
+
+/// Waits for the excluded networks to change. Never completes if there is no sender.
+pub(super) async fn changed(excluded: &mut Option<watch::Receiver<Vec<IpNet>>>) {
+    if let Some(excluded) = excluded
+        && excluded.changed().await.is_ok()
+    {
+        return;
+    }
+    std::future::pending().await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn subtract_cidrs_removes_excluded_networks() {
+        let nets =
+            |text: &str| -> Vec<IpNet> { text.split_whitespace().map(|net| net.parse().unwrap()).collect() };
+        for (ranges, holes, expected) in [
+            ("10.96.0.0/12 10.96.0.0/12", "192.0.2.0/24 fd00::/8", "10.96.0.0/12"),
+            ("10.96.0.0/12 10.112.0.0/24", "10.0.0.0/8", ""),
+            ("10.96.0.0/14", "10.99.0.0/16", "10.96.0.0/15 10.98.0.0/16"),
+            ("10.0.0.0/30", "10.0.0.1/32 10.0.0.2/32", "10.0.0.0/32 10.0.0.3/32"),
+        ] {
+            assert_eq!(
+                subtract_cidrs(nets(ranges).into_iter(), &nets(holes)),
+                nets(expected),
+                "{ranges} - {holes}"
+            );
+        }
+    }
+}

@@ -1,0 +1,300 @@
+//! Watches the cluster and enforces NetworkPolicies on one node.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::StreamExt;
+use futures::future::BoxFuture;
+use futures::stream::{BoxStream, select_all};
+use k8s_openapi::api::core::v1::{Namespace, Pod};
+use k8s_openapi::api::discovery::v1::EndpointSlice;
+use k8s_openapi::api::networking::v1::NetworkPolicy;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube::{Api, Client};
+use kube_ctrl_informer::{Event, Source, Versioned, decode, seed_for};
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::{Instant, timeout};
+use tokio_util::sync::CancellationToken;
+
+use super::builtin::{MANAGED_BY, NAMESPACE};
+use super::gate::{AdmissionRequest, Gate};
+use super::policies::Policies;
+use crate::compile::key;
+use crate::{Dataplane, Error, Result};
+
+/// Settings of an [`Enforcer`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct EnforcerConfig {
+    /// Name of the node on which policies are enforced.
+    pub node_name: String,
+    /// Minimum interval between two rule syncs; changes in between are batched. Default: 10 ms.
+    pub min_sync_period: Duration,
+    /// Delay before a failed sync is retried. Default: 1 s.
+    pub retry_period: Duration,
+    /// Maximum time the [`DelegatedAuth`] blocks a pod. Default: 20 s.
+    #[doc(alias = "timeout")]
+    pub patience: Duration,
+}
+
+impl Default for EnforcerConfig {
+    fn default() -> Self {
+        Self {
+            node_name: String::new(),
+            min_sync_period: Duration::from_millis(10),
+            retry_period: Duration::from_secs(1),
+            patience: Duration::from_secs(20),
+        }
+    }
+}
+
+/// Capacity of the queue of pods waiting at the gate. Further callers block until there is space.
+const ADMISSION_QUEUE_SIZE: usize = 256;
+/// How long the initial sync waits for EndpointSlices, which the client may lack permission to list.
+const SLICE_SYNC_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Enforces a cluster's NetworkPolicies for the pods of one node.
+pub struct Enforcer {
+    client: Client,
+    dataplane: Arc<dyn Dataplane>,
+    config: EnforcerConfig,
+    gate: Gate,
+    admissions: mpsc::Receiver<AdmissionRequest>,
+    ready: watch::Sender<bool>,
+}
+
+impl fmt::Debug for Enforcer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Enforcer").field("config", &self.config).finish_non_exhaustive()
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum ResourceKind {
+    Pod,
+    Namespace,
+    Policy,
+    Slice,
+}
+
+enum WatchedObject {
+    Pod(Box<Pod>),
+    Namespace(Box<Namespace>),
+    Policy(Box<NetworkPolicy>),
+    Slice(Box<EndpointSlice>),
+}
+
+impl WatchedObject {
+    fn metadata(&self) -> &ObjectMeta {
+        match self {
+            Self::Pod(pod) => &pod.metadata,
+            Self::Namespace(namespace) => &namespace.metadata,
+            Self::Policy(policy) => &policy.metadata,
+            Self::Slice(slice) => &slice.metadata,
+        }
+    }
+}
+
+impl Versioned for WatchedObject {
+    fn version(&self) -> Option<&str> {
+        self.metadata().resource_version.as_deref()
+    }
+}
+
+impl Enforcer {
+    /// Creates an enforcer, which does nothing until it is run. The client needs cluster-wide permission to read Pods,
+    /// Namespaces and NetworkPolicies, and for [built-in DNS and ingress](Policies::set_endpoint_slice) the
+    /// EndpointSlices in `kube-system`.
+    #[must_use]
+    pub fn new(client: Client, dataplane: Arc<dyn Dataplane>, config: EnforcerConfig) -> Self {
+        let (sender, admissions) = mpsc::channel(ADMISSION_QUEUE_SIZE);
+        let gate = Gate { admissions: sender, admission_timeout: config.patience };
+        Self { client, dataplane, config, gate, admissions, ready: watch::Sender::default() }
+    }
+
+    /// Returns the gate that blocks the node's new pods until their policies are enforced.
+    #[must_use]
+    pub fn gate(&self) -> Gate {
+        self.gate.clone()
+    }
+
+    /// Returns a receiver that becomes true once the existing policies have been applied for the first time.
+    #[must_use]
+    pub fn ready(&self) -> watch::Receiver<bool> {
+        self.ready.subscribe()
+    }
+
+    /// Runs the enforcer until `shutdown` is cancelled. The rules stay installed afterwards.
+    ///
+    /// # Errors
+    /// Returns only permanent errors: [`Error::Denied`], [`Error::Unsupported`].
+    pub fn run(self, shutdown: CancellationToken) -> BoxFuture<'static, Result<()>> {
+        Box::pin(self.sync_loop(shutdown))
+    }
+
+    async fn sync_loop(mut self, shutdown: CancellationToken) -> Result<()> {
+        let mut events = self.events();
+        let mut state = EnforcerState::default();
+        let (mut dirty, mut next_sync) = (true, Instant::now());
+        let dataplane = self.dataplane.clone();
+        match dataplane.honours_egress_to_node() {
+            true => state.policies.restrict_egress_to_node(),
+            false => tracing::warn!(
+                "dataplane does not enforce egress policies on traffic from pods to their node"
+            ),
+        }
+        loop {
+            let synced = state.has_synced();
+            tokio::select! {
+                biased;
+                () = shutdown.cancelled() => return Ok(()),
+                () = tokio::time::sleep_until(next_sync), if synced && dirty => {
+                    self.process_deletions(&mut state).await;
+                    dirty = !self.apply(&mut state).await? || !state.deleted.is_empty();
+                    next_sync = Instant::now() + if dirty { self.config.retry_period } else { self.config.min_sync_period };
+                }
+                Some((pod, done)) = self.admissions.recv() => {
+                    state.policies.admit(pod, &self.config.node_name);
+                    state.waiting.push(done);
+                    // A new pod should not wait out the retry delay of an earlier failed sync.
+                    (dirty, next_sync) = (true, next_sync.min(Instant::now() + self.config.min_sync_period));
+                }
+                Some((kind, event)) = events.next() => {
+                    state.handle_event(kind, event);
+                    dirty = true;
+                }
+                () = dataplane.disturbed(), if !dirty => {
+                    tracing::warn!("NetworkPolicy rules were modified externally, restoring them");
+                    (dirty, next_sync) = (true, next_sync.max(Instant::now()) + self.config.min_sync_period);
+                }
+            }
+        }
+    }
+
+    fn events(&self) -> BoxStream<'static, (ResourceKind, Event<WatchedObject>)> {
+        let (client, seed) = (&self.client, seed_for(&self.config.node_name));
+        let pods = Source::all::<Pod>(client.clone(), seed ^ 3)
+            .events(|text| Ok(WatchedObject::Pod(decode(text)?)))
+            .map(|event| (ResourceKind::Pod, event));
+        let namespaces = Source::all::<Namespace>(client.clone(), seed ^ 4)
+            .events(|text| Ok(WatchedObject::Namespace(decode(text)?)))
+            .map(|event| (ResourceKind::Namespace, event));
+        let policies = Source::all::<NetworkPolicy>(client.clone(), seed ^ 5)
+            .events(|text| Ok(WatchedObject::Policy(decode(text)?)))
+            .map(|event| (ResourceKind::Policy, event));
+        let path = format!("/apis/discovery.k8s.io/v1/namespaces/{NAMESPACE}/endpointslices");
+        let slices = Source::new(client.clone(), path, seed ^ 6)
+            .labels(format!("{}={}", MANAGED_BY.0, MANAGED_BY.1))
+            .events(|text| Ok(WatchedObject::Slice(decode(text)?)))
+            .map(|event| (ResourceKind::Slice, event));
+        let slice_timeout = futures::stream::once(tokio::time::sleep(SLICE_SYNC_TIMEOUT))
+            .map(|()| (ResourceKind::Slice, Event::Absent));
+        select_all([
+            pods.boxed(),
+            namespaces.boxed(),
+            policies.boxed(),
+            slices.boxed(),
+            slice_timeout.boxed(),
+        ])
+        .boxed()
+    }
+
+    /// Applies the current rules and releases the waiting pods. Returns whether the sync succeeded.
+    async fn apply(&self, state: &mut EnforcerState) -> Result<bool> {
+        let rules = state.policies.rules_for(&self.config.node_name);
+        match self.dataplane.apply_policies(&rules).await {
+            Ok(_) => {
+                self.ready.send_replace(true);
+                state.waiting.drain(..).for_each(|waiter| _ = waiter.send(()));
+                Ok(true)
+            }
+            Err(error @ (Error::Denied { .. } | Error::Unsupported { .. })) => Err(error),
+            Err(error) => {
+                tracing::warn!(%error, "failed to sync NetworkPolicy rules, retrying");
+                Ok(false)
+            }
+        }
+    }
+
+    /// Processes deleted policies. A policy that was deleted on its own is removed immediately. A policy
+    /// deleted with its namespace stays until the namespace's last pod is gone, and a policy also stays while
+    /// the namespace lookup fails. The namespace is read from the API server because the Namespace watch may
+    /// lag behind the NetworkPolicy watch.
+    async fn process_deletions(&self, state: &mut EnforcerState) {
+        let namespaces = Api::<Namespace>::all(self.client.clone());
+        for name in std::mem::take(&mut state.deleted) {
+            let namespace = name.split_once('/').map_or("", |(namespace, _)| namespace);
+            match timeout(self.config.retry_period, namespaces.get_metadata_opt(namespace)).await {
+                Ok(Ok(Some(object))) if object.metadata.deletion_timestamp.is_none() => {
+                    state.policies.remove_policy(&name);
+                }
+                Ok(Ok(_)) => state.policies.retire_policy(&name),
+                Ok(Err(_)) | Err(_) => _ = state.deleted.insert(name),
+            }
+        }
+    }
+}
+
+/// The enforcer's cached objects, and the pods that wait for the next sync.
+#[derive(Default)]
+struct EnforcerState {
+    policies: Policies,
+    /// Deleted policies that stay enforced until their namespace has been checked.
+    deleted: BTreeSet<String>,
+    waiting: Vec<oneshot::Sender<()>>,
+    /// Per resource kind: the keys seen so far in the list in progress, and whether the initial list has completed.
+    lists: [(Option<BTreeSet<String>>, bool); 4],
+}
+
+impl EnforcerState {
+    fn has_synced(&self) -> bool {
+        self.lists.iter().all(|(_, complete)| *complete)
+    }
+
+    fn handle_event(&mut self, kind: ResourceKind, event: Event<WatchedObject>) {
+        let (names, complete) = &mut self.lists[kind as usize];
+        let name_of = |metadata: &ObjectMeta| match kind {
+            ResourceKind::Namespace => metadata.name.clone().unwrap_or_default(),
+            ResourceKind::Pod | ResourceKind::Policy | ResourceKind::Slice => key(metadata),
+        };
+        match event {
+            Event::Begun => *names = Some(BTreeSet::new()),
+            Event::Applied(object) => {
+                let name = name_of(object.metadata());
+                names.iter_mut().for_each(|names| _ = names.insert(name.clone()));
+                match object {
+                    WatchedObject::Pod(pod) => self.policies.set_pod(&pod),
+                    WatchedObject::Namespace(namespace) => self.policies.set_namespace(&namespace),
+                    WatchedObject::Slice(slice) => self.policies.set_endpoint_slice(&slice),
+                    WatchedObject::Policy(policy) => {
+                        self.deleted.remove(&name);
+                        self.policies.set_policy(&policy);
+                    }
+                }
+            }
+            Event::Unreadable(object) => {
+                names.iter_mut().for_each(|names| _ = names.insert(name_of(&object.metadata)));
+            }
+            Event::Deleted(metadata) => match kind {
+                ResourceKind::Pod => self.policies.remove_pod(&name_of(&metadata)),
+                ResourceKind::Namespace => self.policies.remove_namespace(&name_of(&metadata)),
+                ResourceKind::Slice => self.policies.remove_endpoint_slice(&name_of(&metadata)),
+                ResourceKind::Policy => _ = self.deleted.insert(name_of(&metadata)),
+            },
+            Event::Listed(_) => {
+                let names = names.take().unwrap_or_default();
+                *complete = true;
+                match kind {
+                    ResourceKind::Pod => self.policies.retain_pods(&names),
+                    ResourceKind::Namespace => self.policies.retain_namespaces(&names),
+                    ResourceKind::Slice => self.policies.builtins.retain(|name, _| names.contains(name)),
+                    ResourceKind::Policy => self.deleted.extend(self.policies.policies_not_in(&names)),
+                }
+            }
+            // The API server does not serve this kind, so treat it as synced and empty.
+            Event::Absent => *complete = true,
+            _ => {}
+        }
+    }
+}

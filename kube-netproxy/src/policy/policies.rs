@@ -1,0 +1,277 @@
+//! The cache of pods, namespaces and NetworkPolicies, and policy evaluation against it.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use k8s_openapi::api::core::v1::{Namespace, Pod};
+use k8s_openapi::api::discovery::v1::EndpointSlice;
+use k8s_openapi::api::networking::v1::NetworkPolicy;
+
+use super::builtin::{BuiltinComponent, NAMESPACE};
+use super::flow::{Decision, Flow, Verdict};
+use super::gate::NewPod;
+use super::pod_info::PodInfo;
+use super::rule::{Labels, ParsedPolicy, ParsedRule};
+use crate::compile::key;
+
+/// The traffic direction that a policy applies to.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Direction {
+    Ingress,
+    Egress,
+}
+
+/// The pods, namespaces and NetworkPolicies of a cluster. They may be added in any order.
+#[derive(Debug, Clone, Default)]
+pub struct Policies {
+    pub(super) pods: BTreeMap<String, PodInfo>,
+    pub(super) policies: BTreeMap<Arc<str>, ParsedPolicy>,
+    namespaces: HashMap<String, Labels>,
+    /// Maps each pod IP to the `namespace/name` of the pod that owns it.
+    ip_owners: HashMap<IpAddr, String>,
+    /// Deleted policies that stay enforced because their namespace still has pods.
+    retired: BTreeSet<Arc<str>>,
+    /// The built-in components, keyed by the `namespace/name` of their EndpointSlice.
+    pub(super) builtins: BTreeMap<String, BuiltinComponent>,
+    pub(super) egress_to_node: bool,
+}
+
+static NO_LABELS: Labels = Labels::new();
+
+impl Policies {
+    /// Makes egress policies also apply to traffic from a pod to its own node.
+    pub fn restrict_egress_to_node(&mut self) {
+        self.egress_to_node = true;
+    }
+
+    /// Adds or updates an EndpointSlice. It is ignored unless it is in `kube-system`, is managed by `cluster`, and
+    /// belongs to one of these Services:
+    ///
+    /// | Service | labels of the pod that policies see | port names and numbers in policies |
+    /// |---|---|---|
+    /// | `kube-dns` | `k8s-app=kube-dns` | `dns`, `dns-tcp`: 53 |
+    /// | `cluster-ingress` | `k8s-app=ingress`, `app.kubernetes.io/name=ingress-nginx`, `app.kubernetes.io/component=controller` | `http`: 80, `https`: 443, and Gateway listener ports |
+    pub fn set_endpoint_slice(&mut self, slice: &EndpointSlice) {
+        match BuiltinComponent::from_slice(slice) {
+            Some(builtin) => _ = self.builtins.insert(key(&slice.metadata), builtin),
+            None => self.remove_endpoint_slice(&key(&slice.metadata)),
+        }
+    }
+
+    /// Removes an EndpointSlice, by `namespace/name`.
+    pub fn remove_endpoint_slice(&mut self, name: &str) {
+        self.builtins.remove(name);
+    }
+
+    /// Adds or updates a pod.
+    pub fn set_pod(&mut self, pod: &Pod) {
+        let name = key(&pod.metadata);
+        let Some(mut member) = PodInfo::from_pod(pod) else { return self.remove_pod(&name) };
+        // Keep the IPs reported through the gate until they appear in the pod's status.
+        if let Some(cached) = self.pods.get(&name).filter(|cached| cached.admitted && member.ips.is_empty()) {
+            (member.ips, member.admitted) = (cached.ips.clone(), true);
+            if member.node.is_empty() {
+                member.node.clone_from(&cached.node);
+            }
+        }
+        self.insert_pod(name, member);
+    }
+
+    /// Registers a pod of this node whose network is being set up.
+    pub(super) fn admit(&mut self, pod: NewPod, node: &str) {
+        let name = format!("{}/{}", pod.namespace, pod.name);
+        let mut member = self.pods.get(&name).cloned().unwrap_or_default();
+        if !member.listed {
+            (member.namespace, member.labels) = (pod.namespace, pod.labels);
+        }
+        (member.ips, member.admitted) = (pod.ips, true);
+        node.clone_into(&mut member.node);
+        self.insert_pod(name, member);
+    }
+
+    fn insert_pod(&mut self, name: String, member: PodInfo) {
+        self.release_ips(&name);
+        for ip in &member.ips {
+            let newer = |owner: &String| self.pods.get(owner).is_some_and(|owner| owner.admitted);
+            if member.admitted || !self.ip_owners.get(ip).is_some_and(newer) {
+                self.ip_owners.insert(*ip, name.clone());
+            }
+        }
+        self.pods.insert(name, member);
+    }
+
+    /// Releases the IPs that a pod still owns.
+    fn release_ips(&mut self, name: &str) {
+        for ip in self.pods.get(name).into_iter().flat_map(|pod| &pod.ips) {
+            if self.ip_owners.get(ip).is_some_and(|owner| owner == name) {
+                self.ip_owners.remove(ip);
+            }
+        }
+    }
+
+    /// Removes a pod, by `namespace/name`.
+    pub fn remove_pod(&mut self, name: &str) {
+        self.release_ips(name);
+        let Some(pod) = self.pods.remove(name) else { return };
+        let is_last = self.pods_in_namespace(&pod.namespace).next().is_none();
+        if is_last && !self.retired.is_empty() {
+            let is_in_namespace = |policy: &&Arc<str>| namespace_of(policy) == pod.namespace;
+            let expired: Vec<_> = self.retired.iter().filter(is_in_namespace).cloned().collect();
+            expired.iter().for_each(|policy| self.remove_policy(policy));
+        }
+    }
+
+    /// Adds or updates a namespace.
+    pub fn set_namespace(&mut self, namespace: &Namespace) {
+        let name = namespace.metadata.name.clone().unwrap_or_default();
+        self.namespaces.insert(name, namespace.metadata.labels.clone().unwrap_or_default());
+    }
+
+    /// Removes a namespace.
+    pub fn remove_namespace(&mut self, name: &str) {
+        self.namespaces.remove(name);
+    }
+
+    /// Adds or updates a NetworkPolicy.
+    pub fn set_policy(&mut self, policy: &NetworkPolicy) {
+        let policy = ParsedPolicy::from_network_policy(policy);
+        self.retired.remove(&policy.name);
+        self.policies.insert(policy.name.clone(), policy);
+    }
+
+    /// Removes a NetworkPolicy, by `namespace/name`.
+    pub fn remove_policy(&mut self, name: &str) {
+        self.retired.remove(name);
+        self.policies.remove(name);
+    }
+
+    /// Removes a NetworkPolicy that is deleted with its namespace, once the namespace has no pods left.
+    pub fn retire_policy(&mut self, name: &str) {
+        if self.pods_in_namespace(namespace_of(name)).next().is_none() {
+            self.remove_policy(name);
+        } else if let Some((name, _)) = self.policies.get_key_value(name) {
+            self.retired.insert(name.clone());
+        }
+    }
+
+    /// Removes every pod that came from the API server and is not in `names`.
+    pub(super) fn retain_pods(&mut self, names: &BTreeSet<String>) {
+        let stale = self.pods.iter().filter(|(name, pod)| pod.listed && !names.contains(*name));
+        let stale: Vec<_> = stale.map(|(name, _)| name.clone()).collect();
+        stale.iter().for_each(|name| self.remove_pod(name));
+    }
+
+    pub(super) fn retain_namespaces(&mut self, names: &BTreeSet<String>) {
+        self.namespaces.retain(|name, _| names.contains(name));
+    }
+
+    /// Returns the policies that are neither retired nor in `names`.
+    pub(super) fn policies_not_in(&self, names: &BTreeSet<String>) -> Vec<String> {
+        let active = self.policies.keys().filter(|name| !self.retired.contains(*name));
+        active.map(ToString::to_string).filter(|name| !names.contains(name)).collect()
+    }
+
+    /// Returns the pods of a namespace that have their own network.
+    pub(super) fn pods_in_namespace(&self, namespace: &str) -> impl Iterator<Item = (&String, &PodInfo)> {
+        let prefix = format!("{namespace}/");
+        let pods = self.pods.range(prefix.clone()..);
+        pods.take_while(move |(name, _)| name.starts_with(&prefix))
+    }
+
+    pub(super) fn labels_of(&self, namespace: &str) -> &Labels {
+        self.namespaces.get(namespace).unwrap_or(&NO_LABELS)
+    }
+
+    /// Returns the pod's IPs, except those that have been reassigned to another pod.
+    pub(super) fn addresses_of<'a>(
+        &'a self,
+        name: &'a str,
+        pod: &'a PodInfo,
+    ) -> impl Iterator<Item = IpAddr> + 'a {
+        let is_owned = move |ip: &IpAddr| self.ip_owners.get(ip).is_some_and(|owner| owner == name);
+        pod.ips.iter().copied().filter(is_owned)
+    }
+
+    /// Returns the policies that select a pod for a direction, with their rules.
+    pub(super) fn selecting_policies(
+        &self,
+        pod: &PodInfo,
+        direction: Direction,
+    ) -> Vec<(&ParsedPolicy, &Vec<ParsedRule>)> {
+        let prefix = format!("{}/", pod.namespace);
+        let in_namespace = self.policies.range(Arc::<str>::from(prefix.as_str())..);
+        let in_namespace =
+            in_namespace.take_while(|(name, _)| name.starts_with(&prefix)).map(|(_, policy)| policy);
+        let with_rules = in_namespace.filter_map(|policy| {
+            let rules = match direction {
+                Direction::Ingress => &policy.ingress,
+                Direction::Egress => &policy.egress,
+            };
+            Some((policy, rules.as_ref()?))
+        });
+        with_rules.filter(|(policy, _)| policy.selects(pod)).collect()
+    }
+
+    /// Evaluates whether a connection is allowed, and by which policies.
+    #[must_use]
+    pub fn decide(&self, flow: &Flow) -> Verdict {
+        let pod_by_ip = |ip: &IpAddr| self.ip_owners.get(ip).and_then(|name| self.pods.get_key_value(name));
+        let (sender, receiver) = (pod_by_ip(&flow.from), pod_by_ip(&flow.to));
+        let name = |pod: Option<(&String, &PodInfo)>| pod.map(|(name, _)| name.clone());
+        Verdict {
+            egress: self.decide_direction(sender, Direction::Egress, (flow.to, receiver), receiver, flow),
+            ingress: self.decide_direction(receiver, Direction::Ingress, (flow.from, sender), receiver, flow),
+            sender: name(sender),
+            receiver: name(receiver),
+        }
+    }
+
+    fn decide_direction(
+        &self,
+        pod: Option<(&String, &PodInfo)>,
+        direction: Direction,
+        (address, other): (IpAddr, Option<(&String, &PodInfo)>),
+        receiver: Option<(&String, &PodInfo)>,
+        flow: &Flow,
+    ) -> Decision {
+        let Some((_, pod)) = pod else { return Decision::NoPod };
+        let is_exempt = direction == Direction::Ingress || !self.egress_to_node;
+        if flow.from == flow.to || (is_exempt && pod.node_ips.contains(&address)) {
+            return Decision::Near;
+        }
+        let selecting = self.selecting_policies(pod, direction);
+        if selecting.is_empty() {
+            return Decision::Open;
+        }
+        let other = other.map(|(_, pod)| (pod, self.labels_of(&pod.namespace)));
+        let receiver = receiver.map(|(_, pod)| pod);
+        for (policy, rules) in &selecting {
+            let allows = |rule: &ParsedRule| {
+                rule.allows((address, other), receiver, flow.protocol, flow.port)
+                    || (direction == Direction::Egress && self.allows_builtin(rule, flow))
+            };
+            if let Some(rule) = rules.iter().position(allows) {
+                return Decision::Allowed { policy: policy.name.clone(), rule };
+            }
+        }
+        Decision::Denied { policies: selecting.iter().map(|(policy, _)| policy.name.clone()).collect() }
+    }
+
+    /// Whether a flow goes to the built-in DNS or ingress proxy, and `rule` allows egress to the pod that
+    /// represents it.
+    fn allows_builtin(&self, rule: &ParsedRule, flow: &Flow) -> bool {
+        let at_destination = self.builtins.values().filter(|builtin| builtin.addresses.contains(&flow.to));
+        let mut sockets = at_destination
+            .flat_map(|builtin| builtin.port_mappings.iter().map(move |socket| (&builtin.pod, socket)));
+        sockets.any(|(pod, socket)| {
+            let peer = (flow.to, Some((pod, self.labels_of(NAMESPACE))));
+            (socket.protocol, socket.node_port) == (flow.protocol, flow.port)
+                && rule.allows(peer, Some(pod), flow.protocol, socket.pod_port)
+        })
+    }
+}
+
+fn namespace_of(name: &str) -> &str {
+    name.split_once('/').map_or("", |(namespace, _)| namespace)
+}

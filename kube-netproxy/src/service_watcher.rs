@@ -1,0 +1,155 @@
+//! Watches the cluster's Services and EndpointSlices.
+
+use std::collections::BTreeSet;
+
+use futures::stream::{BoxStream, StreamExt, select};
+use k8s_openapi::api::core::v1::Service;
+use k8s_openapi::api::discovery::v1::EndpointSlice;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube::Client;
+use kube_ctrl_informer::{Event, Source, Versioned, decode};
+
+use crate::compile::key;
+
+/// Label selector that excludes objects handled by other proxies, and the EndpointSlices of headless Services.
+const PROXY_LABEL_SELECTOR: &str =
+    "!service.kubernetes.io/headless,!service.kubernetes.io/service-proxy-name";
+
+/// Receives Service and EndpointSlice changes. Objects are keyed by `namespace/name`.
+pub(crate) trait ServiceSink {
+    fn set_service(&mut self, service: Service);
+    fn remove_service(&mut self, name: &str);
+    fn retain_services(&mut self, names: &BTreeSet<String>);
+    fn set_slice(&mut self, slice: EndpointSlice);
+    fn remove_slice(&mut self, name: &str);
+    fn retain_slices(&mut self, names: &BTreeSet<String>);
+}
+
+/// Selects which Services and EndpointSlices are watched.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum WatchScope {
+    /// All Services and EndpointSlices.
+    Everything,
+    /// Only the objects that a Service proxy handles.
+    ForProxies,
+}
+
+#[derive(Debug, Clone, Copy)]
+enum ResourceKind {
+    Service,
+    Slice,
+}
+
+enum WatchedObject {
+    Service(Box<Service>),
+    Slice(Box<EndpointSlice>),
+}
+
+impl WatchedObject {
+    fn metadata(&self) -> &ObjectMeta {
+        match self {
+            Self::Service(service) => &service.metadata,
+            Self::Slice(slice) => &slice.metadata,
+        }
+    }
+}
+
+impl Versioned for WatchedObject {
+    fn version(&self) -> Option<&str> {
+        self.metadata().resource_version.as_deref()
+    }
+}
+
+/// An endless watch of Services and EndpointSlices.
+///
+/// A Service or EndpointSlice that fails to decode keeps its last good version, so that its traffic is not
+/// interrupted. An object that never decoded is treated as absent.
+pub(crate) struct ServiceWatcher {
+    events: BoxStream<'static, (ResourceKind, Event<WatchedObject>)>,
+    services: ListProgress,
+    slices: ListProgress,
+}
+
+/// The progress of listing one resource kind.
+#[derive(Debug, Default)]
+struct ListProgress {
+    /// The keys seen so far in the list in progress.
+    names: Option<BTreeSet<String>>,
+    synced: bool,
+}
+
+impl ServiceWatcher {
+    /// Starts the watches. `seed` jitters the retry backoff, so that many clients do not retry at once.
+    pub(crate) fn new(client: &Client, selection: WatchScope, seed: u64) -> Self {
+        let select_from = |source: Source| match selection {
+            WatchScope::Everything => source,
+            WatchScope::ForProxies => source.labels(PROXY_LABEL_SELECTOR),
+        };
+        let services = select_from(Source::all::<Service>(client.clone(), seed)).events(|text| {
+            let mut service: Box<Service> = decode(text)?;
+            service.metadata.managed_fields = None;
+            Ok(WatchedObject::Service(service))
+        });
+        let slices = select_from(Source::all::<EndpointSlice>(client.clone(), seed ^ 1)).events(|text| {
+            let mut slice: Box<EndpointSlice> = decode(text)?;
+            slice.metadata.managed_fields = None;
+            Ok(WatchedObject::Slice(slice))
+        });
+        let events = select(
+            services.map(|event| (ResourceKind::Service, event)),
+            slices.map(|event| (ResourceKind::Slice, event)),
+        );
+        Self { events: events.boxed(), services: ListProgress::default(), slices: ListProgress::default() }
+    }
+
+    /// Whether the initial list of both kinds has completed.
+    pub(crate) fn has_synced(&self) -> bool {
+        self.services.synced && self.slices.synced
+    }
+
+    /// Waits for the next event and applies it to `sink`. Returns false when the watch has ended.
+    ///
+    /// Cancel safe: an event is either applied to the sink or left in the stream.
+    pub(crate) async fn next(&mut self, sink: &mut impl ServiceSink) -> bool {
+        let Some((kind, event)) = self.events.next().await else { return false };
+        let listing = match kind {
+            ResourceKind::Service => &mut self.services,
+            ResourceKind::Slice => &mut self.slices,
+        };
+        match event {
+            Event::Begun => listing.names = Some(BTreeSet::new()),
+            Event::Applied(object) => {
+                listing.record(object.metadata());
+                match object {
+                    WatchedObject::Service(service) => sink.set_service(*service),
+                    WatchedObject::Slice(slice) => sink.set_slice(*slice),
+                }
+            }
+            Event::Unreadable(object) => listing.record(&object.metadata),
+            Event::Deleted(metadata) => match kind {
+                ResourceKind::Service => sink.remove_service(&key(&metadata)),
+                ResourceKind::Slice => sink.remove_slice(&key(&metadata)),
+            },
+            Event::Listed(_) => match kind {
+                ResourceKind::Service => sink.retain_services(&listing.finish()),
+                ResourceKind::Slice => sink.retain_slices(&listing.finish()),
+            },
+            Event::Absent => tracing::warn!(?kind, "API server does not serve this kind, waiting for it"),
+            _ => {}
+        }
+        true
+    }
+}
+
+impl ListProgress {
+    fn record(&mut self, metadata: &ObjectMeta) {
+        if let Some(names) = &mut self.names {
+            names.insert(key(metadata));
+        }
+    }
+
+    fn finish(&mut self) -> BTreeSet<String> {
+        self.synced = true;
+        self.names.take().unwrap_or_default()
+    }
+}

@@ -1,0 +1,197 @@
+//! The proxy's inputs: Service and EndpointSlice changes (counted in metrics), its Node, and the ServiceCIDRs.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures::StreamExt;
+use futures::stream::BoxStream;
+use ipnet::IpNet;
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::{Node, Service};
+use k8s_openapi::api::discovery::v1::EndpointSlice;
+use k8s_openapi::api::networking::v1::ServiceCIDR;
+use kube::Client;
+use kube_ctrl_informer::{Event, Source, decode, seed_for};
+
+use crate::service_watcher::ServiceSink;
+use crate::{Compiler, Config, Metrics};
+
+/// Annotation with the time of the pod or Service change that triggered an EndpointSlice update.
+const TRIGGER_TIME_ANNOTATION: &str = "endpoints.kubernetes.io/last-change-trigger-time";
+/// Maximum number of trigger times recorded per sync.
+const MAX_TRIGGER_TIMES: usize = 1000;
+const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
+/// Taint that the cluster autoscaler puts on nodes it is about to remove.
+const TO_BE_DELETED_TAINT: &str = "ToBeDeletedByClusterAutoscaler";
+
+/// Passes changes to the compiler, counting them and collecting their trigger times for metrics.
+pub(crate) struct ChangeTracker {
+    pub(crate) compiler: Compiler,
+    pub(crate) trigger_times: Vec<Timestamp>,
+    metrics: Metrics,
+}
+
+impl ChangeTracker {
+    pub(crate) fn new(config: Config, metrics: Metrics) -> Self {
+        Self { compiler: Compiler::new(config), trigger_times: Vec::new(), metrics }
+    }
+}
+
+impl ServiceSink for ChangeTracker {
+    fn set_service(&mut self, service: Service) {
+        self.metrics.service_changed();
+        self.compiler.set_service(service);
+    }
+
+    fn remove_service(&mut self, name: &str) {
+        self.metrics.service_changed();
+        self.compiler.remove_service(name);
+    }
+
+    fn retain_services(&mut self, names: &BTreeSet<String>) {
+        self.compiler.retain_services(names);
+    }
+
+    fn set_slice(&mut self, slice: EndpointSlice) {
+        self.metrics.endpoints_changed();
+        let trigger = slice
+            .metadata
+            .annotations
+            .as_ref()
+            .and_then(|all| all.get(TRIGGER_TIME_ANNOTATION)?.parse().ok());
+        if let Some(trigger) = trigger.filter(|trigger| self.metrics.is_after_start(*trigger))
+            && self.trigger_times.len() < MAX_TRIGGER_TIMES
+        {
+            self.trigger_times.push(trigger);
+        }
+        self.compiler.set_slice(slice);
+    }
+
+    fn remove_slice(&mut self, name: &str) {
+        self.metrics.endpoints_changed();
+        self.compiler.remove_slice(name);
+    }
+
+    fn retain_slices(&mut self, names: &BTreeSet<String>) {
+        self.compiler.retain_slices(names);
+    }
+}
+
+/// The properties of its Node that the proxy uses.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct NodeState {
+    pub(crate) zone: String,
+    /// Whether load balancers should send traffic to this node.
+    pub(crate) eligible: bool,
+}
+
+impl NodeState {
+    fn from_node(node: &Node) -> Self {
+        let taints = node.spec.iter().flat_map(|spec| spec.taints.iter().flatten());
+        let is_terminating = node.metadata.deletion_timestamp.is_some()
+            || taints.into_iter().any(|t| t.key == TO_BE_DELETED_TAINT);
+        let zone = node.metadata.labels.as_ref().and_then(|labels| labels.get(ZONE_LABEL));
+        Self { zone: zone.cloned().unwrap_or_default(), eligible: !is_terminating }
+    }
+}
+
+/// An optional watch of the proxy's own Node.
+pub(crate) struct NodeWatcher {
+    events: Option<BoxStream<'static, Event<Node>>>,
+    synced: bool,
+}
+
+impl NodeWatcher {
+    pub(crate) fn new(client: &Client, node: Option<&str>) -> Self {
+        let events = node.filter(|node| !node.is_empty()).map(|node| {
+            let source = Source::all::<Node>(client.clone(), seed_for(node) ^ 2);
+            source.fields(format!("metadata.name={node}")).events(decode::<Node>)
+        });
+        Self { synced: events.is_none(), events }
+    }
+
+    /// Whether the initial list has completed, or the Node is not watched.
+    pub(crate) fn has_synced(&self) -> bool {
+        self.synced
+    }
+
+    /// Waits for the next watch event, and returns the Node's state if the event carries one.
+    pub(crate) async fn next(&mut self) -> Option<NodeState> {
+        let Some(events) = &mut self.events else { return std::future::pending().await };
+        match events.next().await {
+            Some(Event::Applied(node)) => Some(NodeState::from_node(&node)),
+            Some(Event::Deleted(_)) => Some(NodeState::default()),
+            Some(Event::Listed(_) | Event::Absent) => {
+                self.synced = true;
+                None
+            }
+            Some(_) => None,
+            None => std::future::pending().await,
+        }
+    }
+}
+
+type CidrsByName = BTreeMap<String, Vec<IpNet>>;
+
+/// An optional watch of the cluster's ServiceCIDRs.
+pub(crate) struct ServiceCidrWatcher {
+    events: Option<BoxStream<'static, Event<ServiceCIDR>>>,
+    /// The ServiceCIDRs seen so far in the list in progress.
+    listed: Option<CidrsByName>,
+    cached: CidrsByName,
+}
+
+impl ServiceCidrWatcher {
+    pub(crate) fn new(client: &Client, enabled: bool, seed: u64) -> Self {
+        let source = Source::all::<ServiceCIDR>(client.clone(), seed ^ 3);
+        let events = enabled.then(|| source.events(decode::<ServiceCIDR>));
+        Self { events: events.map(StreamExt::boxed), listed: None, cached: CidrsByName::new() }
+    }
+
+    /// Waits for a change or a completed list, and returns all CIDRs.
+    ///
+    /// Cancel safe: an event is either applied to the cache or left in the stream.
+    pub(crate) async fn next(&mut self) -> Vec<IpNet> {
+        let Some(events) = &mut self.events else { return std::future::pending().await };
+        while let Some(event) = events.next().await {
+            match event {
+                Event::Begun => self.listed = Some(CidrsByName::new()),
+                Event::Applied(object) => {
+                    let ranges = object.spec.iter().flat_map(|spec| spec.cidrs.iter().flatten());
+                    let ranges = ranges.filter_map(|range| range.parse().ok()).collect();
+                    let name = object.metadata.name.unwrap_or_default();
+                    match &mut self.listed {
+                        Some(listed) => _ = listed.insert(name, ranges),
+                        None => {
+                            self.cached.insert(name, ranges);
+                            return self.cidrs();
+                        }
+                    }
+                }
+                Event::Unreadable(object) => {
+                    let name = object.metadata.name.clone().unwrap_or_default();
+                    if let (Some(listed), Some(ranges)) = (&mut self.listed, self.cached.get(&name)) {
+                        listed.insert(name, ranges.clone());
+                    }
+                }
+                Event::Deleted(metadata) => {
+                    self.cached.remove(&metadata.name.unwrap_or_default());
+                    return self.cidrs();
+                }
+                Event::Listed(_) => {
+                    self.cached = self.listed.take().unwrap_or_default();
+                    return self.cidrs();
+                }
+                Event::Absent => return self.cidrs(),
+                _ => {}
+            }
+        }
+        std::future::pending().await
+    }
+
+    fn cidrs(&self) -> Vec<IpNet> {
+        let mut ranges: Vec<_> = self.cached.values().flatten().copied().collect();
+        ranges.sort_unstable();
+        ranges.dedup();
+        ranges
+    }
+}

@@ -1,0 +1,105 @@
+//! Imports image archives from the store's `images/` directory.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use kube_node_seam::{Error, Result};
+
+use super::import::source_fingerprint;
+use super::store::ImageStore;
+
+/// The interval between scans of the import directory.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Maps each file in the import directory to its fingerprint.
+type DirSnapshot = BTreeMap<PathBuf, String>;
+
+/// An exclusive claim on importing from a store's `images/` directory. While it is held, [`ImageStore::open`]
+/// skips the directory and returns immediately.
+///
+/// ```no_run
+/// # async fn example(data: &std::path::Path) -> kube_node_seam::Result<()> {
+/// use kube_node_runtime::image::{ImageStore, ImportFolder};
+///
+/// let folder = ImportFolder::claim(data)?;
+/// let store = ImageStore::open(data).await?;
+/// tokio::spawn(folder.watch(&store));
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Debug)]
+pub struct ImportFolder {
+    path: PathBuf,
+    lock_file: File,
+}
+
+impl ImportFolder {
+    /// Locks the import directory of the store under `data`.
+    ///
+    /// # Errors
+    /// Returns [`Error::Conflict`] if the directory is already claimed, and [`Error::Io`] if it cannot be created.
+    pub fn claim(data: &Path) -> Result<Self> {
+        let path = data.join("images");
+        let opened = fs::create_dir_all(&path).and_then(|()| File::open(&path));
+        let lock = opened.map_err(Error::io(format!("create {}", path.display())))?;
+        match lock.try_lock() {
+            Ok(()) => Ok(Self { path, lock_file: lock }),
+            Err(fs::TryLockError::WouldBlock) => {
+                Err(Error::Conflict(format!("{} is being imported already", path.display())))
+            }
+            Err(fs::TryLockError::Error(error)) => Err(Error::io(format!("lock {}", path.display()))(error)),
+        }
+    }
+
+    /// Imports the existing files, then each added or modified file once it has stopped changing. Never
+    /// completes. From this call until the first scan finishes, and during later imports, lookups of a
+    /// missing image wait for the import.
+    pub fn watch(self, store: &ImageStore) -> impl Future<Output = ()> + Send + use<> {
+        let (store, first) = (store.clone(), store.begin_import());
+        async move {
+            let mut seen = self.scan();
+            import(&store, seen.keys()).await;
+            drop(first);
+            let mut tried = seen.clone();
+            loop {
+                tokio::time::sleep(POLL_INTERVAL).await;
+                let before = std::mem::replace(&mut seen, self.scan());
+                tried.retain(|path, fingerprint| seen.get(path) == Some(fingerprint));
+                let mut due = seen.clone();
+                due.retain(|path, fingerprint| {
+                    before.get(path) == Some(fingerprint) && !tried.contains_key(path)
+                });
+                import(&store, due.keys()).await;
+                tried.append(&mut due);
+            }
+        }
+    }
+
+    /// Imports the existing files and releases the lock.
+    pub(super) async fn import_once(self, store: &ImageStore) {
+        import(store, self.scan().keys()).await;
+        // Unlock explicitly: closing the file is not enough if a process forked in the meantime shares the
+        // descriptor.
+        let _closed_anyway = self.lock_file.unlock();
+    }
+
+    fn scan(&self) -> DirSnapshot {
+        let entries = fs::read_dir(&self.path).into_iter().flatten().flatten();
+        // Skip hidden files, which tools such as rsync use for incomplete transfers.
+        let visible = entries.filter(|entry| !entry.file_name().as_encoded_bytes().starts_with(b"."));
+        let visible = visible.filter(|entry| entry.path().is_file() || entry.path().is_dir());
+        visible.map(|entry| (entry.path(), source_fingerprint(&entry.path()).unwrap_or_default())).collect()
+    }
+}
+
+async fn import(store: &ImageStore, paths: impl Iterator<Item = &PathBuf>) {
+    let _importing = store.begin_import();
+    for path in paths {
+        match store.import(path).await {
+            Ok(ids) => tracing::info!(path = %path.display(), images = ids.len(), "images imported"),
+            Err(error) => tracing::warn!(path = %path.display(), %error, "image import failed"),
+        }
+    }
+}

@@ -1,0 +1,69 @@
+//! Looks up a directory in the lower layers of an overlay to inherit its metadata.
+
+use std::io;
+use std::os::fd::OwnedFd;
+use std::path::{Path, PathBuf};
+
+use rustix::fs::{Gid, Timespec, Timestamps, Uid};
+use rustix::fs::{Mode, OFlags, fchmod, fchown, fgetxattr, fstat, futimens, open, openat};
+use rustix::io::Errno;
+
+use super::xattrs;
+
+/// Copies mode, owner, xattrs and timestamps to `dir`, which is at `path` in the layer `top`, from the lower
+/// directory that it covers, if any. `lower_dirs` lists the other layers, lowest first.
+pub(super) fn inherit(dir: &OwnedFd, path: &Path, top: &Path, lower_dirs: &[PathBuf]) -> io::Result<()> {
+    let Some(covered) = find_lower_dir(path, top, lower_dirs)? else { return Ok(()) };
+    let stat = fstat(&covered)?;
+    fchown(dir, Some(Uid::from_raw(stat.st_uid)), Some(Gid::from_raw(stat.st_gid)))?;
+    fchmod(dir, Mode::from_raw_mode(stat.st_mode & 0o7777))?;
+    xattrs::copy(&covered, dir)?;
+    let time = |seconds, nanoseconds| Timespec { tv_sec: seconds, tv_nsec: nanoseconds };
+    let times = Timestamps {
+        last_access: time(stat.st_atime, stat.st_atime_nsec as _),
+        last_modification: time(stat.st_mtime, stat.st_mtime_nsec as _),
+    };
+    Ok(futimens(dir, &times)?)
+}
+
+/// Opens the lower-layer directory that is visible at `path` beneath the layer `top`.
+fn find_lower_dir(path: &Path, top: &Path, lower_dirs: &[PathBuf]) -> io::Result<Option<OwnedFd>> {
+    if lookup(top, path)?.hides_lower {
+        return Ok(None);
+    }
+    for layer in lower_dirs.iter().rev() {
+        let found = lookup(layer, path)?;
+        if found.dir.is_some() || found.hides_lower {
+            return Ok(found.dir);
+        }
+    }
+    Ok(None)
+}
+
+/// The result of looking up a path in one layer.
+struct LayerLookup {
+    dir: Option<OwnedFd>,
+    /// Whether this layer hides the lower layers at the path.
+    hides_lower: bool,
+}
+
+fn lookup(layer: &Path, path: &Path) -> io::Result<LayerLookup> {
+    let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+    let (mut dir, mut hides_lower) = (open(layer, flags, Mode::empty())?, false);
+    for part in path {
+        hides_lower |= is_opaque(&dir);
+        dir = match openat(&dir, part, flags, Mode::empty()) {
+            Ok(next) => next,
+            Err(Errno::NOENT) => return Ok(LayerLookup { dir: None, hides_lower }),
+            // The path component is a whiteout, a file or a symlink.
+            Err(Errno::NOTDIR | Errno::LOOP) => return Ok(LayerLookup { dir: None, hides_lower: true }),
+            Err(error) => return Err(error.into()),
+        };
+    }
+    Ok(LayerLookup { dir: Some(dir), hides_lower })
+}
+
+fn is_opaque(dir: &OwnedFd) -> bool {
+    let mut value = [0; 1];
+    fgetxattr(dir, super::OPAQUE_ATTRIBUTE, &mut value).is_ok_and(|length| length == 1 && value == *b"y")
+}

@@ -1,0 +1,88 @@
+//! Pure functions that validate registry URLs and redirects.
+
+use http::Uri;
+
+use super::reference::is_localhost;
+
+/// Returns the URI's host and port.
+pub(super) fn authority(uri: &Uri) -> &str {
+    uri.authority().map_or("", |authority| authority.as_str())
+}
+
+/// Returns whether two URIs have the same scheme, host and port, and so may share credentials.
+pub(super) fn is_same_origin(one: &Uri, other: &Uri) -> bool {
+    let port = |uri: &Uri| uri.port_u16().unwrap_or(if uri.scheme_str() == Some("https") { 443 } else { 80 });
+    let host = |uri: &Uri| uri.host().map(str::to_lowercase);
+    one.scheme() == other.scheme() && host(one) == host(other) && port(one) == port(other)
+}
+
+/// Resolves a `Location` header against `base`. Returns `None` if the result is invalid, has no host or
+/// contains userinfo.
+pub(super) fn resolve(base: &Uri, location: &str) -> Option<Uri> {
+    let location = location.split('#').next().unwrap_or_default();
+    let (scheme, host) = (base.scheme_str()?, authority(base));
+    let full = if location.starts_with("//") {
+        format!("{scheme}:{location}")
+    } else if location.starts_with('/') {
+        format!("{scheme}://{host}{location}")
+    } else if location.contains("://") {
+        location.to_owned()
+    } else {
+        let dir = base.path().rsplit_once('/').map_or("", |(dir, _)| dir);
+        format!("{scheme}://{host}{dir}/{location}")
+    };
+    let uri: Uri = full.parse().ok()?;
+    // Reject userinfo in the URL, which would supply credentials that were never configured.
+    (uri.host().is_some() && !authority(&uri).contains('@')).then_some(uri)
+}
+
+/// Returns whether a redirect is allowed. HTTPS never downgrades to HTTP, and plain HTTP may go to a remote
+/// host only from a remote endpoint that was configured for HTTP.
+pub(super) fn is_redirect_allowed(from: &Uri, to: &Uri) -> bool {
+    match to.scheme_str() {
+        Some("https") => true,
+        Some("http") => {
+            from.scheme_str() == Some("http")
+                && (to.host().is_some_and(is_localhost) || !from.host().is_some_and(is_localhost))
+        }
+        _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn same_origin_compares_scheme_host_and_port() {
+        let same = |a: &str, b: &str| is_same_origin(&a.parse().unwrap(), &b.parse().unwrap());
+        assert!(same("https://A.example/x", "https://a.example:443/y?z"));
+        for other in
+            ["https://b.example/", "https://a.example:444/", "http://a.example/", "https://a.example.b/"]
+        {
+            assert!(!same("https://a.example/", other), "{other}");
+        }
+    }
+
+    #[test]
+    fn redirects_resolve_and_unsafe_targets_are_rejected() {
+        let check = |base: &str, location: &str, expected: Option<&str>| {
+            let base: Uri = base.parse().unwrap();
+            let found = resolve(&base, location).filter(|to| is_redirect_allowed(&base, to));
+            assert_eq!(found.map(|uri| uri.to_string()).as_deref(), expected, "{base} to {location}");
+        };
+        let base = "https://a/v2/x/blobs/1";
+        check(base, "https://b:1/c?d=e#f", Some("https://b:1/c?d=e"));
+        check(base, "/c", Some("https://a/c"));
+        check(base, "//b/c", Some("https://b/c"));
+        check(base, "2", Some("https://a/v2/x/blobs/2"));
+        check("http://localhost/a", "http://127.0.0.1:5/b", Some("http://127.0.0.1:5/b"));
+        check("http://localhost/a", "https://b/", Some("https://b/"));
+        for bad in ["http://a/c", "http://localhost/c", "ftp://a/c", "https://me:secret@a/c", "https://", ""]
+        {
+            check(base, bad, if bad.is_empty() { Some("https://a/v2/x/blobs/") } else { None });
+        }
+        check("http://localhost/a", "http://b/", None);
+        check("http://mirror/a", "http://storage/b", Some("http://storage/b"));
+    }
+}

@@ -1,0 +1,81 @@
+//! Handles process exits and closed connections in the shim.
+
+use jiff::{SignedDuration, Timestamp};
+use rustix::process::{Signal, WaitOptions, wait};
+
+use super::ShimServer;
+use crate::shim::conn::{Conn, ConnectionRole};
+use crate::shim::protocol::{Event, Exit, Frame};
+use crate::shim::task::Task;
+
+/// The time to keep reading an exited process's output, whose pipes its children may still hold open.
+const DRAIN_TIMEOUT: SignedDuration = SignedDuration::from_secs(2);
+
+impl ShimServer {
+    /// Reaps exited children: the pod's own processes, and orphans that were reparented to the shim.
+    pub(super) fn reap(&mut self) {
+        while let Ok(Some((pid, status))) = wait(WaitOptions::NOHANG) {
+            let Some(task) = self.tasks.values_mut().find(|task| task.pid == pid && task.exit.is_none())
+            else {
+                continue;
+            };
+            let signal = status.terminating_signal();
+            let code = signal.map_or_else(|| status.exit_status().unwrap_or(255), |signal| 128 + signal);
+            let oom = task.is_init && self.hierarchies.oom_kills(&task.cgroup) > 0;
+            task.exit = Some(Exit { code, signal, oom, at: Timestamp::now() });
+            if task.is_init {
+                // In a shared PID namespace, a container's other processes do not die with its init process.
+                self.hierarchies.kill(&task.cgroup);
+            }
+        }
+    }
+
+    /// Reports the exit of each process whose output has been drained.
+    pub(super) fn finish_tasks(&mut self) {
+        let now = Timestamp::now();
+        let finished = |task: &Task| {
+            task.exit.filter(|exit| task.is_drained() || now.duration_since(exit.at) > DRAIN_TIMEOUT)
+        };
+        let exited: Vec<(u64, Exit)> =
+            self.tasks.iter().filter_map(|(id, task)| Some((*id, finished(task)?))).collect();
+        for (id, exit) in exited {
+            let Some(task) = self.tasks.remove(&id) else { continue };
+            if task.is_init {
+                self.record_exit(&task.container, exit);
+            }
+            for (conn, _) in &task.conns {
+                if let Some(conn) = self.conns.get_mut(conn) {
+                    conn.send(&Frame::Exit(exit));
+                    conn.closing = true;
+                }
+            }
+        }
+    }
+
+    fn record_exit(&mut self, id: &str, exit: Exit) {
+        if let Some(container) = self.report.containers.iter_mut().find(|container| container.id == id) {
+            container.exit = Some(exit);
+        }
+        // If the disk is full, the exit status is still in memory and is reported to any kubelet that asks.
+        let _unsaved = self.save_state();
+        self.publish(&Event::Exited { id: id.to_owned(), exit });
+    }
+
+    /// Removes closed connections, and kills an exec process whose client has disconnected.
+    pub(super) fn remove_closed_conns(&mut self) {
+        let closed: Vec<u64> =
+            self.conns.iter().filter(|(_, conn)| conn.is_finished()).map(|(id, _)| *id).collect();
+        for id in closed {
+            let Some(Conn { role: ConnectionRole::Streams(task), .. }) = self.conns.remove(&id) else {
+                continue;
+            };
+            let Some(task) = self.tasks.get_mut(&task) else { continue };
+            task.conns.retain(|(conn, _)| *conn != id);
+            if !task.is_init {
+                let _ended = task.signal(Signal::KILL);
+            } else if task.stdin_once {
+                task.close_stdin();
+            }
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! Adjusts sandbox and container configurations to what CRI runtimes accept.
+
+use cri_client::v1;
+use kube_node_host::cgroup::CgroupHierarchies;
+
+use super::config::CgroupDriver;
+use super::error::{object_error, rpc_error};
+use super::{CriRuntime, cgroup, container, sandbox};
+use crate::seam::{ContainerConfig, SandboxConfig};
+use crate::{Error, Result};
+
+impl CriRuntime {
+    /// Queries the runtime's cgroup driver. The result is not cached, because the runtime may restart with a
+    /// different configuration.
+    pub(super) async fn cgroup_driver(&self) -> Result<CgroupDriver> {
+        match self.client().runtime_config(v1::RuntimeConfigRequest {}).await {
+            Ok(response) => Ok(reported_cgroup_driver(&response).unwrap_or(self.config().cgroup_driver)),
+            Err(cri_client::Error::Unsupported { .. }) => Ok(self.config().cgroup_driver),
+            Err(error) => Err(rpc_error(error)),
+        }
+    }
+
+    /// Builds the CRI sandbox configuration for a runtime that uses this cgroup `driver`.
+    pub(super) fn sandbox_config(&self, from: &SandboxConfig, driver: CgroupDriver) -> v1::PodSandboxConfig {
+        let mut cri_config = sandbox::config(from);
+        let Some(linux) = &mut cri_config.linux else { return cri_config };
+        if !linux.cgroup_parent.is_empty() {
+            cri_config
+                .annotations
+                .insert(cgroup::CGROUP_PARENT_ANNOTATION.to_owned(), linux.cgroup_parent.clone());
+        }
+        linux.cgroup_parent = driver.parent(&linux.cgroup_parent);
+        if let Some(security) = &mut linux.security_context {
+            // Runtimes reject a group without a user, and the pause process needs no group.
+            security.run_as_group = security.run_as_group.filter(|_| security.run_as_user.is_some());
+        }
+        cri_config
+    }
+
+    /// Builds the CRI container configuration. Runtimes reject a group without a user, so the image's user is
+    /// filled in for that case.
+    pub(super) async fn container_config(
+        &self,
+        from: &ContainerConfig,
+        pod: &SandboxConfig,
+    ) -> Result<v1::ContainerConfig> {
+        if from.mounts.iter().any(|mount| mount.recursive_read_only || mount.image.is_some()) {
+            let features = self.features().await?;
+            from.mounts.iter().try_for_each(|mount| features.check_mount(mount, &pod.runtime_handler))?;
+        }
+        let mut cri_config = container::config(from);
+        if let Some(users) = pod.linux.user_namespace {
+            container::apply_user_namespace(&mut cri_config, from, users);
+        }
+        if let Some(linux) = &mut cri_config.linux {
+            linux.resources = linux.resources.take().map(without_swap);
+        }
+        let linux = cri_config.linux.as_mut().and_then(|linux| linux.security_context.as_mut());
+        let Some(security) = linux else { return Ok(cri_config) };
+        let has_user = security.run_as_user.is_some() || !security.run_as_username.is_empty();
+        if security.run_as_group.is_some() && !has_user {
+            let request = v1::ImageStatusRequest { image: cri_config.image.clone(), verbose: false };
+            let response =
+                self.client().image_status(request).await.map_err(object_error("image", &from.image))?;
+            (security.run_as_user, security.run_as_username) = image_user(response.image.unwrap_or_default());
+        }
+        Ok(cri_config)
+    }
+}
+
+/// Disables swap by setting the memory+swap limit to the memory limit. Skipped if the kernel has no swap
+/// accounting, because runtimes then reject the setting.
+pub(super) fn without_swap(mut resources: v1::LinuxContainerResources) -> v1::LinuxContainerResources {
+    if resources.memory_limit_in_bytes != 0
+        && CgroupHierarchies::detect().is_ok_and(|all| all.supports_swap_limit())
+    {
+        resources.memory_swap_limit_in_bytes = resources.memory_limit_in_bytes;
+    }
+    resources
+}
+
+pub(super) fn reported_cgroup_driver(response: &v1::RuntimeConfigResponse) -> Option<CgroupDriver> {
+    let driver = response.linux.as_ref()?.cgroup_driver();
+    Some(match driver {
+        v1::CgroupDriver::Systemd => CgroupDriver::Systemd,
+        v1::CgroupDriver::Cgroupfs => CgroupDriver::Cgroupfs,
+    })
+}
+
+/// Returns the user that an image runs as: its UID, otherwise its user name, otherwise root.
+pub(super) fn image_user(image: v1::Image) -> (Option<v1::Int64Value>, String) {
+    match (image.uid, image.username) {
+        (Some(uid), _) => (Some(uid), String::new()),
+        (None, name) if name.is_empty() => (Some(v1::Int64Value { value: 0 }), name),
+        (None, name) => (None, name),
+    }
+}
+
+/// Adds a hint about `--cgroup-driver` if a sandbox was rejected for a cgroup driver mismatch. Neither
+/// containerd nor CRI-O has a status code for this case, so the message is matched.
+pub(super) fn add_cgroup_driver_hint(error: Error, driver: CgroupDriver) -> Error {
+    const MISMATCH_MESSAGES: [&str; 3] = [
+        "expected cgroupsPath to be of format",
+        "did not receive slice as parent",
+        "received systemd slice as parent",
+    ];
+    match error {
+        Error::Failed(message) if MISMATCH_MESSAGES.iter().any(|pattern| message.contains(pattern)) => {
+            Error::Failed(format!(
+                "the container runtime's cgroup driver is not {driver}: set --cgroup-driver to match it: {message}"
+            ))
+        }
+        other => other,
+    }
+}

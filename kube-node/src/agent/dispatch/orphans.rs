@@ -1,0 +1,203 @@
+//! Cleans up orphaned pods: removes what this kubelet left behind for deleted pods, and nothing else.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use k8s_openapi::api::core::v1::Pod;
+use tokio::time::Instant;
+
+use super::Dispatcher;
+use crate::{
+    Files, Result,
+    agent::{logs, manifest::StaticPods, mirrors::name_of},
+    ownership::{PodInventory, PodUids},
+    pod::{
+        mirror::{SOURCE_ANNOTATION, is_static},
+        names,
+    },
+    seam::{ContainerFilter, PodRef, SandboxFilter, SandboxState, SandboxStatus},
+    worker::PodState,
+};
+
+/// The grace period for a replaced static pod, whose original manifest is no longer available.
+const REPLACED_STATIC_POD_GRACE_SECONDS: i64 = 10;
+
+impl Dispatcher {
+    /// Finds this kubelet's sandboxes, containers and directories that belong to no pod, and spawns workers
+    /// to remove them.
+    pub(in crate::agent) async fn clean_up_orphans(&mut self) -> Result<()> {
+        let started_at = Instant::now();
+        let mut survey = self.context.ledger.inventory().await?;
+        survey.unclaimed = self.unclaimed.clone().unwrap_or_default();
+        let mut orphans = self.runtime_pods(&survey).await?;
+        self.record_ownership(&mut survey, &orphans).await;
+        for uid in survey.pods.intersection(&survey.owned) {
+            orphans.entry(uid.clone()).or_insert_with(|| PodRef { uid: uid.clone(), ..PodRef::default() });
+        }
+        self.remove_leftovers(&survey, &orphans, started_at).await;
+        for (uid, pod) in orphans {
+            if !uid.is_empty() && !self.workers.contains_key(&uid) && !self.unreadable.contains(&uid) {
+                tracing::info!(uid, "cleaning up an orphaned pod");
+                let gone = PodState::Deleted(self.context.clock.now());
+                self.spawn(&uid, &Arc::new(orphan_pod(pod)), gone);
+            }
+        }
+        self.retry_waiting_pods();
+        Ok(())
+    }
+
+    /// Stops static pods whose manifests changed while the kubelet was down. Their replacements wait for
+    /// that, because they may need the same ports and files. Orphan cleanup would come too late, since it
+    /// needs the API server.
+    pub(in crate::agent) async fn stop_replaced_static_pods(&mut self, desired: &StaticPods) -> Result<()> {
+        if desired.is_empty() {
+            return Ok(());
+        }
+        let mut survey = self.context.ledger.inventory().await?;
+        survey.unclaimed = self.unclaimed.clone().unwrap_or_default();
+        let own = self.runtime_pods(&survey).await?;
+        for sandbox in self.context.runtime.sandboxes(&SandboxFilter::default()).await? {
+            let (uid, mut pod) = (sandbox.pod.uid.clone(), orphan_pod(sandbox.pod));
+            pod.metadata.annotations = sandbox
+                .annotations
+                .get_key_value(SOURCE_ANNOTATION)
+                .map(|(key, value)| [(key.clone(), value.clone())].into());
+            pod.metadata.deletion_grace_period_seconds = Some(REPLACED_STATIC_POD_GRACE_SECONDS);
+            let is_replaced = desired
+                .get(&name_of(&pod))
+                .is_some_and(|successor| successor.metadata.uid != pod.metadata.uid);
+            if is_replaced && is_static(&pod) && own.contains_key(&uid) && !self.workers.contains_key(&uid) {
+                self.spawn(&uid, &Arc::new(pod), PodState::Deleted(self.context.clock.now()));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns this kubelet's pods that have a sandbox or container in the runtime, by UID.
+    async fn runtime_pods(&self, survey: &PodInventory) -> Result<BTreeMap<String, PodRef>> {
+        let (runtime, config) = (&self.context.runtime, &self.context.config);
+        let is_shared = config.files == Files::Write && runtime.isolation("").await?.shared;
+        let root = config.root_dir.to_string_lossy();
+        let mut found = BTreeMap::new();
+        for sandbox in runtime.sandboxes(&SandboxFilter::default()).await? {
+            if !is_shared || is_own_sandbox(&sandbox, &root, survey) {
+                found.insert(sandbox.pod.uid.clone(), sandbox.pod);
+            }
+        }
+        for container in runtime.containers(&ContainerFilter::default()).await? {
+            let label = |key| container.labels.get(key).cloned().unwrap_or_default();
+            let (namespace, name, uid) =
+                (label(names::POD_NAMESPACE), label(names::POD_NAME), label(names::POD_UID));
+            if !is_shared || survey.owned.contains(&uid) {
+                found.entry(uid.clone()).or_insert(PodRef { namespace, name, uid });
+            }
+        }
+        Ok(found)
+    }
+
+    /// Writes missing ownership records for pods known to belong to this kubelet. The first cleanup also
+    /// adopts what an earlier kubelet version left behind.
+    async fn record_ownership(&mut self, survey: &mut PodInventory, runtime_pods: &BTreeMap<String, PodRef>) {
+        let was_here =
+            runtime_pods.keys().any(|uid| survey.unclaimed.contains(uid) && survey.pods.contains(uid));
+        let inherited = survey.unclaimed.iter().filter(|uid| was_here || self.mirrored.contains(*uid));
+        let own = self.workers.keys().chain(&self.unreadable).chain(runtime_pods.keys()).chain(inherited);
+        let new: PodUids = own.filter(|uid| !survey.owned.contains(*uid)).cloned().collect();
+        survey.owned.extend(new.clone());
+        let ledger = &self.context.ledger;
+        let mut recorded = ledger.claim(new).await;
+        if recorded.is_ok() && self.unclaimed.is_some() {
+            recorded = ledger.mark_adoption_done().await;
+        }
+        match recorded {
+            Ok(()) => (self.unclaimed, self.mirrored) = Default::default(),
+            // Continue anyway: the disk may be full, and removing pods frees space.
+            Err(error) => tracing::warn!(%error, "failed to record the node's pods"),
+        }
+    }
+
+    /// Removes the logs, device allocations and ownership records of pods that have nothing else left.
+    async fn remove_leftovers(
+        &self,
+        survey: &PodInventory,
+        orphans: &BTreeMap<String, PodRef>,
+        started_at: Instant,
+    ) {
+        let exists = |uid: &str| {
+            self.workers.contains_key(uid)
+                || orphans.contains_key(uid)
+                || self.unreadable.contains(uid)
+                || survey.pods.contains(uid)
+        };
+        self.context.metrics.record_relist(started_at, exists);
+        self.context.devices.retain(exists);
+        self.context.claims.retain(exists);
+        let mut gone: PodUids = survey.owned.iter().filter(|uid| !exists(uid)).cloned().collect();
+        logs::remove_orphans(
+            survey.logs.iter().filter(|(uid, _)| gone.contains(uid)).map(|(_, path)| path.clone()),
+        );
+        // The ownership record is removed last, after a later cleanup has seen that the logs are gone.
+        survey.logs.iter().for_each(|(uid, _)| _ = gone.remove(uid));
+        if let Err(error) = self.context.ledger.release(gone).await {
+            tracing::debug!(%error, "failed to delete the records of removed pods");
+        }
+    }
+}
+
+/// Returns whether this kubelet, with the root directory `root`, created a sandbox in a shared runtime.
+fn is_own_sandbox(sandbox: &SandboxStatus, root: &str, survey: &PodInventory) -> bool {
+    let uid = &sandbox.pod.uid;
+    if let Some(owner_root) = sandbox.annotations.get(names::KUBELET_ROOT_DIR) {
+        return owner_root == root || survey.owned.contains(uid);
+    }
+    // For a terminated pod, an earlier kubelet version kept only the logs. The upstream kubelet sets the
+    // config source annotation on every pod.
+    let is_terminated =
+        sandbox.state == SandboxState::NotReady && !sandbox.annotations.contains_key(SOURCE_ANNOTATION);
+    survey.owned.contains(uid)
+        || (survey.unclaimed.contains(uid) && (is_terminated || survey.pods.contains(uid)))
+}
+
+/// Builds a placeholder for an orphaned pod, of which only the namespace, name and UID are known.
+fn orphan_pod(PodRef { namespace, name, uid }: PodRef) -> Pod {
+    let mut pod = Pod::default();
+    pod.metadata.namespace = Some(namespace);
+    pod.metadata.name = Some(name);
+    pod.metadata.uid = Some(uid);
+    // The pod is already deleted, so it must not be rejected by admission or have its status reported.
+    pod.metadata.deletion_grace_period_seconds = Some(1);
+    pod.status = Some(Default::default());
+    pod
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sandbox_ownership_is_detected_in_shared_runtime() {
+        let uids = |uids: &[&str]| uids.iter().map(|uid| (*uid).to_owned()).collect();
+        let survey = PodInventory {
+            owned: uids(&["noted"]),
+            pods: uids(&["old"]),
+            unclaimed: uids(&["old", "logs"]),
+            logs: Vec::new(),
+        };
+        let (ready, over) = (SandboxState::Ready, SandboxState::NotReady);
+        for (uid, annotation, state, expected) in [
+            ("noted", None, ready, true),
+            ("wiped", Some((names::KUBELET_ROOT_DIR, "/own")), ready, true),
+            ("other", Some((names::KUBELET_ROOT_DIR, "/other")), ready, false),
+            ("other", None, ready, false),
+            ("old", None, ready, true),
+            ("logs", None, over, true),
+            ("logs", None, ready, false),
+            ("logs", Some((SOURCE_ANNOTATION, "api")), over, false),
+        ] {
+            let annotations =
+                annotation.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
+            let pod = PodRef { uid: uid.to_owned(), ..PodRef::default() };
+            let sandbox = SandboxStatus { pod, annotations, state, ..SandboxStatus::default() };
+            assert_eq!(is_own_sandbox(&sandbox, "/own", &survey), expected, "{uid} {annotation:?} {state:?}");
+        }
+    }
+}

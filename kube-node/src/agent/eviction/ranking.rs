@@ -1,0 +1,163 @@
+//! Ranks pods for eviction and builds the eviction messages.
+
+use std::{cmp::Reverse, sync::Arc};
+
+use k8s_openapi::{
+    api::core::v1::{Container, Pod},
+    apimachinery::pkg::api::resource::Quantity,
+};
+
+use super::thresholds::{EvictionResource, Filesystem, StarvedResource};
+use crate::{
+    pod::{quantity, resources},
+    stats::summary::{self, FsStats},
+};
+
+/// An evictable pod with its resource usage. A pod that has just started has no usage yet.
+#[derive(Debug, Clone)]
+pub(super) struct EvictionCandidate {
+    pub(super) pod: Arc<Pod>,
+    pub(super) stats: Option<summary::PodSummary>,
+}
+
+fn total_used_bytes(disks: [Option<FsStats>; 2]) -> u64 {
+    disks.into_iter().flatten().map(|disk| disk.used_bytes).sum()
+}
+
+/// Returns a pod's usage of one filesystem.
+fn disk_usage(pod: &summary::PodSummary, filesystem: Filesystem, amount: fn(FsStats) -> u64) -> u64 {
+    let total = pod.ephemeral_storage.map_or(0, amount);
+    let layers = pod.containers.iter().filter_map(|container| container.rootfs).map(amount).sum();
+    match filesystem {
+        Filesystem::Shared => total,
+        Filesystem::Node => total.saturating_sub(layers),
+        Filesystem::Image => layers,
+    }
+}
+
+impl EvictionCandidate {
+    fn usage(&self, &StarvedResource { resource, filesystem, .. }: &StarvedResource) -> Option<i64> {
+        let used = self.stats.as_ref()?;
+        let amount = match resource {
+            EvictionResource::Memory => used.used.memory.map_or(0, |memory| memory.working_set_bytes),
+            EvictionResource::Storage => disk_usage(used, filesystem, |disk| disk.used_bytes),
+            EvictionResource::Inodes => disk_usage(used, filesystem, |disk| disk.inodes_used.unwrap_or(0)),
+            EvictionResource::Processes => used.processes.map_or(0, |processes| processes.process_count),
+        };
+        Some(i64::try_from(amount).unwrap_or(i64::MAX))
+    }
+
+    /// Returns the eviction sort key. Pods without stats come first, then pods that exceed their requests,
+    /// then lower priority, then higher usage above requests.
+    fn rank(&self, starved: &StarvedResource) -> (bool, bool, i32, Reverse<i64>) {
+        let resource = starved.resource;
+        let priority = self.pod.spec.as_ref().and_then(|spec| spec.priority).unwrap_or(0);
+        let Some(used) = self.usage(starved) else { return (false, false, priority, Reverse(0)) };
+        let requested = match resource {
+            EvictionResource::Memory | EvictionResource::Storage => {
+                resources::pod_request(&self.pod, resource.name(), quantity::value)
+            }
+            EvictionResource::Inodes | EvictionResource::Processes => 0,
+        };
+        let exceeds = resource != EvictionResource::Processes && used > requested;
+        (true, !exceeds, priority, Reverse(used.saturating_sub(requested)))
+    }
+}
+
+/// Returns the pod to evict first.
+pub(super) fn select_victim<'a>(
+    starved: &StarvedResource,
+    candidates: &'a [EvictionCandidate],
+) -> Option<&'a EvictionCandidate> {
+    candidates.iter().min_by_key(|candidate| candidate.rank(starved))
+}
+
+fn containers(pod: &Pod) -> impl Iterator<Item = &Container> {
+    pod.spec.iter().flat_map(|spec| spec.containers.iter().chain(spec.init_containers.iter().flatten()))
+}
+
+/// Builds the eviction message in upstream's format.
+pub(super) fn eviction_message(starved: &StarvedResource, candidate: &EvictionCandidate) -> String {
+    let (name, crossed) = (starved.resource.name(), starved.threshold);
+    let amount = |value: u64| {
+        let value = i64::try_from(value).unwrap_or(i64::MAX);
+        match starved.resource {
+            EvictionResource::Memory | EvictionResource::Storage => quantity::from_bytes(value).0,
+            EvictionResource::Inodes | EvictionResource::Processes => value.to_string(),
+        }
+    };
+    let mut text = format!("The node was low on resource: {name}. ");
+    text += &format!(
+        "Threshold quantity: {}, available: {}. ",
+        amount(crossed.minimum),
+        amount(crossed.available)
+    );
+    for stats in candidate.stats.iter().flat_map(|used| &used.containers) {
+        let used = match starved.resource {
+            EvictionResource::Memory => stats.used.memory.map_or(0, |memory| memory.working_set_bytes),
+            EvictionResource::Storage => total_used_bytes([stats.rootfs, stats.logs]),
+            EvictionResource::Inodes | EvictionResource::Processes => continue,
+        };
+        let Some(container) = containers(&candidate.pod).find(|container| container.name == stats.name)
+        else {
+            continue;
+        };
+        let requested = container.resources.as_ref().and_then(|r| r.requests.as_ref()?.get(name));
+        if i64::try_from(used).unwrap_or(i64::MAX) > requested.map_or(0, quantity::value) {
+            let (used, requested) = (amount(used), requested.map_or("0", |requested| requested.0.as_str()));
+            text += &format!(
+                "Container {} was using {used}, request is {requested}, has larger consumption of {name}. ",
+                stats.name
+            );
+        }
+    }
+    text
+}
+
+/// Returns a container's ephemeral storage limit.
+fn ephemeral_storage_limit(container: &Container) -> Option<&Quantity> {
+    container.resources.as_ref()?.limits.as_ref()?.get("ephemeral-storage")
+}
+
+/// Returns whether a pod has an ephemeral storage limit or an `emptyDir` size limit.
+pub(super) fn has_storage_limit(pod: &Pod) -> bool {
+    let volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
+    let mut empty_dirs = volumes.filter_map(|volume| volume.empty_dir.as_ref());
+    empty_dirs.any(|dir| dir.size_limit.is_some())
+        || containers(pod).any(|container| ephemeral_storage_limit(container).is_some())
+}
+
+/// Returns an eviction message in upstream's format if the pod exceeds a local storage limit.
+pub(super) fn storage_limit_violation(candidate: &EvictionCandidate) -> Option<String> {
+    let (spec, used) = (candidate.pod.spec.as_ref()?, candidate.stats.as_ref()?);
+    let exceeds = |used: u64, limit: &Quantity| {
+        let limit = quantity::value(limit);
+        limit > 0 && i64::try_from(used).unwrap_or(i64::MAX) > limit
+    };
+    for volume in spec.volumes.iter().flatten() {
+        let Some(limit) = volume.empty_dir.as_ref().and_then(|dir| dir.size_limit.as_ref()) else { continue };
+        if used.volume.iter().any(|stats| stats.name == volume.name && exceeds(stats.disk.used_bytes, limit))
+        {
+            return Some(format!(
+                "Usage of EmptyDir volume {:?} exceeds the limit {:?}. ",
+                volume.name, limit.0
+            ));
+        }
+    }
+    // As upstream, containers without a limit count towards the pod's usage but add nothing to its limit.
+    let limits = spec.containers.iter().filter_map(ephemeral_storage_limit).map(quantity::value);
+    let sum = Some(limits.fold(0, i64::saturating_add)).filter(|sum| *sum > 0);
+    let pod_usage = used.ephemeral_storage.map_or(0, |disk| disk.used_bytes);
+    if let Some(sum) = sum.map(quantity::from_bytes).filter(|sum| exceeds(pod_usage, sum)) {
+        let text = "Pod ephemeral local storage usage exceeds the total limit of containers";
+        return Some(format!("{text} {}. ", sum.0));
+    }
+    let exceeded = used.containers.iter().find_map(|stats| {
+        let container = spec.containers.iter().find(|container| container.name == stats.name)?;
+        let limit = ephemeral_storage_limit(container)?;
+        exceeds(total_used_bytes([stats.rootfs, stats.logs]), limit).then_some((&stats.name, limit))
+    });
+    exceeded.map(|(name, limit)| {
+        format!("Container {name} exceeded its local ephemeral storage limit {:?}. ", limit.0)
+    })
+}

@@ -1,0 +1,182 @@
+//! Derives the node's pressure conditions, and the resource to reclaim, from the eviction signals.
+
+use jiff::{SignedDuration, Timestamp};
+
+use crate::{
+    Config,
+    node::{MetThreshold, SignalObservations},
+};
+
+/// A node resource whose exhaustion triggers evictions.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::agent) enum EvictionResource {
+    Memory,
+    Storage,
+    Inodes,
+    Processes,
+}
+
+impl EvictionResource {
+    fn from_signal(signal: usize) -> Self {
+        match signal {
+            0 => Self::Memory,
+            1 | 3 => Self::Storage,
+            2 | 4 => Self::Inodes,
+            _ => Self::Processes,
+        }
+    }
+
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Memory => "memory",
+            Self::Storage => "ephemeral-storage",
+            Self::Inodes => "inodes",
+            Self::Processes => "pids",
+        }
+    }
+
+    /// Returns whether this is a disk resource, which removing unused images can free.
+    pub(super) fn is_on_disk(self) -> bool {
+        matches!(self, Self::Storage | Self::Inodes)
+    }
+
+    /// Returns the index of the resource's node condition in `[MemoryPressure, DiskPressure, PIDPressure]`.
+    fn condition_index(self) -> usize {
+        match self {
+            Self::Memory => 0,
+            Self::Storage | Self::Inodes => 1,
+            Self::Processes => 2,
+        }
+    }
+}
+
+/// The filesystem under pressure, which determines what counts as a pod's disk usage.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Filesystem {
+    /// A single filesystem serves as both nodefs and imagefs.
+    Shared,
+    /// nodefs, which holds logs and volumes.
+    Node,
+    /// imagefs, which holds images and writable layers.
+    Image,
+}
+
+impl Filesystem {
+    /// Returns the filesystem that a signal refers to. A shared filesystem is detected by equal capacity and
+    /// free space, because device numbers differ between the subvolumes of one Btrfs pool.
+    fn from_signal(signal: usize, [_, node, _, image, ..]: &SignalObservations) -> Self {
+        match signal {
+            _ if node.capacity == image.capacity
+                && node.available.abs_diff(image.available) <= node.capacity / 100 =>
+            {
+                Self::Shared
+            }
+            3 | 4 => Self::Image,
+            _ => Self::Node,
+        }
+    }
+}
+
+/// A resource whose eviction threshold is met, so that a pod must be evicted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct StarvedResource {
+    pub(super) resource: EvictionResource,
+    pub(super) filesystem: Filesystem,
+    pub(super) threshold: MetThreshold,
+    /// Whether the threshold is a hard one, which evicts without a grace period.
+    pub(super) is_hard: bool,
+}
+
+/// Tracks when eviction thresholds were met, for soft grace periods and the pressure transition period.
+#[derive(Debug, Default)]
+pub(super) struct ThresholdTracker {
+    /// The time at which each signal's soft threshold was first met.
+    soft_met_since: [Option<Timestamp>; 6],
+    /// The time at which each pressure condition was last observed.
+    pressure_last_seen: [Option<Timestamp>; 3],
+}
+
+impl ThresholdTracker {
+    /// Returns the node's pressure conditions and the resource to reclaim. Memory takes precedence over all
+    /// other resources.
+    pub(super) fn evaluate(
+        &mut self,
+        config: &Config,
+        signals: &SignalObservations,
+        now: Timestamp,
+    ) -> ([bool; 3], Option<StarvedResource>) {
+        let (hard, soft) =
+            (config.eviction_hard.thresholds_met(signals), config.eviction_soft.thresholds_met(signals));
+        for signal in 0..self.soft_met_since.len() {
+            let is_crossed = soft.iter().any(|(crossed, _)| crossed.signal == signal);
+            self.soft_met_since[signal] = self.soft_met_since[signal].or(Some(now)).filter(|_| is_crossed);
+        }
+        for crossed in hard.iter().chain(soft.iter().map(|(crossed, _)| crossed)) {
+            self.pressure_last_seen[EvictionResource::from_signal(crossed.signal).condition_index()] =
+                Some(now);
+        }
+        let is_in_transition = is_within(config.eviction_pressure_transition, now);
+        let pressures = self
+            .pressure_last_seen
+            .map(|seen| seen.is_some_and(|seen| seen == now || is_in_transition(seen)));
+        let is_due = |(crossed, grace_period): &(MetThreshold, std::time::Duration)| {
+            let since = self.soft_met_since[crossed.signal].unwrap_or(now);
+            !is_within(*grace_period, now)(since)
+        };
+        let starved = |is_hard| {
+            move |crossed: MetThreshold| StarvedResource {
+                resource: EvictionResource::from_signal(crossed.signal),
+                filesystem: Filesystem::from_signal(crossed.signal, signals),
+                threshold: crossed,
+                is_hard,
+            }
+        };
+        let due = soft.into_iter().filter(is_due).map(|(crossed, _)| crossed);
+        let all = hard.into_iter().map(starved(true)).chain(due.map(starved(false)));
+        (
+            pressures,
+            all.min_by_key(|starved| (starved.resource != EvictionResource::Memory, !starved.is_hard)),
+        )
+    }
+}
+
+/// Returns a predicate that tests whether less than `period` has passed since a timestamp.
+fn is_within(period: std::time::Duration, now: Timestamp) -> impl Fn(Timestamp) -> bool {
+    let period = SignedDuration::try_from(period).unwrap_or(SignedDuration::MAX);
+    move |since| now.duration_since(since) < period
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{EvictionSoft, node::Availability};
+
+    #[test]
+    fn eviction_honors_soft_grace_and_pressure_transition_periods() {
+        let config = Config {
+            eviction_hard: "memory.available<100,nodefs.available<10%".parse().expect("valid"),
+            eviction_soft: EvictionSoft::new("memory.available<200", "memory.available=30s").expect("valid"),
+            eviction_pressure_transition: std::time::Duration::from_secs(60),
+            ..Config::default()
+        };
+        let mut tracker = ThresholdTracker::default();
+        let mut evaluate = |second, memory, disk| {
+            let signals = [memory, disk, 1000, disk, 1000, 1000]
+                .map(|free| Availability { available: free, capacity: 1000 });
+            let (pressures, starved) =
+                tracker.evaluate(&config, &signals, Timestamp::from_second(second).expect("in range"));
+            (pressures, starved.map(|starved| (starved.resource, starved.is_hard)))
+        };
+        let (none, memory, both) = ([false; 3], [true, false, false], [true, true, false]);
+        assert_eq!(evaluate(0, 500, 500), (none, None));
+        assert_eq!(evaluate(10, 150, 500), (memory, None), "not long enough");
+        assert_eq!(evaluate(39, 150, 500), (memory, None));
+        assert_eq!(evaluate(40, 150, 500), (memory, Some((EvictionResource::Memory, false))));
+        assert_eq!(evaluate(50, 50, 50), (both, Some((EvictionResource::Memory, true))));
+        assert_eq!(evaluate(60, 500, 50), (both, Some((EvictionResource::Storage, true))), "pressure lasts");
+        assert_eq!(evaluate(109, 500, 500), (both, None));
+        assert_eq!(evaluate(110, 150, 500), (both, None), "it counts anew");
+        assert_eq!(evaluate(125, 500, 500), (memory, None));
+        assert_eq!(evaluate(170, 500, 500), (none, None));
+    }
+}

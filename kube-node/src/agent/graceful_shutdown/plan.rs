@@ -1,0 +1,162 @@
+//! Computes the order in which pods are terminated during a node shutdown. Does no I/O.
+
+use std::{collections::VecDeque, sync::Arc, time::Duration};
+
+use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::api::core::v1::Pod;
+
+use super::ShutdownGrace;
+use crate::pod::spec::pod_ref;
+
+/// Extra time after the pods' grace periods for reporting their final statuses to the API server.
+pub(super) const STATUS_FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Pods that are terminated together, each as its UID and grace period in seconds.
+pub(super) type PriorityGroup = Vec<(String, i64)>;
+
+/// The next action of a graceful node shutdown.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum ShutdownStep {
+    /// Terminate these pods.
+    Terminate(PriorityGroup),
+    /// Wait until a pod finishes terminating, or until this deadline.
+    Wait(Timestamp),
+    /// The node shutdown may proceed.
+    Done,
+}
+
+/// The progress of terminating a node's pods in priority groups.
+#[derive(Debug)]
+pub(super) struct ShutdownSchedule {
+    /// The groups that are not terminating yet, each with its grace period.
+    groups: VecDeque<(Duration, PriorityGroup)>,
+    /// The UIDs of all pods told to terminate. The group being waited for comes last and starts at index `current`.
+    terminating: Vec<String>,
+    current: usize,
+    group_deadline: Timestamp,
+    /// The deadline for reporting the final pod statuses.
+    flush_deadline: Option<Timestamp>,
+}
+
+impl ShutdownSchedule {
+    pub(super) fn new(grace: &ShutdownGrace, pods: &[Arc<Pod>]) -> Self {
+        let mut groups: VecDeque<(Duration, PriorityGroup)> =
+            grace.periods().map(|period| (period, PriorityGroup::new())).collect();
+        for pod in pods {
+            let pod_grace = pod.spec.as_ref().and_then(|spec| spec.termination_grace_period_seconds);
+            if let Some((period, group)) = groups.get_mut(grace.group_index(priority(pod))) {
+                let max_grace = i64::try_from(period.as_secs()).unwrap_or(i64::MAX);
+                group.push((pod_ref(pod).uid, pod_grace.unwrap_or(max_grace).min(max_grace)));
+            }
+        }
+        // Skip empty groups, so that their periods are not waited for.
+        groups.retain(|(_, group)| !group.is_empty());
+        Self {
+            groups,
+            terminating: Vec::new(),
+            current: 0,
+            group_deadline: Timestamp::MIN,
+            flush_deadline: None,
+        }
+    }
+
+    /// Returns the next action at time `now`. `is_terminating` reports whether a pod has yet to finish.
+    pub(super) fn next_step(
+        &mut self,
+        now: Timestamp,
+        is_terminating: impl Fn(&str) -> bool,
+    ) -> ShutdownStep {
+        let any = |pods: &[String]| pods.iter().any(|uid| is_terminating(uid));
+        if now < self.group_deadline && self.terminating.get(self.current..).is_some_and(any) {
+            return ShutdownStep::Wait(self.group_deadline);
+        }
+        if let Some((period, group)) = self.groups.pop_front() {
+            self.group_deadline = deadline_after(now, period);
+            self.current = self.terminating.len();
+            self.terminating.extend(group.iter().map(|(uid, _)| uid.clone()));
+            return ShutdownStep::Terminate(group);
+        }
+        let end = *self.flush_deadline.get_or_insert_with(|| deadline_after(now, STATUS_FLUSH_TIMEOUT));
+        if now < end && any(&self.terminating) { ShutdownStep::Wait(end) } else { ShutdownStep::Done }
+    }
+}
+
+fn deadline_after(now: Timestamp, time: Duration) -> Timestamp {
+    let time = SignedDuration::try_from(time).unwrap_or(SignedDuration::MAX);
+    now.checked_add(time).unwrap_or(Timestamp::MAX)
+}
+
+/// Returns a pod's priority. A static pod may have only a `priorityClassName`, because no admission plugin
+/// has resolved it.
+fn priority(pod: &Pod) -> i32 {
+    let Some(spec) = &pod.spec else { return 0 };
+    spec.priority.unwrap_or(match spec.priority_class_name.as_deref() {
+        Some("system-node-critical") => 2_000_001_000,
+        Some("system-cluster-critical") => 2_000_000_000,
+        _ => 0,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, from_value, json};
+
+    use super::*;
+
+    fn pod(uid: &str, spec: Value) -> Arc<Pod> {
+        let mut spec = spec;
+        spec["containers"] = json!([]);
+        Arc::new(from_value(json!({"metadata": {"uid": uid}, "spec": spec})).unwrap())
+    }
+
+    fn at(second: i64) -> Timestamp {
+        Timestamp::from_second(second).unwrap()
+    }
+
+    fn terminate_step(pods: &[(&str, i64)]) -> ShutdownStep {
+        ShutdownStep::Terminate(pods.iter().map(|(uid, grace)| ((*uid).to_owned(), *grace)).collect())
+    }
+
+    #[test]
+    fn shutdown_terminates_pods_by_priority_within_grace_periods() {
+        let seconds = Duration::from_secs;
+        let grace = ShutdownGrace::by_priority([(1000, seconds(20)), (0, seconds(10)), (5000, seconds(5))]);
+        let pods = [
+            pod("lowest", json!({"priority": -7, "terminationGracePeriodSeconds": 3})),
+            pod("none", json!({"terminationGracePeriodSeconds": 3600})),
+            pod("below", json!({"priority": 999})),
+            pod("exact", json!({"priority": 1000})),
+            pod("class", json!({"priorityClassName": "system-node-critical"})),
+        ];
+        let mut schedule = ShutdownSchedule::new(&grace, &pods);
+        let slow = |uid: &str| uid != "exact";
+        assert_eq!(
+            schedule.next_step(at(0), slow),
+            terminate_step(&[("lowest", 3), ("none", 10), ("below", 10)])
+        );
+        assert_eq!(schedule.next_step(at(9), slow), ShutdownStep::Wait(at(10)));
+        assert_eq!(schedule.next_step(at(10), slow), terminate_step(&[("exact", 20)]));
+        assert_eq!(
+            schedule.next_step(at(11), slow),
+            terminate_step(&[("class", 5)]),
+            "the one before is done"
+        );
+        assert_eq!(schedule.next_step(at(12), slow), ShutdownStep::Wait(at(16)));
+        assert_eq!(
+            schedule.next_step(at(16), slow),
+            ShutdownStep::Wait(at(21)),
+            "the API server has to hear of it"
+        );
+        assert_eq!(schedule.next_step(at(17), |_| false), ShutdownStep::Done);
+        assert_eq!(schedule.next_step(at(21), slow), ShutdownStep::Done, "no longer than that");
+    }
+
+    #[test]
+    fn shutdown_skips_empty_priority_groups() {
+        let grace = ShutdownGrace::new(Duration::from_secs(30), Duration::from_secs(10)).unwrap();
+        assert_eq!(ShutdownSchedule::new(&grace, &[]).next_step(at(0), |_| true), ShutdownStep::Done);
+        let mut schedule = ShutdownSchedule::new(&grace, &[pod("a", json!({"priority": 2_000_000_000}))]);
+        assert_eq!(schedule.next_step(at(0), |_| true), terminate_step(&[("a", 10)]));
+        assert_eq!(schedule.next_step(at(1), |_| false), ShutdownStep::Done);
+    }
+}

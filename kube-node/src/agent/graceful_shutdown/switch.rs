@@ -1,0 +1,81 @@
+//! A shutdown source that the embedding application triggers.
+
+use std::{convert::Infallible, sync::Arc, time::Duration};
+
+use async_trait::async_trait;
+use futures::{StreamExt, stream::BoxStream};
+use parking_lot::Mutex;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+
+use crate::{
+    Result,
+    seam::{ShutdownEvent, ShutdownHold, ShutdownSource},
+};
+
+/// The number of shutdown events buffered for each subscribed kubelet.
+const CHANNEL_CAPACITY: usize = 8;
+
+#[derive(Debug, Default)]
+struct SwitchState {
+    subscribers: Vec<mpsc::Sender<ShutdownEvent>>,
+    /// Whether the node is shutting down.
+    is_shutting_down: bool,
+}
+
+/// A manually triggered [`ShutdownSource`], for applications that learn of a node shutdown in their own way,
+/// such as a cloud preemption notice. Clones share the same state.
+///
+/// ```
+/// # async fn example(agent: kube_node::Agent) {
+/// let switch = kube_node::ShutdownSwitch::default();
+/// let agent = agent.with_shutdown_source(std::sync::Arc::new(switch.clone()));
+/// // … and when the time has come, as long as the kubelet runs:
+/// switch.begin().await;
+/// # }
+/// ```
+#[derive(Debug, Clone, Default)]
+pub struct ShutdownSwitch(Arc<Mutex<SwitchState>>);
+
+impl ShutdownSwitch {
+    /// Announces a node shutdown, and returns once all subscribed kubelets have terminated their pods.
+    pub async fn begin(&self) {
+        let (guard, mut held) = mpsc::channel::<Infallible>(1);
+        self.broadcast(true, || ShutdownEvent::Begins(ShutdownHold::new(guard.clone()))).await;
+        drop(guard);
+        // No message is ever sent; `recv` returns when the last hold is dropped.
+        held.recv().await;
+    }
+
+    /// Cancels the node shutdown. Pods that are already terminating continue to terminate.
+    pub async fn call_off(&self) {
+        self.broadcast(false, || ShutdownEvent::CalledOff).await;
+    }
+
+    async fn broadcast(&self, begun: bool, make_event: impl Fn() -> ShutdownEvent) {
+        let subscribers = {
+            let mut state = self.0.lock();
+            state.is_shutting_down = begun;
+            state.subscribers.retain(|subscriber| !subscriber.is_closed());
+            state.subscribers.clone()
+        };
+        for subscriber in subscribers {
+            // Ignore a subscriber that has just stopped.
+            let _ = subscriber.send(make_event()).await;
+        }
+    }
+}
+
+#[async_trait]
+impl ShutdownSource for ShutdownSwitch {
+    async fn follow(&self, _needed: Duration) -> Result<BoxStream<'static, ShutdownEvent>> {
+        let (sender, receiver) = mpsc::channel(CHANNEL_CAPACITY);
+        let mut state = self.0.lock();
+        if state.is_shutting_down {
+            // A late subscriber is notified, but the `begin` call in progress does not wait for it.
+            let _ = sender.try_send(ShutdownEvent::Begins(ShutdownHold::default()));
+        }
+        state.subscribers.push(sender);
+        Ok(ReceiverStream::new(receiver).boxed())
+    }
+}

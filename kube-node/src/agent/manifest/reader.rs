@@ -1,0 +1,55 @@
+//! Reads the manifest files in the static pod directory.
+
+use std::{
+    collections::BTreeMap,
+    fs::{self, File},
+    io::{self, ErrorKind, Read},
+    path::{Path, PathBuf},
+};
+
+/// The maximum size of a manifest in bytes.
+const MAX_MANIFEST_BYTES: u64 = 1 << 20;
+
+/// The content of each manifest by path, or the error from reading it.
+pub(super) type ManifestContents = BTreeMap<PathBuf, Result<String, String>>;
+
+/// Suffixes of backup and temporary files left by editors, package managers and users, which are ignored.
+const IGNORED_SUFFIXES: [&str; 9] = ["~", "#", ".bak", ".old", ".orig", ".save", ".swp", ".tmp", ".disabled"];
+
+/// Reads the manifests in the directory `path`, or the single file `path`. A missing path yields no manifests.
+pub(super) fn read(path: &Path) -> io::Result<ManifestContents> {
+    if path.is_file() {
+        return Ok([(path.to_owned(), read_text(path))].into());
+    }
+    let entries = match fs::read_dir(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(ManifestContents::new()),
+        entries => entries?,
+    };
+    let mut texts = ManifestContents::new();
+    for entry in entries {
+        let path = entry?.path();
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        // Read only regular files, following symlinks. Reading a FIFO would block forever.
+        if is_manifest(&name) && path.is_file() {
+            let text = read_text(&path);
+            texts.insert(path, text);
+        }
+    }
+    Ok(texts)
+}
+
+/// Returns whether a file name is that of a manifest, as opposed to a hidden or backup file.
+pub(super) fn is_manifest(name: &str) -> bool {
+    !name.starts_with(['.', '#']) && !IGNORED_SUFFIXES.iter().any(|end| name.ends_with(end))
+}
+
+fn read_text(path: &Path) -> Result<String, String> {
+    let mut bytes = Vec::new();
+    let file = File::open(path).map_err(|error| error.to_string())?;
+    file.take(MAX_MANIFEST_BYTES + 1).read_to_end(&mut bytes).map_err(|error| error.to_string())?;
+    if bytes.len() as u64 > MAX_MANIFEST_BYTES {
+        return Err(format!("larger than {MAX_MANIFEST_BYTES} bytes"));
+    }
+    let text = kube_api_compat::text::decode(bytes).map_err(|error| error.to_string())?;
+    Ok(text.replace("\r\n", "\n"))
+}

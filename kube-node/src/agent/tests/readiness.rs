@@ -1,0 +1,89 @@
+//! Tests of pod readiness while the kubelet starts, replaces or stops containers.
+
+use super::*;
+
+fn is_ready(pod: &Value) -> bool {
+    condition(pod, "Ready")["status"] == "True"
+}
+
+/// A ready pod stays ready while its image is changed. The upstream kubelet does not report the intermediate
+/// state either.
+#[tokio::test(start_paused = true)]
+async fn image_change_keeps_pod_ready_for_any_restart_policy() {
+    for policy in ["Always", "Never"] {
+        let cluster = KubeletFixture::new();
+        cluster.start();
+        cluster.api.put("pods", pod("web", policy, json!([{"name": "c", "image": "one"}])));
+        cluster.wait_for_pod("web", "ready", is_ready).await;
+        let before = cluster.api.history("web").len();
+        cluster.api.update_pod_spec("web", |spec| spec["containers"][0]["image"] = json!("two"));
+        let is_new = |p: &Value| p["status"]["containerStatuses"][0]["image"] == "two" && is_ready(p);
+        let pod = cluster.wait_for_pod("web", "ready with the other image", is_new).await;
+        assert_eq!(pod["status"]["containerStatuses"][0]["restartCount"], 1);
+        assert_eq!(pod["status"]["observedGeneration"], 2);
+        let unready = cluster
+            .api
+            .history("web")
+            .into_iter()
+            .skip(before)
+            .find(|p| !is_ready(p) || phase(p) != "Running");
+        assert_eq!(unready, None, "{policy}");
+        tokio::time::sleep(Duration::from_secs(30)).await;
+        let reasons = cluster.api.event_reasons();
+        assert!(!reasons.iter().any(|reason| reason == "BackOff"), "{reasons:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn image_change_with_failed_pull_makes_pod_unready() {
+    let cluster = KubeletFixture::new();
+    cluster
+        .runtime
+        .script("two", Script { pull_error: Some("no such image".to_owned()), ..Script::default() });
+    cluster.start();
+    cluster.api.put("pods", pod("web", "Always", json!([{"name": "c", "image": "one"}])));
+    cluster.wait_for_pod("web", "ready", is_ready).await;
+    cluster.api.update_pod_spec("web", |spec| spec["containers"][0]["image"] = json!("two"));
+    let pod = cluster.wait_for_pod("web", "not ready", |p| !is_ready(p)).await;
+    assert_eq!(pod["status"]["containerStatuses"][0]["state"]["waiting"]["reason"], "ErrImagePull");
+}
+
+/// Readiness probes continue during termination, while liveness probes stop.
+#[tokio::test(start_paused = true)]
+async fn readiness_probe_runs_while_pod_terminates() {
+    let cluster = KubeletFixture::new();
+    let slow = Script { stop_takes: Duration::from_secs(20), ..Script::default() };
+    cluster.runtime.script("web", slow.clone());
+    cluster.start();
+    let probe = json!({"exec": {"command": ["check"]}, "periodSeconds": 1, "failureThreshold": 1});
+    let container = json!({"name": "c", "image": "web", "readinessProbe": probe, "livenessProbe": probe});
+    cluster.api.put("pods", pod("web", "Always", json!([container])));
+    cluster.wait_for_pod("web", "ready", is_ready).await;
+    cluster.api.delete("web", 30);
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    assert!(is_ready(&cluster.api.get("pods", "default", "web").expect("it ends slowly")));
+    let mut failing = slow;
+    failing.exec.exit_code = 1;
+    cluster.runtime.script("web", failing);
+    let pod = cluster.wait_for_pod("web", "unready while it ends", |p| !is_ready(p)).await;
+    assert_eq!(condition(&pod, "Ready")["reason"], "ContainersNotReady");
+    assert!(pod["status"]["containerStatuses"][0]["state"]["running"].is_object(), "{pod:#}");
+    let messages = cluster.api.event_messages("Unhealthy");
+    assert!(messages.iter().all(|message| message.starts_with("Readiness")), "{messages:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn readiness_probe_retries_quickly_after_early_failure() {
+    let (cluster, mut failing) = (KubeletFixture::new(), Script::default());
+    failing.exec.exit_code = 1;
+    cluster.runtime.script("web", failing);
+    cluster.start();
+    let probe = json!({"exec": {"command": ["check"]}, "periodSeconds": 30});
+    cluster
+        .api
+        .put("pods", pod("web", "Always", json!([{"name": "c", "image": "web", "readinessProbe": probe}])));
+    cluster.wait_for_pod("web", "asked", |_| !cluster.api.event_messages("Unhealthy").is_empty()).await;
+    cluster.runtime.script("web", Script::default());
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    assert!(is_ready(&cluster.api.get("pods", "default", "web").expect("it is there")));
+}

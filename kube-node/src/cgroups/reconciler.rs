@@ -1,0 +1,153 @@
+//! Reconciles the node allocatable, QoS and pod cgroups.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::{
+    CgroupTree,
+    plan::{self, BEST_EFFORT, BURSTABLE, KUBEPODS},
+};
+use crate::{
+    Capacity, Files, Result,
+    agent::PodTable,
+    events::Level,
+    metrics::Metric,
+    node::pid_availability,
+    pod::{
+        resize::is_resize_settled,
+        resources::{QosClass, cgroup_parent, pod_cgroup_path},
+    },
+    seam::Resources,
+    worker::WorkerContext,
+};
+
+/// The minimum interval between CPU weight updates, because pods arrive in bursts.
+const WEIGHT_UPDATE_INTERVAL: Duration = Duration::from_millis(100);
+
+struct CgroupReconciler<'a> {
+    context: &'a WorkerContext,
+    table: &'a PodTable,
+    tree: CgroupTree,
+    /// The host's real capacity, regardless of the capacity that the node is configured to report.
+    capacity: Capacity,
+}
+
+/// Reconciles all cgroups every [`Config::relist`](crate::Config::relist), and the CPU weights whenever pods
+/// change. Returns only if pods do not run in this host's cgroups.
+pub(crate) async fn run_reconciler(context: &WorkerContext, table: &PodTable, capacity: Capacity) {
+    let Some(tree) = open_cgroup_tree(context).await else { return };
+    set_oom_score_adj(context.config.oom_score_adj);
+    let (reconciler, mut last_error) = (CgroupReconciler { context, table, tree, capacity }, None);
+    loop {
+        let current_error = reconciler.reconcile_node_cgroups().await.err().map(|error| error.to_string());
+        if let Some(error) = current_error.as_ref().filter(|_| current_error != last_error) {
+            tracing::warn!(error, "failed to update the node's cgroups");
+            let text = format!("Failed to update Node Allocatable Limits: {error}");
+            context.events.node(
+                &context.config.node_name,
+                Level::Warning,
+                "FailedNodeAllocatableEnforcement",
+                text,
+            );
+        }
+        last_error = current_error;
+        reconciler.reconcile_pod_cgroups().await;
+        reconciler.update_weights_until(Instant::now() + context.config.relist).await;
+    }
+}
+
+async fn open_cgroup_tree(context: &WorkerContext) -> Option<CgroupTree> {
+    if context.config.files == Files::Skip {
+        return None;
+    }
+    loop {
+        match context.runtime.isolation("").await {
+            Ok(isolation) => return CgroupTree::open(isolation.cgroups?),
+            Err(error) => tracing::debug!(%error, "waiting for the runtime's cgroup driver"),
+        }
+        sleep(Duration::from_secs(1)).await;
+    }
+}
+
+/// Sets this process's `oom_score_adj`, so that the OOM killer picks it last.
+fn set_oom_score_adj(score: Option<i32>) {
+    if let Some(Err(error)) = score.map(|score| std::fs::write("/proc/self/oom_score_adj", score.to_string()))
+    {
+        // Lowering the score needs `CAP_SYS_RESOURCE`, which a containerized node may lack.
+        tracing::info!(%error, "failed to set the kubelet's OOM score");
+    }
+}
+
+impl CgroupReconciler<'_> {
+    async fn ensure(&self, group: &str, resources: &Resources) -> Result<()> {
+        let started = Instant::now();
+        let ensured = self.tree.ensure(group, resources).await;
+        self.context.metrics.observe(Metric::CgroupManager, "update", started.elapsed());
+        ensured
+    }
+
+    async fn reconcile_node_cgroups(&self) -> Result<()> {
+        let config = &self.context.config;
+        let all = plan::kubepods_resources(config, self.capacity, pid_availability().capacity);
+        // Set the QoS weights even if the kernel rejects the node allocatable limits.
+        let limited = self.ensure(&config.cgroup_path(KUBEPODS), &all).await;
+        self.ensure(&config.cgroup_path(BEST_EFFORT), &plan::qos_resources(0, 0)).await?;
+        self.update_burstable_weight(&self.burstable_pods()).await?;
+        for group in [KUBEPODS, BURSTABLE, BEST_EFFORT] {
+            self.tree.avoid_swap(&config.cgroup_path(group)).await?;
+        }
+        limited
+    }
+
+    /// Returns the cgroups of the node's Burstable pods and their total allocated CPU in millicores.
+    fn burstable_pods(&self) -> (Vec<String>, i64) {
+        let pods = self.table.matching(|pod| pod.qos == QosClass::Burstable && !pod.is_terminal);
+        let groups = pods.iter().map(|pod| {
+            self.context.config.cgroup_path(&pod_cgroup_path(&pod.summary().pod_ref.uid, QosClass::Burstable))
+        });
+        (
+            groups.collect(),
+            pods.iter().map(|pod| pod.summary().allocated_cpu_millis).fold(0, i64::saturating_add),
+        )
+    }
+
+    /// Sets the CPU weight of the Burstable cgroup. Other clusters on this host share that cgroup, so their
+    /// pods are counted too, and all kubelets write the same weight.
+    async fn update_burstable_weight(&self, (own, cpu_millis): &(Vec<String>, i64)) -> Result<()> {
+        let group = self.context.config.cgroup_path(BURSTABLE);
+        let foreign = self.tree.foreign_shares(&group, own).await?;
+        self.ensure(&group, &plan::qos_resources(*cpu_millis, foreign)).await
+    }
+
+    async fn update_weights_until(&self, deadline: Instant) {
+        let mut applied = None;
+        while timeout_at(deadline, self.table.changed()).await.is_ok() && Instant::now() < deadline {
+            let pods = self.burstable_pods();
+            // An error is reported by the next full reconciliation.
+            if applied.as_ref() != Some(&pods) && self.update_burstable_weight(&pods).await.is_ok() {
+                applied = Some(pods);
+            }
+            sleep(WEIGHT_UPDATE_INTERVAL).await;
+        }
+    }
+
+    async fn reconcile_pod_cgroups(&self) {
+        for stored in self.table.matching(|pod| !pod.is_terminal) {
+            // Skip the pod instead of waiting while a resize is in progress, because its worker manages the
+            // cgroup then.
+            let Ok(_guard) = self.context.cgroup_lock.try_write() else { continue };
+            let Some(pod) =
+                self.table.get(&stored.summary().pod_ref.uid).filter(|pod| is_resize_settled(pod))
+            else {
+                continue;
+            };
+            let group = self.context.config.cgroup_path(&cgroup_parent(&pod));
+            if self.tree.exists(&group).await
+                && let Err(error) = self.ensure(&group, &self.context.pod_resources(&pod)).await
+            {
+                tracing::warn!(pod = %stored.summary().pod_ref, %error, "failed to reconcile the pod's cgroup");
+            }
+        }
+    }
+}

@@ -1,0 +1,130 @@
+//! Stores and rotates one certificate.
+
+use std::io::ErrorKind;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use jiff::{SignedDuration, Timestamp};
+use kube::Client;
+use kube_node_host::files;
+use kube_node_host::private::create_private_dir;
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+use super::csr::request_certificate;
+use super::request::CertificateKind;
+use super::{IdentityConfig, NodeCertificate};
+use crate::{Error, Result};
+
+/// The minimum interval between certificate rotations, regardless of the certificates' validity periods.
+const MIN_ROTATION_INTERVAL: Duration = Duration::from_secs(10);
+/// The initial and maximum backoff between attempts to obtain a certificate.
+const RETRY_BACKOFF_RANGE: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(5 * 60)];
+
+type BuildFn<T> = Box<dyn Fn(&NodeCertificate) -> Result<T> + Send + Sync>;
+
+/// Stores and rotates a certificate, and publishes a value built from it, such as an API client or a TLS key.
+pub(super) struct CertificateManager<T> {
+    purpose: CertificateKind,
+    config: IdentityConfig,
+    build: BuildFn<T>,
+    certificate: Option<NodeCertificate>,
+    current: watch::Sender<Option<T>>,
+}
+
+impl<T> CertificateManager<T> {
+    /// Loads the stored certificate, unless it has expired or does not match the node's name and addresses.
+    pub(super) fn open(
+        purpose: CertificateKind,
+        config: &IdentityConfig,
+        build: impl Fn(&NodeCertificate) -> Result<T> + Send + Sync + 'static,
+    ) -> Result<Self> {
+        let config = config.clone();
+        let mut manager = Self {
+            purpose,
+            config,
+            build: Box::new(build),
+            certificate: None,
+            current: watch::Sender::new(None),
+        };
+        let stored = manager.read()?.filter(|stored| {
+            stored.not_after() > manager.config.clock.now() && purpose.matches_config(stored, &manager.config)
+        });
+        if let Some(stored) = stored {
+            manager.current.send_replace(Some((manager.build)(&stored)?));
+            manager.certificate = Some(stored);
+        }
+        Ok(manager)
+    }
+
+    pub(super) fn has_certificate(&self) -> bool {
+        self.certificate.is_some()
+    }
+
+    /// Subscribes to the value built from the latest certificate, which is `None` until there is a certificate.
+    pub(super) fn current(&self) -> watch::Receiver<Option<T>> {
+        self.current.subscribe()
+    }
+
+    fn path(&self) -> PathBuf {
+        self.config.dir.join(self.purpose.file_name())
+    }
+
+    fn read(&self) -> Result<Option<NodeCertificate>> {
+        let path = self.path();
+        let text = match std::fs::read_to_string(&path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+            text => text.map_err(Error::io(format!("read {}", path.display())))?,
+        };
+        // The private key follows the certificates in the file.
+        let key = text.find("-----BEGIN PRIVATE KEY-----").unwrap_or(text.len());
+        let (certificate, key) = text.split_at(key);
+        let read = NodeCertificate::new(certificate, key);
+        Ok(read.inspect_err(|error| tracing::warn!(%error, path = %path.display(), "asking anew")).ok())
+    }
+
+    fn write(&self, certificate: &NodeCertificate) -> Result<()> {
+        let path = self.path();
+        let text = format!("{}\n{}", certificate.cert_pem().trim_end(), certificate.key_pem());
+        let written =
+            create_private_dir(&self.config.dir).and_then(|()| files::write(&path, text.as_bytes()));
+        written.map_err(Error::io(format!("write {}", path.display())))
+    }
+
+    /// Requests a new certificate through `client`, stores it and starts using it.
+    pub(super) async fn renew(&mut self, client: &Client) -> Result<()> {
+        let new = request_certificate(client, self.purpose, &self.config).await?;
+        let built = (self.build)(&new)?;
+        self.write(&new)?;
+        tracing::info!(node = self.config.node_name, purpose = ?self.purpose, ends = %new.not_after(), "obtained a new certificate");
+        self.current.send_replace(Some(built));
+        self.certificate = Some(new);
+        Ok(())
+    }
+
+    /// Obtains a certificate if there is none, then rotates each one at its deadline. Never returns.
+    pub(super) async fn run(mut self, client: Client) {
+        let mut random = fastrand::Rng::with_seed(self.config.seed);
+        loop {
+            if let Some(certificate) = &self.certificate {
+                let deadline =
+                    rotation_deadline(certificate.not_before(), certificate.not_after(), random.f64());
+                tokio::join!(sleep(MIN_ROTATION_INTERVAL), self.config.clock.sleep_until(deadline));
+            }
+            let [mut backoff, max_backoff] = RETRY_BACKOFF_RANGE;
+            while let Err(error) = self.renew(&client).await {
+                tracing::warn!(%error, node = self.config.node_name, purpose = ?self.purpose, "certificate not yet issued");
+                sleep(backoff).await;
+                backoff = (backoff * 2).min(max_backoff);
+            }
+        }
+    }
+}
+
+/// Returns the rotation deadline, at 70 to 90 % of the certificate's lifetime. `jitter`, from 0 to 1, keeps
+/// nodes that joined together from rotating at once.
+pub(super) fn rotation_deadline(not_before: Timestamp, not_after: Timestamp, jitter: f64) -> Timestamp {
+    let offset_secs = not_after.duration_since(not_before).as_secs_f64() * (0.7 + 0.2 * jitter);
+    let offset = SignedDuration::try_from_secs_f64(offset_secs).unwrap_or_default();
+    not_before.checked_add(offset).unwrap_or(not_after)
+}

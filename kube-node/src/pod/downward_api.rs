@@ -1,0 +1,191 @@
+//! Resolves the downward API's `fieldRef` and `resourceFieldRef` selectors to text.
+
+use std::{collections::BTreeMap, net::IpAddr};
+
+use k8s_openapi::{
+    api::core::v1::{Container, ObjectFieldSelector, Pod, ResourceFieldSelector},
+    apimachinery::pkg::api::resource::Quantity,
+};
+
+use super::{quantity, spec};
+use crate::{Error, Result};
+
+/// The values that the downward API exposes in addition to the pod object.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct DownwardApiContext {
+    pub(crate) node_name: String,
+    pub(crate) node_ips: Vec<IpAddr>,
+    pub(crate) pod_ips: Vec<IpAddr>,
+    /// The node's allocatable resources, which stand in for limits that are not set.
+    pub(crate) allocatable: BTreeMap<String, Quantity>,
+}
+
+fn join_ips(ips: &[IpAddr]) -> String {
+    ips.iter().map(IpAddr::to_string).collect::<Vec<_>>().join(",")
+}
+
+fn first_ip(ips: &[IpAddr]) -> String {
+    ips.first().map(IpAddr::to_string).unwrap_or_default()
+}
+
+/// Resolves a `fieldRef` to its value for environment variables and downward API volumes.
+pub(crate) fn resolve_field_ref(
+    pod: &Pod,
+    selector: &ObjectFieldSelector,
+    context: &DownwardApiContext,
+) -> Result<String> {
+    let meta = &pod.metadata;
+    let path = selector.field_path.as_str();
+    if let Some((map, key)) = path.strip_suffix("']").and_then(|p| p.split_once("['")) {
+        let map = match map {
+            "metadata.labels" => &meta.labels,
+            "metadata.annotations" => &meta.annotations,
+            _ => return Err(Error::Invalid(format!("fieldPath {path:?} does not support subscript"))),
+        };
+        return Ok(map.as_ref().and_then(|m| m.get(key)).cloned().unwrap_or_default());
+    }
+    Ok(match path {
+        "metadata.name" => meta.name.clone().unwrap_or_default(),
+        "metadata.namespace" => meta.namespace.clone().unwrap_or_default(),
+        "metadata.uid" => meta.uid.clone().unwrap_or_default(),
+        "metadata.labels" => format_map(meta.labels.as_ref()),
+        "metadata.annotations" => format_map(meta.annotations.as_ref()),
+        "spec.nodeName" => context.node_name.clone(),
+        "spec.serviceAccountName" => {
+            pod.spec.as_ref().and_then(|s| s.service_account_name.clone()).unwrap_or_default()
+        }
+        "status.hostIP" => first_ip(&context.node_ips),
+        "status.hostIPs" => join_ips(&context.node_ips),
+        "status.podIP" => first_ip(&context.pod_ips),
+        "status.podIPs" => join_ips(&context.pod_ips),
+        other => return Err(Error::Invalid(format!("unsupported fieldPath: {other}"))),
+    })
+}
+
+/// Formats a map as sorted `key="value"` lines.
+fn format_map(map: Option<&BTreeMap<String, String>>) -> String {
+    let lines = map.into_iter().flatten().map(|(k, v)| format!("{k}={}", go_quote(v)));
+    lines.collect::<Vec<_>>().join("\n")
+}
+
+/// Quotes text with Go's escape sequences, which readers of downward API files expect.
+fn go_quote(text: &str) -> String {
+    let escaped = text.chars().map(|c| match c {
+        '"' | '\\' => format!("\\{c}"),
+        '\n' => "\\n".to_owned(),
+        '\r' => "\\r".to_owned(),
+        '\t' => "\\t".to_owned(),
+        '\u{7}' => "\\a".to_owned(),
+        '\u{8}' => "\\b".to_owned(),
+        '\u{b}' => "\\v".to_owned(),
+        '\u{c}' => "\\f".to_owned(),
+        ' ' => " ".to_owned(),
+        c if c.is_ascii_control() => format!("\\x{:02x}", u32::from(c)),
+        c if c.is_control() || c.is_whitespace() || is_invisible(c) => format!("\\u{:04x}", u32::from(c)),
+        c => c.to_string(),
+    });
+    format!("\"{}\"", escaped.collect::<String>())
+}
+
+/// Returns whether `c` is an invisible Unicode formatting character.
+fn is_invisible(c: char) -> bool {
+    matches!(c, '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}')
+}
+
+/// Resolves a `resourceFieldRef`. `default_container` is used if the selector names no container.
+pub(crate) fn resolve_resource_field_ref(
+    pod: &Pod,
+    selector: &ResourceFieldSelector,
+    default_container: Option<&str>,
+    context: &DownwardApiContext,
+) -> Result<String> {
+    let name = selector
+        .container_name
+        .as_deref()
+        .filter(|n| !n.is_empty())
+        .or(default_container)
+        .unwrap_or_default();
+    let all = spec::containers(pod);
+    let container = all.iter().find(|c| c.name() == name);
+    let container = container.ok_or_else(|| Error::Invalid(format!("container {name} not found")))?;
+    let divisor = selector
+        .divisor
+        .clone()
+        .filter(|d| !matches!(d.0.as_str(), "" | "0"))
+        .unwrap_or(Quantity("1".to_owned()));
+    let amount = resource_quantity(pod, &container.spec, &selector.resource, context);
+    let amount = amount
+        .ok_or_else(|| Error::Invalid(format!("unsupported container resource : {}", selector.resource)))?;
+    Ok(quantity::divided(&amount, &divisor))
+}
+
+fn resource_quantity(
+    pod: &Pod,
+    container: &Container,
+    resource: &str,
+    context: &DownwardApiContext,
+) -> Option<Quantity> {
+    let (list, name) = resource.split_once('.')?;
+    if !matches!(name, "cpu" | "memory" | "ephemeral-storage") && !name.starts_with("hugepages-") {
+        return None;
+    }
+    let resources = container.resources.clone().unwrap_or_default();
+    let get = |map: Option<BTreeMap<String, Quantity>>| map.and_then(|m| m.get(name).cloned());
+    let is_limit = |amount: &Quantity| quantity::millis(amount) != 0;
+    let pod_limit = || get(pod.spec.as_ref()?.resources.clone()?.limits).filter(is_limit);
+    match list {
+        "limits" => get(resources.limits)
+            .filter(is_limit)
+            .or_else(pod_limit)
+            .or_else(|| context.allocatable.get(name).cloned()),
+        "requests" => get(resources.requests).or_else(|| get(resources.limits)),
+        _ => return None,
+    }
+    .or_else(|| Some(Quantity("0".to_owned())))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn downward_api_labels_use_go_quoting() {
+        let check = |value: &str, expected: &str| {
+            let map = BTreeMap::from([("a".to_owned(), "1".to_owned()), ("k".to_owned(), value.to_owned())]);
+            assert_eq!(format_map(Some(&map)), format!("a=\"1\"\nk={expected}"));
+        };
+        check("it's", r#""it's""#);
+        check("{\"a\": 1}\n\t\\", r#""{\"a\": 1}\n\t\\""#);
+        check("\0\u{7}\u{b}\u{7f}", r#""\x00\a\v\x7f""#);
+        check("\u{e9}e\u{301}\u{1f600}", "\"\u{e9}e\u{301}\u{1f600}\"");
+        check("\u{a0}\u{85}\u{200b}", r#""\u00a0\u0085\u200b""#);
+    }
+
+    #[test]
+    fn downward_api_unset_limit_defaults_to_node_allocatable() {
+        let pod: Pod = serde_json::from_value(json!({"metadata": {}, "spec": {"containers": [{"name": "c",
+            "resources": {"limits": {"cpu": "1500m", "memory": "0"}, "requests": {"cpu": "250m"}}}]}}))
+        .unwrap();
+        let allocatable = ["cpu", "memory"].map(|name| (name.to_owned(), Quantity("8Mi".to_owned())));
+        let context = DownwardApiContext { allocatable: allocatable.into(), ..DownwardApiContext::default() };
+        let check = |resource: &str, divisor: &str, expected: Option<&str>| {
+            let selector = ResourceFieldSelector {
+                resource: resource.to_owned(),
+                divisor: Some(Quantity(divisor.to_owned())),
+                container_name: Some("c".to_owned()),
+            };
+            let found = super::resolve_resource_field_ref(&pod, &selector, None, &context).ok();
+            assert_eq!(found.as_deref(), expected, "{resource} by {divisor}");
+        };
+        check("limits.cpu", "0", Some("2"));
+        check("limits.cpu", "1m", Some("1500"));
+        check("requests.cpu", "1", Some("1"));
+        check("limits.memory", "1Mi", Some("8"));
+        check("requests.memory", "1", Some("0"));
+        check("limits.hugepages-2Mi", "1", Some("0"));
+        check("limits.dongles", "1", None);
+        check("cpu", "1", None);
+    }
+}

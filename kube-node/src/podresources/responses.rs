@@ -1,0 +1,105 @@
+//! PodResources API responses.
+
+use std::sync::Arc;
+
+use k8s_openapi::api::core::v1 as api;
+
+use super::messages::{
+    AllocatableResourcesResponse, CdiDevice, ClaimResource, ContainerDevices as Group, ContainerResources,
+    DynamicResource, GetPodResourcesRequest, GetPodResourcesResponse, ListPodResourcesResponse, NumaNode,
+    PodResources, Topology,
+};
+use crate::{
+    Error, Result,
+    agent::PodTable,
+    claims::{DraManager, DriverDevice},
+    devices::{DeviceManager, DeviceView},
+    pod::{
+        phase::is_pod_terminal,
+        spec::{ContainerKind, containers, pod_ref},
+    },
+};
+
+/// The kubelet state from which PodResources responses are built.
+#[derive(Clone)]
+pub(crate) struct PodResourcesSources {
+    pub(crate) pods: PodTable,
+    pub(crate) devices: Arc<DeviceManager>,
+    pub(crate) claims: Arc<DraManager>,
+}
+
+impl PodResourcesSources {
+    /// Lists the resources of all pods that are not in a terminal phase.
+    pub(super) fn list(&self) -> ListPodResourcesResponse {
+        ListPodResourcesResponse {
+            pods: self
+                .pods
+                .all()
+                .iter()
+                .filter(|pod| !is_pod_terminal(pod))
+                .map(|pod| self.pod_resources(pod))
+                .collect(),
+        }
+    }
+
+    pub(super) fn get(&self, request: &GetPodResourcesRequest) -> Result<GetPodResourcesResponse> {
+        let GetPodResourcesRequest { name, namespace } = request;
+        let missing = || Error::Failed(format!("pod {name} in namespace {namespace} not found"));
+        let pod = self.pods.find(namespace, name).ok_or_else(missing)?;
+        Ok(GetPodResourcesResponse { pod: Some(self.pod_resources(&pod)) })
+    }
+
+    pub(super) fn allocatable(&self) -> AllocatableResourcesResponse {
+        AllocatableResourcesResponse {
+            devices: self.devices.allocatable_devices().into_iter().flat_map(entries_per_numa_node).collect(),
+        }
+    }
+
+    /// Returns the resources of a pod's sidecar and app containers. Regular init containers hold no resources
+    /// once the pod runs.
+    fn pod_resources(&self, pod: &api::Pod) -> PodResources {
+        let reference = pod_ref(pod);
+        let long_running = containers(pod)
+            .into_iter()
+            .filter(|c| matches!(c.kind, ContainerKind::Sidecar | ContainerKind::App));
+        let container = |container: api::Container| ContainerResources {
+            devices: self
+                .devices
+                .container_devices(&reference.uid, &container.name)
+                .into_iter()
+                .flat_map(entries_per_numa_node)
+                .collect(),
+            claims: self.claims.map_container_claims(pod, &container, claim),
+            name: container.name,
+        };
+        PodResources {
+            containers: long_running.map(|c| container(c.spec)).collect(),
+            name: reference.name,
+            namespace: reference.namespace,
+        }
+    }
+}
+
+/// Returns one entry for each NUMA node that the device is attached to, or a single entry if it has no topology.
+fn entries_per_numa_node(device: DeviceView) -> Vec<Group> {
+    let DeviceView { resource, id, numa_nodes: nodes } = device;
+    let group = |topology| Group { resource: resource.clone(), ids: vec![id.clone()], topology };
+    match nodes.is_empty() {
+        true => vec![group(None)],
+        false => nodes.into_iter().map(|id| group(Some(Topology { nodes: vec![NumaNode { id }] }))).collect(),
+    }
+}
+
+fn claim(namespace: &str, name: &str, devices: Vec<DriverDevice<'_>>) -> DynamicResource {
+    let device = |(driver, device): DriverDevice<'_>| ClaimResource {
+        cdi_devices: device.cdi_devices.iter().map(|name| CdiDevice { name: name.clone() }).collect(),
+        driver: driver.to_owned(),
+        pool: device.pool_name.clone(),
+        device: device.device_name.clone(),
+    };
+    DynamicResource {
+        name: name.to_owned(),
+        namespace: namespace.to_owned(),
+        devices: devices.into_iter().map(device).collect(),
+    }
+}

@@ -1,0 +1,118 @@
+//! gRPC client connections to plugins.
+
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use http::uri::PathAndQuery;
+use hyper::client::conn::http2::{SendRequest, handshake};
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use tokio::{net::UnixStream, sync::watch};
+use tokio_util::task::AbortOnDropHandle;
+use tonic::{Request, body::Body, client::Grpc, transport::Uri};
+use tonic_prost::ProstCodec;
+
+use crate::{Error, Result};
+
+/// The delay between connection attempts.
+const RECONNECT_DELAY: Duration = Duration::from_secs(1);
+/// How long a request waits for a connection to the plugin.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+
+fn unavailable(socket: &Path, reason: &dyn std::fmt::Display) -> Error {
+    Error::Unavailable { what: "plugin", reason: format!("{}: {reason}", socket.display()) }
+}
+
+/// A gRPC connection to a plugin.
+#[derive(Debug, Clone)]
+pub(crate) struct PluginConnection(SendRequest<Body>);
+
+impl PluginConnection {
+    /// Connects to a Unix socket. Dropping the returned handle closes the connection, and the handle resolves
+    /// when the connection has closed.
+    pub(crate) async fn connect(socket: &Path) -> Result<(Self, AbortOnDropHandle<()>)> {
+        let stream = UnixStream::connect(socket).await.map_err(|error| unavailable(socket, &error))?;
+        let opened = handshake(TokioExecutor::new(), TokioIo::new(stream)).await;
+        let (sender, connection) = opened.map_err(|error| unavailable(socket, &error))?;
+        let connection = tokio::spawn(async move { drop(connection.await) });
+        Ok((Self(sender), AbortOnDropHandle::new(connection)))
+    }
+
+    /// Makes a unary call that fails after `timeout`.
+    pub(crate) async fn call_with_timeout<Q, A>(
+        &self,
+        method: &'static str,
+        message: Q,
+        timeout: Duration,
+    ) -> Result<A>
+    where
+        Q: prost::Message + Send + Sync + 'static,
+        A: prost::Message + Default + Send + Sync + 'static,
+    {
+        let response = tokio::time::timeout(timeout, self.call(method, message)).await;
+        let response = response.map_err(|_| Error::Deadline(method.to_owned()))?;
+        response.map_err(|status| Error::Failed(status.message().to_owned()))
+    }
+
+    /// Makes a unary call without a deadline, and returns the gRPC status on failure.
+    pub(crate) async fn call<Q, A>(&self, method: &'static str, message: Q) -> Result<A, tonic::Status>
+    where
+        Q: prost::Message + Send + Sync + 'static,
+        A: prost::Message + Default + Send + Sync + 'static,
+    {
+        let sender = self.0.clone();
+        let service = tower::service_fn(move |request| {
+            let mut sender = sender.clone();
+            async move { sender.send_request(request).await }
+        });
+        let mut grpc = Grpc::with_origin(service, Uri::from_static("http://localhost"));
+        let (path, codec) = (PathAndQuery::from_static(method), ProstCodec::<Q, A>::default());
+        grpc.unary(Request::new(message), path, codec).await.map(tonic::Response::into_inner)
+    }
+}
+
+/// A client for a plugin's socket, which reconnects whenever the plugin is listening.
+#[derive(Debug)]
+pub(crate) struct ReconnectingClient {
+    socket: PathBuf,
+    connection: watch::Receiver<Option<PluginConnection>>,
+    _reconnect_task: AbortOnDropHandle<()>,
+}
+
+impl ReconnectingClient {
+    /// Starts connecting in the background. `changed` is notified on every connect and disconnect.
+    pub(crate) fn new(socket: PathBuf, changed: watch::Sender<()>) -> Self {
+        let (connection_tx, connection) = watch::channel(None);
+        let path = socket.clone();
+        let connecting = async move {
+            loop {
+                if let Ok((connection, closed)) = PluginConnection::connect(&path).await {
+                    connection_tx.send_replace(Some(connection));
+                    changed.send_replace(());
+                    let _ended = closed.await;
+                    connection_tx.send_replace(None);
+                    changed.send_replace(());
+                }
+                tokio::time::sleep(RECONNECT_DELAY).await;
+            }
+        };
+        Self { socket, connection, _reconnect_task: AbortOnDropHandle::new(tokio::spawn(connecting)) }
+    }
+
+    pub(crate) fn socket(&self) -> &Path {
+        &self.socket
+    }
+
+    pub(crate) fn is_connected(&self) -> bool {
+        self.connection.borrow().is_some()
+    }
+
+    /// Returns the connection, waiting up to `CONNECT_TIMEOUT` for one.
+    pub(crate) async fn connection(&self) -> Result<PluginConnection> {
+        let mut connection = self.connection.clone();
+        let connected = tokio::time::timeout(CONNECT_TIMEOUT, connection.wait_for(Option::is_some)).await;
+        let connected = connected.ok().and_then(Result::ok).and_then(|connection| connection.clone());
+        connected.ok_or_else(|| unavailable(&self.socket, &"nobody answers"))
+    }
+}

@@ -1,0 +1,59 @@
+//! Port forwarding over SPDY. The client opens a data stream and an error stream for each connection.
+
+use std::time::Duration;
+
+use cri_client::streaming::spdy::{Session, Stream};
+use tokio::time::{Instant, sleep_until};
+
+use super::PortForwardTarget;
+use super::pairs::{PendingStreams, StreamHeaders, StreamPair};
+
+/// How long a stream waits for the other stream of its pair.
+const STREAM_PAIR_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Forwards connections until the client disconnects.
+pub(super) async fn serve(mut session: Session, target: PortForwardTarget) {
+    let mut pairs = PendingStreams::new();
+    loop {
+        let deadline = pairs.oldest().map(|since| since + STREAM_PAIR_TIMEOUT);
+        let stream = tokio::select! {
+            stream = session.accept() => stream,
+            () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => {
+                // Dropping a stream resets it.
+                drop(pairs.pop_oldest());
+                continue;
+            }
+        };
+        let Some(stream) = stream else { return };
+        let Some(request) = StreamHeaders::parse(stream.headers(), stream.id()) else {
+            tracing::debug!(headers = ?stream.headers(), "ignoring a stream with invalid port-forward headers");
+            continue;
+        };
+        if let Some(pair) = pairs.add(request, stream, Instant::now()) {
+            tokio::spawn(forward_connection(target.clone(), pair));
+        }
+    }
+}
+
+/// Forwards one connection. A failure is written to the error stream before the data stream is closed.
+async fn forward_connection(
+    target: PortForwardTarget,
+    StreamPair { port, data, errors }: StreamPair<Stream>,
+) {
+    let (_, errors) = errors.split();
+    let (error, refused) = match target.connect(port).await {
+        Ok(connection) => {
+            let result = data.carry(connection).await;
+            (result.err().map(|error| target.error_message(port, &error)), None)
+        }
+        Err(error) => (Some(error), Some(data.split().1)),
+    };
+    // Write errors mean that the client has disconnected, and are ignored.
+    if let Some(error) = error {
+        let _gone = errors.write(error).await;
+    }
+    let _gone = errors.finish().await;
+    if let Some(refused) = refused {
+        let _gone = refused.finish().await;
+    }
+}

@@ -1,0 +1,60 @@
+//! The `/pods`, `/runningpods` and `/configz` endpoints.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use crate::agent::PodTable;
+use crate::config::Config;
+use crate::seam::{
+    ContainerFilter, ContainerState, PodRef, Runtime, SandboxFilter, SandboxState, SandboxStatus,
+};
+
+/// Returns the pods assigned to the node, including static pods, as a `PodList`.
+pub(super) fn pods(table: &PodTable) -> Value {
+    pod_list(table.all().iter().map(|pod| json!(**pod)))
+}
+
+/// Returns the pods that have a ready sandbox, with only the fields that the container runtime knows.
+pub(super) async fn running_pods(runtime: &dyn Runtime) -> crate::Result<Value> {
+    let sandboxes = runtime.sandboxes(&SandboxFilter::default()).await?;
+    let containers = runtime.containers(&ContainerFilter::default()).await?;
+    let pod = |SandboxStatus { id, pod: PodRef { namespace, name, uid }, .. }: &SandboxStatus| {
+        let running = containers.iter().filter(|c| c.sandbox == *id && c.state == ContainerState::Running);
+        let running: Value = running.map(|c| json!({"name": c.name, "image": c.image})).collect();
+        json!({"metadata": {"namespace": namespace, "name": name, "uid": uid}, "spec": {"containers": running}})
+    };
+    Ok(pod_list(sandboxes.iter().filter(|sandbox| sandbox.state == SandboxState::Ready).map(pod)))
+}
+
+fn pod_list(pods: impl Iterator<Item = Value>) -> Value {
+    json!({"kind": "PodList", "apiVersion": "v1", "metadata": {}, "items": pods.collect::<Value>()})
+}
+
+/// Returns the effective configuration as a `KubeletConfiguration`.
+pub(super) fn configz(config: &Config) -> Value {
+    let time = |time: Duration| format!("{}s", time.as_secs_f64());
+    let reserved = &config.reserved;
+    let reserved = json!({"cpu": format!("{}m", reserved.cpu_millis), "memory": reserved.memory_bytes.to_string(),
+        "ephemeral-storage": reserved.disk_bytes.to_string()});
+    let mode = if config.webhook_auth { "Webhook" } else { "AlwaysAllow" };
+    json!({"kubeletconfig": {
+        "port": config.kubelet_port, "staticPodPath": config.static_pod_path, "podLogsDir": config.log_dir,
+        "authentication": {"anonymous": {"enabled": false}, "webhook": {"enabled": config.webhook_auth}},
+        "authorization": {"mode": mode}, "enableSystemLogHandler": config.system_log_dir.is_some(),
+        "clusterDNS": config.cluster_dns, "clusterDomain": config.cluster_domain, "resolvConf": config.resolv_conf,
+        "maxPods": config.max_pods, "systemReserved": reserved, "seccompDefault": config.seccomp_default,
+        "allowedUnsafeSysctls": config.allowed_unsafe_sysctls,
+        "containerLogMaxSize": config.container_log_max_size.to_string(),
+        "containerLogMaxFiles": config.container_log_max_files,
+        "imagePullCredentialsVerificationPolicy": config.image_verification.name(),
+        "imageGCHighThresholdPercent": config.image_gc_high_percent,
+        "imageGCLowThresholdPercent": config.image_gc_low_percent, "imageMinimumGCAge": time(config.image_gc_min_age),
+        "evictionHard": config.eviction_hard.by_signal(),
+        "evictionPressureTransitionPeriod": time(config.eviction_pressure_transition),
+        "shutdownGracePeriod": time(config.shutdown_grace.total()),
+        "syncFrequency": time(config.relist), "fileCheckFrequency": time(config.file_check),
+        "nodeStatusUpdateFrequency": time(config.status_check), "nodeStatusReportFrequency": time(config.status_report),
+        "nodeLeaseDurationSeconds": config.lease_duration.as_secs(),
+    }})
+}

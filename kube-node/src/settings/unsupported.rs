@@ -1,0 +1,132 @@
+//! `KubeletConfiguration` fields that are ignored, or that support only some values.
+
+use serde_json::{Value, json};
+
+/// The ignored fields, each with the reason.
+const IGNORED_FIELDS: &[(&str, &str)] = &[
+    ("cgroupsPerQOS", CGROUPS),
+    ("configMapAndSecretChangeDetectionStrategy", "ConfigMaps and Secrets are watched"),
+    ("containerLogMaxWorkers", "logs are rotated sequentially"),
+    ("contentType", CLIENT),
+    ("cpuManagerPolicyOptions", CPUS),
+    ("cpuManagerReconcilePeriod", CPUS),
+    ("crashLoopBackOff", "CrashLoopBackOff is capped at 5 min"),
+    ("enableContentionProfiling", PROFILING),
+    ("enableDebugFlagsHandler", PROFILING),
+    ("enableProfilingHandler", PROFILING),
+    ("enableSystemLogQuery", "/logs serves files, not the journal"),
+    ("eventBurst", CLIENT),
+    ("eventRecordQPS", CLIENT),
+    ("evictionMinimumReclaim", "pods are evicted one at a time until no threshold is met"),
+    ("failSwapOn", "the kubelet starts with swap enabled, and containers get no swap"),
+    ("featureGates", "there are no feature gates"),
+    ("hairpinMode", NETWORK),
+    ("healthzBindAddress", HEALTH),
+    ("healthzPort", HEALTH),
+    ("httpCheckFrequency", "static pods are read only from a directory"),
+    ("imageMaximumGCAge", "image garbage collection depends only on disk usage"),
+    ("iptablesDropBit", NETWORK),
+    ("iptablesMasqueradeBit", NETWORK),
+    ("kernelMemcgNotification", "memory is polled as often as the node status"),
+    ("kubeAPIBurst", CLIENT),
+    ("kubeAPIQPS", CLIENT),
+    ("kubeletCgroups", PROCESS),
+    ("localStorageCapacityIsolation", "ephemeral storage limits are always enforced"),
+    ("logging", "logs are plain text on stderr, filtered by --v or RUST_LOG"),
+    ("makeIPTablesUtilChains", NETWORK),
+    ("maxOpenFiles", PROCESS),
+    ("maxParallelImagePulls", IMAGES),
+    ("nodeStatusMaxImages", "the node status lists the 50 largest images"),
+    ("podCIDR", "the pod CIDR is read from the Node"),
+    ("protectKernelDefaults", "kernel tunables are never changed"),
+    ("readOnlyPort", "there is no read-only port"),
+    ("registryBurst", IMAGES),
+    ("registryPullQPS", IMAGES),
+    ("runtimeRequestTimeout", "runtime requests have fixed timeouts"),
+    ("serializeImagePulls", IMAGES),
+    ("showHiddenMetricsForVersion", "the set of metrics is fixed"),
+    ("staticPodURLHeader", "static pods are read only from a directory"),
+    ("streamingConnectionIdleTimeout", "streaming connections have no idle timeout"),
+    ("systemCgroups", PROCESS),
+    ("tlsCipherSuites", "TLS is 1.2 and 1.3 with rustls' ciphers"),
+    ("topologyManagerPolicyOptions", CPUS),
+    ("topologyManagerScope", CPUS),
+    ("tracing", "tracing is not supported"),
+    ("volumePluginDir", "only CSI, API-backed and local volumes are supported"),
+    ("volumeStatsAggPeriod", "volume stats are collected at most once a minute"),
+];
+
+const CGROUPS: &str = "QoS and pod cgroups are always created";
+const CLIENT: &str = "the client always uses JSON and leaves rate limiting to the API server";
+const CPUS: &str = "all pods share all CPUs";
+const HEALTH: &str = "/healthz is served on the kubelet's port";
+const IMAGES: &str = "images are pulled as soon as a pod needs them";
+pub(super) const AUTHENTICATION: &str = "there is no anonymous access, and a TokenReview is kept for 2 min";
+pub(super) const AUTHORIZATION: &str =
+    "only Webhook admits clients other than the API server, and its responses are cached for 5 min";
+const NETWORK: &str = "it is handled by the pod network and kube-proxy";
+const PROCESS: &str = "set it in the service manager that starts the process";
+const PROFILING: &str = "profiling endpoints are not served";
+
+/// Returns why a field is ignored, or `None` if it is not one of the ignored fields.
+pub(super) fn ignore_reason(name: &str) -> Option<&'static str> {
+    IGNORED_FIELDS.iter().find(|(field, _)| *field == name).map(|(_, reason)| *reason)
+}
+
+/// Returns an error message if the field's value is not supported.
+pub(super) fn unsupported_value_error(name: &str, value: &Value) -> Option<String> {
+    let (values, reason) = supported_values(name)?;
+    let is_supported = values.contains(value) || (is_zero_value(value) && !value.is_boolean());
+    (!is_supported).then(|| format!("invalid configuration: {name}: {value} is not supported: {reason}"))
+}
+
+/// Returns whether the field is one that supports only some values.
+pub(super) fn is_restricted(name: &str) -> bool {
+    supported_values(name).is_some()
+}
+
+/// Returns the supported values of a restricted field and the reason for the restriction, or `None` for any
+/// other field.
+fn supported_values(name: &str) -> Option<(Vec<Value>, &'static str)> {
+    let (values, reason) = match name {
+        "cpuCFSQuota" => (json!([true]), "CPU limits are always enforced"),
+        "cpuCFSQuotaPeriod" => (json!(["100ms"]), "the CFS period is the kernel's default"),
+        "cpuManagerPolicy" => (json!(["none"]), CPUS),
+        "enableControllerAttachDetach" => {
+            (json!([true]), "volumes are attached by the attach/detach controller")
+        }
+        "enableDebuggingHandlers" => (json!([true]), "logs and exec are always served"),
+        "failCgroupV1" => (json!([false]), "cgroup v1 and v2 are both supported"),
+        "memoryManagerPolicy" => (json!(["None"]), "all pods share all memory"),
+        "memoryReservationPolicy" => (json!(["None"]), "memory requests are not protected from reclaim"),
+        "memorySwap" => (json!([{"swapBehavior": "NoSwap"}]), "containers get no swap"),
+        "registerNode" => (json!([true]), "the kubelet always registers its Node"),
+        "tlsMinVersion" => {
+            (json!(["VersionTLS10", "VersionTLS11", "VersionTLS12"]), "TLS 1.2 is always enabled")
+        }
+        "topologyManagerPolicy" => (json!(["none", "best-effort"]), CPUS),
+        "userNamespaces" => (json!([{"idsPerPod": 65536}]), "a pod has 65536 IDs"),
+        "kubeReservedCgroup" | "systemReservedCgroup" => (json!([]), "limits are enforced only on pods"),
+        "podsPerCore" => (json!([]), "use maxPods"),
+        "qosReserved" | "reservedMemory" | "reservedSystemCPUs" => {
+            (json!([]), "only kubeReserved and systemReserved are reserved")
+        }
+        "runOnce" => (json!([false]), "the kubelet runs until it is stopped"),
+        "staticPodURL" => (json!([]), "static pods are read only from a directory"),
+        _ => return None,
+    };
+    Some((values.as_array().cloned().unwrap_or_default(), reason))
+}
+
+/// Returns whether a value is empty, zero or false, which is how kubeadm writes fields that it leaves at the
+/// kubelet's default.
+pub(super) fn is_zero_value(value: &Value) -> bool {
+    match value {
+        Value::Null | Value::Bool(false) => true,
+        Value::Bool(true) => false,
+        Value::Number(number) => number.as_f64() == Some(0.0),
+        Value::String(text) => matches!(text.as_str(), "" | "0" | "0s"),
+        Value::Array(list) => list.iter().all(is_zero_value),
+        Value::Object(fields) => fields.values().all(is_zero_value),
+    }
+}

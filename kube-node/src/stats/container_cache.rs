@@ -1,0 +1,66 @@
+//! Caches which pod each container belongs to. That never changes while a container runs, and some runtimes
+//! need one call per container to look it up.
+
+use std::collections::HashMap;
+
+use jiff::Timestamp;
+
+use crate::{
+    Result,
+    pod::names,
+    seam::{ContainerFilter, ContainerId, ContainerState, ContainerStats, ContainerStatus, PodRef, Runtime},
+};
+
+/// A container's pod, name, image and start time.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct ContainerIdentity {
+    pub(super) pod: PodRef,
+    pub(super) name: String,
+    pub(super) image: String,
+    pub(super) start: Timestamp,
+}
+
+impl ContainerIdentity {
+    /// Returns `None` for a container that lacks the kubelet's labels.
+    fn from_status(status: &ContainerStatus) -> Option<Self> {
+        let label = |name| status.labels.get(name).cloned();
+        Some(Self {
+            pod: PodRef {
+                namespace: label(names::POD_NAMESPACE)?,
+                name: label(names::POD_NAME)?,
+                uid: label(names::POD_UID)?,
+            },
+            name: label(names::CONTAINER_NAME)?,
+            image: status.image.clone(),
+            start: status.started_at.unwrap_or(status.created_at),
+        })
+    }
+}
+
+/// The containers that were running when the runtime was last listed.
+#[derive(Debug, Default)]
+pub(super) struct ContainerIdentityCache(HashMap<ContainerId, Option<ContainerIdentity>>);
+
+impl ContainerIdentityCache {
+    /// Pairs each stats entry with its container's identity. Lists the runtime's containers again if an entry
+    /// has an unknown container ID.
+    pub(super) async fn identify(
+        &mut self,
+        runtime: &dyn Runtime,
+        stats: Vec<ContainerStats>,
+    ) -> Result<Vec<(ContainerIdentity, ContainerStats)>> {
+        if stats.iter().any(|stats| !self.0.contains_key(&stats.id)) {
+            let running =
+                ContainerFilter { state: Some(ContainerState::Running), ..ContainerFilter::default() };
+            let running = runtime.containers(&running).await?;
+            self.0 = running
+                .iter()
+                .map(|status| (status.id.clone(), ContainerIdentity::from_status(status)))
+                .collect();
+            // Remember containers that exited after they were measured, so that they do not trigger another list.
+            stats.iter().for_each(|stats| _ = self.0.entry(stats.id.clone()).or_default());
+        }
+        let with_identity = |stats: ContainerStats| Some((self.0.get(&stats.id)?.clone()?, stats));
+        Ok(stats.into_iter().filter_map(with_identity).collect())
+    }
+}

@@ -1,0 +1,96 @@
+//! The scheduling framework's extension points, and a wrapper that enables a plugin at only some of them.
+
+use std::sync::Arc;
+
+use super::document::{PluginSet, PluginSets};
+use crate::framework::{
+    ACCESSORS, Bind, Filter, Permit, Plugin, PostBind, PostFilter, PreBind, PreEnqueue, PreFilter, QueueSort,
+    QueueingHints, Reserve, Score,
+};
+
+/// A bit set of extension points.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(super) struct ExtensionPointSet(u16);
+
+impl ExtensionPointSet {
+    pub(super) fn insert(&mut self, point: ExtensionPoint) {
+        self.0 |= 1 << point as u16;
+    }
+
+    pub(super) fn contains(self, point: ExtensionPoint) -> bool {
+        self.0 & (1 << point as u16) != 0
+    }
+}
+
+/// A plugin that a profile enables at only some of its extension points. Its queueing hints are always
+/// forwarded, because they apply to any pod that the plugin rejects.
+#[derive(Debug)]
+pub(super) struct PartiallyEnabledPlugin {
+    pub(super) plugin: Arc<dyn Plugin>,
+    pub(super) points: ExtensionPointSet,
+}
+
+macro_rules! points {
+    ($($point:ident $field:ident $name:literal $method:ident),+ $(,)?) => {
+        /// An extension point that a profile can configure.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        pub(super) enum ExtensionPoint { $($point),+ }
+
+        impl ExtensionPoint {
+            pub(super) const ALL: &[Self] = &[$(Self::$point),+];
+
+            /// Returns the extension point's field name in a profile's `plugins`.
+            pub(super) fn field(self) -> &'static str {
+                match self { $(Self::$point => $name),+ }
+            }
+
+            /// Returns upstream's name for the extension point's plugin interface, such as `FilterPlugin`.
+            pub(super) fn kind(self) -> &'static str {
+                match self { $(Self::$point => concat!(stringify!($point), "Plugin")),+ }
+            }
+
+            pub(super) fn set(self, sets: &PluginSets) -> &PluginSet {
+                match self { $(Self::$point => &sets.$field),+ }
+            }
+
+            pub(super) fn implemented_by(self, plugin: &dyn Plugin) -> bool {
+                match self { $(Self::$point => plugin.$method().is_some()),+ }
+            }
+        }
+
+        impl Plugin for PartiallyEnabledPlugin {
+            fn name(&self) -> &'static str {
+                self.plugin.name()
+            }
+
+            $(fn $method(&self) -> Option<&dyn $point> {
+                if self.points.contains(ExtensionPoint::$point) { self.plugin.$method() } else { None }
+            })+
+
+            fn as_queueing_hints(&self) -> Option<&dyn QueueingHints> {
+                self.plugin.as_queueing_hints()
+            }
+        }
+    };
+}
+
+points! {
+    PreEnqueue pre_enqueue "preEnqueue" as_pre_enqueue,
+    QueueSort queue_sort "queueSort" as_queue_sort,
+    PreFilter pre_filter "preFilter" as_pre_filter,
+    Filter filter "filter" as_filter,
+    PostFilter post_filter "postFilter" as_post_filter,
+    Score score "score" as_score,
+    Reserve reserve "reserve" as_reserve,
+    Permit permit "permit" as_permit,
+    PreBind pre_bind "preBind" as_pre_bind,
+    Bind bind "bind" as_bind,
+    PostBind post_bind "postBind" as_post_bind,
+}
+
+// An accessor missing from the `points!` table would be silently lost for plugins that a profile enables at
+// only some extension points.
+const _: () = assert!(
+    ExtensionPoint::ALL.len() + 1 == ACCESSORS,
+    "every point has a row, and the hints are always passed on"
+);

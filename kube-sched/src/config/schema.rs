@@ -1,0 +1,267 @@
+//! The schema of `KubeSchedulerConfiguration`, used to report unknown fields and type mismatches in the
+//! wording of upstream's strict decoder.
+//!
+//! Serde detects the same errors, but reports neither the field path nor upstream's type name.
+
+use serde_json::Value;
+
+/// The expected type of a configuration value.
+#[derive(Debug, Clone, Copy)]
+enum FieldType {
+    Text,
+    Bool,
+    Int32,
+    Int64,
+    Float32,
+    /// A Go duration string, such as `10s`.
+    Duration,
+    /// Base64-encoded bytes.
+    Bytes,
+    /// An arbitrary value that is not checked here.
+    Any,
+    List(&'static FieldType),
+    Struct(&'static Struct),
+}
+
+/// The name and fields of an upstream Go struct.
+#[derive(Debug)]
+struct Struct {
+    name: &'static str,
+    fields: &'static [(&'static str, FieldType)],
+}
+
+use FieldType::{Any, Bool, Bytes, Duration, Float32, Int32, Int64, List, Text};
+
+static DOCUMENT: Struct = Struct {
+    name: "KubeSchedulerConfiguration",
+    fields: &[
+        ("apiVersion", Text),
+        ("kind", Text),
+        ("parallelism", Int32),
+        ("leaderElection", FieldType::Struct(&LEADER_ELECTION)),
+        ("clientConnection", FieldType::Struct(&CLIENT_CONNECTION)),
+        ("enableProfiling", Bool),
+        ("enableContentionProfiling", Bool),
+        ("percentageOfNodesToScore", Int32),
+        ("podInitialBackoffSeconds", Int64),
+        ("podMaxBackoffSeconds", Int64),
+        ("profiles", List(&FieldType::Struct(&PROFILE))),
+        ("extenders", List(&FieldType::Struct(&EXTENDER))),
+        ("delayCacheUntilActive", Bool),
+    ],
+};
+
+static LEADER_ELECTION: Struct = Struct {
+    name: "LeaderElectionConfiguration",
+    fields: &[
+        ("leaderElect", Bool),
+        ("leaseDuration", Duration),
+        ("renewDeadline", Duration),
+        ("retryPeriod", Duration),
+        ("resourceLock", Text),
+        ("resourceName", Text),
+        ("resourceNamespace", Text),
+    ],
+};
+
+static CLIENT_CONNECTION: Struct = Struct {
+    name: "ClientConnectionConfiguration",
+    fields: &[
+        ("kubeconfig", Text),
+        ("acceptContentTypes", Text),
+        ("contentType", Text),
+        ("qps", Float32),
+        ("burst", Int32),
+    ],
+};
+
+static PROFILE: Struct = Struct {
+    name: "KubeSchedulerProfile",
+    fields: &[
+        ("schedulerName", Text),
+        ("percentageOfNodesToScore", Int32),
+        ("plugins", FieldType::Struct(&PLUGINS)),
+        ("pluginConfig", List(&FieldType::Struct(&PLUGIN_CONFIG))),
+    ],
+};
+
+const SET: FieldType = FieldType::Struct(&PLUGIN_SET);
+
+static PLUGINS: Struct = Struct {
+    name: "Plugins",
+    fields: &[
+        ("preEnqueue", SET),
+        ("queueSort", SET),
+        ("preFilter", SET),
+        ("filter", SET),
+        ("postFilter", SET),
+        ("preScore", SET),
+        ("score", SET),
+        ("reserve", SET),
+        ("permit", SET),
+        ("preBind", SET),
+        ("bind", SET),
+        ("postBind", SET),
+        ("multiPoint", SET),
+    ],
+};
+
+static PLUGIN_SET: Struct = Struct {
+    name: "PluginSet",
+    fields: &[
+        ("enabled", List(&FieldType::Struct(&PLUGIN))),
+        ("disabled", List(&FieldType::Struct(&PLUGIN))),
+    ],
+};
+
+static PLUGIN: Struct = Struct { name: "Plugin", fields: &[("name", Text), ("weight", Int32)] };
+
+static PLUGIN_CONFIG: Struct = Struct { name: "PluginConfig", fields: &[("name", Text), ("args", Any)] };
+
+static EXTENDER: Struct = Struct {
+    name: "Extender",
+    fields: &[
+        ("urlPrefix", Text),
+        ("filterVerb", Text),
+        ("preemptVerb", Text),
+        ("prioritizeVerb", Text),
+        ("weight", Int64),
+        ("bindVerb", Text),
+        ("enableHTTPS", Bool),
+        ("tlsConfig", FieldType::Struct(&TLS)),
+        ("httpTimeout", Duration),
+        ("nodeCacheCapable", Bool),
+        ("managedResources", List(&FieldType::Struct(&MANAGED_RESOURCE))),
+        ("ignorable", Bool),
+    ],
+};
+
+static TLS: Struct = Struct {
+    name: "ExtenderTLSConfig",
+    fields: &[
+        ("insecure", Bool),
+        ("serverName", Text),
+        ("certFile", Text),
+        ("keyFile", Text),
+        ("caFile", Text),
+        ("certData", Bytes),
+        ("keyData", Bytes),
+        ("caData", Bytes),
+    ],
+};
+
+static MANAGED_RESOURCE: Struct =
+    Struct { name: "ExtenderManagedResource", fields: &[("name", Text), ("ignoredByScheduler", Bool)] };
+
+/// Checks a document whose nulls have been removed. Reports the first type mismatch, or else all unknown fields.
+pub(super) fn check(document: &Value) -> Result<(), String> {
+    let mut validator =
+        SchemaValidator { unknown_fields: Vec::new(), path: String::new(), names: Vec::new() };
+    validator.check_value(FieldType::Struct(&DOCUMENT), document, "")?;
+    match validator.unknown_fields.as_slice() {
+        [] => Ok(()),
+        unknown => Err(format!("strict decoding error: {}", unknown.join(", "))),
+    }
+}
+
+struct SchemaValidator {
+    unknown_fields: Vec<String>,
+    /// The current field path, as printed in unknown-field errors.
+    path: String,
+    /// The names of the enclosing fields, without list indices, as printed in type errors.
+    names: Vec<&'static str>,
+}
+
+impl SchemaValidator {
+    fn check_value(&mut self, field_type: FieldType, value: &Value, owner: &str) -> Result<(), String> {
+        match (field_type, value) {
+            (FieldType::Struct(schema), Value::Object(fields)) => {
+                fields.iter().try_for_each(|(name, value)| self.check_field(schema, name, value))
+            }
+            (List(field_type), Value::Array(items)) => {
+                let length = self.path.len();
+                for (index, item) in items.iter().enumerate() {
+                    self.path += &format!("[{index}]");
+                    self.check_value(*field_type, item, owner)?;
+                    self.path.truncate(length);
+                }
+                Ok(())
+            }
+            _ if matches_type(field_type, value) => Ok(()),
+            _ => Err(self.type_error(field_type, value, owner)),
+        }
+    }
+
+    fn check_field(&mut self, schema: &'static Struct, name: &str, value: &Value) -> Result<(), String> {
+        let length = self.path.len();
+        if !self.path.is_empty() {
+            self.path.push('.');
+        }
+        self.path += name;
+        let checked = match schema.fields.iter().find(|(known, _)| *known == name) {
+            Some((name, field_type)) => {
+                self.names.push(name);
+                let checked = self.check_value(*field_type, value, schema.name);
+                self.names.pop();
+                checked
+            }
+            None => {
+                self.unknown_fields.push(format!("unknown field {:?}", self.path));
+                Ok(())
+            }
+        };
+        self.path.truncate(length);
+        checked
+    }
+
+    fn type_error(&self, field_type: FieldType, value: &Value, owner: &str) -> String {
+        let found = match value {
+            Value::Number(number) if matches!(field_type, Int32 | Int64 | Float32) => {
+                format!("number {number}")
+            }
+            Value::Number(_) => "number".to_owned(),
+            Value::String(_) => "string".to_owned(),
+            Value::Bool(_) => "bool".to_owned(),
+            Value::Array(_) => "array".to_owned(),
+            Value::Object(_) => "object".to_owned(),
+            Value::Null => "null".to_owned(),
+        };
+        // Go's `Duration` has a custom unmarshaler, so its errors have no field path.
+        let target = match field_type {
+            Duration => "Go value".to_owned(),
+            _ => format!("Go struct field {owner}.{}", self.names.join(".")),
+        };
+        format!("json: cannot unmarshal {found} into {target} of type {}", go_type(field_type))
+    }
+}
+
+fn matches_type(field_type: FieldType, value: &Value) -> bool {
+    match field_type {
+        Text | Duration | Bytes => value.is_string(),
+        Bool => value.is_boolean(),
+        Int32 => value.as_i64().is_some_and(|number| i32::try_from(number).is_ok()),
+        Int64 => value.is_i64(),
+        Float32 => value.is_number(),
+        Any => true,
+        List(_) | FieldType::Struct(_) => false,
+    }
+}
+
+fn go_type(field_type: FieldType) -> String {
+    match field_type {
+        Text | Duration => "string".to_owned(),
+        Bool => "bool".to_owned(),
+        Int32 => "int32".to_owned(),
+        Int64 => "int64".to_owned(),
+        Float32 => "float32".to_owned(),
+        Bytes => "[]uint8".to_owned(),
+        Any => "interface {}".to_owned(),
+        List(field_type) => format!("[]{}", go_type(*field_type)),
+        FieldType::Struct(schema) => match schema.name {
+            "LeaderElectionConfiguration" | "ClientConnectionConfiguration" => {
+                format!("v1alpha1.{}", schema.name)
+            }
+            name => format!("v1.{name}"),
+        },
+    }
+}

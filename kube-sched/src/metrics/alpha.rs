@@ -1,0 +1,169 @@
+//! Upstream's alpha metrics: cache sizes, unschedulable pods by plugin, and the latency of events and API calls.
+
+use std::time::Duration;
+
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::metrics::histogram::Histogram;
+
+use super::{
+    Labels, MetricLabel, MetricRegistrar, Metrics, extension_point_histogram, labels, latency_histogram,
+    plugin_histogram, pod_latency_histogram,
+};
+use crate::framework::{Hint, Point};
+
+#[derive(Debug)]
+pub(super) struct AlphaMetrics {
+    cache: Family<Labels<1>, Gauge>,
+    unschedulable: Family<Labels<2>, Gauge>,
+    evaluations: Family<Labels<3>, Counter>,
+    event_handling: Family<Labels<1>, Histogram>,
+    in_flight: Family<Labels<1>, Gauge>,
+    hints: Family<Labels<3>, Histogram>,
+    preemption_duration: Family<Labels<1>, Histogram>,
+    preemptions: Family<Labels<1>, Counter>,
+    call_duration: Family<Labels<2>, Histogram>,
+    calls: Family<Labels<2>, Counter>,
+    pending_calls: Family<Labels<1>, Gauge>,
+}
+
+/// The type of an asynchronous API call, which the scheduling loop does not wait for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ApiCallType {
+    StatusPatch,
+    Binding,
+}
+
+impl ApiCallType {
+    fn as_str(self) -> &'static str {
+        match self {
+            Self::StatusPatch => "pod_status_patch",
+            Self::Binding => "pod_binding",
+        }
+    }
+}
+
+/// The numbers of nodes, pods and assumed pods in the scheduler cache.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) struct CacheSizes {
+    pub(crate) nodes: usize,
+    pub(crate) pods: usize,
+    pub(crate) assumed: usize,
+}
+
+impl Default for AlphaMetrics {
+    fn default() -> Self {
+        Self {
+            cache: Family::default(),
+            unschedulable: Family::default(),
+            evaluations: Family::default(),
+            event_handling: Family::new_with_constructor(extension_point_histogram),
+            in_flight: Family::default(),
+            hints: Family::new_with_constructor(plugin_histogram),
+            preemption_duration: Family::new_with_constructor(pod_latency_histogram),
+            preemptions: Family::default(),
+            call_duration: Family::new_with_constructor(latency_histogram),
+            calls: Family::default(),
+            pending_calls: Family::default(),
+        }
+    }
+}
+
+impl AlphaMetrics {
+    pub(super) fn register(&self, add: &mut MetricRegistrar<'_>) {
+        add.add("cache_size", "Nodes, pods, and assumed pods in the scheduler's cache", &self.cache);
+        let help =
+            "Unschedulable pods, by the plugins that refused them; a pod counts for each of its plugins";
+        add.add("unschedulable_pods", help, &self.unschedulable);
+        let help = "Evaluations by each plugin in PreFilter, Filter, PreScore and Score";
+        add.add("plugin_evaluation", help, &self.evaluations);
+        add.add("event_handling_duration_seconds", "Latency of handling an event", &self.event_handling);
+        let help = "Events that the queue keeps while pods are being scheduled";
+        add.add("inflight_events", help, &self.in_flight);
+        let help = "Latency of a plugin's queueing hint";
+        add.add("queueing_hint_execution_duration_seconds", help, &self.hints);
+        let help = "From the decision to preempt until all victims go";
+        add.add("preemption_goroutines_duration_seconds", help, &self.preemption_duration);
+        add.add("preemption_goroutines_execution", "Preemptions carried out", &self.preemptions);
+        let help = "Latency of a request that scheduling does not wait for";
+        add.add("async_api_call_execution_duration_seconds", help, &self.call_duration);
+        let help = "Requests that scheduling does not wait for";
+        add.add("async_api_call_execution", help, &self.calls);
+        add.add("pending_async_api_calls", "Such requests that have not been sent yet", &self.pending_calls);
+    }
+}
+
+fn result_label(success: bool) -> &'static str {
+    if success { "success" } else { "error" }
+}
+
+fn set_gauge(gauges: &Family<Labels<1>, Gauge>, label: [(&'static str, &'static str); 1], value: usize) {
+    gauges.get_or_create(&labels(label)).set(i64::try_from(value).unwrap_or(i64::MAX));
+}
+
+impl Metrics {
+    pub(crate) fn set_cache_sizes(&self, sizes: CacheSizes) {
+        let kinds = [("nodes", sizes.nodes), ("pods", sizes.pods), ("assumed_pods", sizes.assumed)];
+        for (kind, size) in kinds {
+            set_gauge(&self.0.alpha.cache, [("type", kind)], size);
+        }
+    }
+
+    pub(crate) fn set_unschedulable_pods(&self, plugin: &'static str, profile: &str, pods: usize) {
+        let labels = [("plugin", MetricLabel::Static(plugin)), ("profile", self.profile_label(profile))];
+        let gauge = self.0.alpha.unschedulable.get_or_create(&labels);
+        gauge.set(i64::try_from(pods).unwrap_or(i64::MAX));
+    }
+
+    /// Returns the evaluation counter of a plugin at an extension point.
+    pub(crate) fn evaluation_counter(&self, plugin: &'static str, point: Point, profile: &str) -> Counter {
+        let labels = [
+            ("plugin", MetricLabel::Static(plugin)),
+            ("extension_point", MetricLabel::Static(point.as_str())),
+            ("profile", self.profile_label(profile)),
+        ];
+        self.0.alpha.evaluations.get_or_create(&labels).clone()
+    }
+
+    /// Returns the handling latency histogram for an event label.
+    pub(crate) fn event_handling_histogram(&self, event: &'static str) -> Histogram {
+        self.0.alpha.event_handling.get_or_create(&labels([("event", event)])).clone()
+    }
+
+    pub(crate) fn set_in_flight_events(&self, event: &'static str, number: usize) {
+        set_gauge(&self.0.alpha.in_flight, [("event", event)], number);
+    }
+
+    pub(crate) fn record_queueing_hint(
+        &self,
+        plugin: &'static str,
+        event: &'static str,
+        hint: Hint,
+        duration: Duration,
+    ) {
+        let hint = match hint {
+            Hint::Queue => "Queue",
+            Hint::Skip => "QueueSkip",
+        };
+        let labels = labels([("plugin", plugin), ("event", event), ("hint", hint)]);
+        self.0.alpha.hints.get_or_create(&labels).observe(duration.as_secs_f64());
+    }
+
+    /// Records the end of a preemption: either all victims were evicted, or an eviction failed.
+    pub(crate) fn record_preemption_result(&self, success: bool, duration: Duration) {
+        let labels = labels([("result", result_label(success))]);
+        self.0.alpha.preemptions.get_or_create(&labels).inc();
+        self.0.alpha.preemption_duration.get_or_create(&labels).observe(duration.as_secs_f64());
+    }
+
+    pub(crate) fn record_api_call(&self, call: ApiCallType, success: bool, duration: Duration) {
+        let labels = labels([("call_type", call.as_str()), ("result", result_label(success))]);
+        self.0.alpha.calls.get_or_create(&labels).inc();
+        self.0.alpha.call_duration.get_or_create(&labels).observe(duration.as_secs_f64());
+    }
+
+    pub(crate) fn set_pending_api_calls(&self, call: ApiCallType, number: usize) {
+        set_gauge(&self.0.alpha.pending_calls, [("call_type", call.as_str())], number);
+    }
+}

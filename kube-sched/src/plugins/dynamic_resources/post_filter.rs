@@ -1,0 +1,50 @@
+//! The DRA PostFilter: when no node is feasible, deallocates a claim whose devices are unavailable on a
+//! rejected node.
+
+use std::sync::Arc;
+
+use k8s_openapi::api::resource::v1::ResourceClaim;
+
+use super::filter::{CLAIM_UNAVAILABLE, is_unavailable_on};
+use super::{DynamicResources, claims};
+use crate::framework::{
+    Cycle, NodeStatus, Plugin, PostFilter, PostFilterOutcome, PreFilter, Profile, Reason,
+};
+use crate::pod::PodInfo;
+
+impl PostFilter for DynamicResources {
+    fn post_filter(&self, cycle: &Cycle<'_>, _: &Profile, refused: &[NodeStatus]) -> PostFilterOutcome {
+        let claims = claims::pod_claims(cycle.pod, cycle.snapshot.devices()).unwrap_or_default();
+        let ineligible = |reason: &'static str| PostFilterOutcome::Ineligible(vec![reason.into()]);
+        // If PreFilter failed, upstream has no claims in its cycle state and returns this message.
+        if claims.is_empty() || self.pre_filter(cycle).is_err() {
+            return ineligible("no new claims to deallocate");
+        }
+        let ours = refused.iter().filter(|refused| {
+            refused.plugin == self.name()
+                && refused.status.reasons.iter().map(Reason::as_str).any(|r| r == CLAIM_UNAVAILABLE)
+        });
+        let nodes: Vec<_> = ours.filter_map(|refused| cycle.snapshot.view(refused.node).info()).collect();
+        let is_blocking = |claim: &&&Arc<ResourceClaim>| {
+            has_no_other_consumers(claim, cycle.pod)
+                && nodes.iter().any(|node| is_unavailable_on(claim, node))
+        };
+        match claims.iter().find(is_blocking) {
+            Some(claim) => PostFilterOutcome::Deallocate {
+                claim: Arc::clone(claim),
+                reasons: vec!["deallocation of ResourceClaim completed".into()],
+            },
+            None => ineligible("still not schedulable"),
+        }
+    }
+}
+
+/// Whether the claim is reserved for no consumer other than the pod.
+fn has_no_other_consumers(claim: &ResourceClaim, pod: &PodInfo) -> bool {
+    let reserved = claim.status.as_ref().and_then(|status| status.reserved_for.as_deref());
+    match reserved.unwrap_or_default() {
+        [] => true,
+        [consumer] => *consumer.uid == *pod.uid,
+        _ => false,
+    }
+}

@@ -1,0 +1,66 @@
+//! A per-node cache of preemption dry-run results.
+
+use super::candidate::PreemptionCandidate;
+use super::dry_run::PreemptionDryRun;
+use crate::framework::Status;
+use crate::snapshot::{NodeId, Snapshot};
+
+/// The result of a preemption dry run on one node.
+pub(super) type DryRunResult = Result<PreemptionCandidate, Status>;
+
+/// Dry-run results for equivalent pods. Each is valid until its node or any PDB changes.
+#[derive(Debug, Default)]
+pub(super) struct DryRunCache {
+    /// The PDB change stamp that the cached results are based on.
+    pdb_stamp: u64,
+    by_node: Vec<Option<DryRunEntry>>,
+}
+
+#[derive(Debug)]
+struct DryRunEntry {
+    /// The node's change stamp; `None` if the result depends on other nodes or on the specific pod.
+    stamp: Option<u64>,
+    outcome: DryRunResult,
+}
+
+impl DryRunCache {
+    /// Clears the cache if any PDB has changed.
+    pub(super) fn refresh(&mut self, snapshot: &Snapshot) {
+        if self.pdb_stamp != snapshot.budgets_stamp() {
+            self.pdb_stamp = snapshot.budgets_stamp();
+            self.by_node.clear();
+        }
+        self.by_node.resize_with(snapshot.slot_bound(), || None);
+    }
+
+    /// Returns a node's cached result, or runs the dry run on a cache miss.
+    pub(super) fn get_or_evaluate(&mut self, run: &mut PreemptionDryRun<'_>, node: NodeId) -> &DryRunResult {
+        if self.by_node.len() <= node.index() {
+            self.by_node.resize_with(node.index() + 1, || None);
+        }
+        let stamp = run.stamp(node);
+        let entry = &mut self.by_node[node.index()];
+        if stamp.is_none() || entry.as_ref().is_none_or(|entry| entry.stamp != stamp) {
+            *entry = None;
+        }
+        let evaluate = || {
+            let (outcome, depends_on_node_alone) = run.evaluate(node);
+            DryRunEntry { stamp: stamp.filter(|_| depends_on_node_alone), outcome }
+        };
+        &entry.get_or_insert_with(evaluate).outcome
+    }
+
+    fn outcome(&self, node: NodeId) -> Option<&DryRunResult> {
+        Some(&self.by_node.get(node.index())?.as_ref()?.outcome)
+    }
+
+    /// Returns the node's candidate, if its dry run succeeded.
+    pub(super) fn candidate(&self, node: NodeId) -> Option<&PreemptionCandidate> {
+        self.outcome(node)?.as_ref().ok()
+    }
+
+    /// Returns the node's rejection status, if its dry run failed.
+    pub(super) fn status(&self, node: NodeId) -> Option<&Status> {
+        self.outcome(node)?.as_ref().err()
+    }
+}

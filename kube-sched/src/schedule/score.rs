@@ -1,0 +1,91 @@
+//! The PreScore and Score phases of the scheduling cycle.
+
+use super::{Decision, PluginScores, Reuse};
+use crate::framework::{Cycle, EnabledPlugin, NodeScore, Observer, ObserverHandle, Point, Profile, Reach};
+use crate::snapshot::NodeId;
+
+/// A Score plugin, compiled for one pod.
+struct CompiledScore<'a> {
+    /// The plugin's index in the profile.
+    index: usize,
+    enabled: &'a EnabledPlugin,
+    score: Box<dyn NodeScore + 'a>,
+}
+
+/// Scores the feasible nodes. Scoring is skipped if there is only one.
+pub(super) fn score_nodes<O: Observer + ?Sized>(
+    cycle: &Cycle<'_>,
+    profile: &Profile,
+    mut reuse: Option<&mut Reuse>,
+    decision: &mut Decision,
+    observer: &mut ObserverHandle<'_, O>,
+) {
+    let Decision { feasible: nodes, scores, totals, .. } = decision;
+    totals.clear();
+    totals.resize(nodes.len(), 0);
+    if nodes.len() < 2 {
+        return;
+    }
+    let prepare = |observer: &mut ObserverHandle<'_, O>| compile(cycle, profile, nodes, observer);
+    let compiled = observer.run_point(Point::PreScore, prepare, |_| None);
+    let score = |observer: &mut ObserverHandle<'_, O>| {
+        for mut compiled in compiled {
+            let plugin_scores = compiled.apply(cycle, nodes, reuse.as_deref_mut(), observer);
+            totals.iter_mut().zip(&plugin_scores.weighted).for_each(|(total, score)| *total += score);
+            scores.push(plugin_scores);
+        }
+    };
+    observer.run_point(Point::Score, score, |()| None);
+}
+
+fn compile<'a, O: Observer + ?Sized>(
+    cycle: &Cycle<'a>,
+    profile: &'a Profile,
+    nodes: &[NodeId],
+    observer: &mut ObserverHandle<'_, O>,
+) -> Vec<CompiledScore<'a>> {
+    let mut compiled = Vec::with_capacity(profile.plugins.len());
+    for (index, enabled) in profile.plugins.iter().enumerate().filter(|(_, enabled)| enabled.weight != 0) {
+        let Some(score) = enabled.plugin.as_score() else { continue };
+        let compile = || score.compile(cycle, nodes);
+        let score = observer.run_plugin(Point::PreScore, enabled.plugin.name(), compile, |_| None);
+        if let Some(score) = score {
+            observer.evaluated(Point::PreScore, index, 1);
+            compiled.push(CompiledScore { index, enabled, score });
+        }
+    }
+    compiled
+}
+
+impl CompiledScore<'_> {
+    fn apply<O: Observer + ?Sized>(
+        &mut self,
+        cycle: &Cycle<'_>,
+        nodes: &[NodeId],
+        mut reuse: Option<&mut Reuse>,
+        observer: &mut ObserverHandle<'_, O>,
+    ) -> PluginScores {
+        let Self { index, enabled, score } = self;
+        let (plugin, weight) = (enabled.plugin.name(), enabled.weight);
+        let (mut raw, mut weighted) =
+            reuse.as_deref_mut().map_or_else(Default::default, Reuse::take_score_buffers);
+        raw.resize(nodes.len(), 0);
+        let (reach, mut evaluations) = (score.reach(), 0);
+        let mut evaluate = |nodes: &[NodeId], raw: &mut [i64]| {
+            evaluations = nodes.len();
+            score.score(nodes, raw);
+        };
+        let run_score = || match reuse {
+            Some(reuse) if reach == Reach::Node => {
+                reuse.scores(*index, cycle.snapshot, nodes, &mut raw, &mut evaluate);
+            }
+            _ => evaluate(nodes, &mut raw),
+        };
+        observer.run_plugin(Point::Score, plugin, run_score, |()| None);
+        observer.evaluated(Point::Score, *index, evaluations);
+        weighted.extend_from_slice(&raw);
+        observer.run_plugin(Point::NormalizeScore, plugin, || score.normalize(&mut weighted), |()| None);
+        weighted.iter_mut().for_each(|score| *score *= weight);
+        PluginScores { plugin, weight, raw, weighted }
+    }
+}

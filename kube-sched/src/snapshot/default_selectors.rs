@@ -1,0 +1,128 @@
+//! The selectors of Services and workloads, from which default topology spread constraints are derived.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
+
+use super::Snapshot;
+use super::map::CowMap;
+use crate::pod::PodInfo;
+use crate::terms::{HOSTNAME, Inclusion, LabelQuery, SpreadConstraint, TallyKey, ZONE, spread_query};
+
+/// A kind of object that selects pods.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum SelectingKind {
+    /// A Service; applies to every pod it selects.
+    Service,
+    /// A ReplicationController; applies to the pods it controls.
+    ReplicationController,
+    /// A ReplicaSet; applies to the pods it controls.
+    ReplicaSet,
+    /// A StatefulSet; applies to the pods it controls.
+    StatefulSet,
+}
+
+impl SelectingKind {
+    fn from_controller_kind(kind: &str) -> Option<Self> {
+        Some(match kind {
+            "ReplicationController" => Self::ReplicationController,
+            "ReplicaSet" => Self::ReplicaSet,
+            "StatefulSet" => Self::StatefulSet,
+            _ => return None,
+        })
+    }
+}
+
+/// The selectors of Services and of pod controllers.
+#[derive(Debug, Clone, Default)]
+pub(super) struct DefaultSelectors {
+    services: CowMap<Arc<str>, Arc<BTreeMap<Arc<str>, LabelQuery>>>,
+    controllers: CowMap<(SelectingKind, Arc<str>), LabelQuery>,
+    /// The total number of stored selectors.
+    count: usize,
+}
+
+impl Snapshot {
+    /// Adds or replaces the selector of a Service or workload, which is used to spread pods that have no constraints of
+    /// their own.
+    ///
+    /// Pass a Service's selector as `matchLabels`.
+    pub fn upsert_selecting(
+        &mut self,
+        kind: SelectingKind,
+        namespace: &str,
+        name: &str,
+        selector: Option<&LabelSelector>,
+    ) {
+        self.remove_selecting(kind, namespace, name);
+        let Some(query) = LabelQuery::parse(selector).filter(|query| !query.is_empty()) else { return };
+        self.default_selectors.count += 1;
+        if kind == SelectingKind::Service {
+            let mut services = self.default_selectors.services.remove(namespace).unwrap_or_default();
+            Arc::make_mut(&mut services).insert(name.into(), query);
+            self.default_selectors.services.insert(namespace.into(), services);
+        } else {
+            self.default_selectors.controllers.insert((kind, format!("{namespace}/{name}").into()), query);
+        }
+    }
+
+    /// Removes the selector of a Service or workload.
+    pub fn remove_selecting(&mut self, kind: SelectingKind, namespace: &str, name: &str) {
+        let removed = if kind == SelectingKind::Service {
+            let Some(mut services) = self.default_selectors.services.remove(namespace) else { return };
+            let removed = Arc::make_mut(&mut services).remove(name).is_some();
+            if !services.is_empty() {
+                self.default_selectors.services.insert(namespace.into(), services);
+            }
+            removed
+        } else {
+            self.default_selectors.controllers.remove(&(kind, format!("{namespace}/{name}").into())).is_some()
+        };
+        self.default_selectors.count -= usize::from(removed);
+    }
+
+    /// Returns the conjunction of the selectors of the pod's controller and of the Services that select the pod.
+    pub(crate) fn default_query(&self, pod: &PodInfo) -> Option<LabelQuery> {
+        if self.default_selectors.count == 0 {
+            return None;
+        }
+        let services = self.default_selectors.services.get(pod.namespace());
+        let selecting = services.iter().flat_map(|services| services.values());
+        let selecting = selecting.filter(|query| query.matches(pod.labels()));
+        let owners = pod.template.metadata.owner_references.iter().flatten();
+        let controller = owners.into_iter().find(|owner| owner.controller == Some(true)).and_then(|owner| {
+            let kind = SelectingKind::from_controller_kind(&owner.kind)?;
+            let key = format!("{}/{}", pod.namespace(), owner.name).into();
+            self.default_selectors.controllers.get(&(kind, key))
+        });
+        let query = selecting.chain(controller).fold(LabelQuery::default(), LabelQuery::and);
+        (!query.is_empty()).then_some(query)
+    }
+
+    /// Returns the system default constraints, which spread the pods of one selector across hosts and zones.
+    pub(crate) fn default_constraints(&self, pod: &PodInfo) -> Vec<SpreadConstraint> {
+        let Some(query) = self.default_query(pod) else { return Vec::new() };
+        let itself = query.matches(pod.labels());
+        let query = spread_query(pod.namespace(), Some(query));
+        let constraint = |(topology, max_skew): (&str, i64)| SpreadConstraint {
+            query: Arc::clone(&query),
+            itself,
+            topology: topology.into(),
+            max_skew,
+            hard: false,
+            min_domains: 1,
+            node_affinity: Inclusion::Honor,
+            node_taints: Inclusion::Ignore,
+        };
+        [(HOSTNAME, 3), (ZONE, 5)].map(constraint).into()
+    }
+
+    /// Returns the tallies that a pod's default spread constraints need.
+    pub(super) fn default_tallies(&self, pod: &PodInfo) -> Vec<TallyKey> {
+        if self.default_selectors.count == 0 || pod.terms().is_some_and(|terms| !terms.spread.is_empty()) {
+            return Vec::new();
+        }
+        self.default_constraints(pod).iter().flat_map(SpreadConstraint::tallies).collect()
+    }
+}

@@ -1,0 +1,109 @@
+//! The attributes and capacities of a DRA device.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use k8s_openapi::api::resource::v1::{Device, DeviceAttribute};
+
+use crate::resources::nano_value;
+
+/// A device's driver, attributes and capacities, as visible to CEL selectors.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DeviceFacts {
+    /// The name of the device's driver.
+    pub driver: Arc<str>,
+    /// The device's attributes.
+    pub attributes: Facts,
+    /// The device's capacities.
+    pub capacity: Facts,
+}
+
+/// Attributes or capacities by domain and identifier. Unqualified names belong to the driver's domain.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Facts(Vec<(Arc<str>, Arc<str>, Fact)>);
+
+/// The value of a device attribute or capacity.
+#[doc(alias = "DeviceAttribute")]
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Fact {
+    /// A boolean attribute.
+    Bool(bool),
+    /// An integer attribute.
+    Int(i64),
+    /// A string attribute.
+    Text(Arc<str>),
+    /// A semantic version, which may be malformed.
+    Version(Arc<str>),
+    /// A quantity, in nano-units.
+    Quantity(i128),
+    /// A value of unknown type, or a malformed quantity.
+    Unknown,
+}
+
+impl DeviceFacts {
+    /// Parses the attributes and capacities of a driver's device.
+    #[must_use]
+    pub fn parse(driver: &Arc<str>, device: &Device) -> Self {
+        let attributes =
+            device.attributes.iter().flatten().map(|(name, value)| (name.as_str(), parse_attribute(value)));
+        let capacity = device.capacity.iter().flatten().map(|(name, capacity)| {
+            (name.as_str(), nano_value(&capacity.value.0).map_or(Fact::Unknown, Fact::Quantity))
+        });
+        Self {
+            driver: Arc::clone(driver),
+            attributes: Facts::new(driver, attributes),
+            capacity: Facts::new(driver, capacity),
+        }
+    }
+}
+
+fn parse_attribute(attribute: &DeviceAttribute) -> Fact {
+    let DeviceAttribute { bool, int, string, version, .. } = attribute;
+    match (int, bool, string, version) {
+        (Some(value), ..) => Fact::Int(*value),
+        (_, Some(value), ..) => Fact::Bool(*value),
+        (_, _, Some(value), _) => Fact::Text(value.as_str().into()),
+        (.., Some(value)) => Fact::Version(value.as_str().into()),
+        _ => Fact::Unknown,
+    }
+}
+
+impl Facts {
+    fn new<'a>(driver: &Arc<str>, facts: impl Iterator<Item = (&'a str, Fact)>) -> Self {
+        let (mut qualified, mut plain) = (Vec::new(), Vec::new());
+        // Intern the domains: there are few, and they repeat often.
+        let mut domains: BTreeMap<&str, Arc<str>> = BTreeMap::new();
+        for (name, fact) in facts {
+            match name.split_once('/') {
+                Some((domain, id)) => {
+                    let domain = domains.entry(domain).or_insert_with(|| domain.into());
+                    qualified.push((Arc::clone(domain), id.into(), fact));
+                }
+                None => plain.push((Arc::clone(driver), name.into(), fact)),
+            }
+        }
+        // A name qualified with the driver's domain takes precedence over the unqualified name.
+        qualified.append(&mut plain);
+        Self(qualified)
+    }
+
+    /// Looks up an attribute or capacity by domain and identifier.
+    #[must_use]
+    pub fn find(&self, domain: &str, id: &str) -> Option<&Fact> {
+        self.0.iter().find(|(d, i, _)| **i == *id && **d == *domain).map(|(.., fact)| fact)
+    }
+
+    /// The distinct domains that have attributes or capacities.
+    pub fn domains(&self) -> impl Iterator<Item = Arc<str>> {
+        let seen_before =
+            |index: usize, domain: &str| self.0.iter().take(index).any(|(other, ..)| **other == *domain);
+        let domains =
+            self.0.iter().enumerate().filter(move |(index, (domain, ..))| !seen_before(*index, domain));
+        domains.map(|(_, (domain, ..))| Arc::clone(domain))
+    }
+
+    /// The identifiers of the attributes or capacities in a domain.
+    pub fn ids(&self, domain: &str) -> impl Iterator<Item = Arc<str>> {
+        self.0.iter().filter(move |(other, ..)| **other == *domain).map(|(_, id, _)| Arc::clone(id))
+    }
+}

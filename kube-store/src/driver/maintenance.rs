@@ -1,0 +1,202 @@
+//! The background task for lease expiry, lease checkpoints, auto-compaction and watch progress notifications.
+//! It sets no timer while none of these can become due, so tests with a paused clock see only their own
+//! timers.
+
+use std::collections::VecDeque;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep_until};
+use tokio_util::sync::CancellationToken;
+
+use super::DriverShared;
+use crate::mvcc::MvccState;
+use crate::{AutoCompaction, Revision};
+
+/// Runs the maintenance loop until the store is dropped or `stop` is cancelled.
+pub(super) async fn run(shared: Weak<DriverShared>, wake: Arc<Notify>, stop: CancellationToken) {
+    let mut task = MaintenanceTask::default();
+    loop {
+        let next = match shared.upgrade() {
+            Some(shared) => task.tick(&shared, Instant::now()).await,
+            None => return,
+        };
+        let timer = async {
+            match next {
+                Some(next) => sleep_until(next).await,
+                None => std::future::pending().await,
+            }
+        };
+        tokio::select! {
+            () = stop.cancelled() => return,
+            () = wake.notified() => {}
+            () = timer => {}
+        }
+    }
+}
+
+/// Whether the history exceeds `keep` revisions by more than 10%.
+pub(super) fn exceeds_retention(state: &MvccState, keep: u64) -> bool {
+    let kept = u64::try_from(state.visible() - state.compacted()).unwrap_or(0);
+    kept > keep.saturating_add(keep / 10).saturating_add(1)
+}
+
+/// The maximum number of leases checkpointed in one write.
+const CHECKPOINT_BATCH_SIZE: usize = 1000;
+
+#[derive(Default)]
+struct MaintenanceTask {
+    /// Samples of the current revision over time, for age-based compaction.
+    samples: VecDeque<(Instant, Revision)>,
+    next_sample: Option<Instant>,
+    next_progress: Option<Instant>,
+    next_checkpoint: Option<Instant>,
+}
+
+impl MaintenanceTask {
+    /// Runs all work that is due and returns the next deadline.
+    async fn tick(&mut self, shared: &DriverShared, now: Instant) -> Option<Instant> {
+        let lease = expire_leases(shared, now).await;
+        let compaction = match shared.config.auto_compaction {
+            AutoCompaction::Off => None,
+            AutoCompaction::Revisions(keep) => {
+                compact_by_revisions(shared, keep).await;
+                None
+            }
+            AutoCompaction::Age(age) => self.compact_by_age(shared, age, now).await,
+        };
+        let progress = self.notify_progress(shared, now);
+        let checkpoint = self.checkpoint_leases(shared, now).await;
+        [lease, compaction, progress, checkpoint].into_iter().flatten().min()
+    }
+
+    async fn compact_by_age(
+        &mut self,
+        shared: &DriverShared,
+        age: Duration,
+        now: Instant,
+    ) -> Option<Instant> {
+        let period = age / 10;
+        if self.next_sample.is_none_or(|at| at <= now) {
+            // Set the flag before reading the revision, so that any later write wakes this task.
+            shared.maintenance_idle.store(true, Ordering::Relaxed);
+            let (newest, compacted) = {
+                let state = shared.state.read();
+                (state.visible(), state.compacted())
+            };
+            let sampled = self
+                .samples
+                .back()
+                .map_or(compacted.max(MvccState::INITIAL_REVISION), |(_, revision)| *revision);
+            if newest > sampled {
+                self.samples.push_back((now, newest));
+            }
+            let mut target = None;
+            while let Some((at, revision)) = self.samples.front().copied()
+                && at + age <= now
+            {
+                self.samples.pop_front();
+                target = Some(revision);
+            }
+            if let Some(revision) = target {
+                compact(shared, revision).await;
+            }
+            self.next_sample = self.samples.front().map(|_| now + period);
+        }
+        if self.next_sample.is_some() {
+            shared.maintenance_idle.store(false, Ordering::Relaxed);
+        }
+        self.next_sample
+    }
+
+    /// Checkpoints the remaining TTL of leases that outlive the checkpoint interval.
+    async fn checkpoint_leases(&mut self, shared: &DriverShared, now: Instant) -> Option<Instant> {
+        let interval = shared.config.lease_checkpoints?;
+        #[cfg(feature = "raft")]
+        if shared.replicated.is_enabled() {
+            return None;
+        }
+        if self.next_checkpoint.is_none_or(|at| at <= now) {
+            let is_due = self.next_checkpoint.is_some();
+            let all: Vec<_> = match is_due {
+                true => shared.state.read().leases_to_checkpoint(interval, now).collect(),
+                false => Vec::new(),
+            };
+            for chunk in all.chunks(CHECKPOINT_BATCH_SIZE) {
+                let write = shared.write(|state| {
+                    state.checkpoint_leases(chunk, now);
+                    Ok(())
+                });
+                if let Err(error) = write.await {
+                    tracing::warn!(%error, "lease checkpoint failed");
+                }
+            }
+            let any = shared.state.read().lease_count() > 0;
+            self.next_checkpoint = any.then(|| now + interval);
+        }
+        self.next_checkpoint
+    }
+
+    fn notify_progress(&mut self, shared: &DriverShared, now: Instant) -> Option<Instant> {
+        let mut hub = shared.watchers.lock();
+        let wakers = match self.next_progress {
+            Some(at) if at <= now => hub.request_progress_all(),
+            Some(at) if hub.has_progress_watchers() => return Some(at),
+            _ if hub.has_progress_watchers() => Some(Vec::new()),
+            _ => None,
+        };
+        drop(hub);
+        self.next_progress = wakers.is_some().then(|| now + shared.config.progress_interval);
+        wakers.into_iter().flatten().for_each(std::task::Waker::wake);
+        self.next_progress
+    }
+}
+
+async fn compact_by_revisions(shared: &DriverShared, keep: u64) {
+    let target = {
+        let state = shared.state.read();
+        if !exceeds_retention(&state, keep) {
+            return;
+        }
+        state.visible() - i64::try_from(keep).unwrap_or(i64::MAX)
+    };
+    compact(shared, target).await;
+}
+
+async fn compact(shared: &DriverShared, revision: Revision) {
+    #[cfg(feature = "raft")]
+    if shared.replicated.compact(revision) {
+        return;
+    }
+    match shared.compact(revision).await {
+        Ok(()) => tracing::debug!(revision, "compacted history"),
+        // Either a concurrent compaction went further, which is fine, or the store has failed, which every
+        // write reports.
+        Err(error) => tracing::debug!(revision, %error, "auto-compaction failed"),
+    }
+}
+
+/// Revokes expired leases and returns the next expiry time.
+async fn expire_leases(shared: &DriverShared, now: Instant) -> Option<Instant> {
+    #[cfg(feature = "raft")]
+    if shared.replicated.is_enabled() {
+        return None;
+    }
+    loop {
+        let (at, id) = shared.state.read().next_lease_expiry()?;
+        if at > now {
+            return Some(at);
+        }
+        // Check again under the write lock, because the lease may have been renewed.
+        let revoke = |state: &mut MvccState| match state.next_lease_expiry() {
+            Some((at, due)) if at <= now && due == id => state.revoke(id).map(drop),
+            _ => Ok(()),
+        };
+        if let Err(error) = shared.write(revoke).await {
+            tracing::warn!(lease = id, %error, "failed to revoke expired lease");
+            return None;
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! Computes the permissions that a request requires: every key that it reads or writes, in both branches of
+//! every nested transaction, and the leases that it attaches keys to.
+
+use bytes::Bytes;
+
+use super::model::Access;
+use crate::etcd::r#gen::etcdserverpb as pb;
+
+/// The key ranges and leases for which a request must be authorized.
+#[derive(Debug, Default)]
+pub(in crate::etcd::server) struct RequiredAccess {
+    /// The access type, key and range end of each key range.
+    pub(super) keys: Vec<(Access, Bytes, Bytes)>,
+    /// Leases that the request attaches a key to, which requires write access to their other keys.
+    pub(super) leases: Vec<i64>,
+}
+
+impl RequiredAccess {
+    pub(in crate::etcd::server) fn for_range(request: &pb::RangeRequest) -> Self {
+        let mut required = Self::default();
+        required.add_range(request);
+        required
+    }
+
+    pub(in crate::etcd::server) fn for_put(request: &pb::PutRequest) -> Self {
+        let mut required = Self::default();
+        required.add_put(request);
+        required
+    }
+
+    pub(in crate::etcd::server) fn for_delete(request: &pb::DeleteRangeRequest) -> Self {
+        let mut required = Self::default();
+        required.add_delete(request);
+        required
+    }
+
+    pub(in crate::etcd::server) fn for_txn(request: &pb::TxnRequest) -> Self {
+        let mut required = Self::default();
+        required.add_txn(request);
+        required
+    }
+
+    fn add_keys(&mut self, access: Access, key: &Bytes, end: &Bytes) {
+        self.keys.push((access, key.clone(), end.clone()));
+    }
+
+    fn add_range(&mut self, request: &pb::RangeRequest) {
+        self.add_keys(Access::Read, &request.key, &request.range_end);
+    }
+
+    fn add_put(&mut self, request: &pb::PutRequest) {
+        self.add_keys(Access::Write, &request.key, &Bytes::new());
+        if request.prev_kv {
+            self.add_keys(Access::Read, &request.key, &Bytes::new());
+        }
+        if request.lease != 0 {
+            self.leases.push(request.lease);
+        }
+    }
+
+    fn add_delete(&mut self, request: &pb::DeleteRangeRequest) {
+        self.add_keys(Access::Write, &request.key, &request.range_end);
+        if request.prev_kv {
+            self.add_keys(Access::Read, &request.key, &request.range_end);
+        }
+    }
+
+    fn add_txn(&mut self, request: &pb::TxnRequest) {
+        use pb::request_op::Request;
+        request.compare.iter().for_each(|c| self.add_keys(Access::Read, &c.key, &c.range_end));
+        for op in request.success.iter().chain(&request.failure) {
+            match &op.request {
+                Some(Request::RequestRange(range)) => self.add_range(range),
+                Some(Request::RequestPut(put)) => self.add_put(put),
+                Some(Request::RequestDeleteRange(delete)) => self.add_delete(delete),
+                Some(Request::RequestTxn(txn)) => self.add_txn(txn),
+                None => {}
+            }
+        }
+    }
+}

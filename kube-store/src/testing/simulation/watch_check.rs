@@ -1,0 +1,199 @@
+//! Checks the responses of a watch against the store's actual history.
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+
+use super::rule::{Checked, Rule};
+use crate::{Event, EventKind, KeyValue, Revision, WatchRequest};
+
+/// All events of a store, by revision. Previous values are recorded regardless of compaction.
+#[derive(Debug, Clone, Default)]
+pub struct History(BTreeMap<Revision, Vec<Event>>);
+
+/// One response received by a watcher.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum WatchOutput {
+    /// The events of a revision.
+    Events(Vec<Event>),
+    /// A progress notification: there are no further events up to this revision.
+    Progress(Revision),
+    /// The watch ended because the history before this revision was compacted.
+    Compacted(Revision),
+}
+
+/// The record of one watch: its request and all its responses.
+#[derive(Debug, Clone)]
+pub struct RecordedWatch {
+    /// The watch request.
+    pub request: WatchRequest,
+    /// The store's revision when the watch was established.
+    pub opened: Revision,
+    /// The responses received, in order.
+    pub told: Vec<WatchOutput>,
+}
+
+impl History {
+    /// Records the events of a revision.
+    pub fn add(&mut self, revision: Revision, events: Vec<Event>) {
+        self.0.insert(revision, events);
+    }
+
+    /// Returns the latest revision.
+    pub fn newest(&self) -> Revision {
+        self.0.last_key_value().map_or(1, |(revision, _)| *revision)
+    }
+
+    /// Returns all events of a revision.
+    pub fn events(&self, revision: Revision) -> &[Event] {
+        self.0.get(&revision).map_or(&[], Vec::as_slice)
+    }
+
+    /// Returns the key-value pair of `key` as of `revision`.
+    pub fn at(&self, key: &[u8], revision: Revision) -> Option<&KeyValue> {
+        let mut events = self.0.range(..=revision).rev().flat_map(|(_, events)| events);
+        let event = events.find(|event| event.kv.key == key)?;
+        (event.kind == EventKind::Put).then_some(&event.kv)
+    }
+
+    /// Returns the events of a revision that a watch with this request must deliver.
+    fn matching_events<'a>(
+        &'a self,
+        request: &'a WatchRequest,
+        revision: Revision,
+    ) -> impl Iterator<Item = &'a Event> {
+        let is_match =
+            |event: &&Event| request.filter.admits(event.kind) && request.range.contains(&event.kv.key);
+        self.events(revision).iter().filter(is_match)
+    }
+
+    /// Returns the first revision in `range` with an event that the watch must deliver.
+    fn first_matching_revision(
+        &self,
+        request: &WatchRequest,
+        range: RangeInclusive<Revision>,
+    ) -> Option<Revision> {
+        if range.is_empty() {
+            return None;
+        }
+        self.0
+            .range(range)
+            .map(|(revision, _)| *revision)
+            .find(|r| self.matching_events(request, *r).next().is_some())
+    }
+}
+
+impl RecordedWatch {
+    /// Returns the first revision that the watch must deliver.
+    pub fn start(&self) -> Revision {
+        self.request.start_revision.filter(|start| *start > 0).unwrap_or(self.opened + 1)
+    }
+
+    /// Returns whether the watch has delivered everything up to `revision`, or has ended because of compaction.
+    pub fn is_done(&self, revision: Revision) -> bool {
+        match self.told.last() {
+            Some(WatchOutput::Compacted(_)) => true,
+            Some(WatchOutput::Progress(received)) => *received >= revision,
+            Some(WatchOutput::Events(events)) => events.last().is_some_and(|e| e.kv.mod_revision >= revision),
+            None => false,
+        }
+    }
+
+    /// Checks the responses against `history`: from the start revision on, each revision is delivered once,
+    /// completely and in order, and every progress notification is accurate.
+    ///
+    /// # Errors
+    /// Returns the first violation.
+    pub fn check(&self, history: &History) -> Checked {
+        let mut cursor = WatchCursor { last: self.start() - 1, reported: 0 };
+        for received in &self.told {
+            match received {
+                WatchOutput::Events(events) => {
+                    for events in events.chunk_by(|a, b| a.kv.mod_revision == b.kv.mod_revision) {
+                        self.check_events(history, events, &mut cursor)?;
+                    }
+                }
+                WatchOutput::Progress(revision) => self.check_progress(history, *revision, &mut cursor)?,
+                WatchOutput::Compacted(compacted) => {
+                    if cursor.last + 1 >= *compacted {
+                        let message =
+                            format!("cut by compaction at {compacted}, having seen {}", cursor.last);
+                        return Rule::WatchGap.broken(message);
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn check_events(&self, history: &History, events: &[Event], cursor: &mut WatchCursor) -> Checked {
+        let Some(revision) = events.first().map(|event| event.kv.mod_revision) else { return Ok(()) };
+        if revision < self.start() {
+            return Rule::WatchStart.broken(format!("told {revision}, began at {}", self.start()));
+        }
+        if revision <= cursor.reported {
+            return Rule::WatchProgress
+                .broken(format!("told {revision} after progress at {}", cursor.reported));
+        }
+        if revision == cursor.last {
+            return Rule::WatchTwice.broken(format!("told {revision} twice"));
+        }
+        if revision < cursor.last {
+            return Rule::WatchOrder.broken(format!("told {revision} after {}", cursor.last));
+        }
+        if let Some(missed) = history.first_matching_revision(&self.request, cursor.last + 1..=revision - 1) {
+            return Rule::WatchGap.broken(format!("told {revision}, and not {missed} before"));
+        }
+        cursor.last = revision;
+        self.check_content(history, revision, events)
+    }
+
+    fn check_content(&self, history: &History, revision: Revision, events: &[Event]) -> Checked {
+        let expected: Vec<&Event> = history.matching_events(&self.request, revision).collect();
+        for (at, event) in events.iter().enumerate() {
+            if events.iter().take(at).any(|other| other.kv.key == event.kv.key) {
+                let key = event.kv.key.escape_ascii();
+                return Rule::WatchTwice.broken(format!("told {key} twice at {revision}"));
+            }
+        }
+        if let Some(missed) = expected.iter().find(|w| events.iter().all(|event| event.kv.key != w.kv.key)) {
+            let key = missed.kv.key.escape_ascii();
+            return Rule::WatchGap.broken(format!("not told {key} of {revision}"));
+        }
+        let is_same = |(received, expected): (&Event, &&Event)| {
+            let same_prev = match (&received.prev, self.request.prev_kv) {
+                // The previous value may have been compacted.
+                (None, _) => true,
+                (prev, true) => *prev == expected.prev,
+                (Some(_), false) => false,
+            };
+            received.kind == expected.kind && received.kv == expected.kv && same_prev
+        };
+        if events.len() != expected.len() || !events.iter().zip(&expected).all(is_same) {
+            return Rule::WatchContent.broken(format!("told {events:?}, and {expected:?} happened"));
+        }
+        Ok(())
+    }
+
+    fn check_progress(&self, history: &History, revision: Revision, cursor: &mut WatchCursor) -> Checked {
+        if revision < self.start() - 1 {
+            let message = format!("told progress at {revision}, began at {}", self.start());
+            return Rule::WatchStart.broken(message);
+        }
+        if revision < cursor.last {
+            return Rule::WatchOrder.broken(format!("told progress at {revision} after {}", cursor.last));
+        }
+        if let Some(missed) = history.first_matching_revision(&self.request, cursor.last + 1..=revision) {
+            let message = format!("told progress at {revision} before {missed}");
+            return Rule::WatchProgress.broken(message);
+        }
+        (cursor.last, cursor.reported) = (revision, revision);
+        Ok(())
+    }
+}
+
+/// The position reached while checking a watch's responses.
+struct WatchCursor {
+    last: Revision,
+    /// The revision of the latest progress notification.
+    reported: Revision,
+}
